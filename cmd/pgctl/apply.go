@@ -69,8 +69,9 @@ func diffCommand() *cli.Command {
 }
 
 type manifest struct {
-	name string
-	text []byte
+	name    string
+	text    []byte
+	skipped bool // it has only Kubernetes objects of other kinds; set by plan
 }
 
 // readManifests reads a file, the manifests in a directory, or stdin if path is "-".
@@ -124,12 +125,18 @@ func readManifest(path string, stdin io.Reader) ([]byte, error) {
 	return text, nil
 }
 
-// plan returns the changes that the manifests would make. Each cluster may appear in only one manifest.
+// plan returns the changes that the manifests would make. Each cluster may appear in only one manifest. Files
+// without a cluster are skipped, unless all are.
 func (s *session) plan(ctx context.Context, manifests []manifest) ([]api.ClusterPlan, error) {
 	plans := []api.ClusterPlan{}
 	from := map[string]string{}
-	for _, m := range manifests {
+	for i, m := range manifests {
 		result, err := s.api.Apply(ctx, m.name, m.text, true)
+		if model.CodeOf(err) == model.CodeNotFound && (len(plans) > 0 || i < len(manifests)-1) {
+			s.progressf("warning: %s; skipping it", model.Message(err))
+			manifests[i].skipped = true
+			continue
+		}
 		if err != nil {
 			return nil, withFileName(m.name, err)
 		}
@@ -179,6 +186,9 @@ func apply(ctx context.Context, s *session, _ []string) error {
 	}
 	done, index := []api.ClusterPlan{}, uint64(0)
 	for _, m := range manifests {
+		if m.skipped {
+			continue
+		}
 		result, err := s.api.Apply(ctx, m.name, m.text, false)
 		if err != nil {
 			return withFileName(m.name, err)

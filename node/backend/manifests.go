@@ -64,7 +64,11 @@ func (m *manifests) Plan(ctx context.Context, state server.State, current, wante
 
 	var plan server.Plan
 	var refused []error
-	for _, c := range manifest.Diff(current, wanted, func(_ int, name string) bool { return needsRestart[name] }) {
+	changes := manifest.Diff(current, wanted, func(_ int, name string) bool { return needsRestart[name] })
+	if current == nil {
+		changes = manifest.WithDefaults(changes, wanted)
+	}
+	for _, c := range changes {
 		if current != nil && c.Effect == manifest.EffectRefused && mutableBeforeInitdb(state, current.Name, c.Path) {
 			c.Effect, c.Reason = manifest.EffectCreate, ""
 		}

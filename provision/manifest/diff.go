@@ -27,6 +27,7 @@ const (
 	EffectSyncRule       Effect = "sync rule"       // changes which standbys commits wait for
 	EffectEndpoints      Effect = "endpoints"       // changes poolers or virtual IPs; PostgreSQL is unaffected
 	EffectDisconnect     Effect = "disconnect"      // like EffectEndpoints, but their clients are disconnected
+	EffectTeam           Effect = "change team"     // the former team's tokens lose access
 	EffectRefused        Effect = "refused"         // not allowed; see Change.Reason
 )
 

@@ -136,7 +136,7 @@ func TestDiff(t *testing.T) {
 	}{
 		{"nothing", func(*model.Cluster) {}, nil},
 		{"labels", func(c *model.Cluster) { c.Labels = map[string]string{"a": ""}; c.Team = "" }, []string{
-			`metadata.labels.a: "" -> "\"\"" none`, `spec.teamId: "a" -> "" none`,
+			`metadata.labels.a: "" -> "\"\"" none`, `spec.teamId: "a" -> "" change team`,
 		}},
 		{"grow", func(c *model.Cluster) { c.Spec.Instances = 3 }, []string{
 			`spec.numberOfInstances: "2" -> "3" add instance`,

@@ -1,6 +1,10 @@
 package manifest
 
 import (
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
 	"github.com/pgctl/pgctl/node/model"
 )
 
@@ -47,9 +51,29 @@ func (r *reader) apiVersion(p *element) {
 
 func (r *reader) kind(p *element) {
 	if p.node.Value != "postgresql" && p.node.Value != "Postgresql" {
-		r.problem(p, model.Errorf(model.CodeInvalid, "must be postgresql, not %q", truncate(p.node.Value)).
-			WithHint("move objects of other kinds to a separate file"))
+		r.invalid(p, "must be postgresql, not %q", truncate(p.node.Value))
 	}
+}
+
+// foreignKind returns the kind of n, and whether n is clearly not meant to be a cluster. A cluster with a mistake in
+// its kind or its apiVersion must be reported instead of skipped.
+func foreignKind(n *yaml.Node) (kind string, foreign bool) {
+	var version string
+	for i := 0; n.Kind == yaml.MappingNode && i+1 < len(n.Content); i += 2 {
+		switch n.Content[i].Value {
+		case "kind":
+			kind = n.Content[i+1].Value
+		case "apiVersion":
+			version = n.Content[i+1].Value
+		}
+	}
+	switch {
+	case kind == "PostgresTeam" || kind == "OperatorConfiguration": // the operator's other kinds
+		return kind, true
+	case kind == "" || version == "" || kind == "List" || strings.HasPrefix(version, "acid.zalan.do"):
+		return kind, false
+	}
+	return kind, !strings.EqualFold(kind, "postgresql")
 }
 
 func encodeHeader(e *encoder, c *model.Cluster) {

@@ -33,6 +33,8 @@ func (r *reader) initdb(p *element) {
 				r.problem(c, model.Errorf(model.CodeRefused, "cannot be disabled").
 					WithHint("pgctl always enables data checksums; remove the option"))
 			}
+		case c.name == "auth" || c.name == "auth-host" || c.name == "auth-local":
+			r.warn(c, "has no effect: pg_hba.conf is generated; see spec.patroni.pg_hba")
 		case slices.Contains(initdbOptions, c.name) && s != "":
 			put(&r.cluster.Spec.InitDB, c.name, s)
 		case s == "":

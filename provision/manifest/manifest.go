@@ -65,7 +65,8 @@ type Warning struct {
 func (w Warning) String() string { return fmt.Sprintf("line %d: %s: %s", w.Line, w.Path, w.Message) }
 
 // Parse returns the clusters in a manifest file. If any is invalid, it returns no clusters and an error of
-// type Problems. The file name is used only in messages.
+// type Problems. Kubernetes objects of other kinds are skipped, with a warning on the first cluster; a file with
+// nothing else gives model.CodeNotFound. The file name is used only in messages.
 func Parse(name string, data []byte, o Options) ([]Document, error) {
 	f := &file{name: name, options: o, clusters: map[string]int{}}
 	switch {
@@ -83,6 +84,12 @@ func Parse(name string, data []byte, o Options) ([]Document, error) {
 	if len(f.problems) > 0 {
 		return nil, f.sorted()
 	}
+	if len(f.documents) == 0 {
+		return nil, model.Errorf(model.CodeNotFound, "%s contains no object of kind postgresql", name)
+	}
+	first := &f.documents[0]
+	first.Warnings = append(first.Warnings, f.skipped...)
+	slices.SortStableFunc(first.Warnings, func(a, b Warning) int { return cmp.Compare(a.Line, b.Line) })
 	return f.documents, nil
 }
 
@@ -95,6 +102,7 @@ type file struct {
 	problems  Problems
 	truncated bool // more than maxProblems were found
 	documents []Document
+	skipped   []Warning      // objects of other kinds, at most maxProblems
 	clusters  map[string]int // line of each cluster name seen so far
 	expanded  int            // bytes counted toward maxExpanded
 }
@@ -106,7 +114,7 @@ func (f *file) parse(data []byte) {
 		err := decoder.Decode(&root)
 		switch {
 		case errors.Is(err, io.EOF):
-			if len(f.documents)+len(f.problems) == 0 {
+			if len(f.documents)+len(f.problems)+len(f.skipped) == 0 {
 				f.add(0, "", model.Errorf(model.CodeInvalid, "contains no manifest").
 					WithHint("a manifest needs apiVersion, kind, metadata and spec"))
 			}
@@ -135,14 +143,31 @@ func (f *file) syntaxError(err error) {
 }
 
 func (f *file) document(n *yaml.Node) {
+	if f.skip(n) {
+		return
+	}
 	before := len(f.problems)
 	f.checkStructure(newElement(nil, "", n), 0)
 	if len(f.problems) > before {
 		return // duplicate or invalid keys make the document ambiguous
 	}
 	for _, item := range objects(n) {
-		f.cluster(newElement(nil, "", item))
+		if !f.skip(item) {
+			f.cluster(newElement(nil, "", item))
+		}
 	}
+}
+
+// skip reports whether n is a Kubernetes object of another kind, and if so records a warning.
+func (f *file) skip(n *yaml.Node) bool {
+	kind, foreign := foreignKind(n)
+	if foreign && len(f.skipped) < maxProblems {
+		f.skipped = append(f.skipped, Warning{
+			Path: "kind", Line: n.Line,
+			Message: fmt.Sprintf("%q is skipped: pgctl reads only kind postgresql", truncate(kind)),
+		})
+	}
+	return foreign
 }
 
 // objects returns the items of a Kubernetes List, or n itself if it is not one.

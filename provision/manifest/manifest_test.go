@@ -289,3 +289,37 @@ func checkRoundTrip(t interface {
 		t.Fatalf("%v: written differently the second time:\n%s", err, second)
 	}
 }
+
+func TestFileWithOnlyOtherKinds(t *testing.T) {
+	_, err := Parse("x.yaml", []byte("apiVersion: v1\nkind: Secret\n"), Options{})
+	if model.CodeOf(err) != model.CodeNotFound {
+		t.Errorf("%v: code %q", err, model.CodeOf(err))
+	}
+}
+
+// The plan of a new cluster names a default only if the manifest relies on it.
+func TestWithDefaults(t *testing.T) {
+	for text, want := range map[string]string{
+		minimalManifest: "spec.allowedSourceRanges spec.patroni.initdb.locale spec.postgresql.parameters.shared_buffers " +
+			"spec.postgresql.parameters.shared_preload_libraries spec.users.postgres",
+		"apiVersion: acid.zalan.do/v1\nkind: postgresql\nmetadata: {name: big}\nspec:\n  numberOfInstances: 3\n" +
+			"  postgresql: {version: 15, parameters: {shared_buffers: 1GB, shared_preload_libraries: ''}}\n" +
+			"  patroni: {initdb: {locale: C}, pg_hba: [hostssl all all all md5]}\n" +
+			"  users: {postgres: [superuser]}\n": "spec.pgctl.durability.mode",
+	} {
+		documents, err := Parse("x.yaml", []byte(text), Options{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		var noted []string
+		c := &documents[0].Cluster
+		for _, change := range WithDefaults(Diff(nil, c, nil), c) {
+			if change.Reason != "" {
+				noted = append(noted, change.Path)
+			}
+		}
+		if got := strings.Join(noted, " "); got != want {
+			t.Errorf("got  %s\nwant %s", got, want)
+		}
+	}
+}

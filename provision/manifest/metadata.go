@@ -102,7 +102,7 @@ func diffMetadata(d *differ, old, new *model.Cluster) {
 	d.value("metadata.namespace", old.Namespace, new.Namespace, EffectNone, "")
 	d.entries("metadata.labels", old.Labels, new.Labels, fixedEffect(EffectNone, ""))
 	d.entries("metadata.annotations", old.Annotations, new.Annotations, fixedEffect(EffectNone, ""))
-	d.value("spec.teamId", old.Team, new.Team, EffectNone, "")
+	d.value("spec.teamId", old.Team, new.Team, EffectTeam, "")
 }
 
 // multiline is text that may contain newlines. The YAML encoder writes it as a block scalar, which cannot be

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/postgres/config"
 )
 
 // postgresSection covers the PostgreSQL version and parameters.
@@ -47,8 +48,16 @@ func (r *reader) parameters(p *element) {
 				WithHint(`use "" for an empty value, or remove the parameter`))
 			continue
 		}
-		if s, ok := r.scalar(c); ok && r.matches(c, c.name, parameterNames) {
-			put(&r.cluster.Spec.Parameters, c.name, s)
+		s, ok := r.scalar(c)
+		if !ok || !r.matches(c, c.name, parameterNames) {
+			continue
+		}
+		adjusted := config.Adjust(c.name, s)
+		if adjusted.Warning != "" {
+			r.warn(c, adjusted.Warning)
+		}
+		if !adjusted.Drop {
+			put(&r.cluster.Spec.Parameters, c.name, adjusted.Value)
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/postgres/config"
 )
 
 // usersSection covers roles and the databases they own.
@@ -30,6 +31,9 @@ func (r *reader) users(p *element) {
 		var flags []string
 		if !isNull(c.node) {
 			flags = r.flags(c)
+		}
+		if c.name == config.DefaultSuperuser && !slices.Contains(flags, "SUPERUSER") {
+			r.warn(c, "is not a superuser when listed without SUPERUSER; the operator would ignore the entry")
 		}
 		put(&r.cluster.Spec.Users, c.name, flags)
 	}
@@ -84,7 +88,7 @@ func (r *reader) rejectReserved(p *element, reason string) {
 	}
 }
 
-// checkOwners verifies that every database owner is listed in spec.users.
+// checkOwners verifies that every database owner is the default superuser or listed in spec.users.
 func (r *reader) checkOwners() {
 	users := slices.Sorted(maps.Keys(r.cluster.Spec.Users))
 	for _, name := range slices.Sorted(maps.Keys(r.cluster.Spec.Databases)) {
@@ -92,7 +96,7 @@ func (r *reader) checkOwners() {
 			return
 		}
 		owner := r.cluster.Spec.Databases[name]
-		if _, ok := r.cluster.Spec.Users[owner]; ok {
+		if _, ok := r.cluster.Spec.Users[owner]; ok || owner == config.DefaultSuperuser {
 			continue
 		}
 		e := model.Errorf(model.CodeInvalid, "owner %q is not listed in spec.users", owner)
@@ -112,8 +116,13 @@ func encodeUsers(e *encoder, c *model.Cluster) {
 }
 
 func diffUsers(d *differ, old, new *model.Cluster) {
-	d.entries("spec.users", joinFlags(old.Spec.Users), joinFlags(new.Spec.Users),
-		sqlUnlessRemoved("the role is kept; drop it manually"))
+	userEffect := func(name, old, new string) (Effect, string) {
+		if name == config.DefaultSuperuser && new == "" {
+			return EffectSQL, "the role becomes the default superuser"
+		}
+		return sqlUnlessRemoved("the role is kept; drop it manually")(name, old, new)
+	}
+	d.entries("spec.users", joinFlags(old.Spec.Users), joinFlags(new.Spec.Users), userEffect)
 	d.entries("spec.databases", old.Spec.Databases, new.Spec.Databases,
 		sqlUnlessRemoved("the database is kept; drop it manually"))
 }

@@ -117,6 +117,9 @@ func (s *server) plan(r *http.Request, state State, desired *model.Cluster) (api
 	current, exists := state.Cluster(desired.Name)
 	desired.Port, desired.Revision = 0, 0
 	if exists {
+		if err := checkNamespace(current, desired); err != nil {
+			return out, err
+		}
 		if current.Deleted != nil {
 			return out, model.Errorf(model.CodeConflict, "cluster %s is deleted", desired.Name).
 				WithHint("run pgctl undelete %s, then apply again", desired.Name)

@@ -8,3 +8,9 @@ data: {}
 just text
 ---
 metadata: {name: x}
+---
+apiVersion: acid.zalan.do/v1
+kind: postgres
+---
+apiVersion: acid.zalando/v1
+kind: postgresql

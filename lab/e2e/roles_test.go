@@ -1,0 +1,101 @@
+package e2e
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// Two clusters from manifests written for the Postgres Operator go through what their users would do to them.
+func TestOperatorManifestsAndUserSQL(t *testing.T) {
+	const sink = "apiVersion: acid.zalan.do/v1\nkind: postgresql\nmetadata: {name: buoy, namespace: live}\n" +
+		"spec:\n  teamId: acme\n  numberOfInstances: 1\n" +
+		"  postgresql: {version: \"15\", parameters: {password_encryption: scram-sha-256, max_connections: 12}}\n"
+	source := withPostgres(t, manifest("quay", 3, "patroni: {synchronous_mode: true, synchronous_mode_strict: true}"),
+		"parameters: {wal_level: logical}")
+	dir := t.TempDir()
+	for name, text := range map[string]string{
+		"buoy.yaml": sink, "quay.yaml": source, "namespace.yaml": "apiVersion: v1\nkind: Namespace\n",
+	} {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	out := mustRun(t, "apply", "-f", dir, "--wait", "--timeout", waitTimeout.String())
+	if want := []string{
+		"namespace.yaml contains no object", "raised from 12 to 20", "locale: C.UTF-8", "allowedSourceRanges: none",
+	}; !containsAll(out, want) {
+		t.Errorf("the plan lacks one of %q:\n%s", want, out)
+	}
+	waitHealthy(t, "quay", 2)
+	if got := mustRun(t, "psql", "buoy", "--", "-Atc", "show is_superuser"); got != "on\n" {
+		t.Errorf("a manifest without users has no superuser: %s", got)
+	}
+	checkReplicationTimeouts(t)
+	checkRestoredRoles(t, source)
+	checkTakeover(t, sink)
+	purgeCluster(t, "buoy")
+	purgeCluster(t, "quay")
+}
+
+// checkReplicationTimeouts checks that both ends of a subscription get PostgreSQL's default timeouts, and standbys the
+// short ones.
+func checkReplicationTimeouts(t *testing.T) {
+	const sql = "SELECT current_setting('wal_sender_timeout') || ' ' || current_setting('wal_receiver_timeout')"
+	_, primaryHost := primaryOf(t, "quay")
+	for _, instance := range []string{"quay-0", "quay-1", "quay-2"} {
+		host, want := hostOf(t, "quay", instance), "1min 5s"
+		if host == primaryHost {
+			want = "1min 1min"
+		}
+		waitForResult(t, instanceDSN(t, "quay", host), sql, want)
+	}
+}
+
+// checkRestoredRoles restores another cluster's roles into a strict cluster, and then locks the agent out as well.
+func checkRestoredRoles(t *testing.T, source string) {
+	dump := exec.CommandContext(t.Context(), "pg_dumpall", "--roles-only", "-l", "postgres",
+		"-d", strings.TrimSpace(mustRun(t, "dsn", "buoy")))
+	dump.Env = append(os.Environ(), "PGPASSWORD="+strings.TrimSpace(mustRun(t, "password", "buoy", "postgres")))
+	roles, err := dump.Output()
+	if err != nil || !strings.Contains(string(roles), "ALTER ROLE pgctl_replication") {
+		t.Fatalf("pg_dumpall: %v\n%s", err, roles)
+	}
+	if out, err := runCLI(string(roles)+"ALTER ROLE app PASSWORD 'old'; ALTER ROLE pgctl NOLOGIN;\n",
+		"psql", "quay", "-U", "postgres", "--", "-q"); err != nil {
+		t.Fatalf("restore: %v\n%s", err, out)
+	}
+	before := epochOf(t, "quay")
+	mustRun(t, "switchover", "quay", "--wait", "--timeout", waitTimeout.String())
+	waitHealthy(t, "quay", 2)
+	if after := epochOf(t, "quay"); after != before+1 {
+		t.Errorf("the switchover went from epoch %d to %d", before, after)
+	}
+	waitForEvent(t, "quay", "pgctl_replication has the wrong password")
+	checkReplicationTimeouts(t)
+
+	// Applying an unchanged manifest restores at once what would otherwise wait for the grace period.
+	mustRun(t, "psql", "quay", "-U", "postgres", "-d", "postgres", "--",
+		"-c", "DROP DATABASE app (FORCE)", "-c", "ALTER ROLE app PASSWORD 'old'")
+	apply(t, source)
+	waitForResult(t, dsn(t, "quay"), "SELECT current_database()", "app")
+	waitForEvent(t, "quay", "reverted", "role app: password set")
+}
+
+// checkTakeover checks that a manifest takes a cluster to another namespace or team only if it says so.
+func checkTakeover(t *testing.T, live string) {
+	for _, other := range []string{", namespace: trial", "", ", annotations: {pgctl/previous-namespace: trial}"} {
+		text := strings.Replace(live, ", namespace: live", other, 1)
+		if out := mustFail(t, text, "apply", "-f", "-", "--yes"); !strings.Contains(out, "in namespace live") {
+			t.Errorf("metadata with %q: %s", other, out)
+		}
+	}
+	otherTeam := strings.Replace(live, "acme", "testers", 1)
+	if out := mustFail(t, otherTeam, "apply", "-f", "-"); !strings.Contains(out, "use --yes") {
+		t.Errorf("another team without --yes: %s", out)
+	}
+	apply(t, strings.Replace(live, "namespace: live", "namespace: new, annotations: {pgctl/previous-namespace: live}", 1))
+	mustFail(t, live, "apply", "-f", "-", "--yes")
+}

@@ -1,0 +1,48 @@
+package manifest
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/postgres/config"
+)
+
+// WithDefaults extends the changes that create c with the defaults that a user of the Postgres Operator would not
+// expect, and with the superuser. docs/operator.md lists all differences.
+func WithDefaults(changes []Change, c *model.Cluster) []Change {
+	spec := &c.Spec
+	note := func(path, value, reason string) {
+		if i := slices.IndexFunc(changes, func(c Change) bool { return c.Path == path }); i >= 0 {
+			changes[i].Reason = reason
+		} else {
+			changes = append(changes, Change{Path: path, New: value, Effect: EffectCreate, Reason: reason})
+		}
+	}
+	provider := spec.InitDB["locale-provider"]
+	if spec.InitDB["locale"] == "" && spec.InitDB["lc-collate"] == "" && (provider == "" || provider == "libc") {
+		note("spec.patroni.initdb.locale", config.InitLocale,
+			"default, cannot be changed later; sorts B before a, unlike the operator's en_US.UTF-8")
+	}
+	if len(spec.HBA) == 0 {
+		note("spec.allowedSourceRanges", "none",
+			"besides these, only the cluster's hosts may connect; the operator admits any address")
+	}
+	if spec.Acks() > 0 {
+		note("spec.pgctl.durability.mode", string(model.Quorum),
+			"commits wait for standbys; the operator's default is asynchronous")
+	}
+	if _, set := spec.Parameters["shared_buffers"]; !set {
+		note("spec.postgresql.parameters.shared_buffers", config.DefaultSharedBuffers,
+			"default; the operator derives it from the memory limit")
+	}
+	if _, set := spec.Parameters["shared_preload_libraries"]; !set {
+		note("spec.postgresql.parameters.shared_preload_libraries", "none",
+			"default; the operator preloads pg_stat_statements and others (see docs/operator.md)")
+	}
+	if _, declared := spec.Users[config.DefaultSuperuser]; !declared {
+		note("spec.users."+config.DefaultSuperuser, "SUPERUSER", "default")
+	}
+	slices.SortStableFunc(changes, func(a, b Change) int { return strings.Compare(a.Path, b.Path) })
+	return changes
+}
