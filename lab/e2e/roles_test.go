@@ -57,7 +57,7 @@ func checkReplicationTimeouts(t *testing.T) {
 // checkRestoredRoles restores another cluster's roles into a strict cluster, and then locks the agent out as well.
 func checkRestoredRoles(t *testing.T, source string) {
 	dump := exec.CommandContext(t.Context(), "pg_dumpall", "--roles-only", "-l", "postgres",
-		"-d", strings.TrimSpace(mustRun(t, "dsn", "buoy")))
+		"-d", strings.TrimSpace(mustRun(t, "dsn", "buoy", "--bulk")))
 	dump.Env = append(os.Environ(), "PGPASSWORD="+strings.TrimSpace(mustRun(t, "password", "buoy", "postgres")))
 	roles, err := dump.Output()
 	if err != nil || !strings.Contains(string(roles), "ALTER ROLE pgctl_replication") {
