@@ -16,8 +16,7 @@ type Repair struct {
 }
 
 // repairsSQL lists the repairs other than the password. $1 and $2 are the agent's roles and $3 is the replication
-// role. The functions are those that pg_rewind and the members' probes call; hardening scripts often revoke them,
-// and CONNECT, from PUBLIC.
+// role. CONNECT is granted to the role itself, because hardening scripts often revoke it from PUBLIC.
 const repairsSQL = `with own (name, super, attributes) as (values
 		($1::name, true, 'superuser login'), ($2::name, true, 'superuser login'),
 		($3::name, false, 'nosuperuser nocreatedb nocreaterole inherit login replication nobypassrls')),
@@ -46,13 +45,15 @@ const repairsSQL = `with own (name, super, attributes) as (values
 	union all
 	select format('role %s lacks CONNECT on database postgres', rolname),
 		format('grant connect on database postgres to %I', rolname)
-		from member, db where not has_database_privilege(member.oid, db.oid, 'connect')
+		from member, db where not exists (
+			select from aclexplode(datacl) where grantee = member.oid and privilege_type = 'CONNECT')
 	union all
 	select format('role %s lacks EXECUTE on %s', rolname, f.oid::regprocedure),
 		format('grant execute on function %s to %I', f.oid::regprocedure, rolname)
 		from member, (` + functionsSQL + `) f
 		where current_database() = 'postgres' and not has_function_privilege(member.oid, f.oid, 'execute')`
 
+// functionsSQL lists the functions that pg_rewind and the members' probes call.
 const functionsSQL = `select oid, xmin from pg_proc where pronamespace = 'pg_catalog'::regnamespace
 	and proname in ('pg_ls_dir', 'pg_stat_file', 'pg_read_binary_file', 'pg_logical_emit_message')`
 
