@@ -22,14 +22,14 @@ func (c *controller) advanceRestart(ctx context.Context, cluster model.Cluster, 
 		r := m.Report
 		requested := instances[i].PendingRestart != ""
 		// Pending settings are known only once the spec is applied. If PostgreSQL rejected the spec, an operator can
-		// still request a restart to try again.
+		// still request a restart.
 		current := r.AppliedRevision == cluster.Revision || r.SpecRejected && requested
 		serving := m.Incarnation == l.Primary && r.Open || r.Upstream == m.Incarnation.MemberName(l.Epoch)
 		members = append(members, rollout.Member{
 			Instance:       m.Instance,
 			Primary:        m.Incarnation == l.Primary,
 			Promotable:     !m.Tags.NoFailover && m.Tags.Delay == 0,
-			PendingRestart: len(r.PendingRestart) > 0 && !deferred || requested,
+			PendingRestart: len(r.PendingRestart) > 0 && !r.Settings.RestartHeld && !deferred || requested,
 			InPlace:        r.RestartInPlace || instances[i].PendingRestart == model.RestartInPlace,
 			Healthy:        m.Age <= ha.ContactTimeout && r.State == ha.Running && current && serving,
 			Restarting:     instances[i].Restart != r.Restarted,

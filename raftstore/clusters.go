@@ -58,7 +58,7 @@ func (c PutCluster) apply(t *tx) error {
 	if err := expectRevision("cluster "+next.Name, c.Expect, revision); err != nil {
 		return err
 	}
-	next.Revision, next.Deleted = t.index, nil
+	next.Revision, next.Deleted, next.Rollback = t.index, nil, nil
 	if old == nil {
 		old = &model.Cluster{}
 	}

@@ -45,6 +45,7 @@ var kinds = map[string]func() Command{
 	"cluster.put":        func() Command { return new(PutCluster) },
 	"cluster.delete":     func() Command { return new(DeleteCluster) },
 	"cluster.age":        func() Command { return new(AgeCluster) },
+	"cluster.rollback":   func() Command { return new(RollBackParameters) },
 	"cluster.undelete":   func() Command { return new(UndeleteCluster) },
 	"cluster.purge":      func() Command { return new(PurgeCluster) },
 	"host.put":           func() Command { return new(PutHost) },

@@ -46,8 +46,9 @@ func applyCommand() *cli.Command {
 func diffCommand() *cli.Command {
 	return &cli.Command{
 		Name: "diff", ArgsUsage: "-f FILE|DIR|-", Usage: "show what apply would change",
-		Description: withExamples("Exits with status 10 if there are differences.", "pgctl diff -f shop.yaml"),
-		Flags:       slices.Concat([]cli.Flag{fileFlag()}, clientFlags()),
+		Description: withExamples("Exits with status 10 if the manifest differs from the stored spec, or the instances\ndiffer from that.",
+			"pgctl diff -f shop.yaml"),
+		Flags: slices.Concat([]cli.Flag{fileFlag()}, clientFlags()),
 		Action: clientAction("", func(ctx context.Context, s *session, _ []string) error {
 			manifests, err := readManifests(s.String("file"), s.App.Reader)
 			if err != nil {
@@ -240,7 +241,9 @@ func (s *session) confirmDisruption(plans []api.ClusterPlan) error {
 }
 
 func hasChanges(plans []api.ClusterPlan) bool {
-	return slices.ContainsFunc(plans, func(p api.ClusterPlan) bool { return p.Action != api.ActionNone })
+	return slices.ContainsFunc(plans, func(p api.ClusterPlan) bool {
+		return p.Action != api.ActionNone || len(p.Drift) > 0
+	})
 }
 
 func printPlans(w io.Writer, plans []api.ClusterPlan) {
@@ -248,7 +251,14 @@ func printPlans(w io.Writer, plans []api.ClusterPlan) {
 		api.ActionCreate: "will be created", api.ActionChange: "will be changed", api.ActionNone: "is up to date",
 	}
 	for _, p := range plans {
-		fmt.Fprintf(w, "cluster %s %s\n", p.Name, words[p.Action])
+		summary := words[p.Action]
+		if p.Action == api.ActionNone && len(p.Drift) > 0 {
+			summary = "has this spec, but its instances differ from it"
+		}
+		fmt.Fprintf(w, "cluster %s %s\n", p.Name, summary)
+		for _, text := range p.Drift {
+			fmt.Fprintf(w, "  ! %s\n", text)
+		}
 		for _, c := range p.Changes {
 			switch {
 			case c.From == "":

@@ -37,6 +37,15 @@ func TestBadManifests(t *testing.T) {
 			withPostgres(t, good, `parameters: {fsync: "off"}`),
 			[]string{"fsync", "acknowledged commits would be lost"},
 		},
+		"missing library": {
+			withPostgres(t, good, `parameters: {shared_preload_libraries: "pg_stat_statements,grain_meter"}`),
+			[]string{"shared_preload_libraries", "library grain_meter is not installed on dev-", "install"},
+		},
+		"missing locale": {
+			good + "  patroni: {initdb: {locale: xx_XX.UTF-8}}\n",
+			[]string{"initdb.locale", "locale xx_XX.UTF-8 is not installed on dev-", "locale-gen"},
+		},
+		"invalid initdb option":  {good + "  patroni: {initdb: {encoding: klingon}}\n", []string{"initdb", "klingon"}},
 		"unsupported version":    {strings.Replace(good, `"15"`, `"9"`, 1), []string{"version", "15"}},
 		"broken second document": {good + "---\nkind: postgresql\nspec: [\n", []string{"line"}},
 		"unknown field": {

@@ -78,6 +78,7 @@ func (h *healthChecker) checkAll() {
 		})
 		return
 	}
+	h.checkRollback()
 	switch l.Phase {
 	case model.Bootstrapping:
 		h.checkBootstrapping()
@@ -132,6 +133,9 @@ func (h *healthChecker) checkBootstrapping() {
 		if text, failed := h.failure(i); failed {
 			p.Reason, p.Hint = text, "check host "+i.Host+"; another host is chosen if it stays down"
 		}
+		if live := h.live[i.Incarnation]; live.LastError != "" && !h.unreachable(i.Incarnation) {
+			p.Reason, p.Hint = live.LastError, "correct the manifest, or fix the cause on host "+i.Host
+		}
 	}
 	h.add(p)
 }
@@ -182,6 +186,10 @@ func (h *healthChecker) checkPrimary(primary *model.Instance) {
 		p.Message = "primary " + primary.Name + " is not accepting connections"
 		p.Reason = "connections are allowed once the standbys in the sync rule confirm that they follow it"
 		p.WaitingFor = h.refsOf(rule.Standbys)
+	case live.State != StateRunning && primary.Restart != live.Restarted:
+		p.Message = "primary " + primary.Name + " is restarting"
+	case live.State != StateRunning:
+		p.Level, p.Message, p.Reason = LevelDegraded, "primary "+primary.Name+" is not responding", live.Activity
 	case rule.Acks > len(streaming):
 		p.Message = "commits are blocked"
 		p.Reason = fmt.Sprintf("%s must acknowledge, and %d of %s are streaming",

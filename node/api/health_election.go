@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -106,6 +107,9 @@ func (h *healthChecker) checkStandby(i *model.Instance) {
 		p.Hint = "free disk space on host " + i.Host
 	case live.State == StateCreating || live.State == StateStarting:
 		p.Message, p.Reason = i.Name+" is not ready yet", live.Activity
+		if live.LastError != "" {
+			p.Reason = strings.TrimPrefix(p.Reason+"; the last attempt failed: "+live.LastError, "; ")
+		}
 	case h.Leadership.Phase == model.Steady && !live.Streaming && !h.unreachable(h.Leadership.Primary):
 		p.Message, p.Reason = i.Name+" is not streaming from the primary", live.Activity
 	default:
@@ -128,7 +132,7 @@ func (h *healthChecker) failure(i *model.Instance) (string, bool) {
 	case live.Problem != "":
 		return live.Problem, true
 	case live.State == StateFailed || live.State == StateStopped:
-		return "PostgreSQL state: " + string(live.State), true
+		return cmp.Or(live.LastError, "PostgreSQL state: "+string(live.State)), true
 	}
 	return "", false
 }

@@ -50,6 +50,16 @@ func (h *healthChecker) checkSpec() {
 	}
 }
 
+// checkRollback reports a change of parameters that was undone.
+func (h *healthChecker) checkRollback() {
+	if r := h.Cluster.Rollback; r != nil {
+		h.add(Problem{
+			Level: LevelDegraded, Message: r.Summary(), Reason: r.Reason, NeedsOperator: true,
+			Hint: "apply a corrected manifest, or the same one after removing the cause",
+		})
+	}
+}
+
 // pendingChange returns the first change that i has yet to complete, if any.
 func (h *healthChecker) pendingChange(i *model.Instance) (Problem, bool) {
 	live := h.live[i.Incarnation]
@@ -73,19 +83,35 @@ func (h *healthChecker) pendingChange(i *model.Instance) (Problem, bool) {
 			Message: i.Name + " will be restarted", Reason: "requested by an operator",
 			Hint: "instances restart when the cluster is otherwise healthy, standbys first",
 		}, true
-	case reachable && len(live.PendingRestart) > 0:
+	case reachable && len(live.PendingRestart) > 0 && !live.RestartHeld:
 		p := Problem{
-			Message: i.Name + " has a pending restart",
-			Reason:  "changed parameters: " + strings.Join(live.PendingRestart, ", "),
+			Message: i.Name + " has a pending restart", Drift: true,
+			Reason: "changed parameters: " + strings.Join(live.PendingRestart, ", "),
 		}
 		if p.Hint = "instances restart when the cluster is otherwise healthy, standbys first"; l.Paused {
 			p.Hint = "the instance restarts when automatic failover is resumed"
 		}
 		return p, true
+	case reachable && live.SpecError != "" && live.SpecErrorRevision >= h.Cluster.Revision:
+		return Problem{
+			Message: i.Name + " does not run with the declared settings", Reason: live.SpecError,
+			Hint: "correct the manifest, or remove the cause", Drift: true, NeedsOperator: true,
+		}, true
 	case reachable && live.AppliedRevision < h.Cluster.Revision:
 		return Problem{
 			Message: i.Name + " has not applied the current spec yet",
 			Hint:    "if this persists, see pgctl events " + h.Cluster.Name,
+		}, true
+	case reachable && live.LimitsRaised:
+		return Problem{
+			Message: i.Name + " has higher limits than declared", Drift: true,
+			Reason: "a standby can lower max_connections and the like only once it has replayed the primary's change",
+		}, true
+	case reachable && len(live.PendingRestart) > 0:
+		return Problem{
+			Message: i.Name + " has a pending restart that no plan announced", Drift: true, NeedsOperator: true,
+			Reason: "changed by ALTER SYSTEM or an upgrade of pgctl: " + strings.Join(live.PendingRestart, ", "),
+			Hint:   "run pgctl restart " + h.Cluster.Name + " --pending, or undo the change",
 		}, true
 	case reachable && l.Mode == model.Lease && i.Incarnation != l.Primary && live.FailsafePrimary != l.Primary:
 		return Problem{

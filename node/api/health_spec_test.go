@@ -61,7 +61,17 @@ func TestHealthPendingChanges(t *testing.T) {
 		"its host is drained": {
 			func(v *api.HealthView) { v.Drained = []string{"db2"} }, "shop-2 will move off db2, which is drained",
 		},
-		"a restart under way": {func(v *api.HealthView) { v.Instances[1].Restart = 2 }, "shop-2 is restarting"},
+		"a restart under way":           {func(v *api.HealthView) { v.Instances[1].Restart = 2 }, "shop-2 is restarting"},
+		"a standby keeps higher limits": {func(v *api.HealthView) { v.Live[1].LimitsRaised = true }, "higher limits"},
+		"an error of an earlier spec": {func(v *api.HealthView) {
+			v.Cluster.Revision, v.Live[0].SpecError, v.Live[0].SpecErrorRevision = 7, "invalid", 6
+		}, "shop-1 has not applied the current spec yet"},
+		"an unresponsive primary": {
+			func(v *api.HealthView) { v.Live[0].State = api.StateStarting }, "primary shop-1 is not responding",
+		},
+		"a standby fails again": {func(v *api.HealthView) {
+			v.Live[1].State, v.Live[1].LastError = api.StateCreating, "no such file"
+		}, "the last attempt failed: no such file"},
 		"behind the spec": {func(v *api.HealthView) {
 			v.Cluster.Revision = 7
 			v.Live[0].AppliedRevision, v.Live[1].AppliedRevision, v.Live[2].AppliedRevision = 7, 8, 6
@@ -75,6 +85,15 @@ func TestHealthPendingChanges(t *testing.T) {
 				t.Errorf("%s, wanted degraded with %s\n%s", got.Health, c.has, text)
 			}
 		})
+	}
+}
+
+// A primary counts as open until its shutdown has ended.
+func TestRestartingPrimaryIsDown(t *testing.T) {
+	v := healthyView(3)
+	v.Instances[0].Restart, v.Live[0].State = 1, api.StateStarting
+	if got := api.Health(v); got.Health != api.LevelDown {
+		t.Errorf("%s: %s", got.Health, describe(got.Problems))
 	}
 }
 

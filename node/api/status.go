@@ -46,6 +46,9 @@ type Problem struct {
 	Host       string        `json:"host,omitempty"`
 	WaitingFor []InstanceRef `json:"waitingFor,omitempty"` // instances whose return or progress would resolve it
 	Hint       string        `json:"hint,omitempty"`       // suggested action
+
+	Drift         bool `json:"drift,omitempty"`         // an instance's settings differ from the spec
+	NeedsOperator bool `json:"needsOperator,omitempty"` // waiting does not resolve it
 }
 
 // InstanceRef names an instance and its host.

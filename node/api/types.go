@@ -63,6 +63,8 @@ type ClusterPlan struct {
 	Changes  []Change `json:"changes,omitempty"`
 	Warnings []string `json:"warnings,omitempty"`
 	Revision uint64   `json:"revision,omitempty"` // new revision; the current one in a dry run
+	// Drift lists where the instances differ from the stored spec, which Changes are relative to.
+	Drift []string `json:"drift,omitempty"`
 }
 
 // Action tells whether applying a manifest creates or changes a cluster.
@@ -235,6 +237,15 @@ type LiveStatus struct {
 	GuardError      string            `json:"guardError,omitempty"`      // why no guard enforces the primary's lease
 	FailsafePrimary model.Incarnation `json:"failsafePrimary,omitempty"` // primary whose failsafe check includes it
 	Archived        model.LSN         `json:"archived,omitempty"`        // end of the primary's archived WAL
+	// RestartHeld is true if no change of the spec has caused PendingRestart, so that it waits for an operator.
+	RestartHeld bool `json:"restartHeld,omitempty"`
+	// LimitsRaised is true while a standby keeps limits such as max_connections at its primary's higher values.
+	LimitsRaised bool `json:"limitsRaised,omitempty"`
+	// SpecError is why revision SpecErrorRevision of the spec, or some of its parameters, cannot take effect.
+	SpecError         string `json:"specError,omitempty"`
+	SpecErrorRevision uint64 `json:"specErrorRevision,omitempty"`
+	// LastError is why the last attempt to create or start PostgreSQL failed.
+	LastError string `json:"lastError,omitempty"`
 	// ArchiveError is the reason why WAL archiving on the primary fails or lags.
 	ArchiveError string `json:"archiveError,omitempty"`
 	// VacuumBlocker is the replication slot on the primary that keeps VACUUM from removing dead rows.

@@ -73,6 +73,8 @@ func Options(d Deps) server.Options {
 
 const (
 	methodIndex      = "index"
+	methodInitDB     = "initdb-options"
+	methodPreview    = "preview-parameters"
 	methodLive       = "live"
 	methodParameters = "parameters"
 )
@@ -82,6 +84,8 @@ func Methods(d Deps) map[string]peer.Method {
 	return map[string]peer.Method{
 		methodLive:       peer.Handle(d.Live.serve),
 		methodParameters: peer.Handle(d.Parameters.serve),
+		methodPreview:    peer.Handle(d.Parameters.servePreview),
+		methodInitDB:     peer.Handle(d.Parameters.serveInitDB),
 		methodIndex: peer.Handle(func(context.Context, string, struct{}) (uint64, error) {
 			return d.Store.State().Index(), nil
 		}),

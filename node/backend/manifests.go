@@ -54,17 +54,11 @@ func (m *manifests) Parse(name string, body []byte) ([]server.Document, error) {
 }
 
 func (m *manifests) Plan(ctx context.Context, state server.State, current, wanted *model.Cluster) (server.Plan, error) {
-	// Include the current parameters, because removing one may also require a restart.
-	parameters := map[string]string{}
-	if current != nil {
-		maps.Copy(parameters, current.Spec.Parameters)
-	}
-	maps.Copy(parameters, wanted.Spec.Parameters)
-	needsRestart := m.parameters.validate(ctx, wanted.Spec.Version, parameters).NeedsRestart
-
+	preview := m.parameters.preview(ctx, current, wanted)
+	needsRestart := m.needsRestart(ctx, current, wanted, preview.Reloadable)
 	var plan server.Plan
-	var refused []error
-	changes := manifest.Diff(current, wanted, func(_ int, name string) bool { return needsRestart[name] })
+	var refused []*model.Error
+	changes := manifest.Diff(current, wanted, needsRestart)
 	if current == nil {
 		changes = manifest.WithDefaults(changes, wanted)
 	}
@@ -81,22 +75,71 @@ func (m *manifests) Plan(ctx context.Context, state server.State, current, wante
 			Path: c.Path, From: c.Old, To: c.New, Effect: api.Effect(c.Effect), Reason: c.Reason,
 		})
 	}
-	switch {
-	case len(refused) == 1:
-		return server.Plan{}, refused[0]
-	case len(refused) > 1:
-		return server.Plan{}, model.Errorf(model.CodeRefused, "%v", errors.Join(refused...))
+	for _, p := range preview.Problems {
+		refused = append(refused, p.At("spec.postgresql.parameters."+p.Field))
+	}
+	lacking, warnings := checkHosts(state, current, wanted)
+	refused, plan.Warnings = append(refused, lacking...), append(warnings, preview.Warnings...)
+	newInitDB := len(wanted.Spec.InitDB) > 0 && (current == nil || !maps.Equal(current.Spec.InitDB, wanted.Spec.InitDB))
+	if len(refused) == 0 && newInitDB {
+		if problem := m.parameters.checkInitDB(ctx, state, wanted.Spec); problem != nil {
+			refused = append(refused, problem)
+		}
+	}
+	if len(refused) > 0 {
+		return server.Plan{}, joinRefusals(refused)
+	}
+	if current != nil && current.Rollback != nil {
+		noteRollback(&plan, current.Rollback)
 	}
 	hasPools := func(h *model.Host) bool { return len(h.Pools) > 0 }
 	if wanted.Spec.Pool != "" && !slices.ContainsFunc(state.Hosts(), hasPools) {
 		plan.Warnings = append(plan.Warnings, "spec.volume.storageClass has no effect: no host has storage pools")
 	}
-	if current == nil || wanted.Spec.Instances > current.Spec.Instances {
-		if err := checkPlacement(state, wanted); err != nil { // only a warning: hosts may be added later
-			plan.Warnings = append(plan.Warnings, err.Error())
-		}
-	}
 	return plan, nil
+}
+
+// needsRestart returns the test of whether changing a parameter restarts the instances. Agents restart for whatever a
+// change of the spec makes pending, so the answer is yes unless a host has confirmed that a reload suffices.
+func (m *manifests) needsRestart(
+	ctx context.Context, current, wanted *model.Cluster, reloadable []string,
+) func(version int, name string) bool {
+	if current == nil {
+		return nil
+	}
+	parameters := map[string]string{}
+	maps.Copy(parameters, current.Spec.Parameters) // removing one may also require a restart
+	maps.Copy(parameters, wanted.Spec.Parameters)
+	known := m.parameters.validate(ctx, wanted.Spec.Version, parameters).NeedsRestart
+	return func(_ int, name string) bool {
+		if strings.Contains(name, ".") { // only a server that has loaded the extension knows
+			return !slices.Contains(reloadable, strings.ToLower(name))
+		}
+		restart, ok := known[name]
+		return restart || !ok
+	}
+}
+
+// noteRollback adds an earlier rollback to a plan. Any change clears the record, so the plan must have one.
+func noteRollback(plan *server.Plan, r *model.Rollback) {
+	plan.Warnings = append(plan.Warnings, r.Summary()+": "+r.Reason)
+	if len(plan.Changes) == 0 {
+		plan.Changes = []api.Change{{
+			Path: "rollback", From: strings.Join(r.Parameters, ", "), Effect: api.EffectNone,
+			Reason: "the manifest agrees with the rollback",
+		}}
+	}
+}
+
+func joinRefusals(refused []*model.Error) error {
+	if len(refused) == 1 {
+		return refused[0]
+	}
+	var errs []error
+	for _, e := range refused {
+		errs = append(errs, e)
+	}
+	return model.Errorf(model.CodeRefused, "%v", errors.Join(errs...))
 }
 
 // mutableBeforeInitdb reports whether an otherwise immutable field can still change because the cluster has not been
@@ -111,8 +154,8 @@ func mutableBeforeInitdb(state server.State, cluster, path string) bool {
 	return strings.HasPrefix(path, "spec.patroni.initdb")
 }
 
-// checkPlacement returns an error if the existing hosts cannot take all instances of a cluster.
-func checkPlacement(state server.State, cluster *model.Cluster) error {
+// place returns the placement of a cluster's missing instances if all hosts are alive.
+func place(state server.State, cluster *model.Cluster) (placement.Plan, error) {
 	load := map[string]int{}
 	for _, i := range state.Instances("") {
 		load[i.Host]++
@@ -124,8 +167,7 @@ func checkPlacement(state server.State, cluster *model.Cluster) error {
 	for _, h := range state.Hosts() {
 		request.Hosts = append(request.Hosts, placement.Host{Host: *h, Alive: true, Instances: load[h.Name]})
 	}
-	_, err := placement.Place(request)
-	return err
+	return placement.Place(request)
 }
 
 // asModelError returns the *model.Error in err's chain, or creates one with the given code.

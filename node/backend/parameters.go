@@ -21,7 +21,9 @@ type ParameterValidator struct {
 	Store    *raftstore.Store
 	Peers    *peer.Client
 	Versions func() []model.PostgresVersion // installed on this host
-	Log      *slog.Logger
+	// Preview asks a local instance about a change of its parameters.
+	Preview func(context.Context, model.Instance, model.Cluster, map[string]string) (control.Preview, error)
+	Log     *slog.Logger
 
 	mu       sync.Mutex
 	catalogs map[int]pgconfig.Catalog // by major version
@@ -109,26 +111,26 @@ func (v *ParameterValidator) catalog(ctx context.Context, major int) (pgconfig.C
 
 // checkWithBinary has the postgres binary parse the values.
 func (v *ParameterValidator) checkWithBinary(ctx context.Context, r validationRequest) []error {
-	version, ok := findVersion(v.Versions(), r.Version)
-	if !ok {
-		return nil
-	}
-	postgres, err := control.New(control.Options{
-		Name: "check", Cluster: "check", Incarnation: "checking", Version: version,
-		Data: v.Config.DataDir, SocketDir: v.Config.SocketDir, OSUser: v.Config.PostgresUser,
-		Processes: process.Local{}, Log: v.Log,
-	})
+	postgres, err := v.binaries(r.Version)
 	if err != nil {
 		return []error{err}
 	}
 	return postgres.CheckParameters(ctx, r.Parameters)
 }
 
-func findVersion(versions []model.PostgresVersion, major int) (model.PostgresVersion, bool) {
-	for _, v := range versions {
-		if v.Major == major {
-			return v, true
-		}
+// binaries returns an instance without data, which can run the binaries of a major version.
+func (v *ParameterValidator) binaries(major int) (*control.Instance, error) {
+	version, ok := findVersion(v.Versions(), major)
+	if !ok {
+		return nil, model.Errorf(model.CodeNotFound, "PostgreSQL %d is not available on this host", major)
 	}
-	return model.PostgresVersion{}, false
+	return control.New(control.Options{
+		Name: "check", Cluster: "check", Incarnation: "checking", Version: version,
+		Data: v.Config.DataDir, SocketDir: v.Config.SocketDir, OSUser: v.Config.PostgresUser,
+		Processes: process.Local{}, Log: v.Log,
+	})
+}
+
+func findVersion(versions []model.PostgresVersion, major int) (model.PostgresVersion, bool) {
+	return (&model.Host{Postgres: versions}).Installation(major)
 }

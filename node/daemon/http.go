@@ -37,6 +37,7 @@ func (d *daemon) httpServers() []*http.Server {
 		Identity: d.identity, Verifier: d.verifier, Secrets: d.secrets,
 		Parameters: &backend.ParameterValidator{
 			Config: d.config, Store: d.store, Peers: d.peers, Versions: d.versions.list, Log: d.log,
+			Preview: d.instanceDeps().Preview,
 		},
 	}
 	options := backend.Options(deps)

@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"context"
 	"crypto/rand"
 	"path/filepath"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"github.com/pgctl/pgctl/node/identity"
 	"github.com/pgctl/pgctl/node/instance"
 	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/raftstore"
 )
 
 // newNode creates the agent loop and, on a server, the failover controller.
@@ -66,10 +68,14 @@ func (d *daemon) instanceDeps() instance.Deps {
 		Gate:         d.gate,
 		LiveStatus:   d.live.Instances,
 		ConfirmEpoch: store.confirmEpoch,
-		Changed:      store.clusterIndex,
-		Leadership:   store.leadership,
-		RecordEvent:  d.events.record,
-		Log:          d.log,
+		Apply: func(ctx context.Context, c raftstore.Command) error {
+			_, err := d.store.Apply(ctx, c)
+			return err
+		},
+		Changed:     store.clusterIndex,
+		Leadership:  store.leadership,
+		RecordEvent: d.events.record,
+		Log:         d.log,
 	}
 }
 

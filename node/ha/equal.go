@@ -37,6 +37,8 @@ func (r *Report) SameState(o *Report) bool {
 		r.Restarted == o.Restarted &&
 		r.AppliedRevision == o.AppliedRevision &&
 		r.SpecRejected == o.SpecRejected &&
+		r.Settings == o.Settings &&
+		r.LastError == o.LastError &&
 		r.Leased == o.Leased &&
 		r.Guarded == o.Guarded &&
 		r.Armed == o.Armed &&

@@ -47,6 +47,7 @@ type Observation struct {
 	RestartInPlace    bool
 	AppliedRevision   uint64
 	SpecRejected      bool
+	Settings          Settings
 	Archived          model.LSN
 	ArchiveError      string
 	VacuumBlocker     string
@@ -117,6 +118,9 @@ func NewReport(v InstanceView, obs Observation, activity Activity) Report {
 	if activity.Queued != "" {
 		r.Queued, r.Detail = true, activity.Queued
 	}
+	if r.State != Running {
+		r.LastError = activity.LastError
+	}
 	if obs.State == Down && obs.Crashed && !restarting(v, activity) && r.Failure == "" {
 		r.Failure = "PostgreSQL exited unexpectedly"
 	}
@@ -155,6 +159,7 @@ func observedReport(obs *Observation) Report {
 		Restarted:         obs.Local.Restarted,
 		AppliedRevision:   obs.AppliedRevision,
 		SpecRejected:      obs.SpecRejected,
+		Settings:          obs.Settings,
 		Archived:          obs.Archived,
 		ArchiveError:      obs.ArchiveError,
 		VacuumBlocker:     obs.VacuumBlocker,

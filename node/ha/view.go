@@ -215,6 +215,10 @@ type Report struct {
 	AppliedRevision uint64 `json:"appliedRevision,omitempty"`
 	// SpecRejected is true if PostgreSQL rejected the current spec and still runs with an earlier one.
 	SpecRejected bool `json:"specRejected,omitempty"`
+	// Settings tells how else the running PostgreSQL differs from the spec.
+	Settings Settings `json:"settings,omitzero"`
+	// LastError is the error of the last step while PostgreSQL is not running. It remains during the next attempt.
+	LastError string `json:"lastError,omitempty"`
 
 	// Archived is the LSN below which the primary has archived all WAL.
 	Archived model.LSN `json:"archived,omitempty"`
@@ -237,6 +241,18 @@ type Report struct {
 	// FailsafeAge is the time since the member last approved a failsafe check. Approvals are not durable, so
 	// the start of the agent counts as one.
 	FailsafeAge time.Duration `json:"failsafeAge,omitempty"`
+}
+
+// Settings describes parameters that are not in effect. It plays no part in failover.
+type Settings struct {
+	// Error, if not empty, is why the spec of Revision or some of its parameters cannot take effect.
+	Error    string `json:"error,omitempty"`
+	Revision uint64 `json:"revision,omitempty"`
+	// RestartHeld is true if no change of the spec has caused Report.PendingRestart. No plan has announced that
+	// restart, so it waits for an operator.
+	RestartHeld bool `json:"restartHeld,omitempty"`
+	// LimitsRaised is true while a standby keeps limits such as max_connections at its primary's higher values.
+	LimitsRaised bool `json:"limitsRaised,omitempty"`
 }
 
 // Promise is an instance's durable guarantee that it will acknowledge no WAL to the primary of an epoch

@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -76,56 +78,53 @@ func (c *configurator) apply(ctx context.Context) (rejected, err error) {
 // applyLocked implements apply. See write for handled.
 func (c *configurator) applyLocked(ctx context.Context) (handled bool, rejected, err error) {
 	spec := c.cluster.spec()
-	if rejected = c.trial.check(&spec); rejected == nil {
-		handled, err = c.write(ctx, spec, &spec)
-		if err == nil {
-			err = c.accept(&spec)
-		}
-		if model.CodeOf(err) != model.CodeInvalid {
-			return handled, nil, err
-		}
-		rejected = err
+	c.trial.forgetUnless(&spec)
+	chosen, rejected := c.trial.choose(spec)
+	if handled, err = c.write(ctx, chosen); err == nil {
+		err = c.accept(&chosen.actual)
 	}
-	fallback, base := c.trial.fallBack(&spec)
-	if base == nil {
+	if model.CodeOf(err) != model.CodeInvalid {
+		return handled, rejected, err
+	}
+	rejected = err
+	loaded, _, _ := c.trial.current()
+	if loaded == nil {
 		return handled, nil, rejected
 	}
-	handled, err = c.write(ctx, fallback, base)
+	chosen, _ = c.trial.choose(*loaded)
+	handled, err = c.write(ctx, chosen)
 	return handled, rejected, err
 }
 
 // accept records spec as loaded if PostgreSQL is running and open. The pg_hba.conf of a closed instance omits the
 // spec's lines, so they have not been validated.
 func (c *configurator) accept(spec *model.ClusterSpec) error {
-	_, _, _, running := c.pg.Processes.Find(c.pg.PGData())
-	var isNew, open bool
-	c.state.locked(func(st *protocolState) { isNew, open = c.trial.endFallback(spec), st.runtime.Open })
-	if !running || !open || !isNew {
+	if _, _, _, running := c.pg.Processes.Find(c.pg.PGData()); !running || !c.state.snapshot().runtime.Open {
 		return nil
 	}
 	return c.trial.markLoaded(spec)
 }
 
-// write installs the files for spec and reloads PostgreSQL if they changed. Failed starts are attributed to base.
-// On success, handled is false only if PostgreSQL is running and was not reloaded.
-func (c *configurator) write(
-	ctx context.Context, spec model.ClusterSpec, base *model.ClusterSpec,
-) (handled bool, err error) {
-	files, err := c.render(spec)
+// write installs the files for r and reloads PostgreSQL if they changed. On success, handled is false only if
+// PostgreSQL is running and was not reloaded.
+func (c *configurator) write(ctx context.Context, r rendering) (handled bool, err error) {
+	files, parameters, err := c.render(r.actual)
 	if err == nil {
 		err = c.writeRestorePermit()
 	}
 	if err != nil {
 		return false, err
 	}
+	r.limitsRaised, r.actual.Parameters = !maps.Equal(parameters, r.actual.Parameters), parameters
 	changed, err := c.pg.WriteFiles(ctx, files)
+	_, _, _, running := c.pg.Processes.Find(c.pg.PGData())
 	if err == nil {
 		c.state.locked(func(st *protocolState) {
-			c.trial.markWritten(base)
+			c.trial.markWritten(&r, running)
 			st.proof.fileChecksum, st.proof.fileNames = files.RecordedChecksum(), st.runtime.SyncNames
 		})
 	}
-	switch _, _, _, running := c.pg.Processes.Find(c.pg.PGData()); {
+	switch {
 	case running && changed && model.CodeOf(err) == model.CodeInvalid:
 		// pgctl's files are unchanged, but settings made by ALTER SYSTEM were removed.
 		return true, errors.Join(err, c.pg.Reload(ctx))
@@ -137,6 +136,21 @@ func (c *configurator) write(
 	return true, c.pg.Reload(ctx)
 }
 
+// changedSinceStart returns the settings that changes of the spec have affected since PostgreSQL was started. A plan
+// has announced the restart for those that need one. The HotStandbyLimits are always included: only the manifest can
+// set them, and a standby must follow its primary's.
+func (c *configurator) changedSinceStart() ([]string, error) {
+	_, started, written := c.trial.current()
+	if started == nil || written == nil {
+		return config.HotStandbyLimits, nil
+	}
+	before, _, beforeErr := c.render(*started)
+	after, _, afterErr := c.render(written.actual)
+	declared := model.ChangedParameters(started.Parameters, written.actual.Parameters)
+	return slices.Concat(config.HotStandbyLimits, declared, config.ChangedSettings(before, after)),
+		errors.Join(beforeErr, afterErr)
+}
+
 // writeRestorePermit updates the file that bounds what restore_command may fetch. It precedes the configuration files.
 func (c *configurator) writeRestorePermit() error {
 	up := c.state.snapshot().runtime.Upstream
@@ -146,27 +160,37 @@ func (c *configurator) writeRestorePermit() error {
 	return c.pg.PermitRestore(up.Restore)
 }
 
-// withFilesLocked calls f with the files for the last loaded spec and blocks all other writers until f returns.
+// withFilesLocked calls f with the files for the last loaded spec, with parameters that PostgreSQL has started with.
+// It blocks all other writers until f returns.
 func (c *configurator) withFilesLocked(f func(config.Files) error) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	spec := c.cluster.spec()
-	if loaded, _ := c.trial.lastGood(); loaded != nil {
+	loaded, started, _ := c.trial.current()
+	if loaded != nil {
 		spec = *loaded
 	}
-	files, err := c.render(spec)
+	if started != nil {
+		spec.Parameters = started.Parameters
+	}
+	files, _, err := c.render(spec)
 	if err != nil {
 		return err
 	}
 	return f(files)
 }
 
-func (c *configurator) render(spec model.ClusterSpec) (files config.Files, err error) {
-	c.state.locked(func(st *protocolState) { files, err = c.renderState(spec, st) })
-	return files, err
+// render returns the files for spec and the user parameters in them, which on a standby may have higher limits.
+func (c *configurator) render(spec model.ClusterSpec) (files config.Files, parameters map[string]string, err error) {
+	var settings config.Settings
+	c.state.locked(func(st *protocolState) { settings, err = c.settings(spec, st) })
+	if err == nil {
+		files, err = config.Render(settings)
+	}
+	return files, config.RaiseLimits(spec.Parameters, settings.PrimaryLimits), err
 }
 
-func (c *configurator) renderState(spec model.ClusterSpec, st *protocolState) (config.Files, error) {
+func (c *configurator) settings(spec model.ClusterSpec, st *protocolState) (config.Settings, error) {
 	rc := st.runtime
 	port, members := c.cluster.endpoints()
 	settings := config.Settings{
@@ -180,21 +204,21 @@ func (c *configurator) renderState(spec model.ClusterSpec, st *protocolState) (c
 	if settings.Standby = hasStandbySignal(c.pg); settings.Standby {
 		data, err := c.pg.ControlData(context.Background())
 		if err != nil {
-			return config.Files{}, err
+			return settings, err
 		}
 		settings.PrimaryLimits = data.PrimaryLimits // replay stops if max_connections and the like are below the primary's
 	}
 	if spec.Archive.Dir != "" && st.local.SystemID != "" {
 		dir := filepath.Join(spec.Archive.Dir, c.self.Cluster, st.local.SystemID)
 		if err := c.setArchiveCommands(&settings, rc, dir); err != nil {
-			return config.Files{}, err
+			return settings, err
 		}
 	}
 	if up := rc.Upstream; up != nil {
 		settings.PrimaryConninfo = config.Conninfo(c.pg.Upstream(up.Host, up.Port, up.Name))
 		settings.PrimarySlot = c.self.Incarnation.Slot()
 	}
-	return config.Render(settings)
+	return settings, nil
 }
 
 // setArchiveCommands sets archive_command on an open primary, and restore_command on a standby that may restore.

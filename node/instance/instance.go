@@ -10,6 +10,7 @@ import (
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/control"
+	"github.com/pgctl/pgctl/raftstore"
 )
 
 // Deps holds the host settings and daemon services that instances use.
@@ -31,6 +32,8 @@ type Deps struct {
 	LiveStatus func(cluster string) []api.LiveStatus
 	// RecordEvent adds an event to the event log. It must be safe for concurrent use.
 	RecordEvent func(model.Event)
+	// Apply commits a command to the store.
+	Apply func(context.Context, raftstore.Command) error
 	// Changed returns the index of the last change to a cluster or its passwords in the local replica of the store.
 	Changed func(cluster string) uint64
 	// Leadership returns a cluster's leader lock record from the local replica of the store.

@@ -29,6 +29,7 @@ import (
 	"github.com/pgctl/pgctl/provision/gate"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 	"github.com/pgctl/pgctl/provision/postgres/control"
+	"github.com/pgctl/pgctl/raftstore"
 )
 
 // fixture is a host with one instance of a real PostgreSQL.
@@ -73,6 +74,7 @@ func newFixture(t *testing.T) *fixture {
 		ConfirmEpoch: func(context.Context, string, model.Incarnation, model.Epoch) error { return nil },
 		LiveStatus:   func(string) []api.LiveStatus { return nil },
 		RecordEvent:  func(model.Event) {},
+		Apply:        func(context.Context, raftstore.Command) error { return nil },
 		Changed:      func(string) uint64 { return 1 },
 		Leadership:   func(string) (model.Leadership, bool) { return model.Leadership{}, false },
 		Gate:         (*gate.Gate)(nil),
@@ -235,7 +237,7 @@ func TestMissedReloadIsRepeated(t *testing.T) {
 	}
 	b.eventually("primary_conninfo was not loaded", func() bool { return b.show(s, "primary_conninfo") != "" })
 	s.state.current.runtime.Upstream = nil
-	files, err := s.config.render(b.task.Cluster.Spec)
+	files, _, err := s.config.render(b.task.Cluster.Spec)
 	if err == nil {
 		err = s.state.dir.saveRuntime(s.state.current.runtime)
 	}

@@ -63,7 +63,8 @@ func (o *observer) observe(ctx context.Context) node.Observation {
 func (o *observer) describe(ctx context.Context, obs *node.Observation, seen control.Observation, st *protocolState) {
 	obs.Local, obs.Version, obs.Slots = st.local, o.pg.Version.Version, seen.Slots
 	obs.PendingRestart, obs.RestartInPlace = st.settings.pendingRestart, st.settings.restartInPlace
-	obs.AppliedRevision, obs.SpecRejected = st.settings.appliedRevision, o.trial.usesFallback()
+	obs.AppliedRevision, obs.SpecRejected = st.settings.appliedRevision, st.settings.rejection != ""
+	obs.Settings = st.settings.report()
 	obs.CollationMismatch = len(st.settings.collationMismatches) > 0
 	obs.Open, obs.Promoted, obs.Stopped = st.runtime.Open, st.runtime.Promoted, st.stopped
 	if st.stopped != nil {
@@ -87,9 +88,7 @@ func (o *observer) describe(ctx context.Context, obs *node.Observation, seen con
 	}
 	if obs.State == ha.Running {
 		o.startup.starting.Store(false)
-		if err := o.trial.markRunning(); err != nil {
-			o.log.Warn("failed to record the rejected spec", "error", err)
-		}
+		o.trial.markRunning(seen.PID)
 	}
 	obs.Senders = memberSenders(seen)
 	switch {

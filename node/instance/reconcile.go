@@ -42,7 +42,7 @@ func orderedReconcilers(deps Deps, c *components) Reconciler {
 		ReconcilerFunc(c.senders.reportImpostor),
 		ReconcilerFunc(pass.schedule),
 		&riskMonitor{env: e, pass: pass},
-		&settingsAuditor{env: e, pass: pass, state: state, trial: c.trial, secrets: secrets},
+		&settingsAuditor{env: e, pass: pass, state: state, trial: c.trial, config: c.config, secrets: secrets},
 		&positionRecorder{env: e},
 		ReconcilerFunc(c.senders.reserveForMembers),
 		checkpointAfterPromotion(e.pg, state),
@@ -102,7 +102,9 @@ type specReconciler struct {
 // Reconcile applies the spec and runs the other reconcilers. A rejected spec does not hold them up and is reported
 // after they have succeeded.
 func (r *specReconciler) Reconcile(ctx context.Context, task node.Task) error {
+	r.pass.generation = r.pass.state.snapshot().settings.generation
 	rejected, err := r.config.apply(ctx)
+	r.pass.update(func(s *settingsStatus) { s.recordWrite(task.Cluster.Revision, rejected, err) })
 	if err != nil {
 		r.errs.report("instance.configuration", err)
 		return err
@@ -125,6 +127,7 @@ type reconcilePass struct {
 	state *stateStore
 	clock func() time.Duration
 
+	generation uint64        // of the settingsStatus when the pass began
 	specLoaded bool          // PostgreSQL has loaded the current spec, as far as this pass has checked
 	audit      bool          // this pass includes the more expensive checks
 	auditedAt  time.Duration // time of the latest such pass
@@ -133,20 +136,28 @@ type reconcilePass struct {
 // schedule makes this pass an audit if the spec is not fully in effect or auditInterval has elapsed.
 func (p *reconcilePass) schedule(_ context.Context, task node.Task) error {
 	now, settings := p.clock(), p.state.snapshot().settings
-	outdated := settings.appliedRevision != task.Cluster.Revision || len(settings.pendingRestart) > 0
+	outdated := settings.appliedRevision != task.Cluster.Revision || settings.limitsRaised ||
+		len(settings.pendingRestart) > 0 && !settings.restartHeld
 	if p.audit = outdated || now-p.auditedAt >= auditInterval; p.audit {
 		p.auditedAt = now
 	}
 	return nil
 }
 
-// markApplied records that the task's spec is in effect, except for settings that need a restart.
-func (p *reconcilePass) markApplied(_ context.Context, task node.Task) error {
+// update changes the settingsStatus, unless PostgreSQL was stopped or started during the pass.
+func (p *reconcilePass) update(change func(*settingsStatus)) {
 	p.state.locked(func(st *protocolState) {
-		if p.specLoaded && st.runtime.Started {
-			st.settings.appliedRevision = task.Cluster.Revision
+		if st.settings.generation == p.generation && st.runtime.Started {
+			change(&st.settings)
 		}
 	})
+}
+
+// markApplied records that the task's spec is in effect, except for settings that need a restart.
+func (p *reconcilePass) markApplied(_ context.Context, task node.Task) error {
+	if p.specLoaded {
+		p.update(func(s *settingsStatus) { s.appliedRevision = task.Cluster.Revision })
+	}
 	return nil
 }
 

@@ -1,11 +1,14 @@
 package instance
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"strings"
 
 	"github.com/pgctl/pgctl/node"
+	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/model"
 )
 
@@ -15,15 +18,47 @@ const maxSlotXminAge = 10_000_000
 
 // settingsStatus holds the results of reconciliation that are part of an observation.
 type settingsStatus struct {
+	generation          uint64   // incremented by invalidate
 	appliedRevision     uint64   // revision of the last fully reconciled spec
 	pendingRestart      []string // changed settings that need a restart
 	restartInPlace      bool     // a pending setting is lowered, which a switchover cannot apply
+	restartHeld         bool     // no change of the spec has caused any of pendingRestart
+	limitsRaised        bool     // a standby has higher limits than declared, to match its primary
 	vacuumBlocker       string   // replication slot that holds back VACUUM
 	collationMismatches []string // databases whose collation version differs from this host's
+
+	checkedRevision uint64 // revision of the spec that the following are about
+	rejection       string // why the instance uses an earlier spec
+	ignored         string // settings of the loaded spec that are not in effect
 }
 
 // invalidate discards the results that do not survive a restart of PostgreSQL.
-func (s *settingsStatus) invalidate() { s.pendingRestart, s.appliedRevision = nil, 0 }
+func (s *settingsStatus) invalidate() {
+	*s = settingsStatus{
+		generation: s.generation + 1, vacuumBlocker: s.vacuumBlocker, collationMismatches: s.collationMismatches,
+	}
+}
+
+// recordWrite records the results of configurator.apply for a revision of the spec.
+func (s *settingsStatus) recordWrite(revision uint64, rejected, err error) {
+	if revision != s.checkedRevision {
+		s.checkedRevision, s.ignored = revision, ""
+	}
+	if model.CodeOf(err) == model.CodeInvalid { // there is no earlier spec
+		rejected = err
+	}
+	if s.rejection = ""; rejected != nil {
+		s.rejection = shorten(rejected.Error())
+	}
+}
+
+func (s *settingsStatus) report() ha.Settings {
+	r := ha.Settings{RestartHeld: s.restartHeld, LimitsRaised: s.limitsRaised, Error: cmp.Or(s.rejection, s.ignored)}
+	if r.Error != "" {
+		r.Revision = s.checkedRevision
+	}
+	return r
+}
 
 // settingsAuditor compares the running PostgreSQL with its configuration files and certificate.
 type settingsAuditor struct {
@@ -31,6 +66,7 @@ type settingsAuditor struct {
 	pass    *reconcilePass
 	state   *stateStore
 	trial   *specTrial
+	config  *configurator
 	secrets *secretWriter
 
 	reportedDeviations string
@@ -38,40 +74,71 @@ type settingsAuditor struct {
 
 // Reconcile verifies in an audit pass that PostgreSQL has loaded the spec, and reloads it if not.
 func (a *settingsAuditor) Reconcile(ctx context.Context, _ node.Task) error {
+	if err := a.trial.save(); err != nil { // a full disk must not end the pass
+		a.log.Warn("failed to record the spec that PostgreSQL started with; will retry", "error", err)
+	}
 	if !a.pass.audit {
 		return nil
 	}
+	_, _, written := a.trial.current()
 	loaded, err := a.pg.ConfigLoaded(ctx)
+	if err == nil && loaded {
+		err = a.checkParameters(ctx, written)
+	}
 	if err == nil {
 		err = errors.Join(a.audit(ctx), a.secrets.reloadCertificate(ctx))
 	}
 	a.pass.specLoaded = a.pass.specLoaded && loaded
-	switch {
-	case err != nil:
-		return err
-	case !loaded: // the reload is in progress or was never requested
+	if err == nil && !loaded { // the reload is in progress or was never requested
 		return a.pg.Reload(ctx)
-	case a.pass.specLoaded:
-		return a.recordEffectiveSpec()
 	}
-	return nil
+	return err
 }
 
-// audit refreshes the settingsStatus and reports manual changes to settings that pgctl manages.
-func (a *settingsAuditor) audit(ctx context.Context) error {
+// checkParameters finds the parameters of the loaded files that are not in effect. Once none of the spec's changes
+// awaits a restart, it marks the spec as effective.
+func (a *settingsAuditor) checkParameters(ctx context.Context, written *rendering) error {
+	ignored, err := a.pg.IgnoredSettings(ctx, model.ChangedParameters(nil, written.declared.Parameters))
+	if err != nil {
+		return err
+	}
 	pending, err := a.pg.PendingRestart(ctx)
 	if err != nil {
 		return err
 	}
-	deviations, err := a.pg.AuditSettings(ctx)
-	if err != nil {
-		return err
-	}
-	lowered := false
+	var lowered bool
+	var unannounced []string
 	if len(pending) > 0 {
 		if lowered, err = a.pg.PendingLimitDecrease(ctx); err != nil {
 			return err
 		}
+		changed, err := a.config.changedSinceStart()
+		if err != nil {
+			return err
+		}
+		for _, name := range pending {
+			if name = strings.ToLower(name); !slices.Contains(changed, name) {
+				unannounced = append(unannounced, name)
+			}
+		}
+	}
+	a.trial.swapUntried(unannounced)
+	announced := len(pending) > len(unannounced)
+	a.pass.update(func(s *settingsStatus) {
+		s.pendingRestart, s.restartInPlace, s.restartHeld = pending, lowered, len(pending) > 0 && !announced
+		s.limitsRaised, s.ignored = written.limitsRaised, shorten(strings.Join(ignored, "; "))
+	})
+	if announced || !a.pass.specLoaded {
+		return nil
+	}
+	return a.trial.markEffective(&written.actual)
+}
+
+// audit refreshes the rest of the settingsStatus and reports manual changes to settings that pgctl manages.
+func (a *settingsAuditor) audit(ctx context.Context) error {
+	deviations, err := a.pg.AuditSettings(ctx)
+	if err != nil {
+		return err
 	}
 	slot, err := a.pg.SlotBlockingVacuum(ctx, maxSlotXminAge)
 	if err != nil {
@@ -81,28 +148,11 @@ func (a *settingsAuditor) audit(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	a.state.locked(func(st *protocolState) {
-		s := &st.settings
-		s.pendingRestart, s.restartInPlace, s.vacuumBlocker, s.collationMismatches = pending, lowered, slot, mismatches
-	})
+	a.pass.update(func(s *settingsStatus) { s.vacuumBlocker, s.collationMismatches = slot, mismatches })
 	text := strings.Join(deviations, "; ")
 	if text != "" && text != a.reportedDeviations {
 		a.eventf(model.SeverityWarning, "settings.guarded", "reverting changes to settings managed by pgctl: %s", text)
 	}
 	a.reportedDeviations = text
 	return nil
-}
-
-// recordEffectiveSpec marks the loaded spec as effective once none of its settings needs a restart.
-func (a *settingsAuditor) recordEffectiveSpec() error {
-	var loaded, effective *model.ClusterSpec
-	var pending bool
-	a.state.locked(func(st *protocolState) {
-		loaded, effective = a.trial.lastGood()
-		pending = len(st.settings.pendingRestart) > 0
-	})
-	if pending || loaded == nil || sameSpec(loaded, effective) {
-		return nil
-	}
-	return a.trial.markEffective(loaded)
 }

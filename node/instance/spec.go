@@ -1,34 +1,38 @@
 package instance
 
 import (
-	"os"
+	"cmp"
+	"errors"
+	"maps"
 	"reflect"
+	"strings"
 	"sync"
 
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// maxFailedStarts is the number of consecutive failed starts after which the previous spec is tried. A single failure
-// may be caused by the OOM killer.
-const maxFailedStarts = 2
-
 // specTrial tracks which specs PostgreSQL can run with, so that a bad spec does not keep an instance down.
 //
-// Most errors show when the configuration files are validated; the instance then keeps the spec it loaded last. Some,
-// such as a missing preload library, show only at startup. After maxFailedStarts the instance is started with the last
-// spec that was fully in effect, and if that succeeds, the new spec is recorded as rejected.
+// Most errors show when the configuration files are validated; the instance then keeps the spec it loaded last. Some
+// show only at startup, such as a max_prepared_transactions that is too low for the data. The instance is then started
+// with earlier parameters. If that succeeds, the declared ones are rejected, and rollbackReconciler withdraws them from
+// the whole cluster.
 type specTrial struct {
-	dir     stateDir
-	cluster string
+	dir stateDir
 
-	mu           sync.Mutex
-	loaded       *model.ClusterSpec // last spec that a running, open PostgreSQL loaded
-	effective    *model.ClusterSpec // last spec that was loaded with no restart pending
-	written      *model.ClusterSpec // spec that the configuration files were rendered from
-	suspect      *rejection         // spec of the latest failed starts
-	failedStarts int                // consecutive failed starts with suspect
-	rejected     *rejection         // a suspect without which PostgreSQL did start
-	onFallback   bool               // the instance uses an older spec than the current one
+	mu        sync.Mutex
+	loaded    *model.ClusterSpec // last spec that a running, open PostgreSQL loaded
+	effective *model.ClusterSpec // last spec that was loaded with none of its changes awaiting a restart
+	started   *model.ClusterSpec // spec that the latest postmaster to accept connections was started with
+	rejected  *rejection         // a spec that failed to start, whereas the parameters of started succeeded
+	unsaved   bool               // started or rejected differ from their files
+
+	pid      int        // of that postmaster
+	written  *rendering // what the configuration files contain
+	atStart  *rendering // what they contained when no postmaster ran; nil once the next one has succeeded or failed
+	suspect  *rejection // a spec that failed to start, while fallback is being tried
+	fallback map[string]string
+	untried  []string // settings that await a restart although the spec has not changed them
 }
 
 // rejection is a spec that PostgreSQL fails to start with, and the error of that start.
@@ -37,142 +41,194 @@ type rejection struct {
 	reason string
 }
 
+// concerns reports whether r is about the parameters of spec. r may be nil.
+func (r *rejection) concerns(spec *model.ClusterSpec) bool {
+	return r != nil && maps.Equal(r.spec.Parameters, spec.Parameters)
+}
+
+// rendering is the origin of a set of configuration files.
+type rendering struct {
+	declared model.ClusterSpec
+	// actual is declared with the parameters that are in the files. A standby's limits are raised to its primary's, so
+	// its start proves nothing about the declared ones.
+	actual       model.ClusterSpec
+	isFallback   bool // actual has earlier parameters, because the declared ones failed to start
+	limitsRaised bool
+}
+
 func sameSpec(a, b *model.ClusterSpec) bool { return a != nil && b != nil && reflect.DeepEqual(*a, *b) }
 
-func loadSpecTrial(dir stateDir, cluster string) (t *specTrial, err error) {
-	t = &specTrial{dir: dir, cluster: cluster}
-	if t.loaded, err = dir.loadSpec(loadedSpecFile); err != nil {
-		return nil, err
-	}
-	if t.effective, err = dir.loadSpec(effectiveSpecFile); err != nil {
-		return nil, err
-	}
-	if t.rejected, err = dir.loadRejection(); err != nil {
-		return nil, err
-	}
-	return t, nil
+// loadSpecTrial reads the state files. pid is the running postmaster, or 0.
+func loadSpecTrial(dir stateDir, pid int) (*specTrial, error) {
+	t := &specTrial{dir: dir, pid: pid}
+	var errs [4]error
+	t.loaded, errs[0] = dir.loadSpec(loadedSpecFile)
+	t.effective, errs[1] = dir.loadSpec(effectiveSpecFile)
+	t.started, errs[2] = dir.loadSpec(startedSpecFile)
+	t.rejected, errs[3] = dir.loadRejection()
+	t.started = cmp.Or(t.started, t.effective) // earlier versions did not record it
+	return t, cmp.Or(errs[:]...)
 }
 
-// check returns an error if PostgreSQL fails to start with spec and there is another spec to fall back to.
-func (t *specTrial) check(spec *model.ClusterSpec) error {
+// choose returns what to render for spec. The error is the reason if that has other parameters.
+func (t *specTrial) choose(spec model.ClusterSpec) (rendering, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.checkLocked(spec)
-}
-
-func (t *specTrial) checkLocked(spec *model.ClusterSpec) error {
-	r := t.rejected
-	if t.suspect != nil && t.failedStarts >= maxFailedStarts && sameSpec(spec, &t.suspect.spec) {
-		r = t.suspect
+	r := rendering{declared: spec, actual: spec}
+	var cause *rejection
+	switch {
+	case t.suspect.concerns(&spec):
+		cause, r.actual.Parameters = t.suspect, t.fallback
+	case t.rejected.concerns(&spec) && t.started != nil:
+		cause, r.actual.Parameters = t.rejected, t.started.Parameters
+	default:
+		return r, nil
 	}
-	if r == nil || t.effective == nil || !sameSpec(spec, &r.spec) || sameSpec(spec, t.effective) {
-		return nil
+	r.isFallback = true
+	return r, model.Errorf(model.CodeInvalid,
+		"PostgreSQL fails to start with the declared parameters and keeps using earlier ones: %s", cause.reason)
+}
+
+// forgetUnless drops a rejection that is not about the current spec, so that declaring its parameters again retries
+// them.
+func (t *specTrial) forgetUnless(current *model.ClusterSpec) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.rejected != nil && !t.rejected.concerns(current) {
+		t.rejected, t.unsaved = nil, true
 	}
-	return model.Errorf(model.CodeInvalid,
-		"PostgreSQL fails to start with the current spec and keeps using the previous one: %s", r.reason).
-		WithHint("correct the manifest, or fix the cause and run pgctl restart %s", t.cluster)
 }
 
-// fallBack returns the spec to render in place of bad, and the stored spec that it is based on. The base is nil if
-// there is nothing to fall back to.
-func (t *specTrial) fallBack(bad *model.ClusterSpec) (spec model.ClusterSpec, base *model.ClusterSpec) {
+// rejectionOf returns why PostgreSQL does not start with the parameters of spec, and the parameters with which it did.
+// The reason is empty if spec was not rejected.
+func (t *specTrial) rejectionOf(spec *model.ClusterSpec) (reason string, working map[string]string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.loaded == nil {
-		return spec, nil
+	if !t.rejected.concerns(spec) || t.started == nil {
+		return "", nil
 	}
-	t.onFallback = true
-	if t.checkLocked(bad) == nil && t.checkLocked(t.loaded) == nil {
-		return *t.loaded, t.loaded
+	return t.rejected.reason, t.started.Parameters
+}
+
+// current returns the loaded and the started spec, and the origin of the files. Each may be nil.
+func (t *specTrial) current() (loaded, started *model.ClusterSpec, written *rendering) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.loaded, t.started, t.written
+}
+
+func (t *specTrial) markWritten(r *rendering, running bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.written = r; !running {
+		t.atStart = r
 	}
-	// The loaded spec may never have been through a start. Keep only its access rules, so that revoked access
-	// stays revoked.
-	spec = *t.effective
-	spec.HBA, spec.AllowedSources = t.loaded.HBA, t.loaded.AllowedSources
-	return spec, t.effective
-}
-
-// endFallback records that the current spec was written, and reports whether it differs from the one loaded last.
-func (t *specTrial) endFallback(spec *model.ClusterSpec) (isNew bool) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.onFallback = false
-	return !sameSpec(spec, t.loaded)
-}
-
-func (t *specTrial) usesFallback() bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.onFallback
-}
-
-// lastGood returns the last loaded and the last effective spec. Either may be nil.
-func (t *specTrial) lastGood() (loaded, effective *model.ClusterSpec) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.loaded, t.effective
-}
-
-func (t *specTrial) markWritten(spec *model.ClusterSpec) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.written = spec
 }
 
 func (t *specTrial) markLoaded(spec *model.ClusterSpec) error {
-	if err := t.dir.saveSpec(loadedSpecFile, spec); err != nil {
-		return err
-	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.loaded = spec
-	return nil
+	return t.replace(&t.loaded, loadedSpecFile, spec)
 }
 
-// markEffective makes spec the fallback for failed starts and clears any rejection.
+// markEffective makes spec the fallback for a failed start with later changes.
 func (t *specTrial) markEffective(spec *model.ClusterSpec) error {
-	if err := t.dir.saveSpec(effectiveSpecFile, spec); err != nil {
+	return t.replace(&t.effective, effectiveSpecFile, spec)
+}
+
+// replace saves spec and then assigns it to field, unless they are equal.
+func (t *specTrial) replace(field **model.ClusterSpec, file string, spec *model.ClusterSpec) error {
+	t.mu.Lock()
+	same := sameSpec(*field, spec)
+	t.mu.Unlock()
+	if same {
+		return nil
+	}
+	if err := t.dir.saveSpec(file, spec); err != nil {
 		return err
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.effective, t.rejected = spec, nil
-	if err := os.Remove(t.dir.path(rejectedSpecFile)); !os.IsNotExist(err) {
-		return err
-	}
+	*field = spec
 	return nil
 }
 
-// startFailed counts a failed start against the spec in the configuration files.
-func (t *specTrial) startFailed(err error) {
+// swapUntried replaces the untried settings and returns the previous ones.
+func (t *specTrial) swapUntried(names []string) (previous []string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	switch {
-	case t.written == nil || sameSpec(t.written, t.effective): // the spec is not the cause
-		t.suspect, t.failedStarts = nil, 0
-	case t.suspect != nil && sameSpec(t.written, &t.suspect.spec):
-		t.failedStarts++
-	default:
-		t.suspect, t.failedStarts = &rejection{spec: *t.written, reason: err.Error()}, 1
-	}
+	previous, t.untried = t.untried, names
+	return previous
 }
 
-// markRunning records that PostgreSQL accepts connections. If that took the fallback, the suspect is rejected. An
-// error means that the rejection holds only until the daemon restarts.
-func (t *specTrial) markRunning() (err error) {
+// startFailed records that PostgreSQL exited during startup. It reports whether there are other parameters to try.
+func (t *specTrial) startFailed(err error) (retry bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.suspect != nil && t.failedStarts >= maxFailedStarts && sameSpec(t.written, t.effective) {
-		t.rejected = t.suspect
-		err = t.dir.saveRejection(t.rejected)
+	failed, suspect := cmp.Or(t.atStart, t.written), t.suspect
+	t.atStart, t.suspect = nil, nil
+	if failed == nil || t.started == nil || maps.Equal(failed.actual.Parameters, t.started.Parameters) {
+		return false // the parameters are not the cause
 	}
-	t.suspect, t.failedStarts = nil, 0
+	if !failed.isFallback && t.effective != nil && !maps.Equal(failed.actual.Parameters, t.effective.Parameters) {
+		t.fallback = t.effective.Parameters // undo the change that is being rolled out
+	} else {
+		// The remaining changes were reloaded, perhaps months ago. A start can fail for many other reasons, so undo
+		// only those that PostgreSQL names.
+		t.fallback = revertNamed(failed.actual.Parameters, t.started.Parameters, err.Error())
+	}
+	if maps.Equal(t.fallback, failed.actual.Parameters) {
+		return false
+	}
+	if !suspect.concerns(&failed.declared) {
+		suspect = &rejection{spec: failed.declared, reason: err.Error()}
+	}
+	t.suspect = suspect
+	return true
+}
+
+// revertNamed returns a copy of parameters in which those that message mentions are as in earlier.
+func revertNamed(parameters, earlier map[string]string, message string) map[string]string {
+	reverted, message := map[string]string{}, strings.ToLower(message)
+	for name, value := range parameters {
+		if !strings.Contains(message, strings.ToLower(name)) {
+			reverted[name] = value
+		}
+	}
+	for name, value := range earlier {
+		if strings.Contains(message, strings.ToLower(name)) {
+			reverted[name] = value
+		}
+	}
+	return reverted
+}
+
+// markRunning records that the postmaster pid accepts connections. If it needed the fallback, the suspect is rejected.
+// It does no I/O; see save.
+func (t *specTrial) markRunning(pid int) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	r := cmp.Or(t.atStart, t.written)
+	if pid == t.pid || r == nil {
+		return
+	}
+	if r.isFallback && t.suspect != nil {
+		t.rejected, t.unsaved = t.suspect, true
+	}
+	t.unsaved = t.unsaved || !sameSpec(t.started, &r.actual)
+	t.pid, t.started, t.atStart, t.suspect, t.untried = pid, &r.actual, nil, nil, nil
+}
+
+// save writes started and rejected if they have changed. Calls must not overlap.
+func (t *specTrial) save() error {
+	t.mu.Lock()
+	started, rejected, unsaved := t.started, t.rejected, t.unsaved
+	t.unsaved = false
+	t.mu.Unlock()
+	if !unsaved || started == nil {
+		return nil
+	}
+	err := errors.Join(t.dir.saveSpec(startedSpecFile, started), t.dir.saveRejection(rejected))
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.unsaved = t.unsaved || err != nil
 	return err
-}
-
-// reset forgets all failures, so that the next start tries the current spec.
-func (t *specTrial) reset() {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.written, t.suspect, t.failedStarts, t.rejected, t.onFallback = nil, nil, 0, nil, false
 }

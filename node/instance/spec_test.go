@@ -3,7 +3,6 @@ package instance
 import (
 	"context"
 	"fmt"
-	"strings"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
@@ -33,77 +32,6 @@ func TestRejectedSpecDoesNotBlockSteps(t *testing.T) {
 	}
 	if err := s.config.update(b.ctx, func(rc *runtimeConfig) { rc.Open = true }); err != nil {
 		t.Errorf("open: %v", err)
-	}
-}
-
-// A missing preload library is detected only at startup. The instance keeps the previous spec, across daemon
-// restarts, until the cause is fixed or the spec changes.
-func TestSpecFallbackAfterFailedStarts(t *testing.T) {
-	b := newFixture(t)
-	s := b.start(false)
-	reconcile := func() string {
-		t.Helper()
-		b.task.Cluster.Revision++
-		s.cluster.update(b.task)
-		auditor := &settingsAuditor{env: s.env, state: s.state, trial: s.trial}
-		refused, err := s.config.apply(b.ctx)
-		if err == nil {
-			err = s.pg.AwaitConfigLoaded(b.ctx)
-		}
-		if err == nil {
-			err = auditor.audit(b.ctx)
-		}
-		if err == nil && refused == nil {
-			err = auditor.recordEffectiveSpec()
-		}
-		b.must(err)
-		if o := s.Observe(b.ctx); o.SpecRejected != (refused != nil) {
-			t.Errorf("observed rejection = %v, but apply returned %v", o.SpecRejected, refused)
-		}
-		return fmt.Sprint(refused)
-	}
-	restart := func() (failed int) {
-		t.Helper()
-		b.do(s, ha.Step{Action: ha.Restart, Timeout: ha.FailoverStopTimeout})
-		task := b.task
-		task.Step = ha.Step{Action: ha.Start}
-		for err := s.Do(b.ctx, task); err != nil; err = s.Do(b.ctx, task) {
-			if failed++; failed == 5 {
-				t.Fatalf("start keeps failing: %v", err)
-			}
-		}
-		if o := s.Observe(b.ctx); o.State != ha.Running {
-			t.Fatalf("state = %s, want running", o.State)
-		}
-		return failed
-	}
-	setParameters := func(parameters map[string]string) {
-		b.task.Cluster.Spec.Parameters = parameters
-	}
-	none := fmt.Sprint(error(nil))
-	if err := s.config.update(b.ctx, func(rc *runtimeConfig) { rc.Open = true }); err != nil {
-		t.Fatal(err)
-	}
-	if got := reconcile(); got != none {
-		t.Fatal(got)
-	}
-	setParameters(map[string]string{"shared_preload_libraries": "pg_stat_statments", "work_mem": "7MB"})
-	if got := reconcile(); got != none {
-		t.Fatalf("spec rejected before a restart: %s", got)
-	}
-	if failed := restart(); failed != maxFailedStarts {
-		t.Errorf("%d starts failed", failed)
-	}
-	s = b.open()
-	if got := reconcile(); !strings.Contains(got, "pg_stat_statments") || b.show(s, "work_mem") != "4MB" {
-		t.Errorf("rejection = %q, work_mem = %s", got, b.show(s, "work_mem"))
-	}
-	if failed := restart(); failed != maxFailedStarts { // a requested restart retries the spec
-		t.Errorf("second restart: %d starts failed", failed)
-	}
-	setParameters(map[string]string{"work_mem": "8MB"})
-	if got := reconcile(); got != none || b.show(s, "work_mem") != "8MB" {
-		t.Errorf("corrected spec: rejection = %s, work_mem = %s", got, b.show(s, "work_mem"))
 	}
 }
 

@@ -18,6 +18,7 @@ const pollInterval = 5 * time.Millisecond
 // startSteps starts PostgreSQL.
 type startSteps struct {
 	env
+	state     *stateStore
 	config    *configurator
 	trial     *specTrial
 	secrets   *secretWriter
@@ -33,14 +34,37 @@ func (s *startSteps) start(ctx context.Context, task node.Task) error {
 	if observed := &task.View.Postgres; observed.Crashed && observed.StandbySignal {
 		s.createMissingTablespace(ctx)
 	}
+	s.state.locked(func(st *protocolState) { st.settings.invalidate() })
 	err := s.configureAndStart(ctx, task)
-	if _, exited := errors.AsType[*control.StartupError](err); exited && !s.pg.IsHostError(err) {
-		s.trial.startFailed(err)
+	// Fall back within this step. A failed step of a primary causes a failover, to an instance with the same spec.
+	for exitedDuringStartup(err) && (s.undoAlterSystem(err) || s.trial.startFailed(err)) {
+		s.log.Warn("PostgreSQL failed to start; trying earlier parameters", "error", err)
+		err = s.configureAndStart(ctx, task)
 	}
 	if err != nil {
 		s.dataDir.invalidate() // the directory may have been replaced
 	}
 	return err
+}
+
+// undoAlterSystem resets the parameters that ALTER SYSTEM has changed and PostgreSQL has never started with. It reports
+// whether there were any.
+func (s *startSteps) undoAlterSystem(cause error) bool {
+	names := s.trial.swapUntried(nil)
+	if len(names) == 0 {
+		return false
+	}
+	changed, err := s.pg.ResetAlterSystem(names)
+	if err != nil || !changed {
+		return false // the start reports its own error
+	}
+	s.pg.OnRepair("undid ALTER SYSTEM after a failed start: " + cause.Error())
+	return true
+}
+
+func exitedDuringStartup(err error) bool {
+	_, exited := errors.AsType[*control.StartupError](err)
+	return exited
 }
 
 // createMissingTablespace lets a standby replay a CREATE TABLESPACE whose directory exists only on the primary's
@@ -56,7 +80,7 @@ func (s *startSteps) createMissingTablespace(ctx context.Context) {
 }
 
 func (s *startSteps) configureAndStart(ctx context.Context, task node.Task) error {
-	if err := s.startup.earlyExit(); err != nil {
+	if err := s.startup.earlyExit(s.state.snapshot().runtime.Started); err != nil {
 		return err
 	}
 	if _, err := s.secrets.write(ctx); err != nil {

@@ -25,9 +25,10 @@ type startupTracker struct {
 }
 
 // earlyExit returns the error of a previous start that appeared to succeed. The start step does not wait for a
-// standby to accept connections, so its exit is noticed only at the next start.
-func (t *startupTracker) earlyExit() error {
-	if t.starting.Swap(false) {
+// standby to accept connections, so its exit is noticed only at the next start. crashed is false if pgctl has
+// stopped PostgreSQL since.
+func (t *startupTracker) earlyExit(crashed bool) error {
+	if t.starting.Swap(false) && crashed {
 		return t.pg.StartupFailure()
 	}
 	return nil

@@ -19,6 +19,7 @@ const (
 	runtimeFile       = "posture.json"     // runtimeRecord
 	loadedSpecFile    = "declaration.json" // specRecord of specTrial.loaded
 	effectiveSpecFile = "settled.json"     // specRecord of specTrial.effective
+	startedSpecFile   = "started.json"     // specRecord of specTrial.started
 	rejectedSpecFile  = "refused.json"     // rejectionRecord
 
 	localFormat = 1 // version of localFile
@@ -216,7 +217,11 @@ type rejectionRecord struct {
 	Reason string     `json:"why"`
 }
 
+// saveRejection removes the file if r is nil.
 func (d stateDir) saveRejection(r *rejection) error {
+	if r == nil {
+		return os.RemoveAll(d.path(rejectedSpecFile))
+	}
 	return d.save(rejectedSpecFile, rejectionRecord{Spec: newSpecRecord(&r.spec), Reason: r.reason})
 }
 

@@ -34,7 +34,7 @@ func (f stateFiles) save(t *testing.T) stateDir {
 func (f stateFiles) checkLoadedFrom(t *testing.T, d stateDir) {
 	t.Helper()
 	state, stateErr := loadStateStore(d, model.Instance{})
-	trial, trialErr := loadSpecTrial(d, "shop")
+	trial, trialErr := loadSpecTrial(d, 0)
 	if err := errors.Join(stateErr, trialErr); err != nil {
 		t.Fatal(err)
 	}

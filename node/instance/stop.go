@@ -15,7 +15,6 @@ type stopSteps struct {
 	env
 	state  *stateStore
 	config *configurator
-	trial  *specTrial
 	guard  *leaseGuard
 	gate   *clientGate
 }
@@ -134,10 +133,7 @@ func (s *stopSteps) checkpoint(ctx context.Context) {
 // restart stops PostgreSQL for a requested restart; an ordinary start step follows. The request is marked as done
 // first, so that an instance that fails to come back is not stopped repeatedly.
 func (s *stopSteps) restart(ctx context.Context, task node.Task) error {
-	s.state.locked(func(st *protocolState) {
-		st.settings.invalidate() // stale pending settings would trigger another restart
-		s.trial.reset()          // the operator may have fixed the cause of a rejection
-	})
+	s.state.locked(func(st *protocolState) { st.settings.invalidate() }) // or they would trigger another restart
 	if err := s.state.updateLocal(func(l *ha.Local) { l.Restarted = task.View.Self.Restart }); err != nil {
 		return err
 	}

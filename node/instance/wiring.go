@@ -73,7 +73,8 @@ func openComponents(deps Deps, self model.Instance, cluster model.Cluster) (*com
 	if c.state, err = loadStateStore(stateDir(pg.Dir()), self); err != nil {
 		return nil, err
 	}
-	if c.trial, err = loadSpecTrial(stateDir(pg.Dir()), self.Cluster); err != nil {
+	pid, _, _, _ := processes.Find(pg.PGData())
+	if c.trial, err = loadSpecTrial(stateDir(pg.Dir()), pid); err != nil {
 		return nil, err
 	}
 	if owner := c.state.snapshot().local.Incarnation; owner != "" && owner != self.Incarnation {
@@ -109,10 +110,10 @@ func (c *components) connect(deps Deps, walLimit string) {
 	c.executor = &executor{
 		pg: c.pg, startup: c.startup, slots: c.slots, guard: c.guard, bootstrap: bootstrap, access: c.access,
 		starter: &startSteps{
-			env: c.env, config: c.config, trial: c.trial, secrets: c.secrets, dataDir: c.dataDir,
+			env: c.env, state: c.state, config: c.config, trial: c.trial, secrets: c.secrets, dataDir: c.dataDir,
 			startup: c.startup, bootstrap: bootstrap, access: c.access,
 		},
-		stopper: &stopSteps{env: c.env, state: c.state, config: c.config, trial: c.trial, guard: c.guard, gate: c.gate},
+		stopper: &stopSteps{env: c.env, state: c.state, config: c.config, guard: c.guard, gate: c.gate},
 		standby: &standbySteps{env: c.env, state: c.state, config: c.config, startup: c.startup},
 		primary: &primarySteps{
 			env: c.env, state: c.state, cluster: c.cluster, config: c.config, guard: c.guard, archiver: c.archiver,
@@ -126,6 +127,6 @@ func newManager(deps Deps, c *components) *manager {
 		pg: c.pg, cluster: c.cluster, state: c.state, gate: c.gate, observer: c.observer, executor: c.executor,
 		prober:     &prober{pg: c.pg, state: c.state},
 		ordered:    orderedReconcilers(deps, c),
-		background: newBackgroundRunner(c.env, backgroundReconcilers(deps)),
+		background: newBackgroundRunner(c.env, append(backgroundReconcilers(deps), rollbackReconciler(deps, c))),
 	}
 }

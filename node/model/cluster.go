@@ -25,6 +25,8 @@ type Cluster struct {
 	// VirtualIPs are allocated by the Raft leader. VirtualIPError explains why any that the spec asks for is missing.
 	VirtualIPs     []VirtualIP `json:"virtualIPs,omitempty"`
 	VirtualIPError string      `json:"virtualIPError,omitempty"`
+
+	Rollback *Rollback `json:"rollback,omitempty"` // non-nil from a rollback of Spec.Parameters to the next change
 }
 
 // Deletion marks a deleted cluster that can still be restored with "pgctl undelete".

@@ -947,6 +947,7 @@ components:
         replicaPoolerPort: {type: integer}
         virtualIPs: {type: array, items: {$ref: '#/components/schemas/VirtualIP'}}
         virtualIPError: {type: string, description: why a requested virtual IP is missing}
+        rollback: {$ref: '#/components/schemas/Rollback'}
     ClusterDetail:
       type: object
       required: [index, ageMs, cluster, instances, manifest]
@@ -964,6 +965,7 @@ components:
         name: {type: string}
         action: {type: string, enum: [create, change, none]}
         changes: {type: array, items: {$ref: '#/components/schemas/Change'}}
+        drift: {type: array, items: {type: string}, description: where the instances differ from the stored spec}
         warnings: {type: array, items: {type: string}}
         revision: {type: integer}
     ClusterSpec:
@@ -1192,6 +1194,11 @@ components:
         pendingRestart: {type: array, items: {type: string}}
         restarted: {type: integer}
         appliedRevision: {type: integer}
+        restartHeld: {type: boolean, description: the pending restart waits for an operator}
+        limitsRaised: {type: boolean, description: a standby keeps the higher limits of its primary}
+        specError: {type: string, description: why the spec or some of its parameters cannot take effect}
+        specErrorRevision: {type: integer}
+        lastError: {type: string, description: why the last attempt to create or start PostgreSQL failed}
         guardArmed: {type: boolean}
         diskFull: {type: boolean}
         guardError: {type: string}
@@ -1308,6 +1315,16 @@ components:
         host: {type: string}
         waitingFor: {type: array, items: {$ref: '#/components/schemas/InstanceRef'}}
         hint: {type: string}
+        drift: {type: boolean, description: the settings of an instance differ from the spec}
+        needsOperator: {type: boolean, description: waiting does not resolve the problem}
+    Rollback:
+      type: object
+      description: A change of parameters that was undone because an instance failed to start with it. Read-only.
+      required: [parameters, instance, reason]
+      properties:
+        parameters: {type: array, items: {type: string}}
+        instance: {type: string}
+        reason: {type: string}
     RecoverRequest:
       type: object
       required: [lost]

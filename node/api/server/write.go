@@ -115,7 +115,7 @@ func fileName(name string) string {
 func (s *server) plan(r *http.Request, state State, desired *model.Cluster) (api.ClusterPlan, error) {
 	out := api.ClusterPlan{Name: desired.Name, Action: api.ActionCreate}
 	current, exists := state.Cluster(desired.Name)
-	desired.Port, desired.Revision = 0, 0
+	desired.Port, desired.Revision, desired.Rollback = 0, 0, nil
 	if exists {
 		if err := checkNamespace(current, desired); err != nil {
 			return out, err
@@ -140,7 +140,20 @@ func (s *server) plan(r *http.Request, state State, desired *model.Cluster) (api
 	if exists && len(plan.Changes) == 0 {
 		out.Action = api.ActionNone
 	}
+	if exists {
+		out.Drift = drift(s.clusterStatus(state, current))
+	}
 	return out, nil
+}
+
+// drift describes the problems of a cluster that are differences between its instances and its spec.
+func drift(status api.ClusterStatus) (all []string) {
+	for _, p := range status.Problems {
+		if p.Drift {
+			all = append(all, p.Message+": "+p.Reason)
+		}
+	}
+	return all
 }
 
 // putCluster creates or replaces a cluster, provided that the revision in the body is current.

@@ -61,6 +61,7 @@ func Render(s Settings) (Files, error) {
 		return Files{}, err
 	}
 	f := Files{HBA: hba, Ident: s.ident()}
+	f.Declared = model.ChangedParameters(nil, s.Parameters)
 	var b strings.Builder
 	b.WriteString(Header)
 	for _, name := range slices.Sorted(maps.Keys(values)) {
@@ -87,19 +88,12 @@ func (s Settings) parameters() (map[string]string, error) {
 		values["min_wal_size"] = fmt.Sprintf("%dMB", 5*s.WALSegmentMB)
 		values["max_wal_size"] = fmt.Sprintf("%dMB", 64*s.WALSegmentMB)
 	}
-	for name, value := range s.Parameters {
+	for name, value := range RaiseLimits(s.Parameters, s.PrimaryLimits) {
 		name = strings.ToLower(name)
 		if err := checkValue(name, value); err != nil {
 			return nil, err
 		}
 		values[name] = value
-	}
-	for _, name := range HotStandbyLimits {
-		value, set := values[name]
-		n, err := strconv.ParseInt(strings.TrimSpace(or(value, strconv.Itoa(builtinLimits[name]))), 0, 32)
-		if err == nil && (set || int(n) < s.PrimaryLimits[name]) { // leave other syntax to PostgreSQL
-			values[name] = strconv.Itoa(max(int(n), s.PrimaryLimits[name]))
-		}
 	}
 	maps.Copy(values, s.managedSettings())
 	maps.Copy(values, logSettings(values["log_destination"]))

@@ -65,6 +65,8 @@ type Files struct {
 	Conf  string // postgresql.conf
 	HBA   string // pg_hba.conf
 	Ident string // pg_ident.conf
+
+	Declared []string // names of the user's parameters, in lower case; ALTER SYSTEM must not override them
 }
 
 // Checksum returns a hash of all three files, excluding the pgctl.config line in which Render records it.

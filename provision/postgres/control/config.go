@@ -27,14 +27,14 @@ const (
 	autoName  = "postgresql.auto.conf"
 )
 
-// WriteFiles validates f with PostgreSQL's parser, installs it durably, and strips managed parameters from
-// postgresql.auto.conf. It reports whether anything changed, in which case a running instance needs a Reload.
+// WriteFiles validates f with PostgreSQL's parser, installs it durably, and strips managed and declared parameters
+// from postgresql.auto.conf. It reports whether anything changed, in which case a running instance needs a Reload.
 // If PostgreSQL rejects a line, the old files stay in place and the error has model.CodeInvalid.
 func (i *Instance) WriteFiles(ctx context.Context, f config.Files) (bool, error) {
 	if ok, err := i.Exists(""); err != nil || !ok {
 		return false, errors.Join(err, i.errIfAbsent(ok))
 	}
-	stripped, err := i.stripAuto()
+	stripped, err := i.stripAuto(f.Declared...)
 	if err != nil || i.hasFiles(f) {
 		return stripped, err
 	}
@@ -171,8 +171,12 @@ func (i *Instance) writeHBA(ctx context.Context, f config.Files) error {
 var autoLine = regexp.MustCompile(
 	`^\s*(?:([A-Za-z_][A-Za-z0-9_.$]*)\s*(?:=\s*|\s)(?:'(?:[^'\\]|''|\\.)*'|[^'\s#]+)\s*)?(?:#.*)?$`)
 
+// ResetAlterSystem removes the named parameters (in lower case) from postgresql.auto.conf, and reports whether the
+// file changed.
+func (i *Instance) ResetAlterSystem(names []string) (bool, error) { return i.stripAuto(names...) }
+
 // stripAuto applies stripGuarded to postgresql.auto.conf and reports whether the file changed.
-func (i *Instance) stripAuto() (bool, error) {
+func (i *Instance) stripAuto(also ...string) (bool, error) {
 	text, err := ReadRegularFile(i.file(autoName))
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
@@ -180,7 +184,7 @@ func (i *Instance) stripAuto() (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	kept, stripped := stripGuarded(string(text))
+	kept, stripped := stripGuarded(string(text), also)
 	if len(stripped) == 0 {
 		return false, nil
 	}
@@ -189,14 +193,17 @@ func (i *Instance) stripAuto() (bool, error) {
 	return true, err
 }
 
-// stripGuarded removes managed parameters, forbidden values and malformed lines, and lists what it removed.
-func stripGuarded(text string) (kept string, stripped []string) {
+// stripGuarded removes managed parameters, those in also, forbidden values and malformed lines. It lists what it
+// removed.
+func stripGuarded(text string, also []string) (kept string, stripped []string) {
 	for line := range strings.Lines(text) {
 		m := autoLine.FindStringSubmatch(strings.TrimSpace(line))
 		switch {
 		case m == nil:
 			stripped = append(stripped, "a malformed line") // not quoted: it may contain a secret
 		case m[1] != "" && (config.IsManaged(strings.ToLower(m[1])) || forbiddenLine(strings.ToLower(m[1]), line)):
+			stripped = append(stripped, m[1])
+		case slices.Contains(also, strings.ToLower(m[1])):
 			stripped = append(stripped, m[1])
 		default:
 			kept += line
@@ -343,29 +350,27 @@ func (i *Instance) PendingLimitDecrease(ctx context.Context) (lower bool, err er
 		return c.QueryRow(ctx, `select exists (select from pg_settings s
 			left join lateral (select setting from pg_file_settings f where f.name = s.name
 				order by seqno desc limit 1) f on true
-			where s.pending_restart and s.name = any ($1)
+			where s.pending_restart and s.name = any ($1) and (f.setting is not null or s.source <> 'default')
 			and case when f.setting ~ '^[0-9]+$' then f.setting::bigint < s.setting::bigint
 				else f.setting is null end)`, config.HotStandbyLimits).Scan(&lower)
 	})
 	return lower, err
 }
 
-// PendingRestart returns the parameters whose new values require a restart. It omits auto-tuned parameters
-// (set to 0 or -1), which PostgreSQL overrides and would report as pending forever.
+// PendingRestart returns the parameters whose new values require a restart. It omits two kinds that PostgreSQL would
+// report as pending until then: auto-tuned parameters (set to 0 or -1), which it overrides, and parameters that were
+// added to a file and removed again (see findings/pending-restart-after-reset.sh).
 func (i *Instance) PendingRestart(ctx context.Context) ([]string, error) {
-	return i.queryStrings(ctx, `select name from pg_settings s
-		where pending_restart and not (source = 'override' and exists (
+	return i.queryStrings(ctx, `select name from pg_settings s where pending_restart
+		and (source = 'configuration file' or exists (select from pg_file_settings f where lower(f.name) = lower(s.name)))
+		and not (source = 'override' and exists (
 		select from pg_file_settings f where f.name = s.name and f.setting in ('0', '-1'))) order by 1`)
 }
 
-// AuditSettings returns a message for each configuration line that PostgreSQL could not apply, each managed
-// parameter set from another file, and for fsync or full_page_writes being off.
+// AuditSettings returns a message for each managed parameter set from another file, and for fsync or
+// full_page_writes being off.
 func (i *Instance) AuditSettings(ctx context.Context) ([]string, error) {
 	return i.queryStrings(ctx, fmt.Sprintf(`
-		select format('%%s line %%s is not applied: %%s', sourcefile, sourceline, error)
-			from pg_file_settings where error is not null and coalesce(name, '') not in
-				(select name from pg_settings where context = 'postmaster')
-		union all
 		select format('%%s = %%s comes from %%s', name, setting, sourcefile) from pg_settings
 			where sourcefile is not null and sourcefile <> current_setting('config_file') and name in (%s)
 		union all

@@ -27,13 +27,43 @@ var initOptions = []string{
 // nothing if the directory exists, and discards the remains of an interrupted attempt. options holds initdb's
 // long options without the leading dashes. If ctx is done, initdb keeps running; see HasJob and AbortJob.
 func (i *Instance) Init(ctx context.Context, options map[string]string) error {
+	args, err := initArguments(i.stagingDir(), options)
+	if err != nil {
+		return err
+	}
+	j := job{key: "initdb", dir: i.stagingDir(), tool: "initdb", args: args}
+	return i.createDataDir(ctx, j, func() error { return nil }, func() error { return i.finishJob(ctx, j, io.Discard) })
+}
+
+// CheckInitOptions returns why initdb refuses options on this host, or "" if it accepts them. It creates nothing.
+func (i *Instance) CheckInitOptions(ctx context.Context, options map[string]string) (problem string, err error) {
+	const impossible = "/dev/null/pgctl" // initdb checks its options before it looks at the directory
+	args, err := initArguments(impossible, options)
+	if err != nil {
+		return err.Error(), nil
+	}
+	_, err = i.runTool(ctx, "/", nil, "initdb", args...)
+	failed, ok := errors.AsType[*toolError](err)
+	switch {
+	case !ok || ctx.Err() != nil:
+		return "", err
+	case strings.Contains(failed.output, impossible):
+		return "", nil
+	case strings.Contains(failed.output, "--help"): // the line that names the option has no severity
+		return fmt.Sprintf("PostgreSQL %d does not support one of the options %s",
+			i.Version.Major, strings.Join(slices.Sorted(maps.Keys(options)), ", ")), nil
+	}
+	return failed.output, nil
+}
+
+func initArguments(dir string, options map[string]string) ([]string, error) {
 	args := []string{
-		"-D", i.stagingDir(), "-U", config.AgentRole, "--data-checksums",
+		"-D", dir, "-U", config.AgentRole, "--data-checksums",
 		"--auth-local=peer", "--auth-host=scram-sha-256", "--no-instructions",
 	}
 	for _, name := range slices.Sorted(maps.Keys(options)) {
 		if !slices.Contains(initOptions, name) {
-			return model.Errorf(model.CodeInvalid, "unsupported initdb option %s", name).At("initdb."+name).
+			return nil, model.Errorf(model.CodeInvalid, "unsupported initdb option %s", name).At("initdb."+name).
 				WithHint("supported options: %v", initOptions)
 		}
 		args = append(args, "--"+name+"="+options[name])
@@ -48,8 +78,7 @@ func (i *Instance) Init(ctx context.Context, options map[string]string) error {
 	if options["wal-segsize"] == "" {
 		args = append(args, "--wal-segsize=4")
 	}
-	j := job{key: "initdb", dir: i.stagingDir(), tool: "initdb", args: args}
-	return i.createDataDir(ctx, j, func() error { return nil }, func() error { return i.finishJob(ctx, j, io.Discard) })
+	return args, nil
 }
 
 // ErrPageChecksum is wrapped by BaseBackup when pages of the source fail checksum verification. The next

@@ -25,10 +25,6 @@ func (i *Instance) withHint(err error) error {
 	return err
 }
 
-// IsHostError reports whether err was caused by the host (port in use, full or read-only disk, permissions)
-// rather than by the instance's data or configuration. err must not be nil.
-func (i *Instance) IsHostError(err error) bool { return i.hint(err) != "" }
-
 // hint returns a suggested fix for err, or "". Failures of PostgreSQL binaries can only be recognized by
 // their text.
 func (i *Instance) hint(err error) string {

@@ -82,11 +82,24 @@ func (w Waiter) Until(ctx context.Context, name string, after uint64, done Condi
 // heartbeatGracePeriod is how long a daemon may lack heartbeat data because it has just started.
 const heartbeatGracePeriod = 5 * time.Second
 
-// Healthy waits until a cluster is healthy, or stopped on request, as of the given store index or later.
+// Healthy waits until a cluster is healthy, or stopped on request, as of the given store index or later. It fails as soon
+// as only problems remain that waiting does not resolve.
 func (w Waiter) Healthy(ctx context.Context, name string, after uint64) error {
-	return w.Status(ctx, name, after, func(c api.ClusterStatus) bool {
-		return c.Health == api.LevelHealthy || c.Health == api.LevelStopped
+	var stuck error
+	err := w.Status(ctx, name, after, func(c api.ClusterStatus) bool {
+		stuck = stuckError(c)
+		return stuck != nil || c.Health == api.LevelHealthy || c.Health == api.LevelStopped
 	})
+	return cmp.Or(err, stuck)
+}
+
+// stuckError returns a cluster's first problem if all of them need an operator, and otherwise nil.
+func stuckError(c api.ClusterStatus) error {
+	if len(c.Problems) == 0 || slices.ContainsFunc(c.Problems, func(p api.Problem) bool { return !p.NeedsOperator }) {
+		return nil
+	}
+	p := c.Problems[0]
+	return model.Errorf(model.CodeRefused, "%s: %s: %s", c.Name, p.Message, p.Reason).WithHint("%s", p.Hint)
 }
 
 // Status waits until ok accepts a cluster's status as of the given store index or later. It fails if the daemon has

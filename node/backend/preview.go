@@ -1,0 +1,98 @@
+package backend
+
+import (
+	"context"
+	"maps"
+	"time"
+
+	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/node/placement"
+	"github.com/pgctl/pgctl/provision/postgres/control"
+)
+
+// previewTimeout limits each question that a plan asks another host. An answer is optional.
+const previewTimeout = 5 * time.Second
+
+type previewRequest struct {
+	Cluster    string            `json:"cluster"`
+	Parameters map[string]string `json:"parameters"`
+}
+
+// preview asks the cluster's primary about a change of parameters. The result is empty if it does not answer.
+func (v *ParameterValidator) preview(ctx context.Context, current, wanted *model.Cluster) (result control.Preview) {
+	if current == nil || maps.Equal(current.Spec.Parameters, wanted.Spec.Parameters) {
+		return result
+	}
+	primary, _ := v.primaryOf(current.Name)
+	host, ok := v.Store.State().Host(primary.Host)
+	if !ok {
+		return result
+	}
+	ctx, cancel := context.WithTimeout(ctx, previewTimeout)
+	defer cancel()
+	request := previewRequest{Cluster: current.Name, Parameters: wanted.Spec.Parameters}
+	if err := v.Peers.Call(ctx, host.API, methodPreview, request, &result); err != nil {
+		v.Log.Info("failed to check parameters on the primary", "cluster", current.Name, "error", err)
+		return control.Preview{}
+	}
+	return result
+}
+
+func (v *ParameterValidator) servePreview(ctx context.Context, _ string, r previewRequest) (control.Preview, error) {
+	cluster, exists := v.Store.State().Cluster(r.Cluster)
+	primary, ok := v.primaryOf(r.Cluster)
+	if !exists || !ok {
+		return control.Preview{}, model.Errorf(model.CodeNotFound, "cluster %s has no primary", r.Cluster)
+	}
+	ctx, cancel := context.WithTimeout(ctx, previewTimeout)
+	defer cancel()
+	return v.Preview(ctx, primary, cluster, r.Parameters)
+}
+
+func (v *ParameterValidator) primaryOf(cluster string) (model.Instance, bool) {
+	state := v.Store.State()
+	l, _ := state.Leadership(cluster)
+	for i := range state.Instances(cluster) {
+		if i.Incarnation == l.Primary {
+			return i, true
+		}
+	}
+	return model.Instance{}, false
+}
+
+type initdbRequest struct {
+	Version int               `json:"version"`
+	Options map[string]string `json:"options"`
+}
+
+// checkInitDB has initdb check the options of spec on a host that has its locales. It returns nil if none answers.
+func (v *ParameterValidator) checkInitDB(ctx context.Context, state server.State, spec model.ClusterSpec) *model.Error {
+	const attempts = 3
+	tried := 0
+	for _, host := range state.Hosts() {
+		if _, ok := host.Installation(spec.Version); !ok || len(placement.Unmet(spec, host)) > 0 || tried == attempts {
+			continue
+		}
+		tried++
+		var problem string
+		callCtx, cancel := context.WithTimeout(ctx, previewTimeout)
+		err := v.Peers.Call(callCtx, host.API, methodInitDB, initdbRequest{spec.Version, spec.InitDB}, &problem)
+		cancel()
+		switch {
+		case err == nil && problem == "":
+			return nil
+		case err == nil:
+			return model.Invalid("spec.patroni.initdb", "refused on %s: %s", host.Name, problem)
+		}
+	}
+	return nil
+}
+
+func (v *ParameterValidator) serveInitDB(ctx context.Context, _ string, r initdbRequest) (problem string, err error) {
+	postgres, err := v.binaries(r.Version)
+	if err != nil {
+		return "", err
+	}
+	return postgres.CheckInitOptions(ctx, r.Options)
+}

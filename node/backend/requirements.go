@@ -1,0 +1,101 @@
+package backend
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/node/placement"
+)
+
+// checkHosts compares what wanted needs with the inventories of the hosts that run or would run it. current is nil for
+// a new cluster.
+func checkHosts(state server.State, current, wanted *model.Cluster) (refused []*model.Error, warnings []string) {
+	var hosts []*model.Host
+	for _, i := range state.Instances(wanted.Name) {
+		if h, ok := state.Host(i.Host); ok && i.Desired != model.DesiredRemoved {
+			hosts = append(hosts, h)
+		}
+	}
+	var unchanged []placement.Requirement // must not block other changes
+	if current != nil {
+		unchanged = placement.Requirements(current.Spec)
+	}
+	if current == nil || wanted.Spec.Instances > current.Spec.Instances {
+		plan, err := place(state, wanted)
+		undemanding := *wanted
+		undemanding.Spec.InitDB, undemanding.Spec.Parameters = nil, nil
+		if possible, _ := place(state, &undemanding); len(possible.Add) > len(plan.Add) {
+			plan, unchanged = possible, nil
+		} else if err != nil { // only a warning: hosts may be added later
+			warnings = append(warnings, err.Error())
+		}
+		for _, a := range plan.Add {
+			if h, ok := state.Host(a.Host); ok {
+				hosts = append(hosts, h)
+			}
+		}
+		warnings = append(warnings, missingExtensions(hosts, wanted.Spec.Version)...)
+	}
+	for _, r := range placement.Requirements(wanted.Spec) {
+		var lacking []string
+		for _, h := range hosts {
+			if slices.Contains(placement.Unmet(wanted.Spec, h), r) {
+				lacking = append(lacking, h.Name)
+			}
+		}
+		if len(lacking) == 0 {
+			continue
+		}
+		slices.Sort(lacking)
+		message := fmt.Sprintf("%s %s is not installed on %s", r.Kind, r.Name, strings.Join(lacking, ", "))
+		if slices.Contains(unchanged, r) {
+			warnings = append(warnings, r.Field+": "+message)
+			continue
+		}
+		refused = append(refused, model.Errorf(model.CodeRefused, "%s", message).At(r.Field).
+			WithHint("%s", remedy(r, hosts, wanted.Spec.Version)))
+	}
+	return refused, warnings
+}
+
+// remedy tells how to meet r. hosts must not be empty.
+func remedy(r placement.Requirement, hosts []*model.Host, major int) string {
+	if r.Kind == placement.Library {
+		postgres, _ := hosts[0].Installation(major)
+		if near := model.Nearest(r.Name, postgres.Libraries); near != "" && near != r.Name {
+			return "did you mean " + near + "?"
+		}
+		return fmt.Sprintf("install its package for PostgreSQL %d, then apply again", major)
+	}
+	if model.NormalizeLocale(r.Name) == model.NormalizeLocale(model.DefaultLocale) {
+		return "run pgctl up, or as root on each host: localedef -i en_US -f UTF-8 " + model.DefaultLocale
+	}
+	return "enable it in /etc/locale.gen and run locale-gen (Debian), or install its glibc-langpack package (RHEL)"
+}
+
+// missingExtensions warns of extensions that only some of the hosts have. One that is created on the primary would
+// stop working after a failover.
+func missingExtensions(hosts []*model.Host, major int) (warnings []string) {
+	all := map[string]bool{}
+	for _, h := range hosts {
+		postgres, _ := h.Installation(major)
+		for _, name := range postgres.Extensions {
+			all[name] = true
+		}
+	}
+	for _, h := range hosts {
+		postgres, _ := h.Installation(major)
+		missing := slices.DeleteFunc(slices.Sorted(maps.Keys(all)), func(name string) bool {
+			return postgres.Extensions == nil || slices.Contains(postgres.Extensions, name)
+		})
+		if len(missing) > 0 {
+			warnings = append(warnings, fmt.Sprintf("%s lacks extensions that the cluster's other hosts have: %s",
+				h.Name, strings.Join(missing, ", ")))
+		}
+	}
+	return warnings
+}

@@ -1,0 +1,32 @@
+package instance
+
+import (
+	"context"
+
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/postgres/control"
+	"github.com/pgctl/pgctl/provision/process"
+)
+
+// Preview asks the running instance self what changing the cluster's parameters to wanted would do. It uses a
+// connection of its own and changes nothing.
+func (d Deps) Preview(
+	ctx context.Context, self model.Instance, cluster model.Cluster, wanted map[string]string,
+) (control.Preview, error) {
+	version, ok := (&model.Host{Postgres: d.Versions()}).Installation(cluster.Spec.Version)
+	if !ok || self.Host != d.Host {
+		return control.Preview{}, model.Errorf(model.CodeNotFound, "instance %s does not run on this host", self.Name)
+	}
+	root, err := d.Disks.rootFor(self.Name, "") // without a pool, it does not create a link
+	if err != nil {
+		return control.Preview{}, err
+	}
+	pg, err := control.New(control.Options{
+		Data: root, Name: self.Name, Cluster: self.Cluster, Incarnation: self.Incarnation, Version: version,
+		SocketDir: d.SocketDir, Port: cluster.Port, OSUser: d.OSUser, Processes: process.Local{}, Log: d.Log,
+	})
+	if err != nil {
+		return control.Preview{}, err
+	}
+	return pg.PreviewParameters(ctx, cluster.Spec.Parameters, wanted)
+}

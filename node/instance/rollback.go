@@ -1,0 +1,44 @@
+package instance
+
+import (
+	"context"
+	"time"
+
+	"github.com/pgctl/pgctl/node"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/postgres/control"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+// rollbackReconciler withdraws parameters that this instance failed to start with from the cluster's spec, so that no
+// other instance is started with them. Until then the instance does not report the spec as applied, which halts the
+// rolling restart.
+func rollbackReconciler(deps Deps, c *components) BackgroundReconciler {
+	reconcile := func(ctx context.Context, task node.Task) error {
+		reason, working := c.trial.rejectionOf(&task.Cluster.Spec)
+		if reason == "" {
+			return nil
+		}
+		err := deps.Apply(ctx, raftstore.RollBackParameters{
+			Cluster: c.self.Cluster, Expect: task.Cluster.Revision, Parameters: working,
+			Instance: c.self.Name, Reason: shorten(reason),
+		})
+		if model.CodeOf(err) == model.CodeConflict { // the next task has the newer spec
+			return nil
+		}
+		return err
+	}
+	return BackgroundReconciler{
+		Name: "parameter-rollback", Timeout: 10 * time.Second,
+		New: func(model.Instance, *control.Instance) Reconciler { return ReconcilerFunc(reconcile) },
+	}
+}
+
+// shorten limits text that is sent with every heartbeat or stored with a cluster.
+func shorten(text string) string {
+	const limit = 600
+	if runes := []rune(text); len(runes) > limit {
+		return string(runes[:limit]) + "…"
+	}
+	return text
+}

@@ -1,0 +1,52 @@
+package raftstore
+
+import "github.com/pgctl/pgctl/node/model"
+
+// RollBackParameters replaces a cluster's parameters after an instance has failed to start with them, and records why
+// in Cluster.Rollback. The next PutCluster clears that record.
+type RollBackParameters struct {
+	Cluster    string            `json:"cluster"`
+	Expect     uint64            `json:"expect"`     // revision
+	Parameters map[string]string `json:"parameters"` // with which the instance did start
+	Instance   string            `json:"instance"`
+	Reason     string            `json:"reason"`
+}
+
+func (RollBackParameters) kind() string { return "cluster.rollback" }
+
+func (RollBackParameters) minLevel() int { return 3 }
+
+func (c RollBackParameters) check() error { return checkName("cluster", c.Cluster, maxClusterName) }
+
+// allowedFor admits the host of the instance. It has the cluster's data and passwords already, and every instance
+// refuses the parameters that pgctl manages.
+func (c RollBackParameters) allowedFor(state *State, host string) bool {
+	for i := range state.InstancesOf(host) {
+		if i.Cluster == c.Cluster && i.Name == c.Instance {
+			return true
+		}
+	}
+	return false
+}
+
+func (c RollBackParameters) apply(t *tx) error {
+	old, err := findCluster(t, c.Cluster)
+	if err != nil {
+		return err
+	}
+	if err := expectRevision("cluster "+c.Cluster, &c.Expect, old.Revision); err != nil {
+		return err
+	}
+	changed := model.ChangedParameters(old.Spec.Parameters, c.Parameters)
+	if len(changed) == 0 {
+		return nil
+	}
+	next := *old
+	next.Revision, next.Spec.Parameters = t.index, c.Parameters
+	next.Rollback = &model.Rollback{Parameters: changed, Instance: c.Instance, Reason: c.Reason}
+	t.putCluster(&next)
+	return RecordEvents{[]model.Event{{
+		Severity: model.SeverityError, Cluster: c.Cluster, Instance: c.Instance, Kind: "spec.rolled_back",
+		Message: next.Rollback.Summary() + ", and instances that already use it will restart: " + c.Reason,
+	}}}.apply(t)
+}
