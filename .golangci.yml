@@ -74,6 +74,7 @@ linters:
           allow:
             - github.com/pgctl/pgctl/node/api
             - github.com/pgctl/pgctl/node/config
+            - github.com/pgctl/pgctl/node/discovery/names
             - github.com/pgctl/pgctl/node/model
             - github.com/pgctl/pgctl/node/voters
           deny:

@@ -107,6 +107,12 @@ func (s *State) Setting(key string) (Setting, bool) {
 	return value[Setting](s.txn, settingsTable, key)
 }
 
+// SettingValue returns the value of a setting, or "" if it is not set.
+func (s *State) SettingValue(key string) string {
+	setting, _ := s.Setting(key)
+	return setting.Value
+}
+
 // Settings returns all settings, ordered by key.
 func (s *State) Settings() iter.Seq[Setting] {
 	return values(rows[Setting](s.txn, settingsTable, "id_prefix", ""))
