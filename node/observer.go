@@ -150,6 +150,18 @@ func (o *Observer) Reports() map[string]InstanceReport {
 	return all
 }
 
+// Report returns the latest report of an instance from host. It returns false if there is none.
+func (o *Observer) Report(host, instance string) (InstanceReport, bool) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	h := o.tracker.Hosts()[host]
+	if h == nil {
+		return InstanceReport{}, false
+	}
+	r, ok := h.Reports[instance]
+	return InstanceReport{Host: host, Report: r, Age: o.tracker.Now() - h.ReportedAt[instance]}, ok
+}
+
 // HeartbeatAges returns the time since each host's last heartbeat. Hosts that never sent one are omitted.
 func (o *Observer) HeartbeatAges() map[string]time.Duration {
 	o.mu.Lock()

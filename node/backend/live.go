@@ -41,6 +41,7 @@ type liveResponse struct {
 type liveCacheEntry struct {
 	mu       sync.Mutex    // held during a query, so that concurrent callers share it
 	fetched  time.Duration // since boot; 0 if never
+	changed  uint64        // index of the cluster's last change before the query
 	response liveResponse
 }
 
@@ -81,8 +82,10 @@ func (l *Live) cached(cluster string) liveResponse {
 
 	entry.mu.Lock()
 	defer entry.mu.Unlock()
-	if entry.fetched == 0 || clock.SinceBoot()-entry.fetched > liveCacheTTL {
-		entry.response = l.queryServers(cluster)
+	// The opening of a primary is recorded in the store, and must show at once.
+	changed := l.Store.State().Changed(raftstore.ClusterTopic(cluster))
+	if entry.fetched == 0 || entry.changed != changed || clock.SinceBoot()-entry.fetched > liveCacheTTL {
+		entry.response, entry.changed = l.queryServers(cluster), changed
 		entry.fetched = clock.SinceBoot()
 	}
 	return entry.response
@@ -122,18 +125,19 @@ func (l *Live) queryServers(cluster string) liveResponse {
 func (l *Live) observed(cluster string) []api.LiveStatus {
 	state := l.Store.State()
 	leadership, _ := state.Leadership(cluster)
-	reports := l.Observer.Reports()
+	var reports []node.InstanceReport
 	var primaryLSN model.LSN
-	for _, r := range reports {
-		if r.Report.Incarnation == leadership.Primary && r.Report.Primary {
-			primaryLSN = r.Report.End.LSN
+	for i := range state.Instances(cluster) {
+		if r, ok := l.Observer.Report(i.Host, i.Name); ok && r.Report.Incarnation == i.Incarnation {
+			reports = append(reports, r)
+			if i.Incarnation == leadership.Primary && r.Report.Primary {
+				primaryLSN = r.Report.End.LSN
+			}
 		}
 	}
 	var all []api.LiveStatus
-	for i := range state.Instances(cluster) {
-		if r, ok := reports[i.Name]; ok && r.Report.Incarnation == i.Incarnation {
-			all = append(all, liveStatus(r, primaryLSN))
-		}
+	for _, r := range reports {
+		all = append(all, liveStatus(r, primaryLSN))
 	}
 	return all
 }
