@@ -20,6 +20,7 @@ type PoolerEndpoints struct {
 	Mode       model.PoolMode `json:"mode"`
 	Endpoints  []Endpoint     `json:"endpoints"` // Instance names the instance on the same host
 	VirtualIPs []VIPEndpoint  `json:"virtualIPs,omitempty"`
+	DNSName    string         `json:"dnsName,omitempty"` // set under the same condition as Endpoints.PrimaryDNSName
 }
 
 // Services lists the virtual IPs and poolers of a cluster. In each list of virtual IPs, the assigned ones come first.

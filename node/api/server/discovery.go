@@ -8,6 +8,7 @@ import (
 
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/dsn"
+	"github.com/pgctl/pgctl/node/discovery/names"
 	"github.com/pgctl/pgctl/node/model"
 )
 
@@ -21,14 +22,27 @@ type cachedEndpoints struct {
 	created time.Time
 	body    []byte   // ends with "ageMs":
 	header  []string // value of api.HeaderIndex
+	key     string   // see routingKey
 }
 
 // contentJSON is shared between responses to save an allocation. It must not be modified.
 var contentJSON = []string{"application/json"}
 
-// endpoints serves discovery. Applications poll it, so the response is cached until the cluster or a host
-// changes or endpointsTTL expires.
+// endpoints serves discovery.
 func (s *server) endpoints(w http.ResponseWriter, r *http.Request) error {
+	if wantsEventStream(r) {
+		return s.watchEndpoints(w, r)
+	}
+	d, age, err := s.currentEndpoints(r)
+	if err != nil {
+		return err
+	}
+	return d.write(w, age)
+}
+
+// currentEndpoints returns the response to r and the age of the state. Applications poll it, so it is cached until the
+// cluster or a host changes or endpointsTTL expires.
+func (s *server) currentEndpoints(r *http.Request) (*cachedEndpoints, time.Duration, error) {
 	name := r.PathValue("name")
 	_, age := s.State.Index()
 	changed := s.State.Changed(name) // read first: the snapshot may be newer than this, never older
@@ -36,26 +50,26 @@ func (s *server) endpoints(w http.ResponseWriter, r *http.Request) error {
 		if cached, ok := s.endpointCache.Load(name); ok {
 			d := cached.(*cachedEndpoints)
 			if d.changed == changed && time.Since(d.created) < endpointsTTL {
-				return d.write(w, age)
+				return d, age, nil
 			}
 		}
 	}
 	state, c, err := s.requestedCluster(r)
 	if err != nil {
 		s.endpointCache.Delete(name)
-		return err
+		return nil, 0, err
 	}
 	query := r.URL.Query()
 	target := api.Target{User: query.Get("user"), Database: query.Get("database")}
 	d, age, err := s.encodeEndpoints(state, c, target)
 	if err != nil {
-		return err
+		return nil, 0, err
 	}
 	if target == (api.Target{}) {
 		d.changed = changed
 		s.endpointCache.Store(name, d)
 	}
-	return d.write(w, age)
+	return d, age, nil
 }
 
 // write sends the cached response with age appended.
@@ -82,10 +96,11 @@ func (s *server) encodeEndpoints(
 	if err != nil {
 		return nil, 0, err
 	}
+	key, err := routingKey(out)
 	return &cachedEndpoints{
-		created: time.Now(), header: []string{strconv.FormatUint(index, 10)},
+		key: key, created: time.Now(), header: []string{strconv.FormatUint(index, 10)},
 		body: body[:len(body)-len("0}")],
-	}, age, nil
+	}, age, err
 }
 
 // findEndpoints lists the instances that clients can connect to. It reports a primary only if that may
@@ -98,6 +113,7 @@ func (s *server) findEndpoints(state State, c *model.Cluster, target api.Target)
 	}
 	out.Epoch, out.Phase = leadership.Epoch, leadership.Phase
 	out.Services = servicesOf(state, c, leadership.Primary)
+	setDNSNames(&out, state, c)
 	live := map[model.Incarnation]api.LiveStatus{}
 	for _, l := range s.Live.Instances(c.Name) {
 		live[l.Incarnation] = l
@@ -138,4 +154,23 @@ func servicesOf(state State, c *model.Cluster, primary model.Incarnation) api.Se
 		}
 		return model.Host{}, false
 	})
+}
+
+// setDNSNames fills in the names of a cluster if applications can be expected to resolve them.
+func setDNSNames(out *api.Endpoints, state State, c *model.Cluster) {
+	scheme := names.FromSettings(func(key string) string {
+		value, _, _ := state.Setting(key)
+		return string(value)
+	})
+	if !scheme.Configured {
+		return
+	}
+	n := scheme.For(c)
+	out.PrimaryDNSName, out.ReplicaDNSName = n.Primary, n.Replica
+	if out.Pooler != nil {
+		out.Pooler.DNSName = n.Pooler
+	}
+	if out.ReplicaPooler != nil {
+		out.ReplicaPooler.DNSName = n.ReplicaPooler
+	}
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"golang.org/x/time/rate"
 
@@ -16,7 +17,8 @@ import (
 
 type server struct {
 	Options
-	endpointCache sync.Map // cluster name → *cachedEndpoints
+	endpointCache sync.Map     // cluster name → *cachedEndpoints
+	watchers      atomic.Int64 // open streams of endpoints
 
 	callers      *limiterSet // requests, by caller
 	authFailures *limiterSet // invalid tokens, by client address

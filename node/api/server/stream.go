@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"strings"
 	"time"
 
 	"github.com/pgctl/pgctl/node/api"
@@ -64,7 +63,7 @@ func (s *server) listEvents(w http.ResponseWriter, r *http.Request) error {
 func (s *server) streamEvents(
 	w http.ResponseWriter, r *http.Request, state State, list []model.Event, after uint64,
 ) error {
-	sse := strings.Contains(r.Header.Get("Accept"), "text/event-stream")
+	sse := wantsEventStream(r)
 	m := metaOf(state)
 	w.Header().Set(api.HeaderIndex, fmt.Sprint(m.Index))
 	w.Header().Set(api.HeaderAge, fmt.Sprint(m.AgeMs))
