@@ -42,6 +42,27 @@ func roleOf(v *ha.InstanceView) Role {
 // their last value when the daemon shuts down.
 func (n *Node) Roles() (map[string]Role, <-chan struct{}) { return n.roles.watch() }
 
+// LocalInstance is an agent's latest knowledge of its instance.
+type LocalInstance struct {
+	Role   Role
+	Report ha.Report
+}
+
+// ServesWrites reports whether the instance is an open primary that is not cut off. One that is cut off stays open for
+// up to ha.FenceAfter, but cannot acknowledge commits and may already have been replaced.
+func (i *LocalInstance) ServesWrites() bool { return i.Role.Primary && i.Role.Open && !i.Report.CutOff }
+
+// Local describes a local instance. It returns false until the instance has been observed; see [Node.Roles].
+func (n *Node) Local(instance string) (LocalInstance, bool) {
+	roles, _ := n.roles.watch()
+	role, observed := roles[instance]
+	a, err := n.agentOf(instance)
+	if !observed || err != nil {
+		return LocalInstance{}, false
+	}
+	return LocalInstance{Role: role, Report: a.currentReport(n.Clock())}, true
+}
+
 // roleTable is a copy-on-write map of roles. The zero value is empty and ready to use.
 type roleTable struct {
 	mu      sync.Mutex

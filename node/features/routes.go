@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/node/discovery/dns"
 	"github.com/pgctl/pgctl/node/forward"
 	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/tokens"
@@ -24,6 +25,7 @@ type Deps struct {
 func Routes(deps Deps) []server.Route {
 	return slices.Concat(
 		tokens.Routes(deps.Store),
+		dns.Routes(deps.Store),
 		deps.forwarder().Routes(instanceRoutes(deps)),
 	)
 }

@@ -137,6 +137,7 @@ paths:
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/json: {schema: {$ref: '#/components/schemas/Endpoints'}}
+            text/event-stream: {schema: {type: string, description: 'an "endpoints" event with the same JSON, at once and after each change'}}
         '400': {$ref: '#/components/responses/Invalid'}
         '404': {$ref: '#/components/responses/NotFound'}
         '500': {$ref: '#/components/responses/Internal'}
@@ -657,6 +658,57 @@ paths:
           content:
             application/json: {schema: {$ref: '#/components/schemas/AuditLog'}}
         '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '429': {$ref: '#/components/responses/TooMany'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+  /dns:
+    get:
+      operationId: getDNS
+      summary: Get the zone and the DNS names of all clusters
+      responses:
+        '200':
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/DNS'}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '429': {$ref: '#/components/responses/TooMany'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+  /dns/updates:
+    put:
+      operationId: enableDNSUpdates
+      summary: Send the DNS names to an external server (RFC 2136), after a trial update
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: '#/components/schemas/DNSUpdates'}}
+      responses:
+        '200':
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '422': {$ref: '#/components/responses/Refused'}
+        '429': {$ref: '#/components/responses/TooMany'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+    delete:
+      operationId: disableDNSUpdates
+      summary: Stop sending updates; the records remain on the server
+      responses:
+        '200':
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
         '401': {$ref: '#/components/responses/Unauthorized'}
         '403': {$ref: '#/components/responses/Forbidden'}
         '429': {$ref: '#/components/responses/TooMany'}
@@ -1271,6 +1323,7 @@ components:
       type: object
       required: [mode, endpoints]
       properties:
+        dnsName: {type: string, description: Present only if DNS is configured.}
         mode: {type: string, enum: [transaction, session]}
         endpoints: {type: array, items: {$ref: '#/components/schemas/Endpoint'}}
         virtualIPs: {type: array, items: {$ref: '#/components/schemas/VIPEndpoint'}}
@@ -1534,6 +1587,31 @@ components:
         index: {type: integer}
         ageMs: {type: integer}
         certificate: {type: string, description: PEM}
+    DNS:
+      type: object
+      required: [index, ageMs, zone, clusters]
+      properties:
+        index: {type: integer}
+        ageMs: {type: integer}
+        zone: {type: string}
+        updateServer: {type: string, description: 'host:port that receives dynamic updates'}
+        clusters: {type: array, items: {$ref: '#/components/schemas/DNSNames'}}
+    DNSNames:
+      type: object
+      required: [cluster, primary, replica, port]
+      properties:
+        cluster: {type: string}
+        primary: {type: string, description: empty if it would be too long or another cluster has it}
+        replica: {type: string, description: empty if it would be too long or another cluster has it}
+        port: {type: integer}
+    DNSUpdates:
+      type: object
+      required: [server, keyName, algorithm, secret]
+      properties:
+        server: {type: string, description: 'host or host:port'}
+        keyName: {type: string}
+        algorithm: {type: string, enum: [hmac-sha1, hmac-sha224, hmac-sha256, hmac-sha384, hmac-sha512]}
+        secret: {type: string, description: base64; stored encrypted}
     CAKey:
       type: object
       required: [certificate, key]

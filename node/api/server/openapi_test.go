@@ -140,6 +140,8 @@ func TestOpenAPISchemasAreTheGoTypes(t *testing.T) {
 		api.AuditLog{},
 		api.CA{},
 		api.CAKey{},
+		api.DNS{},
+		api.DNSUpdates{},
 		api.ReplaceHostRequest{},
 		api.JoinRequest{},
 		api.JoinResponse{},

@@ -1,0 +1,164 @@
+package dns
+
+import (
+	"crypto/rand"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/miekg/dns"
+
+	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/discovery/names"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+// The zone is a parent of db.internal. The key may not update the names of the cluster deny, and those of the cluster
+// mail are partly taken.
+const (
+	namedConfig = `%s
+options {
+	directory %q; pid-file none; session-keyfile none; recursion no; notify no; dnssec-validation no;
+	listen-on port %s { 127.0.0.1; }; listen-on-v6 { none; };
+};
+controls { };
+zone "internal" {
+	type primary; file "zone"; allow-transfer { key pgctl; };
+	update-policy { deny pgctl subdomain deny.acme.db.internal ANY; grant pgctl subdomain db.internal A AAAA SRV TXT; };
+};
+`
+	zoneFile = `$TTL 300
+@ SOA ns hostmaster 1 3600 600 86400 1
+@ NS ns
+ns A 127.0.0.1
+mail.acme.db A 192.0.2.25
+`
+)
+
+// startBIND starts named and returns its address and key.
+func startBIND(t *testing.T) api.DNSUpdates {
+	dir, address := t.TempDir(), freeAddress()
+	_, port, _ := net.SplitHostPort(address)
+	key := fmt.Sprintf("key \"pgctl\" {\n\talgorithm hmac-sha256;\n\tsecret %q;\n};\n",
+		base64.StdEncoding.EncodeToString([]byte(rand.Text())))
+	check(t, os.WriteFile(filepath.Join(dir, "zone"), []byte(zoneFile), 0o600))
+	startTool(t, dir, "named", fmt.Sprintf(namedConfig, key, dir, port), "-g", "-n", "1")
+	await(t, "tcp", address, "ns.internal", dns.TypeA, "NOERROR 127.0.0.1")
+	updates, err := ParseKeyFile(key)
+	check(t, err)
+	updates.Server = address
+	return updates
+}
+
+func (in installation) enableUpdates(updates api.DNSUpdates) error {
+	body, err := json.Marshal(updates)
+	check(in.t, err)
+	r := httptest.NewRequest(http.MethodPut, "/", strings.NewReader(string(body)))
+	return handlers{in.Store}.enableUpdates(httptest.NewRecorder(), r)
+}
+
+func (in installation) publisher() *Publisher {
+	return &Publisher{
+		Store: in.Store, Live: noReports, Log: slog.New(slog.DiscardHandler),
+		RecordEvent: func(e model.Event) { _, _ = in.Apply(in.t.Context(), raftstore.RecordEvents{Events: []model.Event{e}}) },
+	}
+}
+
+func (in installation) awaitEvent(t *testing.T, cluster, text string) {
+	t.Helper()
+	eventually(t, "an event with "+text, func() error {
+		events := in.State().Events(raftstore.EventFilter{Cluster: cluster})
+		for _, e := range events {
+			if strings.Contains(e.Message, text) {
+				return nil
+			}
+		}
+		return errors.New(fmt.Sprint(events))
+	})
+}
+
+func TestUpdatesWithBIND(t *testing.T) {
+	t.Parallel()
+	in, updates := newInstallation(t), startBIND(t)
+	bind := updates.Server
+	for want, change := range map[string]func(*api.DNSUpdates){
+		"BADSIG":             func(u *api.DNSUpdates) { u.Secret = "d3Jvbmc=" },
+		"BADKEY":             func(u *api.DNSUpdates) { u.KeyName = "other" },
+		"connection refused": func(u *api.DNSUpdates) { u.Server = freeAddress() },
+		"base64":             func(u *api.DNSUpdates) { u.Secret = "?" },
+		"hmac-sha512":        func(u *api.DNSUpdates) { u.Algorithm = "hmac-md5" },
+	} {
+		wrong := updates
+		change(&wrong)
+		if err := in.enableUpdates(wrong); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want an error with %q", err, want)
+		}
+	}
+	in.apply(raftstore.PutSetting{Key: names.SettingZone, Value: `"other.internal"`})
+	if err := in.enableUpdates(updates); err == nil || !strings.Contains(err.Error(), "update policy") {
+		t.Errorf("outside the key's names: got %v", err)
+	}
+	in.apply(raftstore.PutSetting{Key: names.SettingZone, Value: `""`})
+
+	stop := background(t, in.publisher().Run)
+	check(t, in.enableUpdates(updates))
+	if strings.Contains(in.State().SettingValue(names.SettingUpdates), updates.Secret) ||
+		!names.FromSettings(in.State().SettingValue).Configured {
+		t.Error("the secret is stored in the clear, or the names do not count as configured")
+	}
+	for _, cluster := range []string{"mail", "deny", "gone", "left"} {
+		in.addCluster(cluster)
+	}
+	await(t, "udp", bind, primaryName, dns.TypeA, "NOERROR 10.0.0.1")
+	in.awaitEvent(t, "mail", "did not create")
+	in.awaitEvent(t, "deny", "refused")
+
+	in.promote("shop", 2)
+	await(t, "udp", bind, primaryName, dns.TypeA, "NOERROR 10.0.0.2")
+	await(t, "udp", bind, replicaName, dns.TypeA, "NOERROR 10.0.0.1, 10.0.0.3")
+	await(t, "udp", bind, names.Service(primaryName), dns.TypeSRV, "NOERROR 0 1 5432 shop-2.shop.acme.db.internal.")
+	await(t, "udp", bind, "gone-3.gone.acme.db.internal", dns.TypeA, "NOERROR 10.0.0.3")
+	await(t, "udp", bind, "left.acme.db.internal", dns.TypeA, "NOERROR 10.0.0.1")
+	in.apply(raftstore.DeleteCluster{Name: "gone"}, raftstore.DeleteCluster{Name: "mail"})
+	await(t, "udp", bind, "gone.acme.db.internal", dns.TypeA, "NXDOMAIN")
+
+	// The next Raft leader catches up on what happened in between.
+	stop()
+	in.promote("shop", 3)
+	in.apply(raftstore.DeleteCluster{Name: "left"})
+	background(t, in.publisher().Run)
+	await(t, "udp", bind, primaryName, dns.TypeA, "NOERROR 10.0.0.3")
+	await(t, "udp", bind, "left.acme.db.internal", dns.TypeA, "NXDOMAIN")
+	await(t, "udp", bind, "mail.acme.db.internal", dns.TypeA, "NOERROR 192.0.2.25")
+}
+
+func TestUnreachableServerIsReported(t *testing.T) {
+	in := newInstallation(t)
+	secret, err := in.Encrypt([]byte("c2VjcmV0"))
+	check(t, err)
+	setting, err := json.Marshal(updateServer{Address: freeAddress(), Secret: secret})
+	check(t, err)
+	in.apply(raftstore.PutSetting{Key: names.SettingUpdates, Value: string(setting)})
+	background(t, in.publisher().Run)
+	in.awaitEvent(t, "", "connection refused")
+}
+
+func FuzzParseKeyFile(f *testing.F) {
+	f.Add(`key pgctl { algorithm hmac-sha256; secret "c2VjcmV0"; };`)
+	f.Add(`key a { secret "c2VjcmV0"; };`)
+	f.Fuzz(func(t *testing.T, text string) {
+		if key, err := ParseKeyFile(text); err == nil && (key.KeyName == "" || !strings.Contains(text, key.Secret)) {
+			t.Errorf("got %+v", key)
+		}
+	})
+}

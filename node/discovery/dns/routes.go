@@ -1,0 +1,152 @@
+package dns
+
+import (
+	"crypto/rand"
+	"encoding/base64"
+	"encoding/json"
+	"net"
+	"net/http"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/miekg/dns"
+
+	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/node/discovery/names"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+// Routes returns the routes that list DNS names and configure dynamic updates.
+func Routes(store server.Store) []server.Route {
+	h := handlers{store}
+	return []server.Route{
+		{Method: "GET", Path: "/dns", Role: model.Viewer, Handler: h.list, Scope: server.ScopeHandler},
+		{Method: "PUT", Path: "/dns/updates", Role: model.Admin, Handler: h.enableUpdates},
+		{Method: "DELETE", Path: "/dns/updates", Role: model.Admin, Handler: h.disableUpdates},
+	}
+}
+
+type handlers struct{ store server.Store }
+
+func (h handlers) list(w http.ResponseWriter, r *http.Request) error {
+	state, meta, err := server.ReadState(r, h.store)
+	if err != nil {
+		return err
+	}
+	scheme, clusters := names.FromSettings(state.SettingValue), slices.Collect(state.Clusters())
+	updates, _ := parseUpdateServer(state.SettingValue(names.SettingUpdates))
+	out := api.DNS{Meta: meta, Zone: scheme.Zone, UpdateServer: updates.Address, Clusters: []api.DNSNames{}}
+	assigned, _ := scheme.Assign(clusters)
+	team := server.CallerFrom(r.Context()).Team
+	for _, c := range clusters {
+		if n := assigned[c.Name]; c.Deleted == nil && (team == "" || c.Team == team) {
+			out.Clusters = append(out.Clusters,
+				api.DNSNames{Cluster: c.Name, Primary: n.Primary, Replica: n.Replica, Port: c.Port})
+		}
+	}
+	return server.WriteJSON(w, meta, out)
+}
+
+// enableUpdates stores the server and key after a trial update has succeeded.
+func (h handlers) enableUpdates(w http.ResponseWriter, r *http.Request) error {
+	var request api.DNSUpdates
+	if err := server.ReadJSON(r, &request); err != nil {
+		return err
+	}
+	server.SetAuditDetail(r.Context(), map[string]string{"server": request.Server, "keyName": request.KeyName})
+	next, err := newUpdateServer(request)
+	if err != nil {
+		return err
+	}
+	state := h.store.State()
+	if next.Owner = owner(state); next.Owner == "" {
+		next.Owner = strings.ToLower(rand.Text())
+	}
+	if next.Secret, err = h.store.Encrypt([]byte(request.Secret)); err != nil {
+		return err
+	}
+	origin := names.FromSettings(state.SettingValue).Zone
+	s, err := openSession(r.Context(), next, request.Secret, origin)
+	if err == nil {
+		defer s.close()
+		err = s.probe(origin)
+	}
+	if err != nil {
+		return model.Errorf(model.CodeRefused, "cannot update %s on %s: %v", origin, next.Address, err).
+			WithHint("check the key, the server's update policy and the setting %s", names.SettingZone)
+	}
+	return h.save(w, r, next, "names in "+origin+" are now sent to "+next.Address)
+}
+
+func (h handlers) disableUpdates(w http.ResponseWriter, r *http.Request) error {
+	return h.save(w, r, updateServer{Owner: owner(h.store.State())},
+		"DNS updates are disabled; records that were already sent remain on the server")
+}
+
+func owner(state *raftstore.State) string {
+	current, _ := parseUpdateServer(state.SettingValue(names.SettingUpdates))
+	return current.Owner
+}
+
+func (h handlers) save(w http.ResponseWriter, r *http.Request, next updateServer, message string) error {
+	value, err := json.Marshal(next)
+	if err != nil {
+		return err
+	}
+	put := raftstore.PutSetting{Key: names.SettingUpdates, Value: string(value)}
+	index, err := server.Commit(r.Context(), h.store, put)
+	if err != nil {
+		return err
+	}
+	return server.WriteChanged(w, index, message)
+}
+
+var algorithms = []string{"hmac-sha1", "hmac-sha224", "hmac-sha256", "hmac-sha384", "hmac-sha512"}
+
+// newUpdateServer validates a request. It leaves Secret and Owner empty.
+func newUpdateServer(request api.DNSUpdates) (updateServer, error) {
+	s := updateServer{
+		Address: request.Server, KeyName: strings.ToLower(request.KeyName), Algorithm: strings.ToLower(request.Algorithm),
+	}
+	host, port, err := net.SplitHostPort(s.Address)
+	if err != nil {
+		host, port = s.Address, "53"
+	}
+	s.Address = net.JoinHostPort(host, port)
+	secret, secretErr := base64.StdEncoding.DecodeString(request.Secret)
+	switch _, err := strconv.ParseUint(port, 10, 16); {
+	case host == "" || err != nil:
+		return s, model.Invalid("server", "%.80q is not an address such as 10.0.0.53 or ns.example.org:53", request.Server)
+	case !isDomainName(dns.Fqdn(s.KeyName)) || s.KeyName == "":
+		return s, model.Invalid("keyName", "%.80q is not a domain name", request.KeyName)
+	case !slices.Contains(algorithms, s.Algorithm):
+		return s, model.Invalid("algorithm", "%.40q is not one of %s", request.Algorithm, strings.Join(algorithms, ", "))
+	case secretErr != nil || len(secret) == 0 || len(secret) > 1024:
+		return s, model.Invalid("secret", "must be 1 to 1024 bytes in base64")
+	}
+	return s, nil
+}
+
+var (
+	keyNamePattern   = regexp.MustCompile(`(?m)^\s*key\s+"?([^\s"{]+)"?\s*\{`)
+	algorithmPattern = regexp.MustCompile(`\balgorithm\s+"?([\w.-]+)"?\s*;`)
+	secretPattern    = regexp.MustCompile(`\bsecret\s+"([^"]+)"\s*;`)
+)
+
+// ParseKeyFile reads one key statement of BIND's configuration, as tsig-keygen prints it. It leaves Server empty.
+func ParseKeyFile(text string) (api.DNSUpdates, error) {
+	var fields []string
+	for _, pattern := range []*regexp.Regexp{keyNamePattern, algorithmPattern, secretPattern} {
+		matches := pattern.FindAllStringSubmatch(text, 2)
+		if len(matches) != 1 {
+			return api.DNSUpdates{}, model.Invalid("key-file", "the file must contain exactly one TSIG key").
+				WithHint(`create it with tsig-keygen, or write: key "NAME" { algorithm hmac-sha256; secret "BASE64"; };`)
+		}
+		fields = append(fields, matches[0][1])
+	}
+	return api.DNSUpdates{KeyName: fields[0], Algorithm: fields[1], Secret: fields[2]}, nil
+}
