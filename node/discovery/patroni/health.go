@@ -1,0 +1,155 @@
+package patroni
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/url"
+	"regexp"
+	"strconv"
+	"strings"
+	"sync"
+
+	"github.com/pgctl/pgctl/node"
+	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
+)
+
+// defaultReadinessLag is Patroni's default for maximum_lag_on_failover, in bytes.
+const defaultReadinessLag = 1 << 20
+
+// member is the local instance at the time of a request.
+type member struct {
+	node.LocalInstance // zero until the agent has observed the instance
+	name               string
+	cluster            model.Cluster
+	leadership         model.Leadership
+	live               func() []api.LiveStatus // may block briefly, so only checks of the lag call it
+}
+
+func (s *Service) serve(w http.ResponseWriter, r *http.Request, b binding) {
+	if r.Method != http.MethodGet && r.Method != http.MethodHead && r.Method != http.MethodOptions {
+		w.Header().Set("Allow", "GET, HEAD, OPTIONS")
+		http.Error(w, "this API is read-only; use pgctl or its REST API", http.StatusMethodNotAllowed)
+		return
+	}
+	state, m := s.Store.State(), member{name: b.instance}
+	m.live = sync.OnceValue(func() []api.LiveStatus { return s.Live(b.cluster) })
+	m.LocalInstance, _ = s.Local(b.instance)
+	m.cluster, _ = state.Cluster(b.cluster)
+	m.leadership, _ = state.Leadership(b.cluster)
+
+	status, body := http.StatusOK, any(nil)
+	switch path := strings.Trim(r.URL.Path, "/"); path {
+	case "cluster":
+		body = describeCluster(state, &m.cluster, &m.leadership, m.live())
+	case "history":
+		body = describeHistory(state, &m.leadership)
+	default:
+		body = m.describe(state)
+		if !m.passes(path, r.URL.Query()) {
+			status = http.StatusServiceUnavailable
+		}
+	}
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(status)
+	if r.Method == http.MethodGet {
+		_ = json.NewEncoder(w).Encode(body) // fails only if the client has disconnected
+	}
+}
+
+// passes reports whether the health check at path succeeds. An unknown path fails, as in Patroni.
+func (m *member) passes(path string, query url.Values) bool {
+	switch path {
+	case "patroni", "liveness": // a daemon whose agent is stuck is restarted by systemd
+		return true
+	case "", "primary", "master", "read-write", "leader":
+		return m.ServesWrites()
+	case "readiness":
+		return m.ServesWrites() || m.isReady(query)
+	}
+	replica, role := m.isReplica(query), syncRole(&m.leadership, m.Report.Incarnation)
+	var ok bool
+	switch path {
+	case "health":
+		ok = m.Report.State == ha.Running
+	case "replica":
+		ok = replica
+	case "read-only":
+		ok = m.ServesWrites() || replica
+	case "sync", "synchronous":
+		ok = replica && role == roleSync
+	case "quorum":
+		ok = replica && role != roleReplica
+	case "async", "asynchronous":
+		ok = replica && role == roleReplica
+	case "read-only-sync", "read-only-synchronous":
+		ok = m.ServesWrites() || replica && role == roleSync
+	case "read-only-quorum":
+		ok = m.ServesWrites() || replica && role != roleReplica
+	}
+	return ok && m.hasTags(query)
+}
+
+func (m *member) isOpenStandby() bool {
+	return m.Role.Open && !m.Role.Primary && !m.Report.Unresponsive
+}
+
+func (m *member) isReplica(query url.Values) bool {
+	limit, limited := parseSize(query.Get("lag"))
+	state := query.Get("replication_state")
+	return m.isOpenStandby() && !m.cluster.Spec.Tags[m.name].NoLoadBalance &&
+		(!limited || m.isWithin(limit, m.Report.Replayed)) && (state == "" || state == m.replicationState())
+}
+
+func (m *member) isReady(query url.Values) bool {
+	limit, limited := parseSize(query.Get("lag"))
+	if !limited {
+		limit = defaultReadinessLag
+	}
+	position := m.Report.Replayed
+	if query.Get("mode") == "write" {
+		position = m.Report.End.LSN
+	}
+	return m.isOpenStandby() && m.replicationState() != "" && m.isWithin(limit, position)
+}
+
+// isWithin reports whether position is at most limit bytes behind the primary.
+func (m *member) isWithin(limit int64, position model.LSN) bool {
+	// A standby that has stopped streaming does not know how far the primary has advanced.
+	end := max(m.Report.PrimaryEnd, primaryEnd(&m.leadership, m.live()))
+	return int64(end)-int64(position) <= limit
+}
+
+func (m *member) replicationState() string {
+	if m.Report.Upstream != "" {
+		return stateStreaming
+	}
+	return ""
+}
+
+// hasTags reports whether the instance matches all query parameters of the form tag_NAME=VALUE.
+func (m *member) hasTags(query url.Values) bool {
+	tags := describeTags(m.cluster.Spec.Tags[m.name])
+	for key := range query {
+		name, isTag := strings.CutPrefix(key, "tag_")
+		if value, ok := tags[name]; isTag && (!ok || !strings.EqualFold(fmt.Sprint(value), query.Get(key))) {
+			return false
+		}
+	}
+	return true
+}
+
+var sizePattern = regexp.MustCompile(`^([0-9]+(?:\.[0-9]+)?) *(B|kB|MB|GB|TB)?$`)
+
+// parseSize parses a number of bytes with an optional unit of postgresql.conf. Patroni ignores an invalid one.
+func parseSize(text string) (bytes int64, ok bool) {
+	match := sizePattern.FindStringSubmatch(text)
+	if match == nil {
+		return 0, false
+	}
+	number, err := strconv.ParseFloat(match[1], 64)
+	unit := map[string]float64{"": 1, "B": 1, "kB": 1 << 10, "MB": 1 << 20, "GB": 1 << 30, "TB": 1 << 40}[match[2]]
+	return int64(min(number*unit, 1<<62)), err == nil
+}
