@@ -28,6 +28,7 @@ func (i Issuer) Methods() map[string]peer.Method {
 	return map[string]peer.Method{
 		methodRenew:               peer.Handle(i.serveRenewal),
 		methodPostgresCertificate: peer.Handle(i.servePostgresCertificate),
+		methodInstanceCertificate: peer.Handle(i.serveInstanceCertificate),
 	}
 }
 

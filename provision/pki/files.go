@@ -146,3 +146,17 @@ func checkKeyMatches(c *x509.Certificate, key crypto.Signer, certificateFile, ke
 	}
 	return nil
 }
+
+// ReadCertificates returns the certificates in a PEM file, without any keys or text that it also holds.
+func ReadCertificates(path string) ([]byte, error) {
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return nil, model.Errorf(model.CodeInvalid, "cannot read the certificate: %v", err)
+	}
+	found, err := parseCertificates(path, text)
+	var out []byte
+	for _, c := range found {
+		out = append(out, pem.EncodeToMemory(&pem.Block{Type: certificateBlock, Bytes: c.Raw})...)
+	}
+	return out, err
+}

@@ -7,6 +7,7 @@ import (
 	"crypto/x509/pkix"
 	"encoding/pem"
 	"hash/fnv"
+	"net"
 	"net/url"
 	"slices"
 	"time"
@@ -54,12 +55,21 @@ func (a *CA) Renew(presented *x509.Certificate, key crypto.PublicKey, now time.T
 }
 
 // SignServingCertificate signs a certificate for a TLS service on a host, such as PostgreSQL, and returns a
-// PEM chain as Renew does. The certificate is valid for the host's addresses but has no role, so it grants no
-// access to pgctl.
-func (a *CA) SignServingCertificate(host *x509.Certificate, key crypto.PublicKey, now time.Time) ([]byte, error) {
+// PEM chain as Renew does. The certificate is valid for the host's addresses and for aliases, which are DNS names or IP
+// addresses. It has no role, so it grants no access to pgctl.
+func (a *CA) SignServingCertificate(
+	host *x509.Certificate, key crypto.PublicKey, now time.Time, aliases ...string,
+) ([]byte, error) {
 	next, err := a.renewalTemplate(host, now)
 	if err != nil {
 		return nil, err
+	}
+	for _, alias := range aliases {
+		if ip := net.ParseIP(alias); ip != nil {
+			next.IPAddresses = append(slices.Clip(next.IPAddresses), ip)
+		} else {
+			next.DNSNames = append(slices.Clip(next.DNSNames), alias)
+		}
 	}
 	next.Subject.Organization = []string{scheme} // see IsServingCertificate
 	next.URIs, next.ExtKeyUsage = nil, []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}
