@@ -8,6 +8,11 @@ ssh:
   # jump: admin@bastion.example.org
   # key: ~/.ssh/id_ed25519
 
+# Every daemon serves the DNS names of the clusters; see docs/dns.md.
+# dns:
+#   zone: db.example.org # once set, connection strings use the names
+#   port: 53 # default: 7453
+
 hosts:
   - name: db-1
     address: 10.0.0.11 # IP address that applications and other hosts connect to

@@ -7,10 +7,12 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 
 	"sigs.k8s.io/yaml"
 
+	"github.com/pgctl/pgctl/node/discovery/names"
 	"github.com/pgctl/pgctl/node/model"
 )
 
@@ -18,7 +20,24 @@ import (
 type HostList struct {
 	Installation string      `json:"installation"` // local name of the installation
 	SSH          Route       `json:"ssh,omitempty"`
+	DNS          DNS         `json:"dns,omitzero"`
 	Hosts        []HostEntry `json:"hosts"`
+}
+
+// DNS configures the DNS server of all daemons. Both fields are optional.
+type DNS struct {
+	Zone string `json:"zone,omitempty"` // stored in the setting db_hosted_zone
+	Port int    `json:"port,omitempty"`
+}
+
+func (d DNS) check() error {
+	if d.Port < 0 || d.Port > 65535 {
+		return invalid("dns.port", "invalid port %d", d.Port)
+	}
+	if names.CheckSetting(names.SettingZone, strconv.Quote(d.Zone)) != nil {
+		return invalid("dns.zone", "%q is not a domain name", d.Zone)
+	}
+	return nil
 }
 
 // HostEntry describes one host in a HostList.
@@ -54,13 +73,16 @@ func ReadHostList(text []byte) (*HostList, error) {
 	if len(list.Hosts) == 0 {
 		return nil, invalid("hosts", "at least one host is required")
 	}
-	names, addresses := map[string]bool{}, map[netip.Addr]string{}
+	if err := list.DNS.check(); err != nil {
+		return nil, err
+	}
+	taken, addresses := map[string]bool{}, map[netip.Addr]string{}
 	for i := range list.Hosts {
 		h, at := &list.Hosts[i], fmt.Sprintf("hosts[%d].", i)
 		if !namePattern.MatchString(h.Name) {
 			return nil, invalid(at+"name", "invalid host name %q: use 1 to 63 of a-z, 0-9 and -", h.Name)
 		}
-		if names[h.Name] {
+		if taken[h.Name] {
 			return nil, invalid(at+"name", "duplicate host name %s", h.Name)
 		}
 		address, err := netip.ParseAddr(h.Address)
@@ -71,7 +93,7 @@ func ReadHostList(text []byte) (*HostList, error) {
 		if other := addresses[address]; other != "" {
 			return nil, invalid(at+"address", "%s has the same address as %s", h.Name, other)
 		}
-		names[h.Name], addresses[address] = true, h.Name
+		taken[h.Name], addresses[address] = true, h.Name
 		if h.DataDir != "" && !isDirPath(h.DataDir) {
 			return nil, invalid(at+"dataDir", "%q is not an absolute directory path", h.DataDir)
 		}

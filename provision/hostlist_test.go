@@ -39,6 +39,8 @@ func TestInvalidHostLists(t *testing.T) {
 		"hosts: [{name: a, address: 10.0.0.1, ssh: {port: 70000}}]": "hosts[0].ssh.port: invalid port 70000",
 		"hosts: [{name: a, address: 10.0.0.1, dataDir: data}]": `hosts[0].dataDir: ` +
 			`"data" is not an absolute`,
+		"{dns: {zone: a b}, hosts: [{}]}":                    `dns.zone: "a b" is not a domain name`,
+		"{dns: {port: -1}, hosts: [{}]}":                     "dns.port: invalid port -1",
 		"hosts: [{name: a, address: db.example.org}]":        "hosts[0].address",
 		"{hosts: [{name: a, address: 10.0.0.1}], hosts: []}": `"hosts" already set`,
 	} {

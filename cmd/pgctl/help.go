@@ -16,7 +16,7 @@ func commands() []*cli.Command {
 		category("Inspect clusters",
 			listCommand(), showCommand(), statusCommand(), eventsCommand(), historyCommand()),
 		category("Connect to a cluster",
-			psqlCommand(), dsnCommand(), serviceFileCommand(), passwordCommand()),
+			psqlCommand(), dsnCommand(), serviceFileCommand(), passwordCommand(), caCommand(), dnsCommand()),
 		category("Switch over and maintain clusters",
 			switchoverCommand(), failoverCommand(), restartCommand(), reloadCommand(), reinitCommand(),
 			pauseCommand(), resumeCommand()),

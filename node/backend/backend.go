@@ -62,7 +62,7 @@ func Options(d Deps) server.Options {
 		Clusters:  &clusters{store: d.Store, secrets: d.Secrets},
 		Settings:  &settings{store: d.Store},
 		Audit:     &auditLog{store: d.Store},
-		Manifests: &manifests{parameters: d.Parameters},
+		Manifests: &manifests{store: d.Store, parameters: d.Parameters},
 		Operator:  &operator{store: d.Store, node: d.Node, servers: d.Servers},
 		Passwords: &passwords{store: d.Store, secrets: d.Secrets},
 		CA:        &certificates{store: d.Store, identity: d.Identity, secrets: d.Secrets},

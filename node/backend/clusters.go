@@ -18,6 +18,10 @@ type clusters struct {
 
 // PutCluster stores a cluster together with generated passwords for its new roles.
 func (c *clusters) PutCluster(ctx context.Context, cluster model.Cluster) (uint64, error) {
+	// The plan did not see the clusters that precede this one in the same manifest.
+	if err := checkDNSNames(c.store.State(), &cluster); err != nil {
+		return 0, err
+	}
 	secrets, err := c.secrets.GenerateMissing(ctx, cluster)
 	if err != nil {
 		return 0, err

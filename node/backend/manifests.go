@@ -13,13 +13,17 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/node/placement"
 	"github.com/pgctl/pgctl/provision/manifest"
+	"github.com/pgctl/pgctl/raftstore"
 )
 
 // parseTimeout limits the parameter validation for one manifest file.
 const parseTimeout = 10 * time.Second
 
 // manifests implements [server.Manifests].
-type manifests struct{ parameters *ParameterValidator }
+type manifests struct {
+	parameters *ParameterValidator
+	store      *raftstore.Store
+}
 
 func (m *manifests) Encode(cluster *model.Cluster) ([]byte, error) { return manifest.Encode(cluster) }
 
@@ -54,6 +58,9 @@ func (m *manifests) Parse(name string, body []byte) ([]server.Document, error) {
 }
 
 func (m *manifests) Plan(ctx context.Context, state server.State, current, wanted *model.Cluster) (server.Plan, error) {
+	if err := checkDNSNames(m.store.State(), wanted); err != nil {
+		return server.Plan{}, err
+	}
 	preview := m.parameters.preview(ctx, current, wanted)
 	needsRestart := m.needsRestart(ctx, current, wanted, preview.Reloadable)
 	var plan server.Plan

@@ -13,6 +13,9 @@ import (
 type settings struct{ store *raftstore.Store }
 
 func (s *settings) PutSetting(ctx context.Context, key string, value json.RawMessage, expect *uint64) (uint64, error) {
+	if err := checkDiscoverySetting(s.store.State(), key, string(value)); err != nil {
+		return 0, err
+	}
 	put := raftstore.PutSetting{Key: key, Value: string(value), Expect: expect}
 	result, err := s.store.Apply(ctx, withAudit(ctx, server.OutcomeDone, put)...)
 	return result.Index, err

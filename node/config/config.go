@@ -58,6 +58,7 @@ type Listen struct {
 	Gossip    string `toml:"gossip"`    // TCP and UDP
 	Heartbeat string `toml:"heartbeat"` // UDP
 	Discovery string `toml:"discovery"` // plain HTTP, read-only; disabled if empty
+	DNS       string `toml:"dns"`       // UDP and TCP; disabled if empty
 }
 
 // TLS is the [tls] section: the paths of the CA certificate, host certificate and host key, all PEM-encoded.
@@ -102,7 +103,7 @@ func Default() Daemon {
 		WatchdogDevice: "/dev/watchdog",
 		RequestLimit:   200,
 		MaxJobs:        2,
-		Listen:         Listen{API: ":7432", Raft: ":7433", Gossip: ":7434", Heartbeat: ":7435"},
+		Listen:         Listen{API: ":7432", Raft: ":7433", Gossip: ":7434", Heartbeat: ":7435", DNS: ":7453"},
 		TLS: TLS{
 			CA: "/etc/pgctl/tls/ca.pem", Cert: "/etc/pgctl/tls/host.pem", Key: "/etc/pgctl/tls/host-key.pem",
 		},
@@ -292,9 +293,10 @@ func (c *Daemon) completeListeners() error {
 		{"listen.raft", &c.Listen.Raft},
 		{"listen.gossip", &c.Listen.Gossip},
 		{"listen.discovery", &c.Listen.Discovery},
+		{"listen.dns", &c.Listen.DNS},
 		{"listen.heartbeat", &c.Listen.Heartbeat},
 	} {
-		if *l.value == "" && l.key == "listen.discovery" {
+		if *l.value == "" && (l.key == "listen.discovery" || l.key == "listen.dns") {
 			continue
 		}
 		host, port, err := splitAddress(*l.value)
@@ -308,8 +310,8 @@ func (c *Daemon) completeListeners() error {
 			return model.Invalid(l.key, "%q is not an IP address", host)
 		}
 		*l.value = net.JoinHostPort(host, port)
-		// Heartbeats use UDP, so they can conflict only with gossip, which uses both UDP and TCP.
-		if l.key == "listen.heartbeat" && *l.value != c.Listen.Gossip {
+		// Heartbeats use UDP, so they can conflict only with gossip and DNS, which use both UDP and TCP.
+		if l.key == "listen.heartbeat" && *l.value != c.Listen.Gossip && *l.value != c.Listen.DNS {
 			continue
 		}
 		if other := tcp[*l.value]; other != "" {

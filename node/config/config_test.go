@@ -66,7 +66,7 @@ func TestLoad(t *testing.T) {
 	}
 	want := Listen{
 		API: "10.0.0.11:7432", Raft: "10.9.9.9:7433", Gossip: "10.0.0.11:7434", Heartbeat: "10.0.0.11:7435",
-		Discovery: "10.0.0.11:7436",
+		Discovery: "10.0.0.11:7436", DNS: "10.0.0.11:7453",
 	}
 	if got.Listen != want {
 		t.Errorf("%+v", got.Listen)

@@ -98,6 +98,8 @@ type daemon struct {
 	secrets  *identity.Secrets
 	keyring  *identity.Keyring
 
+	instanceTLS *identity.InstanceTLS
+
 	// PostgreSQL instances and failover.
 	versions *inventory
 	gate     *gate.Gate      // nil unless the daemon runs as a system service
@@ -145,7 +147,7 @@ func (d *daemon) serve(ctx context.Context) error {
 			return err
 		}
 	}
-	services := d.services()
+	services := append(d.services(), d.discoveryServices()...)
 	wg.Go(func() { cancel(service.Run(ctx, d.log, services...)) })
 	d.log.Info("ready", "version", d.version, "api", d.config.Listen.API, "server", d.config.Cluster.Server)
 	notifySystemd(d.log, systemd.SdNotifyReady)

@@ -52,6 +52,7 @@ func (d *daemon) newNode(deps instance.Deps) *node.Node {
 func (d *daemon) instanceDeps() instance.Deps {
 	store := nodeStore{d.store, d.config.Name}
 	postgresTLS := &identity.PostgresTLS{Config: d.config, Identity: d.identity, Servers: d.servers, Log: d.log}
+	d.instanceTLS = &identity.InstanceTLS{Host: postgresTLS, Store: d.store}
 	return instance.Deps{
 		Host:         d.config.Name,
 		Address:      d.config.Address,
@@ -62,7 +63,7 @@ func (d *daemon) instanceDeps() instance.Deps {
 		Units:        instance.IsService(),
 		Clock:        clock.SinceBoot,
 		Passwords:    d.secrets.Passwords,
-		TLS:          postgresTLS.Credentials,
+		TLS:          d.instanceTLS.Credentials,
 		Versions:     d.versions.list,
 		Guard:        d.guard,
 		Gate:         d.gate,

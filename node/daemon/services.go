@@ -44,6 +44,7 @@ func (d *daemon) services() []service.Service {
 		{Name: "server-addresses", Run: service.Loop(d.locator.SaveSeeds)},
 		{Name: "certificate-renewal", Run: service.Loop(renewer.Run)},
 		{Name: "certificate-recording", Run: service.Loop(d.verifier.RecordCertificates)},
+		{Name: "instance-certificates", Run: d.catchUp.then(d.instanceTLS.Run)},
 		{Name: "peer-errors", Run: service.Loop(recordPeerErrors)},
 		{Name: "departure-event", Run: d.catchUp.then(recordDeparture)},
 		{Name: "gc-tuning", Run: d.catchUp.then(tuneGC)},
@@ -62,6 +63,7 @@ func (d *daemon) peerMethods(deps backend.Deps) map[string]peer.Method {
 	for _, name := range []string{"request", "maintenance", "checkpoint", "reload", "parameters"} {
 		methods[name] = d.servers.ServersOnly(methods[name])
 	}
+	maps.Copy(methods, d.newConfirmer().Methods())
 	if d.config.Cluster.Server { // these need the secret key
 		maps.Copy(methods, d.secrets.Methods())
 		maps.Copy(methods, d.keyring.Methods())

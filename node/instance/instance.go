@@ -24,8 +24,8 @@ type Deps struct {
 	Clock      func() time.Duration // time since boot (CLOCK_BOOTTIME)
 	// Passwords returns a cluster's passwords by role, including the replication role. The caller may modify the map.
 	Passwords func(ctx context.Context, cluster string) (map[string]string, error)
-	// TLS returns PostgreSQL's certificate, its private key and the CA certificates, PEM-encoded.
-	TLS func() (cert, key, ca []byte, err error)
+	// TLS returns an incarnation's certificate, its private key and the CA certificates, PEM-encoded.
+	TLS func(model.Incarnation) (cert, key, ca []byte, err error)
 	// ConfirmEpoch returns nil only if a linearizable read shows that incarnation is still the primary in epoch.
 	ConfirmEpoch func(ctx context.Context, cluster string, incarnation model.Incarnation, epoch model.Epoch) error
 	// LiveStatus returns the latest heartbeat data of a cluster's instances.

@@ -70,7 +70,7 @@ func newFixture(t *testing.T) *fixture {
 		Passwords: func(context.Context, string) (map[string]string, error) {
 			return map[string]string{config.ReplicationRole: "secret"}, nil
 		},
-		TLS:          func() (c, k, ca []byte, err error) { return cert, key, cert, nil },
+		TLS:          func(model.Incarnation) (c, k, ca []byte, err error) { return cert, key, cert, nil },
 		ConfirmEpoch: func(context.Context, string, model.Incarnation, model.Epoch) error { return nil },
 		LiveStatus:   func(string) []api.LiveStatus { return nil },
 		RecordEvent:  func(model.Event) {},

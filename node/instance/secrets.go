@@ -5,6 +5,7 @@ import (
 	"os"
 	"sync/atomic"
 
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )
@@ -13,7 +14,7 @@ import (
 type secretWriter struct {
 	env
 	passwords func(ctx context.Context, cluster string) (map[string]string, error)
-	tls       func() (cert, key, ca []byte, err error)
+	tls       func(model.Incarnation) (cert, key, ca []byte, err error)
 
 	replication atomic.Pointer[string] // the replication password, once fetched
 	loadedCert  string                 // used only by reloadCertificate
@@ -24,7 +25,7 @@ func (w *secretWriter) write(ctx context.Context) (changed bool, err error) {
 	var cert, key, ca []byte
 	password, err := w.fetchReplicationPassword(ctx)
 	if err == nil {
-		cert, key, ca, err = w.tls()
+		cert, key, ca, err = w.tls(w.self.Incarnation)
 	}
 	if _, statErr := os.Stat(w.pg.Passfile()); err != nil && statErr == nil {
 		w.log.Info("cannot fetch credentials; using the existing files", "error", err)
@@ -38,7 +39,7 @@ func (w *secretWriter) write(ctx context.Context) (changed bool, err error) {
 
 // reloadCertificate makes a running PostgreSQL use a renewed certificate. Calls must not overlap.
 func (w *secretWriter) reloadCertificate(ctx context.Context) error {
-	cert, _, _, err := w.tls()
+	cert, _, _, err := w.tls(w.self.Incarnation)
 	if err != nil || string(cert) == w.loadedCert {
 		return nil // without a certificate from the host, PostgreSQL keeps the one that it has
 	}

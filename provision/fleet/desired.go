@@ -41,6 +41,7 @@ type hostConfig struct {
 	Pools         map[string]string `toml:"pools,omitempty"`
 	PostgresPaths []string          `toml:"postgres_paths"`
 	Labels        map[string]string `toml:"labels,omitempty"`
+	Listen        map[string]string `toml:"listen,omitempty"`
 	Cluster       clusterConfig     `toml:"cluster"`
 }
 
@@ -149,6 +150,9 @@ func (i *installation) daemonConfig(h provision.HostEntry) ([]byte, error) {
 		Name: h.Name, DataCenter: h.DataCenter, Address: h.Address, DataDir: h.DataDir, Pools: h.Pools,
 		PostgresPaths: host.PostgresPaths, Labels: h.Labels,
 		Cluster: clusterConfig{Server: i.isServer(h.Name), MayServe: h.Server, Join: i.serverAddresses(gossipPort)},
+	}
+	if i.dnsPort != 0 {
+		c.Listen = map[string]string{"dns": ":" + strconv.Itoa(i.dnsPort)}
 	}
 	// Agents get the list too, so that one with an outdated gossip key can still find the servers.
 	for n, address := range i.serverAddresses(raftPort) {

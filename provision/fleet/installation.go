@@ -48,6 +48,7 @@ type installation struct {
 	ca           *pki.CA // nil during Join
 	operatorName string
 	packages     []host.File // PostgreSQL packages to upload
+	dnsPort      int         // 0 for the default
 }
 
 // initialServer is a founding member of the Raft group. Hosts use these as seeds to find each other.

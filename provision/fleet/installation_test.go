@@ -95,6 +95,7 @@ func TestInstallationWithExistingCA(t *testing.T) {
 func TestDaemonConfigLoads(t *testing.T) {
 	i, hosts := newTestInstallation(t)
 	hosts = append(hosts, provision.HostEntry{Name: "db-4", Address: "10.0.3.11", DataCenter: "ams1"})
+	i.dnsPort = 53
 	for _, h := range hosts {
 		text, err := i.daemonConfig(h)
 		if err != nil {
@@ -105,7 +106,8 @@ func TestDaemonConfigLoads(t *testing.T) {
 			t.Fatal(err)
 		}
 		c, err := config.Load(path)
-		if err != nil || c.Name != h.Name || c.Cluster.Server != (h.Name != "db-4") || len(c.Cluster.Join) != 3 {
+		if err != nil || c.Name != h.Name || c.Cluster.Server != (h.Name != "db-4") || len(c.Cluster.Join) != 3 ||
+			c.Listen.DNS != h.Address+":53" {
 			t.Errorf("%s: %v\n%s", h.Name, err, text)
 		}
 		for n, p := range i.ports(h) {

@@ -4,10 +4,12 @@ import (
 	"context"
 	"os"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/node/discovery/names"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/node/voters"
 	"github.com/pgctl/pgctl/provision/host"
@@ -95,6 +97,7 @@ func (in *installer) open() (isNew bool, err error) {
 	if err != nil {
 		return false, err
 	}
+	in.installation.dnsPort = list.DNS.Port
 	if err := in.installation.readPackages(in.opts.PackageDir); err != nil {
 		return false, err
 	}
@@ -223,7 +226,25 @@ func (in *installer) apply(ctx context.Context) error {
 	if err := in.enableRenewal(ctx); err != nil {
 		return err
 	}
+	if err := in.setZone(ctx); err != nil {
+		return err
+	}
 	return in.revokeReplaced(ctx)
+}
+
+// setZone stores the inventory's DNS zone, if it names one that the installation does not have yet.
+func (in *installer) setZone(ctx context.Context) error {
+	zone := in.opts.Inventory.List.DNS.Zone
+	if zone == "" {
+		return nil
+	}
+	value := strconv.Quote(zone)
+	if current, err := in.api.Setting(ctx, names.SettingZone); err == nil && string(current.Value) == value {
+		return nil
+	}
+	in.Progress("setting %s to %s", names.SettingZone, zone)
+	_, err := in.api.PutSetting(ctx, names.SettingZone, []byte(value), nil)
+	return err
 }
 
 // applyAllSteps changes new hosts concurrently, and hosts with a running daemon one at a time to preserve the Raft

@@ -21,6 +21,7 @@ const (
 	gossipPort      = 7434
 	heartbeatPort   = 7435
 	discoveryPort   = 7436
+	dnsPort         = 7453
 	certValidity    = 365 * 24 * time.Hour
 	renewBefore     = 30 * 24 * time.Hour // before a certificate expires
 	gossipKeySize   = 32
@@ -125,7 +126,7 @@ func (p *Playground) writeConfig(h Host) error {
 	c.DataDir, c.SocketDir = h.dataDir(), h.socketDir()
 	c.Listen = config.Listen{
 		API: h.listen(apiPort), Raft: h.listen(raftPort), Gossip: h.listen(gossipPort),
-		Heartbeat: h.listen(heartbeatPort), Discovery: h.listen(discoveryPort),
+		Heartbeat: h.listen(heartbeatPort), Discovery: h.listen(discoveryPort), DNS: h.listen(dnsPort),
 	}
 	c.TLS = config.TLS{CA: p.file("ca.pem"), Cert: h.Dir + "/host.pem", Key: h.Dir + "/host-key.pem"}
 	c.Cluster.GossipKeyFile, c.Cluster.SecretKeyFile = p.file("gossip.key"), ""

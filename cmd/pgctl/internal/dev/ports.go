@@ -16,7 +16,7 @@ func (p *Playground) checkPorts() error {
 		if _, running := h.Daemon(); running {
 			continue
 		}
-		for _, port := range []int{apiPort, raftPort, gossipPort, discoveryPort, firstPostgresPort} {
+		for _, port := range []int{apiPort, raftPort, gossipPort, discoveryPort, dnsPort, firstPostgresPort} {
 			if postmasters, err := h.Postmasters(); port == firstPostgresPort && (err != nil || len(postmasters) > 0) {
 				continue // PostgreSQL outlives its daemon
 			}
@@ -26,7 +26,7 @@ func (p *Playground) checkPorts() error {
 			}
 			_ = listener.Close()
 		}
-		for _, port := range []int{gossipPort, heartbeatPort} {
+		for _, port := range []int{gossipPort, heartbeatPort, dnsPort} {
 			socket, err := net.ListenPacket("udp", h.listen(port))
 			if err != nil {
 				return portInUseError("udp", h.listen(port), port, err)
