@@ -22,10 +22,11 @@ type Config struct {
 	Connections int           // concurrent connections; default 1
 	Interval    time.Duration // delay between rows on each connection
 
-	Dial           pgconn.DialFunc // optional custom dialer
-	ConnectTimeout time.Duration   // per host in DSN; default 2s
-	WriteTimeout   time.Duration   // per row, after which the outcome is unknown; default 5s
-	Paused         func() bool     // optional; while true, connections stay open but idle
+	Dial           pgconn.DialFunc   // optional custom dialer
+	Lookup         pgconn.LookupFunc // optional custom resolver
+	ConnectTimeout time.Duration     // per host in DSN; default 2s
+	WriteTimeout   time.Duration     // per row, after which the outcome is unknown; default 5s
+	Paused         func() bool       // optional; while true, connections stay open but idle
 	// Journal, if set, receives one line per acknowledgement: time received, time sent (both CLOCK_MONOTONIC
 	// nanoseconds), row ID, instance address and timeline.
 	Journal io.Writer
@@ -129,6 +130,9 @@ func (w *Writer) connect(ctx context.Context, warned *bool) (*pgx.Conn, error) {
 	config.ConnectTimeout = w.config.ConnectTimeout
 	if w.config.Dial != nil {
 		config.DialFunc = w.config.Dial
+	}
+	if w.config.Lookup != nil {
+		config.LookupFunc = w.config.Lookup
 	}
 	config.OnNotice = func(_ *pgconn.PgConn, n *pgconn.Notice) {
 		if n.SeverityUnlocalized == "WARNING" {

@@ -63,7 +63,7 @@ func TestClusterLifecycle(t *testing.T) {
 }
 
 // purgeCluster deletes a cluster and its data, so that the suite does not fill the disk.
-func purgeCluster(t *testing.T, cluster string) {
+func purgeCluster(t testing.TB, cluster string) {
 	t.Helper()
 	mustRun(t, "delete", cluster, "--yes", cluster, "--keep", "1s")
 	purgedClusters = append(purgedClusters, cluster)

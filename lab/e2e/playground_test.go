@@ -75,7 +75,7 @@ func (p *playground) command(args ...string) *exec.Cmd {
 }
 
 // mustRun runs a pgctl command that must succeed and returns its output.
-func mustRun(t *testing.T, args ...string) string {
+func mustRun(t testing.TB, args ...string) string {
 	t.Helper()
 	out, err := runCLI("", args...)
 	if err != nil {
@@ -108,7 +108,7 @@ func runCLI(input string, args ...string) (string, error) {
 }
 
 // getJSON runs a pgctl command with -o json, retrying until its output decodes.
-func getJSON[T any](t *testing.T, args ...string) (result T) {
+func getJSON[T any](t testing.TB, args ...string) (result T) {
 	t.Helper()
 	var out string
 	err := harness.Poll(context.Background(), waitTimeout, "JSON output", func(context.Context) error {
@@ -125,7 +125,7 @@ const waitTimeout = 60 * time.Second // generous, for busy machines
 
 // eventually polls cond until it holds. On timeout it fails the test with the last detail, the status and
 // recent events.
-func eventually(t *testing.T, name string, cond func() (ok bool, detail string)) {
+func eventually(t testing.TB, name string, cond func() (ok bool, detail string)) {
 	t.Helper()
 	// Cleanup functions also poll, and t.Context is canceled before they run.
 	err := harness.Poll(context.Background(), waitTimeout, strconv.Quote(name), func(context.Context) error {
@@ -142,7 +142,7 @@ func eventually(t *testing.T, name string, cond func() (ok bool, detail string))
 }
 
 // apply applies a manifest and waits until the cluster is healthy.
-func apply(t *testing.T, manifest string) {
+func apply(t testing.TB, manifest string) {
 	t.Helper()
 	out, err := runCLI(manifest, "apply", "-f", "-", "--yes", "--wait", "--timeout", waitTimeout.String())
 	if err != nil {
@@ -165,7 +165,7 @@ func indent(lines []string) string {
 }
 
 // waitHealthy waits until a cluster is healthy and its sync rule has settled on the given number of standbys.
-func waitHealthy(t *testing.T, cluster string, standbys int) {
+func waitHealthy(t testing.TB, cluster string, standbys int) {
 	t.Helper()
 	eventually(t, cluster+" is healthy", func() (bool, string) {
 		detail := getJSON[api.ClusterDetail](t, "show", cluster)
@@ -192,7 +192,7 @@ func killHost(t *testing.T, host string) {
 }
 
 // primaryOf returns the names of the primary and its host, or empty strings if there is none.
-func primaryOf(t *testing.T, cluster string) (instance, host string) {
+func primaryOf(t testing.TB, cluster string) (instance, host string) {
 	t.Helper()
 	return harness.Primary(getJSON[api.ClusterDetail](t, "show", cluster))
 }

@@ -137,6 +137,12 @@ var scenarios = []Scenario{
 	},
 	{Name: "power loss of the primary, JDBC", MaxGap: failoverGap, fault: losePrimaryWithJDBC},
 	{Name: "power loss of the primary, PgBouncer", MaxGap: failoverGap, proxy: pgbouncer, fault: losePrimary},
+	{Name: "switchovers, DNS name", MaxGap: failoverGap, proxy: viaDNS, fault: switchovers(3)},
+	{Name: "power loss of the primary, DNS name", MaxGap: failoverGap, proxy: viaDNS, fault: losePrimary},
+	{Name: "primary partitioned from all hosts, DNS name", MaxGap: failoverGap, proxy: viaDNS, fault: cutFromAllHosts},
+	{Name: "loss of a data center, DNS name", MaxGap: failoverGap, proxy: viaDNS, fault: loseDataCenter},
+	{Name: "switchovers, HAProxy", MaxGap: failoverGap, proxy: viaHAProxy, fault: switchovers(3)},
+	{Name: "power loss of the primary, HAProxy", MaxGap: failoverGap, proxy: viaHAProxy, fault: losePrimary},
 	{
 		Name: "1,000 clients reconnect at once", settings: "{max_connections: 1100}", MaxGap: 60 * time.Second,
 		fault: reconnectStorm(1000),

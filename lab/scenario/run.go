@@ -67,7 +67,8 @@ type run struct {
 	before state  // at the start of the fault, or of its current stage
 	since  uint64 // store index at the start of the fault
 	client *writer.Writer
-	paused atomic.Bool // pauses the writer
+	paused atomic.Bool                                              // pauses the writer
+	lookup func(ctx context.Context, host string) ([]string, error) // the writer's resolver; may be nil
 }
 
 func dialWithTimeout(lab *hosts.Lab) func(context.Context, string, string) (net.Conn, error) {
@@ -159,7 +160,7 @@ func (r *run) startWriter(ctx context.Context, dsn string, journal io.Writer, lo
 	timeoutCtx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
 	r.client, err = writer.Start(timeoutCtx, writer.Config{
-		DSN: dsn, Connections: connections, Interval: writeInterval, Dial: r.Lab.Dial,
+		DSN: dsn, Connections: connections, Interval: writeInterval, Dial: r.Lab.Dial, Lookup: r.lookup,
 		ConnectTimeout: connectTimeout, WriteTimeout: timeout, Journal: journal, Paused: r.paused.Load,
 	})
 	if err != nil {
