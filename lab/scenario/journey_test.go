@@ -178,7 +178,7 @@ func (w *workstation) testReplaceHost() {
 	w.Helper()
 	w.shell("h6", `systemctl disable --now pgctl pgctl-guard; systemctl stop 'pgctl-postgres@*'
 		pkill -KILL -x postgres; sleep 0.2
-		rm -rf /etc/pgctl /var/lib/pgctl/* /usr/bin/pgctl* /run/pgctl /etc/systemd/system/pgctl*
+		rm -rf /etc/pgctl /var/lib/pgctl/* /usr/bin/pgctl* /run/pgctl* /etc/systemd/system/pgctl*
 		systemctl daemon-reload`)
 	w.mustRunSSH("host", "replace", "h6")
 	w.waitHealthy()

@@ -35,7 +35,7 @@ type Daemon struct {
 	Address        string            `toml:"address"`        // IP address of PostgreSQL; default for listeners
 	DataDir        string            `toml:"data_dir"`       // holds instance data and the Raft store
 	Pools          map[string]string `toml:"pools"`          // storage pool name to directory
-	SocketDir      string            `toml:"socket_dir"`     // Unix sockets and runtime files; cleared on reboot
+	SocketDir      string            `toml:"socket_dir"`     // Unix sockets; cleared on reboot; see RuntimeDir
 	PostgresUser   string            `toml:"postgres_user"`  // OS user for PostgreSQL if the daemon runs as root
 	PostgresPaths  []string          `toml:"postgres_paths"` // glob patterns of PostgreSQL bin directories
 	Guard          string            `toml:"guard"`          // off, auto, required: guard for lease-based primaries

@@ -34,6 +34,15 @@ func (c *Daemon) PostgresCertificateFile() string {
 	return filepath.Join(filepath.Dir(c.TLS.Cert), "postgres.pem")
 }
 
+// RuntimeDir returns the directory of the leases and the guard's deadlines. SocketDir is cleared on reboot too, but
+// PostgreSQL can write to it, so a daemon that runs as root uses a directory next to it.
+func (c *Daemon) RuntimeDir() string {
+	if os.Getuid() != 0 {
+		return c.SocketDir
+	}
+	return filepath.Clean(c.SocketDir) + "-private"
+}
+
 // RaftDir returns the directory of the Raft log and snapshots.
 func (c *Daemon) RaftDir() string { return filepath.Join(c.DataDir, "raft") }
 

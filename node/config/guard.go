@@ -7,7 +7,7 @@ import (
 )
 
 // GuardFile returns the path of the file through which the daemon and the guard of a host communicate.
-func GuardFile(cfg Daemon) string { return filepath.Join(cfg.SocketDir, "guard") }
+func GuardFile(cfg Daemon) string { return filepath.Join(cfg.RuntimeDir(), "guard") }
 
 // Values of the guard and watchdog settings.
 const (

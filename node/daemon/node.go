@@ -28,7 +28,7 @@ func (d *daemon) newNode(deps instance.Deps) *node.Node {
 		NewIncarnation: newIncarnation,
 		Jobs:           jobqueue.New(d.config.MaxJobs),
 		BootID:         clock.BootID(),
-		LeaseFile:      filepath.Join(d.config.SocketDir, "leases.json"),
+		LeaseFile:      filepath.Join(d.config.RuntimeDir(), "leases.json"),
 		Clock:          clock.SinceBoot,
 		WallClock:      time.Now,
 		RecordEvent:    d.events.record,

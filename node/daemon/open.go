@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/user"
 	"slices"
+	"syscall"
 
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/node/backend"
@@ -36,6 +37,9 @@ func (d *daemon) prepareHost(ctx context.Context) error {
 	d.onClose(lock.Close)
 	membership.RemoveStaleSecretKey(cfg, d.log)
 	if err := chownSocketDir(cfg.SocketDir, cfg.PostgresUser); err != nil {
+		return err
+	}
+	if err := makePrivateDir(cfg.RuntimeDir()); err != nil {
 		return err
 	}
 	d.versions = &inventory{globs: cfg.PostgresPaths, changed: make(chan struct{}, 1)}
@@ -178,4 +182,24 @@ func chownSocketDir(dir, username string) error {
 		return err
 	}
 	return os.Chown(dir, uid, gid)
+}
+
+// makePrivateDir creates a directory to which only root can write, if the daemon runs as root. It refuses an existing
+// one that does not qualify, because another user may have prepared its contents.
+func makePrivateDir(dir string) error {
+	if os.Getuid() != 0 {
+		return nil
+	}
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return model.Invalid("socket_dir", "cannot create %s next to it: %v", dir, err)
+	}
+	var stat syscall.Stat_t
+	if err := syscall.Lstat(dir, &stat); err != nil {
+		return err
+	}
+	if stat.Uid != 0 || stat.Mode&0o022 != 0 { // includes a symbolic link, whose mode is 0777
+		return model.Errorf(model.CodeRefused, "%s must be a directory that only root can write to", dir).
+			WithHint("remove it; the daemon creates it again")
+	}
+	return nil
 }

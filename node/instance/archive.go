@@ -49,7 +49,9 @@ type archiveState struct {
 }
 
 // archiveErrorFile returns the file in which archive_command leaves its last error.
-func archiveErrorFile(pg *control.Instance) string { return filepath.Join(pg.Dir(), "archive.failed") }
+func archiveErrorFile(pg *control.Instance) string {
+	return filepath.Join(filepath.Dir(pg.ServerLog()), "archive.failed")
+}
 
 // scanBacklog measures the WAL that a primary has yet to archive.
 func (a *archiver) scanBacklog(spec model.Archive, now time.Duration) {

@@ -13,6 +13,7 @@ import (
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/postgres/control"
 	"github.com/pgctl/pgctl/provision/process"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -78,7 +79,7 @@ func purgeable(state *raftstore.State, dir string) (local ha.Local, ok bool) {
 		!strings.HasPrefix(filepath.Base(dir), string(local.Incarnation)) {
 		return local, false
 	}
-	marker, err := os.ReadFile(filepath.Join(dir, "pgdata", "pgctl.life"))
+	marker, err := control.ReadRegularFile(filepath.Join(dir, "pgdata", "pgctl.life"))
 	if errors.Is(err, os.ErrNotExist) {
 		_, err = os.Lstat(filepath.Join(dir, "pgdata"))
 		return local, errors.Is(err, os.ErrNotExist) // an interrupted removal has already renamed pgdata

@@ -32,7 +32,7 @@ func (d stateDir) path(name string) string { return filepath.Join(string(d), nam
 
 // load decodes a state file into record. A missing file leaves record unchanged.
 func (d stateDir) load(name string, record any) error {
-	text, err := os.ReadFile(d.path(name))
+	text, err := control.ReadRegularFile(d.path(name))
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
 	}

@@ -70,6 +70,9 @@ func openComponents(deps Deps, self model.Instance, cluster model.Cluster) (*com
 	c.env = env{self: self, pg: pg, log: log, now: deps.Clock, recordEvent: deps.RecordEvent}
 	c.repairs = &repairReporter{env: c.env}
 	pg.OnRepair = c.repairs.add
+	if err := pg.ProtectState(); err != nil {
+		log.Warn("failed to take the state files away from PostgreSQL's OS user", "error", err)
+	}
 	if c.state, err = loadStateStore(stateDir(pg.Dir()), self); err != nil {
 		return nil, err
 	}

@@ -45,11 +45,24 @@ func (Local) Find(dir string) (pid int, started uint64, status string, running b
 	return pid, s.started, status, true
 }
 
-// readFile is os.ReadFile, but retries while file descriptors are exhausted. A failure would make a running
+// readStart returns the first 4 kB of a file. PostgreSQL's OS user can replace postmaster.pid with a pipe or a link to
+// a device, which must not block the daemon.
+func readStart(path string) ([]byte, error) {
+	fd, err := syscall.Open(path, syscall.O_RDONLY|syscall.O_NONBLOCK|syscall.O_NOFOLLOW|syscall.O_CLOEXEC, 0)
+	if err != nil {
+		return nil, &os.PathError{Op: "open", Path: path, Err: err}
+	}
+	defer func() { _ = syscall.Close(fd) }() // read-only
+	text := make([]byte, 4096)
+	n, err := syscall.Read(fd, text)
+	return text[:max(n, 0)], err
+}
+
+// readFile is readStart, but retries while file descriptors are exhausted. A failure would make a running
 // postmaster appear to have exited.
 func readFile(path string) ([]byte, error) {
 	for {
-		text, err := os.ReadFile(path)
+		text, err := readStart(path)
 		if !errors.Is(err, syscall.EMFILE) && !errors.Is(err, syscall.ENFILE) {
 			return text, err
 		}

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"syscall"
 
 	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/node/model"
@@ -25,7 +26,7 @@ func writeDurable(path string, data []byte, uid, gid int) error {
 
 // write durably writes a file owned by the instance's OS user, and reports whether its contents changed.
 func (i *Instance) write(path string, data []byte) (bool, error) {
-	if old, err := os.ReadFile(path); err == nil && bytes.Equal(old, data) {
+	if old, err := ReadRegularFile(path); err == nil && bytes.Equal(old, data) {
 		return false, nil
 	}
 	return true, writeDurable(path, data, i.uid, i.gid)
@@ -48,7 +49,7 @@ func exists(path string) bool {
 // ensureDirs creates the instance's directories. Their parents are world-searchable because PostgreSQL runs
 // as a different user than the daemon.
 func (i *Instance) ensureDirs() error {
-	own := []string{i.Dir(), filepath.Join(i.Dir(), "log"), filepath.Join(i.Dir(), "tls")}
+	own := []string{filepath.Join(i.Dir(), "log"), filepath.Join(i.Dir(), "tls")}
 	if !exists(i.SocketDir) {
 		own = append(own, i.SocketDir)
 	}
@@ -62,6 +63,12 @@ func (i *Instance) ensureDirs() error {
 			return err
 		}
 	}
+	if err := os.Mkdir(i.Dir(), 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
+		return err
+	}
+	if err := i.ProtectState(); err != nil {
+		return err
+	}
 	for _, dir := range own {
 		if err := i.mkdirOwned(dir); err != nil {
 			return err
@@ -74,6 +81,41 @@ func (i *Instance) ensureDirs() error {
 		}
 	}
 	return durable.SyncDirs(filepath.Dir(i.Dir()))
+}
+
+// ProtectState makes the daemon's user the owner of Dir and the JSON files in it, which hold the state that the daemon
+// trusts. The instance's OS user can then read Dir, but write only to subdirectories. Earlier versions gave Dir to
+// that user, and so may an operator's chown. ProtectState does nothing if Dir does not exist.
+func (i *Instance) ProtectState() error {
+	info, err := os.Stat(i.Dir())
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	const mode = 0o750
+	// Change only what is wrong, so that a read-only file system is no obstacle.
+	if owner := ownerOf(info); owner.UID != os.Getuid() || owner.GID != i.gid || info.Mode().Perm() != mode {
+		if err := errors.Join(os.Chown(i.Dir(), os.Getuid(), i.gid), os.Chmod(i.Dir(), mode)); err != nil {
+			return err
+		}
+	}
+	entries, err := os.ReadDir(i.Dir())
+	for _, entry := range entries {
+		path := filepath.Join(i.Dir(), entry.Name())
+		info, statErr := entry.Info() // fails if the file was just removed
+		state := statErr == nil && filepath.Ext(path) == ".json" && path != i.RestorePermitFile()
+		if state && ownerOf(info).UID != os.Getuid() {
+			err = errors.Join(err, os.Lchown(path, os.Getuid(), os.Getgid()))
+		}
+	}
+	return err
+}
+
+func ownerOf(info fs.FileInfo) durable.Owner {
+	stat := info.Sys().(*syscall.Stat_t)
+	return durable.Owner{UID: int(stat.Uid), GID: int(stat.Gid)}
 }
 
 // mkdirOwned creates a directory private to the instance's OS user.

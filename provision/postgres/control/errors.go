@@ -39,7 +39,7 @@ func (i *Instance) hint(err error) string {
 		return "the file system of " + i.Data + " is read-only: check the kernel log"
 	case errors.Is(err, fs.ErrPermission), strings.Contains(text, "Permission denied"):
 		return fmt.Sprintf("%s and its parent directories must be accessible to user %s, who must own all files in %s",
-			i.Data, i.owner(), i.Dir())
+			i.Data, i.owner(), i.PGData())
 	}
 	return ""
 }

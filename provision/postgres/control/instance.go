@@ -157,6 +157,7 @@ func (i *Instance) setUser() error {
 }
 
 // Dir returns the directory of this incarnation, which holds the data directory, logs and state files.
+// PostgreSQL can write only to its subdirectories; see ProtectState.
 func (i *Instance) Dir() string {
 	return filepath.Join(i.Data, "instances", i.Name, string(i.Incarnation))
 }

@@ -99,7 +99,7 @@ func (i *Instance) writeMarker(dir string) error {
 
 // systemIdentifier reads the system identifier, the first field of pg_control in all versions.
 func systemIdentifier(dir string) (string, error) {
-	f, err := os.Open(filepath.Join(dir, "global", "pg_control"))
+	f, err := openRegularFile(filepath.Join(dir, "global", "pg_control"))
 	if err != nil {
 		return "", err
 	}

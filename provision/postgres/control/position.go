@@ -1,6 +1,7 @@
 package control
 
 import (
+	"bytes"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -48,8 +49,11 @@ func (i *Instance) RecordPosition(p model.Position) error {
 	if err != nil {
 		return err
 	}
-	_, err = i.write(i.positionFile(), append(text, '\n'))
-	return err
+	text = append(text, '\n')
+	if old, err := ReadRegularFile(i.positionFile()); err == nil && bytes.Equal(old, text) {
+		return nil
+	}
+	return WriteDurable(i.positionFile(), text)
 }
 
 // ClearPosition removes the recorded position. Call it before discarding WAL on purpose, as a rewind does.
@@ -58,7 +62,7 @@ func (i *Instance) ClearPosition() error { return remove(i.positionFile()) }
 // VerifyPosition returns model.CodeRefused if the stopped instance lacks WAL that RecordPosition recorded,
 // which means that its data was replaced with an older copy or snapshot.
 func (i *Instance) VerifyPosition() error {
-	text, err := os.ReadFile(i.positionFile())
+	text, err := ReadRegularFile(i.positionFile())
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -137,7 +141,7 @@ func (i *Instance) pageSums(p model.Position) (map[model.Timeline]string, error)
 
 // pageSum hashes a WAL page from checksumOffset through the byte at file offset last.
 func pageSum(path string, last uint64) (string, error) {
-	f, err := os.Open(path)
+	f, err := openRegularFile(path)
 	if err != nil {
 		return "", err
 	}

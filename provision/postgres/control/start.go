@@ -110,7 +110,7 @@ func (i *Instance) prepareStart(ctx context.Context) error {
 		return err
 	}
 	lock := filepath.Join(i.SocketDir, fmt.Sprintf(".s.PGSQL.%d.lock", i.Port))
-	if text, err := os.ReadFile(lock); err == nil && strings.Contains(string(text), "\n"+i.PGData()+"\n") {
+	if text, err := ReadRegularFile(lock); err == nil && strings.Contains(string(text), "\n"+i.PGData()+"\n") {
 		if err := remove(lock); err != nil {
 			return err
 		}
