@@ -97,6 +97,12 @@ func (s *Store) bootstrap(c *Config) {
 	if len(c.Servers) == 0 || slices.MinFunc(c.Servers, byName).Name != s.name {
 		return
 	}
+	if c.BootstrapVeto != "" {
+		if s.raft.LastIndex() == 0 {
+			s.log.Warn("waiting for the existing Raft group instead of creating one", "reason", c.BootstrapVeto)
+		}
+		return
+	}
 	logged := ""
 	for s.raft.LastIndex() == 0 {
 		configuration, missing := s.initialConfiguration(c)

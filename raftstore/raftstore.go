@@ -37,6 +37,7 @@ type Config struct {
 	Listener       net.Listener // if set, a plain TCP listener used instead of Listen
 	Advertise      string       // host:port for other daemons; defaults to the listen address
 	Servers        []Peer       // initial servers for bootstrap; must be identical on all of them
+	BootstrapVeto  string       // if set, the reason why this server must not bootstrap a group
 	GenerationFile string       // persists the latest group generation seen; empty for memory only
 	// DiscoverServers, if set, returns more server addresses, for example from gossip. They are queried while
 	// this server has no contact with a Raft leader.

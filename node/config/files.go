@@ -25,8 +25,18 @@ func ReadKeyFile(path, field string) ([]byte, error) {
 	return bytes.TrimSpace(key), nil
 }
 
-// ServersFile returns the path of the file that caches the addresses of the last known servers.
-func (c *Daemon) ServersFile() string { return filepath.Join(c.DataDir, "servers.json") }
+// Seeds is the JSON content of the [Daemon.SeedFiles]: the addresses of the servers as they were last seen. They let a
+// host find the group even if all servers in its configuration have since been replaced.
+type Seeds struct {
+	Raft   []string `json:"raft"`   // host:port
+	Gossip []string `json:"gossip"` // host:port
+}
+
+// SeedFiles returns the paths of the files that hold the Seeds. The second is next to the host certificate, so that it
+// survives the loss of the data directory.
+func (c *Daemon) SeedFiles() []string {
+	return []string{filepath.Join(c.DataDir, "servers.json"), filepath.Join(filepath.Dir(c.TLS.Cert), "servers.json")}
+}
 
 // PostgresCertificateFile returns the path of the optional PEM file, next to the host certificate, with the key and
 // certificate that PostgreSQL uses until a server has signed one.

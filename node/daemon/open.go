@@ -10,6 +10,7 @@ import (
 
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/node/backend"
+	"github.com/pgctl/pgctl/node/config"
 	"github.com/pgctl/pgctl/node/gossip"
 	"github.com/pgctl/pgctl/node/identity"
 	"github.com/pgctl/pgctl/node/instance"
@@ -105,7 +106,7 @@ func (d *daemon) open() error {
 	return nil
 }
 
-func (d *daemon) openGossip(keys identity.KeySet, seeds membership.Seeds) (*gossip.Gossip, error) {
+func (d *daemon) openGossip(keys identity.KeySet, seeds config.Seeds) (*gossip.Gossip, error) {
 	cfg := d.config
 	return gossip.Open(gossip.Config{
 		Name:    cfg.Name,
@@ -152,6 +153,7 @@ func (d *daemon) openStore() (*raftstore.Store, error) {
 		Dir:             cfg.RaftDir(),
 		Listen:          cfg.Listen.Raft,
 		Servers:         initial,
+		BootstrapVeto:   d.locator.BootstrapVeto(),
 		SecretKey:       string(secretKey),
 		GenerationFile:  cfg.GenerationFile(),
 		DiscoverServers: d.locator.RaftAddresses,

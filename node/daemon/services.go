@@ -27,6 +27,7 @@ func (d *daemon) services() []service.Service {
 		Host: d.config.Name, Store: d.store, HeartbeatAges: d.node.Observer.HeartbeatAges, Log: d.log,
 	}
 	failover := func(ctx context.Context) { d.node.Run(ctx, d.heartbeats) }
+	saveSeeds := func(ctx context.Context) { d.locator.SaveSeeds(ctx, d.store) }
 	recordPeerErrors := func(ctx context.Context) { d.peerErrors.run(ctx, d.store.IsLeader, d.events.record) }
 	recordDeparture := func(context.Context) { d.events.recordDeparture(d.config.Name, d.retiredRaftDir) }
 
@@ -41,7 +42,7 @@ func (d *daemon) services() []service.Service {
 		{Name: "host-registration", Run: service.Loop(registrar.Run)},
 		{Name: "postgres-versions", Run: service.Loop(d.versions.run)},
 		{Name: "remove-purged", Run: service.Loop(d.janitor.RemovePurged)},
-		{Name: "server-addresses", Run: service.Loop(d.locator.SaveSeeds)},
+		{Name: "server-addresses", Run: service.Loop(saveSeeds)},
 		{Name: "certificate-renewal", Run: service.Loop(renewer.Run)},
 		{Name: "certificate-recording", Run: service.Loop(d.verifier.RecordCertificates)},
 		{Name: "instance-certificates", Run: d.catchUp.then(d.instanceTLS.Run)},

@@ -4,43 +4,42 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io/fs"
 	"log/slog"
 	"os"
 	"reflect"
+	"slices"
+	"strings"
 	"time"
 
-	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/node/config"
 	"github.com/pgctl/pgctl/node/gossip"
+	"github.com/pgctl/pgctl/raftstore"
 )
 
-// Seeds are the addresses of the servers as this host last saw them. They let the host rejoin even if all servers in
-// its configuration file have since been replaced.
-type Seeds struct {
-	Raft   []string `json:"raft"`   // host:port
-	Gossip []string `json:"gossip"` // host:port
-}
-
-// LoadSeeds reads the addresses that [Locator.SaveSeeds] has cached. A missing or unreadable file yields none.
-func LoadSeeds(cfg config.Daemon, log *slog.Logger) Seeds {
-	var seeds Seeds
-	data, err := os.ReadFile(cfg.ServersFile())
-	if err == nil {
-		err = json.Unmarshal(data, &seeds)
+// LoadSeeds merges the addresses that [Locator.SaveSeeds] and pgctl up have saved. It skips unreadable files.
+func LoadSeeds(cfg config.Daemon, log *slog.Logger) (all config.Seeds) {
+	for _, path := range cfg.SeedFiles() {
+		var seeds config.Seeds
+		data, err := os.ReadFile(path)
+		if err == nil {
+			err = json.Unmarshal(data, &seeds)
+		}
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			log.Warn("failed to read saved server addresses", "file", path, "error", err)
+		}
+		all.Raft, all.Gossip = append(all.Raft, seeds.Raft...), append(all.Gossip, seeds.Gossip...)
 	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		log.Warn("failed to read cached server addresses", "error", err)
-	}
-	return seeds
+	return all
 }
 
 // Locator finds the Raft servers without using the store.
 type Locator struct {
 	Config config.Daemon
 	Gossip *gossip.Gossip
-	Seeds  Seeds // as loaded at startup
+	Seeds  config.Seeds // as loaded at startup
 	Log    *slog.Logger
 }
 
@@ -60,28 +59,62 @@ func (l *Locator) RaftAddresses() []string {
 	return append(addresses, l.Seeds.Raft...)
 }
 
-// SaveSeeds keeps the cached server addresses up to date until ctx is canceled.
-func (l *Locator) SaveSeeds(ctx context.Context) {
-	saved := l.Seeds
-	for clock.Sleep(ctx, 10*time.Second) == nil {
-		var current Seeds
-		for _, m := range l.Gossip.Members() {
-			if m.Tags.Server { // including unreachable ones, which may return
-				current.Raft = append(current.Raft, m.Tags.Raft)
-				current.Gossip = append(current.Gossip, m.Address)
-			}
-		}
-		if len(current.Raft) == 0 || reflect.DeepEqual(current, saved) {
-			continue
-		}
-		data, err := json.Marshal(current)
-		if err == nil {
-			err = durable.WriteFile(l.Config.ServersFile(), data)
-		}
-		if err != nil {
-			l.Log.Warn("failed to cache server addresses", "error", err)
-			continue
-		}
-		saved = current
+// BootstrapVeto returns why this host must not create a Raft group although its configuration says so, or "".
+//
+// Several initial servers create a group only if all of them are empty. A sole one has no such witness: after it has
+// lost its Raft directory, the servers that joined later may merely be unreachable.
+func (l *Locator) BootstrapVeto() string {
+	configured, _ := l.Config.Voters() // validated by config.Load
+	if len(configured) != 1 {
+		return ""
 	}
+	for _, address := range l.Seeds.Raft {
+		if address != configured[0].Address && address != l.Config.Listen.Raft {
+			return fmt.Sprintf("the group had another server at %s; only if all servers are lost for good, "+
+				"delete %s and restart the daemon", address, strings.Join(l.Config.SeedFiles(), " and "))
+		}
+	}
+	return ""
+}
+
+// SaveSeeds keeps the saved server addresses equal to those in store until ctx is canceled.
+func (l *Locator) SaveSeeds(ctx context.Context, store *raftstore.Store) {
+	var saved config.Seeds
+	for ctx.Err() == nil {
+		state := store.State()
+		if current := l.seedsOf(state); len(current.Raft) > 0 && !reflect.DeepEqual(current, saved) && l.save(current) {
+			saved = current
+		}
+		waitCtx, cancel := context.WithTimeout(ctx, 10*time.Second) // the timeout picks up changes in gossip
+		_, _ = store.Wait(waitCtx, state.Index(), raftstore.HostsTopic)
+		cancel()
+	}
+}
+
+// seedsOf returns the addresses of all servers, including unreachable ones, which may return.
+func (l *Locator) seedsOf(state *raftstore.State) (seeds config.Seeds) {
+	members := l.Gossip.Members()
+	for host := range state.Hosts() {
+		if !host.Server {
+			continue
+		}
+		seeds.Raft = append(seeds.Raft, host.Raft)
+		if i := slices.IndexFunc(members, func(m gossip.Member) bool { return m.Name == host.Name }); i >= 0 {
+			seeds.Gossip = append(seeds.Gossip, members[i].Address)
+		}
+	}
+	return seeds
+}
+
+// save reports whether it could write at least one of the files; the configuration directory may be read-only.
+func (l *Locator) save(seeds config.Seeds) (ok bool) {
+	data, _ := json.Marshal(seeds) // strings only: cannot fail
+	for _, path := range l.Config.SeedFiles() {
+		if err := durable.WriteFile(path, data); err != nil {
+			l.Log.Warn("failed to save server addresses", "error", err)
+		} else {
+			ok = true
+		}
+	}
+	return ok
 }
