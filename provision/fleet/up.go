@@ -209,8 +209,12 @@ func (in *installer) saveLocalState(isNew bool) (current bool, err error) {
 
 // apply changes the hosts and waits until they form an installation.
 func (in *installer) apply(ctx context.Context) error {
-	if _, err := in.connectAPI(ctx); err == nil { // fails if no daemon is running yet
+	if servers, err := in.connectAPI(ctx); err == nil { // fails if no daemon is running yet
 		if err := in.checkNoDowngrade(ctx); err != nil {
+			return err
+		}
+		in.addSeeds(servers)
+		if err := in.installation.addContextAddresses(servers); err != nil {
 			return err
 		}
 	}
