@@ -2,8 +2,10 @@ package node
 
 import (
 	"context"
+	"fmt"
 	"time"
 
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/node/voters"
 )
 
@@ -34,7 +36,11 @@ func (n *Node) reconcileVoters(ctx context.Context, leads bool) {
 	state := n.Store.State()
 	n.presence.update(now, state, view.Members, n.Observer.sequences())
 	if leads {
-		n.startVoterChange(ctx, voters.Next(n.presence.addHosts(view, state)))
+		view = n.presence.addHosts(view, state)
+		n.mu.Lock()
+		view = n.joinBackoff.apply(view, now)
+		n.mu.Unlock()
+		n.startVoterChange(ctx, voters.Next(view))
 	}
 }
 
@@ -53,10 +59,30 @@ func (n *Node) startVoterChange(ctx context.Context, next voters.Change) {
 		defer n.changingVoters.Store(false)
 		timeoutCtx, cancel := context.WithTimeout(ctx, voterChangeTimeout)
 		defer cancel()
-		if err := n.Membership.Change(timeoutCtx, next); err != nil && ctx.Err() == nil {
+		switch err := n.Membership.Change(timeoutCtx, next); {
+		case ctx.Err() != nil:
+		case next.Action == voters.Add:
+			n.recordJoin(next.Host, err)
+		case err != nil:
 			n.Log.Info("failed to change Raft membership; will retry",
 				"action", next.Action, "host", next.Host, "error", err)
 		}
+	})
+}
+
+// recordJoin records the outcome of an attempt to make host a server.
+func (n *Node) recordJoin(host string, err error) {
+	n.mu.Lock()
+	if err == nil {
+		delete(n.joinBackoff, host)
+		n.mu.Unlock()
+		return
+	}
+	delay := n.joinBackoff.fail(host, n.Clock())
+	n.mu.Unlock()
+	n.RecordEvent(model.Event{
+		Severity: model.SeverityWarning, Host: host, Kind: "server.join_failed",
+		Message: fmt.Sprintf("%s failed to join the Raft group: %v; will retry within %v", host, err, delay),
 	})
 }
 

@@ -178,6 +178,7 @@ type Node struct {
 	requests    map[string]*pendingRequest
 	rejections  map[string]error // rejected scheduled requests awaiting an event, by cluster
 	decisions   map[string]DecisionRecord
+	joinBackoff joinBackoff
 	voterChange voters.Change // current or awaited change; Raft leader only
 	startedAt   time.Duration
 	awakeSince  time.Duration // start of the daemon or end of the host's last pause
@@ -198,6 +199,7 @@ func New(c Config) *Node {
 		wakeController: make(chan struct{}, 1),
 		wakeKeepalive:  make(chan struct{}, 1),
 		agents:         map[string]*agent{},
+		joinBackoff:    joinBackoff{},
 		leases:         loadLeases(c.LeaseFile),
 		requests:       map[string]*pendingRequest{},
 		rejections:     map[string]error{},

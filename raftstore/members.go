@@ -18,6 +18,7 @@ import (
 const (
 	pollInterval  = 100 * time.Millisecond // while waiting for other servers
 	changeTimeout = 10 * time.Second       // for a membership change
+	reachTimeout  = 30 * time.Second       // for the first response of a new server
 	statusTimeout = 2 * time.Second        // for PeerStatus
 )
 
@@ -246,7 +247,9 @@ func (s *Store) AddServer(ctx context.Context, m ServerInfo) error {
 		return err
 	}
 	if existing == nil {
-		if err := s.awaitServer(ctx, m, 0); err != nil {
+		reachCtx, cancel := context.WithTimeout(ctx, reachTimeout)
+		defer cancel()
+		if err := s.awaitServer(reachCtx, m, 0); err != nil {
 			return err
 		}
 		if err := s.awaitChange(s.raft.AddNonvoter(member.ID, member.Address, configIndex, changeTimeout)); err != nil {
