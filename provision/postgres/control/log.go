@@ -17,17 +17,37 @@ const (
 )
 
 // RotateLogs moves the contents of each PostgreSQL log (text, CSV, JSON) of 64 MB or more to NAME.1,
-// replacing that file. PostgreSQL cannot reopen its stderr, so the log is copied and then shortened in place.
-// If the file system cannot collapse a range, the log is truncated and its last messages are lost.
+// replacing that file.
 func (i *Instance) RotateLogs() error {
-	var errs []error
-	for _, format := range []string{".log", ".csv", ".json"} {
-		errs = append(errs, i.rotateLog(strings.TrimSuffix(i.ServerLog(), ".log")+format))
-	}
-	return errors.Join(errs...)
+	base := strings.TrimSuffix(i.ServerLog(), ".log")
+	return errors.Join(i.rotateTextLog(i.ServerLog()), i.renameLog(base+".csv"), i.renameLog(base+".json"))
 }
 
-func (i *Instance) rotateLog(path string) error {
+// renameLog rotates a log of the logging collector between two records, so that both files remain parsable.
+func (i *Instance) renameLog(path string) error {
+	if info, err := os.Lstat(path); err != nil || info.Size() < maxLogSize {
+		return nil
+	}
+	if err := os.Rename(path, path+".1"); err != nil {
+		return err
+	}
+	// As pg_ctl logrotate does. The collector closes its files and opens the same names again.
+	request, err := os.OpenFile(i.file("logrotate"), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err == nil {
+		err = errors.Join(request.Chown(i.uid, i.gid), request.Close())
+	}
+	if err == nil || errors.Is(err, fs.ErrExist) {
+		err = i.signal(unix.SIGUSR1)
+	}
+	if err != nil { // the collector would go on writing to the rotated file
+		return errors.Join(fmt.Errorf("rotate log of %s: %w", i.Name, err), os.Rename(path+".1", path))
+	}
+	return nil
+}
+
+// rotateTextLog copies the log and then shortens it in place, because PostgreSQL cannot reopen its stderr. If the file
+// system cannot collapse a range, the log is truncated, which loses a message that is written at that instant.
+func (i *Instance) rotateTextLog(path string) error {
 	info, err := os.Stat(path)
 	if err != nil || info.Size() < maxLogSize {
 		if errors.Is(err, fs.ErrNotExist) {
@@ -50,12 +70,12 @@ func (i *Instance) rotateLog(path string) error {
 	}
 	size := (info.Size() - 1) / logBlock * logBlock
 	_, err = io.CopyN(to, from, size)
-	err = errors.Join(err, to.Chown(i.uid, i.gid), to.Close())
-	if err != nil {
-		return errors.Join(fmt.Errorf("rotate log of %s: %w", i.Name, err), os.Remove(rotated))
+	if err = errors.Join(err, to.Chown(i.uid, i.gid)); err != nil {
+		return errors.Join(fmt.Errorf("rotate log of %s: %w", i.Name, err), to.Close(), os.Remove(rotated))
 	}
 	if unix.Fallocate(int(from.Fd()), unix.FALLOC_FL_COLLAPSE_RANGE, 0, size) == nil {
-		return nil
+		return to.Close()
 	}
-	return from.Truncate(0)
+	_, err = io.Copy(to, io.LimitReader(from, maxLogSize))
+	return errors.Join(err, from.Truncate(0), to.Close())
 }
