@@ -14,7 +14,7 @@ func commands() []*cli.Command {
 		category("Create and change clusters",
 			applyCommand(), diffCommand(), deleteCommand(), undeleteCommand()),
 		category("Inspect clusters",
-			listCommand(), showCommand(), statusCommand(), eventsCommand(), historyCommand()),
+			listCommand(), showCommand(), statusCommand(), eventsCommand(), historyCommand(), logsCommand()),
 		category("Connect to a cluster",
 			psqlCommand(), dsnCommand(), serviceFileCommand(), passwordCommand(), caCommand(), dnsCommand()),
 		category("Switch over and maintain clusters",

@@ -35,6 +35,7 @@ var skippedCommands = map[string]string{
 	"systemctl ":                   "requires systemd",
 	"journalctl ":                  "requires systemd",
 	"age-keygen ":                  "not installed by make test",
+	"pgctl settings set logs.":     "needs a log server; covered by TestConsole",
 	"pgctl login ":                 "covered by TestTokenRoles",
 	"pgctl revoke ":                "would revoke this test's certificate; covered by TestTokenRoles",
 	"pgctl host authority ":        "the playground already has an intermediate CA; see TestCertificateRenewal",
@@ -59,7 +60,7 @@ var promptInput = map[string]string{
 }
 
 // endlessCommands run until they are interrupted.
-var endlessCommands = []string{"pgctl events shop --follow", "while "}
+var endlessCommands = []string{"pgctl events shop --follow", "while ", "pgctl logs shop -f"}
 
 // TestDocumentedCommands runs the documentation's shell blocks against the playground. The quick start runs
 // first because the other pages build on it.

@@ -6,6 +6,7 @@ import (
 	"io"
 
 	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/node/logs"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
@@ -14,6 +15,9 @@ type settings struct{ store *raftstore.Store }
 
 func (s *settings) PutSetting(ctx context.Context, key string, value json.RawMessage, expect *uint64) (uint64, error) {
 	if err := checkDiscoverySetting(s.store.State(), key, string(value)); err != nil {
+		return 0, err
+	}
+	if err := logs.CheckSetting(key, value); err != nil {
 		return 0, err
 	}
 	put := raftstore.PutSetting{Key: key, Value: string(value), Expect: expect}

@@ -24,6 +24,7 @@ import (
 	"github.com/pgctl/pgctl/node/gossip"
 	"github.com/pgctl/pgctl/node/identity"
 	"github.com/pgctl/pgctl/node/instance"
+	"github.com/pgctl/pgctl/node/logs"
 	"github.com/pgctl/pgctl/node/membership"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/node/peer"
@@ -91,6 +92,7 @@ type daemon struct {
 	store      *raftstore.Store
 	catchUp    *catchUp
 	events     eventRecorder
+	logs       *logs.Reader
 
 	// Credentials.
 	identity *pki.Identity

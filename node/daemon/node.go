@@ -11,6 +11,7 @@ import (
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/identity"
 	"github.com/pgctl/pgctl/node/instance"
+	"github.com/pgctl/pgctl/node/logs"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -77,6 +78,8 @@ func (d *daemon) instanceDeps() instance.Deps {
 		Leadership:  store.leadership,
 		RecordEvent: d.events.record,
 		Log:         d.log,
+
+		Background: []instance.BackgroundReconciler{logs.TableReconciler()},
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/pgctl/pgctl/node/gossip"
 	"github.com/pgctl/pgctl/node/identity"
 	"github.com/pgctl/pgctl/node/instance"
+	"github.com/pgctl/pgctl/node/logs"
 	"github.com/pgctl/pgctl/node/membership"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/node/peer"
@@ -77,6 +78,7 @@ func (d *daemon) open() error {
 	d.verifier.SetStore(d.store)
 	d.catchUp = newCatchUp(d.store)
 	d.events = eventRecorder{host: cfg.Name, store: d.store, log: d.log}
+	d.logs = &logs.Reader{Host: cfg.Name, Store: d.store, Peers: d.peers, Path: instance.NewDisks(cfg).ServerLog}
 	d.servers = &membership.Client{Store: d.store, Gossip: d.gossip, Peers: d.peers}
 	d.group = &membership.Group{Config: cfg, Store: d.store, Peers: d.peers, Log: d.log, Restart: d.requestRestart}
 	d.secrets = &identity.Secrets{IsServer: cfg.Cluster.Server, Store: d.store, Servers: d.servers}

@@ -3,10 +3,12 @@ package daemon
 import (
 	"context"
 	"maps"
+	"path/filepath"
 
 	"github.com/pgctl/pgctl/node/backend"
 	"github.com/pgctl/pgctl/node/identity"
 	"github.com/pgctl/pgctl/node/instance"
+	"github.com/pgctl/pgctl/node/logs"
 	"github.com/pgctl/pgctl/node/membership"
 	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/service"
@@ -25,6 +27,9 @@ func (d *daemon) services() []service.Service {
 	}
 	rotator := &identity.KeyRotator{
 		Host: d.config.Name, Store: d.store, HeartbeatAges: d.node.Observer.HeartbeatAges, Log: d.log,
+	}
+	exporter := &logs.Exporter{
+		Reader: d.logs, DataDir: d.config.DataDir, ConfigDir: filepath.Dir(d.config.Path), RecordEvent: d.events.record,
 	}
 	failover := func(ctx context.Context) { d.node.Run(ctx, d.heartbeats) }
 	saveSeeds := func(ctx context.Context) { d.locator.SaveSeeds(ctx, d.store) }
@@ -48,6 +53,7 @@ func (d *daemon) services() []service.Service {
 		{Name: "instance-certificates", Run: d.catchUp.then(d.instanceTLS.Run)},
 		{Name: "peer-errors", Run: service.Loop(recordPeerErrors)},
 		{Name: "departure-event", Run: d.catchUp.then(recordDeparture)},
+		{Name: "log-export", Run: d.catchUp.then(exporter.Run)},
 		{Name: "gc-tuning", Run: d.catchUp.then(tuneGC)},
 
 		// Leader controllers.
@@ -59,6 +65,7 @@ func (d *daemon) services() []service.Service {
 func (d *daemon) peerMethods(deps backend.Deps) map[string]peer.Method {
 	methods := d.node.Methods()
 	maps.Copy(methods, d.group.Methods())
+	maps.Copy(methods, d.logs.Methods())
 	maps.Copy(methods, backend.Methods(deps))
 	// These carry out requests of users, which only servers authorize.
 	for _, name := range []string{"request", "maintenance", "checkpoint", "reload", "parameters"} {

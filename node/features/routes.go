@@ -10,6 +10,7 @@ import (
 	"github.com/pgctl/pgctl/node/api/server"
 	"github.com/pgctl/pgctl/node/discovery/dns"
 	"github.com/pgctl/pgctl/node/forward"
+	"github.com/pgctl/pgctl/node/logs"
 	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/tokens"
 )
@@ -19,6 +20,7 @@ type Deps struct {
 	Host  string // name of this host
 	Store server.Store
 	Peers *peer.Client
+	Logs  *logs.Reader
 }
 
 // Routes returns the routes of all features.
@@ -26,6 +28,7 @@ func Routes(deps Deps) []server.Route {
 	return slices.Concat(
 		tokens.Routes(deps.Store),
 		dns.Routes(deps.Store),
+		logs.Routes(deps.Logs),
 		deps.forwarder().Routes(instanceRoutes(deps)),
 	)
 }

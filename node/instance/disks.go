@@ -17,6 +17,7 @@ import (
 	"github.com/pgctl/pgctl/node/config"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/host"
+	"github.com/pgctl/pgctl/provision/postgres/control"
 )
 
 // Disks locates instances in a host's storage roots: data_dir and the pools. An incarnation lives in
@@ -81,6 +82,15 @@ func (d Disks) rootFor(instance, pool string) (string, error) {
 		return "", err
 	}
 	return dir, errors.Join(os.Symlink(dir, d.link(instance)), durable.SyncDirs(filepath.Dir(d.link(instance))))
+}
+
+// ServerLog returns the path of the PostgreSQL log of a local instance, which need not exist yet.
+func (d Disks) ServerLog(i model.Instance) string {
+	root, err := os.Readlink(d.link(i.Name))
+	if err != nil {
+		root = d.defaultRoot
+	}
+	return (&control.Instance{Options: control.Options{Data: root, Name: i.Name, Incarnation: i.Incarnation}}).ServerLog()
 }
 
 // findStateFiles returns the localFile of every incarnation whose directory name matches the glob pattern.

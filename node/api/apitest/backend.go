@@ -17,6 +17,7 @@ import (
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/server"
 	"github.com/pgctl/pgctl/node/features"
+	"github.com/pgctl/pgctl/node/logs"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -191,7 +192,9 @@ func (b *Backend) Options() server.Options {
 		Passwords: b, Live: b, Servers: b, Snapshots: b,
 	}
 	if b.store != nil {
-		options.Routes = features.Routes(features.Deps{Host: "db1", Store: b.store})
+		options.Routes = features.Routes(features.Deps{
+			Host: "db1", Store: b.store, Logs: &logs.Reader{Host: "db1", Store: b.store},
+		})
 	}
 	return options
 }

@@ -552,6 +552,34 @@ paths:
         '422': {$ref: '#/components/responses/Refused'}
         '500': {$ref: '#/components/responses/Internal'}
         '503': {$ref: '#/components/responses/Unavailable'}
+  /clusters/{name}/logs:
+    get:
+      operationId: getLogs
+      summary: Read the PostgreSQL logs of a cluster, merged by time
+      description: >-
+        Without since and after, returns the most recent entries. To follow the logs, repeat the request with the same
+        filters and the cursor as after: at once while more is true, otherwise after a pause.
+      parameters:
+        - {name: name, in: path, required: true, schema: {type: string}}
+        - {name: instance, in: query, description: 'only this instance', schema: {type: string}}
+        - {name: since, in: query, description: 'an RFC 3339 time, or a duration such as 10m', schema: {type: string}}
+        - {name: after, in: query, description: 'the cursor of an earlier response', schema: {type: string}}
+        - {name: grep, in: query, description: 'regular expression (RE2)', schema: {type: string}}
+        - {name: severity, in: query, description: 'lowest severity, such as warning', schema: {type: string}}
+        - {name: limit, in: query, description: 'default 200, maximum 1000', schema: {type: integer}}
+      responses:
+        '200':
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/Logs'}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '429': {$ref: '#/components/responses/TooMany'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
   /events:
     get:
       operationId: listEvents
@@ -1152,6 +1180,35 @@ components:
         index: {type: integer}
         ageMs: {type: integer}
         events: {type: array, items: {$ref: '#/components/schemas/Event'}}
+    Logs:
+      type: object
+      required: [index, ageMs, entries, cursor]
+      properties:
+        index: {type: integer}
+        ageMs: {type: integer}
+        entries: {type: array, description: oldest first, items: {$ref: '#/components/schemas/LogEntry'}}
+        cursor: {type: string}
+        more: {type: boolean, description: further entries may exist already}
+        problems: {type: array, items: {$ref: '#/components/schemas/LogProblem'}}
+    LogEntry:
+      type: object
+      required: [instance, message]
+      properties:
+        time: {type: string, format: date-time}
+        instance: {type: string}
+        pid: {type: integer}
+        severity: {type: string, description: absent for the output of other programs}
+        session: {type: string, description: the line prefix without time and PID}
+        message: {type: string}
+        details: {type: string, description: 'the DETAIL, HINT, CONTEXT and STATEMENT lines'}
+        truncated: {type: boolean, description: the entry exceeded 32 KiB}
+    LogProblem:
+      type: object
+      description: the reason why entries of an instance are missing
+      required: [instance, message]
+      properties:
+        instance: {type: string}
+        message: {type: string}
     HostDetail:
       type: object
       required: [name, dataCenter, address, api, heartbeat, server, version, detectionAdjustedAt, revision]

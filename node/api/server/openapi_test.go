@@ -132,6 +132,7 @@ func TestOpenAPISchemasAreTheGoTypes(t *testing.T) {
 		api.Servers{},
 		api.RecoverRequest{},
 		api.Events{},
+		api.Logs{},
 		api.Setting{},
 		api.Settings{},
 		api.Tokens{},
@@ -182,7 +183,7 @@ func compareSchema(t *testing.T, doc openAPIDoc, typ reflect.Type, seen map[stri
 			continue // embedded: its fields are visible too
 		}
 		properties[name] = true
-		if option != "omitempty" {
+		if option != "omitempty" && (option != "omitzero" || f.Type != reflect.TypeFor[time.Time]()) {
 			required = append(required, name)
 		}
 		compareProperty(t, doc, typ.Name()+"."+name, s.Properties[name], f.Type, seen)

@@ -16,6 +16,9 @@ const (
 	logBlock   = 64 << 10 // multiple of any file system block size, as FALLOC_FL_COLLAPSE_RANGE requires
 )
 
+// OpenLog opens a log for reading, with the checks described at ReadRegularFile.
+func OpenLog(path string) (*os.File, error) { return openRegularFile(path) }
+
 // RotateLogs moves the contents of each PostgreSQL log (text, CSV, JSON) of 64 MB or more to NAME.1,
 // replacing that file.
 func (i *Instance) RotateLogs() error {

@@ -1,0 +1,118 @@
+// Package logview pages through a cluster's logs and formats them for a terminal.
+package logview
+
+import (
+	"context"
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+	"unicode"
+
+	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/node/model"
+)
+
+// A Viewer reads logs through the API.
+type Viewer struct {
+	Client   *client.Client
+	Follow   bool          // wait for new entries, also while no daemon is reachable
+	Interval time.Duration // between requests at the end of the logs
+	Show     func([]api.LogEntry) error
+	Warn     func(format string, args ...any) // reports missing entries, once until the problem changes
+}
+
+var instanceName = regexp.MustCompile(`^(.+)-\d+$`)
+
+// Run shows the entries that q selects from the cluster or instance called name. If the end is reached and entries of
+// an instance are missing, it returns a CodeUnavailable error.
+func (v Viewer) Run(ctx context.Context, name string, q client.LogQuery) error {
+	page, err := v.Client.Logs(ctx, name, q)
+	if m := instanceName.FindStringSubmatch(name); m != nil && model.CodeOf(err) == model.CodeNotFound {
+		name, q.Instance = m[1], name
+		page, err = v.Client.Logs(ctx, name, q)
+	}
+	if err != nil {
+		return err
+	}
+	q.Limit = 0
+	var warned []string // instances, and "" for the daemons
+	for incomplete := false; ; page, err = v.Client.Logs(ctx, name, q) {
+		switch {
+		case err == nil:
+			if err := v.Show(page.Entries); err != nil {
+				return err
+			}
+			q.After = page.Cursor
+		case v.Follow && model.CodeOf(err) == model.CodeUnavailable:
+			page = api.Logs{Problems: []api.LogProblem{{Message: err.Error()}}}
+		default:
+			return err
+		}
+		warned = v.warn(page.Problems, warned)
+		incomplete = incomplete || len(warned) > 0
+		switch {
+		case page.More:
+		case v.Follow:
+			if err := clock.Sleep(ctx, v.Interval); err != nil {
+				return err
+			}
+		case incomplete:
+			return model.Errorf(model.CodeUnavailable, "the logs are incomplete")
+		default:
+			return nil
+		}
+	}
+}
+
+// warn reports the problems of instances that are not in warned, and returns the instances of all problems.
+func (v Viewer) warn(problems []api.LogProblem, warned []string) (instances []string) {
+	for _, p := range problems {
+		if instances = append(instances, p.Instance); !slices.Contains(warned, p.Instance) {
+			v.Warn("warning: %s", escape(strings.TrimPrefix(p.Instance+": "+p.Message, ": ")))
+		}
+	}
+	return instances
+}
+
+// Format returns the lines of an entry. All but the first are indented, so that a message cannot pose as an entry.
+func Format(e api.LogEntry) string {
+	parts := []string{"-", e.Instance}
+	if !e.Time.IsZero() {
+		parts[0] = e.Time.UTC().Format("2006-01-02T15:04:05.000Z")
+	}
+	if e.PID != 0 {
+		parts = append(parts, fmt.Sprintf("[%d]", e.PID))
+	}
+	if e.Session != "" {
+		parts = append(parts, e.Session)
+	}
+	if e.Severity != "" {
+		parts = append(parts, e.Severity+": ")
+	}
+	text := strings.Join(append(parts, e.Message), " ")
+	if e.Details != "" {
+		text += "\n" + e.Details
+	}
+	if e.Truncated {
+		text += " [truncated]"
+	}
+	return strings.ReplaceAll(escape(text), "\n", "\n    ") + "\n"
+}
+
+// escape replaces the characters that control a terminal or the direction of text with Go's escape sequences.
+func escape(text string) string {
+	var b strings.Builder
+	for _, r := range text {
+		if r != '\n' && r != '\t' && (unicode.IsControl(r) || unicode.Is(unicode.Bidi_Control, r)) {
+			b.WriteString(strings.Trim(strconv.QuoteRuneToASCII(r), "'"))
+		} else {
+			b.WriteRune(r)
+		}
+	}
+	return b.String()
+}

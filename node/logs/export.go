@@ -1,0 +1,198 @@
+package logs
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/internal/durable"
+	"github.com/pgctl/pgctl/node/model"
+)
+
+// Settings that enable the export. Their values are JSON strings with a URL; "off" disables the export.
+const (
+	SettingSyslog = "logs.export.syslog"
+	SettingHTTP   = "logs.export.http"
+)
+
+// schemes lists the URL schemes that each setting accepts.
+var schemes = map[string][]string{SettingSyslog: {"tcp", "tls", "udp"}, SettingHTTP: {"https", "http"}}
+
+const (
+	authFileName   = "log-export.auth" // next to pgctl.toml
+	batchSize      = 500
+	exportInterval = time.Second
+	maxBackoff     = time.Minute
+	sendTimeout    = 30 * time.Second
+)
+
+// CheckSetting validates the value of a setting if its key starts with "logs.".
+func CheckSetting(key string, value []byte) error {
+	if !strings.HasPrefix(key, "logs.") {
+		return nil
+	}
+	_, err := parseDestination(key, value)
+	return err
+}
+
+// parseDestination returns the URL in the value of a setting, or nil if it is unset or off.
+func parseDestination(key string, value []byte) (*url.URL, error) {
+	if schemes[key] == nil {
+		return nil, model.Invalid(key, "unknown setting").WithHint("use %s or %s", SettingSyslog, SettingHTTP)
+	}
+	var text string
+	err := json.Unmarshal(value, &text)
+	if len(value) == 0 || err == nil && text == "off" {
+		return nil, nil
+	}
+	to, err := url.Parse(text)
+	if err != nil || to.Hostname() == "" || !slices.Contains(schemes[key], to.Scheme) {
+		return nil, model.Invalid(key, "not a URL that starts with %s://", strings.Join(schemes[key], "://, ")).
+			WithHint("the value off stops the export")
+	}
+	if to.User != nil {
+		return nil, model.Invalid(key, "the URL contains credentials, which every viewer could read").
+			WithHint("put the Authorization header into %s next to pgctl.toml on each host", authFileName)
+	}
+	return to, nil
+}
+
+// An Exporter sends the logs of the local instances to the destinations in the settings.
+//
+// It holds one batch in memory per destination; the log files are the buffer. Its position is saved after each round
+// of batches, so a crash repeats entries instead of skipping them.
+type Exporter struct {
+	Reader      *Reader
+	DataDir     string // holds the saved positions
+	ConfigDir   string // holds the Authorization header
+	RecordEvent func(model.Event)
+}
+
+// Run exports until ctx is canceled. The destinations are independent of each other.
+func (e *Exporter) Run(ctx context.Context) {
+	var wg sync.WaitGroup
+	for key := range schemes {
+		wg.Go(func() { (&export{Exporter: e, key: key}).run(ctx) })
+	}
+	wg.Wait()
+}
+
+// export is the state of the export to one destination.
+type export struct {
+	*Exporter
+	key       string
+	positions map[model.Incarnation]position
+	saved     map[model.Incarnation]position
+}
+
+func (e *export) run(ctx context.Context) {
+	if text, err := os.ReadFile(e.positionFile()); err == nil && json.Unmarshal(text, &e.positions) != nil {
+		e.positions = nil
+		e.eventf(model.SeverityWarning, "logs.export.repeated", "%s is damaged; the logs are sent again",
+			e.positionFile())
+	}
+	var delay time.Duration
+	for failing := false; clock.Sleep(ctx, delay) == nil; {
+		more, err := e.round(ctx)
+		switch {
+		case ctx.Err() != nil:
+			return
+		case err != nil && !failing:
+			e.eventf(model.SeverityWarning, "logs.export.failed", "failed; will retry: %v", err)
+		case err == nil && failing:
+			e.eventf(model.SeverityInfo, "logs.export.recovered", "recovered")
+		}
+		switch failing = err != nil; {
+		case more:
+			delay = exportInterval / 100
+		case failing:
+			delay = min(max(2*delay, exportInterval), maxBackoff)
+		default:
+			delay = exportInterval
+		}
+	}
+}
+
+func (e *export) positionFile() string { return filepath.Join(e.DataDir, e.key+".json") }
+
+func (e *export) eventf(severity model.Severity, kind, format string, args ...any) {
+	e.RecordEvent(model.Event{
+		Severity: severity, Kind: kind, Host: e.Reader.Host,
+		Message: fmt.Sprintf("%s on %s: ", e.key, e.Reader.Host) + fmt.Sprintf(format, args...),
+	})
+}
+
+// round sends one batch of each local instance and saves the positions. It reports whether more entries are waiting
+// and the destination accepts them. An unreadable log does not hold up the others.
+func (e *export) round(ctx context.Context) (more bool, err error) {
+	state := e.Reader.Store.State()
+	setting, _ := state.Setting(e.key)
+	to, err := parseDestination(e.key, []byte(setting.Value))
+	if to == nil {
+		return false, err
+	}
+	var readErr, sendErr error
+	next := map[model.Incarnation]position{} // without the instances that have left
+	for i := range state.InstancesOf(e.Reader.Host) {
+		after := e.positions[i.Incarnation]
+		if next[i.Incarnation] = after; sendErr != nil {
+			continue
+		}
+		p, err := e.Reader.readLocal(ctx, query{Instance: i.Name, After: &after, Limit: batchSize})
+		if err != nil {
+			readErr = fmt.Errorf("read the log of %s: %w", i.Name, err)
+			continue
+		}
+		cluster, _ := state.Cluster(i.Cluster)
+		if sendErr = e.send(ctx, to, cluster, p.Records); sendErr != nil {
+			continue
+		}
+		if next[i.Incarnation], more = p.Next, more || p.More; p.Gap {
+			e.eventf(model.SeverityWarning, "logs.export.skipped",
+				"a log was rotated twice during the export; entries are missing")
+		}
+	}
+	e.positions = next
+	return more && sendErr == nil, errors.Join(sendErr, readErr, e.save())
+}
+
+func (e *export) send(ctx context.Context, to *url.URL, cluster model.Cluster, records []record) error {
+	if len(records) == 0 {
+		return nil
+	}
+	entries := make([]exportedEntry, len(records))
+	for i, r := range records {
+		entries[i] = exportedEntry{LogEntry: r.Entry, Cluster: cluster.Name, Team: cluster.Team, Host: e.Reader.Host}
+	}
+	ctx, cancel := context.WithTimeout(ctx, sendTimeout)
+	defer cancel()
+	if e.key == SettingSyslog {
+		return sendSyslog(ctx, to, entries)
+	}
+	return sendHTTP(ctx, to, filepath.Join(e.ConfigDir, authFileName), entries)
+}
+
+func (e *export) save() error {
+	if maps.Equal(e.positions, e.saved) {
+		return nil
+	}
+	text, err := json.Marshal(e.positions)
+	if err == nil {
+		err = durable.WriteFile(e.positionFile(), text)
+	}
+	if err != nil {
+		return fmt.Errorf("save the position: %w", err)
+	}
+	e.saved = e.positions
+	return nil
+}

@@ -1,0 +1,116 @@
+package logs_test
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/pgctl/pgctl/lab/harness"
+	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/api/apitest"
+	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/node/logs"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+// newReader returns the reader of host db1, which runs shop-1.
+func newReader(t *testing.T) (reader *logs.Reader, store *raftstore.Store, log string) {
+	store, log = apitest.NewStore(t), filepath.Join(t.TempDir(), "postgresql.log")
+	_, err := store.Apply(t.Context(),
+		raftstore.PutHost{Host: model.Host{Name: "db1"}},
+		raftstore.PutCluster{Cluster: model.Cluster{Name: "shop", Team: "acme"}},
+		raftstore.SetInstances{Cluster: "shop", Put: []model.Instance{
+			{Name: "shop-1", Cluster: "shop", Host: "db1", Incarnation: "aaaaaaaa", Desired: model.DesiredRunning},
+		}})
+	logs.Must(t, err)
+	return &logs.Reader{Host: "db1", Store: store, Path: func(model.Instance) string { return log }}, store, log
+}
+
+func TestOnlyTheTeamReadsLogs(t *testing.T) {
+	reader, store, log := newReader(t)
+	logs.AppendTo(t, log, logs.Numbered(1, 2))
+	options := apitest.New().MountFeatures(store).Options()
+	options.Routes = logs.Routes(reader)
+	for team, want := range map[string]int{"acme": http.StatusOK, "other": http.StatusNotFound} {
+		hash := sha256.Sum256([]byte(team))
+		_, err := store.Apply(t.Context(), raftstore.CreateToken{Token: model.Token{
+			Caller: model.Caller{Name: team, Role: model.Viewer, Team: team},
+			Hash:   hash[:], Expires: time.Now().Add(time.Hour),
+		}})
+		logs.Must(t, err)
+		w := apitest.DoWithAuth(server.New(options), "Bearer "+team, "GET", "/v1/clusters/shop/logs", "")
+		var out api.Logs
+		logs.Must(t, json.Unmarshal(w.Body.Bytes(), &out))
+		if w.Code != want || (len(out.Entries) == 1) != (want == http.StatusOK) {
+			t.Errorf("team %s: %d %s", team, w.Code, w.Body)
+		}
+	}
+}
+
+// Every entry arrives once, although the endpoint fails for a while and the daemon restarts.
+func TestExportResumes(t *testing.T) {
+	reader, store, log := newReader(t)
+	collector := &logs.Collector{}
+	collector.SetStatus(http.StatusServiceUnavailable)
+	endpoint := httptest.NewServer(collector)
+	defer endpoint.Close()
+	_, err := store.Apply(t.Context(), raftstore.PutSetting{Key: logs.SettingHTTP, Value: strconv.Quote(endpoint.URL)})
+	logs.Must(t, err)
+	dir, events := t.TempDir(), make(chan model.Event, 10)
+	logs.Must(t, os.WriteFile(filepath.Join(dir, "log-export.auth"), []byte("Bearer s3cret\n"), 0o600))
+	start := func() (stop func()) {
+		ctx, cancel := context.WithCancel(t.Context())
+		exporter := logs.Exporter{
+			Reader: reader, DataDir: dir, ConfigDir: dir, RecordEvent: func(e model.Event) { events <- e },
+		}
+		var wg sync.WaitGroup
+		wg.Go(func() { exporter.Run(ctx) })
+		return func() { cancel(); wg.Wait() }
+	}
+	awaitSaved := func() {
+		info, err := os.Stat(log)
+		logs.Must(t, err)
+		logs.Must(t, harness.Poll(t.Context(), time.Minute, "the saved position", func(context.Context) error {
+			text, _ := os.ReadFile(filepath.Join(dir, logs.SettingHTTP+".json"))
+			if !strings.Contains(string(text), fmt.Sprintf(`"offset":%d}`, info.Size())) {
+				return fmt.Errorf("saved: %s", text)
+			}
+			return nil
+		}))
+	}
+
+	logs.AppendTo(t, log, logs.Numbered(0, 1200))
+	stop := start()
+	if e := <-events; e.Kind != "logs.export.failed" || !strings.Contains(e.Message, "503") {
+		t.Errorf("event: %+v", e)
+	}
+	collector.SetStatus(http.StatusOK)
+	if e := <-events; e.Kind != "logs.export.recovered" {
+		t.Errorf("event: %+v", e)
+	}
+	awaitSaved()
+	stop()
+	logs.AppendTo(t, log, logs.Numbered(1200, 1300))
+	defer start()()
+	awaitSaved()
+
+	var want []string
+	for n := range 1300 {
+		want = append(want, fmt.Sprint("entry ", n))
+	}
+	if got := collector.Messages(); !slices.Equal(got, want) {
+		t.Errorf("received %d entries, want the %d of the log in order", len(got), len(want))
+	}
+}

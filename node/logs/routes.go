@@ -1,0 +1,212 @@
+package logs
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/node/peer"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+const (
+	methodRead   = "logs.read"
+	defaultLimit = 200
+	maxLimit     = 1000
+	// An instance that does not answer in time is reported as a problem. A tail may have to search the whole log.
+	forwardTimeout = 5 * time.Second
+	tailTimeout    = 20 * time.Second
+	// maxReads limits concurrent reads on a host, so that searches cannot take all CPUs from the daemon.
+	maxReads = 2
+)
+
+// A Reader reads the logs of instances on any host.
+type Reader struct {
+	Host  string // name of this host
+	Store server.Store
+	Peers *peer.Client
+	// Path returns the text log of a local instance.
+	Path func(model.Instance) string
+
+	once  sync.Once
+	slots chan struct{}
+}
+
+// Routes returns the route that serves a cluster's merged logs. It does not use r until a request is served.
+func Routes(r *Reader) []server.Route {
+	return []server.Route{
+		{Method: "GET", Path: "/clusters/{name}/logs", Role: model.Viewer, Scope: server.ScopeCluster, Handler: r.serve},
+	}
+}
+
+// Methods returns the RPC with which other daemons read the logs of this host.
+func (r *Reader) Methods() map[string]peer.Method {
+	return map[string]peer.Method{
+		methodRead: peer.Handle(func(ctx context.Context, _ string, q query) (page, error) {
+			ctx, cancel := context.WithTimeout(ctx, tailTimeout)
+			defer cancel()
+			return r.readLocal(ctx, q)
+		}),
+	}
+}
+
+func (r *Reader) readLocal(ctx context.Context, q query) (page, error) {
+	state := r.Store.State()
+	instance, ok := state.Instance(q.Instance)
+	if !ok || instance.Host != r.Host {
+		return page{}, model.Errorf(model.CodeUnavailable, "instance %s is not on host %s", q.Instance, r.Host)
+	}
+	r.once.Do(func() { r.slots = make(chan struct{}, maxReads) })
+	select {
+	case r.slots <- struct{}{}:
+		defer func() { <-r.slots }()
+	case <-ctx.Done():
+		return page{}, ctx.Err()
+	}
+	cluster, _ := state.Cluster(instance.Cluster)
+	location, err := time.LoadLocation(parameter(cluster, "log_timezone"))
+	if err != nil { // PostgreSQL accepts more spellings than Go
+		location = time.UTC
+	}
+	q.Limit = min(max(q.Limit, 1), maxLimit)
+	return readLog(ctx, r.Path(instance), location, q)
+}
+
+// parameter returns the value of a PostgreSQL parameter in the cluster's spec, or "".
+func parameter(cluster model.Cluster, name string) string {
+	for key, value := range cluster.Spec.Parameters {
+		if strings.EqualFold(key, name) {
+			return value
+		}
+	}
+	return ""
+}
+
+func (r *Reader) read(ctx context.Context, state *raftstore.State, i model.Instance, q query) (p page, err error) {
+	if i.Host == r.Host {
+		return r.readLocal(ctx, q)
+	}
+	host, ok := state.Host(i.Host)
+	if !ok {
+		return p, model.Errorf(model.CodeUnavailable, "the host is not registered")
+	}
+	return p, r.Peers.Call(ctx, host.API, methodRead, q, &p)
+}
+
+func (r *Reader) serve(w http.ResponseWriter, request *http.Request) error {
+	state, meta, err := server.ReadState(request, r.Store)
+	if err != nil {
+		return err
+	}
+	q, c, err := parseQuery(request.URL.Query(), time.Now())
+	if err != nil {
+		return err
+	}
+	instances, err := selectInstances(state, request.PathValue("name"), q.Instance)
+	if err != nil {
+		return err
+	}
+	out := r.readAll(request.Context(), state, instances, q, c)
+	out.Meta = meta
+	w.Header().Set("Cache-Control", "no-store")
+	return server.WriteJSON(w, meta, out)
+}
+
+// readAll asks all instances at once and merges their answers.
+func (r *Reader) readAll(
+	ctx context.Context, state *raftstore.State, instances []model.Instance, q query, c cursor,
+) (out api.Logs) {
+	timeout, merge := forwardTimeout, mergeForward
+	if q.isTail() {
+		timeout, merge = tailTimeout, mergeTails
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	pages, errs := make([]page, len(instances)), make([]error, len(instances))
+	var wg sync.WaitGroup
+	for n, i := range instances {
+		one := q
+		one.Instance = i.Name
+		if after, ok := c.Positions[i.Name]; ok {
+			one.After = &after
+		}
+		wg.Go(func() { pages[n], errs[n] = r.read(ctx, state, i, one) })
+	}
+	wg.Wait()
+
+	var names []string
+	var answers []page
+	for n, i := range instances {
+		if errs[n] != nil {
+			message := "cannot read the log on " + i.Host + ": " + errs[n].Error()
+			out.Problems = append(out.Problems, api.LogProblem{Instance: i.Name, Message: message})
+			continue
+		}
+		if pages[n].Gap {
+			const message = "the log was rotated twice or replaced since the last read; entries may be missing"
+			out.Problems = append(out.Problems, api.LogProblem{Instance: i.Name, Message: message})
+		}
+		names, answers = append(names, i.Name), append(answers, pages[n])
+	}
+	entries, more := merge(names, answers, q.Limit, c)
+	out.Entries, out.More, out.Cursor = append([]api.LogEntry{}, entries...), more, c.String()
+	return out
+}
+
+// selectInstances returns the instances of a cluster, or only the named one if instance is not empty.
+func selectInstances(state *raftstore.State, cluster, instance string) ([]model.Instance, error) {
+	if _, ok := state.Cluster(cluster); !ok {
+		return nil, model.Errorf(model.CodeNotFound, "there is no cluster %q", cluster).
+			WithHint("pgctl list shows all clusters")
+	}
+	instances := slices.DeleteFunc(slices.Collect(state.Instances(cluster)), func(i model.Instance) bool {
+		return instance != "" && i.Name != instance
+	})
+	if instance != "" && len(instances) == 0 {
+		return nil, model.Errorf(model.CodeNotFound, "cluster %s has no instance %q", cluster, instance).
+			WithHint("pgctl show %s lists its instances", cluster)
+	}
+	return instances, nil
+}
+
+func parseQuery(values url.Values, now time.Time) (q query, c cursor, err error) {
+	q = query{Instance: values.Get("instance"), Grep: values.Get("grep"), Severity: values.Get("severity")}
+	if _, err := q.filter(); err != nil {
+		return q, c, err
+	}
+	q.Limit, err = strconv.Atoi(cmp.Or(values.Get("limit"), strconv.Itoa(defaultLimit)))
+	if err != nil || q.Limit < 1 || q.Limit > maxLimit {
+		return q, c, model.Invalid("limit", "must be a number from 1 to %d", maxLimit)
+	}
+	if after := values.Get("after"); after != "" {
+		c, err = parseCursor(after)
+		q.Since = c.Since
+		return q, c, err
+	}
+	c = cursor{Positions: map[string]position{}, Since: now}
+	if since := values.Get("since"); since != "" {
+		c.Since, err = parseSince(since, now)
+		q.Since = c.Since
+	}
+	return q, c, err
+}
+
+func parseSince(text string, now time.Time) (time.Time, error) {
+	if t, err := time.Parse(time.RFC3339, text); err == nil && t.Unix() >= 0 && t.Year() < 9999 {
+		return t.UTC(), nil
+	}
+	if d, err := api.ParseDuration(text, "since"); err == nil {
+		return now.Add(-d), nil
+	}
+	return time.Time{}, model.Invalid("since", "%.40q is neither a duration nor a time", text).
+		WithHint("such as 10m, 2d or 2026-03-01T14:30:00Z")
+}

@@ -1,0 +1,120 @@
+package logs
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/tls"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/url"
+	"os"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/config"
+)
+
+// exportedEntry is an entry with its origin. It is the format of the HTTP export.
+type exportedEntry struct {
+	api.LogEntry
+	Cluster string `json:"cluster"`
+	Team    string `json:"team,omitempty"`
+	Host    string `json:"host"`
+}
+
+// sendHTTP posts entries as JSON lines. authFile, if it exists, holds the value of the Authorization header.
+func sendHTTP(ctx context.Context, to *url.URL, authFile string, entries []exportedEntry) error {
+	var body bytes.Buffer
+	for _, e := range entries {
+		if err := json.NewEncoder(&body).Encode(e); err != nil {
+			return err
+		}
+	}
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, to.String(), &body)
+	if err != nil {
+		return err
+	}
+	request.Header.Set("Content-Type", "application/x-ndjson")
+	if _, err := os.Stat(authFile); err == nil {
+		value, err := config.ReadKeyFile(authFile, SettingHTTP)
+		if err != nil {
+			return err
+		}
+		request.Header.Set("Authorization", string(value))
+	}
+	// A redirect would turn the POST into a GET, whose success says nothing about the entries.
+	client := http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+	response, err := client.Do(request)
+	if err != nil {
+		return err
+	}
+	defer response.Body.Close()
+	_, _ = io.Copy(io.Discard, io.LimitReader(response.Body, 64<<10)) // allows reuse of the connection
+	if response.StatusCode/100 != 2 {
+		return fmt.Errorf("%s answered with status %d", to.Host, response.StatusCode)
+	}
+	return nil
+}
+
+const (
+	facilityLocal0 = 16   // PostgreSQL's default syslog_facility
+	maxSyslogSize  = 8000 // rsyslog splits messages of more than 8096 bytes by default
+)
+
+// syslogLevels maps severities to those of RFC 5424 as PostgreSQL does; see "Message Severity Levels" in its manual.
+var syslogLevels = map[string]int{
+	"DEBUG": 7, "LOG": 6, "INFO": 6, "": 6, "NOTICE": 5, "WARNING": 5, "ERROR": 4, "FATAL": 3, "PANIC": 2,
+}
+
+// formatSyslog returns e in the format of RFC 5424, with the instance as the MSGID.
+func formatSyslog(e exportedEntry) string {
+	stamp, pid, text := "-", "-", e.Message
+	if !e.Time.IsZero() {
+		stamp = e.Time.Format("2006-01-02T15:04:05.000Z07:00")
+	}
+	if e.PID != 0 {
+		pid = strconv.Itoa(e.PID)
+	}
+	if e.Severity != "" {
+		text = e.Severity + ":  " + text
+	}
+	if e.Details != "" {
+		text += "\n" + e.Details
+	}
+	// The instance is repeated in the text, because the default templates of syslog daemons omit the MSGID.
+	message := fmt.Sprintf("<%d>1 %s %s postgres %s %.32s - [%s] %s", facilityLocal0*8+syslogLevels[e.Severity],
+		stamp, e.Host, pid, e.Instance, e.Instance, strings.TrimSpace(e.Session+" "+text))
+	return strings.ToValidUTF8(message[:min(len(message), maxSyslogSize)], "")
+}
+
+// sendSyslog sends entries as datagrams or, over TCP and TLS, with the octet counting of RFC 6587. Syslog has no
+// acknowledgements, so each batch uses a new connection: a write to an old one succeeds even if the server is gone.
+func sendSyslog(ctx context.Context, to *url.URL, entries []exportedEntry) (err error) {
+	network, port, dial := to.Scheme, "514", new(net.Dialer).DialContext
+	if to.Scheme == "tls" {
+		network, port, dial = "tcp", "6514", new(tls.Dialer).DialContext
+	}
+	conn, err := dial(ctx, network, net.JoinHostPort(to.Hostname(), cmp.Or(to.Port(), port)))
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, conn.Close()) }()
+	defer context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Now()) })()
+	for _, e := range entries {
+		message := formatSyslog(e)
+		if network == "tcp" {
+			message = strconv.Itoa(len(message)) + " " + message
+		}
+		if _, err := io.WriteString(conn, message); err != nil {
+			return err
+		}
+	}
+	return nil
+}
