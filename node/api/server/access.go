@@ -26,6 +26,11 @@ func (s *server) authenticate(r *http.Request, route Route) (model.Caller, error
 		return model.Caller{}, model.Errorf(model.CodeUnauthorized, "a token or client certificate is required").
 			WithHint("run pgctl login, or pass --token, or --cert and --key")
 	}
+	// Unlike a token, a certificate that is installed in a browser also accompanies the requests of other sites.
+	if new(http.CrossOriginProtection).Check(r) != nil {
+		return model.Caller{}, &statusError{http.StatusForbidden, model.Errorf(model.CodeUnauthorized,
+			"a cross-site request cannot use a client certificate")}
+	}
 	caller, ok := s.IdentifyCertificate(r.TLS.VerifiedChains[0][0])
 	if !ok {
 		return caller, &statusError{http.StatusForbidden, model.Errorf(model.CodeUnauthorized,

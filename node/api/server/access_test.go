@@ -293,3 +293,14 @@ func TestResponseDoesNotWaitForAuditLog(t *testing.T) {
 	}
 	close(log.answered)
 }
+
+// A browser sends an installed client certificate with the requests of any site.
+func TestCrossSiteRequestCannotUseCertificate(t *testing.T) {
+	r := httptest.NewRequest("POST", "/v1/clusters/shop/switchover", nil)
+	r.TLS = &tls.ConnectionState{VerifiedChains: [][]*x509.Certificate{{{}}}}
+	r.Header.Set("Sec-Fetch-Site", "cross-site")
+	w := httptest.NewRecorder()
+	if server.New(apitest.New().Options()).ServeHTTP(w, r); w.Code != http.StatusForbidden {
+		t.Errorf("got %d %s", w.Code, w.Body)
+	}
+}
