@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"os"
 	"strings"
 	"time"
 
@@ -13,6 +14,15 @@ import (
 	"github.com/pgctl/pgctl/node/api/client"
 	"github.com/pgctl/pgctl/node/model"
 )
+
+// afterDemo is formatted with the name by which pgctl was called.
+const afterDemo = `
+To look at a cluster in the web console, start one that stays:
+
+    %s dev up
+    %[1]s apply -f examples/shop.yaml --wait
+    %[1]s ui
+`
 
 func devCommand() *cli.Command {
 	commands := []*cli.Command{
@@ -63,7 +73,11 @@ func devCommand() *cli.Command {
 				if err != nil {
 					return err
 				}
-				return dev.Demo(c.Context, dir, progressTo(c.App.Writer))
+				if err := dev.Demo(c.Context, dir, progressTo(c.App.Writer)); err != nil {
+					return err
+				}
+				fmt.Fprintf(c.App.Writer, afterDemo, os.Args[0])
+				return nil
 			},
 		},
 	}

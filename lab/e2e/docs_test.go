@@ -60,7 +60,7 @@ var promptInput = map[string]string{
 }
 
 // endlessCommands run until they are interrupted.
-var endlessCommands = []string{"pgctl events shop --follow", "while ", "pgctl logs shop -f"}
+var endlessCommands = []string{"pgctl events shop --follow", "while ", "pgctl logs shop -f", "pgctl ui"}
 
 // TestDocumentedCommands runs the documentation's shell blocks against the playground. The quick start runs
 // first because the other pages build on it.

@@ -19,6 +19,7 @@ import (
 	"github.com/pgctl/pgctl/node/forward"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/node/peer"
+	"github.com/pgctl/pgctl/node/ui"
 )
 
 const (
@@ -47,6 +48,7 @@ func (d *daemon) httpServers() []*http.Server {
 	mux.Handle(peer.Path, peer.Handler(d.peerMethods(deps), d.verifier.HostOf))
 	mux.Handle(forward.Path, features.RelayHandler(featureDeps, d.verifier.HostOf))
 	mux.Handle("/", server.New(options))
+	ui.Mount(mux)
 
 	errorLog := slog.NewLogLogger(d.log.Handler(), slog.LevelDebug)
 	servers := []*http.Server{{

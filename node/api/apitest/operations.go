@@ -289,10 +289,10 @@ func (b *Backend) Instances(cluster string) []api.LiveStatus {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	var out []api.LiveStatus
-	for _, l := range b.live {
-		for _, i := range b.state.Instances {
-			if i.Incarnation == l.Incarnation && i.Cluster == cluster {
-				out = append(out, l)
+	for _, i := range b.state.Instances {
+		for n := 0; i.Cluster == cluster && n < len(b.live); n++ {
+			if b.live[n].Incarnation == i.Incarnation {
+				out = append(out, b.live[n])
 			}
 		}
 	}

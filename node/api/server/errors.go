@@ -2,6 +2,7 @@ package server
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -34,6 +35,9 @@ var statusByCode = map[model.Code]int{
 	model.CodeInternal:     http.StatusInternalServerError,
 }
 
+// StatusOf returns the HTTP status of errors with the given code.
+func StatusOf(code model.Code) int { return cmp.Or(statusByCode[code], http.StatusInternalServerError) }
+
 // writeError sends err as a JSON-encoded model.Error.
 func (s *server) writeError(w http.ResponseWriter, r *http.Request, err error) {
 	if r.Context().Err() == context.Canceled {
@@ -58,7 +62,7 @@ func (s *server) writeError(w http.ResponseWriter, r *http.Request, err error) {
 		e = model.Errorf(model.CodeInternal, "%v", err)
 	}
 	if status == 0 {
-		status = statusByCode[e.Code]
+		status = StatusOf(e.Code)
 	}
 	if e.Code == model.CodeUnavailable {
 		w.Header().Set("Retry-After", "1")

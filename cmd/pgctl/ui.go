@@ -1,0 +1,70 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"runtime"
+	"slices"
+	"syscall"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/node/ui"
+)
+
+func uiCommand() *cli.Command {
+	return &cli.Command{
+		Name: "ui", ArgsUsage: "[NAME]", Usage: "open the web console in a browser",
+		Description: withExamples(
+			"Serves the console on 127.0.0.1 with your credentials until you press Ctrl-C. The printed link\n"+
+				"grants your access to whoever opens it on this machine.",
+			"pgctl ui",
+			"pgctl ui shop                     # start on the page of a cluster",
+			"pgctl ui --port 7480 --no-browser # on a server, for ssh -L 7480:127.0.0.1:7480"),
+		Flags: slices.Concat([]cli.Flag{
+			&cli.UintFlag{Name: "port", Usage: "listen on `PORT`", DefaultText: "any free port"},
+			&cli.BoolFlag{Name: "no-browser", Usage: "only print the link"},
+		}, clientFlags()),
+		BashComplete: completeClusters,
+		Action:       clientAction("[NAME]", serveConsole),
+	}
+}
+
+func serveConsole(ctx context.Context, s *session, args []string) error {
+	// The first request reports bad credentials or a wrong name here instead of in the browser.
+	_, err := s.api.Hosts(ctx, client.ReadOptions{})
+	cluster := ""
+	if err == nil && len(args) == 1 {
+		cluster = args[0]
+		_, err = s.api.Status(ctx, cluster, client.ReadOptions{})
+	}
+	if err != nil {
+		return err
+	}
+	local, err := ui.Listen(s.api, s.Uint("port"), cluster)
+	if err != nil {
+		return err
+	}
+	s.progressf("The console is at this link until you press Ctrl-C:")
+	fmt.Fprintln(s.App.Writer, local.URL())
+	if !s.Bool("no-browser") {
+		openBrowser(local.LaunchURL())
+	}
+	return local.Serve(ctx)
+}
+
+// openBrowser starts the desktop's browser if there is one. The browser outlives pgctl.
+func openBrowser(url string) {
+	opener := "open"
+	if runtime.GOOS != "darwin" {
+		if opener = "xdg-open"; os.Getenv("DISPLAY") == "" && os.Getenv("WAYLAND_DISPLAY") == "" {
+			return
+		}
+	}
+	command := exec.Command(opener, url)
+	command.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // out of the reach of Ctrl-C
+	_ = command.Start()                                       // the user has the link
+}

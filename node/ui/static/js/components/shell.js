@@ -1,0 +1,45 @@
+// The frame around every page.
+
+import { h } from "../lib/dom.js";
+import { iconButton } from "./icons.js";
+import { dialog } from "./widgets.js";
+
+const THEME = "pgctl.theme"; // unset: follow the operating system
+const root = document.documentElement;
+root.dataset.theme = localStorage.getItem(THEME) ?? "";
+
+function toggleTheme() {
+  const system = matchMedia("(prefers-color-scheme: dark)").matches ? "dark" : "light";
+  const next = (root.dataset.theme || system) === "dark" ? "light" : "dark";
+  root.dataset.theme = next === system ? "" : next;
+  localStorage.setItem(THEME, root.dataset.theme);
+}
+
+export const logo = () => h("span.logo", h("img", { src: "logo.svg", alt: "" }), "pgctl");
+
+export function shell({ routes, path, page, signOut, toggleShortcuts }) {
+  const link = (route) =>
+    h("a", { href: "#" + route.path, "aria-current": path.startsWith(route.path) ? "page" : null }, route.label);
+  return [
+    h("header.top-bar",
+      h("a", { href: "#/clusters" }, logo()),
+      h("nav", { "aria-label": "Main" }, routes.filter((r) => r.label).map(link)),
+      h("span.spacer"),
+      iconButton("keyboard", "Keyboard shortcuts", toggleShortcuts),
+      iconButton("theme", "Switch between light and dark", toggleTheme),
+      iconButton("signOut", "Sign out", () => signOut())),
+    h("main", { key: page.title }, page.view()),
+  ];
+}
+
+const SHORTCUTS = [
+  [["/"], "Search"],
+  [["j", "k"], "Next or previous row; Enter opens it"],
+  [["c", "h", "e"], "Clusters, hosts, events"],
+  [["1", "2", "3", "4"], "Tabs of a cluster"],
+  [["Space"], "Pause or play the logs"],
+];
+
+export const shortcutsDialog = (onclose) =>
+  dialog({ title: "Keyboard shortcuts", onclose },
+    h("dl.facts", SHORTCUTS.map(([keys, text]) => [h("dt", keys.map((key) => h("kbd", key))), h("dd", text)])));

@@ -1,0 +1,82 @@
+import { h } from "../lib/dom.js";
+import { MISSING, number } from "../lib/format.js";
+import { empty } from "./widgets.js";
+
+const PAGE_SIZE = 100; // rows drawn at first, which keeps a redraw cheap however many there are
+
+/**
+ * A column is {label, cell(row), value(row), numeric, class, title}. It is sortable if it has value, which also
+ * serves as the default cell. Numeric columns are aligned to the right and start with the largest value.
+ */
+export class Table {
+  limit = PAGE_SIZE;
+
+  /** The options are key(row), rowClass(row), the text for an empty table, and the label of the column to sortBy. */
+  constructor(page, columns, options) {
+    Object.assign(this, { page, columns, options });
+    this.sortColumn = columns.find((c) => c.label === options.sortBy);
+    this.descending = Boolean(this.sortColumn?.numeric);
+  }
+
+  /** Returns rows in the order that the user chose. Missing values come last in both directions. */
+  sorted(rows) {
+    const value = this.sortColumn?.value;
+    if (!value) return rows;
+    return rows.toSorted((rowA, rowB) => {
+      const [a, b] = [value(rowA), value(rowB)];
+      if (a == null || b == null) return (a == null) - (b == null);
+      return (typeof a === "string" ? collator.compare(a, b) : a - b) * (this.descending ? -1 : 1);
+    });
+  }
+
+  /** Draws rows in the given order. */
+  view(rows) {
+    const { key, rowClass, empty: emptyText } = this.options;
+    const showMore = () => {
+      this.limit += 5 * PAGE_SIZE;
+      this.page.update();
+    };
+    return h("div.table",
+      h("table",
+        h("thead", h("tr", this.columns.map((column) => this.#heading(column)))),
+        h("tbody", rows.slice(0, this.limit).map((row) =>
+          h("tr", { key: key?.(row), class: rowClass?.(row), onclick: followRowLink }, cells(this.columns, row))))),
+      rows.length === 0 && empty(emptyText),
+      rows.length > this.limit &&
+        h("footer", `${number(this.limit)} of ${number(rows.length)}`,
+          h("button", { onclick: showMore }, "Show more")));
+  }
+
+  #heading(column) {
+    const active = column === this.sortColumn;
+    const sort = () => {
+      this.descending = active ? !this.descending : Boolean(column.numeric);
+      this.sortColumn = column;
+      this.page.update();
+    };
+    const order = active ? (this.descending ? "descending" : "ascending") : null;
+    return h("th", { scope: "col", class: classOf(column), title: column.title, "aria-sort": order },
+      column.value ? h("button", { onclick: sort }, column.label) : column.label);
+  }
+}
+
+/** Draws a short table that cannot be sorted. */
+export const plainTable = (columns, rows) =>
+  h("div.table", h("table",
+    h("thead", h("tr", columns.map((c) => h("th", { scope: "col", class: classOf(c), title: c.title }, c.label)))),
+    h("tbody", rows.map((row) => h("tr", cells(columns, row))))));
+
+const collator = new Intl.Collator("en", { numeric: true });
+const classOf = (column) => [column.numeric && "numeric", column.class].filter(Boolean).join(" ");
+
+const cells = (columns, row) =>
+  columns.map((column) => {
+    const content = (column.cell ?? column.value)(row) ?? MISSING;
+    return h("td", { class: classOf(column) + (content === MISSING ? " missing" : "") }, content);
+  });
+
+// A click anywhere in a row activates its element of class row-link, unless the user is selecting text.
+function followRowLink(event) {
+  if (event.target.closest("a, button") || !getSelection().isCollapsed) return;
+  event.currentTarget.querySelector(".row-link")?.click();
+}

@@ -1,0 +1,49 @@
+import { request } from "./api.js";
+
+const MAX_BACKOFF_MS = 10_000;
+
+/**
+ * Calls load now and then at an interval, until the user leaves the page. It returns {value, error, loadedAt,
+ * refresh}; value remains the last good one after an error. intervalMs may be a function, and Infinity waits for
+ * refresh.
+ *
+ * A call starts only after the previous result was drawn, which browsers postpone in a hidden tab. A slow or hidden
+ * page therefore asks less often, instead of piling up requests.
+ */
+export function poll(page, intervalMs, load, value) {
+  let wake = () => {};
+  let requested = false;
+  const resource = {
+    value,
+    refresh() {
+      requested = true;
+      wake();
+    },
+  };
+  page.signal.addEventListener("abort", () => wake());
+  queueMicrotask(async () => {
+    for (let failures = 0; !page.signal.aborted; ) {
+      const started = performance.now();
+      requested = false;
+      try {
+        resource.value = await load();
+        [resource.error, resource.loadedAt, failures] = [undefined, Date.now(), 0];
+      } catch (error) {
+        [resource.error, failures] = [error, failures + 1];
+      }
+      await page.update();
+      const interval = typeof intervalMs === "function" ? intervalMs() : intervalMs;
+      const delay = Math.max(interval - (performance.now() - started), Math.min(failures * 1000, MAX_BACKOFF_MS));
+      if (requested || page.signal.aborted) continue;
+      await new Promise((resolve) => {
+        wake = resolve;
+        if (delay !== Infinity) setTimeout(resolve, delay);
+      });
+    }
+  });
+  return resource;
+}
+
+/** Sends a GET request that ends when the user leaves the page. */
+export const get = (page, path, query, timeoutMs = 12_000) =>
+  request("GET", path, { query, signal: page.signal, timeoutMs });

@@ -1,0 +1,97 @@
+// Starts the console: chooses the page from the URL's fragment, draws it, and dispatches keyboard shortcuts.
+
+import { shell, shortcutsDialog } from "./components/shell.js";
+import { queryString, session } from "./lib/api.js";
+import { render } from "./lib/dom.js";
+import { loginPage } from "./pages/login.js";
+import { routes } from "./routes.js";
+
+let current; // {path, page, controller}
+let frame; // promise of the redraw that is scheduled
+let showShortcuts = false;
+
+function match(path) {
+  for (const route of routes) {
+    const found = path.match(`^${route.path.replace(/:(\w+)/g, "(?<$1>[a-z0-9-]+)")}$`);
+    if (found) return { route, params: found.groups ?? {} };
+  }
+  return { route: routes[0], params: {} };
+}
+
+function navigate(rejection) {
+  const [path, search] = location.hash.slice(1).split("?");
+  const { key, ...query } = Object.fromEntries(new URLSearchParams(search));
+  const controller = new AbortController();
+  const setQuery = (changes) => {
+    Object.assign(query, changes);
+    if (!controller.signal.aborted) history.replaceState(null, "", `#${path}${queryString(query)}`);
+    update();
+  };
+  if (key) {
+    // The key of `pgctl ui` dies with that process, so all tabs may share it.
+    session.signIn(key, true);
+    setQuery({});
+  }
+  const { route, params } = match(path);
+  const context = { params, query, signal: controller.signal, update, setQuery };
+  current?.controller.abort();
+  const page = session.token() ? route.page(context) : loginPage(context, rejection, () => navigate());
+  current = { path: route.path, page, controller };
+  document.title = `${page.title} · pgctl`;
+  scrollTo(0, 0);
+  update();
+}
+
+function update() {
+  frame ??= new Promise(requestAnimationFrame).then(() => {
+    frame = undefined;
+    const focused = document.activeElement;
+    const { page, path } = current;
+    render(document.getElementById("app"), [
+      page.standalone ? page.view() : shell({ routes, path, page, update, signOut, toggleShortcuts }),
+      showShortcuts && shortcutsDialog(toggleShortcuts),
+    ]);
+    // An element loses the focus when it moves, as table rows do.
+    if (focused?.isConnected && document.activeElement === document.body) focused.focus({ preventScroll: true });
+  });
+  return frame;
+}
+
+function signOut(rejection) {
+  session.signOut();
+  navigate(rejection);
+}
+
+function toggleShortcuts() {
+  showShortcuts = !showShortcuts;
+  update();
+}
+
+function moveInTable(step) {
+  const links = [...document.querySelectorAll("main .row-link")];
+  links[Math.max(0, links.indexOf(document.activeElement) + step)]?.focus();
+}
+
+const globalKeys = {
+  "/": () => document.querySelector("main input[type=search]")?.select(),
+  "?": toggleShortcuts,
+  j: () => moveInTable(1),
+  k: () => moveInTable(-1),
+  c: () => (location.hash = "/clusters"),
+  h: () => (location.hash = "/hosts"),
+  e: () => (location.hash = "/events"),
+};
+
+addEventListener("keydown", (event) => {
+  const typing = event.target.matches("input:not([type=range], [type=checkbox]), select, textarea");
+  const pressing = event.key === " " && event.target.matches("button, [type=checkbox]");
+  if (typing && event.key === "Escape") event.target.blur();
+  if (typing || pressing || event.ctrlKey || event.metaKey || event.altKey) return;
+  const handler = current.page.keys?.[event.key] ?? globalKeys[event.key];
+  if (!handler || document.querySelector("dialog[open]")) return;
+  event.preventDefault();
+  handler(event);
+});
+addEventListener("hashchange", () => navigate());
+session.onRejected = signOut;
+navigate();

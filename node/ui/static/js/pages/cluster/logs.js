@@ -1,0 +1,85 @@
+import { badge, empty, errorNotice, muted, notice, searchBox, select, toggle } from "../../components/widgets.js";
+import { path } from "../../lib/api.js";
+import { h } from "../../lib/dom.js";
+import { dateTime, number, preciseTime } from "../../lib/format.js";
+import { get, poll } from "../../lib/poll.js";
+
+const MAX_ENTRIES = 1000; // older ones are dropped, so that a busy log cannot exhaust the browser
+const SEARCH_TIMEOUT_MS = 30_000;
+const TONES = { WARNING: "warn", ERROR: "bad", FATAL: "bad", PANIC: "bad" };
+const SEVERITIES = [["", "All severities"], ["warning", "Warnings and above"], ["error", "Errors and above"]];
+const STARTS = [["", "Most recent"], ["15m", "Last 15 minutes"], ["1h", "Last hour"], ["1d", "Last day"]];
+
+export function logsTab(page, cluster) {
+  let feed = { entries: [] }; // the entries under the current filters, and the last response
+  let follow = true;
+  let atBottom = true;
+  let nextKey = 0;
+
+  // A read from a point in time stops after each page, so that its beginning stays on the screen.
+  const waitsForUser = () => Boolean(page.query.since && feed.last?.more && feed.last.entries.length > 0);
+  const interval = () => (!follow || waitsForUser() ? Infinity : feed.last?.more ? 200 : 1000);
+  const logs = poll(page, interval, async () => {
+    const target = feed; // a change of the filters replaces feed
+    const { instance, severity, grep, since } = page.query;
+    const query = { instance, severity, grep, since, after: target.last?.cursor };
+    target.last = await get(page, path`/clusters/${page.params.name}/logs`, query, SEARCH_TIMEOUT_MS);
+    const added = target.last.entries.map((entry) => entryView(entry, nextKey++));
+    target.entries = [...target.entries, ...added].slice(-MAX_ENTRIES);
+  });
+
+  const filter = (name) => (value) => {
+    page.setQuery({ [name]: value });
+    feed = { entries: [] };
+    atBottom = true;
+    logs.refresh();
+  };
+  function setFollow(value) {
+    follow = value;
+    if (follow) logs.refresh();
+    page.update();
+  }
+
+  function toolbar() {
+    const { instance, severity, grep, since } = page.query;
+    const instances = [["", "All instances"], ...cluster.value.instances.map((i) => [i.name, i.name])];
+    const isCustom = since && !STARTS.some(([value]) => value === since);
+    return h("header",
+      select("Instance", instances, instance, filter("instance")),
+      select("Severity", SEVERITIES, severity, filter("severity")),
+      select("Start", isCustom ? [...STARTS, [since, `From ${dateTime(since)}`]] : STARTS, since, filter("since")),
+      searchBox("Regular expression, then Enter", grep, null, { onchange: (e) => filter("grep")(e.target.value) }),
+      h("span.spacer"),
+      muted(feed.entries.length === MAX_ENTRIES && `last ${number(MAX_ENTRIES)} entries`),
+      toggle("Follow", follow, setFollow));
+  }
+
+  const list = () =>
+    h("div.log", {
+      role: "log", tabindex: 0, "aria-label": "Log entries", "aria-live": "off",
+      onscroll: ({ target: e }) => (atBottom = e.scrollHeight - e.scrollTop - e.clientHeight < 40),
+      rendered: (e) => atBottom && !page.query.since && (e.scrollTop = e.scrollHeight),
+    },
+      feed.entries,
+      feed.entries.length === 0 && !logs.error &&
+        empty(feed.last && !feed.last.more ? "No entry matches." : "Loading…"),
+      waitsForUser() && empty(h("button", { onclick: logs.refresh }, "Load more")));
+
+  const view = () => [
+    errorNotice(logs.error),
+    h("div.stack", feed.last?.problems?.map((p) => notice("warn", `Entries of ${p.instance} are missing`, p.message))),
+    h("section.card", toolbar(), list()),
+  ];
+  return { view, keys: { " ": () => setFollow(!follow) } };
+}
+
+const entryView = (e, key) =>
+  h("div.log-entry", { key, class: TONES[e.severity] },
+    h("time.muted", preciseTime(e.time)),
+    h("span", e.instance),
+    h("span.severity", e.severity),
+    h("div",
+      e.message,
+      e.truncated && badge("truncated"),
+      h("span.origin", [e.pid && `[${e.pid}]`, e.session].filter(Boolean).join(" ")),
+      e.details && h("div.muted", e.details)));

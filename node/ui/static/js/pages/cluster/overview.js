@@ -1,0 +1,120 @@
+import { plainTable } from "../../components/table.js";
+import {
+  badge, card, codeBlock, empty, figure, HEALTH_TONES, loaded, muted, notice, segments, select, status, toggle,
+} from "../../components/widgets.js";
+import { path, queryString } from "../../lib/api.js";
+import { h } from "../../lib/dom.js";
+import { bytes, count, dateTime, duration, MISSING, sentence } from "../../lib/format.js";
+import { get, poll } from "../../lib/poll.js";
+import { eventList } from "../events.js";
+import { SILENT_MS } from "../hosts.js";
+
+const DRIVERS = ["libpq", "jdbc", "pgx", "asyncpg", "node-postgres", "postgres.js"];
+
+export function overviewTab(page, cluster) {
+  const connect = connectCard(page, cluster);
+  const events = eventList(page, page.params.name);
+  const view = () => [
+    h("div.stack", cluster.value.status.problems.map(problemNotice)),
+    facts(cluster.value),
+    topology(cluster.value),
+    connect(),
+    history(cluster.value),
+    events(),
+  ];
+  return { view };
+}
+
+const problemNotice = (p) =>
+  notice(HEALTH_TONES[p.level], p.message, ...[p.reason, p.hint].map((text) => text && sentence(text) + "."));
+
+function facts({ cluster, leadership, status }) {
+  const rule = leadership?.rule;
+  const commits = rule?.acks ? `commits wait for ${count(rule.acks, "standby")}` : "commits wait for no standby";
+  return h("div.card.figures",
+    figure("Primary", status.primary ?? "none", leadership && `${leadership.phase}, epoch ${leadership.epoch}`),
+    figure("Mode", sentence(leadership?.mode ?? cluster.spec.durability.mode), rule && commits),
+    figure("Automatic failover", leadership ? (leadership.paused ? "Paused" : "On") : MISSING),
+    figure("PostgreSQL", cluster.spec.version, `port ${cluster.port}`),
+    figure("Team", cluster.team ?? MISSING, cluster.namespace && `namespace ${cluster.namespace}`));
+}
+
+function topology(detail) {
+  const byDataCenter = Map.groupBy(detail.instances, (i) => i.dataCenter ?? "unknown");
+  const dataCenter = (name) =>
+    h("section.data-center", { key: name }, h("h3", "Data center ", h("b", name)),
+      h("div", byDataCenter.get(name).map((i) => instanceCard(detail, i))));
+  const summary = `${count(detail.instances.length, "instance")} in ${count(byDataCenter.size, "data center")}`;
+  return card("Topology", muted(summary),
+    byDataCenter.size ? h("div.topology", [...byDataCenter.keys()].sort().map(dataCenter)) : empty("No instances."));
+}
+
+const isCurrent = (live) => live?.ageMs < SILENT_MS && live.state !== "unreachable";
+
+function instanceStatus({ live }) {
+  if (!live) return status("No heartbeat", "warn");
+  if (!isCurrent(live)) return status(`Silent for ${duration(live.ageMs)}`, "bad");
+  if (live.state !== "running") return status(sentence(live.state), live.state === "failed" ? "bad" : "warn");
+  if (!live.open) return status("Closed to clients", "warn");
+  if (live.role === "primary") return status("Accepts clients", "good");
+  return live.streaming ? status("Streaming", "good") : status("Not streaming", "warn");
+}
+
+function instanceCard({ cluster, leadership }, instance) {
+  const live = isCurrent(instance.live) ? instance.live : {};
+  const isPrimary = live.role === "primary";
+  const link = (tab) => path`#/clusters/${cluster.name}/${tab}` + queryString({ instance: instance.name });
+  const replication = leadership?.rule.standbys?.includes(instance.incarnation) ? "quorum" : "async";
+  const note = live.problem || live.lastError || live.activity ||
+    (live.pendingRestart && `restart needed for ${live.pendingRestart.join(", ")}`);
+  return h("article.instance", { key: instance.name, class: isPrimary && "is-primary" },
+    h("header",
+      h("a.row-link", { href: link("logs") }, instance.name),
+      live.role && (isPrimary ? badge("primary", "info") : badge(`${replication} standby`)),
+      h("span.spacer"),
+      instanceStatus(instance)),
+    h("div.figures",
+      figure("Host", instance.host),
+      figure("Lag", bytes(live.lagBytes)),
+      figure("Timeline", live.timeline || MISSING),
+      figure("WAL position", live.timeline ? live.lsn : MISSING)),
+    note && h("p.muted", sentence(note)),
+    h("footer", h("a", { href: link("logs") }, "Logs")));
+}
+
+function connectCard(page, cluster) {
+  const query = { driver: DRIVERS[0], replica: "", pooler: false };
+  const dsn = poll(page, 10_000, () => get(page, path`/clusters/${page.params.name}/dsn`, query));
+  const set = (name) => (value) => {
+    query[name] = value;
+    dsn.refresh();
+  };
+  return () =>
+    card("Connect", [
+      cluster.value.cluster.spec.pooler && toggle("Through the pooler", query.pooler, set("pooler")),
+      segments("Target", [["", "Read-write"], ["true", "Read-only"]], query.replica, set("replica")),
+      select("Driver", DRIVERS.map((driver) => [driver, driver]), query.driver, set("driver")),
+    ], h("div.body", loaded(dsn, (value) => [
+      codeBlock(value.dsn),
+      value.warnings?.map((warning) => notice("warn", sentence(warning))),
+      muted("For the password, run ", h("code", `pgctl password ${page.params.name} ${value.user}`)),
+    ])));
+}
+
+function history({ leadership, instances }) {
+  const names = new Map(instances.map((i) => [i.incarnation, i.name]));
+  const stages = (r) => (r.durations.opening ? Object.entries(r.durations).map(([name, ns]) => [name, ns / 1e6]) : []);
+  const total = (r) => stages(r).length === 0 ? null :
+    h("span", { title: stages(r).map(([name, ms]) => `${name} ${duration(ms)}`).join(", ") },
+      duration(stages(r).reduce((sum, [, ms]) => sum + ms, 0)));
+  const columns = [
+    { label: "Time", class: "muted", cell: (r) => dateTime(r.at) },
+    { label: "Timeline", numeric: true, cell: (r) => r.timeline },
+    { label: "Primary", cell: (r) => names.get(r.primary) ?? `incarnation ${r.primary}` },
+    { label: "State", cell: (r) => status(r.state, r.state === "steady" ? "good" : "warn") },
+    { label: "Duration", numeric: true, cell: total },
+    { label: "Reason", class: "wrap", cell: (r) => r.reason },
+  ];
+  const records = leadership?.history?.toReversed() ?? [];
+  return card("Failover history", null, records.length ? plainTable(columns, records) : empty("No timelines yet."));
+}

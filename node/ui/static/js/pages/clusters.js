@@ -1,0 +1,60 @@
+import { Table } from "../components/table.js";
+import { badge, card, HEALTH_TONES, loaded, matcher, muted, searchBox, status } from "../components/widgets.js";
+import { path } from "../lib/api.js";
+import { h } from "../lib/dom.js";
+import { number, sentence } from "../lib/format.js";
+import { get, poll } from "../lib/poll.js";
+
+const LEVELS = Object.keys(HEALTH_TONES); // worst first
+
+const COLUMNS = [
+  {
+    label: "Name", value: (c) => c.name,
+    cell: (c) => [h("a.row-link", { href: path`#/clusters/${c.name}` }, c.name), c.deleted && badge("deleted")],
+  },
+  {
+    label: "Health", value: (c) => LEVELS.indexOf(c.health),
+    cell: (c) => status(sentence(c.health), HEALTH_TONES[c.health]),
+  },
+  { label: "Team", value: (c) => c.team },
+  { label: "Primary", value: (c) => c.primary },
+  { label: "Instances", numeric: true, value: (c) => c.instances },
+  { label: "PostgreSQL", numeric: true, value: (c) => c.version },
+  { label: "Hosts", cell: (c) => c.hosts.join(", ") || null },
+  { label: "Summary", class: "fill", cell: (c) => h("span.muted", { title: c.summary }, c.summary) },
+];
+
+export function clustersPage(page) {
+  const clusters = poll(page, 3000, async () => (await get(page, "/clusters")).clusters);
+  const table = new Table(page, COLUMNS, { key: (c) => c.name, sortBy: "Health", empty: "No cluster matches." });
+
+  function healthFilter(all, level) {
+    const n = all.filter((c) => !level || c.health === level).length;
+    return h("button.card.figure", {
+      "aria-pressed": (page.query.health ?? "") === level, onclick: () => page.setQuery({ health: level }),
+    }, h("span.label", level ? status(sentence(level), HEALTH_TONES[level]) : "All clusters"), h("strong", number(n)));
+  }
+
+  function list(all) {
+    if (all.length === 0) {
+      return h("section.card.welcome", h("h2", "No clusters yet"),
+        h("p.muted", "Describe one in a manifest, and it appears here."), h("code", "pgctl apply -f shop.yaml --wait"));
+    }
+    const { search, health } = page.query;
+    const matches = matcher(search);
+    const rows = table.sorted(all.filter((c) =>
+      (!health || c.health === health) && matches(c.name, c.team, c.hosts, c.health, c.version)));
+    const openFirst = (event) => {
+      if (event.key === "Enter" && rows.length > 0) location.hash = path`/clusters/${rows[0].name}`;
+    };
+    return [
+      h("div.tiles", ["", ...LEVELS].map((level) => healthFilter(all, level))),
+      card(["Clusters ", muted(number(rows.length))],
+        searchBox("Search by name, team or host", search, (search) => page.setQuery({ search }),
+          { onkeydown: openFirst }),
+        table.view(rows)),
+    ];
+  }
+
+  return { title: "Clusters", view: () => [h("h1", "Clusters"), loaded(clusters, list)] };
+}

@@ -1,0 +1,66 @@
+import { Table } from "../components/table.js";
+import { badge, card, figure, loaded, matcher, muted, notice, searchBox, status } from "../components/widgets.js";
+import { queryString } from "../lib/api.js";
+import { h } from "../lib/dom.js";
+import { count, duration, number, sentence } from "../lib/format.js";
+import { get, poll } from "../lib/poll.js";
+
+/** The age of a heartbeat beyond which its content is not shown as current. */
+export const SILENT_MS = 5000;
+
+const isUp = (host) => host.heartbeatAgeMs != null && host.heartbeatAgeMs < SILENT_MS;
+const labels = (host) => Object.entries(host.labels ?? {}).map(([key, value]) => `${key}=${value}`);
+
+function hostStatus(host) {
+  if (isUp(host)) return host.drained ? status("Drained", "neutral") : status("Up", "good");
+  if (host.heartbeatAgeMs == null) return status("No heartbeat", "warn");
+  return status(`Silent for ${duration(host.heartbeatAgeMs)}`, "bad");
+}
+
+const COLUMNS = [
+  {
+    label: "Name", value: (host) => host.name,
+    cell: (host) => h("a.row-link", { href: "#/clusters" + queryString({ search: host.name }) }, host.name),
+  },
+  { label: "Status", value: (host) => Number(isUp(host)), cell: hostStatus },
+  { label: "Data center", value: (host) => host.dataCenter },
+  { label: "Address", value: (host) => host.address },
+  {
+    label: "Raft", value: (host) => host.raftRole,
+    cell: (host) => host.raftRole && badge(host.raftRole, host.raftRole === "leader" ? "info" : "neutral"),
+  },
+  { label: "Instances", numeric: true, value: (host) => host.instances?.length ?? 0 },
+  { label: "PostgreSQL", cell: (host) => host.postgres?.map((v) => v.version).join(", ") },
+  { label: "pgctl", value: (host) => host.version },
+  { label: "Labels", class: "fill", cell: (host) => labels(host).map((label) => badge(label)) },
+];
+
+export function hostsPage(page) {
+  const hosts = poll(page, 3000, async () => (await get(page, "/hosts")).hosts);
+  const raft = poll(page, 3000, () => get(page, "/servers")); // separate: it can fail while there is no quorum
+  const table = new Table(page, COLUMNS, { key: (host) => host.name, sortBy: "Status", empty: "No host matches." });
+
+  function list(all) {
+    const { servers, advice, change } = (!raft.error && raft.value) || {};
+    const roles = new Map(servers?.map((server) => [server.name, server.role]));
+    const matches = matcher(page.query.search);
+    const rows = all
+      .filter((host) => matches(host.name, host.dataCenter, host.address, labels(host), host.instances))
+      .map((host) => ({ ...host, raftRole: roles.get(host.name) }));
+    const leader = servers?.find((server) => server.role === "leader");
+    return [
+      [change, advice].map((text) => text && notice("info", sentence(text))),
+      h("div.tiles", [
+        figure("Hosts up", `${number(all.filter(isUp).length)} of ${number(all.length)}`),
+        figure("Data centers", number(new Set(all.map((host) => host.dataCenter)).size)),
+        figure("Instances", number(all.reduce((sum, host) => sum + (host.instances?.length ?? 0), 0))),
+        figure("Raft leader", leader?.name ?? "unknown", servers && count(servers.length, "server")),
+      ].map((tile) => h("div.card", tile))),
+      card(["Hosts ", muted(number(rows.length))],
+        searchBox("Search hosts or instances", page.query.search, (search) => page.setQuery({ search })),
+        table.view(table.sorted(rows))),
+    ];
+  }
+
+  return { title: "Hosts", view: () => [h("h1", "Hosts"), loaded(hosts, list)] };
+}

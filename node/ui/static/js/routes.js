@@ -1,0 +1,29 @@
+// The pages of the console. A page is a function that takes {params, query, signal, update, setQuery}, starts loading
+// its data, and returns {title, view, keys}. view describes the current state, update schedules a redraw, and signal
+// is aborted when the user leaves. keys optionally maps KeyboardEvent.key to handlers.
+
+import { clusterPage } from "./pages/cluster/frame.js";
+import { logsTab } from "./pages/cluster/logs.js";
+import { manifestTab } from "./pages/cluster/manifest.js";
+import { overviewTab } from "./pages/cluster/overview.js";
+import { clustersPage } from "./pages/clusters.js";
+import { eventsPage } from "./pages/events.js";
+import { hostsPage } from "./pages/hosts.js";
+
+// A tab is like a page, and also receives the cluster.
+const clusterTabs = [
+  { path: "", label: "Overview", tab: overviewTab },
+  { path: "/logs", label: "Logs", tab: logsTab },
+  { path: "/manifest", label: "Manifest", tab: manifestTab },
+];
+
+// Routes with a label appear in the top bar. The first is the default.
+export const routes = [
+  { path: "/clusters", label: "Clusters", page: clustersPage },
+  { path: "/hosts", label: "Hosts", page: hostsPage },
+  { path: "/events", label: "Events", page: eventsPage },
+  ...clusterTabs.map((tab) => ({
+    path: "/clusters/:name" + tab.path,
+    page: (page) => clusterPage(page, clusterTabs, tab),
+  })),
+];

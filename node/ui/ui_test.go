@@ -1,0 +1,139 @@
+package ui_test
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/pgctl/pgctl/lab/browser"
+	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/api/apitest"
+	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/node/ui"
+)
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// serve runs what pgctl ui runs, in front of the real API handlers.
+func serve(t *testing.T, backend *apitest.Backend) *ui.Local {
+	c, err := client.New(apitest.Start(t, backend))
+	must(t, err)
+	local, err := ui.Listen(c, 0, "")
+	must(t, err)
+	ctx, cancel := context.WithCancel(context.Background())
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		if err := local.Serve(ctx); err != nil {
+			t.Error(err)
+		}
+	})
+	t.Cleanup(func() { cancel(); wg.Wait(); c.Close() })
+	return local
+}
+
+func TestLocalListenerRefusesOthers(t *testing.T) {
+	local := serve(t, apitest.New())
+	link, err := url.Parse(local.URL())
+	must(t, err)
+	_, key, _ := strings.Cut(link.Fragment, "key=")
+	base, auth := "http://"+link.Host, "Authorization: Bearer "+key
+	for _, c := range []struct {
+		name, method, url string
+		headers           []string
+		status            int
+		contains          string // in the body or a header
+	}{
+		{"files", "GET", base + "/ui/", nil, 200, "default-src 'none'"},
+		{"key", "GET", base + "/v1/clusters", []string{auth}, 200, "shop"},
+		{"API error", "GET", base + "/v1/clusters/shoq", []string{auth}, 404, "did you mean shop"},
+		{"no key", "GET", base + "/v1/clusters", nil, 401, "pgctl ui"},
+		{"wrong key", "GET", base + "/v1/clusters", []string{auth + "x"}, 401, "pgctl ui"},
+		{"DNS rebinding", "GET", base + "/v1/clusters", []string{auth, "Host: evil.example"}, 421, ""},
+		{"other site", "DELETE", base + "/v1/clusters/shop", []string{auth, "Sec-Fetch-Site: cross-site"}, 403, ""},
+		{"other port", "DELETE", base + "/v1/clusters/shop", []string{auth, "Origin: http://127.0.0.1:1"}, 403, ""},
+		{"preflight", "OPTIONS", base + "/v1/clusters", []string{"Origin: http://evil.example"}, 401, ""},
+		{"guessed launch", "GET", base + "/launch/x", nil, 410, ""},
+		{"launch", "GET", local.LaunchURL(), nil, 303, key},
+		{"second launch", "GET", local.LaunchURL(), nil, 410, ""},
+	} {
+		request, err := http.NewRequest(c.method, c.url, nil)
+		must(t, err)
+		for _, header := range c.headers {
+			name, value, _ := strings.Cut(header, ": ")
+			request.Header.Set(name, value)
+		}
+		request.Host = request.Header.Get("Host")
+		response, err := http.DefaultTransport.RoundTrip(request)
+		must(t, err)
+		body, err := io.ReadAll(response.Body)
+		must(t, err)
+		must(t, response.Body.Close())
+		text := fmt.Sprint(response.Header, string(body))
+		if response.StatusCode != c.status || !strings.Contains(text, c.contains) ||
+			c.name != "launch" && strings.Contains(text, key) || strings.Contains(text, "Access-Control-Allow") {
+			t.Errorf("%s: %s %s", c.name, response.Status, text)
+		}
+	}
+}
+
+// TestPages covers what needs no PostgreSQL. TestConsole in lab/e2e covers the rest.
+func TestPages(t *testing.T) {
+	const markup = `<img src=x onerror="document.title='injected'">`
+	backend := apitest.New()
+	for n := range 999 {
+		backend.AddCluster(fmt.Sprintf("app%03dx", n), 5433+n)
+	}
+	backend.UpdateHeartbeats(func(live []api.LiveStatus, _ map[string]time.Duration) {
+		for i := range live {
+			if live[i].Instance == "app777x-3" {
+				live[i].Streaming, live[i].LagBytes = false, nil
+			}
+		}
+	})
+	backend.Update(func(s *apitest.State) {
+		s.Events = append(s.Events, model.Event{Index: 6, Cluster: "app777x", Kind: "test", Message: markup + "\x1b\u202e"})
+	})
+	b := browser.Start(t)
+	b.Open(serve(t, backend).LaunchURL())
+
+	// The cluster in trouble comes first, only one page of rows is drawn, and the key has left the URL.
+	b.Await(`$("tbody tr").innerText.includes("app777x") && $$("tbody tr").length == 100`)
+	b.Await(`find("footer", "100 of 1,000") && !location.href.includes("key")`)
+	b.Screenshot("clusters")
+
+	b.Press("/")
+	b.Type("777")
+	b.Await(`$$("tbody tr").length == 1 && document.activeElement.value == "777"`)
+	b.Press("Enter")
+	b.Await(`$("h1").innerText == "app777x" && $$(".data-center").length == 3 && $(".notice.warn")`)
+	lags := b.Eval(`$$(".instance .figure:nth-child(2) strong").map((lag) => lag.innerText)`)
+	if want := `["–","512 B","–"]`; strings.ReplaceAll(lags, `\u2013`, "–") != want {
+		t.Errorf("lags = %s, want %s", lags, want)
+	}
+	b.Await(`find("td", %q) && !$("td img")`, markup+`\u001b\u202e`)
+	b.Await(`$(".code pre").innerText.startsWith("postgresql://")`)
+	b.Screenshot("degraded")
+
+	b.Press("h")
+	b.Await(`$("h1").innerText == "Hosts" && $$("tbody tr").length == 3`)
+	b.Press("j")
+	b.Press("Enter")
+	b.Await(`$("input[type=search]")?.value == "db1" && $("h1").innerText == "Clusters"`)
+
+	background := `getComputedStyle(document.body).backgroundColor`
+	light := b.Eval("%s", background)
+	b.Click(`$("[aria-label^='Switch between']")`)
+	b.Await(`%s != %s`, background, light)
+}
