@@ -46,6 +46,7 @@ type Daemon struct {
 	Listen         Listen            `toml:"listen"`
 	TLS            TLS               `toml:"tls"`
 	Cluster        Cluster           `toml:"cluster"`
+	Monitor        Monitor           `toml:"monitor"`
 	Log            Log               `toml:"log"`
 
 	Path string `toml:"-"` // file from which the configuration was loaded
@@ -111,7 +112,8 @@ func Default() Daemon {
 			MayServe: string(voters.Auto), Servers: []string{}, Join: []string{},
 			GossipKeyFile: "/etc/pgctl/gossip.key", SecretKeyFile: "/etc/pgctl/secret.key",
 		},
-		Log: Log{Level: "info", Format: "text"},
+		Monitor: Monitor{HistoryHours: 24, HistorySizeMB: 1024},
+		Log:     Log{Level: "info", Format: "text"},
 	}
 }
 
@@ -264,6 +266,9 @@ func (c *Daemon) complete() error {
 		return model.Invalid("log.format", "%q is not one of text, json", c.Log.Format)
 	}
 	if err := c.completeListeners(); err != nil {
+		return err
+	}
+	if err := c.Monitor.validate(); err != nil {
 		return err
 	}
 	if err := c.validateGuard(); err != nil {

@@ -18,6 +18,7 @@ import (
 
 	systemd "github.com/coreos/go-systemd/v22/daemon"
 
+	"github.com/pgctl/pgctl/monitor"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/backend"
 	"github.com/pgctl/pgctl/node/config"
@@ -109,6 +110,7 @@ type daemon struct {
 	node     *node.Node
 	live     *backend.Live
 	janitor  *instance.Janitor
+	sampler  *monitor.Sampler
 }
 
 func (d *daemon) run(ctx context.Context) (err error) {

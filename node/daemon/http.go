@@ -42,7 +42,7 @@ func (d *daemon) httpServers() []*http.Server {
 		},
 	}
 	options := backend.Options(deps)
-	featureDeps := features.Deps{Host: d.config.Name, Store: d.store, Peers: d.peers, Logs: d.logs}
+	featureDeps := features.Deps{Host: d.config.Name, Store: d.store, Peers: d.peers, Logs: d.logs, Sampler: d.sampler}
 	options.Routes = features.Routes(featureDeps)
 	mux := http.NewServeMux()
 	mux.Handle(peer.Path, peer.Handler(d.peerMethods(deps), d.verifier.HostOf))

@@ -89,6 +89,7 @@ func (d *daemon) open() error {
 	d.live = &backend.Live{IsServer: cfg.Cluster.Server, Store: d.store, Peers: d.peers}
 	deps := d.instanceDeps()
 	d.janitor = &instance.Janitor{Deps: deps, Store: d.store, CaughtUp: d.catchUp.isDone}
+	d.sampler = d.newSampler(deps)
 	d.node = d.newNode(deps)
 	d.live.Observer = d.node.Observer // set last, because the node's instances in turn use d.live
 

@@ -54,6 +54,7 @@ func (d *daemon) services() []service.Service {
 		{Name: "peer-errors", Run: service.Loop(recordPeerErrors)},
 		{Name: "departure-event", Run: d.catchUp.then(recordDeparture)},
 		{Name: "log-export", Run: d.catchUp.then(exporter.Run)},
+		{Name: "sampler", Run: d.sampler.Run},
 		{Name: "gc-tuning", Run: d.catchUp.then(tuneGC)},
 
 		// Leader controllers.

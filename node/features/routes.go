@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/pgctl/pgctl/monitor"
 	"github.com/pgctl/pgctl/node/api/server"
 	"github.com/pgctl/pgctl/node/discovery/dns"
 	"github.com/pgctl/pgctl/node/forward"
@@ -21,6 +22,8 @@ type Deps struct {
 	Store server.Store
 	Peers *peer.Client
 	Logs  *logs.Reader
+
+	Sampler *monitor.Sampler
 }
 
 // Routes returns the routes of all features.
@@ -34,8 +37,10 @@ func Routes(deps Deps) []server.Route {
 }
 
 // instanceRoutes returns the routes that are served by the host of an instance.
-func instanceRoutes(Deps) []forward.Route {
-	return slices.Concat[[]forward.Route]()
+func instanceRoutes(deps Deps) []forward.Route {
+	return slices.Concat(
+		monitor.Routes(deps.Sampler),
+	)
 }
 
 // RelayHandler serves the requests about local instances that other daemons relay to [forward.Path].

@@ -292,25 +292,35 @@ func (l Local) terminateChildren(dir string, match func(pid int, parentTitle str
 	return signalled
 }
 
-// children returns the children of a single-threaded process such as a postmaster. If the kernel lacks
-// CONFIG_PROC_CHILDREN, it falls back to a much slower scan of all processes.
+// children returns the state of the processes that ChildPIDs lists.
 func children(parent int) (found []stat) {
-	pid := strconv.Itoa(parent)
-	text, err := os.ReadFile("/proc/" + pid + "/task/" + pid + "/children")
-	if err != nil {
-		all, _ := listProcesses() // empty without /proc
-		return slices.DeleteFunc(all, func(s stat) bool { return s.parent != parent })
-	}
-	for field := range strings.FieldsSeq(string(text)) {
-		child, err := strconv.Atoi(field)
-		if err != nil {
-			continue
-		}
+	for _, child := range ChildPIDs(parent) {
 		if s, err := readStat(child); err == nil && s.parent == parent { // it may have exited
 			found = append(found, s)
 		}
 	}
 	return found
+}
+
+// ChildPIDs returns the children of a single-threaded process such as a postmaster. If the kernel lacks
+// CONFIG_PROC_CHILDREN, it falls back to a much slower scan of all processes.
+func ChildPIDs(parent int) (pids []int) {
+	pid := strconv.Itoa(parent)
+	text, err := os.ReadFile("/proc/" + pid + "/task/" + pid + "/children")
+	if err != nil {
+		all, _ := listProcesses() // empty without /proc
+		for _, s := range all {
+			if s.parent == parent {
+				pids = append(pids, s.pid)
+			}
+		}
+	}
+	for field := range strings.FieldsSeq(string(text)) {
+		if child, err := strconv.Atoi(field); err == nil {
+			pids = append(pids, child)
+		}
+	}
+	return pids
 }
 
 // title returns the current command line of a process, or "" if it has exited.

@@ -120,7 +120,7 @@ type Process struct {
 	BlockedBy []int  `json:"blockedBy,omitempty"` // pg_blocking_pids; 0 is a prepared transaction
 	Leader    int    `json:"leader,omitempty"`    // PID of the backend that a parallel worker works for
 
-	OSState       string `json:"osState,omitempty"`       // as in ps: R, S, D, T or Z
+	OSState       string `json:"osState,omitempty"`       // as in ps: R, S, D or T
 	UserCPU       *int64 `json:"utime,omitempty"`         // percent of one core
 	SystemCPU     *int64 `json:"stime,omitempty"`         // percent of one core
 	Read          *int64 `json:"read,omitempty"`          // from storage, not from the page cache

@@ -852,6 +852,96 @@ paths:
         '404': {$ref: '#/components/responses/NotFound'}
         '500': {$ref: '#/components/responses/Internal'}
         '503': {$ref: '#/components/responses/Unavailable'}
+  /instances/{name}/pgview:
+    get:
+      operationId: getSample
+      summary: Get the processes and resource usage of an instance, now or in the past
+      description: Sizes are in bytes and rates per second. A value that could not be measured is absent.
+      parameters:
+        - {name: name, in: path, required: true, description: instance name, schema: {type: string}}
+        - {name: at, in: query, description: 'an RFC 3339 time, or a duration before now such as 90s', schema: {type: string}}
+        - {name: format, in: query, description: respond in the JSON shape of bg_mon instead, schema: {type: string, enum: [bg_mon]}}
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/Sample'}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '429': {$ref: '#/components/responses/TooMany'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+  /instances/{name}/pgview/series:
+    get:
+      operationId: getSeries
+      summary: Summarize the history of an instance for charts
+      parameters:
+        - {name: name, in: path, required: true, description: instance name, schema: {type: string}}
+        - {name: from, in: query, description: 'a time, or a duration before now; default: 5 minutes before the end', schema: {type: string}}
+        - {name: to, in: query, description: 'a time, or a duration before now; default: now', schema: {type: string}}
+        - {name: points, in: query, description: maximum number of points, schema: {type: integer, default: 300, minimum: 1, maximum: 3600}}
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/Series'}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '429': {$ref: '#/components/responses/TooMany'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+  /instances/{name}/processes/{pid}/cancel:
+    post:
+      operationId: cancelProcess
+      summary: Cancel the query of a session
+      description: Refused if the cancel could reach a commit that waits for standbys, which would then report success.
+      parameters:
+        - {name: name, in: path, required: true, description: instance name, schema: {type: string}}
+        - {name: pid, in: path, required: true, schema: {type: integer}}
+      requestBody:
+        content:
+          application/json: {schema: {$ref: '#/components/schemas/SignalRequest'}}
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/SignalResult'}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '422': {$ref: '#/components/responses/Refused'}
+        '429': {$ref: '#/components/responses/TooMany'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+  /instances/{name}/processes/{pid}/terminate:
+    post:
+      operationId: terminateProcess
+      summary: Terminate a session
+      description: Refused for the processes of PostgreSQL and pgctl.
+      parameters:
+        - {name: name, in: path, required: true, description: instance name, schema: {type: string}}
+        - {name: pid, in: path, required: true, schema: {type: integer}}
+      requestBody:
+        content:
+          application/json: {schema: {$ref: '#/components/schemas/SignalRequest'}}
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/SignalResult'}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '422': {$ref: '#/components/responses/Refused'}
+        '429': {$ref: '#/components/responses/TooMany'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
   /snapshot:
     get:
       operationId: saveSnapshot
@@ -984,6 +1074,205 @@ components:
       required: []
       properties:
         folder: {type: string}
+    Sample:
+      type: object
+      required: [instance, cluster, time, status, host, partitions, processes]
+      properties:
+        instance: {type: string}
+        cluster: {type: string}
+        time: {type: string, format: date-time, description: 'by the clock of the instance''s host'}
+        status: {type: string, enum: [running, unresponsive, stopped]}
+        problem: {type: string}
+        historyProblem: {type: string}
+        host: {$ref: '#/components/schemas/HostUsage'}
+        partitions: {type: array, items: {$ref: '#/components/schemas/Partition'}}
+        connections: {$ref: '#/components/schemas/Connections'}
+        postgres: {$ref: '#/components/schemas/Statistics'}
+        processes: {type: array, items: {$ref: '#/components/schemas/Process'}, description: 'by PID; all but the sampler''s own session'}
+    HostUsage:
+      type: object
+      required: [name]
+      properties:
+        name: {type: string}
+        kernel: {type: string, description: 'release, such as "6.1.0-18-amd64"'}
+        cores: {type: integer}
+        bootTime: {type: integer, description: 'seconds since the Unix epoch'}
+        cpu: {$ref: '#/components/schemas/CPU'}
+        load: {type: array, items: {type: number}, description: 'averages over 1, 5 and 15 minutes'}
+        memory: {$ref: '#/components/schemas/Memory'}
+        pressure: {$ref: '#/components/schemas/Pressure'}
+    CPU:
+      type: object
+      required: [user, nice, system, idle, iowait, steal]
+      properties:
+        user: {type: number}
+        nice: {type: number}
+        system: {type: number, description: 'includes interrupts'}
+        idle: {type: number}
+        iowait: {type: number}
+        steal: {type: number}
+    Memory:
+      type: object
+      required: []
+      properties:
+        total: {type: integer}
+        free: {type: integer}
+        available: {type: integer}
+        buffers: {type: integer}
+        cached: {type: integer}
+        dirty: {type: integer}
+        commitLimit: {type: integer}
+        committed: {type: integer}
+    Pressure:
+      type: object
+      required: []
+      properties:
+        cpu: {type: number}
+        memory: {type: number}
+        io: {type: number}
+    Partition:
+      type: object
+      required: [type, path]
+      properties:
+        type: {type: string, description: '"data" or "wal"'}
+        path: {type: string}
+        size: {type: integer, description: 'of the directory, measured every few minutes; data excludes WAL'}
+        device: {type: string, description: 'block device, such as "nvme0n1p2"'}
+        total: {type: integer}
+        free: {type: integer, description: 'available to PostgreSQL'}
+        untilFullMs: {type: integer, description: 'at the recent rate; absent unless free space is shrinking'}
+        read: {type: integer}
+        write: {type: integer}
+        awaitMs: {type: number, description: 'mean duration of a request; absent if there was none'}
+    Connections:
+      type: object
+      required: [active, idleInTransaction, blocked, total]
+      properties:
+        active: {type: integer, description: 'not idle, so including IdleInTransaction and Blocked'}
+        idleInTransaction: {type: integer}
+        blocked: {type: integer, description: 'waiting for a lock'}
+        total: {type: integer}
+        max: {type: integer, description: 'max_connections'}
+    Process:
+      type: object
+      required: [pid, started]
+      properties:
+        pid: {type: integer}
+        started: {type: integer}
+        type: {type: string}
+        blockedBy: {type: array, items: {type: integer}, description: 'pg_blocking_pids; 0 is a prepared transaction'}
+        leader: {type: integer, description: 'PID of the backend that a parallel worker works for'}
+        osState: {type: string, description: 'as in ps: R, S, D or T'}
+        utime: {type: integer, description: 'percent of one core'}
+        stime: {type: integer, description: 'percent of one core'}
+        read: {type: integer, description: 'from storage, not from the page cache'}
+        write: {type: integer, description: 'to storage, counted when a page becomes dirty'}
+        privateMemory: {type: integer, description: 'RssAnon, which excludes shared buffers'}
+        state: {type: string, description: 'as in pg_stat_activity'}
+        transactionAgeMs: {type: integer}
+        queryAgeMs: {type: integer}
+        waitEventType: {type: string}
+        waitEvent: {type: string}
+        database: {type: string}
+        user: {type: string}
+        application: {type: string}
+        client: {type: string, description: 'IP address'}
+        query: {type: string}
+    Statistics:
+      type: object
+      required: [time, version, role, startTime, xidsLeft, multiXactsLeft]
+      properties:
+        time: {type: string, format: date-time}
+        version: {type: string}
+        role: {type: string, description: '"primary" or "standby"'}
+        startTime: {type: string, format: date-time}
+        commits: {type: number, description: 'per second, including pgctl''s own checks'}
+        rollbacks: {type: number, description: 'per second'}
+        wal: {type: integer, description: 'written per second, or replayed on a standby'}
+        replayLagBytes: {type: integer}
+        xidsLeft: {type: integer}
+        multiXactsLeft: {type: integer}
+        replication: {type: array, items: {$ref: '#/components/schemas/ReplicationLag'}}
+        slots: {type: array, items: {$ref: '#/components/schemas/ReplicationSlot'}}
+        vacuums: {type: array, items: {$ref: '#/components/schemas/Vacuum'}}
+        statements: {type: array, items: {$ref: '#/components/schemas/Statement'}}
+    ReplicationLag:
+      type: object
+      required: [name, state, syncState]
+      properties:
+        name: {type: string, description: 'application_name'}
+        state: {type: string}
+        syncState: {type: string}
+        lagBytes: {type: integer, description: 'WAL not yet replayed'}
+        lagMs: {type: integer, description: 'replay_lag'}
+    ReplicationSlot:
+      type: object
+      required: [name, type, active]
+      properties:
+        name: {type: string}
+        type: {type: string}
+        active: {type: boolean}
+        walStatus: {type: string}
+        retainedBytes: {type: integer}
+    Vacuum:
+      type: object
+      required: [pid, database, relationId, phase, blocksTotal, blocksScanned]
+      properties:
+        pid: {type: integer}
+        database: {type: string}
+        relationId: {type: integer, description: 'OID in that database'}
+        phase: {type: string}
+        blocksTotal: {type: integer}
+        blocksScanned: {type: integer}
+    Statement:
+      type: object
+      required: [query, database, user, calls, timeMs]
+      properties:
+        query: {type: string}
+        database: {type: string}
+        user: {type: string}
+        calls: {type: number, description: 'per second'}
+        timeMs: {type: number, description: 'execution time per second'}
+    Series:
+      type: object
+      required: [instance, from, to, stepMs, points]
+      properties:
+        instance: {type: string}
+        oldest: {type: string, format: date-time, description: 'earliest moment in the history'}
+        from: {type: string, format: date-time}
+        to: {type: string, format: date-time}
+        stepMs: {type: integer}
+        points: {type: array, items: {$ref: '#/components/schemas/Point'}, description: 'oldest first; steps without samples are left out'}
+    Point:
+      type: object
+      required: [time, status]
+      properties:
+        time: {type: string, format: date-time, description: 'of the first sample; valid as ?at='}
+        status: {type: string, enum: [running, unresponsive, stopped], description: 'the worst'}
+        cpuUser: {type: number, description: 'includes nice'}
+        cpuSystem: {type: number}
+        cpuIowait: {type: number}
+        cpuSteal: {type: number}
+        load: {type: number}
+        memoryUsed: {type: number, description: 'total less available'}
+        cpu: {type: number, description: 'all processes, in percent of one core'}
+        read: {type: number}
+        write: {type: number}
+        transactions: {type: number}
+        wal: {type: number}
+        connections: {type: number}
+        active: {type: number}
+        blocked: {type: number}
+    SignalRequest:
+      type: object
+      required: []
+      properties:
+        started: {type: integer}
+    SignalResult:
+      type: object
+      required: [message]
+      properties:
+        message: {type: string}
     CatchUp:
       type: object
       required: [incarnation, from]

@@ -13,6 +13,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/api/pgview"
 	"github.com/pgctl/pgctl/node/api/server"
 	"github.com/pgctl/pgctl/node/model"
 )
@@ -152,6 +153,10 @@ func TestOpenAPISchemasAreTheGoTypes(t *testing.T) {
 		api.DSN{},
 		api.Statuses{},
 		api.Status{},
+		pgview.Sample{},
+		pgview.Series{},
+		pgview.SignalRequest{},
+		pgview.SignalResult{},
 		model.Error{},
 	} {
 		compareSchema(t, doc, reflect.TypeOf(v), seen)

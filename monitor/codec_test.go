@@ -1,0 +1,71 @@
+package monitor
+
+import (
+	"maps"
+	"reflect"
+	"slices"
+	"testing"
+
+	"pgregory.net/rapid"
+
+	"github.com/pgctl/pgctl/monitor/history"
+	"github.com/pgctl/pgctl/node/api/pgview"
+)
+
+func TestSnapshotsRoundTrip(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		encoder, rows := newSnapshotEncoder(), map[int]*row{}
+		var records []history.Record
+		for at := range int64(8) {
+			for _, pid := range rapid.SliceOfN(rapid.IntRange(1, 6), 0, 6).Draw(t, "pids") {
+				r := newRow(pid)
+				if rows[pid] != nil {
+					r = *rows[pid]
+				}
+				r.numbers[rapid.IntRange(0, numberColumns-1).Draw(t, "column")] = rapid.Int64Range(missing, 9).Draw(t, "number")
+				r.texts[rapid.IntRange(0, textColumns-1).Draw(t, "column")] = rapid.StringMatching("[ab]{0,2}").Draw(t, "text")
+				rows[pid] = &r
+			}
+			delete(rows, rapid.IntRange(1, 12).Draw(t, "exited"))
+			want := &snapshot{header: header{Status: rapid.SampledFrom(statuses).Draw(t, "status")}}
+			for _, pid := range slices.Sorted(maps.Keys(rows)) {
+				want.rows = append(want.rows, rows[pid])
+			}
+			records = append(records, history.Record{Time: at, Detail: encoder.encode(want, at)})
+			if got, err := decodeSnapshot(records); err != nil || !reflect.DeepEqual(got, want) {
+				t.Fatalf("record %d: got %+v, %v; want %+v", at, got, err, want)
+			}
+		}
+	})
+}
+
+func FuzzDecodeSnapshot(f *testing.F) {
+	r := newRow(7)
+	r.numbers[colMemory], r.texts[colQuery] = 100, "select 1"
+	f.Add(newSnapshotEncoder().encode(&snapshot{header{Status: pgview.StatusRunning}, []*row{&r}}, 1))
+	f.Fuzz(func(_ *testing.T, data []byte) {
+		if s, err := decodeSnapshot([]history.Record{{Detail: data}, {Detail: data}}); err == nil {
+			s.sample(testTarget, 0, hostRecord{}, true)
+		}
+	})
+}
+
+func TestSummarize(t *testing.T) {
+	var hosts []history.Record
+	for _, second := range []int64{9, 10, 11, 12, 13, 20, 2000} {
+		hosts = append(hosts, history.Record{Time: second * 1000, Summary: []int64{second * 10, missing}})
+	}
+	instance := func(second, status, cpu, blocked int64) history.Record {
+		summary := slices.Repeat([]int64{missing}, instanceSummarySize)
+		summary[sumStatus], summary[sumCPU], summary[sumBlocked] = status, cpu, blocked
+		return history.Record{Time: second * 1000, Summary: summary}
+	}
+	// The instance is unknown at second 9, and its last record has expired at second 2000.
+	got := summarize(hosts, []history.Record{instance(10, 0, 100, 3), instance(11, 0, 0, 0), instance(13, 1, 7, missing)}, 2000)
+	const want = `[{"time":"1970-01-01T00:00:10Z","status":"running","cpuUser":10.5,"cpu":50,"blocked":3},` +
+		`{"time":"1970-01-01T00:00:12Z","status":"unresponsive","cpuUser":12.5,"cpu":3.5,"blocked":0},` +
+		`{"time":"1970-01-01T00:00:20Z","status":"unresponsive","cpuUser":20,"cpu":7}]`
+	if toJSON(got) != want {
+		t.Errorf("got  %s\nwant %s", toJSON(got), want)
+	}
+}

@@ -1,0 +1,167 @@
+package history
+
+import (
+	"encoding/binary"
+	"errors"
+	"hash/crc32"
+	"io"
+	"sync"
+
+	"github.com/klauspost/compress/zstd"
+)
+
+// An open segment is a sequence of records:
+//
+//	uint32 length, uint32 CRC-32 of the rest, head, detail
+//
+// A sealed segment has two Zstandard frames, one with all heads and one with all details:
+//
+//	magic, uint32 length of the first frame, heads, details
+//
+// A head is a sequence of varints: time, length of the detail, number of summary values, and the values. In a sealed
+// segment, time and values are differences from the previous record. Fixed-size integers are little-endian.
+const magic = "pgh1"
+
+// maxDecodedSize protects against files that claim an absurd size.
+const maxDecodedSize = 256 << 20
+
+var errMalformed = errors.New("malformed data")
+
+// A Decoder reads varints and byte strings. After the first error, its methods return zero values.
+type Decoder struct {
+	Data []byte // not yet read
+	Err  error
+}
+
+// Int reads a signed varint.
+func (d *Decoder) Int() int64 {
+	v, n := binary.Varint(d.Data)
+	if n <= 0 {
+		d.Fail()
+		return 0
+	}
+	d.Data = d.Data[n:]
+	return v
+}
+
+// Count reads the number of following items, each of which takes at least one byte.
+func (d *Decoder) Count() int {
+	n := d.Int()
+	if n < 0 || n > int64(len(d.Data)) {
+		d.Fail()
+		return 0
+	}
+	return int(n)
+}
+
+// Bytes reads n bytes. The result shares memory with Data.
+func (d *Decoder) Bytes(n int) []byte {
+	if n < 0 || n > len(d.Data) {
+		d.Fail()
+		return nil
+	}
+	b := d.Data[:n]
+	d.Data = d.Data[n:]
+	return b
+}
+
+// Fail marks the data as malformed.
+func (d *Decoder) Fail() { d.Data, d.Err = nil, errMalformed }
+
+func appendHead(b []byte, r, previous Record) []byte {
+	b = binary.AppendVarint(b, r.Time-previous.Time)
+	b = binary.AppendVarint(b, int64(len(r.Detail)))
+	b = binary.AppendVarint(b, int64(len(r.Summary)))
+	for i, v := range r.Summary {
+		if i < len(previous.Summary) {
+			v -= previous.Summary[i]
+		}
+		b = binary.AppendVarint(b, v)
+	}
+	return b
+}
+
+func readHead(d *Decoder, previous Record) (r Record, detailSize int) {
+	r.Time = previous.Time + d.Int()
+	detailSize = int(d.Int())
+	r.Summary = make([]int64, d.Count())
+	copy(r.Summary, previous.Summary)
+	for i := range r.Summary {
+		r.Summary[i] += d.Int()
+	}
+	return r, detailSize
+}
+
+func encodeOpen(r Record) []byte {
+	b := append(appendHead(make([]byte, 8, 128+len(r.Detail)), r, Record{}), r.Detail...)
+	binary.LittleEndian.PutUint32(b, uint32(len(b)-8))
+	binary.LittleEndian.PutUint32(b[4:], crc32.ChecksumIEEE(b[8:]))
+	return b
+}
+
+// decodeOpen returns the records before the first one that is incomplete or damaged.
+func decodeOpen(data []byte) (records []Record) {
+	for file := (Decoder{Data: data}); len(file.Data) >= 8; {
+		header := file.Bytes(8)
+		d := Decoder{Data: file.Bytes(int(binary.LittleEndian.Uint32(header)))}
+		if crc32.ChecksumIEEE(d.Data) != binary.LittleEndian.Uint32(header[4:]) {
+			break
+		}
+		r, size := readHead(&d, Record{})
+		if r.Detail = d.Bytes(size); d.Err != nil {
+			break
+		}
+		records = append(records, r)
+	}
+	return records
+}
+
+func encodeSealed(records []Record) []byte {
+	var heads, details []byte
+	var previous Record
+	for _, r := range records {
+		heads, details, previous = appendHead(heads, r, previous), append(details, r.Detail...), r
+	}
+	// The encoder takes megabytes and is rarely needed, so it is not kept. Only invalid options make it fail.
+	encoder, _ := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(1<<20))
+	b := encoder.EncodeAll(heads, []byte(magic+"\x00\x00\x00\x00"))
+	binary.LittleEndian.PutUint32(b[4:], uint32(len(b)-8))
+	return encoder.EncodeAll(details, b)
+}
+
+var decompressor = sync.OnceValue(func() *zstd.Decoder {
+	d, _ := zstd.NewReader(nil, zstd.WithDecoderMaxMemory(maxDecodedSize)) // only invalid options make it fail
+	return d
+})
+
+func decompress(r io.Reader, size int64) (Decoder, error) {
+	data, err := io.ReadAll(io.LimitReader(r, min(size, maxDecodedSize)))
+	if err == nil {
+		data, err = decompressor().DecodeAll(data, nil)
+	}
+	return Decoder{Data: data}, err
+}
+
+func decodeSealed(file io.Reader, withDetails bool) (records []Record, err error) {
+	var header [8]byte
+	if _, err := io.ReadFull(file, header[:]); err != nil || string(header[:4]) != magic {
+		return nil, errMalformed
+	}
+	var heads, details Decoder
+	heads, err = decompress(file, int64(binary.LittleEndian.Uint32(header[4:])))
+	if err == nil && withDetails {
+		details, err = decompress(file, maxDecodedSize)
+	}
+	var previous Record
+	for err == nil && len(heads.Data) > 0 && len(records) < maxSegmentRecords {
+		r, size := readHead(&heads, previous)
+		if withDetails {
+			r.Detail = details.Bytes(size)
+		}
+		records, previous, err = append(records, r), r, errors.Join(heads.Err, details.Err)
+	}
+	if err == nil && len(records) == 0 {
+		err = errMalformed
+	}
+	return records, err
+}

@@ -1,0 +1,96 @@
+package history
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+)
+
+// Reader reads the stream in the directory that it names.
+type Reader string
+
+// Until returns the last record at or before the given time, preceded by the earlier records of its segment. It returns
+// none if the stream begins later, and an error if the segment is damaged.
+func (r Reader) Until(at int64) ([]Record, error) {
+	segments, err := listSegments(string(r))
+	if err != nil {
+		return nil, err
+	}
+	for _, s := range slices.Backward(segments) {
+		if s.start > at {
+			continue
+		}
+		records, err := r.read(s, true)
+		records = slices.DeleteFunc(records, func(r Record) bool { return r.Time > at })
+		if len(records) > 0 || err != nil {
+			return records, err
+		}
+	}
+	return nil, nil
+}
+
+// Summaries returns the records of a period, including its ends, in order and without Detail. It skips damaged
+// segments.
+func (r Reader) Summaries(from, to int64) ([]Record, error) {
+	segments, err := listSegments(string(r))
+	var all []Record
+	for _, s := range segments {
+		if s.start > to || !s.open && s.end < from {
+			continue
+		}
+		records, _ := r.read(s, false)
+		for _, record := range records {
+			if from <= record.Time && record.Time <= to {
+				record.Detail = nil
+				all = append(all, record)
+				from = record.Time + 1 // segments overlap after the clock was set back
+			}
+		}
+	}
+	return all, err
+}
+
+// Oldest returns the time of the first record, or false if there is none.
+func (r Reader) Oldest() (int64, bool) {
+	segments, _ := listSegments(string(r))
+	if len(segments) == 0 {
+		return 0, false
+	}
+	return segments[0].start, true
+}
+
+// read reads a segment that the Writer may have sealed or removed since it was listed.
+func (r Reader) read(s segment, details bool) ([]Record, error) {
+	records, err := readSegment(string(r), s, details)
+	if !errors.Is(err, fs.ErrNotExist) {
+		return records, err
+	}
+	segments, err := listSegments(string(r))
+	for _, sealed := range segments {
+		if s.open && !sealed.open && sealed.start == s.start {
+			return r.read(sealed, details)
+		}
+	}
+	return nil, err
+}
+
+func readSegment(dir string, s segment, details bool) ([]Record, error) {
+	file, err := os.Open(filepath.Join(dir, s.name()))
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close()
+	if s.open {
+		data, err := io.ReadAll(io.LimitReader(file, maxDecodedSize))
+		return decodeOpen(data), err
+	}
+	records, err := decodeSealed(file, details)
+	if err != nil {
+		return nil, fmt.Errorf("%s is damaged: %w", file.Name(), err)
+	}
+	return records, nil
+}

@@ -1,0 +1,258 @@
+package monitor
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/procfs"
+
+	"github.com/pgctl/pgctl/node/api/pgview"
+	osprocess "github.com/pgctl/pgctl/provision/process"
+)
+
+const (
+	statisticsInterval     = 5 * time.Second
+	idleStatisticsInterval = time.Minute
+	// activePeriod is how long an instance counts as active after its last work. It spans a whole statisticsInterval,
+	// so that the rates of an idle instance do not include that work.
+	activePeriod = 2*statisticsInterval + Interval
+	// sustainedWork is the number of consecutive samples with background work that make an instance active.
+	sustainedWork = 3
+	maxBackoff    = 8 * time.Second
+)
+
+// A snapshot is the state of one instance. It is immutable.
+type snapshot struct {
+	header
+	rows []*row // by PID
+}
+
+// header is the part of a snapshot that the history stores as JSON.
+type header struct {
+	Status         pgview.Status      `json:"status"`
+	Problem        string             `json:"problem,omitempty"`
+	MaxConnections int                `json:"maxConnections,omitempty"`
+	Directories    [2]directory       `json:"directories"` // data and WAL
+	Statistics     *pgview.Statistics `json:"statistics,omitempty"`
+}
+
+// instance samples one instance. Except for watchedAt, it belongs to the sampling loop.
+type instance struct {
+	Target
+	stream    string       // name of its history
+	watchedAt atomic.Int64 // Unix time in ms of the last request for the latest sample
+
+	header     header
+	postmaster *process // nil if stopped
+	processes  map[int]*process
+	ownPID     int // backend of the sampler's session
+
+	session      *session // belongs to query while that is running
+	query        task[queryResult]
+	queryError   error
+	backoff      time.Duration
+	retryAt      time.Time
+	statisticsAt time.Time
+	sizedAt      time.Time
+
+	activeAt    time.Time
+	workStreak  int
+	latest      *snapshot
+	changed     bool   // the set of processes differs from latest
+	significant uint64 // counts the changes that the history must record at once
+}
+
+func (i *instance) isActive(now time.Time) bool { return now.Sub(i.activeAt) < activePeriod }
+
+// scan reads /proc and starts a query if one is needed.
+func (i *instance) scan(ctx context.Context, fs procfs.FS, now time.Time, interval time.Duration) {
+	if result, ok := i.query.poll(); ok {
+		i.merge(result, now)
+	}
+	if i.postmaster != nil {
+		i.checkClocks(now)
+	}
+	thorough := i.isActive(now) || now.Sub(time.UnixMilli(i.watchedAt.Load())) < activePeriod
+	age := now.Add(Interval / 2).Sub(i.statisticsAt) // ticks are not exactly one Interval apart
+	request := queryRequest{
+		at:         now,
+		find:       i.postmaster == nil,
+		statistics: age > idleStatisticsInterval || thorough && age > statisticsInterval,
+		statements: thorough,
+		sql:        !now.Before(i.retryAt),
+	}
+	for _, p := range i.processes {
+		if !p.sample(fs, interval, thorough || request.statistics && request.sql) {
+			i.forget(p, now)
+		}
+	}
+	if i.query.running() {
+		return
+	}
+	for pid, p := range i.processes {
+		if p.stale && request.sql {
+			request.pids, p.stale = append(request.pids, pid), false
+		}
+		if p.texts[colType] == "" && p.cpuDelta != 0 {
+			request.untyped = append(request.untyped, pid)
+		}
+	}
+	if request.find || len(request.untyped)+len(request.pids) > 0 || request.statistics && request.sql {
+		session := i.session
+		i.query.start(now, func() queryResult { return session.run(ctx, request) })
+	}
+}
+
+// checkClocks finds out which processes exist and which have worked.
+func (i *instance) checkClocks(now time.Time) {
+	working := false
+	for _, p := range i.processes {
+		if !p.checkClock() {
+			i.forget(p, now)
+			continue
+		}
+		if working = working || p.working; p.working && p.isClient() {
+			i.activeAt = now
+		}
+	}
+	if i.workStreak++; !working {
+		i.workStreak = 0
+	} else if i.workStreak >= sustainedWork {
+		i.activeAt = now
+	}
+	if i.postmaster == nil || i.postmaster.cpuDelta == 0 { // it cannot fork without running
+		return
+	}
+	for _, pid := range osprocess.ChildPIDs(i.postmaster.pid) {
+		if i.processes[pid] != nil || pid == i.ownPID {
+			continue
+		}
+		if p := newProcess(pid); p.checkClock() {
+			i.processes[pid], i.changed = p, true
+			if i.postmaster.cpuAtRead != 0 { // not the first listing, so the process began in the last interval
+				clear(p.counters[:])
+			}
+		}
+	}
+}
+
+// forget removes a process that has exited, and with the postmaster all others.
+func (i *instance) forget(p *process, now time.Time) {
+	delete(i.processes, p.pid)
+	i.changed = true
+	if p == i.postmaster {
+		i.postmaster, i.header.Statistics, i.queryError = nil, nil, nil
+		i.processes = map[int]*process{}
+	}
+	if p.isClient() {
+		i.activeAt = now
+	}
+}
+
+// merge applies the result of a query.
+func (i *instance) merge(r queryResult, now time.Time) {
+	for n, d := range r.directories {
+		if old := &i.header.Directories[n]; d.Path != "" && (d.Path != old.Path || d.Device != old.Device) {
+			*old, i.sizedAt = d, time.Time{}
+		}
+	}
+	if r.postmaster != 0 {
+		i.postmaster = newProcess(r.postmaster)
+		i.postmaster.texts[colType], i.postmaster.queried = pgview.TypePostmaster, true
+		i.processes, i.changed = map[int]*process{r.postmaster: i.postmaster}, true
+		i.activeAt, i.statisticsAt, i.retryAt, i.backoff = now, time.Time{}, time.Time{}, 0
+	}
+	if i.postmaster == nil || r.find {
+		return
+	}
+	if i.ownPID = r.ownPID; i.processes[r.ownPID] != nil {
+		i.forget(i.processes[r.ownPID], now)
+	}
+	for pid, name := range r.types {
+		if p := i.processes[pid]; p != nil && name != "" {
+			p.texts[colType], p.queried = name, true
+		}
+	}
+	if r.statistics != nil {
+		i.header.Statistics, i.header.MaxConnections = &r.statistics.Statistics, r.statistics.MaxConnections
+		i.statisticsAt = now
+	}
+	if !r.sql {
+		return
+	}
+	if i.queryError = r.err; r.err != nil {
+		i.backoff = min(max(2*i.backoff, Interval/2), maxBackoff)
+		i.retryAt, i.statisticsAt = now.Add(i.backoff), time.Time{}
+		for _, p := range i.processes {
+			p.stale = p != i.postmaster
+		}
+		return
+	}
+	i.backoff = 0
+	for _, activity := range r.activity {
+		if p := i.processes[activity.pid]; p != nil {
+			p.setActivity(activity)
+			if p.isClient() && (p.published == nil || p.row != *p.published) {
+				i.activeAt = now
+			}
+		}
+	}
+}
+
+// setActivity copies the columns that come from SQL.
+func (p *process) setActivity(r row) {
+	if r.texts[colWaitType] == "Lock" && r.texts[colBlockedBy] == unknownBlockers {
+		r.texts[colBlockedBy] = ""
+		if r.numbers[colQueryStart] == p.numbers[colQueryStart] {
+			r.texts[colBlockedBy] = p.texts[colBlockedBy]
+		}
+	}
+	copy(p.texts[colType:], r.texts[colType:])
+	for _, column := range []int{colTransactionStart, colQueryStart, colLeader} {
+		p.numbers[column] = r.numbers[column]
+	}
+	p.queried = true
+}
+
+// status returns the Status and Problem of the instance.
+func (i *instance) status(now time.Time) (pgview.Status, string) {
+	switch {
+	case i.postmaster == nil:
+		return pgview.StatusStopped, "PostgreSQL is not running"
+	case i.postmaster.texts[colOSState] == "T" || i.postmaster.texts[colOSState] == "t":
+		return pgview.StatusUnresponsive, "the postmaster is suspended by a signal or a debugger"
+	case i.queryError != nil:
+		return pgview.StatusUnresponsive, fmt.Sprintf("PostgreSQL does not answer queries: %v", i.queryError)
+	case i.query.running() && now.Sub(i.query.started) > Interval:
+		return pgview.StatusUnresponsive, "PostgreSQL does not answer queries"
+	}
+	return pgview.StatusRunning, ""
+}
+
+// publish updates latest and significant.
+func (i *instance) publish(now time.Time) {
+	i.header.Status, i.header.Problem = i.status(now)
+	significant := i.latest == nil || i.isActive(now) || i.latest.Status != i.header.Status ||
+		i.latest.Problem != i.header.Problem
+	for _, p := range i.processes {
+		if p.published == nil || *p.published != p.row {
+			p.published, i.changed = new(p.row), true
+			significant = significant || p.working || p.settling
+		}
+	}
+	if i.latest != nil && !i.changed && i.latest.header == i.header {
+		return
+	}
+	next := &snapshot{header: i.header, rows: make([]*row, 0, len(i.processes))}
+	for _, p := range i.processes {
+		next.rows = append(next.rows, p.published)
+	}
+	slices.SortFunc(next.rows, func(a, b *row) int { return cmp.Compare(a.pid, b.pid) })
+	if i.latest, i.changed = next, false; significant {
+		i.significant++
+	}
+}

@@ -1,0 +1,155 @@
+package monitor
+
+import (
+	"math"
+	"os"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/prometheus/procfs"
+	"golang.org/x/sys/unix"
+
+	"github.com/pgctl/pgctl/node/api/pgview"
+)
+
+// The processes of an idle instance wake up for timers and for pgctl's health checks. They count as working only if
+// they use this much CPU time between two samples.
+const (
+	backgroundWork = 2 * time.Millisecond
+	internalWork   = 20 * time.Millisecond // the postmaster and pgctl's own sessions
+)
+
+// ticksPerSecond is USER_HZ, the unit of CPU times in /proc.
+const ticksPerSecond = 100
+
+// cpuTime returns the CPU time that a process has used, or false if it does not exist. This takes one system call and
+// no descriptor, and shows whether the process has run at all; see clock_getcpuclockid(3).
+func cpuTime(pid int) (time.Duration, bool) {
+	const cpuClockSched = 2
+	var t unix.Timespec
+	err := unix.ClockGettime(int32(^pid<<3|cpuClockSched), &t)
+	return time.Duration(t.Nano()), err == nil
+}
+
+// process tracks one process between samples.
+type process struct {
+	row                           // current values
+	published *row                // copy of row in the latest snapshot; never modified
+	stale     bool                // the columns that come from SQL need a refresh
+	queried   bool                // SQL has been asked about it
+	working   bool                // in the last interval
+	settling  bool                // working in the interval before
+	counters  [colWrite + 1]int64 // cumulative values of the rate columns at the last read
+
+	cpu       time.Duration // at the last sample
+	cpuDelta  time.Duration // in the last interval
+	cpuAtRead time.Duration
+}
+
+func newProcess(pid int) *process {
+	return &process{row: newRow(pid), counters: [...]int64{missing, missing, missing, missing}}
+}
+
+// isClient reports whether the process works for a database user.
+func (p *process) isClient() bool {
+	return p.texts[colDatabase] != "" && p.texts[colUser] != "" && !isInternal(p.texts[colUser])
+}
+
+// checkClock updates the CPU time and reports whether the process still exists.
+func (p *process) checkClock() bool {
+	cpu, ok := cpuTime(p.pid)
+	p.cpu, p.cpuDelta, p.settling = cpu, cpu-p.cpu, p.working
+	switch {
+	case p.isClient():
+		p.working = p.cpuDelta != 0
+	case !p.queried:
+		p.working = false // may be one of pgctl's health checks
+	case p.texts[colType] == pgview.TypePostmaster, p.texts[colDatabase] != "" && isInternal(p.texts[colUser]):
+		p.working = p.cpuDelta >= internalWork
+	default:
+		p.working = p.cpuDelta >= backgroundWork
+	}
+	return ok
+}
+
+// sample updates the columns that come from /proc, after checkClock. It skips a sleeping process that was not working,
+// unless it has run and thorough is set. It returns false if the process has exited.
+func (p *process) sample(fs procfs.FS, interval time.Duration, thorough bool) bool {
+	ran := p.cpu != p.cpuAtRead
+	read := p.working || p.texts[colOSState] != "S" || ran && (thorough || p.texts[colType] == "")
+	if p.texts[colType] != pgview.TypePostmaster {
+		// The blockers of a lock waiter can change while it sleeps.
+		p.stale = p.stale || read && ran || p.texts[colWaitType] == "Lock" || p.cpuDelta != 0 && !p.isWaitingForWork()
+	}
+	if read {
+		return p.read(fs, interval)
+	}
+	for column, counter := range p.counters {
+		if counter != missing {
+			p.numbers[column] = 0
+		}
+	}
+	return true
+}
+
+// isWaitingForWork reports whether the process was last seen in its main loop, or is not known to SQL at all.
+func (p *process) isWaitingForWork() bool {
+	wait := p.texts[colWaitType]
+	return wait == "Activity" || wait == "Client" || wait == "Extension" || p.texts[colType] == "logger"
+}
+
+func (p *process) read(fs procfs.FS, interval time.Duration) bool {
+	counters := [...]int64{missing, missing, missing, missing}
+	p.numbers[colMemory], p.texts[colOSState] = missing, ""
+	// Unlike /proc/PID/io, the file of the thread does not include the I/O of children that have exited.
+	if thread, err := fs.Thread(p.pid, p.pid); err == nil {
+		if stat, err := thread.Stat(); err == nil {
+			if started := p.numbers[colStarted]; started != missing && started != int64(stat.Starttime) {
+				return false // the PID was reused
+			}
+			if stat.State == "Z" {
+				return false
+			}
+			p.numbers[colStarted], p.texts[colOSState] = int64(stat.Starttime), strings.Clone(stat.State)
+			counters[colUserCPU] = int64(stat.UTime) * 100 / ticksPerSecond
+			counters[colSystemCPU] = int64(stat.STime) * 100 / ticksPerSecond
+		}
+		if io, err := thread.IO(); err == nil {
+			counters[colRead], counters[colWrite] = int64(io.ReadBytes>>10), int64(io.WriteBytes>>10)
+		}
+		if m, err := thread.Statm(); err == nil && m.Size > 0 { // an exiting process has no memory
+			p.numbers[colMemory] = max(int64(m.ResidentBytes())-int64(m.SHRBytes()), 0) >> 10
+		}
+	}
+	// If earlier samples skipped the process, the last interval gets the share that corresponds to its CPU time.
+	share := 1.0
+	if unread := p.cpu - p.cpuAtRead; unread > 0 {
+		share = float64(p.cpuDelta) / float64(unread)
+	}
+	for column, counter := range counters {
+		p.numbers[column] = missing
+		if previous := p.counters[column]; previous != missing && counter >= previous && share >= 0 {
+			p.numbers[column] = int64(math.Round(float64(counter-previous) * share / interval.Seconds()))
+		}
+	}
+	p.counters, p.cpuAtRead = counters, p.cpu
+	_, exists := cpuTime(p.pid)
+	return exists
+}
+
+// processType returns the type in the title of a process, or "" for a backend that is still connecting. It is for
+// processes that SQL does not describe. Reading the title blocks while the process holds its memory map locked.
+func processType(pid int, instance string) string {
+	title, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/cmdline") // empty if the process has exited
+	text := strings.TrimPrefix(strings.TrimPrefix(string(title), "postgres: "), instance+": ")
+	for _, name := range []string{
+		"archiver", "autovacuum launcher", "autovacuum worker", "background writer", "checkpointer", "io worker",
+		"logger", "logical replication launcher", "startup", "walreceiver", "walsender", "walsummarizer", "walwriter",
+	} {
+		if strings.HasPrefix(text, name+" ") || strings.HasPrefix(text, name+"\x00") {
+			return name
+		}
+	}
+	return ""
+}

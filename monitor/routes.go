@@ -1,0 +1,131 @@
+package monitor
+
+import (
+	"fmt"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/pgctl/pgctl/monitor/bgmon"
+	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/api/pgview"
+	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/node/forward"
+	"github.com/pgctl/pgctl/node/model"
+)
+
+const (
+	defaultPeriod = 5 * time.Minute
+	defaultPoints = 300
+	maxPoints     = 3600
+)
+
+// seriesSlots limits how many series are computed at once, since one over a whole day takes tens of megabytes.
+var seriesSlots = make(chan struct{}, 2)
+
+// Routes returns the routes of pgview.
+func Routes(s *Sampler) []forward.Route {
+	return []forward.Route{
+		{Method: "GET", Path: "/pgview", Role: model.Viewer, Handler: s.getSample},
+		{Method: "GET", Path: "/pgview/series", Role: model.Viewer, Handler: s.getSeries},
+		{Method: "POST", Path: "/processes/{pid}/cancel", Role: model.Operator, Handler: s.postSignal},
+		{Method: "POST", Path: "/processes/{pid}/terminate", Role: model.Operator, Handler: s.postSignal},
+	}
+}
+
+func (s *Sampler) getSample(w http.ResponseWriter, r *http.Request, instance model.Instance) error {
+	query := r.URL.Query()
+	format := query.Get("format")
+	if format != "" && format != "bg_mon" {
+		return model.Invalid("format", "%q is not a known format", format).WithHint("omit it, or use bg_mon")
+	}
+	at, err := parseTime(query.Get("at"), "at", time.Now())
+	if err != nil {
+		return err
+	}
+	var sample pgview.Sample
+	if query.Get("at") == "" {
+		sample, err = s.Latest(instance.Name)
+	} else {
+		sample, err = s.At(instance.Name, at)
+	}
+	if err != nil {
+		return err
+	}
+	if format == "bg_mon" {
+		return server.WriteJSON(w, api.Meta{}, bgmon.Convert(sample))
+	}
+	return server.WriteJSON(w, api.Meta{}, sample)
+}
+
+func (s *Sampler) getSeries(w http.ResponseWriter, r *http.Request, instance model.Instance) error {
+	query, now := r.URL.Query(), time.Now()
+	to, err := parseTime(query.Get("to"), "to", now)
+	if err != nil {
+		return err
+	}
+	from, points := to.Add(-defaultPeriod), defaultPoints
+	if text := query.Get("from"); text != "" {
+		if from, err = parseTime(text, "from", now); err != nil {
+			return err
+		}
+	}
+	if !from.Before(to) {
+		return model.Invalid("from", "must be before the end of the period")
+	}
+	if text := query.Get("points"); text != "" {
+		if points, err = strconv.Atoi(text); err != nil || points < 1 || points > maxPoints {
+			return model.Invalid("points", "%q is not a number from 1 to %d", text, maxPoints)
+		}
+	}
+	select {
+	case seriesSlots <- struct{}{}:
+	case <-r.Context().Done():
+		return r.Context().Err()
+	}
+	series, err := func() (pgview.Series, error) {
+		defer func() { <-seriesSlots }() // not held while a slow client reads
+		return s.Series(instance.Name, from, to, points)
+	}()
+	if err != nil {
+		return err
+	}
+	return server.WriteJSON(w, api.Meta{}, series)
+}
+
+// parseTime accepts an RFC 3339 time, or a duration before now with an optional minus sign. An empty text means now.
+func parseTime(text, field string, now time.Time) (time.Time, error) {
+	if text == "" {
+		return now, nil
+	}
+	if t, err := time.Parse(time.RFC3339, text); err == nil {
+		return t, nil
+	}
+	ago, err := api.ParseDuration(strings.TrimPrefix(text, "-"), field)
+	if err != nil {
+		return now, model.Invalid(field, "%q is neither a time nor a duration", text).
+			WithHint("such as 2026-03-01T14:05:00Z, or 90s for that long ago")
+	}
+	return now.Add(-ago), nil
+}
+
+func (s *Sampler) postSignal(w http.ResponseWriter, r *http.Request, instance model.Instance) error {
+	pid, err := strconv.ParseInt(r.PathValue("pid"), 10, 32)
+	if err != nil || pid <= 0 {
+		return model.Invalid("pid", "%q is not a process ID", r.PathValue("pid"))
+	}
+	var request pgview.SignalRequest
+	if err := server.ReadJSON(r, &request); err != nil {
+		return err
+	}
+	signal := Signal{PID: int(pid), Started: request.Started, Terminate: strings.HasSuffix(r.URL.Path, "/terminate")}
+	if err := s.Send(r.Context(), instance.Name, signal); err != nil {
+		return err
+	}
+	message := fmt.Sprintf("asked process %d of %s to cancel its query", pid, instance.Name)
+	if signal.Terminate {
+		message = fmt.Sprintf("asked process %d of %s to terminate", pid, instance.Name)
+	}
+	return server.WriteJSON(w, api.Meta{}, pgview.SignalResult{Message: message})
+}

@@ -1,0 +1,118 @@
+package monitor
+
+import (
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/pgctl/pgctl/node/api/pgview"
+	"github.com/pgctl/pgctl/provision/postgres/config"
+)
+
+// missing is the value of a number that could not be measured. All measurements are non-negative.
+const missing = -1
+
+// The numeric columns of a row. Their order is part of the history format, like that of the text columns.
+const (
+	colUserCPU          = iota // percent
+	colSystemCPU               // percent
+	colRead                    // KiB/s
+	colWrite                   // KiB/s
+	colMemory                  // KiB
+	colTransactionStart        // Unix ms
+	colQueryStart              // Unix ms
+	colStarted                 // clock ticks since boot
+	colLeader
+	numberColumns
+)
+
+// The text columns of a row. Those from colType on come from SQL.
+const (
+	colOSState = iota
+	colType
+	colState
+	colWaitType
+	colWait
+	colBlockedBy // PIDs, separated by commas
+	colQuery
+	colDatabase
+	colUser
+	colApplication
+	colClient
+	textColumns
+)
+
+// A row is the comparable form of a [pgview.Process].
+type row struct {
+	pid     int
+	numbers [numberColumns]int64
+	texts   [textColumns]string
+}
+
+func newRow(pid int) row {
+	r := row{pid: pid}
+	for i := range r.numbers {
+		r.numbers[i] = missing
+	}
+	return r
+}
+
+// internalRoles are used only by pgctl.
+var internalRoles = []string{config.AgentRole, config.RescueRole, config.ReplicationRole}
+
+func isInternal(role string) bool { return slices.Contains(internalRoles, role) }
+
+// process returns the API form of r at the given Unix time in milliseconds.
+func (r *row) process(at int64) pgview.Process {
+	age := func(column int) *int64 {
+		if r.numbers[column] == missing {
+			return nil
+		}
+		return new(max(at-r.numbers[column], 0))
+	}
+	n, t := &r.numbers, &r.texts
+	p := pgview.Process{
+		PID: r.pid, Started: max(n[colStarted], 0), Type: t[colType], Leader: int(max(n[colLeader], 0)),
+		OSState: t[colOSState], UserCPU: scaled(n[colUserCPU], 1), SystemCPU: scaled(n[colSystemCPU], 1),
+		Read: scaled(n[colRead], 1024), Write: scaled(n[colWrite], 1024), PrivateMemory: scaled(n[colMemory], 1024),
+		State: t[colState], TransactionAgeMs: age(colTransactionStart), QueryAgeMs: age(colQueryStart),
+		WaitEventType: t[colWaitType], WaitEvent: t[colWait], Query: t[colQuery],
+		Database: t[colDatabase], User: t[colUser], Application: t[colApplication], Client: t[colClient],
+	}
+	for field := range strings.SplitSeq(t[colBlockedBy], ",") {
+		if pid, err := strconv.Atoi(field); err == nil {
+			p.BlockedBy = append(p.BlockedBy, pid)
+		}
+	}
+	return p
+}
+
+func scaled(v, unit int64) *int64 {
+	if v == missing {
+		return nil
+	}
+	return new(v * unit)
+}
+
+const maxQuerySize = 2048
+
+// passwordPattern matches up to the start of a password in ALTER ROLE, in options and in connection strings and URIs.
+var passwordPattern = regexp.MustCompile(`(?i)password\s*(=|/\*|--|(e|u&)?'|\$\w*\$)|postgres(ql)?://[^\s/:@]*:`)
+
+// cleanQuery makes a query fit for the history, which viewers can read: valid UTF-8, at most size bytes long, and cut
+// off where a password may begin.
+func cleanQuery(query string, size int) string {
+	const ellipsis = "…"
+	query = strings.ToValidUTF8(query, "\uFFFD")
+	end := len(query)
+	if lower := strings.ToLower(query); strings.Contains(lower, "password") || strings.Contains(lower, "://") {
+		if match := passwordPattern.FindStringIndex(query); match != nil {
+			end = match[1]
+		}
+	}
+	if end == len(query) && end <= size {
+		return query
+	}
+	return strings.ToValidUTF8(query[:min(end, size-len(ellipsis))], "") + ellipsis
+}

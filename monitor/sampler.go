@@ -1,0 +1,285 @@
+// Package monitor implements pgview: once a second it samples the host and every process of the local PostgreSQL
+// instances, keeps a history of the samples, and serves both through the REST API.
+//
+// The sampler shares no lock, connection or goroutine with the failover code. Its loop reads only /proc; SQL and disk
+// access run in tasks that the loop does not wait for beyond a deadline.
+//
+// The cost follows the activity. For a process that has not run, a sample takes one system call. SQL asks only about
+// processes that have run, and the history records only what has changed. An idle instance causes one query a minute
+// and one small write every ten minutes.
+package monitor
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/procfs"
+	"github.com/prometheus/procfs/blockdevice"
+
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/postgres/control"
+)
+
+// Interval is the time between two samples.
+const Interval = time.Second
+
+const (
+	// taskWait is how long a sample waits for SQL and file systems. Later results go into the next sample.
+	taskWait = 400 * time.Millisecond
+	// stopWait is how long the sampler waits for its tasks when it stops. One that hangs on a disk is abandoned, so
+	// that it cannot keep the daemon from restarting.
+	stopWait = 500 * time.Millisecond
+
+	sizeInterval     = 5 * time.Minute
+	idleSizeInterval = time.Hour
+)
+
+// A Target is an instance to sample.
+type Target struct {
+	Name, Cluster string
+	// Team owns the history. If a cluster is recreated for another team, the old history is not shown.
+	Team string
+	// Incarnation changes with the data directory.
+	Incarnation model.Incarnation
+}
+
+// Options configures a [Sampler].
+type Options struct {
+	Host string
+	// Targets returns the instances on this host. It is called for every sample, and must not modify earlier results.
+	Targets func() []Target
+	// Locate returns a handle for the current incarnation of a local instance. It must be safe for concurrent use, like
+	// MemberName.
+	Locate func(instance string) (*control.Instance, error)
+	// MemberName returns the name of the instance that replicates under an application_name, or else that name.
+	MemberName func(cluster, applicationName string) string
+
+	HistoryDir  string
+	HistoryAge  time.Duration // 0 disables the history
+	HistorySize int64         // bytes, for all instances together
+	Log         *slog.Logger
+}
+
+// Sampler samples the instances of one host. Its methods are safe for concurrent use.
+type Sampler struct {
+	options Options
+	procDir string
+	latest  atomic.Pointer[moment]
+}
+
+// A moment is one sample of the host and all instances. It is immutable.
+type moment struct {
+	time           int64 // Unix ms
+	host           hostRecord
+	instances      map[string]instanceMoment
+	historyProblem string
+}
+
+type instanceMoment struct {
+	*snapshot
+	Target
+	stream      string
+	significant uint64
+	watchedAt   *atomic.Int64
+}
+
+// New returns a sampler, which does nothing until Run is called.
+func New(options Options) *Sampler {
+	return &Sampler{options: options, procDir: procfs.DefaultMountPoint}
+}
+
+// Run samples until ctx is canceled.
+func (s *Sampler) Run(ctx context.Context) error {
+	l, err := s.newLoop()
+	if err != nil {
+		return err
+	}
+	defer l.stop()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	ticker := time.NewTicker(Interval)
+	defer ticker.Stop()
+	for {
+		l.sample(ctx, time.Now())
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-ticker.C:
+		}
+	}
+}
+
+// loop is the state of one call of Run.
+type loop struct {
+	*Sampler
+	fs          procfs.FS
+	devices     blockdevice.FS
+	host        *hostSampler
+	fileSystems fileSystems
+	targets     []Target
+	instances   map[string]*instance
+	retired     []*instance // no longer sampled, but their queries have not ended
+	sampledAt   time.Time
+
+	sizing task[func()] // the result stores the sizes
+
+	recorder       *recorder // belongs to recording while that is running
+	recording      task[error]
+	historyProblem string
+}
+
+func (s *Sampler) newLoop() (*loop, error) {
+	fs, err := procfs.NewFS(s.procDir)
+	if err != nil {
+		return nil, err
+	}
+	devices, err := blockdevice.NewFS(s.procDir, s.procDir) // sysfs is not used and may be missing
+	return &loop{
+		Sampler: s, fs: fs, devices: devices, host: newHostSampler(fs, s.options.Host), fileSystems: fileSystems{},
+		recorder: &recorder{dir: s.options.HistoryDir, age: s.options.HistoryAge, size: s.options.HistorySize},
+	}, err
+}
+
+func (l *loop) sample(ctx context.Context, now time.Time) {
+	interval := now.Sub(l.sampledAt)
+	if interval < Interval/2 { // the ticker catches up after a stall; rates over so short a time would be noise
+		return
+	}
+	l.sampledAt = now
+	l.updateTargets()
+	m := &moment{instances: make(map[string]instanceMoment, len(l.instances))}
+	m.host.Usage = l.host.sample()
+	for _, i := range l.instances {
+		i.scan(ctx, l.fs, now, interval)
+		for _, d := range i.header.Directories {
+			l.fileSystems.use(d)
+		}
+	}
+	wait, cancel := context.WithTimeout(ctx, taskWait)
+	defer cancel()
+	m.host.FileSystems = l.fileSystems.sample(l.devices, now, interval, wait.Done())
+	l.measureSizes(ctx, now)
+	for _, i := range l.instances {
+		if i.query.started.Equal(now) {
+			if result, ok := i.query.finish(wait.Done()); ok {
+				i.merge(result, now)
+			}
+		}
+	}
+	if ctx.Err() != nil { // the queries were interrupted
+		return
+	}
+	m.time = now.UnixMilli()
+	for name, i := range l.instances {
+		i.publish(now)
+		m.instances[name] = instanceMoment{i.latest, i.Target, i.stream, i.significant, &i.watchedAt}
+	}
+	l.record(m, now)
+	l.latest.Store(m)
+}
+
+func (l *loop) updateTargets() {
+	if targets := l.options.Targets(); !slices.Equal(targets, l.targets) {
+		old := l.instances
+		l.targets, l.instances = targets, make(map[string]*instance, len(targets))
+		for _, target := range targets {
+			if i := old[target.Name]; i != nil && i.Target == target {
+				l.instances[target.Name] = i
+				delete(old, target.Name)
+				continue
+			}
+			l.instances[target.Name] = &instance{Target: target, stream: streamName(target), session: &session{
+				locate:     func() (*control.Instance, error) { return l.options.Locate(target.Name) },
+				memberName: func(name string) string { return l.options.MemberName(target.Cluster, name) },
+			}}
+		}
+		for _, i := range old {
+			l.retired = append(l.retired, i)
+		}
+	}
+	retired := l.retired
+	l.retired = nil
+	for _, i := range retired {
+		if _, _ = i.query.poll(); i.query.running() {
+			l.retired = append(l.retired, i)
+		} else {
+			i.session.close()
+		}
+	}
+}
+
+// measureSizes measures the directories of the instance that has waited longest, one instance at a time.
+func (l *loop) measureSizes(ctx context.Context, now time.Time) {
+	if store, ok := l.sizing.poll(); ok {
+		store()
+	}
+	var next *instance
+	for _, i := range l.instances {
+		age := now.Sub(i.sizedAt)
+		due := age > idleSizeInterval || age > sizeInterval && i.activeAt.After(i.sizedAt)
+		if due && i.header.Directories[0].Path != "" && (next == nil || i.sizedAt.Before(next.sizedAt)) {
+			next = i
+		}
+	}
+	if next == nil || l.sizing.running() {
+		return
+	}
+	next.sizedAt = now
+	directories := next.header.Directories
+	l.sizing.start(now, func() func() {
+		for n, d := range directories {
+			if d.Path != "" {
+				directories[n].Size = directorySize(ctx, d.Path)
+			}
+		}
+		return func() {
+			for n, d := range directories {
+				if current := &next.header.Directories[n]; current.Path == d.Path {
+					current.Size = d.Size
+				}
+			}
+		}
+	})
+}
+
+// record starts to save m, unless the previous moment is still being saved.
+func (l *loop) record(m *moment, now time.Time) {
+	if l.options.HistoryAge == 0 {
+		m.historyProblem = "the history is disabled on this host"
+		return
+	}
+	if err, ok := l.recording.poll(); ok {
+		if err != nil && l.historyProblem == "" {
+			l.options.Log.Warn("failed to save the pgview history; will retry", "error", err)
+		}
+		if l.historyProblem = ""; err != nil {
+			l.historyProblem = "samples are not being saved: " + err.Error()
+		}
+	}
+	m.historyProblem = l.historyProblem
+	if !l.recording.running() {
+		l.recording.start(now, func() error { return l.recorder.save(m) })
+	} else if now.Sub(l.recording.started) > maxSampleAge {
+		m.historyProblem = "samples are not being saved: the disk does not respond"
+	}
+}
+
+// stop waits briefly for the tasks, whose context must have been canceled, and closes the sessions.
+func (l *loop) stop() {
+	l.latest.Store(nil)
+	wait, cancel := context.WithTimeout(context.Background(), stopWait)
+	defer cancel()
+	for _, i := range l.instances {
+		l.retired = append(l.retired, i)
+	}
+	for _, i := range l.retired {
+		if _, _ = i.query.finish(wait.Done()); !i.query.running() {
+			i.session.close()
+		}
+	}
+	_, _ = l.sizing.finish(wait.Done())
+	_, _ = l.recording.finish(wait.Done())
+}

@@ -1,0 +1,200 @@
+package monitor
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/pgctl/pgctl/node/api/pgview"
+)
+
+// statistics is the result of statisticsSQL.
+type statistics struct {
+	pgview.Statistics
+	MaxConnections int    `json:"maxConnections"`
+	TotalCommits   int64  `json:"totalCommits"`
+	TotalRollbacks int64  `json:"totalRollbacks"`
+	Position       *int64 `json:"position"` // end of the WAL that was written or replayed
+
+	at time.Time // has a monotonic reading, unlike Time
+}
+
+// statisticsSQL avoids the views pg_stat_database and pg_stat_replication, which compute much more than is needed.
+const statisticsSQL = `with wal as (select
+	case when pg_is_in_recovery() then pg_last_wal_replay_lsn() else pg_current_wal_lsn() end lsn)
+select json_build_object(
+	'version', split_part(current_setting('server_version'), ' ', 1),
+	'role', case when pg_is_in_recovery() then 'standby' else 'primary' end,
+	'startTime', pg_postmaster_start_time(),
+	'maxConnections', current_setting('max_connections')::int,
+	'position', lsn - '0/0',
+	'replayLagBytes', case when pg_is_in_recovery() and pg_last_wal_receive_lsn() is not null
+		then greatest(pg_last_wal_receive_lsn() - lsn, 0) end,
+	'totalCommits', d.commits, 'totalRollbacks', d.rollbacks,
+	'xidsLeft', 2147483647 - d.xid_age, 'multiXactsLeft', 2147483647 - d.mxid_age,
+	'replication', (select json_agg(json_build_object(
+			'name', a.application_name, 'state', w.state, 'syncState', w.sync_state,
+			'lagBytes', case when w.replay_lsn is not null then greatest(lsn - w.replay_lsn, 0) end,
+			'lagMs', (extract(epoch from w.replay_lag) * 1000)::bigint) order by a.application_name, w.pid)
+		from pg_stat_get_wal_senders() w, pg_stat_get_activity(w.pid) a where w.state <> 'startup'),
+	'slots', (select json_agg(json_build_object(
+			'name', slot_name, 'type', slot_type, 'active', active, 'walStatus', wal_status,
+			'retainedBytes', case when restart_lsn is not null then greatest(lsn - restart_lsn, 0) end) order by slot_name)
+		from pg_get_replication_slots()),
+	'vacuums', (select json_agg(json_build_object(
+			'pid', pid, 'database', datname, 'relationId', relid::bigint, 'phase', phase,
+			'blocksTotal', heap_blks_total, 'blocksScanned', heap_blks_scanned) order by pid)
+		from pg_stat_progress_vacuum))
+from wal, (select sum(pg_stat_get_db_xact_commit(oid)) commits, sum(pg_stat_get_db_xact_rollback(oid)) rollbacks,
+	max(age(datfrozenxid))::bigint xid_age, max(mxid_age(datminmxid))::bigint mxid_age
+	from pg_database where datconnlimit <> -2) d`
+
+func (s *session) queryStatistics(ctx context.Context, request queryRequest) (*statistics, error) {
+	var text []byte
+	if err := s.conn.QueryRow(ctx, statisticsSQL, prepared).Scan(&text); err != nil {
+		return nil, err
+	}
+	current := &statistics{at: request.at}
+	if err := json.Unmarshal(text, current); err != nil {
+		return nil, err
+	}
+	current.Time, current.StartTime = current.at.UTC().Truncate(time.Millisecond), current.StartTime.UTC()
+	for i, standby := range current.Replication {
+		current.Replication[i].Name = s.memberName(standby.Name)
+	}
+	if previous := s.previous; previous != nil {
+		elapsed := current.at.Sub(previous.at)
+		current.Commits = rate(current.TotalCommits-previous.TotalCommits, elapsed)
+		current.Rollbacks = rate(current.TotalRollbacks-previous.TotalRollbacks, elapsed)
+		if current.Position != nil && previous.Position != nil {
+			if wal := rate(*current.Position-*previous.Position, elapsed); wal != nil {
+				current.WAL = new(int64(*wal))
+			}
+		}
+	}
+	s.previous = current
+	if request.statements {
+		current.Statements = s.statements.sample(ctx, s.conn, current.at)
+	} else {
+		s.statements = statementSampler{}
+	}
+	return current, nil
+}
+
+// rate returns growth per second, or nil if the counter was reset.
+func rate(growth int64, elapsed time.Duration) *float64 {
+	if growth < 0 || elapsed <= 0 {
+		return nil
+	}
+	return new(round(float64(growth) / elapsed.Seconds()))
+}
+
+// round keeps one decimal, which is all that is displayed and compresses well.
+func round(v float64) float64 { return math.Round(v*10) / 10 }
+
+const (
+	statementsInterval = time.Minute
+	maxStatements      = 10
+	maxStatementSize   = 512
+)
+
+// statementSampler finds the statements whose execution time grows fastest.
+type statementSampler struct {
+	at     time.Time
+	totals map[statementKey]statementTotals
+	top    []pgview.Statement
+}
+
+type statementKey struct {
+	user, database uint32
+	query          int64
+}
+
+type statementTotals struct {
+	calls  int64
+	timeMs float64
+}
+
+// sample returns the top statements, or nil if pg_stat_statements is not installed or fails.
+func (s *statementSampler) sample(ctx context.Context, conn *pgx.Conn, now time.Time) []pgview.Statement {
+	// A session's first result comes sooner, so that a user who opens pgview need not wait a minute.
+	if age := now.Sub(s.at); age < statementsInterval && (s.top != nil || s.totals == nil) {
+		return s.top
+	}
+	previous := *s
+	*s = statementSampler{at: now}
+	var schema string
+	err := conn.QueryRow(ctx, `select extnamespace::regnamespace::text from pg_extension
+		where extname = 'pg_stat_statements'`, prepared).Scan(&schema)
+	if err != nil {
+		return nil
+	}
+	function := schema + ".pg_stat_statements" // regnamespace quotes the name
+	if s.totals, err = queryStatementTotals(ctx, conn, function); err != nil || previous.totals == nil {
+		return nil
+	}
+	s.top = topStatements(ctx, conn, function, s.totals, previous.totals, now.Sub(previous.at))
+	return s.top
+}
+
+func queryStatementTotals(
+	ctx context.Context, conn *pgx.Conn, function string,
+) (map[statementKey]statementTotals, error) {
+	rows, _ := conn.Query(ctx, `select userid, dbid, queryid, calls, total_exec_time from `+function+`(false)
+		where toplevel and pg_get_userbyid(userid) <> all($1)`, prepared, internalRoles)
+	var k statementKey
+	var t statementTotals
+	totals := map[statementKey]statementTotals{}
+	_, err := pgx.ForEachRow(rows, []any{&k.user, &k.database, &k.query, &t.calls, &t.timeMs}, func() error {
+		totals[k] = t
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	return totals, nil
+}
+
+// topStatements compares two sets of totals and looks up the texts of the leading statements. It never returns nil.
+func topStatements(
+	ctx context.Context, conn *pgx.Conn, function string, current, previous map[statementKey]statementTotals,
+	elapsed time.Duration,
+) []pgview.Statement {
+	var keys []statementKey
+	for k, t := range current {
+		if t.calls > previous[k].calls && t.timeMs >= previous[k].timeMs {
+			keys = append(keys, k)
+		}
+	}
+	growth := func(k statementKey) float64 { return current[k].timeMs - previous[k].timeMs }
+	slices.SortFunc(keys, func(a, b statementKey) int { return cmp.Compare(growth(b), growth(a)) })
+	keys = keys[:min(len(keys), maxStatements)]
+	var ids []int64
+	for _, k := range keys {
+		ids = append(ids, k.query)
+	}
+	rows, _ := conn.Query(ctx, `select userid, dbid, queryid, pg_get_userbyid(userid)::text, datname::text,
+		coalesce(left(query, $2), '') from `+function+`(true) join pg_database d on d.oid = dbid
+		where toplevel and queryid = any($1)`, prepared, ids, maxStatementSize+1)
+	var k statementKey
+	var s pgview.Statement
+	found := map[statementKey]pgview.Statement{}
+	_, _ = pgx.ForEachRow(rows, []any{&k.user, &k.database, &k.query, &s.User, &s.Database, &s.Query}, func() error {
+		found[k] = s
+		return nil
+	}) // statements without a text are left out
+	top := []pgview.Statement{}
+	for _, k := range keys {
+		if s, ok := found[k]; ok {
+			s.Query = cleanQuery(s.Query, maxStatementSize)
+			s.Calls, s.TimeMs = *rate(current[k].calls-previous[k].calls, elapsed), round(growth(k)/elapsed.Seconds())
+			top = append(top, s)
+		}
+	}
+	return top
+}

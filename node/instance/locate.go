@@ -1,0 +1,21 @@
+package instance
+
+import (
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/postgres/control"
+	"github.com/pgctl/pgctl/provision/process"
+)
+
+// Locate returns a handle with which a feature can find the files of a local instance and connect to it. It changes
+// nothing and shares no state with the instance's manager. The path of an instance that has no data yet may change.
+func Locate(deps Deps, i model.Instance, cluster model.Cluster) (*control.Instance, error) {
+	root, err := deps.Disks.rootFor(i.Name, "")
+	if err != nil {
+		return nil, err
+	}
+	return control.New(control.Options{
+		Data: root, Name: i.Name, Cluster: i.Cluster, Incarnation: i.Incarnation,
+		Version: model.PostgresVersion{Major: cluster.Spec.Version}, SocketDir: deps.SocketDir, Port: cluster.Port,
+		OSUser: deps.OSUser, Processes: process.Local{}, Log: deps.Log.With("instance", i.Name),
+	})
+}
