@@ -151,7 +151,9 @@ type Config struct {
 	// ReportLiveness is called every heartbeat interval with the name of a stuck loop, or "" if there is
 	// none. It must not block.
 	ReportLiveness func(stuck string)
-	Log            *slog.Logger
+	// Contention returns the total time that the daemon has waited for a CPU, and whether it is waiting for I/O.
+	Contention func() (cpuWait time.Duration, inIO bool)
+	Log        *slog.Logger
 }
 
 // Node runs the agents of one host and, on the Raft leader, the failover controller. Create it with New,

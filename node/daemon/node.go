@@ -13,6 +13,7 @@ import (
 	"github.com/pgctl/pgctl/node/instance"
 	"github.com/pgctl/pgctl/node/logs"
 	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/process"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
@@ -34,6 +35,7 @@ func (d *daemon) newNode(deps instance.Deps) *node.Node {
 		WallClock:      time.Now,
 		RecordEvent:    d.events.record,
 		ReportLiveness: systemdWatchdog(d.log),
+		Contention:     process.Contention,
 		Log:            d.log,
 	}
 	if d.config.Cluster.Server {

@@ -2,12 +2,15 @@ package daemon
 
 import (
 	"log/slog"
+	"time"
 
 	systemd "github.com/coreos/go-systemd/v22/daemon"
+
+	"github.com/pgctl/pgctl/internal/clock"
 )
 
-// heartbeatsPerKeepalive yields three watchdog keep-alives within the unit's WatchdogSec.
-const heartbeatsPerKeepalive = 10
+// keepaliveInterval leaves most of the unit's WatchdogSec as slack for an overloaded host.
+const keepaliveInterval = 2 * time.Second
 
 // systemdWatchdog returns the liveness callback for the node, which calls it once per heartbeat with the name of a
 // stalled loop, or "". On a stall, systemd aborts the daemon, which dumps all goroutine stacks to the journal, and
@@ -16,14 +19,14 @@ const heartbeatsPerKeepalive = 10
 // A daemon that cannot even report a stall is aborted after WatchdogSec. That setting must exceed any tolerated pause
 // of the whole host, because systemd's timer counts such pauses.
 func systemdWatchdog(log *slog.Logger) func(stalledLoop string) {
-	heartbeats := 0
+	var sentAt time.Duration
 	return func(stalledLoop string) {
-		heartbeats++
-		switch {
+		switch now := clock.SinceBoot(); {
 		case stalledLoop != "":
 			log.Error("daemon loop is stalled; requesting a restart from systemd", "loop", stalledLoop)
 			notifySystemd(log, "WATCHDOG=trigger")
-		case heartbeats%heartbeatsPerKeepalive == 0:
+		case now-sentAt >= keepaliveInterval:
+			sentAt = now
 			notifySystemd(log, systemd.SdNotifyWatchdog)
 		}
 	}

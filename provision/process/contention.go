@@ -1,0 +1,24 @@
+package process
+
+import (
+	"os"
+	"time"
+
+	"github.com/prometheus/procfs"
+)
+
+// Contention tells whether the host is holding this process back. cpuWait is the total time that its threads have
+// been runnable without getting a CPU, and inIO is true if one of them is in uninterruptible sleep, which usually
+// means that it waits for a disk or for paging. Whatever /proc does not provide counts as zero.
+func Contention() (cpuWait time.Duration, inIO bool) {
+	threads, _ := procfs.AllThreads(os.Getpid())
+	for _, thread := range threads {
+		if s, err := thread.Schedstat(); err == nil {
+			cpuWait += time.Duration(s.WaitingNanoseconds)
+		}
+		if s, err := thread.Stat(); err == nil && s.State == "D" {
+			inIO = true
+		}
+	}
+	return cpuWait, inIO
+}
