@@ -20,7 +20,7 @@ func commands() []*cli.Command {
 			psqlCommand(), dsnCommand(), serviceFileCommand(), passwordCommand(), caCommand(), dnsCommand()),
 		category("Switch over and maintain clusters",
 			switchoverCommand(), failoverCommand(), restartCommand(), reloadCommand(), reinitCommand(),
-			pauseCommand(), resumeCommand()),
+			pauseCommand(), resumeCommand(), rebalanceCommand()),
 		category("Set up and manage hosts",
 			upCommand(), initCommand(), joinCommand(), upgradeCommand(), hostCommand(), hostsCommand()),
 		category("Manage the Raft store",

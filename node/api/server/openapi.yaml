@@ -221,6 +221,26 @@ paths:
         '429': {$ref: '#/components/responses/TooMany'}
         '500': {$ref: '#/components/responses/Internal'}
         '503': {$ref: '#/components/responses/Unavailable'}
+  /rebalance:
+    get:
+      operationId: planRebalance
+      summary: Plan the switchovers that spread primaries evenly over the hosts
+      parameters:
+        - {$ref: '#/components/parameters/index'}
+        - {$ref: '#/components/parameters/wait'}
+        - {$ref: '#/components/parameters/consistent'}
+      responses:
+        '200':
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/Plan'}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '429': {$ref: '#/components/responses/TooMany'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
   /clusters/{name}/orders:
     post:
       operationId: requestMaintenance
@@ -1805,6 +1825,35 @@ components:
         phase: {type: string, examples: [bootstrapping, steady, recruiting, promoting, unknown]}
         problems: {type: array, items: {$ref: '#/components/schemas/Problem'}}
         noHeartbeats: {type: boolean}
+    Plan:
+      type: object
+      required: [index, ageMs, hosts, moves, skipped]
+      properties:
+        index: {type: integer}
+        ageMs: {type: integer}
+        hosts: {type: array, items: {$ref: '#/components/schemas/HostLoad'}}
+        moves: {type: array, items: {$ref: '#/components/schemas/Move'}, description: 'request each with POST /clusters/{name}/switchover'}
+        skipped: {type: array, items: {$ref: '#/components/schemas/SkippedCluster'}}
+    HostLoad:
+      type: object
+      required: [name, before, after]
+      properties:
+        name: {type: string}
+        before: {type: integer, description: number of primaries now}
+        after: {type: integer, description: number of primaries after the moves}
+    Move:
+      type: object
+      required: [cluster, from, to]
+      properties:
+        cluster: {type: string}
+        from: {$ref: '#/components/schemas/InstanceRef'}
+        to: {$ref: '#/components/schemas/InstanceRef'}
+    SkippedCluster:
+      type: object
+      required: [cluster, reason]
+      properties:
+        cluster: {type: string}
+        reason: {type: string}
     Statuses:
       type: object
       required: [index, ageMs, clusters]

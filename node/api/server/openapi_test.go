@@ -14,6 +14,7 @@ import (
 
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/pgview"
+	"github.com/pgctl/pgctl/node/api/rebalance"
 	"github.com/pgctl/pgctl/node/api/server"
 	"github.com/pgctl/pgctl/node/model"
 )
@@ -151,6 +152,7 @@ func TestOpenAPISchemasAreTheGoTypes(t *testing.T) {
 		api.DaemonHealth{},
 		api.Endpoints{},
 		api.DSN{},
+		rebalance.Plan{},
 		api.Statuses{},
 		api.Status{},
 		pgview.Sample{},

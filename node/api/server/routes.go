@@ -96,6 +96,7 @@ func (s *server) installationRoutes() []Route {
 	return []Route{
 		{Method: "GET", Path: "/clusters", Role: model.Viewer, Handler: s.listClusters},
 		{Method: "GET", Path: "/status", Role: model.Viewer, Handler: s.listStatuses},
+		{Method: "GET", Path: "/rebalance", Role: model.Viewer, Handler: s.planRebalance},
 		// Viewers may only do a dry run; the handler checks that.
 		{Method: "POST", Path: "/apply", Role: model.Viewer, Handler: s.apply, Scope: ScopeHandler},
 		{Method: "GET", Path: "/hosts", Role: model.Viewer, Handler: s.listHosts},

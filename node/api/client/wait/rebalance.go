@@ -1,0 +1,37 @@
+package wait
+
+import (
+	"context"
+
+	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/node/api/rebalance"
+	"github.com/pgctl/pgctl/node/model"
+)
+
+// Move carries out one switchover of a rebalancing plan and waits until the cluster is healthy again. It fails with
+// CodeConflict if the cluster is no longer as planned, or if another instance ends up as the primary.
+func (w Waiter) Move(ctx context.Context, m rebalance.Move) error {
+	before, err := w.Client.Status(ctx, m.Cluster, client.ReadOptions{Consistent: true})
+	if err != nil {
+		return err
+	}
+	if before.Health != api.LevelHealthy || before.Primary != m.From.Instance {
+		return model.Errorf(model.CodeConflict, "%s has changed since the plan was made: %s", m.Cluster, before.Summary).
+			WithHint("run pgctl rebalance again")
+	}
+	out, err := w.Client.Switchover(ctx, m.Cluster, m.To.Instance)
+	if err != nil {
+		return err
+	}
+	primary := ""
+	err = w.Status(ctx, m.Cluster, max(out.Index, 1)-1, func(c api.ClusterStatus) bool {
+		primary = c.Primary
+		return c.Epoch > before.Epoch && c.Health == api.LevelHealthy
+	})
+	if err == nil && primary != m.To.Instance {
+		return model.Errorf(model.CodeConflict, "%s became primary instead of %s", primary, m.To.Instance).
+			WithHint("see pgctl events %s", m.Cluster)
+	}
+	return err
+}
