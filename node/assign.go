@@ -44,7 +44,7 @@ func (c *controller) assign(
 		}
 	}
 	plan, placeErr := placement.Place(placement.Request{
-		Cluster: cluster, Instances: instances, Primary: primaryName(l, instances), Hosts: c.candidates(state),
+		Cluster: cluster, Instances: instances, Primary: primaryName(l, instances), Hosts: c.candidates(state, cluster.Name),
 	})
 	// Report each shortage of hosts once. Placement is retried in every round.
 	if message := fmt.Sprint(placeErr); placeErr != nil && len(plan.Add) == 0 && c.unplaced[cluster.Name] != message {
@@ -251,13 +251,14 @@ func (c *controller) targetsSilentHost(plan placement.Plan) bool {
 }
 
 // candidates returns all hosts with their liveness and load.
-func (c *controller) candidates(state State) []placement.Host {
-	ages, loads := c.node.Observer.HeartbeatAges(), hostLoads(state)
+func (c *controller) candidates(state State, cluster string) []placement.Host {
+	ages, loads := c.node.Observer.HeartbeatAges(), c.hostLoads(state)
 	var hosts []placement.Host
 	for h := range state.Hosts() {
 		age, heard := ages[h.Name]
 		hosts = append(hosts, placement.Host{
 			Host: h, Alive: heard && age <= ha.MaxDetectionTimeout, Instances: loads[h.Name],
+			Primaries: c.primariesOn(state, h.Name, cluster),
 		})
 	}
 	return hosts
@@ -267,6 +268,11 @@ func (c *controller) addInstances(cluster model.Cluster, plan placement.Plan, ha
 	if !hasLeadership && c.node.Clock() < c.node.settleUntil() {
 		return nil // the first heartbeats are still arriving
 	}
+	chosen := choice{added: plan.Add}
+	if !hasLeadership && plan.Add[0].Ordinal == 0 {
+		chosen.primary = plan.Add[0].Host
+	}
+	c.choices[cluster.Name] = chosen
 	return func(ctx context.Context) error {
 		var put []model.Instance
 		var events []model.Event
@@ -327,15 +333,4 @@ func (c *controller) bootstrap(cluster model.Cluster, instances []model.Instance
 		}
 	}
 	return nil
-}
-
-// hostLoads returns the number of instances on each host.
-func hostLoads(state State) map[string]int {
-	loads := map[string]int{}
-	for cluster := range state.Clusters() {
-		for i := range state.Instances(cluster.Name) {
-			loads[i.Host]++
-		}
-	}
-	return loads
 }

@@ -27,6 +27,7 @@ type controller struct {
 	checkpointAt map[string]time.Duration // node clock time of the last checkpoint for a rolling restart
 	switchoverAt map[string]time.Duration // node clock time of the last switchover request for a removal
 	unplaced     map[string]string        // last reported placement error
+	choices      map[string]choice        // proposed since the cluster was last evaluated
 	background   sync.WaitGroup
 
 	mu   sync.Mutex
@@ -48,6 +49,7 @@ func newController(n *Node) *controller {
 		queue:        newWorkQueue(),
 		busy:         map[string]bool{},
 		retention:    map[string]retentionTimer{},
+		choices:      map[string]choice{},
 		unplaced:     map[string]string{},
 		switchoverAt: map[string]time.Duration{},
 		checkpointAt: map[string]time.Duration{},
@@ -107,6 +109,7 @@ func (c *controller) isFree(key string) bool {
 func (c *controller) evaluate(ctx context.Context, state State, cluster model.Cluster) {
 	leadership, hasLeadership := state.Leadership(cluster.Name)
 	c.queue.active[cluster.Name] = true // cleared below if there is nothing to do
+	delete(c.choices, cluster.Name)
 	instances := slices.Collect(state.Instances(cluster.Name))
 	if plan := c.assign(state, cluster, instances, leadership, hasLeadership); plan != nil {
 		c.propose(ctx, cluster.Name, plan)
@@ -148,6 +151,7 @@ func (c *controller) evaluate(ctx context.Context, state State, cluster model.Cl
 		c.nextRound = min(c.nextRound, decision.RecheckAfter)
 	}
 	m.RecordDecision(view, decision)
+	c.recordChoice(view, decision)
 	if decision.Next == nil && len(decision.Replace) == 0 && len(decision.Events) > 0 {
 		c.propose(ctx, cluster.Name, func(ctx context.Context) error {
 			return c.node.Proposer.SetInstances(ctx, cluster.Name, nil, nil, decision.Events)
@@ -294,6 +298,7 @@ func (c *controller) view(
 			Misplaced:        !cluster.Spec.Placement.Allows(host.DataCenter),
 		})
 	}
+	c.countPrimaries(state, &v)
 	m.Observe(&v, c.node.Observer.now(), c.node.Observer.resetAt())
 	return v
 }

@@ -112,6 +112,7 @@ func (c *controller) refreshClusters(state State) {
 			delete(q.revisions, name)
 			delete(q.active, name)
 			delete(c.trackers, name)
+			delete(c.choices, name)
 		}
 	}
 }

@@ -123,12 +123,13 @@ func (e *election) compare(a, b *Member) int {
 	)
 }
 
-// compareBySpec orders members by priority, placement, proximity to the old primary, and name.
+// compareBySpec orders members by priority, placement, proximity to the old primary, load of the host, and name.
 func (e *election) compareBySpec(a, b *Member) int {
 	return cmp.Or(
 		cmp.Compare(b.Tags.Priority, a.Tags.Priority),
 		trueFirst(!a.Misplaced, !b.Misplaced),
 		trueFirst(a.DataCenter == e.dataCenter, b.DataCenter == e.dataCenter),
+		cmp.Compare(a.Primaries, b.Primaries),
 		cmp.Compare(a.Instance, b.Instance),
 	)
 }

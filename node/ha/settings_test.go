@@ -92,6 +92,7 @@ func memberSettings(m *ha.Member, primary model.Incarnation, epoch model.Epoch) 
 		"leaving":           boolean(&m.Leaving),
 		"dc":                text(&m.DataCenter),
 		"misplaced":         boolean(&m.Misplaced),
+		"primaries":         count(&m.Primaries),
 		"highwater":         func(v string) { m.HighWater = position(v) },
 		"incarnation":       func(v string) { r.Incarnation = incarnation(v) },
 		"system":            text(&r.SystemID),

@@ -90,6 +90,8 @@ type Member struct {
 	Leaving bool `json:"leaving,omitempty"`
 	// Misplaced is true if the spec no longer lists DataCenter. Such a member loses ties in elections.
 	Misplaced bool `json:"misplaced,omitempty"`
+	// Primaries is the number of other clusters whose primary is on Host. It breaks the last tie in elections.
+	Primaries int `json:"primaries,omitempty"`
 	// Tags are the per-instance settings from the spec.
 	Tags model.Tags `json:"tags,omitzero"`
 	// Report is the latest report, or the zero Report if none has been received.

@@ -25,6 +25,7 @@ type Host struct {
 	model.Host
 	Alive     bool
 	Instances int // across all clusters
+	Primaries int // of other clusters
 }
 
 // Assignment places the new instance CLUSTER-Ordinal on Host.
@@ -46,7 +47,8 @@ type Plan struct {
 // plan is empty.
 //
 // A new instance goes to the data center with the fewest instances of this cluster, then to the least loaded
-// host, then to the first host by name. Two instances of a cluster never share a host.
+// host, then to the first host by name. Two instances of a cluster never share a host. Of the hosts chosen
+// for a new cluster, the one with the fewest primaries gets instance 0, which becomes the first primary.
 //
 // If there are too few suitable hosts, Place returns a partial plan and a model.CodeUnavailable error that
 // gives the reason for each rejected host.
@@ -150,10 +152,30 @@ func additions(r Request, current []model.Instance, missing int) (Plan, error) {
 		plan.Add = append(plan.Add, Assignment{Ordinal: ordinal, Host: best.Name})
 		candidates = slices.DeleteFunc(candidates, func(h Host) bool { return h.Name == best.Name })
 	}
+	if len(r.Instances) == 0 {
+		spreadPrimary(plan.Add, hosts)
+	}
 	if missing == 0 {
 		return plan, nil
 	}
 	return plan, shortageError(r.Cluster, len(plan.Add), missing, rejections)
+}
+
+// spreadPrimary swaps hosts so that the first assignment has the one with the fewest primaries.
+func spreadPrimary(added []Assignment, hosts []Host) {
+	primaries := map[string]int{}
+	for _, h := range hosts {
+		primaries[h.Name] = h.Primaries
+	}
+	best := 0
+	for at, a := range added {
+		if primaries[a.Host] < primaries[added[best].Host] {
+			best = at
+		}
+	}
+	if best != 0 {
+		added[0].Host, added[best].Host = added[best].Host, added[0].Host
+	}
 }
 
 // hasTags reports whether the spec has tags for the instance with the given ordinal.

@@ -88,7 +88,7 @@ func (w *World) view(s int) ha.View {
 			Age: age, DetectionTimeout: w.detect[i], Leaving: instance.Desired == model.DesiredRemoved,
 		}
 		v.Members[i].Tags, v.Members[i].DataCenter = w.Tags[i], w.dataCenter(i)
-		v.Members[i].Tags.NoFailover = w.NoFailover == i+1
+		v.Members[i].Tags.NoFailover, v.Members[i].Primaries = w.NoFailover == i+1, w.Primaries[i]
 	}
 	return v
 }

@@ -36,6 +36,7 @@ type Options struct {
 	Tags             [8]model.Tags              // by host
 	Script           []Injection                // if not nil, replaces the random faults
 	Trace            bool                       // record a trace for World.History
+	Primaries        [8]int                     // of other clusters, by host
 	OnDecision       func(ha.View, ha.Decision) // if not nil, called for each proposed leadership change
 }
 

@@ -1,0 +1,88 @@
+package node
+
+import (
+	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/node/placement"
+)
+
+// choice is a proposed change of a cluster that adds load to hosts. One round decides for many clusters before any of
+// it is committed. If they did not count each other's choices, they would all pick the same host.
+type choice struct {
+	added   []placement.Assignment
+	primary string // host of the next primary, or ""
+}
+
+// hostLoads returns the number of instances on each host, including those that are being placed.
+func (c *controller) hostLoads(state State) map[string]int {
+	loads := map[string]int{}
+	for cluster := range state.Clusters() {
+		for i := range state.Instances(cluster.Name) {
+			loads[i.Host]++
+		}
+	}
+	for cluster, chosen := range c.choices {
+		for _, a := range chosen.added {
+			if !hasInstanceOn(state, cluster, a.Host) {
+				loads[a.Host]++
+			}
+		}
+	}
+	return loads
+}
+
+func hasInstanceOn(state State, cluster, host string) bool {
+	for i := range state.Instances(cluster) {
+		if i.Host == host {
+			return true
+		}
+	}
+	return false
+}
+
+// primariesOn returns the number of clusters, other than except, whose primary is or is about to be on host.
+func (c *controller) primariesOn(state State, host, except string) (count int) {
+	for cluster, chosen := range c.choices {
+		if chosen.primary == host && cluster != except {
+			count++
+		}
+	}
+	for i := range state.InstancesOf(host) {
+		if i.Cluster == except || i.Desired == model.DesiredStopped || c.choices[i.Cluster].primary != "" {
+			continue
+		}
+		if l, exists := state.Leadership(i.Cluster); exists && nextPrimary(&l) == i.Incarnation ||
+			!exists && i.Ordinal == 0 {
+			count++
+		}
+	}
+	return count
+}
+
+// nextPrimary returns the primary or, during a switchover, its target. It returns "" during an election.
+func nextPrimary(l *model.Leadership) model.Incarnation {
+	if l.Primary == "" && l.Switchover != nil {
+		return l.Switchover.To
+	}
+	return l.Primary
+}
+
+// countPrimaries sets Member.Primaries if the decision for v may choose a primary.
+func (c *controller) countPrimaries(state State, v *ha.View) {
+	if v.Leadership.Phase == model.Steady && v.Request == nil {
+		return
+	}
+	for at := range v.Members {
+		v.Members[at].Primaries = c.primariesOn(state, v.Members[at].Host, v.Leadership.Cluster)
+	}
+}
+
+// recordChoice remembers the host that d chooses for the primary, until the cluster is evaluated again.
+func (c *controller) recordChoice(v ha.View, d ha.Decision) {
+	if d.Next == nil {
+		return
+	}
+	if m := findMember(v.Members, nextPrimary(d.Next)); m != nil {
+		c.choices[v.Leadership.Cluster] = choice{primary: m.Host}
+	}
+}
