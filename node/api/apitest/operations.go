@@ -187,9 +187,14 @@ func (b *Backend) promote(cluster, to string) uint64 {
 	return b.Update(func(s *State) {
 		l := s.Leaderships[cluster]
 		for _, i := range s.Instances {
-			if i.Name == to {
-				l.Primary = i.Incarnation
+			if i.Name != to {
+				continue
 			}
+			l.Rule.Standbys = slices.Clone(l.Rule.Standbys)
+			if at := slices.Index(l.Rule.Standbys, i.Incarnation); at >= 0 {
+				l.Rule.Standbys[at] = l.Rule.Primary
+			}
+			l.Primary, l.Rule.Primary = i.Incarnation, i.Incarnation
 		}
 		l.Epoch++
 		s.Events = append(s.Events, model.Event{
