@@ -201,20 +201,20 @@ func apply(ctx context.Context, s *session, _ []string) error {
 			return err
 		}
 	}
+	after := map[string]uint64{}
 	for _, p := range done {
-		after := index // skip the past events of unchanged clusters
+		after[p.Name] = index // skip the past events of unchanged clusters
 		if p.Action != api.ActionNone {
-			after = max(p.Revision, 1) - 1
+			after[p.Name] = max(p.Revision, 1) - 1
 		}
-		if s.Bool("wait") {
-			if err := s.waiter().Healthy(ctx, p.Name, after); err != nil {
-				return err
-			}
-		} else if p.Action != api.ActionNone {
+		if p.Action != api.ActionNone && !s.Bool("wait") {
 			s.progressf("%s: applied; check progress with pgctl status %s", p.Name, p.Name)
 		}
 	}
-	return nil
+	if !s.Bool("wait") {
+		return nil
+	}
+	return s.waiter().AllHealthy(ctx, after)
 }
 
 // confirmDisruption asks for confirmation if a planned change would disrupt connected applications.

@@ -25,6 +25,7 @@ func (w Waiter) Move(ctx context.Context, m rebalance.Move) error {
 		return err
 	}
 	primary := ""
+	w.pastEpoch = before.Epoch
 	err = w.Status(ctx, m.Cluster, max(out.Index, 1)-1, func(c api.ClusterStatus) bool {
 		primary = c.Primary
 		return c.Epoch > before.Epoch && c.Health == api.LevelHealthy

@@ -21,7 +21,9 @@ type Waiter struct {
 	// Progress prints one line. It may be called concurrently.
 	Progress func(format string, args ...any)
 
-	pastEpoch model.Epoch // events of this epoch and earlier ones are not reported
+	pastEpoch model.Epoch            // events of this epoch and earlier ones are not reported
+	hide      func(model.Event) bool // if not nil, selects further events that are not reported
+	interval  time.Duration          // between polls; 0 means 250 ms
 }
 
 // Condition reports whether a wait is over and, if not, describes the current state to the user.
@@ -36,14 +38,14 @@ func (w Waiter) Until(ctx context.Context, name string, after uint64, done Condi
 	go func() {
 		defer close(followed)
 		_ = w.Client.FollowEvents(ctx, name, after, func(e model.Event) error {
-			if e.Epoch == 0 || e.Epoch > w.pastEpoch {
+			if (e.Epoch == 0 || e.Epoch > w.pastEpoch) && (w.hide == nil || !w.hide(e)) {
 				w.Progress("%s  %s", e.At.Local().Format("15:04:05"), FormatEvent(e))
 			}
 			return nil
 		})
 	}()
 	defer func() { cancel(); <-followed }()
-	state, reportedAt, ticker := "", time.Now(), time.NewTicker(250*time.Millisecond)
+	state, reportedAt, ticker := "", time.Now(), time.NewTicker(cmp.Or(w.interval, 250*time.Millisecond))
 	defer ticker.Stop()
 	for {
 		finished, text, err := done(ctx)
@@ -86,11 +88,17 @@ const heartbeatGracePeriod = 5 * time.Second
 // as only problems remain that waiting does not resolve.
 func (w Waiter) Healthy(ctx context.Context, name string, after uint64) error {
 	var stuck error
-	err := w.Status(ctx, name, after, func(c api.ClusterStatus) bool {
-		stuck = stuckError(c)
-		return stuck != nil || c.Health == api.LevelHealthy || c.Health == api.LevelStopped
+	err := w.Status(ctx, name, after, func(c api.ClusterStatus) (over bool) {
+		over, stuck = outcome(c)
+		return over
 	})
 	return cmp.Or(err, stuck)
+}
+
+// outcome reports whether the wait for a cluster to become healthy is over and, if so, whether it has failed.
+func outcome(c api.ClusterStatus) (over bool, err error) {
+	err = stuckError(c)
+	return err != nil || c.Health == api.LevelHealthy || c.Health == api.LevelStopped, err
 }
 
 // stuckError returns a cluster's first problem if all of them need an operator, and otherwise nil.
@@ -108,9 +116,8 @@ func (w Waiter) Status(ctx context.Context, name string, after uint64, ok func(a
 	began := time.Now()
 	return w.Until(ctx, name, after, func(ctx context.Context) (bool, string, error) {
 		status, err := w.Client.Status(ctx, name, client.ReadOptions{})
-		if err == nil && status.NoHeartbeats && time.Since(began) > heartbeatGracePeriod {
-			return false, "", model.Invalid("address", "cannot determine health: this daemon has no heartbeat data").
-				WithHint("the operation continues; connect to one of the hosts listed by pgctl servers")
+		if err := requireHeartbeats(status.ClusterStatus, began); err != nil {
+			return false, "", err
 		}
 		finished := !status.NoHeartbeats && status.Index >= after && ok(status.ClusterStatus)
 		if finished {
@@ -118,6 +125,15 @@ func (w Waiter) Status(ctx context.Context, name string, after uint64, ok func(a
 		}
 		return finished, status.Summary, err
 	})
+}
+
+// requireHeartbeats returns an error if c is not based on heartbeats although the grace period since began is over.
+func requireHeartbeats(c api.ClusterStatus, began time.Time) error {
+	if !c.NoHeartbeats || time.Since(began) <= heartbeatGracePeriod {
+		return nil
+	}
+	return model.Invalid("address", "cannot determine health: this daemon has no heartbeat data").
+		WithHint("the operation continues; connect to one of the hosts listed by pgctl servers")
 }
 
 // NewPrimary waits until a cluster has a primary that is open to clients in an epoch later than the given one, and
