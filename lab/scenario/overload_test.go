@@ -1,0 +1,338 @@
+package scenario_test
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net"
+	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pgctl/pgctl/internal/writer"
+	"github.com/pgctl/pgctl/lab/harness"
+	"github.com/pgctl/pgctl/lab/hosts"
+	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/api/client"
+)
+
+const overloadTimeout = 15 * time.Minute // for each wait; overload may slow things down
+
+const overloadManifest = `---
+apiVersion: acid.zalan.do/v1
+kind: postgresql
+metadata: {name: %s}
+spec:
+  teamId: acme
+  numberOfInstances: 3
+  volume: {size: 1Gi}
+  allowedSourceRanges: [10.77.0.0/16]
+  users: {app: []}
+  databases: {app: app}
+  postgresql: {version: "15", parameters: {shared_buffers: 16MB}}
+`
+
+// TestOverload checks that more work than three hosts can do at once only takes longer. It runs with PGCTL_LAB=all
+// or PGCTL_LAB=overload, and creates PGCTL_LAB_CLUSTERS clusters of three instances (default 30). It saturates the
+// machine, so it does not run in parallel with other tests.
+func TestOverload(t *testing.T) {
+	if os.Getenv("PGCTL_LAB") != "overload" {
+		requireFullLab(t)
+	}
+	requireLab(t)
+	count, err := strconv.Atoi(cmp.Or(os.Getenv("PGCTL_LAB_CLUSTERS"), "30"))
+	if err != nil || count < 6 || count%3 != 0 {
+		t.Fatal("PGCTL_LAB_CLUSTERS must be a multiple of 3, and at least 6")
+	}
+	o := newOverload(t)
+	var names []string
+	for n := range count {
+		names = append(names, fmt.Sprintf("c%02d", n))
+	}
+	for pair := range slices.Chunk(names[:count/3], 2) {
+		o.apply(pair)
+	}
+	o.stage("one apply triples the number of clusters", names[:count/3], func() []string {
+		o.apply(names[count/3:])
+		o.expectPrimaries(count/3, count/3, count/3)
+		return nil
+	})
+	o.stage("a host loses power and returns", names, o.powerCycle)
+	o.stage("rebalance", names, func() (moved []string) {
+		plan, err := o.api.PlanRebalance(o.Context(), client.ReadOptions{})
+		o.must(err)
+		for _, m := range plan.Moves {
+			moved = append(moved, m.Cluster)
+		}
+		o.pgctl("", "rebalance", "--yes")
+		o.expectPrimaries(count/3, count/3, count/3)
+		return moved
+	})
+}
+
+// overload is a lab of three hosts with many clusters.
+type overload struct {
+	*testing.T
+	lab    *hosts.Lab
+	binary string
+	api    *client.Client
+	dir    string // for diagnostics
+}
+
+func newOverload(t *testing.T) *overload {
+	o := &overload{T: t, dir: diagnosticsDir(t)}
+	o.lab, o.binary = startLab(t, hosts.Config{Name: labName("pgctl-load"), Sites: []int{1, 1, 1}})
+	operator := o.lab.Operator()
+	var err error
+	o.api, err = client.New(client.Config{
+		Addresses: operator.Addresses, CA: operator.CA, Cert: operator.Cert, Key: operator.Key, Dial: o.dial,
+	})
+	o.must(err)
+	t.Cleanup(func() {
+		o.api.Close()
+		if t.Failed() {
+			o.saveDiagnostics()
+		}
+	})
+	o.poll("all hosts to join", func(ctx context.Context) error {
+		known, err := o.api.Hosts(ctx, client.ReadOptions{Consistent: true})
+		if err == nil && len(known.Hosts) < 3 {
+			err = fmt.Errorf("%d of 3", len(known.Hosts))
+		}
+		return err
+	})
+	return o
+}
+
+func (o *overload) dial(ctx context.Context, network, address string) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	return o.lab.Dial(ctx, network, address)
+}
+
+func (o *overload) must(err error) {
+	o.Helper()
+	if err != nil {
+		o.Fatal(err)
+	}
+}
+
+// poll calls check once per second, which adds little to the load, until it succeeds.
+func (o *overload) poll(what string, check func(context.Context) error) {
+	o.Helper()
+	o.must(harness.Poll(o.Context(), overloadTimeout, what, func(ctx context.Context) error {
+		attempt, cancel := context.WithTimeout(ctx, 10*time.Second)
+		defer cancel()
+		err := check(attempt)
+		if err != nil {
+			_ = harness.Sleep(ctx, time.Second)
+		}
+		return err
+	}))
+}
+
+func (o *overload) pgctl(input string, args ...string) string {
+	o.Helper()
+	args = append(args, "--timeout", overloadTimeout.String())
+	c := o.lab.ClientCommand(o.Context(),
+		append([]string{"env", "PGCTL_CONFIG=" + o.lab.Operator().Config, o.binary}, args...)...)
+	c.Stdin = strings.NewReader(input)
+	out, err := c.CombinedOutput()
+	o.must(os.WriteFile(filepath.Join(o.dir, args[0]+".out"), out, 0o644))
+	if err != nil {
+		o.Fatalf("pgctl %s: %v\n%s", args[0], err, out[max(len(out)-2000, 0):])
+	}
+	return string(out)
+}
+
+// apply creates clusters with one command and waits for them.
+func (o *overload) apply(names []string) {
+	o.Helper()
+	var manifests strings.Builder
+	for _, name := range names {
+		fmt.Fprintf(&manifests, overloadManifest, name)
+	}
+	out := o.pgctl(manifests.String(), "apply", "-f", "-", "--wait")
+	for _, name := range names {
+		if !strings.Contains(out, name+": "+name+"-0 is primary") {
+			o.Errorf("apply --wait did not report that %s is ready", name)
+		}
+	}
+}
+
+// await waits until all clusters satisfy ok, and returns them by name.
+func (o *overload) await(what string, ok func(api.ClusterStatus) bool) map[string]api.ClusterStatus {
+	o.Helper()
+	found := map[string]api.ClusterStatus{}
+	o.poll(what, func(ctx context.Context) error {
+		all, err := o.api.Statuses(ctx, client.ReadOptions{Consistent: true})
+		for _, c := range all.Clusters {
+			if found[c.Name] = c; c.NoHeartbeats || !ok(c) {
+				return fmt.Errorf("%s: %s: %+v", c.Name, c.Summary, c.Problems)
+			}
+		}
+		return err
+	})
+	return found
+}
+
+func (o *overload) awaitHealthy() map[string]api.ClusterStatus {
+	o.Helper()
+	return o.await("all clusters to be healthy", func(c api.ClusterStatus) bool { return c.Health == api.LevelHealthy })
+}
+
+// stage runs act while the named clusters take writes. Afterwards all clusters must become healthy without lost rows,
+// a killed daemon or a new copy. Those that act returns must have had an election, and the others none.
+func (o *overload) stage(name string, written []string, act func() (involved []string)) {
+	before, writers := o.awaitHealthy(), map[string]*writer.Writer{}
+	for _, cluster := range written {
+		writers[cluster] = o.startWriter(cluster)
+		defer writers[cluster].Stop()
+	}
+	began := time.Now()
+	involved := act()
+	after := o.awaitHealthy()
+	took := time.Since(began)
+	for cluster, c := range after {
+		if epoch := max(before[cluster].Epoch, 1); (c.Epoch != epoch) != slices.Contains(involved, cluster) {
+			o.Errorf("%s: %s went from epoch %d to %d; involved are %v", name, cluster, epoch, c.Epoch, involved)
+		}
+	}
+	gaps := map[bool]time.Duration{}
+	for cluster, w := range writers {
+		report, isInvolved := w.Stop(), slices.Contains(involved, cluster)
+		gaps[isInvolved] = max(gaps[isInvolved], report.LongestGap, report.SinceLast).Round(100 * time.Millisecond)
+		if missing, err := w.Missing(o.Context()); err != nil || len(missing) > 0 || len(report.SplitBrain) > 0 {
+			o.Errorf("%s: %s lost %d rows, split brain: %v, error: %v", name, cluster, len(missing), report.SplitBrain, err)
+		}
+	}
+	o.expectNoWaste(len(after))
+	o.Logf("%s: %d clusters healthy after %s; longest write gap %s in %d involved clusters, %s in the others",
+		name, len(after), took.Round(time.Second), gaps[true], len(involved), gaps[false])
+	if o.Failed() {
+		o.FailNow()
+	}
+}
+
+func (o *overload) startWriter(cluster string) (w *writer.Writer) {
+	o.poll("a writer for "+cluster, func(ctx context.Context) error {
+		password, err := o.api.Password(ctx, cluster, "app")
+		if err != nil {
+			return err
+		}
+		endpoints, err := o.api.Endpoints(ctx, cluster, api.Target{User: "app", Database: "app"}, client.ReadOptions{})
+		if err != nil {
+			return err
+		}
+		u, err := url.Parse(endpoints.ReadWrite.URI)
+		o.must(err)
+		u.User = url.UserPassword("app", password.Password)
+		w, err = writer.Start(o.Context(), writer.Config{DSN: u.String(), Interval: 500 * time.Millisecond, Dial: o.dial})
+		return err
+	})
+	return w
+}
+
+// powerCycle switches the first host off, waits for the failovers, and switches it on again. Its primaries write WAL
+// after they are cut off, so that they need a rewind. It returns their clusters.
+func (o *overload) powerCycle() (involved []string) {
+	host, script := o.lab.Hosts()[0], ""
+	all, err := o.api.Clusters(o.Context(), client.ReadOptions{})
+	o.must(err)
+	for _, c := range all.Clusters {
+		detail, err := o.api.Cluster(o.Context(), c.Name, client.ReadOptions{})
+		o.must(err)
+		if _, on := harness.Primary(detail); on == host.Name {
+			involved = append(involved, c.Name)
+			script += fmt.Sprintf("psql -X -h /run/pgctl -p %d -U pgctl postgres -c checkpoint &\n", c.Port)
+		}
+	}
+	o.must(o.lab.Isolate(o.Context(), host, hosts.BothWays))
+	o.shell(host, script+"wait")
+	o.expectNoKill(host)
+	o.must(o.lab.Kill(o.Context(), host))
+	o.must(o.lab.Heal(o.Context()))
+	o.await("the failovers", func(c api.ClusterStatus) bool {
+		return c.Health == api.LevelDegraded && (c.Epoch > 1 || !slices.Contains(involved, c.Name))
+	})
+	// Only standbys with equal WAL are interchangeable, so the outcome under writes need not be even.
+	o.Logf("primaries after the failovers: %v", o.primaries())
+	o.must(o.lab.Start(o.Context(), host))
+	o.awaitHealthy()
+	if o.countLog(host, "step finished.*action=rewind") == 0 {
+		o.Error("no instance was rewound")
+	}
+	return involved
+}
+
+func (o *overload) primaries() (counts []int) {
+	plan, err := o.api.PlanRebalance(o.Context(), client.ReadOptions{})
+	o.must(err)
+	for _, h := range plan.Hosts {
+		counts = append(counts, h.Before)
+	}
+	return counts
+}
+
+func (o *overload) expectPrimaries(want ...int) {
+	o.Helper()
+	if got := o.primaries(); !slices.Equal(got, want) {
+		o.Errorf("primaries by host: %v, want %v", got, want)
+	}
+}
+
+func (o *overload) shell(h hosts.Host, script string) string {
+	o.Helper()
+	out, err := o.lab.Exec(o.Context(), h, "sh", "-c", script)
+	if err != nil {
+		o.Fatalf("%s: %s: %v: %s", h.Name, script, err, out)
+	}
+	return strings.TrimSpace(out)
+}
+
+// countLog returns the number of lines that match pattern in the daemon's log since the host booted.
+func (o *overload) countLog(h hosts.Host, pattern string) int {
+	n, err := strconv.Atoi(o.shell(h, "journalctl -b -u pgctl -o cat | grep -c '"+pattern+"' || true"))
+	o.must(err)
+	return n
+}
+
+func (o *overload) expectNoKill(h hosts.Host) {
+	if restarts := o.shell(h, "systemctl show --value -p NRestarts pgctl"); restarts != "0" {
+		o.Errorf("the daemon on %s was restarted %s times", h.Name, restarts)
+	}
+}
+
+// expectNoWaste checks that no daemon was killed and that no instance has needed a second data directory.
+func (o *overload) expectNoWaste(clusters int) {
+	for _, h := range o.lab.Hosts() {
+		o.expectNoKill(h)
+		if dirs := strings.Fields(o.shell(h, "ls -d /var/lib/pgctl/instances/*/*/")); len(dirs) != clusters {
+			o.Errorf("%s has %d data directories for %d clusters: %v", h.Name, len(dirs), clusters, dirs)
+		}
+	}
+}
+
+func (o *overload) saveDiagnostics() {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(o.Context()), time.Minute)
+	defer cancel()
+	files := map[string]string{}
+	events, _ := o.api.Events(ctx, "", 0) // keep whatever is available
+	for _, e := range events.Events {
+		files["events"] += fmt.Sprintln(e.At.Format("15:04:05.000"), e.Severity, e.Cluster, e.Kind, e.Message)
+	}
+	for _, h := range o.lab.Hosts() {
+		files[h.Name+".log"], _ = o.lab.Exec(ctx, h, "journalctl", "-u", "pgctl", "-o", "cat", "--no-pager")
+	}
+	for name, text := range files {
+		if err := os.WriteFile(filepath.Join(o.dir, name), []byte(text), 0o644); err != nil {
+			o.Error(err)
+		}
+	}
+	o.Logf("diagnostics are in %s", o.dir)
+}
