@@ -203,6 +203,7 @@ func (o *overload) stage(name string, written []string, act func() (involved []s
 			o.Errorf("%s: %s went from epoch %d to %d; involved are %v", name, cluster, epoch, c.Epoch, involved)
 		}
 	}
+	// A gap includes the writer's timeouts, which are 5 s for a row and 2 s for connecting to a dead host.
 	gaps := map[bool]time.Duration{}
 	for cluster, w := range writers {
 		report, isInvolved := w.Stop(), slices.Contains(involved, cluster)

@@ -1,0 +1,68 @@
+package scenario_test
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/pgctl/pgctl/node/api/client"
+)
+
+// holdCopies makes pg_basebackup record its PID and wait for /tmp/release before it begins.
+const holdCopies = `cd /usr/lib/postgresql/15/bin && mv pg_basebackup pg_basebackup.real && cat >pg_basebackup <<'END'
+#!/bin/sh
+echo $$ >>/tmp/copies
+until [ -e /tmp/release ]; do sleep 0.2; done
+exec "$0.real" "$@"
+END
+chmod 755 pg_basebackup`
+
+// TestOverloadedQueue checks under systemd that a host runs two base backups at a time, with low priority and outside
+// the daemon's unit, that the status shows the others as queued, and that killing the daemon repeats none of them.
+func TestOverloadedQueue(t *testing.T) {
+	if os.Getenv("PGCTL_LAB") != "overload" {
+		requireFullLab(t)
+	}
+	requireLab(t)
+	o := newOverload(t)
+	host := o.lab.Hosts()[2]
+	o.shell(host, holdCopies)
+	manifests := ""
+	for n := range 4 { // the host gets one primary and three standbys
+		manifests += fmt.Sprintf(overloadManifest, fmt.Sprint("c", n))
+	}
+	_, err := o.api.Apply(t.Context(), "clusters", []byte(manifests), false)
+	o.must(err)
+	awaitQueue := func() {
+		o.poll("two running copies and a queued one", func(ctx context.Context) error {
+			all, err := o.api.Statuses(ctx, client.ReadOptions{})
+			text := fmt.Sprint(all.Clusters, err)
+			if strings.Count(text, "base backup is queued on host h3 (2 running, 0 ahead in the queue)") != 1 ||
+				o.shell(host, "cat /tmp/copies 2>/dev/null | wc -l") != "2" {
+				return fmt.Errorf("status: %s", text)
+			}
+			return nil
+		})
+	}
+	awaitQueue()
+	const describe = `p=$(head -1 /tmp/copies); echo $(ps -o ni=,unit:50= -p $p) $(ionice -p $p)`
+	got := o.shell(host, describe)
+	if !strings.HasPrefix(got, "5 pgctl-job@c") || !strings.HasSuffix(got, "best-effort: prio 7") {
+		t.Errorf("nice value, unit and I/O priority of a base backup: %s", got)
+	}
+	o.shell(host, "systemctl kill --signal=KILL pgctl")
+	o.poll("the next daemon to resume the copies", func(context.Context) error {
+		if n := o.countLog(host, "step started.*action=clone"); n < 4 {
+			return fmt.Errorf("%d steps", n)
+		}
+		return nil
+	})
+	awaitQueue()
+	o.shell(host, "touch /tmp/release")
+	o.awaitHealthy()
+	if copies := o.shell(host, "wc -l </tmp/copies"); copies != "3" {
+		t.Errorf("%s base backups for three standbys", copies)
+	}
+}
