@@ -14,6 +14,7 @@ var rules = []rule{
 		name: "purity",
 		paths: []string{
 			"node/model/*.go", "node/ha/*.go", "node/placement/*.go", "node/rollout/*.go", "node/voters/*.go",
+			"node/api/rebalance/*.go",
 			// The Raft state machine must give the same result on every server.
 			"raftstore/audit.go", "raftstore/certificates.go", "raftstore/clusters.go", "raftstore/command.go",
 			"raftstore/events.go", "raftstore/fsm.go", "raftstore/hosts.go", "raftstore/instances.go",
