@@ -74,7 +74,7 @@ type agent struct {
 func (n *Node) manageAgents(ctx context.Context) {
 	defer n.stopAgents()
 	n.awaitStore(ctx)
-	for ctx.Err() == nil {
+	for first := true; ctx.Err() == nil; first = false {
 		state := n.Store.State()
 		wanted := map[string]model.Instance{}
 		for i := range state.InstancesOf(n.Host) {
@@ -85,6 +85,9 @@ func (n *Node) manageAgents(ctx context.Context) {
 		}
 		for _, i := range wanted {
 			n.ensureAgent(ctx, i, state)
+			if first {
+				n.newJobsFrom.Store(int64(n.Clock() + jobResumeTime))
+			}
 		}
 		waitCtx, cancel := context.WithTimeout(ctx, time.Second)
 		if n.Store.Wait(waitCtx, "", state.Index()) == nil { // after a timeout, just poll again

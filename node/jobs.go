@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/pgctl/pgctl/internal/jobqueue"
 	"github.com/pgctl/pgctl/node/ha"
@@ -13,6 +14,10 @@ import (
 // ErrSuperseded is the cause with which the context of a step is canceled when its result is no longer wanted. Any
 // other cause means that the daemon is stopping, and the next one can resume the step.
 var ErrSuperseded = errors.New("step was superseded")
+
+// jobResumeTime is how long new jobs wait after a daemon has started its agents. Meanwhile the jobs that the previous
+// daemon left running take their slots, so that a restart does not exceed the limit.
+const jobResumeTime = 2 * time.Second
 
 // jobNames lists the steps that go through the host's job queue, with their names in status output.
 var jobNames = map[ha.Action]string{ha.Initialize: "initdb", ha.Clone: "base backup", ha.Rewind: "rewind"}
@@ -40,6 +45,9 @@ func (a *agent) queueStep(v ha.InstanceView, observed Observation, steps []ha.St
 	if observed.HasJob {
 		priority = jobqueue.Immediate
 	}
+	if priority > jobqueue.Blocking && a.node.Clock() < time.Duration(a.node.newJobsFrom.Load()) {
+		return fmt.Sprintf("%s is queued on host %s (its daemon is starting)", jobNames[action], a.self.Host)
+	}
 	if a.queued.ticket == nil {
 		job := jobqueue.Job{Priority: priority, OnAdmit: func() { notify(a.wake) }}
 		if a.failures.action == action {
@@ -49,6 +57,7 @@ func (a *agent) queueStep(v ha.InstanceView, observed Observation, steps []ha.St
 	}
 	a.queued.ticket.SetPriority(priority)
 	if waiting = a.queued.ticket.Waiting(); waiting == "" {
+		a.queued.ticket.SetPriority(jobPriority(v)) // a resumed copy must not occupy the slots of urgent jobs
 		return ""
 	}
 	waiting = fmt.Sprintf("%s is queued on host %s (%s)", jobNames[action], a.self.Host, waiting)

@@ -62,8 +62,11 @@ func TestQueuedRewindDoesNotDelayElection(t *testing.T) {
 		if _, queued := n.Jobs.Counts(); queued != 0 || manager.count(ha.RecordPromise) == 0 {
 			t.Fatalf("in an election: %d jobs queued, %d promises", queued, manager.count(ha.RecordPromise))
 		}
-		enter(steady)
 		other.Done()
+		n.newJobsFrom.Store(int64(n.Clock() + jobResumeTime))
+		if enter(steady); manager.count(ha.Rewind) != 0 {
+			t.Error("a new job started before those of the previous daemon could be resumed")
+		}
 		time.Sleep(time.Minute)
 		if attempts := manager.count(ha.Rewind); attempts < 3 || attempts > 10 {
 			t.Errorf("%d attempts at a failing rewind within a minute", attempts)

@@ -169,6 +169,7 @@ type Node struct {
 	presence       presence      // owned by runController
 	changingVoters atomic.Bool   // a voter change is in progress
 	voterChanges   sync.WaitGroup
+	newJobsFrom    atomic.Int64 // clock reading; see jobResumeTime
 	roles          roleTable
 
 	heartbeatLiveness, controllerLiveness liveness

@@ -35,18 +35,15 @@ func TestOverloadedQueue(t *testing.T) {
 	}
 	_, err := o.api.Apply(t.Context(), "clusters", []byte(manifests), false)
 	o.must(err)
-	awaitQueue := func() {
-		o.poll("two running copies and a queued one", func(ctx context.Context) error {
-			all, err := o.api.Statuses(ctx, client.ReadOptions{})
-			text := fmt.Sprint(all.Clusters, err)
-			if strings.Count(text, "base backup is queued on host h3 (2 running, 0 ahead in the queue)") != 1 ||
-				o.shell(host, "cat /tmp/copies 2>/dev/null | wc -l") != "2" {
-				return fmt.Errorf("status: %s", text)
-			}
-			return nil
-		})
-	}
-	awaitQueue()
+	o.poll("two running copies and a queued one", func(ctx context.Context) error {
+		all, err := o.api.Statuses(ctx, client.ReadOptions{})
+		text := fmt.Sprint(all.Clusters, err)
+		if strings.Count(text, "base backup is queued on host h3 (2 running, 0 ahead in the queue)") != 1 ||
+			o.shell(host, "cat /tmp/copies 2>/dev/null | wc -l") != "2" {
+			return fmt.Errorf("status: %s", text)
+		}
+		return nil
+	})
 	const describe = `p=$(head -1 /tmp/copies); echo $(ps -o ni=,unit:50= -p $p) $(ionice -p $p)`
 	got := o.shell(host, describe)
 	if !strings.HasPrefix(got, "5 pgctl-job@c") || !strings.HasSuffix(got, "best-effort: prio 7") {
@@ -59,7 +56,6 @@ func TestOverloadedQueue(t *testing.T) {
 		}
 		return nil
 	})
-	awaitQueue()
 	o.shell(host, "touch /tmp/release")
 	o.awaitHealthy()
 	if copies := o.shell(host, "wc -l </tmp/copies"); copies != "3" {
