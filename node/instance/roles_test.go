@@ -96,3 +96,15 @@ func TestChangesMadeWithSQLAreReverted(t *testing.T) {
 		t.Error("the database is missing after a request")
 	}
 }
+
+// A primary that goes down with both of the agent's roles locked out starts all the same.
+func TestStartUnlocksAgent(t *testing.T) {
+	b := newFixture(t)
+	s := b.start(false)
+	b.exec(s, "alter role pgctl nologin; drop role pgctl_rescue")
+	b.must(s.pg.KillAll(b.ctx))
+	b.do(s, ha.Step{Action: ha.Start})
+	if !b.holds(s, "select from pg_roles where rolname = 'pgctl_rescue' and session_user = 'pgctl'") {
+		t.Error("the roles were not repaired")
+	}
+}

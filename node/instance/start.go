@@ -7,6 +7,7 @@ import (
 
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/node"
+	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 	"github.com/pgctl/pgctl/provision/postgres/control"
@@ -118,11 +119,29 @@ func (s *startSteps) configureAndStart(ctx context.Context, task node.Task) erro
 		}
 		return err
 	}
-	if err := awaitRunning(ctx, s.pg); err != nil {
+	if err = awaitRunning(ctx, s.pg); control.IsLockedOut(err) {
+		err = s.unlockAgent(ctx)
+	}
+	if err == nil {
+		_, err = s.access.ensure(ctx, task)
+	}
+	return err
+}
+
+// unlockAgent recovers a primary that went down just after SQL had locked out both of the agent's roles. The primary
+// has only just started and is closed, so the restart affects no client.
+func (s *startSteps) unlockAgent(ctx context.Context) error {
+	if _, err := s.pg.Stop(ctx, ha.PlannedStopTimeout); err != nil {
 		return err
 	}
-	_, err = s.access.ensure(ctx, task)
-	return err
+	if err := s.pg.UnlockAgent(ctx); err != nil {
+		return err
+	}
+	s.access.repairs.add("restored role " + config.AgentRole + " in single-user mode, because it was locked out")
+	if err := s.pg.Start(ctx); err != nil {
+		return err
+	}
+	return awaitRunning(ctx, s.pg)
 }
 
 // awaitRunning waits until PostgreSQL accepts connections, which may require crash recovery.
@@ -134,6 +153,8 @@ func awaitRunning(ctx context.Context, pg *control.Instance) error {
 			return nil
 		case seen.State == control.Down:
 			return pg.StartupFailure()
+		case control.IsLockedOut(err):
+			return err
 		}
 		if err := clock.Sleep(ctx, pollInterval); err != nil {
 			return err

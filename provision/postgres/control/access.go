@@ -4,9 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/postgres/config"
 	"github.com/pgctl/pgctl/provision/postgres/roles"
 )
 
@@ -72,4 +75,35 @@ func (i *Instance) RolesVersion(ctx context.Context) (v roles.Version, err error
 		return err
 	})
 	return v, err
+}
+
+// IsLockedOut reports whether a connection failed because the agent's roles are not superusers that can log in.
+func IsLockedOut(err error) bool {
+	pgErr, ok := asPgError(err)
+	return ok && (pgErr.Code == codeNoLogin || pgErr.Code == codeNoPrivilege)
+}
+
+// needsRescue extends IsLockedOut to the connection limits that apply to a role once it has lost SUPERUSER.
+func needsRescue(err error) bool {
+	pgErr, ok := asPgError(err)
+	return IsLockedOut(err) || ok && pgErr.Code == codeTooManyConnections
+}
+
+// UnlockAgent restores config.AgentRole on a stopped primary in single-user mode, which needs no role.
+func (i *Instance) UnlockAgent(ctx context.Context) error {
+	if exists(i.file(standbySignal)) {
+		return model.Errorf(model.CodeConflict, "%s is a standby, whose roles cannot be changed", i.Name)
+	}
+	// The first statement fails if the role exists, which does not end the session.
+	const script = "create role " + config.AgentRole + "\nalter role " + config.AgentRole + " superuser login\n"
+	cmd, err := i.toolCommand(ctx, i.PGData(), "postgres", "--single", "-D", i.PGData(), "-c", "synchronous_commit=local",
+		"-c", "default_transaction_read_only=off", "-c", "exit_on_error=off", "-c", "statement_timeout=0", "template1")
+	if err != nil {
+		return err
+	}
+	cmd.Stdin = strings.NewReader(script)
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return &toolError{name: "postgres", err: err, output: summarizeOutput(string(out))}
+	}
+	return nil
 }

@@ -2,6 +2,7 @@ package control_test
 
 import (
 	"errors"
+	"strings"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
@@ -113,24 +114,36 @@ func (n *node) checkAccess(after string) {
 	}
 }
 
-// A standby that has replayed the lockout of the agent's role can still be promoted, and then repairs the role.
+// A standby that has replayed a lockout can still be promoted, and then repairs the roles. It needs either the rescue
+// role or its established session.
 func TestPromoteWithAgentLockedOut(t *testing.T) {
-	c := newCluster(t, versions(t)[0])
-	a := c.node(1)
-	c.startPrimary(a)
-	b := c.standby(2, a, 1)
-	a.must(a.sql(c.ctx, "alter role pgctl nologin; alter role pgctl_replication password 'other'"))
-	b.until("replay the lockout", func(control.Observation) bool {
-		return b.queryInt("select count(*) from pg_roles where rolname = 'pgctl' and not rolcanlogin") == 1
-	})
-	b.must(errors.Join(a.KillAll(c.ctx), b.Close()))
-	if repaired, err := b.EnsureAccess(c.ctx, password); err != nil || len(repaired) > 0 {
-		t.Fatalf("a standby repaired %q, %v", repaired, err)
+	for _, locked := range [][]string{{"pgctl"}, {"pgctl", "pgctl_rescue"}} {
+		t.Run(strings.Join(locked, "+"), func(t *testing.T) {
+			t.Parallel()
+			c := newCluster(t, versions(t)[0])
+			a := c.node(1)
+			c.startPrimary(a)
+			b := c.standby(2, a, 1)
+			sql := "alter role pgctl_replication password 'other'"
+			for _, role := range locked {
+				sql += "; alter role " + role + " nologin"
+			}
+			a.must(a.sql(c.ctx, sql))
+			end, err := a.FlushedProbe(c.ctx)
+			a.must(err)
+			b.until("replay the lockout", func(o control.Observation) bool { return o.Replay >= end })
+			if a.must(a.KillAll(c.ctx)); len(locked) == 1 {
+				b.must(b.Close())
+			}
+			if repaired, err := b.EnsureAccess(c.ctx, password); err != nil || len(repaired) > 0 {
+				t.Fatalf("a standby repaired %q, %v", repaired, err)
+			}
+			b.must(b.AwaitConfigLoaded(c.ctx))
+			b.must(b.Promote(c.ctx, 2))
+			if repaired, err := b.EnsureAccess(c.ctx, password); err != nil || len(repaired) != len(locked)+1 {
+				t.Fatalf("repaired %q, %v", repaired, err)
+			}
+			b.checkAccess("promotion")
+		})
 	}
-	b.must(b.AwaitConfigLoaded(c.ctx))
-	b.must(b.Promote(c.ctx, 2))
-	if repaired, err := b.EnsureAccess(c.ctx, password); err != nil || len(repaired) != 2 {
-		t.Fatalf("repaired %q, %v", repaired, err)
-	}
-	b.checkAccess("promotion")
 }

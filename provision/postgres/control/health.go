@@ -167,20 +167,14 @@ func (i *Instance) dial(ctx context.Context, database string, settings map[strin
 	cfg.RuntimeParams = settings
 	cfg.DefaultQueryExecMode = pgx.QueryExecModeSimpleProtocol // WAL senders support only this protocol
 	conn, err := pgx.ConnectConfig(ctx, cfg)
-	if !isLockedOut(err) {
+	if !needsRescue(err) {
 		return conn, err
 	}
 	cfg.User = config.RescueRole
-	if conn, rescueErr := pgx.ConnectConfig(ctx, cfg); !isLockedOut(rescueErr) {
+	if conn, rescueErr := pgx.ConnectConfig(ctx, cfg); !needsRescue(rescueErr) {
 		return conn, rescueErr
 	}
 	return nil, err
-}
-
-// isLockedOut reports whether a connection may have failed because its role is not a superuser that can log in.
-func isLockedOut(err error) bool {
-	pgErr, ok := asPgError(err)
-	return ok && (pgErr.Code == codeNoLogin || pgErr.Code == codeNoPrivilege || pgErr.Code == codeTooManyConnections)
 }
 
 // dialUpstream connects to database postgres on another instance as the replication role. If replication is

@@ -197,13 +197,17 @@ func (i *Instance) exec(ctx context.Context, sql string, args ...any) error {
 	})
 }
 
-// Show returns the value of a parameter as seen by a new session.
+// Show returns the value of a parameter as seen by a new session. If SQL has locked out both of the agent's roles, it
+// asks the established session, so that a standby can still be promoted and then repair them.
 func (i *Instance) Show(ctx context.Context, setting string) (value string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
-	err = i.newSession(ctx, nil, func(ctx context.Context, c *pgx.Conn) error {
+	show := func(ctx context.Context, c *pgx.Conn) error {
 		return c.QueryRow(ctx, "select current_setting($1)", setting).Scan(&value)
-	})
+	}
+	if err = i.newSession(ctx, nil, show); IsLockedOut(err) {
+		err = i.session(ctx, show)
+	}
 	return value, err
 }
 

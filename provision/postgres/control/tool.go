@@ -35,20 +35,15 @@ func (i *Instance) startedExternally(pid int) bool {
 func (i *Instance) runTool(
 	ctx context.Context, dir string, errOut io.Writer, name string, args ...string,
 ) (string, error) {
-	binary, err := i.binaryPath(name)
+	cmd, err := i.toolCommand(ctx, dir, name, args...)
 	if err != nil {
 		return "", err
 	}
 	var stdout, stderr bytes.Buffer
-	cmd := exec.CommandContext(ctx, binary, args...)
-	cmd.Dir, cmd.Env = dir, i.environment()
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
 	if errOut != nil {
 		cmd.Stderr = io.MultiWriter(&stderr, errOut)
 	}
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Credential: i.credential}
-	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
-	cmd.WaitDelay = time.Second
 	if err := cmd.Run(); err != nil {
 		if ctx.Err() != nil {
 			err = ctx.Err()
@@ -56,6 +51,20 @@ func (i *Instance) runTool(
 		return "", &toolError{name: name, err: err, output: summarizeOutput(stderr.String())}
 	}
 	return stdout.String(), nil
+}
+
+// toolCommand returns the command that runTool runs.
+func (i *Instance) toolCommand(ctx context.Context, dir, name string, args ...string) (*exec.Cmd, error) {
+	binary, err := i.binaryPath(name)
+	if err != nil {
+		return nil, err
+	}
+	cmd := exec.CommandContext(ctx, binary, args...)
+	cmd.Dir, cmd.Env = dir, i.environment()
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Credential: i.credential}
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
+	cmd.WaitDelay = time.Second
+	return cmd, nil
 }
 
 // toolError is the failure of a PostgreSQL binary, with a summary of its standard error.
