@@ -24,6 +24,8 @@ type Observation struct {
 	RewoundEnd model.LSN
 	// CanRestore is true if a standby may find WAL in the archive that the primary has removed.
 	CanRestore bool
+	// LockedOut is true if SQL has disabled the roles that the agent logs in with.
+	LockedOut bool
 	// HasJob is true if an initdb, base backup or rewind is running or has a result to collect. It may have been
 	// started by a previous daemon.
 	HasJob bool
@@ -212,6 +214,8 @@ func IncarnationLost(v InstanceView, obs Observation, found string) string {
 		return "system identifier is " + obs.Local.SystemID + " but the cluster's is " + v.Leadership.SystemID
 	case UnfinishedRewind(v.Leadership, obs.Local) != "":
 		return UnfinishedRewind(v.Leadership, obs.Local)
+	case lockedOutForGood(&v, &obs):
+		return "pgctl's roles were locked out when it stopped, so it cannot be examined or rewound"
 	}
 	obs.Delayed = v.Postgres.Delayed
 	if ends, old := needsRemovedWAL(obs, v.Source); old {
@@ -231,6 +235,13 @@ func IncarnationLost(v InstanceView, obs Observation, found string) string {
 		}
 	}
 	return ""
+}
+
+// lockedOutForGood reports whether a standby cannot receive the primary's repair of the agent's roles, because it
+// would have to be queried before it may follow. Its data is given up only while another primary is steady.
+func lockedOutForGood(v *InstanceView, obs *Observation) bool {
+	l, self := &v.Leadership, v.Self.Incarnation
+	return obs.LockedOut && l.Phase == model.Steady && l.Primary != self && obs.Upstream != self.MemberName(l.Epoch)
 }
 
 // dataLossAccepted reports whether a failover with data loss or a store restore may have left acknowledged

@@ -240,3 +240,30 @@ func TestUnsyncedStateIsNotReported(t *testing.T) {
 		}
 	}
 }
+
+// An instance that the agent cannot log in to is given up only if nothing depends on it and no repair can reach it.
+func TestLockedOutInstance(t *testing.T) {
+	const self, other = model.Incarnation("aaaaaaaa"), model.Incarnation("bbbbbbbb")
+	for name, c := range map[string]struct {
+		phase    model.Phase
+		primary  model.Incarnation
+		upstream string
+		lost     bool
+	}{
+		"detached":   {model.Steady, other, "", true},
+		"following":  {model.Steady, other, self.MemberName(2), false},
+		"primary":    {model.Steady, self, "", false},
+		"recruiting": {model.Recruiting, "", "", false},
+		"promoting":  {model.Promoting, other, "", false},
+	} {
+		v := ha.InstanceView{
+			Self:       model.Instance{Incarnation: self},
+			Leadership: model.Leadership{Epoch: 2, Phase: c.phase, Primary: c.primary},
+		}
+		obs := ha.Observation{LockedOut: true}
+		obs.Directory, obs.State, obs.Upstream = ha.ReadyDirectory, ha.Starting, c.upstream
+		if reason := ha.IncarnationLost(v, obs, ""); (reason != "") != c.lost {
+			t.Errorf("%s: %q", name, reason)
+		}
+	}
+}

@@ -51,6 +51,7 @@ func (o *observer) observe(ctx context.Context) node.Observation {
 	seen, err := o.pg.Observe(ctx)
 	if err != nil { // together with Starting: postmaster.pid says ready, but the query failed
 		obs.Detail, obs.Unresponsive = err.Error(), seen.State == control.Starting
+		obs.LockedOut = control.IsLockedOut(err)
 	}
 	obs.StartedExternally, obs.Unsynced = seen.StartedExternally, !o.dirSync.done.Load()
 	o.senders.terminateImpostors(ctx, seen.Senders)

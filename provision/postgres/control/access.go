@@ -78,15 +78,18 @@ func (i *Instance) RolesVersion(ctx context.Context) (v roles.Version, err error
 }
 
 // IsLockedOut reports whether a connection failed because the agent's roles are not superusers that can log in.
+// A rejection by pg_hba.conf has the same SQLSTATE, but comes from another routine.
 func IsLockedOut(err error) bool {
 	pgErr, ok := asPgError(err)
-	return ok && (pgErr.Code == codeNoLogin || pgErr.Code == codeNoPrivilege)
+	return ok && (pgErr.Code == codeNoPrivilege ||
+		pgErr.Code == codeNoLogin && pgErr.Routine == "InitializeSessionUserId")
 }
 
-// needsRescue extends IsLockedOut to the connection limits that apply to a role once it has lost SUPERUSER.
+// needsRescue reports whether a connection may have failed because of its role. That includes the connection limits
+// that apply once it has lost SUPERUSER.
 func needsRescue(err error) bool {
 	pgErr, ok := asPgError(err)
-	return IsLockedOut(err) || ok && pgErr.Code == codeTooManyConnections
+	return ok && (pgErr.Code == codeNoLogin || pgErr.Code == codeNoPrivilege || pgErr.Code == codeTooManyConnections)
 }
 
 // UnlockAgent restores config.AgentRole on a stopped primary in single-user mode, which needs no role.
