@@ -33,11 +33,38 @@ func TestOperatorManifestsAndUserSQL(t *testing.T) {
 	if got := mustRun(t, "psql", "buoy", "--", "-Atc", "show is_superuser"); got != "on\n" {
 		t.Errorf("a manifest without users has no superuser: %s", got)
 	}
+	checkSlowSubscriber(t)
 	checkReplicationTimeouts(t)
 	checkRestoredRoles(t, source)
 	checkTakeover(t, sink)
 	purgeCluster(t, "buoy")
 	purgeCluster(t, "quay")
+}
+
+// checkSlowSubscriber checks that a subscriber may stop reading for longer than a standby may.
+func checkSlowSubscriber(t *testing.T) {
+	sql := func(cluster string, statements ...string) string {
+		args := []string{"psql", cluster, "-U", "postgres", "-d", "postgres", "--", "-Atq", "-v", "ON_ERROR_STOP=1"}
+		for _, s := range statements {
+			args = append(args, "-c", s)
+		}
+		return strings.TrimSpace(mustRun(t, args...))
+	}
+	const table = "CREATE TABLE item (n int PRIMARY KEY, note text)"
+	publisher := strings.TrimSpace(mustRun(t, "dsn", "quay", "--keywords", "--bulk", "-U", "postgres", "-d", "postgres"))
+	publisher += " password=" + strings.TrimSpace(mustRun(t, "password", "quay", "postgres"))
+	sql("quay", table, "CREATE PUBLICATION feed FOR TABLE item")
+	sql("buoy", table,
+		"CREATE FUNCTION busy() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(7); RETURN new; END'",
+		"CREATE TRIGGER busy BEFORE INSERT ON item FOR EACH ROW WHEN (new.n = 1) EXECUTE FUNCTION busy()",
+		"ALTER TABLE item ENABLE ALWAYS TRIGGER busy",
+		"CREATE SUBSCRIPTION feed CONNECTION $$"+publisher+"$$ PUBLICATION feed WITH (copy_data = false)")
+	sql("quay", "INSERT INTO item SELECT n, repeat('x', 1500) FROM generate_series(1, 20000) n")
+	eventually(t, "the rows arrive", func() (bool, string) {
+		count := sql("buoy", "SELECT count(*) FROM item")
+		return count == "20000", count
+	})
+	sql("buoy", "DROP SUBSCRIPTION feed")
 }
 
 // checkReplicationTimeouts checks that both ends of a subscription get PostgreSQL's default timeouts, and standbys the
