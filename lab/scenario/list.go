@@ -103,6 +103,7 @@ var scenarios = []Scenario{
 		Name: "tablespace directory missing on the standbys", NoFailover: true, MaxGap: failoverGap,
 		fault: createTablespace,
 	},
+	{Name: "standby with a tablespace reinitialized", NoFailover: true, MaxGap: failoverGap, fault: reinitWithTablespace},
 	{Name: "replay paused manually, primary lost", MaxGap: 8 * time.Second, fault: pauseReplay},
 	{Name: "invalid maintenance requests", NoFailover: true, MaxGap: steadyGap, fault: sendInvalidRequests},
 	{Name: "standby promoted with pg_ctl", NoFailover: true, MaxGap: failoverGap, fault: promoteManually},

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/pgctl/pgctl/lab/harness"
 	"github.com/pgctl/pgctl/node/api"
 )
 
@@ -24,6 +25,44 @@ func createTablespace(ctx context.Context, r *run) error {
 		return err
 	}
 	_, err = r.sql(ctx, r.before.primary, "drop tablespace space")
+	return err
+}
+
+// reinitWithTablespace reinitializes a standby that has a table in a tablespace. The copy must take the tablespace's
+// location, and the old files must be kept.
+func reinitWithTablespace(ctx context.Context, r *run) error {
+	dir, m := fmt.Sprintf("/mnt/quick-%d", r.before.detail.Index), r.before.standbys()[0]
+	for _, h := range append(r.standbyHosts(), r.primaryHost()) {
+		if err := r.exec(ctx, h, "install", "-d", "-o", "postgres", dir); err != nil {
+			return err
+		}
+	}
+	_, err := r.sql(ctx, r.before.primary, "create tablespace quick location '"+dir+"'",
+		"create table public.box tablespace quick as select 7 as n")
+	if err != nil {
+		return err
+	}
+	hasTable := func(ctx context.Context) error {
+		out, err := r.sql(ctx, m,
+			"select n || pg_tablespace_location(oid) from public.box, pg_tablespace where spcname = 'quick'")
+		if err == nil && out != "7"+dir {
+			err = fmt.Errorf("row and location are %q", out)
+		}
+		return err
+	}
+	if err := harness.Poll(ctx, time.Minute, "the standby has the table", hasTable); err != nil {
+		return err
+	}
+	request := api.MaintenanceRequest{Action: api.MaintenanceReinit, Instance: m.name}
+	if _, err := r.api.RequestMaintenance(ctx, r.cluster, request); err != nil {
+		return err
+	}
+	err = errors.Join(r.waitForEvent(ctx, "instance.kept", dir+"/pgctl-"), r.WaitHealthy(ctx), hasTable(ctx),
+		r.exec(ctx, m.host, "sh", "-c", "ls "+dir+"/pgctl-*/PG_*/*/*"))
+	if err != nil {
+		return err
+	}
+	_, err = r.sql(ctx, r.before.primary, "drop table public.box", "drop tablespace quick")
 	return err
 }
 

@@ -39,7 +39,9 @@ func testBoot(w *workstation) {
 	const older = "/etc/systemd/system/pgctl.service.d/older.conf"
 	w.shell("h1", "mkdir -p $(dirname "+older+") && printf '[Service]\nType=simple\nWatchdogSec=0\n' >"+older)
 	w.mustRunSSH("up", "-f", w.write("hosts.yaml", "hosts:\n  - {name: h1, address: 10.77.1.11}\n"))
-	shop := w.write("shop.yaml", strings.Replace(manifest("shop"), "numberOfInstances: 3", "numberOfInstances: 1", 1))
+	// pgctl up has installed this locale, which the root file system lacks.
+	const spec = "numberOfInstances: 1\n  patroni: {initdb: {locale: en_US.UTF-8}}"
+	shop := w.write("shop.yaml", strings.Replace(manifest("shop"), "numberOfInstances: 3", spec, 1))
 	w.mustRun("apply", "-f", shop, "--wait")
 	const server, unit = "pgrep -o -x postgres", "systemctl list-units --quiet --all 'pgctl-postgres@*'"
 	before := w.shell("h1", server)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/model"
@@ -54,9 +55,16 @@ func retireOtherIncarnations(e env, leadership func(cluster string) (model.Leade
 		if err := other.AbortJob(); err != nil {
 			return err
 		}
+		tablespaces, err := other.SetTablespacesAside(ctx)
+		if err != nil { // the new incarnation then keeps its own beside them
+			e.log.Warn("failed to set tablespaces aside", "error", err)
+		}
 		retired := filepath.Join(parent, fmt.Sprintf("%s.diverged-%d", incarnation, local.Promise))
 		if err := os.Rename(filepath.Join(parent, entry.Name()), retired); err != nil {
 			return err
+		}
+		if len(tablespaces) > 0 {
+			retired += ", with its tablespaces in " + strings.Join(tablespaces, ", ")
 		}
 		e.eventf(model.SeverityWarning, "instance.kept",
 			"a previous data directory of %s is kept in %s", e.self.Name, retired)

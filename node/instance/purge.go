@@ -53,7 +53,7 @@ func (j *Janitor) removePurgedOnce(ctx context.Context) {
 		if !ok || ctx.Err() != nil {
 			continue
 		}
-		if err := j.removeDir(ctx, dir); err != nil {
+		if err := j.removeDir(ctx, dir, local); err != nil {
 			j.Deps.Log.Warn("failed to remove data of purged cluster; will retry", "directory", dir, "error", err)
 			continue
 		}
@@ -89,11 +89,21 @@ func purgeable(state *raftstore.State, dir string) (local ha.Local, ok bool) {
 		data.Cluster == local.Cluster && data.SystemID == local.SystemID
 }
 
-// removeDir kills an incarnation's processes and deletes its directory. It renames pgdata first and deletes
-// the state file last, so that an interrupted removal is resumed.
-func (j *Janitor) removeDir(ctx context.Context, dir string) error {
+// removeDir kills an incarnation's processes and deletes its tablespaces and directory. It renames pgdata first and
+// deletes the state file last, so that an interrupted removal is resumed.
+func (j *Janitor) removeDir(ctx context.Context, dir string, local ha.Local) error {
 	data, trash := filepath.Join(dir, "pgdata"), filepath.Join(dir, "purged")
 	if err := (process.Local{}).KillAll(ctx, data); err != nil {
+		return err
+	}
+	pg, err := control.New(control.Options{
+		Data: filepath.Join(dir, "../../.."), Name: local.Instance, Incarnation: local.Incarnation,
+		OSUser: j.Deps.OSUser, Log: j.Deps.Log,
+	})
+	if err != nil {
+		return err
+	}
+	if err := pg.RemoveTablespaces(ctx, data); err != nil {
 		return err
 	}
 	if err := os.Rename(data, trash); err != nil && !errors.Is(err, os.ErrNotExist) {

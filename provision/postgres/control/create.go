@@ -32,7 +32,8 @@ func (i *Instance) Init(ctx context.Context, options map[string]string) error {
 		return err
 	}
 	j := job{key: "initdb", dir: i.stagingDir(), tool: "initdb", args: args}
-	return i.createDataDir(ctx, j, func() error { return nil }, func() error { return i.finishJob(ctx, j, io.Discard) })
+	prepare := func() ([]string, error) { return nil, nil }
+	return i.createDataDir(ctx, j, prepare, func() error { return i.finishJob(ctx, j, io.Discard) })
 }
 
 // CheckInitOptions returns why initdb refuses options on this host, or "" if it accepts them. It creates nothing.
@@ -109,7 +110,13 @@ func (i *Instance) BaseBackup(
 		key: fmt.Sprint("pg_basebackup ", from.Host, " ", from.Port),
 		dir: i.stagingDir(), tool: "pg_basebackup", args: args,
 	}
-	return i.createDataDir(ctx, j, i.checkSpace, func() error { return i.finishBaseBackup(ctx, j, progress) })
+	prepare := func() ([]string, error) {
+		if err := i.checkSpace(); err != nil {
+			return nil, err
+		}
+		return i.stageTablespaces(ctx, from)
+	}
+	return i.createDataDir(ctx, j, prepare, func() error { return i.finishBaseBackup(ctx, j, progress) })
 }
 
 // checkSpace spares the source a pointless checkpoint if the last base backup did not fit and no space was freed.
@@ -199,8 +206,10 @@ func (i *Instance) noSpaceError(free uint64) *model.Error {
 }
 
 // createDataDir has j populate a staging directory, writes the marker, and renames the directory into place. It calls
-// check before it starts j, which it skips if j is already running, and finish to wait for j.
-func (i *Instance) createDataDir(ctx context.Context, j job, check, finish func() error) error {
+// prepare for more arguments before it starts j, which it skips if j is already running, and finish to wait for j.
+func (i *Instance) createDataDir(
+	ctx context.Context, j job, prepare func() ([]string, error), finish func() error,
+) error {
 	if done, err := i.Exists(""); done || err != nil {
 		return err
 	}
@@ -215,7 +224,7 @@ func (i *Instance) createDataDir(ctx context.Context, j job, check, finish func(
 		return err
 	}
 	if s.key != j.key || !i.canResumeCreation(s) {
-		err = i.startCreation(ctx, j, check)
+		err = i.startCreation(ctx, j, prepare)
 	}
 	if err == nil {
 		err = finish()
@@ -232,7 +241,8 @@ func (i *Instance) createDataDir(ctx context.Context, j job, check, finish func(
 	if err := os.Rename(i.stagingDir(), i.PGData()); err != nil {
 		return err
 	}
-	return errors.Join(remove(i.stagingOwnerFile()), remove(i.jobFile())) // also syncs the rename
+	// These also sync the rename.
+	return errors.Join(remove(i.stagedTablespacesFile()), remove(i.stagingOwnerFile()), remove(i.jobFile()))
 }
 
 // canResumeCreation reports whether the job is filling the staging directory or has completed it.
@@ -241,13 +251,15 @@ func (i *Instance) canResumeCreation(s jobStatus) bool {
 }
 
 // startCreation discards the remains of an earlier attempt and starts j in an empty staging directory.
-func (i *Instance) startCreation(ctx context.Context, j job, check func() error) error {
+func (i *Instance) startCreation(ctx context.Context, j job, prepare func() ([]string, error)) error {
 	if err := i.AbortJob(); err != nil {
 		return err
 	}
-	if err := check(); err != nil {
+	more, err := prepare()
+	if err != nil {
 		return err
 	}
+	j.args = slices.Concat(j.args, more)
 	return i.startJob(ctx, j, func() error {
 		if _, err := i.write(i.stagingOwnerFile(), []byte(i.Incarnation)); err != nil {
 			return err

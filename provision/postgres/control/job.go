@@ -190,5 +190,8 @@ func (i *Instance) AbortJob() error {
 	if err := remove(i.jobFile()); err != nil {
 		return err
 	}
-	return i.removeStaging(ctx)
+	if err := i.removeStaging(ctx); err != nil {
+		return err
+	}
+	return i.removeStagedTablespaces(ctx)
 }

@@ -115,6 +115,9 @@ func (i *Instance) prepareStart(ctx context.Context) error {
 			return err
 		}
 	}
+	if err := i.placeTablespaces(ctx); err != nil {
+		return err
+	}
 	control, err := i.ControlData(ctx)
 	if err != nil {
 		return err

@@ -2,11 +2,9 @@ package control
 
 import (
 	"context"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
-	"syscall"
 
 	"github.com/pgctl/pgctl/node/model"
 )
@@ -45,10 +43,8 @@ func (i *Instance) CreateTablespaceDir(ctx context.Context) (string, error) {
 	if parent == sockets || strings.Contains(parent+"/", "/instances/") { // in any storage pool
 		return "", refused("the location is inside a directory managed by pgctl")
 	}
-	mkdir := exec.CommandContext(ctx, "mkdir", "-m", "700", filepath.Join(parent, filepath.Base(dir)))
-	mkdir.Env, mkdir.SysProcAttr = i.environment(), &syscall.SysProcAttr{Credential: i.credential}
-	if out, err := mkdir.CombinedOutput(); err != nil {
-		return "", refused(strings.TrimSpace(string(out)))
+	if err := i.runAsOwner(ctx, []string{"mkdir", "-m", "700", filepath.Join(parent, filepath.Base(dir))}); err != nil {
+		return "", refused(err.Error())
 	}
 	return dir, nil
 }
