@@ -46,7 +46,8 @@ func applyCommand() *cli.Command {
 func diffCommand() *cli.Command {
 	return &cli.Command{
 		Name: "diff", ArgsUsage: "-f FILE|DIR|-", Usage: "show what apply would change",
-		Description: withExamples("Exits with status 10 if the manifest differs from the stored spec, or the instances\ndiffer from that.",
+		Description: withExamples(
+			"Exits with status 10 if the manifest or the running instances differ from the stored spec.",
 			"pgctl diff -f shop.yaml"),
 		Flags: slices.Concat([]cli.Flag{fileFlag()}, clientFlags()),
 		Action: clientAction("", func(ctx context.Context, s *session, _ []string) error {

@@ -50,7 +50,8 @@ func TestPlaceAvoidsHostsWithoutLibrary(t *testing.T) {
 		Cluster: model.Cluster{Name: "shop", Spec: spec},
 		Hosts:   []placement.Host{{Host: equippedHost("a"), Alive: true}, {Host: equippedHost("b", "x"), Alive: true}},
 	})
-	if len(plan.Add) != 1 || plan.Add[0].Host != "b" || err == nil || !strings.Contains(err.Error(), "a: has no library x") {
+	if len(plan.Add) != 1 || plan.Add[0].Host != "b" ||
+		err == nil || !strings.Contains(err.Error(), "a: has no library x") {
 		t.Errorf("Place() = %v, %v", plan, err)
 	}
 }

@@ -84,8 +84,8 @@ func (w Waiter) Until(ctx context.Context, name string, after uint64, done Condi
 // heartbeatGracePeriod is how long a daemon may lack heartbeat data because it has just started.
 const heartbeatGracePeriod = 5 * time.Second
 
-// Healthy waits until a cluster is healthy, or stopped on request, as of the given store index or later. It fails as soon
-// as only problems remain that waiting does not resolve.
+// Healthy waits until a cluster is healthy, or stopped on request, as of the given store index or later. It fails as
+// soon as only problems remain that waiting does not resolve.
 func (w Waiter) Healthy(ctx context.Context, name string, after uint64) error {
 	var stuck error
 	err := w.Status(ctx, name, after, func(c api.ClusterStatus) (over bool) {
