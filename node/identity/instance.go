@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -50,7 +51,9 @@ func aliases(state *raftstore.State, n names.Names, i model.Instance) []string {
 	return all
 }
 
-func (i Issuer) serveInstanceCertificate(ctx context.Context, from string, r instanceCertificateRequest) ([]byte, error) {
+func (i Issuer) serveInstanceCertificate(
+	ctx context.Context, from string, r instanceCertificateRequest,
+) ([]byte, error) {
 	state := i.Store.State()
 	instance, ok := state.Instance(r.Instance)
 	if !ok || instance.Host != from {
@@ -91,32 +94,49 @@ func (t *InstanceTLS) Credentials(i model.Incarnation) (cert, key, ca []byte, er
 
 // Run keeps the certificates up to date until ctx is canceled. The local state must have caught up.
 func (t *InstanceTLS) Run(ctx context.Context) {
-	retry, lastError := instanceCertMinRetry, ""
-	for ctx.Err() == nil {
-		state, delay := t.Store.State(), postgresRenewRetry
-		if err := t.update(ctx, state); err == nil {
-			retry, lastError = instanceCertMinRetry, ""
-		} else if delay, retry = retry, min(2*retry, instanceCertMaxRetry); delay > time.Second && err.Error() != lastError {
-			lastError = err.Error()
-			t.Host.Log.Warn("failed to obtain a certificate for a cluster's names; will retry", "error", err)
+	var done map[model.Instance][]string // as of the last complete update
+	var doneAt time.Duration
+	for retry := instanceCertMinRetry; clock.Sleep(ctx, retry) == nil; {
+		// The host's topic changes with every step of a failover, which must not have to share the CPU with the
+		// verification of all certificates.
+		state := t.Store.State()
+		wanted := t.wanted(state)
+		if !maps.EqualFunc(wanted, done, slices.Equal) || clock.SinceBoot()-doneAt >= postgresRenewRetry {
+			if err := t.update(ctx, wanted); err != nil {
+				if retry > time.Second && retry < instanceCertMaxRetry { // the cause may be permanent
+					t.Host.Log.Warn("failed to obtain a certificate for a cluster's names; will retry", "error", err)
+				}
+				done, doneAt, retry = nil, 0, min(2*retry, instanceCertMaxRetry)
+				continue
+			}
+			done, doneAt = wanted, clock.SinceBoot()
 		}
-		waitCtx, cancel := context.WithTimeout(ctx, delay)
+		retry = instanceCertMinRetry
+		waitCtx, cancel := context.WithTimeout(ctx, postgresRenewRetry)
 		_, _ = t.Store.Wait(waitCtx, state.Index(), raftstore.HostTopic(t.Host.Config.Name), raftstore.SettingsTopic)
 		cancel()
-		_ = clock.Sleep(ctx, instanceCertMinRetry) // the host's topic changes with every step of a failover
 	}
 }
 
+// wanted returns the aliases of the local instances. Its keys have only a name and an incarnation.
+func (t *InstanceTLS) wanted(state *raftstore.State) map[model.Instance][]string {
+	assigned, wanted := clusterNames(state), map[model.Instance][]string{}
+	for i := range state.InstancesOf(t.Host.Config.Name) {
+		wanted[model.Instance{Name: i.Name, Incarnation: i.Incarnation}] = aliases(state, assigned[i.Cluster], i)
+	}
+	return wanted
+}
+
 // update requests the certificates that are missing or outdated, and removes those of former instances.
-func (t *InstanceTLS) update(ctx context.Context, state *raftstore.State) error {
+func (t *InstanceTLS) update(ctx context.Context, wanted map[model.Instance][]string) error {
 	if err := os.MkdirAll(t.dir(), 0o700); err != nil {
 		return err
 	}
-	assigned, used := clusterNames(state), map[string]bool{}
+	used := map[string]bool{}
 	var failed error
-	for i := range state.InstancesOf(t.Host.Config.Name) {
+	for i, aliases := range wanted {
 		used[t.path(i.Incarnation)] = true
-		if err := t.ensure(ctx, i, aliases(state, assigned[i.Cluster], i)); err != nil && failed == nil {
+		if err := t.ensure(ctx, i, aliases); err != nil {
 			failed = fmt.Errorf("instance %s: %w", i.Name, err)
 		}
 	}

@@ -1,0 +1,60 @@
+package identity
+
+import (
+	"crypto/x509"
+	"encoding/pem"
+	"testing"
+	"time"
+
+	"github.com/pgctl/pgctl/node/api/apitest"
+	"github.com/pgctl/pgctl/node/config"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/pki"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+func TestInstanceCertificateCoversOnlyItsCluster(t *testing.T) {
+	store, now := apitest.NewStore(t), time.Now()
+	instance := model.Instance{Name: "shop-0", Cluster: "shop", Host: "db1", Incarnation: "shopaaa0"}
+	for _, command := range []raftstore.Command{
+		raftstore.PutHost{Host: model.Host{Name: "db1", Level: raftstore.Level}},
+		raftstore.PutCluster{Cluster: model.Cluster{Name: "shop", Team: "acme"}},
+		raftstore.PutCluster{Cluster: model.Cluster{Name: "shop-pooler", Team: "other"}},
+		raftstore.SetInstances{Cluster: "shop", Put: []model.Instance{instance}},
+		raftstore.AddVirtualIPPool{Pool: model.VirtualIPPool{
+			Name: "a", Subnet: "10.0.0.0/24", First: "10.0.0.200", Last: "10.0.0.210",
+		}},
+		raftstore.SetVirtualIPs{Cluster: "shop", Set: []model.VirtualIP{
+			{Service: model.ServicePrimary, Address: "10.0.0.200", Subnet: "10.0.0.0/24"},
+		}},
+	} {
+		_, err := store.Apply(t.Context(), command)
+		check(t, err)
+	}
+	ca, err := pki.NewCA("test", now)
+	check(t, err)
+	request := pki.Request{Name: "db1", Role: pki.Agent, Addresses: []string{"10.0.0.1"}, Validity: time.Hour}
+	host, err := ca.Issue(request, now)
+	check(t, err)
+	wanted := (&InstanceTLS{Host: &PostgresTLS{Config: config.Daemon{Name: "db1"}}}).wanted(store.State())
+	key := model.Instance{Name: instance.Name, Incarnation: instance.Incarnation}
+	chain, err := ca.SignServingCertificate(host.Certificate, host.Certificate.PublicKey, now, wanted[key]...)
+	check(t, err)
+	block, _ := pem.Decode(chain)
+	leaf, err := x509.ParseCertificate(block.Bytes)
+	check(t, err)
+	for name, want := range map[string]bool{
+		"10.0.0.1": true, "10.0.0.200": true, "shop.acme.db.internal": true, "shop-repl.acme.db.internal": true,
+		"shop-pooler.acme.db.internal": true, "shop-0.shop.acme.db.internal": true,
+		"10.0.0.201": false, "shop-pooler.other.db.internal": false,
+	} {
+		if got := leaf.VerifyHostname(name) == nil; got != want {
+			t.Errorf("valid for %s: %v", name, got)
+		}
+	}
+
+	_, err = Issuer{store}.serveInstanceCertificate(t.Context(), "db2", instanceCertificateRequest{Instance: "shop-0"})
+	if model.CodeOf(err) != model.CodeUnauthorized || !pki.IsServingCertificate(leaf) {
+		t.Errorf("another host's request: got %v; serving certificate: %v", err, pki.IsServingCertificate(leaf))
+	}
+}
