@@ -162,9 +162,9 @@ func (p *publication) changes(state *raftstore.State) []change {
 		wanted[name] = true
 		last, current := p.sent[name], records(name, e, r.targets(e))
 		same := last != nil && slices.EqualFunc(last.records, current, dns.IsDuplicate)
-		switch {
+		switch l, _ := state.Leadership(e.cluster); {
+		case l.Phase == model.Unknown: // the store was restored, so the server's records may be the newer ones
 		case !same:
-			l, _ := state.Leadership(e.cluster)
 			due = append(due, change{name: name, cluster: e.cluster, records: current, urgency: l.Revision})
 		case last.audit || last.retryAt != 0 && now >= last.retryAt:
 			due = append(due, change{name: name, cluster: e.cluster, records: current})

@@ -70,7 +70,9 @@ func (in installation) enableUpdates(updates api.DNSUpdates) error {
 func (in installation) publisher() *Publisher {
 	return &Publisher{
 		Store: in.Store, Live: noReports, Log: slog.New(slog.DiscardHandler),
-		RecordEvent: func(e model.Event) { _, _ = in.Apply(in.t.Context(), raftstore.RecordEvents{Events: []model.Event{e}}) },
+		RecordEvent: func(e model.Event) {
+			_, _ = in.Apply(in.t.Context(), raftstore.RecordEvents{Events: []model.Event{e}})
+		},
 	}
 }
 
@@ -116,7 +118,7 @@ func TestUpdatesWithBIND(t *testing.T) {
 		!names.FromSettings(in.State().SettingValue).Configured {
 		t.Error("the secret is stored in the clear, or the names do not count as configured")
 	}
-	for _, cluster := range []string{"mail", "deny", "gone", "left"} {
+	for _, cluster := range []string{"mail", "deny", "gone", "left", "kept"} {
 		in.addCluster(cluster)
 	}
 	await(t, "udp", bind, primaryName, dns.TypeA, "NOERROR 10.0.0.1")
@@ -129,6 +131,7 @@ func TestUpdatesWithBIND(t *testing.T) {
 	await(t, "udp", bind, names.Service(primaryName), dns.TypeSRV, "NOERROR 0 1 5432 shop-2.shop.acme.db.internal.")
 	await(t, "udp", bind, "gone-3.gone.acme.db.internal", dns.TypeA, "NOERROR 10.0.0.3")
 	await(t, "udp", bind, "left.acme.db.internal", dns.TypeA, "NOERROR 10.0.0.1")
+	await(t, "udp", bind, "kept.acme.db.internal", dns.TypeA, "NOERROR 10.0.0.1")
 	in.apply(raftstore.DeleteCluster{Name: "gone"}, raftstore.DeleteCluster{Name: "mail"})
 	await(t, "udp", bind, "gone.acme.db.internal", dns.TypeA, "NXDOMAIN")
 
@@ -136,10 +139,13 @@ func TestUpdatesWithBIND(t *testing.T) {
 	stop()
 	in.promote("shop", 3)
 	in.apply(raftstore.DeleteCluster{Name: "left"})
+	in.promote("kept", 2)
+	in.lead("kept", func(l *model.Leadership) { l.Phase = model.Unknown }) // as after a restore of the store
 	background(t, in.publisher().Run)
 	await(t, "udp", bind, primaryName, dns.TypeA, "NOERROR 10.0.0.3")
 	await(t, "udp", bind, "left.acme.db.internal", dns.TypeA, "NXDOMAIN")
 	await(t, "udp", bind, "mail.acme.db.internal", dns.TypeA, "NOERROR 192.0.2.25")
+	await(t, "udp", bind, "kept.acme.db.internal", dns.TypeA, "NOERROR 10.0.0.1")
 }
 
 func TestUnreachableServerIsReported(t *testing.T) {
