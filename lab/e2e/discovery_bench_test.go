@@ -66,7 +66,8 @@ func (s *sightings) watchDaemon(ctx context.Context, wg *sync.WaitGroup, host st
 		})
 	}
 	get := func(method, accept string) {
-		request, _ := http.NewRequestWithContext(ctx, "GET", "http://"+addressOf(host)+":7436/v1/clusters/seen/endpoints", nil)
+		url := "http://" + addressOf(host) + ":7436/v1/clusters/seen/endpoints"
+		request, _ := http.NewRequestWithContext(ctx, "GET", url, nil)
 		request.Header.Set("Accept", accept)
 		response, err := http.DefaultClient.Do(request)
 		if err != nil {

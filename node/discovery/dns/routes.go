@@ -93,7 +93,7 @@ func owner(state *raftstore.State) string {
 }
 
 func (h handlers) save(w http.ResponseWriter, r *http.Request, next updateServer, message string) error {
-	value, err := json.Marshal(next)
+	value, err := json.Marshal(next) //nolint:gosec // Secret is encrypted
 	if err != nil {
 		return err
 	}

@@ -223,8 +223,8 @@ func isRecent(s api.LiveStatus, i model.Instance) bool {
 	return s.Incarnation == i.Incarnation && s.AgeMs <= ha.StandbyTimeout.Milliseconds()
 }
 
-// poolers returns the assigned virtual IPs of a pooler, or else its hosts. It leaves out those that are down, unless all
-// are.
+// poolers returns the assigned virtual IPs of a pooler, or else its hosts. It leaves out those that are down, unless
+// all are.
 func (r *resolver) poolers(cluster string, service model.Service, name string) []target {
 	c, _ := r.state.Cluster(cluster)
 	var up, down []target

@@ -43,7 +43,9 @@ func TestHealthPaths(t *testing.T) {
 			func(m *member) { m.leadership.Rule.Acks, m.Report.Replayed = 2, 3<<20 },
 			"replica read-only sync quorum read-only-sync read-only-quorum health readiness liveness",
 		},
-		"async standby":  {func(m *member) { m.leadership.Rule = model.SyncRule{} }, "replica read-only async health liveness"},
+		"async standby": {
+			func(m *member) { m.leadership.Rule = model.SyncRule{} }, "replica read-only async health liveness",
+		},
 		"closed standby": {func(m *member) { m.Role.Open = false }, "health liveness"},
 		"noLoadBalance": {
 			func(m *member) { m.cluster.Spec.Tags = map[string]model.Tags{"shop-2": {NoLoadBalance: true}} },
