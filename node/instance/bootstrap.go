@@ -19,7 +19,7 @@ type bootstrapSteps struct {
 }
 
 func (s *bootstrapSteps) initialize(ctx context.Context, task node.Task) error {
-	if _, err := s.secrets.write(ctx); err != nil {
+	if err := s.secrets.write(ctx); err != nil {
 		return err
 	}
 	if err := s.pg.Init(ctx, task.Cluster.Spec.InitDB); err != nil {
@@ -29,7 +29,7 @@ func (s *bootstrapSteps) initialize(ctx context.Context, task node.Task) error {
 }
 
 func (s *bootstrapSteps) clone(ctx context.Context, task node.Task) error {
-	if _, err := s.secrets.write(ctx); err != nil {
+	if err := s.secrets.write(ctx); err != nil {
 		return err
 	}
 	source := task.View.Source

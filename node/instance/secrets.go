@@ -21,7 +21,7 @@ type secretWriter struct {
 }
 
 // write writes the password and TLS files, creating the incarnation's directory if necessary.
-func (w *secretWriter) write(ctx context.Context) (changed bool, err error) {
+func (w *secretWriter) write(ctx context.Context) error {
 	var cert, key, ca []byte
 	password, err := w.fetchReplicationPassword(ctx)
 	if err == nil {
@@ -29,21 +29,25 @@ func (w *secretWriter) write(ctx context.Context) (changed bool, err error) {
 	}
 	if _, statErr := os.Stat(w.pg.Passfile()); err != nil && statErr == nil {
 		w.log.Info("cannot fetch credentials; using the existing files", "error", err)
-		return false, nil
+		return nil
 	}
-	if err != nil {
-		return false, err
+	if err == nil {
+		_, err = w.pg.WriteSecrets(control.Secrets{Password: password, Cert: cert, Key: key, CA: ca})
 	}
-	return w.pg.WriteSecrets(control.Secrets{Password: password, Cert: cert, Key: key, CA: ca})
+	return err
 }
 
 // reloadCertificate makes a running PostgreSQL use a renewed certificate. Calls must not overlap.
 func (w *secretWriter) reloadCertificate(ctx context.Context) error {
-	cert, _, _, err := w.tls(w.self.Incarnation)
+	cert, key, ca, err := w.tls(w.self.Incarnation)
 	if err != nil || string(cert) == w.loadedCert {
 		return nil // without a certificate from the host, PostgreSQL keeps the one that it has
 	}
-	changed, err := w.write(ctx)
+	password, err := w.replicationPassword(ctx)
+	if err != nil {
+		return nil // no server is reachable; the next call tries again
+	}
+	changed, err := w.pg.WriteSecrets(control.Secrets{Password: password, Cert: cert, Key: key, CA: ca})
 	if err == nil && changed {
 		err = w.pg.Reload(ctx)
 	}

@@ -84,7 +84,7 @@ func (s *startSteps) configureAndStart(ctx context.Context, task node.Task) erro
 	if err := s.startup.earlyExit(s.state.snapshot().runtime.Started); err != nil {
 		return err
 	}
-	if _, err := s.secrets.write(ctx); err != nil {
+	if err := s.secrets.write(ctx); err != nil {
 		return err
 	}
 	if err := s.bootstrap.ensureRegistered(ctx); err != nil {
