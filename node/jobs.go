@@ -61,7 +61,7 @@ func (a *agent) queueStep(v ha.InstanceView, observed Observation, steps []ha.St
 		return ""
 	}
 	waiting = fmt.Sprintf("%s is queued on host %s (%s)", jobNames[action], a.self.Host, waiting)
-	if a.lastError != "" {
+	if a.lastError != "" && observed.State == ha.Running { // otherwise it is in Report.LastError
 		waiting += "; last error: " + a.lastError
 	}
 	return waiting

@@ -63,10 +63,14 @@ func TestStarvedLoopIsNotStuck(t *testing.T) {
 		{"idle host", func(time.Duration) time.Duration { return tick / 100 }, false, tick, time.Second},
 		{"no CPU", func(time.Duration) time.Duration { return tick / 2 }, false, starvedLimit, starvedLimit + tick},
 		{"slow disk", func(time.Duration) time.Duration { return 0 }, true, starvedLimit, starvedLimit + tick},
-		{"no CPU on every other tick", func(d time.Duration) time.Duration { return d % (2 * tick) }, false,
-			starvedLimit, starvedLimit + tick},
-		{"no CPU for 6 s", func(d time.Duration) time.Duration { return max(6*time.Second-d, 0) }, false,
-			6 * time.Second, 7 * time.Second},
+		{
+			"no CPU on every other tick", func(d time.Duration) time.Duration { return d % (2 * tick) }, false,
+			starvedLimit, starvedLimit + tick,
+		},
+		{
+			"no CPU for 6 s", func(d time.Duration) time.Duration { return max(6*time.Second-d, 0) }, false,
+			6 * time.Second, 7 * time.Second,
+		},
 	} {
 		overdue, waited := tick, time.Hour
 		check := hangCheck{contention: func() (time.Duration, bool) {
