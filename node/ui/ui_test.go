@@ -136,4 +136,12 @@ func TestPages(t *testing.T) {
 	light := b.Eval("%s", background)
 	b.Click(`$("[aria-label^='Switch between']")`)
 	b.Await(`%s != %s`, background, light)
+
+	// A deadlock has no root, and a search keeps the blockers of what it finds.
+	tree := b.Eval(`(await import("./js/pages/pgview/locks.js")).lockTree([
+		{pid: 1, blockedBy: [2]}, {pid: 2, blockedBy: [1]}, {pid: 3, blockedBy: [0, 5]}, {pid: 4}, {pid: 5},
+	], (p) => p.pid <= 3).map((p) => p.pid + "@" + p.depth).join(" ")`)
+	if want := `"5@0 3@1 1@0 2@1"`; tree != want {
+		t.Errorf("lock tree = %s, want %s", tree, want)
+	}
 }

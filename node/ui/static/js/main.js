@@ -85,7 +85,10 @@ const globalKeys = {
 addEventListener("keydown", (event) => {
   const typing = event.target.matches("input:not([type=range], [type=checkbox]), select, textarea");
   const pressing = event.key === " " && event.target.matches("button, [type=checkbox]");
-  if (typing && event.key === "Escape") event.target.blur();
+  if (typing && event.key === "Escape" && !event.target.closest("dialog")) {
+    event.preventDefault(); // would clear a search box without telling the page
+    event.target.blur();
+  }
   if (typing || pressing || event.ctrlKey || event.metaKey || event.altKey) return;
   const handler = current.page.keys?.[event.key] ?? globalKeys[event.key];
   if (!handler || document.querySelector("dialog[open]")) return;

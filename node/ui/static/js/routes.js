@@ -9,10 +9,12 @@ import { overviewTab } from "./pages/cluster/overview.js";
 import { clustersPage } from "./pages/clusters.js";
 import { eventsPage } from "./pages/events.js";
 import { hostsPage } from "./pages/hosts.js";
+import { pgviewTab } from "./pages/pgview/pgview.js";
 
 // A tab is like a page, and also receives the cluster.
 const clusterTabs = [
   { path: "", label: "Overview", tab: overviewTab },
+  { path: "/pgview", label: "pgview", tab: pgviewTab },
   { path: "/logs", label: "Logs", tab: logsTab },
   { path: "/manifest", label: "Manifest", tab: manifestTab },
 ];

@@ -37,7 +37,10 @@ const SHORTCUTS = [
   [["j", "k"], "Next or previous row; Enter opens it"],
   [["c", "h", "e"], "Clusters, hosts, events"],
   [["1", "2", "3", "4"], "Tabs of a cluster"],
-  [["Space"], "Pause or play the logs"],
+  [["Space"], "Pause or play pgview and logs"],
+  [["←", "→"], "One second back or forward; ten with Shift"],
+  [["l"], "Return to the present"],
+  [["n"], "Show or hide non-backends"],
 ];
 
 export const shortcutsDialog = (onclose) =>

@@ -72,7 +72,8 @@ const classOf = (column) => [column.numeric && "numeric", column.class].filter(B
 const cells = (columns, row) =>
   columns.map((column) => {
     const content = (column.cell ?? column.value)(row) ?? MISSING;
-    return h("td", { class: classOf(column) + (content === MISSING ? " missing" : "") }, content);
+    const title = column.class === "short" && content !== MISSING && content; // the cell may cut it off
+    return h("td", { class: classOf(column) + (content === MISSING ? " missing" : ""), title }, content);
   });
 
 // A click anywhere in a row activates its element of class row-link, unless the user is selecting text.

@@ -69,7 +69,7 @@ function instanceCard({ cluster, leadership }, instance) {
     (live.pendingRestart && `restart needed for ${live.pendingRestart.join(", ")}`);
   return h("article.instance", { key: instance.name, class: isPrimary && "is-primary" },
     h("header",
-      h("a.row-link", { href: link("logs") }, instance.name),
+      h("a.row-link", { href: link("pgview") }, instance.name),
       live.role && (isPrimary ? badge("primary", "info") : badge(`${replication} standby`)),
       h("span.spacer"),
       instanceStatus(instance)),
@@ -79,7 +79,7 @@ function instanceCard({ cluster, leadership }, instance) {
       figure("Timeline", live.timeline || MISSING),
       figure("WAL position", live.timeline ? live.lsn : MISSING)),
     note && h("p.muted", sentence(note)),
-    h("footer", h("a", { href: link("logs") }, "Logs")));
+    h("footer", h("a", { href: link("pgview") }, "Processes"), h("a", { href: link("logs") }, "Logs")));
 }
 
 function connectCard(page, cluster) {

@@ -1,0 +1,111 @@
+import { path } from "../../lib/api.js";
+import { get, poll } from "../../lib/poll.js";
+
+const TICK_MS = 1000; // the sampler's interval
+const JITTER_MS = 250; // a step from one sample must find the next even if that was taken a little late
+const iso = (ms) => new Date(ms).toISOString();
+
+/**
+ * Loads the samples and the series of an instance for a moment that the user controls. The mode is "live", "paused"
+ * or "replay". Times are milliseconds since the epoch by the clock of the instance's host.
+ */
+export class Player {
+  mode = "live";
+  rangeMs = 5 * 60_000;
+  #end; // of the charts, unless live
+  #clockOffset = 0; // from the browser's clock to the host's
+
+  /** Starts paused at the time `at`, or live if that is NaN. */
+  constructor(page, instance, at) {
+    Object.assign(this, { page, instance });
+    this.sample = poll(page, () => (this.mode === "paused" ? Infinity : TICK_MS), () => this.#loadSample());
+    const seriesInterval = () => (this.mode === "live" ? Math.min(this.rangeMs / 300, 30_000) : Infinity);
+    this.series = poll(page, seriesInterval, () => this.#loadSeries());
+    this.at = Number.isNaN(at) ? Date.now() : at;
+    if (!Number.isNaN(at)) [this.mode, this.#end] = ["paused", Math.min(this.#now(), at + this.rangeMs / 2)];
+  }
+
+  #now = () => Date.now() + this.#clockOffset;
+
+  async #loadSample() {
+    if (this.mode === "replay" && this.at + 2 * TICK_MS >= this.#now()) this.goLive();
+    if (this.mode === "replay") this.#moveTo(this.at + TICK_MS);
+    const live = this.mode === "live";
+    try {
+      const query = { at: live ? null : iso(this.at + JITTER_MS) };
+      const sample = await get(this.page, path`/instances/${this.instance}/pgview`, query);
+      if (live && this.mode === "live") {
+        this.at = Date.parse(sample.time);
+        this.#clockOffset = this.at - Date.now();
+      }
+      return sample;
+    } catch (error) {
+      if (!live && error.code === "not_found") return { isGap: true };
+      throw error;
+    }
+  }
+
+  // The result has the times start and end, between which the history exists.
+  async #loadSeries() {
+    // A history that is shorter than the range gets all the points.
+    const to = this.mode === "live" ? this.#now() : this.#end;
+    const length = to - Date.parse(this.series.value?.oldest) + TICK_MS;
+    const span = Math.round(length > 0 ? Math.min(length, this.rangeMs) : this.rangeMs);
+    const query = this.mode === "live" ? { from: `${span}ms` } : { from: iso(to - span), to: iso(to) };
+    const series = await get(this.page, path`/instances/${this.instance}/pgview/series`, query);
+    const [from, end, oldest] = [series.from, series.to, series.oldest].map(Date.parse);
+    return { ...series, start: oldest > from && oldest < end ? oldest : from, end };
+  }
+
+  // Sets the time, and moves the charts if they do not contain it.
+  #moveTo(at) {
+    this.at = at;
+    if (at > this.#end || at < this.#end - this.rangeMs) this.#center();
+  }
+
+  #center() {
+    this.#end = Math.max(this.at, Math.min(this.#now(), this.at + this.rangeMs / 2));
+    this.series.refresh();
+  }
+
+  #setMode(mode) {
+    if (this.mode === "live") this.#end = Math.max(this.at, this.series.value?.end ?? 0);
+    this.mode = mode;
+    this.sample.refresh();
+    this.page.update();
+    // The URL links to the moment. Browsers limit how often it may change, and a drag of the slider would exceed that.
+    clearTimeout(this.timer);
+    this.timer = setTimeout(() => this.page.setQuery(this.mode === "live" ? { at: null } : this.link()), 300);
+  }
+
+  /** Returns the query parameters that open this moment. */
+  link = () => ({ instance: this.instance, at: iso(this.at) });
+
+  seek(at) {
+    this.#setMode("paused");
+    this.#moveTo(Math.min(Math.round(at), this.#now()));
+  }
+
+  step = (seconds) => this.seek(this.at + seconds * 1000);
+
+  playOrPause = () => this.#setMode(this.mode === "paused" ? "replay" : "paused");
+
+  goLive = () => {
+    this.#setMode("live");
+    this.series.refresh();
+  };
+
+  setRange(ms) {
+    this.rangeMs = ms;
+    this.#center();
+  }
+
+  setInstance(instance) {
+    this.instance = instance;
+    this.page.setQuery({ instance });
+    for (const resource of [this.sample, this.series]) {
+      resource.value = undefined;
+      resource.refresh();
+    }
+  }
+}
