@@ -60,6 +60,7 @@ func changes(old, next model.Leadership) (lines []string) {
 	changed("catch up", old.CatchUp, next.CatchUp, catchUpText(next.CatchUp))
 	changed("serving", old.Serving, next.Serving, fmt.Sprint(next.Serving))
 	changed("steady epoch", old.SteadyEpoch, next.SteadyEpoch, fmt.Sprint(next.SteadyEpoch))
+	changed("reserved timeline", old.ReservedTimeline, next.ReservedTimeline, fmt.Sprint(next.ReservedTimeline))
 	changed("system", old.SystemID, next.SystemID, next.SystemID)
 	for i, r := range next.History {
 		if i < len(old.History) && reflect.DeepEqual(old.History[i], r) {

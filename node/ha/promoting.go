@@ -70,9 +70,9 @@ func promote(v View, best *Member, reason string) Decision {
 	return d
 }
 
-// highestTimeline returns the highest timeline ID in history or in any member's report.
+// highestTimeline returns the highest timeline ID in history, in any member's report, or reserved.
 func highestTimeline(v View, history []model.TimelineRecord) model.Timeline {
-	highest := model.Timeline(0)
+	highest := v.Leadership.ReservedTimeline
 	for _, record := range history {
 		highest = max(highest, record.Timeline)
 	}

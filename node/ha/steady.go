@@ -40,6 +40,9 @@ func decideSteady(v View) Decision {
 	if served, due := recordOpening(v, primary); due && d.Next == nil {
 		d = served
 	}
+	if reserved, due := reserveTimeline(v); due && d.Next == nil {
+		d = reserved
+	}
 	d.Replace = append(d.Replace, incarnationsToReplace(v)...)
 	d.Probers = append(d.Probers, probers(v, primary)...)
 	warnCommitWait(&d, v, primary)

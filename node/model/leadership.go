@@ -168,6 +168,10 @@ type Leadership struct {
 	History       []TimelineRecord `json:"history,omitempty"`       // oldest first
 	SystemID      string           `json:"systemID,omitempty"`
 	Revision      uint64           `json:"revision"` // store index of the last change
+
+	// ReservedTimeline is the highest timeline seen on an instance without having been allocated, or zero. Such IDs
+	// come from promotions outside pgctl and are never allocated.
+	ReservedTimeline Timeline `json:"reservedTimeline,omitempty"`
 }
 
 // EffectiveRule returns the rule that the primary must configure: NextRule if there is one, otherwise Rule.

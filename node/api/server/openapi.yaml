@@ -1590,6 +1590,7 @@ components:
         catchUp: {$ref: '#/components/schemas/CatchUp'}
         scheduled: {$ref: '#/components/schemas/ScheduledTask'}
         detectionTime: {type: integer, description: nanoseconds}
+        reservedTimeline: {type: integer, description: highest timeline that came from a promotion outside pgctl}
         history: {type: array, items: {$ref: '#/components/schemas/TimelineRecord'}}
         systemID: {type: string}
         revision: {type: integer}
