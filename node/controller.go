@@ -147,6 +147,9 @@ func (c *controller) evaluate(ctx context.Context, state State, cluster model.Cl
 			c.requestProbe(ctx, state, member)
 		}
 	}
+	for _, incarnation := range decision.Resume {
+		c.requestResume(ctx, state, findMember(view.Members, incarnation))
+	}
 	if decision.RecheckAfter > 0 {
 		c.nextRound = min(c.nextRound, decision.RecheckAfter)
 	}
@@ -185,6 +188,19 @@ func (c *controller) requestProbe(ctx context.Context, state State, m *ha.Member
 			if err := c.node.Peers.Call(ctx, host.API, "probe", m.Instance, nil); err != nil {
 				c.node.Log.Debug("failed to request a probe of the primary", "instance", m.Instance, "error", err)
 			}
+			return nil
+		})
+	}
+}
+
+// requestResume asks a standby to resume WAL replay, at most once a second.
+func (c *controller) requestResume(ctx context.Context, state State, m *ha.Member) {
+	if host, known := state.Host(m.Host); known && c.isFree("resume "+m.Instance) {
+		c.propose(ctx, "resume "+m.Instance, func(ctx context.Context) error {
+			if err := c.node.Peers.Call(ctx, host.API, "resume-replay", m.Instance, nil); err != nil {
+				c.node.Log.Info("failed to resume WAL replay; will retry", "instance", m.Instance, "error", err)
+			}
+			sleep(ctx, time.Second, nil)
 			return nil
 		})
 	}

@@ -13,12 +13,13 @@ import (
 func (n *Node) Methods() map[string]peer.Method {
 	return map[string]peer.Method{
 		// Served by the host of an instance.
-		"source":     peer.Handle(n.serveSource),
-		"probe":      peer.Handle(n.serveProbe),
-		"failsafe":   peer.Handle(n.serveFailsafe),
-		"reconcile":  peer.Handle(n.serveReconcile),
-		"checkpoint": n.actionMethod(ha.Checkpoint),
-		"reload":     n.actionMethod(ha.Reload),
+		"source":        peer.Handle(n.serveSource),
+		"probe":         peer.Handle(n.serveProbe),
+		"failsafe":      peer.Handle(n.serveFailsafe),
+		"reconcile":     peer.Handle(n.serveReconcile),
+		"checkpoint":    n.actionMethod(ha.Checkpoint),
+		"reload":        n.actionMethod(ha.Reload),
+		"resume-replay": n.actionMethod(ha.ResumeReplay),
 
 		// Served by the Raft leader.
 		"maintenance":  peer.Handle(n.serveMaintenance),

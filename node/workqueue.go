@@ -120,5 +120,5 @@ func (c *controller) refreshClusters(state State) {
 // isIdle reports whether the cluster can be left to the periodic sweep.
 func isIdle(v ha.View, d ha.Decision) bool {
 	return v.Leadership.Phase == model.Steady && v.Leadership.NextRule == nil && v.Leadership.Serving &&
-		d.Waiting == "" && v.Request == nil
+		d.Waiting == "" && len(d.Resume) == 0 && v.Request == nil
 }

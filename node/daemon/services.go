@@ -68,8 +68,8 @@ func (d *daemon) peerMethods(deps backend.Deps) map[string]peer.Method {
 	maps.Copy(methods, d.group.Methods())
 	maps.Copy(methods, d.logs.Methods())
 	maps.Copy(methods, backend.Methods(deps))
-	// These carry out requests of users, which only servers authorize.
-	for _, name := range []string{"request", "maintenance", "checkpoint", "reload", "parameters"} {
+	// These carry out what only servers may decide or authorize.
+	for _, name := range []string{"request", "maintenance", "checkpoint", "reload", "resume-replay", "parameters"} {
 		methods[name] = d.servers.ServersOnly(methods[name])
 	}
 	maps.Copy(methods, d.newConfirmer().Methods())

@@ -17,6 +17,8 @@ type Decision struct {
 	Replace []model.Incarnation `json:"replace,omitempty"`
 	// Probers are the members that should probe the primary.
 	Probers []model.Incarnation `json:"probers,omitempty"`
+	// Resume lists the standbys whose paused WAL replay should be resumed.
+	Resume []model.Incarnation `json:"resume,omitempty"`
 	// Events are to be recorded. There is at least one if Next is set.
 	Events []model.Event `json:"events,omitempty"`
 	// RecheckAfter, if positive, is when the detection timeout expires. Deciding again at that moment avoids
@@ -60,6 +62,14 @@ func Decide(v View) Decision {
 	if d, lost := markLostIncarnations(v); lost {
 		return d
 	}
+	d := decidePhase(v)
+	if d.Next == nil {
+		d.Resume = pausedBlockers(&v)
+	}
+	return d
+}
+
+func decidePhase(v View) Decision {
 	switch v.Leadership.Phase {
 	case model.Bootstrapping:
 		return decideBootstrapping(v)

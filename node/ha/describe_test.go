@@ -28,6 +28,9 @@ func describe(v ha.View, d ha.Decision) []string {
 	if len(d.Probers) > 0 {
 		lines = append(lines, "probe from "+letters(d.Probers...))
 	}
+	if len(d.Resume) > 0 {
+		lines = append(lines, "resume replay on "+letters(d.Resume...))
+	}
 	if d.Waiting != "" {
 		lines = append(lines, "waiting: "+d.Waiting)
 	}

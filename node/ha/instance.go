@@ -219,26 +219,27 @@ type Action string
 
 // Actions. Each is safe to repeat after a crash at any point.
 const (
-	Initialize     Action = "initialize" // run initdb for a new cluster
-	Clone          Action = "clone"      // take a base backup of the Source
-	Start          Action = "start"      // start PostgreSQL, by default closed and without an upstream
-	Stop           Action = "stop"       // stop PostgreSQL within Step.Timeout
-	Detach         Action = "detach"     // durably remove the upstream and stop the WAL receiver
-	ScanWAL        Action = "scanwal"    // find the end of WAL in the files of a standby that cannot be queried
-	RecordPromise  Action = "promise"    // durably raise Local.Promise to Step.Epoch
-	Follow         Action = "follow"     // stream from the Source under the member name of Step.Epoch
-	CatchUp        Action = "catchup"    // stream from another recruit under a name that is in no sync rule
-	Rewind         Action = "rewind"     // run pg_rewind against the Source
-	Promote        Action = "promote"    // promote to Step.Timeline, closed to clients
-	ReconcileSlots Action = "slots"      // create and drop member slots to match Step.Slots
-	Confirm        Action = "confirm"    // apply Step.Rule and verify it (see Confirmation)
-	Open           Action = "open"       // admit clients
-	Close          Action = "close"      // stop admitting clients
-	Restart        Action = "restart"    // record a requested restart, then restart in place
-	Reload         Action = "reload"     // reload the configuration files
-	Checkpoint     Action = "checkpoint" // run CHECKPOINT to shorten the shutdown in a switchover
-	Arm            Action = "arm"        // have the guard kill the instance when its lease expires
-	Disarm         Action = "disarm"     // clear the guard's deadline
+	Initialize     Action = "initialize"    // run initdb for a new cluster
+	Clone          Action = "clone"         // take a base backup of the Source
+	Start          Action = "start"         // start PostgreSQL, by default closed and without an upstream
+	Stop           Action = "stop"          // stop PostgreSQL within Step.Timeout
+	Detach         Action = "detach"        // durably remove the upstream and stop the WAL receiver
+	ScanWAL        Action = "scanwal"       // find the end of WAL in the files of a standby that cannot be queried
+	RecordPromise  Action = "promise"       // durably raise Local.Promise to Step.Epoch
+	Follow         Action = "follow"        // stream from the Source under the member name of Step.Epoch
+	CatchUp        Action = "catchup"       // stream from another recruit under a name that is in no sync rule
+	Rewind         Action = "rewind"        // run pg_rewind against the Source
+	Promote        Action = "promote"       // promote to Step.Timeline, closed to clients
+	ReconcileSlots Action = "slots"         // create and drop member slots to match Step.Slots
+	Confirm        Action = "confirm"       // apply Step.Rule and verify it (see Confirmation)
+	Open           Action = "open"          // admit clients
+	Close          Action = "close"         // stop admitting clients
+	Restart        Action = "restart"       // record a requested restart, then restart in place
+	Reload         Action = "reload"        // reload the configuration files
+	Checkpoint     Action = "checkpoint"    // run CHECKPOINT to shorten the shutdown in a switchover
+	ResumeReplay   Action = "resume-replay" // end a pause of WAL replay; see Decision.Resume
+	Arm            Action = "arm"           // have the guard kill the instance when its lease expires
+	Disarm         Action = "disarm"        // clear the guard's deadline
 )
 
 // Step is one operation for the agent to perform on its instance.

@@ -62,6 +62,8 @@ func (e *executor) execute(ctx context.Context, task node.Task) error {
 	case ha.Checkpoint:
 		e.access.tryEnsure(ctx, task) // standbys log in to the target before it is promoted
 		return e.pg.PrepareStop(ctx)
+	case ha.ResumeReplay:
+		return e.standby.resumeReplay(ctx)
 	case ha.Arm:
 		return e.guard.arm(task)
 	case ha.Disarm:

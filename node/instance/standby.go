@@ -99,6 +99,16 @@ func (s *standbySteps) follow(ctx context.Context, task node.Task) error {
 	return nil
 }
 
+// resumeReplay ends a pause of WAL replay.
+func (s *standbySteps) resumeReplay(ctx context.Context) error {
+	resumed, err := s.pg.ResumeReplay(ctx)
+	if resumed {
+		s.eventf(model.SeverityWarning, "replay.resumed",
+			"resumed the paused WAL replay of %s, because the cluster cannot accept writes without it", s.self.Name)
+	}
+	return err
+}
+
 func upstreamFor(task node.Task, self model.Incarnation) *upstream {
 	source := task.View.Source
 	_, name := ha.Upstream(&task.View.Leadership, self)

@@ -125,6 +125,9 @@ func (w *World) evaluate(s int) {
 			w.after(w.latency()+w.localDelay(), evProbe, h, 0, w.hosts[h].generation)
 		}
 	}
+	for _, incarnation := range d.Resume {
+		w.requestResume(s, now.hostOf(incarnation))
+	}
 	c.tracker.RecordDecision(v, d)
 	c.waitReason = d.Waiting
 	if w.tracing && d.Waiting != c.tracedWait {

@@ -27,7 +27,10 @@ var Corners = map[string]func(*Options){
 		o.add(DataCenterLoss, 10)
 		o.add(DataLoss, 10)
 	},
-	"paused":   func(o *Options) { o.add(ReplayPause, 3) },
+	"paused": func(o *Options) {
+		o.add(ReplayPause, 3)
+		o.LastingPauses, o.Strict = true, o.Strict || o.Seed%2 == 1 && o.Tags == Options{}.Tags // see drawExtended
+	},
 	"restored": func(o *Options) { o.add(StoreRestored, 4) },
 }
 

@@ -34,15 +34,32 @@ func (w *World) injectExtended(f Fault, h int) bool {
 }
 
 // pauseReplay models pg_wal_replay_pause. The WAL receiver keeps acknowledging. An agent ends the pause only
-// by a promotion or restart.
+// by a promotion or restart, or when the controller asks for it.
 func (w *World) pauseReplay(h int) bool {
 	p := &w.hosts[h].pg
 	if p.primary || p.promote || p.state != ha.Running {
 		return false
 	}
 	p.paused = true
-	w.after(w.longDuration()*2, evRepair, h, repairReplayPause, p.pid)
+	if !w.LastingPauses {
+		w.after(w.longDuration()*2, evRepair, h, repairReplayPause, p.pid)
+	}
 	return true
+}
+
+// requestResume mirrors controller.requestResume in package node, for server s and host h.
+func (w *World) requestResume(s, h int) {
+	if h >= 0 && w.reaches(s, h) && w.reaches(h, s) && w.hosts[h].agent.assigned {
+		w.count("replay resumed")
+		w.after(w.latency()+w.localDelay(), evRepair, h, repairReplayPause, w.hosts[h].pg.pid)
+	}
+}
+
+// pausedForGood reports whether the standby on h, or one that it replicates from, is left paused.
+func (w *World) pausedForGood(h int) bool {
+	return w.LastingPauses && slices.ContainsFunc(w.hosts, func(x host) bool {
+		return x.pg.paused && (x.name == w.hosts[h].name || x.instance == w.Tags[h].From)
+	})
 }
 
 func (w *World) resumeReplay(h int) {

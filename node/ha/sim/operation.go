@@ -124,6 +124,9 @@ func (w *World) execute(h int, o *operation) stageResult {
 		return w.closeStep(h, o)
 	case ha.Arm, ha.Disarm:
 		return w.setGuard(h, o.step)
+	case ha.ResumeReplay:
+		w.resumeReplay(h)
+		return stepDone
 	case ha.Reload, ha.Checkpoint:
 		return stepDone // not modeled
 	}

@@ -82,7 +82,9 @@ func (w *World) heal() {
 		x.fullUntil, x.pg.sessionsUntil = min(x.fullUntil, w.now), 0
 		w.slow[h] = 0
 		w.unblockReplay(h)
-		w.resumeReplay(h)
+		if !w.LastingPauses {
+			w.resumeReplay(h)
+		}
 		if !x.up {
 			w.boot(h)
 		}

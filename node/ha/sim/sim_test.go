@@ -84,6 +84,21 @@ func TestWalksWithArchive(t *testing.T) {
 	}
 }
 
+// A cluster that needs a paused standby accepts writes again although no operator resumes its replay.
+func TestWalksWithLastingPauses(t *testing.T) {
+	resumed := 0
+	for seed := range uint64(100) {
+		w := sim.Walk(sim.CornerOptions("paused", seed+1))
+		if reason := w.Violation(); reason != "" {
+			t.Errorf("seed %d: %s", w.Seed, reason)
+		}
+		resumed += w.Tally.Counts["replay resumed"]
+	}
+	if resumed == 0 {
+		t.Error("no replay was resumed")
+	}
+}
+
 func TestWalkIsDeterministic(t *testing.T) {
 	o := sim.RandomOptions(5)
 	o.Trace = true

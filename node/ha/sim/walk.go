@@ -192,7 +192,7 @@ func (w *World) healthy() bool {
 // missingStandby returns a host that should be streaming from the primary but is not, or -1.
 func (w *World) missingStandby(primary int, l model.Leadership) int {
 	for h := range w.Instances {
-		if h == primary || w.permanentlyDown(h) || w.Permanent == BusyReplay ||
+		if h == primary || w.permanentlyDown(h) || w.Permanent == BusyReplay || w.pausedForGood(h) ||
 			w.Permanent == StuckPromotion && w.broken == h+1 ||
 			w.Permanent == NoWALSenders && w.broken == primary+1 || w.permanentlyDown(primary) {
 			continue

@@ -30,6 +30,7 @@ type Options struct {
 	SpecChanges      bool                       // Acks, Strict, Lease and ReadFencing may change
 	Archive          bool                       // standbys may restore WAL from an archive
 	LongTransactions bool                       // standbys may need more WAL to accept connections (P12)
+	LastingPauses    bool                       // no operator resumes paused replay
 	Permanent        PermanentFault             // applied when the other faults end
 	NoFailover       int                        // 1-based number of the instance tagged noFailover, or 0
 	MinRewindTime    time.Duration              // added to the duration of every rewind

@@ -122,6 +122,17 @@ func (i *Instance) EnsureSenderCapacity(ctx context.Context, free int) (ended in
 	return ended, err
 }
 
+// ResumeReplay ends a pause of WAL replay and reports whether there was one.
+func (i *Instance) ResumeReplay(ctx context.Context) (resumed bool, err error) {
+	err = i.session(ctx, func(ctx context.Context, c *pgx.Conn) error {
+		tag, err := c.Exec(ctx, `select pg_wal_replay_resume()
+			where case when pg_is_in_recovery() then pg_is_wal_replay_paused() end`)
+		resumed = tag.RowsAffected() > 0
+		return err
+	})
+	return resumed, err
+}
+
 // StopIfPausedByLimits stops a standby that paused replay because the primary has higher
 // config.HotStandbyLimits. Resuming such a pause makes PostgreSQL shut down, and the next start uses the
 // higher values. A manual pause is left alone.
