@@ -140,6 +140,7 @@ func (a *agent) describeSource(ctx context.Context, req sourceRequest) (ha.Sourc
 		SystemID:           o.Local.SystemID,
 		Timeline:           o.Position.Timeline,
 		History:            o.History,
+		Origins:            o.Origins,
 		End:                o.Position.LSN,
 		OldestWAL:          o.OldestWAL,
 		CheckpointTimeline: o.CheckpointTimeline,

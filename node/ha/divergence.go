@@ -59,18 +59,31 @@ func compareHistories(s PostgresStatus, source Source) (Divergence, string) {
 //
 // Comparing histories is not sufficient. A promotion outside pgctl can take a timeline ID that the store
 // later allocates to another instance at the same fork point. Histories and LSNs then match although the WAL
-// differs (P2), so the timeline is also checked against local.
+// differs (P2), so a timeline that local does not accept must have the same origin as the source's.
 func CheckDivergence(l *model.Leadership, local Local, s PostgresStatus, source Source) (Divergence, string) {
 	own := s.Timeline
 	if s.Delayed {
 		own = max(own, s.Position.Timeline)
 	}
 	_, shared := source.History.EndOf(own)
-	if !local.AcceptsTimeline(l, own) && (shared || own == source.Timeline) {
+	if !local.AcceptsTimeline(l, own) && (shared || own == source.Timeline) && !sameOrigins(local, s, own, source) {
 		return Incompatible, fmt.Sprintf(
 			"promoted outside pgctl to timeline %d, which belongs to another instance", own)
 	}
 	return compareHistories(s, source)
+}
+
+// sameOrigins reports whether all timelines that the instance reached without its agent, up to own, come from the same
+// promotions as the source's. That happens when PostgreSQL follows its upstream through a switchover by itself.
+func sameOrigins(local Local, s PostgresStatus, own model.Timeline, source Source) bool {
+	shared := func(t model.Timeline) bool {
+		return slices.ContainsFunc(s.Origins, func(o model.TimelineOrigin) bool {
+			return o.Timeline == t && slices.Contains(source.Origins, o)
+		})
+	}
+	return own == s.Timeline && shared(own) && !slices.ContainsFunc(s.History, func(h model.TimelineSwitch) bool {
+		return h.Timeline > local.MaxTimeline && !shared(h.Timeline)
+	})
 }
 
 // ApplyCorrection copies the fields that [InstanceView.CorrectedLocal] may change from own to l.

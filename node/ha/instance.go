@@ -121,6 +121,9 @@ type PostgresStatus struct {
 	Timeline model.Timeline `json:"timeline,omitempty"`
 	// History is the content of Timeline's history file.
 	History model.TimelineHistory `json:"history,omitempty"`
+	// Origins identifies those of the latest timelines whose first record is still in the local WAL. It is set on a
+	// primary, and once ReplayDone is true.
+	Origins []model.TimelineOrigin `json:"origins,omitempty"`
 	// Position is the end of the local WAL. Elections rely on it, so it is left unknown rather than
 	// understated, as it would be just after a restart (P6).
 	Position model.Position `json:"position"`
@@ -191,6 +194,8 @@ type Source struct {
 	SystemID    string                `json:"systemID"`
 	Timeline    model.Timeline        `json:"timeline"`
 	History     model.TimelineHistory `json:"history,omitempty"`
+	// Origins is as in PostgresStatus.
+	Origins []model.TimelineOrigin `json:"origins,omitempty"`
 	// End is the end of the source's WAL on Timeline.
 	End model.LSN `json:"end"`
 	// OldestWAL is the start of the WAL that the source retains, or zero if unknown.

@@ -228,6 +228,7 @@ func postgresSettings(s *ha.PostgresStatus) settings {
 				s.History = append(s.History, switchAt(part))
 			}
 		},
+		"origins":    origins(&s.Origins),
 		"receiver":   name(&s.Receiver),
 		"upstream":   name(&s.Upstream),
 		"address":    text(&s.UpstreamAddress),
@@ -280,6 +281,7 @@ func sourceSettings(s *ha.Source) settings {
 			s.Timeline, s.End = position(v).Timeline, position(v).LSN
 			s.CheckpointTimeline = s.Timeline
 		},
+		"origins":    origins(&s.Origins),
 		"via":        text(&s.Via),
 		"oldest":     func(v string) { s.OldestWAL = position(v).LSN },
 		"checkpoint": func(v string) { s.CheckpointTimeline = model.Timeline(number(v)) },
@@ -288,6 +290,17 @@ func sourceSettings(s *ha.Source) settings {
 				s.History = append(s.History, switchAt(part))
 			}
 		},
+	}
+}
+
+// origins parses "3@a1,2@b2": timelines with their checksums.
+func origins(to *[]model.TimelineOrigin) func(string) {
+	return func(v string) {
+		*to = nil
+		for part := range strings.SplitSeq(v, ",") {
+			p := position(part)
+			*to = append(*to, model.TimelineOrigin{Timeline: p.Timeline, Checksum: uint32(p.LSN)})
+		}
 	}
 }
 

@@ -40,6 +40,22 @@ type observer struct {
 	recoveryBytes   uint64 // I/O of crash recovery or pg_rewind
 	recoveryBytesAt time.Duration
 	commitWaits     commitWaits
+	origins         []model.TimelineOrigin
+	originsOf       walIdentity
+}
+
+// walIdentity changes whenever the origins of an instance's timelines may have.
+type walIdentity struct {
+	postmaster int
+	timeline   model.Timeline
+	replayed   model.LSN // zero on a primary
+}
+
+func (o *observer) describeOrigins(obs *node.Observation, of walIdentity) {
+	if o.originsOf != of {
+		o.origins, o.originsOf = o.pg.Origins(of.timeline, obs.History), of
+	}
+	obs.Origins = o.origins
 }
 
 func (o *observer) observe(ctx context.Context) node.Observation {
@@ -153,7 +169,9 @@ func (o *observer) describeStandby(obs *node.Observation, seen control.Observati
 	} else {
 		o.atEndCount = 0
 	}
-	obs.ReplayDone = o.atEndCount > 1
+	if obs.ReplayDone = o.atEndCount > 1; obs.ReplayDone {
+		o.describeOrigins(obs, walIdentity{seen.PID, seen.Timeline, seen.Replay})
+	}
 	switch {
 	case seen.Streamed:
 		obs.Position = seen.End
@@ -178,6 +196,7 @@ func (o *observer) describePrimary(
 	obs.Position, obs.CommitWait = seen.End, o.commitWaits.longest(seen.WaitingCommits, seen.OldestWait, o.now())
 	obs.History, _ = o.pg.History(seen.Timeline) // timeline 1 has no history file
 	obs.Parent = obs.History.Parent()
+	o.describeOrigins(obs, walIdentity{postmaster: seen.PID, timeline: seen.Timeline})
 	obs.Progress = uint64(seen.End.LSN)
 	if st.controlData.Timeline != seen.Timeline { // until the first checkpoint after a promotion
 		o.refreshControlData(ctx, obs, st)

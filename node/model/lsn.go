@@ -128,3 +128,10 @@ func (h TimelineHistory) Parent() TimelineSwitch {
 	}
 	return h[len(h)-1]
 }
+
+// TimelineOrigin identifies the promotion that created a timeline. Two promotions at the same position can produce the
+// same ID and history file, but the first WAL record of each holds the time in microseconds.
+type TimelineOrigin struct {
+	Timeline Timeline `json:"timeline"`
+	Checksum uint32   `json:"checksum"` // of that record
+}

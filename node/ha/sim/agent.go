@@ -298,6 +298,7 @@ func (w *World) onSourceRequest(h int, at int32) {
 				Incarnation: x.agent.self.Incarnation, Epoch: model.Epoch(m.epoch), SystemID: o.Local.SystemID,
 				Timeline: o.Position.Timeline, History: slices.Clone(o.History), End: o.Position.LSN,
 				CheckpointTimeline: o.CheckpointTimeline, Address: x.name, Port: 1, Streaming: streaming,
+				Origins: x.pg.wal.origins(int(o.Position.LSN)),
 			}
 		}
 	}

@@ -121,7 +121,9 @@ func (w *World) observeStandby(h int, o *ha.Observation) {
 	} else {
 		a.replayDonePolls = 0
 	}
-	o.ReplayDone = a.replayDonePolls > 1
+	if o.ReplayDone = a.replayDonePolls > 1; o.ReplayDone {
+		o.Origins = p.wal.origins(p.replayed)
+	}
 	switch {
 	case p.streamed:
 		o.Position = o.End

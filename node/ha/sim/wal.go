@@ -63,6 +63,15 @@ func (l *wal) history(at int) model.TimelineHistory {
 	return l.switches[:n:n]
 }
 
+// origins identifies the timelines up to position at by their first records.
+func (l *wal) origins(at int) (origins []model.TimelineOrigin) {
+	for _, s := range l.history(at) {
+		first := l.records[s.End]
+		origins = append(origins, model.TimelineOrigin{Timeline: first.timeline, Checksum: first.id})
+	}
+	return origins
+}
+
 // has reports whether the record at position has the given ID.
 func (l *wal) has(id uint32, position int) bool {
 	return position <= l.end() && l.records[position-1].id == id
