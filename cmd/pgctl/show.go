@@ -81,6 +81,11 @@ func printDetail(w io.Writer, d api.ClusterDetail) {
 	if config.LogicalDecodingEnabled(c.Spec.Parameters) {
 		fmt.Fprintf(w, "logical slots\t%s\n", logicalSlotNote(c.Spec.Version))
 	}
+	for _, i := range d.Instances {
+		if i.Live != nil && i.Live.DivergedWAL != nil {
+			fmt.Fprintf(w, "diverged WAL\t%s: %s on %s\n", i.Name, i.Live.DivergedWAL, i.Host)
+		}
+	}
 	if len(d.Instances) == 0 {
 		return
 	}

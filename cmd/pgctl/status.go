@@ -130,5 +130,8 @@ func printStatus(w io.Writer, list []api.ClusterStatus) {
 				fmt.Fprintf(w, "    fix          %s\n", p.Hint)
 			}
 		}
+		for _, note := range c.Notes {
+			fmt.Fprintf(w, "  note: %s\n", note)
+		}
 	}
 }

@@ -52,7 +52,7 @@ func Health(v HealthView) ClusterStatus {
 	slices.SortStableFunc(h.problems, func(a, b Problem) int {
 		return cmp.Compare(b.Level.severity(), a.Level.severity())
 	})
-	status.Problems = append([]Problem{}, h.problems...)
+	status.Problems, status.Notes = append([]Problem{}, h.problems...), h.notes()
 	if len(h.problems) > 0 {
 		status.Health, status.Summary = h.problems[0].Level, h.problems[0].Message
 	}
@@ -67,6 +67,16 @@ type healthChecker struct {
 }
 
 func (h *healthChecker) add(p Problem) { h.problems = append(h.problems, p) }
+
+func (h *healthChecker) notes() (notes []string) {
+	for _, i := range h.Instances {
+		if d := h.live[i.Incarnation].DivergedWAL; d != nil {
+			notes = append(notes, fmt.Sprintf("%s had WAL that the primary lacks: %s on %s; "+
+				"delete that directory when it is no longer needed", i.Name, d, i.Host))
+		}
+	}
+	return notes
+}
 
 // checkAll checks availability first, then redundancy and conformance to the spec.
 func (h *healthChecker) checkAll() {

@@ -35,6 +35,7 @@ type ClusterStatus struct {
 	Phase        model.Phase `json:"phase,omitempty"`
 	Problems     []Problem   `json:"problems"`               // worst first
 	NoHeartbeats bool        `json:"noHeartbeats,omitempty"` // based on the replicated state only
+	Notes        []string    `json:"notes,omitempty"`        // facts that deserve attention but do not affect Health
 }
 
 // Problem is one reason why a cluster is not healthy.

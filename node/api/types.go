@@ -250,7 +250,9 @@ type LiveStatus struct {
 	ArchiveError string `json:"archiveError,omitempty"`
 	// VacuumBlocker is the replication slot on the primary that keeps VACUUM from removing dead rows.
 	VacuumBlocker string `json:"vacuumBlocker,omitempty"`
-	AgeMs         int64  `json:"ageMs"` // age of the heartbeat
+	// DivergedWAL is the latest WAL with commits that the instance gave up and that is still on its host, or nil.
+	DivergedWAL *model.DivergedWAL `json:"divergedWAL,omitempty"`
+	AgeMs       int64              `json:"ageMs"` // age of the heartbeat
 }
 
 // Current returns l if its heartbeat is recent. Otherwise it withdraws the claims about the present, because the last

@@ -170,6 +170,7 @@ func liveStatus(received node.InstanceReport, primaryLSN model.LSN) api.LiveStat
 		ArchiveError:      r.ArchiveError,
 		DiskFull:          r.DiskFull,
 		VacuumBlocker:     r.VacuumBlocker,
+		DivergedWAL:       r.DivergedWAL,
 	}
 	switch r.State {
 	case ha.Running:

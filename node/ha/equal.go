@@ -45,6 +45,7 @@ func (r *Report) SameState(o *Report) bool {
 		r.Unguarded == o.Unguarded &&
 		r.FailsafePrimary == o.FailsafePrimary &&
 		r.VacuumBlocker == o.VacuumBlocker &&
+		equalPointees(r.DivergedWAL, o.DivergedWAL) &&
 		r.ReplayPaused == o.ReplayPaused &&
 		r.CollationMismatch == o.CollationMismatch &&
 		(r.NewerRule == nil) == (o.NewerRule == nil)

@@ -53,6 +53,7 @@ type Observation struct {
 	Archived          model.LSN
 	ArchiveError      string
 	VacuumBlocker     string
+	DivergedWAL       *model.DivergedWAL
 	ReplayPaused      bool
 	CollationMismatch bool
 }
@@ -165,6 +166,7 @@ func observedReport(obs *Observation) Report {
 		Archived:          obs.Archived,
 		ArchiveError:      obs.ArchiveError,
 		VacuumBlocker:     obs.VacuumBlocker,
+		DivergedWAL:       obs.DivergedWAL,
 		Guarded:           obs.Guard != nil && (obs.Guard.Required || obs.Guard.Failure == ""),
 		Armed:             obs.Guard != nil && obs.Guard.Armed && obs.Guard.Failure == "",
 		FailsafePrimary:   obs.Local.FailsafePrimary,

@@ -231,6 +231,8 @@ type Report struct {
 
 	// VacuumBlocker identifies a replication slot on the primary that keeps VACUUM from removing dead rows.
 	VacuumBlocker string `json:"vacuumBlocker,omitempty"`
+	// DivergedWAL is the latest WAL with commits that the instance gave up and that is still on its host, or nil.
+	DivergedWAL *model.DivergedWAL `json:"divergedWAL,omitempty"`
 
 	// Leased is true if more than LeaseStopMargin remains of the instance's lease.
 	Leased bool `json:"leased,omitempty"`

@@ -34,9 +34,13 @@ type BackgroundReconciler struct {
 }
 
 // backgroundReconcilers returns the built-in background reconcilers, followed by those of features.
-func backgroundReconcilers(deps Deps) []BackgroundReconciler {
+func backgroundReconcilers(deps Deps, c *components) []BackgroundReconciler {
 	return append([]BackgroundReconciler{
 		{Name: "log-rotation", Interval: 5 * time.Second, Timeout: time.Minute, New: newLogRotator},
+		{
+			Name: "diverged-wal", Interval: 10 * time.Second, Timeout: time.Minute,
+			New: func(model.Instance, *control.Instance) Reconciler { return c.diverged },
+		},
 	}, deps.Background...)
 }
 

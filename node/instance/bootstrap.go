@@ -13,9 +13,10 @@ import (
 // bootstrapSteps creates the data directory, with initdb or from a base backup.
 type bootstrapSteps struct {
 	env
-	state   *stateStore
-	secrets *secretWriter
-	dataDir *dataDir
+	state    *stateStore
+	secrets  *secretWriter
+	dataDir  *dataDir
+	diverged *divergedWAL
 }
 
 func (s *bootstrapSteps) initialize(ctx context.Context, task node.Task) error {
@@ -33,6 +34,7 @@ func (s *bootstrapSteps) clone(ctx context.Context, task node.Task) error {
 		return err
 	}
 	source := task.View.Source
+	s.diverged.noteRetired(ctx, source)
 	from := s.pg.Upstream(source.StreamAddress(), source.Port, "pgctl-copy")
 	err := s.pg.BaseBackup(ctx, from, s.self.Incarnation.Slot(), s.dataDir.setCloneProgress)
 	s.dataDir.endClone()

@@ -13,6 +13,8 @@ import (
 	"github.com/pgctl/pgctl/provision/process"
 )
 
+const retiredInfix = ".diverged-"
+
 // retireOtherIncarnations stops the instance's other incarnations on this host and renames their directories to
 // INCARNATION.diverged-EPOCH, which pgctl never starts.
 func retireOtherIncarnations(e env, leadership func(cluster string) (model.Leadership, bool)) error {
@@ -59,7 +61,7 @@ func retireOtherIncarnations(e env, leadership func(cluster string) (model.Leade
 		if err != nil { // the new incarnation then keeps its own beside them
 			e.log.Warn("failed to set tablespaces aside", "error", err)
 		}
-		retired := filepath.Join(parent, fmt.Sprintf("%s.diverged-%d", incarnation, local.Promise))
+		retired := filepath.Join(parent, fmt.Sprintf("%s%s%d", incarnation, retiredInfix, local.Promise))
 		if err := os.Rename(filepath.Join(parent, entry.Name()), retired); err != nil {
 			return err
 		}

@@ -30,6 +30,7 @@ type observer struct {
 	archiver *archiver
 	senders  *senderMonitor
 	dirSync  *dirSync
+	diverged *divergedWAL
 
 	// The remaining fields carry over between observations. Only describe uses them, under stateStore.mu.
 	downSince       time.Duration
@@ -61,6 +62,7 @@ func (o *observer) describeOrigins(obs *node.Observation, of walIdentity) {
 func (o *observer) observe(ctx context.Context) node.Observation {
 	obs := node.Observation{PostgresStatus: ha.PostgresStatus{Directory: ha.NoDirectory, State: ha.Absent}}
 	obs.Local = o.state.snapshot().local
+	obs.DivergedWAL = o.diverged.latest.Load()
 	if !o.dataDir.check(&obs) {
 		return obs
 	}

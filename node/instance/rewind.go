@@ -39,6 +39,9 @@ func (s *standbySteps) stopForRewind(ctx context.Context, task node.Task) error 
 func (s *standbySteps) runRewind(ctx context.Context, task node.Task, files config.Files) error {
 	source, before := task.View.Source, s.state.snapshot().local
 	err := s.pg.Rewind(ctx, s.pg.Upstream(source.Address, source.Port, "pgctl-rewind"), files, func() error {
+		if s.diverged.keep(ctx, source); ctx.Err() != nil {
+			return ctx.Err()
+		}
 		if err := s.pg.ClearPosition(); err != nil { // the position is about to move back on purpose
 			return err
 		}

@@ -13,9 +13,10 @@ import (
 // standbySteps changes where an instance gets its WAL from.
 type standbySteps struct {
 	env
-	state   *stateStore
-	config  *configurator
-	startup *startupTracker
+	state    *stateStore
+	config   *configurator
+	startup  *startupTracker
+	diverged *divergedWAL
 }
 
 // detach ensures that the instance receives no more WAL, even after a restart. It keeps serving reads unless it is

@@ -36,6 +36,7 @@ type components struct {
 	archiver *archiver
 	slots    *slotManager
 	senders  *senderMonitor
+	diverged *divergedWAL
 	observer *observer
 	executor *executor
 }
@@ -104,12 +105,13 @@ func (c *components) connect(deps Deps, walLimit string) {
 	c.archiver = &archiver{env: c.env, liveStatus: deps.LiveStatus}
 	c.slots = &slotManager{env: c.env, liveStatus: deps.LiveStatus, archiver: c.archiver}
 	c.senders = &senderMonitor{env: c.env}
+	c.diverged = &divergedWAL{env: c.env}
 	c.observer = &observer{
 		env: c.env, state: c.state, cluster: c.cluster, trial: c.trial, dataDir: c.dataDir, startup: c.startup,
-		guard: c.guard, archiver: c.archiver, senders: c.senders,
+		guard: c.guard, archiver: c.archiver, senders: c.senders, diverged: c.diverged,
 		dirSync: startDirSync(c.log, c.pg.Dir(), c.pg.PGData()),
 	}
-	bootstrap := &bootstrapSteps{env: c.env, state: c.state, secrets: c.secrets, dataDir: c.dataDir}
+	bootstrap := &bootstrapSteps{env: c.env, state: c.state, secrets: c.secrets, dataDir: c.dataDir, diverged: c.diverged}
 	c.executor = &executor{
 		pg: c.pg, startup: c.startup, slots: c.slots, guard: c.guard, bootstrap: bootstrap, access: c.access,
 		starter: &startSteps{
@@ -117,7 +119,7 @@ func (c *components) connect(deps Deps, walLimit string) {
 			startup: c.startup, bootstrap: bootstrap, access: c.access,
 		},
 		stopper: &stopSteps{env: c.env, state: c.state, config: c.config, guard: c.guard, gate: c.gate},
-		standby: &standbySteps{env: c.env, state: c.state, config: c.config, startup: c.startup},
+		standby: &standbySteps{env: c.env, state: c.state, config: c.config, startup: c.startup, diverged: c.diverged},
 		primary: &primarySteps{
 			env: c.env, state: c.state, cluster: c.cluster, config: c.config, guard: c.guard, archiver: c.archiver,
 			access: c.access, confirmEpoch: deps.ConfirmEpoch,
@@ -130,6 +132,6 @@ func newManager(deps Deps, c *components) *manager {
 		pg: c.pg, cluster: c.cluster, state: c.state, gate: c.gate, observer: c.observer, executor: c.executor,
 		prober:     &prober{pg: c.pg, state: c.state},
 		ordered:    orderedReconcilers(deps, c),
-		background: newBackgroundRunner(c.env, append(backgroundReconcilers(deps), rollbackReconciler(deps, c))),
+		background: newBackgroundRunner(c.env, append(backgroundReconcilers(deps, c), rollbackReconciler(deps, c))),
 	}
 }

@@ -1393,6 +1393,7 @@ components:
         phase: {type: string, examples: [bootstrapping, steady, recruiting, promoting, unknown]}
         problems: {type: array, items: {$ref: '#/components/schemas/Problem'}}
         noHeartbeats: {type: boolean}
+        notes: {type: array, items: {type: string}}
     ClusterSummary:
       type: object
       required: [name, version, instances, port, health, summary, hosts]
@@ -1625,7 +1626,19 @@ components:
         archived: {type: string, examples: [16/B3000000]}
         archiveError: {type: string}
         vacuumBlocker: {type: string}
+        divergedWAL: {$ref: '#/components/schemas/DivergedWAL'}
         ageMs: {type: integer}
+    DivergedWAL:
+      type: object
+      description: WAL that an instance had but the primary did not, kept when the instance was rewound or reinitialized
+      required: [timeline, from, to, commits]
+      properties:
+        timeline: {type: integer}
+        from: {type: string, examples: [16/B374D848]}
+        to: {type: string, examples: [16/B3750000]}
+        commits: {type: integer, description: number of commit records}
+        partial: {type: boolean, description: only part of the range was kept}
+        dir: {type: string, description: directory on the instance's host}
     PromotionRequest:
       type: object
       required: []
@@ -1826,6 +1839,7 @@ components:
         phase: {type: string, examples: [bootstrapping, steady, recruiting, promoting, unknown]}
         problems: {type: array, items: {$ref: '#/components/schemas/Problem'}}
         noHeartbeats: {type: boolean}
+        notes: {type: array, items: {type: string}}
     Plan:
       type: object
       required: [index, ageMs, hosts, moves, skipped]

@@ -1,0 +1,67 @@
+package instance
+
+import (
+	"context"
+	"path/filepath"
+	"sync/atomic"
+
+	"github.com/pgctl/pgctl/node"
+	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/postgres/control"
+)
+
+// divergedWAL keeps and reports the WAL that an instance gives up to follow the primary. A failure never holds up the
+// rewind or base backup, because the cluster needs its standby back.
+type divergedWAL struct {
+	env
+	latest atomic.Pointer[model.DivergedWAL] // for the instance's report
+}
+
+func lineageOf(source *ha.Source) control.Lineage {
+	return control.Lineage{
+		SystemID: source.SystemID, Timeline: source.Timeline, History: source.History, Origins: source.Origins,
+	}
+}
+
+// keep copies the WAL that a rewind against source is about to delete.
+func (w *divergedWAL) keep(ctx context.Context, source *ha.Source) {
+	d, err := w.pg.KeepDivergedWAL(ctx, lineageOf(source))
+	w.report(ctx, d, err)
+}
+
+// noteRetired reports the WAL of earlier incarnations that a base backup of source will not contain.
+func (w *divergedWAL) noteRetired(ctx context.Context, source *ha.Source) {
+	dirs, _ := filepath.Glob(filepath.Join(filepath.Dir(w.pg.Dir()), "*"+retiredInfix+"*")) // the pattern is valid
+	for _, dir := range dirs {
+		d, err := w.pg.NoteDivergedWAL(ctx, filepath.Base(dir), lineageOf(source))
+		if err != nil { // often the reason why it was retired
+			w.log.Info("cannot read the WAL of a retired data directory", "directory", dir, "error", err)
+		}
+		w.report(ctx, d, nil)
+	}
+}
+
+func (w *divergedWAL) report(ctx context.Context, d *model.DivergedWAL, err error) {
+	const kind = "wal.diverged"
+	switch {
+	case ctx.Err() != nil && err != nil: // the step is repeated
+	case d == nil && err != nil:
+		w.eventf(model.SeverityWarning, kind, "cannot read the WAL that %s is about to discard: %v", w.self.Name, err)
+	case d == nil:
+	case err != nil:
+		w.eventf(model.SeverityWarning, kind, "%s has WAL that the primary lacks: %s: %v", w.self.Name, d, err)
+	case d.Commits == 0:
+		w.eventf(model.SeverityInfo, kind, "%s had WAL that the primary lacks: %s", w.self.Name, d)
+	default:
+		w.eventf(model.SeverityWarning, kind, "%s had WAL that the primary lacks: %s on %s; "+
+			"clients may have been told of those commits if they did not wait for a standby", w.self.Name, d, w.self.Host)
+		w.latest.Store(w.pg.LatestDivergedWAL())
+	}
+}
+
+// Reconcile picks up what an earlier daemon has kept or an operator has deleted.
+func (w *divergedWAL) Reconcile(context.Context, node.Task) error {
+	w.latest.Store(w.pg.LatestDivergedWAL())
+	return nil
+}

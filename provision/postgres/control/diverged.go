@@ -1,0 +1,243 @@
+package control
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/pgctl/pgctl/internal/durable"
+	"github.com/pgctl/pgctl/node/model"
+)
+
+const (
+	// divergedDir, in an incarnation's directory, has a subdirectory for each divergence. That holds divergedSummary and,
+	// unless the whole data directory was kept, the WAL segments.
+	divergedDir     = "diverged"
+	divergedSummary = "summary.json"
+
+	maxDivergedBytes = 256 << 20 // per rewind
+	maxDivergedSets  = 3         // per incarnation
+
+	rmXact, xactOpMask, xactCommit, xactCommitPrepared = 1, 0x70, 0x00, 0x30 // see access/xact.h
+
+	endless = model.LSN(math.MaxUint64)
+)
+
+// Lineage identifies the WAL of an instance.
+type Lineage struct {
+	SystemID string
+	Timeline model.Timeline
+	History  model.TimelineHistory
+	Origins  []model.TimelineOrigin // may be incomplete
+}
+
+// forkPoint returns the position after which the WAL of a and b differs, or endless if they share their timeline.
+func forkPoint(a, b Lineage) model.LSN {
+	ours := append(slices.Clip(a.History), model.TimelineSwitch{Timeline: a.Timeline, End: endless})
+	theirs := append(slices.Clip(b.History), model.TimelineSwitch{Timeline: b.Timeline, End: endless})
+	conflicts := func(o model.TimelineOrigin) bool {
+		return slices.ContainsFunc(b.Origins, func(p model.TimelineOrigin) bool { return p.Timeline == o.Timeline && p != o })
+	}
+	var fork model.LSN
+	for n := range min(len(ours), len(theirs)) {
+		t := ours[n].Timeline
+		if t != theirs[n].Timeline ||
+			slices.ContainsFunc(a.Origins, func(o model.TimelineOrigin) bool { return o.Timeline == t && conflicts(o) }) {
+			break
+		}
+		if fork = min(ours[n].End, theirs[n].End); ours[n].End != theirs[n].End {
+			break
+		}
+	}
+	return fork
+}
+
+// findDivergence reads the WAL of the stopped instance that source lacks. The result is nil if there is none. The
+// reader can open the segments of that WAL, and must be closed unless it is nil.
+func (i *Instance) findDivergence(ctx context.Context, source Lineage) (*model.DivergedWAL, *walReader, error) {
+	control, err := i.ControlData(ctx)
+	if err != nil || control.SystemID != source.SystemID {
+		return nil, nil, err
+	}
+	own := Lineage{Timeline: max(control.Timeline, control.MinRecovery.Timeline)}
+	if own.History, err = i.History(own.Timeline); err != nil {
+		return nil, nil, err
+	}
+	own.Origins = i.Origins(own.Timeline, own.History)
+	d := &model.DivergedWAL{Timeline: own.Timeline, From: forkPoint(own, source)}
+	if d.From == endless {
+		return nil, nil, nil
+	}
+	w := &walReader{dir: filepath.Join(i.PGData(), "pg_wal"), newest: own.Timeline, history: own.History}
+	err = w.countCommits(ctx, d.From, d)
+	if err == nil && d.To == 0 && control.Redo > d.From { // the beginning has been recycled
+		d.Partial, err = true, w.countCommits(ctx, control.Redo, d)
+	}
+	if err != nil || d.To == 0 {
+		return nil, w, err
+	}
+	return d, w, nil
+}
+
+// countCommits reads all records from the given position and updates d.To and d.Commits.
+func (w *walReader) countCommits(ctx context.Context, at model.LSN, d *model.DivergedWAL) error {
+	for last := model.LSN(0); ctx.Err() == nil; {
+		start, end, err := w.next(at, last)
+		if err != nil || end == 0 {
+			return err
+		}
+		if op := w.record[16] & xactOpMask; w.record[17] == rmXact && (op == xactCommit || op == xactCommitPrepared) {
+			d.Commits++
+		}
+		last, at, d.To = start, end, end
+	}
+	return ctx.Err()
+}
+
+// divergedSet returns the directory for d.
+func (i *Instance) divergedSet(d *model.DivergedWAL) string {
+	return filepath.Join(i.Dir(), divergedDir, fmt.Sprintf("%08X-%016X", uint32(d.Timeline), uint64(d.From)))
+}
+
+// KeepDivergedWAL copies the WAL that source lacks out of the stopped instance, before a rewind deletes it. It copies
+// at most 256 MB and a quarter of the free space, from the fork point on, and keeps three such copies.
+//
+// The result is nil if there is no such WAL or an earlier call has kept it. If the copy fails, the result has no Dir
+// and comes with the error.
+func (i *Instance) KeepDivergedWAL(ctx context.Context, source Lineage) (*model.DivergedWAL, error) {
+	d, w, err := i.findDivergence(ctx, source)
+	if w != nil {
+		defer w.close()
+	}
+	if d == nil {
+		return nil, err
+	}
+	dir := i.divergedSet(d)
+	if kept, err := readDivergedSet(dir); err == nil && kept.To == d.To {
+		return nil, nil
+	}
+	if err := errors.Join(i.pruneDivergedSets(), os.MkdirAll(dir, 0o700)); err != nil {
+		return d, err
+	}
+	free, err := freeSpace(dir)
+	if err == nil {
+		err = w.copySegments(ctx, d, dir, model.LSN(min(maxDivergedBytes, free/4)))
+	}
+	if err == nil {
+		err = writeDivergedSet(dir, *d)
+	}
+	if err != nil {
+		return d, errors.Join(err, os.RemoveAll(dir))
+	}
+	d.Dir = dir
+	return d, nil
+}
+
+// copySegments copies the segments of d to dir, up to limit bytes, and sets d.Partial if any is left out.
+func (w *walReader) copySegments(ctx context.Context, d *model.DivergedWAL, dir string, limit model.LSN) error {
+	if limit < w.size {
+		return fmt.Errorf("too little space for a WAL segment of %s", model.FormatBytes(int64(w.size)))
+	}
+	w.reached = 0
+	for at := d.From - d.From%w.size; at < d.To; at += w.size {
+		if err := errors.Join(w.open(at), ctx.Err()); err != nil {
+			return err
+		}
+		if w.file == nil || limit < w.size {
+			d.Partial = true
+			continue
+		}
+		limit -= w.size
+		_, err := durable.WriteFunc(filepath.Join(dir, filepath.Base(w.file.Name())), func(to io.Writer) (int64, error) {
+			return io.CopyN(to, w.file, int64(w.size))
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// pruneDivergedSets makes room for one more copy. It removes those without commits first, then the oldest.
+func (i *Instance) pruneDivergedSets() (err error) {
+	dirs, _ := filepath.Glob(filepath.Join(i.Dir(), divergedDir, "*")) // sorted by timeline; the pattern is valid
+	worth := func(dir string) int {
+		d, _ := readDivergedSet(dir) // an interrupted copy has no summary
+		return min(d.Commits, 1)
+	}
+	slices.SortStableFunc(dirs, func(a, b string) int { return cmp.Compare(worth(a), worth(b)) })
+	for _, dir := range dirs[:max(0, len(dirs)-maxDivergedSets+1)] {
+		err = errors.Join(err, os.RemoveAll(dir))
+	}
+	return err
+}
+
+// NoteDivergedWAL records which WAL of a retired incarnation source lacks. name is that of its directory, next to this
+// incarnation's. Nothing is copied, since the whole data directory is kept. The result is nil if there is no such WAL
+// or the directory has been examined before.
+func (i *Instance) NoteDivergedWAL(ctx context.Context, name string, source Lineage) (*model.DivergedWAL, error) {
+	retired := &Instance{Options: i.Options}
+	retired.Incarnation = model.Incarnation(name)
+	dir := filepath.Join(retired.Dir(), divergedDir, inPlaceSet)
+	if exists(dir) || exists(retired.rewindingFile()) || !exists(retired.PGData()) {
+		return nil, nil
+	}
+	d, w, err := retired.findDivergence(ctx, source)
+	if w != nil {
+		w.close()
+	}
+	if err == nil {
+		err = os.MkdirAll(dir, 0o700)
+	}
+	if err != nil || d == nil {
+		return nil, err
+	}
+	if err := writeDivergedSet(dir, *d); err != nil {
+		return nil, err
+	}
+	noted, err := readDivergedSet(dir)
+	return &noted, err
+}
+
+// inPlaceSet is the name of the directory that describes WAL in the data directory of a retired incarnation.
+const inPlaceSet = "retired"
+
+// LatestDivergedWAL returns the latest diverged WAL with commits that any incarnation of the instance has kept on this
+// host, or nil.
+func (i *Instance) LatestDivergedWAL() (latest *model.DivergedWAL) {
+	dirs, _ := filepath.Glob(filepath.Join(filepath.Dir(i.Dir()), "*", divergedDir, "*")) // the pattern is valid
+	for _, dir := range dirs {
+		d, err := readDivergedSet(dir)
+		if err == nil && d.Commits > 0 && exists(d.Dir) && (latest == nil || d.From > latest.From) {
+			latest = &d
+		}
+	}
+	return latest
+}
+
+// writeDivergedSet writes the summary, which completes dir. It holds no path, since retiring an incarnation moves it.
+func writeDivergedSet(dir string, d model.DivergedWAL) error {
+	text, err := json.MarshalIndent(d, "", "  ")
+	if err == nil {
+		err = WriteDurable(filepath.Join(dir, divergedSummary), append(text, '\n'))
+	}
+	return errors.Join(err, durable.SyncDirs(filepath.Dir(dir), filepath.Dir(filepath.Dir(dir))))
+}
+
+func readDivergedSet(dir string) (d model.DivergedWAL, err error) {
+	text, err := ReadRegularFile(filepath.Join(dir, divergedSummary))
+	if err == nil {
+		err = json.Unmarshal(text, &d)
+	}
+	if d.Dir = dir; filepath.Base(dir) == inPlaceSet {
+		d.Dir = filepath.Join(dir, "..", "..", "pgdata", "pg_wal")
+	}
+	return d, err
+}
