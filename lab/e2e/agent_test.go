@@ -61,7 +61,10 @@ func TestChangesThroughAgent(t *testing.T) {
 	}
 	peers := peer.NewClient(id.ClientConfig, nil)
 	defer peers.Close()
-	for _, method := range []string{"request", "maintenance", "checkpoint", "reload", "parameters"} {
+	for _, method := range []string{
+		"request", "maintenance", "checkpoint", "reload", "reconcile", "resume-replay",
+		"parameters", "preview-parameters", "initdb-options",
+	} {
 		if err := peers.Call(t.Context(), server.API, method, nil, nil); model.CodeOf(err) != model.CodeUnauthorized {
 			t.Errorf("an agent calls %s: %v", method, err)
 		}

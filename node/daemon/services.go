@@ -69,7 +69,10 @@ func (d *daemon) peerMethods(deps backend.Deps) map[string]peer.Method {
 	maps.Copy(methods, d.logs.Methods())
 	maps.Copy(methods, backend.Methods(deps))
 	// These carry out what only servers may decide or authorize.
-	for _, name := range []string{"request", "maintenance", "checkpoint", "reload", "resume-replay", "parameters"} {
+	for _, name := range []string{
+		"request", "maintenance", "checkpoint", "reload", "reconcile", "resume-replay",
+		"parameters", "preview-parameters", "initdb-options",
+	} {
 		methods[name] = d.servers.ServersOnly(methods[name])
 	}
 	maps.Copy(methods, d.newConfirmer().Methods())
