@@ -71,6 +71,11 @@ bench-failover: build ## compare failover times with Patroni and pg_auto_failove
 	CGO_ENABLED=0 $(GO) build -o bin/compare ./lab/compare
 	@scripts/install-lab && bin/compare $(BENCHFLAGS)
 
+.PHONY: bench-monitor
+bench-monitor: ## compare pgview's CPU use with pg_activity, and measure its history (15 minutes; docs/benchmarks.md)
+	@if command -v pg_activity >/dev/null; then scripts/install-postgres; else scripts/install-postgres pg-activity; fi
+	CGO_ENABLED=0 $(GO) test ./monitor -run '^$$' -bench . -benchtime 1x -timeout 1h
+
 .PHONY: fuzz
 fuzz: ## run every fuzz target for FUZZTIME (10s)
 	@scripts/fuzz $(FUZZTIME)

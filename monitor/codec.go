@@ -33,7 +33,7 @@ func newSnapshotEncoder() *snapshotEncoder { return &snapshotEncoder{texts: map[
 func base(column int, old *row, at int64) int64 {
 	switch column {
 	case colTransactionStart, colQueryStart:
-		return at
+		return at / startUnit
 	case colMemory:
 		return old.numbers[column]
 	}

@@ -1,11 +1,14 @@
 package monitor
 
 import (
+	"fmt"
 	"maps"
+	"os"
 	"reflect"
 	"slices"
 	"testing"
 
+	"github.com/prometheus/procfs"
 	"pgregory.net/rapid"
 
 	"github.com/pgctl/pgctl/monitor/history"
@@ -68,4 +71,45 @@ func TestSummarize(t *testing.T) {
 	if toJSON(got) != want {
 		t.Errorf("got  %s\nwant %s", toJSON(got), want)
 	}
+}
+
+// The parsers agree with package procfs on this process.
+func TestProcFiles(t *testing.T) {
+	pid, reader := os.Getpid(), newProcReader(procfs.DefaultMountPoint)
+	budget := reader.budget
+	fs, err := procfs.NewDefaultFS()
+	must(t, err)
+	thread, err := fs.Thread(pid, pid)
+	must(t, err)
+	var files procFiles
+	poll(t, "two equal readings", func() error {
+		stat, _ := parseStat(reader.read(pid, &files, statFile, true))
+		got := []int64{
+			stat.user, stat.system, stat.started, parseIO(reader.read(pid, &files, ioFile, true), "\nwrite_bytes: "),
+			parseStatm(reader.read(pid, &files, statmFile, true)),
+		}
+		s, _ := thread.Stat()
+		io, _ := thread.IO()
+		m, _ := thread.Statm()
+		want := []int64{
+			int64(s.UTime), int64(s.STime), int64(s.Starttime), int64(io.WriteBytes >> 10),
+			int64(m.ResidentBytes()-m.SHRBytes()) >> 10,
+		}
+		if !slices.Equal(got, want) {
+			return fmt.Errorf("got %v, want %v", got, want)
+		}
+		return nil
+	})
+	if reader.release(&files); reader.budget != budget {
+		t.Errorf("%d descriptors were not returned", budget-reader.budget)
+	}
+}
+
+func FuzzProcFiles(f *testing.F) {
+	f.Add([]byte("7 (a) b) S 1 7 7 0 -1 4194304 1 0 0 0 11 12 0 0 20 0 1 0 19 0\nread_bytes: 4096\n"))
+	f.Fuzz(func(t *testing.T, text []byte) {
+		if s, _ := parseStat(text); min(s.user, parseIO(text, "\nread_bytes: "), parseStatm(text)) < missing {
+			t.Error("negative value")
+		}
+	})
 }

@@ -8,8 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/prometheus/procfs"
-
 	"github.com/pgctl/pgctl/node/api/pgview"
 	osprocess "github.com/pgctl/pgctl/provision/process"
 )
@@ -46,6 +44,7 @@ type instance struct {
 	stream    string       // name of its history
 	watchedAt atomic.Int64 // Unix time in ms of the last request for the latest sample
 
+	proc       *procReader
 	header     header
 	postmaster *process // nil if stopped
 	processes  map[int]*process
@@ -61,6 +60,7 @@ type instance struct {
 
 	activeAt    time.Time
 	workStreak  int
+	totals      Totals
 	latest      *snapshot
 	changed     bool   // the set of processes differs from latest
 	significant uint64 // counts the changes that the history must record at once
@@ -69,7 +69,7 @@ type instance struct {
 func (i *instance) isActive(now time.Time) bool { return now.Sub(i.activeAt) < activePeriod }
 
 // scan reads /proc and starts a query if one is needed.
-func (i *instance) scan(ctx context.Context, fs procfs.FS, now time.Time, interval time.Duration) {
+func (i *instance) scan(ctx context.Context, now time.Time, interval time.Duration) {
 	if result, ok := i.query.poll(); ok {
 		i.merge(result, now)
 	}
@@ -86,8 +86,12 @@ func (i *instance) scan(ctx context.Context, fs procfs.FS, now time.Time, interv
 		sql:        !now.Before(i.retryAt),
 	}
 	for _, p := range i.processes {
-		if !p.sample(fs, interval, thorough || request.statistics && request.sql) {
+		if !p.sample(i.proc, interval, thorough || request.statistics && request.sql) {
 			i.forget(p, now)
+		} else if p.numbers[colUserCPU] != missing { // not the first sample of an old process
+			i.totals.CPU += p.cpuDelta
+			i.totals.Read += int64(float64(max(p.numbers[colRead], 0)<<10) * interval.Seconds())
+			i.totals.Written += int64(float64(max(p.numbers[colWrite], 0)<<10) * interval.Seconds())
 		}
 	}
 	if i.query.running() {
@@ -115,7 +119,7 @@ func (i *instance) checkClocks(now time.Time) {
 			i.forget(p, now)
 			continue
 		}
-		if working = working || p.working; p.working && p.isClient() {
+		if working = working || p.working; p.working && p.client {
 			i.activeAt = now
 		}
 	}
@@ -143,14 +147,22 @@ func (i *instance) checkClocks(now time.Time) {
 // forget removes a process that has exited, and with the postmaster all others.
 func (i *instance) forget(p *process, now time.Time) {
 	delete(i.processes, p.pid)
+	i.proc.release(&p.files)
 	i.changed = true
 	if p == i.postmaster {
 		i.postmaster, i.header.Statistics, i.queryError = nil, nil, nil
-		i.processes = map[int]*process{}
+		i.forgetAll()
 	}
-	if p.isClient() {
+	if p.client {
 		i.activeAt = now
 	}
+}
+
+func (i *instance) forgetAll() {
+	for _, p := range i.processes {
+		i.proc.release(&p.files)
+	}
+	clear(i.processes)
 }
 
 // merge applies the result of a query.
@@ -174,12 +186,13 @@ func (i *instance) merge(r queryResult, now time.Time) {
 	}
 	for pid, name := range r.types {
 		if p := i.processes[pid]; p != nil && name != "" {
-			p.texts[colType], p.queried = name, true
+			p.texts[colType], p.queried, p.dirty = name, true, true
 		}
 	}
 	if r.statistics != nil {
 		i.header.Statistics, i.header.MaxConnections = &r.statistics.Statistics, r.statistics.MaxConnections
-		i.statisticsAt = now
+		i.totals.Commits, i.totals.Rollbacks = &r.statistics.TotalCommits, &r.statistics.TotalRollbacks
+		i.totals.WAL, i.statisticsAt = r.statistics.Position, now
 	}
 	if !r.sql {
 		return
@@ -196,7 +209,7 @@ func (i *instance) merge(r queryResult, now time.Time) {
 	for _, activity := range r.activity {
 		if p := i.processes[activity.pid]; p != nil {
 			p.setActivity(activity)
-			if p.isClient() && (p.published == nil || p.row != *p.published) {
+			if p.client && (p.published == nil || p.row != *p.published) {
 				i.activeAt = now
 			}
 		}
@@ -215,7 +228,8 @@ func (p *process) setActivity(r row) {
 	for _, column := range []int{colTransactionStart, colQueryStart, colLeader} {
 		p.numbers[column] = r.numbers[column]
 	}
-	p.queried = true
+	p.client = p.texts[colDatabase] != "" && p.texts[colUser] != "" && !isInternal(p.texts[colUser])
+	p.queried, p.dirty = true, true
 }
 
 // status returns the Status and Problem of the instance.
@@ -239,10 +253,11 @@ func (i *instance) publish(now time.Time) {
 	significant := i.latest == nil || i.isActive(now) || i.latest.Status != i.header.Status ||
 		i.latest.Problem != i.header.Problem
 	for _, p := range i.processes {
-		if p.published == nil || *p.published != p.row {
+		if p.published == nil || p.dirty && *p.published != p.row {
 			p.published, i.changed = new(p.row), true
 			significant = significant || p.working || p.settling
 		}
+		p.dirty = false
 	}
 	if i.latest != nil && !i.changed && i.latest.header == i.header {
 		return

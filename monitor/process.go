@@ -6,8 +6,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unsafe"
 
-	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
 
 	"github.com/pgctl/pgctl/node/api/pgview"
@@ -28,15 +28,19 @@ const ticksPerSecond = 100
 func cpuTime(pid int) (time.Duration, bool) {
 	const cpuClockSched = 2
 	var t unix.Timespec
-	err := unix.ClockGettime(int32(^pid<<3|cpuClockSched), &t)
-	return time.Duration(t.Nano()), err == nil
+	// The call cannot block, so the scheduler need not know of it.
+	_, _, errno := unix.RawSyscall(unix.SYS_CLOCK_GETTIME, uintptr(^pid<<3|cpuClockSched), uintptr(unsafe.Pointer(&t)), 0)
+	return time.Duration(t.Nano()), errno == 0
 }
 
 // process tracks one process between samples.
 type process struct {
-	row                           // current values
-	published *row                // copy of row in the latest snapshot; never modified
+	row            // current values
+	published *row // copy of row in the latest snapshot; never modified
+	dirty     bool // row may differ from published
+	files     procFiles
 	stale     bool                // the columns that come from SQL need a refresh
+	client    bool                // works for a database user
 	queried   bool                // SQL has been asked about it
 	working   bool                // in the last interval
 	settling  bool                // working in the interval before
@@ -51,17 +55,12 @@ func newProcess(pid int) *process {
 	return &process{row: newRow(pid), counters: [...]int64{missing, missing, missing, missing}}
 }
 
-// isClient reports whether the process works for a database user.
-func (p *process) isClient() bool {
-	return p.texts[colDatabase] != "" && p.texts[colUser] != "" && !isInternal(p.texts[colUser])
-}
-
 // checkClock updates the CPU time and reports whether the process still exists.
 func (p *process) checkClock() bool {
 	cpu, ok := cpuTime(p.pid)
 	p.cpu, p.cpuDelta, p.settling = cpu, cpu-p.cpu, p.working
 	switch {
-	case p.isClient():
+	case p.client:
 		p.working = p.cpuDelta != 0
 	case !p.queried:
 		p.working = false // may be one of pgctl's health checks
@@ -75,7 +74,7 @@ func (p *process) checkClock() bool {
 
 // sample updates the columns that come from /proc, after checkClock. It skips a sleeping process that was not working,
 // unless it has run and thorough is set. It returns false if the process has exited.
-func (p *process) sample(fs procfs.FS, interval time.Duration, thorough bool) bool {
+func (p *process) sample(proc *procReader, interval time.Duration, thorough bool) bool {
 	ran := p.cpu != p.cpuAtRead
 	read := p.working || p.texts[colOSState] != "S" || ran && (thorough || p.texts[colType] == "")
 	if p.texts[colType] != pgview.TypePostmaster {
@@ -83,11 +82,11 @@ func (p *process) sample(fs procfs.FS, interval time.Duration, thorough bool) bo
 		p.stale = p.stale || read && ran || p.texts[colWaitType] == "Lock" || p.cpuDelta != 0 && !p.isWaitingForWork()
 	}
 	if read {
-		return p.read(fs, interval)
+		return p.read(proc, interval)
 	}
 	for column, counter := range p.counters {
-		if counter != missing {
-			p.numbers[column] = 0
+		if counter != missing && p.numbers[column] != 0 {
+			p.numbers[column], p.dirty = 0, true
 		}
 	}
 	return true
@@ -99,29 +98,21 @@ func (p *process) isWaitingForWork() bool {
 	return wait == "Activity" || wait == "Client" || wait == "Extension" || p.texts[colType] == "logger"
 }
 
-func (p *process) read(fs procfs.FS, interval time.Duration) bool {
-	counters := [...]int64{missing, missing, missing, missing}
-	p.numbers[colMemory], p.texts[colOSState] = missing, ""
-	// Unlike /proc/PID/io, the file of the thread does not include the I/O of children that have exited.
-	if thread, err := fs.Thread(p.pid, p.pid); err == nil {
-		if stat, err := thread.Stat(); err == nil {
-			if started := p.numbers[colStarted]; started != missing && started != int64(stat.Starttime) {
-				return false // the PID was reused
-			}
-			if stat.State == "Z" {
-				return false
-			}
-			p.numbers[colStarted], p.texts[colOSState] = int64(stat.Starttime), strings.Clone(stat.State)
-			counters[colUserCPU] = int64(stat.UTime) * 100 / ticksPerSecond
-			counters[colSystemCPU] = int64(stat.STime) * 100 / ticksPerSecond
+func (p *process) read(proc *procReader, interval time.Duration) bool {
+	counters, keep := [...]int64{missing, missing, missing, missing}, p.client
+	p.texts[colOSState], p.dirty = "", true
+	if stat, ok := parseStat(proc.read(p.pid, &p.files, statFile, keep)); ok {
+		if started := p.numbers[colStarted]; stat.state == "Z" || started != missing && started != stat.started {
+			return false // it has exited, and the PID may have been reused
 		}
-		if io, err := thread.IO(); err == nil {
-			counters[colRead], counters[colWrite] = int64(io.ReadBytes>>10), int64(io.WriteBytes>>10)
-		}
-		if m, err := thread.Statm(); err == nil && m.Size > 0 { // an exiting process has no memory
-			p.numbers[colMemory] = max(int64(m.ResidentBytes())-int64(m.SHRBytes()), 0) >> 10
-		}
+		p.numbers[colStarted], p.texts[colOSState] = stat.started, stat.state
+		counters[colUserCPU], counters[colSystemCPU] = stat.user*100/ticksPerSecond, stat.system*100/ticksPerSecond
+	} else if _, exists := cpuTime(p.pid); !exists {
+		return false
 	}
+	io := proc.read(p.pid, &p.files, ioFile, keep)
+	counters[colRead], counters[colWrite] = parseIO(io, "\nread_bytes: "), parseIO(io, "\nwrite_bytes: ")
+	p.numbers[colMemory] = parseStatm(proc.read(p.pid, &p.files, statmFile, keep))
 	// If earlier samples skipped the process, the last interval gets the share that corresponds to its CPU time.
 	share := 1.0
 	if unread := p.cpu - p.cpuAtRead; unread > 0 {
@@ -134,8 +125,7 @@ func (p *process) read(fs procfs.FS, interval time.Duration) bool {
 		}
 	}
 	p.counters, p.cpuAtRead = counters, p.cpu
-	_, exists := cpuTime(p.pid)
-	return exists
+	return true
 }
 
 // processType returns the type in the title of a process, or "" for a backend that is still connecting. It is for

@@ -35,17 +35,40 @@ func (s *Sampler) Latest(name string) (pgview.Sample, error) {
 	return sample, nil
 }
 
-// Overview returns the most recent samples of all local instances, without their processes.
-func (s *Sampler) Overview() []pgview.Sample {
-	var samples []pgview.Sample
-	if m := s.latest.Load(); m != nil {
-		for _, i := range m.instances {
-			sample := i.sample(i.Target, m.time, m.host, false)
-			sample.HistoryProblem = m.historyProblem
-			samples = append(samples, sample)
-		}
+// Totals are the counters of an instance.
+type Totals struct {
+	// CPU, Read and Written cover the processes that the sampler has seen since it started.
+	CPU           time.Duration
+	Read, Written int64 // bytes
+	// These are PostgreSQL's own, and nil if unknown. WAL is the position that was written or replayed.
+	Commits, Rollbacks, WAL *int64
+}
+
+// An Overview is a sample with counters instead of processes.
+type Overview struct {
+	pgview.Sample
+	Totals
+	Team              string
+	OldestTransaction time.Duration // of a client; 0 if there is none
+}
+
+// Overviews returns the most recent state of all local instances.
+func (s *Sampler) Overviews() (all []Overview) {
+	m := s.latest.Load()
+	if m == nil {
+		return nil
 	}
-	return samples
+	for _, i := range m.instances {
+		o := Overview{Sample: i.sample(i.Target, m.time, m.host, false), Totals: i.totals, Team: i.Team}
+		o.HistoryProblem = m.historyProblem
+		for _, r := range i.rows {
+			if start := r.numbers[colTransactionStart]; start != missing && r.texts[colType] == pgview.TypeClient {
+				o.OldestTransaction = max(o.OldestTransaction, time.Duration(m.time-start*startUnit)*time.Millisecond)
+			}
+		}
+		all = append(all, o)
+	}
+	return all
 }
 
 func (s *Sampler) reader(stream string) history.Reader {

@@ -13,6 +13,9 @@ import (
 // missing is the value of a number that could not be measured. All measurements are non-negative.
 const missing = -1
 
+// startUnit is the precision of start times in milliseconds. Finer digits are noise that does not compress.
+const startUnit = 100
+
 // The numeric columns of a row. Their order is part of the history format, like that of the text columns.
 const (
 	colUserCPU          = iota // percent
@@ -20,8 +23,8 @@ const (
 	colRead                    // KiB/s
 	colWrite                   // KiB/s
 	colMemory                  // KiB
-	colTransactionStart        // Unix ms
-	colQueryStart              // Unix ms
+	colTransactionStart        // Unix time in units of startUnit
+	colQueryStart              // Unix time in units of startUnit
 	colStarted                 // clock ticks since boot
 	colLeader
 	numberColumns
@@ -69,7 +72,7 @@ func (r *row) process(at int64) pgview.Process {
 		if r.numbers[column] == missing {
 			return nil
 		}
-		return new(max(at-r.numbers[column], 0))
+		return new(max(at-r.numbers[column]*startUnit, 0))
 	}
 	n, t := &r.numbers, &r.texts
 	p := pgview.Process{

@@ -83,6 +83,7 @@ type instanceMoment struct {
 	Target
 	stream      string
 	significant uint64
+	totals      Totals
 	watchedAt   *atomic.Int64
 }
 
@@ -115,7 +116,7 @@ func (s *Sampler) Run(ctx context.Context) error {
 // loop is the state of one call of Run.
 type loop struct {
 	*Sampler
-	fs          procfs.FS
+	proc        *procReader
 	devices     blockdevice.FS
 	host        *hostSampler
 	fileSystems fileSystems
@@ -138,7 +139,8 @@ func (s *Sampler) newLoop() (*loop, error) {
 	}
 	devices, err := blockdevice.NewFS(s.procDir, s.procDir) // sysfs is not used and may be missing
 	return &loop{
-		Sampler: s, fs: fs, devices: devices, host: newHostSampler(fs, s.options.Host), fileSystems: fileSystems{},
+		Sampler: s, proc: newProcReader(s.procDir), devices: devices,
+		host: newHostSampler(fs, s.options.Host), fileSystems: fileSystems{},
 		recorder: &recorder{dir: s.options.HistoryDir, age: s.options.HistoryAge, size: s.options.HistorySize},
 	}, err
 }
@@ -153,7 +155,7 @@ func (l *loop) sample(ctx context.Context, now time.Time) {
 	m := &moment{instances: make(map[string]instanceMoment, len(l.instances))}
 	m.host.Usage = l.host.sample()
 	for _, i := range l.instances {
-		i.scan(ctx, l.fs, now, interval)
+		i.scan(ctx, now, interval)
 		for _, d := range i.header.Directories {
 			l.fileSystems.use(d)
 		}
@@ -175,7 +177,7 @@ func (l *loop) sample(ctx context.Context, now time.Time) {
 	m.time = now.UnixMilli()
 	for name, i := range l.instances {
 		i.publish(now)
-		m.instances[name] = instanceMoment{i.latest, i.Target, i.stream, i.significant, &i.watchedAt}
+		m.instances[name] = instanceMoment{i.latest, i.Target, i.stream, i.significant, i.totals, &i.watchedAt}
 	}
 	l.record(m, now)
 	l.latest.Store(m)
@@ -191,13 +193,13 @@ func (l *loop) updateTargets() {
 				delete(old, target.Name)
 				continue
 			}
-			l.instances[target.Name] = &instance{Target: target, stream: streamName(target), session: &session{
+			l.instances[target.Name] = &instance{Target: target, stream: streamName(target), proc: l.proc, session: &session{
 				locate:     func() (*control.Instance, error) { return l.options.Locate(target.Name) },
 				memberName: func(name string) string { return l.options.MemberName(target.Cluster, name) },
 			}}
 		}
 		for _, i := range old {
-			l.retired = append(l.retired, i)
+			l.retire(i)
 		}
 	}
 	retired := l.retired
@@ -209,6 +211,11 @@ func (l *loop) updateTargets() {
 			i.session.close()
 		}
 	}
+}
+
+func (l *loop) retire(i *instance) {
+	i.forgetAll()
+	l.retired = append(l.retired, i)
 }
 
 // measureSizes measures the directories of the instance that has waited longest, one instance at a time.
@@ -273,7 +280,7 @@ func (l *loop) stop() {
 	wait, cancel := context.WithTimeout(context.Background(), stopWait)
 	defer cancel()
 	for _, i := range l.instances {
-		l.retired = append(l.retired, i)
+		l.retire(i)
 	}
 	for _, i := range l.retired {
 		if _, _ = i.query.finish(wait.Done()); !i.query.running() {

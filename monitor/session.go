@@ -167,7 +167,7 @@ func queryActivity(ctx context.Context, conn *pgx.Conn, pids []int) ([]row, erro
 	}
 	columns = append(columns, &transactionStart, &queryStart, &r.numbers[colLeader])
 	_, err := pgx.ForEachRow(rows, columns, func() error {
-		r.numbers[colTransactionStart], r.numbers[colQueryStart] = unixMilli(transactionStart), unixMilli(queryStart)
+		r.numbers[colTransactionStart], r.numbers[colQueryStart] = startTime(transactionStart), startTime(queryStart)
 		r.texts[colQuery] = cleanQuery(r.texts[colQuery], maxQuerySize)
 		if isInternal(r.texts[colUser]) { // these queries may contain password hashes
 			r.texts[colQuery] = ""
@@ -178,9 +178,9 @@ func queryActivity(ctx context.Context, conn *pgx.Conn, pids []int) ([]row, erro
 	return all, err
 }
 
-func unixMilli(t *time.Time) int64 {
+func startTime(t *time.Time) int64 {
 	if t == nil {
 		return missing
 	}
-	return t.UnixMilli()
+	return t.UnixMilli() / startUnit
 }

@@ -18,6 +18,8 @@ contents:
   - {src: packaging/pgctl-guard.service, dst: /usr/lib/systemd/system/pgctl-guard.service}
   - {src: packaging/pgctl.toml, dst: /usr/share/doc/pgctl/examples/pgctl.toml}
   - {src: packaging/pgbouncer-leader, dst: /usr/share/doc/pgctl/examples/pgbouncer-leader}
+  - {src: packaging/prometheus-rules.yaml, dst: /usr/share/doc/pgctl/examples/prometheus-rules.yaml}
+  - {src: packaging/grafana-dashboard.json, dst: /usr/share/doc/pgctl/examples/grafana-dashboard.json}
   - {src: packaging/completions/pgctl.bash, dst: /usr/share/bash-completion/completions/pgctl}
   - {src: packaging/completions/pgctl.zsh, dst: /usr/share/zsh/vendor-completions/_pgctl}
   - {src: packaging/completions/pgctl.fish, dst: /usr/share/fish/vendor_completions.d/pgctl.fish}

@@ -14,7 +14,7 @@ func commands() []*cli.Command {
 		category("Create and change clusters",
 			applyCommand(), diffCommand(), deleteCommand(), undeleteCommand()),
 		category("Inspect clusters",
-			listCommand(), showCommand(), statusCommand(), eventsCommand(), historyCommand(), logsCommand(),
+			listCommand(), showCommand(), statusCommand(), eventsCommand(), historyCommand(), topCommand(), logsCommand(),
 			uiCommand()),
 		category("Connect to a cluster",
 			psqlCommand(), dsnCommand(), serviceFileCommand(), passwordCommand(), caCommand(), dnsCommand()),

@@ -25,6 +25,17 @@ func NetworkTool(name string) (string, error) {
 	return path, nil
 }
 
+// Prometheus returns the path of prometheus: from the cache of scripts/install-prometheus, or else from PATH.
+func Prometheus() (string, error) {
+	userCache, _ := os.UserCacheDir() // empty without a home directory
+	for _, dir := range []string{"/var/cache/pgctl-test", filepath.Join(userCache, "pgctl")} {
+		if path, err := exec.LookPath(filepath.Join(dir, "prometheus/usr/bin/prometheus")); err == nil {
+			return path, nil
+		}
+	}
+	return exec.LookPath("prometheus")
+}
+
 // UnboundConfig returns the configuration of a resolver on listen that asks servers for the names in zone, as in
 // docs/dns.md. All addresses have the form host:port.
 func UnboundConfig(listen, zone string, servers []string) string {

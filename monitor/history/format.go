@@ -123,7 +123,8 @@ func encodeSealed(records []Record) []byte {
 		heads, details, previous = appendHead(heads, r, previous), append(details, r.Detail...), r
 	}
 	// The encoder takes megabytes and is rarely needed, so it is not kept. Only invalid options make it fail.
-	encoder, _ := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(1<<20))
+	encoder, _ := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(1<<20),
+		zstd.WithEncoderLevel(zstd.SpeedBetterCompression))
 	b := encoder.EncodeAll(heads, []byte(magic+"\x00\x00\x00\x00"))
 	binary.LittleEndian.PutUint32(b[4:], uint32(len(b)-8))
 	return encoder.EncodeAll(details, b)

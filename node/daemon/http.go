@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/net/netutil"
 
+	"github.com/pgctl/pgctl/monitor/metrics"
 	"github.com/pgctl/pgctl/node/api/server"
 	"github.com/pgctl/pgctl/node/backend"
 	"github.com/pgctl/pgctl/node/features"
@@ -42,12 +43,16 @@ func (d *daemon) httpServers() []*http.Server {
 		},
 	}
 	options := backend.Options(deps)
-	featureDeps := features.Deps{Host: d.config.Name, Store: d.store, Peers: d.peers, Logs: d.logs, Sampler: d.sampler}
+	featureDeps := features.Deps{
+		Host: d.config.Name, Store: d.store, Peers: d.peers, Logs: d.logs, Sampler: d.sampler, Metrics: d.metricSources(),
+	}
 	options.Routes = features.Routes(featureDeps)
 	mux := http.NewServeMux()
 	mux.Handle(peer.Path, peer.Handler(d.peerMethods(deps), d.verifier.HostOf))
 	mux.Handle(forward.Path, features.RelayHandler(featureDeps, d.verifier.HostOf))
-	mux.Handle("/", server.New(options))
+	apiHandler := server.New(options)
+	mux.Handle("/", apiHandler)
+	mux.Handle("/metrics", metrics.AtRoot(apiHandler))
 	ui.Mount(mux)
 
 	errorLog := slog.NewLogLogger(d.log.Handler(), slog.LevelDebug)

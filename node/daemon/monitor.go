@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/monitor"
+	"github.com/pgctl/pgctl/monitor/metrics"
 	"github.com/pgctl/pgctl/node/instance"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/control"
@@ -44,6 +45,13 @@ func (d *daemon) newSampler(deps instance.Deps) *monitor.Sampler {
 			return name
 		},
 	})
+}
+
+func (d *daemon) metricSources() metrics.Sources {
+	return metrics.Sources{
+		Host: d.config.Name, Version: d.version, IsServer: d.config.Cluster.Server, Store: d.store, Sampler: d.sampler,
+		Identity: d.identity, Jobs: d.node.Jobs, HeartbeatAges: d.node.Observer.HeartbeatAges,
+	}
 }
 
 func sampledInstances(state *raftstore.State, host string) (targets []monitor.Target) {

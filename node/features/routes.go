@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/pgctl/pgctl/monitor"
+	"github.com/pgctl/pgctl/monitor/metrics"
 	"github.com/pgctl/pgctl/node/api/server"
 	"github.com/pgctl/pgctl/node/discovery/dns"
 	"github.com/pgctl/pgctl/node/forward"
@@ -24,6 +25,7 @@ type Deps struct {
 	Logs  *logs.Reader
 
 	Sampler *monitor.Sampler
+	Metrics metrics.Sources
 }
 
 // Routes returns the routes of all features.
@@ -32,6 +34,7 @@ func Routes(deps Deps) []server.Route {
 		tokens.Routes(deps.Store),
 		dns.Routes(deps.Store),
 		logs.Routes(deps.Logs),
+		metrics.Routes(deps.Metrics),
 		deps.forwarder().Routes(instanceRoutes(deps)),
 	)
 }

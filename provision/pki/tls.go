@@ -25,6 +25,9 @@ type Identity struct {
 	roots   *x509.CertPool
 }
 
+// CACertificates returns the trusted root certificates. The caller must not modify them.
+func (id *Identity) CACertificates() []*x509.Certificate { return id.caCerts }
+
 // Leaf returns the certificate that is currently presented to peers.
 func (id *Identity) Leaf() *x509.Certificate { return id.current.Load().Leaf }
 

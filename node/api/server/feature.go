@@ -46,6 +46,21 @@ func ReadState(r *http.Request, store Store) (*raftstore.State, api.Meta, error)
 	return state, api.Meta{Index: state.Index(), AgeMs: age.Milliseconds()}, nil
 }
 
+// ClusterStatuses returns the health of the clusters that the caller may see. Only handlers of [Options.Routes] may
+// call it.
+func ClusterStatuses(r *http.Request) ([]api.ClusterStatus, error) {
+	s := r.Context().Value(serverKey{}).(*server)
+	state, err := s.visibleState(r.Context(), false)
+	if err != nil {
+		return nil, err
+	}
+	var all []api.ClusterStatus
+	for c := range state.Clusters() {
+		all = append(all, s.clusterStatus(state, c))
+	}
+	return all, nil
+}
+
 // serverKey is the context key under which ReadState finds the server.
 type serverKey struct{}
 

@@ -962,6 +962,21 @@ paths:
         '429': {$ref: '#/components/responses/TooMany'}
         '500': {$ref: '#/components/responses/Internal'}
         '503': {$ref: '#/components/responses/Unavailable'}
+  /metrics:
+    get:
+      operationId: getMetrics
+      summary: Get the Prometheus metrics of this daemon and its instances
+      description: Also served as /metrics, without the version prefix.
+      responses:
+        '200':
+          description: OK
+          content:
+            text/plain: {schema: {type: string}}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '429': {$ref: '#/components/responses/TooMany'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
   /snapshot:
     get:
       operationId: saveSnapshot

@@ -1,0 +1,74 @@
+package metrics
+
+import (
+	"github.com/pgctl/pgctl/monitor"
+	"github.com/pgctl/pgctl/node/api/pgview"
+)
+
+// addInstances adds the local instances of team, or all if team is empty.
+func (s Sources) addInstances(b *batch, team string) {
+	for n, o := range s.Sampler.Overviews() {
+		if n == 0 {
+			b.gauge("history_saving", "Whether pgview saves its samples.", flag(o.HistoryProblem == ""), nil)
+		}
+		if team != "" && o.Team != team {
+			continue
+		}
+		// Prometheus uses the label "instance" for the scrape target.
+		l := labels{"cluster": o.Cluster, "pg_instance": o.Instance, "team": o.Team}
+		b.gauge("instance_up", "Whether PostgreSQL answers queries.", flag(o.Status == pgview.StatusRunning), l)
+		addResources(b, o, l)
+		if o.Connections != nil && o.Postgres != nil { // otherwise the values from SQL are outdated
+			addSessions(b, o, l)
+			addStatistics(b, o, l)
+		}
+	}
+}
+
+func addResources(b *batch, o monitor.Overview, l labels) {
+	b.counter("instance_cpu_seconds_total", "CPU time of the sampled processes.", o.CPU.Seconds(), l)
+	b.counter("instance_read_bytes_total", "Storage reads of the sampled processes.", float64(o.Read), l)
+	b.counter("instance_written_bytes_total", "Storage writes of the sampled processes.", float64(o.Written), l)
+	for _, p := range o.Partitions {
+		l := l.with("partition", p.Type)
+		b.optional("instance_directory_size_bytes", "Size of the data or WAL directory.", p.Size, l)
+		b.optional("instance_filesystem_size_bytes", "Size of the directory's file system.", p.Total, l)
+		b.optional("instance_filesystem_free_bytes", "Space available to PostgreSQL.", p.Free, l)
+	}
+}
+
+func addSessions(b *batch, o monitor.Overview, l labels) {
+	c := o.Connections
+	for state, n := range map[string]int{
+		"active": c.Active - c.IdleInTransaction, "idle_in_transaction": c.IdleInTransaction, "idle": c.Total - c.Active,
+	} {
+		b.gauge("instance_connections", "Client backends.", float64(n), l.with("state", state))
+	}
+	b.gauge("instance_max_connections", "The parameter max_connections.", float64(c.Max), l)
+	b.gauge("instance_blocked_sessions", "Client backends that wait for a lock.", float64(c.Blocked), l)
+	b.gauge("instance_oldest_transaction_seconds", "Age of the oldest client transaction.",
+		o.OldestTransaction.Seconds(), l)
+}
+
+func addStatistics(b *batch, o monitor.Overview, l labels) {
+	p := o.Postgres
+	b.gauge("instance_info", "Always 1.", 1, l.with("role", p.Role).with("version", p.Version))
+	b.gauge("instance_start_timestamp_seconds", "Start of the postmaster.", float64(p.StartTime.Unix()), l)
+	for result, n := range map[string]*int64{"commit": o.Commits, "rollback": o.Rollbacks} {
+		b.optional("instance_transactions_total", "Transactions in all databases.", n, l.with("result", result))
+	}
+	b.optional("instance_wal_bytes_total", "WAL position: written on a primary, replayed on a standby.", o.WAL, l)
+	b.optional("instance_replay_lag_bytes", "WAL that a standby has received but not replayed.", p.ReplayLagBytes, l)
+	b.gauge("instance_xids_left", "Transaction IDs until wraparound.", float64(p.XIDsLeft), l)
+	b.gauge("instance_multixacts_left", "Multixact IDs until wraparound.", float64(p.MultiXactsLeft), l)
+	b.gauge("instance_vacuums", "Running vacuums.", float64(len(p.Vacuums)), l)
+	for _, standby := range p.Replication {
+		b.optional("instance_replication_lag_bytes", "WAL that a connected standby has not replayed.", standby.LagBytes,
+			l.with("standby", standby.Name))
+	}
+	for _, slot := range p.Slots {
+		l := l.with("slot", slot.Name)
+		b.gauge("instance_slot_active", "Whether a replication slot is in use.", flag(slot.Active), l)
+		b.optional("instance_slot_retained_bytes", "WAL that a replication slot retains.", slot.RetainedBytes, l)
+	}
+}

@@ -1,0 +1,132 @@
+// Package metrics serves Prometheus metrics. Every daemon reports on itself and its instances, and the Raft leader
+// also on all clusters and hosts. A scrape reads only memory; it never waits for PostgreSQL or another daemon.
+//
+// A value that is unknown has no series. The alert rules and the dashboard in packaging/ depend on the names.
+package metrics
+
+import (
+	"crypto/x509"
+	"encoding/pem"
+	"net/http"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	"github.com/pgctl/pgctl/internal/jobqueue"
+	"github.com/pgctl/pgctl/monitor"
+	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/pki"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+// Sources are the components of a daemon that have metrics.
+type Sources struct {
+	Host, Version string
+	IsServer      bool
+	Store         *raftstore.Store // if nil, only the Go runtime and the process are reported
+	Sampler       *monitor.Sampler
+	Identity      *pki.Identity
+	Jobs          *jobqueue.Queue
+	HeartbeatAges func() map[string]time.Duration // by host
+}
+
+// Routes returns the route GET /metrics. A caller that is restricted to a team sees only its clusters.
+func Routes(s Sources) []server.Route {
+	return []server.Route{{Method: "GET", Path: "/metrics", Role: model.Viewer, Handler: s.serve}}
+}
+
+// AtRoot serves the route at Prometheus's default path, /metrics, by passing the request on to the API.
+func AtRoot(apiHandler http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		r = r.Clone(r.Context())
+		r.URL.Path = api.Prefix + "/metrics"
+		apiHandler.ServeHTTP(w, r)
+	})
+}
+
+func (s Sources) serve(w http.ResponseWriter, r *http.Request) error {
+	b := &batch{}
+	if s.Store != nil {
+		s.addDaemon(b)
+		s.addInstances(b, server.CallerFrom(r.Context()).Team)
+	}
+	if s.Store != nil && s.Store.IsLeader() {
+		statuses, err := server.ClusterStatuses(r)
+		if err != nil {
+			return err
+		}
+		s.addInstallation(b, statuses)
+	}
+	registry := prometheus.NewRegistry()
+	registry.MustRegister(b, collectors.NewGoCollector(),
+		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	// One bad series, such as two standbys with the same name, must not hide the others.
+	promhttp.HandlerFor(registry, promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError}).ServeHTTP(w, r)
+	return nil
+}
+
+func (s Sources) addDaemon(b *batch) {
+	state := s.Store.State()
+	b.gauge("build_info", "Always 1.", 1, labels{"host": s.Host, "version": s.Version})
+	b.gauge("raft_applied_index", "Index of the local copy of the state.", float64(state.Index()), nil)
+	b.gauge("raft_state_age_seconds", "Time since the local state was known to be current.", s.Store.Age().Seconds(), nil)
+	b.gauge("raft_is_leader", "Whether this daemon is the Raft leader.", flag(s.Store.IsLeader()), nil)
+	if leader, _ := s.Store.Leader(); s.IsServer {
+		b.gauge("raft_has_leader", "Whether this Raft server knows a leader.", flag(leader != ""), nil)
+	}
+	running, queued := s.Jobs.Counts()
+	for name, n := range map[string]int{"running": running, "queued": queued} {
+		b.gauge("jobs", "Runs of initdb, base backups and rewinds on this host.", float64(n), labels{"state": name})
+	}
+
+	certificates := map[string]*x509.Certificate{"host": s.Identity.Leaf()}
+	for _, root := range s.Identity.CACertificates() {
+		if other := certificates["root_ca"]; other == nil || root.NotAfter.After(other.NotAfter) {
+			certificates["root_ca"] = root
+		}
+	}
+	ca, _ := state.CA() // only servers have it
+	if block, _ := pem.Decode(ca.Certificate); block != nil {
+		if intermediate, err := x509.ParseCertificate(block.Bytes); err == nil {
+			certificates["intermediate_ca"] = intermediate
+		}
+	}
+	for name, c := range certificates {
+		b.gauge("certificate_expiry_timestamp_seconds", "End of a certificate's validity.", float64(c.NotAfter.Unix()),
+			labels{"certificate": name})
+	}
+}
+
+func (s Sources) addInstallation(b *batch, statuses []api.ClusterStatus) {
+	state := s.Store.State()
+	for host, age := range s.HeartbeatAges() {
+		b.gauge("host_heartbeat_age_seconds", "Time since a host's last heartbeat.", age.Seconds(), labels{"host": host})
+	}
+	for _, status := range statuses {
+		cluster, _ := state.Cluster(status.Name)
+		l := labels{"cluster": status.Name, "team": cluster.Team}
+		for _, level := range []api.Level{api.LevelHealthy, api.LevelDegraded, api.LevelDown, api.LevelStopped} {
+			b.gauge("cluster_health", "1 for the health that pgctl status reports, 0 for the others.",
+				flag(status.Health == level), l.with("health", string(level)))
+		}
+		leadership, _ := state.Leadership(status.Name)
+		var last model.TimelineRecord
+		promotions := 0
+		for _, record := range leadership.History {
+			if record.Parent != 0 && record.State == model.TimelineSteady {
+				last, promotions = record, promotions+1
+			}
+		}
+		b.counter("cluster_promotions_total", "Completed failovers and switchovers.", float64(promotions), l)
+		if promotions > 0 {
+			b.gauge("cluster_last_promotion_timestamp_seconds", "Time of the last failover or switchover.",
+				float64(last.At.Unix()), l)
+			b.gauge("cluster_last_promotion_duration_seconds", "Duration of the last failover or switchover.",
+				last.Durations.Total().Seconds(), l)
+		}
+	}
+}

@@ -1,0 +1,261 @@
+package top
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/gdamore/tcell/v2"
+	"github.com/rivo/tview"
+
+	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/node/api/pgview"
+	"github.com/pgctl/pgctl/node/model"
+)
+
+const (
+	refreshInterval = time.Second
+	requestTimeout  = 15 * time.Second
+	keys            = "q quit  space pause  ←→ second  [] minute  l live  tab instance  s sort  a all  / search  " +
+		"enter details  m more  c cancel  k terminate"
+)
+
+// screen is the interactive display. Its fields belong to tview's event loop.
+type screen struct {
+	ctx    context.Context
+	client *client.Client
+	wg     sync.WaitGroup
+
+	app    *tview.Application
+	tty    tcell.Screen
+	pages  *tview.Pages
+	layout *tview.Flex
+	header *tview.TextView
+	table  *tview.Table
+	footer *tview.TextView
+
+	target  Target // At is empty while live
+	view    View
+	sample  pgview.Sample
+	entries []entry
+	loading context.CancelFunc // of the request in flight, if any
+	failure string             // of the last request
+	notice  string             // result of the last action
+}
+
+// Run takes over the terminal and displays target until the user quits or ctx is canceled.
+func Run(ctx context.Context, c *client.Client, target Target, view View) error {
+	first, err := c.Sample(ctx, target.Instance, target.At)
+	if err != nil {
+		return err
+	}
+	tty, err := tcell.NewScreen()
+	if err == nil {
+		err = tty.Init()
+	}
+	if err != nil {
+		return model.Errorf(model.CodeInvalid, "cannot use the terminal: %v", err).WithHint("use --once")
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	s := &screen{ctx: ctx, client: c, tty: tty, target: target, view: view}
+	defer s.wg.Wait()
+	defer cancel()
+	s.build()
+	s.show(first, nil)
+	s.wg.Go(func() {
+		ticker := time.NewTicker(refreshInterval)
+		defer ticker.Stop()
+		for {
+			select {
+			case <-ctx.Done():
+				_ = tty.PostEvent(tcell.NewEventKey(tcell.KeyCtrlC, 0, tcell.ModNone)) // fails if it has ended already
+				return
+			case <-ticker.C:
+				s.post(s.refresh)
+			}
+		}
+	})
+	return s.app.Run()
+}
+
+// initialized keeps tview from initializing a screen a second time; it would ignore the error.
+type initialized struct{ tcell.Screen }
+
+func (initialized) Init() error { return nil }
+
+func (s *screen) build() {
+	tview.Styles.PrimitiveBackgroundColor, tview.Styles.PrimaryTextColor = tcell.ColorDefault, tcell.ColorDefault
+	s.header = tview.NewTextView().SetDynamicColors(true).SetWrap(false)
+	s.footer = tview.NewTextView().SetWordWrap(true)
+	s.table = tview.NewTable().SetSelectable(true, false).SetFixed(1, 1).
+		SetSelectedStyle(tcell.StyleDefault.Reverse(true))
+	s.table.SetInputCapture(s.handleKey)
+	s.layout = tview.NewFlex().SetDirection(tview.FlexRow).
+		AddItem(s.header, 0, 0, false).AddItem(s.table, 0, 1, true).AddItem(s.footer, 2, 0, false)
+	s.pages = tview.NewPages().AddPage("main", s.layout, true, true)
+	s.app = tview.NewApplication().SetScreen(initialized{s.tty}).SetRoot(s.pages, true)
+}
+
+// post runs f in the event loop and redraws. QueueUpdate never returns once the loop has ended, so post does not wait
+// for it beyond the end of the display.
+func (s *screen) post(f func()) {
+	done := make(chan struct{})
+	go func() {
+		s.app.QueueUpdateDraw(f)
+		close(done)
+	}()
+	select {
+	case <-done:
+	case <-s.ctx.Done():
+	}
+}
+
+func (s *screen) refresh() {
+	if s.target.At == "" && s.loading == nil {
+		s.load()
+	}
+}
+
+// load requests the sample of the current target, replacing any request in flight.
+func (s *screen) load() {
+	s.abortLoad()
+	ctx, cancel := context.WithTimeout(s.ctx, requestTimeout)
+	s.loading = cancel
+	target := s.target
+	s.wg.Go(func() {
+		sample, err := s.client.Sample(ctx, target.Instance, target.At)
+		s.post(func() {
+			if ctx.Err() != context.Canceled {
+				s.abortLoad()
+				s.show(sample, err)
+			}
+		})
+	})
+}
+
+func (s *screen) abortLoad() {
+	if s.loading != nil {
+		s.loading()
+		s.loading = nil
+	}
+}
+
+// show displays the result of a request. After a failure the last sample stays, with the error above it.
+func (s *screen) show(sample pgview.Sample, err error) {
+	if s.failure = ""; err != nil {
+		s.failure = "! " + printable(err.Error()) + "\n"
+	} else {
+		s.sample = sample
+		if _, err := time.Parse(time.RFC3339, s.target.At); err != nil && s.target.At != "" {
+			s.target.At = sample.Time.Format(time.RFC3339Nano) // a duration would keep moving
+		}
+	}
+	s.render()
+}
+
+func (s *screen) render() {
+	mode := "live"
+	if s.target.At != "" {
+		mode = "paused"
+	}
+	if mode += ", by " + s.view.Sort; s.view.Search != "" {
+		mode += ", matching " + printable(s.view.Search)
+	}
+	text := fmt.Sprintf("[::b]%s[::-] (%s)\n[red]%s[-]%s", tview.Escape(title(s.sample)), tview.Escape(mode),
+		tview.Escape(s.failure+problems(s.sample)), tview.Escape(summary(s.sample)))
+	s.header.SetText(text)
+	s.layout.ResizeItem(s.header, strings.Count(text, "\n")+1, 0)
+	if s.footer.SetText(keys); s.notice != "" {
+		s.footer.SetText(s.notice)
+	}
+
+	selected, _ := s.selected()
+	s.entries = s.view.entries(s.sample.Processes)
+	s.table.Clear()
+	for column, name := range processColumns {
+		s.table.SetCell(0, column, tview.NewTableCell(name).SetSelectable(false).SetAttributes(tcell.AttrBold))
+	}
+	for n, e := range s.entries {
+		color := tcell.ColorDefault
+		if len(e.BlockedBy) > 0 {
+			color = tcell.ColorRed
+		} else if e.blocks {
+			color = tcell.ColorOlive
+		}
+		for column, cell := range e.cells() {
+			s.table.SetCell(n+1, column, tview.NewTableCell(tview.Escape(cell)).SetTextColor(color))
+		}
+		if e.PID == selected.PID { // the selection follows its process
+			s.table.Select(n+1, 0)
+		}
+	}
+}
+
+func (s *screen) selected() (entry, bool) {
+	if row, _ := s.table.GetSelection(); row >= 1 && row <= len(s.entries) {
+		return s.entries[row-1], true
+	}
+	return entry{}, false
+}
+
+// next returns the element that follows current, or the first.
+func next(list []string, current string) string {
+	return list[(slices.Index(list, current)+1)%len(list)]
+}
+
+func (s *screen) handleKey(event *tcell.EventKey) *tcell.EventKey {
+	key := event.Name()
+	if event.Key() == tcell.KeyRune {
+		key = string(event.Rune())
+	}
+	s.notice = ""
+	switch key {
+	case "q":
+		s.app.Stop()
+	case "Left", "Right", "[", "]":
+		s.travel(map[string]time.Duration{"Left": -time.Second, "Right": time.Second, "[": -time.Minute, "]": time.Minute}[key])
+	case " ", "l":
+		if s.abortLoad(); s.target.At == "" && key == " " {
+			s.target.At = s.sample.Time.Format(time.RFC3339Nano)
+		} else {
+			s.target.At = ""
+			s.load()
+		}
+	case "Tab":
+		s.target.Instance = next(s.target.Instances, s.target.Instance)
+		s.load()
+	case "s":
+		s.view.Sort = next(Orders(), s.view.Sort)
+	case "a":
+		s.view.All = !s.view.All
+	case "/":
+		s.search()
+	case "m":
+		s.popUp(strings.TrimPrefix(statistics(s.sample.Postgres), "\n"))
+	case "Enter":
+		if e, ok := s.selected(); ok {
+			s.popUp(details(e))
+		}
+	case "c":
+		s.confirm("cancel", "Cancel the query of")
+	case "k":
+		s.confirm("terminate", "Terminate")
+	default:
+		return event
+	}
+	s.render()
+	return nil
+}
+
+// travel moves through the history. Samples are not exactly a second apart, so it aims between two of them.
+func (s *screen) travel(by time.Duration) {
+	at, err := time.Parse(time.RFC3339, s.target.At)
+	if err != nil || at.Equal(s.sample.Time) {
+		at = s.sample.Time.Add(refreshInterval / 2)
+	}
+	s.target.At = at.Add(by).Format(time.RFC3339Nano)
+	s.load()
+}

@@ -1,0 +1,95 @@
+package top
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/node/model"
+)
+
+// A Target is what to display.
+type Target struct {
+	Instance  string
+	Instances []string // all of the cluster
+	At        string   // as for client.Client.Sample
+}
+
+// Resolve finds the instance with the given name, or the primary of the cluster with that name. at is empty, a
+// duration before now, an RFC 3339 time or a local time. If it is set, the primary is the one of that time.
+func Resolve(ctx context.Context, c *client.Client, name, at string) (Target, error) {
+	when, at, err := parseAt(at, time.Now())
+	if err != nil {
+		return Target{}, err
+	}
+	target := Target{At: at}
+	cluster, err := c.Cluster(ctx, name, client.ReadOptions{})
+	if dash := strings.LastIndexByte(name, '-'); model.CodeOf(err) == model.CodeNotFound && dash > 0 {
+		if parent, parentErr := c.Cluster(ctx, name[:dash], client.ReadOptions{}); parentErr == nil {
+			cluster, target.Instance, err = parent, name, nil
+		}
+	}
+	if err != nil {
+		return Target{}, err
+	}
+	primary := primaryAt(cluster.Leadership, when)
+	for _, i := range cluster.Instances {
+		target.Instances = append(target.Instances, i.Name)
+		if target.Instance == "" && i.Incarnation == primary {
+			target.Instance = i.Name
+		}
+	}
+	if !slices.Contains(target.Instances, target.Instance) {
+		e := model.Errorf(model.CodeNotFound, "there is no cluster or instance %q", name)
+		if target.Instance == "" {
+			e = model.Errorf(model.CodeNotFound, "cannot tell which instance of %s is or was the primary", name)
+		}
+		return Target{}, e.WithHint("name one of its instances: %s", strings.Join(target.Instances, ", "))
+	}
+	return target, nil
+}
+
+// primaryAt returns the last incarnation that was promoted before t. The zero time means now.
+func primaryAt(l *model.Leadership, t time.Time) (primary model.Incarnation) {
+	if l == nil {
+		return ""
+	}
+	for _, record := range l.History {
+		if record.State == model.TimelineSteady && (primary == "" || t.IsZero() || !record.At.After(t)) {
+			primary = record.Primary
+		}
+	}
+	if primary == "" || t.IsZero() && l.Primary != "" {
+		return l.Primary
+	}
+	return primary
+}
+
+// parseAt returns the time that text means and its form for the API. A duration is passed on as it is, so that the
+// clock of the workstation does not matter. A time of day means its last occurrence.
+func parseAt(text string, now time.Time) (time.Time, string, error) {
+	if text == "" {
+		return time.Time{}, "", nil
+	}
+	if ago, err := api.ParseDuration(strings.TrimPrefix(text, "-"), "at"); err == nil {
+		return now.Add(-ago), text, nil
+	}
+	for _, layout := range []string{time.RFC3339, time.DateTime, "2006-01-02 15:04", time.TimeOnly, "15:04"} {
+		t, err := time.ParseInLocation(layout, text, now.Location())
+		if err != nil {
+			continue
+		}
+		if t.Year() == 0 {
+			t = time.Date(now.Year(), now.Month(), now.Day(), t.Hour(), t.Minute(), t.Second(), t.Nanosecond(), now.Location())
+			if t.After(now) {
+				t = t.AddDate(0, 0, -1)
+			}
+		}
+		return t, t.UTC().Format(time.RFC3339Nano), nil
+	}
+	return now, "", model.Invalid("at", "%q is neither a time nor a duration", text).
+		WithHint(`such as 90s for that long ago, 14:05:30, "2026-03-01 14:05" or 2026-03-01T14:05:00Z`)
+}

@@ -1,0 +1,127 @@
+# Alert rules for the metrics of pgctl. They expect the scrape job to be named pgctl; see docs/monitoring.md.
+# Only the Raft leader reports on whole clusters, so those rules drop the label of the scrape target.
+groups:
+  - name: pgctl-clusters
+    rules:
+      - alert: PgctlClusterDown
+        expr: max by (cluster, team) (pgctl_cluster_health{health="down"}) == 1
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "Cluster {{ $labels.cluster }} accepts no writes"
+          description: "Run: pgctl status {{ $labels.cluster }}"
+      - alert: PgctlClusterDegraded
+        expr: max by (cluster, team) (pgctl_cluster_health{health="degraded"}) == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Cluster {{ $labels.cluster }} is degraded"
+          description: "Run: pgctl status {{ $labels.cluster }}"
+      - alert: PgctlPrimaryChanged
+        expr: time() - max by (cluster, team) (pgctl_cluster_last_promotion_timestamp_seconds) < 600
+        labels: {severity: info}
+        annotations:
+          summary: "Cluster {{ $labels.cluster }} had a failover or switchover"
+          description: "Run: pgctl history {{ $labels.cluster }}"
+
+  - name: pgctl-instances
+    rules:
+      - alert: PgctlConnectionsNearLimit
+        expr: sum without (state) (pgctl_instance_connections) / pgctl_instance_max_connections > 0.85
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.pg_instance }} uses {{ $value | humanizePercentage }} of max_connections"
+          description: "Run: pgctl top {{ $labels.pg_instance }} --all"
+      - alert: PgctlSessionsBlocked
+        expr: pgctl_instance_blocked_sessions > 0 and pgctl_instance_oldest_transaction_seconds > 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} sessions of {{ $labels.pg_instance }} wait for locks"
+          description: "Run: pgctl top {{ $labels.pg_instance }}"
+      - alert: PgctlLongTransaction
+        expr: pgctl_instance_oldest_transaction_seconds > 3 * 3600
+        labels: {severity: warning}
+        annotations:
+          summary: "A transaction on {{ $labels.pg_instance }} has held back VACUUM for {{ $value | humanizeDuration }}"
+          description: "Run: pgctl top {{ $labels.pg_instance }}"
+      - alert: PgctlReplicationLag
+        expr: pgctl_instance_replication_lag_bytes > 1024 ^ 3
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.standby }} is {{ $value | humanize1024 }}B behind {{ $labels.pg_instance }}"
+          description: "Run: pgctl show {{ $labels.cluster }}"
+      - alert: PgctlInactiveSlot
+        expr: pgctl_instance_slot_retained_bytes > 1024 ^ 3 and pgctl_instance_slot_active == 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "Slot {{ $labels.slot }} of {{ $labels.pg_instance }} retains {{ $value | humanize1024 }}B of WAL"
+          description: Restart its consumer, or drop the slot.
+      - alert: PgctlWraparoundNear
+        expr: pgctl_instance_xids_left < 5e8 or pgctl_instance_multixacts_left < 5e8
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.pg_instance }} has {{ $value | humanize }} IDs left until wraparound"
+          description: End old transactions, drop stale slots and run VACUUM.
+      - alert: PgctlDiskAlmostFull
+        expr: pgctl_instance_filesystem_free_bytes / pgctl_instance_filesystem_size_bytes < 0.1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.partition }} disk of {{ $labels.pg_instance }} has {{ $value | humanizePercentage }} free"
+          description: "Run: pgctl top {{ $labels.pg_instance }}"
+      - alert: PgctlDiskFillingUp
+        expr: predict_linear(pgctl_instance_filesystem_free_bytes[30m], 3 * 3600) < 0
+        for: 15m
+        labels: {severity: critical}
+        annotations:
+          summary: "The {{ $labels.partition }} disk of {{ $labels.pg_instance }} will be full within three hours"
+          description: "Run: pgctl top {{ $labels.pg_instance }} --sort write"
+
+  - name: pgctl-daemons
+    rules:
+      - alert: PgctlDaemonDown
+        expr: up{job="pgctl"} == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "The daemon at {{ $labels.instance }} cannot be scraped"
+          description: "Run: pgctl hosts"
+      - alert: PgctlNoRaftLeader
+        expr: max(pgctl_raft_is_leader) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: There is no Raft leader, so no cluster can fail over
+          description: "Run: pgctl servers"
+      - alert: PgctlStateStale
+        expr: pgctl_raft_state_age_seconds > 60
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "The daemon at {{ $labels.instance }} has lost contact with the Raft leader"
+          description: "Run: pgctl hosts"
+      - alert: PgctlJobsQueued
+        expr: pgctl_jobs{state="queued"} > 0
+        for: 2h
+        labels: {severity: warning}
+        annotations:
+          summary: "Base backups or rewinds have been queued on {{ $labels.instance }} for two hours"
+          description: "Run: pgctl status"
+      - alert: PgctlCertificateExpiring
+        expr: pgctl_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.certificate }} certificate of {{ $labels.instance }} expires within two weeks"
+          description: "Run: pgctl events"
+      - alert: PgctlHistoryNotSaved
+        expr: pgctl_history_saving == 0
+        for: 15m
+        labels: {severity: info}
+        annotations:
+          summary: "The daemon at {{ $labels.instance }} keeps no pgview history"
+          description: pgctl top shows the reason.
