@@ -142,14 +142,7 @@ func (c *controller) evaluate(ctx context.Context, state State, cluster model.Cl
 			"error", err, "view", string(data))
 		return
 	}
-	for _, incarnation := range decision.Probers {
-		if member := findMember(view.Members, incarnation); member != nil {
-			c.requestProbe(ctx, state, member)
-		}
-	}
-	for _, incarnation := range decision.Resume {
-		c.requestResume(ctx, state, findMember(view.Members, incarnation))
-	}
+	c.callStandbys(ctx, state, view, decision)
 	if decision.RecheckAfter > 0 {
 		c.nextRound = min(c.nextRound, decision.RecheckAfter)
 	}
@@ -178,6 +171,18 @@ func (c *controller) evaluate(ctx context.Context, state State, cluster model.Cl
 		}
 		return c.replaceIncarnations(ctx, cluster.Name, decision.Replace)
 	})
+}
+
+// callStandbys makes the requests of decision that go to hosts directly.
+func (c *controller) callStandbys(ctx context.Context, state State, view ha.View, decision ha.Decision) {
+	for _, incarnation := range decision.Probers {
+		if member := findMember(view.Members, incarnation); member != nil {
+			c.requestProbe(ctx, state, member)
+		}
+	}
+	for _, incarnation := range decision.Resume {
+		c.requestResume(ctx, state, findMember(view.Members, incarnation))
+	}
 }
 
 // requestProbe asks a standby to probe the primary. It calls the host directly, because waiting for the next
