@@ -166,6 +166,10 @@ func (m *manager) mainPID(ctx context.Context, name string) (int, error) {
 // SetLimits changes the resource limits of a running instance. It fails with model.CodeNotFound if the
 // instance is stopped or was started without a unit.
 func SetLimits(ctx context.Context, instance string, r model.Resources) error {
+	return setLimits(ctx, UnitName(instance), r)
+}
+
+func setLimits(ctx context.Context, unit string, r model.Resources) error {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	m, err := connect(ctx)
@@ -173,12 +177,12 @@ func SetLimits(ctx context.Context, instance string, r model.Resources) error {
 		return err
 	}
 	defer m.close()
-	err = m.call(ctx, "SetUnitProperties", UnitName(instance), true, limits(r)).Err
+	err = m.call(ctx, "SetUnitProperties", unit, true, limits(r)).Err
 	switch {
 	case isDBusError(err, "NoSuchUnit"):
-		return model.Errorf(model.CodeNotFound, "%s has no systemd unit", instance)
+		return model.Errorf(model.CodeNotFound, "there is no systemd unit %s", unit)
 	case err != nil:
-		return fmt.Errorf("set resource limits of %s: %w", UnitName(instance), err)
+		return fmt.Errorf("set resource limits of %s: %w", unit, err)
 	}
 	return nil
 }

@@ -33,7 +33,7 @@ type Command struct {
 	Args       []string            // without argv[0]
 	Env        []string            // name=value; the daemon's environment is not inherited
 	Dir        string              // working directory
-	Output     *os.File            // receives stdout and stderr
+	Output     *os.File            // receives stdout and stderr; nil means the journal
 	Credential *syscall.Credential // nil means root
 }
 
@@ -102,16 +102,17 @@ func commandProperties(p Command) []property {
 	for _, arg := range p.Args {
 		command = append(command, strings.ReplaceAll(arg, "$", "$$")) // prevent variable expansion
 	}
-	output := dbus.UnixFD(p.Output.Fd())
 	all := []property{
 		set("Slice", "system.slice"), // in the template's default slice, all instances would share one CPU weight
 		set("Type", "exec"),
 		set("ExecStart", []execCommand{{Path: p.Path, Args: command}}),
 		set("WorkingDirectory", p.Dir),
-		set("StandardOutputFileDescriptor", output),
-		set("StandardErrorFileDescriptor", output),
 		set("IgnoreOnIsolate", true), // the unit belongs to no target
 		set("CollectMode", "inactive-or-failed"),
+	}
+	if p.Output != nil {
+		output := dbus.UnixFD(p.Output.Fd())
+		all = append(all, set("StandardOutputFileDescriptor", output), set("StandardErrorFileDescriptor", output))
 	}
 	if p.Credential != nil {
 		var groups []string

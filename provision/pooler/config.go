@@ -1,0 +1,120 @@
+// Package pooler configures and controls PgBouncer 1.18 or later. Package node/poolers decides what it should do.
+package pooler
+
+import (
+	"fmt"
+	"net/netip"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/pgctl/pgctl/node/model"
+)
+
+// Files in a pooler's directory.
+const (
+	iniFile   = "pgbouncer.ini"
+	hbaFile   = "hba.conf"
+	usersFile = "users.txt"
+	certFile  = "server.pem"
+	keyFile   = "server.key"
+	caFile    = "ca.pem"
+	logFile   = "pgbouncer.log"
+)
+
+// adminUser is the daemon's name on the admin console. It is accepted only on the Unix socket.
+const adminUser = "pgctl"
+
+// Config is the configuration of one PgBouncer process.
+type Config struct {
+	Spec    model.Pooler
+	Version string // of PgBouncer
+	Listen  string // an IP address or "*"; a change requires a restart
+	// ServerHost and ServerPort locate the PostgreSQL instance to which all databases are routed.
+	ServerHost string
+	ServerPort int
+	// Sources are the addresses and CIDR blocks of the permitted clients, besides loopback. PostgreSQL sees only the
+	// pooler's address, so the pooler has to enforce them.
+	Sources []string
+}
+
+// ini renders pgbouncer.ini for a process that keeps its files in dir.
+//
+// server_login_retry is short because PgBouncer waits all of it after a failed connection, even if the host has
+// changed since. pgjdbc before 42.7 sends extra_float_digits at startup.
+func (c Config) ini(dir string, port int) string {
+	size := max(c.Spec.MaxDBConnections/max(c.Spec.Instances, 1), 1)
+	var b strings.Builder
+	fmt.Fprintf(&b, "; Written by pgctl; changes here are overwritten.\n[databases]\n* = host=%s port=%d\n\n[pgbouncer]\n",
+		c.ServerHost, c.ServerPort)
+	set := func(name string, value any) { fmt.Fprintf(&b, "%s = %v\n", name, value) }
+	set("listen_addr", c.Listen)
+	set("listen_port", port)
+	set("listen_backlog", 4096)
+	set("unix_socket_dir", dir)
+	set("unix_socket_mode", "0700")
+	set("admin_users", adminUser)
+	set("auth_type", "hba")
+	set("auth_hba_file", filepath.Join(dir, hbaFile))
+	set("auth_file", filepath.Join(dir, usersFile))
+	set("auth_user", c.Spec.User)
+	set("auth_query", fmt.Sprintf(`SELECT * FROM "%s".user_lookup($1)`, c.Spec.Schema))
+	set("client_tls_sslmode", "require")
+	set("client_tls_cert_file", filepath.Join(dir, certFile))
+	set("client_tls_key_file", filepath.Join(dir, keyFile))
+	set("client_tls_ca_file", filepath.Join(dir, caFile)) // otherwise each reload parses the system's roots
+	set("server_tls_sslmode", "verify-ca")
+	set("server_tls_ca_file", filepath.Join(dir, caFile))
+	set("pool_mode", c.Spec.Mode)
+	set("max_client_conn", 10000)
+	set("max_db_connections", size)
+	set("default_pool_size", size)
+	set("server_connect_timeout", 3)
+	set("server_login_retry", 0.2)
+	set("tcp_keepidle", 10)
+	set("tcp_keepintvl", 5)
+	set("tcp_keepcnt", 3)
+	set("ignore_startup_parameters", "extra_float_digits")
+	set("log_connections", 0)
+	set("log_disconnections", 0)
+	set("log_stats", 0)
+	var major, minor int
+	if _, err := fmt.Sscanf(c.Version, "%d.%d", &major, &minor); err == nil && (major > 1 || minor >= 21) {
+		set("max_prepared_statements", 200)
+	}
+	return b.String()
+}
+
+// hba renders auth_hba_file. It skips sources that are not IP addresses or CIDR blocks.
+func (c Config) hba() string {
+	networks := []string{"127.0.0.0/8", "::1/128"}
+	for _, source := range c.Sources {
+		if prefix, err := netip.ParsePrefix(source); err == nil {
+			networks = append(networks, prefix.Masked().String())
+		} else if addr, err := netip.ParseAddr(source); err == nil {
+			networks = append(networks, netip.PrefixFrom(addr, addr.BitLen()).String())
+		}
+	}
+	slices.Sort(networks)
+	text := "local pgbouncer " + adminUser + " trust\n"
+	for _, everywhere := range []string{"0.0.0.0/0", "::/0"} {
+		text += fmt.Sprintf("host all %s,\"%s\" %s reject\n", adminUser, c.Spec.User, everywhere)
+	}
+	for _, network := range slices.Compact(networks) {
+		text += "hostssl all all " + network + " scram-sha-256\n"
+	}
+	return text
+}
+
+// Secrets are the credentials of a PgBouncer process.
+type Secrets struct {
+	User, Password string // of the role that runs auth_query
+	Cert, Key, CA  []byte // PEM
+}
+
+// quote quotes a word for auth_file or the admin console.
+func quote(word string) string { return `"` + strings.ReplaceAll(word, `"`, `""`) + `"` }
+
+func (s Secrets) users() string {
+	return quote(adminUser) + ` ""` + "\n" + quote(s.User) + " " + quote(s.Password) + "\n"
+}

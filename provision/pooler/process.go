@@ -1,0 +1,243 @@
+package pooler
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"os/user"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"syscall"
+	"time"
+
+	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/process"
+	"github.com/pgctl/pgctl/provision/systemd"
+)
+
+const (
+	maxFileSize  = 1 << 20
+	startTimeout = 5 * time.Second
+	pollInterval = 10 * time.Millisecond
+)
+
+// DebianPath is where Debian installs PgBouncer. It is not in an ordinary user's PATH.
+const DebianPath = "/usr/sbin/pgbouncer"
+
+var versionPattern = regexp.MustCompile(`(?i)^PgBouncer (\d+\.\d+\.\d+)`)
+
+// Binary returns the path of PgBouncer, or "" if it is not installed.
+func Binary() string {
+	for _, name := range []string{"pgbouncer", DebianPath} {
+		if path, err := exec.LookPath(name); err == nil {
+			return path
+		}
+	}
+	return ""
+}
+
+// Version returns the installed version of PgBouncer, such as "1.18.0", or "" if there is none that runs.
+func Version(ctx context.Context) string {
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
+	defer cancel()
+	out, _ := exec.CommandContext(ctx, Binary(), "--version").Output() // a failure leaves nothing to match
+	if m := versionPattern.FindSubmatch(out); m != nil {
+		return string(m[1])
+	}
+	return ""
+}
+
+// Host holds what the PgBouncer processes of a host have in common.
+type Host struct {
+	// RunDir contains a directory per process, named after its port.
+	// It should be in memory, so that a full or stalled disk cannot keep a
+	// pooler from following a failover.
+	RunDir string
+	OSUser string // runs PgBouncer if the daemon is root
+	Units  bool   // run each process in a systemd unit
+}
+
+// Ports returns the ports of the processes that have a directory, whether or not they are running.
+func (h Host) Ports() []int {
+	entries, _ := os.ReadDir(h.RunDir) // an unreadable directory has no usable poolers
+	var ports []int
+	for _, e := range entries {
+		if port, err := strconv.Atoi(e.Name()); err == nil && e.IsDir() {
+			ports = append(ports, port)
+		}
+	}
+	return ports
+}
+
+// Process is the PgBouncer on one port. It outlives the daemon, and is found again by its Unix socket.
+//
+// The directory belongs to the unprivileged user. The daemon follows no link in it and trusts no content.
+type Process struct {
+	Host
+	Port int
+}
+
+func (p Process) dir() string { return filepath.Join(p.RunDir, strconv.Itoa(p.Port)) }
+
+// credential returns the user that runs PgBouncer, or nil for the daemon's own.
+func (h Host) credential() (*syscall.Credential, error) {
+	if os.Getuid() != 0 {
+		return nil, nil
+	}
+	u, err := user.Lookup(h.OSUser)
+	if err != nil {
+		return nil, fmt.Errorf("look up the OS user for PgBouncer: %w", err)
+	}
+	uid, uidErr := strconv.ParseUint(u.Uid, 10, 32)
+	gid, gidErr := strconv.ParseUint(u.Gid, 10, 32)
+	return &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}, errors.Join(uidErr, gidErr)
+}
+
+// WriteConfig writes the configuration files. They take effect with Start or Reload.
+func (p Process) WriteConfig(c Config) (changed bool, err error) {
+	return p.write(map[string][]byte{iniFile: []byte(c.ini(p.dir(), p.Port)), hbaFile: []byte(c.hba())})
+}
+
+// WriteSecrets writes the password and TLS files. They take effect with Start or Reload.
+func (p Process) WriteSecrets(s Secrets) (changed bool, err error) {
+	return p.write(map[string][]byte{usersFile: []byte(s.users()), certFile: s.Cert, keyFile: s.Key, caFile: s.CA})
+}
+
+// HasSecrets reports whether WriteSecrets has been called since the host booted.
+func (p Process) HasSecrets() bool {
+	return p.ReadFile(usersFile) != nil && p.ReadFile(certFile) != nil && p.ReadFile(keyFile) != nil &&
+		p.ReadFile(caFile) != nil
+}
+
+// WriteFile atomically replaces a file in the process's directory.
+func (p Process) WriteFile(name string, text []byte) error {
+	_, err := p.write(map[string][]byte{name: text})
+	return err
+}
+
+// ReadFile returns a file in the process's directory, or nil if it cannot be read.
+func (p Process) ReadFile(name string) []byte {
+	file, err := os.OpenFile(filepath.Join(p.dir(), name), os.O_RDONLY|syscall.O_NONBLOCK|syscall.O_NOFOLLOW, 0)
+	if err != nil {
+		return nil
+	}
+	defer file.Close()
+	if info, err := file.Stat(); err != nil || !info.Mode().IsRegular() {
+		return nil
+	}
+	text, err := io.ReadAll(io.LimitReader(file, maxFileSize))
+	if err != nil {
+		return nil
+	}
+	return text
+}
+
+func (p Process) write(files map[string][]byte) (changed bool, err error) {
+	for name, text := range files {
+		if bytes.Equal(p.ReadFile(name), text) {
+			continue
+		}
+		if err := p.replace(name, text); err != nil {
+			return changed, fmt.Errorf("write %s: %w", filepath.Join(p.dir(), name), err)
+		}
+		changed = true
+	}
+	return changed, nil
+}
+
+func (p Process) replace(name string, text []byte) error {
+	owner, err := p.credential()
+	if err != nil {
+		return err
+	}
+	err = errors.Join(os.MkdirAll(p.dir(), 0o700), os.Chmod(p.RunDir, 0o755))
+	if err == nil && owner != nil {
+		err = os.Lchown(p.dir(), int(owner.Uid), int(owner.Gid))
+	}
+	if err != nil {
+		return err
+	}
+	path := filepath.Join(p.dir(), name)
+	_ = os.Remove(path + ".new") // left by a daemon that was killed
+	file, err := os.OpenFile(path+".new", os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return err
+	}
+	if _, err = file.Write(text); err == nil && owner != nil {
+		err = file.Chown(int(owner.Uid), int(owner.Gid))
+	}
+	if err := errors.Join(err, file.Close()); err != nil {
+		return err
+	}
+	return os.Rename(path+".new", path)
+}
+
+// Start starts PgBouncer and waits until its admin console answers. name identifies its systemd unit.
+func (p Process) Start(ctx context.Context, name string, resources model.Resources) error {
+	binary := Binary()
+	if binary == "" {
+		return model.Errorf(model.CodeUnavailable, "PgBouncer is not installed").
+			WithHint("run pgctl up again, or install the package pgbouncer")
+	}
+	owner, err := p.credential()
+	if err != nil {
+		return err
+	}
+	args, logs := []string{filepath.Join(p.dir(), iniFile)}, filepath.Join(p.dir(), logFile)
+	var pid int
+	if p.Units {
+		logs = "journalctl -u " + systemd.PoolerUnitName(name)
+		command := systemd.Command{Path: binary, Args: args, Dir: p.dir(), Credential: owner}
+		pid, err = systemd.StartPooler(ctx, name, command, resources)
+	} else {
+		pid, _, err = process.Local{}.Start(ctx, binary, args, []string{}, p.dir(), logs, owner)
+	}
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
+	defer cancel()
+	for started := process.StartTime(pid); p.Ping(ctx) != nil; {
+		if !(process.Local{}).Alive(pid, started) || clock.Sleep(ctx, pollInterval) != nil {
+			return model.Errorf(model.CodeUnavailable, "PgBouncer did not start on port %d", p.Port).
+				WithHint("check whether the port is in use; see %s", logs)
+		}
+	}
+	return nil
+}
+
+// SetLimits changes the resource limits of the unit that Start created. It does nothing for a plain process.
+func (p Process) SetLimits(ctx context.Context, name string, resources model.Resources) error {
+	if !p.Units {
+		return nil
+	}
+	return systemd.SetPoolerLimits(ctx, name, resources)
+}
+
+// Stop ends the process, if it is running, and disconnects its clients.
+func (p Process) Stop(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
+	defer cancel()
+	for {
+		// PgBouncer exits without a reply.
+		if _, err := p.query(ctx, "SHUTDOWN"); errors.Is(err, ErrNotRunning) {
+			return nil
+		} else if clock.Sleep(ctx, pollInterval) != nil {
+			return fmt.Errorf("PgBouncer on port %d did not stop: %w", p.Port, errors.Join(err, ctx.Err()))
+		}
+	}
+}
+
+// Remove stops the process and removes its directory.
+func (p Process) Remove(ctx context.Context) error {
+	if err := p.Stop(ctx); err != nil {
+		return err
+	}
+	return os.RemoveAll(p.dir())
+}
