@@ -96,7 +96,11 @@ func (t *target) probePorts(ctx context.Context, ports []host.Port, owner map[st
 func (f *fleet) applySteps(ctx context.Context, t *target) error {
 	for n, s := range t.steps {
 		f.Progress("%s: %s (%d of %d)", t.entry.Name, s, n+1, len(t.steps))
-		if _, err := t.executor.Execute(ctx, host.Request{Do: &s}); err != nil {
+		_, err := t.executor.Execute(ctx, host.Request{Do: &s})
+		if err != nil && s.Kind == host.InstallPgBouncer && ctx.Err() == nil {
+			f.Progress("%s: continuing without PgBouncer, so clusters on this host cannot have a pooler: %v",
+				t.entry.Name, err)
+		} else if err != nil {
 			return err
 		}
 	}

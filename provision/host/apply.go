@@ -34,6 +34,8 @@ func Apply(ctx context.Context, s Step) error {
 		return installPostgres(ctx, s.Packages)
 	case InstallLocale:
 		return installLocale(ctx)
+	case InstallPgBouncer:
+		return installPgBouncer(ctx)
 	case InstallBinary:
 		return installBinary()
 	case WriteFile:

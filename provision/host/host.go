@@ -107,7 +107,8 @@ type Facts struct {
 	PortErrors   map[string]string `json:"taken"`    // listen errors, by Port.String
 	PoolErrors   []*model.Error    `json:"pools"`    // one error per unusable pool directory
 
-	LacksLocale bool `json:"lacksLocale,omitempty"` // model.DefaultLocale is not installed
+	LacksLocale    bool `json:"lacksLocale,omitempty"` // model.DefaultLocale is not installed
+	LacksPgBouncer bool `json:"lacksPgBouncer,omitempty"`
 }
 
 // PackageManager identifies a host's package manager. It is empty on unsupported distributions.
@@ -139,11 +140,12 @@ type Kind string
 
 // Steps that Plan returns, in execution order.
 const (
-	InstallPostgres Kind = "install-postgres" // without creating the distribution's default cluster
-	InstallLocale   Kind = "install-locale"   // model.DefaultLocale
-	InstallBinary   Kind = "install-program"
-	WriteFile       Kind = "write-file"
-	StartUnit       Kind = "start-unit" // enable, and start or restart
+	InstallPostgres  Kind = "install-postgres"  // without creating the distribution's default cluster
+	InstallLocale    Kind = "install-locale"    // model.DefaultLocale
+	InstallPgBouncer Kind = "install-pgbouncer" // optional: only clusters with a pooler need it
+	InstallBinary    Kind = "install-program"
+	WriteFile        Kind = "write-file"
+	StartUnit        Kind = "start-unit" // enable, and start or restart
 )
 
 // Steps that run only on explicit request.
@@ -170,6 +172,8 @@ func (s Step) String() string {
 		return "install PostgreSQL"
 	case InstallLocale:
 		return "install locale " + model.DefaultLocale
+	case InstallPgBouncer:
+		return "install PgBouncer"
 	case InstallBinary:
 		return "install " + BinaryPath
 	case RemovePreviousBinary:
@@ -203,6 +207,9 @@ func (d *DesiredState) Plan(facts *Facts) []Step {
 	// Debian generates the locale from files that PostgreSQL depends on. dnf has to download it.
 	if facts.LacksLocale && (facts.Packager == Apt || facts.Packager == Dnf && len(d.Packages) == 0) {
 		steps = append(steps, Step{Kind: InstallLocale})
+	}
+	if facts.LacksPgBouncer && facts.Packager != "" && len(d.Packages) == 0 {
+		steps = append(steps, Step{Kind: InstallPgBouncer})
 	}
 	changed := facts.InstalledSum != facts.RunningSum
 	if changed {

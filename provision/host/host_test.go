@@ -52,6 +52,7 @@ func TestPlan(t *testing.T) {
 			func(f *Facts) { f.PostgresDirs, f.Packager = nil, Dnf },
 			"write /packages/postgresql.rpm, install PostgreSQL",
 		},
+		"no PgBouncer, offline":   {func(f *Facts) { f.LacksPgBouncer = true }, ""},
 		"locale missing":          {func(f *Facts) { f.LacksLocale = true }, "install locale en_US.UTF-8"},
 		"locale missing, offline": {func(f *Facts) { f.LacksLocale, f.Packager = true, Dnf }, ""},
 		"sysctl missing": {
@@ -238,5 +239,12 @@ func TestParseUnits(t *testing.T) {
 		"Id=pgctl-guard.service\nActiveState=inactive\nUnitFileState=\n"))
 	if len(found) != 2 || found[DaemonUnit] != (Unit{Enabled: true, Active: true}) || found[GuardUnit] != (Unit{}) {
 		t.Errorf("%+v", found)
+	}
+}
+
+func TestPlanInstallsPgBouncerOnline(t *testing.T) {
+	facts := &Facts{Packager: Apt, PostgresDirs: []string{"/bin"}, LacksPgBouncer: true}
+	if steps := new(DesiredState).Plan(facts); len(steps) != 1 || steps[0].Kind != InstallPgBouncer {
+		t.Errorf("steps = %v", steps)
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/pooler"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )
 
@@ -44,6 +45,7 @@ func Inspect(ctx context.Context, q *Query, l *Listeners) (*Facts, error) {
 	}
 	f.OS, f.Packager = distribution()
 	f.LacksLocale = !(&model.Host{Locales: control.Locales(ctx)}).HasLocale(model.DefaultLocale)
+	f.LacksPgBouncer = pooler.Binary() == ""
 	if f.FreeBytes, err = freeBytes(q.DataDir); err != nil {
 		return nil, err
 	}
