@@ -29,6 +29,7 @@ type controller struct {
 	unplaced     map[string]string        // last reported placement error
 	choices      map[string]choice        // proposed since the cluster was last evaluated
 	background   sync.WaitGroup
+	drained      sync.Map // the PoolerPause that is in effect, if the disruption may begin
 
 	mu   sync.Mutex
 	busy map[string]bool // keys of running background work; see runAsync
@@ -126,8 +127,7 @@ func (c *controller) evaluate(ctx context.Context, state State, cluster model.Cl
 	if c.runScheduled(ctx, cluster.Name, leadership, instances) {
 		return
 	}
-	view := c.view(state, cluster, instances, leadership, m)
-	decision := ha.Decide(view)
+	view, decision := c.decideWithPause(ctx, cluster, instances, c.view(state, cluster, instances, leadership, m))
 	c.reportRejection(cluster.Name, &decision)
 	if decision.Next == nil {
 		decision.Replace = append(decision.Replace, readyForReinit(leadership, view, instances)...)
@@ -156,7 +156,7 @@ func (c *controller) evaluate(ctx context.Context, state State, cluster model.Cl
 	}
 	if decision.Next == nil && len(decision.Replace) == 0 {
 		c.advanceRestart(ctx, cluster, instances, view)
-		if isIdle(view, decision) {
+		if isIdle(view, decision) && c.isFree(pauseKey(cluster.Name)) {
 			delete(c.queue.active, cluster.Name)
 		}
 		return

@@ -151,6 +151,8 @@ type Config struct {
 	// ReportLiveness is called every heartbeat interval with the name of a stuck loop, or "" if there is
 	// none. It must not block.
 	ReportLiveness func(stuck string)
+	// PoolerError returns why this host's poolers of a cluster do not work, or "". It may be nil and must not block.
+	PoolerError func(cluster string) string
 	// Contention returns the total time that the daemon has waited for a CPU, and whether it is waiting for I/O.
 	Contention func() (cpuWait time.Duration, inIO bool)
 	Log        *slog.Logger

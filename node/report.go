@@ -48,7 +48,11 @@ func (a *agent) buildReport(v ha.InstanceView, observed Observation, queued stri
 	if a.reinitCause != nil {
 		activity.IncarnationLost = a.reinitCause.Error()
 	}
-	return ha.NewReport(v, observed, activity)
+	report := ha.NewReport(v, observed, activity)
+	if a.node.PoolerError != nil {
+		report.PoolerError = a.node.PoolerError(v.Self.Cluster)
+	}
+	return report
 }
 
 // idleFor returns the time since the instance last made progress.

@@ -37,6 +37,9 @@ func (c *controller) advanceRestart(ctx context.Context, cluster model.Cluster, 
 	}
 	switch next := rollout.Decide(members); next.Kind {
 	case rollout.Restart:
+		if !c.poolersPaused(ctx, cluster, instances, l, next.Instance != primaryName(l, instances)) {
+			return
+		}
 		c.propose(ctx, cluster.Name, func(ctx context.Context) error {
 			return c.restart(ctx, instances, next.Instance)
 		})

@@ -22,7 +22,7 @@ func commands() []*cli.Command {
 			switchoverCommand(), failoverCommand(), restartCommand(), reloadCommand(), reinitCommand(),
 			pauseCommand(), resumeCommand(), rebalanceCommand()),
 		category("Set up and manage hosts",
-			upCommand(), initCommand(), joinCommand(), upgradeCommand(), hostCommand(), hostsCommand()),
+			upCommand(), initCommand(), joinCommand(), upgradeCommand(), hostCommand(), hostsCommand(), vipCommand()),
 		category("Manage the Raft store",
 			serversCommand(), settingsCommand(), snapshotCommand(), raftCommand()),
 		category("Control access",

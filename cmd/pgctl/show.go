@@ -59,6 +59,21 @@ func showCommand() *cli.Command {
 	}
 }
 
+func printServices(w io.Writer, c *model.Cluster) {
+	for _, s := range model.Services {
+		if port := c.PortOf(s); s.Pooled() && port != 0 {
+			fmt.Fprintf(w, "%s\t%s mode on port %d\n", s, c.Spec.Pooler.Mode, port)
+		}
+	}
+	for _, v := range c.VirtualIPs {
+		holder := ""
+		if v.Host != "" {
+			holder = " on " + v.Host
+		}
+		fmt.Fprintf(w, "virtual IP\t%s for the %s%s\n", v.Address, v.Service, holder)
+	}
+}
+
 func printDetail(w io.Writer, d api.ClusterDetail) {
 	c := d.Cluster
 	fmt.Fprintf(w, "cluster\t%s\n", c.Name)
@@ -69,6 +84,7 @@ func printDetail(w io.Writer, d api.ClusterDetail) {
 		fmt.Fprintf(w, "team\t%s\n", c.Team)
 	}
 	fmt.Fprintf(w, "postgresql\t%d on port %d\n", c.Spec.Version, c.Port)
+	printServices(w, &c)
 	fmt.Fprintf(w, "spec\t%d instances, revision %d\n", c.Spec.Instances, c.Revision)
 	if c.Deleted != nil {
 		fmt.Fprintf(w, "deleted\t%s, data is kept for %s\n", c.Deleted.At.UTC().Format(time.RFC3339), c.Deleted.Keep)

@@ -14,12 +14,12 @@ var rules = []rule{
 		name: "purity",
 		paths: []string{
 			"node/model/*.go", "node/ha/*.go", "node/placement/*.go", "node/rollout/*.go", "node/voters/*.go",
-			"node/api/rebalance/*.go",
+			"node/api/rebalance/*.go", "node/discovery/vip/plan.go", "node/poolers/route.go",
 			// The Raft state machine must give the same result on every server.
 			"raftstore/audit.go", "raftstore/certificates.go", "raftstore/clusters.go", "raftstore/command.go",
 			"raftstore/events.go", "raftstore/fsm.go", "raftstore/hosts.go", "raftstore/instances.go",
 			"raftstore/keyring.go", "raftstore/leadership.go", "raftstore/secrets.go", "raftstore/settings.go",
-			"raftstore/state.go", "raftstore/tokens.go", "raftstore/tx.go",
+			"raftstore/state.go", "raftstore/tokens.go", "raftstore/tx.go", "raftstore/virtualips.go",
 		},
 		violates: impure,
 		advice:   "pure code uses no I/O, clock, randomness or goroutine; pass the value in",

@@ -29,6 +29,8 @@ func (h *healthChecker) checkSpec() {
 			h.add(p)
 		}
 	}
+	h.checkPoolers()
+	h.checkVirtualIPs()
 	desired := h.Cluster.Spec.Durability
 	switch running := h.desiredRunning(); {
 	case l.Mode != desired.Mode && desired.Mode != "":
@@ -47,6 +49,37 @@ func (h *healthChecker) checkSpec() {
 			Level: LevelDegraded, Message: "the sync rule is changing", WaitingFor: h.refs(l.Primary),
 			Reason: "the primary has not confirmed the new rule yet",
 		})
+	}
+}
+
+func (h *healthChecker) checkPoolers() {
+	for _, i := range h.Instances {
+		if reason := h.live[i.Incarnation].PoolerError; reason != "" && !h.unreachable(i.Incarnation) {
+			h.add(Problem{
+				Level: LevelDegraded, Message: "connection pooling on " + i.Host + " is not ready", Reason: reason,
+				Host: i.Host,
+			})
+		}
+	}
+}
+
+// checkVirtualIPs reports the virtual IPs that the spec asks for and that are missing or have no holder.
+func (h *healthChecker) checkVirtualIPs() {
+	c := h.Cluster
+	if c.VirtualIPError != "" {
+		h.add(Problem{
+			Level: LevelDegraded, Message: "a virtual IP is missing", Reason: c.VirtualIPError,
+			Hint: "see pgctl vip pool list; allocation is retried automatically",
+		})
+		return
+	}
+	for _, service := range model.Services {
+		_, wanted := c.Spec.VirtualIPs[service]
+		if wanted && !slices.ContainsFunc(c.VirtualIPs, func(v model.VirtualIP) bool {
+			return v.Service == service && (v.Host != "" || service == model.ServicePrimary)
+		}) {
+			h.add(Problem{Level: LevelDegraded, Message: fmt.Sprintf("no host has a virtual IP of the %s yet", service)})
+		}
 	}
 }
 

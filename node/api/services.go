@@ -85,9 +85,8 @@ func virtualIPs(c *model.Cluster, service model.Service, primaryHost model.Host)
 
 // VirtualIPPoolRequest is the body of POST /v1/vip-pools.
 type VirtualIPPoolRequest struct {
-	Name   string `json:"name"`
-	Range  string `json:"range"`            // FIRST-LAST, a CIDR block or one address
-	Subnet string `json:"subnet,omitempty"` // CIDR; default: the hosts' subnet that contains the range
+	Name  string `json:"name"`
+	Range string `json:"range"` // FIRST-LAST, a CIDR block or one address
 }
 
 // VirtualIPPoolDetail is a pool with its current use.
@@ -99,5 +98,6 @@ type VirtualIPPoolDetail struct {
 
 // VirtualIPPools is the response to GET /v1/vip-pools.
 type VirtualIPPools struct {
+	Meta
 	Pools []VirtualIPPoolDetail `json:"pools"`
 }

@@ -248,6 +248,8 @@ type LiveStatus struct {
 	LastError string `json:"lastError,omitempty"`
 	// ArchiveError is the reason why WAL archiving on the primary fails or lags.
 	ArchiveError string `json:"archiveError,omitempty"`
+	// PoolerError is the reason why a pooler on the instance's host does not work, or why the primary cannot serve one.
+	PoolerError string `json:"poolerError,omitempty"`
 	// VacuumBlocker is the replication slot on the primary that keeps VACUUM from removing dead rows.
 	VacuumBlocker string `json:"vacuumBlocker,omitempty"`
 	// DivergedWAL is the latest WAL with commits that the instance gave up and that is still on its host, or nil.

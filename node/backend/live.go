@@ -168,6 +168,7 @@ func liveStatus(received node.InstanceReport, primaryLSN model.LSN) api.LiveStat
 		FailsafePrimary:   r.FailsafePrimary,
 		Archived:          r.Archived,
 		ArchiveError:      r.ArchiveError,
+		PoolerError:       r.PoolerError,
 		DiskFull:          r.DiskFull,
 		VacuumBlocker:     r.VacuumBlocker,
 		DivergedWAL:       r.DivergedWAL,

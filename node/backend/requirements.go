@@ -59,7 +59,29 @@ func checkHosts(state server.State, current, wanted *model.Cluster) (refused []*
 		refused = append(refused, model.Errorf(model.CodeRefused, "%s", message).At(r.Field).
 			WithHint("%s", remedy(r, hosts, wanted.Spec.Version)))
 	}
+	if problem := checkPgBouncer(hosts, wanted); problem != nil && current != nil && current.Spec.Pooler.Enabled() {
+		warnings = append(warnings, problem.Message)
+	} else if problem != nil {
+		refused = append(refused, problem)
+	}
 	return refused, warnings
+}
+
+// checkPgBouncer returns an error if c has a pooler and one of its hosts lacks PgBouncer. Any of them can come to run
+// one when an instance is removed.
+func checkPgBouncer(hosts []*model.Host, c *model.Cluster) *model.Error {
+	var lacking []string
+	for _, h := range hosts {
+		if c.Spec.Pooler.Enabled() && h.PgBouncer == "" {
+			lacking = append(lacking, h.Name)
+		}
+	}
+	if len(lacking) == 0 {
+		return nil
+	}
+	slices.Sort(lacking)
+	return model.Errorf(model.CodeRefused, "PgBouncer is not installed on %s", strings.Join(lacking, ", ")).
+		At("spec.enableConnectionPooler").WithHint("run pgctl up, or install the package pgbouncer")
 }
 
 // remedy tells how to meet r. hosts must not be empty.

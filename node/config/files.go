@@ -44,6 +44,15 @@ func (c *Daemon) PostgresCertificateFile() string {
 	return filepath.Join(filepath.Dir(c.TLS.Cert), "postgres.pem")
 }
 
+// PoolerDir returns the directory of the poolers' files. Under root it is outside SocketDir, because systemd gives
+// everything in there to root whenever the daemon starts, and PgBouncer could no longer read its files.
+func (c *Daemon) PoolerDir() string {
+	if os.Getuid() != 0 {
+		return filepath.Join(c.SocketDir, "pool")
+	}
+	return filepath.Clean(c.SocketDir) + "-pool"
+}
+
 // RuntimeDir returns the directory of the leases and the guard's deadlines. SocketDir is cleared on reboot too, but
 // PostgreSQL can write to it, so a daemon that runs as root uses a directory next to it.
 func (c *Daemon) RuntimeDir() string {

@@ -29,6 +29,7 @@ import (
 	"github.com/pgctl/pgctl/node/membership"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/node/peer"
+	"github.com/pgctl/pgctl/node/poolers"
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/provision/gate"
 	"github.com/pgctl/pgctl/provision/pki"
@@ -111,6 +112,7 @@ type daemon struct {
 	live     *backend.Live
 	janitor  *instance.Janitor
 	sampler  *monitor.Sampler
+	poolers  *poolers.Manager
 }
 
 func (d *daemon) run(ctx context.Context) (err error) {

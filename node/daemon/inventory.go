@@ -9,33 +9,43 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/node/discovery/vip"
 	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/pooler"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )
 
-// inventory tracks the PostgreSQL versions, libraries, extensions and locales installed on the host.
+// inventory tracks the PostgreSQL versions, libraries, extensions, locales and PgBouncer installed on the host, and
+// its subnets.
 type inventory struct {
 	globs   []string      // patterns of bin directories
 	changed chan struct{} // signaled after each scan; buffered
+	network bool          // report subnets
 
-	mu       sync.Mutex
-	versions []model.PostgresVersion
-	locales  []string
+	mu        sync.Mutex
+	versions  []model.PostgresVersion
+	locales   []string
+	pgBouncer string // version
+	subnets   []string
 }
 
 // run rescans until ctx is canceled: every minute, and within seconds of an installation, because the user is about
 // to retry a refused manifest. A hung file system blocks run, but not the other methods.
 func (p *inventory) run(ctx context.Context) {
 	const interval = 3 * time.Second
-	paths := control.InventoryPaths(p.list())
+	paths := p.watchedPaths()
 	scanned, age := modificationTimes(paths), time.Duration(0)
 	for clock.Sleep(ctx, interval) == nil {
 		current := modificationTimes(paths)
 		if age += interval; age >= time.Minute || !slices.Equal(current, scanned) {
 			p.scan(ctx)
-			paths, scanned, age = control.InventoryPaths(p.list()), current, 0
+			paths, scanned, age = p.watchedPaths(), current, 0
 		}
 	}
+}
+
+func (p *inventory) watchedPaths() []string {
+	return append(control.InventoryPaths(p.list()), pooler.DebianPath)
 }
 
 // modificationTimes returns Unix nanoseconds, or 0 for a missing path.
@@ -63,8 +73,16 @@ func (p *inventory) scan(ctx context.Context) {
 	}
 	slices.SortFunc(found, func(a, b model.PostgresVersion) int { return a.Major - b.Major })
 	locales := control.Locales(ctx)
+	pgBouncer := pooler.Version(ctx)
+	subnets, subnetsErr := vip.Subnets()
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if pgBouncer != "" || pooler.Binary() == "" {
+		p.pgBouncer = pgBouncer
+	}
+	if p.network && subnetsErr == nil {
+		p.subnets = subnets
+	}
 	if p.versions = found; locales != nil {
 		p.locales = locales
 	}
@@ -86,4 +104,18 @@ func (p *inventory) listLocales() []string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.locales
+}
+
+// pgBouncerVersion returns the version of the last scan, or "" if PgBouncer is not installed.
+func (p *inventory) pgBouncerVersion() string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.pgBouncer
+}
+
+// listSubnets returns the subnets of the last scan. The caller must not modify them.
+func (p *inventory) listSubnets() []string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.subnets
 }

@@ -34,6 +34,7 @@ func (d *daemon) newNode(deps instance.Deps) *node.Node {
 		Clock:          clock.SinceBoot,
 		WallClock:      time.Now,
 		RecordEvent:    d.events.record,
+		PoolerError:    d.poolers.Problem,
 		ReportLiveness: systemdWatchdog(d.log),
 		Contention:     process.Contention,
 		Log:            d.log,

@@ -44,7 +44,7 @@ func (d *daemon) prepareHost(ctx context.Context) error {
 	if err := makePrivateDir(cfg.RuntimeDir()); err != nil {
 		return err
 	}
-	d.versions = &inventory{globs: cfg.PostgresPaths, changed: make(chan struct{}, 1)}
+	d.versions = &inventory{network: ownsNetwork(cfg.Address), globs: cfg.PostgresPaths, changed: make(chan struct{}, 1)}
 	d.versions.scan(ctx)
 	if instance.IsService() { // otherwise other daemons may share the network namespace
 		d.gate = gate.Open(d.log)
@@ -88,6 +88,8 @@ func (d *daemon) open() error {
 	}
 	d.live = &backend.Live{IsServer: cfg.Cluster.Server, Store: d.store, Peers: d.peers}
 	deps := d.instanceDeps()
+	d.poolers = d.newPoolers(deps)
+	deps.Background = append(deps.Background, d.poolers.LookupReconciler())
 	d.janitor = &instance.Janitor{Deps: deps, Store: d.store, CaughtUp: d.catchUp.isDone}
 	d.sampler = d.newSampler(deps)
 	d.node = d.newNode(deps)

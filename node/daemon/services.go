@@ -5,7 +5,9 @@ import (
 	"maps"
 	"path/filepath"
 
+	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/backend"
+	"github.com/pgctl/pgctl/node/discovery/vip"
 	"github.com/pgctl/pgctl/node/identity"
 	"github.com/pgctl/pgctl/node/instance"
 	"github.com/pgctl/pgctl/node/logs"
@@ -20,6 +22,7 @@ func (d *daemon) services() []service.Service {
 		Config: d.config, Version: d.version, Store: d.store, Log: d.log, RecordEvent: d.events.record,
 		PostgresVersions: d.versions.list, ReadyPools: instance.NewDisks(d.config).Ready, SyncKeys: d.keyring.Sync,
 		Locales: d.versions.listLocales, InventoryChanged: d.versions.changed,
+		PgBouncer: d.versions.pgBouncerVersion, Subnets: d.versions.listSubnets,
 	}
 	renewer := &identity.Renewer{
 		Identity: d.identity, Files: d.config.TLS, Servers: d.servers,
@@ -52,12 +55,15 @@ func (d *daemon) services() []service.Service {
 		{Name: "certificate-recording", Run: service.Loop(d.verifier.RecordCertificates)},
 		{Name: "instance-certificates", Run: d.catchUp.then(d.instanceTLS.Run)},
 		{Name: "peer-errors", Run: service.Loop(recordPeerErrors)},
+		{Name: "poolers", Run: service.Loop(d.poolers.Run)},
+		{Name: "virtual-ips", Run: d.catchUp.then(d.holdVirtualIPs)},
 		{Name: "departure-event", Run: d.catchUp.then(recordDeparture)},
 		{Name: "log-export", Run: d.catchUp.then(exporter.Run)},
 		{Name: "sampler", Run: d.sampler.Run},
 		{Name: "gc-tuning", Run: d.catchUp.then(tuneGC)},
 
 		// Leader controllers.
+		service.WhileLeader(d.store, service.Service{Name: "virtual-ip-allocation", Run: d.allocateVirtualIPs}),
 		service.WhileLeader(d.store, service.Service{Name: "key-rotation", Run: rotator.Run}),
 	}
 }
@@ -76,6 +82,8 @@ func (d *daemon) peerMethods(deps backend.Deps) map[string]peer.Method {
 		methods[name] = d.servers.ServersOnly(methods[name])
 	}
 	maps.Copy(methods, d.newConfirmer().Methods())
+	methods[node.MethodPausePoolers] = d.servers.ServersOnly(peer.Handle(d.poolers.Pause))
+	methods[vip.MethodProbe] = d.servers.ServersOnly(peer.Handle(vip.Probe))
 	if d.config.Cluster.Server { // these need the secret key
 		maps.Copy(methods, d.secrets.Methods())
 		maps.Copy(methods, d.keyring.Methods())

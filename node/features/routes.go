@@ -11,6 +11,7 @@ import (
 	"github.com/pgctl/pgctl/monitor/metrics"
 	"github.com/pgctl/pgctl/node/api/server"
 	"github.com/pgctl/pgctl/node/discovery/dns"
+	"github.com/pgctl/pgctl/node/discovery/vip"
 	"github.com/pgctl/pgctl/node/forward"
 	"github.com/pgctl/pgctl/node/logs"
 	"github.com/pgctl/pgctl/node/peer"
@@ -35,6 +36,7 @@ func Routes(deps Deps) []server.Route {
 		dns.Routes(deps.Store),
 		logs.Routes(deps.Logs),
 		metrics.Routes(deps.Metrics),
+		vip.Routes(deps.Store),
 		deps.forwarder().Routes(instanceRoutes(deps)),
 	)
 }

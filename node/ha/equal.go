@@ -39,6 +39,7 @@ func (r *Report) SameState(o *Report) bool {
 		r.SpecRejected == o.SpecRejected &&
 		r.Settings == o.Settings &&
 		r.LastError == o.LastError &&
+		r.PoolerError == o.PoolerError &&
 		r.Leased == o.Leased &&
 		r.Guarded == o.Guarded &&
 		r.Armed == o.Armed &&

@@ -228,6 +228,8 @@ type Report struct {
 	Archived model.LSN `json:"archived,omitempty"`
 	// ArchiveError, if not empty, is why WAL archiving on the primary is failing or lagging.
 	ArchiveError string `json:"archiveError,omitempty"`
+	// PoolerError, if not empty, is why connection pooling on the host does not work. It is for display only.
+	PoolerError string `json:"poolerError,omitempty"`
 
 	// VacuumBlocker identifies a replication slot on the primary that keeps VACUUM from removing dead rows.
 	VacuumBlocker string `json:"vacuumBlocker,omitempty"`

@@ -89,6 +89,9 @@ func (s *Secrets) GenerateMissing(ctx context.Context, cluster model.Cluster) ([
 	if wanted && !slices.Contains(roles, pgconfig.DefaultSuperuser) {
 		roles = append(roles, pgconfig.DefaultSuperuser)
 	}
+	if cluster.Spec.Pooler.Enabled() {
+		roles = append(roles, cluster.Spec.Pooler.User)
+	}
 	var secrets []model.Secret
 	for _, role := range roles {
 		if exists[role] {

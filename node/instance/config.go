@@ -194,7 +194,8 @@ func (c *configurator) settings(spec model.ClusterSpec, st *protocolState) (conf
 	rc := st.runtime
 	port, members := c.cluster.endpoints()
 	settings := config.Settings{
-		Major: spec.Version, Instance: c.self.Name, Listen: c.listen, Port: port,
+		Major: spec.Version, Instance: c.self.Name, Port: port,
+		Listen:    model.ListenAddress(c.listen, spec.ListensOnVirtualIPs()),
 		SocketDir: c.socketDir, TLS: c.pg.TLS(), Parameters: spec.Parameters,
 		SyncNames: rc.SyncNames, Open: rc.Open, ReplayNow: rc.ReplayNow, FastPromotion: rc.Candidate,
 		ReplayDelay: rc.applyDelay(spec.Tags[c.self.Name]), SlotWALKeep: c.slotWALLimit, SyncSlots: rc.SyncSlots,

@@ -96,6 +96,9 @@ func (r *roleReconciler) desired(spec model.ClusterSpec) roles.Spec {
 		}
 	}
 	maps.Copy(users, spec.Users)
+	if spec.Pooler.Enabled() {
+		users[spec.Pooler.User] = nil
+	}
 	return roles.Spec{Users: users, Passwords: r.passwords, Databases: spec.Databases}
 }
 

@@ -32,7 +32,11 @@ type Registrar struct {
 	PostgresVersions func() []model.PostgresVersion
 	// Locales returns the installed locales.
 	Locales func() []string
-	// InventoryChanged receives a value when the result of PostgresVersions or Locales may have changed.
+	// PgBouncer returns the installed version, or "".
+	PgBouncer func() string
+	// Subnets returns the subnets in which the host can hold virtual IPs.
+	Subnets func() []string
+	// InventoryChanged receives a value when the result of one of the functions above may have changed.
 	InventoryChanged <-chan struct{}
 	// ReadyPools returns the usable storage pools, along with an error that describes the unusable ones.
 	ReadyPools func() ([]string, error)
@@ -62,6 +66,9 @@ func (r *Registrar) Run(ctx context.Context) {
 		}
 		host.Keyring, host.Pools = step, r.pools(stored)
 		host.Postgres, host.Locales = r.inventory(stored)
+		if host.Locales != nil || r.Store.State().Level() >= 3 { // older hosts do not know these fields either
+			host.PgBouncer, host.Subnets = r.PgBouncer(), r.Subnets()
+		}
 		// These fields are maintained by the Raft leader and by operators.
 		host.Revision, host.Drained = stored.Revision, stored.Drained
 		host.DetectionTimeout, host.DetectionAdjustedAt = stored.DetectionTimeout, stored.DetectionAdjustedAt

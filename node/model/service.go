@@ -119,3 +119,13 @@ func (s *ClusterSpec) ListensOnVirtualIPs() bool {
 	_, replica := s.VirtualIPs[ServiceReplica]
 	return primary || replica
 }
+
+// ListenAddress returns the address on which a service of the host with the given address listens. A virtual IP is
+// not present when the service starts, so it takes the wildcard. Hosts with a loopback address share a machine and
+// have no virtual IPs.
+func ListenAddress(host string, virtualIPs bool) string {
+	if addr, err := netip.ParseAddr(host); !virtualIPs || err == nil && addr.IsLoopback() {
+		return host
+	}
+	return "*"
+}

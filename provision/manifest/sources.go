@@ -45,7 +45,7 @@ func (r *reader) allowedSources(p *element) {
 }
 
 func (r *reader) checkSources() {
-	if spec := &r.cluster.Spec; len(spec.HBA) > 0 && len(spec.AllowedSources) > 0 {
+	if spec := &r.cluster.Spec; len(spec.HBA) > 0 && len(spec.AllowedSources) > 0 && !spec.Pooler.Enabled() {
 		r.warn(r.at("spec.allowedSourceRanges"), "has no effect when spec.patroni.pg_hba is set")
 	}
 }

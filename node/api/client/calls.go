@@ -350,6 +350,28 @@ func (c *Client) RevokeToken(ctx context.Context, name string) (api.ChangeResult
 	return out, c.call(ctx, request{method: http.MethodDelete, path: "/tokens/" + escapeSegment(name)}, &out)
 }
 
+// VirtualIPPools lists the pools of virtual IPs.
+func (c *Client) VirtualIPPools(ctx context.Context) (api.VirtualIPPools, error) {
+	var out api.VirtualIPPools
+	return out, c.get(ctx, "/vip-pools", nil, &out)
+}
+
+// AddVirtualIPPool reserves a range of addresses for virtual IPs.
+func (c *Client) AddVirtualIPPool(ctx context.Context, pool api.VirtualIPPoolRequest) (api.ChangeResult, error) {
+	var out api.ChangeResult
+	body, err := json.Marshal(pool)
+	if err != nil {
+		return out, err
+	}
+	return out, c.call(ctx, request{method: http.MethodPost, path: "/vip-pools", body: body}, &out)
+}
+
+// RemoveVirtualIPPool removes a pool from which no address is allocated.
+func (c *Client) RemoveVirtualIPPool(ctx context.Context, name string) (api.ChangeResult, error) {
+	var out api.ChangeResult
+	return out, c.call(ctx, request{method: http.MethodDelete, path: "/vip-pools/" + escapeSegment(name)}, &out)
+}
+
 // SaveSnapshot writes a snapshot of the replicated state and returns its size in bytes.
 func (c *Client) SaveSnapshot(ctx context.Context, to io.Writer) (int64, error) {
 	response, err := c.do(ctx, request{method: http.MethodGet, path: "/snapshot"})

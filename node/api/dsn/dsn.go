@@ -26,6 +26,8 @@ type Addresses struct {
 	Name  string   // DNS name; empty if applications cannot resolve it
 	Hosts []string // in the order in which a driver should try them
 	Port  int
+	// TransactionPooling is set for a pooler that gives each transaction another session.
+	TransactionPooling bool
 }
 
 // Build returns the connection string for a request. The error is a *model.Error: CodeInvalid for a bad request,
@@ -47,7 +49,13 @@ func Build(addresses Addresses, request api.DSNRequest) (api.DSN, error) {
 			hosts = hosts[:1]
 		}
 	}
-	c := connection{DSNRequest: request, hosts: hosts, port: strconv.Itoa(addresses.Port)}
+	if warning := preparedStatementWarnings[request.Driver]; warning != "" && addresses.TransactionPooling {
+		out.Warnings = append(slices.Clone(out.Warnings), "before PgBouncer 1.21, transaction pooling needs "+warning)
+	}
+	c := connection{
+		DSNRequest: request, hosts: hosts, port: strconv.Itoa(addresses.Port),
+		transactionPooling: addresses.TransactionPooling,
+	}
 	out.DSN = c.uri()
 	if c.Driver == api.DriverLibpq || c.Driver == api.DriverPgx {
 		out.Keywords = join(c.keywords(), " ", quoteKeyword)
@@ -89,6 +97,12 @@ var hostListWarnings = map[api.Driver][]string{
 	api.DriverAsyncpg: {
 		"asyncpg does not try the next host while one is down or starting; " + useOneAddress,
 	},
+}
+
+// preparedStatementWarnings name the options that turn off named prepared statements outside the connection string.
+var preparedStatementWarnings = map[api.Driver]string{
+	api.DriverAsyncpg:    "statement_cache_size=0",
+	api.DriverPostgresJS: "prepare: false",
 }
 
 func validate(r api.DSNRequest) error {
@@ -144,8 +158,9 @@ func (a Addresses) hosts(via api.Via) ([]string, error) {
 // connection is a request with its addresses.
 type connection struct {
 	api.DSNRequest
-	hosts []string
-	port  string
+	hosts              []string
+	port               string
+	transactionPooling bool
 }
 
 type parameter struct{ key, value string }

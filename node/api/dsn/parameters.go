@@ -12,17 +12,28 @@ func (c connection) parameters() []parameter {
 	switch c.Driver {
 	case api.DriverJDBC:
 		return slices.Concat(c.selection("targetServerType", "preferSecondary"), c.tls(),
-			[]parameter{{"connectTimeout", c.connectTimeout()}, {"tcpKeepAlive", "true"}})
+			[]parameter{{"connectTimeout", c.connectTimeout()}, {"tcpKeepAlive", "true"}},
+			c.unnamedStatements("prepareThreshold", "0"))
 	case api.DriverAsyncpg:
 		return slices.Concat(c.sessionAttrs(), c.tls())
 	case api.DriverNodePostgres: // without uselibpqcompat, it verifies the certificate under sslmode=require
 		return append(c.tls(), parameter{"uselibpqcompat", "true"})
 	case api.DriverPgx:
-		return slices.Concat(c.sessionAttrs(), c.tls(), connectTimeout)
+		return slices.Concat(c.sessionAttrs(), c.tls(), connectTimeout,
+			c.unnamedStatements("default_query_exec_mode", "cache_describe"))
 	case api.DriverPostgresJS:
 		return slices.Concat(c.sessionAttrs(), c.tls(), connectTimeout, []parameter{{"keep_alive", "2"}})
 	}
 	return slices.Concat(c.sessionAttrs(), c.tls(), connectTimeout, c.libpqKeepalives())
+}
+
+// unnamedStatements returns the parameter that turns off a driver's named prepared statements, if they would fail.
+// PgBouncer supports them in transaction mode only from version 1.21, and Debian 12 has 1.18.
+func (c connection) unnamedStatements(key, value string) []parameter {
+	if !c.transactionPooling {
+		return nil
+	}
+	return []parameter{{key, value}}
 }
 
 // sessionAttrs asks for "primary" rather than "read-write", which postgres.js lets a standby satisfy and which

@@ -92,7 +92,7 @@ func TestRoles(t *testing.T) {
 	tested := map[string]bool{}
 	forEachRoute(func(method, path string) {
 		secret := strings.HasSuffix(path, "/password") || strings.HasSuffix(path, "/snapshot") ||
-			strings.HasPrefix(path, "/v1/tokens") || path == "/v1/audit"
+			strings.HasPrefix(path, "/v1/tokens") || path == "/v1/audit" || path == "/v1/vip-pools"
 		ofCluster := strings.HasPrefix(path, "/v1/clusters") || strings.HasPrefix(path, "/v1/instances") ||
 			path == "/v1/apply"
 		for role, allowed := range map[model.Role]bool{

@@ -37,9 +37,24 @@ func (s *server) getDSN(w http.ResponseWriter, r *http.Request) error {
 // serviceAddresses returns all addresses of the service that request selects.
 func (s *server) serviceAddresses(state State, c *model.Cluster, request api.DSNRequest) (dsn.Addresses, error) {
 	e, out := s.findEndpoints(state, c, request.Target), instanceAddresses(state, c, request.Replica)
-	out.Name = e.PrimaryDNSName
+	name, vips, pooler, field := e.PrimaryDNSName, e.PrimaryVIPs, e.Pooler, "enableConnectionPooler"
 	if request.Replica {
-		out.Name = e.ReplicaDNSName
+		name, vips, pooler, field = e.ReplicaDNSName, e.ReplicaVIPs, e.ReplicaPooler, "enableReplicaConnectionPooler"
+	}
+	if request.Pooler {
+		if pooler == nil {
+			return out, model.Errorf(model.CodeRefused, "cluster %s has no such pooler", c.Name).At("pooler").
+				WithHint("set spec.%s to true", field)
+		}
+		name, vips = pooler.DNSName, pooler.VirtualIPs
+		out = dsn.Addresses{TransactionPooling: pooler.Mode == model.PoolTransaction}
+		for _, p := range pooler.Endpoints {
+			out.Hosts, out.Port = append(out.Hosts, p.Address), p.Port
+		}
+	}
+	out.Name = name
+	for _, v := range vips {
+		out.VIPs = append(out.VIPs, v.Address)
 	}
 	return out, nil
 }

@@ -977,6 +977,64 @@ paths:
         '429': {$ref: '#/components/responses/TooMany'}
         '500': {$ref: '#/components/responses/Internal'}
         '503': {$ref: '#/components/responses/Unavailable'}
+  /vip-pools:
+    get:
+      operationId: listVirtualIPPools
+      summary: List the pools of virtual IPs
+      responses:
+        '200':
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/VirtualIPPools'}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '429': {$ref: '#/components/responses/TooMany'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+    post:
+      operationId: addVirtualIPPool
+      summary: Reserve a range of addresses for virtual IPs
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: '#/components/schemas/VirtualIPPoolRequest'}}
+      responses:
+        '200':
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '429': {$ref: '#/components/responses/TooMany'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '422': {$ref: '#/components/responses/Refused'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+  /vip-pools/{name}:
+    delete:
+      operationId: removeVirtualIPPool
+      summary: Remove a pool from which no address is allocated
+      parameters:
+        - {name: name, in: path, required: true, description: pool name, schema: {type: string}}
+      responses:
+        '200':
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '429': {$ref: '#/components/responses/TooMany'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '422': {$ref: '#/components/responses/Refused'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
   /snapshot:
     get:
       operationId: saveSnapshot
@@ -1640,6 +1698,7 @@ components:
         failsafePrimary: {type: string}
         archived: {type: string, examples: [16/B3000000]}
         archiveError: {type: string}
+        poolerError: {type: string}
         vacuumBlocker: {type: string}
         divergedWAL: {$ref: '#/components/schemas/DivergedWAL'}
         ageMs: {type: integer}
@@ -1729,6 +1788,29 @@ components:
         address: {type: string}
         port: {type: integer}
         host: {type: string, description: absent while no host in the subnet provides the service}
+    VirtualIPPoolDetail:
+      type: object
+      required: [name, subnet, first, last, hosts, allocated]
+      properties:
+        name: {type: string}
+        subnet: {type: string}
+        first: {type: string}
+        last: {type: string}
+        hosts: {type: array, items: {type: string}, description: hosts with an interface in the subnet}
+        allocated: {type: object, additionalProperties: {type: string}, description: CLUSTER/SERVICE by address}
+    VirtualIPPoolRequest:
+      type: object
+      required: [name, range]
+      properties:
+        name: {type: string}
+        range: {type: string, examples: [10.0.1.100-10.0.1.150, 10.0.1.128/28]}
+    VirtualIPPools:
+      type: object
+      required: [index, ageMs, pools]
+      properties:
+        index: {type: integer}
+        ageMs: {type: integer}
+        pools: {type: array, items: {$ref: '#/components/schemas/VirtualIPPoolDetail'}}
     VirtualIP:
       type: object
       required: [service, address, subnet]

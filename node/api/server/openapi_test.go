@@ -140,6 +140,8 @@ func TestOpenAPISchemasAreTheGoTypes(t *testing.T) {
 		api.Tokens{},
 		api.TokenRequest{},
 		api.NewToken{},
+		api.VirtualIPPools{},
+		api.VirtualIPPoolRequest{},
 		api.AuditLog{},
 		api.CA{},
 		api.CAKey{},

@@ -31,7 +31,7 @@ type TLS struct {
 type Settings struct {
 	Major     int    // PostgreSQL major version
 	Instance  string // becomes cluster_name
-	Listen    string // an IP address
+	Listen    string // an IP address or "*"
 	Port      int
 	SocketDir string
 	TLS       TLS

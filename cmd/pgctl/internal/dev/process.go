@@ -13,7 +13,9 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/pgctl/pgctl/node/config"
 	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/pooler"
 	"github.com/pgctl/pgctl/provision/process"
 )
 
@@ -158,7 +160,16 @@ func (h Host) Kill(ctx context.Context) error {
 	if err := h.stopGuard(ctx, syscall.SIGKILL); err != nil {
 		return err
 	}
-	return h.killPostgres(ctx)
+	return errors.Join(h.killPostgres(ctx), h.stopPoolers(ctx))
+}
+
+// stopPoolers ends the host's PgBouncer processes at once and removes their files, as a reboot would.
+func (h Host) stopPoolers(ctx context.Context) (err error) {
+	host := pooler.Host{RunDir: (&config.Daemon{SocketDir: h.socketDir()}).PoolerDir()}
+	for _, port := range host.Ports() {
+		err = errors.Join(err, pooler.Process{Host: host, Port: port}.Remove(ctx))
+	}
+	return err
 }
 
 func (h Host) killPostgres(ctx context.Context) error {
@@ -229,7 +240,7 @@ func (p *Playground) Stop(ctx context.Context, progress ProgressFunc) error {
 	last, cancelLast := context.WithTimeout(context.WithoutCancel(ctx), killTimeout)
 	defer cancelLast()
 	for _, h := range p.Hosts() {
-		errs = append(errs, h.killPostgres(last), h.stopGuard(last, syscall.SIGTERM))
+		errs = append(errs, h.killPostgres(last), h.stopPoolers(last), h.stopGuard(last, syscall.SIGTERM))
 	}
 	return errors.Join(errs...)
 }

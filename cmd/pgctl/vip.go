@@ -1,0 +1,60 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/pgctl/pgctl/node/api"
+)
+
+func vipCommand() *cli.Command {
+	return &cli.Command{
+		Name: "vip", Usage: "manage the address pools of virtual IPs",
+		Subcommands: []*cli.Command{{
+			Name: "pool", Usage: "add, list or remove address pools",
+			Subcommands: []*cli.Command{
+				{
+					Name: "add", ArgsUsage: "NAME RANGE", Usage: "reserve a range of addresses for virtual IPs",
+					Description: withExamples(
+						"The range must be in a subnet of the hosts, and outside any DHCP range. Clusters with\n"+
+							"enableMasterLoadBalancer and the like get one address in each subnet that has a pool.",
+						"pgctl vip pool add fra 10.0.1.100-10.0.1.150", "pgctl vip pool add fra6 fd00:1::100/120"),
+					Flags: clientFlags(),
+					Action: clientAction("NAME RANGE", func(ctx context.Context, s *session, args []string) error {
+						out, err := s.api.AddVirtualIPPool(ctx, api.VirtualIPPoolRequest{Name: args[0], Range: args[1]})
+						return s.printChanged(out, err)
+					}),
+				},
+				{
+					Name: "list", Usage: "list pools; -o json includes the allocated addresses", Flags: clientFlags(),
+					Action: clientAction("", listVirtualIPPools),
+				},
+				{
+					Name: "remove", ArgsUsage: "NAME", Usage: "remove a pool that no cluster uses", Flags: clientFlags(),
+					Action: clientAction("NAME", func(ctx context.Context, s *session, args []string) error {
+						out, err := s.api.RemoveVirtualIPPool(ctx, args[0])
+						return s.printChanged(out, err)
+					}),
+				},
+			},
+		}},
+	}
+}
+
+func listVirtualIPPools(ctx context.Context, s *session, _ []string) error {
+	out, err := s.api.VirtualIPPools(ctx)
+	if err != nil {
+		return err
+	}
+	return s.print(out.Pools, func(w io.Writer) {
+		fmt.Fprintln(w, "NAME\tRANGE\tSUBNET\tALLOCATED\tHOSTS")
+		for _, p := range out.Pools {
+			fmt.Fprintf(w, "%s\t%s-%s\t%s\t%d\t%s\n",
+				p.Name, p.First, p.Last, p.Subnet, len(p.Allocated), orDash(strings.Join(p.Hosts, ",")))
+		}
+	})
+}

@@ -1,0 +1,240 @@
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/pgctl/pgctl/lab/harness"
+	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/config"
+)
+
+const pooled = "pooled"
+
+func pooledManifest(mode string) string {
+	return manifest(pooled, 3, "enableReplicaConnectionPooler: true",
+		"connectionPooler: {numberOfInstances: 3, mode: "+mode+"}")
+}
+
+// One cluster with a PgBouncer of each kind on every host goes through planned and unplanned changes of primary.
+func TestPooler(t *testing.T) {
+	apply(t, pooledManifest("transaction"))
+	waitHealthy(t, pooled, 2)
+	checkPoolerLogins(t)
+	checkPauseOutlivesDaemon(t)
+	checkPoolersHideRestarts(t)
+	checkFailoverDuringPause(t)
+	checkPauseDeadline(t)
+
+	apply(t, manifest(pooled, 3))
+	eventually(t, "the poolers are removed", func() (bool, string) {
+		return countFiles(t, poolerDir("*")+"/*") == 0, "some remain"
+	})
+	purgeCluster(t, pooled)
+}
+
+func poolerDir(host string) string {
+	return (&config.Daemon{SocketDir: filepath.Join(testbed.dir, host, "run")}).PoolerDir()
+}
+
+// poolerURL returns the connection string from pgctl dsn, restricted to the pooler on one host.
+func poolerURL(t *testing.T, host string, flags ...string) *url.URL {
+	t.Helper()
+	args := append([]string{"dsn", pooled, "--pooler", "--driver", "pgx", "--via", "hosts"}, flags...)
+	u := parseURL(t, getJSON[api.DSN](t, args...).DSN)
+	u.User = url.UserPassword("app", strings.TrimSpace(mustRun(t, "password", pooled, "app")))
+	u.Host = net.JoinHostPort(addressOf(host), u.Port())
+	return u
+}
+
+func connectToPooler(t *testing.T, u *url.URL) (conn *pgx.Conn) {
+	t.Helper()
+	eventually(t, "the pooler on "+u.Host+" accepts a client", func() (_ bool, _ string) {
+		var err error
+		conn, err = pgx.Connect(t.Context(), u.String())
+		return err == nil, fmt.Sprint(err)
+	})
+	t.Cleanup(func() { _ = conn.Close(context.Background()) }) // the pooler may have disconnected it
+	return conn
+}
+
+func mustExec(t *testing.T, conn *pgx.Conn, sql string) {
+	t.Helper()
+	if _, err := conn.Exec(t.Context(), sql); err != nil {
+		t.Fatalf("%s: %v", sql, err)
+	}
+}
+
+func checkPoolerLogins(t *testing.T) {
+	primary, host := primaryOf(t, pooled)
+	u := poolerURL(t, host)
+	if _, err := queryText(t, u.String(), "1"); err != nil {
+		t.Errorf("the cluster is healthy, but its pooler is not ready: %v", err)
+	}
+	mustExec(t, connectToPooler(t, u), "create table t (n int)")
+	waitForResult(t, u.String(), "select ssl from pg_stat_ssl where pid = pg_backend_pid()", "true")
+	waitForResult(t, poolerURL(t, host, "--replica").String(), "pg_is_in_recovery()", "true")
+
+	superuser := connectAsAgent(t, pooled, primary)
+	mustExec(t, superuser, "create database later template template0")
+	mustExec(t, superuser, `create role expired login password 'secret' valid until '2000-01-01';
+		create role pgctl_like login password 'secret'; create role plain login password 'secret'`)
+	later := *u
+	later.Path, later.User = "/later", url.UserPassword("plain", "secret")
+	waitForResult(t, later.String(), "current_user", "plain")
+	for _, login := range []*url.Userinfo{
+		url.UserPassword("plain", "wrong"), url.UserPassword("expired", "secret"), url.UserPassword("pgctl_like", "secret"),
+	} {
+		later.User = login
+		if _, err := queryText(t, later.String(), "1"); err == nil {
+			t.Errorf("the pooler admitted %s", login)
+		}
+	}
+	for name, dsn := range map[string]string{
+		"without TLS":       strings.Replace(u.String(), "sslmode=require", "sslmode=disable", 1),
+		"the admin console": "postgres://pgctl@" + u.Host + "/pgbouncer?sslmode=require",
+	} {
+		if conn, err := pgx.Connect(t.Context(), dsn); err == nil {
+			t.Errorf("the pooler admitted a client %s", name)
+			_ = conn.Close(t.Context())
+		}
+	}
+	if _, err := queryText(t, u.String(), "pooler.user_lookup('postgres')"); err == nil ||
+		!strings.Contains(err.Error(), "permission denied") {
+		t.Errorf("an application role called the lookup function: error = %v", err)
+	}
+}
+
+// switchoverInBackground requests a switchover and returns once the pooler on host is paused for it.
+func switchoverInBackground(t *testing.T, host string, flags ...string) <-chan error {
+	t.Helper()
+	port := getJSON[api.ClusterDetail](t, "show", pooled).Cluster.PoolerPort
+	done := make(chan error, 1)
+	go func() {
+		out, err := runCLI("", append([]string{"switchover", pooled}, flags...)...)
+		if err != nil {
+			err = fmt.Errorf("%w: %s", err, out)
+		}
+		done <- err
+	}()
+	eventually(t, "the pooler on "+host+" is paused", func() (bool, string) {
+		state, err := os.ReadFile(filepath.Join(poolerDir(host), strconv.Itoa(port), "pgctl.json"))
+		return strings.Contains(string(state), `"pause"`), fmt.Sprint(string(state), err)
+	})
+	return done
+}
+
+// The switchover waits for an open transaction. A client of another pooler is held until the new primary is open, even
+// though that pooler's daemon dies.
+func checkPauseOutlivesDaemon(t *testing.T) {
+	primary, primaryHost := primaryOf(t, pooled)
+	standbys := slices.DeleteFunc(getJSON[api.ClusterDetail](t, "show", pooled).Instances,
+		func(i api.InstanceDetail) bool { return i.Name == primary })
+	if standbys[0].Host == harness.RaftLeader(getJSON[api.Servers](t, "servers").Servers) {
+		slices.Reverse(standbys)
+	}
+	bystander, target := standbys[0], standbys[1]
+	busy, held := connectToPooler(t, poolerURL(t, primaryHost)), connectToPooler(t, poolerURL(t, bystander.Host))
+	mustExec(t, busy, "begin; insert into t values (1)")
+
+	switched := switchoverInBackground(t, bystander.Host, "--to", target.Name)
+	if now, _ := primaryOf(t, pooled); now != primary {
+		t.Fatalf("primary = %q while a transaction is open, want %s", now, primary)
+	}
+	killDaemon(t, bystander.Host)
+	answer := make(chan string, 1)
+	go func() {
+		var instance string
+		err := held.QueryRow(t.Context(), "insert into t values (2) returning current_setting('cluster_name')").Scan(&instance)
+		answer <- fmt.Sprint(instance, " ", err)
+	}()
+	mustExec(t, busy, "commit")
+	eventually(t, target.Name+" is the primary", func() (bool, string) {
+		now, _ := primaryOf(t, pooled)
+		return now == target.Name, now
+	})
+	mustRun(t, "dev", "start", bystander.Host)
+	if got, want := <-answer, target.Name+" <nil>"; got != want {
+		t.Errorf("the held transaction ended with %q, want %q", got, want)
+	}
+	if err := <-switched; err != nil {
+		t.Fatal(err)
+	}
+	waitHealthy(t, pooled, 2)
+}
+
+// Restarting all instances in place fails no transaction of either pooler.
+func checkPoolersHideRestarts(t *testing.T) {
+	_, host := primaryOf(t, pooled)
+	stop, failures := make(chan struct{}), make(chan error, 2)
+	for sql, flags := range map[string][]string{
+		"insert into t select 3 from pg_sleep(0.05)": nil, "select pg_sleep(0.05)": {"--replica"},
+	} {
+		conn := connectToPooler(t, poolerURL(t, host, flags...))
+		go func() {
+			for {
+				select {
+				case <-stop:
+					failures <- nil
+					return
+				default:
+				}
+				if _, err := conn.Exec(t.Context(), sql); err != nil {
+					failures <- fmt.Errorf("%s: %w", sql, err)
+					return
+				}
+			}
+		}()
+	}
+	before := restartsOf(t, pooled)
+	mustRun(t, "restart", pooled)
+	eventually(t, "all instances have restarted", func() (bool, string) {
+		n := restartsOf(t, pooled) - before
+		return n == 3, fmt.Sprint(n)
+	})
+	waitHealthy(t, pooled, 2)
+	close(stop)
+	for range 2 {
+		if err := <-failures; err != nil {
+			t.Error(err)
+		}
+	}
+}
+
+// A primary that fails during the pause is replaced, and the poolers follow and resume.
+func checkFailoverDuringPause(t *testing.T) {
+	primary, primaryHost := primaryOf(t, pooled)
+	instances := getJSON[api.ClusterDetail](t, "show", pooled).Instances
+	other := instances[slices.IndexFunc(instances, func(i api.InstanceDetail) bool { return i.Name != primary })].Host
+	u := poolerURL(t, other)
+	mustExec(t, connectToPooler(t, u), "begin; insert into t values (4)")
+	mustExec(t, connectToPooler(t, poolerURL(t, primaryHost)), "begin; insert into t values (4)")
+	switched := switchoverInBackground(t, other)
+	killHost(t, primaryHost)
+	waitForResult(t, u.String(), "current_setting('cluster_name') <> '"+primary+"' and not pg_is_in_recovery()", "true")
+	<-switched // refused, or repeated by the next Raft leader
+	mustRun(t, "dev", "start", primaryHost)
+	waitHealthy(t, pooled, 2)
+}
+
+// In session mode an idle client never drains, so the switchover begins at the deadline.
+func checkPauseDeadline(t *testing.T) {
+	apply(t, pooledManifest("session"))
+	_, host := primaryOf(t, pooled)
+	u := poolerURL(t, host)
+	mustExec(t, connectToPooler(t, u), "select 1")
+	mustRun(t, "switchover", pooled, "--wait")
+	waitForEvent(t, pooled, "was not idle", host)
+	primary, _ := primaryOf(t, pooled)
+	waitForResult(t, u.String(), "current_setting('cluster_name')", primary)
+}

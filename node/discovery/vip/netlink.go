@@ -1,0 +1,182 @@
+package vip
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+
+	"github.com/mdlayher/netlink"
+	"golang.org/x/sys/unix"
+)
+
+// marker is the metric of the addresses that pgctl adds. It has no effect on an address without a prefix route, and
+// tells a restarted daemon which addresses are its own without a file. `ip address` shows it.
+const marker = 7432
+
+// maxSubnets bounds the size of a host's record.
+const maxSubnets = 32
+
+// address is an IP address of this host.
+type address struct {
+	prefix netip.Prefix // the address and its prefix length
+	link   int          // interface index
+	ours   bool         // added by pgctl
+}
+
+// execute sends one netlink request and returns the replies.
+func execute(family int, kind netlink.HeaderType, flags netlink.HeaderFlags, data []byte) ([]netlink.Message, error) {
+	conn, err := netlink.Dial(family, nil)
+	if err != nil {
+		return nil, err
+	}
+	defer conn.Close()
+	return conn.Execute(netlink.Message{Header: netlink.Header{Type: kind, Flags: netlink.Request | flags}, Data: data})
+}
+
+// listAddresses returns the global unicast addresses of this host; see rtnetlink(7).
+func listAddresses() ([]address, error) {
+	replies, err := execute(unix.NETLINK_ROUTE, unix.RTM_GETADDR, netlink.Dump, make([]byte, unix.SizeofIfAddrmsg))
+	if err != nil {
+		return nil, fmt.Errorf("list IP addresses: %w", err)
+	}
+	var all []address
+	for _, m := range replies {
+		if len(m.Data) < unix.SizeofIfAddrmsg {
+			continue
+		}
+		attributes, err := netlink.NewAttributeDecoder(m.Data[unix.SizeofIfAddrmsg:])
+		if err != nil {
+			return nil, fmt.Errorf("list IP addresses: %w", err)
+		}
+		a, addr := address{link: int(binary.NativeEndian.Uint32(m.Data[4:]))}, netip.Addr{}
+		for attributes.Next() {
+			switch kind := attributes.Type(); {
+			case kind == unix.IFA_LOCAL, kind == unix.IFA_ADDRESS && !addr.IsValid(): // the latter may be a peer's
+				addr, _ = netip.AddrFromSlice(attributes.Bytes())
+			case kind == unix.IFA_RT_PRIORITY:
+				a.ours = attributes.Uint32() == marker
+			}
+		}
+		if a.prefix = netip.PrefixFrom(addr, int(m.Data[1])); addr.IsGlobalUnicast() {
+			a.ours = a.ours && a.prefix.IsSingleIP()
+			all = append(all, a)
+		}
+	}
+	return all, nil
+}
+
+// ethernet returns the interface of a if a gives it a subnet in which neighbors are found by ARP or NDP.
+func (a address) ethernet() (*net.Interface, bool) {
+	if a.prefix.IsSingleIP() {
+		return nil, false
+	}
+	link, err := net.InterfaceByIndex(a.link)
+	return link, err == nil && len(link.HardwareAddr) == macSize && link.Flags&net.FlagBroadcast != 0
+}
+
+// Subnets returns the subnets in which this host can hold virtual IPs, as sorted CIDR blocks.
+func Subnets() ([]string, error) {
+	addresses, err := listAddresses()
+	var subnets []string
+	for _, a := range addresses {
+		if _, ok := a.ethernet(); ok {
+			subnets = append(subnets, a.prefix.Masked().String())
+		}
+	}
+	slices.Sort(subnets)
+	subnets = slices.Compact(subnets)
+	return subnets[:min(len(subnets), maxSubnets)], err
+}
+
+// interfaceIn returns the interface that connects this host to subnet.
+func interfaceIn(addresses []address, subnet string) (*net.Interface, error) {
+	for _, a := range addresses {
+		if a.prefix.Masked().String() != subnet {
+			continue
+		}
+		if link, ok := a.ethernet(); ok {
+			return link, nil
+		}
+	}
+	return nil, fmt.Errorf("no interface has an address in %s", subnet)
+}
+
+func familyOf(addr netip.Addr) byte {
+	if addr.Is4() {
+		return unix.AF_INET
+	}
+	return unix.AF_INET6
+}
+
+// addAddress adds addr to an interface until it is removed or the host reboots. It has no prefix, and an IPv6 address
+// is deprecated, so that outgoing connections never use it. Duplicate address detection is off, because it takes
+// seconds and fails while the former holder still answers.
+func addAddress(link int, addr netip.Addr) error {
+	attributes := netlink.NewAttributeEncoder()
+	attributes.Uint32(unix.IFA_RT_PRIORITY, marker)
+	attributes.Uint32(unix.IFA_FLAGS, unix.IFA_F_NODAD|unix.IFA_F_NOPREFIXROUTE)
+	if addr.Is6() {
+		lifetimes := make([]byte, unix.SizeofIfaCacheinfo) // preferred for 0 s, valid forever
+		binary.NativeEndian.PutUint32(lifetimes[4:], ^uint32(0))
+		attributes.Bytes(unix.IFA_CACHEINFO, lifetimes)
+	}
+	return changeAddress(unix.RTM_NEWADDR, netlink.Create|netlink.Excl, link, addr, attributes)
+}
+
+func removeAddress(link int, addr netip.Addr) error {
+	return changeAddress(unix.RTM_DELADDR, 0, link, addr, netlink.NewAttributeEncoder())
+}
+
+func changeAddress(
+	kind netlink.HeaderType, flags netlink.HeaderFlags, link int, addr netip.Addr, attributes *netlink.AttributeEncoder,
+) error {
+	attributes.Bytes(unix.IFA_LOCAL, addr.AsSlice())
+	attributes.Bytes(unix.IFA_ADDRESS, addr.AsSlice())
+	encoded, err := attributes.Encode()
+	if err != nil {
+		return err
+	}
+	header := binary.NativeEndian.AppendUint32([]byte{familyOf(addr), byte(addr.BitLen()), 0, 0}, uint32(link))
+	_, err = execute(unix.NETLINK_ROUTE, kind, netlink.Acknowledge|flags, append(header, encoded...))
+	return err
+}
+
+// Layout of struct inet_diag_req_v2 and struct inet_diag_msg; see sock_diag(7).
+const (
+	socketIDSize   = 48
+	requestIDStart = 8
+	replyIDStart   = 4
+	idSourceStart  = 4
+	// connectedStates selects all TCP states except LISTEN and TIME_WAIT.
+	connectedStates = ^uint32(1<<unix.BPF_TCP_LISTEN | 1<<unix.BPF_TCP_TIME_WAIT)
+)
+
+// resetConnections aborts the TCP connections whose local address is addr, which sends each client a reset. It needs
+// a kernel with CONFIG_INET_DIAG_DESTROY.
+func resetConnections(addr netip.Addr) error {
+	request := make([]byte, requestIDStart+socketIDSize)
+	request[0], request[1] = familyOf(addr), unix.IPPROTO_TCP
+	binary.NativeEndian.PutUint32(request[4:], connectedStates)
+	sockets, err := execute(unix.NETLINK_SOCK_DIAG, unix.SOCK_DIAG_BY_FAMILY, netlink.Dump, request)
+	if err != nil {
+		return err
+	}
+	for _, m := range sockets {
+		if len(m.Data) < replyIDStart+socketIDSize {
+			continue
+		}
+		id := m.Data[replyIDStart:][:socketIDSize]
+		if source, _ := netip.AddrFromSlice(id[idSourceStart:][:addr.BitLen()/8]); source != addr {
+			continue
+		}
+		copy(request[requestIDStart:], id)
+		_, err := execute(unix.NETLINK_SOCK_DIAG, unix.SOCK_DESTROY, netlink.Acknowledge, request)
+		if err != nil && !errors.Is(err, unix.ENOENT) && !errors.Is(err, unix.ESTALE) { // closed meanwhile
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,150 @@
+package vip
+
+import (
+	"fmt"
+	"net"
+	"net/netip"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/model"
+)
+
+const near, far = "10.0.1.0/24", "10.0.2.0/24"
+
+// healthyView returns a cluster whose primary a and standby b share a subnet. Standby c is in another data center.
+func healthyView() *view {
+	v := &view{
+		leadership: model.Leadership{Primary: "a"}, hosts: map[string]model.Host{}, silence: map[string]time.Duration{},
+		pools: []model.VirtualIPPool{
+			{Subnet: near, First: "10.0.1.100", Last: "10.0.1.102"}, {Subnet: far, First: "10.0.2.100", Last: "10.0.2.100"},
+		},
+	}
+	v.cluster.Spec.VirtualIPs = map[model.Service][]string{model.ServicePrimary: nil}
+	v.cluster.Spec.Pooler = model.Pooler{Primary: true, Instances: 2}
+	for n, subnet := range []string{near, near, far} {
+		name := string(rune('a' + n))
+		v.hosts[name] = model.Host{Name: name, DataCenter: subnet, Subnets: []string{subnet}, PgBouncer: "1.18.0"}
+		v.silence[name] = 0
+		v.instances = append(v.instances, model.Instance{
+			Name: name, Ordinal: n, Host: name, Incarnation: model.Incarnation(name), Desired: model.DesiredRunning,
+		})
+		v.live = append(v.live, api.LiveStatus{Incarnation: model.Incarnation(name), Role: api.RoleStandby, Open: true})
+	}
+	v.live[0].Role = api.RolePrimary
+	return v
+}
+
+func ask(service model.Service, fixed ...string) func(*view) {
+	return func(v *view) { v.cluster.Spec.VirtualIPs = map[model.Service][]string{service: fixed} }
+}
+
+func TestSlots(t *testing.T) {
+	for _, test := range []struct {
+		edit           func(*view)
+		slots, problem string
+	}{
+		{func(*view) {}, "[{primary 10.0.1.0/24 } {primary 10.0.2.0/24 }]", ""},
+		{ask(model.ServicePooler), "[{pooler 10.0.1.0/24 }]", ""},
+		{ask(model.ServicePrimary, "10.0.2.7"), "[{primary 10.0.1.0/24 } {primary 10.0.2.0/24 10.0.2.7}]", ""},
+		{ask(model.ServicePooler, "10.0.2.7"), "[{pooler 10.0.1.0/24 }]", "an interface in the subnet of 10.0.2.7"},
+		{func(v *view) { v.pools = v.pools[:1] }, "[{primary 10.0.1.0/24 }]", "is in a subnet of c"},
+		{func(v *view) { v.pools = nil }, "[]", "is in a subnet of a, b, c"},
+	} {
+		v := healthyView()
+		test.edit(v)
+		slots, problems := v.slots()
+		problem := strings.Join(problems, "; ")
+		if fmt.Sprint(slots) != test.slots || !strings.Contains(problem, test.problem) ||
+			test.problem == "" && problem != "" {
+			t.Errorf("slots = %v, %q; want %s, %q", slots, problem, test.slots, test.problem)
+		}
+	}
+}
+
+func TestKeeps(t *testing.T) {
+	ip := model.VirtualIP{Service: model.ServicePrimary, Address: "10.0.2.100", Subnet: far}
+	for name, test := range map[string]struct {
+		edit func(*view)
+		want bool
+	}{
+		"stopped":             {func(v *view) { v.instances[2].Desired = model.DesiredStopped }, true},
+		"interface lost":      {func(v *view) { v.hosts["c"] = model.Host{DataCenter: far} }, true},
+		"made fixed":          {func(v *view) { ask(model.ServicePrimary, ip.Address)(v); v.pools = nil }, true},
+		"disabled":            {ask(model.ServiceReplica), false},
+		"replaced by a fixed": {ask(model.ServicePrimary, "10.0.2.7"), false},
+		"no longer fixed":     {func(v *view) { v.pools = nil }, false},
+		"data center left":    {func(v *view) { v.instances = v.instances[:2] }, false},
+	} {
+		v := healthyView()
+		if test.edit(v); v.keeps(ip) != test.want {
+			t.Errorf("%s: keeps = %t", name, !test.want)
+		}
+	}
+}
+
+func TestHolder(t *testing.T) {
+	const replica, pooler = model.ServiceReplica, model.ServicePooler
+	for _, test := range []struct {
+		name          string
+		service       model.Service
+		edit          func(*view)
+		current, want string
+		confirm       bool
+	}{
+		{"new", replica, func(*view) {}, "", "b", false},
+		{"standby only in another subnet", replica, func(v *view) { v.live[1].Open = false }, "b", "", false},
+		{"no standby", replica, func(v *view) { v.live[1].Open, v.live[2].Open = false, false }, "b", "a", false},
+		{"standby is back", replica, func(*view) {}, "a", "b", false},
+		{"no reports yet", replica, func(v *view) { v.live = nil }, "b", "", true},
+		{"new pooler", pooler, func(*view) {}, "", "b", false},
+		{"pooler beside the primary", pooler, func(*view) {}, "a", "a", false},
+		{"silent pooler", pooler, func(v *view) { v.silence["b"] = time.Minute }, "b", "a", true},
+	} {
+		v := healthyView()
+		test.edit(v)
+		got, confirm := v.holder(model.VirtualIP{Service: test.service, Subnet: near, Host: test.current})
+		if got != test.want || confirm != test.confirm {
+			t.Errorf("%s: holder = %q, %t; want %q, %t", test.name, got, confirm, test.want, test.confirm)
+		}
+	}
+}
+
+func TestNewPool(t *testing.T) {
+	hosts := []model.Host{{Name: "a", Address: "10.0.1.11", Subnets: []string{"10.0.0.0/16", near, "fd00::/64"}}}
+	for text, want := range map[string]string{
+		"10.0.1.100-10.0.1.150": "{p 10.0.1.0/24 10.0.1.100 10.0.1.150}",
+		"10.0.1.240/28":         "{p 10.0.1.0/24 10.0.1.240 10.0.1.254}",
+		"10.0.7.7":              "{p 10.0.0.0/16 10.0.7.7 10.0.7.7}",
+		"fd00::/120":            "{p fd00::/64 fd00::1 fd00::ff}",
+		"10.0.1.0/28":           "the address of host a",
+		"10.9.0.1":              "no host has an interface",
+		"10.0.1.9-10.0.1.8":     "not a range",
+		"10.0.1.100-fd00::1":    "not a range",
+		"10.0.1.100/24":         "not a range",
+		"127.0.0.9":             "not a range",
+	} {
+		pool, err := newPool(api.VirtualIPPoolRequest{Name: "p", Range: text}, hosts)
+		if got := fmt.Sprint(pool, err); !strings.Contains(got, want) {
+			t.Errorf("%s: got %s, want %s", text, got, want)
+		}
+	}
+}
+
+func FuzzParsers(f *testing.F) {
+	f.Add([]byte("10.0.1.100-10.0.1.150"))
+	f.Add(append(arpHeader[:8:8], make([]byte, 20)...))
+	f.Add(append([]byte{136}, append(make([]byte, 23), 2, 1, 0, 0, 0, 0, 0, 0)...))
+	f.Fuzz(func(t *testing.T, input []byte) {
+		for _, parse := range []func([]byte) (netip.Addr, net.HardwareAddr){parseARP, parseAdvertisement} {
+			if _, owner := parse(input); len(owner) != 0 && len(owner) != macSize {
+				t.Errorf("owner = %s", owner)
+			}
+		}
+		if first, last, ok := parseRange(string(input)); ok && (last.Less(first) || first.BitLen() != last.BitLen()) {
+			t.Errorf("range = %s-%s", first, last)
+		}
+	})
+}

@@ -1,0 +1,145 @@
+package vip
+
+import (
+	"cmp"
+	"net/http"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+// Routes returns the routes that manage the pools in store.
+func Routes(store server.Store) []server.Route {
+	h := handlers{store}
+	return []server.Route{
+		{Method: "GET", Path: "/vip-pools", Role: model.Admin, Handler: h.list},
+		{Method: "POST", Path: "/vip-pools", Role: model.Admin, Handler: h.add},
+		{Method: "DELETE", Path: "/vip-pools/{name}", Role: model.Admin, Handler: h.remove},
+	}
+}
+
+type handlers struct {
+	store server.Store
+}
+
+func (h handlers) list(w http.ResponseWriter, r *http.Request) error {
+	state, meta, err := server.ReadState(r, h.store)
+	if err != nil {
+		return err
+	}
+	out := api.VirtualIPPools{Meta: meta, Pools: []api.VirtualIPPoolDetail{}}
+	for p := range state.VirtualIPPools() {
+		detail := api.VirtualIPPoolDetail{VirtualIPPool: p, Hosts: []string{}, Allocated: map[string]string{}}
+		for host := range state.Hosts() {
+			if slices.Contains(host.Subnets, p.Subnet) {
+				detail.Hosts = append(detail.Hosts, host.Name)
+			}
+		}
+		for c := range state.Clusters() {
+			for _, ip := range c.VirtualIPs {
+				if p.Contains(ip.Address) {
+					detail.Allocated[ip.Address] = c.Name + "/" + string(ip.Service)
+				}
+			}
+		}
+		out.Pools = append(out.Pools, detail)
+	}
+	return server.WriteJSON(w, meta, out)
+}
+
+func (h handlers) add(w http.ResponseWriter, r *http.Request) error {
+	var request api.VirtualIPPoolRequest
+	if err := server.ReadJSON(r, &request); err != nil {
+		return err
+	}
+	server.SetAuditDetail(r.Context(), request)
+	pool, err := newPool(request, slices.Collect(h.store.State().Hosts()))
+	if err != nil {
+		return err
+	}
+	index, err := server.Commit(r.Context(), h.store, raftstore.AddVirtualIPPool{Pool: pool})
+	if err != nil {
+		return err
+	}
+	return server.WriteChanged(w, index,
+		"pool "+pool.Name+" provides "+pool.First+"-"+pool.Last+" in "+pool.Subnet)
+}
+
+func (h handlers) remove(w http.ResponseWriter, r *http.Request) error {
+	name := r.PathValue("name")
+	index, err := server.Commit(r.Context(), h.store, raftstore.RemoveVirtualIPPool{Name: name})
+	if err != nil {
+		return err
+	}
+	return server.WriteChanged(w, index, "pool "+name+" is removed")
+}
+
+// newPool returns the pool for a request. Its subnet is the smallest of the hosts' subnets that contains the range.
+func newPool(request api.VirtualIPPoolRequest, hosts []model.Host) (model.VirtualIPPool, error) {
+	first, last, ok := parseRange(request.Range)
+	if !ok {
+		return model.VirtualIPPool{}, model.Invalid("range", "%.80q is not a range of unicast addresses", request.Range).
+			WithHint("use a form such as 10.0.0.100-10.0.0.150 or 10.0.0.128/28")
+	}
+	var subnet netip.Prefix
+	var known []string
+	for _, h := range hosts {
+		if addr, err := netip.ParseAddr(h.Address); err == nil && !addr.Less(first) && !last.Less(addr) {
+			return model.VirtualIPPool{}, model.Invalid("range", "includes %s, the address of host %s", addr, h.Name)
+		}
+		for _, text := range h.Subnets {
+			known = append(known, text)
+			if p, _ := netip.ParsePrefix(text); p.Contains(first) && p.Contains(last) && p.Bits() > subnet.Bits() {
+				subnet = p
+			}
+		}
+	}
+	if !subnet.IsValid() {
+		slices.Sort(known)
+		known = slices.Compact(known)
+		return model.VirtualIPPool{}, model.Invalid("range", "no host has an interface in a subnet that contains it").
+			WithHint("the hosts' subnets: %s", cmp.Or(strings.Join(known[:min(len(known), maxSubnets)], ", "),
+				"none; virtual IPs need an Ethernet interface, so pgctl dev has none"))
+	}
+	if !usable(subnet, first) {
+		first = first.Next()
+	}
+	if !usable(subnet, last) {
+		last = last.Prev()
+	}
+	return model.VirtualIPPool{Name: request.Name, Subnet: subnet.String(), First: first.String(), Last: last.String()}, nil
+}
+
+// usable reports whether addr is neither the first address of subnet nor its IPv4 broadcast address.
+func usable(subnet netip.Prefix, addr netip.Addr) bool {
+	return addr != subnet.Addr() && (addr.Is6() || addr != lastAddress(subnet))
+}
+
+// parseRange parses FIRST-LAST, a CIDR block or one address.
+func parseRange(text string) (first, last netip.Addr, ok bool) {
+	if block, err := netip.ParsePrefix(text); err == nil && block == block.Masked() {
+		first, last = block.Addr(), lastAddress(block)
+	} else {
+		from, to, isRange := strings.Cut(text, "-")
+		first, _ = netip.ParseAddr(from) // a malformed address is not unicast
+		if last = first; isRange {
+			last, _ = netip.ParseAddr(to)
+		}
+	}
+	plain := func(a netip.Addr) bool { return a.IsGlobalUnicast() && a.Zone() == "" && !a.Is4In6() }
+	return first, last, plain(first) && plain(last) && first.Is4() == last.Is4() && !last.Less(first)
+}
+
+func lastAddress(block netip.Prefix) netip.Addr {
+	octets := block.Addr().AsSlice()
+	for bit := block.Bits(); bit < 8*len(octets); bit++ {
+		octets[bit/8] |= 0x80 >> (bit % 8)
+	}
+	last, _ := netip.AddrFromSlice(octets)
+	return last
+}

@@ -1,0 +1,339 @@
+package poolers
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/node"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/pooler"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+const (
+	checkInterval      = time.Second
+	pausedPollInterval = 20 * time.Millisecond
+	maxBackoff         = 10 * time.Second
+	secretsInterval    = 2 * time.Second
+	passwordInterval   = time.Minute
+	passwordTimeout    = 10 * time.Second
+	dialTimeout        = 500 * time.Millisecond
+	maxPause           = time.Minute // limits what a request or the state file can ask for
+
+	stateFile = "pgctl.json"
+)
+
+// state is what the next daemon needs to know about a running process.
+type state struct {
+	Name   string `json:"name"`
+	Listen string `json:"listen"`
+	Target string `json:"target,omitempty"` // instance
+	Pause  *pause `json:"pause,omitempty"`
+}
+
+// worker runs one pooler.
+type worker struct {
+	*Manager
+	id      identity
+	name    string // CLUSTER-pooler or CLUSTER-pooler-repl, like the operator's deployments
+	process pooler.Process
+	wakeup  chan struct{}
+	stop    func()      // returns when the goroutines have exited
+	reload  atomic.Bool // PgBouncer may not have loaded the current files
+
+	control   sync.Mutex // serializes commands to PgBouncer and guards the fields below
+	state     state
+	epoch     model.Epoch      // in which PgBouncer was last reloaded
+	resources *model.Resources // as last applied
+	mayBeHeld bool             // PgBouncer may be paused
+}
+
+func startWorker(ctx context.Context, m *Manager, id identity) *worker {
+	w := &worker{
+		Manager: m, id: id, name: id.cluster + "-pooler", process: pooler.Process{Host: m.Processes, Port: id.port},
+		wakeup: make(chan struct{}, 1), mayBeHeld: true,
+	}
+	if id.service == model.ServiceReplicaPooler {
+		w.name += "-repl"
+	}
+	w.reload.Store(true)
+	_ = json.Unmarshal(w.process.ReadFile(stateFile), &w.state) // without it, a running process is restarted
+	if p := w.state.Pause; p != nil {
+		p.Until = min(p.Until, m.Clock()+maxPause)
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	var running sync.WaitGroup
+	running.Go(func() { w.run(ctx) })
+	running.Go(func() { w.refreshSecrets(ctx) })
+	w.stop = func() { cancel(); running.Wait() }
+	return w
+}
+
+func (w *worker) wake() {
+	select {
+	case w.wakeup <- struct{}{}:
+	default:
+	}
+}
+
+// run reconciles the pooler until ctx is canceled. It records an event when that starts or stops failing.
+func (w *worker) run(ctx context.Context) {
+	for backoff := time.Duration(0); ctx.Err() == nil; {
+		paused, err := w.reconcile(ctx)
+		delay := checkInterval
+		switch {
+		case ctx.Err() != nil:
+		case err != nil:
+			if backoff == 0 {
+				w.event(model.SeverityError, "pooler.failed", "failed: %v", err)
+			}
+			w.Log.Warn("failed to update a pooler; will retry", "pooler", w.name, "error", err)
+			backoff = min(max(2*backoff, checkInterval/4), maxBackoff)
+			delay = backoff
+		case backoff > 0:
+			backoff = 0
+			w.event(model.SeverityInfo, "pooler.recovered", "has recovered")
+		}
+		if paused && err == nil {
+			delay = pausedPollInterval
+		}
+		select {
+		case <-ctx.Done():
+		case <-w.wakeup:
+		case <-time.After(delay):
+		}
+	}
+}
+
+func (w *worker) event(severity model.Severity, kind, format string, args ...any) {
+	w.RecordEvent(model.Event{
+		Severity: severity, Cluster: w.id.cluster, Host: w.Name, Kind: kind,
+		Message: fmt.Sprintf("%s on %s ", w.name, w.Name) + fmt.Sprintf(format, args...),
+	})
+}
+
+func (w *worker) view() *view {
+	s := w.Store.State()
+	v := &view{instances: slices.Collect(s.Instances(w.id.cluster)), hosts: map[string]model.Host{}}
+	v.self, _ = s.Host(w.Name)
+	v.cluster, _ = s.Cluster(w.id.cluster)
+	v.leadership, _ = s.Leadership(w.id.cluster)
+	for _, i := range v.instances {
+		v.hosts[i.Host], _ = s.Host(i.Host)
+	}
+	if w.id.service == model.ServiceReplicaPooler || w.state.Pause != nil {
+		v.live = w.LiveStatus(w.id.cluster)
+	}
+	return v
+}
+
+// reconcile starts or repoints PgBouncer as needed, and then ends its pause if that is due.
+func (w *worker) reconcile(ctx context.Context) (paused bool, err error) {
+	w.control.Lock()
+	defer w.control.Unlock()
+	v := w.view()
+	target, ready := v.route(w.id.service, w.state.Target)
+	if target.Name != "" && v.cluster.PortOf(w.id.service) == w.id.port && w.process.HasSecrets() {
+		defer func() { w.recordOutcome(w.id, err) }()
+		err = w.apply(ctx, v, target)
+	}
+	if p := w.state.Pause; p != nil && p.over(v, ready && err == nil, w.Clock()) {
+		w.state.Pause = nil
+		err = errors.Join(err, w.saveState())
+	}
+	if w.state.Pause == nil && w.mayBeHeld {
+		resumeErr := ignoreStopped(errors.Join(w.process.Resume(ctx), w.process.ResumeDatabases(ctx)))
+		w.mayBeHeld, err = resumeErr != nil, errors.Join(err, resumeErr)
+	}
+	return w.state.Pause != nil, err
+}
+
+func (w *worker) config(v *view, target model.Instance) pooler.Config {
+	_, hasVirtualIPs := v.cluster.Spec.VirtualIPs[w.id.service]
+	c := pooler.Config{
+		Spec: v.cluster.Spec.Pooler, Version: w.Version(), Listen: model.ListenAddress(w.Address, hasVirtualIPs),
+		ServerHost: v.hosts[target.Host].Address, ServerPort: v.cluster.Port,
+		Sources: slices.Clone(v.cluster.Spec.AllowedSources),
+	}
+	c.Spec.Instances = len(c.Spec.Neighbors(v.instances))
+	for _, h := range v.hosts {
+		c.Sources = append(c.Sources, h.Address)
+	}
+	return c
+}
+
+// apply makes PgBouncer run with the current configuration.
+func (w *worker) apply(ctx context.Context, v *view, target model.Instance) error {
+	c := w.config(v, target)
+	if w.state.Name != w.name || w.state.Listen != c.Listen {
+		if err := w.process.Stop(ctx); err != nil {
+			return err
+		}
+	}
+	w.state.Name, w.state.Listen, w.state.Target = w.name, c.Listen, target.Name
+	changed, err := w.process.WriteConfig(c)
+	// A promotion can change the role of the same target.
+	if changed || v.leadership.SteadyEpoch != w.epoch {
+		w.reload.Store(true)
+		w.epoch = v.leadership.SteadyEpoch
+	}
+	if err := errors.Join(err, w.saveState()); err != nil {
+		return err
+	}
+	if err = w.process.Ping(ctx); errors.Is(err, pooler.ErrNotRunning) {
+		w.resources, w.mayBeHeld = &c.Spec.Resources, false
+		w.reload.Store(false)
+		return w.process.Start(ctx, w.name, c.Spec.Resources)
+	}
+	if err == nil && w.reload.Swap(false) {
+		if err = w.process.Reload(ctx); err == nil {
+			err = w.abandonFormerTargets(ctx, c)
+		}
+		if err != nil {
+			w.reload.Store(true)
+		}
+	}
+	if err == nil && (w.resources == nil || *w.resources != c.Spec.Resources) {
+		if err = w.process.SetLimits(ctx, w.name, c.Spec.Resources); err == nil {
+			w.resources = &c.Spec.Resources
+		}
+	}
+	return err
+}
+
+// abandonFormerTargets disconnects the clients of databases that still use a deposed primary or an unreachable
+// standby. They would otherwise wait for minutes, and keep the pool's connections from other clients.
+func (w *worker) abandonFormerTargets(ctx context.Context, c pooler.Config) error {
+	servers, err := w.process.Servers(ctx)
+	usable, done := map[string]bool{c.ServerHost: true}, map[string]bool{}
+	for _, s := range servers {
+		if !s.Busy || done[s.Database] {
+			continue
+		}
+		if _, known := usable[s.Host]; !known {
+			usable[s.Host] = sameAddress(s.Host, c.ServerHost) ||
+				w.id.service == model.ServiceReplicaPooler && reachable(ctx, s.Host, c.ServerPort)
+		}
+		if !usable[s.Host] {
+			done[s.Database], w.mayBeHeld = true, true
+			err = errors.Join(err, w.process.Disconnect(ctx, s.Database))
+		}
+	}
+	return err
+}
+
+func sameAddress(a, b string) bool { return net.ParseIP(a).Equal(net.ParseIP(b)) }
+
+func reachable(ctx context.Context, host string, port int) bool {
+	conn, err := (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, "tcp", net.JoinHostPort(host, strconv.Itoa(port)))
+	return err == nil && conn.Close() == nil
+}
+
+func (w *worker) saveState() error {
+	text, err := json.Marshal(w.state)
+	if err != nil {
+		return err
+	}
+	return w.process.WriteFile(stateFile, text)
+}
+
+func ignoreStopped(err error) error {
+	if errors.Is(err, pooler.ErrNotRunning) {
+		return nil
+	}
+	return err
+}
+
+// pause starts, renews or withdraws a pause. The pause is saved first, so that the next daemon keeps it until the
+// disruption is over.
+func (w *worker) pause(ctx context.Context, request node.PoolerPause) error {
+	w.control.Lock()
+	defer w.control.Unlock()
+	defer w.wake()
+	if request.Timeout <= 0 {
+		if p := w.state.Pause; p != nil && p.Before == request.Before {
+			p.Until = w.Clock()
+		}
+		return nil
+	}
+	w.state.Pause = &pause{Before: request.Before, Until: w.Clock() + min(request.Timeout, maxPause)}
+	w.mayBeHeld = true
+	if err := w.saveState(); err != nil {
+		return err
+	}
+	return ignoreStopped(w.process.Pause(ctx))
+}
+
+// awaitIdle waits until a paused PgBouncer has no connection to PostgreSQL left.
+func (w *worker) awaitIdle(ctx context.Context) error {
+	for {
+		if servers, err := w.process.Servers(ctx); len(servers) == 0 {
+			return ignoreStopped(err)
+		}
+		if err := clock.Sleep(ctx, pausedPollInterval); err != nil {
+			return err
+		}
+	}
+}
+
+// refreshSecrets keeps the password and TLS files current. Fetching them can take seconds while a server is down, so
+// it is not part of reconcile.
+func (w *worker) refreshSecrets(ctx context.Context) {
+	var passwords map[string]string
+	var fetchedIndex uint64
+	var fetchedAt time.Duration
+	for delay := time.Duration(0); clock.Sleep(ctx, delay) == nil; {
+		s := w.Store.State()
+		var err error
+		// The periodic fetch corrects an answer from a server that was behind.
+		if index := s.Changed(raftstore.ClusterTopic(w.id.cluster)); index != fetchedIndex ||
+			w.Clock()-fetchedAt > passwordInterval {
+			fetchCtx, cancel := context.WithTimeout(ctx, passwordTimeout)
+			passwords, err = w.Passwords(fetchCtx, w.id.cluster)
+			fetchedIndex, fetchedAt = index, w.Clock()
+			cancel()
+		}
+		if err == nil {
+			err = w.writeSecrets(s, passwords)
+		}
+		if delay = secretsInterval; err != nil && ctx.Err() == nil {
+			w.Log.Info("failed to update a pooler's credentials; will retry", "pooler", w.name, "error", err)
+			fetchedIndex = 0
+		}
+	}
+}
+
+// writeSecrets gives PgBouncer the certificate of the instance beside it, which has the poolers' names and addresses.
+func (w *worker) writeSecrets(s *raftstore.State, passwords map[string]string) (err error) {
+	cluster, _ := s.Cluster(w.id.cluster)
+	secrets := pooler.Secrets{User: cluster.Spec.Pooler.User, Password: passwords[cluster.Spec.Pooler.User]}
+	if secrets.Password == "" {
+		return fmt.Errorf("role %q has no password yet", secrets.User)
+	}
+	var neighbor model.Incarnation
+	for i := range s.Instances(w.id.cluster) {
+		if i.Host == w.Name {
+			neighbor = i.Incarnation
+		}
+	}
+	if secrets.Cert, secrets.Key, secrets.CA, err = w.TLS(neighbor); err != nil {
+		return err
+	}
+	w.control.Lock() // a reload must not see a key without its certificate
+	defer w.control.Unlock()
+	changed, err := w.process.WriteSecrets(secrets)
+	if changed {
+		w.reload.Store(true)
+		w.wake()
+	}
+	return err
+}
