@@ -11,13 +11,12 @@ description: |
   Highly available PostgreSQL clusters on your own servers.
   Runs clusters defined in YAML across hosts and data centers, and fails over without losing acknowledged commits.
 # Not a dependency, because Debian's package creates and starts a default cluster. See docs/install.md.
-suggests: [postgresql]
+suggests: [postgresql, pgbouncer]
 contents:
   - {src: dist/pgctl, dst: /usr/bin/pgctl, file_info: {mode: 0755}}
   - {src: packaging/pgctl.service, dst: /usr/lib/systemd/system/pgctl.service}
   - {src: packaging/pgctl-guard.service, dst: /usr/lib/systemd/system/pgctl-guard.service}
   - {src: packaging/pgctl.toml, dst: /usr/share/doc/pgctl/examples/pgctl.toml}
-  - {src: packaging/pgbouncer-leader, dst: /usr/share/doc/pgctl/examples/pgbouncer-leader}
   - {src: packaging/prometheus-rules.yaml, dst: /usr/share/doc/pgctl/examples/prometheus-rules.yaml}
   - {src: packaging/grafana-dashboard.json, dst: /usr/share/doc/pgctl/examples/grafana-dashboard.json}
   - {src: packaging/completions/pgctl.bash, dst: /usr/share/bash-completion/completions/pgctl}

@@ -1,10 +1,10 @@
 // Package packaging embeds the files that ship with the binary: the annotated daemon configuration, systemd
-// units, sysctl settings, shell completions and a PgBouncer helper script.
+// units, sysctl settings and shell completions.
 package packaging
 
 import "embed"
 
 // Files holds the embedded files, by their path relative to this directory.
 //
-//go:embed pgctl.toml pgctl.service pgctl-guard.service sysctl.conf pgbouncer-leader completions
+//go:embed pgctl.toml pgctl.service pgctl-guard.service sysctl.conf completions
 var Files embed.FS

@@ -6,7 +6,7 @@ import (
 )
 
 // Each site uses the network 10.77.SITE.0/24. The router is .1 and hosts start at .11. MAC addresses are
-// derived from IP addresses, so the router needs no ARP.
+// derived from IP addresses, so the router needs ARP only for virtual IPs.
 const firstHost = 11
 
 func address(site, n int) netip.Addr {

@@ -51,23 +51,31 @@ func (l *Lab) ClientCommand(ctx context.Context, args ...string) *exec.Cmd {
 
 // Dial connects from the client network to an IP address in the lab. It does not resolve host names.
 func (l *Lab) Dial(ctx context.Context, network, address string) (net.Conn, error) {
-	type result struct {
-		conn net.Conn
-		err  error
-	}
-	done := make(chan result, 1)
+	return inNamespace(l.client().namespace, func() (net.Conn, error) {
+		return (&net.Dialer{}).DialContext(ctx, network, address)
+	})
+}
+
+// Listen listens on a TCP port of all present and future addresses of h.
+func (l *Lab) Listen(h Host, port int) (net.Listener, error) {
+	return inNamespace(h.namespace, func() (net.Listener, error) {
+		return net.ListenTCP("tcp4", &net.TCPAddr{Port: port})
+	})
+}
+
+// inNamespace opens a socket in a network namespace.
+func inNamespace[T any](namespace string, open func() (T, error)) (socket T, err error) {
+	done := make(chan struct{})
 	go func() {
+		defer close(done)
 		// Never unlocked: the thread changes its namespace and must exit with this goroutine.
 		runtime.LockOSThread()
-		if err := enterNet(l.client().namespace); err != nil {
-			done <- result{err: err}
-			return
+		if err = enterNet(namespace); err == nil {
+			socket, err = open()
 		}
-		conn, err := (&net.Dialer{}).DialContext(ctx, network, address)
-		done <- result{conn, err}
 	}()
-	r := <-done
-	return r.conn, r.err
+	<-done
+	return socket, err
 }
 
 // enterNet moves the calling thread, which must be locked, into a network namespace.

@@ -20,14 +20,14 @@ const (
 // rootPackages are installed on every host. PostgreSQL's default cluster is not created.
 var rootPackages = []string{
 	"systemd", "systemd-sysv", "dbus", "openssh-server", "iproute2", "procps", "ca-certificates", "sudo",
-	"postgresql-15",
+	"postgresql-15", "pgbouncer",
 }
 
 // rootMasked lists units that are masked because they only slow the lab down.
 var rootMasked = []string{
 	"apt-daily.timer", "apt-daily-upgrade.timer", "dpkg-db-backup.timer", "e2scrub_all.timer",
 	"e2scrub_reap.service", "systemd-tmpfiles-clean.timer", "console-getty.service", "postgresql.service",
-	"systemd-networkd.service", "systemd-resolved.service", "systemd-timesyncd.service",
+	"systemd-networkd.service", "systemd-resolved.service", "systemd-timesyncd.service", "pgbouncer.service",
 }
 
 const (

@@ -37,13 +37,15 @@ const (
 )
 
 // router forwards IPv4 packets between the data centers. It has no IP stack: hosts have a static neighbor
-// entry for it, and it derives their MAC addresses from the destination IP address.
+// entry for it, and it derives their MAC addresses from the destination IP address. ARP packets override that, which
+// lets virtual IPs move.
 type router struct {
-	sites  []string
-	taps   []*os.File
-	lines  [][]*line // [from][to]
-	held   holdQueue
-	failed chan error
+	sites     []string
+	taps      []*os.File
+	lines     [][]*line // [from][to]
+	held      holdQueue
+	neighbors sync.Map // netip.Addr to [6]byte, learned from ARP
+	failed    chan error
 }
 
 // line is one direction of a link, with its packets in flight in delivery order.
@@ -149,9 +151,21 @@ func (r *router) forward(from int) error {
 		if err != nil {
 			return fmt.Errorf("%s: %w", r.taps[from].Name(), err)
 		}
+		r.learn(frame[:n])
 		if to := routeFrame(frame[:n], len(r.sites)); to >= 0 && to != from {
+			if mac, ok := r.neighbors.Load(netip.AddrFrom4([4]byte(frame[ipTarget:]))); ok {
+				*(*[6]byte)(frame) = mac.([6]byte)
+			}
 			r.held.pass(r.lines[from][to], frame[:n])
 		}
+	}
+}
+
+// learn records the sender of an ARP packet.
+func (r *router) learn(frame []byte) {
+	const typeARP, senderMAC, senderIP = 0x0806, 22, 28
+	if len(frame) >= senderIP+4 && binary.BigEndian.Uint16(frame[etherType:]) == typeARP {
+		r.neighbors.Store(netip.AddrFrom4([4]byte(frame[senderIP:])), [6]byte(frame[senderMAC:]))
 	}
 }
 

@@ -45,6 +45,7 @@ type clusterSpec struct {
 	settings   string // PostgreSQL parameters in YAML flow style, such as {max_connections: 500}
 	durability string // spec.pgctl.durability in YAML flow style
 	archived   bool   // archive WAL to the directory shared by all hosts
+	extra      string // further lines of the spec, indented by two spaces
 }
 
 // placement selects the hosts that run the instances.
@@ -54,6 +55,7 @@ const (
 	onDataHosts placement = iota // hosts that are not Raft servers; the default
 	onServers                    // Raft servers, as in a three-host installation
 	anywhere
+	inOneSubnet // the hosts of data center a
 )
 
 // New returns an Env for a running lab. Progress is reported to logf.
@@ -167,6 +169,11 @@ func (env *Env) createCluster(ctx context.Context, s clusterSpec) error {
 	if err := errors.Join(env.deleteCluster(ctx), env.waitForHosts(ctx)); err != nil {
 		return err
 	}
+	if s.placement == inOneSubnet {
+		if err := env.ensureVirtualIPPool(ctx); err != nil {
+			return err
+		}
+	}
 	env.created++
 	env.cluster, env.clusterSpec = fmt.Sprintf("lab%d-%d", time.Now().Unix()%100000, env.created), s
 	err := env.poll(ctx, "the manifest to be applied", func(ctx context.Context) error {
@@ -206,7 +213,11 @@ func (env *Env) manifest() string {
 	case onServers:
 		labels = "role: server"
 	}
-	text += "  pgctl:\n    placement: {hostLabels: {" + labels + "}}\n"
+	rules := "hostLabels: {" + labels + "}"
+	if env.placement == inOneSubnet {
+		rules = "dataCenters: [a]"
+	}
+	text += env.extra + "  pgctl:\n    placement: {" + rules + "}\n"
 	if env.durability != "" {
 		text += "    durability: " + env.durability + "\n"
 	}

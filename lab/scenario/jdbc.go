@@ -15,7 +15,7 @@ import (
 	"github.com/pgctl/pgctl/node/api/client"
 )
 
-// clientsDir is where scripts/install-lab unpacks the JDBC driver and PgBouncer.
+// clientsDir is where scripts/install-lab unpacks the JDBC driver.
 const clientsDir = "/var/cache/pgctl-lab/clients"
 
 //go:embed Rows.java

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/lab/hosts"
+	"github.com/pgctl/pgctl/node/api"
 )
 
 // Limits for the write gap. They are far above the targets, so that only a broken cluster exceeds them.
@@ -137,13 +138,23 @@ var scenarios = []Scenario{
 		fault: archiveOutage,
 	},
 	{Name: "power loss of the primary, JDBC", MaxGap: failoverGap, fault: losePrimaryWithJDBC},
-	{Name: "power loss of the primary, PgBouncer", MaxGap: failoverGap, proxy: pgbouncer, fault: losePrimary},
 	{Name: "switchovers, DNS name", MaxGap: failoverGap, proxy: viaDNS, fault: switchovers(3)},
 	{Name: "power loss of the primary, DNS name", MaxGap: failoverGap, proxy: viaDNS, fault: losePrimary},
 	{Name: "primary partitioned from all hosts, DNS name", MaxGap: failoverGap, proxy: viaDNS, fault: cutFromAllHosts},
 	{Name: "loss of a data center, DNS name", MaxGap: failoverGap, proxy: viaDNS, fault: loseDataCenter},
 	{Name: "switchovers, HAProxy", MaxGap: failoverGap, proxy: viaHAProxy, fault: switchovers(3)},
 	{Name: "power loss of the primary, HAProxy", MaxGap: failoverGap, proxy: viaHAProxy, fault: losePrimary},
+	throughPooler("pooler: switchover under pgbench", underPgbench(switchovers(1))),
+	throughPooler("pooler: restart under pgbench", underPgbench(restartInPlace)),
+	throughPooler("pooler: daemons killed during the pause", underPgbench(killDaemonsInPause)),
+	throughPooler("pooler: power loss of the primary", losePrimaryBehindPooler),
+	throughVIP("virtual IP: switchover", viaVIP, measureMove(switchovers(1))),
+	throughVIP("virtual IP: power loss of the primary", viaVIP, measureMove(losePrimary)),
+	throughVIP("virtual IP: daemon restarts", viaVIP, restartDaemonsUnderSessions),
+	throughVIP("virtual IP: allowedSourceRanges", viaVIP, narrowSourceRanges),
+	throughVIP("virtual IP: pooler stays put in a switchover", viaPoolerVIP, keepsPoolerVIP(underPgbench(switchovers(1)))),
+	throughVIP("virtual IP: power loss of the pooler", viaPoolerVIP, losePoolerVIPHolder),
+	throughVIP("virtual IP: disabled and enabled again", api.DSNRequest{}, reenableVirtualIPs),
 	{
 		Name: "1,000 clients reconnect at once", settings: "{max_connections: 1100}", MaxGap: 60 * time.Second,
 		fault: reconnectStorm(1000),

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/lab/harness"
+	"github.com/pgctl/pgctl/node/api"
 )
 
 // Load is the workload on the cluster during a fault.
@@ -30,6 +31,11 @@ func (r *run) startWorkload(ctx context.Context, s Scenario) (dsn string, end fu
 		return "", nil, err
 	}
 	stopLoad, err := r.startPgbench(ctx, dsn)
+	if err == nil && s.route != (api.DSNRequest{}) {
+		if dsn, err = r.routedDSN(ctx, s.route, api.DriverPgx); err != nil {
+			stopLoad()
+		}
+	}
 	if err != nil || s.proxy == nil {
 		return dsn, stopLoad, err
 	}

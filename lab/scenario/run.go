@@ -14,6 +14,7 @@ import (
 	"github.com/pgctl/pgctl/internal/writer"
 	"github.com/pgctl/pgctl/lab/harness"
 	"github.com/pgctl/pgctl/lab/hosts"
+	"github.com/pgctl/pgctl/node/api"
 )
 
 // Writer settings. The timeouts are short so that the write gap measures the cluster, not the client.
@@ -40,6 +41,9 @@ type Scenario struct {
 	archived         bool   // see clusterSpec
 	fresh            bool   // needs a newly created cluster
 	longWriteTimeout bool   // the writer waits for slow commits instead of reconnecting
+	extra            string // see clusterSpec
+	// route, if set, selects the writer's connection string instead of the list of hosts.
+	route api.DSNRequest
 	// proxy, if not nil, starts a proxy between the writer and the cluster, which runs until end is called.
 	proxy func(context.Context, *run) (dsn string, end func(), err error)
 	fault func(context.Context, *run) error
@@ -69,6 +73,7 @@ type run struct {
 	client *writer.Writer
 	paused atomic.Bool                                              // pauses the writer
 	lookup func(ctx context.Context, host string) ([]string, error) // the writer's resolver; may be nil
+	route  api.DSNRequest                                           // of the scenario
 }
 
 func dialWithTimeout(lab *hosts.Lab) func(context.Context, string, string) (net.Conn, error) {
@@ -84,7 +89,7 @@ func dialWithTimeout(lab *hosts.Lab) func(context.Context, string, string) (net.
 func (env *Env) Run(ctx context.Context, s Scenario, dir string) Result {
 	start := time.Now()
 	result := Result{Scenario: s}
-	r := &run{Env: env, dir: dir}
+	r := &run{Env: env, dir: dir, route: s.route}
 	if result.Failure = r.execute(ctx, s, &result); result.Failure != nil {
 		// The failure may be that ctx expired.
 		timeoutCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), waitTimeout)
@@ -141,6 +146,7 @@ func (r *run) execute(ctx context.Context, s Scenario, result *Result) error {
 func (r *run) prepareCluster(ctx context.Context, s Scenario) error {
 	wanted := clusterSpec{
 		placement: s.placement, size: s.size, settings: s.settings, durability: s.durability, archived: s.archived,
+		extra: s.extra,
 	}
 	if wanted.size == 0 {
 		wanted.size = 3
