@@ -31,6 +31,7 @@ var skippedCommands = map[string]string{
 	"pgctl upgrade":                "TestJourney upgrades hosts that are reached over SSH",
 	"pgctl host reboot ":           "TestJourney reboots hosts that are reached over SSH",
 	"pgctl host replace ":          "TestJourney replaces a host that is reached over SSH",
+	"pgctl vip pool add ":          "the playground has no subnet; the lab's virtual IP scenarios add a pool",
 	"install -m ":                  "requires systemd",
 	"systemctl ":                   "requires systemd",
 	"journalctl ":                  "requires systemd",
