@@ -76,6 +76,14 @@ bench-monitor: ## compare pgview's CPU use with pg_activity, and measure its his
 	@if command -v pg_activity >/dev/null; then scripts/install-postgres; else scripts/install-postgres pg-activity; fi
 	CGO_ENABLED=0 $(GO) test ./monitor -run '^$$' -bench . -benchtime 1x -timeout 1h
 
+.PHONY: bench-clients
+bench-clients: build ## measure what applications see of a failover (root, 15 minutes; docs/benchmarks.md)
+	CGO_ENABLED=0 $(GO) build -o bin/compare ./lab/compare
+	@scripts/install-lab clients && bin/compare -clients -times 3
+	PGCTL_LAB='^(pooler: switchover under pgbench|virtual IP: (switchover|power loss of the primary))$$' \
+		$(GO) test ./lab/scenario -run TestScenarios -count=3 -v -timeout 30m
+	$(GO) test ./lab/e2e -run '^$$' -bench Discovery -benchtime 3x
+
 .PHONY: fuzz
 fuzz: ## run every fuzz target for FUZZTIME (10s)
 	@scripts/fuzz $(FUZZTIME)

@@ -49,6 +49,7 @@ type system interface {
 type bench struct {
 	options
 	name   string
+	sites  []int      // number of hosts in each data center
 	lab    *hosts.Lab // nil while the lab is down
 	system system
 }
@@ -208,7 +209,7 @@ func (b *bench) up(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	b.lab, err = hosts.Up(ctx, hosts.Config{Name: b.labName, Sites: []int{2, 2, 2}, Packages: packages},
+	b.lab, err = hosts.Up(ctx, hosts.Config{Name: b.labName, Sites: b.sites, Packages: packages},
 		hosts.Binaries{Pgctl: b.pgctl, Router: []string{self, "route", b.labName}}, logf)
 	if err != nil {
 		return err

@@ -57,8 +57,12 @@ func run(ctx context.Context, args []string) error {
 	flags.StringVar(&o.logDir, "evidence", "", "directory for the host logs of failed or slow runs")
 	flags.DurationVar(&o.timeout, "patience", 90*time.Second, "end a fault after this long even if writes fail")
 	flags.BoolVar(&onlyTable, "table", false, "print the table for -record without running anything")
+	clients := flags.Bool("clients", false, "measure real drivers during a power loss instead (make bench-clients)")
 	if err := flags.Parse(args); err != nil {
 		return err
+	}
+	if *clients {
+		return compareClients(ctx, o)
 	}
 	o.systems, o.faults = strings.Split(*systems, ","), strings.Split(*wanted, ",")
 	if err := o.check(); err != nil {
@@ -92,7 +96,7 @@ func (o options) check() error {
 func runAll(ctx context.Context, o options) ([]result, error) {
 	var all []result
 	for _, name := range o.systems {
-		b := &bench{options: o, name: name}
+		b := &bench{options: o, name: name, sites: []int{2, 2, 2}}
 		for _, f := range faults {
 			for n := 0; slices.Contains(o.faults, f.name) && n < o.times && ctx.Err() == nil; n++ {
 				r := b.runFault(ctx, f)

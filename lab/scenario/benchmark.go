@@ -3,6 +3,7 @@ package scenario
 import (
 	"context"
 	"errors"
+	"strconv"
 
 	"github.com/pgctl/pgctl/lab/hosts"
 	"github.com/pgctl/pgctl/node/api/client"
@@ -15,6 +16,20 @@ import (
 // servers, and waits until it is healthy.
 func (env *Env) ResetCluster(ctx context.Context) error {
 	return env.createCluster(ctx, clusterSpec{placement: onDataHosts, size: 3})
+}
+
+// ResetClusterWithAddresses is like ResetCluster, but the cluster also has a virtual IP and a DNS name. All hosts
+// that are not Raft servers must be in data center a. It returns the DNS zone and its servers, as host:port.
+func (env *Env) ResetClusterWithAddresses(ctx context.Context) (zone string, servers []string, err error) {
+	zone = "db.internal"
+	if err := errors.Join(env.waitForHosts(ctx), env.ensureVirtualIPPool(ctx)); err != nil {
+		return "", nil, err
+	}
+	if _, err := env.api.PutSetting(ctx, "db_hosted_zone", []byte(strconv.Quote(zone)), nil); err != nil {
+		return "", nil, err
+	}
+	spec := clusterSpec{placement: onDataHosts, size: 3, extra: "  enableMasterLoadBalancer: true\n"}
+	return zone, env.dnsServers(), env.createCluster(ctx, spec)
 }
 
 // Primary returns the primary's host and a shell glob for its data directory.

@@ -73,6 +73,14 @@ func (r *run) dnsNames(ctx context.Context) (zone string, names api.DNSNames, er
 	return "", names, errors.Join(err, fmt.Errorf("cluster %s has no DNS names", r.cluster))
 }
 
+// dnsServers returns the DNS addresses of all daemons.
+func (env *Env) dnsServers() (servers []string) {
+	for _, h := range env.Lab.Hosts() {
+		servers = append(servers, net.JoinHostPort(h.Address.String(), dnsPort))
+	}
+	return servers
+}
+
 // viaDNS gives the writer only the primary's name. It resolves that through Unbound, which knows all daemons.
 func viaDNS(ctx context.Context, r *run) (dsn string, end func(), err error) {
 	zone, names, err := r.dnsNames(ctx)
@@ -82,15 +90,11 @@ func viaDNS(ctx context.Context, r *run) (dsn string, end func(), err error) {
 	if dsn, err = r.dsnFor(ctx, net.JoinHostPort(names.Primary, strconv.Itoa(names.Port))); err != nil {
 		return "", nil, err
 	}
-	var servers []string
-	for _, h := range r.Lab.Hosts() {
-		servers = append(servers, net.JoinHostPort(h.Address.String(), dnsPort))
-	}
 	resolver := net.Resolver{PreferGo: true, Dial: func(ctx context.Context, network, _ string) (net.Conn, error) {
 		return r.Lab.Dial(ctx, network, resolverAddress)
 	}}
 	r.lookup = func(ctx context.Context, host string) ([]string, error) { return resolver.LookupHost(ctx, host+".") }
-	end, err = r.startTool(ctx, "unbound", harness.UnboundConfig(resolverAddress, zone, servers), "-d", "-c")
+	end, err = r.startTool(ctx, "unbound", harness.UnboundConfig(resolverAddress, zone, r.dnsServers()), "-d", "-c")
 	return dsn, end, err
 }
 
