@@ -41,7 +41,8 @@ func runSampler(b *testing.B, options Options) (s *Sampler, stop func()) {
 func startLoad(b *testing.B, clients int, args ...string) *testServer {
 	server := startServer(b, testVersions(b)[0], "max_connections=550")
 	server.run("pgbench", "--initialize", "--scale=10", "--quiet")
-	background(b, server.command("pgbench", append(args, "--time=3600", "--no-vacuum", fmt.Sprint("--client=", clients))...))
+	args = append(args, "--time=3600", "--no-vacuum", fmt.Sprint("--client=", clients))
+	background(b, server.command("pgbench", args...))
 	server.awaitBackends(clients)
 	return server
 }

@@ -64,7 +64,8 @@ func TestSummarize(t *testing.T) {
 		return history.Record{Time: second * 1000, Summary: summary}
 	}
 	// The instance is unknown at second 9, and its last record has expired at second 2000.
-	got := summarize(hosts, []history.Record{instance(10, 0, 100, 3), instance(11, 0, 0, 0), instance(13, 1, 7, missing)}, 2000)
+	instances := []history.Record{instance(10, 0, 100, 3), instance(11, 0, 0, 0), instance(13, 1, 7, missing)}
+	got := summarize(hosts, instances, 2000)
 	const want = `[{"time":"1970-01-01T00:00:10Z","status":"running","cpuUser":10.5,"cpu":50,"blocked":3},` +
 		`{"time":"1970-01-01T00:00:12Z","status":"unresponsive","cpuUser":12.5,"cpu":3.5,"blocked":0},` +
 		`{"time":"1970-01-01T00:00:20Z","status":"unresponsive","cpuUser":20,"cpu":7}]`

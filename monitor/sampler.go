@@ -5,8 +5,8 @@
 // access run in tasks that the loop does not wait for beyond a deadline.
 //
 // The cost follows the activity. For a process that has not run, a sample takes one system call. SQL asks only about
-// processes that have run, and the history records only what has changed. An idle instance causes one query a minute
-// and one small write every ten minutes.
+// processes that have run, and the history records only what has changed. An idle instance causes about one query a
+// minute and almost no writes.
 package monitor
 
 import (

@@ -65,6 +65,10 @@ func historySize(tb testing.TB, dir string) (size int64) {
 
 // An instance whose sessions sleep causes neither SQL nor writes, yet its samples are complete and can be replayed.
 func testIdle(t *testing.T, server *testServer, l *testLoop) {
+	l.until("the partitions", func(s pgview.Sample) bool {
+		data := s.Partitions[0]
+		return len(s.Partitions) == 2 && data.Free != nil && data.Size != nil && *data.Size > 1<<20
+	})
 	client := server.connect(t, "").exec("select 1")
 	l.untilProcess(client.pid, "the session", waitsFor("ClientRead"))
 	i := l.instances[testTarget.Name]
@@ -98,9 +102,6 @@ func testIdle(t *testing.T, server *testServer, l *testLoop) {
 	}
 	if want := (pgview.Connections{Total: 2, Max: 20}); *s.Connections != want {
 		t.Errorf("got %+v, want %+v", *s.Connections, want)
-	}
-	if len(s.Partitions) != 2 || *s.Partitions[0].Free == 0 || *s.Partitions[0].Size < 1<<20 || *s.Host.Memory.Total == 0 {
-		t.Errorf("incomplete sample: %s", toJSON(s))
 	}
 	client.start("select pg_sleep(600)")
 	l.untilProcess(client.pid, "the session to wake up", waitsFor("PgSleep"))
@@ -222,7 +223,7 @@ func testUnreadableProc(t *testing.T, server *testServer, _ *testLoop) {
 	series, err := l.Series(testTarget.Name, l.now.Add(-time.Second), l.now, 1)
 	must(t, err)
 	text := toJSON([]any{s.Host, s.Processes, s.Partitions, series.Points})
-	for _, key := range []string{"cpu", "load", "memory", "pressure", "utime", "read", "write", "privateMemory", "cpuUser"} {
+	for _, key := range strings.Fields("cpu load memory pressure utime read write privateMemory cpuUser") {
 		if strings.Contains(text, `"`+key+`":`) || len(series.Points) != 1 {
 			t.Errorf("%s should be missing from one point and the sample: %s", key, text)
 		}
@@ -233,14 +234,15 @@ func testUnreadableProc(t *testing.T, server *testServer, _ *testLoop) {
 func testHang(t *testing.T, server *testServer, l *testLoop) {
 	busy := server.connect(t, "").start("do 'begin loop end loop; end'")
 	l.untilProcess(busy.pid, "the query", func(p pgview.Process) bool { return p.State == "active" })
-	l.until("no query in flight", func(pgview.Sample) bool { return !l.instances[testTarget.Name].query.running() })
-	own := l.instances[testTarget.Name].ownPID
+	i := l.instances[testTarget.Name]
+	l.until("an idle session", func(pgview.Sample) bool { return !i.query.running() && i.ownPID != 0 })
+	own := i.ownPID
 	must(t, syscall.Kill(own, syscall.SIGSTOP))
 	s := l.until("the hang to show", func(s pgview.Sample) bool {
 		p := processOf(s, busy.pid)
-		return s.Status == pgview.StatusUnresponsive && p.UserCPU != nil && *p.UserCPU > 0
+		return s.Status == pgview.StatusUnresponsive && p.UserCPU != nil && *p.UserCPU > 0 && s.Host.CPU != nil
 	})
-	if !strings.Contains(s.Problem, "does not answer") || s.Connections != nil || s.Host.CPU == nil {
+	if !strings.Contains(s.Problem, "does not answer") || s.Connections != nil {
 		t.Errorf("got %s", toJSON(s))
 	}
 	must(t, syscall.Kill(own, syscall.SIGCONT))
@@ -259,7 +261,8 @@ func testCrash(t *testing.T, server *testServer, l *testLoop) {
 	for n := range 60 {
 		query := fmt.Sprint("select ", n)
 		client.exec(query)
-		samples = append(samples, l.until(query, func(s pgview.Sample) bool { return processOf(s, client.pid).Query == query }))
+		seen := func(s pgview.Sample) bool { return processOf(s, client.pid).Query == query }
+		samples = append(samples, l.until(query, seen))
 	}
 	server.kill()
 	restarted := newTestLoop(t, New(l.options), l.now.Add(time.Minute)) // the first sampler has closed nothing

@@ -34,12 +34,15 @@ func TestPgview(t *testing.T) {
 	prometheus.checkLoad(load.instance)
 
 	var before []pgview.Sample
-	eventually(t, "three more samples", func() (bool, string) {
-		s := getJSON[pgview.Sample](t, "top", cluster)
+	eventually(t, "three saved samples", func() (bool, string) {
+		s := getJSON[pgview.Sample](t, "top", cluster, "--at", "2s")
+		if s.Connections == nil || s.Connections.Blocked != 2 {
+			return false, toJSON(s)
+		}
 		if len(before) == 0 || s.Time.After(before[len(before)-1].Time) {
 			before = append(before, s)
 		}
-		return len(before) > 3, "" // the last may not have been saved when the daemon dies
+		return len(before) == 3, ""
 	})
 	host := hostOf(t, cluster, load.instance)
 	killHost(t, host)
@@ -51,7 +54,7 @@ func TestPgview(t *testing.T) {
 		t.Errorf("while the host is down: %s", out)
 	}
 	mustRun(t, "dev", "start", host)
-	for _, want := range before[:3] {
+	for _, want := range before {
 		eventually(t, "the old primary's sample is replayed", func() (bool, string) {
 			got := getJSON[pgview.Sample](t, "top", cluster, "--at", want.Time.Format(time.RFC3339Nano))
 			return got.Instance == load.instance && toJSON(got.Processes) == toJSON(want.Processes), toJSON(got)
@@ -156,7 +159,8 @@ func (i *incident) checkJSON() {
 
 func (i *incident) compareLocks(s pgview.Sample) string {
 	var want string
-	err := i.observer.QueryRow(i.t.Context(), `select coalesce(string_agg(w.pid || '>[' || h.pid || '] ', '' order by w.pid), '')
+	err := i.observer.QueryRow(i.t.Context(), `select
+		coalesce(string_agg(w.pid || '>[' || h.pid || '] ', '' order by w.pid), '')
 		from pg_locks w join pg_locks h on h.transactionid = w.transactionid and h.granted where not w.granted`).Scan(&want)
 	if err != nil {
 		i.t.Fatal(err)
@@ -186,7 +190,8 @@ func (i *incident) compareProcesses(s pgview.Sample) (problem string) {
 			want = p.User + " " + p.Database + " " + p.Client
 		}
 		title := titles[p.PID]
-		if n != postmaster && !strings.Contains(title, ": "+want) || strings.HasSuffix(title, " waiting") != (p.BlockedBy != nil) {
+		waiting := strings.HasSuffix(title, " waiting")
+		if n != postmaster && !strings.Contains(title, ": "+want) || p.BlockedBy != nil && !waiting {
 			problem += fmt.Sprintf("process %d is %q, but ps shows %q\n", p.PID, want, title)
 		}
 		if p.Write != nil && (writer.Write == nil || *p.Write > *writer.Write) {

@@ -37,7 +37,8 @@ func TestConvert(t *testing.T) {
 	}
 	text, _ := json.Marshal(Convert(s))
 	var got, want any
-	if json.Unmarshal(text, &got) != nil || json.Unmarshal([]byte(document), &want) != nil || !reflect.DeepEqual(got, want) {
+	if json.Unmarshal(text, &got) != nil || json.Unmarshal([]byte(document), &want) != nil ||
+		!reflect.DeepEqual(got, want) {
 		t.Errorf("got %s", text)
 	}
 }

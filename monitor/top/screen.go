@@ -23,6 +23,10 @@ const (
 		"enter details  m more  c cancel  k terminate"
 )
 
+var travelKeys = map[string]time.Duration{
+	"Left": -time.Second, "Right": time.Second, "[": -time.Minute, "]": time.Minute,
+}
+
 // screen is the interactive display. Its fields belong to tview's event loop.
 type screen struct {
 	ctx    context.Context
@@ -216,7 +220,7 @@ func (s *screen) handleKey(event *tcell.EventKey) *tcell.EventKey {
 	case "q":
 		s.app.Stop()
 	case "Left", "Right", "[", "]":
-		s.travel(map[string]time.Duration{"Left": -time.Second, "Right": time.Second, "[": -time.Minute, "]": time.Minute}[key])
+		s.travel(travelKeys[key])
 	case " ", "l":
 		if s.abortLoad(); s.target.At == "" && key == " " {
 			s.target.At = s.sample.Time.Format(time.RFC3339Nano)

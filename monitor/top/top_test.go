@@ -13,7 +13,9 @@ import (
 
 func TestEntries(t *testing.T) {
 	client := func(pid int, state string, blockers ...int) pgview.Process {
-		return pgview.Process{PID: pid, Type: pgview.TypeClient, State: state, BlockedBy: blockers, Query: fmt.Sprint("q", pid)}
+		return pgview.Process{
+			PID: pid, Type: pgview.TypeClient, State: state, BlockedBy: blockers, Query: fmt.Sprint("q", pid),
+		}
 	}
 	processes := []pgview.Process{
 		{PID: 1, Type: "checkpointer", Write: new(int64(8192))},
@@ -60,7 +62,9 @@ func TestReportOfHostileAndMissingValues(t *testing.T) {
 		t.Errorf("unprintable character at %q", b.String()[i:])
 	}
 	text := strings.Join(strings.Fields(b.String()), " ")
-	for _, want := range []string{"CPU - Load - Memory - Sessions -", "data - - - - - - - - a", " 8 - - - - - - - - - - "} {
+	for _, want := range []string{
+		"CPU - Load - Memory - Sessions -", "data - - - - - - - - a", " 8 - - - - - - - - - - ",
+	} {
 		if !strings.Contains(text, want) {
 			t.Errorf("%q is missing from:\n%s", want, &b)
 		}
