@@ -137,8 +137,9 @@ func (c *controller) runPause(
 	notStarted := sleep(ctx, startAfterDrain, nil)
 	c.drained.Delete(pause.Cluster)
 	if notStarted {
-		pause.Timeout = 0
-		c.callPoolers(ctx, pause, neighbors, time.Second)
+		withdrawal := pause // the watcher still reads pause
+		withdrawal.Timeout = 0
+		c.callPoolers(ctx, withdrawal, neighbors, time.Second)
 	}
 }
 
