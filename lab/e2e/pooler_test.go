@@ -155,7 +155,8 @@ func checkPauseOutlivesDaemon(t *testing.T) {
 	answer := make(chan string, 1)
 	go func() {
 		var instance string
-		err := held.QueryRow(t.Context(), "insert into t values (2) returning current_setting('cluster_name')").Scan(&instance)
+		const insert = "insert into t values (2) returning current_setting('cluster_name')"
+		err := held.QueryRow(t.Context(), insert).Scan(&instance)
 		answer <- fmt.Sprint(instance, " ", err)
 	}()
 	mustExec(t, busy, "commit")
@@ -222,7 +223,7 @@ func checkFailoverDuringPause(t *testing.T) {
 	switched := switchoverInBackground(t, other)
 	killHost(t, primaryHost)
 	waitForResult(t, u.String(), "current_setting('cluster_name') <> '"+primary+"' and not pg_is_in_recovery()", "true")
-	<-switched // refused, or repeated by the next Raft leader
+	t.Log("the switchover ended with:", <-switched) // refused, or repeated by the next Raft leader
 	mustRun(t, "dev", "start", primaryHost)
 	waitHealthy(t, pooled, 2)
 }

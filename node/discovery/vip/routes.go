@@ -112,7 +112,9 @@ func newPool(request api.VirtualIPPoolRequest, hosts []model.Host) (model.Virtua
 	if !usable(subnet, last) {
 		last = last.Prev()
 	}
-	return model.VirtualIPPool{Name: request.Name, Subnet: subnet.String(), First: first.String(), Last: last.String()}, nil
+	return model.VirtualIPPool{
+		Name: request.Name, Subnet: subnet.String(), First: first.String(), Last: last.String(),
+	}, nil
 }
 
 // usable reports whether addr is neither the first address of subnet nor its IPv4 broadcast address.
