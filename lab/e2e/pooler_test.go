@@ -140,14 +140,17 @@ func checkPauseOutlivesDaemon(t *testing.T) {
 	primary, primaryHost := primaryOf(t, pooled)
 	standbys := slices.DeleteFunc(getJSON[api.ClusterDetail](t, "show", pooled).Instances,
 		func(i api.InstanceDetail) bool { return i.Name == primary })
-	if standbys[0].Host == harness.RaftLeader(getJSON[api.Servers](t, "servers").Servers) {
+	raftLeader := harness.RaftLeader(getJSON[api.Servers](t, "servers").Servers)
+	if standbys[0].Host == raftLeader {
 		slices.Reverse(standbys)
 	}
 	bystander, target := standbys[0], standbys[1]
 	busy, held := connectToPooler(t, poolerURL(t, primaryHost)), connectToPooler(t, poolerURL(t, bystander.Host))
 	mustExec(t, busy, "begin; insert into t values (1)")
 
-	switched := switchoverInBackground(t, bystander.Host, "--to", target.Name)
+	// The request must not pass through the daemon that is killed.
+	switched := switchoverInBackground(t, bystander.Host,
+		"--to", target.Name, "--address", addressOf(raftLeader)+":7432")
 	if now, _ := primaryOf(t, pooled); now != primary {
 		t.Fatalf("primary = %q while a transaction is open, want %s", now, primary)
 	}
