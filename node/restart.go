@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/pgctl/pgctl/node/ha"
@@ -33,6 +34,8 @@ func (c *controller) advanceRestart(ctx context.Context, cluster model.Cluster, 
 			InPlace:        r.RestartInPlace || instances[i].PendingRestart == model.RestartInPlace,
 			Healthy:        m.Age <= ha.ContactTimeout && r.State == ha.Running && current && serving,
 			Restarting:     instances[i].Restart != r.Restarted,
+			Indispensable:  l.Rule.HasStandby(m.Incarnation) && len(l.Rule.Standbys) <= l.Rule.Acks,
+			Joining:        joiningRule(v, m),
 		})
 	}
 	switch next := rollout.Decide(members); next.Kind {
@@ -60,6 +63,16 @@ func (c *controller) advanceRestart(ctx context.Context, cluster model.Cluster, 
 		}
 	case rollout.Nothing:
 	}
+}
+
+// joiningRule reports whether m is a standby that will enter the sync rule once it has streamed long enough.
+func joiningRule(v ha.View, m ha.Member) bool {
+	l := v.Leadership
+	besidePrimary := slices.ContainsFunc(v.Members, func(p ha.Member) bool {
+		return p.Incarnation == l.Primary && p.DataCenter == m.DataCenter
+	})
+	return m.Incarnation != l.Primary && !l.Rule.HasStandby(m.Incarnation) && !m.Leaving && !m.Tags.AsyncOnly() &&
+		!m.Report.DiskFull && !m.Report.ReplayPaused && (!v.Spec.CrossDataCenter || !besidePrimary)
 }
 
 // checkpointKey returns the runAsync key of a cluster's checkpoint. It differs from the cluster's own key so

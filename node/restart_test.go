@@ -35,6 +35,42 @@ func TestPrimaryRestartPrefersSwitchover(t *testing.T) {
 	}
 }
 
+// After a failover, the former primary streams for a while before it enters the sync rule. Restarting the only
+// synchronous standby meanwhile would block commits.
+func TestRestartSparesOnlySynchronousStandby(t *testing.T) {
+	both := []model.Incarnation{"bbbbbbbb", "cccccccc"}
+	for _, c := range []struct {
+		name      string
+		rule      []model.Incarnation
+		tags      model.Tags // of shop-2
+		restarted bool
+	}{
+		{"another is joining", both[:1], model.Tags{}, false},
+		{"another has joined", both, model.Tags{}, true},
+		{"no other will join", both[:1], model.Tags{NoSync: true}, true},
+	} {
+		i := newFixture(t)
+		i.store.state.leadership.Rule.Standbys = c.rule
+		i.store.state.cluster.Spec.Tags = map[string]model.Tags{"shop-2": c.tags}
+		senders := []ha.WALSender{
+			{Incarnation: both[0], Epoch: 1, Streaming: true}, {Incarnation: both[1], Epoch: 1, Streaming: true},
+		}
+		pending := []string{"shared_buffers"}
+		for range 2 {
+			i.heartbeat(0, ha.Report{Primary: true, Open: true, Senders: senders, PendingRestart: pending})
+			i.heartbeat(1, ha.Report{Upstream: both[0].MemberName(1), PendingRestart: pending})
+			i.heartbeat(2, ha.Report{Upstream: both[1].MemberName(1)})
+			i.round()
+		}
+		if restarted := i.store.state.instances[1].Restart > 0; restarted != c.restarted {
+			t.Errorf("%s: restarted = %v, want %v", c.name, restarted, c.restarted)
+		}
+		if i.store.state.leadership.Switchover != nil || i.node.requestOf("shop") != nil {
+			t.Errorf("%s: a switchover began before the standby restarted", c.name)
+		}
+	}
+}
+
 // Checkpointing first keeps the primary's shutdown, and thus the write outage, short.
 func TestRollingRestartWaitsForCheckpoint(t *testing.T) {
 	i := newFixture(t)

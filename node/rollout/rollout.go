@@ -2,6 +2,8 @@
 // and restarts as a standby, so clients see a single switchover. The package does no I/O.
 package rollout
 
+import "slices"
+
 // Member is the restart-related state of one instance.
 type Member struct {
 	Instance       string
@@ -11,6 +13,8 @@ type Member struct {
 	PendingRestart bool // needs a restart
 	InPlace        bool // primary only: restart without a switchover, e.g. to lower max_connections
 	Restarting     bool // a restart is in progress
+	Indispensable  bool // standby only: commits would block without it
+	Joining        bool // standby only: it is about to become a synchronous standby
 }
 
 // Kind is the action of a Step.
@@ -30,10 +34,11 @@ type Step struct {
 }
 
 // Decide returns the next step. It restarts nothing while any member is unhealthy or restarting, because the
-// cluster may depend on the remaining ones.
+// cluster may depend on the remaining ones. An indispensable standby waits for a joining one to relieve it.
 func Decide(members []Member) Step {
 	var standby, primary *Member
-	promotable := 0
+	promotable, held := 0, false
+	joining := slices.ContainsFunc(members, func(m Member) bool { return m.Joining })
 	for i := range members {
 		m := &members[i]
 		switch {
@@ -46,7 +51,11 @@ func Decide(members []Member) Step {
 		if m.Promotable {
 			promotable++
 		}
-		if m.PendingRestart && standby == nil {
+		switch {
+		case !m.PendingRestart:
+		case m.Indispensable && joining:
+			held = true
+		case standby == nil:
 			standby = m
 		}
 	}
@@ -55,6 +64,8 @@ func Decide(members []Member) Step {
 		return Step{}
 	case standby != nil:
 		return Step{Restart, standby.Instance}
+	case held:
+		return Step{}
 	case primary.PendingRestart && promotable > 0 && !primary.InPlace:
 		return Step{Switchover, primary.Instance}
 	case primary.PendingRestart:
