@@ -17,7 +17,7 @@ const heartbeatTimeout = 2 * time.Second
 // HealthView is the input of [Health].
 type HealthView struct {
 	Cluster      *model.Cluster
-	Leadership   *model.Leadership // nil until an instance is placed
+	Leadership   *model.Leadership // nil until the first primary has been chosen
 	Instances    []*model.Instance
 	Live         []LiveStatus
 	Drained      []string // names of drained hosts
@@ -81,10 +81,17 @@ func (h *healthChecker) notes() (notes []string) {
 // checkAll checks availability first, then redundancy and conformance to the spec.
 func (h *healthChecker) checkAll() {
 	name, l := h.Cluster.Name, h.Leadership
-	if l == nil || len(h.Instances) == 0 {
+	if len(h.Instances) == 0 {
 		h.add(Problem{
 			Level: LevelDown, Message: "no instance has been placed on a host yet",
 			Hint: "wait, or check pgctl events " + name + " for why hosts were rejected",
+		})
+		return
+	}
+	if l == nil {
+		h.add(Problem{
+			Level: LevelDown, Message: "the cluster is being created",
+			Reason: "no instance has been chosen to run initdb yet",
 		})
 		return
 	}

@@ -142,6 +142,11 @@ func TestHealth(t *testing.T) {
 			"",
 		},
 		{
+			"no first primary yet", 3, func(v *api.HealthView) { v.Leadership = nil }, api.LevelDown,
+			[]string{"the cluster is being created", "chosen to run initdb"},
+			"",
+		},
+		{
 			"some not placed", 3, func(v *api.HealthView) { v.Cluster.Spec.Instances = 4 }, api.LevelDegraded,
 			[]string{"3 of 4 instances are placed"},
 			"",

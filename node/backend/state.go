@@ -74,8 +74,10 @@ func (s stateView) Cluster(name string) (*model.Cluster, bool) {
 func (s stateView) Clusters() iter.Seq[*model.Cluster] { return pointers(s.State.Clusters()) }
 
 func (s stateView) Leadership(cluster string) (*model.Leadership, bool) {
-	l, ok := s.State.Leadership(cluster)
-	return &l, ok
+	if l, ok := s.State.Leadership(cluster); ok {
+		return &l, true
+	}
+	return nil, false
 }
 
 func (s stateView) Instances(cluster string) []*model.Instance {

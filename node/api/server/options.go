@@ -67,7 +67,7 @@ type State interface {
 
 	Cluster(name string) (*model.Cluster, bool)
 	Clusters() iter.Seq[*model.Cluster]                  // sorted by name; includes deleted clusters
-	Leadership(cluster string) (*model.Leadership, bool) // not found until an instance has been placed
+	Leadership(cluster string) (*model.Leadership, bool) // nil until the first primary has been chosen
 	Instances(cluster string) []*model.Instance          // sorted by ordinal; "" selects all clusters
 	Host(name string) (*model.Host, bool)
 	Hosts() []*model.Host // sorted by name
