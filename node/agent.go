@@ -271,7 +271,7 @@ func (a *agent) iterate(ctx context.Context) time.Duration {
 		}
 		steps = steps[1:]
 	}
-	if a.op == nil && (jobNames[steps[0].Action] == "" || a.queued.ticket != nil) {
+	if a.op == nil && (steps[0].Action.JobName() == "" || a.queued.ticket != nil) {
 		task.Step = steps[0]
 		a.startOperation(ctx, task)
 	}

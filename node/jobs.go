@@ -19,9 +19,6 @@ var ErrSuperseded = errors.New("step was superseded")
 // daemon left running take their slots, so that a restart does not exceed the limit.
 const jobResumeTime = 2 * time.Second
 
-// jobNames lists the steps that go through the host's job queue, with their names in status output.
-var jobNames = map[ha.Action]string{ha.Initialize: "initdb", ha.Clone: "base backup", ha.Rewind: "rewind"}
-
 // queuedStep is an agent's entry in the job queue. A step waits there before it starts, not while it runs: an
 // instance whose rewind is queued stays up and can take part in an election.
 type queuedStep struct {
@@ -38,7 +35,7 @@ func (a *agent) queueStep(v ha.InstanceView, observed Observation, steps []ha.St
 	if len(steps) == 0 || steps[0].Action != a.queued.action {
 		a.dequeueStep()
 	}
-	if len(steps) == 0 || jobNames[steps[0].Action] == "" {
+	if len(steps) == 0 || steps[0].Action.JobName() == "" {
 		return ""
 	}
 	action, priority := steps[0].Action, jobPriority(v)
@@ -46,7 +43,7 @@ func (a *agent) queueStep(v ha.InstanceView, observed Observation, steps []ha.St
 		priority = jobqueue.Immediate
 	}
 	if priority > jobqueue.Blocking && a.node.Clock() < time.Duration(a.node.newJobsFrom.Load()) {
-		return fmt.Sprintf("%s is queued on host %s (its daemon is starting)", jobNames[action], a.self.Host)
+		return fmt.Sprintf("%s is queued on host %s (its daemon is starting)", action.JobName(), a.self.Host)
 	}
 	if a.queued.ticket == nil {
 		job := jobqueue.Job{Priority: priority, OnAdmit: func() { notify(a.wake) }}
@@ -60,7 +57,7 @@ func (a *agent) queueStep(v ha.InstanceView, observed Observation, steps []ha.St
 		a.queued.ticket.SetPriority(jobPriority(v)) // a resumed copy must not occupy the slots of urgent jobs
 		return ""
 	}
-	waiting = fmt.Sprintf("%s is queued on host %s (%s)", jobNames[action], a.self.Host, waiting)
+	waiting = fmt.Sprintf("%s is queued on host %s (%s)", action.JobName(), a.self.Host, waiting)
 	if a.lastError != "" && observed.State == ha.Running { // otherwise it is in Report.LastError
 		waiting += "; last error: " + a.lastError
 	}

@@ -67,6 +67,12 @@ type Activity struct {
 	Restarted       uint64 // previous value of Report.Restarted
 }
 
+// JobName returns the name under which status shows an action that goes through the host's job queue, or "" for
+// any other action.
+func (a Action) JobName() string { return jobNames[a] }
+
+var jobNames = map[Action]string{Initialize: "initdb", Clone: "base backup", Rewind: "rewind"}
+
 // NewReport builds the report of an instance. Fields that depend on the time of sending, such as
 // HealthCheckAge and FailsafeAge, are left to the caller.
 func NewReport(v InstanceView, obs Observation, activity Activity) Report {
@@ -102,10 +108,10 @@ func NewReport(v InstanceView, obs Observation, activity Activity) Report {
 		r.Promise, r.Confirmed, r.Promoted = nil, nil, nil
 	}
 	switch step := activity.Step; {
-	case step != nil && (step.Action == Initialize || step.Action == Clone || step.Action == Rewind):
+	case step != nil && step.Action.JobName() != "":
 		r.State = Initializing
 		if r.Detail == "" {
-			r.Detail = string(step.Action) + ": " + step.Reason
+			r.Detail = step.Action.JobName() + " is running (" + step.Reason + ")"
 		}
 	case step != nil && step.Action == Start:
 		if !step.Standby {

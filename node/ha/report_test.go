@@ -267,3 +267,11 @@ func TestLockedOutInstance(t *testing.T) {
 		}
 	}
 }
+
+func TestReportNamesRunningJob(t *testing.T) {
+	step := &ha.Step{Action: ha.Clone, Reason: "instance has no data directory"}
+	r := ha.NewReport(ha.InstanceView{}, ha.Observation{}, ha.Activity{Step: step})
+	if want := "base backup is running (instance has no data directory)"; r.Detail != want {
+		t.Errorf("Detail = %q, want %q", r.Detail, want)
+	}
+}

@@ -82,8 +82,7 @@ func openNewCluster(v View, complete bool, d Decision) Decision {
 	next := clone(v.Leadership)
 	next.Serving = true
 	return commit(v, next, model.SeverityInfo, "cluster.opened", v.Leadership.Primary,
-		"opening %s to clients; commits wait for %d of %d standbys",
-		v.nameOf(next.Primary), next.Rule.Acks, len(next.Rule.Standbys))
+		"opening %s to clients; commits wait for %s", v.nameOf(next.Primary), v.formatRule(next.Rule))
 }
 
 // startFailover starts an election if the reachable members could complete it. Otherwise an election could
