@@ -53,8 +53,8 @@ func (d Disruptions) After(earlier Disruptions) bool {
 type PoolerPause struct {
 	Cluster     string        `json:"cluster"`
 	ReplicaOnly bool          `json:"replicaOnly,omitempty"` // the primary is not affected
-	Before      Disruptions   `json:"before"`
-	Timeout     time.Duration `json:"timeout"` // 0 withdraws the request
+	Before      Disruptions   `json:"before"`                // the cluster's counts when the pause was requested
+	Timeout     time.Duration `json:"timeout"`               // 0 withdraws the request
 }
 
 // pauseKey returns the runAsync key of a cluster's pause, which does not block the cluster's other work.

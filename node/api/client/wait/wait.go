@@ -149,12 +149,12 @@ func (w Waiter) NewPrimary(ctx context.Context, name string, after uint64, epoch
 		l := detail.Leadership
 		i := slices.IndexFunc(detail.Instances, func(i api.InstanceDetail) bool { return i.Incarnation == l.Primary })
 		if i < 0 {
-			return false, fmt.Sprintf("%s in epoch %d, no primary yet", l.Phase, l.Epoch), nil
+			return false, "waiting for a new primary to be elected", nil
 		}
 		primary = detail.Instances[i].Instance
 		live := detail.Instances[i].Live
 		if l.Phase != model.Steady || live == nil || !live.Open || live.Role != api.RolePrimary {
-			return false, fmt.Sprintf("%s is %s in epoch %d, not yet open to clients", primary.Name, l.Phase, l.Epoch), nil
+			return false, primary.Name + " was elected, but does not accept connections yet", nil
 		}
 		w.Progress("%s: %s is primary in epoch %d and accepts connections", name, primary.Name, l.Epoch)
 		return true, "", nil
