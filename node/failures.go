@@ -31,6 +31,7 @@ var actionPhrases = map[ha.Action]string{
 	ha.Start:          "start",
 	ha.Stop:           "stop",
 	ha.Detach:         "detach from the former primary",
+	ha.ScanWAL:        "find the end of its WAL",
 	ha.RecordPromise:  "record its election promise",
 	ha.Follow:         "follow the primary",
 	ha.Rewind:         "rewind",

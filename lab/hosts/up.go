@@ -131,6 +131,9 @@ func (l *Lab) startRouter(ctx context.Context, command []string) error {
 	if err := os.WriteFile(l.file("router.pid"), []byte(strconv.Itoa(c.Process.Pid)), 0o644); err != nil {
 		return errors.Join(err, c.Process.Kill())
 	}
+	// The router stands for network hardware, which busy hosts cannot starve. With autogroups, its session's weight
+	// counts; see sched(7). The file is missing if the kernel has none.
+	_ = os.WriteFile("/proc/"+strconv.Itoa(c.Process.Pid)+"/autogroup", []byte("-20"), 0o644)
 	go func() { _ = c.Wait() }() // reap only; the router outlives this process
 	return await(ctx, groupTimeout, "router did not start, see "+log.Name(), func() bool {
 		return l.callRouter(ctx, request{Action: "ask"}) == nil

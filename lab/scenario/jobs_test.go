@@ -29,6 +29,10 @@ func TestOverloadedQueue(t *testing.T) {
 	o := newOverload(t)
 	host := o.lab.Hosts()[2]
 	o.shell(host, holdCopies)
+	const session = "cat /proc/$(systemctl show --value -p MainPID pgctl)/autogroup 2>/dev/null || true"
+	if got := o.shell(host, session); got != "" && !strings.HasSuffix(got, "nice -10") {
+		t.Errorf("scheduling group of the daemon: %s", got)
+	}
 	manifests := ""
 	for n := range 4 { // the host gets one primary and three standbys
 		manifests += fmt.Sprintf(overloadManifest, fmt.Sprint("c", n))

@@ -48,6 +48,7 @@ func (d *daemon) prepareHost(ctx context.Context) error {
 	d.versions.scan(ctx)
 	if instance.IsService() { // otherwise other daemons may share the network namespace
 		d.gate = gate.Open(d.log)
+		prioritizeSession(ctx, d.log)
 	}
 	return nil
 }

@@ -1,7 +1,12 @@
 package daemon
 
 import (
+	"context"
+	"errors"
 	"log/slog"
+	"os"
+	"strconv"
+	"syscall"
 	"time"
 
 	systemd "github.com/coreos/go-systemd/v22/daemon"
@@ -29,6 +34,24 @@ func systemdWatchdog(log *slog.Logger) func(stalledLoop string) {
 			sentAt = now
 			notifySystemd(log, systemd.SdNotifyWatchdog)
 		}
+	}
+}
+
+// prioritizeSession gives the daemon's session the nice value of its unit. Without the cgroup CPU controller, a kernel
+// with autogroups weighs sessions instead of processes, and each PostgreSQL process is one; see sched(7).
+func prioritizeSession(ctx context.Context, log *slog.Logger) {
+	priority, err := syscall.Getpriority(syscall.PRIO_PROCESS, 0) // 20 minus the nice value
+	if err != nil {
+		return
+	}
+	for range 10 { // the kernel accepts one change per 100 ms from all processes together
+		err = os.WriteFile("/proc/self/autogroup", []byte(strconv.Itoa(20-priority)), 0o600)
+		if !errors.Is(err, syscall.EAGAIN) || clock.Sleep(ctx, 110*time.Millisecond) != nil {
+			break
+		}
+	}
+	if err != nil {
+		log.Debug("failed to set the priority of the daemon's session", "error", err)
 	}
 }
 
