@@ -1,11 +1,11 @@
 package monitor
 
 import (
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/pgctl/pgctl/internal/redact"
 	"github.com/pgctl/pgctl/node/api/pgview"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
@@ -100,22 +100,12 @@ func scaled(v, unit int64) *int64 {
 
 const maxQuerySize = 2048
 
-// passwordPattern matches up to the start of a password in ALTER ROLE, in options and in connection strings and URIs.
-var passwordPattern = regexp.MustCompile(`(?i)password\s*(=|/\*|--|(e|u&)?'|\$\w*\$)|postgres(ql)?://[^\s/:@]*:`)
-
 // cleanQuery makes a query fit for the history, which viewers can read: valid UTF-8, at most size bytes long, and cut
 // off where a password may begin.
 func cleanQuery(query string, size int) string {
-	const ellipsis = "…"
-	query = strings.ToValidUTF8(query, "\uFFFD")
-	end := len(query)
-	if lower := strings.ToLower(query); strings.Contains(lower, "password") || strings.Contains(lower, "://") {
-		if match := passwordPattern.FindStringIndex(query); match != nil {
-			end = match[1]
-		}
-	}
-	if end == len(query) && end <= size {
+	query = redact.Password(strings.ToValidUTF8(query, "\uFFFD"))
+	if len(query) <= size {
 		return query
 	}
-	return strings.ToValidUTF8(query[:min(end, size-len(ellipsis))], "") + ellipsis
+	return strings.ToValidUTF8(query[:size-len(redact.Ellipsis)], "") + redact.Ellipsis
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pgctl/pgctl/internal/redact"
 	"github.com/pgctl/pgctl/node/api"
 )
 
@@ -141,8 +142,9 @@ func (s *scanner) scan() (api.LogEntry, bool) {
 			write("\n" + l.label + ":  " + l.text)
 		}
 	}
-	e.Message = strings.ToValidUTF8(message.String(), "?")
-	e.Details = strings.ToValidUTF8(strings.TrimPrefix(details.String(), "\n"), "?")
+	// Passwords are removed before any filter runs, or a pattern could guess them character by character.
+	e.Message = redact.Password(strings.ToValidUTF8(message.String(), "?"))
+	e.Details = redact.Password(strings.ToValidUTF8(strings.TrimPrefix(details.String(), "\n"), "?"))
 	return e, true
 }
 

@@ -234,3 +234,23 @@ func FuzzScanner(f *testing.F) {
 		}
 	})
 }
+
+func TestPasswordsAreNeitherShownNorSearched(t *testing.T) {
+	path := newLog(t, `2026-03-01 12:00:00.000 UTC [7] LOG:  statement: create role a password
+	's3cret'
+2026-03-01 12:00:01.000 UTC [7] ERROR:  role "b" does not exist
+2026-03-01 12:00:01.000 UTC [7] STATEMENT:  alter role b password 's3cret'
+2026-03-01 12:00:02.000 UTC [8] FATAL:  password authentication failed for user "a"
+`)
+	p := read(t, path, query{Limit: 10})
+	want := []string{
+		"statement: create role a password\n'…", `role "b" does not exist`,
+		`password authentication failed for user "a"`,
+	}
+	if !slices.Equal(messages(p), want) || p.Records[1].Entry.Details != "STATEMENT:  alter role b password '…" {
+		t.Errorf("got %+v", p.Records)
+	}
+	if p := read(t, path, query{Limit: 10, Grep: "s3"}); len(p.Records) != 0 {
+		t.Errorf("a search found %+v", p.Records)
+	}
+}
