@@ -15,6 +15,7 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -292,10 +293,12 @@ func neverSent(err error) bool {
 
 // summarizeFailures combines the errors of all attempts into one, with a hint.
 func summarizeFailures(bases []string, failures []error) error {
-	last := failures[len(failures)-1]
-	if e, ok := errors.AsType[*model.Error](last); ok {
-		return e
+	for _, err := range slices.Backward(failures) { // a daemon's answer says more than another's silence
+		if e, ok := errors.AsType[*model.Error](err); ok {
+			return e
+		}
 	}
+	last := failures[len(failures)-1]
 	if _, ok := errors.AsType[*tls.CertificateVerificationError](last); ok {
 		return model.Errorf(model.CodeUnauthorized, "cannot verify the daemon's certificate: %v", last).At("ca").
 			WithHint("use the CA certificate of this installation")

@@ -126,6 +126,18 @@ func TestAddresses(t *testing.T) {
 	}
 }
 
+// The error of a daemon that answers is reported even if the next address is unreachable.
+func TestAnswerOutranksUnreachableAddress(t *testing.T) {
+	w := apitest.New()
+	config := apitest.Start(t, w)
+	config.Addresses = append(config.Addresses, closedPort(t))
+	w.Fail(model.Errorf(model.CodeUnavailable, "no quorum"))
+	_, err := dial(t, config).Clusters(t.Context(), client.ReadOptions{Consistent: true})
+	if err == nil || !strings.HasPrefix(err.Error(), "no quorum") {
+		t.Errorf("got %v", err)
+	}
+}
+
 // A daemon that disconnects after receiving a request may have executed it.
 func TestNonIdempotentRequestIsNotRetried(t *testing.T) {
 	var requests, reads atomic.Int32
