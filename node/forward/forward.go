@@ -6,7 +6,6 @@
 package forward
 
 import (
-	"context"
 	"crypto/x509"
 	"io"
 	"net/http"
@@ -55,7 +54,7 @@ func (f Forwarder) Routes(routes []Route) []server.Route {
 			Method: route.Method, Path: "/instances/{name}" + route.Path, Role: route.Role, Timeout: route.Timeout,
 			Scope: server.ScopeHandler, OnServer: route.privileged(),
 			Handler: func(w http.ResponseWriter, r *http.Request) error {
-				instance, err := f.visibleInstance(r.Context(), r.PathValue("name"))
+				instance, err := f.visibleInstance(r)
 				if err != nil {
 					return err
 				}
@@ -71,13 +70,23 @@ func (f Forwarder) Routes(routes []Route) []server.Route {
 	return public
 }
 
-// visibleInstance looks up an instance. One of another team is not found.
-func (f Forwarder) visibleInstance(ctx context.Context, name string) (model.Instance, error) {
-	state, team := f.Store.State(), server.CallerFrom(ctx).Team
-	if instance, ok := state.Instance(name); ok {
-		if cluster, ok := state.Cluster(instance.Cluster); ok && (team == "" || team == cluster.Team) {
-			return instance, nil
-		}
+// visibleInstance looks up the instance that r names. One of another team is not found.
+func (f Forwarder) visibleInstance(r *http.Request) (model.Instance, error) {
+	name, team := r.PathValue("name"), server.CallerFrom(r.Context()).Team
+	find := func() (model.Instance, bool) {
+		state := f.Store.State()
+		instance, ok := state.Instance(name)
+		cluster, exists := state.Cluster(instance.Cluster)
+		return instance, ok && exists && (team == "" || team == cluster.Team)
+	}
+	if instance, ok := find(); ok {
+		return instance, nil
+	}
+	if _, _, err := server.ReadState(r, f.Store); err != nil { // waits for a daemon that has just started to catch up
+		return model.Instance{}, err
+	}
+	if instance, ok := find(); ok {
+		return instance, nil
 	}
 	return model.Instance{}, model.Errorf(model.CodeNotFound, "there is no instance %q", name).
 		WithHint("pgctl show CLUSTER lists the instances of a cluster")
@@ -117,7 +126,8 @@ func (f Forwarder) Handler(routes []Route, hostOf func(*x509.Certificate) string
 			name := r.PathValue("name")
 			instance, ok := f.Store.State().Instance(name)
 			if !ok || instance.Host != f.Host {
-				return model.Errorf(model.CodeUnavailable, "instance %s is not on host %s", name, f.Host)
+				return model.Errorf(model.CodeUnavailable, "instance %s is not on host %s", name, f.Host).
+					WithHint("its daemon may have just started; try again")
 			}
 			return route.Handler(deadlineWriter{w}, r, instance)
 		}

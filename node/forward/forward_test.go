@@ -2,6 +2,7 @@ package forward_test
 
 import (
 	"bufio"
+	"context"
 	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
@@ -111,6 +112,23 @@ func TestRequestsReachTheHostOfTheInstance(t *testing.T) {
 		if !strings.Contains(audit, want) {
 			t.Errorf("the audit log lacks %s: %s", want, audit)
 		}
+	}
+}
+
+// catchingUp is the state of a daemon that has just started.
+type catchingUp struct{ server.Reader }
+
+func (catchingUp) State(context.Context, bool) (server.State, error) {
+	return nil, model.Errorf(model.CodeUnavailable, "not caught up")
+}
+
+// "Not found" would be final, and the client would not ask another daemon.
+func TestStartingDaemonDoesNotDenyAnInstance(t *testing.T) {
+	options := apitest.New().Options()
+	options.State = catchingUp{options.State}
+	options.Routes = forward.Forwarder{Host: "db1", Store: apitest.NewStore(t)}.Routes(routesOf("db1"))
+	if w := apitest.Do(server.New(options), "GET", "/v1/instances/shop-1/echo", ""); w.Code != 503 {
+		t.Errorf("status %d: %s", w.Code, w.Body)
 	}
 }
 
