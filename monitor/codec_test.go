@@ -72,6 +72,9 @@ func TestSummarize(t *testing.T) {
 	if toJSON(got) != want {
 		t.Errorf("got  %s\nwant %s", toJSON(got), want)
 	}
+	if got := summarize(hosts, []history.Record{{Time: hosts[0].Time}}, 2000); len(got) != 0 {
+		t.Errorf("a gap in the history has points: %s", toJSON(got))
+	}
 }
 
 // The parsers agree with package procfs on this process.

@@ -111,6 +111,9 @@ func summarize(hosts, instances []history.Record, step int64) []pgview.Point {
 		if age := host.Time - instances[0].Time; age < 0 || age > maxRecordAge.Milliseconds() {
 			continue
 		}
+		if host.IsGap() || instances[0].IsGap() {
+			continue
+		}
 		if b.time != 0 && host.Time/step != b.time/step {
 			points, b = append(points, b.point()), bucket{}
 		}

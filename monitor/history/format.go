@@ -99,21 +99,40 @@ func encodeOpen(r Record) []byte {
 	return b
 }
 
-// decodeOpen returns the records before the first one that is incomplete or damaged.
-func decodeOpen(data []byte) (records []Record) {
-	for file := (Decoder{Data: data}); len(file.Data) >= 8; {
-		header := file.Bytes(8)
-		d := Decoder{Data: file.Bytes(int(binary.LittleEndian.Uint32(header)))}
-		if crc32.ChecksumIEEE(d.Data) != binary.LittleEndian.Uint32(header[4:]) {
+// decodeOpen returns the records of the segment that begins at start, before the first incomplete or damaged one. If an
+// intact record follows that one, it is not just a torn write, and a gap takes the place of the rest.
+func decodeOpen(data []byte, start int64) (records []Record) {
+	gap := Record{Time: start}
+	for len(data) > 0 {
+		r, rest, ok := readOpen(data, start)
+		if !ok {
 			break
 		}
-		r, size := readHead(&d, Record{})
-		if r.Detail = d.Bytes(size); d.Err != nil {
-			break
+		records, data, gap.Time = append(records, r), rest, r.Time+1
+	}
+	for offset := range data {
+		if _, _, ok := readOpen(data[offset:], start); ok {
+			return append(records, gap)
 		}
-		records = append(records, r)
 	}
 	return records
+}
+
+// readOpen decodes the record at the beginning of data.
+func readOpen(data []byte, start int64) (r Record, rest []byte, ok bool) {
+	if len(data) < 8 {
+		return r, nil, false
+	}
+	file := Decoder{Data: data[8:]}
+	d := Decoder{Data: file.Bytes(int(binary.LittleEndian.Uint32(data)))}
+	// Checking the time first keeps the search for an intact record from computing a checksum at every offset.
+	if at, n := binary.Varint(d.Data); n <= 0 || at < start || at-start >= maxSegmentSpan ||
+		crc32.ChecksumIEEE(d.Data) != binary.LittleEndian.Uint32(data[4:]) {
+		return r, nil, false
+	}
+	r, size := readHead(&d, Record{})
+	r.Detail = d.Bytes(size)
+	return r, file.Data, d.Err == nil
 }
 
 func encodeSealed(records []Record) []byte {

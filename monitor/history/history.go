@@ -39,6 +39,9 @@ type Record struct {
 	Detail  []byte  // may refer to earlier records of the same segment
 }
 
+// IsGap reports whether r stands for records that were lost to damage. Writers must therefore set Summary.
+func (r Record) IsGap() bool { return len(r.Summary) == 0 }
+
 // segment describes one file.
 type segment struct {
 	start, end int64

@@ -74,6 +74,28 @@ func TestTornRecordLosesOnlyItself(t *testing.T) {
 	}
 }
 
+// A record stays valid until the next one, so the last intact record must not stand in for those that were lost.
+func TestDamageInOpenSegmentLeavesGap(t *testing.T) {
+	dir := t.TempDir()
+	fill(t, dir, 1000, 1010)
+	path, r := filepath.Join(dir, "a", "1000.open"), Reader(filepath.Join(dir, "a"))
+	data, err := os.ReadFile(path)
+	must(t, err)
+	clear(data[bytes.Index(data, []byte("1005 false")):][:30])
+	must(t, os.WriteFile(path, data, 0o600))
+	for _, state := range []string{"open", "sealed"} {
+		check(t, dir, 1004, 1004)
+		if records, err := r.Until(1008); err == nil {
+			t.Errorf("%s: read %d records", state, len(records))
+		}
+		if records, _ := r.Summaries(1000, 1010); len(records) != 6 || !records[5].IsGap() {
+			t.Errorf("%s: got summaries %+v", state, records)
+		}
+		fill(t, dir, 1020, 1020)
+		check(t, dir, 1020, 1020)
+	}
+}
+
 func TestDamagedSegmentLosesOnlyItself(t *testing.T) {
 	dir := t.TempDir()
 	fill(t, dir, 1000, 1700)
@@ -156,7 +178,7 @@ func FuzzDecode(f *testing.F) {
 	f.Add(encodeOpen(r))
 	f.Add(encodeSealed([]Record{r, r}))
 	f.Fuzz(func(_ *testing.T, data []byte) {
-		decodeOpen(data)
+		decodeOpen(data, 1000)
 		_, _ = decodeSealed(bytes.NewReader(data), true)
 	})
 }

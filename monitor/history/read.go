@@ -26,6 +26,9 @@ func (r Reader) Until(at int64) ([]Record, error) {
 		}
 		records, err := r.read(s, true)
 		records = slices.DeleteFunc(records, func(r Record) bool { return r.Time > at })
+		if len(records) > 0 && records[len(records)-1].IsGap() {
+			return nil, fmt.Errorf("%s is damaged", filepath.Join(string(r), s.name()))
+		}
 		if len(records) > 0 || err != nil {
 			return records, err
 		}
@@ -86,7 +89,7 @@ func readSegment(dir string, s segment, details bool) ([]Record, error) {
 	defer file.Close()
 	if s.open {
 		data, err := io.ReadAll(io.LimitReader(file, maxDecodedSize))
-		return decodeOpen(data), err
+		return decodeOpen(data, s.start), err
 	}
 	records, err := decodeSealed(file, details)
 	if err != nil {
