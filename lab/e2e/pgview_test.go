@@ -45,12 +45,19 @@ func TestPgview(t *testing.T) {
 		return len(before) == 3, ""
 	})
 	host := hostOf(t, cluster, load.instance)
+	top, press := load.openTop()
+	press("", load.instance)
 	killHost(t, host)
 	eventually(t, "another instance is the primary", func() (bool, string) {
 		primary, _ := primaryOf(t, cluster)
 		return primary != "" && primary != load.instance, primary
 	})
-	if out := mustFail(t, "", "top", load.instance); !strings.Contains(out, "no response from host "+host) {
+	press("", "is the primary now")
+	press("q", "")
+	if err := top.Wait(); err != nil {
+		t.Errorf("pgctl top after a failover: %v", err)
+	}
+	if out := mustFail(t, "", "top", load.instance); !strings.Contains(out, "pgctl: no response from host "+host) {
 		t.Errorf("while the host is down: %s", out)
 	}
 	mustRun(t, "dev", "start", host)
@@ -252,25 +259,7 @@ func (i *incident) checkAccess() {
 // checkInteractive finds the holder in pgctl top on a terminal, and terminates it.
 func (i *incident) checkInteractive() {
 	t := i.t
-	c := testbed.command("top", i.cluster)
-	c.Env = append(slices.Clone(c.Env), "TERM=xterm-256color", "LC_ALL=C.UTF-8")
-	terminal, err := pty.StartWithSize(c, &pty.Winsize{Rows: 40, Cols: 220})
-	if err != nil {
-		t.Fatal(err)
-	}
-	var screen lockedText
-	var wg sync.WaitGroup
-	wg.Go(func() { _, _ = terminal.WriteTo(&screen) }) // ends with an error when the command exits
-	t.Cleanup(func() { _ = c.Process.Signal(syscall.SIGKILL); wg.Wait(); _ = terminal.Close() })
-	press := func(keys, want string) {
-		t.Helper()
-		if _, err := terminal.WriteString(keys); err != nil {
-			t.Fatal(err)
-		}
-		eventually(t, "the screen shows "+want, func() (bool, string) {
-			return strings.Contains(screen.String(), want), strconv.Quote(screen.String())
-		})
-	}
+	c, press := i.openTop()
 	press("", "\uFFFD[2J[red]")
 	press("\x1b[D", "paused")
 	press(fmt.Sprintf("l/%d\rgk", i.holder), "Terminate")
@@ -280,8 +269,33 @@ func (i *incident) checkInteractive() {
 		entry := fmt.Sprintf(`/processes/%d/terminate","cluster":%q,"outcome":"done"`, i.holder, i.cluster)
 		return !alive(i.holder) && strings.Contains(log, entry), log
 	})
-	if _, err := terminal.WriteString("q"); err != nil || c.Wait() != nil {
-		t.Errorf("pgctl top did not quit cleanly: %v, %v", err, c.ProcessState)
+	press("q", "")
+	if err := c.Wait(); err != nil {
+		t.Errorf("pgctl top did not quit cleanly: %v", err)
+	}
+}
+
+// openTop runs pgctl top in a terminal. press types keys and waits until want has been displayed.
+func (i *incident) openTop() (c *exec.Cmd, press func(keys, want string)) {
+	t := i.t
+	c = testbed.command("top", i.cluster)
+	c.Env = append(slices.Clone(c.Env), "TERM=xterm-256color", "LC_ALL=C.UTF-8")
+	terminal, err := pty.StartWithSize(c, &pty.Winsize{Rows: 40, Cols: 220})
+	if err != nil {
+		t.Fatal(err)
+	}
+	var screen lockedText
+	var wg sync.WaitGroup
+	wg.Go(func() { _, _ = terminal.WriteTo(&screen) }) // ends with an error when the command exits
+	t.Cleanup(func() { _ = c.Process.Signal(syscall.SIGKILL); wg.Wait(); _ = terminal.Close() })
+	return c, func(keys, want string) {
+		t.Helper()
+		if _, err := terminal.WriteString(keys); err != nil {
+			t.Fatal(err)
+		}
+		eventually(t, "the screen shows "+want, func() (bool, string) {
+			return strings.Contains(screen.String(), want), strconv.Quote(screen.String())
+		})
 	}
 }
 

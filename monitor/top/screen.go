@@ -129,15 +129,29 @@ func (s *screen) load() {
 	ctx, cancel := context.WithTimeout(s.ctx, requestTimeout)
 	s.loading = cancel
 	target := s.target
+	findPrimary := target.PrimaryOf != "" && target.At == "" && (s.failure != "" || !isRunningPrimary(s.sample))
 	s.wg.Go(func() {
+		moved := false
+		if findPrimary {
+			if current, err := Resolve(ctx, s.client, target.PrimaryOf, ""); err == nil {
+				target, moved = current, current.Instance != target.Instance
+			}
+		}
 		sample, err := s.client.Sample(ctx, target.Instance, target.At)
 		s.post(func() {
 			if ctx.Err() != context.Canceled {
 				s.abortLoad()
+				if moved {
+					s.target, s.notice = target, printable(target.Instance)+" is the primary now"
+				}
 				s.show(sample, err)
 			}
 		})
 	})
+}
+
+func isRunningPrimary(s pgview.Sample) bool {
+	return s.Status == pgview.StatusRunning && s.Postgres != nil && s.Postgres.Role == "primary"
 }
 
 func (s *screen) abortLoad() {
@@ -164,6 +178,8 @@ func (s *screen) render() {
 	mode := "live"
 	if s.target.At != "" {
 		mode = "paused"
+	} else if s.failure != "" {
+		mode = "last known"
 	}
 	if mode += ", by " + s.view.Sort; s.view.Search != "" {
 		mode += ", matching " + printable(s.view.Search)
@@ -229,7 +245,7 @@ func (s *screen) handleKey(event *tcell.EventKey) *tcell.EventKey {
 			s.load()
 		}
 	case "Tab":
-		s.target.Instance = next(s.target.Instances, s.target.Instance)
+		s.target.Instance, s.target.PrimaryOf = next(s.target.Instances, s.target.Instance), ""
 		s.load()
 	case "s":
 		s.view.Sort = next(Orders(), s.view.Sort)

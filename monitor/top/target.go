@@ -16,6 +16,7 @@ type Target struct {
 	Instance  string
 	Instances []string // all of the cluster
 	At        string   // as for client.Client.Sample
+	PrimaryOf string   // the cluster whose primary the live display follows, or empty
 }
 
 // Resolve finds the instance with the given name, or the primary of the cluster with that name. at is empty, a
@@ -34,6 +35,9 @@ func Resolve(ctx context.Context, c *client.Client, name, at string) (Target, er
 	}
 	if err != nil {
 		return Target{}, err
+	}
+	if target.Instance == "" {
+		target.PrimaryOf = name
 	}
 	primary := primaryAt(cluster.Leadership, when)
 	for _, i := range cluster.Instances {
