@@ -20,19 +20,32 @@ const probeArrivalTimeout = 300 * time.Millisecond
 type prober struct {
 	pg    *control.Instance
 	state *stateStore
+
+	starvedChecks int // liveness checks excused since the last one that passed
 }
+
+// maxStarvedChecks limits how long a lack of CPU time excuses an instance that does not respond: a minute or two.
+const maxStarvedChecks = 60
 
 // checkLiveness probes PostgreSQL and its disk independently of the observer's connection. Any response from
 // PostgreSQL counts, even an error.
 func (p *prober) checkLiveness(ctx context.Context) error {
-	h := p.pg.HealthProbe(ctx)
+	return p.evaluate(p.pg.HealthProbe(ctx))
+}
+
+// evaluate lets a starved instance pass. The probes and the election that a failure causes would add to the overload.
+func (p *prober) evaluate(h control.Health) error {
 	switch {
 	case h.DiskFull:
 		return fmt.Errorf("%w: %v", node.ErrDiskFull, h.Errors)
 	case (h.Session || h.Replication) && h.Disk:
+		p.starvedChecks = 0
 		return nil
 	case h.Frozen:
 		return fmt.Errorf("%w: %v", node.ErrFrozen, h.Errors)
+	case h.Starved && p.starvedChecks < maxStarvedChecks:
+		p.starvedChecks++
+		return nil
 	}
 	return model.Errorf(model.CodeUnavailable, "liveness check failed: %v", h.Errors)
 }

@@ -108,7 +108,8 @@ func (i *Instance) HealthProbe(parent context.Context) Health {
 	all.Wait()
 	h.Frozen = i.Processes.Frozen(i.PGData())
 	if !h.Session && !h.Replication && !h.Frozen {
-		h.Session = i.catalogLocked(parent)
+		h.Starved = i.Processes.Starved(i.PGData())
+		h.Session = !h.Starved && i.catalogLocked(parent)
 	}
 	for _, probe := range []struct {
 		what string

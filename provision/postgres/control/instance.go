@@ -46,6 +46,8 @@ type Processes interface {
 	Environment(pid int) []string
 	// Frozen reports whether the postmaster is suspended, as by SIGSTOP.
 	Frozen(dir string) bool
+	// Starved reports whether the processes that handle new connections are waiting for a CPU.
+	Starved(dir string) bool
 	// TerminateConnecting signals backends that are still connecting, and so are not in pg_stat_activity, to exit. It
 	// returns their start times by PID.
 	TerminateConnecting(dir string) map[int]uint64

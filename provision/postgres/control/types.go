@@ -88,6 +88,7 @@ type Health struct {
 	Disk        bool     // the test write succeeded and enough space is free
 	DiskFull    bool     // the disk or quota is full, or nearly so
 	Frozen      bool     // the postmaster is suspended, as by SIGSTOP
+	Starved     bool     // no connection got a response because PostgreSQL is waiting for a CPU
 	Errors      []string // one message per probe that returned an error
 }
 
