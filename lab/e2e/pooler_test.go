@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/url"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/pgctl/pgctl/lab/drivers"
 	"github.com/pgctl/pgctl/lab/harness"
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/config"
@@ -31,6 +33,7 @@ func TestPooler(t *testing.T) {
 	apply(t, pooledManifest("transaction"))
 	waitHealthy(t, pooled, 2)
 	checkPoolerLogins(t)
+	t.Run("postgres.js", checkPooledPostgresJS)
 	checkPauseOutlivesDaemon(t)
 	checkPoolersHideRestarts(t)
 	checkFailoverDuringPause(t)
@@ -112,6 +115,34 @@ func checkPoolerLogins(t *testing.T) {
 	if _, err := queryText(t, u.String(), "pooler.user_lookup('postgres')"); err == nil ||
 		!strings.Contains(err.Error(), "permission denied") {
 		t.Errorf("an application role called the lookup function: error = %v", err)
+	}
+}
+
+// postgres.js prepares and pipelines by default. With its connection string alone, concurrent queries must complete.
+func checkPooledPostgresJS(t *testing.T) {
+	const script = `import assert from 'node:assert'
+		import postgres from 'postgres'
+		const sql = postgres(process.env.DSN, {max: 4})
+		await Promise.all(Array.from({length: 200}, async (_, i) => {
+			const rows = await sql.unsafe('select $1::int as n, ' + i % 5, [i], {prepare: true})
+			assert.strictEqual(rows[0].n, i)
+		}))
+		await sql.end()`
+	programs, err := drivers.Build(t.Context(), t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if !programs.Installed(api.DriverPostgresJS) {
+		t.Skip("not installed; see scripts/install-drivers")
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
+	defer cancel()
+	node := exec.CommandContext(ctx, "node", "--input-type=module", "-e", script)
+	node.Dir = string(programs)
+	node.Env = append(os.Environ(), "PGPASSWORD="+strings.TrimSpace(mustRun(t, "password", pooled, "app")),
+		"DSN="+getJSON[api.DSN](t, "dsn", pooled, "--pooler", "--driver", "postgres.js", "--via", "hosts").DSN)
+	if out, err := node.CombinedOutput(); err != nil {
+		t.Errorf("%v: %s", err, out)
 	}
 }
 

@@ -49,8 +49,9 @@ func Build(addresses Addresses, request api.DSNRequest) (api.DSN, error) {
 			hosts = hosts[:1]
 		}
 	}
-	if warning := preparedStatementWarnings[request.Driver]; warning != "" && addresses.TransactionPooling {
-		out.Warnings = append(slices.Clone(out.Warnings), "before PgBouncer 1.21, transaction pooling needs "+warning)
+	if request.Driver == api.DriverAsyncpg && addresses.TransactionPooling { // its string cannot hold this option
+		out.Warnings = append(slices.Clone(out.Warnings),
+			"before PgBouncer 1.21, transaction pooling needs statement_cache_size=0")
 	}
 	c := connection{
 		DSNRequest: request, hosts: hosts, port: strconv.Itoa(addresses.Port),
@@ -97,12 +98,6 @@ var hostListWarnings = map[api.Driver][]string{
 	api.DriverAsyncpg: {
 		"asyncpg does not try the next host while one is down or starting; " + useOneAddress,
 	},
-}
-
-// preparedStatementWarnings name the options that turn off named prepared statements outside the connection string.
-var preparedStatementWarnings = map[api.Driver]string{
-	api.DriverAsyncpg:    "statement_cache_size=0",
-	api.DriverPostgresJS: "prepare: false",
 }
 
 func validate(r api.DSNRequest) error {

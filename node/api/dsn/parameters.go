@@ -22,7 +22,8 @@ func (c connection) parameters() []parameter {
 		return slices.Concat(c.sessionAttrs(), c.tls(), connectTimeout,
 			c.unnamedStatements("default_query_exec_mode", "cache_describe"))
 	case api.DriverPostgresJS:
-		return slices.Concat(c.sessionAttrs(), c.tls(), connectTimeout, []parameter{{"keep_alive", "2"}})
+		return slices.Concat(c.sessionAttrs(), c.tls(), connectTimeout, []parameter{{"keep_alive", "2"}},
+			c.unnamedStatements("prepare", "false"), c.noPipelining())
 	}
 	return slices.Concat(c.sessionAttrs(), c.tls(), connectTimeout, c.libpqKeepalives())
 }
@@ -34,6 +35,15 @@ func (c connection) unnamedStatements(key, value string) []parameter {
 		return nil
 	}
 	return []parameter{{key, value}}
+}
+
+// noPipelining makes postgres.js send one query at a time on each connection. Its pipelined queries hang or fail
+// behind PgBouncer 1.18 in transaction mode.
+func (c connection) noPipelining() []parameter {
+	if !c.transactionPooling {
+		return nil
+	}
+	return []parameter{{"max_pipeline", "1"}}
 }
 
 // sessionAttrs asks for "primary" rather than "read-write", which postgres.js lets a standby satisfy and which
