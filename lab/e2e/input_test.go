@@ -229,3 +229,10 @@ func TestForeignDirectory(t *testing.T) {
 	waitHealthy(t, "foreign", 0)
 	purgeCluster(t, "foreign")
 }
+
+func TestPlanWarnsOfMissingVirtualIPPool(t *testing.T) {
+	out, _ := runCLI(manifest("novip", 1, "enableMasterLoadBalancer: true"), "diff", "-f", "-") // differences: exit 10
+	if !strings.Contains(out, "no virtual IP until there is a pool") {
+		t.Errorf("no warning in the plan:\n%s", out)
+	}
+}

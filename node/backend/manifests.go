@@ -103,7 +103,21 @@ func (m *manifests) Plan(ctx context.Context, state server.State, current, wante
 	if wanted.Spec.Pool != "" && !slices.ContainsFunc(state.Hosts(), hasPools) {
 		plan.Warnings = append(plan.Warnings, "spec.volume.storageClass has no effect: no host has storage pools")
 	}
+	if needsVirtualIPPool(wanted.Spec) && len(slices.Collect(m.store.State().VirtualIPPools())) == 0 {
+		plan.Warnings = append(plan.Warnings,
+			"the cluster gets no virtual IP until there is a pool; see pgctl vip pool add")
+	}
 	return plan, nil
+}
+
+// needsVirtualIPPool reports whether a service asks for a virtual IP and has no fixed address.
+func needsVirtualIPPool(spec model.ClusterSpec) bool {
+	for _, fixed := range spec.VirtualIPs {
+		if len(fixed) == 0 {
+			return true
+		}
+	}
+	return false
 }
 
 // needsRestart returns the test of whether changing a parameter restarts the instances. Agents restart for whatever a
