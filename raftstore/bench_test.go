@@ -54,7 +54,7 @@ func BenchmarkApply(b *testing.B) {
 // largeState returns an FSM with the given number of three-instance clusters.
 func largeState(t testing.TB, clusters int) *testFSM {
 	m := newTestFSM(t)
-	m.must(PutSetting{Key: settingPortFirst, Value: "2000"}, PutSetting{Key: settingPortLast, Value: "65000"})
+	m.must(PutSetting{Key: SettingPortFirst, Value: "2000"}, PutSetting{Key: SettingPortLast, Value: "65000"})
 	for h := range 1000 {
 		m.must(PutHost{model.Host{
 			Name: fmt.Sprintf("host-%d", h), DataCenter: "a", Address: "10.0.0.1", API: "10.0.0.1:7432",
@@ -136,7 +136,7 @@ func Benchmark10000Clusters(b *testing.B) {
 
 	g := newGroup(b, 1, nil)
 	s := g.stores[g.leader()]
-	apply(b, s, PutSetting{Key: settingPortFirst, Value: "2000"}, PutSetting{Key: settingPortLast, Value: "65000"})
+	apply(b, s, PutSetting{Key: SettingPortFirst, Value: "2000"}, PutSetting{Key: SettingPortLast, Value: "65000"})
 	var wg sync.WaitGroup
 	for w := range 50 {
 		wg.Go(func() {

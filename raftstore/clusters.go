@@ -9,8 +9,8 @@ import (
 
 // Settings for the range of ports assigned to clusters, and their defaults.
 const (
-	settingPortFirst = "postgres.port.first"
-	settingPortLast  = "postgres.port.last"
+	SettingPortFirst = "postgres.port.first"
+	SettingPortLast  = "postgres.port.last"
 	defaultPortFirst = 5432
 	defaultPortLast  = 5999
 	maxClusterName   = 63
@@ -81,8 +81,8 @@ func (c PutCluster) apply(t *tx) error {
 
 // assignPorts gives next the ports that old has, and the lowest free ones for any that it lacks.
 func assignPorts(t *tx, old, next *model.Cluster) error {
-	first := portSetting(t, settingPortFirst, defaultPortFirst)
-	last := portSetting(t, settingPortLast, min(first+defaultPortLast-defaultPortFirst, 65535))
+	first := portSetting(t, SettingPortFirst, defaultPortFirst)
+	last := portSetting(t, SettingPortLast, min(first+defaultPortLast-defaultPortFirst, 65535))
 	from, exhausted := first, false
 	assign := func(needed bool, port int) int {
 		if !needed {
@@ -99,7 +99,7 @@ func assignPorts(t *tx, old, next *model.Cluster) error {
 	next.ReplicaPoolerPort = assign(next.Spec.Pooler.Replica, old.ReplicaPoolerPort)
 	if exhausted {
 		return model.Errorf(model.CodeConflict, "no free PostgreSQL port between %d and %d", first, last).
-			WithHint("raise the setting %s, or delete clusters", settingPortLast)
+			WithHint("raise the setting %s, or delete clusters", SettingPortLast)
 	}
 	return nil
 }

@@ -68,9 +68,13 @@ var kinds = map[string]func() Command{
 	"vip-pool.add":       func() Command { return new(AddVirtualIPPool) },
 	"vip-pool.remove":    func() Command { return new(RemoveVirtualIPPool) },
 	"vips.set":           func() Command { return new(SetVirtualIPs) },
-	"restore.begin":      func() Command { return new(restoreBegin) },
-	"restore.chunk":      func() Command { return new(restoreChunk) },
-	"restore.commit":     func() Command { return new(restoreCommit) },
+
+	"named-secret.put":    func() Command { return new(PutNamedSecret) },
+	"named-secret.delete": func() Command { return new(DeleteNamedSecret) },
+
+	"restore.begin":  func() Command { return new(restoreBegin) },
+	"restore.chunk":  func() Command { return new(restoreChunk) },
+	"restore.commit": func() Command { return new(restoreCommit) },
 }
 
 // encodeUnit validates and encodes the commands of one Apply call: version, time and count, followed by the

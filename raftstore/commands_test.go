@@ -47,7 +47,7 @@ func TestPutCluster(t *testing.T) {
 
 func TestPortsAreTheLowestFree(t *testing.T) {
 	m := newTestFSM(t)
-	m.must(PutSetting{Key: settingPortFirst, Value: "6000"}, PutSetting{Key: settingPortLast, Value: "6002"})
+	m.must(PutSetting{Key: SettingPortFirst, Value: "6000"}, PutSetting{Key: SettingPortLast, Value: "6002"})
 	m.must(putCluster("a"), putCluster("b"))
 	m.must(putCluster("c"))
 	m.fails(model.CodeConflict, "", putCluster("d"))
@@ -59,7 +59,7 @@ func TestPortsAreTheLowestFree(t *testing.T) {
 		t.Fatalf("port %d", d.Port)
 	}
 	for _, bad := range []string{"x", "80", "70000", ""} {
-		m.fails(model.CodeInvalid, settingPortFirst, PutSetting{Key: settingPortFirst, Value: bad})
+		m.fails(model.CodeInvalid, SettingPortFirst, PutSetting{Key: SettingPortFirst, Value: bad})
 	}
 }
 

@@ -263,7 +263,7 @@ func TestCorruptSnapshotIsRefused(t *testing.T) {
 func TestOneChangeWakesOnlyItsWatchers(t *testing.T) {
 	const clusters = 10_000
 	m := newTestFSM(t)
-	m.must(PutSetting{Key: settingPortFirst, Value: "2000"}, PutSetting{Key: settingPortLast, Value: "65000"})
+	m.must(PutSetting{Key: SettingPortFirst, Value: "2000"}, PutSetting{Key: SettingPortLast, Value: "65000"})
 	for i := 0; i < clusters; i += 100 {
 		var cmds []Command
 		for n := range 100 {

@@ -27,7 +27,7 @@ type chunk struct {
 var restoresTable = newTable("restores", func(c *chunk) string { return fmt.Sprintf("%08d", c.Seq) })
 
 // serverOnlyTables contain secrets and are never sent to agents.
-var serverOnlyTables = []*table{secretsTable, restoresTable, caTable, sealedKeysTable}
+var serverOnlyTables = []*table{secretsTable, restoresTable, caTable, sealedKeysTable, namedSecretsTable}
 
 // agentTables are streamed to agents.
 var agentTables = slices.DeleteFunc(slices.Clone(tables), func(t *table) bool {
@@ -205,6 +205,8 @@ func (t *tx) restoreRow(c change, savedIndex uint64) {
 	case *model.Host:
 		row.Revision = t.index
 	case *model.Secret:
+		row.Revision = t.index
+	case *NamedSecret:
 		row.Revision = t.index
 	case *Setting:
 		row.Revision = t.index

@@ -64,7 +64,7 @@ func (c PutSetting) check() error {
 		return model.Errorf(model.CodeInvalid, "value must be valid UTF-8 of at most %d bytes (got %d)",
 			maxSettingValue, len(c.Value)).At(c.Key)
 	}
-	if c.Key == settingPortFirst || c.Key == settingPortLast {
+	if c.Key == SettingPortFirst || c.Key == SettingPortLast {
 		if port, err := strconv.Atoi(c.Value); err != nil || port < 1024 || port > 65535 {
 			return model.Errorf(model.CodeInvalid, "%.20q is not a port from 1024 to 65535", c.Value).At(c.Key)
 		}
@@ -81,6 +81,9 @@ func (c PutSetting) check() error {
 	}
 	return nil
 }
+
+// CheckSetting validates the settings that the store itself interprets, and the size of any other.
+func CheckSetting(key, value string) error { return PutSetting{Key: key, Value: value}.check() }
 
 // ParseDurationSetting parses a setting whose value is a JSON string in the syntax of time.ParseDuration.
 func ParseDurationSetting(value string) (time.Duration, error) {

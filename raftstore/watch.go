@@ -18,6 +18,7 @@ const (
 	ClustersTopic Topic = "clusters" // a cluster was created, updated, deleted or purged
 	SettingsTopic Topic = "settings"
 	EventsTopic   Topic = "events"
+	SecretsTopic  Topic = "secrets" // a NamedSecret was stored or deleted
 	KeyringTopic  Topic = "keyring" // gossip keys
 
 	CertificatesTopic Topic = "certificates" // a certificate was revoked

@@ -21,22 +21,22 @@ func TestRaftDiskFull(t *testing.T) {
 	const host = "dev-3"
 	dir, _ := mountTmpfs(t, host, "data/raft", 24)
 	mustRun(t, "dev", "start", host)
-	mustRun(t, "settings", "set", "disk", "roomy")
+	mustRun(t, "settings", "set", "custom.disk", "roomy")
 	filler := filepath.Join(dir, "filler")
 	fillDisk(t, filler)
 	large := strings.Repeat("x", 60<<10)
 	eventually(t, "the server stops", func() (bool, string) {
-		_, _ = runCLI("", "settings", "set", "disk", large) // fails if the stopping server handles it
+		_, _ = runCLI("", "settings", "set", "custom.disk", large) // fails if the stopping server handles it
 		return processesOf(t, host).Daemon == 0, "still running"
 	})
 	waitForLog(t, host, "cannot be written to disk", "no space left on device", "free space")
-	mustRun(t, "settings", "set", "disk", "still writable")
+	mustRun(t, "settings", "set", "custom.disk", "still writable")
 	if err := os.Remove(filler); err != nil {
 		t.Fatal(err)
 	}
 	mustRun(t, "dev", "start", host)
 	eventually(t, host+" has caught up", func() (bool, string) {
-		out, err := runCLI("", "settings", "get", "disk", "--address", addressOf(host)+":7432")
+		out, err := runCLI("", "settings", "get", "custom.disk", "--address", addressOf(host)+":7432")
 		return err == nil && strings.Contains(out, "still writable"), out
 	})
 }

@@ -75,7 +75,7 @@ func TestServerLossAndRecovery(t *testing.T) {
 		t.Errorf("the new server's key for secrets: %v, %v", info, err)
 	}
 	killHost(t, "dev-3")
-	mustRun(t, "settings", "set", "after", "two losses")
+	mustRun(t, "settings", "set", "custom.after", "two losses")
 	waitForWrites(t, w)
 	out := mustFail(t, "", "raft", "recover", "dev-1", "--yes", "--lost", "dev-3", "--lost", "dev-4")
 	if !strings.Contains(out, "form a majority") {
@@ -93,7 +93,7 @@ func TestServerLossAndRecovery(t *testing.T) {
 	}
 	mustRun(t, "raft", "recover", "dev-1", "--yes", "--lost", "dev-3", "--lost", "dev-4")
 	waitForServers(t, "dev-1 is the only server", "dev-1")
-	if out := mustRun(t, "settings", "get", "after"); !strings.Contains(out, "two losses") {
+	if out := mustRun(t, "settings", "get", "custom.after"); !strings.Contains(out, "two losses") {
 		t.Errorf("a setting was lost in the recovery: %s", out)
 	}
 	if out := mustRun(t, "events"); !strings.Contains(out, "unknown until its running primary confirms it") {
@@ -124,5 +124,5 @@ func TestServerLossAndRecovery(t *testing.T) {
 		out, err := runCLI("", "host", "remove", "dev-2")
 		return err == nil, out
 	})
-	mustRun(t, "settings", "set", "after", "the removal")
+	mustRun(t, "settings", "set", "custom.after", "the removal")
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/pgctl/pgctl/node/membership"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/node/peer"
+	"github.com/pgctl/pgctl/node/settings"
 	"github.com/pgctl/pgctl/provision/pki"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -38,6 +39,7 @@ type Deps struct {
 	Identity   *pki.Identity
 	Verifier   *identity.Verifier
 	Secrets    *identity.Secrets
+	Settings   settings.Registry
 	Live       *Live
 	Parameters *ParameterValidator
 }
@@ -60,7 +62,7 @@ func Options(d Deps) server.Options {
 		Live:      d.Live,
 		Hosts:     &hosts{config: d.Config, store: d.Store, secrets: d.Secrets},
 		Clusters:  &clusters{store: d.Store, secrets: d.Secrets},
-		Settings:  &settings{store: d.Store},
+		Settings:  &settingWriter{store: d.Store, declared: d.Settings},
 		Audit:     &auditLog{store: d.Store},
 		Manifests: &manifests{store: d.Store, parameters: d.Parameters},
 		Operator:  &operator{store: d.Store, node: d.Node, servers: d.Servers},

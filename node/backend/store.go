@@ -6,18 +6,25 @@ import (
 	"io"
 
 	"github.com/pgctl/pgctl/node/api/server"
-	"github.com/pgctl/pgctl/node/logs"
+	"github.com/pgctl/pgctl/node/settings"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
-// settings implements [server.SettingWriter].
-type settings struct{ store *raftstore.Store }
+// settingWriter implements [server.SettingWriter]. The store cannot validate the settings of features itself: servers
+// of different versions must agree on which commands they refuse.
+type settingWriter struct {
+	store    *raftstore.Store
+	declared settings.Registry
+}
 
-func (s *settings) PutSetting(ctx context.Context, key string, value json.RawMessage, expect *uint64) (uint64, error) {
-	if err := checkDiscoverySetting(s.store.State(), key, string(value)); err != nil {
+func (s *settingWriter) PutSetting(
+	ctx context.Context, key string, value json.RawMessage, expect *uint64,
+) (uint64, error) {
+	value, err := s.declared.Normalize(key, value)
+	if err != nil {
 		return 0, err
 	}
-	if err := logs.CheckSetting(key, value); err != nil {
+	if err := checkNameSetting(s.store.State(), key, string(value)); err != nil {
 		return 0, err
 	}
 	put := raftstore.PutSetting{Key: key, Value: string(value), Expect: expect}

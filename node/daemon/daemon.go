@@ -30,6 +30,7 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/poolers"
+	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/provision/gate"
 	"github.com/pgctl/pgctl/provision/pki"
@@ -113,6 +114,8 @@ type daemon struct {
 	janitor  *instance.Janitor
 	sampler  *monitor.Sampler
 	poolers  *poolers.Manager
+
+	namedSecrets *secrets.Reader
 }
 
 func (d *daemon) run(ctx context.Context) (err error) {

@@ -11,6 +11,7 @@ import (
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/node/backend"
 	"github.com/pgctl/pgctl/node/config"
+	"github.com/pgctl/pgctl/node/features"
 	"github.com/pgctl/pgctl/node/gossip"
 	"github.com/pgctl/pgctl/node/identity"
 	"github.com/pgctl/pgctl/node/instance"
@@ -18,6 +19,7 @@ import (
 	"github.com/pgctl/pgctl/node/membership"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/node/peer"
+	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/provision/gate"
 	"github.com/pgctl/pgctl/provision/pki"
 	"github.com/pgctl/pgctl/raftstore"
@@ -83,6 +85,9 @@ func (d *daemon) open() error {
 	d.servers = &membership.Client{Store: d.store, Gossip: d.gossip, Peers: d.peers}
 	d.group = &membership.Group{Config: cfg, Store: d.store, Peers: d.peers, Log: d.log, Restart: d.requestRestart}
 	d.secrets = &identity.Secrets{IsServer: cfg.Cluster.Server, Store: d.store, Servers: d.servers}
+	d.namedSecrets = &secrets.Reader{
+		IsServer: cfg.Cluster.Server, Store: d.store, Uses: features.SecretUses, CallServer: d.servers.CallAny,
+	}
 
 	if d.guard = instance.NewGuard(cfg); d.guard != nil {
 		d.onClose(d.guard.Close)

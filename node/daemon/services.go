@@ -86,6 +86,7 @@ func (d *daemon) peerMethods(deps backend.Deps) map[string]peer.Method {
 	methods[vip.MethodProbe] = d.servers.ServersOnly(peer.Handle(vip.Probe))
 	if d.config.Cluster.Server { // these need the secret key
 		maps.Copy(methods, d.secrets.Methods())
+		maps.Copy(methods, d.namedSecrets.Methods())
 		maps.Copy(methods, d.keyring.Methods())
 		maps.Copy(methods, identity.Issuer{Store: d.store}.Methods())
 	}

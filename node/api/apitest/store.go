@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"filippo.io/age"
+
 	"github.com/pgctl/pgctl/raftstore"
 )
 
@@ -14,9 +16,11 @@ func NewStore(tb testing.TB) *raftstore.Store {
 	tb.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	check(tb, err)
+	key, err := age.GenerateX25519Identity()
+	check(tb, err)
 	const timeout = 50 * time.Millisecond
 	store, err := raftstore.Open(raftstore.Config{
-		Dir: tb.TempDir(), Name: "db1", Listener: listener,
+		Dir: tb.TempDir(), Name: "db1", Listener: listener, SecretKey: key.String(),
 		Servers:   []raftstore.Peer{{Name: "db1", Address: listener.Addr().String()}},
 		Heartbeat: timeout, Election: timeout, Lease: timeout,
 	})

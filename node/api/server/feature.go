@@ -14,6 +14,7 @@ type Store interface {
 	Apply(ctx context.Context, commands ...raftstore.Command) (raftstore.Result, error)
 	Wait(ctx context.Context, index uint64, topics ...raftstore.Topic) (*raftstore.State, error)
 	Encrypt(plain []byte) ([]byte, error)
+	Decrypt(cipher []byte) ([]byte, error)
 }
 
 // Commit applies commands atomically with the audit entry of the request in ctx, and returns the index of the change.

@@ -1,0 +1,52 @@
+package features
+
+import (
+	"slices"
+
+	"github.com/pgctl/pgctl/node/discovery/names"
+	"github.com/pgctl/pgctl/node/discovery/patroni"
+	"github.com/pgctl/pgctl/node/logs"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/node/secrets"
+	"github.com/pgctl/pgctl/node/settings"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+// Settings returns the installation settings of all features. Any other key is refused.
+func Settings() settings.Registry {
+	return settings.NewRegistry(slices.Concat(
+		rawSettings(),
+	)...)
+}
+
+// SecretUses returns the secrets that a cluster's spec and the settings refer to. The cluster's hosts can read these
+// and no others.
+func SecretUses(state *raftstore.State, cluster *model.Cluster) []secrets.Use {
+	var all []secrets.Use
+	for _, uses := range []secrets.Uses{} {
+		all = append(all, uses(state, cluster)...)
+	}
+	return all
+}
+
+// rawSettings returns the settings that their packages decode themselves.
+func rawSettings() []settings.Declaration {
+	var all []settings.Declaration
+	add := func(check func(name, value string) error, keys ...string) {
+		for _, key := range keys {
+			all = append(all, settings.Raw{Name: key, Check: check})
+		}
+	}
+	add(raftstore.CheckSetting, raftstore.SettingServersTimeout, raftstore.SettingServersCount,
+		raftstore.SettingPortFirst, raftstore.SettingPortLast)
+	add(names.CheckSetting, names.SettingZone, names.SettingPrimaryFormat, names.SettingReplicaFormat,
+		names.SettingOldFormat)
+	add(func(name, _ string) error {
+		return model.Invalid(name, "this setting cannot be changed directly").
+			WithHint("use pgctl dns enable-updates or pgctl dns disable-updates")
+	}, names.SettingUpdates)
+	add(func(_, value string) error { return patroni.CheckPortOffset(value) }, patroni.SettingPortOffset)
+	add(func(name, value string) error { return logs.CheckSetting(name, []byte(value)) },
+		logs.SettingSyslog, logs.SettingHTTP)
+	return all
+}
