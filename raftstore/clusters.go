@@ -42,7 +42,7 @@ func (c PutCluster) check() error {
 
 func (c PutCluster) minLevel() int {
 	spec := &c.Cluster.Spec
-	if spec.Pooler.Enabled() || len(spec.VirtualIPs) > 0 {
+	if spec.Pooler.Enabled() || len(spec.VirtualIPs) > 0 || len(spec.PreparedDatabases)+len(spec.Slots) > 0 {
 		return 3
 	}
 	return min(len(spec.Pool), 1)

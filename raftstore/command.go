@@ -72,6 +72,11 @@ var kinds = map[string]func() Command{
 	"named-secret.put":    func() Command { return new(PutNamedSecret) },
 	"named-secret.delete": func() Command { return new(DeleteNamedSecret) },
 
+	"team.put":             func() Command { return new(PutTeam) },
+	"team.delete":          func() Command { return new(DeleteTeam) },
+	"postgres-team.put":    func() Command { return new(PutPostgresTeam) },
+	"postgres-team.delete": func() Command { return new(DeletePostgresTeam) },
+
 	"restore.begin":  func() Command { return new(restoreBegin) },
 	"restore.chunk":  func() Command { return new(restoreChunk) },
 	"restore.commit": func() Command { return new(restoreCommit) },

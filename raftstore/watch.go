@@ -19,6 +19,7 @@ const (
 	SettingsTopic Topic = "settings"
 	EventsTopic   Topic = "events"
 	SecretsTopic  Topic = "secrets" // a NamedSecret was stored or deleted
+	TeamsTopic    Topic = "teams"   // the members of a team, or a PostgresTeam
 	KeyringTopic  Topic = "keyring" // gossip keys
 
 	CertificatesTopic Topic = "certificates" // a certificate was revoked

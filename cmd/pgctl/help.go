@@ -12,7 +12,7 @@ import (
 func commands() []*cli.Command {
 	return slices.Concat(
 		category("Create and change clusters",
-			applyCommand(), diffCommand(), deleteCommand(), undeleteCommand()),
+			applyCommand(), diffCommand(), deleteCommand(), undeleteCommand(), dropCommand()),
 		category("Inspect clusters",
 			listCommand(), showCommand(), statusCommand(), eventsCommand(), historyCommand(), topCommand(), logsCommand(),
 			uiCommand()),
@@ -26,7 +26,7 @@ func commands() []*cli.Command {
 		category("Manage the Raft store",
 			serversCommand(), settingsCommand(), snapshotCommand(), raftCommand()),
 		category("Control access",
-			loginCommand(), tokenCommand(), revokeCommand()),
+			loginCommand(), tokenCommand(), teamCommand(), revokeCommand()),
 		category("Run by systemd or PostgreSQL",
 			daemonCommand(), guardCommand(), walCommand()),
 		category("Other",

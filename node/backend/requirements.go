@@ -28,6 +28,7 @@ func checkHosts(state server.State, current, wanted *model.Cluster) (refused []*
 		plan, err := place(state, wanted)
 		undemanding := *wanted
 		undemanding.Spec.InitDB, undemanding.Spec.Parameters = nil, nil
+		undemanding.Spec.PreparedDatabases, undemanding.Spec.Slots = nil, nil
 		if possible, _ := place(state, &undemanding); len(possible.Add) > len(plan.Add) {
 			plan, unchanged = possible, nil
 		} else if err != nil { // only a warning: hosts may be added later
@@ -86,9 +87,9 @@ func checkPgBouncer(hosts []*model.Host, c *model.Cluster) *model.Error {
 
 // remedy tells how to meet r. hosts must not be empty.
 func remedy(r placement.Requirement, hosts []*model.Host, major int) string {
-	if r.Kind == placement.Library {
+	if r.Kind != placement.Locale {
 		postgres, _ := hosts[0].Installation(major)
-		if near := model.Nearest(r.Name, postgres.Libraries); near != "" && near != r.Name {
+		if near := model.Nearest(r.Name, r.Installed(postgres)); near != "" && near != r.Name {
 			return "did you mean " + near + "?"
 		}
 		return fmt.Sprintf("install its package for PostgreSQL %d, then apply again", major)

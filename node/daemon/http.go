@@ -32,6 +32,7 @@ const (
 
 // httpServers returns the HTTPS server for the REST API and peer RPC and, if configured, the discovery server.
 func (d *daemon) httpServers() []*http.Server {
+	instances := d.instanceDeps()
 	deps := backend.Deps{
 		Config: d.config, Version: d.version, Log: d.log,
 		Store: d.store, Started: d.started, CaughtUp: d.catchUp.isDone,
@@ -39,12 +40,13 @@ func (d *daemon) httpServers() []*http.Server {
 		Identity: d.identity, Verifier: d.verifier, Secrets: d.secrets, Settings: features.Settings(),
 		Parameters: &backend.ParameterValidator{
 			Config: d.config, Store: d.store, Peers: d.peers, Versions: d.versions.list, Log: d.log,
-			Preview: d.instanceDeps().Preview,
+			Preview: instances.Preview,
 		},
 	}
 	options := backend.Options(deps)
 	featureDeps := features.Deps{
 		Host: d.config.Name, Store: d.store, Peers: d.peers, Logs: d.logs, Sampler: d.sampler, Metrics: d.metricSources(),
+		Drop: d.dropDeps(instances),
 	}
 	options.Routes = features.Routes(featureDeps)
 	mux := http.NewServeMux()

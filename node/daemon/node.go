@@ -82,7 +82,7 @@ func (d *daemon) instanceDeps() instance.Deps {
 		RecordEvent: d.events.record,
 		Log:         d.log,
 
-		Background: []instance.BackgroundReconciler{logs.TableReconciler()},
+		Background: append(d.teamsDeps().Reconcilers(), logs.TableReconciler()),
 	}
 }
 

@@ -65,6 +65,7 @@ func (d *daemon) services() []service.Service {
 		// Leader controllers.
 		service.WhileLeader(d.store, service.Service{Name: "virtual-ip-allocation", Run: d.allocateVirtualIPs}),
 		service.WhileLeader(d.store, service.Service{Name: "key-rotation", Run: rotator.Run}),
+		service.WhileLeader(d.store, service.Service{Name: "teams-api", Run: d.teamsDeps().Poll}),
 	}
 }
 

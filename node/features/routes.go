@@ -12,9 +12,11 @@ import (
 	"github.com/pgctl/pgctl/node/api/server"
 	"github.com/pgctl/pgctl/node/discovery/dns"
 	"github.com/pgctl/pgctl/node/discovery/vip"
+	"github.com/pgctl/pgctl/node/drop"
 	"github.com/pgctl/pgctl/node/forward"
 	"github.com/pgctl/pgctl/node/logs"
 	"github.com/pgctl/pgctl/node/peer"
+	"github.com/pgctl/pgctl/node/teams"
 	"github.com/pgctl/pgctl/node/tokens"
 )
 
@@ -27,6 +29,7 @@ type Deps struct {
 
 	Sampler *monitor.Sampler
 	Metrics metrics.Sources
+	Drop    drop.Deps
 }
 
 // Routes returns the routes of all features.
@@ -37,6 +40,7 @@ func Routes(deps Deps) []server.Route {
 		logs.Routes(deps.Logs),
 		metrics.Routes(deps.Metrics),
 		vip.Routes(deps.Store),
+		teams.Routes(deps.Store),
 		deps.forwarder().Routes(instanceRoutes(deps)),
 	)
 }
@@ -45,6 +49,7 @@ func Routes(deps Deps) []server.Route {
 func instanceRoutes(deps Deps) []forward.Route {
 	return slices.Concat(
 		monitor.Routes(deps.Sampler),
+		drop.Routes(deps.Drop),
 	)
 }
 

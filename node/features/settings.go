@@ -9,6 +9,7 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/node/settings"
+	"github.com/pgctl/pgctl/node/teams"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
@@ -16,6 +17,7 @@ import (
 func Settings() settings.Registry {
 	return settings.NewRegistry(slices.Concat(
 		rawSettings(),
+		teams.Settings(),
 	)...)
 }
 
@@ -23,7 +25,9 @@ func Settings() settings.Registry {
 // and no others.
 func SecretUses(state *raftstore.State, cluster *model.Cluster) []secrets.Use {
 	var all []secrets.Use
-	for _, uses := range []secrets.Uses{} {
+	for _, uses := range []secrets.Uses{
+		teams.SecretUses,
+	} {
 		all = append(all, uses(state, cluster)...)
 	}
 	return all

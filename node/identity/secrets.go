@@ -82,7 +82,7 @@ func (s *Secrets) GenerateMissing(ctx context.Context, cluster model.Cluster) ([
 	for secret := range s.Store.State().Secrets(cluster.Name) {
 		exists[secret.User] = true
 	}
-	roles := append([]string{pgconfig.ReplicationRole}, slices.Sorted(maps.Keys(cluster.Spec.Users))...)
+	roles := append([]string{pgconfig.ReplicationRole}, cluster.Spec.RolesWithPasswords()...)
 	// An older cluster may have a role of that name whose password must not be replaced unasked.
 	wanted := cluster.Revision == 0 ||
 		slices.Contains(slices.Collect(maps.Values(cluster.Spec.Databases)), pgconfig.DefaultSuperuser)

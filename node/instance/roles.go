@@ -2,10 +2,12 @@ package instance
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"time"
+
+	"github.com/jackc/pgx/v5"
 
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/model"
@@ -43,18 +45,20 @@ func (r *roleReconciler) Reconcile(ctx context.Context, task node.Task) error {
 		return err
 	}
 	spec := r.desired(task.Cluster.Spec)
-	desired := fmt.Sprint(spec, task.View.Leadership.Epoch)
+	prepared := task.Cluster.Spec.PreparedDatabases
+	desired := fmt.Sprint(spec, prepared, task.View.Leadership.Epoch)
 	if version.Databases != r.compared.Databases && r.databasesDue == 0 {
 		r.databasesDue = r.now() + databaseGracePeriod
 	}
-	withDatabases := desired != r.applied || r.databasesDue != 0 && (task.Requested || r.now() >= r.databasesDue)
+	withDatabases := desired != r.applied || r.databasesDue != 0 && (task.Requested || r.now() >= r.databasesDue) ||
+		task.Requested && len(prepared) > 0
 	if !withDatabases {
 		if version.Roles == r.compared.Roles {
 			return nil
 		}
-		spec.Databases = nil
+		spec.Databases, prepared = nil, nil
 	}
-	changed, err := r.apply(ctx, spec, desired == r.applied)
+	changed, err := r.apply(ctx, spec, prepared, desired == r.applied)
 	if changed { // undoing the change could bring the same version back
 		version = roles.Version{}
 	}
@@ -95,25 +99,32 @@ func (r *roleReconciler) desired(spec model.ClusterSpec) roles.Spec {
 			"SUPERUSER", "CREATEDB", "CREATEROLE", "REPLICATION", "BYPASSRLS", // as initdb would create it
 		}
 	}
-	maps.Copy(users, spec.Users)
+	desired := roles.Declared(spec)
+	maps.Copy(users, desired.Users)
 	if spec.Pooler.Enabled() {
 		users[spec.Pooler.User] = nil
 	}
-	return roles.Spec{Users: users, Passwords: r.passwords, Databases: spec.Databases}
+	desired.Users, desired.Passwords = users, r.passwords
+	return desired
 }
 
 // apply applies spec and records each change as an event. reverting means that spec has been applied before.
-func (r *roleReconciler) apply(ctx context.Context, spec roles.Spec, reverting bool) (changed bool, err error) {
-	conn, err := r.pg.Connect(ctx, "postgres")
-	if err != nil {
-		return false, err
+func (r *roleReconciler) apply(
+	ctx context.Context, spec roles.Spec, prepared map[string]model.PreparedDatabase, reverting bool,
+) (changed bool, err error) {
+	changes, err := r.pg.Alter(ctx, "postgres", func(conn *pgx.Conn) ([]string, error) {
+		return roles.Apply(ctx, conn, spec)
+	})
+	for _, name := range slices.Sorted(maps.Keys(prepared)) {
+		if err != nil {
+			break
+		}
+		var more []string
+		more, err = r.pg.Alter(ctx, name, func(conn *pgx.Conn) ([]string, error) {
+			return roles.Prepare(ctx, conn, name, prepared[name])
+		})
+		changes = append(changes, more...)
 	}
-	var changes []string
-	// An open transaction that has altered a role must not hold up the other reconcilers.
-	if _, err = conn.Exec(ctx, "set lock_timeout = '2s'"); err == nil {
-		changes, err = roles.Apply(ctx, conn, spec)
-	}
-	err = errors.Join(err, conn.Close(ctx))
 	for _, change := range changes {
 		if reverting {
 			r.eventf(model.SeverityWarning, "spec.restored", "reverted a change made with SQL: %s", change)

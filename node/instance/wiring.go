@@ -130,8 +130,9 @@ func (c *components) connect(deps Deps, walLimit string) {
 func newManager(deps Deps, c *components) *manager {
 	return &manager{
 		pg: c.pg, cluster: c.cluster, state: c.state, gate: c.gate, observer: c.observer, executor: c.executor,
-		prober:     &prober{pg: c.pg, state: c.state},
-		ordered:    orderedReconcilers(deps, c),
-		background: newBackgroundRunner(c.env, append(backgroundReconcilers(deps, c), rollbackReconciler(deps, c))),
+		prober:  &prober{pg: c.pg, state: c.state},
+		ordered: orderedReconcilers(deps, c),
+		background: newBackgroundRunner(c.env, append(backgroundReconcilers(deps, c),
+			rollbackReconciler(deps, c), permanentSlotsReconciler(c.env))),
 	}
 }

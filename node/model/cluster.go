@@ -55,6 +55,9 @@ type ClusterSpec struct {
 	Tags           map[string]Tags     `json:"tags,omitempty"` // keyed by instance name
 	Archive        Archive             `json:"archive"`
 
+	PreparedDatabases map[string]PreparedDatabase `json:"preparedDatabases,omitempty"`
+	Slots             map[string]Slot             `json:"slots,omitempty"` // permanent replication slots
+
 	Pooler Pooler `json:"pooler,omitzero"`
 	// VirtualIPs has a key for each service that gets one virtual IP per subnet. The value lists fixed addresses,
 	// which are used instead of a pool's in their subnets.

@@ -13,8 +13,9 @@ type RequirementKind string
 
 // Kinds of requirements.
 const (
-	Locale  RequirementKind = "locale"  // of the C library
-	Library RequirementKind = "library" // in PostgreSQL's $libdir
+	Locale    RequirementKind = "locale"  // of the C library
+	Library   RequirementKind = "library" // in PostgreSQL's $libdir
+	Extension RequirementKind = "extension"
 )
 
 // Requirement is something that a spec needs on every host of the cluster.
@@ -24,8 +25,8 @@ type Requirement struct {
 	Field string // path of the manifest field that names it
 }
 
-// Requirements returns the locales and libraries that spec names. It omits libraries outside $libdir, which are not
-// in a host's inventory.
+// Requirements returns the locales, libraries and extensions that spec names. It omits libraries outside $libdir, which
+// are not in a host's inventory.
 func Requirements(spec model.ClusterSpec) []Requirement {
 	var all []Requirement
 	for _, option := range slices.Sorted(maps.Keys(spec.InitDB)) {
@@ -53,7 +54,25 @@ func Requirements(spec model.ClusterSpec) []Requirement {
 			}
 		}
 	}
+	for _, database := range slices.Sorted(maps.Keys(spec.PreparedDatabases)) {
+		for _, name := range slices.Sorted(maps.Keys(spec.PreparedDatabases[database].Extensions)) {
+			all = append(all, Requirement{Extension, name, "spec.preparedDatabases." + database + ".extensions." + name})
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(spec.Slots)) {
+		if slot := spec.Slots[name]; slot.Logical() && !searchesElsewhere {
+			all = append(all, Requirement{Library, slot.Plugin, "spec.patroni.slots." + name + ".plugin"})
+		}
+	}
 	return all
+}
+
+// Installed returns the libraries or extensions of an installation, whichever r is about. It is nil if unknown.
+func (r Requirement) Installed(postgres model.PostgresVersion) []string {
+	if r.Kind == Extension {
+		return postgres.Extensions
+	}
+	return postgres.Libraries
 }
 
 // Unmet returns the requirements of spec that host is known to lack. A host without an inventory lacks nothing.
@@ -63,6 +82,6 @@ func Unmet(spec model.ClusterSpec, host *model.Host) []Requirement {
 		if r.Kind == Locale {
 			return host.Locales == nil || host.HasLocale(r.Name)
 		}
-		return postgres.Libraries == nil || slices.Contains(postgres.Libraries, r.Name)
+		return r.Installed(postgres) == nil || slices.Contains(r.Installed(postgres), r.Name)
 	})
 }

@@ -18,9 +18,6 @@ type field struct {
 	treatment
 	note string                  // ignored and refused fields: the explanation shown to the user
 	read func(*reader, *element) // used fields: validates and stores the value
-
-	// For refused fields only.
-	evenEmpty bool // refuse an empty value too
 }
 
 // Notes shared by several fields.

@@ -69,18 +69,7 @@ func (w Warning) String() string { return fmt.Sprintf("line %d: %s: %s", w.Line,
 // nothing else gives model.CodeNotFound. The file name is used only in messages.
 func Parse(name string, data []byte, o Options) ([]Document, error) {
 	f := &file{name: name, options: o, clusters: map[string]int{}}
-	switch {
-	case len(data) > MaxSize:
-		f.add(0, "", model.Errorf(model.CodeInvalid, "is larger than %d KiB", MaxSize>>10).
-			WithHint("split it into several files"))
-	case !utf8.Valid(data):
-		f.add(0, "", model.Errorf(model.CodeInvalid, "is not UTF-8 text"))
-	case tagDirective.Match(data): // YAML parsing time is quadratic in the number of directives
-		f.add(0, "", model.Errorf(model.CodeInvalid, "has a %%TAG directive").
-			WithHint("remove it; custom YAML tags are not supported"))
-	default:
-		f.parse(data)
-	}
+	f.read(data)
 	if len(f.problems) > 0 {
 		return nil, f.sorted()
 	}
@@ -105,6 +94,24 @@ type file struct {
 	skipped   []Warning      // objects of other kinds, at most maxProblems
 	clusters  map[string]int // line of each cluster name seen so far
 	expanded  int            // bytes counted toward maxExpanded
+
+	wantTeams bool // read objects of kind PostgresTeam instead of clusters
+	teams     []model.PostgresTeam
+}
+
+func (f *file) read(data []byte) {
+	switch {
+	case len(data) > MaxSize:
+		f.add(0, "", model.Errorf(model.CodeInvalid, "is larger than %d KiB", MaxSize>>10).
+			WithHint("split it into several files"))
+	case !utf8.Valid(data):
+		f.add(0, "", model.Errorf(model.CodeInvalid, "is not UTF-8 text"))
+	case tagDirective.Match(data): // YAML parsing time is quadratic in the number of directives
+		f.add(0, "", model.Errorf(model.CodeInvalid, "has a %%TAG directive").
+			WithHint("remove it; custom YAML tags are not supported"))
+	default:
+		f.parse(data)
+	}
 }
 
 func (f *file) parse(data []byte) {
@@ -114,7 +121,7 @@ func (f *file) parse(data []byte) {
 		err := decoder.Decode(&root)
 		switch {
 		case errors.Is(err, io.EOF):
-			if len(f.documents)+len(f.problems)+len(f.skipped) == 0 {
+			if len(f.documents)+len(f.problems)+len(f.skipped) == 0 && !f.wantTeams {
 				f.add(0, "", model.Errorf(model.CodeInvalid, "contains no manifest").
 					WithHint("a manifest needs apiVersion, kind, metadata and spec"))
 			}
@@ -152,8 +159,12 @@ func (f *file) document(n *yaml.Node) {
 		return // duplicate or invalid keys make the document ambiguous
 	}
 	for _, item := range objects(n) {
-		if !f.skip(item) {
+		switch {
+		case f.skip(item):
+		case !f.wantTeams:
 			f.cluster(newElement(nil, "", item))
+		default:
+			f.team(newElement(nil, "", item))
 		}
 	}
 }
@@ -161,10 +172,17 @@ func (f *file) document(n *yaml.Node) {
 // skip reports whether n is a Kubernetes object of another kind, and if so records a warning.
 func (f *file) skip(n *yaml.Node) bool {
 	kind, foreign := foreignKind(n)
+	if f.wantTeams {
+		return kind != "PostgresTeam" && kind != "List"
+	}
+	reason := "pgctl reads only kind postgresql"
+	if kind == "PostgresTeam" {
+		reason = "apply it with pgctl team apply"
+	}
 	if foreign && len(f.skipped) < maxProblems {
 		f.skipped = append(f.skipped, Warning{
 			Path: "kind", Line: n.Line,
-			Message: fmt.Sprintf("%q is skipped: pgctl reads only kind postgresql", truncate(kind)),
+			Message: fmt.Sprintf("%q is skipped: %s", truncate(kind), reason),
 		})
 	}
 	return foreign

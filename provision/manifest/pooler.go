@@ -122,7 +122,7 @@ func (r *reader) checkPooler() {
 	p.Instances, p.Mode = cmp.Or(p.Instances, defaultPooler.Instances), cmp.Or(p.Mode, defaultPooler.Mode)
 	p.User, p.Schema = cmp.Or(p.User, defaultPooler.User), cmp.Or(p.Schema, defaultPooler.Schema)
 	p.MaxDBConnections = cmp.Or(p.MaxDBConnections, defaultPooler.MaxDBConnections)
-	if _, taken := spec.Users[p.User]; taken {
+	if _, taken := spec.Roles()[p.User]; taken {
 		r.problem(r.at(poolerPath+".user"), model.Errorf(model.CodeInvalid, "role %s is also in spec.users", p.User).
 			WithHint("the pooler's role can read password hashes; give it another name"))
 	}

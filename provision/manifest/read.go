@@ -76,7 +76,7 @@ func (r *reader) object(p *element, path string) {
 			r.object(c, f.path)
 		case f.treatment == used:
 			f.read(r, c)
-		case !isSet(c.node) && !f.evenEmpty:
+		case !isSet(c.node):
 		case f.treatment == refused:
 			r.problem(c, model.Errorf(model.CodeRefused, "is not supported: %s", f.note).
 				WithHint("remove the field to continue"))

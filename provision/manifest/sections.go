@@ -28,6 +28,8 @@ var sections = []section{
 	volumeSection,
 	resourcesSection,
 	usersSection,
+	preparedSection,
+	slotsSection,
 	sourcesSection,
 	placementSection,
 	durabilitySection,

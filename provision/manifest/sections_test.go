@@ -12,9 +12,9 @@ import (
 // fullCluster returns a valid cluster in which every field of the spec is set.
 func fullCluster() *model.Cluster {
 	return &model.Cluster{Name: "shop", Spec: model.ClusterSpec{
-		Version:        16,
+		Version:        17,
 		Instances:      3,
-		Parameters:     map[string]string{"work_mem": "8MB"},
+		Parameters:     map[string]string{"wal_level": "logical"},
 		InitDB:         map[string]string{"encoding": "UTF8"},
 		HBA:            []string{"local all all peer"},
 		AllowedSources: []string{"10.0.0.0/8"},
@@ -39,6 +39,11 @@ func fullCluster() *model.Cluster {
 		VirtualIPs: map[model.Service][]string{
 			model.ServicePrimary: {"10.0.0.100"}, model.ServiceReplicaPooler: {"fd00::100"},
 		},
+		PreparedDatabases: map[string]model.PreparedDatabase{"books": {
+			DefaultUsers: true, Extensions: map[string]string{"pgcrypto": "public"},
+			Schemas: map[string]model.PreparedSchema{"data": {DefaultRoles: true, DefaultUsers: true}},
+		}},
+		Slots:   map[string]model.Slot{"feed": {Database: "shop", Plugin: "pgoutput"}},
 		Archive: model.Archive{Dir: "/mnt/archive"},
 	}}
 }

@@ -19,10 +19,6 @@ var unsupportedSection = section{
 			note: "a primary whose standbys acknowledge commits always keeps serving without the Raft quorum",
 		},
 		{
-			path: "spec.patroni.slots", treatment: refused,
-			note: "permanent replication slots are not maintained yet, and their consumers would lose data",
-		},
-		{
 			path: "spec.clone", treatment: refused,
 			note: "the cluster would start empty instead of as a clone",
 		},
@@ -34,15 +30,8 @@ var unsupportedSection = section{
 			path: "spec.tls", treatment: refused,
 			note: "clients would be presented with a different certificate",
 		},
-		{
-			path: "spec.preparedDatabases", treatment: refused, evenEmpty: true,
-			note: "its databases, schemas and roles would not be created; use spec.users and spec.databases",
-		},
 		{path: "spec.streams", treatment: refused, note: "no change events would be streamed"},
-		{
-			path: "spec.additionalVolumes", treatment: refused,
-			note: "the volumes would not be mounted, and their data would be misplaced or lost",
-		},
+		{path: "spec.additionalVolumes", treatment: used, read: (*reader).additionalVolumes},
 		{path: "spec.usersWithSecretRotation", treatment: refused, note: noRotation},
 		{path: "spec.usersWithInPlaceSecretRotation", treatment: refused, note: noRotation},
 		{path: "spec.usersIgnoringSecretRotation", treatment: ignored, note: noRotation},
@@ -113,4 +102,23 @@ func (r *reader) env(p *element) {
 		}
 	}
 	r.warn(p, "has no effect: pgctl does not use Spilo")
+}
+
+// additionalVolumes refuses all volumes except those of type emptyDir, which hold nothing that must last.
+func (r *reader) additionalVolumes(p *element) {
+	volumes, scratch := r.list(p), 0
+	for _, volume := range volumes {
+		for _, f := range r.mapping(volume) {
+			if content := f.node.Content; f.name == "volumeSource" && len(content) == 2 && content[0].Value == "emptyDir" {
+				scratch++
+			}
+		}
+	}
+	if scratch < len(volumes) {
+		r.problem(p, model.Errorf(model.CodeRefused,
+			"is not supported: the volumes would not be mounted, and their data would be misplaced or lost").
+			WithHint("remove the field to continue"))
+	} else if scratch > 0 {
+		r.warn(p, "has no effect: volumes of type emptyDir are not created")
+	}
 }

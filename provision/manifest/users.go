@@ -15,7 +15,6 @@ var usersSection = section{
 		{path: "spec.users", treatment: used, read: (*reader).users},
 		{path: "spec.databases", treatment: used, read: (*reader).databases},
 	},
-	check:  (*reader).checkOwners,
 	encode: encodeUsers,
 	diff:   diffUsers,
 }
@@ -88,15 +87,16 @@ func (r *reader) rejectReserved(p *element, reason string) {
 	}
 }
 
-// checkOwners verifies that every database owner is the default superuser or listed in spec.users.
+// checkOwners verifies that every database owner is the default superuser or a declared role.
 func (r *reader) checkOwners() {
-	users := slices.Sorted(maps.Keys(r.cluster.Spec.Users))
+	roles := r.cluster.Spec.Roles()
+	users := slices.Sorted(maps.Keys(roles))
 	for _, name := range slices.Sorted(maps.Keys(r.cluster.Spec.Databases)) {
 		if len(r.file.problems) >= maxProblems {
 			return
 		}
 		owner := r.cluster.Spec.Databases[name]
-		if _, ok := r.cluster.Spec.Users[owner]; ok || owner == config.DefaultSuperuser {
+		if _, ok := roles[owner]; ok || owner == config.DefaultSuperuser {
 			continue
 		}
 		e := model.Errorf(model.CodeInvalid, "owner %q is not listed in spec.users", owner)
@@ -120,11 +120,11 @@ func diffUsers(d *differ, old, new *model.Cluster) {
 		if name == config.DefaultSuperuser && new == "" {
 			return EffectSQL, "the role becomes the default superuser"
 		}
-		return sqlUnlessRemoved("the role is kept; drop it manually")(name, old, new)
+		return sqlUnlessRemoved("the role is kept; see pgctl drop")(name, old, new)
 	}
 	d.entries("spec.users", joinFlags(old.Spec.Users), joinFlags(new.Spec.Users), userEffect)
 	d.entries("spec.databases", old.Spec.Databases, new.Spec.Databases,
-		sqlUnlessRemoved("the database is kept; drop it manually"))
+		sqlUnlessRemoved("the database is kept; see pgctl drop"))
 }
 
 func sqlUnlessRemoved(reason string) effectFunc {

@@ -80,12 +80,23 @@ func HostLists(addresses Addresses, target api.Target) api.ConnStrings {
 func WithDefaults(target api.Target, spec model.ClusterSpec) api.Target {
 	if target.Database == "" {
 		target.Database = "postgres"
-		if databases := slices.Collect(maps.Keys(spec.Databases)); len(databases) == 1 {
+		databases := slices.Collect(maps.Keys(spec.Databases))
+		if len(databases) == 0 {
+			databases = slices.Collect(maps.Keys(spec.PreparedDatabases))
+		}
+		if len(databases) == 1 {
 			target.Database = databases[0]
 		}
 	}
+	// The owner of a prepared database is a group, which may have a login role.
+	owner, logins := spec.AllDatabases()[target.Database], spec.RolesWithPasswords()
+	if slices.Contains(logins, owner+model.UserSuffix) && !slices.Contains(logins, owner) {
+		owner += model.UserSuffix
+	} else if _, declared := spec.Roles()[owner]; declared && !slices.Contains(logins, owner) {
+		owner = "postgres"
+	}
 	users := append(slices.Sorted(maps.Keys(spec.Users)), "postgres")
-	target.User = cmp.Or(target.User, spec.Databases[target.Database], users[0])
+	target.User = cmp.Or(target.User, owner, users[0])
 	return target
 }
 

@@ -815,6 +815,100 @@ paths:
         '429': {$ref: '#/components/responses/TooMany'}
         '500': {$ref: '#/components/responses/Internal'}
         '503': {$ref: '#/components/responses/Unavailable'}
+  /teams:
+    get:
+      operationId: listTeams
+      summary: List the people who have access to each team's clusters
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/Teams'}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '429': {$ref: '#/components/responses/TooMany'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+  /postgres-teams:
+    post:
+      operationId: applyPostgresTeams
+      summary: Create or replace the PostgresTeam resources in a manifest
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: '#/components/schemas/PostgresTeamsRequest'}}
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/PostgresTeamsResult'}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '429': {$ref: '#/components/responses/TooMany'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+  /postgres-teams/{name}:
+    delete:
+      operationId: deletePostgresTeam
+      summary: Delete a PostgresTeam
+      parameters:
+        - {name: name, in: path, required: true, description: its metadata.name, schema: {type: string}}
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '429': {$ref: '#/components/responses/TooMany'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+  /instances/{name}/databases/{database}:
+    delete:
+      operationId: dropDatabase
+      summary: Drop a database that is no longer declared
+      parameters:
+        - {name: name, in: path, required: true, description: name of the primary instance, schema: {type: string}}
+        - {name: database, in: path, required: true, description: database name, schema: {type: string}}
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '422': {$ref: '#/components/responses/Refused'}
+        '429': {$ref: '#/components/responses/TooMany'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+  /instances/{name}/roles/{role}:
+    delete:
+      operationId: dropRole
+      summary: Drop a role that is no longer declared
+      parameters:
+        - {name: name, in: path, required: true, description: name of the primary instance, schema: {type: string}}
+        - {name: role, in: path, required: true, description: role name, schema: {type: string}}
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '422': {$ref: '#/components/responses/Refused'}
+        '429': {$ref: '#/components/responses/TooMany'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
   /tokens:
     get:
       operationId: listTokens
@@ -1442,6 +1536,20 @@ components:
         allowedSources: {type: array, items: {type: string}}
         users: {type: object, additionalProperties: {type: array, items: {type: string}}}
         databases: {type: object, additionalProperties: {type: string}}
+        preparedDatabases:
+          type: object
+          additionalProperties:
+            type: object
+            properties:
+              defaultUsers: {type: boolean}
+              extensions: {type: object, description: the schema of each extension, additionalProperties: {type: string}}
+              schemas:
+                type: object
+                additionalProperties: {type: object, properties: {defaultRoles: {type: boolean}, defaultUsers: {type: boolean}}}
+        slots:
+          type: object
+          description: permanent replication slots; one without a database is physical
+          additionalProperties: {type: object, properties: {database: {type: string}, plugin: {type: string}}}
         volumeSize: {type: string}
         pool: {type: string, description: storage pool for new instances; empty selects the default directory}
         durability: {$ref: '#/components/schemas/Durability'}
@@ -2052,6 +2160,44 @@ components:
         role: {type: string, enum: [viewer, operator, admin]}
         team: {type: string}
         expires: {type: string, description: 'validity, such as 30d; default 90d'}
+    Teams:
+      type: object
+      required: [index, ageMs, teams]
+      properties:
+        index: {type: integer}
+        ageMs: {type: integer}
+        teams: {type: array, items: {$ref: '#/components/schemas/TeamAccess'}}
+        postgresTeams: {type: array, items: {$ref: '#/components/schemas/PostgresTeam'}}
+    TeamAccess:
+      type: object
+      required: [id]
+      properties:
+        id: {type: string}
+        members: {type: array, items: {type: string}}
+        superusers: {type: array, items: {type: string}}
+        problem: {type: string, description: of the last request to the teams API}
+    PostgresTeam:
+      type: object
+      required: [name]
+      properties:
+        name: {type: string}
+        additionalTeams: {type: object, additionalProperties: {type: array, items: {type: string}}}
+        additionalSuperuserTeams: {type: object, additionalProperties: {type: array, items: {type: string}}}
+        additionalMembers: {type: object, additionalProperties: {type: array, items: {type: string}}}
+    PostgresTeamsRequest:
+      type: object
+      required: [manifest]
+      properties:
+        manifest: {type: string, description: YAML or JSON with objects of kind PostgresTeam}
+        dryRun: {type: boolean}
+    PostgresTeamsResult:
+      type: object
+      required: [index, ageMs, changes]
+      properties:
+        index: {type: integer}
+        ageMs: {type: integer}
+        changes: {type: array, items: {type: string}}
+        warnings: {type: array, items: {type: string}}
     Tokens:
       type: object
       required: [index, ageMs, tokens]

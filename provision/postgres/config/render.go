@@ -10,6 +10,9 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
+// DefaultMaxSlots is max_replication_slots unless the spec sets it.
+const DefaultMaxSlots = 20
+
 // The range of supported PostgreSQL major versions.
 const (
 	OldestMajor = 15
@@ -31,7 +34,7 @@ var defaults = map[string]string{
 	"max_connections":                "100",
 	"superuser_reserved_connections": "5",
 	"max_wal_senders":                "20",
-	"max_replication_slots":          "20",
+	"max_replication_slots":          strconv.Itoa(DefaultMaxSlots),
 	"wal_level":                      "replica",
 	"timezone":                       "UTC",
 	"log_timezone":                   "UTC",

@@ -85,6 +85,21 @@ func (i *Instance) Connect(ctx context.Context, database string) (*pgx.Conn, err
 	})
 }
 
+// Alter calls change with a session like that of Connect, and returns its results. The session waits at most two
+// seconds for a lock, so that an open transaction that has altered a role cannot hold up the caller.
+func (i *Instance) Alter(
+	ctx context.Context, database string, change func(*pgx.Conn) ([]string, error),
+) (changes []string, err error) {
+	conn, err := i.Connect(ctx, database)
+	if err != nil {
+		return nil, err
+	}
+	if _, err = conn.Exec(ctx, "set lock_timeout = '2s'"); err == nil {
+		changes, err = change(conn)
+	}
+	return changes, errors.Join(err, conn.Close(ctx))
+}
+
 func closeConn(c *pgx.Conn) error {
 	ctx, cancel := context.WithTimeout(context.Background(), queryTimeout/10)
 	defer cancel()

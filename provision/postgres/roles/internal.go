@@ -69,8 +69,9 @@ func CheckInternal(ctx context.Context, conn *pgx.Conn, password string) ([]Repa
 	if err != nil {
 		return nil, err
 	}
-	current, found, err := findRole(ctx, conn, config.ReplicationRole)
-	if err != nil || !found || matches(current.verifier, password) {
+	verifiers, err := queryMap(ctx, conn,
+		"select rolname, coalesce(rolpassword, '') from pg_authid where rolname = "+literal(config.ReplicationRole))
+	if current, found := verifiers[config.ReplicationRole]; err != nil || !found || matches(current, password) {
 		return repairs, err
 	}
 	v, err := verifier(password)
@@ -86,7 +87,7 @@ func CheckInternal(ctx context.Context, conn *pgx.Conn, password string) ([]Repa
 // Version identifies the state of the catalogs that Apply and CheckInternal read. It is much cheaper to obtain than
 // their results, which cannot change while it stays the same.
 type Version struct {
-	Roles     string // roles, their settings, and the privileges on the functions that members call
+	Roles     string // roles, their settings and memberships, and the privileges on the functions that members call
 	Databases string
 }
 
@@ -94,7 +95,8 @@ type Version struct {
 func ReadVersion(ctx context.Context, conn *pgx.Conn) (v Version, err error) {
 	const digest = `select count(*) || ':' || coalesce(sum(xmin::text::bigint), 0) from `
 	err = conn.QueryRow(ctx, `select
-		concat_ws(' ', (`+digest+`pg_authid), (`+digest+`pg_db_role_setting), (`+digest+`(`+functionsSQL+`) f)),
+		concat_ws(' ', (`+digest+`pg_authid), (`+digest+`pg_db_role_setting), (`+digest+`pg_auth_members),
+			(`+digest+`(`+functionsSQL+`) f)),
 		(`+digest+`pg_database)`).Scan(&v.Roles, &v.Databases)
 	return v, err
 }

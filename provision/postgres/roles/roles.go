@@ -1,5 +1,5 @@
-// Package roles creates and updates the roles and databases in a cluster's spec, and pgctl's own roles.
-// Its operations are idempotent and never drop anything.
+// Package roles creates and updates the roles and databases in a cluster's spec, the roles of people, and pgctl's own
+// roles. Its operations compare before they change, so they write no WAL if all is as declared.
 package roles
 
 import (
@@ -11,15 +11,22 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5"
+
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
 
-// Spec lists the desired roles and databases.
+// Spec lists the desired roles and databases. Memberships and settings that it does not mention are left alone.
 type Spec struct {
 	Users     map[string][]string // role → flags: SUPERUSER, CREATEDB, NOLOGIN …
 	Passwords map[string]string   // role → password; if absent, the password is left unchanged
 	Databases map[string]string   // database → owner
+
+	// The keys of these maps need not be in Users. A key that is no existing role is skipped.
+	MemberOf    map[string][]string          // role → groups
+	AdminOf     map[string][]string          // role → groups that it gets WITH ADMIN OPTION, once they exist
+	NotMemberOf map[string][]string          // role → groups to revoke
+	Settings    map[string]map[string]string // role → parameter → value
 }
 
 // flagColumns maps the role attributes allowed in a manifest to their pg_authid columns.
@@ -47,120 +54,187 @@ func parseFlags(user string, words []string) (map[string]bool, error) {
 		}
 		if flagColumns[flag] == "" {
 			return nil, model.Errorf(model.CodeInvalid, "unknown role flag %q", word).At(field).
-				WithHint("valid flags, optionally prefixed with NO: %s",
-					strings.Join(slices.Sorted(maps.Keys(flagColumns)), ", "))
+				WithHint("valid flags, optionally prefixed with NO: %s", strings.Join(sortedKeys(flagColumns), ", "))
 		}
 		wanted[flag] = flag == word
 	}
 	return wanted, nil
 }
 
-// Apply creates or alters roles and databases to match s. It returns a description of each change made, even
-// if it fails partway. conn must come from control.Instance.Connect to database postgres on an open primary.
+// CheckFlags returns an error if Apply would refuse a role's name or flags.
+func CheckFlags(name string, flags []string) error {
+	_, err := parseFlags(name, flags)
+	return err
+}
+
+// Apply creates or alters roles and databases to match s, and returns a description of each change made. A role or
+// database that fails does not hold up the others. conn must come from control.Instance.Connect to database postgres
+// on an open primary.
 func Apply(ctx context.Context, conn *pgx.Conn, s Spec) (applied []string, err error) {
-	for _, user := range slices.Sorted(maps.Keys(s.Users)) {
-		done, err := applyRole(ctx, conn, user, s.Users[user], s.Passwords[user])
-		applied = append(applied, done...)
-		if err != nil {
-			return applied, fmt.Errorf("role %s: %w", user, err)
+	e, err := newEditor(ctx, conn)
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range sortedKeys(s.Users) {
+		if r := e.roles[name]; r != nil && r.person { // the person must not keep the role's new privileges
+			e.release(ctx, name)
 		}
+		e.setAttributes(ctx, name, s.Users[name], s.Passwords[name])
 	}
-	for _, database := range slices.Sorted(maps.Keys(s.Databases)) {
-		done, err := applyDatabase(ctx, conn, database, s.Databases[database])
-		applied = append(applied, done...)
-		if err != nil {
-			return applied, fmt.Errorf("database %s: %w", database, err)
-		}
+	for _, name := range sortedKeys(s.NotMemberOf) {
+		e.revoke(ctx, name, s.NotMemberOf[name]...)
 	}
-	return applied, nil
+	for _, name := range sortedKeys(s.MemberOf) {
+		e.grant(ctx, name, false, s.MemberOf[name]...)
+	}
+	for _, name := range sortedKeys(s.AdminOf) {
+		missing := func(group string) bool { return e.roles[group] == nil }
+		e.grant(ctx, name, true, slices.DeleteFunc(slices.Clone(s.AdminOf[name]), missing)...)
+	}
+	for _, name := range sortedKeys(s.Settings) {
+		e.setParameters(ctx, name, s.Settings[name])
+	}
+	for _, name := range sortedKeys(s.Databases) {
+		e.applyDatabase(ctx, name, s.Databases[name])
+	}
+	return e.result()
 }
 
-// role is a row of pg_authid.
-type role struct {
-	flags    map[string]bool // by flag
-	verifier string
-}
-
-func findRole(ctx context.Context, conn *pgx.Conn, name string) (role, bool, error) {
-	r := role{flags: map[string]bool{}}
-	columns, names := []string{"coalesce(rolpassword, '')"}, slices.Sorted(maps.Keys(flagColumns))
-	values := make([]bool, len(names))
-	targets := []any{&r.verifier}
-	for n, flag := range names {
-		columns = append(columns, flagColumns[flag])
-		targets = append(targets, &values[n])
-	}
-	err := conn.QueryRow(ctx, "select "+strings.Join(columns, ", ")+" from pg_authid where rolname = $1", name).
-		Scan(targets...)
-	if errors.Is(err, pgx.ErrNoRows) {
-		return r, false, nil
-	}
-	for n, flag := range names {
-		r.flags[flag] = values[n]
-	}
-	return r, err == nil, err
-}
-
-func applyRole(ctx context.Context, conn *pgx.Conn, name string, words []string, password string) ([]string, error) {
+// setAttributes creates a role or corrects its flags and password. An empty password is left unchanged.
+func (e *editor) setAttributes(ctx context.Context, name string, words []string, password string) {
 	wanted, err := parseFlags(name, words)
 	if err != nil {
-		return nil, err
+		e.fail("role "+name, err)
+		return
 	}
-	current, found, err := findRole(ctx, conn, name)
-	if err != nil {
-		return nil, err
+	current, found := e.roles[name]
+	verb := "alter"
+	if !found {
+		verb, current = "create", &role{created: true}
 	}
-	var applied []string
-	var changes []string
-	for _, flag := range slices.Sorted(maps.Keys(wanted)) {
+	var options, changes []string
+	for _, flag := range sortedKeys(wanted) {
 		if !found || current.flags[flag] != wanted[flag] {
-			changes = append(changes, map[bool]string{true: flag, false: "NO" + flag}[wanted[flag]])
+			options = append(options, map[bool]string{true: flag, false: "NO" + flag}[wanted[flag]])
 		}
 	}
-	if found && len(changes) > 0 {
-		applied = append(applied, fmt.Sprintf("role %s: %s", name, strings.Join(changes, " ")))
+	if len(options) > 0 {
+		changes = append(changes, strings.Join(options, " "))
 	}
 	if password != "" && !matches(current.verifier, password) {
 		v, err := verifier(password)
 		if err != nil {
-			return nil, err
+			e.fail("role "+name, err)
+			return
 		}
-		changes = append(changes, "PASSWORD '"+v+"'") // a verifier needs no escaping
-		applied = append(applied, "role "+name+": password set")
+		options, changes = append(options, "PASSWORD "+literal(v)), append(changes, "password set")
 	}
-	verb := "alter"
+	if len(options) == 0 || !e.exec(ctx, "role "+name, verb+" role "+quote(name)+" "+strings.Join(options, " ")) {
+		return
+	}
+	current.flags, e.roles[name] = wanted, current
 	if !found {
-		verb, applied = "create", []string{"role " + name + " created"}
+		e.changed("role %s created", name)
 	}
-	if len(changes) == 0 {
-		return nil, nil
+	for _, change := range changes {
+		e.roleChanged(name, change)
 	}
-	_, err = conn.Exec(ctx, verb+" role "+quote(name)+" "+strings.Join(changes, " "))
-	if err != nil {
-		return nil, err
-	}
-	return applied, nil
 }
 
-func applyDatabase(ctx context.Context, conn *pgx.Conn, name, owner string) ([]string, error) {
+// grant makes an existing role a member of groups.
+func (e *editor) grant(ctx context.Context, name string, admin bool, groups ...string) {
+	r := e.roles[name]
+	for _, group := range groups {
+		satisfies := func(m membership) bool { return m.Group == group && (m.Admin || !admin) }
+		if r == nil || slices.ContainsFunc(r.memberships, satisfies) {
+			continue
+		}
+		sql := "grant " + quote(group) + " to " + quote(name)
+		if admin {
+			sql += " with admin option"
+		}
+		if e.exec(ctx, "role "+name, sql) {
+			r.memberships = append(r.memberships, membership{Group: group, Admin: admin})
+			e.roleChanged(name, "member of "+group)
+		}
+	}
+}
+
+// revoke ends the memberships of a role in groups, whoever granted them.
+func (e *editor) revoke(ctx context.Context, name string, groups ...string) {
+	r := e.roles[name]
+	if r == nil {
+		return
+	}
+	r.memberships = slices.DeleteFunc(r.memberships, func(m membership) bool {
+		if !slices.Contains(groups, m.Group) {
+			return false
+		}
+		sql := "revoke " + quote(m.Group) + " from " + quote(name)
+		if m.Grantor != "" {
+			sql += " granted by " + quote(m.Grantor)
+		}
+		if !e.exec(ctx, "role "+name, sql+" cascade") {
+			return false
+		}
+		e.roleChanged(name, "no longer a member of "+m.Group)
+		return true
+	})
+}
+
+// listParameters take a list of identifiers. PostgreSQL would quote a single string as one element.
+var listParameters = []string{"search_path", "temp_tablespaces", "session_preload_libraries", "local_preload_libraries"}
+
+// setParameters sets the defaults of an existing role's sessions.
+func (e *editor) setParameters(ctx context.Context, name string, parameters map[string]string) {
+	r := e.roles[name]
+	if r == nil {
+		return
+	}
+	for _, parameter := range sortedKeys(parameters) {
+		key := strings.ToLower(parameter)
+		wanted := parameterValue(key, parameters[parameter])
+		if current, ok := r.settings[key]; ok && parameterValue(key, current) == wanted {
+			continue
+		}
+		if e.exec(ctx, "role "+name, "alter role "+quote(name)+" set "+quote(key)+" to "+wanted) {
+			e.roleChanged(name, key+" set")
+		}
+	}
+}
+
+// parameterValue returns value as an argument of SET.
+func parameterValue(parameter, value string) string {
+	if !slices.Contains(listParameters, parameter) {
+		return literal(value)
+	}
+	items := strings.Split(value, ",")
+	for i, item := range items {
+		items[i] = literal(strings.Trim(item, `" `))
+	}
+	return strings.Join(items, ", ")
+}
+
+func (e *editor) applyDatabase(ctx context.Context, name, owner string) {
 	var current string
-	err := conn.QueryRow(ctx, `select pg_get_userbyid(datdba) from pg_database where datname = $1`, name).Scan(&current)
+	subject := "database " + name
+	err := e.conn.QueryRow(ctx, `select pg_get_userbyid(datdba) from pg_database where datname = $1`, name).
+		Scan(&current)
 	switch {
 	case errors.Is(err, pgx.ErrNoRows):
-		_, err = conn.Exec(ctx, "create database "+quote(name)+" owner "+quote(owner))
-		return changeIfOK(err, "database %s created, owner %s", name, owner)
-	case err != nil || current == owner:
-		return nil, err
+		if e.exec(ctx, subject, "create database "+quote(name)+" owner "+quote(owner)) {
+			e.changed("%s created, owner %s", subject, owner)
+		}
+	case err != nil:
+		e.fail(subject, err)
+	case current != owner && e.exec(ctx, subject, "alter database "+quote(name)+" owner to "+quote(owner)):
+		e.changed("%s: owner %s instead of %s", subject, owner, current)
 	}
-	_, err = conn.Exec(ctx, "alter database "+quote(name)+" owner to "+quote(owner))
-	return changeIfOK(err, "database %s: owner %s instead of %s", name, owner, current)
-}
-
-func changeIfOK(err error, format string, args ...any) ([]string, error) {
-	if err != nil {
-		return nil, err
-	}
-	return []string{fmt.Sprintf(format, args...)}, nil
 }
 
 func quote(name string) string { return pgx.Identifier{name}.Sanitize() }
+
+// literal requires standard_conforming_strings, which pgctl's sessions have.
+func literal(text string) string { return fmt.Sprintf("'%s'", strings.ReplaceAll(text, "'", "''")) }
+
+func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }

@@ -4,12 +4,9 @@ metadata: {name: complete}
 spec:
   numberOfInstances: 2
   postgresql: {version: "17"}
-  patroni:
-    slots: {permanent: {type: physical}}
   clone: {cluster: other, s3_secret_access_key: hush-hush}
   standby: {standby_host: 10.0.0.1}
   tls: {secretName: pg-tls}
-  preparedDatabases: {}
   streams: [{applicationId: x}]
   additionalVolumes: [{name: wal, mountPath: /wal}]
   usersWithSecretRotation: [a]

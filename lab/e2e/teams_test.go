@@ -1,0 +1,94 @@
+package e2e
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync/atomic"
+	"testing"
+)
+
+// One cluster gets a prepared database, a permanent slot and team members, and keeps them through a switchover.
+func TestTeamsAndPreparedDatabases(t *testing.T) {
+	var response atomic.Value
+	response.Store(`{"member": ["ann", "bob", "app"]}`)
+	teamsAPI := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprint(w, response.Load())
+	}))
+	defer teamsAPI.Close()
+	for _, setting := range [][2]string{
+		{"teams_api_url", teamsAPI.URL}, {"teams.interval", "1s"}, {"enable_teams_api", "true"},
+	} {
+		mustRun(t, "settings", "set", setting[0], setting[1])
+		defer mustRun(t, "settings", "set", setting[0], "null")
+	}
+	const prepared = "preparedDatabases: {books: {defaultUsers: true, extensions: {pgcrypto: public}}}"
+	missing := manifest("guild", 2, strings.Replace(prepared, "pgcrypto", "pgcrypt", 1))
+	if out := mustFail(t, missing, "apply", "-f", "-"); !strings.Contains(out, "extension pgcrypt is not installed") {
+		t.Errorf("a missing extension: %s", out)
+	}
+	apply(t, manifest("guild", 2, prepared, "patroni: {slots: {barman: {type: physical}}}"))
+	waitHealthy(t, "guild", 1)
+	mustRun(t, "psql", "guild", "-U", "books_owner_user", "-d", "books", "--", "-c",
+		"CREATE TABLE book AS SELECT public.gen_random_bytes(4)")
+	const read = "SELECT count(*) FROM data.book"
+	if got := mustRun(t, "psql", "guild", "-U", "books_reader_user", "-d", "books", "--", "-Atc", read); got != "1\n" {
+		t.Errorf("the reader sees %q", got)
+	}
+
+	const logins = `SELECT coalesce(string_agg(rolname, ' ' ORDER BY rolname), '') FROM pg_roles r WHERE rolcanlogin
+		AND EXISTS (SELECT FROM pg_auth_members WHERE member = r.oid AND roleid = to_regrole('zalandos'))`
+	waitForResult(t, dsn(t, "guild"), logins, "ann bob")
+	waitForResult(t, dsn(t, "guild"), "SELECT pg_has_role('ann', 'books_owner', 'member')::text", "true")
+	waitForEvent(t, "guild", "member app: skipped")
+	waitForSlots(t, "barman")
+
+	response.Store("<html>")
+	eventually(t, "the API's failure is shown", func() (bool, string) {
+		out := mustRun(t, "team", "list")
+		return containsAll(out, []string{"ann,app,bob", "not a JSON object"}), out
+	})
+	mustRun(t, "switchover", "guild", "--wait", "--timeout", waitTimeout.String())
+	if out, err := runCLI("apiVersion: acid.zalan.do/v1\nkind: PostgresTeam\nmetadata: {name: guests}\n"+
+		"spec: {additionalMembers: {acme: [gus]}}\n", "team", "apply", "-f", "-"); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	waitForResult(t, dsn(t, "guild"), logins, "ann bob gus")
+	response.Store(`{"member": ["ann"]}`)
+	mustRun(t, "team", "delete", "guests")
+	waitForResult(t, dsn(t, "guild"), logins, "ann")
+	checkDrop(t)
+	purgeCluster(t, "guild")
+}
+
+// waitForSlots waits until both instances of guild have the given slots besides those of members.
+func waitForSlots(t *testing.T, want string) {
+	for _, instance := range []string{"guild-0", "guild-1"} {
+		waitForResult(t, instanceDSN(t, "guild", hostOf(t, "guild", instance)),
+			"SELECT coalesce(string_agg(slot_name, ' '), '') FROM pg_replication_slots WHERE slot_name !~ '^pgctl_'", want)
+	}
+}
+
+// checkDrop checks that databases and roles go only on request, and only when they are no longer wanted.
+func checkDrop(t *testing.T) {
+	refused := func(kind, name, confirmation, want string) {
+		t.Helper()
+		if out := mustFail(t, "", "drop", kind, "guild", name, "--yes", confirmation); !strings.Contains(out, want) {
+			t.Errorf("drop %s %s: %s", kind, name, out)
+		}
+	}
+	refused("database", "books", "books", "declared in the manifest")
+	refused("role", "ann", "ann", "a team member")
+	refused("role", "pgctl_replication", "pgctl_replication", "built in")
+	if out, err := runCLI(manifest("guild", 2), "apply", "-f", "-", "--yes", "--wait"); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	waitForSlots(t, "")
+	refused("role", "books_owner", "books_owner", "owner of database books")
+	refused("database", "books", "guild", "confirmation")
+	mustRun(t, "drop", "database", "guild", "books", "--yes", "books")
+	mustRun(t, "drop", "role", "guild", "books_owner", "--yes", "books_owner")
+	mustRun(t, "drop", "role", "guild", "bob", "--yes", "bob")
+	refused("database", "books", "books", "does not exist")
+}

@@ -1,0 +1,106 @@
+// Package drop implements the requests to drop a database or role. pgctl drops them in no other case.
+package drop
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/node/forward"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/postgres/config"
+	"github.com/pgctl/pgctl/provision/postgres/control"
+)
+
+// maxName is the length to which PostgreSQL silently truncates a name, which would get it past the checks.
+const maxName = 63
+
+// Deps holds what the handlers need.
+type Deps struct {
+	Store server.Store
+	// Locate returns the handle of a local instance.
+	Locate func(model.Instance, model.Cluster) (*control.Instance, error)
+	// RoleOrigin tells why pgctl would recreate a role, or returns "".
+	RoleOrigin func(ctx context.Context, cluster *model.Cluster, role string) string
+}
+
+// Routes returns the routes, which must be sent to a cluster's primary.
+func Routes(d Deps) []forward.Route {
+	route := func(kind string) forward.Route {
+		return forward.Route{
+			Method: http.MethodDelete, Path: "/" + kind + "s/{" + kind + "}", Role: model.Operator, Timeout: time.Minute,
+			Handler: func(w http.ResponseWriter, r *http.Request, instance model.Instance) error {
+				name := r.PathValue(kind)
+				if err := d.drop(r.Context(), instance, kind, name); err != nil {
+					return err
+				}
+				return server.WriteChanged(w, d.Store.State().Index(), kind+" "+name+" is dropped")
+			},
+		}
+	}
+	return []forward.Route{route("database"), route("role")}
+}
+
+func (d Deps) drop(ctx context.Context, instance model.Instance, kind, name string) error {
+	state := d.Store.State()
+	cluster, _ := state.Cluster(instance.Cluster)
+	if l, _ := state.Leadership(cluster.Name); l.Primary != instance.Incarnation || l.Phase != model.Steady {
+		return model.Errorf(model.CodeConflict, "%s is not the primary", instance.Name)
+	}
+	if len(name) > maxName || strings.ContainsRune(name, 0) {
+		return model.Invalid(kind, "%.80q is not a valid name", name)
+	}
+	if origin := d.origin(ctx, &cluster, kind, name); origin != "" {
+		return model.Errorf(model.CodeRefused, "%s %s is %s", kind, name, origin).WithHint("nothing was dropped")
+	}
+	pg, err := d.Locate(instance, cluster)
+	if err != nil {
+		return err
+	}
+	_, err = pg.Alter(ctx, "postgres", func(conn *pgx.Conn) ([]string, error) {
+		_, err := conn.Exec(ctx, "drop "+kind+" "+pgx.Identifier{name}.Sanitize())
+		return nil, err
+	})
+	return explain(err)
+}
+
+// origin tells why a database or role must stay, or returns "".
+func (d Deps) origin(ctx context.Context, cluster *model.Cluster, kind, name string) string {
+	builtIn := []string{"postgres", "template0", "template1"}
+	if kind == "role" {
+		builtIn = []string{config.DefaultSuperuser, config.AgentRole, config.RescueRole, config.ReplicationRole}
+	}
+	switch {
+	case slices.Contains(builtIn, name):
+		return "built in"
+	case kind == "role":
+		return d.RoleOrigin(ctx, cluster, name)
+	case cluster.Spec.AllDatabases()[name] != "":
+		return "declared in the manifest"
+	}
+	return ""
+}
+
+func explain(err error) error {
+	pgErr, ok := errors.AsType[*pgconn.PgError](err)
+	switch {
+	case err == nil:
+		return nil
+	case !ok:
+		return model.Errorf(model.CodeUnavailable, "the outcome is unknown: %v", err)
+	case pgErr.Code == "3D000" || pgErr.Code == "42704": // invalid_catalog_name, undefined_object
+		return model.Errorf(model.CodeNotFound, "%s", pgErr.Message)
+	}
+	e := model.Errorf(model.CodeRefused, "%s", pgErr.Message)
+	if pgErr.Detail != "" {
+		e = e.WithHint("%.500s", strings.ReplaceAll(pgErr.Detail, "\n", "; "))
+	}
+	return e
+}

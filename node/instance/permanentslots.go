@@ -1,0 +1,119 @@
+package instance
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pgctl/pgctl/internal/durable"
+	"github.com/pgctl/pgctl/node"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/postgres/control"
+)
+
+// permanentSlotsFile lists the slots that the instance has maintained, one per line. No other slot is ever dropped.
+const permanentSlotsFile = "permanent-slots"
+
+// permanentSlots maintains spec.patroni.slots. Every instance has a copy of each physical slot. Logical slots are
+// created on the primary, and slotSyncReconciler has PostgreSQL copy them.
+type permanentSlots struct {
+	env
+
+	revision  uint64 // of the cluster when all slots last existed
+	epoch     model.Epoch
+	checkedAt time.Duration
+}
+
+func permanentSlotsReconciler(e env) BackgroundReconciler {
+	return BackgroundReconciler{
+		Name: "permanent-slots", Interval: time.Second, Timeout: time.Minute,
+		New: func(model.Instance, *control.Instance) Reconciler { return &permanentSlots{env: e} },
+	}
+}
+
+// Reconcile checks the slots after a change of the spec, in each new epoch and every slotInterval.
+func (r *permanentSlots) Reconcile(ctx context.Context, task node.Task) error {
+	l, observed, declared := &task.View.Leadership, &task.View.Postgres, task.Cluster.Spec.Slots
+	settled := l.Phase == model.Steady && observed.Primary == (l.Primary == r.self.Incarnation)
+	unchanged := r.revision == task.Cluster.Revision && r.epoch == l.Epoch
+	if !settled || observed.Primary && !observed.Open ||
+		unchanged && (len(declared) == 0 || r.now()-r.checkedAt < slotInterval) {
+		return nil
+	}
+	path := filepath.Join(r.pg.Dir(), permanentSlotsFile)
+	text, err := os.ReadFile(path)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	known := strings.Fields(string(text))
+	if len(known)+len(declared) > 0 {
+		slots, err := r.pg.OpenPermanentSlots(ctx)
+		if err != nil {
+			return err
+		}
+		kept, err := r.apply(ctx, slots, task, known)
+		if !slices.Equal(kept, known) {
+			err = errors.Join(err, durable.WriteFile(path, []byte(strings.Join(kept, "\n"))))
+		}
+		if err := errors.Join(err, slots.Close()); err != nil || len(kept) < len(declared) {
+			return err
+		}
+	}
+	r.revision, r.epoch, r.checkedAt = task.Cluster.Revision, l.Epoch, r.now()
+	return nil
+}
+
+// apply drops the known slots that are no longer declared, maintains the others, and returns the new known slots.
+func (r *permanentSlots) apply(
+	ctx context.Context, slots *control.PermanentSlots, task node.Task, known []string,
+) (kept []string, err error) {
+	observed, declared := &task.View.Postgres, task.Cluster.Spec.Slots
+	failed := func(name string, cause error) {
+		err = errors.Join(err, fmt.Errorf("spec.patroni.slots.%s: %w", name, cause))
+	}
+	for _, name := range known {
+		if _, ok := declared[name]; ok {
+			continue
+		}
+		if cause := slots.Drop(ctx, name); cause != nil {
+			failed(name, cause)
+			kept = append(kept, name)
+		} else if observed.Primary {
+			r.eventf(model.SeverityInfo, "spec.applied", "slot %s dropped", name)
+		}
+	}
+	names := slices.Sorted(maps.Keys(declared))
+	for _, name := range names {
+		if declared[name].Logical() && !observed.Primary {
+			kept = append(kept, name)
+			continue
+		}
+		created, cause := slots.Ensure(ctx, name, declared[name])
+		existing, exists := slots.Existing[name]
+		wasKnown := slices.Contains(known, name)
+		if created || wasKnown || exists && existing.Slot == declared[name] {
+			kept = append(kept, name)
+		}
+		switch {
+		case cause != nil:
+			failed(name, cause)
+		case created && observed.Primary && wasKnown:
+			r.eventf(model.SeverityWarning, "slot.recreated",
+				"slot %s was lost and has been created again on %s; its consumer may miss changes", name, r.self.Name)
+		case created && observed.Primary:
+			r.eventf(model.SeverityInfo, "spec.applied", "slot %s created", name)
+		}
+	}
+	if !observed.Primary && observed.Receiver != "" && len(names) > 0 {
+		upstream := r.pg.Upstream(observed.UpstreamAddress, task.Cluster.Port, "pgctl-slots")
+		err = errors.Join(err, slots.Follow(ctx, upstream, names))
+	}
+	return kept, err
+}

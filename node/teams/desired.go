@@ -1,0 +1,128 @@
+package teams
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/node/settings"
+	"github.com/pgctl/pgctl/provision/postgres/config"
+	"github.com/pgctl/pgctl/provision/postgres/roles"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+// declaredRoles returns the flags of the roles that a cluster's manifest accounts for.
+func declaredRoles(spec *model.ClusterSpec) map[string][]string {
+	declared := spec.Roles()
+	if spec.Pooler.Enabled() {
+		declared[spec.Pooler.User] = nil
+	}
+	return declared
+}
+
+// checkAvailable returns an error if a person or an infrastructure role cannot have a name in a cluster.
+func checkAvailable(get settings.Lookup, declared map[string][]string, name string) error {
+	if _, ok := declared[name]; ok {
+		return errors.New("skipped, because the manifest declares a role of that name")
+	}
+	if name == PAMRole.Get(get) || name == adminRole.Get(get) || slices.Contains(protectedRoles.Get(get), name) {
+		return errors.New("skipped, because the name is protected")
+	}
+	return nil
+}
+
+// desiredPeople returns the people of a cluster, and an error for those that it leaves out.
+func desiredPeople(state *raftstore.State, cluster *model.Cluster) (roles.People, error) {
+	get, declared := state.SettingValue, declaredRoles(&cluster.Spec)
+	p := roles.People{
+		Members: Members(state, cluster.Team), LoginGroup: PAMRole.Get(get), AdminGroup: adminRole.Get(get),
+		Settings: memberSettings.Get(get),
+	}
+	var errs []error
+	for _, name := range sortedKeys(p.Members) {
+		if err := checkAvailable(get, declared, name); err != nil {
+			errs = append(errs, fmt.Errorf("member %s: %w", name, err))
+			delete(p.Members, name)
+		}
+	}
+	if _, taken := declared[p.AdminGroup]; taken && len(p.Members) > 0 { // it could be a superuser
+		errs = append(errs, fmt.Errorf("%s: %s is not granted, because the manifest declares a role of that name",
+			adminRole.Name, p.AdminGroup))
+		p.AdminGroup = ""
+	}
+	return p, errors.Join(errs...)
+}
+
+// desiredGrants returns the memberships that the settings add to a cluster's declared roles.
+func desiredGrants(state *raftstore.State, cluster *model.Cluster) roles.Spec {
+	get, spec := state.SettingValue, &cluster.Spec
+	s := roles.Spec{MemberOf: map[string][]string{}}
+	if groups := ownerRoles.Get(get); len(groups) > 0 {
+		for _, owner := range spec.AllDatabases() {
+			s.MemberOf[owner] = groups
+		}
+	}
+	admin, declared := adminRole.Get(get), spec.Roles()
+	if _, taken := declared[admin]; taken || admin == "" || len(Members(state, cluster.Team)) == 0 {
+		return s
+	}
+	var granted, revoked []string
+	for name, database := range spec.PreparedDatabases {
+		set := database.RoleSets(name)[0]
+		granted = append(granted, set.WithUser(set.Owner())...)
+	}
+	for _, name := range sortedKeys(spec.Users) {
+		superuser := name == config.DefaultSuperuser || slices.Contains(declared[name], "SUPERUSER")
+		if adminForUsers.Get(get) && !superuser { // members can SET ROLE to what they are granted
+			granted = append(granted, name)
+		} else if !slices.Contains(granted, name) {
+			revoked = append(revoked, name)
+		}
+	}
+	s.AdminOf, s.NotMemberOf = map[string][]string{admin: granted}, map[string][]string{admin: revoked}
+	return s
+}
+
+// desiredInfrastructure returns the infrastructure roles of a cluster, and an error for those that it leaves out.
+func (d Deps) desiredInfrastructure(
+	ctx context.Context, state *raftstore.State, cluster *model.Cluster,
+) (roles.Spec, error) {
+	s := roles.Spec{
+		Users: map[string][]string{}, Passwords: map[string]string{},
+		MemberOf: map[string][]string{}, Settings: map[string]map[string]string{},
+	}
+	all, err := d.infrastructureRoles(ctx, state.SettingValue)
+	declared := declaredRoles(&cluster.Spec)
+	for _, name := range sortedKeys(all) {
+		if taken := checkAvailable(state.SettingValue, declared, name); taken != nil {
+			err = errors.Join(err, fmt.Errorf("role %s: %w", name, taken))
+			continue
+		}
+		role := all[name]
+		s.Users[name], s.Passwords[name] = role.Flags, role.password
+		s.MemberOf[name], s.Settings[name] = role.InRole, role.Parameters
+	}
+	return s, err
+}
+
+// Origin tells why a cluster has a role, as in "a team member". It returns "" if pgctl would not recreate the role.
+func (d Deps) Origin(ctx context.Context, cluster *model.Cluster, role string) string {
+	state := d.Store.State()
+	people, _ := desiredPeople(state, cluster) // the errors are about roles that are not created
+	infrastructure, _ := d.desiredInfrastructure(ctx, state, cluster)
+	_, declared := declaredRoles(&cluster.Spec)[role]
+	_, member := people.Members[role]
+	switch {
+	case declared:
+		return "declared in the manifest"
+	case member:
+		return "a team member"
+	case len(people.Members) > 0 && (role == people.LoginGroup || role == people.AdminGroup):
+		return "a group of the team's members"
+	case infrastructure.Passwords[role] != "":
+		return "an infrastructure role"
+	}
+	return ""
+}

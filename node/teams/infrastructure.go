@@ -1,0 +1,197 @@
+package teams
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"sigs.k8s.io/yaml"
+
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/node/secrets"
+	"github.com/pgctl/pgctl/node/settings"
+	"github.com/pgctl/pgctl/provision/manifest"
+	"github.com/pgctl/pgctl/provision/postgres/roles"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+var (
+	legacySecret = settings.Key[string]{Name: "infrastructure_roles_secret_name"}
+	roleSecrets  = settings.Key[[]roleSecret]{
+		Name: "infrastructure_roles_secrets", ParseText: parseRoleSecret, Check: checkRoleSecrets,
+	}
+	// roleDetails has the data of the ConfigMap that the operator reads along with legacySecret.
+	roleDetails = settings.Key[map[string]details]{Name: "infrastructure_roles", Check: checkDetails}
+)
+
+// roleSecret tells which keys of a secret describe a role.
+type roleSecret struct {
+	SecretName  string `json:"secretname"`
+	UserKey     string `json:"userkey,omitempty"`
+	PasswordKey string `json:"passwordkey"`
+	RoleKey     string `json:"rolekey,omitempty"` // names a group of the role
+	DefaultUser string `json:"defaultuservalue,omitempty"`
+	DefaultRole string `json:"defaultrolevalue,omitempty"`
+	Template    bool   `json:"template,omitempty"` // the keys end in a number, which tells several roles apart
+
+	setting string // that it comes from
+}
+
+// parseRoleSecret parses the form in the operator's ConfigMap: "secretname:a,userkey:b,passwordkey:c".
+func parseRoleSecret(text string) ([]roleSecret, error) {
+	if text == "" {
+		return nil, nil
+	}
+	fields := map[string]any{}
+	for item := range strings.SplitSeq(text, ",") {
+		name, value, _ := strings.Cut(item, ":")
+		name, value = strings.TrimSpace(name), strings.TrimSpace(value)
+		if fields[name] = value; name == "template" {
+			fields[name] = value == "true"
+		}
+	}
+	encoded, err := json.Marshal(fields)
+	if err != nil {
+		return nil, err
+	}
+	list := make([]roleSecret, 1)
+	return list, yaml.UnmarshalStrict(encoded, &list[0])
+}
+
+func checkRoleSecrets(list []roleSecret) error {
+	for i, s := range list {
+		if s.SecretName == "" || s.PasswordKey == "" || s.UserKey == "" && (s.DefaultUser == "" || s.Template) {
+			return fmt.Errorf("entry %d needs secretname, passwordkey, and userkey or defaultuservalue", i+1)
+		}
+	}
+	return nil
+}
+
+// details are the properties of a role other than its password.
+type details struct {
+	InRole     []string          `json:"inrole,omitempty"`
+	Flags      []string          `json:"user_flags,omitempty"`
+	Parameters map[string]string `json:"db_parameters,omitempty"`
+}
+
+// UnmarshalJSON accepts an object, or a string with YAML as in a ConfigMap.
+func (d *details) UnmarshalJSON(data []byte) error {
+	var text string
+	if json.Unmarshal(data, &text) == nil {
+		data = []byte(text)
+	}
+	type plain details
+	return yaml.UnmarshalStrict(data, (*plain)(d))
+}
+
+func checkDetails(all map[string]details) error {
+	for _, name := range sortedKeys(all) {
+		err := cmp.Or(manifest.CheckRoleName(name), each(checkGroup)(all[name].InRole),
+			roles.CheckFlags(name, all[name].Flags))
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// roleSources returns the secrets that describe infrastructure roles.
+func roleSources(get settings.Lookup) (all []roleSecret) {
+	if name := legacySecret.Get(get); name != "" {
+		all = append(all, roleSecret{
+			SecretName: name, UserKey: "user", PasswordKey: "password", RoleKey: "inrole", Template: true,
+			setting: legacySecret.Name,
+		})
+	}
+	for _, s := range roleSecrets.Get(get) {
+		s.setting = roleSecrets.Name
+		all = append(all, s)
+	}
+	return all
+}
+
+// SecretUses returns the secrets with infrastructure roles, which the hosts of every cluster need.
+func SecretUses(state *raftstore.State, _ *model.Cluster) (uses []secrets.Use) {
+	for _, s := range roleSources(state.SettingValue) {
+		uses = append(uses, secrets.Use{Ref: secretRef(s.SecretName), Field: s.setting})
+	}
+	return uses
+}
+
+// infrastructureRole is a role that every cluster has.
+type infrastructureRole struct {
+	details
+	password string
+}
+
+// infrastructureRoles returns the roles that can be read, and an error for the others. The error names keys but no
+// values, any of which could be a password in the wrong place.
+func (d Deps) infrastructureRoles(ctx context.Context, get settings.Lookup) (map[string]infrastructureRole, error) {
+	all, described := map[string]infrastructureRole{}, roleDetails.Get(get)
+	add := func(name, password string, groups ...string) {
+		role, seen := all[name]
+		if !seen {
+			role.details = described[name]
+		}
+		role.password, role.InRole = password, slices.Concat(role.InRole, groups)
+		all[name] = role
+	}
+	var errs []error
+	for _, source := range roleSources(get) {
+		data, err := d.Secrets.Read(ctx, secretRef(source.SecretName))
+		if err == nil {
+			err = source.read(data, add)
+		}
+		if err != nil {
+			errs = append(errs, fmt.Errorf("%s: %w", source.setting, err))
+		}
+		for name := range described {
+			if len(data[name]) > 0 {
+				add(name, string(data[name]))
+			}
+		}
+	}
+	for _, name := range sortedKeys(described) {
+		if _, ok := all[name]; !ok {
+			errs = append(errs, fmt.Errorf("%s: no secret has a password for role %s", roleDetails.Name, name))
+		}
+	}
+	return all, errors.Join(errs...)
+}
+
+// read calls add for each valid role in the secret.
+func (s roleSecret) read(data secrets.Data, add func(name, password string, groups ...string)) error {
+	suffixes := []string{""}
+	if s.Template {
+		suffixes = nil
+		for _, key := range data.Keys() {
+			if number, ok := strings.CutPrefix(key, s.UserKey); ok && number != "" && strings.Trim(number, "0123456789") == "" {
+				suffixes = append(suffixes, number)
+			}
+		}
+	}
+	var errs []error
+	for _, suffix := range suffixes {
+		invalid := func(key, problem string) {
+			errs = append(errs, fmt.Errorf("secret %s: key %q %s", secretRef(s.SecretName), key+suffix, problem))
+		}
+		name := cmp.Or(string(bytes.TrimSpace(data[s.UserKey+suffix])), s.DefaultUser)
+		groups := strings.Fields(cmp.Or(string(data[s.RoleKey+suffix]), s.DefaultRole))
+		switch password := string(data[s.PasswordKey+suffix]); {
+		case manifest.CheckRoleName(name) != nil:
+			invalid(s.UserKey, "is missing, or has an invalid or reserved role name")
+		case each(checkGroup)(groups) != nil:
+			invalid(s.RoleKey, "has an invalid or reserved role name")
+		case password == "":
+			invalid(s.PasswordKey, "is missing or empty")
+		default:
+			add(name, password, groups...)
+		}
+	}
+	return errors.Join(errs...)
+}

@@ -1,0 +1,13 @@
+package teams_test
+
+import (
+	"testing"
+
+	"github.com/pgctl/pgctl/node/api/apitest"
+	"github.com/pgctl/pgctl/node/teams"
+)
+
+func TestMain(m *testing.M) {
+	teams.NewStore = apitest.NewStore
+	m.Run()
+}

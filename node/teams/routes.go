@@ -1,0 +1,154 @@
+package teams
+
+import (
+	"cmp"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/manifest"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+// Routes returns the routes that list teams and manage PostgresTeam resources.
+func Routes(store server.Store) []server.Route {
+	h := handlers{store}
+	return []server.Route{
+		{Method: "GET", Path: "/teams", Role: model.Viewer, Scope: server.ScopeHandler, Handler: h.list},
+		{Method: "POST", Path: "/postgres-teams", Role: model.Admin, Handler: h.apply},
+		{Method: "DELETE", Path: "/postgres-teams/{name}", Role: model.Admin, Handler: h.delete},
+	}
+}
+
+type handlers struct {
+	store server.Store
+}
+
+func (h handlers) list(w http.ResponseWriter, r *http.Request) error {
+	state, meta, err := server.ReadState(r, h.store)
+	if err != nil {
+		return err
+	}
+	d, own := newDirectory(state), server.CallerFrom(r.Context()).Team
+	out := api.Teams{Meta: meta, Teams: []api.TeamAccess{}}
+	for _, id := range d.known() {
+		if own != "" && id != own {
+			continue
+		}
+		reported, _ := state.Team(id)
+		access, people := api.TeamAccess{ID: id, Problem: reported.Problem}, d.people(id)
+		for _, name := range sortedKeys(people) {
+			if people[name] {
+				access.Superusers = append(access.Superusers, name)
+			} else {
+				access.Members = append(access.Members, name)
+			}
+		}
+		out.Teams = append(out.Teams, access)
+	}
+	if own == "" {
+		out.PostgresTeams = slices.Collect(state.PostgresTeams())
+	}
+	return server.WriteJSON(w, meta, out)
+}
+
+// apply stores all PostgresTeams of a manifest, or none.
+func (h handlers) apply(w http.ResponseWriter, r *http.Request) error {
+	var request api.PostgresTeamsRequest
+	if err := server.ReadJSON(r, &request); err != nil {
+		return err
+	}
+	wanted, err := manifest.ParseTeams("manifest", []byte(request.Manifest))
+	if err != nil {
+		return err
+	}
+	state := h.store.State()
+	out, commands := planTeams(state, wanted)
+	out.Index = state.Index()
+	server.SetAuditDetail(r.Context(), map[string]any{"dryRun": request.DryRun, "changes": out.Changes})
+	if !request.DryRun && len(commands) > 0 {
+		if out.Index, err = server.Commit(r.Context(), h.store, commands...); err != nil {
+			return err
+		}
+	}
+	return server.WriteJSON(w, out.Meta, out)
+}
+
+// planTeams compares wanted with the stored PostgresTeams, and returns the commands that store those that differ.
+func planTeams(state *raftstore.State, wanted []model.PostgresTeam) (api.PostgresTeamsResult, []raftstore.Command) {
+	all := map[string]model.PostgresTeam{}
+	for t := range state.PostgresTeams() {
+		all[t.Name] = t
+	}
+	out := api.PostgresTeamsResult{Changes: []string{}}
+	var commands []raftstore.Command
+	for _, t := range wanted {
+		old, exists := all[t.Name]
+		changes := diffTeams(old, t)
+		if !exists {
+			changes = slices.Insert(changes, 0, t.Name+": created")
+		}
+		if all[t.Name] = t; len(changes) > 0 {
+			out.Changes, commands = append(out.Changes, changes...), append(commands, raftstore.PutPostgresTeam{Team: t})
+		}
+	}
+	for _, field := range []string{"additionalSuperuserTeams", "additionalTeams"} {
+		g := graph{}
+		for _, t := range all {
+			merge(g, fieldsOf(t)[field])
+		}
+		cyclic := slices.DeleteFunc(sortedKeys(g), func(id string) bool { return !g.reachable(id)[id] })
+		if len(cyclic) > 0 {
+			out.Warnings = append(out.Warnings, fmt.Sprintf(
+				"spec.%s: the teams on a cycle have access to each other's clusters: %s", field, strings.Join(cyclic, ", ")))
+		}
+	}
+	for _, gate := range []struct {
+		name    string
+		enabled bool
+	}{
+		{postgresTeamsEnabled.Name, postgresTeamsEnabled.Get(state.SettingValue)},
+		{postgresTeamsSuperusers.Name, postgresTeamsSuperusers.Get(state.SettingValue)},
+	} {
+		if !gate.enabled {
+			out.Warnings = append(out.Warnings, gate.name+" is false, so some or all entries have no effect")
+		}
+	}
+	return out, commands
+}
+
+func fieldsOf(t model.PostgresTeam) map[string]map[string][]string {
+	return map[string]map[string][]string{
+		"additionalTeams": t.AdditionalTeams, "additionalSuperuserTeams": t.AdditionalSuperuserTeams,
+		"additionalMembers": t.AdditionalMembers,
+	}
+}
+
+func diffTeams(old, new model.PostgresTeam) (changes []string) {
+	before, after := fieldsOf(old), fieldsOf(new)
+	show := func(names []string) string { return cmp.Or(strings.Join(names, ", "), "none") }
+	for _, field := range sortedKeys(after) {
+		both := map[string][]string{}
+		merge(both, before[field])
+		merge(both, after[field])
+		for _, id := range sortedKeys(both) {
+			if from, to := before[field][id], after[field][id]; !slices.Equal(from, to) {
+				changes = append(changes, fmt.Sprintf("%s: spec.%s.%s: %s -> %s", new.Name, field, id, show(from), show(to)))
+			}
+		}
+	}
+	return changes
+}
+
+func (h handlers) delete(w http.ResponseWriter, r *http.Request) error {
+	name := r.PathValue("name")
+	index, err := server.Commit(r.Context(), h.store, raftstore.DeletePostgresTeam{Name: name})
+	if err != nil {
+		return err
+	}
+	return server.WriteChanged(w, index, "PostgresTeam "+name+" is deleted")
+}

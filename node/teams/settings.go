@@ -1,0 +1,96 @@
+package teams
+
+import (
+	"errors"
+	"maps"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pgctl/pgctl/node/secrets"
+	"github.com/pgctl/pgctl/node/settings"
+	"github.com/pgctl/pgctl/provision/manifest"
+)
+
+// PAMRole is the group that all members are granted. pg_hba.conf selects their authentication method by it.
+var PAMRole = settings.Key[string]{Name: "pam_role_name", Default: "zalandos", Check: manifest.CheckRoleName}
+
+var (
+	apiEnabled  = settings.Key[bool]{Name: "enable_teams_api"}
+	apiURL      = settings.Key[string]{Name: "teams_api_url", Check: optional(checkURL)}
+	tokenSecret = settings.Key[string]{Name: "oauth_token_secret_name"}
+	interval    = settings.Key[string]{Name: "teams.interval", Default: "30s", Check: checkPeriod}
+
+	superuserTeams = settings.Key[[]string]{Name: "postgres_superuser_teams", Check: each(manifest.CheckTeamID)}
+	allSuperusers  = settings.Key[bool]{Name: "enable_team_superuser"}
+
+	postgresTeamsEnabled    = settings.Key[bool]{Name: "enable_postgres_team_crd", Default: true}
+	postgresTeamsSuperusers = settings.Key[bool]{Name: "enable_postgres_team_crd_superusers", Default: true}
+
+	adminRole = settings.Key[string]{
+		Name: "team_admin_role", Default: "admin", Check: optional(manifest.CheckRoleName),
+	}
+	adminForUsers  = settings.Key[bool]{Name: "enable_admin_role_for_users", Default: true}
+	protectedRoles = settings.Key[[]string]{Name: "protected_role_names", Default: []string{"admin", "cron_admin"}}
+	ownerRoles     = settings.Key[[]string]{Name: "additional_owner_roles", Check: each(checkGroup)}
+	memberSettings = settings.Key[map[string]string]{
+		Name: "team_api_role_configuration", Default: map[string]string{"log_statement": "all"},
+	}
+)
+
+// Settings returns the installation settings of this package.
+func Settings() []settings.Declaration {
+	return []settings.Declaration{
+		PAMRole, apiEnabled, apiURL, tokenSecret, interval, superuserTeams, allSuperusers, postgresTeamsEnabled,
+		postgresTeamsSuperusers, adminRole, adminForUsers, protectedRoles, ownerRoles, memberSettings,
+		legacySecret, roleSecrets, roleDetails,
+	}
+}
+
+// secretRef returns the installation's secret that a setting names, ignoring a Kubernetes namespace.
+func secretRef(name string) secrets.Ref {
+	return secrets.Ref{Name: name[strings.LastIndexByte(name, '/')+1:]}
+}
+
+func checkURL(text string) error {
+	u, err := url.Parse(text)
+	if err != nil || u.Scheme != "https" && u.Scheme != "http" || u.Host == "" || u.User != nil || u.RawQuery != "" {
+		return errors.New("must be an http or https URL without credentials or a query")
+	}
+	return nil
+}
+
+func checkPeriod(text string) error {
+	if d, err := time.ParseDuration(text); err != nil || d < time.Second {
+		return errors.New("must be a duration of at least 1s")
+	}
+	return nil
+}
+
+// checkGroup validates the name of a role that is granted to others.
+func checkGroup(name string) error {
+	return manifest.CheckRoleName(strings.TrimPrefix(name, "pg_")) // predefined roles can be granted
+}
+
+func optional(check func(string) error) func(string) error {
+	return func(value string) error {
+		if value == "" {
+			return nil
+		}
+		return check(value)
+	}
+}
+
+func each(check func(string) error) func([]string) error {
+	return func(values []string) error {
+		for _, value := range values {
+			if err := check(value); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+}
+
+func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }

@@ -1,0 +1,210 @@
+package roles
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/pgctl/pgctl/node/model"
+)
+
+// Declared returns the roles, memberships and databases that a cluster's spec declares, without passwords.
+func Declared(spec model.ClusterSpec) Spec {
+	s := Spec{
+		Users: spec.Roles(), Databases: spec.AllDatabases(),
+		MemberOf: map[string][]string{}, AdminOf: map[string][]string{}, Settings: map[string]map[string]string{},
+	}
+	for name, database := range spec.PreparedDatabases {
+		sets := database.RoleSets(name)
+		for _, set := range sets {
+			searchPath := sortedKeys(database.Schemas)
+			if set.Schema != "" {
+				searchPath = []string{set.Schema}
+				s.AdminOf[sets[0].Owner()] = append(s.AdminOf[sets[0].Owner()], set.WithUser(set.Owner())...)
+			}
+			for role := range set.Roles() {
+				s.Settings[role] = map[string]string{"search_path": "$user, " + strings.Join(searchPath, ", ")}
+				if group, isUser := strings.CutSuffix(role, model.UserSuffix); isUser {
+					s.MemberOf[role] = []string{group}
+				}
+			}
+			s.MemberOf[set.Writer()] = []string{set.Reader()}
+			s.AdminOf[set.Owner()] = slices.Concat(set.WithUser(set.Reader()), set.WithUser(set.Writer()))
+		}
+	}
+	return s
+}
+
+// privilege is a default privilege: what grantee gets on the objects of a kind that creator makes in schema. Without a
+// creator, it is a privilege on the schema itself.
+type privilege struct {
+	Creator string
+	Schema  string // empty for all schemas
+	Kind    string // as in ALTER DEFAULT PRIVILEGES
+	Type    string
+	Grantee string
+}
+
+func (p privilege) sql() string {
+	if p.Creator == "" {
+		return fmt.Sprintf("grant %s on schema %s to %s", p.Type, quote(p.Schema), quote(p.Grantee))
+	}
+	scope := "for role " + quote(p.Creator)
+	if p.Schema != "" {
+		scope += " in schema " + quote(p.Schema)
+	}
+	return fmt.Sprintf("alter default privileges %s grant %s on %s to %s", scope, p.Type, p.Kind, quote(p.Grantee))
+}
+
+const privilegesSQL = `select pg_get_userbyid(defaclrole)::text, coalesce(nspname::text, ''),
+		case defaclobjtype when 'r' then 'tables' when 'S' then 'sequences' when 'f' then 'functions'
+			when 'T' then 'types' when 'n' then 'schemas' else '' end,
+		privilege_type, pg_get_userbyid(grantee)::text
+		from pg_default_acl left join pg_namespace n on n.oid = defaclnamespace, aclexplode(defaclacl)
+	union all
+	select '', nspname, '', privilege_type, pg_get_userbyid(grantee) from pg_namespace, aclexplode(nspacl)`
+
+// defaultPrivileges returns what the reader and writer of grantees get on the objects that the owners of creators
+// make in schema.
+func defaultPrivileges(creators model.RoleSet, schema string, grantees model.RoleSet) (all []privilege) {
+	reader, writer := grantees.Reader(), grantees.Writer()
+	for _, creator := range creators.WithUser(creators.Owner()) {
+		add := func(grantee, kind string, types ...string) {
+			for _, t := range types {
+				all = append(all, privilege{creator, schema, kind, t, grantee})
+			}
+		}
+		add(reader, "tables", "SELECT")
+		add(reader, "sequences", "SELECT")
+		add(writer, "tables", "INSERT", "UPDATE", "DELETE")
+		add(writer, "sequences", "USAGE", "UPDATE")
+		for _, grantee := range []string{reader, writer} {
+			add(grantee, "functions", "EXECUTE")
+			add(grantee, "types", "USAGE")
+			if schema == "" {
+				add(grantee, "schemas", "USAGE")
+			}
+		}
+	}
+	return all
+}
+
+// wantedPrivileges returns the privileges of a prepared database. The database's roles reach into every schema, and a
+// schema's roles into that schema, whichever of the owners creates an object.
+func wantedPrivileges(name string, database model.PreparedDatabase) []privilege {
+	sets := database.RoleSets(name)
+	all := defaultPrivileges(sets[0], "", sets[0])
+	use := func(schema string, set model.RoleSet) {
+		all = append(all, privilege{Schema: schema, Type: "USAGE", Grantee: set.Reader()},
+			privilege{Schema: schema, Type: "USAGE", Grantee: set.Writer()})
+	}
+	for _, schema := range sortedKeys(database.Schemas) {
+		use(schema, sets[0])
+	}
+	for _, set := range sets[1:] {
+		use(set.Schema, set)
+		all = slices.Concat(all, defaultPrivileges(set, set.Schema, set),
+			defaultPrivileges(set, set.Schema, sets[0]), defaultPrivileges(sets[0], set.Schema, set))
+	}
+	return all
+}
+
+// Prepare creates the schemas, privileges and extensions of a prepared database, and revokes and drops nothing. conn
+// must be connected to that database, after Apply has created its roles. The results are as for Apply.
+func Prepare(ctx context.Context, conn *pgx.Conn, name string, database model.PreparedDatabase) ([]string, error) {
+	e, subject, sets := &editor{conn: conn}, "database "+name, database.RoleSets(name)
+	schemas, err := queryMap(ctx, conn, "select nspname, pg_get_userbyid(nspowner) from pg_namespace")
+	if err != nil {
+		return nil, err
+	}
+	owners := map[string]string{}
+	for _, schema := range database.Extensions {
+		if schemas[schema] == "" {
+			owners[schema] = sets[0].Owner()
+		}
+	}
+	for schema := range database.Schemas {
+		owners[schema] = sets[0].Owner()
+	}
+	for _, set := range sets[1:] {
+		owners[set.Schema] = set.Owner()
+	}
+	for _, schema := range sortedKeys(owners) {
+		sql, change := "alter schema %s owner to %s", "%s: schema %s given to %s"
+		if schemas[schema] == "" {
+			sql, change = "create schema %s authorization %s", "%s: schema %s created, owner %s"
+		}
+		owner := owners[schema]
+		if schemas[schema] != owner && e.exec(ctx, subject, fmt.Sprintf(sql, quote(schema), quote(owner))) {
+			e.changed(change, subject, schema, owner)
+		}
+	}
+	e.grantMissing(ctx, subject, wantedPrivileges(name, database))
+	e.applyExtensions(ctx, subject, database.Extensions)
+	return e.result()
+}
+
+func (e *editor) grantMissing(ctx context.Context, subject string, wanted []privilege) {
+	rows, _ := e.conn.Query(ctx, privilegesSQL) // rows has the error
+	granted := map[privilege]bool{}
+	var p privilege
+	_, err := pgx.ForEachRow(rows, []any{&p.Creator, &p.Schema, &p.Kind, &p.Type, &p.Grantee}, func() error {
+		granted[p] = true
+		return nil
+	})
+	if err != nil {
+		e.fail(subject, err)
+		return
+	}
+	var statements []string
+	for _, p := range wanted {
+		if !granted[p] {
+			statements = append(statements, p.sql())
+		}
+	}
+	if len(statements) > 0 && e.exec(ctx, subject, strings.Join(statements, ";")) {
+		e.changed("%s: privileges granted", subject)
+	}
+}
+
+// applyExtensions creates or moves extensions. One may require another, so it repeats while any succeeds. CASCADE
+// would put the required one into the wrong schema.
+func (e *editor) applyExtensions(ctx context.Context, subject string, wanted map[string]string) {
+	current, err := queryMap(ctx, e.conn,
+		"select extname, nspname from pg_extension join pg_namespace n on n.oid = extnamespace")
+	if err != nil {
+		e.fail(subject, err)
+		return
+	}
+	pending, earlierErrors := maps.Clone(wanted), len(e.errs)
+	maps.DeleteFunc(pending, func(name, schema string) bool { return current[name] == schema })
+	for before := 0; len(pending) != before && !e.stopped; {
+		before, e.errs = len(pending), e.errs[:earlierErrors]
+		for _, name := range sortedKeys(pending) {
+			sql := "create extension " + quote(name) + " schema "
+			if current[name] != "" {
+				sql = "alter extension " + quote(name) + " set schema "
+			}
+			if e.exec(ctx, subject+": extension "+name, sql+quote(pending[name])) {
+				e.changed("%s: extension %s is in schema %s", subject, name, pending[name])
+				delete(pending, name)
+			}
+		}
+	}
+}
+
+// queryMap runs a query that returns keys and values.
+func queryMap(ctx context.Context, conn *pgx.Conn, sql string) (map[string]string, error) {
+	rows, _ := conn.Query(ctx, sql) // rows has the error
+	result := map[string]string{}
+	var key, value string
+	_, err := pgx.ForEachRow(rows, []any{&key, &value}, func() error {
+		result[key] = value
+		return nil
+	})
+	return result, err
+}
