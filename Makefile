@@ -100,6 +100,10 @@ explore: ## model-check small configurations of the failover protocol
 mutations: ## inject known bugs into the failover protocol and verify that each is caught
 	@$(GO) run ./node/ha/sim/mutation/overlay run ./node/ha/sim/mutations $(MUTATIONFLAGS)
 
+.PHONY: pam-module
+pam-module: ## rebuild the checked-in PAM module after changing its C source
+	@scripts/build-pam-module
+
 .PHONY: packages
 packages: ## build dist/*.deb and dist/*.rpm: ARCHS="amd64 arm64"
 	@VERSION="$(VERSION)" scripts/packages

@@ -34,8 +34,8 @@ const jdbcJar = "/usr/share/java/postgresql.jar"
 //go:embed clients
 var sources embed.FS
 
-// cacheDir returns the directory in which scripts/install-drivers puts what Debian does not package.
-func cacheDir() string {
+// CacheDir returns the directory in which scripts/install-drivers puts what Debian does not package.
+func CacheDir() string {
 	if os.Getuid() == 0 {
 		return "/var/cache/pgctl-drivers"
 	}
@@ -52,7 +52,7 @@ func Build(ctx context.Context, dir string) (Programs, error) {
 	if err != nil {
 		return "", err
 	}
-	modules := filepath.Join(cacheDir(), "node_modules")
+	modules := filepath.Join(CacheDir(), "node_modules")
 	if err := errors.Join(os.CopyFS(dir, files), os.Symlink(modules, filepath.Join(dir, "node_modules"))); err != nil {
 		return "", err
 	}
@@ -66,7 +66,7 @@ func Build(ctx context.Context, dir string) (Programs, error) {
 
 // command returns the command line of a driver's client, and a file that exists only if the driver is installed.
 func (p Programs) command(driver api.Driver) (args []string, proof string) {
-	dir, cache := string(p)+"/", cacheDir()+"/"
+	dir, cache := string(p)+"/", CacheDir()+"/"
 	switch driver {
 	case api.DriverLibpq:
 		return []string{"/usr/bin/python3", dir + "libpq.py"}, "/usr/lib/python3/dist-packages/psycopg2"

@@ -27,7 +27,7 @@ func checkHosts(state server.State, current, wanted *model.Cluster) (refused []*
 	if current == nil || wanted.Spec.Instances > current.Spec.Instances {
 		plan, err := place(state, wanted)
 		undemanding := *wanted
-		undemanding.Spec.InitDB, undemanding.Spec.Parameters = nil, nil
+		undemanding.Spec.InitDB, undemanding.Spec.Parameters, undemanding.Spec.HBA = nil, nil, nil
 		undemanding.Spec.PreparedDatabases, undemanding.Spec.Slots = nil, nil
 		if possible, _ := place(state, &undemanding); len(possible.Add) > len(plan.Add) {
 			plan, unchanged = possible, nil
@@ -87,6 +87,9 @@ func checkPgBouncer(hosts []*model.Host, c *model.Cluster) *model.Error {
 
 // remedy tells how to meet r. hosts must not be empty.
 func remedy(r placement.Requirement, hosts []*model.Host, major int) string {
+	if r.Kind == placement.Support {
+		return "install a PostgreSQL built with --with-pam, such as the distribution's, or remove the pam lines"
+	}
 	if r.Kind != placement.Locale {
 		postgres, _ := hosts[0].Installation(major)
 		if near := model.Nearest(r.Name, r.Installed(postgres)); near != "" && near != r.Name {

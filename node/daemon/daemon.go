@@ -32,6 +32,7 @@ import (
 	"github.com/pgctl/pgctl/node/poolers"
 	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/node/service"
+	"github.com/pgctl/pgctl/pamoauth"
 	"github.com/pgctl/pgctl/provision/gate"
 	"github.com/pgctl/pgctl/provision/pki"
 	"github.com/pgctl/pgctl/raftstore"
@@ -116,6 +117,7 @@ type daemon struct {
 	poolers  *poolers.Manager
 
 	namedSecrets *secrets.Reader
+	tokenChecker *pamoauth.Checker
 }
 
 func (d *daemon) run(ctx context.Context) (err error) {

@@ -88,6 +88,7 @@ func (d *daemon) open() error {
 	d.namedSecrets = &secrets.Reader{
 		IsServer: cfg.Cluster.Server, Store: d.store, Uses: features.SecretUses, CallServer: d.servers.CallAny,
 	}
+	d.tokenChecker = d.newTokenChecker()
 
 	if d.guard = instance.NewGuard(cfg); d.guard != nil {
 		d.onClose(d.guard.Close)

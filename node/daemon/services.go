@@ -60,6 +60,7 @@ func (d *daemon) services() []service.Service {
 		{Name: "departure-event", Run: d.catchUp.then(recordDeparture)},
 		{Name: "log-export", Run: d.catchUp.then(exporter.Run)},
 		{Name: "sampler", Run: d.sampler.Run},
+		{Name: "token-logins", Run: d.serveTokenLogins},
 		{Name: "gc-tuning", Run: d.catchUp.then(tuneGC)},
 
 		// Leader controllers.

@@ -10,6 +10,7 @@ import (
 	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/node/settings"
 	"github.com/pgctl/pgctl/node/teams"
+	"github.com/pgctl/pgctl/pamoauth"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
@@ -18,6 +19,7 @@ func Settings() settings.Registry {
 	return settings.NewRegistry(slices.Concat(
 		rawSettings(),
 		teams.Settings(),
+		pamoauth.Settings(),
 	)...)
 }
 
@@ -27,10 +29,23 @@ func SecretUses(state *raftstore.State, cluster *model.Cluster) []secrets.Use {
 	var all []secrets.Use
 	for _, uses := range []secrets.Uses{
 		teams.SecretUses,
+		introspectionSecret,
 	} {
 		all = append(all, uses(state, cluster)...)
 	}
 	return all
+}
+
+// introspectionSecret returns the credentials with which a host checks the tokens of logins.
+func introspectionSecret(state *raftstore.State, _ *model.Cluster) []secrets.Use {
+	name := pamoauth.ConfigFrom(state.SettingValue).IntrospectionSecret
+	if name == "" {
+		return nil
+	}
+	return []secrets.Use{{
+		Ref: secrets.Ref{Name: name}, Field: "oidc.introspection_secret_name",
+		Keys: []string{pamoauth.ClientIDKey, pamoauth.ClientSecretKey},
+	}}
 }
 
 // rawSettings returns the settings that their packages decode themselves.

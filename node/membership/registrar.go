@@ -113,7 +113,7 @@ func (r *Registrar) inventory(stored model.Host) (versions []model.PostgresVersi
 		return r.PostgresVersions(), r.Locales()
 	}
 	for _, v := range r.PostgresVersions() {
-		v.Libraries, v.Extensions = nil, nil
+		v.Libraries, v.Extensions, v.LacksPAM = nil, nil, false
 		versions = append(versions, v)
 	}
 	return versions, nil

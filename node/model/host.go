@@ -45,4 +45,5 @@ type PostgresVersion struct {
 
 	Libraries  []string `json:"libraries,omitempty"`  // files in $libdir, without ".so"; nil if unknown
 	Extensions []string `json:"extensions,omitempty"` // available to CREATE EXTENSION; nil if unknown
+	LacksPAM   bool     `json:"lacksPam,omitempty"`   // known to be built without --with-pam
 }

@@ -2,6 +2,7 @@ package placement
 
 import (
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -16,6 +17,7 @@ const (
 	Locale    RequirementKind = "locale"  // of the C library
 	Library   RequirementKind = "library" // in PostgreSQL's $libdir
 	Extension RequirementKind = "extension"
+	Support   RequirementKind = "PostgreSQL's support for" // an option of the build; only PAM
 )
 
 // Requirement is something that a spec needs on every host of the cluster.
@@ -25,8 +27,8 @@ type Requirement struct {
 	Field string // path of the manifest field that names it
 }
 
-// Requirements returns the locales, libraries and extensions that spec names. It omits libraries outside $libdir, which
-// are not in a host's inventory.
+// Requirements returns the locales, libraries, extensions and build options that spec needs. It omits libraries outside
+// $libdir, which are not in a host's inventory.
 func Requirements(spec model.ClusterSpec) []Requirement {
 	var all []Requirement
 	for _, option := range slices.Sorted(maps.Keys(spec.InitDB)) {
@@ -64,6 +66,9 @@ func Requirements(spec model.ClusterSpec) []Requirement {
 			all = append(all, Requirement{Library, slot.Plugin, "spec.patroni.slots." + name + ".plugin"})
 		}
 	}
+	if slices.ContainsFunc(spec.HBA, pamLine.MatchString) {
+		all = append(all, Requirement{Support, "PAM", "spec.patroni.pg_hba"})
+	}
 	return all
 }
 
@@ -75,10 +80,16 @@ func (r Requirement) Installed(postgres model.PostgresVersion) []string {
 	return postgres.Libraries
 }
 
+// pamLine matches a pg_hba.conf line with the method pam: the last word that is not an option or a comment.
+var pamLine = regexp.MustCompile(`^[^#]*\s"?pam"?(\s+\w+=("[^"]*"|\S*))*\s*(#.*)?$`)
+
 // Unmet returns the requirements of spec that host is known to lack. A host without an inventory lacks nothing.
 func Unmet(spec model.ClusterSpec, host *model.Host) []Requirement {
 	postgres, _ := host.Installation(spec.Version)
 	return slices.DeleteFunc(Requirements(spec), func(r Requirement) bool {
+		if r.Kind == Support {
+			return !postgres.LacksPAM
+		}
 		if r.Kind == Locale {
 			return host.Locales == nil || host.HasLocale(r.Name)
 		}

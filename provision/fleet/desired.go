@@ -15,6 +15,7 @@ import (
 	"github.com/pgctl/pgctl/node/config"
 	"github.com/pgctl/pgctl/node/voters"
 	"github.com/pgctl/pgctl/packaging"
+	"github.com/pgctl/pgctl/pamoauth/module"
 	"github.com/pgctl/pgctl/provision"
 	"github.com/pgctl/pgctl/provision/host"
 	"github.com/pgctl/pgctl/provision/pki"
@@ -126,7 +127,23 @@ func (i *installation) desiredState(
 		}
 		desired.Units = append(desired.Units, unit)
 	}
+	desired.Files = append(desired.Files, pamFiles(facts)...)
 	return desired, nil
+}
+
+// pamFiles returns the PAM module and its service, unless a package has installed them. Each login loads the module
+// again, so nothing needs a restart.
+func pamFiles(facts *host.Facts) []host.File {
+	var library []byte // before the inspection, only the paths matter
+	if facts != nil {
+		if library = module.Library(facts.Arch); library == nil || facts.Packaged {
+			return nil
+		}
+	}
+	return []host.File{
+		{Path: module.LibraryPath, Mode: 0o644, Text: library},
+		{Path: module.ServicePath, Mode: 0o644, Text: []byte(module.Service)},
+	}
 }
 
 // unitFile returns a systemd unit embedded in this binary.

@@ -107,6 +107,8 @@ type Facts struct {
 	PortErrors   map[string]string `json:"taken"`    // listen errors, by Port.String
 	PoolErrors   []*model.Error    `json:"pools"`    // one error per unusable pool directory
 
+	Arch string `json:"arch,omitempty"` // GOARCH
+
 	LacksLocale    bool `json:"lacksLocale,omitempty"` // model.DefaultLocale is not installed
 	LacksPgBouncer bool `json:"lacksPgBouncer,omitempty"`
 }

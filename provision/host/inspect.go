@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"strconv"
 	"strings"
 	"time"
@@ -44,6 +45,7 @@ func Inspect(ctx context.Context, q *Query, l *Listeners) (*Facts, error) {
 		Systemd: exists("/run/systemd/system"), Packaged: exists("/usr/lib/systemd/system/" + DaemonUnit),
 	}
 	f.OS, f.Packager = distribution()
+	f.Arch = runtime.GOARCH
 	f.LacksLocale = !(&model.Host{Locales: control.Locales(ctx)}).HasLocale(model.DefaultLocale)
 	f.LacksPgBouncer = pooler.Binary() == ""
 	if f.FreeBytes, err = freeBytes(q.DataDir); err != nil {

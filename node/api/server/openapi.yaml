@@ -1942,6 +1942,7 @@ components:
         bin: {type: string}
         libraries: {type: array, items: {type: string}, description: files in $libdir; absent if unknown}
         extensions: {type: array, items: {type: string}, description: absent if unknown}
+        lacksPam: {type: boolean, description: the server was built without PAM}
     Problem:
       type: object
       required: [level, message]

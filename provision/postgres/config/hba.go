@@ -58,12 +58,14 @@ func (s Settings) hba() (string, error) {
 // userLines returns the pg_hba.conf lines that admit clients while the instance is open.
 func (s Settings) userLines(members []string) ([]string, error) {
 	if len(s.HBA) > 0 {
+		var lines []string
 		for i, line := range s.HBA {
 			if problem := checkHBA(line); problem != "" {
 				return nil, model.Errorf(model.CodeInvalid, "%s in %q", problem, line).At(fmt.Sprintf("hba[%d]", i))
 			}
+			lines = append(lines, withPAMService(line))
 		}
-		return s.HBA, nil
+		return lines, nil
 	}
 	sources, err := networks("allowedSources", s.AllowedSources)
 	if err != nil {
@@ -73,9 +75,29 @@ func (s Settings) userLines(members []string) ([]string, error) {
 	all := slices.Concat([]string{"127.0.0.0/8", "::1/128"}, members, sources)
 	slices.Sort(all)
 	for _, source := range slices.Compact(all) {
+		if s.TokenRole != "" {
+			lines = append(lines, "hostssl all +"+hbaQuote(s.TokenRole)+" "+source+" pam "+pamService)
+		}
 		lines = append(lines, "hostssl all all "+source+" scram-sha-256")
 	}
 	return lines, nil
+}
+
+// pamService selects /etc/pam.d/pgctl. PostgreSQL's default service may belong to a package or to other clusters.
+const pamService = "pamservice=pgctl"
+
+// withPAMService adds pamService to a valid line with the method pam, unless it names a service.
+func withPAMService(line string) string {
+	words, _ := hbaWords(line)
+	for _, word := range slices.Backward(words) {
+		if word == "pam" {
+			return strings.Join(append(words, pamService), " ")
+		}
+		if !strings.Contains(word, "=") || strings.Contains(word, "pamservice=") {
+			break
+		}
+	}
+	return line
 }
 
 // networks converts addresses and CIDR blocks to a sorted list of distinct CIDR blocks.

@@ -57,6 +57,7 @@ type Settings struct {
 	Members        []string // addresses of the hosts that run, or may run, the cluster's instances
 	HBA            []string // user pg_hba.conf lines, replacing the default client lines
 	AllowedSources []string // client CIDR blocks, in addition to Members and loopback
+	TokenRole      string   // if set, the default client lines let its members log in with a token
 	DaemonUser     string   // OS user that, like root, may connect as AgentRole
 }
 

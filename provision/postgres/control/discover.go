@@ -37,6 +37,7 @@ func Discover(ctx context.Context, globs []string) []model.PostgresVersion {
 	for major := config.OldestMajor; major <= config.NewestMajor; major++ {
 		if v, ok := newest[major]; ok {
 			v.Libraries, v.Extensions = baseNames(libraryDir(v), ".so"), baseNames(extensionDir(v), ".control")
+			v.LacksPAM = lacksPAM(v)
 			all = append(all, v)
 		}
 	}

@@ -2,6 +2,7 @@ package control
 
 import (
 	"context"
+	"debug/elf"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -37,6 +38,19 @@ func InventoryPaths(versions []model.PostgresVersion) []string {
 		paths = append(paths, libraryDir(v), extensionDir(v))
 	}
 	return paths
+}
+
+// lacksPAM reports whether the server is known not to link to libpam. It then rejects a pg_hba.conf with a pam line.
+func lacksPAM(v model.PostgresVersion) bool {
+	file, err := elf.Open(filepath.Join(v.Bin, "postgres"))
+	if err != nil {
+		return false // it may be a wrapper script
+	}
+	defer file.Close()
+	libraries, err := file.ImportedLibraries()
+	return err == nil && !slices.ContainsFunc(libraries, func(name string) bool {
+		return strings.HasPrefix(name, "libpam.so")
+	})
 }
 
 // libraryDir returns $libdir, or "" if the layout is unknown. Some server packages do not include pg_config, so the

@@ -1,0 +1,34 @@
+// An OpenID Connect provider for tests. It prints its URL, and exits when standard input is closed.
+import { once } from "node:events";
+import { createServer } from "node:http";
+import { createRequire } from "node:module";
+
+const { Provider } = await import(createRequire(process.argv[1] + "/").resolve("oidc-provider"));
+const server = createServer().listen(0, "127.0.0.1");
+await once(server, "listening");
+const url = `http://127.0.0.1:${server.address().port}`;
+
+const publicClient = (client_id) => ({
+  client_id, token_endpoint_auth_method: "none", redirect_uris: [], response_types: [],
+  grant_types: ["urn:ietf:params:oauth:grant-type:device_code", "refresh_token"],
+});
+const provider = new Provider(url, {
+  clients: [
+    publicClient("pgctl"),
+    publicClient("other"),
+    { client_id: "daemon", client_secret: "s3cret +/%", redirect_uris: [], response_types: [], grant_types: [] },
+  ],
+  features: {
+    deviceFlow: { enabled: true },
+    introspection: { enabled: true, allowedPolicy: () => true },
+    revocation: { enabled: true },
+    resourceIndicators: {
+      enabled: true,
+      useGrantedResource: () => true,
+      getResourceServerInfo: (_, audience) => ({ audience, scope: "openid", accessTokenFormat: "jwt" }),
+    },
+  },
+});
+server.on("request", provider.callback());
+console.log("issuer " + url);
+process.stdin.on("end", () => process.exit()).resume();

@@ -1,0 +1,24 @@
+package placement
+
+import (
+	"testing"
+
+	"github.com/pgctl/pgctl/node/model"
+)
+
+func TestPAMLinesNeedABuildWithPAM(t *testing.T) {
+	for line, usesPAM := range map[string]bool{
+		"hostssl all +team all pam":                true,
+		`local all all pam pamservice="a b" # why`: true,
+		"local pam pam md5":                        false,
+		"local all all md5 # not pam":              false,
+	} {
+		for _, lacks := range []bool{false, true} {
+			host := &model.Host{Postgres: []model.PostgresVersion{{Major: 18, LacksPAM: lacks}}}
+			unmet := Unmet(model.ClusterSpec{Version: 18, HBA: []string{line}}, host)
+			if (len(unmet) > 0) != (usesPAM && lacks) {
+				t.Errorf("%s, LacksPAM %v: %v", line, lacks, unmet)
+			}
+		}
+	}
+}

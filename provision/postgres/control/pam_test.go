@@ -1,0 +1,16 @@
+package control_test
+
+import (
+	"os/exec"
+	"strings"
+	"testing"
+)
+
+func TestInventoryKnowsAboutPAM(t *testing.T) {
+	for _, v := range versions(t) {
+		options, err := exec.Command(v.Bin+"/pg_config", "--configure").Output()
+		if err == nil && strings.Contains(string(options), "--with-pam") == v.LacksPAM {
+			t.Errorf("PostgreSQL %s: LacksPAM is %v, but it was built with %s", v.Version, v.LacksPAM, options)
+		}
+	}
+}
