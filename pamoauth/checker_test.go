@@ -56,7 +56,7 @@ func answer(status int, body string) http.HandlerFunc {
 // expect checks the verdict on a login, and that its error is fit for a log.
 func expect(t *testing.T, c *Checker, user, token string, want model.Code) {
 	t.Helper()
-	err := (&Server{Checker: c}).check(t.Context(), login{user, "192.0.2.1", token})
+	err := (&Server{Checker: c}).check(t.Context(), attempt{user, "192.0.2.1", token})
 	if (err == nil) != (want == pass) || err != nil && model.CodeOf(err) != want {
 		t.Fatalf("got %v, want code %q", err, want)
 	}

@@ -45,6 +45,12 @@ func parseClaims(text []byte) (claims, error) {
 	return all, nil
 }
 
+// text returns a claim, or "" if it is not a string.
+func (c claims) text(name string) string {
+	value, _ := c[name].(string)
+	return value
+}
+
 // seconds returns a numeric claim as a duration, or 0 if it is missing, negative or not a number.
 func (c claims) seconds(name string) time.Duration {
 	const limit = 1 << 33 // keeps the result from overflowing
@@ -80,7 +86,7 @@ func (p policy) identify(c claims, expires, now time.Time) (Identity, error) {
 		return Identity{}, refused("the token's email address is not verified")
 	}
 	// Unpaired surrogates all decode to RuneError, which would make different names equal.
-	name, _ := c[p.usernameClaim].(string)
+	name := c.text(p.usernameClaim)
 	if name == "" || strings.ContainsFunc(name, unicode.IsControl) || strings.ContainsRune(name, utf8.RuneError) {
 		return Identity{}, refused("claim %s of the token is missing or is not a user name", p.usernameClaim)
 	}

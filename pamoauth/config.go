@@ -35,7 +35,11 @@ var (
 	usernameClaimKey  = settings.Key[string]{Name: "oidc.username_claim"}
 	requiredClaimsKey = settings.Key[map[string]string]{Name: "oidc.required_claims"}
 	introspectionKey  = settings.Key[string]{Name: "oidc.introspection_secret_name"}
-	caKey             = settings.Key[string]{Name: "oidc.ca", Check: optional(func(text string) error {
+	resourceKey       = settings.Key[string]{Name: "oidc.resource"}
+	scopesKey         = settings.Key[[]string]{
+		Name: "oidc.scopes", Default: []string{"openid", "profile", "email", "offline_access"},
+	}
+	caKey = settings.Key[string]{Name: "oidc.ca", Check: optional(func(text string) error {
 		if !x509.NewCertPool().AppendCertsFromPEM([]byte(text)) || strings.Contains(text, "PRIVATE KEY") {
 			return errors.New("must be PEM certificates, without a private key")
 		}
@@ -47,6 +51,7 @@ var (
 func Settings() []settings.Declaration {
 	return []settings.Declaration{
 		tokenInfoKey, issuerKey, clientIDKey, audienceKey, usernameClaimKey, requiredClaimsKey, introspectionKey, caKey,
+		resourceKey, scopesKey,
 	}
 }
 
@@ -71,6 +76,9 @@ type Config struct {
 	RequiredClaims      map[string]string
 	IntrospectionSecret string // name of a secret of the installation
 
+	Scopes   []string // requested when a person logs in
+	Resource string   // likewise; see RFC 8707
+
 	CA string // PEM certificates that replace the system's roots
 }
 
@@ -80,16 +88,19 @@ func ConfigFrom(lookup settings.Lookup) Config {
 		TokenInfo: tokenInfoKey.Get(lookup), Issuer: issuerKey.Get(lookup), ClientID: clientIDKey.Get(lookup),
 		Audience: audienceKey.Get(lookup), UsernameClaim: usernameClaimKey.Get(lookup),
 		RequiredClaims: requiredClaimsKey.Get(lookup), IntrospectionSecret: introspectionKey.Get(lookup),
-		CA: caKey.Get(lookup),
+		CA: caKey.Get(lookup), Scopes: scopesKey.Get(lookup), Resource: resourceKey.Get(lookup),
 	}
 }
 
 // Enabled reports whether an identity provider is configured.
 func (c Config) Enabled() bool { return c.Issuer != "" || c.TokenInfo != "" }
 
-// UsesIDTokens reports whether clients must present their ID token instead of their access token. Only an ID token
+// OffersLogin reports whether people can get tokens through pgctl and use them for its API.
+func (c Config) OffersLogin() bool { return c.Issuer != "" && c.ClientID != "" }
+
+// usesIDTokens reports whether clients must present their ID token instead of their access token. Only an ID token
 // is sure to be a JWT with the client as its audience.
-func (c Config) UsesIDTokens() bool { return c.Audience == "" && c.IntrospectionSecret == "" }
+func (c Config) usesIDTokens() bool { return c.Audience == "" && c.IntrospectionSecret == "" }
 
 func (c Config) issuerPolicy() policy {
 	return policy{usernameClaim: cmp.Or(c.UsernameClaim, "sub"), required: c.RequiredClaims}

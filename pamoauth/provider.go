@@ -85,18 +85,11 @@ func (p *provider) tokenInfo(ctx context.Context, token string, now time.Time) (
 func (p *provider) introspect(ctx context.Context, issuer *oidc.Provider, token string, now time.Time) (
 	Identity, error,
 ) {
-	var metadata struct {
-		URL string `json:"introspection_endpoint"`
-	}
-	if issuer.Claims(&metadata) != nil || checkURL(metadata.URL) != nil {
-		return Identity{}, unavailable("the issuer has no https introspection endpoint")
-	}
 	form := url.Values{"token": {token}, "token_type_hint": {"access_token"}}
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, metadata.URL, strings.NewReader(form.Encode()))
+	request, err := formRequest(ctx, issuer, "introspection_endpoint", form)
 	if err != nil {
-		return Identity{}, unavailable("the issuer has an invalid introspection endpoint")
+		return Identity{}, err
 	}
-	request.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 	request.SetBasicAuth(url.QueryEscape(p.clientID), url.QueryEscape(p.clientSecret)) // RFC 6749, section 2.3.1
 	c, _, err := fetchClaims(p.http, request)
 	switch {
@@ -108,6 +101,19 @@ func (p *provider) introspect(ctx context.Context, issuer *oidc.Provider, token 
 		return Identity{}, refused("the token was not issued for %s", cmp.Or(p.Audience, p.ClientID))
 	}
 	return p.issuerPolicy().identify(c, time.Unix(0, 0).Add(c.seconds("exp")), now)
+}
+
+// formRequest returns a POST to an endpoint of the issuer's discovery document.
+func formRequest(ctx context.Context, issuer *oidc.Provider, endpoint string, form url.Values) (*http.Request, error) {
+	var metadata claims
+	_ = issuer.Claims(&metadata) // it was parsed before
+	address := metadata.text(endpoint)
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, address, strings.NewReader(form.Encode()))
+	if err != nil || checkURL(address) != nil {
+		return nil, unavailable("the issuer has no %s with https", endpoint)
+	}
+	request.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+	return request, nil
 }
 
 func (p *provider) verifyJWT(ctx context.Context, issuer *oidc.Provider, token string, now time.Time) (

@@ -154,7 +154,7 @@ func (s *Server) serve(ctx context.Context, conn net.Conn) error {
 	return nil
 }
 
-func (s *Server) check(ctx context.Context, l login) error {
+func (s *Server) check(ctx context.Context, l attempt) error {
 	if l.user == "postgres" { // even if a pam line matches all users and someone registers this name
 		return refused("the bootstrap superuser cannot log in with a token")
 	}
@@ -165,9 +165,9 @@ func (s *Server) check(ctx context.Context, l login) error {
 	return err
 }
 
-type login struct{ user, source, token string }
+type attempt struct{ user, source, token string }
 
-func readLogin(r io.Reader) (l login, err error) {
+func readLogin(r io.Reader) (l attempt, err error) {
 	var word [4]byte
 	if _, err := io.ReadFull(r, word[:]); err != nil || string(word[:]) != requestMagic {
 		return l, errors.New("unknown protocol")

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -8,11 +9,13 @@ import (
 	"os"
 	"os/exec"
 	"slices"
+	"strings"
 	"syscall"
 
 	"github.com/urfave/cli/v2"
 
 	"github.com/pgctl/pgctl/node/api"
+	apilogin "github.com/pgctl/pgctl/node/api/login"
 	"github.com/pgctl/pgctl/node/model"
 )
 
@@ -33,7 +36,8 @@ func roleFlags() []cli.Flag {
 func psqlCommand() *cli.Command {
 	return &cli.Command{
 		Name: "psql", ArgsUsage: "NAME [-- PSQL-ARGUMENTS]", Usage: "run psql on a cluster's primary or a standby",
-		Description: withExamples("Looks up the addresses and the password, then runs the local psql.",
+		Description: withExamples("Looks up the addresses and the password, then runs the local psql.\n"+
+			"After pgctl login --oidc it connects as you, with your token, unless --user names another role.",
 			"pgctl psql shop",
 			"pgctl psql shop --replica -- -c 'SELECT count(*) FROM orders'"),
 		Flags: slices.Concat(targetFlags(), clientFlags()), BashComplete: completeClusters,
@@ -51,13 +55,21 @@ func execPsql(ctx context.Context, s *session, args []string) error {
 				"or use another client with pgctl dsn %s and pgctl password %[1]s USER", args[0])
 	}
 	// An operator's workstation may not resolve the cluster's name, and may pipe a dump into psql.
-	conn, err := s.api.DSN(ctx, args[0], api.DSNRequest{Target: s.target(), Via: api.ViaHosts, Bulk: true})
+	request := api.DSNRequest{Target: s.target(), Via: api.ViaHosts, Bulk: true}
+	password, err := s.connectAsPerson(ctx, &request)
 	if err != nil {
 		return err
 	}
-	password, err := s.api.Password(ctx, args[0], conn.User)
+	conn, err := s.api.DSN(ctx, args[0], request)
 	if err != nil {
 		return err
+	}
+	if password == "" {
+		stored, err := s.api.Password(ctx, args[0], conn.User)
+		if err != nil {
+			return err
+		}
+		password = stored.Password
 	}
 	arguments := []string{"psql", "--dbname=" + conn.DSN}
 	if rest := args[1:]; len(rest) > 0 && rest[0] == "--" {
@@ -66,7 +78,23 @@ func execPsql(ctx context.Context, s *session, args []string) error {
 		return usageError("unexpected argument %q", rest[0]).WithHint("put psql arguments after --")
 	}
 	s.slowNotice.Stop()
-	return syscall.Exec(path, arguments, append(os.Environ(), "PGPASSWORD="+password.Password))
+	return syscall.Exec(path, arguments, append(os.Environ(), "PGPASSWORD="+password))
+}
+
+// connectAsPerson adapts request to the person who is logged in, and returns the person's token. It returns "" for
+// other credentials or another role. The server must prove its identity, because it gets the token as it is.
+func (s *session) connectAsPerson(ctx context.Context, request *api.DSNRequest) (token string, err error) {
+	cfg, err := clientConfig(s.Context)
+	if err != nil || cfg.TokenSource == nil {
+		return "", err
+	}
+	caller, err := s.api.Caller(ctx)
+	name := strings.TrimPrefix(caller.Name, apilogin.PersonPrefix)
+	if err != nil || request.User != "" && request.User != name {
+		return "", err
+	}
+	request.User, request.RootCert = name, cmp.Or(os.Getenv("PGSSLROOTCERT"), cfg.CA, "system")
+	return cfg.TokenSource(ctx)
 }
 
 func (s *session) target() api.Target {

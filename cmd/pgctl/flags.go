@@ -85,6 +85,7 @@ func clientConfig(c *cli.Context) (client.Config, error) {
 			"  or log in with a token: pgctl login HOST:7432\n"+
 			"  or use --address HOST:7432 --ca ca.pem --cert me.pem --key me-key.pem", path)
 	}
+	out.TokenSource = contexts.PersonalToken(out)
 	return out, nil
 }
 

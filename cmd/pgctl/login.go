@@ -12,6 +12,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/pgctl/pgctl/node/api/client/contexts"
+	apilogin "github.com/pgctl/pgctl/node/api/login"
 	"github.com/pgctl/pgctl/provision/fleet"
 )
 
@@ -23,8 +24,12 @@ func loginCommand() *cli.Command {
 				"Without --ca or --ca-fingerprint you are asked to confirm the CA's fingerprint. To print it,\n"+
 				"run on any host: openssl x509 -noout -fingerprint -sha256 -in /etc/pgctl/tls/ca.pem",
 			"pgctl login 10.0.0.11",
+			"pgctl login 10.0.0.11 --oidc",
 			"pgctl login 10.0.0.11 --context prod --ca ca.pem < token"),
-		Flags:  append([]cli.Flag{caFingerprintFlag()}, clientFlags()...),
+		Flags: append([]cli.Flag{
+			caFingerprintFlag(),
+			&cli.BoolFlag{Name: "oidc", Usage: "sign in at the identity provider with a browser, instead of using a token"},
+		}, clientFlags()...),
 		Action: login,
 	}
 }
@@ -57,10 +62,19 @@ func login(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	result, err := contexts.Login(c.Context, contexts.LoginOptions{
+	options := contexts.LoginOptions{
 		Path: path, Name: c.String("context"), Address: address, CA: ca, UserAgent: userAgent(),
 		Cert: c.String("cert"), Key: c.String("key"), Token: s.readToken,
-	})
+	}
+	if c.Bool("oidc") {
+		if options.Cert != "" || options.Key != "" || c.String("token") != "" {
+			return usageError("--oidc cannot be combined with --cert, --key or --token")
+		}
+		options.ShowDevice = func(device apilogin.DeviceLogin) {
+			s.progressf("To sign in, open %s\nand enter or confirm the code %s", device.URL, device.UserCode)
+		}
+	}
+	result, err := contexts.Login(c.Context, options)
 	if err != nil {
 		return err
 	}

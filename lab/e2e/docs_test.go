@@ -37,7 +37,7 @@ var skippedCommands = map[string]string{
 	"journalctl ":                  "requires systemd",
 	"age-keygen ":                  "not installed by make test",
 	"pgctl settings set logs.":     "needs a log server; covered by TestConsole",
-	"pgctl settings set oidc.":     "needs an identity provider; covered by TestPostgres in pamoauth",
+	"pgctl settings set oidc.":     "needs an identity provider; covered by TestLoginAtIdentityProvider",
 	"pgctl login ":                 "covered by TestTokenRoles",
 	"pgctl revoke ":                "would revoke this test's certificate; covered by TestTokenRoles",
 	"pgctl host authority ":        "the playground already has an intermediate CA; see TestCertificateRenewal",

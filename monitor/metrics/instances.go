@@ -3,15 +3,17 @@ package metrics
 import (
 	"github.com/pgctl/pgctl/monitor"
 	"github.com/pgctl/pgctl/node/api/pgview"
+	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/node/model"
 )
 
-// addInstances adds the local instances of team, or all if team is empty.
-func (s Sources) addInstances(b *batch, team string) {
+// addInstances adds the local instances that caller may see.
+func (s Sources) addInstances(b *batch, caller model.Caller) {
 	for n, o := range s.Sampler.Overviews() {
 		if n == 0 {
 			b.gauge("history_saving", "Whether pgview saves its samples.", flag(o.HistoryProblem == ""), nil)
 		}
-		if team != "" && o.Team != team {
+		if !server.MayAccess(caller, o.Team) {
 			continue
 		}
 		// Prometheus uses the label "instance" for the scrape target.

@@ -52,7 +52,7 @@ func (s Sources) serve(w http.ResponseWriter, r *http.Request) error {
 	b := &batch{}
 	if s.Store != nil {
 		s.addDaemon(b)
-		s.addInstances(b, server.CallerFrom(r.Context()).Team)
+		s.addInstances(b, server.CallerFrom(r.Context()))
 	}
 	if s.Store != nil && s.Store.IsLeader() {
 		statuses, err := server.ClusterStatuses(r)

@@ -20,6 +20,7 @@ import (
 	"github.com/pgctl/pgctl/node/forward"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/node/peer"
+	"github.com/pgctl/pgctl/node/people"
 	"github.com/pgctl/pgctl/node/ui"
 )
 
@@ -46,8 +47,9 @@ func (d *daemon) httpServers() []*http.Server {
 	options := backend.Options(deps)
 	featureDeps := features.Deps{
 		Host: d.config.Name, Store: d.store, Peers: d.peers, Logs: d.logs, Sampler: d.sampler, Metrics: d.metricSources(),
-		Drop: d.dropDeps(instances),
+		Drop: d.dropDeps(instances), Checker: d.tokenChecker,
 	}
+	options.People = people.Logins{Store: d.store, Checker: d.tokenChecker}
 	options.Routes = features.Routes(featureDeps)
 	mux := http.NewServeMux()
 	mux.Handle(peer.Path, peer.Handler(d.peerMethods(deps), d.verifier.HostOf))

@@ -2,9 +2,12 @@ package daemon
 
 import (
 	"context"
+	"os"
 
 	"github.com/pgctl/pgctl/node/secrets"
+	"github.com/pgctl/pgctl/node/teams"
 	"github.com/pgctl/pgctl/pamoauth"
+	"github.com/pgctl/pgctl/pamoauth/module"
 )
 
 func (d *daemon) newTokenChecker() *pamoauth.Checker {
@@ -14,6 +17,19 @@ func (d *daemon) newTokenChecker() *pamoauth.Checker {
 			return d.namedSecrets.Value(ctx, secrets.Ref{Name: name}, key)
 		},
 	}
+}
+
+// tokenRole implements instance.Deps.TokenRole. Without pgctl's service file, PAM would fall back to the host's
+// passwords.
+func (d *daemon) tokenRole() string {
+	lookup := d.store.State().SettingValue
+	if !pamoauth.ConfigFrom(lookup).Enabled() {
+		return ""
+	}
+	if _, err := os.Stat(module.ServicePath); err != nil {
+		return ""
+	}
+	return teams.PAMRole.Get(lookup)
 }
 
 // serveTokenLogins answers the PAM module of the local instances.

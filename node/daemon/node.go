@@ -69,6 +69,7 @@ func (d *daemon) instanceDeps() instance.Deps {
 		Passwords:    d.secrets.Passwords,
 		TLS:          d.instanceTLS.Credentials,
 		Versions:     d.versions.list,
+		TokenRole:    d.tokenRole,
 		Guard:        d.guard,
 		Gate:         d.gate,
 		LiveStatus:   d.live.Instances,

@@ -16,8 +16,10 @@ import (
 	"github.com/pgctl/pgctl/node/forward"
 	"github.com/pgctl/pgctl/node/logs"
 	"github.com/pgctl/pgctl/node/peer"
+	"github.com/pgctl/pgctl/node/people"
 	"github.com/pgctl/pgctl/node/teams"
 	"github.com/pgctl/pgctl/node/tokens"
+	"github.com/pgctl/pgctl/pamoauth"
 )
 
 // Deps holds what the handlers of features need. None of it is used until a request is served.
@@ -30,12 +32,14 @@ type Deps struct {
 	Sampler *monitor.Sampler
 	Metrics metrics.Sources
 	Drop    drop.Deps
+	Checker *pamoauth.Checker
 }
 
 // Routes returns the routes of all features.
 func Routes(deps Deps) []server.Route {
 	return slices.Concat(
 		tokens.Routes(deps.Store),
+		people.Logins{Store: deps.Store, Checker: deps.Checker}.Routes(),
 		dns.Routes(deps.Store),
 		logs.Routes(deps.Logs),
 		metrics.Routes(deps.Metrics),

@@ -7,6 +7,7 @@ import (
 	"github.com/pgctl/pgctl/node/discovery/patroni"
 	"github.com/pgctl/pgctl/node/logs"
 	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/node/people"
 	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/node/settings"
 	"github.com/pgctl/pgctl/node/teams"
@@ -20,6 +21,7 @@ func Settings() settings.Registry {
 		rawSettings(),
 		teams.Settings(),
 		pamoauth.Settings(),
+		people.Settings(),
 	)...)
 }
 

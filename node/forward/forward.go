@@ -72,12 +72,12 @@ func (f Forwarder) Routes(routes []Route) []server.Route {
 
 // visibleInstance looks up the instance that r names. One of another team is not found.
 func (f Forwarder) visibleInstance(r *http.Request) (model.Instance, error) {
-	name, team := r.PathValue("name"), server.CallerFrom(r.Context()).Team
+	name, caller := r.PathValue("name"), server.CallerFrom(r.Context())
 	find := func() (model.Instance, bool) {
 		state := f.Store.State()
 		instance, ok := state.Instance(name)
 		cluster, exists := state.Cluster(instance.Cluster)
-		return instance, ok && exists && (team == "" || team == cluster.Team)
+		return instance, ok && exists && server.MayAccess(caller, cluster.Team)
 	}
 	if instance, ok := find(); ok {
 		return instance, nil

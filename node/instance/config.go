@@ -28,6 +28,7 @@ type configurator struct {
 
 	listen, socketDir, daemonUser string
 	slotWALLimit                  string
+	tokenRole                     func() string // nil if token logins are not possible
 
 	// mu is held from reading the runtime configuration until the files reflect it. Otherwise a reconciler could
 	// overwrite the files of a step with older ones.
@@ -200,6 +201,9 @@ func (c *configurator) settings(spec model.ClusterSpec, st *protocolState) (conf
 		SyncNames: rc.SyncNames, Open: rc.Open, ReplayNow: rc.ReplayNow, FastPromotion: rc.Candidate,
 		ReplayDelay: rc.applyDelay(spec.Tags[c.self.Name]), SlotWALKeep: c.slotWALLimit, SyncSlots: rc.SyncSlots,
 		Members: members, HBA: spec.HBA, AllowedSources: spec.AllowedSources, DaemonUser: c.daemonUser,
+	}
+	if c.tokenRole != nil {
+		settings.TokenRole = c.tokenRole()
 	}
 	settings.WALSegmentMB, _ = strconv.Atoi(spec.InitDB["wal-segsize"]) // validated by initdb
 	if settings.Standby = hasStandbySignal(c.pg); settings.Standby {

@@ -42,6 +42,8 @@ type Deps struct {
 	Units      bool   // start PostgreSQL in transient systemd units
 	Gate       portGate
 	Versions   func() []model.PostgresVersion // PostgreSQL versions installed on this host
+	// TokenRole returns the role whose members log in with a token by default, or "". It may be nil.
+	TokenRole func() string
 	// Background lists the reconcilers that features add to every instance.
 	Background []BackgroundReconciler
 	Log        *slog.Logger

@@ -97,6 +97,9 @@ func (c *components) connect(deps Deps, walLimit string) {
 		env: c.env, state: c.state, cluster: c.cluster, trial: c.trial, gate: c.gate,
 		listen: deps.Address, socketDir: deps.SocketDir, daemonUser: deps.DaemonUser, slotWALLimit: walLimit,
 	}
+	if !c.pg.Version.LacksPAM {
+		c.config.tokenRole = deps.TokenRole
+	}
 	c.secrets = &secretWriter{env: c.env, passwords: deps.Passwords, tls: deps.TLS}
 	c.access = &accessKeeper{env: c.env, secrets: c.secrets, repairs: c.repairs}
 	c.dataDir = &dataDir{env: c.env, defaultRoot: deps.Disks.defaultRoot}

@@ -33,10 +33,10 @@ func (h handlers) list(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	d, own := newDirectory(state), server.CallerFrom(r.Context()).Team
+	d, caller := newDirectory(state), server.CallerFrom(r.Context())
 	out := api.Teams{Meta: meta, Teams: []api.TeamAccess{}}
 	for _, id := range d.known() {
-		if own != "" && id != own {
+		if !server.MayAccess(caller, id) {
 			continue
 		}
 		reported, _ := state.Team(id)
@@ -50,7 +50,7 @@ func (h handlers) list(w http.ResponseWriter, r *http.Request) error {
 		}
 		out.Teams = append(out.Teams, access)
 	}
-	if own == "" {
+	if caller.Team == "" {
 		out.PostgresTeams = slices.Collect(state.PostgresTeams())
 	}
 	return server.WriteJSON(w, meta, out)

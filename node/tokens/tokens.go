@@ -15,7 +15,6 @@ import (
 )
 
 const (
-	prefix          = "pgctl_" // lets secret scanners recognize a leaked token
 	defaultValidity = 90 * 24 * time.Hour
 	maxValidity     = 10 * 365 * 24 * time.Hour
 )
@@ -57,7 +56,7 @@ func (h handlers) create(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	text := prefix + rand.Text() + rand.Text() // at least 256 random bits
+	text := server.TokenPrefix + rand.Text() + rand.Text() // at least 256 random bits
 	hash := sha256.Sum256([]byte(text))
 	expires := time.Now().Add(validity).UTC().Truncate(time.Second)
 	token := model.Token{Caller: request.Caller, Hash: hash[:], Expires: expires}

@@ -33,6 +33,8 @@ type Config struct {
 	Key       string   // path of its private key
 	Token     string   // path of a token file; takes precedence over Cert
 	UserAgent string
+	// TokenSource, if set, supplies the token of each request in place of Token.
+	TokenSource func(context.Context) (string, error)
 	// Dial opens connections. If nil, a net.Dialer with a two-second timeout is used.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 }
@@ -43,6 +45,7 @@ type Client struct {
 	http      *http.Client
 	userAgent string
 	token     string
+	source    func(context.Context) (string, error)
 	preferred atomic.Int32 // index of the base URL that responded last
 }
 
@@ -70,7 +73,7 @@ func New(config Config) (*Client, error) {
 	if len(config.Addresses) == 0 {
 		return nil, model.Errorf(model.CodeInvalid, "no daemon address is configured").At("addresses")
 	}
-	c := &Client{userAgent: config.UserAgent}
+	c := &Client{userAgent: config.UserAgent, source: config.TokenSource}
 	for _, address := range config.Addresses {
 		base := address
 		if !strings.Contains(base, "://") {
@@ -173,6 +176,7 @@ type request struct {
 	body       []byte
 	stream     io.Reader // instead of body; never sent twice
 	idempotent bool      // safe to retry on another daemon
+	token      string    // set by do
 }
 
 func (c *Client) get(ctx context.Context, path string, query url.Values, into any) error {
@@ -203,6 +207,12 @@ func (c *Client) call(ctx context.Context, r request, into any) error {
 // do tries each address, starting with the one that responded last. A request that is not idempotent is
 // retried only if it cannot have reached a daemon.
 func (c *Client) do(ctx context.Context, r request) (*http.Response, error) {
+	if r.token = c.token; c.source != nil {
+		var err error
+		if r.token, err = c.source(ctx); err != nil {
+			return nil, err
+		}
+	}
 	first := int(c.preferred.Load())
 	var failures []error
 	for i := range c.baseURLs {
@@ -238,8 +248,8 @@ func (c *Client) send(ctx context.Context, base string, r request) (*http.Respon
 		return nil, err
 	}
 	request.Header.Set("User-Agent", c.userAgent)
-	if c.token != "" {
-		request.Header.Set("Authorization", "Bearer "+c.token)
+	if r.token != "" {
+		request.Header.Set("Authorization", "Bearer "+r.token)
 	}
 	response, err := c.http.Do(request)
 	if err != nil {

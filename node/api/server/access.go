@@ -44,7 +44,15 @@ func (s *server) authenticateToken(r *http.Request, route Route, scheme, text st
 	if err != nil {
 		return model.Caller{}, err
 	}
-	hash := sha256.Sum256([]byte(strings.TrimSpace(text)))
+	_, age := state.Index()
+	privileged := route.Role != model.Viewer || r.Method != http.MethodGet
+	confirm := age > maxTokenStateAge && privileged && !route.WithoutQuorum
+	text = strings.TrimSpace(text)
+	if s.People != nil && strings.EqualFold(scheme, "Bearer") && !strings.HasPrefix(text, TokenPrefix) &&
+		s.People.Enabled() {
+		return s.authenticatePerson(r, text, confirm)
+	}
+	hash := sha256.Sum256([]byte(text))
 	token, ok := state.TokenOf(hash[:])
 	if !ok || !strings.EqualFold(scheme, "Bearer") {
 		return model.Caller{}, model.Errorf(model.CodeUnauthorized, "unknown token").
@@ -55,8 +63,7 @@ func (s *server) authenticateToken(r *http.Request, route Route, scheme, text st
 			token.Expires.UTC().Format(time.DateTime)).
 			WithHint("get a new token from an admin and run pgctl login")
 	}
-	privileged := route.Role != model.Viewer || r.Method != http.MethodGet
-	if _, age := state.Index(); age > maxTokenStateAge && privileged && !route.WithoutQuorum {
+	if confirm {
 		if state, err = s.State.State(r.Context(), true); err != nil {
 			return model.Caller{}, err
 		}
@@ -86,7 +93,7 @@ func forbidden(format string, args ...any) error {
 
 // checkTeam returns an error if the caller is restricted to a team and desired belongs to another.
 func checkTeam(ctx context.Context, desired *model.Cluster) error {
-	if caller := CallerFrom(ctx); caller.Team != "" && desired.Team != caller.Team {
+	if caller := CallerFrom(ctx); !MayAccess(caller, desired.Team) {
 		return forbidden("permission denied: %s is restricted to the clusters of team %s, but %s has team %q",
 			caller.Name, caller.Team, desired.Name, desired.Team)
 	}
@@ -97,7 +104,7 @@ func checkTeam(ctx context.Context, desired *model.Cluster) error {
 func (s *server) visibleState(ctx context.Context, consistent bool) (State, error) {
 	state, err := s.State.State(ctx, consistent)
 	if caller := CallerFrom(ctx); err == nil && caller.Team != "" {
-		return teamState{state, caller.Team}, nil
+		return teamState{state, caller}, nil
 	}
 	return state, err
 }
@@ -105,18 +112,18 @@ func (s *server) visibleState(ctx context.Context, consistent bool) (State, erro
 // teamState hides the clusters of other teams. Hosts, settings and events without a cluster remain visible.
 type teamState struct {
 	State
-	team string
+	caller model.Caller
 }
 
 func (s teamState) Cluster(name string) (*model.Cluster, bool) {
 	c, ok := s.State.Cluster(name)
-	return c, ok && c.Team == s.team
+	return c, ok && MayAccess(s.caller, c.Team)
 }
 
 func (s teamState) Clusters() iter.Seq[*model.Cluster] {
 	return func(yield func(*model.Cluster) bool) {
 		for c := range s.State.Clusters() {
-			if c.Team == s.team && !yield(c) {
+			if MayAccess(s.caller, c.Team) && !yield(c) {
 				return
 			}
 		}

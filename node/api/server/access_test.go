@@ -33,7 +33,9 @@ func forEachRoute(f func(method, path string)) {
 	names := strings.NewReplacer("/tokens/{name}", "/tokens/old", "/hosts/{name}", "/hosts/db1",
 		"{name}", "shop", "{user}", "app", "{key}", "defaults")
 	for _, route := range allRoutes() {
-		f(route.Method, api.Prefix+names.Replace(route.Path))
+		if !route.TLSOnly { // these come before a login; see TestLoginRoutes
+			f(route.Method, api.Prefix+names.Replace(route.Path))
+		}
 	}
 }
 

@@ -1164,6 +1164,62 @@ paths:
         '413': {$ref: '#/components/responses/TooLarge'}
         '500': {$ref: '#/components/responses/Internal'}
         '503': {$ref: '#/components/responses/Unavailable'}
+  /login:
+    get:
+      operationId: getLoginMethods
+      summary: Find out whether people can log in at an identity provider
+      security: []
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/LoginMethods'}}
+  /login/device:
+    post:
+      operationId: startLogin
+      summary: Start a device login at the identity provider
+      security: []
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/DeviceLogin'}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '422': {$ref: '#/components/responses/Refused'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+  /login/token:
+    post:
+      operationId: grantToken
+      summary: Poll for the result of a device login, or renew its token
+      security: []
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: '#/components/schemas/GrantRequest'}}
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/Grant'}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '422': {$ref: '#/components/responses/Refused'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+  /login/caller:
+    get:
+      operationId: getCaller
+      summary: Get the name and rights that the credentials grant
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/Caller'}}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '429': {$ref: '#/components/responses/TooMany'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
   /version:
     get:
       operationId: getVersion
@@ -2213,6 +2269,31 @@ components:
         index: {type: integer}
         ageMs: {type: integer}
         entries: {type: array, items: {$ref: '#/components/schemas/AuditEntry'}}
+    LoginMethods:
+      type: object
+      required: [oidc]
+      properties:
+        oidc: {type: boolean}
+    DeviceLogin:
+      type: object
+      required: [url, userCode, deviceCode, intervalSeconds]
+      properties:
+        url: {type: string, description: where the person signs in}
+        userCode: {type: string}
+        deviceCode: {type: string}
+        intervalSeconds: {type: integer, description: time between polls}
+    GrantRequest:
+      type: object
+      properties:
+        deviceCode: {type: string}
+        refreshToken: {type: string}
+    Grant:
+      type: object
+      properties:
+        token: {type: string, description: absent until the person has signed in}
+        expires: {type: string, format: date-time, description: when to renew the token}
+        refreshToken: {type: string}
+        slowDown: {type: boolean, description: add 5 seconds to the interval}
     Caller:
       type: object
       required: [name, role]

@@ -13,6 +13,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/api/login"
 	"github.com/pgctl/pgctl/node/api/pgview"
 	"github.com/pgctl/pgctl/node/api/rebalance"
 	"github.com/pgctl/pgctl/node/api/server"
@@ -146,6 +147,10 @@ func TestOpenAPISchemasAreTheGoTypes(t *testing.T) {
 		api.VirtualIPPools{},
 		api.VirtualIPPoolRequest{},
 		api.AuditLog{},
+		login.LoginMethods{},
+		login.DeviceLogin{},
+		login.GrantRequest{},
+		login.Grant{},
 		api.CA{},
 		api.CAKey{},
 		api.DNS{},

@@ -13,7 +13,7 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// Options connects the API to the daemon. All fields except RateLimit, Routes and Forwarder are required.
+// Options connects the API to the daemon. All fields except RateLimit, People, Routes and Forwarder are required.
 // Methods that change the state return the index of the change.
 //
 // Do not add fields for new resources; use Routes.
@@ -27,6 +27,8 @@ type Options struct {
 	// IdentifyCertificate maps a verified client certificate to a caller, or returns false if it grants no
 	// role.
 	IdentifyCertificate func(*x509.Certificate) (model.Caller, bool)
+	// People authenticates the bearer tokens that pgctl did not issue.
+	People People
 	// Routes are the routes of feature packages.
 	Routes []Route
 	// Forwarder is set on an agent, and nil on a Raft server.

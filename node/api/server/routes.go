@@ -58,6 +58,8 @@ type Route struct {
 	// request, if only a server can answer it. Local passes on nothing; on an agent, the handler then cannot change
 	// the store.
 	OnServer, Local bool
+	// TLSOnly keeps an Anonymous route that carries secrets out of [NewPublic].
+	TLSOnly bool
 }
 
 // routes returns the built-in routes, followed by those of feature packages.

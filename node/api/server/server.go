@@ -42,7 +42,7 @@ func New(options Options) http.Handler {
 // NewPublic returns a handler of only the [Anonymous] routes, for a plain HTTP listener.
 func NewPublic(options Options) http.Handler {
 	s := newServer(options)
-	return s.newMux(slices.DeleteFunc(s.routes(), func(r Route) bool { return r.Role != Anonymous }))
+	return s.newMux(slices.DeleteFunc(s.routes(), func(r Route) bool { return r.Role != Anonymous || r.TLSOnly }))
 }
 
 // newMux registers routes, and fallbacks that report an unknown method or path in the API's error format.

@@ -41,9 +41,9 @@ func (h handlers) list(w http.ResponseWriter, r *http.Request) error {
 	updates, _ := parseUpdateServer(state.SettingValue(names.SettingUpdates))
 	out := api.DNS{Meta: meta, Zone: scheme.Zone, UpdateServer: updates.Address, Clusters: []api.DNSNames{}}
 	assigned, _ := scheme.Assign(clusters)
-	team := server.CallerFrom(r.Context()).Team
+	caller := server.CallerFrom(r.Context())
 	for _, c := range clusters {
-		if n := assigned[c.Name]; c.Deleted == nil && (team == "" || c.Team == team) {
+		if n := assigned[c.Name]; c.Deleted == nil && server.MayAccess(caller, c.Team) {
 			out.Clusters = append(out.Clusters,
 				api.DNSNames{Cluster: c.Name, Primary: n.Primary, Replica: n.Replica, Port: c.Port})
 		}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/x509"
+	"errors"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -13,6 +14,7 @@ import (
 	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/node/api/login"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/pki"
 )
@@ -28,6 +30,8 @@ type LoginOptions struct {
 	// Cert and Key are the paths of a client certificate. If both are empty, Token is called for an API token.
 	Cert, Key string
 	Token     func() (string, error)
+	// ShowDevice, if set, selects a login at the identity provider. It tells the person where to sign in.
+	ShowDevice func(login.DeviceLogin)
 }
 
 // LoginResult describes the context that Login saved.
@@ -100,6 +104,13 @@ func (o LoginOptions) saveCredentials(ctx context.Context) (Context, []api.HostD
 	}
 	added := Context{CA: o.Name + "/ca.pem"}
 	trial := client.Config{Addresses: []string{o.Address}, CA: newCA, UserAgent: o.UserAgent}
+	var grant login.Grant
+	if o.ShowDevice != nil {
+		if grant, err = deviceLogin(ctx, trial, o.ShowDevice); err != nil {
+			return Context{}, nil, err
+		}
+		o.Token = func() (string, error) { return grant.Token, nil }
+	}
 	if o.Cert != "" || o.Key != "" {
 		if added.Cert, err = filepath.Abs(o.Cert); err == nil {
 			added.Key, err = filepath.Abs(o.Key)
@@ -117,7 +128,7 @@ func (o LoginOptions) saveCredentials(ctx context.Context) (Context, []api.HostD
 		return Context{}, nil, err
 	}
 	if err = os.Rename(newCA, o.file("ca.pem")); err == nil && added.Token != "" {
-		err = os.Rename(newToken, o.file("token"))
+		err = errors.Join(os.Rename(newToken, o.file("token")), saveGrant(o.file("token"), grant))
 	}
 	return added, hosts, err
 }

@@ -1,6 +1,7 @@
 // Calls to the REST API, and the token that they carry: one that the user entered, or the key from `pgctl ui`.
 
 const TOKEN = "pgctl.token";
+const REFRESH = "pgctl.refresh";
 
 /** An error response of the API. code is that of docs/rest.md. */
 export class APIError extends Error {
@@ -17,7 +18,13 @@ export const session = {
     this.signOut();
     (remember ? localStorage : sessionStorage).setItem(TOKEN, token);
   },
+  /** Keeps the result of a login at the identity provider, for this tab. */
+  useGrant({ token, refreshToken }) {
+    this.signIn(token, false);
+    if (refreshToken) sessionStorage.setItem(REFRESH, refreshToken);
+  },
   signOut() {
+    sessionStorage.removeItem(REFRESH);
     sessionStorage.removeItem(TOKEN);
     localStorage.removeItem(TOKEN);
   },
@@ -34,13 +41,30 @@ export function queryString(values = {}) {
 /** Escapes the values in a template: path`/clusters/${name}`. */
 export const path = (parts, ...values) => String.raw(parts, ...values.map(encodeURIComponent));
 
+let renewal;
+
+/** Replaces a rejected token and reports whether there is a new one. A refresh token must be used only once. */
+async function renew(rejected) {
+  const refreshToken = sessionStorage.getItem(REFRESH);
+  if (!refreshToken) return false;
+  if (session.token() !== rejected) return true;
+  renewal ??= request("POST", "/login/token", { body: { refreshToken }, token: "none" })
+    .then((grant) => sessionStorage.getItem(REFRESH) === refreshToken && session.useGrant(grant))
+    .catch((error) => error.code === "unavailable" && Promise.reject(error))
+    .finally(() => (renewal = undefined));
+  await renewal;
+  return session.token() !== rejected;
+}
+
 /** Sends a request to a path below /v1 and returns the decoded response. It throws an APIError. */
-export async function request(method, path, { query, body, signal, token, timeoutMs = 30_000 } = {}) {
+export async function request(method, path, options = {}) {
+  const { query, body, signal, token, renewed, timeoutMs = 30_000 } = options;
+  const bearer = token ?? session.token();
   let response, result;
   try {
     response = await fetch("../v1" + path + queryString(query), {
       method,
-      headers: { Authorization: `Bearer ${token ?? session.token()}` },
+      headers: { Authorization: `Bearer ${bearer}` },
       body: typeof body === "object" ? JSON.stringify(body) : body,
       cache: "no-store",
       signal: AbortSignal.any([AbortSignal.timeout(timeoutMs), signal].filter(Boolean)),
@@ -55,6 +79,9 @@ export async function request(method, path, { query, body, signal, token, timeou
   }
   if (response.ok) return result;
   const error = new APIError(result);
-  if (response.status === 401 && !token) session.onRejected(error);
+  if (response.status === 401 && !token) {
+    if (!renewed && (await renew(bearer))) return request(method, path, { ...options, renewed: true });
+    session.onRejected(error);
+  }
   throw error;
 }

@@ -3,8 +3,41 @@ import { errorNotice } from "../components/widgets.js";
 import { request, session } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 
-/** Asks for a token. error is why the previous one was rejected, if it was. */
+/** Asks for a token, or offers the identity provider. error is why the previous one was rejected, if it was. */
 export function loginPage(page, error, onSignedIn) {
+  let oidc = false, device;
+  request("GET", "/login", { token: "none" }).then((methods) => {
+    oidc = methods.oidc;
+    page.update();
+  }, () => {}); // signing in with a token reports the same problem
+
+  async function signInAtProvider() {
+    try {
+      error = undefined;
+      device = await request("POST", "/login/device", { token: "none" });
+      page.update();
+      const body = { deviceCode: device.deviceCode };
+      let grant = {}, seconds = device.intervalSeconds;
+      while (!grant.token) {
+        await new Promise((resolve) => setTimeout(resolve, seconds * 1000));
+        if (session.token()) return; // signed in with a token meanwhile
+        grant = await request("POST", "/login/token", { body, token: "none" });
+        if (grant.slowDown) seconds += 5;
+      }
+      await request("GET", "/login/caller", { token: grant.token });
+      session.useGrant(grant);
+      onSignedIn();
+    } catch (rejection) {
+      [error, device] = [rejection, undefined];
+      page.update();
+    }
+  }
+  const provider = () =>
+    device
+      ? h("p.device", h("a", { href: device.url, target: "_blank", rel: "noreferrer" }, "Open the identity provider"),
+        " and enter or confirm the code ", h("code", device.userCode), ". This page then continues.")
+      : h("button", { type: "button", onclick: signInAtProvider }, "Use single sign-on");
+
   async function submit(event) {
     event.preventDefault();
     const { token: { value }, remember } = event.target.elements;
@@ -31,6 +64,7 @@ export function loginPage(page, error, onSignedIn) {
           })),
         h("label.toggle", h("input", { name: "remember", type: "checkbox" }), "Stay signed in on this browser"),
         h("button.primary", "Sign in"),
+        oidc && provider(),
         h("p.muted", "An admin creates tokens with ", h("code", "pgctl token create"), ". If the command line is set ",
           "up on this machine, ", h("code", "pgctl ui"), " signs you in without one.")));
   return { title: "Sign in", standalone: true, view };

@@ -1,0 +1,199 @@
+package e2e
+
+import (
+	"bufio"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/pgctl/pgctl/lab/browser"
+	"github.com/pgctl/pgctl/lab/issuer"
+	"github.com/pgctl/pgctl/node/api/login"
+	"github.com/pgctl/pgctl/pamoauth/module"
+)
+
+// pamEnv is set in a test process whose /etc/pam.d has pgctl's service.
+const pamEnv = "PGCTL_E2E_PAM"
+
+// rerunWithPAM runs the calling test in namespaces, and a playground, of its own.
+func rerunWithPAM(t *testing.T) {
+	if !netnsAvailable() {
+		t.Skip("namespaces are not available")
+	}
+	dir := filepath.Join(filepath.Dir(testbed.dir), "pam.d") // the user postgres can read this
+	service := strings.ReplaceAll(module.Service, module.LibraryPath, dir+"/pam.so")
+	if err := errors.Join(os.Mkdir(dir, 0o755), os.WriteFile(dir+"/pgctl", []byte(service), 0o644),
+		os.WriteFile(dir+"/pam.so", module.Library(runtime.GOARCH), 0o644)); err != nil {
+		t.Fatal(err)
+	}
+	c := netnsCommand("unshare", "--mount", "sh", "-c", `mount --bind "$0" /etc/pam.d && exec "$@"`, dir,
+		os.Args[0], "-test.v", "-test.run", "^"+t.Name()+"$")
+	c.Env = append(os.Environ(), pamEnv+"=1", binaryEnv+"="+testbed.binary, claimsEnv+"=")
+	if out, err := c.CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	} else if strings.Contains(string(out), "--- SKIP") {
+		t.Skipf("%s", out)
+	}
+}
+
+// person is someone with a client configuration of their own.
+type person struct{ name, config string }
+
+func (p person) command(args ...string) *exec.Cmd {
+	c := testbed.command(args...)
+	c.Env = slices.Concat(c.Env, []string{"PGCTL_CONFIG=" + p.config})
+	return c
+}
+
+func (p person) run(args ...string) (string, error) {
+	out, err := p.command(args...).CombinedOutput()
+	return string(out), err
+}
+
+// await waits until a command's output contains want.
+func (p person) await(t *testing.T, want string, args ...string) {
+	t.Helper()
+	eventually(t, fmt.Sprintf("%s sees %q", p.name, want), func() (bool, string) {
+		out, _ := p.run(args...)
+		return strings.Contains(out, want), out
+	})
+}
+
+func (p person) grantFile() string { return filepath.Join(filepath.Dir(p.config), "work/token.oidc") }
+
+func (p person) grant(t *testing.T) (grant login.Grant) {
+	t.Helper()
+	if text, err := os.ReadFile(p.grantFile()); err != nil || json.Unmarshal(text, &grant) != nil {
+		t.Fatalf("cannot read %s: %v", p.grantFile(), err)
+	}
+	return grant
+}
+
+func logIn(t *testing.T, name string) person {
+	p, ca := person{name, filepath.Join(t.TempDir(), "config.toml")}, filepath.Join(t.TempDir(), "ca.pem")
+	if err := os.WriteFile(ca, []byte(mustRun(t, "ca")), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	c := p.command("login", "127.0.0.2", "--oidc", "--context", "work", "--ca", ca)
+	stderr, _ := c.StderrPipe()
+	startCommand(t, c)
+	var output []string
+	for lines := bufio.NewScanner(stderr); lines.Scan(); output = append(output, lines.Text()) {
+		if link, ok := strings.CutPrefix(lines.Text(), "To sign in, open "); ok {
+			issuer.Approve(t, link, name)
+		}
+	}
+	if err := c.Wait(); err != nil {
+		t.Fatalf("pgctl login: %v\n%s", err, strings.Join(output, "\n"))
+	}
+	return p
+}
+
+// A team member logs in once, and uses the API and psql before and after a failover, until leaving the team.
+func TestLoginAtIdentityProvider(t *testing.T) {
+	if os.Getenv(pamEnv) == "" {
+		rerunWithPAM(t)
+		return
+	}
+	var members atomic.Value
+	members.Store(`{"member": ["ann", "bob"]}`)
+	teamsAPI := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprint(w, members.Load())
+	}))
+	defer teamsAPI.Close()
+	const audience = "urn:example:postgres"
+	for _, setting := range [][2]string{
+		{"teams_api_url", teamsAPI.URL},
+		{"teams.interval", "1s"},
+		{"enable_teams_api", "true"},
+		{"oidc.issuer", issuer.Start(t)},
+		{"oidc.client_id", issuer.ClientID},
+		{"oidc.audience", audience},
+		{"oidc.resource", audience},
+	} {
+		mustRun(t, "settings", "set", setting[0], setting[1])
+	}
+	apply(t, manifest("club", 3))
+	waitHealthy(t, "club", 2)
+	waitForResult(t, dsn(t, "club"), "SELECT count(*)::text FROM pg_roles WHERE rolname IN ('ann', 'bob')", "2")
+
+	ann := logIn(t, "ann")
+	whoAmI := []string{"psql", "club", "--", "-Atc", "SELECT 'I am ' || current_user"}
+	ann.await(t, "I am ann", whoAmI...)
+	ann.await(t, "oidc:ann has role viewer", "switchover", "club")
+	ann.await(t, "role admin is required", "psql", "club", "-U", "app")
+	mustRun(t, "settings", "set", "oidc.member_role", "operator")
+	ann.await(t, "restricted to the clusters of team acme", "apply", "--yes", "-f", otherTeamsManifest(t))
+	if out := mustRun(t, "events", "--audit"); !strings.Contains(out, "oidc:ann") {
+		t.Errorf("the audit log does not name the person:\n%s", out)
+	}
+	first := checkRenewal(t, ann)
+	t.Run("console", checkConsoleLogin)
+
+	old, host := primaryOf(t, "club")
+	killHost(t, host)
+	eventually(t, "failover", func() (bool, string) {
+		primary, _ := primaryOf(t, "club")
+		return primary != "" && primary != old, primary
+	})
+	ann.await(t, "I am ann", whoAmI...)
+
+	token := ann.grant(t).Token
+	direct := parseURL(t, dsn(t, "club"))
+	direct.User = url.UserPassword("ann", token)
+	waitForResult(t, direct.String(), "SELECT current_user::text", "ann")
+	members.Store(`{"member": ["bob"]}`)
+	ann.await(t, "oidc:ann is not a member of any team", "list")
+	eventually(t, "PostgreSQL refuses the token", func() (bool, string) {
+		_, err := queryText(t, direct.String(), "SELECT 'in'")
+		return err != nil && strings.Contains(err.Error(), "SQLSTATE 28"), fmt.Sprint(err)
+	})
+	logs := mustRun(t, "dev", "logs") + mustRun(t, "events") + mustRun(t, "events", "--audit")
+	if strings.Contains(logs, token) || strings.Contains(logs, first.Token) || strings.Contains(logs, first.RefreshToken) {
+		t.Error("a token was logged")
+	}
+}
+
+func otherTeamsManifest(t *testing.T) string {
+	path := filepath.Join(t.TempDir(), "other.yaml")
+	if err := os.WriteFile(path, []byte(strings.Replace(manifest("other", 1), "acme", "ecom", 1)), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+// checkRenewal lets the saved token expire, and returns the grant that was replaced.
+func checkRenewal(t *testing.T, p person) login.Grant {
+	old := p.grant(t)
+	text, _ := json.Marshal(login.Grant{Token: "expired", Expires: time.Now(), RefreshToken: old.RefreshToken})
+	if err := os.WriteFile(p.grantFile(), text, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if out, err := p.run("list"); err != nil || p.grant(t).RefreshToken == old.RefreshToken {
+		t.Fatalf("the token was not renewed: %v\n%s", err, out)
+	}
+	return old
+}
+
+func checkConsoleLogin(t *testing.T) {
+	b := browser.Start(t)
+	b.Open("https://127.0.0.2:7432/")
+	b.Click(`find("button", "single sign-on")`)
+	b.Await(`$(".device a")`)
+	issuer.Approve(t, strings.Trim(b.Eval(`$(".device a").href`), `"`), "bob")
+	b.Await(`find("td", "club")`)
+	b.Eval(`sessionStorage.setItem("pgctl.token", "expired")`)
+	b.Await(`sessionStorage.getItem("pgctl.token")?.length > 100 && find("td", "club")`)
+}
