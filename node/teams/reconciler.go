@@ -20,6 +20,9 @@ import (
 const (
 	// checkInterval is the time between looks for changes made with SQL, and between retries.
 	checkInterval = 5 * time.Second
+	// idleInterval replaces it while there is nothing to maintain. A restored dump can still bring in another team's
+	// members, who must be locked.
+	idleInterval = time.Minute
 	// maxListed limits the changes or problems in one event.
 	maxListed = 20
 )
@@ -85,11 +88,10 @@ type reconciler struct {
 	self     model.Instance
 	pg       *control.Instance
 
-	inputs    inputs // of the last run
-	checkedAt time.Time
-	idle      bool          // the last plan was empty
-	matched   roles.Version // of the catalogs when they last matched the plan
-	problem   string        // as last reported
+	inputs  inputs        // of the last run
+	due     time.Time     // of the next run with the same inputs
+	matched roles.Version // of the catalogs when they last matched the plan
+	problem string        // as last reported
 }
 
 // Reconcile reports problems as events and returns nil. An error would slow it down, and one member with an unusable
@@ -106,7 +108,7 @@ func (r *reconciler) Reconcile(ctx context.Context, task node.Task) error {
 	}
 	if current != r.inputs {
 		r.matched = roles.Version{}
-	} else if r.idle || time.Since(r.checkedAt) < checkInterval {
+	} else if time.Now().Before(r.due) {
 		return nil
 	}
 	p := r.makePlan(ctx, state, &cluster)
@@ -122,7 +124,10 @@ func (r *reconciler) Reconcile(ctx context.Context, task node.Task) error {
 		return changes, err
 	})
 	err = errors.Join(p.skipped, err)
-	r.inputs, r.checkedAt, r.idle = current, time.Now(), p.empty && err == nil
+	r.inputs, r.due = current, time.Now().Add(checkInterval)
+	if p.empty && err == nil {
+		r.due = time.Now().Add(idleInterval)
+	}
 	if len(changes) > 0 {
 		r.event(model.SeverityInfo, "roles.changed", changes)
 	}
