@@ -146,7 +146,8 @@ func testPeople(t *testing.T, n *node) {
 	if err == nil || !strings.Contains(err.Error(), "member robot: ") || !strings.Contains(err.Error(), "member trap: ") {
 		t.Errorf("members named like other roles: %v", err)
 	}
-	check("ann login admin+people, bob login super people, cat login admin+people, robot login password, trap login people")
+	check("ann login admin+people, bob login super people, cat login admin+people, " +
+		"robot login password, trap login people")
 
 	n.must(n.sql(n.c.ctx, "alter role bob password 'x'; alter role cat password 'x'"))
 	session, err := n.connect("bob", "x")
