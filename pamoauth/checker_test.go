@@ -208,14 +208,16 @@ func TestTLS(t *testing.T) {
 	expect(t, c, "bob", someToken, pass)
 	expect(t, at(url, ""), "bob", someToken, fail)
 	expect(t, at(strings.Replace(url, "127.0.0.1", "localhost", 1), ca), "bob", someToken, fail)
-	expect(t, at(start(&tls.Config{MinVersion: tls.VersionTLS10, MaxVersion: tls.VersionTLS11})), "bob", someToken, fail)
+	obsolete := &tls.Config{MinVersion: tls.VersionTLS10, MaxVersion: tls.VersionTLS11}
+	expect(t, at(start(obsolete)), "bob", someToken, fail)
 
 	late := newHTTPClient(ca)
 	late.Transport.(guardedTransport).TLSClientConfig.Time = func() time.Time { return time.Now().AddDate(200, 0, 0) }
 	c.provider.http = late
 	expect(t, c, "bob", "another"+someToken, fail)
 
-	if _, err := newHTTPClient("").Get("http://192.0.2.1/keys"); err == nil || !strings.Contains(err.Error(), "use https") {
+	_, err := newHTTPClient("").Get("http://192.0.2.1/keys")
+	if err == nil || !strings.Contains(err.Error(), "use https") {
 		t.Errorf("plain HTTP: %v", err)
 	}
 }

@@ -78,6 +78,20 @@ func inNamespace[T any](namespace string, open func() (T, error)) (socket T, err
 	return socket, err
 }
 
+// Listen opens a TCP port of the calling process in the network of a running host.
+func (h Host) Listen(address string) (listener net.Listener, err error) {
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		runtime.LockOSThread() // never unlocked, as in Dial
+		if err = enterNet(h.namespace); err == nil {
+			listener, err = net.Listen("tcp", address)
+		}
+	}()
+	<-done
+	return listener, err
+}
+
 // enterNet moves the calling thread, which must be locked, into a network namespace.
 func enterNet(namespace string) error {
 	fd, err := unix.Open(netnsDir+namespace, unix.O_RDONLY|unix.O_CLOEXEC, 0)

@@ -54,7 +54,7 @@ func TestLoginRoutes(t *testing.T) {
 	expect("", "POST /login/device", "", 422, "invalid_client")
 	set("oidc.client_id", issuer.ClientID)
 	expect("", "GET /login", "", 200, `"oidc":true`)
-	if w := apitest.DoWithAuth(server.NewPublic(options), "", "POST", "/v1/login/device", ""); w.Code != http.StatusNotFound {
+	if w := apitest.Do(server.NewPublic(options), "POST", "/v1/login/device", ""); w.Code != http.StatusNotFound {
 		t.Errorf("a login without TLS: %d", w.Code)
 	}
 
