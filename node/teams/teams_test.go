@@ -251,10 +251,15 @@ func TestInfrastructureRoles(t *testing.T) {
 
 func TestBadSettings(t *testing.T) {
 	for _, pair := range [][2]string{
-		{"teams_api_url", `"https://user:hush@example.com"`}, {"pam_role_name", `"pgctl"`},
-		{"team_admin_role", `"postgres"`}, {"teams.interval", `"1ms"`}, {"postgres_superuser_teams", `"../x"`},
-		{"infrastructure_roles_secrets", `"secretname:a,userkey:b"`}, {"infrastructure_roles_secrets", `"name:a"`},
-		{"infrastructure_roles", `{"a": {"user_flags": ["root"]}}`}, {"infrastructure_roles", `{"a": "in_role: []"}`},
+		{"teams_api_url", `"https://user:hush@example.com"`},
+		{"pam_role_name", `"pgctl"`},
+		{"team_admin_role", `"postgres"`},
+		{"teams.interval", `"1ms"`},
+		{"postgres_superuser_teams", `"../x"`},
+		{"infrastructure_roles_secrets", `"secretname:a,userkey:b"`},
+		{"infrastructure_roles_secrets", `"name:a"`},
+		{"infrastructure_roles", `{"a": {"user_flags": ["root"]}}`},
+		{"infrastructure_roles", `{"a": "in_role: []"}`},
 	} {
 		_, err := settings.NewRegistry(Settings()...).Normalize(pair[0], []byte(pair[1]))
 		if model.CodeOf(err) != model.CodeInvalid || strings.Contains(err.Error(), "hush") {
