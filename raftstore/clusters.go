@@ -45,6 +45,9 @@ func (c PutCluster) minLevel() int {
 	if spec.Pooler.Enabled() || len(spec.VirtualIPs) > 0 || len(spec.PreparedDatabases)+len(spec.Slots) > 0 {
 		return 3
 	}
+	if spec.TLS.SecretName != "" || !spec.Rotation.IsZero() {
+		return 3
+	}
 	return min(len(spec.Pool), 1)
 }
 

@@ -15,7 +15,8 @@ import (
 //	1  storage pools; a host starts to report its pools once all hosts support them
 //	2  elapsed retention time of deleted clusters, and changing the retention period
 //	3  the hosts' inventories of locales, libraries and extensions; poolers and virtual IPs; rollback of parameters;
-//	   reserved timelines; prepared databases, permanent slots and teams
+//	   reserved timelines; prepared databases, permanent slots and teams;
+//	   named secrets, spec.tls and password rotation
 const Level = 3
 
 // leveled is implemented by commands that may require a feature level.

@@ -2,6 +2,7 @@ package raftstore
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -24,9 +25,18 @@ func secretKey(cluster, user string) string { return cluster + "\x00" + user }
 type PutSecrets struct {
 	Secrets []model.Secret `json:"secrets"`
 	Replace bool           `json:"replace,omitempty"` // overwrite existing secrets
+	// IfUnchanged also overwrites, but fails with CodeConflict unless each secret is still at its Revision.
+	IfUnchanged bool `json:"ifUnchanged,omitempty"`
 }
 
 func (PutSecrets) kind() string { return "secrets.put" }
+
+func (c PutSecrets) minLevel() int {
+	if c.IfUnchanged {
+		return 3
+	}
+	return 0
+}
 
 func (c PutSecrets) check() error {
 	for _, s := range c.Secrets {
@@ -52,7 +62,12 @@ func (c PutSecrets) apply(t *tx) error {
 		if _, err := findCluster(t, s.Cluster); err != nil {
 			return err
 		}
-		if !c.Replace && find[model.Secret](t, secretsTable, secretKey(s.Cluster, s.User)) != nil {
+		old := cmp.Or(find[model.Secret](t, secretsTable, secretKey(s.Cluster, s.User)), &model.Secret{})
+		if c.IfUnchanged {
+			if err := expectRevision("the password of role "+s.User, &s.Revision, old.Revision); err != nil {
+				return err
+			}
+		} else if !c.Replace && old.Ciphertext != nil {
 			continue
 		}
 		s.Revision = t.index

@@ -55,14 +55,14 @@ func diffCommand() *cli.Command {
 			if err != nil {
 				return err
 			}
-			plans, err := s.plan(ctx, manifests)
+			plans, secrets, err := s.plan(ctx, manifests)
 			if err != nil {
 				return err
 			}
 			if err := s.print(plans, func(w io.Writer) { printPlans(w, plans) }); err != nil {
 				return err
 			}
-			if hasChanges(plans) {
+			if hasChanges(plans) || secrets.hasChanges() {
 				return exitError(exitDifferent)
 			}
 			return nil
@@ -129,12 +129,26 @@ func readManifest(path string, stdin io.Reader) ([]byte, error) {
 
 // plan returns the changes that the manifests would make. Each cluster may appear in only one manifest. Files
 // without a cluster are skipped, unless all are.
-func (s *session) plan(ctx context.Context, manifests []manifest) ([]api.ClusterPlan, error) {
+func (s *session) plan(ctx context.Context, manifests []manifest) ([]api.ClusterPlan, manifestSecrets, error) {
+	secrets, err := s.planSecrets(ctx, manifests)
+	if err != nil {
+		return nil, secrets, err
+	}
+	plans, err := s.planClusters(ctx, manifests, secrets)
+	return plans, secrets, err
+}
+
+func (s *session) planClusters(
+	ctx context.Context, manifests []manifest, secrets manifestSecrets,
+) ([]api.ClusterPlan, error) {
 	plans := []api.ClusterPlan{}
 	from := map[string]string{}
 	for i, m := range manifests {
+		if m.skipped {
+			continue
+		}
 		result, err := s.api.Apply(ctx, m.name, m.text, true)
-		if model.CodeOf(err) == model.CodeNotFound && (len(plans) > 0 || i < len(manifests)-1) {
+		if model.CodeOf(err) == model.CodeNotFound && (len(plans)+len(secrets.plans) > 0 || i < len(manifests)-1) {
 			s.progressf("warning: %s; skipping it", model.Message(err))
 			manifests[i].skipped = true
 			continue
@@ -145,6 +159,9 @@ func (s *session) plan(ctx context.Context, manifests []manifest) ([]api.Cluster
 		for _, p := range result.Clusters {
 			if other, ok := from[p.Name]; ok {
 				return nil, usageError("cluster %s is defined in both %s and %s", p.Name, other, m.name)
+			}
+			if err := secrets.cover(p); err != nil {
+				return nil, withFileName(m.name, err)
 			}
 			from[p.Name] = m.name
 		}
@@ -173,7 +190,7 @@ func apply(ctx context.Context, s *session, _ []string) error {
 	if err != nil {
 		return err
 	}
-	plans, err := s.plan(ctx, manifests)
+	plans, secrets, err := s.plan(ctx, manifests)
 	if err != nil {
 		return err
 	}
@@ -185,6 +202,11 @@ func apply(ctx context.Context, s *session, _ []string) error {
 	}
 	if err := s.confirmDisruption(plans); err != nil {
 		return err
+	}
+	if secrets.hasChanges() {
+		if _, err := s.api.PutSecrets(ctx, secrets.secrets, false); err != nil {
+			return err
+		}
 	}
 	done, index := []api.ClusterPlan{}, uint64(0)
 	for _, m := range manifests {
@@ -212,7 +234,7 @@ func apply(ctx context.Context, s *session, _ []string) error {
 			s.progressf("%s: applied; check progress with pgctl status %s", p.Name, p.Name)
 		}
 	}
-	if !s.Bool("wait") {
+	if !s.Bool("wait") || len(after) == 0 {
 		return nil
 	}
 	return s.waiter().AllHealthy(ctx, after)

@@ -26,7 +26,7 @@ func commands() []*cli.Command {
 		category("Manage the Raft store",
 			serversCommand(), settingsCommand(), snapshotCommand(), raftCommand()),
 		category("Control access",
-			loginCommand(), tokenCommand(), teamCommand(), revokeCommand()),
+			loginCommand(), tokenCommand(), teamCommand(), secretCommand(), revokeCommand()),
 		category("Run by systemd or PostgreSQL",
 			daemonCommand(), guardCommand(), walCommand()),
 		category("Other",

@@ -45,8 +45,60 @@ func settingsCommand() *cli.Command {
 				}, clientFlags()),
 				Action: clientAction("KEY VALUE", setSetting),
 			},
+			{
+				Name: "apply", ArgsUsage: "-f FILE|-", Usage: "store the settings in a file, and print the changes",
+				Description: withExamples(
+					"The file is an OperatorConfiguration, the operator's ConfigMap, or a map of keys to values.\n"+
+						"Settings that it does not mention are left alone. If any is invalid, none is changed.",
+					"pgctl settings apply -f operator.yaml"),
+				Flags: settingsFileFlags(), Action: clientAction("", applySettings),
+			},
+			{
+				Name: "diff", ArgsUsage: "-f FILE|-", Usage: "show what settings apply would change; exit status 10 if any",
+				Flags: settingsFileFlags(), Action: clientAction("", applySettings),
+			},
 		},
 	}
+}
+
+func settingsFileFlags() []cli.Flag {
+	file := &cli.StringFlag{Name: "file", Aliases: []string{"f"}, Usage: "YAML or JSON `FILE`, or - for standard input"}
+	return append([]cli.Flag{file}, clientFlags()...)
+}
+
+// applySettings runs settings apply and settings diff.
+func applySettings(ctx context.Context, s *session, _ []string) error {
+	path, isDiff := s.String("file"), s.Command.Name == "diff"
+	if path == "" {
+		return usageError("no file specified").WithHint("use -f FILE, or -f - for standard input")
+	}
+	text, err := readManifest(path, s.App.Reader)
+	if err != nil {
+		return err
+	}
+	out, err := s.api.ApplySettings(ctx, text, isDiff)
+	if err != nil {
+		return withFileName(path, err)
+	}
+	err = s.print(out, func(w io.Writer) {
+		if len(out.Changes) == 0 {
+			fmt.Fprintln(w, "the settings are up to date")
+		}
+		for _, c := range out.Changes {
+			if c.From == "" {
+				fmt.Fprintf(w, "+ %s: %s\n", c.Path, c.To)
+			} else {
+				fmt.Fprintf(w, "~ %s: %s -> %s\n", c.Path, c.From, c.To)
+			}
+		}
+		for _, text := range out.Warnings {
+			fmt.Fprintf(w, "warning: %s\n", text)
+		}
+	})
+	if err == nil && isDiff && len(out.Changes) > 0 {
+		return exitError(exitDifferent)
+	}
+	return err
 }
 
 func setSetting(ctx context.Context, s *session, args []string) error {

@@ -65,6 +65,8 @@ type ClusterPlan struct {
 	Revision uint64   `json:"revision,omitempty"` // new revision; the current one in a dry run
 	// Drift lists where the instances differ from the stored spec, which Changes are relative to.
 	Drift []string `json:"drift,omitempty"`
+	// MissingSecrets must be created before the manifest can be applied. Only a dry run lists them instead of failing.
+	MissingSecrets []MissingSecret `json:"missingSecrets,omitempty"`
 }
 
 // Action tells whether applying a manifest creates or changes a cluster.

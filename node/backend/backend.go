@@ -17,6 +17,7 @@ import (
 	"github.com/pgctl/pgctl/node/membership"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/node/peer"
+	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/node/settings"
 	"github.com/pgctl/pgctl/provision/pki"
 	"github.com/pgctl/pgctl/raftstore"
@@ -40,6 +41,7 @@ type Deps struct {
 	Verifier   *identity.Verifier
 	Secrets    *identity.Secrets
 	Settings   settings.Registry
+	SecretUses secrets.Uses
 	Live       *Live
 	Parameters *ParameterValidator
 }
@@ -64,7 +66,7 @@ func Options(d Deps) server.Options {
 		Clusters:  &clusters{store: d.Store, secrets: d.Secrets},
 		Settings:  &settingWriter{store: d.Store, declared: d.Settings},
 		Audit:     &auditLog{store: d.Store},
-		Manifests: &manifests{store: d.Store, parameters: d.Parameters},
+		Manifests: &manifests{store: d.Store, parameters: d.Parameters, passwords: d.Secrets, secretUses: d.SecretUses},
 		Operator:  &operator{store: d.Store, node: d.Node, servers: d.Servers},
 		Passwords: &passwords{store: d.Store, secrets: d.Secrets},
 		CA:        &certificates{store: d.Store, identity: d.Identity, secrets: d.Secrets},

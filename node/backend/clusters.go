@@ -7,6 +7,7 @@ import (
 	"github.com/pgctl/pgctl/node/api/server"
 	"github.com/pgctl/pgctl/node/identity"
 	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
@@ -16,18 +17,23 @@ type clusters struct {
 	secrets *identity.Secrets
 }
 
-// PutCluster stores a cluster together with generated passwords for its new roles.
+// PutCluster stores a cluster together with the passwords of its new roles, which are generated unless a secret
+// provides them.
 func (c *clusters) PutCluster(ctx context.Context, cluster model.Cluster) (uint64, error) {
 	// The plan did not see the clusters that precede this one in the same manifest.
 	if err := checkDNSNames(c.store.State(), &cluster); err != nil {
 		return 0, err
 	}
-	secrets, err := c.secrets.GenerateMissing(ctx, cluster)
+	generated, err := c.secrets.GenerateMissing(ctx, cluster)
 	if err != nil {
 		return 0, err
 	}
-	put := raftstore.PutCluster{Cluster: cluster, Expect: &cluster.Revision, Secrets: secrets}
-	return server.Commit(ctx, c.store, put)
+	passwords, adopted, err := secrets.Adopt(c.store, c.store.State(), &cluster, generated)
+	if err != nil {
+		return 0, err
+	}
+	put := raftstore.PutCluster{Cluster: cluster, Expect: &cluster.Revision, Secrets: passwords}
+	return server.Commit(ctx, c.store, append(adopted, put)...)
 }
 
 // DeleteCluster marks a cluster as deleted. Deleting it again restarts the retention period.

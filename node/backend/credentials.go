@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/pgctl/pgctl/node/api/server"
 	"github.com/pgctl/pgctl/node/identity"
@@ -36,11 +37,11 @@ func (p *passwords) Password(ctx context.Context, cluster, user string) (string,
 }
 
 func (p *passwords) Rotate(ctx context.Context, cluster, user string) (string, uint64, error) {
-	// Standbys could not connect until every instance had the new password, and pg_hba.conf admits this role only
-	// from the cluster's own hosts.
 	if user == pgconfig.ReplicationRole {
-		return "", 0, model.Errorf(model.CodeRefused,
-			"the replication password of cluster %s is used internally and cannot be rotated", cluster).At("user")
+		return p.rotateReplication(ctx, cluster)
+	}
+	if strings.Contains(user, "/") {
+		return "", 0, model.Invalid("user", "%.80q is not the name of a role", user)
 	}
 	if _, err := p.Password(ctx, cluster, user); err != nil {
 		return "", 0, err
@@ -50,6 +51,27 @@ func (p *passwords) Rotate(ctx context.Context, cluster, user string) (string, u
 		return "", 0, err
 	}
 	index, err := server.Commit(ctx, p.store, raftstore.PutSecrets{Secrets: []model.Secret{secret}, Replace: true})
+	return password, index, err
+}
+
+// rotateReplication keeps the previous password, which members use for those that have not replayed the change.
+func (p *passwords) rotateReplication(ctx context.Context, cluster string) (string, uint64, error) {
+	state := p.store.State()
+	current, ok := state.Secret(cluster, pgconfig.ReplicationRole)
+	if !ok {
+		return "", 0, model.Errorf(model.CodeNotFound, "cluster %s has no replication password yet", cluster)
+	}
+	password, next, err := p.secrets.NewPassword(ctx, cluster, pgconfig.ReplicationRole)
+	if err != nil {
+		return "", 0, err
+	}
+	older, _ := state.Secret(cluster, pgconfig.PreviousPassword)
+	previous := model.Secret{
+		Cluster: cluster, User: pgconfig.PreviousPassword, Ciphertext: current.Ciphertext, Revision: older.Revision,
+	}
+	next.Revision = current.Revision
+	put := raftstore.PutSecrets{Secrets: []model.Secret{next, previous}, IfUnchanged: true}
+	index, err := server.Commit(ctx, p.store, put)
 	return password, index, err
 }
 

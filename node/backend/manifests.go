@@ -10,8 +10,10 @@ import (
 
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/node/identity"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/node/placement"
+	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/provision/manifest"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -23,6 +25,8 @@ const parseTimeout = 10 * time.Second
 type manifests struct {
 	parameters *ParameterValidator
 	store      *raftstore.Store
+	passwords  *identity.Secrets
+	secretUses secrets.Uses
 }
 
 func (m *manifests) Encode(cluster *model.Cluster) ([]byte, error) { return manifest.Encode(cluster) }
@@ -107,7 +111,23 @@ func (m *manifests) Plan(ctx context.Context, state server.State, current, wante
 		plan.Warnings = append(plan.Warnings,
 			"the cluster gets no virtual IP until there is a pool; see pgctl vip pool add")
 	}
-	return plan, nil
+	err := m.planSecrets(ctx, current, wanted, &plan)
+	return plan, err
+}
+
+// planSecrets checks the secrets that a manifest refers to, and those that hold the passwords of its new roles.
+func (m *manifests) planSecrets(ctx context.Context, current, wanted *model.Cluster, plan *server.Plan) error {
+	state := m.store.State()
+	generated, err := m.passwords.GenerateMissing(ctx, *wanted)
+	if err != nil {
+		return err
+	}
+	if _, _, err := secrets.Adopt(m.store, state, wanted, generated); err != nil {
+		return err
+	}
+	plan.Warnings = append(plan.Warnings, secrets.Misplaced(state, wanted, generated)...)
+	plan.MissingSecrets, err = m.secretUses.CheckCluster(m.store, state, current, wanted)
+	return err
 }
 
 // needsVirtualIPPool reports whether a service asks for a virtual IP and has no fixed address.

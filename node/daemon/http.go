@@ -38,7 +38,8 @@ func (d *daemon) httpServers() []*http.Server {
 		Config: d.config, Version: d.version, Log: d.log,
 		Store: d.store, Started: d.started, CaughtUp: d.catchUp.isDone,
 		Node: d.node, Peers: d.peers, Servers: d.servers, Group: d.group, Live: d.live,
-		Identity: d.identity, Verifier: d.verifier, Secrets: d.secrets, Settings: features.Settings(),
+		Identity: d.identity, Verifier: d.verifier, Secrets: d.secrets,
+		Settings: features.Settings(), SecretUses: features.SecretUses,
 		Parameters: &backend.ParameterValidator{
 			Config: d.config, Store: d.store, Peers: d.peers, Versions: d.versions.list, Log: d.log,
 			Preview: instances.Preview,

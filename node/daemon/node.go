@@ -56,7 +56,9 @@ func (d *daemon) newNode(deps instance.Deps) *node.Node {
 func (d *daemon) instanceDeps() instance.Deps {
 	store := nodeStore{d.store, d.config.Name}
 	postgresTLS := &identity.PostgresTLS{Config: d.config, Identity: d.identity, Servers: d.servers, Log: d.log}
-	d.instanceTLS = &identity.InstanceTLS{Host: postgresTLS, Store: d.store}
+	d.instanceTLS = &identity.InstanceTLS{
+		Host: postgresTLS, Store: d.store, Secrets: d.namedSecrets, RecordEvent: d.events.record,
+	}
 	return instance.Deps{
 		Host:         d.config.Name,
 		Address:      d.config.Address,
@@ -68,6 +70,7 @@ func (d *daemon) instanceDeps() instance.Deps {
 		Clock:        clock.SinceBoot,
 		Passwords:    d.secrets.Passwords,
 		TLS:          d.instanceTLS.Credentials,
+		ClientCA:     d.instanceTLS.ClientCA,
 		Versions:     d.versions.list,
 		TokenRole:    d.tokenRole,
 		Guard:        d.guard,

@@ -13,6 +13,7 @@ import (
 	"github.com/pgctl/pgctl/node/logs"
 	"github.com/pgctl/pgctl/node/membership"
 	"github.com/pgctl/pgctl/node/peer"
+	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/node/service"
 )
 
@@ -54,6 +55,7 @@ func (d *daemon) services() []service.Service {
 		{Name: "certificate-renewal", Run: service.Loop(renewer.Run)},
 		{Name: "certificate-recording", Run: service.Loop(d.verifier.RecordCertificates)},
 		{Name: "instance-certificates", Run: d.catchUp.then(d.instanceTLS.Run)},
+		{Name: "custom-certificates", Run: d.catchUp.then(d.instanceTLS.RunCustom)},
 		{Name: "peer-errors", Run: service.Loop(recordPeerErrors)},
 		{Name: "poolers", Run: service.Loop(d.poolers.Run)},
 		{Name: "virtual-ips", Run: d.catchUp.then(d.holdVirtualIPs)},
@@ -67,6 +69,9 @@ func (d *daemon) services() []service.Service {
 		service.WhileLeader(d.store, service.Service{Name: "virtual-ip-allocation", Run: d.allocateVirtualIPs}),
 		service.WhileLeader(d.store, service.Service{Name: "key-rotation", Run: rotator.Run}),
 		service.WhileLeader(d.store, service.Service{Name: "teams-api", Run: d.teamsDeps().Poll}),
+		service.WhileLeader(d.store, service.Service{
+			Name: "password-rotation", Run: (&secrets.Rotator{Store: d.store, Log: d.log}).Run,
+		}),
 	}
 }
 

@@ -17,6 +17,8 @@ import (
 	"github.com/pgctl/pgctl/node/logs"
 	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/people"
+	"github.com/pgctl/pgctl/node/secrets"
+	"github.com/pgctl/pgctl/node/settings/configfile"
 	"github.com/pgctl/pgctl/node/teams"
 	"github.com/pgctl/pgctl/node/tokens"
 	"github.com/pgctl/pgctl/pamoauth"
@@ -40,6 +42,8 @@ func Routes(deps Deps) []server.Route {
 	return slices.Concat(
 		tokens.Routes(deps.Store),
 		people.Logins{Store: deps.Store, Checker: deps.Checker}.Routes(),
+		secrets.Routes(deps.Store, SecretUses),
+		configfile.Routes(deps.Store, Settings()),
 		dns.Routes(deps.Store),
 		logs.Routes(deps.Logs),
 		metrics.Routes(deps.Metrics),

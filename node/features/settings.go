@@ -22,6 +22,7 @@ func Settings() settings.Registry {
 		teams.Settings(),
 		pamoauth.Settings(),
 		people.Settings(),
+		secrets.Settings(),
 	)...)
 }
 
@@ -32,6 +33,7 @@ func SecretUses(state *raftstore.State, cluster *model.Cluster) []secrets.Use {
 	for _, uses := range []secrets.Uses{
 		teams.SecretUses,
 		introspectionSecret,
+		secrets.TLSUses,
 	} {
 		all = append(all, uses(state, cluster)...)
 	}

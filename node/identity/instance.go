@@ -16,6 +16,7 @@ import (
 	"github.com/pgctl/pgctl/node/discovery/names"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/node/peer"
+	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/provision/pki"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -75,6 +76,11 @@ func (i Issuer) serveInstanceCertificate(
 type InstanceTLS struct {
 	Host  *PostgresTLS
 	Store *raftstore.Store
+
+	Secrets     *secrets.Reader
+	RecordEvent func(model.Event)
+
+	warned map[string]string // last warning by instance; used only by RunCustom
 }
 
 func (t *InstanceTLS) dir() string { return filepath.Join(t.Host.Config.DataDir, "certificates") }
@@ -83,8 +89,8 @@ func (t *InstanceTLS) path(i model.Incarnation) string {
 	return filepath.Join(t.dir(), string(i)+".pem")
 }
 
-// Credentials returns the PEM-encoded certificate chain, key and CA for an incarnation of a local instance.
-func (t *InstanceTLS) Credentials(i model.Incarnation) (cert, key, ca []byte, err error) {
+// issued returns the certificate chain from pgctl's CA, its key and the root.
+func (t *InstanceTLS) issued(i model.Incarnation) (cert, key, ca []byte, err error) {
 	if cert, key = readBundle(t.path(i)); t.Host.validLeaf(cert) == nil {
 		return t.Host.Credentials()
 	}

@@ -2,14 +2,13 @@ package identity
 
 import (
 	"context"
-	"crypto/rand"
 	"maps"
-	"math/big"
 	"slices"
 
 	"github.com/pgctl/pgctl/node/membership"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/node/peer"
+	named "github.com/pgctl/pgctl/node/secrets"
 	pgconfig "github.com/pgctl/pgctl/provision/postgres/config"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -70,7 +69,7 @@ func (s *Secrets) decryptPasswords(cluster string) (map[string]string, error) {
 
 // NewPassword generates a password for a role and returns it with its encrypted form, which the caller must store.
 func (s *Secrets) NewPassword(ctx context.Context, cluster, role string) (string, model.Secret, error) {
-	password := randomPassword()
+	password := named.NewPassword()
 	ciphertext, err := s.Encrypt(ctx, []byte(password))
 	return password, model.Secret{Cluster: cluster, User: role, Ciphertext: ciphertext}, err
 }
@@ -104,15 +103,4 @@ func (s *Secrets) GenerateMissing(ctx context.Context, cluster model.Cluster) ([
 		secrets = append(secrets, secret)
 	}
 	return secrets, nil
-}
-
-// randomPassword returns 32 letters and digits: 190 bits of entropy, and nothing to escape in a URL or password file.
-func randomPassword() string {
-	const alphabet = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789"
-	password := make([]byte, 32)
-	for i := range password {
-		n, _ := rand.Int(rand.Reader, big.NewInt(int64(len(alphabet)))) // rand.Reader never fails
-		password[i] = alphabet[n.Int64()]
-	}
-	return string(password)
 }

@@ -2,6 +2,7 @@ package instance
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"time"
 
@@ -22,7 +23,8 @@ type accessKeeper struct {
 	secrets *secretWriter
 	repairs *repairReporter
 
-	checked roles.Version // when nothing needed repair; used only by Reconcile
+	checked  roles.Version // when nothing needed repair; used only by Reconcile
+	password string        // at that time
 }
 
 // ensure checks and repairs the instance if it is a primary. It is safe for concurrent use.
@@ -32,10 +34,15 @@ func (k *accessKeeper) ensure(ctx context.Context, task node.Task) (changed bool
 		return false, err
 	}
 	repaired, err := k.pg.EnsureAccess(ctx, password)
+	changed = len(repaired) > 0
+	if _, previous := k.secrets.known(); previous != "" && slices.Contains(repaired, roles.WrongPassword) {
+		repaired = slices.DeleteFunc(repaired, func(problem string) bool { return problem == roles.WrongPassword })
+		k.eventf(model.SeverityInfo, "password.applied", "%s has set the current replication password", k.self.Name)
+	}
 	if len(repaired) > 0 && task.View.Leadership.Phase != model.Bootstrapping {
 		k.repairs.add("repaired what pgctl needs in order to connect: " + strings.Join(repaired, "; "))
 	}
-	return len(repaired) > 0, err
+	return changed, err
 }
 
 // tryEnsure is ensure for a step that must neither fail nor stall because of it. Reconcile retries.
@@ -56,13 +63,14 @@ func (k *accessKeeper) Reconcile(ctx context.Context, task node.Task) error {
 	}
 	version, err := k.pg.RolesVersion(ctx)
 	changed := false
-	if err == nil && version != k.checked {
+	password, _ := k.secrets.known()
+	if err == nil && (version != k.checked || password != k.password) {
 		changed, err = k.ensure(ctx, task)
 	}
 	if err != nil {
 		k.log.Warn("failed to check pgctl's own roles; will retry", "error", err)
 	} else if !changed {
-		k.checked = version
+		k.checked, k.password = version, password
 	}
 	return nil
 }

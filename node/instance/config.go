@@ -205,6 +205,9 @@ func (c *configurator) settings(spec model.ClusterSpec, st *protocolState) (conf
 	if c.tokenRole != nil {
 		settings.TokenRole = c.tokenRole()
 	}
+	if spec.TLS.SecretName != "" {
+		settings.TLS.ClientCA = c.pg.ClientCA()
+	}
 	settings.WALSegmentMB, _ = strconv.Atoi(spec.InitDB["wal-segsize"]) // validated by initdb
 	if settings.Standby = hasStandbySignal(c.pg); settings.Standby {
 		data, err := c.pg.ControlData(context.Background())

@@ -17,6 +17,11 @@ func (s *standbySteps) rewind(ctx context.Context, task node.Task) error {
 		if err := s.stopForRewind(ctx, task); err != nil {
 			return err
 		}
+		fetchCtx, cancel := context.WithTimeout(ctx, fetchTimeout)
+		defer cancel()
+		if err := s.secrets.write(fetchCtx); err != nil { // the password may have changed while the host was down
+			return err
+		}
 	}
 	// A reconciler that is still running must not write into the directory during the rewind.
 	return s.config.withFilesLocked(func(files config.Files) error { return s.runRewind(ctx, task, files) })

@@ -105,7 +105,7 @@ func (r *roleReconciler) desired(spec model.ClusterSpec) roles.Spec {
 		users[spec.Pooler.User] = nil
 	}
 	desired.Users, desired.Passwords = users, r.passwords
-	return desired
+	return withLogins(desired)
 }
 
 // apply applies spec and records each change as an event. reverting means that spec has been applied before.

@@ -2,76 +2,228 @@ package instance
 
 import (
 	"context"
+	"errors"
+	"maps"
 	"os"
-	"sync/atomic"
+	"slices"
+	"sync"
+	"time"
 
+	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )
 
-// secretWriter gives PostgreSQL the replication password and its TLS certificate.
+const (
+	// refetchInterval is the time between fetches of the replication password while the cluster does not change.
+	// They catch an answer from a server that was behind.
+	refetchInterval = 30 * time.Second
+	fetchTimeout    = 2 * time.Second // for work that can go on with the existing files
+)
+
+// secretWriter gives PostgreSQL the replication password and its TLS certificate. It is safe for concurrent use.
 type secretWriter struct {
 	env
 	passwords func(ctx context.Context, cluster string) (map[string]string, error)
 	tls       func(model.Incarnation) (cert, key, ca []byte, err error)
+	clientCA  func(model.Incarnation) []byte // may be nil
 
-	replication atomic.Pointer[string] // the replication password, once fetched
-	loadedCert  string                 // used only by reloadCertificate
+	mu        sync.Mutex    // not held during requests to other hosts
+	current   string        // the replication password, once fetched
+	previous  string        // the one before its last rotation, if any
+	changedAt time.Duration // when current was first fetched
+	behind    []string      // addresses of the members that reject current
+	loaded    string        // the certificates that PostgreSQL has loaded
 }
 
-// write writes the password and TLS files, creating the incarnation's directory if necessary.
-func (w *secretWriter) write(ctx context.Context) error {
-	var cert, key, ca []byte
-	password, err := w.fetchReplicationPassword(ctx)
-	if err == nil {
-		cert, key, ca, err = w.tls(w.self.Incarnation)
+// write fetches the password and writes all files, creating the incarnation's directory if necessary.
+func (w *secretWriter) write(ctx context.Context) (err error) {
+	var files control.Secrets
+	if err = w.fetch(ctx); err == nil {
+		files, err = w.certificates()
 	}
 	if _, statErr := os.Stat(w.pg.Passfile()); err != nil && statErr == nil {
 		w.log.Info("cannot fetch credentials; using the existing files", "error", err)
 		return nil
 	}
-	if err == nil {
-		_, err = w.pg.WriteSecrets(control.Secrets{Password: password, Cert: cert, Key: key, CA: ca})
+	if err != nil {
+		return err
 	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	files.Passwords = w.passfile()
+	_, err = w.pg.WriteSecrets(files)
 	return err
 }
 
-// reloadCertificate makes a running PostgreSQL use a renewed certificate. Calls must not overlap.
+// passfile returns the content of the password file. The caller holds mu.
+func (w *secretWriter) passfile() control.Passwords {
+	return control.Passwords{Current: w.current, Previous: w.previous, Behind: w.behind}
+}
+
+func (w *secretWriter) certificates() (files control.Secrets, err error) {
+	files.Cert, files.Key, files.CA, err = w.tls(w.self.Incarnation)
+	if w.clientCA != nil {
+		files.ClientCA = w.clientCA(w.self.Incarnation)
+	}
+	return files, err
+}
+
+// reloadCertificate makes a running PostgreSQL use a changed certificate.
 func (w *secretWriter) reloadCertificate(ctx context.Context) error {
-	cert, key, ca, err := w.tls(w.self.Incarnation)
-	if err != nil || string(cert) == w.loadedCert {
-		return nil // without a certificate from the host, PostgreSQL keeps the one that it has
-	}
-	password, err := w.replicationPassword(ctx)
+	files, err := w.certificates()
 	if err != nil {
-		return nil // no server is reachable; the next call tries again
+		return nil //nolint:nilerr // without a certificate from the host, PostgreSQL keeps the one that it has
 	}
-	changed, err := w.pg.WriteSecrets(control.Secrets{Password: password, Cert: cert, Key: key, CA: ca})
-	if err == nil && changed {
+	wanted := string(slices.Concat(files.Cert, files.CA, files.ClientCA))
+	w.mu.Lock()
+	first, loaded, changed := w.loaded == "", w.loaded == wanted, false
+	if !loaded {
+		changed, err = w.pg.WriteCertificates(files)
+	}
+	w.mu.Unlock()
+	if loaded || err != nil {
+		return err
+	}
+	if changed || !first { // write may have replaced the files in the meantime
 		err = w.pg.Reload(ctx)
 	}
 	if err == nil {
-		w.loadedCert = string(cert)
+		w.mu.Lock()
+		w.loaded = wanted
+		w.mu.Unlock()
 	}
 	return err
 }
 
-// replicationPassword returns the password of config.ReplicationRole. It never changes, so a promotion need not wait
-// for the store to get it.
-func (w *secretWriter) replicationPassword(ctx context.Context) (string, error) {
-	if known := w.replication.Load(); known != nil {
-		return *known, nil
-	}
-	return w.fetchReplicationPassword(ctx)
+// known returns the replication password as last fetched, and the one before it.
+func (w *secretWriter) known() (current, previous string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.current, w.previous
 }
 
-func (w *secretWriter) fetchReplicationPassword(ctx context.Context) (string, error) {
+// replicationPassword returns the password of config.ReplicationRole. It is cached, so that a promotion need not wait
+// for the store.
+func (w *secretWriter) replicationPassword(ctx context.Context) (string, error) {
+	if current, _ := w.known(); current != "" {
+		return current, nil
+	}
+	err := w.fetch(ctx)
+	current, _ := w.known()
+	return current, err
+}
+
+func (w *secretWriter) fetch(ctx context.Context) error {
 	passwords, err := w.passwords(ctx, w.self.Cluster)
 	if err != nil {
-		return "", err
+		return err
 	}
-	password := passwords[config.ReplicationRole]
-	w.replication.Store(&password)
-	return password, nil
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	// Servers lag and fetches overlap, so an answer can be older than the last one. If it persists, the store has been
+	// restored from a snapshot.
+	next := passwords[config.ReplicationRole]
+	if stale := next == w.previous && w.now() < w.changedAt+refetchInterval; !stale && next != w.current {
+		w.current, w.previous, w.changedAt = next, passwords[config.PreviousPassword], w.now()
+	}
+	return nil
+}
+
+// setBehind makes the password file give the previous password to the members at the given addresses.
+func (w *secretWriter) setBehind(addresses []string) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.behind = addresses
+	return w.pg.WritePassfile(w.passfile())
+}
+
+// credentialKeeper follows rotations of the replication password and changes to the cluster's own certificate.
+//
+// A role has one password, and its change reaches each standby with the WAL. Established connections are not affected,
+// but during a failover any member may have to connect to any other. So the password file gives the previous password
+// to each member that does not accept the current one yet.
+type credentialKeeper struct {
+	env
+	secrets     *secretWriter
+	changeIndex func(cluster string) uint64
+
+	fetchedIndex uint64
+	fetchedAt    time.Duration
+	password     string          // that accepts is about
+	epoch        model.Epoch     // likewise; a new primary may lack the change
+	accepts      map[string]bool // by address; absent if the member has not answered
+	retryAt      time.Duration   // for the members that have not answered
+	ownTLS       bool            // the spec has had its own certificate
+}
+
+func credentialReconciler(deps Deps, c *components) BackgroundReconciler {
+	return BackgroundReconciler{
+		Name: "credentials", Interval: 500 * time.Millisecond, Timeout: time.Minute,
+		New: func(model.Instance, *control.Instance) Reconciler {
+			return &credentialKeeper{env: c.env, secrets: c.secrets, changeIndex: deps.Changed}
+		},
+	}
+}
+
+// Reconcile implements Reconciler.
+func (k *credentialKeeper) Reconcile(ctx context.Context, task node.Task) error {
+	// Members must trust a new CA soon after the first of them serves it, which is too long to wait for an audit pass.
+	if k.ownTLS = k.ownTLS || task.Cluster.Spec.TLS.SecretName != ""; k.ownTLS {
+		if err := k.secrets.reloadCertificate(ctx); err != nil {
+			return err
+		}
+	}
+	index := k.changeIndex(k.self.Cluster)
+	if index != k.fetchedIndex || k.now()-k.fetchedAt >= refetchInterval {
+		fetchCtx, cancel := context.WithTimeout(ctx, fetchTimeout)
+		defer cancel()
+		if k.secrets.fetch(fetchCtx) == nil { // a lost quorum is reported elsewhere
+			k.fetchedIndex, k.fetchedAt = index, k.now()
+		}
+	}
+	return k.followRotation(ctx, task)
+}
+
+func (k *credentialKeeper) followRotation(ctx context.Context, task node.Task) (failed error) {
+	current, previous := k.secrets.known()
+	if current == k.password && previous == "" {
+		return nil
+	}
+	if current != k.password {
+		k.password, k.accepts, k.retryAt = current, map[string]bool{}, 0
+	}
+	if epoch := task.View.Leadership.Epoch; epoch != k.epoch {
+		k.epoch, k.retryAt = epoch, 0
+		maps.DeleteFunc(k.accepts, func(_ string, accepts bool) bool { return accepts })
+	}
+	retry := k.now() >= k.retryAt
+	if retry {
+		k.retryAt = k.now() + auditInterval
+	}
+	var mu sync.Mutex
+	var wg sync.WaitGroup
+	before := maps.Clone(k.accepts)
+	for _, h := range task.Hosts {
+		if accepts, answered := before[h.Address]; previous == "" || h.Name == k.self.Host || accepts || !answered && !retry {
+			continue
+		}
+		wg.Go(func() {
+			accepts, err := k.pg.AcceptsPassword(ctx, k.pg.Upstream(h.Address, task.Cluster.Port, "pgctl-password"), current)
+			mu.Lock()
+			defer mu.Unlock()
+			if k.accepts[h.Address] = accepts; err != nil {
+				delete(k.accepts, h.Address)
+			}
+			failed = errors.Join(failed, k.writePassfile()) // without waiting for a member that is down
+		})
+	}
+	wg.Wait()
+	return errors.Join(failed, k.writePassfile())
+}
+
+func (k *credentialKeeper) writePassfile() error {
+	answered := slices.Sorted(maps.Keys(k.accepts))
+	return k.secrets.setBehind(slices.DeleteFunc(answered, func(address string) bool { return k.accepts[address] }))
 }

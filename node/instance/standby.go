@@ -17,6 +17,7 @@ type standbySteps struct {
 	config   *configurator
 	startup  *startupTracker
 	diverged *divergedWAL
+	secrets  *secretWriter
 }
 
 // detach ensures that the instance receives no more WAL, even after a restart. It keeps serving reads unless it is

@@ -100,7 +100,7 @@ func (c *components) connect(deps Deps, walLimit string) {
 	if !c.pg.Version.LacksPAM {
 		c.config.tokenRole = deps.TokenRole
 	}
-	c.secrets = &secretWriter{env: c.env, passwords: deps.Passwords, tls: deps.TLS}
+	c.secrets = &secretWriter{env: c.env, passwords: deps.Passwords, tls: deps.TLS, clientCA: deps.ClientCA}
 	c.access = &accessKeeper{env: c.env, secrets: c.secrets, repairs: c.repairs}
 	c.dataDir = &dataDir{env: c.env, defaultRoot: deps.Disks.defaultRoot}
 	c.startup = &startupTracker{env: c.env}
@@ -122,7 +122,9 @@ func (c *components) connect(deps Deps, walLimit string) {
 			startup: c.startup, bootstrap: bootstrap, access: c.access,
 		},
 		stopper: &stopSteps{env: c.env, state: c.state, config: c.config, guard: c.guard, gate: c.gate},
-		standby: &standbySteps{env: c.env, state: c.state, config: c.config, startup: c.startup, diverged: c.diverged},
+		standby: &standbySteps{
+			env: c.env, state: c.state, config: c.config, startup: c.startup, diverged: c.diverged, secrets: c.secrets,
+		},
 		primary: &primarySteps{
 			env: c.env, state: c.state, cluster: c.cluster, config: c.config, guard: c.guard, archiver: c.archiver,
 			access: c.access, confirmEpoch: deps.ConfirmEpoch,
@@ -136,6 +138,6 @@ func newManager(deps Deps, c *components) *manager {
 		prober:  &prober{pg: c.pg, state: c.state},
 		ordered: orderedReconcilers(deps, c),
 		background: newBackgroundRunner(c.env, append(backgroundReconcilers(deps, c),
-			rollbackReconciler(deps, c), permanentSlotsReconciler(c.env))),
+			rollbackReconciler(deps, c), credentialReconciler(deps, c), permanentSlotsReconciler(c.env))),
 	}
 }

@@ -58,6 +58,9 @@ type ClusterSpec struct {
 	PreparedDatabases map[string]PreparedDatabase `json:"preparedDatabases,omitempty"`
 	Slots             map[string]Slot             `json:"slots,omitempty"` // permanent replication slots
 
+	TLS      TLS      `json:"tls,omitzero"`
+	Rotation Rotation `json:"rotation,omitzero"`
+
 	Pooler Pooler `json:"pooler,omitzero"`
 	// VirtualIPs has a key for each service that gets one virtual IP per subnet. The value lists fixed addresses,
 	// which are used instead of a pool's in their subnets.
@@ -144,4 +147,6 @@ type Secret struct {
 	User       string `json:"user"`
 	Ciphertext []byte `json:"ciphertext"`
 	Revision   uint64 `json:"revision"`
+
+	Since time.Time `json:"since,omitzero"` // when scheduled rotation last changed it or first saw it
 }

@@ -12,18 +12,6 @@ import (
 
 const methodRead = "named-secret"
 
-// A Use is a reference to a secret from a cluster's spec or from a setting.
-type Use struct {
-	Ref
-	Field string   // the manifest path or setting that names the secret
-	Keys  []string // keys that the secret must have
-	// Optional means that the feature works without the secret, so that plans do not require it.
-	Optional bool
-}
-
-// Uses returns the secrets that the hosts of cluster need. It must not do I/O.
-type Uses func(state *raftstore.State, cluster *model.Cluster) []Use
-
 // Reader reads secrets on any host. It is safe for concurrent use.
 type Reader struct {
 	IsServer bool

@@ -153,7 +153,11 @@ func (r Raw) normalize(raw []byte) ([]byte, error) {
 	if r.Check == nil {
 		return raw, nil
 	}
-	return raw, r.Check(r.Name, string(raw))
+	err := r.Check(r.Name, string(raw))
+	if digits := bytes.Trim(raw, `"`); err != nil && json.Valid(digits) && r.Check(r.Name, string(digits)) == nil {
+		return digits, nil // a ConfigMap quotes numbers
+	}
+	return raw, err
 }
 
 // CustomPrefix starts the names of settings that pgctl stores for users and does not interpret.

@@ -24,7 +24,6 @@ type field struct {
 const (
 	onlyKubernetes = "it applies only to Kubernetes"
 	noNodePort     = "NodePorts require Kubernetes; use `pgctl dsn` to connect to the primary"
-	noRotation     = "passwords are not rotated automatically yet; use `pgctl password NAME USER --rotate`"
 	noDisk         = "pgctl uses the host's existing disks"
 	ownHugePages   = "PostgreSQL uses the host's huge pages (sysctl vm.nr_hugepages); " +
 		"set huge_pages: \"on\" to require them"

@@ -176,8 +176,13 @@ func (f *file) skip(n *yaml.Node) bool {
 		return kind != "PostgresTeam" && kind != "List"
 	}
 	reason := "pgctl reads only kind postgresql"
-	if kind == "PostgresTeam" {
+	switch kind {
+	case "PostgresTeam":
 		reason = "apply it with pgctl team apply"
+	case "OperatorConfiguration":
+		reason = "apply it with pgctl settings apply"
+	case "Secret":
+		reason = "pgctl apply stores it with a separate request, POST /v1/secrets"
 	}
 	if foreign && len(f.skipped) < maxProblems {
 		f.skipped = append(f.skipped, Warning{

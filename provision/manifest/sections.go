@@ -30,6 +30,7 @@ var sections = []section{
 	usersSection,
 	preparedSection,
 	slotsSection,
+	secretsSection,
 	sourcesSection,
 	placementSection,
 	durabilitySection,

@@ -32,6 +32,10 @@ func fullCluster() *model.Cluster {
 			NoFailover: true, Priority: 3, NoSync: true, NoLoadBalance: true,
 			CloneFrom: true, From: "shop-1", Delay: time.Hour,
 		}},
+		TLS: model.TLS{
+			SecretName: "tls", CertificateFile: "a.crt", PrivateKeyFile: "a.key", CAFile: "ca", CASecretName: "clients",
+		},
+		Rotation: model.Rotation{NewLogin: []string{"owner"}, InPlace: []string{"postgres"}, Never: []string{"other"}},
 		Pooler: model.Pooler{
 			Primary: true, Replica: true, Instances: 3, Mode: model.PoolSession, User: "bouncer", Schema: "auth",
 			MaxDBConnections: 30, Resources: model.Resources{CPURequest: 100, CPULimit: 1000, MemoryLimit: 100 << 20},

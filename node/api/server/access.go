@@ -78,15 +78,16 @@ func (s *server) authenticateToken(r *http.Request, route Route, scheme, text st
 // is enforced by visibleState.
 func authorize(caller model.Caller, needed model.Role, scope Scope) error {
 	if !caller.Role.Includes(needed) {
-		return forbidden("permission denied: %s has role %s, but role %s is required", caller.Name, caller.Role, needed)
+		return Forbidden("permission denied: %s has role %s, but role %s is required", caller.Name, caller.Role, needed)
 	}
 	if caller.Team != "" && scope == ScopeInstallation && needed != model.Viewer {
-		return forbidden("permission denied: %s is restricted to the clusters of team %s", caller.Name, caller.Team)
+		return Forbidden("permission denied: %s is restricted to the clusters of team %s", caller.Name, caller.Team)
 	}
 	return nil
 }
 
-func forbidden(format string, args ...any) error {
+// Forbidden returns the error for an authenticated caller that lacks permission.
+func Forbidden(format string, args ...any) error {
 	return &statusError{http.StatusForbidden, model.Errorf(model.CodeUnauthorized, format, args...).
 		WithHint("an admin can issue a suitable token with pgctl token create")}
 }
@@ -94,7 +95,7 @@ func forbidden(format string, args ...any) error {
 // checkTeam returns an error if the caller is restricted to a team and desired belongs to another.
 func checkTeam(ctx context.Context, desired *model.Cluster) error {
 	if caller := CallerFrom(ctx); !MayAccess(caller, desired.Team) {
-		return forbidden("permission denied: %s is restricted to the clusters of team %s, but %s has team %q",
+		return Forbidden("permission denied: %s is restricted to the clusters of team %s, but %s has team %q",
 			caller.Name, caller.Team, desired.Name, desired.Team)
 	}
 	return nil

@@ -93,6 +93,9 @@ func TestRoles(t *testing.T) {
 	}
 	tested := map[string]bool{}
 	forEachRoute(func(method, path string) {
+		if strings.HasPrefix(path, "/v1/secrets") { // these depend on the team; see package secrets
+			return
+		}
 		secret := strings.HasSuffix(path, "/password") || strings.HasSuffix(path, "/snapshot") ||
 			strings.HasPrefix(path, "/v1/tokens") || path == "/v1/audit" || path == "/v1/vip-pools"
 		ofCluster := strings.HasPrefix(path, "/v1/clusters") || strings.HasPrefix(path, "/v1/instances") ||

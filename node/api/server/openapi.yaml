@@ -627,6 +627,84 @@ paths:
         '404': {$ref: '#/components/responses/NotFound'}
         '500': {$ref: '#/components/responses/Internal'}
         '503': {$ref: '#/components/responses/Unavailable'}
+  /secrets:
+    get:
+      operationId: listSecrets
+      summary: List secrets without their values
+      parameters:
+        - {name: team, in: query, schema: {type: string}, description: defaults to the caller's team}
+      responses:
+        '200':
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/Secrets'}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '429': {$ref: '#/components/responses/TooMany'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+    post:
+      operationId: putSecrets
+      summary: Create or replace secrets, either all or none
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: '#/components/schemas/SecretsRequest'}}
+      responses:
+        '200':
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/SecretsResult'}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '422': {$ref: '#/components/responses/Refused'}
+        '429': {$ref: '#/components/responses/TooMany'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+  /secrets/{name}:
+    get:
+      operationId: getSecret
+      summary: Get a secret with its values; recorded in the audit log
+      parameters:
+        - {name: name, in: path, required: true, schema: {type: string}}
+        - {name: team, in: query, schema: {type: string}, description: defaults to the caller's team}
+      responses:
+        '200':
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/SecretDetail'}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '429': {$ref: '#/components/responses/TooMany'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+    delete:
+      operationId: deleteSecret
+      summary: Delete a secret that no cluster needs
+      parameters:
+        - {name: name, in: path, required: true, schema: {type: string}}
+        - {name: team, in: query, schema: {type: string}, description: defaults to the caller's team}
+      responses:
+        '200':
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '422': {$ref: '#/components/responses/Refused'}
+        '429': {$ref: '#/components/responses/TooMany'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
   /settings:
     get:
       operationId: listSettings
@@ -644,6 +722,28 @@ paths:
         '400': {$ref: '#/components/responses/Invalid'}
         '401': {$ref: '#/components/responses/Unauthorized'}
         '403': {$ref: '#/components/responses/Forbidden'}
+        '429': {$ref: '#/components/responses/TooMany'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+    post:
+      operationId: applySettings
+      summary: Store the settings in an OperatorConfiguration, a ConfigMap or a flat map, either all or none
+      parameters:
+        - {name: dryRun, in: query, schema: {type: boolean}}
+      requestBody:
+        required: true
+        content:
+          application/yaml: {schema: {type: string}}
+      responses:
+        '200':
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/SettingsResult'}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '409': {$ref: '#/components/responses/Conflict'}
         '429': {$ref: '#/components/responses/TooMany'}
         '500': {$ref: '#/components/responses/Internal'}
         '503': {$ref: '#/components/responses/Unavailable'}
@@ -1578,11 +1678,12 @@ components:
         action: {type: string, enum: [create, change, none]}
         changes: {type: array, items: {$ref: '#/components/schemas/Change'}}
         drift: {type: array, items: {type: string}, description: where the instances differ from the stored spec}
+        missingSecrets: {type: array, items: {$ref: '#/components/schemas/MissingSecret'}}
         warnings: {type: array, items: {type: string}}
         revision: {type: integer}
     ClusterSpec:
       type: object
-      required: [version, instances, durability, placement, archive, resources, pooler]
+      required: [version, instances, durability, placement, archive, resources, pooler, tls, rotation]
       properties:
         version: {type: integer}
         instances: {type: integer}
@@ -1611,6 +1712,8 @@ components:
         durability: {$ref: '#/components/schemas/Durability'}
         placement: {$ref: '#/components/schemas/Placement'}
         tags: {type: object, additionalProperties: {type: object}}
+        tls: {$ref: '#/components/schemas/TLS'}
+        rotation: {$ref: '#/components/schemas/Rotation'}
         archive: {$ref: '#/components/schemas/Archive'}
         pooler: {$ref: '#/components/schemas/Pooler'}
         virtualIPs:
@@ -2255,6 +2358,89 @@ components:
         ageMs: {type: integer}
         changes: {type: array, items: {type: string}}
         warnings: {type: array, items: {type: string}}
+    Secret:
+      type: object
+      required: [name, data]
+      properties:
+        team: {type: string}
+        name: {type: string}
+        data: {type: object, additionalProperties: {type: string, contentEncoding: base64}}
+    SecretDetail:
+      type: object
+      required: [index, ageMs, name, data]
+      properties:
+        index: {type: integer}
+        ageMs: {type: integer}
+        team: {type: string}
+        name: {type: string}
+        data: {type: object, additionalProperties: {type: string, contentEncoding: base64}}
+    Secrets:
+      type: object
+      required: [index, ageMs, secrets]
+      properties:
+        index: {type: integer}
+        ageMs: {type: integer}
+        secrets: {type: array, items: {$ref: '#/components/schemas/SecretEntry'}}
+    SecretEntry:
+      type: object
+      required: [name, keys]
+      properties:
+        team: {type: string}
+        name: {type: string}
+        keys: {type: array, items: {type: string}}
+        updated: {type: string, format: date-time}
+        usedBy: {type: array, items: {type: string}}
+    SecretsRequest:
+      type: object
+      required: [secrets]
+      properties:
+        secrets: {type: array, items: {$ref: '#/components/schemas/Secret'}}
+        dryRun: {type: boolean}
+    SecretsResult:
+      type: object
+      required: [index, ageMs, secrets]
+      properties:
+        index: {type: integer}
+        ageMs: {type: integer}
+        secrets: {type: array, items: {$ref: '#/components/schemas/SecretPlan'}}
+    SecretPlan:
+      type: object
+      required: [name, action]
+      properties:
+        team: {type: string}
+        name: {type: string}
+        action: {type: string, enum: [create, change, none]}
+        keys: {type: array, items: {type: string}}
+    MissingSecret:
+      type: object
+      required: [name, field, message]
+      properties:
+        team: {type: string}
+        name: {type: string}
+        field: {type: string}
+        message: {type: string}
+    SettingsResult:
+      type: object
+      required: [index, ageMs, changes]
+      properties:
+        index: {type: integer}
+        ageMs: {type: integer}
+        changes: {type: array, items: {$ref: '#/components/schemas/Change'}}
+        warnings: {type: array, items: {type: string}}
+    TLS:
+      type: object
+      properties:
+        secretName: {type: string}
+        certificateFile: {type: string}
+        privateKeyFile: {type: string}
+        caFile: {type: string}
+        caSecretName: {type: string}
+    Rotation:
+      type: object
+      properties:
+        newLogin: {type: array, items: {type: string}}
+        inPlace: {type: array, items: {type: string}}
+        never: {type: array, items: {type: string}}
     Tokens:
       type: object
       required: [index, ageMs, tokens]

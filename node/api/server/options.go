@@ -137,6 +137,8 @@ type Document struct {
 type Plan struct {
 	Changes  []api.Change
 	Warnings []string
+
+	MissingSecrets []api.MissingSecret
 }
 
 // Operator passes requests to the failover controller. Its methods return once the request is accepted,

@@ -136,7 +136,10 @@ func (s *server) plan(r *http.Request, state State, desired *model.Cluster) (api
 	if err != nil {
 		return out, err
 	}
-	out.Changes, out.Warnings = plan.Changes, plan.Warnings
+	out.Changes, out.Warnings, out.MissingSecrets = plan.Changes, plan.Warnings, plan.MissingSecrets
+	if missing := plan.MissingSecrets; len(missing) > 0 && requestInfoFrom(r.Context()).audited { // not a dry run
+		return out, model.Invalid(missing[0].Field, "%s", missing[0].Message)
+	}
 	if exists && len(plan.Changes) == 0 {
 		out.Action = api.ActionNone
 	}

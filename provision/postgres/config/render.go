@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -179,7 +180,7 @@ func (s Settings) managedSettings() map[string]string {
 		"ssl":           "on",
 		"ssl_cert_file": s.TLS.Cert,
 		"ssl_key_file":  s.TLS.Key,
-		"ssl_ca_file":   s.TLS.CA,
+		"ssl_ca_file":   cmp.Or(s.TLS.ClientCA, s.TLS.CA),
 
 		"synchronous_standby_names": s.SyncNames,
 		"primary_conninfo":          s.PrimaryConninfo,

@@ -20,11 +20,17 @@ const (
 // DefaultSuperuser is the role that every new cluster gets for its users, as with the Postgres Operator.
 const DefaultSuperuser = "postgres"
 
+// PreviousPassword is the name under which a cluster's passwords include the one that ReplicationRole had before its
+// last rotation.
+const PreviousPassword = ReplicationRole + "/previous"
+
 // TLS holds the absolute paths of an instance's certificate, key and CA certificate.
 type TLS struct {
 	Cert string
 	Key  string
 	CA   string
+
+	ClientCA string // for client certificates; empty means CA, which members verify each other with
 }
 
 // Settings is the input of Render.

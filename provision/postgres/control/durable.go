@@ -10,7 +10,6 @@ import (
 	"syscall"
 
 	"github.com/pgctl/pgctl/internal/durable"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // WriteDurable atomically replaces a file, with mode 0600, and syncs both the file and its directory. After a
@@ -128,30 +127,21 @@ func (i *Instance) mkdirOwned(dir string) error {
 
 // Secrets holds an instance's credentials. Cert, Key and CA are PEM-encoded.
 type Secrets struct {
-	Password string // of the replication role
-	Cert     []byte
-	Key      []byte
-	CA       []byte
+	Passwords Passwords
+	Cert      []byte
+	Key       []byte
+	CA        []byte
+	ClientCA  []byte // nil means CA
 }
 
 // WriteSecrets writes the password file and the TLS files. It must precede the first Start or BaseBackup. It
-// reports whether anything changed, in which case a running instance needs a Reload.
+// reports whether a TLS file changed, in which case a running instance needs a Reload.
 func (i *Instance) WriteSecrets(s Secrets) (bool, error) {
 	if err := i.ensureDirs(); err != nil {
 		return false, i.withHint(fmt.Errorf("create directories of %s: %w", i.Name, err))
 	}
-	if bytes.ContainsAny([]byte(s.Password), "\n\r\x00") {
-		return false, model.Errorf(model.CodeInvalid, "the replication password contains a line break")
+	if err := i.WritePassfile(s.Passwords); err != nil {
+		return false, err
 	}
-	tls, changed := i.TLS(), false
-	for path, data := range map[string][]byte{
-		i.Passfile(): passLine(s.Password), tls.Cert: s.Cert, tls.Key: s.Key, tls.CA: s.CA,
-	} {
-		wrote, err := i.write(path, data)
-		if err != nil {
-			return changed, i.withHint(fmt.Errorf("write credentials of %s: %w", i.Name, err))
-		}
-		changed = changed || wrote
-	}
-	return changed, nil
+	return i.WriteCertificates(s)
 }

@@ -96,7 +96,7 @@ func certificates(t *testing.T) control.Secrets {
 	}
 	cert := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
 	return control.Secrets{
-		Password: password, Cert: cert, CA: cert,
+		Passwords: control.Passwords{Current: password}, Cert: cert, CA: cert,
 		Key: pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER}),
 	}
 }

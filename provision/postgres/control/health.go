@@ -181,6 +181,14 @@ func (i *Instance) dial(ctx context.Context, database string, settings map[strin
 // dialUpstream connects to database postgres on another instance as the replication role. If replication is
 // "database", the session is served by a WAL sender.
 func dialUpstream(ctx context.Context, u config.Upstream, replication string) (*pgx.Conn, error) {
+	cfg, err := upstreamConfig(u, replication)
+	if err != nil {
+		return nil, err
+	}
+	return pgx.ConnectConfig(ctx, cfg)
+}
+
+func upstreamConfig(u config.Upstream, replication string) (*pgx.ConnConfig, error) {
 	cfg, err := pgx.ParseConfig(config.Conninfo(u) + " sslcert='' sslkey=''") // not those in ~/.postgresql
 	if err != nil {
 		return nil, fmt.Errorf("configure connection to %s: %w", u.Host, err)
@@ -192,7 +200,7 @@ func dialUpstream(ctx context.Context, u config.Upstream, replication string) (*
 	if replication != "" {
 		cfg.RuntimeParams["replication"], cfg.DefaultQueryExecMode = replication, pgx.QueryExecModeSimpleProtocol
 	}
-	return pgx.ConnectConfig(ctx, cfg)
+	return cfg, nil
 }
 
 // probeDisk writes and syncs a small file and checks free space. A hung disk blocks the goroutine, so later

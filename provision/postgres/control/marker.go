@@ -10,10 +10,8 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
-	"strings"
 
 	"github.com/pgctl/pgctl/node/model"
-	"github.com/pgctl/pgctl/provision/postgres/config"
 )
 
 // marker is the JSON content of the file that ties a data directory to an incarnation.
@@ -122,9 +120,4 @@ func (i *Instance) SetStandby(standby bool) error {
 	}
 	_, err := i.write(path, nil)
 	return err
-}
-
-func passLine(password string) []byte {
-	escaped := strings.NewReplacer(`\`, `\\`, `:`, `\:`).Replace(password)
-	return []byte("*:*:*:" + config.ReplicationRole + ":" + escaped + "\n")
 }

@@ -2,7 +2,6 @@ package roles
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/jackc/pgx/v5"
 
@@ -14,6 +13,9 @@ type Repair struct {
 	Problem string // what is wrong, such as "role pgctl is missing"
 	SQL     string // may contain a password verifier
 }
+
+// WrongPassword is the Problem of the Repair that sets the replication password.
+const WrongPassword = "role " + config.ReplicationRole + " has the wrong password"
 
 // repairsSQL lists the repairs other than the password. $1 and $2 are the agent's roles and $3 is the replication
 // role. CONNECT is granted to the role itself, because hardening scripts often revoke it from PUBLIC.
@@ -79,7 +81,7 @@ func CheckInternal(ctx context.Context, conn *pgx.Conn, password string) ([]Repa
 		return nil, err
 	}
 	return append([]Repair{{
-		Problem: fmt.Sprintf("role %s has the wrong password", config.ReplicationRole),
+		Problem: WrongPassword,
 		SQL:     "alter role " + config.ReplicationRole + " password '" + v + "'", // a verifier needs no escaping
 	}}, repairs...), nil
 }

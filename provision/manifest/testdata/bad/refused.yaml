@@ -6,7 +6,7 @@ spec:
   postgresql: {version: "17"}
   clone: {cluster: other, s3_secret_access_key: hush-hush}
   standby: {standby_host: 10.0.0.1}
-  tls: {secretName: pg-tls}
+  tls: {caFile: ca.crt}
   streams: [{applicationId: x}]
   additionalVolumes: [{name: wal, mountPath: /wal}]
   usersWithSecretRotation: [a]

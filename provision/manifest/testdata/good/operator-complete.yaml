@@ -38,4 +38,4 @@ spec:
     synchronous_node_count: 1
     maximum_lag_on_failover: 33554432
   initContainers: [{name: date, image: busybox, command: [/bin/date]}]
-#  tls: {secretName: "", certificateFile: tls.crt, privateKeyFile: tls.key, caFile: "", caSecretName: ""}
+  tls: {secretName: "", certificateFile: tls.crt, privateKeyFile: tls.key, caFile: "", caSecretName: ""}

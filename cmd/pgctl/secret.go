@@ -1,0 +1,185 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/model"
+	manifests "github.com/pgctl/pgctl/provision/manifest"
+)
+
+func secretCommand() *cli.Command {
+	flags := func(more ...cli.Flag) []cli.Flag {
+		team := &cli.StringFlag{Name: "team", Usage: "the secret's `TEAM` (default: your token's, or the installation)"}
+		return slices.Concat([]cli.Flag{team}, more, clientFlags())
+	}
+	return &cli.Command{
+		Name: "secret", Usage: "store, show, list or delete secrets",
+		Subcommands: []*cli.Command{
+			{
+				Name: "set", ArgsUsage: "NAME [KEY=VALUE...]", Usage: "create a secret, or replace all of its keys",
+				Description: withExamples(
+					"Other users of this machine can see a VALUE in the process list; --from-file avoids that.",
+					"pgctl secret set shop-tls --team acme --from-file tls.crt=server.crt --from-file tls.key=server.key",
+					"pgctl secret set app.shop.credentials.postgresql.acid.zalan.do --team acme --from-file password=-"),
+				Flags: flags(dryRunFlag(), &cli.StringSliceFlag{
+					Name: "from-file", Usage: "read a value from a file, given as `KEY=PATH`; - is standard input",
+				}),
+				Action: clientAction("NAME [KEY=VALUE...]", setSecret),
+			},
+			{
+				Name: "get", ArgsUsage: "NAME [KEY]", Usage: "print a secret, or exactly the value of one key",
+				Flags: flags(), Action: clientAction("NAME [KEY]", getSecret),
+			},
+			{Name: "list", Usage: "list secrets without their values", Flags: flags(), Action: clientAction("", listSecrets)},
+			{
+				Name: "delete", ArgsUsage: "NAME", Usage: "delete a secret that no cluster needs", Flags: flags(),
+				Action: clientAction("NAME", func(ctx context.Context, s *session, args []string) error {
+					out, err := s.api.DeleteSecret(ctx, s.String("team"), args[0])
+					return s.printChanged(out, err)
+				}),
+			},
+		},
+	}
+}
+
+func setSecret(ctx context.Context, s *session, args []string) (err error) {
+	secret := api.Secret{Team: s.String("team"), Name: args[0], Data: map[string][]byte{}}
+	literals := args[1:]
+	for i, pair := range slices.Concat(literals, s.StringSlice("from-file")) {
+		key, value, ok := strings.Cut(pair, "=")
+		if _, duplicate := secret.Data[key]; !ok || duplicate { // not quoted: it may be a value
+			return usageError("give each key once, as KEY=VALUE or --from-file KEY=PATH")
+		}
+		if secret.Data[key] = []byte(value); i >= len(literals) {
+			if secret.Data[key], err = readManifest(value, s.App.Reader); err != nil {
+				return err
+			}
+		}
+	}
+	out, err := s.api.PutSecrets(ctx, []api.Secret{secret}, s.Bool("dry-run"))
+	if err != nil {
+		return err
+	}
+	tense := map[bool]string{true: "will be", false: "was"}[s.Bool("dry-run")]
+	return s.print(out.Secrets, func(w io.Writer) { printSecretPlans(w, out.Secrets, tense) })
+}
+
+func printSecretPlans(w io.Writer, plans []api.SecretPlan, tense string) {
+	for _, p := range plans {
+		name := p.Name
+		if p.Team != "" {
+			name += " of team " + p.Team
+		}
+		if p.Action == api.ActionNone {
+			fmt.Fprintf(w, "secret %s is up to date\n", name)
+		} else {
+			fmt.Fprintf(w, "secret %s %s %sd (%s)\n", name, tense, p.Action, strings.Join(p.Keys, ", "))
+		}
+	}
+}
+
+func getSecret(ctx context.Context, s *session, args []string) error {
+	out, err := s.api.Secret(ctx, s.String("team"), args[0])
+	if err != nil {
+		return err
+	}
+	keys := slices.Sorted(maps.Keys(out.Data))
+	if len(args) == 1 {
+		return s.print(out.Secret, func(w io.Writer) {
+			for _, key := range keys {
+				fmt.Fprintf(w, "%s: %q\n", key, out.Data[key])
+			}
+		})
+	}
+	value, ok := out.Data[args[1]]
+	if !ok {
+		return model.Errorf(model.CodeNotFound, "secret %s has no key %q", out.Name, args[1]).
+			WithHint("its keys are %s", strings.Join(keys, ", "))
+	}
+	if s.format != "table" {
+		return s.print(value, nil)
+	}
+	_, err = s.App.Writer.Write(value)
+	return err
+}
+
+func listSecrets(ctx context.Context, s *session, _ []string) error {
+	out, err := s.api.Secrets(ctx, s.String("team"))
+	if err != nil {
+		return err
+	}
+	return s.print(out.Secrets, func(w io.Writer) {
+		fmt.Fprintln(w, "TEAM\tNAME\tKEYS\tUSED BY")
+		for _, e := range out.Secrets {
+			fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", orDash(e.Team), e.Name, strings.Join(e.Keys, ","),
+				orDash(strings.Join(e.UsedBy, ",")))
+		}
+	})
+}
+
+// manifestSecrets are the objects of kind Secret in the input of apply or diff, and their plans.
+type manifestSecrets struct {
+	secrets []api.Secret
+	plans   []api.SecretPlan
+}
+
+// planSecrets takes the Secrets out of the manifests and plans them. One without a label "team" belongs to the team of
+// the clusters that accompany it.
+func (s *session) planSecrets(ctx context.Context, files []manifest) (out manifestSecrets, err error) {
+	var teams []string
+	for i, m := range files {
+		split, err := manifests.SplitSecrets(m.name, m.text)
+		if err != nil {
+			return out, err
+		}
+		files[i].text, files[i].skipped = split.Rest, split.Rest == nil
+		teams = append(teams, split.Teams...)
+		for _, secret := range split.Secrets {
+			out.secrets = append(out.secrets, api.Secret{Team: secret.Team, Name: secret.Name, Data: secret.Data})
+		}
+	}
+	if len(out.secrets) == 0 {
+		return out, nil
+	}
+	slices.Sort(teams)
+	teams = slices.Compact(teams)
+	for i, secret := range out.secrets {
+		if secret.Team == "" && len(teams) > 1 {
+			return out, usageError("secret %s could belong to any of the teams %q", secret.Name, teams).
+				WithHint("set metadata.labels.team")
+		} else if secret.Team == "" && len(teams) == 1 {
+			out.secrets[i].Team = teams[0]
+		}
+	}
+	result, err := s.api.PutSecrets(ctx, out.secrets, true)
+	out.plans = result.Secrets
+	if s.format == "table" {
+		printSecretPlans(s.App.Writer, out.plans, "will be")
+	} else {
+		printSecretPlans(s.App.ErrWriter, out.plans, "will be")
+	}
+	return out, err
+}
+
+func (m manifestSecrets) hasChanges() bool {
+	return slices.ContainsFunc(m.plans, func(p api.SecretPlan) bool { return p.Action != api.ActionNone })
+}
+
+// cover returns an error if a cluster needs a secret that neither exists nor is among m.
+func (m manifestSecrets) cover(plan api.ClusterPlan) error {
+	for _, missing := range plan.MissingSecrets {
+		same := func(p api.SecretPlan) bool { return p.Team == missing.Team && p.Name == missing.Name }
+		if !slices.ContainsFunc(m.plans, same) {
+			return model.Invalid(missing.Field, "%s", missing.Message)
+		}
+	}
+	return nil
+}

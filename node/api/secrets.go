@@ -1,0 +1,66 @@
+package api
+
+import "time"
+
+// Secret is a named set of keys and values. In JSON the values are base64, as in a Kubernetes Secret.
+type Secret struct {
+	Team string            `json:"team,omitempty"` // empty: the caller's team or, if it has none, the installation
+	Name string            `json:"name"`
+	Data map[string][]byte `json:"data"`
+}
+
+// SecretDetail is the response to GET /v1/secrets/{name}.
+type SecretDetail struct {
+	Meta
+	Secret
+}
+
+// Secrets is the response to GET /v1/secrets.
+type Secrets struct {
+	Meta
+	Secrets []SecretEntry `json:"secrets"`
+}
+
+// SecretEntry describes a secret without its values.
+type SecretEntry struct {
+	Team    string    `json:"team,omitempty"`
+	Name    string    `json:"name"`
+	Keys    []string  `json:"keys"`
+	Updated time.Time `json:"updated,omitzero"`
+	UsedBy  []string  `json:"usedBy,omitempty"` // clusters
+}
+
+// SecretsRequest is the body of POST /v1/secrets, which stores all of the secrets or none.
+type SecretsRequest struct {
+	Secrets []Secret `json:"secrets"`
+	DryRun  bool     `json:"dryRun,omitempty"`
+}
+
+// SecretsResult is the response to POST /v1/secrets.
+type SecretsResult struct {
+	Meta
+	Secrets []SecretPlan `json:"secrets"` // in the order of the request
+}
+
+// SecretPlan describes the effect of storing a secret. It contains no values.
+type SecretPlan struct {
+	Team   string   `json:"team,omitempty"`
+	Name   string   `json:"name"`
+	Action Action   `json:"action"`
+	Keys   []string `json:"keys,omitempty"` // that are added, changed or removed
+}
+
+// MissingSecret is a secret that a manifest refers to and that does not exist yet.
+type MissingSecret struct {
+	Team    string `json:"team,omitempty"`
+	Name    string `json:"name"`
+	Field   string `json:"field"`
+	Message string `json:"message"`
+}
+
+// SettingsResult is the response to POST /v1/settings.
+type SettingsResult struct {
+	Meta
+	Changes  []Change `json:"changes"` // the values are JSON; From is empty for a setting that was not set
+	Warnings []string `json:"warnings,omitempty"`
+}

@@ -1,0 +1,42 @@
+package instance
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/postgres/roles"
+)
+
+// withLogins adds the roles that password rotation has created for the roles in spec; see [model.Login]. They have no
+// attributes of their own. Their sessions switch to the original role, which therefore owns what they create.
+func withLogins(spec roles.Spec) roles.Spec {
+	stored := spec.Passwords
+	spec.Passwords = maps.Clone(stored)
+	for key, password := range stored {
+		login, ok := model.ParseLogin(key)
+		if !ok {
+			continue
+		}
+		name := login.Name()
+		flags, declared := spec.Users[login.Role]
+		if _, taken := spec.Users[name]; taken || !declared {
+			continue
+		}
+		if password == "" || slices.Contains(flags, "NOLOGIN") {
+			spec.Users[name] = []string{"NOLOGIN"}
+			continue
+		}
+		if spec.MemberOf == nil {
+			spec.MemberOf = map[string][]string{}
+		}
+		if spec.Settings == nil {
+			spec.Settings = map[string]map[string]string{}
+		}
+		spec.Users[name], spec.Passwords[name], spec.MemberOf[name] = nil, password, []string{login.Role}
+		// The settings of the original role apply only to sessions that log in as it.
+		spec.Settings[name] = map[string]string{"role": login.Role}
+		maps.Copy(spec.Settings[name], spec.Settings[login.Role])
+	}
+	return spec
+}

@@ -1,0 +1,193 @@
+package secrets
+
+import (
+	"cmp"
+	"crypto/rand"
+	"errors"
+	"iter"
+	"math/big"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/node/settings"
+	"github.com/pgctl/pgctl/provision/postgres/config"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+// The keys of the secret that presents a role's password.
+const (
+	keyUsername = "username"
+	keyPassword = "password"
+)
+
+const maxPassword = 1024 // bytes
+
+var nameTemplate = settings.Key[string]{
+	Name: "secret_name_template", Default: "{username}.{cluster}.credentials.{tprkind}.{tprgroup}",
+	Check: func(template string) error {
+		if !strings.Contains(template, "{username}") || !strings.Contains(template, "{cluster}") {
+			return errors.New("must contain {username} and {cluster}")
+		}
+		return raftstore.CheckSecretName("", expand(template, &model.Cluster{Name: "name"}, "role"))
+	},
+}
+
+// Settings returns the settings for the names and the rotation of passwords.
+func Settings() []settings.Declaration {
+	return []settings.Declaration{nameTemplate, rotateAll, intervalDays, retentionDays}
+}
+
+func expand(template string, c *model.Cluster, role string) string {
+	return strings.NewReplacer(
+		"{username}", strings.ReplaceAll(role, "_", "-"), "{cluster}", c.Name,
+		"{namespace}", cmp.Or(c.Namespace, "default"), "{tprkind}", "postgresql", "{tprgroup}", "acid.zalan.do",
+	).Replace(template)
+}
+
+// NewPassword returns 32 letters and digits: 190 bits of entropy, and nothing to escape in a URL or password file.
+func NewPassword() string {
+	const alphabet = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789"
+	password := make([]byte, 32)
+	for i := range password {
+		n, _ := rand.Int(rand.Reader, big.NewInt(int64(len(alphabet)))) // rand.Reader never fails
+		password[i] = alphabet[n.Int64()]
+	}
+	return string(password)
+}
+
+// account is the stored password of a role and those of its logins. It appears as a secret under the operator's name.
+type account struct {
+	ref    Ref
+	own    model.Secret
+	logins []model.Secret // oldest first
+}
+
+// accountsOf returns the accounts of a cluster's roles, except pgctl's own.
+func accountsOf(state *raftstore.State, c *model.Cluster) []account {
+	logins := map[string][]model.Secret{}
+	for s := range state.Secrets(c.Name) {
+		if login, ok := model.ParseLogin(s.User); ok {
+			logins[login.Role] = append(logins[login.Role], s)
+		}
+	}
+	template := nameTemplate.Get(state.SettingValue)
+	var all []account
+	for s := range state.Secrets(c.Name) {
+		if s.User != config.ReplicationRole && !strings.Contains(s.User, "/") {
+			all = append(all, account{Ref{c.Team, expand(template, c, s.User)}, s, logins[s.User]})
+		}
+	}
+	return all
+}
+
+// accounts returns the accounts of a team or, if team is empty, of all clusters.
+func accounts(state *raftstore.State, team string) iter.Seq[account] {
+	return func(yield func(account) bool) {
+		for c := range state.Clusters() {
+			if team != "" && c.Team != team {
+				continue
+			}
+			for _, a := range accountsOf(state, &c) {
+				if !yield(a) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// findAccount returns the account that ref names. The name includes the cluster's, so ref needs no team.
+func findAccount(state *raftstore.State, ref Ref) (account, bool) {
+	for a := range accounts(state, ref.Team) {
+		if a.ref.Name == ref.Name {
+			return a, true
+		}
+	}
+	return account{}, false
+}
+
+// current returns the credentials that applications should use.
+func (a account) current() model.Secret {
+	if len(a.logins) > 0 {
+		return a.logins[len(a.logins)-1]
+	}
+	return a.own
+}
+
+func (a account) open(cipher Cipher) (Data, error) {
+	current := a.current()
+	password, err := cipher.Decrypt(current.Ciphertext)
+	if login, ok := model.ParseLogin(current.User); ok {
+		current.User = login.Name()
+	}
+	return Data{keyUsername: []byte(current.User), keyPassword: password}, err
+}
+
+// seal returns the row for the credentials in data. Their username, if any, must be the role or a login of it.
+func (a account) seal(cipher Cipher, data Data) (model.Secret, error) {
+	row, role := model.Secret{Cluster: a.own.Cluster, User: a.current().User}, a.own.User
+	username, password := string(data[keyUsername]), string(data[keyPassword])
+	date, isLogin := strings.CutPrefix(username, role)
+	login, ok := model.ParseLogin(role + "/" + date)
+	switch {
+	case username == role:
+		row.User = role
+	case isLogin && ok && len(role) <= model.MaxRotatedRole:
+		row.User = login.Key()
+	case username != "":
+		return row, model.Invalid(keyUsername, "must be %s in secret %s", role, a.ref)
+	}
+	if password == "" || len(password) > maxPassword || !utf8.ValidString(password) ||
+		strings.ContainsFunc(password, unicode.IsControl) {
+		return row, model.Invalid(keyPassword, "must be one line of 1 to %d bytes in secret %s", maxPassword, a.ref).
+			WithHint("a file must not end with a newline")
+	}
+	var err error
+	row.Ciphertext, err = cipher.Encrypt([]byte(password))
+	return row, err
+}
+
+// Adopt replaces the generated passwords of a cluster's new roles with those that its team has stored beforehand under
+// the roles' secret names. It returns the rows to store, and the commands that delete those secrets, whose names then
+// refer to the rows. It works only on servers.
+func Adopt(
+	cipher Cipher, state *raftstore.State, c *model.Cluster, generated []model.Secret,
+) (rows []model.Secret, deletions []raftstore.Command, err error) {
+	template, adopted := nameTemplate.Get(state.SettingValue), map[Ref]bool{}
+	for _, own := range generated {
+		a := account{ref: Ref{c.Team, expand(template, c, own.User)}, own: own}
+		if _, ok := state.NamedSecret(a.ref.Team, a.ref.Name); !ok || own.User == config.ReplicationRole || adopted[a.ref] {
+			rows = append(rows, own)
+			continue
+		}
+		data, err := Open(cipher, state, a.ref)
+		if err != nil {
+			return nil, nil, err
+		}
+		row, err := a.seal(cipher, data)
+		if err != nil {
+			return nil, nil, err
+		}
+		if rows = append(rows, row); row.User != own.User {
+			rows = append(rows, own)
+		}
+		adopted[a.ref] = true
+		deletions = append(deletions, raftstore.DeleteNamedSecret{Team: a.ref.Team, Name: a.ref.Name})
+	}
+	return rows, deletions, nil
+}
+
+// Misplaced returns a warning for each of the generated passwords that would have been adopted if its secret belonged
+// to the cluster's team instead of the installation.
+func Misplaced(state *raftstore.State, c *model.Cluster, generated []model.Secret) (warnings []string) {
+	template := nameTemplate.Get(state.SettingValue)
+	for _, own := range generated {
+		name := expand(template, c, own.User)
+		if _, ok := state.NamedSecret("", name); ok && c.Team != "" {
+			warnings = append(warnings, "secret "+name+" is not used, because it was stored without --team "+c.Team)
+		}
+	}
+	return warnings
+}

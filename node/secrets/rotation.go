@@ -1,0 +1,178 @@
+package secrets
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/node/settings"
+	"github.com/pgctl/pgctl/provision/postgres/config"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+const (
+	day           = 24 * time.Hour
+	checkInterval = 10 * time.Minute
+	minCheckPause = 5 * time.Second // between two checks, however often clusters change
+)
+
+var (
+	rotateAll     = settings.Key[bool]{Name: "enable_password_rotation"}
+	intervalDays  = settings.Key[int]{Name: "password_rotation_interval", Default: 90, Check: checkDays}
+	retentionDays = settings.Key[int]{Name: "password_rotation_user_retention", Default: 180, Check: checkDays}
+)
+
+func checkDays(days int) error {
+	if days < 1 || days > 10_000 {
+		return errors.New("must be 1 to 10000 days")
+	}
+	return nil
+}
+
+type mode int
+
+const (
+	never mode = iota
+	inPlace
+	newLogin
+)
+
+// policy holds the rotation settings.
+type policy struct {
+	all      bool
+	interval time.Duration
+	overlap  time.Duration // how long credentials remain valid after a new login has succeeded them
+}
+
+func policyOf(lookup settings.Lookup) policy {
+	interval := time.Duration(intervalDays.Get(lookup)) * day
+	retention := max(time.Duration(retentionDays.Get(lookup))*day, 2*interval) // as in the operator
+	return policy{all: rotateAll.Get(lookup), interval: interval, overlap: retention - interval}
+}
+
+// modeOf returns how a role is rotated. roles and owners are those that spec declares.
+func (p policy) modeOf(spec *model.ClusterSpec, roles map[string][]string, owners []string, role string) mode {
+	flags, declared := roles[role]
+	switch {
+	case slices.Contains(spec.Rotation.Never, role) || slices.Contains(flags, "NOLOGIN"):
+		return never
+	case slices.Contains(spec.Rotation.InPlace, role):
+		return inPlace
+	case !declared || len(role) > model.MaxRotatedRole:
+		return never
+	case slices.Contains(spec.Rotation.NewLogin, role):
+		return newLogin
+	case !p.all || role == config.DefaultSuperuser || slices.Contains(owners, role):
+		return never
+	case strings.HasSuffix(role, "_owner"+model.UserSuffix): // of a prepared database or schema
+		return never
+	}
+	return newLogin
+}
+
+// step is one change to the passwords of an account.
+type step struct {
+	row      model.Secret  // with the revision that was read; 0 for a new row
+	password func() string // nil keeps the password
+	message  string        // of the event, if any
+}
+
+// steps returns what is due for an account. The first interval begins when a password is first found to need rotation.
+func (p policy) steps(a account, m mode, now time.Time) (due []step) {
+	current, role := a.current(), a.own.User
+	since := current.Since
+	if login, ok := model.ParseLogin(current.User); ok && m == newLogin {
+		since = login.Created
+	}
+	switch {
+	case m == never:
+		return nil
+	case since.IsZero():
+		due = append(due, step{row: current})
+	case now.Sub(since) < p.interval:
+	case m == inPlace:
+		due = append(due, step{current, NewPassword, "rotated the password of role " + role})
+	default:
+		login := model.Login{Role: role, Created: now}
+		row := model.Secret{Cluster: current.Cluster, User: login.Key()}
+		due = append(due, step{row, NewPassword, fmt.Sprintf("added login %s for role %s", login.Name(), role)})
+	}
+	previous := a.own
+	for _, next := range a.logins {
+		successor, _ := model.ParseLogin(next.User)
+		end := successor.Created.Add(p.overlap)
+		retire := !now.Before(end) && previous.Since.Before(end) // otherwise it is still valid, or retired already
+		if login, isLogin := model.ParseLogin(previous.User); retire && isLogin {
+			due = append(due, step{previous, func() string { return "" }, "login " + login.Name() + " has expired"})
+		} else if retire {
+			due = append(due, step{previous, NewPassword, "replaced the original password of role " + role})
+		}
+		previous = next
+	}
+	return due
+}
+
+// Rotator rotates passwords on schedule. It runs on the Raft leader; the primaries then apply the changes.
+type Rotator struct {
+	Store *raftstore.Store
+	Log   *slog.Logger
+}
+
+// Run rotates passwords until ctx is canceled.
+func (r *Rotator) Run(ctx context.Context) error {
+	for ctx.Err() == nil {
+		index := r.Store.State().Index()
+		if err := r.RotateDue(ctx, time.Now()); err != nil && ctx.Err() == nil {
+			r.Log.Warn("failed to rotate passwords; will retry", "error", err)
+		}
+		waitCtx, cancel := context.WithTimeout(ctx, checkInterval)
+		_, _ = r.Store.Wait(waitCtx, index, raftstore.ClustersTopic, raftstore.SettingsTopic)
+		cancel()
+		_ = clock.Sleep(ctx, minCheckPause)
+	}
+	return nil
+}
+
+// RotateDue makes the changes that are due at now. A failure affects only one role.
+func (r *Rotator) RotateDue(ctx context.Context, now time.Time) (failed error) {
+	state := r.Store.State()
+	p := policyOf(state.SettingValue)
+	for c := range state.Clusters() {
+		// A stopped cluster could not apply a change.
+		if c.Deleted != nil || c.Spec.Instances == 0 || !p.all && c.Spec.Rotation.IsZero() {
+			continue
+		}
+		roles, owners := c.Spec.Roles(), slices.Collect(maps.Values(c.Spec.AllDatabases()))
+		for _, a := range accountsOf(state, &c) {
+			for _, s := range p.steps(a, p.modeOf(&c.Spec, roles, owners, a.own.User), now.UTC()) {
+				if err := r.commit(ctx, s, now.UTC()); err != nil && failed == nil {
+					failed = fmt.Errorf("role %s of cluster %s: %w", a.own.User, c.Name, err)
+				}
+			}
+		}
+	}
+	return failed
+}
+
+func (r *Rotator) commit(ctx context.Context, s step, now time.Time) (err error) {
+	if s.row.Since = now; s.password != nil {
+		if s.row.Ciphertext, err = r.Store.Encrypt([]byte(s.password())); err != nil {
+			return err
+		}
+	}
+	commands := []raftstore.Command{raftstore.PutSecrets{Secrets: []model.Secret{s.row}, IfUnchanged: true}}
+	if s.message != "" {
+		commands = append(commands, raftstore.RecordEvents{Events: []model.Event{{
+			Severity: model.SeverityInfo, Cluster: s.row.Cluster, Kind: "password.rotated", Message: s.message,
+		}}})
+	}
+	_, err = r.Store.Apply(ctx, commands...)
+	return err
+}

@@ -1,0 +1,259 @@
+package secrets
+
+import (
+	"bytes"
+	"cmp"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+// Routes returns the routes of /v1/secrets. An operator may list, store and delete the secrets of teams. Reading a
+// value, changing the password of a role and changing a secret of the installation need an admin.
+func Routes(store server.Store, uses Uses) []server.Route {
+	h := handlers{store, uses}
+	routes := []server.Route{
+		{Method: "GET", Path: "/secrets", Role: model.Operator, Handler: h.list, OnServer: true},
+		{Method: "POST", Path: "/secrets", Role: model.Operator, Handler: h.put},
+		{Method: "GET", Path: "/secrets/{name}", Role: model.Admin, Handler: h.get, AuditReads: true},
+		{Method: "DELETE", Path: "/secrets/{name}", Role: model.Operator, Handler: h.delete},
+	}
+	for i := range routes {
+		routes[i].Scope = server.ScopeHandler
+	}
+	return routes
+}
+
+type handlers struct {
+	store server.Store
+	uses  Uses
+}
+
+// teamOf returns the team that a request is about, which defaults to the caller's.
+func teamOf(r *http.Request, requested string) (string, error) {
+	caller := server.CallerFrom(r.Context())
+	switch {
+	case requested == "" && strings.Contains(caller.Team, ","):
+		return "", model.Invalid("team", "%s is in several teams: %s", caller.Name, caller.Team).
+			WithHint("name one with --team, or with the label team of a Secret")
+	case requested != "" && !server.MayAccess(caller, requested):
+		return "", server.Forbidden("permission denied: %s is restricted to team %s", caller.Name, caller.Team)
+	}
+	return cmp.Or(requested, caller.Team), nil
+}
+
+func requireAdmin(r *http.Request, what string) error {
+	if caller := server.CallerFrom(r.Context()); !caller.Role.Includes(model.Admin) {
+		return server.Forbidden("permission denied: %s has role %s, but %s requires role admin",
+			caller.Name, caller.Role, what)
+	}
+	return nil
+}
+
+// requested returns the secret in the request's path, and notes it in the audit entry.
+func requested(r *http.Request) (ref Ref, err error) {
+	ref.Name = r.PathValue("name")
+	ref.Team, err = teamOf(r, r.URL.Query().Get("team"))
+	server.SetAuditDetail(r.Context(), ref)
+	return ref, err
+}
+
+func (h handlers) list(w http.ResponseWriter, r *http.Request) error {
+	team, err := teamOf(r, r.URL.Query().Get("team"))
+	if err != nil {
+		return err
+	}
+	state, meta, err := server.ReadState(r, h.store)
+	if err != nil {
+		return err
+	}
+	out, users := api.Secrets{Meta: meta, Secrets: []api.SecretEntry{}}, h.uses.users(state, false)
+	for s := range state.NamedSecrets() {
+		if team == "" || s.Team == team {
+			out.Secrets = append(out.Secrets, api.SecretEntry{
+				Team: s.Team, Name: s.Name, Keys: s.Keys, Updated: s.Updated, UsedBy: users[Ref{s.Team, s.Name}],
+			})
+		}
+	}
+	for a := range accounts(state, team) {
+		out.Secrets = append(out.Secrets, api.SecretEntry{
+			Team: a.ref.Team, Name: a.ref.Name, Keys: []string{keyPassword, keyUsername}, UsedBy: []string{a.own.Cluster},
+		})
+	}
+	slices.SortFunc(out.Secrets, func(a, b api.SecretEntry) int {
+		return cmp.Or(strings.Compare(a.Team, b.Team), strings.Compare(a.Name, b.Name))
+	})
+	return server.WriteJSON(w, meta, out)
+}
+
+func (h handlers) get(w http.ResponseWriter, r *http.Request) error {
+	ref, err := requested(r)
+	if err != nil {
+		return err
+	}
+	state, meta, err := server.ReadState(r, h.store)
+	if err != nil {
+		return err
+	}
+	var data Data
+	if a, ok := findAccount(state, ref); ok {
+		server.SetAuditCluster(r.Context(), a.own.Cluster)
+		ref = a.ref
+		data, err = a.open(h.store)
+	} else {
+		data, err = Open(h.store, state, ref)
+	}
+	if err != nil {
+		return err
+	}
+	w.Header().Set("Cache-Control", "no-store")
+	secret := api.Secret{Team: ref.Team, Name: ref.Name, Data: data}
+	return server.WriteJSON(w, meta, api.SecretDetail{Meta: meta, Secret: secret})
+}
+
+func (h handlers) delete(w http.ResponseWriter, r *http.Request) error {
+	ref, err := requested(r)
+	if err == nil && ref.Team == "" {
+		err = requireAdmin(r, "deleting a secret of the installation")
+	}
+	if err != nil {
+		return err
+	}
+	state := h.store.State()
+	_, stored := state.NamedSecret(ref.Team, ref.Name)
+	if a, ok := findAccount(state, ref); ok && !stored {
+		return model.Errorf(model.CodeRefused, "secret %s is the password of role %s in cluster %s",
+			ref.Name, a.own.User, a.own.Cluster).WithHint("it is deleted when the cluster is purged")
+	}
+	if users := h.uses.users(state, true)[ref]; stored && len(users) > 0 {
+		return model.Errorf(model.CodeRefused, "secret %s is used by cluster %s", ref, strings.Join(users, ", ")).
+			WithHint("remove the reference first; a deleted cluster uses its secrets until it is purged")
+	}
+	index, err := server.Commit(r.Context(), h.store, raftstore.DeleteNamedSecret{Team: ref.Team, Name: ref.Name})
+	if err != nil {
+		return err
+	}
+	return server.WriteChanged(w, index, "secret "+ref.String()+" is deleted")
+}
+
+func (h handlers) put(w http.ResponseWriter, r *http.Request) error {
+	var request api.SecretsRequest
+	if err := server.ReadJSON(r, &request); err != nil {
+		return err
+	}
+	state, meta, err := server.ReadState(r, h.store)
+	if err != nil {
+		return err
+	}
+	audit := struct {
+		DryRun  bool  `json:"dryRun,omitempty"`
+		Secrets []Ref `json:"secrets"`
+	}{DryRun: request.DryRun}
+	for _, s := range request.Secrets {
+		audit.Secrets = append(audit.Secrets, Ref{s.Team, s.Name})
+	}
+	server.SetAuditDetail(r.Context(), audit)
+	b := batch{store: h.store, state: state, changed: map[Ref]Data{}, plans: []api.SecretPlan{}}
+	for _, s := range request.Secrets {
+		if err := b.add(r, s); err != nil {
+			return err
+		}
+	}
+	if err := h.uses.checkChange(h.store, state, b.changed); err != nil {
+		return err
+	}
+	if !request.DryRun && len(b.commands) > 0 {
+		index, err := server.Commit(r.Context(), h.store, b.commands...)
+		if err != nil {
+			return err
+		}
+		meta = api.Meta{Index: index}
+	}
+	return server.WriteJSON(w, meta, api.SecretsResult{Meta: meta, Secrets: b.plans})
+}
+
+// batch collects the changes of one request.
+type batch struct {
+	store server.Store
+	state *raftstore.State
+
+	plans    []api.SecretPlan
+	commands []raftstore.Command
+	changed  map[Ref]Data // named secrets only
+}
+
+func (b *batch) add(r *http.Request, s api.Secret) (err error) {
+	ref := Ref{Name: s.Name}
+	if ref.Team, err = teamOf(r, s.Team); err != nil {
+		return err
+	}
+	if err := raftstore.CheckSecretName(ref.Team, ref.Name); err != nil {
+		return err
+	}
+	a, isAccount := findAccount(b.state, ref)
+	if isAccount {
+		ref = a.ref
+	}
+	if slices.ContainsFunc(b.plans, func(p api.SecretPlan) bool { return Ref{p.Team, p.Name} == ref }) {
+		return model.Invalid("name", "secret %s is defined twice", ref)
+	}
+	plan := api.SecretPlan{Team: ref.Team, Name: ref.Name, Action: api.ActionChange}
+	if isAccount {
+		err = b.setPassword(r, a, s.Data, &plan)
+	} else {
+		err = b.setNamed(r, ref, s.Data, &plan)
+	}
+	if len(plan.Keys) == 0 {
+		plan.Action = api.ActionNone
+	}
+	b.plans = append(b.plans, plan)
+	return err
+}
+
+func (b *batch) setNamed(r *http.Request, ref Ref, data Data, plan *api.SecretPlan) error {
+	if ref.Team == "" {
+		if err := requireAdmin(r, "storing a secret without a team"); err != nil {
+			return err
+		}
+	}
+	put, err := Seal(b.store, ref, data)
+	if err != nil {
+		return model.InFile("secret "+ref.Name, err)
+	}
+	old, err := Open(b.store, b.state, ref)
+	if model.CodeOf(err) == model.CodeNotFound {
+		plan.Action = api.ActionCreate
+	} else if err != nil {
+		return err
+	}
+	for _, key := range slices.Compact(slices.Sorted(slices.Values(append(old.Keys(), data.Keys()...)))) {
+		before, had := old[key]
+		if after, has := data[key]; had != has || !bytes.Equal(before, after) {
+			plan.Keys = append(plan.Keys, key)
+		}
+	}
+	if len(plan.Keys) > 0 {
+		b.commands, b.changed[ref] = append(b.commands, put), data
+	}
+	return nil
+}
+
+func (b *batch) setPassword(r *http.Request, a account, data Data, plan *api.SecretPlan) error {
+	row, err := a.seal(b.store, data)
+	if err != nil {
+		return err
+	}
+	if old, ok := b.state.Secret(row.Cluster, row.User); ok {
+		if password, err := b.store.Decrypt(old.Ciphertext); err != nil || bytes.Equal(password, data[keyPassword]) {
+			return err
+		}
+	}
+	plan.Keys = []string{keyPassword}
+	b.commands = append(b.commands, raftstore.PutSecrets{Secrets: []model.Secret{row}, Replace: true})
+	return requireAdmin(r, "changing the password of a role")
+}

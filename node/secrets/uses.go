@@ -1,0 +1,112 @@
+package secrets
+
+import (
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+// ReadFunc returns a secret, or an error with model.CodeNotFound.
+type ReadFunc func(Ref) (Data, error)
+
+// A Use is a reference to a secret from a cluster's spec or from a setting.
+type Use struct {
+	Ref
+	Field string   // the manifest path or setting that names the secret
+	Keys  []string // keys that the secret must have
+	// Check validates the content once the secret has its Keys, and may be nil. Its error must not quote values.
+	Check func(ReadFunc) error
+	// Optional means that the feature works without the secret, so that plans do not require it.
+	Optional bool
+}
+
+// Uses returns the secrets that the hosts of cluster need. It must not do I/O.
+type Uses func(state *raftstore.State, cluster *model.Cluster) []Use
+
+// check returns an error with model.CodeNotFound if a secret is missing, and model.CodeInvalid if it is unfit.
+func (u Use) check(read ReadFunc) error {
+	data, err := read(u.Ref)
+	if err != nil {
+		return err
+	}
+	for _, key := range u.Keys {
+		if _, ok := data[key]; !ok {
+			e := missingKey(u.Ref, key, data.Keys()).At(u.Field)
+			e.Code = model.CodeInvalid
+			return e
+		}
+	}
+	if u.Check == nil {
+		return nil
+	}
+	if err = u.Check(read); err == nil || model.CodeOf(err) == model.CodeNotFound {
+		return err
+	}
+	return model.Invalid(u.Field, "secret %s: %v", u.Ref, err)
+}
+
+// CheckCluster validates the secrets that wanted refers to and current, which may be nil, does not yet. It returns
+// those that do not exist, since the caller may be about to create them. It works only on servers.
+func (uses Uses) CheckCluster(
+	cipher Cipher, state *raftstore.State, current, wanted *model.Cluster,
+) ([]api.MissingSecret, error) {
+	var before []Use
+	if current != nil && current.Spec.TLS == wanted.Spec.TLS {
+		before = uses(state, current)
+	}
+	read := func(ref Ref) (Data, error) { return Open(cipher, state, ref) }
+	var missing []api.MissingSecret
+	for _, u := range uses(state, wanted) {
+		// A certificate that has since expired must not stand in the way of an unrelated change.
+		same := func(old Use) bool { return old.Ref == u.Ref && old.Field == u.Field && slices.Equal(old.Keys, u.Keys) }
+		if u.Optional || !strings.HasPrefix(u.Field, "spec.") || slices.ContainsFunc(before, same) {
+			continue
+		}
+		if _, ok := state.NamedSecret(u.Team, u.Name); !ok {
+			missing = append(missing,
+				api.MissingSecret{Team: u.Team, Name: u.Name, Field: u.Field, Message: notFound(u.Ref).Error()})
+		} else if err := u.check(read); err != nil && model.CodeOf(err) != model.CodeNotFound {
+			return nil, err
+		}
+	}
+	return missing, nil
+}
+
+// checkChange returns an error if replacing the secrets in changed would break a cluster that uses one of them.
+func (uses Uses) checkChange(cipher Cipher, state *raftstore.State, changed map[Ref]Data) error {
+	read := func(ref Ref) (Data, error) {
+		if data, ok := changed[ref]; ok {
+			return data, nil
+		}
+		return Open(cipher, state, ref)
+	}
+	for c := range state.Clusters() {
+		for _, u := range uses(state, &c) {
+			if changed[u.Ref] == nil || c.Deleted != nil {
+				continue
+			}
+			if e, ok := errors.AsType[*model.Error](u.check(read)); ok && e.Code != model.CodeNotFound {
+				e.Message = "cluster " + c.Name + " could not use it: " + e.Message
+				return e
+			}
+		}
+	}
+	return nil
+}
+
+// users returns, for each secret, the clusters that use it. If needed is true, it ignores optional uses.
+func (uses Uses) users(state *raftstore.State, needed bool) map[Ref][]string {
+	users := map[Ref][]string{}
+	for c := range state.Clusters() {
+		for _, u := range uses(state, &c) {
+			if !(needed && u.Optional) && !slices.Contains(users[u.Ref], c.Name) {
+				users[u.Ref] = append(users[u.Ref], c.Name)
+			}
+		}
+	}
+	return users
+}

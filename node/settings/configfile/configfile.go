@@ -1,0 +1,188 @@
+// Package configfile implements POST /v1/settings, which stores the settings in a configuration of Zalando's Postgres
+// Operator: an OperatorConfiguration, its ConfigMap, or a flat map of the same keys.
+package configfile
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"io"
+	"maps"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+
+	goyaml "go.yaml.in/yaml/v3"
+	"sigs.k8s.io/yaml"
+
+	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/node/discovery/names"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/node/settings"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+const (
+	maxFile     = 128 << 10
+	maxProblems = 20
+)
+
+// object is a JSON object whose values are not decoded yet.
+type object = map[string]json.RawMessage
+
+// Routes returns the route that applies a file. Settings that the file does not mention are left alone.
+func Routes(store server.Store, declared settings.Registry) []server.Route {
+	apply := func(w http.ResponseWriter, r *http.Request) error {
+		text := r.URL.Query().Get("dryRun")
+		dryRun, err := strconv.ParseBool(text)
+		if err != nil && text != "" {
+			return model.Invalid("dryRun", "must be true or false")
+		}
+		file, err := io.ReadAll(io.LimitReader(r.Body, maxFile+1))
+		if err != nil || len(file) > maxFile {
+			return model.Invalid("file", "is incomplete or larger than %d KiB", maxFile>>10)
+		}
+		state, meta, err := server.ReadState(r, store)
+		if err != nil {
+			return err
+		}
+		out, err := plan(declared, state, file)
+		if err != nil {
+			return err
+		}
+		var keys []string
+		var commands []raftstore.Command
+		for _, c := range out.Changes {
+			old, _ := state.Setting(c.Path)
+			keys = append(keys, c.Path)
+			commands = append(commands, raftstore.PutSetting{Key: c.Path, Value: c.To, Expect: &old.Revision})
+		}
+		server.SetAuditDetail(r.Context(), map[string]any{"dryRun": dryRun, "keys": keys})
+		if out.Meta = meta; !dryRun && len(commands) > 0 {
+			if out.Index, err = server.Commit(r.Context(), store, commands...); err != nil {
+				return err
+			}
+		}
+		return server.WriteJSON(w, out.Meta, out)
+	}
+	return []server.Route{{Method: "POST", Path: "/settings", Role: model.Admin, Handler: apply}}
+}
+
+// plan validates a file and compares it with state. The error lists the problems of all keys.
+func plan(declared settings.Registry, state *raftstore.State, file []byte) (api.SettingsResult, error) {
+	out := api.SettingsResult{Changes: []api.Change{}}
+	values, err := parse(file)
+	if err != nil {
+		return out, err
+	}
+	var problems []string
+	next, ignored := map[string]string{}, map[string][]string{}
+	for _, key := range slices.Sorted(maps.Keys(values)) {
+		var value []byte
+		if g, ok := groupOf(key); ok && declared[key] == nil {
+			if err = g.check(key, values[key]); err == nil {
+				ignored[g.note] = append(ignored[g.note], key)
+				continue
+			}
+		} else if value, err = declared.Normalize(key, values[key]); err == nil {
+			err = raftstore.CheckSetting(key, string(value))
+		}
+		if old := state.SettingValue(key); err != nil {
+			problems = append(problems, err.Error())
+		} else if old != string(value) && (old != "" || string(value) != settings.Unset) {
+			next[key] = string(value)
+			out.Changes = append(out.Changes, api.Change{Path: key, From: old, To: next[key], Effect: api.EffectNone})
+		}
+	}
+	if len(problems) > 0 {
+		return out, model.Errorf(model.CodeInvalid, "%s", strings.Join(problems[:min(len(problems), maxProblems)], "\n"))
+	}
+	for _, note := range slices.Sorted(maps.Keys(ignored)) {
+		out.Warnings = append(out.Warnings, "no effect, because "+note+": "+strings.Join(ignored[note], ", "))
+	}
+	if !slices.ContainsFunc(out.Changes, func(c api.Change) bool { return names.IsSetting(c.Path) }) {
+		return out, nil
+	}
+	scheme := names.FromSettings(func(key string) string { return cmp.Or(next[key], state.SettingValue(key)) })
+	return out, scheme.Check(slices.Collect(state.Clusters()))
+}
+
+// parse returns the keys and JSON values of a file in any of the three formats.
+func parse(file []byte) (object, error) {
+	var top object
+	if err := checkOneDocument(file); err != nil {
+		return nil, err
+	}
+	text, err := yaml.YAMLToJSONStrict(file)
+	if err != nil {
+		return nil, model.Invalid("file", "is not valid YAML: %.200v", err)
+	}
+	if json.Unmarshal(text, &top) != nil || len(top) == 0 {
+		return nil, model.Invalid("file", "is not an OperatorConfiguration, a ConfigMap or a map of settings")
+	}
+	switch kind := string(top["kind"]); kind {
+	case "":
+		return flatten(top)
+	case `"ConfigMap"`:
+		return member(top, "data")
+	case `"OperatorConfiguration"`:
+		configuration, err := member(top, "configuration")
+		if err != nil {
+			return nil, err
+		}
+		return flatten(configuration)
+	default:
+		return nil, model.Invalid("kind", "must be OperatorConfiguration or ConfigMap, not %.40s", kind)
+	}
+}
+
+// checkOneDocument refuses a second document, which the conversion to JSON would drop.
+func checkOneDocument(file []byte) error {
+	if bytes.Contains(file, []byte("%TAG")) { // parsing time is quadratic in the number of directives
+		return model.Invalid("file", "has a %%TAG directive")
+	}
+	decoder := goyaml.NewDecoder(bytes.NewReader(file))
+	for n := 0; ; n++ {
+		var root goyaml.Node
+		switch err := decoder.Decode(&root); {
+		case errors.Is(err, io.EOF):
+			return nil
+		case err != nil:
+			return model.Invalid("file", "is not valid YAML: %.200v", err)
+		case n > 0 && len(root.Content) > 0 && root.Content[0].ShortTag() != "!!null":
+			return model.Invalid("file", "has a second document on line %d", root.Line)
+		}
+	}
+}
+
+func member(parent object, name string) (child object, err error) {
+	if json.Unmarshal(parent[name], &child) != nil {
+		return nil, model.Invalid(name, "must be a map of settings")
+	}
+	return child, nil
+}
+
+// flatten moves the keys in the sections of an OperatorConfiguration to the top.
+func flatten(configuration object) (object, error) {
+	flat := maps.Clone(configuration)
+	for _, name := range sections {
+		if configuration[name] == nil {
+			continue
+		}
+		section, err := member(configuration, name)
+		if err != nil {
+			return nil, err
+		}
+		delete(flat, name)
+		for _, key := range slices.Sorted(maps.Keys(section)) {
+			if flat[key] != nil {
+				return nil, model.Invalid(name+"."+key, "is defined twice")
+			}
+			flat[key] = section[key]
+		}
+	}
+	return flat, nil
+}
