@@ -57,11 +57,25 @@ func Push(s Store, path string) error {
 		return err
 	}
 	same, err := sameContent(f, stored)
+	if err == nil && !same && file.segment {
+		same, err = sameRecords(s, file, path)
+	}
 	if err == nil && !same {
 		err = model.Errorf(model.CodeRefused, "%s is already archived with different contents", file.name).
-			WithHint("set spec.pgctl.archive to another directory and take a new base backup")
+			WithHint("archive to another directory or prefix, and take a new base backup")
 	}
 	return err
+}
+
+// sameRecords compares the file at path with its archived copy, as far as recovery would read them.
+func sameRecords(s Store, file walFile, path string) (bool, error) {
+	stored, err := s.Get(file.key())
+	if err != nil {
+		return false, err
+	}
+	a, errA := io.ReadAll(stored)
+	b, errB := os.ReadFile(path)
+	return sameUpToSwitch(a, b), errors.Join(errA, errB, stored.Close())
 }
 
 // LatestHistory returns the history of the highest timeline in s, followed by that timeline itself with End
@@ -75,11 +89,14 @@ func LatestHistory(s Store) (model.TimelineHistory, error) {
 	if len(dirs) == 0 {
 		return nil, model.Errorf(model.CodeNotFound, "the archive contains no WAL")
 	}
-	newest := dirs[len(dirs)-1]
+	return HistoryOf(s, model.Timeline(parseHex(dirs[len(dirs)-1])))
+}
+
+// HistoryOf is like LatestHistory for a given timeline.
+func HistoryOf(s Store, timeline model.Timeline) (model.TimelineHistory, error) {
 	var text []byte
-	timeline := model.Timeline(parseHex(newest))
 	if timeline > 1 {
-		f, err := s.Get(newest + "/" + newest + ".history")
+		f, err := s.Get(fmt.Sprintf("%08X/%08[1]X.history", uint32(timeline)))
 		if err != nil {
 			return nil, err
 		}

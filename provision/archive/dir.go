@@ -74,6 +74,26 @@ func (d Dir) List(dir string) ([]string, error) {
 	return names, err
 }
 
+// Delete durably removes files, and their directories once those are empty. Missing files are no error.
+func (d Dir) Delete(names ...string) error {
+	dirs := map[string]bool{}
+	for _, name := range names {
+		path := filepath.Join(string(d), name)
+		if err := os.Remove(path); err == nil {
+			dirs[filepath.Dir(path)] = true
+		} else if !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	for dir := range dirs {
+		if err := durable.SyncDirs(dir); err != nil {
+			return err
+		}
+		_ = os.Remove(dir) // fails unless it is empty
+	}
+	return nil
+}
+
 // makeDir durably creates dir and at most depth-1 missing ancestors.
 func makeDir(dir string, depth int) error {
 	err := os.Mkdir(dir, 0o700)

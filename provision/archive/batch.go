@@ -1,0 +1,185 @@
+package archive
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/pgctl/pgctl/node/model"
+)
+
+// Limits of the work that one archive_command or restore_command does ahead of PostgreSQL.
+const (
+	batchBytes = 128 << 20
+	// parallelBytes limits the total size of the segments in memory. One is always allowed.
+	parallelBytes = 16 << 20
+)
+
+// inParallel calls do for 0 to n-1 in that order, overlapping as many calls as segments of the given size allow.
+func inParallel(n int, size int64, do func(i int)) {
+	var wg sync.WaitGroup
+	slots := make(chan struct{}, max(2, parallelBytes/size))
+	for i := range n {
+		slots <- struct{}{}
+		wg.Go(func() { do(i); <-slots })
+	}
+	wg.Wait()
+}
+
+// PushBacklog is like Push, but also archives the next segments that are waiting, in parallel, and marks them as done.
+// It first archives the history of the segment's timeline, which is missing if archiving began after a promotion.
+func PushBacklog(s Store, path string) error {
+	dir := filepath.Dir(path)
+	first, err := parseName(filepath.Base(path))
+	info, statErr := os.Stat(path)
+	if err != nil || statErr != nil || !first.segment || info.Size() == 0 {
+		return Push(s, path)
+	}
+	history := filepath.Join(dir, first.name[:8]+".history")
+	if _, err := os.Stat(history); err == nil {
+		if err := Push(s, history); err != nil {
+			return err
+		}
+	}
+	status := func(name string) string { return filepath.Join(dir, "archive_status", name) }
+	names := []string{first.name}
+	for i := range batchBytes/info.Size() - 1 {
+		next := SegmentName(first.timeline, first.start(info.Size())+model.LSN((i+1)*info.Size()), info.Size())
+		if _, err := os.Stat(status(next + readySuffix)); err != nil {
+			break
+		}
+		names = append(names, next)
+	}
+	errs := make([]error, len(names))
+	var mu sync.Mutex
+	inParallel(len(names), info.Size(), func(i int) {
+		mu.Lock()
+		err := errors.Join(errs...) // after a failure, further segments would only widen a gap
+		mu.Unlock()
+		if err == nil {
+			err = Push(s, filepath.Join(dir, names[i]))
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		errs[i] = err
+	})
+	for i := 1; i < len(names) && errs[0] == nil && errs[i] == nil; i++ {
+		_ = os.Rename(status(names[i]+readySuffix), status(names[i]+doneSuffix)) // or it is pushed again
+	}
+	return errs[0]
+}
+
+// Prefetcher is a Store for recovery. After the wanted segment, it copies the next ones to Spool in parallel.
+type Prefetcher struct {
+	Store
+	Wanted string // name of the file that recovery has asked for
+	Spool  string // an existing directory
+}
+
+// Get implements Store.
+func (p Prefetcher) Get(name string) (io.ReadCloser, error) {
+	file, err := parseName(filepath.Base(name))
+	if err != nil || !file.segment || file.name != p.Wanted {
+		return p.Store.Get(name)
+	}
+	path := filepath.Join(p.Spool, file.name)
+	info, err := os.Stat(path)
+	if err != nil {
+		if err := p.fetch(file.name); err != nil {
+			return nil, err
+		}
+		if info, err = os.Stat(path); err == nil && info.Size() >= 1<<20 {
+			p.fetchAfter(file, info.Size())
+		}
+	}
+	f, err := os.Open(path)
+	if err := errors.Join(err, os.Remove(path)); err != nil {
+		return nil, fmt.Errorf("read the prefetched segment: %v", err) // not %w: this is not the end of WAL
+	}
+	return f, nil
+}
+
+func (p Prefetcher) fetchAfter(file walFile, size int64) {
+	inParallel(int(batchBytes/size), size, func(i int) {
+		// A failure is repeated, and then reported, if recovery gets that far.
+		_ = p.fetch(SegmentName(file.timeline, file.start(size)+model.LSN(int64(i+1)*size), size))
+	})
+}
+
+func (p Prefetcher) fetch(segment string) error {
+	if _, err := os.Stat(filepath.Join(p.Spool, segment)); err == nil {
+		return nil
+	}
+	from, err := p.Store.Get(segment[:8] + "/" + segment)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = from.Close() }() // read-only
+	to, err := os.CreateTemp(p.Spool, "partial")
+	if err == nil {
+		_, err = io.Copy(to, from)
+		if err = errors.Join(err, to.Close()); err == nil {
+			err = os.Rename(to.Name(), filepath.Join(p.Spool, segment))
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("fetch %s: %v", segment, err) // not %w: this is not the end of WAL
+	}
+	return nil
+}
+
+// SegmentName returns the name of the segment of the given size in bytes that contains lsn.
+func SegmentName(t model.Timeline, lsn model.LSN, size int64) string {
+	return fmt.Sprintf("%08X%08X%08X", uint32(t), uint32(lsn>>32), uint64(uint32(lsn))/uint64(size))
+}
+
+// FirstMissing returns the name of the first segment of history h between two LSNs that s lacks, or "". later reports
+// whether s has a subsequent segment of the same timeline.
+func FirstMissing(
+	s Store, h model.TimelineHistory, from, to model.LSN, size int64,
+) (name string, later bool, err error) {
+	at := from - from%model.LSN(size)
+	for _, t := range h {
+		if at >= to || at+model.LSN(size) > t.End { // the segment with a switch point belongs to the child
+			continue
+		}
+		names, err := s.List(fmt.Sprintf("%08X", uint32(t.Timeline)))
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return "", false, err
+		}
+		names = slices.DeleteFunc(names, func(name string) bool { return strings.Contains(name, ".") })
+		for ; at < to && at+model.LSN(size) <= t.End; at += model.LSN(size) {
+			name := SegmentName(t.Timeline, at, size)
+			if i, found := slices.BinarySearch(names, name); !found {
+				return name, i < len(names), nil
+			}
+		}
+	}
+	return "", false, nil
+}
+
+// SegmentsBefore returns the store names of the segments, on any timeline, that end at or before lsn.
+func SegmentsBefore(s Store, lsn model.LSN, size int64) (keys []string, err error) {
+	dirs, err := s.List("")
+	if err != nil {
+		return nil, err
+	}
+	for _, dir := range slices.DeleteFunc(dirs, func(name string) bool { return !timelineDirPattern.MatchString(name) }) {
+		names, err := s.List(dir)
+		if err != nil {
+			return nil, err
+		}
+		for _, name := range names {
+			if f, err := parseName(name); err == nil && f.segment && f.start(size)+model.LSN(size) <= lsn {
+				keys = append(keys, f.key())
+			}
+		}
+	}
+	return keys, nil
+}

@@ -1,0 +1,98 @@
+package archive
+
+import (
+	"bytes"
+	"encoding/binary"
+	"iter"
+)
+
+// The layout of WAL, from PostgreSQL's access/xlog_internal.h and access/xlogrecord.h.
+const (
+	pageHeaderSize   = 24 // XLogPageHeaderData
+	recordHeaderSize = 24 // XLogRecord
+
+	rmgrXLOG, infoSwitch             = 0, 0x40
+	rmgrTablespace, infoCreateTblspc = 5, 0x00
+)
+
+// withoutPageHeaders returns the records of a segment as one sequence of bytes, and how many of them continue a record
+// of the previous segment. It returns nil for a malformed segment.
+func withoutPageHeaders(segment []byte) (stream []byte, continued int) {
+	if len(segment) < headerSize {
+		return nil, 0
+	}
+	pageSize := int(binary.NativeEndian.Uint32(segment[36:]))
+	if pageSize < 1<<10 || len(segment)%pageSize != 0 {
+		return nil, 0
+	}
+	stream = append(make([]byte, 0, len(segment)), segment[headerSize:pageSize]...)
+	for at := pageSize; at < len(segment); at += pageSize {
+		stream = append(stream, segment[at+pageHeaderSize:at+pageSize]...)
+	}
+	return stream, min(int(binary.NativeEndian.Uint32(segment[16:])), len(stream))
+}
+
+// records yields the offset and the bytes of each record that has its whole header in stream, starting at offset from.
+// The last one may be cut off. Checksums are not verified.
+func records(stream []byte, from int) iter.Seq2[int, []byte] {
+	return func(yield func(int, []byte) bool) {
+		for at := (from + 7) &^ 7; at+recordHeaderSize <= len(stream); {
+			length := int(binary.NativeEndian.Uint32(stream[at:]))
+			if length < recordHeaderSize || !yield(at, stream[at:min(at+length, len(stream))]) {
+				return
+			}
+			at = (at + length + 7) &^ 7
+		}
+	}
+}
+
+func isRecord(record []byte, rmgr, info byte) bool {
+	return record[17] == rmgr && record[16]&0xF0 == info
+}
+
+// sameUpToSwitch reports whether two copies of a segment are equal up to and including a switch record. Nothing after
+// it is ever read. A standby has arbitrary bytes there if its primary died before it had sent the padding.
+func sameUpToSwitch(a, b []byte) bool {
+	left, continued := withoutPageHeaders(a)
+	right, _ := withoutPageHeaders(b)
+	for at, record := range records(left, continued) {
+		if isRecord(record, rmgrXLOG, infoSwitch) {
+			return bytes.HasPrefix(right, left[:at+len(record)]) && bytes.Equal(a[:headerSize], b[:headerSize])
+		}
+	}
+	return false
+}
+
+// CreatedTablespaces returns the locations that the CREATE TABLESPACE records in a segment name. It misses a record
+// that crosses into the next segment.
+func CreatedTablespaces(segment []byte) (locations []string) {
+	for _, record := range records(withoutPageHeaders(segment)) {
+		if !isRecord(record, rmgrTablespace, infoCreateTblspc) {
+			continue
+		}
+		if location := tablespaceLocation(record[recordHeaderSize:]); len(location) > 0 {
+			locations = append(locations, string(location))
+		}
+	}
+	return locations
+}
+
+// tablespaceLocation returns the path in an xl_tblspc_create_rec, which follows the record's fragment headers.
+func tablespaceLocation(body []byte) []byte {
+	const oidSize = 4
+	for len(body) > 0 {
+		var skip int
+		switch body[0] {
+		case 255: // XLR_BLOCK_ID_DATA_SHORT
+			return bytes.TrimRight(body[min(2+oidSize, len(body)):], "\x00")
+		case 254: // XLR_BLOCK_ID_DATA_LONG
+			return bytes.TrimRight(body[min(5+oidSize, len(body)):], "\x00")
+		case 253: // XLR_BLOCK_ID_ORIGIN
+			skip = 3
+		default: // XLR_BLOCK_ID_TOPLEVEL_XID
+			skip = 5
+		}
+		body = body[min(skip, len(body)):]
+	}
+	return nil
+}
