@@ -27,6 +27,9 @@ type Cluster struct {
 	VirtualIPError string      `json:"virtualIPError,omitempty"`
 
 	Rollback *Rollback `json:"rollback,omitempty"` // non-nil from a rollback of Spec.Parameters to the next change
+
+	Origin  *Origin      `json:"origin,omitempty"`  // non-nil if the cluster was created as a clone
+	Backups *BackupState `json:"backups,omitempty"` // changes without a new Revision
 }
 
 // Deletion marks a deleted cluster that can still be restored with "pgctl undelete".
@@ -54,6 +57,8 @@ type ClusterSpec struct {
 	Placement      Placement           `json:"placement"`
 	Tags           map[string]Tags     `json:"tags,omitempty"` // keyed by instance name
 	Archive        Archive             `json:"archive"`
+	Backup         Backup              `json:"backup,omitzero"`
+	Clone          Clone               `json:"clone,omitzero"`
 
 	PreparedDatabases map[string]PreparedDatabase `json:"preparedDatabases,omitempty"`
 	Slots             map[string]Slot             `json:"slots,omitempty"` // permanent replication slots

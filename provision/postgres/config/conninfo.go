@@ -2,6 +2,7 @@ package config
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -20,7 +21,12 @@ type Upstream struct {
 //
 // The sender's tcp_user_timeout is set per connection. Set globally, it would make Linux drop any client that
 // pauses that long while reading a large result.
-func Conninfo(u Upstream) string {
+func Conninfo(u Upstream) string { return conninfo(u, true) }
+
+// GoConninfo is like Conninfo for pgx, which does not know libpq's TCP options.
+func GoConninfo(u Upstream) string { return conninfo(u, false) }
+
+func conninfo(u Upstream, libpq bool) string {
 	connect, milliseconds, seconds, extra := "2", "5000", "5s", ""
 	if u.Bulk {
 		connect, milliseconds, seconds = "20", "60000", "60s"
@@ -43,6 +49,9 @@ func Conninfo(u Upstream) string {
 		{"options", "-c wal_sender_timeout=" + seconds + " -c tcp_user_timeout=" + seconds +
 			" -c idle_session_timeout=0" + extra},
 	}
+	pairs = slices.DeleteFunc(pairs, func(p [2]string) bool {
+		return !libpq && (p[0] == "tcp_user_timeout" || strings.HasPrefix(p[0], "keepalives"))
+	})
 	words := make([]string, len(pairs))
 	for i, p := range pairs {
 		words[i] = p[0] + "='" + strings.NewReplacer(`\`, `\\`, `'`, `\'`).Replace(p[1]) + "'"

@@ -238,3 +238,11 @@ func Line(name, value string) string { return name + " = " + quote(value) + "\n"
 
 // quote returns value as a postgresql.conf string literal.
 func quote(value string) string { return "'" + escaper.Replace(value) + "'" }
+
+// ShellCommand quotes args for the shell and escapes PostgreSQL's % placeholders.
+func ShellCommand(args ...string) string {
+	for i, arg := range args {
+		args[i] = "'" + strings.NewReplacer("'", `'\''`, "%", "%%").Replace(arg) + "'"
+	}
+	return strings.Join(args, " ")
+}

@@ -1,0 +1,109 @@
+// Package s3test runs SeaweedFS as an S3 service for tests.
+package s3test
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/credentials"
+
+	"github.com/pgctl/pgctl/internal/clock"
+)
+
+// The bucket that Start creates, and the credentials that it requires.
+const (
+	Bucket    = "backups"
+	AccessID  = "test-id"
+	AccessKey = "test-key"
+)
+
+// Start starts the service on loopback and returns its URL. It skips the test if scripts/install-test-deps could not
+// install SeaweedFS.
+func Start(t testing.TB) (endpoint string) {
+	t.Helper()
+	dir := t.TempDir()
+	identities := fmt.Sprintf(`{"identities": [{"name": "test", "actions": ["Admin", "Read", "List", "Write"],
+		"credentials": [{"accessKey": %q, "secretKey": %q}]}]}`, AccessID, AccessKey)
+	if err := os.WriteFile(filepath.Join(dir, "s3.json"), []byte(identities), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	args := []string{
+		"server", "-s3", "-dir=.", "-s3.config=s3.json", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-s3.port.iceberg=0",
+		"-master.telemetry=false", "-master.volumeSizeLimitMB=256", "-volume.max=32", "-master.raftHashicorp",
+		"-filer.localSocket=filer.sock", "-s3.localSocket=s3.sock",
+	}
+	ports := freePorts(t, 8)
+	for i, part := range []string{"s3", "master", "volume", "filer"} {
+		args = append(args, fmt.Sprintf("-%s.port=%d", part, ports[2*i]), fmt.Sprintf("-%s.port.grpc=%d", part, ports[2*i+1]))
+	}
+	var log bytes.Buffer
+	cmd := exec.Command(findBinary(t), args...)
+	cmd.Dir, cmd.Stdout, cmd.Stderr = dir, &log, &log
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	stop := func() { _, _ = cmd.Process.Kill(), cmd.Wait() } // it is expected to fail
+	t.Cleanup(stop)
+	address := fmt.Sprint("127.0.0.1:", ports[0])
+	if err := createBucket(t.Context(), address); err != nil {
+		stop()
+		t.Fatalf("SeaweedFS did not start: %v\n%s", err, log.String())
+	}
+	return "http://" + address
+}
+
+func findBinary(t testing.TB) string {
+	t.Helper()
+	cache, _ := os.UserCacheDir() // there are other candidates
+	for _, name := range []string{
+		"/var/cache/pgctl-test-seaweedfs/bin/weed", cache + "/pgctl/postgres-seaweedfs/bin/weed", "weed",
+	} {
+		if path, err := exec.LookPath(name); err == nil {
+			return path
+		}
+	}
+	t.Skip("requires SeaweedFS; scripts/install-test-deps installs it if micromamba is available")
+	return ""
+}
+
+func freePorts(t testing.TB, n int) (ports []int) {
+	t.Helper()
+	for range n {
+		l, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer func() { _ = l.Close() }() // held until all are chosen, so that they differ
+		ports = append(ports, l.Addr().(*net.TCPAddr).Port)
+	}
+	return ports
+}
+
+// createBucket retries until the service stores a file.
+func createBucket(ctx context.Context, address string) error {
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
+	defer cancel()
+	client, err := minio.New(address, &minio.Options{
+		Creds: credentials.NewStaticV4(AccessID, AccessKey, ""), MaxRetries: 1,
+	})
+	if err != nil {
+		return err
+	}
+	for {
+		_ = client.MakeBucket(ctx, Bucket, minio.MakeBucketOptions{}) // an earlier attempt may have created it
+		_, err := client.PutObject(ctx, Bucket, "ready", bytes.NewReader([]byte("x")), 1, minio.PutObjectOptions{})
+		if err == nil || clock.Sleep(ctx, 100*time.Millisecond) != nil {
+			return err
+		}
+	}
+}

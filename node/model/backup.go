@@ -1,0 +1,134 @@
+package model
+
+import (
+	"slices"
+	"time"
+)
+
+// Repository is where base backups and WAL are kept.
+type Repository struct {
+	URL      string `json:"url,omitempty"`      // an absolute path that all hosts share, or s3://BUCKET[/PREFIX]
+	Endpoint string `json:"endpoint,omitempty"` // URL of an S3 service other than AWS
+	Region   string `json:"region,omitempty"`
+	// These name secrets of the cluster's team.
+	CredentialsSecret string `json:"credentialsSecret,omitempty"`
+	EncryptionSecret  string `json:"encryptionSecret,omitempty"`
+}
+
+// NoRepository is the Repository.URL with which a cluster declines the installation's default.
+const NoRepository = "none"
+
+// Backup configures the backups of a cluster. The zero value disables them.
+type Backup struct {
+	Repository     Repository `json:"repository"`
+	Schedule       string     `json:"schedule,omitempty"`       // cron expression; empty: daily
+	VerifySchedule string     `json:"verifySchedule,omitempty"` // cron expression; empty: no scheduled drills
+	Keep           int        `json:"keep,omitempty"`           // least number of backups to keep
+	KeepDays       int        `json:"keepDays,omitempty"`       // least length of the recovery window
+}
+
+// Enabled reports whether the cluster has a repository.
+func (b Backup) Enabled() bool { return b.Repository.URL != "" && b.Repository.URL != NoRepository }
+
+// ArchivesWAL reports whether the primary archives WAL, to a backup repository or to a plain directory.
+func (s ClusterSpec) ArchivesWAL() bool { return s.Backup.Enabled() || s.Archive.Dir != "" }
+
+// Clone asks for a new cluster to be restored from the backups of another. It has no effect on an existing cluster.
+type Clone struct {
+	Cluster string `json:"cluster,omitempty"`
+	UID     string `json:"uid,omitempty"` // selects one of the clusters that have had this name; see RepositoryPath
+	// The recovery target. If neither is set, all archived WAL is replayed.
+	Time time.Time `json:"time,omitzero"`
+	LSN  LSN       `json:"lsn,omitempty"`
+}
+
+// Origin records the repository from which a clone is restored. It is fixed when the clone is created.
+type Origin struct {
+	ID         string     `json:"id"` // random; see RepositoryPath
+	Clone      Clone      `json:"clone"`
+	Repository Repository `json:"repository"`
+	Team       string     `json:"team,omitempty"` // owner of the repository's secrets
+}
+
+// UID returns what tells the cluster from others of the same name, given its system identifier. That alone would not
+// do for clones, which inherit it.
+func (c *Cluster) UID(systemID string) string {
+	if c.Origin != nil {
+		return systemID + "-" + c.Origin.ID
+	}
+	return systemID
+}
+
+// RepositoryPath returns the cluster's directory in a repository or WAL archive.
+func (c *Cluster) RepositoryPath(systemID string) string { return c.Name + "/" + c.UID(systemID) }
+
+// BaseBackup describes a complete base backup whose WAL has been archived.
+type BaseBackup struct {
+	ID       string    `json:"id"` // start time in UTC, such as 20261225T010000Z
+	Instance string    `json:"instance"`
+	Version  string    `json:"version"` // server_version
+	Timeline Timeline  `json:"timeline"`
+	Start    LSN       `json:"start"`
+	End      LSN       `json:"end"` // on Timeline
+	Finished time.Time `json:"finished"`
+	Size     int64     `json:"size"`   // in bytes
+	Stored   int64     `json:"stored"` // bytes after compression
+}
+
+// WindowStart returns the first whole second to which the backup can be restored.
+func (b BaseBackup) WindowStart() time.Time { return b.Finished.Truncate(time.Second).Add(time.Second) }
+
+// BackupAction is the kind of a BackupTask.
+type BackupAction string
+
+// Backup actions.
+const (
+	BackupCreate BackupAction = "create" // also applies the retention policy
+	BackupVerify BackupAction = "verify" // a restore drill
+	BackupDelete BackupAction = "delete"
+)
+
+// BackupTask is one action on a cluster's backups.
+type BackupTask struct {
+	ID       uint64       `json:"id"` // increases within a cluster
+	Action   BackupAction `json:"action"`
+	Backup   string       `json:"backup,omitempty"`   // ID of the backup that is created, verified or deleted
+	Instance string       `json:"instance,omitempty"` // whose host does the work; empty until one is chosen
+	Progress string       `json:"progress,omitempty"`
+
+	// These are set when the task ends.
+	Finished time.Time `json:"finished,omitzero"`
+	Seconds  float64   `json:"seconds,omitempty"`
+	Error    string    `json:"error,omitempty"`
+	Failures int       `json:"failures,omitempty"` // tasks of this action that have failed in a row
+}
+
+// BackupState is what the store knows about the backups of a cluster. The repository has the authoritative list.
+type BackupState struct {
+	Revision uint64       `json:"revision"`           // store index of the last change, for compare-and-set
+	Backups  []BaseBackup `json:"backups,omitempty"`  // oldest first
+	Task     *BackupTask  `json:"task,omitempty"`     // a cluster runs one at a time
+	Ended    []BackupTask `json:"ended,omitempty"`    // the last task of each action
+	Verified *BackupTask  `json:"verified,omitempty"` // the last drill that passed
+
+	// The primary archives its current segment when FlushWanted exceeds Flushed. Both are store indexes: all commits
+	// that preceded the index Flushed are in the repository.
+	FlushWanted uint64 `json:"flushWanted,omitempty"`
+	Flushed     uint64 `json:"flushed,omitempty"`
+}
+
+// Last returns the last task of an action that has ended, or the zero value.
+func (s BackupState) Last(action BackupAction) BackupTask {
+	if i := slices.IndexFunc(s.Ended, func(t BackupTask) bool { return t.Action == action }); i >= 0 {
+		return s.Ended[i]
+	}
+	return BackupTask{}
+}
+
+// BackupState returns a copy of c.Backups, or the zero value if that is nil.
+func (c *Cluster) BackupState() BackupState {
+	if c.Backups == nil {
+		return BackupState{}
+	}
+	return *c.Backups
+}

@@ -1,0 +1,231 @@
+package backup
+
+import (
+	"bytes"
+	"crypto/rand"
+	"errors"
+	"io"
+	"io/fs"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/iotest"
+	"time"
+
+	"filippo.io/age"
+
+	"github.com/pgctl/pgctl/internal/s3test"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/archive"
+)
+
+func must[T any](value T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return value
+}
+
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func read(r *Repository, name string) (string, error) {
+	f, err := r.Get(name)
+	if err != nil {
+		return "", err
+	}
+	text, err := io.ReadAll(f)
+	return string(text), errors.Join(err, f.Close())
+}
+
+func TestDirectoryRepository(t *testing.T) { testRepository(t, Access{URL: t.TempDir()}) }
+
+func TestS3Repository(t *testing.T) {
+	t.Parallel()
+	access := Access{
+		URL: "s3://" + s3test.Bucket + "/pg", Endpoint: s3test.Start(t),
+		AccessID: s3test.AccessID, AccessKey: s3test.AccessKey,
+	}
+	testRepository(t, access)
+	wrongKey, wrongBucket := access, access
+	wrongKey.AccessKey, wrongBucket.URL = "wrong", "s3://missing"
+	for _, a := range []Access{wrongKey, wrongBucket} { // recovery would take a missing file for the end of WAL
+		if _, err := read(must(Open(a, "shop/1")), "a/b"); err == nil || errors.Is(err, fs.ErrNotExist) {
+			t.Errorf("reading from %s with key %s: %v", a.URL, a.AccessKey, err)
+		}
+	}
+}
+
+func testRepository(t *testing.T, access Access) {
+	key, other := must(age.GenerateX25519Identity()).String(), must(age.GenerateX25519Identity()).String()
+	open := func(identities string) *Repository {
+		access.Identities = identities
+		return must(Open(access, "shop/1"))
+	}
+	r := open(key)
+	check(t, r.checkNoOverwrite())
+
+	// Above 16 MiB, minio-go would use a multipart upload, which overwrites.
+	large := make([]byte, 17<<20)
+	_, _ = rand.Read(large)
+	var stored atomic.Int32
+	var wg sync.WaitGroup
+	for range 2 {
+		wg.Go(func() {
+			if err := r.Put("a/large", bytes.NewReader(large)); err == nil {
+				stored.Add(1)
+			} else if !errors.Is(err, fs.ErrExist) {
+				t.Error(err)
+			}
+		})
+	}
+	if wg.Wait(); stored.Load() != 1 || must(read(r, "a/large")) != string(large) {
+		t.Errorf("%d writers succeeded, or the content differs", stored.Load())
+	}
+
+	cut := io.MultiReader(strings.NewReader("half"), iotest.ErrReader(io.ErrUnexpectedEOF))
+	if err := r.Put("a/cut", cut); err == nil {
+		t.Error("a failed read was stored")
+	}
+	if _, err := r.Get("a/cut"); !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("a failed read left a file: %v", err)
+	}
+
+	check(t, r.Put("a/secret", strings.NewReader("row")))
+	for _, identities := range []string{"", other} {
+		if _, err := read(open(identities), "a/secret"); err == nil || !strings.Contains(err.Error(), "another key") {
+			t.Errorf("reading without the key: %v", err)
+		}
+	}
+	if must(read(open(other+"\n"+key), "a/secret")) != "row" {
+		t.Error("an earlier key no longer decrypts")
+	}
+	raw := must(io.ReadAll(must(r.objects.Get("a/secret"))))
+	for name, damaged := range map[string][]byte{"a/short": raw[:len(raw)-1], "a/plain": []byte("row")} {
+		check(t, r.objects.Put(name, bytes.NewReader(damaged)))
+		if _, err := read(r, name); err == nil || !strings.Contains(err.Error(), "is damaged") {
+			t.Errorf("reading %s: %v", name, err)
+		}
+	}
+	check(t, r.Delete("a/short", "a/plain", "a/missing"))
+	if names := must(r.List("a")); !slices.Equal(names, []string{"large", "secret"}) {
+		t.Errorf("List = %v", names)
+	}
+}
+
+func TestParts(t *testing.T) {
+	r := must(Open(Access{URL: t.TempDir()}, "shop/1"))
+	content := bytes.Repeat([]byte("0123456789a"), partSize/5)
+	w := r.newPartWriter("b/stream")
+	must(w.Write(content))
+	check(t, w.Close())
+	reader := func() io.Reader { return &partReader{repository: r, name: "b/stream", parts: w.parts} }
+	if got := must(io.ReadAll(reader())); w.parts != 3 || !bytes.Equal(got, content) {
+		t.Errorf("read %d of %d bytes from %d parts", len(got), len(content), w.parts)
+	}
+	check(t, r.Delete("b/stream.000002"))
+	if _, err := io.ReadAll(reader()); !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("reading without the last part: %v", err)
+	}
+}
+
+const segment = 1 << 20
+
+func day(n int) time.Time { return time.Date(2026, 12, n, 1, 0, 0, 0, time.UTC) }
+
+// On this history, the backup of day 3 was taken from WAL that a failover has discarded.
+var (
+	history = model.TimelineHistory{{Timeline: 1, End: 5*segment + 100}, {Timeline: 3, End: archive.OpenEnded}}
+	catalog = []model.BaseBackup{
+		{ID: "1", Timeline: 1, Start: 1 * segment, End: 2 * segment, Finished: day(1)},
+		{ID: "2", Timeline: 1, Start: 3*segment + 8, End: 4*segment + 8, Finished: day(2)},
+		{ID: "3", Timeline: 1, Start: 5 * segment, End: 6 * segment, Finished: day(3)},
+		{ID: "4", Timeline: 3, Start: 7 * segment, End: 7*segment + 8, Finished: day(4)},
+	}
+)
+
+func TestChoose(t *testing.T) {
+	for target, want := range map[model.Clone]string{
+		{}: "4", {Time: day(4)}: "4", {Time: day(4).Add(-1)}: "2", {Time: day(1).Add(-1)}: "",
+		{LSN: 4*segment + 8}: "2", {LSN: 4 * segment}: "1", {LSN: segment + 8}: "",
+	} {
+		if i, err := Choose(catalog, history, target); (err != nil) != (want == "") || err == nil && catalog[i].ID != want {
+			t.Errorf("Choose(%+v) = %s, %v; want %q", target, catalog[i].ID, err, want)
+		}
+	}
+}
+
+func TestFirstKept(t *testing.T) {
+	for policy, want := range map[model.Backup]string{
+		{}: "1", {Keep: 1}: "4", {Keep: 2}: "2", {KeepDays: 1}: "4", {KeepDays: 2}: "2", {KeepDays: 30}: "1",
+		{Keep: 1, KeepDays: 2}: "2", {Keep: 3, KeepDays: 1}: "1",
+	} {
+		if got := catalog[firstKept(catalog, history, policy, day(5).Add(time.Hour))].ID; got != want {
+			t.Errorf("%+v keeps backups from %s on, want %s", policy, got, want)
+		}
+	}
+}
+
+func TestCommitAndExpire(t *testing.T) {
+	r := must(Open(Access{URL: t.TempDir()}, "shop/1"))
+	put := func(timeline model.Timeline, numbers ...model.LSN) {
+		for _, n := range numbers {
+			name := archive.SegmentName(timeline, n*segment, segment)
+			check(t, r.write(name[:8]+"/"+name, nil))
+		}
+	}
+	missing := func(i int) (string, error) {
+		name, _, err := r.missingWAL(record{BaseBackup: catalog[i], SegmentSize: segment})
+		return name, err
+	}
+	put(1, 1, 2, 3)
+	if name := must(missing(1)); name != "000000010000000000000004" {
+		t.Errorf("a backup whose last segment is not archived lacks %q", name)
+	}
+	put(1, 4, 5)
+	put(3, 5, 6, 7)
+	check(t, r.write("00000003/00000003.history", []byte("1\t0/500064\tfailover\n")))
+	if _, err := missing(2); err == nil || must(missing(1)) != "" || must(missing(3)) != "" {
+		t.Errorf("only the backup on the discarded WAL must be unusable: %v", err)
+	}
+	for _, b := range catalog {
+		check(t, r.write(backupPrefix+b.ID+"/manifest.yaml", nil))
+		if err := r.commit(record{BaseBackup: b, Streams: []stream{{Parts: 1}}}); err == nil {
+			t.Error("a backup without its part was listed")
+		}
+		check(t, r.commit(record{BaseBackup: b, SegmentSize: segment}))
+	}
+	check(t, errors.Join(r.write("backup-2failed/x", nil), r.write("backup-5running/x", nil)))
+	check(t, r.expire(model.Backup{Keep: 2}, day(5)))
+	want := []string{"00000001", "00000003", "backup-2", "backup-3", "backup-4", "backup-5running", "catalog", "partial"}
+	if dirs := must(r.List("")); !slices.Equal(dirs, want) || len(must(r.records())) != 3 {
+		t.Errorf("after the expiry the repository has %v", dirs)
+	}
+	if wal := must(r.List("00000001")); wal[0] != "000000010000000000000003" {
+		t.Errorf("after the expiry timeline 1 has %v", wal)
+	}
+}
+
+func TestReachedHistory(t *testing.T) {
+	for written, want := range map[string]string{
+		"1 0/30\n3 0/50\n4 0/20": "1 0/20", "1 0/30\n3 0/50\n4 0/40": "1 0/30\n3 0/40", "1 0/30\n3 0/50": "1 0/30\n3 0/50",
+	} {
+		if got := reachedHistory(must(model.ParseHistory(written))); !slices.Equal(got, must(model.ParseHistory(want))) {
+			t.Errorf("reachedHistory(%q) = %v, want %q", written, got, want)
+		}
+	}
+}
+
+func TestRecoveryTargetSyntax(t *testing.T) {
+	j := &job{Request: Request{Target: model.Clone{Time: day(2)}}}
+	s := j.recoverySettings(16, nil)
+	if s["recovery_target_timeline"] != "16" || s["recovery_target_time"] != "2026-12-02 01:00:00.000000+00:00" {
+		t.Errorf("settings: %v", s)
+	}
+}

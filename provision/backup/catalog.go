@@ -1,0 +1,192 @@
+package backup
+
+import (
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/archive"
+)
+
+const (
+	catalogDir   = "catalog"
+	backupPrefix = "backup-"
+	// defaultKeep is the number of backups to keep if the policy has neither a count nor an age.
+	defaultKeep = 7
+)
+
+// record is the content of a file in the catalog.
+type record struct {
+	model.BaseBackup
+	SegmentSize int64    `json:"segmentSize"` // in bytes
+	Streams     []stream `json:"streams"`
+}
+
+// stream is a file that is stored in parts.
+type stream struct {
+	Name     string `json:"name"`
+	Parts    int    `json:"parts"`
+	Location string `json:"location,omitempty"` // of a tablespace
+}
+
+func (r record) dir() string { return backupPrefix + r.ID }
+
+func recordName(id string) string { return catalogDir + "/" + id + ".json" }
+
+// records returns the catalog, oldest first.
+func (r *Repository) records() (all []record, err error) {
+	names, err := r.List(catalogDir)
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range names {
+		f, err := r.Get(catalogDir + "/" + name)
+		if errors.Is(err, fs.ErrNotExist) { // expired meanwhile
+			continue
+		} else if err != nil {
+			return nil, err
+		}
+		var b record
+		err = errors.Join(json.NewDecoder(f).Decode(&b), f.Close())
+		if err != nil || name != b.ID+".json" || b.SegmentSize <= 0 {
+			return nil, model.Errorf(model.CodeRefused, "%s/%s is not the record of a backup", catalogDir, name)
+		}
+		all = append(all, b)
+	}
+	return all, nil
+}
+
+func summaries(records []record) []model.BaseBackup {
+	all := make([]model.BaseBackup, len(records))
+	for i, r := range records {
+		all[i] = r.BaseBackup
+	}
+	return all
+}
+
+// inHistory reports whether recovery from b can follow h. If h is nil, it is assumed to.
+func inHistory(b model.BaseBackup, h model.TimelineHistory) bool {
+	end, known := h.EndOf(b.Timeline)
+	return h == nil || known && b.End <= end
+}
+
+// Choose returns the index of the newest of backups, which are sorted by age, from which recovery along history h can
+// reach target. h may be nil if it is unknown.
+//
+// The backup must have ended before the target: given an earlier time, PostgreSQL may return later data without a word.
+func Choose(backups []model.BaseBackup, h model.TimelineHistory, target model.Clone) (int, error) {
+	var oldest *model.BaseBackup
+	for i, b := range slices.Backward(backups) {
+		if !inHistory(b, h) {
+			continue
+		}
+		if (target.Time.IsZero() || !b.Finished.After(target.Time)) && (target.LSN == 0 || b.End <= target.LSN) {
+			return i, nil
+		}
+		oldest = &b
+	}
+	if oldest == nil {
+		return 0, model.Errorf(model.CodeRefused, "cluster %s has no usable backup", target.Cluster)
+	}
+	return 0, model.Errorf(model.CodeRefused,
+		"the target precedes the recovery window of %s, which begins at %s (LSN %s)",
+		target.Cluster, oldest.WindowStart().Format(time.RFC3339), oldest.End)
+}
+
+// WindowStart returns the first whole second to which a backup can be restored.
+func WindowStart(b model.BaseBackup) time.Time {
+	return b.Finished.Truncate(time.Second).Add(time.Second)
+}
+
+// firstKept returns the index of the oldest backup that the policy retains. That is the newest one from which both
+// policy.Keep backups and a window of policy.KeepDays remain. Backups that h has abandoned do not count.
+func firstKept(backups []model.BaseBackup, h model.TimelineHistory, policy model.Backup, now time.Time) int {
+	keep := policy.Keep
+	if keep == 0 && policy.KeepDays == 0 {
+		keep = defaultKeep
+	}
+	for i, b := range slices.Backward(backups) {
+		if !inHistory(b, h) {
+			continue
+		}
+		if keep--; keep <= 0 && (policy.KeepDays == 0 || b.Finished.Before(now.AddDate(0, 0, -policy.KeepDays))) {
+			return i
+		}
+	}
+	return 0
+}
+
+// expire applies a retention policy.
+func (r *Repository) expire(policy model.Backup, now time.Time) error {
+	all, err := r.records()
+	if err != nil {
+		return err
+	}
+	h, err := archive.LatestHistory(r)
+	if err != nil {
+		return err
+	}
+	for _, b := range all[:firstKept(summaries(all), h, policy, now)] {
+		if err := r.Delete(recordName(b.ID)); err != nil {
+			return err
+		}
+	}
+	return r.collectGarbage()
+}
+
+// remove deletes one backup.
+func (r *Repository) remove(id string) error {
+	if err := r.Delete(recordName(id)); err != nil {
+		return err
+	}
+	if err := r.removeDir(backupPrefix + id); err != nil {
+		return err
+	}
+	return r.collectGarbage()
+}
+
+// collectGarbage deletes the WAL that no backup needs, and the files of backups that have expired or failed. It spares
+// those that began after the newest complete one, which may still be running. Timeline histories are kept.
+func (r *Repository) collectGarbage() error {
+	all, err := r.records()
+	if err != nil || len(all) == 0 {
+		return err
+	}
+	dirs, err := r.List("")
+	if err != nil {
+		return err
+	}
+	newest := all[len(all)-1]
+	for _, dir := range dirs {
+		listed := slices.ContainsFunc(all, func(b record) bool { return b.dir() == dir })
+		if strings.HasPrefix(dir, backupPrefix) && !listed && dir < newest.dir() {
+			if err := r.removeDir(dir); err != nil {
+				return err
+			}
+		}
+	}
+	needed := newest.Start
+	for _, b := range all {
+		needed = min(needed, b.Start) // a later backup of a standby may start earlier
+	}
+	segments, err := archive.SegmentsBefore(r, needed, newest.SegmentSize)
+	if err != nil {
+		return err
+	}
+	return r.Delete(segments...)
+}
+
+func (r *Repository) removeDir(dir string) error {
+	names, err := r.List(dir)
+	if err != nil {
+		return err
+	}
+	for i := range names {
+		names[i] = dir + "/" + names[i]
+	}
+	return r.Delete(names...)
+}

@@ -1,0 +1,142 @@
+package backup
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"regexp"
+	"runtime/debug"
+	"strings"
+	"time"
+
+	"github.com/pgctl/pgctl/node/model"
+)
+
+// The actions of a Request besides those of a model.BackupTask.
+const (
+	ActionExpire  model.BackupAction = "expire"
+	ActionRestore model.BackupAction = "restore"
+)
+
+// memoryLimit makes the garbage collector keep the process small.
+const memoryLimit = 80 << 20
+
+// Request is the input of Serve.
+type Request struct {
+	Action     model.BackupAction `json:"action"`
+	AccessFile string             `json:"accessFile"` // see OpenFile
+	// Path is the cluster's directory in the repository. For a restore it may lack the UID if there is only one.
+	Path   string `json:"path"`
+	Backup string `json:"backup,omitempty"` // ID of the backup to delete or verify; the default is the newest
+
+	// To create a backup:
+	Instance string `json:"instance,omitempty"`
+	Conninfo string `json:"conninfo,omitempty"` // of a role with REPLICATION
+	Manifest []byte `json:"manifest,omitempty"`
+
+	// To expire backups:
+	Policy model.Backup `json:"policy,omitzero"`
+
+	// To restore or verify:
+	Target      model.Clone       `json:"target,omitzero"`
+	Bin         string            `json:"bin,omitempty"` // directory of PostgreSQL's programs
+	Incarnation model.Incarnation `json:"incarnation,omitempty"`
+}
+
+// Update is a report of a running job. Fields that have not changed are empty.
+type Update struct {
+	Progress string `json:"progress,omitempty"`
+	Done     int64  `json:"done,omitempty"` // in bytes
+	Total    int64  `json:"total,omitempty"`
+	NeedsWAL bool   `json:"needsWAL,omitempty"` // the job waits for the primary to archive its current segment
+
+	// The result:
+	Backup  string             `json:"backup,omitempty"`  // ID of the backup that was created or restored
+	Reached string             `json:"reached,omitempty"` // describes the point at which recovery ended
+	Catalog []model.BaseBackup `json:"catalog,omitempty"`
+}
+
+type job struct {
+	Request
+	repository  *Repository
+	binary, dir string
+	report      func(Update)
+}
+
+// ErrorPrefix begins the line in which Serve reports a failure.
+const ErrorPrefix = "error: "
+
+// Serve carries out the Request in argument or, if that is empty, in input, and reports whether it has succeeded. It
+// writes one line of JSON per Update to output. It must run in a process of pgctl that does nothing else: it limits the
+// memory of the process, and I/O on the repository may outlast ctx.
+func Serve(ctx context.Context, argument string, input io.Reader, output io.Writer) bool {
+	debug.SetMemoryLimit(memoryLimit)
+	if argument != "" {
+		input = strings.NewReader(argument)
+	}
+	var request Request
+	binary, binaryErr := os.Executable()
+	dir, dirErr := os.Getwd()
+	err := errors.Join(binaryErr, dirErr, json.NewDecoder(input).Decode(&request))
+	if err == nil {
+		// If the daemon has gone, the write ends this process with SIGPIPE.
+		err = run(ctx, request, binary, dir, func(u Update) { _ = json.NewEncoder(output).Encode(u) })
+	}
+	if err != nil {
+		_, _ = fmt.Fprintln(output, ErrorPrefix+lineBreak.ReplaceAllString(model.Message(err), "; "))
+	}
+	return err == nil
+}
+
+var lineBreak = regexp.MustCompile(`\s*\n\s*`)
+
+// run is Serve with the path of pgctl, for restore_command, and the empty directory into which to restore.
+func run(ctx context.Context, request Request, binary, dir string, report func(Update)) (err error) {
+	j := &job{Request: request, binary: binary, dir: dir, report: report}
+	if err := j.open(); err != nil {
+		return err
+	}
+	var result Update
+	switch j.Action {
+	case model.BackupCreate:
+		result.Backup, err = j.create(ctx)
+	case model.BackupDelete:
+		err = j.repository.remove(j.Backup)
+	case ActionExpire:
+		err = j.repository.expire(j.Policy, time.Now())
+	case ActionRestore, model.BackupVerify:
+		result, err = j.restore(ctx)
+	default:
+		return model.Errorf(model.CodeInvalid, "unknown action %.40q", j.Action)
+	}
+	if j.Action != ActionRestore { // even a failed action may have changed the catalog
+		all, listErr := j.repository.records()
+		if result.Catalog = summaries(all); err == nil {
+			err = listErr
+		}
+	}
+	report(result)
+	return err
+}
+
+func (j *job) open() (err error) {
+	if j.repository, err = OpenFile(j.AccessFile, j.Path); err != nil || strings.Contains(j.Path, "/") {
+		return err
+	}
+	uids, err := j.repository.List("")
+	switch {
+	case err != nil && !errors.Is(err, fs.ErrNotExist):
+		return err
+	case len(uids) == 0:
+		return model.Errorf(model.CodeNotFound, "the repository has no cluster %s", j.Path)
+	case len(uids) > 1:
+		return model.Errorf(model.CodeConflict, "the repository has several clusters named %s", j.Path).
+			WithHint("set spec.clone.uid to one of %s", strings.Join(uids, ", "))
+	}
+	j.Path += "/" + uids[0]
+	return j.open()
+}

@@ -1,0 +1,116 @@
+package backup
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"io"
+	"sync"
+)
+
+// partSize is the plain size of each part of a stream but the last.
+const partSize = 4 << 20
+
+func partName(stream string, n int) string { return fmt.Sprintf("%s.%06d", stream, n) }
+
+// partWriter stores a stream as numbered files, several at a time.
+type partWriter struct {
+	repository *Repository
+	name       string
+	parts      int
+	pending    *bytes.Buffer
+	slots      chan struct{}
+	wg         sync.WaitGroup
+
+	mu  sync.Mutex
+	err error
+}
+
+func (r *Repository) newPartWriter(name string) *partWriter {
+	return &partWriter{repository: r, name: name, pending: newBuffer(), slots: make(chan struct{}, workers)}
+}
+
+// Write returns the first error of any earlier part.
+func (w *partWriter) Write(p []byte) (int, error) {
+	for rest := p; len(rest) > 0; {
+		n := min(len(rest), partSize-w.pending.Len())
+		w.pending.Write(rest[:n])
+		if rest = rest[n:]; w.pending.Len() == partSize {
+			w.flush()
+		}
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return len(p), w.err
+}
+
+func (w *partWriter) flush() {
+	part, name := w.pending, partName(w.name, w.parts)
+	w.slots <- struct{}{}
+	w.pending, w.parts = newBuffer(), w.parts+1
+	w.wg.Go(func() {
+		err := w.repository.write(name, part.Bytes())
+		buffers.Put(part)
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		w.err = cmp.Or(w.err, err)
+		<-w.slots
+	})
+}
+
+// Close stores the last part and waits for all of them.
+func (w *partWriter) Close() error {
+	if w.pending.Len() > 0 {
+		w.flush()
+	}
+	w.wg.Wait()
+	return w.err
+}
+
+// partReader reads what a partWriter has stored, and fetches ahead.
+type partReader struct {
+	repository  *Repository
+	name        string
+	next, parts int
+	ahead       []chan fetchedPart
+	current     io.ReadCloser
+}
+
+type fetchedPart struct {
+	content io.ReadCloser
+	err     error
+}
+
+func (r *partReader) Read(p []byte) (int, error) {
+	for {
+		if r.current != nil {
+			if n, _ := r.current.Read(p); n > 0 || len(p) == 0 { // in memory, so it fails only at its end
+				return n, nil
+			}
+			_, r.current = r.current.Close(), nil
+		}
+		for ; len(r.ahead) < workers && r.next < r.parts; r.next++ {
+			result, name := make(chan fetchedPart, 1), partName(r.name, r.next)
+			r.ahead = append(r.ahead, result)
+			go func() {
+				content, err := r.repository.Get(name)
+				result <- fetchedPart{content, err}
+			}()
+		}
+		if len(r.ahead) == 0 {
+			return 0, io.EOF
+		}
+		part := <-r.ahead[0]
+		if r.ahead = r.ahead[1:]; part.err != nil {
+			return 0, part.err
+		}
+		r.current = part.content
+	}
+}
+
+// wait waits for the parts that are still being fetched.
+func (r *partReader) wait() {
+	for _, result := range r.ahead {
+		<-result
+	}
+}

@@ -1,0 +1,240 @@
+// Package backup takes base backups into a repository, expires them, and restores them to a point in time. Its
+// operations run in a process of their own, as the instance's OS user; see [Serve].
+//
+// A cluster has one directory in a repository:
+//
+//	00000001/000000010000000000000003     WAL and timeline histories, as in package archive
+//	backup-ID/base.tar.000000 ...         consecutive parts of the data directory's tar file
+//	backup-ID/OID.tar.000000 ...          the same for each tablespace
+//	backup-ID/backup_manifest.000000 ...  input of pg_verifybackup
+//	backup-ID/manifest.yaml               the cluster's manifest
+//	catalog/ID.json                       written last and deleted first; without it, a backup does not exist
+//
+// Every file is one zstd frame, inside an age file if the repository is encrypted. No file is ever overwritten.
+package backup
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"filippo.io/age"
+	"github.com/klauspost/compress/zstd"
+
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/archive"
+)
+
+// Access is the location of a repository together with the secrets that open it.
+type Access struct {
+	URL       string `json:"url"`
+	Endpoint  string `json:"endpoint,omitempty"`
+	Region    string `json:"region,omitempty"`
+	AccessID  string `json:"accessID,omitempty"`
+	AccessKey string `json:"accessKey,omitempty"`
+	// Identities is an age identity file. The first identity encrypts, and any of them decrypts.
+	Identities string `json:"identities,omitempty"`
+}
+
+// objects is a store from which files can be deleted.
+type objects interface {
+	archive.Store
+	Delete(names ...string) error
+}
+
+// Repository is one cluster's directory in a repository. It implements archive.Store on the plain contents of files,
+// and is safe for concurrent use.
+type Repository struct {
+	objects
+	identities []age.Identity
+	recipient  age.Recipient // nil without encryption
+	written    atomic.Int64  // bytes stored
+}
+
+// OpenFile is like Open, with the Access that a file holds as JSON.
+func OpenFile(file, path string) (*Repository, error) {
+	text, err := os.ReadFile(file)
+	if err != nil {
+		return nil, model.Errorf(model.CodeUnavailable, "the daemon has not provided access to the repository: %v", err)
+	}
+	var access Access
+	if json.Unmarshal(text, &access) != nil { // the error could quote a secret
+		return nil, model.Errorf(model.CodeInvalid, "%s is malformed", file)
+	}
+	return Open(access, path)
+}
+
+// Open returns the directory path of a repository. It does no I/O.
+func Open(access Access, path string) (r *Repository, err error) {
+	r = &Repository{objects: archive.Dir(filepath.Join(access.URL, path))}
+	if strings.HasPrefix(access.URL, "s3://") {
+		if r.objects, err = openBucket(access, path); err != nil {
+			return nil, err
+		}
+	}
+	if access.Identities == "" {
+		return r, nil
+	}
+	r.identities, _ = age.ParseIdentities(strings.NewReader(access.Identities)) // the error could quote the key
+	if len(r.identities) > 0 {
+		switch first := r.identities[0].(type) {
+		case *age.X25519Identity:
+			r.recipient = first.Recipient()
+		case *age.HybridIdentity:
+			r.recipient = first.Recipient()
+		}
+	}
+	if r.recipient == nil {
+		return nil, model.Errorf(model.CodeInvalid, "the encryption key is not an age identity").
+			WithHint("generate one with age-keygen")
+	}
+	return r, nil
+}
+
+const (
+	ageMagic = "age-encryption.org/"
+	// maxFileSize is that of the largest WAL segment. It bounds the memory that a forged file can claim.
+	maxFileSize = 1 << 30
+	workers     = 3 // files that are compressed or transferred at once
+)
+
+// The options are valid, so the constructors cannot fail.
+var (
+	encoder = sync.OnceValue(func() *zstd.Encoder {
+		e, _ := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithZeroFrames(true),
+			zstd.WithEncoderConcurrency(workers), zstd.WithWindowSize(1<<20))
+		return e
+	})
+	decoder = sync.OnceValue(func() *zstd.Decoder {
+		d, _ := zstd.NewReader(nil, zstd.WithDecoderConcurrency(workers), zstd.WithDecoderMaxMemory(maxFileSize))
+		return d
+	})
+)
+
+// buffers holds *bytes.Buffer. Allocating one per file would take as long as compressing it.
+var buffers = sync.Pool{New: func() any { return new(bytes.Buffer) }}
+
+func newBuffer() *bytes.Buffer {
+	b := buffers.Get().(*bytes.Buffer)
+	b.Reset()
+	b.Grow(partSize + bytes.MinRead)
+	return b
+}
+
+// Put implements archive.Store. Nothing is stored unless content ends without an error.
+func (r *Repository) Put(name string, content io.Reader) error {
+	plain := newBuffer()
+	defer buffers.Put(plain)
+	if _, err := plain.ReadFrom(content); err != nil {
+		return err
+	}
+	return r.write(name, plain.Bytes())
+}
+
+func (r *Repository) write(name string, plain []byte) error {
+	compressed := newBuffer()
+	defer buffers.Put(compressed)
+	data := encoder().EncodeAll(plain, compressed.AvailableBuffer())
+	if r.recipient != nil {
+		sealed := newBuffer()
+		defer buffers.Put(sealed)
+		w, err := age.Encrypt(sealed, r.recipient)
+		if err != nil {
+			return err
+		}
+		_, err = w.Write(data)
+		if err := errors.Join(err, w.Close()); err != nil {
+			return err
+		}
+		data = sealed.Bytes()
+	}
+	r.written.Add(int64(len(data)))
+	return r.objects.Put(name, bytes.NewReader(data))
+}
+
+// Get implements archive.Store. It verifies the whole file before it returns.
+func (r *Repository) Get(name string) (io.ReadCloser, error) {
+	stored, err := r.objects.Get(name)
+	if err != nil {
+		return nil, err
+	}
+	raw := newBuffer()
+	defer buffers.Put(raw)
+	_, err = raw.ReadFrom(io.LimitReader(stored, 2*maxFileSize))
+	if err := errors.Join(err, stored.Close()); err != nil {
+		return nil, fmt.Errorf("read %s: %w", name, err)
+	}
+	plain, err := r.decode(name, raw.Bytes())
+	if err != nil {
+		return nil, err
+	}
+	return &pooledReader{Reader: bytes.NewReader(plain), buffer: bytes.NewBuffer(plain)}, nil
+}
+
+func (r *Repository) decode(name string, data []byte) (plain []byte, err error) {
+	if bytes.HasPrefix(data, []byte(ageMagic)) {
+		opened := newBuffer()
+		defer buffers.Put(opened)
+		var from io.Reader
+		from, err = age.Decrypt(bytes.NewReader(data), r.identities...)
+		if _, wrongKey := errors.AsType[*age.NoIdentityMatchError](err); wrongKey || len(r.identities) == 0 {
+			return nil, model.Errorf(model.CodeRefused, "%s is encrypted with another key", name).
+				WithHint("add that key to the secret that spec.pgctl.backup.encryptionSecret names")
+		}
+		if err == nil {
+			_, err = opened.ReadFrom(from)
+		}
+		data = opened.Bytes()
+	}
+	if err == nil && len(data) == 0 {
+		err = io.ErrUnexpectedEOF
+	}
+	if err == nil {
+		plain, err = decoder().DecodeAll(data, newBuffer().AvailableBuffer())
+	}
+	if err != nil {
+		return nil, model.Errorf(model.CodeRefused, "%s is damaged: %v", name, err)
+	}
+	return plain, nil
+}
+
+// pooledReader returns its buffer to the pool when it is closed.
+type pooledReader struct {
+	*bytes.Reader
+	buffer *bytes.Buffer
+}
+
+func (p *pooledReader) Close() error {
+	if p.buffer != nil {
+		buffers.Put(p.buffer)
+	}
+	p.Reset(nil)
+	p.buffer = nil
+	return nil
+}
+
+// checkNoOverwrite verifies that the repository is writable and refuses to replace a file. Some S3 services ignore the
+// condition that asks for this.
+func (r *Repository) checkNoOverwrite() error {
+	const name = "probe/no-overwrite"
+	err := r.write(name, nil)
+	if err == nil {
+		err = r.write(name, nil)
+	}
+	switch {
+	case errors.Is(err, fs.ErrExist):
+		return nil
+	case err != nil:
+		return fmt.Errorf("cannot write to the repository: %w", err)
+	}
+	return model.Errorf(model.CodeRefused, "the repository overwrites files despite If-None-Match").
+		WithHint("use an S3 service that supports conditional writes")
+}

@@ -1,0 +1,183 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/pgctl/pgctl/internal/durable"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/archive"
+	"github.com/pgctl/pgctl/provision/postgres/config"
+	"github.com/pgctl/pgctl/provision/postgres/control"
+)
+
+// SpoolDir is the directory inside the data directory in which restore_command keeps prefetched WAL.
+const SpoolDir = "pgctl_prefetch"
+
+// restore recovers a backup up to the target. A restore leaves the cleanly stopped data directory of a primary in dir.
+// A drill checks the result with pg_amcheck instead, and leaves files for the caller to delete.
+func (j *job) restore(ctx context.Context) (result Update, err error) {
+	b, history, err := j.choose()
+	if err != nil {
+		return result, err
+	}
+	pgdata := j.dir
+	if result.Backup = b.ID; j.Action == model.BackupVerify {
+		pgdata = filepath.Join(j.dir, "pgdata")
+	}
+	if err := j.extract(ctx, b, pgdata); err != nil {
+		return result, err
+	}
+	j.report(Update{Progress: "replaying WAL"})
+	server, err := j.startRecovery(ctx, pgdata, history.Parent().Timeline)
+	if err != nil {
+		return result, err
+	}
+	defer server.close()
+	if err := server.awaitPromotion(ctx); err != nil {
+		return result, err
+	}
+	if j.Action == model.BackupVerify {
+		j.report(Update{Progress: "running pg_amcheck"})
+		err = j.runTool(ctx, "pg_amcheck", "--all", "--install-missing", "-h", server.dir, "-U", config.AgentRole)
+	} else {
+		err = server.detachSubscriptions(ctx)
+	}
+	if err == nil {
+		err = server.stop(ctx)
+	}
+	if err != nil {
+		return result, err
+	}
+	end, err := finishRecovery(pgdata)
+	result.Reached = fmt.Sprintf("LSN %s on timeline %d", end.End, end.Timeline)
+	if server.commit != "" {
+		result.Reached += ", last commit at " + server.commit
+	}
+	return result, err
+}
+
+func (j *job) choose() (record, model.TimelineHistory, error) {
+	all, err := j.repository.records()
+	if err != nil {
+		return record{}, nil, err
+	}
+	all = slices.DeleteFunc(all, func(b record) bool { return j.Backup != "" && b.ID != j.Backup })
+	history, err := archive.LatestHistory(j.repository)
+	if err != nil && len(all) > 0 {
+		return record{}, nil, err
+	}
+	i, err := Choose(summaries(all), history, j.Target)
+	if err != nil {
+		return record{}, nil, err
+	}
+	version, err := exec.Command(filepath.Join(j.Bin, "postgres"), "--version").Output()
+	if major, _, _ := strings.Cut(all[i].Version, "."); err == nil && !strings.Contains(string(version), ") "+major+".") {
+		err = model.Errorf(model.CodeRefused, "backup %s needs PostgreSQL %s", all[i].ID, major)
+	}
+	return all[i], history, err
+}
+
+func (j *job) runTool(ctx context.Context, name string, args ...string) error {
+	output, err := exec.CommandContext(ctx, filepath.Join(j.Bin, name), args...).CombinedOutput()
+	if err != nil {
+		return fmt.Errorf("%s: %w: %.500s", name, err, strings.Join(strings.Fields(string(output)), " "))
+	}
+	return nil
+}
+
+// recoverySettings returns the settings of an instance that nothing but this job can reach, and that reaches nothing.
+func (j *job) recoverySettings(timeline model.Timeline, limits map[string]int) map[string]string {
+	get := []string{j.binary, "wal", "get", "--repository", j.AccessFile, "--from", j.Path}
+	get = append(get, "--timeline", fmt.Sprint(timeline))
+	if j.Action == model.BackupVerify {
+		get = append(get, "--drill")
+	}
+	settings := map[string]string{
+		"listen_addresses": "", "hot_standby": "off", "autovacuum": "off", "max_logical_replication_workers": "0",
+		"lc_messages": "C", "log_timezone": "UTC", "log_checkpoints": "off", "wal_log_hints": "on",
+		"min_wal_size": "2GB", "max_wal_size": "2GB", "wal_recycle": "off", // valid for every segment size
+		"max_prepared_transactions": fmt.Sprint(max(limits["max_prepared_transactions"], 1000)),
+		"max_locks_per_transaction": fmt.Sprint(max(limits["max_locks_per_transaction"], 64)),
+
+		"restore_command":          config.ShellCommand(get...) + " %f %p",
+		"recovery_target_timeline": fmt.Sprint(timeline), // in decimal: a leading zero would mean octal
+		"recovery_target_action":   "promote",
+	}
+	if t := j.Target.Time; !t.IsZero() {
+		settings["recovery_target_time"] = t.UTC().Format("2006-01-02 15:04:05.000000+00:00") // Z is rejected
+	}
+	if j.Target.LSN != 0 { // a position from pg_current_wal_lsn() is where the next record begins
+		settings["recovery_target_lsn"], settings["recovery_target_inclusive"] = j.Target.LSN.String(), "off"
+	}
+	return settings
+}
+
+// finishRecovery corrects the history of the timeline that recovery has created, and returns where it forked.
+func finishRecovery(pgdata string) (model.TimelineSwitch, error) {
+	data, err := readControlData(pgdata)
+	if err != nil {
+		return model.TimelineSwitch{}, err
+	}
+	path := filepath.Join(pgdata, "pg_wal", fmt.Sprintf("%08X.history", uint32(data.Timeline)))
+	text, err := os.ReadFile(path)
+	h, parseErr := model.ParseHistory(string(text))
+	if err := errors.Join(err, parseErr, os.RemoveAll(filepath.Join(pgdata, SpoolDir))); err != nil {
+		return model.TimelineSwitch{}, err
+	}
+	h, text = reachedHistory(h), nil
+	for _, s := range h {
+		text = fmt.Appendf(text, "%d\t%s\trestored by pgctl\n", s.Timeline, s.End)
+	}
+	return h.Parent(), errors.Join(control.WriteDurable(path, text), durable.SyncDirs(pgdata))
+}
+
+// reachedHistory removes the timelines that recovery did not reach. PostgreSQL names the target timeline as the parent
+// even if it stopped on an ancestor, so that the switch points go backwards.
+func reachedHistory(h model.TimelineHistory) model.TimelineHistory {
+	end := h.Parent().End
+	for i, s := range h {
+		if s.End >= end {
+			return append(h[:i:i], model.TimelineSwitch{Timeline: s.Timeline, End: end})
+		}
+	}
+	return h
+}
+
+func readControlData(pgdata string) (control.ControlData, error) {
+	data, err := os.ReadFile(filepath.Join(pgdata, "global", "pg_control"))
+	if err != nil {
+		return control.ControlData{}, err
+	}
+	return control.ParseControlData(data)
+}
+
+// CheckTablespaces returns an error if replaying the segment at path in pgdata would create a tablespace in a location
+// that another data directory uses. Recovery would write into that one's files. A drill may use no location at all.
+func CheckTablespaces(pgdata, path string, drill bool) error {
+	segment, err := os.ReadFile(path)
+	if err != nil {
+		return err
+	}
+	links, _ := filepath.Glob(filepath.Join(pgdata, "pg_tblspc", "*")) // well formed
+	for _, location := range archive.CreatedTablespaces(segment) {
+		entries, _ := os.ReadDir(location) // recovery reports a missing one
+		used := slices.ContainsFunc(entries, func(e os.DirEntry) bool { return strings.HasPrefix(e.Name(), "PG_") })
+		own := slices.ContainsFunc(links, func(link string) bool {
+			target, _ := os.Readlink(link)
+			return target == location
+		})
+		if drill || used && !own {
+			return model.Errorf(model.CodeRefused,
+				"the WAL creates a tablespace in %s, which may belong to another instance; "+
+					"use a later backup, or restore on a host where that directory is empty", location)
+		}
+	}
+	return nil
+}

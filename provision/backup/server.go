@@ -1,0 +1,161 @@
+package backup
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/postgres/config"
+)
+
+// server is the temporary PostgreSQL that recovers a backup.
+type server struct {
+	dir      string // private directory of its socket
+	cmd      *exec.Cmd
+	promoted chan struct{}
+	exited   chan struct{}
+
+	// From its log; valid once it has exited.
+	err      error
+	failures []string
+	commit   string
+}
+
+// startRecovery replaces the configuration in the backup, which is the source's and may be torn, and starts PostgreSQL.
+func (j *job) startRecovery(ctx context.Context, pgdata string, timeline model.Timeline) (*server, error) {
+	data, err := readControlData(pgdata)
+	if err != nil {
+		return nil, err
+	}
+	s := &server{promoted: make(chan struct{}), exited: make(chan struct{})}
+	if s.dir, err = os.MkdirTemp("/tmp", "pgctl-restore-"); err != nil { // short enough for a socket
+		return nil, err
+	}
+	conf := config.Line("unix_socket_directories", s.dir)
+	for name, value := range j.recoverySettings(timeline, data.PrimaryLimits) {
+		conf += config.Line(name, value)
+	}
+	for name, text := range map[string]string{
+		"postgresql.conf": conf, "postgresql.auto.conf": "", "pg_hba.conf": "local all all trust\n",
+		"pg_ident.conf": "", "recovery.signal": "",
+	} {
+		err = errors.Join(err, os.WriteFile(filepath.Join(pgdata, name), []byte(text), 0o600))
+	}
+	err = errors.Join(err, os.RemoveAll(filepath.Join(pgdata, "standby.signal")),
+		os.Mkdir(filepath.Join(pgdata, SpoolDir), 0o700))
+	if err == nil {
+		err = s.start(ctx, j.Bin, pgdata)
+	}
+	if err != nil {
+		return nil, errors.Join(err, os.RemoveAll(s.dir))
+	}
+	return s, nil
+}
+
+func (s *server) start(ctx context.Context, bin, pgdata string) error {
+	s.cmd = exec.CommandContext(ctx, filepath.Join(bin, "postgres"), "-D", pgdata)
+	s.cmd.Cancel = func() error { return s.cmd.Process.Signal(syscall.SIGQUIT) }
+	log, err := s.cmd.StderrPipe()
+	if err == nil {
+		err = s.cmd.Start()
+	}
+	if err != nil {
+		return err
+	}
+	go func() {
+		defer close(s.exited)
+		s.readLog(log)
+		s.err = s.cmd.Wait()
+	}()
+	return nil
+}
+
+var (
+	commitPattern  = regexp.MustCompile(`LOG:  last completed transaction was at log time (.*)`)
+	failurePattern = regexp.MustCompile(`(?:FATAL:  |PANIC:  |^pgctl: |^error: )(.*)`)
+)
+
+func (s *server) readLog(log io.Reader) {
+	promoted := s.promoted
+	for lines := bufio.NewScanner(log); lines.Scan(); {
+		line := lines.Text()
+		if m := commitPattern.FindStringSubmatch(line); m != nil {
+			s.commit = m[1]
+		}
+		if m := failurePattern.FindStringSubmatch(line); m != nil && len(s.failures) < 3 {
+			s.failures = append(s.failures, m[1])
+		}
+		if promoted != nil && strings.HasSuffix(line, "LOG:  database system is ready to accept connections") {
+			close(promoted)
+			promoted = nil
+		}
+	}
+	_, _ = io.Copy(io.Discard, log) // after an overlong line
+}
+
+func (s *server) awaitPromotion(ctx context.Context) error {
+	select {
+	case <-s.promoted:
+		return nil
+	case <-s.exited:
+	}
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	cause := strings.Join(s.failures, "; ")
+	if strings.Contains(cause, "recovery ended before configured recovery target was reached") {
+		last := ""
+		if s.commit != "" {
+			last = ", whose last commit was at " + s.commit
+		}
+		return model.Errorf(model.CodeRefused, "the target lies beyond the archived WAL%s", last).
+			WithHint("restore without a target to get everything that was archived")
+	}
+	return fmt.Errorf("recovery failed: %s (%w)", cause, s.err)
+}
+
+// detachSubscriptions keeps a clone from consuming, or dropping, the replication slots that its source subscribes with.
+// The catalog is shared, whereas ALTER SUBSCRIPTION would need a connection to every database.
+func (s *server) detachSubscriptions(ctx context.Context) (err error) {
+	var conn *pgconn.PgConn
+	for _, database := range []string{"postgres", "template1"} {
+		conn, err = pgconn.Connect(ctx, fmt.Sprintf("host=%s port=5432 user=%s dbname=%s "+
+			"options='-c role=none -c default_transaction_read_only=off'", s.dir, config.AgentRole, database))
+		if err == nil {
+			const sql = "update pg_catalog.pg_subscription set subenabled = false, subslotname = null"
+			return errors.Join(conn.Exec(ctx, sql).Close(), conn.Close(ctx))
+		}
+	}
+	return err
+}
+
+// stop shuts PostgreSQL down cleanly.
+func (s *server) stop(ctx context.Context) error {
+	_ = s.cmd.Process.Signal(syscall.SIGINT) // if it has exited, s.err says why
+	<-s.exited
+	if err := errors.Join(s.err, ctx.Err()); err != nil {
+		return fmt.Errorf("stop PostgreSQL after recovery: %s (%w)", strings.Join(s.failures, "; "), err)
+	}
+	return nil
+}
+
+func (s *server) close() {
+	_ = s.cmd.Process.Signal(syscall.SIGQUIT) // it has usually exited
+	select {
+	case <-s.exited:
+	case <-time.After(10 * time.Second): // the daemon kills whatever remains
+	}
+	_ = os.RemoveAll(s.dir) // holds at most the socket
+}
