@@ -45,6 +45,11 @@ test-fresh: ## run demo and test on a clone of HEAD in a minimal Debian 12 conta
 facts: ## test the PostgreSQL behavior that the protocol relies on; prints a table
 	@deps="$${PGCTL_TEST_POSTGRES:-$$(scripts/install-test-deps)}" && PGCTL_TEST_POSTGRES="$$deps" scripts/facts
 
+.PHONY: test-backup
+test-backup: ## test point-in-time recovery with every kind of repository, on the oldest and newest PostgreSQL
+	@deps="$${PGCTL_TEST_POSTGRES:-$$(scripts/install-test-deps)}" && PGCTL_TEST_POSTGRES="$$deps" PGCTL_BACKUP_MATRIX=1 \
+		$(GO) test -count=1 -timeout 30m ./lab/e2e -run Restore
+
 .PHONY: lint
 lint: ## run the static checks
 	@nice scripts/lint

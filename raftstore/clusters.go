@@ -48,6 +48,9 @@ func (c PutCluster) minLevel() int {
 	if spec.TLS.SecretName != "" || !spec.Rotation.IsZero() {
 		return 3
 	}
+	if spec.Backup != (model.Backup{}) || spec.Clone.Cluster != "" {
+		return 3
+	}
 	return min(len(spec.Pool), 1)
 }
 
@@ -75,6 +78,7 @@ func (c PutCluster) apply(t *tx) error {
 	if err := checkFixedAddresses(t, &next); err != nil {
 		return err
 	}
+	keepBackups(old, &next)
 	next.VirtualIPs, next.VirtualIPError = old.VirtualIPs, old.VirtualIPError
 	t.put(clustersTable, &next)
 	t.touch(ClustersTopic)

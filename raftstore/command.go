@@ -48,6 +48,7 @@ var kinds = map[string]func() Command{
 	"cluster.rollback":   func() Command { return new(RollBackParameters) },
 	"cluster.undelete":   func() Command { return new(UndeleteCluster) },
 	"cluster.purge":      func() Command { return new(PurgeCluster) },
+	"backups.set":        func() Command { return new(SetBackups) },
 	"host.put":           func() Command { return new(PutHost) },
 	"host.timeout":       func() Command { return new(SetDetectionTimeout) },
 	"host.drain":         func() Command { return new(DrainHost) },

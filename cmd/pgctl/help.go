@@ -21,6 +21,8 @@ func commands() []*cli.Command {
 		category("Switch over and maintain clusters",
 			switchoverCommand(), failoverCommand(), restartCommand(), reloadCommand(), reinitCommand(),
 			pauseCommand(), resumeCommand(), rebalanceCommand()),
+		category("Back up and restore clusters",
+			backupCommand(), restoreCommand()),
 		category("Set up and manage hosts",
 			upCommand(), initCommand(), joinCommand(), upgradeCommand(), hostCommand(), hostsCommand(), vipCommand()),
 		category("Manage the Raft store",

@@ -114,6 +114,9 @@ func printStatus(w io.Writer, list []api.ClusterStatus) {
 	}
 	for _, c := range list {
 		fmt.Fprintf(w, "%s: %s: %s\n", c.Name, c.Health, c.Summary)
+		if c.Backups != "" {
+			fmt.Fprintf(w, "  backups: %s\n", c.Backups)
+		}
 		for _, p := range c.Problems {
 			fmt.Fprintf(w, "  %s: %s\n", p.Level, p.Message)
 			if p.Reason != "" {

@@ -6,6 +6,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/pgctl/pgctl/cmd/pgctl/internal/wal"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/archive"
 )
 
@@ -21,6 +22,7 @@ func walCommand() *cli.Command {
 				Name: "push", ArgsUsage: "PATH", Usage: "archive a WAL file (archive_command)",
 				Flags: []cli.Flag{
 					&cli.StringFlag{Name: "to", Required: true, Usage: "`DIR` of the cluster's WAL archive"},
+					repositoryFlag(),
 					&cli.StringFlag{
 						Name: "error-file", Aliases: []string{"complaint"},
 						Usage: "write the error message to `FILE` on failure; remove the file on success",
@@ -38,6 +40,9 @@ func walCommand() *cli.Command {
 					&cli.StringFlag{Name: "from", Required: true, Usage: "`DIR` of the cluster's WAL archive"},
 					&cli.BoolFlag{Name: "allow-data-loss", Usage: "allow recovery to end at a gap in the archive"},
 					&cli.StringFlag{Name: "permit", Usage: "a standby's timeline permit `FILE`", Hidden: true},
+					repositoryFlag(),
+					&cli.UintFlag{Name: "timeline", Usage: "the target `TIMELINE` of pgctl's own restore", Hidden: true},
+					&cli.BoolFlag{Name: "drill", Usage: "the restore is a drill", Hidden: true},
 				},
 				Action: getWAL,
 			},
@@ -45,11 +50,23 @@ func walCommand() *cli.Command {
 	}
 }
 
+func repositoryFlag() cli.Flag {
+	return &cli.StringFlag{Name: "repository", Usage: "DIR is inside the backup repository that `FILE` describes"}
+}
+
+// openArchive returns the archive in dir, which is relative to the repository if there is one.
+func openArchive(c *cli.Context, dir string) archive.Store {
+	if file := c.String("repository"); file != "" {
+		return wal.OpenRepository(file, dir)
+	}
+	return archive.Dir(dir)
+}
+
 func pushWAL(c *cli.Context) error {
 	if err := checkArguments(c.Command, "PATH", c.Args().Slice()); err != nil {
 		return err
 	}
-	return wal.Push(c.Context, archive.Dir(c.String("to")), c.Args().First(), c.String("error-file"))
+	return wal.Push(c.Context, openArchive(c, c.String("to")), c.Args().First(), c.String("error-file"))
 }
 
 func getWAL(c *cli.Context) error {
@@ -57,9 +74,11 @@ func getWAL(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	name, path, store := c.Args().Get(0), c.Args().Get(1), archive.Dir(c.String("from"))
+	name, path, store := c.Args().Get(0), c.Args().Get(1), openArchive(c, c.String("from"))
 	if permit := c.String("permit"); permit != "" {
 		err = wal.GetForStandby(c.Context, store, permit, name, path)
+	} else if timeline := model.Timeline(c.Uint("timeline")); timeline != 0 {
+		err = wal.GetForRestore(c.Context, store, timeline, name, path, c.Bool("drill"))
 	} else {
 		err = wal.Get(c.Context, store, name, path, c.Bool("allow-data-loss"))
 	}

@@ -24,7 +24,7 @@ func TestArchiveRecoveryAcrossFailover(t *testing.T) {
 	dir := archiveDir(t)
 	backup, restored := filepath.Join(dir, "backup"), filepath.Join(dir, "restored")
 	sockets, port := socketOf(t, "kept", standby)
-	runDocumented(t, "pg_basebackup ", "/run/pgctl", sockets, "5432", port, "/backup/shop", backup)
+	runDocumented(t, "operations.md", "pg_basebackup ", "/run/pgctl", sockets, "5432", port, "/backup/shop", backup)
 	if err := os.Rename(archive, archive+".away"); err != nil {
 		t.Fatal(err)
 	}
@@ -48,7 +48,7 @@ func TestArchiveRecoveryAcrossFailover(t *testing.T) {
 	eventually(t, "the last segment is archived", func() (bool, string) {
 		return countFiles(t, filepath.Join(archive, "kept/*", last[:8], last)) == 1, last + " is not there"
 	})
-	runDocumented(t, "cp -a ", "/backup/shop", backup, "/restore", restored,
+	runDocumented(t, "operations.md", "cp -a ", "/backup/shop", backup, "/restore", restored,
 		"/mnt/archive/pgctl/shop", archive+"/kept", "'pgctl", "'"+testbed.binary)
 	t.Cleanup(func() {
 		text, _ := os.ReadFile(filepath.Join(restored, "postmaster.pid"))
@@ -102,11 +102,11 @@ func switchSegment(t *testing.T, cluster, instance string) string {
 	return name
 }
 
-// runDocumented runs the shell block of docs/operations.md that starts with command. The values are old, new
+// runDocumented runs the shell block of a page in docs that starts with command. The values are old, new
 // pairs to substitute in it.
-func runDocumented(t *testing.T, command string, values ...string) {
+func runDocumented(t *testing.T, page, command string, values ...string) {
 	t.Helper()
-	text, err := os.ReadFile("../../docs/operations.md")
+	text, err := os.ReadFile("../../docs/" + page)
 	if err != nil {
 		t.Fatal(err)
 	}

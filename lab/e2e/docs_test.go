@@ -42,6 +42,9 @@ var skippedCommands = map[string]string{
 	"pgctl revoke ":                "would revoke this test's certificate; covered by TestTokenRoles",
 	"pgctl host authority ":        "the playground already has an intermediate CA; see TestCertificateRenewal",
 	"pgctl dsn shop --user repo":   "the example declares no role report",
+	"pgctl backup ":                "shop has no repository; covered by TestPointInTimeRestore",
+	"pgctl restore ":               "shop has no repository; covered by TestPointInTimeRestore",
+	"mkdir -m 700 /restore ":       "covered by TestRestoreWithoutPgctl",
 	"pg_basebackup ":               "covered by TestArchiveRecoveryAcrossFailover",
 	"cp -a /backup/shop ":          "covered by TestArchiveRecoveryAcrossFailover",
 }

@@ -33,8 +33,8 @@ var rules = []rule{
 	{
 		name:  "system clock",
 		paths: instanceControl,
-		// Host setup compares clocks and issues certificates.
-		except:   []string{"provision/host/", "provision/fleet/"},
+		// Host setup compares clocks and issues certificates. Backups are dated, to be compared with commit times.
+		except:   []string{"provision/host/", "provision/fleet/", "provision/backup/"},
 		violates: func(n ast.Node) bool { return selectsTime(n, "Now", "Since", "Until") },
 		advice:   "use the injected clock, which cannot be set and includes suspended time",
 		good:     []string{"var _ = time.NewTimer(d)"},

@@ -113,6 +113,7 @@ func (s Sources) addInstallation(b *batch, statuses []api.ClusterStatus) {
 			b.gauge("cluster_health", "1 for the health that pgctl status reports, 0 for the others.",
 				flag(status.Health == level), l.with("health", string(level)))
 		}
+		addBackups(b, &cluster, l)
 		leadership, _ := state.Leadership(status.Name)
 		var last model.TimelineRecord
 		promotions := 0
@@ -128,5 +129,21 @@ func (s Sources) addInstallation(b *batch, statuses []api.ClusterStatus) {
 			b.gauge("cluster_last_promotion_duration_seconds", "Duration of the last failover or switchover.",
 				last.Durations.Total().Seconds(), l)
 		}
+	}
+}
+
+func addBackups(b *batch, cluster *model.Cluster, l labels) {
+	state := cluster.BackupState()
+	b.gauge("cluster_backups", "Usable base backups; 0 also without a repository.", float64(len(state.Backups)), l)
+	if n := len(state.Backups); n > 0 {
+		b.gauge("cluster_recovery_window_start_timestamp_seconds", "Earliest time to which the cluster can be restored.",
+			float64(state.Backups[0].WindowStart().Unix()), l)
+		b.gauge("cluster_last_backup_timestamp_seconds", "End of the newest base backup.",
+			float64(state.Backups[n-1].Finished.Unix()), l)
+	}
+	if drill := state.Verified; drill != nil {
+		b.gauge("cluster_last_drill_timestamp_seconds", "End of the last restore drill that passed.",
+			float64(drill.Finished.Unix()), l)
+		b.gauge("cluster_last_drill_duration_seconds", "Duration of that drill.", drill.Seconds, l)
 	}
 }

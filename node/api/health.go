@@ -30,7 +30,7 @@ func Health(v HealthView) ClusterStatus {
 	for _, l := range v.Live {
 		h.live[l.Incarnation] = l
 	}
-	status := ClusterStatus{Name: v.Cluster.Name, NoHeartbeats: v.NoHeartbeats}
+	status := ClusterStatus{Name: v.Cluster.Name, NoHeartbeats: v.NoHeartbeats, Backups: DescribeBackups(v.Cluster)}
 	if l := v.Leadership; l != nil {
 		status.Epoch, status.Phase = l.Epoch, l.Phase
 		status.Primary = h.name(l.Primary)
@@ -95,7 +95,11 @@ func (h *healthChecker) checkAll() {
 		})
 		return
 	}
+	if h.checkRestore() {
+		return
+	}
 	h.checkRollback()
+	h.checkBackups()
 	switch l.Phase {
 	case model.Bootstrapping:
 		h.checkBootstrapping()
@@ -229,7 +233,8 @@ func (h *healthChecker) checkArchive(primary *model.Instance) {
 			Level: LevelDegraded, Instance: primary.Name, Host: primary.Host,
 			Message: "WAL of " + h.Cluster.Name + " is not being archived",
 			Reason:  reason,
-			Hint: "check that " + h.Cluster.Spec.Archive.Dir + " exists on host " + primary.Host +
+			Hint: "check that " + cmp.Or(h.Cluster.Spec.Archive.Dir, h.Cluster.Spec.Backup.Repository.URL) +
+				" exists on host " + primary.Host +
 				", has free space, and is writable by the PostgreSQL user",
 		})
 	}

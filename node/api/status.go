@@ -34,6 +34,7 @@ type ClusterStatus struct {
 	Epoch        model.Epoch `json:"epoch,omitempty"`
 	Phase        model.Phase `json:"phase,omitempty"`
 	Problems     []Problem   `json:"problems"`               // worst first
+	Backups      string      `json:"backups,omitempty"`      // see DescribeBackups
 	NoHeartbeats bool        `json:"noHeartbeats,omitempty"` // based on the replicated state only
 	Notes        []string    `json:"notes,omitempty"`        // facts that deserve attention but do not affect Health
 }

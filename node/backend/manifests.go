@@ -10,6 +10,7 @@ import (
 
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/node/backups"
 	"github.com/pgctl/pgctl/node/identity"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/node/placement"
@@ -65,6 +66,10 @@ func (m *manifests) Plan(ctx context.Context, state server.State, current, wante
 	if err := checkDNSNames(m.store.State(), wanted); err != nil {
 		return server.Plan{}, err
 	}
+	restore, err := backups.Prepare(m.store.State(), server.CallerFrom(ctx), current, wanted)
+	if err != nil {
+		return server.Plan{}, err
+	}
 	preview := m.parameters.preview(ctx, current, wanted)
 	needsRestart := m.needsRestart(ctx, current, wanted, preview.Reloadable)
 	var plan server.Plan
@@ -72,6 +77,9 @@ func (m *manifests) Plan(ctx context.Context, state server.State, current, wante
 	changes := manifest.Diff(current, wanted, needsRestart)
 	if current == nil {
 		changes = manifest.WithDefaults(changes, wanted)
+	}
+	if restore != "" {
+		changes = append(changes, manifest.Change{Path: "data", New: restore, Effect: manifest.EffectCreate})
 	}
 	for _, c := range changes {
 		if current != nil && c.Effect == manifest.EffectRefused && mutableBeforeInitdb(state, current.Name, c.Path) {

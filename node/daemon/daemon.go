@@ -21,6 +21,7 @@ import (
 	"github.com/pgctl/pgctl/monitor"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/backend"
+	"github.com/pgctl/pgctl/node/backups"
 	"github.com/pgctl/pgctl/node/config"
 	"github.com/pgctl/pgctl/node/gossip"
 	"github.com/pgctl/pgctl/node/identity"
@@ -118,6 +119,7 @@ type daemon struct {
 
 	namedSecrets *secrets.Reader
 	tokenChecker *pamoauth.Checker
+	backups      *backups.Agent
 }
 
 func (d *daemon) run(ctx context.Context) (err error) {

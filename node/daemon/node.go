@@ -86,7 +86,8 @@ func (d *daemon) instanceDeps() instance.Deps {
 		RecordEvent: d.events.record,
 		Log:         d.log,
 
-		Background: append(d.teamsDeps().Reconcilers(), logs.TableReconciler()),
+		PrepareRestore: d.backups.Restore,
+		Background:     append(d.teamsDeps().Reconcilers(), logs.TableReconciler()),
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/node/backend"
+	"github.com/pgctl/pgctl/node/backups"
 	"github.com/pgctl/pgctl/node/config"
 	"github.com/pgctl/pgctl/node/features"
 	"github.com/pgctl/pgctl/node/gossip"
@@ -94,12 +95,14 @@ func (d *daemon) open() error {
 		d.onClose(d.guard.Close)
 	}
 	d.live = &backend.Live{IsServer: cfg.Cluster.Server, Store: d.store, Peers: d.peers}
+	d.backups = &backups.Agent{} // instances refer to it, and it to the node
 	deps := d.instanceDeps()
 	d.poolers = d.newPoolers(deps)
 	deps.Background = append(deps.Background, d.poolers.LookupReconciler())
 	d.janitor = &instance.Janitor{Deps: deps, Store: d.store, CaughtUp: d.catchUp.isDone}
 	d.sampler = d.newSampler(deps)
 	d.node = d.newNode(deps)
+	*d.backups = d.newBackupAgent(deps)
 	d.live.Observer = d.node.Observer // set last, because the node's instances in turn use d.live
 
 	d.heartbeats, err = peer.Listen(peer.Config{

@@ -7,6 +7,7 @@ import (
 
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/backend"
+	"github.com/pgctl/pgctl/node/backups"
 	"github.com/pgctl/pgctl/node/discovery/vip"
 	"github.com/pgctl/pgctl/node/identity"
 	"github.com/pgctl/pgctl/node/instance"
@@ -35,6 +36,7 @@ func (d *daemon) services() []service.Service {
 	exporter := &logs.Exporter{
 		Reader: d.logs, DataDir: d.config.DataDir, ConfigDir: filepath.Dir(d.config.Path), RecordEvent: d.events.record,
 	}
+	scheduler := &backups.Scheduler{Store: d.store, LiveStatus: d.live.Instances}
 	failover := func(ctx context.Context) { d.node.Run(ctx, d.heartbeats) }
 	saveSeeds := func(ctx context.Context) { d.locator.SaveSeeds(ctx, d.store) }
 	recordPeerErrors := func(ctx context.Context) { d.peerErrors.run(ctx, d.store.IsLeader, d.events.record) }
@@ -61,12 +63,14 @@ func (d *daemon) services() []service.Service {
 		{Name: "virtual-ips", Run: d.catchUp.then(d.holdVirtualIPs)},
 		{Name: "departure-event", Run: d.catchUp.then(recordDeparture)},
 		{Name: "log-export", Run: d.catchUp.then(exporter.Run)},
+		{Name: "backups", Run: d.catchUp.then(d.backups.Run)},
 		{Name: "sampler", Run: d.sampler.Run},
 		{Name: "token-logins", Run: d.serveTokenLogins},
 		{Name: "gc-tuning", Run: d.catchUp.then(tuneGC)},
 
 		// Leader controllers.
 		service.WhileLeader(d.store, service.Service{Name: "virtual-ip-allocation", Run: d.allocateVirtualIPs}),
+		service.WhileLeader(d.store, service.Service{Name: "backup-schedule", Run: scheduler.Run}),
 		service.WhileLeader(d.store, service.Service{Name: "key-rotation", Run: rotator.Run}),
 		service.WhileLeader(d.store, service.Service{Name: "teams-api", Run: d.teamsDeps().Poll}),
 		service.WhileLeader(d.store, service.Service{

@@ -10,6 +10,7 @@ import (
 	"github.com/pgctl/pgctl/monitor"
 	"github.com/pgctl/pgctl/monitor/metrics"
 	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/node/backups"
 	"github.com/pgctl/pgctl/node/discovery/dns"
 	"github.com/pgctl/pgctl/node/discovery/vip"
 	"github.com/pgctl/pgctl/node/drop"
@@ -44,6 +45,7 @@ func Routes(deps Deps) []server.Route {
 		people.Logins{Store: deps.Store, Checker: deps.Checker}.Routes(),
 		secrets.Routes(deps.Store, SecretUses),
 		configfile.Routes(deps.Store, Settings()),
+		backups.Routes(deps.Store),
 		dns.Routes(deps.Store),
 		logs.Routes(deps.Logs),
 		metrics.Routes(deps.Metrics),

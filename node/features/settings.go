@@ -3,6 +3,7 @@ package features
 import (
 	"slices"
 
+	"github.com/pgctl/pgctl/node/backups"
 	"github.com/pgctl/pgctl/node/discovery/names"
 	"github.com/pgctl/pgctl/node/discovery/patroni"
 	"github.com/pgctl/pgctl/node/logs"
@@ -18,6 +19,7 @@ import (
 // Settings returns the installation settings of all features. Any other key is refused.
 func Settings() settings.Registry {
 	return settings.NewRegistry(slices.Concat(
+		backups.Settings(),
 		rawSettings(),
 		teams.Settings(),
 		pamoauth.Settings(),
@@ -31,6 +33,7 @@ func Settings() settings.Registry {
 func SecretUses(state *raftstore.State, cluster *model.Cluster) []secrets.Use {
 	var all []secrets.Use
 	for _, uses := range []secrets.Uses{
+		backups.SecretUses,
 		teams.SecretUses,
 		introspectionSecret,
 		secrets.TLSUses,

@@ -54,10 +54,10 @@ func archiveErrorFile(pg *control.Instance) string {
 }
 
 // scanBacklog measures the WAL that a primary has yet to archive.
-func (a *archiver) scanBacklog(spec model.Archive, now time.Duration) {
+func (a *archiver) scanBacklog(archives bool, now time.Duration) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if spec.Dir == "" {
+	if !archives {
 		a.state = archiveState{}
 		return
 	}
@@ -93,7 +93,7 @@ func (a *archiver) trackReplay(replayed model.LSN, streaming bool) bool {
 // prepareForPromotion queues the WAL that the previous primary may not have archived. A failure does not prevent the
 // promotion and is reported later as a gap.
 func (a *archiver) prepareForPromotion(task node.Task) {
-	if task.Cluster.Spec.Archive.Dir == "" {
+	if !task.Cluster.Spec.ArchivesWAL() {
 		return
 	}
 	end := task.View.Postgres.Position
@@ -204,7 +204,7 @@ type restoreReconciler struct {
 func (r *restoreReconciler) Reconcile(ctx context.Context, task node.Task) error {
 	observed, source := task.View.Postgres, task.View.Source
 	up := r.state.snapshot().runtime.Upstream
-	if task.Cluster.Spec.Archive.Dir == "" || up == nil || up.Name != observed.Upstream {
+	if !task.Cluster.Spec.ArchivesWAL() || up == nil || up.Name != observed.Upstream {
 		return nil
 	}
 	next := *up

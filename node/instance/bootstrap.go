@@ -2,31 +2,59 @@ package instance
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/backup"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )
 
-// bootstrapSteps creates the data directory, with initdb or from a base backup.
+// bootstrapSteps creates the data directory, with initdb, from a backup repository or from another instance.
 type bootstrapSteps struct {
 	env
 	state    *stateStore
 	secrets  *secretWriter
 	dataDir  *dataDir
 	diverged *divergedWAL
+
+	prepareRestore func(context.Context, model.Cluster, *control.Instance) (control.Restore, error)
 }
 
 func (s *bootstrapSteps) initialize(ctx context.Context, task node.Task) error {
 	if err := s.secrets.write(ctx); err != nil {
 		return err
 	}
+	if task.Cluster.Origin != nil {
+		return s.restore(ctx, task.Cluster)
+	}
 	if err := s.pg.Init(ctx, task.Cluster.Spec.InitDB); err != nil {
 		return err
 	}
 	return s.register(ctx, 1, 0)
+}
+
+// restore creates the data directory of a clone's first instance from the backups of its source.
+func (s *bootstrapSteps) restore(ctx context.Context, cluster model.Cluster) error {
+	var latest backup.Update
+	defer s.dataDir.setRestoreProgress("")
+	s.dataDir.setRestoreProgress("waiting for the latest WAL of " + cluster.Origin.Clone.Cluster)
+	prepare := func() (control.Restore, error) { return s.prepareRestore(ctx, cluster, s.pg) }
+	err := s.pg.Restore(ctx, prepare, func(line []byte) {
+		if json.Unmarshal(line, &latest) == nil {
+			s.dataDir.setRestoreProgress(latest.Progress)
+		}
+	})
+	if err != nil {
+		return err
+	}
+	if latest.Reached != "" {
+		s.eventf(model.SeverityInfo, "backup.restored", "restored backup %s of %s up to %s",
+			latest.Backup, cluster.Origin.Clone.Cluster, latest.Reached)
+	}
+	return s.ensureRegistered(ctx)
 }
 
 func (s *bootstrapSteps) clone(ctx context.Context, task node.Task) error {

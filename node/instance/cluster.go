@@ -51,3 +51,9 @@ func (c *clusterCache) spec() model.ClusterSpec {
 }
 
 func (c *clusterCache) resources() model.Resources { return c.spec().Resources }
+
+func (c *clusterCache) repositoryPath(systemID string) string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.cluster.RepositoryPath(systemID)
+}

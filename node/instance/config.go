@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"syscall"
 
@@ -216,9 +215,13 @@ func (c *configurator) settings(spec model.ClusterSpec, st *protocolState) (conf
 		}
 		settings.PrimaryLimits = data.PrimaryLimits // replay stops if max_connections and the like are below the primary's
 	}
-	if spec.Archive.Dir != "" && st.local.SystemID != "" {
-		dir := filepath.Join(spec.Archive.Dir, c.self.Cluster, st.local.SystemID)
-		if err := c.setArchiveCommands(&settings, rc, dir); err != nil {
+	if spec.ArchivesWAL() && st.local.SystemID != "" {
+		dir := c.cluster.repositoryPath(st.local.SystemID)
+		location := []string{filepath.Join(spec.Archive.Dir, dir)}
+		if spec.Backup.Enabled() {
+			location = []string{dir, "--repository", c.pg.RepositoryFile()}
+		}
+		if err := c.setArchiveCommands(&settings, rc, location); err != nil {
 			return settings, err
 		}
 	}
@@ -230,29 +233,21 @@ func (c *configurator) settings(spec model.ClusterSpec, st *protocolState) (conf
 }
 
 // setArchiveCommands sets archive_command on an open primary, and restore_command on a standby that may restore.
-func (c *configurator) setArchiveCommands(settings *config.Settings, rc runtimeConfig, dir string) error {
+func (c *configurator) setArchiveCommands(settings *config.Settings, rc runtimeConfig, location []string) error {
 	binary, err := os.Executable()
 	if err != nil {
 		return err
 	}
 	settings.Archive = true
 	if rc.Open && rc.OpenedPrimary {
-		push := quoteCommand(binary, "wal", "push", "--to", dir, "--complaint", archiveErrorFile(c.pg))
-		settings.ArchiveCommand = push + " %p"
+		push := slices.Concat([]string{binary, "wal", "push", "--to"}, location)
+		settings.ArchiveCommand = config.ShellCommand(append(push, "--complaint", archiveErrorFile(c.pg))...) + " %p"
 	}
 	if up := rc.Upstream; up != nil && up.Restore != nil {
-		get := quoteCommand(binary, "wal", "get", "--from", dir, "--permit", c.pg.RestorePermitFile())
-		settings.RestoreCommand = get + " %f %p"
+		get := slices.Concat([]string{binary, "wal", "get", "--from"}, location)
+		settings.RestoreCommand = config.ShellCommand(append(get, "--permit", c.pg.RestorePermitFile())...) + " %f %p"
 	}
 	return nil
-}
-
-// quoteCommand quotes args for the shell and escapes PostgreSQL's % placeholders.
-func quoteCommand(args ...string) string {
-	for i, arg := range args {
-		args[i] = "'" + strings.NewReplacer("'", `'\''`, "%", "%%").Replace(arg) + "'"
-	}
-	return strings.Join(args, " ")
 }
 
 func hasStandbySignal(pg *control.Instance) bool {

@@ -1,6 +1,7 @@
 package instance
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -24,12 +25,14 @@ type dataDir struct {
 	mu       sync.Mutex
 	verified bool // the directory was found to belong to this incarnation
 	clone    cloneProgress
+	restore  string // progress of a restore from a backup repository
 }
 
 // check reports whether the data directory is usable and describes it in obs, whose Local must be set.
 func (d *dataDir) check(obs *node.Observation) bool {
 	d.mu.Lock()
 	verified, clone := d.verified, d.clone
+	obs.Detail = cmp.Or(d.restore, obs.Detail)
 	d.mu.Unlock()
 	if obs.Progress = clone.done; clone.total > 0 {
 		obs.Detail = clone.describe(d.now())
@@ -81,6 +84,12 @@ func (d *dataDir) setCloneProgress(done, total int64) {
 		d.clone.startedAt, d.clone.doneAtStart = d.now(), uint64(done)
 	}
 	d.clone.done, d.clone.total = uint64(done), uint64(total)
+}
+
+func (d *dataDir) setRestoreProgress(text string) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.restore = text
 }
 
 func (d *dataDir) endClone() {

@@ -46,6 +46,8 @@ type Deps struct {
 	Versions   func() []model.PostgresVersion // PostgreSQL versions installed on this host
 	// TokenRole returns the role whose members log in with a token by default, or "". It may be nil.
 	TokenRole func() string
+	// PrepareRestore returns the job that restores the first instance of a clone. It may wait for the source.
+	PrepareRestore func(context.Context, model.Cluster, *control.Instance) (control.Restore, error)
 	// Background lists the reconcilers that features add to every instance.
 	Background []BackgroundReconciler
 	Log        *slog.Logger

@@ -163,7 +163,7 @@ func (o *observer) describeStandby(obs *node.Observation, seen control.Observati
 		obs.Upstream = "none before a restart"
 	}
 	advancing := o.archiver.trackReplay(seen.Replay, seen.Receiver != nil)
-	obs.PrimaryEnd, obs.CanRestore = o.primaryEnd, advancing && spec.Archive.Dir != ""
+	obs.PrimaryEnd, obs.CanRestore = o.primaryEnd, advancing && spec.ArchivesWAL()
 	// The position of a delayed standby that has streamed is known without waiting for replay.
 	delayed := spec.Tags[o.self.Name].Delay > 0 && seen.Streamed
 	if (seen.AtEnd || delayed) && seen.Receiver == nil {
@@ -207,7 +207,7 @@ func (o *observer) describePrimary(
 	if now := o.now(); o.oldestWAL == 0 || now-o.oldestWALAt > walScanInterval {
 		o.oldestWAL, _ = o.pg.WALRange()
 		o.oldestWALAt = now
-		o.archiver.scanBacklog(o.cluster.spec().Archive, now)
+		o.archiver.scanBacklog(o.cluster.spec().ArchivesWAL(), now)
 	}
 	obs.OldestWAL, obs.VacuumBlocker = o.oldestWAL, st.settings.vacuumBlocker
 	obs.Archived, obs.ArchiveError = o.archiver.status()

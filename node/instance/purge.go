@@ -75,6 +75,10 @@ func purgeable(state *raftstore.State, dir string) (local ha.Local, ok bool) {
 	if err != nil || local.Format != localFormat || !state.IsPurged(local.Cluster, local.SystemID) {
 		return local, false
 	}
+	// A clone inherits its system identifier, so it matches the tombstone of an earlier clone of the same name.
+	if i, assigned := state.Instance(local.Instance); assigned && i.Incarnation == local.Incarnation {
+		return local, false
+	}
 	if local.Instance != filepath.Base(filepath.Dir(dir)) ||
 		!strings.HasPrefix(filepath.Base(dir), string(local.Incarnation)) {
 		return local, false

@@ -126,7 +126,7 @@ func (m *slotManager) advanceToMembers(ctx context.Context, task node.Task) erro
 	}
 	for _, live := range m.liveStatus(m.self.Cluster) {
 		target := min(live.LSN, task.View.Postgres.Replayed)
-		if live.Incarnation == task.View.Leadership.Primary && task.Cluster.Spec.Archive.Dir != "" {
+		if live.Incarnation == task.View.Leadership.Primary && task.Cluster.Spec.ArchivesWAL() {
 			target = min(target, live.Archived)
 			m.archiver.setPrimaryArchived(live.Archived)
 		}

@@ -114,7 +114,10 @@ func (c *components) connect(deps Deps, walLimit string) {
 		guard: c.guard, archiver: c.archiver, senders: c.senders, diverged: c.diverged,
 		dirSync: startDirSync(c.log, c.pg.Dir(), c.pg.PGData()),
 	}
-	bootstrap := &bootstrapSteps{env: c.env, state: c.state, secrets: c.secrets, dataDir: c.dataDir, diverged: c.diverged}
+	bootstrap := &bootstrapSteps{
+		env: c.env, state: c.state, secrets: c.secrets, dataDir: c.dataDir, diverged: c.diverged,
+		prepareRestore: deps.PrepareRestore,
+	}
 	c.executor = &executor{
 		pg: c.pg, startup: c.startup, slots: c.slots, guard: c.guard, bootstrap: bootstrap, access: c.access,
 		starter: &startSteps{

@@ -27,7 +27,7 @@ func encodeArchive(e *encoder, c *model.Cluster) {
 func diffArchive(d *differ, old, new *model.Cluster) {
 	from, to := old.Spec.Archive.Dir, new.Spec.Archive.Dir
 	effect, reason := EffectRestart, "changing archive_mode requires a restart"
-	if from != "" && to != "" {
+	if old.Spec.ArchivesWAL() && new.Spec.ArchivesWAL() {
 		effect, reason = EffectReload, "WAL archiving continues in the new directory; take a new base backup"
 	}
 	d.value("spec.pgctl.archive.folder", from, to, effect, reason)

@@ -19,6 +19,8 @@ type reader struct {
 	patroni  durabilityInput // from spec.patroni.synchronous_*
 	pgctl    durabilityInput // from spec.pgctl.durability
 
+	envBackup model.Backup // from spec.env
+
 	loadBalancers []model.Service // services whose load balancer is enabled
 }
 

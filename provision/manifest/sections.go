@@ -36,6 +36,7 @@ var sections = []section{
 	durabilitySection,
 	tagsSection,
 	archiveSection,
+	backupSection,
 	poolerSection,
 	virtualIPsSection,
 	unsupportedSection,

@@ -49,6 +49,14 @@ func fullCluster() *model.Cluster {
 		}},
 		Slots:   map[string]model.Slot{"feed": {Database: "shop", Plugin: "pgoutput"}},
 		Archive: model.Archive{Dir: "/mnt/archive"},
+		Backup: model.Backup{
+			Repository: model.Repository{
+				URL: "s3://backups/pg", Endpoint: "https://s3.example.com", Region: "eu-1",
+				CredentialsSecret: "s3", EncryptionSecret: "age",
+			},
+			Schedule: "30 2 * * *", VerifySchedule: "0 5 * * 0", Keep: 3, KeepDays: 14,
+		},
+		Clone: model.Clone{Cluster: "origin", UID: "7512", Time: time.Date(2026, 12, 25, 14, 30, 0, 0, time.UTC), LSN: 1},
 	}}
 }
 
@@ -59,7 +67,7 @@ func zeroEachField(t *testing.T, path string, v reflect.Value, flush func(), vis
 	switch kind := v.Kind(); {
 	case v.IsZero() || (kind == reflect.Map || kind == reflect.Slice) && v.Len() == 0:
 		t.Errorf("%s is not set; add it to fullCluster and to a section", path)
-	case kind == reflect.Struct:
+	case kind == reflect.Struct && v.Type() != reflect.TypeFor[time.Time]():
 		for i := range v.NumField() {
 			zeroEachField(t, path+"."+v.Type().Field(i).Name, v.Field(i), flush, visit)
 		}

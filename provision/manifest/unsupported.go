@@ -1,12 +1,6 @@
 package manifest
 
-import (
-	"strings"
-
-	"go.yaml.in/yaml/v3"
-
-	"github.com/pgctl/pgctl/node/model"
-)
+import "github.com/pgctl/pgctl/node/model"
 
 // unsupportedSection covers the remaining postgres-operator fields, which pgctl ignores or refuses.
 var unsupportedSection = section{
@@ -17,10 +11,6 @@ var unsupportedSection = section{
 		{
 			path: "spec.patroni.failsafe_mode", treatment: ignored,
 			note: "a primary whose standbys acknowledge commits always keeps serving without the Raft quorum",
-		},
-		{
-			path: "spec.clone", treatment: refused,
-			note: "the cluster would start empty instead of as a clone",
 		},
 		{
 			path: "spec.standby", treatment: refused,
@@ -72,29 +62,6 @@ var unsupportedSection = section{
 		{path: "spec.spiloRunAsGroup", treatment: ignored, note: onlyKubernetes},
 		{path: "spec.spiloFSGroup", treatment: ignored, note: onlyKubernetes},
 	},
-}
-
-// env refuses the Spilo variables that configure archiving, backups or cloning. Other variables only cause a
-// warning.
-func (r *reader) env(p *element) {
-	for _, c := range r.list(p) {
-		at, name := c, ""
-		if c.node.Kind == yaml.MappingNode {
-			for _, v := range r.mapping(c) {
-				if v.name == "name" && v.node.Kind == yaml.ScalarNode {
-					at, name = v, v.node.Value
-				}
-			}
-		}
-		for _, prefix := range []string{"WAL", "AWS_", "USE_WALG", "BACKUP_", "CLONE_", "STANDBY_"} {
-			if strings.HasPrefix(name, prefix) {
-				r.problem(at, model.Errorf(model.CodeRefused, "%s is not supported yet", truncate(name)).
-					WithHint("pgctl would not set up archiving or backups from it; remove the variable to continue"))
-				break
-			}
-		}
-	}
-	r.warn(p, "has no effect: pgctl does not use Spilo")
 }
 
 // additionalVolumes refuses all volumes except those of type emptyDir, which hold nothing that must last.

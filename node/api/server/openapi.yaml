@@ -811,6 +811,83 @@ paths:
         '429': {$ref: '#/components/responses/TooMany'}
         '500': {$ref: '#/components/responses/Internal'}
         '503': {$ref: '#/components/responses/Unavailable'}
+  /clusters/{name}/backups:
+    get:
+      operationId: listBackups
+      summary: List the backups of a cluster, and its backup tasks
+      parameters:
+        - {name: name, in: path, required: true, schema: {type: string}}
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/Backups'}}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '422': {$ref: '#/components/responses/Refused'}
+        '429': {$ref: '#/components/responses/TooMany'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+    post:
+      operationId: createBackup
+      summary: Start a base backup
+      parameters:
+        - {name: name, in: path, required: true, schema: {type: string}}
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/Backups'}}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '422': {$ref: '#/components/responses/Refused'}
+        '429': {$ref: '#/components/responses/TooMany'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+  /clusters/{name}/backups/{id}:
+    delete:
+      operationId: deleteBackup
+      summary: Start deleting a backup
+      parameters:
+        - {name: name, in: path, required: true, schema: {type: string}}
+        - {name: id, in: path, required: true, schema: {type: string}}
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/Backups'}}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '422': {$ref: '#/components/responses/Refused'}
+        '429': {$ref: '#/components/responses/TooMany'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+  /clusters/{name}/backups/{id}/verify:
+    post:
+      operationId: verifyBackup
+      summary: Start a restore drill
+      parameters:
+        - {name: name, in: path, required: true, schema: {type: string}}
+        - {name: id, in: path, required: true, schema: {type: string}}
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/Backups'}}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '422': {$ref: '#/components/responses/Refused'}
+        '429': {$ref: '#/components/responses/TooMany'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
   /dns:
     get:
       operationId: getDNS
@@ -1412,6 +1489,90 @@ components:
         ageMs: {type: integer}
         dryRun: {type: boolean}
         clusters: {type: array, items: {$ref: '#/components/schemas/ClusterPlan'}}
+    Repository:
+      type: object
+      required: []
+      properties:
+        url: {type: string}
+        endpoint: {type: string}
+        region: {type: string}
+        credentialsSecret: {type: string}
+        encryptionSecret: {type: string}
+    Backup:
+      type: object
+      required: [repository]
+      properties:
+        repository: {$ref: '#/components/schemas/Repository'}
+        schedule: {type: string}
+        verifySchedule: {type: string}
+        keep: {type: integer}
+        keepDays: {type: integer}
+    Clone:
+      type: object
+      required: []
+      properties:
+        cluster: {type: string}
+        uid: {type: string}
+        time: {type: string, format: date-time}
+        lsn: {type: string}
+    Origin:
+      type: object
+      required: [id, clone, repository]
+      properties:
+        id: {type: string}
+        clone: {$ref: '#/components/schemas/Clone'}
+        repository: {$ref: '#/components/schemas/Repository'}
+        team: {type: string}
+    BaseBackup:
+      type: object
+      required: [id, instance, version, timeline, start, end, finished, size, stored]
+      properties:
+        id: {type: string}
+        instance: {type: string}
+        version: {type: string}
+        timeline: {type: integer}
+        start: {type: string}
+        end: {type: string}
+        finished: {type: string, format: date-time}
+        size: {type: integer}
+        stored: {type: integer}
+    BackupTask:
+      type: object
+      required: [id, action]
+      properties:
+        id: {type: integer}
+        action: {type: string}
+        backup: {type: string}
+        instance: {type: string}
+        progress: {type: string}
+        finished: {type: string, format: date-time}
+        seconds: {type: number}
+        error: {type: string}
+        failures: {type: integer}
+    BackupState:
+      type: object
+      required: [revision]
+      properties:
+        revision: {type: integer}
+        backups: {type: array, items: {$ref: '#/components/schemas/BaseBackup'}}
+        task: {$ref: '#/components/schemas/BackupTask'}
+        ended: {type: array, items: {$ref: '#/components/schemas/BackupTask'}}
+        verified: {$ref: '#/components/schemas/BackupTask'}
+        flushWanted: {type: integer}
+        flushed: {type: integer}
+    Backups:
+      type: object
+      required: [index, ageMs, revision]
+      properties:
+        index: {type: integer}
+        ageMs: {type: integer}
+        revision: {type: integer}
+        backups: {type: array, items: {$ref: '#/components/schemas/BaseBackup'}}
+        task: {$ref: '#/components/schemas/BackupTask'}
+        ended: {type: array, items: {$ref: '#/components/schemas/BackupTask'}}
+        verified: {$ref: '#/components/schemas/BackupTask'}
+        flushWanted: {type: integer}
+        flushed: {type: integer}
     Archive:
       type: object
       required: []
@@ -1659,6 +1820,8 @@ components:
         replicaPoolerPort: {type: integer}
         virtualIPs: {type: array, items: {$ref: '#/components/schemas/VirtualIP'}}
         virtualIPError: {type: string, description: why a requested virtual IP is missing}
+        origin: {$ref: '#/components/schemas/Origin'}
+        backups: {$ref: '#/components/schemas/BackupState'}
         rollback: {$ref: '#/components/schemas/Rollback'}
     ClusterDetail:
       type: object
@@ -1683,7 +1846,7 @@ components:
         revision: {type: integer}
     ClusterSpec:
       type: object
-      required: [version, instances, durability, placement, archive, resources, pooler, tls, rotation]
+      required: [version, instances, durability, placement, archive, backup, clone, resources, pooler, tls, rotation]
       properties:
         version: {type: integer}
         instances: {type: integer}
@@ -1715,6 +1878,8 @@ components:
         tls: {$ref: '#/components/schemas/TLS'}
         rotation: {$ref: '#/components/schemas/Rotation'}
         archive: {$ref: '#/components/schemas/Archive'}
+        backup: {$ref: '#/components/schemas/Backup'}
+        clone: {$ref: '#/components/schemas/Clone'}
         pooler: {$ref: '#/components/schemas/Pooler'}
         virtualIPs:
           type: object
@@ -1725,6 +1890,7 @@ components:
       type: object
       required: [name, health, summary, problems]
       properties:
+        backups: {type: string, description: the recovery window and the last restore drill}
         name: {type: string}
         health: {type: string, enum: [healthy, degraded, down, stopped]}
         summary: {type: string}
@@ -2194,6 +2360,7 @@ components:
       type: object
       required: [index, ageMs, name, health, summary, problems]
       properties:
+        backups: {type: string, description: the recovery window and the last restore drill}
         index: {type: integer}
         ageMs: {type: integer}
         name: {type: string}

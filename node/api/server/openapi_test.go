@@ -124,6 +124,7 @@ func TestOpenAPISchemasAreTheGoTypes(t *testing.T) {
 	doc := readOpenAPI(t)
 	seen := map[string]bool{}
 	for _, v := range []any{
+		api.Backups{},
 		api.Clusters{},
 		api.ClusterDetail{},
 		api.ChangeResult{},

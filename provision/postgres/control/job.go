@@ -19,8 +19,8 @@ import (
 	"github.com/pgctl/pgctl/internal/durable"
 )
 
-// A job is a run of initdb, pg_basebackup or pg_rewind. It has a low priority and outlives the daemon, so that the
-// next daemon can wait for it and collect its result. An instance has at most one.
+// A job is a run of initdb, pg_basebackup, pg_rewind or a restore. It has a low priority and outlives the daemon, so
+// that the next daemon can wait for it and collect its result. An instance has at most one.
 //
 // All its state is in one file, which receives its output:
 //
@@ -36,6 +36,8 @@ type job struct {
 	dir  string // working directory
 	tool string
 	args []string
+
+	binary string // path of the tool, unless it is one of PostgreSQL's
 }
 
 const (
@@ -98,7 +100,10 @@ func (i *Instance) jobStatus() (s jobStatus, err error) {
 // startJob starts j in place of any earlier job, which must have ended. prepare is called in between, when the job
 // file is durable and shows that the tool has not started.
 func (i *Instance) startJob(ctx context.Context, j job, prepare func() error) error {
-	binary, err := i.binaryPath(j.tool)
+	binary, err := j.binary, error(nil)
+	if binary == "" {
+		binary, err = i.binaryPath(j.tool)
+	}
 	if err := errors.Join(err, ctx.Err(), remove(i.jobFile())); err != nil {
 		return err
 	}

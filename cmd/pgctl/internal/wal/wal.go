@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"strings"
@@ -14,10 +15,12 @@ import (
 
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/archive"
+	"github.com/pgctl/pgctl/provision/backup"
 )
 
 const (
 	fileTimeout        = 2 * time.Minute // per file; a segment is at most 1 GB
+	gapDelay           = 3 * time.Second // a gap may be a segment that is still being archived in parallel
 	permitPollInterval = 20 * time.Millisecond
 )
 
@@ -28,7 +31,7 @@ var ErrEndOfWAL = errors.New("end of archived WAL")
 // Push archives the WAL file at path. If errorFile is set, Push writes a failure's message there for the daemon to
 // report, and removes the file on success.
 func Push(ctx context.Context, store archive.Store, path, errorFile string) error {
-	err := withTimeout(ctx, func() error { return archive.Push(store, path) })
+	err := withTimeout(ctx, func() error { return archive.PushBacklog(store, path) })
 	switch {
 	case errorFile == "" || ctx.Err() != nil: // cancellation means that PostgreSQL is shutting down
 	case err == nil:
@@ -57,6 +60,51 @@ func Get(ctx context.Context, store archive.Store, name, path string, allowGap b
 	}
 	return model.Errorf(model.CodeUnavailable, "%v", err)
 }
+
+// GetForRestore is like Get for a restore job, which follows the given timeline and runs in its data directory. It
+// fetches ahead, and refuses WAL that would overwrite another instance's tablespace.
+func GetForRestore(
+	ctx context.Context, store archive.Store, timeline model.Timeline, name, path string, drill bool,
+) error {
+	err := withTimeout(ctx, func() error {
+		history, err := archive.HistoryOf(store, timeline)
+		if err != nil {
+			return fmt.Errorf("cannot read the archive: %v", err) // not %w: a missing archive is not the end of WAL
+		}
+		ahead := archive.Prefetcher{Store: store, Wanted: name, Spool: backup.SpoolDir}
+		if err = restore(ahead, history, name, path); model.CodeOf(err) == model.CodeNotFound {
+			time.Sleep(gapDelay)
+			err = restore(store, history, name, path)
+		}
+		if err != nil {
+			return err
+		}
+		return backup.CheckTablespaces(".", path, drill)
+	})
+	if errors.Is(err, fs.ErrNotExist) {
+		return ErrEndOfWAL
+	} else if err != nil {
+		return model.Errorf(model.CodeUnavailable, "%v", err)
+	}
+	return nil
+}
+
+// OpenRepository is like backup.OpenFile, but leaves a failure to the first use of the store. Push can then report it
+// to the daemon, and GetForStandby can ignore it.
+func OpenRepository(file, path string) archive.Store {
+	repository, err := backup.OpenFile(file, path)
+	if err != nil {
+		return unavailable{err}
+	}
+	return repository
+}
+
+// unavailable is a store whose operations all fail.
+type unavailable struct{ err error }
+
+func (u unavailable) Put(string, io.Reader) error       { return u.err }
+func (u unavailable) Get(string) (io.ReadCloser, error) { return nil, u.err }
+func (u unavailable) List(string) ([]string, error)     { return nil, u.err }
 
 // GetForStandby restores a segment for a managed standby. The permit file holds the timeline history to follow, as
 // JSON, and must exist for the whole transfer. History files are refused, because standbys get them by streaming.

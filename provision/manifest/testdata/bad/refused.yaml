@@ -13,7 +13,7 @@ spec:
   usersWithInPlaceSecretRotation: [a]
   enableLogicalBackup: true
   env:
-    - {name: WAL_S3_BUCKET, value: hush-hush}
+    - {name: WAL_GS_BUCKET, value: hush-hush}
     - {name: CLONE_SCOPE, value: x}
     - {name: HARMLESS, value: x}
   useLoadBalancer: true

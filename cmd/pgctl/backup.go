@@ -1,0 +1,200 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/node/api/client/wait"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/backup"
+	manifests "github.com/pgctl/pgctl/provision/manifest"
+)
+
+// longWaitFlags is like waitFlags for work whose duration depends on the size of a database.
+func longWaitFlags() []cli.Flag {
+	return []cli.Flag{
+		&cli.BoolFlag{Name: "wait", Usage: "wait for completion and show progress"},
+		&cli.DurationFlag{Name: "timeout", Value: 24 * time.Hour, Usage: "maximum `DURATION` of --wait"},
+	}
+}
+
+func backupCommand() *cli.Command {
+	task := func(action model.BackupAction, args, usage, description string) *cli.Command {
+		return &cli.Command{
+			Name: string(action), ArgsUsage: args, Usage: usage, Description: description,
+			Flags: slices.Concat(longWaitFlags(), clientFlags()),
+			Action: clientAction(args, func(ctx context.Context, s *session, args []string) error {
+				return s.runBackupTask(ctx, action, args[0], append(args, "")[1])
+			}),
+		}
+	}
+	return &cli.Command{
+		Name: "backup", Usage: "create, list, verify or delete backups",
+		Subcommands: []*cli.Command{
+			task(model.BackupCreate, "NAME", "take a base backup now", withExamples(
+				"Uses a standby where possible, and then deletes expired backups.", "pgctl backup create shop --wait")),
+			{
+				Name: "list", ArgsUsage: "[NAME]", Usage: "list a cluster's backups, or summarize those of all clusters",
+				Flags: clientFlags(), Action: clientAction("[NAME]", listBackups),
+			},
+			task(model.BackupVerify, "NAME [ID]", "prove that a backup can be restored", withExamples(
+				"Restores the backup, by default the newest, into a scratch instance, replays all WAL\n"+
+					"and runs pg_amcheck.", "pgctl backup verify shop --wait")),
+			task(model.BackupDelete, "NAME ID", "delete a backup, and the WAL that only it needs", ""),
+			{
+				Name: "job", ArgsUsage: "[REQUEST]", Usage: "carry out a request of the daemon", Hidden: true,
+				Action: func(c *cli.Context) error {
+					if !backup.Serve(c.Context, c.Args().First(), c.App.Reader, c.App.Writer) {
+						return exitError(exitFailed)
+					}
+					return nil
+				},
+			},
+		},
+	}
+}
+
+func (s *session) runBackupTask(ctx context.Context, action model.BackupAction, name, id string) error {
+	if action == model.BackupVerify && id == "" {
+		out, err := s.api.Backups(ctx, name, client.ReadOptions{})
+		if err != nil {
+			return err
+		}
+		if len(out.Backups) == 0 {
+			return model.Errorf(model.CodeNotFound, "cluster %s has no backup yet", name)
+		}
+		id = out.Backups[len(out.Backups)-1].ID
+	}
+	out, err := s.api.SubmitBackupTask(ctx, name, action, id)
+	if err != nil {
+		return err
+	}
+	if !s.Bool("wait") {
+		return s.print(out.Task, func(w io.Writer) {
+			fmt.Fprintf(w, "%s: submitted; check progress with pgctl backup list %[1]s\n", name)
+		})
+	}
+	s.slowNotice.Stop()
+	ctx, cancel := context.WithTimeout(ctx, s.Duration("timeout"))
+	defer cancel()
+	task, err := wait.BackupTask(ctx, s.api, name, *out.Task, func(t model.BackupTask) {
+		s.progressf("%s: %s", t.Instance, t.Progress)
+	})
+	if errors.Is(err, context.DeadlineExceeded) {
+		return model.Errorf(model.CodeUnavailable, "timed out; the task continues").
+			WithHint("see pgctl backup list %s", name)
+	} else if err != nil {
+		return err
+	}
+	done := map[model.BackupAction]string{
+		model.BackupCreate: "created", model.BackupVerify: "restored and checked", model.BackupDelete: "deleted",
+	}
+	return s.print(task, func(w io.Writer) {
+		fmt.Fprintf(w, "%s: %s backup %s in %.1f s\n", name, done[action], task.Backup, task.Seconds)
+	})
+}
+
+func listBackups(ctx context.Context, s *session, args []string) error {
+	if len(args) == 0 {
+		return summarizeBackups(ctx, s)
+	}
+	out, err := s.api.Backups(ctx, args[0], client.ReadOptions{})
+	if err != nil {
+		return err
+	}
+	return s.print(out, func(w io.Writer) {
+		if t := out.Task; t != nil {
+			s.progressf("in progress: %s on %s: %s", t.Action, orDash(t.Instance), orDash(t.Progress))
+		}
+		for _, t := range out.Ended {
+			if t.Error != "" {
+				s.progressf("the last attempt to %s a backup failed: %s", t.Action, t.Error)
+			}
+		}
+		fmt.Fprintln(w, "ID\tRESTORABLE FROM\tLSN\tTIMELINE\tSIZE\tSTORED\tINSTANCE")
+		for _, b := range out.Backups {
+			fmt.Fprintf(w, "%s\t%s\t%s\t%d\t%s\t%s\t%s\n", b.ID, b.WindowStart().Local().Format(time.RFC3339), b.End,
+				b.Timeline, model.FormatBytes(b.Size), model.FormatBytes(b.Stored), b.Instance)
+		}
+	})
+}
+
+func summarizeBackups(ctx context.Context, s *session) error {
+	all, err := s.api.Statuses(ctx, client.ReadOptions{})
+	if err != nil {
+		return err
+	}
+	return s.print(all.Clusters, func(w io.Writer) {
+		fmt.Fprintln(w, "CLUSTER\tBACKUPS")
+		for _, c := range all.Clusters {
+			if c.Backups == "" {
+				c.Backups = "none: no repository"
+			}
+			fmt.Fprintf(w, "%s\t%s\n", c.Name, c.Backups)
+		}
+	})
+}
+
+func restoreCommand() *cli.Command {
+	return &cli.Command{
+		Name: "restore", ArgsUsage: "NAME", Usage: "restore a cluster's backups into a new cluster",
+		Description: withExamples(
+			"Creates a cluster with the spec of NAME and its data as of the target, or of now. NAME is not\n"+
+				"changed. The new cluster has its own passwords and backups, and its subscriptions are disabled.",
+			"pgctl restore shop --to-time 2026-12-25T14:30:00+01:00 --as shop-restored --wait"),
+		Flags: slices.Concat([]cli.Flag{
+			&cli.StringFlag{Name: "as", Usage: "`NAME` of the new cluster (required)"},
+			&cli.StringFlag{Name: "to-time", Usage: "keep the commits up to this `TIME`, with its zone"},
+			&cli.StringFlag{Name: "to-lsn", Usage: "keep the WAL before this `LSN`"},
+			dryRunFlag(),
+		}, longWaitFlags(), clientFlags()),
+		Action: clientAction("NAME", restore),
+	}
+}
+
+func restore(ctx context.Context, s *session, args []string) error {
+	name := s.String("as")
+	if name == "" || name == args[0] {
+		return usageError("restoring in place is not supported").WithHint("name a new cluster with --as")
+	}
+	target, err := manifests.ParseTarget(s.String("to-time"), s.String("to-lsn"))
+	if err != nil {
+		return err
+	}
+	source, err := s.api.Cluster(ctx, args[0], client.ReadOptions{})
+	if err != nil {
+		return err
+	}
+	text, err := manifests.Encode(manifests.CloneOf(source.Cluster, name, target))
+	if err != nil {
+		return err
+	}
+	if _, err := s.api.Cluster(ctx, name, client.ReadOptions{}); err == nil {
+		return model.Errorf(model.CodeConflict, "cluster %s already exists", name).At("as")
+	} else if model.CodeOf(err) != model.CodeNotFound {
+		return err
+	}
+	var result api.ApplyResult
+	if result, err = s.api.Apply(ctx, "restore", text, s.Bool("dry-run")); err != nil {
+		return err
+	}
+	if err := s.print(result.Clusters, func(w io.Writer) { printPlans(w, result.Clusters) }); err != nil {
+		return err
+	}
+	if result.DryRun {
+		return nil
+	}
+	if !s.Bool("wait") {
+		s.progressf("%s: restoring; check progress with pgctl status %[1]s", name)
+		return nil
+	}
+	return s.waiter().Healthy(ctx, name, result.Index-1)
+}

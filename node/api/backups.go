@@ -1,0 +1,62 @@
+package api
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/pgctl/pgctl/node/model"
+)
+
+// Backups is the response of the routes below /v1/clusters/{name}/backups. After a request for a task, Task is set.
+type Backups struct {
+	Meta
+	model.BackupState
+}
+
+// DescribeBackups summarizes the recovery window and the last restore drill. It returns "" without a repository.
+func DescribeBackups(c *model.Cluster) string {
+	state := c.BackupState()
+	switch {
+	case !c.Spec.Backup.Enabled():
+		return ""
+	case len(state.Backups) == 0:
+		return "none yet"
+	}
+	text := fmt.Sprintf("restorable from %s on, last backup %s, ", state.Backups[0].WindowStart().Format(time.RFC3339),
+		state.Backups[len(state.Backups)-1].ID)
+	if v := state.Verified; v != nil {
+		return text + fmt.Sprintf("last verified %s in %.0f s", v.Finished.Format(time.RFC3339), v.Seconds)
+	}
+	return text + "never verified"
+}
+
+// checkBackups reports a backup or restore drill that has failed, until one succeeds.
+func (h *healthChecker) checkBackups() {
+	state, name := h.Cluster.BackupState(), h.Cluster.Name
+	if t := state.Last(model.BackupCreate); t.Error != "" {
+		h.add(Problem{
+			Level: LevelDegraded, Message: "the last backup has failed", Reason: t.Error, Instance: t.Instance,
+			Hint: "pgctl retries by itself; to retry now, run pgctl backup create " + name + " --wait",
+		})
+	}
+	if t := state.Last(model.BackupVerify); t.Error != "" {
+		h.add(Problem{
+			Level: LevelDegraded, Message: "the last restore drill has failed", Reason: t.Error, Instance: t.Instance,
+			Hint: "pgctl backup create " + name + " --wait, then pgctl backup verify " + name + " --wait", NeedsOperator: true,
+		})
+	}
+}
+
+// checkRestore reports whether the last attempt to restore a clone has failed, which is then its only problem.
+func (h *healthChecker) checkRestore() bool {
+	live := h.live[h.Leadership.Primary]
+	if h.Cluster.Origin == nil || h.Leadership.Phase != model.Bootstrapping || live.LastError == "" {
+		return false
+	}
+	h.add(Problem{
+		Level: LevelDown, Message: "the restore has failed", Reason: live.LastError, Instance: live.Instance,
+		Hint:          "pgctl keeps retrying; fix the cause, or run pgctl delete " + h.Cluster.Name + " --keep 0",
+		NeedsOperator: true,
+	})
+	return true
+}

@@ -1,0 +1,146 @@
+// Package backups connects package backup to an installation. The Raft leader schedules one task per cluster at a time
+// and assigns it to an instance, whose host runs it in its job queue. All progress is in [model.BackupState].
+package backups
+
+import (
+	"cmp"
+	"crypto/rand"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/node/secrets"
+	"github.com/pgctl/pgctl/node/settings"
+	"github.com/pgctl/pgctl/provision/backup"
+	"github.com/pgctl/pgctl/provision/manifest"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+// Keys of the secrets that a repository names.
+const (
+	keyAccessID  = "AWS_ACCESS_KEY_ID"
+	keyAccessKey = "AWS_SECRET_ACCESS_KEY" //nolint:gosec // the name of a key
+	keyIdentity  = "AGE_SECRET_KEY"
+)
+
+// defaultRepository applies to manifests that name none. Its secrets are looked up in each cluster's team, because
+// a cluster's superusers can read what its archive_command can.
+var defaultRepository = settings.Key[model.Repository]{
+	Name:      "backup_repository",
+	ParseText: func(url string) (model.Repository, error) { return model.Repository{URL: url}, nil },
+	Check:     manifest.CheckRepository,
+}
+
+// Settings returns the installation settings of this package.
+func Settings() []settings.Declaration { return []settings.Declaration{defaultRepository} }
+
+// SecretUses implements [secrets.Uses]. A clone can read the secrets of its source only until it is restored.
+func SecretUses(state *raftstore.State, c *model.Cluster) []secrets.Use {
+	uses := usesOf(c.Spec.Backup.Repository, c.Team, "spec.pgctl.backup")
+	if isRestoring(state, c) {
+		uses = append(uses, usesOf(c.Origin.Repository, c.Origin.Team, "origin")...)
+	}
+	return uses
+}
+
+func usesOf(r model.Repository, team, field string) (uses []secrets.Use) {
+	add := func(name, field string, keys ...string) {
+		if name != "" {
+			uses = append(uses, secrets.Use{Ref: secrets.Ref{Team: team, Name: name}, Field: field, Keys: keys})
+		}
+	}
+	add(r.CredentialsSecret, field+".credentialsSecret", keyAccessID, keyAccessKey)
+	add(r.EncryptionSecret, field+".encryptionSecret", keyIdentity)
+	return uses
+}
+
+// isRestoring reports whether c is a clone that has no data yet.
+func isRestoring(state *raftstore.State, c *model.Cluster) bool {
+	l, _ := state.Leadership(c.Name)
+	return c.Origin != nil && c.Deleted == nil && l.SystemID == ""
+}
+
+// Prepare completes the wanted cluster of a plan: it applies the default repository and, for a new clone, sets Origin.
+// It returns a description of the restore, if there is one. The caller must have access to its source.
+func Prepare(state *raftstore.State, caller model.Caller, current, wanted *model.Cluster) (string, error) {
+	spec := &wanted.Spec
+	if spec.Backup.Repository == (model.Repository{}) && spec.Archive.Dir == "" {
+		spec.Backup.Repository = defaultRepository.Get(state.SettingValue)
+	}
+	switch wanted.Origin = nil; {
+	case spec.Backup.Enabled() && spec.Archive.Dir != "":
+		return "", model.Invalid("spec.pgctl.archive.folder", "WAL is archived to the backup repository; remove this")
+	case spec.Backup.Repository.URL == "" && spec.Backup != (model.Backup{}):
+		return "", model.Invalid("spec.pgctl.backup.repository", "is required, because the installation has no default")
+	case current != nil && isRestoring(state, current) && !sameClone(current.Spec.Clone, spec.Clone):
+		return "", model.Errorf(model.CodeRefused, "cannot be changed while the cluster is being restored").
+			At("spec.clone").WithHint("run pgctl delete %s --keep 0, and create it again", current.Name)
+	case current != nil || spec.Clone.Cluster == "":
+		return "", nil
+	case !spec.Clone.Time.IsZero() && spec.Clone.LSN != 0:
+		return "", model.Invalid("spec.clone.lsn", "cannot be combined with spec.clone.timestamp")
+	case spec.Clone.Time.After(time.Now()):
+		return "", model.Invalid("spec.clone.timestamp", "%s is in the future", spec.Clone.Time.Format(time.RFC3339))
+	}
+	wanted.Origin = &model.Origin{ID: strings.ToLower(rand.Text()[:8]), Clone: spec.Clone}
+	restore, err := resolveSource(state, caller, wanted)
+	if err != nil {
+		return "", err
+	}
+	switch {
+	case !spec.Clone.Time.IsZero():
+		return restore + " and WAL up to " + spec.Clone.Time.Format(time.RFC3339Nano), nil
+	case spec.Clone.LSN != 0:
+		return restore + " and WAL up to " + spec.Clone.LSN.String(), nil
+	}
+	return restore + " and all later WAL", nil
+}
+
+func sameClone(a, b model.Clone) bool {
+	return a.Cluster == b.Cluster && a.UID == b.UID && a.Time.Equal(b.Time) && a.LSN == b.LSN
+}
+
+// resolveSource finds the repository of a clone's source, and describes the backup that will be used.
+func resolveSource(state *raftstore.State, caller model.Caller, wanted *model.Cluster) (string, error) {
+	origin := wanted.Origin
+	target := origin.Clone
+	source, exists := state.Cluster(target.Cluster)
+	l, _ := state.Leadership(target.Cluster)
+	known := exists && cmp.Or(target.UID, source.UID(l.SystemID)) == source.UID(l.SystemID)
+	switch {
+	case caller.Team != "" && (!known || !server.MayAccess(caller, source.Team)), !known && !wanted.Spec.Backup.Enabled():
+		return "", model.Errorf(model.CodeNotFound, "cluster %s does not exist", target.Cluster).At("spec.clone.cluster").
+			WithHint("to restore it from a repository, set spec.pgctl.backup and use credentials without a team")
+	case !known:
+		origin.Repository, origin.Team = wanted.Spec.Backup.Repository, wanted.Team
+		return fmt.Sprintf("a backup of %s from %s", target.Cluster, origin.Repository.URL), nil
+	case !source.Spec.Backup.Enabled():
+		return "", noRepositoryError(source.Name).At("spec.clone.cluster")
+	case source.Spec.Version != wanted.Spec.Version:
+		return "", model.Invalid("spec.postgresql.version", "must be %d, like that of %s", source.Spec.Version, source.Name)
+	}
+	all := source.BackupState().Backups
+	i, err := backup.Choose(all, nil, target)
+	if err != nil {
+		return "", err
+	}
+	origin.Repository, origin.Team, origin.Clone.UID = source.Spec.Backup.Repository, source.Team, source.UID(l.SystemID)
+	return fmt.Sprintf("backup %s of %s (%s)", all[i].ID, source.Name, model.FormatBytes(all[i].Size)), nil
+}
+
+func noRepositoryError(cluster string) *model.Error {
+	return model.Errorf(model.CodeRefused, "cluster %s has no backup repository", cluster).
+		WithHint("set spec.pgctl.backup.repository in its manifest")
+}
+
+// restoringFrom returns the clones that are being restored from the backups of a cluster.
+func restoringFrom(state *raftstore.State, source string) (clones []model.Cluster) {
+	for c := range state.Clusters() {
+		if c.Origin != nil && c.Origin.Clone.Cluster == source && isRestoring(state, &c) {
+			clones = append(clones, c)
+		}
+	}
+	return clones
+}

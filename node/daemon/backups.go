@@ -1,0 +1,16 @@
+package daemon
+
+import (
+	"github.com/pgctl/pgctl/node/backups"
+	"github.com/pgctl/pgctl/node/instance"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/postgres/control"
+)
+
+func (d *daemon) newBackupAgent(deps instance.Deps) backups.Agent {
+	return backups.Agent{
+		Host: d.config.Name, Address: d.config.Address, Store: d.store, Node: d.node, Secrets: d.namedSecrets,
+		Versions: d.versions.list, RecordEvent: d.events.record, Log: d.log,
+		Locate: func(i model.Instance, c model.Cluster) (*control.Instance, error) { return instance.Locate(deps, i, c) },
+	}
+}

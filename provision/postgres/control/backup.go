@@ -1,0 +1,111 @@
+package control
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"syscall"
+	"time"
+
+	"github.com/pgctl/pgctl/provision/process"
+)
+
+// RepositoryFile returns the path of the file with which the instance's OS user opens its backup repository.
+func (i *Instance) RepositoryFile() string { return filepath.Join(i.Dir(), "repository") }
+
+// OriginFile is like RepositoryFile for the source of a clone. The file exists only during the restore.
+func (i *Instance) OriginFile() string { return filepath.Join(i.Dir(), "origin") }
+
+// WriteRepositoryFile writes RepositoryFile. It fails with os.ErrNotExist if the instance has no directory yet.
+func (i *Instance) WriteRepositoryFile(access []byte) error {
+	if _, err := os.Stat(i.Passfile()); err != nil {
+		return err
+	}
+	_, err := i.write(i.RepositoryFile(), access)
+	return err
+}
+
+// Restore describes the run of pgctl that restores a backup into its working directory.
+type Restore struct {
+	Access []byte // content of OriginFile
+	Args   []string
+}
+
+// Restore is like Init, but fills the data directory from a backup. It calls prepare unless the job is already running,
+// and passes each line of the job's output to onLine.
+func (i *Instance) Restore(ctx context.Context, prepare func() (Restore, error), onLine func([]byte)) error {
+	binary, err := os.Executable()
+	if err != nil {
+		return err
+	}
+	j := job{key: "restore", dir: i.stagingDir(), tool: "restore", binary: binary}
+	err = i.createDataDir(ctx, j, func() ([]string, error) {
+		r, err := prepare()
+		if err == nil {
+			_, err = i.write(i.OriginFile(), r.Access)
+		}
+		return r.Args, err
+	}, func() error { return i.finishJob(ctx, j, &lineWriter{onLine: onLine}) })
+	if ctx.Err() != nil { // the job may still be running
+		return err
+	}
+	return errors.Join(err, remove(i.OriginFile()))
+}
+
+// RunPgctl runs this program as the instance's OS user with a low priority, and passes each line of its output to
+// onLine. Its working directory is empty, and is removed afterwards together with any processes in it. Calls for one
+// instance must not overlap.
+func (i *Instance) RunPgctl(ctx context.Context, input io.Reader, onLine func([]byte), args ...string) (err error) {
+	binary, err := os.Executable()
+	if err != nil {
+		return err
+	}
+	dir := filepath.Join(i.Dir(), "scratch")
+	clean := func() error {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), jobKillTimeout)
+		defer cancel()
+		return errors.Join(i.Processes.KillAll(ctx, dir), i.Processes.KillAll(ctx, filepath.Join(dir, "pgdata")),
+			os.RemoveAll(dir))
+	}
+	if err := errors.Join(clean(), i.mkdirOwned(dir)); err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, clean()) }()
+	cmd := exec.CommandContext(ctx, "nice", append([]string{"-n", strconv.Itoa(process.JobNice), binary}, args...)...)
+	output := &lineWriter{onLine: onLine}
+	cmd.Dir, cmd.Env, cmd.Stdin, cmd.Stdout, cmd.Stderr = dir, i.environment(), input, output, output
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Credential: i.credential}
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
+	cmd.WaitDelay = 2 * time.Second
+	return cmd.Run()
+}
+
+// maxLine limits the memory that a process of the instance's OS user can make the daemon use.
+const maxLine = 16 << 20
+
+// lineWriter calls onLine for each complete line.
+type lineWriter struct {
+	onLine  func([]byte)
+	pending []byte
+}
+
+func (w *lineWriter) Write(p []byte) (int, error) {
+	w.pending = append(w.pending, p...)
+	for {
+		line, rest, complete := bytes.Cut(w.pending, []byte("\n"))
+		if !complete {
+			break
+		}
+		w.onLine(line)
+		w.pending = rest
+	}
+	if len(w.pending) > maxLine {
+		return 0, errors.New("output line is too long")
+	}
+	return len(p), nil
+}
