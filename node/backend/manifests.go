@@ -119,7 +119,7 @@ func (m *manifests) Plan(ctx context.Context, state server.State, current, wante
 		plan.Warnings = append(plan.Warnings,
 			"the cluster gets no virtual IP until there is a pool; see pgctl vip pool add")
 	}
-	err := m.planSecrets(ctx, current, wanted, &plan)
+	err = m.planSecrets(ctx, current, wanted, &plan)
 	return plan, err
 }
 
