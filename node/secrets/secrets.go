@@ -1,5 +1,5 @@
-// Package secrets keeps named secrets: sets of keys and values, like Kubernetes Secrets, that belong to a team or to the
-// installation. They are encrypted in the store, and only servers hold them.
+// Package secrets keeps named secrets: sets of keys and values, like Kubernetes Secrets, that belong to a team or to
+// the installation. They are encrypted in the store, and only servers hold them.
 package secrets
 
 import (
