@@ -87,8 +87,11 @@ func TestRoutes(t *testing.T) {
 	f := newFixture(t, model.ClusterSpec{Users: map[string][]string{"app_user": nil}, TLS: model.TLS{SecretName: "tls"}})
 	f.seal("acme", "tls", secrets.Data{"k": nil})
 	for _, c := range []model.Caller{
-		{Name: "root", Role: model.Admin}, {Name: "ops", Role: model.Operator}, {Name: "viewer", Role: model.Viewer},
-		{Name: "acme-admin", Role: model.Admin, Team: "acme"}, {Name: "acme-ci", Role: model.Operator, Team: "acme"},
+		{Name: "root", Role: model.Admin},
+		{Name: "ops", Role: model.Operator},
+		{Name: "viewer", Role: model.Viewer},
+		{Name: "acme-admin", Role: model.Admin, Team: "acme"},
+		{Name: "acme-ci", Role: model.Operator, Team: "acme"},
 		{Name: "rival", Role: model.Admin, Team: "rival"},
 	} {
 		hash := sha256.Sum256([]byte(c.Name))

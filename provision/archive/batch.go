@@ -89,12 +89,11 @@ func (p Prefetcher) Get(name string) (io.ReadCloser, error) {
 		return p.Store.Get(name)
 	}
 	path := filepath.Join(p.Spool, file.name)
-	info, err := os.Stat(path)
-	if err != nil {
+	if _, err := os.Stat(path); err != nil {
 		if err := p.fetch(file.name); err != nil {
 			return nil, err
 		}
-		if info, err = os.Stat(path); err == nil && info.Size() >= 1<<20 {
+		if info, err := os.Stat(path); err == nil && info.Size() >= 1<<20 {
 			p.fetchAfter(file, info.Size())
 		}
 	}

@@ -51,10 +51,11 @@ func (r *reader) member(p *element, keys ...string) *element {
 	if len(keys) == 0 {
 		return p
 	}
+	key, rest := keys[0], keys[1:]
 	if p.node.Kind == yaml.MappingNode {
 		for _, child := range r.mapping(p) {
-			if child.name == keys[0] {
-				return r.member(child, keys[1:]...)
+			if child.name == key {
+				return r.member(child, rest...)
 			}
 		}
 	}

@@ -85,9 +85,10 @@ func lookup(n *yaml.Node, path ...string) string {
 	if len(path) == 0 {
 		return n.Value
 	}
+	key, rest := path[0], path[1:]
 	for i := 0; n.Kind == yaml.MappingNode && i+1 < len(n.Content); i += 2 {
-		if n.Content[i].Value == path[0] {
-			return lookup(n.Content[i+1], path[1:]...)
+		if n.Content[i].Value == key {
+			return lookup(n.Content[i+1], rest...)
 		}
 	}
 	return ""
