@@ -97,11 +97,6 @@ func Choose(backups []model.BaseBackup, h model.TimelineHistory, target model.Cl
 		target.Cluster, oldest.WindowStart().Format(time.RFC3339), oldest.End)
 }
 
-// WindowStart returns the first whole second to which a backup can be restored.
-func WindowStart(b model.BaseBackup) time.Time {
-	return b.Finished.Truncate(time.Second).Add(time.Second)
-}
-
 // firstKept returns the index of the oldest backup that the policy retains. That is the newest one from which both
 // policy.Keep backups and a window of policy.KeepDays remain. Backups that h has abandoned do not count.
 func firstKept(backups []model.BaseBackup, h model.TimelineHistory, policy model.Backup, now time.Time) int {
