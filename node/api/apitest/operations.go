@@ -294,11 +294,16 @@ func (b *Backend) Instances(cluster string) []api.LiveStatus {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	var out []api.LiveStatus
-	for _, i := range b.state.Instances {
-		for n := 0; i.Cluster == cluster && n < len(b.live); n++ {
-			if b.live[n].Incarnation == i.Incarnation {
-				out = append(out, b.live[n])
-			}
+	for n, i := range b.state.Instances {
+		if i.Cluster != cluster {
+			continue
+		}
+		// The lists usually have the same order. Always searching is too slow for 1,000 clusters under -race.
+		if n >= len(b.live) || b.live[n].Incarnation != i.Incarnation {
+			n = slices.IndexFunc(b.live, func(l api.LiveStatus) bool { return l.Incarnation == i.Incarnation })
+		}
+		if n >= 0 {
+			out = append(out, b.live[n])
 		}
 	}
 	return out
