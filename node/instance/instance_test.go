@@ -16,12 +16,12 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/internal/testport"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/ha"
@@ -56,7 +56,7 @@ func newFixture(t *testing.T) *fixture {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	port := freePort(t)
+	port := testport.Reserve(t)
 	cert, key := selfSigned(t)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	t.Cleanup(cancel)
@@ -86,25 +86,6 @@ func newFixture(t *testing.T) *fixture {
 		Hosts:   map[string]model.Host{"one": {Name: "one", Address: "127.0.0.1"}},
 	}
 	return b
-}
-
-var usedPorts sync.Map // keeps parallel tests from getting the same port
-
-func freePort(t *testing.T) int {
-	t.Helper()
-	for {
-		listener, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		port := listener.Addr().(*net.TCPAddr).Port
-		if err := listener.Close(); err != nil {
-			t.Fatal(err)
-		}
-		if _, before := usedPorts.LoadOrStore(port, true); !before {
-			return port
-		}
-	}
 }
 
 func selfSigned(t *testing.T) (cert, key []byte) {

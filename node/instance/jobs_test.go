@@ -9,6 +9,7 @@ import (
 
 	"github.com/prometheus/procfs"
 
+	"github.com/pgctl/pgctl/internal/testport"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/model"
@@ -44,7 +45,7 @@ func newJobFixture(t *testing.T) *jobFixture {
 	b := &jobFixture{fixture: *first}
 	b.source, _, _, _ = primary.pg.Processes.Find(primary.pg.PGData())
 	t.Cleanup(func() { _ = syscall.Kill(b.source, syscall.SIGCONT) })
-	b.self.Name, b.self.Incarnation, b.task.Cluster.Port = "shop-1", "bbbbbbbb", freePort(t)
+	b.self.Name, b.self.Incarnation, b.task.Cluster.Port = "shop-1", "bbbbbbbb", testport.Reserve(t)
 	b.task.View.Source = &ha.Source{Epoch: 1, Timeline: 1, Address: "127.0.0.1", Port: first.task.Cluster.Port}
 	return b
 }

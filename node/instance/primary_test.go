@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pgctl/pgctl/internal/testport"
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
@@ -30,7 +31,7 @@ func TestCandidateUsesShortRetryInterval(t *testing.T) {
 		t.Error("candidate does not use the short retry interval")
 	}
 	b.task.View.Source = &ha.Source{
-		Incarnation: "bbbbbbbb", Epoch: 2, Timeline: 1, Address: "127.0.0.1", Port: freePort(t),
+		Incarnation: "bbbbbbbb", Epoch: 2, Timeline: 1, Address: "127.0.0.1", Port: testport.Reserve(t),
 	}
 	b.do(s, ha.Step{Action: ha.Follow, Epoch: 2})
 	if retriesQuickly() {

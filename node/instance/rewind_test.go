@@ -3,6 +3,7 @@ package instance
 import (
 	"testing"
 
+	"github.com/pgctl/pgctl/internal/testport"
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/model"
 )
@@ -14,7 +15,7 @@ func TestUnreachableRewindSourceLeavesDataUsable(t *testing.T) {
 	task := b.task
 	task.Step = ha.Step{Action: ha.Rewind, Epoch: 3, Timeline: 2}
 	task.View.Source = &ha.Source{
-		Incarnation: "bbbbbbbb", Epoch: 3, Timeline: 2, Address: "127.0.0.1", Port: freePort(t),
+		Incarnation: "bbbbbbbb", Epoch: 3, Timeline: 2, Address: "127.0.0.1", Port: testport.Reserve(t),
 	}
 	if err := s.Do(b.ctx, task); model.CodeOf(err) != model.CodeUnavailable {
 		t.Errorf("rewind from an unreachable source: %v", err)

@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/pgctl/pgctl/internal/testport"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 	"github.com/pgctl/pgctl/provision/postgres/control"
@@ -112,7 +113,7 @@ func (c *cluster) options(n int) control.Options {
 	return control.Options{
 		Data: c.dir, Name: fmt.Sprintf("shop-%d", n), Cluster: "shop",
 		Incarnation: model.Incarnation(fmt.Sprintf("inst000%d", n)),
-		Version:     c.version, SocketDir: filepath.Join(c.dir, fmt.Sprint(n)), Port: freePort(c.t),
+		Version:     c.version, SocketDir: filepath.Join(c.dir, fmt.Sprint(n)), Port: testport.Reserve(c.t),
 		Processes: process.Local{}, Log: slog.New(slog.DiscardHandler),
 	}
 }
@@ -146,16 +147,6 @@ func (c *cluster) node(n int) *node {
 		TLS: i.TLS(), SyncNames: config.BlockCommits, Members: []string{"127.0.0.1"}, DaemonUser: me.Username,
 		Parameters: map[string]string{"shared_buffers": "16MB", "max_connections": "30"},
 	}}
-}
-
-func freePort(t *testing.T) int {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	return l.Addr().(*net.TCPAddr).Port
 }
 
 func (n *node) must(err error) {

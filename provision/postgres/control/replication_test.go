@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgctl/pgctl/internal/testport"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 	"github.com/pgctl/pgctl/provision/postgres/control"
@@ -285,7 +286,7 @@ func testRewind(t *testing.T, a, b *node) {
 	a.conf.PrimarySlot = a.Incarnation.Slot()
 	source, begun := a.Upstream("127.0.0.1", b.Port, ""), 0
 	onStart := func() error { begun++; return nil }
-	err := a.Rewind(ctx, a.Upstream("127.0.0.1", freePort(t), ""), a.files(), onStart)
+	err := a.Rewind(ctx, a.Upstream("127.0.0.1", testport.Reserve(t), ""), a.files(), onStart)
 	if model.CodeOf(err) != model.CodeUnavailable || begun > 0 {
 		t.Errorf("Rewind from an unreachable source = %v, started %d times", err, begun)
 	}
