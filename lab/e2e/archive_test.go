@@ -15,25 +15,25 @@ import (
 // standby's base backup crosses the timeline switch and finds every acknowledged row.
 func TestArchiveRecoveryAcrossFailover(t *testing.T) {
 	archive := archiveDir(t)
-	apply(t, manifest("kept", 2, "pgctl: {archive: {folder: "+archive+"}}"))
-	waitHealthy(t, "kept", 1)
-	w := startWriter(t, "kept")
+	apply(t, manifest("shelf", 2, "pgctl: {archive: {folder: "+archive+"}}"))
+	waitHealthy(t, "shelf", 1)
+	w := startWriter(t, "shelf")
 	waitForWrites(t, w)
-	primary, host := primaryOf(t, "kept")
-	standby := map[string]string{"kept-0": "kept-1", "kept-1": "kept-0"}[primary]
+	primary, host := primaryOf(t, "shelf")
+	standby := map[string]string{"shelf-0": "shelf-1", "shelf-1": "shelf-0"}[primary]
 	dir := archiveDir(t)
 	backup, restored := filepath.Join(dir, "backup"), filepath.Join(dir, "restored")
-	sockets, port := socketOf(t, "kept", standby)
+	sockets, port := socketOf(t, "shelf", standby)
 	runDocumented(t, "operations.md", "pg_basebackup ", "/run/pgctl", sockets, "5432", port, "/backup/shop", backup)
 	if err := os.Rename(archive, archive+".away"); err != nil {
 		t.Fatal(err)
 	}
 	for range 3 {
 		waitForWrites(t, w)
-		switchSegment(t, "kept", primary)
+		switchSegment(t, "shelf", primary)
 	}
 	eventually(t, "status reports the archiving failure", func() (bool, string) {
-		text := fmt.Sprintf("%+v", getJSON[api.Status](t, "status", "kept"))
+		text := fmt.Sprintf("%+v", getJSON[api.Status](t, "status", "shelf"))
 		want := []string{"is not being archived", "files", "pending", "no such file or directory"}
 		return containsAll(text, want), text
 	})
@@ -44,12 +44,12 @@ func TestArchiveRecoveryAcrossFailover(t *testing.T) {
 	}
 	waitForWrites(t, w)
 	report := w.Stop()
-	last := switchSegment(t, "kept", standby)
+	last := switchSegment(t, "shelf", standby)
 	eventually(t, "the last segment is archived", func() (bool, string) {
-		return countFiles(t, filepath.Join(archive, "kept/*", last[:8], last)) == 1, last + " is not there"
+		return countFiles(t, filepath.Join(archive, "shelf/*", last[:8], last)) == 1, last + " is not there"
 	})
 	runDocumented(t, "operations.md", "cp -a ", "/backup/shop", backup, "/restore", restored,
-		"/mnt/archive/pgctl/shop", archive+"/kept", "'pgctl", "'"+testbed.binary)
+		"/mnt/archive/pgctl/shop", archive+"/shelf", "'pgctl", "'"+testbed.binary)
 	t.Cleanup(func() {
 		text, _ := os.ReadFile(filepath.Join(restored, "postmaster.pid"))
 		pid, _, _ := strings.Cut(string(text), "\n")
@@ -61,12 +61,12 @@ func TestArchiveRecoveryAcrossFailover(t *testing.T) {
 		return err == nil && len(missing) == 0,
 			fmt.Sprintf("%d are missing, %v\n%s", len(missing), err, lastLines(string(text), 30))
 	})
-	if countOf(eventKinds(t, "kept", standby), "archive.gap") > 0 {
+	if countOf(eventKinds(t, "shelf", standby), "archive.gap") > 0 {
 		t.Error("unexpected archive.gap event")
 	}
 	t.Logf("%d rows acknowledged, all recovered", report.Acknowledged)
 	mustRun(t, "dev", "start", host)
-	purgeCluster(t, "kept")
+	purgeCluster(t, "shelf")
 }
 
 // archiveDir creates a directory that PostgreSQL can write to.

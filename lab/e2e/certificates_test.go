@@ -134,10 +134,10 @@ func TestAllCertificatesExpired(t *testing.T) {
 // Removing a host revokes its certificate and rotates the gossip and heartbeat keys. The rotation must not
 // interrupt a lease-mode cluster, which depends on heartbeats. The host can rejoin with a new certificate.
 func TestRemovedHostIsRejected(t *testing.T) {
-	apply(t, manifest("kept", 3, "pgctl: {durability: {mode: lease}}"))
+	apply(t, manifest("leased", 3, "pgctl: {durability: {mode: lease}}"))
 	mustRun(t, "host", "drain", "dev-4", "--wait")
-	waitHealthy(t, "kept", 0)
-	w := startWriter(t, "kept")
+	waitHealthy(t, "leased", 0)
+	w := startWriter(t, "leased")
 	waitForWrites(t, w)
 	killDaemon(t, "dev-4")
 	eventually(t, "dev-4 can be removed", func() (bool, string) {
@@ -166,5 +166,5 @@ func TestRemovedHostIsRejected(t *testing.T) {
 	if gap := w.Report().LongestGap; gap > 3*time.Second {
 		t.Errorf("writes paused for %s", gap)
 	}
-	purgeCluster(t, "kept")
+	purgeCluster(t, "leased")
 }

@@ -59,15 +59,15 @@ func TestServerLossAndRecovery(t *testing.T) {
 		return
 	}
 	mustRun(t, "settings", "set", "servers.patience", "6s")
-	apply(t, manifest("edge", 2, "pgctl: {placement: {dataCenters: [a]}}")) // dev-1 and dev-4
-	waitHealthy(t, "edge", 1)
-	for _, i := range getJSON[api.ClusterDetail](t, "show", "edge").Instances {
-		if current, _ := primaryOf(t, "edge"); i.Host == "dev-1" && i.Name != current {
-			mustRun(t, "switchover", "edge", "--to", i.Name, "--wait")
+	apply(t, manifest("rim", 2, "pgctl: {placement: {dataCenters: [a]}}")) // dev-1 and dev-4
+	waitHealthy(t, "rim", 1)
+	for _, i := range getJSON[api.ClusterDetail](t, "show", "rim").Instances {
+		if current, _ := primaryOf(t, "rim"); i.Host == "dev-1" && i.Name != current {
+			mustRun(t, "switchover", "rim", "--to", i.Name, "--wait")
 		}
 	}
-	primary, _ := primaryOf(t, "edge")
-	w := startWriter(t, "edge")
+	primary, _ := primaryOf(t, "rim")
+	w := startWriter(t, "rim")
 	killHost(t, "dev-2")
 	waitForServers(t, "another host takes the place of dev-2", "dev-1", "dev-3", "dev-4")
 	key := filepath.Join(testbed.dir, "dev-4/data/secret.key")
@@ -108,8 +108,8 @@ func TestServerLossAndRecovery(t *testing.T) {
 	}
 	mustRun(t, "dev", "start", "dev-2")
 	waitForServers(t, "three data centers have a server again", "dev-1", "dev-2", "dev-3")
-	promoteManually(t, "edge", primary) // its standby stays down until the primary is known
-	waitHealthy(t, "edge", 1)
+	promoteManually(t, "rim", primary) // its standby stays down until the primary is known
+	waitHealthy(t, "rim", 1)
 	waitForWrites(t, w)
 	checkNoDataLoss(t, w)
 	eventually(t, "the former server deletes the secret key", func() (bool, string) {
