@@ -7,7 +7,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The files that are read for each process that has run. Package procfs opens them anew every time and scans them with
+// The files that are read for each process that has run. Package procfs reopens them every time and scans them with
 // package fmt, which took four fifths of the sampler's time.
 const (
 	statFile = iota

@@ -20,7 +20,7 @@ func uiCommand() *cli.Command {
 		Name: "ui", ArgsUsage: "[NAME]", Usage: "open the web console in a browser",
 		Description: withExamples(
 			"Serves the console on 127.0.0.1 with your credentials until you press Ctrl-C. The printed link\n"+
-				"grants your access to whoever opens it on this machine.",
+				"grants your access to anyone who opens it on this machine.",
 			"pgctl ui",
 			"pgctl ui shop                     # start on the page of a cluster",
 			"pgctl ui --port 7480 --no-browser # on a server, for ssh -L 7480:127.0.0.1:7480"),
