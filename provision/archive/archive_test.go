@@ -99,7 +99,7 @@ func TestPush(t *testing.T) {
 	if left, err := w.archive.List(partialDir); err != nil || len(left) > 0 {
 		t.Errorf("left behind: %v, %v", left, err)
 	}
-	w.must(os.WriteFile(filepath.Join(string(w.archive), partialDir, name(1, 2)+".killed"), nil, 0o600))
+	w.must(os.WriteFile(filepath.Join(string(w.archive), partialDir, "00000001+"+name(1, 2)+"~killed"), nil, 0o600))
 	w.must(w.push(name(1, 2), segment(2, 'a')))
 	if left, _ := w.archive.List(partialDir); len(left) > 0 {
 		t.Errorf("files of a killed attempt remain: %v", left)

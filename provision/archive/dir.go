@@ -1,12 +1,14 @@
 package archive
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"github.com/pgctl/pgctl/internal/durable"
 )
@@ -23,19 +25,17 @@ const partialDir = "partial"
 // Put implements Store. It writes a temporary file and links it into place; unlike rename, link never
 // overwrites.
 func (d Dir) Put(name string, content io.Reader) error {
-	path, base := filepath.Join(string(d), name), filepath.Base(name)
-	if _, err := os.Lstat(path); err == nil {
-		if err := durable.SyncDirs(filepath.Dir(path)); err != nil { // the earlier writer may have died before fsync
-			return err
-		}
-		return fs.ErrExist
+	path := filepath.Join(string(d), name)
+	if err := checkAbsent(path); err != nil {
+		return err
 	}
 	for _, dir := range []string{filepath.Dir(path), filepath.Join(string(d), partialDir)} {
 		if err := makeDir(dir, 3); err != nil {
 			return err
 		}
 	}
-	f, err := os.CreateTemp(filepath.Join(string(d), partialDir), base+".*")
+	pattern := partialPattern(name)
+	f, err := os.CreateTemp(filepath.Join(string(d), partialDir), pattern)
 	if err != nil {
 		return err
 	}
@@ -47,13 +47,31 @@ func (d Dir) Put(name string, content io.Reader) error {
 		err = os.Link(f.Name(), path)
 	}
 	if err != nil {
-		return errors.Join(fmt.Errorf("store %s: %w", path, err), os.Remove(f.Name()))
+		_ = os.Remove(f.Name()) // a concurrent writer that succeeded has removed it already
+		if err := checkAbsent(path); err != nil {
+			return err
+		}
+		return fmt.Errorf("store %s: %w", path, err)
 	}
-	left, _ := filepath.Glob(filepath.Join(string(d), partialDir, base+".*")) // includes those of killed attempts
+	left, _ := filepath.Glob(filepath.Join(string(d), partialDir, pattern)) // includes those of killed attempts
 	for _, name := range left {
 		_ = os.Remove(name) // leftovers are harmless
 	}
 	return durable.SyncDirs(filepath.Dir(path))
+}
+
+// partialPattern matches the temporary files for name, and none for any other name.
+func partialPattern(name string) string {
+	return strings.ReplaceAll(name, "/", "+") + "~*"
+}
+
+// checkAbsent returns fs.ErrExist if path exists. It first makes the file durable, because its writer may have died
+// before the fsync.
+func checkAbsent(path string) error {
+	if _, err := os.Lstat(path); err != nil {
+		return nil // writing the file reports any other error
+	}
+	return cmp.Or(durable.SyncDirs(filepath.Dir(path)), fs.ErrExist)
 }
 
 // Get implements Store.
