@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"cmp"
 	"strconv"
 	"time"
 
@@ -24,12 +25,17 @@ type PutCluster struct {
 	Cluster model.Cluster  `json:"cluster"`
 	Expect  *uint64        `json:"expect,omitempty"`  // revision; 0: must not exist; nil: any
 	Secrets []model.Secret `json:"secrets,omitempty"` // of this cluster; existing secrets are not replaced
+
+	TakeOver bool `json:"takeOver,omitempty"` // allow Cluster.Source to differ from that of the stored cluster
 }
 
 func (PutCluster) kind() string { return "cluster.put" }
 
 func (c PutCluster) check() error {
 	if err := checkName("name", c.Cluster.Name, maxClusterName); err != nil {
+		return err
+	}
+	if err := c.Cluster.Source.Check(); err != nil {
 		return err
 	}
 	for _, s := range c.Secrets {
@@ -41,6 +47,9 @@ func (c PutCluster) check() error {
 }
 
 func (c PutCluster) minLevel() int {
+	if level := sourceLevel(c.Cluster.Source, c.TakeOver); level > 0 {
+		return level
+	}
 	spec := &c.Cluster.Spec
 	if spec.Pooler.Enabled() || len(spec.VirtualIPs) > 0 || len(spec.PreparedDatabases)+len(spec.Slots) > 0 {
 		return 3
@@ -52,6 +61,14 @@ func (c PutCluster) minLevel() int {
 		return 3
 	}
 	return min(len(spec.Pool), 1)
+}
+
+// sourceLevel returns the feature level that a command needs in order to name a source.
+func sourceLevel(source model.Source, takeOver bool) int {
+	if source != model.Manual || takeOver {
+		return 3
+	}
+	return 0
 }
 
 func (c PutCluster) apply(t *tx) error {
@@ -66,7 +83,10 @@ func (c PutCluster) apply(t *tx) error {
 	}
 	next.Revision, next.Deleted, next.Rollback = t.index, nil, nil
 	if old == nil {
-		old = &model.Cluster{}
+		old = &model.Cluster{Source: next.Source}
+	}
+	if err := old.CheckSource(next.Source, c.TakeOver); err != nil {
+		return err
 	}
 	if old.Deleted != nil {
 		return model.Errorf(model.CodeConflict, "cluster %s is deleted, but its data is still retained", next.Name).
@@ -126,22 +146,26 @@ type DeleteCluster struct {
 	Keep   time.Duration `json:"keep"`             // retention period; must not be negative
 	Expect *uint64       `json:"expect,omitempty"` // revision; nil: any
 	Again  bool          `json:"again,omitempty"`  // change Keep of a cluster that is already deleted
+
+	Source   model.Source `json:"source,omitempty"`   // must be the cluster's, unless TakeOver
+	TakeOver bool         `json:"takeOver,omitempty"` // the cluster passes to Source
 }
 
 func (DeleteCluster) kind() string { return "cluster.delete" }
 
 func (c DeleteCluster) minLevel() int {
+	level := sourceLevel(c.Source, c.TakeOver)
 	if c.Again {
-		return 2
+		return max(level, 2)
 	}
-	return 0
+	return level
 }
 
 func (c DeleteCluster) check() error {
 	if c.Keep < 0 {
 		return model.Errorf(model.CodeInvalid, "retention period %v is negative", c.Keep).At("keep")
 	}
-	return checkName("name", c.Name, maxClusterName)
+	return cmp.Or(checkName("name", c.Name, maxClusterName), c.Source.Check())
 }
 
 func (c DeleteCluster) apply(t *tx) error {
@@ -152,6 +176,9 @@ func (c DeleteCluster) apply(t *tx) error {
 	if err := expectRevision("cluster "+c.Name, c.Expect, old.Revision); err != nil {
 		return err
 	}
+	if err := old.CheckSource(c.Source, c.TakeOver); err != nil {
+		return err
+	}
 	if (old.Deleted != nil) != c.Again {
 		return model.Errorf(model.CodeConflict, "cluster %s is already deleted, or was undeleted", c.Name)
 	}
@@ -159,7 +186,7 @@ func (c DeleteCluster) apply(t *tx) error {
 	if c.Again {
 		deleted.At, deleted.Kept = old.Deleted.At, old.Deleted.Kept
 	}
-	next.Revision, next.Deleted = t.index, &deleted
+	next.Revision, next.Deleted, next.Source = t.index, &deleted, c.Source
 	t.putCluster(&next)
 	return nil
 }
@@ -206,14 +233,21 @@ func (t *tx) putCluster(c *model.Cluster) {
 	t.touchCluster(c.Name)
 }
 
-// UndeleteCluster reverts the deletion of a cluster that has not been purged.
+// UndeleteCluster reverts the deletion of a cluster that has not been purged, and passes it to Source. A manual
+// undelete always takes the cluster over, because the source that deleted it would delete it again.
 type UndeleteCluster struct {
-	Name string `json:"name"`
+	Name     string       `json:"name"`
+	Source   model.Source `json:"source,omitempty"`
+	TakeOver bool         `json:"takeOver,omitempty"`
 }
 
 func (UndeleteCluster) kind() string { return "cluster.undelete" }
 
-func (c UndeleteCluster) check() error { return checkName("name", c.Name, maxClusterName) }
+func (c UndeleteCluster) minLevel() int { return sourceLevel(c.Source, c.TakeOver) }
+
+func (c UndeleteCluster) check() error {
+	return cmp.Or(checkName("name", c.Name, maxClusterName), c.Source.Check())
+}
 
 func (c UndeleteCluster) apply(t *tx) error {
 	old, err := findCluster(t, c.Name)
@@ -223,8 +257,11 @@ func (c UndeleteCluster) apply(t *tx) error {
 	if old.Deleted == nil {
 		return model.Errorf(model.CodeConflict, "cluster %s is not deleted", c.Name)
 	}
+	if err := old.CheckSource(c.Source, c.TakeOver || c.Source == model.Manual); err != nil {
+		return err
+	}
 	next := *old
-	next.Revision, next.Deleted = t.index, nil
+	next.Revision, next.Deleted, next.Source = t.index, nil, c.Source
 	t.putCluster(&next)
 	return nil
 }

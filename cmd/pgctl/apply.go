@@ -37,6 +37,8 @@ func applyCommand() *cli.Command {
 		Flags: slices.Concat([]cli.Flag{
 			fileFlag(),
 			&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "do not prompt for confirmation"},
+			&cli.BoolFlag{Name: "take-over", Usage: "manage clusters from git or Kubernetes manually from now on"},
+			&cli.BoolFlag{Name: "keep-source", Usage: "change clusters from git or Kubernetes, but leave them there"},
 			dryRunFlag(),
 		}, waitFlags(), clientFlags()),
 		Action: clientAction("", apply),
@@ -55,7 +57,7 @@ func diffCommand() *cli.Command {
 			if err != nil {
 				return err
 			}
-			plans, secrets, err := s.plan(ctx, manifests)
+			plans, secrets, err := s.plan(ctx, api.Claim{KeepSource: true}, manifests)
 			if err != nil {
 				return err
 			}
@@ -129,17 +131,19 @@ func readManifest(path string, stdin io.Reader) ([]byte, error) {
 
 // plan returns the changes that the manifests would make. Each cluster may appear in only one manifest. Files
 // without a cluster are skipped, unless all are.
-func (s *session) plan(ctx context.Context, manifests []manifest) ([]api.ClusterPlan, manifestSecrets, error) {
+func (s *session) plan(
+	ctx context.Context, claim api.Claim, manifests []manifest,
+) ([]api.ClusterPlan, manifestSecrets, error) {
 	secrets, err := s.planSecrets(ctx, manifests)
 	if err != nil {
 		return nil, secrets, err
 	}
-	plans, err := s.planClusters(ctx, manifests, secrets)
+	plans, err := s.planClusters(ctx, claim, manifests, secrets)
 	return plans, secrets, err
 }
 
 func (s *session) planClusters(
-	ctx context.Context, manifests []manifest, secrets manifestSecrets,
+	ctx context.Context, claim api.Claim, manifests []manifest, secrets manifestSecrets,
 ) ([]api.ClusterPlan, error) {
 	plans := []api.ClusterPlan{}
 	from := map[string]string{}
@@ -147,7 +151,7 @@ func (s *session) planClusters(
 		if m.skipped {
 			continue
 		}
-		result, err := s.api.Apply(ctx, m.name, m.text, true)
+		result, err := s.api.ApplyAs(ctx, claim, m.name, m.text, true)
 		if model.CodeOf(err) == model.CodeNotFound && (len(plans)+len(secrets.plans) > 0 || i < len(manifests)-1) {
 			s.progressf("warning: %s; skipping it", model.Message(err))
 			manifests[i].skipped = true
@@ -190,7 +194,8 @@ func apply(ctx context.Context, s *session, _ []string) error {
 	if err != nil {
 		return err
 	}
-	plans, secrets, err := s.plan(ctx, manifests)
+	claim := api.Claim{TakeOver: s.Bool("take-over"), KeepSource: s.Bool("keep-source")}
+	plans, secrets, err := s.plan(ctx, claim, manifests)
 	if err != nil {
 		return err
 	}
@@ -213,7 +218,7 @@ func apply(ctx context.Context, s *session, _ []string) error {
 		if m.skipped {
 			continue
 		}
-		result, err := s.api.Apply(ctx, m.name, m.text, false)
+		result, err := s.api.ApplyAs(ctx, claim, m.name, m.text, false)
 		if err != nil {
 			return withFileName(m.name, err)
 		}

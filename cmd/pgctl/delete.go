@@ -23,6 +23,7 @@ func deleteCommand() *cli.Command {
 		Flags: slices.Concat([]cli.Flag{
 			&cli.StringFlag{Name: "yes", Usage: "confirm with the cluster `NAME` instead of being prompted"},
 			&cli.StringFlag{Name: "keep", Value: "7d", Usage: "keep the data for `DURATION`, such as 12h or 1d12h"},
+			&cli.BoolFlag{Name: "take-over", Usage: "delete a cluster that is managed from git or Kubernetes"},
 		}, waitFlags(), clientFlags()),
 		BashComplete: completeClusters,
 		Action:       clientAction("NAME", deleteCluster),
@@ -46,6 +47,10 @@ func deleteCluster(ctx context.Context, s *session, args []string) error {
 		}
 		return s.waiter().Healthy(ctx, name, detail.Index)
 	}
+	claim := api.Claim{TakeOver: s.Bool("take-over")}
+	if err := detail.Cluster.CheckSource(claim.Source, claim.TakeOver); err != nil {
+		return err
+	}
 	confirmation := s.String("yes")
 	if confirmation == "" {
 		if !isTerminal() {
@@ -58,7 +63,7 @@ func deleteCluster(ctx context.Context, s *session, args []string) error {
 	if confirmation != name {
 		return model.Errorf(model.CodeRefused, "%q does not match %q: nothing was deleted", confirmation, name)
 	}
-	out, err := s.api.Delete(ctx, name, keep)
+	out, err := s.api.DeleteAs(ctx, claim, name, keep)
 	if err := s.printChanged(out, err); err != nil || !s.Bool("wait") {
 		return err
 	}

@@ -83,6 +83,9 @@ func printDetail(w io.Writer, d api.ClusterDetail) {
 	if c.Team != "" {
 		fmt.Fprintf(w, "team\t%s\n", c.Team)
 	}
+	if c.Source != model.Manual {
+		fmt.Fprintf(w, "source\t%s\n", c.Source)
+	}
 	fmt.Fprintf(w, "postgresql\t%d on port %d\n", c.Spec.Version, c.Port)
 	printServices(w, &c)
 	fmt.Fprintf(w, "spec\t%d instances, revision %d\n", c.Spec.Instances, c.Revision)

@@ -25,6 +25,8 @@ type ClusterSummary struct {
 	Summary   string   `json:"summary"` // one sentence
 	Hosts     []string `json:"hosts"`   // sorted
 	Deleted   bool     `json:"deleted,omitempty"`
+
+	Source model.Source `json:"source,omitempty"`
 }
 
 // ClusterDetail is the response to GET and PUT /v1/clusters/{name}.

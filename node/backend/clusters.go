@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/server"
 	"github.com/pgctl/pgctl/node/identity"
 	"github.com/pgctl/pgctl/node/model"
@@ -19,7 +20,7 @@ type clusters struct {
 
 // PutCluster stores a cluster together with the passwords of its new roles, which are generated unless a secret
 // provides them.
-func (c *clusters) PutCluster(ctx context.Context, cluster model.Cluster) (uint64, error) {
+func (c *clusters) PutCluster(ctx context.Context, cluster model.Cluster, takeOver bool) (uint64, error) {
 	// The plan did not see the clusters that precede this one in the same manifest.
 	if err := checkDNSNames(c.store.State(), &cluster); err != nil {
 		return 0, err
@@ -32,19 +33,25 @@ func (c *clusters) PutCluster(ctx context.Context, cluster model.Cluster) (uint6
 	if err != nil {
 		return 0, err
 	}
-	put := raftstore.PutCluster{Cluster: cluster, Expect: &cluster.Revision, Secrets: passwords}
+	put := raftstore.PutCluster{Cluster: cluster, Expect: &cluster.Revision, Secrets: passwords, TakeOver: takeOver}
 	return server.Commit(ctx, c.store, append(adopted, put)...)
 }
 
 // DeleteCluster marks a cluster as deleted. Deleting it again restarts the retention period.
-func (c *clusters) DeleteCluster(ctx context.Context, name string, keep time.Duration) (uint64, error) {
-	deletion := raftstore.DeleteCluster{Name: name, Keep: keep}
+func (c *clusters) DeleteCluster(
+	ctx context.Context, name string, keep time.Duration, claim api.Claim,
+) (uint64, error) {
+	deletion := raftstore.DeleteCluster{Name: name, Keep: keep, Source: claim.Source, TakeOver: claim.TakeOver}
 	if cluster, ok := c.store.State().Cluster(name); ok && cluster.Deleted != nil {
-		return server.Commit(ctx, c.store, raftstore.UndeleteCluster{Name: name}, deletion)
+		return server.Commit(ctx, c.store, raftstore.UndeleteCluster{
+			Name: name, Source: claim.Source, TakeOver: claim.TakeOver,
+		}, deletion)
 	}
 	return server.Commit(ctx, c.store, deletion)
 }
 
-func (c *clusters) Undelete(ctx context.Context, name string) (uint64, error) {
-	return server.Commit(ctx, c.store, raftstore.UndeleteCluster{Name: name})
+func (c *clusters) Undelete(ctx context.Context, name string, claim api.Claim) (uint64, error) {
+	return server.Commit(ctx, c.store, raftstore.UndeleteCluster{
+		Name: name, Source: claim.Source, TakeOver: claim.TakeOver,
+	})
 }

@@ -14,6 +14,8 @@ type Cluster struct {
 	Annotations map[string]string `json:"annotations,omitempty"`
 	Spec        ClusterSpec       `json:"spec"`
 
+	Source Source `json:"source,omitempty"` // set by the request that applies the manifest
+
 	Port     int       `json:"port"`              // PostgreSQL port on every host; allocated by the store
 	Revision uint64    `json:"revision"`          // store index of the last change, for compare-and-set
 	Deleted  *Deletion `json:"deleted,omitempty"` // non-nil while the cluster is stopped and waits to be purged

@@ -26,7 +26,7 @@ func (b *Backend) injectedError() error {
 }
 
 // PutCluster implements server.Writer.
-func (b *Backend) PutCluster(_ context.Context, cluster model.Cluster) (uint64, error) {
+func (b *Backend) PutCluster(_ context.Context, cluster model.Cluster, _ bool) (uint64, error) {
 	err := b.injectedError()
 	if err != nil {
 		return 0, err
@@ -46,12 +46,12 @@ func (b *Backend) PutCluster(_ context.Context, cluster model.Cluster) (uint64, 
 }
 
 // DeleteCluster implements server.Writer.
-func (b *Backend) DeleteCluster(_ context.Context, name string, keep time.Duration) (uint64, error) {
+func (b *Backend) DeleteCluster(_ context.Context, name string, keep time.Duration, _ api.Claim) (uint64, error) {
 	return b.edit(name, func(c *model.Cluster) { c.Deleted = &model.Deletion{At: FixedTime, Keep: keep} })
 }
 
 // Undelete implements server.Writer.
-func (b *Backend) Undelete(_ context.Context, name string) (uint64, error) {
+func (b *Backend) Undelete(_ context.Context, name string, _ api.Claim) (uint64, error) {
 	return b.edit(name, func(c *model.Cluster) { c.Deleted = nil })
 }
 

@@ -52,23 +52,47 @@ func (c *Client) PutCluster(ctx context.Context, desired model.Cluster) (api.Clu
 // Apply applies a YAML or JSON manifest, or with dryRun only returns the plan. Errors refer to the manifest
 // as file.
 func (c *Client) Apply(ctx context.Context, file string, manifest []byte, dryRun bool) (api.ApplyResult, error) {
+	return c.ApplyAs(ctx, api.Claim{}, file, manifest, dryRun)
+}
+
+// ApplyAs is like Apply, on behalf of a source.
+func (c *Client) ApplyAs(
+	ctx context.Context, claim api.Claim, file string, manifest []byte, dryRun bool,
+) (api.ApplyResult, error) {
 	var out api.ApplyResult
-	query := url.Values{"dryRun": {strconv.FormatBool(dryRun)}, "file": {file}}
+	query := claim.Query()
+	query.Set("dryRun", strconv.FormatBool(dryRun))
+	query.Set("file", file)
 	r := request{method: http.MethodPost, path: "/apply", query: query, body: manifest, idempotent: true}
 	return out, c.call(ctx, r, &out)
 }
 
 // Delete stops a cluster and retains its data for keep.
 func (c *Client) Delete(ctx context.Context, name string, keep time.Duration) (api.ChangeResult, error) {
+	return c.DeleteAs(ctx, api.Claim{}, name, keep)
+}
+
+// DeleteAs is like Delete, on behalf of a source.
+func (c *Client) DeleteAs(
+	ctx context.Context, claim api.Claim, name string, keep time.Duration,
+) (api.ChangeResult, error) {
 	var out api.ChangeResult
-	query := url.Values{"keep": {keep.String()}}
+	query := claim.Query()
+	query.Set("keep", keep.String())
 	r := request{method: http.MethodDelete, path: clusterPath(name, ""), query: query, idempotent: true}
 	return out, c.call(ctx, r, &out)
 }
 
-// Undelete restores a deleted cluster whose data is still retained.
+// Undelete restores a deleted cluster whose data is still retained. Its source becomes model.Manual.
 func (c *Client) Undelete(ctx context.Context, name string) (api.ChangeResult, error) {
-	return c.post(ctx, clusterPath(name, "/undelete"), nil)
+	return c.UndeleteAs(ctx, api.Claim{}, name)
+}
+
+// UndeleteAs is like Undelete, on behalf of a source.
+func (c *Client) UndeleteAs(ctx context.Context, claim api.Claim, name string) (api.ChangeResult, error) {
+	var out api.ChangeResult
+	r := request{method: http.MethodPost, path: clusterPath(name, "/undelete"), query: claim.Query()}
+	return out, c.call(ctx, r, &out)
 }
 
 // post sends a write that is not safe to repeat.

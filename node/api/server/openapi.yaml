@@ -62,6 +62,9 @@ paths:
       summary: Create a cluster (revision 0) or replace the given revision
       parameters:
         - {name: name, in: path, required: true, description: cluster name, schema: {type: string}}
+        - {$ref: '#/components/parameters/source'}
+        - {$ref: '#/components/parameters/takeOver'}
+        - {$ref: '#/components/parameters/keepSource'}
       requestBody:
         required: true
         content:
@@ -87,6 +90,9 @@ paths:
       parameters:
         - {name: name, in: path, required: true, description: cluster name, schema: {type: string}}
         - {name: keep, in: query, description: data retention; default 7d, schema: {type: string}}
+        - {$ref: '#/components/parameters/source'}
+        - {$ref: '#/components/parameters/takeOver'}
+        - {$ref: '#/components/parameters/keepSource'}
       responses:
         '200':
           description: OK
@@ -98,6 +104,7 @@ paths:
         '403': {$ref: '#/components/responses/Forbidden'}
         '429': {$ref: '#/components/responses/TooMany'}
         '404': {$ref: '#/components/responses/NotFound'}
+        '409': {$ref: '#/components/responses/Conflict'}
         '500': {$ref: '#/components/responses/Internal'}
         '503': {$ref: '#/components/responses/Unavailable'}
   /clusters/{name}/undelete:
@@ -106,6 +113,9 @@ paths:
       summary: Restore a deleted cluster
       parameters:
         - {name: name, in: path, required: true, description: cluster name, schema: {type: string}}
+        - {$ref: '#/components/parameters/source'}
+        - {$ref: '#/components/parameters/takeOver'}
+        - {$ref: '#/components/parameters/keepSource'}
       responses:
         '200':
           description: OK
@@ -389,6 +399,9 @@ paths:
       parameters:
         - {name: dryRun, in: query, description: return the plan without applying it, schema: {type: boolean}}
         - {name: file, in: query, description: file name for error messages, schema: {type: string}}
+        - {$ref: '#/components/parameters/source'}
+        - {$ref: '#/components/parameters/takeOver'}
+        - {$ref: '#/components/parameters/keepSource'}
       requestBody:
         required: true
         content:
@@ -1441,6 +1454,9 @@ components:
     index: {name: index, in: query, description: wait for a change after this index, schema: {type: integer}}
     wait: {name: wait, in: query, description: 'maximum wait, such as 30s; at most 60s', schema: {type: string}}
     consistent: {name: consistent, in: query, description: perform a linearizable read, schema: {type: boolean}}
+    source: {name: source, in: query, description: 'git:NAME or kubernetes:NAMESPACE/NAME; absent for a manual request', schema: {type: string}}
+    takeOver: {name: takeOver, in: query, description: take over a cluster of another source, schema: {type: boolean}}
+    keepSource: {name: keepSource, in: query, description: change a cluster of any source and leave it with that source, schema: {type: boolean}}
   responses:
     Invalid:
       description: The request is invalid; do not retry (invalid)
@@ -1813,6 +1829,7 @@ components:
         labels: {type: object, additionalProperties: {type: string}}
         annotations: {type: object, additionalProperties: {type: string}}
         spec: {$ref: '#/components/schemas/ClusterSpec'}
+        source: {type: string, readOnly: true, description: 'git:NAME or kubernetes:NAMESPACE/NAME; absent if manual'}
         port: {type: integer}
         revision: {type: integer}
         deleted: {$ref: '#/components/schemas/Deletion'}
@@ -1914,6 +1931,7 @@ components:
         summary: {type: string}
         hosts: {type: array, items: {type: string}}
         deleted: {type: boolean}
+        source: {type: string}
     Clusters:
       type: object
       required: [index, ageMs, clusters]

@@ -85,13 +85,14 @@ type State interface {
 	TokenOf(hash []byte) (model.Token, bool)
 }
 
-// Writer creates, updates and deletes clusters. A concurrent modification fails with model.CodeConflict.
+// Writer creates, updates and deletes clusters. A concurrent modification fails with model.CodeConflict, as does a
+// change to a cluster of another source that is not taken over.
 type Writer interface {
 	// PutCluster creates the cluster if its Revision is 0, and otherwise replaces that revision.
-	PutCluster(ctx context.Context, cluster model.Cluster) (uint64, error)
+	PutCluster(ctx context.Context, cluster model.Cluster, takeOver bool) (uint64, error)
 	// DeleteCluster stops the cluster and retains its data for keep.
-	DeleteCluster(ctx context.Context, name string, keep time.Duration) (uint64, error)
-	Undelete(ctx context.Context, name string) (uint64, error)
+	DeleteCluster(ctx context.Context, name string, keep time.Duration, claim api.Claim) (uint64, error)
+	Undelete(ctx context.Context, name string, claim api.Claim) (uint64, error)
 }
 
 // SettingWriter stores installation-wide settings. If revision is not nil, it must match the current value; 0

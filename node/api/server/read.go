@@ -99,7 +99,7 @@ func (s *server) listClusters(w http.ResponseWriter, r *http.Request) error {
 		summary := api.ClusterSummary{
 			Name: c.Name, Team: c.Team, Version: c.Spec.Version, Instances: c.Spec.Instances, Port: c.Port,
 			Primary: status.Primary, Health: status.Health, Summary: status.Summary, Deleted: c.Deleted != nil,
-			Hosts: []string{},
+			Hosts: []string{}, Source: c.Source,
 		}
 		for _, i := range state.Instances(c.Name) {
 			summary.Hosts = append(summary.Hosts, i.Host)

@@ -30,16 +30,13 @@ func (s *server) apply(w http.ResponseWriter, r *http.Request) error {
 			return err
 		}
 	}
-	body, err := io.ReadAll(r.Body)
-	if err != nil {
-		return bodyError(err)
-	}
-	documents, err := s.Manifests.Parse(fileName(r.URL.Query().Get("file")), body)
+	claim, err := readClaim(r)
 	if err != nil {
 		return err
 	}
-	if len(documents) == 0 {
-		return model.Errorf(model.CodeInvalid, "the manifest contains no clusters")
+	documents, err := s.readDocuments(r)
+	if err != nil {
+		return err
 	}
 	state, err := s.visibleState(r.Context(), !dryRun)
 	if err != nil {
@@ -53,7 +50,7 @@ func (s *server) apply(w http.ResponseWriter, r *http.Request) error {
 			return model.Errorf(model.CodeInvalid, "cluster %s is defined twice", d.Cluster.Name).At("metadata.name")
 		}
 		seen[d.Cluster.Name] = true
-		plan, err := s.plan(r, state, &d.Cluster)
+		plan, err := s.plan(r, state, &d.Cluster, claim)
 		if err != nil {
 			return err
 		}
@@ -67,7 +64,7 @@ func (s *server) apply(w http.ResponseWriter, r *http.Request) error {
 			continue
 		}
 		info.entry.Cluster, changes = desired[i].Name, true
-		index, err := s.Clusters.PutCluster(r.Context(), desired[i])
+		index, err := s.Clusters.PutCluster(r.Context(), desired[i], claim.TakeOver)
 		if err != nil {
 			return err // earlier clusters stay applied; a retry is safe
 		}
@@ -78,6 +75,19 @@ func (s *server) apply(w http.ResponseWriter, r *http.Request) error {
 		s.reconcileUnchanged(r.Context(), out.Clusters)
 	}
 	return WriteJSON(w, out.Meta, out)
+}
+
+// readDocuments parses the manifest in the body of r.
+func (s *server) readDocuments(r *http.Request) ([]Document, error) {
+	body, err := io.ReadAll(r.Body)
+	if err != nil {
+		return nil, bodyError(err)
+	}
+	documents, err := s.Manifests.Parse(fileName(r.URL.Query().Get("file")), body)
+	if err == nil && len(documents) == 0 {
+		return nil, model.Errorf(model.CodeInvalid, "the manifest contains no clusters")
+	}
+	return documents, err
 }
 
 // reconcileTimeout bounds how long apply waits for the primaries of unchanged clusters.
@@ -111,18 +121,22 @@ func fileName(name string) string {
 	return name
 }
 
-// plan compares desired with the stored cluster, and copies the stored port and revision into it.
-func (s *server) plan(r *http.Request, state State, desired *model.Cluster) (api.ClusterPlan, error) {
+// plan compares desired with the stored cluster, and fills in its source and the stored port and revision.
+func (s *server) plan(r *http.Request, state State, desired *model.Cluster, claim api.Claim) (api.ClusterPlan, error) {
 	out := api.ClusterPlan{Name: desired.Name, Action: api.ActionCreate}
 	current, exists := state.Cluster(desired.Name)
-	desired.Port, desired.Revision, desired.Rollback = 0, 0, nil
+	desired.Port, desired.Revision, desired.Rollback, desired.Source = 0, 0, nil, claim.Source
 	if exists {
+		desired.Source = claimOn(current, claim).Source
 		if err := checkNamespace(current, desired); err != nil {
 			return out, err
 		}
 		if current.Deleted != nil {
 			return out, model.Errorf(model.CodeConflict, "cluster %s is deleted", desired.Name).
 				WithHint("run pgctl undelete %s, then apply again", desired.Name)
+		}
+		if err := current.CheckSource(desired.Source, claim.TakeOver); err != nil {
+			return out, err
 		}
 		out.Action, out.Revision = api.ActionChange, current.Revision
 		desired.Port, desired.Revision = current.Port, current.Revision
@@ -140,7 +154,12 @@ func (s *server) plan(r *http.Request, state State, desired *model.Cluster) (api
 	if missing := plan.MissingSecrets; len(missing) > 0 && requestInfoFrom(r.Context()).audited { // not a dry run
 		return out, model.Invalid(missing[0].Field, "%s", missing[0].Message)
 	}
-	if exists && len(plan.Changes) == 0 {
+	if exists && current.Source != desired.Source {
+		out.Changes = append(out.Changes, api.Change{
+			Path: "source", From: current.Source.Label(), To: desired.Source.Label(), Effect: api.EffectNone,
+		})
+	}
+	if exists && len(out.Changes) == 0 {
 		out.Action = api.ActionNone
 	}
 	if exists {
@@ -172,19 +191,23 @@ func (s *server) putCluster(w http.ResponseWriter, r *http.Request) error {
 	if desired.Deleted != nil {
 		return model.Errorf(model.CodeInvalid, "this field is read-only").At("deleted").WithHint("use DELETE")
 	}
+	claim, err := readClaim(r)
+	if err != nil {
+		return err
+	}
 	state, err := s.visibleState(r.Context(), true)
 	if err != nil {
 		return err
 	}
 	expected := desired.Revision
-	if _, err := s.plan(r, state, &desired); err != nil {
+	if _, err := s.plan(r, state, &desired, claim); err != nil {
 		return err
 	}
 	if expected != desired.Revision {
 		return model.Errorf(model.CodeConflict, "the cluster is at revision %d, not %d", desired.Revision, expected).
 			At("revision").WithHint("fetch the cluster again and retry; use revision 0 to create one")
 	}
-	if _, err := s.Clusters.PutCluster(r.Context(), desired); err != nil {
+	if _, err := s.Clusters.PutCluster(r.Context(), desired, claim.TakeOver); err != nil {
 		return err
 	}
 	if state, err = s.visibleState(r.Context(), true); err != nil {
@@ -210,7 +233,7 @@ func (s *server) deleteCluster(w http.ResponseWriter, r *http.Request) error {
 			return err
 		}
 	}
-	_, c, err := s.requestedCluster(r)
+	c, claim, err := s.claimedCluster(r)
 	if err != nil {
 		return err
 	}
@@ -218,7 +241,10 @@ func (s *server) deleteCluster(w http.ResponseWriter, r *http.Request) error {
 		return WriteChanged(w, c.Revision,
 			"cluster "+c.Name+" is already deleted; its data is kept for "+api.FormatDuration(c.Deleted.Keep))
 	}
-	index, err := s.Clusters.DeleteCluster(r.Context(), c.Name, keep)
+	if err := c.CheckSource(claim.Source, claim.TakeOver); err != nil {
+		return err
+	}
+	index, err := s.Clusters.DeleteCluster(r.Context(), c.Name, keep, claim)
 	if err != nil {
 		return err
 	}
@@ -232,18 +258,22 @@ func WriteChanged(w http.ResponseWriter, index uint64, message string) error {
 }
 
 func (s *server) undelete(w http.ResponseWriter, r *http.Request) error {
-	_, c, err := s.requestedCluster(r)
+	c, claim, err := s.claimedCluster(r)
 	if err != nil {
 		return err
 	}
 	if c.Deleted == nil {
 		return model.Errorf(model.CodeConflict, "cluster %s is not deleted", c.Name)
 	}
-	index, err := s.Clusters.Undelete(r.Context(), c.Name)
+	index, err := s.Clusters.Undelete(r.Context(), c.Name, claim)
 	if err != nil {
 		return err
 	}
-	return WriteChanged(w, index, "cluster "+c.Name+" is restored")
+	message := "cluster " + c.Name + " is restored"
+	if c.Source != claim.Source {
+		message += "; its source is now " + claim.Source.Label() + " instead of " + c.Source.Label()
+	}
+	return WriteChanged(w, index, message)
 }
 
 func (s *server) switchover(w http.ResponseWriter, r *http.Request) error {

@@ -1,0 +1,74 @@
+package model
+
+import (
+	"regexp"
+	"strings"
+)
+
+// Source identifies where the manifest of a cluster is maintained: "" (by hand), "git:NAME" or
+// "kubernetes:NAMESPACE/NAME". It keeps two sources from overwriting each other. It is not an access control.
+type Source string
+
+// Manual is the source of a cluster that is maintained with pgctl apply or plain API requests.
+const Manual Source = ""
+
+// GitSource returns the source of the clusters that are synchronized from the named git source.
+func GitSource(name string) Source { return Source("git:" + name) }
+
+// KubernetesSource returns the source of the cluster that a postgresql resource declares.
+func KubernetesSource(namespace, name string) Source {
+	return Source("kubernetes:" + namespace + "/" + name)
+}
+
+// Git returns the name of the git source, or false if s is of another kind.
+func (s Source) Git() (name string, ok bool) { return strings.CutPrefix(string(s), "git:") }
+
+// Kubernetes returns the namespace and name of the resource, or false if s is of another kind.
+func (s Source) Kubernetes() (namespace, name string, ok bool) {
+	resource, ok := strings.CutPrefix(string(s), "kubernetes:")
+	if !ok {
+		return "", "", false
+	}
+	return strings.Cut(resource, "/")
+}
+
+// Label returns s for display, with "manual" for [Manual].
+func (s Source) Label() string {
+	if s == Manual {
+		return "manual"
+	}
+	return string(s)
+}
+
+var sourcePattern = regexp.MustCompile(`^(|git:[\w.-]+|kubernetes:[\w-]+/[\w.-]+)$`)
+
+// maxSource fits the longest namespace (63 bytes) and resource name (253 bytes) of Kubernetes.
+const maxSource = 330
+
+// Check returns a CodeInvalid error if s is malformed.
+func (s Source) Check() error {
+	if len(s) > maxSource || !sourcePattern.MatchString(string(s)) {
+		return Invalid("source", "%.80q is neither git:NAME nor kubernetes:NAMESPACE/NAME", string(s))
+	}
+	return nil
+}
+
+// CheckSource returns a CodeConflict error at the field "source" if c belongs to a source other than from, unless
+// takeOver is set.
+func (c *Cluster) CheckSource(from Source, takeOver bool) error {
+	if c.Source == from || takeOver {
+		return nil
+	}
+	owner := "by " + string(c.Source)
+	if c.Source == Manual {
+		owner = "manually"
+	}
+	e := Errorf(CodeConflict, "cluster %s is managed %s", c.Name, owner).At("source")
+	if name, ok := from.Git(); ok {
+		return e.WithHint("to take it over, run pgctl sync run %s --take-over", name)
+	}
+	if from == Manual {
+		return e.WithHint("make the change there, or use --take-over to manage the cluster manually from now on")
+	}
+	return e
+}

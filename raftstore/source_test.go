@@ -1,0 +1,41 @@
+package raftstore
+
+import (
+	"testing"
+
+	"github.com/pgctl/pgctl/node/model"
+)
+
+func TestSourceOfCluster(t *testing.T) {
+	m := newTestFSM(t)
+	git, kube := model.GitSource("infra"), model.KubernetesSource("default", "shop")
+	put := func(source model.Source, takeOver bool) PutCluster {
+		return PutCluster{Cluster: model.Cluster{Name: "shop", Source: source}, TakeOver: takeOver}
+	}
+	wantSource := func(want model.Source) {
+		t.Helper()
+		if c, _ := m.state().Cluster("shop"); c.Source != want {
+			t.Fatalf("the source is %q, want %q", c.Source, want)
+		}
+	}
+	m.must(put(git, false))
+	m.must(put(git, false))
+	for _, other := range []model.Source{model.Manual, kube, model.GitSource("other")} {
+		m.fails(model.CodeConflict, "source", put(other, false))
+		m.fails(model.CodeConflict, "source", DeleteCluster{Name: "shop", Source: other})
+	}
+	wantSource(git)
+	m.must(put(kube, true))
+	wantSource(kube)
+
+	m.must(DeleteCluster{Name: "shop", Source: git, TakeOver: true})
+	wantSource(git)
+	m.fails(model.CodeConflict, "source", UndeleteCluster{Name: "shop", Source: kube})
+	m.must(UndeleteCluster{Name: "shop"})
+	wantSource(model.Manual)
+	m.fails(model.CodeConflict, "source", put(git, false))
+
+	for _, malformed := range []model.Source{"git", "git:", "kubernetes:shop", "git:a\nb", "svn:a"} {
+		wantError(t, put(malformed, true).check(), model.CodeInvalid, "source")
+	}
+}
