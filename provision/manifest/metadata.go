@@ -59,6 +59,8 @@ const lastApplied = "kubectl.kubernetes.io/last-applied-configuration"
 
 func (r *reader) annotations(p *element) {
 	m := r.metadata(p)
+	r.specAnnotation = m[SpecAnnotation]
+	delete(m, SpecAnnotation)
 	delete(m, lastApplied)
 	if len(m) > 0 {
 		r.cluster.Annotations = m

@@ -21,6 +21,8 @@ type reader struct {
 
 	envBackup model.Backup // from spec.env
 
+	specAnnotation string // value of SpecAnnotation
+
 	loadBalancers []model.Service // services whose load balancer is enabled
 }
 
@@ -57,6 +59,7 @@ func (r *reader) read(top *element) {
 		return
 	}
 	r.object(top, "")
+	r.readSpecAnnotation()
 	r.checkRequired()
 	for _, s := range sections {
 		if s.check != nil {
