@@ -28,6 +28,8 @@ type SecretEntry struct {
 	Keys    []string  `json:"keys"`
 	Updated time.Time `json:"updated,omitzero"`
 	UsedBy  []string  `json:"usedBy,omitempty"` // clusters
+	// Revision changes whenever the values do, so that a client need not read them, which is audited.
+	Revision uint64 `json:"revision,omitempty"`
 }
 
 // SecretsRequest is the body of POST /v1/secrets, which stores all of the secrets or none.

@@ -77,12 +77,14 @@ func (h handlers) list(w http.ResponseWriter, r *http.Request) error {
 		if team == "" || s.Team == team {
 			out.Secrets = append(out.Secrets, api.SecretEntry{
 				Team: s.Team, Name: s.Name, Keys: s.Keys, Updated: s.Updated, UsedBy: users[Ref{s.Team, s.Name}],
+				Revision: s.Revision,
 			})
 		}
 	}
 	for a := range accounts(state, team) {
 		out.Secrets = append(out.Secrets, api.SecretEntry{
 			Team: a.ref.Team, Name: a.ref.Name, Keys: []string{keyPassword, keyUsername}, UsedBy: []string{a.own.Cluster},
+			Revision: a.current().Revision,
 		})
 	}
 	slices.SortFunc(out.Secrets, func(a, b api.SecretEntry) int {
