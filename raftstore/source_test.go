@@ -8,7 +8,7 @@ import (
 
 func TestSourceOfCluster(t *testing.T) {
 	m := newTestFSM(t)
-	git, kube := model.GitSource("infra"), model.KubernetesSource("default", "shop")
+	git, kube := model.GitSource("infra"), model.KubernetesSource("prod", "default", "shop")
 	put := func(source model.Source, takeOver bool) PutCluster {
 		return PutCluster{Cluster: model.Cluster{Name: "shop", Source: source}, TakeOver: takeOver}
 	}

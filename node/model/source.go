@@ -6,7 +6,7 @@ import (
 )
 
 // Source identifies where the manifest of a cluster is maintained: "" (by hand), "git:NAME" or
-// "kubernetes:NAMESPACE/NAME". It keeps two sources from overwriting each other. It is not an access control.
+// "kubernetes:CLUSTER/NAMESPACE/NAME". It keeps two sources from overwriting each other. It is not an access control.
 type Source string
 
 // Manual is the source of a cluster that is maintained with pgctl apply or plain API requests.
@@ -15,9 +15,10 @@ const Manual Source = ""
 // GitSource returns the source of the clusters that are synchronized from the named git source.
 func GitSource(name string) Source { return Source("git:" + name) }
 
-// KubernetesSource returns the source of the cluster that a postgresql resource declares.
-func KubernetesSource(namespace, name string) Source {
-	return Source("kubernetes:" + namespace + "/" + name)
+// KubernetesSource returns the source of the cluster that a postgresql resource declares. Two Kubernetes
+// clusters can have resources of the same namespace and name, so cluster tells them apart.
+func KubernetesSource(cluster, namespace, name string) Source {
+	return Source("kubernetes:" + cluster + "/" + namespace + "/" + name)
 }
 
 // Git returns the name of the git source, or false if s is of another kind.
@@ -29,6 +30,7 @@ func (s Source) Kubernetes() (namespace, name string, ok bool) {
 	if !ok {
 		return "", "", false
 	}
+	_, resource, _ = strings.Cut(resource, "/")
 	return strings.Cut(resource, "/")
 }
 
@@ -40,15 +42,15 @@ func (s Source) Label() string {
 	return string(s)
 }
 
-var sourcePattern = regexp.MustCompile(`^(|git:[\w.-]+|kubernetes:[\w-]+/[\w.-]+)$`)
+var sourcePattern = regexp.MustCompile(`^(|git:[\w.-]+|kubernetes:[\w-]+/[\w-]+/[\w.-]+)$`)
 
-// maxSource fits the longest namespace (63 bytes) and resource name (253 bytes) of Kubernetes.
-const maxSource = 330
+// maxSource fits the longest names of a Kubernetes cluster (63 bytes), a namespace (63) and a resource (253).
+const maxSource = 400
 
 // Check returns a CodeInvalid error if s is malformed.
 func (s Source) Check() error {
 	if len(s) > maxSource || !sourcePattern.MatchString(string(s)) {
-		return Invalid("source", "%.80q is neither git:NAME nor kubernetes:NAMESPACE/NAME", string(s))
+		return Invalid("source", "%.80q is neither git:NAME nor kubernetes:CLUSTER/NAMESPACE/NAME", string(s))
 	}
 	return nil
 }

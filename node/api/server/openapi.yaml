@@ -1454,7 +1454,7 @@ components:
     index: {name: index, in: query, description: wait for a change after this index, schema: {type: integer}}
     wait: {name: wait, in: query, description: 'maximum wait, such as 30s; at most 60s', schema: {type: string}}
     consistent: {name: consistent, in: query, description: perform a linearizable read, schema: {type: boolean}}
-    source: {name: source, in: query, description: 'git:NAME or kubernetes:NAMESPACE/NAME; absent for a manual request', schema: {type: string}}
+    source: {name: source, in: query, description: 'git:NAME or kubernetes:CLUSTER/NAMESPACE/NAME; absent for a manual request', schema: {type: string}}
     takeOver: {name: takeOver, in: query, description: take over a cluster of another source, schema: {type: boolean}}
     keepSource: {name: keepSource, in: query, description: change a cluster of any source and leave it with that source, schema: {type: boolean}}
   responses:
@@ -1829,7 +1829,7 @@ components:
         labels: {type: object, additionalProperties: {type: string}}
         annotations: {type: object, additionalProperties: {type: string}}
         spec: {$ref: '#/components/schemas/ClusterSpec'}
-        source: {type: string, readOnly: true, description: 'git:NAME or kubernetes:NAMESPACE/NAME; absent if manual'}
+        source: {type: string, readOnly: true, description: 'git:NAME or kubernetes:CLUSTER/NAMESPACE/NAME; absent if manual'}
         port: {type: integer}
         revision: {type: integer}
         deleted: {$ref: '#/components/schemas/Deletion'}
@@ -2575,6 +2575,7 @@ components:
         keys: {type: array, items: {type: string}}
         updated: {type: string, format: date-time}
         usedBy: {type: array, items: {type: string}}
+        revision: {type: integer, description: Changes whenever the values do}
     SecretsRequest:
       type: object
       required: [secrets]
