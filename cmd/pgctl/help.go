@@ -13,6 +13,8 @@ func commands() []*cli.Command {
 	return slices.Concat(
 		category("Create and change clusters",
 			applyCommand(), diffCommand(), deleteCommand(), undeleteCommand(), dropCommand()),
+		category("Keep manifests in git",
+			exportCommand(), schemaCommand()),
 		category("Inspect clusters",
 			listCommand(), showCommand(), statusCommand(), eventsCommand(), historyCommand(), topCommand(), logsCommand(),
 			uiCommand()),

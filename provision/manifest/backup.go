@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/robfig/cron/v3"
+	"go.yaml.in/yaml/v3"
 
 	"github.com/pgctl/pgctl/node/model"
 )
@@ -136,7 +137,7 @@ func NextTime(schedule string, after time.Time) (time.Time, error) {
 }
 
 func (r *reader) cloneTime(p *element) {
-	if p.node.Value == "" && !isSet(p.node) {
+	if p.node.Kind == yaml.ScalarNode && p.node.Value == "" {
 		return
 	}
 	if s, ok := r.scalar(p); ok {

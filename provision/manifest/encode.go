@@ -14,19 +14,26 @@ import (
 // Encode returns c as a YAML manifest that Parse reads back unchanged. It omits the fields that the store assigns:
 // Port, Revision and Deleted.
 func Encode(c *model.Cluster) ([]byte, error) {
-	e := &encoder{root: yaml.Node{Kind: yaml.MappingNode}}
+	e := newEncoder()
 	for _, s := range sections {
 		if s.encode != nil {
 			s.encode(e, c)
 		}
 	}
+	return e.finish("cluster " + c.Name)
+}
+
+func newEncoder() *encoder { return &encoder{root: yaml.Node{Kind: yaml.MappingNode}} }
+
+// finish returns the document. subject names it in an error.
+func (e *encoder) finish(subject string) ([]byte, error) {
 	pruneEmpty(&e.root)
 
 	var out bytes.Buffer
 	writer := yaml.NewEncoder(&out)
 	writer.SetIndent(2)
 	if err := errors.Join(e.err, writer.Encode(&e.root)); err != nil {
-		return nil, model.Errorf(model.CodeInternal, "failed to encode the manifest of cluster %s: %v", c.Name, err)
+		return nil, model.Errorf(model.CodeInternal, "failed to encode the manifest of %s: %v", subject, err)
 	}
 	return out.Bytes(), nil
 }

@@ -110,8 +110,10 @@ func (r *reader) unknownField(p *element, parent string) {
 	r.problem(p, e)
 }
 
+var requiredPaths = []string{"metadata.name", "spec.numberOfInstances", "spec.postgresql.version"}
+
 func (r *reader) checkRequired() {
-	for _, path := range []string{"metadata.name", "spec.numberOfInstances", "spec.postgresql.version"} {
+	for _, path := range requiredPaths {
 		if _, ok := r.lines[path]; !ok {
 			r.file.add(r.lineOf(path), path, model.Errorf(model.CodeInvalid, "is missing").
 				WithHint("every cluster needs metadata.name, spec.numberOfInstances and spec.postgresql.version"))

@@ -29,6 +29,13 @@ func Redact(c *model.Cluster) *model.Cluster {
 	return &redacted
 }
 
+// IsRedacted reports whether Redact has hidden anything in c.
+func IsRedacted(c *model.Cluster) bool {
+	hidden := func(s string) bool { return strings.Contains(s, redactedValue) }
+	return slices.ContainsFunc(c.Spec.HBA, hidden) ||
+		slices.ContainsFunc(slices.Collect(maps.Values(c.Spec.Parameters)), hidden)
+}
+
 const redactedValue = "(hidden)"
 
 // redactValue hides the value of a parameter whose name suggests a secret, to keep it out of plans, logs and

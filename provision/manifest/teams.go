@@ -107,3 +107,15 @@ func (r *reader) teamLists(p *element, check func(string) error) (lists map[stri
 	}
 	return lists
 }
+
+// EncodeTeam returns t as a YAML manifest that ParseTeams reads back unchanged.
+func EncodeTeam(t model.PostgresTeam) ([]byte, error) {
+	e := newEncoder()
+	e.set("apiVersion", "acid.zalan.do/v1")
+	e.set("kind", "PostgresTeam")
+	e.set("metadata.name", t.Name)
+	e.setOptional("spec.additionalTeams", t.AdditionalTeams)
+	e.setOptional("spec.additionalSuperuserTeams", t.AdditionalSuperuserTeams)
+	e.setOptional("spec.additionalMembers", t.AdditionalMembers)
+	return e.finish("PostgresTeam " + t.Name)
+}

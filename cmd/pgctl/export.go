@@ -1,0 +1,148 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+	"sigs.k8s.io/yaml"
+
+	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/node/discovery/names"
+	"github.com/pgctl/pgctl/node/model"
+	manifests "github.com/pgctl/pgctl/provision/manifest"
+)
+
+func exportCommand() *cli.Command {
+	return &cli.Command{
+		Name: "export", Usage: "write the manifests of all clusters",
+		Description: withExamples(
+			"Prints one YAML document per cluster. With --dir, writes DIR/clusters/NAME.yaml instead, and\n"+
+				"unless --team is given also DIR/teams/NAME.yaml and DIR/settings.yaml. Secrets and deleted\n"+
+				"clusters are not exported.",
+			"pgctl export > clusters.yaml",
+			"pgctl export --dir databases"),
+		Flags: slices.Concat([]cli.Flag{
+			&cli.StringFlag{Name: "dir", Usage: "write files to `DIR`"},
+			&cli.StringFlag{Name: "team", Usage: "export only the clusters of `TEAM`"},
+			&cli.BoolFlag{Name: "overwrite", Usage: "replace files in DIR that have other content"},
+		}, clientFlags()),
+		Action: clientAction("", export),
+	}
+}
+
+func export(ctx context.Context, s *session, _ []string) error {
+	files, err := exportClusters(ctx, s)
+	if err != nil {
+		return err
+	}
+	if s.String("dir") == "" {
+		s.slowNotice.Stop()
+		for _, f := range files {
+			if _, err := fmt.Fprintf(s.App.Writer, "---\n%s", f.text); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	if s.String("team") == "" {
+		more, err := exportInstallation(ctx, s)
+		if err != nil {
+			return err
+		}
+		files = append(files, more...)
+	}
+	return writeExport(s, files)
+}
+
+func exportClusters(ctx context.Context, s *session) (files []manifest, err error) {
+	list, err := s.api.Clusters(ctx, client.ReadOptions{})
+	if err != nil {
+		return nil, err
+	}
+	for _, c := range list.Clusters {
+		if c.Deleted || s.IsSet("team") && c.Team != s.String("team") {
+			continue
+		}
+		detail, err := s.api.Cluster(ctx, c.Name, client.ReadOptions{})
+		if err != nil {
+			return nil, err
+		}
+		if manifests.IsRedacted(&detail.Cluster) {
+			return nil, model.Errorf(model.CodeUnauthorized, "cluster %s has values that are hidden from viewers", c.Name).
+				WithHint("export with role operator")
+		}
+		text, err := exportCluster(s, detail)
+		if err != nil {
+			return nil, err
+		}
+		files = append(files, manifest{name: "clusters/" + c.Name + ".yaml", text: text})
+	}
+	return files, nil
+}
+
+func exportCluster(_ *session, detail api.ClusterDetail) ([]byte, error) {
+	return []byte(detail.Manifest), nil
+}
+
+// exportInstallation returns the PostgresTeam resources and the settings.
+func exportInstallation(ctx context.Context, s *session) (files []manifest, err error) {
+	teams, err := s.api.Teams(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, t := range teams.PostgresTeams {
+		text, err := manifests.EncodeTeam(t)
+		if err != nil {
+			return nil, err
+		}
+		files = append(files, manifest{name: "teams/" + t.Name + ".yaml", text: text})
+	}
+	settings, err := s.api.Settings(ctx)
+	if err != nil {
+		return nil, err
+	}
+	values := map[string]json.RawMessage{}
+	for _, setting := range settings.Settings {
+		if setting.Key != names.SettingUpdates { // holds an encrypted key, and cannot be applied
+			values[setting.Key] = setting.Value
+		}
+	}
+	if len(values) == 0 {
+		return files, nil
+	}
+	text, err := yaml.Marshal(map[string]any{
+		"apiVersion": "acid.zalan.do/v1", "kind": "OperatorConfiguration", "configuration": values,
+	})
+	return append(files, manifest{name: "settings.yaml", text: text}), err
+}
+
+// writeExport writes files below --dir. Without --overwrite, it writes none if any would replace other content.
+func writeExport(s *session, files []manifest) error {
+	paths := []string{}
+	for _, f := range files {
+		path := filepath.Join(s.String("dir"), f.name)
+		if old, err := os.ReadFile(path); err == nil && !slices.Equal(old, f.text) && !s.Bool("overwrite") {
+			return model.Errorf(model.CodeRefused, "%s exists and has other content", path).
+				WithHint("nothing was written; use --overwrite to replace it")
+		}
+		paths = append(paths, path)
+	}
+	for i, path := range paths {
+		err := os.MkdirAll(filepath.Dir(path), 0o755)
+		if err == nil {
+			err = os.WriteFile(path, files[i].text, 0o644)
+		}
+		if err != nil {
+			return usageError("%v", err).At("dir")
+		}
+	}
+	return s.print(paths, func(w io.Writer) { fmt.Fprintln(w, strings.Join(paths, "\n")) })
+}

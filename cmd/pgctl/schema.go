@@ -1,0 +1,24 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+
+	"github.com/urfave/cli/v2"
+
+	manifests "github.com/pgctl/pgctl/provision/manifest"
+)
+
+func schemaCommand() *cli.Command {
+	return &cli.Command{
+		Name: "schema", Usage: "print the JSON Schema of a cluster manifest, for editors",
+		Description: withExamples("Editors with the YAML language server use it for a file that begins with\n"+
+			"# yaml-language-server: $schema=pgctl.schema.json",
+			"pgctl schema > pgctl.schema.json"),
+		Action: offlineAction("", func(_ context.Context, s *session, _ []string) error {
+			encoder := json.NewEncoder(s.App.Writer)
+			encoder.SetIndent("", "  ")
+			return encoder.Encode(manifests.Schema())
+		}),
+	}
+}
