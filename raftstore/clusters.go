@@ -60,6 +60,9 @@ func (c PutCluster) minLevel() int {
 	if spec.Backup != (model.Backup{}) || spec.Clone.Cluster != "" {
 		return 3
 	}
+	if spec.LogicalBackup != (model.LogicalBackup{}) {
+		return 3
+	}
 	return min(len(spec.Pool), 1)
 }
 

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -36,11 +37,14 @@ func backupCommand() *cli.Command {
 			}),
 		}
 	}
+	create := task(model.BackupCreate, "NAME", "take a backup now", withExamples(
+		"Uses a standby where possible, and then deletes expired backups.",
+		"pgctl backup create shop --wait", "pgctl backup create shop --logical --wait"))
+	create.Flags = append(create.Flags, &cli.BoolFlag{Name: "logical", Usage: "run pg_dumpall instead of a base backup"})
 	return &cli.Command{
 		Name: "backup", Usage: "create, list, verify or delete backups",
 		Subcommands: []*cli.Command{
-			task(model.BackupCreate, "NAME", "take a base backup now", withExamples(
-				"Uses a standby where possible, and then deletes expired backups.", "pgctl backup create shop --wait")),
+			create,
 			{
 				Name: "list", ArgsUsage: "[NAME]", Usage: "list a cluster's backups, or summarize those of all clusters",
 				Flags: clientFlags(), Action: clientAction("[NAME]", listBackups),
@@ -63,6 +67,9 @@ func backupCommand() *cli.Command {
 }
 
 func (s *session) runBackupTask(ctx context.Context, action model.BackupAction, name, id string) error {
+	if s.Bool("logical") {
+		action = model.BackupDump
+	}
 	if action == model.BackupVerify && id == "" {
 		out, err := s.api.Backups(ctx, name, client.ReadOptions{})
 		if err != nil {
@@ -96,6 +103,7 @@ func (s *session) runBackupTask(ctx context.Context, action model.BackupAction, 
 	}
 	done := map[model.BackupAction]string{
 		model.BackupCreate: "created", model.BackupVerify: "restored and checked", model.BackupDelete: "deleted",
+		model.BackupDump: "created",
 	}
 	return s.print(task, func(w io.Writer) {
 		fmt.Fprintf(w, "%s: %s backup %s in %.1f s\n", name, done[action], task.Backup, task.Seconds)
@@ -116,7 +124,7 @@ func listBackups(ctx context.Context, s *session, args []string) error {
 		}
 		for _, t := range out.Ended {
 			if t.Error != "" {
-				s.progressf("the last attempt to %s a backup failed: %s", t.Action, t.Error)
+				s.progressf("the last attempt to %s failed: %s", t.Action.Describe(), t.Error)
 			}
 		}
 		fmt.Fprintln(w, "ID\tRESTORABLE FROM\tLSN\tTIMELINE\tSIZE\tSTORED\tINSTANCE")
@@ -124,8 +132,15 @@ func listBackups(ctx context.Context, s *session, args []string) error {
 			fmt.Fprintf(w, "%s\t%s\t%s\t%d\t%s\t%s\t%s\n", b.ID, b.WindowStart().Local().Format(time.RFC3339), b.End,
 				b.Timeline, model.FormatBytes(b.Size), model.FormatBytes(b.Stored), b.Instance)
 		}
+		for _, d := range out.Dumps {
+			fmt.Fprintf(w, "%s\t-\t-\t-\t%s\t%s\t%s\n",
+				d.ID, model.FormatBytes(d.Size), model.FormatBytes(d.Stored), d.Instance)
+		}
 	})
 }
+
+// noBackups stands for an empty api.ClusterStatus.Backups.
+const noBackups = "none: no repository"
 
 func summarizeBackups(ctx context.Context, s *session) error {
 	all, err := s.api.Statuses(ctx, client.ReadOptions{})
@@ -135,10 +150,7 @@ func summarizeBackups(ctx context.Context, s *session) error {
 	return s.print(all.Clusters, func(w io.Writer) {
 		fmt.Fprintln(w, "CLUSTER\tBACKUPS")
 		for _, c := range all.Clusters {
-			if c.Backups == "" {
-				c.Backups = "none: no repository"
-			}
-			fmt.Fprintf(w, "%s\t%s\n", c.Name, c.Backups)
+			fmt.Fprintf(w, "%s\t%s\n", c.Name, cmp.Or(c.Backups, noBackups))
 		}
 	})
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -114,8 +115,8 @@ func printStatus(w io.Writer, list []api.ClusterStatus) {
 	}
 	for _, c := range list {
 		fmt.Fprintf(w, "%s: %s: %s\n", c.Name, c.Health, c.Summary)
-		if c.Backups != "" {
-			fmt.Fprintf(w, "  backups: %s\n", c.Backups)
+		if c.Backups != "" || c.Health != api.LevelStopped {
+			fmt.Fprintf(w, "  backups: %s\n", cmp.Or(c.Backups, noBackups))
 		}
 		for _, p := range c.Problems {
 			fmt.Fprintf(w, "  %s: %s\n", p.Level, p.Message)

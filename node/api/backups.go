@@ -24,6 +24,9 @@ func DescribeBackups(c *model.Cluster) string {
 	}
 	text := fmt.Sprintf("restorable from %s on, last backup %s, ", state.Backups[0].WindowStart().Format(time.RFC3339),
 		state.Backups[len(state.Backups)-1].ID)
+	if n := len(state.Dumps); n > 0 {
+		text += "last logical backup " + state.Dumps[n-1].ID + ", "
+	}
 	if v := state.Verified; v != nil {
 		return text + fmt.Sprintf("last verified %s in %.0f s", v.Finished.Format(time.RFC3339), v.Seconds)
 	}
@@ -37,6 +40,12 @@ func (h *healthChecker) checkBackups() {
 		h.add(Problem{
 			Level: LevelDegraded, Message: "the last backup has failed", Reason: t.Error, Instance: t.Instance,
 			Hint: "pgctl retries by itself; to retry now, run pgctl backup create " + name + " --wait",
+		})
+	}
+	if t := state.Last(model.BackupDump); t.Error != "" && h.Cluster.Spec.LogicalBackup.Enabled {
+		h.add(Problem{
+			Level: LevelDegraded, Message: "the last logical backup has failed", Reason: t.Error, Instance: t.Instance,
+			Hint: "pgctl retries by itself; to retry now, run pgctl backup create " + name + " --logical --wait",
 		})
 	}
 	if t := state.Last(model.BackupVerify); t.Error != "" {

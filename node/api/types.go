@@ -3,6 +3,7 @@ package api
 import (
 	"cmp"
 	"encoding/json"
+	"time"
 
 	"github.com/pgctl/pgctl/node/model"
 )
@@ -25,6 +26,8 @@ type ClusterSummary struct {
 	Summary   string   `json:"summary"` // one sentence
 	Hosts     []string `json:"hosts"`   // sorted
 	Deleted   bool     `json:"deleted,omitempty"`
+
+	LastBackup time.Time `json:"lastBackup,omitzero"` // end of the newest base backup; absent if there is none
 
 	Source model.Source `json:"source,omitempty"`
 }

@@ -34,7 +34,9 @@ var defaultRepository = settings.Key[model.Repository]{
 }
 
 // Settings returns the installation settings of this package.
-func Settings() []settings.Declaration { return []settings.Declaration{defaultRepository} }
+func Settings() []settings.Declaration {
+	return []settings.Declaration{defaultRepository, dumpSchedule, dumpRetention}
+}
 
 // SecretUses implements [secrets.Uses]. A clone can read the secrets of its source only until it is restored.
 func SecretUses(state *raftstore.State, c *model.Cluster) []secrets.Use {
@@ -74,6 +76,9 @@ func Prepare(state *raftstore.State, caller model.Caller, current, wanted *model
 		return "", model.Invalid("spec.pgctl.archive.folder", "WAL is archived to the backup repository; remove this")
 	case spec.Backup.Repository.URL == "" && spec.Backup != (model.Backup{}):
 		return "", model.Invalid("spec.pgctl.backup.repository", "is required, because the installation has no default")
+	case spec.LogicalBackup.Enabled && !spec.Backup.Enabled():
+		return "", model.Invalid("spec.enableLogicalBackup", "needs a repository to keep the dumps in").
+			WithHint("set spec.pgctl.backup.repository, or the setting %s", defaultRepository.Name)
 	case current != nil && isRestoring(state, current) && !sameClone(current.Spec.Clone, spec.Clone):
 		return "", model.Errorf(model.CodeRefused, "cannot be changed while the cluster is being restored").
 			At("spec.clone").WithHint("run pgctl delete %s --keep 0, and create it again", current.Name)

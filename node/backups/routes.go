@@ -22,7 +22,10 @@ func Routes(store server.Store) []server.Route {
 	for i := range routes {
 		routes[i].Path, routes[i].Scope = "/clusters/{name}/backups"+routes[i].Path, server.ScopeCluster
 	}
-	return routes
+	return append(routes, server.Route{
+		Method: "POST", Path: "/clusters/{name}/dumps", Role: model.Operator, Scope: server.ScopeCluster,
+		Handler: h.submit(model.BackupDump),
+	})
 }
 
 type handlers struct {
@@ -82,12 +85,17 @@ func (h handlers) submit(action model.BackupAction) server.HandlerFunc {
 func checkTask(state *raftstore.State, c *model.Cluster, task *model.BackupTask) error {
 	current := c.BackupState()
 	listed := slices.ContainsFunc(current.Backups, func(b model.BaseBackup) bool { return b.ID == task.Backup })
+	isDump := slices.ContainsFunc(current.Dumps, func(d model.Dump) bool { return d.ID == task.Backup })
 	switch {
 	case !isRunning(c):
 		return model.Errorf(model.CodeRefused, "cluster %s is stopped", c.Name)
 	case current.Task != nil:
 		return model.Errorf(model.CodeConflict, "a backup task of %s is in progress: %s", c.Name, current.Task.Action).
 			WithHint("wait until pgctl backup list %s shows that it has ended", c.Name)
+	case task.Action == model.BackupDump, task.Action == model.BackupDelete && isDump:
+		return nil
+	case isDump:
+		return model.Errorf(model.CodeRefused, "%s is a logical backup; a drill needs a base backup", task.Backup)
 	case task.Action != model.BackupCreate && !listed:
 		return model.Errorf(model.CodeNotFound, "cluster %s has no backup %.40s", c.Name, task.Backup).
 			WithHint("see pgctl backup list %s", c.Name)

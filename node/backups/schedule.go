@@ -42,6 +42,9 @@ func (s *Scheduler) Run(ctx context.Context) error {
 				continue
 			}
 			v := view{cluster: &c, live: s.LiveStatus(c.Name), now: time.Now(), observing: time.Since(started)}
+			if logical := c.Spec.LogicalBackup; logical.Enabled {
+				v.dumpSchedule = cmp.Or(logical.Schedule, dumpSchedule.Get(state.SettingValue))
+			}
 			if next, changed := v.decide(); changed {
 				_, err := s.Store.Apply(ctx, raftstore.SetBackups{Cluster: c.Name, State: next})
 				if model.CodeOf(err) != model.CodeConflict {
@@ -62,6 +65,8 @@ type view struct {
 	live      []api.LiveStatus
 	now       time.Time
 	observing time.Duration // how long this Raft leader has been receiving heartbeats
+
+	dumpSchedule string // empty without logical backups
 }
 
 // decide returns the cluster's next backup state, and whether it differs.
@@ -102,14 +107,19 @@ func (v view) dueAction() model.BackupAction {
 		next, err := manifest.NextTime(schedule, last)
 		return err == nil && !next.After(v.now)
 	}
-	last := state.Last(model.BackupCreate)
-	retry := min(firstRetry<<min(max(last.Failures-1, 0), 10), lastRetry)
+	needs := func(action model.BackupAction, schedule string) bool {
+		last := state.Last(action)
+		retry := min(firstRetry<<min(max(last.Failures-1, 0), 10), lastRetry)
+		return last.Finished.IsZero() || isDue(schedule, last.Finished) ||
+			last.Error != "" && v.now.Sub(last.Finished) > retry
+	}
 	switch {
 	case !isRunning(v.cluster):
 		return ""
-	case last.Finished.IsZero(), isDue(cmp.Or(spec.Schedule, defaultSchedule), last.Finished),
-		last.Error != "" && v.now.Sub(last.Finished) > retry:
+	case needs(model.BackupCreate, cmp.Or(spec.Schedule, defaultSchedule)):
 		return model.BackupCreate
+	case v.dumpSchedule != "" && needs(model.BackupDump, v.dumpSchedule):
+		return model.BackupDump
 	case spec.VerifySchedule == "" || len(state.Backups) == 0:
 		return ""
 	case isDue(spec.VerifySchedule, cmp.Or(state.Last(model.BackupVerify).Finished, state.Backups[0].Finished)):
@@ -121,7 +131,8 @@ func (v view) dueAction() model.BackupAction {
 // chooseInstance returns a current standby, or else the primary. It returns "" while there is no primary.
 //
 // The first backup comes from the primary, and so does the one after a failure: a standby's begins at its last
-// restartpoint, which may precede the archived WAL.
+// restartpoint, which may precede the archived WAL. So does the dump after a failure, which on a standby is usually a
+// conflict with recovery.
 func (v view) chooseInstance(action model.BackupAction) string {
 	var primary, standby string
 	for _, l := range v.live {
@@ -135,7 +146,8 @@ func (v view) chooseInstance(action model.BackupAction) string {
 	}
 	state := v.cluster.BackupState()
 	needsPrimary := len(state.Backups) == 0 || state.Last(model.BackupCreate).Error != ""
-	if primary == "" || action == model.BackupCreate && needsPrimary {
+	dumpFailed := action == model.BackupDump && state.Last(action).Error != ""
+	if primary == "" || action == model.BackupCreate && needsPrimary || dumpFailed {
 		return primary
 	}
 	return cmp.Or(standby, primary)

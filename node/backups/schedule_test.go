@@ -18,6 +18,10 @@ func TestDecide(t *testing.T) {
 		v.cluster.Backups.Task = &model.BackupTask{Action: model.BackupCreate, Instance: "shop-1"}
 	}
 	tomorrow := func(v *view) { v.now = backedUp.Add(24 * time.Hour) }
+	dumped := func(v *view, schedule, failure string) {
+		last := model.BackupTask{Action: model.BackupDump, Finished: backedUp, Error: failure}
+		v.dumpSchedule, v.cluster.Backups.Ended = schedule, append(v.cluster.Backups.Ended, last)
+	}
 	for name, c := range map[string]struct {
 		change func(*view)
 		want   string
@@ -27,6 +31,12 @@ func TestDecide(t *testing.T) {
 		"daily backup":           {tomorrow, "create on shop-1"},
 		"own schedule":           {func(v *view) { v.cluster.Spec.Backup.Schedule = "*/10 * * * *" }, "create on shop-1"},
 		"drill":                  {func(v *view) { v.cluster.Spec.Backup.VerifySchedule = "10 1 * * *" }, "verify on shop-1"},
+		"first dump":             {func(v *view) { v.dumpSchedule = "30 0 * * *" }, "dump on shop-1"},
+		"no dump is due":         {func(v *view) { dumped(v, "30 0 * * *", "") }, ""},
+		"scheduled dump":         {func(v *view) { dumped(v, "10 1 * * *", "") }, "dump on shop-1"},
+		"failed dump":            {func(v *view) { dumped(v, "30 0 * * *", "x") }, "dump on shop-0"},
+		"dumps were turned off":  {func(v *view) { dumped(v, "", "x") }, ""},
+		"backup before dump":     {func(v *view) { tomorrow(v); v.dumpSchedule = "30 0 * * *" }, "create on shop-1"},
 		"lagging standby":        {func(v *view) { tomorrow(v); *v.live[1].LagBytes = maxLag }, "create on shop-0"},
 		"no primary":             {func(v *view) { tomorrow(v); v.live[0].AgeMs = 5000 }, ""},
 		"retry":                  {func(v *view) { fail(v, 1) }, "create on shop-0"},

@@ -72,6 +72,9 @@ func (a *Agent) runTask(ctx context.Context, i model.Instance) error {
 		if *s = endTask(*s, r.task, time.Now()); r.latest.Catalog != nil {
 			s.Backups = r.latest.Catalog[max(0, len(r.latest.Catalog)-maxListed):]
 		}
+		if dumps := r.latest.Dumps; dumps != nil {
+			s.Dumps = dumps[max(0, len(dumps)-maxListedDumps):]
+		}
 	})
 }
 
@@ -128,8 +131,10 @@ func (r *run) work(ctx context.Context) error {
 	switch r.task.Action {
 	case model.BackupCreate:
 		return r.create(ctx, pg, &c, request)
+	case model.BackupDump:
+		return r.dump(ctx, pg, &c, request)
 	case model.BackupDelete:
-		if err := checkNoRestore(r.Store.State(), c.Name); err != nil {
+		if err := checkNoRestore(r.Store.State(), c.Name); err != nil && !model.IsDumpID(r.task.Backup) {
 			return err
 		}
 	}
@@ -184,8 +189,8 @@ func (r *run) event() model.Event {
 	switch {
 	case t.Error != "":
 		e.Severity, e.Kind = model.SeverityError, "backup.failed"
-		e.Message = fmt.Sprintf("failed to %s a backup: %s", t.Action, t.Error)
-	case t.Action == model.BackupCreate:
+		e.Message = fmt.Sprintf("failed to %s: %s", t.Action.Describe(), t.Error)
+	case t.Action == model.BackupCreate, t.Action == model.BackupDump:
 		e.Kind, e.Message = "backup.created", fmt.Sprintf("created backup %s in %s", t.Backup, took)
 	case t.Action == model.BackupVerify:
 		e.Kind = "backup.verified"

@@ -86,6 +86,7 @@ const (
 	BackupCreate BackupAction = "create" // also applies the retention policy
 	BackupVerify BackupAction = "verify" // a restore drill
 	BackupDelete BackupAction = "delete"
+	BackupDump   BackupAction = "dump" // creates a logical backup and expires old ones
 )
 
 // BackupTask is one action on a cluster's backups.
@@ -107,6 +108,7 @@ type BackupTask struct {
 type BackupState struct {
 	Revision uint64       `json:"revision"`           // store index of the last change, for compare-and-set
 	Backups  []BaseBackup `json:"backups,omitempty"`  // oldest first
+	Dumps    []Dump       `json:"dumps,omitempty"`    // logical backups, oldest first
 	Task     *BackupTask  `json:"task,omitempty"`     // a cluster runs one at a time
 	Ended    []BackupTask `json:"ended,omitempty"`    // the last task of each action
 	Verified *BackupTask  `json:"verified,omitempty"` // the last drill that passed

@@ -60,6 +60,7 @@ type ClusterSpec struct {
 	Tags           map[string]Tags     `json:"tags,omitempty"` // keyed by instance name
 	Archive        Archive             `json:"archive"`
 	Backup         Backup              `json:"backup,omitzero"`
+	LogicalBackup  LogicalBackup       `json:"logicalBackup,omitzero"`
 	Clone          Clone               `json:"clone,omitzero"`
 
 	PreparedDatabases map[string]PreparedDatabase `json:"preparedDatabases,omitempty"`

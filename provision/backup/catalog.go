@@ -15,6 +15,7 @@ import (
 const (
 	catalogDir   = "catalog"
 	backupPrefix = "backup-"
+	idLayout     = "20060102T150405Z"
 	// defaultKeep is the number of backups to keep if the policy has neither a count nor an age.
 	defaultKeep = 7
 )

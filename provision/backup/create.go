@@ -37,7 +37,7 @@ func (j *job) create(ctx context.Context) (id string, err error) {
 	}
 	defer func() { _ = conn.Close(ctx) }() // nothing is pending
 	r := receiver{job: j, conn: conn}
-	r.ID, r.Instance = time.Now().UTC().Format("20060102T150405Z"), j.Instance
+	r.ID, r.Instance = time.Now().UTC().Format(idLayout), j.Instance
 	r.Version = conn.ParameterStatus("server_version")
 	if r.SegmentSize, err = segmentSize(ctx, conn); err != nil {
 		return "", err

@@ -35,11 +35,12 @@ type Request struct {
 
 	// To create a backup:
 	Instance string `json:"instance,omitempty"`
-	Conninfo string `json:"conninfo,omitempty"` // of a role with REPLICATION
+	Conninfo string `json:"conninfo,omitempty"` // of a role with REPLICATION or, for a dump, of a superuser
 	Manifest []byte `json:"manifest,omitempty"`
 
 	// To expire backups:
-	Policy model.Backup `json:"policy,omitzero"`
+	Policy    model.Backup `json:"policy,omitzero"`
+	KeepSince time.Time    `json:"keepSince,omitzero"` // logical backups that ended earlier expire
 
 	// To restore or verify:
 	Target      model.Clone       `json:"target,omitzero"`
@@ -58,6 +59,7 @@ type Update struct {
 	Backup  string             `json:"backup,omitempty"`  // ID of the backup that was created or restored
 	Reached string             `json:"reached,omitempty"` // describes the point at which recovery ended
 	Catalog []model.BaseBackup `json:"catalog,omitempty"`
+	Dumps   []model.Dump       `json:"dumps,omitzero"` // empty, but not nil, after the last one was deleted
 }
 
 type job struct {
@@ -99,6 +101,9 @@ func run(ctx context.Context, request Request, binary, dir string, report func(U
 	j := &job{Request: request, binary: binary, dir: dir, report: report}
 	if err := j.open(); err != nil {
 		return err
+	}
+	if j.Action == model.BackupDump || j.Action == model.BackupDelete && model.IsDumpID(j.Backup) {
+		return j.runDump(ctx)
 	}
 	var result Update
 	switch j.Action {

@@ -9,6 +9,8 @@
 //	backup-ID/backup_manifest.000000 ...  input of pg_verifybackup
 //	backup-ID/manifest.yaml               the cluster's manifest
 //	catalog/ID.json                       written last and deleted first; without it, a backup does not exist
+//	dump-ID/dump.sql.000000 ...           consecutive parts of the output of pg_dumpall
+//	dumps/ID.json                         like catalog, for those logical backups
 //
 // Every file is one zstd frame, inside an age file if the repository is encrypted. No file is ever overwritten.
 package backup

@@ -37,6 +37,7 @@ var sections = []section{
 	tagsSection,
 	archiveSection,
 	backupSection,
+	logicalBackupSection,
 	poolerSection,
 	virtualIPsSection,
 	unsupportedSection,

@@ -56,6 +56,8 @@ func fullCluster() *model.Cluster {
 			},
 			Schedule: "30 2 * * *", VerifySchedule: "0 5 * * 0", Keep: 3, KeepDays: 14,
 		},
+		LogicalBackup: model.LogicalBackup{Enabled: true, Schedule: "30 00 * * *", Retention: "2 weeks"},
+
 		Clone: model.Clone{Cluster: "origin", UID: "7512", Time: time.Date(2026, 12, 25, 14, 30, 0, 0, time.UTC), LSN: 1},
 	}}
 }

@@ -151,6 +151,9 @@ func backupShapes() map[string]*JSONSchema {
 		backupPath + ".verifySchedule":    text("When to test a restore, in cron syntax"),
 		backupPath + ".keep":              integer("Number of base backups to keep"),
 		backupPath + ".keepDays":          integer("Days for which a restore must remain possible"),
+		logicalEnabledPath:                boolean("Take logical backups with pg_dumpall"),
+		logicalSchedulePath:               text("When to take logical backups, in cron syntax"),
+		logicalRetentionPath:              text("How long to keep logical backups, such as 2 weeks"),
 
 		"spec.clone.cluster":   text("Cluster whose data the new cluster starts with"),
 		"spec.clone.uid":       scalar("Selects one of several clusters that had that name"),

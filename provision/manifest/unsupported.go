@@ -18,9 +18,6 @@ var unsupportedSection = section{
 		},
 		{path: "spec.streams", treatment: refused, note: "no change events would be streamed"},
 		{path: "spec.additionalVolumes", treatment: used, read: (*reader).additionalVolumes},
-		{path: "spec.enableLogicalBackup", treatment: refused, note: "no logical backups would be taken"},
-		{path: "spec.logicalBackupSchedule", treatment: ignored, note: "pgctl does not take logical backups yet"},
-		{path: "spec.logicalBackupRetention", treatment: ignored, note: "pgctl does not take logical backups yet"},
 		{path: "spec.env", treatment: used, read: (*reader).env},
 		{
 			path: "spec.envFrom", treatment: ignored,

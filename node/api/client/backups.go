@@ -21,6 +21,8 @@ func (c *Client) SubmitBackupTask(
 ) (api.Backups, error) {
 	r := request{method: http.MethodPost, path: clusterPath(name, "/backups")}
 	switch action {
+	case model.BackupDump:
+		r.path = clusterPath(name, "/dumps")
 	case model.BackupVerify:
 		r.path += "/" + url.PathEscape(id) + "/verify"
 	case model.BackupDelete:

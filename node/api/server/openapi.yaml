@@ -861,6 +861,25 @@ paths:
         '429': {$ref: '#/components/responses/TooMany'}
         '500': {$ref: '#/components/responses/Internal'}
         '503': {$ref: '#/components/responses/Unavailable'}
+  /clusters/{name}/dumps:
+    post:
+      operationId: createLogicalBackup
+      summary: Start a logical backup
+      parameters:
+        - {name: name, in: path, required: true, schema: {type: string}}
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/Backups'}}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '422': {$ref: '#/components/responses/Refused'}
+        '429': {$ref: '#/components/responses/TooMany'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
   /clusters/{name}/backups/{id}:
     delete:
       operationId: deleteBackup
@@ -1552,6 +1571,22 @@ components:
         finished: {type: string, format: date-time}
         size: {type: integer}
         stored: {type: integer}
+    LogicalBackup:
+      type: object
+      required: []
+      properties:
+        enabled: {type: boolean}
+        schedule: {type: string}
+        retention: {type: string}
+    Dump:
+      type: object
+      required: [id, instance, finished, size, stored]
+      properties:
+        id: {type: string}
+        instance: {type: string}
+        finished: {type: string, format: date-time}
+        size: {type: integer}
+        stored: {type: integer}
     BackupTask:
       type: object
       required: [id, action]
@@ -1571,6 +1606,7 @@ components:
       properties:
         revision: {type: integer}
         backups: {type: array, items: {$ref: '#/components/schemas/BaseBackup'}}
+        dumps: {type: array, items: {$ref: '#/components/schemas/Dump'}}
         task: {$ref: '#/components/schemas/BackupTask'}
         ended: {type: array, items: {$ref: '#/components/schemas/BackupTask'}}
         verified: {$ref: '#/components/schemas/BackupTask'}
@@ -1584,6 +1620,7 @@ components:
         ageMs: {type: integer}
         revision: {type: integer}
         backups: {type: array, items: {$ref: '#/components/schemas/BaseBackup'}}
+        dumps: {type: array, items: {$ref: '#/components/schemas/Dump'}}
         task: {$ref: '#/components/schemas/BackupTask'}
         ended: {type: array, items: {$ref: '#/components/schemas/BackupTask'}}
         verified: {$ref: '#/components/schemas/BackupTask'}
@@ -1863,7 +1900,7 @@ components:
         revision: {type: integer}
     ClusterSpec:
       type: object
-      required: [version, instances, durability, placement, archive, backup, clone, resources, pooler, tls, rotation]
+      required: [version, instances, durability, placement, archive, backup, logicalBackup, clone, resources, pooler, tls, rotation]
       properties:
         version: {type: integer}
         instances: {type: integer}
@@ -1896,6 +1933,7 @@ components:
         rotation: {$ref: '#/components/schemas/Rotation'}
         archive: {$ref: '#/components/schemas/Archive'}
         backup: {$ref: '#/components/schemas/Backup'}
+        logicalBackup: {$ref: '#/components/schemas/LogicalBackup'}
         clone: {$ref: '#/components/schemas/Clone'}
         pooler: {$ref: '#/components/schemas/Pooler'}
         virtualIPs:
@@ -1931,6 +1969,7 @@ components:
         summary: {type: string}
         hosts: {type: array, items: {type: string}}
         deleted: {type: boolean}
+        lastBackup: {type: string, format: date-time, description: absent without a base backup}
         source: {type: string}
     Clusters:
       type: object

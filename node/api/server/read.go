@@ -101,6 +101,9 @@ func (s *server) listClusters(w http.ResponseWriter, r *http.Request) error {
 			Primary: status.Primary, Health: status.Health, Summary: status.Summary, Deleted: c.Deleted != nil,
 			Hosts: []string{}, Source: c.Source,
 		}
+		if backups := c.BackupState().Backups; len(backups) > 0 {
+			summary.LastBackup = backups[len(backups)-1].Finished
+		}
 		for _, i := range state.Instances(c.Name) {
 			summary.Hosts = append(summary.Hosts, i.Host)
 		}

@@ -51,13 +51,17 @@ var groups = []group{
 			max_memory_request min_cpu_limit min_memory_limit max_instances min_instances`,
 	},
 	{
+		note:     "logical backups run on the cluster's hosts and go to its backup repository",
+		patterns: `logical_backup_*`,
+	},
+	{
 		note:     "pgctl's behavior is fixed",
 		patterns: `enable_database_access enable_patroni_failsafe_mode replication_username super_username`,
 	},
 	{
 		note: "pgctl does not have the feature",
 		patterns: `aws_region enable_maintenance_windows enable_team_id_clustername_prefix enable_team_member_deprecation
-			gcp_credentials log_s3_bucket logical_backup_* maintenance_windows
+			gcp_credentials log_s3_bucket maintenance_windows
 			major_version_upgrade_* minimal_major_version target_major_version *_legacy_dns_name_format
 			*_dns_old_name_format role_deletion_suffix`,
 	},

@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/pgctl/pgctl/internal/testport"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
@@ -165,21 +167,30 @@ func testUnblockReplay(t *testing.T, a, b *node) {
 	a.must(a.sql(a.c.ctx, "create table public.v as select generate_series(1, 1000) x"))
 	b.conf.Open = true
 	b.apply()
-	checkUnblockReplay(t, a, b, "delete from public.v", "vacuum public.v")
-	checkUnblockReplay(t, a, b, "begin; lock table public.v; commit")
+	client := func() (*pgx.Conn, error) { return b.connect("reader", "x") }
+	checkUnblockReplay(t, a, b, client, "delete from public.v where x > 500", "vacuum public.v")
+	checkUnblockReplay(t, a, b, client, "begin; lock table public.v; commit")
+	dump := func() (*pgx.Conn, error) { // has the agent's role, whose other sessions are spared
+		conn, err := b.Connect(a.c.ctx, "postgres")
+		if err == nil {
+			_, err = conn.Exec(a.c.ctx, "set application_name = 'pgctl-dump'")
+		}
+		return conn, err
+	}
+	checkUnblockReplay(t, a, b, dump, "delete from public.v", "vacuum (truncate off) public.v")
 	b.conf.Open = false
 	b.apply()
 }
 
 // checkUnblockReplay opens a transaction on b, runs conflicting statements on a, and expects the transaction
 // to be terminated.
-func checkUnblockReplay(t *testing.T, a, b *node, conflict ...string) {
+func checkUnblockReplay(t *testing.T, a, b *node, connect func() (*pgx.Conn, error), conflict ...string) {
 	t.Helper()
 	ctx := a.c.ctx
 	lsn, err := a.FlushedProbe(ctx)
 	a.must(err)
 	b.until("replay the table", func(o control.Observation) bool { return o.Replay >= lsn })
-	conn, err := b.connect("reader", "x")
+	conn, err := connect()
 	b.must(err)
 	defer conn.Close(ctx)
 	_, err = conn.Exec(ctx, "begin isolation level repeatable read; select count(*) from public.v")

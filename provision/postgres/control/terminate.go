@@ -96,7 +96,8 @@ func (i *Instance) UnblockReplay(ctx context.Context) (ended int, err error) {
 			and (a.pid in (select h.pid from pg_locks w
 					join pg_locks h on h.granted and h.relation = w.relation and h.database = w.database
 					where w.pid = s.pid and not w.granted)
-				or a.backend_type = 'client backend' and coalesce(a.usename, '') not in `+agentRolesSQL+`
+				or a.backend_type = 'client backend'
+					and (coalesce(a.usename, '') not in `+agentRolesSQL+` or a.application_name = '`+dumpApplication+`')
 					and s.wait_event in ('RecoveryConflictSnapshot', 'RecoveryConflictTablespace', 'BufferPin')
 					and (a.backend_xmin is not null or a.state <> 'idle'))`).Scan(&ended)
 	})

@@ -21,7 +21,7 @@ func BackupTask(
 		case err != nil:
 			return task, err
 		case last.ID >= task.ID && last.Error != "":
-			return last, model.Errorf(model.CodeInternal, "failed to %s a backup of %s: %s", task.Action, name, last.Error)
+			return last, model.Errorf(model.CodeInternal, "failed to %s of %s: %s", task.Action.Describe(), name, last.Error)
 		case last.ID >= task.ID:
 			return last, nil
 		case out.Task != nil && out.Task.ID == task.ID && out.Task.Progress != task.Progress:

@@ -11,7 +11,7 @@ spec:
   additionalVolumes: [{name: wal, mountPath: /wal}]
   usersWithSecretRotation: [a]
   usersWithInPlaceSecretRotation: [a]
-  enableLogicalBackup: true
+  logicalBackupRetention: forever
   env:
     - {name: WAL_GS_BUCKET, value: hush-hush}
     - {name: CLONE_SCOPE, value: x}

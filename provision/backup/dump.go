@@ -1,0 +1,175 @@
+package backup
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/node/model"
+)
+
+const (
+	dumpCatalogDir = "dumps"
+	dumpPrefix     = "dump-"
+	dumpStream     = "dump.sql"
+)
+
+// dumpRecord is the content of a file in the catalog of logical backups.
+type dumpRecord struct {
+	model.Dump
+	Parts int `json:"parts"`
+}
+
+func dumpRecordName(id string) string { return dumpCatalogDir + "/" + id + ".json" }
+
+// runDump carries out a request to create or delete a logical backup.
+func (j *job) runDump(ctx context.Context) (err error) {
+	var result Update
+	if j.Action == model.BackupDump {
+		if result.Backup, err = j.dump(ctx); err == nil {
+			err = j.repository.expireDumps(result.Backup, j.KeepSince)
+		}
+	} else {
+		err = j.repository.removeDump(j.Backup)
+	}
+	all, listErr := j.repository.dumps()
+	if result.Dumps = all; err == nil {
+		err = listErr
+	}
+	j.report(result)
+	return err
+}
+
+// dump stores the output of pg_dumpall. After a failure it removes what it has stored.
+func (j *job) dump(ctx context.Context) (id string, err error) {
+	if err := j.repository.checkNoOverwrite(); err != nil {
+		return "", err
+	}
+	record := dumpRecord{Dump: model.Dump{Instance: j.Instance}}
+	if record.ID, err = j.repository.unusedDumpID(ctx); err != nil {
+		return "", err
+	}
+	dir := dumpPrefix + record.ID
+	out := &dumpWriter{partWriter: j.repository.newPartWriter(dir + "/" + dumpStream), report: j.report}
+	// The limit keeps a forgotten transaction from holding up the cluster's other backups for good.
+	cmd := exec.CommandContext(ctx, filepath.Join(j.Bin, "pg_dumpall"), "--no-password", "--lock-wait-timeout=10min",
+		"--dbname", j.Conninfo)
+	var messages bytes.Buffer
+	cmd.Dir, cmd.Stdout, cmd.Stderr, cmd.WaitDelay = os.TempDir(), out, &messages, time.Minute
+	runErr := cmd.Run()
+	if err = out.Close(); err == nil && runErr != nil { // a failure to store also breaks pg_dumpall's pipe
+		err = fmt.Errorf("pg_dumpall: %w: %.500s", runErr, strings.Join(strings.Fields(messages.String()), " "))
+	}
+	if err != nil {
+		_ = j.repository.removeDir(dir) // or the next logical backup does
+		return "", err
+	}
+	record.Finished, record.Parts = time.Now().UTC(), out.parts
+	record.Size, record.Stored = out.size, j.repository.written.Load()
+	return record.ID, j.repository.commitDump(record)
+}
+
+// unusedDumpID returns the ID for the current second, or for a later one if that is taken.
+func (r *Repository) unusedDumpID(ctx context.Context) (string, error) {
+	for {
+		id := time.Now().UTC().Format(idLayout) + model.DumpSuffix
+		if names, err := r.List(dumpPrefix + id); err != nil || len(names) == 0 {
+			return id, err
+		}
+		if err := clock.Sleep(ctx, time.Second); err != nil {
+			return "", err
+		}
+	}
+}
+
+// dumpWriter is a partWriter that reports its progress.
+type dumpWriter struct {
+	*partWriter
+	report     func(Update)
+	size       int64
+	reportedAt time.Time
+}
+
+func (w *dumpWriter) Write(p []byte) (int, error) {
+	if w.size += int64(len(p)); time.Since(w.reportedAt) > time.Second {
+		w.reportedAt = time.Now()
+		w.report(Update{Progress: "dumped " + model.FormatBytes(w.size)})
+	}
+	return w.partWriter.Write(p)
+}
+
+// commitDump lists a logical backup, unless an expiry on another host has removed parts of it in the meantime.
+func (r *Repository) commitDump(d dumpRecord) error {
+	names, err := r.List(dumpPrefix + d.ID)
+	if err != nil {
+		return err
+	}
+	if len(names) != d.Parts {
+		return model.Errorf(model.CodeConflict, "backup %s has %d files instead of %d", d.ID, len(names), d.Parts)
+	}
+	text, err := json.MarshalIndent(d, "", "  ")
+	if err != nil {
+		return err
+	}
+	return r.write(dumpRecordName(d.ID), text)
+}
+
+// dumps returns the logical backups, oldest first. The result is nil only after an error.
+func (r *Repository) dumps() ([]model.Dump, error) {
+	names, err := r.List(dumpCatalogDir)
+	if err != nil {
+		return nil, err
+	}
+	all := []model.Dump{}
+	for _, name := range names {
+		f, err := r.Get(dumpCatalogDir + "/" + name)
+		if err != nil {
+			return nil, err
+		}
+		var d dumpRecord
+		if err := errors.Join(json.NewDecoder(f).Decode(&d), f.Close()); err != nil || name != d.ID+".json" {
+			return nil, model.Errorf(model.CodeRefused, "%s/%s is not the record of a backup", dumpCatalogDir, name)
+		}
+		all = append(all, d.Dump)
+	}
+	return all, nil
+}
+
+// expireDumps deletes the logical backups that ended before keepSince, and the files of those that have failed. It
+// spares the one with the ID newest and any that began later.
+func (r *Repository) expireDumps(newest string, keepSince time.Time) error {
+	all, err := r.dumps()
+	if err != nil {
+		return err
+	}
+	dirs, err := r.List("")
+	if err != nil {
+		return err
+	}
+	for _, dir := range dirs {
+		id, isDump := strings.CutPrefix(dir, dumpPrefix)
+		isKept := func(d model.Dump) bool { return d.ID == id && !d.Finished.Before(keepSince) }
+		if isDump && id < newest && !slices.ContainsFunc(all, isKept) {
+			if err := r.removeDump(id); err != nil {
+				return fmt.Errorf("delete expired logical backups: %w", err)
+			}
+		}
+	}
+	return nil
+}
+
+func (r *Repository) removeDump(id string) error {
+	if err := r.Delete(dumpRecordName(id)); err != nil {
+		return err
+	}
+	return r.removeDir(dumpPrefix + id)
+}
