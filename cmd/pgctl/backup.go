@@ -42,7 +42,7 @@ func backupCommand() *cli.Command {
 		"pgctl backup create shop --wait", "pgctl backup create shop --logical --wait"))
 	create.Flags = append(create.Flags, &cli.BoolFlag{Name: "logical", Usage: "run pg_dumpall instead of a base backup"})
 	return &cli.Command{
-		Name: "backup", Usage: "create, list, verify or delete backups",
+		Name: "backup", Usage: "create, list, verify or delete backups; recover from a total loss",
 		Subcommands: []*cli.Command{
 			create,
 			{
@@ -53,6 +53,7 @@ func backupCommand() *cli.Command {
 				"Restores the backup, by default the newest, into a scratch instance, replays all WAL\n"+
 					"and runs pg_amcheck.", "pgctl backup verify shop --wait")),
 			task(model.BackupDelete, "NAME ID", "delete a backup, and the WAL that only it needs", ""),
+			recoverBackupsCommand(),
 			{
 				Name: "job", ArgsUsage: "[REQUEST]", Usage: "carry out a request of the daemon", Hidden: true,
 				Action: func(c *cli.Context) error {

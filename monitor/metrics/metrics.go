@@ -32,6 +32,8 @@ type Sources struct {
 	Identity      *pki.Identity
 	Jobs          *jobqueue.Queue
 	HeartbeatAges func() map[string]time.Duration // by host
+
+	SnapshotFailures func() int
 }
 
 // Routes returns the route GET /metrics. A caller that is restricted to a team sees only its clusters.
@@ -106,6 +108,8 @@ func (s Sources) addInstallation(b *batch, statuses []api.ClusterStatus) {
 	for host, age := range s.HeartbeatAges() {
 		b.gauge("host_heartbeat_age_seconds", "Time since a host's last heartbeat.", age.Seconds(), labels{"host": host})
 	}
+	b.gauge("snapshot_failures", "Attempts in a row that failed to save the state to snapshot_repository.",
+		float64(s.SnapshotFailures()), nil)
 	for _, status := range statuses {
 		cluster, _ := state.Cluster(status.Name)
 		l := labels{"cluster": status.Name, "team": cluster.Team}

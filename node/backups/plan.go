@@ -35,7 +35,7 @@ var defaultRepository = settings.Key[model.Repository]{
 
 // Settings returns the installation settings of this package.
 func Settings() []settings.Declaration {
-	return []settings.Declaration{defaultRepository, dumpSchedule, dumpRetention}
+	return []settings.Declaration{defaultRepository, dumpSchedule, dumpRetention, snapshotRepository}
 }
 
 // SecretUses implements [secrets.Uses]. A clone can read the secrets of its source only until it is restored.

@@ -120,6 +120,7 @@ type daemon struct {
 	namedSecrets *secrets.Reader
 	tokenChecker *pamoauth.Checker
 	backups      *backups.Agent
+	snapshots    *backups.Snapshotter
 }
 
 func (d *daemon) run(ctx context.Context) (err error) {

@@ -103,6 +103,7 @@ func (d *daemon) open() error {
 	d.sampler = d.newSampler(deps)
 	d.node = d.newNode(deps)
 	*d.backups = d.newBackupAgent(deps)
+	d.snapshots = d.newSnapshotter()
 	d.live.Observer = d.node.Observer // set last, because the node's instances in turn use d.live
 
 	d.heartbeats, err = peer.Listen(peer.Config{

@@ -71,6 +71,7 @@ func (d *daemon) services() []service.Service {
 		// Leader controllers.
 		service.WhileLeader(d.store, service.Service{Name: "virtual-ip-allocation", Run: d.allocateVirtualIPs}),
 		service.WhileLeader(d.store, service.Service{Name: "backup-schedule", Run: scheduler.Run}),
+		service.WhileLeader(d.store, service.Service{Name: "snapshots", Run: d.snapshots.Run}),
 		service.WhileLeader(d.store, service.Service{Name: "key-rotation", Run: rotator.Run}),
 		service.WhileLeader(d.store, service.Service{Name: "teams-api", Run: d.teamsDeps().Poll}),
 		service.WhileLeader(d.store, service.Service{

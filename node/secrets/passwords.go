@@ -10,6 +10,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/node/settings"
 	"github.com/pgctl/pgctl/provision/postgres/config"
@@ -147,6 +148,18 @@ func (a account) seal(cipher Cipher, data Data) (model.Secret, error) {
 	var err error
 	row.Ciphertext, err = cipher.Encrypt([]byte(password))
 	return row, err
+}
+
+// Passwords returns the passwords of a cluster's roles as the secrets that Adopt takes. It works only on servers.
+func Passwords(cipher Cipher, state *raftstore.State, c *model.Cluster) (all []api.Secret, err error) {
+	for _, a := range accountsOf(state, c) {
+		data, err := a.open(cipher)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, api.Secret{Team: a.ref.Team, Name: a.ref.Name, Data: data})
+	}
+	return all, nil
 }
 
 // Adopt replaces the generated passwords of a cluster's new roles with those that its team has stored beforehand under

@@ -42,6 +42,8 @@ type Request struct {
 	Policy    model.Backup `json:"policy,omitzero"`
 	KeepSince time.Time    `json:"keepSince,omitzero"` // logical backups that ended earlier expire
 
+	Snapshot *Snapshot `json:"snapshot,omitempty"` // all that ActionSnapshot needs
+
 	// To restore or verify:
 	Target      model.Clone       `json:"target,omitzero"`
 	Bin         string            `json:"bin,omitempty"` // directory of PostgreSQL's programs
@@ -98,6 +100,9 @@ var lineBreak = regexp.MustCompile(`\s*\n\s*`)
 
 // run is Serve with the path of pgctl, for restore_command, and the empty directory into which to restore.
 func run(ctx context.Context, request Request, binary, dir string, report func(Update)) (err error) {
+	if request.Action == ActionSnapshot {
+		return request.Snapshot.save(time.Now())
+	}
 	j := &job{Request: request, binary: binary, dir: dir, report: report}
 	if err := j.open(); err != nil {
 		return err

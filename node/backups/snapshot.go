@@ -1,0 +1,223 @@
+package backups
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/discovery/names"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/node/secrets"
+	"github.com/pgctl/pgctl/node/settings"
+	"github.com/pgctl/pgctl/provision/backup"
+	"github.com/pgctl/pgctl/provision/manifest"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+const (
+	snapshotInterval = 5 * time.Second // between looks for changes; doubles after each failure, up to maxSnapshotDelay
+	maxSnapshotDelay = 10 * time.Minute
+	snapshotTimeout  = 10 * time.Minute
+	maxSnapshotAge   = 24 * time.Hour // leadership records change without causing a snapshot
+)
+
+// snapshotRepository is where the Raft leader saves the installation's state. Its secrets are the installation's.
+var snapshotRepository = settings.Key[model.Repository]{
+	Name:      "snapshot_repository",
+	ParseText: defaultRepository.ParseText,
+	Check: func(r model.Repository) error {
+		if r != (model.Repository{}) && (r.EncryptionSecret == "" || r.URL == model.NoRepository) {
+			return errors.New(`must be null, or like {"url": "/mnt/backups/pgctl", "encryptionSecret": "snapshot-key"}`)
+		}
+		return manifest.CheckRepository(r)
+	},
+}
+
+// installation is the part of the state that makes sense on other hosts and with another secret key. It is the content
+// of installation.json, which later versions of pgctl must be able to read.
+type installation struct {
+	Settings      map[string]string    `json:"settings"` // the values are JSON
+	Secrets       []api.Secret         `json:"secrets"`
+	PostgresTeams []model.PostgresTeam `json:"postgresTeams"`
+	Clusters      []savedCluster       `json:"clusters"` // ordered by port
+}
+
+type savedCluster struct {
+	Name       string       `json:"name"`
+	Port       int          `json:"port"`
+	Manifest   string       `json:"manifest"`   // if HasBackups, its spec.clone restores them
+	HasBackups bool         `json:"hasBackups"` // otherwise the data cannot be recovered
+	Passwords  []api.Secret `json:"passwords"`
+}
+
+// Snapshotter is the leader controller that saves the installation's state to a repository whenever it has changed.
+type Snapshotter struct {
+	Store        *raftstore.Store
+	Installation string // a name that no other installation has
+	RecordEvent  func(model.Event)
+
+	failures atomic.Int32
+}
+
+// Failures returns how many attempts in a row have failed.
+func (s *Snapshotter) Failures() int { return int(s.failures.Load()) }
+
+// Run saves snapshots until ctx is done.
+func (s *Snapshotter) Run(ctx context.Context) error {
+	defer s.failures.Store(0)
+	var saved, target string // version and URL of the last snapshot
+	var savedAt time.Time
+	for delay := snapshotInterval; clock.Sleep(ctx, delay) == nil; {
+		state := s.Store.State()
+		repository, version := snapshotRepository.Get(state.SettingValue), ""
+		if repository.URL != "" {
+			version = versionOf(state)
+		}
+		if delay = snapshotInterval; version == "" || version == saved && time.Since(savedAt) < maxSnapshotAge {
+			s.failures.Store(0)
+			continue
+		}
+		began := time.Now()
+		switch err := s.save(ctx, state, repository); {
+		case ctx.Err() != nil:
+		case err != nil:
+			if s.failures.Add(1) == 1 {
+				s.record(model.SeverityError, "snapshot.failed", "failed to save a snapshot of the installation to "+
+					repository.URL+"; will retry: "+model.Message(err))
+			}
+			delay = min(snapshotInterval<<min(s.Failures(), 10), maxSnapshotDelay)
+		default:
+			if s.failures.Swap(0) > 0 || target != repository.URL {
+				s.record(model.SeverityInfo, "snapshot.saved", "saving snapshots of the installation to "+repository.URL)
+			}
+			saved, target, savedAt = version, repository.URL, began
+			delay = min(max(delay, 10*time.Since(began)), maxSnapshotDelay) // bounds the load of a large installation
+		}
+	}
+	return nil
+}
+
+func (s *Snapshotter) record(severity model.Severity, kind, message string) {
+	s.RecordEvent(model.Event{Severity: severity, Kind: kind, Message: fmt.Sprintf("%.1000s", message)})
+}
+
+// versionOf returns a value that changes whenever the result of export does. It is empty without clusters, so that an
+// installation that is about to be recovered adds nothing to the repository.
+func versionOf(state *raftstore.State) string {
+	sum, isEmpty := sha256.New(), true
+	fmt.Fprintln(sum, state.Changed(raftstore.ClustersTopic), state.Changed(raftstore.SettingsTopic),
+		state.Changed(raftstore.SecretsTopic), state.Changed(raftstore.TeamsTopic))
+	for c := range state.Clusters() {
+		isEmpty = false
+		fmt.Fprintln(sum, c.Revision, cloneOf(state, &c).UID)
+		for password := range state.Secrets(c.Name) {
+			fmt.Fprintln(sum, password.Revision)
+		}
+	}
+	if isEmpty {
+		return ""
+	}
+	return string(sum.Sum(nil))
+}
+
+// cloneOf returns the spec.clone that restores a cluster's backups, or the zero value if it has none.
+func cloneOf(state *raftstore.State, c *model.Cluster) model.Clone {
+	if len(c.BackupState().Backups) == 0 {
+		return model.Clone{}
+	}
+	l, _ := state.Leadership(c.Name)
+	return model.Clone{Cluster: c.Name, UID: c.UID(l.SystemID)}
+}
+
+func export(cipher secrets.Cipher, state *raftstore.State) (installation, error) {
+	out := installation{Settings: map[string]string{}, PostgresTeams: slices.Collect(state.PostgresTeams())}
+	for s := range state.Settings() {
+		if s.Key != names.SettingUpdates { // holds a key that only these servers can decrypt
+			out.Settings[s.Key] = s.Value
+		}
+	}
+	for s := range state.NamedSecrets() {
+		data, err := secrets.Open(cipher, state, secrets.Ref{Team: s.Team, Name: s.Name})
+		if err != nil {
+			return out, err
+		}
+		out.Secrets = append(out.Secrets, api.Secret{Team: s.Team, Name: s.Name, Data: data})
+	}
+	for c := range state.Clusters() {
+		if c.Deleted != nil {
+			continue
+		}
+		c.Spec.Clone = cloneOf(state, &c)
+		text, encodeErr := manifest.Encode(&c)
+		passwords, err := secrets.Passwords(cipher, state, &c)
+		if err := errors.Join(encodeErr, err); err != nil {
+			return out, err
+		}
+		out.Clusters = append(out.Clusters, savedCluster{c.Name, c.Port, string(text), c.Spec.Clone.UID != "", passwords})
+	}
+	slices.SortFunc(out.Clusters, func(a, b savedCluster) int { return cmp.Compare(a.Port, b.Port) })
+	return out, nil
+}
+
+// checkKeyIsPrivate refuses a snapshot key that a team also has. Its superusers could read every other team's secrets.
+func checkKeyIsPrivate(identities string, all []api.Secret) error {
+	for key := range strings.FieldsSeq(identities) {
+		for _, s := range all {
+			if s.Team != "" && strings.HasPrefix(key, "AGE-SECRET-KEY-") && bytes.Contains(s.Data[keyIdentity], []byte(key)) {
+				return model.Errorf(model.CodeRefused, "the key is also in secret %s of team %s; snapshots need their own",
+					s.Name, s.Team)
+			}
+		}
+	}
+	return nil
+}
+
+func (s *Snapshotter) save(ctx context.Context, state *raftstore.State, repository model.Repository) error {
+	ctx, cancel := context.WithTimeout(ctx, snapshotTimeout)
+	defer cancel()
+	snapshot := backup.Snapshot{Installation: s.Installation}
+	access, err := (&Agent{Secrets: &secrets.Reader{IsServer: true, Store: s.Store}}).access(ctx, repository, "")
+	if err != nil {
+		return err
+	}
+	portable, err := export(s.Store, state)
+	if err != nil {
+		return err
+	}
+	var raw bytes.Buffer
+	snapshot.Portable, err = json.MarshalIndent(portable, "", "  ")
+	err = errors.Join(err, json.Unmarshal(access, &snapshot.Access), s.Store.SaveSnapshot(&raw))
+	if err := cmp.Or(err, checkKeyIsPrivate(snapshot.Access.Identities, portable.Secrets)); err != nil {
+		return err
+	}
+	snapshot.State = raw.Bytes()
+	return runInChild(ctx, backup.Request{Action: backup.ActionSnapshot, Snapshot: &snapshot})
+}
+
+// runInChild serves a request in another process, which unlike a goroutine can be ended if the file system hangs.
+func runInChild(ctx context.Context, request backup.Request) error {
+	binary, binaryErr := os.Executable()
+	input, err := json.Marshal(request)
+	if err := errors.Join(binaryErr, err); err != nil {
+		return err
+	}
+	cmd := exec.CommandContext(ctx, "nice", "-n", "15", binary, "backup", "job") // the daemon runs at -10
+	cmd.Dir, cmd.Env, cmd.Stdin = "/", []string{}, bytes.NewReader(input)
+	output, err := cmd.Output()
+	if _, message, failed := strings.Cut(string(output), backup.ErrorPrefix); failed {
+		return errors.New(strings.TrimSpace(message))
+	}
+	return err
+}

@@ -1,0 +1,29 @@
+package backups
+
+import (
+	"testing"
+
+	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/settings"
+)
+
+func TestSnapshotsNeedTheirOwnKey(t *testing.T) {
+	const file = "# public key: age1x\nAGE-SECRET-KEY-1A\nAGE-SECRET-KEY-1B"
+	for _, c := range []struct {
+		team, key string
+		ok        bool
+	}{{"", file, true}, {"acme", "# public key: age1y\nAGE-SECRET-KEY-1C", true}, {"acme", "AGE-SECRET-KEY-1B", false}} {
+		secret := api.Secret{Team: c.team, Data: map[string][]byte{keyIdentity: []byte(c.key)}}
+		if err := checkKeyIsPrivate(file, []api.Secret{secret}); (err == nil) != c.ok {
+			t.Errorf("team %q has key %q: %v", c.team, c.key, err)
+		}
+	}
+	declared := settings.NewRegistry(Settings()...)
+	for value, ok := range map[string]bool{
+		`{"url": "/mnt/a", "encryptionSecret": "key"}`: true, `null`: true, `"/mnt/a"`: false, `{"url": "/mnt/a"}`: false,
+	} {
+		if _, err := declared.Normalize(snapshotRepository.Name, []byte(value)); (err == nil) != ok {
+			t.Errorf("setting %s: %v", value, err)
+		}
+	}
+}

@@ -1,0 +1,167 @@
+package backup
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"io/fs"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pgctl/pgctl/node/model"
+)
+
+// A repository keeps each snapshot of an installation in _pgctl/INSTALLATION/TIME. No cluster can have that name.
+const (
+	snapshotDir      = "_pgctl"
+	stateFile        = "state.snapshot"
+	installationFile = "installation.json" // written last and deleted first
+)
+
+// Besides the newest keptSnapshots, the last one of each of keptSnapshotDays days is kept.
+const (
+	keptSnapshots    = 10
+	keptSnapshotDays = 30
+)
+
+// ActionSnapshot stores Request.Snapshot and expires old snapshots.
+const ActionSnapshot model.BackupAction = "snapshot"
+
+// Snapshot is the state of an installation, and where to store it.
+type Snapshot struct {
+	Access       Access `json:"access"`       // must have Identities
+	Installation string `json:"installation"` // tells installations in one repository apart
+	State        []byte `json:"state"`        // input of pgctl snapshot restore
+	Portable     []byte `json:"portable"`     // what LoadSnapshot returns
+}
+
+var errNoSnapshotKey = model.Errorf(model.CodeInvalid, "snapshots hold secrets, so they need an encryption key")
+
+func (s *Snapshot) save(now time.Time) error {
+	if s == nil || s.Access.Identities == "" {
+		return errNoSnapshotKey
+	}
+	r, err := Open(s.Access, snapshotDir+"/"+s.Installation)
+	if err != nil {
+		return err
+	}
+	id := now.UTC().Format(idLayout)
+	if err := r.write(id+"/"+stateFile, s.State); err != nil {
+		return err
+	}
+	if err := r.write(id+"/"+installationFile, s.Portable); err != nil {
+		return err
+	}
+	ids, err := r.snapshotIDs()
+	if err != nil {
+		return err
+	}
+	for _, old := range expiredSnapshots(ids, now) {
+		if err := r.Delete(old+"/"+installationFile, old+"/"+stateFile); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// snapshotIDs returns the snapshots in an installation's directory, oldest first. Some may be incomplete.
+func (r *Repository) snapshotIDs() ([]string, error) {
+	dirs, err := r.List("")
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	return slices.DeleteFunc(dirs, func(dir string) bool {
+		_, err := time.Parse(idLayout, dir)
+		return err != nil
+	}), err
+}
+
+// expiredSnapshots returns those of ids, which are sorted, that are no longer kept.
+func expiredSnapshots(ids []string, now time.Time) (expired []string) {
+	limit := now.UTC().AddDate(0, 0, -keptSnapshotDays).Format(idLayout)
+	for i, id := range ids[:max(0, len(ids)-keptSnapshots)] {
+		if day, _, _ := strings.Cut(id, "T"); id < limit || strings.HasPrefix(ids[i+1], day) {
+			expired = append(expired, id)
+		}
+	}
+	return expired
+}
+
+// LoadSnapshot returns the name and the Portable part of a snapshot. Names have the form INSTALLATION/TIME. If name is
+// empty, it selects the newest snapshot, and fails with model.CodeConflict if there are several installations.
+func LoadSnapshot(access Access, name string) (found string, portable []byte, err error) {
+	if access.Identities == "" {
+		return "", nil, errNoSnapshotKey
+	}
+	r, err := Open(access, snapshotDir)
+	if err == nil && name == "" {
+		name, err = newestSnapshot(r, access)
+	}
+	if err != nil {
+		return "", nil, err
+	}
+	file := name + "/" + installationFile
+	stored, err := r.objects.Get(file)
+	if errors.Is(err, fs.ErrNotExist) {
+		return "", nil, model.Errorf(model.CodeNotFound, "%s has no snapshot %.80s", access.URL, name)
+	} else if err != nil {
+		return "", nil, err
+	}
+	raw, err := io.ReadAll(io.LimitReader(stored, maxFileSize))
+	if err := errors.Join(err, stored.Close()); err != nil {
+		return "", nil, err
+	}
+	// Clusters can often write to the repository, but only a holder of the key can encrypt to it.
+	if !bytes.HasPrefix(raw, []byte(ageMagic)) {
+		return "", nil, model.Errorf(model.CodeRefused, "%s is not encrypted, so pgctl did not write it", file)
+	}
+	portable, err = r.decode(file, raw)
+	if e, ok := errors.AsType[*model.Error](err); ok && e.Hint != "" {
+		e.Hint = "use the key in the secret that the setting snapshot_repository named"
+	}
+	return name, portable, err
+}
+
+func newestSnapshot(all *Repository, access Access) (string, error) {
+	installations, err := all.List("")
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return "", err
+	}
+	var names []string
+	for _, installation := range installations {
+		id, err := newestComplete(access, installation)
+		if err != nil {
+			return "", err
+		}
+		if id != "" {
+			names = append(names, installation+"/"+id)
+		}
+	}
+	switch len(names) {
+	case 0:
+		return "", model.Errorf(model.CodeNotFound, "%s has no snapshot of an installation", access.URL)
+	case 1:
+		return names[0], nil
+	}
+	return "", model.Errorf(model.CodeConflict, "%s has snapshots of several installations", access.URL).
+		WithHint("choose one with --snapshot; their newest are %s", strings.Join(names, ", "))
+}
+
+// newestComplete returns the ID of an installation's newest complete snapshot, or "".
+func newestComplete(access Access, installation string) (string, error) {
+	r, err := Open(access, snapshotDir+"/"+installation)
+	if err != nil {
+		return "", err
+	}
+	ids, err := r.snapshotIDs()
+	if err != nil {
+		return "", err
+	}
+	for _, id := range slices.Backward(ids) {
+		if files, err := r.List(id); err != nil || slices.Contains(files, installationFile) {
+			return id, err
+		}
+	}
+	return "", nil
+}
