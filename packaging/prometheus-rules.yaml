@@ -24,6 +24,45 @@ groups:
           summary: "Cluster {{ $labels.cluster }} had a failover or switchover"
           description: "Run: pgctl history {{ $labels.cluster }}"
 
+  # A backup or drill that fails makes its cluster degraded. Adjust the ages to your schedules.
+  - name: pgctl-backups
+    rules:
+      - alert: PgctlNoBackups
+        expr: >-
+          max by (cluster, team) (pgctl_cluster_backups) == 0
+          unless on (cluster) pgctl_cluster_health{health="stopped"} == 1
+        for: 6h
+        labels: {severity: warning}
+        annotations:
+          summary: "Cluster {{ $labels.cluster }} has no backup"
+          description: "Run: pgctl backup list"
+      - alert: PgctlBackupOverdue
+        expr: >-
+          time() - max by (cluster, team) (pgctl_cluster_last_backup_timestamp_seconds) > 2 * 86400
+          unless on (cluster) pgctl_cluster_health{health="stopped"} == 1
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "The last backup of {{ $labels.cluster }} is {{ $value | humanizeDuration }} old"
+          description: "Run: pgctl backup list {{ $labels.cluster }}"
+      - alert: PgctlRestoreUnproven
+        expr: >-
+          max by (cluster, team) (pgctl_cluster_backups) > 0
+          unless on (cluster) time() - pgctl_cluster_last_drill_timestamp_seconds < 31 * 86400
+          unless on (cluster) pgctl_cluster_health{health="stopped"} == 1
+        for: 8d
+        labels: {severity: info}
+        annotations:
+          summary: "No recent drill has proven that {{ $labels.cluster }} can be restored"
+          description: "Set spec.pgctl.backup.verifySchedule, or run: pgctl backup verify {{ $labels.cluster }}"
+      - alert: PgctlSnapshotsFailing
+        expr: max(pgctl_snapshot_failures) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: The state of the installation is not being saved to its repository
+          description: "Run: pgctl events"
+
   - name: pgctl-instances
     rules:
       - alert: PgctlConnectionsNearLimit

@@ -12,6 +12,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -38,6 +39,11 @@ func requestWithToken(t *testing.T, host, tokenFile, method, path string) string
 	defer response.Body.Close()
 	body, _ := io.ReadAll(response.Body)
 	return string(body)
+}
+
+// backupMetrics exist only after a backup and a drill, so TestTotalLoss checks them instead of TestPgview.
+var backupMetrics = []string{
+	"pgctl_cluster_last_backup_timestamp_seconds", "pgctl_cluster_last_drill_timestamp_seconds",
 }
 
 const prometheusAddress = "127.0.0.1:19090"
@@ -127,6 +133,8 @@ func (p *prometheus) checkAfterFailover(cluster string) {
 		p.t.Errorf("some rules fail: %s", rules)
 	}
 	for _, name := range regexp.MustCompile(`pgctl_[a-z_]+`).FindAllString(rules, -1) {
-		p.await("last_over_time(" + name + "[10m])")
+		if !slices.Contains(backupMetrics, name) {
+			p.await("last_over_time(" + name + "[10m])")
+		}
 	}
 }

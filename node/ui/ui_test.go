@@ -111,6 +111,7 @@ func TestPages(t *testing.T) {
 	// The cluster in trouble comes first, only one page of rows is drawn, and the key has left the URL.
 	b.Await(`$("tbody tr").innerText.includes("app777x") && $$("tbody tr").length == 100`)
 	b.Await(`find("footer", "100 of 1,000") && !location.href.includes("key")`)
+	b.Await(`find("th", "Last backup") && find("td .status.warn", "None")`)
 	b.Screenshot("clusters")
 
 	b.Press("/")
@@ -125,6 +126,8 @@ func TestPages(t *testing.T) {
 	b.Await(`find("td", %q) && !$("td img")`, markup+`\u001b\u202e`)
 	b.Await(`$(".code pre").innerText.startsWith("postgresql://")`)
 	b.Screenshot("degraded")
+	b.Press("5")
+	b.Await(`find(".notice", "This cluster has no backups")`)
 
 	b.Press("h")
 	b.Await(`$("h1").innerText == "Hosts" && $$("tbody tr").length == 3`)

@@ -2,6 +2,7 @@
 // its data, and returns {title, view, keys}. view describes the current state, update schedules a redraw, and signal
 // is aborted when the user leaves. keys optionally maps KeyboardEvent.key to handlers.
 
+import { backupsTab } from "./pages/cluster/backups.js";
 import { clusterPage } from "./pages/cluster/frame.js";
 import { logsTab } from "./pages/cluster/logs.js";
 import { manifestTab } from "./pages/cluster/manifest.js";
@@ -17,6 +18,7 @@ const clusterTabs = [
   { path: "/pgview", label: "pgview", tab: pgviewTab },
   { path: "/logs", label: "Logs", tab: logsTab },
   { path: "/manifest", label: "Manifest", tab: manifestTab },
+  { path: "/backups", label: "Backups", tab: backupsTab },
 ];
 
 // Routes with a label appear in the top bar. The first is the default.

@@ -36,7 +36,7 @@ const SHORTCUTS = [
   [["/"], "Search"],
   [["j", "k"], "Next or previous row; Enter opens it"],
   [["c", "h", "e"], "Clusters, hosts, events"],
-  [["1", "2", "3", "4"], "Tabs of a cluster"],
+  [["1", "2", "3", "4", "5"], "Tabs of a cluster"],
   [["Space"], "Pause or play pgview and logs"],
   [["←", "→"], "One second back or forward; ten with Shift"],
   [["l"], "Return to the present"],

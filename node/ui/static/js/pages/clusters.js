@@ -2,7 +2,7 @@ import { Table } from "../components/table.js";
 import { badge, card, HEALTH_TONES, loaded, matcher, muted, searchBox, status } from "../components/widgets.js";
 import { path } from "../lib/api.js";
 import { h } from "../lib/dom.js";
-import { number, sentence } from "../lib/format.js";
+import { dateTime, number, sentence } from "../lib/format.js";
 import { get, poll } from "../lib/poll.js";
 
 const LEVELS = Object.keys(HEALTH_TONES); // worst first
@@ -20,6 +20,10 @@ const COLUMNS = [
   { label: "Primary", value: (c) => c.primary },
   { label: "Instances", numeric: true, value: (c) => c.instances },
   { label: "PostgreSQL", numeric: true, value: (c) => c.version },
+  {
+    label: "Last backup", value: (c) => Date.parse(c.lastBackup) || 0,
+    cell: (c) => (c.lastBackup ? dateTime(c.lastBackup) : status("None", "warn")),
+  },
   { label: "Hosts", cell: (c) => c.hosts.join(", ") || null },
   { label: "Summary", class: "fill", cell: (c) => h("span.muted", { title: c.summary }, c.summary) },
 ];
