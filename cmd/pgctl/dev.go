@@ -30,9 +30,10 @@ func devCommand() *cli.Command {
 			Name: "up", Usage: "create a playground or start the existing one",
 			Flags: []cli.Flag{
 				&cli.IntFlag{Name: "hosts", Usage: "`NUMBER` of hosts in a new playground", DefaultText: "3"},
+				&cli.BoolFlag{Name: "no-backups", Usage: "give a new playground no default backup repository"},
 			},
 			Action: func(c *cli.Context) error {
-				return devUp(c.Context, c.String("dir"), c.Int("hosts"), progressTo(c.App.Writer))
+				return devUp(c.Context, c.String("dir"), c.Int("hosts"), !c.Bool("no-backups"), progressTo(c.App.Writer))
 			},
 		},
 		{
@@ -127,7 +128,7 @@ func withPlayground(usage string, do func(*cli.Context, *dev.Playground, []strin
 	}
 }
 
-func devUp(ctx context.Context, dir string, hosts int, progress dev.ProgressFunc) error {
+func devUp(ctx context.Context, dir string, hosts int, withBackups bool, progress dev.ProgressFunc) error {
 	dir, err := devDir(dir, "")
 	if err != nil {
 		return err
@@ -136,10 +137,15 @@ func devUp(ctx context.Context, dir string, hosts int, progress dev.ProgressFunc
 	if err != nil {
 		return err
 	}
-	if _, err := dev.Open(dir); hosts == 0 && model.CodeOf(err) == model.CodeNotFound {
+	_, err = dev.Open(dir)
+	isNew := model.CodeOf(err) == model.CodeNotFound
+	if isNew && hosts == 0 {
 		hosts = 3
 	}
 	p, err := dev.Prepare(dir, hosts, time.Now(), progress)
+	if err == nil && isNew && withBackups {
+		err = p.CreateRepository(progress)
+	}
 	if err != nil {
 		return err
 	}

@@ -41,7 +41,7 @@ func BenchmarkDaemonWith10000Clusters(b *testing.B) {
 	}
 	run("go", "build", "-trimpath", "-o", binary, "github.com/pgctl/pgctl/cmd/pgctl")
 	playground := filepath.Join(dir, "dev")
-	run(binary, "dev", "up", "--hosts", "1", "--dir", playground)
+	run(binary, "dev", "up", "--no-backups", "--hosts", "1", "--dir", playground)
 	run(binary, "dev", "down", "--dir", playground)
 	fillStore(b, playground, 10_000)
 	for b.Loop() {

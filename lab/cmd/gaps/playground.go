@@ -65,7 +65,7 @@ func newPlayground(ctx context.Context, o options) (*playground, error) {
 			return nil, fmt.Errorf("go build: %w: %s", err, out)
 		}
 	}
-	if _, err := p.pgctl(ctx, "", "dev", "up", "--hosts", strconv.Itoa(o.hosts)); err != nil {
+	if _, err := p.pgctl(ctx, "", "dev", "up", "--no-backups", "--hosts", strconv.Itoa(o.hosts)); err != nil {
 		return nil, errors.Join(err, p.stop(ctx, o.keep))
 	}
 	return p, nil

@@ -2,7 +2,6 @@ package dev
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -78,17 +77,10 @@ func (p *Playground) Up(ctx context.Context, command []string, progress Progress
 	if err != nil {
 		return err
 	}
-	return setFirstPort(ctx, api)
-}
-
-// setFirstPort sets the lowest cluster port to firstPostgresPort, unless the user has set one.
-func setFirstPort(ctx context.Context, api *client.Client) error {
-	none := uint64(0)
-	_, err := api.PutSetting(ctx, firstPortSetting, json.RawMessage(fmt.Sprint(firstPostgresPort)), &none)
-	if model.CodeOf(err) == model.CodeConflict {
-		return nil
+	if err := setDefault(ctx, api, firstPortSetting, firstPostgresPort); err != nil {
+		return err
 	}
-	return err
+	return p.useRepository(ctx, api)
 }
 
 // awaitGroup waits until there is a Raft leader and all hosts have registered.

@@ -1,0 +1,75 @@
+package dev
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"os"
+
+	"filippo.io/age"
+
+	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/manifest"
+)
+
+const (
+	repositoryDir   = "backups"
+	snapshotKeyFile = "snapshot.key"
+	snapshotSecret  = "snapshot-key"
+)
+
+// CreateRepository creates the directory that Up makes the default backup repository, and the key of its snapshots.
+func (p *Playground) CreateRepository(progress ProgressFunc) error {
+	dir := p.file(repositoryDir)
+	if err := manifest.CheckRepository(model.Repository{URL: dir}); err != nil {
+		progress("clusters get no backups by default, because the path of a repository %v", err)
+		return nil
+	}
+	key, err := age.GenerateX25519Identity()
+	if err != nil {
+		return err
+	}
+	if err := os.WriteFile(p.file(snapshotKeyFile), []byte(key.String()+"\n"), 0o600); err != nil {
+		return err
+	}
+	progress("backups go to %s", dir)
+	return errors.Join(os.MkdirAll(dir, 0o700), os.Chmod(dir, 0o777|fs.ModeSticky)) // PostgreSQL may run as another user
+}
+
+// useRepository stores the settings for the playground's repository, if it has one, unless the user has set them.
+func (p *Playground) useRepository(ctx context.Context, c *client.Client) error {
+	key, err := os.ReadFile(p.file(snapshotKeyFile))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	if _, err := c.Setting(ctx, "snapshot_repository"); model.CodeOf(err) != model.CodeNotFound {
+		return err
+	}
+	secret := api.Secret{Name: snapshotSecret, Data: map[string][]byte{"AGE_SECRET_KEY": key}}
+	if _, err := c.PutSecrets(ctx, []api.Secret{secret}, false); err != nil {
+		return err
+	}
+	repository := model.Repository{URL: p.file(repositoryDir)}
+	if err := setDefault(ctx, c, "backup_repository", repository); err != nil {
+		return err
+	}
+	repository.EncryptionSecret = snapshotSecret
+	return setDefault(ctx, c, "snapshot_repository", repository)
+}
+
+// setDefault stores a setting unless it has been set.
+func setDefault(ctx context.Context, c *client.Client, key string, value any) error {
+	text, err := json.Marshal(value)
+	if err == nil {
+		_, err = c.PutSetting(ctx, key, text, new(uint64))
+	}
+	if model.CodeOf(err) == model.CodeConflict {
+		return nil
+	}
+	return err
+}
