@@ -85,7 +85,10 @@ func (j *job) choose() (record, model.TimelineHistory, error) {
 }
 
 func (j *job) runTool(ctx context.Context, name string, args ...string) error {
-	output, err := exec.CommandContext(ctx, filepath.Join(j.Bin, name), args...).CombinedOutput()
+	cmd := exec.CommandContext(ctx, filepath.Join(j.Bin, name), args...)
+	// A database's defaults would apply to pg_amcheck's sessions.
+	cmd.Env = append(os.Environ(), "PGOPTIONS=-c role=none -c default_transaction_read_only=off -c statement_timeout=0")
+	output, err := cmd.CombinedOutput()
 	if err != nil {
 		return fmt.Errorf("%s: %w: %.500s", name, err, strings.Join(strings.Fields(string(output)), " "))
 	}
