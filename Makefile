@@ -81,6 +81,11 @@ bench-monitor: ## compare pgview's CPU use with pg_activity, and measure its his
 	@if command -v pg_activity >/dev/null; then scripts/install-postgres; else scripts/install-postgres pg-activity; fi
 	CGO_ENABLED=0 $(GO) test ./monitor -run '^$$' -bench . -benchtime 1x -timeout 1h
 
+.PHONY: bench-backup
+bench-backup: ## compare backup, restore and WAL archiving with pgBackRest (5 minutes, 20 GB; docs/benchmarks.md)
+	@if command -v pgbackrest >/dev/null; then scripts/install-postgres; else scripts/install-postgres pgbackrest; fi
+	CGO_ENABLED=0 $(GO) test ./lab/e2e -run '^$$' -bench Backup -benchtime 1x -timeout 1h
+
 .PHONY: bench-clients
 bench-clients: build ## measure what applications see of a failover (root, 15 minutes; docs/benchmarks.md)
 	CGO_ENABLED=0 $(GO) build -o bin/compare ./lab/compare

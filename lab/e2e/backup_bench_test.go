@@ -1,0 +1,258 @@
+package e2e
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/prometheus/procfs"
+
+	"github.com/pgctl/pgctl/node/api"
+)
+
+const (
+	benchRounds = 3
+	benchRows   = 3_150_000 // per round; all rounds together fill 2 GB
+	benchBin    = "/usr/lib/postgresql/15/bin/"
+)
+
+// backupTool is one side of BenchmarkBackup: a PostgreSQL server, and the tool that archives its WAL.
+type backupTool struct {
+	name, pgdata, conninfo string
+	backup                 func()
+	// restore returns the connection string of a promoted copy, and a function that removes it.
+	restore func(lsn string) (conninfo string, remove func())
+}
+
+// BenchmarkBackup compares pgctl with pgBackRest on equal databases, in turns. Each round of the load doubles as a WAL
+// backlog. A backup lasts until its WAL is archived, and a restore until the copy accepts writes. Run it with
+// -benchtime 1x.
+func BenchmarkBackup(b *testing.B) {
+	tools := []backupTool{startPgctlSide(b), startPgBackRestSide(b)}
+	peak := 0.0
+	compare := func(what string, measure func(backupTool) time.Duration) {
+		var ratios []float64
+		for round := range benchRounds {
+			var seconds [2]float64
+			for turn := range tools {
+				n := (round + turn) % 2
+				syscall.Sync() // neither side pays for the other's writes
+				stop := watchJobMemory()
+				seconds[n] = measure(tools[n]).Seconds()
+				peak = max(peak, stop())
+			}
+			load, _ := os.ReadFile("/proc/loadavg")
+			fmt.Printf("%s: pgctl %.2f s, pgBackRest %.2f s, ratio %.2f; peak %.0f MB; load %s\n",
+				what, seconds[0], seconds[1], seconds[0]/seconds[1], peak, bytes.Fields(load)[0])
+			ratios = append(ratios, seconds[0]/seconds[1])
+		}
+		slices.Sort(ratios)
+		b.ReportMetric(ratios[len(ratios)/2], what+"-ratio")
+	}
+	compare("wal", func(t backupTool) time.Duration { return t.archiveBacklog(b) })
+	for _, t := range tools {
+		t.sql(b, "vacuum freeze", "checkpoint")
+		t.drainWAL(b)
+		fmt.Printf("%s: %s\n", t.name, t.sql(b, "select pg_size_pretty(pg_database_size('postgres'))"))
+	}
+	compare("backup", func(t backupTool) time.Duration {
+		began := time.Now()
+		t.backup()
+		return time.Since(began)
+	})
+	compare("restore", func(t backupTool) time.Duration { return t.timeRestore(b) })
+	b.ReportMetric(peak, "peak-MB")
+}
+
+func (t backupTool) sql(b *testing.B, statements ...string) string {
+	b.Helper()
+	args := []string{"-XAtq", "-v", "ON_ERROR_STOP=1", t.conninfo}
+	for _, s := range statements {
+		args = append(args, "-c", s)
+	}
+	return benchRun(b, exec.Command(benchBin+"psql", args...))
+}
+
+func benchRun(b *testing.B, c *exec.Cmd) string {
+	b.Helper()
+	c.Dir = "/"
+	out, err := c.CombinedOutput()
+	if err != nil {
+		b.Fatalf("%s: %v\n%s", c, err, out)
+	}
+	return strings.TrimSpace(string(out))
+}
+
+// asPostgres returns a command that runs as PostgreSQL's OS user.
+func asPostgres(args ...string) *exec.Cmd {
+	if os.Getuid() == 0 {
+		args = append([]string{"runuser", "-u", "postgres", "--"}, args...)
+	}
+	return exec.Command(args[0], args[1:]...)
+}
+
+// drainWAL ends the current segment and waits until everything is archived.
+func (t backupTool) drainWAL(b *testing.B) {
+	t.sql(b, "select pg_current_xact_id()", "select pg_switch_wal()")
+	t.awaitArchived(b)
+}
+
+func (t backupTool) awaitArchived(b *testing.B) {
+	for deadline := time.Now().Add(5 * time.Minute); ; time.Sleep(20 * time.Millisecond) {
+		if ready, _ := filepath.Glob(t.pgdata + "/pg_wal/archive_status/*.ready"); len(ready) == 0 {
+			return
+		} else if time.Now().After(deadline) {
+			b.Fatalf("%s has not archived %d segments", t.name, len(ready))
+		}
+	}
+}
+
+// archiveBacklog loads rows while the archiver is suspended, and returns how long it then takes to catch up.
+func (t backupTool) archiveBacklog(b *testing.B) time.Duration {
+	archiver, err := strconv.Atoi(t.sql(b, "select pid from pg_stat_activity where backend_type = 'archiver'"))
+	if err != nil || syscall.Kill(archiver, syscall.SIGSTOP) != nil {
+		b.Fatalf("cannot suspend the archiver of %s: %v", t.name, err)
+	}
+	resume := func() { _ = syscall.Kill(archiver, syscall.SIGCONT) }
+	defer resume()
+	t.sql(b, "create table if not exists orders (id bigint, customer int, placed timestamptz, token text, note text)",
+		fmt.Sprintf(`insert into orders select n, hashint4(n) %% 100000, '2026-01-01'::timestamptz + n * interval '1 s',
+			md5(n::text), rpad('order ' || n, 140, ' for standard delivery') from (select generate_series(1, %d) n) s`,
+			benchRows), "select pg_switch_wal()", "checkpoint")
+	syscall.Sync()
+	began := time.Now()
+	resume()
+	t.awaitArchived(b)
+	return time.Since(began)
+}
+
+func (t backupTool) timeRestore(b *testing.B) time.Duration {
+	lsn := t.sql(b, "select pg_current_wal_insert_lsn() from pg_logical_emit_message(false, 'bench', '')")
+	t.drainWAL(b)
+	began := time.Now()
+	conninfo, remove := t.restore(lsn)
+	took := time.Since(began)
+	defer remove()
+	rows := backupTool{conninfo: conninfo}.sql(b, "create table written ()", "select count(*) from orders")
+	if rows != strconv.Itoa(benchRounds*benchRows) {
+		b.Fatalf("%s restored %s rows", t.name, rows)
+	}
+	return took
+}
+
+// watchJobMemory returns a function that returns the largest resident size, in MB, that a process of pgctl has had since
+// while it backed up, restored or archived.
+func watchJobMemory() (stop func() float64) {
+	done, result := make(chan struct{}), make(chan uint64)
+	go func() {
+		var peak uint64
+		for {
+			select {
+			case <-done:
+				result <- peak
+				return
+			case <-time.After(200 * time.Millisecond):
+			}
+			all, _ := procfs.AllProcs()
+			for _, p := range all {
+				args, _ := p.CmdLine()
+				if len(args) > 2 && args[0] == testbed.binary && (args[1] == "wal" || args[2] == "job") {
+					status, _ := p.NewStatus() // zero if it has exited
+					peak = max(peak, status.VmHWM)
+				}
+			}
+		}
+	}()
+	return func() float64 {
+		close(done)
+		return float64(<-result) / (1 << 20)
+	}
+}
+
+func benchDir(b *testing.B, name string) string {
+	dir := filepath.Join(filepath.Dir(testbed.dir), name)
+	benchRun(b, exec.Command("mkdir", "-m", "777", dir))
+	return dir
+}
+
+func startPgctlSide(b *testing.B) backupTool {
+	create := func(name string, extra ...string) (pgdata, conninfo string) {
+		text := strings.Replace(manifest(name, 1, extra...), `"15"`, `"15", parameters: {autovacuum: "off"}`, 1)
+		if out, err := runCLI(text, "apply", "-f", "-", "--wait"); err != nil {
+			b.Fatalf("apply: %v\n%s", err, out)
+		}
+		detail := getJSON[api.ClusterDetail](b, "show", name)
+		i := detail.Instances[0]
+		return filepath.Join(testbed.dir, i.Host, "data/instances", i.Name, string(i.Incarnation), "pgdata"),
+			fmt.Sprintf("host=%s/%s/run port=%d user=pgctl dbname=postgres", testbed.dir, i.Host, detail.Cluster.Port)
+	}
+	t, copies := backupTool{name: "pgctl"}, 0
+	t.pgdata, t.conninfo = create("bench", "patroni: {initdb: {wal-segsize: '16', data-checksums: 'true'}}",
+		"pgctl: {backup: {repository: "+benchDir(b, "repository")+"}}")
+	t.backup = func() { mustRun(b, "backup", "create", "bench", "--wait") }
+	t.backup() // joins the first one
+	t.restore = func(lsn string) (string, func()) {
+		copies++
+		name := fmt.Sprint("bench-copy", copies)
+		pgdata, conninfo := create(name, "clone: {cluster: bench, lsn: "+lsn+"}")
+		return conninfo, func() {
+			purgeCluster(b, name)
+			eventually(b, name+" is stopped", func() (bool, string) {
+				_, err := os.Stat(pgdata + "/postmaster.pid")
+				return err != nil, "it is still running"
+			})
+		}
+	}
+	return t
+}
+
+func startPgBackRestSide(b *testing.B) backupTool {
+	dir := benchDir(b, "pgbackrest")
+	pgbackrest := func(args ...string) {
+		benchRun(b, asPostgres(append([]string{"pgbackrest", "--config=" + dir + "/conf", "--stanza=bench"}, args...)...))
+	}
+	start := func(pgdata, port, options string) (conninfo string, stop func()) {
+		pgCtl := []string{benchBin + "pg_ctl", "-D", pgdata, "-l", pgdata + ".log"}
+		benchRun(b, asPostgres(append(pgCtl, "start", "-t", "600", "-o",
+			"-h '' -c autovacuum=off -c hot_standby=off -k "+dir+" -p "+port+" "+options)...))
+		return "host=" + dir + " port=" + port + " user=postgres dbname=postgres",
+			func() { benchRun(b, asPostgres(append(pgCtl, "stop", "-m", "immediate")...)) }
+	}
+	t := backupTool{name: "pgBackRest", pgdata: dir + "/data"}
+	// Level 1 is what pgctl uses, and faster than the default.
+	conf := strings.ReplaceAll("[global]\nrepo1-path=DIR/repository\nlock-path=DIR\nspool-path=DIR\nlog-level-file=off\n"+
+		"compress-type=zst\ncompress-level=1\nprocess-max=2\narchive-async=y\nstart-fast=y\nrepo1-retention-full=7\n"+
+		"[bench]\npg1-path=DIR/data\npg1-socket-path=DIR\npg1-user=postgres\n", "DIR", dir)
+	if err := os.WriteFile(dir+"/conf", []byte(conf), 0o644); err != nil {
+		b.Fatal(err)
+	}
+	benchRun(b, asPostgres(benchBin+"initdb", "-D", t.pgdata, "-U", "postgres", "--data-checksums"))
+	conninfo, stop := start(t.pgdata, "5432",
+		"-c archive_mode=on -c archive_command='pgbackrest --config="+dir+"/conf --stanza=bench archive-push %p'")
+	b.Cleanup(stop)
+	pgbackrest("stanza-create")
+	t.conninfo, t.backup = conninfo, func() { pgbackrest("backup", "--type=full") }
+	t.restore = func(lsn string) (string, func()) {
+		pgbackrest("restore", "--pg1-path="+dir+"/copy", "--type=lsn", "--target="+lsn, "--target-action=promote")
+		conninfo, stop := start(dir+"/copy", "5433", "")
+		for exec.Command(benchBin+"pg_isready", "-d", conninfo).Run() != nil {
+			if _, err := os.Stat(dir + "/copy/postmaster.pid"); err != nil {
+				b.Fatal(benchRun(b, exec.Command("tail", dir+"/copy.log")))
+			}
+			time.Sleep(50 * time.Millisecond)
+		}
+		return conninfo, func() {
+			stop()
+			benchRun(b, exec.Command("rm", "-r", dir+"/copy"))
+		}
+	}
+	return t
+}
