@@ -24,7 +24,7 @@ func TestArchiveRecoveryAcrossFailover(t *testing.T) {
 	dir := archiveDir(t)
 	backup, restored := filepath.Join(dir, "backup"), filepath.Join(dir, "restored")
 	sockets, port := socketOf(t, "shelf", standby)
-	runDocumented(t, "operations.md", "pg_basebackup ", "/run/pgctl", sockets, "5432", port, "/backup/shop", backup)
+	runDocumented(t, "backups.md", "pg_basebackup ", "/run/pgctl", sockets, "5432", port, "/backup/shop", backup)
 	if err := os.Rename(archive, archive+".away"); err != nil {
 		t.Fatal(err)
 	}
@@ -48,7 +48,7 @@ func TestArchiveRecoveryAcrossFailover(t *testing.T) {
 	eventually(t, "the last segment is archived", func() (bool, string) {
 		return countFiles(t, filepath.Join(archive, "shelf/*", last[:8], last)) == 1, last + " is not there"
 	})
-	runDocumented(t, "operations.md", "cp -a ", "/backup/shop", backup, "/restore", restored,
+	runDocumented(t, "backups.md", "cp -a ", "/backup/shop", backup, "/restore", restored,
 		"/mnt/archive/pgctl/shop", archive+"/shelf", "'pgctl", "'"+testbed.binary)
 	t.Cleanup(func() {
 		text, _ := os.ReadFile(filepath.Join(restored, "postmaster.pid"))
@@ -125,5 +125,5 @@ func runDocumented(t *testing.T, page, command string, values ...string) {
 		}
 		return
 	}
-	t.Fatalf("docs/operations.md has no block starting with %q", command)
+	t.Fatalf("docs/%s has no block starting with %q", page, command)
 }

@@ -316,11 +316,16 @@ func checkSwitchedSegment(t *testing.T, cluster string) {
 	}
 }
 
+func requireAgeAndZstd(t *testing.T) {
+	t.Helper()
+	if exec.Command("sh", "-c", "age --version && zstd -V").Run() != nil {
+		t.Skip("age and zstd are not installed; make test installs them")
+	}
+}
+
 // The documented recipe must restore an encrypted repository across a timeline switch with tar, zstd and age alone.
 func TestRestoreWithoutPgctl(t *testing.T) {
-	if os.Getenv("PGCTL_BACKUP_MATRIX") == "" || exec.Command("sh", "-c", "age --version && zstd -V").Run() != nil {
-		t.Skip("run make test-backup, with age and zstd installed")
-	}
+	requireAgeAndZstd(t)
 	dir, repository := archiveDir(t), archiveDir(t)
 	if out, err := exec.Command("age-keygen", "-o", dir+"/key").CombinedOutput(); err != nil {
 		t.Fatalf("age-keygen: %v %s", err, out)

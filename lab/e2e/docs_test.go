@@ -44,6 +44,7 @@ var skippedCommands = map[string]string{
 	"pgctl dsn shop --user repo":   "the example declares no role report",
 	"pgctl backup ":                "shop has no repository; covered by TestPointInTimeRestore",
 	"pgctl restore ":               "shop has no repository; covered by TestPointInTimeRestore",
+	"for part in /mnt/":            "covered by TestTotalLoss",
 	"mkdir -m 700 /restore ":       "covered by TestRestoreWithoutPgctl",
 	"pg_basebackup ":               "covered by TestArchiveRecoveryAcrossFailover",
 	"cp -a /backup/shop ":          "covered by TestArchiveRecoveryAcrossFailover",

@@ -14,7 +14,7 @@ import (
 
 const (
 	backupDir = hosts.SharedMount + "/restored"
-	// recoveryScript starts archive recovery from the base backup, as described in docs/operations.md. $0 is
+	// recoveryScript starts archive recovery from the base backup, as described in docs/backups.md. $0 is
 	// the cluster name.
 	recoveryScript = `cd ` + backupDir + `
 rm -f standby.signal

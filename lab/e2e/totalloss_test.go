@@ -1,0 +1,198 @@
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"filippo.io/age"
+
+	"github.com/pgctl/pgctl/lab/browser"
+	"github.com/pgctl/pgctl/node/api"
+)
+
+// A playground backs up its clusters by default. After all of its hosts are lost, another installation gets the data,
+// passwords, secrets and settings back from the repository and one key. On the way, a logical backup is loaded.
+func TestTotalLoss(t *testing.T) {
+	requireAgeAndZstd(t)
+	shared := testbed
+	mustRun(t, "dev", "down") // playgrounds have fixed ports
+	t.Cleanup(func() {
+		testbed = shared
+		mustRun(t, "dev", "up")
+	})
+	lost := usePlayground(t, "lost")
+	repository, teamKey := lost.dir+"/backups", filepath.Join(t.TempDir(), "team.key")
+	createLostClusters(t, repository, teamKey)
+	checkLogicalBackups(t, repository, teamKey)
+	checkBackupsAreShown(t)
+
+	s := &backupStory{t: t}
+	s.exec(dsn(t, "ledger"), "insert into numbers select generate_series(101, 200) on conflict do nothing")
+	primary, _ := primaryOf(t, "ledger")
+	last := switchSegment(t, "ledger", primary)
+	mustRun(t, "password", "ledger", "app", "--rotate") // the last change, so a snapshot that has it has all others
+	password := mustRun(t, "password", "ledger", "app")
+	key := filepath.Join(t.TempDir(), "snapshot.key")
+	if err := exec.Command("cp", lost.dir+"/snapshot.key", key).Run(); err != nil {
+		t.Fatal(err)
+	}
+	awaitSnapshot(t, repository, key, password)
+	eventually(t, "the last segment is archived", func() (bool, string) {
+		return countFiles(t, filepath.Join(repository, "ledger/*", last[:8], last)) == 1, last + " is not there"
+	})
+	for _, host := range []string{"dev-1", "dev-2"} {
+		mustRun(t, "dev", "kill", host)
+	}
+	for _, host := range []string{"dev-1", "dev-2"} {
+		if err := os.RemoveAll(filepath.Join(lost.dir, host, "data")); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	usePlayground(t, "new", "--no-backups")
+	checkRecovery(t, repository, key, teamKey)
+	if mustRun(t, "password", "ledger", "app") != password {
+		t.Error("the password was not recovered")
+	}
+	waitForResult(t, dsn(t, "ledger"), countNumbers, "200 up to 200")
+	waitForResult(t, dsn(t, "loaded"), countNumbers, "100 up to 100")
+	s.waitIdle("ledger", 1)
+}
+
+// usePlayground starts a playground of two hosts, which the helpers use until the test has ended.
+func usePlayground(t *testing.T, name string, flags ...string) *playground {
+	p := &playground{binary: testbed.binary, dir: filepath.Join(filepath.Dir(testbed.dir), name)}
+	p.env = append(os.Environ(), "PGCTL_DEV_DIR="+p.dir, "PGCTL_CONFIG="+filepath.Join(p.dir, "client.toml"))
+	t.Cleanup(func() {
+		if t.Failed() {
+			logs, _ := p.command("dev", "logs").CombinedOutput()
+			t.Logf("daemon logs of playground %s:\n%s", name, lastLines(string(logs), 60))
+		}
+		if out, err := p.command("dev", "down", "--purge").CombinedOutput(); err != nil {
+			t.Errorf("failed to remove playground %s: %v\n%s", name, err, out)
+		}
+	})
+	testbed = p
+	mustRun(t, append([]string{"dev", "up", "--hosts", "2"}, flags...)...)
+	return p
+}
+
+// createLostClusters creates ledger, with encrypted backups; loaded, in the default repository; and bare, without.
+func createLostClusters(t *testing.T, repository, teamKey string) {
+	key, err := age.GenerateX25519Identity()
+	if err != nil || os.WriteFile(teamKey, []byte(key.String()), 0o600) != nil {
+		t.Fatalf("cannot create a key: %v", err)
+	}
+	mustRun(t, "secret", "set", "team-key", "--team", "acme", "--from-file", "AGE_SECRET_KEY="+teamKey)
+	mustRun(t, "settings", "set", "logical_backup_s3_retention_time", "2 weeks")
+	const team = "{apiVersion: acid.zalan.do/v1, kind: PostgresTeam, metadata: {name: friends}, " +
+		"spec: {additionalMembers: {others: [alice]}}}"
+	if out, err := runCLI(team, "team", "apply", "-f", "-"); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	const logical, none = "enableLogicalBackup: true", "pgctl: {backup: {repository: none}}"
+	if out := mustFail(t, manifest("bare", 0, logical, none), "apply", "-f", "-"); !strings.Contains(out, "a repository") {
+		t.Errorf("logical backups without a repository:\n%s", out)
+	}
+	apply(t, strings.Join([]string{
+		manifest("ledger", 2, logical, "pgctl: {backup: {encryptionSecret: team-key, repository: "+repository+"}}"),
+		manifest("loaded", 1), manifest("bare", 0, none),
+	}, "---\n"))
+}
+
+// checkLogicalBackups loads a dump of ledger into loaded, as documented.
+func checkLogicalBackups(t *testing.T, repository, teamKey string) {
+	s := &backupStory{t: t}
+	var first api.Backups
+	eventually(t, "the first logical backup is taken", func() (bool, string) {
+		first = getJSON[api.Backups](t, "backup", "list", "ledger")
+		return len(first.Dumps) == 1 && first.Task == nil, toJSON(first)
+	})
+	s.exec(dsn(t, "ledger"), "create table if not exists numbers (n int primary key); "+
+		"insert into numbers select generate_series(1, 100) on conflict do nothing")
+	waitHealthy(t, "ledger", 1)
+	primary, _ := primaryOf(t, "ledger")
+	standby := map[string]string{"ledger-0": "ledger-1", "ledger-1": "ledger-0"}[primary]
+	sockets, port := socketOf(t, "ledger", standby)
+	waitForResult(t, "host="+sockets+" port="+port+" user=pgctl dbname=app", countNumbers, "100 up to 100")
+	// The owner of a database must not be able to keep it out of the dump.
+	s.exec(dsn(t, "ledger"), "alter database app set role = app")
+	mustRun(t, "backup", "create", "ledger", "--logical", "--wait")
+	mustRun(t, "backup", "delete", "ledger", first.Dumps[0].ID, "--wait")
+	dumps := s.waitIdle("ledger", 1).Dumps
+	if len(dumps) != 1 || countFiles(t, repository+"/ledger/*/dump-*") != 1 ||
+		!strings.Contains(mustRun(t, "backup", "list", "ledger"), dumps[0].ID) {
+		t.Fatalf("logical backups after deleting the first of two: %+v", dumps)
+	}
+	sockets, port = socketOf(t, "loaded", "loaded-0")
+	runDocumented(t, "backups.md", "for part in /mnt/", "/mnt/backups/pgctl/shop", repository+"/ledger",
+		"20261225T003000Z-logical", dumps[0].ID, "/etc/backup.key", teamKey, "/run/pgctl", sockets, "5432", port)
+	waitForResult(t, dsn(t, "loaded"), countNumbers, "100 up to 100") // so pgctl has put the password back
+	s.waitIdle("loaded", 1)
+	mustRun(t, "backup", "create", "loaded", "--wait")
+}
+
+func checkBackupsAreShown(t *testing.T) {
+	mustRun(t, "backup", "verify", "loaded", "--wait")
+	token := createToken(t, "metrics", "--role", "viewer")
+	eventually(t, "status and metrics show the backups", func() (bool, string) {
+		out, _ := runCLI("", "status")
+		out += requestWithToken(t, "dev-1", token, "GET", "/metrics")
+		want := []string{
+			"restorable from ", "last logical backup ", "last verified ", "pgctl_snapshot_failures 0",
+			`pgctl_cluster_backups{cluster="bare",team="acme"} 0`,
+		}
+		return containsAll(out, slices.Concat(want, backupMetrics)), out
+	})
+	t.Run("console", func(t *testing.T) {
+		b := browser.Start(t)
+		b.Open(startCLI(t, "ui", "--no-browser")())
+		b.Await(`find("tr", "bare")?.innerText.includes("None") && !find("tr", "loaded").innerText.includes("None")`)
+		b.Eval(`location.hash = "/clusters/loaded/backups"`)
+		b.Await(`find(".figure", "Last proven restore")?.innerText.includes("took") && $$("tbody tr").length == 2`)
+		b.Eval(`location.hash = "/clusters/ledger/backups"`)
+		b.Await(`find("td", "-logical") && /\d\d:\d\d/.test(find(".figure", "Restorable from").innerText)`)
+		b.Screenshot("backups")
+	})
+}
+
+// awaitSnapshot waits until a snapshot has a password, and reads it with age and zstd to find out.
+func awaitSnapshot(t *testing.T, repository, key, password string) {
+	const script = `for f in "$0"/_pgctl/*/*/installation.json; do age -d -i "$1" "$f" | zstd -d; done |
+		grep -qF "$(printf %s "$2" | base64)"`
+	eventually(t, "a snapshot has the new password", func() (bool, string) {
+		out, err := exec.Command("sh", "-c", script, repository, key, strings.TrimSpace(password)).CombinedOutput()
+		return err == nil, fmt.Sprintf("%v %s", err, out)
+	})
+}
+
+func checkRecovery(t *testing.T, repository, key, wrongKey string) {
+	command := []string{"backup", "recover", repository, "--snapshot-key"}
+	if out := mustFail(t, "", append(command, wrongKey)...); !strings.Contains(out, "encrypted with another key") {
+		t.Errorf("recovering with the wrong key:\n%s", out)
+	}
+	plan := mustRun(t, append(command, key, "--dry-run")...)
+	if left := mustRun(t, "list") + mustRun(t, "secret", "list"); strings.Contains(left, "acme") {
+		t.Errorf("a dry run has changed something:\n%s\n%s", plan, left)
+	}
+	out := strings.Join(strings.Fields(mustRun(t, append(command, key, "--wait")...)), " ")
+	if !containsAll(out, []string{
+		"cluster ledger created", "cluster bare skipped it had no backup", "PostgresTeam friends created",
+		"setting postgres.port.first exists", "setting snapshot_repository created",
+	}) {
+		t.Errorf("recover printed: %s", out)
+	}
+	if got := mustRun(t, "settings", "get", "logical_backup_s3_retention_time"); !strings.Contains(got, "2 weeks") {
+		t.Errorf("recovered setting: %s", got)
+	}
+	_, snapshot, _ := strings.Cut(out, "using snapshot ")
+	again := mustRun(t, append(command, key, "--snapshot", strings.Fields(snapshot)[0])...)
+	if strings.Contains(again, "created") {
+		t.Errorf("a second run has created something:\n%s", again)
+	}
+}
