@@ -3,7 +3,12 @@ package archive
 import (
 	"bytes"
 	"encoding/binary"
+	"errors"
+	"fmt"
+	"io/fs"
 	"iter"
+	"os"
+	"path/filepath"
 )
 
 // The layout of WAL, from PostgreSQL's access/xlog_internal.h and access/xlogrecord.h.
@@ -63,18 +68,54 @@ func sameUpToSwitch(a, b []byte) bool {
 	return false
 }
 
-// CreatedTablespaces returns the locations that the CREATE TABLESPACE records in a segment name. It misses a record
-// that crosses into the next segment.
-func CreatedTablespaces(segment []byte) (locations []string) {
-	for _, record := range records(withoutPageHeaders(segment)) {
-		if !isRecord(record, rmgrTablespace, infoCreateTblspc) {
-			continue
-		}
-		if location := tablespaceLocation(record[recordHeaderSize:]); len(location) > 0 {
-			locations = append(locations, string(location))
+// CreatedTablespaces returns the locations in the CREATE TABLESPACE records that end in the WAL file at path. To find
+// one that begins in the previous segment, it must have been called for that with the same directory spool.
+func CreatedTablespaces(path, spool string) ([]string, error) {
+	segment, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	address, size, err := readHeader(bytes.NewReader(segment))
+	if err != nil {
+		return nil, nil //nolint:nilerr // a history file, or a segment that recovery rejects
+	}
+	headFile := func(boundary int64) string { return filepath.Join(spool, fmt.Sprintf("head-%X", boundary)) }
+	head, err := os.ReadFile(headFile(int64(address)))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	locations, head := createdTablespaces(head, segment)
+	if len(head) == 0 {
+		return locations, os.RemoveAll(headFile(int64(address) + size)) // of this segment on another timeline
+	}
+	return locations, os.WriteFile(headFile(int64(address)+size), head, 0o600)
+}
+
+// createdTablespaces scans a segment. head is the part of its first record that lies in the previous segment, and next
+// is the same for the following segment. Both are empty if the record is known to be of another kind.
+func createdTablespaces(head, segment []byte) (locations []string, next []byte) {
+	stream, from := withoutPageHeaders(segment)
+	if len(head) > 0 && from > 0 { // otherwise a crash has aborted the record
+		stream, from = append(head[:len(head):len(head)], stream...), 0
+	}
+	for at, record := range records(stream, from) {
+		from = at + len(record)
+		switch complete := len(record) == int(binary.NativeEndian.Uint32(record)); {
+		case isRecord(record, rmgrXLOG, infoSwitch):
+			return locations, nil
+		case !isRecord(record, rmgrTablespace, infoCreateTblspc):
+		case !complete:
+			return locations, record
+		default:
+			if location := tablespaceLocation(record[recordHeaderSize:]); len(location) > 0 {
+				locations = append(locations, string(location))
+			}
 		}
 	}
-	return locations
+	if rest := stream[min((from+7)&^7, len(stream)):]; len(rest) < recordHeaderSize {
+		return locations, rest // too short to tell its kind
+	}
+	return locations, nil
 }
 
 // tablespaceLocation returns the path in an xl_tblspc_create_rec, which follows the record's fragment headers.

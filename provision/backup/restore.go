@@ -164,12 +164,12 @@ func readControlData(pgdata string) (control.ControlData, error) {
 // CheckTablespaces returns an error if replaying the segment at path in pgdata would create a tablespace in a location
 // that another data directory uses. Recovery would write into that one's files. A drill may use no location at all.
 func CheckTablespaces(pgdata, path string, drill bool) error {
-	segment, err := os.ReadFile(path)
+	locations, err := archive.CreatedTablespaces(path, filepath.Join(pgdata, SpoolDir))
 	if err != nil {
-		return err
+		return fmt.Errorf("look for new tablespaces: %v", err) // not %w: this is not the end of WAL
 	}
 	links, _ := filepath.Glob(filepath.Join(pgdata, "pg_tblspc", "*")) // well formed
-	for _, location := range archive.CreatedTablespaces(segment) {
+	for _, location := range locations {
 		entries, _ := os.ReadDir(location) // recovery reports a missing one
 		used := slices.ContainsFunc(entries, func(e os.DirEntry) bool { return strings.HasPrefix(e.Name(), "PG_") })
 		own := slices.ContainsFunc(links, func(link string) bool {
