@@ -23,7 +23,7 @@ func (c *controller) assign(
 	if cluster.Deleted != nil {
 		return c.expire(cluster)
 	}
-	if cluster.Spec.Instances == 0 {
+	if cluster.Spec.Instances == 0 || cluster.Restore.Stops() {
 		return nil
 	}
 	settled, leaving := assignmentStatus(state, cluster, instances, hasLeadership)
@@ -189,7 +189,7 @@ func dataCenterOf(state State, host string) string {
 // desiredStateUpdates returns updated copies of the instances that must start or stop to match the spec.
 func (c *controller) desiredStateUpdates(cluster model.Cluster, instances []model.Instance) (put []model.Instance) {
 	want := model.DesiredRunning
-	if cluster.Deleted != nil || cluster.Spec.Instances == 0 {
+	if cluster.Deleted != nil || cluster.Spec.Instances == 0 || cluster.Restore.Stops() {
 		want = model.DesiredStopped
 	}
 	for _, i := range instances {
@@ -319,13 +319,14 @@ func (c *controller) bootstrap(cluster model.Cluster, instances []model.Instance
 	for _, i := range instances {
 		if age, heard := ages[i.Host]; heard && age <= ha.ContactTimeout {
 			next := ha.NewLeadership(cluster.Name, cluster.Spec.Durability.Mode, i.Incarnation)
+			next.Epoch = cluster.FirstEpoch()
 			return func(ctx context.Context) error {
 				return c.node.Proposer.SetLeadership(ctx, model.Leadership{Cluster: cluster.Name}, next, []model.Event{{
 					Severity: model.SeverityInfo,
 					Cluster:  cluster.Name,
 					Instance: i.Name,
 					Host:     i.Host,
-					Epoch:    1,
+					Epoch:    next.Epoch,
 					Kind:     "cluster.bootstrap",
 					Message:  i.Name + " was chosen to initialize the cluster",
 				}})

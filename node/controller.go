@@ -116,7 +116,7 @@ func (c *controller) evaluate(ctx context.Context, state State, cluster model.Cl
 		c.propose(ctx, cluster.Name, plan)
 		return
 	}
-	if !hasLeadership || cluster.Deleted != nil {
+	if !hasLeadership || cluster.Deleted != nil || cluster.Restore.Stops() {
 		return
 	}
 	m := c.trackers[cluster.Name]

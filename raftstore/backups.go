@@ -44,9 +44,23 @@ func keepBackups(old, next *model.Cluster) {
 	if old.Revision != 0 {
 		next.Origin = old.Origin
 	}
-	from, to := old.Spec.Backup.Repository, next.Spec.Backup.Repository
-	next.Backups = nil
-	if from.URL == to.URL && from.Endpoint == to.Endpoint {
+	next.Backups, next.Restore, next.Replaced = nil, old.Restore, old.Replaced
+	if sameLocation(old.Spec.Backup.Repository, next.Spec.Backup.Repository) {
 		next.Backups = old.Backups
 	}
+}
+
+func sameLocation(a, b model.Repository) bool { return a.URL == b.URL && a.Endpoint == b.Endpoint }
+
+// CopySource returns the cluster that a live clone may still copy. That ends once the clone has its data, or if the
+// name of the source passes to other data.
+func (s *State) CopySource(clone *model.Cluster) (model.Cluster, bool) {
+	if clone.Origin == nil || !clone.Origin.Live || clone.Deleted != nil {
+		return model.Cluster{}, false
+	}
+	own, _ := s.Leadership(clone.Name)
+	source, exists := s.Cluster(clone.Origin.Clone.Cluster)
+	l, _ := s.Leadership(source.Name)
+	same := exists && source.Deleted == nil && source.UID(l.SystemID) == clone.Origin.Clone.UID
+	return source, same && own.SystemID == ""
 }

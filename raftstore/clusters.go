@@ -190,6 +190,7 @@ func (c DeleteCluster) apply(t *tx) error {
 		deleted.At, deleted.Kept = old.Deleted.At, old.Deleted.Kept
 	}
 	next.Revision, next.Deleted, next.Source = t.index, &deleted, c.Source
+	next.Restore = nil
 	t.putCluster(&next)
 	return nil
 }
@@ -289,10 +290,8 @@ func (c PurgeCluster) apply(t *tx) error {
 	}
 	t.touchCluster(c.Name)
 	t.drop(clustersTable, old)
+	t.markPurged(old)
 	if l := find[model.Leadership](t, leadershipsTable, c.Name); l != nil {
-		if l.SystemID != "" {
-			t.put(purgedTable, &Purged{SystemID: l.SystemID, Cluster: c.Name, At: t.at})
-		}
 		t.drop(leadershipsTable, l)
 	}
 	for i := range rows[model.Instance](t.txn, instancesTable, "id_prefix", c.Name+"\x00") {

@@ -48,6 +48,8 @@ var kinds = map[string]func() Command{
 	"cluster.rollback":   func() Command { return new(RollBackParameters) },
 	"cluster.undelete":   func() Command { return new(UndeleteCluster) },
 	"cluster.purge":      func() Command { return new(PurgeCluster) },
+	"cluster.restore":    func() Command { return new(SetRestore) },
+	"cluster.replace":    func() Command { return new(ReplaceData) },
 	"backups.set":        func() Command { return new(SetBackups) },
 	"host.put":           func() Command { return new(PutHost) },
 	"host.timeout":       func() Command { return new(SetDetectionTimeout) },

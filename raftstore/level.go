@@ -16,7 +16,7 @@ import (
 //	2  elapsed retention time of deleted clusters, and changing the retention period
 //	3  the hosts' inventories of locales, libraries and extensions; poolers and virtual IPs; rollback of parameters;
 //	   reserved timelines; prepared databases, permanent slots and teams;
-//	   named secrets, spec.tls and password rotation; backups and clones;
+//	   named secrets, spec.tls and password rotation; backups, clones and restores;
 //	   the source of a cluster, and git sources
 const Level = 3
 

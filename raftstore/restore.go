@@ -198,6 +198,11 @@ func (t *tx) restoreRow(c change, savedIndex uint64) {
 		if row.Deleted != nil { // restart retention: the cluster may have been undeleted since the snapshot
 			row.Deleted.At, row.Deleted.Kept = t.at, 0
 		}
+		row.Restore = nil // it has since been carried out or canceled
+		for i := range row.Replaced {
+			l := &row.Replaced[i].Leadership
+			l.Phase, l.CatchUp = model.Unknown, nil
+		}
 	case *model.Leadership:
 		row.Revision, row.Phase, row.CatchUp = t.index, model.Unknown, nil
 	case *model.Instance:

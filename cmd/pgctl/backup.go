@@ -11,12 +11,10 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/client"
 	"github.com/pgctl/pgctl/node/api/client/wait"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/backup"
-	manifests "github.com/pgctl/pgctl/provision/manifest"
 )
 
 // longWaitFlags is like waitFlags for work whose duration depends on the size of a database.
@@ -154,60 +152,4 @@ func summarizeBackups(ctx context.Context, s *session) error {
 			fmt.Fprintf(w, "%s\t%s\n", c.Name, cmp.Or(c.Backups, noBackups))
 		}
 	})
-}
-
-func restoreCommand() *cli.Command {
-	return &cli.Command{
-		Name: "restore", ArgsUsage: "NAME", Usage: "restore a cluster's backups into a new cluster",
-		Description: withExamples(
-			"Creates a cluster with the spec of NAME and its data as of the target, or of now. NAME is not\n"+
-				"changed. The new cluster has its own passwords and backups, and its subscriptions are disabled.",
-			"pgctl restore shop --to-time 2026-12-25T14:30:00+01:00 --as shop-restored --wait"),
-		Flags: slices.Concat([]cli.Flag{
-			&cli.StringFlag{Name: "as", Usage: "`NAME` of the new cluster (required)"},
-			&cli.StringFlag{Name: "to-time", Usage: "keep the commits up to this `TIME`, with its zone"},
-			&cli.StringFlag{Name: "to-lsn", Usage: "keep the WAL before this `LSN`"},
-			dryRunFlag(),
-		}, longWaitFlags(), clientFlags()),
-		Action: clientAction("NAME", restore),
-	}
-}
-
-func restore(ctx context.Context, s *session, args []string) error {
-	name := s.String("as")
-	if name == "" || name == args[0] {
-		return usageError("restoring in place is not supported").WithHint("name a new cluster with --as")
-	}
-	target, err := manifests.ParseTarget(s.String("to-time"), s.String("to-lsn"))
-	if err != nil {
-		return err
-	}
-	source, err := s.api.Cluster(ctx, args[0], client.ReadOptions{})
-	if err != nil {
-		return err
-	}
-	text, err := manifests.Encode(manifests.CloneOf(source.Cluster, name, target))
-	if err != nil {
-		return err
-	}
-	if _, err := s.api.Cluster(ctx, name, client.ReadOptions{}); err == nil {
-		return model.Errorf(model.CodeConflict, "cluster %s already exists", name).At("as")
-	} else if model.CodeOf(err) != model.CodeNotFound {
-		return err
-	}
-	var result api.ApplyResult
-	if result, err = s.api.Apply(ctx, "restore", text, s.Bool("dry-run")); err != nil {
-		return err
-	}
-	if err := s.print(result.Clusters, func(w io.Writer) { printPlans(w, result.Clusters) }); err != nil {
-		return err
-	}
-	if result.DryRun {
-		return nil
-	}
-	if !s.Bool("wait") {
-		s.progressf("%s: restoring; check progress with pgctl status %[1]s", name)
-		return nil
-	}
-	return s.waiter().Healthy(ctx, name, result.Index-1)
 }

@@ -64,7 +64,7 @@ func (h *healthChecker) checkRestore() bool {
 	}
 	h.add(Problem{
 		Level: LevelDown, Message: "the restore has failed", Reason: live.LastError, Instance: live.Instance,
-		Hint:          "pgctl keeps retrying; fix the cause, or run pgctl delete " + h.Cluster.Name + " --keep 0",
+		Hint:          "pgctl keeps retrying; fix the cause, or run " + AbandonRestoreCommand(h.Cluster),
 		NeedsOperator: true,
 	})
 	return true

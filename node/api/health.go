@@ -81,6 +81,9 @@ func (h *healthChecker) notes() (notes []string) {
 // checkAll checks availability first, then redundancy and conformance to the spec.
 func (h *healthChecker) checkAll() {
 	name, l := h.Cluster.Name, h.Leadership
+	if h.checkPendingRestore() {
+		return
+	}
 	if len(h.Instances) == 0 {
 		h.add(Problem{
 			Level: LevelDown, Message: "no instance has been placed on a host yet",
@@ -146,6 +149,9 @@ func (h *healthChecker) desiredRunning() int {
 
 func (h *healthChecker) checkBootstrapping() {
 	p := Problem{Level: LevelDown, Message: "the cluster is being created", WaitingFor: h.refs(h.Leadership.Primary)}
+	if h.Cluster.Origin != nil {
+		p.Message = "the cluster is being restored"
+	}
 	if i, ok := h.instance(h.Leadership.Primary); ok {
 		p.Instance, p.Host, p.Reason = i.Name, i.Host, "the first instance is not ready"
 		if live := h.live[i.Incarnation]; live.Activity != "" {

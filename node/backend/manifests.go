@@ -197,6 +197,9 @@ func mutableBeforeInitdb(state server.State, cluster, path string) bool {
 	if l, ok := state.Leadership(cluster); ok && l.SystemID != "" {
 		return false
 	}
+	if c, ok := state.Cluster(cluster); ok && len(c.Replaced) > 0 { // it is being restored in place
+		return false
+	}
 	if path == "spec.postgresql.version" { // an assigned instance has already selected its binaries
 		return len(state.Instances(cluster)) == 0
 	}

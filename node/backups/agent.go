@@ -34,6 +34,7 @@ type Agent struct {
 	Store       *raftstore.Store
 	Node        *node.Node
 	Secrets     *secrets.Reader
+	Passwords   func(ctx context.Context, cluster string) (map[string]string, error)
 	Locate      func(model.Instance, model.Cluster) (*control.Instance, error)
 	Versions    func() []model.PostgresVersion
 	RecordEvent func(model.Event)
@@ -205,8 +206,11 @@ func (a *Agent) update(ctx context.Context, cluster string, change func(*model.B
 // running source has archived everything that was committed before the clone was requested.
 func (a *Agent) Restore(ctx context.Context, c model.Cluster, pg *control.Instance) (control.Restore, error) {
 	origin := c.Origin
+	if origin.Live {
+		return a.copyJob(ctx, c, pg)
+	}
 	// Recovery notices by itself if it does not reach a target.
-	if err := a.awaitFlush(ctx, c); err != nil && origin.Clone.Time.IsZero() && origin.Clone.LSN == 0 {
+	if err := a.awaitFlush(ctx, c); err != nil && !origin.Clone.HasTarget() {
 		return control.Restore{}, err
 	}
 	access, err := a.access(ctx, origin.Repository, origin.Team)

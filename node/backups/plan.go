@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"crypto/rand"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -79,60 +80,112 @@ func Prepare(state *raftstore.State, caller model.Caller, current, wanted *model
 	case spec.LogicalBackup.Enabled && !spec.Backup.Enabled():
 		return "", model.Invalid("spec.enableLogicalBackup", "needs a repository to keep the dumps in").
 			WithHint("set spec.pgctl.backup.repository, or the setting %s", defaultRepository.Name)
-	case current != nil && isRestoring(state, current) && !sameClone(current.Spec.Clone, spec.Clone):
+	case current != nil && isRestoring(state, current) && len(current.Replaced) == 0 &&
+		!sameClone(current.Spec.Clone, spec.Clone):
 		return "", model.Errorf(model.CodeRefused, "cannot be changed while the cluster is being restored").
 			At("spec.clone").WithHint("run pgctl delete %s --keep 0, and create it again", current.Name)
 	case current != nil || spec.Clone.Cluster == "":
 		return "", nil
-	case !spec.Clone.Time.IsZero() && spec.Clone.LSN != 0:
-		return "", model.Invalid("spec.clone.lsn", "cannot be combined with spec.clone.timestamp")
-	case spec.Clone.Time.After(time.Now()):
-		return "", model.Invalid("spec.clone.timestamp", "%s is in the future", spec.Clone.Time.Format(time.RFC3339))
 	}
-	wanted.Origin = &model.Origin{ID: strings.ToLower(rand.Text()[:8]), Clone: spec.Clone}
-	restore, err := resolveSource(state, caller, wanted)
-	if err != nil {
+	if err := checkTarget(spec.Clone, "spec.clone.timestamp", "spec.clone.lsn"); err != nil {
 		return "", err
 	}
+	wanted.Origin = newOrigin(spec.Clone)
+	return resolveSource(state, caller, wanted)
+}
+
+func newOrigin(target model.Clone) *model.Origin {
+	return &model.Origin{ID: strings.ToLower(rand.Text()[:8]), Clone: target}
+}
+
+func checkTarget(target model.Clone, timeField, lsnField string) error {
 	switch {
-	case !spec.Clone.Time.IsZero():
-		return restore + " and WAL up to " + spec.Clone.Time.Format(time.RFC3339Nano), nil
-	case spec.Clone.LSN != 0:
-		return restore + " and WAL up to " + spec.Clone.LSN.String(), nil
+	case !target.Time.IsZero() && target.LSN != 0:
+		return model.Invalid(lsnField, "cannot be combined with %s", timeField)
+	case target.Time.After(time.Now()):
+		return model.Invalid(timeField, "%s is in the future", target.Time.Format(time.RFC3339))
 	}
-	return restore + " and all later WAL", nil
+	return nil
+}
+
+func describeTarget(target model.Clone) string {
+	switch {
+	case !target.Time.IsZero():
+		return " and WAL up to " + target.Time.Format(time.RFC3339Nano)
+	case target.LSN != 0:
+		return " and WAL up to " + target.LSN.String()
+	}
+	return " and all later WAL"
 }
 
 func sameClone(a, b model.Clone) bool {
 	return a.Cluster == b.Cluster && a.UID == b.UID && a.Time.Equal(b.Time) && a.LSN == b.LSN
 }
 
-// resolveSource finds the repository of a clone's source, and describes the backup that will be used.
+// resolveSource completes the origin of a clone, and describes where its data will come from.
 func resolveSource(state *raftstore.State, caller model.Caller, wanted *model.Cluster) (string, error) {
 	origin := wanted.Origin
 	target := origin.Clone
 	source, exists := state.Cluster(target.Cluster)
-	l, _ := state.Leadership(target.Cluster)
-	known := exists && cmp.Or(target.UID, source.UID(l.SystemID)) == source.UID(l.SystemID)
+	generations := slices.DeleteFunc(generationsOf(state, &source), func(g model.Generation) bool {
+		return cmp.Or(target.UID, g.UID()) != g.UID()
+	})
+	known := exists && len(generations) > 0
 	switch {
 	case caller.Team != "" && (!known || !server.MayAccess(caller, source.Team)), !known && !wanted.Spec.Backup.Enabled():
 		return "", model.Errorf(model.CodeNotFound, "cluster %s does not exist", target.Cluster).At("spec.clone.cluster").
 			WithHint("to restore it from a repository, set spec.pgctl.backup and use credentials without a team")
 	case !known:
 		origin.Repository, origin.Team = wanted.Spec.Backup.Repository, wanted.Team
-		return fmt.Sprintf("a backup of %s from %s", target.Cluster, origin.Repository.URL), nil
-	case !source.Spec.Backup.Enabled():
-		return "", noRepositoryError(source.Name).At("spec.clone.cluster")
+		return fmt.Sprintf("a backup of %s from %s%s", target.Cluster, origin.Repository.URL, describeTarget(target)), nil
 	case source.Spec.Version != wanted.Spec.Version:
 		return "", model.Invalid("spec.postgresql.version", "must be %d, like that of %s", source.Spec.Version, source.Name)
+	case !target.HasTarget() && len(generations[0].Backups) == 0 && generations[0].Until.IsZero():
+		return planCopy(&source, generations[0], wanted)
+	case !source.Spec.Backup.Enabled():
+		return "", noRepositoryError(source.Name).At("spec.clone.cluster")
 	}
-	all := source.BackupState().Backups
-	i, err := backup.Choose(all, nil, target)
-	if err != nil {
-		return "", err
+	text, err := chooseBackup(generations, source.Team, origin)
+	return text + describeTarget(target), err
+}
+
+// generationsOf returns the current data of a cluster, followed by what restores have replaced, latest first.
+func generationsOf(state *raftstore.State, c *model.Cluster) []model.Generation {
+	l, _ := state.Leadership(c.Name)
+	all := append(slices.Clone(c.Replaced), c.Generation(l, nil))
+	slices.Reverse(all)
+	return all
+}
+
+// chooseBackup points origin at the first of generations whose backups cover its target, and describes the backup.
+func chooseBackup(generations []model.Generation, team string, origin *model.Origin) (string, error) {
+	target := origin.Clone
+	if !target.HasTarget() {
+		generations = generations[:1]
 	}
-	origin.Repository, origin.Team, origin.Clone.UID = source.Spec.Backup.Repository, source.Team, source.UID(l.SystemID)
-	return fmt.Sprintf("backup %s of %s (%s)", all[i].ID, source.Name, model.FormatBytes(all[i].Size)), nil
+	var refusal error
+	for _, g := range generations {
+		if !g.Until.IsZero() && target.Time.After(g.Until) {
+			continue
+		}
+		i, err := backup.Choose(g.Backups, nil, target)
+		if err != nil {
+			if refusal == nil || len(g.Backups) > 0 { // name the start of the oldest window
+				refusal = err
+			}
+			continue
+		}
+		origin.Repository, origin.Team, origin.Clone.UID = g.Repository, team, g.UID()
+		text := fmt.Sprintf("backup %s of %s (%s", g.Backups[i].ID, target.Cluster, model.FormatBytes(g.Backups[i].Size))
+		if !g.Until.IsZero() {
+			text += ", of the data that was replaced at " + g.Until.Format(time.RFC3339)
+		}
+		return text + ")", nil
+	}
+	if refusal == nil {
+		refusal = model.Errorf(model.CodeRefused, "that data of %s was replaced before the target", target.Cluster)
+	}
+	return "", refusal
 }
 
 func noRepositoryError(cluster string) *model.Error {
@@ -140,10 +193,11 @@ func noRepositoryError(cluster string) *model.Error {
 		WithHint("set spec.pgctl.backup.repository in its manifest")
 }
 
-// restoringFrom returns the clones that are being restored from the backups of a cluster.
+// restoringFrom returns the clusters that are being restored from the backups of source, which may be among them.
 func restoringFrom(state *raftstore.State, source string) (clones []model.Cluster) {
 	for c := range state.Clusters() {
-		if c.Origin != nil && c.Origin.Clone.Cluster == source && isRestoring(state, &c) {
+		pending := c.Name == source && c.Restore != nil && c.Restore.Origin != nil
+		if pending || c.Origin != nil && !c.Origin.Live && c.Origin.Clone.Cluster == source && isRestoring(state, &c) {
 			clones = append(clones, c)
 		}
 	}

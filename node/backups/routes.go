@@ -10,7 +10,7 @@ import (
 	"github.com/pgctl/pgctl/raftstore"
 )
 
-// Routes returns the routes that list backups and submit tasks. A restore is the creation of a cluster with spec.clone.
+// Routes returns the routes that list backups, submit tasks and restore in place.
 func Routes(store server.Store) []server.Route {
 	h := handlers{store}
 	routes := []server.Route{
@@ -25,6 +25,9 @@ func Routes(store server.Store) []server.Route {
 	return append(routes, server.Route{
 		Method: "POST", Path: "/clusters/{name}/dumps", Role: model.Operator, Scope: server.ScopeCluster,
 		Handler: h.submit(model.BackupDump),
+	}, server.Route{
+		Method: "POST", Path: "/clusters/{name}/restore", Role: model.Operator, Scope: server.ScopeCluster,
+		Handler: h.restore,
 	})
 }
 

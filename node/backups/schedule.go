@@ -98,7 +98,9 @@ func (v view) decide() (model.BackupState, bool) {
 	return endTask(state, task, v.now), true
 }
 
-func isRunning(c *model.Cluster) bool { return c.Deleted == nil && c.Spec.Instances > 0 }
+func isRunning(c *model.Cluster) bool {
+	return c.Deleted == nil && c.Spec.Instances > 0 && !c.Restore.Stops()
+}
 
 // dueAction returns the action that the schedules call for, or "". Times that were missed count as one.
 func (v view) dueAction() model.BackupAction {

@@ -13,7 +13,7 @@ import (
 func (d *daemon) newBackupAgent(deps instance.Deps) backups.Agent {
 	return backups.Agent{
 		Host: d.config.Name, Address: d.config.Address, Store: d.store, Node: d.node, Secrets: d.namedSecrets,
-		Versions: d.versions.list, RecordEvent: d.events.record, Log: d.log,
+		Versions: d.versions.list, RecordEvent: d.events.record, Log: d.log, Passwords: d.secrets.Passwords,
 		Locate: func(i model.Instance, c model.Cluster) (*control.Instance, error) { return instance.Locate(deps, i, c) },
 	}
 }
@@ -24,4 +24,8 @@ func (d *daemon) newSnapshotter() *backups.Snapshotter {
 	return &backups.Snapshotter{
 		Store: d.store, Installation: hex.EncodeToString(fingerprint[:6]), RecordEvent: d.events.record,
 	}
+}
+
+func (d *daemon) newReplacer() *backups.Replacer {
+	return &backups.Replacer{Store: d.store, Peers: d.peers, LiveStatus: d.live.Instances, NewIncarnation: newIncarnation}
 }

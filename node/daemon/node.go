@@ -9,6 +9,7 @@ import (
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/internal/jobqueue"
 	"github.com/pgctl/pgctl/node"
+	"github.com/pgctl/pgctl/node/backups"
 	"github.com/pgctl/pgctl/node/identity"
 	"github.com/pgctl/pgctl/node/instance"
 	"github.com/pgctl/pgctl/node/logs"
@@ -87,6 +88,7 @@ func (d *daemon) instanceDeps() instance.Deps {
 		Log:         d.log,
 
 		PrepareRestore: d.backups.Restore,
+		CloneAddresses: (&backups.LiveClones{Store: d.store}).Addresses,
 		Background:     append(d.teamsDeps().Reconcilers(), logs.TableReconciler()),
 	}
 }

@@ -72,6 +72,7 @@ func (d *daemon) services() []service.Service {
 		service.WhileLeader(d.store, service.Service{Name: "virtual-ip-allocation", Run: d.allocateVirtualIPs}),
 		service.WhileLeader(d.store, service.Service{Name: "backup-schedule", Run: scheduler.Run}),
 		service.WhileLeader(d.store, service.Service{Name: "snapshots", Run: d.snapshots.Run}),
+		service.WhileLeader(d.store, service.Service{Name: "restore-in-place", Run: d.newReplacer().Run}),
 		service.WhileLeader(d.store, service.Service{Name: "key-rotation", Run: rotator.Run}),
 		service.WhileLeader(d.store, service.Service{Name: "teams-api", Run: d.teamsDeps().Poll}),
 		service.WhileLeader(d.store, service.Service{
@@ -95,6 +96,7 @@ func (d *daemon) peerMethods(deps backend.Deps) map[string]peer.Method {
 	}
 	maps.Copy(methods, d.newConfirmer().Methods())
 	methods[node.MethodPausePoolers] = d.servers.ServersOnly(peer.Handle(d.poolers.Pause))
+	methods[backups.MethodStopped] = d.servers.ServersOnly(peer.Handle(d.backups.ServeStopped))
 	methods[vip.MethodProbe] = d.servers.ServersOnly(peer.Handle(vip.Probe))
 	if d.config.Cluster.Server { // these need the secret key
 		maps.Copy(methods, d.secrets.Methods())

@@ -33,6 +33,14 @@ func (s *Secrets) servePasswords(_ context.Context, from, cluster string) (map[s
 			return s.decryptPasswords(cluster)
 		}
 	}
+	state := s.Store.State()
+	for i := range state.InstancesOf(from) {
+		clone, _ := state.Cluster(i.Cluster)
+		if source, copying := state.CopySource(&clone); copying && source.Name == cluster {
+			all, err := s.decryptPasswords(cluster)
+			return map[string]string{pgconfig.ReplicationRole: all[pgconfig.ReplicationRole]}, err
+		}
+	}
 	return nil, model.Errorf(model.CodeUnauthorized, "host %s has no instance of cluster %s", from, cluster)
 }
 
@@ -42,7 +50,8 @@ func (s *Secrets) Encrypt(_ context.Context, plaintext []byte) ([]byte, error) {
 }
 
 // Passwords returns the passwords of a cluster's managed roles, by role name. On an agent it fails with
-// model.CodeUnauthorized unless an instance of the cluster is assigned to the host.
+// model.CodeUnauthorized unless an instance of the cluster is assigned to the host. The host of a live clone gets
+// the replication password of its source while it copies that.
 func (s *Secrets) Passwords(ctx context.Context, cluster string) (map[string]string, error) {
 	if s.IsServer {
 		return s.decryptPasswords(cluster)

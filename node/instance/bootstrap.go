@@ -38,6 +38,10 @@ func (s *bootstrapSteps) initialize(ctx context.Context, task node.Task) error {
 
 // restore creates the data directory of a clone's first instance from the backups of its source.
 func (s *bootstrapSteps) restore(ctx context.Context, cluster model.Cluster) error {
+	// The state file lets a purge find the directory, with its credentials, even if the restore never succeeds.
+	if err := s.state.updateLocal(func(*ha.Local) {}); err != nil {
+		return err
+	}
 	var latest backup.Update
 	defer s.dataDir.setRestoreProgress("")
 	s.dataDir.setRestoreProgress("waiting for the latest WAL of " + cluster.Origin.Clone.Cluster)
@@ -50,7 +54,9 @@ func (s *bootstrapSteps) restore(ctx context.Context, cluster model.Cluster) err
 	if err != nil {
 		return err
 	}
-	if latest.Reached != "" {
+	if latest.Reached != "" && cluster.Origin.Live {
+		s.eventf(model.SeverityInfo, "backup.restored", "copied %s up to %s", cluster.Origin.Clone.Cluster, latest.Reached)
+	} else if latest.Reached != "" {
 		s.eventf(model.SeverityInfo, "backup.restored", "restored backup %s of %s up to %s",
 			latest.Backup, cluster.Origin.Clone.Cluster, latest.Reached)
 	}

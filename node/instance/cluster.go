@@ -29,12 +29,17 @@ func (c *clusterCache) update(task node.Task) {
 	var members []string
 	for _, h := range task.Hosts {
 		members = append(members, h.Address)
-		if ip := net.ParseIP(h.Address); ip != nil && ip.IsLoopback() {
-			members = append(members, "127.0.0.1") // the source address of loopback connections
-		}
 	}
-	slices.Sort(members)
-	c.members = slices.Compact(members)
+	c.members = withLoopback(members)
+}
+
+// withLoopback returns the sorted, distinct addresses from which hosts with the given addresses connect.
+func withLoopback(addresses []string) []string {
+	if slices.ContainsFunc(addresses, func(address string) bool { return net.ParseIP(address).IsLoopback() }) {
+		addresses = append(addresses, "127.0.0.1") // the source address of loopback connections
+	}
+	slices.Sort(addresses)
+	return slices.Compact(addresses)
 }
 
 // endpoints returns the cluster's port and the addresses of its hosts, which are empty before the first task.

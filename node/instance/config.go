@@ -27,7 +27,8 @@ type configurator struct {
 
 	listen, socketDir, daemonUser string
 	slotWALLimit                  string
-	tokenRole                     func() string // nil if token logins are not possible
+	tokenRole                     func() string                 // nil if token logins are not possible
+	cloneAddresses                func(cluster string) []string // may be nil
 
 	// mu is held from reading the runtime configuration until the files reflect it. Otherwise a reconciler could
 	// overwrite the files of a step with older ones.
@@ -203,6 +204,9 @@ func (c *configurator) settings(spec model.ClusterSpec, st *protocolState) (conf
 	}
 	if c.tokenRole != nil {
 		settings.TokenRole = c.tokenRole()
+	}
+	if c.cloneAddresses != nil {
+		settings.CloneHosts = withLoopback(c.cloneAddresses(c.self.Cluster))
 	}
 	if spec.TLS.SecretName != "" {
 		settings.TLS.ClientCA = c.pg.ClientCA()

@@ -2,6 +2,7 @@ package instance
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -16,8 +17,8 @@ import (
 const retiredInfix = ".diverged-"
 
 // retireOtherIncarnations stops the instance's other incarnations on this host and renames their directories to
-// INCARNATION.diverged-EPOCH, which pgctl never starts.
-func retireOtherIncarnations(e env, leadership func(cluster string) (model.Leadership, bool)) error {
+// INCARNATION.diverged-EPOCH, which pgctl never starts. Those that a restore has replaced get model.ReplacedSuffix.
+func retireOtherIncarnations(e env, cluster *model.Cluster, leadership func(string) (model.Leadership, bool)) error {
 	parent := filepath.Dir(e.pg.Dir())
 	entries, err := os.ReadDir(parent)
 	if os.IsNotExist(err) {
@@ -46,22 +47,31 @@ func retireOtherIncarnations(e env, leadership func(cluster string) (model.Leade
 		}
 		local, known := readLocal(other.Dir())
 		l, _ := leadership(e.self.Cluster) // a new cluster has none; the zero value matches no system identifier
-		reason := reasonToKeep(local, l)
-		if known && reason != "" && (local.SystemID == l.SystemID || isRunning(other.Dir())) {
+		reason, replaced := reasonToKeep(local, l), cluster.WasReplaced(incarnation)
+		if known && !replaced && reason != "" && (local.SystemID == l.SystemID || isRunning(other.Dir())) {
 			return model.Errorf(model.CodeRefused, "cannot replace incarnation %s of %s with incarnation %s: %s",
 				incarnation, e.self.Name, e.self.Incarnation, reason)
 		}
 		if _, err := other.Stop(ctx, ha.FailoverStopTimeout); err != nil {
 			return err
 		}
-		if err := other.AbortJob(); err != nil {
+		if err := errors.Join(other.AbortJob(), other.RemoveRepositoryFile()); err != nil {
 			return err
+		}
+		if _, err := os.Lstat(other.PGData()); os.IsNotExist(err) && known && local.SystemID == "" {
+			if err := os.RemoveAll(other.Dir()); err != nil { // of a restore that never succeeded
+				return err
+			}
+			continue
 		}
 		tablespaces, err := other.SetTablespacesAside(ctx)
 		if err != nil { // the new incarnation then keeps its own beside them
 			e.log.Warn("failed to set tablespaces aside", "error", err)
 		}
 		retired := filepath.Join(parent, fmt.Sprintf("%s%s%d", incarnation, retiredInfix, local.Promise))
+		if replaced {
+			retired = other.Dir() + model.ReplacedSuffix
+		}
 		if err := os.Rename(filepath.Join(parent, entry.Name()), retired); err != nil {
 			return err
 		}
@@ -72,6 +82,14 @@ func retireOtherIncarnations(e env, leadership func(cluster string) (model.Leade
 			"a previous data directory of %s is kept in %s", e.self.Name, retired)
 	}
 	return nil
+}
+
+// reinstate brings back the directory of an incarnation that is assigned again because a restore was undone.
+func reinstate(pg *control.Instance) error {
+	if _, err := os.Lstat(pg.Dir() + model.ReplacedSuffix); os.IsNotExist(err) {
+		return nil
+	}
+	return os.Rename(pg.Dir()+model.ReplacedSuffix, pg.Dir())
 }
 
 // createdByPgctl reports whether an incarnation's directory has a file that pgctl writes before or after the data.

@@ -48,6 +48,8 @@ type Deps struct {
 	TokenRole func() string
 	// PrepareRestore returns the job that restores the first instance of a clone. It may wait for the source.
 	PrepareRestore func(context.Context, model.Cluster, *control.Instance) (control.Restore, error)
+	// CloneAddresses returns the addresses of the hosts that are copying a cluster for a live clone. It may be nil.
+	CloneAddresses func(cluster string) []string
 	// Background lists the reconcilers that features add to every instance.
 	Background []BackgroundReconciler
 	Log        *slog.Logger

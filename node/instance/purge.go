@@ -72,7 +72,7 @@ func purgeable(state *raftstore.State, dir string) (local ha.Local, ok bool) {
 		return local, false
 	}
 	local, err = stateDir(dir).loadLocal()
-	if err != nil || local.Format != localFormat || !state.IsPurged(local.Cluster, local.SystemID) {
+	if err != nil || local.Format != localFormat || !state.IsPurged(local.Cluster, local.SystemID, local.Incarnation) {
 		return local, false
 	}
 	// A clone inherits its system identifier, so it matches the tombstone of an earlier clone of the same name.
@@ -90,7 +90,7 @@ func purgeable(state *raftstore.State, dir string) (local ha.Local, ok bool) {
 	}
 	var data struct{ Cluster, SystemID string }
 	return local, err == nil && json.Unmarshal(marker, &data) == nil &&
-		data.Cluster == local.Cluster && data.SystemID == local.SystemID
+		data.Cluster == local.Cluster && (data.SystemID == local.SystemID || local.SystemID == "") // not registered yet
 }
 
 // removeDir kills an incarnation's processes and deletes its tablespaces and directory. It renames pgdata first and
@@ -102,12 +102,12 @@ func (j *Janitor) removeDir(ctx context.Context, dir string, local ha.Local) err
 	}
 	pg, err := control.New(control.Options{
 		Data: filepath.Join(dir, "../../.."), Name: local.Instance, Incarnation: local.Incarnation,
-		OSUser: j.Deps.OSUser, Log: j.Deps.Log,
+		OSUser: j.Deps.OSUser, Processes: process.Local{}, Log: j.Deps.Log,
 	})
 	if err != nil {
 		return err
 	}
-	if err := pg.RemoveTablespaces(ctx, data); err != nil {
+	if err := errors.Join(pg.AbortJob(), pg.RemoveTablespaces(ctx, data)); err != nil {
 		return err
 	}
 	if err := os.Rename(data, trash); err != nil && !errors.Is(err, os.ErrNotExist) {

@@ -66,6 +66,9 @@ func checkUnassigned(state *raftstore.State, host string, local ha.Local) (reaso
 			return "", false // Open retires the other incarnations of an assigned instance
 		}
 	}
+	if c, _ := state.Cluster(local.Cluster); c.WasReplaced(local.Incarnation) {
+		return "", true
+	}
 	l, found := state.Leadership(local.Cluster)
 	if !found {
 		return "cluster " + local.Cluster + " is not in the store; restore a newer snapshot or take a dump first, " +

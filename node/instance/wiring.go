@@ -68,6 +68,9 @@ func openComponents(deps Deps, self model.Instance, cluster model.Cluster) (*com
 	if err != nil {
 		return nil, err
 	}
+	if err := reinstate(pg); err != nil {
+		return nil, err
+	}
 	c.env = env{self: self, pg: pg, log: log, now: deps.Clock, recordEvent: deps.RecordEvent}
 	c.repairs = &repairReporter{env: c.env}
 	pg.OnRepair = c.repairs.add
@@ -84,7 +87,7 @@ func openComponents(deps Deps, self model.Instance, cluster model.Cluster) (*com
 	if owner := c.state.snapshot().local.Incarnation; owner != "" && owner != self.Incarnation {
 		return nil, model.Errorf(model.CodeRefused, "%s belongs to incarnation %s", pg.Dir(), owner)
 	}
-	if err := retireOtherIncarnations(c.env, deps.Leadership); err != nil {
+	if err := retireOtherIncarnations(c.env, &cluster, deps.Leadership); err != nil {
 		return nil, err
 	}
 	c.connect(deps, walLimit)
@@ -96,6 +99,7 @@ func (c *components) connect(deps Deps, walLimit string) {
 	c.config = &configurator{
 		env: c.env, state: c.state, cluster: c.cluster, trial: c.trial, gate: c.gate,
 		listen: deps.Address, socketDir: deps.SocketDir, daemonUser: deps.DaemonUser, slotWALLimit: walLimit,
+		cloneAddresses: deps.CloneAddresses,
 	}
 	if !c.pg.Version.LacksPAM {
 		c.config.tokenRole = deps.TokenRole

@@ -42,12 +42,16 @@ type Clone struct {
 	LSN  LSN       `json:"lsn,omitempty"`
 }
 
-// Origin records the repository from which a clone is restored. It is fixed when the clone is created.
+// HasTarget reports whether recovery ends at a given time or LSN.
+func (c Clone) HasTarget() bool { return !c.Time.IsZero() || c.LSN != 0 }
+
+// Origin records from where a cluster is restored. It is fixed when the clone is created or the restore is requested.
 type Origin struct {
 	ID         string     `json:"id"` // random; see RepositoryPath
 	Clone      Clone      `json:"clone"`
 	Repository Repository `json:"repository"`
 	Team       string     `json:"team,omitempty"` // owner of the repository's secrets
+	Live       bool       `json:"live,omitempty"` // the running source is copied instead
 }
 
 // UID returns what tells the cluster from others of the same name, given its system identifier. That alone would not

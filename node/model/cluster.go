@@ -30,8 +30,11 @@ type Cluster struct {
 
 	Rollback *Rollback `json:"rollback,omitempty"` // non-nil from a rollback of Spec.Parameters to the next change
 
-	Origin  *Origin      `json:"origin,omitempty"`  // non-nil if the cluster was created as a clone
+	Origin  *Origin      `json:"origin,omitempty"`  // non-nil if the data stems from a clone or a restore
 	Backups *BackupState `json:"backups,omitempty"` // changes without a new Revision
+
+	Restore  *PendingRestore `json:"restore,omitempty"`  // non-nil while a restore in place is being prepared
+	Replaced []Generation    `json:"replaced,omitempty"` // the data that restores in place have set aside, oldest first
 }
 
 // Deletion marks a deleted cluster that can still be restored with "pgctl undelete".

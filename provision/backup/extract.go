@@ -106,17 +106,17 @@ func (e *extractor) extractStream(ctx context.Context, s stream, pgdata string) 
 }
 
 // tablespaceDir returns where a tablespace is restored. The location itself may be in use by the source.
-func (e *extractor) tablespaceDir(s stream) string {
+func (j *job) tablespaceDir(s stream) string {
 	location := s.Location
 	if strings.HasPrefix(filepath.Base(location), privatePrefix) {
 		if model.Incarnation(strings.TrimPrefix(filepath.Base(location), privatePrefix)).Valid() {
 			location = filepath.Dir(location)
 		}
 	}
-	if e.Action == model.BackupVerify {
-		return filepath.Join(e.dir, "tablespace-"+filepath.Base(s.Name))
+	if j.Action == model.BackupVerify {
+		return filepath.Join(j.dir, "tablespace-"+filepath.Base(s.Name))
 	}
-	return filepath.Join(location, privatePrefix+string(e.Incarnation))
+	return filepath.Join(location, privatePrefix+string(j.Incarnation))
 }
 
 // writeFile does not sync the file, because PostgreSQL syncs everything before it recovers.

@@ -20,6 +20,7 @@ import (
 const (
 	ActionExpire  model.BackupAction = "expire"
 	ActionRestore model.BackupAction = "restore"
+	ActionCopy    model.BackupAction = "copy" // like a restore, from a running primary
 )
 
 // memoryLimit makes the garbage collector keep the process small.
@@ -37,6 +38,9 @@ type Request struct {
 	Instance string `json:"instance,omitempty"`
 	Conninfo string `json:"conninfo,omitempty"` // of a role with REPLICATION or, for a dump, of a superuser
 	Manifest []byte `json:"manifest,omitempty"`
+
+	// To copy, besides Conninfo:
+	LibpqConninfo string `json:"libpqConninfo,omitempty"`
 
 	// To expire backups:
 	Policy    model.Backup `json:"policy,omitzero"`
@@ -104,6 +108,11 @@ func run(ctx context.Context, request Request, binary, dir string, report func(U
 		return request.Snapshot.save(time.Now())
 	}
 	j := &job{Request: request, binary: binary, dir: dir, report: report}
+	if j.Action == ActionCopy {
+		result, err := j.copyLive(ctx)
+		report(result)
+		return err
+	}
 	if err := j.open(); err != nil {
 		return err
 	}

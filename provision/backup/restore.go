@@ -34,14 +34,20 @@ func (j *job) restore(ctx context.Context) (result Update, err error) {
 	if err := j.extract(ctx, b, pgdata); err != nil {
 		return result, err
 	}
+	result.Reached, err = j.replay(ctx, pgdata, history.Parent().Timeline)
+	return result, err
+}
+
+// replay recovers the base backup in pgdata along a timeline, and describes the point that it has reached.
+func (j *job) replay(ctx context.Context, pgdata string, timeline model.Timeline) (reached string, err error) {
 	j.report(Update{Progress: "replaying WAL"})
-	server, err := j.startRecovery(ctx, pgdata, history.Parent().Timeline)
+	server, err := j.startRecovery(ctx, pgdata, timeline)
 	if err != nil {
-		return result, err
+		return "", err
 	}
 	defer server.close()
 	if err := server.awaitPromotion(ctx); err != nil {
-		return result, err
+		return "", err
 	}
 	if j.Action == model.BackupVerify {
 		j.report(Update{Progress: "running pg_amcheck"})
@@ -53,14 +59,14 @@ func (j *job) restore(ctx context.Context) (result Update, err error) {
 		err = server.stop(ctx)
 	}
 	if err != nil {
-		return result, err
+		return "", err
 	}
 	end, err := finishRecovery(pgdata)
-	result.Reached = fmt.Sprintf("LSN %s on timeline %d", end.End, end.Timeline)
+	reached = fmt.Sprintf("LSN %s on timeline %d", end.End, end.Timeline)
 	if server.commit != "" {
-		result.Reached += ", last commit at " + server.commit
+		reached += ", last commit at " + server.commit
 	}
-	return result, err
+	return reached, err
 }
 
 func (j *job) choose() (record, model.TimelineHistory, error) {
@@ -112,6 +118,9 @@ func (j *job) recoverySettings(timeline model.Timeline, limits map[string]int) m
 		"restore_command":          config.ShellCommand(get...) + " %f %p",
 		"recovery_target_timeline": fmt.Sprint(timeline), // in decimal: a leading zero would mean octal
 		"recovery_target_action":   "promote",
+	}
+	if j.Action == ActionCopy { // all WAL is in pg_wal
+		settings["restore_command"], settings["recovery_target_timeline"] = "false", "current"
 	}
 	if t := j.Target.Time; !t.IsZero() {
 		settings["recovery_target_time"] = t.UTC().Format("2006-01-02 15:04:05.000000+00:00") // Z is rejected

@@ -33,7 +33,7 @@ type server struct {
 	commit   string
 }
 
-// startRecovery replaces the configuration in the backup, which is the source's and may be torn, and starts PostgreSQL.
+// startRecovery starts PostgreSQL on the base backup in pgdata.
 func (j *job) startRecovery(ctx context.Context, pgdata string, timeline model.Timeline) (*server, error) {
 	data, err := readControlData(pgdata)
 	if err != nil {
@@ -43,8 +43,22 @@ func (j *job) startRecovery(ctx context.Context, pgdata string, timeline model.T
 	if s.dir, err = os.MkdirTemp("/tmp", "pgctl-restore-"); err != nil { // short enough for a socket
 		return nil, err
 	}
-	conf := config.Line("unix_socket_directories", s.dir)
-	for name, value := range j.recoverySettings(timeline, data.PrimaryLimits) {
+	settings := j.recoverySettings(timeline, data.PrimaryLimits)
+	settings["unix_socket_directories"] = s.dir
+	err = configureRecovery(pgdata, settings)
+	if err == nil {
+		err = s.start(ctx, j.Bin, pgdata)
+	}
+	if err != nil {
+		return nil, errors.Join(err, os.RemoveAll(s.dir))
+	}
+	return s, nil
+}
+
+// configureRecovery replaces the configuration in a base backup, which is the source's and may be torn.
+func configureRecovery(pgdata string, settings map[string]string) (err error) {
+	var conf string
+	for name, value := range settings {
 		conf += config.Line(name, value)
 	}
 	for name, text := range map[string]string{
@@ -53,15 +67,8 @@ func (j *job) startRecovery(ctx context.Context, pgdata string, timeline model.T
 	} {
 		err = errors.Join(err, os.WriteFile(filepath.Join(pgdata, name), []byte(text), 0o600))
 	}
-	err = errors.Join(err, os.RemoveAll(filepath.Join(pgdata, "standby.signal")),
-		os.Mkdir(filepath.Join(pgdata, SpoolDir), 0o700))
-	if err == nil {
-		err = s.start(ctx, j.Bin, pgdata)
-	}
-	if err != nil {
-		return nil, errors.Join(err, os.RemoveAll(s.dir))
-	}
-	return s, nil
+	return errors.Join(err, os.RemoveAll(filepath.Join(pgdata, "standby.signal")),
+		os.MkdirAll(filepath.Join(pgdata, SpoolDir), 0o700))
 }
 
 func (s *server) start(ctx context.Context, bin, pgdata string) error {

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"encoding/json"
 	"net/http"
 	"net/url"
 
@@ -29,5 +30,16 @@ func (c *Client) SubmitBackupTask(
 		r.method, r.path = http.MethodDelete, r.path+"/"+url.PathEscape(id)
 	}
 	var out api.Backups
+	return out, c.call(ctx, r, &out)
+}
+
+// Restore plans or starts a restore in place. It does not wait for completion.
+func (c *Client) Restore(ctx context.Context, name string, restore api.RestoreRequest) (api.RestorePlan, error) {
+	var out api.RestorePlan
+	body, err := json.Marshal(restore)
+	if err != nil {
+		return out, err
+	}
+	r := request{method: http.MethodPost, path: clusterPath(name, "/restore"), body: body, idempotent: restore.DryRun}
 	return out, c.call(ctx, r, &out)
 }

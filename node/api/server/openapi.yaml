@@ -880,6 +880,30 @@ paths:
         '429': {$ref: '#/components/responses/TooMany'}
         '500': {$ref: '#/components/responses/Internal'}
         '503': {$ref: '#/components/responses/Unavailable'}
+  /clusters/{name}/restore:
+    post:
+      operationId: restoreCluster
+      summary: Plan, start, cancel or undo a restore in place
+      parameters:
+        - {name: name, in: path, required: true, schema: {type: string}}
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: '#/components/schemas/RestoreRequest'}}
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/RestorePlan'}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '422': {$ref: '#/components/responses/Refused'}
+        '429': {$ref: '#/components/responses/TooMany'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
   /clusters/{name}/backups/{id}:
     delete:
       operationId: deleteBackup
@@ -1558,6 +1582,59 @@ components:
         clone: {$ref: '#/components/schemas/Clone'}
         repository: {$ref: '#/components/schemas/Repository'}
         team: {type: string}
+        live: {type: boolean, description: the running source is copied instead of its backups}
+    PendingRestore:
+      type: object
+      required: []
+      properties:
+        origin: {$ref: '#/components/schemas/Origin'}
+        oldPrimaryIsDead: {type: boolean}
+        stopping: {type: boolean}
+    Generation:
+      type: object
+      description: data that a restore in place has set aside
+      required: [until, leadership, instances, repository]
+      properties:
+        until: {type: string, format: date-time}
+        origin: {$ref: '#/components/schemas/Origin'}
+        leadership: {$ref: '#/components/schemas/Leadership'}
+        instances: {type: array, items: {$ref: '#/components/schemas/Instance'}}
+        repository: {$ref: '#/components/schemas/Repository'}
+        backups: {type: array, items: {$ref: '#/components/schemas/BaseBackup'}}
+    Instance:
+      type: object
+      required: [name, cluster, ordinal, host, incarnation, desired, revision]
+      properties:
+        name: {type: string}
+        cluster: {type: string}
+        ordinal: {type: integer}
+        host: {type: string}
+        incarnation: {type: string}
+        desired: {type: string}
+        restart: {type: integer}
+        pendingRestart: {type: string}
+        reinit: {type: boolean}
+        revision: {type: integer}
+    RestoreRequest:
+      type: object
+      required: []
+      properties:
+        time: {type: string, format: date-time}
+        lsn: {type: string}
+        undo: {type: boolean, description: 'cancel a pending restore, or return to the data that was last replaced'}
+        oldPrimaryIsDead: {type: boolean, description: no instance on an unreachable host is running}
+        dryRun: {type: boolean}
+        revision: {type: integer, description: 'if set, the cluster must still have this revision'}
+    RestorePlan:
+      type: object
+      required: [index, ageMs, summary, revision]
+      properties:
+        index: {type: integer}
+        ageMs: {type: integer}
+        summary: {type: string}
+        steps: {type: array, items: {type: string}}
+        revision: {type: integer}
+        origin: {type: string, description: the ID of the cluster's origin once the plan has been carried out}
     BaseBackup:
       type: object
       required: [id, instance, version, timeline, start, end, finished, size, stored]
@@ -1876,6 +1953,8 @@ components:
         virtualIPError: {type: string, description: why a requested virtual IP is missing}
         origin: {$ref: '#/components/schemas/Origin'}
         backups: {$ref: '#/components/schemas/BackupState'}
+        restore: {$ref: '#/components/schemas/PendingRestore'}
+        replaced: {type: array, items: {$ref: '#/components/schemas/Generation'}}
         rollback: {$ref: '#/components/schemas/Rollback'}
     ClusterDetail:
       type: object

@@ -130,6 +130,8 @@ func TestOpenAPISchemasAreTheGoTypes(t *testing.T) {
 		api.ChangeResult{},
 		api.ApplyResult{},
 		api.PromotionRequest{},
+		api.RestoreRequest{},
+		api.RestorePlan{},
 		api.MaintenanceRequest{},
 		api.Password{},
 		api.Hosts{},

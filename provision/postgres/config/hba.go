@@ -40,7 +40,12 @@ func (s Settings) hba() (string, error) {
 	if err != nil {
 		return "", err
 	}
-	for _, m := range members {
+	clones, err := networks("cloneHosts", s.CloneHosts)
+	if err != nil {
+		return "", err
+	}
+	clones = slices.DeleteFunc(clones, func(clone string) bool { return slices.Contains(members, clone) })
+	for _, m := range slices.Concat(members, clones) {
 		lines = append(lines, "hostssl replication,postgres "+ReplicationRole+" "+m+" scram-sha-256")
 	}
 	lines = append(lines, "host all,replication "+both+" all reject")

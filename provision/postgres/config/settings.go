@@ -61,6 +61,7 @@ type Settings struct {
 
 	Open           bool     // admit clients; a closed instance admits only the agent and members
 	Members        []string // addresses of the hosts that run, or may run, the cluster's instances
+	CloneHosts     []string // addresses of other hosts that may take a base backup
 	HBA            []string // user pg_hba.conf lines, replacing the default client lines
 	AllowedSources []string // client CIDR blocks, in addition to Members and loopback
 	TokenRole      string   // if set, the default client lines let its members log in with a token

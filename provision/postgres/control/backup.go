@@ -30,6 +30,20 @@ func (i *Instance) WriteRepositoryFile(access []byte) error {
 	return err
 }
 
+// RemoveRepositoryFile removes RepositoryFile, which only an incarnation in use needs.
+func (i *Instance) RemoveRepositoryFile() error { return remove(i.RepositoryFile()) }
+
+// removeRestoredTablespaces deletes the private directories that an incomplete restore has linked to.
+func (i *Instance) removeRestoredTablespaces(ctx context.Context) (err error) {
+	links, _ := filepath.Glob(filepath.Join(i.stagingDir(), "pg_tblspc", "*")) // well formed
+	for _, link := range links {
+		if target, _ := os.Readlink(link); filepath.IsAbs(target) && target == i.privateDir(filepath.Dir(target)) {
+			err = errors.Join(err, i.runAsOwner(context.WithoutCancel(ctx), []string{"rm", "-rf", target}))
+		}
+	}
+	return err
+}
+
 // Restore describes the run of pgctl that restores a backup into its working directory.
 type Restore struct {
 	Access []byte // content of OriginFile

@@ -279,6 +279,9 @@ func (i *Instance) removeStaging(ctx context.Context) error {
 	if err := i.Processes.KillAll(ctx, i.stagingDir()); err != nil { // pg_basebackup's child may outlive it
 		return err
 	}
+	if err := i.removeRestoredTablespaces(ctx); err != nil {
+		return err
+	}
 	if err := os.RemoveAll(i.stagingDir()); err != nil {
 		return err
 	}

@@ -26,15 +26,21 @@ func (i *Instance) WritePassfile(p Passwords) error {
 	if strings.ContainsAny(p.Current+p.Previous, "\n\r\x00") {
 		return model.Errorf(model.CodeInvalid, "the replication password contains a line break")
 	}
-	escape, text := strings.NewReplacer(`\`, `\\`, `:`, `\:`).Replace, ""
+	text := ""
 	for _, host := range p.Behind {
-		text += escape(host) + ":*:*:" + config.ReplicationRole + ":" + escape(p.Previous) + "\n"
+		text += PassfileLine(host, p.Previous)
 	}
-	text += "*:*:*:" + config.ReplicationRole + ":" + escape(p.Current) + "\n"
+	text += PassfileLine("*", p.Current)
 	if _, err := i.write(i.Passfile(), []byte(text)); err != nil {
 		return i.withHint(fmt.Errorf("write credentials of %s: %w", i.Name, err))
 	}
 	return nil
+}
+
+// PassfileLine returns the line of a libpq password file that gives config.ReplicationRole a password on host.
+func PassfileLine(host, password string) string {
+	escape := strings.NewReplacer(`\`, `\\`, `:`, `\:`).Replace
+	return escape(host) + ":*:*:" + config.ReplicationRole + ":" + escape(password) + "\n"
 }
 
 // ClientCA returns the path of the file that WriteCertificates writes Secrets.ClientCA to.

@@ -192,7 +192,7 @@ func (i *Instance) AbortJob() error {
 	if err != nil {
 		return fmt.Errorf("kill the job of %s: %w", i.Name, err)
 	}
-	if err := remove(i.jobFile()); err != nil {
+	if err := errors.Join(remove(i.jobFile()), remove(i.OriginFile())); err != nil {
 		return err
 	}
 	if err := i.removeStaging(ctx); err != nil {

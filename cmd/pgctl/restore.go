@@ -1,0 +1,120 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/node/model"
+	manifests "github.com/pgctl/pgctl/provision/manifest"
+)
+
+func restoreCommand() *cli.Command {
+	return &cli.Command{
+		Name: "restore", ArgsUsage: "NAME", Usage: "restore a cluster to a point in time, in place or as a new cluster",
+		Description: withExamples(
+			"With --as, creates a cluster with the spec of NAME and its data as of the target, or of now.\n"+
+				"Without it, stops NAME and replaces its data, after showing the plan and asking. Its addresses\n"+
+				"and passwords remain, and the old data is kept for --undo. Subscriptions are disabled.",
+			"pgctl restore shop --to-time 2026-12-25T14:30:00+01:00 --as shop-restored --wait",
+			"pgctl restore shop --to-time 2026-12-25T14:30:00+01:00 --wait",
+			"pgctl restore shop --undo --yes shop --wait"),
+		Flags: slices.Concat([]cli.Flag{
+			&cli.StringFlag{Name: "as", Usage: "create the cluster `NEW` and leave NAME alone"},
+			&cli.StringFlag{Name: "to-time", Usage: "keep the commits up to this `TIME`, with its zone"},
+			&cli.StringFlag{Name: "to-lsn", Usage: "keep the WAL before this `LSN`"},
+			&cli.BoolFlag{Name: "undo", Usage: "cancel a restore in place, or return to the data that it replaced"},
+			&cli.StringFlag{Name: "yes", Usage: "confirm with the cluster `NAME` instead of being prompted"},
+			&cli.BoolFlag{Name: "old-primary-is-dead", Usage: "assert that no instance runs on an unreachable host"},
+			dryRunFlag(),
+		}, longWaitFlags(), clientFlags()),
+		BashComplete: completeClusters,
+		Action:       clientAction("NAME", restore),
+	}
+}
+
+func restore(ctx context.Context, s *session, args []string) error {
+	target, err := manifests.ParseTarget(s.String("to-time"), s.String("to-lsn"))
+	switch {
+	case err != nil:
+		return err
+	case !s.IsSet("as"):
+		return s.restoreInPlace(ctx, args[0], api.RestoreRequest{
+			Time: target.Time, LSN: target.LSN, Undo: s.Bool("undo"), OldPrimaryIsDead: s.Bool("old-primary-is-dead"),
+		})
+	case s.String("as") == "" || s.Bool("undo") || s.Bool("old-primary-is-dead"):
+		return usageError("--as needs a name, and excludes --undo and --old-primary-is-dead")
+	}
+	return s.restoreAs(ctx, args[0], s.String("as"), target)
+}
+
+func (s *session) restoreInPlace(ctx context.Context, name string, request api.RestoreRequest) error {
+	request.DryRun = true
+	plan, err := s.api.Restore(ctx, name, request)
+	if err != nil {
+		return err
+	}
+	if err := s.print(plan, func(w io.Writer) {
+		fmt.Fprintf(w, "cluster %s: %s\n", name, plan.Summary)
+		for i, step := range plan.Steps {
+			fmt.Fprintf(w, "  %d. %s\n", i+1, step)
+		}
+	}); err != nil || s.Bool("dry-run") {
+		return err
+	}
+	confirmation := s.String("yes")
+	if confirmation == "" && !isTerminal() {
+		return model.Errorf(model.CodeRefused, "replacing the data of cluster %s requires confirmation", name).
+			WithHint("nothing was changed; use --yes %s to confirm, or --as NEW to restore into a new cluster", name)
+	} else if confirmation == "" {
+		confirmation = s.ask("Type the name of the cluster to go ahead: ")
+	}
+	if confirmation != name {
+		return model.Errorf(model.CodeRefused, "%q does not match %q: nothing was changed", confirmation, name)
+	}
+	request.DryRun, request.Revision = false, plan.Revision
+	if plan, err = s.api.Restore(ctx, name, request); err != nil {
+		return err
+	}
+	if !s.Bool("wait") {
+		s.progressf("%s: requested; check progress with pgctl status %[1]s", name)
+		return nil
+	}
+	return s.waiter().Restored(ctx, name, plan)
+}
+
+func (s *session) restoreAs(ctx context.Context, sourceName, name string, target model.Clone) error {
+	source, err := s.api.Cluster(ctx, sourceName, client.ReadOptions{})
+	if err != nil {
+		return err
+	}
+	text, err := manifests.Encode(manifests.CloneOf(source.Cluster, name, target))
+	if err != nil {
+		return err
+	}
+	if _, err := s.api.Cluster(ctx, name, client.ReadOptions{}); err == nil {
+		return model.Errorf(model.CodeConflict, "cluster %s already exists", name).At("as")
+	} else if model.CodeOf(err) != model.CodeNotFound {
+		return err
+	}
+	var result api.ApplyResult
+	if result, err = s.api.Apply(ctx, "restore", text, s.Bool("dry-run")); err != nil {
+		return err
+	}
+	if err := s.print(result.Clusters, func(w io.Writer) { printPlans(w, result.Clusters) }); err != nil {
+		return err
+	}
+	if result.DryRun {
+		return nil
+	}
+	if !s.Bool("wait") {
+		s.progressf("%s: restoring; check progress with pgctl status %[1]s", name)
+		return nil
+	}
+	return s.waiter().Healthy(ctx, name, result.Index-1)
+}

@@ -1,0 +1,107 @@
+package e2e
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/pgctl/pgctl/node/api"
+)
+
+func (s *backupStory) insertUpTo(target string, n int) {
+	s.t.Helper()
+	s.exec(target, "create table if not exists numbers (n int primary key); "+
+		fmt.Sprintf("insert into numbers select generate_series(1, %d) on conflict do nothing", n))
+}
+
+// restoreInPlace runs pgctl restore without a prompt, and waits for it.
+func (s *backupStory) restoreInPlace(args ...string) (string, error) {
+	return runCLI("", append([]string{"restore", s.name, "--yes", s.name, "--wait", "--timeout=100s"}, args...)...)
+}
+
+func (s *backupStory) mustRestoreInPlace(args ...string) string {
+	s.t.Helper()
+	out, err := s.restoreInPlace(args...)
+	if err != nil {
+		s.t.Fatalf("pgctl restore %v: %v\n%s", args, err, out)
+	}
+	return out
+}
+
+// instanceFiles counts the matches of pattern in the directories of a cluster's instances.
+func instanceFiles(t *testing.T, cluster, pattern string) int {
+	t.Helper()
+	return countFiles(t, testbed.dir+"/*/data/instances/"+cluster+"-?/"+pattern)
+}
+
+func waitRemoved(t *testing.T, cluster string) {
+	t.Helper()
+	eventually(t, "the hosts have removed "+cluster, func() (bool, string) {
+		n := instanceFiles(t, cluster, "*")
+		return n == 0, fmt.Sprint(n, " directories remain")
+	})
+}
+
+// An application keeps its connection string through a restore in place and its undoing.
+func TestRestoreInPlace(t *testing.T) {
+	repository := archiveDir(t)
+	s := newBackupStory(t, "rewound", "15", "repository: "+repository)
+	target := dsn(t, s.name)
+	s.insertUpTo(target, 100)
+	point := s.query(target, "clock_timestamp()")
+	s.insertUpTo(target, 150)
+	before := getJSON[api.ClusterDetail](t, "show", s.name).Leadership
+
+	out := mustFail(t, "", "restore", s.name, "--to-time", point)
+	if !containsAll(out, []string{"restore backup ", ".replaced on dev-", "requires confirmation"}) {
+		t.Errorf("a restore without confirmation:\n%s", out)
+	}
+	if out = s.mustRestoreInPlace("--to-time", point); !strings.Contains(out, "on timeline 1, last commit at ") {
+		t.Errorf("the output lacks the point that was reached:\n%s", out)
+	}
+	waitForResult(t, target, countNumbers, "100 up to 100")
+	s.waitIdle(s.name, 1)
+	after := getJSON[api.ClusterDetail](t, "show", s.name).Leadership
+	if after.Epoch <= before.Epoch || after.History[0].Timeline <= before.History[len(before.History)-1].Timeline {
+		t.Errorf("an epoch or timeline was used again:\n%+v\n%+v", before, after)
+	}
+	if instanceFiles(t, s.name, "*.replaced/pgdata/PG_VERSION") != 2 ||
+		countFiles(t, repository+"/rewound/*/catalog") != 2 {
+		t.Error("the old data is not kept, or the new data has no backups of its own")
+	}
+
+	s.mustRestoreInPlace("--undo")
+	waitForResult(t, target, countNumbers, "150 up to 150")
+	s.insertUpTo(target, 160)
+	purgeCluster(t, s.name)
+	waitRemoved(t, s.name)
+}
+
+// A cluster without a repository is cloned from its primary, on a host that it does not otherwise admit.
+func TestRestoreFromLiveCluster(t *testing.T) {
+	s := &backupStory{t: t, name: "living"}
+	const in = "pgctl: {placement: {dataCenters: [%s]}, backup: {repository: %s}}"
+	apply(t, manifest(s.name, 1, fmt.Sprintf(in, "b", "none")))
+	location := archiveDir(t) + "/space"
+	s.exec(s.superuser(s.name), "copy (select) to program 'mkdir -p "+location+"'")
+	s.exec(s.superuser(s.name), "create tablespace space owner app location '"+location+"'")
+	s.exec(s.superuser(s.name),
+		"create subscription feed connection 'host=/nonexistent' publication p with (connect = off)")
+	s.exec(dsn(t, s.name), "create table numbers tablespace space as select generate_series(1, 100) as n")
+
+	const clone = "living-copy"
+	apply(t, manifest(clone, 1, fmt.Sprintf(in, "c", archiveDir(t)), "clone: {cluster: living}"))
+	waitForResult(t, dsn(t, clone), countNumbers, "100 up to 100")
+	s.exec(dsn(t, clone), "delete from numbers where n > 10")
+	s.exec(s.superuser(clone), "checkpoint")
+	waitForResult(t, dsn(t, s.name), countNumbers, "100 up to 100")
+	waitForResult(t, s.superuser(clone), "select subslotname is null and not subenabled from pg_subscription", "true")
+	waitForResult(t, s.superuser(s.name), "select subslotname from pg_subscription", "feed")
+	if mustRun(t, "password", clone, "app") == mustRun(t, "password", s.name, "app") ||
+		instanceFiles(t, clone, "*/origin") != 0 || countFiles(t, location+"/pgctl-*/PG_15_*") != 1 {
+		t.Error("the clone shares credentials or files with its source")
+	}
+	s.waitIdle(clone, 1)
+	purgeCluster(t, clone)
+	purgeCluster(t, s.name)
+}

@@ -1,0 +1,63 @@
+package api
+
+import (
+	"time"
+
+	"github.com/pgctl/pgctl/node/model"
+)
+
+// RestoreRequest is the body of POST /v1/clusters/{name}/restore, which replaces the data of an existing cluster.
+type RestoreRequest struct {
+	// The recovery target. If neither is set, all archived WAL is replayed.
+	Time time.Time `json:"time,omitzero"`
+	LSN  model.LSN `json:"lsn,omitempty"`
+	// Undo cancels a pending restore, or else returns to the data that the last restore or undo has replaced.
+	Undo bool `json:"undo,omitempty"`
+	// OldPrimaryIsDead asserts that no instance on an unreachable host is running.
+	OldPrimaryIsDead bool   `json:"oldPrimaryIsDead,omitempty"`
+	DryRun           bool   `json:"dryRun,omitempty"`
+	Revision         uint64 `json:"revision,omitempty"` // if set, the cluster must still have this one
+}
+
+// RestorePlan is the response to a RestoreRequest.
+type RestorePlan struct {
+	Meta
+	Summary  string   `json:"summary"`
+	Steps    []string `json:"steps,omitempty"`
+	Revision uint64   `json:"revision"`         // of the cluster
+	Origin   string   `json:"origin,omitempty"` // the ID of the cluster's origin once the plan has been carried out
+}
+
+// AbandonRestoreCommand returns the command that gives up the restore of a cluster that has no data yet.
+func AbandonRestoreCommand(c *model.Cluster) string {
+	if len(c.Replaced) > 0 {
+		return "pgctl restore " + c.Name + " --undo"
+	}
+	return "pgctl delete " + c.Name + " --keep 0"
+}
+
+// checkPendingRestore reports whether the cluster is being stopped for a restore in place, which is then its only
+// problem.
+func (h *healthChecker) checkPendingRestore() bool {
+	pending := h.Cluster.Restore
+	if pending == nil {
+		return false
+	}
+	p := Problem{
+		Level: LevelDown, Message: "the instances are stopping for a restore",
+		Hint: "pgctl restore " + h.Cluster.Name + " --undo cancels it",
+	}
+	if !pending.Stopping {
+		p.Level, p.Message = LevelDegraded, "a restore is waiting for the latest WAL to be archived"
+	}
+	for _, i := range h.Instances {
+		if pending.Stopping && h.Leadership != nil && h.unreachable(i.Incarnation) &&
+			pending.WaitsFor(h.Leadership, i.Incarnation) {
+			p.Instance, p.Host = i.Name, i.Host
+			p.Message = "a restore is waiting for " + i.Name + " to stop, but host " + i.Host + " is unreachable"
+			p.Hint = "if you are certain that it is powered off, repeat the command with --old-primary-is-dead"
+		}
+	}
+	h.add(p)
+	return pending.Stopping
+}

@@ -1,0 +1,142 @@
+package backups
+
+import (
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+// restore plans a restore in place or its undoing and, unless it is a dry run, leaves it to the [Replacer].
+func (h handlers) restore(w http.ResponseWriter, r *http.Request) error {
+	var request api.RestoreRequest
+	if err := server.ReadJSON(r, &request); err != nil {
+		return err
+	}
+	server.SetAuditDetail(r.Context(), request)
+	state := h.store.State()
+	c, ok := state.Cluster(r.PathValue("name"))
+	if !ok {
+		return model.Errorf(model.CodeNotFound, "cluster %.80s does not exist", r.PathValue("name"))
+	}
+	pending, plan, err := planRestore(state, &c, request)
+	if err != nil {
+		return err
+	}
+	if plan.Index, plan.Revision = state.Index(), c.Revision; request.DryRun {
+		return server.WriteJSON(w, plan.Meta, plan)
+	}
+	set := raftstore.SetRestore{Cluster: c.Name, Expect: c.Revision, Restore: pending}
+	if request.Revision != 0 {
+		set.Expect = request.Revision
+	}
+	if plan.Index, err = server.Commit(r.Context(), h.store, set,
+		event(c.Name, model.SeverityWarning, "restore.requested", "requested to %s", plan.Summary)); err != nil {
+		return err
+	}
+	plan.Revision = plan.Index
+	return server.WriteJSON(w, plan.Meta, plan)
+}
+
+func event(cluster string, severity model.Severity, kind, format string, args ...any) raftstore.Command {
+	return raftstore.RecordEvents{Events: []model.Event{{
+		Severity: severity, Cluster: cluster, Kind: kind, Message: fmt.Sprintf(format, args...),
+	}}}
+}
+
+// planRestore returns the cluster's next pending restore, which is nil if the request cancels one.
+func planRestore(
+	state *raftstore.State, c *model.Cluster, request api.RestoreRequest,
+) (pending *model.PendingRestore, plan api.RestorePlan, err error) {
+	target := model.Clone{Cluster: c.Name, Time: request.Time, LSN: request.LSN}
+	pending = &model.PendingRestore{OldPrimaryIsDead: request.OldPrimaryIsDead, Stopping: c.Restore.Stops()}
+	switch {
+	case c.Deleted != nil:
+		err = model.Errorf(model.CodeRefused, "cluster %s is deleted", c.Name).WithHint("run pgctl undelete %s", c.Name)
+	case request.Undo && target.HasTarget():
+		err = model.Invalid("undo", "cannot be combined with a target")
+	case request.Undo && c.Restore != nil && (c.Restore.Origin != nil || !request.OldPrimaryIsDead):
+		return nil, api.RestorePlan{Summary: "cancel the pending restore", Origin: originID(c.Origin)}, nil
+	case request.Undo:
+		pending.Stopping = true
+		plan, err = planUndo(state, c)
+	case !c.Spec.Backup.Enabled():
+		err = noRepositoryError(c.Name)
+	case isRestoring(state, c):
+		err = model.Errorf(model.CodeConflict, "cluster %s is still being restored", c.Name).
+			WithHint("wait for it, or give up with %s", api.AbandonRestoreCommand(c))
+	default:
+		pending.Origin = newOrigin(target)
+		plan, err = planReplacement(state, c, pending.Origin)
+	}
+	return pending, plan, err
+}
+
+func planReplacement(state *raftstore.State, c *model.Cluster, origin *model.Origin) (api.RestorePlan, error) {
+	if err := checkTarget(origin.Clone, "time", "lsn"); err != nil {
+		return api.RestorePlan{}, err
+	}
+	backup, err := chooseBackup(generationsOf(state, c), c.Team, origin)
+	if err != nil {
+		return api.RestorePlan{}, err
+	}
+	return api.RestorePlan{
+		Summary: "restore " + backup + describeTarget(origin.Clone), Origin: origin.ID,
+		Steps: []string{
+			"archive the latest WAL, if there is a primary",
+			"stop all instances; the cluster is down until it has been restored",
+			describeKeeping(state, c.Name),
+			"restore on the same hosts, with the same addresses and passwords; they need room for a second copy",
+			"disable all subscriptions, and start a new series of backups",
+		},
+	}, nil
+}
+
+func planUndo(state *raftstore.State, c *model.Cluster) (api.RestorePlan, error) {
+	if len(c.Replaced) == 0 {
+		return api.RestorePlan{}, model.Errorf(model.CodeRefused, "cluster %s has not been restored in place", c.Name)
+	}
+	last := c.Replaced[len(c.Replaced)-1]
+	for _, i := range last.Instances {
+		if _, known := state.Host(i.Host); !known {
+			return api.RestorePlan{}, model.Errorf(model.CodeRefused, "%s had its data on %s, which has been removed",
+				i.Name, i.Host).WithHint("restore to a time before %s instead", last.Until.Format(time.RFC3339))
+		}
+	}
+	plan := api.RestorePlan{
+		Summary: "return to the data that was replaced at " + last.Until.Format(time.RFC3339),
+		Origin:  originID(last.Origin), Steps: []string{"stop all instances"},
+	}
+	if !isRestoring(state, c) {
+		plan.Steps = append(plan.Steps, describeKeeping(state, c.Name))
+	}
+	plan.Steps = append(plan.Steps, "start the instances from "+describeDirs(last.Instances))
+	return plan, nil
+}
+
+func describeKeeping(state *raftstore.State, cluster string) string {
+	return "keep the current data in " + describeDirs(slices.Collect(state.Instances(cluster))) +
+		"; pgctl restore " + cluster + " --undo returns to it"
+}
+
+// describeDirs lists where the hosts keep replaced incarnations, relative to their data_dir or storage pool.
+func describeDirs(instances []model.Instance) string {
+	var dirs []string
+	for _, i := range instances {
+		dirs = append(dirs, fmt.Sprintf("instances/%s/%s%s on %s", i.Name, i.Incarnation, model.ReplacedSuffix, i.Host))
+	}
+	return strings.Join(dirs, ", ")
+}
+
+func originID(origin *model.Origin) string {
+	if origin == nil {
+		return ""
+	}
+	return origin.ID
+}

@@ -1,0 +1,99 @@
+package backups
+
+import (
+	"context"
+	"encoding/json"
+	"sync"
+
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/backup"
+	"github.com/pgctl/pgctl/provision/postgres/config"
+	"github.com/pgctl/pgctl/provision/postgres/control"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+// planCopy makes wanted a copy of the running cluster source.
+func planCopy(source *model.Cluster, current model.Generation, wanted *model.Cluster) (string, error) {
+	switch {
+	case !isRunning(source) || current.Leadership.SystemID == "":
+		return "", model.Errorf(model.CodeRefused, "cluster %s is not running and has no backup", source.Name).
+			At("spec.clone.cluster")
+	case source.Spec.TLS != wanted.Spec.TLS: // the clone verifies the source's certificate with its own CAs
+		return "", model.Invalid("spec.tls", "must equal that of %s until it has been copied", source.Name)
+	}
+	wanted.Origin.Live, wanted.Origin.Clone.UID = true, current.UID()
+	return "a copy of the running cluster " + source.Name, nil
+}
+
+// copyJob returns the job that copies the primary of a live clone's source. A standby might lack the latest commits.
+func (a *Agent) copyJob(ctx context.Context, c model.Cluster, pg *control.Instance) (control.Restore, error) {
+	state := a.Store.State()
+	source, ok := state.CopySource(&c)
+	if !ok {
+		return control.Restore{}, model.Errorf(model.CodeNotFound, "cluster %s has been deleted or replaced",
+			c.Origin.Clone.Cluster)
+	}
+	l, _ := state.Leadership(source.Name)
+	var primary model.Host
+	for i := range state.Instances(source.Name) {
+		if i.Incarnation == l.Primary && i.Desired != model.DesiredStopped {
+			primary, _ = state.Host(i.Host)
+		}
+	}
+	if primary.Address == "" {
+		return control.Restore{}, model.Errorf(model.CodeUnavailable, "cluster %s has no primary", source.Name)
+	}
+	passwords, err := a.Passwords(ctx, source.Name)
+	if err != nil {
+		return control.Restore{}, err
+	}
+	from := pg.Upstream(primary.Address, source.Port, "pgctl-copy")
+	from.Passfile, from.Bulk = pg.OriginFile(), true
+	request, err := json.Marshal(backup.Request{
+		Action: backup.ActionCopy, Conninfo: config.GoConninfo(from), LibpqConninfo: config.Conninfo(from),
+		Bin: pg.Version.Bin, Incarnation: pg.Incarnation,
+	})
+	return control.Restore{
+		Access: []byte(control.PassfileLine("*", passwords[config.ReplicationRole])),
+		Args:   []string{"backup", "job", string(request)},
+	}, err
+}
+
+// LiveClones finds the hosts that are copying a cluster. It is safe for concurrent use.
+type LiveClones struct {
+	Store *raftstore.Store
+
+	mu       sync.Mutex
+	changed  uint64                     // of raftstore.ClustersTopic when bySource was built
+	bySource map[string][]model.Cluster // spares a failover, which renders pg_hba.conf, a scan of all clusters
+}
+
+// Addresses returns the addresses that the instances of source must admit for replication, besides its own hosts'.
+func (l *LiveClones) Addresses(source string) (addresses []string) {
+	state := l.Store.State()
+	for _, clone := range l.clonesOf(state, source) {
+		if _, copying := state.CopySource(&clone); !copying {
+			continue
+		}
+		for i := range state.Instances(clone.Name) {
+			if host, known := state.Host(i.Host); known {
+				addresses = append(addresses, host.Address)
+			}
+		}
+	}
+	return addresses
+}
+
+func (l *LiveClones) clonesOf(state *raftstore.State, source string) []model.Cluster {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if changed := state.Changed(raftstore.ClustersTopic); changed > l.changed {
+		l.changed, l.bySource = changed, map[string][]model.Cluster{}
+		for c := range state.Clusters() {
+			if c.Origin != nil && c.Origin.Live {
+				l.bySource[c.Origin.Clone.Cluster] = append(l.bySource[c.Origin.Clone.Cluster], c)
+			}
+		}
+	}
+	return l.bySource[source]
+}

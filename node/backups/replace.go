@@ -1,0 +1,155 @@
+package backups
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/node/peer"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+// MethodStopped is the peer RPC that [Agent.ServeStopped] answers.
+const MethodStopped = "instance-stopped"
+
+const stoppedTimeout = 2 * time.Second
+
+// Replacer is the leader controller that carries out restores in place. It has the primary archive its WAL, stops the
+// cluster, and replaces the incarnations of its instances. From there on the cluster is an ordinary new clone.
+type Replacer struct {
+	Store          *raftstore.Store
+	Peers          *peer.Client
+	LiveStatus     func(cluster string) []api.LiveStatus
+	NewIncarnation func() model.Incarnation
+}
+
+// Run works until ctx is done.
+func (r *Replacer) Run(ctx context.Context) error {
+	firstSeen := map[string]time.Duration{} // by the ID of a pending restore's origin
+	for ctx.Err() == nil {
+		state, pending := r.Store.State(), false
+		var errs error
+		for c := range state.Clusters() {
+			if c.Restore == nil {
+				continue
+			}
+			pending = true
+			id := originID(c.Restore.Origin)
+			if firstSeen[id] == 0 {
+				firstSeen[id] = clock.SinceBoot()
+			}
+			if err := r.advance(ctx, state, &c, clock.SinceBoot()-firstSeen[id]); model.CodeOf(err) != model.CodeConflict {
+				errs = errors.Join(errs, err)
+			}
+		}
+		if errs != nil {
+			return errs
+		}
+		if !pending {
+			clear(firstSeen)
+			if _, err := r.Store.Wait(ctx, state.Index(), raftstore.ClustersTopic); err != nil && ctx.Err() == nil {
+				return err
+			}
+		}
+		_ = clock.Sleep(ctx, pollInterval) // the loop ends with ctx
+	}
+	return nil
+}
+
+func (r *Replacer) advance(ctx context.Context, state *raftstore.State, c *model.Cluster, waited time.Duration) error {
+	if c.Restore.Stopping {
+		return r.replace(ctx, state, c)
+	}
+	set := raftstore.SetRestore{Cluster: c.Name, Expect: c.Revision}
+	stop, refusal := mayStop(c, r.LiveStatus(c.Name), waited)
+	var err error
+	if stop {
+		next := *c.Restore
+		next.Stopping, set.Restore = true, &next
+		_, err = r.Store.Apply(ctx, set)
+	} else if refusal != "" {
+		_, err = r.Store.Apply(ctx, set, event(c.Name, model.SeverityError, "restore.canceled",
+			"the restore was canceled, and nothing has changed: %s", refusal))
+	}
+	return err
+}
+
+// mayStop reports whether a cluster may be stopped for its pending restore, or else why that must be given up. If
+// neither is set, it is too early to tell. A working primary is not stopped for a restore that is bound to fail.
+func mayStop(c *model.Cluster, live []api.LiveStatus, waited time.Duration) (stop bool, refusal string) {
+	at := slices.IndexFunc(live, func(l api.LiveStatus) bool { return l.Current().Open && l.Role == api.RolePrimary })
+	target := c.Restore.Origin.Clone
+	switch {
+	case !isRunning(c):
+		return true, ""
+	case at < 0: // a failover may be about to produce one
+		return c.Restore.OldPrimaryIsDead || waited > abandonAfter, ""
+	case c.BackupState().Flushed < c.Revision && waited > flushTimeout:
+		return false, "the primary has not archived its latest WAL; repair archiving, " +
+			"or set numberOfInstances to 0 first to restore only what is archived"
+	case c.BackupState().Flushed < c.Revision:
+		return false, ""
+	case target.LSN > live[at].LSN && isCurrentData(c, target.UID):
+		if waited > abandonAfter { // the heartbeat may have been older than the target
+			refusal = "the target lies beyond the end of the WAL, " + live[at].LSN.String()
+		}
+		return false, refusal
+	}
+	return true, ""
+}
+
+func isCurrentData(c *model.Cluster, uid string) bool {
+	return !slices.ContainsFunc(c.Replaced, func(g model.Generation) bool { return g.UID() == uid })
+}
+
+// replace swaps the incarnations once the hosts have confirmed that the old ones are stopped.
+func (r *Replacer) replace(ctx context.Context, state *raftstore.State, c *model.Cluster) error {
+	l, _ := state.Leadership(c.Name)
+	instances := slices.Collect(state.Instances(c.Name))
+	swap := raftstore.ReplaceData{
+		Cluster: c.Name, Expect: c.Revision, Leadership: raftstore.ExpectLeadership(l),
+		Incarnations: map[string]model.Incarnation{},
+	}
+	for _, i := range instances {
+		stopped, err := r.askStopped(ctx, state, i)
+		if err == nil && !stopped || err != nil && c.Restore.WaitsFor(&l, i.Incarnation) {
+			return nil
+		}
+		swap.Incarnations[i.Name] = r.NewIncarnation()
+	}
+	message := "the restore was given up"
+	if l.SystemID != "" {
+		message = "the previous data is kept in " + describeDirs(instances) +
+			"; pgctl restore " + c.Name + " --undo returns to it"
+	}
+	_, err := r.Store.Apply(ctx, swap, event(c.Name, model.SeverityWarning, "restore.replaced", "%s", message))
+	return err
+}
+
+func (r *Replacer) askStopped(ctx context.Context, state *raftstore.State, i model.Instance) (stopped bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, stoppedTimeout)
+	defer cancel()
+	host, _ := state.Host(i.Host)
+	err = r.Peers.Call(ctx, host.API, MethodStopped, i, &stopped)
+	return stopped, err
+}
+
+// ServeStopped reports whether this host knows that an instance must be stopped, and runs no postmaster for it. A
+// heartbeat would not do: it also shows a crashed primary as stopped, which is about to restart. After a true answer,
+// at most a start step from before can still run, and that leaves the instance closed to writes.
+func (a *Agent) ServeStopped(_ context.Context, _ string, asked model.Instance) (bool, error) {
+	i, _ := a.Store.State().Instance(asked.Name)
+	if i.Host != a.Host || i.Revision != asked.Revision || i.Desired != model.DesiredStopped {
+		return false, nil
+	}
+	pg, _, err := a.locate(i)
+	if err != nil {
+		return false, err
+	}
+	_, _, _, running := pg.Processes.Find(pg.PGData())
+	return !running, nil
+}

@@ -1,0 +1,66 @@
+package model
+
+import (
+	"slices"
+	"time"
+)
+
+// ReplacedSuffix ends the directory name of an incarnation that a restore in place has set aside.
+const ReplacedSuffix = ".replaced"
+
+// PendingRestore is a request to replace the data of an existing cluster. It ends when all instances have stopped and
+// have been given other incarnations. The cluster is then initialized like a clone, or resumes if this is an undo.
+type PendingRestore struct {
+	// Origin is where the new data comes from. If it is nil, the last of Cluster.Replaced is reinstated.
+	Origin           *Origin `json:"origin,omitempty"`
+	OldPrimaryIsDead bool    `json:"oldPrimaryIsDead,omitempty"` // do not wait for unreachable hosts
+	Stopping         bool    `json:"stopping,omitempty"`         // false while the primary archives its latest WAL
+}
+
+// Stops reports whether the instances must be stopped for r, which may be nil.
+func (r *PendingRestore) Stops() bool { return r != nil && r.Stopping }
+
+// WaitsFor reports whether the restore needs proof that an incarnation has stopped, even if its host is unreachable.
+// Any other cannot become a primary, because that takes a change of l.
+func (r *PendingRestore) WaitsFor(l *Leadership, incarnation Incarnation) bool {
+	return !r.OldPrimaryIsDead && (l.Phase == Unknown || incarnation == l.Primary || incarnation == l.Rule.Primary)
+}
+
+// Generation is the data that a cluster has had between two restores in place: its directories on the hosts, and its
+// directory in a repository.
+type Generation struct {
+	Until      time.Time    `json:"until"` // when it was replaced
+	Origin     *Origin      `json:"origin,omitempty"`
+	Leadership Leadership   `json:"leadership"`
+	Instances  []Instance   `json:"instances"`
+	Repository Repository   `json:"repository"`
+	Backups    []BaseBackup `json:"backups,omitempty"`
+}
+
+// UID is like Cluster.UID.
+func (g Generation) UID() string { return (&Cluster{Origin: g.Origin}).UID(g.Leadership.SystemID) }
+
+// Generation describes the current data of a cluster, given its leadership and instances.
+func (c *Cluster) Generation(l Leadership, instances []Instance) Generation {
+	return Generation{
+		Origin: c.Origin, Leadership: l, Instances: instances,
+		Repository: c.Spec.Backup.Repository, Backups: c.BackupState().Backups,
+	}
+}
+
+// WasReplaced reports whether an incarnation belongs to one of c.Replaced.
+func (c *Cluster) WasReplaced(incarnation Incarnation) bool {
+	return slices.ContainsFunc(c.Replaced, func(g Generation) bool {
+		return slices.ContainsFunc(g.Instances, func(i Instance) bool { return i.Incarnation == incarnation })
+	})
+}
+
+// FirstEpoch returns the epoch in which the cluster is initialized. After a restore in place it exceeds all earlier
+// ones, so that a host that returns late takes its old data for outdated.
+func (c *Cluster) FirstEpoch() Epoch {
+	var last Epoch
+	for _, g := range c.Replaced {
+		last = max(last, g.Leadership.Epoch)
+	}
+	return last + 1
+}

@@ -1,0 +1,134 @@
+package raftstore
+
+import (
+	"slices"
+
+	"github.com/pgctl/pgctl/node/model"
+)
+
+// maxReplaced is how many generations of its data a cluster remembers. Earlier ones remain on disk.
+const maxReplaced = 5
+
+// SetRestore requests, advances or cancels a restore in place.
+type SetRestore struct {
+	Cluster string                `json:"cluster"`
+	Expect  uint64                `json:"expect"`            // revision
+	Restore *model.PendingRestore `json:"restore,omitempty"` // nil cancels
+}
+
+func (SetRestore) kind() string { return "cluster.restore" }
+
+func (SetRestore) minLevel() int { return 3 }
+
+func (c SetRestore) check() error { return checkName("cluster", c.Cluster, maxClusterName) }
+
+func (c SetRestore) apply(t *tx) error {
+	old, err := findCluster(t, c.Cluster)
+	if err != nil {
+		return err
+	}
+	if err := expectRevision("cluster "+c.Cluster, &c.Expect, old.Revision); err != nil {
+		return err
+	}
+	if old.Deleted != nil || c.Restore != nil && c.Restore.Origin == nil && len(old.Replaced) == 0 {
+		return model.Errorf(model.CodeRefused, "cluster %s is deleted, or has no earlier data", c.Cluster)
+	}
+	next := *old
+	next.Revision, next.Restore = t.index, c.Restore
+	t.putCluster(&next)
+	if !c.Restore.Stops() {
+		return nil
+	}
+	for _, i := range t.instancesOf(c.Cluster) { // also those that are being removed, which may still be needed
+		i.Desired, i.Revision = model.DesiredStopped, t.index
+		t.put(instancesTable, &i)
+	}
+	return nil
+}
+
+func (t *tx) instancesOf(cluster string) []model.Instance {
+	return slices.Collect(values(rows[model.Instance](t.txn, instancesTable, "id_prefix", cluster+"\x00")))
+}
+
+// ReplaceData completes a pending restore. The proposer must have made sure that the primary has stopped. The ports,
+// virtual IPs and passwords of the cluster remain.
+type ReplaceData struct {
+	Cluster    string                `json:"cluster"`
+	Expect     uint64                `json:"expect"` // revision
+	Leadership LeadershipExpectation `json:"leadership"`
+	// Incarnations has a new incarnation for each instance, by name. An undo ignores it.
+	Incarnations map[string]model.Incarnation `json:"incarnations,omitempty"`
+}
+
+func (ReplaceData) kind() string { return "cluster.replace" }
+
+func (ReplaceData) minLevel() int { return 3 }
+
+func (c ReplaceData) check() error { return checkName("cluster", c.Cluster, maxClusterName) }
+
+func (c ReplaceData) apply(t *tx) error {
+	old, err := findCluster(t, c.Cluster)
+	if err != nil {
+		return err
+	}
+	var leadership model.Leadership
+	if l := find[model.Leadership](t, leadershipsTable, c.Cluster); l != nil {
+		leadership = *l
+	}
+	if c.Expect != old.Revision || c.Leadership != ExpectLeadership(leadership) || !old.Restore.Stops() {
+		return model.Errorf(model.CodeConflict, "cluster %s was modified concurrently", c.Cluster)
+	}
+	current := old.Generation(leadership, t.instancesOf(c.Cluster))
+	current.Until = t.at
+	next, incoming := *old, model.Generation{Origin: old.Restore.Origin}
+	if last := len(old.Replaced) - 1; incoming.Origin == nil {
+		next.Replaced, incoming = old.Replaced[:last], old.Replaced[last]
+	} else if incoming.Instances, err = c.renew(current.Instances); err != nil {
+		return err
+	}
+	if leadership.SystemID != "" { // otherwise a restore has failed, and there is nothing to keep
+		next.Replaced = append(slices.Clone(next.Replaced[max(0, len(next.Replaced)-maxReplaced+1):]), current)
+	}
+	next.Revision, next.Restore, next.Origin = t.index, nil, incoming.Origin
+	next.Backups = &model.BackupState{Revision: t.index}
+	if sameLocation(incoming.Repository, next.Spec.Backup.Repository) {
+		next.Backups.Backups = incoming.Backups
+	}
+	t.putCluster(&next) // notifies the hosts of the outgoing instances
+	t.swapGeneration(current, incoming)
+	t.touchCluster(c.Cluster)
+	return nil
+}
+
+// renew returns instances with the same names and hosts, and without data.
+func (c ReplaceData) renew(instances []model.Instance) (renewed []model.Instance, err error) {
+	for _, i := range instances {
+		incarnation := c.Incarnations[i.Name]
+		if !incarnation.Valid() || incarnation == i.Incarnation {
+			return nil, model.Errorf(model.CodeConflict, "%s has no new incarnation", i.Name)
+		}
+		renewed = append(renewed, model.Instance{
+			Name: i.Name, Cluster: i.Cluster, Ordinal: i.Ordinal, Host: i.Host,
+			Incarnation: incarnation, Desired: model.DesiredStopped,
+		})
+	}
+	return renewed, nil
+}
+
+// swapGeneration replaces the leadership and instance rows of a cluster.
+func (t *tx) swapGeneration(outgoing, incoming model.Generation) {
+	if l := find[model.Leadership](t, leadershipsTable, outgoing.Leadership.Cluster); l != nil {
+		t.drop(leadershipsTable, l)
+	}
+	for _, i := range outgoing.Instances {
+		t.drop(instancesTable, find[model.Instance](t, instancesTable, instanceKey(i.Cluster, i.Name)))
+	}
+	if l := incoming.Leadership; l.Cluster != "" {
+		l.Revision = t.index
+		t.put(leadershipsTable, &l)
+	}
+	for _, i := range incoming.Instances {
+		i.Revision = t.index
+		t.put(instancesTable, &i)
+	}
+}
