@@ -77,7 +77,7 @@ func backendsOf(b *testing.B, observer *testSession, name string) (pids []int) {
 
 func totalCPU(b *testing.B, pids []int) (total time.Duration) {
 	for _, pid := range pids {
-		cpu, ok := cpuTime(pid)
+		cpu, ok := osprocess.CPUTime(pid)
 		if !ok {
 			b.Fatalf("process %d has exited", pid)
 		}

@@ -6,11 +6,9 @@ import (
 	"strconv"
 	"strings"
 	"time"
-	"unsafe"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/pgctl/pgctl/node/api/pgview"
+	osprocess "github.com/pgctl/pgctl/provision/process"
 )
 
 // The processes of an idle instance wake up for timers and for pgctl's health checks. They count as working only if
@@ -22,16 +20,6 @@ const (
 
 // ticksPerSecond is USER_HZ, the unit of CPU times in /proc.
 const ticksPerSecond = 100
-
-// cpuTime returns the CPU time that a process has used, or false if it does not exist. This takes one system call and
-// no descriptor, and shows whether the process has run at all; see clock_getcpuclockid(3).
-func cpuTime(pid int) (time.Duration, bool) {
-	const cpuClockSched = 2
-	var t unix.Timespec
-	// The call cannot block, so the scheduler need not know of it.
-	_, _, errno := unix.RawSyscall(unix.SYS_CLOCK_GETTIME, uintptr(^pid<<3|cpuClockSched), uintptr(unsafe.Pointer(&t)), 0)
-	return time.Duration(t.Nano()), errno == 0
-}
 
 // process tracks one process between samples.
 type process struct {
@@ -57,7 +45,7 @@ func newProcess(pid int) *process {
 
 // checkClock updates the CPU time and reports whether the process still exists.
 func (p *process) checkClock() bool {
-	cpu, ok := cpuTime(p.pid)
+	cpu, ok := osprocess.CPUTime(p.pid)
 	p.cpu, p.cpuDelta, p.settling = cpu, cpu-p.cpu, p.working
 	switch {
 	case p.client:
@@ -107,7 +95,7 @@ func (p *process) read(proc *procReader, interval time.Duration) bool {
 		}
 		p.numbers[colStarted], p.texts[colOSState] = stat.started, stat.state
 		counters[colUserCPU], counters[colSystemCPU] = stat.user*100/ticksPerSecond, stat.system*100/ticksPerSecond
-	} else if _, exists := cpuTime(p.pid); !exists {
+	} else if _, exists := osprocess.CPUTime(p.pid); !exists {
 		return false
 	}
 	io := proc.read(p.pid, &p.files, ioFile, keep)

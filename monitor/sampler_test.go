@@ -73,7 +73,7 @@ func testIdle(t *testing.T, server *testServer, l *testLoop) {
 	l.untilProcess(client.pid, "the session", waitsFor("ClientRead"))
 	i := l.instances[testTarget.Name]
 	state := func() string {
-		cpu, _ := cpuTime(i.ownPID)
+		cpu, _ := osprocess.CPUTime(i.ownPID)
 		return fmt.Sprint(cpu, i.query.started, historySize(t, filepath.Join(l.options.HistoryDir, i.stream)))
 	}
 	poll(t, "30 samples without SQL and without a record", func() error {

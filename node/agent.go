@@ -40,6 +40,7 @@ type agent struct {
 
 	// Owned by the loop goroutine.
 	op              *operation
+	resting         bool          // the last iteration found the instance idle, with no step to run
 	queued          queuedStep    // the waiting or running step, if it is heavy
 	failedAt        time.Duration // time of the last step failure; 0 after a success
 	lastError       string        // message of that failure
@@ -230,13 +231,9 @@ func (a *agent) iterate(ctx context.Context) time.Duration {
 	if !hasLeadership || !hasSpec {
 		return ha.HeartbeatInterval
 	}
+	hadStep := a.op != nil // it may end after the observation
 	a.cancelOutdated(leadership)
-	observeCtx, cancel := context.WithTimeout(ctx, observeTimeout)
-	observed := a.manager.Observe(observeCtx)
-	cancel()
-	a.mu.Lock()
-	observed.DiskFull, observed.Frozen = a.diskFull, a.frozen
-	a.mu.Unlock()
+	observed := a.observe(ctx, leadership)
 	view, hosts := a.view(state, leadership, observed)
 	a.collectOperation(&view)
 	if observed.State == ha.Running && a.failures.action == ha.Start {
@@ -248,12 +245,14 @@ func (a *agent) iterate(ctx context.Context) time.Duration {
 	a.publish(view, observed, queued)
 	task := Task{
 		View: view, Cluster: cluster, Hosts: hosts, LeaseExpiry: a.node.leaseExpiry(a.self.Cluster, leadership.Epoch),
-		Notify: func() { notify(a.wake) },
+		StoreIndex: state.Index(), Idle: observed.Idle, Notify: func() { notify(a.wake) },
 	}
 	if len(steps) == 0 || queued != "" {
 		a.cancelSuperseded(nil)
 		a.maybeReconcile(task)
-		return a.pollInterval(view)
+		delay := a.pollInterval(view)
+		a.resting = delay == ha.IdlePollInterval && !hadStep
+		return delay
 	}
 	a.cancelSuperseded(steps)
 	if a.failedAt != 0 && a.node.Clock()-a.failedAt < stepRetryDelay {
@@ -277,6 +276,23 @@ func (a *agent) iterate(ctx context.Context) time.Duration {
 	}
 	a.maybeReconcile(task)
 	return a.pollInterval(view)
+}
+
+// observe returns the state of the instance. It spares PostgreSQL the query only while nothing depends on the replies
+// of standbys, which leave no other trace.
+func (a *agent) observe(ctx context.Context, l model.Leadership) Observation {
+	ctx, cancel := context.WithTimeout(ctx, observeTimeout)
+	defer cancel()
+	observe := a.manager.Observe
+	if a.resting && l.Phase == model.Steady && l.NextRule == nil && a.node.storeAge() <= ha.CutOffStoreAge {
+		observe = a.manager.ObserveIdle
+	}
+	observed := observe(ctx)
+	a.resting = false
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	observed.DiskFull, observed.Frozen = a.diskFull, a.frozen
+	return observed
 }
 
 // view builds the input of ha.Act. It also returns the hosts of the cluster's instances, by name.
@@ -349,7 +365,7 @@ func (a *agent) maybeReconcile(task Task) {
 	var result chan error
 	select {
 	case result = <-a.requests:
-		task.Requested = true
+		task.Requested, task.Idle = true, false
 	default:
 	}
 	a.background.Go(func() {

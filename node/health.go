@@ -3,11 +3,13 @@ package node
 import (
 	"context"
 	"errors"
+	"math/rand/v2"
 	"net"
 	"strconv"
 	"time"
 
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // Errors that Prober.CheckHealth wraps to identify conditions that need special handling.
@@ -19,13 +21,18 @@ var (
 const (
 	healthCheckInterval = time.Second
 	healthCheckTimeout  = 3 * time.Second
+	// thoroughCheckInterval is the longest time between two new connections to a primary that shows no sign of trouble.
+	thoroughCheckInterval = 20 * time.Second
 )
 
 // runHealthChecks checks the instance periodically. No check is required during startup and recovery, where
 // progress is monitored instead. After a crash, the check only serves to detect a full disk.
 func (a *agent) runHealthChecks(ctx context.Context) {
+	due := a.node.Clock() + rand.N(thoroughCheckInterval) // spreads the instances of a host
 	for sleep(ctx, a.node.untilNext(healthCheckInterval), nil) {
+		l, _ := a.node.Store.State().Leadership(a.self.Cluster)
 		a.mu.Lock()
+		thorough := needsThoroughCheck(&a.observed, &l, a.node.Clock() >= due)
 		required := a.observed.State == ha.Running || a.observed.Unresponsive
 		crashed := a.observed.State == ha.Down && a.observed.Crashed
 		a.mu.Unlock()
@@ -34,10 +41,19 @@ func (a *agent) runHealthChecks(ctx context.Context) {
 			continue
 		}
 		timeoutCtx, cancel := context.WithTimeout(ctx, healthCheckTimeout)
-		err := a.manager.CheckHealth(timeoutCtx)
+		err := a.manager.CheckHealth(timeoutCtx, thorough)
 		cancel()
 		a.recordHealth(err, required)
+		for thorough && due <= a.node.Clock() {
+			due += thoroughCheckInterval
+		}
 	}
+}
+
+// needsThoroughCheck reports whether a health check must open a new connection. Only a primary is replaced for failing
+// checks, and it may resume in an election for passing one.
+func needsThoroughCheck(o *Observation, l *model.Leadership, due bool) bool {
+	return o.Unresponsive || o.Primary && (due || l.Phase == model.Recruiting || o.CommitWait >= healthCheckInterval)
 }
 
 // recordHealth stores the result of a health check. It advances healthyAt only if a check was required.

@@ -78,6 +78,9 @@ type Proposer interface {
 type Executor interface {
 	// Observe returns the current state. It must be cheap and honor ctx even if PostgreSQL hangs.
 	Observe(ctx context.Context) Observation
+	// ObserveIdle is Observe for an instance without work. It may reuse PostgreSQL's previous answer for some seconds,
+	// provided that no WAL has been written and no process has started or exited since.
+	ObserveIdle(ctx context.Context) Observation
 	// Do executes one step. It must be idempotent.
 	Do(ctx context.Context, task Task) error
 	// Reconcile applies everything unrelated to failover: configuration, slots, roles and databases.
@@ -86,8 +89,9 @@ type Executor interface {
 
 // Prober checks PostgreSQL independently of Observe and of any running step.
 type Prober interface {
-	// CheckHealth checks the local instance. The error may wrap ErrDiskFull or ErrFrozen.
-	CheckHealth(ctx context.Context) error
+	// CheckHealth checks the local instance. If thorough is set, PostgreSQL must answer a new connection. The error may
+	// wrap ErrDiskFull or ErrFrozen. Calls must not overlap.
+	CheckHealth(ctx context.Context, thorough bool) error
 	// ProbePrimary checks the primary at host and port from this standby.
 	ProbePrimary(ctx context.Context, host string, port int) ha.Probe
 }
@@ -126,6 +130,8 @@ type Task struct {
 	Hosts       map[string]model.Host // hosts of the cluster's instances, by name
 	LeaseExpiry model.Instant         // end of the primary's lease; zero if it has none
 	Requested   bool                  // a user asked for this reconciliation, so it should postpone nothing
+	StoreIndex  uint64                // of the state that the task is based on
+	Idle        bool                  // no catalog or setting has changed lately, so periodic SQL checks can be skipped
 	Notify      func()                // makes the agent observe and report before the step ends; may be nil
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/pgctl/pgctl/node/instance"
 	"github.com/pgctl/pgctl/node/logs"
 	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/postgres/control"
 	"github.com/pgctl/pgctl/provision/process"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -69,6 +70,7 @@ func (d *daemon) instanceDeps() instance.Deps {
 		DaemonUser:   instance.DaemonUser(),
 		Units:        instance.IsService(),
 		Clock:        clock.SinceBoot,
+		DiskProbes:   &control.DiskProbes{Clock: clock.SinceBoot},
 		Passwords:    d.secrets.Passwords,
 		TLS:          d.instanceTLS.Credentials,
 		ClientCA:     d.instanceTLS.ClientCA,

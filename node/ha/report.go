@@ -29,6 +29,8 @@ type Observation struct {
 	// HasJob is true if an initdb, base backup or rewind is running or has a result to collect. It may have been
 	// started by a previous daemon.
 	HasJob bool
+	// Idle is true if PostgreSQL has for some time had no WAL to write or replay and has not been reloaded.
+	Idle bool
 
 	// These fields are documented in Source.
 	CheckpointTimeline model.Timeline

@@ -107,6 +107,9 @@ const (
 	DetachTimeout = 300 * time.Millisecond
 )
 
+// IdlePollInterval is the result of PollInterval for an idle instance.
+const IdlePollInterval = 2 * HeartbeatInterval
+
 // PollInterval returns how long an agent with no work waits before it observes its instance again; idle is
 // the time since the WAL last advanced. Idle instances are polled less often, since a PostgreSQL exit or a
 // spec change wakes the agent anyway. The exceptions are a primary with a lease, which must begin to stop in
@@ -116,7 +119,7 @@ func PollInterval(v *InstanceView, idle time.Duration) time.Duration {
 	case v.Postgres.CommitWait > TickInterval:
 		return TickInterval
 	case idle > ContactTimeout && !v.Leadership.UsesLease() && v.StoreAge <= CutOffStoreAge:
-		return 2 * HeartbeatInterval
+		return IdlePollInterval
 	}
 	return HeartbeatInterval
 }

@@ -61,13 +61,16 @@ func (k *accessKeeper) Reconcile(ctx context.Context, task node.Task) error {
 		k.checked = roles.Version{}
 		return nil
 	}
+	password, _ := k.secrets.known()
+	if task.Idle && k.checked != (roles.Version{}) && password == k.password {
+		return nil
+	}
 	version, err := k.pg.RolesVersion(ctx)
 	changed := false
-	password, _ := k.secrets.known()
 	if err == nil && (version != k.checked || password != k.password) {
 		changed, err = k.ensure(ctx, task)
 	}
-	if err != nil {
+	if k.checked = (roles.Version{}); err != nil {
 		k.log.Warn("failed to check pgctl's own roles; will retry", "error", err)
 	} else if !changed {
 		k.checked, k.password = version, password

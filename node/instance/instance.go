@@ -43,6 +43,7 @@ type Deps struct {
 	Guard      *Guard // nil if the guard is disabled
 	Units      bool   // start PostgreSQL in transient systemd units
 	Gate       portGate
+	DiskProbes *control.DiskProbes            // may be nil
 	Versions   func() []model.PostgresVersion // PostgreSQL versions installed on this host
 	// TokenRole returns the role whose members log in with a token by default, or "". It may be nil.
 	TokenRole func() string
@@ -82,7 +83,14 @@ func Open(deps Deps, i model.Instance, cluster model.Cluster) (node.InstanceMana
 }
 
 // Observe returns the current state of the instance. It is cheap enough for frequent polling.
-func (m *manager) Observe(ctx context.Context) node.Observation { return m.observer.observe(ctx) }
+func (m *manager) Observe(ctx context.Context) node.Observation {
+	return m.observer.observe(ctx, false)
+}
+
+// ObserveIdle is like Observe, but runs no SQL while the operating system shows no activity of PostgreSQL.
+func (m *manager) ObserveIdle(ctx context.Context) node.Observation {
+	return m.observer.observe(ctx, true)
+}
 
 // Do executes one step. Every step is safe to repeat after a crash at any point.
 func (m *manager) Do(ctx context.Context, task node.Task) error {
@@ -101,7 +109,9 @@ func (m *manager) Reconcile(ctx context.Context, task node.Task) error {
 }
 
 // CheckHealth returns nil if PostgreSQL and its disk respond.
-func (m *manager) CheckHealth(ctx context.Context) error { return m.prober.checkLiveness(ctx) }
+func (m *manager) CheckHealth(ctx context.Context, thorough bool) error {
+	return m.prober.checkLiveness(ctx, thorough)
+}
 
 // ProbePrimary checks the primary at host and port from this standby's point of view.
 func (m *manager) ProbePrimary(ctx context.Context, host string, port int) ha.Probe {

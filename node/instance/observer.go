@@ -31,6 +31,7 @@ type observer struct {
 	senders  *senderMonitor
 	dirSync  *dirSync
 	diverged *divergedWAL
+	activity *activityTracker
 
 	// The remaining fields carry over between observations. Only describe uses them, under stateStore.mu.
 	downSince       time.Duration
@@ -59,19 +60,20 @@ func (o *observer) describeOrigins(obs *node.Observation, of walIdentity) {
 	obs.Origins = o.origins
 }
 
-func (o *observer) observe(ctx context.Context) node.Observation {
+func (o *observer) observe(ctx context.Context, mayReuse bool) node.Observation {
 	obs := node.Observation{PostgresStatus: ha.PostgresStatus{Directory: ha.NoDirectory, State: ha.Absent}}
 	obs.Local = o.state.snapshot().local
 	obs.DivergedWAL = o.diverged.latest.Load()
 	if !o.dataDir.check(&obs) {
 		return obs
 	}
-	seen, err := o.pg.Observe(ctx)
+	seen, err := o.activity.status(ctx, mayReuse)
 	if err != nil { // together with Starting: postmaster.pid says ready, but the query failed
 		obs.Detail, obs.Unresponsive = err.Error(), seen.State == control.Starting
 		obs.LockedOut = control.IsLockedOut(err)
 	}
 	obs.StartedExternally, obs.Unsynced = seen.StartedExternally, !o.dirSync.done.Load()
+	obs.Idle = o.activity.idle()
 	o.senders.terminateImpostors(ctx, seen.Senders)
 	obs.Guard = o.guard.observe(seen)
 	o.state.locked(func(st *protocolState) { o.describe(ctx, &obs, seen, st) })

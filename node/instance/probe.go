@@ -21,16 +21,23 @@ type prober struct {
 	pg    *control.Instance
 	state *stateStore
 
-	starvedChecks int // liveness checks excused since the last one that passed
+	failing       bool // the last liveness check failed
+	starvedChecks int  // liveness checks excused since the last one that passed
 }
 
 // maxStarvedChecks limits how long a lack of CPU time excuses an instance that does not respond: a minute or two.
 const maxStarvedChecks = 60
 
 // checkLiveness probes PostgreSQL and its disk independently of the observer's connection. Any response from
-// PostgreSQL counts, even an error.
-func (p *prober) checkLiveness(ctx context.Context) error {
-	return p.evaluate(p.pg.HealthProbe(ctx))
+// PostgreSQL counts, even an error. A new connection costs PostgreSQL several milliseconds, so unless thorough is set,
+// one is opened only if the instance does not look healthy or has not responded to the last one.
+func (p *prober) checkLiveness(ctx context.Context, thorough bool) error {
+	if !thorough && !p.failing && p.starvedChecks == 0 && p.pg.LooksHealthy(ctx) {
+		return nil
+	}
+	err := p.evaluate(p.pg.HealthProbe(ctx))
+	p.failing = err != nil
+	return err
 }
 
 // evaluate lets a starved instance pass. The probes and the election that a failure causes would add to the overload.

@@ -42,7 +42,10 @@ func orderedReconcilers(deps Deps, c *components) Reconciler {
 		ReconcilerFunc(c.senders.reportImpostor),
 		ReconcilerFunc(pass.schedule),
 		&riskMonitor{env: e, pass: pass},
-		&settingsAuditor{env: e, pass: pass, state: state, trial: c.trial, config: c.config, secrets: secrets},
+		&settingsAuditor{
+			env: e, pass: pass, state: state, trial: c.trial, config: c.config, secrets: secrets,
+			activity: c.observer.activity,
+		},
 		&positionRecorder{env: e},
 		ReconcilerFunc(c.senders.reserveForMembers),
 		checkpointAfterPromotion(e.pg, state),
@@ -97,11 +100,36 @@ type specReconciler struct {
 	errs   *errorReporter
 	pass   *reconcilePass
 	next   Reconciler
+
+	storeIndex  uint64
+	indexSeenAt time.Duration
+	succeededAt time.Duration // of the last pass; 0 if it failed
+}
+
+const (
+	// idlePassInterval is the time between passes while neither the instance nor the store changes.
+	idlePassInterval = 30 * time.Second
+	// storeSettleTime lets the effects of a change to the store arrive, such as a new certificate.
+	storeSettleTime = 10 * time.Second
+)
+
+// canSkip reports whether a pass would most likely find nothing to do.
+func (r *specReconciler) canSkip(task *node.Task, now time.Duration) bool {
+	if task.StoreIndex != r.storeIndex {
+		r.storeIndex, r.indexSeenAt = task.StoreIndex, now
+	}
+	return task.Idle && !r.pass.outdated && now-r.indexSeenAt > storeSettleTime &&
+		r.succeededAt != 0 && now-r.succeededAt < idlePassInterval
 }
 
 // Reconcile applies the spec and runs the other reconcilers. A rejected spec does not hold them up and is reported
 // after they have succeeded.
 func (r *specReconciler) Reconcile(ctx context.Context, task node.Task) error {
+	now := r.pass.clock()
+	if r.canSkip(&task, now) {
+		return nil
+	}
+	r.succeededAt = 0
 	r.pass.generation = r.pass.state.snapshot().settings.generation
 	rejected, err := r.config.apply(ctx)
 	r.pass.update(func(s *settingsStatus) { s.recordWrite(task.Cluster.Revision, rejected, err) })
@@ -115,12 +143,18 @@ func (r *specReconciler) Reconcile(ctx context.Context, task node.Task) error {
 	}
 	if rejected != nil {
 		r.errs.report("instance.configuration", rejected)
+		return rejected
 	}
-	return rejected
+	r.succeededAt = now
+	return nil
 }
 
-// auditInterval is the time between the more expensive checks while the spec is unchanged.
-const auditInterval = 5 * time.Second
+const (
+	// auditInterval is the time between the more expensive checks while the spec is unchanged.
+	auditInterval = 5 * time.Second
+	// idleAuditInterval replaces it for checks whose subject shows no sign of a change.
+	idleAuditInterval = time.Minute
+)
 
 // reconcilePass carries results from earlier to later reconcilers of one pass.
 type reconcilePass struct {
@@ -129,16 +163,21 @@ type reconcilePass struct {
 
 	generation uint64        // of the settingsStatus when the pass began
 	specLoaded bool          // PostgreSQL has loaded the current spec, as far as this pass has checked
+	outdated   bool          // the spec was not fully in effect when the pass began
 	audit      bool          // this pass includes the more expensive checks
 	auditedAt  time.Duration // time of the latest such pass
 }
 
-// schedule makes this pass an audit if the spec is not fully in effect or auditInterval has elapsed.
+// schedule makes this pass an audit if the spec is not fully in effect or the next one is due.
 func (p *reconcilePass) schedule(_ context.Context, task node.Task) error {
 	now, settings := p.clock(), p.state.snapshot().settings
-	outdated := settings.appliedRevision != task.Cluster.Revision || settings.limitsRaised ||
+	p.outdated = settings.appliedRevision != task.Cluster.Revision || settings.limitsRaised ||
 		len(settings.pendingRestart) > 0 && !settings.restartHeld
-	if p.audit = outdated || now-p.auditedAt >= auditInterval; p.audit {
+	interval := auditInterval
+	if task.Idle {
+		interval = idleAuditInterval
+	}
+	if p.audit = p.outdated || now-p.auditedAt >= interval; p.audit {
 		p.auditedAt = now
 	}
 	return nil

@@ -40,13 +40,16 @@ func (r *roleReconciler) Reconcile(ctx context.Context, task node.Task) error {
 	if err := r.fetchPasswords(ctx); err != nil {
 		return err
 	}
+	spec := r.desired(task.Cluster.Spec)
+	prepared := task.Cluster.Spec.PreparedDatabases
+	desired := fmt.Sprint(spec, prepared, task.View.Leadership.Epoch)
+	if task.Idle && !r.pass.audit && desired == r.applied && r.databasesDue == 0 {
+		return nil
+	}
 	version, err := r.pg.RolesVersion(ctx) // before comparing, so that a concurrent change is seen by the next pass
 	if err != nil {
 		return err
 	}
-	spec := r.desired(task.Cluster.Spec)
-	prepared := task.Cluster.Spec.PreparedDatabases
-	desired := fmt.Sprint(spec, prepared, task.View.Leadership.Epoch)
 	if version.Databases != r.compared.Databases && r.databasesDue == 0 {
 		r.databasesDue = r.now() + databaseGracePeriod
 	}

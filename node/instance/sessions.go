@@ -49,6 +49,9 @@ type replayReconciler struct {
 // Reconcile stops a standby whose replay is paused because its limits are below the primary's, so that it restarts
 // with higher ones. If sessions block replay, it terminates them and ends the pass.
 func (r *replayReconciler) Reconcile(ctx context.Context, task node.Task) error {
+	if task.Idle {
+		return nil
+	}
 	if err := r.pg.StopIfPausedByLimits(ctx); err != nil {
 		return err
 	}

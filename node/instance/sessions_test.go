@@ -67,7 +67,7 @@ func TestCloseTerminatesPendingConnections(t *testing.T) {
 func TestFrozenPostmasterFailsHealthCheck(t *testing.T) {
 	b := newFixture(t)
 	s := b.start(false)
-	if err := s.CheckHealth(b.ctx); err != nil {
+	if err := s.CheckHealth(b.ctx, false); err != nil {
 		t.Fatal(err)
 	}
 	seen, err := s.pg.Observe(b.ctx)
@@ -77,14 +77,14 @@ func TestFrozenPostmasterFailsHealthCheck(t *testing.T) {
 	if err := syscall.Kill(seen.PID, syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
-	err = s.CheckHealth(b.ctx)
+	err = s.CheckHealth(b.ctx, false)
 	if again := syscall.Kill(seen.PID, syscall.SIGCONT); again != nil {
 		t.Fatal(again)
 	}
 	if !errors.Is(err, node.ErrFrozen) {
 		t.Errorf("health check = %v, want ErrFrozen", err)
 	}
-	b.eventually("health check still fails after SIGCONT", func() bool { return s.CheckHealth(b.ctx) == nil })
+	b.eventually("health check still fails after SIGCONT", func() bool { return s.CheckHealth(b.ctx, false) == nil })
 }
 
 // A backup tool that uses a member's application_name would acknowledge WAL that the member does not have.

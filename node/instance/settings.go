@@ -3,9 +3,9 @@ package instance
 import (
 	"cmp"
 	"context"
-	"errors"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
@@ -63,12 +63,16 @@ func (s *settingsStatus) report() ha.Settings {
 // settingsAuditor compares the running PostgreSQL with its configuration files and certificate.
 type settingsAuditor struct {
 	env
-	pass    *reconcilePass
-	state   *stateStore
-	trial   *specTrial
-	config  *configurator
-	secrets *secretWriter
+	pass     *reconcilePass
+	state    *stateStore
+	trial    *specTrial
+	config   *configurator
+	secrets  *secretWriter
+	activity *activityTracker
 
+	certificateAt      time.Duration // of the last check
+	checkedLoad        string        // the configuration load that was last checked
+	checkedAt          time.Duration
 	reportedDeviations string
 }
 
@@ -77,22 +81,47 @@ func (a *settingsAuditor) Reconcile(ctx context.Context, _ node.Task) error {
 	if err := a.trial.save(); err != nil { // a full disk must not end the pass
 		a.log.Warn("failed to record the spec that PostgreSQL started with; will retry", "error", err)
 	}
+	if now := a.now(); a.pass.audit || now-a.certificateAt >= auditInterval {
+		a.certificateAt = now
+		if err := a.secrets.reloadCertificate(ctx); err != nil {
+			return err
+		}
+	}
 	if !a.pass.audit {
 		return nil
 	}
 	_, _, written := a.trial.current()
 	loaded, err := a.pg.ConfigLoaded(ctx)
-	if err == nil && loaded {
-		err = a.checkParameters(ctx, written)
+	if err == nil {
+		err = a.checkSettings(ctx, written, loaded)
 	}
 	if err == nil {
-		err = errors.Join(a.audit(ctx), a.secrets.reloadCertificate(ctx))
+		err = a.checkDatabases(ctx)
 	}
 	a.pass.specLoaded = a.pass.specLoaded && loaded
 	if err == nil && !loaded { // the reload is in progress or was never requested
 		return a.pg.Reload(ctx)
 	}
 	return err
+}
+
+// checkSettings runs the checks that read pg_settings. They are the most expensive ones, and their results rarely
+// change without a reload.
+func (a *settingsAuditor) checkSettings(ctx context.Context, written *rendering, loaded bool) error {
+	load, now := a.activity.configLoadTime(), a.now()
+	if loaded && !a.pass.outdated && load == a.checkedLoad && now-a.checkedAt < idleAuditInterval {
+		return nil
+	}
+	if loaded {
+		if err := a.checkParameters(ctx, written); err != nil {
+			return err
+		}
+	}
+	if err := a.reportDeviations(ctx); err != nil || !loaded {
+		return err
+	}
+	a.checkedLoad, a.checkedAt = load, now
+	return nil
 }
 
 // checkParameters finds the parameters of the loaded files that are not in effect. Once none of the spec's changes
@@ -134,12 +163,22 @@ func (a *settingsAuditor) checkParameters(ctx context.Context, written *renderin
 	return a.trial.markEffective(&written.actual)
 }
 
-// audit refreshes the rest of the settingsStatus and reports manual changes to settings that pgctl manages.
-func (a *settingsAuditor) audit(ctx context.Context) error {
+// reportDeviations reports manual changes to settings that pgctl manages.
+func (a *settingsAuditor) reportDeviations(ctx context.Context) error {
 	deviations, err := a.pg.AuditSettings(ctx)
 	if err != nil {
 		return err
 	}
+	text := strings.Join(deviations, "; ")
+	if text != "" && text != a.reportedDeviations {
+		a.eventf(model.SeverityWarning, "settings.guarded", "reverting changes to settings managed by pgctl: %s", text)
+	}
+	a.reportedDeviations = text
+	return nil
+}
+
+// checkDatabases refreshes the rest of the settingsStatus.
+func (a *settingsAuditor) checkDatabases(ctx context.Context) error {
 	slot, err := a.pg.SlotBlockingVacuum(ctx, maxSlotXminAge)
 	if err != nil {
 		return err
@@ -149,10 +188,5 @@ func (a *settingsAuditor) audit(ctx context.Context) error {
 		return err
 	}
 	a.pass.update(func(s *settingsStatus) { s.vacuumBlocker, s.collationMismatches = slot, mismatches })
-	text := strings.Join(deviations, "; ")
-	if text != "" && text != a.reportedDeviations {
-		a.eventf(model.SeverityWarning, "settings.guarded", "reverting changes to settings managed by pgctl: %s", text)
-	}
-	a.reportedDeviations = text
 	return nil
 }

@@ -64,6 +64,7 @@ func openComponents(deps Deps, self model.Instance, cluster model.Cluster) (*com
 	pg, err := control.New(control.Options{
 		Data: root, Name: self.Name, Cluster: self.Cluster, Incarnation: self.Incarnation, Version: versions[version],
 		SocketDir: deps.SocketDir, Port: cluster.Port, OSUser: deps.OSUser, Processes: processes, Log: log,
+		DiskProbes: deps.DiskProbes,
 	})
 	if err != nil {
 		return nil, err
@@ -116,7 +117,7 @@ func (c *components) connect(deps Deps, walLimit string) {
 	c.observer = &observer{
 		env: c.env, state: c.state, cluster: c.cluster, trial: c.trial, dataDir: c.dataDir, startup: c.startup,
 		guard: c.guard, archiver: c.archiver, senders: c.senders, diverged: c.diverged,
-		dirSync: startDirSync(c.log, c.pg.Dir(), c.pg.PGData()),
+		activity: &activityTracker{env: c.env}, dirSync: startDirSync(c.log, c.pg.Dir(), c.pg.PGData()),
 	}
 	bootstrap := &bootstrapSteps{
 		env: c.env, state: c.state, secrets: c.secrets, dataDir: c.dataDir, diverged: c.diverged,

@@ -43,6 +43,7 @@ type lookup struct {
 	installed  map[uint32]bool // OIDs of the databases that have the function
 	index      uint64          // of the cluster's last change at the previous run
 	searchedAt time.Duration
+	settled    bool // the instance has been idle since that search
 	auditedAt  time.Duration
 }
 
@@ -59,7 +60,7 @@ func (l *lookup) Reconcile(ctx context.Context, task node.Task) error {
 		l.applied, l.installed, l.auditedAt, l.index = key, map[uint32]bool{}, now, 0
 	}
 	index := l.Store.State().Changed(raftstore.ClusterTopic(l.self.Cluster))
-	if index == l.index && now-l.searchedAt < databasesInterval {
+	if l.settled = l.settled && task.Idle; index == l.index && (l.settled || now-l.searchedAt < databasesInterval) {
 		return nil
 	}
 	var databases []database
@@ -81,7 +82,7 @@ func (l *lookup) Reconcile(ctx context.Context, task node.Task) error {
 		return nil
 	}
 	if l.recordOutcome(l.self.Incarnation, err); err == nil {
-		l.index, l.searchedAt = index, now
+		l.index, l.searchedAt, l.settled = index, now, task.Idle
 	}
 	return err
 }

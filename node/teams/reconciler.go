@@ -91,6 +91,7 @@ type reconciler struct {
 	inputs  inputs        // of the last run
 	due     time.Time     // of the next run with the same inputs
 	matched roles.Version // of the catalogs when they last matched the plan
+	settled bool          // they matched, and the instance has been idle since
 	problem string        // as last reported
 }
 
@@ -106,9 +107,9 @@ func (r *reconciler) Reconcile(ctx context.Context, task node.Task) error {
 		state.Changed(raftstore.TeamsTopic), state.Changed(raftstore.SettingsTopic),
 		state.Changed(raftstore.SecretsTopic), cluster.Revision, l.Epoch,
 	}
-	if current != r.inputs {
+	if r.settled = r.settled && task.Idle; current != r.inputs {
 		r.matched = roles.Version{}
-	} else if time.Now().Before(r.due) {
+	} else if time.Now().Before(r.due) || r.settled {
 		return nil
 	}
 	p := r.makePlan(ctx, state, &cluster)
@@ -125,6 +126,7 @@ func (r *reconciler) Reconcile(ctx context.Context, task node.Task) error {
 	})
 	err = errors.Join(p.skipped, err)
 	r.inputs, r.due = current, time.Now().Add(checkInterval)
+	r.settled = task.Idle && err == nil && r.matched != roles.Version{}
 	if p.empty && err == nil {
 		r.due = time.Now().Add(idleInterval)
 	}

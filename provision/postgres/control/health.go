@@ -6,14 +6,12 @@ import (
 	"fmt"
 	"maps"
 	"math"
-	"path/filepath"
 	"sync"
 	"syscall"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
@@ -122,6 +120,14 @@ func (i *Instance) HealthProbe(parent context.Context) Health {
 	return h
 }
 
+// LooksHealthy is a check that costs PostgreSQL nothing. It reports whether the postmaster is not suspended and the
+// disk passes the probe of HealthProbe.
+func (i *Instance) LooksHealthy(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	defer cancel()
+	return i.probeDisk(ctx) == nil && !i.Processes.Frozen(i.PGData())
+}
+
 // catalogLocked reports whether any process waits for a lock on a system catalog, as every new session does
 // while pg_authid is locked. It uses the agent's established session, which is not blocked.
 func (i *Instance) catalogLocked(ctx context.Context) (locked bool) {
@@ -149,8 +155,7 @@ func (i *Instance) probeReplication(ctx context.Context) error {
 	return errors.Join(err, closeConn(conn))
 }
 
-// localConfig is parsed once, because pgx searches the user's files on every parse and probes run every
-// second.
+// localConfig is parsed once, because pgx searches the user's files on every parse.
 var localConfig = sync.OnceValues(func() (*pgx.ConnConfig, error) {
 	return pgx.ParseConfig("sslmode=disable passfile=/dev/null")
 })
@@ -213,7 +218,7 @@ func (i *Instance) probeDisk(ctx context.Context) error {
 		i.diskProbe = done
 		wasFull := i.diskFull
 		go func() {
-			done <- errors.Join(writeProbeFile(filepath.Join(i.Dir(), "probe")), checkFreeSpace(i.Dir(), wasFull))
+			done <- errors.Join(i.DiskProbes.write(i.Dir()), checkFreeSpace(i.Dir(), wasFull))
 		}()
 	}
 	select {
@@ -257,10 +262,4 @@ func freeSpace(dir string) (uint64, error) {
 		return math.MaxUint64, err
 	}
 	return disk.Bavail * uint64(disk.Bsize), nil
-}
-
-// writeProbeFile replaces path with a new one-page file. Overwriting in place would succeed on a full disk.
-func writeProbeFile(path string) error {
-	const page = 8192
-	return durable.Options{TempSuffix: ".new", SkipDirSync: true}.WriteFile(path, make([]byte, page))
 }

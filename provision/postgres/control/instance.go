@@ -78,6 +78,7 @@ type Options struct {
 	Port        int
 	OSUser      string // runs PostgreSQL if the daemon is root; defaults to "postgres"
 	Processes   Processes
+	DiskProbes  *DiskProbes       // shared by the instances of a host; may be nil
 	OnRepair    func(what string) // called for each configuration repair; may be nil, must not block
 	Log         *slog.Logger
 }

@@ -49,6 +49,7 @@ type observeResult struct {
 	Sessions int           `json:"sessions"`
 	Names    string        `json:"names"`
 	Config   string        `json:"config"`
+	Loaded   string        `json:"loaded"`
 }
 
 // The observation queries use functions instead of views or catalogs. Their plans take no locks, so a session
@@ -105,6 +106,7 @@ const observeSQL = `with a as materialized (select * from ` + activitySQL + `),
 		from a where wait_event = 'SyncRep'),
 	'sessions', (select count(*) from a where ` + clientFilterSQL + `),
 	'names', current_setting('synchronous_standby_names'),
+	'loaded', pg_conf_load_time(),
 	'config', coalesce(current_setting('pgctl.config', true), ''))::text`
 
 // Observe returns the current state of the instance within one second. An error means that the query failed,
@@ -187,6 +189,7 @@ func (i *Instance) fill(o *Observation, s observeResult, tli model.Timeline, lsn
 	o.Upstream, o.Slots = s.Upstream, s.Slots
 	o.Senders, o.WaitingCommits, o.OldestWait = s.Senders, s.Waiting, s.Oldest
 	o.Sessions, o.SyncNames, o.ConfigChecksum = s.Sessions, s.Names, s.Config
+	o.ConfigLoadTime, o.segmentSize = s.Loaded, s.Segment
 	return nil
 }
 

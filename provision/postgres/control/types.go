@@ -53,6 +53,9 @@ type Observation struct {
 	Sessions       int           // number of client sessions, excluding pgctl and members
 	SyncNames      string        // synchronous_standby_names as seen by the agent's session
 	ConfigChecksum string        // config.Files.Checksum of the loaded configuration
+	ConfigLoadTime string        // pg_conf_load_time(); it changes with every reload
+
+	segmentSize uint64
 }
 
 // Receiver describes a WAL receiver, as in pg_stat_wal_receiver.

@@ -1,0 +1,81 @@
+package instance
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/pgctl/pgctl/provision/postgres/control"
+)
+
+const (
+	// settleTime is how long queries continue after the last sign of activity, to see its effects: a new WAL sender
+	// must authenticate, and a reload must reach all processes.
+	settleTime = time.Second
+	// maxReuseAge bounds the delay in noticing what leaves no sign, such as a hang of all processes.
+	maxReuseAge = 10 * time.Second
+	// idleAfter is the time without WAL or a reload after which an instance is idle. It leaves every periodic check time
+	// to run once more.
+	idleAfter = 15 * time.Second
+)
+
+// activityTracker queries PostgreSQL's status, but spares an instance in which nothing happens. It is safe for
+// concurrent use.
+type activityTracker struct {
+	env
+
+	mu        sync.Mutex
+	last      control.Observation
+	queriedAt time.Duration // when the query for last began
+	mark      control.ActivityMark
+	markedAt  time.Duration // when mark was first seen
+	changedAt time.Duration // of the last query that found new WAL or settings, or unfinished work
+}
+
+// status returns the result of control.Instance.Observe. If mayReuse is set, that is the previous one as long as the
+// operating system shows no activity.
+func (t *activityTracker) status(ctx context.Context, mayReuse bool) (control.Observation, error) {
+	t.mu.Lock()
+	last := t.last
+	t.mu.Unlock()
+	now := t.now()
+	mark, ok := t.pg.ActivityMark(&last) // before the query, so that the next mark shows what the query missed
+	if t.updateMark(mark, ok, now) && mayReuse && last.Settled() {
+		return last, nil
+	}
+	seen, err := t.pg.Observe(ctx)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if seen.State != control.Running || seen.Paused || len(seen.WaitingCommits) > 0 || seen.PID != last.PID ||
+		seen.End != last.End || seen.InRecovery && seen.Replay < seen.End.LSN || seen.ConfigLoadTime != last.ConfigLoadTime {
+		t.changedAt = now
+	}
+	if t.last, t.queriedAt = seen, now; err != nil {
+		t.last = control.Observation{}
+	}
+	return seen, err
+}
+
+// updateMark records the current mark, and reports whether the last result is still current.
+func (t *activityTracker) updateMark(mark control.ActivityMark, ok bool, now time.Duration) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if !ok || mark != t.mark {
+		t.mark, t.markedAt = mark, now
+	}
+	return t.queriedAt-t.markedAt >= settleTime && now-t.queriedAt < maxReuseAge
+}
+
+// idle reports whether the instance has neither written WAL nor reloaded its configuration for idleAfter.
+func (t *activityTracker) idle() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.last.State == control.Running && t.now()-t.changedAt >= idleAfter
+}
+
+// configLoadTime returns a value that changes with every reload.
+func (t *activityTracker) configLoadTime() string {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.last.ConfigLoadTime
+}

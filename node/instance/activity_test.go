@@ -1,0 +1,59 @@
+package instance
+
+import (
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/pgctl/pgctl/node"
+	"github.com/pgctl/pgctl/node/ha"
+)
+
+// Whatever matters to a failover must show without a query, or the agent would act on an outdated answer.
+func TestIdleObservationSeesActivity(t *testing.T) {
+	b := newFixture(t)
+	var now atomic.Int64
+	b.deps.Clock = func() time.Duration { return time.Duration(now.Load()) }
+	s := b.startOpen(parameters{"autovacuum": "off"})
+	conn, err := s.pg.Connect(b.ctx, "postgres") // opened early: a new connection is activity in itself
+	b.must(err)
+	defer conn.Close(b.ctx)
+	// rest advances the clock until an observation is reused. With the clock stopped, only activity ends that.
+	rest := func() (obs node.Observation) {
+		b.eventually("PostgreSQL is queried although nothing happens", func() bool {
+			at := time.Duration(now.Add(int64(settleTime)))
+			obs = s.ObserveIdle(b.ctx)
+			return s.observer.activity.queriedAt < at
+		})
+		time.Sleep(20 * time.Millisecond) // modification times have the resolution of the kernel's tick
+		return obs
+	}
+	sees := func(what, sql string, seen func(before, after *node.Observation) bool) {
+		t.Helper()
+		before := rest()
+		_, err := conn.Exec(b.ctx, sql)
+		b.must(err)
+		b.eventually(what+" went unnoticed", func() bool { return seen(&before, new(s.ObserveIdle(b.ctx))) })
+	}
+	advanced := func(before, after *node.Observation) bool { return after.End.LSN > before.End.LSN && !after.Idle }
+	sees("a commit", "create table public.t ()", advanced)
+	sees("a segment switch", "select pg_switch_wal()", advanced)
+	sees("a commit in the next segment", "drop table public.t", advanced)
+
+	b.eventually("the instance does not become idle", func() bool { return rest().Idle })
+	sees("a reload", "select pg_reload_conf()", func(_, after *node.Observation) bool { return !after.Idle })
+
+	rest()
+	queried := s.observer.activity.queriedAt
+	now.Add(int64(maxReuseAge))
+	if s.ObserveIdle(b.ctx); s.observer.activity.queriedAt == queried {
+		t.Error("an observation is reused without a limit")
+	}
+
+	rest()
+	_, err = s.pg.Stop(b.ctx, time.Minute)
+	b.must(err)
+	if state := s.ObserveIdle(b.ctx).State; state != ha.Down {
+		t.Errorf("state after a shutdown is %s", state)
+	}
+}

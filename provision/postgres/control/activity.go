@@ -1,0 +1,46 @@
+package control
+
+import (
+	"fmt"
+	"path/filepath"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/pgctl/pgctl/provision/process"
+)
+
+// ActivityMark changes when an instance writes or receives WAL, and whenever its postmaster runs: when a process
+// starts or exits, and on a reload or any other signal. Marks are comparable.
+type ActivityMark struct {
+	postmasterCPU time.Duration
+	segment       string // the one that receives the next WAL
+	modified      syscall.Timespec
+}
+
+// ActivityMark returns the current mark of an instance that was last observed as o. It takes two system calls and
+// does not involve PostgreSQL. It returns false unless o is Running and its postmaster still exists.
+func (i *Instance) ActivityMark(o *Observation) (ActivityMark, bool) {
+	if o.State != Running || o.segmentSize == 0 {
+		return ActivityMark{}, false
+	}
+	end := uint64(o.End.LSN)
+	m := ActivityMark{segment: fmt.Sprintf("%08X%08X%08X", uint32(o.End.Timeline), end>>32, end&0xFFFFFFFF/o.segmentSize)}
+	var stat syscall.Stat_t
+	if syscall.Stat(filepath.Join(i.PGData(), "pg_wal", m.segment), &stat) == nil { // it may not exist yet
+		m.modified = stat.Mtim
+	}
+	var exists bool
+	m.postmasterCPU, exists = process.CPUTime(o.PID)
+	return m, exists
+}
+
+// Settled reports whether the instance has nothing in progress that could change o without changing its ActivityMark:
+// all its WAL has been replayed, and acknowledged by everything that streams from it.
+func (o *Observation) Settled() bool {
+	behind := func(s Sender) bool { return s.State != "streaming" || s.Flush < o.End.LSN }
+	if o.State != Running || len(o.WaitingCommits) > 0 || slices.ContainsFunc(o.Senders, behind) {
+		return false
+	}
+	return !o.InRecovery || !o.Paused && o.Replay >= o.End.LSN && o.Receiver != nil && o.Receiver.Status == "streaming"
+}

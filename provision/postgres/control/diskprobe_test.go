@@ -1,0 +1,30 @@
+package control
+
+import (
+	"path/filepath"
+	"testing"
+	"time"
+)
+
+func TestDiskProbesShareOnlyRecentSuccess(t *testing.T) {
+	var now time.Duration
+	probes := &DiskProbes{Clock: func() time.Duration { return now }}
+	first, second := t.TempDir(), t.TempDir()
+	wrote := func(dir string) bool {
+		t.Helper()
+		if err := probes.write(dir); err != nil {
+			t.Fatal(err)
+		}
+		return exists(filepath.Join(dir, "probe"))
+	}
+	if !wrote(first) || wrote(second) {
+		t.Error("two directories on one file system do not share a write")
+	}
+	now += sharedProbeAge
+	if probes.write(filepath.Join(first, "probe")) == nil { // not a directory
+		t.Error("a failed write passed")
+	}
+	if !wrote(second) {
+		t.Error("an outdated or failed write was shared")
+	}
+}
