@@ -36,6 +36,7 @@ type agent struct {
 	background  sync.WaitGroup
 	liveness    liveness
 	reconciling chan struct{}   // semaphore, held while Reconcile runs
+	encoder     reportEncoder   // owned by Node.sendHeartbeat
 	requests    chan chan error // holds a request for an immediate Reconcile, which receives the result
 
 	// Owned by the loop goroutine.

@@ -156,10 +156,10 @@ func TestGrantIsSentOnce(t *testing.T) {
 	o, p := startedObserver(), leaseState()
 	o.record("one", 7, []ha.Report{primaryReport()})
 	o.recordGrants(o.renewals(p), p)
-	if a := o.takeReply("one"); a == nil || a.Granted != 7 {
+	if a := o.takeReply("one"); a.Granted != 7 {
 		t.Fatalf("answered %+v", a)
 	}
-	if a := o.takeReply("one"); a != nil {
+	if a := o.takeReply("one"); a.Granted != 0 {
 		t.Fatalf("grant was sent twice: %+v", a)
 	}
 }

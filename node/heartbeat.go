@@ -10,10 +10,11 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// heartbeatReply is the Raft leader's reply to a heartbeat.
+// heartbeatReply is a server's reply to a heartbeat. Only the Raft leader grants leases.
 type heartbeatReply struct {
 	Granted uint64                 `json:"granted,omitempty"` // sequence number of the heartbeat the leases start at
 	Leases  map[string]model.Epoch `json:"leases,omitempty"`  // by cluster
+	Resend  bool                   `json:"resend,omitempty"`  // the server lacks the content of a report
 }
 
 // sentHeartbeat records when a heartbeat was sent. A lease runs from that time, not from receipt of the
@@ -63,12 +64,22 @@ func (n *Node) runKeepalives(ctx context.Context) {
 }
 
 func (n *Node) sendHeartbeat() {
+	// A host that hears nothing from the servers would not receive their requests either.
+	complete := n.resendReports.Swap(false) || n.Store.Age() > ha.CutOffStoreAge
+	compact := allHostsAtLevel(n.Store.State(), compactReportLevel)
 	now := n.Clock()
 	n.mu.Lock()
 	payloads := make([][]byte, 0, len(n.agents)+1)
 	for _, a := range n.agents {
 		report := a.currentReport(now)
-		if data, err := json.Marshal(report); err == nil {
+		var data []byte
+		var err error
+		if compact {
+			data, err = a.encoder.encode(report, complete)
+		} else {
+			data, err = json.Marshal(report)
+		}
+		if err == nil {
 			payloads = append(payloads, data)
 		}
 		if report.Writing {
@@ -130,16 +141,20 @@ func (n *Node) heartbeatTargets() []netip.AddrPort {
 }
 
 // HandleHeartbeat records one heartbeat datagram from host and returns the reply to send, or nil. Each
-// payload is a JSON-encoded ha.Report; malformed ones are ignored. A datagram without payloads is a
-// keepalive.
+// payload is an encoded ha.Report; malformed ones are ignored. A datagram without payloads is a
+// keepalive. Calls must not overlap.
 func (n *Node) HandleHeartbeat(host string, number uint64, payloads [][]byte) []byte {
 	var reports []ha.Report
 	if len(payloads) > 0 {
 		reports = make([]ha.Report, 0, len(payloads))
 	}
+	if n.decoders[host] == nil {
+		n.decoders[host] = newReportDecoder()
+	}
+	resend := false
 	for _, p := range payloads {
-		var r ha.Report
-		if json.Unmarshal(p, &r) == nil && r.Instance != "" {
+		r, missing := n.decoders[host].decode(p)
+		if resend = resend || missing; r.Instance != "" {
 			reports = append(reports, r)
 		}
 	}
@@ -148,7 +163,7 @@ func (n *Node) HandleHeartbeat(host string, number uint64, payloads [][]byte) []
 		notify(n.wakeController)
 	}
 	reply := n.Observer.takeReply(host)
-	if reply == nil {
+	if reply.Resend = resend; reply.Granted == 0 && !resend {
 		return nil
 	}
 	data, err := json.Marshal(reply)
@@ -158,12 +173,16 @@ func (n *Node) HandleHeartbeat(host string, number uint64, payloads [][]byte) []
 	return data
 }
 
-// HandleHeartbeatReply applies the lease grants in a server's reply. It ignores malformed replies and grants
-// for heartbeats that this process did not send recently.
+// HandleHeartbeatReply applies the lease grants and requests in a server's reply. It ignores malformed replies and
+// grants for heartbeats that this process did not send recently.
 func (n *Node) HandleHeartbeatReply(payload []byte) {
 	var a heartbeatReply
 	if json.Unmarshal(payload, &a) != nil {
 		return
+	}
+	if a.Resend {
+		n.resendReports.Store(true)
+		notify(n.wakeHeartbeat)
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()

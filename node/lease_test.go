@@ -112,7 +112,7 @@ func TestGrantCoversHeartbeatBeforeQuorumCheck(t *testing.T) {
 	o.record("one", 8, []ha.Report{primaryReport()}) // arrives during the quorum check
 	advance(o, 300*time.Millisecond)
 	o.recordGrants(renewals, p)
-	if a := o.takeReply("one"); a == nil || a.Granted != 7 || a.Leases["shop"] != 3 {
+	if a := o.takeReply("one"); a.Granted != 7 || a.Leases["shop"] != 3 {
 		t.Errorf("answered %+v", a)
 	}
 	advance(o, time.Second)
@@ -123,7 +123,7 @@ func TestGrantCoversHeartbeatBeforeQuorumCheck(t *testing.T) {
 		t.Errorf("lease age for a new Raft leader = %s, want 0", age)
 	}
 	o.becomeLeader()
-	if a := o.takeReply("one"); a != nil {
+	if a := o.takeReply("one"); a.Granted != 0 {
 		t.Errorf("a grant survived a Raft election: %+v", a)
 	}
 }
@@ -134,7 +134,7 @@ func TestNoGrantWhileRecruiting(t *testing.T) {
 	renewals := o.renewals(p)
 	p.leadership.Phase, p.leadership.Epoch = model.Recruiting, 4
 	o.recordGrants(renewals, p)
-	if a := o.takeReply("one"); a != nil && len(a.Leases) > 0 {
+	if a := o.takeReply("one"); len(a.Leases) > 0 {
 		t.Errorf("granted %+v", a)
 	}
 }

@@ -179,6 +179,8 @@ type Node struct {
 	voterChanges   sync.WaitGroup
 	newJobsFrom    atomic.Int64 // clock reading; see jobResumeTime
 	roles          roleTable
+	resendReports  atomic.Bool               // a server has asked for the content of all reports
+	decoders       map[string]*reportDecoder // by host; owned by HandleHeartbeat
 
 	heartbeatLiveness, controllerLiveness liveness
 
@@ -209,6 +211,7 @@ func New(c Config) *Node {
 		wakeHeartbeat:  make(chan struct{}, 1),
 		wakeController: make(chan struct{}, 1),
 		wakeKeepalive:  make(chan struct{}, 1),
+		decoders:       map[string]*reportDecoder{},
 		agents:         map[string]*agent{},
 		joinBackoff:    joinBackoff{},
 		leases:         loadLeases(c.LeaseFile),

@@ -181,16 +181,13 @@ type InstanceReport struct {
 	Age    time.Duration
 }
 
-// takeReply removes and returns the pending reply for host, or nil if there is none.
-func (o *Observer) takeReply(host string) *heartbeatReply {
+// takeReply removes and returns the pending reply for host, which is empty if there is none.
+func (o *Observer) takeReply(host string) heartbeatReply {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	g := o.grants[host]
 	delete(o.grants, host) // send it only once: a restarted daemon reuses sequence numbers
-	if g.number == 0 {
-		return nil
-	}
-	return &heartbeatReply{Granted: g.number, Leases: g.leases}
+	return heartbeatReply{Granted: g.number, Leases: g.leases}
 }
 
 // sequences returns the sequence number of each host's last heartbeat.

@@ -1,0 +1,104 @@
+package node
+
+import (
+	"bytes"
+	"encoding/binary"
+	"encoding/json"
+	"math/rand/v2"
+	"time"
+
+	"github.com/pgctl/pgctl/node/ha"
+)
+
+// A heartbeat has one payload per instance. Most reports stay the same apart from their ages, so a payload names a
+// version of the report and includes its content only while that is new:
+//
+//	compactReport, 1 byte
+//	version, 8 bytes, random
+//	the ages listed by agesOf, each a varint of nanoseconds
+//	the report with those ages zero, as JSON; optional
+//
+// A server that does not know a version treats the report as lost and asks for all contents. A payload may also be a
+// plain JSON report, which is all that servers below compactReportLevel understand.
+const (
+	compactReport      = 1
+	compactReportLevel = 3
+	// contentRepeats is the number of heartbeats that carry a new content, so that packet loss rarely costs a round trip.
+	contentRepeats = 3
+)
+
+const ageCount = 4
+
+func agesOf(r *ha.Report) [ageCount]*time.Duration {
+	return [...]*time.Duration{&r.HealthCheckAge, &r.FailsafeAge, &r.UnackedFor, &r.StoreAge}
+}
+
+// reportEncoder encodes the successive reports of one instance. The zero value is ready to use.
+type reportEncoder struct {
+	content []byte
+	version uint64
+	sent    int // heartbeats with this version
+}
+
+// encode returns the payload for r. It includes the content if that is new or complete is set.
+func (e *reportEncoder) encode(r ha.Report, complete bool) ([]byte, error) {
+	var ages []byte
+	for _, age := range agesOf(&r) {
+		ages, *age = binary.AppendVarint(ages, int64(*age)), 0
+	}
+	content, err := json.Marshal(&r)
+	if err != nil {
+		return nil, err
+	}
+	if !bytes.Equal(content, e.content) {
+		e.content, e.version, e.sent = content, rand.Uint64(), 0
+	}
+	payload := append(binary.BigEndian.AppendUint64([]byte{compactReport}, e.version), ages...)
+	if e.sent++; complete || e.sent <= contentRepeats {
+		payload = append(payload, content...)
+	}
+	return payload, nil
+}
+
+// reportDecoder decodes the payloads of one host. It keeps the latest version of each instance's report.
+type reportDecoder struct {
+	reports  map[uint64]ha.Report // by version
+	versions map[string]uint64    // by instance
+}
+
+func newReportDecoder() *reportDecoder {
+	return &reportDecoder{reports: map[uint64]ha.Report{}, versions: map[string]uint64{}}
+}
+
+// decode returns the report in payload. Its Instance is empty if the payload is malformed, or if its content is
+// missing.
+func (d *reportDecoder) decode(payload []byte) (r ha.Report, missing bool) {
+	const headerSize = 1 + 8
+	if len(payload) < headerSize || payload[0] != compactReport {
+		if json.Unmarshal(payload, &r) != nil {
+			return ha.Report{}, false
+		}
+		return r, false
+	}
+	version, rest := binary.BigEndian.Uint64(payload[1:]), payload[headerSize:]
+	var ages [ageCount]int64
+	for i := range ages {
+		var size int
+		if ages[i], size = binary.Varint(rest); size <= 0 {
+			return ha.Report{}, false
+		}
+		rest = rest[size:]
+	}
+	r, known := d.reports[version]
+	if !known {
+		if len(rest) == 0 || json.Unmarshal(rest, &r) != nil {
+			return ha.Report{}, len(rest) == 0
+		}
+		delete(d.reports, d.versions[r.Instance])
+		d.reports[version], d.versions[r.Instance] = r, version
+	}
+	for i, age := range agesOf(&r) {
+		*age = time.Duration(ages[i])
+	}
+	return r, false
+}
