@@ -50,10 +50,7 @@ func TestOverload(t *testing.T) {
 		t.Fatal("PGCTL_LAB_CLUSTERS must be a multiple of 3, and at least 6")
 	}
 	o := newOverload(t)
-	var names []string
-	for n := range count {
-		names = append(names, fmt.Sprintf("c%02d", n))
-	}
+	names := clusterNames(count)
 	for pair := range slices.Chunk(names[:count/3], 2) {
 		o.apply(pair)
 	}
@@ -73,6 +70,13 @@ func TestOverload(t *testing.T) {
 		o.expectPrimaries(count/3, count/3, count/3)
 		return moved
 	})
+}
+
+func clusterNames(count int) (names []string) {
+	for n := range count {
+		names = append(names, fmt.Sprintf("c%02d", n))
+	}
+	return names
 }
 
 // overload is a lab of three hosts with many clusters.
@@ -150,14 +154,20 @@ func (o *overload) pgctl(input string, args ...string) string {
 	return string(out)
 }
 
-// apply creates clusters with one command and waits for them.
-func (o *overload) apply(names []string) {
+// create creates clusters with one command, waits for them and returns the output.
+func (o *overload) create(names []string) string {
 	o.Helper()
 	var manifests strings.Builder
 	for _, name := range names {
 		fmt.Fprintf(&manifests, overloadManifest, name)
 	}
-	out := o.pgctl(manifests.String(), "apply", "-f", "-", "--wait")
+	return o.pgctl(manifests.String(), "apply", "-f", "-", "--wait")
+}
+
+// apply is like create, and checks the output.
+func (o *overload) apply(names []string) {
+	o.Helper()
+	out := o.create(names)
 	for _, name := range names {
 		if !strings.Contains(out, name+": "+name+"-0 is primary") {
 			o.Errorf("apply --wait did not report that %s is ready", name)
@@ -191,7 +201,7 @@ func (o *overload) awaitHealthy() map[string]api.ClusterStatus {
 func (o *overload) stage(name string, written []string, act func() (involved []string)) {
 	before, writers := o.awaitHealthy(), map[string]*writer.Writer{}
 	for _, cluster := range written {
-		writers[cluster] = o.startWriter(cluster)
+		writers[cluster] = o.startWriter(cluster, writer.Config{Interval: 500 * time.Millisecond})
 		defer writers[cluster].Stop()
 	}
 	began := time.Now()
@@ -206,11 +216,8 @@ func (o *overload) stage(name string, written []string, act func() (involved []s
 	// A gap includes the writer's timeouts, which are 5 s for a row and 2 s for connecting to a dead host.
 	gaps := map[bool]time.Duration{}
 	for cluster, w := range writers {
-		report, isInvolved := w.Stop(), slices.Contains(involved, cluster)
+		report, isInvolved := o.verify(cluster, w), slices.Contains(involved, cluster)
 		gaps[isInvolved] = max(gaps[isInvolved], report.LongestGap, report.SinceLast).Round(100 * time.Millisecond)
-		if missing, err := w.Missing(o.Context()); err != nil || len(missing) > 0 || len(report.SplitBrain) > 0 {
-			o.Errorf("%s: %s lost %d rows, split brain: %v, error: %v", name, cluster, len(missing), report.SplitBrain, err)
-		}
 	}
 	o.expectNoWaste(len(after))
 	o.Logf("%s: %d clusters healthy after %s; longest write gap %s in %d involved clusters, %s in the others",
@@ -220,7 +227,16 @@ func (o *overload) stage(name string, written []string, act func() (involved []s
 	}
 }
 
-func (o *overload) startWriter(cluster string) (w *writer.Writer) {
+// verify stops a cluster's writer and checks that its rows are safe.
+func (o *overload) verify(cluster string, w *writer.Writer) writer.Report {
+	report := w.Stop()
+	if missing, err := w.Missing(o.Context()); err != nil || len(missing) > 0 || len(report.SplitBrain) > 0 {
+		o.Errorf("%s lost %d rows, split brain: %v, error: %v", cluster, len(missing), report.SplitBrain, err)
+	}
+	return report
+}
+
+func (o *overload) startWriter(cluster string, config writer.Config) (w *writer.Writer) {
 	o.poll("a writer for "+cluster, func(ctx context.Context) error {
 		password, err := o.api.Password(ctx, cluster, "app")
 		if err != nil {
@@ -233,7 +249,8 @@ func (o *overload) startWriter(cluster string) (w *writer.Writer) {
 		u, err := url.Parse(endpoints.ReadWrite.URI)
 		o.must(err)
 		u.User = url.UserPassword("app", password.Password)
-		w, err = writer.Start(o.Context(), writer.Config{DSN: u.String(), Interval: 500 * time.Millisecond, Dial: o.dial})
+		config.DSN, config.Dial = u.String(), o.dial
+		w, err = writer.Start(o.Context(), config)
 		return err
 	})
 	return w
@@ -243,15 +260,9 @@ func (o *overload) startWriter(cluster string) (w *writer.Writer) {
 // after they are cut off, so that they need a rewind. It returns their clusters.
 func (o *overload) powerCycle() (involved []string) {
 	host, script := o.lab.Hosts()[0], ""
-	all, err := o.api.Clusters(o.Context(), client.ReadOptions{})
-	o.must(err)
-	for _, c := range all.Clusters {
-		detail, err := o.api.Cluster(o.Context(), c.Name, client.ReadOptions{})
-		o.must(err)
-		if _, on := harness.Primary(detail); on == host.Name {
-			involved = append(involved, c.Name)
-			script += fmt.Sprintf("psql -X -h /run/pgctl -p %d -U pgctl postgres -c checkpoint &\n", c.Port)
-		}
+	for _, c := range o.primariesOn(host) {
+		involved = append(involved, c.Name)
+		script += fmt.Sprintf("psql -X -h /run/pgctl -p %d -U pgctl postgres -c checkpoint &\n", c.Port)
 	}
 	o.must(o.lab.Isolate(o.Context(), host, hosts.BothWays))
 	o.shell(host, script+"wait")
@@ -269,6 +280,18 @@ func (o *overload) powerCycle() (involved []string) {
 		o.Error("no instance was rewound")
 	}
 	return involved
+}
+
+// primariesOn returns the clusters whose primary is on host.
+func (o *overload) primariesOn(host hosts.Host) []api.ClusterSummary {
+	all, err := o.api.Clusters(o.Context(), client.ReadOptions{})
+	o.must(err)
+	return slices.DeleteFunc(all.Clusters, func(c api.ClusterSummary) bool {
+		detail, err := o.api.Cluster(o.Context(), c.Name, client.ReadOptions{})
+		o.must(err)
+		_, on := harness.Primary(detail)
+		return on != host.Name
+	})
 }
 
 func (o *overload) primaries() (counts []int) {
