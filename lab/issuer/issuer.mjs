@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import { createRequire } from "node:module";
 
-const { Provider } = await import(createRequire(process.argv[1] + "/").resolve("oidc-provider"));
+const { default: Provider } = await import(createRequire(process.argv[1] + "/").resolve("oidc-provider"));
 const server = createServer().listen(0, "127.0.0.1");
 await once(server, "listening");
 const url = `http://127.0.0.1:${server.address().port}`;
