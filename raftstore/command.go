@@ -80,6 +80,10 @@ var kinds = map[string]func() Command{
 	"postgres-team.put":    func() Command { return new(PutPostgresTeam) },
 	"postgres-team.delete": func() Command { return new(DeletePostgresTeam) },
 
+	"git-sync.put":    func() Command { return new(PutGitSync) },
+	"git-sync.status": func() Command { return new(SetGitStatus) },
+	"git-sync.delete": func() Command { return new(DeleteGitSync) },
+
 	"restore.begin":  func() Command { return new(restoreBegin) },
 	"restore.chunk":  func() Command { return new(restoreChunk) },
 	"restore.commit": func() Command { return new(restoreCommit) },

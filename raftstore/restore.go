@@ -26,8 +26,8 @@ type chunk struct {
 
 var restoresTable = newTable("restores", func(c *chunk) string { return fmt.Sprintf("%08d", c.Seq) })
 
-// serverOnlyTables contain secrets and are never sent to agents.
-var serverOnlyTables = []*table{secretsTable, restoresTable, caTable, sealedKeysTable, namedSecretsTable}
+// serverOnlyTables are never sent to agents: they contain secrets, or only servers need them.
+var serverOnlyTables = []*table{secretsTable, restoresTable, caTable, sealedKeysTable, namedSecretsTable, gitSyncsTable}
 
 // agentTables are streamed to agents.
 var agentTables = slices.DeleteFunc(slices.Clone(tables), func(t *table) bool {

@@ -20,6 +20,7 @@ const (
 	EventsTopic   Topic = "events"
 	SecretsTopic  Topic = "secrets" // a NamedSecret was stored or deleted
 	TeamsTopic    Topic = "teams"   // the members of a team, or a PostgresTeam
+	GitTopic      Topic = "git"     // a git source or its status
 	KeyringTopic  Topic = "keyring" // gossip keys
 
 	CertificatesTopic Topic = "certificates" // a certificate was revoked

@@ -14,7 +14,7 @@ func commands() []*cli.Command {
 		category("Create and change clusters",
 			applyCommand(), diffCommand(), deleteCommand(), undeleteCommand(), dropCommand()),
 		category("Keep manifests in git",
-			exportCommand(), schemaCommand()),
+			syncCommand(), validateCommand(), exportCommand(), schemaCommand()),
 		category("Inspect clusters",
 			listCommand(), showCommand(), statusCommand(), eventsCommand(), historyCommand(), topCommand(), logsCommand(),
 			uiCommand()),

@@ -2,6 +2,8 @@ package backend
 
 import (
 	"context"
+	"crypto/sha256"
+	"encoding/json"
 	"log/slog"
 	"sync"
 
@@ -27,7 +29,12 @@ type ParameterValidator struct {
 
 	mu       sync.Mutex
 	catalogs map[int]pgconfig.Catalog // by major version
+	// accepted holds hashes of the parameter sets that a binary has accepted. Git sources plan the same ones again and
+	// again, and each check starts a process.
+	accepted map[[sha256.Size]byte]bool
 }
+
+const maxAccepted = 10_000
 
 type validationRequest struct {
 	Version    int               `json:"version"`
@@ -115,7 +122,24 @@ func (v *ParameterValidator) checkWithBinary(ctx context.Context, r validationRe
 	if err != nil {
 		return []error{err}
 	}
-	return postgres.CheckParameters(ctx, r.Parameters)
+	text, _ := json.Marshal(r) // cannot fail
+	key := sha256.Sum256(text)
+	v.mu.Lock()
+	known := v.accepted[key]
+	v.mu.Unlock()
+	if known {
+		return nil
+	}
+	if problems := postgres.CheckParameters(ctx, r.Parameters); len(problems) > 0 {
+		return problems
+	}
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if v.accepted == nil || len(v.accepted) >= maxAccepted {
+		v.accepted = map[[sha256.Size]byte]bool{}
+	}
+	v.accepted[key] = true
+	return nil
 }
 
 // binaries returns an instance without data, which can run the binaries of a major version.

@@ -23,6 +23,7 @@ import (
 	"github.com/pgctl/pgctl/node/backend"
 	"github.com/pgctl/pgctl/node/backups"
 	"github.com/pgctl/pgctl/node/config"
+	"github.com/pgctl/pgctl/node/gitsync"
 	"github.com/pgctl/pgctl/node/gossip"
 	"github.com/pgctl/pgctl/node/identity"
 	"github.com/pgctl/pgctl/node/instance"
@@ -119,6 +120,7 @@ type daemon struct {
 
 	namedSecrets *secrets.Reader
 	tokenChecker *pamoauth.Checker
+	gitSync      *gitsync.Syncer
 	backups      *backups.Agent
 	snapshots    *backups.Snapshotter
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/pgctl/pgctl/node/backend"
 	"github.com/pgctl/pgctl/node/features"
 	"github.com/pgctl/pgctl/node/forward"
+	"github.com/pgctl/pgctl/node/gitsync"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/people"
@@ -46,9 +47,10 @@ func (d *daemon) httpServers() []*http.Server {
 		},
 	}
 	options := backend.Options(deps)
+	d.gitSync = &gitsync.Syncer{Store: d.store}
 	featureDeps := features.Deps{
 		Host: d.config.Name, Store: d.store, Peers: d.peers, Logs: d.logs, Sampler: d.sampler, Metrics: d.metricSources(),
-		Drop: d.dropDeps(instances), Checker: d.tokenChecker,
+		Drop: d.dropDeps(instances), Checker: d.tokenChecker, GitSync: d.gitSync,
 	}
 	options.People = people.Logins{Store: d.store, Checker: d.tokenChecker}
 	options.Routes = features.Routes(featureDeps)
@@ -56,6 +58,7 @@ func (d *daemon) httpServers() []*http.Server {
 	mux.Handle(peer.Path, peer.Handler(d.peerMethods(deps), d.verifier.HostOf))
 	mux.Handle(forward.Path, features.RelayHandler(featureDeps, d.verifier.HostOf))
 	apiHandler := server.New(options)
+	d.gitSync.API = apiHandler
 	mux.Handle("/", apiHandler)
 	mux.Handle("/metrics", metrics.AtRoot(apiHandler))
 	ui.Mount(mux)

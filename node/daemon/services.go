@@ -74,6 +74,7 @@ func (d *daemon) services() []service.Service {
 		service.WhileLeader(d.store, service.Service{Name: "snapshots", Run: d.snapshots.Run}),
 		service.WhileLeader(d.store, service.Service{Name: "restore-in-place", Run: d.newReplacer().Run}),
 		service.WhileLeader(d.store, service.Service{Name: "key-rotation", Run: rotator.Run}),
+		service.WhileLeader(d.store, service.Service{Name: "git-sync", Run: d.gitSync.Run}),
 		service.WhileLeader(d.store, service.Service{Name: "teams-api", Run: d.teamsDeps().Poll}),
 		service.WhileLeader(d.store, service.Service{
 			Name: "password-rotation", Run: (&secrets.Rotator{Store: d.store, Log: d.log}).Run,

@@ -15,6 +15,7 @@ import (
 	"github.com/pgctl/pgctl/node/discovery/vip"
 	"github.com/pgctl/pgctl/node/drop"
 	"github.com/pgctl/pgctl/node/forward"
+	"github.com/pgctl/pgctl/node/gitsync"
 	"github.com/pgctl/pgctl/node/logs"
 	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/people"
@@ -36,6 +37,7 @@ type Deps struct {
 	Metrics metrics.Sources
 	Drop    drop.Deps
 	Checker *pamoauth.Checker
+	GitSync *gitsync.Syncer
 }
 
 // Routes returns the routes of all features.
@@ -51,6 +53,7 @@ func Routes(deps Deps) []server.Route {
 		metrics.Routes(deps.Metrics),
 		vip.Routes(deps.Store),
 		teams.Routes(deps.Store),
+		gitsync.Routes(deps.Store, deps.GitSync),
 		deps.forwarder().Routes(instanceRoutes(deps)),
 	)
 }

@@ -135,3 +135,31 @@ func (r *reader) secret(top *element) Secret {
 	}
 	return s
 }
+
+// Kinds returns the kind of each object in a file. Whatever Parse would read or complain about, including an empty or
+// malformed file, counts as "postgresql".
+func Kinds(data []byte) (kinds []string) {
+	const cluster = "postgresql"
+	if len(data) > MaxSize || tagDirective.Match(data) {
+		return []string{cluster}
+	}
+	decoder := yaml.NewDecoder(bytes.NewReader(data))
+	for {
+		var root yaml.Node
+		if err := decoder.Decode(&root); errors.Is(err, io.EOF) && len(kinds) > 0 {
+			return kinds
+		} else if err != nil {
+			return []string{cluster}
+		}
+		if len(root.Content) == 0 || isNull(root.Content[0]) {
+			continue
+		}
+		for _, item := range objects(root.Content[0]) {
+			kind, foreign := foreignKind(item)
+			if !foreign {
+				kind = cluster
+			}
+			kinds = append(kinds, kind)
+		}
+	}
+}

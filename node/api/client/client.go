@@ -109,6 +109,11 @@ func New(config Config) (*Client, error) {
 	return c, nil
 }
 
+// NewInProcess returns a client that sends its requests, without credentials, through transport.
+func NewInProcess(transport http.RoundTripper) *Client {
+	return &Client{baseURLs: []string{"http://localhost"}, http: &http.Client{Transport: transport}}
+}
+
 // Close closes idle connections.
 func (c *Client) Close() { c.http.CloseIdleConnections() }
 

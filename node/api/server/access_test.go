@@ -96,6 +96,9 @@ func TestRoles(t *testing.T) {
 		if strings.HasPrefix(path, "/v1/secrets") { // these depend on the team; see package secrets
 			return
 		}
+		if strings.HasPrefix(path, "/v1/git-sources") && method != "GET" { // likewise; see package gitsync
+			return
+		}
 		secret := strings.HasSuffix(path, "/password") || strings.HasSuffix(path, "/snapshot") ||
 			strings.HasPrefix(path, "/v1/tokens") || path == "/v1/audit" || path == "/v1/vip-pools"
 		ofCluster := strings.HasPrefix(path, "/v1/clusters") || strings.HasPrefix(path, "/v1/instances") ||

@@ -31,6 +31,7 @@ type requestInfo struct {
 	entry     model.AuditEntry
 	audited   bool   // the request belongs in the audit log
 	recorded  bool   // the handler has claimed the entry
+	internal  bool   // see WithCaller
 	operation string // requested on an existing cluster, such as "switchover"; a rejection is recorded as an event
 }
 
@@ -65,7 +66,11 @@ func (s *server) newRequestInfo(r *http.Request, caller model.Caller, route Rout
 	if route.Scope == ScopeCluster {
 		entry.Cluster = truncate(r.PathValue("name"))
 	}
-	return &requestInfo{caller: caller, entry: entry, audited: audited(r, route)}
+	internal, isInternal := internalCallerOf(r)
+	if isInternal {
+		entry.From = truncate(internal.from)
+	}
+	return &requestInfo{caller: caller, entry: entry, audited: audited(r, route), internal: isInternal}
 }
 
 // audited reports whether r belongs in the audit log.
@@ -98,7 +103,7 @@ func truncate(text string) string { return strings.ToValidUTF8(text[:min(len(tex
 
 // finishAudit records an audited request that failed or whose entry was not claimed.
 func (s *server) finishAudit(w http.ResponseWriter, info *requestInfo, err error) {
-	if !info.audited || err == nil && info.recorded {
+	if !info.audited || info.internal || err == nil && info.recorded {
 		return
 	}
 	// Do not make the client wait for the audit log, which blocks while Raft has no quorum.

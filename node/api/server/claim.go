@@ -14,6 +14,9 @@ func readClaim(r *http.Request) (claim api.Claim, err error) {
 	if err := claim.Source.Check(); err != nil {
 		return claim, err
 	}
+	if _, isGit := claim.Source.Git(); isGit && !requestInfoFrom(r.Context()).internal {
+		return claim, model.Invalid("source", "only pgctl sync may act as a git source")
+	}
 	if claim.TakeOver, err = parseBool(query.Get("takeOver"), "takeOver"); err != nil {
 		return claim, err
 	}

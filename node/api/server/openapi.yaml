@@ -1048,6 +1048,105 @@ paths:
         '429': {$ref: '#/components/responses/TooMany'}
         '500': {$ref: '#/components/responses/Internal'}
         '503': {$ref: '#/components/responses/Unavailable'}
+  /git-sources:
+    get:
+      operationId: listGitSources
+      summary: List git sources
+      parameters:
+        - {$ref: '#/components/parameters/index'}
+        - {$ref: '#/components/parameters/wait'}
+        - {$ref: '#/components/parameters/consistent'}
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/GitSources'}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '429': {$ref: '#/components/responses/TooMany'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+    post:
+      operationId: addGitSource
+      summary: Add or replace a git source and request a run, or plan that
+      requestBody:
+        content:
+          application/json: {schema: {$ref: '#/components/schemas/GitSourceRequest'}}
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/GitSource'}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '422': {$ref: '#/components/responses/Refused'}
+        '429': {$ref: '#/components/responses/TooMany'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+  /git-sources/{name}:
+    get:
+      operationId: getGitSource
+      summary: Get a git source with the result for each file
+      parameters:
+        - {name: name, in: path, required: true, description: name of the git source, schema: {type: string}}
+        - {$ref: '#/components/parameters/index'}
+        - {$ref: '#/components/parameters/wait'}
+        - {$ref: '#/components/parameters/consistent'}
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/GitSource'}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '429': {$ref: '#/components/responses/TooMany'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+    delete:
+      operationId: removeGitSource
+      summary: Remove a git source; its clusters become manual
+      parameters:
+        - {name: name, in: path, required: true, description: name of the git source, schema: {type: string}}
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '429': {$ref: '#/components/responses/TooMany'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+  /git-sources/{name}/run:
+    post:
+      operationId: runGitSource
+      summary: Request a synchronization, or plan one
+      parameters:
+        - {name: name, in: path, required: true, description: name of the git source, schema: {type: string}}
+      requestBody:
+        content:
+          application/json: {schema: {$ref: '#/components/schemas/GitRunRequest'}}
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/GitSource'}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '429': {$ref: '#/components/responses/TooMany'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
   /teams:
     get:
       operationId: listTeams
@@ -2623,6 +2722,99 @@ components:
         role: {type: string, enum: [viewer, operator, admin]}
         team: {type: string}
         expires: {type: string, description: 'validity, such as 30d; default 90d'}
+    GitSources:
+      type: object
+      required: [index, ageMs, sources]
+      properties:
+        index: {type: integer}
+        ageMs: {type: integer}
+        sources: {type: array, items: {$ref: '#/components/schemas/GitSync'}}
+    GitSource:
+      type: object
+      required: [index, ageMs, config, revision, status]
+      properties:
+        index: {type: integer}
+        ageMs: {type: integer}
+        config: {$ref: '#/components/schemas/GitConfig'}
+        revision: {type: integer, description: index of the last change of config or request for a run}
+        run: {$ref: '#/components/schemas/GitRun'}
+        status: {$ref: '#/components/schemas/GitStatus'}
+    GitSync:
+      type: object
+      required: [config, revision, status]
+      properties:
+        config: {$ref: '#/components/schemas/GitConfig'}
+        revision: {type: integer, description: index of the last change of config or request for a run}
+        run: {$ref: '#/components/schemas/GitRun'}
+        status: {$ref: '#/components/schemas/GitStatus'}
+    GitConfig:
+      type: object
+      required: [name, url]
+      properties:
+        name: {type: string}
+        url: {type: string, description: 'https://, ssh://, USER@HOST:PATH, or an absolute path on the servers'}
+        branch: {type: string}
+        path: {type: string}
+        secret: {type: string, description: name of the secret with the credentials}
+        interval: {type: string, description: default 1m}
+        role: {type: string, enum: [operator, admin]}
+        team: {type: string}
+        prune: {type: boolean}
+        correctDrift: {type: boolean}
+    GitRun:
+      type: object
+      properties:
+        takeOver: {type: boolean, description: take over declared clusters that have another source}
+        correctDrift: {type: boolean}
+        confirmPrune: {type: integer, description: allow a mass deletion of exactly this many clusters}
+    GitRunRequest:
+      type: object
+      properties:
+        takeOver: {type: boolean, description: take over declared clusters that have another source}
+        correctDrift: {type: boolean}
+        confirmPrune: {type: integer, description: allow a mass deletion of exactly this many clusters}
+        dryRun: {type: boolean}
+    GitSourceRequest:
+      type: object
+      required: [config]
+      properties:
+        config: {$ref: '#/components/schemas/GitConfig'}
+        replace: {type: boolean}
+        takeOver: {type: boolean, description: take over declared clusters that have another source}
+        correctDrift: {type: boolean}
+        confirmPrune: {type: integer, description: allow a mass deletion of exactly this many clusters}
+        dryRun: {type: boolean}
+    GitStatus:
+      type: object
+      required: [revision, state]
+      properties:
+        revision: {type: integer, description: the revision of the source that it is about}
+        changed: {type: string, format: date-time}
+        state: {type: string, enum: [pending, synced, drifted, failed, skipped]}
+        error: {type: string, description: why the repository could not be read}
+        commit: {type: string}
+        files: {type: array, items: {$ref: '#/components/schemas/GitFile'}}
+        orphans: {type: array, items: {$ref: '#/components/schemas/GitOrphan'}}
+        teams: {type: array, items: {type: string}}
+    GitFile:
+      type: object
+      required: [path, state]
+      properties:
+        path: {type: string}
+        state: {type: string, enum: [pending, synced, drifted, failed, skipped]}
+        message: {type: string}
+        clusters: {type: array, items: {type: string}}
+        teams: {type: array, items: {type: string}}
+        hash: {type: string}
+        applied: {type: boolean, description: this content has been applied}
+    GitOrphan:
+      type: object
+      required: [kind, name, state, message]
+      properties:
+        kind: {type: string, enum: [cluster, PostgresTeam]}
+        name: {type: string}
+        state: {type: string, enum: [pending, synced, drifted, failed, skipped]}
+        message: {type: string}
     Teams:
       type: object
       required: [index, ageMs, teams]

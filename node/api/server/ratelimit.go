@@ -61,6 +61,9 @@ func tooManyRequests(w http.ResponseWriter, format string, args ...any) error {
 // authenticateWithLimits authenticates r, limiting invalid tokens per address and requests per caller.
 // Certificates cannot be guessed, so they are accepted even from a throttled address.
 func (s *server) authenticateWithLimits(w http.ResponseWriter, r *http.Request, route Route) (model.Caller, error) {
+	if internal, ok := internalCallerOf(r); ok {
+		return internal.caller, nil
+	}
 	address := clientAddress(r)
 	failures, hasToken := s.authFailures.limiter(address), r.Header.Get("Authorization") != ""
 	if hasToken && failures.Tokens() < 1 {

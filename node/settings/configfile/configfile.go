@@ -49,7 +49,7 @@ func Routes(store server.Store, declared settings.Registry) []server.Route {
 		if err != nil {
 			return err
 		}
-		out, err := plan(declared, state, file)
+		out, err := plan(declared, state.SettingValue, slices.Collect(state.Clusters()), file)
 		if err != nil {
 			return err
 		}
@@ -71,8 +71,16 @@ func Routes(store server.Store, declared settings.Registry) []server.Route {
 	return []server.Route{{Method: "POST", Path: "/settings", Role: model.Admin, Handler: apply}}
 }
 
-// plan validates a file and compares it with state. The error lists the problems of all keys.
-func plan(declared settings.Registry, state *raftstore.State, file []byte) (api.SettingsResult, error) {
+// Check validates a file as if the installation had no settings and no clusters.
+func Check(declared settings.Registry, file []byte) (warnings []string, err error) {
+	out, err := plan(declared, func(string) string { return "" }, nil, file)
+	return out.Warnings, err
+}
+
+// plan validates a file and compares it with the stored settings. The error lists the problems of all keys.
+func plan(
+	declared settings.Registry, stored func(key string) string, clusters []model.Cluster, file []byte,
+) (api.SettingsResult, error) {
 	out := api.SettingsResult{Changes: []api.Change{}}
 	values, err := parse(file)
 	if err != nil {
@@ -90,7 +98,7 @@ func plan(declared settings.Registry, state *raftstore.State, file []byte) (api.
 		} else if value, err = declared.Normalize(key, values[key]); err == nil {
 			err = raftstore.CheckSetting(key, string(value))
 		}
-		if old := state.SettingValue(key); err != nil {
+		if old := stored(key); err != nil {
 			problems = append(problems, err.Error())
 		} else if old != string(value) && (old != "" || string(value) != settings.Unset) {
 			next[key] = string(value)
@@ -106,8 +114,8 @@ func plan(declared settings.Registry, state *raftstore.State, file []byte) (api.
 	if !slices.ContainsFunc(out.Changes, func(c api.Change) bool { return names.IsSetting(c.Path) }) {
 		return out, nil
 	}
-	scheme := names.FromSettings(func(key string) string { return cmp.Or(next[key], state.SettingValue(key)) })
-	return out, scheme.Check(slices.Collect(state.Clusters()))
+	scheme := names.FromSettings(func(key string) string { return cmp.Or(next[key], stored(key)) })
+	return out, scheme.Check(clusters)
 }
 
 // parse returns the keys and JSON values of a file in any of the three formats.

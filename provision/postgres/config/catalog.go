@@ -94,6 +94,16 @@ var minimums = map[string]int64{
 // case.
 func Forbidden(name, value string) bool { return checkValue(name, value) != nil }
 
+// CheckManaged is the part of [Catalog.Validate] that does not depend on the PostgreSQL version.
+func CheckManaged(params map[string]string) (errs []error) {
+	for _, name := range slices.Sorted(maps.Keys(params)) {
+		if err := checkValue(strings.ToLower(name), params[name]); err != nil {
+			errs = append(errs, err)
+		}
+	}
+	return errs
+}
+
 // checkValue rejects guarded parameters and values that pgctl cannot operate with.
 func checkValue(name, value string) error {
 	if name == "" || strings.Trim(name, "abcdefghijklmnopqrstuvwxyz0123456789_.$") != "" {

@@ -1,0 +1,210 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/node/gitsync/fetch"
+	"github.com/pgctl/pgctl/node/model"
+)
+
+func syncCommand() *cli.Command {
+	return &cli.Command{
+		Name: "sync", Usage: "apply the manifests in a git repository continuously",
+		Subcommands: []*cli.Command{
+			syncAddCommand(),
+			{Name: "list", Usage: "list git sources", Flags: clientFlags(), Action: clientAction("", listGitSources)},
+			{
+				Name: "status", ArgsUsage: "NAME", Usage: "show the commit and the result for each file",
+				Description: withExamples("Exits with status 1 if the source has errors, and 10 if there is drift.",
+					"pgctl sync status infra"),
+				Flags: clientFlags(),
+				Action: clientAction("NAME", func(ctx context.Context, s *session, args []string) error {
+					out, err := s.api.GitSource(ctx, args[0], client.ReadOptions{})
+					if err != nil {
+						return err
+					}
+					return s.printGitSource(out)
+				}),
+			},
+			syncRunCommand(),
+			{
+				Name: "remove", ArgsUsage: "NAME", Usage: "stop following a repository; its clusters keep running",
+				Flags: clientFlags(),
+				Action: clientAction("NAME", func(ctx context.Context, s *session, args []string) error {
+					return s.printChanged(s.api.RemoveGitSource(ctx, args[0]))
+				}),
+			},
+			{
+				Name: "fetch", Hidden: true, Usage: "read a repository for the daemon",
+				Action: func(c *cli.Context) error {
+					if err := fetch.Confine(); err != nil {
+						return err
+					}
+					return fetch.Serve(c.Context, c.App.Reader, c.App.Writer)
+				},
+			},
+		},
+	}
+}
+
+func syncRunFlags() []cli.Flag {
+	return slices.Concat([]cli.Flag{
+		&cli.BoolFlag{Name: "take-over", Usage: "take over the declared clusters that now have another source"},
+		dryRunFlag(),
+		&cli.BoolFlag{Name: "no-wait", Usage: "do not wait for the result"},
+		&cli.DurationFlag{Name: "timeout", Value: defaultWaitTimeout, Usage: "maximum `DURATION` to wait"},
+	}, clientFlags())
+}
+
+func syncAddCommand() *cli.Command {
+	return &cli.Command{
+		Name: "add", ArgsUsage: "NAME URL", Usage: "follow a branch and apply its manifests",
+		Description: withExamples(
+			"URL is https://HOST/PATH, ssh://USER@HOST/PATH, USER@HOST:PATH or a directory on the servers.\n"+
+				"Commits are applied without confirmation. The secret has the keys git-username, git-password\n"+
+				"and git-ca for HTTPS, or git-ssh-key and git-known-hosts for SSH.",
+			"pgctl sync add infra https://git.example.org/ops/databases.git --dry-run",
+			"pgctl sync add shop git@git.example.org:acme/shop.git --path db --team acme --secret deploy-key"),
+		Flags: slices.Concat([]cli.Flag{
+			&cli.StringFlag{Name: "branch", Usage: "follow `BRANCH` (default: the repository's default branch)"},
+			&cli.StringFlag{Name: "path", Usage: "read only the files below `DIR`"},
+			&cli.StringFlag{Name: "interval", Value: "1m", Usage: "check for commits and drift every `DURATION`"},
+			&cli.StringFlag{Name: "secret", Usage: "`NAME` of the secret with the credentials"},
+			&cli.StringFlag{Name: "team", Usage: "restrict the source to the clusters of `TEAM`"},
+			&cli.StringFlag{Name: "role", Value: "operator", Usage: "`ROLE` of the source; admin adds teams and settings"},
+			&cli.BoolFlag{Name: "prune", Usage: "delete clusters whose manifests are removed; their data is kept for 7d"},
+			&cli.BoolFlag{Name: "correct-drift", Usage: "revert changes that are made outside git"},
+			&cli.BoolFlag{Name: "replace", Usage: "replace all options of an existing source"},
+		}, syncRunFlags()),
+		Action: clientAction("NAME URL", func(ctx context.Context, s *session, args []string) error {
+			request := api.GitSourceRequest{Replace: s.Bool("replace"), Config: model.GitConfig{
+				Name: args[0], URL: args[1], Branch: s.String("branch"), Path: s.String("path"),
+				Secret: s.String("secret"), Interval: s.String("interval"), Role: model.Role(s.String("role")),
+				Team: s.String("team"), Prune: s.Bool("prune"), CorrectDrift: s.Bool("correct-drift"),
+			}}
+			request.TakeOver, request.DryRun = s.Bool("take-over"), s.Bool("dry-run")
+			out, err := s.api.AddGitSource(ctx, request)
+			if err != nil {
+				return err
+			}
+			return s.awaitGitSource(ctx, out)
+		}),
+	}
+}
+
+func syncRunCommand() *cli.Command {
+	return &cli.Command{
+		Name: "run", ArgsUsage: "NAME", Usage: "synchronize now and show the result",
+		Description: withExamples("The options apply to this run only. The exit status is that of pgctl sync status.",
+			"pgctl sync run infra",
+			"pgctl sync run infra --correct-drift --dry-run"),
+		Flags: slices.Concat([]cli.Flag{
+			&cli.BoolFlag{Name: "correct-drift", Usage: "revert changes that were made outside git"},
+			&cli.IntFlag{Name: "confirm-prune", Usage: "allow a mass deletion of exactly `N` clusters"},
+		}, syncRunFlags()),
+		Action: clientAction("NAME", func(ctx context.Context, s *session, args []string) error {
+			out, err := s.api.RunGitSource(ctx, args[0], api.GitRunRequest{DryRun: s.Bool("dry-run"), GitRun: model.GitRun{
+				TakeOver: s.Bool("take-over"), CorrectDrift: s.Bool("correct-drift"), ConfirmPrune: s.Int("confirm-prune"),
+			}})
+			if err != nil {
+				return err
+			}
+			return s.awaitGitSource(ctx, out)
+		}),
+	}
+}
+
+// awaitGitSource prints the result of the run that source has requested.
+func (s *session) awaitGitSource(ctx context.Context, source api.GitSource) (err error) {
+	switch name := source.Config.Name; {
+	case s.Bool("dry-run"):
+	case s.Bool("no-wait"):
+		return s.print(source, func(w io.Writer) { fmt.Fprintf(w, "requested; see pgctl sync status %s\n", name) })
+	default:
+		if source, err = s.waiter().GitSource(ctx, name, source.Revision); err != nil {
+			return err
+		}
+	}
+	return s.printGitSource(source)
+}
+
+func listGitSources(ctx context.Context, s *session, _ []string) error {
+	out, err := s.api.GitSources(ctx)
+	if err != nil {
+		return err
+	}
+	return s.print(out.Sources, func(w io.Writer) {
+		fmt.Fprintln(w, "NAME\tSTATE\tCOMMIT\tFILES\tTEAM\tBRANCH\tURL")
+		for _, g := range out.Sources {
+			fmt.Fprintf(w, "%s\t%s\t%.12s\t%d\t%s\t%s\t%s\n", g.Config.Name, g.Status.State, orDash(g.Status.Commit),
+				len(g.Status.Files), orDash(g.Config.Team), orDash(g.Config.Branch), g.Config.URL)
+		}
+	})
+}
+
+// printGitSource prints a source and returns the exit status for its state.
+func (s *session) printGitSource(source api.GitSource) error {
+	err := s.print(source, func(w io.Writer) { printGitStatus(w, source.Config, source.Status) })
+	switch {
+	case err != nil:
+		return err
+	case source.Status.State == model.GitFailed:
+		return exitError(exitFailed)
+	case source.Status.State == model.GitDrifted:
+		return exitError(exitDifferent)
+	}
+	return nil
+}
+
+func printGitStatus(w io.Writer, c model.GitConfig, status model.GitStatus) {
+	changed, options := "", fmt.Sprintf("--role %s --interval %s", c.Role, c.Interval)
+	if c.Secret != "" {
+		options += " --secret " + c.Secret
+	}
+	if c.Prune {
+		options += " --prune"
+	}
+	if c.CorrectDrift {
+		options += " --correct-drift"
+	}
+	if !status.Changed.IsZero() {
+		changed = status.Changed.UTC().Format(time.RFC3339)
+	}
+	for _, row := range [][2]string{
+		{"source", c.Name},
+		{"url", c.URL},
+		{"branch", c.Branch},
+		{"path", c.Path},
+		{"team", c.Team},
+		{"options", options},
+		{"commit", status.Commit},
+		{"state", string(status.State)},
+		{"changed", changed},
+		{"error", strings.ReplaceAll(status.Error, "\n", "; ")},
+	} {
+		if row[1] != "" {
+			fmt.Fprintf(w, "%s\t%s\n", row[0], row[1])
+		}
+	}
+	if len(status.Files)+len(status.Orphans) > 0 {
+		fmt.Fprintln(w, "\nFILE\tSTATE\tMESSAGE")
+	}
+	row := func(name string, state model.GitState, message string) {
+		fmt.Fprintf(w, "%s\t%s\t%s\n", name, state, strings.ReplaceAll(message, "\n", "\n\t\t"))
+	}
+	for _, f := range status.Files {
+		row(f.Path, f.State, f.Message)
+	}
+	for _, o := range status.Orphans {
+		row("("+o.Kind+" "+o.Name+")", o.State, o.Message)
+	}
+}

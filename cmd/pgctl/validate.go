@@ -1,0 +1,79 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/pgctl/pgctl/node/features"
+	"github.com/pgctl/pgctl/node/gitsync"
+	"github.com/pgctl/pgctl/node/gitsync/fetch"
+)
+
+func validateCommand() *cli.Command {
+	return &cli.Command{
+		Name: "validate", ArgsUsage: "-f FILE|DIR|-", Usage: "check manifests without a daemon",
+		Description: withExamples(
+			"Reads a directory recursively, as pgctl sync does, and exits with status 2 if a file is invalid.\n"+
+				"Only pgctl diff can check what depends on the installation: the names and values of most\n"+
+				"PostgreSQL parameters, secrets, and changes that are refused.",
+			"pgctl validate -f databases/"),
+		Flags:  []cli.Flag{fileFlag(), outputFlag()},
+		Action: offlineAction("", validate),
+	}
+}
+
+func validate(_ context.Context, s *session, _ []string) error {
+	files, err := readFiles(s.String("file"), s.App.Reader)
+	if err != nil {
+		return err
+	}
+	results, err := gitsync.Validate(files, features.Settings())
+	if err != nil {
+		return usageError("%v", err).At("file")
+	}
+	invalid := 0
+	for _, r := range results {
+		if len(r.Errors) > 0 {
+			invalid++
+		}
+	}
+	err = s.print(results, func(w io.Writer) {
+		for _, r := range results {
+			for _, warning := range r.Warnings {
+				fmt.Fprintf(w, "%s: warning: %s\n", r.File, warning)
+			}
+			if len(r.Errors) > 0 {
+				fmt.Fprintln(w, strings.Join(r.Errors, "\n"))
+			}
+		}
+		fmt.Fprintf(w, "%d valid, %d invalid\n", len(results)-invalid, invalid)
+	})
+	if err == nil && invalid > 0 {
+		return exitError(exitUsage)
+	}
+	return err
+}
+
+// readFiles is like readManifests, but searches a directory recursively.
+func readFiles(path string, stdin io.Reader) ([]fetch.File, error) {
+	if info, err := os.Stat(path); path == "-" || err != nil || !info.IsDir() {
+		found, err := readManifests(path, stdin)
+		if err != nil {
+			return nil, err
+		}
+		return []fetch.File{{Path: found[0].name, Data: found[0].text}}, nil
+	}
+	files, err := fetch.ReadDir(path)
+	if err != nil {
+		return nil, usageError("%v", err).At("file")
+	}
+	if len(files) == 0 {
+		return nil, usageError("%s contains no *.yaml, *.yml or *.json files", path).At("file")
+	}
+	return files, nil
+}

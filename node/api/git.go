@@ -1,0 +1,28 @@
+package api
+
+import "github.com/pgctl/pgctl/node/model"
+
+// GitSources is the response to GET /v1/git-sources.
+type GitSources struct {
+	Meta
+	Sources []model.GitSync `json:"sources"` // sorted by name
+}
+
+// GitSource is the response to a request about one git source. After a dry run, its status is the plan.
+type GitSource struct {
+	Meta
+	model.GitSync
+}
+
+// GitSourceRequest is the body of POST /v1/git-sources.
+type GitSourceRequest struct {
+	Config  model.GitConfig `json:"config"`
+	Replace bool            `json:"replace,omitempty"` // allow a source of that name to exist
+	GitRunRequest
+}
+
+// GitRunRequest is the body of POST /v1/git-sources/{name}/run.
+type GitRunRequest struct {
+	model.GitRun
+	DryRun bool `json:"dryRun,omitempty"` // fetch and plan, but change nothing
+}

@@ -1,0 +1,16 @@
+package gitsync
+
+import (
+	"context"
+
+	"golang.org/x/time/rate"
+)
+
+// Checker returns a function that checks a source once, and remembers what one Raft leader would.
+func (s *Syncer) Checker(name string) func(context.Context) error {
+	var known map[string]*progress
+	return func(ctx context.Context) error {
+		_, known = earliest(s.Store.State(), known)
+		return s.check(ctx, name, known[name], rate.NewLimiter(rate.Inf, 0))
+	}
+}

@@ -1,0 +1,229 @@
+package gitsync
+
+import (
+	"cmp"
+	"io/fs"
+	"net/http"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/node/gitsync/fetch"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/node/secrets"
+	"github.com/pgctl/pgctl/provision/manifest"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+const (
+	defaultInterval = "1m"
+	minInterval     = 5 * time.Second
+)
+
+// Routes returns the routes of /v1/git-sources. An operator manages the sources of teams. A source without a team
+// needs an admin, and so does adding one with a local path.
+func Routes(store server.Store, syncer *Syncer) []server.Route {
+	h := handlers{store: store, syncer: syncer, planning: make(chan struct{}, 1)}
+	routes := []server.Route{
+		{Method: "GET", Path: "/git-sources", Role: model.Viewer, Handler: h.list},
+		{Method: "POST", Path: "/git-sources", Role: model.Operator, Handler: h.add},
+		{Method: "GET", Path: "/git-sources/{name}", Role: model.Viewer, Handler: h.get},
+		{Method: "DELETE", Path: "/git-sources/{name}", Role: model.Operator, Handler: h.remove},
+		{Method: "POST", Path: "/git-sources/{name}/run", Role: model.Operator, Handler: h.run},
+	}
+	for i := range routes {
+		routes[i].Scope, routes[i].OnServer = server.ScopeHandler, true
+	}
+	return routes
+}
+
+type handlers struct {
+	store    server.Store
+	syncer   *Syncer
+	planning chan struct{} // admits one dry run at a time
+}
+
+func (h handlers) list(w http.ResponseWriter, r *http.Request) error {
+	state, meta, err := server.ReadState(r, h.store)
+	if err != nil {
+		return err
+	}
+	out := api.GitSources{Meta: meta, Sources: []model.GitSync{}}
+	for sync := range state.GitSyncs() {
+		if server.MayAccess(server.CallerFrom(r.Context()), sync.Config.Team) {
+			out.Sources = append(out.Sources, sync)
+		}
+	}
+	return server.WriteJSON(w, meta, out)
+}
+
+// requested returns the source in the request's path. Another team's is not found.
+func (h handlers) requested(r *http.Request) (api.GitSource, error) {
+	state, meta, err := server.ReadState(r, h.store)
+	if err != nil {
+		return api.GitSource{}, err
+	}
+	sync, ok := state.GitSync(r.PathValue("name"))
+	if !ok || !server.MayAccess(server.CallerFrom(r.Context()), sync.Config.Team) {
+		return api.GitSource{}, model.Errorf(model.CodeNotFound, "there is no git source %.80q", r.PathValue("name")).
+			WithHint("pgctl sync list shows all sources")
+	}
+	return api.GitSource{Meta: meta, GitSync: sync}, nil
+}
+
+func (h handlers) get(w http.ResponseWriter, r *http.Request) error {
+	out, err := h.requested(r)
+	if err != nil {
+		return err
+	}
+	return server.WriteJSON(w, out.Meta, out)
+}
+
+func (h handlers) add(w http.ResponseWriter, r *http.Request) error {
+	var request api.GitSourceRequest
+	if err := server.ReadJSON(r, &request); err != nil {
+		return err
+	}
+	state, meta, err := server.ReadState(r, h.store)
+	if err != nil {
+		return err
+	}
+	caller := server.CallerFrom(r.Context())
+	keys, err := normalize(&request.Config, caller)
+	if err != nil {
+		return err
+	}
+	c := request.Config
+	server.SetAuditDetail(r.Context(), request) // the URL is now known to hold no password
+	if err := authorize(caller, c); err != nil {
+		return err
+	}
+	if fetch.IsLocal(c.URL) && !isAdmin(caller) {
+		return server.Forbidden("permission denied: only an admin of all teams may name a local path")
+	}
+	if err := checkSecret(state, c, keys); err != nil {
+		return err
+	}
+	sync, exists := state.GitSync(c.Name)
+	if exists && sync.Config != c {
+		if !request.Replace || authorize(caller, sync.Config) != nil {
+			return model.Errorf(model.CodeConflict, "git source %s already exists", c.Name).
+				WithHint("choose another name or, if it is yours, use --replace to change it")
+		}
+	}
+	sync.Config = c
+	return h.start(w, r, api.GitSource{Meta: meta, GitSync: sync}, request.GitRunRequest)
+}
+
+func (h handlers) run(w http.ResponseWriter, r *http.Request) error {
+	var request api.GitRunRequest
+	if err := server.ReadJSON(r, &request); err != nil {
+		return err
+	}
+	server.SetAuditDetail(r.Context(), request)
+	source, err := h.requested(r)
+	if err != nil {
+		return err
+	}
+	if err := authorize(server.CallerFrom(r.Context()), source.Config); err != nil {
+		return err
+	}
+	return h.start(w, r, source, request)
+}
+
+// start stores source with a requested run, or plans that run.
+func (h handlers) start(w http.ResponseWriter, r *http.Request, source api.GitSource, request api.GitRunRequest) error {
+	var err error
+	if source.Run = &request.GitRun; request.DryRun {
+		select {
+		case h.planning <- struct{}{}:
+			defer func() { <-h.planning }()
+		case <-r.Context().Done():
+			return r.Context().Err()
+		}
+		source.Status, err = h.syncer.Plan(r.Context(), source.GitSync)
+	} else {
+		put := raftstore.PutGitSync{Config: source.Config, Run: request.GitRun, Expect: source.Revision}
+		source.Revision, err = server.Commit(r.Context(), h.store, put)
+		source.Meta = api.Meta{Index: source.Revision}
+	}
+	if err != nil {
+		return err
+	}
+	return server.WriteJSON(w, source.Meta, source)
+}
+
+func (h handlers) remove(w http.ResponseWriter, r *http.Request) error {
+	source, err := h.requested(r)
+	if err != nil {
+		return err
+	}
+	if err := authorize(server.CallerFrom(r.Context()), source.Config); err != nil {
+		return err
+	}
+	name := source.Config.Name
+	index, err := server.Commit(r.Context(), h.store, raftstore.DeleteGitSync{Name: name, Expect: source.Revision})
+	if err != nil {
+		return err
+	}
+	return server.WriteChanged(w, index, "git source "+name+" is removed; its clusters are now managed manually")
+}
+
+func isAdmin(caller model.Caller) bool { return caller.Role.Includes(model.Admin) && caller.Team == "" }
+
+// authorize returns an error unless caller may manage a source, which must not have more rights than the caller.
+func authorize(caller model.Caller, c model.GitConfig) error {
+	switch {
+	case c.Team == "" && !isAdmin(caller):
+		return server.Forbidden("permission denied: a git source without a team needs an admin of all teams")
+	case !server.MayAccess(caller, c.Team):
+		return server.Forbidden("permission denied: %s is restricted to team %s", caller.Name, caller.Team)
+	}
+	return nil
+}
+
+// normalize validates c and fills in its defaults. It returns the keys that its secret must have.
+func normalize(c *model.GitConfig, caller model.Caller) (keys []string, err error) {
+	if !strings.Contains(caller.Team, ",") {
+		c.Team = cmp.Or(c.Team, caller.Team)
+	}
+	c.Role, c.Interval = cmp.Or(c.Role, model.Operator), cmp.Or(c.Interval, defaultInterval)
+	if c.Path = path.Clean(strings.TrimPrefix(c.Path, "/")); c.Path == "." {
+		c.Path = ""
+	}
+	interval, err := api.ParseDuration(c.Interval, "interval")
+	switch {
+	case err != nil:
+		return nil, err
+	case interval < minInterval:
+		return nil, model.Invalid("interval", "must be at least %v", minInterval)
+	case c.Name == "" || model.GitSource(c.Name).Check() != nil:
+		return nil, model.Invalid("name", "%.80q is not a name of letters, digits, '-', '_' and '.'", c.Name)
+	case c.Path != "" && (!fs.ValidPath(c.Path) || printable(c.Path) != c.Path):
+		return nil, model.Invalid("path", "%.80q is not a directory inside the repository", c.Path)
+	case c.Role != model.Operator && c.Role != model.Admin:
+		return nil, model.Invalid("role", "must be operator or admin, not %.40q", c.Role)
+	case c.Role == model.Admin && c.Team != "":
+		return nil, model.Invalid("role", "a source of a team cannot have role admin")
+	case c.Team != "" && manifest.CheckTeamID(c.Team) != nil:
+		return nil, model.Invalid("team", "%v", manifest.CheckTeamID(c.Team))
+	}
+	c.Interval = api.FormatDuration(interval)
+	return fetch.Check(c.URL, c.Branch)
+}
+
+// checkSecret returns an error unless the secret of c exists and has keys.
+func checkSecret(state *raftstore.State, c model.GitConfig, keys []string) error {
+	secret, exists := state.NamedSecret(c.Team, c.Secret)
+	if c.Secret != "" && !exists {
+		return model.Invalid("secret", "secret %.300s does not exist", secrets.Ref{Team: c.Team, Name: c.Secret}).
+			WithHint("create it with pgctl secret set")
+	}
+	if slices.ContainsFunc(keys, func(key string) bool { return !slices.Contains(secret.Keys, key) }) {
+		return model.Invalid("secret", "SSH needs a secret with the keys %s", strings.Join(keys, " and "))
+	}
+	return nil
+}

@@ -1,0 +1,238 @@
+package gitsync_test
+
+import (
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"log"
+	"net/http"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pgctl/pgctl/internal/gittest"
+	"github.com/pgctl/pgctl/node/api/apitest"
+	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/node/gitsync"
+	"github.com/pgctl/pgctl/node/gitsync/fetch"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+func TestMain(m *testing.M) {
+	if !slices.Equal(os.Args[1:], []string{"sync", "fetch"}) {
+		os.Exit(m.Run())
+	}
+	if err := fetch.Serve(context.Background(), os.Stdin, os.Stdout); err != nil {
+		log.Fatal(err)
+	}
+}
+
+// fixture has a real store and the real routes of teams and settings. lab/e2e covers clusters.
+type fixture struct {
+	*testing.T
+	*gitsync.Syncer
+	check func(context.Context) error
+}
+
+func newFixture(t *testing.T) *fixture {
+	t.Parallel()
+	store := apitest.NewStore(t)
+	syncer := &gitsync.Syncer{Store: store, API: server.New(apitest.New().MountFeatures(store).Options())}
+	return &fixture{t, syncer, syncer.Checker("infra")}
+}
+
+func (f *fixture) do(method, path, body string) {
+	f.Helper()
+	if w := apitest.Do(f.API, method, "/v1"+path, body); w.Code != http.StatusOK {
+		f.Fatalf("%s %s: %s", method, path, w.Body)
+	}
+}
+
+func (f *fixture) add(url, options string) {
+	f.Helper()
+	f.do("POST", "/git-sources", fmt.Sprintf(`{"replace":true,"config":{"name":"infra","url":%q%s}}`, url, options))
+}
+
+// sync checks the source and compares the states of the source, its files and its orphans with want.
+func (f *fixture) sync(want string) model.GitStatus {
+	f.Helper()
+	if err := f.check(f.Context()); err != nil {
+		f.Fatal(err)
+	}
+	source, _ := f.Store.State().GitSync("infra")
+	got := string(source.Status.State) + ":"
+	for _, file := range source.Status.Files {
+		got += " " + string(file.State)
+	}
+	for _, orphan := range source.Status.Orphans {
+		got += " (" + orphan.Name + ")"
+	}
+	if got != want {
+		f.Fatalf("got %q, want %q\n%+v", got, want, source.Status)
+	}
+	return source.Status
+}
+
+// syncWithoutWrite is like sync, both with and without a change of the Raft leader, and checks that nothing is stored.
+func (f *fixture) syncWithoutWrite(want string) {
+	f.Helper()
+	written := func() string {
+		state := f.Store.State()
+		return fmt.Sprint(len(state.AuditEntries(1000)), state.Changed(raftstore.GitTopic),
+			state.Changed(raftstore.SettingsTopic), state.Changed(raftstore.TeamsTopic), state.Changed(raftstore.EventsTopic))
+	}
+	before := written()
+	f.sync(want)
+	f.sync(want)
+	f.check = f.Checker("infra")
+	f.sync(want)
+	if after := written(); after != before {
+		f.Fatalf("the store changed from %s to %s", before, after)
+	}
+}
+
+func (f *fixture) wantSetting(want string) {
+	f.Helper()
+	if got := f.Store.State().SettingValue("custom.n"); got != want {
+		f.Fatalf("the setting is %q, want %q", got, want)
+	}
+}
+
+func settings(n int) string {
+	return fmt.Sprintf("{apiVersion: acid.zalan.do/v1, kind: OperatorConfiguration, configuration: {custom.n: %d}}", n)
+}
+
+const team = "{apiVersion: acid.zalan.do/v1, kind: PostgresTeam, metadata: {name: acme},\n" +
+	" spec: {additionalMembers: {acme: [alice]}}}"
+
+func TestSettingsAndDrift(t *testing.T) {
+	f, repository := newFixture(t), gittest.New(t)
+	commit := repository.Push(map[string]string{"settings.yaml": settings(1), "x.yaml": "{apiVersion: v1, kind: Pod}"})
+	f.add(repository.Bare, "")
+	f.sync("failed: failed skipped")
+	f.syncWithoutWrite("failed: failed skipped")
+	f.wantSetting("")
+
+	f.add(repository.Bare, `,"role":"admin"`)
+	f.sync("synced: synced skipped")
+	f.wantSetting("1")
+	if e := f.Store.State().AuditEntries(1)[0]; e.Caller.Name != "git:infra" || e.From != commit+":settings.yaml" {
+		t.Errorf("audit entry: %+v", e)
+	}
+	f.syncWithoutWrite("synced: synced skipped")
+
+	f.do("POST", "/settings", settings(5))
+	f.sync("drifted: drifted skipped")
+	repository.Push(map[string]string{"x.yaml": ""})
+	f.sync("drifted: drifted")
+	f.syncWithoutWrite("drifted: drifted")
+	f.wantSetting("5")
+	f.do("POST", "/git-sources/infra/run", `{"correctDrift":true}`)
+	f.sync("synced: synced")
+	f.wantSetting("1")
+
+	f.do("POST", "/settings", settings(6))
+	f.sync("drifted: drifted") // the permission was for one run
+	repository.Push(map[string]string{"settings.yaml": settings(2)})
+	f.sync("synced: synced")
+	f.wantSetting("2")
+
+	f.add(repository.Bare, `,"role":"admin","correctDrift":true`)
+	f.sync("synced: synced")
+	f.do("POST", "/settings", settings(7))
+	f.sync("synced: synced")
+	f.wantSetting("2")
+}
+
+func TestTeamsAndBadRepositories(t *testing.T) {
+	f, repository := newFixture(t), gittest.New(t)
+	wantTeams := func(n int) {
+		t.Helper()
+		if got := slices.Collect(f.Store.State().PostgresTeams()); len(got) != n {
+			t.Fatalf("teams: %v", got)
+		}
+	}
+	f.add(repository.Bare, `,"role":"admin","prune":true`)
+	f.sync("failed:")
+	repository.Push(map[string]string{"a.yaml": team, "b.yaml": team, "settings.yaml": settings(1)})
+	f.sync("failed: failed failed synced")
+	wantTeams(0)
+	repository.Push(map[string]string{"b.yaml": ""})
+	f.sync("synced: synced synced")
+	wantTeams(1)
+
+	if err := os.Rename(repository.Bare, repository.Bare+".gone"); err != nil {
+		t.Fatal(err)
+	}
+	if status := f.sync("failed: synced synced"); !strings.Contains(status.Error, "does not exist") {
+		t.Errorf("error: %q", status.Error)
+	}
+	f.syncWithoutWrite("failed: synced synced")
+	if err := os.Rename(repository.Bare+".gone", repository.Bare); err != nil {
+		t.Fatal(err)
+	}
+	f.sync("synced: synced synced")
+
+	repository.Push(map[string]string{"a.yaml": "{"})
+	f.sync("failed: failed synced")
+	repository.Push(map[string]string{"a.yaml": "", "c.yaml": team + "{"})
+	f.sync("failed: failed synced (acme)")
+	wantTeams(1)
+	repository.Push(map[string]string{"c.yaml": ""})
+	f.sync("synced: synced")
+	wantTeams(0)
+	f.syncWithoutWrite("synced: synced")
+}
+
+func TestRights(t *testing.T) {
+	f := newFixture(t)
+	for name, caller := range map[string]model.Caller{
+		"viewer": {Role: model.Viewer}, "operator": {Role: model.Operator}, "admin": {Role: model.Admin},
+		"acme": {Role: model.Admin, Team: "acme"}, "ecom": {Role: model.Operator, Team: "ecom"},
+	} {
+		hash := sha256.Sum256([]byte(name))
+		caller.Name = name
+		token := model.Token{Caller: caller, Hash: hash[:], Expires: time.Now().Add(time.Hour)}
+		if _, err := server.Commit(t.Context(), f.Store, raftstore.CreateToken{Token: token}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	source := func(name, more string) string {
+		return `{"replace":true,"config":{"name":"` + name + `","url":"https://example.org/a"` + more + `}}`
+	}
+	for _, c := range []struct {
+		who, method, path, body string
+		status                  int
+		has                     string
+	}{
+		{"viewer", "POST", "/git-sources", source("a", `,"team":"acme"`), 403, "role operator is required"},
+		{"operator", "POST", "/git-sources", source("a", ""), 403, "needs an admin"},
+		{"ecom", "POST", "/git-sources", source("a", `,"team":"acme"`), 403, "restricted to team ecom"},
+		{"acme", "POST", "/git-sources", source("a", `,"role":"admin"`), 400, "cannot have role admin"},
+		{"acme", "POST", "/git-sources", source("a", `,"url":"/etc"`), 403, "local path"},
+		{"acme", "POST", "/git-sources", source("a", `,"path":"../x"`), 400, "inside the repository"},
+		{"acme", "POST", "/git-sources", source("a", `,"secret":"x"`), 400, "x of team acme does not exist"},
+		{"acme", "POST", "/git-sources", source("a", `,"url":"git@example.org:a"`), 400, "git-known-hosts"},
+		{"acme", "POST", "/git-sources", source("a", ""), 200, `"team":"acme"`},
+		{"admin", "POST", "/git-sources", source("all", `,"url":"/srv/a"`), 200, `"role":"operator"`},
+		{"admin", "POST", "/git-sources", `{"config":{"name":"all","url":"/srv/b"}}`, 409, "--replace"},
+		{"ecom", "POST", "/git-sources", source("a", ""), 409, "already exists"},
+		{"ecom", "GET", "/git-sources", "", 200, `"sources":[]`},
+		{"ecom", "GET", "/git-sources/a", "", 404, "no git source"},
+		{"ecom", "POST", "/git-sources/a/run", "", 404, "no git source"},
+		{"ecom", "DELETE", "/git-sources/all", "", 404, "no git source"},
+		{"operator", "POST", "/git-sources/all/run", "", 403, "needs an admin"},
+		{"operator", "DELETE", "/git-sources/all", "", 403, "needs an admin"},
+		{"viewer", "GET", "/git-sources/all", "", 200, "/srv/a"},
+		{"admin", "DELETE", "/clusters/shop?source=git:all", "", 400, "only pgctl sync"},
+		{"operator", "DELETE", "/git-sources/a", "", 200, "is removed"},
+	} {
+		w := apitest.DoWithAuth(f.API, "Bearer "+c.who, c.method, "/v1"+c.path, c.body)
+		if w.Code != c.status || !strings.Contains(w.Body.String(), c.has) {
+			t.Errorf("%s %s %s by %s: %d %s", c.method, c.path, c.body, c.who, w.Code, w.Body)
+		}
+	}
+}

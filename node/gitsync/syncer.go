@@ -1,0 +1,259 @@
+// Package gitsync applies the manifests in git repositories.
+//
+// The Raft leader follows each source's branch, and is a client of the REST API with the rights of that source. The
+// status in the store records which content of each file has been applied, which tells a new commit from drift. Every
+// step can be repeated, so a new Raft leader simply starts over.
+package gitsync
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/node/gitsync/fetch"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/node/secrets"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+const (
+	writeRate   = 5 // changes per second, of all sources together
+	writeBurst  = 10
+	passTimeout = 10 * time.Minute // what remains is applied by the next pass
+	maxBackoff  = 5 * time.Minute  // between attempts to read a repository, unless the interval is longer
+	maxCached   = 32 << 20         // bytes of the files of all sources; others are fetched for each pass
+)
+
+// Syncer synchronizes the git sources.
+type Syncer struct {
+	Store *raftstore.Store
+	API   http.Handler // the daemon's REST API; must be set before any method is called
+}
+
+// progress is what the Raft leader remembers about a source between passes.
+type progress struct {
+	revision uint64 // of the source; the other fields are reset when it changes
+	due      time.Time
+	failures int            // consecutive failures to read the repository
+	snapshot fetch.Snapshot // the files of the last pass, if they fit into the cache
+	// settled is the commit that the last pass applied without errors, and index the store index at its start.
+	settled string
+	index   uint64
+}
+
+// Run synchronizes one source at a time until ctx is canceled. It must run only on the Raft leader.
+func (s *Syncer) Run(ctx context.Context) error {
+	writes, known := rate.NewLimiter(writeRate, writeBurst), map[string]*progress{}
+	for ctx.Err() == nil {
+		state := s.Store.State()
+		var sync model.GitSync
+		if sync, known = earliest(state, known); sync.Config.Name == "" {
+			if _, err := s.Store.Wait(ctx, state.Index(), raftstore.GitTopic); err != nil {
+				return err
+			}
+			continue
+		}
+		p := known[sync.Config.Name]
+		if wait := time.Until(p.due); wait > 0 {
+			waitCtx, cancel := context.WithTimeout(ctx, wait)
+			_, err := s.Store.Wait(waitCtx, state.Index(), raftstore.GitTopic)
+			cancel()
+			if model.CodeOf(err) == model.CodeUnavailable {
+				return err
+			}
+			continue
+		}
+		if err := s.check(ctx, sync.Config.Name, p, writes); err != nil {
+			return err
+		}
+		interval, _ := api.ParseDuration(sync.Config.Interval, "interval") // validated when it was stored
+		backoff := min(maxBackoff, min(interval, maxBackoff)<<min(p.failures, 8))
+		p.due = time.Now().Add(max(minInterval, interval, backoff))
+		trimCache(known, p)
+	}
+	return nil
+}
+
+// earliest returns the source that is due first, if there is one, and the progress of all current sources.
+func earliest(state *raftstore.State, known map[string]*progress) (first model.GitSync, all map[string]*progress) {
+	all = map[string]*progress{}
+	for sync := range state.GitSyncs() {
+		p := known[sync.Config.Name]
+		if p == nil || p.revision != sync.Revision {
+			p = &progress{revision: sync.Revision}
+		}
+		if all[sync.Config.Name] = p; first.Config.Name == "" || p.due.Before(all[first.Config.Name].due) {
+			first = sync
+		}
+	}
+	return first, all
+}
+
+// trimCache drops the files of latest if those of all sources exceed maxCached.
+func trimCache(all map[string]*progress, latest *progress) {
+	size := 0
+	for _, p := range all {
+		for _, f := range p.snapshot.Files {
+			size += len(f.Data)
+		}
+	}
+	if size > maxCached {
+		latest.snapshot = fetch.Snapshot{}
+	}
+}
+
+// check fetches a source and synchronizes it. It returns only errors of the store; others go into the status.
+func (s *Syncer) check(ctx context.Context, name string, p *progress, writes *rate.Limiter) error {
+	if err := s.Store.Linearize(ctx); err != nil { // a new Raft leader may not have applied its whole log yet
+		return err
+	}
+	state := s.Store.State()
+	sync, _ := state.GitSync(name)
+	if sync.Revision != p.revision {
+		return nil
+	}
+	known, settled := p.snapshot.Commit, p.settled != "" && !changedSince(state, p.index)
+	if settled {
+		known = p.settled
+	}
+	snapshot, err := s.fetch(ctx, state, sync.Config, known)
+	if err == nil && snapshot.Commit == known {
+		if p.failures = 0; settled {
+			return nil
+		}
+		snapshot = p.snapshot
+	}
+	var declared []Declaration
+	if p.settled = ""; err == nil {
+		p.snapshot = snapshot
+		declared, err = Inspect(snapshot.Files)
+	}
+	if err != nil {
+		p.failures++
+		return s.saveFailure(ctx, sync, err)
+	}
+	p.failures = 0
+	status, err := s.apply(ctx, s.newPass(state, sync, snapshot.Commit, writes), declared)
+	if err == nil && status.State != model.GitFailed {
+		p.settled, p.index = snapshot.Commit, state.Index()
+	}
+	return err
+}
+
+// changedSince reports whether anything that a source compares with its files has changed after index.
+func changedSince(state *raftstore.State, index uint64) bool {
+	return slices.ContainsFunc([]raftstore.Topic{
+		raftstore.ClustersTopic, raftstore.SettingsTopic, raftstore.TeamsTopic, raftstore.GitTopic,
+	}, func(t raftstore.Topic) bool { return state.Changed(t) > index })
+}
+
+// apply runs a pass and stores its result. Changed files are first recorded as pending. Otherwise, if this daemon
+// died and the commit was then reverted, what it had applied would count as drift.
+func (s *Syncer) apply(ctx context.Context, p *pass, declared []Declaration) (model.GitStatus, error) {
+	files := initialResults(declared, p.sync.Status.Files)
+	if slices.ContainsFunc(files, func(f model.GitFile) bool { return f.State == model.GitPending }) {
+		err := s.save(ctx, p.sync, model.GitStatus{
+			Revision: p.sync.Revision, State: model.GitPending, Commit: p.commit, Files: files, Teams: p.sync.Status.Teams,
+		})
+		if err != nil {
+			return model.GitStatus{State: model.GitFailed}, s.saveFailure(ctx, p.sync, err)
+		}
+	}
+	passCtx, cancel := context.WithTimeout(ctx, passTimeout)
+	defer cancel()
+	status := p.apply(passCtx, declared, files)
+	if err := s.save(ctx, p.sync, status); err != nil {
+		return model.GitStatus{State: model.GitFailed}, s.saveFailure(ctx, p.sync, err)
+	}
+	return status, nil
+}
+
+func (s *Syncer) newPass(before *raftstore.State, sync model.GitSync, commit string, writes *rate.Limiter) *pass {
+	p := &pass{
+		api: client.NewInProcess(server.Transport{Handler: s.API}), store: s.Store, writes: writes,
+		sync: sync, before: before, commit: commit,
+	}
+	if sync.Run != nil {
+		p.run = *sync.Run
+	}
+	return p
+}
+
+func (s *Syncer) fetch(
+	ctx context.Context, state *raftstore.State, c model.GitConfig, known string,
+) (snapshot fetch.Snapshot, err error) {
+	request := fetch.Request{URL: c.URL, Branch: c.Branch, Path: c.Path, Known: known}
+	if c.Secret != "" {
+		request.Credentials, err = secrets.Open(s.Store, state, secrets.Ref{Team: c.Team, Name: c.Secret})
+		if err != nil {
+			return snapshot, err
+		}
+	}
+	return fetch.Fetch(ctx, request)
+}
+
+// saveFailure adds an error to the stored status. It does nothing if the source has changed meanwhile.
+func (s *Syncer) saveFailure(ctx context.Context, sync model.GitSync, cause error) error {
+	current, _ := s.Store.State().GitSync(sync.Config.Name)
+	if current.Revision != sync.Revision || ctx.Err() != nil {
+		return nil
+	}
+	status := current.Status
+	status.Revision, status.State, status.Error = sync.Revision, model.GitFailed, printable(cause.Error())
+	return s.save(ctx, sync, status)
+}
+
+// save stores a status unless it is the stored one, with an event if the source has begun to fail or has recovered
+// since sync was read.
+func (s *Syncer) save(ctx context.Context, sync model.GitSync, status model.GitStatus) error {
+	if err := ctx.Err(); err != nil { // the results of an interrupted pass are errors
+		return err
+	}
+	name := sync.Config.Name
+	current, _ := s.Store.State().GitSync(name)
+	status.Changed = current.Status.Changed
+	stored, _ := json.Marshal(current.Status) // unlike the structs, this equates empty and nil lists
+	if next, _ := json.Marshal(status); bytes.Equal(stored, next) {
+		return nil
+	}
+	commands := []raftstore.Command{raftstore.SetGitStatus{Name: name, Status: status}}
+	failed := status.State == model.GitFailed
+	if status.State != model.GitPending && failed != (sync.Status.State == model.GitFailed) {
+		event := model.Event{
+			Severity: model.SeverityInfo, Kind: "sync.recovered", Message: "git source " + name + " has recovered",
+		}
+		if failed {
+			event = model.Event{
+				Severity: model.SeverityWarning, Kind: "sync.failed",
+				Message: fmt.Sprintf("git source %s has errors; see pgctl sync status %s", name, name),
+			}
+		}
+		commands = append(commands, raftstore.RecordEvents{Events: []model.Event{event}})
+	}
+	_, err := server.Commit(ctx, s.Store, commands...)
+	return err
+}
+
+// Plan returns what a synchronization of sync would do, and changes nothing. It works on any server.
+func (s *Syncer) Plan(ctx context.Context, sync model.GitSync) (model.GitStatus, error) {
+	state := s.Store.State()
+	snapshot, err := s.fetch(ctx, state, sync.Config, "")
+	var declared []Declaration
+	if err == nil {
+		declared, err = Inspect(snapshot.Files)
+	}
+	if err != nil {
+		return model.GitStatus{}, model.Errorf(model.CodeInvalid, "%s", printable(err.Error()))
+	}
+	files := initialResults(declared, sync.Status.Files)
+	return s.newPass(state, sync, snapshot.Commit, nil).apply(ctx, declared, files), ctx.Err()
+}

@@ -1,0 +1,42 @@
+package gitsync
+
+import (
+	"strings"
+
+	"github.com/pgctl/pgctl/node/gitsync/fetch"
+	"github.com/pgctl/pgctl/node/settings"
+	"github.com/pgctl/pgctl/node/settings/configfile"
+)
+
+// Validation is the result of [Validate] for one file.
+type Validation struct {
+	File     string   `json:"file"`
+	Errors   []string `json:"errors,omitempty"` // each begins with the file's name
+	Warnings []string `json:"warnings,omitempty"`
+}
+
+// Validate runs the checks of a synchronization that need no daemon.
+func Validate(files []fetch.File, declared settings.Registry) ([]Validation, error) {
+	all, err := Inspect(files)
+	results := []Validation{}
+	for _, d := range all {
+		result := Validation{File: d.Path, Warnings: d.Warnings}
+		switch {
+		case d.IsEmpty():
+			result.Warnings = append(result.Warnings, "has no object that concerns pgctl")
+		case d.Secrets:
+			result.Warnings = append(result.Warnings, "has a Secret, which pgctl apply stores but pgctl sync refuses")
+		}
+		if d.Err != nil {
+			result.Errors = strings.Split(d.Err.Error(), "\n")
+		} else if d.Settings {
+			warnings, err := configfile.Check(declared, d.Data)
+			result.Warnings = append(result.Warnings, warnings...)
+			if err != nil {
+				result.Errors = strings.Split(d.Path+": "+strings.ReplaceAll(err.Error(), "\n", "\n"+d.Path+": "), "\n")
+			}
+		}
+		results = append(results, result)
+	}
+	return results, err
+}
