@@ -2,6 +2,8 @@ package e2e
 
 import (
 	"fmt"
+	"net/url"
+	"os"
 	"strings"
 	"testing"
 
@@ -104,4 +106,77 @@ func TestRestoreFromLiveCluster(t *testing.T) {
 	s.waitIdle(clone, 1)
 	purgeCluster(t, clone)
 	purgeCluster(t, s.name)
+}
+
+// The right target is found at the third attempt, on the newest PostgreSQL, in lease mode and behind a pooler.
+func TestRestoreInPlaceRepeatedly(t *testing.T) {
+	if os.Getenv("PGCTL_BACKUP_MATRIX") == "" {
+		t.Skip("takes a minute; run make test-backup")
+	}
+	s := &backupStory{t: t, name: "again", version: installNewest(t)}
+	repository := archiveDir(t)
+	scale := func(instances int) {
+		apply(t, strings.Replace(manifest(s.name, instances, "enableConnectionPooler: true",
+			"pgctl: {durability: {mode: lease}, backup: {repository: "+repository+"}}"), `"15"`, `"`+s.version+`"`, 1))
+	}
+	scale(2)
+	s.waitIdle(s.name, 1)
+	pooler, err := url.Parse(strings.TrimSpace(mustRun(t, "dsn", s.name, "--driver", "pgx", "--pooler")))
+	if err != nil {
+		t.Fatal(err)
+	}
+	pooler.User = url.UserPassword("app", strings.TrimSpace(mustRun(t, "password", s.name, "app")))
+	target := pooler.String()
+	for i := range 3 {
+		s.insertUpTo(target, 100*(i+1))
+		s.points = append(s.points, s.query(target, "clock_timestamp()"))
+	}
+	lsn := s.query(target, "pg_current_wal_lsn()")
+	s.insertUpTo(target, 400)
+
+	s.mustRestoreInPlace("--to-lsn", lsn)
+	waitForResult(t, target, countNumbers, "300 up to 300")
+	s.mustRestoreInPlace("--to-time", s.points[0])
+	waitForResult(t, target, countNumbers, "100 up to 100")
+	scale(0)
+	s.mustRestoreInPlace("--to-time", s.points[1])
+	scale(2)
+	waitForResult(t, target, countNumbers, "200 up to 200")
+	for _, want := range []string{"100 up to 100", "200 up to 200"} {
+		s.mustRestoreInPlace("--undo")
+		waitForResult(t, target, countNumbers, want)
+	}
+	mustRun(t, "switchover", s.name, "--wait")
+	s.insertUpTo(target, 210)
+	purgeCluster(t, s.name)
+	waitRemoved(t, s.name)
+}
+
+// The replaced and the restored data take turns in the location of a tablespace.
+func TestRestoreTablespaceInPlace(t *testing.T) {
+	if os.Getenv("PGCTL_BACKUP_MATRIX") == "" {
+		t.Skip("run make test-backup")
+	}
+	s := &backupStory{t: t, name: "turns", version: installNewest(t), backup: "repository: " + archiveDir(t)}
+	apply(t, s.manifest(s.name, 1))
+	s.waitIdle(s.name, 1)
+	target, location := dsn(t, s.name), archiveDir(t)+"/space"
+	s.exec(s.superuser(s.name), "copy (select) to program 'mkdir -p "+location+"'")
+	s.exec(s.superuser(s.name), "create tablespace space owner app location '"+location+"'")
+	s.exec(target, "create table numbers (n int primary key) tablespace space")
+	s.insertUpTo(target, 100)
+	point := s.query(target, "clock_timestamp()")
+	s.insertUpTo(target, 150)
+	s.mustRestoreInPlace("--to-time", point)
+	waitForResult(t, target, countNumbers, "100 up to 100")
+	s.mustRestoreInPlace("--undo")
+	waitForResult(t, target, countNumbers, "150 up to 150")
+
+	apply(t, strings.Replace(manifest(s.name, 1), `"15"`, `"`+s.version+`"`, 1))
+	waitForResult(t, s.restore("turns-copy", ""), countNumbers, "150 up to 150") // a live copy
+	purgeCluster(t, "turns-copy")
+	purgeCluster(t, s.name)
+	eventually(t, "the tablespaces are removed", func() (bool, string) {
+		return countFiles(t, location+"/*") == 0, "some remain"
+	})
 }

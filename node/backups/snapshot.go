@@ -133,12 +133,14 @@ func versionOf(state *raftstore.State) string {
 }
 
 // cloneOf returns the spec.clone that restores a cluster's backups, or the zero value if it has none.
+// Until the first backup after a restore in place, those are the backups of the replaced data.
 func cloneOf(state *raftstore.State, c *model.Cluster) model.Clone {
-	if len(c.BackupState().Backups) == 0 {
-		return model.Clone{}
+	for _, g := range generationsOf(state, c) {
+		if len(g.Backups) > 0 && g.Repository == c.Spec.Backup.Repository {
+			return model.Clone{Cluster: c.Name, UID: g.UID()}
+		}
 	}
-	l, _ := state.Leadership(c.Name)
-	return model.Clone{Cluster: c.Name, UID: c.UID(l.SystemID)}
+	return model.Clone{}
 }
 
 func export(cipher secrets.Cipher, state *raftstore.State) (installation, error) {

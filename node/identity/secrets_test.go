@@ -1,0 +1,43 @@
+package identity
+
+import (
+	"testing"
+
+	"github.com/pgctl/pgctl/node/api/apitest"
+	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/node/model"
+	pgconfig "github.com/pgctl/pgctl/provision/postgres/config"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+func TestHostOfLiveCloneGetsOnlyReplicationPassword(t *testing.T) {
+	s := &Secrets{IsServer: true, Store: apitest.NewStore(t)}
+	commit := func(commands ...raftstore.Command) {
+		t.Helper()
+		_, err := server.Commit(t.Context(), s.Store, commands...)
+		check(t, err)
+	}
+	initialize := func(name string) {
+		commit(raftstore.SetLeadership{Next: model.Leadership{
+			Cluster: name, Mode: model.Quorum, Phase: model.Steady, Epoch: 1, Primary: "aaaaaaaa", SystemID: "7",
+		}})
+	}
+	source := model.Cluster{Name: "shop"}
+	passwords, err := s.GenerateMissing(t.Context(), source)
+	check(t, err)
+	clone := model.Cluster{Name: "copy", Origin: &model.Origin{Live: true, Clone: model.Clone{Cluster: "shop", UID: "7"}}}
+	commit(raftstore.PutCluster{Cluster: source, Secrets: passwords}, raftstore.PutCluster{Cluster: clone},
+		raftstore.SetInstances{Cluster: "copy", Put: []model.Instance{{Name: "copy-0", Cluster: "copy", Host: "db2"}}})
+	initialize("shop")
+
+	if got, err := s.servePasswords(t.Context(), "db2", "shop"); len(got) != 1 || got[pgconfig.ReplicationRole] == "" {
+		t.Errorf("the clone's host gets %d of %d passwords: %v", len(got), len(passwords), err)
+	}
+	if _, err := s.servePasswords(t.Context(), "db3", "shop"); model.CodeOf(err) != model.CodeUnauthorized {
+		t.Errorf("another host: %v", err)
+	}
+	initialize("copy")
+	if _, err := s.servePasswords(t.Context(), "db2", "shop"); model.CodeOf(err) != model.CodeUnauthorized {
+		t.Errorf("after the copy: %v", err)
+	}
+}
