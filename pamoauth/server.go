@@ -46,7 +46,7 @@ type Server struct {
 	// SocketDir is PostgreSQL's socket directory. PostgreSQL can write to it, so the server and the module use the
 	// file "socket" in a directory next to it, whose name ends in "-pam".
 	SocketDir string
-	// OSUser is the user that PostgreSQL runs as. Only that user and the daemon's own may connect.
+	// OSUser is the user that PostgreSQL runs as. Only that user, those of clusters and the daemon's own may connect.
 	OSUser string
 	Log    *slog.Logger
 }
@@ -117,7 +117,7 @@ func (s *Server) isPostgres(conn *net.UnixConn) bool {
 			}
 		})
 	}
-	if peer == nil || int(peer.Uid) == os.Getuid() {
+	if peer == nil || int(peer.Uid) == os.Getuid() || model.OSUser(peer.Uid).Valid() {
 		return peer != nil
 	}
 	postgres, err := user.Lookup(s.OSUser)

@@ -20,7 +20,8 @@ const (
 var clustersTable = newTable("clusters", func(c *model.Cluster) string { return c.Name })
 
 // PutCluster creates a cluster or updates its spec. A new cluster is assigned the lowest free port.
-// The fields of Cluster that the store or the Raft leader assigns are ignored.
+// The fields of Cluster that the store or the Raft leader assigns are ignored, except that a new cluster gets an OS
+// user of its own only if it proposes one.
 type PutCluster struct {
 	Cluster model.Cluster  `json:"cluster"`
 	Expect  *uint64        `json:"expect,omitempty"`  // revision; 0: must not exist; nil: any
@@ -38,6 +39,9 @@ func (c PutCluster) check() error {
 	if err := c.Cluster.Source.Check(); err != nil {
 		return err
 	}
+	if u := c.Cluster.OSUser; u != 0 && !u.Valid() {
+		return model.Invalid("osUser", "%d is outside the range for clusters", u)
+	}
 	for _, s := range c.Secrets {
 		if s.Cluster != c.Cluster.Name {
 			return model.Errorf(model.CodeInvalid, "secret belongs to another cluster, %.80q", s.Cluster).At("secrets")
@@ -54,7 +58,7 @@ func (c PutCluster) minLevel() int {
 	if spec.Pooler.Enabled() || len(spec.VirtualIPs) > 0 || len(spec.PreparedDatabases)+len(spec.Slots) > 0 {
 		return 3
 	}
-	if spec.TLS.SecretName != "" || !spec.Rotation.IsZero() {
+	if spec.TLS.SecretName != "" || !spec.Rotation.IsZero() || c.Cluster.OSUser != 0 {
 		return 3
 	}
 	if spec.Backup != (model.Backup{}) || spec.Clone.Cluster != "" {
@@ -96,6 +100,9 @@ func (c PutCluster) apply(t *tx) error {
 			WithHint("undelete it first, or choose another name")
 	}
 	if err := assignPorts(t, old, &next); err != nil {
+		return err
+	}
+	if err := assignOSUser(t, old, &next); err != nil {
 		return err
 	}
 	if err := checkFixedAddresses(t, &next); err != nil {

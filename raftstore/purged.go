@@ -15,6 +15,10 @@ type Purged struct {
 	Incarnation model.Incarnation `json:"incarnation,omitempty"`
 	Cluster     string            `json:"cluster"`
 	At          time.Time         `json:"at"`
+
+	// These are set if the cluster had an OS user of its own.
+	OSUser model.OSUser `json:"osUser,omitempty"`
+	Team   string       `json:"team,omitempty"`
 }
 
 // purgedTable is never trimmed: its rows are small, and a host may return after any length of time.
@@ -26,15 +30,21 @@ func (p *Purged) key() string {
 }
 
 func (t *tx) markPurged(c *model.Cluster) {
+	mark := func(p Purged) {
+		if p.Cluster, p.At = c.Name, t.at; c.OSUser != 0 {
+			p.OSUser, p.Team = c.OSUser, c.Team
+		}
+		t.put(purgedTable, &p)
+	}
 	if l := find[model.Leadership](t, leadershipsTable, c.Name); l != nil && l.SystemID != "" {
-		t.put(purgedTable, &Purged{SystemID: l.SystemID, Cluster: c.Name, At: t.at})
+		mark(Purged{SystemID: l.SystemID})
 	} else if c.Origin != nil {
 		for _, i := range t.instancesOf(c.Name) {
-			t.put(purgedTable, &Purged{Incarnation: i.Incarnation, Cluster: c.Name, At: t.at})
+			mark(Purged{Incarnation: i.Incarnation})
 		}
 	}
 	for _, g := range c.Replaced {
-		t.put(purgedTable, &Purged{SystemID: g.Leadership.SystemID, Cluster: c.Name, At: t.at})
+		mark(Purged{SystemID: g.Leadership.SystemID})
 	}
 }
 

@@ -87,6 +87,9 @@ func printDetail(w io.Writer, d api.ClusterDetail) {
 		fmt.Fprintf(w, "source\t%s\n", c.Source)
 	}
 	fmt.Fprintf(w, "postgresql\t%d on port %d\n", c.Spec.Version, c.Port)
+	if c.OSUser != 0 {
+		fmt.Fprintf(w, "OS user\t%s\n", c.OSUser.Name())
+	}
 	printServices(w, &c)
 	fmt.Fprintf(w, "spec\t%d instances, revision %d\n", c.Spec.Instances, c.Revision)
 	if c.Deleted != nil {

@@ -15,7 +15,7 @@ import (
 const (
 	backupDir = hosts.SharedMount + "/restored"
 	// recoveryScript starts archive recovery from the base backup, as described in docs/backups.md. $0 is
-	// the cluster name.
+	// the cluster name and $1 its OS user.
 	recoveryScript = `cd ` + backupDir + `
 rm -f standby.signal
 touch recovery.signal
@@ -24,8 +24,8 @@ echo "port = 5999
 unix_socket_directories = '$PWD'
 hot_standby = off
 restore_command = 'pgctl wal get --from ` + hosts.SharedMount + `/$0/* %f %p'" > postgresql.conf
-chown -R postgres .
-runuser -u postgres -- ` + pgBinDir + `pg_ctl -D $PWD -l log start`
+chown -R $1 .
+runuser -u $1 -- ` + pgBinDir + `pg_ctl -D $PWD -l log start`
 )
 
 // archiveOutage makes the WAL archive unavailable for two minutes and then powers off the primary. Once the
@@ -40,7 +40,7 @@ func archiveOutage(ctx context.Context, r *run) error {
 	if err != nil {
 		return err
 	}
-	if err := os.Chmod(shared, 0o700); err != nil { // locks out the postgres user
+	if err := os.Chmod(shared, 0o700); err != nil { // locks out the cluster's user
 		return err
 	}
 	defer func() { _ = os.Chmod(shared, 0o777) }()
@@ -81,7 +81,7 @@ func archiveOutage(ctx context.Context, r *run) error {
 
 // verifyRecovery checks that the base backup and the archive together contain every acknowledged row.
 func (r *run) verifyRecovery(ctx context.Context, host hosts.Host) error {
-	if err := r.exec(ctx, host, "sh", "-ec", recoveryScript, r.cluster); err != nil {
+	if err := r.exec(ctx, host, "sh", "-ec", recoveryScript, r.cluster, r.osUser()); err != nil {
 		return err
 	}
 	err := r.poll(ctx, "recovery of all acknowledged rows", func(ctx context.Context) error {
@@ -92,7 +92,7 @@ func (r *run) verifyRecovery(ctx context.Context, host hosts.Host) error {
 		}
 		return err
 	})
-	stopErr := r.exec(ctx, host, "runuser", "-u", "postgres", "--",
+	stopErr := r.exec(ctx, host, "runuser", "-u", r.osUser(), "--",
 		pgBinDir+"pg_ctl", "-D", backupDir, "-m", "immediate", "stop")
 	return errors.Join(err, stopErr)
 }

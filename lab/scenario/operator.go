@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"time"
 
 	"github.com/pgctl/pgctl/lab/harness"
@@ -13,8 +14,13 @@ import (
 // createTablespace crashes all standbys by making them replay CREATE TABLESPACE for a directory that exists
 // only on the primary's host.
 func createTablespace(ctx context.Context, r *run) error {
-	dir := fmt.Sprintf("/var/lib/postgresql/space-%d", r.before.detail.Index)
-	if err := r.exec(ctx, r.primaryHost(), "install", "-d", "-o", "postgres", dir); err != nil {
+	dir := fmt.Sprintf("/mnt/spaces-%d/space", r.before.detail.Index)
+	for _, h := range append(r.standbyHosts(), r.primaryHost()) {
+		if err := r.exec(ctx, h, "install", "-d", "-o", r.osUser(), filepath.Dir(dir)); err != nil {
+			return err
+		}
+	}
+	if err := r.exec(ctx, r.primaryHost(), "install", "-d", "-o", r.osUser(), dir); err != nil {
 		return err
 	}
 	if _, err := r.sql(ctx, r.before.primary, "create tablespace space location '"+dir+"'"); err != nil {
@@ -33,7 +39,7 @@ func createTablespace(ctx context.Context, r *run) error {
 func reinitWithTablespace(ctx context.Context, r *run) error {
 	dir, m := fmt.Sprintf("/mnt/quick-%d", r.before.detail.Index), r.before.standbys()[0]
 	for _, h := range append(r.standbyHosts(), r.primaryHost()) {
-		if err := r.exec(ctx, h, "install", "-d", "-o", "postgres", dir); err != nil {
+		if err := r.exec(ctx, h, "install", "-d", "-o", r.osUser(), dir); err != nil {
 			return err
 		}
 	}

@@ -89,8 +89,12 @@ type overload struct {
 }
 
 func newOverload(t *testing.T) *overload {
+	return newOverloadOn(t, hosts.Config{Name: labName("pgctl-load"), Sites: []int{1, 1, 1}})
+}
+
+func newOverloadOn(t *testing.T, config hosts.Config) *overload {
 	o := &overload{T: t, dir: diagnosticsDir(t)}
-	o.lab, o.binary = startLab(t, hosts.Config{Name: labName("pgctl-load"), Sites: []int{1, 1, 1}})
+	o.lab, o.binary = startLab(t, config)
 	operator := o.lab.Operator()
 	var err error
 	o.api, err = client.New(client.Config{
@@ -105,8 +109,8 @@ func newOverload(t *testing.T) *overload {
 	})
 	o.poll("all hosts to join", func(ctx context.Context) error {
 		known, err := o.api.Hosts(ctx, client.ReadOptions{Consistent: true})
-		if err == nil && len(known.Hosts) < 3 {
-			err = fmt.Errorf("%d of 3", len(known.Hosts))
+		if err == nil && len(known.Hosts) < len(o.lab.Hosts()) {
+			err = fmt.Errorf("%d of %d", len(known.Hosts), len(o.lab.Hosts()))
 		}
 		return err
 	})

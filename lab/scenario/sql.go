@@ -10,6 +10,9 @@ import (
 
 const pgBinDir = "/usr/lib/postgresql/15/bin/" // on lab hosts
 
+// osUser returns the name of the user that the cluster runs as.
+func (r *run) osUser() string { return r.before.detail.Cluster.OSUser.Name() }
+
 // psql returns a command line that runs each statement in its own transaction, as superuser on the local
 // instance.
 func (r *run) psql(statements ...string) []string {

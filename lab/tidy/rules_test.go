@@ -20,7 +20,7 @@ var rules = []rule{
 			"raftstore/events.go", "raftstore/fsm.go", "raftstore/hosts.go", "raftstore/instances.go",
 			"raftstore/keyring.go", "raftstore/leadership.go", "raftstore/secrets.go", "raftstore/settings.go",
 			"raftstore/state.go", "raftstore/tokens.go", "raftstore/tx.go", "raftstore/virtualips.go",
-			"raftstore/namedsecrets.go", "raftstore/inplace.go", "raftstore/purged.go",
+			"raftstore/namedsecrets.go", "raftstore/inplace.go", "raftstore/purged.go", "raftstore/osusers.go",
 		},
 		violates: impure,
 		advice:   "pure code uses no I/O, clock, randomness or goroutine; pass the value in",

@@ -28,6 +28,7 @@ type Deps struct {
 	Config  config.Daemon
 	Version string // pgctl version
 	Log     *slog.Logger
+	Units   bool // instances run in systemd units, so clusters can be isolated from each other
 
 	Store    *raftstore.Store
 	Started  time.Time   // when the daemon started
@@ -63,7 +64,7 @@ func Options(d Deps) server.Options {
 		State:     &stateReader{store: d.Store, started: d.Started, caughtUp: d.CaughtUp},
 		Live:      d.Live,
 		Hosts:     &hosts{config: d.Config, store: d.Store, secrets: d.Secrets},
-		Clusters:  &clusters{store: d.Store, secrets: d.Secrets},
+		Clusters:  &clusters{store: d.Store, secrets: d.Secrets, units: d.Units},
 		Settings:  &settingWriter{store: d.Store, declared: d.Settings},
 		Audit:     &auditLog{store: d.Store},
 		Manifests: &manifests{store: d.Store, parameters: d.Parameters, passwords: d.Secrets, secretUses: d.SecretUses},

@@ -9,6 +9,7 @@ import (
 	"github.com/pgctl/pgctl/node/identity"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/node/secrets"
+	"github.com/pgctl/pgctl/node/teams"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
@@ -16,6 +17,7 @@ import (
 type clusters struct {
 	store   *raftstore.Store
 	secrets *identity.Secrets
+	units   bool // see Deps.Units
 }
 
 // PutCluster stores a cluster together with the passwords of its new roles, which are generated unless a secret
@@ -33,8 +35,18 @@ func (c *clusters) PutCluster(ctx context.Context, cluster model.Cluster, takeOv
 	if err != nil {
 		return 0, err
 	}
+	cluster.OSUser = c.proposeOSUser(cluster.Name)
 	put := raftstore.PutCluster{Cluster: cluster, Expect: &cluster.Revision, Secrets: passwords, TakeOver: takeOver}
 	return server.Commit(ctx, c.store, append(adopted, put)...)
+}
+
+// proposeOSUser returns the OS user to ask for in case the cluster is new, or 0.
+func (c *clusters) proposeOSUser(cluster string) model.OSUser {
+	const level = 3 // an older daemon would run the cluster as postgres
+	if state := c.store.State(); !c.units || state.Level() < level || !teams.Isolation.Get(state.SettingValue) {
+		return 0
+	}
+	return model.PreferredOSUser(cluster)
 }
 
 // DeleteCluster marks a cluster as deleted. Deleting it again restarts the retention period.

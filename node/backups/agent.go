@@ -221,7 +221,9 @@ func (a *Agent) Restore(ctx context.Context, c model.Cluster, pg *control.Instan
 		Action: backup.ActionRestore, AccessFile: pg.OriginFile(), Target: origin.Clone,
 		Path: filepath.Join(origin.Clone.Cluster, origin.Clone.UID), Bin: pg.Version.Bin, Incarnation: pg.Incarnation,
 	})
-	return control.Restore{Access: access, Args: []string{"backup", "job", string(request)}}, err
+	return control.Restore{
+		Access: access, Args: []string{"backup", "job", string(request)}, Groups: sourceGroups(origin, pg.OSUser),
+	}, err
 }
 
 func (a *Agent) awaitFlush(ctx context.Context, clone model.Cluster) error {

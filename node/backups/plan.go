@@ -136,7 +136,7 @@ func resolveSource(state *raftstore.State, caller model.Caller, wanted *model.Cl
 		return "", model.Errorf(model.CodeNotFound, "cluster %s does not exist", target.Cluster).At("spec.clone.cluster").
 			WithHint("to restore it from a repository, set spec.pgctl.backup and use credentials without a team")
 	case !known:
-		origin.Repository, origin.Team = wanted.Spec.Backup.Repository, wanted.Team
+		origin.Repository, origin.Team, origin.External = wanted.Spec.Backup.Repository, wanted.Team, true
 		return fmt.Sprintf("a backup of %s from %s%s", target.Cluster, origin.Repository.URL, describeTarget(target)), nil
 	case source.Spec.Version != wanted.Spec.Version:
 		return "", model.Invalid("spec.postgresql.version", "must be %d, like that of %s", source.Spec.Version, source.Name)
@@ -145,6 +145,7 @@ func resolveSource(state *raftstore.State, caller model.Caller, wanted *model.Cl
 	case !source.Spec.Backup.Enabled():
 		return "", noRepositoryError(source.Name).At("spec.clone.cluster")
 	}
+	origin.SourceUser = &source.OSUser
 	text, err := chooseBackup(generations, source.Team, origin)
 	return text + describeTarget(target), err
 }

@@ -36,7 +36,7 @@ const (
 func (d *daemon) httpServers() []*http.Server {
 	instances := d.instanceDeps()
 	deps := backend.Deps{
-		Config: d.config, Version: d.version, Log: d.log,
+		Config: d.config, Version: d.version, Log: d.log, Units: instances.Units,
 		Store: d.store, Started: d.started, CaughtUp: d.catchUp.isDone,
 		Node: d.node, Peers: d.peers, Servers: d.servers, Group: d.group, Live: d.live,
 		Identity: d.identity, Verifier: d.verifier, Secrets: d.secrets,

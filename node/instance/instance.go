@@ -19,7 +19,7 @@ type Deps struct {
 	Address    string // address that PostgreSQL listens on
 	Disks      Disks
 	SocketDir  string               // directory of PostgreSQL's Unix-domain sockets
-	OSUser     string               // operating system user that runs PostgreSQL
+	OSUser     string               // operating system user of the clusters that have none of their own
 	DaemonUser string               // operating system user that runs the daemon
 	Clock      func() time.Duration // time since boot (CLOCK_BOOTTIME)
 	// Passwords returns a cluster's passwords by role, including the replication role. The caller may modify the map.

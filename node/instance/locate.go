@@ -3,7 +3,6 @@ package instance
 import (
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/control"
-	"github.com/pgctl/pgctl/provision/process"
 )
 
 // Locate returns a handle with which a feature can find the files of a local instance and connect to it. It changes
@@ -16,6 +15,7 @@ func Locate(deps Deps, i model.Instance, cluster model.Cluster) (*control.Instan
 	return control.New(control.Options{
 		Data: root, Name: i.Name, Cluster: i.Cluster, Incarnation: i.Incarnation,
 		Version: model.PostgresVersion{Major: cluster.Spec.Version}, SocketDir: deps.SocketDir, Port: cluster.Port,
-		OSUser: deps.OSUser, Processes: process.Local{}, Log: deps.Log.With("instance", i.Name),
+		OSUser: deps.OSUser, User: deps.userOf(&cluster), Log: deps.Log.With("instance", i.Name),
+		Processes: deps.processes(i.Name, func() model.Resources { return cluster.Spec.Resources }),
 	})
 }

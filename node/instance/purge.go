@@ -103,6 +103,7 @@ func (j *Janitor) removeDir(ctx context.Context, dir string, local ha.Local) err
 	pg, err := control.New(control.Options{
 		Data: filepath.Join(dir, "../../.."), Name: local.Instance, Incarnation: local.Incarnation,
 		OSUser: j.Deps.OSUser, Processes: process.Local{}, Log: j.Deps.Log,
+		User: control.UserOf(dir, 0), // dir may have been renamed
 	})
 	if err != nil {
 		return err

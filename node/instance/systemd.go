@@ -3,11 +3,13 @@ package instance
 import (
 	"context"
 	"os"
+	"os/exec"
 	"os/user"
 	"syscall"
 
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/postgres/control"
 	"github.com/pgctl/pgctl/provision/process"
 	"github.com/pgctl/pgctl/provision/systemd"
 )
@@ -22,6 +24,22 @@ func DaemonUser() string {
 		return u.Username
 	}
 	return "root"
+}
+
+// userOf returns the OS user for new incarnations of c, or 0 for Deps.OSUser. Only units can have the former.
+func (d Deps) userOf(c *model.Cluster) model.OSUser {
+	if !d.Units {
+		return 0
+	}
+	return c.OSUser
+}
+
+// processes returns what starts the processes of an instance.
+func (d Deps) processes(instance string, resources func() model.Resources) control.Processes {
+	if !d.Units {
+		return process.Local{}
+	}
+	return unitProcesses{instance: instance, resources: resources}
 }
 
 // unitProcesses starts PostgreSQL in a transient systemd unit and manages it like any other process from then on.
@@ -51,6 +69,14 @@ func (u unitProcesses) StartJob(
 ) error {
 	command := systemd.Command{Path: path, Args: args, Env: env, Dir: dir, Output: output, Credential: credential}
 	return systemd.StartJob(ctx, u.instance, command)
+}
+
+// Run runs cmd in the instance's task unit.
+func (u unitProcesses) Run(ctx context.Context, cmd *exec.Cmd) error {
+	command := systemd.Command{
+		Path: cmd.Path, Args: cmd.Args[1:], Env: cmd.Env, Dir: cmd.Dir, Credential: cmd.SysProcAttr.Credential,
+	}
+	return systemd.Run(ctx, u.instance, command, cmd.Stdin, cmd.Stdout)
 }
 
 // resourceReconciler applies the spec's CPU and memory limits to the running unit.

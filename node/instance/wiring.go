@@ -7,7 +7,6 @@ import (
 
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/control"
-	"github.com/pgctl/pgctl/provision/process"
 )
 
 // env identifies the instance that a component works on. It is immutable.
@@ -57,14 +56,11 @@ func openComponents(deps Deps, self model.Instance, cluster model.Cluster) (*com
 	walLimit := slotWALLimit(root)
 	log := deps.Log.With("instance", self.Name, "incarnation", self.Incarnation)
 	c := &components{cluster: &clusterCache{cluster: cluster}}
-	var processes control.Processes = process.Local{}
-	if deps.Units {
-		processes = unitProcesses{instance: self.Name, resources: c.cluster.resources}
-	}
+	processes := deps.processes(self.Name, c.cluster.resources)
 	pg, err := control.New(control.Options{
 		Data: root, Name: self.Name, Cluster: self.Cluster, Incarnation: self.Incarnation, Version: versions[version],
 		SocketDir: deps.SocketDir, Port: cluster.Port, OSUser: deps.OSUser, Processes: processes, Log: log,
-		DiskProbes: deps.DiskProbes,
+		User: deps.userOf(&cluster), DiskProbes: deps.DiskProbes,
 	})
 	if err != nil {
 		return nil, err
@@ -99,7 +95,7 @@ func (c *components) connect(deps Deps, walLimit string) {
 	c.gate = &clientGate{ports: deps.Gate, state: c.state, cluster: c.cluster}
 	c.config = &configurator{
 		env: c.env, state: c.state, cluster: c.cluster, trial: c.trial, gate: c.gate,
-		listen: deps.Address, socketDir: deps.SocketDir, daemonUser: deps.DaemonUser, slotWALLimit: walLimit,
+		listen: deps.Address, socketDir: c.pg.Sockets(), daemonUser: deps.DaemonUser, slotWALLimit: walLimit,
 		cloneAddresses: deps.CloneAddresses,
 	}
 	if !c.pg.Version.LacksPAM {

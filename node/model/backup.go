@@ -52,6 +52,10 @@ type Origin struct {
 	Repository Repository `json:"repository"`
 	Team       string     `json:"team,omitempty"` // owner of the repository's secrets
 	Live       bool       `json:"live,omitempty"` // the running source is copied instead
+
+	// These tell whose files the restore may read in a repository that is a directory.
+	SourceUser *OSUser `json:"sourceUser,omitempty"` // that of a source in this installation
+	External   bool    `json:"external,omitempty"`   // the source is unknown; only callers without a team can ask for it
 }
 
 // UID returns what tells the cluster from others of the same name, given its system identifier. That alone would not

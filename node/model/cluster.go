@@ -20,6 +20,8 @@ type Cluster struct {
 	Revision uint64    `json:"revision"`          // store index of the last change, for compare-and-set
 	Deleted  *Deletion `json:"deleted,omitempty"` // non-nil while the cluster is stopped and waits to be purged
 
+	OSUser OSUser `json:"osUser,omitempty"` // allocated by the store when the cluster is created
+
 	// The ports of the enabled poolers, allocated by the store from the same range as Port.
 	PoolerPort        int `json:"poolerPort,omitempty"`
 	ReplicaPoolerPort int `json:"replicaPoolerPort,omitempty"`

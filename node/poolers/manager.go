@@ -59,6 +59,7 @@ type identity struct {
 	cluster string
 	service model.Service
 	port    int
+	user    model.OSUser
 }
 
 // Run starts, steers and stops the poolers until ctx is canceled. It leaves them running when it returns.
@@ -121,7 +122,7 @@ func beside(state *raftstore.State, i model.Instance) (all []identity) {
 	}
 	for _, service := range []model.Service{model.ServicePooler, model.ServiceReplicaPooler} {
 		if port := c.PortOf(service); port != 0 {
-			all = append(all, identity{c.Name, service, port})
+			all = append(all, identity{c.Name, service, port, c.OSUser})
 		}
 	}
 	return all

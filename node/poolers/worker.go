@@ -34,10 +34,11 @@ const (
 
 // state is what the next daemon needs to know about a running process.
 type state struct {
-	Name   string `json:"name"`
-	Listen string `json:"listen"`
-	Target string `json:"target,omitempty"` // instance
-	Pause  *pause `json:"pause,omitempty"`
+	Name   string       `json:"name"`
+	Listen string       `json:"listen"`
+	User   model.OSUser `json:"user,omitempty"`
+	Target string       `json:"target,omitempty"` // instance
+	Pause  *pause       `json:"pause,omitempty"`
 }
 
 // worker runs one pooler.
@@ -59,8 +60,8 @@ type worker struct {
 
 func startWorker(ctx context.Context, m *Manager, id identity) *worker {
 	w := &worker{
-		Manager: m, id: id, name: id.cluster + "-pooler", process: pooler.Process{Host: m.Processes, Port: id.port},
-		wakeup: make(chan struct{}, 1), mayBeHeld: true,
+		Manager: m, id: id, name: id.cluster + "-pooler", wakeup: make(chan struct{}, 1), mayBeHeld: true,
+		process: pooler.Process{Host: m.Processes, Port: id.port, User: id.user},
 	}
 	if id.service == model.ServiceReplicaPooler {
 		w.name += "-repl"
@@ -174,12 +175,12 @@ func (w *worker) config(v *view, target model.Instance) pooler.Config {
 // apply makes PgBouncer run with the current configuration.
 func (w *worker) apply(ctx context.Context, v *view, target model.Instance) error {
 	c := w.config(v, target)
-	if w.state.Name != w.name || w.state.Listen != c.Listen {
+	if w.state.Name != w.name || w.state.Listen != c.Listen || w.state.User != w.id.user {
 		if err := w.process.Stop(ctx); err != nil {
 			return err
 		}
 	}
-	w.state.Name, w.state.Listen, w.state.Target = w.name, c.Listen, target.Name
+	w.state.Name, w.state.Listen, w.state.User, w.state.Target = w.name, c.Listen, w.id.user, target.Name
 	changed, err := w.process.WriteConfig(c)
 	// A promotion can change the role of the same target.
 	if changed || v.leadership.SteadyEpoch != w.epoch {

@@ -16,6 +16,9 @@ import (
 // PAMRole is the group that all members are granted. pg_hba.conf selects their authentication method by it.
 var PAMRole = settings.Key[string]{Name: "pam_role_name", Default: "zalandos", Check: manifest.CheckRoleName}
 
+// Isolation tells whether new clusters get an OS user of their own.
+var Isolation = settings.Key[bool]{Name: "isolate_clusters", Default: true}
+
 var (
 	apiEnabled  = settings.Key[bool]{Name: "enable_teams_api"}
 	apiURL      = settings.Key[string]{Name: "teams_api_url", Check: optional(checkURL)}
@@ -44,7 +47,7 @@ func Settings() []settings.Declaration {
 	return []settings.Declaration{
 		PAMRole, apiEnabled, apiURL, tokenSecret, interval, superuserTeams, allSuperusers, postgresTeamsEnabled,
 		postgresTeamsSuperusers, adminRole, adminForUsers, protectedRoles, ownerRoles, memberSettings,
-		legacySecret, roleSecrets, roleDetails,
+		legacySecret, roleSecrets, roleDetails, Isolation,
 	}
 }
 

@@ -9,18 +9,24 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 
 	"github.com/pgctl/pgctl/internal/durable"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // Dir is a Store in a directory shared by all hosts of a cluster. The file system must support hard links.
 //
 // Put creates the directory and its parent, but no higher ancestor: if the configured archive root is
-// missing, its file system is probably not mounted.
+// missing, its file system is probably not mounted. The writer's group can read everything, which is how the restore of
+// a clone gets access.
 type Dir string
 
 // partialDir holds files that are still being written.
 const partialDir = "partial"
+
+// The modes are set explicitly, because archive_command inherits PostgreSQL's umask of 077.
+const dirMode, fileMode = 0o750, 0o640
 
 // Put implements Store. It writes a temporary file and links it into place; unlike rename, link never
 // overwrites.
@@ -30,15 +36,22 @@ func (d Dir) Put(name string, content io.Reader) error {
 		return err
 	}
 	for _, dir := range []string{filepath.Dir(path), filepath.Join(string(d), partialDir)} {
-		if err := makeDir(dir, 3); err != nil {
+		if err := makeDir(dir, 3); errors.Is(err, fs.ErrPermission) && model.OSUser(os.Geteuid()).Valid() {
+			return fmt.Errorf("%w (give %s mode 1777; %s, if it exists, must belong to user %s)", err,
+				filepath.Dir(filepath.Dir(string(d))), filepath.Dir(string(d)), model.OSUser(os.Geteuid()).Name())
+		} else if err != nil {
 			return err
 		}
+	}
+	if err := d.checkOwner(); err != nil {
+		return err
 	}
 	pattern := partialPattern(name)
 	f, err := os.CreateTemp(filepath.Join(string(d), partialDir), pattern)
 	if err != nil {
 		return err
 	}
+	_ = f.Chmod(fileMode) // not all file systems have modes
 	_, err = io.Copy(f, content)
 	if err == nil {
 		err = f.Sync()
@@ -58,6 +71,21 @@ func (d Dir) Put(name string, content io.Reader) error {
 		_ = os.Remove(name) // leftovers are harmless
 	}
 	return durable.SyncDirs(filepath.Dir(path))
+}
+
+// checkOwner refuses a parent directory that another cluster's user has created first. That user could remove the
+// archive.
+func (d Dir) checkOwner() error {
+	var stat syscall.Stat_t
+	parent, self := filepath.Dir(string(d)), model.OSUser(os.Geteuid())
+	if !self.Valid() || syscall.Lstat(parent, &stat) != nil {
+		return nil // writing the file reports the error
+	}
+	if owner := model.OSUser(stat.Uid); owner.Valid() && owner != self {
+		return model.Errorf(model.CodeRefused, "%s belongs to user %s instead of %s", parent, owner.Name(), self.Name()).
+			WithHint("move it away")
+	}
+	return nil
 }
 
 // partialPattern matches the temporary files for name, and none for any other name.
@@ -127,5 +155,6 @@ func makeDir(dir string, depth int) error {
 	if err != nil {
 		return err
 	}
+	_ = os.Chmod(dir, dirMode) // not all file systems have modes
 	return durable.SyncDirs(filepath.Dir(dir))
 }

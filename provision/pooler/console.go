@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5/pgproto3"
+
+	"github.com/pgctl/pgctl/provision/process"
 )
 
 const (
@@ -42,7 +44,7 @@ type console struct {
 func (p Process) withConsole(ctx context.Context, use func(console) error) error {
 	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
-	conn, err := new(net.Dialer).DialContext(ctx, "unix", filepath.Join(p.dir(), ".s.PGSQL."+strconv.Itoa(p.Port)))
+	conn, err := process.DialSocket(ctx, filepath.Join(p.dir(), ".s.PGSQL."+strconv.Itoa(p.Port)))
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ECONNREFUSED) {
 		return ErrNotRunning
 	} else if err != nil {

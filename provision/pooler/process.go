@@ -81,16 +81,20 @@ func (h Host) Ports() []int {
 type Process struct {
 	Host
 	Port int
+	User model.OSUser // of the cluster; replaces OSUser if it is not 0 and the process has a unit
 }
 
 func (p Process) dir() string { return filepath.Join(p.RunDir, strconv.Itoa(p.Port)) }
 
 // credential returns the user that runs PgBouncer, or nil for the daemon's own.
-func (h Host) credential() (*syscall.Credential, error) {
+func (p Process) credential() (*syscall.Credential, error) {
 	if os.Getuid() != 0 {
 		return nil, nil
 	}
-	u, err := user.Lookup(h.OSUser)
+	if p.User != 0 && p.Units {
+		return &syscall.Credential{Uid: uint32(p.User), Gid: uint32(p.User)}, nil
+	}
+	u, err := user.Lookup(p.OSUser)
 	if err != nil {
 		return nil, fmt.Errorf("look up the OS user for PgBouncer: %w", err)
 	}
@@ -140,7 +144,7 @@ func (p Process) ReadFile(name string) []byte {
 
 func (p Process) write(files map[string][]byte) (changed bool, err error) {
 	for name, text := range files {
-		if bytes.Equal(p.ReadFile(name), text) {
+		if bytes.Equal(p.ReadFile(name), text) && !p.isForeign(name) {
 			continue
 		}
 		if err := p.replace(name, text); err != nil {
@@ -149,6 +153,16 @@ func (p Process) write(files map[string][]byte) (changed bool, err error) {
 		changed = true
 	}
 	return changed, nil
+}
+
+// isForeign reports whether a file was written for the user of another cluster, which had the port before.
+func (p Process) isForeign(name string) bool {
+	var stat syscall.Stat_t
+	if !p.Units || syscall.Lstat(filepath.Join(p.dir(), name), &stat) != nil {
+		return false
+	}
+	owner := model.OSUser(stat.Uid)
+	return owner != p.User && (owner.Valid() || p.User != 0)
 }
 
 func (p Process) replace(name string, text []byte) error {

@@ -25,7 +25,7 @@ func StartPooler(ctx context.Context, pooler string, p Command, r model.Resource
 	if r != (model.Resources{}) {
 		properties = append(properties, limits(r)...)
 	}
-	return start(ctx, PoolerUnitName(pooler), properties)
+	return start(ctx, PoolerUnitName(pooler), p, properties)
 }
 
 // SetPoolerLimits is SetLimits for a pooler.

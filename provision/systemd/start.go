@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/godbus/dbus/v5"
@@ -20,25 +21,31 @@ const (
 // Start runs p in the instance's transient unit and returns its PID, or 0 if it has already exited. It fails
 // with model.CodeConflict if the previous unit still exists after a minute or when ctx is done.
 func Start(ctx context.Context, instance string, p Command, r model.Resources) (pid int, err error) {
-	return start(ctx, UnitName(instance), unitProperties(instance, p, r))
+	return start(ctx, UnitName(instance), p, unitProperties(instance, p, r))
 }
 
 // StartJob runs p in the instance's job unit, which has low CPU and I/O priority and is independent of the daemon's
 // unit. It fails like Start.
 func StartJob(ctx context.Context, instance string, p Command) error {
-	_, err := start(ctx, "pgctl-job@"+instance+".service", jobProperties(instance, p))
+	_, err := start(ctx, "pgctl-job@"+instance+".service", p, jobProperties(instance, p))
 	return err
 }
 
-func start(ctx context.Context, name string, properties []property) (pid int, err error) {
+func start(ctx context.Context, name string, p Command, properties []property) (pid int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
+	if err := ensureAccounts(ctx, p); err != nil {
+		return 0, err
+	}
 	m, err := connect(ctx)
 	if err != nil {
 		return 0, err
 	}
 	defer m.close()
 	job, err := m.startUnit(ctx, name, properties)
+	if isDBusError(err, "PropertyReadOnly") { // also the error for an unknown property
+		job, err = m.startUnit(ctx, name, slices.DeleteFunc(properties, func(p property) bool { return p.Name == protectProc }))
+	}
 	if err == nil {
 		err = m.awaitJob(ctx, name, job)
 	}

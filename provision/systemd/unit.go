@@ -122,7 +122,7 @@ func commandProperties(p Command) []property {
 		all = append(all, set("User", formatID(p.Credential.Uid)), set("Group", formatID(p.Credential.Gid)),
 			set("SupplementaryGroups", groups))
 	}
-	return all
+	return append(all, sandbox(p)...)
 }
 
 func formatID(id uint32) string { return strconv.FormatUint(uint64(id), 10) }

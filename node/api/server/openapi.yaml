@@ -1682,6 +1682,8 @@ components:
         repository: {$ref: '#/components/schemas/Repository'}
         team: {type: string}
         live: {type: boolean, description: the running source is copied instead of its backups}
+        sourceUser: {type: integer}
+        external: {type: boolean}
     PendingRestore:
       type: object
       required: []
@@ -2046,6 +2048,7 @@ components:
         port: {type: integer}
         revision: {type: integer}
         deleted: {$ref: '#/components/schemas/Deletion'}
+        osUser: {type: integer, description: ID of the cluster's own OS user and group, if it has them}
         poolerPort: {type: integer}
         replicaPoolerPort: {type: integer}
         virtualIPs: {type: array, items: {$ref: '#/components/schemas/VirtualIP'}}

@@ -48,6 +48,7 @@ func (i *Instance) removeRestoredTablespaces(ctx context.Context) (err error) {
 type Restore struct {
 	Access []byte // content of OriginFile
 	Args   []string
+	Groups []uint32 // in which the job must be in order to read the repository
 }
 
 // Restore is like Init, but fills the data directory from a backup. It calls prepare unless the job is already running,
@@ -57,10 +58,11 @@ func (i *Instance) Restore(ctx context.Context, prepare func() (Restore, error),
 	if err != nil {
 		return err
 	}
+	var r Restore
 	j := job{key: "restore", dir: i.stagingDir(), tool: "restore", binary: binary}
-	err = i.createDataDir(ctx, j, func() ([]string, error) {
-		r, err := prepare()
-		if err == nil {
+	j.groups = func() []uint32 { return r.Groups }
+	err = i.createDataDir(ctx, j, func() (_ []string, err error) {
+		if r, err = prepare(); err == nil {
 			_, err = i.write(i.OriginFile(), r.Access)
 		}
 		return r.Args, err
@@ -96,7 +98,16 @@ func (i *Instance) RunPgctl(ctx context.Context, input io.Reader, onLine func([]
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Credential: i.credential}
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 	cmd.WaitDelay = 2 * time.Second
+	if sandbox, ok := i.Processes.(sandbox); ok && i.User != 0 {
+		return sandbox.Run(ctx, cmd)
+	}
 	return cmd.Run()
+}
+
+// sandbox is implemented by Processes that can confine a command.
+type sandbox interface {
+	// Run is like cmd.Run for a command whose Stdout and Stderr are the same.
+	Run(ctx context.Context, cmd *exec.Cmd) error
 }
 
 // maxLine limits the memory that a process of the instance's OS user can make the daemon use.

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/pgctl/pgctl/provision/postgres/config"
+	"github.com/pgctl/pgctl/provision/process"
 )
 
 // dumpApplication is the application_name of a logical backup. Unlike the agent's other sessions, it holds a snapshot
@@ -53,7 +54,7 @@ func (i *Instance) relay(ctx context.Context, client *net.UnixConn) {
 	if uid, ok := peerUID(client); !ok || uid != i.uid {
 		return
 	}
-	server, err := new(net.Dialer).DialContext(ctx, "unix", i.socketPath())
+	server, err := process.DialSocket(ctx, i.socketPath())
 	if err != nil {
 		return // the client reports that the connection was closed
 	}

@@ -49,7 +49,7 @@ func exists(path string) bool {
 // as a different user than the daemon.
 func (i *Instance) ensureDirs() error {
 	own := []string{filepath.Join(i.Dir(), "log"), filepath.Join(i.Dir(), "tls")}
-	if !exists(i.SocketDir) {
+	if i.User == 0 && !exists(i.SocketDir) {
 		own = append(own, i.SocketDir)
 	}
 	upper := filepath.Dir(i.Dir())
@@ -72,6 +72,9 @@ func (i *Instance) ensureDirs() error {
 		if err := i.mkdirOwned(dir); err != nil {
 			return err
 		}
+	}
+	if i.User != 0 {
+		return errors.Join(i.ensurePrivateSockets(), durable.SyncDirs(filepath.Dir(i.Dir())))
 	}
 	const worldAccess = 0o005 // clients must reach the socket; an accessible directory keeps its mode
 	if info, err := os.Stat(i.SocketDir); err != nil || info.Mode()&worldAccess != worldAccess {

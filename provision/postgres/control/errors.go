@@ -53,6 +53,9 @@ func isDiskFull(err error) bool {
 
 // owner describes the OS user that runs PostgreSQL, for use in messages.
 func (i *Instance) owner() string {
+	if i.User != 0 {
+		return i.User.Name()
+	}
 	if i.credential != nil {
 		return i.OSUser
 	}

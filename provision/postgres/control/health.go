@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"math"
+	"net"
 	"sync"
 	"syscall"
 	"time"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
+	"github.com/pgctl/pgctl/provision/process"
 )
 
 // Checkpoint runs CHECKPOINT with no timeout other than ctx.
@@ -168,7 +170,10 @@ func (i *Instance) dial(ctx context.Context, database string, settings map[strin
 		return nil, fmt.Errorf("configure connection to %s: %w", i.Name, err)
 	}
 	cfg = cfg.Copy()
-	cfg.Host, cfg.Port, cfg.Database = i.SocketDir, uint16(i.Port), database
+	cfg.Host, cfg.Port, cfg.Database = i.Sockets(), uint16(i.Port), database
+	if i.User != 0 {
+		cfg.DialFunc = func(ctx context.Context, _, path string) (net.Conn, error) { return process.DialSocket(ctx, path) }
+	}
 	cfg.User, cfg.Password, cfg.Fallbacks = config.AgentRole, "", nil
 	cfg.RuntimeParams = settings
 	cfg.DefaultQueryExecMode = pgx.QueryExecModeSimpleProtocol // WAL senders support only this protocol

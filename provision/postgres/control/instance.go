@@ -74,9 +74,10 @@ type Options struct {
 	Cluster     string
 	Incarnation model.Incarnation
 	Version     model.PostgresVersion
-	SocketDir   string // Unix socket directory; the socket path is limited to 107 bytes
+	SocketDir   string // see Instance.Sockets; the socket path is limited to 107 bytes
 	Port        int
-	OSUser      string // runs PostgreSQL if the daemon is root; defaults to "postgres"
+	OSUser      string       // runs PostgreSQL if the daemon is root; defaults to "postgres"
+	User        model.OSUser // replaces OSUser for a new incarnation; New sets it to that of an existing one
 	Processes   Processes
 	DiskProbes  *DiskProbes       // shared by the instances of a host; may be nil
 	OnRepair    func(what string) // called for each configuration repair; may be nil, must not block
@@ -119,12 +120,12 @@ func New(o Options) (*Instance, error) {
 	}
 	i := &Instance{Options: o, connLock: make(chan struct{}, 1)}
 	i.connLock <- struct{}{}
+	if err := i.setUser(); err != nil {
+		return nil, err
+	}
 	if path := i.socketPath(); len(path) > maxSocketPath {
 		return nil, model.Errorf(model.CodeInvalid, "socket path %s is too long: %d bytes, maximum %d",
 			path, len(path), maxSocketPath).WithHint("choose a shorter socket directory")
-	}
-	if err := i.setUser(); err != nil {
-		return nil, err
 	}
 	return i, nil
 }
@@ -132,6 +133,7 @@ func New(o Options) (*Instance, error) {
 func (i *Instance) setUser() error {
 	i.uid, i.gid = os.Getuid(), os.Getgid()
 	if i.uid != 0 {
+		i.User = 0
 		return nil
 	}
 	if i.OSUser == "" {
@@ -142,6 +144,12 @@ func (i *Instance) setUser() error {
 		return model.Errorf(model.CodeInvalid, "cannot run PostgreSQL: OS user %q does not exist", i.OSUser).
 			WithHint("install the PostgreSQL package, or configure another user")
 	}
+	if i.User = UserOf(i.Dir(), i.User); i.User != 0 && i.User.ID() != u.Uid {
+		i.uid, i.gid = int(i.User), int(i.User)
+		i.credential = &syscall.Credential{Uid: uint32(i.User), Gid: uint32(i.User)}
+		return nil
+	}
+	i.User = 0
 	groups, err := u.GroupIds()
 	if err != nil {
 		return fmt.Errorf("look up groups of OS user %s: %w", i.OSUser, err)
@@ -168,8 +176,10 @@ func (i *Instance) Dir() string {
 // PGData returns the data directory.
 func (i *Instance) PGData() string { return filepath.Join(i.Dir(), "pgdata") }
 
+const passfileName = "passfile"
+
 // Passfile returns the path of the libpq password file for the replication role.
-func (i *Instance) Passfile() string { return filepath.Join(i.Dir(), "passfile") }
+func (i *Instance) Passfile() string { return filepath.Join(i.Dir(), passfileName) }
 
 // ServerLog returns the path of the PostgreSQL log.
 func (i *Instance) ServerLog() string { return filepath.Join(i.Dir(), "log", "postgresql.log") }
@@ -185,7 +195,7 @@ func (i *Instance) TLS() config.TLS {
 }
 
 func (i *Instance) socketPath() string {
-	return filepath.Join(i.SocketDir, fmt.Sprintf(".s.PGSQL.%d", i.Port))
+	return filepath.Join(i.Sockets(), fmt.Sprintf(".s.PGSQL.%d", i.Port))
 }
 
 func (i *Instance) stagingDir() string { return i.PGData() + ".new" }

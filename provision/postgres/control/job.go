@@ -9,8 +9,10 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -38,6 +40,8 @@ type job struct {
 	args []string
 
 	binary string // path of the tool, unless it is one of PostgreSQL's
+	// groups returns further groups of the job's user. It is called when the job starts, and may be nil.
+	groups func() []uint32
 }
 
 const (
@@ -124,7 +128,11 @@ func (i *Instance) startJob(ctx context.Context, j job, prepare func() error) er
 		return err
 	}
 	args := append([]string{"-c", jobScript, "pgctl-job", binary}, j.args...)
-	return i.Processes.StartJob(ctx, "/bin/sh", args, i.environment(), j.dir, f, i.credential)
+	as := i.credential
+	if as != nil && j.groups != nil {
+		as = &syscall.Credential{Uid: as.Uid, Gid: as.Gid, Groups: slices.Concat(as.Groups, j.groups())}
+	}
+	return i.Processes.StartJob(ctx, "/bin/sh", args, i.environment(), j.dir, f, as)
 }
 
 // awaitJob waits for the job to end, and meanwhile copies all its output to progress in whole lines. If ctx is done

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"syscall"
@@ -106,10 +105,13 @@ func (i *Instance) prepareStart(ctx context.Context) error {
 	if err := i.Processes.KillAll(ctx, i.PGData()); err != nil {
 		return err
 	}
+	if err := i.checkWALOwner(); err != nil {
+		return err
+	}
 	if err := remove(i.file("postmaster.pid")); err != nil {
 		return err
 	}
-	lock := filepath.Join(i.SocketDir, fmt.Sprintf(".s.PGSQL.%d.lock", i.Port))
+	lock := i.socketPath() + ".lock"
 	if text, err := ReadRegularFile(lock); err == nil && strings.Contains(string(text), "\n"+i.PGData()+"\n") {
 		if err := remove(lock); err != nil {
 			return err

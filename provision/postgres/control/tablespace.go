@@ -39,7 +39,7 @@ func (i *Instance) CreateTablespaceDir(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", refused(err.Error())
 	}
-	sockets, _ := filepath.EvalSymlinks(i.SocketDir)
+	sockets, _ := filepath.EvalSymlinks(i.Sockets())
 	if parent == sockets || strings.Contains(parent+"/", "/instances/") { // in any storage pool
 		return "", refused("the location is inside a directory managed by pgctl")
 	}

@@ -1,0 +1,198 @@
+package scenario_test
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/pgctl/pgctl/lab/hosts"
+	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/node/model"
+)
+
+const (
+	sharedRepository = hosts.SharedMount + "/backups"
+	// tenantManifest admits anyone who reaches the Unix socket.
+	tenantManifest = `---
+apiVersion: acid.zalan.do/v1
+kind: postgresql
+metadata: {name: %s}
+spec:
+  teamId: %[1]s
+  numberOfInstances: 1
+  postgresql: {version: "15", parameters: {shared_buffers: 16MB}}
+  patroni: {pg_hba: [local all all trust, hostssl all all all scram-sha-256]}
+  pgctl: {backup: {repository: ` + sharedRepository + `}}
+  %s
+`
+)
+
+// tenants is a lab whose clusters all run on one host.
+type tenants struct {
+	*overload
+	host hosts.Host
+}
+
+// TestIsolation has the superuser of one cluster attack another cluster and the daemon on the same host. It runs with
+// PGCTL_LAB=all or PGCTL_LAB=isolation.
+func TestIsolation(t *testing.T) {
+	if os.Getenv("PGCTL_LAB") != "isolation" {
+		requireFullLab(t)
+	}
+	requireLab(t)
+	t.Parallel() // not sensitive to timing
+	o := newOverloadOn(t, hosts.Config{Name: labName("pgctl-users"), Sites: []int{1}})
+	l := tenants{o, o.lab.Hosts()[0]}
+	l.shell(l.host, "mkdir -m 1777 "+sharedRepository)
+	l.isolate(false)
+	l.create("legacy", "")
+	l.isolate(true)
+	l.create("thief", "")
+	l.create("bank", "enableConnectionPooler: true")
+	for _, name := range []string{"legacy", "bank"} {
+		l.sql(name, "create table gold as select 42 as bars")
+		l.awaitBackup(name)
+	}
+	l.checkUsers()
+	l.checkAttacks()
+
+	// A drill and clones can read the repository all the same.
+	l.pgctl("", "backup", "verify", "bank", "--wait")
+	l.create("branch", "clone: {cluster: bank}")
+	l.create("heir", "clone: {cluster: legacy}")
+	l.mustFail("branch", "ls "+sharedRepository+"/bank", "Permission denied")
+
+	l.shell(l.host, "sync")
+	l.must(l.lab.Kill(t.Context(), l.host))
+	l.must(l.lab.Start(t.Context(), l.host))
+	for _, name := range []string{"legacy", "bank", "branch", "heir"} {
+		l.poll(name+" to start after a power loss", func(context.Context) error {
+			if out, err := l.psql(name, "table gold"); out != "42" {
+				return fmt.Errorf("%s: %w", out, err)
+			}
+			return nil
+		})
+	}
+	l.awaitHealthy()
+	l.checkUsers()
+}
+
+func (l tenants) isolate(on bool) {
+	l.Helper()
+	_, err := l.api.PutSetting(l.Context(), "isolate_clusters", fmt.Append(nil, on), nil)
+	l.must(err)
+}
+
+func (l tenants) create(name, more string) {
+	l.Helper()
+	l.pgctl(fmt.Sprintf(tenantManifest, name, more), "apply", "-f", "-", "--wait")
+}
+
+func (l tenants) cluster(name string) (c model.Cluster) {
+	l.Helper()
+	l.poll("cluster "+name, func(ctx context.Context) error {
+		detail, err := l.api.Cluster(ctx, name, client.ReadOptions{})
+		c = detail.Cluster
+		return err
+	})
+	return c
+}
+
+func (l tenants) awaitBackup(name string) {
+	l.Helper()
+	l.poll("a backup of "+name, func(context.Context) error {
+		if c := l.cluster(name); len(c.BackupState().Backups) == 0 || c.Backups.Task != nil {
+			return fmt.Errorf("%+v", c.BackupState())
+		}
+		return nil
+	})
+}
+
+// psql runs statements as a superuser, the way docs/operations.md describes for root.
+func (l tenants) psql(name string, statements ...string) (string, error) {
+	args := []string{"psql", "-XqAt", "-v", "ON_ERROR_STOP=1", "-h", "/run/pgctl", "-p", fmt.Sprint(l.cluster(name).Port)}
+	for _, s := range statements {
+		args = append(args, "-c", s)
+	}
+	out, err := l.lab.Exec(l.Context(), l.host, append(args, "-U", "pgctl", "postgres")...)
+	return strings.TrimSpace(out), err
+}
+
+func (l tenants) sql(name string, statements ...string) string {
+	l.Helper()
+	out, err := l.psql(name, statements...)
+	if err != nil {
+		l.Fatalf("%s: %s: %v: %s", name, statements, err, out)
+	}
+	return out
+}
+
+// program returns the output and exit status of a shell command that the cluster's superuser runs with COPY.
+func (l tenants) program(name, command string) string {
+	l.Helper()
+	return l.sql(name, "create temp table output (line text)",
+		"copy output from program $sh$("+command+") 2>&1; echo exit $?$sh$ (format csv, delimiter e'\\x01', quote e'\\x02')",
+		"table output")
+}
+
+func (l tenants) mustFail(name, command, reason string) {
+	l.Helper()
+	if out := l.program(name, command); !strings.Contains(out, reason) || strings.HasSuffix(out, "exit 0") {
+		l.Errorf("%s: %s: want a failure with %q, got:\n%s", name, command, reason, out)
+	}
+}
+
+func (l tenants) mainPID(unit string) string {
+	return l.shell(l.host, "systemctl show --value -p MainPID "+unit)
+}
+
+func (l tenants) checkUsers() {
+	l.Helper()
+	bank := l.cluster("bank").OSUser
+	for unit, want := range map[string]string{
+		"pgctl-postgres@legacy-0": "postgres", "pgctl-postgres@thief-0": l.cluster("thief").OSUser.Name(),
+		"pgctl-postgres@bank-0": bank.Name(), "pgctl-pooler@bank-pooler": bank.Name(),
+	} {
+		if got := l.shell(l.host, "stat -c %U /proc/"+l.mainPID(unit)); got != want {
+			l.Errorf("%s runs as %s, want %s", unit, got, want)
+		}
+	}
+}
+
+func (l tenants) checkAttacks() {
+	bank, data := l.cluster("bank"), l.sql("bank", "show data_directory")
+	sockets, pid := l.sql("bank", "show unix_socket_directories"), l.mainPID("pgctl-postgres@bank-0")
+	// Each of these works for the cluster's own superuser, so it is isolation that stops the other.
+	const denied = "Permission denied"
+	for command, reason := range map[string]string{
+		"cat " + data + "/PG_VERSION":                                      denied,
+		"wc " + filepath.Dir(data) + "/passfile":                           denied,
+		"wc /proc/" + pid + "/cmdline":                                     "No such file",
+		"kill -HUP " + pid:                                                 "not permitted",
+		"kill -HUP " + l.mainPID("pgctl-pooler@bank-pooler"):               "not permitted",
+		fmt.Sprintf("psql -h /run/pgctl -p %d -U postgres -l", bank.Port):  denied,
+		fmt.Sprintf("psql -h %s -p %d -U postgres -l", sockets, bank.Port): denied,
+		fmt.Sprintf("wc /run/pgctl-pool/%d/users.txt", bank.PoolerPort):    denied,
+		"ls " + sharedRepository + "/bank":                                 denied,
+	} {
+		if out := l.program("bank", command); !strings.HasSuffix(out, "exit 0") {
+			l.Errorf("bank: %s:\n%s", command, out)
+		}
+		l.mustFail("thief", command, reason)
+	}
+	l.mustFail("legacy", "cat "+data+"/PG_VERSION", denied)
+	l.mustFail("thief", "cat "+l.sql("legacy", "show data_directory")+"/PG_VERSION", denied)
+	l.mustFail("thief", "kill -0 "+l.mainPID("pgctl"), "not permitted")
+	l.mustFail("thief", "cat /etc/pgctl/pgctl.toml", denied)
+	l.mustFail("thief", "cd "+sharedRepository+" && mv bank stolen", "not permitted")
+	l.sql("bank", "copy gold to '/tmp/gold'")
+	l.mustFail("thief", "cat /tmp/gold", "No such file")
+	const readable = "find /etc/pgctl /var/lib/pgctl /run/pgctl* " + sharedRepository +
+		" -type f -readable 2>/dev/null | grep -v -e /thief -e /run/pgctl-sockets/$(id -u)/"
+	if out := l.program("thief", readable); out != "exit 1" {
+		l.Errorf("the superuser can read files of the daemon or of other clusters:\n%s", out)
+	}
+}

@@ -1,0 +1,73 @@
+package control
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/pgctl/pgctl/node/model"
+)
+
+// UserOf returns the cluster's own OS user for which the incarnation in dir was created. It returns 0 if that was
+// another user, and fallback if the incarnation has no files yet. The user cannot change the answer, because it cannot
+// write to dir.
+func UserOf(dir string, fallback model.OSUser) model.OSUser {
+	info, err := os.Lstat(filepath.Join(dir, passfileName))
+	if err != nil || ownerOf(info).UID == 0 {
+		return fallback
+	}
+	if u := model.OSUser(ownerOf(info).UID); u.Valid() {
+		return u
+	}
+	return 0
+}
+
+// Sockets returns the directory of the instance's Unix socket. A cluster with its own OS user has one that nobody else
+// can enter, next to SocketDir.
+func (i *Instance) Sockets() string {
+	if i.User == 0 {
+		return i.SocketDir
+	}
+	return filepath.Join(filepath.Clean(i.SocketDir)+"-sockets", i.User.ID())
+}
+
+// ensurePrivateSockets creates Sockets, and links by which root finds the socket in SocketDir and the PAM module finds
+// the daemon.
+func (i *Instance) ensurePrivateSockets() error {
+	parent := filepath.Dir(i.Sockets())
+	if err := os.Mkdir(parent, 0o755); err != nil && !errors.Is(err, fs.ErrExist) {
+		return err
+	}
+	if info, err := os.Lstat(parent); err != nil || !info.IsDir() || ownerOf(info).UID != 0 {
+		return errors.Join(err, fmt.Errorf("%s is not a directory of root", parent))
+	}
+	if err := i.mkdirOwned(i.Sockets()); err != nil {
+		return err
+	}
+	err := errors.Join(ensureLink(filepath.Clean(i.SocketDir)+"-pam", i.Sockets()+"-pam"),
+		ensureLink(i.socketPath(), filepath.Join(i.SocketDir, filepath.Base(i.socketPath()))))
+	if err != nil { // PostgreSQL and the agent need neither
+		i.Log.Warn("failed to create a link to a socket", "error", err)
+	}
+	return nil
+}
+
+func ensureLink(target, path string) error {
+	if current, _ := os.Readlink(path); current == target {
+		return nil
+	}
+	_ = os.Remove(path) // if it remains, Symlink fails
+	return os.Symlink(target, path)
+}
+
+// checkWALOwner refuses a pg_wal that links to another user's directory. The daemon removes files there, and a
+// superuser could otherwise direct that at another cluster.
+func (i *Instance) checkWALOwner() error {
+	path := i.file("pg_wal")
+	if info, err := os.Stat(path); err == nil && i.User != 0 && ownerOf(info).UID != i.uid {
+		return model.Errorf(model.CodeRefused, "%s does not belong to user %s", path, i.owner())
+	}
+	return nil
+}

@@ -1,0 +1,84 @@
+package systemd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os/exec"
+	"os/user"
+	"strings"
+
+	"github.com/pgctl/pgctl/node/model"
+)
+
+// protectProc is the only property in use that is newer than systemd 243. It needs version 247.
+const protectProc = "ProtectProc"
+
+// tmpfs is an element of the TemporaryFileSystem property.
+type tmpfs struct{ Path, Options string }
+
+// sandbox returns the properties that confine p if it runs as a cluster's own user, and otherwise nil.
+//
+// File permissions keep the user out of other clusters; these hide what is readable by all. The rest of the file system
+// stays writable, since tablespaces and archives can be anywhere. There is no system call filter, because PostgreSQL
+// would pay for it on every call. The private directories are in memory: PrivateTmp needs a working root disk.
+func sandbox(p Command) []property {
+	if p.Credential == nil || !model.OSUser(p.Credential.Uid).Valid() {
+		return nil
+	}
+	var private []tmpfs
+	for _, dir := range []string{"/tmp", "/var/tmp", "/dev/shm"} {
+		if !strings.HasPrefix(p.Dir, dir+"/") {
+			private = append(private, tmpfs{dir, "mode=1777"})
+		}
+	}
+	return []property{
+		set("NoNewPrivileges", true),
+		set("CapabilityBoundingSet", uint64(0)),
+		set("ProtectSystem", "full"),
+		set("ProtectHome", "yes"),
+		set(protectProc, "invisible"),
+		set("InaccessiblePaths", []string{"-/etc/pgctl"}),
+		set("TemporaryFileSystem", private),
+	}
+}
+
+// ensureAccounts creates the accounts of the clusters' users that p refers to. Once they exist, it only reads
+// /etc/passwd.
+func ensureAccounts(ctx context.Context, p Command) error {
+	if p.Credential == nil {
+		return nil
+	}
+	for _, id := range append([]uint32{p.Credential.Uid}, p.Credential.Groups...) {
+		if u := model.OSUser(id); u.Valid() {
+			if err := ensureAccount(ctx, u); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// ensureAccount runs systemd-sysusers in a unit, because the daemon cannot write to /etc. If the ID is in use, that
+// either does nothing or picks another one.
+func ensureAccount(ctx context.Context, u model.OSUser) error {
+	unit := "pgctl-user@" + u.ID() + ".service"
+	account, err := user.LookupId(u.ID())
+	if _, missing := errors.AsType[user.UnknownUserIdError](err); missing {
+		p := Command{Dir: "/", Args: []string{"--inline", fmt.Sprintf(`u %s %d "pgctl cluster"`, u.Name(), u)}}
+		if p.Path, err = exec.LookPath("systemd-sysusers"); err == nil {
+			_, err = start(ctx, unit, p, append(commandProperties(p), set("Type", "oneshot")))
+		}
+		if err == nil {
+			account, err = user.LookupId(u.ID())
+		}
+	}
+	if err == nil && (account.Username != u.Name() || account.Gid != u.ID()) {
+		err = fmt.Errorf("user %s has ID %s and group ID %s", account.Username, account.Uid, account.Gid)
+	}
+	if err != nil {
+		return model.Errorf(model.CodeUnavailable, "cannot create OS user %s: %v", u.Name(), err).
+			WithHint("no other user or group may have ID %d; see journalctl -u %s", u, unit)
+	}
+	return nil
+}

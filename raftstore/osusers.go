@@ -1,0 +1,32 @@
+package raftstore
+
+import "github.com/pgctl/pgctl/node/model"
+
+// assignOSUser gives next the OS user of old. A new cluster that asks for one gets the first free user from there on.
+//
+// The files of a purged cluster may remain in a repository or on a host that is down, so its user goes only to a cluster
+// of the same name and team.
+func assignOSUser(t *tx, old, next *model.Cluster) error {
+	if old.Revision != 0 {
+		next.OSUser = old.OSUser
+		return nil
+	}
+	if next.OSUser == 0 {
+		return nil
+	}
+	taken := map[model.OSUser]bool{}
+	for c := range rows[model.Cluster](t.txn, clustersTable, "id_prefix", "") {
+		taken[c.OSUser] = true
+	}
+	for p := range rows[Purged](t.txn, purgedTable, "id_prefix", "") {
+		taken[p.OSUser] = taken[p.OSUser] || p.Cluster != next.Name || p.Team != next.Team
+	}
+	for range model.OSUsers {
+		if !taken[next.OSUser] {
+			return nil
+		}
+		next.OSUser = next.OSUser.Next()
+	}
+	return model.Errorf(model.CodeConflict, "all %d OS users belong to current or purged clusters", model.OSUsers).
+		WithHint("reuse the name of a purged cluster, or set isolate_clusters to false")
+}
