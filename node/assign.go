@@ -45,6 +45,7 @@ func (c *controller) assign(
 	}
 	plan, placeErr := placement.Place(placement.Request{
 		Cluster: cluster, Instances: instances, Primary: primaryName(l, instances), Hosts: c.candidates(state, cluster.Name),
+		Limits: state.TeamLimits(cluster.Team),
 	})
 	// Report each shortage of hosts once. Placement is retried in every round.
 	if message := fmt.Sprint(placeErr); placeErr != nil && len(plan.Add) == 0 && c.unplaced[cluster.Name] != message {

@@ -52,6 +52,8 @@ func (p fakeState) Host(name string) (model.Host, bool) {
 	return model.Host{}, false
 }
 
+func (fakeState) TeamLimits(string) model.TeamLimits { return model.TeamLimits{} }
+
 func (p fakeState) Index() uint64 { return p.leadership.Revision }
 
 // leaseState returns a cluster in lease mode whose primary is shop-0 on host "one".

@@ -33,6 +33,7 @@ type State interface {
 	InstancesOf(host string) iter.Seq[model.Instance]
 	Hosts() iter.Seq[model.Host]
 	Host(name string) (model.Host, bool)
+	TeamLimits(team string) model.TeamLimits
 	// Index returns the Raft log index of the snapshot.
 	Index() uint64
 }

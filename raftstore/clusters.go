@@ -99,6 +99,9 @@ func (c PutCluster) apply(t *tx) error {
 		return model.Errorf(model.CodeConflict, "cluster %s is deleted, but its data is still retained", next.Name).
 			WithHint("undelete it first, or choose another name")
 	}
+	if err := checkLimits(t.txn, &next); err != nil {
+		return err
+	}
 	if err := assignPorts(t, old, &next); err != nil {
 		return err
 	}

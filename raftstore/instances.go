@@ -46,7 +46,8 @@ func (c SetInstances) check() error {
 }
 
 func (c SetInstances) apply(t *tx) error {
-	if _, err := findCluster(t, c.Cluster); err != nil {
+	cluster, err := findCluster(t, c.Cluster)
+	if err != nil {
 		return err
 	}
 	for _, name := range c.Remove {
@@ -58,13 +59,18 @@ func (c SetInstances) apply(t *tx) error {
 		t.touch(HostTopic(old.Host))
 	}
 	for _, next := range c.Put {
-		revision := uint64(0)
+		revision, host := uint64(0), ""
 		if old := find[model.Instance](t, instancesTable, instanceKey(c.Cluster, next.Name)); old != nil {
-			revision = old.Revision
+			revision, host = old.Revision, old.Host
 			t.touch(HostTopic(old.Host))
 		}
 		if err := expectRevision("instance "+next.Name, &next.Revision, revision); err != nil {
 			return err
+		}
+		if next.Host != host {
+			if err := checkHostAllowed(t, cluster, next.Host); err != nil {
+				return err
+			}
 		}
 		next.Revision = t.index
 		t.put(instancesTable, &next)

@@ -40,6 +40,13 @@ type PutSetting struct {
 
 func (PutSetting) kind() string { return "setting.put" }
 
+func (c PutSetting) minLevel() int {
+	if c.Key == SettingTeamLimits {
+		return 3
+	}
+	return 0
+}
+
 func (c PutSetting) pack(to []byte) []byte {
 	to = appendBytes(appendBytes(to, c.Key), c.Value)
 	if c.Expect == nil {

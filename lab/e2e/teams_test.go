@@ -92,3 +92,25 @@ func checkDrop(t *testing.T) {
 	mustRun(t, "drop", "role", "guild", "bob", "--yes", "bob")
 	refused("database", "books", "books", "does not exist")
 }
+
+func TestTeamLimits(t *testing.T) {
+	mustRun(t, "settings", "set", "team_limits", `{"frugal": {"hosts": ["dev-3"], "instances": 2, "storage": "2Gi"}}`)
+	defer mustRun(t, "settings", "set", "team_limits", "null")
+	cluster := func(name string, instances int, size string) string {
+		return strings.NewReplacer("acme", "frugal", "1Gi", size).Replace(manifest(name, instances))
+	}
+	apply(t, cluster("thrift", 1, "1Gi"))
+	if host := hostOf(t, "thrift", "thrift-0"); host != "dev-3" {
+		t.Errorf("the instance is on %s", host)
+	}
+	for file, want := range map[string]string{
+		cluster("thrift", 2, "1Gi"):  "dev-1: is not among the hosts of team frugal",
+		cluster("splurge", 2, "1Mi"): "spec.numberOfInstances: team frugal would have 3 instances, but its limit is 2",
+		cluster("splurge", 1, "2Gi"): "spec.volume.size: the instances of team frugal would have 3072 MiB in all",
+	} {
+		if out := mustFail(t, file, "diff", "-f", "-"); !strings.Contains(out, want) {
+			t.Errorf("want %q, got %s", want, out)
+		}
+	}
+	purgeCluster(t, "thrift")
+}

@@ -66,6 +66,9 @@ func (m *manifests) Plan(ctx context.Context, state server.State, current, wante
 	if err := checkDNSNames(m.store.State(), wanted); err != nil {
 		return server.Plan{}, err
 	}
+	if err := m.store.State().CheckLimits(wanted); err != nil {
+		return server.Plan{}, err
+	}
 	restore, err := backups.Prepare(m.store.State(), server.CallerFrom(ctx), current, wanted)
 	if err != nil {
 		return server.Plan{}, err
@@ -97,7 +100,7 @@ func (m *manifests) Plan(ctx context.Context, state server.State, current, wante
 	for _, p := range preview.Problems {
 		refused = append(refused, p.At("spec.postgresql.parameters."+p.Field))
 	}
-	lacking, warnings := checkHosts(state, current, wanted)
+	lacking, warnings := checkHosts(state, m.store.State().TeamLimits(wanted.Team), current, wanted)
 	refused, plan.Warnings = append(refused, lacking...), append(warnings, preview.Warnings...)
 	newInitDB := len(wanted.Spec.InitDB) > 0 && (current == nil || !maps.Equal(current.Spec.InitDB, wanted.Spec.InitDB))
 	if len(refused) == 0 && newInitDB {
@@ -207,12 +210,12 @@ func mutableBeforeInitdb(state server.State, cluster, path string) bool {
 }
 
 // place returns the placement of a cluster's missing instances if all hosts are alive.
-func place(state server.State, cluster *model.Cluster) (placement.Plan, error) {
+func place(state server.State, limits model.TeamLimits, cluster *model.Cluster) (placement.Plan, error) {
 	load := map[string]int{}
 	for _, i := range state.Instances("") {
 		load[i.Host]++
 	}
-	request := placement.Request{Cluster: *cluster}
+	request := placement.Request{Cluster: *cluster, Limits: limits}
 	for _, i := range state.Instances(cluster.Name) {
 		request.Instances = append(request.Instances, *i)
 	}

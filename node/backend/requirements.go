@@ -13,7 +13,9 @@ import (
 
 // checkHosts compares what wanted needs with the inventories of the hosts that run or would run it. current is nil for
 // a new cluster.
-func checkHosts(state server.State, current, wanted *model.Cluster) (refused []*model.Error, warnings []string) {
+func checkHosts(
+	state server.State, limits model.TeamLimits, current, wanted *model.Cluster,
+) (refused []*model.Error, warnings []string) {
 	var hosts []*model.Host
 	for _, i := range state.Instances(wanted.Name) {
 		if h, ok := state.Host(i.Host); ok && i.Desired != model.DesiredRemoved {
@@ -25,11 +27,15 @@ func checkHosts(state server.State, current, wanted *model.Cluster) (refused []*
 		unchanged = placement.Requirements(current.Spec)
 	}
 	if current == nil || wanted.Spec.Instances > current.Spec.Instances {
-		plan, err := place(state, wanted)
+		plan, err := place(state, limits, wanted)
+		if unlimited, _ := place(state, model.TeamLimits{}, wanted); len(unlimited.Add) > len(plan.Add) {
+			return []*model.Error{model.Errorf(model.CodeRefused, "%s", asModelError(model.CodeRefused, err).Message).
+				At("spec.numberOfInstances").WithHint("an admin can change the setting team_limits")}, nil
+		}
 		undemanding := *wanted
 		undemanding.Spec.InitDB, undemanding.Spec.Parameters, undemanding.Spec.HBA = nil, nil, nil
 		undemanding.Spec.PreparedDatabases, undemanding.Spec.Slots = nil, nil
-		if possible, _ := place(state, &undemanding); len(possible.Add) > len(plan.Add) {
+		if possible, _ := place(state, limits, &undemanding); len(possible.Add) > len(plan.Add) {
 			plan, unchanged = possible, nil
 		} else if err != nil { // only a warning: hosts may be added later
 			warnings = append(warnings, err.Error())

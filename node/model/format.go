@@ -1,6 +1,11 @@
 package model
 
-import "fmt"
+import (
+	"fmt"
+	"regexp"
+	"strconv"
+	"strings"
+)
 
 // FormatBytes formats n in the largest binary unit, up to GiB, that leaves at least two digits.
 func FormatBytes(n int64) string {
@@ -13,4 +18,25 @@ func FormatBytes(n int64) string {
 		return fmt.Sprintf("%d MiB", n>>20)
 	}
 	return fmt.Sprintf("%d GiB", n>>30)
+}
+
+var sizePattern = regexp.MustCompile(`^([0-9]{1,15}(?:\.[0-9]{1,9})?)([EPTGMKk]i?)?$`)
+
+// ParseSize converts a positive Kubernetes quantity (10Gi, 1.5T, 500M) to bytes.
+func ParseSize(s string) (float64, bool) {
+	m := sizePattern.FindStringSubmatch(s)
+	if m == nil {
+		return 0, false
+	}
+	size, err := strconv.ParseFloat(m[1], 64)
+	if m[2] != "" {
+		base := 1000.0
+		if strings.HasSuffix(m[2], "i") {
+			base = 1024
+		}
+		for range 1 + strings.Index("KMGTPE", strings.ToUpper(m[2][:1])) {
+			size *= base
+		}
+	}
+	return size, err == nil && size > 0
 }

@@ -18,6 +18,7 @@ type Request struct {
 	Instances []model.Instance // existing instances; those being removed still occupy their ordinal and host
 	Primary   string           // name of the primary, which is never removed; "" if there is none
 	Hosts     []Host
+	Limits    model.TeamLimits // of the cluster's team
 }
 
 // Host is a candidate host with its current liveness and load.
@@ -132,6 +133,9 @@ func additions(r Request, current []model.Instance, missing int) (Plan, error) {
 	pooled := slices.ContainsFunc(hosts, func(h Host) bool { return len(h.Pools) > 0 })
 	candidates := slices.DeleteFunc(slices.Clone(hosts), func(h Host) bool {
 		reason := rejectionReason(r.Cluster.Spec, h, taken[h.Name], pooled)
+		if !r.Limits.Allows(&h.Host) {
+			reason = "is not among the hosts of team " + r.Cluster.Team
+		}
 		if reason != "" {
 			rejections = append(rejections, h.Name+": "+reason)
 		}

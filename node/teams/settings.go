@@ -2,15 +2,20 @@ package teams
 
 import (
 	"errors"
+	"fmt"
 	"maps"
 	"net/url"
 	"slices"
 	"strings"
 	"time"
 
+	"sigs.k8s.io/yaml"
+
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/node/settings"
 	"github.com/pgctl/pgctl/provision/manifest"
+	"github.com/pgctl/pgctl/raftstore"
 )
 
 // PAMRole is the group that all members are granted. pg_hba.conf selects their authentication method by it.
@@ -18,6 +23,29 @@ var PAMRole = settings.Key[string]{Name: "pam_role_name", Default: "zalandos", C
 
 // Isolation tells whether new clusters get an OS user of their own.
 var Isolation = settings.Key[bool]{Name: "isolate_clusters", Default: true}
+
+// limits is enforced by the store.
+var limits = settings.Key[map[string]model.TeamLimits]{
+	Name: raftstore.SettingTeamLimits, ParseText: parseLimits, Check: checkLimits,
+}
+
+func parseLimits(text string) (all map[string]model.TeamLimits, err error) {
+	err = yaml.UnmarshalStrict([]byte(text), &all)
+	return all, err
+}
+
+func checkLimits(all map[string]model.TeamLimits) error {
+	for _, team := range sortedKeys(all) {
+		err := all[team].Validate()
+		if err == nil && team != raftstore.AnyTeam {
+			err = manifest.CheckTeamID(team)
+		}
+		if err != nil {
+			return fmt.Errorf("team %.80q: %w", team, err)
+		}
+	}
+	return nil
+}
 
 var (
 	apiEnabled  = settings.Key[bool]{Name: "enable_teams_api"}
@@ -47,7 +75,7 @@ func Settings() []settings.Declaration {
 	return []settings.Declaration{
 		PAMRole, apiEnabled, apiURL, tokenSecret, interval, superuserTeams, allSuperusers, postgresTeamsEnabled,
 		postgresTeamsSuperusers, adminRole, adminForUsers, protectedRoles, ownerRoles, memberSettings,
-		legacySecret, roleSecrets, roleDetails, Isolation,
+		legacySecret, roleSecrets, roleDetails, Isolation, limits,
 	}
 }
 

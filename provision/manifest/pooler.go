@@ -93,7 +93,7 @@ func (r *reader) poolerMemory(p *element) {
 	if !ok {
 		return
 	}
-	n, ok := parseSize(s)
+	n, ok := model.ParseSize(s)
 	if !ok || n < 16<<20 || n >= 1<<62 {
 		r.problem(p, model.Errorf(model.CodeInvalid, "%q is not a size of at least 16Mi", truncate(s)).
 			WithHint("use a value such as 100Mi"))

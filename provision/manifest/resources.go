@@ -59,7 +59,7 @@ func (r *reader) memoryLimit(p *element) {
 	if !ok {
 		return
 	}
-	switch n, ok := parseSize(s); {
+	switch n, ok := model.ParseSize(s); {
 	case !ok || n >= 1<<62:
 		r.problem(p, model.Errorf(model.CodeInvalid, "%q is not a size", truncate(s)).
 			WithHint("use a value such as 4Gi or 500M"))

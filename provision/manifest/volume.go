@@ -1,10 +1,6 @@
 package manifest
 
 import (
-	"regexp"
-	"strconv"
-	"strings"
-
 	"github.com/pgctl/pgctl/node/model"
 )
 
@@ -30,7 +26,7 @@ func (r *reader) volumeSize(p *element) {
 	if !ok {
 		return
 	}
-	if _, ok := parseSize(s); !ok {
+	if _, ok := model.ParseSize(s); !ok {
 		r.problem(p, model.Errorf(model.CodeInvalid, "%q is not a size", truncate(s)).
 			WithHint("use a value such as 10Gi or 500M"))
 		return
@@ -48,27 +44,6 @@ func (r *reader) storageClass(p *element) {
 	r.cluster.Spec.Pool = s
 }
 
-var sizePattern = regexp.MustCompile(`^([0-9]{1,15}(?:\.[0-9]{1,9})?)([EPTGMKk]i?)?$`)
-
-// parseSize converts a positive Kubernetes quantity (10Gi, 1.5T, 500M) to bytes.
-func parseSize(s string) (float64, bool) {
-	m := sizePattern.FindStringSubmatch(s)
-	if m == nil {
-		return 0, false
-	}
-	size, err := strconv.ParseFloat(m[1], 64)
-	if m[2] != "" {
-		base := 1000.0
-		if strings.HasSuffix(m[2], "i") {
-			base = 1024
-		}
-		for range 1 + strings.Index("KMGTPE", strings.ToUpper(m[2][:1])) {
-			size *= base
-		}
-	}
-	return size, err == nil && size > 0
-}
-
 func encodeVolume(e *encoder, c *model.Cluster) {
 	e.setOptional("spec.volume.size", c.Spec.VolumeSize)
 	e.setOptional("spec.volume.storageClass", c.Spec.Pool)
@@ -76,8 +51,8 @@ func encodeVolume(e *encoder, c *model.Cluster) {
 
 func diffVolume(d *differ, old, new *model.Cluster) {
 	effect, reason := EffectNone, "recorded only; "+noDisk
-	from, _ := parseSize(old.Spec.VolumeSize)
-	if to, ok := parseSize(new.Spec.VolumeSize); ok && to < from {
+	from, _ := model.ParseSize(old.Spec.VolumeSize)
+	if to, ok := model.ParseSize(new.Spec.VolumeSize); ok && to < from {
 		effect, reason = EffectRefused, "a volume can only grow"
 	}
 	d.value("spec.volume.size", old.Spec.VolumeSize, new.Spec.VolumeSize, effect, reason)

@@ -1,0 +1,72 @@
+package raftstore
+
+import (
+	"encoding/json"
+
+	"github.com/hashicorp/go-memdb"
+
+	"github.com/pgctl/pgctl/node/model"
+)
+
+// SettingTeamLimits is a JSON object with the model.TeamLimits of each team. Those of AnyTeam apply to each team that
+// has no entry.
+const (
+	SettingTeamLimits = "team_limits"
+	AnyTeam           = "*"
+)
+
+// TeamLimits returns the limits of a team. Clusters without a team have none.
+func (s *State) TeamLimits(team string) model.TeamLimits { return teamLimits(s.txn, team) }
+
+// CheckLimits returns the error with which PutCluster would refuse next for exceeding its team's limits.
+func (s *State) CheckLimits(next *model.Cluster) error { return checkLimits(s.txn, next) }
+
+func teamLimits(txn *memdb.Txn, team string) model.TeamLimits {
+	var all map[string]model.TeamLimits
+	if s := get[Setting](txn, settingsTable, SettingTeamLimits); s != nil && team != "" {
+		_ = json.Unmarshal([]byte(s.Value), &all) // validated by the API
+	}
+	if own, ok := all[team]; ok {
+		return own
+	}
+	return all[AnyTeam]
+}
+
+func checkLimits(txn *memdb.Txn, next *model.Cluster) error {
+	limits := teamLimits(txn, next.Team)
+	if limits.Instances == nil && limits.Storage == "" {
+		return nil
+	}
+	count := func(u *model.Usage, c *model.Cluster) {
+		n := c.Spec.Instances
+		if n == 0 { // a stopped cluster keeps its data
+			for range rows[model.Instance](txn, instancesTable, "id_prefix", c.Name+"\x00") {
+				n++
+			}
+		}
+		u.Add(n, c.Spec.VolumeSize)
+	}
+	var before, after model.Usage
+	for c := range rows[model.Cluster](txn, clustersTable, "id_prefix", "") {
+		if c.Team != next.Team {
+			continue
+		}
+		if count(&before, c); c.Name != next.Name {
+			count(&after, c)
+		}
+	}
+	count(&after, next)
+	return limits.Check(next, before, after)
+}
+
+// checkHostAllowed refuses to place an instance of c on a host that its team may not use.
+func checkHostAllowed(t *tx, c *model.Cluster, host string) error {
+	h := find[model.Host](t, hostsTable, host)
+	if h == nil {
+		h = &model.Host{Name: host}
+	}
+	if !teamLimits(t.txn, c.Team).Allows(h) {
+		return model.Errorf(model.CodeRefused, "team %s may not use host %s", c.Team, host).At("host")
+	}
+	return nil
+}

@@ -1,0 +1,51 @@
+package raftstore
+
+import (
+	"testing"
+
+	"github.com/pgctl/pgctl/node/model"
+)
+
+func TestTeamLimits(t *testing.T) {
+	m := newTestFSM(t)
+	cluster := func(name, team string, instances int, size string) PutCluster {
+		spec := model.ClusterSpec{Instances: instances, VolumeSize: size}
+		return PutCluster{Cluster: model.Cluster{Name: name, Team: team, Spec: spec}}
+	}
+	limit := func(value string) { m.must(PutSetting{Key: SettingTeamLimits, Value: value}) }
+	place := func(host string) SetInstances {
+		return SetInstances{Cluster: "shop", Put: []model.Instance{{Name: "shop-0", Cluster: "shop", Host: host}}}
+	}
+	limit(`{"acme": {"instances": 5, "storage": "40Gi", "hosts": ["db1"]}, "*": {"instances": 1}}`)
+
+	// Each of two concurrent plans fits, but not both.
+	shop, blog := cluster("shop", "acme", 3, "10Gi"), cluster("blog", "acme", 3, "1Gi")
+	for _, put := range []PutCluster{shop, blog} {
+		if err := m.state().CheckLimits(&put.Cluster); err != nil {
+			t.Fatal(err)
+		}
+	}
+	m.must(shop)
+	m.fails(model.CodeRefused, "spec.numberOfInstances", blog)
+	m.fails(model.CodeRefused, "spec.volume.size", cluster("blog", "acme", 2, "6Gi"))
+	m.fails(model.CodeRefused, "spec.volume.size", cluster("blog", "acme", 2, "999999999999999Ei"))
+	m.fails(model.CodeRefused, "spec.volume.size", cluster("blog", "acme", 2, ""))
+	m.fails(model.CodeRefused, "spec.volume.size", cluster("shop", "acme", 3, ""))
+	m.must(cluster("blog", "acme", 2, "5Gi"), cluster("a", "one", 1, ""), cluster("b", "two", 1, ""), cluster("c", "", 9, ""))
+	m.fails(model.CodeRefused, "spec.numberOfInstances", cluster("b", "one", 1, ""))
+
+	m.fails(model.CodeRefused, "host", place("db2"))
+	m.must(place("db1"))
+
+	// Stopped and deleted clusters still hold data.
+	m.must(cluster("shop", "acme", 0, "10Gi"), DeleteCluster{Name: "blog"})
+	m.fails(model.CodeRefused, "spec.numberOfInstances", cluster("wiki", "acme", 3, "1Gi"))
+	m.must(PurgeCluster{Name: "blog"}, cluster("wiki", "acme", 4, "1Gi"))
+
+	// Lower limits block only growth.
+	limit(`{"acme": {"instances": 0, "storage": "1Gi", "hostLabels": {"tier": "gold"}}}`)
+	m.must(cluster("wiki", "acme", 4, "1Gi"), cluster("wiki", "acme", 3, "1Gi"))
+	m.fails(model.CodeRefused, "spec.numberOfInstances", cluster("wiki", "acme", 4, "1Gi"))
+	existing, _ := m.state().Instance("shop-0")
+	m.must(SetInstances{Cluster: "shop", Put: []model.Instance{existing}})
+}
