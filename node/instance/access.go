@@ -25,17 +25,30 @@ type accessKeeper struct {
 
 	checked  roles.Version // when nothing needed repair; used only by Reconcile
 	password string        // at that time
+	rotated  bool          // whether the previous password was no longer tolerated then
 }
 
-// ensure checks and repairs the instance if it is a primary. It is safe for concurrent use.
-func (k *accessKeeper) ensure(ctx context.Context, task node.Task) (changed bool, err error) {
+// mayRotate reports whether the primary may replace the previous replication password now. All members must have had
+// time to learn the new one, and none may be in the middle of logging in to a new primary.
+func (k *accessKeeper) mayRotate(task node.Task) bool {
+	return task.View.Leadership.Phase == model.Steady && task.View.Postgres.Open && k.secrets.rotationIsKnown()
+}
+
+// ensure checks and repairs the instance if it is a primary. It leaves the previous replication password unless rotate
+// is set. It is safe for concurrent use.
+func (k *accessKeeper) ensure(ctx context.Context, task node.Task, rotate bool) (changed bool, err error) {
 	password, err := k.secrets.replicationPassword(ctx)
 	if err != nil {
 		return false, err
 	}
-	repaired, err := k.pg.EnsureAccess(ctx, password)
+	var tolerated []string
+	_, previous := k.secrets.known()
+	if previous != "" && !rotate {
+		tolerated = append(tolerated, previous)
+	}
+	repaired, err := k.pg.EnsureAccess(ctx, password, tolerated...)
 	changed = len(repaired) > 0
-	if _, previous := k.secrets.known(); previous != "" && slices.Contains(repaired, roles.WrongPassword) {
+	if previous != "" && slices.Contains(repaired, roles.WrongPassword) {
 		repaired = slices.DeleteFunc(repaired, func(problem string) bool { return problem == roles.WrongPassword })
 		k.eventf(model.SeverityInfo, "password.applied", "%s has set the current replication password", k.self.Name)
 	}
@@ -49,7 +62,7 @@ func (k *accessKeeper) ensure(ctx context.Context, task node.Task) (changed bool
 func (k *accessKeeper) tryEnsure(ctx context.Context, task node.Task) {
 	ctx, cancel := context.WithTimeout(ctx, accessRepairTimeout)
 	defer cancel()
-	if _, err := k.ensure(ctx, task); err != nil {
+	if _, err := k.ensure(ctx, task, false); err != nil {
 		k.log.Warn("failed to check pgctl's own roles; will retry", "error", err)
 	}
 }
@@ -62,18 +75,20 @@ func (k *accessKeeper) Reconcile(ctx context.Context, task node.Task) error {
 		return nil
 	}
 	password, _ := k.secrets.known()
-	if task.Idle && k.checked != (roles.Version{}) && password == k.password {
+	rotate := k.mayRotate(task)
+	outdated := password != k.password || rotate && !k.rotated
+	if task.Idle && k.checked != (roles.Version{}) && !outdated {
 		return nil
 	}
 	version, err := k.pg.RolesVersion(ctx)
 	changed := false
-	if err == nil && (version != k.checked || password != k.password) {
-		changed, err = k.ensure(ctx, task)
+	if err == nil && (version != k.checked || outdated) {
+		changed, err = k.ensure(ctx, task, rotate)
 	}
 	if k.checked = (roles.Version{}); err != nil {
 		k.log.Warn("failed to check pgctl's own roles; will retry", "error", err)
 	} else if !changed {
-		k.checked, k.password = version, password
+		k.checked, k.password, k.rotated = version, password, rotate
 	}
 	return nil
 }

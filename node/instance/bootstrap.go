@@ -69,6 +69,7 @@ func (s *bootstrapSteps) clone(ctx context.Context, task node.Task) error {
 	}
 	source := task.View.Source
 	s.diverged.noteRetired(ctx, source)
+	s.secrets.prepareLogin(ctx, source.StreamAddress(), source.Port)
 	from := s.pg.Upstream(source.StreamAddress(), source.Port, "pgctl-copy")
 	err := s.pg.BaseBackup(ctx, from, s.self.Incarnation.Slot(), s.dataDir.setCloneProgress)
 	s.dataDir.endClone()

@@ -20,6 +20,9 @@ const (
 	// They catch an answer from a server that was behind.
 	refetchInterval = 30 * time.Second
 	fetchTimeout    = 2 * time.Second // for work that can go on with the existing files
+	// rotationDelay is how long a primary waits before it applies a rotation. Members fetch one within a second.
+	rotationDelay     = 5 * time.Second
+	loginProbeTimeout = time.Second
 )
 
 // secretWriter gives PostgreSQL the replication password and its TLS certificate. It is safe for concurrent use.
@@ -29,12 +32,12 @@ type secretWriter struct {
 	tls       func(model.Incarnation) (cert, key, ca []byte, err error)
 	clientCA  func(model.Incarnation) []byte // may be nil
 
-	mu        sync.Mutex    // not held during requests to other hosts
-	current   string        // the replication password, once fetched
-	previous  string        // the one before its last rotation, if any
-	changedAt time.Duration // when current was first fetched
-	behind    []string      // addresses of the members that reject current
-	loaded    string        // the certificates that PostgreSQL has loaded
+	mu        sync.Mutex      // not held during requests to other hosts
+	current   string          // the replication password, once fetched
+	previous  string          // the one before its last rotation, if any
+	changedAt time.Duration   // when current was first fetched
+	accepts   map[string]bool // whether members accept current, by address; absent if one has not answered
+	loaded    string          // the certificates that PostgreSQL has loaded
 }
 
 // write fetches the password and writes all files, creating the incarnation's directory if necessary.
@@ -59,7 +62,9 @@ func (w *secretWriter) write(ctx context.Context) (err error) {
 
 // passfile returns the content of the password file. The caller holds mu.
 func (w *secretWriter) passfile() control.Passwords {
-	return control.Passwords{Current: w.current, Previous: w.previous, Behind: w.behind}
+	answered := slices.Sorted(maps.Keys(w.accepts))
+	behind := slices.DeleteFunc(answered, func(address string) bool { return w.accepts[address] })
+	return control.Passwords{Current: w.current, Previous: w.previous, Behind: behind}
 }
 
 func (w *secretWriter) certificates() (files control.Secrets, err error) {
@@ -127,23 +132,63 @@ func (w *secretWriter) fetch(ctx context.Context) error {
 	next := passwords[config.ReplicationRole]
 	if stale := next == w.previous && w.now() < w.changedAt+refetchInterval; !stale && next != w.current {
 		w.current, w.previous, w.changedAt = next, passwords[config.PreviousPassword], w.now()
+		clear(w.accepts)
 	}
 	return nil
 }
 
-// setBehind makes the password file give the previous password to the members at the given addresses.
-func (w *secretWriter) setBehind(addresses []string) error {
+// rotationIsKnown reports whether there has been a rotation, and the other members have had time to fetch it.
+func (w *secretWriter) rotationIsKnown() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.behind = addresses
+	return w.previous != "" && w.now() >= w.changedAt+rotationDelay
+}
+
+// updateAccepts changes the record of which members accept the current password, and writes the password file.
+func (w *secretWriter) updateAccepts(change func(accepts map[string]bool)) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	change(w.accepts)
 	return w.pg.WritePassfile(w.passfile())
+}
+
+// probe asks a member whether it accepts the current password, and records the answer.
+func (w *secretWriter) probe(ctx context.Context, address string, port int) error {
+	password, _ := w.known()
+	accepted, err := w.pg.AcceptsPassword(ctx, w.pg.Upstream(address, port, "pgctl-password"), password)
+	return w.updateAccepts(func(accepts map[string]bool) {
+		switch {
+		case password != w.current || accepts[address]: // a later answer has overtaken this one
+		case err != nil:
+			delete(accepts, address)
+		default:
+			accepts[address] = accepted
+		}
+	})
+}
+
+// prepareLogin makes the password file right for a member that the instance is about to connect to, so that a failover
+// does not wait for the credentialKeeper. It does nothing unless a rotation may still be on its way to that member.
+func (w *secretWriter) prepareLogin(ctx context.Context, address string, port int) {
+	w.mu.Lock()
+	accepted, answered := w.accepts[address]
+	uncertain := w.previous != "" && !accepted && (answered || w.now() < w.changedAt+refetchInterval)
+	w.mu.Unlock()
+	if !uncertain {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, loginProbeTimeout)
+	defer cancel()
+	if err := w.probe(ctx, address, port); err != nil {
+		w.log.Warn("failed to update the password file; will retry", "error", err)
+	}
 }
 
 // credentialKeeper follows rotations of the replication password and changes to the cluster's own certificate.
 //
 // A role has one password, and its change reaches each standby with the WAL. Established connections are not affected,
 // but during a failover any member may have to connect to any other. So the password file gives the previous password
-// to each member that does not accept the current one yet.
+// to each member that does not accept the current one yet. See also accessKeeper.mayRotate and prepareLogin.
 type credentialKeeper struct {
 	env
 	secrets     *secretWriter
@@ -151,11 +196,10 @@ type credentialKeeper struct {
 
 	fetchedIndex uint64
 	fetchedAt    time.Duration
-	password     string          // that accepts is about
-	epoch        model.Epoch     // likewise; a new primary may lack the change
-	accepts      map[string]bool // by address; absent if the member has not answered
-	retryAt      time.Duration   // for the members that have not answered
-	ownTLS       bool            // the spec has had its own certificate
+	password     string        // as of the last run
+	epoch        model.Epoch   // likewise; a new primary may lack the change
+	retryAt      time.Duration // for the members that have not answered
+	ownTLS       bool          // the spec has had its own certificate
 }
 
 func credentialReconciler(deps Deps, c *components) BackgroundReconciler {
@@ -191,39 +235,37 @@ func (k *credentialKeeper) followRotation(ctx context.Context, task node.Task) (
 	if current == k.password && previous == "" {
 		return nil
 	}
-	if current != k.password {
-		k.password, k.accepts, k.retryAt = current, map[string]bool{}, 0
-	}
-	if epoch := task.View.Leadership.Epoch; epoch != k.epoch {
-		k.epoch, k.retryAt = epoch, 0
-		maps.DeleteFunc(k.accepts, func(_ string, accepts bool) bool { return accepts })
-	}
-	retry := k.now() >= k.retryAt
+	epoch := task.View.Leadership.Epoch
+	retry := current != k.password || epoch != k.epoch || k.now() >= k.retryAt
 	if retry {
 		k.retryAt = k.now() + auditInterval
 	}
+	var before map[string]bool
+	failed = k.secrets.updateAccepts(func(accepts map[string]bool) {
+		if epoch != k.epoch {
+			maps.DeleteFunc(accepts, func(_ string, accepted bool) bool { return accepted })
+		}
+		for _, h := range task.Hosts { // the primary has not applied a rotation that has only just been fetched
+			if previous != "" && previous == k.password && !accepts[h.Address] {
+				accepts[h.Address] = false
+			}
+		}
+		before = maps.Clone(accepts)
+	})
+	k.password, k.epoch = current, epoch
 	var mu sync.Mutex
 	var wg sync.WaitGroup
-	before := maps.Clone(k.accepts)
 	for _, h := range task.Hosts {
-		if accepts, answered := before[h.Address]; previous == "" || h.Name == k.self.Host || accepts || !answered && !retry {
+		if accepts, answered := before[h.Address]; previous == "" || accepts || !answered && !retry {
 			continue
 		}
 		wg.Go(func() {
-			accepts, err := k.pg.AcceptsPassword(ctx, k.pg.Upstream(h.Address, task.Cluster.Port, "pgctl-password"), current)
+			err := k.secrets.probe(ctx, h.Address, task.Cluster.Port)
 			mu.Lock()
 			defer mu.Unlock()
-			if k.accepts[h.Address] = accepts; err != nil {
-				delete(k.accepts, h.Address)
-			}
-			failed = errors.Join(failed, k.writePassfile()) // without waiting for a member that is down
+			failed = errors.Join(failed, err)
 		})
 	}
 	wg.Wait()
-	return errors.Join(failed, k.writePassfile())
-}
-
-func (k *credentialKeeper) writePassfile() error {
-	answered := slices.Sorted(maps.Keys(k.accepts))
-	return k.secrets.setBehind(slices.DeleteFunc(answered, func(address string) bool { return k.accepts[address] }))
+	return failed
 }

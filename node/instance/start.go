@@ -123,7 +123,7 @@ func (s *startSteps) configureAndStart(ctx context.Context, task node.Task) erro
 		err = s.unlockAgent(ctx)
 	}
 	if err == nil {
-		_, err = s.access.ensure(ctx, task)
+		_, err = s.access.ensure(ctx, task, false)
 	}
 	return err
 }

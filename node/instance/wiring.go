@@ -101,7 +101,9 @@ func (c *components) connect(deps Deps, walLimit string) {
 	if !c.pg.Version.LacksPAM {
 		c.config.tokenRole = deps.TokenRole
 	}
-	c.secrets = &secretWriter{env: c.env, passwords: deps.Passwords, tls: deps.TLS, clientCA: deps.ClientCA}
+	c.secrets = &secretWriter{
+		env: c.env, passwords: deps.Passwords, tls: deps.TLS, clientCA: deps.ClientCA, accepts: map[string]bool{},
+	}
 	c.access = &accessKeeper{env: c.env, secrets: c.secrets, repairs: c.repairs}
 	c.dataDir = &dataDir{env: c.env, defaultRoot: deps.Disks.defaultRoot}
 	c.startup = &startupTracker{env: c.env}

@@ -17,18 +17,20 @@ import (
 const maxRepairRounds = 3
 
 // EnsureAccess creates or repairs pgctl's own roles and database postgres, so that agents and members can connect.
-// password is that of config.ReplicationRole. It returns the problems that it repaired, even if others remain, and
-// does nothing on a standby.
+// config.ReplicationRole gets password unless it has one of those tolerated. EnsureAccess returns the problems that it
+// repaired, even if others remain, and does nothing on a standby.
 //
 // It commits locally, because no standby can acknowledge anything until the replication role works.
-func (i *Instance) EnsureAccess(ctx context.Context, password string) (repaired []string, err error) {
+func (i *Instance) EnsureAccess(
+	ctx context.Context, password string, tolerated ...string,
+) (repaired []string, err error) {
 	for range maxRepairRounds {
 		var repairs []roles.Repair
 		err = i.session(ctx, func(ctx context.Context, c *pgx.Conn) error {
 			var standby bool
 			err := c.QueryRow(ctx, "select pg_is_in_recovery()").Scan(&standby)
 			if err == nil && !standby {
-				repairs, err = roles.CheckInternal(ctx, c, password)
+				repairs, err = roles.CheckInternal(ctx, c, password, tolerated...)
 			}
 			return err
 		})

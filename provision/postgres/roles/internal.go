@@ -2,6 +2,7 @@ package roles
 
 import (
 	"context"
+	"slices"
 
 	"github.com/jackc/pgx/v5"
 
@@ -60,9 +61,9 @@ const functionsSQL = `select oid, xmin from pg_proc where pronamespace = 'pg_cat
 	and proname in ('pg_ls_dir', 'pg_stat_file', 'pg_read_binary_file', 'pg_logical_emit_message')`
 
 // CheckInternal returns the repairs that pgctl's own roles and database postgres need, given the password of
-// config.ReplicationRole. It changes nothing. A role or database that is missing needs further repairs once it
-// exists, so call it again after executing the result.
-func CheckInternal(ctx context.Context, conn *pgx.Conn, password string) ([]Repair, error) {
+// config.ReplicationRole and any others that it may keep. It changes nothing. A role or database that is missing needs
+// further repairs once it exists, so call it again after executing the result.
+func CheckInternal(ctx context.Context, conn *pgx.Conn, password string, tolerated ...string) ([]Repair, error) {
 	rows, err := conn.Query(ctx, repairsSQL, config.AgentRole, config.RescueRole, config.ReplicationRole)
 	if err != nil {
 		return nil, err
@@ -73,7 +74,9 @@ func CheckInternal(ctx context.Context, conn *pgx.Conn, password string) ([]Repa
 	}
 	verifiers, err := queryMap(ctx, conn,
 		"select rolname, coalesce(rolpassword, '') from pg_authid where rolname = "+literal(config.ReplicationRole))
-	if current, found := verifiers[config.ReplicationRole]; err != nil || !found || matches(current, password) {
+	current, found := verifiers[config.ReplicationRole]
+	isCurrent := func(password string) bool { return matches(current, password) }
+	if err != nil || !found || isCurrent(password) || slices.ContainsFunc(tolerated, isCurrent) {
 		return repairs, err
 	}
 	v, err := verifier(password)
