@@ -80,7 +80,9 @@ type InstanceTLS struct {
 	Secrets     *secrets.Reader
 	RecordEvent func(model.Event)
 
-	warned map[string]string // last warning by instance; used only by RunCustom
+	// These are used only by RunCustom.
+	warned    map[string]string                   // last warning by instance
+	rollovers map[model.Incarnation]time.Duration // time of the last step of each change of CA in progress
 }
 
 func (t *InstanceTLS) dir() string { return filepath.Join(t.Host.Config.DataDir, "certificates") }
