@@ -58,6 +58,7 @@ var kinds = map[string]func() Command{
 	"leadership.set":     func() Command { return new(SetLeadership) },
 	"instances.set":      func() Command { return new(SetInstances) },
 	"secrets.put":        func() Command { return new(PutSecrets) },
+	"secrets.delete":     func() Command { return new(DeleteSecrets) },
 	"setting.put":        func() Command { return new(PutSetting) },
 	"events.record":      func() Command { return new(RecordEvents) },
 	"audit.record":       func() Command { return new(RecordAuditEntry) },

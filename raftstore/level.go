@@ -18,6 +18,7 @@ import (
 //	   reserved timelines; prepared databases, permanent slots and teams;
 //	   named secrets, spec.tls and password rotation; backups, clones and restores;
 //	   the source of a cluster, and git sources
+//	   OS users of clusters, team limits and deleting passwords
 const Level = 3
 
 // leveled is implemented by commands that may require a feature level.

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
+	"strings"
 
 	"filippo.io/age"
 
@@ -73,6 +75,44 @@ func (c PutSecrets) apply(t *tx) error {
 		s.Revision = t.index
 		t.put(secretsTable, &s)
 		t.touchCluster(s.Cluster)
+	}
+	return nil
+}
+
+// DeleteSecrets forgets the password of a role that has been dropped, and those of its logins. It ignores roles that have
+// none. Role is the name in PostgreSQL, and may be that of a model.Login.
+type DeleteSecrets struct {
+	Cluster string `json:"cluster"`
+	Role    string `json:"role"`
+}
+
+func (DeleteSecrets) kind() string { return "secrets.delete" }
+
+func (DeleteSecrets) minLevel() int { return 3 }
+
+func (c DeleteSecrets) check() error { return checkName("cluster", c.Cluster, maxClusterName) }
+
+// allowedFor admits the cluster's hosts, which drop its roles.
+func (c DeleteSecrets) allowedFor(state *State, host string) bool {
+	return SetBackups{Cluster: c.Cluster}.allowedFor(state, host)
+}
+
+func (c DeleteSecrets) apply(t *tx) error {
+	cluster, err := findCluster(t, c.Cluster)
+	if err != nil {
+		return err
+	}
+	pooler := cluster.Spec.Pooler
+	if _, declared := cluster.Spec.Roles()[c.Role]; declared || pooler.Enabled() && c.Role == pooler.User ||
+		c.Role == "postgres" || strings.HasPrefix(c.Role, "pgctl_") {
+		return model.Errorf(model.CodeConflict, "cluster %s needs the password of role %s", c.Cluster, c.Role)
+	}
+	for _, s := range slices.Collect(rows[model.Secret](t.txn, secretsTable, "id_prefix", c.Cluster+"\x00")) {
+		login, isLogin := model.ParseLogin(s.User)
+		if s.User == c.Role || isLogin && (login.Role == c.Role || login.Name() == c.Role) {
+			t.drop(secretsTable, s)
+			t.touchCluster(c.Cluster)
+		}
 	}
 	return nil
 }

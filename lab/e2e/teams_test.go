@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -58,8 +59,38 @@ func TestTeamsAndPreparedDatabases(t *testing.T) {
 	response.Store(`{"member": ["ann"]}`)
 	mustRun(t, "team", "delete", "guests")
 	waitForResult(t, dsn(t, "guild"), logins, "ann")
+	checkInfrastructureRoles(t)
 	checkDrop(t)
 	purgeCluster(t, "guild")
+}
+
+// checkInfrastructureRoles logs in as a role from each of the operator's three formats, and changes a password.
+func checkInfrastructureRoles(t *testing.T) {
+	mustRun(t, "secret", "set", "guild-robots", "user1=robot", "password1=beep", "inrole1=pg_monitor", "batch=nightly")
+	mustRun(t, "secret", "set", "guild-zmon", "user=zmon", "pass=watch")
+	for _, setting := range [][2]string{
+		{"infrastructure_roles_secret_name", "guild-robots"},
+		{"infrastructure_roles_secrets", "secretname:guild-zmon,userkey:user,passwordkey:pass,defaultrolevalue:pg_monitor"},
+		{"infrastructure_roles", `{"batch": {"user_flags": ["createdb"], "db_parameters": {"work_mem": "9MB"}}}`},
+	} {
+		mustRun(t, "settings", "set", setting[0], setting[1])
+		defer mustRun(t, "settings", "set", setting[0], "null")
+	}
+	expect := func(user, password, want string) {
+		t.Helper()
+		u := parseURL(t, dsn(t, "guild"))
+		u.User = url.UserPassword(user, password)
+		waitForResult(t, u.String(), `SELECT concat_ws(' ', pg_has_role('pg_monitor', 'member'), rolcreatedb,
+			current_setting('work_mem')) FROM pg_roles WHERE rolname = current_user`, want)
+	}
+	expect("robot", "beep", "t f 4MB")
+	expect("zmon", "watch", "t f 4MB")
+	expect("batch", "nightly", "f t 9MB")
+	mustRun(t, "secret", "set", "guild-zmon", "user=zmon", "pass=changed")
+	expect("zmon", "changed", "t f 4MB")
+	if out := mustFail(t, "", "drop", "role", "guild", "zmon", "--yes", "zmon"); !strings.Contains(out, "infrastructure") {
+		t.Errorf("drop role zmon: %s", out)
+	}
 }
 
 // waitForSlots waits until both instances of guild have the given slots besides those of members.
@@ -89,6 +120,12 @@ func checkDrop(t *testing.T) {
 	refused("database", "books", "guild", "confirmation")
 	mustRun(t, "drop", "database", "guild", "books", "--yes", "books")
 	mustRun(t, "drop", "role", "guild", "books_owner", "--yes", "books_owner")
+	mustRun(t, "password", "guild", "books_reader_user")
+	mustRun(t, "drop", "role", "guild", "books_reader_user", "--yes", "books_reader_user")
+	eventually(t, "the password of the dropped role is gone", func() (bool, string) {
+		out := mustRun(t, "secret", "list")
+		return strings.Contains(out, "books-writer-user.guild") && !strings.Contains(out, "books-reader-user.guild"), out
+	})
 	mustRun(t, "drop", "role", "guild", "bob", "--yes", "bob")
 	refused("database", "books", "books", "does not exist")
 }

@@ -2,6 +2,7 @@
 package drop
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/http"
@@ -17,6 +18,7 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 	"github.com/pgctl/pgctl/provision/postgres/control"
+	"github.com/pgctl/pgctl/raftstore"
 )
 
 // maxName is the length to which PostgreSQL silently truncates a name, which would get it past the checks.
@@ -68,7 +70,20 @@ func (d Deps) drop(ctx context.Context, instance model.Instance, kind, name stri
 		_, err := conn.Exec(ctx, "drop "+kind+" "+pgx.Identifier{name}.Sanitize())
 		return nil, err
 	})
-	return explain(err)
+	// Also if the role is missing, so that repeating the request completes it.
+	if err = explain(err); kind == "role" && (err == nil || model.CodeOf(err) == model.CodeNotFound) {
+		return cmp.Or(d.forgetPasswords(ctx, cluster.Name, name), err)
+	}
+	return err
+}
+
+// forgetPasswords removes the stored passwords of a role. A later role of that name would otherwise get them.
+func (d Deps) forgetPasswords(ctx context.Context, cluster, role string) error {
+	if _, err := d.Store.Apply(ctx, raftstore.DeleteSecrets{Cluster: cluster, Role: role}); err != nil {
+		return model.Errorf(model.CodeUnavailable, "role %s is dropped, but its password may still be stored: %v", role, err).
+			WithHint("run the command again")
+	}
+	return nil
 }
 
 // origin tells why a database or role must stay, or returns "".
