@@ -115,7 +115,7 @@ func runDocumented(t *testing.T, page, command string, values ...string) {
 			continue
 		}
 		if os.Getuid() != 0 { // PostgreSQL runs as the daemon's user
-			values = append(values, "chown -R postgres", "true", "runuser -u postgres --", "")
+			values = append(values, `chown -R "$owner"`, "true", `runuser -u "$owner" --`, "")
 		}
 		script := strings.NewReplacer(values...).Replace(block[1])
 		c := exec.Command("sh", "-ec", script)
