@@ -2,6 +2,9 @@ package instance
 
 import (
 	"context"
+	"os"
+	"path/filepath"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -53,4 +56,19 @@ func TestRotationRejectsNoLogin(t *testing.T) {
 
 	reconcile(model.Steady)
 	expect("afterwards", "fresh")
+}
+
+// A server that has a valid certificate and asks for the password in clear text does not get it.
+func TestPasswordIsNotRevealed(t *testing.T) {
+	b := newFixture(t)
+	s := b.start(false)
+	hba := filepath.Join(s.pg.PGData(), "pg_hba.conf")
+	text, err := os.ReadFile(hba)
+	b.must(err)
+	b.must(os.WriteFile(hba, append([]byte("hostssl all all all password\n"), text...), 0o600))
+	b.must(s.pg.Reload(b.ctx))
+	b.eventually("the member has sent its password", func() bool {
+		_, err := s.pg.AcceptsPassword(b.ctx, s.pg.Upstream("127.0.0.1", s.pg.Port, "pgctl-probe"), "secret")
+		return err != nil && strings.Contains(err.Error(), "channel binding")
+	})
 }

@@ -41,6 +41,8 @@ func conninfo(u Upstream, libpq bool) string {
 		{"passfile", u.Passfile},
 		{"sslmode", "verify-ca"},
 		{"sslrootcert", u.CA},
+		// Every cluster has a certificate from that CA. One that has taken the port could otherwise ask for the password.
+		{"channel_binding", "require"},
 		{"connect_timeout", connect},
 		{"tcp_user_timeout", milliseconds},
 		{"keepalives_idle", "2"},
