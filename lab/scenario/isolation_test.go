@@ -167,11 +167,15 @@ func (l tenants) checkAttacks() {
 	sockets, pid := l.sql("bank", "show unix_socket_directories"), l.mainPID("pgctl-postgres@bank-0")
 	// Each of these works for the cluster's own superuser, so it is isolation that stops the other.
 	const denied = "Permission denied"
+	squat := fmt.Sprintf(`perl -MIO::Socket::INET -e '$a = "127.0.0.1:%d";`+
+		`$l = IO::Socket::INET->new(LocalAddr => $a, Listen => 1, ReuseAddr => 1) or die "cannot listen";`+
+		`IO::Socket::INET->new(PeerAddr => $a, Timeout => 2) or die "unreachable"'`, bank.Port)
 	for command, reason := range map[string]string{
-		"cat " + data + "/PG_VERSION":                                      denied,
-		"wc " + filepath.Dir(data) + "/passfile":                           denied,
-		"wc /proc/" + pid + "/cmdline":                                     "No such file",
-		"kill -HUP " + pid:                                                 "not permitted",
+		squat:                                    "unreachable",
+		"cat " + data + "/PG_VERSION":            denied,
+		"wc " + filepath.Dir(data) + "/passfile": denied,
+		"wc /proc/" + pid + "/cmdline":           "No such file",
+		"kill -HUP " + pid:                       "not permitted",
 		"kill -HUP " + l.mainPID("pgctl-pooler@bank-pooler"):               "not permitted",
 		fmt.Sprintf("psql -h /run/pgctl -p %d -U postgres -l", bank.Port):  denied,
 		fmt.Sprintf("psql -h %s -p %d -U postgres -l", sockets, bank.Port): denied,

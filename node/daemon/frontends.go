@@ -28,6 +28,19 @@ func ownsNetwork(address string) bool {
 	return err != nil || !addr.IsLoopback()
 }
 
+// reservePorts runs only where the gate does: under systemd, with nftables.
+func (d *daemon) reservePorts(ctx context.Context) error {
+	if d.gate == nil {
+		return nil
+	}
+	select {
+	case <-d.catchUp.done: // until then, the previous daemon's reservations are better than none
+		return instance.ReservePorts(ctx, d.store, d.config.Name)
+	case <-ctx.Done():
+		return nil
+	}
+}
+
 func (d *daemon) holdVirtualIPs(ctx context.Context) {
 	if ownsNetwork(d.config.Address) {
 		(&vip.Holder{Host: d.config.Name, Store: d.store, RecordEvent: d.events.record, Log: d.log}).Run(ctx)

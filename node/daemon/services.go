@@ -59,6 +59,7 @@ func (d *daemon) services() []service.Service {
 		{Name: "instance-certificates", Run: d.catchUp.then(d.instanceTLS.Run)},
 		{Name: "custom-certificates", Run: d.catchUp.then(d.instanceTLS.RunCustom)},
 		{Name: "peer-errors", Run: service.Loop(recordPeerErrors)},
+		{Name: "port-reservations", Run: d.reservePorts},
 		{Name: "poolers", Run: service.Loop(d.poolers.Run)},
 		{Name: "virtual-ips", Run: d.catchUp.then(d.holdVirtualIPs)},
 		{Name: "departure-event", Run: d.catchUp.then(recordDeparture)},

@@ -20,7 +20,7 @@ const (
 	// They catch an answer from a server that was behind.
 	refetchInterval = 30 * time.Second
 	fetchTimeout    = 2 * time.Second // for work that can go on with the existing files
-	// rotationDelay is how long a primary waits before it applies a rotation. Members fetch one within a second.
+	// rotationDelay is how long a primary waits before it applies a rotation. Members fetch one in their next pass.
 	rotationDelay     = 5 * time.Second
 	loginProbeTimeout = time.Second
 )
