@@ -79,8 +79,9 @@ func TestSecrets(t *testing.T) {
 	login := "user=app password=" + password + " sslmode=verify-full sslrootcert="
 	waitForLogin(t, login+rootCert, "logged in as app/app")
 
-	mustRun(t, "secret", "set", name, "username=app240131", "password=rotated")
-	waitForLogin(t, "user=app240131 password=rotated", "logged in as app240131/app")
+	rotated := "app" + time.Now().UTC().Format("060102") // an old login would make the schedule retire app's password
+	mustRun(t, "secret", "set", name, "username="+rotated, "password=rotated")
+	waitForLogin(t, "user="+rotated+" password=rotated", "logged in as "+rotated+"/app")
 
 	w := startWriter(t, "vault")
 	waitForWrites(t, w)
