@@ -59,7 +59,9 @@ func TestIsolation(t *testing.T) {
 	l.checkUsers()
 	l.checkAttacks()
 
-	// A drill and clones can read the repository all the same.
+	// Backups, drills and restores work all the same.
+	l.pgctl("", "backup", "create", "bank", "--logical", "--wait")
+	l.pgctl("", "restore", "thief", "--yes", "thief", "--to-lsn", l.restorePoint("thief"), "--wait")
 	l.pgctl("", "backup", "verify", "bank", "--wait")
 	l.create("branch", "clone: {cluster: bank}")
 	l.create("heir", "clone: {cluster: legacy}")
@@ -109,6 +111,13 @@ func (l tenants) awaitBackup(name string) {
 		}
 		return nil
 	})
+}
+
+// restorePoint returns a WAL position after the cluster's first backup.
+func (l tenants) restorePoint(name string) string {
+	l.Helper()
+	l.awaitBackup(name)
+	return l.sql(name, "create table mark ()", "select pg_current_wal_lsn()", "drop table mark")
 }
 
 // psql runs statements as a superuser, the way docs/operations.md describes for root.
