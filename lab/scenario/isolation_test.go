@@ -62,6 +62,10 @@ func TestIsolation(t *testing.T) {
 	// Backups, drills and restores work all the same.
 	l.pgctl("", "backup", "create", "bank", "--logical", "--wait")
 	l.pgctl("", "restore", "thief", "--yes", "thief", "--to-lsn", l.restorePoint("thief"), "--wait")
+	l.pgctl("", "restore", "thief", "--yes", "thief", "--undo", "--wait")
+	l.pgctl(strings.Replace(fmt.Sprintf(tenantManifest, "unsaved", ""), sharedRepository, "none", 1),
+		"apply", "-f", "-", "--wait")
+	l.create("saved", "clone: {cluster: unsaved}") // a live copy
 	l.pgctl("", "backup", "verify", "bank", "--wait")
 	l.create("branch", "clone: {cluster: bank}")
 	l.create("heir", "clone: {cluster: legacy}")
