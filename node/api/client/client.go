@@ -181,6 +181,7 @@ type request struct {
 	body       []byte
 	stream     io.Reader // instead of body; never sent twice
 	idempotent bool      // safe to retry on another daemon
+	accept     string    // media type; empty means JSON
 	token      string    // set by do
 }
 
@@ -253,6 +254,9 @@ func (c *Client) send(ctx context.Context, base string, r request) (*http.Respon
 		return nil, err
 	}
 	request.Header.Set("User-Agent", c.userAgent)
+	if r.accept != "" {
+		request.Header.Set("Accept", r.accept)
+	}
 	if r.token != "" {
 		request.Header.Set("Authorization", "Bearer "+r.token)
 	}
