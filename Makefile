@@ -103,6 +103,11 @@ bench-clients: build ## measure what applications see of a failover (root, 15 mi
 		$(GO) test ./lab/scenario -run TestScenarios -count=3 -v -timeout 30m
 	$(GO) test ./lab/e2e -run '^$$' -bench Discovery -benchtime 3x
 
+.PHONY: bench-kubernetes
+bench-kubernetes: ## measure how soon an EndpointSlice names a new primary (2 minutes; docs/benchmarks.md)
+	@scripts/install-test-deps >/dev/null
+	$(GO) test ./lab/e2e -run '^$$' -bench Kubernetes -benchtime 3x
+
 .PHONY: fuzz
 fuzz: ## run every fuzz target for FUZZTIME (10s)
 	@scripts/fuzz $(FUZZTIME)

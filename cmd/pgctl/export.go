@@ -13,6 +13,7 @@ import (
 	"github.com/urfave/cli/v2"
 	"sigs.k8s.io/yaml"
 
+	"github.com/pgctl/pgctl/kube"
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/client"
 	"github.com/pgctl/pgctl/node/discovery/names"
@@ -32,6 +33,7 @@ func exportCommand() *cli.Command {
 		Flags: slices.Concat([]cli.Flag{
 			&cli.StringFlag{Name: "dir", Usage: "write files to `DIR`"},
 			&cli.StringFlag{Name: "team", Usage: "export only the clusters of `TEAM`"},
+			&cli.BoolFlag{Name: "kubernetes", Usage: "write only the clusters, as resources for the Kubernetes adapter"},
 			&cli.BoolFlag{Name: "overwrite", Usage: "replace files in DIR that have other content"},
 		}, clientFlags()),
 		Action: clientAction("", export),
@@ -52,7 +54,7 @@ func export(ctx context.Context, s *session, _ []string) error {
 		}
 		return nil
 	}
-	if s.String("team") == "" {
+	if s.String("team") == "" && !s.Bool("kubernetes") {
 		more, err := exportInstallation(ctx, s)
 		if err != nil {
 			return err
@@ -88,7 +90,10 @@ func exportClusters(ctx context.Context, s *session) (files []manifest, err erro
 	return files, nil
 }
 
-func exportCluster(_ *session, detail api.ClusterDetail) ([]byte, error) {
+func exportCluster(s *session, detail api.ClusterDetail) ([]byte, error) {
+	if s.Bool("kubernetes") {
+		return kube.Export(detail.Cluster)
+	}
 	return []byte(detail.Manifest), nil
 }
 

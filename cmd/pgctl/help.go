@@ -15,6 +15,8 @@ func commands() []*cli.Command {
 			applyCommand(), diffCommand(), deleteCommand(), undeleteCommand(), dropCommand()),
 		category("Keep manifests in git",
 			syncCommand(), validateCommand(), exportCommand(), schemaCommand()),
+		category("Use pgctl from Kubernetes",
+			kubeCommand()),
 		category("Inspect clusters",
 			listCommand(), showCommand(), statusCommand(), eventsCommand(), historyCommand(), topCommand(), logsCommand(),
 			uiCommand()),

@@ -32,6 +32,8 @@ var skippedCommands = map[string]string{
 	"pgctl host reboot ":           "TestJourney reboots hosts that are reached over SSH",
 	"pgctl host replace ":          "TestJourney replaces a host that is reached over SSH",
 	"pgctl vip pool add ":          "the playground has no subnet; the lab's virtual IP scenarios add a pool",
+	"kubectl ":                     "needs Kubernetes; covered by TestKubernetes",
+	"podman ":                      "needs a container registry",
 	"install -m ":                  "requires systemd",
 	"systemctl ":                   "requires systemd",
 	"journalctl ":                  "requires systemd",

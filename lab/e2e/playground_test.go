@@ -36,6 +36,10 @@ var testbed *playground
 func runInPlayground(m *testing.M, binary, dir string) (status int) {
 	p := &playground{binary: binary, dir: filepath.Join(dir, "playground")}
 	p.env = append(os.Environ(), "PGCTL_DEV_DIR="+p.dir, "PGCTL_CONFIG="+filepath.Join(p.dir, "client.toml"))
+	if err := p.setNetwork(os.Getenv(networkEnv)); err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		return 1
+	}
 	up := p.command("dev", "up", "--hosts", "4", "--no-backups") // tests that need backups name a repository
 	// These would break the daemons' connections if they were not ignored.
 	up.Env = slices.Concat(p.env, []string{"PGPASSWORD=wrong", "PGSERVICE=missing", "PGTARGETSESSIONATTRS=standby"})

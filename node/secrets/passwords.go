@@ -40,6 +40,11 @@ func Settings() []settings.Declaration {
 	return []settings.Declaration{nameTemplate, rotateAll, intervalDays, retentionDays}
 }
 
+// PasswordName returns the name of the secret that presents the password of a role.
+func PasswordName(lookup settings.Lookup, c *model.Cluster, role string) string {
+	return expand(nameTemplate.Get(lookup), c, role)
+}
+
 func expand(template string, c *model.Cluster, role string) string {
 	return strings.NewReplacer(
 		"{username}", strings.ReplaceAll(role, "_", "-"), "{cluster}", c.Name,
@@ -126,28 +131,37 @@ func (a account) open(cipher Cipher) (Data, error) {
 	return Data{keyUsername: []byte(current.User), keyPassword: password}, err
 }
 
-// seal returns the row for the credentials in data. Their username, if any, must be the role or a login of it.
-func (a account) seal(cipher Cipher, data Data) (model.Secret, error) {
-	row, role := model.Secret{Cluster: a.own.Cluster, User: a.current().User}, a.own.User
+// seal returns the row for the credentials in data.
+func (a account) seal(cipher Cipher, data Data) (row model.Secret, err error) {
+	user, err := CheckCredentials(a.ref, a.own.User, data)
+	if err != nil {
+		return row, err
+	}
+	row = model.Secret{Cluster: a.own.Cluster, User: cmp.Or(user, a.current().User)}
+	row.Ciphertext, err = cipher.Encrypt(data[keyPassword])
+	return row, err
+}
+
+// CheckCredentials validates the data of the secret ref as credentials of a role. Their username, if any, must be the
+// role or a login of it; the result is its key in the store. Errors have model.CodeInvalid.
+func CheckCredentials(ref Ref, role string, data Data) (user string, err error) {
 	username, password := string(data[keyUsername]), string(data[keyPassword])
 	date, isLogin := strings.CutPrefix(username, role)
 	login, ok := model.ParseLogin(role + "/" + date)
 	switch {
 	case username == role:
-		row.User = role
+		user = role
 	case isLogin && ok && len(role) <= model.MaxRotatedRole:
-		row.User = login.Key()
+		user = login.Key()
 	case username != "":
-		return row, model.Invalid(keyUsername, "must be %s in secret %s", role, a.ref)
+		return "", model.Invalid(keyUsername, "must be %s in secret %s", role, ref)
 	}
 	if password == "" || len(password) > maxPassword || !utf8.ValidString(password) ||
 		strings.ContainsFunc(password, unicode.IsControl) {
-		return row, model.Invalid(keyPassword, "must be one line of 1 to %d bytes in secret %s", maxPassword, a.ref).
+		return "", model.Invalid(keyPassword, "must be one line of 1 to %d bytes in secret %s", maxPassword, ref).
 			WithHint("a file must not end with a newline")
 	}
-	var err error
-	row.Ciphertext, err = cipher.Encrypt([]byte(password))
-	return row, err
+	return user, nil
 }
 
 // Passwords returns the passwords of a cluster's roles as the secrets that Adopt takes. It works only on servers.

@@ -3,6 +3,7 @@
 package dev
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -32,6 +33,9 @@ type Playground struct {
 	Dir     string `json:"-"`
 	Version int    `json:"pgctlDev"` // version of the directory layout
 	Count   int    `json:"hosts"`
+	// Network replaces the first three bytes of the addresses. Tests with a network namespace of their own set it,
+	// because Kubernetes refuses loopback addresses.
+	Network string `json:"network,omitempty"`
 }
 
 // Host is a simulated host: a daemon with its own loopback address and directory.
@@ -65,8 +69,8 @@ func (p *Playground) Hosts() []Host {
 	for i := range all {
 		name := fmt.Sprintf("dev-%d", i+1)
 		all[i] = Host{
-			Name: name, Address: fmt.Sprintf("127.0.0.%d", i+1), DataCenter: string(rune('a' + i%3)),
-			Dir: p.file(name), Server: i < servers,
+			Name: name, Address: fmt.Sprintf("%s.%d", cmp.Or(p.Network, "127.0.0"), i+1),
+			DataCenter: string(rune('a' + i%3)), Dir: p.file(name), Server: i < servers,
 		}
 	}
 	return all

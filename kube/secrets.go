@@ -1,0 +1,181 @@
+package kube
+
+import (
+	"bytes"
+	"context"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/model"
+	stored "github.com/pgctl/pgctl/node/secrets"
+	"github.com/pgctl/pgctl/provision/postgres/config"
+)
+
+// stampAnnotation ties the data of a Secret to a revision in pgctl. While it fits, the password need not be read, which
+// would add to the audit log.
+const stampAnnotation = "pgctl/stamp"
+
+var credentialKeys = []string{"username", "password"}
+
+// credential is the password of a role, as a secret on both sides.
+type credential struct {
+	role     string
+	name     string // of the Secret in Kubernetes
+	inPgctl  string
+	revision uint64 // in pgctl; 0 if it has no such secret
+}
+
+// credentials lists the roles of a cluster that can have a password.
+func (p *pass) credentials(ctx context.Context, c *model.Cluster) ([]credential, error) {
+	settings, err := p.api.Settings(ctx)
+	if err != nil {
+		return nil, err
+	}
+	list, err := p.api.Secrets(ctx, p.team)
+	if err != nil {
+		return nil, err
+	}
+	values, revisions := map[string]string{}, map[string]uint64{}
+	for _, s := range settings.Settings {
+		values[s.Key] = string(s.Value)
+	}
+	for _, s := range list.Secrets {
+		revisions[s.Name] = s.Revision
+	}
+	roles := append(c.Spec.RolesWithPasswords(), config.DefaultSuperuser)
+	if c.Spec.Pooler.Enabled() {
+		roles = append(roles, c.Spec.Pooler.User)
+	}
+	lookup := func(key string) string { return values[key] }
+	resource := &model.Cluster{Name: p.resource.GetName(), Namespace: p.resource.GetNamespace()}
+	var all []credential
+	for _, role := range roles {
+		name, inPgctl := strings.ToLower(stored.PasswordName(lookup, resource, role)), stored.PasswordName(lookup, c, role)
+		if !slices.ContainsFunc(all, func(c credential) bool { return c.name == name }) {
+			all = append(all, credential{role: role, name: name, inPgctl: inPgctl, revision: revisions[inPgctl]})
+		}
+	}
+	return all, nil
+}
+
+func dataOf(secret *object) stored.Data {
+	data := stored.Data{}
+	for _, key := range credentialKeys {
+		if value, err := base64.StdEncoding.DecodeString(text(secret, "data", key)); err == nil && len(value) > 0 {
+			data[key] = value
+		}
+	}
+	return data
+}
+
+// offerPasswords makes the roles that c is about to get use the passwords of existing Secrets, as the operator does.
+func (p *pass) offerPasswords(ctx context.Context, c *model.Cluster) error {
+	all, err := p.credentials(ctx, c)
+	if err != nil {
+		return err
+	}
+	var offers []api.Secret
+	for _, credential := range all {
+		if credential.revision != 0 {
+			continue
+		}
+		secret, err := p.namespace.fetch(ctx, secrets, credential.name)
+		if err != nil {
+			return err
+		}
+		if secret == nil || dataOf(secret)["password"] == nil {
+			continue
+		}
+		data := dataOf(secret)
+		if _, err := stored.CheckCredentials(stored.Ref{Name: credential.name}, credential.role, data); err != nil {
+			return err
+		}
+		offers = append(offers, api.Secret{Team: p.team, Name: credential.inPgctl, Data: data})
+	}
+	if len(offers) > 0 {
+		_, err = p.api.PutSecrets(ctx, offers, false)
+	}
+	return err
+}
+
+// deliverPasswords maintains a Secret for each role that has a password.
+func (p *pass) deliverPasswords(ctx context.Context, c *model.Cluster) error {
+	all, err := p.credentials(ctx, c)
+	for _, credential := range all {
+		if credential.revision == 0 {
+			continue
+		}
+		failed := p.namespace.maintain(ctx, secrets, credential.name, p.resource,
+			func(o *object) error { return p.editSecret(ctx, o, credential) })
+		if foreign, ok := errors.AsType[foreignError](failed); ok {
+			failed = p.compare(ctx, foreign.object, credential)
+		}
+		err = errors.Join(err, failed)
+	}
+	return err
+}
+
+// read returns the secret in pgctl, at its listed revision or a later one.
+func (p *pass) read(ctx context.Context, c credential) (api.SecretDetail, error) {
+	secret, err := p.api.Secret(ctx, p.team, c.inPgctl)
+	if err == nil && secret.Index < c.revision {
+		err = model.Errorf(model.CodeUnavailable, "the server has not received the latest password yet")
+	}
+	return secret, err
+}
+
+func (p *pass) editSecret(ctx context.Context, o *object, c credential) error {
+	stamp := func() string { // too short to confirm a guess of the password
+		return fmt.Sprintf("%s/%d/%s", c.inPgctl, c.revision,
+			digest([]byte(text(o, "data", "username")+"/"+text(o, "data", "password")), 4))
+	}
+	if o.GetAnnotations()[stampAnnotation] == stamp() {
+		return nil
+	}
+	secret, err := p.read(ctx, c)
+	if err != nil {
+		return err
+	}
+	data, _ := o.Object["data"].(map[string]any)
+	if data == nil {
+		data = map[string]any{}
+	}
+	for _, key := range credentialKeys {
+		data[key] = base64.StdEncoding.EncodeToString(secret.Data[key])
+	}
+	o.Object["data"] = data
+	o.SetAnnotations(merged(o.GetAnnotations(), map[string]string{stampAnnotation: stamp()}))
+	return nil
+}
+
+// comparison records whether a Secret of someone else had the right credentials.
+type comparison struct {
+	versions string // of both sides
+	equal    bool
+}
+
+// compare accepts a Secret of someone else for as long as it has the role's credentials.
+func (p *pass) compare(ctx context.Context, secret *object, c credential) error {
+	versions := fmt.Sprint(secret.GetResourceVersion(), "/", c.revision)
+	if p.memory.compared[c.name].versions != versions {
+		want, err := p.read(ctx, c)
+		if err != nil {
+			return err
+		}
+		got := dataOf(secret)
+		p.memory.compared[c.name] = comparison{
+			versions: versions,
+			equal: bytes.Equal(got["password"], want.Data["password"]) &&
+				(got["username"] == nil || bytes.Equal(got["username"], want.Data["username"])),
+		}
+	}
+	if p.memory.compared[c.name].equal {
+		return nil
+	}
+	return fmt.Errorf("%s %s: it belongs to someone else and lacks the password of role %s; delete it, or run "+
+		"pgctl secret set %s --team %s", secrets.name, c.name, c.role, c.inPgctl, p.team)
+}
