@@ -147,32 +147,42 @@ func checkLeaderKilledDuringSync(t *testing.T, repository *gittest.Repository) {
 	waitHealthy(t, "git-app", 0)
 }
 
-// BenchmarkGitPlan measures pgctl sync add --dry-run, from fetch to output, for 500 manifests with parameters. In
-// "shared" they have ten sets of parameters between them, and in "distinct" each has its own. The daemon has seen none
-// of them before.
+// BenchmarkGitPlan measures pgctl sync add --dry-run, from fetch to output, for 500 manifests with parameters that the
+// daemon has not seen before, and then once more. They have ten sets of parameters between them, or in "distinct" one
+// each. In "existing" they change stopped clusters, which are left in the playground.
 func BenchmarkGitPlan(b *testing.B) {
 	const count = 500
-	next := 1000
+	name := func(i int) string { return fmt.Sprintf("plan%d", i) }
+	workMem := 1000
 	for _, c := range []struct {
-		name string
-		sets int
-	}{{"shared", 10}, {"distinct", count}} {
+		name, want string
+		sets       int
+	}{{"new", "does not exist", 10}, {"distinct", "does not exist", count}, {"existing", "differs in", 10}} {
 		b.Run(c.name, func(b *testing.B) {
+			if c.name == "existing" {
+				var all strings.Builder
+				for i := range count {
+					all.WriteString("---\n" + manifest(name(i), 0))
+				}
+				if out, err := runCLI(all.String(), "apply", "-f", "-"); err != nil {
+					b.Fatal(err, lastLines(out, 5))
+				}
+			}
 			repository := gittest.New(b)
 			var first, again time.Duration
 			for b.Loop() {
 				files := map[string]string{}
 				for i := range count {
-					files[fmt.Sprintf("%d.yaml", i)] = strings.Replace(manifest(fmt.Sprintf("plan%d", i), 3), `"15"}`,
-						fmt.Sprintf(`"15", parameters: {work_mem: %dkB, max_connections: 200}}`, next+i%c.sets), 1)
+					files[name(i)+".yaml"] = strings.Replace(manifest(name(i), 3), `"15"}`,
+						fmt.Sprintf(`"15", parameters: {work_mem: %dkB, max_connections: 200}}`, workMem+i%c.sets), 1)
 				}
-				next += count
+				workMem += count
 				repository.Push(files)
 				for _, total := range []*time.Duration{&first, &again} {
 					start := time.Now()
-					out := mustRun(b, "sync", "add", "plan", repository.Bare, "--dry-run")
-					if *total += time.Since(start); strings.Count(out, "does not exist") != count {
-						b.Fatal(out)
+					out := mustRun(b, "sync", "add", "plan", repository.Bare, "--dry-run", "--take-over")
+					if *total += time.Since(start); !strings.Contains(out, c.want) || strings.Count(out, " pending") <= count {
+						b.Fatal(lastLines(out, 5))
 					}
 				}
 			}

@@ -10,7 +10,11 @@ import (
 
 // checkDNSNames returns an error if a cluster would take a DNS name of another, of any team.
 func checkDNSNames(state *raftstore.State, wanted *model.Cluster) error {
-	return names.FromSettings(state.SettingValue).CheckCluster(wanted, slices.Collect(state.Clusters()))
+	scheme := names.FromSettings(state.SettingValue)
+	if current, ok := state.Cluster(wanted.Name); ok && scheme.For(&current) == scheme.For(wanted) {
+		return nil // without copying all clusters, which a git source would do once per manifest
+	}
+	return scheme.CheckCluster(wanted, slices.Collect(state.Clusters()))
 }
 
 // checkNameSetting returns an error if a change to a setting would give two clusters the same DNS name.
