@@ -67,6 +67,9 @@ func clientConfig(c *cli.Context) (client.Config, error) {
 		Addresses: chosen.Addresses, CA: chosen.CA, Cert: chosen.Cert, Key: chosen.Key, Token: chosen.Token,
 		UserAgent: userAgent(),
 	}
+	if c.String("token") != "" { // the certificate may have more rights than the user means to use
+		out.Cert, out.Key = "", ""
+	}
 	if list := c.String("address"); list != "" {
 		out.Addresses = strings.Split(list, ",")
 	}
