@@ -41,7 +41,7 @@ func TestClusterLifecycle(t *testing.T) {
 		}
 	}
 	killHost(t, offline)
-	mustRun(t, "delete", "cycle", "--yes", "cycle", "--keep", "1s")
+	mustRun(t, "delete", "cycle", "--yes", "cycle", "--keep", "0s")
 	eventually(t, "the cluster is purged", func() (bool, string) {
 		out, _ := runCLI("", "list", "-o", "json")
 		return !strings.Contains(out, `"cycle"`), out
@@ -59,6 +59,9 @@ func TestClusterLifecycle(t *testing.T) {
 		})
 	}
 	waitForResult(t, dsn(t, "cycle"), "SELECT count(*) FROM pg_tables WHERE tablename = 'pgctl_writer'", "0")
+	if events := mustRun(t, "events", "cycle"); strings.Contains(events, "is left running") {
+		t.Errorf("an instance that is about to be purged is reported as unknown:\n%s", events)
+	}
 	purgeCluster(t, "cycle")
 }
 

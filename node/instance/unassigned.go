@@ -43,9 +43,10 @@ func (j *Janitor) stopUnassignedOnce(ctx context.Context, reported map[string]st
 			continue
 		}
 		// Read the store after the process check: an agent starts only what is already assigned.
-		reason, unassigned := checkUnassigned(j.Store.State(), j.Deps.Host, local)
-		switch {
-		case !unassigned:
+		state := j.Store.State()
+		reason, unassigned := checkUnassigned(state, j.Deps.Host, local)
+		switch _, purged := purgeable(state, dir); {
+		case !unassigned, purged: // RemovePurged stops the latter
 			continue
 		case reason == "":
 			j.stopIncarnation(ctx, dir, local)
