@@ -13,7 +13,8 @@ import (
 )
 
 const (
-	idleSettleTime  = 45 * time.Second // PostgreSQL writes its last WAL record 15 s after the last transaction
+	// Autovacuum visits a new cluster within a minute, and the background writer logs a last record 15 s later.
+	idleSettleTime  = 100 * time.Second
 	idleMeasureTime = 30 * time.Second
 	fleetRuns       = 3
 )
