@@ -5,11 +5,13 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/pgctl/pgctl/lab/hosts"
 	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/node/api/pgview"
 	"github.com/pgctl/pgctl/node/model"
 )
 
@@ -25,8 +27,8 @@ spec:
   numberOfInstances: 1
   postgresql: {version: "15", parameters: {shared_buffers: 16MB}}
   patroni: {pg_hba: [local all all trust, hostssl all all all scram-sha-256]}
-  pgctl: {backup: {repository: ` + sharedRepository + `}}
-  %s
+  pgctl: {backup: {repository: ` + sharedRepository + `}, durability: {mode: %[3]s}}
+  %[2]s
 `
 )
 
@@ -71,10 +73,17 @@ func TestIsolation(t *testing.T) {
 	l.create("heir", "clone: {cluster: legacy}")
 	l.mustFail("branch", "ls "+sharedRepository+"/bank", "Permission denied")
 
+	// The backups of a purged cluster can be restored, and a new cluster of that name can use its directory.
+	l.awaitBackup("branch")
+	l.purge("branch")
+	l.create("orphan", "clone: {cluster: branch}")
+	l.create("branch", "")
+	l.awaitBackup("branch")
+
 	l.shell(l.host, "sync")
 	l.must(l.lab.Kill(t.Context(), l.host))
 	l.must(l.lab.Start(t.Context(), l.host))
-	for _, name := range []string{"legacy", "bank", "branch", "heir"} {
+	for _, name := range []string{"legacy", "bank", "orphan", "heir"} {
 		l.poll(name+" to start after a power loss", func(context.Context) error {
 			if out, err := l.psql(name, "table gold"); out != "42" {
 				return fmt.Errorf("%s: %w", out, err)
@@ -84,6 +93,28 @@ func TestIsolation(t *testing.T) {
 	}
 	l.awaitHealthy()
 	l.checkUsers()
+	l.checkSupervision()
+}
+
+// checkSupervision checks that the sandbox hides an instance neither from pgview nor from the guard.
+func (l tenants) checkSupervision() {
+	l.poll("pgview to read the processes", func(ctx context.Context) error {
+		sample, err := l.api.Sample(ctx, "bank-0", "")
+		measured := func(p pgview.Process) bool { return p.PrivateMemory != nil && p.Read != nil }
+		if err == nil && !slices.ContainsFunc(sample.Processes, measured) {
+			err = fmt.Errorf("%+v", sample.Processes)
+		}
+		return err
+	})
+	l.create("guarded", "")
+	l.shell(l.host, "systemctl stop pgctl")
+	l.poll("the guard to kill the primary", func(context.Context) error {
+		pid, log := l.mainPID("pgctl-postgres@guarded-0"), l.shell(l.host, "journalctl -b -u pgctl-guard -o cat")
+		if pid != "0" || !strings.Contains(log, "killed guarded-0") {
+			return fmt.Errorf("main process %s; log: %s", pid, log)
+		}
+		return nil
+	})
 }
 
 func (l tenants) isolate(on bool) {
@@ -94,7 +125,23 @@ func (l tenants) isolate(on bool) {
 
 func (l tenants) create(name, more string) {
 	l.Helper()
-	l.pgctl(fmt.Sprintf(tenantManifest, name, more), "apply", "-f", "-", "--wait")
+	mode := model.Quorum
+	if name == "guarded" {
+		mode = model.Lease
+	}
+	l.pgctl(fmt.Sprintf(tenantManifest, name, more, mode), "apply", "-f", "-", "--wait")
+}
+
+func (l tenants) purge(name string) {
+	l.Helper()
+	_, err := l.api.Delete(l.Context(), name, 0)
+	l.must(err)
+	l.poll(name+" to be purged", func(ctx context.Context) error {
+		if _, err := l.api.Cluster(ctx, name, client.ReadOptions{}); model.CodeOf(err) != model.CodeNotFound {
+			return fmt.Errorf("it still exists: %v", err)
+		}
+		return nil
+	})
 }
 
 func (l tenants) cluster(name string) (c model.Cluster) {

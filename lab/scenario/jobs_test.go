@@ -10,14 +10,14 @@ import (
 	"github.com/pgctl/pgctl/node/api/client"
 )
 
-// holdCopies makes pg_basebackup record its PID and wait for /tmp/release before it begins.
+// holdCopies makes pg_basebackup record its PID and wait for /mnt/release before it begins.
 const holdCopies = `cd /usr/lib/postgresql/15/bin && mv pg_basebackup pg_basebackup.real && cat >pg_basebackup <<'END'
 #!/bin/sh
-echo $$ >>/tmp/copies
-until [ -e /tmp/release ]; do sleep 0.2; done
+echo $$ >>/mnt/copies
+until [ -e /mnt/release ]; do sleep 0.2; done
 exec "$0.real" "$@"
 END
-chmod 755 pg_basebackup`
+chmod 755 pg_basebackup && install -m 666 /dev/null /mnt/copies`
 
 // TestOverloadedQueue checks under systemd that a host runs two base backups at a time, with low priority and outside
 // the daemon's unit, that the status shows the others as queued, and that killing the daemon repeats none of them.
@@ -43,12 +43,12 @@ func TestOverloadedQueue(t *testing.T) {
 		all, err := o.api.Statuses(ctx, client.ReadOptions{})
 		text := fmt.Sprint(all.Clusters, err)
 		if strings.Count(text, "base backup is queued on host h3 (2 running, 0 ahead in the queue)") != 1 ||
-			o.shell(host, "cat /tmp/copies 2>/dev/null | wc -l") != "2" {
+			o.shell(host, "wc -l </mnt/copies") != "2" {
 			return fmt.Errorf("status: %s", text)
 		}
 		return nil
 	})
-	const describe = `p=$(head -1 /tmp/copies); echo $(ps -o ni=,unit:50= -p $p) $(ionice -p $p)`
+	const describe = `p=$(head -1 /mnt/copies); echo $(ps -o ni=,unit:50= -p $p) $(ionice -p $p)`
 	got := o.shell(host, describe)
 	if !strings.HasPrefix(got, "5 pgctl-job@c") || !strings.HasSuffix(got, "best-effort: prio 7") {
 		t.Errorf("nice value, unit and I/O priority of a base backup: %s", got)
@@ -60,9 +60,9 @@ func TestOverloadedQueue(t *testing.T) {
 		}
 		return nil
 	})
-	o.shell(host, "touch /tmp/release")
+	o.shell(host, "touch /mnt/release")
 	o.awaitHealthy()
-	if copies := o.shell(host, "wc -l </tmp/copies"); copies != "3" {
+	if copies := o.shell(host, "wc -l </mnt/copies"); copies != "3" {
 		t.Errorf("%s base backups for three standbys", copies)
 	}
 }

@@ -78,6 +78,9 @@ func TestTokenLogin(t *testing.T) {
 	w.poll(time.Minute, "a login", func() error { return ann.prints("I am ann", whoAmI...) })
 
 	old := strings.TrimSpace(ann.mustRun(psql("SELECT host(inet_server_addr())")...))
+	if owner := w.shellAt(old, "ps -o user:20= -C postgres | sort -u"); !strings.HasPrefix(owner, "pgctl-") {
+		t.Errorf("the cluster is not isolated: PostgreSQL runs as %s", owner)
+	}
 	w.shellAt(old, "systemctl stop pgctl.service && systemctl kill --signal=KILL 'pgctl-postgres@*'")
 	w.poll(2*time.Minute, "a login after the failover", func() error {
 		return ann.prints("ann t", psql("SELECT concat_ws(' ', current_user, inet_server_addr() <> '"+old+"')")...)
