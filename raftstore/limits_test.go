@@ -31,7 +31,8 @@ func TestTeamLimits(t *testing.T) {
 	m.fails(model.CodeRefused, "spec.volume.size", cluster("blog", "acme", 2, "999999999999999Ei"))
 	m.fails(model.CodeRefused, "spec.volume.size", cluster("blog", "acme", 2, ""))
 	m.fails(model.CodeRefused, "spec.volume.size", cluster("shop", "acme", 3, ""))
-	m.must(cluster("blog", "acme", 2, "5Gi"), cluster("a", "one", 1, ""), cluster("b", "two", 1, ""), cluster("c", "", 9, ""))
+	m.must(cluster("blog", "acme", 2, "5Gi"))
+	m.must(cluster("a", "one", 1, ""), cluster("b", "two", 1, ""), cluster("c", "", 9, ""))
 	m.fails(model.CodeRefused, "spec.numberOfInstances", cluster("b", "one", 1, ""))
 
 	m.fails(model.CodeRefused, "host", place("db2"))

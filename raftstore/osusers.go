@@ -4,8 +4,8 @@ import "github.com/pgctl/pgctl/node/model"
 
 // assignOSUser gives next the OS user of old. A new cluster that asks for one gets the first free user from there on.
 //
-// The files of a purged cluster may remain in a repository or on a host that is down, so its user goes only to a cluster
-// of the same name and team.
+// The files of a purged cluster may remain in a repository or on a host that is down, so its user goes only to a
+// cluster of the same name and team.
 func assignOSUser(t *tx, old, next *model.Cluster) error {
 	if old.Revision != 0 {
 		next.OSUser = old.OSUser

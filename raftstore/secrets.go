@@ -79,8 +79,8 @@ func (c PutSecrets) apply(t *tx) error {
 	return nil
 }
 
-// DeleteSecrets forgets the password of a role that has been dropped, and those of its logins. It ignores roles that have
-// none. Role is the name in PostgreSQL, and may be that of a model.Login.
+// DeleteSecrets forgets the password of a role that has been dropped, and those of its logins. It ignores roles that
+// have none. Role is the name in PostgreSQL, and may be that of a model.Login.
 type DeleteSecrets struct {
 	Cluster string `json:"cluster"`
 	Role    string `json:"role"`

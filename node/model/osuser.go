@@ -9,11 +9,12 @@ import (
 // cluster has none and runs as the host's postgres_user.
 type OSUser uint32
 
-// The range of OSUser. It lies above the IDs that useradd and systemd hand out, and below those of /etc/subuid.
-const (
-	FirstOSUser OSUser = 70000
-	OSUsers            = 30000
-)
+// FirstOSUser begins the range of OSUser, which lies above the IDs that useradd and systemd hand out, and below those
+// of /etc/subuid.
+const FirstOSUser OSUser = 70000
+
+// OSUsers is the size of that range.
+const OSUsers = 30000
 
 // PreferredOSUser returns the user that a cluster gets unless it is taken. It depends only on the name, so that a
 // cluster that is restored into a new installation owns its former directory in a backup repository.

@@ -4,6 +4,8 @@
 //
 // The gate is an optimization. Safety depends only on pg_hba.conf, and nothing is blocked without nftables or
 // the privilege to use it.
+//
+// [ReservePorts] uses a table of its own to keep clusters off each other's ports.
 package gate
 
 import (

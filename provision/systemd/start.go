@@ -44,7 +44,8 @@ func start(ctx context.Context, name string, p Command, properties []property) (
 	defer m.close()
 	job, err := m.startUnit(ctx, name, properties)
 	if isDBusError(err, "PropertyReadOnly") { // also the error for an unknown property
-		job, err = m.startUnit(ctx, name, slices.DeleteFunc(properties, func(p property) bool { return p.Name == protectProc }))
+		properties = slices.DeleteFunc(properties, func(p property) bool { return p.Name == protectProc })
+		job, err = m.startUnit(ctx, name, properties)
 	}
 	if err == nil {
 		err = m.awaitJob(ctx, name, job)
