@@ -16,6 +16,7 @@ import (
 	"k8s.io/client-go/util/workqueue"
 
 	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/client"
 	"github.com/pgctl/pgctl/node/model"
 )
@@ -51,6 +52,7 @@ type adapter struct {
 	mu       sync.Mutex
 	memories map[key]*memory
 	routers  map[key]*router
+	observed map[key]string // the health that the last pass found
 }
 
 func newAdapter(c Config, kubernetes dynamic.Interface, clients map[string]*client.Client, log *slog.Logger) *adapter {
@@ -58,6 +60,7 @@ func newAdapter(c Config, kubernetes dynamic.Interface, clients map[string]*clie
 		Config: c, kubernetes: kubernetes, clients: clients, log: log,
 		resources:  newInformer(kubernetes.Resource(postgresqls.resource), "", resyncInterval),
 		dependents: map[string]*namespace{}, memories: map[key]*memory{}, routers: map[key]*router{},
+		observed: map[key]string{},
 		queue: workqueue.NewTypedRateLimitingQueue(
 			workqueue.NewTypedItemExponentialFailureRateLimiter[key](minRetry, maxRetry)),
 	}
@@ -133,26 +136,48 @@ func (a *adapter) work(ctx context.Context) {
 	}
 }
 
+// fingerprint summarizes the cluster of a resource.
+type fingerprint struct {
+	health  string // see healthOf; empty if there is no live cluster
+	details string
+}
+
+func healthOf(level api.Level, summary string) string { return string(level) + ": " + summary }
+
 // poll queues the resources whose clusters or passwords have changed. When the API fails or returns, that is all.
 func (a *adapter) poll(ctx context.Context, team string) {
-	var previous map[key]string
+	var previous map[key]fingerprint
 	for ctx.Err() == nil {
 		current := a.fingerprints(ctx, team)
-		for _, seen := range []map[key]string{previous, current} {
-			for k := range seen {
-				if previous[k] != current[k] {
-					a.queue.Add(k)
-				}
+		for k := range current {
+			if previous[k] != current[k] {
+				a.queue.Add(k)
 			}
 		}
+		a.mu.Lock()
+		for k, health := range a.observed { // a pass may have seen a state that came and went between two polls
+			if a.Teams[k.Namespace] == team && health != current[k].health {
+				a.queue.Add(k)
+			}
+		}
+		a.mu.Unlock()
 		previous = current
 		_ = clock.Sleep(ctx, pollInterval)
 	}
 }
 
+// observe records the health that a pass has found, which is the zero value if the resource has no cluster.
+func (a *adapter) observe(k key, h api.ClusterStatus) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.observed[k] = healthOf(h.Health, h.Summary); h.Health == "" {
+		delete(a.observed, k)
+	}
+}
+
 // fingerprints summarizes the clusters of a team that resources declare. It returns nil if the API fails, which the
 // resources then report.
-func (a *adapter) fingerprints(ctx context.Context, team string) map[key]string {
+func (a *adapter) fingerprints(ctx context.Context, team string) map[key]fingerprint {
 	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
 	clusters, err := a.clients[team].Clusters(ctx, client.ReadOptions{})
@@ -169,10 +194,13 @@ func (a *adapter) fingerprints(ctx context.Context, team string) map[key]string 
 			revisions[cluster] = append(revisions[cluster], s.Revision)
 		}
 	}
-	all := map[key]string{}
+	all := map[key]fingerprint{}
 	for _, c := range clusters.Clusters {
-		if namespace, name, ok := c.Source.Kubernetes(); ok && c.Source == model.KubernetesSource(a.Name, namespace, name) {
-			all[key{Namespace: namespace, Name: name}] += fmt.Sprint(c, revisions[c.Name])
+		namespace, name, _ := c.Source.Kubernetes()
+		if !c.Deleted && c.Source == model.KubernetesSource(a.Name, namespace, name) {
+			all[key{Namespace: namespace, Name: name}] = fingerprint{
+				health: healthOf(c.Health, c.Summary), details: fmt.Sprint(c, revisions[c.Name]),
+			}
 		}
 	}
 	return all
@@ -200,8 +228,8 @@ func (a *adapter) memoryOf(resource *object) *memory {
 	m := a.memories[keyOf(resource)]
 	if m == nil || m.uid != resource.GetUID() {
 		m = &memory{uid: resource.GetUID(), status: statusIn(resource), compared: map[string]comparison{}}
-		if m.status.Phase == phaseCreating || m.status.Phase == phaseUpdating {
-			m.progress = m.status.Phase
+		if phase := cmp.Or(m.status.Phase, phaseCreating); phase == phaseCreating || phase == phaseUpdating {
+			m.progress = phase
 		}
 		a.memories[keyOf(resource)] = m
 	}
@@ -210,6 +238,7 @@ func (a *adapter) memoryOf(resource *object) *memory {
 
 func (a *adapter) forget(k key) {
 	a.setRouter(k, nil)
+	a.observe(k, api.ClusterStatus{})
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	delete(a.memories, k)

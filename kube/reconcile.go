@@ -71,6 +71,7 @@ func (a *adapter) reconcile(term context.Context, k key) error {
 	default:
 		o = p.converge(ctx)
 	}
+	a.observe(k, o.health)
 	err := errors.Join(o.refused, o.failed)
 	if transient(err) && a.queue.NumRequeues(k) < quietRetries {
 		return err

@@ -47,6 +47,7 @@ func TestKubernetes(t *testing.T) {
 			t.Errorf("the RBAC rules refused %+v", r)
 		}
 	}
+	checkKubernetesRollback(t, k)
 	checkKubernetesFailover(t, k)
 	checkKubernetesDeletion(t, k)
 }
@@ -173,6 +174,24 @@ func checkRestartWritesNothing(t *testing.T, k *kubernetes, stop func(syscall.Si
 	if after := activity(); len(before) == 0 || len(after) > len(before) {
 		t.Errorf("writes before the restart: %q\nand after: %q", before, after)
 	}
+}
+
+// A change that pgctl has rolled back is reported, and not applied again.
+func checkKubernetesRollback(t *testing.T, k *kubernetes) {
+	setParameters := func(value string) {
+		k.Must("", "patch", "-n", "prod", "postgresql/shop", "--type=merge",
+			"-p", `{"spec": {"postgresql": {"parameters": `+value+`}}}`)
+	}
+	setParameters(`{"superuser_reserved_connections": "150"}`) // exceeds max_connections
+	k.await("postgresqls", "prod", "shop", func(o kubeObject) bool {
+		return o.Status.PostgresClusterStatus == "UpdateFailed" &&
+			strings.HasPrefix(o.Status.Message, "the change of superuser_reserved_connections was rolled back")
+	})
+	if getJSON[api.ClusterDetail](t, "show", "shop-prod").Cluster.Rollback == nil {
+		t.Error("the change was applied again")
+	}
+	setParameters("null")
+	k.awaitStatus("prod", "shop", "Running")
 }
 
 // podWriter starts a client that knows only a Secret and the EndpointSlices of a Service.
