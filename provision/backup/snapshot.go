@@ -3,11 +3,16 @@ package backup
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/pgctl/pgctl/node/model"
 )
@@ -43,6 +48,9 @@ func (s *Snapshot) save(now time.Time) error {
 		return errNoSnapshotKey
 	}
 	r, err := Open(s.Access, snapshotDir+"/"+s.Installation)
+	if err == nil && filepath.IsAbs(s.Access.URL) {
+		err = claimDir(filepath.Join(s.Access.URL, snapshotDir))
+	}
 	if err != nil {
 		return err
 	}
@@ -61,6 +69,22 @@ func (s *Snapshot) save(now time.Time) error {
 		if err := r.Delete(old+"/"+installationFile, old+"/"+stateFile); err != nil {
 			return err
 		}
+	}
+	return nil
+}
+
+// claimDir creates dir, and refuses one that a cluster, which can write to its parent, has planted.
+func claimDir(dir string) error {
+	const nobody = 65534 // what NFS makes of root
+	if err := os.Mkdir(dir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
+		return err
+	}
+	var stat unix.Stat_t
+	if err := unix.Lstat(dir, &stat); err != nil {
+		return fmt.Errorf("%s: %w", dir, err)
+	}
+	if stat.Mode&unix.S_IFMT != unix.S_IFDIR || int(stat.Uid) != os.Geteuid() && stat.Uid != nobody {
+		return model.Errorf(model.CodeRefused, "%s is not a directory of the daemon's user; move it away", dir)
 	}
 	return nil
 }

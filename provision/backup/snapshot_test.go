@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -47,6 +48,15 @@ func testSnapshots(t *testing.T, access Access) {
 	expect(access, "", "is not encrypted")
 	check(t, save(access, "b", day(3)))
 	expect(access, "", "their newest are a/20261202T000000Z, b/20261203T010000Z")
+}
+
+func TestSnapshotDirectoryMustNotBeALink(t *testing.T) {
+	access, victim := Access{URL: t.TempDir(), Identities: must(age.GenerateX25519Identity()).String()}, t.TempDir()
+	check(t, os.Symlink(victim, access.URL+"/"+snapshotDir))
+	err := (&Snapshot{Access: access, Installation: "a"}).save(day(1))
+	if err == nil || len(must(os.ReadDir(victim))) > 0 {
+		t.Errorf("saving through a link: %v", err)
+	}
 }
 
 func TestExpiredSnapshots(t *testing.T) {
