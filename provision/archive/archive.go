@@ -44,7 +44,12 @@ func Push(s Store, path string) error {
 		return err
 	}
 	defer func() { _ = f.Close() }() // read-only
-	err = s.Put(file.key(), io.MultiReader(f, checkAtEOF(func() error { return file.verify(f) })))
+	info, err := f.Stat()
+	if err != nil {
+		return err
+	}
+	content := io.MultiReader(f, checkAtEOF(func() error { return file.verify(f) }))
+	err = s.Put(file.key(), sizedReader{content, info.Size()})
 	if !errors.Is(err, fs.ErrExist) {
 		return err
 	}
@@ -163,6 +168,14 @@ func missingSegmentError(s Store, h model.TimelineHistory, wanted walFile) error
 	}
 	return model.Errorf(model.CodeNotFound, "gap in the WAL archive: %s is missing but later WAL exists", wanted.name)
 }
+
+// sizedReader tells a Store how much it will read.
+type sizedReader struct {
+	io.Reader
+	size int64
+}
+
+func (r sizedReader) Size() int64 { return r.size }
 
 // checkAtEOF is an empty io.Reader that runs a check before it reports io.EOF.
 type checkAtEOF func() error

@@ -17,14 +17,15 @@ import (
 // Limits of the work that one archive_command or restore_command does ahead of PostgreSQL.
 const (
 	batchBytes = 128 << 20
-	// parallelBytes limits the total size of the segments in memory. One is always allowed.
-	parallelBytes = 16 << 20
+	// parallelBytes limits the total size of the segments that are transferred at once. Two are always allowed.
+	parallelBytes = 48 << 20
+	maxParallel   = 4
 )
 
 // inParallel calls do for 0 to n-1 in that order, overlapping as many calls as segments of the given size allow.
 func inParallel(n int, size int64, do func(i int)) {
 	var wg sync.WaitGroup
-	slots := make(chan struct{}, max(2, parallelBytes/size))
+	slots := make(chan struct{}, min(max(2, parallelBytes/size), maxParallel))
 	for i := range n {
 		slots <- struct{}{}
 		wg.Go(func() { do(i); <-slots })

@@ -98,6 +98,9 @@ func testRepository(t *testing.T, access Access) {
 		t.Errorf("a failed read left a file: %v", err)
 	}
 
+	if check(t, r.write("b/empty", nil)); must(read(r, "b/empty")) != "" {
+		t.Error("an empty file has content")
+	}
 	check(t, r.Put("a/secret", strings.NewReader("row")))
 	for _, identities := range []string{"", other} {
 		if _, err := read(open(identities), "a/secret"); err == nil || !strings.Contains(err.Error(), "another key") {

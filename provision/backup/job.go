@@ -23,8 +23,8 @@ const (
 	ActionCopy    model.BackupAction = "copy" // like a restore, from a running primary
 )
 
-// memoryLimit makes the garbage collector keep the process small.
-const memoryLimit = 80 << 20
+// LimitMemory makes the garbage collector keep a process small that does nothing but use a repository.
+func LimitMemory() { debug.SetMemoryLimit(80 << 20) }
 
 // Request is the input of Serve.
 type Request struct {
@@ -82,7 +82,7 @@ const ErrorPrefix = "error: "
 // writes one line of JSON per Update to output. It must run in a process of pgctl that does nothing else: it limits the
 // memory of the process, and I/O on the repository may outlast ctx.
 func Serve(ctx context.Context, argument string, input io.Reader, output io.Writer) bool {
-	debug.SetMemoryLimit(memoryLimit)
+	LimitMemory()
 	if argument != "" {
 		input = strings.NewReader(argument)
 	}

@@ -110,11 +110,11 @@ const (
 
 // The options are valid, so the constructors cannot fail.
 var (
-	encoder = sync.OnceValue(func() *zstd.Encoder {
+	encoders = sync.Pool{New: func() any {
 		e, _ := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithZeroFrames(true),
-			zstd.WithEncoderConcurrency(workers), zstd.WithWindowSize(1<<20))
+			zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(1<<20))
 		return e
-	})
+	}}
 	decoder = sync.OnceValue(func() *zstd.Decoder {
 		d, _ := zstd.NewReader(nil, zstd.WithDecoderConcurrency(workers), zstd.WithDecoderMaxMemory(maxFileSize))
 		return d
@@ -131,35 +131,40 @@ func newBuffer() *bytes.Buffer {
 	return b
 }
 
-// Put implements archive.Store. Nothing is stored unless content ends without an error.
-func (r *Repository) Put(name string, content io.Reader) error {
-	plain := newBuffer()
-	defer buffers.Put(plain)
-	if _, err := plain.ReadFrom(content); err != nil {
+// Put implements archive.Store. Nothing is stored unless content ends without an error. Only the stored form is held in
+// memory. If content has a method Size, readers of the file need less memory too.
+func (r *Repository) Put(name string, content io.Reader) (err error) {
+	stored := newBuffer()
+	defer buffers.Put(stored)
+	var out io.WriteCloser = nopCloser{stored}
+	if r.recipient != nil {
+		if out, err = age.Encrypt(stored, r.recipient); err != nil {
+			return err
+		}
+	}
+	e := encoders.Get().(*zstd.Encoder)
+	defer encoders.Put(e)
+	if sized, ok := content.(interface{ Size() int64 }); ok {
+		e.ResetContentSize(out, sized.Size())
+	} else {
+		e.Reset(out)
+	}
+	if _, err := e.ReadFrom(content); err != nil {
 		return err
 	}
-	return r.write(name, plain.Bytes())
+	if err := errors.Join(e.Close(), out.Close()); err != nil {
+		return err
+	}
+	r.written.Add(int64(stored.Len()))
+	return r.objects.Put(name, bytes.NewReader(stored.Bytes()))
 }
 
+type nopCloser struct{ io.Writer }
+
+func (nopCloser) Close() error { return nil }
+
 func (r *Repository) write(name string, plain []byte) error {
-	compressed := newBuffer()
-	defer buffers.Put(compressed)
-	data := encoder().EncodeAll(plain, compressed.AvailableBuffer())
-	if r.recipient != nil {
-		sealed := newBuffer()
-		defer buffers.Put(sealed)
-		w, err := age.Encrypt(sealed, r.recipient)
-		if err != nil {
-			return err
-		}
-		_, err = w.Write(data)
-		if err := errors.Join(err, w.Close()); err != nil {
-			return err
-		}
-		data = sealed.Bytes()
-	}
-	r.written.Add(int64(len(data)))
-	return r.objects.Put(name, bytes.NewReader(data))
+	return r.Put(name, bytes.NewReader(plain))
 }
 
 // Get implements archive.Store. It verifies the whole file before it returns.

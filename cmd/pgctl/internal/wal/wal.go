@@ -92,6 +92,7 @@ func GetForRestore(
 // OpenRepository is like backup.OpenFile, but leaves a failure to the first use of the store. Push can then report it
 // to the daemon, and GetForStandby can ignore it.
 func OpenRepository(file, path string) archive.Store {
+	backup.LimitMemory()
 	repository, err := backup.OpenFile(file, path)
 	if err != nil {
 		return unavailable{err}
