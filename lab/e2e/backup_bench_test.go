@@ -148,8 +148,8 @@ func (t backupTool) timeRestore(b *testing.B) time.Duration {
 	return took
 }
 
-// watchJobMemory returns a function that returns the largest resident size, in MB, that a process of pgctl has had since
-// while it backed up, restored or archived.
+// watchJobMemory watches the processes of pgctl that back up, restore or archive. stop returns the largest resident
+// size of any of them, in MB.
 func watchJobMemory() (stop func() float64) {
 	done, result := make(chan struct{}), make(chan uint64)
 	go func() {
@@ -188,6 +188,8 @@ func startPgctlSide(b *testing.B) backupTool {
 		text := strings.Replace(manifest(name, 1, extra...), `"15"`, `"15", parameters: {autovacuum: "off"}`, 1)
 		if out, err := runCLI(text, "apply", "-f", "-", "--wait"); err != nil {
 			b.Fatalf("apply: %v\n%s", err, out)
+		} else if testing.Verbose() {
+			fmt.Print(out)
 		}
 		detail := getJSON[api.ClusterDetail](b, "show", name)
 		i := detail.Instances[0]
@@ -209,6 +211,7 @@ func startPgctlSide(b *testing.B) backupTool {
 				_, err := os.Stat(pgdata + "/postmaster.pid")
 				return err != nil, "it is still running"
 			})
+			_ = os.RemoveAll(pgdata) // or the daemon would do so during a measurement
 		}
 	}
 	return t
