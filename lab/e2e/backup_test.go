@@ -52,6 +52,8 @@ func TestPointInTimeRestoreMatrix(t *testing.T) {
 			s.writeThroughFailovers()
 			s.checkRestores()
 			mustRun(t, "backup", "verify", s.name, "--wait")
+			s.waitIdle(s.name, 2)
+			mustRun(t, "backup", "create", s.name, "--logical", "--wait")
 			s.checkTotalLoss()
 		})
 	}

@@ -11,8 +11,10 @@ import (
 
 	"filippo.io/age"
 
+	"github.com/pgctl/pgctl/internal/s3test"
 	"github.com/pgctl/pgctl/lab/browser"
 	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 // A playground backs up its clusters by default. After all of its hosts are lost, another installation gets the data,
@@ -64,6 +66,42 @@ func TestTotalLoss(t *testing.T) {
 	s.waitIdle("ledger", 1)
 }
 
+// The servers save snapshots to S3, and the CLI reads them from there. TestTotalLoss covers the rest.
+func TestRestoreReadsSnapshotFromS3(t *testing.T) {
+	if os.Getenv("PGCTL_BACKUP_MATRIX") == "" {
+		t.Skip("run make test-backup")
+	}
+	key := filepath.Join(t.TempDir(), "key")
+	writeAgeKey(t, key)
+	url, endpoint := "s3://"+s3test.Bucket+"/state", s3test.Start(t)
+	credentials := []string{"AWS_ACCESS_KEY_ID=" + s3test.AccessID, "AWS_SECRET_ACCESS_KEY=" + s3test.AccessKey}
+	mustRun(t, append([]string{"secret", "set", "state-s3", "--from-file", "AGE_SECRET_KEY=" + key}, credentials...)...)
+	apply(t, manifest("unsaved", 0))
+	defer purgeCluster(t, "unsaved")
+	repository := model.Repository{URL: url, Endpoint: endpoint, EncryptionSecret: "state-s3"}
+	mustRun(t, "settings", "set", "snapshot_repository", toJSON(repository))
+	defer mustRun(t, "settings", "set", "snapshot_repository", "null")
+	waitForEventKind(t, "snapshot.failed", url)
+	repository.CredentialsSecret = "state-s3"
+	mustRun(t, "settings", "set", "snapshot_repository", toJSON(repository))
+	waitForEventKind(t, "snapshot.saved", url)
+	c := testbed.command("backup", "recover", url, "--endpoint", endpoint, "--snapshot-key", key, "--dry-run")
+	c.Env = slices.Concat(c.Env, credentials)
+	if out, err := c.CombinedOutput(); err != nil || !strings.Contains(string(out), "it had no backup") {
+		t.Errorf("recover: %v\n%s", err, out)
+	}
+}
+
+func writeAgeKey(t *testing.T, file string) {
+	key, err := age.GenerateX25519Identity()
+	if err == nil {
+		err = os.WriteFile(file, []byte(key.String()), 0o600)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
 // usePlayground starts a playground of two hosts, which the helpers use until the test has ended.
 func usePlayground(t *testing.T, name string, flags ...string) *playground {
 	p := &playground{binary: testbed.binary, dir: filepath.Join(filepath.Dir(testbed.dir), name)}
@@ -84,10 +122,7 @@ func usePlayground(t *testing.T, name string, flags ...string) *playground {
 
 // createLostClusters creates ledger, with encrypted backups; loaded, in the default repository; and bare, without.
 func createLostClusters(t *testing.T, repository, teamKey string) {
-	key, err := age.GenerateX25519Identity()
-	if err != nil || os.WriteFile(teamKey, []byte(key.String()), 0o600) != nil {
-		t.Fatalf("cannot create a key: %v", err)
-	}
+	writeAgeKey(t, teamKey)
 	mustRun(t, "secret", "set", "team-key", "--team", "acme", "--from-file", "AGE_SECRET_KEY="+teamKey)
 	mustRun(t, "settings", "set", "logical_backup_s3_retention_time", "2 weeks")
 	const team = "{apiVersion: acid.zalan.do/v1, kind: PostgresTeam, metadata: {name: friends}, " +
