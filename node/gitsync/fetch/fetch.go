@@ -13,6 +13,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"regexp"
 	"runtime/debug"
 	"strings"
 	"syscall"
@@ -69,7 +70,7 @@ func Fetch(ctx context.Context, request Request) (Snapshot, error) {
 	switch crash := string(stderr.data); {
 	case ctx.Err() != nil:
 		return Snapshot{}, context.Cause(ctx)
-	case strings.Contains(crash, "out of memory") || strings.Contains(crash, "cannot allocate memory"):
+	case outOfMemory.MatchString(crash):
 		return Snapshot{}, fmt.Errorf("reading the repository needs more than %d MiB of memory", maxMemory>>20)
 	case err != nil:
 		firstLine, _, _ := strings.Cut(crash, "\n")
@@ -81,6 +82,9 @@ func Fetch(ctx context.Context, request Request) (Snapshot, error) {
 	}
 	return out.Snapshot, nil
 }
+
+// outOfMemory matches the ways in which the Go runtime, with or without the race detector, fails at RLIMIT_AS.
+var outOfMemory = regexp.MustCompile(`out of memory|cannot allocate memory|address space collisions`)
 
 // cappedBuffer discards what exceeds its limit.
 type cappedBuffer struct {
