@@ -65,8 +65,8 @@ func TestIsolation(t *testing.T) {
 	l.pgctl("", "backup", "create", "bank", "--logical", "--wait")
 	l.pgctl("", "restore", "thief", "--yes", "thief", "--to-lsn", l.restorePoint("thief"), "--wait")
 	l.pgctl("", "restore", "thief", "--yes", "thief", "--undo", "--wait")
-	l.pgctl(strings.Replace(fmt.Sprintf(tenantManifest, "unsaved", ""), sharedRepository, "none", 1),
-		"apply", "-f", "-", "--wait")
+	unsaved := fmt.Sprintf(tenantManifest, "unsaved", "", model.Quorum)
+	l.pgctl(strings.Replace(unsaved, sharedRepository, "none", 1), "apply", "-f", "-", "--wait")
 	l.create("saved", "clone: {cluster: unsaved}") // a live copy
 	l.pgctl("", "backup", "verify", "bank", "--wait")
 	l.create("branch", "clone: {cluster: bank}")
