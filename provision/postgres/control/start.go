@@ -248,8 +248,9 @@ func (i *Instance) StopNotify(ctx context.Context, timeout time.Duration, ended 
 			stepCtx, cancel := context.WithTimeout(ctx, timeout/3)
 			defer cancel()
 			return i.wait(stepCtx, func() (bool, error) {
+				exited := !i.Processes.Alive(pid, started) // first, so that the last check sees the final state
 				checkShutdown()
-				return !i.Processes.Alive(pid, started), nil
+				return exited, nil
 			})
 		}
 		err := awaitExit()
