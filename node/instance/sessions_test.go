@@ -77,6 +77,7 @@ func TestFrozenPostmasterFailsHealthCheck(t *testing.T) {
 	if err := syscall.Kill(seen.PID, syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
+	b.eventually("SIGSTOP has no effect", func() bool { return s.pg.Processes.Frozen(s.pg.PGData()) })
 	err = s.CheckHealth(b.ctx, false)
 	if again := syscall.Kill(seen.PID, syscall.SIGCONT); again != nil {
 		t.Fatal(again)
