@@ -2,6 +2,8 @@ package raftstore
 
 import (
 	"encoding/json"
+	"maps"
+	"slices"
 
 	"github.com/hashicorp/go-memdb"
 
@@ -18,8 +20,11 @@ const (
 // TeamLimits returns the limits of a team. Clusters without a team have none.
 func (s *State) TeamLimits(team string) model.TeamLimits { return teamLimits(s.txn, team) }
 
-// CheckLimits returns the error with which PutCluster would refuse next for exceeding its team's limits.
-func (s *State) CheckLimits(next *model.Cluster) error { return checkLimits(s.txn, next) }
+// CheckLimits returns the error with which PutCluster would refuse next for exceeding its team's limits, once the
+// clusters in earlier have been stored.
+func (s *State) CheckLimits(next *model.Cluster, earlier ...model.Cluster) error {
+	return checkLimits(s.txn, next, earlier...)
+}
 
 func teamLimits(txn *memdb.Txn, team string) model.TeamLimits {
 	var all map[string]model.TeamLimits
@@ -32,7 +37,7 @@ func teamLimits(txn *memdb.Txn, team string) model.TeamLimits {
 	return all[AnyTeam]
 }
 
-func checkLimits(txn *memdb.Txn, next *model.Cluster) error {
+func checkLimits(txn *memdb.Txn, next *model.Cluster, earlier ...model.Cluster) error {
 	limits := teamLimits(txn, next.Team)
 	if limits.Instances == nil && limits.Storage == "" {
 		return nil
@@ -46,8 +51,16 @@ func checkLimits(txn *memdb.Txn, next *model.Cluster) error {
 		}
 		u.Add(n, c.Spec.VolumeSize)
 	}
-	var before, after model.Usage
+	all := map[string]*model.Cluster{}
 	for c := range rows[model.Cluster](txn, clustersTable, "id_prefix", "") {
+		all[c.Name] = c
+	}
+	for i := range earlier {
+		all[earlier[i].Name] = &earlier[i]
+	}
+	var before, after model.Usage
+	for _, name := range slices.Sorted(maps.Keys(all)) { // the rounding of the sum must be the same on all servers
+		c := all[name]
 		if c.Team != next.Team {
 			continue
 		}

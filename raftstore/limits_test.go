@@ -25,7 +25,13 @@ func TestTeamLimits(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+	if err := m.state().CheckLimits(&blog.Cluster, shop.Cluster); model.CodeOf(err) != model.CodeRefused {
+		t.Errorf("both in one plan: %v", err)
+	}
 	m.must(shop)
+	if err := m.state().CheckLimits(&blog.Cluster, cluster("shop", "acme", 2, "10Gi").Cluster); err != nil {
+		t.Errorf("after another cluster has shrunk: %v", err)
+	}
 	m.fails(model.CodeRefused, "spec.numberOfInstances", blog)
 	m.fails(model.CodeRefused, "spec.volume.size", cluster("blog", "acme", 2, "6Gi"))
 	m.fails(model.CodeRefused, "spec.volume.size", cluster("blog", "acme", 2, "999999999999999Ei"))

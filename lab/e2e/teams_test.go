@@ -136,7 +136,15 @@ func TestTeamLimits(t *testing.T) {
 	cluster := func(name string, instances int, size string) string {
 		return strings.NewReplacer("acme", "frugal", "1Gi", size).Replace(manifest(name, instances))
 	}
+	three := cluster("thrift", 1, "1Mi") + "\n---\n" + cluster("save", 1, "1Mi") + "\n---\n" + cluster("spare", 1, "1Mi")
+	for _, command := range []string{"diff", "apply"} {
+		if out := mustFail(t, three, command, "-f", "-"); !strings.Contains(out, "team frugal would have 3 instances") {
+			t.Errorf("%s of clusters that fit only one by one: %s", command, out)
+		}
+	}
+	mustFail(t, "", "show", "thrift")
 	apply(t, cluster("thrift", 1, "1Gi"))
+	checkNameIsTaken(t, "thrift")
 	if host := hostOf(t, "thrift", "thrift-0"); host != "dev-3" {
 		t.Errorf("the instance is on %s", host)
 	}
@@ -150,4 +158,13 @@ func TestTeamLimits(t *testing.T) {
 		}
 	}
 	purgeCluster(t, "thrift")
+}
+
+// checkNameIsTaken checks that team acme gets no plan for a name that another team uses.
+func checkNameIsTaken(t *testing.T, name string) {
+	path := createToken(t, "namesake", "--role", "operator", "--team", "acme")
+	eventually(t, "the name is refused", func() (bool, string) { // a daemon may not know the token yet
+		out, err := runCLI(manifest(name, 1), "apply", "-f", "-", "--dry-run", "--token", path)
+		return err != nil && strings.Contains(out, "is taken by a cluster outside your team"), out
+	})
 }

@@ -62,11 +62,16 @@ func (m *manifests) Parse(name string, body []byte) ([]server.Document, error) {
 	return documents, nil
 }
 
+func (m *manifests) CheckLimits(wanted *model.Cluster, earlier []model.Cluster) error {
+	return m.store.State().CheckLimits(wanted, earlier...)
+}
+
 func (m *manifests) Plan(ctx context.Context, state server.State, current, wanted *model.Cluster) (server.Plan, error) {
-	if err := checkDNSNames(m.store.State(), wanted); err != nil {
-		return server.Plan{}, err
+	if c, ok := m.store.State().Cluster(wanted.Name); ok && !server.MayAccess(server.CallerFrom(ctx), c.Team) {
+		return server.Plan{}, model.Errorf(model.CodeConflict, "the name %s is taken by a cluster outside your team", c.Name).
+			At("metadata.name").WithHint("all teams share the names of clusters; choose another")
 	}
-	if err := m.store.State().CheckLimits(wanted); err != nil {
+	if err := checkDNSNames(m.store.State(), wanted); err != nil {
 		return server.Plan{}, err
 	}
 	restore, err := backups.Prepare(m.store.State(), server.CallerFrom(ctx), current, wanted)

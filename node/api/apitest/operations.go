@@ -121,6 +121,9 @@ func (b *Backend) Parse(name string, body []byte) ([]server.Document, error) {
 	return out, nil
 }
 
+// CheckLimits implements server.Manifests. No team has limits.
+func (b *Backend) CheckLimits(*model.Cluster, []model.Cluster) error { return nil }
+
 // Plan implements server.Manifests.
 func (b *Backend) Plan(_ context.Context, _ server.State, current, desired *model.Cluster) (server.Plan, error) {
 	if desired.Spec.Version < 15 {

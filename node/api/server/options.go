@@ -122,6 +122,8 @@ type Manifests interface {
 	// Plan validates desired against the available hosts, PostgreSQL versions and parameters, and returns the
 	// changes from current, which is nil for a new cluster.
 	Plan(ctx context.Context, state State, current, desired *model.Cluster) (Plan, error)
+	// CheckLimits returns an error if desired would exceed its team's limits once earlier has been stored.
+	CheckLimits(desired *model.Cluster, earlier []model.Cluster) error
 	// Encode returns the cluster as a YAML manifest.
 	Encode(cluster *model.Cluster) ([]byte, error)
 	// Redact returns a copy of cluster without the values that viewers may not see.

@@ -50,7 +50,7 @@ func (s *server) apply(w http.ResponseWriter, r *http.Request) error {
 			return model.Errorf(model.CodeInvalid, "cluster %s is defined twice", d.Cluster.Name).At("metadata.name")
 		}
 		seen[d.Cluster.Name] = true
-		plan, err := s.plan(r, state, &d.Cluster, claim)
+		plan, err := s.plan(r, state, &d.Cluster, desired[:i], claim)
 		if err != nil {
 			return err
 		}
@@ -121,8 +121,11 @@ func fileName(name string) string {
 	return name
 }
 
-// plan compares desired with the stored cluster, and fills in its source and the stored port and revision.
-func (s *server) plan(r *http.Request, state State, desired *model.Cluster, claim api.Claim) (api.ClusterPlan, error) {
+// plan compares desired with the stored cluster, and fills in its source and the stored port and revision. earlier
+// has the clusters that the same request stores first.
+func (s *server) plan(
+	r *http.Request, state State, desired *model.Cluster, earlier []model.Cluster, claim api.Claim,
+) (api.ClusterPlan, error) {
 	out := api.ClusterPlan{Name: desired.Name, Action: api.ActionCreate}
 	current, exists := state.Cluster(desired.Name)
 	desired.Port, desired.Revision, desired.Rollback, desired.Source = 0, 0, nil, claim.Source
@@ -144,6 +147,9 @@ func (s *server) plan(r *http.Request, state State, desired *model.Cluster, clai
 		current = nil
 	}
 	if err := checkTeam(r.Context(), desired); err != nil {
+		return out, err
+	}
+	if err := s.Manifests.CheckLimits(desired, earlier); err != nil {
 		return out, err
 	}
 	plan, err := s.Manifests.Plan(r.Context(), state, current, desired)
@@ -200,7 +206,7 @@ func (s *server) putCluster(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	expected := desired.Revision
-	if _, err := s.plan(r, state, &desired, claim); err != nil {
+	if _, err := s.plan(r, state, &desired, nil, claim); err != nil {
 		return err
 	}
 	if expected != desired.Revision {
