@@ -232,6 +232,10 @@ func (a *agent) iterate(ctx context.Context) time.Duration {
 	if !hasLeadership || !hasSpec {
 		return ha.HeartbeatInterval
 	}
+	// The agent is about to be stopped. Until then, it must not follow the primary of the other data, or rewind to it.
+	if cluster.WasReplaced(a.self.Incarnation) {
+		return ha.HeartbeatInterval
+	}
 	hadStep := a.op != nil // it may end after the observation
 	a.cancelOutdated(leadership)
 	observed := a.observe(ctx, leadership)

@@ -129,6 +129,28 @@ func TestAgentReportsOnlyItsOwnIncarnation(t *testing.T) {
 	}
 }
 
+// After an undo, the agent of the outgoing data can see the leadership of the incoming data before it is stopped.
+func TestAgentLeavesReplacedDataAlone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		in := newFixture(t)
+		manager := &fakeManager{observation: Observation{PostgresStatus: ha.PostgresStatus{
+			Directory: ha.ReadyDirectory, State: ha.Down,
+		}}}
+		n, old := in.node, in.store.state.instances[1]
+		old.Incarnation = "dddddddd"
+		in.store.state.cluster.Replaced = []model.Generation{{Instances: []model.Instance{old}}}
+		n.OpenInstance = func(model.Instance, model.Cluster) (InstanceManager, error) { return manager, nil }
+		start := time.Now()
+		n.Clock = func() time.Duration { return boot + time.Since(start) }
+		n.Store = hostStore{in.store}
+		n.ensureAgent(t.Context(), old, n.Store.State())
+		time.Sleep(time.Second)
+		if n.stopAgents(); len(manager.actions) > 0 {
+			t.Errorf("actions on the replaced data: %v", manager.actions)
+		}
+	})
+}
+
 // Stopping a previous incarnation takes seconds, during which the host's other instances must keep reporting.
 func TestOpeningInstanceDoesNotBlockHeartbeats(t *testing.T) {
 	in := newFixture(t)
