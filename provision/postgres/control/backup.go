@@ -33,13 +33,17 @@ func (i *Instance) WriteRepositoryFile(access []byte) error {
 // RemoveRepositoryFile removes RepositoryFile, which only an incarnation in use needs.
 func (i *Instance) RemoveRepositoryFile() error { return remove(i.RepositoryFile()) }
 
-// removeRestoredTablespaces deletes the private directories that an incomplete restore has linked to.
+// removeRestoredTablespaces deletes the private directories that an incomplete restore has linked to, and the
+// tablespaces that its recovery has created. Recovery does that only in an unused location, so they would block a retry.
 func (i *Instance) removeRestoredTablespaces(ctx context.Context) (err error) {
 	links, _ := filepath.Glob(filepath.Join(i.stagingDir(), "pg_tblspc", "*")) // well formed
 	for _, link := range links {
 		if target, _ := os.Readlink(link); filepath.IsAbs(target) && target == i.privateDir(filepath.Dir(target)) {
 			err = errors.Join(err, i.runAsOwner(context.WithoutCancel(ctx), []string{"rm", "-rf", target}))
 		}
+	}
+	if exists(filepath.Join(i.stagingDir(), "recovery.signal")) {
+		err = errors.Join(err, i.RemoveTablespaces(context.WithoutCancel(ctx), i.stagingDir()))
 	}
 	return err
 }

@@ -38,3 +38,23 @@ func TestCreateTablespaceDirRejectsForgedLog(t *testing.T) {
 		}
 	}
 }
+
+// A failed restore must free the location of a tablespace that it has replayed, unless another instance uses it.
+func TestFailedRestoreRemovesReplayedTablespace(t *testing.T) {
+	i := &Instance{Options: Options{Data: t.TempDir(), Name: "shop-0", Incarnation: "abcdefgh"}}
+	own, shared := t.TempDir(), t.TempDir()
+	links := filepath.Join(i.stagingDir(), "pg_tblspc")
+	other := filepath.Join(i.Data, "instances/shop-0/bbbbbbbb.replaced/pgdata/pg_tblspc")
+	if err := errors.Join(os.MkdirAll(links, 0o700), os.MkdirAll(other, 0o700),
+		os.Mkdir(own+"/PG_15_1", 0o700), os.Mkdir(shared+"/PG_15_1", 0o700),
+		os.Symlink(own, links+"/1"), os.Symlink(shared, links+"/2"), os.Symlink(shared, other+"/2"),
+		os.WriteFile(i.stagingDir()+"/PG_VERSION", []byte("15\n"), 0o600),
+		os.WriteFile(i.stagingDir()+"/recovery.signal", nil, 0o600),
+		i.removeRestoredTablespaces(t.Context())); err != nil {
+		t.Fatal(err)
+	}
+	if exists(own+"/PG_15_1") || !exists(own) || !exists(shared+"/PG_15_1") {
+		t.Errorf("the replayed tablespace exists = %t, its location = %t, the shared one = %t",
+			exists(own+"/PG_15_1"), exists(own), exists(shared+"/PG_15_1"))
+	}
+}
