@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/url"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -147,6 +148,15 @@ func TestRestoreInPlaceRepeatedly(t *testing.T) {
 		waitForResult(t, target, countNumbers, want)
 	}
 	mustRun(t, "switchover", s.name, "--wait")
+	kept, _ := filepath.Glob(testbed.dir + "/*/data/instances/" + s.name + "-?/*.replaced")
+	for _, dir := range kept {
+		if err := os.RemoveAll(dir); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if out, err := s.restoreInPlace("--undo"); err == nil || !strings.Contains(out, "was canceled") {
+		t.Errorf("returning to data that has been deleted: %v\n%s", err, out)
+	}
 	s.insertUpTo(target, 210)
 	purgeCluster(t, s.name)
 	waitRemoved(t, s.name)

@@ -49,6 +49,9 @@ func (h *healthChecker) checkPendingRestore() bool {
 	}
 	if !pending.Stopping {
 		p.Level, p.Message = LevelDegraded, "a restore is waiting for the latest WAL to be archived"
+		if pending.Origin == nil {
+			p.Message = "a restore is about to be undone"
+		}
 	}
 	for _, i := range h.Instances {
 		if pending.Stopping && h.Leadership != nil && h.unreachable(i.Incarnation) &&

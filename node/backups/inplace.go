@@ -64,7 +64,7 @@ func planRestore(
 	case request.Undo && c.Restore != nil && (c.Restore.Origin != nil || !request.OldPrimaryIsDead):
 		return nil, api.RestorePlan{Summary: "cancel the pending restore", Origin: originID(c.Origin)}, nil
 	case request.Undo:
-		pending.Stopping = true
+		pending.Stopping = pending.Stopping || isRestoring(state, c) // otherwise the old data is looked for first
 		plan, err = planUndo(state, c)
 	case !c.Spec.Backup.Enabled():
 		err = noRepositoryError(c.Name)

@@ -3,6 +3,8 @@ package backups
 import (
 	"context"
 	"errors"
+	"io/fs"
+	"os"
 	"slices"
 	"time"
 
@@ -13,10 +15,13 @@ import (
 	"github.com/pgctl/pgctl/raftstore"
 )
 
-// MethodStopped is the peer RPC that [Agent.ServeStopped] answers.
-const MethodStopped = "instance-stopped"
+// The peer RPCs that [Agent.ServeStopped] and [Agent.ServeDeleted] answer.
+const (
+	MethodStopped = "instance-stopped"
+	MethodDeleted = "instance-deleted"
+)
 
-const stoppedTimeout = 2 * time.Second
+const askTimeout = 2 * time.Second
 
 // Replacer is the leader controller that carries out restores in place. It has the primary archive its WAL, stops the
 // cluster, and replaces the incarnations of its instances. From there on the cluster is an ordinary new clone.
@@ -65,7 +70,12 @@ func (r *Replacer) advance(ctx context.Context, state *raftstore.State, c *model
 		return r.replace(ctx, state, c)
 	}
 	set := raftstore.SetRestore{Cluster: c.Name, Expect: c.Revision}
-	stop, refusal := mayStop(c, r.LiveStatus(c.Name), waited)
+	stop, refusal := true, ""
+	if c.Restore.Origin != nil {
+		stop, refusal = mayStop(c, r.LiveStatus(c.Name), waited)
+	} else if r.isDeleted(ctx, state, c.Replaced[len(c.Replaced)-1]) {
+		stop, refusal = false, "the directories with the previous data have been deleted"
+	}
 	var err error
 	if stop {
 		next := *c.Restore
@@ -102,6 +112,14 @@ func mayStop(c *model.Cluster, live []api.LiveStatus, waited time.Duration) (sto
 	return true, ""
 }
 
+// isDeleted reports whether all hosts of g confirm that they no longer have its data.
+func (r *Replacer) isDeleted(ctx context.Context, state *raftstore.State, g model.Generation) bool {
+	return !slices.ContainsFunc(g.Instances, func(i model.Instance) bool {
+		deleted, err := r.ask(ctx, state, MethodDeleted, i)
+		return err != nil || !deleted
+	})
+}
+
 func isCurrentData(c *model.Cluster, uid string) bool {
 	return !slices.ContainsFunc(c.Replaced, func(g model.Generation) bool { return g.UID() == uid })
 }
@@ -115,7 +133,7 @@ func (r *Replacer) replace(ctx context.Context, state *raftstore.State, c *model
 		Incarnations: map[string]model.Incarnation{},
 	}
 	for _, i := range instances {
-		stopped, err := r.askStopped(ctx, state, i)
+		stopped, err := r.ask(ctx, state, MethodStopped, i)
 		if err == nil && !stopped || err != nil && c.Restore.WaitsFor(&l, i.Incarnation) {
 			return nil
 		}
@@ -130,12 +148,13 @@ func (r *Replacer) replace(ctx context.Context, state *raftstore.State, c *model
 	return err
 }
 
-func (r *Replacer) askStopped(ctx context.Context, state *raftstore.State, i model.Instance) (stopped bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, stoppedTimeout)
+func (r *Replacer) ask(ctx context.Context, state *raftstore.State, method string, i model.Instance) (bool, error) {
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	host, _ := state.Host(i.Host)
-	err = r.Peers.Call(ctx, host.API, MethodStopped, i, &stopped)
-	return stopped, err
+	var answer bool
+	err := r.Peers.Call(ctx, host.API, method, i, &answer)
+	return answer, err
 }
 
 // ServeStopped reports whether this host knows that an instance must be stopped, and runs no postmaster for it. A
@@ -152,4 +171,15 @@ func (a *Agent) ServeStopped(_ context.Context, _ string, asked model.Instance) 
 	}
 	_, _, _, running := pg.Processes.Find(pg.PGData())
 	return !running, nil
+}
+
+// ServeDeleted reports whether this host has no directory for a replaced incarnation.
+func (a *Agent) ServeDeleted(_ context.Context, _ string, i model.Instance) (bool, error) {
+	pg, _, err := a.locate(i)
+	if err != nil {
+		return false, err
+	}
+	_, before := os.Lstat(pg.Dir()) // in this order, because it may be renamed meanwhile
+	_, after := os.Lstat(pg.Dir() + model.ReplacedSuffix)
+	return errors.Is(before, fs.ErrNotExist) && errors.Is(after, fs.ErrNotExist), nil
 }

@@ -99,6 +99,7 @@ func (d *daemon) peerMethods(deps backend.Deps) map[string]peer.Method {
 	maps.Copy(methods, d.newConfirmer().Methods())
 	methods[node.MethodPausePoolers] = d.servers.ServersOnly(peer.Handle(d.poolers.Pause))
 	methods[backups.MethodStopped] = d.servers.ServersOnly(peer.Handle(d.backups.ServeStopped))
+	methods[backups.MethodDeleted] = d.servers.ServersOnly(peer.Handle(d.backups.ServeDeleted))
 	methods[vip.MethodProbe] = d.servers.ServersOnly(peer.Handle(vip.Probe))
 	if d.config.Cluster.Server { // these need the secret key
 		maps.Copy(methods, d.secrets.Methods())

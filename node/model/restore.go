@@ -14,7 +14,7 @@ type PendingRestore struct {
 	// Origin is where the new data comes from. If it is nil, the last of Cluster.Replaced is reinstated.
 	Origin           *Origin `json:"origin,omitempty"`
 	OldPrimaryIsDead bool    `json:"oldPrimaryIsDead,omitempty"` // do not wait for unreachable hosts
-	Stopping         bool    `json:"stopping,omitempty"`         // false while the primary archives its latest WAL
+	Stopping         bool    `json:"stopping,omitempty"`         // false until the restore is known to be possible
 }
 
 // Stops reports whether the instances must be stopped for r, which may be nil.
