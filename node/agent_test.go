@@ -135,7 +135,7 @@ func TestAgentLeavesReplacedDataAlone(t *testing.T) {
 		in := newFixture(t)
 		manager := &fakeManager{observation: Observation{PostgresStatus: ha.PostgresStatus{
 			Directory: ha.ReadyDirectory, State: ha.Down,
-		}}}
+		}}, failure: context.DeadlineExceeded} // a start that succeeds in vain would be repeated without a pause
 		n, old := in.node, in.store.state.instances[1]
 		old.Incarnation = "dddddddd"
 		in.store.state.cluster.Replaced = []model.Generation{{Instances: []model.Instance{old}}}
