@@ -34,7 +34,7 @@ func (i *Instance) WriteRepositoryFile(access []byte) error {
 func (i *Instance) RemoveRepositoryFile() error { return remove(i.RepositoryFile()) }
 
 // removeRestoredTablespaces deletes the private directories that an incomplete restore has linked to, and the
-// tablespaces that its recovery has created. Recovery does that only in an unused location, so they would block a retry.
+// tablespaces that its recovery has created. Recovery needs an unused location, so they would block a retry.
 func (i *Instance) removeRestoredTablespaces(ctx context.Context) (err error) {
 	links, _ := filepath.Glob(filepath.Join(i.stagingDir(), "pg_tblspc", "*")) // well formed
 	for _, link := range links {
