@@ -4,11 +4,14 @@ import (
 	"context"
 	"crypto/rand"
 	"log/slog"
+	"net"
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"time"
 
+	"golang.org/x/sys/unix"
 	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/tools/clientcmd"
 	"k8s.io/klog/v2"
@@ -84,9 +87,25 @@ func connect(kubeconfig, userAgent string) (dynamic.Interface, error) {
 	return dynamic.NewForConfig(config)
 }
 
+// maxSilence is how long the host of a daemon may fail to acknowledge packets.
+const maxSilence = 5 * time.Second
+
+// daemonDialer opens connections that fail soon after the daemon's host has lost power or its network. Requests to it
+// would otherwise occupy all workers until their passes time out.
+var daemonDialer = net.Dialer{
+	Timeout:         2 * time.Second,
+	KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: maxSilence / 2, Interval: time.Second},
+	Control: func(_, _ string, conn syscall.RawConn) error {
+		return conn.Control(func(fd uintptr) { // some sandboxes lack the option; keepalives then take a little longer
+			_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(maxSilence.Milliseconds()))
+		})
+	},
+}
+
 // teamClient returns a client that reads tokenFile for each request, because the kubelet updates mounted Secrets.
 func teamClient(config client.Config, tokenFile string) (*client.Client, error) {
 	config.Cert, config.Key, config.Token = "", "", ""
+	config.Dial = daemonDialer.DialContext
 	config.TokenSource = func(context.Context) (string, error) {
 		text, err := os.ReadFile(tokenFile)
 		if err != nil {
