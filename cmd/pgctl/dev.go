@@ -87,7 +87,6 @@ func devCommand() *cli.Command {
 			Name: "dir", EnvVars: []string{"PGCTL_DEV_DIR"},
 			Usage: "playground `DIR` (default: ~/.local/share/pgctl-dev, or " + dev.SystemDir + " for root)",
 		})
-		c.HideHelpCommand = true
 	}
 	return &cli.Command{
 		Name: "dev", Usage: "run a multi-host playground on this machine", Subcommands: commands,

@@ -71,10 +71,18 @@ func newApp() *cli.App {
 		OnUsageError:          func(_ *cli.Context, err error, _ bool) error { return usageError("%v", err) },
 	}
 	for _, c := range app.Commands {
-		c.HideHelpCommand = true
 		c.OnUsageError = app.OnUsageError
 	}
+	hideHelpCommands(app.Commands)
 	return app
+}
+
+// hideHelpCommands keeps an argument "help" or "h" from printing the help and reporting success.
+func hideHelpCommands(commands []*cli.Command) {
+	for _, c := range commands {
+		c.HideHelpCommand = true
+		hideHelpCommands(c.Subcommands)
+	}
 }
 
 // run executes a command line, prints any error to stderr and returns the exit status.

@@ -15,6 +15,7 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -151,12 +152,18 @@ func rejectPostgres(state tls.ConnectionState) error {
 	return nil
 }
 
+// tokenPattern matches the text of an API token.
+var tokenPattern = regexp.MustCompile(`^\s*pgctl_[A-Z2-7]{26,}\s*$`)
+
 // readToken reads the token file, which must be accessible only to its owner.
 func (c Config) readToken() (string, error) {
 	if c.Token == "" {
 		return "", nil
 	}
 	info, err := os.Stat(c.Token)
+	if err != nil && tokenPattern.MatchString(c.Token) { // an error with the path would put it into the logs of a pipeline
+		return "", model.Errorf(model.CodeInvalid, "must be the path of a file, not the token itself").At("token")
+	}
 	if err == nil && info.Mode().IsRegular() && info.Mode().Perm()&0o077 != 0 {
 		return "", model.Errorf(model.CodeInvalid, "token file %s is accessible to other users", c.Token).At("token").
 			WithHint("chmod 600 %s", c.Token)
