@@ -82,7 +82,7 @@ func TestGitSync(t *testing.T) {
 	mustRun(t, "sync", "run", "infra", "--correct-drift")
 
 	// Neither a refused replacement nor a mass deletion deletes anything.
-	repository.Push(map[string]string{"db/app.yaml": strings.Replace(withWorkMem("lots"), "git-app", "git-new", 1)})
+	repository.Push(map[string]string{"db/app.yaml": strings.Replace(withWorkMem("6s"), "git-app", "git-new", 1)})
 	wantOutput(t, mustFail(t, "", "sync", "run", "infra"), "work_mem")
 	repository.Push(map[string]string{"db/app.yaml": "", "db/old.yaml": "", "db/README": "empty"})
 	wantOutput(t, mustFail(t, "", "sync", "run", "infra"), "refusing to delete 2 of 2 clusters")

@@ -4,7 +4,9 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/json"
+	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 
 	"github.com/pgctl/pgctl/node/config"
@@ -29,12 +31,15 @@ type ParameterValidator struct {
 
 	mu       sync.Mutex
 	catalogs map[int]pgconfig.Catalog // by major version
-	// accepted holds hashes of the parameter sets that a binary has accepted. Git sources plan the same ones again and
-	// again, and each check starts a process.
+	// accepted holds hashes of what a binary has accepted, in the parts of Catalog.SplitNumbers. Git sources plan
+	// similar parameters again and again, and each check starts a process.
 	accepted map[[sha256.Size]byte]bool
 }
 
-const maxAccepted = 10_000
+const (
+	maxAccepted       = 10_000
+	numbersPerProcess = 250
+)
 
 type validationRequest struct {
 	Version    int               `json:"version"`
@@ -85,7 +90,7 @@ func (v *ParameterValidator) validateLocally(ctx context.Context, r validationRe
 	}
 	problems := catalog.Validate(r.Parameters)
 	if len(problems) == 0 {
-		problems = v.checkWithBinary(ctx, r)
+		problems = v.checkWithBinary(ctx, catalog, r)
 	}
 	for _, problem := range problems {
 		result.Problems = append(result.Problems, *asModelError(model.CodeInvalid, problem))
@@ -117,29 +122,69 @@ func (v *ParameterValidator) catalog(ctx context.Context, major int) (pgconfig.C
 }
 
 // checkWithBinary has the postgres binary parse the values.
-func (v *ParameterValidator) checkWithBinary(ctx context.Context, r validationRequest) []error {
+func (v *ParameterValidator) checkWithBinary(
+	ctx context.Context, catalog pgconfig.Catalog, r validationRequest,
+) []error {
 	postgres, err := v.binaries(r.Version)
 	if err != nil {
 		return []error{err}
 	}
-	text, _ := json.Marshal(r) // cannot fail
-	key := sha256.Sum256(text)
-	v.mu.Lock()
-	known := v.accepted[key]
-	v.mu.Unlock()
-	if known {
+	rest, numbers := catalog.SplitNumbers(r.Parameters)
+	text, _ := json.Marshal(rest) // cannot fail
+	parts := append(numbers, string(text))
+	if len(v.unseen(r.Version, parts)) == 0 {
 		return nil
 	}
-	if problems := postgres.CheckParameters(ctx, r.Parameters); len(problems) > 0 {
-		return problems
+	problems := postgres.CheckParameters(ctx, r.Parameters)
+	if len(problems) == 0 {
+		v.accept(r.Version, parts)
 	}
+	return problems
+}
+
+// Prepare checks the numbers in the parameters of many clusters with few processes, so that validating each cluster
+// rarely needs another. It leaves all errors to that validation.
+func (v *ParameterValidator) Prepare(ctx context.Context, major int, sets []map[string]string) {
+	catalog, ok := v.catalog(ctx, major)
+	postgres, err := v.binaries(major)
+	if !ok || err != nil {
+		return
+	}
+	var all []string
+	for _, parameters := range sets {
+		if len(catalog.Validate(parameters)) == 0 {
+			_, numbers := catalog.SplitNumbers(parameters)
+			all = append(all, numbers...)
+		}
+	}
+	slices.Sort(all)
+	for batch := range slices.Chunk(v.unseen(major, slices.Compact(all)), numbersPerProcess) {
+		if postgres.CheckNumbers(ctx, batch) == nil {
+			v.accept(major, batch)
+		}
+	}
+}
+
+func acceptedKey(major int, part string) [sha256.Size]byte {
+	return sha256.Sum256(fmt.Append(nil, major, " ", part))
+}
+
+// unseen returns the parts that the binary has not accepted yet.
+func (v *ParameterValidator) unseen(major int, parts []string) []string {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(parts), func(part string) bool { return v.accepted[acceptedKey(major, part)] })
+}
+
+func (v *ParameterValidator) accept(major int, parts []string) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if v.accepted == nil || len(v.accepted) >= maxAccepted {
 		v.accepted = map[[sha256.Size]byte]bool{}
 	}
-	v.accepted[key] = true
-	return nil
+	for _, part := range parts {
+		v.accepted[acceptedKey(major, part)] = true
+	}
 }
 
 // binaries returns an instance without data, which can run the binaries of a major version.

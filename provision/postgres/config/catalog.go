@@ -57,6 +57,21 @@ func (c Catalog) Validate(params map[string]string) []error {
 	return errs
 }
 
+// SplitNumbers returns, as NAME=VALUE, the numeric parameters whose validity depends on no other, and a copy of params
+// in which their values are empty. PostgreSQL accepts params if it accepts each number, and the rest with any numbers.
+func (c Catalog) SplitNumbers(params map[string]string) (rest map[string]string, numbers []string) {
+	rest = maps.Clone(params)
+	for key, value := range params {
+		name := strings.ToLower(key)
+		summed := slices.Contains(HotStandbyLimits, name) || strings.HasPrefix(name, "autovacuum_") &&
+			strings.Contains(name, "worker") // the total of all processes is limited
+		if kind := c[name].Type; (kind == "INTEGER" || kind == "REAL") && !summed {
+			rest[key], numbers = "", append(numbers, name+"="+value)
+		}
+	}
+	return rest, numbers
+}
+
 func (c Catalog) validate(name, value string) error {
 	if err := checkValue(name, value); err != nil {
 		return err

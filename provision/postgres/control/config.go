@@ -102,12 +102,12 @@ func (i *Instance) checkConf(ctx context.Context, conf string) error {
 }
 
 // tryConf writes conf to the scratch directory dir and runs postgres -C on it.
-func (i *Instance) tryConf(ctx context.Context, dir, conf string) error {
+func (i *Instance) tryConf(ctx context.Context, dir, conf string, options ...string) error {
 	path := filepath.Join(dir, confName)
 	if _, err := i.write(path, []byte(conf)); err != nil {
 		return err
 	}
-	_, err := i.runTool(ctx, dir, nil, "postgres", "-C", "port", "-D", dir)
+	_, err := i.runTool(ctx, dir, nil, "postgres", append([]string{"-C", "port", "-D", dir}, options...)...)
 	return err
 }
 
@@ -300,6 +300,24 @@ func (i *Instance) CheckParameters(ctx context.Context, params map[string]string
 		}
 	}
 	return errs
+}
+
+// CheckNumbers returns an error unless the postgres binary accepts each NAME=VALUE. A name may be repeated, whereas in
+// a file only its last value is checked. The values are visible to all users, so they must not be secret.
+func (i *Instance) CheckNumbers(ctx context.Context, numbers []string) error {
+	dir, err := os.MkdirTemp("", "pgctl-parameters-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	if err := i.mkdirOwned(dir); err != nil {
+		return err
+	}
+	var options []string
+	for _, number := range numbers {
+		options = append(options, "-c", number)
+	}
+	return i.tryConf(ctx, dir, "", options...)
 }
 
 // Reload sends SIGHUP to the postmaster. It does not wait; see AwaitConfigLoaded.

@@ -100,6 +100,11 @@ func testInvalidConfig(t *testing.T, n *node) {
 	if len(errs) != 1 || !strings.Contains(errs[0].Error(), "work_mem") {
 		t.Errorf("parameters: %v", errs)
 	}
+	for first, valid := range map[string]bool{"work_mem=64MB": true, "work_mem=64s": false, "work_mem=1kB": false} {
+		if err := n.CheckNumbers(n.c.ctx, []string{first, "work_mem=1MB"}); valid != (err == nil) {
+			t.Errorf("%s: %v", first, err)
+		}
+	}
 }
 
 // Only managed parameters are stripped. The test writes the file directly, because ALTER SYSTEM may be
