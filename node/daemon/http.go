@@ -47,7 +47,7 @@ func (d *daemon) httpServers() []*http.Server {
 		},
 	}
 	options := backend.Options(deps)
-	d.gitSync = &gitsync.Syncer{Store: d.store}
+	d.gitSync = &gitsync.Syncer{Store: d.store, Prepare: deps.Parameters.Prepare}
 	featureDeps := features.Deps{
 		Host: d.config.Name, Store: d.store, Peers: d.peers, Logs: d.logs, Sampler: d.sampler, Metrics: d.metricSources(),
 		Drop: d.dropDeps(instances), Checker: d.tokenChecker, GitSync: d.gitSync,

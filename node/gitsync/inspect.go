@@ -32,6 +32,8 @@ type Declaration struct {
 	Secrets  bool // it has objects of kind Secret, which are never synchronized
 	Warnings []string
 	Err      error // if set, the lists may be incomplete
+
+	parameters map[int][]map[string]string // of the clusters, by major version
 }
 
 // IsEmpty reports whether the file has only Kubernetes objects that do not concern pgctl.
@@ -102,7 +104,11 @@ func (d *Declaration) parse() error {
 		return nil
 	}
 	documents, err := manifest.Parse(d.Path, d.Data, manifest.Options{CheckParameters: checkManaged})
+	d.parameters = map[int][]map[string]string{}
 	for _, document := range documents {
+		if spec := &document.Cluster.Spec; len(spec.Parameters) > 0 {
+			d.parameters[spec.Version] = append(d.parameters[spec.Version], spec.Parameters)
+		}
 		d.Clusters = append(d.Clusters, document.Cluster.Name)
 		for _, w := range document.Warnings {
 			if w.Path != "kind" { // objects of other kinds are expected

@@ -2,17 +2,24 @@ package gitsync_test
 
 import (
 	"context"
+	"crypto/ed25519"
 	"crypto/sha256"
+	"crypto/x509"
+	"encoding/json"
+	"encoding/pem"
 	"fmt"
 	"log"
+	"net"
 	"net/http"
 	"os"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/pgctl/pgctl/internal/gittest"
+	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/apitest"
 	"github.com/pgctl/pgctl/node/api/server"
 	"github.com/pgctl/pgctl/node/gitsync"
@@ -234,5 +241,45 @@ func TestRights(t *testing.T) {
 		if w.Code != c.status || !strings.Contains(w.Body.String(), c.has) {
 			t.Errorf("%s %s %s by %s: %d %s", c.method, c.path, c.body, c.who, w.Code, w.Body)
 		}
+	}
+}
+
+// A server that never responds holds up only the sources of its own team.
+func TestSilentServer(t *testing.T) {
+	f, repository := newFixture(t), gittest.New(t)
+	repository.Push(map[string]string{"settings.yaml": settings(1)})
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	defer cancel()
+	context.AfterFunc(ctx, func() { _ = listener.Close() })
+	wg.Go(func() { _ = f.Syncer.Run(ctx) })
+
+	// With SSH, only the limit of the whole fetch ends the wait.
+	_, key, _ := ed25519.GenerateKey(nil) // cannot fail
+	der, _ := x509.MarshalPKCS8PrivateKey(key)
+	secret, _ := json.Marshal(api.Secret{Team: "acme", Name: "key", Data: map[string][]byte{
+		fetch.KeySSHKey: pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}), fetch.KeyKnownHosts: []byte("#"),
+	}})
+	f.do("POST", "/secrets", `{"secrets":[`+string(secret)+`]}`)
+	f.do("POST", "/git-sources",
+		fmt.Sprintf(`{"config":{"name":"silent","team":"acme","secret":"key","url":"ssh://%s/a"}}`, listener.Addr()))
+	conn, err := listener.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	f.add(repository.Bare, `,"role":"admin"`)
+	for state := f.Store.State(); state.SettingValue("custom.n") != "1"; {
+		if state, err = f.Store.Wait(ctx, state.Index(), raftstore.SettingsTopic); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if silent, _ := f.Store.State().GitSync("silent"); silent.Status.State != model.GitPending {
+		t.Errorf("the other source had to wait for this result: %+v", silent.Status)
 	}
 }

@@ -7,11 +7,13 @@ package gitsync
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
 	"net/http"
 	"slices"
+	"sync"
 	"time"
 
 	"golang.org/x/time/rate"
@@ -28,6 +30,7 @@ import (
 const (
 	writeRate   = 5 // changes per second, of all sources together
 	writeBurst  = 10
+	maxParallel = 3                // teams whose sources are checked at the same time
 	passTimeout = 10 * time.Minute // what remains is applied by the next pass
 	maxBackoff  = 5 * time.Minute  // between attempts to read a repository, unless the interval is longer
 	maxCached   = 32 << 20         // bytes of the files of all sources; others are fetched for each pass
@@ -37,6 +40,8 @@ const (
 type Syncer struct {
 	Store *raftstore.Store
 	API   http.Handler // the daemon's REST API; must be set before any method is called
+	// Prepare, if set, is told all sets of parameters before they are planned, so that it can check them together.
+	Prepare func(ctx context.Context, major int, sets []map[string]string)
 }
 
 // progress is what the Raft leader remembers about a source between passes.
@@ -50,13 +55,58 @@ type progress struct {
 	index   uint64
 }
 
-// Run synchronizes one source at a time until ctx is canceled. It must run only on the Raft leader.
+// Run synchronizes the sources until ctx is canceled. It must run only on the Raft leader. Each team has its own
+// queue, so that repositories which do not respond hold up no other team.
 func (s *Syncer) Run(ctx context.Context) error {
-	writes, known := rate.NewLimiter(writeRate, writeBurst), map[string]*progress{}
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	ctx, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
+	writes, slots := rate.NewLimiter(writeRate, writeBurst), make(chan struct{}, maxParallel)
+	stops := map[string]context.CancelFunc{} // by team
+	for state := s.Store.State(); ; {
+		teams := teamsOf(state)
+		for team, stop := range stops {
+			if !teams[team] {
+				stop()
+				delete(stops, team)
+			}
+		}
+		for team := range teams {
+			if stops[team] != nil {
+				continue
+			}
+			teamCtx, stop := context.WithCancel(ctx)
+			stops[team] = stop
+			wg.Go(func() {
+				if err := s.follow(teamCtx, team, writes, slots); teamCtx.Err() == nil {
+					fail(err)
+				}
+			})
+		}
+		var err error
+		if state, err = s.Store.Wait(ctx, state.Index(), raftstore.GitTopic); err != nil {
+			return cmp.Or(context.Cause(ctx), err)
+		}
+	}
+}
+
+// teamsOf returns the teams that have sources. Those without a team count as the team "".
+func teamsOf(state *raftstore.State) map[string]bool {
+	teams := map[string]bool{}
+	for source := range state.GitSyncs() {
+		teams[source.Config.Team] = true
+	}
+	return teams
+}
+
+// follow synchronizes the sources of a team, one at a time, until ctx is canceled or the store fails.
+func (s *Syncer) follow(ctx context.Context, team string, writes *rate.Limiter, slots chan struct{}) error {
+	var known map[string]*progress
 	for ctx.Err() == nil {
 		state := s.Store.State()
 		var sync model.GitSync
-		if sync, known = earliest(state, known); sync.Config.Name == "" {
+		if sync, known = earliest(state, team, known); sync.Config.Name == "" {
 			if _, err := s.Store.Wait(ctx, state.Index(), raftstore.GitTopic); err != nil {
 				return err
 			}
@@ -72,21 +122,33 @@ func (s *Syncer) Run(ctx context.Context) error {
 			}
 			continue
 		}
-		if err := s.check(ctx, sync.Config.Name, p, writes); err != nil {
+		select {
+		case slots <- struct{}{}:
+		case <-ctx.Done():
+			return nil
+		}
+		err := s.check(ctx, sync.Config.Name, p, writes)
+		<-slots
+		if err != nil {
 			return err
 		}
 		interval, _ := api.ParseDuration(sync.Config.Interval, "interval") // validated when it was stored
 		backoff := min(maxBackoff, min(interval, maxBackoff)<<min(p.failures, 8))
 		p.due = time.Now().Add(max(minInterval, interval, backoff))
-		trimCache(known, p)
+		trimCache(known, p, maxCached/len(teamsOf(state)))
 	}
 	return nil
 }
 
-// earliest returns the source that is due first, if there is one, and the progress of all current sources.
-func earliest(state *raftstore.State, known map[string]*progress) (first model.GitSync, all map[string]*progress) {
+// earliest returns the source of a team that is due first, if there is one, and the progress of all its sources.
+func earliest(
+	state *raftstore.State, team string, known map[string]*progress,
+) (first model.GitSync, all map[string]*progress) {
 	all = map[string]*progress{}
 	for sync := range state.GitSyncs() {
+		if sync.Config.Team != team {
+			continue
+		}
 		p := known[sync.Config.Name]
 		if p == nil || p.revision != sync.Revision {
 			p = &progress{revision: sync.Revision}
@@ -98,15 +160,15 @@ func earliest(state *raftstore.State, known map[string]*progress) (first model.G
 	return first, all
 }
 
-// trimCache drops the files of latest if those of all sources exceed maxCached.
-func trimCache(all map[string]*progress, latest *progress) {
+// trimCache drops the files of latest if those of all sources exceed limit bytes.
+func trimCache(all map[string]*progress, latest *progress, limit int) {
 	size := 0
 	for _, p := range all {
 		for _, f := range p.snapshot.Files {
 			size += len(f.Data)
 		}
 	}
-	if size > maxCached {
+	if size > limit {
 		latest.snapshot = fetch.Snapshot{}
 	}
 }
@@ -170,11 +232,27 @@ func (s *Syncer) apply(ctx context.Context, p *pass, declared []Declaration) (mo
 	}
 	passCtx, cancel := context.WithTimeout(ctx, passTimeout)
 	defer cancel()
+	s.prepare(passCtx, declared)
 	status := p.apply(passCtx, declared, files)
 	if err := s.save(ctx, p.sync, status); err != nil {
 		return model.GitStatus{State: model.GitFailed}, s.saveFailure(ctx, p.sync, err)
 	}
 	return status, nil
+}
+
+func (s *Syncer) prepare(ctx context.Context, declared []Declaration) {
+	if s.Prepare == nil {
+		return
+	}
+	all := map[int][]map[string]string{}
+	for _, d := range declared {
+		for major, sets := range d.parameters {
+			all[major] = append(all[major], sets...)
+		}
+	}
+	for major, sets := range all {
+		s.Prepare(ctx, major, sets)
+	}
 }
 
 func (s *Syncer) newPass(before *raftstore.State, sync model.GitSync, commit string, writes *rate.Limiter) *pass {
@@ -254,6 +332,7 @@ func (s *Syncer) Plan(ctx context.Context, sync model.GitSync) (model.GitStatus,
 	if err != nil {
 		return model.GitStatus{}, model.Errorf(model.CodeInvalid, "%s", printable(err.Error()))
 	}
+	s.prepare(ctx, declared)
 	files := initialResults(declared, sync.Status.Files)
 	return s.newPass(state, sync, snapshot.Commit, nil).apply(ctx, declared, files), ctx.Err()
 }
