@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"filippo.io/age"
 	"github.com/jackc/pgx/v5"
@@ -75,8 +76,12 @@ func newBackupStory(t *testing.T, name, version, backup string) *backupStory {
 	return s
 }
 
+// distantSchedule is a quoted cron expression that is not due during the tests, whatever the time of day.
+var distantSchedule = fmt.Sprintf("'0 %d * * *'", time.Now().UTC().Add(12*time.Hour).Hour())
+
 func (s *backupStory) manifest(name string, instances int, extra ...string) string {
-	text := manifest(name, instances, append(extra, "pgctl: {backup: {"+s.backup+", keep: 2}}")...)
+	backup := "pgctl: {backup: {" + s.backup + ", keep: 2, schedule: " + distantSchedule + "}}"
+	text := manifest(name, instances, append(extra, backup)...)
 	return strings.Replace(text, `version: "15"`, `version: "`+s.version+`"`, 1)
 }
 

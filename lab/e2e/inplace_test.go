@@ -93,7 +93,8 @@ func TestRestoreFromLiveCluster(t *testing.T) {
 	s.exec(dsn(t, s.name), "create table numbers tablespace space as select generate_series(1, 100) as n")
 
 	const clone = "living-copy"
-	apply(t, manifest(clone, 1, fmt.Sprintf(in, "c", archiveDir(t)), "clone: {cluster: living}"))
+	repository := archiveDir(t) + ", schedule: " + distantSchedule
+	apply(t, manifest(clone, 1, fmt.Sprintf(in, "c", repository), "clone: {cluster: living}"))
 	waitForResult(t, dsn(t, clone), countNumbers, "100 up to 100")
 	s.exec(dsn(t, clone), "delete from numbers where n > 10")
 	s.exec(s.superuser(clone), "checkpoint")

@@ -135,7 +135,8 @@ func createLostClusters(t *testing.T, repository, teamKey string) {
 		t.Errorf("logical backups without a repository:\n%s", out)
 	}
 	apply(t, strings.Join([]string{
-		manifest("ledger", 2, logical, "pgctl: {backup: {encryptionSecret: team-key, repository: "+repository+"}}"),
+		manifest("ledger", 2, logical, "logicalBackupSchedule: "+distantSchedule,
+			"pgctl: {backup: {encryptionSecret: team-key, repository: "+repository+", schedule: "+distantSchedule+"}}"),
 		manifest("loaded", 1), manifest("bare", 0, none),
 	}, "---\n"))
 }
