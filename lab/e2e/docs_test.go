@@ -10,6 +10,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 )
@@ -183,6 +184,8 @@ func (r *docRunner) run(page, command string) {
 	defer cancel()
 	typed := strings.ReplaceAll(command, "10.0.0.11", "127.0.0.1")
 	c := exec.CommandContext(ctx, "script", "-qec", typed, "/dev/null") // prompts need a terminal
+	// script passes SIGTERM on to the command, whereas SIGKILL would leave that running.
+	c.Cancel = func() error { return c.Process.Signal(syscall.SIGTERM) }
 	var out bytes.Buffer
 	stdin := strings.NewReader(lookupByPrefix(promptInput, command))
 	c.Dir, c.Stdin, c.Stdout, c.Stderr, c.WaitDelay = r.dir, stdin, &out, &out, time.Second
