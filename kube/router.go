@@ -151,7 +151,7 @@ func (r *router) publish(ctx context.Context, e *api.Endpoints, instances []api.
 		} else {
 			failed = r.namespace.remove(ctx, services, name, r.resource)
 		}
-		// A slice would add its addresses to the Service of that name, whoever owns it.
+		// A slice would add its addresses to the Service of that name, regardless of its owner.
 		_, foreign := errors.AsType[foreignError](failed)
 		for _, family := range families {
 			slice := name + family.suffix

@@ -54,7 +54,7 @@ type response struct {
 }
 
 // Fetch runs the current executable with the arguments "sync fetch", which must call [Confine] and [Serve]. Its
-// errors are fit for whoever configured the URL.
+// errors may be shown to the user who configured the URL.
 func Fetch(ctx context.Context, request Request) (Snapshot, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("the fetch took longer than %v", timeout))
 	defer cancel()

@@ -160,7 +160,7 @@ func (e *editor) grant(ctx context.Context, name string, admin bool, groups ...s
 	}
 }
 
-// revoke ends the memberships of a role in groups, whoever granted them.
+// revoke ends the memberships of a role in groups, regardless of the grantor.
 func (e *editor) revoke(ctx context.Context, name string, groups ...string) {
 	r := e.roles[name]
 	if r == nil {
