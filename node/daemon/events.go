@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -34,8 +35,24 @@ func (r eventRecorder) record(e model.Event) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), eventTimeout)
 	defer cancel()
-	if _, err := r.store.Apply(ctx, raftstore.RecordEvents{Events: []model.Event{e}}); err != nil {
+	if err := r.commit(ctx, e); err != nil {
 		r.log.Warn("failed to record event", "kind", e.Kind, "message", e.Message, "error", err)
+	}
+}
+
+// commit stores e once, even if the Raft leader changes meanwhile. A daemon that resumes after a hang often has
+// something to report, and still takes itself for the Raft leader.
+func (r eventRecorder) commit(ctx context.Context, e model.Event) error {
+	since := raftstore.EventFilter{Cluster: e.Cluster, AfterIndex: r.store.State().Index()}
+	same := func(o model.Event) bool { return o.Kind == e.Kind && o.Host == e.Host && o.Message == e.Message }
+	for {
+		_, err := r.store.Apply(ctx, raftstore.RecordEvents{Events: []model.Event{e}})
+		if !errors.Is(err, raftstore.ErrOutcomeUnknown) || r.store.Linearize(ctx) != nil {
+			return err
+		}
+		if slices.ContainsFunc(r.store.State().Events(since), same) {
+			return nil
+		}
 	}
 }
 
