@@ -5,6 +5,8 @@ import { createRequire } from "node:module";
 
 const { default: Provider } = await import(createRequire(process.argv[1] + "/").resolve("oidc-provider"));
 const server = createServer().listen(0, "127.0.0.1");
+// The default of 5 s equals the polling interval of the device flow, so a poll could meet a closing connection.
+server.keepAliveTimeout = 0;
 await once(server, "listening");
 const url = `http://127.0.0.1:${server.address().port}`;
 
