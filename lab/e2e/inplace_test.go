@@ -166,7 +166,7 @@ func TestRestoreInPlaceRepeatedly(t *testing.T) {
 // The replaced and the restored data take turns in the location of a tablespace.
 func TestRestoreTablespaceInPlace(t *testing.T) {
 	if os.Getenv("PGCTL_BACKUP_MATRIX") == "" {
-		t.Skip("run make test-backup")
+		t.Skip("too slow for make test; run make test-backup")
 	}
 	s := &backupStory{t: t, name: "turns", version: installNewest(t), backup: "repository: " + archiveDir(t)}
 	apply(t, s.manifest(s.name, 1))

@@ -69,7 +69,7 @@ func TestTotalLoss(t *testing.T) {
 // The servers save snapshots to S3, and the CLI reads them from there. TestTotalLoss covers the rest.
 func TestRestoreReadsSnapshotFromS3(t *testing.T) {
 	if os.Getenv("PGCTL_BACKUP_MATRIX") == "" {
-		t.Skip("run make test-backup")
+		t.Skip("too slow for make test; run make test-backup")
 	}
 	key := filepath.Join(t.TempDir(), "key")
 	writeAgeKey(t, key)
