@@ -72,6 +72,15 @@ type ClusterPlan struct {
 	Drift []string `json:"drift,omitempty"`
 	// MissingSecrets must be created before the manifest can be applied. Only a dry run lists them instead of failing.
 	MissingSecrets []MissingSecret `json:"missingSecrets,omitempty"`
+	// NewHosts are the hosts that would get the new instances now, sorted. They are not reserved.
+	NewHosts []string `json:"newHosts,omitempty"`
+	DNSName  string   `json:"dnsName,omitempty"` // of the primary, whether or not a zone is configured
+}
+
+// Converted is the response to POST /v1/convert.
+type Converted struct {
+	Document json.RawMessage `json:"document"`           // a manifest
+	Warnings []string        `json:"warnings,omitempty"` // about fields that were changed or left out
 }
 
 // Action tells whether applying a manifest creates or changes a cluster.

@@ -127,6 +127,7 @@ func (m *manifests) Plan(ctx context.Context, state server.State, current, wante
 		plan.Warnings = append(plan.Warnings,
 			"the cluster gets no virtual IP until there is a pool; see pgctl vip pool add")
 	}
+	m.locate(state, current, wanted, &plan)
 	err = m.planSecrets(ctx, current, wanted, &plan)
 	return plan, err
 }
@@ -193,10 +194,11 @@ func joinRefusals(refused []*model.Error) error {
 		return refused[0]
 	}
 	var errs []error
+	var details []model.Error
 	for _, e := range refused {
-		errs = append(errs, e)
+		errs, details = append(errs, e), append(details, *e)
 	}
-	return model.Errorf(model.CodeRefused, "%v", errors.Join(errs...))
+	return &model.Error{Code: model.CodeRefused, Message: errors.Join(errs...).Error(), Details: details}
 }
 
 // mutableBeforeInitdb reports whether an otherwise immutable field can still change because the cluster has not been

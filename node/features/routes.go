@@ -23,6 +23,7 @@ import (
 	"github.com/pgctl/pgctl/node/settings/configfile"
 	"github.com/pgctl/pgctl/node/teams"
 	"github.com/pgctl/pgctl/node/tokens"
+	"github.com/pgctl/pgctl/node/ui"
 	"github.com/pgctl/pgctl/pamoauth"
 )
 
@@ -54,6 +55,7 @@ func Routes(deps Deps) []server.Route {
 		vip.Routes(deps.Store),
 		teams.Routes(deps.Store),
 		gitsync.Routes(deps.Store, deps.GitSync),
+		ui.Routes(),
 		deps.forwarder().Routes(instanceRoutes(deps)),
 	)
 }

@@ -25,6 +25,8 @@ type Error struct {
 	Message string `json:"message"`
 	Field   string `json:"field,omitempty"`
 	Hint    string `json:"hint,omitempty"`
+	// Details holds the problems that Message lists, each with its own field.
+	Details []Error `json:"details,omitempty"`
 }
 
 // Error formats e as "field: message (hint)".

@@ -114,7 +114,7 @@ func TestCalls(t *testing.T) {
 	}
 	var e *model.Error
 	if err := client.Call(ctx, address, "refuse", nil, nil); !errors.As(err, &e) ||
-		*e != (model.Error{Code: model.CodeConflict, Message: "epoch 3 is over", Field: "epoch", Hint: "look again"}) {
+		e.Code != model.CodeConflict || e.Message != "epoch 3 is over" || e.Field != "epoch" || e.Hint != "look again" {
 		t.Errorf("%v", err)
 	}
 	short, stop := context.WithTimeout(ctx, 20*time.Millisecond)

@@ -49,6 +49,9 @@ func (ps Problems) As(target any) bool {
 		code = model.CodeInvalid
 	}
 	*to = model.Errorf(code, "%s", ps.Error())
+	for _, p := range ps {
+		(*to).Details = append((*to).Details, p.Cause)
+	}
 	return true
 }
 

@@ -296,7 +296,7 @@ func (c *Client) catchUp(ctx context.Context, base string) {
 // decodeError returns the model.Error in response. Any other body, such as a proxy's, yields an internal
 // error.
 func decodeError(response *http.Response) error {
-	body, _ := io.ReadAll(io.LimitReader(response.Body, 64<<10))
+	body, _ := io.ReadAll(io.LimitReader(response.Body, 256<<10))
 	e := &model.Error{}
 	if err := json.Unmarshal(body, e); err != nil || e.Message == "" {
 		return model.Errorf(model.CodeInternal, "unexpected response from %s: %s; is it a pgctl daemon?",

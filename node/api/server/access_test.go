@@ -103,8 +103,9 @@ func TestRoles(t *testing.T) {
 			strings.HasPrefix(path, "/v1/tokens") || path == "/v1/audit" || path == "/v1/vip-pools"
 		ofCluster := strings.HasPrefix(path, "/v1/clusters") || strings.HasPrefix(path, "/v1/instances") ||
 			path == "/v1/apply"
+		reads := method == "GET" || path == "/v1/convert"
 		for role, allowed := range map[model.Role]bool{
-			model.Viewer: method == "GET" && !secret, model.Operator: !secret && (method == "GET" || ofCluster),
+			model.Viewer: reads && !secret, model.Operator: !secret && (reads || ofCluster),
 			model.Admin: true,
 		} {
 			h := server.New(apitest.New().MountFeatures(store).Options())

@@ -75,7 +75,7 @@ func (s *server) newRequestInfo(r *http.Request, caller model.Caller, route Rout
 
 // audited reports whether r belongs in the audit log.
 func audited(r *http.Request, route Route) bool {
-	return r.Method != http.MethodGet || route.AuditReads
+	return r.Method != http.MethodGet && !route.ReadOnly || route.AuditReads
 }
 
 // clientAddress returns the IP address that r came from.

@@ -399,6 +399,7 @@ paths:
       parameters:
         - {name: dryRun, in: query, description: return the plan without applying it, schema: {type: boolean}}
         - {name: file, in: query, description: file name for error messages, schema: {type: string}}
+        - {name: revision, in: query, description: 'the revision that the only cluster must have; 0 if it must not exist', schema: {type: integer}}
         - {$ref: '#/components/parameters/source'}
         - {$ref: '#/components/parameters/takeOver'}
         - {$ref: '#/components/parameters/keepSource'}
@@ -417,7 +418,33 @@ paths:
         '401': {$ref: '#/components/responses/Unauthorized'}
         '403': {$ref: '#/components/responses/Forbidden'}
         '429': {$ref: '#/components/responses/TooMany'}
+        '404': {$ref: '#/components/responses/NotFound'}
         '409': {$ref: '#/components/responses/Conflict'}
+        '413': {$ref: '#/components/responses/TooLarge'}
+        '422': {$ref: '#/components/responses/Refused'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+  /convert:
+    post:
+      operationId: convert
+      summary: Normalize the manifest of one cluster and return it as JSON; nothing is stored
+      parameters:
+        - {name: cloneAs, in: query, description: return the manifest of a clone with this name instead, schema: {type: string}}
+      requestBody:
+        required: true
+        content:
+          application/yaml: {schema: {type: string}}
+          application/json: {schema: {type: object}}
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/Converted'}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '429': {$ref: '#/components/responses/TooMany'}
+        '404': {$ref: '#/components/responses/NotFound'}
         '413': {$ref: '#/components/responses/TooLarge'}
         '422': {$ref: '#/components/responses/Refused'}
         '500': {$ref: '#/components/responses/Internal'}
@@ -2077,6 +2104,8 @@ components:
         changes: {type: array, items: {$ref: '#/components/schemas/Change'}}
         drift: {type: array, items: {type: string}, description: where the instances differ from the stored spec}
         missingSecrets: {type: array, items: {$ref: '#/components/schemas/MissingSecret'}}
+        newHosts: {type: array, items: {type: string}, description: the hosts that would get the new instances now}
+        dnsName: {type: string, description: of the primary}
         warnings: {type: array, items: {type: string}}
         revision: {type: integer}
     ClusterSpec:
@@ -2213,6 +2242,13 @@ components:
         message: {type: string}
         field: {type: string}
         hint: {type: string}
+        details: {type: array, items: {$ref: '#/components/schemas/Error'}, description: the problems that the message lists}
+    Converted:
+      type: object
+      required: [document]
+      properties:
+        document: {type: object, description: a manifest}
+        warnings: {type: array, items: {type: string}}
     Event:
       type: object
       required: [index, seq, at, severity, kind, message]

@@ -129,6 +129,7 @@ func TestOpenAPISchemasAreTheGoTypes(t *testing.T) {
 		api.ClusterDetail{},
 		api.ChangeResult{},
 		api.ApplyResult{},
+		api.Converted{},
 		api.PromotionRequest{},
 		api.RestoreRequest{},
 		api.RestorePlan{},

@@ -142,6 +142,8 @@ type Plan struct {
 	Warnings []string
 
 	MissingSecrets []api.MissingSecret
+	NewHosts       []string
+	DNSName        string
 }
 
 // Operator passes requests to the failover controller. Its methods return once the request is accepted,

@@ -51,6 +51,8 @@ type Route struct {
 	// AuditReads records GET requests in the audit log, for responses that contain secrets. Other methods are always
 	// recorded.
 	AuditReads bool
+	// ReadOnly makes a POST request count as a read, which is neither audited nor passed to a server.
+	ReadOnly bool
 	// WithoutQuorum accepts a token even if the Raft leader cannot confirm that it has not been revoked.
 	WithoutQuorum bool
 

@@ -42,6 +42,9 @@ func (s *server) apply(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+	if err := checkRevision(r, state, documents); err != nil {
+		return err
+	}
 	out := api.ApplyResult{Meta: metaOf(state), DryRun: dryRun, Clusters: []api.ClusterPlan{}}
 	desired := make([]model.Cluster, len(documents))
 	seen := map[string]bool{}
@@ -75,6 +78,35 @@ func (s *server) apply(w http.ResponseWriter, r *http.Request) error {
 		s.reconcileUnchanged(r.Context(), out.Clusters)
 	}
 	return WriteJSON(w, out.Meta, out)
+}
+
+// checkRevision enforces ?revision=, if it is given. The store then enforces the revision that state has.
+func checkRevision(r *http.Request, state State, documents []Document) error {
+	if !r.URL.Query().Has("revision") {
+		return nil
+	}
+	expected, err := parseUint(r.URL.Query().Get("revision"), "revision")
+	if err != nil {
+		return err
+	}
+	if len(documents) != 1 {
+		return model.Invalid("revision", "requires a manifest with exactly one cluster")
+	}
+	name := documents[0].Cluster.Name
+	switch c, exists := state.Cluster(name); {
+	case !exists && expected != 0:
+		return clusterNotFound(state, name)
+	case !exists || c.Revision == expected:
+		return nil
+	case expected != 0:
+		return model.Errorf(model.CodeConflict, "cluster %s has changed since it was read", name).At("revision").
+			WithHint("it is at revision %d, not %d; read it again", c.Revision, expected)
+	case c.Deleted != nil:
+		return model.Errorf(model.CodeConflict, "a deleted cluster still has the name %s", name).At("metadata.name").
+			WithHint("choose another name, or undelete that cluster")
+	}
+	return model.Errorf(model.CodeConflict, "cluster %s already exists", name).At("metadata.name").
+		WithHint("choose another name")
 }
 
 // readDocuments parses the manifest in the body of r.
@@ -157,6 +189,7 @@ func (s *server) plan(
 		return out, err
 	}
 	out.Changes, out.Warnings, out.MissingSecrets = plan.Changes, plan.Warnings, plan.MissingSecrets
+	out.NewHosts, out.DNSName = plan.NewHosts, plan.DNSName
 	if missing := plan.MissingSecrets; len(missing) > 0 && requestInfoFrom(r.Context()).audited { // not a dry run
 		return out, model.Invalid(missing[0].Field, "%s", missing[0].Message)
 	}

@@ -1,0 +1,48 @@
+package ui
+
+import (
+	"io"
+	"net/http"
+
+	"sigs.k8s.io/yaml"
+
+	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/manifest"
+)
+
+// Routes returns the route that converts manifests to JSON, which spares the console a YAML parser.
+func Routes() []server.Route {
+	return []server.Route{{Method: "POST", Path: "/convert", Role: model.Viewer, Handler: convert, ReadOnly: true}}
+}
+
+func convert(w http.ResponseWriter, r *http.Request) error {
+	body, err := io.ReadAll(r.Body)
+	if err != nil {
+		return model.Errorf(model.CodeInvalid, "cannot read request body: %v", err)
+	}
+	documents, err := manifest.Parse("manifest", body, manifest.Options{})
+	if err != nil {
+		return err
+	}
+	if len(documents) != 1 {
+		return model.Errorf(model.CodeInvalid, "the manifest must contain exactly one cluster")
+	}
+	cluster := &documents[0].Cluster
+	if name := r.URL.Query().Get("cloneAs"); name != "" {
+		cluster = manifest.CloneOf(*cluster, name, model.Clone{})
+	}
+	text, err := manifest.Encode(cluster)
+	if err != nil {
+		return err
+	}
+	var out api.Converted
+	if out.Document, err = yaml.YAMLToJSON(text); err != nil {
+		return err
+	}
+	for _, warning := range documents[0].Warnings {
+		out.Warnings = append(out.Warnings, warning.String())
+	}
+	return server.WriteJSON(w, api.Meta{}, out)
+}
