@@ -73,6 +73,8 @@ func (c *controller) assign(
 	case len(plan.Evict) > 0:
 		c.warnOrphanedTags(cluster, plan.Evict)
 		return c.markForRemoval(cluster.Name, instances, plan.Evict)
+	case plan.Switchover && len(leaving) == 0 && c.waitsForWindow(state, &cluster):
+		return nil // a primary that was elected while it was being removed does not wait
 	case plan.Switchover && c.node.Clock()-c.switchoverAt[cluster.Name] >= switchoverRetryInterval:
 		c.switchoverAt[cluster.Name] = c.node.Clock()
 		c.requestSwitchover(cluster.Name, "removing the primary from its host requires a switchover")

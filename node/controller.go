@@ -26,8 +26,9 @@ type controller struct {
 	retention    map[string]retentionTimer
 	checkpointAt map[string]time.Duration // node clock time of the last checkpoint for a rolling restart
 	switchoverAt map[string]time.Duration // node clock time of the last switchover request for a removal
-	unplaced     map[string]string        // last reported placement error
-	choices      map[string]choice        // proposed since the cluster was last evaluated
+	stepTimers   map[string]stepTimer
+	unplaced     map[string]string // last reported placement error
+	choices      map[string]choice // proposed since the cluster was last evaluated
 	background   sync.WaitGroup
 	drained      sync.Map // the PoolerPause that is in effect, if the disruption may begin
 
@@ -51,6 +52,7 @@ func newController(n *Node) *controller {
 		busy:         map[string]bool{},
 		retention:    map[string]retentionTimer{},
 		choices:      map[string]choice{},
+		stepTimers:   map[string]stepTimer{},
 		unplaced:     map[string]string{},
 		switchoverAt: map[string]time.Duration{},
 		checkpointAt: map[string]time.Duration{},
@@ -155,8 +157,8 @@ func (c *controller) evaluate(ctx context.Context, state State, cluster model.Cl
 		return
 	}
 	if decision.Next == nil && len(decision.Replace) == 0 {
-		c.advanceRestart(ctx, cluster, instances, view)
-		if isIdle(view, decision) && c.isFree(pauseKey(cluster.Name)) {
+		retry := c.advanceRestart(ctx, state, cluster, instances, view)
+		if !retry && isIdle(view, decision) && c.isFree(pauseKey(cluster.Name)) {
 			delete(c.queue.active, cluster.Name)
 		}
 		return

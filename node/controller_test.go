@@ -105,6 +105,22 @@ func (s *fakeStore) RecordRetention(_ context.Context, _ string, revision uint64
 	return nil
 }
 
+func (s *fakeStore) SetRollout(_ context.Context, r model.Rollout, _ int, _ []model.Event) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	m := &s.state.maintenance
+	if m.Rollout(r.Cluster, r.Work).Revision != r.Revision {
+		return model.Errorf(model.CodeConflict, "changed meanwhile")
+	}
+	m.Rollouts = slices.DeleteFunc(slices.Clone(m.Rollouts), func(old model.Rollout) bool {
+		return old.Cluster == r.Cluster
+	})
+	if r.Revision++; r.Running || r.Now || r.Failure != "" {
+		m.Rollouts = append(m.Rollouts, r)
+	}
+	return nil
+}
+
 func (s *fakeStore) Purge(context.Context, string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

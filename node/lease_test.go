@@ -17,10 +17,11 @@ import (
 
 // fakeState is a State with one cluster.
 type fakeState struct {
-	cluster    model.Cluster
-	leadership model.Leadership
-	instances  []model.Instance
-	hosts      []model.Host
+	maintenance model.Maintenance
+	cluster     model.Cluster
+	leadership  model.Leadership
+	instances   []model.Instance
+	hosts       []model.Host
 }
 
 func (p fakeState) Clusters() iter.Seq[model.Cluster] {
@@ -53,6 +54,13 @@ func (p fakeState) Host(name string) (model.Host, bool) {
 }
 
 func (fakeState) TeamLimits(string) model.TeamLimits { return model.TeamLimits{} }
+
+func (p fakeState) Maintenance() model.Maintenance { return p.maintenance }
+
+func (p fakeState) Rollout(cluster string, work model.Work) (model.Rollout, bool) {
+	r := p.maintenance.Rollout(cluster, work)
+	return r, r.Revision != 0
+}
 
 func (p fakeState) Index() uint64 { return p.leadership.Revision }
 

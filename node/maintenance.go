@@ -14,11 +14,13 @@ import (
 // MaintenanceRequest is an operator request other than an immediate switchover or failover.
 type MaintenanceRequest struct {
 	Cluster  string    `json:"cluster"`
-	Action   string    `json:"action"`             // pause, resume, reload, restart, reinit, cancel, or switchover
+	Action   string    `json:"action"`             // an api.MaintenanceAction
 	Instance string    `json:"instance,omitempty"` // instance to restart, reinitialize or switch over to
 	Rolling  bool      `json:"rolling,omitempty"`  // restart: switch over instead of restarting the primary in place
 	Pending  bool      `json:"pending,omitempty"`  // restart: only instances with pending_restart settings
 	At       time.Time `json:"at,omitzero"`        // restart, switchover: scheduled time; optional for restart
+	Now      bool      `json:"now,omitempty"`      // restart: do not wait for the maintenance window
+	Upgrade  bool      `json:"upgrade,omitempty"`  // restart: part of a minor upgrade of many clusters
 }
 
 // RequestMaintenance executes or records a request. It does not wait for restarts, reinitializations or
@@ -60,6 +62,10 @@ func (n *Node) RequestMaintenance(ctx context.Context, m MaintenanceRequest) err
 		}
 	case m.Action == "restart":
 		return n.requestRestart(ctx, m)
+	case m.Action == "start":
+		return n.waiveWindow(ctx, m.Cluster, model.WorkRestart)
+	case m.Action == "continue":
+		return n.dismissFailures(ctx, m.Cluster)
 	case m.Action == "reinit":
 		return n.requestReinit(ctx, m)
 	case m.Action == "reload":
@@ -74,7 +80,9 @@ func (n *Node) RequestMaintenance(ctx context.Context, m MaintenanceRequest) err
 func (n *Node) requestRestart(ctx context.Context, m MaintenanceRequest) error {
 	reports := n.Observer.Reports()
 	kind := model.RestartInPlace
-	if m.Rolling {
+	if m.Upgrade {
+		kind = model.RestartUpgrade
+	} else if m.Rolling {
 		kind = model.RestartRolling
 	}
 	var put []model.Instance
@@ -88,10 +96,14 @@ func (n *Node) requestRestart(ctx context.Context, m MaintenanceRequest) error {
 	if len(put) == 0 {
 		return model.Errorf(model.CodeConflict, "no instance of cluster %s has a pending restart", m.Cluster)
 	}
-	return n.Proposer.SetInstances(ctx, m.Cluster, put, nil, []model.Event{{
+	err := n.Proposer.SetInstances(ctx, m.Cluster, put, nil, []model.Event{{
 		Severity: model.SeverityInfo, Cluster: m.Cluster, Instance: m.Instance, Kind: "restart.requested",
 		Message: fmt.Sprintf("restart of %d instances requested (%s)", len(put), kind),
 	}})
+	if err != nil || !m.Now {
+		return err
+	}
+	return n.waiveWindow(ctx, m.Cluster, model.WorkRestart)
 }
 
 // cancelRestarts withdraws requested restarts that have not begun and reports whether there were any.
@@ -200,7 +212,9 @@ func (c *controller) runScheduled(
 			return err
 		}
 		if s.Task == model.TaskRestart {
-			err := c.node.requestRestart(timeoutCtx, MaintenanceRequest{Cluster: name, Rolling: s.Rolling, Pending: s.Pending})
+			err := c.node.requestRestart(timeoutCtx, MaintenanceRequest{
+				Cluster: name, Rolling: s.Rolling, Pending: s.Pending, Now: true, // the operator chose this time
+			})
 			if err != nil {
 				c.node.RecordEvent(model.Event{
 					Severity: model.SeverityWarning, Cluster: name, Kind: "schedule.refused",

@@ -34,6 +34,8 @@ type State interface {
 	Hosts() iter.Seq[model.Host]
 	Host(name string) (model.Host, bool)
 	TeamLimits(team string) model.TeamLimits
+	Maintenance() model.Maintenance
+	Rollout(cluster string, work model.Work) (model.Rollout, bool)
 	// Index returns the Raft log index of the snapshot.
 	Index() uint64
 }
@@ -71,6 +73,9 @@ type Proposer interface {
 	SetDetectionTimeout(ctx context.Context, host string, timeout time.Duration, events []model.Event) error
 	// RecordRetention adds to the elapsed retention time of a deleted cluster at the given revision.
 	RecordRetention(ctx context.Context, cluster string, revision uint64, elapsed time.Duration) error
+	// SetRollout stores r, or removes it if it is not running, has not failed and has no waiver. Unless workers is 0,
+	// r cannot start while work is running in that many other clusters.
+	SetRollout(ctx context.Context, r model.Rollout, workers int, events []model.Event) error
 	// Purge permanently removes a deleted cluster.
 	Purge(ctx context.Context, cluster string) error
 }
@@ -154,7 +159,7 @@ type Config struct {
 	// guard.
 	ExtendGuardDeadline func(incarnation model.Incarnation, epoch model.Epoch, until model.Instant)
 	Clock               func() time.Duration // CLOCK_BOOTTIME; used for all timeouts and leases
-	WallClock           func() time.Time     // used only for schedules and the decay of detection timeouts
+	WallClock           func() time.Time     // only for schedules, windows and the decay of detection timeouts
 	// ReportLiveness is called every heartbeat interval with the name of a stuck loop, or "" if there is
 	// none. It must not block.
 	ReportLiveness func(stuck string)

@@ -10,27 +10,33 @@ import (
 	"github.com/pgctl/pgctl/node/rollout"
 )
 
-// advanceRestart takes the next step of a rolling restart, provided that the cluster is healthy.
-func (c *controller) advanceRestart(ctx context.Context, cluster model.Cluster, instances []model.Instance, v ha.View) {
+// restartPlan is what a rolling restart has left to do in a cluster.
+type restartPlan struct {
+	members []rollout.Member // in the order of ha.View.Members
+	causes  model.RestartCauses
+}
+
+func newRestartPlan(cluster *model.Cluster, instances []model.Instance, v ha.View) (plan restartPlan) {
 	l := v.Leadership
-	if l.Phase != model.Steady || l.NextRule != nil || !l.Serving || l.Paused || v.Request != nil {
-		return
-	}
 	// If a restart is scheduled for pending settings, they do not trigger one earlier.
 	deferred := l.Scheduled != nil && l.Scheduled.Task == model.TaskRestart && l.Scheduled.Pending
-	var members []rollout.Member
 	for i, m := range v.Members {
 		r := m.Report
 		requested := instances[i].PendingRestart != ""
+		parameters := r.PendingRestart
+		if r.Settings.RestartHeld || deferred {
+			parameters = nil
+		}
 		// Pending settings are known only once the spec is applied. If PostgreSQL rejected the spec, an operator can
 		// still request a restart.
 		current := r.AppliedRevision == cluster.Revision || r.SpecRejected && requested
 		serving := m.Incarnation == l.Primary && r.Open || r.Upstream == m.Incarnation.MemberName(l.Epoch)
-		members = append(members, rollout.Member{
+		plan.causes.Add(instances[i].PendingRestart, parameters)
+		plan.members = append(plan.members, rollout.Member{
 			Instance:       m.Instance,
 			Primary:        m.Incarnation == l.Primary,
 			Promotable:     !m.Tags.NoFailover && m.Tags.Delay == 0,
-			PendingRestart: len(r.PendingRestart) > 0 && !r.Settings.RestartHeld && !deferred || requested,
+			PendingRestart: len(parameters) > 0 || requested,
 			InPlace:        r.RestartInPlace || instances[i].PendingRestart == model.RestartInPlace,
 			Healthy:        m.Age <= ha.ContactTimeout && r.State == ha.Running && current && serving,
 			Restarting:     instances[i].Restart != r.Restarted,
@@ -38,7 +44,79 @@ func (c *controller) advanceRestart(ctx context.Context, cluster model.Cluster, 
 			Joining:        joiningRule(v, m),
 		})
 	}
-	switch next := rollout.Decide(members); next.Kind {
+	return plan
+}
+
+// obstacle returns why the restart is not finished, or "" if it is.
+func (p restartPlan) obstacle(v ha.View) string {
+	if v.Leadership.Phase != model.Steady {
+		return "the cluster has no primary"
+	}
+	remaining := ""
+	for i, m := range p.members {
+		switch member := v.Members[i]; {
+		case m.Restarting || !m.Healthy:
+			return m.Instance + " is not ready"
+		case m.PendingRestart:
+			remaining = m.Instance + " has not restarted"
+		case member.Report.Settings.LimitsRaised && member.Tags.Delay == 0: // it restarts once it can lower them
+			remaining = m.Instance + " has not replayed the primary's lower limits"
+		}
+	}
+	if remaining != "" && v.Leadership.Paused {
+		return "the cluster is paused"
+	}
+	return remaining
+}
+
+// advanceRestart takes the next step of a rolling restart, provided that the cluster is healthy and the restart has
+// been admitted. It reports whether the cluster should be evaluated again in the next round.
+func (c *controller) advanceRestart(
+	ctx context.Context, state State, cluster model.Cluster, instances []model.Instance, v ha.View,
+) (retry bool) {
+	l, plan := v.Leadership, newRestartPlan(&cluster, instances, v)
+	if c.reviewRollout(ctx, state, &cluster, instances, v, plan) {
+		return true
+	}
+	if l.Phase != model.Steady || l.NextRule != nil || !l.Serving || l.Paused || v.Request != nil {
+		return false
+	}
+	next := rollout.Decide(plan.members)
+	if next.Kind == rollout.Nothing {
+		return false
+	}
+	admitted, retry := c.admitRestart(ctx, state, &cluster, plan.causes)
+	if !admitted {
+		next = rollout.Decide(plan.repairs(v))
+	}
+	c.takeRestartStep(ctx, cluster, instances, l, next)
+	return retry
+}
+
+// standbyLimits are the parameters that must be at least as high on a standby as on its primary. Otherwise PostgreSQL
+// pauses replay until the standby has restarted.
+var standbyLimits = []string{
+	"max_connections", "max_locks_per_transaction", "max_prepared_transactions", "max_wal_senders",
+	"max_worker_processes",
+}
+
+// repairs returns the members with only those restarts that cannot wait for a window. They are needed if a crash or a
+// failover has applied a higher limit to the primary first.
+func (p restartPlan) repairs(v ha.View) []rollout.Member {
+	members := slices.Clone(p.members)
+	isLimit := func(name string) bool { return slices.Contains(standbyLimits, name) }
+	for i := range members {
+		r := &v.Members[i].Report
+		members[i].PendingRestart = members[i].PendingRestart && r.ReplayPaused &&
+			slices.ContainsFunc(r.PendingRestart, isLimit)
+	}
+	return members
+}
+
+func (c *controller) takeRestartStep(
+	ctx context.Context, cluster model.Cluster, instances []model.Instance, l model.Leadership, next rollout.Step,
+) {
+	switch next.Kind {
 	case rollout.Restart:
 		if !c.poolersPaused(ctx, cluster, instances, l, next.Instance != primaryName(l, instances)) {
 			return
@@ -101,7 +179,9 @@ func (c *controller) restart(ctx context.Context, instances []model.Instance, na
 			continue
 		}
 		reason := "changed parameters require a restart"
-		if i.PendingRestart != "" {
+		if i.PendingRestart == model.RestartUpgrade {
+			reason = "minor upgrade"
+		} else if i.PendingRestart != "" {
 			reason = "requested by an operator"
 		}
 		i.Restart, i.PendingRestart = i.Restart+1, ""

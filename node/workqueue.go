@@ -113,6 +113,7 @@ func (c *controller) refreshClusters(state State) {
 			delete(q.active, name)
 			delete(c.trackers, name)
 			delete(c.choices, name)
+			delete(c.stepTimers, name)
 		}
 	}
 }

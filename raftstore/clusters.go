@@ -51,6 +51,9 @@ func (c PutCluster) check() error {
 }
 
 func (c PutCluster) minLevel() int {
+	if len(c.Cluster.Spec.MaintenanceWindows) > 0 {
+		return rolloutLevel
+	}
 	if level := sourceLevel(c.Cluster.Source, c.TakeOver); level > 0 {
 		return level
 	}
@@ -201,6 +204,7 @@ func (c DeleteCluster) apply(t *tx) error {
 	}
 	next.Revision, next.Deleted, next.Source = t.index, &deleted, c.Source
 	next.Restore = nil
+	t.dropRollouts(c.Name)
 	t.putCluster(&next)
 	return nil
 }

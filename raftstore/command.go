@@ -85,6 +85,9 @@ var kinds = map[string]func() Command{
 	"git-sync.status": func() Command { return new(SetGitStatus) },
 	"git-sync.delete": func() Command { return new(DeleteGitSync) },
 
+	"rollout.put": func() Command { return new(PutRollout) },
+	"rollout.end": func() Command { return new(EndRollout) },
+
 	"restore.begin":  func() Command { return new(restoreBegin) },
 	"restore.chunk":  func() Command { return new(restoreChunk) },
 	"restore.commit": func() Command { return new(restoreCommit) },

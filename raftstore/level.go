@@ -19,7 +19,8 @@ import (
 //	   named secrets, spec.tls and password rotation; backups, clones and restores;
 //	   the source of a cluster, and git sources
 //	   OS users of clusters, team limits and deleting passwords
-const Level = 3
+//	4  maintenance windows and rollouts
+const Level = 4
 
 // leveled is implemented by commands that may require a feature level.
 type leveled interface {

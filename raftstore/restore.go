@@ -207,6 +207,11 @@ func (t *tx) restoreRow(c change, savedIndex uint64) {
 		row.Revision, row.Phase, row.CatchUp = t.index, model.Unknown, nil
 	case *model.Instance:
 		row.Revision = t.index
+	case *model.Rollout: // the window or waiver under which it began has passed
+		if row.Failure == "" {
+			return
+		}
+		row.Revision, row.Running, row.Now = t.index, false, false
 	case *model.Host:
 		row.Revision = t.index
 	case *model.Secret:

@@ -41,8 +41,11 @@ type PutSetting struct {
 func (PutSetting) kind() string { return "setting.put" }
 
 func (c PutSetting) minLevel() int {
-	if c.Key == SettingTeamLimits {
+	switch c.Key {
+	case SettingTeamLimits:
 		return 3
+	case SettingWindows, SettingWorkers:
+		return rolloutLevel
 	}
 	return 0
 }

@@ -31,7 +31,8 @@ func applyCommand() *cli.Command {
 		Name: "apply", ArgsUsage: "-f FILE|DIR|-", Usage: "create or update clusters from a manifest",
 		Description: withExamples(
 			"Prints the planned changes and applies them. Changes that disrupt connected applications\n"+
-				"require confirmation or --yes. Applying the same manifest again changes nothing.",
+				"require confirmation or --yes. Applying the same manifest again changes nothing. Restarts wait\n"+
+				"for the cluster's maintenance window, but --wait does not.",
 			"pgctl apply -f shop.yaml --wait",
 			"pgctl apply -f clusters/ --dry-run"),
 		Flags: slices.Concat([]cli.Flag{
@@ -40,6 +41,7 @@ func applyCommand() *cli.Command {
 			&cli.BoolFlag{Name: "take-over", Usage: "manage clusters from git or Kubernetes manually from now on"},
 			&cli.BoolFlag{Name: "keep-source", Usage: "change clusters from git or Kubernetes, but leave them there"},
 			dryRunFlag(),
+			nowFlag(),
 		}, waitFlags(), clientFlags()),
 		Action: clientAction("", apply),
 	}
@@ -199,6 +201,11 @@ func apply(ctx context.Context, s *session, _ []string) error {
 	if err != nil {
 		return err
 	}
+	if s.Bool("now") {
+		for i := range plans {
+			plans[i].Wait = nil
+		}
+	}
 	if s.Bool("dry-run") {
 		return s.print(plans, func(w io.Writer) { printPlans(w, plans) })
 	}
@@ -224,19 +231,31 @@ func apply(ctx context.Context, s *session, _ []string) error {
 		}
 		done, index = append(done, result.Clusters...), result.Index
 	}
-	if s.format != "table" {
-		if err := s.print(done, nil); err != nil {
-			return err
-		}
-	}
+	return s.followUp(ctx, done, index)
+}
+
+// followUp carries out --now and --wait for the plans that were applied up to the given store index.
+func (s *session) followUp(ctx context.Context, done []api.ClusterPlan, index uint64) error {
 	after := map[string]uint64{}
-	for _, p := range done {
+	for n, p := range done {
 		after[p.Name] = index // skip the past events of unchanged clusters
 		if p.Action != api.ActionNone {
 			after[p.Name] = max(p.Revision, 1) - 1
 		}
+		if p.Wait != nil && s.Bool("now") {
+			out, err := s.startNow(ctx, p.Name)
+			if err != nil {
+				return err
+			}
+			after[p.Name], done[n].Wait = out.Index, nil
+		}
 		if p.Action != api.ActionNone && !s.Bool("wait") {
 			s.progressf("%s: applied; check progress with pgctl status %s", p.Name, p.Name)
+		}
+	}
+	if s.format != "table" {
+		if err := s.print(done, nil); err != nil {
+			return err
 		}
 	}
 	if !s.Bool("wait") || len(after) == 0 {
@@ -303,6 +322,9 @@ func printPlans(w io.Writer, plans []api.ClusterPlan) {
 				fmt.Fprintf(w, "  # %s", c.Reason)
 			}
 			fmt.Fprintln(w)
+		}
+		if p.Wait != nil {
+			fmt.Fprintf(w, "  note: planned work %s; use --now to override\n", p.Wait.Message)
 		}
 		for _, text := range p.Warnings {
 			fmt.Fprintf(w, "  warning: %s\n", text)

@@ -86,6 +86,12 @@ func changeWorld(ts *testscript.TestScript, w *apitest.Backend, args []string) {
 				Cluster: args[1], Kind: args[2], Message: args[2],
 			})
 		})
+	case "closed-window": // the default window is closed, and shop-1 awaits a restart
+		opens := time.Now().UTC().Add(6 * time.Hour).Format("15:04")
+		w.Update(func(f *apitest.State) { f.Maintenance.DefaultWindows = []string{opens + "-" + opens} })
+		w.UpdateHeartbeats(func(live []api.LiveStatus, _ map[string]time.Duration) {
+			live[0].PendingRestart = []string{"shared_buffers"}
+		})
 	case "ready": // CLUSTER: becomes healthy
 		w.Update(func(f *apitest.State) { delete(f.Clusters, args[1]) })
 		w.AddCluster(args[1], 5433)

@@ -37,9 +37,10 @@ func hostCommand() *cli.Command {
 				Description: withExamples(
 					"Clones each instance to another host before removing it; primaries switch over. The old\n"+
 						"data directories are kept. If no host can take an instance, it stays and pgctl status\n"+
-						"shows the reason.",
+						"shows the reason. A switchover waits for the cluster's maintenance window.",
 					"pgctl host drain db-3 --wait"),
-				Flags: slices.Concat(waitFlags(), clientFlags()), Action: hostAction((*client.Client).Drain),
+				Flags:  slices.Concat([]cli.Flag{nowFlag()}, waitFlags(), clientFlags()),
+				Action: clientAction("HOST", drainHost),
 			},
 			{
 				Name: "undrain", ArgsUsage: "HOST", Usage: "allow instances on a drained host again",
@@ -52,8 +53,8 @@ func hostCommand() *cli.Command {
 			{
 				Name: "reboot", ArgsUsage: "HOST...", Usage: "reboot hosts one at a time, switching over first",
 				Description: "Connects over SSH like pgctl up. Stops if the clusters do not regain their previous\n" +
-					"health after a reboot.",
-				Flags: fleetFlags(), Action: rebootHosts,
+					"health after a reboot. All clusters on the hosts must be in their maintenance window.",
+				Flags: append(fleetFlags(), nowFlag()), Action: rebootHosts,
 			},
 			{
 				Name: "authority", Usage: "enable automatic renewal of host certificates",
@@ -72,13 +73,10 @@ func hostCommand() *cli.Command {
 	}
 }
 
-// hostAction returns an action that makes one API call for a host. With --wait it then waits for the host to drain.
+// hostAction returns an action that makes one API call for a host.
 func hostAction(call func(*client.Client, context.Context, string) (api.ChangeResult, error)) cli.ActionFunc {
 	return clientAction("HOST", func(ctx context.Context, s *session, args []string) error {
-		if err := s.printChanged(call(s.api, ctx, args[0])); err != nil || !s.Bool("wait") {
-			return err
-		}
-		return s.waiter().Drained(ctx, args[0])
+		return s.printChanged(call(s.api, ctx, args[0]))
 	})
 }
 
@@ -108,7 +106,7 @@ func rebootHosts(c *cli.Context) error {
 		return err
 	}
 	return fleet.Reboot(c.Context, fleet.RebootOptions{
-		Options: s.sshOptions(), Inventory: inventory, Hosts: c.Args().Slice(),
+		Options: s.sshOptions(), Inventory: inventory, Hosts: c.Args().Slice(), Now: c.Bool("now"),
 		ShowPlan: func(plan fleet.RebootPlan) error {
 			return s.print(plan.Primaries, func(w io.Writer) {
 				fmt.Fprintln(w, "HOST\tSWITCHOVERS")

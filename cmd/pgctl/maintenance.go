@@ -57,7 +57,8 @@ func restartCommand() *cli.Command {
 		Name: "restart", ArgsUsage: "NAME [INSTANCE]", Usage: "restart instances one at a time, standbys first",
 		Description: withExamples(
 			"Without --rolling the primary restarts in place, which interrupts writes for a few seconds.\n"+
-				"Restarts wait while the cluster is unhealthy or paused.",
+				"Restarts wait while the cluster is unhealthy or paused, and for its maintenance window unless\n"+
+				"--now or --at is given.",
 			"pgctl restart shop --rolling --wait",
 			"pgctl restart shop --pending --at 03:00"),
 		Flags: slices.Concat([]cli.Flag{
@@ -68,6 +69,7 @@ func restartCommand() *cli.Command {
 		Action: clientAction("NAME [INSTANCE]", func(ctx context.Context, s *session, args []string) error {
 			request := api.MaintenanceRequest{
 				Action: api.MaintenanceRestart, Rolling: s.Bool("rolling"), Pending: s.Bool("pending"),
+				Now: s.Bool("now"),
 			}
 			if len(args) > 1 {
 				request.Instance = args[1]
@@ -81,6 +83,7 @@ func scheduleFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.StringFlag{Name: "at", Usage: "schedule for `TIME`: 2030-01-31T03:00:00Z, or 03:00 in local time"},
 		&cli.BoolFlag{Name: "cancel", Usage: "cancel the scheduled operation"},
+		nowFlag(),
 	}
 }
 
@@ -89,6 +92,9 @@ func (s *session) schedule(ctx context.Context, name string, request api.Mainten
 	switch at := s.String("at"); {
 	case s.Bool("cancel") && at != "":
 		return usageError("--at and --cancel cannot be used together").At("at")
+	case at != "" && s.Bool("now"):
+		return usageError("--at and --now cannot be used together").At("now").
+			WithHint("a scheduled operation ignores the maintenance window")
 	case at != "" && s.Bool("wait"):
 		return usageError("--at and --wait cannot be used together").At("wait").
 			WithHint("use pgctl events %s --follow to watch the operation", name)

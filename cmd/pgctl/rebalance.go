@@ -18,11 +18,13 @@ func rebalanceCommand() *cli.Command {
 		Name: "rebalance", Usage: "spread primaries evenly over the hosts with switchovers",
 		Description: withExamples(
 			"Prints a plan and, after confirmation, switches one cluster over at a time. It waits until each is\n"+
-				"healthy again and stops at the first failure. Clusters that are not healthy are left alone.",
+				"healthy again and stops at the first failure. Clusters that are not healthy, or outside their\n"+
+				"maintenance window, are left alone.",
 			"pgctl rebalance --dry-run",
 			"pgctl rebalance --yes"),
 		Flags: slices.Concat([]cli.Flag{
 			dryRunFlag(),
+			nowFlag(),
 			&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "do not prompt for confirmation"},
 			&cli.DurationFlag{Name: "timeout", Value: defaultWaitTimeout, Usage: "maximum `DURATION` of each switchover"},
 		}, clientFlags()),
@@ -31,7 +33,7 @@ func rebalanceCommand() *cli.Command {
 }
 
 func rebalancePrimaries(ctx context.Context, s *session, _ []string) error {
-	plan, err := s.api.PlanRebalance(ctx, client.ReadOptions{Consistent: true})
+	plan, err := s.api.PlanRebalance(ctx, s.Bool("now"), client.ReadOptions{Consistent: true})
 	if err != nil {
 		return err
 	}
@@ -51,7 +53,7 @@ func rebalancePrimaries(ctx context.Context, s *session, _ []string) error {
 	}
 	for n, m := range plan.Moves {
 		s.progressf("%s: switching over to %s (%d of %d)", m.Cluster, m.To, n+1, len(plan.Moves))
-		if err := s.waiter().Move(ctx, m); err != nil {
+		if err := s.waiter().Move(ctx, m, s.Bool("now")); err != nil {
 			return err
 		}
 	}

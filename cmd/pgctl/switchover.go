@@ -15,7 +15,9 @@ import (
 func switchoverCommand() *cli.Command {
 	return &cli.Command{
 		Name: "switchover", ArgsUsage: "NAME", Usage: "move the primary role to a standby without data loss",
-		Description: withExamples("Requires a running primary. If the primary is lost, see pgctl failover.",
+		Description: withExamples(
+			"Requires a running primary. If the primary is lost, see pgctl failover. Outside the cluster's\n"+
+				"maintenance window it needs --now or --at.",
 			"pgctl switchover shop --wait",
 			"pgctl switchover shop --to shop-2 --at 03:00"),
 		Flags: slices.Concat([]cli.Flag{
@@ -30,7 +32,7 @@ func switchoverCommand() *cli.Command {
 				wait.ForElection(ctx, s.api, args[0])
 			}
 			return s.changePrimary(ctx, args[0], func() (api.ChangeResult, error) {
-				return s.api.Switchover(ctx, args[0], s.String("to"))
+				return s.api.RequestSwitchover(ctx, args[0], api.PromotionRequest{To: s.String("to"), Now: s.Bool("now")})
 			})
 		}),
 	}

@@ -18,12 +18,13 @@ func upgradeCommand() *cli.Command {
 			"Installs this binary on one host at a time, Raft servers last, without restarting PostgreSQL.\n"+
 				"Stops if the clusters do not regain their previous health; --rollback reverts the upgrade.\n\n"+
 				"With --postgres it upgrades the PostgreSQL packages instead, then restarts each cluster,\n"+
-				"standbys first, with a switchover.",
+				"standbys first, with a switchover. Each cluster restarts in its maintenance window.",
 			"pgctl upgrade --dry-run",
 			"pgctl upgrade --postgres"),
 		Flags: append([]cli.Flag{
 			&cli.BoolFlag{Name: "rollback", Usage: "revert the last pgctl upgrade on the hosts that received it"},
 			&cli.BoolFlag{Name: "postgres", Usage: "upgrade PostgreSQL within its major version instead"},
+			nowFlag(),
 		}, fleetFlags()...),
 		Action: upgrade,
 	}
@@ -43,6 +44,7 @@ func upgrade(c *cli.Context) error {
 	}
 	return fleet.Upgrade(c.Context, fleet.UpgradeOptions{
 		Options: s.sshOptions(), Inventory: inventory, Postgres: c.Bool("postgres"), Rollback: c.Bool("rollback"),
+		Now: c.Bool("now"),
 		ShowPlan: func(plan []fleet.HostUpgrade) error {
 			return s.print(plan, func(w io.Writer) { printUpgradePlan(w, plan) })
 		},

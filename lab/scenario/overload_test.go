@@ -61,7 +61,7 @@ func TestOverload(t *testing.T) {
 	})
 	o.stage("a host loses power and returns", names, o.powerCycle)
 	o.stage("rebalance", names, func() (moved []string) {
-		plan, err := o.api.PlanRebalance(o.Context(), client.ReadOptions{})
+		plan, err := o.api.PlanRebalance(o.Context(), false, client.ReadOptions{})
 		o.must(err)
 		for _, m := range plan.Moves {
 			moved = append(moved, m.Cluster)
@@ -299,7 +299,7 @@ func (o *overload) primariesOn(host hosts.Host) []api.ClusterSummary {
 }
 
 func (o *overload) primaries() (counts []int) {
-	plan, err := o.api.PlanRebalance(o.Context(), client.ReadOptions{})
+	plan, err := o.api.PlanRebalance(o.Context(), false, client.ReadOptions{})
 	o.must(err)
 	for _, h := range plan.Hosts {
 		counts = append(counts, h.Before)

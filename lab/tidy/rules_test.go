@@ -21,7 +21,7 @@ var rules = []rule{
 			"raftstore/keyring.go", "raftstore/leadership.go", "raftstore/secrets.go", "raftstore/settings.go",
 			"raftstore/state.go", "raftstore/tokens.go", "raftstore/tx.go", "raftstore/virtualips.go",
 			"raftstore/namedsecrets.go", "raftstore/inplace.go", "raftstore/purged.go", "raftstore/osusers.go",
-			"raftstore/limits.go",
+			"raftstore/limits.go", "raftstore/rollouts.go",
 		},
 		violates: impure,
 		advice:   "pure code uses no I/O, clock, randomness or goroutine; pass the value in",
@@ -47,6 +47,7 @@ var rules = []rule{
 		except: []string{
 			"node/detection.go",   // daily decay of detection timeouts
 			"node/maintenance.go", // scheduled tasks
+			"node/planned.go",     // maintenance windows
 		},
 		violates: func(n ast.Node) bool {
 			selector, ok := n.(*ast.SelectorExpr)

@@ -118,6 +118,7 @@ func (s Sources) addInstallation(b *batch, statuses []api.ClusterStatus) {
 				flag(status.Health == level), l.with("health", string(level)))
 		}
 		addBackups(b, &cluster, l)
+		addMaintenance(b, status.Maintenance, l)
 		leadership, _ := state.Leadership(status.Name)
 		var last model.TimelineRecord
 		promotions := 0
@@ -133,6 +134,23 @@ func (s Sources) addInstallation(b *batch, statuses []api.ClusterStatus) {
 			b.gauge("cluster_last_promotion_duration_seconds", "Duration of the last failover or switchover.",
 				last.Durations.Total().Seconds(), l)
 		}
+	}
+}
+
+func addMaintenance(b *batch, m *api.MaintenanceStatus, l labels) {
+	if m == nil {
+		return
+	}
+	for state, applies := range map[string]bool{
+		"window": m.WaitsFor(model.WaitWindow), "workers": m.WaitsFor(model.WaitWorkers),
+		"held": m.WaitsFor(model.WaitFailure), "running": m.Running, "failed": m.Failure != "",
+	} {
+		b.gauge("cluster_maintenance", "Whether planned work waits for a window or workers, is held, running or failed.",
+			flag(applies), l.with("state", state))
+	}
+	if !m.Open {
+		b.gauge("cluster_next_window_timestamp_seconds", "Start of the next maintenance window, while none is open.",
+			float64(m.NextWindow.Unix()), l)
 	}
 }
 

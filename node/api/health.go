@@ -22,6 +22,9 @@ type HealthView struct {
 	Live         []LiveStatus
 	Drained      []string // names of drained hosts
 	NoHeartbeats bool     // the daemon has no heartbeat data; only the replicated state is checked
+
+	Maintenance model.Maintenance
+	Now         time.Time // compared with the maintenance windows
 }
 
 // Health returns the health of a cluster, with its problems and suggested fixes. It is a pure function of v.
@@ -35,6 +38,7 @@ func Health(v HealthView) ClusterStatus {
 		status.Epoch, status.Phase = l.Epoch, l.Phase
 		status.Primary = h.name(l.Primary)
 	}
+	status.Maintenance = h.plannedWork()
 	switch {
 	case v.Cluster.Deleted != nil:
 		left := FormatDuration(v.Cluster.Deleted.Keep - v.Cluster.Deleted.Kept.Truncate(time.Hour))
@@ -64,6 +68,9 @@ type healthChecker struct {
 	HealthView
 	live     map[model.Incarnation]LiveStatus
 	problems []Problem
+
+	// Planned work that has not been admitted yet is not a problem, since it may wait for days.
+	restartWaits, switchoverWaits bool
 }
 
 func (h *healthChecker) add(p Problem) { h.problems = append(h.problems, p) }

@@ -38,7 +38,7 @@ func (h *healthChecker) checkSpec() {
 			Level:   LevelDegraded,
 			Message: fmt.Sprintf("the cluster is in %s mode instead of %s mode", l.Mode, desired.Mode),
 		})
-	case running > h.Cluster.Spec.Instances:
+	case running > h.Cluster.Spec.Instances && !h.switchoverWaits:
 		h.add(Problem{
 			Level:   LevelDegraded,
 			Message: fmt.Sprintf("the cluster has %d instances instead of %d", running, h.Cluster.Spec.Instances),
@@ -105,18 +105,18 @@ func (h *healthChecker) pendingChange(i *model.Instance) (Problem, bool) {
 			Message: i.Name + " will be reinitialized",
 			Reason:  "requested by an operator; it must leave the sync rule first",
 		}, true
-	case slices.Contains(h.Drained, i.Host):
+	case slices.Contains(h.Drained, i.Host) && !(h.switchoverWaits && i.Incarnation == l.Primary):
 		return Problem{
 			Message: i.Name + " will move off " + i.Host + ", which is drained",
 			Reason:  "its replacement on another host must join first",
 			Hint:    "if this persists, no other host is eligible: add one, or run pgctl host undrain " + i.Host,
 		}, true
-	case i.PendingRestart != "":
+	case i.PendingRestart != "" && !h.restartWaits:
 		return Problem{
 			Message: i.Name + " will be restarted", Reason: "requested by an operator",
 			Hint: "instances restart when the cluster is otherwise healthy, standbys first",
 		}, true
-	case reachable && len(live.PendingRestart) > 0 && !live.RestartHeld:
+	case reachable && len(live.PendingRestart) > 0 && !live.RestartHeld && !h.restartWaits:
 		p := Problem{
 			Message: i.Name + " has a pending restart", Drift: true,
 			Reason: "changed parameters: " + strings.Join(live.PendingRestart, ", "),
@@ -135,12 +135,12 @@ func (h *healthChecker) pendingChange(i *model.Instance) (Problem, bool) {
 			Message: i.Name + " has not applied the current spec yet",
 			Hint:    "if this persists, see pgctl events " + h.Cluster.Name,
 		}, true
-	case reachable && live.LimitsRaised:
+	case reachable && live.LimitsRaised && !h.restartWaits:
 		return Problem{
 			Message: i.Name + " has higher limits than declared", Drift: true,
 			Reason: "a standby can lower max_connections and the like only once it has replayed the primary's change",
 		}, true
-	case reachable && len(live.PendingRestart) > 0:
+	case reachable && len(live.PendingRestart) > 0 && !h.restartWaits:
 		return Problem{
 			Message: i.Name + " has a pending restart that no plan announced", Drift: true, NeedsOperator: true,
 			Reason: "changed by ALTER SYSTEM or an upgrade of pgctl: " + strings.Join(live.PendingRestart, ", "),

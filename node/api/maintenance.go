@@ -1,6 +1,10 @@
 package api
 
-import "time"
+import (
+	"time"
+
+	"github.com/pgctl/pgctl/node/model"
+)
 
 // MaintenanceAction is the operation of a MaintenanceRequest.
 type MaintenanceAction string
@@ -14,6 +18,8 @@ const (
 	MaintenanceReinit     MaintenanceAction = "reinit"     // reinitialize a standby from a base backup
 	MaintenanceSwitchover MaintenanceAction = "switchover" // schedule a switchover
 	MaintenanceCancel     MaintenanceAction = "cancel"     // cancel the scheduled task or pending restarts
+	MaintenanceStart      MaintenanceAction = "start"      // let pending work begin outside the maintenance window
+	MaintenanceContinue   MaintenanceAction = "continue"   // dismiss a failed rollout, which holds back other clusters
 )
 
 // MaintenanceRequest is the body of POST /v1/clusters/{name}/orders.
@@ -23,4 +29,22 @@ type MaintenanceRequest struct {
 	Rolling  bool              `json:"rolling,omitempty"`  // switch over before restarting the primary
 	Pending  bool              `json:"pending,omitempty"`  // restart only instances with pending_restart parameters
 	At       *time.Time        `json:"at,omitempty"`       // schedules a restart or switchover
+	Now      bool              `json:"now,omitempty"`      // restart without waiting for the maintenance window
+	// Upgrade marks a rolling restart as part of a minor upgrade of many clusters, which take turns and stop at the
+	// first failure.
+	Upgrade bool `json:"upgrade,omitempty"`
+}
+
+// MaintenanceStatus describes a cluster's maintenance windows and planned work.
+type MaintenanceStatus struct {
+	Summary    string    `json:"summary"`             // one line
+	Windows    []string  `json:"windows,omitempty"`   // see model.ParseWindow
+	Default    bool      `json:"default,omitempty"`   // Windows are those of the installation
+	Open       bool      `json:"open"`                // a window is open, or there is none
+	NextWindow time.Time `json:"nextWindow,omitzero"` // set unless Open
+
+	Pending []string    `json:"pending,omitempty"` // such as "restart for changed parameters: shared_buffers"
+	Running bool        `json:"running,omitempty"` // the work has begun
+	Wait    *model.Wait `json:"wait,omitempty"`    // why it has not
+	Failure string      `json:"failure,omitempty"` // holds back the same change in other clusters
 }

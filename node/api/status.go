@@ -37,6 +37,8 @@ type ClusterStatus struct {
 	Backups      string      `json:"backups,omitempty"`      // see DescribeBackups
 	NoHeartbeats bool        `json:"noHeartbeats,omitempty"` // based on the replicated state only
 	Notes        []string    `json:"notes,omitempty"`        // facts that deserve attention but do not affect Health
+
+	Maintenance *MaintenanceStatus `json:"maintenance,omitempty"` // nil without a window and without planned work
 }
 
 // Problem is one reason why a cluster is not healthy.

@@ -72,6 +72,8 @@ type ClusterPlan struct {
 	Drift []string `json:"drift,omitempty"`
 	// MissingSecrets must be created before the manifest can be applied. Only a dry run lists them instead of failing.
 	MissingSecrets []MissingSecret `json:"missingSecrets,omitempty"`
+	// Wait is set if a restart that these or earlier changes require waits for the maintenance window.
+	Wait *model.Wait `json:"wait,omitempty"`
 	// NewHosts are the hosts that would get the new instances now, sorted. They are not reserved.
 	NewHosts []string `json:"newHosts,omitempty"`
 	DNSName  string   `json:"dnsName,omitempty"` // of the primary, whether or not a zone is configured
@@ -137,6 +139,8 @@ type PromotionRequest struct {
 
 	// OldPrimaryIsDead is the operator's assertion that the old primary is no longer running. Failover only.
 	OldPrimaryIsDead bool `json:"oldPrimaryIsDead,omitempty"`
+	// Now allows a switchover outside the maintenance window. A failover never waits for one.
+	Now bool `json:"now,omitempty"`
 }
 
 // Password is the response to GET and POST /v1/clusters/{name}/users/{user}/password.

@@ -61,6 +61,18 @@ func (s nodeStore) RecordRetention(ctx context.Context, cluster string, revision
 	return err
 }
 
+func (s nodeStore) SetRollout(ctx context.Context, r model.Rollout, workers int, events []model.Event) error {
+	commands := []raftstore.Command{raftstore.PutRollout{Rollout: r, Workers: workers}}
+	if !r.Running && !r.Now && r.Failure == "" {
+		commands[0] = raftstore.EndRollout{Cluster: r.Cluster, Work: r.Work, Expect: &r.Revision}
+	}
+	if len(events) > 0 {
+		commands = append(commands, raftstore.RecordEvents{Events: events})
+	}
+	_, err := s.Apply(ctx, commands...)
+	return err
+}
+
 func (s nodeStore) Purge(ctx context.Context, cluster string) error {
 	_, err := s.Apply(ctx, raftstore.PurgeCluster{Name: cluster})
 	return err

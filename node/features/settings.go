@@ -21,6 +21,7 @@ func Settings() settings.Registry {
 	return settings.NewRegistry(slices.Concat(
 		backups.Settings(),
 		rawSettings(),
+		maintenanceSettings(),
 		teams.Settings(),
 		pamoauth.Settings(),
 		people.Settings(),

@@ -71,6 +71,8 @@ type ClusterSpec struct {
 	PreparedDatabases map[string]PreparedDatabase `json:"preparedDatabases,omitempty"`
 	Slots             map[string]Slot             `json:"slots,omitempty"` // permanent replication slots
 
+	MaintenanceWindows []string `json:"maintenanceWindows,omitempty"` // see ParseWindow
+
 	TLS      TLS      `json:"tls,omitzero"`
 	Rotation Rotation `json:"rotation,omitzero"`
 

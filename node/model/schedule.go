@@ -28,4 +28,5 @@ type RestartMode string
 const (
 	RestartInPlace RestartMode = "in place" // restart without a switchover
 	RestartRolling RestartMode = "rolling"  // switch over first
+	RestartUpgrade RestartMode = "upgrade"  // like RestartRolling, as part of a minor upgrade of many clusters
 )

@@ -1,5 +1,6 @@
 // Package rollout orders a rolling restart. Standbys restart one at a time; then the primary switches over
-// and restarts as a standby, so clients see a single switchover. The package does no I/O.
+// and restarts as a standby, so clients see a single switchover. [Review] decides when such a restart has finished
+// or failed. The package does no I/O.
 package rollout
 
 import "slices"

@@ -15,12 +15,13 @@ import (
 // bootTimeout is how long a host may take to boot, including its firmware.
 const bootTimeout = 15 * time.Minute
 
-// RebootOptions configures Reboot. All fields are required, as is Options.SSH.
+// RebootOptions configures Reboot. All fields but Now are required, as is Options.SSH.
 type RebootOptions struct {
 	Options
 	Inventory *Inventory
 	Hosts     []string               // names, in reboot order
 	ShowPlan  func(RebootPlan) error // called once, before confirmation
+	Now       bool                   // ignore the maintenance windows of the hosts' clusters
 }
 
 // RebootPlan describes what Reboot will do.
@@ -30,7 +31,8 @@ type RebootPlan struct {
 }
 
 // Reboot reboots hosts one at a time, switching over their primaries first. It stops if taking a host down would cost
-// the Raft quorum, or if the clusters do not regain their previous health.
+// the Raft quorum, or if the clusters do not regain their previous health. It reboots no host while one of that host's
+// clusters is outside its maintenance window.
 func Reboot(ctx context.Context, opts RebootOptions) error {
 	f, err := openFleet(opts.Options, opts.Inventory.List)
 	if err != nil {
@@ -55,6 +57,9 @@ func Reboot(ctx context.Context, opts RebootOptions) error {
 	for _, t := range chosen {
 		plan.Hosts = append(plan.Hosts, t.entry.Name)
 	}
+	if err := f.checkWindows(ctx, plan.Hosts, opts.Now); err != nil {
+		return err
+	}
 	if err := opts.ShowPlan(plan); err != nil || opts.DryRun {
 		return err
 	}
@@ -66,7 +71,10 @@ func Reboot(ctx context.Context, opts RebootOptions) error {
 		return err
 	}
 	for _, t := range chosen {
-		err := f.checkSafeToStop(ctx, t.entry.Name)
+		err := f.checkWindows(ctx, []string{t.entry.Name}, opts.Now) // one may have closed meanwhile
+		if err == nil {
+			err = f.checkSafeToStop(ctx, t.entry.Name)
+		}
 		if err == nil {
 			err = f.reboot(ctx, t, before.Clusters)
 		}
@@ -79,6 +87,29 @@ func Reboot(ctx context.Context, opts RebootOptions) error {
 		f.Progress("%s is back", t.entry.Name)
 	}
 	return nil
+}
+
+// checkWindows returns an error if a cluster with an instance on one of the hosts is outside its maintenance window,
+// unless now is set.
+func (f *fleet) checkWindows(ctx context.Context, hosts []string, now bool) error {
+	if now {
+		return nil
+	}
+	list, err := f.api.Clusters(ctx, client.ReadOptions{})
+	if err != nil {
+		return err
+	}
+	affected := map[string]bool{}
+	for _, c := range list.Clusters {
+		affected[c.Name] = slices.ContainsFunc(c.Hosts, func(name string) bool { return slices.Contains(hosts, name) })
+	}
+	all, err := f.api.Statuses(ctx, client.ReadOptions{})
+	for _, c := range all.Clusters {
+		if wait := c.Maintenance.WindowWait(); wait != nil && affected[c.Name] {
+			return wait.Err(c.Name)
+		}
+	}
+	return err
 }
 
 // selectTargets returns the named targets in order, without duplicates.
@@ -130,7 +161,11 @@ func (f *fleet) reboot(ctx context.Context, t *target, before []api.ClusterStatu
 	for _, cluster := range primaries[t.entry.Name] {
 		f.Progress("%s: switching over %s", t.entry.Name, cluster)
 		// Without an eligible standby the switchover fails, which keeps the reboot from taking the cluster down.
-		out, err := f.api.Switchover(ctx, cluster, "")
+		// The window has been checked, and a host is finished even if it closes.
+		hasWindow := slices.ContainsFunc(before, func(c api.ClusterStatus) bool {
+			return c.Name == cluster && c.Maintenance != nil
+		})
+		out, err := f.api.RequestSwitchover(ctx, cluster, api.PromotionRequest{Now: hasWindow})
 		if err == nil {
 			err = f.awaitCluster(ctx, cluster, out.Index, before)
 		}

@@ -21,6 +21,8 @@ type UpgradeOptions struct {
 	Postgres bool
 	// Rollback restores the binary that the last upgrade replaced. It must not be combined with Postgres or Binary.
 	Rollback bool
+	// Now restarts the clusters without waiting for their maintenance windows.
+	Now bool
 	// ShowPlan is called once, before confirmation, with the hosts in the order in which they will be changed.
 	ShowPlan func([]HostUpgrade) error
 }
@@ -92,7 +94,7 @@ func Upgrade(ctx context.Context, opts UpgradeOptions) error {
 		if err := f.forEach(ctx, f.targets, inspect); err != nil {
 			return err
 		}
-		return f.restartClusters(ctx)
+		return f.restartClusters(ctx, opts.Now)
 	}
 	// The systemd units are not upgraded, because a rolled-back binary might not run under newer ones.
 	oldUnit := func(t *target) bool { return !t.facts.Packaged && t.facts.Files[unit.Path] != host.Sum(unit.Text) }
@@ -179,42 +181,6 @@ func (f *fleet) rollOut(ctx context.Context, plan []HostUpgrade) error {
 		if err != nil {
 			f.Progress("stopped: %d of %d hosts were not changed", len(plan)-n-1, len(plan))
 			return c.target.wrapError(err)
-		}
-	}
-	return nil
-}
-
-// restartClusters performs a rolling restart of each cluster with an instance that still runs the old binaries.
-func (f *fleet) restartClusters(ctx context.Context) error {
-	list, err := f.api.Clusters(ctx, client.ReadOptions{})
-	if err != nil {
-		return err
-	}
-	before, err := f.api.Statuses(ctx, client.ReadOptions{})
-	if err != nil {
-		return err
-	}
-	outdated := func(i api.InstanceDetail) bool {
-		return slices.ContainsFunc(f.targets, func(t *target) bool {
-			return slices.Contains(t.facts.Outdated, i.Name)
-		})
-	}
-	for _, c := range list.Clusters {
-		detail, err := f.api.Cluster(ctx, c.Name, client.ReadOptions{})
-		if err != nil {
-			return err
-		}
-		if c.Deleted || !slices.ContainsFunc(detail.Instances, outdated) {
-			continue
-		}
-		out, err := f.api.RequestMaintenance(ctx, c.Name, api.MaintenanceRequest{
-			Action: api.MaintenanceRestart, Rolling: true,
-		})
-		if err == nil {
-			err = f.awaitCluster(ctx, c.Name, out.Index, before.Clusters)
-		}
-		if err != nil {
-			return err
 		}
 	}
 	return nil

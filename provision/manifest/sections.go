@@ -33,6 +33,7 @@ var sections = []section{
 	secretsSection,
 	sourcesSection,
 	placementSection,
+	windowsSection,
 	durabilitySection,
 	tagsSection,
 	archiveSection,

@@ -73,6 +73,8 @@ func clusterShapes() map[string]*JSONSchema {
 		"spec.pgctl.placement.dataCenters": listOf(text(""), "Data centers in which instances may run"),
 		"spec.pgctl.placement.hostLabels":  mapOf(scalar(""), "Labels that a host must have"),
 
+		windowsPath: listOf(text(""), "When planned restarts may begin, in UTC, such as 01:00-05:00 or Sat:23:00-02:00"),
+
 		"spec.additionalVolumes": listOf(mapOf(&JSONSchema{}, ""), "Only emptyDir is accepted, and has no effect"),
 		"spec.env":               listOf(&JSONSchema{}, "Spilo's variables; only some for backups have an effect"),
 	}

@@ -23,10 +23,6 @@ var unsupportedSection = section{
 			path: "spec.envFrom", treatment: ignored,
 			note: "pgctl does not use Spilo; WAL archiving or backups configured this way will not run",
 		},
-		{
-			path: "spec.maintenanceWindows", treatment: ignored,
-			note: "pgctl has no automatic maintenance yet; restarts happen when a change is applied",
-		},
 
 		{path: "spec.useLoadBalancer", treatment: refused, note: "it is now spec.enableMasterLoadBalancer"},
 		{path: "spec.replicaLoadBalancer", treatment: refused, note: "it is now spec.enableReplicaLoadBalancer"},

@@ -31,6 +31,7 @@ type State struct {
 	Events       []model.Event
 	Settings     map[string]Setting
 	AuditEntries []model.AuditEntry
+	Maintenance  model.Maintenance
 	LastIndex    uint64        // index of the last change
 	Age          time.Duration // reported by snapshots that are not consistent
 }
@@ -333,6 +334,8 @@ func (s *snapshot) Settings() []api.SettingEntry {
 	}
 	return all
 }
+
+func (s *snapshot) Maintenance() model.Maintenance { return s.State.Maintenance }
 
 func (s *snapshot) TokenOf(hash []byte) (model.Token, bool) {
 	if s.store == nil {

@@ -142,7 +142,14 @@ func (c *Client) Status(ctx context.Context, name string, options ReadOptions) (
 // Switchover requests a switchover to an instance, or to the best standby if to is empty. It does not wait
 // for completion.
 func (c *Client) Switchover(ctx context.Context, name, to string) (api.ChangeResult, error) {
-	return c.post(ctx, clusterPath(name, "/switchover"), api.PromotionRequest{To: to})
+	return c.RequestSwitchover(ctx, name, api.PromotionRequest{To: to})
+}
+
+// RequestSwitchover is Switchover with all options.
+func (c *Client) RequestSwitchover(
+	ctx context.Context, name string, promotion api.PromotionRequest,
+) (api.ChangeResult, error) {
+	return c.post(ctx, clusterPath(name, "/switchover"), promotion)
 }
 
 // Failover requests the promotion of an instance without the old primary's cooperation. It does not wait for

@@ -7,7 +7,12 @@ import (
 )
 
 // PlanRebalance returns the switchovers that would spread the primaries evenly over the hosts. It changes nothing.
-func (c *Client) PlanRebalance(ctx context.Context, options ReadOptions) (rebalance.Plan, error) {
+// Clusters outside their maintenance window are left alone, unless now is set.
+func (c *Client) PlanRebalance(ctx context.Context, now bool, options ReadOptions) (rebalance.Plan, error) {
 	var out rebalance.Plan
-	return out, c.get(ctx, "/rebalance", options.query(), &out)
+	query := options.query()
+	if now {
+		query.Set("now", "true")
+	}
+	return out, c.get(ctx, "/rebalance", query, &out)
 }

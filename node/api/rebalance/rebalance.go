@@ -42,6 +42,7 @@ type SkippedCluster struct {
 type Cluster struct {
 	api.ClusterDetail // the manifest is not used
 	Status            api.ClusterStatus
+	Now               bool // it may move outside its maintenance window
 }
 
 // role is the primary role of a cluster while the plan is made.
@@ -104,6 +105,8 @@ func (c *Cluster) obstacle() string {
 		return string(c.Status.Health) + ": " + c.Status.Summary
 	case c.Leadership.Scheduled != nil:
 		return "it has scheduled maintenance"
+	case c.Status.Maintenance.WindowWait() != nil && !c.Now:
+		return "it " + c.Status.Maintenance.WindowWait().Message
 	}
 	return ""
 }

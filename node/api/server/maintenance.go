@@ -19,6 +19,8 @@ var maintenanceMessages = map[api.MaintenanceAction]string{
 	api.MaintenanceReinit:     "reinitialization requested in cluster %s",
 	api.MaintenanceSwitchover: "a switchover of %s is scheduled",
 	api.MaintenanceCancel:     "scheduled maintenance of %s is canceled",
+	api.MaintenanceStart:      "pending work of %s may begin now",
+	api.MaintenanceContinue:   "the failure in %s is dismissed; other clusters continue",
 }
 
 func (s *server) requestMaintenance(w http.ResponseWriter, r *http.Request) error {
@@ -48,8 +50,35 @@ func (s *server) requestMaintenance(w http.ResponseWriter, r *http.Request) erro
 	text := fmt.Sprintf(maintenanceMessages[req.Action], c.Name)
 	if req.Action == api.MaintenanceRestart && req.At != nil {
 		text = "a restart of " + c.Name + " is scheduled"
+	} else if req.Action == api.MaintenanceRestart && !req.Now {
+		if wait := state.Maintenance().SwitchoverWait(c, time.Now()); wait != nil {
+			text += "; it " + wait.Message
+		}
 	}
 	return WriteChanged(w, index, text)
+}
+
+// checkWindow refuses an immediate operation outside the maintenance window of the requested cluster, unless now is
+// set.
+func (s *server) checkWindow(r *http.Request, now bool) error {
+	state, c, err := s.requestedCluster(r)
+	if err != nil || now {
+		return err
+	}
+	if wait := state.Maintenance().WindowWait(c, time.Now()); wait != nil {
+		return wait.Err(c.Name).WithHint("use --now, or schedule it with --at %s", wait.Until.Format(time.RFC3339))
+	}
+	return nil
+}
+
+// plannedWait returns the wait for the maintenance window of desired, if the changes or earlier ones need it.
+func plannedWait(state State, desired *model.Cluster, status api.ClusterStatus, changes []api.Change) *model.Wait {
+	restarts := slices.ContainsFunc(changes, func(c api.Change) bool { return c.Effect == api.EffectRestart })
+	pending := status.Maintenance != nil && len(status.Maintenance.Pending) > 0
+	if !restarts && !pending || status.Health == api.LevelStopped || desired.Spec.Instances == 0 {
+		return nil
+	}
+	return state.Maintenance().SwitchoverWait(desired, time.Now())
 }
 
 // validateMaintenance rejects unknown actions and instances, and options that do not apply to the action.
@@ -60,6 +89,8 @@ func validateMaintenance(req api.MaintenanceRequest, cluster string, instances [
 		return model.Errorf(model.CodeInvalid, "unknown action %q", req.Action).At("action")
 	case (req.Rolling || req.Pending) && !restart:
 		return model.Errorf(model.CodeInvalid, "rolling and pending apply only to a restart").At("rolling")
+	case (req.Now || req.Upgrade) && (!restart || req.At != nil):
+		return model.Errorf(model.CodeInvalid, "now and upgrade apply only to a restart that is not scheduled").At("now")
 	case req.At != nil && !restart && !switchover:
 		return model.Errorf(model.CodeInvalid, "a %s cannot be scheduled", req.Action).At("at")
 	case req.At == nil && switchover:

@@ -236,6 +236,7 @@ paths:
       operationId: planRebalance
       summary: Plan the switchovers that spread primaries evenly over the hosts
       parameters:
+        - {name: now, in: query, description: include clusters outside their maintenance window, schema: {type: boolean}}
         - {$ref: '#/components/parameters/index'}
         - {$ref: '#/components/parameters/wait'}
         - {$ref: '#/components/parameters/consistent'}
@@ -254,7 +255,7 @@ paths:
   /clusters/{name}/orders:
     post:
       operationId: requestMaintenance
-      summary: Request maintenance (pause, resume, reload, restart, reinit, scheduled switchover, cancel)
+      summary: Request maintenance (pause, resume, reload, restart, reinit, scheduled switchover, cancel, start, continue)
       parameters:
         - {name: name, in: path, required: true, description: cluster name, schema: {type: string}}
       requestBody:
@@ -2104,6 +2105,7 @@ components:
         changes: {type: array, items: {$ref: '#/components/schemas/Change'}}
         drift: {type: array, items: {type: string}, description: where the instances differ from the stored spec}
         missingSecrets: {type: array, items: {$ref: '#/components/schemas/MissingSecret'}}
+        wait: {$ref: '#/components/schemas/Wait'}
         newHosts: {type: array, items: {type: string}, description: the hosts that would get the new instances now}
         dnsName: {type: string, description: of the primary}
         warnings: {type: array, items: {type: string}}
@@ -2134,6 +2136,7 @@ components:
           type: object
           description: permanent replication slots; one without a database is physical
           additionalProperties: {type: object, properties: {database: {type: string}, plugin: {type: string}}}
+        maintenanceWindows: {type: array, items: {type: string, examples: ['Sat:23:00-02:00']}, description: in UTC}
         volumeSize: {type: string}
         pool: {type: string, description: storage pool for new instances; empty selects the default directory}
         durability: {$ref: '#/components/schemas/Durability'}
@@ -2165,6 +2168,7 @@ components:
         problems: {type: array, items: {$ref: '#/components/schemas/Problem'}}
         noHeartbeats: {type: boolean}
         notes: {type: array, items: {type: string}}
+        maintenance: {$ref: '#/components/schemas/MaintenanceStatus'}
     ClusterSummary:
       type: object
       required: [name, version, instances, port, health, summary, hosts]
@@ -2427,11 +2431,36 @@ components:
         to: {type: string}
         allowDataLoss: {type: boolean}
         oldPrimaryIsDead: {type: boolean}
+        now: {type: boolean, description: allow a switchover outside the maintenance window}
+    MaintenanceStatus:
+      type: object
+      required: [summary, open]
+      properties:
+        summary: {type: string}
+        windows: {type: array, items: {type: string}}
+        default: {type: boolean, description: the windows are those of the installation}
+        open: {type: boolean, description: 'a window is open, or there is none'}
+        nextWindow: {type: string, format: date-time}
+        pending: {type: array, items: {type: string}, description: planned work that is not finished}
+        running: {type: boolean}
+        wait: {$ref: '#/components/schemas/Wait'}
+        failure: {type: string, description: holds back the same change in other clusters}
+    Wait:
+      type: object
+      description: why planned work does not begin yet
+      required: [for, message]
+      properties:
+        for: {type: string, enum: [window, workers, failure]}
+        until: {type: string, format: date-time}
+        cluster: {type: string, description: 'in which the change failed, unless it belongs to another team'}
+        message: {type: string}
     MaintenanceRequest:
       type: object
       required: [action]
       properties:
-        action: {type: string, enum: [pause, resume, reload, restart, reinit, switchover, cancel]}
+        action: {type: string, enum: [pause, resume, reload, restart, reinit, switchover, cancel, start, continue]}
+        now: {type: boolean, description: restart without waiting for the maintenance window}
+        upgrade: {type: boolean, description: the restart is part of a minor upgrade of many clusters}
         instance: {type: string}
         rolling: {type: boolean}
         pending: {type: boolean}
@@ -2646,6 +2675,7 @@ components:
         problems: {type: array, items: {$ref: '#/components/schemas/Problem'}}
         noHeartbeats: {type: boolean}
         notes: {type: array, items: {type: string}}
+        maintenance: {$ref: '#/components/schemas/MaintenanceStatus'}
     Plan:
       type: object
       required: [index, ageMs, hosts, moves, skipped]

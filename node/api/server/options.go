@@ -75,6 +75,8 @@ type State interface {
 	Hosts() []*model.Host // sorted by name
 	Setting(key string) (value []byte, revision uint64, found bool)
 	Settings() []api.SettingEntry // sorted by key
+	// Maintenance includes the rollouts of all teams.
+	Maintenance() model.Maintenance
 
 	// Events returns the first limit events with an index greater than after, or the last limit events if after is 0,
 	// oldest first. It may exceed limit to keep the events of one index together. An empty cluster selects all.

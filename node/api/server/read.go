@@ -178,7 +178,7 @@ func (s *server) clusterStatus(state State, c *model.Cluster) api.ClusterStatus 
 	return api.Health(api.HealthView{
 		Drained: drained,
 		Cluster: c, Leadership: leadership, Instances: state.Instances(c.Name), Live: s.Live.Instances(c.Name),
-		NoHeartbeats: len(s.Live.Hosts()) == 0,
+		NoHeartbeats: len(s.Live.Hosts()) == 0, Maintenance: state.Maintenance(), Now: time.Now(),
 	})
 }
 

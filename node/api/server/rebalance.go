@@ -8,6 +8,10 @@ import (
 
 // planRebalance sends the switchovers that would spread the primaries of the caller's clusters evenly.
 func (s *server) planRebalance(w http.ResponseWriter, r *http.Request) error {
+	now, err := parseBool(r.URL.Query().Get("now"), "now")
+	if err != nil {
+		return err
+	}
 	state, err := s.requestedState(r, "")
 	if err != nil {
 		return err
@@ -18,7 +22,7 @@ func (s *server) planRebalance(w http.ResponseWriter, r *http.Request) error {
 		if err != nil {
 			return err
 		}
-		clusters = append(clusters, rebalance.Cluster{ClusterDetail: detail, Status: s.clusterStatus(state, c)})
+		clusters = append(clusters, rebalance.Cluster{ClusterDetail: detail, Status: s.clusterStatus(state, c), Now: now})
 	}
 	plan := rebalance.New(clusters)
 	plan.Meta = metaOf(state)

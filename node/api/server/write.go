@@ -202,7 +202,8 @@ func (s *server) plan(
 		out.Action = api.ActionNone
 	}
 	if exists {
-		out.Drift = drift(s.clusterStatus(state, current))
+		status := s.clusterStatus(state, current)
+		out.Drift, out.Wait = drift(status), plannedWait(state, desired, status, out.Changes)
 	}
 	return out, nil
 }
@@ -323,6 +324,9 @@ func (s *server) switchover(w http.ResponseWriter, r *http.Request) error {
 	if request.AllowDataLoss || request.OldPrimaryIsDead {
 		return model.Errorf(model.CodeInvalid, "allowDataLoss and oldPrimaryIsDead do not apply to a switchover").
 			At("allowDataLoss").WithHint("use failover")
+	}
+	if err := s.checkWindow(r, request.Now); err != nil {
+		return err
 	}
 	index, err := s.Operator.Switchover(r.Context(), c, request.To)
 	if err != nil {

@@ -13,7 +13,7 @@ const configuration = `apiVersion: acid.zalan.do/v1
 kind: OperatorConfiguration
 metadata: {name: default}
 configuration:
-  workers: 8
+  resync_period: 30m
   min_instances: -1
   users: {enable_password_rotation: true, password_rotation_interval: 30}
   kubernetes:
@@ -41,7 +41,7 @@ func TestApply(t *testing.T) {
 	}{
 		{"?dryRun=true", configuration, 200, []string{
 			`"path":"password_rotation_interval","to":"30"`,
-			"only Kubernetes or the operator's process: cluster_labels, workers",
+			"only Kubernetes or the operator's process: cluster_labels, resync_period",
 			"each manifest: min_instances",
 		}, ""},
 		{"", configuration, 200, []string{`"path":"db_hosted_zone"`}, "30"},

@@ -43,7 +43,7 @@ var groups = []group{
 			node_readiness_label* patroni_api_check_* pdb_* persistent_volume_claim_retention_policy pod_*
 			ready_wait_* repair_period resource_check_* resync_period ring_log_lines scalyr_*
 			set_memory_request_to_limit share_pgsocket_with_sidecars sidecars sidecar_docker_images spilo_*
-			storage_resize_mode toleration watched_namespace workers`,
+			storage_resize_mode toleration watched_namespace`,
 	},
 	{
 		note: "pgctl takes this only from each manifest",
@@ -60,8 +60,8 @@ var groups = []group{
 	},
 	{
 		note: "pgctl does not have the feature",
-		patterns: `aws_region enable_maintenance_windows enable_team_id_clustername_prefix enable_team_member_deprecation
-			gcp_credentials log_s3_bucket maintenance_windows
+		patterns: `aws_region enable_team_id_clustername_prefix enable_team_member_deprecation
+			gcp_credentials log_s3_bucket
 			major_version_upgrade_* minimal_major_version target_major_version *_legacy_dns_name_format
 			*_dns_old_name_format role_deletion_suffix`,
 	},

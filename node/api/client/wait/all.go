@@ -77,11 +77,11 @@ func (g *group) poll(ctx context.Context) (done bool, state string, err error) {
 
 // show reports the state of a cluster if it has changed.
 func (g *group) show(c api.ClusterStatus) {
-	if g.shown[c.Name] == c.Summary {
+	text := describe(c)
+	if g.shown[c.Name] == text {
 		return // the reason alone changes with every step of a queue or copy
 	}
-	g.shown[c.Name] = c.Summary
-	text := c.Summary
+	g.shown[c.Name] = text
 	if len(c.Problems) > 0 && c.Problems[0].Reason != "" {
 		text += ": " + c.Problems[0].Reason
 	}

@@ -10,8 +10,9 @@ import (
 )
 
 // Move carries out one switchover of a rebalancing plan and waits until the cluster is healthy again. It fails with
-// CodeConflict if the cluster is no longer as planned, or if another instance ends up as the primary.
-func (w Waiter) Move(ctx context.Context, m rebalance.Move) error {
+// CodeConflict if the cluster is no longer as planned, or if another instance ends up as the primary. If now is
+// set, the cluster's maintenance window is ignored.
+func (w Waiter) Move(ctx context.Context, m rebalance.Move, now bool) error {
 	before, err := w.Client.Status(ctx, m.Cluster, client.ReadOptions{Consistent: true})
 	if err != nil {
 		return err
@@ -20,7 +21,11 @@ func (w Waiter) Move(ctx context.Context, m rebalance.Move) error {
 		return model.Errorf(model.CodeConflict, "%s has changed since the plan was made: %s", m.Cluster, before.Summary).
 			WithHint("run pgctl rebalance again")
 	}
-	out, err := w.Client.Switchover(ctx, m.Cluster, m.To.Instance)
+	if wait := before.Maintenance.WindowWait(); wait != nil && !now {
+		w.Progress("%s: left alone: it %s", m.Cluster, wait.Message)
+		return nil
+	}
+	out, err := w.Client.RequestSwitchover(ctx, m.Cluster, api.PromotionRequest{To: m.To.Instance, Now: now})
 	if err != nil {
 		return err
 	}

@@ -85,7 +85,8 @@ func (w Waiter) Until(ctx context.Context, name string, after uint64, done Condi
 const heartbeatGracePeriod = 5 * time.Second
 
 // Healthy waits until a cluster is healthy, or stopped on request, as of the given store index or later. It fails as
-// soon as only problems remain that waiting does not resolve.
+// soon as only problems remain that waiting does not resolve. It waits for planned work to get its turn, but not for a
+// maintenance window.
 func (w Waiter) Healthy(ctx context.Context, name string, after uint64) error {
 	var stuck error
 	err := w.Status(ctx, name, after, func(c api.ClusterStatus) (over bool) {
@@ -97,6 +98,12 @@ func (w Waiter) Healthy(ctx context.Context, name string, after uint64) error {
 
 // outcome reports whether the wait for a cluster to become healthy is over and, if so, whether it has failed.
 func outcome(c api.ClusterStatus) (over bool, err error) {
+	switch m := c.Maintenance; {
+	case m.WaitsFor(model.WaitFailure):
+		return true, model.Errorf(model.CodeRefused, "%s: %s", c.Name, m.Summary).WithHint("%s", m.Hint(c.Name))
+	case m.WaitsFor(model.WaitWorkers):
+		return false, nil
+	}
 	err = stuckError(c)
 	return err != nil || c.Health == api.LevelHealthy || c.Health == api.LevelStopped, err
 }
@@ -121,10 +128,18 @@ func (w Waiter) Status(ctx context.Context, name string, after uint64, ok func(a
 		}
 		finished := !status.NoHeartbeats && status.Index >= after && ok(status.ClusterStatus)
 		if finished {
-			w.Progress("%s: %s", name, status.Summary)
+			w.Progress("%s: %s", name, describe(status.ClusterStatus))
 		}
-		return finished, status.Summary, err
+		return finished, describe(status.ClusterStatus), err
 	})
+}
+
+// describe returns the summary of c, and what its planned work waits for.
+func describe(c api.ClusterStatus) string {
+	if m := c.Maintenance; m != nil && m.Wait != nil {
+		return c.Summary + "; pending work " + m.Wait.Message
+	}
+	return c.Summary
 }
 
 // requireHeartbeats returns an error if c is not based on heartbeats although the grace period since began is over.

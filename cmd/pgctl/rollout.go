@@ -1,0 +1,116 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/api/client"
+)
+
+func nowFlag() cli.Flag {
+	return &cli.BoolFlag{Name: "now", Usage: "do not wait for a maintenance window"}
+}
+
+func rolloutCommand() *cli.Command {
+	return &cli.Command{
+		Name: "rollout", Usage: "list, start or continue planned restarts and upgrades",
+		Description: "Planned work begins in a cluster's maintenance window, in as many clusters at a time as the\n" +
+			"setting workers allows. If a change fails in one cluster, it is held back in the others.",
+		Subcommands: []*cli.Command{
+			{
+				Name: "list", Usage: "list the clusters whose planned work is pending, running or has failed",
+				Flags: clientFlags(), Action: clientAction("", listRollouts),
+			},
+			{
+				Name: "start", ArgsUsage: "NAME", Usage: "let a cluster's pending work begin outside its window",
+				Description: withExamples("The work still waits for a free worker.", "pgctl rollout start shop --wait"),
+				Flags:       slices.Concat(waitFlags(), clientFlags()), BashComplete: completeClusters,
+				Action: clientAction("NAME", func(ctx context.Context, s *session, args []string) error {
+					return s.submit(ctx, args[0], api.MaintenanceRequest{Action: api.MaintenanceStart})
+				}),
+			},
+			maintenanceCommand("continue", "dismiss a cluster's failure, so that the other clusters continue",
+				withExamples("NAME is the cluster in which the change failed. It is not repaired by this command.",
+					"pgctl rollout continue shop"),
+				api.MaintenanceRequest{Action: api.MaintenanceContinue}),
+		},
+	}
+}
+
+func listRollouts(ctx context.Context, s *session, _ []string) error {
+	out, err := s.api.Statuses(ctx, client.ReadOptions{})
+	if err != nil {
+		return err
+	}
+	list := slices.DeleteFunc(out.Clusters, func(c api.ClusterStatus) bool {
+		m := c.Maintenance
+		return m == nil || len(m.Pending) == 0 && !m.Running && m.Failure == ""
+	})
+	return s.print(list, func(w io.Writer) {
+		if len(list) == 0 {
+			fmt.Fprintln(w, "nothing is pending")
+			return
+		}
+		fmt.Fprintln(w, "CLUSTER\tPENDING\tSTATE")
+		for _, c := range list {
+			m := c.Maintenance
+			fmt.Fprintf(w, "%s\t%s\t%s\n", c.Name, orDash(strings.Join(m.Pending, "; ")), m.Summary)
+		}
+	})
+}
+
+// printMaintenance prints the part of pgctl status about planned work.
+func printMaintenance(w io.Writer, cluster string, m *api.MaintenanceStatus) {
+	if m == nil {
+		return
+	}
+	fmt.Fprintf(w, "  maintenance: %s\n", m.Summary)
+	for _, work := range m.Pending {
+		fmt.Fprintf(w, "    pending      %s\n", work)
+	}
+	if hint := m.Hint(cluster); hint != "" {
+		fmt.Fprintf(w, "    hint         %s\n", hint)
+	}
+}
+
+// startNow lets the pending work of a cluster begin outside its maintenance window.
+func (s *session) startNow(ctx context.Context, cluster string) (api.ChangeResult, error) {
+	return s.api.RequestMaintenance(ctx, cluster, api.MaintenanceRequest{Action: api.MaintenanceStart})
+}
+
+// drainHost drains a host. The switchovers of its primaries wait for their maintenance windows, unless --now is given.
+func drainHost(ctx context.Context, s *session, args []string) error {
+	if err := s.printChanged(s.api.Drain(ctx, args[0])); err != nil {
+		return err
+	}
+	all, err := s.api.Statuses(ctx, client.ReadOptions{})
+	if err != nil {
+		return err
+	}
+	hosts, err := s.api.Hosts(ctx, client.ReadOptions{})
+	if err != nil {
+		return err
+	}
+	for _, c := range all.Clusters {
+		isHere := func(h api.HostDetail) bool { return h.Name == args[0] && slices.Contains(h.Instances, c.Primary) }
+		switch wait := c.Maintenance.WindowWait(); {
+		case wait == nil || !slices.ContainsFunc(hosts.Hosts, isHere):
+		case s.Bool("now"):
+			if _, err := s.startNow(ctx, c.Name); err != nil {
+				return err
+			}
+		default:
+			s.progressf("%s: the switchover %s; use --now to override", c.Name, wait.Message)
+		}
+	}
+	if !s.Bool("wait") {
+		return nil
+	}
+	return s.waiter().Drained(ctx, args[0])
+}

@@ -1,0 +1,175 @@
+package e2e
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/model"
+)
+
+// windowIn returns a daily maintenance window of four hours that begins after the given time.
+func windowIn(after time.Duration) string {
+	opens := time.Now().UTC().Add(after)
+	return opens.Format("15:04") + "-" + opens.Add(4*time.Hour).Format("15:04")
+}
+
+func windowManifest(t *testing.T, window, parameters string) string {
+	return withPostgres(t, manifest("dusk", 2, "maintenanceWindows: ['"+window+"']"), "parameters: {"+parameters+"}")
+}
+
+func mustApply(t *testing.T, text string, flags ...string) string {
+	t.Helper()
+	out, err := runCLI(text, append([]string{"apply", "-f", "-", "--yes"}, flags...)...)
+	if err != nil {
+		t.Fatalf("apply: %v\n%s", err, out)
+	}
+	return out
+}
+
+// A restart waits for its window, while failovers and repairs do not.
+func TestRestartWaitsForWindow(t *testing.T) {
+	closed, open := windowIn(6*time.Hour), windowIn(-2*time.Hour)
+	apply(t, windowManifest(t, closed, "shared_buffers: 16MB"))
+	waitHealthy(t, "dusk", 1)
+	w := startWriter(t, "dusk")
+	waitForWrites(t, w)
+
+	const both = "shared_buffers: 20MB, max_files_per_process: 900"
+	mustApply(t, windowManifest(t, closed, "shared_buffers: 20MB"))
+	out := mustApply(t, windowManifest(t, closed, both), "--wait")
+	if !containsAll(out, []string{"note: planned work waits for the maintenance window", "; pending work waits for"}) {
+		t.Errorf("neither the plan nor --wait may omit the window:\n%s", out)
+	}
+	awaitPending := func() {
+		t.Helper()
+		eventually(t, "both changes wait in a healthy cluster", func() (bool, string) {
+			out, err := runCLI("", "status", "dusk")
+			return err == nil && containsAll(out, []string{closed[:5] + " UTC", "max_files_per_process, shared_buffers"}), out
+		})
+	}
+	awaitPending()
+	if out := mustFail(t, "", "switchover", "dusk"); !strings.Contains(out, "outside its maintenance window") {
+		t.Errorf("switchover: %s", out)
+	}
+
+	old, _ := primaryOf(t, "dusk")
+	killPostmaster(t, "dusk", old)
+	eventually(t, "the cluster fails over outside its window", func() (bool, string) {
+		current, _ := primaryOf(t, "dusk")
+		return current != old && current != "", current
+	})
+	waitHealthy(t, "dusk", 1)
+	awaitPending()
+	waitForResult(t, dsn(t, "dusk"), "SELECT current_setting('shared_buffers')", "16MB")
+	if n := restartsOf(t, "dusk"); n != 0 || countEvents(t, "dusk", "rollout.started") != 0 {
+		t.Fatalf("%d restarts outside the window", n)
+	}
+
+	apply(t, windowManifest(t, open, both))
+	waitForSetting(t, "dusk", "shared_buffers", "20MB")
+	waitForSetting(t, "dusk", "max_files_per_process", "900")
+	waitForEvent(t, "dusk", "rolling restart has finished")
+	if n := countEvents(t, "dusk", "rollout.started"); n != 1 {
+		t.Errorf("%d rolling restarts, want one for both changes", n)
+	}
+	waitForWrites(t, w)
+
+	// Lowering this limit restarts the primary, and the standby only after it has replayed the change.
+	mustApply(t, windowManifest(t, closed, both+", max_connections: 40"), "--now", "--wait")
+	waitForSetting(t, "dusk", "max_connections", "40")
+	waitForWrites(t, w)
+	checkNoDataLoss(t, w)
+	checkStandbyFollowsRaisedLimit(t, windowManifest(t, closed, both+", max_connections: 50"))
+	purgeCluster(t, "dusk")
+}
+
+// checkStandbyFollowsRaisedLimit lets a crash apply a higher limit to the primary. PostgreSQL then pauses replay on the
+// standby until it has restarted too, which must not wait for the window.
+func checkStandbyFollowsRaisedLimit(t *testing.T, raised string) {
+	eventually(t, "the previous restart has ended", func() (bool, string) {
+		m := getJSON[api.Status](t, "status", "dusk").Maintenance
+		return !m.Running, m.Summary
+	})
+	mustApply(t, raised, "--wait")
+	mustRun(t, "pause", "dusk")
+	primary, _ := primaryOf(t, "dusk")
+	killPostmaster(t, "dusk", primary)
+	waitForResult(t, dsn(t, "dusk"), "SELECT current_setting('max_connections')", "50")
+	mustRun(t, "resume", "dusk")
+	waitForSetting(t, "dusk", "max_connections", "50")
+	waitHealthy(t, "dusk", 1)
+}
+
+func countEvents(t *testing.T, cluster, kind string) int {
+	return len(slices.DeleteFunc(events(t, cluster), func(e model.Event) bool { return e.Kind != kind }))
+}
+
+// A change of several clusters runs in one at a time, and stops at the first failure until an operator continues.
+func TestRolloutStopsAtFirstFailure(t *testing.T) {
+	names := []string{"wave-a", "wave-b", "wave-c"}
+	all := func(parameters string) string {
+		var documents []string
+		for _, name := range names {
+			documents = append(documents, withPostgres(t, manifest(name, 1), "parameters: {"+parameters+"}"))
+		}
+		return strings.Join(documents, "\n---\n")
+	}
+	mustRun(t, "settings", "set", "workers", "1")
+	t.Cleanup(func() { mustRun(t, "settings", "set", "workers", "8") })
+	apply(t, all("shared_buffers: 16MB, max_connections: 30"))
+
+	// PostgreSQL refuses this combination only when it starts.
+	out := mustFail(t, all("shared_buffers: 16MB, max_connections: 30, superuser_reserved_connections: 35"),
+		"apply", "-f", "-", "--yes", "--wait")
+	if !strings.Contains(out, "is held because the same change failed in cluster wave-") {
+		t.Errorf("apply does not report the held clusters:\n%s", out)
+	}
+	awaitFailure := func(held int) (failed string) {
+		t.Helper()
+		eventually(t, fmt.Sprint("one cluster has failed and holds back ", held), func() (bool, string) {
+			var failures, waiting []string
+			for _, c := range getJSON[[]api.ClusterStatus](t, "rollout", "list") {
+				switch m := c.Maintenance; {
+				case !slices.Contains(names, c.Name):
+				case m.Failure != "" && !m.Running:
+					failures, failed = append(failures, c.Name), c.Name
+				case m.WaitsFor(model.WaitFailure) && restartsOf(t, c.Name) == 0:
+					waiting = append(waiting, c.Name)
+				}
+			}
+			return len(failures) == 1 && len(waiting) == held, fmt.Sprint(failures, waiting)
+		})
+		return failed
+	}
+	mustRun(t, "rollout", "continue", awaitFailure(2))
+	awaitFailure(1)
+	if out := mustRun(t, "events", "--audit"); !strings.Contains(out, `{"action":"continue"}`) {
+		t.Errorf("the audit log lacks the request:\n%s", out)
+	}
+
+	// The held cluster comes first, so that it is corrected before the failure is.
+	slices.SortFunc(names, func(a, b string) int { return int(restartsOf(t, a)) - int(restartsOf(t, b)) })
+	since := getJSON[api.Status](t, "status", names[0]).Index
+	apply(t, all("shared_buffers: 20MB, max_connections: 30"))
+	var order string
+	eventually(t, "all rollouts have finished", func() (bool, string) {
+		order = ""
+		for _, e := range events(t, "") {
+			if step, ok := strings.CutPrefix(e.Kind, "rollout."); ok && e.Index > since && slices.Contains(names, e.Cluster) {
+				order += step + " "
+			}
+		}
+		return strings.Count(order, "finished") == 3, order
+	})
+	if order != strings.Repeat("started finished ", 3) {
+		t.Errorf("the restarts overlapped: %s", order)
+	}
+	for _, name := range names {
+		waitForSetting(t, name, "shared_buffers", "20MB")
+		purgeCluster(t, name)
+	}
+}

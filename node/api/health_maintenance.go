@@ -1,0 +1,112 @@
+package api
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/pgctl/pgctl/node/model"
+)
+
+// plannedWork returns the cluster's windows and planned work, or nil if it has neither.
+func (h *healthChecker) plannedWork() *MaintenanceStatus {
+	c, m := h.Cluster, h.Maintenance
+	if c.Deleted != nil || c.Spec.Instances == 0 {
+		return nil
+	}
+	s := &MaintenanceStatus{Windows: m.Windows(c), Open: true}
+	s.Default = len(s.Windows) > 0 && len(c.Spec.MaintenanceWindows) == 0
+	if w := m.WindowWait(c, h.Now); w != nil {
+		s.Open, s.NextWindow = false, w.Until
+	}
+	var causes model.RestartCauses
+	for _, i := range h.Instances {
+		if live := h.live[i.Incarnation]; live.RestartHeld || h.restartIsScheduled() {
+			causes.Add(i.PendingRestart, nil)
+		} else {
+			causes.Add(i.PendingRestart, live.PendingRestart)
+		}
+	}
+	if s.Pending = causes.Describe(); len(s.Pending) > 0 {
+		s.Wait = m.RestartWait(c, causes, h.Now)
+		h.restartWaits = s.Wait != nil
+	}
+	if primary, ok := h.leavingPrimary(); ok {
+		s.Pending = append(s.Pending, "switchover, because "+primary.Name+" leaves host "+primary.Host)
+		if w := m.SwitchoverWait(c, h.Now); w != nil {
+			s.Wait, h.switchoverWaits = w, true
+		}
+	}
+	for _, r := range m.Rollouts {
+		if r.Cluster == c.Name {
+			s.Running, s.Failure = s.Running || r.Running, cmp.Or(s.Failure, r.Failure)
+		}
+	}
+	if s.Summary = s.summary(); s.Summary == "" {
+		return nil
+	}
+	return s
+}
+
+// restartIsScheduled reports whether changed parameters wait for pgctl restart --pending --at.
+func (h *healthChecker) restartIsScheduled() bool {
+	l := h.Leadership
+	return l != nil && l.Scheduled != nil && l.Scheduled.Task == model.TaskRestart && l.Scheduled.Pending
+}
+
+// leavingPrimary returns the primary if it must leave its host and its replacement has been placed.
+func (h *healthChecker) leavingPrimary() (*model.Instance, bool) {
+	if h.Leadership == nil || h.desiredRunning() <= h.Cluster.Spec.Instances {
+		return nil, false
+	}
+	primary, ok := h.instance(h.Leadership.Primary)
+	return primary, ok && slices.Contains(h.Drained, primary.Host)
+}
+
+// summary returns "" if there is nothing to say.
+func (s *MaintenanceStatus) summary() string {
+	switch windows := strings.Join(s.Windows, ", "); {
+	case s.Failure != "":
+		return "failed: " + s.Failure
+	case s.Running:
+		return "in progress"
+	case s.Wait != nil:
+		return "pending work " + s.Wait.Message
+	case len(s.Pending) > 0:
+		return "pending work begins as soon as the cluster is ready"
+	case len(s.Windows) == 0:
+		return ""
+	case s.Open:
+		return "nothing is pending; the window is open (" + windows + " UTC)"
+	default:
+		return "nothing is pending; the window is closed (" + windows + " UTC)"
+	}
+}
+
+// WindowWait returns the Wait of planned work that began now, which is nil if a window is open. s may be nil.
+func (s *MaintenanceStatus) WindowWait() *model.Wait {
+	if s == nil || s.Open {
+		return nil
+	}
+	return model.WaitForWindow(s.NextWindow)
+}
+
+// WaitsFor reports whether pending work waits for cause. s may be nil.
+func (s *MaintenanceStatus) WaitsFor(cause model.WaitCause) bool {
+	return s != nil && s.Wait != nil && s.Wait.For == cause
+}
+
+// Hint returns what an operator can do about the wait or failure in the named cluster, or "".
+func (s *MaintenanceStatus) Hint(cluster string) string {
+	switch {
+	case s.Failure != "":
+		return "repair this cluster, or let the others go on with pgctl rollout continue " + cluster
+	case s.WaitsFor(model.WaitWindow):
+		return "to begin now, run pgctl rollout start " + cluster
+	case s.WaitsFor(model.WaitFailure) && s.Wait.Cluster != "":
+		return "repair " + s.Wait.Cluster + ", or go on with pgctl rollout continue " + s.Wait.Cluster
+	case s.WaitsFor(model.WaitFailure):
+		return "an admin can go on earlier; see pgctl rollout list"
+	}
+	return ""
+}

@@ -1,0 +1,160 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/node/rollout"
+)
+
+// A rolling restart takes no step until the store has it as a running model.Rollout. That requires an open maintenance
+// window and a free worker. The record lets it finish after the window has closed or the Raft leader has changed.
+// Nothing here is consulted for a failover or a repair.
+
+const (
+	// rolloutKey is the runAsync key of all changes to rollouts. They are proposed one at a time, so that waiting
+	// clusters do not all compete for a free worker.
+	rolloutKey = "planned work"
+	// rolloutLevel is the store's feature level that introduced rollouts.
+	rolloutLevel = 4
+)
+
+// stepTimer measures how long a running rollout has taken no step. A new Raft leader restarts it.
+type stepTimer struct {
+	position rolloutPosition
+	since    time.Duration // node clock
+}
+
+// rolloutPosition changes with every step of a rolling restart.
+type rolloutPosition struct {
+	started  int64 // Unix time in nanoseconds
+	restarts uint64
+	primary  model.Incarnation
+}
+
+// admitRestart reports whether a rolling restart may take its next step. If it may begin, admitRestart starts to
+// record that, and retry asks for another evaluation in the next round.
+func (c *controller) admitRestart(
+	ctx context.Context, state State, cluster *model.Cluster, causes model.RestartCauses,
+) (admitted, retry bool) {
+	m, now := state.Maintenance(), c.node.WallClock()
+	r := m.Rollout(cluster.Name, model.WorkRestart)
+	switch {
+	case m.RestartWait(cluster, causes, now) != nil:
+		return false, false
+	case r.Running || !allHostsAtLevel(state, rolloutLevel):
+		return true, false
+	case causes.Requested:
+		m.Workers = 0
+	}
+	c.setRollout(ctx, r, rollout.Begin(r, cluster, causes.Changes(cluster), now), m.Workers)
+	return false, true
+}
+
+// reviewRollout records the end or failure of a cluster's rollout. It reports whether there is such a change.
+func (c *controller) reviewRollout(
+	ctx context.Context, state State, cluster *model.Cluster, instances []model.Instance, v ha.View, plan restartPlan,
+) bool {
+	r, stored := state.Rollout(cluster.Name, model.WorkRestart)
+	if !stored {
+		delete(c.stepTimers, cluster.Name)
+		return false
+	}
+	l, now := v.Leadership, c.node.Clock()
+	position := rolloutPosition{r.Started.UnixNano(), CountDisruptions(l, instances).Restarts, l.Rule.Primary}
+	if c.stepTimers[cluster.Name].position != position {
+		c.stepTimers[cluster.Name] = stepTimer{position, now}
+	}
+	p := rollout.Progress{
+		Cluster: cluster, Changes: plan.causes.Changes(cluster), Obstacle: plan.obstacle(v),
+		Idle: now - c.stepTimers[cluster.Name].since,
+		Leaving: slices.ContainsFunc(instances, func(i model.Instance) bool {
+			return i.Incarnation == l.Primary && onDrainedHost(state, i)
+		}),
+	}
+	for _, m := range v.Members {
+		if text := cmp.Or(m.Report.LastError, m.Report.Failure); text != "" {
+			p.Error = m.Instance + ": " + text
+		}
+	}
+	next, changed := rollout.Review(r, p)
+	if changed {
+		c.setRollout(ctx, r, next, 0)
+	}
+	return changed
+}
+
+// setRollout proposes next in place of old, unless another change to a rollout is in progress.
+func (c *controller) setRollout(ctx context.Context, old, next model.Rollout, workers int) {
+	if !c.isFree(rolloutKey) {
+		return
+	}
+	var events []model.Event
+	event := func(severity model.Severity, kind, message string) {
+		events = append(events, model.Event{Severity: severity, Cluster: next.Cluster, Kind: kind, Message: message})
+	}
+	switch {
+	case next.Running && !old.Running:
+		event(model.SeverityInfo, "rollout.started", "starting a rolling restart")
+	case next.Failure != "" && next.Failure != old.Failure:
+		event(model.SeverityError, "rollout.failed",
+			"the rolling restart failed, and the same change is held back in other clusters: "+next.Failure)
+	case next.Failure == "" && old.Running && !next.Running:
+		event(model.SeverityInfo, "rollout.finished", "the rolling restart has finished")
+	}
+	c.propose(ctx, rolloutKey, func(ctx context.Context) error {
+		return c.node.Proposer.SetRollout(ctx, next, workers, events)
+	})
+}
+
+// waitsForWindow reports whether the switchover with which a primary leaves its host must wait.
+func (c *controller) waitsForWindow(state State, cluster *model.Cluster) bool {
+	return state.Maintenance().SwitchoverWait(cluster, c.node.WallClock()) != nil
+}
+
+// waiveWindow lets the pending work of a cluster begin outside its maintenance window. The controller withdraws the
+// waiver once nothing is pending, so the work must be recorded first.
+func (n *Node) waiveWindow(ctx context.Context, name string, work model.Work) (err error) {
+	for range 3 { // the controller may change the rollout meanwhile
+		state := n.Store.State()
+		cluster, _ := state.Cluster(name)
+		m := state.Maintenance()
+		r := m.Rollout(name, work)
+		if len(m.Windows(&cluster)) == 0 || r.Now {
+			return nil
+		}
+		r.Now = true
+		err = n.Proposer.SetRollout(ctx, r, 0, []model.Event{{
+			Severity: model.SeverityInfo, Cluster: name, Kind: "window.waived",
+			Message: "pending work may begin outside the maintenance window, as requested by an operator",
+		}})
+		if model.CodeOf(err) != model.CodeConflict {
+			break
+		}
+	}
+	return err
+}
+
+// dismissFailures releases the clusters that the failed rollouts of a cluster hold back.
+func (n *Node) dismissFailures(ctx context.Context, name string) error {
+	err := error(model.Errorf(model.CodeConflict, "no rollout has failed in cluster %s", name).
+		WithHint("name the cluster that pgctl rollout list shows as failed"))
+	for _, r := range n.Store.State().Maintenance().Rollouts {
+		if r.Cluster != name || r.Failure == "" {
+			continue
+		}
+		r.Failure, r.Dismissed = "", true
+		err = n.Proposer.SetRollout(ctx, r, 0, []model.Event{{
+			Severity: model.SeverityInfo, Cluster: name, Kind: "rollout.continued",
+			Message: "an operator dismissed the failed " + string(r.Work) + "; other clusters continue",
+		}})
+		if err != nil {
+			break
+		}
+	}
+	return err
+}

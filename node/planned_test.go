@@ -1,0 +1,137 @@
+package node
+
+import (
+	"testing"
+	"time"
+
+	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
+)
+
+// windowFixture is a cluster with the window 01:00-02:00 in which all instances await a restart.
+type windowFixture struct {
+	*fixture
+	wall    time.Time
+	elapsed time.Duration
+	pending [3]bool
+	stuck   bool // restarts do not complete
+}
+
+func newWindowFixture(t *testing.T) *windowFixture {
+	f := &windowFixture{
+		fixture: newFixture(t), wall: time.Date(2030, 3, 2, 0, 59, 0, 0, time.UTC), pending: [3]bool{true, true, true},
+	}
+	f.node.WallClock = func() time.Time { return f.wall }
+	f.node.Clock = func() time.Duration { return boot + f.elapsed }
+	spec := &f.store.state.cluster.Spec
+	spec.MaintenanceWindows = []string{"01:00-02:00"}
+	for at := range f.store.state.hosts {
+		f.store.state.hosts[at].Level = rolloutLevel
+	}
+	return f
+}
+
+// run evaluates the cluster several times, and completes the restarts that the controller orders.
+func (f *windowFixture) run(rounds int) {
+	for range rounds {
+		for at, i := range f.store.state.instances {
+			r := ha.Report{Upstream: i.Incarnation.MemberName(1)}
+			if at == 0 {
+				r = ha.Report{Primary: true, Open: true, RestartInPlace: true, Senders: []ha.WALSender{
+					{Incarnation: "bbbbbbbb", Epoch: 1, Streaming: true}, {Incarnation: "cccccccc", Epoch: 1, Streaming: true},
+				}}
+			}
+			if !f.stuck && i.Restart > 0 {
+				r.Restarted, f.pending[at] = i.Restart, false
+			}
+			if f.pending[at] {
+				r.PendingRestart = []string{"shared_buffers"}
+			}
+			f.heartbeat(at, r)
+		}
+		f.round()
+	}
+}
+
+func (f *windowFixture) want(when string, restarts uint64, running bool) model.Rollout {
+	f.t.Helper()
+	s := f.store.state
+	r := s.maintenance.Rollout("shop", model.WorkRestart)
+	if got := CountDisruptions(s.leadership, s.instances).Restarts; got != restarts || r.Running != running {
+		f.t.Fatalf("%s: %d restarts, want %d; rollout: %+v", when, got, restarts, r)
+	}
+	return r
+}
+
+func TestRestartOutlastsWindowAndRaftLeader(t *testing.T) {
+	f := newWindowFixture(t)
+	f.run(5)
+	f.want("before the window", 0, false)
+	f.wall, f.stuck = f.wall.Add(time.Minute), true
+	f.run(5)
+	f.want("in the window", 1, true)
+	f.wall, f.stuck, f.c = f.wall.Add(2*time.Hour), false, newController(f.node)
+	f.run(10)
+	if r := f.want("after the window", 3, false); r.Revision != 0 {
+		t.Errorf("the rollout remains: %+v", r)
+	}
+}
+
+func TestStalledRestartFreesWorkerAndWaitsForNextWindow(t *testing.T) {
+	f := newWindowFixture(t)
+	f.wall, f.stuck = f.wall.Add(time.Hour), true
+	f.run(5)
+	f.wall, f.elapsed = f.wall.Add(16*time.Minute), 16*time.Minute
+	f.run(2)
+	if r := f.want("stalled", 1, false); r.Failure != "no progress for 15 minutes: shop-1 is not ready" {
+		t.Errorf("failure: %q", r.Failure)
+	}
+	f.stuck = false
+	f.run(5)
+	f.want("recovered outside the window", 1, false)
+	f.wall = f.wall.Add(23 * time.Hour)
+	f.run(10)
+	if r := f.want("in the next window", 3, false); r.Failure != "" {
+		t.Errorf("the failure remains: %q", r.Failure)
+	}
+}
+
+func TestWaiverEndsWithTheRestart(t *testing.T) {
+	f := newWindowFixture(t)
+	f.store.state.maintenance = model.Maintenance{Workers: 1, Rollouts: []model.Rollout{{Cluster: "other", Running: true}}}
+	if err := f.node.RequestMaintenance(t.Context(), MaintenanceRequest{Cluster: "shop", Action: "start"}); err != nil {
+		t.Fatal(err)
+	}
+	f.run(5)
+	f.want("without a worker", 0, false)
+	f.store.state.maintenance.Workers = 2
+	f.run(10)
+	f.want("with a worker", 3, false)
+	request := MaintenanceRequest{Cluster: "shop", Action: "restart"}
+	if err := f.node.RequestMaintenance(t.Context(), request); err != nil {
+		t.Fatal(err)
+	}
+	f.run(5)
+	f.want("a later request", 3, false)
+	f.store.state.maintenance.Workers, request.Now = 1, true // an operator's request needs no worker
+	if err := f.node.RequestMaintenance(t.Context(), request); err != nil {
+		t.Fatal(err)
+	}
+	f.run(10)
+	f.want("with --now", 6, false)
+}
+
+func TestDrainSwitchesOverInWindow(t *testing.T) {
+	f := newWindowFixture(t)
+	f.pending = [3]bool{}
+	f.store.state.cluster.Spec.Instances, f.store.state.hosts[0].Drained = 2, true
+	f.elapsed = time.Minute
+	begun := func() bool { return f.store.state.leadership.Switchover != nil }
+	if f.run(5); begun() {
+		t.Fatal("the primary left its host before the window")
+	}
+	f.wall = f.wall.Add(time.Minute)
+	if f.run(2); !begun() {
+		t.Fatal("the primary did not leave its host in the window")
+	}
+}
