@@ -13,6 +13,9 @@ ssh:
 #   zone: db.example.org # once set, connection strings use the names
 #   port: 53 # default: 7453
 
+# Packages with PostgreSQL extensions, from the hosts' repositories. A host can list more of its own.
+# extensionPackages: [postgresql-15-cron, postgresql-15-postgis-3]
+
 hosts:
   - name: db-1
     address: 10.0.0.11 # IP address that applications and other hosts connect to

@@ -1,6 +1,7 @@
 package provision
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"net/netip"
@@ -22,6 +23,8 @@ type HostList struct {
 	SSH          Route       `json:"ssh,omitempty"`
 	DNS          DNS         `json:"dns,omitzero"`
 	Hosts        []HostEntry `json:"hosts"`
+
+	ExtensionPackages []string `json:"extensionPackages,omitempty"` // for all hosts
 }
 
 // DNS configures the DNS server of all daemons. Both fields are optional.
@@ -51,6 +54,8 @@ type HostEntry struct {
 	DataDir    string            `json:"dataDir,omitempty"`    // defaults to /var/lib/pgctl
 	Pools      map[string]string `json:"pools,omitempty"`      // storage pool directories, by pool name
 	KeepKernel bool              `json:"keepKernel,omitempty"` // do not install sysctl settings
+
+	ExtensionPackages []string `json:"extensionPackages,omitempty"` // in addition to those of the list
 }
 
 // namePattern matches names that are valid as DNS labels and in file names.
@@ -73,7 +78,7 @@ func ReadHostList(text []byte) (*HostList, error) {
 	if len(list.Hosts) == 0 {
 		return nil, invalid("hosts", "at least one host is required")
 	}
-	if err := list.DNS.check(); err != nil {
+	if err := cmp.Or(list.DNS.check(), list.checkPackages()); err != nil {
 		return nil, err
 	}
 	taken, addresses := map[string]bool{}, map[netip.Addr]string{}
@@ -111,6 +116,27 @@ func ReadHostList(text []byte) (*HostList, error) {
 		}
 	}
 	return &list, nil
+}
+
+// packagePattern matches the names of deb and rpm packages, but nothing that apt-get or dnf would take for an option, a
+// file or, by a trailing hyphen, a removal.
+var packagePattern = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9+._-]{0,126}[a-zA-Z0-9+]$`)
+
+func (l *HostList) checkPackages() error {
+	check := func(field string, names []string) error {
+		for n, name := range names {
+			if !packagePattern.MatchString(name) || strings.HasSuffix(name, ".rpm") || strings.HasSuffix(name, ".deb") {
+				return invalid(fmt.Sprintf("%s[%d]", field, n), "%.80q is not the name of a package", name).
+					WithHint("use a name in the host's repositories, such as postgresql-15-cron")
+			}
+		}
+		return nil
+	}
+	err := check("extensionPackages", l.ExtensionPackages)
+	for i, h := range l.Hosts {
+		err = cmp.Or(err, check(fmt.Sprintf("hosts[%d].extensionPackages", i), h.ExtensionPackages))
+	}
+	return err
 }
 
 func isDirPath(path string) bool {

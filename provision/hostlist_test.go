@@ -27,7 +27,9 @@ func TestReadHostList(t *testing.T) {
 
 func TestInvalidHostLists(t *testing.T) {
 	for text, want := range map[string]string{
-		"":                    "hosts: at least one host is required",
+		"": "hosts: at least one host is required",
+		"{extensionPackages: [vim-], hosts: [{}]}":  `extensionPackages[0]: "vim-" is not the name of a package`,
+		"hosts: [{extensionPackages: [a1, --yes]}]": "hosts[0].extensionPackages[1]",
 		"hosts: 3":            "cannot unmarshal",
 		"hots: []":            `unknown field "hots"`,
 		"installation: A b":   `installation: invalid name "A b"`,

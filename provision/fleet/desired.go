@@ -71,7 +71,7 @@ func (i *installation) desiredState(
 	h provision.HostEntry, facts *host.Facts, now time.Time,
 ) (*host.DesiredState, error) {
 	desired := &host.DesiredState{
-		Ports: i.ports(h), Packages: i.packages,
+		Ports: i.ports(h), Packages: i.packages, Extensions: slices.Concat(i.extensions, h.ExtensionPackages),
 		DataDir: cmp.Or(h.DataDir, host.DefaultDataDir), Pools: slices.Sorted(maps.Values(h.Pools)),
 	}
 	put := func(path string, mode fs.FileMode, text []byte, units ...string) {

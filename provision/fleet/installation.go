@@ -48,6 +48,7 @@ type installation struct {
 	ca           *pki.CA // nil during Join
 	operatorName string
 	packages     []host.File // PostgreSQL packages to upload
+	extensions   []string    // packages for all hosts
 	dnsPort      int         // 0 for the default
 }
 

@@ -85,7 +85,7 @@ func (in *installer) resumeJoin(ctx context.Context, t *target) error {
 	// Pretend that the binary and PostgreSQL are up to date, so that nothing is installed.
 	facts := *t.facts
 	facts.RunningSum, facts.PostgresDirs, facts.LacksLocale = facts.InstalledSum, []string{"installed"}, false
-	facts.LacksPgBouncer = false
+	facts.LacksPgBouncer, facts.LacksExtensions = false, nil
 	desired := host.DesiredState{Units: []string{host.DaemonUnit, host.GuardUnit}}
 	t.steps = desired.Plan(&facts)
 	if !in.DryRun {

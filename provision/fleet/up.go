@@ -97,7 +97,7 @@ func (in *installer) open() (isNew bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	in.installation.dnsPort = list.DNS.Port
+	in.installation.dnsPort, in.installation.extensions = list.DNS.Port, list.ExtensionPackages
 	if err := in.installation.readPackages(in.opts.PackageDir); err != nil {
 		return false, err
 	}

@@ -36,6 +36,8 @@ func Apply(ctx context.Context, s Step) error {
 		return installLocale(ctx)
 	case InstallPgBouncer:
 		return installPgBouncer(ctx)
+	case InstallExtensions:
+		return installExtensions(ctx, s.Packages)
 	case InstallBinary:
 		return installBinary()
 	case WriteFile:

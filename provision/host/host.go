@@ -11,6 +11,7 @@ import (
 	"encoding/hex"
 	"io/fs"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/pgctl/pgctl/node/model"
@@ -45,6 +46,8 @@ type DesiredState struct {
 	Packages []File   // PostgreSQL packages for an offline install; if empty, the distribution's are used
 	DataDir  string   // the daemon's data_dir
 	Pools    []string // storage pool directories
+
+	Extensions []string // names of packages to install from the host's repositories
 }
 
 // File is a file to install on a host.
@@ -71,6 +74,8 @@ type Query struct {
 	Ports   []Port   `json:"ports"`
 	DataDir string   `json:"data"` // directory whose free space is reported
 	Pools   []string `json:"pools,omitempty"`
+	// Extensions names the packages to look for.
+	Extensions []string `json:"extensions,omitempty"`
 	// Updates requests a check for newer PostgreSQL packages, which takes several seconds.
 	Updates bool `json:"updates,omitempty"`
 }
@@ -78,6 +83,7 @@ type Query struct {
 // Query returns the query for the facts that Plan and Preflight need.
 func (d *DesiredState) Query() *Query {
 	q := &Query{Units: append([]string{SysctlUnit}, d.Units...), Ports: d.Ports, DataDir: d.DataDir, Pools: d.Pools}
+	q.Extensions = d.Extensions
 	for _, f := range d.Files {
 		q.Files = append(q.Files, f.Path)
 	}
@@ -111,6 +117,8 @@ type Facts struct {
 
 	LacksLocale    bool `json:"lacksLocale,omitempty"` // model.DefaultLocale is not installed
 	LacksPgBouncer bool `json:"lacksPgBouncer,omitempty"`
+
+	LacksExtensions []string `json:"lacksExtensions,omitempty"` // those of Query.Extensions that are not installed
 }
 
 // PackageManager identifies a host's package manager. It is empty on unsupported distributions.
@@ -142,12 +150,13 @@ type Kind string
 
 // Steps that Plan returns, in execution order.
 const (
-	InstallPostgres  Kind = "install-postgres"  // without creating the distribution's default cluster
-	InstallLocale    Kind = "install-locale"    // model.DefaultLocale
-	InstallPgBouncer Kind = "install-pgbouncer" // optional: only clusters with a pooler need it
-	InstallBinary    Kind = "install-program"
-	WriteFile        Kind = "write-file"
-	StartUnit        Kind = "start-unit" // enable, and start or restart
+	InstallPostgres   Kind = "install-postgres"  // without creating the distribution's default cluster
+	InstallLocale     Kind = "install-locale"    // model.DefaultLocale
+	InstallPgBouncer  Kind = "install-pgbouncer" // optional: only clusters with a pooler need it
+	InstallExtensions Kind = "install-extensions"
+	InstallBinary     Kind = "install-program"
+	WriteFile         Kind = "write-file"
+	StartUnit         Kind = "start-unit" // enable, and start or restart
 )
 
 // Steps that run only on explicit request.
@@ -163,7 +172,8 @@ type Step struct {
 	Kind Kind   `json:"do"`
 	File *File  `json:"file,omitempty"`
 	Unit string `json:"unit,omitempty"`
-	// Packages lists package files on the host that InstallPostgres installs instead of the distribution's.
+	// Packages lists package files on the host that InstallPostgres installs instead of the distribution's, or
+	// the names of the packages for InstallExtensions.
 	Packages []string `json:"packages,omitempty"`
 }
 
@@ -176,6 +186,8 @@ func (s Step) String() string {
 		return "install locale " + model.DefaultLocale
 	case InstallPgBouncer:
 		return "install PgBouncer"
+	case InstallExtensions:
+		return "install " + strings.Join(s.Packages, ", ")
 	case InstallBinary:
 		return "install " + BinaryPath
 	case RemovePreviousBinary:
@@ -212,6 +224,9 @@ func (d *DesiredState) Plan(facts *Facts) []Step {
 	}
 	if facts.LacksPgBouncer && facts.Packager != "" && len(d.Packages) == 0 {
 		steps = append(steps, Step{Kind: InstallPgBouncer})
+	}
+	if len(facts.LacksExtensions) > 0 {
+		steps = append(steps, Step{Kind: InstallExtensions, Packages: facts.LacksExtensions})
 	}
 	changed := facts.InstalledSum != facts.RunningSum
 	if changed {
@@ -256,6 +271,10 @@ func (d *DesiredState) Preflight(facts *Facts, now time.Time, caPEM string) []*m
 	if len(facts.PostgresDirs) == 0 && facts.Packager == "" {
 		refuse("install PostgreSQL 15 or newer without creating a cluster, then retry",
 			"PostgreSQL is not installed, and pgctl cannot install it on %s", facts.OS)
+	}
+	if len(d.Extensions) > 0 && facts.Packager == "" {
+		refuse("install them manually, and remove them from the host list",
+			"pgctl cannot install extensionPackages on %s", facts.OS)
 	}
 	if facts.CA != "" && facts.CA != caPEM {
 		refuse("to reuse the host, stop pgctl on it and move /etc/pgctl and /var/lib/pgctl aside",

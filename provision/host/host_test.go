@@ -55,6 +55,7 @@ func TestPlan(t *testing.T) {
 		"no PgBouncer, offline":   {func(f *Facts) { f.LacksPgBouncer = true }, ""},
 		"locale missing":          {func(f *Facts) { f.LacksLocale = true }, "install locale en_US.UTF-8"},
 		"locale missing, offline": {func(f *Facts) { f.LacksLocale, f.Packager = true, Dnf }, ""},
+		"extensions missing":      {func(f *Facts) { f.LacksExtensions = []string{"a1", "b2"} }, "install a1, b2"},
 		"sysctl missing": {
 			func(f *Facts) { delete(f.Files, "/etc/sysctl.d/60.conf") },
 			"write /etc/sysctl.d/60.conf, start systemd-sysctl.service",

@@ -48,6 +48,7 @@ func Inspect(ctx context.Context, q *Query, l *Listeners) (*Facts, error) {
 	f.Arch = runtime.GOARCH
 	f.LacksLocale = !(&model.Host{Locales: control.Locales(ctx)}).HasLocale(model.DefaultLocale)
 	f.LacksPgBouncer = pooler.Binary() == ""
+	f.LacksExtensions = missingPackages(ctx, f.Packager, q.Extensions)
 	if f.FreeBytes, err = freeBytes(q.DataDir); err != nil {
 		return nil, err
 	}
