@@ -76,6 +76,7 @@ linters:
             - github.com/pgctl/pgctl/node/config
             - github.com/pgctl/pgctl/node/discovery/names
             - github.com/pgctl/pgctl/node/model
+            - github.com/pgctl/pgctl/node/placement
             - github.com/pgctl/pgctl/node/voters
           deny:
             - {pkg: github.com/pgctl/pgctl/node, desc: lower layers do not import the agent or features}

@@ -95,6 +95,11 @@ bench-backup: ## compare backup, restore and WAL archiving with pgBackRest (5 mi
 	@if command -v pgbackrest >/dev/null; then scripts/install-postgres; else scripts/install-postgres pgbackrest; fi
 	CGO_ENABLED=0 $(GO) test ./lab/e2e -run '^$$' -bench Backup -benchtime 1x -timeout 1h
 
+.PHONY: bench-tuning
+bench-tuning: ## compare tuned parameters with PostgreSQL's defaults under pgbench (4 minutes, 10 GB; docs/benchmarks.md)
+	@scripts/install-postgres
+	CGO_ENABLED=0 $(GO) test ./lab/e2e -run '^$$' -bench Tuning -benchtime 1x -timeout 1h
+
 .PHONY: bench-clients
 bench-clients: build ## measure what applications see of a failover (root, 15 minutes; docs/benchmarks.md)
 	CGO_ENABLED=0 $(GO) build -o bin/compare ./lab/compare

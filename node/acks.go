@@ -25,7 +25,7 @@ func requiredAcks(state State, cluster model.Cluster, instances []model.Instance
 			continue
 		}
 		eligible++
-		if staying > wanted && onDrainedHost(state, i) {
+		if staying > wanted && isMoving(state, i) {
 			if moving++; i.Incarnation != primary {
 				continue // its replacement is counted instead
 			}

@@ -77,7 +77,8 @@ func (c *controller) assign(
 		return nil // a primary that was elected while it was being removed does not wait
 	case plan.Switchover && c.node.Clock()-c.switchoverAt[cluster.Name] >= switchoverRetryInterval:
 		c.switchoverAt[cluster.Name] = c.node.Clock()
-		c.requestSwitchover(cluster.Name, "removing the primary from its host requires a switchover")
+		c.requestSwitchoverTo(cluster.Name, successor(state, l, instances),
+			"removing the primary from its host requires a switchover")
 		return nil
 	case plan.Switchover:
 		return nil // no standby has taken over yet; keep managing the cluster as usual
@@ -85,6 +86,17 @@ func (c *controller) assign(
 		return c.bootstrap(cluster, instances)
 	}
 	return nil
+}
+
+// successor returns the instance that was added to replace the primary on request, or "".
+func successor(state State, l model.Leadership, instances []model.Instance) model.Incarnation {
+	at := slices.IndexFunc(instances, func(i model.Instance) bool { return i.Incarnation == l.Primary })
+	for _, i := range instances {
+		if at >= 0 && i.Host == instances[at].MoveTo && i.Desired != model.DesiredRemoved && !isMoving(state, i) {
+			return i.Incarnation
+		}
+	}
+	return ""
 }
 
 // warnOrphanedTags records a warning for each evicted instance that has tags. Tags are keyed by instance
@@ -130,24 +142,25 @@ func (c *controller) expire(cluster model.Cluster) proposal {
 	return nil
 }
 
-// assignmentStatus reports whether the cluster has exactly the requested number of instances, none of them on
-// a drained host. It also returns the instances marked for removal.
+// assignmentStatus reports whether the cluster has exactly the requested number of instances, none of them
+// moving. It also returns the instances marked for removal.
 func assignmentStatus(
 	state State, cluster model.Cluster, instances []model.Instance, hasLeadership bool,
 ) (settled bool, leaving []model.Instance) {
-	drained := false
+	moving := false
 	for _, i := range instances {
-		drained = drained || onDrainedHost(state, i)
+		moving = moving || isMoving(state, i)
 		if i.Desired == model.DesiredRemoved {
 			leaving = append(leaving, i)
 		}
 	}
-	return hasLeadership && len(leaving) == 0 && len(instances) == cluster.Spec.Instances && !drained, leaving
+	return hasLeadership && len(leaving) == 0 && len(instances) == cluster.Spec.Instances && !moving, leaving
 }
 
-func onDrainedHost(state State, i model.Instance) bool {
+// isMoving reports whether i is to be replaced by an instance on another host.
+func isMoving(state State, i model.Instance) bool {
 	host, known := state.Host(i.Host)
-	return known && host.Drained
+	return i.MoveTo != "" || known && host.Drained
 }
 
 func (c *controller) primaryHealthy(l model.Leadership, instances []model.Instance) bool {
@@ -156,7 +169,7 @@ func (c *controller) primaryHealthy(l model.Leadership, instances []model.Instan
 	})
 }
 
-// replacementsReady reports whether the instances on drained hosts can be removed. Every remaining standby
+// replacementsReady reports whether the moving instances can be removed. Every remaining standby
 // must be in the sync rule or, if it is meant to be asynchronous, be streaming.
 func replacementsReady(
 	state State, cluster model.Cluster, instances []model.Instance, l model.Leadership, reports map[string]InstanceReport,
@@ -168,7 +181,7 @@ func replacementsReady(
 		}
 	}
 	for _, i := range instances {
-		if i.Desired == model.DesiredRemoved || onDrainedHost(state, i) || i.Incarnation == l.Primary ||
+		if i.Desired == model.DesiredRemoved || isMoving(state, i) || i.Incarnation == l.Primary ||
 			l.Rule.HasStandby(i.Incarnation) {
 			continue
 		}
@@ -253,15 +266,15 @@ func (c *controller) targetsSilentHost(plan placement.Plan) bool {
 	})
 }
 
-// candidates returns all hosts with their liveness and load.
+// candidates returns all hosts with their liveness, load and room.
 func (c *controller) candidates(state State, cluster string) []placement.Host {
-	ages, loads := c.node.Observer.HeartbeatAges(), c.hostLoads(state)
+	ages, loads, rooms := c.node.Observer.HeartbeatAges(), c.hostLoads(state), c.hostRooms(state)
 	var hosts []placement.Host
 	for h := range state.Hosts() {
 		age, heard := ages[h.Name]
 		hosts = append(hosts, placement.Host{
 			Host: h, Alive: heard && age <= ha.MaxDetectionTimeout, Instances: loads[h.Name],
-			Primaries: c.primariesOn(state, h.Name, cluster),
+			Primaries: c.primariesOn(state, h.Name, cluster), Room: rooms[h.Name],
 		})
 	}
 	return hosts
@@ -297,6 +310,13 @@ func (c *controller) addInstances(cluster model.Cluster, plan placement.Plan, ha
 				Kind:     "instance.placed",
 				Message:  i.Name + " was placed on host " + i.Host,
 			})
+			if a.Overcommits {
+				events = append(events, model.Event{
+					Severity: model.SeverityWarning, Cluster: cluster.Name, Instance: i.Name, Host: i.Host,
+					Kind:    "host.overcommitted",
+					Message: i.Host + " has no room for " + i.Name + ", but takes it to replace a lost instance",
+				})
+			}
 		}
 		return c.node.Proposer.SetInstances(ctx, cluster.Name, put, nil, events)
 	}

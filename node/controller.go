@@ -29,6 +29,7 @@ type controller struct {
 	stepTimers   map[string]stepTimer
 	unplaced     map[string]string // last reported placement error
 	choices      map[string]choice // proposed since the cluster was last evaluated
+	rooms        roomCache
 	background   sync.WaitGroup
 	drained      sync.Map // the PoolerPause that is in effect, if the disruption may begin
 

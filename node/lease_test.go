@@ -13,6 +13,7 @@ import (
 
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/node/placement"
 )
 
 // fakeState is a State with one cluster.
@@ -61,6 +62,8 @@ func (p fakeState) Rollout(cluster string, work model.Work) (model.Rollout, bool
 	r := p.maintenance.Rollout(cluster, work)
 	return r, r.Revision != 0
 }
+
+func (p fakeState) Rooms(...model.Cluster) map[string]placement.Room { return nil }
 
 func (p fakeState) Index() uint64 { return p.leadership.Revision }
 

@@ -20,6 +20,7 @@ import (
 	"github.com/pgctl/pgctl/internal/jobqueue"
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/node/placement"
 	"github.com/pgctl/pgctl/node/voters"
 )
 
@@ -36,6 +37,8 @@ type State interface {
 	TeamLimits(team string) model.TeamLimits
 	Maintenance() model.Maintenance
 	Rollout(cluster string, work model.Work) (model.Rollout, bool)
+	// Rooms returns what each host has and what is reserved of it. It reads every instance.
+	Rooms(pending ...model.Cluster) map[string]placement.Room
 	// Index returns the Raft log index of the snapshot.
 	Index() uint64
 }

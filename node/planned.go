@@ -73,7 +73,7 @@ func (c *controller) reviewRollout(
 		Cluster: cluster, Changes: plan.causes.Changes(cluster), Obstacle: plan.obstacle(v),
 		Idle: now - c.stepTimers[cluster.Name].since,
 		Leaving: slices.ContainsFunc(instances, func(i model.Instance) bool {
-			return i.Incarnation == l.Primary && onDrainedHost(state, i)
+			return i.Incarnation == l.Primary && isMoving(state, i)
 		}),
 	}
 	for _, m := range v.Members {

@@ -170,7 +170,12 @@ func (c *controller) afterCheckpoint(
 // requestSwitchover queues a switchover. It does nothing if another request is pending; a later round
 // retries.
 func (c *controller) requestSwitchover(cluster, reason string) {
-	c.node.enqueue(cluster, &pendingRequest{request: ha.Request{Reason: reason}, result: make(chan error, 1)})
+	c.requestSwitchoverTo(cluster, "", reason)
+}
+
+// requestSwitchoverTo is requestSwitchover with a target; "" selects the best standby.
+func (c *controller) requestSwitchoverTo(cluster string, to model.Incarnation, reason string) {
+	c.node.enqueue(cluster, &pendingRequest{request: ha.Request{To: to, Reason: reason}, result: make(chan error, 1)})
 }
 
 func (c *controller) restart(ctx context.Context, instances []model.Instance, name string) error {

@@ -1,6 +1,9 @@
 package node
 
 import (
+	"maps"
+	"slices"
+
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/node/placement"
@@ -29,6 +32,33 @@ func (c *controller) hostLoads(state State) map[string]int {
 		}
 	}
 	return loads
+}
+
+// roomCache holds State.Rooms at one index, so that a round adds up the reservations only once.
+type roomCache struct {
+	index  uint64
+	byHost map[string]placement.Room
+}
+
+// hostRooms returns the room of each host, less that of the instances that are being placed.
+func (c *controller) hostRooms(state State) map[string]placement.Room {
+	if c.rooms.byHost == nil || c.rooms.index != state.Index() {
+		c.rooms = roomCache{index: state.Index(), byHost: state.Rooms()}
+	}
+	rooms := maps.Clone(c.rooms.byHost)
+	for name, chosen := range c.choices {
+		for _, a := range chosen.added {
+			room := rooms[a.Host]
+			if room.Capacity == nil || hasInstanceOn(state, name, a.Host) {
+				continue
+			}
+			if cluster, ok := state.Cluster(name); ok && !slices.Contains(cluster.Reserved, a.Host) {
+				host, _ := state.Host(a.Host)
+				rooms[a.Host] = room.With(placement.Demand(&cluster, &host))
+			}
+		}
+	}
+	return rooms
 }
 
 func hasInstanceOn(state State, cluster, host string) bool {

@@ -17,11 +17,12 @@ const (
 	maxClusterName   = 63
 )
 
-var clustersTable = newTable("clusters", func(c *model.Cluster) string { return c.Name })
+var clustersTable = newTable("clusters", func(c *model.Cluster) string { return c.Name }, reservingIndex)
 
 // PutCluster creates a cluster or updates its spec. A new cluster is assigned the lowest free port.
 // The fields of Cluster that the store or the Raft leader assigns are ignored, except that a new cluster gets an OS
-// user of its own only if it proposes one.
+// user of its own only if it proposes one. It fails with CodeRefused if the hosts of its instances, or those in
+// Cluster.Reserved, lack the room for what it adds.
 type PutCluster struct {
 	Cluster model.Cluster  `json:"cluster"`
 	Expect  *uint64        `json:"expect,omitempty"`  // revision; 0: must not exist; nil: any
@@ -53,6 +54,9 @@ func (c PutCluster) check() error {
 func (c PutCluster) minLevel() int {
 	if len(c.Cluster.Spec.MaintenanceWindows) > 0 {
 		return rolloutLevel
+	}
+	if s := &c.Cluster.Spec; s.TuningProfile != "" || s.Resources.MemoryRequest != 0 || len(c.Cluster.Reserved) > 0 {
+		return 4
 	}
 	if level := sourceLevel(c.Cluster.Source, c.TakeOver); level > 0 {
 		return level
@@ -103,6 +107,9 @@ func (c PutCluster) apply(t *tx) error {
 			WithHint("undelete it first, or choose another name")
 	}
 	if err := checkLimits(t.txn, &next); err != nil {
+		return err
+	}
+	if err := reserveRoom(t, old, &next); err != nil {
 		return err
 	}
 	if err := assignPorts(t, old, &next); err != nil {

@@ -50,6 +50,9 @@ func (c SetInstances) apply(t *tx) error {
 	if err != nil {
 		return err
 	}
+	if err := checkRoomForNew(t, cluster, c.Put); err != nil {
+		return err
+	}
 	for _, name := range c.Remove {
 		old := find[model.Instance](t, instancesTable, instanceKey(c.Cluster, name))
 		if old == nil {
@@ -75,6 +78,7 @@ func (c SetInstances) apply(t *tx) error {
 		next.Revision = t.index
 		t.put(instancesTable, &next)
 	}
+	releaseReserved(t, cluster)
 	t.touchCluster(c.Cluster)
 	return nil
 }

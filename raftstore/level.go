@@ -20,6 +20,7 @@ import (
 //	   the source of a cluster, and git sources
 //	   OS users of clusters, team limits and deleting passwords
 //	4  maintenance windows and rollouts
+//	   the hosts' capacity, reserved room, memory requests, tuning profiles and moves of instances
 const Level = 4
 
 // leveled is implemented by commands that may require a feature level.

@@ -24,7 +24,7 @@ func commands() []*cli.Command {
 			psqlCommand(), dsnCommand(), serviceFileCommand(), passwordCommand(), caCommand(), dnsCommand()),
 		category("Switch over and maintain clusters",
 			switchoverCommand(), failoverCommand(), restartCommand(), reloadCommand(), reinitCommand(),
-			pauseCommand(), resumeCommand(), rebalanceCommand(), rolloutCommand()),
+			pauseCommand(), resumeCommand(), rebalanceCommand(), moveCommand(), rolloutCommand()),
 		category("Back up and restore clusters",
 			backupCommand(), restoreCommand()),
 		category("Set up and manage hosts",

@@ -119,31 +119,35 @@ func rebootHosts(c *cli.Context) error {
 }
 
 func hostsCommand() *cli.Command {
-	return &cli.Command{Name: "hosts", Usage: "list hosts", Flags: clientFlags(), Action: clientAction("", listHosts)}
+	return &cli.Command{
+		Name: "hosts", Usage: "list hosts and the room left on them", Flags: clientFlags(),
+		Action: clientAction("", listHosts),
+	}
 }
 
 func listHosts(ctx context.Context, s *session, _ []string) error {
-	out, err := s.api.Hosts(ctx, client.ReadOptions{})
+	hosts, err := s.hostsWithRoom(ctx)
 	if err != nil {
 		return err
 	}
-	return s.print(out.Hosts, func(w io.Writer) {
-		fmt.Fprintln(w, "NAME\tDATA CENTER\tADDRESS\tSERVER\tVERSION\tPOSTGRESQL\tLAST SEEN\tINSTANCES")
-		for _, h := range out.Hosts {
-			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n",
+	return s.print(hosts, func(w io.Writer) {
+		fmt.Fprintln(w, "NAME\tDATA CENTER\tADDRESS\tSERVER\tVERSION\tPOSTGRESQL\tLAST SEEN\t"+
+			"CPUS LEFT\tMEMORY LEFT\tSTORAGE LEFT\tINSTANCES")
+		for _, h := range hosts {
+			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n",
 				h.Name, orDash(h.DataCenter), h.Address, yesOrDash(h.Server), orDash(h.Version),
-				orDash(postgresVersions(h)), formatLastSeen(h.HeartbeatAgeMs), orDash(strings.Join(h.Instances, ",")))
+				orDash(postgresVersions(h)), formatLastSeen(h.HeartbeatAgeMs), h.left(), orDash(strings.Join(h.Instances, ",")))
 		}
 	})
 }
 
 func showHost(ctx context.Context, s *session, args []string) error {
-	out, err := s.api.Hosts(ctx, client.ReadOptions{})
+	hosts, err := s.hostsWithRoom(ctx)
 	if err != nil {
 		return err
 	}
 	var names []string
-	for _, h := range out.Hosts {
+	for _, h := range hosts {
 		if names = append(names, h.Name); h.Name != args[0] {
 			continue
 		}
@@ -152,7 +156,7 @@ func showHost(ctx context.Context, s *session, args []string) error {
 			for _, key := range slices.Sorted(maps.Keys(h.Labels)) {
 				labels = append(labels, key+"="+h.Labels[key])
 			}
-			for _, line := range [][2]string{
+			for _, line := range append([][2]string{
 				{"name", h.Name},
 				{"data center", h.DataCenter},
 				{"labels", strings.Join(labels, " ")},
@@ -166,7 +170,7 @@ func showHost(ctx context.Context, s *session, args []string) error {
 				{"pools", strings.Join(h.Pools, " ")},
 				{"last seen", formatLastSeen(h.HeartbeatAgeMs)},
 				{"instances", strings.Join(h.Instances, " ")},
-			} {
+			}, h.roomLines()...) {
 				fmt.Fprintf(w, "%s\t%s\n", line[0], orDash(line[1]))
 			}
 		})
@@ -178,7 +182,7 @@ func showHost(ctx context.Context, s *session, args []string) error {
 	return missing
 }
 
-func postgresVersions(h api.HostDetail) string {
+func postgresVersions(h hostWithRoom) string {
 	var versions []string
 	for _, p := range h.Postgres {
 		versions = append(versions, p.Version)

@@ -27,6 +27,7 @@ var skippedCommands = map[string]string{
 	"pgctl dev down --purge":       "every run of this package ends with it",
 	"pgctl daemon ":                "the playground starts its own daemons",
 	"pgctl up ":                    "TestJourney runs it on hosts that are reached over SSH",
+	"pgctl move ":                  "the free host varies; covered by TestTuningAndMove",
 	"pgctl init ":                  "covered by TestPackage on disposable hosts",
 	"pgctl join ":                  "covered by TestPackage on disposable hosts",
 	"pgctl upgrade":                "TestJourney upgrades hosts that are reached over SSH",

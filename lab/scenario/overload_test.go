@@ -112,6 +112,9 @@ func newOverloadOn(t *testing.T, config hosts.Config) *overload {
 		if err == nil && len(known.Hosts) < len(o.lab.Hosts()) {
 			err = fmt.Errorf("%d of %d", len(known.Hosts), len(o.lab.Hosts()))
 		}
+		if err == nil { // the clusters' volumes add up to more than a lab host's disk
+			_, err = o.api.PutSetting(ctx, "overcommit.storage", []byte("0"), nil)
+		}
 		return err
 	})
 	return o

@@ -15,13 +15,14 @@ var rules = []rule{
 		paths: []string{
 			"node/model/*.go", "node/ha/*.go", "node/placement/*.go", "node/rollout/*.go", "node/voters/*.go",
 			"node/api/rebalance/*.go", "node/discovery/vip/plan.go", "node/poolers/route.go",
+			"provision/postgres/tuning/*.go",
 			// The Raft state machine must give the same result on every server.
 			"raftstore/audit.go", "raftstore/certificates.go", "raftstore/clusters.go", "raftstore/command.go",
 			"raftstore/events.go", "raftstore/fsm.go", "raftstore/hosts.go", "raftstore/instances.go",
 			"raftstore/keyring.go", "raftstore/leadership.go", "raftstore/secrets.go", "raftstore/settings.go",
 			"raftstore/state.go", "raftstore/tokens.go", "raftstore/tx.go", "raftstore/virtualips.go",
 			"raftstore/namedsecrets.go", "raftstore/inplace.go", "raftstore/purged.go", "raftstore/osusers.go",
-			"raftstore/limits.go", "raftstore/rollouts.go",
+			"raftstore/limits.go", "raftstore/rollouts.go", "raftstore/rooms.go",
 		},
 		violates: impure,
 		advice:   "pure code uses no I/O, clock, randomness or goroutine; pass the value in",

@@ -110,6 +110,7 @@ func (s Sources) addInstallation(b *batch, statuses []api.ClusterStatus) {
 	}
 	b.gauge("snapshot_failures", "Attempts in a row that failed to save the state to snapshot_repository.",
 		float64(s.SnapshotFailures()), nil)
+	addRooms(b, state)
 	for _, status := range statuses {
 		cluster, _ := state.Cluster(status.Name)
 		l := labels{"cluster": status.Name, "team": cluster.Team}

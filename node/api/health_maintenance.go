@@ -60,7 +60,7 @@ func (h *healthChecker) leavingPrimary() (*model.Instance, bool) {
 		return nil, false
 	}
 	primary, ok := h.instance(h.Leadership.Primary)
-	return primary, ok && slices.Contains(h.Drained, primary.Host)
+	return primary, ok && (primary.MoveTo != "" || slices.Contains(h.Drained, primary.Host))
 }
 
 // summary returns "" if there is nothing to say.

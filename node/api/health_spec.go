@@ -105,11 +105,16 @@ func (h *healthChecker) pendingChange(i *model.Instance) (Problem, bool) {
 			Message: i.Name + " will be reinitialized",
 			Reason:  "requested by an operator; it must leave the sync rule first",
 		}, true
+	case i.MoveTo != "" && !(h.switchoverWaits && i.Incarnation == l.Primary):
+		return Problem{
+			Message: i.Name + " is moving to " + i.MoveTo, Reason: "its replacement there must join first",
+			Hint: "to keep it on " + i.Host + ", run pgctl move " + i.Name + " --cancel",
+		}, true
 	case slices.Contains(h.Drained, i.Host) && !(h.switchoverWaits && i.Incarnation == l.Primary):
 		return Problem{
 			Message: i.Name + " will move off " + i.Host + ", which is drained",
 			Reason:  "its replacement on another host must join first",
-			Hint:    "if this persists, no other host is eligible: add one, or run pgctl host undrain " + i.Host,
+			Hint:    "if this persists, no other host is eligible or has room: add one, or run pgctl host undrain " + i.Host,
 		}, true
 	case i.PendingRestart != "" && !h.restartWaits:
 		return Problem{

@@ -74,7 +74,7 @@ type ClusterPlan struct {
 	MissingSecrets []MissingSecret `json:"missingSecrets,omitempty"`
 	// Wait is set if a restart that these or earlier changes require waits for the maintenance window.
 	Wait *model.Wait `json:"wait,omitempty"`
-	// NewHosts are the hosts that would get the new instances now, sorted. They are not reserved.
+	// NewHosts are the hosts that would get the new instances now, sorted. A plan does not reserve them.
 	NewHosts []string `json:"newHosts,omitempty"`
 	DNSName  string   `json:"dnsName,omitempty"` // of the primary, whether or not a zone is configured
 }

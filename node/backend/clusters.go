@@ -17,6 +17,7 @@ import (
 type clusters struct {
 	store   *raftstore.Store
 	secrets *identity.Secrets
+	live    *Live
 	units   bool // see Deps.Units
 }
 
@@ -36,8 +37,10 @@ func (c *clusters) PutCluster(ctx context.Context, cluster model.Cluster, takeOv
 		return 0, err
 	}
 	cluster.OSUser = c.proposeOSUser(cluster.Name)
-	put := raftstore.PutCluster{Cluster: cluster, Expect: &cluster.Revision, Secrets: passwords, TakeOver: takeOver}
-	return server.Commit(ctx, c.store, append(adopted, put)...)
+	return c.commitWithRoom(ctx, cluster, func(cluster model.Cluster) (uint64, error) {
+		put := raftstore.PutCluster{Cluster: cluster, Expect: &cluster.Revision, Secrets: passwords, TakeOver: takeOver}
+		return server.Commit(ctx, c.store, append(adopted, put)...)
+	})
 }
 
 // proposeOSUser returns the OS user to ask for in case the cluster is new, or 0.

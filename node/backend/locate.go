@@ -1,23 +1,18 @@
 package backend
 
 import (
-	"slices"
-
 	"github.com/pgctl/pgctl/node/api/server"
 	"github.com/pgctl/pgctl/node/discovery/names"
 	"github.com/pgctl/pgctl/node/model"
 )
 
 // locate adds to a plan where the cluster will be found: its DNS name and the hosts of its new instances.
-func (m *manifests) locate(state server.State, current, wanted *model.Cluster, plan *server.Plan) {
+func (m *manifests) locate(current, wanted *model.Cluster, plan *server.Plan) {
 	stored := m.store.State()
 	plan.DNSName = names.FromSettings(stored.SettingValue).For(wanted).Primary
 	if current != nil && wanted.Spec.Instances <= current.Spec.Instances {
 		return
 	}
-	placed, _ := place(state, stored.TeamLimits(wanted.Team), wanted) // checkHosts reports the error
-	for _, a := range placed.Add {
-		plan.NewHosts = append(plan.NewHosts, a.Host)
-	}
-	slices.Sort(plan.NewHosts)
+	plan.NewHosts = wanted.Reserved // see CheckLimits
+	plan.Warnings = append(plan.Warnings, lowSpaceWarnings(stored, wanted)...)
 }

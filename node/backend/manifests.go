@@ -16,6 +16,7 @@ import (
 	"github.com/pgctl/pgctl/node/placement"
 	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/provision/manifest"
+	"github.com/pgctl/pgctl/provision/postgres/tuning"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
@@ -28,6 +29,7 @@ type manifests struct {
 	store      *raftstore.Store
 	passwords  *identity.Secrets
 	secretUses secrets.Uses
+	live       *Live
 }
 
 func (m *manifests) Encode(cluster *model.Cluster) ([]byte, error) { return manifest.Encode(cluster) }
@@ -63,7 +65,11 @@ func (m *manifests) Parse(name string, body []byte) ([]server.Document, error) {
 }
 
 func (m *manifests) CheckLimits(wanted *model.Cluster, earlier []model.Cluster) error {
-	return m.store.State().CheckLimits(wanted, earlier...)
+	state := m.store.State()
+	if err := state.CheckLimits(wanted, earlier...); err != nil {
+		return err
+	}
+	return reserve(state, m.live, wanted, earlier)
 }
 
 func (m *manifests) Plan(ctx context.Context, state server.State, current, wanted *model.Cluster) (server.Plan, error) {
@@ -78,11 +84,15 @@ func (m *manifests) Plan(ctx context.Context, state server.State, current, wante
 	if err != nil {
 		return server.Plan{}, err
 	}
+	if err := tuning.Apply(current, wanted); err != nil {
+		return server.Plan{}, err
+	}
 	preview := m.parameters.preview(ctx, current, wanted)
 	needsRestart := m.needsRestart(ctx, current, wanted, preview.Reloadable)
 	var plan server.Plan
 	var refused []*model.Error
 	changes := manifest.Diff(current, wanted, needsRestart)
+	explainTuning(changes, current, wanted)
 	if current == nil {
 		changes = manifest.WithDefaults(changes, wanted)
 	}
@@ -106,7 +116,7 @@ func (m *manifests) Plan(ctx context.Context, state server.State, current, wante
 		refused = append(refused, p.At("spec.postgresql.parameters."+p.Field))
 	}
 	lacking, warnings := checkHosts(state, m.store.State().TeamLimits(wanted.Team), current, wanted)
-	refused, plan.Warnings = append(refused, lacking...), append(warnings, preview.Warnings...)
+	refused, plan.Warnings = append(refused, lacking...), slices.Concat(warnings, preview.Warnings, tuning.Warnings(wanted))
 	newInitDB := len(wanted.Spec.InitDB) > 0 && (current == nil || !maps.Equal(current.Spec.InitDB, wanted.Spec.InitDB))
 	if len(refused) == 0 && newInitDB {
 		if problem := m.parameters.checkInitDB(ctx, state, wanted.Spec); problem != nil {
@@ -127,7 +137,7 @@ func (m *manifests) Plan(ctx context.Context, state server.State, current, wante
 		plan.Warnings = append(plan.Warnings,
 			"the cluster gets no virtual IP until there is a pool; see pgctl vip pool add")
 	}
-	m.locate(state, current, wanted, &plan)
+	m.locate(current, wanted, &plan)
 	err = m.planSecrets(ctx, current, wanted, &plan)
 	return plan, err
 }
@@ -216,7 +226,7 @@ func mutableBeforeInitdb(state server.State, cluster, path string) bool {
 	return strings.HasPrefix(path, "spec.patroni.initdb")
 }
 
-// place returns the placement of a cluster's missing instances if all hosts are alive.
+// place returns the placement of a cluster's missing instances if all hosts are alive and have room.
 func place(state server.State, limits model.TeamLimits, cluster *model.Cluster) (placement.Plan, error) {
 	load := map[string]int{}
 	for _, i := range state.Instances("") {

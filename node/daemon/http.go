@@ -51,6 +51,7 @@ func (d *daemon) httpServers() []*http.Server {
 	featureDeps := features.Deps{
 		Host: d.config.Name, Store: d.store, Peers: d.peers, Logs: d.logs, Sampler: d.sampler, Metrics: d.metricSources(),
 		Drop: d.dropDeps(instances), Checker: d.tokenChecker, GitSync: d.gitSync,
+		HeartbeatAges: d.live.Hosts, NewIncarnation: newIncarnation,
 	}
 	options.People = people.Logins{Store: d.store, Checker: d.tokenChecker}
 	options.Routes = features.Routes(featureDeps)

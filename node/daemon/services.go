@@ -8,6 +8,7 @@ import (
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/backend"
 	"github.com/pgctl/pgctl/node/backups"
+	"github.com/pgctl/pgctl/node/capacity"
 	"github.com/pgctl/pgctl/node/discovery/vip"
 	"github.com/pgctl/pgctl/node/identity"
 	"github.com/pgctl/pgctl/node/instance"
@@ -25,6 +26,7 @@ func (d *daemon) services() []service.Service {
 		PostgresVersions: d.versions.list, ReadyPools: instance.NewDisks(d.config).Ready, SyncKeys: d.keyring.Sync,
 		Locales: d.versions.listLocales, InventoryChanged: d.versions.changed,
 		PgBouncer: d.versions.pgBouncerVersion, Subnets: d.versions.listSubnets,
+		Capacity: (&capacity.Meter{Space: d.poolSpace}).Measure,
 	}
 	renewer := &identity.Renewer{
 		Identity: d.identity, Files: d.config.TLS, Servers: d.servers,

@@ -6,17 +6,20 @@ import (
 	"crypto/x509"
 	"net/http"
 	"slices"
+	"time"
 
 	"github.com/pgctl/pgctl/monitor"
 	"github.com/pgctl/pgctl/monitor/metrics"
 	"github.com/pgctl/pgctl/node/api/server"
 	"github.com/pgctl/pgctl/node/backups"
+	"github.com/pgctl/pgctl/node/capacity"
 	"github.com/pgctl/pgctl/node/discovery/dns"
 	"github.com/pgctl/pgctl/node/discovery/vip"
 	"github.com/pgctl/pgctl/node/drop"
 	"github.com/pgctl/pgctl/node/forward"
 	"github.com/pgctl/pgctl/node/gitsync"
 	"github.com/pgctl/pgctl/node/logs"
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/people"
 	"github.com/pgctl/pgctl/node/secrets"
@@ -39,6 +42,9 @@ type Deps struct {
 	Drop    drop.Deps
 	Checker *pamoauth.Checker
 	GitSync *gitsync.Syncer
+
+	HeartbeatAges  func() map[string]time.Duration // by host
+	NewIncarnation func() model.Incarnation
 }
 
 // Routes returns the routes of all features.
@@ -49,6 +55,9 @@ func Routes(deps Deps) []server.Route {
 		secrets.Routes(deps.Store, SecretUses),
 		configfile.Routes(deps.Store, Settings()),
 		backups.Routes(deps.Store),
+		capacity.Routes(capacity.Deps{
+			Store: deps.Store, HeartbeatAges: deps.HeartbeatAges, NewIncarnation: deps.NewIncarnation,
+		}),
 		dns.Routes(deps.Store),
 		logs.Routes(deps.Logs),
 		metrics.Routes(deps.Metrics),

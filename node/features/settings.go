@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/pgctl/pgctl/node/backups"
+	"github.com/pgctl/pgctl/node/capacity"
 	"github.com/pgctl/pgctl/node/discovery/names"
 	"github.com/pgctl/pgctl/node/discovery/patroni"
 	"github.com/pgctl/pgctl/node/logs"
@@ -20,6 +21,7 @@ import (
 func Settings() settings.Registry {
 	return settings.NewRegistry(slices.Concat(
 		backups.Settings(),
+		capacity.Settings(),
 		rawSettings(),
 		maintenanceSettings(),
 		teams.Settings(),

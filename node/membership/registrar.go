@@ -40,6 +40,8 @@ type Registrar struct {
 	InventoryChanged <-chan struct{}
 	// ReadyPools returns the usable storage pools, along with an error that describes the unusable ones.
 	ReadyPools func() ([]string, error)
+	// Capacity returns what the host has, given what it reported last and its usable pools.
+	Capacity func(stored *model.Capacity, pools []string) *model.Capacity
 	// SyncKeys installs the current gossip keys. It returns the rotation step in effect, even if it fails.
 	SyncKeys func(context.Context) (step uint64, err error)
 
@@ -68,6 +70,9 @@ func (r *Registrar) Run(ctx context.Context) {
 		host.Postgres, host.Locales = r.inventory(stored)
 		if host.Locales != nil || r.Store.State().Level() >= 3 { // older hosts do not know these fields either
 			host.PgBouncer, host.Subnets = r.PgBouncer(), r.Subnets()
+		}
+		if stored.Capacity != nil || r.Store.State().Level() >= 4 {
+			host.Capacity = r.Capacity(stored.Capacity, host.Pools)
 		}
 		// These fields are maintained by the Raft leader and by operators.
 		host.Revision, host.Drained = stored.Revision, stored.Drained

@@ -32,6 +32,11 @@ type Cluster struct {
 
 	Rollback *Rollback `json:"rollback,omitempty"` // non-nil from a rollback of Spec.Parameters to the next change
 
+	// Tuned holds the parameters that were derived from Spec.TuningProfile. They are in Spec.Parameters too.
+	Tuned map[string]string `json:"tuned,omitempty"`
+	// Reserved lists the hosts that keep room for instances that are not placed yet. It shrinks without a new Revision.
+	Reserved []string `json:"reserved,omitempty"`
+
 	Origin  *Origin      `json:"origin,omitempty"`  // non-nil if the data stems from a clone or a restore
 	Backups *BackupState `json:"backups,omitempty"` // changes without a new Revision
 
@@ -76,17 +81,21 @@ type ClusterSpec struct {
 	TLS      TLS      `json:"tls,omitzero"`
 	Rotation Rotation `json:"rotation,omitzero"`
 
+	TuningProfile string `json:"tuningProfile,omitempty"` // oltp, olap or mixed; empty: no parameters are derived
+
 	Pooler Pooler `json:"pooler,omitzero"`
 	// VirtualIPs has a key for each service that gets one virtual IP per subnet. The value lists fixed addresses,
 	// which are used instead of a pool's in their subnets.
 	VirtualIPs map[Service][]string `json:"virtualIPs,omitempty"`
 }
 
-// Resources are the cgroup limits of each instance. Zero means unlimited.
+// Resources are what each instance reserves on its host, and its cgroup limits. A limit of zero means unlimited.
 type Resources struct {
 	CPURequest  int64 `json:"cpuRequest,omitempty"`  // millicores; sets the CPU weight under contention
 	CPULimit    int64 `json:"cpuLimit,omitempty"`    // millicores
 	MemoryLimit int64 `json:"memoryLimit,omitempty"` // bytes
+
+	MemoryRequest int64 `json:"memoryRequest,omitempty"` // bytes; affects only placement and tuning
 }
 
 // Archive configures WAL archiving. The zero value disables it.
@@ -144,6 +153,9 @@ type Instance struct {
 	PendingRestart RestartMode  `json:"pendingRestart,omitempty"` // requested restart that has not begun
 	Reinit         bool         `json:"reinit,omitempty"`         // reinitialize once it has left the sync rule
 	Revision       uint64       `json:"revision"`
+
+	MoveTo string  `json:"moveTo,omitempty"` // host of the instance that replaces it
+	Pool   *string `json:"pool,omitempty"`   // ClusterSpec.Pool when it was placed; nil if that has not changed since
 }
 
 // DesiredState is the state to which the agent brings an instance.

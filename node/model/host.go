@@ -27,6 +27,7 @@ type Host struct {
 	Locales     []string          `json:"locales,omitempty"`   // sorted, see NormalizeLocale; nil if unknown
 	PgBouncer   string            `json:"pgbouncer,omitempty"` // installed version, such as "1.18.0"
 	Subnets     []string          `json:"subnets,omitempty"`   // CIDRs of the interfaces that can hold virtual IPs
+	Capacity    *Capacity         `json:"capacity,omitempty"`  // nil if unknown
 	Drained     bool              `json:"drained,omitempty"`   // must run no instances and hold no Raft vote
 	// DetectionTimeout is how long the host may be silent before it is considered failed. It adapts to
 	// observed stalls; zero selects the minimum.

@@ -25,63 +25,74 @@ type Request struct {
 type Host struct {
 	model.Host
 	Alive     bool
+	Room      Room
 	Instances int // across all clusters
 	Primaries int // of other clusters
 }
 
 // Assignment places the new instance CLUSTER-Ordinal on Host.
 type Assignment struct {
-	Ordinal int
-	Host    string
+	Ordinal     int
+	Host        string
+	Overcommits bool // Host has no room for it
 }
 
 // Plan is the next placement change. At most one field is set.
 type Plan struct {
 	Add        []Assignment // sorted by ordinal
 	Remove     []string     // surplus instances, in removal order
-	Evict      []string     // instances on drained hosts, to remove once their replacements have the data
+	Evict      []string     // moving instances, to remove once their replacements have the data
 	Switchover bool         // only the primary is left to remove; switch over once the replacements are ready
 }
 
-// Place returns the next change that brings the cluster's instances in line with its spec. Existing instances
-// never move; those on drained hosts are replaced. A cluster scaled to 0 keeps its stopped instances, so its
-// plan is empty.
+// Place returns the next change that brings the cluster's instances in line with its spec. An instance never
+// changes hosts; one that has MoveTo set or is on a drained host is replaced. A cluster scaled to 0 keeps its
+// stopped instances, so its plan is empty.
 //
 // A new instance goes to the data center with the fewest instances of this cluster, then to the least loaded
 // host, then to the first host by name. Two instances of a cluster never share a host. Of the hosts chosen
 // for a new cluster, the one with the fewest primaries gets instance 0, which becomes the first primary.
 //
+// A host must have room for the instance. Only the replacement of an instance on a dead host overcommits one, if no
+// other is left.
+//
 // If there are too few suitable hosts, Place returns a partial plan and a model.CodeUnavailable error that
 // gives the reason for each rejected host.
 func Place(r Request) (Plan, error) {
-	var current []model.Instance
-	for _, i := range r.Instances {
-		if i.Desired != model.DesiredRemoved {
-			current = append(current, i)
-		}
-	}
 	want := r.Cluster.Spec.Instances
 	if want == 0 {
 		return Plan{}, nil
 	}
-	staying, moving := splitByDrained(current, r.Hosts)
+	staying, moving := splitByMoving(r.current(), r.Hosts)
 	switch {
 	case len(staying) > want:
 		return Plan{Remove: removals(staying, len(staying)-want, r)}, nil
 	case len(staying) < want:
-		return additions(r, staying, want-len(staying))
+		lost := slices.ContainsFunc(moving, func(i model.Instance) bool { return !r.isAlive(i.Host) })
+		return additions(r, staying, want-len(staying), lost)
 	}
 	evict := removals(moving, len(moving), r)
-	// The primary must go if its host is drained or it was elected while being removed.
+	// The primary must go if it is moving or it was elected while being removed.
 	isPrimary := func(i model.Instance) bool { return i.Name == r.Primary }
 	primaryLeaves := slices.ContainsFunc(r.Instances, isPrimary) && !slices.ContainsFunc(staying, isPrimary)
 	return Plan{Evict: evict, Switchover: len(evict) == 0 && primaryLeaves}, nil
 }
 
-// splitByDrained separates the instances on drained hosts (moving) from the rest.
-func splitByDrained(all []model.Instance, hosts []Host) (staying, moving []model.Instance) {
+// current returns the instances that are not being removed.
+func (r Request) current() []model.Instance {
+	return slices.DeleteFunc(slices.Clone(r.Instances), func(i model.Instance) bool {
+		return i.Desired == model.DesiredRemoved
+	})
+}
+
+func (r Request) isAlive(host string) bool {
+	return slices.ContainsFunc(r.Hosts, func(h Host) bool { return h.Name == host && h.Alive })
+}
+
+// splitByMoving separates the instances that are to be replaced from the rest.
+func splitByMoving(all []model.Instance, hosts []Host) (staying, moving []model.Instance) {
 	for _, i := range all {
-		if slices.ContainsFunc(hosts, func(h Host) bool { return h.Name == i.Host && h.Drained }) {
+		if i.MoveTo != "" || slices.ContainsFunc(hosts, func(h Host) bool { return h.Name == i.Host && h.Drained }) {
 			moving = append(moving, i)
 		} else {
 			staying = append(staying, i)
@@ -93,7 +104,7 @@ func splitByDrained(all []model.Instance, hosts []Host) (staying, moving []model
 // removals picks up to n standbys to remove: those on dead hosts first, then the highest ordinals.
 func removals(current []model.Instance, n int, r Request) []string {
 	aliveRank := func(i model.Instance) int {
-		if slices.ContainsFunc(r.Hosts, func(h Host) bool { return h.Name == i.Host && h.Alive }) {
+		if r.isAlive(i.Host) {
 			return 1
 		}
 		return 0
@@ -111,18 +122,10 @@ func removals(current []model.Instance, n int, r Request) []string {
 	return names
 }
 
-func additions(r Request, current []model.Instance, missing int) (Plan, error) {
+// additions places the missing instances. With overcommit, hosts without room come last instead of being rejected.
+func additions(r Request, current []model.Instance, missing int, overcommit bool) (Plan, error) {
 	hosts := slices.SortedFunc(slices.Values(r.Hosts), func(a, b Host) int { return strings.Compare(a.Name, b.Name) })
-	centers := map[string]int{}  // instances of this cluster, by data center
-	taken := map[string]string{} // rejection reason, by occupied host
-	ordinals := map[int]bool{}
-	for _, i := range r.Instances {
-		ordinals[i.Ordinal] = true
-		taken[i.Host] = "already runs " + i.Name
-		if i.Desired == model.DesiredRemoved {
-			taken[i.Host] = "has not yet removed " + i.Name
-		}
-	}
+	centers := map[string]int{} // instances of this cluster, by data center
 	for _, i := range current {
 		if at := slices.IndexFunc(hosts, func(h Host) bool { return h.Name == i.Host }); at >= 0 {
 			centers[hosts[at].DataCenter]++
@@ -130,30 +133,28 @@ func additions(r Request, current []model.Instance, missing int) (Plan, error) {
 	}
 	var plan Plan
 	var rejections []string
-	pooled := slices.ContainsFunc(hosts, func(h Host) bool { return len(h.Pools) > 0 })
+	obstacles, shortages := r.obstacles(), map[string]int{}
 	candidates := slices.DeleteFunc(slices.Clone(hosts), func(h Host) bool {
-		reason := rejectionReason(r.Cluster.Spec, h, taken[h.Name], pooled)
-		if !r.Limits.Allows(&h.Host) {
-			reason = "is not among the hosts of team " + r.Cluster.Team
+		reason := obstacles[h.Name]
+		for _, short := range r.lacks(h) {
+			if shortages[h.Name]++; reason == "" && (!overcommit || short.Enforced) {
+				reason = "has no room: " + short.Resource.String() // no amounts, or each change would be reported again
+			}
 		}
 		if reason != "" {
 			rejections = append(rejections, h.Name+": "+reason)
 		}
 		return reason != ""
 	})
-	ordinal, replaces := 0, len(r.Instances) >= r.Cluster.Spec.Instances
-	for ; missing > 0 && len(candidates) > 0; missing-- {
+	for ordinal := 0; missing > 0 && len(candidates) > 0; missing, ordinal = missing-1, ordinal+1 {
 		best := slices.MinFunc(candidates, func(a, b Host) int {
-			return cmp.Or(cmp.Compare(centers[a.DataCenter], centers[b.DataCenter]),
+			return cmp.Or(cmp.Compare(shortages[a.Name], shortages[b.Name]),
+				cmp.Compare(centers[a.DataCenter], centers[b.DataCenter]),
 				cmp.Compare(a.Instances, b.Instances), strings.Compare(a.Name, b.Name))
 		})
-		// A replacement must not pick up tags that were written for an earlier instance of the same name.
-		for ordinals[ordinal] || replaces && hasTags(r.Cluster, ordinal) {
-			ordinal++
-		}
-		ordinals[ordinal] = true
+		ordinal = r.freeOrdinal(ordinal)
 		centers[best.DataCenter]++
-		plan.Add = append(plan.Add, Assignment{Ordinal: ordinal, Host: best.Name})
+		plan.Add = append(plan.Add, Assignment{Ordinal: ordinal, Host: best.Name, Overcommits: shortages[best.Name] > 0})
 		candidates = slices.DeleteFunc(candidates, func(h Host) bool { return h.Name == best.Name })
 	}
 	if len(r.Instances) == 0 {
@@ -163,6 +164,37 @@ func additions(r Request, current []model.Instance, missing int) (Plan, error) {
 		return plan, nil
 	}
 	return plan, shortageError(r.Cluster, len(plan.Add), missing, rejections)
+}
+
+// obstacles returns, by host, why it cannot take a new instance even if it has room. It is "" if it can.
+func (r Request) obstacles() map[string]string {
+	taken := map[string]string{}
+	for _, i := range r.Instances {
+		taken[i.Host] = "already runs " + i.Name
+		if i.Desired == model.DesiredRemoved {
+			taken[i.Host] = "has not yet removed " + i.Name
+		}
+	}
+	pooled := slices.ContainsFunc(r.Hosts, func(h Host) bool { return len(h.Pools) > 0 })
+	reasons := map[string]string{}
+	for _, h := range r.Hosts {
+		reasons[h.Name] = rejectionReason(r.Cluster.Spec, h, taken[h.Name], pooled)
+		if !r.Limits.Allows(&h.Host) {
+			reasons[h.Name] = "is not among the hosts of team " + r.Cluster.Team
+		}
+	}
+	return reasons
+}
+
+// freeOrdinal returns the lowest ordinal for a new instance that is at least from. A replacement must not pick up tags
+// that were written for an earlier instance of the same name.
+func (r Request) freeOrdinal(from int) int {
+	replaces := len(r.Instances) >= r.Cluster.Spec.Instances
+	for slices.ContainsFunc(r.Instances, func(i model.Instance) bool { return i.Ordinal == from }) ||
+		replaces && hasTags(r.Cluster, from) {
+		from++
+	}
+	return from
 }
 
 // spreadPrimary swaps hosts so that the first assignment has the one with the fewest primaries.

@@ -34,7 +34,7 @@ func WithDefaults(changes []Change, c *model.Cluster) []Change {
 	}
 	if _, set := spec.Parameters["shared_buffers"]; !set {
 		note("spec.postgresql.parameters.shared_buffers", config.DefaultSharedBuffers,
-			"default; the operator derives it from the memory limit")
+			"default; spec.pgctl.tuning.profile derives it from the memory limit, as the operator does")
 	}
 	if _, set := spec.Parameters["shared_preload_libraries"]; !set {
 		note("spec.postgresql.parameters.shared_preload_libraries", "none",

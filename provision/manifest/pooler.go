@@ -52,7 +52,7 @@ var poolerSection = section{
 		{path: poolerPath + ".resources.requests.cpu", treatment: used, read: func(r *reader, p *element) {
 			r.cpu(p, &r.cluster.Spec.Pooler.Resources.CPURequest)
 		}},
-		{path: poolerPath + ".resources.requests.memory", treatment: ignored, note: "pgctl does not reserve memory"},
+		{path: poolerPath + ".resources.requests.memory", treatment: ignored, note: "pgctl reserves no memory for poolers"},
 		{path: poolerPath + ".resources.limits", treatment: object},
 		{path: poolerPath + ".resources.limits.cpu", treatment: used, read: func(r *reader, p *element) {
 			r.cpu(p, &r.cluster.Spec.Pooler.Resources.CPULimit)

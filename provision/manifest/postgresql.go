@@ -81,7 +81,7 @@ func (r *reader) checkParameters() {
 
 func encodePostgres(e *encoder, c *model.Cluster) {
 	e.set("spec.postgresql.version", strconv.Itoa(c.Spec.Version))
-	e.setOptional("spec.postgresql.parameters", c.Spec.Parameters)
+	e.setOptional("spec.postgresql.parameters", c.ExplicitParameters())
 }
 
 func diffPostgres(d *differ, old, new *model.Cluster) {

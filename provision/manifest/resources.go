@@ -14,7 +14,7 @@ var resourcesSection = section{
 		{path: "spec.resources", treatment: object},
 		{path: "spec.resources.requests", treatment: object},
 		{path: "spec.resources.requests.cpu", treatment: used, read: (*reader).cpuRequest},
-		{path: "spec.resources.requests.memory", treatment: ignored, note: "pgctl does not reserve memory"},
+		{path: "spec.resources.requests.memory", treatment: used, read: (*reader).memoryRequest},
 		{path: "spec.resources.requests.hugepages-2Mi", treatment: ignored, note: ownHugePages},
 		{path: "spec.resources.requests.hugepages-1Gi", treatment: ignored, note: ownHugePages},
 		{path: "spec.resources.limits", treatment: object},
@@ -54,7 +54,13 @@ func (r *reader) cpu(p *element, into *int64) {
 	*into = int64(math.Round(n))
 }
 
+func (r *reader) memoryRequest(p *element) { r.memory(p, 1, &r.cluster.Spec.Resources.MemoryRequest) }
 func (r *reader) memoryLimit(p *element) {
+	r.memory(p, minMemory, &r.cluster.Spec.Resources.MemoryLimit)
+}
+
+// memory reads a Kubernetes quantity of at least the given number of bytes.
+func (r *reader) memory(p *element, least float64, into *int64) {
 	s, ok := r.scalar(p)
 	if !ok {
 		return
@@ -63,11 +69,11 @@ func (r *reader) memoryLimit(p *element) {
 	case !ok || n >= 1<<62:
 		r.problem(p, model.Errorf(model.CodeInvalid, "%q is not a size", truncate(s)).
 			WithHint("use a value such as 4Gi or 500M"))
-	case n < minMemory:
+	case n < least:
 		r.problem(p, model.Errorf(model.CodeInvalid, "%s is too little memory for PostgreSQL", s).
 			WithHint("use at least 128Mi, and more than shared_buffers"))
 	default:
-		r.cluster.Spec.Resources.MemoryLimit = int64(n)
+		*into = int64(n)
 	}
 }
 
@@ -97,6 +103,7 @@ func formatMemory(n int64) string {
 func encodeResources(e *encoder, c *model.Cluster) {
 	r := c.Spec.Resources
 	e.setOptional("spec.resources.requests.cpu", formatCPU(r.CPURequest))
+	e.setOptional("spec.resources.requests.memory", formatMemory(r.MemoryRequest))
 	e.setOptional("spec.resources.limits.cpu", formatCPU(r.CPULimit))
 	e.setOptional("spec.resources.limits.memory", formatMemory(r.MemoryLimit))
 }
@@ -105,6 +112,8 @@ func diffResources(d *differ, old, new *model.Cluster) {
 	from, to := old.Spec.Resources, new.Spec.Resources
 	const path, immediate = "spec.resources.", "applies immediately, without a restart"
 	d.value(path+"requests.cpu", formatCPU(from.CPURequest), formatCPU(to.CPURequest), EffectReload, immediate)
+	d.value(path+"requests.memory", formatMemory(from.MemoryRequest), formatMemory(to.MemoryRequest), EffectNone,
+		"reserved on the host of each instance")
 	d.value(path+"limits.cpu", formatCPU(from.CPULimit), formatCPU(to.CPULimit), EffectReload, immediate)
 	reason, effect := immediate, EffectReload
 	if to.MemoryLimit > 0 && (from.MemoryLimit == 0 || to.MemoryLimit < from.MemoryLimit) {

@@ -34,6 +34,7 @@ var sections = []section{
 	sourcesSection,
 	placementSection,
 	windowsSection,
+	tuningSection,
 	durabilitySection,
 	tagsSection,
 	archiveSection,

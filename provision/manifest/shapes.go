@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/postgres/tuning"
 )
 
 // The first four shapes correspond to the reader's methods of the same name.
@@ -66,9 +67,11 @@ func clusterShapes() map[string]*JSONSchema {
 
 		"spec.volume.size":            scalar("Expected size of the data, such as 10Gi"),
 		"spec.volume.storageClass":    scalar("Storage pool of new instances"),
-		"spec.resources.requests.cpu": scalar("CPU weight of an instance under contention, such as 2 or 500m"),
+		"spec.resources.requests.cpu": scalar("CPUs reserved for an instance, and its weight, such as 2 or 500m"),
 		"spec.resources.limits.cpu":   scalar("CPU limit of an instance, such as 2 or 500m"),
 
+		"spec.resources.requests.memory":   scalar("Memory reserved for an instance on its host, such as 4Gi"),
+		tuning.Field:                       text("Workload for which to derive parameters", tuning.Profiles()...),
 		"spec.resources.limits.memory":     scalar("Memory limit of an instance, such as 4Gi"),
 		"spec.pgctl.placement.dataCenters": listOf(text(""), "Data centers in which instances may run"),
 		"spec.pgctl.placement.hostLabels":  mapOf(scalar(""), "Labels that a host must have"),

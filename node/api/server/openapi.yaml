@@ -231,6 +231,66 @@ paths:
         '429': {$ref: '#/components/responses/TooMany'}
         '500': {$ref: '#/components/responses/Internal'}
         '503': {$ref: '#/components/responses/Unavailable'}
+  /capacity:
+    get:
+      operationId: listRooms
+      summary: List the CPUs, memory and storage of the hosts, and what is left of them
+      parameters:
+        - {$ref: '#/components/parameters/index'}
+        - {$ref: '#/components/parameters/wait'}
+        - {$ref: '#/components/parameters/consistent'}
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/Rooms'}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '429': {$ref: '#/components/responses/TooMany'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+  /clusters/{name}/move:
+    post:
+      operationId: moveInstance
+      summary: Plan or start the move of an instance to another host
+      parameters:
+        - {name: name, in: path, required: true, description: cluster name, schema: {type: string}}
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: '#/components/schemas/MoveRequest'}}
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/InstanceMove'}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '422': {$ref: '#/components/responses/Refused'}
+        '429': {$ref: '#/components/responses/TooMany'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+    delete:
+      operationId: cancelMove
+      summary: Cancel the move of an instance
+      parameters:
+        - {name: name, in: path, required: true, description: cluster name, schema: {type: string}}
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '429': {$ref: '#/components/responses/TooMany'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
   /rebalance:
     get:
       operationId: planRebalance
@@ -1743,6 +1803,8 @@ components:
         restart: {type: integer}
         pendingRestart: {type: string}
         reinit: {type: boolean}
+        moveTo: {type: string, description: host of the instance that replaces it}
+        pool: {type: string, description: its storage pool if the spec has named another one since}
         revision: {type: integer}
     RestoreRequest:
       type: object
@@ -2085,6 +2147,8 @@ components:
         backups: {$ref: '#/components/schemas/BackupState'}
         restore: {$ref: '#/components/schemas/PendingRestore'}
         replaced: {type: array, items: {$ref: '#/components/schemas/Generation'}}
+        tuned: {type: object, additionalProperties: {type: string}, description: the parameters that were derived}
+        reserved: {type: array, items: {type: string}, readOnly: true, description: hosts with room for unplaced instances}
         rollback: {$ref: '#/components/schemas/Rollback'}
     ClusterDetail:
       type: object
@@ -2117,6 +2181,7 @@ components:
         version: {type: integer}
         instances: {type: integer}
         parameters: {type: object, additionalProperties: {type: string}}
+        tuningProfile: {type: string, enum: [oltp, olap, mixed]}
         initdb: {type: object, additionalProperties: {type: string}}
         hba: {type: array, items: {type: string}}
         allowedSources: {type: array, items: {type: string}}
@@ -2324,6 +2389,7 @@ components:
         locales: {type: array, items: {type: string}, description: locales of the C library; absent if unknown}
         pgbouncer: {type: string, description: installed version of PgBouncer}
         subnets: {type: array, items: {type: string}, description: subnets in which the host can hold virtual IPs}
+        capacity: {$ref: '#/components/schemas/Capacity'}
         drained: {type: boolean}
         detectionTimeout: {type: integer, description: nanoseconds}
         detectionAdjustedAt: {type: string, format: date-time}
@@ -2351,6 +2417,8 @@ components:
         restart: {type: integer}
         pendingRestart: {type: string}
         reinit: {type: boolean}
+        moveTo: {type: string, description: host of the instance that replaces it}
+        pool: {type: string, description: its storage pool if the spec has named another one since}
         revision: {type: integer}
         dataCenter: {type: string}
         live: {$ref: '#/components/schemas/LiveStatus'}
@@ -3132,6 +3200,71 @@ components:
       required: [fingerprint]
       properties:
         fingerprint: {type: string, description: "SHA-256 of the new machine's certificate, hexadecimal"}
+    Capacity:
+      type: object
+      required: [cpu, memory]
+      properties:
+        cpu: {type: integer, description: millicores}
+        memory: {type: integer, description: bytes}
+        pools:
+          type: object
+          description: by pool name; the empty name is the data directory
+          additionalProperties:
+            type: object
+            properties: {total: {type: integer}, free: {type: integer}, enforced: {type: boolean}}
+    Rooms:
+      type: object
+      required: [index, ageMs, hosts]
+      properties:
+        index: {type: integer}
+        ageMs: {type: integer}
+        hosts: {type: array, items: {$ref: '#/components/schemas/HostRoom'}}
+    HostRoom:
+      type: object
+      description: CPU is in millicores, memory and storage in bytes.
+      required: [name, cpu, memory, pools]
+      properties:
+        name: {type: string}
+        cpu: {$ref: '#/components/schemas/Allotment'}
+        memory: {$ref: '#/components/schemas/Allotment'}
+        pools: {type: array, items: {$ref: '#/components/schemas/PoolRoom'}}
+    Allotment:
+      type: object
+      required: [total, reserved]
+      properties:
+        total: {type: integer}
+        reserved: {type: integer}
+        left: {type: integer, description: negative if overcommitted; absent if the check is off}
+    PoolRoom:
+      type: object
+      required: [name, total, reserved, free]
+      properties:
+        name: {type: string, description: empty for the data directory}
+        total: {type: integer}
+        reserved: {type: integer}
+        left: {type: integer, description: negative if overcommitted; absent if the check is off}
+        free: {type: integer, description: 'not occupied by data, to within a tenth'}
+        enforced: {type: boolean}
+    MoveRequest:
+      type: object
+      required: [instance, to]
+      properties:
+        instance: {type: string}
+        to: {type: string, description: host}
+        dryRun: {type: boolean}
+    InstanceMove:
+      type: object
+      required: [index, ageMs, instance, from, to, replacement]
+      properties:
+        index: {type: integer}
+        ageMs: {type: integer}
+        instance: {type: string}
+        from: {type: string}
+        to: {type: string}
+        replacement: {type: string, description: name of the new instance}
+        primary: {type: boolean, description: the move includes a switchover}
+        wait: {$ref: '#/components/schemas/Wait'}
+        warnings: {type: array, items: {type: string}}
     Resources:
       type: object
       required: []
@@ -3139,3 +3272,4 @@ components:
         cpuRequest: {type: integer, description: millicores}
         cpuLimit: {type: integer, description: millicores}
         memoryLimit: {type: integer, description: bytes}
+        memoryRequest: {type: integer, description: bytes}

@@ -124,7 +124,8 @@ type Manifests interface {
 	// Plan validates desired against the available hosts, PostgreSQL versions and parameters, and returns the
 	// changes from current, which is nil for a new cluster.
 	Plan(ctx context.Context, state State, current, desired *model.Cluster) (Plan, error)
-	// CheckLimits returns an error if desired would exceed its team's limits once earlier has been stored.
+	// CheckLimits returns an error if desired would exceed its team's limits or the room on the hosts once earlier has
+	// been stored. It sets desired.Reserved, and must precede Plan.
 	CheckLimits(desired *model.Cluster, earlier []model.Cluster) error
 	// Encode returns the cluster as a YAML manifest.
 	Encode(cluster *model.Cluster) ([]byte, error)

@@ -80,6 +80,10 @@ func (p *Playground) Up(ctx context.Context, command []string, progress Progress
 	if err := setDefault(ctx, api, firstPortSetting, firstPostgresPort); err != nil {
 		return err
 	}
+	// The hosts share one disk, and the sizes in manifests are meant for servers.
+	if err := setDefault(ctx, api, "overcommit.storage", 0); err != nil {
+		return err
+	}
 	return p.useRepository(ctx, api)
 }
 

@@ -1,0 +1,94 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/model"
+)
+
+func moveCommand() *cli.Command {
+	return &cli.Command{
+		Name: "move", ArgsUsage: "INSTANCE --to HOST", Usage: "move an instance to another host",
+		Description: withExamples(
+			"Clones a new instance on HOST, and removes the old one once the new one has joined. A primary switches\n"+
+				"over to the new instance first, in its maintenance window. The move continues if this command is\n"+
+				"interrupted; repeat it to follow it again. The old data directory is kept for a time.",
+			"pgctl move shop-1 --to db-4 --dry-run",
+			"pgctl move shop-1 --to db-4 --wait",
+			"pgctl move shop-1 --cancel"),
+		Flags: slices.Concat([]cli.Flag{
+			&cli.StringFlag{Name: "to", Usage: "`HOST` for the new instance"},
+			&cli.BoolFlag{Name: "cancel", Usage: "keep the instance where it is, and remove the new one"},
+			&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "do not prompt before moving a primary"},
+			dryRunFlag(), nowFlag(),
+		}, waitFlags(), clientFlags()),
+		Action: clientAction("INSTANCE", moveInstance),
+	}
+}
+
+func moveInstance(ctx context.Context, s *session, args []string) error {
+	cluster := args[0][:max(strings.LastIndexByte(args[0], '-'), 0)]
+	switch {
+	case cluster == "":
+		return usageError("%q is not the name of an instance", args[0]).WithHint("pgctl show NAME lists the instances")
+	case s.Bool("cancel") && (s.String("to") != "" || s.Bool("dry-run")):
+		return usageError("--cancel cannot be combined with --to or --dry-run")
+	case s.Bool("cancel"):
+		return s.printChanged(s.api.CancelMove(ctx, cluster))
+	case s.String("to") == "":
+		return usageError("no host specified").At("to").WithHint("use --to HOST; pgctl hosts shows which have room")
+	}
+	request := api.MoveRequest{Instance: args[0], To: s.String("to"), DryRun: true}
+	move, err := s.api.Move(ctx, cluster, request)
+	if err != nil {
+		return err
+	}
+	if err := s.print(move, func(w io.Writer) { printMove(w, move) }); err != nil || s.Bool("dry-run") {
+		return err
+	}
+	if move.Wait != nil && !s.Bool("now") {
+		s.progressf("the switchover %s; use --now to override", move.Wait.Message)
+	}
+	if move.Primary && !s.Bool("yes") {
+		answer := ""
+		if isTerminal() {
+			answer = s.ask("The switchover disconnects the cluster's clients. Continue? [y/N] ")
+		}
+		if answer != "y" && answer != "yes" {
+			return model.Errorf(model.CodeRefused, "the switchover would disrupt connected applications").
+				WithHint("nothing was changed; use --yes to confirm")
+		}
+	}
+	request.DryRun = false
+	if move, err = s.api.Move(ctx, cluster, request); err != nil {
+		return err
+	}
+	if s.Bool("now") && move.Primary {
+		if _, err := s.startNow(ctx, cluster); err != nil {
+			return err
+		}
+	}
+	if !s.Bool("wait") {
+		s.progressf("the move has begun; see pgctl status %s", cluster)
+		return nil
+	}
+	return s.waiter().Moved(ctx, cluster, move)
+}
+
+func printMove(w io.Writer, m api.InstanceMove) {
+	fmt.Fprintf(w, "add %s on %s\n", m.Replacement, m.To)
+	if m.Primary {
+		fmt.Fprintf(w, "switch over from %s to %s\n", m.Instance, m.Replacement)
+	}
+	fmt.Fprintf(w, "remove %s from %s\n", m.Instance, m.From)
+	for _, warning := range m.Warnings {
+		fmt.Fprintln(w, "warning:", warning)
+	}
+}

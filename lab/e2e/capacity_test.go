@@ -1,0 +1,156 @@
+package e2e
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/pgctl/pgctl/node/api"
+)
+
+// hostRoom is an entry of pgctl hosts.
+type hostRoom struct {
+	Name, DataCenter string
+	Room             api.HostRoom
+}
+
+func memoryLeft(t *testing.T) map[string]int64 {
+	t.Helper()
+	left := map[string]int64{}
+	for _, h := range getJSON[[]hostRoom](t, "hosts") {
+		if h.Room.Memory.Left == nil || h.Room.CPU.Total == 0 || len(h.Room.Pools) == 0 {
+			t.Fatalf("%s reports %+v", h.Name, h.Room)
+		}
+		left[h.Name] = *h.Room.Memory.Left
+	}
+	return left
+}
+
+// Five clusters that each need most of a host are applied at once to the two hosts of data center a.
+func TestCapacity(t *testing.T) {
+	before := memoryLeft(t)
+	need := min(before["dev-1"], before["dev-4"]) / 4 * 3
+	large := func(name string, memory int64) string {
+		return manifest(name, 1, fmt.Sprintf("resources: {requests: {memory: %d}}", memory),
+			"pgctl: {placement: {dataCenters: [a]}}")
+	}
+	const field = "spec.resources.requests.memory: no room for "
+	three := large("large-x", need) + "---\n" + large("large-y", need) + "---\n" + large("large-z", need)
+	if out := mustFail(t, three, "apply", "-f", "-"); !containsAll(out, []string{field, "dev-1 has", "dev-4 has"}) {
+		t.Errorf("three in one manifest:\n%s", out)
+	}
+	var wg sync.WaitGroup
+	outputs, errs := make([]string, 5), make([]error, 5)
+	for n := range outputs {
+		wg.Go(func() { outputs[n], errs[n] = runCLI(large(fmt.Sprint("large", n), need), "apply", "-f", "-") })
+	}
+	wg.Wait()
+	var created []string
+	for n, err := range errs {
+		if err == nil {
+			created = append(created, fmt.Sprint("large", n))
+			defer purgeCluster(t, fmt.Sprint("large", n))
+		} else if !strings.Contains(outputs[n], field) {
+			t.Errorf("large%d: %v\n%s", n, err, outputs[n])
+		}
+	}
+	if len(created) != 2 {
+		t.Fatalf("created %v, want two", created)
+	}
+	waitHealthy(t, created[0], 0)
+	waitHealthy(t, created[1], 0)
+	for host, left := range memoryLeft(t) {
+		if taken := before[host] - left; (taken == need) != (host == "dev-1" || host == "dev-4") {
+			t.Errorf("%d bytes were taken of %s; each cluster needs %d", taken, host, need)
+		}
+	}
+
+	_, other := primaryOf(t, created[1])
+	if out := mustFail(t, "", "move", created[0]+"-0", "--to", other); !strings.Contains(out, other+" has ") {
+		t.Errorf("move to a full host:\n%s", out)
+	}
+	grown := large(created[0], need*2)
+	if out := mustFail(t, grown, "apply", "-f", "-"); !strings.Contains(out, field+"the growth of") {
+		t.Errorf("growth:\n%s", out)
+	}
+	mustRun(t, "settings", "set", "overcommit.memory", "2")
+	defer mustRun(t, "settings", "set", "overcommit.memory", "null")
+	apply(t, grown)
+}
+
+func TestTuningAndMove(t *testing.T) {
+	const name = "sized"
+	closed := windowIn(6 * time.Hour)
+	sized := func(memory string) string {
+		return strings.Replace(manifest(name, 2, "resources: {requests: {cpu: 100m}, limits: {cpu: 2, memory: "+memory+"}}",
+			"pgctl: {tuning: {profile: oltp}}", "maintenanceWindows: ['"+closed+"']"),
+			`"15"`, `"15", parameters: {work_mem: 7MB}`, 1)
+	}
+	plan := func(text string) string {
+		out, _ := runCLI(text, "diff", "-f", "-")
+		return out
+	}
+	if out := plan(sized("256Mi")); !containsAll(out, []string{"64MB", "tuned: 1/4 of 256MB of memory"}) {
+		t.Errorf("plan of a new cluster:\n%s", out)
+	}
+	apply(t, sized("256Mi"))
+	defer purgeCluster(t, name)
+	waitHealthy(t, name, 1)
+	exported := mustRun(t, "show", name, "--manifest")
+	if out, err := runCLI(exported, "diff", "-f", "-"); err != nil || strings.Contains(exported, "shared_buffers") {
+		t.Errorf("the exported manifest: %v\n%s\n%s", err, exported, out)
+	}
+	if out := plan(sized("512Mi")); !containsAll(out, []string{"128MB", "restart"}) || strings.Contains(out, "max_wal_size") {
+		t.Errorf("plan with more memory:\n%s", out)
+	}
+
+	// The new instance becomes the primary, so the writer must know every host.
+	u := parseURL(t, dsn(t, name))
+	u.Host = fmt.Sprintf("127.0.0.1:%[1]s,127.0.0.2:%[1]s,127.0.0.3:%[1]s,127.0.0.4:%[1]s", u.Port())
+	w := startWriterAt(t, u.String())
+	waitForWrites(t, w)
+	old, _ := primaryOf(t, name)
+	free := slices.DeleteFunc([]string{"dev-4", "dev-3", "dev-2", "dev-1"}, func(host string) bool {
+		return slices.ContainsFunc(getJSON[api.ClusterDetail](t, "show", name).Instances,
+			func(i api.InstanceDetail) bool { return i.Host == host })
+	})
+	if out := mustFail(t, "", "move", old, "--to", free[0]); !containsAll(out, []string{"switch over", "--yes"}) {
+		t.Errorf("move without confirmation:\n%s", out)
+	}
+	// The closed window holds the move before its switchover.
+	mustRun(t, "move", old, "--to", free[1], "--yes")
+	mustRun(t, "move", old, "--cancel")
+	eventually(t, "the canceled copy is gone", func() (bool, string) {
+		instances := getJSON[api.ClusterDetail](t, "show", name).Instances
+		return len(instances) == 2, fmt.Sprint(instances)
+	})
+	move := getJSON[api.InstanceMove](t, "move", old, "--to", free[0], "--dry-run")
+	mustRun(t, "move", old, "--to", free[0], "--yes")
+	restartDaemonOf(t, raftLeader(t))
+	waitHealthy(t, name, 2)
+	if primary, _ := primaryOf(t, name); primary != old || move.Wait == nil {
+		t.Fatalf("the primary is %s while the window is closed; the plan was %+v", primary, move)
+	}
+	mustRun(t, "move", old, "--to", free[0], "--yes", "--now", "--wait", "--timeout", waitTimeout.String())
+	waitHealthy(t, name, 1)
+	if primary, host := primaryOf(t, name); primary != move.Replacement || host != free[0] {
+		t.Errorf("the primary is %s on %s after %+v", primary, host, move)
+	}
+	const settings = "select string_agg(current_setting(name), ' ') from " +
+		"unnest('{shared_buffers,work_mem,max_wal_size,max_parallel_workers}'::text[]) name"
+	if got, err := queryText(t, u.String(), settings); got != "64MB 7MB 128MB 2" {
+		t.Errorf("settings = %q, %v", got, err)
+	}
+
+	for _, i := range getJSON[api.ClusterDetail](t, "show", name).Instances {
+		if i.Name != move.Replacement {
+			mustRun(t, "move", i.Name, "--to", free[1], "--yes", "--wait", "--timeout", waitTimeout.String())
+		}
+	}
+	waitHealthy(t, name, 1)
+	waitForWrites(t, w)
+	checkNoDataLoss(t, w)
+}

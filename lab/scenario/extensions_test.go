@@ -1,0 +1,63 @@
+package scenario_test
+
+import (
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/pgctl/pgctl/lab/hosts"
+)
+
+// TestExtensionPackages has pgctl up install an extension on one of three hosts, which then gets the cluster that needs
+// it.
+func TestExtensionPackages(t *testing.T) {
+	requireFullLab(t)
+	t.Parallel() // not sensitive to timing
+	lab, binary := startLab(t, hosts.Config{Name: labName("pgctl-ext"), Sites: []int{1, 1, 1}, Bare: true})
+	createAdmin(t, lab)
+	w := newWorkstation(t, containerTestbed{lab}, binary)
+	// The hosts have no internet access.
+	const repository = `mkdir "$1" && cd "$1" && apt-get -q download postgresql-15-cron && mv ./*.deb cron.deb && {
+		dpkg-deb -f cron.deb && echo "Filename: ./cron.deb
+Size: $(stat -c %s cron.deb)
+SHA256: $(sha256sum <cron.deb | cut -d' ' -f1)"; } >Packages`
+	download := exec.CommandContext(t.Context(), "sh", "-c", repository, "sh", filepath.Join(lab.SharedDir(), "extensions"))
+	if out, err := download.CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	for _, address := range []string{"10.77.1.11", "10.77.2.11", "10.77.3.11"} {
+		w.shellAt(address, "rm -rf /etc/apt/sources.list.d/* && "+
+			"echo 'deb [trusted=yes] file:"+hosts.SharedMount+"/extensions ./' >/etc/apt/sources.list")
+	}
+	up := func(name string) (string, error) {
+		list := "hosts:\n  - {name: h1, address: 10.77.1.11}\n  - {name: h2, address: 10.77.2.11}\n" +
+			"  - {name: h3, address: 10.77.3.11, extensionPackages: [" + name + "]}\n"
+		return w.run("up", "-f", w.write("hosts.yaml", list), "--yes", "--ssh-config", filepath.Join(w.home, "ssh-config"))
+	}
+	if out, err := up("postgresql-15-cro."); err == nil || !strings.Contains(out, "is not the name of a package") {
+		t.Errorf("an invalid name: %v\n%s", err, out)
+	}
+	if out, err := up("postgresql-15-c.on"); err == nil || !strings.Contains(out, "Unable to locate package") {
+		t.Errorf("an unknown package: %v\n%s", err, out)
+	}
+	for _, installs := range []bool{true, false} {
+		if out, err := up("postgresql-15-cron"); err != nil || strings.Contains(out, "install postgresql-15-cron") != installs {
+			t.Fatalf("want an installation: %v; got %v\n%s", installs, err, out)
+		}
+	}
+
+	const jobs = `{apiVersion: acid.zalan.do/v1, kind: postgresql, metadata: {name: jobs}, spec: {numberOfInstances: 1,
+  postgresql: {version: "15", parameters: {shared_preload_libraries: pg_cron}}, volume: {size: 1Gi}}}`
+	w.mustRun("apply", "-f", w.write("jobs.yaml", jobs), "--wait")
+	if out := w.mustRun("host", "show", "h3"); !strings.Contains(out, "jobs-0") {
+		t.Errorf("the cluster is not on h3:\n%s", out)
+	}
+	if out, err := w.run("move", "jobs-0", "--to", "h1", "--yes"); err == nil || !strings.Contains(out, "has no library pg_cron") {
+		t.Errorf("a move to a host without the extension: %v\n%s", err, out)
+	}
+	if out, err := w.run("apply", "-f", w.write("jobs.yaml", strings.Replace(jobs, "1Gi", "1Ti", 1))); err == nil ||
+		!strings.Contains(out, "spec.volume.size: no room") {
+		t.Errorf("a volume larger than the disk: %v\n%s", err, out)
+	}
+}

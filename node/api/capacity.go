@@ -1,0 +1,54 @@
+package api
+
+import "github.com/pgctl/pgctl/node/model"
+
+// Rooms is the response to GET /v1/capacity.
+type Rooms struct {
+	Meta
+	Hosts []HostRoom `json:"hosts"` // sorted by name; without the hosts that do not report their capacity
+}
+
+// HostRoom is what a host has, and how much of it instances have reserved.
+type HostRoom struct {
+	Name   string     `json:"name"`
+	CPU    Allotment  `json:"cpu"`    // millicores
+	Memory Allotment  `json:"memory"` // bytes
+	Pools  []PoolRoom `json:"pools"`  // sorted by name
+}
+
+// Allotment is the use of one resource of a host.
+type Allotment struct {
+	Total    int64 `json:"total"`
+	Reserved int64 `json:"reserved"`
+	// Left is what can still be reserved with the overcommit factor. It is negative on an overcommitted host, and nil
+	// if the check is turned off.
+	Left *int64 `json:"left,omitempty"`
+}
+
+// PoolRoom is the use of a storage pool, in bytes.
+type PoolRoom struct {
+	Name string `json:"name"` // "" is the data directory
+	Allotment
+	Free     int64 `json:"free"`               // not occupied by data, to within a tenth
+	Enforced bool  `json:"enforced,omitempty"` // volumes are allocated in full
+}
+
+// MoveRequest is the body of POST /v1/clusters/{name}/move.
+type MoveRequest struct {
+	Instance string `json:"instance"`
+	To       string `json:"to"` // host
+	DryRun   bool   `json:"dryRun,omitempty"`
+}
+
+// InstanceMove is the response to POST /v1/clusters/{name}/move.
+type InstanceMove struct {
+	Meta
+	Instance    string   `json:"instance"`
+	From        string   `json:"from"`
+	To          string   `json:"to"`
+	Replacement string   `json:"replacement"`       // name of the new instance
+	Primary     bool     `json:"primary,omitempty"` // the move includes a switchover to Replacement
+	Warnings    []string `json:"warnings,omitempty"`
+
+	Wait *model.Wait `json:"wait,omitempty"` // set if the switchover waits for the maintenance window
+}

@@ -1,0 +1,79 @@
+package backend
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/pgctl/pgctl/node/capacity"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/node/placement"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+// reserve sets wanted.Reserved to the hosts that would get its missing instances once the clusters in earlier have been
+// stored. It returns an error if the hosts lack the room for what wanted adds.
+func reserve(state *raftstore.State, live *Live, wanted *model.Cluster, earlier []model.Cluster) error {
+	wanted.Reserved = nil
+	if err := state.CheckRoom(wanted, earlier...); err != nil {
+		return err
+	}
+	placed := slices.DeleteFunc(slices.Collect(state.Instances(wanted.Name)), func(i model.Instance) bool {
+		return i.Desired == model.DesiredRemoved
+	})
+	if len(placed) >= wanted.Spec.Instances {
+		return nil
+	}
+	hosts, err := placement.Reserve(capacity.Request(state, live.Hosts(), wanted, earlier...))
+	wanted.Reserved = hosts
+	if old, exists := state.Cluster(wanted.Name); exists && wanted.Spec.Instances <= old.Spec.Instances &&
+		wanted.Spec.Resources == old.Spec.Resources && wanted.Spec.VolumeSize == old.Spec.VolumeSize {
+		return nil // it is already waiting for hosts, which must not block other changes
+	}
+	return err
+}
+
+// commitWithRoom reserves room for cluster and calls commit. If a concurrent change has taken that room, it tries other
+// hosts.
+func (c *clusters) commitWithRoom(
+	ctx context.Context, cluster model.Cluster, commit func(model.Cluster) (uint64, error),
+) (uint64, error) {
+	var tried []string
+	var refusal error
+	for {
+		state := c.store.State()
+		if err := reserve(state, c.live, &cluster, nil); err != nil {
+			return 0, err
+		}
+		if state.Level() < capacity.Level {
+			cluster.Reserved = nil
+		}
+		if refusal != nil && slices.Equal(tried, cluster.Reserved) { // so room was not the reason
+			return 0, refusal
+		}
+		index, err := commit(cluster)
+		if model.CodeOf(err) != model.CodeRefused || c.store.Linearize(ctx) != nil {
+			return index, err
+		}
+		tried, refusal = cluster.Reserved, err
+	}
+}
+
+// lowSpaceWarnings names the hosts that have room for a new volume of c on paper, but less free space than its size.
+func lowSpaceWarnings(state *raftstore.State, c *model.Cluster) (warnings []string) {
+	for _, name := range c.Reserved {
+		h, ok := state.Host(name)
+		if !ok || h.Capacity == nil {
+			continue
+		}
+		demand := placement.Demand(c, &h)
+		for pool, space := range h.Capacity.Pools {
+			if r := placement.Storage(pool); demand[r] > space.Free {
+				warnings = append(warnings, fmt.Sprintf("%s has only about %s of %s free, less than the volume's size",
+					name, r.Format(space.Free), r))
+			}
+		}
+	}
+	slices.Sort(warnings)
+	return warnings
+}

@@ -1,0 +1,132 @@
+// Package capacity measures what a host has, reports what is left of it, and starts and cancels the moves of instances.
+// Package placement has the arithmetic, and the store keeps concurrent changes from taking the same room.
+package capacity
+
+import (
+	"errors"
+	"maps"
+	"net/http"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/node/placement"
+	"github.com/pgctl/pgctl/node/settings"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+// Level is the store's feature level that introduced capacities, reservations and moves.
+const Level = 4
+
+// Settings returns the overcommit factors.
+func Settings() (all []settings.Declaration) {
+	for _, r := range []placement.Resource{placement.CPU, placement.Memory, placement.Storage("")} {
+		all = append(all, settings.Key[float64]{
+			Name: raftstore.SettingOvercommit + r.Kind, Default: raftstore.DefaultOvercommit,
+			ParseText: func(text string) (float64, error) {
+				factor, err := strconv.ParseFloat(text, 64)
+				if err != nil {
+					return 0, errFactor
+				}
+				return factor, nil
+			},
+			Check: func(factor float64) error {
+				if factor >= 0 && factor <= 1000 {
+					return nil
+				}
+				return errFactor
+			},
+		})
+	}
+	return all
+}
+
+var errFactor = errors.New("must be a factor up to 1000, such as 1.5, or 0 to turn the check off")
+
+// Deps holds what the handlers need.
+type Deps struct {
+	Store          server.Store
+	HeartbeatAges  func() map[string]time.Duration // by host
+	NewIncarnation func() model.Incarnation
+}
+
+// Routes returns the routes for the room on hosts and for moves.
+func Routes(d Deps) []server.Route {
+	const move = "/clusters/{name}/move"
+	return []server.Route{
+		{Method: "GET", Path: "/capacity", Role: model.Viewer, Handler: d.listRooms},
+		{Method: "POST", Path: move, Role: model.Operator, Scope: server.ScopeCluster, Handler: d.startMove},
+		{Method: "DELETE", Path: move, Role: model.Operator, Scope: server.ScopeCluster, Handler: d.cancelMove},
+	}
+}
+
+func (d Deps) listRooms(w http.ResponseWriter, r *http.Request) error {
+	state, meta, err := server.ReadState(r, d.Store)
+	if err != nil {
+		return err
+	}
+	return server.WriteJSON(w, meta, api.Rooms{Meta: meta, Hosts: Rooms(state)})
+}
+
+// Rooms returns the room of the hosts that report their capacity, sorted by name.
+func Rooms(state *raftstore.State) []api.HostRoom {
+	all, rooms := []api.HostRoom{}, state.Rooms()
+	for _, name := range slices.Sorted(maps.Keys(rooms)) {
+		room := rooms[name]
+		if room.Capacity == nil {
+			continue
+		}
+		host := api.HostRoom{
+			Name: name, CPU: allotment(room, placement.CPU), Memory: allotment(room, placement.Memory),
+			Pools: []api.PoolRoom{},
+		}
+		for _, pool := range slices.Sorted(maps.Keys(room.Capacity.Pools)) {
+			space := room.Capacity.Pools[pool]
+			host.Pools = append(host.Pools, api.PoolRoom{
+				Name: pool, Allotment: allotment(room, placement.Storage(pool)), Free: space.Free, Enforced: space.Enforced,
+			})
+		}
+		all = append(all, host)
+	}
+	return all
+}
+
+func allotment(room placement.Room, of placement.Resource) api.Allotment {
+	a := api.Allotment{Total: room.Total(of), Reserved: room.Reserved[of]}
+	if left, limited := room.Left(of); limited {
+		a.Left = &left
+	}
+	return a
+}
+
+// Request returns the input for placing instances of c, as it will be once c and the clusters in earlier have been
+// stored. ages are those of the hosts' heartbeats; without any, all hosts count as alive.
+func Request(
+	state *raftstore.State, ages map[string]time.Duration, c *model.Cluster, earlier ...model.Cluster,
+) placement.Request {
+	request := placement.Request{
+		Cluster: *c, Instances: slices.Collect(state.Instances(c.Name)), Limits: state.TeamLimits(c.Team),
+	}
+	rooms, pending := state.Rooms(append(slices.Clip(earlier), *c)...), map[string]int{}
+	for i := range earlier {
+		for _, host := range earlier[i].Reserved {
+			pending[host]++
+		}
+	}
+	for h := range state.Hosts() {
+		age, heard := ages[h.Name]
+		host := placement.Host{
+			Host: h, Room: rooms[h.Name], Instances: pending[h.Name],
+			Alive: len(ages) == 0 || heard && age <= ha.MaxDetectionTimeout,
+		}
+		for range state.InstancesOf(h.Name) {
+			host.Instances++
+		}
+		request.Hosts = append(request.Hosts, host)
+	}
+	return request
+}

@@ -1,0 +1,39 @@
+package manifest
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/postgres/tuning"
+)
+
+// tuningSection covers the profile from which parameters are derived. The plan derives them; see tuning.Apply.
+var tuningSection = section{
+	fields: []field{
+		{path: "spec.pgctl.tuning", treatment: object},
+		{path: tuning.Field, treatment: used, read: (*reader).tuningProfile},
+	},
+	check:  (*reader).checkTuning,
+	encode: func(e *encoder, c *model.Cluster) { e.setOptional(tuning.Field, c.Spec.TuningProfile) },
+	diff:   diffTuning,
+}
+
+func (r *reader) tuningProfile(p *element) { r.cluster.Spec.TuningProfile, _ = r.text(p) }
+
+func (r *reader) checkTuning() {
+	if problem := tuning.Check(&r.cluster.Spec); problem != nil {
+		r.problem(r.at(problem.Field), problem)
+	}
+}
+
+func diffTuning(d *differ, old, new *model.Cluster) {
+	d.value(tuning.Field, old.Spec.TuningProfile, new.Spec.TuningProfile, EffectNone, "")
+	origin := map[bool]string{true: " (tuned)", false: " (explicit)"}
+	for _, name := range slices.Sorted(maps.Keys(new.Spec.Parameters)) {
+		if value, existed := old.Spec.Parameters[name]; existed && value == new.Spec.Parameters[name] {
+			d.value("spec.postgresql.parameters."+name, value+origin[old.IsTuned(name)], value+origin[new.IsTuned(name)],
+				EffectNone, "the value stays")
+		}
+	}
+}
