@@ -267,7 +267,7 @@ func syncCandidates(v View, primary *Member) (wanted []model.Incarnation, waitin
 		}
 		switch {
 		case m.inContact() && streaming && !v.lost(m) && m.StreamingFor >= joinDelay(m.Removals) &&
-			(m.Report.ReplayPaused || m.backlog() == ""):
+			m.StalledFor <= StallTimeout && (m.Report.ReplayPaused || m.backlog() == ""):
 			wanted = append(wanted, m.Incarnation)
 		case waiting == "":
 			waiting = fmt.Sprintf("%s is not a synchronous standby yet: %s", m.Instance, m.status())
