@@ -19,25 +19,28 @@ func LockMemory() error {
 	_ = unix.Prctl(unix.PR_SET_THP_DISABLE, 1, 0, 0, 0)
 	debug.SetGCPercent(-1)
 	debug.FreeOSMemory()
-	if maps, err := os.ReadFile("/proc/self/maps"); err == nil {
+	if maps, err := os.ReadFile("/proc/self/smaps"); err == nil {
 		dropCodePages(maps)
 	}
 	return os.NewSyscallError("mlockall", unix.Mlockall(unix.MCL_CURRENT|unix.MCL_FUTURE|unix.MCL_ONFAULT))
 }
 
-// dropCodePages releases the read-only file mappings listed in maps. Pages that are still needed fault back
-// in.
-func dropCodePages(maps []byte) {
-	for lines := bufio.NewScanner(bytes.NewReader(maps)); lines.Scan(); {
-		f := strings.Fields(lines.Text()) // from-to, permissions, offset, device, inode, path
-		if len(f) < 6 || f[1] != "r-xp" && f[1] != "r--p" || !strings.HasPrefix(f[5], "/") {
-			continue
-		}
-		first, last, _ := strings.Cut(f[0], "-")
-		from, err1 := strconv.ParseUint(first, 16, 64)
-		to, err2 := strconv.ParseUint(last, 16, 64)
-		if err1 == nil && err2 == nil { // best effort
+// dropCodePages releases the read-only file mappings listed in smaps. Pages that are still needed fault back in. It
+// keeps a mapping that differs from its file, as after the relocation of a dynamically linked binary.
+func dropCodePages(smaps []byte) {
+	var from, to uint64 // of the mapping being described, if it is read-only
+	for lines := bufio.NewScanner(bytes.NewReader(smaps)); lines.Scan(); {
+		switch f := strings.Fields(lines.Text()); {
+		case len(f) < 2:
+		case f[0] == "Anonymous:" && f[1] == "0" && from != 0 && to > from: // best effort
 			_, _, _ = unix.Syscall(unix.SYS_MADVISE, uintptr(from), uintptr(to-from), unix.MADV_DONTNEED)
+		case strings.HasSuffix(f[0], ":"):
+		case len(f) >= 6 && (f[1] == "r-xp" || f[1] == "r--p") && strings.HasPrefix(f[5], "/"):
+			first, last, _ := strings.Cut(f[0], "-") // from-to, permissions, offset, device, inode, path
+			from, _ = strconv.ParseUint(first, 16, 64)
+			to, _ = strconv.ParseUint(last, 16, 64)
+		default:
+			from, to = 0, 0
 		}
 	}
 }
