@@ -109,6 +109,7 @@ func (d *Deadlines) put(incarnation model.Incarnation, r record) error {
 		}
 	}
 	d.write(slot, r)
+	d.file.announceArming()
 	return nil
 }
 

@@ -27,9 +27,10 @@ import (
 //	           64     8  heartbeat counter
 //	           72     8  time of the last heartbeat (CLOCK_BOOTTIME, ns)
 //	           80     8  WatchdogState
+//	           88     4  number of times that a deadline was armed; a futex
 //
 // A slot holds two records, then the last deadline enforced (8 bytes) and the number of processes killed (8 bytes).
-// The daemon writes the records. The guard writes the rest of the slot, and the header from offset 64.
+// The daemon writes the records and the futex. The guard writes the rest of the slot, and offsets 64 to 87.
 const (
 	magic       = "pgctlgrd"
 	fileVersion = 1
@@ -53,6 +54,7 @@ type file struct {
 	stat        unix.Stat_t
 	device, ino uint64
 	buffer      [recordSize]byte
+	timeout     unix.Timespec
 }
 
 // openFile opens or creates the deadline file and takes lock. A file that is corrupt or from another boot is
@@ -238,7 +240,30 @@ const (
 	heartbeatOffset     = 64
 	heartbeatTimeOffset = 72
 	watchdogOffset      = 80
+	armCountOffset      = 88
 )
+
+// Operations of futex(2).
+const (
+	futexWait = 0
+	futexWake = 1
+)
+
+func (f *file) armCount() *uint32 { return (*uint32)(unsafe.Pointer(&f.mapped[armCountOffset])) }
+
+// announceArming ends the guard's awaitArming.
+func (f *file) announceArming() {
+	atomic.AddUint32(f.armCount(), 1)
+	_, _, _ = unix.Syscall(unix.SYS_FUTEX, uintptr(unsafe.Pointer(f.armCount())), futexWake, 1)
+}
+
+// awaitArming waits until armCount differs from seen, at most for timeout. It returns false if it cannot wait.
+func (f *file) awaitArming(seen uint32, timeout time.Duration) bool {
+	f.timeout = unix.NsecToTimespec(int64(timeout))
+	_, _, errno := unix.Syscall6(unix.SYS_FUTEX, uintptr(unsafe.Pointer(f.armCount())), futexWait, uintptr(seen),
+		uintptr(unsafe.Pointer(&f.timeout)), 0, 0)
+	return errno == 0 || errno == unix.EAGAIN || errno == unix.EINTR || errno == unix.ETIMEDOUT
+}
 
 // heartbeat records that the guard has checked all deadlines.
 func (f *file) heartbeat(now time.Duration, w WatchdogState) {

@@ -10,6 +10,7 @@ import (
 	"context"
 	"errors"
 	"runtime/debug"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -18,8 +19,10 @@ import (
 const (
 	// PollInterval is the time between checks of the deadlines, and thus the longest delay before a kill.
 	PollInterval = 100 * time.Millisecond
+	// idleInterval replaces PollInterval while no deadline is armed. Arming one wakes the guard.
+	idleInterval = 600 * time.Millisecond
 	// HeartbeatTimeout is the age of the guard's last heartbeat beyond which instances count as unguarded.
-	HeartbeatTimeout = time.Second
+	HeartbeatTimeout = 1500 * time.Millisecond
 	// rescanInterval is the time between process scans after an instance is gone. PostgreSQL must not run in
 	// its data directory until the expired deadline is disarmed.
 	rescanInterval = time.Second
@@ -46,6 +49,7 @@ type Guard struct {
 	line      [512]byte
 	reopenAt  time.Duration // earliest time of the next attempt to open the file
 	stuck     bool          // processes survive SIGKILL, so the watchdog is left to expire
+	armCount  uint32        // the file's, read before the last check of the deadlines
 	lastError string        // suppresses repeated log lines
 }
 
@@ -73,18 +77,32 @@ func New(o Options) (*Guard, error) {
 func (g *Guard) Run(ctx context.Context) error {
 	defer g.close()
 	g.prefault()
-	ticker := time.NewTicker(PollInterval)
-	defer ticker.Stop()
-	for {
+	timer := time.NewTimer(PollInterval)
+	defer timer.Stop()
+	for ctx.Err() == nil {
 		if err := g.poll(); err != nil {
 			return err
 		}
+		if g.idle() && g.file.awaitArming(g.armCount, idleInterval) {
+			continue
+		}
+		timer.Reset(PollInterval)
 		select {
 		case <-ctx.Done():
-			return nil
-		case <-ticker.C:
+		case <-timer.C:
 		}
 	}
+	return nil
+}
+
+// idle reports whether the last poll found nothing that could require a kill.
+func (g *Guard) idle() bool {
+	for i := range g.slots {
+		if w := &g.slots[i]; w.known && w.State == stateArmed || w.tornReads > 0 || g.orphans[i].known {
+			return false
+		}
+	}
+	return g.file != nil
 }
 
 // poll runs one iteration. It recovers from the SIGBUS that a truncated file causes; a later poll reopens the
@@ -161,6 +179,7 @@ func (g *Guard) addOrphan(w *slotWatch) {
 func (g *Guard) checkDeadlines(now time.Duration) {
 	g.stuck = false
 	if g.file != nil {
+		g.armCount = atomic.LoadUint32(g.file.armCount())
 		for i := range g.slots {
 			g.readSlot(i)
 			g.enforce(&g.slots[i], i, now)

@@ -282,3 +282,24 @@ func TestRunStopsOnCancel(t *testing.T) {
 	w.guard = nil
 	waitFor(t, "the heartbeat times out", func() bool { return w.daemon.CheckAlive() != nil })
 }
+
+func TestArmingWakesAnIdleGuard(t *testing.T) {
+	w, postmaster := newFixture(t), startPostmaster(t, "shop-0", "aaaaaaaa")
+	if w.poll(t); !w.guard.idle() {
+		t.Fatal("the guard is not idle without deadlines")
+	}
+	woken := make(chan bool, 1)
+	go func() { woken <- w.guard.file.awaitArming(w.guard.armCount, time.Hour) }()
+	time.Sleep(PollInterval) // either order must work; this makes the harder one likely
+	if err := w.daemon.Arm(postmaster.Instance, 1, in(time.Hour)); err != nil {
+		t.Fatal(err)
+	}
+	select {
+	case ok := <-woken:
+		if w.poll(t); !ok || w.guard.idle() {
+			t.Errorf("awaitArming = %t, idle = %t with an armed deadline", ok, w.guard.idle())
+		}
+	case <-time.After(time.Minute):
+		t.Fatal("arming did not wake the guard")
+	}
+}
