@@ -37,3 +37,11 @@ func Sleep(ctx context.Context, d time.Duration) error {
 		return nil
 	}
 }
+
+// maxPollDelay bounds the result of NextPoll.
+const maxPollDelay = 50 * time.Millisecond
+
+// NextPoll returns the delay that follows delay in a polling loop. It grows by an eighth, up to 50 ms, so that a long
+// wait takes few polls and is noticed at most an eighth late. Polling at a fixed rate would take the CPU from the work
+// that it waits for when many instances of a host wait at once.
+func NextPoll(delay time.Duration) time.Duration { return min(delay+delay/8, maxPollDelay) }

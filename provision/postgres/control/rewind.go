@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/internal/durable"
+	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
@@ -228,10 +229,10 @@ func (i *Instance) runCrashRecovery(ctx context.Context) error {
 	if err := i.StartDetached(ctx); err != nil {
 		return err
 	}
-	waited, startup := time.Duration(0), StartupMonitor{}
+	var startup StartupMonitor
 	err = i.wait(ctx, func() (bool, error) {
 		o, err := i.Observe(ctx)
-		if waited += pollInterval; o.State == Starting && startup.StalledFor(i, waited) > 0 {
+		if o.State == Starting && startup.StalledFor(i, clock.SinceBoot()) > 0 {
 			return true, nil
 		}
 		if o.State == Down {

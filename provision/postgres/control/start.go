@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
@@ -186,14 +187,12 @@ func messagesSinceStart(text string) string {
 
 // wait polls until done or the context ends.
 func (i *Instance) wait(ctx context.Context, done func() (bool, error)) error {
-	for {
+	for delay := pollInterval; ; delay = clock.NextPoll(delay) {
 		if ok, err := done(); ok || err != nil {
 			return err
 		}
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-time.After(pollInterval):
+		if err := clock.Sleep(ctx, delay); err != nil {
+			return err
 		}
 	}
 }

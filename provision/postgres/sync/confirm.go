@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 	"github.com/pgctl/pgctl/provision/postgres/control"
@@ -66,7 +67,7 @@ func Confirm(ctx context.Context, primary Primary, c Change) (model.LSN, error) 
 	}
 	timeout := time.After(staleSenderTimeout)
 	var timedOut bool
-	for {
+	for delay := pollInterval; ; delay = clock.NextPoll(delay) {
 		obs, err := primary.Observe(ctx)
 		if err != nil && ctx.Err() == nil {
 			return 0, err
@@ -87,7 +88,7 @@ func Confirm(ctx context.Context, primary Primary, c Change) (model.LSN, error) 
 			return 0, unconfirmedError(blockers, missing, probe)
 		case <-timeout:
 			timedOut = true
-		case <-time.After(pollInterval):
+		case <-time.After(delay):
 		}
 	}
 }
@@ -200,7 +201,7 @@ func (c Change) setAndVerify(ctx context.Context, primary Primary, names string)
 }
 
 func pollUntil(ctx context.Context, what string, done func() (bool, error)) error {
-	for {
+	for delay := pollInterval; ; delay = clock.NextPoll(delay) {
 		ok, err := done()
 		if ok || err != nil && ctx.Err() == nil {
 			return err
@@ -208,7 +209,7 @@ func pollUntil(ctx context.Context, what string, done func() (bool, error)) erro
 		select {
 		case <-ctx.Done():
 			return model.Errorf(model.CodeUnavailable, "%s: %v", what, ctx.Err())
-		case <-time.After(pollInterval):
+		case <-time.After(delay):
 		}
 	}
 }
