@@ -3,6 +3,7 @@ package daemon_test
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -13,6 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgctl/pgctl/node/config"
+	"github.com/pgctl/pgctl/node/identity"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/pki"
 	"github.com/pgctl/pgctl/raftstore"
@@ -22,33 +25,13 @@ import (
 // for 10,000 clusters. It uses the addresses of pgctl dev. The 1,000 hosts do not exist and send no
 // heartbeats, which is more work for the controller than healthy hosts.
 func BenchmarkDaemonWith10000Clusters(b *testing.B) {
-	dir, err := os.MkdirTemp("", "pgctl-fleet-")
-	if err != nil {
-		b.Fatal(err)
-	}
-	b.Cleanup(func() { _ = os.RemoveAll(dir) })
-	if err := os.Chmod(dir, 0o755); err != nil { // for the user that PostgreSQL would run as
-		b.Fatal(err)
-	}
-	binary := filepath.Join(dir, "pgctl")
-	run := func(args ...string) string {
-		b.Helper()
-		output, err := exec.Command(args[0], args[1:]...).CombinedOutput()
-		if err != nil {
-			b.Fatalf("%s: %v\n%s", strings.Join(args, " "), err, output)
-		}
-		return string(output)
-	}
-	run("go", "build", "-trimpath", "-o", binary, "github.com/pgctl/pgctl/cmd/pgctl")
-	playground := filepath.Join(dir, "dev")
-	run(binary, "dev", "up", "--no-backups", "--hosts", "1", "--dir", playground)
-	run(binary, "dev", "down", "--dir", playground)
-	fillStore(b, playground, 10_000)
+	p := newPlayground(b, 1)
+	p.fillStore(1000, 10_000, false)
 	for b.Loop() {
 		start := time.Now()
-		run(binary, "dev", "up", "--dir", playground)
+		p.pgctl("dev", "up", "--dir", p.dir)
 		b.ReportMetric(float64(time.Since(start).Milliseconds()), "ready-ms")
-		pid := strings.TrimSpace(run("pgrep", "-f", "^"+regexp.QuoteMeta(binary)+" daemon"))
+		pid := strings.TrimSpace(p.run("pgrep", "-f", "^"+regexp.QuoteMeta(p.binary)+" daemon"))
 		before := cpuTicks(b, pid)
 		const settle = 20 * time.Second
 		time.Sleep(settle) // the measurement interval
@@ -56,58 +39,114 @@ func BenchmarkDaemonWith10000Clusters(b *testing.B) {
 		b.ReportMetric(processMB(b, pid, "VmRSS"), "rss-MB")
 		b.ReportMetric(processMB(b, pid, "RssAnon"), "rss-anonymous-MB") // excludes reclaimable file pages
 		b.ReportMetric(processMB(b, pid, "VmHWM"), "peak-MB")
-		run(binary, "dev", "down", "--dir", playground)
+		p.pgctl("dev", "down", "--dir", p.dir)
 	}
 }
 
-// fillStore adds three-instance clusters to the store of a stopped playground.
-func fillStore(b *testing.B, playground string, clusters int) {
-	host := filepath.Join(playground, "dev-1")
-	identity, err := pki.Load(filepath.Join(playground, "ca.pem"), filepath.Join(host, "host.pem"),
-		filepath.Join(host, "host-key.pem"), time.Now())
+// playground is a pgctl dev installation whose hosts are all servers.
+type playground struct {
+	*testing.B
+	binary, dir string
+	servers     int
+}
+
+// newPlayground builds pgctl and creates a playground, which it leaves stopped.
+func newPlayground(b *testing.B, servers int) *playground {
+	dir, err := os.MkdirTemp("", "pgctl-fleet-")
+	p := &playground{B: b, binary: filepath.Join(dir, "pgctl"), dir: filepath.Join(dir, "dev"), servers: servers}
+	p.must(err)
+	b.Cleanup(func() { _ = os.RemoveAll(dir) })
+	p.must(os.Chmod(dir, 0o755)) // for the user that PostgreSQL would run as
+	p.run("go", "build", "-trimpath", "-o", p.binary, "github.com/pgctl/pgctl/cmd/pgctl")
+	b.Setenv("XDG_CONFIG_HOME", dir) // dev up makes itself the default context
+	b.Cleanup(func() { p.pgctl("dev", "down", "--dir", p.dir) })
+	p.pgctl("dev", "up", "--no-backups", "--hosts", strconv.Itoa(servers), "--dir", p.dir)
+	p.pgctl("dev", "down", "--dir", p.dir)
+	return p
+}
+
+func (p *playground) must(err error) {
+	p.Helper()
 	if err != nil {
-		b.Fatal(err)
+		p.Fatal(err)
 	}
-	store, err := raftstore.Open(raftstore.Config{
-		Dir: filepath.Join(host, "data", "raft"), Name: "dev-1", Listen: "127.0.0.1:7433", TLS: identity.ServerConfig(),
-	})
+}
+
+func (p *playground) run(program string, args ...string) string {
+	p.Helper()
+	output, err := exec.Command(program, args...).CombinedOutput()
 	if err != nil {
-		b.Fatal(err)
+		p.Fatalf("%s %s: %v\n%s", program, strings.Join(args, " "), err, output[max(0, len(output)-2000):])
 	}
+	return string(output)
+}
+
+func (p *playground) pgctl(args ...string) {
+	p.Helper()
+	p.run(p.binary, args...)
+}
+
+// fillStore adds hosts and three-instance clusters to the store of the stopped playground.
+func (p *playground) fillStore(hosts, clusters int, paused bool) {
+	var store *raftstore.Store
+	for n := 1; n <= p.servers; n++ {
+		name := fmt.Sprintf("dev-%d", n)
+		id, err := pki.Load(p.file("ca.pem"), p.file(name+"/host.pem"), p.file(name+"/host-key.pem"), time.Now())
+		p.must(err)
+		cfg, err := config.Load(p.file(name + "/pgctl.toml"))
+		p.must(err)
+		verifier := identity.NewVerifier(id, true, slog.New(slog.DiscardHandler))
+		store, err = raftstore.Open(raftstore.Config{
+			Dir: cfg.RaftDir(), Name: name, Listen: cfg.Listen.Raft, GenerationFile: cfg.GenerationFile(),
+			TLS: verifier.StoreTLS(), VerifyPeer: verifier.VerifyStorePeer, HostOf: pki.HostOf,
+		})
+		p.must(err)
+		defer store.Close()
+	}
+	ctx, cancel := context.WithTimeout(p.Context(), 2*time.Minute)
+	defer cancel()
 	apply := func(commands ...raftstore.Command) {
-		if _, err := store.Apply(context.Background(), commands...); err != nil {
-			b.Error(err)
+		if _, err := store.Apply(ctx, commands...); err != nil {
+			p.Error(err)
 		}
 	}
 	apply(raftstore.PutSetting{Key: "postgres.port.first", Value: "2000"},
 		raftstore.PutSetting{Key: "postgres.port.last", Value: "65000"})
-	for h := range 1000 {
+	for n := range hosts {
 		apply(raftstore.PutHost{Host: model.Host{
-			Name: fmt.Sprintf("host-%d", h), DataCenter: "a", Address: "10.0.0.1", API: "10.0.0.1:7432",
+			Name: hostName(n), DataCenter: "a", Address: "10.0.0.1", API: "10.0.0.1:7432", Level: raftstore.Level,
 		}})
 	}
-	var writers sync.WaitGroup
-	for w := range 50 {
-		writers.Go(func() {
-			for i := w; i < clusters; i += 50 {
-				apply(clusterCommands(i)...)
+	inParallel(clusters, func(n int) { apply(clusterCommands(n, hosts, paused)...) })
+}
+
+// inParallel calls f with each number below count.
+func inParallel(count int, f func(int)) {
+	const workers = 50
+	var running sync.WaitGroup
+	for w := range workers {
+		running.Go(func() {
+			for n := w; n < count; n += workers {
+				f(n)
 			}
 		})
 	}
-	writers.Wait()
-	if err := store.Close(); err != nil {
-		b.Fatal(err)
-	}
+	running.Wait()
 }
 
+const initialEpoch = 3
+
+func hostName(n int) string    { return fmt.Sprintf("host-%d", n) }
+func clusterName(n int) string { return fmt.Sprintf("cluster-%05d", n) }
+
 // clusterCommands returns the commands that create cluster i with a primary and two standbys.
-func clusterCommands(i int) []raftstore.Command {
-	name := fmt.Sprintf("cluster-%05d", i)
+func clusterCommands(i, hosts int, paused bool) []raftstore.Command {
+	name := clusterName(i)
 	incarnations, instances := []model.Incarnation{}, []model.Instance{}
 	for n := range 3 {
 		incarnations = append(incarnations, model.Incarnation(fmt.Sprintf("%c%07d", 'a'+n, i)))
 		instances = append(instances, model.Instance{
-			Name: fmt.Sprintf("%s-%d", name, n), Cluster: name, Ordinal: n, Host: fmt.Sprintf("host-%d", (i*3+n)%1000),
+			Name: fmt.Sprintf("%s-%d", name, n), Cluster: name, Ordinal: n, Host: hostName((i*3 + n) % hosts),
 			Incarnation: incarnations[n], Desired: model.DesiredRunning,
 		})
 	}
@@ -123,11 +162,11 @@ func clusterCommands(i int) []raftstore.Command {
 		}},
 		raftstore.SetInstances{Cluster: name, Put: instances},
 		raftstore.SetLeadership{Next: model.Leadership{
-			Cluster: name, Mode: model.Quorum, Epoch: 3, Phase: model.Steady, Primary: incarnations[0],
-			SteadyEpoch: 3, Serving: true, SystemID: "7300000000000000000",
+			Cluster: name, Mode: model.Quorum, Epoch: initialEpoch, Phase: model.Steady, Primary: incarnations[0],
+			SteadyEpoch: initialEpoch, Serving: true, Paused: paused, SystemID: "7300000000000000000",
 			Rule: model.SyncRule{Primary: incarnations[0], Standbys: incarnations[1:], Acks: 1, Version: 4},
 			History: []model.TimelineRecord{{
-				Timeline: 1, Epoch: 3, Primary: incarnations[0], State: model.TimelineSteady,
+				Timeline: 1, Epoch: initialEpoch, Primary: incarnations[0], State: model.TimelineSteady,
 				Reason: "the cluster was created", At: time.Now(),
 			}},
 		}},
