@@ -42,6 +42,7 @@ type agent struct {
 	// Owned by the loop goroutine.
 	op              *operation
 	resting         bool          // the last iteration found the instance idle, with no step to run
+	hurried         bool          // counted in Node.hurriedAgents
 	queued          queuedStep    // the waiting or running step, if it is heavy
 	failedAt        time.Duration // time of the last step failure; 0 after a success
 	lastError       string        // message of that failure
@@ -184,7 +185,7 @@ func (a *agent) run(ctx context.Context) {
 	wg.Go(func() { a.runFailsafe(ctx) })
 	for {
 		a.liveness.checkIn(observeLimit)
-		delay := a.iterate(ctx)
+		delay := a.spreadPoll(a.iterate(ctx))
 		a.liveness.checkIn(idleLimit)
 		if delay >= ha.TickInterval {
 			delay = a.node.untilNext(delay)
@@ -193,6 +194,7 @@ func (a *agent) run(ctx context.Context) {
 			break
 		}
 	}
+	a.spreadPoll(ha.TickInterval)
 	a.cancelOperation(context.Cause(ctx))
 	a.dequeueStep()
 	wg.Wait()

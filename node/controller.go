@@ -114,6 +114,7 @@ func (c *controller) evaluate(ctx context.Context, state State, cluster model.Cl
 	leadership, hasLeadership := state.Leadership(cluster.Name)
 	c.queue.active[cluster.Name] = true // cleared below if there is nothing to do
 	delete(c.choices, cluster.Name)
+	delete(c.queue.failingOver, cluster.Name)
 	instances := slices.Collect(state.Instances(cluster.Name))
 	if plan := c.assign(state, cluster, instances, leadership, hasLeadership); plan != nil {
 		c.propose(ctx, cluster.Name, plan)
@@ -121,6 +122,11 @@ func (c *controller) evaluate(ctx context.Context, state State, cluster model.Cl
 	}
 	if !hasLeadership || cluster.Deleted != nil || cluster.Restore.Stops() {
 		return
+	}
+	if leadership.Phase == model.Recruiting || leadership.Phase == model.Promoting {
+		if c.queue.failingOver[cluster.Name] = true; len(c.queue.failingOver) > 1 {
+			c.queue.massFailoverUntil = c.node.Clock() + reconnectTime
+		}
 	}
 	m := c.trackers[cluster.Name]
 	if m == nil {
@@ -300,11 +306,12 @@ func (c *controller) view(
 			Instances:       cluster.Spec.Instances,
 			MaximumLag:      d.MaximumLag,
 		},
-		Leadership: l,
-		Request:    c.node.requestOf(cluster.Name),
-		LeaseAge:   c.node.Observer.leaseAge(cluster.Name, c.electedAt),
-		Outage:     c.node.Observer.outage(instances),
-		Members:    make([]ha.Member, 0, len(instances)),
+		Leadership:   l,
+		Request:      c.node.requestOf(cluster.Name),
+		LeaseAge:     c.node.Observer.leaseAge(cluster.Name, c.electedAt),
+		Outage:       c.node.Observer.outage(instances),
+		Members:      make([]ha.Member, 0, len(instances)),
+		MassFailover: c.node.Clock() < c.queue.massFailoverUntil,
 	}
 	for _, i := range instances {
 		host, _ := state.Host(i.Host)

@@ -31,10 +31,10 @@ const (
 
 // runHeartbeats sends a heartbeat to all servers periodically and whenever a report changes.
 func (n *Node) runHeartbeats(ctx context.Context) {
-	const minGap = 5 * time.Millisecond // coalesces changes that arrive together
 	for {
 		n.heartbeatLiveness.checkIn(idleLimit)
-		n.sendHeartbeat()
+		// The gap coalesces changes that arrive together. It grows with the cost of a heartbeat.
+		minGap := min(max(5*time.Millisecond, time.Duration(n.sendHeartbeat())*time.Millisecond), ha.TickInterval/2)
 		sent := n.Clock()
 		if !sleep(ctx, n.untilNext(ha.HeartbeatInterval), n.wakeHeartbeat) {
 			return
@@ -63,7 +63,8 @@ func (n *Node) runKeepalives(ctx context.Context) {
 	}
 }
 
-func (n *Node) sendHeartbeat() {
+// sendHeartbeat sends the reports of all agents, and returns the number of payloads.
+func (n *Node) sendHeartbeat() int {
 	// A host that hears nothing from the servers would not receive their requests either.
 	complete := n.resendReports.Swap(false) || n.Store.Age() > ha.CutOffStoreAge
 	compact := allHostsAtLevel(n.Store.State(), compactReportLevel)
@@ -91,6 +92,7 @@ func (n *Node) sendHeartbeat() {
 		payloads = append(payloads, []byte("{}")) // a host without instances sends heartbeats too
 	}
 	n.send(now, payloads)
+	return len(payloads)
 }
 
 // send sends one heartbeat and records now as its send time.

@@ -187,6 +187,7 @@ type Node struct {
 	changingVoters atomic.Bool   // a voter change is in progress
 	voterChanges   sync.WaitGroup
 	newJobsFrom    atomic.Int64 // clock reading; see jobResumeTime
+	hurriedAgents  atomic.Int64 // see spreadPoll
 	roles          roleTable
 	resendReports  atomic.Bool               // a server has asked for the content of all reports
 	decoders       map[string]*reportDecoder // by host; owned by HandleHeartbeat

@@ -37,3 +37,26 @@ func (a *agent) pollInterval(v ha.InstanceView) time.Duration {
 	}
 	return slowPoll
 }
+
+// pollSpacing is the share of each agent in the polling interval of the agents that poll faster than a tick.
+const pollSpacing = 10 * time.Millisecond
+
+// spreadPoll returns delay, stretched so that the host's agents together poll about as often as one does. When a host
+// is lost, dozens are in a hurry at once, and their queries would take the CPU from the promotions. The result
+// exceeds a tick only if delay does.
+func (a *agent) spreadPoll(delay time.Duration) time.Duration {
+	hurried := delay < ha.TickInterval
+	others := a.node.hurriedAgents.Load()
+	switch {
+	case hurried && !a.hurried:
+		a.node.hurriedAgents.Add(1)
+	case !hurried && a.hurried:
+		a.node.hurriedAgents.Add(-1)
+	case hurried:
+		others--
+	}
+	if a.hurried = hurried; !hurried {
+		return delay
+	}
+	return max(delay, min(time.Duration(others)*pollSpacing, ha.TickInterval))
+}

@@ -99,7 +99,7 @@ func nextPrimary(l *model.Leadership) model.Incarnation {
 
 // countPrimaries sets Member.Primaries if the decision for v may choose a primary.
 func (c *controller) countPrimaries(state State, v *ha.View) {
-	if v.Leadership.Phase == model.Steady && v.Request == nil {
+	if phase := v.Leadership.Phase; phase == model.Promoting || phase == model.Steady && v.Request == nil {
 		return
 	}
 	for at := range v.Members {

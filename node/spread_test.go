@@ -119,4 +119,7 @@ func TestPrimariesOfFailedHostAreSpread(t *testing.T) {
 	if want := (map[model.Incarnation]int{"bbbbbbbb": 6, "cccccccc": 6}); !maps.Equal(recorder.elected, want) {
 		t.Errorf("elected %v, want %v", recorder.elected, want)
 	}
+	if !in.c.view(state, state.clusters[0], nil, l, ha.NewClusterTracker(0)).MassFailover {
+		t.Error("twelve elections do not count as a mass failover")
+	}
 }

@@ -23,6 +23,16 @@ const (
 // reports.
 const roundBudget = 300
 
+// Every report and commit starts a round. To bound the cost when many clusters are active, the passes over all of them
+// are passSpacing apart for every passGroup clusters. A cluster with a new report does not wait for a pass.
+const (
+	passGroup   = 8
+	passSpacing = 8 * time.Millisecond
+)
+
+// reconnectTime is how long ha.View.MassFailover outlasts the failovers, so that clients have the CPU to reconnect.
+const reconnectTime = 2 * time.Second
+
 // workQueue selects the clusters that a controller round evaluates. Active clusters are evaluated in every
 // round and idle ones in rotation, which keeps thousands of idle clusters cheap.
 type workQueue struct {
@@ -32,11 +42,14 @@ type workQueue struct {
 	cursor    int               // position of the sweep in names
 	active    map[string]bool   // clusters whose last evaluation found work to do or to wait for
 
-	backlog []string // active clusters not yet evaluated in the current pass
+	backlog           []string        // active clusters not yet evaluated in the current pass
+	nextPassAt        time.Duration   // node clock time
+	failingOver       map[string]bool // clusters whose last evaluation found them between two primaries
+	massFailoverUntil time.Duration   // node clock time
 }
 
 func newWorkQueue() workQueue {
-	return workQueue{revisions: map[string]uint64{}, active: map[string]bool{}}
+	return workQueue{revisions: map[string]uint64{}, active: map[string]bool{}, failingOver: map[string]bool{}}
 }
 
 // round evaluates the clusters that are due.
@@ -45,7 +58,11 @@ func (c *controller) round(ctx context.Context) {
 	c.refreshClusters(state)
 	c.adaptDetectionTimeouts(ctx, state)
 	for name := range c.dueClusters(state) {
-		if cluster, ok := state.Cluster(name); ok && c.isFree(name) {
+		if !c.isFree(name) {
+			continue
+		}
+		state = c.node.Store.State() // includes a proposal that was committed during this round
+		if cluster, ok := state.Cluster(name); ok {
 			c.evaluate(ctx, state, cluster)
 		}
 	}
@@ -57,8 +74,11 @@ func (c *controller) dueClusters(state State) map[string]bool {
 	for instance := range c.node.Observer.takeChanged() {
 		due[instance[:max(strings.LastIndexByte(instance, '-'), 0)]] = true
 	}
-	if len(q.backlog) == 0 { // a pass takes a single round except in a mass failure
+	if now := c.node.Clock(); len(q.backlog) == 0 && now < q.nextPassAt {
+		c.nextRound = min(c.nextRound, q.nextPassAt-now)
+	} else if len(q.backlog) == 0 { // a pass takes a single round except in a mass failure
 		q.backlog = c.activeClusters(state)
+		q.nextPassAt = now + min(time.Duration(len(q.backlog)/passGroup)*passSpacing, ha.TickInterval)
 	}
 	batch := min(len(q.backlog), roundBudget)
 	for _, name := range q.backlog[:batch] {
@@ -111,6 +131,7 @@ func (c *controller) refreshClusters(state State) {
 		if _, exists := slices.BinarySearch(q.names, name); !exists {
 			delete(q.revisions, name)
 			delete(q.active, name)
+			delete(q.failingOver, name)
 			delete(c.trackers, name)
 			delete(c.choices, name)
 			delete(c.stepTimers, name)

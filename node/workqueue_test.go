@@ -97,23 +97,28 @@ func TestWorkQueueSelectsDueClusters(t *testing.T) {
 
 // More clusters are active than fit into one round, as after the loss of a data center.
 func TestWorkQueueRotatesBacklog(t *testing.T) {
-	n := New(Config{Host: "one", Clock: func() time.Duration { return time.Hour }, Log: slog.New(slog.DiscardHandler)})
+	now := time.Hour
+	n := New(Config{Host: "one", Clock: func() time.Duration { return now }, Log: slog.New(slog.DiscardHandler)})
 	c := newController(n)
 	for n := range 2*roundBudget + 1 {
 		c.queue.active[fmt.Sprintf("cluster-%04d", n)] = true
 	}
 	seen := map[string]bool{}
-	for _, want := range []int{roundBudget, roundBudget, 1, roundBudget} {
+	for _, want := range []int{roundBudget, roundBudget, 1, 0, roundBudget} {
 		due := c.dueClusters(&largeState{})
 		if len(due) != want {
 			t.Fatalf("round has %d clusters, want %d", len(due), want)
 		}
 		maps.Copy(seen, due)
+		if want == 0 { // the next pass is not due yet
+			now += ha.TickInterval
+		}
 	}
 	if len(seen) != len(c.queue.active) {
 		t.Errorf("one pass covered %d of %d clusters", len(seen), len(c.queue.active))
 	}
 	clear(c.queue.active)
+	now += ha.TickInterval
 	for range 3 {
 		c.dueClusters(&largeState{})
 	}

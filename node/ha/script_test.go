@@ -168,6 +168,8 @@ func (s *script) run(command string, words []string) []string {
 		s.view.CutOffFor = duration(words[0])
 	case "upgraded":
 		s.view.CanReserve = true
+	case "massfailover":
+		s.view.MassFailover = true
 	case "warned":
 		s.view.CommitWaitWarned = true
 	case "crashes":

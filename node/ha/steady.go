@@ -260,7 +260,8 @@ func syncCandidates(v View, primary *Member) (wanted []model.Incarnation, waitin
 		_, streaming := v.sender(primary, m.Incarnation)
 		if effective.HasStandby(m.Incarnation) {
 			// A standby with paused replay does not reconnect.
-			if !m.dead() && !v.lost(m) && m.StalledFor <= StallTimeout && (streaming || !m.Report.ReplayPaused) {
+			alive := !m.dead() || removalCanWait(&v, primary, m)
+			if alive && !v.lost(m) && m.StalledFor <= StallTimeout && (streaming || !m.Report.ReplayPaused) {
 				wanted = append(wanted, m.Incarnation)
 			}
 			continue
@@ -275,6 +276,13 @@ func syncCandidates(v View, primary *Member) (wanted []model.Incarnation, waitin
 	}
 	slices.Sort(wanted)
 	return withoutPaused(&v, primary, wanted), waiting
+}
+
+// removalCanWait reports whether the unreachable standby m may stay in the sync rule a little longer. A lost host has
+// more standbys than primaries, and the rule changes of their clusters would slow the failovers down.
+func removalCanWait(v *View, primary, m *Member) bool {
+	return v.MassFailover && m.Age > StandbyTimeout && m.Age <= MassStandbyTimeout &&
+		primary.Report.CommitWait <= TickInterval
 }
 
 // joinDelay returns how long a standby must stream before it joins the sync rule. The backoff keeps a

@@ -34,6 +34,8 @@ type View struct {
 	LeaseAge time.Duration `json:"leaseAge"`
 	// CanReserve is true if all hosts support Leadership.ReservedTimeline. It matters only if [ForeignMember] finds one.
 	CanReserve bool `json:"canReserve,omitempty"`
+	// MassFailover is true during and shortly after the failovers of several clusters, as when a host is lost.
+	MassFailover bool `json:"massFailover,omitempty"`
 	// Outage is the time since a member last reported that it accepts writes, or zero if unknown. It is used
 	// only to report how long a failover took.
 	Outage time.Duration `json:"outage,omitempty"`

@@ -21,9 +21,10 @@ func drawView(t *rapid.T) ha.View {
 			Acks: rapid.IntRange(0, n-1).Draw(t, "spec acks"), Strict: rapid.Bool().Draw(t, "strict"),
 			Instances: n, MaximumLag: rapid.Int64Range(0, 300).Draw(t, "lag"),
 		},
-		PhaseAge: drawAge(t, "phase age"),
-		LeaseAge: drawAge(t, "lease age"),
-		Crashes:  rapid.IntRange(0, 2).Draw(t, "crashes"),
+		PhaseAge:     drawAge(t, "phase age"),
+		LeaseAge:     drawAge(t, "lease age"),
+		MassFailover: rapid.Bool().Draw(t, "mass failover"),
+		Crashes:      rapid.IntRange(0, 2).Draw(t, "crashes"),
 	}
 	if l.Mode == model.Lease {
 		v.Spec.Acks = 0

@@ -34,7 +34,7 @@ func (s *standbySteps) detach(ctx context.Context, task node.Task) error {
 	}
 	detachCtx, cancel := context.WithTimeout(ctx, ha.DetachTimeout)
 	defer cancel()
-	for loaded := false; ; {
+	for loaded, delay := false, pollInterval; ; delay = clock.NextPoll(delay) {
 		if !loaded { // with the old settings, PostgreSQL may start another WAL receiver
 			loaded = s.pg.AwaitConfigLoaded(detachCtx) == nil
 		}
@@ -45,7 +45,7 @@ func (s *standbySteps) detach(ctx context.Context, task node.Task) error {
 			}
 			return nil
 		}
-		if clock.Sleep(detachCtx, pollInterval) != nil {
+		if clock.Sleep(detachCtx, delay) != nil {
 			break
 		}
 	}

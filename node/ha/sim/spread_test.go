@@ -44,3 +44,27 @@ func TestWalksWithUnevenHosts(t *testing.T) {
 		t.Error("the number of primaries decided no election")
 	}
 }
+
+// While other clusters fail over, unreachable standbys leave the sync rule later, and all invariants still hold.
+func TestWalksDuringMassFailover(t *testing.T) {
+	postponed := 0
+	for seed := range uint64(200) {
+		o := sim.RandomOptions(seed + 1)
+		o.MassFailover = true
+		o.OnDecision = func(v ha.View, d ha.Decision) {
+			for _, m := range v.Members {
+				if v.Leadership.EffectiveRule().HasStandby(m.Incarnation) && d.Next.NextRule != nil &&
+					!d.Next.NextRule.HasStandby(m.Incarnation) && m.Age > ha.MassStandbyTimeout &&
+					m.Age <= ha.MassStandbyTimeout+ha.TickInterval {
+					postponed++
+				}
+			}
+		}
+		if reason := sim.Walk(o).Violation(); reason != "" {
+			t.Errorf("seed %d: %s", o.Seed, reason)
+		}
+	}
+	if postponed == 0 {
+		t.Error("no removal was postponed")
+	}
+}
