@@ -52,6 +52,9 @@ func (a *agent) buildReport(v ha.InstanceView, observed Observation, queued stri
 	if a.node.PoolerError != nil {
 		report.PoolerError = a.node.PoolerError(v.Self.Cluster)
 	}
+	if a.node.Volumes != nil {
+		report.Volumes = a.node.Volumes(v.Self.Name)
+	}
 	return report
 }
 

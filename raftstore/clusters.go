@@ -58,6 +58,9 @@ func (c PutCluster) minLevel() int {
 	if s := &c.Cluster.Spec; s.TuningProfile != "" || s.Resources.MemoryRequest != 0 || len(c.Cluster.Reserved) > 0 {
 		return 4
 	}
+	if c.Cluster.Spec.AutoGrow != (model.AutoGrow{}) || c.Cluster.Spec.WALVolume != (model.Volume{}) {
+		return 4
+	}
 	if level := sourceLevel(c.Cluster.Source, c.TakeOver); level > 0 {
 		return level
 	}
@@ -106,6 +109,7 @@ func (c PutCluster) apply(t *tx) error {
 		return model.Errorf(model.CodeConflict, "cluster %s is deleted, but its data is still retained", next.Name).
 			WithHint("undelete it first, or choose another name")
 	}
+	next.Volumes = old.Volumes
 	if err := checkLimits(t.txn, &next); err != nil {
 		return err
 	}

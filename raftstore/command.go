@@ -73,6 +73,8 @@ var kinds = map[string]func() Command{
 	"vip-pool.remove":    func() Command { return new(RemoveVirtualIPPool) },
 	"vips.set":           func() Command { return new(SetVirtualIPs) },
 
+	"volumes.report": func() Command { return new(ReportVolumes) },
+
 	"named-secret.put":    func() Command { return new(PutNamedSecret) },
 	"named-secret.delete": func() Command { return new(DeleteNamedSecret) },
 

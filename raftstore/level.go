@@ -21,6 +21,7 @@ import (
 //	   OS users of clusters, team limits and deleting passwords
 //	4  maintenance windows and rollouts
 //	   the hosts' capacity, reserved room, memory requests, tuning profiles and moves of instances
+//	   enforced volumes, their automatic growth and WAL volumes
 const Level = 4
 
 // leveled is implemented by commands that may require a feature level.

@@ -49,7 +49,7 @@ func checkLimits(txn *memdb.Txn, next *model.Cluster, earlier ...model.Cluster) 
 				n++
 			}
 		}
-		u.Add(n, c.Spec.VolumeSize)
+		u.Add(n, c)
 	}
 	all := map[string]*model.Cluster{}
 	for c := range rows[model.Cluster](txn, clustersTable, "id_prefix", "") {

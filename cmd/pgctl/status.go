@@ -118,6 +118,9 @@ func printStatus(w io.Writer, list []api.ClusterStatus) {
 		if c.Backups != "" || c.Health != api.LevelStopped {
 			fmt.Fprintf(w, "  backups: %s\n", cmp.Or(c.Backups, noBackups))
 		}
+		if c.Volumes != "" {
+			fmt.Fprintf(w, "  volumes: %s\n", c.Volumes)
+		}
 		printMaintenance(w, c.Name, c.Maintenance)
 		for _, p := range c.Problems {
 			fmt.Fprintf(w, "  %s: %s\n", p.Level, p.Message)

@@ -56,6 +56,7 @@ func Health(v HealthView) ClusterStatus {
 	slices.SortStableFunc(h.problems, func(a, b Problem) int {
 		return cmp.Compare(b.Level.severity(), a.Level.severity())
 	})
+	status.Volumes = h.describeVolumes()
 	status.Problems, status.Notes = append([]Problem{}, h.problems...), h.notes()
 	if len(h.problems) > 0 {
 		status.Health, status.Summary = h.problems[0].Level, h.problems[0].Message
@@ -82,7 +83,7 @@ func (h *healthChecker) notes() (notes []string) {
 				"delete that directory when it is no longer needed", i.Name, d, i.Host))
 		}
 	}
-	return notes
+	return append(notes, h.volumeNotes()...)
 }
 
 // checkAll checks availability first, then redundancy and conformance to the spec.
@@ -108,6 +109,7 @@ func (h *healthChecker) checkAll() {
 	if h.checkRestore() {
 		return
 	}
+	h.checkVolumes()
 	h.checkRollback()
 	h.checkBackups()
 	switch l.Phase {

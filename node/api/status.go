@@ -35,6 +35,7 @@ type ClusterStatus struct {
 	Phase        model.Phase `json:"phase,omitempty"`
 	Problems     []Problem   `json:"problems"`               // worst first
 	Backups      string      `json:"backups,omitempty"`      // see DescribeBackups
+	Volumes      string      `json:"volumes,omitempty"`      // use of the fullest enforced volume of each kind
 	NoHeartbeats bool        `json:"noHeartbeats,omitempty"` // based on the replicated state only
 	Notes        []string    `json:"notes,omitempty"`        // facts that deserve attention but do not affect Health
 

@@ -270,6 +270,8 @@ type LiveStatus struct {
 	ArchiveError string `json:"archiveError,omitempty"`
 	// PoolerError is the reason why a pooler on the instance's host does not work, or why the primary cannot serve one.
 	PoolerError string `json:"poolerError,omitempty"`
+	// Volumes has the use of the instance's volumes, in steps of one percent. It is empty until that is measured.
+	Volumes []model.VolumeUsage `json:"volumes,omitempty"`
 	// VacuumBlocker is the replication slot on the primary that keeps VACUUM from removing dead rows.
 	VacuumBlocker string `json:"vacuumBlocker,omitempty"`
 	// DivergedWAL is the latest WAL with commits that the instance gave up and that is still on its host, or nil.

@@ -169,6 +169,7 @@ func liveStatus(received node.InstanceReport, primaryLSN model.LSN) api.LiveStat
 		Archived:          r.Archived,
 		ArchiveError:      r.ArchiveError,
 		PoolerError:       r.PoolerError,
+		Volumes:           r.Volumes,
 		DiskFull:          r.DiskFull,
 		VacuumBlocker:     r.VacuumBlocker,
 		DivergedWAL:       r.DivergedWAL,

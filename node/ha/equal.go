@@ -40,6 +40,7 @@ func (r *Report) SameState(o *Report) bool {
 		r.Settings == o.Settings &&
 		r.LastError == o.LastError &&
 		r.PoolerError == o.PoolerError &&
+		slices.Equal(r.Volumes, o.Volumes) &&
 		r.Leased == o.Leased &&
 		r.Guarded == o.Guarded &&
 		r.Armed == o.Armed &&

@@ -232,6 +232,8 @@ type Report struct {
 	ArchiveError string `json:"archiveError,omitempty"`
 	// PoolerError, if not empty, is why connection pooling on the host does not work. It is for display only.
 	PoolerError string `json:"poolerError,omitempty"`
+	// Volumes is the use of the instance's volumes. It is for display only.
+	Volumes []model.VolumeUsage `json:"volumes,omitempty"`
 
 	// VacuumBlocker identifies a replication slot on the primary that keeps VACUUM from removing dead rows.
 	VacuumBlocker string `json:"vacuumBlocker,omitempty"`

@@ -30,6 +30,8 @@ type Cluster struct {
 	VirtualIPs     []VirtualIP `json:"virtualIPs,omitempty"`
 	VirtualIPError string      `json:"virtualIPError,omitempty"`
 
+	Volumes VolumeStatus `json:"volumes,omitzero"` // changes without a new Revision
+
 	Rollback *Rollback `json:"rollback,omitempty"` // non-nil from a rollback of Spec.Parameters to the next change
 
 	// Tuned holds the parameters that were derived from Spec.TuningProfile. They are in Spec.Parameters too.
@@ -63,7 +65,9 @@ type ClusterSpec struct {
 	Users          map[string][]string `json:"users,omitempty"`          // role → flags (SUPERUSER, NOLOGIN …)
 	Databases      map[string]string   `json:"databases,omitempty"`      // database → owner
 	VolumeSize     string              `json:"volumeSize,omitempty"`
-	Pool           string              `json:"pool,omitempty"` // storage pool of new instances; empty: data_dir
+	Pool           string              `json:"pool,omitempty"`    // storage pool of new instances; empty: data_dir
+	AutoGrow       AutoGrow            `json:"autoGrow,omitzero"` // of the data volume
+	WALVolume      Volume              `json:"walVolume,omitzero"`
 	Resources      Resources           `json:"resources,omitzero"`
 	Durability     Durability          `json:"durability"`
 	Placement      Placement           `json:"placement"`

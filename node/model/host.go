@@ -36,6 +36,8 @@ type Host struct {
 	DetectionAdjustedAt time.Time `json:"detectionAdjustedAt"`
 	Keyring             uint64    `json:"keyring,omitempty"` // last gossip key rotation step applied
 	Revision            uint64    `json:"revision"`
+
+	EnforcingPools []string `json:"enforcingPools,omitempty"` // those of Pools that enforce the sizes of volumes
 }
 
 // PostgresVersion is a PostgreSQL installation on a host.

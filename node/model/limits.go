@@ -11,7 +11,7 @@ type TeamLimits struct {
 	Hosts      []string          `json:"hosts,omitempty"`      // names of the hosts that may get its instances
 	HostLabels map[string]string `json:"hostLabels,omitempty"` // labels that those hosts must have
 	Instances  *int              `json:"instances,omitempty"`  // in all its clusters
-	Storage    string            `json:"storage,omitempty"`    // sum of the VolumeSize of those instances; see ParseSize
+	Storage    string            `json:"storage,omitempty"`    // sum of the volumes of those instances; see ParseSize
 }
 
 // Validate returns an error if a limit is malformed.
@@ -44,10 +44,13 @@ type Usage struct {
 	Storage   int64 // bytes
 }
 
-// Add counts n instances with the given VolumeSize.
-func (u *Usage) Add(n int, volumeSize string) {
-	const limit = 1 << 62            // beyond any limit that matters, and safe from overflow
-	size, _ := ParseSize(volumeSize) // 0 if there is none
+// Add counts n instances of c. A volume that grows automatically counts with its maximum.
+func (u *Usage) Add(n int, c *Cluster) {
+	const limit = 1 << 62 // beyond any limit that matters, and safe from overflow
+	size := 0.0
+	for _, kind := range VolumeKinds {
+		size += float64(max(c.VolumeBytes(kind), SizeBytes(c.Spec.Volume(kind).AutoGrow.Maximum)))
+	}
 	u.Instances, u.Storage = u.Instances+n, int64(min(float64(u.Storage)+float64(n)*size, limit))
 }
 

@@ -188,7 +188,7 @@ func TestDiff(t *testing.T) {
 			`spec.volume.size: "10Gi" -> "10G" refused (a volume can only grow)`,
 		}},
 		{"volume grows", func(c *model.Cluster) { c.Spec.VolumeSize = "0.1Ti" }, []string{
-			`spec.volume.size: "10Gi" -> "0.1Ti" none (recorded only; pgctl uses the host's existing disks)`,
+			`spec.volume.size: "10Gi" -> "0.1Ti" none (volumes grow online; a plain directory is only watched)`,
 		}},
 		{"archive", func(c *model.Cluster) { c.Spec.Archive.Dir = "/mnt/archive" }, []string{
 			`spec.pgctl.archive.folder: "" -> "/mnt/archive" restart (changing archive_mode requires a restart)`,

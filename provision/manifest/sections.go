@@ -37,6 +37,7 @@ var sections = []section{
 	tuningSection,
 	durabilitySection,
 	tagsSection,
+	volumeExtensionSection,
 	archiveSection,
 	backupSection,
 	logicalBackupSection,

@@ -28,6 +28,8 @@ func fullCluster() *model.Cluster {
 			Mode: model.Quorum, SyncNodes: 1, Strict: true, MaximumLag: 1024,
 			AcrossDataCenters: true, ReadFencing: true,
 		},
+		AutoGrow:  model.AutoGrow{Maximum: "50Gi", Threshold: 70},
+		WALVolume: model.Volume{Size: "4Gi", Pool: "log", AutoGrow: model.AutoGrow{Maximum: "8Gi", Threshold: 60}},
 		Placement: model.Placement{DataCenters: []string{"a"}, HostLabels: map[string]string{"ssd": "true"}},
 		Tags: map[string]model.Tags{"shop-2": {
 			NoFailover: true, Priority: 3, NoSync: true, NoLoadBalance: true,

@@ -44,6 +44,7 @@ func shapes() map[string]*JSONSchema {
 	all := map[string]*JSONSchema{}
 	for _, group := range []map[string]*JSONSchema{
 		clusterShapes(), roleShapes(), replicationShapes(), backupShapes(), endpointShapes(),
+		volumeShapes(),
 	} {
 		maps.Copy(all, group)
 	}
@@ -65,8 +66,6 @@ func clusterShapes() map[string]*JSONSchema {
 		"spec.postgresql.parameters": mapOf(scalar(""), "PostgreSQL configuration parameters"),
 		"spec.patroni.initdb":        mapOf(scalar(""), "Options of initdb, without leading dashes"),
 
-		"spec.volume.size":            scalar("Expected size of the data, such as 10Gi"),
-		"spec.volume.storageClass":    scalar("Storage pool of new instances"),
 		"spec.resources.requests.cpu": scalar("CPUs reserved for an instance, and its weight, such as 2 or 500m"),
 		"spec.resources.limits.cpu":   scalar("CPU limit of an instance, such as 2 or 500m"),
 
@@ -78,8 +77,7 @@ func clusterShapes() map[string]*JSONSchema {
 
 		windowsPath: listOf(text(""), "When planned restarts may begin, in UTC, such as 01:00-05:00 or Sat:23:00-02:00"),
 
-		"spec.additionalVolumes": listOf(mapOf(&JSONSchema{}, ""), "Only emptyDir is accepted, and has no effect"),
-		"spec.env":               listOf(&JSONSchema{}, "Spilo's variables; only some for backups have an effect"),
+		"spec.env": listOf(&JSONSchema{}, "Spilo's variables; only some for backups have an effect"),
 	}
 }
 

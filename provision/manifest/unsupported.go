@@ -1,7 +1,5 @@
 package manifest
 
-import "github.com/pgctl/pgctl/node/model"
-
 // unsupportedSection covers the remaining postgres-operator fields, which pgctl ignores or refuses.
 var unsupportedSection = section{
 	fields: []field{
@@ -17,7 +15,6 @@ var unsupportedSection = section{
 			note: "the cluster would start empty and writable instead of following its source",
 		},
 		{path: "spec.streams", treatment: refused, note: "no change events would be streamed"},
-		{path: "spec.additionalVolumes", treatment: used, read: (*reader).additionalVolumes},
 		{path: "spec.env", treatment: used, read: (*reader).env},
 		{
 			path: "spec.envFrom", treatment: ignored,
@@ -55,23 +52,4 @@ var unsupportedSection = section{
 		{path: "spec.spiloRunAsGroup", treatment: ignored, note: onlyKubernetes},
 		{path: "spec.spiloFSGroup", treatment: ignored, note: onlyKubernetes},
 	},
-}
-
-// additionalVolumes refuses all volumes except those of type emptyDir, which hold nothing that must last.
-func (r *reader) additionalVolumes(p *element) {
-	volumes, scratch := r.list(p), 0
-	for _, volume := range volumes {
-		for _, f := range r.mapping(volume) {
-			if content := f.node.Content; f.name == "volumeSource" && len(content) == 2 && content[0].Value == "emptyDir" {
-				scratch++
-			}
-		}
-	}
-	if scratch < len(volumes) {
-		r.problem(p, model.Errorf(model.CodeRefused,
-			"is not supported: the volumes would not be mounted, and their data would be misplaced or lost").
-			WithHint("remove the field to continue"))
-	} else if scratch > 0 {
-		r.warn(p, "has no effect: volumes of type emptyDir are not created")
-	}
 }

@@ -2143,6 +2143,7 @@ components:
         replicaPoolerPort: {type: integer}
         virtualIPs: {type: array, items: {$ref: '#/components/schemas/VirtualIP'}}
         virtualIPError: {type: string, description: why a requested virtual IP is missing}
+        volumes: {$ref: '#/components/schemas/VolumeStatus'}
         origin: {$ref: '#/components/schemas/Origin'}
         backups: {$ref: '#/components/schemas/BackupState'}
         restore: {$ref: '#/components/schemas/PendingRestore'}
@@ -2204,6 +2205,8 @@ components:
         maintenanceWindows: {type: array, items: {type: string, examples: ['Sat:23:00-02:00']}, description: in UTC}
         volumeSize: {type: string}
         pool: {type: string, description: storage pool for new instances; empty selects the default directory}
+        autoGrow: {$ref: '#/components/schemas/AutoGrow'}
+        walVolume: {$ref: '#/components/schemas/Volume'}
         durability: {$ref: '#/components/schemas/Durability'}
         placement: {$ref: '#/components/schemas/Placement'}
         tags: {type: object, additionalProperties: {type: object}}
@@ -2224,6 +2227,7 @@ components:
       required: [name, health, summary, problems]
       properties:
         backups: {type: string, description: the recovery window and the last restore drill}
+        volumes: {type: string, description: use of the fullest enforced volume of each kind}
         name: {type: string}
         health: {type: string, enum: [healthy, degraded, down, stopped]}
         summary: {type: string}
@@ -2385,6 +2389,7 @@ components:
         version: {type: string}
         level: {type: integer, description: highest store feature level that the host supports}
         pools: {type: array, items: {type: string}, description: names of additional storage pools}
+        enforcingPools: {type: array, items: {type: string}, description: the pools that enforce the sizes of volumes}
         postgres: {type: array, items: {$ref: '#/components/schemas/PostgresVersion'}}
         locales: {type: array, items: {type: string}, description: locales of the C library; absent if unknown}
         pgbouncer: {type: string, description: installed version of PgBouncer}
@@ -2478,9 +2483,35 @@ components:
         archived: {type: string, examples: [16/B3000000]}
         archiveError: {type: string}
         poolerError: {type: string}
+        volumes: {type: array, items: {$ref: '#/components/schemas/VolumeUsage'}}
         vacuumBlocker: {type: string}
         divergedWAL: {$ref: '#/components/schemas/DivergedWAL'}
         ageMs: {type: integer}
+    Volume:
+      type: object
+      properties:
+        size: {type: string, examples: [8Gi]}
+        pool: {type: string}
+        autoGrow: {$ref: '#/components/schemas/AutoGrow'}
+    AutoGrow:
+      type: object
+      properties:
+        maximum: {type: string, examples: [100Gi]}
+        threshold: {type: integer, description: percent in use at which the volume grows; 80 if absent}
+    VolumeStatus:
+      type: object
+      properties:
+        grown: {type: object, additionalProperties: {type: integer}, description: bytes reached by automatic growth}
+        errors: {type: object, additionalProperties: {type: string}, description: by instance}
+    VolumeUsage:
+      type: object
+      required: [kind, sizeBytes, usedBytes]
+      properties:
+        kind: {type: string, enum: [data, wal]}
+        pool: {type: string}
+        enforced: {type: boolean, description: otherwise usedBytes may exceed sizeBytes}
+        sizeBytes: {type: integer}
+        usedBytes: {type: integer}
     DivergedWAL:
       type: object
       description: WAL that an instance had but the primary did not, kept when the instance was rewound or reinitialized

@@ -1,0 +1,76 @@
+package api
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/pgctl/pgctl/node/model"
+)
+
+// checkVolumes reports volumes that a host fails to provide, and those that are still smaller than the spec says.
+func (h *healthChecker) checkVolumes() {
+	for _, i := range h.Instances {
+		p := Problem{Level: LevelDegraded, Instance: i.Name, Host: i.Host}
+		live, reported := h.live[i.Incarnation]
+		if p.Reason = h.Cluster.Volumes.Errors[i.Name]; p.Reason != "" {
+			if !reported && !h.NoHeartbeats && i.Incarnation == h.Leadership.Primary {
+				p.Level = LevelDown
+			}
+			p.Message, p.NeedsOperator = "a volume of "+i.Name+" on "+i.Host+" is not as declared", true
+			p.Hint = "remove the cause; the host keeps trying"
+			h.add(p)
+			continue
+		}
+		for _, u := range live.Volumes {
+			if size := h.Cluster.Spec.Volume(u.Kind).Size; u.Enforced && u.SizeBytes < model.SizeBytes(size) {
+				p.Message = fmt.Sprintf("the %s volume of %s is growing to %s", u.Kind, i.Name, size)
+				h.add(p)
+			}
+		}
+	}
+}
+
+func (h *healthChecker) volumeNotes() (notes []string) {
+	for _, i := range h.Instances {
+		for _, u := range h.live[i.Incarnation].Volumes {
+			if u.NearlyFull() {
+				notes = append(notes, VolumeWarning(i.Name, u))
+			}
+		}
+	}
+	return notes
+}
+
+// VolumeWarning returns the text that warns of an instance's nearly full volume.
+func VolumeWarning(instance string, u model.VolumeUsage) string {
+	consequence := "writes fail when it is full"
+	if !u.Enforced {
+		consequence = "the size is not enforced, so it can fill a disk that others use"
+	}
+	return fmt.Sprintf("%s uses %d%% of its %s volume of %s; %s; raise %s.size",
+		instance, u.Percent(), u.Kind, model.FormatBytes(u.SizeBytes), consequence, u.Kind.Field())
+}
+
+// describeVolumes returns the use of the fullest enforced volume of each kind, or "" if there is none.
+func (h *healthChecker) describeVolumes() string {
+	var parts []string
+	for _, kind := range model.VolumeKinds {
+		text, highest := "", -1
+		for _, i := range h.Instances {
+			for _, u := range h.live[i.Incarnation].Volumes {
+				if u.Kind == kind && u.Enforced && u.Percent() > highest {
+					highest = u.Percent()
+					text = fmt.Sprintf("%s %d%% of %s on %s", kind, highest, model.FormatBytes(u.SizeBytes), i.Name)
+				}
+			}
+		}
+		if text == "" {
+			continue
+		}
+		if maximum := h.Cluster.Spec.Volume(kind).AutoGrow.Maximum; maximum != "" {
+			text += " (grows up to " + maximum + ")"
+		}
+		parts = append(parts, text)
+	}
+	return strings.Join(parts, ", ")
+}

@@ -1,0 +1,71 @@
+package raftstore
+
+import (
+	"maps"
+
+	"github.com/pgctl/pgctl/node/model"
+)
+
+// maxVolumeError is the length in bytes to which ReportVolumes.Error is limited.
+const maxVolumeError = 2000
+
+// ReportVolumes updates Cluster.Volumes with what a host has observed of one instance. It does not change the
+// cluster's revision.
+type ReportVolumes struct {
+	Instance string `json:"instance"`
+	Cluster  string `json:"cluster"`
+	// Grown has the sizes that automatic growth has reached. The stored ones never decrease, and never increase beyond
+	// the spec's maximum.
+	Grown map[model.VolumeKind]int64 `json:"grown,omitempty"`
+	Error string                     `json:"error,omitempty"` // replaces the instance's previous error
+}
+
+func (ReportVolumes) kind() string { return "volumes.report" }
+
+func (ReportVolumes) minLevel() int { return 4 }
+
+func (c ReportVolumes) check() error {
+	if len(c.Error) > maxVolumeError {
+		return model.Invalid("error", "is longer than %d bytes", maxVolumeError)
+	}
+	return checkName("cluster", c.Cluster, maxClusterName)
+}
+
+func (c ReportVolumes) allowedFor(state *State, host string) bool {
+	i, ok := state.Instance(c.Instance)
+	return ok && i.Host == host && i.Cluster == c.Cluster
+}
+
+func (c ReportVolumes) apply(t *tx) error {
+	old, err := findCluster(t, c.Cluster)
+	if err != nil {
+		return err
+	}
+	grown, problems := map[model.VolumeKind]int64{}, map[string]string{}
+	maps.Copy(grown, old.Volumes.Grown)
+	for _, kind := range model.VolumeKinds {
+		maximum := model.SizeBytes(old.Spec.Volume(kind).AutoGrow.Maximum)
+		if size := min(c.Grown[kind], maximum); size > old.VolumeBytes(kind) {
+			grown[kind] = size
+		}
+	}
+	for _, i := range t.instancesOf(c.Cluster) { // drops the errors of removed instances
+		text := old.Volumes.Errors[i.Name]
+		if i.Name == c.Instance {
+			text = c.Error
+		}
+		if text != "" {
+			problems[i.Name] = text
+		}
+	}
+	next := *old
+	next.Volumes = model.VolumeStatus{} // empty maps would not be omitted, and older daemons do not know the field
+	if len(grown) > 0 {
+		next.Volumes.Grown = grown
+	}
+	if len(problems) > 0 {
+		next.Volumes.Errors = problems
+	}
+	t.putCluster(&next)
+	return nil
+}
