@@ -50,6 +50,10 @@ test-backup: ## test point-in-time recovery with every kind of repository, on th
 	@deps="$${PGCTL_TEST_POSTGRES:-$$(scripts/install-test-deps)}" && PGCTL_TEST_POSTGRES="$$deps" PGCTL_BACKUP_MATRIX=1 \
 		$(GO) test -count=1 -timeout 30m ./lab/e2e -run Restore
 
+.PHONY: test-lvm
+test-lvm: ## test volumes on LVM, in a QEMU guest with Debian's kernel
+	@scripts/test-lvm
+
 .PHONY: lint
 lint: ## run the static checks
 	@nice scripts/lint

@@ -25,7 +25,10 @@ hosts:
     dataCenter: fra2
     labels: {disk: nvme} # for placement rules in manifests
     dataDir: /mnt/nvme/pgctl # default: /var/lib/pgctl; cannot be changed later
-    pools: {archive: /mnt/big/pgctl} # storage pools, selected by a manifest's storageClass
+    pools: # selected by a manifest's storageClass; see docs/volumes.md
+      archive: /mnt/big/pgctl # a plain directory
+      default: {type: loop, path: /mnt/nvme/volumes} # these two enforce volume.size
+      fast: {type: lvm, volumeGroup: nvme}
     keepKernel: true # do not install settings in /etc/sysctl.d
   - name: db-3
     address: 10.0.2.11

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"sync"
 	"time"
@@ -146,7 +147,10 @@ func (n *Node) ensureAgent(ctx context.Context, i model.Instance, state State) {
 	}
 	log := n.Log.With("instance", i.Name, "incarnation", i.Incarnation)
 	manager, err := n.OpenInstance(i, cluster)
-	if err != nil {
+	if errors.Is(err, ErrVolumePending) {
+		log.Debug("cannot open the instance yet", "reason", err)
+		return
+	} else if err != nil {
 		log.Error("failed to open instance", "error", err)
 		return
 	}

@@ -1,11 +1,16 @@
 package node
 
 import (
+	"errors"
 	"time"
 
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/model"
 )
+
+// ErrVolumePending is wrapped by Config.OpenInstance while a volume of the instance has yet to be created or mounted.
+// It never does that itself, because other instances wait for it.
+var ErrVolumePending = errors.New("waiting for a volume")
 
 // ReinitRequiredError wraps a step failure that can only be repaired by reinitializing the instance.
 type ReinitRequiredError struct{ Err error }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/pgctl/pgctl/node/discovery/names"
 	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/volume"
 )
 
 // HostList is the inventory that `pgctl up` reads; see examples/hosts.yaml.
@@ -45,15 +46,15 @@ func (d DNS) check() error {
 
 // HostEntry describes one host in a HostList.
 type HostEntry struct {
-	Name       string            `json:"name"`
-	Address    string            `json:"address"` // IP address for applications and other hosts
-	DataCenter string            `json:"dataCenter,omitempty"`
-	Labels     map[string]string `json:"labels,omitempty"`
-	Server     string            `json:"server,omitempty"` // whether it may be a Raft server: auto, always or never
-	SSH        Route             `json:"ssh,omitempty"`
-	DataDir    string            `json:"dataDir,omitempty"`    // defaults to /var/lib/pgctl
-	Pools      map[string]string `json:"pools,omitempty"`      // storage pool directories, by pool name
-	KeepKernel bool              `json:"keepKernel,omitempty"` // do not install sysctl settings
+	Name       string                 `json:"name"`
+	Address    string                 `json:"address"` // IP address for applications and other hosts
+	DataCenter string                 `json:"dataCenter,omitempty"`
+	Labels     map[string]string      `json:"labels,omitempty"`
+	Server     string                 `json:"server,omitempty"` // whether it may be a Raft server: auto, always or never
+	SSH        Route                  `json:"ssh,omitempty"`
+	DataDir    string                 `json:"dataDir,omitempty"`    // defaults to /var/lib/pgctl
+	Pools      map[string]volume.Pool `json:"pools,omitempty"`      // storage pools by name
+	KeepKernel bool                   `json:"keepKernel,omitempty"` // do not install sysctl settings
 
 	ExtensionPackages []string `json:"extensionPackages,omitempty"` // in addition to those of the list
 }
@@ -103,8 +104,8 @@ func ReadHostList(text []byte) (*HostList, error) {
 			return nil, invalid(at+"dataDir", "%q is not an absolute directory path", h.DataDir)
 		}
 		for _, pool := range slices.Sorted(maps.Keys(h.Pools)) {
-			if problem := PoolProblem(pool, h.Pools[pool]); problem != "" {
-				return nil, invalid(at+"pools."+pool, "%s", problem)
+			if err := h.Pools[pool].Check(pool); err != nil {
+				return nil, invalid(at+"pools."+pool, "%v", err)
 			}
 		}
 		if h.DataCenter == "" {
@@ -141,18 +142,6 @@ func (l *HostList) checkPackages() error {
 
 func isDirPath(path string) bool {
 	return filepath.IsAbs(path) && filepath.Clean(path) == path && path != "/"
-}
-
-// PoolProblem validates the name and directory of a storage pool. It returns a description of the problem, or
-// "" if both are valid.
-func PoolProblem(name, dir string) string {
-	switch {
-	case !model.PoolPattern.MatchString(name):
-		return fmt.Sprintf("invalid pool name %q: use 1 to 63 of a-z, 0-9, . and -", name)
-	case !isDirPath(dir):
-		return fmt.Sprintf("%q is not an absolute directory path", dir)
-	}
-	return ""
 }
 
 func invalid(field, format string, args ...any) *model.Error {

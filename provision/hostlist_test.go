@@ -41,6 +41,10 @@ func TestInvalidHostLists(t *testing.T) {
 		"hosts: [{name: a, address: 10.0.0.1, ssh: {port: 70000}}]": "hosts[0].ssh.port: invalid port 70000",
 		"hosts: [{name: a, address: 10.0.0.1, dataDir: data}]": `hosts[0].dataDir: ` +
 			`"data" is not an absolute`,
+		"hosts: [{name: a, address: 10.0.0.1, pools: {p: {type: zfs, path: /p}}}]": `hosts[0].pools.p: unknown type "zfs"`,
+		"hosts: [{name: a, address: 10.0.0.1, pools: {p: {type: lvm}}}]":           "is not the name of a volume group",
+		"hosts: [{name: a, address: 10.0.0.1, pools: {p: {type: loop, dir: /p}}}]": `unknown field "dir"`,
+
 		"{dns: {zone: a b}, hosts: [{}]}":                    `dns.zone: "a b" is not a domain name`,
 		"{dns: {port: -1}, hosts: [{}]}":                     "dns.port: invalid port -1",
 		"hosts: [{name: a, address: db.example.org}]":        "hosts[0].address",
@@ -55,6 +59,7 @@ func TestInvalidHostLists(t *testing.T) {
 
 func FuzzReadHostList(f *testing.F) {
 	f.Add("hosts: [{name: a, address: 10.0.0.1, ssh: {jump: x}}]")
+	f.Add("hosts: [{name: a, address: 10.0.0.1, pools: {a: /a, b: {type: lvm, volumeGroup: b}}}]")
 	f.Fuzz(func(t *testing.T, text string) {
 		list, err := provision.ReadHostList([]byte(text))
 		if err != nil {

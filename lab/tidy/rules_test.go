@@ -23,7 +23,7 @@ var rules = []rule{
 			"raftstore/state.go", "raftstore/tokens.go", "raftstore/tx.go", "raftstore/virtualips.go",
 			"raftstore/namedsecrets.go", "raftstore/inplace.go", "raftstore/purged.go", "raftstore/osusers.go",
 			"raftstore/limits.go", "raftstore/rollouts.go", "raftstore/rooms.go",
-			"raftstore/volumes.go",
+			"raftstore/volumes.go", "node/volumes/size.go",
 		},
 		violates: impure,
 		advice:   "pure code uses no I/O, clock, randomness or goroutine; pass the value in",

@@ -1,6 +1,8 @@
 package metrics
 
 import (
+	"strconv"
+
 	"github.com/pgctl/pgctl/monitor"
 	"github.com/pgctl/pgctl/node/api/pgview"
 	"github.com/pgctl/pgctl/node/api/server"
@@ -20,6 +22,11 @@ func (s Sources) addInstances(b *batch, caller model.Caller) {
 		l := labels{"cluster": o.Cluster, "pg_instance": o.Instance, "team": o.Team}
 		b.gauge("instance_up", "Whether PostgreSQL answers queries.", flag(o.Status == pgview.StatusRunning), l)
 		addResources(b, o, l)
+		for _, u := range s.Volumes(o.Instance) {
+			l := l.with("volume", string(u.Kind)).with("enforced", strconv.FormatBool(u.Enforced))
+			b.gauge("instance_volume_size_bytes", "Size of the data or WAL volume.", float64(u.SizeBytes), l)
+			b.gauge("instance_volume_used_bytes", "Use of that volume, in steps of one percent.", float64(u.UsedBytes), l)
+		}
 		if o.Connections != nil && o.Postgres != nil { // otherwise the values from SQL are outdated
 			addSessions(b, o, l)
 			addStatistics(b, o, l)

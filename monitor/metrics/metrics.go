@@ -34,6 +34,7 @@ type Sources struct {
 	HeartbeatAges func() map[string]time.Duration // by host
 
 	SnapshotFailures func() int
+	Volumes          func(instance string) []model.VolumeUsage
 }
 
 // Routes returns the route GET /metrics. A caller that is restricted to a team sees only its clusters.
@@ -120,6 +121,8 @@ func (s Sources) addInstallation(b *batch, statuses []api.ClusterStatus) {
 		}
 		addBackups(b, &cluster, l)
 		addMaintenance(b, status.Maintenance, l)
+		b.gauge("cluster_volume_errors", "Instances with a volume that cannot be created, mounted or grown.",
+			float64(len(cluster.Volumes.Errors)), l)
 		leadership, _ := state.Leadership(status.Name)
 		var last model.TimelineRecord
 		promotions := 0

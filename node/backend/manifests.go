@@ -117,6 +117,8 @@ func (m *manifests) Plan(ctx context.Context, state server.State, current, wante
 	}
 	lacking, warnings := checkHosts(state, m.store.State().TeamLimits(wanted.Team), current, wanted)
 	refused, plan.Warnings = append(refused, lacking...), slices.Concat(warnings, preview.Warnings, tuning.Warnings(wanted))
+	lacking, warnings = checkVolumes(state.Hosts(), current, wanted)
+	refused, plan.Warnings = append(refused, lacking...), append(plan.Warnings, warnings...)
 	newInitDB := len(wanted.Spec.InitDB) > 0 && (current == nil || !maps.Equal(current.Spec.InitDB, wanted.Spec.InitDB))
 	if len(refused) == 0 && newInitDB {
 		if problem := m.parameters.checkInitDB(ctx, state, wanted.Spec); problem != nil {

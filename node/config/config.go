@@ -20,7 +20,7 @@ import (
 
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/node/voters"
-	"github.com/pgctl/pgctl/provision"
+	"github.com/pgctl/pgctl/provision/volume"
 )
 
 // DefaultPath is the location of the configuration file in a packaged installation.
@@ -29,25 +29,25 @@ const DefaultPath = "/etc/pgctl/pgctl.toml"
 // Daemon is the daemon's configuration. packaging/pgctl.toml documents every key; a test verifies that it
 // matches Default.
 type Daemon struct {
-	Name           string            `toml:"name"`           // unique host name; defaults to the OS host name
-	DataCenter     string            `toml:"data_center"`    // failure domain; instances are spread across them
-	Labels         map[string]string `toml:"labels"`         // matched by placement constraints
-	Address        string            `toml:"address"`        // IP address of PostgreSQL; default for listeners
-	DataDir        string            `toml:"data_dir"`       // holds instance data and the Raft store
-	Pools          map[string]string `toml:"pools"`          // storage pool name to directory
-	SocketDir      string            `toml:"socket_dir"`     // Unix sockets; cleared on reboot; see RuntimeDir
-	PostgresUser   string            `toml:"postgres_user"`  // OS user for PostgreSQL if the daemon runs as root
-	PostgresPaths  []string          `toml:"postgres_paths"` // glob patterns of PostgreSQL bin directories
-	Guard          string            `toml:"guard"`          // off, auto, required: guard for lease-based primaries
-	Watchdog       string            `toml:"watchdog"`       // off, auto, required: guard arms WatchdogDevice
-	WatchdogDevice string            `toml:"watchdog_device"`
-	RequestLimit   int               `toml:"request_limit"` // API requests per second and caller; 0 is unlimited
-	MaxJobs        int               `toml:"max_jobs"`      // initdb runs, base backups and rewinds at a time
-	Listen         Listen            `toml:"listen"`
-	TLS            TLS               `toml:"tls"`
-	Cluster        Cluster           `toml:"cluster"`
-	Monitor        Monitor           `toml:"monitor"`
-	Log            Log               `toml:"log"`
+	Name           string                 `toml:"name"`           // unique host name; defaults to the OS host name
+	DataCenter     string                 `toml:"data_center"`    // failure domain; instances are spread across them
+	Labels         map[string]string      `toml:"labels"`         // matched by placement constraints
+	Address        string                 `toml:"address"`        // IP address of PostgreSQL; default for listeners
+	DataDir        string                 `toml:"data_dir"`       // holds instance data and the Raft store
+	Pools          map[string]volume.Pool `toml:"pools"`          // storage pools by name
+	SocketDir      string                 `toml:"socket_dir"`     // Unix sockets; cleared on reboot; see RuntimeDir
+	PostgresUser   string                 `toml:"postgres_user"`  // OS user for PostgreSQL if the daemon runs as root
+	PostgresPaths  []string               `toml:"postgres_paths"` // glob patterns of PostgreSQL bin directories
+	Guard          string                 `toml:"guard"`          // off, auto, required: guard for lease-based primaries
+	Watchdog       string                 `toml:"watchdog"`       // off, auto, required: guard arms WatchdogDevice
+	WatchdogDevice string                 `toml:"watchdog_device"`
+	RequestLimit   int                    `toml:"request_limit"` // API requests per second and caller; 0 is unlimited
+	MaxJobs        int                    `toml:"max_jobs"`      // initdb runs, base backups and rewinds at a time
+	Listen         Listen                 `toml:"listen"`
+	TLS            TLS                    `toml:"tls"`
+	Cluster        Cluster                `toml:"cluster"`
+	Monitor        Monitor                `toml:"monitor"`
+	Log            Log                    `toml:"log"`
 
 	Path string `toml:"-"` // file from which the configuration was loaded
 }
@@ -95,7 +95,7 @@ func Default() Daemon {
 		DataCenter:     "default",
 		Labels:         map[string]string{},
 		DataDir:        "/var/lib/pgctl",
-		Pools:          map[string]string{},
+		Pools:          map[string]volume.Pool{},
 		SocketDir:      "/run/pgctl",
 		PostgresUser:   "postgres",
 		PostgresPaths:  []string{"/usr/lib/postgresql/*/bin"},
@@ -234,8 +234,8 @@ func (c *Daemon) complete() error {
 			WithHint(`set the address at which applications reach PostgreSQL, for example address = "10.0.0.11"`)
 	}
 	for _, pool := range slices.Sorted(maps.Keys(c.Pools)) {
-		if problem := provision.PoolProblem(pool, c.Pools[pool]); problem != "" {
-			return model.Invalid("pools."+pool, "%s", problem)
+		if err := c.Pools[pool].Check(pool); err != nil {
+			return model.Invalid("pools."+pool, "%v", err)
 		}
 	}
 	for _, path := range []struct{ key, value string }{

@@ -34,6 +34,7 @@ import (
 	"github.com/pgctl/pgctl/node/poolers"
 	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/node/service"
+	"github.com/pgctl/pgctl/node/volumes"
 	"github.com/pgctl/pgctl/pamoauth"
 	"github.com/pgctl/pgctl/provision/gate"
 	"github.com/pgctl/pgctl/provision/pki"
@@ -116,6 +117,7 @@ type daemon struct {
 	live     *backend.Live
 	janitor  *instance.Janitor
 	sampler  *monitor.Sampler
+	volumes  *volumes.Manager
 	poolers  *poolers.Manager
 
 	namedSecrets *secrets.Reader

@@ -3,6 +3,7 @@ package daemon
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"path/filepath"
 	"time"
 
@@ -37,6 +38,7 @@ func (d *daemon) newNode(deps instance.Deps) *node.Node {
 		WallClock:      time.Now,
 		RecordEvent:    d.events.record,
 		PoolerError:    d.poolers.Problem,
+		Volumes:        d.volumes.Usage,
 		ReportLiveness: systemdWatchdog(d.log),
 		Contention:     process.Contention,
 		Log:            d.log,
@@ -103,7 +105,8 @@ type instanceOpener struct {
 
 func (o *instanceOpener) open(i model.Instance, cluster model.Cluster) (node.InstanceManager, error) {
 	manager, err := instance.Open(o.deps, i, cluster)
-	if err != nil && o.lastError[i.Name] != err.Error() {
+	// Package volumes reports why a volume is late.
+	if err != nil && !errors.Is(err, node.ErrVolumePending) && o.lastError[i.Name] != err.Error() {
 		o.lastError[i.Name] = err.Error()
 		o.deps.RecordEvent(model.Event{
 			Severity: model.SeverityError, Cluster: i.Cluster, Instance: i.Name, Host: i.Host,

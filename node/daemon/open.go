@@ -101,6 +101,7 @@ func (d *daemon) open() error {
 	deps.Background = append(deps.Background, d.poolers.LookupReconciler())
 	d.janitor = &instance.Janitor{Deps: deps, Store: d.store, CaughtUp: d.catchUp.isDone}
 	d.sampler = d.newSampler(deps)
+	d.volumes = d.newVolumes(deps)
 	d.node = d.newNode(deps)
 	*d.backups = d.newBackupAgent(deps)
 	d.snapshots = d.newSnapshotter()

@@ -11,7 +11,6 @@ import (
 	"github.com/pgctl/pgctl/node/capacity"
 	"github.com/pgctl/pgctl/node/discovery/vip"
 	"github.com/pgctl/pgctl/node/identity"
-	"github.com/pgctl/pgctl/node/instance"
 	"github.com/pgctl/pgctl/node/logs"
 	"github.com/pgctl/pgctl/node/membership"
 	"github.com/pgctl/pgctl/node/peer"
@@ -23,7 +22,7 @@ import (
 func (d *daemon) services() []service.Service {
 	registrar := &membership.Registrar{
 		Config: d.config, Version: d.version, Store: d.store, Log: d.log, RecordEvent: d.events.record,
-		PostgresVersions: d.versions.list, ReadyPools: instance.NewDisks(d.config).Ready, SyncKeys: d.keyring.Sync,
+		PostgresVersions: d.versions.list, ReadyPools: d.volumes.ReadyPools, SyncKeys: d.keyring.Sync,
 		Locales: d.versions.listLocales, InventoryChanged: d.versions.changed,
 		PgBouncer: d.versions.pgBouncerVersion, Subnets: d.versions.listSubnets,
 		Capacity: (&capacity.Meter{Space: d.poolSpace}).Measure,
@@ -54,6 +53,7 @@ func (d *daemon) services() []service.Service {
 		// Host services.
 		{Name: "host-registration", Run: service.Loop(registrar.Run)},
 		{Name: "postgres-versions", Run: service.Loop(d.versions.run)},
+		{Name: "volumes", Run: d.volumes.Run},
 		{Name: "remove-purged", Run: service.Loop(d.janitor.RemovePurged)},
 		{Name: "server-addresses", Run: service.Loop(saveSeeds)},
 		{Name: "certificate-renewal", Run: service.Loop(renewer.Run)},

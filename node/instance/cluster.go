@@ -57,6 +57,12 @@ func (c *clusterCache) spec() model.ClusterSpec {
 
 func (c *clusterCache) resources() model.Resources { return c.spec().Resources }
 
+func (c *clusterCache) volumeBytes(kind model.VolumeKind) int64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.cluster.VolumeBytes(kind)
+}
+
 func (c *clusterCache) repositoryPath(systemID string) string {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -3,14 +3,12 @@ package instance
 import (
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"sync"
-	"syscall"
 
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
@@ -26,7 +24,7 @@ type configurator struct {
 	gate    *clientGate
 
 	listen, socketDir, daemonUser string
-	slotWALLimit                  string
+	walSpace                      walSpace
 	tokenRole                     func() string                 // nil if token logins are not possible
 	cloneAddresses                func(cluster string) []string // may be nil
 
@@ -199,9 +197,10 @@ func (c *configurator) settings(spec model.ClusterSpec, st *protocolState) (conf
 		Listen:    model.ListenAddress(c.listen, spec.ListensOnVirtualIPs()),
 		SocketDir: c.socketDir, TLS: c.pg.TLS(), Parameters: spec.Parameters,
 		SyncNames: rc.SyncNames, Open: rc.Open, ReplayNow: rc.ReplayNow, FastPromotion: rc.Candidate,
-		ReplayDelay: rc.applyDelay(spec.Tags[c.self.Name]), SlotWALKeep: c.slotWALLimit, SyncSlots: rc.SyncSlots,
+		ReplayDelay: rc.applyDelay(spec.Tags[c.self.Name]), SyncSlots: rc.SyncSlots,
 		Members: members, HBA: spec.HBA, AllowedSources: spec.AllowedSources, DaemonUser: c.daemonUser,
 	}
+	settings.SlotWALKeep, settings.MaxWAL = c.walSpace.limits(c.cluster)
 	if c.tokenRole != nil {
 		settings.TokenRole = c.tokenRole()
 	}
@@ -257,14 +256,4 @@ func (c *configurator) setArchiveCommands(settings *config.Settings, rc runtimeC
 func hasStandbySignal(pg *control.Instance) bool {
 	_, err := os.Stat(filepath.Join(pg.PGData(), "standby.signal"))
 	return err == nil
-}
-
-// slotWALLimit returns max_slot_wal_keep_size for dir: 1/8 of the file system, at most 64 GB. The slots of absent
-// standbys must not fill the primary's disk. It returns "", the default, if the size is unknown.
-func slotWALLimit(dir string) string {
-	var disk syscall.Statfs_t
-	if err := syscall.Statfs(dir, &disk); err != nil {
-		return ""
-	}
-	return fmt.Sprintf("%dMB", min(64<<30, disk.Blocks*uint64(disk.Bsize)/8)>>20)
 }

@@ -39,7 +39,8 @@ func (d *dataDir) check(obs *node.Observation) bool {
 	}
 	rewinding := unfinishedRewind(obs.Local) != 0
 	obs.HasJob = (rewinding || !verified) && d.pg.HasJob()
-	if _, err := os.Stat(d.pg.PGData()); err == nil && (verified || rewinding && obs.HasJob) {
+	walErr := d.pg.CheckWALRoot()
+	if _, err := os.Stat(d.pg.PGData()); err == nil && walErr == nil && (verified || rewinding && obs.HasJob) {
 		obs.Directory = ha.ReadyDirectory // a directory cannot be verified while pg_rewind replaces its marker
 		return true
 	}
@@ -51,6 +52,9 @@ func (d *dataDir) check(obs *node.Observation) bool {
 			parent = filepath.Join(parent, "instances")
 		}
 		_, err = os.Stat(parent)
+	}
+	if walErr != nil { // without its WAL, the data directory would look rolled back
+		err = walErr
 	}
 	switch {
 	case err != nil && model.CodeOf(err) != model.CodeRefused: // possibly transient, such as EMFILE

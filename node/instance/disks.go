@@ -1,8 +1,10 @@
 package instance
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"log/slog"
 	"maps"
@@ -14,32 +16,35 @@ import (
 
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/internal/durable"
+	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/config"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/host"
 	"github.com/pgctl/pgctl/provision/postgres/control"
+	"github.com/pgctl/pgctl/provision/volume"
 )
 
 // Disks locates instances in a host's storage roots: data_dir and the pools. An incarnation lives in
 // ROOT/instances/INSTANCE/INCARNATION. For an instance in a pool, the symbolic link
 // data_dir/elsewhere/INSTANCE points to its root, so that it is still found after the pools are reconfigured.
+// WAL in a pool of its own lives in ROOT/wal/INSTANCE, and the link to that root is INSTANCE_wal. In a pool that
+// enforces sizes, the root is on a volume that only this instance uses.
 type Disks struct {
-	defaultRoot string            // data_dir
-	pools       map[string]string // root directory by pool name
+	defaultRoot string                 // data_dir
+	pools       map[string]volume.Pool // by name
 }
 
 // NewDisks returns the data directory and the storage pools of c.
 func NewDisks(c config.Daemon) Disks { return Disks{c.DataDir, c.Pools} }
 
-func (d Disks) link(instance string) string {
-	return filepath.Join(d.defaultRoot, "elsewhere", instance)
-}
+// Link returns the path of the link to the storage root of the volume or instance with the given name.
+func (d Disks) Link(name string) string { return filepath.Join(d.defaultRoot, "elsewhere", name) }
 
-// Ready returns the sorted names of the usable pools, and an error that describes the others.
+// Ready returns the sorted names of the pools for which OpenPool succeeds, and an error that describes the others.
 func (d Disks) Ready() (names []string, err error) {
 	for _, pool := range slices.Sorted(maps.Keys(d.pools)) {
-		if problem := openPool(d.pools[pool]); problem != nil {
-			err = errors.Join(err, problem.At("pools."+pool))
+		if problem := d.OpenPool(pool); problem != nil {
+			err = errors.Join(err, problem)
 			continue
 		}
 		names = append(names, pool)
@@ -47,46 +52,53 @@ func (d Disks) Ready() (names []string, err error) {
 	return names, err
 }
 
-// openPool creates a pool's directory, provided that its disk is mounted.
-func openPool(dir string) *model.Error {
+// OpenPool creates a pool's directory, if it has one, provided that its disk is mounted.
+func (d Disks) OpenPool(name string) error {
+	dir := d.pools[name].Path
+	if dir == "" {
+		return nil
+	}
 	if problem := host.CheckPool(dir); problem != nil {
-		return problem
+		return problem.At("pools." + name)
 	}
 	if err := os.Mkdir(dir, 0o755); err != nil && !errors.Is(err, fs.ErrExist) {
-		return model.Errorf(model.CodeRefused, "cannot create the pool directory: %v", err)
+		return model.Errorf(model.CodeRefused, "cannot create the pool directory: %v", err).At("pools." + name)
 	}
 	return nil
 }
 
-// rootFor returns the storage root of an instance. A new instance is placed in pool if this host has it.
-func (d Disks) rootFor(instance, pool string) (string, error) {
-	dir, err := os.Readlink(d.link(instance))
-	if err == nil {
-		if _, err = os.Stat(dir); err != nil {
-			return "", model.Errorf(model.CodeUnavailable, "the data disk of %s is unavailable: %v", instance, err).
-				WithHint("mount it; if it is permanently lost, remove %s", d.link(instance))
-		}
-		return dir, nil
+// rootsOf returns the storage roots of an instance's data and WAL. The latter is empty if the WAL is with the data. It
+// fails if one of them is not available.
+func (d Disks) rootsOf(instance string) (data, wal string, err error) {
+	if data, err = d.linkedRoot(instance, model.DataVolume); err == nil {
+		wal, err = d.linkedRoot(instance, model.WALVolume)
 	}
-	if !errors.Is(err, fs.ErrNotExist) {
+	return cmp.Or(data, d.defaultRoot), wal, err
+}
+
+// linkedRoot returns the target of an instance's link, or "" if there is no link.
+func (d Disks) linkedRoot(instance string, kind model.VolumeKind) (string, error) {
+	name := VolumeName(instance, kind)
+	root, err := os.Readlink(d.Link(name))
+	if errors.Is(err, fs.ErrNotExist) {
+		return "", nil
+	} else if err != nil {
 		return "", err
 	}
-	dir, has := d.pools[pool]
-	if _, err := os.Lstat(filepath.Join(d.defaultRoot, "instances", instance)); err == nil || !has {
-		return d.defaultRoot, nil
+	switch _, err := os.Stat(root); {
+	case err == nil:
+		return root, nil
+	case root == volume.Root(d.defaultRoot, name):
+		return "", fmt.Errorf("%w: %w", node.ErrVolumePending, err)
+	default:
+		return "", model.Errorf(model.CodeUnavailable, "the %s disk of %s is unavailable: %v", kind, instance, err).
+			WithHint("mount it; if it is permanently lost, remove %s", d.Link(name))
 	}
-	if problem := openPool(dir); problem != nil {
-		return "", problem.At("pools." + pool)
-	}
-	if err := os.MkdirAll(filepath.Dir(d.link(instance)), 0o755); err != nil {
-		return "", err
-	}
-	return dir, errors.Join(os.Symlink(dir, d.link(instance)), durable.SyncDirs(filepath.Dir(d.link(instance))))
 }
 
 // ServerLog returns the path of the PostgreSQL log of a local instance, which need not exist yet.
 func (d Disks) ServerLog(i model.Instance) string {
-	root, err := os.Readlink(d.link(i.Name))
+	root, err := os.Readlink(d.Link(i.Name))
 	if err != nil {
 		root = d.defaultRoot
 	}
@@ -95,8 +107,13 @@ func (d Disks) ServerLog(i model.Instance) string {
 
 // findStateFiles returns the localFile of every incarnation whose directory name matches the glob pattern.
 func (d Disks) findStateFiles(pattern string) (paths []string, err error) {
-	roots := append([]string{d.defaultRoot}, slices.Collect(maps.Values(d.pools))...)
-	links, err := filepath.Glob(d.link("*"))
+	roots := []string{d.defaultRoot}
+	for _, pool := range d.pools {
+		if !pool.Enforces() {
+			roots = append(roots, pool.Path)
+		}
+	}
+	links, err := filepath.Glob(d.Link("*"))
 	for _, link := range links {
 		if dir, err := os.Readlink(link); err == nil {
 			roots = append(roots, dir)
@@ -110,10 +127,23 @@ func (d Disks) findStateFiles(pattern string) (paths []string, err error) {
 	return paths, err
 }
 
-// removeIfEmpty removes an instance's directory and link once its last incarnation is gone.
+// removeIfEmpty removes an instance's directories and links once its last incarnation is gone.
 func (d Disks) removeIfEmpty(dir string) {
-	if os.Remove(dir) == nil {
-		_ = os.Remove(d.link(filepath.Base(dir))) // exists only for an instance in a pool
+	if os.Remove(dir) != nil {
+		return
+	}
+	instance := filepath.Base(dir)
+	if root, _ := d.linkedRoot(instance, model.WALVolume); root != "" {
+		files, _ := filepath.Glob(filepath.Join(root, "wal", instance, "*"))
+		for _, file := range files {
+			if isProbeFile(file) {
+				_ = os.Remove(file)
+			}
+		}
+		_ = os.Remove(filepath.Join(root, "wal", instance))
+	}
+	for _, kind := range model.VolumeKinds {
+		_ = os.Remove(d.Link(VolumeName(instance, kind))) // exists only for an instance in a pool
 	}
 }
 

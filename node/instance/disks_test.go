@@ -13,6 +13,7 @@ import (
 
 	"github.com/pgctl/pgctl/node/config"
 	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/volume"
 )
 
 // A new instance is placed in its cluster's pool and stays there when the spec or the pools change. It is not
@@ -20,7 +21,7 @@ import (
 func TestDisks(t *testing.T) {
 	dir := t.TempDir()
 	usual, nvme, big := filepath.Join(dir, "usual"), filepath.Join(dir, "nvme"), filepath.Join(dir, "big")
-	d := Disks{usual, map[string]string{"nvme": nvme, "big": big}}
+	d := Disks{usual, map[string]volume.Pool{"nvme": {Path: nvme}, "big": {Path: big}}}
 	mkdir := func(path ...string) {
 		t.Helper()
 		if err := os.MkdirAll(filepath.Join(path...), 0o755); err != nil {
@@ -29,8 +30,8 @@ func TestDisks(t *testing.T) {
 	}
 	checkRoot := func(instance, pool, want string) {
 		t.Helper()
-		if got, err := d.rootFor(instance, pool); err != nil || got != want {
-			t.Errorf("rootFor(%s, %q) = %s, want %s: %v", instance, pool, got, want, err)
+		if got, _, err := d.place(instance, &model.ClusterSpec{Pool: pool}); err != nil || got != want {
+			t.Errorf("place(%s, %q) = %s, want %s: %v", instance, pool, got, want, err)
 		}
 	}
 	mkdir(usual, "instances/old-0")
@@ -39,7 +40,7 @@ func TestDisks(t *testing.T) {
 	checkRoot("shop-0", "nvme", nvme)
 	checkRoot("shop-1", "", usual)
 	checkRoot("shop-1", "gp3", usual) // a pool that this host does not have
-	if _, err := d.rootFor("shop-2", "big"); model.CodeOf(err) != model.CodeRefused {
+	if _, _, err := d.place("shop-2", &model.ClusterSpec{Pool: "big"}); model.CodeOf(err) != model.CodeRefused {
 		t.Errorf("new instance on a missing disk: %v", err)
 	}
 	names, err := d.Ready()
@@ -63,7 +64,7 @@ func TestDisks(t *testing.T) {
 	if err := os.Rename(nvme, nvme+".away"); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := d.rootFor("shop-0", ""); model.CodeOf(err) != model.CodeUnavailable {
+	if _, _, err := d.rootsOf("shop-0"); model.CodeOf(err) != model.CodeUnavailable {
 		t.Errorf("existing instance on a missing disk: %v", err)
 	}
 	if err := os.Rename(nvme+".away", nvme); err != nil {
@@ -80,7 +81,7 @@ func TestDisks(t *testing.T) {
 
 // A mount point is writable even when its disk is missing, so it cannot be a pool.
 func TestMountPointIsRejectedAsPool(t *testing.T) {
-	d := Disks{pools: map[string]string{"proc": "/proc"}}
+	d := Disks{pools: map[string]volume.Pool{"proc": {Path: "/proc"}}}
 	names, err := d.Ready()
 	if len(names) > 0 || err == nil || !strings.Contains(err.Error(), "is a mount point") {
 		t.Errorf("ready: %v, %v", names, err)

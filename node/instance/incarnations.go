@@ -75,8 +75,12 @@ func retireOtherIncarnations(e env, cluster *model.Cluster, leadership func(stri
 		if err := os.Rename(filepath.Join(parent, entry.Name()), retired); err != nil {
 			return err
 		}
+		kept := retired
 		if len(tablespaces) > 0 {
 			retired += ", with its tablespaces in " + strings.Join(tablespaces, ", ")
+		}
+		if wal, err := os.Readlink(filepath.Join(kept, "pgdata", "pg_wal")); err == nil {
+			retired += "; its WAL is in " + wal
 		}
 		e.eventf(model.SeverityWarning, "instance.kept",
 			"a previous data directory of %s is kept in %s", e.self.Name, retired)

@@ -8,12 +8,12 @@ import (
 // Locate returns a handle with which a feature can find the files of a local instance and connect to it. It changes
 // nothing and shares no state with the instance's manager. The path of an instance that has no data yet may change.
 func Locate(deps Deps, i model.Instance, cluster model.Cluster) (*control.Instance, error) {
-	root, err := deps.Disks.rootFor(i.Name, "")
+	root, walRoot, err := deps.Disks.rootsOf(i.Name)
 	if err != nil {
 		return nil, err
 	}
 	return control.New(control.Options{
-		Data: root, Name: i.Name, Cluster: i.Cluster, Incarnation: i.Incarnation,
+		Data: root, WALRoot: walRoot, Name: i.Name, Cluster: i.Cluster, Incarnation: i.Incarnation,
 		Version: model.PostgresVersion{Major: cluster.Spec.Version}, SocketDir: deps.SocketDir, Port: cluster.Port,
 		OSUser: deps.OSUser, User: deps.userOf(&cluster), Log: deps.Log.With("instance", i.Name),
 		Processes: deps.processes(i.Name, func() model.Resources { return cluster.Spec.Resources }),

@@ -17,7 +17,7 @@ func (d Deps) Preview(
 	if !ok || self.Host != d.Host {
 		return control.Preview{}, model.Errorf(model.CodeNotFound, "instance %s does not run on this host", self.Name)
 	}
-	root, err := d.Disks.rootFor(self.Name, "") // without a pool, it does not create a link
+	root, _, err := d.Disks.rootsOf(self.Name)
 	if err != nil {
 		return control.Preview{}, err
 	}

@@ -93,15 +93,19 @@ func purgeable(state *raftstore.State, dir string) (local ha.Local, ok bool) {
 		data.Cluster == local.Cluster && (data.SystemID == local.SystemID || local.SystemID == "") // not registered yet
 }
 
-// removeDir kills an incarnation's processes and deletes its tablespaces and directory. It renames pgdata first and
-// deletes the state file last, so that an interrupted removal is resumed.
+// removeDir kills an incarnation's processes and deletes its tablespaces, WAL and directory. It renames pgdata first
+// and deletes the state file last, so that an interrupted removal is resumed.
 func (j *Janitor) removeDir(ctx context.Context, dir string, local ha.Local) error {
 	data, trash := filepath.Join(dir, "pgdata"), filepath.Join(dir, "purged")
 	if err := (process.Local{}).KillAll(ctx, data); err != nil {
 		return err
 	}
+	walRoot, err := j.Deps.Disks.linkedRoot(local.Instance, model.WALVolume)
+	if err != nil {
+		return err
+	}
 	pg, err := control.New(control.Options{
-		Data: filepath.Join(dir, "../../.."), Name: local.Instance, Incarnation: local.Incarnation,
+		Data: filepath.Join(dir, "../../.."), WALRoot: walRoot, Name: local.Instance, Incarnation: local.Incarnation,
 		OSUser: j.Deps.OSUser, Processes: process.Local{}, Log: j.Deps.Log,
 		User: control.UserOf(dir, 0), // dir may have been renamed
 	})
@@ -112,6 +116,9 @@ func (j *Janitor) removeDir(ctx context.Context, dir string, local ha.Local) err
 		return err
 	}
 	if err := os.Rename(data, trash); err != nil && !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+	if err := pg.RemoveWAL(); err != nil {
 		return err
 	}
 	entries, err := os.ReadDir(dir)

@@ -49,18 +49,17 @@ func openComponents(deps Deps, self model.Instance, cluster model.Cluster) (*com
 			"PostgreSQL %d is not installed on this host", cluster.Spec.Version).
 			WithHint("install it, or add its directory to postgres_paths")
 	}
-	root, err := deps.Disks.rootFor(self.Name, cluster.Spec.Pool)
+	root, walRoot, err := deps.Disks.place(self.Name, &cluster.Spec)
 	if err != nil {
 		return nil, err
 	}
-	walLimit := slotWALLimit(root)
 	log := deps.Log.With("instance", self.Name, "incarnation", self.Incarnation)
 	c := &components{cluster: &clusterCache{cluster: cluster}}
 	processes := deps.processes(self.Name, c.cluster.resources)
 	pg, err := control.New(control.Options{
 		Data: root, Name: self.Name, Cluster: self.Cluster, Incarnation: self.Incarnation, Version: versions[version],
 		SocketDir: deps.SocketDir, Port: cluster.Port, OSUser: deps.OSUser, Processes: processes, Log: log,
-		User: deps.userOf(&cluster), DiskProbes: deps.DiskProbes,
+		User: deps.userOf(&cluster), DiskProbes: deps.DiskProbes, WALRoot: walRoot,
 	})
 	if err != nil {
 		return nil, err
@@ -87,16 +86,16 @@ func openComponents(deps Deps, self model.Instance, cluster model.Cluster) (*com
 	if err := retireOtherIncarnations(c.env, &cluster, deps.Leadership); err != nil {
 		return nil, err
 	}
-	c.connect(deps, walLimit)
+	c.connect(deps)
 	return c, nil
 }
 
-func (c *components) connect(deps Deps, walLimit string) {
+func (c *components) connect(deps Deps) {
 	c.gate = &clientGate{ports: deps.Gate, state: c.state, cluster: c.cluster}
 	c.config = &configurator{
 		env: c.env, state: c.state, cluster: c.cluster, trial: c.trial, gate: c.gate,
-		listen: deps.Address, socketDir: c.pg.Sockets(), daemonUser: deps.DaemonUser, slotWALLimit: walLimit,
-		cloneAddresses: deps.CloneAddresses,
+		listen: deps.Address, socketDir: c.pg.Sockets(), daemonUser: deps.DaemonUser,
+		cloneAddresses: deps.CloneAddresses, walSpace: deps.Disks.measureWALSpace(c.self.Name, c.pg.Data, c.pg.WALRoot),
 	}
 	if !c.pg.Version.LacksPAM {
 		c.config.tokenRole = deps.TokenRole

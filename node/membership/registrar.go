@@ -39,7 +39,7 @@ type Registrar struct {
 	// InventoryChanged receives a value when the result of one of the functions above may have changed.
 	InventoryChanged <-chan struct{}
 	// ReadyPools returns the usable storage pools, along with an error that describes the unusable ones.
-	ReadyPools func() ([]string, error)
+	ReadyPools func(context.Context) ([]string, error)
 	// Capacity returns what the host has, given what it reported last and its usable pools.
 	Capacity func(stored *model.Capacity, pools []string) *model.Capacity
 	// SyncKeys installs the current gossip keys. It returns the rotation step in effect, even if it fails.
@@ -66,7 +66,8 @@ func (r *Registrar) Run(ctx context.Context) {
 		if awaitingRestore {
 			stored = submitted
 		}
-		host.Keyring, host.Pools = step, r.pools(stored)
+		host.Keyring, host.Pools = step, r.pools(ctx, stored)
+		host.EnforcingPools = r.enforcing(host.Pools, stored)
 		host.Postgres, host.Locales = r.inventory(stored)
 		if host.Locales != nil || r.Store.State().Level() >= 3 { // older hosts do not know these fields either
 			host.PgBouncer, host.Subnets = r.PgBouncer(), r.Subnets()
@@ -150,11 +151,11 @@ func (r *Registrar) put(ctx context.Context, host model.Host) error {
 }
 
 // pools returns the storage pools to advertise, and records an event when one becomes unusable.
-func (r *Registrar) pools(stored model.Host) []string {
+func (r *Registrar) pools(ctx context.Context, stored model.Host) []string {
 	if len(r.Config.Pools) == 0 {
 		return nil
 	}
-	names, err := r.ReadyPools()
+	names, err := r.ReadyPools(ctx)
 	if err == nil {
 		r.lastPoolError = ""
 	} else if reason := err.Error(); reason != r.lastPoolError {
@@ -168,6 +169,14 @@ func (r *Registrar) pools(stored model.Host) []string {
 		return nil
 	}
 	return names
+}
+
+// enforcing returns those of pools that enforce sizes, unless some hosts cannot decode that yet.
+func (r *Registrar) enforcing(pools []string, stored model.Host) []string {
+	if r.Store.State().Level() < 4 && len(stored.EnforcingPools) == 0 {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(pools), func(name string) bool { return !r.Config.Pools[name].Enforces() })
 }
 
 // equalJSON reports whether two records have the same stored form.

@@ -263,6 +263,9 @@ func rejectionReason(spec model.ClusterSpec, h Host, taken string, pooled bool) 
 	if pooled && spec.Pool != "" && !slices.Contains(h.Pools, spec.Pool) {
 		list = append(list, "has no storage pool "+spec.Pool)
 	}
+	if wal := spec.WALVolume.Pool; wal != "" && !slices.Contains(h.Pools, wal) {
+		list = append(list, "has no storage pool "+wal)
+	}
 	if _, ok := h.Installation(spec.Version); !ok {
 		list = append(list, fmt.Sprintf("has no PostgreSQL %d", spec.Version))
 	}

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"io/fs"
-	"maps"
 	"net"
 	"slices"
 	"strconv"
@@ -39,7 +38,7 @@ type hostConfig struct {
 	DataCenter    string            `toml:"data_center"`
 	Address       string            `toml:"address"`
 	DataDir       string            `toml:"data_dir,omitempty"`
-	Pools         map[string]string `toml:"pools,omitempty"`
+	Pools         map[string]any    `toml:"pools,omitempty"` // a path or a volume.Pool
 	PostgresPaths []string          `toml:"postgres_paths"`
 	Labels        map[string]string `toml:"labels,omitempty"`
 	Listen        map[string]string `toml:"listen,omitempty"`
@@ -72,7 +71,7 @@ func (i *installation) desiredState(
 ) (*host.DesiredState, error) {
 	desired := &host.DesiredState{
 		Ports: i.ports(h), Packages: i.packages, Extensions: slices.Concat(i.extensions, h.ExtensionPackages),
-		DataDir: cmp.Or(h.DataDir, host.DefaultDataDir), Pools: slices.Sorted(maps.Values(h.Pools)),
+		DataDir: cmp.Or(h.DataDir, host.DefaultDataDir), Pools: h.Pools,
 	}
 	put := func(path string, mode fs.FileMode, text []byte, units ...string) {
 		desired.Files = append(desired.Files, host.File{Path: path, Mode: mode, Text: text, RestartUnits: units})
@@ -164,9 +163,14 @@ func addCertificate(desired *host.DesiredState, certificate, key []byte) {
 // daemonConfig returns the content of a host's configuration file.
 func (i *installation) daemonConfig(h provision.HostEntry) ([]byte, error) {
 	c := hostConfig{
-		Name: h.Name, DataCenter: h.DataCenter, Address: h.Address, DataDir: h.DataDir, Pools: h.Pools,
+		Name: h.Name, DataCenter: h.DataCenter, Address: h.Address, DataDir: h.DataDir, Pools: map[string]any{},
 		PostgresPaths: host.PostgresPaths, Labels: h.Labels,
 		Cluster: clusterConfig{Server: i.isServer(h.Name), MayServe: h.Server, Join: i.serverAddresses(gossipPort)},
+	}
+	for name, pool := range h.Pools {
+		if c.Pools[name] = pool.Path; pool.Enforces() {
+			c.Pools[name] = pool
+		}
 	}
 	if i.dnsPort != 0 {
 		c.Listen = map[string]string{"dns": ":" + strconv.Itoa(i.dnsPort)}

@@ -1,6 +1,7 @@
 package fleet
 
 import (
+	"maps"
 	"os"
 	"path/filepath"
 	"strings"
@@ -107,7 +108,7 @@ func TestDaemonConfigLoads(t *testing.T) {
 		}
 		c, err := config.Load(path)
 		if err != nil || c.Name != h.Name || c.Cluster.Server != (h.Name != "db-4") || len(c.Cluster.Join) != 3 ||
-			c.Listen.DNS != h.Address+":53" {
+			c.Listen.DNS != h.Address+":53" || !maps.Equal(c.Pools, h.Pools) {
 			t.Errorf("%s: %v\n%s", h.Name, err, text)
 		}
 		for n, p := range i.ports(h) {

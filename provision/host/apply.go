@@ -38,6 +38,8 @@ func Apply(ctx context.Context, s Step) error {
 		return installPgBouncer(ctx)
 	case InstallExtensions:
 		return installExtensions(ctx, s.Packages)
+	case InstallXFS:
+		return installXFS(ctx)
 	case InstallBinary:
 		return installBinary()
 	case WriteFile:

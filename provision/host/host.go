@@ -10,11 +10,14 @@ import (
 	"debug/elf"
 	"encoding/hex"
 	"io/fs"
+	"maps"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/volume"
 )
 
 const (
@@ -41,11 +44,11 @@ const (
 // DesiredState describes a fully provisioned host.
 type DesiredState struct {
 	Files    []File
-	Units    []string // units to enable and start, in order
-	Ports    []Port   // ports that the daemon will listen on
-	Packages []File   // PostgreSQL packages for an offline install; if empty, the distribution's are used
-	DataDir  string   // the daemon's data_dir
-	Pools    []string // storage pool directories
+	Units    []string               // units to enable and start, in order
+	Ports    []Port                 // ports that the daemon will listen on
+	Packages []File                 // PostgreSQL packages for an offline install; if empty, the distribution's are used
+	DataDir  string                 // the daemon's data_dir
+	Pools    map[string]volume.Pool // by name
 
 	Extensions []string // names of packages to install from the host's repositories
 }
@@ -69,11 +72,12 @@ func (p Port) String() string { return p.Network + " " + p.Address }
 
 // Query selects the files, units, ports and directories that Inspect examines.
 type Query struct {
-	Files   []string `json:"files"`
-	Units   []string `json:"units"`
-	Ports   []Port   `json:"ports"`
-	DataDir string   `json:"data"` // directory whose free space is reported
-	Pools   []string `json:"pools,omitempty"`
+	Files        []string `json:"files"`
+	Units        []string `json:"units"`
+	Ports        []Port   `json:"ports"`
+	DataDir      string   `json:"data"`            // directory whose free space is reported
+	Pools        []string `json:"pools,omitempty"` // directories
+	VolumeGroups []string `json:"volumeGroups,omitempty"`
 	// Extensions names the packages to look for.
 	Extensions []string `json:"extensions,omitempty"`
 	// Updates requests a check for newer PostgreSQL packages, which takes several seconds.
@@ -82,7 +86,14 @@ type Query struct {
 
 // Query returns the query for the facts that Plan and Preflight need.
 func (d *DesiredState) Query() *Query {
-	q := &Query{Units: append([]string{SysctlUnit}, d.Units...), Ports: d.Ports, DataDir: d.DataDir, Pools: d.Pools}
+	q := &Query{Units: append([]string{SysctlUnit}, d.Units...), Ports: d.Ports, DataDir: d.DataDir}
+	for _, name := range slices.Sorted(maps.Keys(d.Pools)) {
+		if pool := d.Pools[name]; pool.Type == volume.LVM {
+			q.VolumeGroups = append(q.VolumeGroups, pool.VolumeGroup)
+		} else {
+			q.Pools = append(q.Pools, pool.Path)
+		}
+	}
 	q.Extensions = d.Extensions
 	for _, f := range d.Files {
 		q.Files = append(q.Files, f.Path)
@@ -111,11 +122,12 @@ type Facts struct {
 	Units        map[string]Unit   `json:"units"`
 	Packaged     bool              `json:"packaged"` // the units were installed by a deb or rpm package
 	PortErrors   map[string]string `json:"taken"`    // listen errors, by Port.String
-	PoolErrors   []*model.Error    `json:"pools"`    // one error per unusable pool directory
+	PoolErrors   []*model.Error    `json:"pools"`    // one error per unusable pool
 
 	Arch string `json:"arch,omitempty"` // GOARCH
 
 	LacksLocale    bool `json:"lacksLocale,omitempty"` // model.DefaultLocale is not installed
+	LacksXFS       bool `json:"lacksXFS,omitempty"`
 	LacksPgBouncer bool `json:"lacksPgBouncer,omitempty"`
 
 	LacksExtensions []string `json:"lacksExtensions,omitempty"` // those of Query.Extensions that are not installed
@@ -154,6 +166,7 @@ const (
 	InstallLocale     Kind = "install-locale"    // model.DefaultLocale
 	InstallPgBouncer  Kind = "install-pgbouncer" // optional: only clusters with a pooler need it
 	InstallExtensions Kind = "install-extensions"
+	InstallXFS        Kind = "install-xfs" // for pools that enforce sizes
 	InstallBinary     Kind = "install-program"
 	WriteFile         Kind = "write-file"
 	StartUnit         Kind = "start-unit" // enable, and start or restart
@@ -188,6 +201,8 @@ func (s Step) String() string {
 		return "install PgBouncer"
 	case InstallExtensions:
 		return "install " + strings.Join(s.Packages, ", ")
+	case InstallXFS:
+		return "install xfsprogs"
 	case InstallBinary:
 		return "install " + BinaryPath
 	case RemovePreviousBinary:
@@ -227,6 +242,9 @@ func (d *DesiredState) Plan(facts *Facts) []Step {
 	}
 	if len(facts.LacksExtensions) > 0 {
 		steps = append(steps, Step{Kind: InstallExtensions, Packages: facts.LacksExtensions})
+	}
+	if facts.LacksXFS && d.enforcesSizes() && facts.Packager != "" {
+		steps = append(steps, Step{Kind: InstallXFS})
 	}
 	changed := facts.InstalledSum != facts.RunningSum
 	if changed {

@@ -21,6 +21,7 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/pooler"
 	"github.com/pgctl/pgctl/provision/postgres/control"
+	"github.com/pgctl/pgctl/provision/volume"
 )
 
 // PostgresPaths are glob patterns for the bin directories of distribution and PGDG packages.
@@ -92,11 +93,7 @@ func Inspect(ctx context.Context, q *Query, l *Listeners) (*Facts, error) {
 		f.Units = parseUnits(out)
 	}
 	f.PortErrors = l.open(ctx, q.Ports)
-	for _, dir := range q.Pools {
-		if problem := CheckPool(dir); problem != nil {
-			f.PoolErrors = append(f.PoolErrors, problem)
-		}
-	}
+	f.PoolErrors, f.LacksXFS = checkPools(ctx, q), !volume.HasXFS()
 	return f, nil
 }
 

@@ -1,13 +1,45 @@
 package host
 
 import (
+	"context"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/volume"
 )
+
+func (d *DesiredState) enforcesSizes() bool {
+	return slices.ContainsFunc(slices.Collect(maps.Values(d.Pools)), volume.Pool.Enforces)
+}
+
+// checkPools returns an error for each directory and volume group of q that is not usable as a storage pool.
+func checkPools(ctx context.Context, q *Query) (problems []*model.Error) {
+	for _, dir := range q.Pools {
+		if problem := CheckPool(dir); problem != nil {
+			problems = append(problems, problem)
+		}
+	}
+	for _, group := range q.VolumeGroups {
+		if _, _, err := volume.GroupSpace(ctx, volume.RunDirectly, "", group); err != nil {
+			problems = append(problems, model.Errorf(model.CodeRefused, "volume group %s is not usable: %v", group, err).
+				WithHint("create it with vgcreate, or use a pool of type loop"))
+		}
+	}
+	return problems
+}
+
+func installXFS(ctx context.Context) error {
+	if _, packager := distribution(); packager == Dnf {
+		return run(ctx, "dnf", "install", "-y", "xfsprogs")
+	}
+	_ = run(ctx, "apt-get", "update", "-q") // the present package lists may do
+	return run(ctx, "apt-get", "install", "-qy", "--no-install-recommends", "xfsprogs")
+}
 
 // CheckPool checks that path is usable as a storage pool: it must be an existing directory or lie directly
 // below a mount point. A mount point itself is refused, because data would go to the parent file system

@@ -77,7 +77,7 @@ func poolField(path string, target func(*model.ClusterSpec) *string) field {
 
 func thresholdField(path string, target func(*model.ClusterSpec) *int) field {
 	return field{path: path, treatment: used, read: func(r *reader, p *element) {
-		percent, _ := r.integer(p, 10, 95)
+		percent, _ := r.integer(p, 1, 95)
 		*target(&r.cluster.Spec) = int(percent)
 	}}
 }

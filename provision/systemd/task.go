@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 	"time"
@@ -27,6 +28,25 @@ func Run(ctx context.Context, instance string, p Command, input io.Reader, outpu
 	if err := stop(ctx, name); err != nil {
 		return err
 	}
+	defer func() { _ = stop(context.WithoutCancel(ctx), name) }() // otherwise the next call does
+	return run(ctx, name, p, input, output,
+		set("Description", "pgctl backup task of "+instance),
+		set("CPUWeight", uint64(jobWeight)),
+		set("IOWeight", uint64(jobWeight)),
+		set("IgnoreSIGPIPE", false), // ends the task if the daemon has gone
+		set("TimeoutStopUSec", uint64(taskStopTimeout.Microseconds())))
+}
+
+// RunVolumeTool runs p outside the daemon's sandbox, waits for it, and copies its stdout and stderr to output. If ctx
+// is done, p keeps running, since an interrupted LVM command can leave a device suspended. The next call for the same
+// volume waits for it.
+func RunVolumeTool(ctx context.Context, volume string, p Command, output io.Writer) error {
+	return run(ctx, "pgctl-volume@"+volume+".service", p, nil, output,
+		set("Description", "pgctl "+filepath.Base(p.Path)+" for "+volume))
+}
+
+// run runs p in the named unit, which has the given properties in addition, and waits until it has exited.
+func run(ctx context.Context, name string, p Command, input io.Reader, output io.Writer, more ...property) error {
 	var ours, theirs [3]*os.File // by the task's descriptor
 	var copying sync.WaitGroup
 	defer copying.Wait()
@@ -39,8 +59,7 @@ func Run(ctx context.Context, instance string, p Command, input io.Reader, outpu
 		return err
 	}
 	p.Path, p.Args, p.Output = "/bin/sh", append([]string{"-c", taskScript, "pgctl-task", p.Path}, p.Args...), nil
-	defer func() { _ = stop(context.WithoutCancel(ctx), name) }() // otherwise the next call does
-	if _, err := start(ctx, name, p, taskProperties(instance, p, theirs)); err != nil {
+	if _, err := start(ctx, name, p, append(taskProperties(p, theirs), more...)); err != nil {
 		return err
 	}
 	closeAll(theirs[:])
@@ -65,14 +84,9 @@ func Run(ctx context.Context, instance string, p Command, input io.Reader, outpu
 	}
 }
 
-func taskProperties(instance string, p Command, files [3]*os.File) []property {
+func taskProperties(p Command, files [3]*os.File) []property {
 	return append(commandProperties(p),
-		set("Description", "pgctl backup task of "+instance),
 		set("Environment", p.Env),
-		set("CPUWeight", uint64(jobWeight)),
-		set("IOWeight", uint64(jobWeight)),
-		set("IgnoreSIGPIPE", false), // ends the task if the daemon has gone
-		set("TimeoutStopUSec", uint64(taskStopTimeout.Microseconds())),
 		set("StandardInputFileDescriptor", dbus.UnixFD(files[0].Fd())),
 		set("StandardOutputFileDescriptor", dbus.UnixFD(files[1].Fd())),
 		set("StandardErrorFileDescriptor", dbus.UnixFD(files[2].Fd())),

@@ -2126,7 +2126,7 @@ components:
         message: {type: string}
     Cluster:
       type: object
-      required: [name, spec, port, revision]
+      required: [name, spec, port, revision, volumes]
       properties:
         name: {type: string}
         namespace: {type: string}
@@ -2177,7 +2177,8 @@ components:
         revision: {type: integer}
     ClusterSpec:
       type: object
-      required: [version, instances, durability, placement, archive, backup, logicalBackup, clone, resources, pooler, tls, rotation]
+      required: [version, instances, durability, placement, archive, backup, logicalBackup, clone, resources, pooler, tls, rotation,
+        autoGrow, walVolume]
       properties:
         version: {type: integer}
         instances: {type: integer}
@@ -2489,6 +2490,7 @@ components:
         ageMs: {type: integer}
     Volume:
       type: object
+      required: [autoGrow]
       properties:
         size: {type: string, examples: [8Gi]}
         pool: {type: string}
@@ -2763,6 +2765,7 @@ components:
       required: [index, ageMs, name, health, summary, problems]
       properties:
         backups: {type: string, description: the recovery window and the last restore drill}
+        volumes: {type: string, description: use of the fullest enforced volume of each kind}
         index: {type: integer}
         ageMs: {type: integer}
         name: {type: string}

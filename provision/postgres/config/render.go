@@ -80,6 +80,9 @@ func Render(s Settings) (Files, error) {
 func (s Settings) parameters() (map[string]string, error) {
 	values := maps.Clone(defaults)
 	values["max_slot_wal_keep_size"] = or(s.SlotWALKeep, "4GB")
+	if s.MaxWAL != "" {
+		values["max_wal_size"] = s.MaxWAL
+	}
 	if s.Archive {
 		values["archive_timeout"] = "5min"
 	}

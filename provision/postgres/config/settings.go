@@ -57,6 +57,7 @@ type Settings struct {
 	ReplayNow       bool          // cancel conflicting queries at once (max_standby_*_delay = 0), for elections
 	ReplayDelay     time.Duration // recovery_min_apply_delay; 0 for a promotable instance
 	SyncSlots       bool          // synchronize the primary's failover slots while the standby is open
+	MaxWAL          string        // default of max_wal_size; PostgreSQL's if empty
 	SlotWALKeep     string        // default of max_slot_wal_keep_size; 4GB if empty
 
 	Open           bool     // admit clients; a closed instance admits only the agent and members

@@ -229,6 +229,9 @@ func (i *Instance) createDataDir(
 	if err == nil {
 		err = finish()
 	}
+	if err == nil {
+		err = i.placeWAL(ctx, i.stagingDir())
+	}
 	if err != nil {
 		if ctx.Err() == nil {
 			_ = i.AbortJob() // otherwise the next attempt cleans up
@@ -259,7 +262,11 @@ func (i *Instance) startCreation(ctx context.Context, j job, prepare func() ([]s
 	if err != nil {
 		return err
 	}
-	j.args = slices.Concat(j.args, more)
+	wal, err := i.prepareWALDir(j)
+	if err != nil {
+		return err
+	}
+	j.args = slices.Concat(j.args, more, wal)
 	return i.startJob(ctx, j, func() error {
 		if _, err := i.write(i.stagingOwnerFile(), []byte(i.Incarnation)); err != nil {
 			return err
@@ -282,7 +289,7 @@ func (i *Instance) removeStaging(ctx context.Context) error {
 	if err := i.removeRestoredTablespaces(ctx); err != nil {
 		return err
 	}
-	if err := os.RemoveAll(i.stagingDir()); err != nil {
+	if err := errors.Join(os.RemoveAll(i.stagingDir()), i.removeStagedWAL()); err != nil {
 		return err
 	}
 	return remove(i.stagingOwnerFile())

@@ -223,7 +223,7 @@ func (i *Instance) probeDisk(ctx context.Context) error {
 		i.diskProbe = done
 		wasFull := i.diskFull
 		go func() {
-			done <- errors.Join(i.DiskProbes.write(i.Dir()), checkFreeSpace(i.Dir(), wasFull))
+			done <- errors.Join(i.DiskProbes.write(i.Dir()), checkFreeSpace(i.Dir(), wasFull), i.probeWALDisk(wasFull))
 		}()
 	}
 	select {

@@ -70,6 +70,7 @@ type Processes interface {
 // Options identifies an instance and its location.
 type Options struct {
 	Data        string // storage root; the instance is in Data/instances/Name/Incarnation
+	WALRoot     string // storage root of pg_wal; empty if that is in the data directory
 	Name        string
 	Cluster     string
 	Incarnation model.Incarnation

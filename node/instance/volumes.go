@@ -1,0 +1,225 @@
+package instance
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+
+	"github.com/pgctl/pgctl/internal/durable"
+	"github.com/pgctl/pgctl/node"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/postgres/control"
+	"github.com/pgctl/pgctl/provision/volume"
+)
+
+// walSuffix cannot occur in the name of an instance.
+const walSuffix = "_wal"
+
+// VolumeName returns the name of an instance's volume, which is also that of its link; see Disks.
+func VolumeName(instance string, kind model.VolumeKind) string {
+	if kind == model.WALVolume {
+		return instance + walSuffix
+	}
+	return instance
+}
+
+// OfVolume returns the instance of the volume that VolumeName has named.
+func OfVolume(name string) string { return strings.TrimSuffix(name, walSuffix) }
+
+// PoolFor returns the name of the pool in which this host places a volume of a new instance. The empty name stands for
+// data_dir, or for no WAL volume.
+func (d Disks) PoolFor(spec *model.ClusterSpec, kind model.VolumeKind) string {
+	pool := spec.Volume(kind).Pool
+	if _, has := d.pools[pool]; has || kind == model.WALVolume {
+		return pool
+	}
+	if d.pools[model.DefaultPool].Enforces() {
+		return model.DefaultPool
+	}
+	return ""
+}
+
+// IsNew reports whether Open has yet to choose the storage root of an instance.
+func (d Disks) IsNew(instance string) (bool, error) {
+	for _, path := range []string{d.Link(instance), filepath.Join(d.defaultRoot, "instances", instance)} {
+		if _, err := os.Lstat(path); !errors.Is(err, fs.ErrNotExist) {
+			return false, err
+		}
+	}
+	return true, nil
+}
+
+// UsesVolume reports whether Open has placed an instance on its volume of the given kind.
+func (d Disks) UsesVolume(instance string, kind model.VolumeKind) (bool, error) {
+	name := VolumeName(instance, kind)
+	root, err := os.Readlink(d.Link(name))
+	if errors.Is(err, fs.ErrNotExist) {
+		return false, nil
+	}
+	return root == volume.Root(d.defaultRoot, name), err
+}
+
+// volumeDir returns the directory on a volume that has an entry for each incarnation of its instance.
+func (d Disks) volumeDir(instance string, kind model.VolumeKind) string {
+	parent := "instances"
+	if kind == model.WALVolume {
+		parent = "wal"
+	}
+	return filepath.Join(volume.Root(d.defaultRoot, VolumeName(instance, kind)), parent, instance)
+}
+
+// SetAside returns the directories on an instance's volume that belong to its earlier incarnations.
+func (d Disks) SetAside(i model.Instance, kind model.VolumeKind) (dirs []string) {
+	parent := d.volumeDir(i.Name, kind)
+	entries, _ := os.ReadDir(parent) // missing until the first incarnation is created
+	for _, e := range entries {
+		if e.IsDir() && !strings.HasPrefix(e.Name(), string(i.Incarnation)) {
+			dirs = append(dirs, filepath.Join(parent, e.Name()))
+		}
+	}
+	return dirs
+}
+
+// HasData reports whether the data directory of i has been created.
+func (d Disks) HasData(i model.Instance) bool {
+	root, _, _ := d.rootsOf(i.Name) // if a disk is missing, so is the directory
+	pg := control.Instance{Options: control.Options{Data: root, Name: i.Name, Incarnation: i.Incarnation}}
+	_, err := os.Lstat(pg.PGData())
+	return err == nil
+}
+
+// Vacate removes the root and the link of a mounted volume that no instance needs, provided that it holds no data. It
+// reports whether it did. Apart from the leftovers of incarnations that never had data, it uses only rmdir, which
+// fails if anything is created meanwhile.
+func (d Disks) Vacate(instance string, kind model.VolumeKind) (bool, error) {
+	name, parent := VolumeName(instance, kind), d.volumeDir(instance, kind)
+	root := volume.Root(d.defaultRoot, name)
+	if entries, err := os.ReadDir(filepath.Dir(root)); err != nil || len(entries) > 1 {
+		return false, err
+	}
+	entries, _ := os.ReadDir(parent) // on an error, rmdir decides
+	for _, e := range entries {
+		if path := filepath.Join(parent, e.Name()); isLeftover(path, kind) {
+			if err := os.RemoveAll(path); err != nil {
+				return false, err
+			}
+		}
+	}
+	for _, dir := range []string{parent, filepath.Dir(parent), root} {
+		if err := syscall.Rmdir(dir); errors.Is(err, syscall.ENOTEMPTY) {
+			return false, nil
+		} else if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return false, &fs.PathError{Op: "rmdir", Path: dir, Err: err}
+		}
+	}
+	if linked, err := d.UsesVolume(instance, kind); !linked {
+		return err == nil, err
+	}
+	err := errors.Join(os.Remove(d.Link(name)), durable.SyncDirs(filepath.Dir(d.Link(name))))
+	return err == nil, err
+}
+
+// isLeftover reports whether path is a disk probe's file, or the directory of an incarnation that got no further than
+// its credentials.
+func isLeftover(path string, kind model.VolumeKind) bool {
+	if kind == model.WALVolume {
+		return isProbeFile(path)
+	}
+	missing := func(name string) bool {
+		_, err := os.Lstat(filepath.Join(path, name))
+		return errors.Is(err, fs.ErrNotExist)
+	}
+	return model.Incarnation(filepath.Base(path)).Valid() && !missing("tls") && missing(localFile) && missing("pgdata")
+}
+
+func isProbeFile(path string) bool {
+	return strings.TrimSuffix(filepath.Base(path), ".new") == "probe"
+}
+
+// place returns the storage roots of an instance's data and WAL; see rootsOf. It chooses them if the instance is new.
+// The choice is made nowhere else, so that it cannot change while the instance is open.
+func (d Disks) place(instance string, spec *model.ClusterSpec) (data, wal string, err error) {
+	isNew, err := d.IsNew(instance)
+	if err != nil {
+		return "", "", err
+	}
+	// The link to the data comes last, because the instance is no longer new then.
+	for _, kind := range []model.VolumeKind{model.WALVolume, model.DataVolume} {
+		if pool := d.PoolFor(spec, kind); isNew && pool != "" {
+			if err := d.linkToPool(VolumeName(instance, kind), pool); err != nil {
+				return "", "", err
+			}
+		}
+	}
+	return d.rootsOf(instance)
+}
+
+// linkToPool creates the link of the given name unless it exists.
+func (d Disks) linkToPool(name, poolName string) error {
+	if _, err := os.Lstat(d.Link(name)); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	pool, has := d.pools[poolName]
+	root := pool.Path
+	switch {
+	case !has:
+		return model.Errorf(model.CodeRefused, "this host has no storage pool %s", poolName)
+	case pool.Enforces():
+		root = volume.Root(d.defaultRoot, name)
+		if _, err := os.Stat(root); err != nil {
+			return fmt.Errorf("%w: %w", node.ErrVolumePending, err)
+		}
+	default:
+		if err := d.OpenPool(poolName); err != nil {
+			return err
+		}
+	}
+	dir := filepath.Dir(d.Link(name))
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return err
+	}
+	return errors.Join(os.Symlink(root, d.Link(name)), durable.SyncDirs(d.defaultRoot, dir))
+}
+
+// walSpace derives the limits on an instance's WAL from the file system that holds it.
+type walSpace struct {
+	total int64            // bytes when the instance was opened; 0 if unknown
+	kind  model.VolumeKind // empty unless the file system is a volume
+}
+
+func (d Disks) measureWALSpace(instance, data, wal string) (s walSpace) {
+	root, kind := data, model.DataVolume
+	if wal != "" {
+		root, kind = wal, model.WALVolume
+	}
+	var disk syscall.Statfs_t
+	if syscall.Statfs(root, &disk) == nil {
+		s.total = int64(disk.Blocks) * disk.Frsize
+	}
+	if root == volume.Root(d.defaultRoot, VolumeName(instance, kind)) {
+		s.kind = kind
+	}
+	return s
+}
+
+// limits returns the defaults of max_slot_wal_keep_size and max_wal_size, or "" for the usual ones.
+//
+// The slots of absent standbys must not fill the primary's disk, so they may retain 1/8 of it, at most 64 GB. On a
+// volume below 4 GiB, PostgreSQL's 1 GB of WAL between checkpoints would leave little room for data.
+func (s walSpace) limits(cluster *clusterCache) (slots, betweenCheckpoints string) {
+	total := s.total
+	if s.kind != "" {
+		total = max(total, cluster.volumeBytes(s.kind)) // it may have grown
+	}
+	if total == 0 {
+		return "", ""
+	}
+	if s.kind != "" && total < 4<<30 {
+		betweenCheckpoints = fmt.Sprintf("%dMB", total/4>>20)
+	}
+	return fmt.Sprintf("%dMB", min(64<<30, total/8)>>20), betweenCheckpoints
+}

@@ -1,0 +1,253 @@
+package volumes
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/pgctl/pgctl/internal/volumetest"
+	"github.com/pgctl/pgctl/node/api/apitest"
+	"github.com/pgctl/pgctl/node/config"
+	"github.com/pgctl/pgctl/node/instance"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/volume"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+func TestMain(m *testing.M) { os.Exit(volumetest.Main(m)) }
+
+// fixture is a host with a real store.
+type fixture struct {
+	*testing.T
+	*Manager
+	dataDir string
+
+	mu     sync.Mutex
+	events []model.Event
+}
+
+func newFixture(t *testing.T, pools map[string]volume.Pool) *fixture {
+	f := &fixture{T: t, dataDir: volumetest.DataDir(t)}
+	f.Manager = &Manager{
+		Host: "db1", Pools: pools, Disks: instance.NewDisks(config.Daemon{DataDir: f.dataDir, Pools: pools}),
+		Volumes: &volume.Store{DataDir: f.dataDir, Run: volume.RunDirectly}, Store: apitest.NewStore(t),
+		CaughtUp: func() bool { return true }, Log: slog.New(slog.DiscardHandler),
+		DirectorySizes: func() map[string]map[model.VolumeKind]int64 { return nil },
+		RecordEvent: func(e model.Event) {
+			f.mu.Lock()
+			defer f.mu.Unlock()
+			f.events = append(f.events, e)
+		},
+	}
+	return f
+}
+
+func newLoopFixture(t *testing.T) *fixture {
+	t.Parallel()
+	pool := filepath.Join(volumetest.NewDisk(t, 6*gib).Dir, "pool")
+	return newFixture(t, map[string]volume.Pool{"default": {Type: volume.Loop, Path: pool}})
+}
+
+// start runs the manager until the returned function is called or the test ends.
+func (f *fixture) start() (stop func()) {
+	ctx, cancel := context.WithCancel(f.Context())
+	done := make(chan error, 1)
+	go func() { done <- f.Manager.Run(ctx) }()
+	stop = sync.OnceFunc(func() { cancel(); f.must(<-done) })
+	f.Cleanup(stop)
+	return stop
+}
+
+func (f *fixture) must(err error) {
+	f.Helper()
+	if err != nil {
+		f.Fatal(err)
+	}
+}
+
+func (f *fixture) apply(commands ...raftstore.Command) {
+	f.Helper()
+	_, err := f.Store.Apply(f.Context(), commands...)
+	f.must(err)
+}
+
+func (f *fixture) put(name string, spec model.ClusterSpec) {
+	f.Helper()
+	f.apply(raftstore.PutCluster{Cluster: model.Cluster{Name: name, Spec: spec}})
+}
+
+func (f *fixture) assign(cluster string, incarnation model.Incarnation) {
+	f.Helper()
+	i, _ := f.Store.State().Instance(cluster + "-0")
+	i.Name, i.Cluster, i.Host, i.Incarnation = cluster+"-0", cluster, "db1", incarnation
+	f.apply(raftstore.SetInstances{Cluster: cluster, Put: []model.Instance{i}})
+}
+
+func (f *fixture) cluster(name string) model.Cluster {
+	c, _ := f.Store.State().Cluster(name)
+	return c
+}
+
+func (f *fixture) eventually(what string, done func() bool) {
+	f.Helper()
+	for deadline := time.Now().Add(2 * time.Minute); !done(); time.Sleep(10 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			f.Fatalf("timed out waiting for %s; volumes: %+v", what, f.cluster("shop").Volumes)
+		}
+	}
+}
+
+func (f *fixture) awaitSize(name string, size int64) {
+	f.Helper()
+	f.eventually("a volume of "+model.FormatBytes(size), func() bool {
+		u := f.Usage(name)
+		return len(u) == 1 && u[0].SizeBytes == size
+	})
+}
+
+func (f *fixture) awaitError(cluster, text string) {
+	f.Helper()
+	f.eventually("the error "+text, func() bool {
+		got := f.cluster(cluster).Volumes.Errors[cluster+"-0"]
+		return strings.Contains(got, text) && (got == "") == (text == "")
+	})
+}
+
+func (f *fixture) hasEvent(kind string) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return slices.ContainsFunc(f.events, func(e model.Event) bool { return e.Kind == kind })
+}
+
+// occupy places an instance on its new volume as its agent would, and returns its data directory.
+func (f *fixture) occupy(name string) string {
+	f.Helper()
+	f.awaitSize(name, gib)
+	root := volume.Root(f.dataDir, name)
+	pgdata := filepath.Join(root, "instances", name, "aaaaaaaa", "pgdata")
+	f.must(errors.Join(os.MkdirAll(filepath.Dir(f.Disks.Link(name)), 0o755), os.Symlink(root, f.Disks.Link(name)),
+		os.MkdirAll(pgdata, 0o755)))
+	return pgdata
+}
+
+func exists(path string) bool {
+	_, err := os.Lstat(path)
+	return err == nil
+}
+
+func TestGrowth(t *testing.T) {
+	f := newLoopFixture(t)
+	f.start()
+	spec := model.ClusterSpec{VolumeSize: "1Gi", AutoGrow: model.AutoGrow{Maximum: "2Gi", Threshold: 50}}
+	f.put("shop", spec)
+	f.assign("shop", "aaaaaaaa")
+	f.must(volumetest.Allocate(filepath.Join(f.occupy("shop-0"), "table"), 3*gib/4))
+	f.awaitSize("shop-0", 2*gib)
+	f.eventually("the store to learn of it", func() bool { return f.cluster("shop").Volumes.Grown["data"] == 2*gib })
+
+	f.assign("shop", "bbbbbbbb") // a reinitialization
+	f.eventually("room for a second copy", func() bool { return f.Usage("shop-0")[0].SizeBytes > 3*gib })
+	f.assign("shop", "aaaaaaaa")
+
+	spec.AutoGrow, spec.VolumeSize = model.AutoGrow{}, "4Gi"
+	f.put("shop", spec)
+	f.awaitSize("shop-0", 4*gib)
+
+	f.put("blog", model.ClusterSpec{VolumeSize: "2Gi"})
+	f.assign("blog", "cccccccc")
+	f.awaitError("blog", "cannot create it: pool default is exhausted: 2048 MiB more are needed")
+	spec.VolumeSize = "9Gi"
+	f.put("shop", spec)
+	f.awaitError("shop", "cannot grow it to 9216 MiB: pool default is exhausted")
+	f.put("blog", model.ClusterSpec{VolumeSize: "1Gi"})
+	f.awaitError("blog", "")
+	f.awaitSize("blog-0", gib)
+	if !f.hasEvent("volume.grown") || !f.hasEvent("volume.failed") {
+		t.Error("events are missing")
+	}
+}
+
+func TestVolumeOutlivesItsMountAndItsInstance(t *testing.T) {
+	f := newLoopFixture(t)
+	stop := f.start()
+	f.put("shop", model.ClusterSpec{VolumeSize: "1Gi"})
+	f.assign("shop", "aaaaaaaa")
+	pgdata := f.occupy("shop-0")
+	stop()
+
+	record, pool := f.Volumes.Record("shop-0"), f.Pools["default"].Path
+	f.must(errors.Join(unix.Unmount(strings.TrimSuffix(record, ".json"), unix.MNT_DETACH), os.Rename(pool, pool+".away")))
+	var w *worker
+	check := func() { // one check, as by a new daemon
+		w = newWorker(f.Manager, "shop-0")
+		w.check(t.Context(), newSizeCache(f.DirectorySizes))
+	}
+	check()
+	f.awaitError("shop", "cannot mount it")
+	f.must(errors.Join(os.Rename(pool+".away", pool), os.Rename(record, record+".away")))
+	check()
+	f.awaitError("shop", "is missing")
+	f.must(os.Rename(record+".away", record))
+
+	f.apply(raftstore.DeleteCluster{Name: "shop"}, raftstore.PurgeCluster{Name: "shop"})
+	if check(); !exists(pgdata) || w.states[model.DataVolume].err != nil {
+		t.Fatalf("a volume with data was not mounted and kept: %v", w.states[model.DataVolume].err)
+	}
+	f.must(os.RemoveAll(filepath.Dir(pgdata)))
+	f.CaughtUp = func() bool { return false }
+	if check(); !exists(record) {
+		t.Fatal("the volume was removed on the basis of a stale store")
+	}
+	f.CaughtUp = func() bool { return true }
+	f.start()
+	f.eventually("the empty volume to be removed", func() bool { return f.hasEvent("volume.removed") })
+	if files, err := os.ReadDir(pool); len(files) > 0 || err != nil || exists(record) || exists(f.Disks.Link("shop-0")) {
+		t.Errorf("the pool has %v, or the record or the link remains: %v", files, err)
+	}
+}
+
+func TestHangingVolumeDelaysNoOther(t *testing.T) {
+	f := newLoopFixture(t)
+	hanging := make(chan struct{})
+	hang := sync.OnceFunc(func() { close(hanging) })
+	f.Volumes.Run = func(ctx context.Context, label, program string, args ...string) (string, error) {
+		if label == "blog-0" {
+			hang()
+			<-ctx.Done()
+		}
+		return volume.RunDirectly(ctx, label, program, args...)
+	}
+	f.start()
+	f.put("blog", model.ClusterSpec{VolumeSize: "1Gi"})
+	f.assign("blog", "bbbbbbbb")
+	<-hanging
+	f.put("shop", model.ClusterSpec{VolumeSize: "1Gi"})
+	f.assign("shop", "aaaaaaaa")
+	f.awaitSize("shop-0", gib)
+}
+
+func TestPlainDirectoryIsWatched(t *testing.T) {
+	f := newFixture(t, nil)
+	f.DirectorySizes = func() map[string]map[model.VolumeKind]int64 {
+		return map[string]map[model.VolumeKind]int64{"shop-0": {model.DataVolume: gib, model.WALVolume: gib / 2}}
+	}
+	f.put("shop", model.ClusterSpec{VolumeSize: "1Gi"})
+	f.assign("shop", "aaaaaaaa")
+	f.start()
+	f.awaitSize("shop-0", gib)
+	if u := f.Usage("shop-0")[0]; u.Enforced || u.Percent() != 150 || !f.hasEvent("volume.filling") {
+		t.Errorf("usage: %+v, or no warning", u)
+	}
+	if exists(filepath.Join(f.dataDir, "volumes")) {
+		t.Error("a host without pools got a directory for volumes")
+	}
+}

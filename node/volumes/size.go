@@ -1,0 +1,65 @@
+package volumes
+
+import (
+	"cmp"
+
+	"github.com/pgctl/pgctl/node/model"
+)
+
+const (
+	minStep = 1 << 30
+	// roundingSlack is how far a volume may exceed the size it was asked for, due to the extent size of LVM.
+	roundingSlack = 64 << 20
+)
+
+// sizing holds what the size of one volume depends on. All figures are in bytes.
+type sizing struct {
+	declared int64 // model.Cluster.VolumeBytes
+	autoGrow model.AutoGrow
+	current  int64
+	used     int64
+	setAside int64 // taken by earlier incarnations
+	creating bool  // the current incarnation has no data directory yet
+}
+
+// allowance returns the room that is added for the data that a reinitialization or a restore has set aside. Otherwise
+// the new copy would not fit into a volume that is more than half full.
+func (s sizing) allowance() int64 {
+	if s.setAside <= s.declared/4 {
+		return 0
+	}
+	return min(s.setAside+s.setAside/2, s.declared)
+}
+
+// required returns the size that the volume must have, regardless of its use.
+func (s sizing) required() int64 {
+	if s.creating {
+		return s.declared + s.allowance()
+	}
+	return s.declared
+}
+
+// automatic returns the size that the volume's use calls for, which is the current one below the threshold.
+func (s sizing) automatic() int64 {
+	threshold := cmp.Or(s.autoGrow.Threshold, model.DefaultGrowThreshold)
+	maximum := model.SizeBytes(s.autoGrow.Maximum)
+	if maximum == 0 || float64(s.used) < float64(s.current)*float64(threshold)/100 {
+		return s.current
+	}
+	return max(s.current, min(s.current+max(s.current/4, minStep), maximum+s.allowance()))
+}
+
+// grown returns the size that the cluster's other instances must follow, or 0 if they know it.
+func (s sizing) grown() int64 {
+	size := min(s.current-s.allowance(), model.SizeBytes(s.autoGrow.Maximum))
+	if size <= s.declared+roundingSlack {
+		return 0
+	}
+	return size
+}
+
+// inSteps rounds the use of u down to a whole percent, so that the reports of an idle instance do not change.
+func inSteps(u model.VolumeUsage) model.VolumeUsage {
+	u.UsedBytes = int64(u.Percent()) * (u.SizeBytes/100 + 1)
+	return u
+}
