@@ -217,10 +217,9 @@ func (l pooledLab) checkGrowth() {
 		detail := l.detail("shop")
 		return checkSize(detail, detail.Cluster.Volumes.Grown[model.DataVolume])
 	})
-	if l.detail("shop").Cluster.Revision != before.Cluster.Revision {
-		l.Error("automatic growth changed the spec")
+	if l.put(shop); l.detail("shop").Cluster.Revision != before.Cluster.Revision {
+		l.Error("after automatic growth, the cluster differed from its manifest")
 	}
-	l.pgctl(shop.manifest(), "diff", "-f", "-") // fails if there is a difference
 
 	shop.size, shop.volume = "4Gi", ""
 	l.put(shop)

@@ -131,10 +131,6 @@ func (m *manifests) Plan(ctx context.Context, state server.State, current, wante
 	if current != nil && current.Rollback != nil {
 		noteRollback(&plan, current.Rollback)
 	}
-	hasPools := func(h *model.Host) bool { return len(h.Pools) > 0 }
-	if wanted.Spec.Pool != "" && !slices.ContainsFunc(state.Hosts(), hasPools) {
-		plan.Warnings = append(plan.Warnings, "spec.volume.storageClass has no effect: no host has storage pools")
-	}
 	if needsVirtualIPPool(wanted.Spec) && len(slices.Collect(m.store.State().VirtualIPPools())) == 0 {
 		plan.Warnings = append(plan.Warnings,
 			"the cluster gets no virtual IP until there is a pool; see pgctl vip pool add")

@@ -14,7 +14,8 @@ import (
 // reserve sets wanted.Reserved to the hosts that would get its missing instances once the clusters in earlier have been
 // stored. It returns an error if the hosts lack the room for what wanted adds.
 func reserve(state *raftstore.State, live *Live, wanted *model.Cluster, earlier []model.Cluster) error {
-	wanted.Reserved = nil
+	old, exists := state.Cluster(wanted.Name)
+	wanted.Reserved, wanted.Volumes = nil, old.Volumes
 	if err := state.CheckRoom(wanted, earlier...); err != nil {
 		return err
 	}
@@ -26,8 +27,8 @@ func reserve(state *raftstore.State, live *Live, wanted *model.Cluster, earlier 
 	}
 	hosts, err := placement.Reserve(capacity.Request(state, live.Hosts(), wanted, earlier...))
 	wanted.Reserved = hosts
-	if old, exists := state.Cluster(wanted.Name); exists && wanted.Spec.Instances <= old.Spec.Instances &&
-		wanted.Spec.Resources == old.Spec.Resources && wanted.Spec.VolumeSize == old.Spec.VolumeSize {
+	if exists && wanted.Spec.Instances <= old.Spec.Instances && wanted.Spec.Resources == old.Spec.Resources &&
+		wanted.Spec.VolumeSize == old.Spec.VolumeSize && wanted.Spec.WALVolume.Size == old.Spec.WALVolume.Size {
 		return nil // it is already waiting for hosts, which must not block other changes
 	}
 	return err

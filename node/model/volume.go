@@ -22,6 +22,9 @@ func (k VolumeKind) Field() string {
 	return "spec.volume"
 }
 
+// MinVolumeSize is the size in bytes of the smallest enforced volume. XFS and the WAL need about half of it.
+const MinVolumeSize = 1 << 30
+
 // DefaultPool is the name of the pool that takes the place of data_dir, provided that it enforces sizes.
 const DefaultPool = "default"
 
@@ -62,11 +65,11 @@ func (c *Cluster) VolumeBytes(kind VolumeKind) int64 {
 	return max(SizeBytes(c.Spec.Volume(kind).Size), c.Volumes.Grown[kind])
 }
 
-// SizeBytes is like ParseSize, but returns 0 for an invalid or empty size, and at most 1 EiB, so that sums of a few
-// sizes do not overflow.
+// SizeBytes is like ParseSize, but returns 0 for an invalid or empty size, and at most 2 EiB, so that the sum of two
+// sizes does not overflow.
 func SizeBytes(s string) int64 {
 	size, _ := ParseSize(s)
-	return int64(min(size, 1<<60))
+	return int64(min(size, 1<<61))
 }
 
 // PoolFor returns the pool in which h places the data of a new instance whose spec names pool. The empty name stands

@@ -58,6 +58,8 @@ func (r Resource) field(spec *model.ClusterSpec) string {
 		return "spec.resources.requests." + r.Kind
 	case r == CPU, r == Memory:
 		return "spec.resources.limits." + r.Kind
+	case r.Pool != "" && r.Pool == spec.WALVolume.Pool && r.Pool != spec.Pool:
+		return model.WALVolume.Field() + ".size"
 	}
 	return "spec.volume.size"
 }
@@ -103,11 +105,16 @@ func demand(c *model.Cluster, h *model.Host, pool string) Amounts {
 	if r := c.Spec.Resources; c.Deleted == nil && c.Spec.Instances > 0 {
 		all.Add(Amounts{CPU: cmp.Or(r.CPURequest, r.CPULimit), Memory: min(cmp.Or(r.MemoryRequest, r.MemoryLimit), maxAmount)})
 	}
-	if !slices.Contains(h.Pools, pool) {
-		pool = ""
+	pools := map[model.VolumeKind]string{model.DataVolume: h.PoolFor(pool), model.WALVolume: c.Spec.WALVolume.Pool}
+	for kind, pool := range pools {
+		size := c.VolumeBytes(kind)
+		if size > 0 && slices.Contains(h.EnforcingPools, pool) {
+			size = max(size, model.MinVolumeSize)
+		}
+		if kind == model.DataVolume || pool != "" {
+			all.Add(Amounts{Storage(pool): size})
+		}
 	}
-	size, _ := model.ParseSize(c.Spec.VolumeSize) // 0 if there is none
-	all[Storage(pool)] = int64(min(size, maxAmount))
 	maps.DeleteFunc(all, func(_ Resource, n int64) bool { return n <= 0 })
 	return all
 }

@@ -34,6 +34,17 @@ func demanding(instances int) model.Cluster {
 	return c
 }
 
+func TestDemandOfVolumes(t *testing.T) {
+	c := cluster(1)
+	c.Spec.VolumeSize, c.Spec.WALVolume = "10Gi", model.Volume{Size: "1Mi", Pool: "log"}
+	c.Volumes.Grown = map[model.VolumeKind]int64{model.DataVolume: 12 * gib}
+	h := &model.Host{Pools: []string{"default", "log"}, EnforcingPools: []string{"default", "log"}}
+	want := Amounts{Storage("default"): 12 * gib, Storage("log"): gib}
+	if got := Demand(&c, h); !reflect.DeepEqual(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
 func TestDemand(t *testing.T) {
 	c, h := withPool(demanding(1), "fast"), host("a a pool=fast")
 	check := func(what string, got, want Amounts) {

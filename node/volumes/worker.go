@@ -193,8 +193,9 @@ func (w *worker) remove(ctx context.Context, s *volumeState) error {
 
 func (w *worker) sizing(s *volumeState) sizing {
 	return sizing{
-		declared: max(w.cluster.VolumeBytes(s.kind), volume.MinSize), autoGrow: w.cluster.Spec.Volume(s.kind).AutoGrow,
-		current: s.volume.Size, used: s.used, setAside: s.setAsideBytes,
+		declared: max(w.cluster.VolumeBytes(s.kind), model.MinVolumeSize),
+		autoGrow: w.cluster.Spec.Volume(s.kind).AutoGrow,
+		current:  s.volume.Size, used: s.used, setAside: s.setAsideBytes,
 		creating: s.setAsideBytes > 0 && !w.Disks.HasData(w.self),
 	}
 }

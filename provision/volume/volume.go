@@ -26,9 +26,6 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// MinSize is the size in bytes of the smallest volume. XFS and PostgreSQL's WAL need about half of it.
-const MinSize = 1 << 30
-
 const (
 	sizeUnit     = 4 << 20 // LVM's default extent size
 	recordSuffix = ".json"
@@ -163,7 +160,7 @@ func (s *Store) allocate(ctx context.Context, v *Volume, size int64, create bool
 	lock := entry.(*sync.Mutex)
 	lock.Lock()
 	defer lock.Unlock()
-	size, err := s.device(v).allocate(ctx, (max(size, MinSize)+sizeUnit-1)/sizeUnit*sizeUnit, create)
+	size, err := s.device(v).allocate(ctx, (max(size, model.MinVolumeSize)+sizeUnit-1)/sizeUnit*sizeUnit, create)
 	if short, ok := errors.AsType[shortage](err); ok {
 		return 0, model.Errorf(model.CodeUnavailable, "pool %s is exhausted: %v", v.PoolName, short).
 			WithHint("extend the pool, or remove data that is no longer needed")

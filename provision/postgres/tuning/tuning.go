@@ -179,7 +179,11 @@ func (d deriver) wal() {
 	}
 	limit, reason := d.maxWAL, "fewer checkpoints under "+d.spec.TuningProfile+" load"
 	// The limit is soft, and replication slots and rewinds keep further WAL.
-	if volume, ok := model.ParseSize(d.spec.VolumeSize); ok && volume/8 < float64(limit) {
+	if volume, ok := model.ParseSize(d.spec.WALVolume.Size); ok {
+		if volume/4 < float64(limit) {
+			limit, reason = int64(volume/4), "1/4 of the WAL volume of "+d.spec.WALVolume.Size
+		}
+	} else if volume, ok := model.ParseSize(d.spec.VolumeSize); ok && volume/8 < float64(limit) {
 		limit, reason = int64(volume/8), "1/8 of the volume of "+d.spec.VolumeSize
 	}
 	// PostgreSQL does not start unless min_wal_size has room for two segments. A clone may have the operator's 16 MB.
