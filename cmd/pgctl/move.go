@@ -41,7 +41,7 @@ func moveInstance(ctx context.Context, s *session, args []string) error {
 	case s.Bool("cancel") && (s.String("to") != "" || s.Bool("dry-run")):
 		return usageError("--cancel cannot be combined with --to or --dry-run")
 	case s.Bool("cancel"):
-		return s.printChanged(s.api.CancelMove(ctx, cluster))
+		return s.printChanged(s.api.CancelMove(ctx, cluster, args[0]))
 	case s.String("to") == "":
 		return usageError("no host specified").At("to").WithHint("use --to HOST; pgctl hosts shows which have room")
 	}

@@ -127,7 +127,8 @@ func moveWarnings(state *raftstore.State, c *model.Cluster, old, added model.Ins
 		}
 	}
 	from, _ := state.Host(old.Host)
-	if to, _ := state.Host(added.Host); slices.Contains(others, to.DataCenter) && !slices.Contains(others, from.DataCenter) {
+	to, _ := state.Host(added.Host)
+	if slices.Contains(others, to.DataCenter) && !slices.Contains(others, from.DataCenter) {
 		warnings = append(warnings, fmt.Sprintf("%s will have no instance in data center %s, and several in %s",
 			c.Name, from.DataCenter, to.DataCenter))
 	}
@@ -136,13 +137,12 @@ func moveWarnings(state *raftstore.State, c *model.Cluster, old, added model.Ins
 
 // cancelMove keeps the old instance and has the controller remove its copy.
 func (d Deps) cancelMove(w http.ResponseWriter, r *http.Request) error {
-	state, name := d.Store.State(), r.PathValue("name")
-	instances := slices.Collect(state.Instances(name))
-	at := slices.IndexFunc(instances, func(i model.Instance) bool { return i.MoveTo != "" })
-	if at < 0 {
-		return model.Errorf(model.CodeNotFound, "cluster %.80s has no instance that is moving", name)
+	state, name, instance := d.Store.State(), r.PathValue("name"), r.URL.Query().Get("instance")
+	old, _ := state.Instance(instance)
+	if old.Cluster != name || old.MoveTo == "" {
+		return model.Errorf(model.CodeNotFound, "cluster %.80s has no instance %.80q that is moving", name, instance).
+			At("instance")
 	}
-	old := instances[at]
 	added, exists := copyOf(state, old)
 	switch l, _ := state.Leadership(name); {
 	case !exists || old.Desired == model.DesiredRemoved || l.Primary == added.Incarnation:

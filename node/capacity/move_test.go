@@ -54,7 +54,6 @@ func TestMoveAndCancel(t *testing.T) {
 		status             int
 		response, state    string
 	}{
-		{"DELETE", move, "", 404, "no instance that is moving", idle},
 		{"POST", "/v1/clusters/blog/move", `{"instance":"shop-0","to":"db3"}`, 404, "has no instance", idle},
 		{"POST", move, `{"instance":"shop-0"}`, 400, "is required", idle},
 		{"POST", move, `{"instance":"shop-0","to":"db4"}`, 422, "db4 has 1024 MiB of memory left", idle},
@@ -62,8 +61,9 @@ func TestMoveAndCancel(t *testing.T) {
 		{"POST", move, `{"instance":"shop-0","to":"db3"}`, 200, `"replacement":"shop-2","primary":true`, moving},
 		{"POST", move, `{"instance":"shop-0","to":"db3"}`, 200, `"replacement":"shop-2"`, moving},
 		{"POST", move, `{"instance":"shop-1","to":"db4"}`, 409, "one instance at a time", moving},
-		{"GET", rooms, "", 200, `"db3","cpu":{"total":0,"reserved":0},"memory":{"total":8589934592,"reserved":2147483648`, moving},
-		{"DELETE", move, "", 200, "shop-2 will be removed", idle + " shop-2>:removed"},
+		{"GET", rooms, "", 200, `"reserved":2147483648,"left":6442450944},"pools":[]},{"name":"db4"`, moving},
+		{"DELETE", move + "?instance=shop-1", "", 404, "that is moving", moving},
+		{"DELETE", move + "?instance=shop-0", "", 200, "shop-2 will be removed", idle + " shop-2>:removed"},
 		{"POST", move, `{"instance":"shop-0","to":"db3"}`, 409, "adding or removing", idle + " shop-2>:removed"},
 	} {
 		w := apitest.Do(h, step.method, step.path, step.body)

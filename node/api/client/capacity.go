@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"net/http"
+	"net/url"
 
 	"github.com/pgctl/pgctl/node/api"
 )
@@ -25,8 +26,9 @@ func (c *Client) Move(ctx context.Context, cluster string, move api.MoveRequest)
 	return out, c.call(ctx, r, &out)
 }
 
-// CancelMove keeps the moving instance of a cluster where it is, and removes its copy.
-func (c *Client) CancelMove(ctx context.Context, cluster string) (api.ChangeResult, error) {
+// CancelMove keeps a moving instance where it is, and removes its copy.
+func (c *Client) CancelMove(ctx context.Context, cluster, instance string) (api.ChangeResult, error) {
 	var out api.ChangeResult
-	return out, c.call(ctx, request{method: http.MethodDelete, path: clusterPath(cluster, "/move")}, &out)
+	r := request{method: http.MethodDelete, path: clusterPath(cluster, "/move"), query: url.Values{"instance": {instance}}}
+	return out, c.call(ctx, r, &out)
 }

@@ -278,6 +278,7 @@ paths:
       operationId: cancelMove
       summary: Cancel the move of an instance
       parameters:
+        - {name: instance, in: query, required: true, schema: {type: string}}
         - {name: name, in: path, required: true, description: cluster name, schema: {type: string}}
       responses:
         '200':
