@@ -105,6 +105,7 @@ func (p *prometheus) checkLoad(primary string) {
 	}
 	p.await(fmt.Sprintf(`ALERTS{alertname="PgctlSessionsBlocked", pg_instance=%q}`, primary))
 	p.await(fmt.Sprintf(`count(pgctl_instance_replication_lag_bytes{pg_instance=%q, standby=~"sampled-."}) == 2`, primary))
+	p.await(`pgctl_capacity_memory_bytes{host="dev-1",state="left"} > 0`)
 	p.await(fmt.Sprintf(`rate(pgctl_instance_cpu_seconds_total{pg_instance=%q}[1m]) > 0`, primary))
 	var dashboard struct {
 		Panels []struct{ Targets []struct{ Expr string } }

@@ -22,8 +22,8 @@ func TestExtensionPackages(t *testing.T) {
 		dpkg-deb -f cron.deb && echo "Filename: ./cron.deb
 Size: $(stat -c %s cron.deb)
 SHA256: $(sha256sum <cron.deb | cut -d' ' -f1)"; } >Packages`
-	download := exec.CommandContext(t.Context(), "sh", "-c", repository, "sh", filepath.Join(lab.SharedDir(), "extensions"))
-	if out, err := download.CombinedOutput(); err != nil {
+	dir := filepath.Join(lab.SharedDir(), "extensions")
+	if out, err := exec.CommandContext(t.Context(), "sh", "-c", repository, "sh", dir).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
 	for _, address := range []string{"10.77.1.11", "10.77.2.11", "10.77.3.11"} {
@@ -42,7 +42,8 @@ SHA256: $(sha256sum <cron.deb | cut -d' ' -f1)"; } >Packages`
 		t.Errorf("an unknown package: %v\n%s", err, out)
 	}
 	for _, installs := range []bool{true, false} {
-		if out, err := up("postgresql-15-cron"); err != nil || strings.Contains(out, "install postgresql-15-cron") != installs {
+		out, err := up("postgresql-15-cron")
+		if err != nil || strings.Contains(out, "install postgresql-15-cron") != installs {
 			t.Fatalf("want an installation: %v; got %v\n%s", installs, err, out)
 		}
 	}
@@ -53,7 +54,8 @@ SHA256: $(sha256sum <cron.deb | cut -d' ' -f1)"; } >Packages`
 	if out := w.mustRun("host", "show", "h3"); !strings.Contains(out, "jobs-0") {
 		t.Errorf("the cluster is not on h3:\n%s", out)
 	}
-	if out, err := w.run("move", "jobs-0", "--to", "h1", "--yes"); err == nil || !strings.Contains(out, "has no library pg_cron") {
+	out, err := w.run("move", "jobs-0", "--to", "h1", "--yes")
+	if err == nil || !strings.Contains(out, "has no library pg_cron") {
 		t.Errorf("a move to a host without the extension: %v\n%s", err, out)
 	}
 	if out, err := w.run("apply", "-f", w.write("jobs.yaml", strings.Replace(jobs, "1Gi", "1Ti", 1))); err == nil ||

@@ -116,7 +116,8 @@ func (m *manifests) Plan(ctx context.Context, state server.State, current, wante
 		refused = append(refused, p.At("spec.postgresql.parameters."+p.Field))
 	}
 	lacking, warnings := checkHosts(state, m.store.State().TeamLimits(wanted.Team), current, wanted)
-	refused, plan.Warnings = append(refused, lacking...), slices.Concat(warnings, preview.Warnings, tuning.Warnings(wanted))
+	refused = append(refused, lacking...)
+	plan.Warnings = slices.Concat(warnings, preview.Warnings, tuning.Warnings(wanted))
 	lacking, warnings = checkVolumes(state.Hosts(), current, wanted)
 	refused, plan.Warnings = append(refused, lacking...), append(plan.Warnings, warnings...)
 	newInitDB := len(wanted.Spec.InitDB) > 0 && (current == nil || !maps.Equal(current.Spec.InitDB, wanted.Spec.InitDB))

@@ -103,7 +103,8 @@ func Held(c *model.Cluster, i *model.Instance, h *model.Host) Amounts {
 func demand(c *model.Cluster, h *model.Host, pool string) Amounts {
 	all := Amounts{}
 	if r := c.Spec.Resources; c.Deleted == nil && c.Spec.Instances > 0 {
-		all.Add(Amounts{CPU: cmp.Or(r.CPURequest, r.CPULimit), Memory: min(cmp.Or(r.MemoryRequest, r.MemoryLimit), maxAmount)})
+		all[CPU] = min(cmp.Or(r.CPURequest, r.CPULimit), maxAmount)
+		all[Memory] = min(cmp.Or(r.MemoryRequest, r.MemoryLimit), maxAmount)
 	}
 	pools := map[model.VolumeKind]string{model.DataVolume: h.PoolFor(pool), model.WALVolume: c.Spec.WALVolume.Pool}
 	for kind, pool := range pools {

@@ -111,8 +111,10 @@ func TestOnlyLostInstancesOvercommit(t *testing.T) {
 	}{
 		"planned drain waits": {[]Host{host("a a drained"), sized("b b", full)}, "[]"},
 		"lost":                {[]Host{host("a a drained dead"), sized("b b", full)}, "[{1 b true}]"},
-		"lost, prefers room":  {[]Host{host("a a drained dead"), sized("b b", full), sized("c b load=9", nil)}, "[{1 c false}]"},
-		"lost, cannot fit":    {[]Host{host("a a drained dead"), enforcing(sized("b b", nil))}, "[]"},
+		"lost, prefers room": {
+			[]Host{host("a a drained dead"), sized("b b", full), sized("c b load=9", nil)}, "[{1 c false}]",
+		},
+		"lost, cannot fit": {[]Host{host("a a drained dead"), enforcing(sized("b b", nil))}, "[]"},
 	} {
 		old := model.Instance{Name: "shop-0", Host: "a", Desired: model.DesiredRunning}
 		plan, _ := Place(Request{Cluster: demanding(1), Instances: []model.Instance{old}, Hosts: test.hosts})

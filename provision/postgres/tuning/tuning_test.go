@@ -36,7 +36,8 @@ func TestFormulas(t *testing.T) {
 			"max_parallel_workers_per_gather": "2", "max_parallel_maintenance_workers": "4",
 		}},
 		"olap with explicit parameters": {
-			cluster("olap", 4*gb, 12000, "", parameters{"max_connections": "20", "Shared_Buffers": "2GB", "max_wal_size": "1GB"}),
+			cluster("olap", 4*gb, 12000, "",
+				parameters{"max_connections": "20", "Shared_Buffers": "2GB", "max_wal_size": "1GB"}),
 			parameters{
 				"max_connections": "20", "Shared_Buffers": "2GB", "max_wal_size": "1GB",
 				"effective_cache_size": "3GB", "maintenance_work_mem": "512MB", "work_mem": "153MB",
