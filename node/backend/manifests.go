@@ -69,7 +69,11 @@ func (m *manifests) CheckLimits(wanted *model.Cluster, earlier []model.Cluster) 
 	if err := state.CheckLimits(wanted, earlier...); err != nil {
 		return err
 	}
-	return reserve(state, m.live, wanted, earlier)
+	err := reserve(state, m.live, wanted, earlier)
+	if old, exists := state.Cluster(wanted.Name); exists && old.Team != wanted.Team {
+		return nil // the error would name the hosts of another team's cluster; a change of team is checked when stored
+	}
+	return err
 }
 
 func (m *manifests) Plan(ctx context.Context, state server.State, current, wanted *model.Cluster) (server.Plan, error) {
