@@ -35,7 +35,7 @@ const CHARTS = [
 export function pgviewTab(page, cluster) {
   const instance = page.query.instance ?? cluster.value.status.primary ?? cluster.value.instances[0]?.name;
   if (!instance) return { view: () => empty("This cluster has no instances.") };
-  const player = new Player(page, instance, Date.parse(page.query.at));
+  const player = new Player(page, instance, Date.parse(page.query.at), !page.query.instance);
   const processes = processList(page, player);
 
   const charts = (series) => h("div.charts", CHARTS.map((options) =>
@@ -45,14 +45,17 @@ export function pgviewTab(page, cluster) {
     processes.view(sample),
     statisticsCards(sample.postgres, cluster.value.instances),
   ];
-  const view = () => [
-    controls(page, player, cluster.value),
-    h("div.stack", sampleNotices(player.sample.value ?? {})),
-    !player.sample.error && errorNotice(player.series.error),
-    player.series.value && charts(player.series.value),
-    loaded(player.sample, details),
-    processes.dialog(),
-  ];
+  function view() {
+    player.followPrimary(cluster.value.status.primary);
+    return [
+      controls(page, player, cluster.value),
+      h("div.stack", sampleNotices(player.sample.value ?? {})),
+      !player.sample.error && errorNotice(player.series.error),
+      player.series.value && charts(player.series.value),
+      loaded(player.sample, details),
+      processes.dialog(),
+    ];
+  }
   const keys = {
     " ": player.playOrPause,
     ArrowLeft: (event) => player.step(event.shiftKey ? -10 : -1),
@@ -74,11 +77,13 @@ function sampleNotices({ status, problem, historyProblem }) {
 
 function controls(page, player, { instances, status: { primary } }) {
   const { mode, at, series } = player;
-  const options = instances.map((i) => [i.name, i.name === primary ? `${i.name} (primary)` : i.name]);
+  const follows = player.follows && player.instance === primary;
+  const options = [["", `Primary (${primary ?? "none"})`], ...instances.map((i) => [i.name, i.name])];
+  const choose = (name) => player.setInstance(name || (primary ?? player.instance), !name);
   const { start = at, end = at } = series.value ?? {};
   const logs = path`#/clusters/${page.params.name}/logs` + queryString({ since: new Date(at - 60_000).toISOString() });
   return h("div.card.player",
-    select("Instance", options, player.instance, (name) => player.setInstance(name)),
+    select("Instance", options, follows ? "" : player.instance, choose),
     h("div.buttons",
       iconButton("back", "One second back", () => player.step(-1)),
       iconButton(mode === "paused" ? "play" : "pause", mode === "paused" ? "Play" : "Pause", player.playOrPause),

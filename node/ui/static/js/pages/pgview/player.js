@@ -15,9 +15,9 @@ export class Player {
   #end; // of the charts, unless live
   #clockOffset = 0; // from the browser's clock to the host's
 
-  /** Starts paused at the time `at`, or live if that is NaN. */
-  constructor(page, instance, at) {
-    Object.assign(this, { page, instance });
+  /** Starts paused at the time `at`, or live if that is NaN. While follows is set, followPrimary changes instance. */
+  constructor(page, instance, at, follows) {
+    Object.assign(this, { page, instance, follows });
     this.sample = poll(page, () => (this.mode === "paused" ? Infinity : TICK_MS), () => this.#loadSample());
     const seriesInterval = () => (this.mode === "live" ? Math.min(this.rangeMs / 300, 30_000) : Infinity);
     this.series = poll(page, seriesInterval, () => this.#loadSeries());
@@ -75,11 +75,13 @@ export class Player {
     this.page.update();
     // The URL links to the moment. Browsers limit how often it may change, and a drag of the slider would exceed that.
     clearTimeout(this.timer);
-    this.timer = setTimeout(() => this.page.setQuery(this.mode === "live" ? { at: null } : this.link()), 300);
+    this.timer = setTimeout(() => this.page.setQuery(this.#query()), 300);
   }
 
-  /** Returns the query parameters that open this moment. */
-  link = () => ({ instance: this.instance, at: iso(this.at) });
+  #query() {
+    if (this.mode !== "live") return { instance: this.instance, at: iso(this.at) };
+    return { instance: this.follows ? null : this.instance, at: null };
+  }
 
   seek(at) {
     this.#setMode("paused");
@@ -100,9 +102,14 @@ export class Player {
     this.#center();
   }
 
-  setInstance(instance) {
-    this.instance = instance;
-    this.page.setQuery({ instance });
+  /** Moves to a new primary, unless the user has chosen an instance or is looking at the past. */
+  followPrimary(primary) {
+    if (this.follows && this.mode === "live" && primary && primary !== this.instance) this.setInstance(primary, true);
+  }
+
+  setInstance(instance, follows) {
+    Object.assign(this, { instance, follows });
+    this.page.setQuery(this.#query());
     for (const resource of [this.sample, this.series]) {
       resource.value = undefined;
       resource.refresh();
