@@ -225,6 +225,14 @@ func (b *Browser) Type(text string) {
 	b.Call("Input.insertText", Params{"text": text}, nil)
 }
 
+// Fill waits for the input that a CSS selector matches, and types text over its content.
+func (b *Browser) Fill(selector, text string) {
+	b.t.Helper()
+	b.Await("$(%q)", selector)
+	b.Eval("($(%q).focus(), $(%[1]q).select())", selector)
+	b.Type(text)
+}
+
 // Screenshot saves NAME.png in the directory $PGCTL_SCREENSHOTS, if that is set.
 func (b *Browser) Screenshot(name string) {
 	b.t.Helper()

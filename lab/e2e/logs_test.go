@@ -27,7 +27,7 @@ func raise(t *testing.T, cluster, instance, severity, message string) {
 }
 
 // startCLI starts a command that runs until the test ends, and returns a function that waits for its next line.
-func startCLI(t *testing.T, args ...string) (nextLine func() string) {
+func startCLI(t testing.TB, args ...string) (nextLine func() string) {
 	t.Helper()
 	output, w, err := os.Pipe()
 	if err != nil {
@@ -50,7 +50,7 @@ func startCLI(t *testing.T, args ...string) (nextLine func() string) {
 	}
 }
 
-func startCommand(t *testing.T, c *exec.Cmd) {
+func startCommand(t testing.TB, c *exec.Cmd) {
 	t.Helper()
 	if err := c.Start(); err != nil {
 		t.Fatal(err)

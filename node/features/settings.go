@@ -13,6 +13,7 @@ import (
 	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/node/settings"
 	"github.com/pgctl/pgctl/node/teams"
+	"github.com/pgctl/pgctl/node/ui"
 	"github.com/pgctl/pgctl/pamoauth"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -28,6 +29,7 @@ func Settings() settings.Registry {
 		pamoauth.Settings(),
 		people.Settings(),
 		secrets.Settings(),
+		ui.Settings(),
 	)...)
 }
 

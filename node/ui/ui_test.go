@@ -147,4 +147,6 @@ func TestPages(t *testing.T) {
 	if want := `"5@0 3@1 1@0 2@1"`; tree != want {
 		t.Errorf("lock tree = %s, want %s", tree, want)
 	}
+	checkYAMLWriter(t, b)
+	checkMergeAndDiff(t, b)
 }

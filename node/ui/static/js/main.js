@@ -3,6 +3,7 @@
 import { shell, shortcutsDialog } from "./components/shell.js";
 import { queryString, session } from "./lib/api.js";
 import { render } from "./lib/dom.js";
+import { get, poll } from "./lib/poll.js";
 import { loginPage } from "./pages/login.js";
 import { routes } from "./routes.js";
 
@@ -36,6 +37,8 @@ function navigate(rejection) {
   const context = { params, query, signal: controller.signal, update, setQuery };
   current?.controller.abort();
   const page = session.token() ? route.page(context) : loginPage(context, rejection, () => navigate());
+  const loadCaller = async () => (session.caller = await get(context, "/login/caller"));
+  if (session.token()) poll(context, () => (session.caller ? 60_000 : 0), loadCaller);
   current = { path: route.path, page, controller };
   document.title = `${page.title} · pgctl`;
   scrollTo(0, 0);
@@ -84,7 +87,7 @@ const globalKeys = {
 
 addEventListener("keydown", (event) => {
   const typing = event.target.matches("input:not([type=range], [type=checkbox]), select, textarea");
-  const pressing = event.key === " " && event.target.matches("button, [type=checkbox]");
+  const pressing = event.key === " " && event.target.matches("button, summary, [type=checkbox]");
   if (typing && event.key === "Escape" && !event.target.closest("dialog")) {
     event.preventDefault(); // would clear a search box without telling the page
     event.target.blur();

@@ -7,12 +7,14 @@ import { clusterPage } from "./pages/cluster/frame.js";
 import { logsTab } from "./pages/cluster/logs.js";
 import { manifestTab } from "./pages/cluster/manifest.js";
 import { overviewTab } from "./pages/cluster/overview.js";
+import { progressPage } from "./pages/cluster/progress.js";
 import { clustersPage } from "./pages/clusters.js";
+import { clonePage, createPage, editPage } from "./pages/editor/editor.js";
 import { eventsPage } from "./pages/events.js";
 import { hostsPage } from "./pages/hosts.js";
 import { pgviewTab } from "./pages/pgview/pgview.js";
 
-// A tab is like a page, and also receives the cluster.
+// A tab is like a page, and also receives the cluster and its actions.
 const clusterTabs = [
   { path: "", label: "Overview", tab: overviewTab },
   { path: "/pgview", label: "pgview", tab: pgviewTab },
@@ -26,6 +28,10 @@ export const routes = [
   { path: "/clusters", label: "Clusters", page: clustersPage },
   { path: "/hosts", label: "Hosts", page: hostsPage },
   { path: "/events", label: "Events", page: eventsPage },
+  { path: "/create", page: createPage },
+  { path: "/clusters/:name/clone", page: clonePage },
+  { path: "/clusters/:name/edit", page: editPage },
+  { path: "/clusters/:name/progress", page: progressPage },
   ...clusterTabs.map((tab) => ({
     path: "/clusters/:name" + tab.path,
     page: (page) => clusterPage(page, clusterTabs, tab),

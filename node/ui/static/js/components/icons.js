@@ -8,6 +8,7 @@ const PATHS = {
   back: "M10 3.5 5.5 8l4.5 4.5",
   forward: "M6 3.5 10.5 8 6 12.5",
   copy: "M5.5 5.5h8v8h-8ZM10.5 5.5v-3h-8v8h3",
+  check: "m3 8.5 3.5 3.5L13 4.5",
   close: "m4 4 8 8M12 4l-8 8",
   theme: "M8 2a6 6 0 1 0 6 6.5A4.5 4.5 0 0 1 8 2Z",
   keyboard: "M1.5 4h13v8h-13ZM4.5 6.75h0M8 6.75h0M11.5 6.75h0M5.5 9.5h5",

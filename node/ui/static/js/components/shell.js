@@ -1,5 +1,6 @@
 // The frame around every page.
 
+import { session } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { iconButton } from "./icons.js";
 import { dialog } from "./widgets.js";
@@ -25,6 +26,7 @@ export function shell({ routes, path, page, signOut, toggleShortcuts }) {
       h("a", { href: "#/clusters" }, logo()),
       h("nav", { "aria-label": "Main" }, routes.filter((r) => r.label).map(link)),
       h("span.spacer"),
+      session.caller && h("span.muted.caller", `${session.caller.name} · ${session.caller.role}`),
       iconButton("keyboard", "Keyboard shortcuts", toggleShortcuts),
       iconButton("theme", "Switch between light and dark", toggleTheme),
       iconButton("signOut", "Sign out", () => signOut())),
@@ -40,7 +42,9 @@ const SHORTCUTS = [
   [["Space"], "Pause or play pgview and logs"],
   [["←", "→"], "One second back or forward; ten with Shift"],
   [["l"], "Return to the present"],
-  [["n"], "Show or hide non-backends"],
+  [["n"], "In the list, create a cluster; in pgview, show or hide non-backends"],
+  [["a"], "Actions of a cluster"],
+  [["Ctrl", "Enter"], "Create the cluster, or apply the changes"],
 ];
 
 export const shortcutsDialog = (onclose) =>

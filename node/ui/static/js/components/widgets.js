@@ -76,8 +76,10 @@ export function codeBlock(text) {
   return h("div.code", h("pre", text), iconButton("copy", "Copy", copy));
 }
 
+export const closeDialog = (event) => event.target.closest("dialog").close();
+
 /** A modal dialog, which is open for as long as the view contains it. */
 export const dialog = ({ title, onclose }, ...content) =>
   h("dialog", { "aria-label": title, onclose, rendered: (element, isNew) => isNew && element.showModal() },
-    h("header", h("h2", title), iconButton("close", "Close", (event) => event.target.closest("dialog").close())),
+    h("header", h("h2", title), iconButton("close", "Close", closeDialog)),
     h("div.stack", content));

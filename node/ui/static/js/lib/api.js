@@ -3,15 +3,17 @@
 const TOKEN = "pgctl.token";
 const REFRESH = "pgctl.refresh";
 
-/** An error response of the API. code is that of docs/rest.md. */
+/** An error response of the API; see docs/rest.md. problems lists its parts, each as {field, message, hint}. */
 export class APIError extends Error {
-  constructor({ code, message, field, hint }) {
+  constructor({ code, message, field, hint, details }) {
     super(field ? `${field}: ${message}` : message);
-    Object.assign(this, { code, hint });
+    Object.assign(this, { code, field, hint, problems: details ?? [{ field, message, hint }] });
   }
 }
 
 export const session = {
+  /** The response to GET /v1/login/caller, once it is known. */
+  caller: undefined,
   token: () => sessionStorage.getItem(TOKEN) ?? localStorage.getItem(TOKEN),
   /** Keeps token for this tab or, with remember, for all tabs until signOut. */
   signIn(token, remember) {
@@ -20,10 +22,13 @@ export const session = {
   },
   /** Keeps the result of a login at the identity provider, for this tab. */
   useGrant({ token, refreshToken }) {
+    const { caller } = this;
     this.signIn(token, false);
+    this.caller = caller; // a renewed token is the same person's
     if (refreshToken) sessionStorage.setItem(REFRESH, refreshToken);
   },
   signOut() {
+    this.caller = undefined;
     sessionStorage.removeItem(REFRESH);
     sessionStorage.removeItem(TOKEN);
     localStorage.removeItem(TOKEN);
@@ -31,6 +36,11 @@ export const session = {
   /** Called with the error when the API no longer accepts the session's token. */
   onRejected() {},
 };
+
+const ROLES = ["viewer", "operator", "admin"];
+
+/** Reports whether the caller has a role. This only decides what is offered; the daemon checks every request. */
+export const may = (role) => ROLES.indexOf(session.caller?.role) >= ROLES.indexOf(role);
 
 /** Returns "?a=1&b=2" without the values that are empty, or "". */
 export function queryString(values = {}) {

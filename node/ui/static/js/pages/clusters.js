@@ -1,6 +1,6 @@
 import { Table } from "../components/table.js";
 import { badge, card, HEALTH_TONES, loaded, matcher, muted, searchBox, status } from "../components/widgets.js";
-import { path } from "../lib/api.js";
+import { may, path } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { dateTime, number, sentence } from "../lib/format.js";
 import { get, poll } from "../lib/poll.js";
@@ -42,7 +42,8 @@ export function clustersPage(page) {
   function list(all) {
     if (all.length === 0) {
       return h("section.card.welcome", h("h2", "No clusters yet"),
-        h("p.muted", "Describe one in a manifest, and it appears here."), h("code", "pgctl apply -f shop.yaml --wait"));
+        h("p.muted", may("operator") ? "Create one here, or from a manifest:" : "An operator can create one:"),
+        h("code", "pgctl apply -f shop.yaml --wait"));
     }
     const { search, health } = page.query;
     const matches = matcher(search);
@@ -60,5 +61,10 @@ export function clustersPage(page) {
     ];
   }
 
-  return { title: "Clusters", view: () => [h("h1", "Clusters"), loaded(clusters, list)] };
+  const view = () => [
+    h("div.title-bar", h("h1", "Clusters"),
+      may("operator") && h("a.button.primary", { href: "#/create" }, "Create cluster")),
+    loaded(clusters, list),
+  ];
+  return { title: "Clusters", view, keys: { n: () => (location.hash = "/create") } };
 }

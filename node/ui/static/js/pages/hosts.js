@@ -1,20 +1,35 @@
 import { Table } from "../components/table.js";
-import { badge, card, figure, loaded, matcher, muted, notice, searchBox, status } from "../components/widgets.js";
+import {
+  badge, card, figure, loaded, matcher, meter, muted, notice, searchBox, status,
+} from "../components/widgets.js";
 import { queryString } from "../lib/api.js";
 import { h } from "../lib/dom.js";
-import { count, duration, number, sentence } from "../lib/format.js";
+import { bytes, count, duration, number, sentence } from "../lib/format.js";
 import { get, poll } from "../lib/poll.js";
 
 /** The age of a heartbeat beyond which its content is not shown as current. */
 export const SILENT_MS = 5000;
 
-const isUp = (host) => host.heartbeatAgeMs != null && host.heartbeatAgeMs < SILENT_MS;
+export const isUp = (host) => host.heartbeatAgeMs != null && host.heartbeatAgeMs < SILENT_MS;
 const labels = (host) => Object.entries(host.labels ?? {}).map(([key, value]) => `${key}=${value}`);
 
 function hostStatus(host) {
   if (isUp(host)) return host.drained ? status("Drained", "neutral") : status("Up", "good");
   if (host.heartbeatAgeMs == null) return status("No heartbeat", "warn");
   return status(`Silent for ${duration(host.heartbeatAgeMs)}`, "bad");
+}
+
+/** A column with what is left of a resource. pick returns its entries in a host's capacity. */
+function left(label, pick, format) {
+  const sum = (host, field) => (pick(host.room) ?? []).reduce((total, amounts) => total + (amounts?.[field] ?? 0), 0);
+  const cell = (host) => {
+    if (!host.room) return null;
+    const [reserved, total] = [sum(host, "reserved"), sum(host, "reserved") + sum(host, "left")];
+    if (pick(host.room).some((amounts) => amounts.left === undefined)) return muted("Not checked");
+    return h("span", { title: `${format(reserved)} of ${format(total)} reserved` },
+      meter(Math.min(reserved / total, 1), reserved / total >= 0.9 ? "warn" : "info"), format(sum(host, "left")));
+  };
+  return { label, value: (host) => sum(host, "left"), cell };
 }
 
 const COLUMNS = [
@@ -30,6 +45,9 @@ const COLUMNS = [
     cell: (host) => host.raftRole && badge(host.raftRole, host.raftRole === "leader" ? "info" : "neutral"),
   },
   { label: "Instances", numeric: true, value: (host) => host.instances?.length ?? 0 },
+  left("CPUs left", (room) => [room?.cpu], (millicores) => number(millicores / 1000, 1)),
+  left("Memory left", (room) => [room?.memory], bytes),
+  left("Storage left", (room) => room?.pools, bytes),
   { label: "PostgreSQL", cell: (host) => host.postgres?.map((v) => v.version).join(", ") },
   { label: "pgctl", value: (host) => host.version },
   { label: "Labels", class: "fill", cell: (host) => labels(host).map((label) => badge(label)) },
@@ -38,15 +56,17 @@ const COLUMNS = [
 export function hostsPage(page) {
   const hosts = poll(page, 3000, async () => (await get(page, "/hosts")).hosts);
   const raft = poll(page, 3000, () => get(page, "/servers")); // separate: it can fail while there is no quorum
+  const capacity = poll(page, 10_000, async () => (await get(page, "/capacity")).hosts);
   const table = new Table(page, COLUMNS, { key: (host) => host.name, sortBy: "Status", empty: "No host matches." });
 
   function list(all) {
     const { servers, advice, change } = (!raft.error && raft.value) || {};
     const roles = new Map(servers?.map((server) => [server.name, server.role]));
+    const rooms = new Map(capacity.value?.map((room) => [room.name, room]));
     const matches = matcher(page.query.search);
     const rows = all
       .filter((host) => matches(host.name, host.dataCenter, host.address, labels(host), host.instances))
-      .map((host) => ({ ...host, raftRole: roles.get(host.name) }));
+      .map((host) => ({ ...host, raftRole: roles.get(host.name), room: rooms.get(host.name) }));
     const leader = servers?.find((server) => server.role === "leader");
     return [
       [change, advice].map((text) => text && notice("info", sentence(text))),

@@ -1,5 +1,6 @@
 import { plainTable } from "../../components/table.js";
 import { card, empty, figure, muted, notice } from "../../components/widgets.js";
+import { may, path } from "../../lib/api.js";
 import { h } from "../../lib/dom.js";
 import { bytes, dateTime, duration, sentence } from "../../lib/format.js";
 
@@ -13,12 +14,14 @@ const COLUMNS = [
   { label: "Instance", class: "fill", cell: (b) => b.instance },
 ];
 
-export function backupsTab(page, resource) {
+export const hasBackups = ({ spec }) => ![undefined, "none"].includes(spec.backup?.repository.url);
+
+export function backupsTab(page, resource, actions) {
   function view() {
-    const { name, spec, backups: state = {} } = resource.value.cluster;
-    const url = spec.backup?.repository.url;
-    if (!url || url === "none") {
-      return notice("warn", "This cluster has no backups", "Set spec.pgctl.backup.repository in its manifest.");
+    const { name, spec, deleted, backups: state = {} } = resource.value.cluster;
+    if (!hasBackups(resource.value.cluster)) {
+      return notice("warn", "This cluster has no backups",
+        h("a", { href: path`#/clusters/${name}/edit` }, "Set a repository"));
     }
     const { backups = [], dumps = [], ended = [], task, verified } = state;
     const hasDumps = spec.logicalBackup?.enabled || dumps.length > 0;
@@ -31,7 +34,8 @@ export function backupsTab(page, resource) {
         figure("Last backup", dateTime(backups.at(-1)?.finished)),
         figure("Last proven restore", verified ? dateTime(verified.finished) : "Never",
           verified ? `took ${duration(verified.seconds * 1000)}` : `run pgctl backup verify ${name}`)),
-      list("Base backups", muted(url), backups),
+      list("Base backups",
+        [muted(spec.backup.repository.url), may("operator") && !deleted && actions.backupButtons()], backups),
       hasDumps && list("Logical backups", null, dumps),
     ];
   }
@@ -41,7 +45,7 @@ export function backupsTab(page, resource) {
 const label = (task) => ACTIONS[task.action] ?? task.action;
 
 // The first whole second after the backup, as in model.BaseBackup.WindowStart.
-const windowStart = (backup) => Math.floor(Date.parse(backup.finished) / 1000) * 1000 + 1000;
+export const windowStart = (backup) => Math.floor(Date.parse(backup.finished) / 1000) * 1000 + 1000;
 
 const list = (title, tools, rows) =>
   card(title, tools, rows.length ? plainTable(COLUMNS, rows.toReversed()) : empty("None yet."));

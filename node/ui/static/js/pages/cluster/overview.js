@@ -1,24 +1,20 @@
 import { plainTable } from "../../components/table.js";
-import {
-  badge, card, codeBlock, empty, figure, HEALTH_TONES, loaded, muted, notice, segments, select, status, toggle,
-} from "../../components/widgets.js";
+import { badge, card, empty, figure, HEALTH_TONES, muted, notice, status } from "../../components/widgets.js";
 import { path, queryString } from "../../lib/api.js";
 import { h } from "../../lib/dom.js";
 import { bytes, count, dateTime, duration, MISSING, sentence } from "../../lib/format.js";
-import { get, poll } from "../../lib/poll.js";
 import { eventList } from "../events.js";
 import { SILENT_MS } from "../hosts.js";
-
-const DRIVERS = ["libpq", "jdbc", "pgx", "asyncpg", "node-postgres", "postgres.js"];
+import { connectCard } from "./connect.js";
 
 export function overviewTab(page, cluster) {
   const connect = connectCard(page, cluster);
   const events = eventList(page, page.params.name);
   const view = () => [
-    h("div.stack", cluster.value.status.problems.map(problemNotice)),
+    h("div.stack", cluster.value.status.problems.map(problemNotice), otherNotices(cluster.value)),
     facts(cluster.value),
     topology(cluster.value),
-    connect(),
+    !cluster.value.cluster.deleted && connect(),
     history(cluster.value),
     events(),
   ];
@@ -28,14 +24,27 @@ export function overviewTab(page, cluster) {
 const problemNotice = (p) =>
   notice(HEALTH_TONES[p.level], p.message, ...[p.reason, p.hint].map((text) => text && sentence(text) + "."));
 
+const otherNotices = ({ status: { notes = [], maintenance: m } }) => [
+  notes.map((note) => notice("info", note)),
+  (m?.pending || m?.running || m?.failure) &&
+    notice(m.failure ? "warn" : "info", `Maintenance: ${m.summary}`, m.pending && sentence(m.pending.join("; ")) + "."),
+];
+
+function windowFigure(m) {
+  if (!m?.windows?.length) return figure("Maintenance window", "Any time");
+  return figure("Maintenance window", m.open ? "Open" : dateTime(m.nextWindow).slice(0, -3), `${m.windows.join(", ")} UTC`);
+}
+
 function facts({ cluster, leadership, status }) {
   const rule = leadership?.rule;
   const commits = rule?.acks ? `commits wait for ${count(rule.acks, "standby")}` : "commits wait for no standby";
   return h("div.card.figures",
-    figure("Primary", status.primary ?? "none", leadership && `${leadership.phase}, epoch ${leadership.epoch}`),
+    figure("Primary", status.primary ?? "none",
+      leadership && `${leadership.phase}, epoch ${leadership.epoch}`),
     figure("Mode", sentence(leadership?.mode ?? cluster.spec.durability.mode), rule && commits),
     figure("Automatic failover", leadership ? (leadership.paused ? "Paused" : "On") : MISSING),
     figure("PostgreSQL", cluster.spec.version, `port ${cluster.port}`),
+    windowFigure(status.maintenance),
     figure("Team", cluster.team ?? MISSING, cluster.namespace && `namespace ${cluster.namespace}`));
 }
 
@@ -63,14 +72,18 @@ function instanceStatus({ live }) {
 function instanceCard({ cluster, leadership }, instance) {
   const live = isCurrent(instance.live) ? instance.live : {};
   const isPrimary = live.role === "primary";
-  const link = (tab) => path`#/clusters/${cluster.name}/${tab}` + queryString({ instance: instance.name });
+  // Without an instance, pgview follows the primary through failovers.
+  const link = (tab) => path`#/clusters/${cluster.name}/${tab}` +
+    queryString({ instance: isPrimary && tab === "pgview" ? null : instance.name });
   const replication = leadership?.rule.standbys?.includes(instance.incarnation) ? "quorum" : "async";
+  const role = isPrimary ? "primary" : `${replication} standby`;
   const note = live.problem || live.lastError || live.activity ||
     (live.pendingRestart && `restart needed for ${live.pendingRestart.join(", ")}`);
   return h("article.instance", { key: instance.name, class: isPrimary && "is-primary" },
     h("header",
       h("a.row-link", { href: link("pgview") }, instance.name),
-      live.role && (isPrimary ? badge("primary", "info") : badge(`${replication} standby`)),
+      live.role && badge(role, isPrimary ? "info" : "neutral"),
+      instance.moveTo && badge(`moves to ${instance.moveTo}`, "warn"),
       h("span.spacer"),
       instanceStatus(instance)),
     h("div.figures",
@@ -80,25 +93,6 @@ function instanceCard({ cluster, leadership }, instance) {
       figure("WAL position", live.timeline ? live.lsn : MISSING)),
     note && h("p.muted", sentence(note)),
     h("footer", h("a", { href: link("pgview") }, "Processes"), h("a", { href: link("logs") }, "Logs")));
-}
-
-function connectCard(page, cluster) {
-  const query = { driver: DRIVERS[0], replica: "", pooler: false };
-  const dsn = poll(page, 10_000, () => get(page, path`/clusters/${page.params.name}/dsn`, query));
-  const set = (name) => (value) => {
-    query[name] = value;
-    dsn.refresh();
-  };
-  return () =>
-    card("Connect", [
-      cluster.value.cluster.spec.pooler && toggle("Through the pooler", query.pooler, set("pooler")),
-      segments("Target", [["", "Read-write"], ["true", "Read-only"]], query.replica, set("replica")),
-      select("Driver", DRIVERS.map((driver) => [driver, driver]), query.driver, set("driver")),
-    ], h("div.body", loaded(dsn, (value) => [
-      codeBlock(value.dsn),
-      value.warnings?.map((warning) => notice("warn", sentence(warning))),
-      muted("For the password, run ", h("code", `pgctl password ${page.params.name} ${value.user}`)),
-    ])));
 }
 
 function history({ leadership, instances }) {

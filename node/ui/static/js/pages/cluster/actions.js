@@ -1,0 +1,284 @@
+// What an operator can do to a cluster. Each action asks in a dialog first, and the daemon checks the caller's rights.
+
+import { iconButton } from "../../components/icons.js";
+import { menu } from "../../components/menu.js";
+import { closeDialog, dialog, errorNotice, muted, notice, select, toggle } from "../../components/widgets.js";
+import { path, queryString, request } from "../../lib/api.js";
+import { h } from "../../lib/dom.js";
+import { bytes, dateTime, sentence } from "../../lib/format.js";
+import { LOCAL_TIME, timeZone } from "../editor/form.js";
+import { describeSource } from "../editor/source.js";
+import { isUp } from "../hosts.js";
+import { hasBackups, windowStart } from "./backups.js";
+
+let announcement;
+
+/** Shows a message on the page of a cluster that is opened next. */
+export const announce = (message) => (announcement = { message });
+
+/**
+ * Returns the views {buttons, backupButtons, view}. An action is a function (detail, values, set) that describes its
+ * dialog as {title, body, label, danger, confirmName, disabled, run}. values holds the user's choices, and set(name)
+ * returns a function that changes one. run(send) resolves to a message, or to nothing if the dialog is to stay open.
+ */
+export function clusterActions(page, cluster) {
+  const base = path`/clusters/${page.params.name}`;
+  const send = (method, suffix, options) => request(method, base + suffix, options);
+  let current; // {action, values, busy, error}
+  let result = announcement; // {message} or {error}
+  announcement = undefined;
+  const change = (fn) => (...args) => {
+    fn(...args);
+    page.update();
+  };
+  const open = change((action) => (current = { action, values: {} }));
+
+  async function submit(event, state, run) {
+    event.preventDefault();
+    if (state.busy) return;
+    const element = event.target.closest("dialog");
+    Object.assign(state, { busy: true, error: undefined });
+    page.update();
+    const message = await run(send).catch((error) => void (state.error = error));
+    state.busy = Boolean(message); // until the dialog has closed
+    if (message || (state.error && state !== current)) result = { message, error: state.error };
+    if (message) element.close();
+    cluster.refresh();
+    page.update();
+  }
+
+  function actionDialog(state) {
+    const set = (name) => change((value) => (state.values[name] = value));
+    const { title, body, label, danger, confirmName, disabled, run } = state.action(cluster.value, state.values, set);
+    const isBlocked = state.busy || disabled || (confirmName && state.values.name !== page.params.name);
+    return dialog({ title, onclose: change(() => state === current && (current = undefined)) },
+      h("form.stack", { onsubmit: (event) => submit(event, state, run) },
+        h("div.stack", body),
+        confirmName && nameInput(page.params.name, set("name")),
+        errorNotice(state.error),
+        h("footer",
+          state.values.plan && h("button", { type: "button", onclick: () => set("plan")(undefined) }, "Back"),
+          h("button", { type: "button", autofocus: true, onclick: closeDialog }, "Cancel"),
+          run && h("button", { class: danger ? "danger" : "primary", disabled: Boolean(isBlocked) }, label))));
+  }
+
+  const view = () => [
+    result && h("div.result", errorNotice(result.error) || notice("good", sentence(result.message)),
+      iconButton("close", "Dismiss", change(() => (result = undefined)))),
+    current && actionDialog(current),
+  ];
+  const backupButtons = () => [
+    h("button", { onclick: () => open(restore) }, "Restore to a time…"),
+    h("button", { onclick: () => open(backUp) }, "Back up now…"),
+  ];
+  return { buttons: () => headerButtons(cluster.value, open), backupButtons, view };
+}
+
+const nameInput = (name, onchange) =>
+  h("label.field", h("span", "Type ", h("code", name), " to confirm"),
+    h("input", {
+      name: "confirmation", autofocus: true, autocomplete: "off", spellcheck: "false",
+      oninput: (event) => onchange(event.target.value.trim()), rendered: (input, isNew) => isNew && input.focus(),
+    }));
+
+function headerButtons({ cluster: c, leadership, instances, status }, open) {
+  if (c.deleted) return h("button", { onclick: () => open(undelete) }, "Undelete…");
+  const item = (label, action) => ({ label: label + "…", run: () => open(action), danger: action === remove });
+  const isRunning = leadership && c.spec.instances > 0;
+  return [
+    h("a.button", { href: path`#/clusters/${c.name}/edit` }, "Edit"),
+    menu("Actions", [
+      isRunning && instances.length > 1 && item("Switch over", switchover),
+      isRunning && item("Restart", restart),
+      isRunning && item(leadership.paused ? "Resume automatic failover" : "Pause automatic failover", pause),
+      status.maintenance?.wait && item("Start pending maintenance", startMaintenance),
+      isRunning && item("Move an instance", move),
+      isRunning && hasBackups(c) && item("Back up now", backUp),
+      { label: "Clone…", run: () => (location.hash = path`/clusters/${c.name}/clone`) },
+      hasBackups(c) && item("Restore to a time", restore),
+      (c.restore || c.replaced) && item("Undo the restore", undoRestore),
+      item("Delete", remove),
+    ]),
+  ];
+}
+
+const order = (body) => async (send) => (await send("POST", "/orders", { body })).message;
+
+// Offers to act outside the maintenance window, if that is closed.
+const windowOverride = ({ maintenance: m }, values, set) => m?.nextWindow && [
+  notice("info", `The next maintenance window opens at ${dateTime(m.nextWindow)}`),
+  toggle("Do not wait for the window", Boolean(values.now), set("now")),
+];
+
+function switchover({ cluster, instances, status }, values, set) {
+  const standbys = instances.filter((i) => i.name !== status.primary)
+    .map((i) => [i.name, `${i.name} on ${i.host}, lag ${bytes(i.live?.lagBytes)}`]);
+  const body = { to: values.to || undefined, now: values.now || undefined };
+  return {
+    title: `Switch over ${cluster.name}`, label: "Switch over",
+    body: [
+      h("p", `A standby takes over from ${status.primary ?? "the primary"}. No commit is lost, but clients reconnect.`),
+      h("label.field", "New primary",
+        select("New primary", [["", "The best standby"], ...standbys], values.to, set("to"))),
+      windowOverride(status, values, set),
+    ],
+    disabled: status.maintenance?.nextWindow && !values.now,
+    run: async (send) => (await send("POST", "/switchover", { body })).message,
+  };
+}
+
+function restart({ cluster, instances, status }, values, set) {
+  const rolling = instances.length > 1 && (values.rolling ?? true);
+  return {
+    title: `Restart ${cluster.name}`, label: "Restart",
+    body: [
+      h("p", "The instances restart one at a time, standbys first. Their clients are disconnected."),
+      instances.length > 1 && toggle("Switch over before restarting the primary", rolling, set("rolling")),
+      toggle("Only instances with parameters that need a restart", Boolean(values.pending), set("pending")),
+      windowOverride(status, values, set),
+    ],
+    run: order({ action: "restart", rolling, pending: values.pending, now: values.now || undefined }),
+  };
+}
+
+function pause({ cluster, leadership }, values) {
+  values.resume ??= Boolean(leadership.paused); // the dialog must not turn into its opposite while it is open
+  return values.resume ? {
+    title: `Resume automatic failover of ${cluster.name}`, label: "Resume", run: order({ action: "resume" }),
+    body: h("p", "A failed primary is replaced again, and pending restarts proceed."),
+  } : {
+    title: `Pause automatic failover of ${cluster.name}`, label: "Pause", run: order({ action: "pause" }),
+    body: h("p", "PostgreSQL keeps running, but a failed primary is not replaced and nothing is restarted until you ",
+      "resume. To stop the cluster, edit it and set the number of instances to 0."),
+  };
+}
+
+const startMaintenance = ({ cluster, status }) => ({
+  title: `Start the maintenance of ${cluster.name} now`, label: "Start now", danger: true,
+  body: [h("p", "This work no longer waits, and can disconnect clients:"),
+    h("ul", status.maintenance?.pending?.map((text) => h("li", sentence(text))))],
+  run: order({ action: "start" }),
+});
+
+function move({ cluster, instances }, values, set) {
+  const title = `Move an instance of ${cluster.name}`;
+  values.moving ??= instances.find((i) => i.moveTo) ?? false; // the dialog must keep its meaning while it is open
+  if (values.moving) {
+    return {
+      title, label: "Cancel the move", body: h("p", `${values.moving.name} is moving to ${values.moving.moveTo}.`),
+      run: async (send) => (await send("DELETE", "/move")).message,
+    };
+  }
+  if (values.plan) return confirmMove(title, values.plan);
+  values.loading ??= request("GET", "/hosts").then(({ hosts }) => set("hosts")(hosts), set("error"));
+  const free = (values.hosts ?? [])
+    .filter((host) => isUp(host) && !host.drained && !instances.some((i) => i.host === host.name));
+  const body = { instance: values.instance ?? instances.at(-1)?.name, to: values.to ?? free[0]?.name, dryRun: true };
+  const choice = (label, name, options) => h("label.field", label, select(label, options, body[name], set(name)));
+  return {
+    title, label: "Continue", disabled: !body.to,
+    body: [
+      choice("Instance", "instance", instances.map((i) => [i.name, `${i.name} on ${i.host}`])),
+      choice("New host", "to", free.map((host) => [host.name, `${host.name} in ${host.dataCenter}`])),
+      values.hosts && free.length === 0 && notice("warn", "Every host is down, is drained or has an instance of this cluster"),
+      errorNotice(values.error),
+    ],
+    run: async (send) => void (values.plan = await send("POST", "/move", { body })),
+  };
+}
+
+const confirmMove = (title, { instance, from, to, replacement, primary, warnings = [], wait }) => ({
+  title, label: "Move",
+  body: [
+    h("ol",
+      h("li", `Create ${replacement} on ${to}, and wait until it has the data`),
+      primary && h("li", "Switch over to it; clients reconnect", wait && `. This ${wait.message}`),
+      h("li", `Remove ${instance} from ${from}`)),
+    warnings.map((warning) => notice("warn", warning)),
+  ],
+  run: (send) => send("POST", "/move", { body: { instance, to } }).then(() => `the move to ${to} has begun`),
+});
+
+const backUp = ({ cluster }) => ({
+  title: `Back up ${cluster.name}`, label: "Back up",
+  body: h("p", "A base backup is written to ", h("code", cluster.spec.backup.repository.url),
+    ". The cluster stays available. Backups that its retention no longer covers are then removed."),
+  run: (send) => send("POST", "/backups").then(() => "the backup has been requested"),
+});
+
+function restore(detail, values, set) {
+  const { name, backups } = detail.cluster;
+  if (values.plan) return confirmRestore(name, values);
+  values.time ??= LOCAL_TIME.format(Date.now());
+  const [time, oldest] = [LOCAL_TIME.parse(values.time), backups?.backups?.[0]];
+  const option = (inPlace, label, note) => h("label.option",
+    h("input", {
+      type: "radio", name: "target", checked: Boolean(values.inPlace) === inPlace,
+      onchange: () => set("inPlace")(inPlace),
+    }), h("strong", label), muted(note));
+  return {
+    title: `Restore ${name} to a time`, label: "Continue",
+    body: [
+      h("label.field", `Point in time (${timeZone()})`,
+        h("input", {
+          type: "datetime-local", step: 1, required: true, autofocus: true, value: values.time,
+          oninput: (event) => set("time")(event.target.value),
+        }),
+        h("span.help",
+          oldest ? `The backups reach back to ${dateTime(windowStart(oldest))}.` : "There is no backup yet.")),
+      h("div.options", { role: "radiogroup", "aria-label": "Target" },
+        option(false, "As a new cluster", `${name} keeps running`),
+        option(true, "In place", `${name} stops, and its data is replaced`)),
+    ],
+    async run(send) {
+      if (values.inPlace) return planRestore(send, values, { time });
+      location.hash = path`/clusters/${name}/clone` + queryString({ time });
+    },
+  };
+}
+
+const undoRestore = ({ cluster }, values) => values.plan ? confirmRestore(cluster.name, values) : {
+  title: `Undo the restore of ${cluster.name}`, label: "Continue",
+  body: h("p", "This cancels a pending restore, or returns to the data that the last one has replaced."),
+  run: (send) => planRestore(send, values, { undo: true }),
+};
+
+async function planRestore(send, values, body) {
+  Object.assign(values, { body, name: "", plan: await send("POST", "/restore", { body: { ...body, dryRun: true } }) });
+}
+
+const confirmRestore = (name, { plan, body }) => ({
+  title: `Replace the data of ${name}?`, label: "Replace the data", danger: true, confirmName: true,
+  body: [notice("warn", sentence(plan.summary)), h("ol", plan.steps?.map((step) => h("li", sentence(step))))],
+  run: (send) => send("POST", "/restore", { body: { ...body, revision: plan.revision } })
+    .then(({ summary }) => "requested to " + summary),
+});
+
+const RETENTIONS = [["7d", "7 days"], ["1d", "1 day"], ["30d", "30 days"], ["0s", "Remove it at once"]];
+
+function remove({ cluster }, values, set) {
+  const [title, keep] = [`Delete ${cluster.name}`, values.keep ?? RETENTIONS[0][0]];
+  if (cluster.source) {
+    return { title, body: h("p", `This cluster is managed by ${describeSource(cluster.source)}. Remove it there.`) };
+  }
+  return {
+    title, label: "Delete cluster", danger: true, confirmName: true,
+    body: [
+      h("p", "All instances stop, and their clients are disconnected. ",
+        keep === "0s" ? h("strong", "This cannot be undone.") : "You can undelete the cluster while its data is kept."),
+      h("label.field", "Keep the data for", select("Keep the data for", RETENTIONS, keep, set("keep"))),
+    ],
+    async run(send) {
+      const { message } = await send("DELETE", "", { query: { keep } });
+      if (keep === "0s") location.hash = "/clusters";
+      return message;
+    },
+  };
+}
+
+const undelete = ({ cluster }) => ({
+  title: `Undelete ${cluster.name}`, label: "Undelete",
+  body: h("p", "The instances start again with their data.",
+    cluster.source && ` From then on, the cluster is no longer managed by ${describeSource(cluster.source)}.`),
+  run: async (send) => (await send("POST", "/undelete")).message,
+});

@@ -1,0 +1,59 @@
+import {
+  card, codeBlock, errorNotice, loaded, muted, notice, segments, select, toggle,
+} from "../../components/widgets.js";
+import { may, path } from "../../lib/api.js";
+import { h } from "../../lib/dom.js";
+import { sentence } from "../../lib/format.js";
+import { get, poll } from "../../lib/poll.js";
+
+const DRIVERS = ["libpq", "jdbc", "pgx", "asyncpg", "node-postgres", "postgres.js"];
+
+function withPassword({ driver, dsn }, password) {
+  const escaped = encodeURIComponent(password);
+  return driver === "jdbc" ? `${dsn}&password=${escaped}` : dsn.replace("@", () => `:${escaped}@`);
+}
+
+/** Returns a view of the connection strings. A password is read only on request, because that is audited. */
+export function connectCard(page, cluster) {
+  const base = path`/clusters/${page.params.name}`;
+  const query = { driver: DRIVERS[0], replica: "", pooler: false };
+  const dsn = poll(page, 10_000, () => get(page, base + "/dsn", query));
+  const set = (name) => (value) => {
+    query[name] = value;
+    dsn.refresh();
+  };
+  let secret = {}; // {user, password} or {error}
+  async function reveal(user) {
+    secret = await get(page, base + path`/users/${user}/password`).catch((error) => ({ error }));
+    page.update();
+  }
+  function hide() {
+    secret = {};
+    page.update();
+  }
+
+  function body(value) {
+    const isRevealed = secret.user === value.user;
+    const command = h("code", `pgctl password ${page.params.name} ${value.user}`);
+    return [
+      codeBlock(isRevealed ? withPassword(value, secret.password) : value.dsn),
+      h("div.stack", value.warnings?.map((warning) => notice("warn", sentence(warning))), errorNotice(secret.error)),
+      may("admin")
+        ? h("p", h("button.link", { onclick: isRevealed ? hide : () => reveal(value.user) },
+          isRevealed ? "Hide the password" : "Include the password"), !isRevealed && muted(", or run ", command))
+        : muted("Reading the password needs the admin role: ", command),
+    ];
+  }
+  return () => {
+    const { pooler, users = {} } = cluster.value.cluster.spec;
+    const user = query.user ?? dsn.value?.user;
+    const logins = Object.keys(users).filter((name) => !users[name]?.includes("NOLOGIN"));
+    const names = [...new Set([...logins, user, "postgres"])];
+    return card("Connect", [
+      pooler && toggle("Through the pooler", query.pooler, set("pooler")),
+      segments("Target", [["", "Read-write"], ["true", "Read-only"]], query.replica, set("replica")),
+      user && select("User", names.map((name) => [name, name]), user, set("user")),
+      select("Driver", DRIVERS.map((driver) => [driver, driver]), query.driver, set("driver")),
+    ], h("div.body", loaded(dsn, body)));
+  };
+}

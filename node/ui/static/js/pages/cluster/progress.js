@@ -1,0 +1,72 @@
+// Follows a new cluster up to its connection string. Each step is derived from the status, so a reload loses nothing.
+
+import { icon } from "../../components/icons.js";
+import { card, loaded, muted, notice } from "../../components/widgets.js";
+import { path } from "../../lib/api.js";
+import { h } from "../../lib/dom.js";
+import { count, sentence } from "../../lib/format.js";
+import { poll } from "../../lib/poll.js";
+import { eventList } from "../events.js";
+import { connectCard } from "./connect.js";
+import { loadDetail } from "./frame.js";
+
+const EAGER_MS = 30_000; // a cluster that takes longer is polled less often
+
+function stepsOf({ cluster, leadership, instances, status }) {
+  const primary = instances.find((i) => i.incarnation === leadership?.primary);
+  const streaming = instances.filter((i) => i !== primary && i.live?.streaming).length;
+  const standbys = cluster.spec.instances - 1;
+  const isOpen = leadership?.serving && primary?.live?.open && primary.live.appliedRevision >= cluster.revision;
+  return [
+    { label: "Store the definition", done: true },
+    { label: "Choose hosts", done: instances.length > 0, note: instances.map((i) => i.host).join(", ") },
+    {
+      label: cluster.origin ? `Restore the data of ${cluster.origin.clone.cluster}` : "Initialize the primary",
+      done: leadership && leadership.phase !== "bootstrapping", note: primary?.live?.activity || primary?.name,
+    },
+    standbys > 0 && {
+      label: `Start ${count(standbys, "standby")}`, done: streaming >= standbys,
+      note: streaming > 0 && `${streaming} of ${standbys} streaming`,
+    },
+    { label: "Create users and databases, and accept clients", done: isOpen || status.health === "healthy" },
+  ].filter(Boolean);
+}
+
+export function progressPage(page) {
+  const { name } = page.params;
+  const began = Date.now();
+  const isSettled = () => ["healthy", "stopped"].includes(cluster.value?.status.health);
+  const interval = () => (isSettled() ? 3000 : Date.now() - began < EAGER_MS ? 250 : 1000);
+  const cluster = poll(page, interval, () => loadDetail(page, name));
+  const events = eventList(page, name);
+  let connect; // set once the cluster has accepted clients
+
+  function body(detail) {
+    const steps = stepsOf(detail);
+    const current = steps.find((step) => !step.done);
+    const { health, summary, problems } = detail.status;
+    if (health === "stopped") return notice("info", sentence(summary));
+    if (steps.at(-1).done) connect ??= connectCard(page, cluster);
+    const hasFailed = detail.instances.some((i) => i.live?.lastError || i.live?.problem);
+    const shown = problems.filter((p) => p.needsOperator || hasFailed || Date.now() - began > EAGER_MS);
+    return [
+      card("Progress", null, h("ol.steps", steps.map((step) =>
+        h("li", { class: step.done && "done", "aria-current": step === current ? "step" : null },
+          h("span.mark", { role: "img", "aria-label": step.done ? "Done" : "Not done" }, step.done && icon("check")),
+          step.label, muted(step.note))))),
+      h("div.stack", shown.map((p) => notice(p.needsOperator ? "bad" : "warn", p.message,
+        ...[p.reason, p.hint].map((text) => text && sentence(text) + ".")))),
+      connect?.(),
+      events(),
+    ];
+  }
+  function view() {
+    const content = loaded(cluster, body);
+    return h("div.stack.progress",
+      h("div.title-bar",
+        h("h1", { "aria-live": "polite" }, connect ? `${name} is ready` : `Creating ${name}`),
+        h("a.button", { href: path`#/clusters/${name}`, class: connect && "primary" }, "Open the cluster")),
+      content);
+  }
+  return { title: `${name} · Progress`, view };
+}

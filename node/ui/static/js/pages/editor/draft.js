@@ -1,0 +1,139 @@
+import { path, request, session } from "../../lib/api.js";
+import { getIn, merge, setIn } from "../../lib/document.js";
+import { get, poll } from "../../lib/poll.js";
+import { toYAML } from "../../lib/yaml.js";
+
+const TYPING_MS = 250; // pause after which a change is planned
+const REPLAN_MS = 10_000; // notices changes of the hosts, and those that others make to the cluster
+
+const unsaved = new Map(); // state of the drafts that the user has left, by caller and URL
+
+export const convert = async (manifest, query) =>
+  (await request("POST", "/convert", { body: manifest, query })).document;
+
+/** Returns a stored cluster as {base, revision, source}, where base is its manifest as a document. */
+export async function loadCluster(page, name) {
+  const { cluster, manifest } = await get(page, path`/clusters/${name}`);
+  return { base: await convert(manifest), revision: cluster.revision, source: cluster.source };
+}
+
+/**
+ * A manifest that is being written, and the daemon's plan for it. The form changes single paths of the whole
+ * document, so the fields that it does not know are kept.
+ */
+export class Draft {
+  /** Problems that the manifest cannot express, such as a repeated key, by path. */
+  formProblems = new Map();
+  #timer;
+  #failure; // {text, error} of the last attempt to apply or convert
+
+  /**
+   * initial is {document, revision, base, source}; a new cluster has revision 0 and no base. The state also has text
+   * while the user edits the YAML instead of the document.
+   */
+  constructor(page, initial) {
+    this.page = page;
+    this.key = `${session.caller?.name} ${location.hash}`;
+    this.initial = initial;
+    this.restored = unsaved.has(this.key);
+    this.state = unsaved.get(this.key) ?? initial;
+    this.planner = poll(page, REPLAN_MS, () => this.#plan());
+  }
+
+  get isNew() {
+    return this.state.revision === 0;
+  }
+
+  get isText() {
+    return this.state.text !== undefined;
+  }
+
+  get text() {
+    return this.state.text ?? toYAML(this.state.document);
+  }
+
+  /** The latest {plan} or {error}. Unless isCurrent, it is about an earlier text. */
+  get outcome() {
+    const latest = this.#failure?.text === this.text ? this.#failure : this.planner.value;
+    return { ...latest, isCurrent: latest?.text === this.text && latest.revision === this.state.revision };
+  }
+
+  /** All reasons why the draft cannot be applied, as {field, message, hint}. */
+  get problems() {
+    const { error, plan } = this.outcome;
+    const local = [...this.formProblems].map(([field, message]) => ({ field, message }));
+    return [...local, ...(error?.problems ?? plan?.missingSecrets ?? [])];
+  }
+
+  get = (path) => getIn(this.state.document, path);
+
+  set = (path, value) => this.#change({ document: setIn(this.state.document, path, value) });
+
+  setText(text) {
+    this.formProblems.clear();
+    this.#change({ text });
+  }
+
+  #change(changes) {
+    this.state = { ...this.state, ...changes };
+    unsaved.set(this.key, this.state);
+    clearTimeout(this.#timer);
+    this.#timer = setTimeout(this.planner.refresh, TYPING_MS);
+    this.page.update();
+  }
+
+  discard() {
+    [this.state, this.restored, this.#failure] = [this.initial, false, undefined];
+    unsaved.delete(this.key);
+    this.planner.refresh();
+    this.page.update();
+  }
+
+  /** Returns from the YAML to the form, and reports whether the YAML was valid. */
+  leaveText = () => this.#attempt(async (text) => {
+    if (!this.isText) return;
+    const unedited = text === toYAML(this.state.document); // it need not be valid yet
+    const document = unedited ? this.state.document : await convert(text);
+    if (this.text === text) this.#change({ document, text: undefined });
+  });
+
+  /** Moves the user's changes onto the cluster as it is now. It returns the paths that both have changed. */
+  async rebase() {
+    const overlaps = [];
+    if (!(await this.leaveText())) return overlaps;
+    await this.#attempt(async () => {
+      const latest = await loadCluster(this.page, this.page.params.name);
+      this.initial = { ...latest, document: latest.base };
+      this.#change({ ...latest, document: merge(this.state.base, this.state.document, latest.base, overlaps) });
+    });
+    return overlaps;
+  }
+
+  /** Stores the manifest unless the cluster has changed or, if new, exists. It returns the plan that was applied. */
+  async apply() {
+    let plan;
+    await this.#attempt(async (body) => {
+      [plan] = (await request("POST", "/apply", { body, query: { revision: this.state.revision } })).clusters;
+      unsaved.delete(this.key);
+    });
+    return plan;
+  }
+
+  async #attempt(action) {
+    const { text, state: { revision } } = this;
+    this.#failure = await action(text).then(() => undefined, (error) => ({ text, revision, error }));
+    this.page.update();
+    return !this.#failure;
+  }
+
+  async #plan() {
+    const { text, state: { revision, source } } = this;
+    if (!this.isText && !this.get("metadata.name")) return undefined;
+    const query = { dryRun: true, revision, keepSource: source && true };
+    const failure = this.#failure;
+    const outcome = await request("POST", "/apply", { body: text, query, signal: this.page.signal })
+      .then(({ clusters: [plan] }) => ({ plan }), (error) => ({ error }));
+    if (failure === this.#failure) this.#failure = undefined; // the plan is newer
+    return { text, revision, ...outcome };
+  }
+}

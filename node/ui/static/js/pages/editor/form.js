@@ -1,0 +1,215 @@
+// The sections of the form. Each is a function (fields, draft, installation).
+
+import { card, muted, select } from "../../components/widgets.js";
+import { h } from "../../lib/dom.js";
+import { count, dateTime } from "../../lib/format.js";
+import { cell, Fields, including, INTEGER, LIST } from "./fields.js";
+import { initialSizeFields, sizeFields } from "./installation.js";
+
+export function clusterForm(draft, installation) {
+  const fields = new Fields(draft);
+  const sections = [
+    basics, origin, availability, size, storage, access, network, backups, windows, parameters,
+  ];
+  return () => sections.map((section) => section(fields, draft, installation));
+}
+
+const section = (title, note, ...fields) => card(title, note && muted(note), h("div.body.fields", fields));
+const same = (value) => [value, value];
+
+function basics(f, draft, { versions, ownTeams, teams }) {
+  const team = { path: "spec.teamId", label: "Team" };
+  return section("Basics", null,
+    f.text({
+      path: "metadata.name", label: "Name", help: draft.isNew && "Lowercase letters, digits and dashes.",
+      props: {
+        placeholder: "shop", readonly: !draft.isNew, required: true,
+        rendered: (input, isNew) => isNew && !input.value && input.focus(),
+      },
+    }),
+    ownTeams
+      ? f.select({ ...team, choices: teams.map(same) })
+      : f.text({ ...team, help: "Its members get access.", props: { list: "teams" } }),
+    f.select({
+      path: "spec.postgresql.version", label: "Version",
+      choices: versions.map((v) => [v.major, `PostgreSQL ${v.major}`]),
+    }),
+    h("datalist", { id: "teams" }, teams.map((value) => h("option", { value }))));
+}
+
+/** Converts between RFC 3339 and the value of a datetime-local input, which is in the browser's time zone. */
+export const LOCAL_TIME = {
+  parse: (text) => (Date.parse(text) ? new Date(text).toISOString().replace(".000", "") : text || undefined),
+  format: (time) => (time ? dateTime(time).replace(" ", "T") : ""),
+};
+
+export const timeZone = () => Intl.DateTimeFormat().resolvedOptions().timeZone;
+
+function origin(f, draft) {
+  const source = draft.isNew && draft.get("spec.clone.cluster");
+  return source && section(`Data from ${source}`, `${source} is not changed`,
+    f.text({
+      path: "spec.clone.timestamp", label: `Point in time (${timeZone()})`, codec: LOCAL_TIME,
+      help: "Leave it empty for the latest data.", props: { type: "datetime-local", step: 1 },
+    }));
+}
+
+function availability(f, draft, { dataCenters }) {
+  const instances = draft.get("spec.numberOfInstances");
+  const [mode, places] = ["spec.pgctl.durability.mode", "spec.pgctl.placement.dataCenters"];
+  const isLease = draft.get(mode) === "lease";
+  const choices = [...new Set([...dataCenters, ...(draft.get(places) ?? [])])].sort();
+  return section("Availability", null,
+    f.text({
+      path: "spec.numberOfInstances", label: "Instances", codec: INTEGER, props: { type: "number", min: 0, max: 9 },
+      help: instances > 1 ? `A primary and ${count(instances - 1, "standby")}.` :
+        ["Stopped; the data is kept.", "No standby, so no failover."][instances],
+    }),
+    f.select({
+      path: mode, label: "Replication", fallback: "quorum",
+      choices: [["quorum", "Synchronous (quorum)"], ["lease", "Asynchronous (lease)"]],
+      help: isLease ? "A failover may lose the latest commits." : "A failover loses no commit.",
+    }),
+    f.wrap({ path: places, label: "Data centers", group: true, help: "If none is selected, all are used." },
+      () => f.chips(places, choices.map((name) => ({ name, values: [name] })))),
+    dataCenters.length > 1 && !isLease && f.toggle({
+      path: "spec.pgctl.durability.acrossDataCenters", wide: true,
+      label: "Commits wait for a standby in another data center",
+    }));
+}
+
+function size(f, draft, { sizes }) {
+  const choose = (size) => {
+    const values = (draft.isNew ? initialSizeFields : sizeFields)(size);
+    Object.entries(values).forEach(([path, value]) => draft.set(path, value));
+  };
+  const option = (size, note) => h("label.option", { key: size.name },
+    h("input", {
+      type: "radio", name: "size", onchange: () => choose(size),
+      checked: Object.entries(sizeFields(size)).every(([path, value]) => draft.get(path) === value),
+    }),
+    h("strong", size.name), muted(note));
+  const quantity = (path, label, placeholder) =>
+    f.text({ path: "spec.resources." + path, label, props: { placeholder } });
+  return section("Size", "per instance",
+    h("div.options.wide", { role: "radiogroup", "aria-label": "Size" },
+      option({ name: "Shared" }, "Nothing reserved"),
+      sizes.map((s) => option(s, [`${s.cpu} CPU · ${s.memory}`, s.volume && ` · ${s.volume} disk`]))),
+    quantity("requests.cpu", "Reserved CPUs", "none"),
+    quantity("requests.memory", "Reserved memory", "none"),
+    quantity("limits.memory", "Memory limit", "none"),
+    f.select({
+      path: "spec.pgctl.tuning.profile", label: "Tune PostgreSQL for",
+      choices: [["", "No tuning"], ["mixed", "Mixed use"], ["oltp", "Transactions"], ["olap", "Analytics"]],
+    }));
+}
+
+const storage = (f, draft, { pools }) =>
+  section("Volume", "per instance",
+    f.text({ path: "spec.volume.size", label: "Size", help: "It can grow later, but not shrink." }),
+    (pools.length > 0 || draft.get("spec.volume.storageClass")) && f.select({
+      path: "spec.volume.storageClass", label: "Storage pool", choices: [["", "Default"], ...pools.map(same)],
+    }));
+
+const PRIVILEGES = [
+  ["", "Can log in"], ["CREATEDB", "Can create databases"], ["SUPERUSER", "Superuser"], ["NOLOGIN", "Cannot log in"],
+];
+
+function access(f, draft) {
+  const owners = [...new Set([...Object.keys(draft.get("spec.users") ?? {}), "postgres"])];
+  function renameOwner(from, to) {
+    const databases = Object.entries(draft.get("spec.databases") ?? {});
+    if (from === "postgres" || !databases.some(([, owner]) => owner === from)) return;
+    draft.set("spec.databases", Object.fromEntries(databases.map(([db, owner]) => [db, owner === from ? to : owner])));
+  }
+  const user = ([name, flags], replace, rows) => [
+    cell("User", name, (next) => {
+      const isSoleHolder = rows.filter(([other]) => other.trim() === name.trim()).length === 1;
+      if (draft.isNew && isSoleHolder) renameOwner(name.trim(), next.trim());
+      replace([next, flags]);
+    }),
+    select("Privileges", including(PRIVILEGES, flags.join(", ")), flags.join(", "),
+      (next) => replace([name, LIST.parse(next) ?? []])),
+  ];
+  const database = ([name, owner], replace) => [
+    cell("Database", name, (next) => replace([next, owner])),
+    select("Owner", including(owners.map(same), owner).map(([role]) => [role, `Owned by ${role}`]), owner,
+      (next) => replace([name, next])),
+  ];
+  return section("Users and databases", draft.isNew ? "pgctl generates the passwords" : "removing one does not drop it",
+    f.rows({ path: "spec.users", label: "Users", noun: "user", blank: ["", []], cells: user }),
+    f.rows({ path: "spec.databases", label: "Databases", noun: "database", blank: ["", owners[0]], cells: database }));
+}
+
+function network(f, draft, { ranges }) {
+  const [allowed, pooler] = ["spec.allowedSourceRanges", "spec.enableConnectionPooler"];
+  const hasSettings = draft.get("spec.connectionPooler") !== undefined; // they alone would enable the pooler
+  return section("Network", null,
+    f.text({
+      path: allowed, label: "Allowed source ranges", wide: true, codec: LIST, props: { placeholder: "10.1.0.0/16, …" },
+      help: draft.get("spec.patroni.pg_hba") ? "This cluster has pg_hba lines, so these apply only to its poolers." :
+        "Without any, only the cluster's own hosts can connect.",
+    }),
+    ranges.length > 0 && h("div.wide", { role: "group", "aria-label": "Presets of source ranges" },
+      f.chips(allowed, ranges.map((preset) => ({ name: preset.name, values: preset.ranges })))),
+    h("div.switches.wide",
+      f.toggle({ path: "spec.enableMasterLoadBalancer", label: "Virtual IP for the primary" }),
+      f.toggle({ path: "spec.enableReplicaLoadBalancer", label: "Virtual IP for a standby" }),
+      f.toggle({
+        path: pooler, label: "Connection pooler for the primary",
+        onchange: (on) => draft.set(pooler, on || (hasSettings ? false : undefined)),
+      }),
+      f.toggle({ path: "spec.enableReplicaConnectionPooler", label: "Connection pooler for the standbys" }),
+      draft.get(pooler) &&
+        f.toggle({ path: "spec.enableMasterPoolerLoadBalancer", label: "Virtual IP for the pooler" })));
+}
+
+function backups(f, draft, { repository }) {
+  const path = (name) => "spec.pgctl.backup." + name;
+  const url = draft.get(path("repository")) ?? repository;
+  const isOn = Boolean(url) && url !== "none";
+  const unless = (name, options) => (isOn || draft.get(path(name))) && f.text({ path: path(name), ...options });
+  return section("Backups", isOn ? "base backups and continuous WAL archiving" : "off",
+    f.text({
+      path: path("repository"), label: "Repository", wide: true, props: { placeholder: repository ?? "none" },
+      help: "A directory that all hosts share, s3://BUCKET/PREFIX, or none.",
+    }),
+    unless("schedule", { label: "Schedule", help: "A cron expression in UTC.", props: { placeholder: "0 1 * * *" } }),
+    unless("keep", { label: "Backups to keep", codec: INTEGER, props: { placeholder: "7", inputmode: "numeric" } }),
+    (url?.startsWith("s3:") || draft.get(path("credentialsSecret"))) &&
+      f.text({ path: path("credentialsSecret"), label: "Secret with the S3 credentials" }));
+}
+
+const DAYS = [
+  ["", "Every day"],
+  ...["Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday", "Sunday"].map((d) => [d.slice(0, 3), d]),
+];
+
+function windows(f, draft, { windows: defaults }) {
+  const cells = ([text], replace) => {
+    const [, day = "", from = "", to = ""] = text.match(/^(?:([A-Za-z]+):)?(.*)-(.*)$/) ?? [];
+    const set = (day, from, to) => replace([`${day && day + ":"}${from}-${to}`]);
+    return [
+      select("Day", including(DAYS, day), day, (next) => set(next, from, to)),
+      cell("From", from, (next) => set(day, next, to)),
+      muted("to"),
+      cell("Until", to, (next) => set(day, from, next)),
+    ];
+  };
+  return section("Maintenance windows", "in UTC",
+    f.rows({
+      path: "spec.maintenanceWindows", noun: "window", isList: true, blank: ["Sun:02:00-05:00"], cells,
+      help: "Planned restarts and switchovers wait for a window; failovers never do. " +
+        (defaults?.length > 0 ? `Default: ${defaults.join(", ")}.` : "Without one, they start at once."),
+    }));
+}
+
+const parameters = (f) =>
+  section("PostgreSQL parameters", null,
+    f.rows({
+      path: "spec.postgresql.parameters", noun: "parameter", blank: ["", ""],
+      cells: ([name, value], replace) => [
+        cell("Parameter", name, (next) => replace([next, value])),
+        cell("Value", value, (next) => replace([name, next])),
+      ],
+    }));
