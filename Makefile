@@ -117,6 +117,11 @@ bench-kubernetes: ## measure how soon an EndpointSlice names a new primary (2 mi
 	@scripts/install-test-deps >/dev/null
 	$(GO) test ./lab/e2e -run '^$$' -bench Kubernetes -benchtime 3x
 
+.PHONY: bench-console
+bench-console: ## compare creating a cluster in the console and with pgctl apply (1 minute; docs/benchmarks.md)
+	@scripts/install-test-deps >/dev/null
+	$(GO) test ./lab/e2e -run '^$$' -bench Console -benchtime 1x -count 3
+
 .PHONY: fuzz
 fuzz: ## run every fuzz target for FUZZTIME (10s)
 	@scripts/fuzz $(FUZZTIME)
