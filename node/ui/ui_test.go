@@ -99,6 +99,7 @@ func TestPages(t *testing.T) {
 		for i := range live {
 			if live[i].Instance == "app777x-3" {
 				live[i].Streaming, live[i].LagBytes = false, nil
+				live[i].Volumes = []model.VolumeUsage{{Kind: model.DataVolume, SizeBytes: 10 << 30, UsedBytes: 9 << 30}}
 			}
 		}
 	})
@@ -125,6 +126,7 @@ func TestPages(t *testing.T) {
 	}
 	b.Await(`find("td", %q) && !$("td img")`, markup+`\u001b\u202e`)
 	b.Await(`$(".code pre").innerText.startsWith("postgresql://")`)
+	b.Await(`find(".usage", "Data: 9 GB of 10 GB").querySelector(".meter.bad")`)
 	b.Screenshot("degraded")
 	b.Press("5")
 	b.Await(`find(".notice", "This cluster has no backups")`)

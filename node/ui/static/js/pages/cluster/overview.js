@@ -1,5 +1,5 @@
 import { plainTable } from "../../components/table.js";
-import { badge, card, empty, figure, HEALTH_TONES, muted, notice, status } from "../../components/widgets.js";
+import { badge, card, empty, figure, HEALTH_TONES, meter, muted, notice, status } from "../../components/widgets.js";
 import { path, queryString } from "../../lib/api.js";
 import { h } from "../../lib/dom.js";
 import { bytes, count, dateTime, duration, MISSING, sentence } from "../../lib/format.js";
@@ -33,6 +33,12 @@ const otherNotices = ({ status: { notes = [], maintenance: m } }) => [
 function windowFigure(m) {
   if (!m?.windows?.length) return figure("Maintenance window", "Any time");
   return figure("Maintenance window", m.open ? "Open" : dateTime(m.nextWindow).slice(0, -3), `${m.windows.join(", ")} UTC`);
+}
+
+function volumeUsage({ kind, sizeBytes, usedBytes }) {
+  const fraction = usedBytes / sizeBytes;
+  return h("div.usage", meter(Math.min(fraction, 1), fraction >= 0.9 ? "bad" : "info"),
+    muted(`${kind === "wal" ? "WAL" : "Data"}: ${bytes(usedBytes)}`, sizeBytes > 0 && ` of ${bytes(sizeBytes)}`));
 }
 
 function facts({ cluster, leadership, status }) {
@@ -91,6 +97,7 @@ function instanceCard({ cluster, leadership }, instance) {
       figure("Lag", bytes(live.lagBytes)),
       figure("Timeline", live.timeline || MISSING),
       figure("WAL position", live.timeline ? live.lsn : MISSING)),
+    live.volumes?.map(volumeUsage),
     note && h("p.muted", sentence(note)),
     h("footer", h("a", { href: link("pgview") }, "Processes"), h("a", { href: link("logs") }, "Logs")));
 }

@@ -107,6 +107,9 @@ function size(f, draft, { sizes }) {
 const storage = (f, draft, { pools }) =>
   section("Volume", "per instance",
     f.text({ path: "spec.volume.size", label: "Size", help: "It can grow later, but not shrink." }),
+    f.text({
+      path: "spec.pgctl.volume.autoGrow.maximum", label: "Grow automatically up to", props: { placeholder: "off" },
+    }),
     (pools.length > 0 || draft.get("spec.volume.storageClass")) && f.select({
       path: "spec.volume.storageClass", label: "Storage pool", choices: [["", "Default"], ...pools.map(same)],
     }));
