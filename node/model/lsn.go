@@ -108,6 +108,11 @@ func ParseHistory(text string) (TimelineHistory, error) {
 		}
 		h = append(h, TimelineSwitch{Timeline: Timeline(t), End: end})
 	}
+	// A recovery that stops on an ancestor of its target timeline lists timelines that it never reached, with later
+	// switch points. PostgreSQL reads the entries from the last one, so these timelines are empty.
+	for i := len(h) - 2; i >= 0; i-- {
+		h[i].End = min(h[i].End, h[i+1].End)
+	}
 	return h, nil
 }
 
