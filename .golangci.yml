@@ -67,6 +67,7 @@ linters:
             - github.com/pgctl/pgctl/node/peer
             - github.com/pgctl/pgctl/node/placement
             - github.com/pgctl/pgctl/node/rollout
+            - github.com/pgctl/pgctl/node/standby
             - github.com/pgctl/pgctl/node/voters
         lower-layers:
           files: ["${base-path}/{raftstore,provision,internal,node/api}/**", "!**/apitest/*", "!$test"]

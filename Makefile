@@ -54,6 +54,12 @@ test-backup: ## test point-in-time recovery with every kind of repository, on th
 test-lvm: ## test volumes on LVM, in a QEMU guest with Debian's kernel
 	@scripts/test-lvm
 
+.PHONY: test-import
+test-import: ## test imports and standby clusters with Patroni and with faults
+	@scripts/install-postgres
+	@bin=$$(scripts/install-patroni) && PGCTL_TEST_PATRONI="$$bin" \
+		$(GO) test -count=1 -timeout 30m ./lab/e2e -run '^Test(Import|Standby(Faults|Maintenance|Of|Diverges|Leaves))'
+
 .PHONY: lint
 lint: ## run the static checks
 	@nice scripts/lint
@@ -103,6 +109,11 @@ bench-backup: ## compare backup, restore and WAL archiving with pgBackRest (5 mi
 bench-tuning: ## compare tuned parameters with PostgreSQL's defaults under pgbench (4 minutes, 10 GB; docs/benchmarks.md)
 	@scripts/install-postgres
 	CGO_ENABLED=0 $(GO) test ./lab/e2e -run '^$$' -bench Tuning -benchtime 1x -timeout 1h
+
+.PHONY: bench-import
+bench-import: ## measure the pause of writes in the cutover of 1 GB (3 minutes, 10 GB; docs/benchmarks.md)
+	@scripts/install-postgres
+	CGO_ENABLED=0 $(GO) test ./lab/e2e -run '^$$' -bench Cutover -benchtime 1x -v -timeout 1h
 
 .PHONY: bench-clients
 bench-clients: build ## measure what applications see of a failover (root, 15 minutes; docs/benchmarks.md)

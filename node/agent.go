@@ -251,7 +251,7 @@ func (a *agent) iterate(ctx context.Context) time.Duration {
 		a.lastError = ""
 		a.recordSuccess(ha.Start)
 	}
-	steps := ha.Act(view)
+	steps := act(view, &cluster)
 	queued := a.queueStep(view, observed, steps)
 	a.publish(view, observed, queued)
 	task := Task{
@@ -299,6 +299,7 @@ func (a *agent) observe(ctx context.Context, l model.Leadership) Observation {
 		observe = a.manager.ObserveIdle
 	}
 	observed := observe(ctx)
+	limitTimeline(&observed.Local, &l)
 	a.resting = false
 	a.mu.Lock()
 	defer a.mu.Unlock()

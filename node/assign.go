@@ -35,7 +35,7 @@ func (c *controller) assign(
 			return c.node.Proposer.SetInstances(ctx, cluster.Name, nil, removed, nil)
 		}
 	}
-	if hasLeadership && l.Phase != model.Steady {
+	if hasLeadership && !l.Phase.Stable() {
 		return nil // finish the election first
 	}
 	if removed := c.stranded(instances); !hasLeadership && len(removed) > 0 {
@@ -165,7 +165,9 @@ func isMoving(state State, i model.Instance) bool {
 
 func (c *controller) primaryHealthy(l model.Leadership, instances []model.Instance) bool {
 	return slices.ContainsFunc(instances, func(i model.Instance) bool {
-		return i.Incarnation == l.Primary && isHealthyPrimary(c.node.Observer.report(i.Host, i.Name, c.electedAt))
+		report, age := c.node.Observer.report(i.Host, i.Name, c.electedAt)
+		report.Primary = report.Primary || l.Phase == model.Following // the standby leader has all data too
+		return i.Incarnation == l.Primary && isHealthyPrimary(report, age)
 	})
 }
 
@@ -187,7 +189,7 @@ func replacementsReady(
 		}
 		heard := reports[i.Name]
 		streaming := heard.Age <= ha.ContactTimeout && heard.Report.Incarnation == i.Incarnation &&
-			heard.Report.Upstream != ""
+			(heard.Report.Upstream != "" || cluster.Spec.Standby.Cluster != "" && heard.Report.State == ha.Running)
 		shouldBeSync := l.Rule.Acks > 0 && !cluster.Spec.Tags[i.Name].AsyncOnly() &&
 			!(cluster.Spec.Durability.AcrossDataCenters && dataCenterOf(state, i.Host) == center)
 		if !streaming || shouldBeSync {
@@ -343,6 +345,9 @@ func (c *controller) bootstrap(cluster model.Cluster, instances []model.Instance
 		if age, heard := ages[i.Host]; heard && age <= ha.ContactTimeout {
 			next := ha.NewLeadership(cluster.Name, cluster.Spec.Durability.Mode, i.Incarnation)
 			next.Epoch = cluster.FirstEpoch()
+			if cluster.Spec.Standby.Enabled() && len(cluster.Replaced) == 0 {
+				next.Phase = model.Following
+			}
 			return func(ctx context.Context) error {
 				return c.node.Proposer.SetLeadership(ctx, model.Leadership{Cluster: cluster.Name}, next, []model.Event{{
 					Severity: model.SeverityInfo,

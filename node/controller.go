@@ -136,6 +136,10 @@ func (c *controller) evaluate(ctx context.Context, state State, cluster model.Cl
 	if c.runScheduled(ctx, cluster.Name, leadership, instances) {
 		return
 	}
+	if leadership.Phase == model.Following {
+		c.evaluateStandby(ctx, state, cluster, instances, c.view(state, cluster, instances, leadership, m))
+		return
+	}
 	view, decision := c.decideWithPause(ctx, cluster, instances, c.view(state, cluster, instances, leadership, m))
 	c.reportRejection(cluster.Name, &decision)
 	if decision.Next == nil {

@@ -78,6 +78,8 @@ func jobPriority(v ha.InstanceView) jobqueue.Priority {
 	switch {
 	case l.Phase == model.Bootstrapping:
 		return jobqueue.Create + 1 // finish the clusters that have been started
+	case l.Phase == model.Following:
+		return jobqueue.Create
 	case l.Phase != model.Steady:
 		return jobqueue.Immediate
 	case !l.Serving:

@@ -21,6 +21,8 @@ func (a *agent) pollInterval(v ha.InstanceView) time.Duration {
 	case s.Directory == ha.NoDirectory && (l.Phase == model.Bootstrapping || a.queued.ticket != nil),
 		a.queued.ticket != nil && l.Phase == model.Steady: // the queue, the step or the store wakes the loop
 		return ha.HeartbeatInterval
+	case l.Phase == model.Following && (s.Upstream != "" || s.State != ha.Running):
+		return ha.HeartbeatInterval
 	case l.Phase == model.Steady && !busy:
 		return ha.PollInterval(&v, a.idleFor())
 	case busy && (s.State == ha.Running || a.op.task.Action == ha.Stop): // Stop notifies the loop once the WAL is complete

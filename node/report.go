@@ -6,6 +6,7 @@ import (
 
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/node/standby"
 )
 
 // ErrVolumePending is wrapped by Config.OpenInstance while a volume of the instance has yet to be created or mounted.
@@ -32,7 +33,7 @@ func (a *agent) publish(v ha.InstanceView, observed Observation, queued string) 
 		a.progressAt = now
 	}
 	changed := !report.SameState(&a.report) ||
-		v.Leadership.Phase != model.Steady && v.Leadership.Phase != model.Bootstrapping &&
+		!v.Leadership.Phase.Stable() && v.Leadership.Phase != model.Bootstrapping &&
 			(!report.SameStateAndProgress(&a.report) || now-a.announcedAt >= ha.TickInterval)
 	if changed {
 		a.announcedAt = now
@@ -52,6 +53,9 @@ func (a *agent) buildReport(v ha.InstanceView, observed Observation, queued stri
 	}
 	if a.reinitCause != nil {
 		activity.IncarnationLost = a.reinitCause.Error()
+	}
+	if v.Leadership.Phase == model.Following { // as before the first commit, missing data can simply be created again
+		activity.IncarnationLost, v.Leadership.Phase = standby.Lost(&v), model.Bootstrapping
 	}
 	report := ha.NewReport(v, observed, activity)
 	if a.node.PoolerError != nil {

@@ -31,14 +31,15 @@ func newRestartPlan(cluster *model.Cluster, instances []model.Instance, v ha.Vie
 		// still request a restart.
 		current := r.AppliedRevision == cluster.Revision || r.SpecRejected && requested
 		serving := m.Incarnation == l.Primary && r.Open || r.Upstream == m.Incarnation.MemberName(l.Epoch)
+		following := l.Phase == model.Following // no switchover would spare a writer anything
 		plan.causes.Add(instances[i].PendingRestart, parameters)
 		plan.members = append(plan.members, rollout.Member{
 			Instance:       m.Instance,
 			Primary:        m.Incarnation == l.Primary,
 			Promotable:     !m.Tags.NoFailover && m.Tags.Delay == 0,
 			PendingRestart: len(parameters) > 0 || requested,
-			InPlace:        r.RestartInPlace || instances[i].PendingRestart == model.RestartInPlace,
-			Healthy:        m.Age <= ha.ContactTimeout && r.State == ha.Running && current && serving,
+			InPlace:        r.RestartInPlace || instances[i].PendingRestart == model.RestartInPlace || following,
+			Healthy:        m.Age <= ha.ContactTimeout && r.State == ha.Running && current && (serving || following),
 			Restarting:     instances[i].Restart != r.Restarted,
 			Indispensable:  l.Rule.HasStandby(m.Incarnation) && len(l.Rule.Standbys) <= l.Rule.Acks,
 			Joining:        joiningRule(v, m),
@@ -49,7 +50,7 @@ func newRestartPlan(cluster *model.Cluster, instances []model.Instance, v ha.Vie
 
 // obstacle returns why the restart is not finished, or "" if it is.
 func (p restartPlan) obstacle(v ha.View) string {
-	if v.Leadership.Phase != model.Steady {
+	if !v.Leadership.Phase.Stable() {
 		return "the cluster has no primary"
 	}
 	remaining := ""
@@ -78,7 +79,7 @@ func (c *controller) advanceRestart(
 	if c.reviewRollout(ctx, state, &cluster, instances, v, plan) {
 		return true
 	}
-	if l.Phase != model.Steady || l.NextRule != nil || !l.Serving || l.Paused || v.Request != nil {
+	if !l.Phase.Stable() || l.NextRule != nil || !l.Serving || l.Paused || v.Request != nil {
 		return false
 	}
 	next := rollout.Decide(plan.members)

@@ -6,6 +6,7 @@ import (
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/node/peer"
+	"github.com/pgctl/pgctl/node/standby"
 	"github.com/pgctl/pgctl/node/voters"
 )
 
@@ -20,6 +21,8 @@ func (n *Node) Methods() map[string]peer.Method {
 		"checkpoint":    n.actionMethod(ha.Checkpoint),
 		"reload":        n.actionMethod(ha.Reload),
 		"resume-replay": n.actionMethod(ha.ResumeReplay),
+
+		standby.MethodInspect: peer.Handle(n.serveInspect),
 
 		// Served by the Raft leader.
 		"maintenance":  peer.Handle(n.serveMaintenance),

@@ -44,7 +44,7 @@ func keepBackups(old, next *model.Cluster) {
 	if old.Revision != 0 {
 		next.Origin = old.Origin
 	}
-	next.Backups, next.Restore, next.Replaced = nil, old.Restore, old.Replaced
+	next.Backups, next.Restore, next.Replaced, next.Cutover = nil, old.Restore, old.Replaced, old.Cutover
 	if sameLocation(old.Spec.Backup.Repository, next.Spec.Backup.Repository) {
 		next.Backups = old.Backups
 	}

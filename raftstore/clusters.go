@@ -52,6 +52,9 @@ func (c PutCluster) check() error {
 }
 
 func (c PutCluster) minLevel() int {
+	if c.Cluster.Spec.Standby.Enabled() {
+		return CutOver{}.minLevel()
+	}
 	if len(c.Cluster.Spec.MaintenanceWindows) > 0 {
 		return rolloutLevel
 	}

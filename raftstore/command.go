@@ -50,6 +50,7 @@ var kinds = map[string]func() Command{
 	"cluster.purge":      func() Command { return new(PurgeCluster) },
 	"cluster.restore":    func() Command { return new(SetRestore) },
 	"cluster.replace":    func() Command { return new(ReplaceData) },
+	"cluster.cutover":    func() Command { return new(CutOver) },
 	"backups.set":        func() Command { return new(SetBackups) },
 	"host.put":           func() Command { return new(PutHost) },
 	"host.timeout":       func() Command { return new(SetDetectionTimeout) },

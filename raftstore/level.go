@@ -22,6 +22,7 @@ import (
 //	4  maintenance windows and rollouts
 //	   the hosts' capacity, reserved room, memory requests, tuning profiles and moves of instances
 //	   enforced volumes, their automatic growth and WAL volumes
+//	   standby clusters
 const Level = 4
 
 // leveled is implemented by commands that may require a feature level.

@@ -204,7 +204,10 @@ func (t *tx) restoreRow(c change, savedIndex uint64) {
 			l.Phase, l.CatchUp = model.Unknown, nil
 		}
 	case *model.Leadership:
-		row.Revision, row.Phase, row.CatchUp = t.index, model.Unknown, nil
+		row.Revision, row.CatchUp = t.index, nil
+		if row.Phase != model.Following { // there is no primary to confirm; a later promotion shows in the reports
+			row.Phase = model.Unknown
+		}
 	case *model.Instance:
 		row.Revision = t.index
 	case *model.Rollout: // the window or waiver under which it began has passed

@@ -27,6 +27,8 @@ func commands() []*cli.Command {
 			pauseCommand(), resumeCommand(), rebalanceCommand(), moveCommand(), rolloutCommand()),
 		category("Back up and restore clusters",
 			backupCommand(), restoreCommand()),
+		category("Bring existing databases in",
+			importCommand(), cutoverCommand()),
 		category("Set up and manage hosts",
 			upCommand(), initCommand(), joinCommand(), upgradeCommand(), hostCommand(), hostsCommand(), vipCommand()),
 		category("Manage the Raft store",

@@ -42,6 +42,7 @@ func walCommand() *cli.Command {
 					&cli.StringFlag{Name: "permit", Usage: "a standby's timeline permit `FILE`", Hidden: true},
 					repositoryFlag(),
 					&cli.UintFlag{Name: "timeline", Usage: "the target `TIMELINE` of pgctl's own restore", Hidden: true},
+					&cli.StringFlag{Name: "follow", Usage: "a standby cluster's error `FILE`", Hidden: true},
 					&cli.BoolFlag{Name: "drill", Usage: "the restore is a drill", Hidden: true},
 				},
 				Action: getWAL,
@@ -77,6 +78,8 @@ func getWAL(c *cli.Context) error {
 	name, path, store := c.Args().Get(0), c.Args().Get(1), openArchive(c, c.String("from"))
 	if permit := c.String("permit"); permit != "" {
 		err = wal.GetForStandby(c.Context, store, permit, name, path)
+	} else if errorFile := c.String("follow"); errorFile != "" {
+		err = wal.GetForStandbyCluster(c.Context, c.String("repository"), c.String("from"), name, path, errorFile)
 	} else if timeline := model.Timeline(c.Uint("timeline")); timeline != 0 {
 		err = wal.GetForRestore(c.Context, store, timeline, name, path, c.Bool("drill"))
 	} else {

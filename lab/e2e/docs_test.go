@@ -49,6 +49,8 @@ var skippedCommands = map[string]string{
 	"pgctl revoke ":                "would revoke this test's certificate; covered by TestTokenRoles",
 	"pgctl host authority ":        "the playground already has an intermediate CA; see TestCertificateRenewal",
 	"pgctl dsn shop --user repo":   "the example declares no role report",
+	"pgctl import ":                "needs a source; covered by TestImport",
+	"pgctl cutover ":               "needs a source; covered by TestImport",
 	"pgctl backup ":                "shop has no repository; covered by TestPointInTimeRestore",
 	"pgctl restore ":               "shop has no repository; covered by TestPointInTimeRestore",
 	"for part in /mnt/":            "covered by TestTotalLoss",

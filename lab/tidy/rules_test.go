@@ -15,7 +15,7 @@ var rules = []rule{
 		paths: []string{
 			"node/model/*.go", "node/ha/*.go", "node/placement/*.go", "node/rollout/*.go", "node/voters/*.go",
 			"node/api/rebalance/*.go", "node/discovery/vip/plan.go", "node/poolers/route.go",
-			"provision/postgres/tuning/*.go",
+			"provision/postgres/tuning/*.go", "node/standby/*.go",
 			// The Raft state machine must give the same result on every server.
 			"raftstore/audit.go", "raftstore/certificates.go", "raftstore/clusters.go", "raftstore/command.go",
 			"raftstore/events.go", "raftstore/fsm.go", "raftstore/hosts.go", "raftstore/instances.go",

@@ -121,11 +121,13 @@ func (h *healthChecker) checkAll() {
 		h.checkRecruiting()
 	case model.Promoting:
 		h.checkPromoting()
+	case model.Following:
+		h.checkFollowing()
 	default:
 		h.checkUnknown()
 	}
 	for _, i := range h.Instances {
-		if i.Incarnation != l.Primary && i.Desired == model.DesiredRunning {
+		if i.Incarnation != l.Primary && i.Desired == model.DesiredRunning && l.Phase != model.Following {
 			h.checkStandby(i)
 		}
 	}
@@ -303,6 +305,9 @@ func (h *healthChecker) checkRedundancy(primary *model.Instance) {
 func (h *healthChecker) healthySummary() string {
 	if h.Leadership == nil {
 		return ""
+	}
+	if h.Leadership.Phase == model.Following {
+		return h.followingSummary()
 	}
 	rule := h.Leadership.EffectiveRule()
 	text := h.name(h.Leadership.Primary) + " is primary"

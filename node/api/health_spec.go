@@ -12,7 +12,7 @@ import (
 // instances that already have a problem.
 func (h *healthChecker) checkSpec() {
 	l := h.Leadership
-	if l.Phase != model.Steady || !l.Serving {
+	if !l.Phase.Stable() || !l.Serving {
 		return
 	}
 	for _, i := range h.Instances {
@@ -28,6 +28,9 @@ func (h *healthChecker) checkSpec() {
 			p.Level, p.Instance, p.Host, p.WaitingFor = LevelDegraded, i.Name, i.Host, h.refs(i.Incarnation)
 			h.add(p)
 		}
+	}
+	if l.Phase == model.Following { // the rest concerns writers
+		return
 	}
 	h.checkPoolers()
 	h.checkVirtualIPs()
@@ -151,6 +154,7 @@ func (h *healthChecker) pendingChange(i *model.Instance) (Problem, bool) {
 			Reason: "changed by ALTER SYSTEM or an upgrade of pgctl: " + strings.Join(live.PendingRestart, ", "),
 			Hint:   "run pgctl restart " + h.Cluster.Name + " --pending, or undo the change",
 		}, true
+	case l.Phase == model.Following:
 	case reachable && l.Mode == model.Lease && i.Incarnation != l.Primary && live.FailsafePrimary != l.Primary:
 		return Problem{
 			Message: i.Name + " is not a failover candidate yet",

@@ -122,6 +122,7 @@ const (
 	EffectStop       Effect = "stop"            // the cluster stops
 	EffectDisconnect Effect = "disconnect"      // clients of a pooler or virtual IP lose their connections
 	EffectLimit      Effect = "limit memory"    // PostgreSQL is killed if it exceeds the limit
+	EffectPromote    Effect = "promote"         // a standby cluster stops following its source and accepts writes
 	EffectTeam       Effect = "change team"     // the former team's tokens lose access
 )
 
@@ -129,7 +130,7 @@ const (
 // changes.
 func (e Effect) Disruptive() bool {
 	return e == EffectRestart || e == EffectRemove || e == EffectStop || e == EffectLimit || e == EffectDisconnect ||
-		e == EffectTeam
+		e == EffectTeam || e == EffectPromote
 }
 
 // PromotionRequest is the body of POST /v1/clusters/{name}/switchover and /failover.

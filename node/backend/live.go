@@ -127,17 +127,24 @@ func (l *Live) observed(cluster string) []api.LiveStatus {
 	leadership, _ := state.Leadership(cluster)
 	var reports []node.InstanceReport
 	var primaryLSN model.LSN
+	following := leadership.Phase == model.Following
 	for i := range state.Instances(cluster) {
 		if r, ok := l.Observer.Report(i.Host, i.Name); ok && r.Report.Incarnation == i.Incarnation {
 			reports = append(reports, r)
 			if i.Incarnation == leadership.Primary && r.Report.Primary {
 				primaryLSN = r.Report.End.LSN
+			} else if i.Incarnation == leadership.Primary && following && r.Report.Upstream != "" {
+				primaryLSN = r.Report.PrimaryEnd // of the source
 			}
 		}
 	}
 	var all []api.LiveStatus
 	for _, r := range reports {
-		all = append(all, liveStatus(r, primaryLSN))
+		live := liveStatus(r, primaryLSN)
+		if following && live.State == api.StateRunning && !live.Streaming {
+			live.Activity = r.Report.Detail // the lag behind a repository
+		}
+		all = append(all, live)
 	}
 	return all
 }

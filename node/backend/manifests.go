@@ -1,6 +1,7 @@
 package backend
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -12,6 +13,7 @@ import (
 	"github.com/pgctl/pgctl/node/api/server"
 	"github.com/pgctl/pgctl/node/backups"
 	"github.com/pgctl/pgctl/node/identity"
+	"github.com/pgctl/pgctl/node/imports"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/node/placement"
 	"github.com/pgctl/pgctl/node/secrets"
@@ -81,7 +83,8 @@ func (m *manifests) Plan(ctx context.Context, state server.State, current, wante
 		return server.Plan{}, model.Errorf(model.CodeConflict, "the name %s is taken by a cluster outside your team", c.Name).
 			At("metadata.name").WithHint("all teams share the names of clusters; choose another")
 	}
-	if err := checkDNSNames(m.store.State(), wanted); err != nil {
+	standbyWarnings, err := imports.CheckSpec(m.store.State(), current, wanted)
+	if err := cmp.Or(checkDNSNames(m.store.State(), wanted), err); err != nil {
 		return server.Plan{}, err
 	}
 	restore, err := backups.Prepare(m.store.State(), server.CallerFrom(ctx), current, wanted)
@@ -123,7 +126,7 @@ func (m *manifests) Plan(ctx context.Context, state server.State, current, wante
 	refused = append(refused, lacking...)
 	plan.Warnings = slices.Concat(warnings, preview.Warnings, tuning.Warnings(wanted))
 	lacking, warnings = checkVolumes(state.Hosts(), current, wanted)
-	refused, plan.Warnings = append(refused, lacking...), append(plan.Warnings, warnings...)
+	refused, plan.Warnings = append(refused, lacking...), slices.Concat(plan.Warnings, warnings, standbyWarnings)
 	newInitDB := len(wanted.Spec.InitDB) > 0 && (current == nil || !maps.Equal(current.Spec.InitDB, wanted.Spec.InitDB))
 	if len(refused) == 0 && newInitDB {
 		if problem := m.parameters.checkInitDB(ctx, state, wanted.Spec); problem != nil {

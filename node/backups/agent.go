@@ -220,6 +220,7 @@ func (a *Agent) Restore(ctx context.Context, c model.Cluster, pg *control.Instan
 	request, err := json.Marshal(backup.Request{
 		Action: backup.ActionRestore, AccessFile: pg.OriginFile(), Target: origin.Clone,
 		Path: filepath.Join(origin.Clone.Cluster, origin.Clone.UID), Bin: pg.Version.Bin, Incarnation: pg.Incarnation,
+		Standby: c.Spec.Standby.Enabled(),
 	})
 	return control.Restore{
 		Access: access, Args: []string{"backup", "job", string(request)}, Groups: sourceGroups(origin, pg.OSUser),

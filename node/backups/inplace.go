@@ -59,6 +59,8 @@ func planRestore(
 	switch {
 	case c.Deleted != nil:
 		err = model.Errorf(model.CodeRefused, "cluster %s is deleted", c.Name).WithHint("run pgctl undelete %s", c.Name)
+	case c.Spec.Standby.Enabled():
+		err = model.Errorf(model.CodeRefused, "%s is a standby cluster, which has no backups of its own", c.Name)
 	case request.Undo && target.HasTarget():
 		err = model.Invalid("undo", "cannot be combined with a target")
 	case request.Undo && c.Restore != nil && (c.Restore.Origin != nil || !request.OldPrimaryIsDead):

@@ -39,10 +39,11 @@ func Settings() []settings.Declaration {
 	return []settings.Declaration{defaultRepository, dumpSchedule, dumpRetention, snapshotRepository}
 }
 
-// SecretUses implements [secrets.Uses]. A clone can read the secrets of its source only until it is restored.
+// SecretUses implements [secrets.Uses]. A clone can read the secrets of its source only until it is restored,
+// and a standby cluster until it is promoted.
 func SecretUses(state *raftstore.State, c *model.Cluster) []secrets.Use {
 	uses := usesOf(c.Spec.Backup.Repository, c.Team, "spec.pgctl.backup")
-	if isRestoring(state, c) {
+	if isRestoring(state, c) || c.Spec.Standby.Cluster != "" && c.Origin != nil {
 		uses = append(uses, usesOf(c.Origin.Repository, c.Origin.Team, "origin")...)
 	}
 	return uses
@@ -84,6 +85,8 @@ func Prepare(state *raftstore.State, caller model.Caller, current, wanted *model
 		!sameClone(current.Spec.Clone, spec.Clone):
 		return "", model.Errorf(model.CodeRefused, "cannot be changed while the cluster is being restored").
 			At("spec.clone").WithHint("run pgctl delete %s --keep 0, and create it again", current.Name)
+	case current == nil && spec.Standby.Enabled():
+		return planStandby(state, caller, wanted)
 	case current != nil || spec.Clone.Cluster == "":
 		return "", nil
 	}

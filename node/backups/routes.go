@@ -92,6 +92,8 @@ func checkTask(state *raftstore.State, c *model.Cluster, task *model.BackupTask)
 	switch {
 	case !isRunning(c):
 		return model.Errorf(model.CodeRefused, "cluster %s is stopped", c.Name)
+	case c.Spec.Standby.Enabled():
+		return model.Errorf(model.CodeRefused, "%s is a standby cluster; its backups begin once it is promoted", c.Name)
 	case current.Task != nil:
 		return model.Errorf(model.CodeConflict, "a backup task of %s is in progress: %s", c.Name, current.Task.Action).
 			WithHint("wait until pgctl backup list %s shows that it has ended", c.Name)

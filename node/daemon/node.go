@@ -91,6 +91,7 @@ func (d *daemon) instanceDeps() instance.Deps {
 		RecordEvent: d.events.record,
 		Log:         d.log,
 
+		Source:         d.sourceDeps(),
 		PrepareRestore: d.backups.Restore,
 		CloneAddresses: (&backups.LiveClones{Store: d.store}).Addresses,
 		Background:     append(d.teamsDeps().Reconcilers(), logs.TableReconciler()),

@@ -11,11 +11,13 @@ import (
 	"github.com/pgctl/pgctl/node/capacity"
 	"github.com/pgctl/pgctl/node/discovery/vip"
 	"github.com/pgctl/pgctl/node/identity"
+	"github.com/pgctl/pgctl/node/imports"
 	"github.com/pgctl/pgctl/node/logs"
 	"github.com/pgctl/pgctl/node/membership"
 	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/node/service"
+	"github.com/pgctl/pgctl/node/standby"
 )
 
 // services lists the daemon's background tasks. They start concurrently, after all components are open.
@@ -102,6 +104,8 @@ func (d *daemon) peerMethods(deps backend.Deps) map[string]peer.Method {
 	methods[node.MethodPausePoolers] = d.servers.ServersOnly(peer.Handle(d.poolers.Pause))
 	methods[backups.MethodStopped] = d.servers.ServersOnly(peer.Handle(d.backups.ServeStopped))
 	methods[backups.MethodDeleted] = d.servers.ServersOnly(peer.Handle(d.backups.ServeDeleted))
+	methods[standby.MethodInspect] = d.servers.ServersOnly(methods[standby.MethodInspect])
+	methods[imports.MethodProbe] = d.servers.ServersOnly(peer.Handle(imports.Prober{DataDir: d.config.DataDir}.Probe))
 	methods[vip.MethodProbe] = d.servers.ServersOnly(peer.Handle(vip.Probe))
 	if d.config.Cluster.Server { // these need the secret key
 		maps.Copy(methods, d.secrets.Methods())

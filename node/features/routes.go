@@ -18,6 +18,7 @@ import (
 	"github.com/pgctl/pgctl/node/drop"
 	"github.com/pgctl/pgctl/node/forward"
 	"github.com/pgctl/pgctl/node/gitsync"
+	"github.com/pgctl/pgctl/node/imports"
 	"github.com/pgctl/pgctl/node/logs"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/node/peer"
@@ -58,6 +59,7 @@ func Routes(deps Deps) []server.Route {
 		capacity.Routes(capacity.Deps{
 			Store: deps.Store, HeartbeatAges: deps.HeartbeatAges, NewIncarnation: deps.NewIncarnation,
 		}),
+		imports.Routes(deps.Store, deps.Peers),
 		dns.Routes(deps.Store),
 		logs.Routes(deps.Logs),
 		metrics.Routes(deps.Metrics),

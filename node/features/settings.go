@@ -7,6 +7,7 @@ import (
 	"github.com/pgctl/pgctl/node/capacity"
 	"github.com/pgctl/pgctl/node/discovery/names"
 	"github.com/pgctl/pgctl/node/discovery/patroni"
+	"github.com/pgctl/pgctl/node/imports"
 	"github.com/pgctl/pgctl/node/logs"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/node/people"
@@ -39,6 +40,7 @@ func SecretUses(state *raftstore.State, cluster *model.Cluster) []secrets.Use {
 	var all []secrets.Use
 	for _, uses := range []secrets.Uses{
 		backups.SecretUses,
+		imports.SecretUses,
 		teams.SecretUses,
 		introspectionSecret,
 		secrets.TLSUses,

@@ -52,7 +52,10 @@ func (k *accessKeeper) ensure(ctx context.Context, task node.Task, rotate bool) 
 		repaired = slices.DeleteFunc(repaired, func(problem string) bool { return problem == roles.WrongPassword })
 		k.eventf(model.SeverityInfo, "password.applied", "%s has set the current replication password", k.self.Name)
 	}
-	if len(repaired) > 0 && task.View.Leadership.Phase != model.Bootstrapping {
+	l := &task.View.Leadership // the first primary of a cluster is expected to create the roles
+	first := l.Phase == model.Bootstrapping ||
+		l.InheritedTimeline() != 0 && l.Phase == model.Promoting && len(l.History) == 2
+	if len(repaired) > 0 && !first {
 		k.repairs.add("repaired what pgctl needs in order to connect: " + strings.Join(repaired, "; "))
 	}
 	return changed, err

@@ -63,6 +63,12 @@ func (c *clusterCache) volumeBytes(kind model.VolumeKind) int64 {
 	return c.cluster.VolumeBytes(kind)
 }
 
+func (c *clusterCache) sourceGroups(of func(*model.Cluster) []uint32) []uint32 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return of(&c.cluster)
+}
+
 func (c *clusterCache) repositoryPath(systemID string) string {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -228,7 +228,9 @@ func (c *configurator) settings(spec model.ClusterSpec, st *protocolState) (conf
 			return settings, err
 		}
 	}
-	if up := rc.Upstream; up != nil {
+	if up := rc.Upstream; up != nil && up.Outside != nil {
+		up.Outside.apply(&settings)
+	} else if up != nil {
 		settings.PrimaryConninfo = config.Conninfo(c.pg.Upstream(up.Host, up.Port, up.Name))
 		settings.PrimarySlot = c.self.Incarnation.Slot()
 	}

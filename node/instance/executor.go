@@ -23,9 +23,15 @@ type executor struct {
 	slots     *slotManager
 	guard     *leaseGuard
 	access    *accessKeeper
+	following *followingSteps
 }
 
 func (e *executor) execute(ctx context.Context, task node.Task) error {
+	if task.View.Leadership.Phase == model.Following {
+		if done, err := e.following.execute(ctx, task); done {
+			return e.endJob(ctx, err)
+		}
+	}
 	switch task.Action {
 	case ha.Initialize:
 		return e.endJob(ctx, e.bootstrap.initialize(ctx, task))

@@ -51,6 +51,7 @@ type Deps struct {
 	PrepareRestore func(context.Context, model.Cluster, *control.Instance) (control.Restore, error)
 	// CloneAddresses returns the addresses of the hosts that are copying a cluster for a live clone. It may be nil.
 	CloneAddresses func(cluster string) []string
+	Source         SourceDeps
 	// Background lists the reconcilers that features add to every instance.
 	Background []BackgroundReconciler
 	Log        *slog.Logger

@@ -32,6 +32,7 @@ type observer struct {
 	dirSync  *dirSync
 	diverged *divergedWAL
 	activity *activityTracker
+	source   *sourceWatcher
 
 	// The remaining fields carry over between observations. Only describe uses them, under stateStore.mu.
 	downSince       time.Duration
@@ -119,6 +120,9 @@ func (o *observer) describe(ctx context.Context, obs *node.Observation, seen con
 		o.describeStandby(obs, seen, st)
 	default:
 		o.describePrimary(ctx, obs, seen, st)
+	}
+	if up := st.runtime.Upstream; up != nil && up.Outside != nil {
+		o.source.observe(obs, &seen)
 	}
 }
 

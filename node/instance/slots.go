@@ -126,7 +126,8 @@ func (m *slotManager) advanceToMembers(ctx context.Context, task node.Task) erro
 	}
 	for _, live := range m.liveStatus(m.self.Cluster) {
 		target := min(live.LSN, task.View.Postgres.Replayed)
-		if live.Incarnation == task.View.Leadership.Primary && task.Cluster.Spec.ArchivesWAL() {
+		l := &task.View.Leadership
+		if live.Incarnation == l.Primary && l.Phase != model.Following && task.Cluster.Spec.ArchivesWAL() {
 			target = min(target, live.Archived)
 			m.archiver.setPrimaryArchived(live.Archived)
 		}

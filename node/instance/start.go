@@ -101,6 +101,10 @@ func (s *startSteps) configureAndStart(ctx context.Context, task node.Task) erro
 		return err
 	}
 	err := s.config.update(ctx, func(rc *runtimeConfig) {
+		if task.Upstream && task.View.Leadership.Phase == model.Following { // it was never anything but a standby
+			rc.Started = true
+			return
+		}
 		rc.SyncNames, rc.SyncUnverified, rc.Upstream = config.BlockCommits, false, nil
 		rc.Open, rc.ReplayNow, rc.Started = task.ReadOnly, task.Standby, true
 		// Slot synchronization must never be enabled with a wal_level below logical.

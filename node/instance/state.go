@@ -42,6 +42,8 @@ type upstream struct {
 	Name string // the standby's application_name, which includes the epoch
 	// Restore bounds the WAL that the standby may fetch from the archive. Nil allows none.
 	Restore model.TimelineHistory
+	// Outside replaces Host and Port in a standby cluster.
+	Outside *outsideUpstream
 }
 
 // protocolState holds the values that package ha relates to each other, such as a promise and the stop that it

@@ -125,6 +125,8 @@ type upstreamRecord struct {
 	Port    int            `json:"port"`
 	Name    string         `json:"name"`
 	Restore []switchRecord `json:"restore,omitempty"`
+
+	Outside *outsideUpstream `json:"outside,omitempty"`
 }
 
 type switchRecord struct {
@@ -144,7 +146,7 @@ func (d stateDir) saveRuntime(rc runtimeConfig) error {
 		ReplayNow: rc.ReplayNow, Candidate: rc.Candidate, SyncSlots: rc.SyncSlots, Started: rc.Started,
 	}
 	if up := rc.Upstream; up != nil {
-		r.Upstream = &upstreamRecord{Host: up.Host, Port: up.Port, Name: up.Name}
+		r.Upstream = &upstreamRecord{Host: up.Host, Port: up.Port, Name: up.Name, Outside: up.Outside}
 		for _, s := range up.Restore {
 			r.Upstream.Restore = append(r.Upstream.Restore, switchRecord{Timeline: s.Timeline, End: s.End})
 		}
@@ -166,7 +168,7 @@ func (d stateDir) loadRuntime() (runtimeConfig, error) {
 		ReplayNow: r.ReplayNow, Candidate: r.Candidate, SyncSlots: r.SyncSlots, Started: r.Started,
 	}
 	if up := r.Upstream; up != nil {
-		rc.Upstream = &upstream{Host: up.Host, Port: up.Port, Name: up.Name}
+		rc.Upstream = &upstream{Host: up.Host, Port: up.Port, Name: up.Name, Outside: up.Outside}
 		for _, s := range up.Restore {
 			rc.Upstream.Restore = append(rc.Upstream.Restore, model.TimelineSwitch{Timeline: s.Timeline, End: s.End})
 		}

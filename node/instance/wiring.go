@@ -64,6 +64,9 @@ func openComponents(deps Deps, self model.Instance, cluster model.Cluster) (*com
 	if err != nil {
 		return nil, err
 	}
+	if deps.Source.Groups != nil {
+		pg.Groups = func() []uint32 { return c.cluster.sourceGroups(deps.Source.Groups) }
+	}
 	if err := reinstate(pg); err != nil {
 		return nil, err
 	}
@@ -120,8 +123,13 @@ func (c *components) connect(deps Deps) {
 		env: c.env, state: c.state, secrets: c.secrets, dataDir: c.dataDir, diverged: c.diverged,
 		prepareRestore: deps.PrepareRestore,
 	}
+	following := &followingSteps{
+		env: c.env, deps: deps.Source, state: c.state, config: c.config, startup: c.startup, bootstrap: bootstrap,
+	}
+	c.observer.source = &sourceWatcher{followingSteps: following}
 	c.executor = &executor{
-		pg: c.pg, startup: c.startup, slots: c.slots, guard: c.guard, bootstrap: bootstrap, access: c.access,
+		following: following,
+		pg:        c.pg, startup: c.startup, slots: c.slots, guard: c.guard, bootstrap: bootstrap, access: c.access,
 		starter: &startSteps{
 			env: c.env, state: c.state, config: c.config, trial: c.trial, secrets: c.secrets, dataDir: c.dataDir,
 			startup: c.startup, bootstrap: bootstrap, access: c.access,
@@ -142,7 +150,7 @@ func newManager(deps Deps, c *components) *manager {
 		pg: c.pg, cluster: c.cluster, state: c.state, gate: c.gate, observer: c.observer, executor: c.executor,
 		prober:  &prober{pg: c.pg, state: c.state},
 		ordered: orderedReconcilers(deps, c),
-		background: newBackgroundRunner(c.env, append(backgroundReconcilers(deps, c),
+		background: newBackgroundRunner(c.env, append(backgroundReconcilers(deps, c), c.observer.source.reconciler(),
 			rollbackReconciler(deps, c), credentialReconciler(deps, c), permanentSlotsReconciler(c.env))),
 	}
 }

@@ -39,7 +39,8 @@ type Cluster struct {
 	// Reserved lists the hosts that keep room for instances that are not placed yet. It shrinks without a new Revision.
 	Reserved []string `json:"reserved,omitempty"`
 
-	Origin  *Origin      `json:"origin,omitempty"`  // non-nil if the data stems from a clone or a restore
+	Origin  *Origin      `json:"origin,omitempty"`  // non-nil if the data stems from a clone, a restore or a standby
+	Cutover *Cutover     `json:"cutover,omitempty"` // non-nil after pgctl cutover
 	Backups *BackupState `json:"backups,omitempty"` // changes without a new Revision
 
 	Restore  *PendingRestore `json:"restore,omitempty"`  // non-nil while a restore in place is being prepared
@@ -76,6 +77,7 @@ type ClusterSpec struct {
 	Backup         Backup              `json:"backup,omitzero"`
 	LogicalBackup  LogicalBackup       `json:"logicalBackup,omitzero"`
 	Clone          Clone               `json:"clone,omitzero"`
+	Standby        Standby             `json:"standby,omitzero"`
 
 	PreparedDatabases map[string]PreparedDatabase `json:"preparedDatabases,omitempty"`
 	Slots             map[string]Slot             `json:"slots,omitempty"` // permanent replication slots

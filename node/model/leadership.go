@@ -60,8 +60,12 @@ const (
 	Steady        Phase = "steady"        // the primary may acknowledge commits
 	Recruiting    Phase = "recruiting"    // standbys promise not to acknowledge the former primary
 	Promoting     Phase = "promoting"     // the chosen standby is being promoted and is closed to clients
+	Following     Phase = "following"     // a standby cluster has no primary; Primary is its standby leader
 	Unknown       Phase = "unknown"       // the store was restored and may be stale; no automatic failover
 )
+
+// Stable reports whether the cluster has its primary or standby leader, so that instances may be added or restarted.
+func (p Phase) Stable() bool { return p == Steady || p == Following }
 
 // SyncRule is the condition for acknowledging a commit: any Acks of Standbys must have flushed it. It
 // corresponds to synchronous_standby_names on Primary. Lost lists the incarnations that may have acknowledged

@@ -11,7 +11,7 @@ func invalidLeadership(l *Leadership, field, format string, args ...any) *Error 
 
 // Check returns a CodeRefused error if l is inconsistent.
 func (l *Leadership) Check() error {
-	phases := []Phase{Bootstrapping, Steady, Recruiting, Promoting, Unknown}
+	phases := []Phase{Bootstrapping, Steady, Recruiting, Promoting, Following, Unknown}
 	switch {
 	case l.Mode != Quorum && l.Mode != Lease:
 		return invalidLeadership(l, "mode", "unknown mode %.20q", l.Mode)
@@ -70,6 +70,8 @@ func (l *Leadership) CheckSuccessor(next *Leadership) error {
 	switch {
 	case next.Epoch < l.Epoch || next.Epoch > l.Epoch+1 && !unknown:
 		return invalidLeadership(next, "epoch", "%d cannot follow %d", next.Epoch, l.Epoch)
+	case next.Phase == Following && l.Phase != Following:
+		return invalidLeadership(next, "phase", "a cluster cannot become a standby cluster")
 	case next.EffectiveRule().Version < l.EffectiveRule().Version:
 		return invalidLeadership(next, "rule.version", "%d cannot follow %d",
 			next.EffectiveRule().Version, l.EffectiveRule().Version)

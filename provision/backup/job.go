@@ -52,6 +52,7 @@ type Request struct {
 	Target      model.Clone       `json:"target,omitzero"`
 	Bin         string            `json:"bin,omitempty"` // directory of PostgreSQL's programs
 	Incarnation model.Incarnation `json:"incarnation,omitempty"`
+	Standby     bool              `json:"standby,omitempty"` // replay nothing, and leave the data directory of a standby
 }
 
 // Update is a report of a running job. Fields that have not changed are empty.
@@ -113,7 +114,7 @@ func run(ctx context.Context, request Request, binary, dir string, report func(U
 		report(result)
 		return err
 	}
-	if err := j.open(); err != nil {
+	if j.repository, err = OpenCluster(j.AccessFile, &j.Path); err != nil {
 		return err
 	}
 	if j.Action == model.BackupDump || j.Action == model.BackupDelete && model.IsDumpID(j.Backup) {
@@ -142,20 +143,22 @@ func run(ctx context.Context, request Request, binary, dir string, report func(U
 	return err
 }
 
-func (j *job) open() (err error) {
-	if j.repository, err = OpenFile(j.AccessFile, j.Path); err != nil || strings.Contains(j.Path, "/") {
-		return err
+// OpenCluster is like OpenFile. If path lacks the UID and the repository has only one, it is added.
+func OpenCluster(accessFile string, path *string) (*Repository, error) {
+	repository, err := OpenFile(accessFile, *path)
+	if err != nil || strings.Contains(*path, "/") {
+		return repository, err
 	}
-	uids, err := j.repository.List("")
+	uids, err := repository.List("")
 	switch {
 	case err != nil && !errors.Is(err, fs.ErrNotExist):
-		return err
+		return nil, err
 	case len(uids) == 0:
-		return model.Errorf(model.CodeNotFound, "the repository has no cluster %s", j.Path)
+		return nil, model.Errorf(model.CodeNotFound, "the repository has no cluster %s", *path)
 	case len(uids) > 1:
-		return model.Errorf(model.CodeConflict, "the repository has several clusters named %s", j.Path).
+		return nil, model.Errorf(model.CodeConflict, "the repository has several clusters named %s", *path).
 			WithHint("set spec.clone.uid to one of %s", strings.Join(uids, ", "))
 	}
-	j.Path += "/" + uids[0]
-	return j.open()
+	*path += "/" + uids[0]
+	return OpenFile(accessFile, *path)
 }

@@ -34,6 +34,10 @@ func (j *job) restore(ctx context.Context) (result Update, err error) {
 	if err := j.extract(ctx, b, pgdata); err != nil {
 		return result, err
 	}
+	if j.Standby {
+		return result, errors.Join(control.WriteDurable(filepath.Join(pgdata, "standby.signal"), nil),
+			exec.CommandContext(ctx, "sync", "--file-system", pgdata).Run())
+	}
 	result.Reached, err = j.replay(ctx, pgdata, history.Parent().Timeline)
 	return result, err
 }

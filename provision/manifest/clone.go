@@ -36,6 +36,7 @@ func CloneOf(source model.Cluster, name string, target model.Clone) *model.Clust
 	c := source
 	target.Cluster = source.Name
 	c.Name, c.Spec.Clone, c.Spec.Tags, c.Spec.Instances = name, target, nil, max(c.Spec.Instances, 1)
+	c.Spec.Standby = model.Standby{}
 	c.Spec.VirtualIPs = map[model.Service][]string{}
 	for service := range source.Spec.VirtualIPs {
 		c.Spec.VirtualIPs[service] = nil

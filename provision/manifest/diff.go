@@ -28,6 +28,7 @@ const (
 	EffectEndpoints      Effect = "endpoints"       // changes poolers or virtual IPs; PostgreSQL is unaffected
 	EffectDisconnect     Effect = "disconnect"      // like EffectEndpoints, but their clients are disconnected
 	EffectTeam           Effect = "change team"     // the former team's tokens lose access
+	EffectPromote        Effect = "promote"         // a standby cluster stops following its source and accepts writes
 	EffectRefused        Effect = "refused"         // not allowed; see Change.Reason
 )
 

@@ -158,7 +158,7 @@ func TestErrorTypes(t *testing.T) {
 	if !ok || one.Code != model.CodeInvalid || one.Message != err.Error() {
 		t.Errorf("%+v", one)
 	}
-	_, err = Parse("x.yaml", []byte(minimalManifest+"  standby: {standby_host: a}\n"), Options{})
+	_, err = Parse("x.yaml", []byte(minimalManifest+"  standby: {s3_wal_path: a}\n"), Options{})
 	if model.CodeOf(err) != model.CodeRefused {
 		t.Errorf("%v: code %q", err, model.CodeOf(err))
 	}

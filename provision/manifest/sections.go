@@ -40,6 +40,7 @@ var sections = []section{
 	volumeExtensionSection,
 	archiveSection,
 	backupSection,
+	standbySection,
 	logicalBackupSection,
 	poolerSection,
 	virtualIPsSection,

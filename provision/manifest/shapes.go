@@ -162,6 +162,13 @@ func backupShapes() map[string]*JSONSchema {
 		"spec.clone.uid":       scalar("Selects one of several clusters that had that name"),
 		"spec.clone.timestamp": scalar("Time up to which to restore, with a zone"),
 		"spec.clone.lsn":       scalar("LSN up to which to restore"),
+
+		standbyPath + ".standby_host": scalar("Server to stream from, or a comma-separated list with one primary"),
+		standbyPath + ".standby_port": scalar("Its port, or one for each host"),
+		standbyPath + ".cluster":      scalar("Cluster whose backup repository to follow instead"),
+		standbyPath + ".uid":          scalar("Selects one of several clusters that had that name"),
+
+		standbyPath + ".standby_primary_slot_name": scalar("Replication slot on that server"),
 	}
 }
 

@@ -10,10 +10,6 @@ var unsupportedSection = section{
 			path: "spec.patroni.failsafe_mode", treatment: ignored,
 			note: "a primary whose standbys acknowledge commits always keeps serving without the Raft quorum",
 		},
-		{
-			path: "spec.standby", treatment: refused,
-			note: "the cluster would start empty and writable instead of following its source",
-		},
 		{path: "spec.streams", treatment: refused, note: "no change events would be streamed"},
 		{path: "spec.env", treatment: used, read: (*reader).env},
 		{

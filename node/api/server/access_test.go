@@ -102,7 +102,7 @@ func TestRoles(t *testing.T) {
 		secret := strings.HasSuffix(path, "/password") || strings.HasSuffix(path, "/snapshot") ||
 			strings.HasPrefix(path, "/v1/tokens") || path == "/v1/audit" || path == "/v1/vip-pools"
 		ofCluster := strings.HasPrefix(path, "/v1/clusters") || strings.HasPrefix(path, "/v1/instances") ||
-			path == "/v1/apply"
+			path == "/v1/apply" || path == "/v1/import-plan"
 		reads := method == "GET" || path == "/v1/convert"
 		for role, allowed := range map[model.Role]bool{
 			model.Viewer: reads && !secret, model.Operator: !secret && (reads || ofCluster),

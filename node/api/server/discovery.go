@@ -125,7 +125,7 @@ func (s *server) findEndpoints(state State, c *model.Cluster, target api.Target)
 		}
 		e := api.Endpoint{Instance: i.Name, Host: i.Host, DataCenter: h.DataCenter, Address: h.Address, Port: c.Port}
 		status, reported := live[i.Incarnation]
-		if i.Incarnation != leadership.Primary {
+		if i.Incarnation != leadership.Primary || leadership.Phase == model.Following {
 			e.LagBytes = status.LagBytes
 			if !c.Spec.Tags[i.Name].NoLoadBalance {
 				out.Standbys = append(out.Standbys, e)

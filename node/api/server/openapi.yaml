@@ -993,6 +993,90 @@ paths:
         '429': {$ref: '#/components/responses/TooMany'}
         '500': {$ref: '#/components/responses/Internal'}
         '503': {$ref: '#/components/responses/Unavailable'}
+  /import-plan:
+    post:
+      operationId: planImport
+      summary: Check a PostgreSQL server and return the manifest that imports it
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: '#/components/schemas/ImportRequest'}}
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/ImportPlan'}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '422': {$ref: '#/components/responses/Refused'}
+        '429': {$ref: '#/components/responses/TooMany'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+  /clusters/{name}/import:
+    delete:
+      operationId: abortImport
+      summary: Delete a standby cluster, and remove what it has created on its source
+      parameters:
+        - {name: name, in: path, required: true, schema: {type: string}}
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '422': {$ref: '#/components/responses/Refused'}
+        '429': {$ref: '#/components/responses/TooMany'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+  /clusters/{name}/cutover:
+    get:
+      operationId: getCutover
+      summary: Tell whether a cutover would be accepted
+      parameters:
+        - {name: name, in: path, required: true, schema: {type: string}}
+        - {name: checkpoint, in: query, schema: {type: string}}
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/CutoverStatus'}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '422': {$ref: '#/components/responses/Refused'}
+        '429': {$ref: '#/components/responses/TooMany'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+    post:
+      operationId: cutOver
+      summary: Promote a standby cluster if its source has shut down and all WAL has arrived
+      parameters:
+        - {name: name, in: path, required: true, schema: {type: string}}
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: '#/components/schemas/CutoverRequest'}}
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/CutoverStatus'}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '422': {$ref: '#/components/responses/Refused'}
+        '429': {$ref: '#/components/responses/TooMany'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
   /clusters/{name}/backups/{id}:
     delete:
       operationId: deleteBackup
@@ -1762,6 +1846,60 @@ components:
         uid: {type: string}
         time: {type: string, format: date-time}
         lsn: {type: string}
+    Standby:
+      type: object
+      required: []
+      properties:
+        hosts: {type: string, description: comma-separated}
+        ports: {type: string, description: one for all hosts or one for each}
+        slot: {type: string}
+        cluster: {type: string, description: whose backup repository is followed instead}
+        uid: {type: string}
+    Cutover:
+      type: object
+      required: [end]
+      properties:
+        end: {$ref: '#/components/schemas/Position'}
+        holders: {type: array, items: {type: string}}
+    ImportRequest:
+      type: object
+      required: [name, instances, standby, credentials]
+      properties:
+        name: {type: string}
+        team: {type: string}
+        instances: {type: integer}
+        volumeSize: {type: string, description: by default twice the size of the source}
+        standby: {$ref: '#/components/schemas/Standby'}
+        credentials: {type: object, description: 'username and password of a superuser; optionally sslmode and ca.crt'}
+        allowCollationChange: {type: boolean}
+    ImportPlan:
+      type: object
+      required: [index, ageMs, source, version, bytes, secret, manifest]
+      properties:
+        index: {type: integer}
+        ageMs: {type: integer}
+        source: {type: string}
+        version: {type: string}
+        bytes: {type: integer}
+        creates: {type: array, items: {type: string}, description: what the cluster will create on the source}
+        warnings: {type: array, items: {type: string}}
+        secret: {type: string, description: the name under which to store the credentials}
+        manifest: {type: string}
+    CutoverRequest:
+      type: object
+      required: []
+      properties:
+        checkpoint: {type: string, description: the latest checkpoint location of the stopped source}
+    CutoverStatus:
+      type: object
+      required: [index, ageMs, ready, message]
+      properties:
+        index: {type: integer}
+        ageMs: {type: integer}
+        ready: {type: boolean}
+        message: {type: string}
+        pending: {type: boolean, description: the obstacle ends once the source has been shut down}
+        hint: {type: string}
     Origin:
       type: object
       required: [id, clone, repository]
@@ -2116,7 +2254,7 @@ components:
         effect:
           type: string
           enum: [none, create, reload, endpoints, sql, sync rule, add instance, start, restart, remove instance, stop,
-            disconnect, limit memory, change team]
+            disconnect, limit memory, change team, promote]
         reason: {type: string}
     ChangeResult:
       type: object
@@ -2146,6 +2284,7 @@ components:
         virtualIPError: {type: string, description: why a requested virtual IP is missing}
         volumes: {$ref: '#/components/schemas/VolumeStatus'}
         origin: {$ref: '#/components/schemas/Origin'}
+        cutover: {$ref: '#/components/schemas/Cutover'}
         backups: {$ref: '#/components/schemas/BackupState'}
         restore: {$ref: '#/components/schemas/PendingRestore'}
         replaced: {type: array, items: {$ref: '#/components/schemas/Generation'}}
@@ -2179,7 +2318,7 @@ components:
     ClusterSpec:
       type: object
       required: [version, instances, durability, placement, archive, backup, logicalBackup, clone, resources, pooler, tls, rotation,
-        autoGrow, walVolume]
+        autoGrow, walVolume, standby]
       properties:
         version: {type: integer}
         instances: {type: integer}
@@ -2218,6 +2357,7 @@ components:
         backup: {$ref: '#/components/schemas/Backup'}
         logicalBackup: {$ref: '#/components/schemas/LogicalBackup'}
         clone: {$ref: '#/components/schemas/Clone'}
+        standby: {$ref: '#/components/schemas/Standby'}
         pooler: {$ref: '#/components/schemas/Pooler'}
         virtualIPs:
           type: object
@@ -2235,7 +2375,7 @@ components:
         summary: {type: string}
         primary: {type: string}
         epoch: {type: integer}
-        phase: {type: string, examples: [bootstrapping, steady, recruiting, promoting, unknown]}
+        phase: {type: string, examples: [bootstrapping, steady, recruiting, promoting, following, unknown]}
         problems: {type: array, items: {$ref: '#/components/schemas/Problem'}}
         noHeartbeats: {type: boolean}
         notes: {type: array, items: {type: string}}
@@ -2296,7 +2436,7 @@ components:
       properties:
         cluster: {type: string}
         epoch: {type: integer}
-        phase: {type: string, examples: [bootstrapping, steady, recruiting, promoting, unknown]}
+        phase: {type: string, examples: [bootstrapping, steady, recruiting, promoting, following, unknown]}
         primary: {oneOf: [{$ref: '#/components/schemas/Endpoint'}, {type: 'null'}]}
         standbys: {type: array, items: {$ref: '#/components/schemas/Endpoint'}}
         readWrite: {$ref: '#/components/schemas/ConnStrings'}
@@ -2439,7 +2579,7 @@ components:
         readFencing: {type: boolean}
         paused: {type: boolean}
         epoch: {type: integer}
-        phase: {type: string, examples: [bootstrapping, steady, recruiting, promoting, unknown]}
+        phase: {type: string, examples: [bootstrapping, steady, recruiting, promoting, following, unknown]}
         primary: {type: string}
         steadyEpoch: {type: integer}
         serving: {type: boolean}
@@ -2774,7 +2914,7 @@ components:
         summary: {type: string}
         primary: {type: string}
         epoch: {type: integer}
-        phase: {type: string, examples: [bootstrapping, steady, recruiting, promoting, unknown]}
+        phase: {type: string, examples: [bootstrapping, steady, recruiting, promoting, following, unknown]}
         problems: {type: array, items: {$ref: '#/components/schemas/Problem'}}
         noHeartbeats: {type: boolean}
         notes: {type: array, items: {type: string}}

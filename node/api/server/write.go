@@ -288,7 +288,11 @@ func (s *server) deleteCluster(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return WriteChanged(w, index, "cluster "+c.Name+" is deleted; its data is kept for "+api.FormatDuration(keep))
+	message := "cluster " + c.Name + " is deleted; its data is kept for " + api.FormatDuration(keep)
+	if slot := c.Spec.Standby.Slot; slot != "" {
+		message += "; replication slot " + slot + " retains WAL on the source until it is dropped"
+	}
+	return WriteChanged(w, index, message)
 }
 
 // WriteChanged sends an [api.ChangeResult] for the change committed at index.

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -15,6 +16,30 @@ type Upstream struct {
 	Passfile string
 	CA       string
 	Bulk     bool // use long timeouts, for base backups and pg_rewind
+
+	Outside *Outside // set in a standby cluster, whose data has no ReplicationRole of its own
+}
+
+// Outside describes servers that are logged in to with the credentials of a standby cluster's source.
+type Outside struct {
+	User    string
+	SSLMode string
+	Ports   []string // one for each element of Upstream.Host, which may be a comma-separated list
+}
+
+// adjust replaces the parameters that differ for such servers. Their passwords may be MD5 hashes, which rule out
+// channel binding.
+func (o *Outside) adjust(pairs [][2]string) [][2]string {
+	values := map[string]string{
+		"port": strings.Join(o.Ports, ","), "user": o.User, "sslmode": o.SSLMode, "channel_binding": "prefer",
+	}
+	for i, p := range pairs {
+		pairs[i][1] = cmp.Or(values[p[0]], p[1])
+	}
+	if len(o.Ports) > 1 {
+		pairs = append(pairs, [2]string{"target_session_attrs", "primary"})
+	}
+	return pairs
 }
 
 // Conninfo returns a libpq connection string for u, with timeouts that let both ends detect a dead peer.
@@ -50,6 +75,9 @@ func conninfo(u Upstream, libpq bool) string {
 		{"keepalives_count", "3"},
 		{"options", "-c wal_sender_timeout=" + seconds + " -c tcp_user_timeout=" + seconds +
 			" -c idle_session_timeout=0" + extra},
+	}
+	if u.Outside != nil {
+		pairs = u.Outside.adjust(pairs)
 	}
 	pairs = slices.DeleteFunc(pairs, func(p [2]string) bool {
 		return !libpq && (p[0] == "tcp_user_timeout" || strings.HasPrefix(p[0], "keepalives"))

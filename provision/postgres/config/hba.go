@@ -48,6 +48,11 @@ func (s Settings) hba() (string, error) {
 	for _, m := range slices.Concat(members, clones) {
 		lines = append(lines, "hostssl replication,postgres "+ReplicationRole+" "+m+" scram-sha-256")
 	}
+	for _, m := range members {
+		if s.FollowerRole != "" { // the method md5 uses SCRAM if the password is stored that way
+			lines = append(lines, "hostssl replication,postgres "+hbaQuote(s.FollowerRole)+" "+m+" md5")
+		}
+	}
 	lines = append(lines, "host all,replication "+both+" all reject")
 	user, err := s.userLines(members)
 	if err != nil {

@@ -24,6 +24,9 @@ const DefaultSuperuser = "postgres"
 // last rotation.
 const PreviousPassword = ReplicationRole + "/previous"
 
+// RepositoryPollInterval is how often a standby cluster looks for new WAL in a backup repository.
+const RepositoryPollInterval = time.Second
+
 // TLS holds the absolute paths of an instance's certificate, key and CA certificate.
 type TLS struct {
 	Cert string
@@ -58,11 +61,13 @@ type Settings struct {
 	ReplayDelay     time.Duration // recovery_min_apply_delay; 0 for a promotable instance
 	SyncSlots       bool          // synchronize the primary's failover slots while the standby is open
 	MaxWAL          string        // default of max_wal_size; PostgreSQL's if empty
+	PollsRepository bool          // RestoreCommand is the only source of WAL
 	SlotWALKeep     string        // default of max_slot_wal_keep_size; 4GB if empty
 
 	Open           bool     // admit clients; a closed instance admits only the agent and members
 	Members        []string // addresses of the hosts that run, or may run, the cluster's instances
 	CloneHosts     []string // addresses of other hosts that may take a base backup
+	FollowerRole   string   // in a standby cluster, the role as which members stream
 	HBA            []string // user pg_hba.conf lines, replacing the default client lines
 	AllowedSources []string // client CIDR blocks, in addition to Members and loopback
 	TokenRole      string   // if set, the default client lines let its members log in with a token

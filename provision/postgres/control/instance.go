@@ -81,6 +81,7 @@ type Options struct {
 	User        model.OSUser // replaces OSUser for a new incarnation; New sets it to that of an existing one
 	Processes   Processes
 	DiskProbes  *DiskProbes       // shared by the instances of a host; may be nil
+	Groups      func() []uint32   // further groups of the postmaster; may be nil
 	OnRepair    func(what string) // called for each configuration repair; may be nil, must not block
 	Log         *slog.Logger
 }

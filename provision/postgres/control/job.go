@@ -128,11 +128,16 @@ func (i *Instance) startJob(ctx context.Context, j job, prepare func() error) er
 		return err
 	}
 	args := append([]string{"-c", jobScript, "pgctl-job", binary}, j.args...)
+	return i.Processes.StartJob(ctx, "/bin/sh", args, i.environment(), j.dir, f, i.credentialWith(j.groups))
+}
+
+// credentialWith returns the credential of child processes with further groups. groups may be nil.
+func (i *Instance) credentialWith(groups func() []uint32) *syscall.Credential {
 	as := i.credential
-	if as != nil && j.groups != nil {
-		as = &syscall.Credential{Uid: as.Uid, Gid: as.Gid, Groups: slices.Concat(as.Groups, j.groups())}
+	if as == nil || groups == nil {
+		return as
 	}
-	return i.Processes.StartJob(ctx, "/bin/sh", args, i.environment(), j.dir, f, as)
+	return &syscall.Credential{Uid: as.Uid, Gid: as.Gid, Groups: slices.Concat(as.Groups, groups())}
 }
 
 // awaitJob waits for the job to end, and meanwhile copies all its output to progress in whole lines. If ctx is done

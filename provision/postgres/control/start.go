@@ -63,8 +63,9 @@ func (i *Instance) start(ctx context.Context, args ...string) error {
 	if err := i.VerifyPosition(); err != nil { // the data may have been replaced since the last check
 		return err
 	}
+	as := i.credentialWith(i.Groups)
 	pid, started, err := i.Processes.Start(ctx, binary,
-		append([]string{"-D", i.PGData()}, args...), i.environment(), i.PGData(), i.ServerLog(), i.credential)
+		append([]string{"-D", i.PGData()}, args...), i.environment(), i.PGData(), i.ServerLog(), as)
 	if err != nil {
 		return i.withHint(err)
 	}

@@ -134,6 +134,35 @@ func GetForStandby(ctx context.Context, store archive.Store, permit, name, path 
 	return nil
 }
 
+// GetForStandbyCluster restores a file for an instance that follows the cluster in dir of a repository, and runs in its
+// data directory. Every failure is reported as ErrEndOfWAL, so that PostgreSQL keeps serving reads and tries again.
+// The reason is left in errorFile for the daemon to report.
+func GetForStandbyCluster(ctx context.Context, accessFile, dir, name, path, errorFile string) error {
+	err := withTimeout(ctx, func() error {
+		store, err := backup.OpenCluster(accessFile, &dir)
+		var history model.TimelineHistory
+		if err == nil {
+			history, err = archive.LatestHistory(store)
+		}
+		if err := errors.Join(err, os.MkdirAll(backup.SpoolDir, 0o700)); err != nil {
+			return fmt.Errorf("cannot read the archive: %v", err) // not %w: a missing archive is not the end of WAL
+		}
+		if err := restore(store, history, name, path); err != nil {
+			return err
+		}
+		return backup.CheckTablespaces(".", path, false)
+	})
+	if err == nil || errors.Is(err, fs.ErrNotExist) {
+		_ = os.Remove(errorFile) // usually does not exist
+	} else {
+		_ = os.WriteFile(errorFile, []byte(model.Message(err)), 0o600) // the next attempt writes it again
+	}
+	if err != nil {
+		return ErrEndOfWAL
+	}
+	return nil
+}
+
 func restore(s archive.Store, h model.TimelineHistory, name, path string) error {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {

@@ -168,6 +168,10 @@ func (w Waiter) NewPrimary(ctx context.Context, name string, after uint64, epoch
 		}
 		primary = detail.Instances[i].Instance
 		live := detail.Instances[i].Live
+		if l.Phase == model.Following {
+			w.Progress("%s: %s is the standby leader", name, primary.Name)
+			return true, "", nil
+		}
 		if l.Phase != model.Steady || live == nil || !live.Open || live.Role != api.RolePrimary {
 			return false, primary.Name + " was elected, but does not accept connections yet", nil
 		}
@@ -227,7 +231,7 @@ func ForElection(ctx context.Context, c *client.Client, name string) {
 		isOpenPrimary := func(i api.InstanceDetail) bool {
 			return i.Incarnation == detail.Leadership.Primary && (i.Live == nil || i.Live.Open && i.Live.AgeMs < 1000)
 		}
-		if detail.Leadership.Phase == model.Steady && slices.ContainsFunc(detail.Instances, isOpenPrimary) {
+		if detail.Leadership.Phase.Stable() && slices.ContainsFunc(detail.Instances, isOpenPrimary) {
 			return
 		}
 		select {

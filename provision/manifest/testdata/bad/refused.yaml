@@ -5,7 +5,7 @@ spec:
   numberOfInstances: 2
   postgresql: {version: "17"}
   clone: {cluster: other, s3_secret_access_key: hush-hush}
-  standby: {standby_host: 10.0.0.1}
+  standby: {s3_wal_path: 's3://bucket/spilo/shop'}
   tls: {caFile: ca.crt}
   streams: [{applicationId: x}]
   additionalVolumes: [{name: wal, mountPath: /wal}]

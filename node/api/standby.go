@@ -1,0 +1,129 @@
+package api
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/pgctl/pgctl/node/model"
+)
+
+// The keys of the secret with the credentials for spec.standby.standby_host. The last two are optional.
+const (
+	SourceUsernameKey = "username"
+	SourcePasswordKey = "password"
+	SourceSSLModeKey  = "sslmode" // as in libpq, except allow; the default is prefer
+	SourceCAKey       = "ca.crt"  // PEM; required by verify-ca and verify-full
+)
+
+// ImportRequest is the body of POST /v1/import-plan, which checks a source and changes nothing.
+type ImportRequest struct {
+	Name       string        `json:"name"`
+	Team       string        `json:"team,omitempty"`
+	Instances  int           `json:"instances"`
+	VolumeSize string        `json:"volumeSize,omitempty"` // default: twice the size of the source
+	Standby    model.Standby `json:"standby"`              // hosts and ports
+	// Credentials has the keys of the secret, such as SourcePasswordKey. The role must be a superuser.
+	Credentials map[string]string `json:"credentials"`
+	// AllowCollationChange turns a difference between the C libraries of source and hosts into a warning.
+	AllowCollationChange bool `json:"allowCollationChange,omitempty"`
+}
+
+// ImportPlan is the response to an ImportRequest. To carry it out, store the credentials as Secret and apply Manifest.
+type ImportPlan struct {
+	Meta
+	Source   string   `json:"source"` // address of its primary
+	Version  string   `json:"version"`
+	Bytes    int64    `json:"bytes"`
+	Creates  []string `json:"creates,omitempty"` // what the cluster will create on the source
+	Warnings []string `json:"warnings,omitempty"`
+	Secret   string   `json:"secret"`
+	Manifest string   `json:"manifest"` // YAML
+}
+
+// CutoverRequest is the body of POST /v1/clusters/{name}/cutover.
+type CutoverRequest struct {
+	// Checkpoint is the "Latest checkpoint location" that pg_controldata prints for the stopped source. It is needed
+	// only if pgctl could not watch the source since its shutdown.
+	Checkpoint model.LSN `json:"checkpoint,omitempty"`
+}
+
+// CutoverStatus tells whether a cutover would be accepted or, in response to a CutoverRequest, that it was.
+type CutoverStatus struct {
+	Meta
+	Ready   bool   `json:"ready"`
+	Message string `json:"message"` // what was proven, or what is missing
+	// Pending is true if the obstacle ends by itself once the source has been shut down.
+	Pending bool   `json:"pending,omitempty"`
+	Hint    string `json:"hint,omitempty"`
+}
+
+// checkFollowing checks a standby cluster, which is down only if it serves no reads.
+func (h *healthChecker) checkFollowing() {
+	if h.NoHeartbeats {
+		return
+	}
+	source := h.Cluster.Spec.Standby
+	if !source.Enabled() {
+		h.add(Problem{
+			Level: LevelDown, Message: "the standby cluster is being promoted", WaitingFor: h.refs(h.Leadership.Primary),
+			Reason: "the standby leader must first stop following the source, with all WAL that it is known to have sent",
+		})
+		return
+	}
+	level := LevelDown
+	if slices.ContainsFunc(h.Instances, func(i *model.Instance) bool {
+		live := h.live[i.Incarnation].Current()
+		return live.Open && live.State == StateRunning
+	}) {
+		level = LevelDegraded
+	}
+	for _, isLeader := range []bool{true, false} { // the leader's problem explains those of the others
+		for _, i := range h.Instances {
+			if (i.Incarnation == h.Leadership.Primary) != isLeader || i.Desired != model.DesiredRunning {
+				continue
+			}
+			if p := h.followingProblem(i, isLeader); p.Message != "" {
+				p.Level, p.Instance, p.Host, p.WaitingFor = level, i.Name, i.Host, h.refs(i.Incarnation)
+				h.add(p)
+			}
+		}
+	}
+}
+
+// followingProblem returns the problem of one instance of a standby cluster, or the zero value.
+func (h *healthChecker) followingProblem(i *model.Instance, isLeader bool) Problem {
+	live, source := h.live[i.Incarnation], h.Cluster.Spec.Standby
+	upstream, hint := source.String(), "see pgctl logs "+h.Cluster.Name
+	if !isLeader && source.Streams() {
+		upstream = "the standby leader"
+	}
+	text, failed := h.failure(i)
+	switch {
+	case h.unreachable(i.Incarnation):
+		return Problem{Message: i.Name + " is unavailable", Reason: text, Hint: "start host " + i.Host + " or its daemon"}
+	case live.LastError != "" && live.State != StateCreating:
+		return Problem{Message: i.Name + " cannot follow " + upstream + ": " + live.LastError, Hint: "pgctl keeps retrying"}
+	case live.State == StateCreating:
+		return Problem{Message: i.Name + " is copying " + upstream + ": " + live.Activity}
+	case live.Problem != "":
+		return Problem{Message: i.Name + " is not following " + upstream, Reason: live.Problem, Hint: hint}
+	case failed || live.State == StateStarting || !live.Open:
+		return Problem{Message: i.Name + " is not ready yet", Reason: live.Activity}
+	case live.DiskFull:
+		return Problem{Message: "the disk of " + i.Name + " is full", Hint: "free disk space on host " + i.Host}
+	case source.Streams() && !live.Streaming:
+		return Problem{Message: i.Name + " is not streaming from " + upstream, Hint: hint}
+	}
+	return Problem{}
+}
+
+func (h *healthChecker) followingSummary() string {
+	leader := h.live[h.Leadership.Primary]
+	lag := cmp.Or(leader.Activity, "lag unknown")
+	if leader.LagBytes != nil {
+		lag = "lag " + model.FormatBytes(*leader.LagBytes)
+	}
+	return fmt.Sprintf("read-only standby cluster; %s follows %s; %s",
+		h.name(h.Leadership.Primary), h.Cluster.Spec.Standby, lag)
+}

@@ -1,0 +1,43 @@
+package backups
+
+import (
+	"context"
+	"errors"
+	"strings"
+
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+// planStandby sets the origin of a new standby cluster. Even one that streams has an origin, so that after its
+// promotion it cannot share a directory in a repository with its source.
+func planStandby(state *raftstore.State, caller model.Caller, wanted *model.Cluster) (string, error) {
+	source := wanted.Spec.Standby
+	wanted.Origin = newOrigin(model.Clone{Cluster: source.Cluster, UID: source.UID})
+	if source.Streams() {
+		return "a read-only copy of " + source.String(), nil
+	}
+	text, err := resolveSource(state, caller, wanted)
+	if e, ok := errors.AsType[*model.Error](err); ok {
+		e.Field = strings.Replace(e.Field, "spec.clone", "spec.standby", 1)
+	}
+	if err == nil && wanted.Origin.Live {
+		return "", model.Errorf(model.CodeRefused, "cluster %s has no backup", source.Cluster).At("spec.standby.cluster").
+			WithHint("set its spec.pgctl.backup and wait for the first one, or use standby_host")
+	}
+	return text + ", read-only", err
+}
+
+// OriginAccess returns the content of the file with which a standby cluster opens the repository of its source.
+func (a *Agent) OriginAccess(ctx context.Context, c *model.Cluster) ([]byte, error) {
+	return a.access(ctx, c.Origin.Repository, c.Origin.Team)
+}
+
+// OriginGroups returns the groups that the instances of a standby cluster need in order to read that repository.
+// postgres is the OS user of the clusters that have none of their own.
+func OriginGroups(c *model.Cluster, postgres string) []uint32 {
+	if c.Spec.Standby.Cluster == "" || c.Origin == nil {
+		return nil
+	}
+	return sourceGroups(c.Origin, postgres)
+}

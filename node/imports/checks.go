@@ -1,0 +1,143 @@
+package imports
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/postgres/config"
+	"github.com/pgctl/pgctl/provision/postgres/source"
+)
+
+// findings collects the results of the checks, without duplicates.
+type findings struct {
+	allowCollationChange bool
+
+	obstacles, warnings []string
+}
+
+func add(list *[]string, format string, args ...any) {
+	if text := fmt.Sprintf(format, args...); !slices.Contains(*list, text) {
+		*list = append(*list, text)
+	}
+}
+
+func (f *findings) refuse(format string, args ...any) { add(&f.obstacles, format, args...) }
+
+func (f *findings) warn(format string, args ...any) { add(&f.warnings, format, args...) }
+
+func (f *findings) err() error {
+	return model.Errorf(model.CodeRefused, "the source cannot be imported:\n- %s", strings.Join(f.obstacles, "\n- ")).
+		WithHint("nothing was changed")
+}
+
+func (f *findings) checkSource(s *source.Survey) {
+	if major := s.Version / 10000; major < config.OldestMajor {
+		f.refuse("it runs PostgreSQL %d, and pgctl needs %d or later; upgrade it first, or use a dump",
+			major, config.OldestMajor)
+		return
+	}
+	if !s.Superuser {
+		f.refuse("the role is not a superuser, which is needed to read the configuration and to create pgctl's role")
+		return
+	}
+	if s.HasRole && !s.RoleIsUsable {
+		f.refuse("it has a role %s that is not a superuser with LOGIN; rename it", config.AgentRole)
+	}
+	if s.FreeSlots < 1 || s.FreeSenders < 2 {
+		f.refuse("the copy needs 1 replication slot and 2 WAL senders, but %d and %d are free; "+
+			"raise max_replication_slots or max_wal_senders, with wal_level at least replica", s.FreeSlots, s.FreeSenders)
+	}
+	if slices.Contains([]string{"off", "false", "no", "0"}, strings.ToLower(s.Settings["full_page_writes"])) {
+		f.refuse("full_page_writes is off, so its standbys cannot be copied; turn it on")
+	}
+	if len(s.LogicalSlots) > 0 {
+		f.warn("logical replication slots are not copied: %s", strings.Join(s.LogicalSlots, ", "))
+	}
+	for _, d := range s.Databases {
+		if d.Error != "" {
+			f.refuse("database %s cannot be examined: %s", d.Name, d.Error)
+		}
+		if d.Unlogged > 0 {
+			f.warn("unlogged tables will be empty; database %s has %d", d.Name, d.Unlogged)
+		}
+	}
+}
+
+// checkHost compares the source with one host. probe is nil if that is down; the cluster is then placed elsewhere.
+func (f *findings) checkHost(h *model.Host, probe *HostProbe, s *source.Survey, user string) {
+	postgres, _ := h.Installation(s.Version / 10000)
+	var minor int
+	if _, err := fmt.Sscanf(postgres.Version, "%d.%d", new(int), &minor); err == nil && minor < s.Version%10000 {
+		f.warn("%s has PostgreSQL %s, which is older than the source's %s",
+			h.Name, postgres.Version, formatVersion(s.Version))
+	}
+	for _, d := range s.Databases {
+		for _, name := range d.Extensions {
+			if postgres.Extensions != nil && !slices.Contains(postgres.Extensions, name) {
+				f.refuse("extension %s is not installed on %s", name, h.Name)
+			}
+		}
+		for _, name := range localesOf(&d) {
+			if h.Locales != nil && !h.HasLocale(name) {
+				f.refuse("locale %s is not installed on %s", name, h.Name)
+			}
+		}
+	}
+	if probe == nil {
+		f.warn("%s does not respond and was not checked", h.Name)
+		return
+	}
+	if probe.Failure != "" {
+		f.refuse("%s %s; the source's pg_hba.conf needs a line such as: host replication %s %s scram-sha-256",
+			h.Name, probe.Failure, user, hostNetwork(h.Address))
+	}
+	// Placement has checked the room in a storage pool.
+	if len(s.Tablespaces) == 0 && h.PoolFor("") == "" && probe.FreeBytes < s.Bytes+s.Bytes/10 {
+		f.refuse("%s has %s of free disk space, too little for %s",
+			h.Name, model.FormatBytes(probe.FreeBytes), model.FormatBytes(s.Bytes))
+	}
+	for _, location := range probe.MissingTablespaces {
+		f.refuse("%s lacks the tablespace directory %s; create it, writable by the cluster's OS user", h.Name, location)
+	}
+	f.checkCollations(h.Name, probe.CLibrary, s)
+}
+
+func hostNetwork(address string) string {
+	if strings.Contains(address, ":") {
+		return address + "/128"
+	}
+	return address + "/32"
+}
+
+// localesOf returns the locales of the C library that a database needs.
+func localesOf(d *source.Database) []string {
+	locales := []string{d.Collate, d.CType}
+	for _, c := range d.Collations {
+		if c.Provider == "c" {
+			locales = append(locales, c.Locale)
+		}
+	}
+	return locales
+}
+
+// checkCollations refuses another version of the C library, which may sort text differently and so corrupt indexes.
+func (f *findings) checkCollations(host, library string, s *source.Survey) {
+	for _, d := range s.Databases {
+		for _, c := range d.Collations {
+			const differs = "database %s sorts text with version %s of the C library, but %s has %q"
+			switch {
+			case c.Provider == "i":
+				f.warn("database %s uses ICU collations of version %s, which cannot be compared before the copy; "+
+					"rebuild its indexes on text if PostgreSQL then logs a version mismatch", d.Name, c.Version)
+			case c.Provider != "c" || c.Version == library:
+			case f.allowCollationChange:
+				f.warn(differs+"; rebuild its indexes on text before it takes writes", d.Name, c.Version, host, library)
+			default:
+				f.refuse(differs+"; use the same operating system, or --allow-collation-change and rebuild the indexes",
+					d.Name, c.Version, host, library)
+			}
+		}
+	}
+}

@@ -1,0 +1,141 @@
+package imports
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/node/standby"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+const (
+	leaderTimeout   = 30 * time.Second // covers the probes of an unreachable source
+	followerTimeout = 2 * time.Second
+)
+
+// proof is a cutover that is safe, as of a revision of its cluster.
+type proof struct {
+	command raftstore.CutOver
+	message string
+}
+
+func (h handlers) cutoverStatus(w http.ResponseWriter, r *http.Request) error {
+	var stated model.LSN
+	if text := r.URL.Query().Get("checkpoint"); text != "" {
+		if err := stated.UnmarshalText([]byte(text)); err != nil {
+			return err
+		}
+	}
+	state := h.store.State()
+	c, err := streamingCluster(state, r)
+	if err != nil {
+		return err
+	}
+	p, obstacle := h.prove(r.Context(), state, &c, stated)
+	out := api.CutoverStatus{Meta: api.Meta{Index: state.Index()}, Ready: obstacle == nil, Message: p.message}
+	if obstacle != nil {
+		out.Message, out.Hint, out.Pending = obstacle.Message, obstacle.Hint, obstacle.Code == model.CodeConflict
+	}
+	return server.WriteJSON(w, out.Meta, out)
+}
+
+func (h handlers) cutOver(w http.ResponseWriter, r *http.Request) error {
+	var request api.CutoverRequest
+	if err := server.ReadJSON(r, &request); err != nil {
+		return err
+	}
+	server.SetAuditDetail(r.Context(), request)
+	state := h.store.State()
+	c, err := streamingCluster(state, r)
+	if err != nil {
+		return err
+	}
+	p, obstacle := h.prove(r.Context(), state, &c, request.Checkpoint)
+	if obstacle != nil {
+		return obstacle
+	}
+	index, err := server.Commit(r.Context(), h.store, p.command, raftstore.RecordEvents{Events: []model.Event{{
+		Severity: model.SeverityInfo, Cluster: c.Name, Kind: "standby.cutover", Message: p.message,
+	}}})
+	if err != nil {
+		return err
+	}
+	meta := api.Meta{Index: index}
+	return server.WriteJSON(w, meta, api.CutoverStatus{Meta: meta, Ready: true, Message: p.message})
+}
+
+// prove asks the standby leader whether the source has shut down, and the other instances whether enough of them have
+// its final WAL for the cluster's durability.
+func (h handlers) prove(
+	ctx context.Context, state *raftstore.State, c *model.Cluster, stated model.LSN,
+) (proof, *model.Error) {
+	l, _ := state.Leadership(c.Name)
+	instances := slices.Collect(state.Instances(c.Name))
+	at := slices.IndexFunc(instances, func(i model.Instance) bool { return i.Incarnation == l.Primary })
+	if c.Deleted != nil || c.Spec.Instances == 0 || !l.Serving || at < 0 {
+		return proof{}, model.Errorf(model.CodeRefused, "%s is stopped or has not copied its source yet", c.Name).
+			WithHint("keep the source running, and see pgctl status %s", c.Name)
+	}
+	leader := instances[at]
+	e, err := h.inspect(ctx, state, leader, leaderTimeout)
+	if err != nil {
+		return proof{}, model.Errorf(model.CodeConflict, "standby leader %s cannot be asked: %s",
+			leader.Name, model.Message(err)).WithHint("see pgctl status %s", c.Name)
+	}
+	if obstacle := standby.Prove(e, stated); obstacle != nil {
+		return proof{}, obstacle
+	}
+	cutover := model.Cutover{End: e.End, Holders: h.holders(ctx, state, slices.Delete(instances, at, at+1), e.End)}
+	if acks := c.Spec.Acks(); len(cutover.Holders) < acks {
+		return proof{}, model.Errorf(model.CodeConflict, "%d of the %d standbys that commits wait for have the final WAL",
+			len(cutover.Holders), acks).WithHint("see pgctl status %s; wait, or lower numberOfInstances", c.Name)
+	}
+	cutover.Holders = append(cutover.Holders, leader.Incarnation)
+	return proof{
+		command: raftstore.CutOver{Name: c.Name, Expect: c.Revision, Cutover: cutover},
+		message: fmt.Sprintf("the source has shut down, and %s has all its WAL, up to the shutdown checkpoint at %s",
+			leader.Name, e.Checkpoint),
+	}, nil
+}
+
+// holders returns the instances that have flushed WAL up to end.
+func (h handlers) holders(
+	ctx context.Context, state *raftstore.State, instances []model.Instance, end model.Position,
+) (holders []model.Incarnation) {
+	results := make(chan model.Incarnation, len(instances))
+	for _, i := range instances {
+		go func() {
+			if e, err := h.inspect(ctx, state, i, followerTimeout); err != nil || e.End != end {
+				i.Incarnation = ""
+			}
+			results <- i.Incarnation
+		}()
+	}
+	for range instances {
+		if incarnation := <-results; incarnation != "" {
+			holders = append(holders, incarnation)
+		}
+	}
+	slices.Sort(holders)
+	return holders
+}
+
+func (h handlers) inspect(
+	ctx context.Context, state *raftstore.State, i model.Instance, timeout time.Duration,
+) (e standby.Evidence, err error) {
+	host, known := state.Host(i.Host)
+	if !known {
+		return e, errors.New("its host has been removed")
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	err = h.peers.Call(ctx, host.API, standby.MethodInspect, i.Name, &e)
+	return e, err
+}

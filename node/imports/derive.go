@@ -1,0 +1,102 @@
+package imports
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/manifest"
+	"github.com/pgctl/pgctl/provision/postgres/config"
+	"github.com/pgctl/pgctl/provision/postgres/source"
+)
+
+// deriveCluster returns a standby cluster that is configured like the source. It declares no roles or databases, so
+// that pgctl leaves them and their passwords alone.
+func (f *findings) deriveCluster(request *api.ImportRequest, s *source.Survey) *model.Cluster {
+	slot := source.SlotPrefix + strings.ReplaceAll(request.Name, "-", "_")
+	slot = slot[:min(len(slot), 63)]
+	c := &model.Cluster{Name: request.Name, Team: request.Team, Spec: model.ClusterSpec{
+		Version: s.Version / 10000, Instances: request.Instances, Durability: model.Durability{Mode: model.Quorum},
+		Standby:    model.Standby{Hosts: request.Standby.Hosts, Ports: request.Standby.Ports, Slot: slot},
+		VolumeSize: cmp.Or(request.VolumeSize, fmt.Sprintf("%dGi", 2*s.Bytes>>30+1)),
+		InitDB:     initDBOptions(s), HBA: f.rules(s.Rules),
+	}}
+	c.Spec.Parameters = f.parameters(s.Settings)
+	return c
+}
+
+// initDBOptions records what placement and the WAL settings must know. initdb itself never runs.
+func initDBOptions(s *source.Survey) map[string]string {
+	options := map[string]string{"wal-segsize": strconv.FormatInt(s.SegmentBytes>>20, 10)}
+	for _, d := range s.Databases {
+		if d.Collate != "C" && d.Collate != "POSIX" && options["locale"] == "" {
+			options["locale"], options["encoding"] = d.Collate, d.Encoding
+		}
+	}
+	return options
+}
+
+// localParameters describe the source's machine or its log format, and are left out like those that pgctl manages.
+var localParameters = regexp.MustCompile(
+	`^(unix_socket_.*|log_destination|log_line_prefix|log_file_mode|krb_server_keyfile|.*_library_path)$`)
+
+// parameters returns the settings that the cluster takes over.
+func (f *findings) parameters(settings map[string]string) map[string]string {
+	kept, omitted := map[string]string{}, []string(nil)
+	redacted := manifest.Redact(&model.Cluster{Spec: model.ClusterSpec{Parameters: settings}}).Spec.Parameters
+	for _, name := range slices.Sorted(maps.Keys(settings)) {
+		value := settings[name]
+		own, _ := strconv.Atoi(config.Value(nil, name))
+		number, _ := strconv.Atoi(value)
+		switch {
+		case redacted[name] != value:
+			f.warn("parameter %s may hold a secret and is not copied; add it to the manifest if it is needed", name)
+		case config.Forbidden(name, value) || localParameters.MatchString(name):
+			omitted = append(omitted, name)
+		case (name == "max_wal_senders" || name == "max_replication_slots") && number < own: // the members need some
+		default:
+			kept[name] = value
+		}
+	}
+	if omitted != nil {
+		f.warn("pgctl sets these parameters itself: %s", strings.Join(omitted, ", "))
+	}
+	return kept
+}
+
+// rules returns the lines of pg_hba.conf that check passwords or reject. The others would trust the users and processes
+// of hosts that the source has never known, or depend on files and secrets that are not copied.
+func (f *findings) rules(rules []source.Rule) (lines []string) {
+	var omitted []string
+	for _, r := range rules {
+		if r.HasOptions || !slices.Contains([]string{"scram-sha-256", "md5", "password", "reject"}, r.Method) {
+			omitted = append(omitted, fmt.Sprintf("%d (%s)", r.Line, r.Method))
+			continue
+		}
+		words := []string{r.Type, hbaList(r.Databases), hbaList(r.Users), r.Address, r.Netmask, r.Method}
+		lines = append(lines, strings.Join(slices.DeleteFunc(words, func(w string) bool { return w == "" }), " "))
+	}
+	if omitted != nil {
+		f.warn("these lines of pg_hba.conf are not copied: %s; see spec.patroni.pg_hba", strings.Join(omitted, ", "))
+	}
+	return lines
+}
+
+var plainToken = regexp.MustCompile(`^\+?[-_.A-Za-z0-9]+$`)
+
+// hbaList quotes names again as needed; pg_hba_file_rules has removed the quotes.
+func hbaList(names []string) string {
+	names = slices.Clone(names)
+	for i, name := range names {
+		if !plainToken.MatchString(name) {
+			names[i] = `"` + strings.ReplaceAll(name, `"`, `""`) + `"`
+		}
+	}
+	return strings.Join(names, ",")
+}

@@ -1,0 +1,193 @@
+// Package imports brings existing PostgreSQL servers under pgctl's management. An import is a standby cluster (see
+// package standby) whose manifest is derived from its source, and which is promoted by a cutover.
+package imports
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/node/peer"
+	"github.com/pgctl/pgctl/node/secrets"
+	"github.com/pgctl/pgctl/provision/postgres/config"
+	"github.com/pgctl/pgctl/provision/postgres/source"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+// Routes returns the routes that plan, abort and complete an import.
+func Routes(store server.Store, peers *peer.Client) []server.Route {
+	h := handlers{store, peers}
+	const abort, cutover = "/clusters/{name}/import", "/clusters/{name}/cutover"
+	return []server.Route{
+		{Method: "POST", Path: "/import-plan", Role: model.Operator, Scope: server.ScopeHandler, Handler: h.plan},
+		{Method: "DELETE", Path: abort, Role: model.Operator, Scope: server.ScopeCluster, Handler: h.abort},
+		{
+			Method: "GET", Path: cutover, Role: model.Viewer, Scope: server.ScopeCluster, OnServer: true,
+			Handler: h.cutoverStatus,
+		},
+		{Method: "POST", Path: cutover, Role: model.Operator, Scope: server.ScopeCluster, Handler: h.cutOver},
+	}
+}
+
+type handlers struct {
+	store server.Store
+	peers *peer.Client
+}
+
+// SecretOf returns the secret with the credentials for a cluster's spec.standby.standby_host.
+func SecretOf(state *raftstore.State, c *model.Cluster) secrets.Ref {
+	return secrets.Ref{Team: c.Team, Name: secrets.PasswordName(state.SettingValue, c, model.StandbyRole)}
+}
+
+// SecretUses implements [secrets.Uses].
+func SecretUses(state *raftstore.State, c *model.Cluster) []secrets.Use {
+	if !c.Spec.Standby.Streams() {
+		return nil
+	}
+	ref := SecretOf(state, c)
+	return []secrets.Use{{
+		Ref: ref, Field: "spec.standby.standby_host", Keys: []string{api.SourceUsernameKey, api.SourcePasswordKey},
+		Check: func(read secrets.ReadFunc) error {
+			data, err := read(ref)
+			if err == nil {
+				_, err = source.ParseLogin(data)
+			}
+			return err
+		},
+	}}
+}
+
+// CheckSpec validates spec.standby in a plan, and returns warnings. current is nil for a new cluster.
+func CheckSpec(state *raftstore.State, current, wanted *model.Cluster) (warnings []string, err error) {
+	s := wanted.Spec.Standby
+	if err := s.Check(); err != nil {
+		return nil, err
+	}
+	l, _ := state.Leadership(wanted.Name)
+	roles := wanted.Spec.Roles()
+	_, reserved := roles[model.StandbyRole]
+	switch promotes := current != nil && current.Spec.Standby.Enabled() && !s.Enabled(); {
+	case promotes && (l.Phase == "" || l.Phase == model.Following && !l.Serving):
+		return nil, model.Errorf(model.CodeRefused, "cannot be removed before the source has been copied").
+			At("spec.standby").WithHint("wait for it, or delete the cluster")
+	case promotes && current.Spec.Standby.Slot != "":
+		slot := current.Spec.Standby.Slot
+		return []string{"replication slot " + slot + " retains WAL on the source until it is dropped"}, nil
+	case !s.Enabled():
+		return nil, nil
+	case wanted.Spec.Clone.Cluster != "":
+		return nil, model.Invalid("spec.standby", "cannot be combined with spec.clone")
+	case s.Streams() && reserved:
+		return nil, model.Invalid("spec.users."+model.StandbyRole, "its secret holds the credentials for spec.standby")
+	case current != nil:
+		return nil, nil
+	}
+	if len(roles) > 0 {
+		warnings = append(warnings, "at the promotion, the roles in the manifest get the passwords in their secrets: "+
+			strings.Join(slices.Sorted(maps.Keys(roles)), ", "))
+	}
+	if s.Streams() {
+		warnings = append(warnings, "if missing, these are created on the source: "+strings.Join(creations(s, true), "; "))
+	}
+	return warnings, nil
+}
+
+// creations describes what a standby cluster creates on its source.
+func creations(s model.Standby, role bool) (all []string) {
+	if role {
+		all = append(all, "role "+config.AgentRole+", a superuser without a password, as which pgctl monitors its copies")
+	}
+	if s.Slot != "" {
+		all = append(all, "replication slot "+s.Slot+", which retains WAL until the cluster has received it")
+	}
+	return all
+}
+
+// streamingCluster returns the standby cluster that a request is about.
+func streamingCluster(state *raftstore.State, r *http.Request) (model.Cluster, error) {
+	name := r.PathValue("name")
+	c, ok := state.Cluster(name)
+	l, started := state.Leadership(name)
+	switch {
+	case !ok:
+		return c, model.Errorf(model.CodeNotFound, "cluster %.80s does not exist", name)
+	case !c.Spec.Standby.Enabled() || started && l.Phase != model.Following:
+		return c, model.Errorf(model.CodeRefused, "%s is not a standby cluster, or has been promoted", name)
+	case !c.Spec.Standby.Streams():
+		return c, model.Errorf(model.CodeRefused, "%s follows a repository, which may lack the latest WAL", name).
+			WithHint("to promote it, remove spec.standby from its manifest")
+	}
+	return c, nil
+}
+
+const (
+	// abortRetention keeps an aborted import in the store until its source is clean, so that the abort can be repeated.
+	abortRetention = 7 * 24 * time.Hour
+	// abortSettleTime is how long the standby leader, which creates a missing slot, may take to learn of the abort.
+	abortSettleTime = time.Second
+)
+
+// abort stops a standby cluster, removes what it has created on the source, and then purges it with its credentials.
+func (h handlers) abort(w http.ResponseWriter, r *http.Request) error {
+	ctx, state := r.Context(), h.store.State()
+	c, err := streamingCluster(state, r)
+	if err != nil {
+		return err
+	}
+	ref := SecretOf(state, &c)
+	data, err := secrets.Open(h.store, state, ref)
+	if err != nil {
+		return err
+	}
+	if c.Deleted == nil { // a cutover in the meantime changes the revision
+		deletion := raftstore.DeleteCluster{Name: c.Name, Keep: abortRetention, Expect: &c.Revision}
+		if _, err := server.Commit(ctx, h.store, deletion); err != nil {
+			return err
+		}
+		if err := clock.Sleep(ctx, abortSettleTime); err != nil {
+			return err
+		}
+	}
+	removed, err := clean(ctx, data, c.Spec.Standby)
+	if err != nil {
+		return model.Errorf(model.CodeRefused, "cluster %s is deleted, but its source could not be cleaned: %v", c.Name, err).
+			WithHint("repeat the command; or drop the slot and role %s yourself, and run pgctl delete %s --keep 0s",
+				config.AgentRole, c.Name)
+	}
+	index, err := server.Commit(ctx, h.store, raftstore.DeleteCluster{Name: c.Name, Again: true},
+		raftstore.DeleteNamedSecret{Team: ref.Team, Name: ref.Name})
+	if err != nil {
+		return err
+	}
+	if removed == nil {
+		removed = []string{"nothing"}
+	}
+	return server.WriteChanged(w, index, fmt.Sprintf("cluster %s is deleted with its data and secret %s; "+
+		"removed from the source: %s", c.Name, ref.Name, strings.Join(removed, ", ")))
+}
+
+// clean cleans all hosts of a source, since each may have been its primary.
+func clean(ctx context.Context, data secrets.Data, s model.Standby) (removed []string, err error) {
+	login, loginErr := source.ParseLogin(data)
+	addresses, addressErr := s.Addresses()
+	if err := errors.Join(loginErr, addressErr); err != nil {
+		return nil, err
+	}
+	if !strings.HasPrefix(s.Slot, source.SlotPrefix) { // a manifest has named it, so it may have been there before
+		s.Slot = ""
+	}
+	for _, a := range addresses {
+		more, cleanErr := login.Clean(ctx, a, s.Slot)
+		removed, err = append(removed, more...), errors.Join(err, cleanErr)
+	}
+	return removed, err
+}

@@ -1,0 +1,143 @@
+package imports
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/node/placement"
+	"github.com/pgctl/pgctl/provision/manifest"
+	"github.com/pgctl/pgctl/provision/postgres/source"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+// plan checks a source against the hosts that would get the cluster. It returns all obstacles at once.
+func (h handlers) plan(w http.ResponseWriter, r *http.Request) error {
+	var request api.ImportRequest
+	if err := server.ReadJSON(r, &request); err != nil {
+		return err
+	}
+	ctx, state := r.Context(), h.store.State()
+	server.SetAuditDetail(ctx, struct {
+		Name  string `json:"name"`
+		Hosts string `json:"hosts"`
+	}{request.Name, request.Standby.Hosts})
+	if err := checkRequest(server.CallerFrom(ctx), state, &request); err != nil {
+		return err
+	}
+	primary, survey, err := surveySource(ctx, &request)
+	if err != nil {
+		return err
+	}
+	f := findings{allowCollationChange: request.AllowCollationChange}
+	if f.checkSource(&survey); len(f.obstacles) > 0 {
+		return f.err()
+	}
+	c := f.deriveCluster(&request, &survey)
+	hosts, err := chooseHosts(state, c)
+	if err != nil {
+		return err
+	}
+	for i, probe := range h.probe(ctx, hosts, ProbeRequest{c.Spec.Standby, request.Credentials, survey.Tablespaces}) {
+		f.checkHost(&hosts[i], probe, &survey, request.Credentials[api.SourceUsernameKey])
+	}
+	if len(f.obstacles) > 0 {
+		return f.err()
+	}
+	text, err := manifest.Encode(c)
+	if err != nil {
+		return err
+	}
+	meta := api.Meta{Index: state.Index()}
+	return server.WriteJSON(w, meta, api.ImportPlan{
+		Meta: meta, Source: primary.String(), Version: formatVersion(survey.Version), Bytes: survey.Bytes,
+		Creates: creations(c.Spec.Standby, !survey.HasRole), Warnings: f.warnings,
+		Secret: SecretOf(state, c).Name, Manifest: string(text),
+	})
+}
+
+func checkRequest(caller model.Caller, state *raftstore.State, request *api.ImportRequest) error {
+	if !server.MayAccess(caller, request.Team) {
+		return server.Forbidden("permission denied: %s is restricted to the clusters of team %s", caller.Name, caller.Team)
+	}
+	if _, exists := state.Cluster(request.Name); exists {
+		return model.Errorf(model.CodeConflict, "cluster %s already exists", request.Name).At("name").
+			WithHint("pgctl status %s shows an import in progress; pgctl import %[1]s --abort ends it", request.Name)
+	}
+	if request.Instances < 1 || !request.Standby.Streams() {
+		return model.Errorf(model.CodeInvalid, "an import needs a source and at least one instance")
+	}
+	return request.Standby.Check()
+}
+
+// surveySource examines the first host of the source that is a primary.
+func surveySource(ctx context.Context, request *api.ImportRequest) (model.Address, source.Survey, error) {
+	login, err := source.ParseLogin(request.Credentials)
+	if err != nil {
+		return model.Address{}, source.Survey{}, model.Invalid("credentials", "%v", err)
+	}
+	addresses, _ := request.Standby.Addresses() // validated by checkRequest
+	var reasons []string
+	for _, a := range addresses {
+		survey, err := login.Survey(ctx, a)
+		switch {
+		case err != nil:
+			reasons = append(reasons, err.Error())
+		case survey.InRecovery:
+			reasons = append(reasons, a.String()+" is a standby")
+		default:
+			return a, survey, nil
+		}
+	}
+	return model.Address{}, source.Survey{}, model.Errorf(model.CodeRefused, "cannot reach the source's primary: %s",
+		strings.Join(reasons, "; ")).WithHint("its pg_hba.conf must admit %s from pgctl's hosts to all databases", login.User)
+}
+
+// chooseHosts returns the hosts that the cluster would probably get. It leaves what they lack to checkHost, which can
+// name it.
+func chooseHosts(state *raftstore.State, c *model.Cluster) (hosts []model.Host, err error) {
+	request := placement.Request{Cluster: *c, Limits: state.TeamLimits(c.Team)}
+	request.Cluster.Spec.InitDB, request.Cluster.Spec.Parameters = nil, nil
+	rooms := state.Rooms()
+	for h := range state.Hosts() {
+		load := len(slices.Collect(state.InstancesOf(h.Name)))
+		request.Hosts = append(request.Hosts, placement.Host{Host: h, Alive: true, Room: rooms[h.Name], Instances: load})
+	}
+	plan, err := placement.Place(request)
+	if err != nil {
+		return nil, model.Errorf(model.CodeRefused, "no place for a copy with PostgreSQL %d and a volume of %s: %s",
+			c.Spec.Version, c.Spec.VolumeSize, model.Message(err)).
+			WithHint("the hosts need the source's major version; see also --instances and --volume-size")
+	}
+	for _, a := range plan.Add {
+		h, _ := state.Host(a.Host)
+		hosts = append(hosts, h)
+	}
+	return hosts, nil
+}
+
+// probe returns the response of each host, or nil for one that does not respond.
+func (h handlers) probe(ctx context.Context, hosts []model.Host, request ProbeRequest) []*HostProbe {
+	ctx, cancel := context.WithTimeout(ctx, leaderTimeout)
+	defer cancel()
+	probes := make([]*HostProbe, len(hosts))
+	var wg sync.WaitGroup
+	for i, host := range hosts {
+		wg.Go(func() {
+			if p := new(HostProbe); h.peers.Call(ctx, host.API, MethodProbe, request, p) == nil {
+				probes[i] = p
+			}
+		})
+	}
+	wg.Wait()
+	return probes
+}
+
+// formatVersion formats a server_version_num of PostgreSQL 10 or later.
+func formatVersion(number int) string { return fmt.Sprintf("%d.%d", number/10000, number%10000) }

@@ -1,0 +1,63 @@
+package imports
+
+import (
+	"context"
+	"os"
+	"os/exec"
+	"strings"
+	"syscall"
+
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/postgres/source"
+)
+
+// MethodProbe is the peer RPC that Prober.Probe serves.
+const MethodProbe = "probe-source"
+
+// ProbeRequest asks a host whether it could hold a copy of a source.
+type ProbeRequest struct {
+	Standby     model.Standby     `json:"standby"`
+	Credentials map[string]string `json:"credentials"`
+	Tablespaces []string          `json:"tablespaces,omitempty"` // locations
+}
+
+// HostProbe is the response to a ProbeRequest.
+type HostProbe struct {
+	Failure            string   `json:"failure,omitempty"` // why the host cannot connect for replication
+	CLibrary           string   `json:"cLibrary"`          // version of glibc, such as 2.36; empty if unknown
+	FreeBytes          int64    `json:"freeBytes"`
+	MissingTablespaces []string `json:"missingTablespaces,omitempty"`
+}
+
+// Prober examines this host.
+type Prober struct {
+	DataDir string
+}
+
+// Probe connects to the source as a standby on this host would. Only servers may call it.
+func (p Prober) Probe(ctx context.Context, _ string, request ProbeRequest) (out HostProbe, err error) {
+	login, err := source.ParseLogin(request.Credentials)
+	if err != nil {
+		return out, err
+	}
+	addresses, err := request.Standby.Addresses()
+	if err != nil {
+		return out, err
+	}
+	if link, err := login.Find(ctx, addresses); err != nil {
+		out.Failure = model.Message(err)
+	} else {
+		link.Close()
+	}
+	version, _ := exec.CommandContext(ctx, "getconf", "GNU_LIBC_VERSION").Output() // other C libraries have none
+	out.CLibrary = strings.TrimPrefix(strings.TrimSpace(string(version)), "glibc ")
+	for _, location := range request.Tablespaces {
+		if _, err := os.Stat(location); os.IsNotExist(err) {
+			out.MissingTablespaces = append(out.MissingTablespaces, location)
+		}
+	}
+	var disk syscall.Statfs_t
+	err = syscall.Statfs(p.DataDir, &disk)
+	out.FreeBytes = int64(disk.Bavail) * disk.Bsize
+	return out, err
+}

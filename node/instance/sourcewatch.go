@@ -1,0 +1,256 @@
+package instance
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/pgctl/pgctl/node"
+	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/node/standby"
+	"github.com/pgctl/pgctl/provision/postgres/control"
+	"github.com/pgctl/pgctl/provision/postgres/source"
+)
+
+// sourceWatcher looks after the upstream of an instance in a standby cluster: it applies changes of the spec and the
+// credentials, finds out why the instance does not stream, and witnesses a shutdown of the source. While the instance
+// streams, it opens no connection.
+type sourceWatcher struct {
+	*followingSteps
+	cleaned bool // the credentials have been removed; used only by Reconcile
+
+	mu       sync.Mutex
+	witness  standby.Witness
+	streams  bool      // as of the last observation
+	replayed model.LSN // likewise
+	problem  string    // why the instance does not follow
+	lost     string    // why it never will again
+	detail   string
+}
+
+func (w *sourceWatcher) reconciler() BackgroundReconciler {
+	return BackgroundReconciler{
+		Name: "source", Interval: time.Second, Timeout: sourceTimeout,
+		New: func(model.Instance, *control.Instance) Reconciler { return w },
+	}
+}
+
+// observe adds what the watcher knows to the observation of an instance with an outsideUpstream.
+func (w *sourceWatcher) observe(obs *node.Observation, seen *control.Observation) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if !w.noteStreaming(seen) {
+		obs.Receiver = ""
+	}
+	switch {
+	case obs.LockedOut:
+		obs.Failure = "pgctl cannot log in to its copy; run this on the source: " + source.CreateRoleSQL
+	case obs.State == ha.Running:
+		obs.Failure = w.problem
+		if w.detail != "" {
+			obs.Detail = w.detail
+		}
+	}
+	if w.lost != "" {
+		obs.DirectoryError = w.lost
+	}
+}
+
+// noteStreaming records and returns whether the instance streams. The caller holds mu.
+//
+// A WAL receiver alone does not show that. If the upstream has forked before the replay position, the receiver stays
+// connected and fetches the end of the old timeline over and over; see findings/diverged-standby-keeps-receiver.sh.
+func (w *sourceWatcher) noteStreaming(seen *control.Observation) bool {
+	r, stalled := seen.Receiver, seen.Replay == w.replayed // otherwise replay may overtake r during the query
+	w.replayed = seen.Replay
+	forked := r != nil && r.LatestEnd != 0 && r.LatestEnd < seen.Replay && stalled
+	if w.streams = r != nil && r.Status == "streaming" && !forked; w.streams {
+		w.witness.Streaming(seen.PID, seen.End, w.now())
+		w.problem = ""
+	}
+	return w.streams
+}
+
+// Reconcile implements Reconciler.
+func (w *sourceWatcher) Reconcile(ctx context.Context, task node.Task) error {
+	if task.View.Leadership.Phase != model.Following {
+		if w.cleaned || task.View.Leadership.Phase != model.Steady {
+			return nil
+		}
+		err := w.pg.RemoveSourceFiles()
+		w.cleaned = err == nil
+		return err
+	}
+	spec, current := task.Cluster.Spec.Standby, w.state.snapshot().runtime.Upstream
+	if !spec.Enabled() || task.View.Self.Desired != model.DesiredRunning ||
+		current == nil || current.Name != standby.UpstreamName(&task.View, spec) {
+		return nil // a step comes first
+	}
+	wanted, err := w.upstream(ctx, &task)
+	if err == nil && *wanted.Outside != *current.Outside {
+		err = w.config.update(ctx, func(rc *runtimeConfig) {
+			if rc.Upstream == current { // unless a step has replaced it in the meantime
+				rc.Upstream = wanted
+			}
+		})
+	}
+	switch {
+	case err != nil:
+		return err
+	case !spec.Streams():
+		return w.watchRepository(ctx)
+	case task.View.Postgres.Receiver != "":
+		return nil
+	}
+	return w.watchServer(ctx, &task)
+}
+
+func (w *sourceWatcher) watchRepository(ctx context.Context) error {
+	failure, _ := control.ReadRegularFile(restoreErrorFile(w.pg)) // exists only after a failure
+	at, err := w.pg.LastReplayedCommit(ctx)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.problem, w.detail = fmt.Sprintf("%.300s", failure), "no commit replayed since the start"
+	if !at.IsZero() {
+		w.detail = "has the commits up to " + at.Format(time.RFC3339)
+	}
+	return err
+}
+
+// watchServer examines the upstream of an instance that does not stream.
+func (w *sourceWatcher) watchServer(ctx context.Context, task *node.Task) error {
+	r, err := w.route(ctx, task)
+	if err != nil {
+		return err
+	}
+	if r.isSource {
+		if _, err := w.inspect(ctx, r.login, r.addresses); err != nil {
+			return err
+		}
+	}
+	own := model.Position{Timeline: task.View.Postgres.Timeline, LSN: task.View.Postgres.Replayed}
+	lost, err := w.diagnose(ctx, r, task, own)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.problem = ""; err != nil && !w.streams {
+		w.problem = model.Message(err)
+	}
+	if lost != "" {
+		w.lost = lost
+	}
+	return nil
+}
+
+// diagnose returns why an instance that has replayed up to own must be reinitialized, or else what keeps it from
+// streaming, if it finds anything.
+func (w *sourceWatcher) diagnose(
+	ctx context.Context, r route, task *node.Task, own model.Position,
+) (lost string, err error) {
+	link, err := w.open(ctx, r, task)
+	if err != nil {
+		return "", err
+	}
+	defer link.Close()
+	history, err := link.History(ctx)
+	switch {
+	case err != nil:
+		return "", err
+	case standby.Diverged(own, link.End.Timeline, history):
+		return fmt.Sprintf("it has replayed WAL up to %s that %s lacks after a failover", own, link.Address), nil
+	case own.Compare(link.End) > 0:
+		return "", fmt.Errorf("%s is at %s, behind this instance", link.Address, link.End)
+	case own == link.End || !task.View.Postgres.ReplayDone:
+		return "", nil
+	}
+	if removed, err := link.HasRemoved(ctx, own); err != nil || !removed {
+		return "", err
+	}
+	reason := fmt.Sprintf("%s has removed the WAL at %s", link.Address, own)
+	if r.isSource { // without a slot, one copy after another could fail in this way
+		return "", fmt.Errorf("%s; to copy the source again, run pgctl reinit %s %s", reason, w.self.Cluster, w.self.Name)
+	}
+	return reason, nil
+}
+
+// InspectSource implements node.SourceInspector.
+func (m *manager) InspectSource(ctx context.Context, c model.Cluster, isLeader bool) (standby.Evidence, error) {
+	w := m.observer.source
+	if !isLeader {
+		return w.inspect(ctx, source.Login{}, nil)
+	}
+	addresses, err := c.Spec.Standby.Addresses()
+	if err != nil {
+		return standby.Evidence{}, err
+	}
+	login, err := w.deps.Login(ctx, &c)
+	if err != nil {
+		return standby.Evidence{}, err
+	}
+	return w.inspect(ctx, login, addresses)
+}
+
+// inspect observes the instance and, unless that streams, probes the given hosts of the source.
+func (w *sourceWatcher) inspect(
+	ctx context.Context, login source.Login, addresses []model.Address,
+) (e standby.Evidence, err error) {
+	seen, err := w.pg.Observe(ctx)
+	w.mu.Lock()
+	streams := w.noteStreaming(&seen)
+	w.mu.Unlock()
+	if err == nil && !streams && len(addresses) > 0 {
+		e.Hosts = probeHosts(ctx, login, addresses)
+		seen, err = w.pg.Observe(ctx) // WAL that has arrived meanwhile must not be missed
+	}
+	if err != nil || seen.State != control.Running || !seen.InRecovery {
+		return e, model.Errorf(model.CodeUnavailable, "%s is not running as a standby", w.self.Name)
+	}
+	e.Streaming, e.End, e.Replayed = seen.Receiver != nil || e.Hosts == nil, seen.End, seen.Replay
+	w.mu.Lock()
+	if !w.noteStreaming(&seen) && e.Hosts != nil {
+		w.witness.Probed(seen.PID, e.Hosts, w.now())
+	}
+	e.Witnessed = w.witness.Witnessed(seen.End)
+	w.mu.Unlock()
+	if !e.Streaming {
+		e.Checkpoint, err = w.pg.ShutdownCheckpoint(model.Position{Timeline: seen.Timeline, LSN: seen.Replay})
+	}
+	return e, err
+}
+
+func probeHosts(ctx context.Context, login source.Login, addresses []model.Address) []standby.SourceHost {
+	hosts := make([]standby.SourceHost, len(addresses))
+	var wg sync.WaitGroup
+	for i, a := range addresses {
+		wg.Go(func() { hosts[i] = standby.SourceHost{Address: a.String(), State: probeHost(ctx, login, a)} })
+	}
+	wg.Wait()
+	return hosts
+}
+
+// probeHost tries again after an unclear result: a postmaster that exits resets the connections that it has not served.
+func probeHost(ctx context.Context, login source.Login, a model.Address) standby.HostState {
+	const cannotConnectNow = "57P03"
+	for range 2 {
+		link, err := login.Open(ctx, a)
+		if err == nil {
+			link.Close()
+			if link.Primary {
+				return standby.HostPrimary
+			}
+			return standby.HostStandby
+		}
+		switch failure, ok := errors.AsType[*source.ConnectError](err); {
+		case !ok:
+		case failure.Refused:
+			return standby.HostStopped
+		case failure.Code() == cannotConnectNow:
+			return standby.HostStopping
+		case failure.Code() != "":
+			return standby.HostRejecting
+		}
+	}
+	return standby.HostUnreachable
+}

@@ -1,0 +1,86 @@
+package control
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/pgctl/pgctl/node/model"
+)
+
+// SourceAccessFile returns the path of the file with which an instance of a standby cluster gets at its source: a libpq
+// password file, or the counterpart of RepositoryFile.
+func (i *Instance) SourceAccessFile() string { return filepath.Join(i.Dir(), "source") }
+
+// SourceCAFile returns the path of the CA certificates for that source.
+func (i *Instance) SourceCAFile() string { return filepath.Join(i.Dir(), "tls", "source-ca.crt") }
+
+// SourcePassfile returns the content of a password file that gives user a password on any host.
+func SourcePassfile(user, password string) []byte {
+	escape := strings.NewReplacer(`\`, `\\`, `:`, `\:`).Replace
+	return []byte("*:*:*:" + escape(user) + ":" + escape(password) + "\n")
+}
+
+// WriteSourceFiles writes SourceAccessFile and SourceCAFile. They are read for every connection.
+func (i *Instance) WriteSourceFiles(access, ca []byte) error {
+	_, accessErr := i.write(i.SourceAccessFile(), access)
+	_, caErr := i.write(i.SourceCAFile(), ca)
+	return errors.Join(accessErr, caErr)
+}
+
+// RemoveSourceFiles removes what WriteSourceFiles has written, if anything.
+func (i *Instance) RemoveSourceFiles() error {
+	if !exists(i.SourceAccessFile()) {
+		return nil
+	}
+	return errors.Join(remove(i.SourceCAFile()), remove(i.SourceAccessFile()))
+}
+
+// ClearAlterSystem empties postgresql.auto.conf. That of a foreign server may hold credentials, or settings with which
+// a standby cannot start.
+func (i *Instance) ClearAlterSystem() error {
+	_, err := i.write(i.file(autoName), nil)
+	return err
+}
+
+// LastReplayedCommit returns the time of the last commit that a standby has replayed since its start, or the zero time.
+func (i *Instance) LastReplayedCommit(ctx context.Context) (time.Time, error) {
+	var seconds int64
+	err := i.session(ctx, func(ctx context.Context, c *pgx.Conn) error {
+		return c.QueryRow(ctx, "select coalesce(extract(epoch from pg_last_xact_replay_timestamp()), 0)::bigint").
+			Scan(&seconds)
+	})
+	if err != nil || seconds == 0 {
+		return time.Time{}, err
+	}
+	return time.Unix(seconds, 0).UTC(), nil
+}
+
+// ShutdownCheckpoint returns the start of the record that ends at end if it is a shutdown checkpoint, and otherwise
+// zero. Records cannot be read backwards, so it tries each position at which one of that size may start.
+func (i *Instance) ShutdownCheckpoint(end model.Position) (model.LSN, error) {
+	const (
+		xlogCheckpointShutdown = 0x00                 // XLOG_CHECKPOINT_SHUTDOWN
+		redoOffset             = recordHeaderSize + 2 // CheckPoint.redo follows a short data header
+		maxSize                = 256                  // the record has 114 bytes, and may span a page header
+	)
+	w := &walReader{dir: filepath.Join(i.PGData(), "pg_wal"), newest: end.Timeline}
+	defer w.close()
+	for back := model.LSN(8); back <= maxSize; back += 8 {
+		start, next, err := w.next(end.LSN-back, 0)
+		if err != nil {
+			return 0, err
+		}
+		if next == end.LSN && len(w.record) >= redoOffset+8 && w.record[17] == rmXLOG &&
+			w.record[16]&0xF0 == xlogCheckpointShutdown &&
+			model.LSN(binary.NativeEndian.Uint64(w.record[redoOffset:])) == start {
+			return start, nil
+		}
+	}
+	return 0, nil
+}

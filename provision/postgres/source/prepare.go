@@ -1,0 +1,75 @@
+package source
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/postgres/config"
+)
+
+// CreateRoleSQL creates the role as which pgctl monitors its copies of a source. It has no password.
+const CreateRoleSQL = "CREATE ROLE " + config.AgentRole + " SUPERUSER LOGIN"
+
+// roleComment marks the role as one that Clean may drop.
+const roleComment = "created for a pgctl standby cluster"
+
+// SlotPrefix begins the names of the slots of imports.
+const SlotPrefix = "pgctl_import_"
+
+// EnsureRole creates config.AgentRole on a primary, because a standby cannot. It does nothing if the role exists.
+func (l Login) EnsureRole(ctx context.Context, a model.Address) (created bool, err error) {
+	conn, err := l.Connect(ctx, a, "postgres")
+	if err != nil {
+		return false, err
+	}
+	var exists bool
+	err = conn.QueryRow(ctx, "select exists (select from pg_roles where rolname = $1)", config.AgentRole).Scan(&exists)
+	if err == nil && !exists {
+		_, err = conn.Exec(ctx, CreateRoleSQL+"; COMMENT ON ROLE "+config.AgentRole+" IS '"+roleComment+"'")
+	}
+	return err == nil && !exists, errors.Join(err, conn.Close(ctx))
+}
+
+// Clean drops a slot from one server, even if it is in use. On a primary it also drops the role that EnsureRole has
+// created, unless another import needs it. It returns what it has removed.
+func (l Login) Clean(ctx context.Context, a model.Address, slot string) (removed []string, err error) {
+	conn, err := l.Connect(ctx, a, "postgres")
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, conn.Close(ctx)) }()
+	dropped, err := dropSlot(ctx, conn, slot)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", a, err)
+	}
+	if dropped {
+		removed = append(removed, fmt.Sprintf("replication slot %s on %s", slot, a))
+	}
+	var drop bool
+	err = conn.QueryRow(ctx, `select not pg_is_in_recovery()
+		and exists (select from pg_roles where rolname = $1 and shobj_description(oid, 'pg_authid') = $2)
+		and not exists (select from pg_replication_slots where starts_with(slot_name, $3))`,
+		config.AgentRole, roleComment, SlotPrefix).Scan(&drop)
+	if err == nil && drop {
+		if _, err = conn.Exec(ctx, "DROP ROLE "+config.AgentRole); err == nil {
+			removed = append(removed, "role "+config.AgentRole)
+		}
+	}
+	return removed, err
+}
+
+// dropSlot tries several times, because a standby that is still running may take the slot again.
+func dropSlot(ctx context.Context, conn *pgx.Conn, slot string) (dropped bool, err error) {
+	for range 10 {
+		tag, dropErr := conn.Exec(ctx, `select pg_terminate_backend(active_pid, 5000), pg_drop_replication_slot(slot_name)
+			from pg_replication_slots where slot_name = $1 and slot_type = 'physical'`, slot)
+		if err = dropErr; err == nil {
+			return tag.RowsAffected() > 0, nil
+		}
+	}
+	return false, err
+}

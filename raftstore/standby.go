@@ -1,0 +1,36 @@
+package raftstore
+
+import "github.com/pgctl/pgctl/node/model"
+
+// CutOver removes the standby section of a cluster, which promotes it, and records the WAL that its first primary
+// must have.
+type CutOver struct {
+	Name    string        `json:"name"`
+	Expect  uint64        `json:"expect"` // revision
+	Cutover model.Cutover `json:"cutover"`
+}
+
+func (CutOver) kind() string { return "cluster.cutover" }
+
+func (CutOver) minLevel() int { return 4 }
+
+func (c CutOver) check() error {
+	if !c.Cutover.End.Known() {
+		return model.Invalid("end", "a cutover needs the end of the source's WAL")
+	}
+	return checkName("name", c.Name, maxClusterName)
+}
+
+func (c CutOver) apply(t *tx) error {
+	old, err := findCluster(t, c.Name)
+	if err == nil {
+		err = expectRevision("cluster "+c.Name, &c.Expect, old.Revision)
+	}
+	if err != nil {
+		return err
+	}
+	next := *old
+	next.Revision, next.Spec.Standby, next.Cutover = t.index, model.Standby{}, &c.Cutover
+	t.putCluster(&next)
+	return nil
+}
