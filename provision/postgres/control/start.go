@@ -272,7 +272,7 @@ func (i *Instance) StopNotify(ctx context.Context, timeout time.Duration, ended 
 	if err := i.KillAll(ctx); err != nil {
 		return false, err
 	}
-	if !exists(i.PGData()) {
+	if !exists(i.file("global/pg_control")) { // there is no data, or pg_upgrade has taken it
 		return false, nil
 	}
 	control, err := i.ControlData(ctx)
