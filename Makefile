@@ -60,6 +60,11 @@ test-import: ## test imports and standby clusters with Patroni and with faults
 	@bin=$$(scripts/install-patroni) && PGCTL_TEST_PATRONI="$$bin" \
 		$(GO) test -count=1 -timeout 30m ./lab/e2e -run '^Test(Import|Standby(Faults|Maintenance|Of|Diverges|Leaves))'
 
+.PHONY: test-upgrade
+test-upgrade: ## test major version upgrades with faults in each phase (5 minutes; needs PostgreSQL 16 and 18)
+	@deps="$${PGCTL_TEST_POSTGRES:-$$(scripts/install-test-deps)}" && PGCTL_TEST_POSTGRES="$$deps" PGCTL_UPGRADE_MATRIX=1 \
+		$(GO) test -count=1 -timeout 30m ./lab/e2e -run MajorUpgrade
+
 .PHONY: lint
 lint: ## run the static checks
 	@nice scripts/lint
@@ -75,7 +80,8 @@ lab: build ## boot several real hosts on this machine (root; see lab/DESIGN.md)
 
 .PHONY: lab-test
 lab-test: ## run all fault scenarios on lab hosts (about 40 minutes); PGCTL_LAB selects some
-	@scripts/install-lab clients && PGCTL_LAB="$${PGCTL_LAB:-all}" $(GO) test ./lab/scenario -count=1 -v -timeout 3h
+	@scripts/install-lab clients && deps="$${PGCTL_TEST_POSTGRES:-$$(scripts/install-test-deps)}" && \
+		PGCTL_TEST_POSTGRES="$$deps" PGCTL_LAB="$${PGCTL_LAB:-all}" $(GO) test ./lab/scenario -count=1 -v -timeout 3h
 
 .PHONY: vagrant-test
 vagrant-test: ## run TestJourney on six virtual machines (lab/Vagrantfile)
@@ -114,6 +120,11 @@ bench-tuning: ## compare tuned parameters with PostgreSQL's defaults under pgben
 bench-import: ## measure the pause of writes in the cutover of 1 GB (3 minutes, 10 GB; docs/benchmarks.md)
 	@scripts/install-postgres
 	CGO_ENABLED=0 $(GO) test ./lab/e2e -run '^$$' -bench Cutover -benchtime 1x -v -timeout 1h
+
+.PHONY: bench-upgrade
+bench-upgrade: ## compare a major upgrade's write pause with a bare pg_upgrade (4 minutes, 12 GB; docs/benchmarks.md)
+	@deps="$${PGCTL_TEST_POSTGRES:-$$(scripts/install-test-deps)}" && PGCTL_TEST_POSTGRES="$$deps" CGO_ENABLED=0 \
+		$(GO) test ./lab/e2e -run '^$$' -bench MajorUpgrade -benchtime 1x -timeout 1h
 
 .PHONY: bench-clients
 bench-clients: build ## measure what applications see of a failover (root, 15 minutes; docs/benchmarks.md)

@@ -8,6 +8,9 @@ import (
 // requiredAcks returns the number of standbys that a commit should wait for. Asynchronous-only and leaving
 // standbys do not count. With acrossDataCenters, only standbys outside the primary's data center count.
 func requiredAcks(state State, cluster model.Cluster, instances []model.Instance, l model.Leadership) int {
+	if cluster.OpensWithoutStandbys() && !l.Serving {
+		return 0
+	}
 	d, wanted := cluster.Spec.Durability, cluster.Spec.Instances
 	staying := 0
 	for _, i := range instances {

@@ -115,6 +115,9 @@ func (c *controller) evaluate(ctx context.Context, state State, cluster model.Cl
 	c.queue.active[cluster.Name] = true // cleared below if there is nothing to do
 	delete(c.choices, cluster.Name)
 	delete(c.queue.failingOver, cluster.Name)
+	if cluster.Upgrade.In(model.UpgradeStopping) && cluster.Deleted == nil {
+		return // the upgrade is given up if the primary fails meanwhile
+	}
 	instances := slices.Collect(state.Instances(cluster.Name))
 	if plan := c.assign(state, cluster, instances, leadership, hasLeadership); plan != nil {
 		c.propose(ctx, cluster.Name, plan)

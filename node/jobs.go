@@ -39,7 +39,8 @@ func (a *agent) queueStep(v ha.InstanceView, observed Observation, steps []ha.St
 		return ""
 	}
 	action, priority := steps[0].Action, jobPriority(v)
-	if observed.HasJob {
+	cluster, _ := a.node.Store.State().Cluster(a.self.Cluster)
+	if observed.HasJob || cluster.Upgrade.Exclusive() {
 		priority = jobqueue.Immediate
 	}
 	if priority > jobqueue.Blocking && a.node.Clock() < time.Duration(a.node.newJobsFrom.Load()) {

@@ -63,6 +63,11 @@ func (n *Node) RequestMaintenance(ctx context.Context, m MaintenanceRequest) err
 	case m.Action == "restart":
 		return n.requestRestart(ctx, m)
 	case m.Action == "start":
+		if c, _ := n.Store.State().Cluster(m.Cluster); c.UpgradePending() && c.Upgrade.Active() {
+			if err := n.waiveWindow(ctx, m.Cluster, model.WorkUpgrade); err != nil {
+				return err
+			}
+		}
 		return n.waiveWindow(ctx, m.Cluster, model.WorkRestart)
 	case m.Action == "continue":
 		return n.dismissFailures(ctx, m.Cluster)

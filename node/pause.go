@@ -88,14 +88,8 @@ func (c *controller) poolersPaused(
 	if !spec.Replica && (replicaOnly || !spec.Primary) {
 		return true
 	}
-	drainTimeout := transactionDrainTimeout
-	if spec.Mode == model.PoolSession {
-		drainTimeout = sessionDrainTimeout
-	}
-	pause := PoolerPause{
-		Cluster: cluster.Name, ReplicaOnly: replicaOnly, Before: CountDisruptions(l, instances),
-		Timeout: drainTimeout + 2*startAfterDrain,
-	}
+	pause, drainTimeout := newPause(cluster, instances, l)
+	pause.ReplicaOnly = replicaOnly
 	if drained, ok := c.drained.Load(cluster.Name); ok && drained == pause {
 		return true
 	}
@@ -106,6 +100,32 @@ func (c *controller) poolersPaused(
 		})
 	}
 	return false
+}
+
+func newPause(
+	cluster model.Cluster, instances []model.Instance, l model.Leadership,
+) (pause PoolerPause, drainTimeout time.Duration) {
+	drainTimeout = transactionDrainTimeout
+	if cluster.Spec.Pooler.Mode == model.PoolSession {
+		drainTimeout = sessionDrainTimeout
+	}
+	return PoolerPause{
+		Cluster: cluster.Name, Before: CountDisruptions(l, instances), Timeout: drainTimeout + 2*startAfterDrain,
+	}, drainTimeout
+}
+
+// PrepareOutage has the primary write a checkpoint, and then drains the cluster's poolers. They resume when a primary
+// of a later epoch is open, or after some seconds if no such epoch begins. It fails with model.CodeConflict if the
+// primary has changed.
+func (n *Node) PrepareOutage(
+	ctx context.Context, cluster model.Cluster, instances []model.Instance, l model.Leadership,
+) error {
+	err := n.checkpoint(ctx, l, instances)
+	if spec := cluster.Spec.Pooler; err == nil && spec.Enabled() {
+		pause, drainTimeout := newPause(cluster, instances, l)
+		(&controller{node: n}).callPoolers(ctx, pause, spec.Neighbors(instances), drainTimeout)
+	}
+	return err
 }
 
 // runPause drains the poolers beside neighbors, and resumes them if the disruption does not follow.

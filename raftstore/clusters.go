@@ -55,6 +55,9 @@ func (c PutCluster) minLevel() int {
 	if c.Cluster.Spec.Standby.Enabled() {
 		return CutOver{}.minLevel()
 	}
+	if c.Cluster.Upgrade != nil {
+		return upgradeLevel
+	}
 	if len(c.Cluster.Spec.MaintenanceWindows) > 0 {
 		return rolloutLevel
 	}
@@ -126,6 +129,9 @@ func (c PutCluster) apply(t *tx) error {
 		return err
 	}
 	if err := checkFixedAddresses(t, &next); err != nil {
+		return err
+	}
+	if err := keepUpgrade(t, old, &next); err != nil {
 		return err
 	}
 	keepBackups(old, &next)

@@ -51,6 +51,8 @@ var kinds = map[string]func() Command{
 	"cluster.restore":    func() Command { return new(SetRestore) },
 	"cluster.replace":    func() Command { return new(ReplaceData) },
 	"cluster.cutover":    func() Command { return new(CutOver) },
+	"cluster.discard":    func() Command { return new(DiscardData) },
+	"upgrade.set":        func() Command { return new(SetUpgrade) },
 	"backups.set":        func() Command { return new(SetBackups) },
 	"host.put":           func() Command { return new(PutHost) },
 	"host.timeout":       func() Command { return new(SetDetectionTimeout) },

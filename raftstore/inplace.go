@@ -33,6 +33,9 @@ func (c SetRestore) apply(t *tx) error {
 	if old.Deleted != nil || c.Restore != nil && c.Restore.Origin == nil && len(old.Replaced) == 0 {
 		return model.Errorf(model.CodeRefused, "cluster %s is deleted, or has no earlier data", c.Cluster)
 	}
+	if old.Upgrade.Exclusive() {
+		return errUpgrading(old)
+	}
 	next := *old
 	next.Revision, next.Restore = t.index, c.Restore
 	t.putCluster(&next)
@@ -86,8 +89,9 @@ func (c ReplaceData) apply(t *tx) error {
 	} else if incoming.Instances, err = c.renew(current.Instances); err != nil {
 		return err
 	}
-	if leadership.SystemID != "" { // otherwise a restore has failed, and there is nothing to keep
-		next.Replaced = append(slices.Clone(next.Replaced[max(0, len(next.Replaced)-maxReplaced+1):]), current)
+	rolledBack := rollBackUpgrade(t, &next, &current, incoming)
+	if leadership.SystemID != "" || rolledBack { // otherwise a restore has failed, and there is nothing to keep
+		next.Replaced = appendGeneration(next.Replaced, current)
 	}
 	next.Revision, next.Restore, next.Origin = t.index, nil, incoming.Origin
 	next.Backups = &model.BackupState{Revision: t.index}
@@ -100,6 +104,10 @@ func (c ReplaceData) apply(t *tx) error {
 	return nil
 }
 
+func appendGeneration(replaced []model.Generation, g model.Generation) []model.Generation {
+	return append(slices.Clone(replaced[max(0, len(replaced)-maxReplaced+1):]), g)
+}
+
 // renew returns instances with the same names and hosts, and without data.
 func (c ReplaceData) renew(instances []model.Instance) (renewed []model.Instance, err error) {
 	for _, i := range instances {
@@ -108,7 +116,7 @@ func (c ReplaceData) renew(instances []model.Instance) (renewed []model.Instance
 			return nil, model.Errorf(model.CodeConflict, "%s has no new incarnation", i.Name)
 		}
 		renewed = append(renewed, model.Instance{
-			Name: i.Name, Cluster: i.Cluster, Ordinal: i.Ordinal, Host: i.Host,
+			Name: i.Name, Cluster: i.Cluster, Ordinal: i.Ordinal, Host: i.Host, Pool: i.Pool,
 			Incarnation: incarnation, Desired: model.DesiredStopped,
 		})
 	}

@@ -23,6 +23,7 @@ import (
 //	   the hosts' capacity, reserved room, memory requests, tuning profiles and moves of instances
 //	   enforced volumes, their automatic growth and WAL volumes
 //	   standby clusters
+//	   major version upgrades
 const Level = 4
 
 // leveled is implemented by commands that may require a feature level.

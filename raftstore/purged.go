@@ -38,13 +38,19 @@ func (t *tx) markPurged(c *model.Cluster) {
 	}
 	if l := find[model.Leadership](t, leadershipsTable, c.Name); l != nil && l.SystemID != "" {
 		mark(Purged{SystemID: l.SystemID})
-	} else if c.Origin != nil {
+	} else if c.Origin != nil || len(c.Replaced) > 0 {
 		for _, i := range t.instancesOf(c.Name) {
 			mark(Purged{Incarnation: i.Incarnation})
 		}
 	}
 	for _, g := range c.Replaced {
-		mark(Purged{SystemID: g.Leadership.SystemID})
+		if g.Leadership.SystemID != "" {
+			mark(Purged{SystemID: g.Leadership.SystemID})
+			continue
+		}
+		for _, i := range g.Instances { // of an upgrade that failed
+			mark(Purged{Incarnation: i.Incarnation})
+		}
 	}
 }
 

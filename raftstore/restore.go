@@ -199,6 +199,7 @@ func (t *tx) restoreRow(c change, savedIndex uint64) {
 			row.Deleted.At, row.Deleted.Kept = t.at, 0
 		}
 		row.Restore = nil // it has since been carried out or canceled
+		row.Upgrade = afterStoreRestore(row, t.index)
 		for i := range row.Replaced {
 			l := &row.Replaced[i].Leadership
 			l.Phase, l.CatchUp = model.Unknown, nil

@@ -24,7 +24,7 @@ func commands() []*cli.Command {
 			psqlCommand(), dsnCommand(), serviceFileCommand(), passwordCommand(), caCommand(), dnsCommand()),
 		category("Switch over and maintain clusters",
 			switchoverCommand(), failoverCommand(), restartCommand(), reloadCommand(), reinitCommand(),
-			pauseCommand(), resumeCommand(), rebalanceCommand(), moveCommand(), rolloutCommand()),
+			pauseCommand(), resumeCommand(), rebalanceCommand(), moveCommand(), rolloutCommand(), majorUpgradeCommand()),
 		category("Back up and restore clusters",
 			backupCommand(), restoreCommand()),
 		category("Bring existing databases in",
@@ -66,7 +66,7 @@ COMMANDS:
 
    {{.Category}}:
 {{- end}}
-     {{printf "%-14s" .Name}}{{.Usage}}
+     {{printf "%-15s" .Name}}{{.Usage}}
 {{- end}}
 
 GLOBAL OPTIONS:

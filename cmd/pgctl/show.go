@@ -86,6 +86,10 @@ func printDetail(w io.Writer, d api.ClusterDetail) {
 	if c.Source != model.Manual {
 		fmt.Fprintf(w, "source\t%s\n", c.Source)
 	}
+	if c.UpgradePending() {
+		fmt.Fprintf(w, "upgrade\tto %d: %s\n", c.Upgrade.To, c.Upgrade.Phase)
+		c.Spec.Version = c.Upgrade.From
+	}
 	fmt.Fprintf(w, "postgresql\t%d on port %d\n", c.Spec.Version, c.Port)
 	if c.OSUser != 0 {
 		fmt.Fprintf(w, "OS user\t%s\n", c.OSUser.Name())

@@ -76,7 +76,7 @@ type processes struct {
 	Daemon, Guard int
 }
 
-func processesOf(t *testing.T, host string) processes {
+func processesOf(t testing.TB, host string) processes {
 	t.Helper()
 	all := getJSON[[]processes](t, "dev", "status")
 	at := slices.IndexFunc(all, func(p processes) bool { return p.Name == host })
@@ -87,7 +87,7 @@ func processesOf(t *testing.T, host string) processes {
 }
 
 // killDaemon kills a host's daemon and leaves its instances running.
-func killDaemon(t *testing.T, host string) {
+func killDaemon(t testing.TB, host string) {
 	t.Helper()
 	pid := processesOf(t, host).Daemon
 	signal(t, pid, syscall.SIGKILL)
@@ -192,7 +192,7 @@ func TestMissingBinaries(t *testing.T) {
 
 // reconfigure replaces the lines of a host's configuration that match the given patterns and restarts its
 // daemon. The returned function, which also runs at test cleanup, reverts the change.
-func reconfigure(t *testing.T, host string, lines map[string]string) (undo func()) {
+func reconfigure(t testing.TB, host string, lines map[string]string) (undo func()) {
 	t.Helper()
 	path := filepath.Join(testbed.dir, host, "pgctl.toml")
 	before, err := os.ReadFile(path)

@@ -17,7 +17,7 @@ import (
 	"github.com/pgctl/pgctl/node/api"
 )
 
-func signal(t *testing.T, pid int, s syscall.Signal) {
+func signal(t testing.TB, pid int, s syscall.Signal) {
 	t.Helper()
 	if pid <= 1 { // PID 0 would signal our own process group
 		t.Fatalf("no process for signal %v", s)

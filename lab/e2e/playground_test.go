@@ -214,7 +214,7 @@ func hostOf(t *testing.T, cluster, instance string) string {
 }
 
 // dsn returns the multi-host DSN with which an application reaches the primary.
-func dsn(t *testing.T, cluster string) string {
+func dsn(t testing.TB, cluster string) string {
 	t.Helper()
 	password := strings.TrimSpace(mustRun(t, "password", cluster, "app"))
 	text := strings.TrimSpace(mustRun(t, "dsn", cluster, "--driver", "pgx", "--via", "hosts"))
@@ -232,7 +232,7 @@ func startWriter(t *testing.T, cluster string) *writer.Writer {
 	return startWriterAt(t, dsn(t, cluster))
 }
 
-func startWriterAt(t *testing.T, dsn string) *writer.Writer {
+func startWriterAt(t testing.TB, dsn string) *writer.Writer {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
@@ -244,7 +244,7 @@ func startWriterAt(t *testing.T, dsn string) *writer.Writer {
 }
 
 // waitForWrites waits until more of the writer's rows are acknowledged.
-func waitForWrites(t *testing.T, w *writer.Writer) {
+func waitForWrites(t testing.TB, w *writer.Writer) {
 	t.Helper()
 	before := w.Report().Acknowledged
 	eventually(t, "writes make progress", func() (bool, string) {
@@ -253,7 +253,7 @@ func waitForWrites(t *testing.T, w *writer.Writer) {
 }
 
 // checkNoDataLoss stops the writer and checks that every acknowledged row exists.
-func checkNoDataLoss(t *testing.T, w *writer.Writer) {
+func checkNoDataLoss(t testing.TB, w *writer.Writer) {
 	t.Helper()
 	report := w.Stop()
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)

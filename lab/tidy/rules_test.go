@@ -24,6 +24,7 @@ var rules = []rule{
 			"raftstore/namedsecrets.go", "raftstore/inplace.go", "raftstore/purged.go", "raftstore/osusers.go",
 			"raftstore/limits.go", "raftstore/rollouts.go", "raftstore/rooms.go",
 			"raftstore/volumes.go", "node/volumes/size.go",
+			"raftstore/upgrade.go", "node/upgrades/decide.go",
 		},
 		violates: impure,
 		advice:   "pure code uses no I/O, clock, randomness or goroutine; pass the value in",

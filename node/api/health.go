@@ -83,13 +83,13 @@ func (h *healthChecker) notes() (notes []string) {
 				"delete that directory when it is no longer needed", i.Name, d, i.Host))
 		}
 	}
-	return append(notes, h.volumeNotes()...)
+	return slices.Concat(notes, h.volumeNotes(), h.upgradeNotes())
 }
 
 // checkAll checks availability first, then redundancy and conformance to the spec.
 func (h *healthChecker) checkAll() {
 	name, l := h.Cluster.Name, h.Leadership
-	if h.checkPendingRestore() {
+	if h.checkPendingRestore() || h.checkUpgrade() {
 		return
 	}
 	if len(h.Instances) == 0 {

@@ -2,6 +2,7 @@ package api
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -36,6 +37,10 @@ func (h *healthChecker) plannedWork() *MaintenanceStatus {
 		if w := m.SwitchoverWait(c, h.Now); w != nil {
 			s.Wait, h.switchoverWaits = w, true
 		}
+	}
+	if c.UpgradePending() && c.Upgrade.Active() {
+		s.Pending = append(s.Pending, fmt.Sprint("upgrade to PostgreSQL ", c.Upgrade.To))
+		s.Wait = cmp.Or(s.Wait, m.Wait(c, m.UpgradeRollout(c.Name), h.Now))
 	}
 	for _, r := range m.Rollouts {
 		if r.Cluster == c.Name {

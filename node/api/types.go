@@ -124,13 +124,14 @@ const (
 	EffectLimit      Effect = "limit memory"    // PostgreSQL is killed if it exceeds the limit
 	EffectPromote    Effect = "promote"         // a standby cluster stops following its source and accepts writes
 	EffectTeam       Effect = "change team"     // the former team's tokens lose access
+	EffectUpgrade    Effect = "major upgrade"   // after a rehearsal, the cluster is stopped and converted
 )
 
 // Disruptive reports whether the effect can disconnect clients or lock them out. The CLI asks for confirmation of such
 // changes.
 func (e Effect) Disruptive() bool {
 	return e == EffectRestart || e == EffectRemove || e == EffectStop || e == EffectLimit || e == EffectDisconnect ||
-		e == EffectTeam || e == EffectPromote
+		e == EffectTeam || e == EffectPromote || e == EffectUpgrade
 }
 
 // PromotionRequest is the body of POST /v1/clusters/{name}/switchover and /failover.

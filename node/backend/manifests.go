@@ -17,6 +17,7 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/node/placement"
 	"github.com/pgctl/pgctl/node/secrets"
+	"github.com/pgctl/pgctl/node/upgrades"
 	"github.com/pgctl/pgctl/provision/manifest"
 	"github.com/pgctl/pgctl/provision/postgres/tuning"
 	"github.com/pgctl/pgctl/raftstore"
@@ -91,7 +92,7 @@ func (m *manifests) Plan(ctx context.Context, state server.State, current, wante
 	if err != nil {
 		return server.Plan{}, err
 	}
-	if err := tuning.Apply(current, wanted); err != nil {
+	if err := tuning.Apply(upgrades.Baseline(current, wanted), wanted); err != nil {
 		return server.Plan{}, err
 	}
 	preview := m.parameters.preview(ctx, current, wanted)
@@ -103,6 +104,7 @@ func (m *manifests) Plan(ctx context.Context, state server.State, current, wante
 	if current == nil {
 		changes = manifest.WithDefaults(changes, wanted)
 	}
+	changes, upgradeWarnings := upgrades.Plan(m.store.State(), current, wanted, changes)
 	if restore != "" {
 		changes = append(changes, manifest.Change{Path: "data", New: restore, Effect: manifest.EffectCreate})
 	}
@@ -126,7 +128,8 @@ func (m *manifests) Plan(ctx context.Context, state server.State, current, wante
 	refused = append(refused, lacking...)
 	plan.Warnings = slices.Concat(warnings, preview.Warnings, tuning.Warnings(wanted))
 	lacking, warnings = checkVolumes(state.Hosts(), current, wanted)
-	refused, plan.Warnings = append(refused, lacking...), slices.Concat(plan.Warnings, warnings, standbyWarnings)
+	refused = append(refused, lacking...)
+	plan.Warnings = slices.Concat(plan.Warnings, warnings, standbyWarnings, upgradeWarnings)
 	newInitDB := len(wanted.Spec.InitDB) > 0 && (current == nil || !maps.Equal(current.Spec.InitDB, wanted.Spec.InitDB))
 	if len(refused) == 0 && newInitDB {
 		if problem := m.parameters.checkInitDB(ctx, state, wanted.Spec); problem != nil {

@@ -21,7 +21,8 @@ type previewRequest struct {
 
 // preview asks the cluster's primary about a change of parameters. The result is empty if it does not answer.
 func (v *ParameterValidator) preview(ctx context.Context, current, wanted *model.Cluster) (result control.Preview) {
-	if current == nil || maps.Equal(current.Spec.Parameters, wanted.Spec.Parameters) {
+	if current == nil || current.Spec.Version != wanted.Spec.Version || // the primary cannot speak for another version
+		maps.Equal(current.Spec.Parameters, wanted.Spec.Parameters) {
 		return result
 	}
 	primary, _ := v.primaryOf(current.Name)

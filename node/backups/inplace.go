@@ -84,7 +84,7 @@ func planReplacement(state *raftstore.State, c *model.Cluster, origin *model.Ori
 	if err := checkTarget(origin.Clone, "time", "lsn"); err != nil {
 		return api.RestorePlan{}, err
 	}
-	backup, err := chooseBackup(generationsOf(state, c), c.Team, origin)
+	backup, err := chooseBackup(ofVersion(c, generationsOf(state, c), c.Spec.Version), c.Team, origin)
 	if err != nil {
 		return api.RestorePlan{}, err
 	}
@@ -105,6 +105,10 @@ func planUndo(state *raftstore.State, c *model.Cluster) (api.RestorePlan, error)
 		return api.RestorePlan{}, model.Errorf(model.CodeRefused, "cluster %s has not been restored in place", c.Name)
 	}
 	last := c.Replaced[len(c.Replaced)-1]
+	if c.VersionOf(last) != c.Spec.Version {
+		return api.RestorePlan{}, model.Errorf(model.CodeRefused, "the previous data of %s is of PostgreSQL %d",
+			c.Name, last.Version).WithHint("see pgctl major-upgrade rollback --help")
+	}
 	for _, i := range last.Instances {
 		if _, known := state.Host(i.Host); !known {
 			return api.RestorePlan{}, model.Errorf(model.CodeRefused, "%s had its data on %s, which has been removed",

@@ -134,6 +134,7 @@ func resolveSource(state *raftstore.State, caller model.Caller, wanted *model.Cl
 		return cmp.Or(target.UID, g.UID()) != g.UID()
 	})
 	known := exists && len(generations) > 0
+	generations = ofVersion(&source, generations, wanted.Spec.Version)
 	switch {
 	case caller.Team != "" && (!known || !server.MayAccess(caller, source.Team)), !known && !wanted.Spec.Backup.Enabled():
 		return "", model.Errorf(model.CodeNotFound, "cluster %s does not exist", target.Cluster).At("spec.clone.cluster").
@@ -141,7 +142,7 @@ func resolveSource(state *raftstore.State, caller model.Caller, wanted *model.Cl
 	case !known:
 		origin.Repository, origin.Team, origin.External = wanted.Spec.Backup.Repository, wanted.Team, true
 		return fmt.Sprintf("a backup of %s from %s%s", target.Cluster, origin.Repository.URL, describeTarget(target)), nil
-	case source.Spec.Version != wanted.Spec.Version:
+	case len(generations) == 0:
 		return "", model.Invalid("spec.postgresql.version", "must be %d, like that of %s", source.Spec.Version, source.Name)
 	case !target.HasTarget() && len(generations[0].Backups) == 0 && generations[0].Until.IsZero():
 		return planCopy(&source, generations[0], wanted)
@@ -159,6 +160,11 @@ func generationsOf(state *raftstore.State, c *model.Cluster) []model.Generation 
 	all := append(slices.Clone(c.Replaced), c.Generation(l, nil))
 	slices.Reverse(all)
 	return all
+}
+
+// ofVersion returns those generations of c that a PostgreSQL major version can restore.
+func ofVersion(c *model.Cluster, generations []model.Generation, version int) []model.Generation {
+	return slices.DeleteFunc(generations, func(g model.Generation) bool { return c.VersionOf(g) != version })
 }
 
 // chooseBackup points origin at the first of generations whose backups cover its target, and describes the backup.

@@ -34,6 +34,7 @@ import (
 	"github.com/pgctl/pgctl/node/poolers"
 	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/node/service"
+	"github.com/pgctl/pgctl/node/upgrades"
 	"github.com/pgctl/pgctl/node/volumes"
 	"github.com/pgctl/pgctl/pamoauth"
 	"github.com/pgctl/pgctl/provision/gate"
@@ -125,6 +126,7 @@ type daemon struct {
 	gitSync      *gitsync.Syncer
 	backups      *backups.Agent
 	snapshots    *backups.Snapshotter
+	upgrades     *upgrades.Agent
 }
 
 func (d *daemon) run(ctx context.Context) (err error) {

@@ -104,7 +104,7 @@ func (d *daemon) open() error {
 	d.volumes = d.newVolumes(deps)
 	d.node = d.newNode(deps)
 	*d.backups = d.newBackupAgent(deps)
-	d.snapshots = d.newSnapshotter()
+	d.snapshots, d.upgrades = d.newSnapshotter(), d.newUpgradeAgent()
 	d.live.Observer = d.node.Observer // set last, because the node's instances in turn use d.live
 
 	d.heartbeats, err = peer.Listen(peer.Config{

@@ -18,6 +18,7 @@ import (
 	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/node/standby"
+	"github.com/pgctl/pgctl/node/upgrades"
 )
 
 // services lists the daemon's background tasks. They start concurrently, after all components are open.
@@ -69,6 +70,7 @@ func (d *daemon) services() []service.Service {
 		{Name: "departure-event", Run: d.catchUp.then(recordDeparture)},
 		{Name: "log-export", Run: d.catchUp.then(exporter.Run)},
 		{Name: "backups", Run: d.catchUp.then(d.backups.Run)},
+		{Name: "upgrade-tasks", Run: d.catchUp.then(d.upgrades.Run)},
 		{Name: "sampler", Run: d.sampler.Run},
 		{Name: "token-logins", Run: d.serveTokenLogins},
 		{Name: "gc-tuning", Run: d.catchUp.then(tuneGC)},
@@ -78,6 +80,7 @@ func (d *daemon) services() []service.Service {
 		service.WhileLeader(d.store, service.Service{Name: "backup-schedule", Run: scheduler.Run}),
 		service.WhileLeader(d.store, service.Service{Name: "snapshots", Run: d.snapshots.Run}),
 		service.WhileLeader(d.store, service.Service{Name: "restore-in-place", Run: d.newReplacer().Run}),
+		service.WhileLeader(d.store, service.Service{Name: "major-upgrades", Run: d.newUpgradeController().Run}),
 		service.WhileLeader(d.store, service.Service{Name: "key-rotation", Run: rotator.Run}),
 		service.WhileLeader(d.store, service.Service{Name: "git-sync", Run: d.gitSync.Run}),
 		service.WhileLeader(d.store, service.Service{Name: "teams-api", Run: d.teamsDeps().Poll}),
@@ -106,6 +109,7 @@ func (d *daemon) peerMethods(deps backend.Deps) map[string]peer.Method {
 	methods[backups.MethodDeleted] = d.servers.ServersOnly(peer.Handle(d.backups.ServeDeleted))
 	methods[standby.MethodInspect] = d.servers.ServersOnly(methods[standby.MethodInspect])
 	methods[imports.MethodProbe] = d.servers.ServersOnly(peer.Handle(imports.Prober{DataDir: d.config.DataDir}.Probe))
+	methods[upgrades.MethodProbe] = d.servers.ServersOnly(peer.Handle(d.upgrades.ServeProbe))
 	methods[vip.MethodProbe] = d.servers.ServersOnly(peer.Handle(vip.Probe))
 	if d.config.Cluster.Server { // these need the secret key
 		maps.Copy(methods, d.secrets.Methods())

@@ -28,6 +28,7 @@ import (
 	"github.com/pgctl/pgctl/node/teams"
 	"github.com/pgctl/pgctl/node/tokens"
 	"github.com/pgctl/pgctl/node/ui"
+	"github.com/pgctl/pgctl/node/upgrades"
 	"github.com/pgctl/pgctl/pamoauth"
 )
 
@@ -60,6 +61,7 @@ func Routes(deps Deps) []server.Route {
 			Store: deps.Store, HeartbeatAges: deps.HeartbeatAges, NewIncarnation: deps.NewIncarnation,
 		}),
 		imports.Routes(deps.Store, deps.Peers),
+		upgrades.Routes(deps.Store),
 		dns.Routes(deps.Store),
 		logs.Routes(deps.Logs),
 		metrics.Routes(deps.Metrics),

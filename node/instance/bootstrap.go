@@ -21,6 +21,7 @@ type bootstrapSteps struct {
 	diverged *divergedWAL
 
 	prepareRestore func(context.Context, model.Cluster, *control.Instance) (control.Restore, error)
+	versions       func() []model.PostgresVersion
 }
 
 func (s *bootstrapSteps) initialize(ctx context.Context, task node.Task) error {
@@ -29,6 +30,9 @@ func (s *bootstrapSteps) initialize(ctx context.Context, task node.Task) error {
 	}
 	if task.Cluster.Origin != nil {
 		return s.restore(ctx, task.Cluster)
+	}
+	if len(task.Cluster.Replaced) > 0 { // the cluster has had data, so initdb would be wrong in any case
+		return s.upgrade(ctx, task.Cluster)
 	}
 	if err := s.pg.Init(ctx, task.Cluster.Spec.InitDB); err != nil {
 		return err

@@ -88,12 +88,18 @@ func retireOtherIncarnations(e env, cluster *model.Cluster, leadership func(stri
 	return nil
 }
 
-// reinstate brings back the directory of an incarnation that is assigned again because a restore was undone.
+// reinstate brings back the directory of an incarnation that is assigned again because a restore or upgrade was undone.
 func reinstate(pg *control.Instance) error {
 	if _, err := os.Lstat(pg.Dir() + model.ReplacedSuffix); os.IsNotExist(err) {
 		return nil
 	}
-	return os.Rename(pg.Dir()+model.ReplacedSuffix, pg.Dir())
+	if err := os.Rename(pg.Dir()+model.ReplacedSuffix, pg.Dir()); err != nil {
+		return err
+	}
+	// A pg_upgrade that is still running can no longer find the directory, but may have started a postmaster in it.
+	ctx, cancel := context.WithTimeout(context.Background(), ha.FailoverStopTimeout)
+	defer cancel()
+	return pg.KillAll(ctx)
 }
 
 // createdByPgctl reports whether an incarnation's directory has a file that pgctl writes before or after the data.

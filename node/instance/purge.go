@@ -27,7 +27,8 @@ type Janitor struct {
 }
 
 // RemovePurged deletes the data of clusters that the store marks as purged, including retired incarnations.
-// It never deletes other data, even of clusters that the store does not know. It runs until ctx is done.
+// Apart from discarded incarnations, it never deletes other data, even of clusters that the store does not know. It
+// runs until ctx is done.
 func (j *Janitor) RemovePurged(ctx context.Context) {
 	for ctx.Err() == nil {
 		if !j.CaughtUp() { // stale state could show a restored cluster as purged
@@ -53,14 +54,15 @@ func (j *Janitor) removePurgedOnce(ctx context.Context) {
 		if !ok || ctx.Err() != nil {
 			continue
 		}
+		what := "the data of purged cluster "
+		if isDiscarded(j.Store.State(), dir, local) {
+			what = "discarded data of "
+		}
 		if err := j.removeDir(ctx, dir, local); err != nil {
 			j.Deps.Log.Warn("failed to remove data of purged cluster; will retry", "directory", dir, "error", err)
 			continue
 		}
-		j.Deps.RecordEvent(model.Event{
-			Severity: model.SeverityInfo, Cluster: local.Cluster, Instance: local.Instance, Host: j.Deps.Host,
-			Kind: "data.removed", Message: "removed the data of purged cluster " + local.Cluster + ": " + dir,
-		})
+		j.eventf(model.SeverityInfo, "data.removed", local, "removed %s%s: %s", what, local.Cluster, dir)
 	}
 }
 
@@ -72,7 +74,8 @@ func purgeable(state *raftstore.State, dir string) (local ha.Local, ok bool) {
 		return local, false
 	}
 	local, err = stateDir(dir).loadLocal()
-	if err != nil || local.Format != localFormat || !state.IsPurged(local.Cluster, local.SystemID, local.Incarnation) {
+	if err != nil || local.Format != localFormat ||
+		!state.IsPurged(local.Cluster, local.SystemID, local.Incarnation) && !isDiscarded(state, dir, local) {
 		return local, false
 	}
 	// A clone inherits its system identifier, so it matches the tombstone of an earlier clone of the same name.

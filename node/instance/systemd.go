@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"os/user"
+	"path/filepath"
 	"syscall"
 
 	"github.com/pgctl/pgctl/node"
@@ -71,12 +72,16 @@ func (u unitProcesses) StartJob(
 	return systemd.StartJob(ctx, u.instance, command)
 }
 
-// Run runs cmd in the instance's task unit.
+// Run runs cmd in a task unit of the instance. Each working directory has its own.
 func (u unitProcesses) Run(ctx context.Context, cmd *exec.Cmd) error {
 	command := systemd.Command{
 		Path: cmd.Path, Args: cmd.Args[1:], Env: cmd.Env, Dir: cmd.Dir, Credential: cmd.SysProcAttr.Credential,
 	}
-	return systemd.Run(ctx, u.instance, command, cmd.Stdin, cmd.Stdout)
+	name := u.instance
+	if dir := filepath.Base(cmd.Dir); dir != control.ScratchDir {
+		name += "-" + dir
+	}
+	return systemd.Run(ctx, name, command, cmd.Stdin, cmd.Stdout)
 }
 
 // resourceReconciler applies the spec's CPU and memory limits to the running unit.

@@ -45,6 +45,8 @@ type Cluster struct {
 
 	Restore  *PendingRestore `json:"restore,omitempty"`  // non-nil while a restore in place is being prepared
 	Replaced []Generation    `json:"replaced,omitempty"` // the data that restores in place have set aside, oldest first
+
+	Upgrade *Upgrade `json:"upgrade,omitempty"` // changes without a new Revision until it replaces the data
 }
 
 // Deletion marks a deleted cluster that can still be restored with "pgctl undelete".

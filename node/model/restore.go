@@ -26,8 +26,8 @@ func (r *PendingRestore) WaitsFor(l *Leadership, incarnation Incarnation) bool {
 	return !r.OldPrimaryIsDead && (l.Phase == Unknown || incarnation == l.Primary || incarnation == l.Rule.Primary)
 }
 
-// Generation is the data that a cluster has had between two restores in place: its directories on the hosts, and its
-// directory in a repository.
+// Generation is the data that a cluster has had between two restores in place or upgrades: its directories on the
+// hosts, and its directory in a repository.
 type Generation struct {
 	Until      time.Time    `json:"until"` // when it was replaced
 	Origin     *Origin      `json:"origin,omitempty"`
@@ -35,6 +35,12 @@ type Generation struct {
 	Instances  []Instance   `json:"instances"`
 	Repository Repository   `json:"repository"`
 	Backups    []BaseBackup `json:"backups,omitempty"`
+
+	// These are set once an upgrade or its rollback has changed the cluster's version; see Cluster.VersionOf.
+	Version    int               `json:"version,omitempty"`
+	Parameters map[string]string `json:"parameters,omitempty"`
+	Tuned      map[string]string `json:"tuned,omitempty"`
+	Discarded  []Incarnation     `json:"discarded,omitempty"` // their hosts delete them
 }
 
 // UID is like Cluster.UID.

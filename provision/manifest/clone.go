@@ -37,6 +37,9 @@ func CloneOf(source model.Cluster, name string, target model.Clone) *model.Clust
 	target.Cluster = source.Name
 	c.Name, c.Spec.Clone, c.Spec.Tags, c.Spec.Instances = name, target, nil, max(c.Spec.Instances, 1)
 	c.Spec.Standby = model.Standby{}
+	if source.UpgradePending() {
+		c.Spec.Version = source.Upgrade.From
+	}
 	c.Spec.VirtualIPs = map[model.Service][]string{}
 	for service := range source.Spec.VirtualIPs {
 		c.Spec.VirtualIPs[service] = nil

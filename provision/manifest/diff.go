@@ -29,6 +29,7 @@ const (
 	EffectDisconnect     Effect = "disconnect"      // like EffectEndpoints, but their clients are disconnected
 	EffectTeam           Effect = "change team"     // the former team's tokens lose access
 	EffectPromote        Effect = "promote"         // a standby cluster stops following its source and accepts writes
+	EffectUpgrade        Effect = "major upgrade"   // rehearses pg_upgrade, then stops the cluster and runs it
 	EffectRefused        Effect = "refused"         // not allowed; see Change.Reason
 )
 

@@ -146,8 +146,7 @@ func TestDiff(t *testing.T) {
 		}},
 		{"stop", func(c *model.Cluster) { c.Spec.Instances = 0 }, []string{`spec.numberOfInstances: "2" -> "0" stop`}},
 		{"upgrade", func(c *model.Cluster) { c.Spec.Version = 17 }, []string{
-			`spec.postgresql.version: "16" -> "17" refused (major version upgrades are not supported yet; ` +
-				`create a new cluster and migrate the data)`,
+			`spec.postgresql.version: "16" -> "17" major upgrade`,
 		}},
 		{"downgrade", func(c *model.Cluster) { c.Spec.Version = 15 }, []string{
 			`spec.postgresql.version: "16" -> "15" refused (major version downgrades are not possible; ` +

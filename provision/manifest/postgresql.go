@@ -86,11 +86,11 @@ func encodePostgres(e *encoder, c *model.Cluster) {
 
 func diffPostgres(d *differ, old, new *model.Cluster) {
 	from, to := old.Spec.Version, new.Spec.Version
-	reason := "major version upgrades are not supported yet; create a new cluster and migrate the data"
+	change, reason := EffectUpgrade, ""
 	if to < from {
-		reason = "major version downgrades are not possible; create a new cluster and migrate the data"
+		change, reason = EffectRefused, "major version downgrades are not possible; create a new cluster and migrate the data"
 	}
-	d.value("spec.postgresql.version", strconv.Itoa(from), strconv.Itoa(to), EffectRefused, reason)
+	d.value("spec.postgresql.version", strconv.Itoa(from), strconv.Itoa(to), change, reason)
 
 	effect := func(name, _, _ string) (Effect, string) {
 		if d.restarts == nil || d.restarts(old.Spec.Version, name) {

@@ -88,7 +88,7 @@ func (Local) Frozen(dir string) bool {
 
 // postgresBinaries lists the binaries that run with the data directory as their working directory.
 var postgresBinaries = map[string]bool{
-	"postgres": true, "initdb": true, "pg_basebackup": true, "pg_rewind": true,
+	"postgres": true, "initdb": true, "pg_basebackup": true, "pg_rewind": true, "pg_upgrade": true,
 }
 
 func resolve(dir string) string {

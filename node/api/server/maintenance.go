@@ -73,7 +73,9 @@ func (s *server) checkWindow(r *http.Request, now bool) error {
 
 // plannedWait returns the wait for the maintenance window of desired, if the changes or earlier ones need it.
 func plannedWait(state State, desired *model.Cluster, status api.ClusterStatus, changes []api.Change) *model.Wait {
-	restarts := slices.ContainsFunc(changes, func(c api.Change) bool { return c.Effect == api.EffectRestart })
+	restarts := slices.ContainsFunc(changes, func(c api.Change) bool {
+		return c.Effect == api.EffectRestart || c.Effect == api.EffectUpgrade
+	})
 	pending := status.Maintenance != nil && len(status.Maintenance.Pending) > 0
 	if !restarts && !pending || status.Health == api.LevelStopped || desired.Spec.Instances == 0 {
 		return nil

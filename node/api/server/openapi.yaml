@@ -1077,6 +1077,30 @@ paths:
         '429': {$ref: '#/components/responses/TooMany'}
         '500': {$ref: '#/components/responses/Internal'}
         '503': {$ref: '#/components/responses/Unavailable'}
+  /clusters/{name}/upgrade:
+    post:
+      operationId: controlUpgrade
+      summary: Retry or roll back a major version upgrade, or discard the data that it has kept
+      parameters:
+        - {name: name, in: path, required: true, schema: {type: string}}
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: '#/components/schemas/UpgradeRequest'}}
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/UpgradePlan'}}
+        '400': {$ref: '#/components/responses/Invalid'}
+        '401': {$ref: '#/components/responses/Unauthorized'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '409': {$ref: '#/components/responses/Conflict'}
+        '422': {$ref: '#/components/responses/Refused'}
+        '429': {$ref: '#/components/responses/TooMany'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
   /clusters/{name}/backups/{id}:
     delete:
       operationId: deleteBackup
@@ -1929,6 +1953,63 @@ components:
         instances: {type: array, items: {$ref: '#/components/schemas/Instance'}}
         repository: {$ref: '#/components/schemas/Repository'}
         backups: {type: array, items: {$ref: '#/components/schemas/BaseBackup'}}
+        version: {type: integer, description: 'PostgreSQL major version; if absent, that of the current data'}
+        parameters: {type: object, additionalProperties: {type: string}}
+        tuned: {type: object, additionalProperties: {type: string}}
+        discarded: {type: array, items: {type: string}, description: incarnations that their hosts delete}
+    Upgrade:
+      type: object
+      description: the latest major version upgrade; the data has version from until the phase is converting
+      required: [from, to, phase, revision, step, report]
+      properties:
+        from: {type: integer}
+        to: {type: integer}
+        parameters: {type: object, additionalProperties: {type: string}}
+        tuned: {type: object, additionalProperties: {type: string}}
+        phase:
+          type: string
+          enum: [checking, rehearsing, held, waiting, preparing, stopping, converting, analyzing, finishing, completed,
+            rolling back, failed]
+        revision: {type: integer}
+        instance: {type: string, description: does the work of the phase}
+        epoch: {type: integer}
+        step: {type: integer}
+        progress: {type: string}
+        error: {type: string}
+        report: {$ref: '#/components/schemas/UpgradeReport'}
+        accepted: {type: array, items: {type: string}, description: losses that an operator has agreed to}
+        link: {type: boolean, description: pg_upgrade links the files instead of copying them}
+        stopped: {type: string, format: date-time}
+        downtime: {type: number, description: in seconds}
+    UpgradeReport:
+      type: object
+      required: []
+      properties:
+        size: {type: integer, description: in bytes}
+        superuser: {type: string}
+        extensions: {type: array, items: {type: string}}
+        losses: {type: array, items: {type: string}}
+        seconds: {type: number, description: duration of pg_upgrade in the rehearsal}
+        copySeconds: {type: number}
+        notes: {type: array, items: {type: string}}
+    UpgradeRequest:
+      type: object
+      required: [action]
+      properties:
+        action: {type: string, enum: [retry, rollback, discard]}
+        acceptLosses: {type: boolean}
+        oldPrimaryIsDead: {type: boolean, description: no instance on an unreachable host is running}
+        dryRun: {type: boolean}
+        revision: {type: integer, description: 'if set, the cluster must still have this revision'}
+    UpgradePlan:
+      type: object
+      required: [index, ageMs, summary, revision]
+      properties:
+        index: {type: integer}
+        ageMs: {type: integer}
+        summary: {type: string}
+        steps: {type: array, items: {type: string}}
+        revision: {type: integer}
     Instance:
       type: object
       required: [name, cluster, ordinal, host, incarnation, desired, revision]
@@ -2254,7 +2335,7 @@ components:
         effect:
           type: string
           enum: [none, create, reload, endpoints, sql, sync rule, add instance, start, restart, remove instance, stop,
-            disconnect, limit memory, change team, promote]
+            disconnect, limit memory, change team, promote, major upgrade]
         reason: {type: string}
     ChangeResult:
       type: object
@@ -2290,6 +2371,7 @@ components:
         replaced: {type: array, items: {$ref: '#/components/schemas/Generation'}}
         tuned: {type: object, additionalProperties: {type: string}, description: the parameters that were derived}
         reserved: {type: array, items: {type: string}, readOnly: true, description: hosts with room for unplaced instances}
+        upgrade: {$ref: '#/components/schemas/Upgrade'}
         rollback: {$ref: '#/components/schemas/Rollback'}
     ClusterDetail:
       type: object

@@ -137,6 +137,8 @@ func TestOpenAPISchemasAreTheGoTypes(t *testing.T) {
 		api.ImportPlan{},
 		api.CutoverRequest{},
 		api.CutoverStatus{},
+		api.UpgradeRequest{},
+		api.UpgradePlan{},
 		api.MaintenanceRequest{},
 		api.Password{},
 		api.Hosts{},

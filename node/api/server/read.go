@@ -145,6 +145,7 @@ func (s *server) requestedCluster(r *http.Request) (State, *model.Cluster, error
 
 // clusterDetail combines the spec, leadership and instances of c with heartbeat data.
 func (s *server) clusterDetail(state State, c *model.Cluster) (api.ClusterDetail, error) {
+	c = c.Declared() // so that it can be edited and sent back
 	text, err := s.Manifests.Encode(c)
 	if err != nil {
 		return api.ClusterDetail{}, err

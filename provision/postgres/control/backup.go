@@ -77,25 +77,40 @@ func (i *Instance) Restore(ctx context.Context, prepare func() (Restore, error),
 	return errors.Join(err, remove(i.OriginFile()))
 }
 
+// ScratchDir is the name of the working directory of RunPgctl.
+const ScratchDir = "scratch"
+
 // RunPgctl runs this program as the instance's OS user with a low priority, and passes each line of its output to
 // onLine. Its working directory is empty, and is removed afterwards together with any processes in it. Calls for one
 // instance must not overlap.
-func (i *Instance) RunPgctl(ctx context.Context, input io.Reader, onLine func([]byte), args ...string) (err error) {
+func (i *Instance) RunPgctl(ctx context.Context, input io.Reader, onLine func([]byte), args ...string) error {
+	return i.runPgctlIn(ctx, filepath.Join(i.Dir(), ScratchDir), input, onLine, args)
+}
+
+// removeWorkDir removes a working directory of runPgctlIn, with the processes in it and in its data directories.
+func (i *Instance) removeWorkDir(ctx context.Context, dir string) (err error) {
+	if !exists(dir) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), jobKillTimeout)
+	defer cancel()
+	for _, sub := range []string{"", "pgdata", "pgdata.new"} {
+		err = errors.Join(err, i.Processes.KillAll(ctx, filepath.Join(dir, sub)))
+	}
+	return errors.Join(err, os.RemoveAll(dir))
+}
+
+func (i *Instance) runPgctlIn(
+	ctx context.Context, dir string, input io.Reader, onLine func([]byte), args []string,
+) (err error) {
 	binary, err := os.Executable()
 	if err != nil {
 		return err
 	}
-	dir := filepath.Join(i.Dir(), "scratch")
-	clean := func() error {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), jobKillTimeout)
-		defer cancel()
-		return errors.Join(i.Processes.KillAll(ctx, dir), i.Processes.KillAll(ctx, filepath.Join(dir, "pgdata")),
-			os.RemoveAll(dir))
-	}
-	if err := errors.Join(clean(), i.mkdirOwned(dir)); err != nil {
+	if err := errors.Join(i.removeWorkDir(ctx, dir), i.mkdirOwned(dir)); err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, clean()) }()
+	defer func() { err = errors.Join(err, i.removeWorkDir(ctx, dir)) }()
 	cmd := exec.CommandContext(ctx, "nice", append([]string{"-n", strconv.Itoa(process.JobNice), binary}, args...)...)
 	output := &lineWriter{onLine: onLine}
 	cmd.Dir, cmd.Env, cmd.Stdin, cmd.Stdout, cmd.Stderr = dir, i.environment(), input, output, output

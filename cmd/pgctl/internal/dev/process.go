@@ -146,7 +146,7 @@ func workDirs(dir string) (map[string]bool, error) {
 	return found, nil
 }
 
-var postgresBinaries = []string{"postgres", "initdb", "pg_basebackup", "pg_rewind"}
+var postgresBinaries = []string{"postgres", "initdb", "pg_basebackup", "pg_rewind", "pg_upgrade"}
 
 // Kill simulates a host failure by sending SIGKILL to the daemon, the guard and all PostgreSQL processes.
 func (h Host) Kill(ctx context.Context) error {

@@ -1,0 +1,147 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/node/model"
+	pgupgrade "github.com/pgctl/pgctl/provision/upgrade"
+)
+
+func majorUpgradeCommand() *cli.Command {
+	action := func(a api.UpgradeAction, usage, description string, flags ...cli.Flag) *cli.Command {
+		return &cli.Command{
+			Name: string(a), ArgsUsage: "NAME", Usage: usage, Description: description, BashComplete: completeClusters,
+			Flags: slices.Concat(flags, []cli.Flag{dryRunFlag()}, clientFlags()),
+			Action: clientAction("NAME", func(ctx context.Context, s *session, args []string) error {
+				return s.controlUpgrade(ctx, args[0], a)
+			}),
+		}
+	}
+	yes := func() cli.Flag {
+		return &cli.StringFlag{Name: "yes", Usage: "confirm with the cluster `NAME` instead of being prompted"}
+	}
+	return &cli.Command{
+		Name: "major-upgrade", Usage: "follow, retry or roll back an upgrade to another major version",
+		Description: "To begin an upgrade, raise spec.postgresql.version in the cluster's manifest and apply it.",
+		Subcommands: []*cli.Command{
+			{
+				Name: "show", ArgsUsage: "NAME", Usage: "show the state of the upgrade and the findings of its rehearsal",
+				Flags: clientFlags(), BashComplete: completeClusters, Action: clientAction("NAME", showUpgrade),
+			},
+			action(api.UpgradeRetry, "continue an upgrade that has failed or is held", withExamples(
+				"An upgrade that has failed is rehearsed again.", "pgctl major-upgrade retry shop --accept-losses --wait"),
+				append(longWaitFlags(), nowFlag(),
+					&cli.BoolFlag{Name: "accept-losses", Usage: "agree to lose what pgctl major-upgrade show lists"})...),
+			action(api.UpgradeRollback, "return to the data from before the upgrade", withExamples(
+				"Loses every commit since the upgrade. Shows the plan and asks first.",
+				"pgctl major-upgrade rollback shop --wait"),
+				append(longWaitFlags(), yes(),
+					&cli.BoolFlag{Name: "old-primary-is-dead", Usage: "assert that no instance runs on an unreachable host"})...),
+			action(api.UpgradeDiscard, "delete the data that was kept for a rollback", withExamples(
+				"Also deletes the newer data that a rollback has set aside.", "pgctl major-upgrade discard shop"), yes()),
+			{
+				Name: "job", ArgsUsage: "[FILE]", Usage: "carry out a request of the daemon", Hidden: true,
+				Action: func(c *cli.Context) error {
+					if !pgupgrade.Serve(c.Context, c.Args().First(), c.App.Reader, c.App.Writer) {
+						return exitError(exitFailed)
+					}
+					return nil
+				},
+			},
+		},
+	}
+}
+
+func showUpgrade(ctx context.Context, s *session, args []string) error {
+	detail, err := s.api.Cluster(ctx, args[0], client.ReadOptions{})
+	if err != nil {
+		return err
+	}
+	c, u := &detail.Cluster, detail.Cluster.Upgrade
+	if u == nil {
+		return model.Errorf(model.CodeNotFound, "cluster %s has no upgrade", c.Name).
+			WithHint("raise spec.postgresql.version in its manifest to begin one")
+	}
+	return s.print(u, func(w io.Writer) {
+		row := func(label string, values ...string) {
+			for _, value := range slices.DeleteFunc(slices.Clone(values), func(v string) bool { return v == "" }) {
+				fmt.Fprintf(w, "%s\t%s\n", label, value)
+			}
+		}
+		fmt.Fprintf(w, "upgrade\tPostgreSQL %d to %d\n", u.From, u.To)
+		row("phase", string(u.Phase))
+		row("instance", u.Instance)
+		row("progress", u.Progress)
+		row("error", u.Error)
+		if expected := api.ExpectedDowntime(c); u.Downtime > 0 {
+			fmt.Fprintf(w, "downtime\t%.1f s\n", u.Downtime)
+		} else if expected > 0 {
+			fmt.Fprintf(w, "downtime\tabout %s; pg_upgrade took %.1f s on a copy of %s\n",
+				expected, u.Report.Seconds, model.FormatBytes(u.Report.Size))
+		}
+		if !u.In(model.UpgradeCompleted) {
+			row("durability", c.Spec.UpgradeDurability())
+		}
+		row("loses", u.Report.Losses...)
+		row("afterwards", u.Report.Notes...)
+	})
+}
+
+func (s *session) controlUpgrade(ctx context.Context, name string, action api.UpgradeAction) error {
+	request := api.UpgradeRequest{
+		Action: action, AcceptLosses: s.Bool("accept-losses"), OldPrimaryIsDead: s.Bool("old-primary-is-dead"), DryRun: true,
+	}
+	plan, err := s.api.ControlUpgrade(ctx, name, request)
+	if err != nil {
+		return err
+	}
+	if err := s.print(plan, func(w io.Writer) {
+		fmt.Fprintf(w, "cluster %s: %s\n", name, plan.Summary)
+		for i, step := range plan.Steps {
+			fmt.Fprintf(w, "  %d. %s\n", i+1, step)
+		}
+	}); err != nil || s.Bool("dry-run") {
+		return err
+	}
+	if action != api.UpgradeRetry {
+		if err := s.confirmByName(name, string(action)); err != nil {
+			return err
+		}
+	}
+	request.DryRun, request.Revision = false, plan.Revision
+	if plan, err = s.api.ControlUpgrade(ctx, name, request); err == nil && s.Bool("now") {
+		_, err = s.startNow(ctx, name)
+	}
+	switch {
+	case err != nil:
+		return err
+	case !s.Bool("wait"):
+		s.progressf("%s: requested; check progress with pgctl status %[1]s", name)
+		return nil
+	case action == api.UpgradeRollback:
+		return s.waiter().RolledBack(ctx, name, plan.Index)
+	}
+	return s.waiter().Healthy(ctx, name, plan.Index)
+}
+
+// confirmByName has the user confirm an action with the cluster's name, in --yes or at a prompt.
+func (s *session) confirmByName(name, action string) error {
+	confirmation := s.String("yes")
+	if confirmation == "" && !isTerminal() {
+		return model.Errorf(model.CodeRefused, "the %s requires confirmation", action).
+			WithHint("nothing was changed; use --yes %s to confirm", name)
+	} else if confirmation == "" {
+		confirmation = s.ask("Type the name of the cluster to go ahead: ")
+	}
+	if confirmation != name {
+		return model.Errorf(model.CodeRefused, "%q does not match %q: nothing was changed", confirmation, name)
+	}
+	return nil
+}

@@ -1,0 +1,98 @@
+package e2e
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"os/exec"
+	"runtime"
+	"slices"
+	"strconv"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/model"
+)
+
+// BenchmarkMajorUpgrade compares the write pause of an upgrade from 16 to 18, as a client of a three-instance cluster
+// with 1 GB sees it, with a bare stop, pg_upgrade --link and start of a copy of the same data. Each round ends with a
+// rollback. Run it with -benchtime 1x.
+func BenchmarkMajorUpgrade(b *testing.B) {
+	const name = "measured"
+	installForUpgrade(b, binOf(b, 18))
+	text := manifest(name, 3)
+	apply(b, atVersion(text, 16))
+	sockets, port := primarySocket(b, name)
+	benchRun(b, exec.Command(binOf(b, 16)+"/pgbench", "--initialize", "--init-steps=dtGvp", "--scale=68",
+		"-h", sockets, "-p", port, "-U", "pgctl", "app"))
+	waitHealthy(b, name, 2)
+	var ratios, redundancy []float64
+	for round := range benchRounds {
+		bare := timeBareUpgrade(b, name)
+		syscall.Sync()
+		w := startWriterAt(b, dsn(b, name))
+		waitForWrites(b, w)
+		raiseVersion(b, text, 18)
+		u := awaitUpgrade(b, name, model.UpgradeAnalyzing, model.UpgradeFinishing, model.UpgradeCompleted)
+		eventually(b, "both standbys are synchronous", func() (bool, string) {
+			l := getJSON[api.ClusterDetail](b, "show", name).Leadership
+			return len(l.Rule.Standbys) == 2, fmt.Sprint(l.Rule)
+		})
+		redundant, pause := time.Since(u.Stopped), w.Report().LongestGap
+		checkNoDataLoss(b, w)
+		awaitUpgrade(b, name, model.UpgradeCompleted)
+		load, _ := os.ReadFile("/proc/loadavg")
+		fmt.Printf("%s: pause %.2f s, bare %.2f s, ratio %.2f; rehearsed %.2f s; redundant after %.1f s; load %s\n",
+			model.FormatBytes(u.Report.Size), pause.Seconds(), bare.Seconds(), pause.Seconds()/bare.Seconds(),
+			u.Report.Seconds, redundant.Seconds(), bytes.Fields(load)[0])
+		ratios, redundancy = append(ratios, pause.Seconds()/bare.Seconds()), append(redundancy, redundant.Seconds())
+		if round < benchRounds-1 {
+			mustRun(b, "major-upgrade", "rollback", name, "--yes", name, "--wait")
+			mustRun(b, "major-upgrade", "discard", name, "--yes", name)
+			apply(b, atVersion(text, 16))
+			waitHealthy(b, name, 2)
+		}
+	}
+	b.ReportMetric(slices.Sorted(slices.Values(ratios))[benchRounds/2], "pause-ratio")
+	b.ReportMetric(slices.Sorted(slices.Values(redundancy))[benchRounds/2], "redundant-s")
+}
+
+func primarySocket(b *testing.B, cluster string) (dir, port string) {
+	_, host := primaryOf(b, cluster)
+	return testbed.dir + "/" + host + "/run", strconv.Itoa(getJSON[api.ClusterDetail](b, "show", cluster).Cluster.Port)
+}
+
+// timeBareUpgrade copies the primary of a cluster and starts the copy. It returns how long an administrator's upgrade
+// keeps that from writing, with initdb and a checkpoint done in advance.
+func timeBareUpgrade(b *testing.B, cluster string) time.Duration {
+	from, to, dir := binOf(b, 16), binOf(b, 18), benchDir(b, "bare")
+	defer os.RemoveAll(dir)
+	run := func(args ...string) {
+		cmd := asPostgres(args...)
+		cmd.Dir = dir
+		if out, err := cmd.CombinedOutput(); err != nil {
+			b.Fatalf("%s: %v\n%s", cmd, err, out)
+		}
+	}
+	sockets, port := primarySocket(b, cluster)
+	benchRun(b, exec.Command(from+"/pg_basebackup", "-h", sockets, "-p", port, "-U", "pgctl",
+		"-D", dir+"/old", "--checkpoint=fast"))
+	benchRun(b, exec.Command("sh", "-c", `cd "$0" && : >postgresql.conf && echo local all all trust >pg_hba.conf && `+
+		`{ [ "$(id -u)" != 0 ] || chown -R postgres: .; }`, dir+"/old"))
+	options := "-c listen_addresses= -k " + dir
+	run(from+"/pg_ctl", "start", "-D", "old", "-l", "old.log", "-o", options)
+	run(to+"/initdb", "-D", "new", "-U", "pgctl", "--wal-segsize=4", "--locale=C", "--encoding=UTF8")
+	run(from+"/psql", "-h", dir, "-U", "pgctl", "app", "-c", "create table written ()", "-c", "checkpoint")
+	syscall.Sync()
+	began := time.Now()
+	run(from+"/pg_ctl", "stop", "-D", "old")
+	run(to+"/pg_upgrade", "--link", "-b", from, "-B", to, "-d", "old", "-D", "new", "-U", "pgctl",
+		"--jobs", strconv.Itoa(min(runtime.NumCPU(), 8))) // as many as pgctl uses
+	run(to+"/pg_ctl", "start", "-D", "new", "-l", "new.log", "-o", options)
+	run(to+"/psql", "-h", dir, "-U", "pgctl", "app", "-c", "insert into written default values")
+	took := time.Since(began)
+	run(to+"/pg_ctl", "stop", "-D", "new")
+	return took
+}

@@ -1,0 +1,254 @@
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/model"
+)
+
+func requireUpgradeMatrix(t *testing.T) {
+	t.Helper()
+	if os.Getenv("PGCTL_UPGRADE_MATRIX") == "" {
+		t.Skip("takes minutes; run make test-upgrade")
+	}
+}
+
+// breakpoints is an installation of PostgreSQL 18 whose initdb and pg_upgrade run the real programs, but can be stopped
+// or made to fail before and after. A breakpoint is named PROGRAM.{rehearsal,real}.{before,after}.
+type breakpoints struct {
+	t   *testing.T
+	dir string
+}
+
+const breakpointScript = `#!/bin/sh
+case "$*" in --help|--version|-V|*--sync-only*) exec %[1]s "$@";; */rehearsal/*) run=rehearsal;; *) run=real;; esac
+at() {
+	point=%[2]s.$run.$1
+	if [ -e $point ]; then touch $point.reached; fi
+	while [ -e $point.reached ]; do sleep 0.05; done
+	if [ -e $point.fail ]; then echo "injected failure"; exit 1; fi
+}
+at before; %[1]s "$@" || exit; at after
+`
+
+func installBreakpoints(t *testing.T) breakpoints {
+	t.Helper()
+	b, real := breakpoints{t, archiveDir(t)}, binOf(t, 18)
+	bin := filepath.Join(b.dir, "bin")
+	programs, _ := filepath.Glob(real + "/*") // well formed
+	b.check(os.Mkdir(bin, 0o755))
+	for _, path := range programs {
+		if name := filepath.Base(path); name == "initdb" || name == "pg_upgrade" {
+			b.check(os.WriteFile(bin+"/"+name, fmt.Appendf(nil, breakpointScript, path, b.dir+"/"+name), 0o755))
+		} else {
+			b.check(os.Symlink(path, bin+"/"+name))
+		}
+	}
+	for _, name := range []string{"lib", "share"} { // for the host's inventory
+		b.check(os.Symlink(filepath.Join(real, "..", name), filepath.Join(b.dir, name)))
+	}
+	installForUpgrade(t, bin)
+	return b
+}
+
+func (b breakpoints) check(err error) {
+	b.t.Helper()
+	if err != nil {
+		b.t.Fatal(err)
+	}
+}
+
+func (b breakpoints) set(point string) { b.check(os.WriteFile(b.dir+"/"+point, nil, 0o644)) }
+
+func (b breakpoints) clear(point string) {
+	b.check(os.Remove(b.dir + "/" + point))
+	b.check(os.RemoveAll(b.dir + "/" + point + ".reached"))
+}
+
+func (b breakpoints) await(point string) {
+	b.t.Helper()
+	eventually(b.t, "the upgrade reaches "+point, func() (bool, string) {
+		_, err := os.Stat(b.dir + "/" + point + ".reached")
+		return err == nil, fmt.Sprint(err)
+	})
+}
+
+// One upgrade is interrupted in each phase, under one writer, until it succeeds.
+func TestMajorUpgradeFaults(t *testing.T) {
+	requireUpgradeMatrix(t)
+	const name, rehearsal, prepare, linked = "shaken", "pg_upgrade.rehearsal.before", "initdb.real.before",
+		"pg_upgrade.real.after"
+	b, text := installBreakpoints(t), manifest(name, 3)
+	apply(t, atVersion(text, 16))
+	waitHealthy(t, name, 2)
+	target := dsn(t, name)
+	w := startWriterAt(t, target)
+	// losePrimary kills the primary's host, and starts it again once another one takes the writes.
+	losePrimary := func(meanwhile func()) {
+		t.Helper()
+		_, host := primaryOf(t, name)
+		killHost(t, host)
+		meanwhile()
+		waitForWrites(t, w)
+		waitForResult(t, target, majorVersion, "16")
+		mustRun(t, "dev", "start", host)
+	}
+	givenUp := func(reason string) {
+		t.Helper()
+		if u := awaitUpgrade(t, name, model.UpgradeFailed); !strings.Contains(u.Error, reason) {
+			t.Fatalf("the upgrade failed with %q, want %q", u.Error, reason)
+		}
+		waitForWrites(t, w)
+	}
+
+	t.Log("the primary's host fails during the rehearsal, and again while the upgrade is prepared")
+	b.set(rehearsal)
+	b.set(prepare)
+	raiseVersion(t, text, 18)
+	b.await(rehearsal)
+	losePrimary(func() {})
+	t.Logf("longest gap with a failover during the rehearsal: %s", w.Report().LongestGap)
+	b.clear(rehearsal)
+	b.await(prepare)
+	losePrimary(func() { b.clear(prepare); b.set(prepare) })
+
+	t.Log("it fails while the primary is stopping, which a suspended session delays")
+	b.await(prepare)
+	conn, err := pgx.Connect(t.Context(), target)
+	b.check(err)
+	b.check(syscall.Kill(int(conn.PgConn().PID()), syscall.SIGSTOP))
+	b.clear(prepare)
+	awaitUpgrade(t, name, model.UpgradeStopping)
+	losePrimary(func() { givenUp("while") })
+	_ = conn.Close(t.Context()) // its backend has been killed
+
+	for _, point := range []string{"pg_upgrade.real.before.fail", linked + ".fail"} {
+		t.Log("pg_upgrade fails at", point)
+		b.set(point)
+		mustRun(t, "major-upgrade", "retry", name)
+		givenUp("injected failure")
+		waitForResult(t, target, majorVersion, "16")
+		b.clear(point)
+	}
+
+	t.Log("the host fails after the files have been linked")
+	b.set(linked)
+	mustRun(t, "major-upgrade", "retry", name)
+	b.await(linked)
+	losePrimary(func() { givenUp("is unreachable") })
+	b.clear(linked)
+
+	t.Log("its daemon and the Raft leader crash at that point, and the host fails just after the opening")
+	b.set(linked)
+	mustRun(t, "major-upgrade", "retry", name)
+	b.await(linked)
+	_, host := primaryOf(t, name)
+	servers := getJSON[api.Servers](t, "servers").Servers
+	leader := servers[max(0, slices.IndexFunc(servers, func(s api.Server) bool { return s.Role == "leader" }))].Name
+	for _, crashed := range slices.Compact([]string{host, leader}) {
+		killDaemon(t, crashed)
+		mustRun(t, "dev", "start", crashed)
+	}
+	b.clear(linked)
+	awaitUpgrade(t, name, model.UpgradeAnalyzing, model.UpgradeFinishing, model.UpgradeCompleted)
+	waitForWrites(t, w)
+	killHost(t, host)
+	mustRun(t, "dev", "start", host)
+	awaitUpgrade(t, name, model.UpgradeCompleted)
+	waitForWrites(t, w)
+	checkNoDataLoss(t, w)
+	waitForResult(t, target, majorVersion, "18")
+	eventually(t, "of the failed attempts, no data is left", func() (bool, string) {
+		linked, kept := instanceFiles(t, name, "*/pgdata/global/pg_control.old"), instanceFiles(t, name, "*.replaced/pgdata")
+		return linked == 0 && kept == 2, fmt.Sprint(linked, " linked and ", kept, " kept directories")
+	})
+	purgeCluster(t, name)
+	waitRemoved(t, name)
+}
+
+// The rehearsal finds a role's setting that the new version lacks, which pg_upgrade --check does not. The cluster has
+// one instance, whose files are therefore copied.
+func TestMajorUpgradeRehearsal(t *testing.T) {
+	requireUpgradeMatrix(t)
+	installForUpgrade(t, binOf(t, 18))
+	s := &backupStory{t: t, name: "rehearsed"}
+	text := manifest(s.name, 1)
+	apply(t, text)
+	admin := s.superuser(s.name)
+	s.exec(admin, "alter role app set force_parallel_mode = on")
+	s.exec(admin, "select pg_create_physical_replication_slot('outsider')")
+	started := s.query(admin, "pg_postmaster_start_time()")
+	w := startWriter(t, s.name)
+
+	out := mustFail(t, atVersion(text, 18), "apply", "-f", "-", "--yes", "--wait", "--timeout=100s")
+	if !containsAll(out, []string{"the rehearsal on rehearsed-0 failed", `parameter "force_parallel_mode"`}) {
+		t.Errorf("the rehearsal has not named the setting:\n%s", out)
+	}
+	s.exec(admin, "alter role app reset force_parallel_mode")
+	if out = mustFail(t, "", "major-upgrade", "retry", s.name, "--wait"); !strings.Contains(out, "physical slot outsider") {
+		t.Errorf("the upgrade was not held for the slot:\n%s", out)
+	}
+	if now := s.query(admin, "pg_postmaster_start_time()"); now != started {
+		t.Errorf("the rehearsals have restarted PostgreSQL at %s", now)
+	}
+
+	mustRun(t, "major-upgrade", "retry", s.name, "--accept-losses", "--wait")
+	if u := awaitUpgrade(t, s.name, model.UpgradeCompleted); u.Link {
+		t.Error("the files of the only instance were linked")
+	}
+	waitForWrites(t, w)
+	checkNoDataLoss(t, w)
+	waitForResult(t, admin, majorVersion, "18")
+	mustRun(t, "major-upgrade", "rollback", s.name, "--yes", s.name, "--wait")
+	waitForResult(t, admin, majorVersion, "15")
+	purgeCluster(t, s.name)
+}
+
+// In lease mode a rollback loses no commit either. In strict mode the new primary opens only with its standby, here
+// after a wait for the maintenance window.
+func TestMajorUpgradeDurability(t *testing.T) {
+	requireUpgradeMatrix(t)
+	const name, failure = "durable", "pg_upgrade.real.after.fail"
+	b := installBreakpoints(t)
+	lease := manifest(name, 2, "pgctl: {durability: {mode: lease}}")
+	apply(t, atVersion(lease, 16))
+	w := startWriter(t, name)
+	b.set(failure)
+	raiseVersion(t, lease, 18)
+	awaitUpgrade(t, name, model.UpgradeFailed)
+	b.clear(failure)
+	waitForWrites(t, w)
+	apply(t, atVersion(lease, 16))
+
+	distant := time.Now().UTC().Add(12 * time.Hour).Hour()
+	strict := manifest(name, 2, "patroni: {synchronous_mode: true, synchronous_mode_strict: true}",
+		fmt.Sprintf("maintenanceWindows: ['%02d:00-%02[1]d:30']", distant))
+	apply(t, atVersion(strict, 16))
+	if out := raiseVersion(t, strict, 18); !containsAll(out, []string{"durability is not lowered", "maintenance window"}) {
+		t.Errorf("the plan:\n%s", out)
+	}
+	awaitUpgrade(t, name, model.UpgradeWaiting)
+	if out := mustRun(t, "status", name); !strings.Contains(out, "has been rehearsed and will pause writes for about") {
+		t.Errorf("the status outside the window:\n%s", out)
+	}
+	mustRun(t, "rollout", "start", name)
+	awaitUpgrade(t, name, model.UpgradeCompleted)
+	events := mustRun(t, "events", name)
+	opened := events[strings.LastIndex(events, "to clients; commits wait for "):]
+	if !strings.HasPrefix(opened, "to clients; commits wait for 1 of") {
+		t.Errorf("the primary was opened without its standby:\n%s", events)
+	}
+	waitForWrites(t, w)
+	checkNoDataLoss(t, w)
+	purgeCluster(t, name)
+}

@@ -1,0 +1,138 @@
+package e2e
+
+import (
+	"fmt"
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/model"
+)
+
+// binOf returns the directory in PGCTL_TEST_POSTGRES that has a major version, or skips the test.
+func binOf(t testing.TB, major int) string {
+	t.Helper()
+	for _, bin := range filepath.SplitList(os.Getenv("PGCTL_TEST_POSTGRES")) {
+		output, _ := exec.Command(filepath.Join(bin, "postgres"), "--version").Output() // skipped if it fails
+		if strings.Contains(string(output), fmt.Sprintf(") %d.", major)) {
+			return bin
+		}
+	}
+	t.Skipf("requires PostgreSQL %d in PGCTL_TEST_POSTGRES", major)
+	return ""
+}
+
+// installForUpgrade gives all hosts exactly the system's PostgreSQL, one of version 16, and the one of 18 in newBin.
+func installForUpgrade(t testing.TB, newBin string) {
+	t.Helper()
+	paths := fmt.Sprintf(`postgres_paths = [%q, %q, "/usr/lib/postgresql/15/bin"]`, newBin, binOf(t, 16))
+	for _, host := range []string{"dev-1", "dev-2", "dev-3", "dev-4"} {
+		reconfigure(t, host, map[string]string{"postgres_paths = .*": paths})
+	}
+	eventually(t, "all hosts have reported the versions", func() (bool, string) {
+		for _, h := range getJSON[[]api.HostDetail](t, "hosts") {
+			_, has16 := h.Installation(16)
+			if v, _ := h.Installation(18); v.Bin != newBin || !has16 {
+				return false, fmt.Sprint(h.Name, " has ", len(h.Postgres), " versions")
+			}
+		}
+		return true, ""
+	})
+}
+
+func atVersion(manifest string, major int) string {
+	return strings.Replace(manifest, `version: "15"`, fmt.Sprintf(`version: "%d"`, major), 1)
+}
+
+// raiseVersion applies a manifest without waiting for the upgrade that it begins.
+func raiseVersion(t testing.TB, manifest string, major int) string {
+	t.Helper()
+	out, err := runCLI(atVersion(manifest, major), "apply", "-f", "-", "--yes")
+	if err != nil {
+		t.Fatalf("apply: %v\n%s", err, out)
+	}
+	return out
+}
+
+// awaitUpgrade waits for one of the phases. Each step has the full timeout, and an unexpected end fails at once.
+func awaitUpgrade(t testing.TB, cluster string, phases ...model.UpgradePhase) *model.Upgrade {
+	t.Helper()
+	u := &model.Upgrade{}
+	for !u.In(phases...) {
+		step := u.Step
+		eventually(t, fmt.Sprint("the upgrade advances towards ", phases), func() (bool, string) {
+			*u = getJSON[model.Upgrade](t, "major-upgrade", "show", cluster)
+			return u.Step != step, fmt.Sprintf("%+v", *u)
+		})
+		if !u.Active() && !u.In(phases...) {
+			t.Fatalf("the upgrade has ended, want %v: %+v\n%s", phases, *u, lastLines(mustRun(t, "events", cluster), 25))
+		}
+	}
+	return u
+}
+
+const majorVersion = "select (current_setting('server_version_num')::int / 10000)::text"
+
+// A cluster is upgraded under a writer that uses its pooler, and rolled back.
+func TestMajorUpgrade(t *testing.T) {
+	installForUpgrade(t, binOf(t, 18))
+	s, repository := &backupStory{t: t, name: "raised"}, archiveDir(t)
+	text := manifest(s.name, 2, "enableConnectionPooler: true",
+		"pgctl: {backup: {repository: "+repository+", schedule: "+distantSchedule+"}}")
+	apply(t, atVersion(text, 16))
+	direct := dsn(t, s.name)
+	s.insertUpTo(direct, 100)
+	pooler, err := url.Parse(strings.TrimSpace(mustRun(t, "dsn", s.name, "--driver", "pgx", "--pooler")))
+	if err != nil {
+		t.Fatal(err)
+	}
+	pooler.User = url.UserPassword("app", strings.TrimSpace(mustRun(t, "password", s.name, "app")))
+	s.waitIdle(s.name, 1)
+	w := startWriterAt(t, pooler.String())
+	waitForWrites(t, w)
+
+	for version, want := range map[int]string{15: "downgrades are not possible", 17: "17 is not installed on dev-"} {
+		if out := mustFail(t, atVersion(text, version), "apply", "-f", "-", "--yes"); !strings.Contains(out, want) {
+			t.Errorf("a change to version %d:\n%s", version, out)
+		}
+	}
+	if out := raiseVersion(t, text, 18); !containsAll(out, []string{"(major upgrade)", "durability is lowered until"}) {
+		t.Errorf("the plan:\n%s", out)
+	}
+	u := awaitUpgrade(t, s.name, model.UpgradeCompleted)
+	if !u.Link || u.Report.Seconds == 0 || u.Downtime == 0 {
+		t.Errorf("the upgrade was not rehearsed, linked and timed: %+v", u)
+	}
+	waitHealthy(t, s.name, 1)
+	waitForWrites(t, w)
+	checkNoDataLoss(t, w)
+	waitForResult(t, direct, majorVersion, "18")
+	waitForResult(t, direct, "select count(*)::text from pg_stats where tablename = 'numbers'", "1")
+	if backups := s.waitIdle(s.name, 1).Backups; !strings.HasPrefix(backups[0].Version, "18.") ||
+		countFiles(t, repository+"/raised/*/catalog") != 2 {
+		t.Errorf("the new version has no archive and backup of its own: %+v", backups)
+	}
+	if out := mustFail(t, "", "restore", s.name, "--undo", "--yes", s.name); !strings.Contains(out, "major-upgrade") {
+		t.Errorf("undoing a restore must not roll the upgrade back:\n%s", out)
+	}
+
+	s.insertUpTo(direct, 150)
+	if out := mustFail(t, "", "major-upgrade", "rollback", s.name); !containsAll(out,
+		[]string{"LOSE EVERY COMMIT since", "requires confirmation"}) {
+		t.Errorf("a rollback without confirmation:\n%s", out)
+	}
+	mustRun(t, "major-upgrade", "rollback", s.name, "--yes", s.name, "--wait", "--timeout=100s")
+	waitForResult(t, direct, majorVersion, "16")
+	waitForResult(t, direct, countNumbers, "100 up to 100")
+	apply(t, atVersion(text, 16))
+	mustRun(t, "major-upgrade", "discard", s.name, "--yes", s.name)
+	eventually(t, "the kept data is deleted", func() (bool, string) {
+		n := instanceFiles(t, s.name, "*.replaced/pgdata")
+		return n == 0, fmt.Sprint(n, " directories remain")
+	})
+	purgeCluster(t, s.name)
+}

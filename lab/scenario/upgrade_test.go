@@ -1,0 +1,87 @@
+package scenario_test
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/pgctl/pgctl/lab/hosts"
+	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/node/model"
+)
+
+// TestMajorUpgradeInSandbox upgrades a cluster that has its own OS user under systemd, and rolls it back. It runs with
+// PGCTL_LAB=all or PGCTL_LAB=upgrade.
+func TestMajorUpgradeInSandbox(t *testing.T) {
+	if os.Getenv("PGCTL_LAB") != "upgrade" {
+		requireFullLab(t)
+	}
+	requireLab(t)
+	prefix := prefixOf18(t)
+	t.Parallel() // not sensitive to timing
+	o := newOverloadOn(t, hosts.Config{Name: labName("pgctl-major"), Sites: []int{2}})
+	l := tenants{o, o.lab.Hosts()[0]}
+	l.must(exec.Command("cp", "-a", prefix, o.lab.SharedDir()+"/18").Run())
+	l.shell(l.host, "mkdir -m 1777 "+sharedRepository)
+	for _, h := range o.lab.Hosts() { // the programs know their prefix
+		l.shell(h, fmt.Sprintf("mkdir -p %s && ln -s %s/18 %s && ln -s %[3]s /usr/lib/postgresql/18 && "+
+			"systemctl restart pgctl", filepath.Dir(prefix), hosts.SharedMount, prefix))
+	}
+	l.poll("the hosts to report PostgreSQL 18", func(ctx context.Context) error {
+		all, err := l.api.Hosts(ctx, client.ReadOptions{})
+		for _, h := range all.Hosts {
+			if _, ok := h.Installation(18); !ok {
+				err = fmt.Errorf("%s lacks it", h.Name)
+			}
+		}
+		return err
+	})
+	l.isolate(true)
+	text := strings.Replace(fmt.Sprintf(tenantManifest, "bank", "", model.Quorum), "Instances: 1", "Instances: 2", 1)
+	l.pgctl(text, "apply", "-f", "-", "--wait")
+	// check commits on the primary, and then reads the version and the rows.
+	check := func(want string) {
+		t.Helper()
+		l.poll("PostgreSQL "+want, func(context.Context) (err error) {
+			for _, l.host = range o.lab.Hosts() {
+				var out string
+				out, err = l.psql("bank", "create table if not exists gold as select 42 as bars", "analyze gold",
+					"select split_part(current_setting('server_version'), '.', 1) || ' ' || bars from gold")
+				if err == nil && strings.HasSuffix(out, want) {
+					return nil
+				}
+				err = fmt.Errorf("%s: %v", out, err)
+			}
+			return err
+		})
+	}
+	check("15 42")
+	l.sql("bank", "update gold set bars = 43")
+
+	l.pgctl(strings.Replace(text, `"15"`, `"18"`, 1), "apply", "-f", "-", "--yes", "--wait")
+	check("18 43")
+	if u, user := l.cluster("bank").Upgrade, l.sql("bank", "create temp table id (name text)",
+		"copy id from program 'id -un'", "table id"); !u.In(model.UpgradeCompleted) || !u.Link ||
+		user != l.cluster("bank").OSUser.Name() {
+		t.Errorf("PostgreSQL runs as %s after %+v", user, u)
+	}
+	l.sql("bank", "update gold set bars = 44")
+	l.pgctl("", "major-upgrade", "rollback", "bank", "--yes", "bank", "--wait")
+	check("15 43")
+}
+
+// prefixOf18 returns the directory in which PGCTL_TEST_POSTGRES has a self-contained PostgreSQL 18, or skips the test.
+func prefixOf18(t *testing.T) string {
+	for _, bin := range filepath.SplitList(os.Getenv("PGCTL_TEST_POSTGRES")) {
+		output, _ := exec.Command(bin+"/postgres", "--version").Output() // skipped if it fails
+		if strings.Contains(string(output), ") 18.") && !strings.HasPrefix(bin, "/usr/") {
+			return filepath.Dir(bin)
+		}
+	}
+	t.Skip("requires the PostgreSQL 18 of scripts/install-test-deps in PGCTL_TEST_POSTGRES")
+	return ""
+}

@@ -1,0 +1,17 @@
+package daemon
+
+import "github.com/pgctl/pgctl/node/upgrades"
+
+func (d *daemon) newUpgradeAgent() *upgrades.Agent {
+	return &upgrades.Agent{
+		Host: d.config.Name, Address: d.config.Address, Store: d.store, Jobs: d.node.Jobs, Locate: d.backups.Locate,
+		Versions: d.versions.list, Log: d.log,
+	}
+}
+
+func (d *daemon) newUpgradeController() *upgrades.Controller {
+	return &upgrades.Controller{
+		Store: d.store, Node: d.node, Peers: d.peers, LiveStatus: d.live.Instances, NewIncarnation: newIncarnation,
+		Log: d.log,
+	}
+}

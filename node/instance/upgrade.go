@@ -1,0 +1,67 @@
+package instance
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/backup"
+	"github.com/pgctl/pgctl/provision/postgres/control"
+	"github.com/pgctl/pgctl/provision/upgrade"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+// upgrade creates the data directory of a major upgrade's primary from that of the instance's previous incarnation.
+func (s *bootstrapSteps) upgrade(ctx context.Context, cluster model.Cluster) error {
+	u, previous := cluster.Upgrade, cluster.Replaced[len(cluster.Replaced)-1].Instances
+	at := slices.IndexFunc(previous, func(i model.Instance) bool { return i.Name == s.self.Name })
+	if !u.In(model.UpgradeConverting) || u.Instance != s.self.Name || at < 0 {
+		return model.Errorf(model.CodeRefused, "%s does not have the data that is to be upgraded", s.self.Name)
+	}
+	host := model.Host{Postgres: s.versions()}
+	old, ok := host.Installation(u.From)
+	if !ok {
+		return model.Errorf(model.CodeUnavailable, "PostgreSQL %d is no longer installed on %s", u.From, s.self.Host)
+	}
+	dir := filepath.Join(filepath.Dir(s.pg.Dir()), string(previous[at].Incarnation)+model.ReplacedSuffix)
+	request, err := json.Marshal(upgrade.Request{
+		Action: upgrade.Convert, OldBin: old.Bin, NewBin: s.pg.Version.Bin, Superuser: u.Report.Superuser,
+		Parameters: cluster.Spec.Parameters, Link: u.Link,
+		OldData: filepath.Join(dir, "pgdata"), Prepared: filepath.Join(dir, control.PreparedDirName),
+	})
+	if err == nil {
+		err = s.state.updateLocal(func(*ha.Local) {}) // lets the janitor find the directory if the upgrade fails
+	}
+	if err != nil {
+		return err
+	}
+	defer s.dataDir.setRestoreProgress("")
+	s.dataDir.setRestoreProgress("running pg_upgrade")
+	job := control.Restore{Access: request, Args: append(upgrade.Command(), s.pg.OriginFile())}
+	if err := s.pg.Restore(ctx, func() (control.Restore, error) { return job, nil }, func([]byte) {}); err != nil {
+		if _, reason, ok := strings.Cut(err.Error(), "exit status 1: "+backup.ErrorPrefix); ok {
+			return errors.New(reason) // the rest speaks of a restore
+		}
+		return err
+	}
+	return s.ensureRegistered(ctx)
+}
+
+// isDiscarded reports whether dir holds an incarnation that has been set aside and is no longer wanted. That includes
+// one that was given up after a rollback because pg_upgrade had linked its files, and disabled it.
+func isDiscarded(state *raftstore.State, dir string, local ha.Local) bool {
+	c, _ := state.Cluster(local.Cluster)
+	l, _ := state.Leadership(local.Cluster)
+	if !strings.Contains(filepath.Base(dir), retiredInfix) {
+		return strings.HasSuffix(dir, model.ReplacedSuffix) && c.WasDiscarded(local.Incarnation)
+	}
+	_, missing := os.Lstat(filepath.Join(dir, "pgdata/global/pg_control"))
+	_, err := os.Lstat(filepath.Join(dir, "pgdata/global/pg_control.old"))
+	return err == nil && os.IsNotExist(missing) && len(c.Replaced) > 0 && l.Phase == model.Steady
+}

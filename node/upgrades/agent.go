@@ -1,0 +1,256 @@
+package upgrades
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/internal/jobqueue"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/backup"
+	"github.com/pgctl/pgctl/provision/postgres/control"
+	"github.com/pgctl/pgctl/provision/upgrade"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+// MethodProbe is the peer RPC that [Agent.ServeProbe] answers.
+const MethodProbe = "upgrade-probe"
+
+// A failure that may stem from a restart or a failover is retried. That also gives the controller time to notice those.
+const (
+	attempts   = 3
+	retryDelay = 3 * time.Second
+)
+
+// ProbeRequest asks for the Probe of an incarnation in a step of its cluster's upgrade.
+type ProbeRequest struct {
+	Instance    string            `json:"instance"`
+	Incarnation model.Incarnation `json:"incarnation"`
+	Step        uint64            `json:"step"`
+}
+
+// Agent is the host service that does the work which upgrades assign to local instances, other than the conversion. It
+// keeps results in memory only: the next daemon starts over. All exported fields are required.
+type Agent struct {
+	Host     string
+	Address  string // on which PostgreSQL listens
+	Store    *raftstore.Store
+	Jobs     *jobqueue.Queue
+	Locate   func(model.Instance, model.Cluster) (*control.Instance, error)
+	Versions func() []model.PostgresVersion
+	Log      *slog.Logger
+
+	tasks sync.Map // the latest *task of each incarnation
+}
+
+// task is the work of one step on one incarnation. With step 0, it only removes the files of earlier ones.
+type task struct {
+	step   uint64
+	cancel context.CancelFunc
+	ended  chan struct{}
+
+	mu     sync.Mutex
+	result Probe
+}
+
+func (t *task) update(change func(*Probe)) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	change(&t.result)
+}
+
+// Run works until ctx is done.
+func (a *Agent) Run(ctx context.Context) {
+	var wg sync.WaitGroup
+	defer a.tasks.Clear()
+	defer wg.Wait()
+	for ctx.Err() == nil {
+		state, assigned := a.Store.State(), map[any]bool{}
+		for i := range state.InstancesOf(a.Host) {
+			c, _ := state.Cluster(i.Cluster)
+			assigned[i.Incarnation] = true
+			previous, step := a.task(i.Incarnation), stepOf(&c, i)
+			if previous != nil && previous.step == step {
+				continue
+			}
+			running, cancel := context.WithCancel(ctx)
+			t := &task{step: step, cancel: cancel, ended: make(chan struct{})}
+			a.tasks.Store(i.Incarnation, t)
+			wg.Go(func() {
+				defer close(t.ended)
+				defer cancel()
+				if previous != nil { // they share a directory
+					previous.cancel()
+					<-previous.ended
+				}
+				a.run(running, t, i, c)
+			})
+		}
+		for incarnation, t := range a.tasks.Range {
+			if !assigned[incarnation] {
+				t.(*task).cancel()
+				a.tasks.Delete(incarnation)
+			}
+		}
+		_, _ = a.Store.Wait(ctx, state.Index(), raftstore.HostTopic(a.Host)) // the loop ends with ctx
+	}
+}
+
+// stepOf returns the step of the cluster's upgrade that is assigned to i, or 0.
+func stepOf(c *model.Cluster, i model.Instance) uint64 {
+	if u := c.Upgrade; u.Active() && u.Instance == i.Name && c.Deleted == nil {
+		return u.Step
+	}
+	return 0
+}
+
+func (a *Agent) task(incarnation model.Incarnation) *task {
+	value, _ := a.tasks.Load(incarnation)
+	t, _ := value.(*task)
+	return t
+}
+
+func (a *Agent) run(ctx context.Context, t *task, i model.Instance, c model.Cluster) {
+	for attempt := 1; ; attempt++ {
+		pg, err := a.Locate(i, c)
+		var report model.UpgradeReport
+		if err == nil {
+			report, err = a.work(ctx, t, pg, &c)
+		}
+		if ctx.Err() != nil {
+			return
+		}
+		if err == nil || model.CodeOf(err) == model.CodeRefused || attempt == attempts {
+			t.update(func(p *Probe) {
+				if *p = (Probe{Done: true, Report: report}); err != nil {
+					p.Error = fmt.Sprintf("%.1200s", model.Message(err))
+				}
+			})
+			return
+		}
+		a.Log.Info("failed to do the work of an upgrade; will retry", "instance", i.Name, "error", err)
+		_ = clock.Sleep(ctx, retryDelay) // the next attempt ends with ctx
+	}
+}
+
+func (a *Agent) work(
+	ctx context.Context, t *task, pg *control.Instance, c *model.Cluster,
+) (report model.UpgradeReport, err error) {
+	switch u := c.Upgrade; {
+	case t.step == 0:
+		return report, pg.RemoveUpgradeFiles(ctx)
+	case u.In(model.UpgradeChecking):
+		return upgrade.Inspect(ctx, pg.Connect)
+	case u.In(model.UpgradeRehearsing):
+		return a.rehearse(ctx, t, pg, c)
+	case u.In(model.UpgradePreparing):
+		_, err = a.runJob(ctx, t, pg, u, upgrade.Request{
+			Action: upgrade.Prepare, OldData: pg.PGData(), Prepared: filepath.Join(pg.Dir(), control.PreparedDirName),
+		})
+		if err != nil {
+			return report, err
+		}
+		return upgrade.Inspect(ctx, pg.Connect)
+	case u.In(model.UpgradeAnalyzing):
+		return report, upgrade.Analyze(ctx, pg.Connect, u.To)
+	}
+	return report, nil
+}
+
+func (a *Agent) rehearse(
+	ctx context.Context, t *task, pg *control.Instance, c *model.Cluster,
+) (model.UpgradeReport, error) {
+	admitted := make(chan struct{})
+	ticket := a.Jobs.Add(jobqueue.Job{Priority: jobqueue.Routine, OnAdmit: func() { close(admitted) }})
+	defer ticket.Done()
+	t.update(func(p *Probe) { p.Progress = "queued on host " + a.Host })
+	select {
+	case <-admitted:
+	case <-ctx.Done():
+		return model.UpgradeReport{}, ctx.Err()
+	}
+	source := pg.Upstream(a.Address, c.Port, "pgctl-copy")
+	source.Bulk = true
+	result, err := a.runJob(ctx, t, pg, c.Upgrade, upgrade.Request{
+		Action: upgrade.Rehearse, Source: source, OldLibraries: c.Spec.Parameters["shared_preload_libraries"],
+	})
+	return model.UpgradeReport{Seconds: result.Seconds, CopySeconds: result.CopySeconds, Notes: result.Notes}, err
+}
+
+// runJob completes a request from u and runs it in a child process. It returns all its updates, merged.
+func (a *Agent) runJob(
+	ctx context.Context, t *task, pg *control.Instance, u *model.Upgrade, request upgrade.Request,
+) (latest upgrade.Update, err error) {
+	host := model.Host{Postgres: a.Versions()}
+	from, hasOld := host.Installation(u.From)
+	to, hasNew := host.Installation(u.To)
+	if !hasOld || !hasNew {
+		return latest, model.Errorf(model.CodeRefused, "%s needs both PostgreSQL %d and %d", a.Host, u.From, u.To)
+	}
+	pg.Version = from
+	request.OldBin, request.NewBin = from.Bin, to.Bin
+	request.Superuser, request.Parameters = u.Report.Superuser, u.Parameters
+	input, err := json.Marshal(request)
+	if err != nil {
+		return latest, err
+	}
+	var failure string
+	err = pg.RunUpgradeJob(ctx, bytes.NewReader(input), func(line []byte) {
+		if json.Unmarshal(line, &latest) != nil { // sets only the fields that the line has
+			failure = fmt.Sprintf("%.1200s %s", failure, bytes.TrimPrefix(line, []byte(backup.ErrorPrefix)))
+		}
+		t.update(func(p *Probe) { p.Progress = fmt.Sprintf("%.200s", latest.Progress) })
+	}, upgrade.Command()...)
+	switch {
+	case err == nil || failure == "":
+		return latest, err
+	case latest.Refused:
+		return latest, model.Errorf(model.CodeRefused, "%s", failure[1:])
+	}
+	return latest, errors.New(failure[1:])
+}
+
+// ServeProbe answers MethodProbe. It fails with model.CodeUnavailable until this host knows of the step.
+func (a *Agent) ServeProbe(ctx context.Context, _ string, r ProbeRequest) (p Probe, err error) {
+	state := a.Store.State()
+	i, _ := state.Instance(r.Instance)
+	c, _ := state.Cluster(i.Cluster)
+	// A standby's position does not depend on what its host knows.
+	stopping := c.Upgrade.In(model.UpgradePreparing, model.UpgradeStopping) && c.Upgrade.Instance != i.Name
+	if i.Host != a.Host || i.Incarnation != r.Incarnation || c.Upgrade == nil || c.Upgrade.Step != r.Step && !stopping {
+		return p, model.Errorf(model.CodeUnavailable, "%s does not know of this step of the upgrade", a.Host)
+	}
+	pg, err := a.Locate(i, c)
+	if err != nil {
+		return p, err
+	}
+	defer func() { _ = pg.Close() }() // it has only read
+	if t := a.task(i.Incarnation); t != nil && t.step == r.Step && !c.Upgrade.Exclusive() {
+		t.update(func(result *Probe) { p = *result })
+	}
+	if p.Free, err = pg.FreeSpace(); err != nil {
+		return p, err
+	}
+	_, _, _, running := pg.Processes.Find(pg.PGData())
+	switch {
+	case stopping && running:
+		seen, err := pg.Observe(ctx)
+		if err == nil && seen.InRecovery {
+			p.End = seen.End
+		}
+	case c.Upgrade.In(model.UpgradeStopping) && i.Desired == model.DesiredStopped && !running:
+		// From here on, at most a start step from before can still run, and that leaves the instance closed.
+		p.Stopped = true
+		if data, err := pg.ControlData(ctx); err == nil && data.State == "shut down" {
+			p.End = model.Position{Timeline: data.Timeline, LSN: data.Checkpoint}
+		}
+	}
+	return p, nil
+}

@@ -1,0 +1,77 @@
+package upgrades
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/model"
+)
+
+// prepared returns a cluster of two instances whose primary has been inspected for the last time.
+func prepared() *view {
+	v := &view{
+		cluster: model.Cluster{Name: "shop", Spec: model.ClusterSpec{Version: 16, Instances: 2}, Upgrade: &model.Upgrade{
+			From: 16, To: 18, Phase: model.UpgradePreparing, Instance: "shop-0", Epoch: 3,
+		}},
+		leadership: model.Leadership{Phase: model.Steady, Epoch: 3, Primary: "0"},
+	}
+	for _, n := range []string{"0", "1"} {
+		v.members = append(v.members, member{
+			Instance: model.Instance{
+				Name: "shop-" + n, Host: "h" + n, Incarnation: model.Incarnation(n), Desired: model.DesiredRunning,
+			},
+			host:  model.Host{Postgres: []model.PostgresVersion{{Major: 18, Extensions: []string{"hstore"}}}},
+			probe: &Probe{Free: 2 << 30},
+		})
+	}
+	v.members[0].live = api.LiveStatus{Open: true, Role: api.RolePrimary}
+	v.members[0].probe.Done = true
+	v.members[0].probe.Report = model.UpgradeReport{Size: 1 << 30, Extensions: []string{"hstore"}}
+	return v
+}
+
+func TestChecksBeforeStopping(t *testing.T) {
+	noFailover := map[string]model.Tags{"shop-1": {NoFailover: true}}
+	for name, c := range map[string]struct {
+		change func(v *view)
+		phase  model.UpgradePhase
+		text   string
+	}{
+		"ready":     {func(*view) {}, model.UpgradeStopping, ""},
+		"window":    {func(v *view) { v.wait = "closed" }, model.UpgradeWaiting, "closed"},
+		"unhealthy": {func(v *view) { v.unhealthy = "lagging" }, model.UpgradePreparing, "healthy: lagging"},
+		"silent":    {func(v *view) { v.members[1].probe = nil }, model.UpgradePreparing, "waiting for all hosts"},
+		"binary":    {func(v *view) { v.members[1].host.Postgres = nil }, model.UpgradeFailed, "18 is not installed on h1"},
+		"extension": {
+			func(v *view) { v.members[1].host.Postgres[0].Extensions = []string{} }, model.UpgradeFailed,
+			"on h1 lacks the extensions hstore",
+		},
+		"space of a standby": {
+			func(v *view) { v.members[1].probe.Free = 1 << 30 }, model.UpgradeFailed, "shop-1 on h1 has 1",
+		},
+		"space for links": {func(v *view) { v.members[0].probe.Free = 1 << 30 }, model.UpgradeStopping, ""},
+		"space for a copy": {
+			func(v *view) { v.members[0].probe.Free, v.cluster.Spec.Tags = 1<<30, noFailover }, model.UpgradeFailed,
+			"shop-0 on h0 has 1",
+		},
+		"new loss": {
+			func(v *view) {
+				v.cluster.Upgrade.Accepted, v.members[0].probe.Report.Losses = []string{"a"}, []string{"a", "b"}
+			},
+			model.UpgradeHeld, "",
+		},
+		"accepted loss": {
+			func(v *view) {
+				v.cluster.Upgrade.Accepted, v.members[0].probe.Report.Losses = []string{"a"}, []string{"a"}
+			},
+			model.UpgradeStopping, "",
+		},
+	} {
+		v := prepared()
+		c.change(v)
+		if u := decide(v).next; u.Phase != c.phase || !strings.Contains(u.Error+u.Progress, c.text) {
+			t.Errorf("%s: got %+v, want phase %s and %q", name, u, c.phase, c.text)
+		}
+	}
+}

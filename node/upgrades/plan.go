@@ -1,0 +1,101 @@
+package upgrades
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/manifest"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+const (
+	postgresPath = "spec.postgresql."
+	versionPath  = postgresPath + "version"
+)
+
+// Baseline returns the cluster whose parameters those of wanted replace: current, which may be nil, or what it is being
+// upgraded to.
+func Baseline(current, wanted *model.Cluster) *model.Cluster {
+	if current != nil && wanted.Spec.Version > current.Spec.Version {
+		return current.Declared()
+	}
+	return current
+}
+
+// Plan corrects the changes from current, which may be nil, to wanted for what an upgrade does with the version and the
+// parameters. It sets wanted.Upgrade if the store is to begin or keep one, and returns what the user must know.
+func Plan(
+	state *raftstore.State, current, wanted *model.Cluster, changes []manifest.Change,
+) (_ []manifest.Change, warnings []string) {
+	wanted.Upgrade = nil
+	if current == nil {
+		return changes, nil
+	}
+	from, to, declared := current.Spec.Version, wanted.Spec.Version, current.Declared()
+	version := manifest.Change{Path: versionPath, Old: strconv.Itoa(declared.Spec.Version), New: strconv.Itoa(to)}
+	if to <= from {
+		if to == from && current.UpgradePending() {
+			version.Effect, version.Reason = manifest.EffectNone, "withdraws the upgrade; the data still has this version"
+			changes = append(changes, version)
+		}
+		return changes, nil
+	}
+	changes = slices.DeleteFunc(changes, func(c manifest.Change) bool { return strings.HasPrefix(c.Path, postgresPath) })
+	if version.Reason = refusal(state, current, wanted); version.Reason != "" {
+		version.Old, version.Effect = strconv.Itoa(from), manifest.EffectRefused
+		return append(changes, version), nil
+	}
+	if to != declared.Spec.Version {
+		version.Effect = manifest.EffectUpgrade
+		changes, warnings = append(changes, version), describe(wanted)
+	}
+	for _, c := range manifest.Diff(declared, wanted, nil) {
+		if strings.HasPrefix(c.Path, postgresPath) && c.Path != versionPath {
+			c.Effect, c.Reason = manifest.EffectUpgrade, "takes effect with the upgrade"
+			changes = append(changes, c)
+		}
+	}
+	slices.SortStableFunc(changes, func(a, b manifest.Change) int { return strings.Compare(a.Path, b.Path) })
+	wanted.Upgrade = &model.Upgrade{From: from, To: to}
+	return changes, warnings
+}
+
+// refusal returns why current cannot be upgraded to the version of wanted, or "".
+func refusal(state *raftstore.State, current, wanted *model.Cluster) string {
+	if l, _ := state.Leadership(current.Name); l.SystemID == "" {
+		return "the cluster has no data to upgrade yet"
+	}
+	if current.Spec.Standby.Enabled() || wanted.Spec.Standby.Enabled() {
+		return "a standby cluster has the version of its source; promote it first"
+	}
+	if before, after := &current.Spec, &wanted.Spec; after.TuningProfile != before.TuningProfile ||
+		after.TuningProfile != "" && after.Resources != before.Resources {
+		return "tuned parameters would follow the resources only with the upgrade; change them before or after it"
+	}
+	if wanted.Spec.Version == current.Declared().Spec.Version { // a pending upgrade checks the hosts itself
+		return ""
+	}
+	var lacking []string
+	for i := range state.Instances(current.Name) {
+		host, _ := state.Host(i.Host)
+		if _, ok := host.Installation(wanted.Spec.Version); !ok && i.Desired != model.DesiredRemoved {
+			lacking = append(lacking, i.Host)
+		}
+	}
+	if slices.Sort(lacking); len(lacking) > 0 {
+		return fmt.Sprintf("PostgreSQL %d is not installed on %s; install it beside the old version",
+			wanted.Spec.Version, strings.Join(lacking, ", "))
+	}
+	return ""
+}
+
+func describe(c *model.Cluster) []string {
+	return []string{
+		"pg_upgrade is first rehearsed on a copy; if that passes, the cluster stops for the real one",
+		c.Spec.UpgradeDurability(),
+		"the old data is kept for pgctl major-upgrade rollback, so the hosts need room for a second copy",
+	}
+}

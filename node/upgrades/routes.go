@@ -1,0 +1,178 @@
+package upgrades
+
+import (
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+// Routes returns the route with which an operator retries or rolls back an upgrade, or discards what it has kept.
+func Routes(store server.Store) []server.Route {
+	return []server.Route{{
+		Method: "POST", Path: "/clusters/{name}/upgrade", Role: model.Operator, Scope: server.ScopeCluster,
+		Handler: func(w http.ResponseWriter, r *http.Request) error { return serve(store, w, r) },
+	}}
+}
+
+func serve(store server.Store, w http.ResponseWriter, r *http.Request) error {
+	var request api.UpgradeRequest
+	if err := server.ReadJSON(r, &request); err != nil {
+		return err
+	}
+	server.SetAuditDetail(r.Context(), request)
+	state := store.State()
+	c, ok := state.Cluster(r.PathValue("name"))
+	if !ok {
+		return model.Errorf(model.CodeNotFound, "cluster %.80s does not exist", r.PathValue("name"))
+	}
+	command, plan, err := planRequest(state, &c, request)
+	if err != nil {
+		return err
+	}
+	if plan.Index, plan.Revision = state.Index(), c.Revision; !request.DryRun {
+		plan.Index, err = server.Commit(r.Context(), store, command, raftstore.RecordEvents{Events: []model.Event{{
+			Severity: model.SeverityWarning, Cluster: c.Name, Kind: "upgrade.requested",
+			Message: "requested to " + plan.Summary,
+		}}})
+	}
+	if err != nil {
+		return err
+	}
+	return server.WriteJSON(w, plan.Meta, plan)
+}
+
+func planRequest(
+	state *raftstore.State, c *model.Cluster, r api.UpgradeRequest,
+) (command raftstore.Command, plan api.UpgradePlan, err error) {
+	switch {
+	case c.Deleted != nil:
+		err = model.Errorf(model.CodeRefused, "cluster %s is deleted", c.Name).WithHint("run pgctl undelete %s", c.Name)
+	case r.Revision != 0 && r.Revision != c.Revision:
+		err = model.Errorf(model.CodeConflict, "cluster %s has changed since the plan was made", c.Name).
+			WithHint("repeat the command")
+	case r.Action == api.UpgradeRetry:
+		return planRetry(c, r.AcceptLosses)
+	case r.Action == api.UpgradeRollback:
+		return planRollback(state, c, r.OldPrimaryIsDead)
+	case r.Action == api.UpgradeDiscard:
+		return planDiscard(c)
+	default:
+		err = model.Invalid("action", "must be retry, rollback or discard")
+	}
+	return nil, plan, err
+}
+
+func planRetry(c *model.Cluster, acceptLosses bool) (raftstore.Command, api.UpgradePlan, error) {
+	if !c.Upgrade.In(model.UpgradeFailed, model.UpgradeHeld) {
+		return nil, api.UpgradePlan{}, model.Errorf(model.CodeRefused, "%s has no upgrade that has failed or is held",
+			c.Name).WithHint("raise spec.postgresql.version in its manifest to begin one")
+	}
+	u := *c.Upgrade
+	plan := api.UpgradePlan{Summary: fmt.Sprintf("continue the upgrade from PostgreSQL %d to %d", u.From, u.To)}
+	if acceptLosses {
+		u.Accepted = u.Report.Losses
+		for _, loss := range u.Accepted {
+			plan.Steps = append(plan.Steps, "accept the loss of "+loss)
+		}
+	}
+	if u.Error = ""; u.In(model.UpgradeHeld) {
+		u.Phase = model.UpgradePreparing
+	} else {
+		u.Phase, u.Report, u.Downtime = model.UpgradeChecking, model.UpgradeReport{}, 0
+		plan.Steps = append(plan.Steps, "rehearse it again")
+	}
+	plan.Steps = append(plan.Steps, "stop the cluster and run pg_upgrade; "+c.Spec.UpgradeDurability())
+	return raftstore.SetUpgrade{Cluster: c.Name, Upgrade: u}, plan, nil
+}
+
+func planRollback(
+	state *raftstore.State, c *model.Cluster, oldPrimaryIsDead bool,
+) (raftstore.Command, api.UpgradePlan, error) {
+	if l, _ := state.Leadership(c.Name); c.Upgrade.Exclusive() && !l.Serving || c.Upgrade.In(model.UpgradeStopping) {
+		u := *c.Upgrade
+		if u.Phase, u.Error = model.UpgradeRollingBack, "an operator rolled it back"; c.UpgradePending() {
+			u.Phase, u.Instance = model.UpgradeFailed, ""
+		}
+		return raftstore.SetUpgrade{Cluster: c.Name, Upgrade: u}, api.UpgradePlan{
+			Summary: fmt.Sprintf("give up the upgrade and start PostgreSQL %d again, which loses nothing", u.From),
+		}, nil
+	}
+	last, err := wayBack(state, c)
+	if err != nil {
+		return nil, api.UpgradePlan{}, err
+	}
+	pending := &model.PendingRestore{OldPrimaryIsDead: oldPrimaryIsDead, Stopping: c.Restore.Stops()}
+	return raftstore.SetRestore{Cluster: c.Name, Expect: c.Revision, Restore: pending}, api.UpgradePlan{
+		Summary: fmt.Sprintf("return to PostgreSQL %d and LOSE EVERY COMMIT since the upgrade at %s",
+			last.Version, last.Until.Format(time.RFC3339)),
+		Steps: []string{
+			"stop all instances",
+			fmt.Sprintf("keep the data of PostgreSQL %d in %s", c.Spec.Version,
+				describeDirs(slices.Collect(state.Instances(c.Name)))),
+			"start from " + describeDirs(kept(c, last)) + ", with the parameters and backups of that time",
+			"if the old primary's files were linked, promote a standby: unlogged tables are then empty, and slots that " +
+				"were not synchronized are gone",
+		},
+	}, nil
+}
+
+// wayBack returns the generation to which a rollback returns.
+func wayBack(state *raftstore.State, c *model.Cluster) (last model.Generation, err error) {
+	if n := len(c.Replaced); n > 0 {
+		last = c.Replaced[n-1]
+	}
+	switch {
+	case c.VersionOf(last) >= c.Spec.Version:
+		return last, model.Errorf(model.CodeRefused, "the data of %s does not stem directly from an upgrade", c.Name).
+			WithHint("to withdraw an upgrade that has not begun, set the version back in the manifest")
+	case len(kept(c, last)) == 0:
+		return last, model.Errorf(model.CodeRefused, "the data of PostgreSQL %d has been discarded", last.Version).
+			WithHint("a new cluster of that version can be cloned from the backups of %s", c.Name)
+	}
+	for _, i := range last.Instances {
+		host, _ := state.Host(i.Host)
+		if _, ok := host.Installation(last.Version); !ok {
+			return last, model.Errorf(model.CodeRefused, "%s had its data on %s, which has been removed or no longer has "+
+				"PostgreSQL %d", i.Name, i.Host, last.Version)
+		}
+	}
+	return last, nil
+}
+
+func kept(c *model.Cluster, g model.Generation) []model.Instance {
+	return slices.DeleteFunc(slices.Clone(g.Instances), func(i model.Instance) bool { return c.WasDiscarded(i.Incarnation) })
+}
+
+func planDiscard(c *model.Cluster) (raftstore.Command, api.UpgradePlan, error) {
+	instances, command := c.KeptByUpgrades(), raftstore.DiscardData{Cluster: c.Name}
+	switch {
+	case len(instances) == 0:
+		return nil, api.UpgradePlan{}, model.Errorf(model.CodeRefused, "%s keeps no data of another version", c.Name)
+	case c.Upgrade.In(model.UpgradeConverting, model.UpgradeRollingBack):
+		return nil, api.UpgradePlan{}, model.Errorf(model.CodeConflict, "the upgrade of %s is %s, and may need that data",
+			c.Name, c.Upgrade.Phase).WithHint("wait until it has ended")
+	}
+	for _, i := range instances {
+		command.Incarnations = append(command.Incarnations, i.Incarnation)
+	}
+	return command, api.UpgradePlan{
+		Summary: "delete the kept data of other PostgreSQL versions, which rules out a rollback",
+		Steps:   []string{"delete " + describeDirs(instances) + "; backups are not affected"},
+	}, nil
+}
+
+// describeDirs lists where the hosts keep replaced incarnations, relative to their data_dir or storage pool.
+func describeDirs(instances []model.Instance) string {
+	var dirs []string
+	for _, i := range instances {
+		dirs = append(dirs, fmt.Sprintf("instances/%s/%s%s on %s", i.Name, i.Incarnation, model.ReplacedSuffix, i.Host))
+	}
+	return strings.Join(dirs, ", ")
+}

@@ -1,0 +1,131 @@
+package upgrade
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/pgctl/pgctl/node/model"
+)
+
+// Connect opens a superuser's session on a primary.
+type Connect func(ctx context.Context, database string) (*pgx.Conn, error)
+
+// maxFindings bounds each list of a report, which is kept in the store.
+const maxFindings = 50
+
+// obstaclesSQL finds what a rehearsal cannot: a base backup has no slots. pg_upgrade of 17 and later fails on a logical
+// slot with unconsumed changes, which --check misses while the server runs.
+const obstaclesSQL = `
+	select format('tablespace %I: pgctl cannot upgrade a cluster with tablespaces; move its objects and drop it', spcname)
+	from pg_tablespace where oid >= 16384
+	union all
+	select format('logical slot %I has no consumer, and pg_upgrade fails on unconsumed changes; start it or drop the slot',
+		slot_name)
+	from pg_replication_slots
+	where slot_type = 'logical' and not active and current_setting('server_version_num')::int >= 170000`
+
+// lossesSQL finds the state that pg_upgrade drops without an error.
+const lossesSQL = `
+	with server as (select current_setting('server_version_num')::int < 170000 as before17)
+	select format('%s slot %I', slot_type, slot_name) from pg_replication_slots, server
+	where slot_name !~ '^pgctl_' and not temporary and (slot_type = 'physical' or before17)
+	union
+	select format('the position of subscription %I, which will be disabled', subname) from pg_subscription, server
+	where before17
+	union
+	select format('replication origin %I', roname) from pg_replication_origin where roname !~ '^pg_'
+	union
+	select format('%s, set by ALTER SYSTEM', name) from pg_file_settings where sourcefile like '%/postgresql.auto.conf'
+	union
+	select 'commit timestamps' where current_setting('track_commit_timestamp')::bool
+	order by 1`
+
+// Inspect returns the part of the report that needs no rehearsal. It fails with model.CodeRefused if the upgrade would.
+func Inspect(ctx context.Context, connect Connect) (r model.UpgradeReport, err error) {
+	err = withSession(ctx, connect, "postgres", func(conn *pgx.Conn) error {
+		obstacles, err := queryStrings(ctx, conn, obstaclesSQL)
+		if len(obstacles) > 0 {
+			return model.Errorf(model.CodeRefused, "%.1000s", strings.Join(obstacles, "; "))
+		}
+		if err == nil {
+			r.Losses, err = queryStrings(ctx, conn, lossesSQL)
+		}
+		if err != nil {
+			return err
+		}
+		return conn.QueryRow(ctx, `select sum(pg_database_size(oid))::bigint, pg_get_userbyid(10)::text
+			from pg_database`).Scan(&r.Size, &r.Superuser)
+	})
+	if n := len(r.Losses); n > maxFindings {
+		r.Losses = append(r.Losses[:maxFindings], fmt.Sprint(n-maxFindings, " more"))
+	}
+	if err != nil {
+		return r, err
+	}
+	err = eachDatabase(ctx, connect, func(conn *pgx.Conn) error {
+		names, err := queryStrings(ctx, conn, "select extname::text from pg_extension")
+		r.Extensions = append(r.Extensions, names...)
+		return err
+	})
+	slices.Sort(r.Extensions)
+	r.Extensions = slices.Compact(r.Extensions)
+	return r, err
+}
+
+// Analyze rebuilds the planner's statistics after an upgrade to the given version. Before 18 there are none at all, so
+// it first collects rough ones everywhere, like vacuumdb --analyze-in-stages.
+func Analyze(ctx context.Context, connect Connect, version int) error {
+	stages := []string{"analyze"}
+	if version < 18 {
+		stages = []string{"set default_statistics_target = 1; analyze", "analyze"}
+	}
+	for _, sql := range stages {
+		err := eachDatabase(ctx, connect, func(conn *pgx.Conn) error {
+			// Index expressions may rely on the database's search_path. They run with the rights of the table's owner.
+			_, err := conn.Exec(ctx, `set synchronous_commit = local; set search_path = "$user", public`)
+			for statement := range strings.SplitSeq(sql, ";") { // in one message, ANALYZE would hold all locks to the end
+				if err == nil {
+					_, err = conn.Exec(ctx, statement)
+				}
+			}
+			return err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func eachDatabase(ctx context.Context, connect Connect, use func(*pgx.Conn) error) error {
+	var names []string
+	err := withSession(ctx, connect, "postgres", func(conn *pgx.Conn) (err error) {
+		names, err = queryStrings(ctx, conn, "select datname::text from pg_database where datallowconn and datconnlimit <> -2")
+		return err
+	})
+	for _, name := range names {
+		if failure := withSession(ctx, connect, name, use); failure != nil {
+			err = errors.Join(err, fmt.Errorf("database %s: %w", name, failure))
+		}
+	}
+	return err
+}
+
+func withSession(ctx context.Context, connect Connect, database string, use func(*pgx.Conn) error) error {
+	conn, err := connect(ctx, database)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = conn.Close(ctx) }() // nothing is pending
+	return use(conn)
+}
+
+func queryStrings(ctx context.Context, conn *pgx.Conn, sql string) ([]string, error) {
+	rows, _ := conn.Query(ctx, sql) // rows has the error
+	return pgx.CollectRows(rows, pgx.RowTo[string])
+}

@@ -1,0 +1,259 @@
+package raftstore
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/pgctl/pgctl/node/model"
+)
+
+// upgradeLevel is the feature level that introduced major version upgrades.
+const upgradeLevel = 4
+
+// keepUpgrade carries over the upgrade of a cluster whose spec changes. If next proposes one, its version and
+// parameters move there, and the spec keeps those of the data. If it does not, a pending upgrade is withdrawn.
+func keepUpgrade(t *tx, old, next *model.Cluster) (err error) {
+	proposed, u := next.Upgrade != nil && old.Revision != 0, old.Upgrade
+	switch next.Upgrade = u; {
+	case u.Exclusive(), proposed && u.In(model.UpgradeAnalyzing, model.UpgradeFinishing):
+		return errUpgrading(old)
+	case !proposed && old.UpgradePending():
+		next.Upgrade = nil
+		return EndRollout{Cluster: old.Name, Work: model.WorkUpgrade}.apply(t)
+	case proposed && next.Spec.Version <= old.Spec.Version:
+		return model.Invalid("spec.postgresql.version", "must be above %d for an upgrade", old.Spec.Version)
+	case proposed:
+		if !old.UpgradePending() || u.To != next.Spec.Version || !maps.Equal(u.Parameters, next.Spec.Parameters) {
+			next.Upgrade = &model.Upgrade{
+				From: old.Spec.Version, To: next.Spec.Version, Parameters: next.Spec.Parameters,
+				Phase: model.UpgradeChecking, Revision: t.index, Step: t.index,
+			}
+			err = endRollout(t, old.Name, u)
+		}
+		declared := *next.Upgrade
+		declared.Tuned, next.Upgrade = next.Tuned, &declared
+		next.Spec.Version, next.Spec.Parameters, next.Tuned = old.Spec.Version, old.Spec.Parameters, old.Tuned
+	}
+	return err
+}
+
+// endRollout frees the worker of an upgrade that has ended or is held, and withdraws a waiver of its window. u may be
+// nil. If it has failed after the cluster was stopped, that holds back the upgrades of other clusters.
+func endRollout(t *tx, cluster string, u *model.Upgrade) error {
+	end := EndRollout{Cluster: cluster, Work: model.WorkUpgrade}
+	if r := find[model.Rollout](t, rolloutsTable, rolloutKey(cluster, end.Work)); r != nil && u != nil &&
+		!u.In(model.UpgradeCompleted) {
+		if end.Failure = r.Failure; r.Running {
+			end.Failure = u.Error
+		}
+	}
+	return end.apply(t)
+}
+
+func errUpgrading(c *model.Cluster) error {
+	return model.Errorf(model.CodeConflict, "cluster %s is being upgraded to PostgreSQL %d", c.Name, c.Upgrade.To).
+		WithHint("wait for it, or run pgctl major-upgrade rollback %s", c.Name)
+}
+
+// SetUpgrade advances the upgrade of a cluster, provided that Upgrade.Revision is current. Three phases do more:
+//
+//   - UpgradeStopping stops the primary, which Upgrade.Instance must name. The failover controller then pauses.
+//   - UpgradeConverting replaces the incarnations of all instances, like [ReplaceData], and bootstraps the cluster on the
+//     primary's host. The proposer must have made sure that the primary has stopped.
+//   - UpgradeRollingBack reverses that. It is refused once the new primary may have accepted a client.
+type SetUpgrade struct {
+	Cluster string        `json:"cluster"`
+	Upgrade model.Upgrade `json:"upgrade"`
+
+	// To stop or convert, these must be current as well.
+	Expect     uint64                `json:"expect,omitempty"` // revision of the cluster
+	Leadership LeadershipExpectation `json:"leadership,omitzero"`
+
+	// To convert: a new incarnation for each instance by name, and the standbys that have all WAL of the primary.
+	Incarnations map[string]model.Incarnation `json:"incarnations,omitempty"`
+	Complete     []model.Incarnation          `json:"complete,omitempty"`
+}
+
+func (SetUpgrade) kind() string { return "upgrade.set" }
+
+func (SetUpgrade) minLevel() int { return upgradeLevel }
+
+func (c SetUpgrade) check() error { return checkName("cluster", c.Cluster, maxClusterName) }
+
+func (c SetUpgrade) apply(t *tx) error {
+	old, err := findCluster(t, c.Cluster)
+	if err != nil {
+		return err
+	}
+	l, u := find[model.Leadership](t, leadershipsTable, c.Cluster), c.Upgrade
+	if l == nil {
+		l = &model.Leadership{}
+	}
+	if old.Upgrade == nil || old.Upgrade.Revision != u.Revision || !c.follows(old, l) {
+		return model.Errorf(model.CodeConflict, "the upgrade of %s was modified concurrently", c.Cluster)
+	}
+	next, entered := *old, u.Phase != old.Upgrade.Phase
+	next.Upgrade, u.Revision, u.Step = &u, t.index, old.Upgrade.Step
+	if !entered && u.Instance == old.Upgrade.Instance && u.Epoch == old.Upgrade.Epoch {
+		t.put(clustersTable, &next) // progress alone wakes nothing
+		return nil
+	}
+	switch u.Step = t.index; {
+	case !entered:
+	case u.In(model.UpgradePreparing) && next.Backups != nil: // shortens the tail that the old archive will lack
+		backups := *next.Backups
+		backups.FlushWanted, backups.Revision, next.Backups = t.index, t.index, &backups
+	case u.In(model.UpgradeStopping):
+		u.Stopped = t.at
+		for _, i := range t.instancesOf(c.Cluster) {
+			if i.Name == u.Instance {
+				i.Desired, i.Revision = model.DesiredStopped, t.index
+				t.put(instancesTable, &i)
+			}
+		}
+	case u.In(model.UpgradeConverting):
+		return c.convert(t, &next, l)
+	case u.In(model.UpgradeAnalyzing):
+		u.Downtime = max(t.at.Sub(u.Stopped).Seconds(), 0)
+	case u.In(model.UpgradeRollingBack):
+		next.Restore = &model.PendingRestore{Stopping: true}
+		t.put(clustersTable, &next)
+		return ReplaceData{Cluster: c.Cluster, Expect: next.Revision, Leadership: ExpectLeadership(*l)}.apply(t)
+	}
+	if t.putCluster(&next); !u.Active() {
+		return endRollout(t, c.Cluster, &u)
+	}
+	return nil
+}
+
+// follows reports whether the proposed phase is safe, given the stored cluster and leadership.
+func (c SetUpgrade) follows(old *model.Cluster, l *model.Leadership) bool {
+	current := c.Expect == old.Revision && c.Leadership == ExpectLeadership(*l) && l.Phase == model.Steady &&
+		old.Restore == nil && old.Deleted == nil
+	switch from, to := old.Upgrade.Phase, c.Upgrade.Phase; {
+	case from == to:
+		return true
+	case to == model.UpgradeStopping:
+		return from == model.UpgradePreparing && current
+	case to == model.UpgradeConverting:
+		return from == model.UpgradeStopping && current
+	case to == model.UpgradeRollingBack:
+		return from == model.UpgradeConverting && !l.Serving && l.Phase != model.Unknown
+	case from == model.UpgradeConverting:
+		return to == model.UpgradeAnalyzing && l.Serving
+	}
+	return true
+}
+
+// convert sets the current data aside, and makes the primary's next incarnation create its data from it.
+func (c SetUpgrade) convert(t *tx, next *model.Cluster, l *model.Leadership) (err error) {
+	u := next.Upgrade
+	current := next.Generation(l.AfterCleanStop(c.Complete), t.instancesOf(c.Cluster))
+	current.Until = t.at
+	incoming := model.Generation{Version: u.To, Parameters: u.Parameters, Tuned: u.Tuned}
+	if incoming.Instances, err = (ReplaceData{Incarnations: c.Incarnations}).renew(current.Instances); err != nil {
+		return err
+	}
+	if u.Link && len(c.Complete) == 0 {
+		return model.Errorf(model.CodeRefused, "linking would leave %s without an untouched instance", c.Cluster)
+	}
+	switchVersion(next, &current, incoming)
+	next.Replaced = appendGeneration(next.Replaced, current)
+	next.Revision, next.Origin, next.Rollback = t.index, nil, nil
+	next.Backups = &model.BackupState{Revision: t.index}
+	primary := c.Incarnations[u.Instance]
+	incoming.Leadership = model.Leadership{
+		Cluster: c.Cluster, Mode: l.Mode, Epoch: next.FirstEpoch(), Phase: model.Bootstrapping,
+		Primary: primary, Rule: model.SyncRule{Primary: primary, Version: 1}, Scheduled: l.Scheduled,
+	}
+	for n := range incoming.Instances {
+		incoming.Instances[n].Desired = model.DesiredRunning
+	}
+	t.putCluster(next)
+	t.swapGeneration(current, incoming)
+	t.touchCluster(c.Cluster)
+	return nil
+}
+
+// switchVersion gives c the version and parameters of the incoming data. The outgoing data, and all that was replaced
+// earlier, then record theirs.
+func switchVersion(c *model.Cluster, outgoing *model.Generation, incoming model.Generation) {
+	outgoing.Version, outgoing.Parameters, outgoing.Tuned = c.Spec.Version, c.Spec.Parameters, c.Tuned
+	c.Replaced = slices.Clone(c.Replaced)
+	for n, g := range c.Replaced {
+		c.Replaced[n].Version = c.VersionOf(g)
+	}
+	c.Spec.Version, c.Spec.Parameters, c.Tuned = incoming.Version, incoming.Parameters, incoming.Tuned
+}
+
+// rollBackUpgrade is the part of an undo that returns to data of another version, and reports whether incoming is such.
+// The declared version remains, so that applying the same manifest does not start the upgrade again.
+func rollBackUpgrade(t *tx, c *model.Cluster, outgoing *model.Generation, incoming model.Generation) bool {
+	if c.VersionOf(incoming) == c.Spec.Version {
+		return false
+	}
+	declared := c.Declared()
+	u := model.Upgrade{
+		From: incoming.Version, To: declared.Spec.Version, Parameters: declared.Spec.Parameters, Tuned: declared.Tuned,
+		Phase: model.UpgradeRollingBack, Revision: t.index, Step: t.index, Error: "an operator rolled it back",
+	}
+	if !outgoing.Leadership.Serving && c.Upgrade != nil {
+		u.Error, u.Report = cmp.Or(c.Upgrade.Error, u.Error), c.Upgrade.Report
+	}
+	c.Upgrade, c.Rollback = &u, nil
+	switchVersion(c, outgoing, incoming)
+	return true
+}
+
+// afterStoreRestore returns the upgrade that a cluster gets when the store is restored. The real one may have gone
+// further, so this one must neither stop the cluster nor roll it back.
+func afterStoreRestore(c *model.Cluster, index uint64) *model.Upgrade {
+	if c.Upgrade == nil {
+		return nil
+	}
+	u := *c.Upgrade
+	u.Revision, u.Step, u.Instance, u.Progress = index, index, "", ""
+	switch {
+	case !u.Active():
+	case c.UpgradePending():
+		u.Phase, u.Error = model.UpgradeFailed, "the store was restored from a snapshot"
+	default:
+		u.Phase = model.UpgradeFinishing
+	}
+	return &u
+}
+
+// DiscardData lets the hosts delete the directories of replaced incarnations. It ignores any others.
+type DiscardData struct {
+	Cluster      string              `json:"cluster"`
+	Incarnations []model.Incarnation `json:"incarnations"`
+}
+
+func (DiscardData) kind() string { return "cluster.discard" }
+
+func (DiscardData) minLevel() int { return upgradeLevel }
+
+func (c DiscardData) check() error { return checkName("cluster", c.Cluster, maxClusterName) }
+
+func (c DiscardData) apply(t *tx) error {
+	old, err := findCluster(t, c.Cluster)
+	if err != nil {
+		return err
+	}
+	if old.Upgrade.Exclusive() || old.Upgrade.In(model.UpgradeRollingBack) || old.Restore != nil {
+		return model.Errorf(model.CodeConflict, "the data of %s is being replaced", c.Cluster)
+	}
+	next := *old
+	next.Revision, next.Replaced = t.index, slices.Clone(old.Replaced)
+	for n := range next.Replaced {
+		g := &next.Replaced[n]
+		for _, i := range g.Instances {
+			if slices.Contains(c.Incarnations, i.Incarnation) && !slices.Contains(g.Discarded, i.Incarnation) {
+				g.Discarded = append(slices.Clone(g.Discarded), i.Incarnation)
+			}
+		}
+	}
+	t.putCluster(&next)
+	return nil
+}
