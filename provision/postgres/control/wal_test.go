@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )
 
@@ -36,6 +37,7 @@ func TestEndOfWAL(t *testing.T) {
 				}
 				end, err := n.EndOfWAL(c.ctx)
 				n.must(err)
+				checkShutdownCheckpoint(t, n, end)
 				n.must(n.StartDetached(c.ctx))
 				o := n.until("replay everything", func(o control.Observation) bool { return o.AtEnd })
 				if o.Timeline != end.Timeline || o.Replay != end.LSN {
@@ -82,5 +84,19 @@ func TestStalledStartup(t *testing.T) {
 				t.Errorf("%d rows", rows)
 			}
 		})
+	}
+}
+
+// checkShutdownCheckpoint compares ShutdownCheckpoint with the pg_control of a stopped primary whose WAL ends at end.
+func checkShutdownCheckpoint(t *testing.T, n *node, end model.Position) {
+	t.Helper()
+	data, err := n.ControlData(t.Context())
+	n.must(err)
+	var want model.LSN
+	if data.Clean() {
+		want = data.Checkpoint
+	}
+	if got, err := n.ShutdownCheckpoint(end); got != want || err != nil {
+		t.Errorf("%s: ShutdownCheckpoint(%s) = %s, %v; want %s", data.State, end, got, err, want)
 	}
 }
