@@ -94,7 +94,8 @@ func TestTwoInstallationsOnOnePrefix(t *testing.T) {
 
 	file := filepath.Join(t.TempDir(), "access")
 	check(t, os.WriteFile(file, []byte(`{"url":"`+access.URL+`"}`), 0o600))
-	err := (&job{Request: Request{AccessFile: file, Path: "shop"}}).open()
+	path := "shop"
+	_, err := OpenCluster(file, &path)
 	if err == nil || !strings.Contains(model.Message(err), "several clusters named shop") {
 		t.Errorf("a restore by name alone: %v", err)
 	}
