@@ -228,9 +228,9 @@ func (l pooledLab) checkGrowth() {
 	if report.Unknown > 0 || l.detail("shop").Leadership.Epoch != before.Leadership.Epoch {
 		l.Errorf("%d writes failed, or the primary changed", report.Unknown)
 	}
-	l.Logf("inserted %s in %s; beside that %d commits, %d failed, longest gap %s\n%s",
+	l.Logf("inserted %s in %s; beside that %d commits, %d failed, longest gap %s; %s",
 		primary.sql("shop", "select pg_size_pretty(pg_table_size('ballast'))"), took.Round(time.Second),
-		report.Acknowledged, report.Unknown, report.LongestGap.Round(time.Millisecond), l.pgctl("", "status", "shop"))
+		report.Acknowledged, report.Unknown, report.LongestGap.Round(time.Millisecond), l.awaitHealthy()["shop"].Volumes)
 	l.purge("shop")
 }
 

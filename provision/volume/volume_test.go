@@ -139,10 +139,13 @@ func TestLifecycle(t *testing.T) {
 		ctx, v := f.Context(), f.create("shop-0")
 		f.write(v, "one")
 		f.expectRoom(v, gib, false)
+		for piece := int64(gib); piece >= 4096; piece /= 2 { // even a completely full volume can grow
+			_ = volumetest.Allocate(f.path(v, fmt.Sprint("filler", piece)), piece) // if it fits
+		}
 		open, err := os.Open(f.path(v, "row")) // growth must not need an unmount
 		f.must(err)
 		f.must(errors.Join(f.store.Grow(ctx, v, 2*gib), open.Close()))
-		f.expectRoom(v, gib+gib/2, true)
+		f.expectRoom(v, gib/2, true)
 
 		f.must(f.store.Grow(ctx, v, gib))
 		err = f.store.Grow(ctx, v, 20*gib)
