@@ -23,7 +23,7 @@ func Main(m *testing.M) int {
 	if os.Getenv(privateMounts) != "" || os.Getuid() != 0 {
 		return m.Run()
 	}
-	cmd := exec.Command("/proc/self/exe", os.Args[1:]...)
+	cmd := exec.Command("/proc/self/exe", os.Args[1:]...) //nolint:gosec // the test binary, with its own arguments
 	cmd.Env, cmd.Stdout, cmd.Stderr = append(os.Environ(), privateMounts+"=1"), os.Stdout, os.Stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS}
 	if cmd.Start() != nil {

@@ -88,7 +88,7 @@ func (d Disks) linkedRoot(instance string, kind model.VolumeKind) (string, error
 	switch _, err := os.Stat(root); {
 	case err == nil:
 		return root, nil
-	case root == volume.Root(d.defaultRoot, name):
+	case d.isVolume(root, name):
 		return "", fmt.Errorf("%w: %w", node.ErrVolumePending, err)
 	default:
 		return "", model.Errorf(model.CodeUnavailable, "the %s disk of %s is unavailable: %v", kind, instance, err).

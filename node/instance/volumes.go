@@ -60,8 +60,11 @@ func (d Disks) UsesVolume(instance string, kind model.VolumeKind) (bool, error) 
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
 	}
-	return root == volume.Root(d.defaultRoot, name), err
+	return d.isVolume(root, name), err
 }
+
+// isVolume reports whether a storage root is that of the named volume.
+func (d Disks) isVolume(root, name string) bool { return root == volume.Root(d.defaultRoot, name) }
 
 // volumeDir returns the directory on a volume that has an entry for each incarnation of its instance.
 func (d Disks) volumeDir(instance string, kind model.VolumeKind) string {
@@ -123,11 +126,12 @@ func (d Disks) Vacate(instance string, kind model.VolumeKind) (bool, error) {
 	return err == nil, err
 }
 
-// isLeftover reports whether path is a disk probe's file, or the directory of an incarnation that got no further than
-// its credentials.
+// isLeftover reports whether path is a disk probe's file, or belongs to an incarnation that got no further than its
+// credentials and an empty WAL directory.
 func isLeftover(path string, kind model.VolumeKind) bool {
 	if kind == model.WALVolume {
-		return isProbeFile(path)
+		entries, err := os.ReadDir(path)
+		return isProbeFile(path) || err == nil && len(entries) == 0
 	}
 	missing := func(name string) bool {
 		_, err := os.Lstat(filepath.Join(path, name))
@@ -200,7 +204,7 @@ func (d Disks) measureWALSpace(instance, data, wal string) (s walSpace) {
 	if syscall.Statfs(root, &disk) == nil {
 		s.total = int64(disk.Blocks) * disk.Frsize
 	}
-	if root == volume.Root(d.defaultRoot, VolumeName(instance, kind)) {
+	if d.isVolume(root, VolumeName(instance, kind)) {
 		s.kind = kind
 	}
 	return s

@@ -15,9 +15,11 @@ import (
 // synchronous replication.
 type riskMonitor struct {
 	env
-	pass *reconcilePass
+	pass     *reconcilePass
+	onVolume bool // the data is on a volume, which grows instead of being freed up
 
 	disk                diskForecast
+	growing             bool // the volume will grow automatically
 	cancellations       control.CanceledWaitCounter
 	unreportedCancels   int
 	nextCancelReport    time.Duration
@@ -27,6 +29,8 @@ type riskMonitor struct {
 // Reconcile runs the checks in an audit pass. Nothing depends on them, so one that fails waits for the next audit.
 func (m *riskMonitor) Reconcile(ctx context.Context, task node.Task) error {
 	if m.pass.audit {
+		c := &task.Cluster
+		m.growing = m.onVolume && model.SizeBytes(c.Spec.AutoGrow.Maximum) > c.VolumeBytes(model.DataVolume)
 		m.check(ctx, task.View.Postgres.Primary && task.View.Leadership.Rule.Acks > 0, m.pass.auditedAt)
 	}
 	return nil
@@ -34,11 +38,17 @@ func (m *riskMonitor) Reconcile(ctx context.Context, task node.Task) error {
 
 func (m *riskMonitor) check(ctx context.Context, synchronous bool, now time.Duration) {
 	if free, err := m.pg.FreeSpace(); err == nil {
-		if fullIn, warn := m.disk.update(free, now); warn {
+		remedy := "free up space on " + m.self.Host
+		if m.onVolume {
+			remedy = "raise spec.volume.size"
+		}
+		if fullIn, warn := m.disk.update(free, now); warn && m.growing {
+			m.disk.warned = false
+		} else if warn {
 			m.eventf(model.SeverityWarning, "disk.filling",
 				"the disk of %s has %s free and will be full in %s at the current rate; "+
-					"free up space on %s, but never delete WAL files manually",
-				m.self.Name, model.FormatBytes(int64(free)), fullIn.Round(time.Minute), m.self.Host)
+					"%s, but never delete WAL files manually",
+				m.self.Name, model.FormatBytes(int64(free)), fullIn.Round(time.Minute), remedy)
 		}
 	}
 	if n, err := m.cancellations.Count(m.pg); err == nil {

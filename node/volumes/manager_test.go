@@ -52,7 +52,6 @@ func newFixture(t *testing.T, pools map[string]volume.Pool) *fixture {
 }
 
 func newLoopFixture(t *testing.T) *fixture {
-	t.Parallel()
 	pool := filepath.Join(volumetest.NewDisk(t, 6*gib).Dir, "pool")
 	return newFixture(t, map[string]volume.Pool{"default": {Type: volume.Loop, Path: pool}})
 }
@@ -191,16 +190,21 @@ func TestVolumeOutlivesItsMountAndItsInstance(t *testing.T) {
 		w = newWorker(f.Manager, "shop-0")
 		w.check(t.Context(), newSizeCache(f.DirectorySizes))
 	}
-	check()
-	f.awaitError("shop", "cannot mount it")
+	expectError := func(text string) {
+		f.eventually("the error "+text, func() bool {
+			check()
+			return strings.Contains(f.cluster("shop").Volumes.Errors["shop-0"], text)
+		})
+	}
+	expectError("cannot mount it")
 	f.must(errors.Join(os.Rename(pool+".away", pool), os.Rename(record, record+".away")))
-	check()
-	f.awaitError("shop", "is missing")
+	expectError("is missing")
 	f.must(os.Rename(record+".away", record))
 
 	f.apply(raftstore.DeleteCluster{Name: "shop"}, raftstore.PurgeCluster{Name: "shop"})
-	if check(); !exists(pgdata) || w.states[model.DataVolume].err != nil {
-		t.Fatalf("a volume with data was not mounted and kept: %v", w.states[model.DataVolume].err)
+	f.eventually("a check without errors", func() bool { check(); return w.states[model.DataVolume].err == nil })
+	if !exists(pgdata) {
+		t.Fatal("a volume with data was not mounted and kept")
 	}
 	f.must(os.RemoveAll(filepath.Dir(pgdata)))
 	f.CaughtUp = func() bool { return false }

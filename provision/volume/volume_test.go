@@ -24,7 +24,8 @@ const gib = 1 << 30
 
 func TestMain(m *testing.M) { os.Exit(volumetest.Main(m)) }
 
-// fixture is a pool of less than 5 GiB.
+// fixture is a pool of less than 5 GiB. The tests do not run in parallel, because one's child process would briefly
+// inherit another's open files and make its umount fail.
 type fixture struct {
 	*testing.T
 	store *volume.Store
@@ -33,7 +34,6 @@ type fixture struct {
 }
 
 func newLoopFixture(t *testing.T) *fixture {
-	t.Parallel()
 	disk := volumetest.NewDisk(t, 4*gib)
 	store := &volume.Store{DataDir: volumetest.DataDir(t), Run: volume.RunDirectly}
 	return &fixture{T: t, store: store, pool: volume.Pool{Type: volume.Loop, Path: disk.Dir}, disk: disk}
@@ -121,7 +121,7 @@ func (f *fixture) write(v *volume.Volume, text string) {
 func (f *fixture) expectRow(v *volume.Volume, want string) {
 	f.Helper()
 	if got, err := os.ReadFile(f.path(v, "row")); string(got) != want {
-		f.Errorf("the volume has %q, want %q: %v", got, want, err)
+		f.Errorf("the volume has %.20q, want %.20q: %v", got, want, err)
 	}
 }
 
@@ -354,7 +354,8 @@ func TestFsyncSurvivesPowerLoss(t *testing.T) {
 	v := f.create("shop-0")
 	f.setQueue(v, "write_cache", "write through") // the kernel would drop flushes
 	f.must(f.store.Mount(t.Context(), v))
-	f.write(v, "committed")
+	rows := strings.Repeat("committed", 1<<20) // reaches blocks whose first write changes the metadata of the disk
+	f.write(v, rows)
 
 	const shutdown = 0x8004587d
 	withoutLogFlush := uint32(2)
@@ -373,5 +374,5 @@ func TestFsyncSurvivesPowerLoss(t *testing.T) {
 	}
 	f.must(f.disk.Mount(t))
 	f.must(f.store.Mount(t.Context(), v))
-	f.expectRow(v, "committed")
+	f.expectRow(v, rows)
 }
