@@ -166,7 +166,7 @@ function move({ cluster, instances }, values, set) {
   if (values.moving) {
     return {
       title, label: "Cancel the move", body: h("p", `${values.moving.name} is moving to ${values.moving.moveTo}.`),
-      run: async (send) => (await send("DELETE", "/move")).message,
+      run: async (send) => (await send("DELETE", "/move", { query: { instance: values.moving.name } })).message,
     };
   }
   if (values.plan) return confirmMove(title, values.plan);
