@@ -131,6 +131,14 @@ func TestPages(t *testing.T) {
 	b.Press("5")
 	b.Await(`find(".notice", "This cluster has no backups")`)
 
+	backend.Update(func(s *apitest.State) {
+		l := s.Leaderships["app001x"]
+		l.Phase = model.Following
+		s.Leaderships["app001x"] = l
+	})
+	b.Eval(`location.hash = "/clusters/app001x"`)
+	b.Await(`find(".figure", "Standby leader") && find("[aria-pressed=true]", "Read-only")`)
+
 	b.Press("h")
 	b.Await(`$("h1").innerText == "Hosts" && $$("tbody tr").length == 3`)
 	b.Press("j")

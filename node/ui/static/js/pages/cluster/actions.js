@@ -88,7 +88,7 @@ function headerButtons({ cluster: c, leadership, instances, status }, open) {
   return [
     h("a.button", { href: path`#/clusters/${c.name}/edit` }, "Edit"),
     menu("Actions", [
-      isRunning && instances.length > 1 && item("Switch over", switchover),
+      isRunning && instances.length > 1 && status.phase !== "following" && item("Switch over", switchover),
       isRunning && item("Restart", restart),
       isRunning && item(leadership.paused ? "Resume automatic failover" : "Pause automatic failover", pause),
       status.maintenance?.wait && item("Start pending maintenance", startMaintenance),

@@ -16,7 +16,8 @@ function withPassword({ driver, dsn }, password) {
 /** Returns a view of the connection strings. A password is read only on request, because that is audited. */
 export function connectCard(page, cluster) {
   const base = path`/clusters/${page.params.name}`;
-  const query = { driver: DRIVERS[0], replica: "", pooler: false };
+  const isReadOnly = cluster.value.status.phase === "following";
+  const query = { driver: DRIVERS[0], replica: isReadOnly ? "true" : "", pooler: false };
   const dsn = poll(page, 10_000, () => get(page, base + "/dsn", query));
   const set = (name) => (value) => {
     query[name] = value;

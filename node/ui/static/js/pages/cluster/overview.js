@@ -45,7 +45,7 @@ function facts({ cluster, leadership, status }) {
   const rule = leadership?.rule;
   const commits = rule?.acks ? `commits wait for ${count(rule.acks, "standby")}` : "commits wait for no standby";
   return h("div.card.figures",
-    figure("Primary", status.primary ?? "none",
+    figure(status.phase === "following" ? "Standby leader" : "Primary", status.primary ?? "none",
       leadership && `${leadership.phase}, epoch ${leadership.epoch}`),
     figure("Mode", sentence(leadership?.mode ?? cluster.spec.durability.mode), rule && commits),
     figure("Automatic failover", leadership ? (leadership.paused ? "Paused" : "On") : MISSING),
@@ -82,13 +82,14 @@ function instanceCard({ cluster, leadership }, instance) {
   const link = (tab) => path`#/clusters/${cluster.name}/${tab}` +
     queryString({ instance: isPrimary && tab === "pgview" ? null : instance.name });
   const replication = leadership?.rule.standbys?.includes(instance.incarnation) ? "quorum" : "async";
-  const role = isPrimary ? "primary" : `${replication} standby`;
+  const leads = leadership?.phase === "following" && leadership.primary === instance.incarnation;
+  const role = isPrimary ? "primary" : leads ? "standby leader" : `${replication} standby`;
   const note = live.problem || live.lastError || live.activity ||
     (live.pendingRestart && `restart needed for ${live.pendingRestart.join(", ")}`);
   return h("article.instance", { key: instance.name, class: isPrimary && "is-primary" },
     h("header",
       h("a.row-link", { href: link("pgview") }, instance.name),
-      live.role && badge(role, isPrimary ? "info" : "neutral"),
+      live.role && badge(role, isPrimary || leads ? "info" : "neutral"),
       instance.moveTo && badge(`moves to ${instance.moveTo}`, "warn"),
       h("span.spacer"),
       instanceStatus(instance)),

@@ -9,7 +9,7 @@ import { initialSizeFields, sizeFields } from "./installation.js";
 export function clusterForm(draft, installation) {
   const fields = new Fields(draft);
   const sections = [
-    basics, origin, availability, size, storage, access, network, backups, windows, parameters,
+    basics, origin, standby, availability, size, storage, access, network, backups, windows, parameters,
   ];
   return () => sections.map((section) => section(fields, draft, installation));
 }
@@ -51,6 +51,16 @@ function origin(f, draft) {
     f.text({
       path: "spec.clone.timestamp", label: `Point in time (${timeZone()})`, codec: LOCAL_TIME,
       help: "Leave it empty for the latest data.", props: { type: "datetime-local", step: 1 },
+    }));
+}
+
+function standby(f, draft) {
+  const [path, stored] = ["spec.standby", draft.state.base?.spec.standby];
+  return stored && section("Standby cluster", null,
+    f.toggle({
+      path, wide: true, label: `Follow ${stored.standby_host ?? "the backups of " + stored.cluster}`,
+      help: "Turning this off promotes the cluster, which cannot be undone. To lose no commit, use pgctl cutover.",
+      checked: draft.get(path) !== undefined, onchange: (on) => draft.set(path, on ? stored : undefined),
     }));
 }
 
