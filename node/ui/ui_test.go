@@ -132,12 +132,16 @@ func TestPages(t *testing.T) {
 	b.Await(`find(".notice", "This cluster has no backups")`)
 
 	backend.Update(func(s *apitest.State) {
-		l := s.Leaderships["app001x"]
-		l.Phase = model.Following
-		s.Leaderships["app001x"] = l
+		l, c := *s.Leaderships["app001x"], *s.Clusters["app002x"]
+		l.Phase, c.Upgrade = model.Following, &model.Upgrade{From: 15, To: 17, Phase: model.UpgradeRehearsing}
+		s.Leaderships["app001x"], s.Clusters["app002x"] = &l, &c
 	})
 	b.Eval(`location.hash = "/clusters/app001x"`)
 	b.Await(`find(".figure", "Standby leader") && find("[aria-pressed=true]", "Read-only")`)
+	b.Eval(`location.hash = "/clusters/app002x"`)
+	b.Await(`find(".card", "Upgrade from PostgreSQL 15 to 17").innerText.includes("Rehearsing")`)
+	b.Await(`find(".figure", "PostgreSQL").querySelector("strong").innerText == "15"`)
+	b.Screenshot("upgrade")
 
 	b.Press("h")
 	b.Await(`$("h1").innerText == "Hosts" && $$("tbody tr").length == 3`)

@@ -84,6 +84,8 @@ const nameInput = (name, onchange) =>
 function headerButtons({ cluster: c, leadership, instances, status }, open) {
   if (c.deleted) return h("button", { onclick: () => open(undelete) }, "Undelete…");
   const item = (label, action) => ({ label: label + "…", run: () => open(action), danger: action === remove });
+  const last = c.replaced?.at(-1);
+  const wasRestored = last && (last.version ?? c.spec.version) === c.spec.version; // as opposed to upgraded
   const isRunning = leadership && c.spec.instances > 0;
   return [
     h("a.button", { href: path`#/clusters/${c.name}/edit` }, "Edit"),
@@ -96,7 +98,7 @@ function headerButtons({ cluster: c, leadership, instances, status }, open) {
       isRunning && hasBackups(c) && item("Back up now", backUp),
       { label: "Clone…", run: () => (location.hash = path`/clusters/${c.name}/clone`) },
       hasBackups(c) && item("Restore to a time", restore),
-      (c.restore || c.replaced) && item("Undo the restore", undoRestore),
+      (c.restore || wasRestored) && item("Undo the restore", undoRestore),
       item("Delete", remove),
     ]),
   ];
@@ -180,7 +182,8 @@ function move({ cluster, instances }, values, set) {
     body: [
       choice("Instance", "instance", instances.map((i) => [i.name, `${i.name} on ${i.host}`])),
       choice("New host", "to", free.map((host) => [host.name, `${host.name} in ${host.dataCenter}`])),
-      values.hosts && free.length === 0 && notice("warn", "Every host is down, is drained or has an instance of this cluster"),
+      values.hosts && free.length === 0 &&
+        notice("warn", "Every host is down, is drained or has an instance of this cluster"),
       errorNotice(values.error),
     ],
     run: async (send) => void (values.plan = await send("POST", "/move", { body })),

@@ -13,6 +13,7 @@ export function overviewTab(page, cluster) {
   const view = () => [
     h("div.stack", cluster.value.status.problems.map(problemNotice), otherNotices(cluster.value)),
     facts(cluster.value),
+    upgradeCard(cluster.value.cluster.upgrade),
     topology(cluster.value),
     !cluster.value.cluster.deleted && connect(),
     history(cluster.value),
@@ -32,7 +33,25 @@ const otherNotices = ({ status: { notes = [], maintenance: m } }) => [
 
 function windowFigure(m) {
   if (!m?.windows?.length) return figure("Maintenance window", "Any time");
-  return figure("Maintenance window", m.open ? "Open" : dateTime(m.nextWindow).slice(0, -3), `${m.windows.join(", ")} UTC`);
+  const next = m.open ? "Open" : dateTime(m.nextWindow).slice(0, -3); // without the seconds
+  return figure("Maintenance window", next, `${m.windows.join(", ")} UTC`);
+}
+
+// The spec has the declared version, which the data gets in these phases; see model.Cluster.UpgradePending.
+const CONVERTED = ["converting", "analyzing", "finishing", "completed"];
+const runningVersion = ({ spec, upgrade }) =>
+  upgrade && !CONVERTED.includes(upgrade.phase) ? upgrade.from : spec.version;
+
+function upgradeCard(upgrade) {
+  if (!upgrade) return null;
+  const { from, to, phase, progress, downtime, report = {} } = upgrade;
+  const seconds = (value) => duration(value ? value * 1000 : null);
+  const tone = { completed: "good", failed: "bad", held: "warn" }[phase] ?? "info";
+  return card(`Upgrade from PostgreSQL ${from} to ${to}`, muted("Details, retry and rollback: pgctl major-upgrade"),
+    h("div.figures",
+      figure("Phase", status(sentence(phase), tone), progress),
+      figure("Rehearsal of pg_upgrade", seconds(report.seconds)),
+      figure("Downtime", seconds(downtime))));
 }
 
 function volumeUsage({ kind, sizeBytes, usedBytes }) {
@@ -49,7 +68,7 @@ function facts({ cluster, leadership, status }) {
       leadership && `${leadership.phase}, epoch ${leadership.epoch}`),
     figure("Mode", sentence(leadership?.mode ?? cluster.spec.durability.mode), rule && commits),
     figure("Automatic failover", leadership ? (leadership.paused ? "Paused" : "On") : MISSING),
-    figure("PostgreSQL", cluster.spec.version, `port ${cluster.port}`),
+    figure("PostgreSQL", runningVersion(cluster), `port ${cluster.port}`),
     windowFigure(status.maintenance),
     figure("Team", cluster.team ?? MISSING, cluster.namespace && `namespace ${cluster.namespace}`));
 }
