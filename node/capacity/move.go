@@ -105,6 +105,10 @@ func checkMovable(state *raftstore.State, c *model.Cluster) error {
 		reason = "is stopped"
 	case c.Restore != nil:
 		reason = "is being restored"
+	case c.Upgrade.Active():
+		reason = "is being upgraded"
+	case c.Spec.Standby.Enabled():
+		reason = "is a standby cluster, whose instances cannot be moved on request"
 	case l.Phase != model.Steady:
 		reason = "has no primary to copy from"
 	case leaving || count != c.Spec.Instances:
