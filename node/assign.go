@@ -49,14 +49,7 @@ func (c *controller) assign(
 	})
 	// Report each shortage of hosts once. Placement is retried in every round.
 	if message := fmt.Sprint(placeErr); placeErr != nil && len(plan.Add) == 0 && c.unplaced[cluster.Name] != message {
-		c.unplaced[cluster.Name] = message
-		return func(context.Context) error {
-			c.node.RecordEvent(model.Event{
-				Severity: model.SeverityWarning, Cluster: cluster.Name, Kind: "instance.unplaced",
-				Message: message,
-			})
-			return nil
-		}
+		return c.reportUnplaced(cluster.Name, message)
 	}
 	switch {
 	case len(plan.Add) > 0 && c.targetsSilentHost(plan):
@@ -86,6 +79,16 @@ func (c *controller) assign(
 		return c.bootstrap(cluster, instances)
 	}
 	return nil
+}
+
+func (c *controller) reportUnplaced(cluster, message string) proposal {
+	c.unplaced[cluster] = message
+	return func(context.Context) error {
+		c.node.RecordEvent(model.Event{
+			Severity: model.SeverityWarning, Cluster: cluster, Kind: "instance.unplaced", Message: message,
+		})
+		return nil
+	}
 }
 
 // successor returns the instance that was added to replace the primary on request, or "".

@@ -10,7 +10,7 @@ import (
 	"github.com/pgctl/pgctl/node/placement"
 )
 
-// SettingOvercommit, followed by cpu, memory or storage, names a setting with a factor of placement.Overcommit.
+// SettingOvercommit is the prefix of the settings that hold the factors of placement.Overcommit.
 const SettingOvercommit = "overcommit."
 
 // DefaultOvercommit is the factor of a resource without a setting.

@@ -55,6 +55,7 @@ func (r *reader) cpu(p *element, into *int64) {
 }
 
 func (r *reader) memoryRequest(p *element) { r.memory(p, 1, &r.cluster.Spec.Resources.MemoryRequest) }
+
 func (r *reader) memoryLimit(p *element) {
 	r.memory(p, minMemory, &r.cluster.Spec.Resources.MemoryLimit)
 }
