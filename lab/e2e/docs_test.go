@@ -50,7 +50,6 @@ var skippedCommands = map[string]string{
 	"pgctl host authority ":        "the playground already has an intermediate CA; see TestCertificateRenewal",
 	"pgctl dsn shop --user repo":   "the example declares no role report",
 	"pgctl import ":                "needs a source; covered by TestImport",
-	"pgctl cutover ":               "needs a source; covered by TestImport",
 	"pgctl backup ":                "shop has no repository; covered by TestPointInTimeRestore",
 	"pgctl major-upgrade ":         "shop has the only version that is always installed; covered by TestMajorUpgrade",
 	"pgctl restore ":               "shop has no repository; covered by TestPointInTimeRestore",
