@@ -110,7 +110,7 @@ func (s *server) visibleState(ctx context.Context, consistent bool) (State, erro
 	return state, err
 }
 
-// teamState hides the clusters of other teams. Hosts, settings and events without a cluster remain visible.
+// teamState hides the clusters of other teams. Hosts, settings and their events remain visible.
 type teamState struct {
 	State
 	caller model.Caller
@@ -152,7 +152,8 @@ func (s teamState) Instances(cluster string) []*model.Instance {
 func (s teamState) Events(after uint64, cluster string, limit int) []model.Event {
 	var visible []model.Event
 	for _, e := range s.State.Events(after, cluster, math.MaxInt) {
-		if _, ok := s.Cluster(e.Cluster); ok || e.Cluster == "" {
+		// The events of git sources name them, but not their team.
+		if _, ok := s.Cluster(e.Cluster); ok || e.Cluster == "" && !strings.HasPrefix(e.Kind, "sync.") {
 			visible = append(visible, e)
 		}
 	}

@@ -164,6 +164,22 @@ func TestTeams(t *testing.T) {
 	}
 }
 
+func TestTeamsDoNotSeeEventsOfGitSources(t *testing.T) {
+	store := apitest.NewStore(t)
+	backend := apitest.New().MountFeatures(store)
+	addToken(t, store, model.Viewer, "team", "acme", time.Hour)
+	addToken(t, store, model.Viewer, "all", "", time.Hour)
+	backend.Update(func(s *apitest.State) {
+		s.Events = append(s.Events, model.Event{Index: s.LastIndex, Kind: "sync.failed", Message: "merger"})
+	})
+	for who, sees := range map[string]bool{"team": false, "all": true} {
+		w := apitest.DoWithAuth(server.New(backend.Options()), "Bearer "+who, "GET", "/v1/events", "")
+		if w.Code != 200 || strings.Contains(w.Body.String(), "merger") != sees {
+			t.Errorf("%s: %d %s", who, w.Code, w.Body)
+		}
+	}
+}
+
 // Rate limits affect neither other callers nor certificates from the same address.
 func TestLimits(t *testing.T) {
 	store := apitest.NewStore(t)
