@@ -23,6 +23,8 @@ const (
 	grantSuffix = ".oidc"
 	// renewBefore leaves a token enough time to be used.
 	renewBefore = 30 * time.Second
+	// maxPollFailures is how many polls of a device login in a row may get no answer.
+	maxPollFailures = 5
 )
 
 // deviceLogin calls show with what the person must do, and waits until that is done.
@@ -37,12 +39,18 @@ func deviceLogin(ctx context.Context, cfg client.Config, show func(login.DeviceL
 		return login.Grant{}, err
 	}
 	show(device)
+	failures := 0
 	for interval := time.Duration(max(device.IntervalSeconds, 1)) * time.Second; ; {
 		if err := clock.Sleep(ctx, interval); err != nil {
 			return login.Grant{}, err
 		}
 		grant, err := daemon.Grant(ctx, login.GrantRequest{DeviceCode: device.DeviceCode})
-		if err != nil || grant.Token != "" {
+		if model.CodeOf(err) == model.CodeUnavailable && failures < maxPollFailures {
+			failures++
+			interval += time.Second // RFC 8628, section 3.5, asks for slower polls after a timeout
+			continue
+		}
+		if failures = 0; err != nil || grant.Token != "" {
 			return grant, err
 		}
 		if grant.SlowDown {
