@@ -130,6 +130,7 @@ func createLostClusters(t *testing.T, repository, teamKey string) {
 	if out, err := runCLI(team, "team", "apply", "-f", "-"); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
+	mustFail(t, "", "sync", "add", "manifests", "/nonexistent/manifests.git") // it is stored all the same
 	const logical, none = "enableLogicalBackup: true", "pgctl: {backup: {repository: none}}"
 	if out := mustFail(t, manifest("bare", 0, logical, none), "apply", "-f", "-"); !strings.Contains(out, "a repository") {
 		t.Errorf("logical backups without a repository:\n%s", out)
@@ -219,7 +220,7 @@ func checkRecovery(t *testing.T, repository, key, wrongKey string) {
 	out := strings.Join(strings.Fields(mustRun(t, append(command, key, "--wait")...)), " ")
 	if !containsAll(out, []string{
 		"cluster ledger created", "cluster bare skipped it had no backup", "PostgresTeam friends created",
-		"setting postgres.port.first exists", "setting snapshot_repository created",
+		"setting postgres.port.first exists", "setting snapshot_repository created", "git source manifests created",
 	}) {
 		t.Errorf("recover printed: %s", out)
 	}

@@ -26,7 +26,7 @@ const (
 
 // Recovered describes one item of a snapshot.
 type Recovered struct {
-	Kind    string  `json:"kind"` // secret, setting, PostgresTeam or cluster
+	Kind    string  `json:"kind"` // secret, setting, PostgresTeam, VIP pool, cluster or git source
 	Name    string  `json:"name"`
 	Outcome Outcome `json:"outcome"`
 	Detail  string  `json:"detail,omitempty"`
@@ -67,10 +67,16 @@ func Recover(ctx context.Context, c *client.Client, snapshot []byte, dryRun bool
 	for _, t := range saved.PostgresTeams {
 		r.add("PostgresTeam", t.Name, func() error { return r.putTeam(ctx, t) })
 	}
+	for _, pool := range saved.VirtualIPPools {
+		r.addPool(ctx, pool)
+	}
 	for _, cluster := range saved.Clusters {
 		r.addCluster(ctx, cluster)
 	}
 	failed := slices.ContainsFunc(r.items, func(i Recovered) bool { return i.Outcome == Failed })
+	for _, source := range saved.GitSources {
+		r.addGitSource(ctx, source, failed)
+	}
 	for _, key := range slices.DeleteFunc(keys, func(key string) bool { return !followsClusters(key) }) {
 		if failed {
 			r.items = append(r.items, Recovered{Kind: "setting", Name: key, Outcome: Skipped, Detail: "until nothing fails"})
@@ -107,6 +113,20 @@ func (r *recovery) listExisting(ctx context.Context) error {
 	for _, s := range settings.Settings {
 		r.exists[[2]string{"setting", s.Key}] = true
 	}
+	pools, err := r.api.VirtualIPPools(ctx)
+	if err != nil {
+		return err
+	}
+	for _, p := range pools.Pools {
+		r.exists[[2]string{"VIP pool", p.Name}] = true
+	}
+	sources, err := r.api.GitSources(ctx)
+	if err != nil {
+		return err
+	}
+	for _, s := range sources.Sources {
+		r.exists[[2]string{"git source", s.Config.Name}] = true
+	}
 	teams, err := r.api.Teams(ctx)
 	for _, t := range teams.PostgresTeams {
 		r.exists[[2]string{"PostgresTeam", t.Name}] = true
@@ -138,6 +158,38 @@ func (r *recovery) addSetting(ctx context.Context, key, value string) {
 		}
 		return err
 	})
+}
+
+// addPool skips a pool that does not suit the new hosts, which may well be in another network.
+func (r *recovery) addPool(ctx context.Context, pool model.VirtualIPPool) {
+	var err error
+	item := r.add("VIP pool", pool.Name, func() error {
+		if !r.dryRun {
+			_, err = r.api.AddVirtualIPPool(ctx, api.VirtualIPPoolRequest{Name: pool.Name, Range: pool.First + "-" + pool.Last})
+		}
+		return err
+	})
+	if err != nil && model.CodeOf(err) != model.CodeUnavailable {
+		item.Outcome = Skipped
+	}
+}
+
+// addGitSource adds a source unless something has failed: it would create the missing clusters without their data.
+func (r *recovery) addGitSource(ctx context.Context, source model.GitConfig, failed bool) {
+	const kind = "git source"
+	if failed && !r.exists[[2]string{kind, source.Name}] {
+		r.items = append(r.items, Recovered{Kind: kind, Name: source.Name, Outcome: Skipped, Detail: "until nothing fails"})
+		return
+	}
+	item := r.add(kind, source.Name, func() (err error) {
+		if !r.dryRun {
+			_, err = r.api.AddGitSource(ctx, api.GitSourceRequest{Config: source})
+		}
+		return err
+	})
+	if item.Outcome == Created {
+		item.Detail = "once its clusters are restored, run pgctl sync run " + source.Name + " --take-over"
+	}
 }
 
 func (r *recovery) putTeam(ctx context.Context, t model.PostgresTeam) error {

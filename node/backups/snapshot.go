@@ -52,6 +52,9 @@ type installation struct {
 	Secrets       []api.Secret         `json:"secrets"`
 	PostgresTeams []model.PostgresTeam `json:"postgresTeams"`
 	Clusters      []savedCluster       `json:"clusters"` // ordered by port
+
+	VirtualIPPools []model.VirtualIPPool `json:"virtualIPPools,omitempty"`
+	GitSources     []model.GitConfig     `json:"gitSources,omitempty"`
 }
 
 type savedCluster struct {
@@ -118,7 +121,8 @@ func (s *Snapshotter) record(severity model.Severity, kind, message string) {
 func versionOf(state *raftstore.State) string {
 	sum, isEmpty := sha256.New(), true
 	fmt.Fprintln(sum, state.Changed(raftstore.ClustersTopic), state.Changed(raftstore.SettingsTopic),
-		state.Changed(raftstore.SecretsTopic), state.Changed(raftstore.TeamsTopic))
+		state.Changed(raftstore.SecretsTopic), state.Changed(raftstore.TeamsTopic),
+		slices.Collect(state.VirtualIPPools()), gitSources(state))
 	for c := range state.Clusters() {
 		isEmpty = false
 		fmt.Fprintln(sum, c.Revision, cloneOf(state, &c).UID)
@@ -130,6 +134,13 @@ func versionOf(state *raftstore.State) string {
 		return ""
 	}
 	return string(sum.Sum(nil))
+}
+
+func gitSources(state *raftstore.State) (all []model.GitConfig) {
+	for s := range state.GitSyncs() {
+		all = append(all, s.Config)
+	}
+	return all
 }
 
 // cloneOf returns the spec.clone that restores a cluster's backups, or the zero value if it has none.
@@ -144,7 +155,10 @@ func cloneOf(state *raftstore.State, c *model.Cluster) model.Clone {
 }
 
 func export(cipher secrets.Cipher, state *raftstore.State) (installation, error) {
-	out := installation{Settings: map[string]string{}, PostgresTeams: slices.Collect(state.PostgresTeams())}
+	out := installation{
+		Settings: map[string]string{}, PostgresTeams: slices.Collect(state.PostgresTeams()),
+		VirtualIPPools: slices.Collect(state.VirtualIPPools()), GitSources: gitSources(state),
+	}
 	for s := range state.Settings() {
 		if s.Key != names.SettingUpdates { // holds a key that only these servers can decrypt
 			out.Settings[s.Key] = s.Value
