@@ -88,6 +88,9 @@ func (m *manifests) Plan(ctx context.Context, state server.State, current, wante
 	if err := cmp.Or(checkDNSNames(m.store.State(), wanted), err); err != nil {
 		return server.Plan{}, err
 	}
+	if err := checkTested(m.store.State().SettingValue, current, wanted); err != nil {
+		return server.Plan{}, err
+	}
 	restore, err := backups.Prepare(m.store.State(), server.CallerFrom(ctx), current, wanted)
 	if err != nil {
 		return server.Plan{}, err

@@ -26,6 +26,7 @@ func Settings() settings.Registry {
 		capacity.Settings(),
 		rawSettings(),
 		maintenanceSettings(),
+		[]settings.Declaration{settings.AllowUntestedMajors},
 		teams.Settings(),
 		pamoauth.Settings(),
 		people.Settings(),

@@ -33,6 +33,12 @@ func (r *reader) version(p *element) {
 		r.cluster.Spec.Version = 15 + i
 		return
 	}
+	// The plan decides whether the installation allows a newer one.
+	if major, err := strconv.ParseUint(s, 10, 8); err == nil && major > config.NewestMajor {
+		r.cluster.Spec.Version = int(major)
+		r.warn(p, "PostgreSQL "+s+" has not been tested with this pgctl; failovers and backups may not work")
+		return
+	}
 	e := model.Errorf(model.CodeInvalid, "PostgreSQL %s is not supported", truncate(s)).
 		WithHint("supported versions: %s", strings.Join(versions, ", "))
 	if major, _, minor := strings.Cut(s, "."); minor && slices.Contains(versions, major) {

@@ -14,7 +14,7 @@ import (
 // DefaultMaxSlots is max_replication_slots unless the spec sets it.
 const DefaultMaxSlots = 20
 
-// The range of supported PostgreSQL major versions.
+// The range of tested PostgreSQL major versions. Older ones are refused.
 const (
 	OldestMajor = 15
 	NewestMajor = 18
@@ -52,7 +52,7 @@ const Header = "# Written by pgctl, from the cluster's manifest and state; chang
 // Render generates the configuration files. It returns model.CodeInvalid for an unsupported version or an
 // invalid parameter, address or pg_hba.conf line.
 func Render(s Settings) (Files, error) {
-	if s.Major < OldestMajor || s.Major > NewestMajor {
+	if s.Major < OldestMajor {
 		return Files{}, model.Errorf(model.CodeInvalid, "PostgreSQL %d is not supported", s.Major).At("version").
 			WithHint("supported versions are %d to %d", OldestMajor, NewestMajor)
 	}

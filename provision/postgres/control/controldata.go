@@ -4,17 +4,74 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
 
 	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/provision/postgres/config"
 )
 
 // ControlData reads pg_control. The file lags behind the data while PostgreSQL runs and after a crash.
-func (i *Instance) ControlData(_ context.Context) (ControlData, error) {
+func (i *Instance) ControlData(ctx context.Context) (ControlData, error) {
 	data, err := ReadRegularFile(i.file("global/pg_control"))
 	if err != nil {
 		return ControlData{}, err
 	}
+	if i.Version.Major > config.NewestMajor { // the layout of the file is unknown
+		return i.runControlData(ctx)
+	}
 	return ParseControlData(data)
+}
+
+// runControlData takes the fields from pg_controldata, which is much slower than reading the file. It fails unless all
+// are present.
+func (i *Instance) runControlData(ctx context.Context) (c ControlData, err error) {
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+	out, err := i.runTool(ctx, "/", nil, "pg_controldata", "-D", i.PGData())
+	if err != nil {
+		return c, err
+	}
+	fields := map[string]string{}
+	for line := range strings.Lines(out) {
+		name, value, _ := strings.Cut(line, ":")
+		fields[name] = strings.TrimSpace(value)
+	}
+	check := func(name string, ok bool) {
+		if !ok && err == nil {
+			err = fmt.Errorf("pg_controldata printed no valid %q", name)
+		}
+	}
+	number := func(name string) uint64 {
+		n, err := strconv.ParseUint(fields[name], 10, 64)
+		check(name, err == nil)
+		return n
+	}
+	lsn := func(name string) model.LSN {
+		at, err := model.ParseLSN(fields[name])
+		check(name, err == nil)
+		return at
+	}
+	c = ControlData{
+		SystemID: fmt.Sprint(number("Database system identifier")), State: fields["Database cluster state"],
+		Timeline:   model.Timeline(number("Latest checkpoint's TimeLineID")),
+		Checkpoint: lsn("Latest checkpoint location"), Redo: lsn("Latest checkpoint's REDO location"),
+		MinRecovery: model.Position{
+			LSN:      lsn("Minimum recovery ending location"),
+			Timeline: model.Timeline(number("Min recovery ending loc's timeline")),
+		},
+		PrimaryLimits: map[string]int{
+			"max_connections":           int(number("max_connections setting")),
+			"max_worker_processes":      int(number("max_worker_processes setting")),
+			"max_wal_senders":           int(number("max_wal_senders setting")),
+			"max_prepared_transactions": int(number("max_prepared_xacts setting")),
+			"max_locks_per_transaction": int(number("max_locks_per_xact setting")),
+		},
+	}
+	check("Database cluster state", slices.Contains(controlStates, c.State))
+	return c, err
 }
 
 // controlVersions holds the supported values of PG_CONTROL_VERSION: PostgreSQL 13 to 16, 17 and 18. The

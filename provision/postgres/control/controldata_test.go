@@ -2,7 +2,11 @@ package control_test
 
 import (
 	"fmt"
+	"reflect"
 	"testing"
+	"time"
+
+	"github.com/pgctl/pgctl/provision/postgres/config"
 
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )
@@ -35,4 +39,24 @@ func testControlData(t *testing.T, n *node) {
 func FuzzControlData(f *testing.F) {
 	f.Add(make([]byte, 8192))
 	f.Fuzz(func(_ *testing.T, data []byte) { _, _ = control.ParseControlData(data) })
+}
+
+// For an untested major version, pg_controldata replaces the parser of the file.
+func TestControlDataOfUntestedMajor(t *testing.T) {
+	for _, v := range versions(t) {
+		t.Run(v.Version, func(t *testing.T) {
+			t.Parallel()
+			c := newCluster(t, v)
+			a := c.node(1)
+			c.startPrimary(a)
+			_, err := a.Stop(c.ctx, time.Minute)
+			a.must(err)
+			want, err := a.ControlData(c.ctx)
+			a.must(err)
+			a.Version.Major = config.NewestMajor + 1
+			if got, err := a.ControlData(c.ctx); err != nil || !reflect.DeepEqual(got, want) {
+				t.Errorf("got %+v, %v; want %+v", got, err, want)
+			}
+		})
+	}
 }

@@ -3,9 +3,11 @@ package control
 import (
 	"context"
 	"fmt"
+	"maps"
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 
 	"github.com/pgctl/pgctl/node/model"
@@ -17,8 +19,8 @@ var BinDirs = []string{"/usr/lib/postgresql/*/bin", "/usr/pgsql-*/bin", "/usr/lo
 
 var versionPattern = regexp.MustCompile(`^postgres \(PostgreSQL\) (([0-9]+)\.([0-9]+))`)
 
-// Discover returns the newest installation of each supported major version in the directories that match
-// globs, in ascending order. Binaries that fail to run are skipped.
+// Discover returns the newest installation of each major version from config.OldestMajor on in the directories that
+// match globs, in ascending order. Binaries that fail to run are skipped.
 func Discover(ctx context.Context, globs []string) []model.PostgresVersion {
 	newest, minors := map[int]model.PostgresVersion{}, map[int]int{}
 	for _, glob := range globs {
@@ -34,8 +36,8 @@ func Discover(ctx context.Context, globs []string) []model.PostgresVersion {
 		}
 	}
 	var all []model.PostgresVersion
-	for major := config.OldestMajor; major <= config.NewestMajor; major++ {
-		if v, ok := newest[major]; ok {
+	for _, major := range slices.Sorted(maps.Keys(newest)) {
+		if v := newest[major]; major >= config.OldestMajor {
 			v.Libraries, v.Extensions = baseNames(libraryDir(v), ".so"), baseNames(extensionDir(v), ".control")
 			v.LacksPAM = lacksPAM(v)
 			all = append(all, v)

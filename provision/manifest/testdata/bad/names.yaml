@@ -38,6 +38,6 @@ metadata:
   name: dash-
 spec:
   numberOfInstances: 0x3
-  postgresql: {version: 19}
+  postgresql: {version: 1900}
   pgctl:
     durability: {mode: lease, syncNodes: 1, strict: true}
