@@ -32,6 +32,7 @@ func (h *healthChecker) checkSpec() {
 	if l.Phase == model.Following { // the rest concerns writers
 		return
 	}
+	h.checkLogins()
 	h.checkPoolers()
 	h.checkVirtualIPs()
 	desired := h.Cluster.Spec.Durability
@@ -52,6 +53,22 @@ func (h *healthChecker) checkSpec() {
 			Level: LevelDegraded, Message: "the sync rule is changing", WaitingFor: h.refs(l.Primary),
 			Reason: "the primary has not confirmed the new rule yet",
 		})
+	}
+}
+
+// checkLogins reports the settings that make logins fail. Standbys usually share the primary's, so each is listed once.
+func (h *healthChecker) checkLogins() {
+	seen := map[string]bool{"": true}
+	for _, i := range h.Instances {
+		if reason := h.live[i.Incarnation].LoginError; !seen[reason] && !h.unreachable(i.Incarnation) {
+			seen[reason] = true
+			h.add(Problem{
+				Level: LevelDegraded, Message: "clients cannot log in", Reason: reason, Instance: i.Name, Host: i.Host,
+				Hint: "install the library, or reset the parameter as a superuser with " +
+					"PGOPTIONS='-c session_preload_libraries='",
+				NeedsOperator: true,
+			})
+		}
 	}
 }
 

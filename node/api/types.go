@@ -266,6 +266,8 @@ type LiveStatus struct {
 	// SpecError is why revision SpecErrorRevision of the spec, or some of its parameters, cannot take effect.
 	SpecError         string `json:"specError,omitempty"`
 	SpecErrorRevision uint64 `json:"specErrorRevision,omitempty"`
+	// LoginError is a setting that makes the logins of clients fail, but not those of pgctl.
+	LoginError string `json:"loginError,omitempty"`
 	// LastError is why the last attempt to create or start PostgreSQL failed.
 	LastError string `json:"lastError,omitempty"`
 	// ArchiveError is the reason why WAL archiving on the primary fails or lags.

@@ -169,6 +169,7 @@ func liveStatus(received node.InstanceReport, primaryLSN model.LSN) api.LiveStat
 		LimitsRaised:      r.Settings.LimitsRaised,
 		SpecError:         r.Settings.Error,
 		SpecErrorRevision: r.Settings.Revision,
+		LoginError:        r.Settings.LoginError,
 		LastError:         r.LastError,
 		GuardArmed:        r.Armed,
 		GuardError:        r.Unguarded,

@@ -265,6 +265,8 @@ type Settings struct {
 	RestartHeld bool `json:"restartHeld,omitempty"`
 	// LimitsRaised is true while a standby keeps limits such as max_connections at its primary's higher values.
 	LimitsRaised bool `json:"limitsRaised,omitempty"`
+	// LoginError, if not empty, is a setting that makes the logins of clients fail.
+	LoginError string `json:"loginError,omitempty"`
 }
 
 // Promise is an instance's durable guarantee that it will acknowledge no WAL to the primary of an epoch

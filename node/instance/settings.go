@@ -24,6 +24,7 @@ type settingsStatus struct {
 	restartInPlace      bool     // a pending setting is lowered, which a switchover cannot apply
 	restartHeld         bool     // no change of the spec has caused any of pendingRestart
 	limitsRaised        bool     // a standby has higher limits than declared, to match its primary
+	loginBlocker        string   // setting that makes logins fail
 	vacuumBlocker       string   // replication slot that holds back VACUUM
 	collationMismatches []string // databases whose collation version differs from this host's
 
@@ -54,6 +55,7 @@ func (s *settingsStatus) recordWrite(revision uint64, rejected, err error) {
 
 func (s *settingsStatus) report() ha.Settings {
 	r := ha.Settings{RestartHeld: s.restartHeld, LimitsRaised: s.limitsRaised, Error: cmp.Or(s.rejection, s.ignored)}
+	r.LoginError = s.loginBlocker
 	if r.Error != "" {
 		r.Revision = s.checkedRevision
 	}
@@ -135,6 +137,10 @@ func (a *settingsAuditor) checkParameters(ctx context.Context, written *renderin
 	if err != nil {
 		return err
 	}
+	blocker, err := a.pg.LoginBlocker(ctx)
+	if err != nil {
+		return err
+	}
 	var lowered bool
 	var unannounced []string
 	if len(pending) > 0 {
@@ -156,6 +162,7 @@ func (a *settingsAuditor) checkParameters(ctx context.Context, written *renderin
 	a.pass.update(func(s *settingsStatus) {
 		s.pendingRestart, s.restartInPlace, s.restartHeld = pending, lowered, len(pending) > 0 && !announced
 		s.limitsRaised, s.ignored = written.limitsRaised, shorten(strings.Join(ignored, "; "))
+		s.loginBlocker = shorten(blocker)
 	})
 	if announced || !a.pass.specLoaded {
 		return nil

@@ -2699,6 +2699,7 @@ components:
         limitsRaised: {type: boolean, description: a standby keeps the higher limits of its primary}
         specError: {type: string, description: why the spec or some of its parameters cannot take effect}
         specErrorRevision: {type: integer}
+        loginError: {type: string, description: a setting that makes the logins of clients fail}
         lastError: {type: string, description: why the last attempt to create or start PostgreSQL failed}
         guardArmed: {type: boolean}
         diskFull: {type: boolean}
