@@ -43,7 +43,7 @@ select json_build_object(
 			'lagMs', (extract(epoch from w.replay_lag) * 1000)::bigint) order by a.application_name, w.pid)
 		from pg_stat_get_wal_senders() w, pg_stat_get_activity(w.pid) a where w.state <> 'startup'),
 	'slots', (select json_agg(json_build_object(
-			'name', slot_name, 'type', slot_type, 'active', active, 'walStatus', wal_status,
+			'name', slot_name, 'type', slot_type, 'plugin', plugin, 'active', active, 'walStatus', wal_status,
 			'retainedBytes', case when restart_lsn is not null then greatest(lsn - restart_lsn, 0) end) order by slot_name)
 		from pg_get_replication_slots()),
 	'vacuums', (select json_agg(json_build_object(

@@ -25,6 +25,7 @@ func upgradeCommand() *cli.Command {
 			&cli.BoolFlag{Name: "rollback", Usage: "revert the last pgctl upgrade on the hosts that received it"},
 			&cli.BoolFlag{Name: "postgres", Usage: "upgrade PostgreSQL within its major version instead"},
 			nowFlag(),
+			&cli.BoolFlag{Name: "ignore-slots", Usage: "upgrade even if logical replication slots would stop working"},
 		}, fleetFlags()...),
 		Action: upgrade,
 	}
@@ -33,6 +34,9 @@ func upgradeCommand() *cli.Command {
 func upgrade(c *cli.Context) error {
 	if c.Bool("rollback") && (c.Bool("postgres") || c.IsSet("binary")) {
 		return usageError("--rollback cannot be used with --postgres or --binary").At("rollback")
+	}
+	if !c.Bool("postgres") && (c.Bool("now") || c.Bool("ignore-slots")) {
+		return usageError("--now and --ignore-slots apply only with --postgres")
 	}
 	s, err := offlineSession(c)
 	if err != nil {
@@ -44,7 +48,7 @@ func upgrade(c *cli.Context) error {
 	}
 	return fleet.Upgrade(c.Context, fleet.UpgradeOptions{
 		Options: s.sshOptions(), Inventory: inventory, Postgres: c.Bool("postgres"), Rollback: c.Bool("rollback"),
-		Now: c.Bool("now"),
+		Now: c.Bool("now"), IgnoreSlots: c.Bool("ignore-slots"),
 		ShowPlan: func(plan []fleet.HostUpgrade) error {
 			return s.print(plan, func(w io.Writer) { printUpgradePlan(w, plan) })
 		},

@@ -233,9 +233,9 @@ func (w *workstation) testRollingReboot() {
 	}
 }
 
-// testPostgresUpgrade upgrades the PostgreSQL package on all hosts. No newer package exists, so it repacks
-// the current one with a higher version into an APT repository in the shared directory dir.
-func (w *workstation) testPostgresUpgrade(dir string) {
+// packNewerPostgres creates an APT repository in the shared directory dir, and returns the command that makes a host
+// use it. No newer package exists, so it has the current one, repacked with a higher version.
+func (w *workstation) packNewerPostgres(dir string) (command string) {
 	w.Helper()
 	const repository = `mkdir "$1" && cd "$1" && apt-get -q download postgresql-15 &&
 		dpkg-deb -R postgresql-15_*.deb new &&
@@ -246,8 +246,14 @@ SHA256: $(sha256sum <newer.deb | cut -d' ' -f1)"; } >Packages`
 	if out, err := exec.CommandContext(w.Context(), "sh", "-c", repository, "sh", dir).CombinedOutput(); err != nil {
 		w.Fatalf("%v: %s", err, out)
 	}
-	w.shellAll("rm -rf /etc/apt/sources.list.d/* && " +
-		"echo 'deb [trusted=yes] file:" + hosts.SharedMount + "/newer ./' >/etc/apt/sources.list")
+	return "rm -rf /etc/apt/sources.list.d/* && " +
+		"echo 'deb [trusted=yes] file:" + hosts.SharedMount + "/newer ./' >/etc/apt/sources.list"
+}
+
+// testPostgresUpgrade upgrades the PostgreSQL package on all hosts; see packNewerPostgres for dir.
+func (w *workstation) testPostgresUpgrade(dir string) {
+	w.Helper()
+	w.shellAll(w.packNewerPostgres(dir))
 	stopWriter := w.startWriter("shop")
 	w.mustRunSSH("upgrade", "--postgres")
 	report := stopWriter()

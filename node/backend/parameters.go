@@ -89,6 +89,9 @@ func (v *ParameterValidator) validateLocally(ctx context.Context, r validationRe
 		result.NeedsRestart[name] = catalog.NeedsRestart(name)
 	}
 	problems := catalog.Validate(r.Parameters)
+	if _, known := catalog[pgconfig.OutputPlugins]; !known {
+		r.Parameters, _ = pgconfig.WithoutOutputPlugins(r.Parameters)
+	}
 	if len(problems) == 0 {
 		problems = v.checkWithBinary(ctx, catalog, r)
 	}

@@ -201,6 +201,9 @@ func (c *configurator) settings(spec model.ClusterSpec, st *protocolState) (conf
 		Members: members, HBA: spec.HBA, AllowedSources: spec.AllowedSources, DaemonUser: c.daemonUser,
 	}
 	settings.SlotWALKeep, settings.MaxWAL = c.walSpace.limits(c.cluster)
+	if rest, declared := config.WithoutOutputPlugins(spec.Parameters); declared && !c.pg.AcceptsOutputPlugins() {
+		settings.Parameters = rest
+	}
 	if c.tokenRole != nil {
 		settings.TokenRole = c.tokenRole()
 	}

@@ -23,6 +23,8 @@ type UpgradeOptions struct {
 	Rollback bool
 	// Now restarts the clusters without waiting for their maintenance windows.
 	Now bool
+	// IgnoreSlots upgrades PostgreSQL even if that may lock out the consumers of logical replication slots.
+	IgnoreSlots bool
 	// ShowPlan is called once, before confirmation, with the hosts in the order in which they will be changed.
 	ShowPlan func([]HostUpgrade) error
 }
@@ -73,10 +75,8 @@ func Upgrade(ctx context.Context, opts UpgradeOptions) error {
 	for _, c := range plan {
 		c.target.steps = c.Steps
 	}
-	if !opts.Postgres && !opts.Rollback {
-		if err := f.checkNoDowngrade(ctx); err != nil {
-			return err
-		}
+	if err := f.checkUpgrade(ctx, opts, plan); err != nil {
+		return err
 	}
 	if err := opts.ShowPlan(plan); err != nil || len(plan) == 0 || opts.DryRun {
 		return err
@@ -100,6 +100,17 @@ func Upgrade(ctx context.Context, opts UpgradeOptions) error {
 	oldUnit := func(t *target) bool { return !t.facts.Packaged && t.facts.Files[unit.Path] != host.Sum(unit.Text) }
 	if !opts.Rollback && slices.ContainsFunc(f.targets, oldUnit) {
 		f.Progress("the systemd units are from another version; once no rollback is needed, run `pgctl up`")
+	}
+	return nil
+}
+
+// checkUpgrade runs the checks that precede any change.
+func (f *fleet) checkUpgrade(ctx context.Context, opts UpgradeOptions, plan []HostUpgrade) error {
+	switch {
+	case opts.Postgres && len(plan) > 0 && !opts.IgnoreSlots:
+		return f.checkSlots(ctx)
+	case !opts.Postgres && !opts.Rollback:
+		return f.checkNoDowngrade(ctx)
 	}
 	return nil
 }

@@ -176,6 +176,7 @@ type ReplicationLag struct {
 type ReplicationSlot struct {
 	Name          string `json:"name"`
 	Type          string `json:"type"`
+	Plugin        string `json:"plugin,omitempty"` // of a logical slot
 	Active        bool   `json:"active"`
 	WALStatus     string `json:"walStatus,omitempty"`
 	RetainedBytes *int64 `json:"retainedBytes,omitempty"`

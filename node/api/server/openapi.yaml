@@ -2257,6 +2257,7 @@ components:
         name: {type: string}
         type: {type: string}
         active: {type: boolean}
+        plugin: {type: string}
         walStatus: {type: string}
         retainedBytes: {type: integer}
     Vacuum:

@@ -77,7 +77,7 @@ func (c Catalog) validate(name, value string) error {
 		return err
 	}
 	p, known := c[name]
-	if !known && strings.Contains(name, ".") { // an extension's parameter
+	if !known && (strings.Contains(name, ".") || name == OutputPlugins) { // of an extension or a later minor release
 		return nil
 	}
 	if !known {

@@ -1,0 +1,118 @@
+package scenario_test
+
+import (
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pgctl/pgctl/lab/hosts"
+	"github.com/pgctl/pgctl/provision/postgres/config"
+)
+
+// TestMinorUpgrade upgrades to a release that restricts output plugins. One cluster has a slot with a plugin of its
+// own; the other waits for its maintenance window, and then restarts while the Raft leader changes.
+func TestMinorUpgrade(t *testing.T) {
+	requireFullLab(t)
+	older := downloadOlderPostgres(t)
+	lab, binary := startLab(t, hosts.Config{Name: labName("pgctl-minor"), Sites: []int{2, 1}, Bare: true})
+	createAdmin(t, lab)
+	w := newWorkstation(t, containerTestbed{lab}, binary)
+	onAll := func(command string) string {
+		return w.shell("h1", command) + w.shell("h2", command) + w.shell("h3", command)
+	}
+	if err := exec.Command("cp", older, filepath.Join(lab.SharedDir(), "older.deb")).Run(); err != nil {
+		t.Fatal(err)
+	}
+	onAll("dpkg --force-unsafe-io -i " + hosts.SharedMount + "/older.deb && cd /usr/lib/postgresql/15/lib && " +
+		"cp test_decoding.so own_plugin.so")
+	const version = "dpkg-query -W -f '${Version}' postgresql-15"
+	before := w.shell("h1", version)
+	list, _, _ := strings.Cut(hostList(), "  - {name: h4")
+	w.mustRunSSH("up", "-f", w.write("hosts.yaml", list))
+	feed := strings.Replace(manifest("feed"), "Instances: 3", "Instances: 1", 1)
+	feed += "    parameters:\n      wal_level: logical\n"
+	opens := time.Now().UTC().Add(6 * time.Hour).Format("15:04")
+	shop := manifest("shop") + "  maintenanceWindows: ['" + opens + "-" + opens + "']\n"
+	w.mustRun("apply", "-f", w.write("both.yaml", feed+"---\n"+shop), "--wait")
+	inFeed := func(sql string) string { // only one host has the cluster, which got the first port
+		return onAll("psql -XAt -h /run/pgctl -p 5432 -U pgctl postgres -c \"" + sql + "\" 2>&1 || true")
+	}
+	inFeed("select pg_create_logical_replication_slot('cdc', 'own_plugin')")
+	inFeed("create table public.sold as select 1")
+	onAll(w.packNewerPostgres(filepath.Join(lab.SharedDir(), "newer")))
+
+	ssh := []string{"--yes", "--ssh-config", filepath.Join(w.home, "ssh-config")}
+	out, err := w.run(append([]string{"upgrade", "--postgres"}, ssh...)...)
+	if err == nil || !strings.Contains(out, `feed: slot cdc uses "own_plugin"`) || w.shell("h1", version) != before {
+		t.Fatalf("the upgrade was not refused before any change: %v\n%s", err, out)
+	}
+	feed += "      output_plugin_libraries: pgoutput, own_plugin\n"
+	w.mustRun("apply", "-f", w.write("feed.yaml", feed), "--wait")
+	out = w.mustRunSSH("upgrade", "--postgres")
+	if !strings.Contains(out, "shop: pending work waits for the maintenance") {
+		t.Errorf("the upgrade does not say that shop waits:\n%s", out)
+	}
+	const decode = "select 'decoded with ' || current_setting('output_plugin_libraries') " +
+		"from pg_logical_slot_peek_changes('cdc', null, null)"
+	if out := inFeed(decode); !strings.Contains(out, "decoded with pgoutput, own_plugin") {
+		t.Errorf("the slot does not work after the upgrade: %s", out)
+	}
+
+	outdated := func() int {
+		return strings.Count(onAll("for p in $(pgrep -x postgres -P 1); do readlink /proc/$p/exe; done; true"), "(deleted)")
+	}
+	if n := outdated(); n != 3 {
+		t.Errorf("%d instances run the old release, want the three of shop", n)
+	}
+	out, err = w.run(append([]string{"host", "reboot", "h1"}, ssh...)...)
+	if err == nil || !strings.Contains(out, "shop is outside its maintenance window") {
+		t.Fatalf("host reboot: %v\n%s", err, out)
+	}
+	stopWriter := w.startWriter("shop")
+	leader := ""
+	for line := range strings.Lines(w.mustRun("servers")) {
+		if strings.Contains(line, "leader") {
+			leader = strings.Fields(line)[0]
+			break
+		}
+	}
+	w.mustRun("rollout", "start", "shop")
+	w.shell(leader, "systemctl restart pgctl")
+	w.poll(3*time.Minute, "the rollout to finish", func() error {
+		if out, err := w.run("rollout", "list"); err != nil || !strings.Contains(out, "nothing is pending") {
+			return fmt.Errorf("%v: %s", err, out)
+		}
+		return nil
+	})
+	stopWriter()
+	if n := outdated(); n != 0 {
+		t.Errorf("%d instances still run the old release", n)
+	}
+}
+
+// downloadOlderPostgres returns the package of a release that does not restrict output plugins yet.
+func downloadOlderPostgres(t *testing.T) string {
+	out, err := exec.Command("apt-cache", "madison", "postgresql-15").Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for line := range strings.Lines(string(out)) {
+		fields := strings.Fields(line) // name | version | source
+		if len(fields) < 3 || config.RestrictsOutputPlugins(fields[2]) {
+			continue
+		}
+		download := exec.Command("apt-get", "-q", "download", "postgresql-15="+fields[2])
+		download.Dir = t.TempDir()
+		out, err := download.CombinedOutput()
+		found, _ := filepath.Glob(filepath.Join(download.Dir, "*.deb"))
+		if err != nil || len(found) != 1 {
+			t.Fatalf("%v: %s", err, out)
+		}
+		return found[0]
+	}
+	t.Skip("APT no longer offers PostgreSQL 15.18 or earlier")
+	return ""
+}
