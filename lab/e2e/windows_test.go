@@ -52,6 +52,16 @@ func TestRestartWaitsForWindow(t *testing.T) {
 		})
 	}
 	awaitPending()
+	token := createToken(t, "dusk-metrics", "--role", "viewer")
+	eventually(t, "the Raft leader's metrics show the wait", func() (bool, string) {
+		for _, s := range getJSON[api.Servers](t, "servers").Servers {
+			if s.Role == "leader" {
+				out := requestWithToken(t, s.Name, token, "GET", "/metrics")
+				return strings.Contains(out, `pgctl_cluster_maintenance{cluster="dusk",state="window",team="acme"} 1`), out
+			}
+		}
+		return false, "no Raft leader"
+	})
 	if out := mustFail(t, "", "switchover", "dusk"); !strings.Contains(out, "outside its maintenance window") {
 		t.Errorf("switchover: %s", out)
 	}

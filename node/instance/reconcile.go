@@ -172,8 +172,9 @@ type reconcilePass struct {
 // schedule makes this pass an audit if the spec is not fully in effect or the next one is due.
 func (p *reconcilePass) schedule(_ context.Context, task node.Task) error {
 	now, settings := p.clock(), p.state.snapshot().settings
+	// A restart can be pending for days, until the maintenance window opens.
 	p.outdated = settings.appliedRevision != task.Cluster.Revision || settings.limitsRaised ||
-		len(settings.pendingRestart) > 0 && !settings.restartHeld
+		len(settings.pendingRestart) > 0 && !settings.restartHeld && !task.Idle
 	interval := auditInterval
 	if task.Idle {
 		interval = idleAuditInterval
