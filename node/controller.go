@@ -177,16 +177,18 @@ func (c *controller) evaluate(ctx context.Context, state State, cluster model.Cl
 		}
 		return
 	}
-	old := leadership
-	c.propose(ctx, cluster.Name, func(ctx context.Context) error {
-		if decision.Next != nil {
-			if err := c.node.Proposer.SetLeadership(ctx, old, *decision.Next, decision.Events); err != nil {
-				return err
-			}
-			c.node.completeRequest(cluster.Name, decision) // report success only after the commit
+	c.propose(ctx, cluster.Name, func(ctx context.Context) error { return c.commitDecision(ctx, leadership, decision) })
+}
+
+// commitDecision commits a decision that is based on old.
+func (c *controller) commitDecision(ctx context.Context, old model.Leadership, decision ha.Decision) error {
+	if decision.Next != nil {
+		if err := c.node.Proposer.SetLeadership(ctx, old, *decision.Next, decision.Events); err != nil {
+			return err
 		}
-		return c.replaceIncarnations(ctx, cluster.Name, decision.Replace)
-	})
+		c.node.completeRequest(old.Cluster, decision) // report success only after the commit
+	}
+	return c.replaceIncarnations(ctx, old.Cluster, decision.Replace)
 }
 
 // callStandbys makes the requests of decision that go to hosts directly.

@@ -59,8 +59,8 @@ func errUpgrading(c *model.Cluster) error {
 // SetUpgrade advances the upgrade of a cluster, provided that Upgrade.Revision is current. Three phases do more:
 //
 //   - UpgradeStopping stops the primary, which Upgrade.Instance must name. The failover controller then pauses.
-//   - UpgradeConverting replaces the incarnations of all instances, like [ReplaceData], and bootstraps the cluster on the
-//     primary's host. The proposer must have made sure that the primary has stopped.
+//   - UpgradeConverting replaces the incarnations of all instances, like [ReplaceData], and bootstraps the cluster on
+//     the primary's host. The proposer must have made sure that the primary has stopped.
 //   - UpgradeRollingBack reverses that. It is refused once the new primary may have accepted a client.
 type SetUpgrade struct {
 	Cluster string        `json:"cluster"`

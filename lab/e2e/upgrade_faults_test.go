@@ -195,7 +195,8 @@ func TestMajorUpgradeRehearsal(t *testing.T) {
 		t.Errorf("the rehearsal has not named the setting:\n%s", out)
 	}
 	s.exec(admin, "alter role app reset force_parallel_mode")
-	if out = mustFail(t, "", "major-upgrade", "retry", s.name, "--wait"); !strings.Contains(out, "physical slot outsider") {
+	out = mustFail(t, "", "major-upgrade", "retry", s.name, "--wait")
+	if !strings.Contains(out, "physical slot outsider") {
 		t.Errorf("the upgrade was not held for the slot:\n%s", out)
 	}
 	if now := s.query(admin, "pg_postmaster_start_time()"); now != started {

@@ -147,7 +147,8 @@ func wayBack(state *raftstore.State, c *model.Cluster) (last model.Generation, e
 }
 
 func kept(c *model.Cluster, g model.Generation) []model.Instance {
-	return slices.DeleteFunc(slices.Clone(g.Instances), func(i model.Instance) bool { return c.WasDiscarded(i.Incarnation) })
+	discarded := func(i model.Instance) bool { return c.WasDiscarded(i.Incarnation) }
+	return slices.DeleteFunc(slices.Clone(g.Instances), discarded)
 }
 
 func planDiscard(c *model.Cluster) (raftstore.Command, api.UpgradePlan, error) {

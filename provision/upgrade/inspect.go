@@ -105,7 +105,8 @@ func Analyze(ctx context.Context, connect Connect, version int) error {
 func eachDatabase(ctx context.Context, connect Connect, use func(*pgx.Conn) error) error {
 	var names []string
 	err := withSession(ctx, connect, "postgres", func(conn *pgx.Conn) (err error) {
-		names, err = queryStrings(ctx, conn, "select datname::text from pg_database where datallowconn and datconnlimit <> -2")
+		names, err = queryStrings(ctx, conn,
+			"select datname::text from pg_database where datallowconn and datconnlimit <> -2") // -2: half dropped
 		return err
 	})
 	for _, name := range names {

@@ -7,8 +7,8 @@ import (
 	"github.com/pgctl/pgctl/node/model"
 )
 
-// RolledBack waits until the rollback of a cluster's upgrade, which was requested at the given store index, has opened a
-// primary of the old version. It fails if the rollback is canceled.
+// RolledBack waits until the rollback of a cluster's upgrade, which was requested at the given store index, has opened
+// a primary of the old version. It fails if the rollback is canceled.
 func (w Waiter) RolledBack(ctx context.Context, name string, index uint64) error {
 	return w.Until(ctx, name, index-1, func(ctx context.Context) (bool, string, error) {
 		detail, err := w.Client.Cluster(ctx, name, client.ReadOptions{})
