@@ -72,6 +72,15 @@ func (u unitProcesses) StartJob(
 	return systemd.StartJob(ctx, u.instance, command)
 }
 
+// StartUrgentJob is like StartJob with the normal priorities.
+func (u unitProcesses) StartUrgentJob(
+	ctx context.Context, path string, args, env []string, dir string, output *os.File, credential *syscall.Credential,
+) error {
+	command := systemd.Command{Path: path, Args: args, Env: env, Dir: dir, Output: output, Credential: credential}
+	command.Urgent = true
+	return systemd.StartJob(ctx, u.instance, command)
+}
+
 // Run runs cmd in a task unit of the instance. Each working directory has its own.
 func (u unitProcesses) Run(ctx context.Context, cmd *exec.Cmd) error {
 	command := systemd.Command{

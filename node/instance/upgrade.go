@@ -43,7 +43,7 @@ func (s *bootstrapSteps) upgrade(ctx context.Context, cluster model.Cluster) err
 	}
 	defer s.dataDir.setRestoreProgress("")
 	s.dataDir.setRestoreProgress("running pg_upgrade")
-	job := control.Restore{Access: request, Args: append(upgrade.Command(), s.pg.OriginFile())}
+	job := control.Restore{Access: request, Urgent: true, Args: append(upgrade.Command(), s.pg.OriginFile())}
 	if err := s.pg.Restore(ctx, func() (control.Restore, error) { return job, nil }, func([]byte) {}); err != nil {
 		if _, reason, ok := strings.Cut(err.Error(), "exit status 1: "+backup.ErrorPrefix); ok {
 			return errors.New(reason) // the rest speaks of a restore

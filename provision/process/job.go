@@ -20,14 +20,21 @@ const (
 // caller and the context. It stays in the caller's session, because nice values have no effect between sessions if
 // the kernel's autogroup feature is on; see sched(7).
 func (l Local) StartJob(
-	_ context.Context, path string, args, env []string, dir string, output *os.File, credential *syscall.Credential,
+	ctx context.Context, path string, args, env []string, dir string, output *os.File, credential *syscall.Credential,
 ) error {
 	// Setting the priorities from here would race with the process starting its children.
 	words := []string{"-n", strconv.Itoa(JobNice)}
 	if ionice, err := exec.LookPath("ionice"); err == nil {
 		words = append(words, ionice, "-t", "-c", "2", "-n", strconv.Itoa(JobIOPriority))
 	}
-	cmd := exec.Command("nice", append(append(words, path), args...)...)
+	return l.StartUrgentJob(ctx, "nice", append(append(words, path), args...), env, dir, output, credential)
+}
+
+// StartUrgentJob is like StartJob with the normal priorities.
+func (l Local) StartUrgentJob(
+	_ context.Context, path string, args, env []string, dir string, output *os.File, credential *syscall.Credential,
+) error {
+	cmd := exec.Command(path, args...)
 	cmd.Env, cmd.Dir, cmd.Stdout, cmd.Stderr = env, dir, output, output
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Credential: credential}
 	if err := l.withSlack(cmd.Start); err != nil {

@@ -35,6 +35,7 @@ type Command struct {
 	Dir        string              // working directory
 	Output     *os.File            // receives stdout and stderr; nil means the journal
 	Credential *syscall.Credential // nil means root
+	Urgent     bool                // StartJob keeps the normal priorities
 }
 
 // UnitName returns the name of an instance's unit.
@@ -84,10 +85,15 @@ func unitProperties(instance string, p Command, r model.Resources) []property {
 // if the kernel has the cgroup controllers, and the process priorities otherwise.
 func jobProperties(instance string, p Command) []property {
 	const bestEffort = 2 // IOPRIO_CLASS_BE
-	return append(commandProperties(p),
-		set("Description", "pgctl initdb, base backup or rewind of "+instance),
+	properties := append(commandProperties(p),
+		set("Description", "pgctl initdb, base backup, rewind or upgrade of "+instance),
 		set("Environment", p.Env),
 		set("NoNewPrivileges", true),
+	)
+	if p.Urgent {
+		return properties
+	}
+	return append(properties,
 		set("CPUWeight", uint64(jobWeight)),
 		set("IOWeight", uint64(jobWeight)),
 		set("Nice", int32(process.JobNice)),

@@ -53,6 +53,7 @@ type Restore struct {
 	Access []byte // content of OriginFile
 	Args   []string
 	Groups []uint32 // in which the job must be in order to read the repository
+	Urgent bool     // clients are waiting, so its priority is not lowered
 }
 
 // Restore is like Init, but fills the data directory from a backup. It calls prepare unless the job is already running,
@@ -65,6 +66,7 @@ func (i *Instance) Restore(ctx context.Context, prepare func() (Restore, error),
 	var r Restore
 	j := job{key: "restore", dir: i.stagingDir(), tool: "restore", binary: binary}
 	j.groups = func() []uint32 { return r.Groups }
+	j.urgent = func() bool { return r.Urgent }
 	err = i.createDataDir(ctx, j, func() (_ []string, err error) {
 		if r, err = prepare(); err == nil {
 			_, err = i.write(i.OriginFile(), r.Access)

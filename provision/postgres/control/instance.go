@@ -36,6 +36,10 @@ type Processes interface {
 	StartJob(
 		ctx context.Context, path string, args, env []string, dir string, output *os.File, as *syscall.Credential,
 	) error
+	// StartUrgentJob is like StartJob with the normal priorities.
+	StartUrgentJob(
+		ctx context.Context, path string, args, env []string, dir string, output *os.File, as *syscall.Credential,
+	) error
 	// Find returns the postmaster of dir and the status line of postmaster.pid.
 	Find(dir string) (pid int, started uint64, status string, running bool)
 	// Alive reports whether the process is still running.

@@ -42,6 +42,8 @@ type job struct {
 	binary string // path of the tool, unless it is one of PostgreSQL's
 	// groups returns further groups of the job's user. It is called when the job starts, and may be nil.
 	groups func() []uint32
+	// urgent reports whether the job runs with the normal priority. It is called likewise, and may be nil.
+	urgent func() bool
 }
 
 const (
@@ -128,7 +130,11 @@ func (i *Instance) startJob(ctx context.Context, j job, prepare func() error) er
 		return err
 	}
 	args := append([]string{"-c", jobScript, "pgctl-job", binary}, j.args...)
-	return i.Processes.StartJob(ctx, "/bin/sh", args, i.environment(), j.dir, f, i.credentialWith(j.groups))
+	start := i.Processes.StartJob
+	if j.urgent != nil && j.urgent() {
+		start = i.Processes.StartUrgentJob
+	}
+	return start(ctx, "/bin/sh", args, i.environment(), j.dir, f, i.credentialWith(j.groups))
 }
 
 // credentialWith returns the credential of child processes with further groups. groups may be nil.
