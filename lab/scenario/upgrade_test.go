@@ -21,27 +21,34 @@ func TestMajorUpgradeInSandbox(t *testing.T) {
 		requireFullLab(t)
 	}
 	requireLab(t)
-	prefix := prefixOf18(t)
+	// Not the hosts' own 15: its minor release may be too new for that of 18.
+	prefixes := map[string]string{"16": prefixOf(t, "16"), "18": prefixOf(t, "18")}
 	t.Parallel() // not sensitive to timing
 	o := newOverloadOn(t, hosts.Config{Name: labName("pgctl-major"), Sites: []int{2}})
 	l := tenants{o, o.lab.Hosts()[0]}
-	l.must(exec.Command("cp", "-a", prefix, o.lab.SharedDir()+"/18").Run())
 	l.shell(l.host, "mkdir -m 1777 "+sharedRepository)
-	for _, h := range o.lab.Hosts() { // the programs know their prefix
-		l.shell(h, fmt.Sprintf("mkdir -p %s && ln -s %s/18 %s && ln -s %[3]s /usr/lib/postgresql/18 && "+
-			"systemctl restart pgctl", filepath.Dir(prefix), hosts.SharedMount, prefix))
+	for major, prefix := range prefixes {
+		l.must(exec.Command("cp", "-a", prefix, o.lab.SharedDir()+"/"+major).Run())
+		for _, h := range o.lab.Hosts() { // the programs know their prefix
+			l.shell(h, fmt.Sprintf("mkdir -p %s && ln -s %s/%s %s && ln -s %[4]s /usr/lib/postgresql/%[3]s",
+				filepath.Dir(prefix), hosts.SharedMount, major, prefix))
+		}
 	}
-	l.poll("the hosts to report PostgreSQL 18", func(ctx context.Context) error {
+	for _, h := range o.lab.Hosts() {
+		l.shell(h, "systemctl restart pgctl")
+	}
+	l.poll("the hosts to report the versions", func(ctx context.Context) error {
 		all, err := l.api.Hosts(ctx, client.ReadOptions{})
 		for _, h := range all.Hosts {
-			if _, ok := h.Installation(18); !ok {
-				err = fmt.Errorf("%s lacks it", h.Name)
+			if len(h.Postgres) < 1+len(prefixes) {
+				err = fmt.Errorf("%s lacks one", h.Name)
 			}
 		}
 		return err
 	})
 	l.isolate(true)
-	text := strings.Replace(fmt.Sprintf(tenantManifest, "bank", "", model.Quorum), "Instances: 1", "Instances: 2", 1)
+	text := strings.NewReplacer("Instances: 1", "Instances: 2", `"15"`, `"16"`).
+		Replace(fmt.Sprintf(tenantManifest, "bank", "", model.Quorum))
 	l.pgctl(text, "apply", "-f", "-", "--wait")
 	// check commits on the primary, and then reads the version and the rows.
 	check := func(want string) {
@@ -59,10 +66,10 @@ func TestMajorUpgradeInSandbox(t *testing.T) {
 			return err
 		})
 	}
-	check("15 42")
+	check("16 42")
 	l.sql("bank", "update gold set bars = 43")
 
-	l.pgctl(strings.Replace(text, `"15"`, `"18"`, 1), "apply", "-f", "-", "--yes", "--wait")
+	l.pgctl(strings.Replace(text, `"16"`, `"18"`, 1), "apply", "-f", "-", "--yes", "--wait")
 	check("18 43")
 	if u, user := l.cluster("bank").Upgrade, l.sql("bank", "create temp table id (name text)",
 		"copy id from program 'id -un'", "table id"); !u.In(model.UpgradeCompleted) || !u.Link ||
@@ -71,17 +78,17 @@ func TestMajorUpgradeInSandbox(t *testing.T) {
 	}
 	l.sql("bank", "update gold set bars = 44")
 	l.pgctl("", "major-upgrade", "rollback", "bank", "--yes", "bank", "--wait")
-	check("15 43")
+	check("16 43")
 }
 
-// prefixOf18 returns the directory in which PGCTL_TEST_POSTGRES has a self-contained PostgreSQL 18, or skips the test.
-func prefixOf18(t *testing.T) string {
+// prefixOf returns the directory in which PGCTL_TEST_POSTGRES has a self-contained major version, or skips the test.
+func prefixOf(t *testing.T, major string) string {
 	for _, bin := range filepath.SplitList(os.Getenv("PGCTL_TEST_POSTGRES")) {
 		output, _ := exec.Command(bin+"/postgres", "--version").Output() // skipped if it fails
-		if strings.Contains(string(output), ") 18.") && !strings.HasPrefix(bin, "/usr/") {
+		if strings.Contains(string(output), ") "+major+".") && !strings.HasPrefix(bin, "/usr/") {
 			return filepath.Dir(bin)
 		}
 	}
-	t.Skip("requires the PostgreSQL 18 of scripts/install-test-deps in PGCTL_TEST_POSTGRES")
+	t.Skipf("requires the PostgreSQL %s of scripts/install-test-deps in PGCTL_TEST_POSTGRES", major)
 	return ""
 }
