@@ -50,15 +50,7 @@ func (c *controller) evaluateStandby(
 		}
 		return
 	}
-	c.propose(ctx, cluster.Name, func(ctx context.Context) error {
-		if d.Next != nil {
-			if err := c.node.Proposer.SetLeadership(ctx, v.Leadership, *d.Next, d.Events); err != nil {
-				return err
-			}
-			c.node.completeRequest(cluster.Name, d)
-		}
-		return c.replaceIncarnations(ctx, cluster.Name, d.Replace)
-	})
+	c.propose(ctx, cluster.Name, func(ctx context.Context) error { return c.commitDecision(ctx, v.Leadership, d) })
 }
 
 func (n *Node) serveInspect(ctx context.Context, _, instance string) (standby.Evidence, error) {
