@@ -75,3 +75,20 @@ func TestChecksBeforeStopping(t *testing.T) {
 		}
 	}
 }
+
+// The files are linked only if a standby has flushed the shutdown checkpoint.
+func TestStopNeedsCompleteStandby(t *testing.T) {
+	for end, want := range map[model.Position]model.UpgradePhase{
+		{Timeline: 2, LSN: 101}: model.UpgradeConverting,
+		{Timeline: 2, LSN: 99}:  model.UpgradeFailed,
+		{Timeline: 1, LSN: 101}: model.UpgradeFailed,
+	} {
+		v := prepared()
+		v.cluster.Upgrade.Phase, v.cluster.Upgrade.Link = model.UpgradeStopping, true
+		v.members[0].probe = &Probe{Stopped: true, End: model.Position{Timeline: 2, LSN: 100}}
+		v.members[1].probe.End = end
+		if m := decide(v); m.next.Phase != want || (len(m.complete) == 1) != (want == model.UpgradeConverting) {
+			t.Errorf("with the standby at %v: %+v, want phase %s", end, m, want)
+		}
+	}
+}
