@@ -85,10 +85,8 @@ func (m *manifests) Plan(ctx context.Context, state server.State, current, wante
 			At("metadata.name").WithHint("all teams share the names of clusters; choose another")
 	}
 	standbyWarnings, err := imports.CheckSpec(m.store.State(), current, wanted)
-	if err := cmp.Or(checkDNSNames(m.store.State(), wanted), err); err != nil {
-		return server.Plan{}, err
-	}
-	if err := checkTested(m.store.State().SettingValue, current, wanted); err != nil {
+	untested := checkTested(m.store.State().SettingValue, current, wanted)
+	if err := cmp.Or(checkDNSNames(m.store.State(), wanted), err, untested); err != nil {
 		return server.Plan{}, err
 	}
 	restore, err := backups.Prepare(m.store.State(), server.CallerFrom(ctx), current, wanted)
