@@ -93,13 +93,18 @@ bench-failover: build ## compare failover times with Patroni and pg_auto_failove
 	@scripts/install-lab && bin/compare $(BENCHFLAGS)
 
 BASELINE ?= 370af65
+SINGLE   := -systems pgctl -faults power,postmaster,switchover -times 5
 .PHONY: bench-fleet
-bench-fleet: ## compare the cost of 30 idle clusters with BASELINE and plain PostgreSQL (root, 25 minutes; docs/benchmarks.md)
+bench-fleet: build ## compare many clusters with BASELINE and plain PostgreSQL (root, 70 minutes; docs/benchmarks.md)
 	@scripts/install-lab
 	rm -rf bin/baseline-src && mkdir -p bin/baseline-src && git archive $(BASELINE) | tar -x -C bin/baseline-src
-	CGO_ENABLED=0 $(GO) build -C bin/baseline-src -o ../baseline ./cmd/pgctl && rm -rf bin/baseline-src
-	PGCTL_LAB=fleet PGCTL_LAB_BASELINE=$(CURDIR)/bin/baseline \
-		$(GO) test ./lab/scenario -run 'TestFleet$$' -count=1 -v -timeout 1h
+	CGO_ENABLED=0 $(GO) build -C bin/baseline-src -o ../baseline/ ./cmd/pgctl ./lab/compare && rm -rf bin/baseline-src
+	CGO_ENABLED=0 $(GO) build -o bin/compare ./lab/compare
+	PGCTL_LAB=fleet PGCTL_LAB_BASELINE=$(CURDIR)/bin/baseline/pgctl \
+		$(GO) test ./lab/scenario -run 'TestFleet$$' -count=1 -v -timeout 2h
+	CGO_ENABLED=0 $(GO) test ./node/daemon -run '^$$' -bench LeaderWith100Agents -benchtime 1x
+	bin/baseline/compare -pgctl bin/baseline/pgctl $(SINGLE)
+	bin/compare $(SINGLE)
 
 .PHONY: bench-monitor
 bench-monitor: ## compare pgview's CPU use with pg_activity, and measure its history (15 minutes; docs/benchmarks.md)

@@ -3,13 +3,17 @@ package scenario_test
 import (
 	"fmt"
 	"os"
+	"regexp"
 	"slices"
+	"strconv"
 	"testing"
 	"time"
 
 	"github.com/pgctl/pgctl/internal/writer"
 	"github.com/pgctl/pgctl/lab/harness"
 	"github.com/pgctl/pgctl/lab/hosts"
+	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/node/api/client"
 )
 
 const (
@@ -22,13 +26,14 @@ const (
 var fleetSizes = []int{10, 30}
 
 // TestFleet is the benchmark behind make bench-fleet. It prints what idle clusters cost under plain PostgreSQL, this
-// build and the build in PGCTL_LAB_BASELINE, and how the loss of a host with many primaries compares to that of one.
+// build and the build in PGCTL_LAB_BASELINE, how the loss of a host with many primaries compares to that of one, what
+// the daemons cost a busy cluster, and whether 100 clusters stay healthy.
 func TestFleet(t *testing.T) {
 	if os.Getenv("PGCTL_LAB") != "fleet" {
 		t.Skip("a benchmark; run make bench-fleet")
 	}
 	requireLab(t)
-	var rows, gaps []string
+	var rows, results []string
 	idle := func(o *overload, system string, create func(names []string)) {
 		created := 0
 		for _, size := range fleetSizes {
@@ -56,15 +61,17 @@ func TestFleet(t *testing.T) {
 	t.Run("current", func(t *testing.T) {
 		o := newOverload(t)
 		idle(o, "this build", o.apply)
-		gaps = append(gaps, o.measureHostLoss())
+		results = append(results, o.measureHostLoss())
 	})
 	t.Run("single", func(t *testing.T) {
 		o := newOverload(t)
 		o.apply(clusterNames(3)) // one primary per host
-		gaps = append(gaps, o.measureHostLoss())
+		results = append(results, o.measureHostLoss())
 	})
+	t.Run("pgbench", func(t *testing.T) { results = append(results, newOverload(t).measureThroughput()) })
+	t.Run("hundred", func(t *testing.T) { results = append(results, newOverload(t).holdHundred()) })
 	fmt.Printf("\n| System | Clusters | Daemons ms | Guards ms | PostgreSQL ms | Total ms | Network kB | Disk kB |\n")
-	for _, line := range slices.Concat([]string{"|---|--:|--:|--:|--:|--:|--:|--:|"}, rows, []string{""}, gaps) {
+	for _, line := range slices.Concat([]string{"|---|--:|--:|--:|--:|--:|--:|--:|"}, rows, []string{""}, results) {
 		fmt.Println(line)
 	}
 }
@@ -165,4 +172,59 @@ func (o *overload) measureHostLoss() string {
 	}
 	o.Log(len(involved), "primaries:", gaps)
 	return fmt.Sprintf("Power loss of a host with %d primaries, longest write gap: %v", len(involved), gaps)
+}
+
+var tpsPattern = regexp.MustCompile(`tps = ([0-9.]+)`)
+
+// measureThroughput describes the ratio of a cluster's pgbench throughput to that of the same instances while no
+// daemon or guard runs, which makes them plain PostgreSQL with the same settings and quorum.
+func (o *overload) measureThroughput() string {
+	name := clusterNames(1)[0]
+	o.apply([]string{name})
+	dsn := o.dsn(name)
+	pgbench := func(args ...string) string {
+		out, err := o.lab.ClientCommand(o.Context(), slices.Concat([]string{"pgbench"}, args, []string{dsn})...).
+			CombinedOutput()
+		if err != nil {
+			o.Fatalf("pgbench: %v: %s", err, out)
+		}
+		return string(out)
+	}
+	pgbench("-i", "-q", "-s", "10")
+	pgbench("-c", "8", "-T", "10") // warms up
+	tps := map[string]float64{}
+	for _, action := range slices.Repeat([]string{"start", "stop", "stop", "start"}, 2) { // cancels a drift
+		for _, h := range o.lab.Hosts() {
+			o.shell(h, "systemctl "+action+" pgctl pgctl-guard")
+		}
+		if action == "start" {
+			o.awaitHealthy()
+		}
+		rate, err := strconv.ParseFloat(tpsPattern.FindStringSubmatch(pgbench("-c", "8", "-T", "15"))[1], 64)
+		o.must(err)
+		o.Logf("%s: %.0f tps", action, rate)
+		tps[action] += rate
+	}
+	return fmt.Sprintf("pgbench with the daemons: %.3f of the throughput without them", tps["start"]/tps["stop"])
+}
+
+// holdHundred creates 100 clusters with one command, and checks that they stay healthy without a failover.
+func (o *overload) holdHundred() string {
+	const count, holdTime = 100, 10 * time.Minute
+	began := time.Now()
+	o.apply(clusterNames(count))
+	o.awaitHealthy()
+	took := time.Since(began).Round(time.Second)
+	for end := time.Now().Add(holdTime); time.Now().Before(end); o.must(harness.Sleep(o.Context(), 5*time.Second)) {
+		all, err := o.api.Statuses(o.Context(), client.ReadOptions{})
+		o.must(err)
+		for _, c := range all.Clusters {
+			if c.Health != api.LevelHealthy || c.Epoch != 1 {
+				o.Fatalf("%s is %s in epoch %d: %+v", c.Name, c.Health, c.Epoch, c.Problems)
+			}
+		}
+	}
+	o.expectNoWaste(count)
+	return fmt.Sprintf("%d clusters were healthy after %s and stayed so for %s; idle: %s",
+		count, took, holdTime, o.measureIdle())
 }

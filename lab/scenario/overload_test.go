@@ -243,8 +243,9 @@ func (o *overload) verify(cluster string, w *writer.Writer) writer.Report {
 	return report
 }
 
-func (o *overload) startWriter(cluster string, config writer.Config) (w *writer.Writer) {
-	o.poll("a writer for "+cluster, func(ctx context.Context) error {
+// dsn returns the connection string, with password, for a cluster's primary.
+func (o *overload) dsn(cluster string) (dsn string) {
+	o.poll("the endpoints of "+cluster, func(ctx context.Context) error {
 		password, err := o.api.Password(ctx, cluster, "app")
 		if err != nil {
 			return err
@@ -256,7 +257,15 @@ func (o *overload) startWriter(cluster string, config writer.Config) (w *writer.
 		u, err := url.Parse(endpoints.ReadWrite.URI)
 		o.must(err)
 		u.User = url.UserPassword("app", password.Password)
-		config.DSN, config.Dial = u.String(), o.dial
+		dsn = u.String()
+		return nil
+	})
+	return dsn
+}
+
+func (o *overload) startWriter(cluster string, config writer.Config) (w *writer.Writer) {
+	config.DSN, config.Dial = o.dsn(cluster), o.dial
+	o.poll("a writer for "+cluster, func(context.Context) (err error) {
 		w, err = writer.Start(o.Context(), config)
 		return err
 	})
