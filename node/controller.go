@@ -114,7 +114,7 @@ func (c *controller) evaluate(ctx context.Context, state State, cluster model.Cl
 	leadership, hasLeadership := state.Leadership(cluster.Name)
 	c.queue.active[cluster.Name] = true // cleared below if there is nothing to do
 	delete(c.choices, cluster.Name)
-	delete(c.queue.failingOver, cluster.Name)
+	c.queue.notePhase(cluster.Name, leadership.Phase, c.node.Clock())
 	if cluster.Upgrade.In(model.UpgradeStopping) && cluster.Deleted == nil {
 		return // the upgrade is given up if the primary fails meanwhile
 	}
@@ -126,16 +126,7 @@ func (c *controller) evaluate(ctx context.Context, state State, cluster model.Cl
 	if !hasLeadership || cluster.Deleted != nil || cluster.Restore.Stops() {
 		return
 	}
-	if leadership.Phase == model.Recruiting || leadership.Phase == model.Promoting {
-		if c.queue.failingOver[cluster.Name] = true; len(c.queue.failingOver) > 1 {
-			c.queue.massFailoverUntil = c.node.Clock() + reconnectTime
-		}
-	}
-	m := c.trackers[cluster.Name]
-	if m == nil {
-		m = ha.NewClusterTracker(c.node.Observer.now())
-		c.trackers[cluster.Name] = m
-	}
+	m := c.tracker(cluster.Name)
 	if c.runScheduled(ctx, cluster.Name, leadership, instances) {
 		return
 	}
@@ -189,6 +180,14 @@ func (c *controller) commitDecision(ctx context.Context, old model.Leadership, d
 		c.node.completeRequest(old.Cluster, decision) // report success only after the commit
 	}
 	return c.replaceIncarnations(ctx, old.Cluster, decision.Replace)
+}
+
+// tracker returns the cluster's tracker, which it creates on first use.
+func (c *controller) tracker(cluster string) *ha.ClusterTracker {
+	if c.trackers[cluster] == nil {
+		c.trackers[cluster] = ha.NewClusterTracker(c.node.Observer.now())
+	}
+	return c.trackers[cluster]
 }
 
 // callStandbys makes the requests of decision that go to hosts directly.

@@ -52,6 +52,17 @@ func newWorkQueue() workQueue {
 	return workQueue{revisions: map[string]uint64{}, active: map[string]bool{}, failingOver: map[string]bool{}}
 }
 
+// notePhase records whether a cluster is between two primaries, and extends a mass failover if others are too.
+func (q *workQueue) notePhase(cluster string, phase model.Phase, now time.Duration) {
+	if phase != model.Recruiting && phase != model.Promoting {
+		delete(q.failingOver, cluster)
+		return
+	}
+	if q.failingOver[cluster] = true; len(q.failingOver) > 1 {
+		q.massFailoverUntil = now + reconnectTime
+	}
+}
+
 // round evaluates the clusters that are due.
 func (c *controller) round(ctx context.Context) {
 	state := c.node.Store.State()

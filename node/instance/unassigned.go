@@ -25,7 +25,8 @@ func (j *Janitor) StopUnassigned(ctx context.Context) {
 		}
 		index := j.Store.State().Index()
 		j.stopUnassignedOnce(ctx, reported)
-		_ = clock.Sleep(ctx, time.Second)                           // failovers change the store many times a second, and need the CPU
+		// Failovers change the store many times a second, and need the CPU.
+		_ = clock.Sleep(ctx, time.Second)
 		waitCtx, cancel := context.WithTimeout(ctx, 10*time.Second) // also retries failed stops
 		_, _ = j.Store.Wait(waitCtx, index, raftstore.HostTopic(j.Deps.Host), raftstore.ClustersTopic)
 		cancel()

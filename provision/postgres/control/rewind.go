@@ -12,8 +12,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
