@@ -115,3 +115,25 @@ func TestDeleteAndRestoreRequests(t *testing.T) {
 		call{"DELETE", "/backups/2", "", "is in progress"},
 	)
 }
+
+func TestStandbyStaysInTheTeamOfItsRepository(t *testing.T) {
+	state := newStore(t, "1").State()
+	for _, test := range []struct {
+		caller, team, uid string
+		want              model.Code
+	}{
+		{"a", "a", "", ""},
+		{"b", "b", "", model.CodeNotFound},
+		{"a,b", "b", "", model.CodeRefused},
+		{"", "b", "", model.CodeRefused},
+		{"", "b", "8", model.CodeRefused},
+	} {
+		wanted := &model.Cluster{Name: "copy", Team: test.team}
+		wanted.Spec.Standby = model.Standby{Cluster: "shop", UID: test.uid}
+		wanted.Spec.Backup.Repository.URL = "/backups"
+		_, err := backups.Prepare(state, model.Caller{Team: test.caller}, nil, wanted)
+		if (err == nil) != (test.want == "") || err != nil && model.CodeOf(err) != test.want {
+			t.Errorf("%+v: %v", test, err)
+		}
+	}
+}

@@ -21,6 +21,11 @@ func planStandby(state *raftstore.State, caller model.Caller, wanted *model.Clus
 	if e, ok := errors.AsType[*model.Error](err); ok {
 		e.Field = strings.Replace(e.Field, "spec.clone", "spec.standby", 1)
 	}
+	// Unlike a clone, it keeps the repository's credentials and key, where its superusers can read them.
+	if owner, exists := state.Cluster(source.Cluster); err == nil && exists && owner.Team != wanted.Team {
+		return "", model.Errorf(model.CodeRefused, "cluster %s belongs to another team", source.Cluster).
+			At("spec.standby.cluster").WithHint("use the same teamId, or standby_host")
+	}
 	if err == nil && wanted.Origin.Live {
 		return "", model.Errorf(model.CodeRefused, "cluster %s has no backup", source.Cluster).At("spec.standby.cluster").
 			WithHint("set its spec.pgctl.backup and wait for the first one, or use standby_host")

@@ -72,6 +72,9 @@ func CheckSpec(state *raftstore.State, current, wanted *model.Cluster) (warnings
 	if err := s.Check(); err != nil {
 		return nil, err
 	}
+	if err := checkTeams(state, current, wanted); err != nil {
+		return nil, err
+	}
 	l, _ := state.Leadership(wanted.Name)
 	roles := wanted.Spec.Roles()
 	_, reserved := roles[model.StandbyRole]
@@ -99,6 +102,21 @@ func CheckSpec(state *raftstore.State, current, wanted *model.Cluster) (warnings
 		warnings = append(warnings, "if missing, these are created on the source: "+strings.Join(creations(s, true), "; "))
 	}
 	return warnings, nil
+}
+
+// checkTeams refuses a change of team that would separate a standby cluster from the cluster whose repository it reads.
+func checkTeams(state *raftstore.State, current, wanted *model.Cluster) error {
+	if current == nil || current.Team == wanted.Team {
+		return nil
+	}
+	for c := range state.Clusters() {
+		followed := c.Spec.Standby.Cluster
+		if followed != "" && (c.Name == current.Name || followed == current.Name && c.Team == current.Team) {
+			return model.Errorf(model.CodeRefused, "cannot be changed while %s follows the repository of %s",
+				c.Name, followed).At("spec.teamId").WithHint("promote %s first, or delete it with --keep 0s", c.Name)
+		}
+	}
+	return nil
 }
 
 // creations describes what a standby cluster creates on its source.

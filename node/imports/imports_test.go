@@ -1,0 +1,45 @@
+package imports
+
+import (
+	"testing"
+
+	"github.com/pgctl/pgctl/node/api/apitest"
+	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+// stateWith returns a state with clusters of team a, which all have data with the system identifier 7.
+func stateWith(t *testing.T, sources map[string]model.Standby) *raftstore.State {
+	t.Helper()
+	store := apitest.NewStore(t)
+	for name, source := range sources {
+		c := model.Cluster{Name: name, Team: "a", Spec: model.ClusterSpec{Instances: 1, Standby: source}}
+		l := model.Leadership{
+			Cluster: name, Mode: model.Quorum, Phase: model.Steady, Epoch: 1, Primary: "aaaaaaaa", SystemID: "7",
+			Serving: true,
+		}
+		if source.Enabled() {
+			l.Phase = model.Following
+		}
+		_, err := server.Commit(t.Context(), store, raftstore.PutCluster{Cluster: c}, raftstore.SetLeadership{Next: l})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	return store.State()
+}
+
+func TestTeamChangeKeepsStandbyWithItsRepository(t *testing.T) {
+	state := stateWith(t, map[string]model.Standby{
+		"shop": {}, "mirror": {Cluster: "shop"}, "other": {}, "streaming": {Hosts: "old"},
+	})
+	for name, refused := range map[string]bool{"shop": true, "mirror": true, "other": false, "streaming": false} {
+		current, _ := state.Cluster(name)
+		wanted := current
+		wanted.Team = "b"
+		if _, err := CheckSpec(state, &current, &wanted); (err != nil) != refused {
+			t.Errorf("moving %s to another team: %v", name, err)
+		}
+	}
+}
