@@ -82,6 +82,9 @@ func CheckSpec(state *raftstore.State, current, wanted *model.Cluster) (warnings
 	case promotes && (l.Phase == "" || l.Phase == model.Following && !l.Serving):
 		return nil, model.Errorf(model.CodeRefused, "cannot be removed before the source has been copied").
 			At("spec.standby").WithHint("wait for it, or delete the cluster")
+	case promotes && wanted.Source != current.Source && wanted.Source != model.Manual: // nothing asks for confirmation
+		return nil, model.Errorf(model.CodeRefused, "is missing, so taking %s over would promote it", wanted.Name).
+			At("spec.standby").WithHint("add the section as in pgctl show %s --manifest, or cut over first", wanted.Name)
 	case promotes && current.Spec.Standby.Slot != "":
 		slot := current.Spec.Standby.Slot
 		return []string{"replication slot " + slot + " retains WAL on the source until it is dropped"}, nil

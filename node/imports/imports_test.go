@@ -43,3 +43,19 @@ func TestTeamChangeKeepsStandbyWithItsRepository(t *testing.T) {
 		}
 	}
 }
+
+func TestTakeOverDoesNotPromote(t *testing.T) {
+	state := stateWith(t, map[string]model.Standby{"shop": {Hosts: "old"}})
+	git := model.GitSource("infra")
+	for _, test := range []struct {
+		from, to model.Source
+		refused  bool
+	}{{model.Manual, git, true}, {git, git, false}, {git, model.Manual, false}} {
+		current, _ := state.Cluster("shop")
+		wanted := current
+		current.Source, wanted.Source, wanted.Spec.Standby = test.from, test.to, model.Standby{}
+		if _, err := CheckSpec(state, &current, &wanted); (err != nil) != test.refused {
+			t.Errorf("%+v: %v", test, err)
+		}
+	}
+}
