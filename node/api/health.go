@@ -23,6 +23,9 @@ type HealthView struct {
 	Drained      []string // names of drained hosts
 	NoHeartbeats bool     // the daemon has no heartbeat data; only the replicated state is checked
 
+	// Followed is the current data of the cluster that spec.standby.cluster names, if that is in the same team.
+	Followed *model.Generation
+
 	Maintenance model.Maintenance
 	Now         time.Time // compared with the maintenance windows
 }

@@ -78,6 +78,14 @@ func (h *healthChecker) checkFollowing() {
 	}) {
 		level = LevelDegraded
 	}
+	if g, o := h.Followed, h.Cluster.Origin; g != nil && o != nil && !o.External &&
+		(g.UID() != o.Clone.UID || g.Repository.URL != o.Repository.URL) {
+		h.add(Problem{
+			Level: level, Message: "the cluster no longer receives the changes of " + source.Cluster,
+			Reason: source.Cluster + " has been upgraded, restored or created again, or has changed its repository",
+			Hint:   "delete this cluster and create it again; a promotion would lack all later commits",
+		})
+	}
 	for _, isLeader := range []bool{true, false} { // the leader's problem explains those of the others
 		for _, i := range h.Instances {
 			if (i.Incarnation == h.Leadership.Primary) != isLeader || i.Desired != model.DesiredRunning {

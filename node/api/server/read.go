@@ -177,10 +177,24 @@ func (s *server) clusterStatus(state State, c *model.Cluster) api.ClusterStatus 
 		}
 	}
 	return api.Health(api.HealthView{
-		Drained: drained,
+		Drained: drained, Followed: followedBy(state, c),
 		Cluster: c, Leadership: leadership, Instances: state.Instances(c.Name), Live: s.Live.Instances(c.Name),
 		NoHeartbeats: len(s.Live.Hosts()) == 0, Maintenance: state.Maintenance(), Now: time.Now(),
 	})
+}
+
+// followedBy returns api.HealthView.Followed.
+func followedBy(state State, c *model.Cluster) *model.Generation {
+	if c.Spec.Standby.Cluster == "" {
+		return nil
+	}
+	source, exists := state.Cluster(c.Spec.Standby.Cluster)
+	l, started := state.Leadership(c.Spec.Standby.Cluster)
+	if !exists || !started || source.Team != c.Team {
+		return nil
+	}
+	generation := source.Generation(*l, nil)
+	return &generation
 }
 
 func (s *server) getStatus(w http.ResponseWriter, r *http.Request) error {
