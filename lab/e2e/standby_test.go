@@ -208,7 +208,11 @@ func TestStandbyOfPatroni(t *testing.T) {
 	first, others := splitByRole(t, members)
 	first.createApp()
 	before := startWriterAt(t, appAt(addresses...))
-	mustImport(t, name, 3, addresses...)
+	partial, _ := runImport(name, "postgres://postgres@"+first.address(), "--dry-run") // an error is in the output
+	wantOutput(t, partial, "warning: the source has standbys (member")
+	if out := mustImport(t, name, 3, addresses...); strings.Contains(out, "the source has standbys") {
+		t.Errorf("all members are listed, but:\n%s", out)
+	}
 
 	first.shutDown(syscall.SIGKILL)
 	first.stop("immediate")

@@ -65,6 +65,14 @@ func (f *findings) checkSource(s *source.Survey) {
 	}
 }
 
+// checkMembers warns about standbys of the source that a cutover would not see.
+func (f *findings) checkMembers(s *source.Survey, listed model.Standby) {
+	if addresses, _ := listed.Addresses(); len(s.Standbys) >= len(addresses) { // validated by checkRequest
+		f.warn("the source has standbys (%s), and not all are listed as its hosts; the import cannot follow a failover "+
+			"to one of those, and a cutover does not notice if it takes writes", strings.Join(s.Standbys, ", "))
+	}
+}
+
 // checkHost compares the source with one host. probe is nil if that is down; the cluster is then placed elsewhere.
 func (f *findings) checkHost(h *model.Host, probe *HostProbe, s *source.Survey, user string) {
 	postgres, _ := h.Installation(s.Version / 10000)

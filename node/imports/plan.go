@@ -39,6 +39,7 @@ func (h handlers) plan(w http.ResponseWriter, r *http.Request) error {
 	if f.checkSource(&survey); len(f.obstacles) > 0 {
 		return f.err()
 	}
+	f.checkMembers(&survey, request.Standby)
 	c := f.deriveCluster(&request, &survey)
 	hosts, err := chooseHosts(state, c)
 	if err != nil {
@@ -64,7 +65,8 @@ func (h handlers) plan(w http.ResponseWriter, r *http.Request) error {
 
 func checkRequest(caller model.Caller, state *raftstore.State, request *api.ImportRequest) error {
 	if !server.MayAccess(caller, request.Team) {
-		return server.Forbidden("permission denied: %s is restricted to the clusters of team %s", caller.Name, caller.Team)
+		return server.Forbidden("permission denied: %s is restricted to the clusters of team %s; name it with --team",
+			caller.Name, caller.Team)
 	}
 	if _, exists := state.Cluster(request.Name); exists {
 		return model.Errorf(model.CodeConflict, "cluster %s already exists", request.Name).At("name").

@@ -31,6 +31,7 @@ type Survey struct {
 	Databases    []Database
 	Tablespaces  []string // locations
 	LogicalSlots []string
+	Standbys     []string // application names of those that stream from the server, except pgctl's standby leaders
 }
 
 // Rule is a row of pg_hba_file_rules.
@@ -94,11 +95,13 @@ func (s *Survey) readServer(ctx context.Context, conn *pgx.Conn) error {
 		exists (select from pg_roles where rolname = $1 and rolsuper and rolcanlogin),
 		array(select l from pg_tablespace, pg_tablespace_location(oid) l where l like '/%' order by 1),
 		array(select slot_name::text from pg_replication_slots where slot_type = 'logical' order by 1),
+		array(select r.application_name from pg_stat_replication r join pg_stat_activity a using (pid)
+			where a.datid is null and r.replay_lsn is not null and r.application_name !~ '^pgctl-' order by 1),
 		(select coalesce(json_object_agg(lower(name), setting order by priority), '{}') from (
 			select name, setting, seqno priority from pg_file_settings where applied
 			union all select name, current_setting(name), 1000000 from pg_settings where source = 'command line') x)`,
 		config.AgentRole).Scan(&s.InRecovery, &s.Bytes, &s.SegmentBytes, &s.FreeSlots, &s.FreeSenders,
-		&s.HasRole, &s.RoleIsUsable, &s.Tablespaces, &s.LogicalSlots, &s.Settings)
+		&s.HasRole, &s.RoleIsUsable, &s.Tablespaces, &s.LogicalSlots, &s.Standbys, &s.Settings)
 	if err != nil {
 		return err
 	}
