@@ -117,6 +117,43 @@ func TestStandbyMaintenanceAndAbort(t *testing.T) {
 	waitForResult(t, superuserAt(old.address()), sourceTraces, "0")
 }
 
+// An abort ends only once the standby leader is known to be stopped, and keeps pgctl's role for those who need it.
+func TestStandbyMaintenanceOfSharedSource(t *testing.T) {
+	requireStandbyTests(t)
+	old := startDebianServer(t)
+	const roles = "select count(*) from pg_roles where rolname = 'pgctl'"
+	mustImport(t, "slotless", 1, old.address())
+	mustImport(t, "cut-off", 1, old.address())
+	apply(t, strings.Replace(getJSON[api.ClusterDetail](t, "show", "slotless").Manifest,
+		"pgctl_import_slotless", `""`, 1))
+	waitForResult(t, superuserAt(old.address()), "select count(pg_drop_replication_slot(slot_name)) "+
+		"from pg_replication_slots where slot_name = 'pgctl_import_slotless' and not active", "1")
+
+	_, host := waitFollowing(t, "cut-off")
+	killDaemon(t, host)
+	eventually(t, "the abort is incomplete", func() (bool, string) { // Raft may need a new leader first
+		out := mustFail(t, "", "import", "cut-off", "--abort", "--yes")
+		return strings.Contains(out, "has not confirmed"), out
+	})
+	mustRun(t, "dev", "start", host)
+	mustRun(t, "import", "cut-off", "--abort", "--yes")
+	waitRemoved(t, "cut-off")
+	waitForResult(t, superuserAt(old.address()), roles, "1")
+
+	old.exec("create role pgctl_replication") // as in a cluster that pgctl manages
+	mustRun(t, "import", "slotless", "--abort", "--yes")
+	waitRemoved(t, "slotless")
+	waitForResult(t, superuserAt(old.address()), roles, "1")
+
+	old.exec("drop role pgctl, pgctl_replication")
+	if out, err := runImport("at-once", "postgres://postgres@"+old.address()); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	mustRun(t, "import", "at-once", "--abort", "--yes")
+	waitRemoved(t, "at-once")
+	waitForResult(t, superuserAt(old.address()), sourceTraces, "0")
+}
+
 // patroniMember is one PostgreSQL under Debian's Patroni.
 type patroniMember struct {
 	*outsideServer

@@ -15,6 +15,7 @@ import (
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/node/backups"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/secrets"
@@ -153,7 +154,9 @@ func streamingCluster(state *raftstore.State, r *http.Request) (model.Cluster, e
 const (
 	// abortRetention keeps an aborted import in the store until its source is clean, so that the abort can be repeated.
 	abortRetention = 7 * 24 * time.Hour
-	// abortSettleTime is how long the standby leader, which creates a missing slot, may take to learn of the abort.
+	// abortStopTimeout bounds the wait for the standby leader to stop. Until then it creates a missing slot again.
+	abortStopTimeout = 15 * time.Second
+	// abortSettleTime is left for a statement that the leader has begun before.
 	abortSettleTime = time.Second
 )
 
@@ -174,12 +177,10 @@ func (h handlers) abort(w http.ResponseWriter, r *http.Request) error {
 		if _, err := server.Commit(ctx, h.store, deletion); err != nil {
 			return err
 		}
-		if err := clock.Sleep(ctx, abortSettleTime); err != nil {
-			return err
-		}
 	}
-	removed, err := clean(ctx, data, c.Spec.Standby)
-	if err != nil {
+	stopErr := h.awaitLeaderStop(ctx, c.Name)
+	removed, err := clean(ctx, data, c.Spec.Standby, followedSystems(h.store.State()))
+	if err := errors.Join(err, stopErr); err != nil {
 		return model.Errorf(model.CodeRefused, "cluster %s is deleted, but its source could not be cleaned: %v", c.Name, err).
 			WithHint("repeat the command; or drop the slot and role %s yourself, and run pgctl delete %s --keep 0s",
 				config.AgentRole, c.Name)
@@ -196,8 +197,44 @@ func (h handlers) abort(w http.ResponseWriter, r *http.Request) error {
 		"removed from the source: %s", c.Name, ref.Name, strings.Join(removed, ", ")))
 }
 
+// awaitLeaderStop waits until the host of a deleted cluster's standby leader confirms that it has stopped it.
+func (h handlers) awaitLeaderStop(ctx context.Context, cluster string) error {
+	waiting, cancel := context.WithTimeout(ctx, abortStopTimeout)
+	defer cancel()
+	for {
+		state := h.store.State()
+		l, _ := state.Leadership(cluster)
+		instances := slices.Collect(state.Instances(cluster))
+		at := slices.IndexFunc(instances, func(i model.Instance) bool {
+			return i.Incarnation == l.Primary && i.Desired != model.DesiredRemoved
+		})
+		if at < 0 {
+			return clock.Sleep(ctx, abortSettleTime)
+		}
+		host, known := state.Host(instances[at].Host)
+		var stopped bool
+		if !known || h.peers.Call(waiting, host.API, backups.MethodStopped, instances[at], &stopped) == nil && stopped {
+			return clock.Sleep(ctx, abortSettleTime)
+		}
+		if clock.Sleep(waiting, 100*time.Millisecond) != nil {
+			return fmt.Errorf("host %s has not confirmed that %s is stopped, which may create the slot again",
+				host.Name, instances[at].Name)
+		}
+	}
+}
+
+// followedSystems returns the system identifiers of the servers that standby clusters stream from.
+func followedSystems(state *raftstore.State) (ids []string) {
+	for c := range state.Clusters() {
+		if l, ok := state.Leadership(c.Name); ok && c.Spec.Standby.Streams() && c.Deleted == nil {
+			ids = append(ids, l.SystemID)
+		}
+	}
+	return ids
+}
+
 // clean cleans all hosts of a source, since each may have been its primary.
-func clean(ctx context.Context, data secrets.Data, s model.Standby) (removed []string, err error) {
+func clean(ctx context.Context, data secrets.Data, s model.Standby, followed []string) (removed []string, err error) {
 	login, loginErr := source.ParseLogin(data)
 	addresses, addressErr := s.Addresses()
 	if err := errors.Join(loginErr, addressErr); err != nil {
@@ -207,7 +244,7 @@ func clean(ctx context.Context, data secrets.Data, s model.Standby) (removed []s
 		s.Slot = ""
 	}
 	for _, a := range addresses {
-		more, cleanErr := login.Clean(ctx, a, s.Slot)
+		more, cleanErr := login.Clean(ctx, a, s.Slot, followed)
 		removed, err = append(removed, more...), errors.Join(err, cleanErr)
 	}
 	return removed, err

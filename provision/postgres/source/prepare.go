@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/jackc/pgx/v5"
 
@@ -35,8 +36,11 @@ func (l Login) EnsureRole(ctx context.Context, a model.Address) (created bool, e
 }
 
 // Clean drops a slot from one server, even if it is in use. On a primary it also drops the role that EnsureRole has
-// created, unless another import needs it. It returns what it has removed.
-func (l Login) Clean(ctx context.Context, a model.Address, slot string) (removed []string, err error) {
+// created, unless that is still needed: by another import, by pgctl itself if it has managed the server, or because
+// the server's system identifier is among followed. It returns what it has removed.
+func (l Login) Clean(
+	ctx context.Context, a model.Address, slot string, followed []string,
+) (removed []string, err error) {
 	conn, err := l.Connect(ctx, a, "postgres")
 	if err != nil {
 		return nil, err
@@ -49,12 +53,14 @@ func (l Login) Clean(ctx context.Context, a model.Address, slot string) (removed
 	if dropped {
 		removed = append(removed, fmt.Sprintf("replication slot %s on %s", slot, a))
 	}
+	var systemID string
 	var drop bool
-	err = conn.QueryRow(ctx, `select not pg_is_in_recovery()
+	err = conn.QueryRow(ctx, `select (pg_control_system()).system_identifier::text, not pg_is_in_recovery()
+		and not exists (select from pg_roles where rolname = $4)
 		and exists (select from pg_roles where rolname = $1 and shobj_description(oid, 'pg_authid') = $2)
 		and not exists (select from pg_replication_slots where starts_with(slot_name, $3))`,
-		config.AgentRole, roleComment, SlotPrefix).Scan(&drop)
-	if err == nil && drop {
+		config.AgentRole, roleComment, SlotPrefix, config.ReplicationRole).Scan(&systemID, &drop)
+	if err == nil && drop && !slices.Contains(followed, systemID) {
 		if _, err = conn.Exec(ctx, "DROP ROLE "+config.AgentRole); err == nil {
 			removed = append(removed, "role "+config.AgentRole)
 		}
