@@ -298,6 +298,10 @@ func TestStandbyDiverges(t *testing.T) {
 			"select concat(to_regclass('abandoned'), to_regclass('continued'))", "continued")
 	}
 	waitFollowing(t, name)
+
+	old.run("touch", old.data+"/standby.signal") // the former primary returns with the import's slot
+	old.start()
+	waitForResult(t, superuserAt(old.address()), "select count(*) from pg_replication_slots", "0")
 	purgeCluster(t, name)
 }
 

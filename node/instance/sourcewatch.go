@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"time"
 
@@ -17,10 +18,13 @@ import (
 
 // sourceWatcher looks after the upstream of an instance in a standby cluster: it applies changes of the spec and the
 // credentials, finds out why the instance does not stream, and witnesses a shutdown of the source. While the instance
-// streams, it opens no connection.
+// streams, it opens no connection, except to drop a slot that a failover has left behind.
 type sourceWatcher struct {
 	*followingSteps
-	cleaned bool // the credentials have been removed; used only by Reconcile
+	// These are used only by Reconcile.
+	cleaned   bool                   // the credentials have been removed
+	swept     map[model.Address]bool // hosts of the source that have had no unused slot since streaming began
+	nextSweep time.Duration
 
 	mu       sync.Mutex
 	witness  standby.Witness
@@ -103,9 +107,53 @@ func (w *sourceWatcher) Reconcile(ctx context.Context, task node.Task) error {
 	case !spec.Streams():
 		return w.watchRepository(ctx)
 	case task.View.Postgres.Receiver != "":
+		return w.sweepSlots(ctx, &task)
+	}
+	w.swept = nil
+	return w.watchServer(ctx, &task)
+}
+
+// sweepSlots drops the slot of an import from former primaries of the source, where it would retain WAL for good.
+func (w *sourceWatcher) sweepSlots(ctx context.Context, task *node.Task) error {
+	const retryInterval = 10 * time.Second
+	spec := task.Cluster.Spec.Standby
+	addresses, err := spec.Addresses()
+	if err != nil || len(addresses) < 2 || !strings.HasPrefix(spec.Slot, source.SlotPrefix) ||
+		!standby.FollowsSource(&task.View, spec) || w.now() < w.nextSweep {
+		return err
+	}
+	login, err := w.deps.Login(ctx, &task.Cluster)
+	if err != nil {
+		return err
+	}
+	if w.swept == nil {
+		w.swept = map[model.Address]bool{}
+	}
+	for _, a := range addresses {
+		if !w.swept[a] { // a host that is down is tried again
+			w.swept[a] = w.sweepSlot(ctx, login, a, spec.Slot) == nil
+		}
+	}
+	w.nextSweep = w.now() + retryInterval
+	return nil
+}
+
+func (w *sourceWatcher) sweepSlot(ctx context.Context, login source.Login, a model.Address, slot string) error {
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second) // the source is not watched meanwhile
+	defer cancel()
+	link, err := login.Open(ctx, a)
+	if err != nil {
+		return err
+	}
+	defer link.Close()
+	if link.Primary {
 		return nil
 	}
-	return w.watchServer(ctx, &task)
+	dropped, err := link.DropSlot(ctx, slot)
+	if dropped {
+		w.eventf(model.SeverityInfo, "source.changed", "dropped replication slot %s on %s, which is a standby now", slot, a)
+	}
+	return err
 }
 
 func (w *sourceWatcher) watchRepository(ctx context.Context) error {

@@ -88,6 +88,16 @@ func (l *Link) EnsureSlot(ctx context.Context, name string) (created bool, err e
 	return err == nil, err
 }
 
+// DropSlot drops a physical slot if it exists. It fails if the slot is in use. The name must be valid.
+func (l *Link) DropSlot(ctx context.Context, name string) (dropped bool, err error) {
+	row, err := l.row(ctx, `READ_REPLICATION_SLOT "`+name+`"`, 1)
+	if err != nil || row[0] == "" {
+		return false, err
+	}
+	err = l.conn.Exec(ctx, `DROP_REPLICATION_SLOT "`+name+`"`).Close()
+	return err == nil, err
+}
+
 // HasRemoved reports whether the server no longer has the WAL at p, which must be in its history and before End. The
 // session is unusable afterwards.
 func (l *Link) HasRemoved(ctx context.Context, p model.Position) (bool, error) {
