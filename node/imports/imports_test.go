@@ -1,10 +1,11 @@
-package imports
+package imports_test
 
 import (
 	"testing"
 
 	"github.com/pgctl/pgctl/node/api/apitest"
 	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/node/imports"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -38,7 +39,7 @@ func TestTeamChangeKeepsStandbyWithItsRepository(t *testing.T) {
 		current, _ := state.Cluster(name)
 		wanted := current
 		wanted.Team = "b"
-		if _, err := CheckSpec(state, &current, &wanted); (err != nil) != refused {
+		if _, err := imports.CheckSpec(state, &current, &wanted); (err != nil) != refused {
 			t.Errorf("moving %s to another team: %v", name, err)
 		}
 	}
@@ -54,7 +55,7 @@ func TestTakeOverDoesNotPromote(t *testing.T) {
 		current, _ := state.Cluster("shop")
 		wanted := current
 		current.Source, wanted.Source, wanted.Spec.Standby = test.from, test.to, model.Standby{}
-		if _, err := CheckSpec(state, &current, &wanted); (err != nil) != test.refused {
+		if _, err := imports.CheckSpec(state, &current, &wanted); (err != nil) != test.refused {
 			t.Errorf("%+v: %v", test, err)
 		}
 	}
