@@ -183,3 +183,35 @@ func TestRolloutStopsAtFirstFailure(t *testing.T) {
 		purgeCluster(t, name)
 	}
 }
+
+// Turning backups on or off needs a restart. While that waits, no backup is attempted and no WAL piles up.
+func TestArchivingChangesOutsideWindow(t *testing.T) {
+	const name = "twilight"
+	window := "maintenanceWindows: ['" + windowIn(6*time.Hour) + "']"
+	backup := "pgctl: {backup: {repository: " + archiveDir(t) + ", schedule: " + distantSchedule + "}}"
+	awaitPending := func() {
+		t.Helper()
+		eventually(t, "the change of archive_mode waits", func() (bool, string) {
+			out, err := runCLI("", "status", name)
+			return err == nil && strings.Contains(out, "changed parameters: archive_mode"), out
+		})
+	}
+	apply(t, manifest(name, 1, window))
+	mustApply(t, manifest(name, 1, window, backup), "--wait")
+	awaitPending()
+	if task := getJSON[api.Backups](t, "backup", "list", name).Task; task != nil {
+		t.Errorf("a backup has begun without archiving: %+v", task)
+	}
+	mustRun(t, "rollout", "start", name)
+	eventually(t, "the first backup follows the restart", func() (bool, string) {
+		state, m := getJSON[api.Backups](t, "backup", "list", name), getJSON[api.Status](t, "status", name).Maintenance
+		return len(state.Backups) > 0 && state.Task == nil && !m.Running, fmt.Sprintf("%+v; %s", state, m.Summary)
+	})
+
+	mustApply(t, manifest(name, 1, window), "--wait")
+	awaitPending()
+	execOnPrimary(t, name, "create table t ()")
+	segment := switchSegment(t, name, name+"-0")
+	waitForResult(t, dsn(t, name), "SELECT last_archived_wal >= '"+segment+"' FROM pg_stat_archiver", "true")
+	purgeCluster(t, name)
+}

@@ -73,7 +73,7 @@ type view struct {
 func (v view) decide() (model.BackupState, bool) {
 	state := v.cluster.BackupState()
 	if state.Task == nil {
-		if action := v.dueAction(); action != "" && v.chooseInstance(action) != "" {
+		if action := v.dueAction(); action != "" && v.chooseInstance(action) != "" && !v.mayNotArchive() {
 			state.Task = newTask(state, action, "")
 			state.Task.Instance = v.chooseInstance(action)
 		}
@@ -96,6 +96,18 @@ func (v view) decide() (model.BackupState, bool) {
 		return state, false
 	}
 	return endTask(state, task, v.now), true
+}
+
+// mayNotArchive reports whether the primary needs a restart to begin archiving, or has yet to find that out. A backup
+// would copy all data, and then fail for lack of its WAL.
+func (v view) mayNotArchive() bool {
+	isFirst := len(v.cluster.BackupState().Ended) == 0
+	return slices.ContainsFunc(v.live, func(l api.LiveStatus) bool {
+		// The revision is 0 while the spec's SQL fails, which must not prevent a backup.
+		applying := l.AppliedRevision > 0 && l.AppliedRevision < v.cluster.Revision && l.SpecError == ""
+		return l.Current().Role == api.RolePrimary &&
+			(isFirst && applying || slices.Contains(l.PendingRestart, "archive_mode"))
+	})
 }
 
 func isRunning(c *model.Cluster) bool {

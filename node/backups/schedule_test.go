@@ -18,6 +18,9 @@ func TestDecide(t *testing.T) {
 		v.cluster.Backups.Task = &model.BackupTask{Action: model.BackupCreate, Instance: "shop-1"}
 	}
 	tomorrow := func(v *view) { v.now = backedUp.Add(24 * time.Hour) }
+	enabled := func(v *view, applied uint64) {
+		v.cluster.Backups, v.cluster.Revision, v.live[0].AppliedRevision = nil, 2, applied
+	}
 	dumped := func(v *view, schedule, failure string) {
 		last := model.BackupTask{Action: model.BackupDump, Finished: backedUp, Error: failure}
 		v.dumpSchedule, v.cluster.Backups.Ended = schedule, append(v.cluster.Backups.Ended, last)
@@ -28,6 +31,9 @@ func TestDecide(t *testing.T) {
 	}{
 		"nothing is due":         {func(*view) {}, ""},
 		"first backup":           {func(v *view) { v.cluster.Backups = nil }, "create on shop-0"},
+		"spec not applied yet":   {func(v *view) { enabled(v, 1) }, ""},
+		"spec fails":             {func(v *view) { enabled(v, 0) }, "create on shop-0"},
+		"archive_mode is off":    {func(v *view) { tomorrow(v); v.live[0].PendingRestart = []string{"archive_mode"} }, ""},
 		"daily backup":           {tomorrow, "create on shop-1"},
 		"own schedule":           {func(v *view) { v.cluster.Spec.Backup.Schedule = "*/10 * * * *" }, "create on shop-1"},
 		"drill":                  {func(v *view) { v.cluster.Spec.Backup.VerifySchedule = "10 1 * * *" }, "verify on shop-1"},

@@ -230,6 +230,9 @@ func (c *configurator) settings(spec model.ClusterSpec, st *protocolState) (conf
 		if err := c.setArchiveCommands(&settings, rc, location); err != nil {
 			return settings, err
 		}
+	} else if !spec.ArchivesWAL() {
+		// archive_mode stays on until the next restart, which may be days away. Without a command, WAL would pile up.
+		settings.ArchiveCommand = "true"
 	}
 	if up := rc.Upstream; up != nil && up.Outside != nil {
 		up.Outside.apply(&settings)
