@@ -117,6 +117,9 @@ func TestTargets(t *testing.T) {
 
 	e.PrimaryVIPs = []api.VIPEndpoint{{Address: "10.0.0.100", Port: 1, Host: "db1"}, {Address: "10.0.1.100", Port: 1}}
 	check(model.ServicePrimary, "[10.0.0.100:1] true")
+	instances = append(instances, instance(1, api.LiveStatus{PendingRestart: []string{"listen_addresses"}}))
+	check(model.ServicePrimary, "[10.0.0.1:1] true")
+	instances = instances[:2]
 
 	e.Primary, e.PrimaryVIPs = nil, e.PrimaryVIPs[1:]
 	check(model.ServicePrimary, "[] true")

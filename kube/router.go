@@ -232,6 +232,10 @@ func candidates(
 	if len(endpoints) == 0 && e.Primary != nil {
 		endpoints = []api.Endpoint{*e.Primary}
 	}
+	awaits := func(i api.InstanceDetail) bool { return i.Live != nil && i.Live.AwaitsVirtualIPs() }
+	if slices.ContainsFunc(instances, awaits) {
+		vips = nil
+	}
 	return vips, endpoints, true
 }
 

@@ -65,6 +65,12 @@ func ServicesOf(
 	}
 }
 
+// AwaitsVirtualIPs reports whether PostgreSQL does not listen on its cluster's virtual IPs before its next restart,
+// which may wait for a maintenance window.
+func (l LiveStatus) AwaitsVirtualIPs() bool {
+	return slices.Contains(l.PendingRestart, "listen_addresses")
+}
+
 func virtualIPs(c *model.Cluster, service model.Service, primaryHost model.Host) []VIPEndpoint {
 	var assigned, unassigned []VIPEndpoint
 	for _, v := range c.VirtualIPs {

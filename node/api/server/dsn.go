@@ -52,6 +52,10 @@ func (s *server) serviceAddresses(state State, c *model.Cluster, request api.DSN
 			out.Hosts, out.Port = append(out.Hosts, p.Address), p.Port
 		}
 	}
+	if !request.Pooler && request.Via != api.ViaVIP &&
+		slices.ContainsFunc(s.Live.Instances(c.Name), api.LiveStatus.AwaitsVirtualIPs) {
+		vips = nil
+	}
 	out.Name = name
 	for _, v := range vips {
 		out.VIPs = append(out.VIPs, v.Address)
