@@ -113,7 +113,7 @@ func (s *fakeStore) SetRollout(_ context.Context, r model.Rollout, _ int, _ []mo
 		return model.Errorf(model.CodeConflict, "changed meanwhile")
 	}
 	m.Rollouts = slices.DeleteFunc(slices.Clone(m.Rollouts), func(old model.Rollout) bool {
-		return old.Cluster == r.Cluster
+		return old.Cluster == r.Cluster && old.Work == r.Work
 	})
 	if r.Revision++; r.Running || r.Now || r.Failure != "" {
 		m.Rollouts = append(m.Rollouts, r)

@@ -21,6 +21,8 @@ type MaintenanceRequest struct {
 	At       time.Time `json:"at,omitzero"`        // restart, switchover: scheduled time; optional for restart
 	Now      bool      `json:"now,omitempty"`      // restart: do not wait for the maintenance window
 	Upgrade  bool      `json:"upgrade,omitempty"`  // restart: part of a minor upgrade of many clusters
+
+	Work model.Work `json:"work,omitempty"` // start: only this kind
 }
 
 // RequestMaintenance executes or records a request. It does not wait for restarts, reinitializations or
@@ -63,12 +65,7 @@ func (n *Node) RequestMaintenance(ctx context.Context, m MaintenanceRequest) err
 	case m.Action == "restart":
 		return n.requestRestart(ctx, m)
 	case m.Action == "start":
-		if c, _ := n.Store.State().Cluster(m.Cluster); c.UpgradePending() && c.Upgrade.Active() {
-			if err := n.waiveWindow(ctx, m.Cluster, model.WorkUpgrade); err != nil {
-				return err
-			}
-		}
-		return n.waiveWindow(ctx, m.Cluster, model.WorkRestart)
+		return n.startPending(ctx, m.Cluster, m.Work)
 	case m.Action == "continue":
 		return n.dismissFailures(ctx, m.Cluster)
 	case m.Action == "reinit":

@@ -116,6 +116,19 @@ func (c *controller) waitsForWindow(state State, cluster *model.Cluster) bool {
 	return state.Maintenance().SwitchoverWait(cluster, c.node.WallClock()) != nil
 }
 
+// startPending waives the window for one kind of work or, if only is empty, for all that is pending.
+func (n *Node) startPending(ctx context.Context, name string, only model.Work) error {
+	if c, _ := n.Store.State().Cluster(name); only != model.WorkRestart && c.UpgradePending() && c.Upgrade.Active() {
+		if err := n.waiveWindow(ctx, name, model.WorkUpgrade); err != nil {
+			return err
+		}
+	}
+	if only == model.WorkUpgrade {
+		return nil
+	}
+	return n.waiveWindow(ctx, name, model.WorkRestart)
+}
+
 // waiveWindow lets the pending work of a cluster begin outside its maintenance window. The controller withdraws the
 // waiver once nothing is pending, so the work must be recorded first.
 func (n *Node) waiveWindow(ctx context.Context, name string, work model.Work) (err error) {

@@ -135,3 +135,18 @@ func TestDrainSwitchesOverInWindow(t *testing.T) {
 		t.Fatal("the primary did not leave its host in the window")
 	}
 }
+
+func TestWaiverForSwitchoverDoesNotStartUpgrade(t *testing.T) {
+	for only, want := range map[model.Work]bool{model.WorkRestart: false, model.WorkUpgrade: true, "": true} {
+		f := newWindowFixture(t)
+		f.store.state.cluster.Upgrade = &model.Upgrade{Phase: model.UpgradeWaiting}
+		request := MaintenanceRequest{Cluster: "shop", Action: "start", Work: only}
+		if err := f.node.RequestMaintenance(t.Context(), request); err != nil {
+			t.Fatal(err)
+		}
+		m := f.store.state.maintenance
+		if m.UpgradeRollout("shop").Now != want || m.Rollout("shop", model.WorkRestart).Now != (only != model.WorkUpgrade) {
+			t.Errorf("after starting %q: %+v", only, m.Rollouts)
+		}
+	}
+}

@@ -243,7 +243,7 @@ func (s *session) followUp(ctx context.Context, done []api.ClusterPlan, index ui
 			after[p.Name] = max(p.Revision, 1) - 1
 		}
 		if p.Wait != nil && s.Bool("now") {
-			out, err := s.startNow(ctx, p.Name)
+			out, err := s.startNow(ctx, p.Name, "")
 			if err != nil {
 				return err
 			}

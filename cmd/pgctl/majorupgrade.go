@@ -117,7 +117,7 @@ func (s *session) controlUpgrade(ctx context.Context, name string, action api.Up
 	}
 	request.DryRun, request.Revision = false, plan.Revision
 	if plan, err = s.api.ControlUpgrade(ctx, name, request); err == nil && s.Bool("now") {
-		_, err = s.startNow(ctx, name)
+		_, err = s.startNow(ctx, name, "")
 	}
 	switch {
 	case err != nil:

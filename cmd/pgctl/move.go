@@ -71,7 +71,7 @@ func moveInstance(ctx context.Context, s *session, args []string) error {
 		return err
 	}
 	if s.Bool("now") && move.Primary {
-		if _, err := s.startNow(ctx, cluster); err != nil {
+		if _, err := s.startNow(ctx, cluster, model.WorkRestart); err != nil {
 			return err
 		}
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/node/model"
 )
 
 func nowFlag() cli.Flag {
@@ -79,9 +80,10 @@ func printMaintenance(w io.Writer, cluster string, m *api.MaintenanceStatus) {
 	}
 }
 
-// startNow lets the pending work of a cluster begin outside its maintenance window.
-func (s *session) startNow(ctx context.Context, cluster string) (api.ChangeResult, error) {
-	return s.api.RequestMaintenance(ctx, cluster, api.MaintenanceRequest{Action: api.MaintenanceStart})
+// startNow lets the pending work of a cluster begin outside its maintenance window. If only is empty, that
+// applies to all kinds of work.
+func (s *session) startNow(ctx context.Context, cluster string, only model.Work) (api.ChangeResult, error) {
+	return s.api.RequestMaintenance(ctx, cluster, api.MaintenanceRequest{Action: api.MaintenanceStart, Work: only})
 }
 
 // drainHost drains a host. The switchovers of its primaries wait for their maintenance windows, unless --now is given.
@@ -102,7 +104,7 @@ func drainHost(ctx context.Context, s *session, args []string) error {
 		switch wait := c.Maintenance.WindowWait(); {
 		case wait == nil || !slices.ContainsFunc(hosts.Hosts, isHere):
 		case s.Bool("now"):
-			if _, err := s.startNow(ctx, c.Name); err != nil {
+			if _, err := s.startNow(ctx, c.Name, model.WorkRestart); err != nil {
 				return err
 			}
 		default:

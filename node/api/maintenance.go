@@ -33,6 +33,8 @@ type MaintenanceRequest struct {
 	// Upgrade marks a rolling restart as part of a minor upgrade of many clusters, which take turns and stop at the
 	// first failure.
 	Upgrade bool `json:"upgrade,omitempty"`
+	// Work limits MaintenanceStart to one kind of work. If it is empty, all pending work may begin.
+	Work model.Work `json:"work,omitempty"`
 }
 
 // MaintenanceStatus describes a cluster's maintenance windows and planned work.

@@ -44,7 +44,7 @@ func (o *operator) changePrimary(ctx context.Context, change node.LeaderChange) 
 func (o *operator) RequestMaintenance(ctx context.Context, cluster string, r api.MaintenanceRequest) (uint64, error) {
 	request := node.MaintenanceRequest{
 		Cluster: cluster, Action: string(r.Action), Instance: r.Instance, Rolling: r.Rolling, Pending: r.Pending,
-		Now: r.Now, Upgrade: r.Upgrade,
+		Now: r.Now, Upgrade: r.Upgrade, Work: r.Work,
 	}
 	if r.At != nil {
 		request.At = *r.At

@@ -93,6 +93,9 @@ func validateMaintenance(req api.MaintenanceRequest, cluster string, instances [
 		return model.Errorf(model.CodeInvalid, "rolling and pending apply only to a restart").At("rolling")
 	case (req.Now || req.Upgrade) && (!restart || req.At != nil):
 		return model.Errorf(model.CodeInvalid, "now and upgrade apply only to a restart that is not scheduled").At("now")
+	case req.Work != "" &&
+		(req.Action != api.MaintenanceStart || req.Work != model.WorkRestart && req.Work != model.WorkUpgrade):
+		return model.Invalid("work", "applies only to start, and must be restart or upgrade")
 	case req.At != nil && !restart && !switchover:
 		return model.Errorf(model.CodeInvalid, "a %s cannot be scheduled", req.Action).At("at")
 	case req.At == nil && switchover:

@@ -2787,6 +2787,7 @@ components:
         action: {type: string, enum: [pause, resume, reload, restart, reinit, switchover, cancel, start, continue]}
         now: {type: boolean, description: restart without waiting for the maintenance window}
         upgrade: {type: boolean, description: the restart is part of a minor upgrade of many clusters}
+        work: {type: string, enum: [restart, upgrade], description: 'the only kind of work to start; restart includes switchovers'}
         instance: {type: string}
         rolling: {type: boolean}
         pending: {type: boolean}
