@@ -124,6 +124,7 @@ func (c *controller) evaluate(ctx context.Context, state State, cluster model.Cl
 		return
 	}
 	if !hasLeadership || cluster.Deleted != nil || cluster.Restore.Stops() {
+		c.abandonRollout(ctx, state, cluster.Name)
 		return
 	}
 	m := c.tracker(cluster.Name)

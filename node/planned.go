@@ -88,6 +88,16 @@ func (c *controller) reviewRollout(
 	return changed
 }
 
+// abandonRollout ends the rolling restart of a cluster that is stopped for a restore. That can wait indefinitely for a
+// host, and must not occupy a worker. The next start applies everything.
+func (c *controller) abandonRollout(ctx context.Context, state State, cluster string) {
+	if r, _ := state.Rollout(cluster, model.WorkRestart); r.Running {
+		next := r
+		next.Running, next.Now = false, false
+		c.setRollout(ctx, r, next, 0)
+	}
+}
+
 // setRollout proposes next in place of old, unless another change to a rollout is in progress.
 func (c *controller) setRollout(ctx context.Context, old, next model.Rollout, workers int) {
 	if !c.isFree(rolloutKey) {

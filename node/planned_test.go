@@ -150,3 +150,13 @@ func TestWaiverForSwitchoverDoesNotStartUpgrade(t *testing.T) {
 		}
 	}
 }
+
+func TestRestoreFreesWorker(t *testing.T) {
+	f := newWindowFixture(t)
+	f.wall, f.stuck = f.wall.Add(time.Minute), true
+	f.run(5)
+	f.want("in the window", 1, true)
+	f.store.state.cluster.Restore = &model.PendingRestore{Stopping: true}
+	f.run(5)
+	f.want("stopped for a restore", 1, false)
+}

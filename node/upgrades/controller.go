@@ -89,7 +89,8 @@ func (c *Controller) drive(ctx context.Context, name string) {
 			delay = waitingPollInterval
 		}
 		advances := m.next.Phase != u.Phase || m.next.Instance != u.Instance || m.next.Epoch != u.Epoch
-		if !advances && (reflect.DeepEqual(m.next, *u) || clock.SinceBoot()-writtenAt < progressInterval) {
+		recent := clock.SinceBoot()-writtenAt < progressInterval
+		if !advances && !m.release && (recent || reflect.DeepEqual(m.next, *u)) {
 			continue
 		}
 		err := c.commit(ctx, v, m)
@@ -112,6 +113,7 @@ func (c *Controller) view(state *raftstore.State, cluster model.Cluster, observi
 	if wait := maintenance.Wait(&cluster, rollout, now); wait != nil {
 		v.wait = "it " + wait.Message
 	}
+	v.hasWorker = rollout.Running
 	v.admission = raftstore.PutRollout{Rollout: rollout.Start(now), Workers: maintenance.Workers}
 	ages, live := c.Node.Observer.HeartbeatAges(), c.LiveStatus(cluster.Name)
 	plain := cluster
@@ -180,6 +182,9 @@ func (c *Controller) commit(ctx context.Context, v *view, m move) error {
 // commands returns the store commands that carry out m.
 func commands(v *view, m move, newIncarnation func() model.Incarnation) []raftstore.Command {
 	name := v.cluster.Name
+	if m.release {
+		return []raftstore.Command{raftstore.EndRollout{Cluster: name, Work: model.WorkUpgrade, Failure: m.next.Error}}
+	}
 	set := raftstore.SetUpgrade{
 		Cluster: name, Upgrade: m.next, Expect: v.cluster.Revision, Leadership: raftstore.ExpectLeadership(v.leadership),
 	}

@@ -30,6 +30,9 @@ const (
 	lostAfter = ha.MaxDetectionTimeout - 2*time.Second
 	// stopTimeout bounds the phase in which failover is paused. The agent kills PostgreSQL before that.
 	stopTimeout = ha.PlannedStopTimeout + 5*time.Second
+	// workerTimeout is how long a step after the outage may keep the worker. It can wait indefinitely, as for a standby
+	// on a lost host, and must not block the planned work of other clusters.
+	workerTimeout = 15 * time.Minute
 	// spareSpace is needed besides the size of the databases, for the new catalogs and WAL.
 	spareSpace = 256 << 20
 )
@@ -69,6 +72,7 @@ type view struct {
 	wait       string        // why a disruption may not begin now
 
 	admission raftstore.PutRollout // takes a worker when it does
+	hasWorker bool
 }
 
 // move is the output of decide.
@@ -77,11 +81,15 @@ type move struct {
 	complete []model.Incarnation // see raftstore.SetUpgrade
 	discard  []model.Incarnation
 	event    model.Event // zero unless the phase changes
+	release  bool        // give up the worker, although the upgrade continues
 }
 
 // decide returns the next state of the cluster's upgrade, which equals the current one if there is nothing to do.
 func decide(v *view) move {
 	m := move{next: *v.cluster.Upgrade}
+	if m.release = v.hasWorker && !m.next.Exclusive() && v.stepAge > workerTimeout; m.release {
+		return m
+	}
 	if v.cluster.Deleted != nil || v.cluster.Restore != nil || v.leadership.Phase == model.Unknown && !m.next.Exclusive() {
 		return m
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/raftstore"
 )
 
 // prepared returns a cluster of two instances whose primary has been inspected for the last time.
@@ -90,5 +91,24 @@ func TestStopNeedsCompleteStandby(t *testing.T) {
 		if m := decide(v); m.next.Phase != want || (len(m.complete) == 1) != (want == model.UpgradeConverting) {
 			t.Errorf("with the standby at %v: %+v, want phase %s", end, m, want)
 		}
+	}
+}
+
+func TestStalledUpgradeFreesWorker(t *testing.T) {
+	v := prepared()
+	v.cluster.Upgrade.Phase, v.unhealthy, v.hasWorker = model.UpgradeFinishing, "shop-1 is unreachable", true
+	ends := func() bool {
+		_, ok := commands(v, decide(v), nil)[0].(raftstore.EndRollout)
+		return ok
+	}
+	if ends() {
+		t.Error("the worker was given up at once")
+	}
+	if v.stepAge = 2 * workerTimeout; !ends() {
+		t.Error("the worker is kept while a standby is missing")
+	}
+	v.hasWorker, v.unhealthy = false, ""
+	if m := decide(v); !m.next.In(model.UpgradeCompleted) {
+		t.Errorf("without its worker, the upgrade does not complete: %+v", m)
 	}
 }
