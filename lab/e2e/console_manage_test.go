@@ -249,6 +249,7 @@ func editInConsole(t *testing.T, c console, name, target string) {
 	c.Type("lock_timeout")
 	c.Fill("[placeholder=Value]", "7s")
 	c.awaitPlan("lock_timeout")
+	editAccessInConsole(c)
 
 	// The form has no input for labels.
 	c.press(".modes", "YAML")
@@ -271,6 +272,7 @@ func editInConsole(t *testing.T, c console, name, target string) {
 	c.press("footer", "Apply changes")
 	c.Await(`$(".topology") && find(".result", "Applied")`)
 	waitForResult(t, target, "current_setting('lock_timeout')", "7s")
+	waitForResult(t, target, "SELECT count(*) FROM pg_roles WHERE rolname = 'report'", "1")
 	labels := getJSON[api.ClusterDetail](t, "show", name).Cluster.Labels
 	if !maps.Equal(labels, map[string]string{"mine": "a", "theirs": "b"}) {
 		t.Errorf("labels = %v, want those of both changes", labels)
@@ -284,6 +286,19 @@ func editInConsole(t *testing.T, c console, name, target string) {
 	c.Await(`!$("dialog")`)
 	c.activate("a", "Cancel")
 	c.Await(`$(".topology")`)
+}
+
+// editAccessInConsole adds a user, and turns a pooler on and off again.
+func editAccessInConsole(c console) {
+	c.press("form", "Add a user")
+	c.Await(`document.activeElement.placeholder == "User"`)
+	c.Type("report")
+	c.awaitPlan("users.report")
+	c.activate(".toggle", "Connection pooler for the primary")
+	c.activate(".toggle", "Virtual IP for the primary's pooler")
+	c.Await(`find(".yaml", "enableMasterPoolerLoadBalancer")`)
+	c.activate(".toggle", "Connection pooler for the primary")
+	c.Await(`!find(".yaml", "Pooler")`)
 }
 
 func operateInConsole(t *testing.T, c console, name string) {

@@ -94,7 +94,7 @@ function headerButtons({ cluster: c, leadership, instances, status }, open) {
       isRunning && item("Restart", restart),
       isRunning && item(leadership.paused ? "Resume automatic failover" : "Pause automatic failover", pause),
       status.maintenance?.wait && item("Start pending maintenance", startMaintenance),
-      isRunning && item("Move an instance", move),
+      isRunning && item(instances.some((i) => i.moveTo) ? "Cancel the move" : "Move an instance", move),
       isRunning && hasBackups(c) && item("Back up now", backUp),
       { label: "Clone…", run: () => (location.hash = path`/clusters/${c.name}/clone`) },
       hasBackups(c) && item("Restore to a time", restore),
@@ -167,7 +167,8 @@ function move({ cluster, instances }, values, set) {
   values.moving ??= instances.find((i) => i.moveTo) ?? false; // the dialog must keep its meaning while it is open
   if (values.moving) {
     return {
-      title, label: "Cancel the move", body: h("p", `${values.moving.name} is moving to ${values.moving.moveTo}.`),
+      title: `Cancel the move of ${values.moving.name}`, label: "Cancel the move",
+      body: h("p", `It stays on ${values.moving.host}, and its copy on ${values.moving.moveTo} is removed.`),
       run: async (send) => (await send("DELETE", "/move", { query: { instance: values.moving.name } })).message,
     };
   }

@@ -157,6 +157,16 @@ function access(f, draft) {
 function network(f, draft, { ranges }) {
   const [allowed, pooler] = ["spec.allowedSourceRanges", "spec.enableConnectionPooler"];
   const hasSettings = draft.get("spec.connectionPooler") !== undefined; // they alone would enable the pooler
+  const pooled = (path, label, address, addressLabel, off) => [
+    f.toggle({
+      path, label,
+      onchange(on) {
+        draft.set(path, on || off);
+        if (!on) draft.set(address, undefined); // its switch disappears
+      },
+    }),
+    draft.get(path) && f.toggle({ path: address, label: addressLabel }),
+  ];
   return section("Network", null,
     f.text({
       path: allowed, label: "Allowed source ranges", wide: true, codec: LIST, props: { placeholder: "10.1.0.0/16, …" },
@@ -168,13 +178,10 @@ function network(f, draft, { ranges }) {
     h("div.switches.wide",
       f.toggle({ path: "spec.enableMasterLoadBalancer", label: "Virtual IP for the primary" }),
       f.toggle({ path: "spec.enableReplicaLoadBalancer", label: "Virtual IP for a standby" }),
-      f.toggle({
-        path: pooler, label: "Connection pooler for the primary",
-        onchange: (on) => draft.set(pooler, on || (hasSettings ? false : undefined)),
-      }),
-      f.toggle({ path: "spec.enableReplicaConnectionPooler", label: "Connection pooler for the standbys" }),
-      draft.get(pooler) &&
-        f.toggle({ path: "spec.enableMasterPoolerLoadBalancer", label: "Virtual IP for the pooler" })));
+      pooled(pooler, "Connection pooler for the primary", "spec.enableMasterPoolerLoadBalancer",
+        "Virtual IP for the primary's pooler", hasSettings ? false : undefined),
+      pooled("spec.enableReplicaConnectionPooler", "Connection pooler for the standbys",
+        "spec.enableReplicaPoolerLoadBalancer", "Virtual IP for the standbys' pooler")));
 }
 
 function backups(f, draft, { repository }) {
