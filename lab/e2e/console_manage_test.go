@@ -334,6 +334,7 @@ func operateInConsole(t *testing.T, c console, name string) {
 	waitHealthy(t, name, 1)
 
 	moveInConsole(t, c, name, old)
+	cancelMoveInConsole(t, c, name, next)
 
 	c.activate(".tabs a", "Backups")
 	c.press("main .card > header", "Back up now")
@@ -355,6 +356,25 @@ func moveInConsole(t *testing.T, c console, name, standby string) {
 		return !slices.ContainsFunc(instances, func(i api.InstanceDetail) bool { return i.Host == from }), ""
 	})
 	waitHealthy(t, name, 1)
+}
+
+// cancelMoveInConsole cancels a move of the primary, which cannot finish outside the window.
+func cancelMoveInConsole(t *testing.T, c console, name, primary string) {
+	c.press(".menu", "Move an instance")
+	c.choose("dialog [aria-label=Instance]", primary)
+	c.Await(`$("dialog [aria-label='New host'] option")`)
+	c.press("dialog", "Continue")
+	c.Await(`find("dialog li", "waits for the maintenance window")`)
+	c.confirm("Move", "")
+	c.act("Cancel the move", "Cancel the move", "")
+	eventually(t, "the copy of "+primary+" is removed", func() (bool, string) {
+		instances := getJSON[api.ClusterDetail](t, "show", name).Instances
+		return len(instances) == 2, fmt.Sprint(len(instances), " instances")
+	})
+	waitHealthy(t, name, 1)
+	if current, _ := primaryOf(t, name); current != primary {
+		t.Errorf("the primary is %s, want %s", current, primary)
+	}
 }
 
 func restoreInConsole(t *testing.T, c console, name, clone, target string) {
