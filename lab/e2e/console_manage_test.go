@@ -34,9 +34,11 @@ func (c console) choose(selector, value string) {
 }
 
 // activate clicks the element with a text once it is enabled. Unlike the mouse, it cannot miss one that moves.
+// It first waits for the next frame, because until then the handlers have the values from before the last input.
 func (c console) activate(selector, text string) {
 	c.t.Helper()
-	c.Await(`((e) => e && !e.disabled && (e.click(), true))(find(%q, %q))`, selector, text)
+	c.Await(`await new Promise(requestAnimationFrame) &&
+		((e) => e && !e.disabled && (e.click(), true))(find(%q, %q))`, selector, text)
 }
 
 func (c console) press(scope, button string) { c.t.Helper(); c.activate(scope+" button", button) }
