@@ -115,7 +115,7 @@ func (c PutCluster) apply(t *tx) error {
 		return model.Errorf(model.CodeConflict, "cluster %s is deleted, but its data is still retained", next.Name).
 			WithHint("undelete it first, or choose another name")
 	}
-	next.Volumes = old.Volumes
+	next.Volumes = keptVolumes(t, old, &next)
 	if err := checkLimits(t.txn, &next); err != nil {
 		return err
 	}

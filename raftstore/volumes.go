@@ -2,6 +2,7 @@ package raftstore
 
 import (
 	"maps"
+	"slices"
 
 	"github.com/pgctl/pgctl/node/model"
 )
@@ -68,4 +69,33 @@ func (c ReportVolumes) apply(t *tx) error {
 	}
 	t.putCluster(&next)
 	return nil
+}
+
+// keptVolumes returns old.Volumes, with the size of each enforced volume that next no longer declares. Such a volume
+// keeps its space, so it must go on counting towards the team's limit, and must not be declared again as a smaller one.
+func keptVolumes(t *tx, old, next *model.Cluster) model.VolumeStatus {
+	kept := old.Volumes
+	for _, kind := range model.VolumeKinds {
+		if next.Spec.Volume(kind).Size == "" && old.VolumeBytes(kind) > kept.Grown[kind] && isEnforced(t, old, kind) {
+			grown := map[model.VolumeKind]int64{}
+			maps.Copy(grown, kept.Grown)
+			grown[kind], kept.Grown = old.VolumeBytes(kind), grown
+		}
+	}
+	return kept
+}
+
+// isEnforced reports whether an instance of c may have a volume of that kind in a pool that enforces sizes. Hosts
+// report such pools only from feature level 4.
+func isEnforced(t *tx, c *model.Cluster, kind model.VolumeKind) bool {
+	return slices.ContainsFunc(t.instancesOf(c.Name), func(i model.Instance) bool {
+		h := find[model.Host](t, hostsTable, i.Host)
+		switch {
+		case h == nil:
+			return false
+		case kind == model.WALVolume: // the spec may name another pool by now
+			return len(h.EnforcingPools) > 0
+		}
+		return slices.Contains(h.EnforcingPools, h.PoolFor(*withPool(&i, c).Pool))
+	})
 }

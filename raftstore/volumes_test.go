@@ -43,3 +43,21 @@ func TestReportVolumes(t *testing.T) {
 	put.Cluster.Spec.AutoGrow, put.Cluster.Spec.WALVolume = model.AutoGrow{}, model.Volume{Size: "3Gi", Pool: "log"}
 	m.fails(model.CodeRefused, "spec.volume.size", put) // the grown size still counts
 }
+
+func TestUndeclaredVolumeStillCounts(t *testing.T) {
+	m := newTestFSM(t)
+	spec := model.ClusterSpec{Instances: 1, VolumeSize: "1Gi", WALVolume: model.Volume{Size: "4Gi", Pool: "log"}}
+	put := PutCluster{Cluster: model.Cluster{Name: "shop", Team: "acme", Spec: spec}}
+	m.must(PutHost{Host: model.Host{
+		Name: "db1", Address: "10.0.0.1", Pools: []string{"log"}, EnforcingPools: []string{"log"},
+	}})
+	m.must(PutSetting{Key: SettingTeamLimits, Value: `{"acme": {"storage": "5Gi"}}`})
+	m.must(put, SetInstances{Cluster: "shop", Put: []model.Instance{{Name: "shop-0", Cluster: "shop", Host: "db1"}}})
+	for _, wal := range []model.Volume{{}, {Size: "1Gi", Pool: "log"}} {
+		put.Cluster.Spec.WALVolume = wal
+		m.must(put)
+		m.fails(model.CodeRefused, "spec.volume.size", PutCluster{Cluster: model.Cluster{
+			Name: "blog", Team: "acme", Spec: model.ClusterSpec{Instances: 1, VolumeSize: "1Gi"},
+		}})
+	}
+}
