@@ -49,6 +49,15 @@ func (s sizing) automatic() int64 {
 	return max(s.current, min(s.current+max(s.current/4, minStep), maximum+s.allowance()))
 }
 
+// target returns the size to grow to next. The required size comes first, because a pool may have room for it but not
+// for an automatic step.
+func (s sizing) target() int64 {
+	if s.required() > s.current {
+		return s.required()
+	}
+	return s.automatic()
+}
+
 // grown returns the size that the cluster's other instances must follow, or 0 if they know it.
 func (s sizing) grown() int64 {
 	size := min(s.current-s.allowance(), model.SizeBytes(s.autoGrow.Maximum))

@@ -35,3 +35,13 @@ func TestSizing(t *testing.T) {
 		}
 	}
 }
+
+func TestDeclaredSizeComesBeforeAnAutomaticStep(t *testing.T) {
+	s := sizing{declared: 101 * gib, current: 100 * gib, used: 99 * gib, autoGrow: model.AutoGrow{Maximum: "200Gi"}}
+	if got := s.target(); got != s.declared {
+		t.Errorf("the first target is %d, want the declared size", got)
+	}
+	if s.current = s.declared; s.target() != s.current+s.current/4 {
+		t.Errorf("the second target is %d, want a quarter more", s.target())
+	}
+}

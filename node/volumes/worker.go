@@ -217,10 +217,10 @@ func (w *worker) grow(ctx context.Context, s *volumeState, caughtUp bool) error 
 			w.interval = fillingInterval
 		}
 	}
-	target, reason := sizing.required(), ""
+	target, reason := sizing.target(), ""
 	switch {
-	case sizing.automatic() > max(target, before):
-		target, reason = sizing.automatic(), fmt.Sprintf(", because %d%% of it was in use", used/(before/100))
+	case target > max(sizing.required(), before):
+		reason = fmt.Sprintf(", because %d%% of it was in use", used/(before/100))
 	case sizing.declared <= before && target > before:
 		reason = ", to make room beside the data of an earlier incarnation"
 	}
@@ -259,7 +259,7 @@ func (w *worker) usageOf(s *volumeState, sizes sizeCache) (u model.VolumeUsage, 
 		}, err == nil
 	}
 	u = model.VolumeUsage{Kind: s.kind, SizeBytes: w.cluster.VolumeBytes(s.kind)}
-	if u.SizeBytes == 0 {
+	if u.SizeBytes == 0 || w.cluster.Spec.Volume(s.kind).Size == "" {
 		return u, false
 	}
 	measured := sizes(w.name)
