@@ -19,7 +19,7 @@ func moveCommand() *cli.Command {
 		Description: withExamples(
 			"Clones a new instance on HOST, and removes the old one once the new one has joined. A primary switches\n"+
 				"over to the new instance first, in its maintenance window. The move continues if this command is\n"+
-				"interrupted; repeat it to follow it again. The old data directory is kept for a time.",
+				"interrupted; repeat it to follow it again. The old data directory is kept until you delete it.",
 			"pgctl move shop-1 --to db-4 --dry-run",
 			"pgctl move shop-1 --to db-4 --wait",
 			"pgctl move shop-1 --cancel"),
