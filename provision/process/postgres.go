@@ -103,11 +103,18 @@ func resolve(dir string) string {
 func runsInDataDir(pid int, dir string) bool {
 	proc := "/proc/" + strconv.Itoa(pid)
 	cwd, err := os.Readlink(proc + "/cwd")
-	if err != nil || strings.TrimSuffix(cwd, " (deleted)") != dir {
+	if err != nil || !isDataDir(cwd, dir) {
 		return false
 	}
 	exe, err := os.Readlink(proc + "/exe")
 	return err == nil && postgresBinaries[strings.TrimSuffix(filepath.Base(exe), " (deleted)")]
+}
+
+// isDataDir reports whether cwd, a working directory as /proc shows it, is dir. After a lazy unmount, /proc shows only
+// the path within the file system. That still identifies an instance's directory, which has a random incarnation.
+func isDataDir(cwd, dir string) bool {
+	cwd = strings.TrimSuffix(cwd, " (deleted)")
+	return cwd == dir || strings.Contains(cwd, "/instances/") && strings.HasSuffix(dir, cwd)
 }
 
 // KillAll sends SIGKILL to all PostgreSQL binaries running in dir, their descendants and the other processes
