@@ -2,6 +2,7 @@ package instance
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -51,7 +52,9 @@ func (d *dataDir) check(obs *node.Observation) bool {
 		if parent == d.defaultRoot { // unlike a pool, it may be a mount point, which exists without the disk
 			parent = filepath.Join(parent, "instances")
 		}
-		_, err = os.Stat(parent)
+		if _, err = os.Stat(parent); verified && parent == d.pg.Data && errors.Is(err, fs.ErrNotExist) {
+			d.killDetached()
+		}
 	}
 	if walErr != nil { // without its WAL, the data directory would look rolled back
 		err = walErr
@@ -72,6 +75,16 @@ func (d *dataDir) check(obs *node.Observation) bool {
 	defer d.mu.Unlock()
 	d.verified = exists && err == nil
 	return d.verified
+}
+
+// killDetached kills a PostgreSQL whose pool or volume was unmounted lazily. It would keep running after the failover,
+// and without postmaster.pid it can be neither observed nor closed to clients.
+func (d *dataDir) killDetached() {
+	ctx, cancel := context.WithTimeout(context.Background(), 200*time.Millisecond) // the failure must be reported soon
+	defer cancel()
+	if err := d.pg.KillAll(ctx); err != nil {
+		d.log.Warn("PostgreSQL is still running on an unmounted disk", "error", err)
+	}
 }
 
 // invalidate makes the next check verify the directory again.
