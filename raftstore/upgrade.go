@@ -116,6 +116,7 @@ func (c SetUpgrade) apply(t *tx) error {
 		return c.convert(t, &next, l)
 	case u.In(model.UpgradeAnalyzing):
 		u.Downtime = max(t.at.Sub(u.Stopped).Seconds(), 0)
+		next.Revision = t.index // outdates the plan of a rollback that would have lost nothing
 	case u.In(model.UpgradeRollingBack):
 		next.Restore = &model.PendingRestore{Stopping: true}
 		t.put(clustersTable, &next)

@@ -70,7 +70,11 @@ func TestUpgrade(t *testing.T) {
 	next.Phase, next.Serving, next.SystemID = model.Steady, true, "8"
 	m.must(SetLeadership{Expect: ExpectLeadership(l), Next: next})
 	m.fails(model.CodeConflict, "", late)
+	planned, _ := m.state().Cluster("shop")
 	m.must(advance(m, model.UpgradeAnalyzing))
+	// An operator who has confirmed a rollback that loses nothing must confirm again.
+	confirmed := SetRestore{Cluster: "shop", Expect: planned.Revision, Restore: &model.PendingRestore{}}
+	m.fails(model.CodeConflict, "", confirmed)
 	m.must(requestRestore(m, nil))
 	expect(16, 18, "1MB", model.UpgradeRollingBack)
 	if c, _ := m.state().Cluster("shop"); len(c.KeptByUpgrades()) != 1 || c.KeptByUpgrades()[0].Incarnation != "bbbbbbbb" {
