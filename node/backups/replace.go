@@ -3,9 +3,11 @@ package backups
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/pgctl/pgctl/internal/clock"
@@ -73,7 +75,10 @@ func (r *Replacer) advance(ctx context.Context, state *raftstore.State, c *model
 	stop, refusal := true, ""
 	if c.Restore.Origin != nil {
 		stop, refusal = mayStop(c, r.LiveStatus(c.Name), waited)
-	} else if r.isDeleted(ctx, state, c.Replaced[len(c.Replaced)-1]) {
+	} else if last := c.Replaced[len(c.Replaced)-1]; c.VersionOf(last) != c.Spec.Version {
+		isDeleted := func(i model.Instance) (bool, error) { return r.ask(ctx, state, MethodDeleted, i) }
+		stop, refusal = mayRollBack(last, isDeleted, waited)
+	} else if r.isDeleted(ctx, state, last) {
 		stop, refusal = false, "the directories with the previous data have been deleted"
 	}
 	var err error
@@ -112,6 +117,36 @@ func mayStop(c *model.Cluster, live []api.LiveStatus, waited time.Duration) (sto
 	return true, ""
 }
 
+// mayRollBack is like mayStop for the rollback of an upgrade to g. That cannot be undone, so a host must first confirm
+// that it has data with which the old version can start: the primary's or, if that was linked, a complete standby's.
+func mayRollBack(
+	g model.Generation, isDeleted func(model.Instance) (bool, error), waited time.Duration,
+) (stop bool, refusal string) {
+	needed := []model.Incarnation{g.Leadership.Primary}
+	if slices.Contains(g.Discarded, g.Leadership.Primary) {
+		needed = g.Leadership.Rule.Standbys
+	}
+	var problems []string
+	for _, i := range g.Instances {
+		if !slices.Contains(needed, i.Incarnation) {
+			continue
+		}
+		switch deleted, err := isDeleted(i); {
+		case err != nil:
+			problems = append(problems, "that of "+i.Name+" is on "+i.Host+", which does not answer")
+		case deleted:
+			problems = append(problems, "that of "+i.Name+" has been deleted from "+i.Host)
+		default:
+			return true, ""
+		}
+	}
+	if waited <= abandonAfter { // a daemon may be restarting
+		return false, ""
+	}
+	return false, fmt.Sprintf("PostgreSQL %d would have no data to start from: %s",
+		g.Version, strings.Join(problems, "; "))
+}
+
 // isDeleted reports whether all hosts of g confirm that they no longer have its data.
 func (r *Replacer) isDeleted(ctx context.Context, state *raftstore.State, g model.Generation) bool {
 	return !slices.ContainsFunc(g.Instances, func(i model.Instance) bool {
@@ -140,7 +175,9 @@ func (r *Replacer) replace(ctx context.Context, state *raftstore.State, c *model
 		swap.Incarnations[i.Name] = r.NewIncarnation()
 	}
 	message := "the restore was given up"
-	if l.SystemID != "" {
+	if c.Restore.Origin == nil && c.VersionOf(c.Replaced[len(c.Replaced)-1]) != c.Spec.Version {
+		message = "the upgrade is being rolled back; the newer data is kept in " + describeDirs(instances)
+	} else if l.SystemID != "" {
 		message = "the previous data is kept in " + describeDirs(instances) +
 			"; pgctl restore " + c.Name + " --undo returns to it"
 	}
