@@ -2,6 +2,7 @@ package upgrades
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -51,6 +52,9 @@ func Plan(
 	if to != declared.Spec.Version {
 		version.Effect = manifest.EffectUpgrade
 		changes, warnings = append(changes, version), describe(wanted)
+	} else if !maps.Equal(declared.Spec.Parameters, wanted.Spec.Parameters) { // also after a rollback
+		warnings = append(describe(wanted), fmt.Sprintf("changing parameters starts the upgrade to PostgreSQL %d again; "+
+			"to change them without it, set the version back to %d", to, from))
 	}
 	for _, c := range manifest.Diff(declared, wanted, nil) {
 		if strings.HasPrefix(c.Path, postgresPath) && c.Path != versionPath {

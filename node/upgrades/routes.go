@@ -118,7 +118,7 @@ func planRollback(
 				describeDirs(slices.Collect(state.Instances(c.Name)))),
 			"start from " + describeDirs(kept(c, last)) + ", with the parameters and backups of that time",
 			"if the old primary's files were linked, promote a standby: unlogged tables are then empty, and slots that " +
-				"were not synchronized are gone",
+				"were not synchronized are gone; as after a failover, one standby is missing until it has been copied",
 		},
 	}, nil
 }
