@@ -12,6 +12,7 @@ import (
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/backup"
+	"github.com/pgctl/pgctl/provision/postgres/config"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 	"github.com/pgctl/pgctl/provision/upgrade"
 	"github.com/pgctl/pgctl/raftstore"
@@ -32,7 +33,7 @@ func (s *bootstrapSteps) upgrade(ctx context.Context, cluster model.Cluster) err
 	dir := filepath.Join(filepath.Dir(s.pg.Dir()), string(previous[at].Incarnation)+model.ReplacedSuffix)
 	request, err := json.Marshal(upgrade.Request{
 		Action: upgrade.Convert, OldBin: old.Bin, NewBin: s.pg.Version.Bin, Superuser: u.Report.Superuser,
-		Parameters: cluster.Spec.Parameters, Link: u.Link,
+		Parameters: config.ForRelease(s.pg.Version.Version, cluster.Spec.Parameters), Link: u.Link,
 		OldData: filepath.Join(dir, "pgdata"), Prepared: filepath.Join(dir, control.PreparedDirName),
 	})
 	if err == nil {

@@ -15,6 +15,7 @@ import (
 	"github.com/pgctl/pgctl/internal/jobqueue"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/backup"
+	"github.com/pgctl/pgctl/provision/postgres/config"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 	"github.com/pgctl/pgctl/provision/upgrade"
 	"github.com/pgctl/pgctl/raftstore"
@@ -147,7 +148,7 @@ func (a *Agent) work(
 	case t.step == 0:
 		return report, pg.RemoveUpgradeFiles(ctx)
 	case u.In(model.UpgradeChecking):
-		return upgrade.Inspect(ctx, pg.Connect)
+		return upgrade.Inspect(ctx, pg.Connect, a.permittedPlugins(u))
 	case u.In(model.UpgradeRehearsing):
 		return a.rehearse(ctx, t, pg, c)
 	case u.In(model.UpgradePreparing):
@@ -157,7 +158,7 @@ func (a *Agent) work(
 		if err != nil {
 			return report, err
 		}
-		return upgrade.Inspect(ctx, pg.Connect)
+		return upgrade.Inspect(ctx, pg.Connect, a.permittedPlugins(u))
 	case u.In(model.UpgradeAnalyzing):
 		return report, upgrade.Analyze(ctx, pg.Connect, u.To)
 	}
@@ -176,12 +177,38 @@ func (a *Agent) rehearse(
 	case <-ctx.Done():
 		return model.UpgradeReport{}, ctx.Err()
 	}
+	if err := checkRoom(ctx, pg, c.Upgrade); err != nil {
+		return model.UpgradeReport{}, err
+	}
 	source := pg.Upstream(a.Address, c.Port, "pgctl-copy")
 	source.Bulk = true
 	result, err := a.runJob(ctx, t, pg, c.Upgrade, upgrade.Request{
 		Action: upgrade.Rehearse, Source: source, OldLibraries: c.Spec.Parameters["shared_preload_libraries"],
 	})
 	return model.UpgradeReport{Seconds: result.Seconds, CopySeconds: result.CopySeconds, Notes: result.Notes}, err
+}
+
+// checkRoom keeps a rehearsal from filling the disk of a running instance. The controller's check does not cover a
+// primary that takes over the rehearsal, nor a host that did not answer.
+func checkRoom(ctx context.Context, pg *control.Instance, u *model.Upgrade) error {
+	if err := pg.RemoveUpgradeFiles(ctx); err != nil { // an earlier daemon may have left a copy
+		return err
+	}
+	free, err := pg.FreeSpace()
+	if needed := max(u.Report.Size, 0) + spareSpace; err == nil && free < uint64(needed) {
+		return model.Errorf(model.CodeRefused, "its disk has %s free, and the copy needs %s",
+			model.FormatBytes(int64(free)), model.FormatBytes(needed))
+	}
+	return err
+}
+
+// permittedPlugins returns the output plugins that this host's new version will permit, or nil if it permits all.
+func (a *Agent) permittedPlugins(u *model.Upgrade) []string {
+	host := model.Host{Postgres: a.Versions()}
+	if to, ok := host.Installation(u.To); !ok || !config.RestrictsOutputPlugins(to.Version) {
+		return nil
+	}
+	return append([]string{}, config.PermittedOutputPlugins(u.Parameters)...)
 }
 
 // runJob completes a request from u and runs it in a child process. It returns all its updates, merged.
@@ -196,7 +223,7 @@ func (a *Agent) runJob(
 	}
 	pg.Version = from
 	request.OldBin, request.NewBin = from.Bin, to.Bin
-	request.Superuser, request.Parameters = u.Report.Superuser, u.Parameters
+	request.Superuser, request.Parameters = u.Report.Superuser, config.ForRelease(to.Version, u.Parameters)
 	input, err := json.Marshal(request)
 	if err != nil {
 		return latest, err

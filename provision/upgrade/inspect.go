@@ -27,7 +27,11 @@ const obstaclesSQL = `
 	select format('logical slot %I has no consumer, and pg_upgrade fails on unconsumed changes; start it or drop the slot',
 		slot_name)
 	from pg_replication_slots
-	where slot_type = 'logical' and not active and current_setting('server_version_num')::int >= 170000`
+	where slot_type = 'logical' and not active and current_setting('server_version_num')::int >= 170000
+	union all
+	select format('logical slot %I uses %I, which the new version permits only if output_plugin_libraries lists it',
+		slot_name, plugin)
+	from pg_replication_slots where slot_type = 'logical' and plugin::text <> all ($1::text[])`
 
 // lossesSQL finds the state that pg_upgrade drops without an error.
 const lossesSQL = `
@@ -46,9 +50,10 @@ const lossesSQL = `
 	order by 1`
 
 // Inspect returns the part of the report that needs no rehearsal. It fails with model.CodeRefused if the upgrade would.
-func Inspect(ctx context.Context, connect Connect) (r model.UpgradeReport, err error) {
+// plugins are the output plugins that the new version permits; nil means all.
+func Inspect(ctx context.Context, connect Connect, plugins []string) (r model.UpgradeReport, err error) {
 	err = withSession(ctx, connect, "postgres", func(conn *pgx.Conn) error {
-		obstacles, err := queryStrings(ctx, conn, obstaclesSQL)
+		obstacles, err := queryStrings(ctx, conn, obstaclesSQL, plugins)
 		if len(obstacles) > 0 {
 			return model.Errorf(model.CodeRefused, "%.1000s", strings.Join(obstacles, "; "))
 		}
@@ -126,7 +131,7 @@ func withSession(ctx context.Context, connect Connect, database string, use func
 	return use(conn)
 }
 
-func queryStrings(ctx context.Context, conn *pgx.Conn, sql string) ([]string, error) {
-	rows, _ := conn.Query(ctx, sql) // rows has the error
+func queryStrings(ctx context.Context, conn *pgx.Conn, sql string, args ...any) ([]string, error) {
+	rows, _ := conn.Query(ctx, sql, args...) // rows has the error
 	return pgx.CollectRows(rows, pgx.RowTo[string])
 }

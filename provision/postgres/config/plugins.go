@@ -33,6 +33,14 @@ func PermittedOutputPlugins(parameters map[string]string) []string {
 	return strings.FieldsFunc(Value(parameters, OutputPlugins), isSeparator)
 }
 
+// ForRelease returns parameters without OutputPlugins if the release lacks it, and would therefore not start.
+func ForRelease(version string, parameters map[string]string) map[string]string {
+	if !RestrictsOutputPlugins(version) {
+		parameters, _ = WithoutOutputPlugins(parameters)
+	}
+	return parameters
+}
+
 // WithoutOutputPlugins returns parameters without OutputPlugins, and whether it was there. It does not modify them.
 func WithoutOutputPlugins(parameters map[string]string) (rest map[string]string, declared bool) {
 	isIt := func(name string) bool { return strings.EqualFold(name, OutputPlugins) }
