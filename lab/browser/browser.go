@@ -193,19 +193,41 @@ func (b *Browser) Click(format string, args ...any) {
 	b.ClickAt(0.5, fmt.Sprintf(format, args...))
 }
 
+// aimScript returns the point to click in an element. If the page moves before the click arrives, it discards the
+// click and leaves clickMissed set. A disabled element gets no click events.
+const aimScript = `((e) => {
+	e.scrollIntoView({block: "center"});
+	const box = e.getBoundingClientRect();
+	const at = {x: box.x + box.width * %g, y: box.y + box.height / 2};
+	const aimed = document.elementFromPoint(at.x, at.y);
+	window.clickGuard?.abort();
+	window.clickGuard = new AbortController();
+	window.clickMissed = !aimed?.closest(":disabled");
+	addEventListener("click", (event) => {
+		window.clickMissed = !aimed?.contains(event.target);
+		if (window.clickMissed) {
+			event.preventDefault();
+			event.stopImmediatePropagation();
+		}
+	}, {capture: true, once: true, signal: window.clickGuard.signal});
+	return at;
+})(%s)`
+
 // ClickAt is like Click, but clicks at a fraction of the element's width.
 func (b *Browser) ClickAt(fraction float64, element string) {
 	b.t.Helper()
-	b.Await("%s", element)
-	var at struct{ X, Y float64 }
-	b.check(json.Unmarshal([]byte(b.Eval(`((e) => {
-		e.scrollIntoView({block: "center"});
-		const box = e.getBoundingClientRect();
-		return {x: box.x + box.width * %g, y: box.y + box.height / 2};
-	})(%s)`, fraction, element)), &at))
-	for _, kind := range []string{"mousePressed", "mouseReleased"} {
-		b.Call("Input.dispatchMouseEvent",
-			Params{"type": kind, "x": at.X, "y": at.Y, "button": "left", "clickCount": 1}, nil)
+	for range 5 {
+		b.Await("%s", element)
+		var at struct{ X, Y float64 }
+		b.check(json.Unmarshal([]byte(b.Eval(aimScript, fraction, element)), &at))
+		for _, kind := range []string{"mousePressed", "mouseReleased"} {
+			b.Call("Input.dispatchMouseEvent",
+				Params{"type": kind, "x": at.X, "y": at.Y, "button": "left", "clickCount": 1}, nil)
+		}
+		// An error means that the click has started to load another page.
+		if missed, _ := b.eval("(window.clickGuard?.abort(), window.clickMissed === true)"); string(missed) != "true" {
+			return
+		}
 	}
 }
 
