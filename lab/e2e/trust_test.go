@@ -59,6 +59,11 @@ func TestExpiredCertificate(t *testing.T) {
 		return current.NotAfter.After(time.Now()), "expires " + current.NotAfter.String()
 	})
 	undo()
+	reissueCertificate(t, "dev-4", 365*24*time.Hour) // the renewal has revoked the original one
+	eventually(t, "dev-4 is accepted again", func() (bool, string) {
+		out, err := runCLI("", "rebalance", "--dry-run", "--context", "", "--address", "127.0.0.4:7432") // asks a server
+		return err == nil, out
+	})
 }
 
 // A host with the wrong gossip key is rejected, and both sides report why. If an earlier test removed a host,
