@@ -36,7 +36,7 @@ func orderedReconcilers(deps Deps, c *components) Reconciler {
 		return t.View.Postgres.Primary && l.Primary == e.self.Incarnation && l.Phase == model.Steady
 	}
 	return &specReconciler{config: c.config, errs: errs, pass: pass, next: sequence{
-		&resourceReconciler{instance: e.self.Name, enabled: deps.Units, cluster: c.cluster, errs: errs},
+		&resourceReconciler{instance: e.self.Name, enabled: deps.Units, cluster: c.cluster, trial: c.trial, errs: errs},
 		c.gate,
 		c.access,
 		c.repairs,

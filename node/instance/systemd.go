@@ -98,6 +98,7 @@ type resourceReconciler struct {
 	instance string
 	enabled  bool
 	cluster  *clusterCache
+	trial    *specTrial
 	errs     *errorReporter
 
 	applied *model.Resources
@@ -106,7 +107,8 @@ type resourceReconciler struct {
 // Reconcile reports a failure as an event and lets the pass continue. An instance without a unit gets its limits at
 // its next start.
 func (r *resourceReconciler) Reconcile(ctx context.Context, _ node.Task) error {
-	desired := r.cluster.resources()
+	_, started, _ := r.trial.current()
+	desired := runningLimits(r.cluster.spec(), started)
 	if !r.enabled || r.applied != nil && *r.applied == desired {
 		return nil
 	}
@@ -116,4 +118,17 @@ func (r *resourceReconciler) Reconcile(ctx context.Context, _ node.Task) error {
 	}
 	r.applied = &desired
 	return nil
+}
+
+// runningLimits returns the limits for a PostgreSQL that was started with the spec started, which may be nil. A lower
+// memory limit waits for the restart that changes shared_buffers. Otherwise it could kill all instances at once.
+func runningLimits(spec model.ClusterSpec, started *model.ClusterSpec) model.Resources {
+	limits := spec.Resources
+	if started == nil || started.Parameters["shared_buffers"] == spec.Parameters["shared_buffers"] {
+		return limits
+	}
+	if before := started.Resources.MemoryLimit; before == 0 || limits.MemoryLimit != 0 && before > limits.MemoryLimit {
+		limits.MemoryLimit = before
+	}
+	return limits
 }

@@ -119,6 +119,9 @@ func diffResources(d *differ, old, new *model.Cluster) {
 	reason, effect := immediate, EffectReload
 	if to.MemoryLimit > 0 && (from.MemoryLimit == 0 || to.MemoryLimit < from.MemoryLimit) {
 		reason, effect = "applies immediately; an instance that exceeds the limit is killed", EffectLimit
+		if old.Spec.Parameters["shared_buffers"] != new.Spec.Parameters["shared_buffers"] {
+			reason = "applies with the restart that changes shared_buffers; an instance that exceeds the limit is killed"
+		}
 	}
 	d.value(path+"limits.memory", formatMemory(from.MemoryLimit), formatMemory(to.MemoryLimit), effect, reason)
 }
