@@ -84,9 +84,10 @@ func TestCertificateRenewal(t *testing.T) {
 	})
 	waitForWrites(t, w)
 	eventually(t, "PostgreSQL has its own certificate without a host identity", func() (bool, string) {
-		found, err := filepath.Glob(filepath.Join(testbed.dir, "dev-1", "data/instances/renewed-*/*/tls/server.crt"))
+		host := hostOf(t, "renewed", "renewed-0")
+		found, err := filepath.Glob(filepath.Join(testbed.dir, host, "data/instances/renewed-0/*/tls/server.crt"))
 		for _, path := range found {
-			if c := readCertificate(t, path); pki.HostOf(c) != "" || c.VerifyHostname(addressOf("dev-1")) != nil {
+			if c := readCertificate(t, path); pki.HostOf(c) != "" || c.VerifyHostname(addressOf(host)) != nil {
 				return false, path
 			}
 		}

@@ -3,6 +3,8 @@ package e2e
 import (
 	"bytes"
 	"cmp"
+	"context"
+	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
@@ -16,6 +18,9 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/pgctl/pgctl/lab/harness"
+	"github.com/pgctl/pgctl/node/api"
 )
 
 // defaultLanes is the number of lanes unless lanesEnv overrides it. A lane is a test process with its own
@@ -149,7 +154,24 @@ func runUnclaimed(m *testing.M) (status int) {
 			fmt.Fprintln(os.Stderr, err)
 			return 1
 		}
+		awaitHosts()
 		status = max(status, m.Run())
 	}
 	return status
+}
+
+// awaitHosts waits until the hosts that the previous test restarted send heartbeats, so that placement does not depend
+// on the order of the tests. It gives up silently: a host that stays down fails the tests that need it.
+func awaitHosts() {
+	_ = harness.Poll(context.Background(), 15*time.Second, "heartbeats", func(context.Context) error {
+		var hosts []api.HostDetail
+		out, _ := runCLI("", "hosts", "-o", "json")
+		err := json.Unmarshal([]byte(out), &hosts)
+		for _, h := range hosts {
+			if h.HeartbeatAgeMs == nil || *h.HeartbeatAgeMs > 1000 {
+				return fmt.Errorf("no heartbeat from %s", h.Name)
+			}
+		}
+		return err
+	})
 }
