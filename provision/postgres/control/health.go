@@ -101,7 +101,7 @@ func (i *Instance) HealthProbe(parent context.Context) Health {
 		h.Replication, replication = responded(i.probeReplication(ctx))
 	})
 	all.Go(func() {
-		disk = i.probeDisk(ctx)
+		disk = i.probeDisk(ctx, nil) // another instance's write says nothing about this directory
 		h.Disk, h.DiskFull = disk == nil, errors.Is(disk, syscall.ENOSPC) || errors.Is(disk, syscall.EDQUOT)
 	})
 
@@ -123,11 +123,11 @@ func (i *Instance) HealthProbe(parent context.Context) Health {
 }
 
 // LooksHealthy is a check that costs PostgreSQL nothing. It reports whether the postmaster is not suspended and the
-// disk passes the probe of HealthProbe.
+// disk passes the probe of HealthProbe, for which a recent write of another instance on that disk counts.
 func (i *Instance) LooksHealthy(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
-	return i.probeDisk(ctx) == nil && !i.Processes.Frozen(i.PGData())
+	return i.probeDisk(ctx, i.DiskProbes) == nil && !i.Processes.Frozen(i.PGData())
 }
 
 // catalogLocked reports whether any process waits for a lock on a system catalog, as every new session does
@@ -214,8 +214,8 @@ func upstreamConfig(u config.Upstream, replication string) (*pgx.ConnConfig, err
 }
 
 // probeDisk writes and syncs a small file and checks free space. A hung disk blocks the goroutine, so later
-// probes wait for that one instead of starting another.
-func (i *Instance) probeDisk(ctx context.Context) error {
+// probes wait for that one instead of starting another. shared may be nil.
+func (i *Instance) probeDisk(ctx context.Context, shared *DiskProbes) error {
 	i.probeMu.Lock()
 	defer i.probeMu.Unlock()
 	if i.diskProbe == nil {
@@ -223,7 +223,7 @@ func (i *Instance) probeDisk(ctx context.Context) error {
 		i.diskProbe = done
 		wasFull := i.diskFull
 		go func() {
-			done <- errors.Join(i.DiskProbes.write(i.Dir()), checkFreeSpace(i.Dir(), wasFull), i.probeWALDisk(wasFull))
+			done <- errors.Join(shared.write(i.Dir()), checkFreeSpace(i.Dir(), wasFull), i.probeWALDisk(shared, wasFull))
 		}()
 	}
 	select {

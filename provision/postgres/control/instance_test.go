@@ -48,6 +48,7 @@ func TestSingleInstance(t *testing.T) {
 				t.Errorf("second Init: %v", err)
 			}
 			testHealthWithLockedCatalog(t, n)
+			testHealthWithUnwritableDirectory(t, n)
 			testInvalidConfig(t, n)
 			testStripAlterSystem(t, n)
 			testOpen(t, n)
@@ -62,6 +63,20 @@ func TestSingleInstance(t *testing.T) {
 			testControlData(t, n)
 		})
 	}
+}
+
+// A recent write on the same file system satisfies the cheap check, but not the thorough one.
+func testHealthWithUnwritableDirectory(t *testing.T, n *node) {
+	t.Helper()
+	n.DiskProbes = &control.DiskProbes{Clock: func() time.Duration { return 0 }}
+	defer func() { n.DiskProbes = nil }()
+	probe := filepath.Join(n.Dir(), "probe")
+	n.LooksHealthy(n.c.ctx)
+	n.must(errors.Join(os.Remove(probe), os.MkdirAll(filepath.Join(probe, "obstacle"), 0o700)))
+	if !n.LooksHealthy(n.c.ctx) || n.HealthProbe(n.c.ctx).Disk {
+		t.Error("only LooksHealthy may rely on a shared write")
+	}
+	n.must(os.RemoveAll(probe))
 }
 
 // A lock on pg_authid blocks all logins, but the instance still counts as alive.

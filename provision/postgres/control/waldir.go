@@ -161,10 +161,10 @@ func (i *Instance) RemoveWAL() error {
 }
 
 // probeWALDisk is the part of probeDisk that concerns WALRoot.
-func (i *Instance) probeWALDisk(wasFull bool) error {
+func (i *Instance) probeWALDisk(shared *DiskProbes, wasFull bool) error {
 	dir := filepath.Dir(i.WALDir())
 	if err := i.CheckWALRoot(); err != nil || i.WALRoot == "" || !exists(dir) {
 		return err
 	}
-	return errors.Join(i.DiskProbes.write(dir), checkFreeSpace(i.WALRoot, wasFull))
+	return errors.Join(shared.write(dir), checkFreeSpace(i.WALRoot, wasFull))
 }
