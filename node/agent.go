@@ -331,7 +331,7 @@ func (a *agent) view(state State, l model.Leadership, observed Observation) (ha.
 	if a.op != nil && !a.op.task.Preemptible() {
 		v.Postgres.Busy = string(a.op.task.Action)
 	}
-	v.UnackedFor, a.replyAge = a.replies.Update(&v, observed.Senders, a.node.Clock())
+	v.UnackedFor, a.replyAge = a.replies.Update(&v, &observed, a.node.Clock())
 	a.inconsistent = observed.RewoundEnd > 0
 	a.fetchSource(&v, hosts)
 	cluster, _ := state.Cluster(a.self.Cluster)

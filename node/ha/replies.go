@@ -13,7 +13,7 @@ import (
 // to use.
 type ReplyTracker struct {
 	last       map[model.Incarnation]reply
-	observedAt time.Duration // agent's clock at the last Update
+	observedAt time.Duration // agent's clock at the last query
 	quorum     reply         // the latest reply that completed a quorum
 }
 
@@ -27,7 +27,7 @@ type reply struct {
 // Update records the WAL senders observed at time now. It returns a lower and an upper bound on the time
 // since enough standbys to complete a commit last replied. The result is meaningless if the sync rule
 // requires no acknowledgements.
-func (a *ReplyTracker) Update(v *InstanceView, senders []WALSender, now time.Duration) (least, most time.Duration) {
+func (a *ReplyTracker) Update(v *InstanceView, o *Observation, now time.Duration) (least, most time.Duration) {
 	if a.last == nil {
 		a.last, a.quorum = map[model.Incarnation]reply{}, reply{latest: now} // earlier replies are unknown
 	}
@@ -35,12 +35,14 @@ func (a *ReplyTracker) Update(v *InstanceView, senders []WALSender, now time.Dur
 	if v.Leadership.Phase == model.Recruiting {
 		epoch = v.Leadership.SteadyEpoch // standbys acknowledge under the old epoch until they promise
 	}
-	for _, s := range senders {
+	for _, s := range o.Senders {
 		if s.Epoch == epoch && s.Streaming && s.ReplyTime != a.last[s.Incarnation].timestamp {
 			a.last[s.Incarnation] = reply{s.ReplyTime, a.observedAt, now}
 		}
 	}
-	a.observedAt = now
+	if !o.Reused { // otherwise, a reply that the next query finds may have arrived before now
+		a.observedAt = now
+	}
 	rule := v.Leadership.EffectiveRule()
 	var replies []reply
 	for _, incarnation := range rule.Standbys {

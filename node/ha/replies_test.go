@@ -30,7 +30,7 @@ func TestReplyTracker(t *testing.T) {
 		for i, stamp := range stamps {
 			senders[i].ReplyTime = stamp
 		}
-		return answers.Update(&v, senders, now)
+		return answers.Update(&v, &ha.Observation{Senders: senders}, now)
 	}
 	const pace = 300 * time.Millisecond
 	for _, step := range []struct {
@@ -49,5 +49,10 @@ func TestReplyTracker(t *testing.T) {
 		if least, most := observe(step.after, step.heard...); least != step.least || most != step.most {
 			t.Errorf("%s: got %s to %s, want %s to %s", step.what, least, most, step.least, step.most)
 		}
+	}
+	now += 5 * time.Second
+	answers.Update(&v, &ha.Observation{Senders: senders, Reused: true}, now)
+	if _, most := observe(pace, 7_001_000, 902); most != 5*time.Second+pace {
+		t.Errorf("after a reused observation, replies are at most %s old; want the time since the last query", most)
 	}
 }

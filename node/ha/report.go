@@ -31,6 +31,8 @@ type Observation struct {
 	HasJob bool
 	// Idle is true if PostgreSQL has for some time had no WAL to write or replay and has not been reloaded.
 	Idle bool
+	// Reused is true if PostgreSQL was not queried. The replies of standbys in Senders are then out of date.
+	Reused bool
 
 	// These fields are documented in Source.
 	CheckpointTimeline model.Timeline

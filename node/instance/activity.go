@@ -34,14 +34,14 @@ type activityTracker struct {
 
 // status returns the result of control.Instance.Observe. If mayReuse is set, that is the previous one as long as the
 // operating system shows no activity.
-func (t *activityTracker) status(ctx context.Context, mayReuse bool) (control.Observation, error) {
+func (t *activityTracker) status(ctx context.Context, mayReuse bool) (_ control.Observation, reused bool, _ error) {
 	t.mu.Lock()
 	last := t.last
 	t.mu.Unlock()
 	now := t.now()
 	mark, ok := t.pg.ActivityMark(&last) // before the query, so that the next mark shows what the query missed
 	if t.updateMark(mark, ok, now) && mayReuse && last.Settled() {
-		return last, nil
+		return last, true, nil
 	}
 	seen, err := t.pg.Observe(ctx)
 	t.mu.Lock()
@@ -53,7 +53,7 @@ func (t *activityTracker) status(ctx context.Context, mayReuse bool) (control.Ob
 	if t.last, t.queriedAt = seen, now; err != nil {
 		t.last = control.Observation{}
 	}
-	return seen, err
+	return seen, false, err
 }
 
 // updateMark records the current mark, and reports whether the last result is still current.

@@ -23,7 +23,7 @@ func TestIdleObservationSeesActivity(t *testing.T) {
 		b.eventually("PostgreSQL is queried although nothing happens", func() bool {
 			at := time.Duration(now.Add(int64(settleTime)))
 			obs = s.ObserveIdle(b.ctx)
-			return s.observer.activity.queriedAt < at
+			return obs.Reused && s.observer.activity.queriedAt < at
 		})
 		time.Sleep(20 * time.Millisecond) // modification times have the resolution of the kernel's tick
 		return obs

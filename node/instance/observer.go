@@ -68,13 +68,13 @@ func (o *observer) observe(ctx context.Context, mayReuse bool) node.Observation 
 	if !o.dataDir.check(&obs) {
 		return obs
 	}
-	seen, err := o.activity.status(ctx, mayReuse)
+	seen, reused, err := o.activity.status(ctx, mayReuse)
 	if err != nil { // together with Starting: postmaster.pid says ready, but the query failed
 		obs.Detail, obs.Unresponsive = err.Error(), seen.State == control.Starting
 		obs.LockedOut = control.IsLockedOut(err)
 	}
 	obs.StartedExternally, obs.Unsynced = seen.StartedExternally, !o.dirSync.done.Load()
-	obs.Idle = o.activity.idle()
+	obs.Idle, obs.Reused = o.activity.idle(), reused
 	o.senders.terminateImpostors(ctx, seen.Senders)
 	obs.Guard = o.guard.observe(seen)
 	o.state.locked(func(st *protocolState) { o.describe(ctx, &obs, seen, st) })

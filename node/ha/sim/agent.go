@@ -111,7 +111,7 @@ func (w *World) onObserve(h int, id uint64) {
 	if a.op.active && !a.op.step.Preemptible() {
 		v.Postgres.Busy = string(a.op.step.Action)
 	}
-	v.UnackedFor, a.ackLag = a.replies.Update(&v, observed.Senders, w.now)
+	v.UnackedFor, a.ackLag = a.replies.Update(&v, &observed, w.now)
 	w.resolveSource(h, &v)
 	w.applyCascade(h, &v)
 	if a.op.active && a.op.ended {
