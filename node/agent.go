@@ -43,7 +43,8 @@ type agent struct {
 	// Owned by the loop goroutine.
 	op              *operation
 	resting         bool          // the last iteration found the instance idle, with no step to run
-	hurried         bool          // counted in Node.hurriedAgents
+	hurriedAt       time.Duration // since when it has polled faster than a tick; 0 if it does not
+	counted         bool          // in Node.hurriedAgents
 	queued          queuedStep    // the waiting or running step, if it is heavy
 	failedAt        time.Duration // time of the last step failure; 0 after a success
 	lastError       string        // message of that failure

@@ -44,21 +44,21 @@ func (a *agent) pollInterval(v ha.InstanceView) time.Duration {
 const pollSpacing = 10 * time.Millisecond
 
 // spreadPoll returns delay, stretched so that the host's agents together poll about as often as one does. When a host
-// is lost, dozens are in a hurry at once, and their queries would take the CPU from the promotions. The result
-// exceeds a tick only if delay does.
+// is lost, dozens are in a hurry at once, and their queries would take the CPU from the promotions. An agent that has
+// been in a hurry for stuckAfter no longer slows the others. The result exceeds a tick only if delay does.
 func (a *agent) spreadPoll(delay time.Duration) time.Duration {
-	hurried := delay < ha.TickInterval
-	others := a.node.hurriedAgents.Load()
-	switch {
-	case hurried && !a.hurried:
-		a.node.hurriedAgents.Add(1)
-	case !hurried && a.hurried:
-		a.node.hurriedAgents.Add(-1)
-	case hurried:
-		others--
+	now := a.node.Clock()
+	if delay >= ha.TickInterval {
+		a.hurriedAt = 0
+	} else if a.hurriedAt == 0 {
+		a.hurriedAt = now
 	}
-	if a.hurried = hurried; !hurried {
-		return delay
+	if a.counted {
+		a.node.hurriedAgents.Add(-1)
+	}
+	others := a.node.hurriedAgents.Load()
+	if a.counted = a.hurriedAt != 0 && now-a.hurriedAt < stuckAfter; a.counted {
+		a.node.hurriedAgents.Add(1)
 	}
 	return max(delay, min(time.Duration(others)*pollSpacing, ha.TickInterval))
 }

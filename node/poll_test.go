@@ -8,7 +8,8 @@ import (
 )
 
 func TestAgentsShareTheFastPollingRate(t *testing.T) {
-	n, agents := &Node{}, make([]agent, 30)
+	now := time.Hour
+	n, agents := &Node{Config: Config{Clock: func() time.Duration { return now }}}, make([]agent, 30)
 	for i := range agents {
 		agents[i].node = n
 	}
@@ -27,4 +28,9 @@ func TestAgentsShareTheFastPollingRate(t *testing.T) {
 		expect(&agents[i+1], ha.HeartbeatInterval, ha.HeartbeatInterval)
 	}
 	expect(&agents[0], fastestPoll, fastestPoll)
+	expect(&agents[1], fastestPoll, pollSpacing)
+	now += stuckAfter
+	expect(&agents[0], slowPoll, slowPoll)
+	expect(&agents[1], slowPoll, slowPoll)
+	expect(&agents[2], fastestPoll, fastestPoll)
 }

@@ -30,8 +30,12 @@ const (
 	passSpacing = 8 * time.Millisecond
 )
 
-// reconnectTime is how long ha.View.MassFailover outlasts the failovers, so that clients have the CPU to reconnect.
-const reconnectTime = 2 * time.Second
+const (
+	// reconnectTime is how long ha.View.MassFailover outlasts the failovers, so that clients have the CPU to reconnect.
+	reconnectTime = 2 * time.Second
+	// stuckAfter is when a failover no longer counts as a demand for CPU time. It may be waiting for a host indefinitely.
+	stuckAfter = 10 * time.Second
+)
 
 // workQueue selects the clusters that a controller round evaluates. Active clusters are evaluated in every
 // round and idle ones in rotation, which keeps thousands of idle clusters cheap.
@@ -42,14 +46,18 @@ type workQueue struct {
 	cursor    int               // position of the sweep in names
 	active    map[string]bool   // clusters whose last evaluation found work to do or to wait for
 
-	backlog           []string        // active clusters not yet evaluated in the current pass
-	nextPassAt        time.Duration   // node clock time
-	failingOver       map[string]bool // clusters whose last evaluation found them between two primaries
-	massFailoverUntil time.Duration   // node clock time
+	backlog           []string                 // active clusters not yet evaluated in the current pass
+	deferred          map[string]bool          // clusters that are due as soon as their proposal has ended
+	nextPassAt        time.Duration            // node clock time
+	failingOver       map[string]time.Duration // node clock time at which a cluster was first seen between two primaries
+	massFailoverUntil time.Duration            // node clock time
 }
 
 func newWorkQueue() workQueue {
-	return workQueue{revisions: map[string]uint64{}, active: map[string]bool{}, failingOver: map[string]bool{}}
+	return workQueue{
+		revisions: map[string]uint64{}, active: map[string]bool{}, deferred: map[string]bool{},
+		failingOver: map[string]time.Duration{},
+	}
 }
 
 // notePhase records whether a cluster is between two primaries, and extends a mass failover if others are too.
@@ -58,8 +66,16 @@ func (q *workQueue) notePhase(cluster string, phase model.Phase, now time.Durati
 		delete(q.failingOver, cluster)
 		return
 	}
-	if q.failingOver[cluster] = true; len(q.failingOver) > 1 {
-		q.massFailoverUntil = now + reconnectTime
+	if since, known := q.failingOver[cluster]; !known {
+		q.failingOver[cluster] = now
+	} else if now-since >= stuckAfter {
+		return
+	}
+	for other, since := range q.failingOver {
+		if other != cluster && now-since < stuckAfter {
+			q.massFailoverUntil = now + reconnectTime
+			return
+		}
 	}
 }
 
@@ -69,19 +85,22 @@ func (c *controller) round(ctx context.Context) {
 	c.refreshClusters(state)
 	c.adaptDetectionTimeouts(ctx, state)
 	for name := range c.dueClusters(state) {
-		if !c.isFree(name) {
-			continue
+		if c.isFree(name) {
+			state = c.node.Store.State() // includes a proposal that was committed during this round
+			if cluster, ok := state.Cluster(name); ok {
+				c.evaluate(ctx, state, cluster)
+			}
 		}
-		state = c.node.Store.State() // includes a proposal that was committed during this round
-		if cluster, ok := state.Cluster(name); ok {
-			c.evaluate(ctx, state, cluster)
+		if !c.isFree(name) {
+			c.queue.deferred[name] = true
 		}
 	}
 }
 
 // dueClusters returns the clusters to evaluate in this round and advances the queue.
 func (c *controller) dueClusters(state State) map[string]bool {
-	q, due := &c.queue, map[string]bool{}
+	q, due := &c.queue, c.queue.deferred
+	q.deferred = map[string]bool{}
 	for instance := range c.node.Observer.takeChanged() {
 		due[instance[:max(strings.LastIndexByte(instance, '-'), 0)]] = true
 	}

@@ -129,3 +129,34 @@ func TestWorkQueueRotatesBacklog(t *testing.T) {
 		}
 	}
 }
+
+func TestReportDuringProposalIsNotLeftToThePass(t *testing.T) {
+	in := newFixture(t)
+	in.reportAllHealthy()
+	in.round()
+	in.c.queue.nextPassAt, in.c.busy["shop"] = boot+time.Hour, true
+	in.heartbeat(0, ha.Report{State: ha.Down, Primary: true, Failure: "PostgreSQL exited"})
+	in.round()
+	clear(in.c.busy)
+	in.c.queue.names = []string{"other"} // the sweep is elsewhere
+	if l := in.round(); l.Phase != model.Recruiting {
+		t.Errorf("phase is %s in the round after the proposal", l.Phase)
+	}
+}
+
+func TestStuckElectionsAreNoMassFailover(t *testing.T) {
+	q, now := newWorkQueue(), time.Hour
+	massFailover := func(clusters ...string) bool {
+		for _, name := range clusters {
+			q.notePhase(name, model.Recruiting, now)
+		}
+		return now < q.massFailoverUntil
+	}
+	if massFailover("a") || !massFailover("a", "b") {
+		t.Error("a mass failover must take two clusters")
+	}
+	now += stuckAfter
+	if massFailover("a", "b", "c") || !massFailover("d") {
+		t.Error("only recent elections must count")
+	}
+}
