@@ -274,6 +274,25 @@ func (l *logBuffer) has(part string) bool {
 	return strings.Contains(l.text.String(), part)
 }
 
+// Raft must not see the failures to replicate to a stopped server, since it would back off for up to 10 s.
+func TestReplicationDoesNotBackOff(t *testing.T) {
+	logs := map[string]*logBuffer{}
+	g := newGroup(t, 3, func(c *Config) {
+		logs[c.Name] = &logBuffer{}
+		c.Log = slog.New(slog.NewTextHandler(logs[c.Name], &slog.HandlerOptions{Level: slog.LevelDebug}))
+	})
+	leader, stopped := g.stores[g.leader()], g.follower()
+	log, term := logs[g.configs[g.leader()].Name], leader.raft.CurrentTerm()
+	g.stop(stopped)
+	index := apply(t, leader, PutSetting{Key: "missed", Value: `"write"`})
+	eventually(t, "heartbeats to back off", func() bool { return log.has(`"backoff time"=160ms`) })
+	g.start(stopped)
+	eventually(t, "the server to catch up", func() bool { return g.stores[stopped].State().Index() >= index })
+	if log.has("failed to appendEntries to") && leader.raft.CurrentTerm() == term {
+		t.Error("Raft saw a failed AppendEntries")
+	}
+}
+
 func TestCertificateErrorsAreLogged(t *testing.T) {
 	var server, client logBuffer
 	g := newGroup(t, 1, func(c *Config) { c.Log = slog.New(slog.NewTextHandler(&server, nil)) })

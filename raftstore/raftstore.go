@@ -206,10 +206,12 @@ func (s *Store) startRaft(c *Config) (err error) {
 			err = model.Errorf(model.CodeUnavailable, "cannot start Raft: %v", p)
 		}
 	}()
-	s.raft, err = raft.NewRaft(rc, s.fsm, cache, s.disk, wrapped, s.net)
+	retrying := &retryingTransport{NetworkTransport: s.net, ctx: s.ctx}
+	s.raft, err = raft.NewRaft(rc, s.fsm, cache, s.disk, wrapped, retrying)
 	if err != nil {
 		return model.Errorf(model.CodeUnavailable, "cannot start Raft: %v", err)
 	}
+	retrying.raft.Store(s.raft)
 	s.disk.running.Store(true)
 	return nil
 }

@@ -1,0 +1,48 @@
+package raftstore
+
+import (
+	"context"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/pgctl/pgctl/internal/clock"
+)
+
+// appendRetryDelay is about the interval at which Raft retries heartbeats.
+const appendRetryDelay = 250 * time.Millisecond
+
+// retryingTransport repeats a failed AppendEntries instead of reporting it. Raft backs off for up to 10 s after such
+// failures, and does not cut that short when the follower answers heartbeats again. Until then, a restarted server would
+// serve outdated state, start no instance, and be unable to help commit a failover. See
+// findings/raft-replication-backoff.sh.
+type retryingTransport struct {
+	*raft.NetworkTransport
+	ctx  context.Context
+	raft atomic.Pointer[raft.Raft]
+}
+
+// AppendEntries implements raft.Transport. Except for a heartbeat, it fails only if the request is no longer needed.
+func (t *retryingTransport) AppendEntries(
+	id raft.ServerID, target raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
+) error {
+	heartbeat := req.PrevLogEntry == 0 && len(req.Entries) == 0
+	for {
+		err := t.NetworkTransport.AppendEntries(id, target, req, resp)
+		if err == nil || heartbeat || clock.Sleep(t.ctx, appendRetryDelay) != nil || !t.replicates(id, target, req.Term) {
+			return err
+		}
+		*resp = raft.AppendEntriesResponse{}
+	}
+}
+
+// replicates reports whether this server is the leader of term, and the given server a member.
+func (t *retryingTransport) replicates(id raft.ServerID, address raft.ServerAddress, term uint64) bool {
+	r := t.raft.Load()
+	return r != nil && r.State() == raft.Leader && r.CurrentTerm() == term &&
+		slices.ContainsFunc(r.GetConfiguration().Configuration().Servers, func(s raft.Server) bool {
+			return s.ID == id && s.Address == address
+		})
+}
