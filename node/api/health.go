@@ -237,6 +237,11 @@ func (h *healthChecker) checkPrimary(primary *model.Instance) {
 			countStandbys(rule.Acks), len(streaming), h.names(rule.Standbys))
 		p.WaitingFor = h.refsOf(without(rule.Standbys, streaming))
 		p.Hint = "failed standbys leave the sync rule within seconds, unless synchronous mode is strict"
+		if len(streaming) == 0 && h.allWork(rule.Standbys) {
+			p.Reason += ", although they are running"
+			p.WaitingFor = h.refs(primary.Incarnation)
+			p.Hint = "check host " + primary.Host + " and its network; a failed primary is replaced within seconds"
+		}
 	case live.GuardError != "":
 		p.Level, p.Message = LevelDegraded, "no guard is watching primary "+primary.Name
 		p.Reason = live.GuardError + "; if the daemon hangs, PostgreSQL is not stopped when its lease expires"
@@ -245,6 +250,14 @@ func (h *healthChecker) checkPrimary(primary *model.Instance) {
 		return
 	}
 	h.add(p)
+}
+
+// allWork reports whether no failure of the incarnations is known.
+func (h *healthChecker) allWork(incarnations []model.Incarnation) bool {
+	return !slices.ContainsFunc(h.Instances, func(i *model.Instance) bool {
+		_, failed := h.failure(i)
+		return failed && slices.Contains(incarnations, i.Incarnation)
+	})
 }
 
 func (h *healthChecker) checkArchive(primary *model.Instance) {

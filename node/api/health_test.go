@@ -173,6 +173,11 @@ func TestHealth(t *testing.T) {
 		{
 			"commits are blocked", 3,
 			func(v *api.HealthView) { v.Live[1].Streaming, v.Live[2].Streaming = false, false }, api.LevelDown,
+			[]string{"commits are blocked", "0 of shop-2, shop-3 are streaming, although", "check host db1"},
+			"shop-1 on host db1",
+		},
+		{
+			"commits are blocked by dead standbys", 3, func(v *api.HealthView) { stopHeartbeats(v, 2, 3) }, api.LevelDown,
 			[]string{"commits are blocked", "1 standby must acknowledge, and 0 of shop-2, shop-3 are streaming"},
 			"shop-2 on host db2; shop-3 on host db3",
 		},
