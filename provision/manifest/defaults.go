@@ -22,23 +22,23 @@ func WithDefaults(changes []Change, c *model.Cluster) []Change {
 	provider := spec.InitDB["locale-provider"]
 	if spec.InitDB["locale"] == "" && spec.InitDB["lc-collate"] == "" && (provider == "" || provider == "libc") {
 		note("spec.patroni.initdb.locale", config.InitLocale,
-			"default, cannot be changed later; sorts B before a, unlike the operator's en_US.UTF-8")
+			"default, cannot be changed later; sorts B before a, unlike en_US.UTF-8")
 	}
 	if len(spec.HBA) == 0 {
 		note("spec.allowedSourceRanges", "none",
-			"besides these, only the cluster's hosts may connect; the operator admits any address")
+			"only the cluster's hosts and these ranges may connect; Zalando's operator admits any address")
 	}
 	if spec.Acks() > 0 {
 		note("spec.pgctl.durability.mode", string(model.Quorum),
-			"commits wait for standbys; the operator's default is asynchronous")
+			"commits wait for standbys, unlike the default of Zalando's operator")
 	}
 	if _, set := spec.Parameters["shared_buffers"]; !set {
 		note("spec.postgresql.parameters.shared_buffers", config.DefaultSharedBuffers,
-			"default; spec.pgctl.tuning.profile derives it from the memory limit, as the operator does")
+			"default; spec.pgctl.tuning.profile derives it from the memory limit")
 	}
 	if _, set := spec.Parameters["shared_preload_libraries"]; !set {
 		note("spec.postgresql.parameters.shared_preload_libraries", "none",
-			"default; the operator preloads pg_stat_statements and others (see docs/operator.md)")
+			"default; Zalando's operator preloads pg_stat_statements and others (see docs/operator.md)")
 	}
 	if _, declared := spec.Users[config.DefaultSuperuser]; !declared {
 		note("spec.users."+config.DefaultSuperuser, "SUPERUSER", "default")

@@ -142,7 +142,8 @@ func TestDiff(t *testing.T) {
 			`spec.numberOfInstances: "2" -> "3" add instance`,
 		}},
 		{"shrink", func(c *model.Cluster) { c.Spec.Instances = 1 }, []string{
-			`spec.numberOfInstances: "2" -> "1" remove instance`,
+			`spec.numberOfInstances: "2" -> "1" remove instance ` +
+				"(the number of standbys that a commit waits for changes from 1 to 0)",
 		}},
 		{"stop", func(c *model.Cluster) { c.Spec.Instances = 0 }, []string{`spec.numberOfInstances: "2" -> "0" stop`}},
 		{"upgrade", func(c *model.Cluster) { c.Spec.Version = 17 }, []string{

@@ -1,6 +1,7 @@
 package manifest
 
 import (
+	"fmt"
 	"strconv"
 
 	"github.com/pgctl/pgctl/node/model"
@@ -36,5 +37,9 @@ func diffScale(d *differ, old, new *model.Cluster) {
 	case to < from:
 		effect = EffectRemoveInstance
 	}
-	d.value("spec.numberOfInstances", strconv.Itoa(from), strconv.Itoa(to), effect, "")
+	reason := ""
+	if before, after := old.Spec.Acks(), new.Spec.Acks(); before != after && from > 0 && to > 0 {
+		reason = fmt.Sprintf("the number of standbys that a commit waits for changes from %d to %d", before, after)
+	}
+	d.value("spec.numberOfInstances", strconv.Itoa(from), strconv.Itoa(to), effect, reason)
 }
