@@ -40,6 +40,27 @@ func reorderArgs(app *cli.App, args []string) ([]string, error) {
 	return slices.Concat(args[:1], a.path, a.options, a.arguments), nil
 }
 
+const applyHint = "write the change into the manifest, and run pgctl apply -f FILE"
+
+// commandHints answers commands that users know from patronictl and kubectl.
+var commandHints = map[string]string{
+	"pgctl create":      applyHint,
+	"pgctl scale":       applyHint,
+	"pgctl edit":        applyHint,
+	"pgctl edit-config": applyHint,
+	"pgctl show-config": "use pgctl show NAME --manifest",
+	"pgctl topology":    "use pgctl show NAME",
+	"pgctl query":       "use pgctl psql NAME -- -c SQL",
+	"pgctl clone":       "use pgctl restore NAME --as NEW",
+}
+
+// optionHints answers an unknown option, by command.
+var optionHints = map[string]string{
+	"pgctl psql":       "put the arguments for psql after --, as in pgctl psql shop -- -c 'select 1'",
+	"pgctl switchover": "--to INSTANCE names the new primary; see pgctl switchover --help",
+	"pgctl failover":   "--to INSTANCE names the new primary; see pgctl failover --help",
+}
+
 // argParser holds the part of a command line parsed so far.
 type argParser struct {
 	name      string         // current command, such as "pgctl host"
@@ -68,14 +89,17 @@ func (a *argParser) option(word string, rest []string) ([]string, error) {
 			return rest, nil
 		}
 		if len(rest) == 0 {
-			return nil, usageError("option %s requires a value", word).WithHint("see %s --help", a.name)
+			return nil, usageError("option %s requires a value", word).
+				WithHint("%s", strings.Replace(flag.String(), "\t", ": ", 1))
 		}
 		a.options = append(a.options, rest[0])
 		return rest[1:], nil
 	}
 	e := usageError("unknown option %s for %s", word, a.name).WithHint("see %s --help", a.name)
-	if near := model.Nearest(name, names); near != "" {
+	if near := model.Nearest(name, names); len(name) > 1 && len(near) > 1 { // any two letters are near
 		_ = e.WithHint("did you mean --%s?", near)
+	} else if hint := optionHints[a.name]; hint != "" {
+		_ = e.WithHint("%s", hint)
 	}
 	return nil, e
 }
@@ -99,6 +123,8 @@ func (a *argParser) argument(word string) error {
 	e := usageError("unknown command %q for %s", word, a.name).WithHint("see %s --help", a.name)
 	if near := model.Nearest(word, names); near != "" {
 		_ = e.WithHint("did you mean %s %s?", a.name, near)
+	} else if hint := commandHints[a.name+" "+word]; hint != "" {
+		_ = e.WithHint("%s", hint)
 	}
 	return e
 }

@@ -86,7 +86,8 @@ func clientConfig(c *cli.Context) (client.Config, error) {
 			"    current = \"prod\"\n    [contexts.prod]\n    addresses = [\"10.0.0.11:7432\"]\n"+
 			"    ca = \"ca.pem\"\n    cert = \"me.pem\"\n    key = \"me-key.pem\"\n"+
 			"  or log in with a token: pgctl login HOST:7432\n"+
-			"  or use --address HOST:7432 --ca ca.pem --cert me.pem --key me-key.pem", path)
+			"  or use --address HOST:7432 --ca ca.pem --cert me.pem --key me-key.pem\n"+
+			"  or start a playground on this machine: pgctl dev up", path)
 	}
 	out.TokenSource = contexts.PersonalToken(out)
 	return out, nil

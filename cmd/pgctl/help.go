@@ -85,7 +85,7 @@ const exitHelp = `EXIT STATUS:
    4    status: a cluster is down
    5    cluster, instance, host or user does not exist (not_found)
    6    the request conflicts with the current state (conflict)
-   7    no daemon is reachable or there is no quorum; retry later (unavailable)
+   7    no daemon is reachable, there is no quorum, or --wait timed out (unavailable)
    8    missing or insufficient credentials (unauthorized)
    9    refused as unsafe or unconfirmed (refused)
    10   diff: there are differences

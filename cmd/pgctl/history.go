@@ -47,7 +47,7 @@ func printHistory(w io.Writer, d api.ClusterDetail, events []model.Event) {
 	for _, r := range d.Leadership.History {
 		primary, at := names[r.Primary], "-"
 		if primary == "" {
-			primary = "(incarnation " + string(r.Primary) + ")"
+			primary = "(removed: " + string(r.Primary) + ")"
 		}
 		if r.Switch > 0 {
 			at = fmt.Sprintf("%d@%s", r.Parent, r.Switch)

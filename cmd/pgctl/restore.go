@@ -97,8 +97,11 @@ func (s *session) restoreAs(ctx context.Context, sourceName, name string, target
 	if err != nil {
 		return err
 	}
-	if _, err := s.api.Cluster(ctx, name, client.ReadOptions{}); err == nil {
-		return model.Errorf(model.CodeConflict, "cluster %s already exists", name).At("as")
+	if existing, err := s.api.Cluster(ctx, name, client.ReadOptions{}); err == nil && existing.Cluster.Deleted != nil {
+		return model.Errorf(model.CodeConflict, "cluster %s is deleted, but its data is still kept", name).
+			WithHint("choose another name, or discard that data with pgctl delete %s --keep 0", name)
+	} else if err == nil {
+		return model.Errorf(model.CodeConflict, "cluster %s already exists", name).WithHint("choose another name")
 	} else if model.CodeOf(err) != model.CodeNotFound {
 		return err
 	}

@@ -58,7 +58,7 @@ func failoverCommand() *cli.Command {
 		BashComplete: completeClusters,
 		Action: clientAction("NAME", func(ctx context.Context, s *session, args []string) error {
 			if s.String("to") == "" {
-				return usageError("no instance to promote specified").At("to").
+				return usageError("no instance to promote specified").
 					WithHint("use --to INSTANCE; pgctl show %s lists the instances and their LSNs", args[0])
 			}
 			return s.changePrimary(ctx, args[0], func() (api.ChangeResult, error) {

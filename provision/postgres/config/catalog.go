@@ -152,6 +152,10 @@ func (p Parameter) check(value string) string {
 	case "INTEGER", "REAL":
 		n, bare := parseNumber(value)
 		if _, ok := parseNumber(strings.TrimSpace(strings.TrimRight(value, "BkMGTsmhdinu"))); !bare && !ok {
+			if strings.ContainsAny(value, "0123456789") {
+				return fmt.Sprintf("%q is not a number with a unit; the units are case-sensitive: "+
+					"B, kB, MB, GB, TB, us, ms, s, min, h, d", value)
+			}
 			return fmt.Sprintf("%q is not a number", value)
 		}
 		low, bounded := parseNumber(p.Min)

@@ -3,7 +3,7 @@
 import { plainTable } from "../../components/table.js";
 import { badge, card, figure, meter, muted, status } from "../../components/widgets.js";
 import { h } from "../../lib/dom.js";
-import { bytes, compact, count, dateTime, duration, MISSING, number, percent, rate } from "../../lib/format.js";
+import { bytes, count, dateTime, duration, MISSING, number, percent, rate } from "../../lib/format.js";
 
 const HOUR_MS = 3600_000;
 
@@ -60,8 +60,8 @@ export function statisticsCards(s, instances) {
       figure("Rollbacks per second", number(s.rollbacks, 1)),
       figure("WAL", rate(s.wal)),
       s.role === "standby" && figure("Not yet replayed", bytes(s.replayLagBytes)),
-      figure("Transactions until wraparound", compact(s.xidsLeft)),
-      figure("Multixacts until wraparound", compact(s.multiXactsLeft)))),
+      figure("Transactions until wraparound", number(s.xidsLeft)),
+      figure("Multixacts until wraparound", number(s.multiXactsLeft)))),
     h("div.columns",
       list("Replication", s.replication, [
         { label: "Standby", cell: (r) => instanceOf(r.name) ?? r.name },
