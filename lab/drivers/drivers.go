@@ -16,6 +16,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"sync"
 	"syscall"
@@ -130,18 +131,26 @@ func (p Programs) Start(ctx context.Context, config Config) (*Client, error) {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	stdout, err1 := cmd.StdoutPipe()
 	stderr, err2 := cmd.StderrPipe()
-	if err := errors.Join(err1, err2, cmd.Start()); err != nil {
-		cancel()
-		return nil, fmt.Errorf("starting the %s client: %w", config.Driver, err)
-	}
+	started := make(chan error)
 	go func() {
 		defer close(c.done)
+		// Pdeathsig follows the thread that starts the client, and the lab ends a thread with every connection it opens.
+		runtime.LockOSThread()
+		defer runtime.UnlockOSThread()
+		err := errors.Join(err1, err2, cmd.Start())
+		if started <- err; err != nil {
+			return
+		}
 		var wg sync.WaitGroup
 		wg.Go(func() { c.readLines(stdout, c.recordRow) })
 		c.readLines(stderr, func(line string) { c.lastError = line })
 		wg.Wait()
 		_ = cmd.Wait() // the client runs until it is killed; an early exit shows as missing progress
 	}()
+	if err := <-started; err != nil {
+		cancel()
+		return nil, fmt.Errorf("starting the %s client: %w", config.Driver, err)
+	}
 	return c, nil
 }
 
