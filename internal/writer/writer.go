@@ -30,6 +30,8 @@ type Config struct {
 	// Journal, if set, receives one line per acknowledgement: time received, time sent (both CLOCK_MONOTONIC
 	// nanoseconds), row ID, instance address and timeline.
 	Journal io.Writer
+	// Pooled tells instances apart by cluster_name instead of by address, since several poolers lead to one primary.
+	Pooled bool
 }
 
 const (
@@ -199,9 +201,13 @@ func (w *Writer) write(ctx context.Context, conn *pgx.Conn, warned *bool) error 
 		// Ignore cancellation so that Stop does not cause unknown outcomes.
 		limited, cancel := context.WithTimeout(context.WithoutCancel(ctx), w.config.WriteTimeout)
 		a := ack{id: id, sent: monotonic(), instance: conn.PgConn().Conn().RemoteAddr().String()}
-		const insert = "INSERT INTO " + table + " (id) VALUES ($1) RETURNING " + timelineSQL
-		err := conn.QueryRow(limited, insert, id).Scan(&a.timeline)
+		const insert = "INSERT INTO " + table + " (id) VALUES ($1) RETURNING current_setting('cluster_name'), " + timelineSQL
+		var name string
+		err := conn.QueryRow(limited, insert, id).Scan(&name, &a.timeline)
 		cancel()
+		if w.config.Pooled {
+			a.instance = name
+		}
 		w.recordOutcome(a, err == nil && !*warned)
 		if err == nil && *warned {
 			w.mu.Lock()

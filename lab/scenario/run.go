@@ -168,6 +168,7 @@ func (r *run) startWriter(ctx context.Context, dsn string, journal io.Writer, lo
 	r.client, err = writer.Start(timeoutCtx, writer.Config{
 		DSN: dsn, Connections: connections, Interval: writeInterval, Dial: r.Lab.Dial, Lookup: r.lookup,
 		ConnectTimeout: connectTimeout, WriteTimeout: timeout, Journal: journal, Paused: r.paused.Load,
+		Pooled: r.route.Pooler,
 	})
 	if err != nil {
 		return err
