@@ -51,6 +51,7 @@ func NewClusterTracker(now time.Duration) *ClusterTracker {
 // they would appear to have been received during the phase.
 func (t *ClusterTracker) Observe(v *View, now, resetAt time.Duration) {
 	l := v.Leadership
+	elapsed := now - t.now
 	t.now = now
 	prepared := l.Switchover != nil && l.Switchover.Prepared
 	if t.epoch != l.Epoch || t.phase != l.Phase || t.prepared != prepared {
@@ -85,6 +86,9 @@ func (t *ClusterTracker) Observe(v *View, now, resetAt time.Duration) {
 		if p == nil {
 			p = &memberTracker{flushedAt: now, progressAt: now}
 			t.members[member.Incarnation] = p
+		}
+		if primary != nil && !primary.inContact() { // only the primary's reports show a standby's flushes
+			p.flushedAt = min(p.flushedAt+elapsed, now)
 		}
 		p.observe(member, primary, l.Epoch, now)
 		member.HighWater = p.updateHighWater(&l, member)

@@ -108,6 +108,20 @@ func TestStalledFor(t *testing.T) {
 	}
 }
 
+// A daemon that resumes after a hang may first repeat its old report, in which the standbys happened to be behind.
+func TestSilentPrimaryIsNotStall(t *testing.T) {
+	r := newTrackerFixture()
+	r.streams(500, 600)
+	r.observe(0)
+	r.observe(second)
+	r.view.Members[0].Age = 15 * second
+	r.observe(15 * second)
+	r.view.Members[0].Age = 0
+	if m := r.observe(second); m.StalledFor != 2*second {
+		t.Errorf("StalledFor = %s, want the 2s in which the primary reported", m.StalledFor)
+	}
+}
+
 func TestElectionIsNotStall(t *testing.T) {
 	r := newTrackerFixture()
 	r.streams(500, 600)

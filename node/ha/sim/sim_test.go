@@ -99,6 +99,13 @@ func TestWalksWithLastingPauses(t *testing.T) {
 	}
 }
 
+// In this walk, the primary's daemon hangs for 15 s and then repeats a report in which both standbys are behind.
+func TestHungDaemonKeepsItsStandbys(t *testing.T) {
+	if reason := sim.Walk(sim.RandomOptions(4015968)).Violation(); reason != "" {
+		t.Error(reason)
+	}
+}
+
 func TestWalkIsDeterministic(t *testing.T) {
 	o := sim.RandomOptions(5)
 	o.Trace = true
