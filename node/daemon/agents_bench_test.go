@@ -2,10 +2,9 @@ package daemon_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
+	"reflect"
 	"regexp"
 	"slices"
 	"strings"
@@ -20,26 +19,27 @@ import (
 	"github.com/pgctl/pgctl/node/daemon"
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/model"
-	"github.com/pgctl/pgctl/provision/pki"
+	"github.com/pgctl/pgctl/raftstore"
 )
 
 // BenchmarkLeaderWith100Agents measures the CPU use of the Raft leader, and the time that pgctl status takes, with
-// 1,000 idle clusters. The three servers are real processes at the addresses of pgctl dev. The agents are real daemons
-// too, which follow the store, gossip and send heartbeats, but they share this process and simulate PostgreSQL.
+// 1,000 idle clusters. The three servers are real processes at the addresses of pgctl dev. The other hosts run real
+// agents and send real heartbeats, but share this process, simulate PostgreSQL and do not gossip. They also share one copy
+// of the store, because two cores cannot keep 100 copies and send heartbeats on time.
 func BenchmarkLeaderWith100Agents(b *testing.B) {
 	const agents, clusters = 100, 1000
 	p := newPlayground(b, 3)
-	p.fillStore(agents, clusters, true) // paused, because the agents do not start at the same moment
+	p.fillStore(agents, 0)
 	p.pgctl("dev", "up", "--dir", p.dir)
 	ctx, cancel := context.WithCancel(b.Context())
 	var running sync.WaitGroup
 	defer running.Wait()
 	defer cancel()
-	b.Setenv("GOGC", "100") // keeps the daemons from tuning the collector that they share
+	store := p.follow("dev-1")
 	for n := range agents {
 		cfg := p.agentConfig(n)
 		running.Go(func() {
-			if err := daemon.RunWithInstances(ctx, cfg, openSimulated); err != nil {
+			if err := daemon.RunAgents(ctx, cfg, store, simulatedPeers{store}, openSimulated); err != nil {
 				b.Errorf("%s: %v", cfg.Name, err)
 			}
 		})
@@ -50,8 +50,8 @@ func BenchmarkLeaderWith100Agents(b *testing.B) {
 	})
 	p.must(err)
 	defer c.Close()
-	p.await(c, func(s api.ClusterStatus) bool { return len(s.Problems) <= 1 && s.Health != api.LevelDown })
-	p.resumeAll(c, clusters)
+	p.awaitHeartbeats(c)
+	p.createClusters(c, store, agents, clusters)
 	healthy := func(s api.ClusterStatus) bool { return s.Health == api.LevelHealthy && s.Epoch == initialEpoch }
 	p.await(c, healthy)
 	for b.Loop() {
@@ -75,26 +75,12 @@ func BenchmarkLeaderWith100Agents(b *testing.B) {
 	p.await(c, healthy)
 }
 
-// agentConfig issues a certificate for the host that fillStore numbers n, and returns its configuration.
+// agentConfig returns the configuration of the host that fillStore numbers n.
 func (p *playground) agentConfig(n int) config.Daemon {
 	cfg, err := config.Load(p.file("dev-1/pgctl.toml"))
 	p.must(err)
-	cfg.Name, cfg.Address, cfg.Guard = hostName(n), fmt.Sprintf("127.0.1.%d", n+1), config.GuardOff
-	dir := p.file(cfg.Name)
-	cfg.Path, cfg.DataDir, cfg.SocketDir = dir+"/pgctl.toml", dir+"/data", dir+"/run"
-	cfg.TLS.Cert, cfg.TLS.Key = dir+"/host.pem", dir+"/host-key.pem"
-	cfg.Cluster.Server, cfg.Cluster.SecretKeyFile = false, ""
-	cfg.Listen = config.Listen{
-		API: cfg.Address + ":7432", Raft: cfg.Address + ":7433", Gossip: cfg.Address + ":7434",
-		Heartbeat: cfg.Address + ":7435",
-	}
-	ca, err := pki.LoadCA(p.file("ca.pem"), p.file("ca-key.pem"))
-	p.must(errors.Join(err, os.Mkdir(dir, 0o755)))
-	pair, err := ca.Issue(pki.Request{
-		Name: cfg.Name, Role: pki.Agent, Addresses: []string{cfg.Address}, Validity: 365 * 24 * time.Hour,
-	}, time.Now())
-	p.must(err)
-	p.must(pair.Save(cfg.TLS.Cert, cfg.TLS.Key))
+	cfg.Name, cfg.Address = hostName(n), fmt.Sprintf("127.0.1.%d", n+1)
+	cfg.Listen.Heartbeat = cfg.Address + ":7435"
 	return cfg
 }
 
@@ -113,7 +99,30 @@ func (p *playground) await(c *client.Client, ok func(api.ClusterStatus) bool) {
 	}
 }
 
-func (p *playground) resumeAll(c *client.Client, clusters int) {
+func (p *playground) awaitHeartbeats(c *client.Client) {
+	silent := func(h api.HostDetail) bool { return h.HeartbeatAgeMs == nil || *h.HeartbeatAgeMs > 1000 }
+	for deadline := time.Now().Add(time.Minute); ; time.Sleep(time.Second) {
+		if all, err := c.Hosts(p.Context(), client.ReadOptions{}); err == nil && !slices.ContainsFunc(all.Hosts, silent) {
+			return
+		} else if time.Now().After(deadline) {
+			p.Fatalf("some hosts send no heartbeats; error: %v", err)
+		}
+	}
+}
+
+// createClusters adds clusters that are already running. They begin paused, since a primary that has never reported
+// would be replaced at once.
+func (p *playground) createClusters(c *client.Client, store *raftstore.Store, hosts, clusters int) {
+	var batch []raftstore.Command
+	for n := range clusters {
+		if batch = append(batch, clusterCommands(n, hosts, true)...); n%20 == 19 {
+			_, err := store.Apply(p.Context(), batch...)
+			p.must(err)
+			batch = nil
+			time.Sleep(200 * time.Millisecond)
+		}
+	}
+	p.await(c, func(s api.ClusterStatus) bool { return len(s.Problems) <= 1 && s.Health != api.LevelDown })
 	inParallel(clusters, func(n int) {
 		request := api.MaintenanceRequest{Action: api.MaintenanceResume}
 		if _, err := c.RequestMaintenance(p.Context(), clusterName(n), request); err != nil {
@@ -121,6 +130,38 @@ func (p *playground) resumeAll(c *client.Client, clusters int) {
 		}
 	})
 }
+
+// follow opens a copy of the store with the rights of a server, and waits until it is current.
+func (p *playground) follow(host string) *raftstore.Store {
+	verifier := p.verifier(host)
+	store, err := raftstore.Follow(raftstore.FollowConfig{
+		Name: host, Addresses: func() []string { return []string{"127.0.0.1:7433", "127.0.0.2:7433", "127.0.0.3:7433"} },
+		TLS: verifier.StoreTLS(), VerifyPeer: verifier.VerifyStorePeer,
+	})
+	p.must(err)
+	p.Cleanup(func() { _ = store.Close() })
+	p.must(store.Linearize(p.Context()))
+	return store
+}
+
+// simulatedPeers answers the only request that an idle agent makes, which is for the WAL position of its primary.
+type simulatedPeers struct{ store *raftstore.Store }
+
+func (s simulatedPeers) Call(_ context.Context, _, method string, in, out any) error {
+	source, ok := out.(*ha.Source)
+	if !ok {
+		return fmt.Errorf("%s is not simulated", method)
+	}
+	primary := reflect.ValueOf(in).FieldByName("Instance").String()
+	l, _ := s.store.State().Leadership(strings.TrimSuffix(primary, "-0"))
+	*source = ha.Source{
+		Incarnation: l.Primary, Epoch: l.Epoch, SystemID: l.SystemID, Timeline: 1, CheckpointTimeline: 1, End: endOfWAL,
+		Address: "10.0.0.1",
+	}
+	return nil
+}
+
+const endOfWAL = 0x3000060
 
 // simulated is an idle instance that is always in the state that the store calls for.
 type simulated struct {
@@ -136,7 +177,7 @@ func (s *simulated) Observe(context.Context) node.Observation {
 	state := s.store.State()
 	l, _ := state.Leadership(s.self.Cluster)
 	cluster, _ := state.Cluster(s.self.Cluster)
-	end := model.Position{Timeline: 1, LSN: 0x3000060}
+	end := model.Position{Timeline: 1, LSN: endOfWAL}
 	o := node.Observation{
 		PostgresStatus: ha.PostgresStatus{
 			Directory: ha.ReadyDirectory, State: ha.Running, Open: true, Timeline: 1, Position: end, Replayed: end.LSN,

@@ -2,38 +2,44 @@ package daemon
 
 import (
 	"context"
-	"errors"
 	"log/slog"
-	"slices"
+	"math/rand/v2"
 	"time"
 
+	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/config"
 	"github.com/pgctl/pgctl/node/identity"
 	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/node/peer"
+	"github.com/pgctl/pgctl/provision/process"
+	"github.com/pgctl/pgctl/raftstore"
 )
 
-// RunWithInstances runs a daemon whose instances come from open instead of PostgreSQL.
-func RunWithInstances(
-	ctx context.Context, cfg config.Daemon, open func(node.Store, model.Instance) node.InstanceManager,
-) (err error) {
-	d := &daemon{config: cfg, version: "test", log: slog.New(slog.DiscardHandler), started: time.Now()}
-	defer func() {
-		for _, closer := range slices.Backward(d.closers) {
-			err = errors.Join(err, closer())
-		}
-	}()
-	if d.identity, err = identity.Load(cfg); err != nil {
+// RunAgents runs only a daemon's agents and heartbeats, with instances that come from open instead of PostgreSQL.
+func RunAgents(
+	ctx context.Context, cfg config.Daemon, store *raftstore.Store, peers node.Peers,
+	open func(node.Store, model.Instance) node.InstanceManager,
+) error {
+	keys, err := identity.LoadKeys(cfg)
+	if err != nil {
 		return err
 	}
-	if err := d.prepareHost(ctx); err != nil {
+	view, log := nodeStore{store, cfg.Name}, slog.New(slog.DiscardHandler)
+	offset := rand.N(time.Minute) // real hosts do not tick in step
+	n := node.New(node.Config{
+		Host: cfg.Name, Store: view, Peers: peers, BootID: clock.BootID(), Log: log, RecordEvent: func(model.Event) {},
+		Clock: func() time.Duration { return clock.SinceBoot() + offset }, WallClock: time.Now,
+		ReportLiveness: func(string) {}, Contention: process.Contention,
+		OpenInstance: func(i model.Instance, _ model.Cluster) (node.InstanceManager, error) { return open(view, i), nil },
+	})
+	heartbeats, err := peer.Listen(peer.Config{
+		Host: cfg.Name, Boot: clock.BootID(), Listen: cfg.Listen.Heartbeat, Keys: keys.Keys, Log: log,
+		OnAnswer: func(a peer.Answer) { n.HandleHeartbeatReply(a.Payload) },
+	})
+	if err != nil {
 		return err
 	}
-	if err := d.open(); err != nil {
-		return err
-	}
-	d.node.OpenInstance = func(i model.Instance, _ model.Cluster) (node.InstanceManager, error) {
-		return open(d.node.Store, i), nil
-	}
-	return d.serve(ctx)
+	n.Run(ctx, heartbeats)
+	return heartbeats.Close()
 }

@@ -26,7 +26,7 @@ import (
 // heartbeats, which is more work for the controller than healthy hosts.
 func BenchmarkDaemonWith10000Clusters(b *testing.B) {
 	p := newPlayground(b, 1)
-	p.fillStore(1000, 10_000, false)
+	p.fillStore(1000, 10_000)
 	for b.Loop() {
 		start := time.Now()
 		p.pgctl("dev", "up", "--dir", p.dir)
@@ -87,15 +87,13 @@ func (p *playground) pgctl(args ...string) {
 }
 
 // fillStore adds hosts and three-instance clusters to the store of the stopped playground.
-func (p *playground) fillStore(hosts, clusters int, paused bool) {
+func (p *playground) fillStore(hosts, clusters int) {
 	var store *raftstore.Store
 	for n := 1; n <= p.servers; n++ {
 		name := fmt.Sprintf("dev-%d", n)
-		id, err := pki.Load(p.file("ca.pem"), p.file(name+"/host.pem"), p.file(name+"/host-key.pem"), time.Now())
-		p.must(err)
 		cfg, err := config.Load(p.file(name + "/pgctl.toml"))
 		p.must(err)
-		verifier := identity.NewVerifier(id, true, slog.New(slog.DiscardHandler))
+		verifier := p.verifier(name)
 		store, err = raftstore.Open(raftstore.Config{
 			Dir: cfg.RaftDir(), Name: name, Listen: cfg.Listen.Raft, GenerationFile: cfg.GenerationFile(),
 			TLS: verifier.StoreTLS(), VerifyPeer: verifier.VerifyStorePeer, HostOf: pki.HostOf,
@@ -117,7 +115,14 @@ func (p *playground) fillStore(hosts, clusters int, paused bool) {
 			Name: hostName(n), DataCenter: "a", Address: "10.0.0.1", API: "10.0.0.1:7432", Level: raftstore.Level,
 		}})
 	}
-	inParallel(clusters, func(n int) { apply(clusterCommands(n, hosts, paused)...) })
+	inParallel(clusters, func(n int) { apply(clusterCommands(n, hosts, false)...) })
+}
+
+// verifier returns the TLS identity of one of the servers.
+func (p *playground) verifier(host string) *identity.Verifier {
+	id, err := pki.Load(p.file("ca.pem"), p.file(host+"/host.pem"), p.file(host+"/host-key.pem"), time.Now())
+	p.must(err)
+	return identity.NewVerifier(id, true, slog.New(slog.DiscardHandler))
 }
 
 // inParallel calls f with each number below count.
