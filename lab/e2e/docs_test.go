@@ -21,7 +21,7 @@ var shellBlock = regexp.MustCompile("(?ms)^```sh\n(.*?)^```")
 // skippedCommands maps the prefixes of documented commands that are not run to the reason.
 var skippedCommands = map[string]string{
 	"make ":                        "runs this test, or takes minutes",
-	"PGCTL_LAB_LOAD=pgbench make ": "takes 40 minutes",
+	"PGCTL_LAB_LOAD=pgbench make ": "takes an hour",
 	"go test ":                     "benchmarks; need the source tree",
 	"scripts/install-postgres":     "already run by make test",
 	"pgctl dev down --purge":       "every run of this package ends with it",
