@@ -24,8 +24,8 @@ import (
 
 // BenchmarkLeaderWith100Agents measures the CPU use of the Raft leader, and the time that pgctl status takes, with
 // 1,000 idle clusters. The three servers are real processes at the addresses of pgctl dev. The other hosts run real
-// agents and send real heartbeats, but share this process, simulate PostgreSQL and do not gossip. They also share one copy
-// of the store, because two cores cannot keep 100 copies and send heartbeats on time.
+// agents and send real heartbeats, but share this process, simulate PostgreSQL and do not gossip. They also share one
+// copy of the store, because two cores cannot keep 100 copies and send heartbeats on time.
 func BenchmarkLeaderWith100Agents(b *testing.B) {
 	const agents, clusters = 100, 1000
 	p := newPlayground(b, 3)
@@ -67,7 +67,7 @@ func BenchmarkLeaderWith100Agents(b *testing.B) {
 		var slowest time.Duration
 		for range 5 {
 			start := time.Now()
-			p.pgctl("status")
+			p.pgctl("status", "--config", p.file("client.toml"))
 			slowest = max(slowest, time.Since(start))
 		}
 		b.ReportMetric(float64(slowest.Milliseconds()), "status-ms")
