@@ -102,9 +102,9 @@ bench-fleet: build ## compare many clusters with BASELINE and plain PostgreSQL (
 	CGO_ENABLED=0 $(GO) build -o bin/compare ./lab/compare
 	PGCTL_LAB=fleet PGCTL_LAB_BASELINE=$(CURDIR)/bin/baseline/pgctl \
 		$(GO) test ./lab/scenario -run 'TestFleet$$' -count=1 -v -timeout 2h
-	CGO_ENABLED=0 $(GO) test ./node/daemon -run '^$$' -bench LeaderWith100Agents -benchtime 1x
 	bin/baseline/compare -pgctl bin/baseline/pgctl $(SINGLE)
 	bin/compare $(SINGLE)
+	CGO_ENABLED=0 $(GO) test ./node/daemon -run '^$$' -bench LeaderWith100Agents -benchtime 1x
 
 .PHONY: bench-monitor
 bench-monitor: ## compare pgview's CPU use with pg_activity, and measure its history (15 minutes; docs/benchmarks.md)
