@@ -1,8 +1,6 @@
 package guard
 
 import (
-	"bufio"
-	"bytes"
 	"os"
 	"runtime/debug"
 	"strconv"
@@ -17,32 +15,44 @@ import (
 func LockMemory() error {
 	// A transparent huge page would lock 2 MB for a few bytes. The call fails only on kernels without them.
 	_ = unix.Prctl(unix.PR_SET_THP_DISABLE, 1, 0, 0, 0)
+	smaps, _ := os.ReadFile("/proc/self/smaps") // without it, the guard only keeps more pages
+	code := cleanMappings(smaps)
 	debug.SetGCPercent(-1)
 	debug.FreeOSMemory()
-	if maps, err := os.ReadFile("/proc/self/smaps"); err == nil {
-		dropCodePages(maps)
+	// Each page that is used from here on brings in its neighbors, so nothing else may run before the lock.
+	for _, m := range code {
+		m.release()
 	}
 	return os.NewSyscallError("mlockall", unix.Mlockall(unix.MCL_CURRENT|unix.MCL_FUTURE|unix.MCL_ONFAULT))
 }
 
-// dropCodePages releases the read-only file mappings listed in smaps. Pages that are still needed fault back in. It
-// keeps a mapping that differs from its file, as after the relocation of a dynamically linked binary.
-func dropCodePages(smaps []byte) {
-	var from, to uint64 // of the mapping being described, if it is read-only
-	for lines := bufio.NewScanner(bytes.NewReader(smaps)); lines.Scan(); {
-		switch f := strings.Fields(lines.Text()); {
+// mapping is a range of addresses.
+type mapping struct{ from, to uint64 }
+
+// release drops the mapping's pages. Those that are still needed fault back in.
+func (m mapping) release() {
+	_, _, _ = unix.Syscall(unix.SYS_MADVISE, uintptr(m.from), uintptr(m.to-m.from), unix.MADV_DONTNEED) // best effort
+}
+
+// cleanMappings returns the read-only file mappings listed in smaps. It omits a mapping that differs from its file,
+// as after the relocation of a dynamically linked binary.
+func cleanMappings(smaps []byte) (clean []mapping) {
+	var m mapping // the one being described, if it is read-only
+	for line := range strings.Lines(string(smaps)) {
+		switch f := strings.Fields(line); {
 		case len(f) < 2:
-		case f[0] == "Anonymous:" && f[1] == "0" && from != 0 && to > from: // best effort
-			_, _, _ = unix.Syscall(unix.SYS_MADVISE, uintptr(from), uintptr(to-from), unix.MADV_DONTNEED)
+		case f[0] == "Anonymous:" && f[1] == "0" && m.from != 0 && m.to > m.from:
+			clean = append(clean, m)
 		case strings.HasSuffix(f[0], ":"):
 		case len(f) >= 6 && (f[1] == "r-xp" || f[1] == "r--p") && strings.HasPrefix(f[5], "/"):
 			first, last, _ := strings.Cut(f[0], "-") // from-to, permissions, offset, device, inode, path
-			from, _ = strconv.ParseUint(first, 16, 64)
-			to, _ = strconv.ParseUint(last, 16, 64)
+			m.from, _ = strconv.ParseUint(first, 16, 64)
+			m.to, _ = strconv.ParseUint(last, 16, 64)
 		default:
-			from, to = 0, 0
+			m = mapping{}
 		}
 	}
+	return clean
 }
 
 // prefault runs the kill path without a target, so that its pages are locked before memory runs out.

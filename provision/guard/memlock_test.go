@@ -8,7 +8,7 @@ import (
 )
 
 // The dynamic linker writes to a private file mapping and then makes it read-only.
-func TestDropCodePagesKeepsRelocations(t *testing.T) {
+func TestRelocatedPagesAreNotReleased(t *testing.T) {
 	check := func(err error) {
 		t.Helper()
 		if err != nil {
@@ -25,7 +25,10 @@ func TestDropCodePagesKeepsRelocations(t *testing.T) {
 	check(unix.Mprotect(page, unix.PROT_READ))
 	smaps, err := os.ReadFile("/proc/self/smaps")
 	check(err)
-	if dropCodePages(smaps); page[0] != 'r' {
+	for _, m := range cleanMappings(smaps) {
+		m.release()
+	}
+	if page[0] != 'r' {
 		t.Error("a modified page was reverted to the content of its file")
 	}
 }
