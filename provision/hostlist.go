@@ -6,13 +6,13 @@ import (
 	"maps"
 	"net/netip"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
 	"sigs.k8s.io/yaml"
 
+	"github.com/pgctl/pgctl/internal/lazyregexp"
 	"github.com/pgctl/pgctl/node/discovery/names"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/volume"
@@ -60,7 +60,7 @@ type HostEntry struct {
 }
 
 // namePattern matches names that are valid as DNS labels and in file names.
-var namePattern = regexp.MustCompile(`^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$`)
+var namePattern = lazyregexp.New(`^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$`)
 
 // ReadHostList parses and validates a YAML host list and fills in defaults, including each host's SSH route.
 // Unknown fields are rejected. Errors have model.CodeInvalid and name the field.
@@ -121,7 +121,7 @@ func ReadHostList(text []byte) (*HostList, error) {
 
 // packagePattern matches the names of deb and rpm packages, but nothing that apt-get or dnf would take for an option, a
 // file or, by a trailing hyphen, a removal.
-var packagePattern = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9+._-]{0,126}[a-zA-Z0-9+]$`)
+var packagePattern = lazyregexp.New(`^[a-zA-Z0-9][a-zA-Z0-9+._-]{0,126}[a-zA-Z0-9+]$`)
 
 func (l *HostList) checkPackages() error {
 	check := func(field string, names []string) error {

@@ -18,6 +18,7 @@ import (
 
 	"github.com/BurntSushi/toml"
 
+	"github.com/pgctl/pgctl/internal/lazyregexp"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/node/voters"
 	"github.com/pgctl/pgctl/provision/volume"
@@ -218,7 +219,7 @@ func tomlKeys(t reflect.Type, prefix string, unknown toml.Key) []string {
 
 // HostNamePattern matches valid host names: lower-case DNS labels, which are also safe in file names and
 // output.
-var HostNamePattern = regexp.MustCompile(`^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$`)
+var HostNamePattern = lazyregexp.New(`^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$`)
 
 // complete fills in the listen addresses and validates the configuration.
 func (c *Daemon) complete() error {

@@ -4,9 +4,10 @@ import (
 	"cmp"
 	"fmt"
 	"net/netip"
-	"regexp"
 	"strconv"
 	"strings"
+
+	"github.com/pgctl/pgctl/internal/lazyregexp"
 )
 
 // Standby makes a new cluster follow a source outside its own instances, either by streaming or from the backups of a
@@ -63,9 +64,9 @@ func (a Address) String() string {
 }
 
 var (
-	hostName    = regexp.MustCompile(`^[A-Za-z0-9_][-_.A-Za-z0-9]{0,252}$`)
-	slotName    = regexp.MustCompile(`^[a-z0-9_]{0,63}$`)
-	clusterName = regexp.MustCompile(`^[-a-z0-9]{0,63}$`)
+	hostName    = lazyregexp.New(`^[A-Za-z0-9_][-_.A-Za-z0-9]{0,252}$`)
+	slotName    = lazyregexp.New(`^[a-z0-9_]{0,63}$`)
+	clusterName = lazyregexp.New(`^[-a-z0-9]{0,63}$`)
 )
 
 // Addresses pairs Hosts with Ports. Errors have CodeInvalid and name the manifest field.

@@ -6,9 +6,9 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 
+	"github.com/pgctl/pgctl/internal/lazyregexp"
 	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -16,7 +16,7 @@ import (
 // maxData limits the sum of the lengths of a secret's keys and values, in bytes.
 const maxData = 128 << 10
 
-var keyPattern = regexp.MustCompile(`^[-._a-zA-Z0-9]{1,253}$`) // as in Kubernetes
+var keyPattern = lazyregexp.New(`^[-._a-zA-Z0-9]{1,253}$`) // as in Kubernetes
 
 // Ref identifies a secret. A manifest refers to the secrets of its cluster's team, and a setting to those of the
 // installation, whose Team is empty.

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"net/url"
-	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -12,6 +11,7 @@ import (
 	"github.com/robfig/cron/v3"
 	"go.yaml.in/yaml/v3"
 
+	"github.com/pgctl/pgctl/internal/lazyregexp"
 	"github.com/pgctl/pgctl/node/model"
 )
 
@@ -89,7 +89,7 @@ func CheckRepository(r model.Repository) error {
 		checkPlainName(cmp.Or(r.EncryptionSecret, "none")))
 }
 
-var bucketURL = regexp.MustCompile(`^s3://[a-z0-9][-.a-z0-9]{1,61}[a-z0-9](/[A-Za-z0-9_][-_.A-Za-z0-9]*)*$`)
+var bucketURL = lazyregexp.New(`^s3://[a-z0-9][-.a-z0-9]{1,61}[a-z0-9](/[A-Za-z0-9_][-_.A-Za-z0-9]*)*$`)
 
 func checkRepositoryURL(s string) error {
 	wellFormed := s == model.NoRepository || dirNames.pattern.MatchString(s) || bucketURL.MatchString(s)

@@ -5,6 +5,7 @@ import (
 	"regexp"
 	"strconv"
 
+	"github.com/pgctl/pgctl/internal/lazyregexp"
 	"github.com/pgctl/pgctl/node/model"
 )
 
@@ -17,7 +18,7 @@ var defaultPooler = model.Pooler{
 
 var (
 	// poolerNamePattern admits only names that need no escaping in PgBouncer's files.
-	poolerNamePattern  = regexp.MustCompile(`^[a-z_][a-z0-9_]{0,62}$`)
+	poolerNamePattern  = lazyregexp.New(`^[a-z_][a-z0-9_]{0,62}$`)
 	reservedPoolerName = regexp.MustCompile(`^(pg_.*|pgctl|pgctl_.*|postgres|pgbouncer|public|all|none)$`)
 )
 

@@ -16,9 +16,9 @@ import (
 	"encoding/pem"
 	"net"
 	"net/url"
-	"regexp"
 	"time"
 
+	"github.com/pgctl/pgctl/internal/lazyregexp"
 	"github.com/pgctl/pgctl/node/model"
 )
 
@@ -46,7 +46,7 @@ const (
 	clockSkew = time.Hour
 )
 
-var namePattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
+var namePattern = lazyregexp.New(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
 
 // CA is a root or intermediate certificate authority with its signing key.
 type CA struct {

@@ -6,8 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-	"regexp"
 
+	"github.com/pgctl/pgctl/internal/lazyregexp"
 	"github.com/pgctl/pgctl/node/model"
 )
 
@@ -63,7 +63,7 @@ func (p *Pool) UnmarshalTOML(value any) error {
 }
 
 // groupPattern matches the names that lvm(8) allows for volume groups.
-var groupPattern = regexp.MustCompile(`^[A-Za-z0-9+_][A-Za-z0-9+_.-]{0,126}$`)
+var groupPattern = lazyregexp.New(`^[A-Za-z0-9+_][A-Za-z0-9+_.-]{0,126}$`)
 
 // Check returns why p is not a valid pool of the given name.
 func (p Pool) Check(name string) error {

@@ -5,10 +5,10 @@ package names
 import (
 	"cmp"
 	"encoding/json"
-	"regexp"
 	"slices"
 	"strings"
 
+	"github.com/pgctl/pgctl/internal/lazyregexp"
 	"github.com/pgctl/pgctl/node/model"
 )
 
@@ -30,7 +30,7 @@ const (
 )
 
 var (
-	hostName = regexp.MustCompile(`^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?(\.[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?)*$`)
+	hostName = lazyregexp.New(`^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?(\.[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?)*$`)
 	toLabel  = strings.NewReplacer("_", "-", ".", "-")
 )
 
