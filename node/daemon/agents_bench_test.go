@@ -2,10 +2,14 @@ package daemon_test
 
 import (
 	"context"
+	"crypto/tls"
 	"fmt"
+	"io"
+	"net"
 	"path/filepath"
 	"reflect"
 	"regexp"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"sync"
@@ -24,8 +28,8 @@ import (
 
 // BenchmarkLeaderWith100Agents measures the CPU use of the Raft leader, and the time that pgctl status takes, with
 // 1,000 idle clusters. The three servers are real processes at the addresses of pgctl dev. The other hosts run real
-// agents and send real heartbeats, but share this process, simulate PostgreSQL and do not gossip. They also share one
-// copy of the store, because two cores cannot keep 100 copies and send heartbeats on time.
+// agents and send real heartbeats, but share this process, simulate PostgreSQL and do not gossip. Each keeps a stream
+// of the store open, but they read from one copy: two cores cannot maintain 100 and send heartbeats on time.
 func BenchmarkLeaderWith100Agents(b *testing.B) {
 	const agents, clusters = 100, 1000
 	p := newPlayground(b, 3)
@@ -35,9 +39,16 @@ func BenchmarkLeaderWith100Agents(b *testing.B) {
 	var running sync.WaitGroup
 	defer running.Wait()
 	defer cancel()
+	defer debug.SetGCPercent(debug.SetGCPercent(1000)) // of the agents only; each cycle scans 15,000 stacks
 	store := p.follow("dev-1")
 	for n := range agents {
-		cfg := p.agentConfig(n)
+		cfg, stream := p.agentConfig(n), p.openStream("dev-1", raftAddresses[n%len(raftAddresses)])
+		context.AfterFunc(ctx, func() { _ = stream.Close() })
+		running.Go(func() {
+			if _, err := io.Copy(io.Discard, stream); ctx.Err() == nil {
+				b.Errorf("the stream of %s ended: %v", cfg.Name, err)
+			}
+		})
 		running.Go(func() {
 			if err := daemon.RunAgents(ctx, cfg, store, simulatedPeers{store}, openSimulated); err != nil {
 				b.Errorf("%s: %v", cfg.Name, err)
@@ -111,7 +122,8 @@ func (p *playground) awaitHeartbeats(c *client.Client) {
 }
 
 // createClusters adds clusters that are already running. They begin paused, since a primary that has never reported
-// would be replaced at once.
+// would be replaced at once. The changes are spaced out, because each wakes all agents. If that delayed their
+// heartbeats, elections would start, which simulated instances cannot finish.
 func (p *playground) createClusters(c *client.Client, store *raftstore.Store, hosts, clusters int) {
 	var batch []raftstore.Command
 	for n := range clusters {
@@ -123,19 +135,35 @@ func (p *playground) createClusters(c *client.Client, store *raftstore.Store, ho
 		}
 	}
 	p.await(c, func(s api.ClusterStatus) bool { return len(s.Problems) <= 1 && s.Health != api.LevelDown })
-	inParallel(clusters, func(n int) {
-		request := api.MaintenanceRequest{Action: api.MaintenanceResume}
-		if _, err := c.RequestMaintenance(p.Context(), clusterName(n), request); err != nil {
-			p.Error(err)
-		}
-	})
+	for n := range clusters {
+		_, err := c.RequestMaintenance(p.Context(), clusterName(n), api.MaintenanceRequest{Action: api.MaintenanceResume})
+		p.must(err)
+		time.Sleep(20 * time.Millisecond)
+	}
+}
+
+var raftAddresses = []string{"127.0.0.1:7433", "127.0.0.2:7433", "127.0.0.3:7433"}
+
+// openStream asks a server for the whole state and all later changes, as raftstore.Follow does.
+func (p *playground) openStream(host, address string) net.Conn {
+	cfg := p.verifier(host).StoreTLS()
+	cfg.InsecureSkipVerify = true // the content is discarded
+	conn, err := tls.Dial("tcp", address, cfg)
+	p.must(err)
+	const (
+		handshake = "\x03S\x00\x00\x00\x00\x00\x00\x00\x00\x00" // version, protocol, generation, no incarnation
+		resume    = "\x00\x00\x00\x02H\x00"                     // from index 0
+	)
+	_, err = io.WriteString(conn, handshake+resume)
+	p.must(err)
+	return conn
 }
 
 // follow opens a copy of the store with the rights of a server, and waits until it is current.
 func (p *playground) follow(host string) *raftstore.Store {
 	verifier := p.verifier(host)
 	store, err := raftstore.Follow(raftstore.FollowConfig{
-		Name: host, Addresses: func() []string { return []string{"127.0.0.1:7433", "127.0.0.2:7433", "127.0.0.3:7433"} },
+		Name: host, Addresses: func() []string { return raftAddresses },
 		TLS: verifier.StoreTLS(), VerifyPeer: verifier.VerifyStorePeer,
 	})
 	p.must(err)
