@@ -13,7 +13,8 @@ import (
 
 // assign returns the next change to the cluster's instance assignments, or nil if there is none.
 func (c *controller) assign(
-	state State, cluster model.Cluster, instances []model.Instance, l model.Leadership, hasLeadership bool,
+	ctx context.Context, state State, cluster model.Cluster, instances []model.Instance, l model.Leadership,
+	hasLeadership bool,
 ) proposal {
 	if put := c.desiredStateUpdates(cluster, instances); len(put) > 0 {
 		return func(ctx context.Context) error {
@@ -47,9 +48,8 @@ func (c *controller) assign(
 		Cluster: cluster, Instances: instances, Primary: primaryName(l, instances), Hosts: c.candidates(state, cluster.Name),
 		Limits: state.TeamLimits(cluster.Team),
 	})
-	// Report each shortage of hosts once. Placement is retried in every round.
-	if message := fmt.Sprint(placeErr); placeErr != nil && len(plan.Add) == 0 && c.unplaced[cluster.Name] != message {
-		return c.reportUnplaced(cluster.Name, message)
+	if placeErr != nil && len(plan.Add) == 0 {
+		c.reportUnplaced(ctx, &cluster, placeErr.Error())
 	}
 	switch {
 	case len(plan.Add) > 0 && c.targetsSilentHost(plan):
@@ -81,14 +81,25 @@ func (c *controller) assign(
 	return nil
 }
 
-func (c *controller) reportUnplaced(cluster, message string) proposal {
-	c.unplaced[cluster] = message
-	return func(context.Context) error {
-		c.node.RecordEvent(model.Event{
-			Severity: model.SeverityWarning, Cluster: cluster, Kind: "instance.unplaced", Message: message,
-		})
-		return nil
+// shortage is why a revision of a cluster cannot be placed completely.
+type shortage struct {
+	revision uint64
+	reason   string
+}
+
+// reportUnplaced records each shortage once, although placement is retried in every round. The cluster's status shows
+// the latest such event since its revision.
+func (c *controller) reportUnplaced(ctx context.Context, cluster *model.Cluster, reason string) {
+	s, key := shortage{cluster.Revision, reason}, "unplaced "+cluster.Name // a failover must not wait for the event
+	if c.unplaced[cluster.Name] == s || !c.isFree(key) {
+		return
 	}
+	c.unplaced[cluster.Name] = s
+	e := model.Event{Severity: model.SeverityWarning, Cluster: cluster.Name, Kind: model.EventUnplaced, Message: reason}
+	c.propose(ctx, key, func(context.Context) error {
+		c.node.RecordEvent(e)
+		return nil
+	})
 }
 
 // successor returns the instance that was added to replace the primary on request, or "".

@@ -27,8 +27,8 @@ type controller struct {
 	checkpointAt map[string]time.Duration // node clock time of the last checkpoint for a rolling restart
 	switchoverAt map[string]time.Duration // node clock time of the last switchover request for a removal
 	stepTimers   map[string]stepTimer
-	unplaced     map[string]string // last reported placement error
-	choices      map[string]choice // proposed since the cluster was last evaluated
+	unplaced     map[string]shortage // last reported
+	choices      map[string]choice   // proposed since the cluster was last evaluated
 	rooms        roomCache
 	background   sync.WaitGroup
 	drained      sync.Map // the PoolerPause that is in effect, if the disruption may begin
@@ -54,7 +54,7 @@ func newController(n *Node) *controller {
 		retention:    map[string]retentionTimer{},
 		choices:      map[string]choice{},
 		stepTimers:   map[string]stepTimer{},
-		unplaced:     map[string]string{},
+		unplaced:     map[string]shortage{},
 		switchoverAt: map[string]time.Duration{},
 		checkpointAt: map[string]time.Duration{},
 		electedAt:    n.Observer.now(),
@@ -119,7 +119,7 @@ func (c *controller) evaluate(ctx context.Context, state State, cluster model.Cl
 		return // the upgrade is given up if the primary fails meanwhile
 	}
 	instances := slices.Collect(state.Instances(cluster.Name))
-	if plan := c.assign(state, cluster, instances, leadership, hasLeadership); plan != nil {
+	if plan := c.assign(ctx, state, cluster, instances, leadership, hasLeadership); plan != nil {
 		c.propose(ctx, cluster.Name, plan)
 		return
 	}

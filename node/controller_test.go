@@ -422,3 +422,32 @@ func TestRequestCompletesAfterCommit(t *testing.T) {
 		t.Fatalf("second switchover: got %v, want a conflict", err)
 	}
 }
+
+// A shortage of hosts is reported once per revision, and a slow event log does not hold up the cluster.
+func TestReportUnplaced(t *testing.T) {
+	i := newFixture(t)
+	events, release := make(chan model.Event, 10), make(chan struct{})
+	i.node.RecordEvent = func(e model.Event) {
+		events <- e
+		<-release
+	}
+	i.store.state.cluster.Spec.Instances = 4
+	i.node.startedAt -= settleTime
+	i.reportAllHealthy()
+	i.c.round(t.Context())
+	if e := <-events; e.Kind != model.EventUnplaced {
+		t.Fatalf("got %+v", e)
+	}
+	if !i.c.isFree("shop") {
+		t.Error("the cluster is not evaluated while the event is being recorded")
+	}
+	close(release)
+	for _, want := range []int{0, 1} {
+		i.round()
+		i.round()
+		if len(events) != want {
+			t.Errorf("revision %d: %d more events, want %d", i.store.state.cluster.Revision, len(events), want)
+		}
+		i.store.state.cluster.Revision++
+	}
+}

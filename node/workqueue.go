@@ -165,6 +165,7 @@ func (c *controller) refreshClusters(state State) {
 			delete(c.trackers, name)
 			delete(c.choices, name)
 			delete(c.stepTimers, name)
+			delete(c.unplaced, name)
 		}
 	}
 }

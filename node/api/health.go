@@ -21,6 +21,7 @@ type HealthView struct {
 	Instances    []*model.Instance
 	Live         []LiveStatus
 	Drained      []string // names of drained hosts
+	Unplaced     string   // why further instances fit on no host, if known
 	NoHeartbeats bool     // the daemon has no heartbeat data; only the replicated state is checked
 
 	// Followed is the current data of the cluster that spec.standby.cluster names, if that is in the same team.
@@ -91,14 +92,14 @@ func (h *healthChecker) notes() (notes []string) {
 
 // checkAll checks availability first, then redundancy and conformance to the spec.
 func (h *healthChecker) checkAll() {
-	name, l := h.Cluster.Name, h.Leadership
+	l := h.Leadership
 	if h.checkPendingRestore() || h.checkUpgrade() {
 		return
 	}
 	if len(h.Instances) == 0 {
 		h.add(Problem{
 			Level: LevelDown, Message: "no instance has been placed on a host yet",
-			Hint: "wait, or check pgctl events " + name + " for why hosts were rejected",
+			Reason: h.Unplaced, Hint: h.placementHint(),
 		})
 		return
 	}
@@ -138,7 +139,7 @@ func (h *healthChecker) checkAll() {
 		h.add(Problem{
 			Level:   LevelDegraded,
 			Message: fmt.Sprintf("%d of %d instances are placed", running, h.Cluster.Spec.Instances),
-			Hint:    "check pgctl events " + name + " for why the others could not be placed",
+			Reason:  h.Unplaced, Hint: h.placementHint(),
 		})
 	}
 	h.checkSpec()
@@ -148,6 +149,13 @@ func (h *healthChecker) checkAll() {
 			Reason: "paused by an operator; a failed primary is not replaced until pgctl resume",
 		})
 	}
+}
+
+func (h *healthChecker) placementHint() string {
+	if h.Unplaced == "" {
+		return "wait, or check pgctl events " + h.Cluster.Name + " for why hosts were rejected"
+	}
+	return "add a host or change the manifest; pgctl hosts shows what is left"
 }
 
 // desiredRunning returns the number of instances that should be running.

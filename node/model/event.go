@@ -25,3 +25,6 @@ type Event struct {
 	Kind     string    `json:"kind"` // stable identifier for filters, such as "primary.failed"
 	Message  string    `json:"message"`
 }
+
+// EventUnplaced is the Kind of an event whose Message says why an instance of the cluster fits on no host.
+const EventUnplaced = "instance.unplaced"

@@ -177,10 +177,23 @@ func (s *server) clusterStatus(state State, c *model.Cluster) api.ClusterStatus 
 		}
 	}
 	return api.Health(api.HealthView{
-		Drained: drained, Followed: followedBy(state, c),
+		Drained: drained, Followed: followedBy(state, c), Unplaced: unplacedReason(state, c),
 		Cluster: c, Leadership: leadership, Instances: state.Instances(c.Name), Live: s.Live.Instances(c.Name),
 		NoHeartbeats: len(s.Live.Hosts()) == 0, Maintenance: state.Maintenance(), Now: time.Now(),
 	})
+}
+
+// unplacedReason returns api.HealthView.Unplaced.
+func unplacedReason(state State, c *model.Cluster) string {
+	if len(state.Instances(c.Name)) >= c.Spec.Instances {
+		return ""
+	}
+	for _, e := range slices.Backward(state.Events(c.Revision, c.Name, maxEvents)) {
+		if e.Kind == model.EventUnplaced {
+			return e.Message
+		}
+	}
+	return ""
 }
 
 // followedBy returns api.HealthView.Followed.
