@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -47,7 +48,7 @@ func printHistory(w io.Writer, d api.ClusterDetail, events []model.Event) {
 	for _, r := range d.Leadership.History {
 		primary, at := names[r.Primary], "-"
 		if primary == "" {
-			primary = "(removed: " + string(r.Primary) + ")"
+			primary = cmp.Or(electedIn(r.Epoch, events), string(r.Primary)) + " (removed)"
 		}
 		if r.Switch > 0 {
 			at = fmt.Sprintf("%d@%s", r.Parent, r.Switch)
@@ -67,4 +68,14 @@ func printHistory(w io.Writer, d api.ClusterDetail, events []model.Event) {
 				e.At.UTC().Format(time.RFC3339), e.Instance, model.TimelineForeign, strings.Repeat("\t-", 6), e.Message)
 		}
 	}
+}
+
+// electedIn returns the name of the instance that became primary in epoch, or "" if events do not go back that far.
+func electedIn(epoch model.Epoch, events []model.Event) (name string) {
+	for _, e := range events { // the last match counts, since events outlive a cluster of the same name
+		if e.Epoch == epoch && (e.Kind == "primary.elected" || e.Kind == "cluster.created") {
+			name = e.Instance
+		}
+	}
+	return name
 }

@@ -20,3 +20,17 @@ func TestHistoryShowsManualPromotions(t *testing.T) {
 		t.Errorf("want one row for the foreign timeline:\n%s", &out)
 	}
 }
+
+func TestHistoryNamesRemovedPrimaries(t *testing.T) {
+	var out strings.Builder
+	history := []model.TimelineRecord{{Epoch: 1, Primary: "aaaaaaaa"}, {Epoch: 2, Primary: "bbbbbbbb"}}
+	printHistory(&out, api.ClusterDetail{Leadership: &model.Leadership{History: history}}, []model.Event{
+		{Kind: "primary.failed", Epoch: 2, Instance: "shop-0"},
+		{Kind: "primary.elected", Epoch: 2, Instance: "shop-1"},
+	})
+	for _, want := range []string{"\t1\taaaaaaaa (removed)\t", "\t2\tshop-1 (removed)\t"} {
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("want a row with %q:\n%s", want, &out)
+		}
+	}
+}
