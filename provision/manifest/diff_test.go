@@ -180,9 +180,9 @@ func TestDiff(t *testing.T) {
 			`spec.databases.newdb: "" -> "new" sql`,
 			`spec.databases.olddb: "owner" -> "" none (the database is kept; see pgctl drop)`,
 			`spec.databases.shop: "owner" -> "new" sql`,
-			`spec.users.new: "" -> "\"\"" sql`,
-			`spec.users.old: "\"\"" -> "" none (the role is kept; see pgctl drop)`,
-			`spec.users.owner: "CREATEDB" -> "LOGIN" sql`,
+			`spec.users.new: "" -> "[]" sql`,
+			`spec.users.old: "[]" -> "" none (the role is kept; see pgctl drop)`,
+			`spec.users.owner: "[CREATEDB]" -> "[LOGIN]" sql`,
 		}},
 		{"volume shrinks", func(c *model.Cluster) { c.Spec.VolumeSize = "10G" }, []string{
 			`spec.volume.size: "10Gi" -> "10G" refused (a volume can only grow)`,

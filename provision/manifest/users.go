@@ -139,7 +139,7 @@ func sqlUnlessRemoved(reason string) effectFunc {
 func joinFlags(users map[string][]string) map[string]string {
 	texts := make(map[string]string, len(users))
 	for name, flags := range users {
-		texts[name] = strings.Join(flags, ", ")
+		texts[name] = "[" + strings.Join(flags, ", ") + "]"
 	}
 	return texts
 }
