@@ -86,6 +86,10 @@ func changeWorld(ts *testscript.TestScript, w *apitest.Backend, args []string) {
 				Cluster: args[1], Kind: args[2], Message: args[2],
 			})
 		})
+	case "short": // CLUSTER: a new revision asks for more instances than there are hosts
+		w.Update(func(f *apitest.State) {
+			f.Clusters[args[1]].Spec.Instances, f.Clusters[args[1]].Revision = 4, f.LastIndex
+		})
 	case "closed-window": // the default window is closed, and shop-1 awaits a restart
 		opens := time.Now().UTC().Add(6 * time.Hour).Format("15:04")
 		w.Update(func(f *apitest.State) { f.Maintenance.DefaultWindows = []string{opens + "-" + opens} })

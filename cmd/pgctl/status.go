@@ -5,6 +5,8 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -109,12 +111,23 @@ func quorumProblem(all api.Servers) string {
 		reachable, voters)
 }
 
+// printStatus prints each cluster's health. For several clusters it ends with totals, and explains an unreachable host
+// there instead of once per cluster.
 func printStatus(w io.Writer, list []api.ClusterStatus) {
 	if len(list) == 0 {
 		fmt.Fprintln(w, "no clusters; create one with pgctl apply -f FILE")
 	}
+	several := len(list) > 1
 	for _, c := range list {
 		fmt.Fprintf(w, "%s: %s: %s\n", c.Name, c.Health, c.Summary)
+		for n, p := range c.Problems {
+			if n > 0 { // the first is the summary
+				fmt.Fprintf(w, "  %s: %s\n", p.Level, p.Message)
+			}
+			if !several || !p.SilentHost {
+				printDiagnosis(w, p)
+			}
+		}
 		if c.Backups != "" || c.Health != api.LevelStopped {
 			fmt.Fprintf(w, "  backups: %s\n", cmp.Or(c.Backups, noBackups))
 		}
@@ -122,24 +135,50 @@ func printStatus(w io.Writer, list []api.ClusterStatus) {
 			fmt.Fprintf(w, "  volumes: %s\n", c.Volumes)
 		}
 		printMaintenance(w, c.Name, c.Maintenance)
-		for _, p := range c.Problems {
-			fmt.Fprintf(w, "  %s: %s\n", p.Level, p.Message)
-			if p.Reason != "" {
-				fmt.Fprintf(w, "    cause        %s\n", p.Reason)
-			}
-			if len(p.WaitingFor) > 0 {
-				var places []string
-				for _, place := range p.WaitingFor {
-					places = append(places, place.String())
-				}
-				fmt.Fprintf(w, "    waiting for  %s\n", strings.Join(places, "; "))
-			}
-			if p.Hint != "" {
-				fmt.Fprintf(w, "    fix          %s\n", p.Hint)
-			}
-		}
 		for _, note := range c.Notes {
 			fmt.Fprintf(w, "  note: %s\n", note)
 		}
+	}
+	if several {
+		printTotals(w, list)
+	}
+}
+
+func printDiagnosis(w io.Writer, p api.Problem) {
+	if p.Reason != "" {
+		fmt.Fprintf(w, "    cause        %s\n", p.Reason)
+	}
+	if len(p.WaitingFor) > 0 {
+		var places []string
+		for _, place := range p.WaitingFor {
+			places = append(places, place.String())
+		}
+		fmt.Fprintf(w, "    waiting for  %s\n", strings.Join(places, "; "))
+	}
+	if p.Hint != "" {
+		fmt.Fprintf(w, "    fix          %s\n", p.Hint)
+	}
+}
+
+func printTotals(w io.Writer, list []api.ClusterStatus) {
+	clusters, silent := map[api.Level]int{}, map[string][]api.Problem{}
+	for _, c := range list {
+		clusters[c.Health]++
+		for _, p := range c.Problems {
+			if p.SilentHost {
+				silent[p.Host] = append(silent[p.Host], p)
+			}
+		}
+	}
+	var totals []string
+	for _, level := range []api.Level{api.LevelDown, api.LevelDegraded, api.LevelHealthy, api.LevelStopped} {
+		if clusters[level] > 0 {
+			totals = append(totals, fmt.Sprintf("%d %s", clusters[level], level))
+		}
+	}
+	fmt.Fprintf(w, "\n%d clusters: %s\n", len(list), strings.Join(totals, ", "))
+	for _, host := range slices.Sorted(maps.Keys(silent)) {
+		fmt.Fprintf(w, "host %s is unreachable, which affects %d of them\n", host, len(silent[host]))
+		printDiagnosis(w, api.Problem{Reason: silent[host][0].Reason, Hint: silent[host][0].Hint})
 	}
 }

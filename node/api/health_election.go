@@ -92,14 +92,14 @@ func (h *healthChecker) checkStandby(i *model.Instance) {
 		Level: LevelDegraded, Instance: i.Name, Host: i.Host,
 		WaitingFor: []InstanceRef{{Instance: i.Name, Host: i.Host}},
 	}
-	live := h.live[i.Incarnation]
+	live, reported := h.live[i.Incarnation]
 	text, failed := h.failure(i)
 	switch {
 	case failed:
 		p.Message, p.Reason = i.Name+" is unavailable", text
 		p.Hint = "see pgctl events " + h.Cluster.Name
 		if h.unreachable(i.Incarnation) {
-			p.Hint = "start host " + i.Host + " or its pgctl daemon"
+			p.Hint, p.SilentHost = "start host "+i.Host+" or its pgctl daemon", reported
 		}
 	case live.DiskFull:
 		p.Message = "the disk of " + i.Name + " is full"

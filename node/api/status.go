@@ -54,6 +54,7 @@ type Problem struct {
 
 	Drift         bool `json:"drift,omitempty"`         // an instance's settings differ from the spec
 	NeedsOperator bool `json:"needsOperator,omitempty"` // waiting does not resolve it
+	SilentHost    bool `json:"silentHost,omitempty"`    // Instance is not the primary, and Host has stopped reporting it
 }
 
 // InstanceRef names an instance and its host.

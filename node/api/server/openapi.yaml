@@ -2911,6 +2911,7 @@ components:
         hint: {type: string}
         drift: {type: boolean, description: the settings of an instance differ from the spec}
         needsOperator: {type: boolean, description: waiting does not resolve the problem}
+        silentHost: {type: boolean, description: 'the instance is not the primary, and its host has stopped reporting it'}
     Rollback:
       type: object
       description: A change of parameters that was undone because an instance failed to start with it. Read-only.
