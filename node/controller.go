@@ -30,6 +30,7 @@ type controller struct {
 	unplaced     map[string]shortage // last reported
 	choices      map[string]choice   // proposed since the cluster was last evaluated
 	rooms        roomCache
+	primaries    primaryCache
 	background   sync.WaitGroup
 	drained      sync.Map // the PoolerPause that is in effect, if the disruption may begin
 

@@ -77,16 +77,37 @@ func (c *controller) primariesOn(state State, host, except string) (count int) {
 			count++
 		}
 	}
-	for i := range state.InstancesOf(host) {
-		if i.Cluster == except || i.Desired == model.DesiredStopped || c.choices[i.Cluster].primary != "" {
-			continue
-		}
-		if l, exists := state.Leadership(i.Cluster); exists && nextPrimary(&l) == i.Incarnation ||
-			!exists && i.Ordinal == 0 {
+	for _, cluster := range c.primaries.on(state, host) {
+		if cluster != except && c.choices[cluster].primary == "" {
 			count++
 		}
 	}
 	return count
+}
+
+// primaryCache holds where the primaries are at one index, so that a round reads a host's instances only once.
+type primaryCache struct {
+	index  uint64
+	byHost map[string][]string
+}
+
+// on returns the clusters whose primary is or is about to be on host, according to state.
+func (p *primaryCache) on(state State, host string) []string {
+	if p.byHost == nil || p.index != state.Index() {
+		*p = primaryCache{index: state.Index(), byHost: map[string][]string{}}
+	}
+	clusters, known := p.byHost[host]
+	if known {
+		return clusters
+	}
+	for i := range state.InstancesOf(host) {
+		l, exists := state.Leadership(i.Cluster)
+		if i.Desired != model.DesiredStopped && (exists && nextPrimary(&l) == i.Incarnation || !exists && i.Ordinal == 0) {
+			clusters = append(clusters, i.Cluster)
+		}
+	}
+	p.byHost[host] = clusters
+	return clusters
 }
 
 // nextPrimary returns the primary or, during a switchover, its target. It returns "" during an election.
@@ -99,7 +120,8 @@ func nextPrimary(l *model.Leadership) model.Incarnation {
 
 // countPrimaries sets Member.Primaries if the decision for v may choose a primary.
 func (c *controller) countPrimaries(state State, v *ha.View) {
-	if phase := v.Leadership.Phase; phase == model.Promoting || phase == model.Steady && v.Request == nil {
+	phase := v.Leadership.Phase
+	if phase == model.Bootstrapping || phase == model.Promoting || phase == model.Steady && v.Request == nil {
 		return
 	}
 	for at := range v.Members {
