@@ -38,13 +38,17 @@ func (j *Janitor) stopUnassignedOnce(ctx context.Context, reported map[string]st
 	if err != nil {
 		j.Deps.Log.Warn("failed to scan for unassigned instances", "error", err)
 	}
+	assigned := map[string]bool{} // spares the usual case the process check
+	for i := range j.Store.State().InstancesOf(j.Deps.Host) {
+		assigned[i.Name] = true
+	}
 	for _, path := range paths {
 		dir := filepath.Dir(path)
 		local, ok := readLocal(dir)
-		if !ok || ctx.Err() != nil || !isRunning(dir) {
+		if !ok || ctx.Err() != nil || assigned[local.Instance] || !isRunning(dir) {
 			continue
 		}
-		// Read the store after the process check: an agent starts only what is already assigned.
+		// Read the store again after the process check: an agent starts only what is already assigned.
 		state := j.Store.State()
 		reason, unassigned := checkUnassigned(state, j.Deps.Host, local)
 		switch _, purged := purgeable(state, dir); {
