@@ -1,13 +1,12 @@
 package model
 
 import (
+	"regexp"
 	"time"
-
-	"github.com/pgctl/pgctl/internal/lazyregexp"
 )
 
 // PoolPattern matches valid storage pool names. It follows the syntax of Kubernetes storage class names.
-var PoolPattern = lazyregexp.New(`^[a-z0-9]([a-z0-9.-]{0,61}[a-z0-9])?$`)
+var PoolPattern = regexp.MustCompile(`^[a-z0-9]([a-z0-9.-]{0,61}[a-z0-9])?$`)
 
 // Host is a machine that runs a pgctl daemon.
 type Host struct {

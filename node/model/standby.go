@@ -4,10 +4,9 @@ import (
 	"cmp"
 	"fmt"
 	"net/netip"
+	"regexp"
 	"strconv"
 	"strings"
-
-	"github.com/pgctl/pgctl/internal/lazyregexp"
 )
 
 // Standby makes a new cluster follow a source outside its own instances, either by streaming or from the backups of a
@@ -63,10 +62,13 @@ func (a Address) String() string {
 	return fmt.Sprintf("%s:%d", a.Host, a.Port)
 }
 
+// maxHostName is not a repeat count in hostName, which would cost every process 250 kB.
+const maxHostName = 253
+
 var (
-	hostName    = lazyregexp.New(`^[A-Za-z0-9_][-_.A-Za-z0-9]{0,252}$`)
-	slotName    = lazyregexp.New(`^[a-z0-9_]{0,63}$`)
-	clusterName = lazyregexp.New(`^[-a-z0-9]{0,63}$`)
+	hostName    = regexp.MustCompile(`^[A-Za-z0-9_][-_.A-Za-z0-9]*$`)
+	slotName    = regexp.MustCompile(`^[a-z0-9_]{0,63}$`)
+	clusterName = regexp.MustCompile(`^[-a-z0-9]{0,63}$`)
 )
 
 // Addresses pairs Hosts with Ports. Errors have CodeInvalid and name the manifest field.
@@ -81,7 +83,8 @@ func (s Standby) Addresses() ([]Address, error) {
 	addresses := make([]Address, len(hosts))
 	for i, host := range hosts {
 		host = strings.TrimSpace(host)
-		if ip, err := netip.ParseAddr(host); (err != nil || ip.Zone() != "") && !hostName.MatchString(host) {
+		ip, err := netip.ParseAddr(host)
+		if len(host) > maxHostName || (err != nil || ip.Zone() != "") && !hostName.MatchString(host) {
 			return nil, Invalid("spec.standby.standby_host", "%.80q is neither a host name nor an IP address", host)
 		}
 		text := strings.TrimSpace(ports[min(i, len(ports)-1)])
