@@ -257,7 +257,7 @@ func (a *agent) iterate(ctx context.Context) time.Duration {
 	a.publish(view, observed, queued)
 	task := Task{
 		View: view, Cluster: cluster, Hosts: hosts, LeaseExpiry: a.node.leaseExpiry(a.self.Cluster, leadership.Epoch),
-		StoreIndex: state.Index(), Idle: observed.Idle, Notify: func() { notify(a.wake) },
+		Idle: observed.Idle, Notify: func() { notify(a.wake) },
 	}
 	if len(steps) == 0 || queued != "" {
 		a.cancelSuperseded(nil)

@@ -139,7 +139,6 @@ type Task struct {
 	Hosts       map[string]model.Host // hosts of the cluster's instances, by name
 	LeaseExpiry model.Instant         // end of the primary's lease; zero if it has none
 	Requested   bool                  // a user asked for this reconciliation, so it should postpone nothing
-	StoreIndex  uint64                // of the state that the task is based on
 	Idle        bool                  // no catalog or setting has changed lately, so periodic SQL checks can be skipped
 	Notify      func()                // makes the agent observe and report before the step ends; may be nil
 }

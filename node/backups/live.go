@@ -84,6 +84,15 @@ func (l *LiveClones) Addresses(source string) (addresses []string) {
 	return addresses
 }
 
+// Changed returns the store index of the last change to a live clone of source, or 0 if it has none.
+func (l *LiveClones) Changed(source string) (index uint64) {
+	state := l.Store.State()
+	for _, clone := range l.clonesOf(state, source) {
+		index = max(index, state.Changed(raftstore.ClusterTopic(clone.Name)))
+	}
+	return index
+}
+
 func (l *LiveClones) clonesOf(state *raftstore.State, source string) []model.Cluster {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -63,6 +63,7 @@ func (d *daemon) instanceDeps() instance.Deps {
 	d.instanceTLS = &identity.InstanceTLS{
 		Host: postgresTLS, Store: d.store, Secrets: d.namedSecrets, RecordEvent: d.events.record,
 	}
+	clones := &backups.LiveClones{Store: d.store}
 	return instance.Deps{
 		Host:         d.config.Name,
 		Address:      d.config.Address,
@@ -86,14 +87,15 @@ func (d *daemon) instanceDeps() instance.Deps {
 			_, err := d.store.Apply(ctx, c)
 			return err
 		},
-		Changed:     store.clusterIndex,
-		Leadership:  store.leadership,
-		RecordEvent: d.events.record,
-		Log:         d.log,
+		Changed:       store.clusterIndex,
+		InputsChanged: func(cluster string) uint64 { return max(store.inputIndex(cluster), clones.Changed(cluster)) },
+		Leadership:    store.leadership,
+		RecordEvent:   d.events.record,
+		Log:           d.log,
 
 		Source:         d.sourceDeps(),
 		PrepareRestore: d.backups.Restore,
-		CloneAddresses: (&backups.LiveClones{Store: d.store}).Addresses,
+		CloneAddresses: clones.Addresses,
 		Background:     append(d.teamsDeps().Reconcilers(), logs.TableReconciler()),
 	}
 }

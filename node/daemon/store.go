@@ -83,6 +83,22 @@ func (s nodeStore) clusterIndex(cluster string) uint64 {
 	return s.Store.State().Changed(raftstore.ClusterTopic(cluster))
 }
 
+// inputIndex returns the index of the last change to a cluster, the one that it follows, or installation-wide state.
+func (s nodeStore) inputIndex(cluster string) uint64 {
+	state := s.Store.State()
+	index := state.Changed(raftstore.ClusterTopic(cluster))
+	if c, ok := state.Cluster(cluster); ok && c.Spec.Standby.Cluster != "" {
+		index = max(index, state.Changed(raftstore.ClusterTopic(c.Spec.Standby.Cluster)))
+	}
+	for _, topic := range []raftstore.Topic{
+		raftstore.ClustersTopic, raftstore.HostsTopic, raftstore.SettingsTopic, raftstore.SecretsTopic,
+		raftstore.TeamsTopic, raftstore.CertificatesTopic, raftstore.VirtualIPsTopic,
+	} {
+		index = max(index, state.Changed(topic))
+	}
+	return index
+}
+
 func (s nodeStore) leadership(cluster string) (model.Leadership, bool) {
 	return s.Store.State().Leadership(cluster)
 }

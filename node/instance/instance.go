@@ -38,6 +38,9 @@ type Deps struct {
 	Apply func(context.Context, raftstore.Command) error
 	// Changed returns the index of the last change to a cluster or its passwords in the local replica of the store.
 	Changed func(cluster string) uint64
+	// InputsChanged is like Changed, but also covers whatever else in the store may affect the cluster's instances, such
+	// as settings and hosts. It ignores the failovers, instances and events of unrelated clusters.
+	InputsChanged func(cluster string) uint64
 	// Leadership returns a cluster's leader lock record from the local replica of the store.
 	Leadership func(cluster string) (model.Leadership, bool)
 	Guard      *Guard // nil if the guard is disabled

@@ -70,15 +70,16 @@ func newFixture(t *testing.T) *fixture {
 		Passwords: func(context.Context, string) (map[string]string, error) {
 			return map[string]string{config.ReplicationRole: "secret"}, nil
 		},
-		TLS:          func(model.Incarnation) (c, k, ca []byte, err error) { return cert, key, cert, nil },
-		ConfirmEpoch: func(context.Context, string, model.Incarnation, model.Epoch) error { return nil },
-		LiveStatus:   func(string) []api.LiveStatus { return nil },
-		RecordEvent:  func(model.Event) {},
-		Apply:        func(context.Context, raftstore.Command) error { return nil },
-		Changed:      func(string) uint64 { return 1 },
-		Leadership:   func(string) (model.Leadership, bool) { return model.Leadership{}, false },
-		Gate:         (*gate.Gate)(nil),
-		Versions:     func() []model.PostgresVersion { return versions }, Log: slog.New(slog.DiscardHandler),
+		TLS:           func(model.Incarnation) (c, k, ca []byte, err error) { return cert, key, cert, nil },
+		ConfirmEpoch:  func(context.Context, string, model.Incarnation, model.Epoch) error { return nil },
+		LiveStatus:    func(string) []api.LiveStatus { return nil },
+		RecordEvent:   func(model.Event) {},
+		Apply:         func(context.Context, raftstore.Command) error { return nil },
+		Changed:       func(string) uint64 { return 1 },
+		InputsChanged: func(string) uint64 { return 1 },
+		Leadership:    func(string) (model.Leadership, bool) { return model.Leadership{}, false },
+		Gate:          (*gate.Gate)(nil),
+		Versions:      func() []model.PostgresVersion { return versions }, Log: slog.New(slog.DiscardHandler),
 	}
 	spec := model.ClusterSpec{Version: versions[0].Major, Parameters: map[string]string{}}
 	b.task = node.Task{

@@ -35,7 +35,7 @@ func orderedReconcilers(deps Deps, c *components) Reconciler {
 		l := &t.View.Leadership
 		return t.View.Postgres.Primary && l.Primary == e.self.Incarnation && l.Phase == model.Steady
 	}
-	return &specReconciler{config: c.config, errs: errs, pass: pass, next: sequence{
+	return &specReconciler{config: c.config, errs: errs, pass: pass, inputIndex: deps.InputsChanged, next: sequence{
 		&resourceReconciler{instance: e.self.Name, enabled: deps.Units, cluster: c.cluster, trial: c.trial, errs: errs},
 		c.gate,
 		c.access,
@@ -97,10 +97,11 @@ func when(condition func(node.Task) bool, reconcilers ...Reconciler) ReconcilerF
 
 // specReconciler begins each pass by writing the configuration files.
 type specReconciler struct {
-	config *configurator
-	errs   *errorReporter
-	pass   *reconcilePass
-	next   Reconciler
+	config     *configurator
+	errs       *errorReporter
+	pass       *reconcilePass
+	next       Reconciler
+	inputIndex func(cluster string) uint64
 
 	storeIndex  uint64
 	indexSeenAt time.Duration
@@ -108,7 +109,7 @@ type specReconciler struct {
 }
 
 const (
-	// idlePassInterval is the time between passes while neither the instance nor the store changes.
+	// idlePassInterval is the time between passes while neither the instance nor its inputs in the store change.
 	idlePassInterval = 30 * time.Second
 	// storeSettleTime lets the effects of a change to the store arrive, such as a new certificate.
 	storeSettleTime = 10 * time.Second
@@ -116,8 +117,8 @@ const (
 
 // canSkip reports whether a pass would most likely find nothing to do.
 func (r *specReconciler) canSkip(task *node.Task, now time.Duration) bool {
-	if task.StoreIndex != r.storeIndex {
-		r.storeIndex, r.indexSeenAt = task.StoreIndex, now
+	if index := r.inputIndex(task.Cluster.Name); index != r.storeIndex {
+		r.storeIndex, r.indexSeenAt = index, now
 	}
 	return task.Idle && !r.pass.outdated && now-r.indexSeenAt > storeSettleTime &&
 		r.succeededAt != 0 && now-r.succeededAt < idlePassInterval
