@@ -262,9 +262,8 @@ func (a *agent) iterate(ctx context.Context) time.Duration {
 	if len(steps) == 0 || queued != "" {
 		a.cancelSuperseded(nil)
 		a.maybeReconcile(task)
-		delay := a.pollInterval(view)
-		a.resting = delay == ha.IdlePollInterval && !hadStep
-		return delay
+		a.resting = !hadStep && a.atRest(view)
+		return a.pollInterval(view)
 	}
 	a.cancelSuperseded(steps)
 	if a.failedAt != 0 && a.node.Clock()-a.failedAt < stepRetryDelay {
@@ -290,13 +289,23 @@ func (a *agent) iterate(ctx context.Context) time.Duration {
 	return a.pollInterval(view)
 }
 
+// atRest reports whether the instance is idle. A standby stays so while the store is unreachable: if that is due to an
+// overload, querying all instances would prolong it.
+func (a *agent) atRest(v ha.InstanceView) bool {
+	if !v.Postgres.Primary {
+		v.StoreAge = 0
+	}
+	return a.pollInterval(v) == ha.IdlePollInterval
+}
+
 // observe returns the state of the instance. It spares PostgreSQL the query only while nothing depends on the replies
 // of standbys, which leave no other trace.
 func (a *agent) observe(ctx context.Context, l model.Leadership) Observation {
 	ctx, cancel := context.WithTimeout(ctx, observeTimeout)
 	defer cancel()
 	observe := a.manager.Observe
-	if a.resting && l.Phase == model.Steady && l.NextRule == nil && a.node.storeAge() <= ha.CutOffStoreAge {
+	mayBeCutOff := a.observed.Primary && a.node.storeAge() > ha.CutOffStoreAge // only this goroutine writes a.observed
+	if a.resting && l.Phase == model.Steady && l.NextRule == nil && !mayBeCutOff {
 		observe = a.manager.ObserveIdle
 	}
 	observed := observe(ctx)

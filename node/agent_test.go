@@ -235,3 +235,31 @@ func TestStoreAgeExcludesHostPauses(t *testing.T) {
 		}
 	}
 }
+
+// silentStore has not heard from a server for a minute.
+type silentStore struct{ *fakeStore }
+
+func (silentStore) Age() time.Duration { return time.Minute }
+
+// reusingManager marks the results of ObserveIdle.
+type reusingManager struct{ fakeManager }
+
+func (*reusingManager) ObserveIdle(context.Context) Observation { return Observation{Reused: true} }
+
+// Only a primary must find out whether it is cut off.
+func TestOnlyPrimariesAreQueriedWhileTheStoreIsSilent(t *testing.T) {
+	for _, primary := range []bool{true, false} {
+		in := newFixture(t)
+		in.node.Store, in.node.awakeSince = silentStore{in.store}, boot-time.Minute
+		a := &agent{node: in.node, manager: &reusingManager{}, progressAt: boot - time.Minute}
+		a.observed.Primary = primary
+		v := ha.InstanceView{Leadership: in.store.state.leadership, StoreAge: time.Minute}
+		v.Postgres.Primary = primary
+		if a.atRest(v) == primary {
+			t.Errorf("primary = %t: at rest = %[1]t", primary)
+		}
+		if a.resting = true; a.observe(t.Context(), v.Leadership).Reused == primary {
+			t.Errorf("primary = %t: reused = %[1]t", primary)
+		}
+	}
+}
