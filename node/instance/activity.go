@@ -23,6 +23,7 @@ const (
 // concurrent use.
 type activityTracker struct {
 	env
+	retries retryGate
 
 	mu        sync.Mutex
 	last      control.Observation
@@ -30,30 +31,55 @@ type activityTracker struct {
 	mark      control.ActivityMark
 	markedAt  time.Duration // when mark was first seen
 	changedAt time.Duration // of the last query that found new WAL or settings, or unfinished work
+	failure   *failedQuery  // set until PostgreSQL responds again
+}
+
+type failedQuery struct {
+	seen control.Observation
+	err  error
 }
 
 // status returns the result of control.Instance.Observe. If mayReuse is set, that is the previous one as long as the
 // operating system shows no activity.
 func (t *activityTracker) status(ctx context.Context, mayReuse bool) (_ control.Observation, reused bool, _ error) {
 	t.mu.Lock()
-	last := t.last
+	last, failure, queriedAt := t.last, t.failure, t.queriedAt
 	t.mu.Unlock()
 	now := t.now()
 	mark, ok := t.pg.ActivityMark(&last) // before the query, so that the next mark shows what the query missed
 	if t.updateMark(mark, ok, now) && mayReuse && last.Settled() {
 		return last, true, nil
 	}
-	seen, err := t.pg.Observe(ctx)
+	var seen control.Observation
+	var err error
+	observe := func() { seen, err = t.pg.Observe(ctx) }
+	if failure == nil || !t.isPostmaster(failure.seen.PID) {
+		observe()
+	} else if !t.retries.try(now-queriedAt, observe) {
+		return failure.seen, false, failure.err
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if seen.State != control.Running || seen.Paused || len(seen.WaitingCommits) > 0 || seen.PID != last.PID ||
 		seen.End != last.End || seen.InRecovery && seen.Replay < seen.End.LSN || seen.ConfigLoadTime != last.ConfigLoadTime {
 		t.changedAt = now
 	}
-	if t.last, t.queriedAt = seen, now; err != nil {
-		t.last = control.Observation{}
+	if t.last, t.queriedAt, t.failure = seen, now, nil; err != nil {
+		t.last, t.failure = control.Observation{}, &failedQuery{seen, err}
 	}
 	return seen, false, err
+}
+
+func (t *activityTracker) isPostmaster(pid int) bool {
+	current, _, _, running := t.pg.Processes.Find(t.pg.PGData())
+	return running && current == pid
+}
+
+// responded records that PostgreSQL has accepted a connection, so that the next query does not count as a retry.
+func (t *activityTracker) responded() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.failure = nil
 }
 
 // updateMark records the current mark, and reports whether the last result is still current.

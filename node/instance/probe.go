@@ -18,9 +18,13 @@ const probeArrivalTimeout = 300 * time.Millisecond
 
 // prober runs the active checks of failure detection.
 type prober struct {
-	pg    *control.Instance
-	state *stateStore
+	env
+	state    *stateStore
+	activity *activityTracker
+	retries  retryGate
 
+	last          control.Health // result of the last probe
+	probedAt      time.Duration
 	failing       bool // the last liveness check failed
 	starvedChecks int  // liveness checks excused since the last one that passed
 }
@@ -32,10 +36,21 @@ const maxStarvedChecks = 60
 // PostgreSQL counts, even an error. A new connection costs PostgreSQL several milliseconds, so unless thorough is set,
 // one is opened only if the instance does not look healthy or has not responded to the last one.
 func (p *prober) checkLiveness(ctx context.Context, thorough bool) error {
-	if !thorough && !p.failing && p.starvedChecks == 0 && p.pg.LooksHealthy(ctx) {
-		return nil
+	probe := func() {
+		p.probedAt = p.now()
+		if p.last = p.pg.HealthProbe(ctx); p.last.Session {
+			p.activity.responded()
+		}
 	}
-	err := p.evaluate(p.pg.HealthProbe(ctx))
+	switch {
+	case p.last.Starved && p.pg.LooksHealthy(ctx):
+		p.retries.try(p.now()-p.probedAt, probe)
+	case !thorough && !p.failing && p.starvedChecks == 0 && p.pg.LooksHealthy(ctx):
+		return nil
+	default:
+		probe()
+	}
+	err := p.evaluate(p.last)
 	p.failing = err != nil
 	return err
 }
