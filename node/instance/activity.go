@@ -31,7 +31,7 @@ type activityTracker struct {
 	mark      control.ActivityMark
 	markedAt  time.Duration // when mark was first seen
 	changedAt time.Duration // of the last query that found new WAL or settings, or unfinished work
-	failure   *failedQuery  // set until PostgreSQL responds again
+	failure   *failedQuery  // of the last query, or nil
 }
 
 type failedQuery struct {
@@ -75,11 +75,11 @@ func (t *activityTracker) isPostmaster(pid int) bool {
 	return running && current == pid
 }
 
-// responded records that PostgreSQL has accepted a connection, so that the next query does not count as a retry.
-func (t *activityTracker) responded() {
+// failing reports whether the last query failed.
+func (t *activityTracker) failing() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.failure = nil
+	return t.failure != nil
 }
 
 // updateMark records the current mark, and reports whether the last result is still current.

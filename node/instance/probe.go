@@ -25,6 +25,7 @@ type prober struct {
 
 	last          control.Health // result of the last probe
 	probedAt      time.Duration
+	slow          bool // that probe found the instance starved, or responding although observations fail
 	failing       bool // the last liveness check failed
 	starvedChecks int  // liveness checks excused since the last one that passed
 }
@@ -38,12 +39,11 @@ const maxStarvedChecks = 60
 func (p *prober) checkLiveness(ctx context.Context, thorough bool) error {
 	probe := func() {
 		p.probedAt = p.now()
-		if p.last = p.pg.HealthProbe(ctx); p.last.Session {
-			p.activity.responded()
-		}
+		p.last = p.pg.HealthProbe(ctx)
+		p.slow = p.last.Starved || p.last.Disk && (p.last.Session || p.last.Replication) && p.activity.failing()
 	}
 	switch {
-	case p.last.Starved && p.pg.LooksHealthy(ctx):
+	case p.slow && !p.pg.Processes.Frozen(p.pg.PGData()):
 		p.retries.try(p.now()-p.probedAt, probe)
 	case !thorough && !p.failing && p.starvedChecks == 0 && p.pg.LooksHealthy(ctx):
 		return nil

@@ -11,10 +11,10 @@ const (
 	// maxRetries is the number of connections that a host's agents may be opening to instances that did not respond.
 	maxRetries = 4
 	// maxRetryWait is when a retry is admitted regardless, since instances that hang may occupy the limiter for good.
-	maxRetryWait = 10 * time.Second
+	maxRetryWait = 30 * time.Second
 )
 
-// RetryLimiter bounds the retries of failed observations and starved liveness checks across the instances of a host.
+// RetryLimiter bounds the retries of failed observations, and the liveness checks of slow instances, across a host.
 //
 // A timeout closes the connection, and a new one costs PostgreSQL far more than a query. If an overload makes all
 // instances time out, their retries alone keep it up, and none succeeds. A check that is not admitted repeats its

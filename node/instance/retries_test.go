@@ -44,14 +44,14 @@ func TestRetriesWaitForTheLimiter(t *testing.T) {
 	phase = model.Steady
 
 	timeOut()
-	b.eventually("a passed liveness check does not end the wait", func() bool {
-		return s.CheckHealth(b.ctx, true) == nil && responds()
-	})
-
 	p := &prober{env: s.env, activity: s.observer.activity, retries: s.observer.activity.retries}
+	b.eventually("a first liveness check is limited", func() bool {
+		p.slow = false
+		return p.checkLiveness(b.ctx, true) == nil && p.slow
+	})
 	p.last = control.Health{Starved: true}
-	if err := p.checkLiveness(b.ctx, true); err != nil || p.starvedChecks != 1 {
-		t.Errorf("a starved instance was probed again: %d excused checks, error %v", p.starvedChecks, err)
+	if err := p.checkLiveness(b.ctx, true); err != nil || !p.last.Starved {
+		t.Errorf("a slow instance was probed again: %+v, error %v", p.last, err)
 	}
 
 	timeOut()
