@@ -17,7 +17,8 @@ func (h Host) startGuard(daemon []string) error {
 	if _, running := h.Guard(); running {
 		return nil
 	}
-	return h.launch([]string{daemon[0], "guard", "--config", h.configFile()}, h.guardPIDFile())
+	return h.launch([]string{daemon[0], "guard", "--config", h.configFile()}, h.guardPIDFile(),
+		"GODEBUG=asyncpreemptoff=1") // as in pgctl-guard.service
 }
 
 func (h Host) stopGuard(ctx context.Context, signal syscall.Signal) error {

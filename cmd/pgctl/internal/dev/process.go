@@ -259,10 +259,10 @@ func runningProcess(pidFile string) (Process, bool) {
 }
 
 // launch starts a detached process and records it in pidFile.
-func (h Host) launch(command []string, pidFile string) error {
+func (h Host) launch(command []string, pidFile string, env ...string) error {
 	local := process.Local{TimerSlack: time.Millisecond}
 	pid, started, err := local.Start(context.Background(),
-		command[0], command[1:], os.Environ(), h.Dir, h.logFile(), nil)
+		command[0], command[1:], append(os.Environ(), env...), h.Dir, h.logFile(), nil)
 	if err != nil {
 		return err
 	}
