@@ -18,7 +18,7 @@ const (
 //
 // A timeout closes the connection, and a new one costs PostgreSQL far more than a query. If an overload makes all
 // instances time out, their retries alone keep it up, and none succeeds. A check that is not admitted repeats its
-// previous result, so a failure is still reported on time.
+// previous result, so the hang or recovery of a slow instance can be noticed up to maxRetryWait late.
 //
 // The zero value is ready to use. It is safe for concurrent use.
 type RetryLimiter struct{ running atomic.Int32 }
