@@ -46,15 +46,17 @@ func openBucket(access Access, dir string) (*bucket, error) {
 // Put implements archive.Store. It sends a single request of known size: minio-go omits the condition from multipart
 // uploads, and would complete one of unknown size after a read error.
 func (b *bucket) Put(name string, content io.Reader) error {
-	body, ok := content.(*bytes.Reader)
-	if !ok {
-		return fmt.Errorf("store %s: the size is unknown", name)
+	// net/http may go on reading a body after an early response, when the caller is already reusing its buffer.
+	var copied bytes.Buffer
+	size, err := io.Copy(&copied, content)
+	if err != nil {
+		return fmt.Errorf("store %s: %w", name, err)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
 	defer cancel()
 	options := minio.PutObjectOptions{DisableMultipart: true, SendContentMd5: true, DisableContentSha256: true}
 	options.SetMatchETagExcept("*")
-	_, err := b.client.Client.PutObject(ctx, b.name, b.prefix+name, body, body.Size(), options)
+	_, err = b.client.Client.PutObject(ctx, b.name, b.prefix+name, bytes.NewReader(copied.Bytes()), size, options)
 	return b.translate(name, err)
 }
 
