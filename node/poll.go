@@ -18,8 +18,9 @@ const (
 func (a *agent) pollInterval(v ha.InstanceView) time.Duration {
 	l, s, busy := v.Leadership, v.Postgres, a.op != nil
 	switch {
-	case s.Directory == ha.NoDirectory && (l.Phase == model.Bootstrapping || a.queued.ticket != nil),
-		a.queued.ticket != nil && l.Phase == model.Steady: // the queue, the step or the store wakes the loop
+	case s.Directory == ha.NoDirectory && (l.Phase == model.Bootstrapping || a.queued.ticket != nil):
+		return ha.IdlePollInterval // the queue, the step or the store wakes the loop
+	case a.queued.ticket != nil && l.Phase == model.Steady:
 		return ha.HeartbeatInterval
 	case l.Phase == model.Following && (s.Upstream != "" || s.State != ha.Running):
 		return ha.HeartbeatInterval
