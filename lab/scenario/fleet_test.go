@@ -213,13 +213,19 @@ func (o *overload) holdHundred() string {
 	const count, holdTime = 100, 10 * time.Minute
 	began := time.Now()
 	o.apply(clusterNames(count))
-	o.awaitHealthy()
+	created := o.awaitHealthy()
 	took := time.Since(began).Round(time.Second)
+	o.Log("healthy after", took)
+	for name, c := range created {
+		if c.Epoch != 1 {
+			o.Errorf("%s had an election while clusters were being created", name)
+		}
+	}
 	for end := time.Now().Add(holdTime); time.Now().Before(end); o.must(harness.Sleep(o.Context(), 5*time.Second)) {
 		all, err := o.api.Statuses(o.Context(), client.ReadOptions{})
 		o.must(err)
 		for _, c := range all.Clusters {
-			if c.Health != api.LevelHealthy || c.Epoch != 1 {
+			if c.Health != api.LevelHealthy || c.Epoch != created[c.Name].Epoch {
 				o.Fatalf("%s is %s in epoch %d: %+v", c.Name, c.Health, c.Epoch, c.Problems)
 			}
 		}
