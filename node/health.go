@@ -32,7 +32,7 @@ func (a *agent) runHealthChecks(ctx context.Context) {
 	for sleep(ctx, a.node.untilNext(healthCheckInterval), nil) {
 		l, _ := a.node.Store.State().Leadership(a.self.Cluster)
 		a.mu.Lock()
-		thorough := needsThoroughCheck(&a.observed, &l, a.node.Clock() >= due)
+		thorough := needsThoroughCheck(a.self.Incarnation, &a.observed, &l, a.node.Clock() >= due)
 		required := a.observed.State == ha.Running || a.observed.Unresponsive
 		crashed := a.observed.State == ha.Down && a.observed.Crashed
 		a.mu.Unlock()
@@ -52,8 +52,11 @@ func (a *agent) runHealthChecks(ctx context.Context) {
 
 // needsThoroughCheck reports whether a health check must open a new connection. Only a primary is replaced for failing
 // checks, and it may resume in an election for passing one.
-func needsThoroughCheck(o *Observation, l *model.Leadership, due bool) bool {
-	return o.Unresponsive || o.Primary && (due || l.Phase == model.Recruiting || o.CommitWait >= healthCheckInterval)
+func needsThoroughCheck(self model.Incarnation, o *Observation, l *model.Leadership, due bool) bool {
+	if o.Unresponsive { // and so of unknown role
+		return l.Primary == self || l.Phase != model.Steady
+	}
+	return o.Primary && (due || l.Phase == model.Recruiting || o.CommitWait >= healthCheckInterval)
 }
 
 // recordHealth stores the result of a health check. It advances healthyAt only if a check was required.

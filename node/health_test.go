@@ -91,3 +91,15 @@ func TestIdlePrimaryIsProbedOnSuspicion(t *testing.T) {
 		})
 	}
 }
+
+// A standby is not replaced for failing checks, so connecting to one that does not respond would only add load.
+func TestUnresponsiveStandbyIsNotProbed(t *testing.T) {
+	o, l := Observation{}, model.Leadership{Phase: model.Steady, Primary: "aaaaaaaa"}
+	o.Unresponsive = true
+	if needsThoroughCheck("bbbbbbbb", &o, &l, true) {
+		t.Error("a standby is probed")
+	}
+	if l = (model.Leadership{Phase: model.Recruiting}); !needsThoroughCheck("bbbbbbbb", &o, &l, false) {
+		t.Error("an instance that may be the old primary is not probed in an election")
+	}
+}

@@ -74,7 +74,7 @@ func (d *daemon) instanceDeps() instance.Deps {
 		Units:        instance.IsService(),
 		Clock:        clock.SinceBoot,
 		DiskProbes:   &control.DiskProbes{Clock: clock.SinceBoot},
-		Retries:      &instance.RetryLimiter{},
+		Overload:     &instance.Overload{Clock: clock.SinceBoot, Saturated: process.CPUsSaturated},
 		Passwords:    d.secrets.Passwords,
 		TLS:          d.instanceTLS.Credentials,
 		ClientCA:     d.instanceTLS.ClientCA,

@@ -2,6 +2,7 @@ package instance
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"time"
 
@@ -17,13 +18,15 @@ const (
 	// idleAfter is the time without WAL or a reload after which an instance is idle. It leaves every periodic check time
 	// to run once more.
 	idleAfter = 15 * time.Second
+	// maxRetryWait is when a failed query is retried even if an overloaded host is busy with other retries.
+	maxRetryWait = 30 * time.Second
 )
 
 // activityTracker queries PostgreSQL's status, but spares an instance in which nothing happens. It is safe for
 // concurrent use.
 type activityTracker struct {
 	env
-	retries retryGate
+	load hostLoad
 
 	mu        sync.Mutex
 	last      control.Observation
@@ -53,10 +56,14 @@ func (t *activityTracker) status(ctx context.Context, mayReuse bool) (_ control.
 	var seen control.Observation
 	var err error
 	observe := func() { seen, err = t.pg.Observe(ctx) }
-	if failure == nil || !t.isPostmaster(failure.seen.PID) {
+	if failure == nil || !t.load.limited() || now-queriedAt >= maxRetryWait || !t.isPostmaster(failure.seen.PID) {
 		observe()
-	} else if !t.retries.try(now-queriedAt, observe) {
+	} else if !t.load.retry(observe) {
+		t.load.recordTimeout()
 		return failure.seen, false, failure.err
+	}
+	if errors.Is(err, context.DeadlineExceeded) {
+		t.load.recordTimeout()
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -73,13 +80,6 @@ func (t *activityTracker) status(ctx context.Context, mayReuse bool) (_ control.
 func (t *activityTracker) isPostmaster(pid int) bool {
 	current, _, _, running := t.pg.Processes.Find(t.pg.PGData())
 	return running && current == pid
-}
-
-// failing reports whether the last query failed.
-func (t *activityTracker) failing() bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.failure != nil
 }
 
 // updateMark records the current mark, and reports whether the last result is still current.

@@ -45,6 +45,8 @@ func TestFullDiskAllowsReads(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(disk, "others"), make([]byte, 150<<20), 0o600); err == nil {
 		t.Fatal("the disk is not completely full")
 	}
+	p := &prober{env: s.env, load: s.observer.activity.load}
+	b.eventually("an overload hides the full disk", func() bool { return p.checkOnOverloadedHost(b.ctx, false).DiskFull })
 	b.do(s, ha.Step{Action: ha.Start, Standby: true, ReadOnly: true})
 	b.eventually("standby does not accept connections", func() bool { return s.Observe(b.ctx).State == ha.Running })
 	if found := b.count(s); found != rows || !s.Observe(b.ctx).Open {

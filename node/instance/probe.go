@@ -2,6 +2,7 @@ package instance
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -19,41 +20,70 @@ const probeArrivalTimeout = 300 * time.Millisecond
 // prober runs the active checks of failure detection.
 type prober struct {
 	env
-	state    *stateStore
-	activity *activityTracker
-	retries  retryGate
+	state *stateStore
+	load  hostLoad
 
-	last          control.Health // result of the last probe
-	probedAt      time.Duration
-	slow          bool // that probe found the instance starved, or responding although observations fail
-	failing       bool // the last liveness check failed
-	starvedChecks int  // liveness checks excused since the last one that passed
+	lastErr       error // of the last liveness check
+	unanswered    bool  // the last probe got no response
+	starvedChecks int   // liveness checks excused since the last one that passed
 }
 
-// maxStarvedChecks limits how long a lack of CPU time excuses an instance that does not respond: a minute or two.
-const maxStarvedChecks = 60
+const (
+	// maxStarvedChecks limits how long a lack of CPU time excuses an instance that does not respond: up to 3 minutes.
+	maxStarvedChecks = 60
+	// overloadedDiskWait is how long a check waits for the disk of an overloaded host. A later one gets the result.
+	overloadedDiskWait = 250 * time.Millisecond
+)
 
 // checkLiveness probes PostgreSQL and its disk independently of the observer's connection. Any response from
 // PostgreSQL counts, even an error. A new connection costs PostgreSQL several milliseconds, so unless thorough is set,
 // one is opened only if the instance does not look healthy or has not responded to the last one.
 func (p *prober) checkLiveness(ctx context.Context, thorough bool) error {
-	probe := func() {
-		p.probedAt = p.now()
-		p.last = p.pg.HealthProbe(ctx)
-		p.slow = p.last.Starved || p.last.Disk && (p.last.Session || p.last.Replication) && p.activity.failing()
-	}
+	var h control.Health
 	switch {
-	case p.slow && !p.pg.Processes.Frozen(p.pg.PGData()):
-		p.retries.try(p.now()-p.probedAt, probe)
-	case !thorough && !p.failing && p.starvedChecks == 0 && p.pg.LooksHealthy(ctx):
+	case p.load.limited() && !errors.Is(p.lastErr, node.ErrDiskFull) && !p.frozen():
+		h = p.checkOnOverloadedHost(ctx, thorough)
+	case !thorough && p.lastErr == nil && p.starvedChecks == 0 && p.pg.DiskHealth(ctx).Disk && !p.frozen():
 		return nil
 	default:
-		probe()
+		h = p.probe(ctx)
 	}
-	err := p.evaluate(p.last)
-	p.failing = err != nil
+	err := p.evaluate(h)
+	if err != nil && p.lastErr == nil {
+		p.log.Warn("failed to verify that PostgreSQL is alive", "error", err)
+	}
+	p.lastErr = err
 	return err
 }
+
+// checkOnOverloadedHost counts the instance as starved rather than wait long or add to the load. A late result would
+// make the standbys probe the primary, which wakes all instances of an idle cluster.
+func (p *prober) checkOnOverloadedHost(ctx context.Context, thorough bool) control.Health {
+	h := control.Health{Starved: true}
+	if thorough || p.unanswered {
+		if !p.load.retry(func() { h = p.probe(ctx) }) && p.unanswered {
+			p.load.recordTimeout()
+		}
+		return h
+	}
+	ctx, cancel := context.WithTimeout(ctx, overloadedDiskWait)
+	defer cancel()
+	h = p.pg.DiskHealth(ctx)
+	h.Session, h.Starved = true, true
+	return h
+}
+
+func (p *prober) probe(ctx context.Context) control.Health {
+	h, repeated := p.pg.HealthProbe(ctx), p.unanswered
+	if p.unanswered = !h.Session && !h.Replication; p.unanswered && !h.Frozen {
+		// One failure can start an election. On saturated CPUs, it may be the daemon that was late.
+		h.Starved = p.load.recordTimeout() && !repeated || h.Starved
+	}
+	h.Starved = h.Starved || p.load.limited()
+	return h
+}
+
+func (p *prober) frozen() bool { return p.pg.Processes.Frozen(p.pg.PGData()) }
 
 // evaluate lets a starved instance pass. The probes and the election that a failure causes would add to the overload.
 func (p *prober) evaluate(h control.Health) error {

@@ -69,3 +69,14 @@ func runnable(pid int) (cpu time.Duration, ok bool) {
 	s, err := p.Schedstat()
 	return time.Duration(s.RunningNanoseconds), err == nil
 }
+
+// CPUsSaturated reports whether the host has at least eight runnable tasks per CPU at this moment.
+func CPUsSaturated() bool {
+	const tasksPerCPU = 8
+	fs, err := procfs.NewDefaultFS()
+	if err != nil {
+		return false
+	}
+	s, err := fs.Stat()
+	return err == nil && len(s.CPU) > 0 && s.ProcessesRunning >= uint64(tasksPerCPU*len(s.CPU))
+}

@@ -102,7 +102,7 @@ func (i *Instance) HealthProbe(parent context.Context) Health {
 	})
 	all.Go(func() {
 		disk = i.probeDisk(ctx, nil) // another instance's write says nothing about this directory
-		h.Disk, h.DiskFull = disk == nil, errors.Is(disk, syscall.ENOSPC) || errors.Is(disk, syscall.EDQUOT)
+		h.Disk, h.DiskFull = disk == nil, disk != nil && isDiskFull(disk)
 	})
 
 	all.Wait()
@@ -122,12 +122,15 @@ func (i *Instance) HealthProbe(parent context.Context) Health {
 	return h
 }
 
-// LooksHealthy is a check that costs PostgreSQL nothing. It reports whether the postmaster is not suspended and the
-// disk passes the probe of HealthProbe, for which a recent write of another instance on that disk counts.
-func (i *Instance) LooksHealthy(ctx context.Context) bool {
+// DiskHealth is a check that costs PostgreSQL nothing. It sets the fields of Health that concern the disk as
+// HealthProbe does, except that a recent write of another instance on that disk counts.
+func (i *Instance) DiskHealth(ctx context.Context) Health {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
-	return i.probeDisk(ctx, i.DiskProbes) == nil && !i.Processes.Frozen(i.PGData())
+	if err := i.probeDisk(ctx, i.DiskProbes); err != nil {
+		return Health{DiskFull: isDiskFull(err), Errors: []string{"disk: " + err.Error()}}
+	}
+	return Health{Disk: true}
 }
 
 // catalogLocked reports whether any process waits for a lock on a system catalog, as every new session does

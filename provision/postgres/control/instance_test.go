@@ -71,10 +71,10 @@ func testHealthWithUnwritableDirectory(t *testing.T, n *node) {
 	n.DiskProbes = &control.DiskProbes{Clock: func() time.Duration { return 0 }}
 	defer func() { n.DiskProbes = nil }()
 	probe := filepath.Join(n.Dir(), "probe")
-	n.LooksHealthy(n.c.ctx)
+	n.DiskHealth(n.c.ctx)
 	n.must(errors.Join(os.Remove(probe), os.MkdirAll(filepath.Join(probe, "obstacle"), 0o700)))
-	if !n.LooksHealthy(n.c.ctx) || n.HealthProbe(n.c.ctx).Disk {
-		t.Error("only LooksHealthy may rely on a shared write")
+	if !n.DiskHealth(n.c.ctx).Disk || n.HealthProbe(n.c.ctx).Disk {
+		t.Error("only DiskHealth may rely on a shared write")
 	}
 	n.must(os.RemoveAll(probe))
 }
