@@ -141,9 +141,7 @@ func (s *backupStory) checkInterruptedBackups(s3 *faultyS3) {
 	mustRun(t, "dev", "start", host)
 	s3.heal()
 	s.awaitBackupAfter(before)
-	if events := mustRun(t, "events", s.name); !strings.Contains(events, "promoted during online backup") {
-		t.Errorf("the backup did not fail:\n%s", events)
-	}
+	waitForEvent(t, s.name, "promoted during online backup")
 
 	// The expiry has deleted a record, but not yet the files.
 	before = s.backups()

@@ -200,13 +200,11 @@ func TestGuardFencesWhenDaemonHangs(t *testing.T) {
 	t.Logf("after the daemon hung, %s accepted writes for %s; the new primary took over after %s",
 		old, last.Round(time.Millisecond), gap.Round(time.Millisecond))
 	thaw()
+	waitForEvent(t, "hung", "the guard killed "+old) // until then, the resumed daemon may report its old state
 	waitHealthy(t, "hung", 0)
 	w.close()
 	if found := w.overlaps(); len(found) > 0 {
 		t.Errorf("split brain: %v", found)
-	}
-	if events := mustRun(t, "events", "hung"); !strings.Contains(events, "the guard killed "+old) {
-		t.Errorf("no event reports the kill:\n%s", events)
 	}
 	purgeCluster(t, "hung")
 }
