@@ -59,7 +59,7 @@ func (p *prober) checkLiveness(ctx context.Context, thorough bool) error {
 // checkOnOverloadedHost counts the instance as starved rather than wait long or add to the load. A late result would
 // make the standbys probe the primary, which wakes all instances of an idle cluster.
 func (p *prober) checkOnOverloadedHost(ctx context.Context, thorough bool) control.Health {
-	h := control.Health{Starved: true}
+	h := control.Health{Starved: true, Errors: []string{"the host is too overloaded for another probe"}}
 	if thorough || p.unanswered {
 		if !p.load.retry(func() { h = p.probe(ctx) }) && p.unanswered {
 			p.load.recordTimeout()
