@@ -52,33 +52,33 @@ linters:
     depguard:
       rules:
         model:
-          files: ["${base-path}/node/model/*.go", "!$test"]
+          files: ["${base-path}/model/*.go", "!$test"]
           allow: [$gostd]
         pure:
           files: ["${base-path}/node/{ha,placement,rollout,voters,api}/*.go", "!$test"]
-          allow: [$gostd, github.com/pgctl/pgctl/node/model]
+          allow: [$gostd, github.com/pgctl/pgctl/model]
         failover-core: # imports no feature
           files: ["${base-path}/node/*.go", "!$test"]
           allow:
             - $gostd
             - github.com/pgctl/pgctl/internal
             - github.com/pgctl/pgctl/node/ha$
-            - github.com/pgctl/pgctl/node/model
+            - github.com/pgctl/pgctl/model
             - github.com/pgctl/pgctl/node/peer
-            - github.com/pgctl/pgctl/node/placement
+            - github.com/pgctl/pgctl/model/placement
             - github.com/pgctl/pgctl/node/rollout
             - github.com/pgctl/pgctl/node/standby
-            - github.com/pgctl/pgctl/node/voters
+            - github.com/pgctl/pgctl/model/voters
         lower-layers:
           files: ["${base-path}/{raftstore,provision,internal,node/api}/**", "!**/apitest/*", "!$test"]
           list-mode: lax
           allow:
             - github.com/pgctl/pgctl/node/api
             - github.com/pgctl/pgctl/node/config
-            - github.com/pgctl/pgctl/node/discovery/names
-            - github.com/pgctl/pgctl/node/model
-            - github.com/pgctl/pgctl/node/placement
-            - github.com/pgctl/pgctl/node/voters
+            - github.com/pgctl/pgctl/model/names
+            - github.com/pgctl/pgctl/model
+            - github.com/pgctl/pgctl/model/placement
+            - github.com/pgctl/pgctl/model/voters
           deny:
             - {pkg: github.com/pgctl/pgctl/node, desc: lower layers do not import the agent or features}
         outside-cmd:

@@ -16,8 +16,8 @@ import (
 
 	"github.com/pgctl/pgctl/internal/kubetest"
 	"github.com/pgctl/pgctl/lab/harness"
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/api"
-	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/manifest"
 )
 

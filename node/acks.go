@@ -1,8 +1,8 @@
 package node
 
 import (
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // requiredAcks returns the number of standbys that a commit should wait for. Asynchronous-only and leaving

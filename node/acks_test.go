@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // Leaving, moving and asynchronous-only instances do not count toward the required acknowledgments.

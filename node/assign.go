@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/placement"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/model"
-	"github.com/pgctl/pgctl/node/placement"
 )
 
 // assign returns the next change to the cluster's instance assignments, or nil if there is none.

@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // controller makes failover and placement decisions on the Raft leader. Its state is discarded when Raft

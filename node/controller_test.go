@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // fakeStore implements Store, Quorum, Proposer and Peers in memory.

@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // The primary kept committing during a heartbeat gap that caused a failover, so its host gets a longer

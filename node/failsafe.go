@@ -5,8 +5,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // A primary that cannot renew its lease with the Raft leader may extend it by a failsafe check: every other

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // failureStreak counts consecutive failures of one action. Steps often fail briefly while they wait for

@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // runLeaseGrants renews the leases of primaries while this server is the Raft leader. A heartbeat is granted

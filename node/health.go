@@ -8,8 +8,8 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // Errors that Prober.CheckHealth wraps to identify conditions that need special handling.

@@ -6,8 +6,8 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // heartbeatReply is a server's reply to a heartbeat. Only the Raft leader grants leases.

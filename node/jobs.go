@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/internal/jobqueue"
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // ErrSuperseded is the cause with which the context of a step is canceled when its result is no longer wanted. Any

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/internal/jobqueue"
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // sourcePeers answers the source RPC for a primary on timeline 2, which forked at LSN 100.

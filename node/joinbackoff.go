@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl/node/voters"
+	"github.com/pgctl/pgctl/model/voters"
 )
 
 const (

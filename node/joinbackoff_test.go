@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl/node/model"
-	"github.com/pgctl/pgctl/node/voters"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/voters"
 )
 
 // lostServerGroup has lost server c1. Of the hosts that can replace it, only z1 has a reachable Raft port.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/internal/durable"
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // lease allows a local primary to run until the given instant.

@@ -11,9 +11,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/placement"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/model"
-	"github.com/pgctl/pgctl/node/placement"
 )
 
 // fakeState is a State with one cluster.

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // MaintenanceRequest is an operator request other than an immediate switchover or failover.

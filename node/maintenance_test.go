@@ -3,8 +3,8 @@ package node
 import (
 	"testing"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // The primary has failed and failover is paused, so the standbys hold the only readable data.

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/pgctl/pgctl/node/model"
-	"github.com/pgctl/pgctl/node/voters"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/voters"
 )
 
 // voterChangeTimeout bounds one membership change. A new server must receive the whole state before it can

@@ -18,10 +18,10 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/internal/jobqueue"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/placement"
+	"github.com/pgctl/pgctl/model/voters"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/model"
-	"github.com/pgctl/pgctl/node/placement"
-	"github.com/pgctl/pgctl/node/voters"
 )
 
 // State is an immutable snapshot of the replicated state.

@@ -4,8 +4,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // Observer holds the latest heartbeats and reports received by a server. It measures ages in observer time,

@@ -6,8 +6,8 @@ import (
 	"reflect"
 	"time"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // operation is a step that runs in the background while the agent keeps observing and reporting.

@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // Before a planned switchover or restart, the controller has the cluster's poolers hold back new transactions and

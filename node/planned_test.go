@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // windowFixture is a cluster with the window 01:00-02:00 in which all instances await a restart.

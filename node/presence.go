@@ -3,7 +3,7 @@ package node
 import (
 	"time"
 
-	"github.com/pgctl/pgctl/node/voters"
+	"github.com/pgctl/pgctl/model/voters"
 )
 
 // presenceInterval is how often servers sample heartbeats and the Raft leader reviews the voters.

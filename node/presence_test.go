@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl/node/model"
-	"github.com/pgctl/pgctl/node/voters"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/voters"
 )
 
 // A heartbeat counts once, the daemon's own pause is not counted as silence, and a member without a host

@@ -3,7 +3,7 @@ package node
 import (
 	"context"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // ReconcilePrimary has the primary of a cluster compare itself with the spec now, and waits for the result. It does

@@ -4,8 +4,8 @@ import (
 	"maps"
 	"sync"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // Role is what a local instance offers to clients, as its agent last observed it. It serves to route clients; the

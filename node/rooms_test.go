@@ -3,9 +3,9 @@ package node
 import (
 	"testing"
 
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/placement"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/model"
-	"github.com/pgctl/pgctl/node/placement"
 )
 
 // sizedState is a fleetState whose hosts each have memory for three instances that request one byte.

@@ -3,11 +3,11 @@ package node
 import (
 	"context"
 
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/voters"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/standby"
-	"github.com/pgctl/pgctl/node/voters"
 )
 
 // Methods returns the RPC methods that the node serves to other daemons, by name.

@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // sourceFetch is the state of an agent's source RPC to its upstream.

@@ -4,9 +4,9 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/placement"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/model"
-	"github.com/pgctl/pgctl/node/placement"
 )
 
 // choice is a proposed change of a cluster that adds load to hosts. One round decides for many clusters before any of

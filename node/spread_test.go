@@ -8,8 +8,8 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // fleetState is a State with many clusters.

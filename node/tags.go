@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // applyTags redirects streaming or cloning to another standby according to the replicateFrom and cloneFrom

@@ -3,8 +3,8 @@ package node
 import (
 	"testing"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // A cascading standby follows the primary for as long as its upstream is not streaming.

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // Every cluster is evaluated once per sweepInterval even if no change is known. A round sweeps at most

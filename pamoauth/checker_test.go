@@ -16,8 +16,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl/node/model"
-	"github.com/pgctl/pgctl/node/settings"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/settings"
 )
 
 const (

@@ -14,8 +14,8 @@ import (
 	"net/url"
 	"strings"
 
-	"github.com/pgctl/pgctl/node/model"
-	"github.com/pgctl/pgctl/node/settings"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/settings"
 )
 
 // Keys of the secret that Config.IntrospectionSecret names.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/lab/issuer"
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 const audience = "urn:example:postgres"

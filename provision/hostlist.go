@@ -13,8 +13,8 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/pgctl/pgctl/internal/lazyregexp"
-	"github.com/pgctl/pgctl/node/discovery/names"
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/names"
 	"github.com/pgctl/pgctl/provision/volume"
 )
 

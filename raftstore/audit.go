@@ -3,7 +3,7 @@ package raftstore
 import (
 	"slices"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 	"io"
 	"slices"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // hostCommand is implemented by the commands that a host may send without being a server.

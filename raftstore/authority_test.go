@@ -12,7 +12,7 @@ import (
 
 	"filippo.io/age"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 func TestAgentActsOnlyOnItself(t *testing.T) {

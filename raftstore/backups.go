@@ -1,6 +1,6 @@
 package raftstore
 
-import "github.com/pgctl/pgctl/node/model"
+import "github.com/pgctl/pgctl/model"
 
 // SetBackups replaces Cluster.Backups, provided that State.Revision is current. It changes neither the cluster's
 // revision nor any topic, so that progress reports do not wake the failover loop.

@@ -3,7 +3,7 @@ package raftstore
 import (
 	"encoding/hex"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // CA is the certificate authority that servers use to renew host certificates.

@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // Settings for the range of ports assigned to clusters, and their defaults.

@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 	"golang.org/x/sys/unix"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // A follower that installed a snapshot has an empty log, but must still know the term of the snapshot's last

@@ -3,7 +3,7 @@ package raftstore
 import (
 	"slices"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // Limits of the event log. The oldest events are dropped first.

@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // The forward protocol multiplexes requests on one connection; responses arrive in any order. A frame

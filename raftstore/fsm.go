@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/go-memdb"
 	"github.com/hashicorp/raft"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // fsm is the replicated state machine. A single goroutine applies changes (Raft's on a server, the stream

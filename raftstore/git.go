@@ -4,7 +4,7 @@ import (
 	"iter"
 	"slices"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // maxGitSyncs bounds the work of the Raft leader.

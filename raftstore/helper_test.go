@@ -20,7 +20,7 @@ import (
 	"filippo.io/age"
 	"github.com/hashicorp/raft"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // testCA issues certificates for a test.

@@ -3,7 +3,7 @@ package raftstore
 import (
 	"time"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 const maxHostName = 128

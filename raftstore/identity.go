@@ -15,7 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/pgctl/pgctl/internal/durable"
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // ErrExcluded means that this server is no longer a member of the Raft group. The daemon must call Leave and

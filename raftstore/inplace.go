@@ -3,7 +3,7 @@ package raftstore
 import (
 	"slices"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // maxReplaced is how many generations of its data a cluster remembers. Earlier ones remain on disk.

@@ -3,7 +3,7 @@ package raftstore
 import (
 	"strings"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 var instancesTable = newTable("instances",

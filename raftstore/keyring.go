@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // Keyring lists, by number, the keys that encrypt gossip and heartbeats. Key 0 is the one in each host's key

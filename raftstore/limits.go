@@ -7,7 +7,7 @@ import (
 
 	"github.com/hashicorp/go-memdb"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // SettingTeamLimits is a JSON object with the model.TeamLimits of each team. Those of AnyTeam apply to each team that

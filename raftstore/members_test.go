@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // shortJoinTimeout makes servers detect their exclusion quickly.

@@ -1,6 +1,6 @@
 package raftstore
 
-import "github.com/pgctl/pgctl/node/model"
+import "github.com/pgctl/pgctl/model"
 
 // assignOSUser gives next the OS user of old. A new cluster that asks for one gets the first free user from there on.
 //

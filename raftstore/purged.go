@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // Purged is a tombstone that allows hosts to remove a cluster's data. It names a PostgreSQL system identifier, so it

@@ -8,7 +8,7 @@ import (
 	"io"
 	"slices"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // A restore is replicated through the log: the snapshot is staged in chunks, and a final command replaces the

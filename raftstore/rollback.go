@@ -1,6 +1,6 @@
 package raftstore
 
-import "github.com/pgctl/pgctl/node/model"
+import "github.com/pgctl/pgctl/model"
 
 // RollBackParameters replaces a cluster's parameters after an instance has failed to start with them, and records why
 // in Cluster.Rollback. The next PutCluster clears that record.

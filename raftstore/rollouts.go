@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // Settings for planned work, under the names of Zalando's Postgres Operator. Their values are JSON.

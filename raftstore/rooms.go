@@ -6,8 +6,8 @@ import (
 
 	"github.com/hashicorp/go-memdb"
 
-	"github.com/pgctl/pgctl/node/model"
-	"github.com/pgctl/pgctl/node/placement"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/placement"
 )
 
 // SettingOvercommit is the prefix of the settings that hold the factors of placement.Overcommit.

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/pgctl/pgctl/node/model"
-	"github.com/pgctl/pgctl/node/placement"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/placement"
 )
 
 const gib = 1 << 30

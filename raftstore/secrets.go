@@ -11,7 +11,7 @@ import (
 
 	"filippo.io/age"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 const (

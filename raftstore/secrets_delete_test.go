@@ -3,7 +3,7 @@ package raftstore
 import (
 	"testing"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 func TestDeleteSecrets(t *testing.T) {

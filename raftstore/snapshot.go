@@ -12,7 +12,7 @@ import (
 	"runtime"
 	"slices"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // A snapshot consists of a format line, a JSON header line, rows (table tag, uvarint length, JSON) and a

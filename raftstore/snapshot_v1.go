@@ -5,7 +5,7 @@ import (
 	"encoding/json"
 	"strings"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // snapshotFormatV1 has the layout of snapshotFormat, but different JSON keys. It can still be restored, which is the

@@ -1,6 +1,6 @@
 package raftstore
 
-import "github.com/pgctl/pgctl/node/model"
+import "github.com/pgctl/pgctl/model"
 
 // CutOver removes the standby section of a cluster, which promotes it, and records the WAL that its first primary
 // must have.

@@ -13,7 +13,7 @@ import (
 	"filippo.io/age"
 	"github.com/hashicorp/raft"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // Store is a daemon's handle on the replicated state, created by Open on a server or Follow on an agent. It

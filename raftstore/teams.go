@@ -3,7 +3,7 @@ package raftstore
 import (
 	"iter"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // MaxTeamMembers bounds memory use, since every daemon holds all teams.

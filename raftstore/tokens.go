@@ -5,7 +5,7 @@ import (
 	"crypto/subtle"
 	"iter"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // maxTokens bounds memory use, since every daemon holds all tokens.

@@ -3,7 +3,7 @@ package raftstore
 import (
 	"testing"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // declare returns the command that applies a manifest of shop, whose data has version 16.

@@ -9,8 +9,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/pgctl/pgctl/cmd/pgctl/internal/bundle"
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/backend"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 func debugCommand() *cli.Command {

@@ -11,8 +11,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/pgctl/pgctl/cmd/pgctl/internal/dev"
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/api/client"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // afterDemo is formatted with the name by which pgctl was called.

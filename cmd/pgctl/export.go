@@ -14,10 +14,10 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/pgctl/pgctl/kube"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/names"
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/client"
-	"github.com/pgctl/pgctl/node/discovery/names"
-	"github.com/pgctl/pgctl/node/model"
 	manifests "github.com/pgctl/pgctl/provision/manifest"
 )
 

@@ -9,8 +9,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/backups"
-	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/backup"
 )
 

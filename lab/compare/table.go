@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/lab/scenario"
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // result is the outcome of one run.

@@ -15,8 +15,8 @@ import (
 	"testing"
 
 	"github.com/pgctl/pgctl/internal/s3test"
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/api"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // faultyS3 relays requests to an S3 service, except those that its fault matches.

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/internal/gittest"
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/api"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // waitForCommit waits until a git source has finished with a commit.

@@ -16,8 +16,8 @@ import (
 
 	"github.com/pgctl/pgctl/internal/testport"
 	"github.com/pgctl/pgctl/internal/writer"
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/api"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 const (

@@ -11,8 +11,8 @@ import (
 	"testing"
 
 	"github.com/pgctl/pgctl/internal/testport"
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/api"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // patroniEnv names the directory with patroni and etcd, and enables the tests in this file.

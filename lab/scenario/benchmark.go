@@ -6,8 +6,8 @@ import (
 	"strconv"
 
 	"github.com/pgctl/pgctl/lab/hosts"
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/api/client"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // This file exposes the cluster under test to lab/compare, which injects its own faults.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/pgctl/pgctl/lab/harness"
 	"github.com/pgctl/pgctl/lab/hosts"
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // A fault injects a failure. It may leave the failure in effect; Env.Run heals the lab afterwards.

@@ -10,8 +10,8 @@ import (
 	"testing"
 
 	"github.com/pgctl/pgctl/lab/hosts"
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/api/client"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // TestMajorUpgradeInSandbox upgrades a cluster that has its own OS user under systemd, and rolls it back. It runs with

@@ -7,8 +7,8 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/api/pgview"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 func TestEntries(t *testing.T) {

@@ -3,7 +3,7 @@ package api
 import (
 	"time"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // Tokens is the response to GET /v1/tokens.

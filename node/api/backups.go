@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // Backups is the response of the routes below /v1/clusters/{name}/backups. After a request for a task, Task is set.

@@ -1,6 +1,6 @@
 package api
 
-import "github.com/pgctl/pgctl/node/model"
+import "github.com/pgctl/pgctl/model"
 
 // Rooms is the response to GET /v1/capacity.
 type Rooms struct {

@@ -3,7 +3,7 @@ package api
 import (
 	"net/url"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // Claim states on behalf of which source a request changes, deletes or undeletes clusters. The zero value is a manual

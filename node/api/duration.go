@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 var dayPattern = regexp.MustCompile(`^([0-9]{1,5})([dw])(.*)$`)

@@ -1,6 +1,6 @@
 package api
 
-import "github.com/pgctl/pgctl/node/model"
+import "github.com/pgctl/pgctl/model"
 
 // Endpoints is the response to GET /v1/clusters/{name}/endpoints.
 type Endpoints struct {

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // heartbeatTimeout is the heartbeat age at which an instance is reported as unreachable. By then several

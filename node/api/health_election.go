@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // checkRecruiting reports an election in progress, and the instances it is waiting for.

@@ -8,8 +8,8 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/api"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // healthyView returns a healthy cluster of n instances, with the first as primary.

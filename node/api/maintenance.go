@@ -3,7 +3,7 @@ package api
 import (
 	"time"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // MaintenanceAction is the operation of a MaintenanceRequest.

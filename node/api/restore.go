@@ -3,7 +3,7 @@ package api
 import (
 	"time"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // RestoreRequest is the body of POST /v1/clusters/{name}/restore, which replaces the data of an existing cluster.

@@ -3,7 +3,7 @@ package api
 import (
 	"slices"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // VIPEndpoint is an address that moves between the hosts of one subnet.

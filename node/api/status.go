@@ -1,6 +1,6 @@
 package api
 
-import "github.com/pgctl/pgctl/node/model"
+import "github.com/pgctl/pgctl/model"
 
 // Level is the health of a cluster.
 type Level string

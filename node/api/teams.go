@@ -1,6 +1,6 @@
 package api
 
-import "github.com/pgctl/pgctl/node/model"
+import "github.com/pgctl/pgctl/model"
 
 // Teams is the response of GET /v1/teams.
 type Teams struct {

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // UpgradeAction is what an operator can do about a major version upgrade.

@@ -3,8 +3,8 @@ package backend
 import (
 	"context"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/api/server"
-	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/raftstore"
 )
 

@@ -10,15 +10,15 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/settings"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/api/server"
 	"github.com/pgctl/pgctl/node/config"
 	"github.com/pgctl/pgctl/node/identity"
 	"github.com/pgctl/pgctl/node/membership"
-	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/secrets"
-	"github.com/pgctl/pgctl/node/settings"
 	"github.com/pgctl/pgctl/provision/pki"
 	"github.com/pgctl/pgctl/raftstore"
 )

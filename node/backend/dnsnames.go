@@ -3,8 +3,8 @@ package backend
 import (
 	"slices"
 
-	"github.com/pgctl/pgctl/node/discovery/names"
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/names"
 	"github.com/pgctl/pgctl/raftstore"
 )
 

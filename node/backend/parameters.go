@@ -9,8 +9,8 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/config"
-	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/node/peer"
 	pgconfig "github.com/pgctl/pgctl/provision/postgres/config"
 	"github.com/pgctl/pgctl/provision/postgres/control"

@@ -5,9 +5,9 @@ import (
 	"maps"
 	"time"
 
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/placement"
 	"github.com/pgctl/pgctl/node/api/server"
-	"github.com/pgctl/pgctl/node/model"
-	"github.com/pgctl/pgctl/node/placement"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )
 

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/placement"
 	"github.com/pgctl/pgctl/node/api/server"
-	"github.com/pgctl/pgctl/node/model"
-	"github.com/pgctl/pgctl/node/placement"
 )
 
 // checkHosts compares what wanted needs with the inventories of the hosts that run or would run it. current is nil for

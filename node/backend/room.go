@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/placement"
 	"github.com/pgctl/pgctl/node/capacity"
-	"github.com/pgctl/pgctl/node/model"
-	"github.com/pgctl/pgctl/node/placement"
 	"github.com/pgctl/pgctl/raftstore"
 )
 

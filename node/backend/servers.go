@@ -6,10 +6,10 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pgctl/pgctl/model/voters"
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/membership"
 	"github.com/pgctl/pgctl/node/peer"
-	"github.com/pgctl/pgctl/node/voters"
 	"github.com/pgctl/pgctl/raftstore"
 )
 

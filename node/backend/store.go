@@ -5,8 +5,8 @@ import (
 	"encoding/json"
 	"io"
 
+	"github.com/pgctl/pgctl/model/settings"
 	"github.com/pgctl/pgctl/node/api/server"
-	"github.com/pgctl/pgctl/node/settings"
 	"github.com/pgctl/pgctl/raftstore"
 )
 

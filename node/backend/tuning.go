@@ -3,7 +3,7 @@ package backend
 import (
 	"strings"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/manifest"
 	"github.com/pgctl/pgctl/provision/postgres/tuning"
 )

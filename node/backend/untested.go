@@ -1,8 +1,8 @@
 package backend
 
 import (
-	"github.com/pgctl/pgctl/node/model"
-	"github.com/pgctl/pgctl/node/settings"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/settings"
 	pgconfig "github.com/pgctl/pgctl/provision/postgres/config"
 )
 

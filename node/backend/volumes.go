@@ -3,7 +3,7 @@ package backend
 import (
 	"slices"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // checkVolumes compares the volumes of wanted with the pools that the hosts have. current is nil for a new cluster.

@@ -5,8 +5,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/pgctl/pgctl/node/model"
-	"github.com/pgctl/pgctl/node/settings"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/settings"
 	"github.com/pgctl/pgctl/provision/backup"
 	"github.com/pgctl/pgctl/provision/manifest"
 	"github.com/pgctl/pgctl/provision/postgres/control"

@@ -4,7 +4,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 func TestMeterReportsOnlyLargeChanges(t *testing.T) {

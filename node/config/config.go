@@ -19,8 +19,8 @@ import (
 	"github.com/BurntSushi/toml"
 
 	"github.com/pgctl/pgctl/internal/lazyregexp"
-	"github.com/pgctl/pgctl/node/model"
-	"github.com/pgctl/pgctl/node/voters"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/voters"
 	"github.com/pgctl/pgctl/provision/volume"
 )
 

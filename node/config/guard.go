@@ -3,7 +3,7 @@ package config
 import (
 	"path/filepath"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // GuardFile returns the path of the file through which the daemon and the guard of a host communicate.

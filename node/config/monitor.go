@@ -3,7 +3,7 @@ package config
 import (
 	"path/filepath"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // Monitor is the [monitor] section, which limits the history of pgview.

@@ -3,8 +3,8 @@ package daemon
 import (
 	"context"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/capacity"
-	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/volume"
 )
 

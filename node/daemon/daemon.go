@@ -18,6 +18,7 @@ import (
 
 	systemd "github.com/coreos/go-systemd/v22/daemon"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/monitor"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/backend"
@@ -29,7 +30,6 @@ import (
 	"github.com/pgctl/pgctl/node/instance"
 	"github.com/pgctl/pgctl/node/logs"
 	"github.com/pgctl/pgctl/node/membership"
-	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/poolers"
 	"github.com/pgctl/pgctl/node/secrets"

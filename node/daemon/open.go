@@ -9,6 +9,7 @@ import (
 	"syscall"
 
 	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/backend"
 	"github.com/pgctl/pgctl/node/backups"
 	"github.com/pgctl/pgctl/node/config"
@@ -18,7 +19,6 @@ import (
 	"github.com/pgctl/pgctl/node/instance"
 	"github.com/pgctl/pgctl/node/logs"
 	"github.com/pgctl/pgctl/node/membership"
-	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/provision/gate"

@@ -3,10 +3,10 @@ package daemon
 import (
 	"context"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/backups"
 	"github.com/pgctl/pgctl/node/imports"
 	"github.com/pgctl/pgctl/node/instance"
-	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/source"
 )
 

@@ -7,7 +7,7 @@ import (
 
 	"filippo.io/age"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/raftstore"
 )
 

@@ -1,9 +1,9 @@
 package daemon
 
 import (
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/drop"
 	"github.com/pgctl/pgctl/node/instance"
-	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/node/teams"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )

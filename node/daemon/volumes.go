@@ -1,8 +1,8 @@
 package daemon
 
 import (
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/instance"
-	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/node/volumes"
 	"github.com/pgctl/pgctl/provision/volume"
 )

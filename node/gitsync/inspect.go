@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/gitsync/fetch"
-	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/manifest"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )

@@ -3,7 +3,7 @@ package gitsync
 import (
 	"testing"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // Reapplying parameters that were rolled back would restart an instance at every check.

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/gitsync/fetch"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 func cluster(name string) string {

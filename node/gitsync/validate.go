@@ -3,9 +3,9 @@ package gitsync
 import (
 	"strings"
 
+	"github.com/pgctl/pgctl/model/settings"
+	"github.com/pgctl/pgctl/node/features/configfile"
 	"github.com/pgctl/pgctl/node/gitsync/fetch"
-	"github.com/pgctl/pgctl/node/settings"
-	"github.com/pgctl/pgctl/node/settings/configfile"
 )
 
 // Validation is the result of [Validate] for one file.

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/gossip"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 var key = bytes.Repeat([]byte{7}, gossip.KeySize)

@@ -3,7 +3,7 @@ package ha
 import (
 	"time"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // DetectionHalfLife is the interval at which a raised detection timeout is halved.

@@ -3,7 +3,7 @@ package ha
 import (
 	"cmp"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // checkOldPrimaryFenced rejects a failover with data loss unless the old primary is known to have stopped.

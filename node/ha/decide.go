@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // Decision is the result of [Decide]. The zero Decision means that there is nothing to do.

@@ -5,8 +5,8 @@ import (
 	"reflect"
 	"strings"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // describe formats a decision as script output.

@@ -1,6 +1,6 @@
 package ha
 
-import "github.com/pgctl/pgctl/node/model"
+import "github.com/pgctl/pgctl/model"
 
 // runningDiskFull reports whether the primary is healthy except for a full disk.
 func runningDiskFull(primary *Member) bool {

@@ -3,8 +3,8 @@ package ha_test
 import (
 	"testing"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // A standby directed to timeline 3 is promoted externally and takes ID 2, at the fork point of the real

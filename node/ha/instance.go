@@ -3,7 +3,7 @@ package ha
 import (
 	"time"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // InstanceView is the input of [Act]: everything that an agent knows about its instance.

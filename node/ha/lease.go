@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // GuardState is the agent's knowledge of the host's guard, the process that kills a primary whose lease has

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // decideMaintenance handles pause, resume and scheduling requests. They are accepted in every phase and do

@@ -3,7 +3,7 @@ package ha
 import (
 	"slices"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // changeMode takes one step towards the read fencing and durability mode in the spec. The result is false if

@@ -3,7 +3,7 @@ package ha
 import (
 	"time"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // resumeReplayAfter is how long an election or promotion may try to do without a paused standby.

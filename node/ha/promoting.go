@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // position returns the end of m's WAL, from its promise if it has one.

@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // The standby's slot was lost and the primary removed WAL that it needs. The agent keeps refreshing the

@@ -1,6 +1,6 @@
 package ha
 
-import "github.com/pgctl/pgctl/node/model"
+import "github.com/pgctl/pgctl/model"
 
 // ForeignMember returns the member with the highest timeline above all allocated and reserved ones, or nil.
 func ForeignMember(v *View) (foreign *Member) {

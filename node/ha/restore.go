@@ -3,7 +3,7 @@ package ha
 import (
 	"slices"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // restoreGap is how many epochs, rule versions and timeline IDs are skipped after a store restore. Some may

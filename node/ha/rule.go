@@ -3,7 +3,7 @@ package ha
 import (
 	"slices"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // IncarnationSet is a set of incarnations.

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 var update = flag.Bool("update", false, "rewrite the expected output in the scripts")

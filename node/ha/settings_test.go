@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // settings maps the keys of a command to setters. A flag is set with "true" and cleared with "".

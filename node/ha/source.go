@@ -1,6 +1,6 @@
 package ha
 
-import "github.com/pgctl/pgctl/node/model"
+import "github.com/pgctl/pgctl/model"
 
 // SourceCache holds an agent's latest [Source]. For comparing histories, a Source is valid only if it was
 // requested after the local WAL receiver stopped; otherwise the standby could appear to be ahead of its

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // decideSteady replaces a failed primary, and otherwise keeps the sync rule in line with the healthy

@@ -1,6 +1,6 @@
 package ha
 
-import "github.com/pgctl/pgctl/node/model"
+import "github.com/pgctl/pgctl/model"
 
 // A direct switchover needs no promises. While the old primary still serves, the target closes and the
 // standbys that commits can spare attach to it. The old primary then shuts down, and the target is promoted

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // ClusterTracker derives the parts of a [View] that no single report shows, such as how long a condition has

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // View is the input of [Decide]: everything that the controller knows about one cluster. It round-trips

@@ -9,11 +9,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/api/apitest"
 	"github.com/pgctl/pgctl/node/config"
 	"github.com/pgctl/pgctl/node/gossip"
 	"github.com/pgctl/pgctl/node/membership"
-	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/pki"
 )
 

@@ -5,8 +5,8 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/membership"
-	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/node/peer"
 	named "github.com/pgctl/pgctl/node/secrets"
 	pgconfig "github.com/pgctl/pgctl/provision/postgres/config"

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // clusterCache holds the cluster definition that came with the latest task.

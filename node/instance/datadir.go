@@ -13,9 +13,9 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // dataDir tracks whether the incarnation has a usable data directory, and the base backup that creates it.

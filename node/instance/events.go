@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // eventf records an event about the instance.

@@ -10,9 +10,9 @@ import (
 	"github.com/prometheus/procfs"
 
 	"github.com/pgctl/pgctl/internal/testport"
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 	"github.com/pgctl/pgctl/provision/process"
 )

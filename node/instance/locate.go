@@ -1,7 +1,7 @@
 package instance
 
 import (
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )
 

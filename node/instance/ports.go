@@ -5,7 +5,7 @@ import (
 	"maps"
 	"time"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/gate"
 	"github.com/pgctl/pgctl/raftstore"
 )

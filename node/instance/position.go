@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // positionInterval is the time between samples of the WAL position. A data directory that was replaced by an older

@@ -4,8 +4,8 @@ import (
 	"testing"
 
 	"github.com/pgctl/pgctl/internal/testport"
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // A rewind whose source is unreachable has changed nothing, so the data directory must remain usable.

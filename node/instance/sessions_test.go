@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // A client that connected before the close but has not sent its startup packet would still be admitted by the

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // maxSlotXminAge is the age in transactions at which a slot is reported as holding back VACUUM: about three hours at

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // specTrial tracks which specs PostgreSQL can run with, so that a bad spec does not keep an instance down.

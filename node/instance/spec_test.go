@@ -7,8 +7,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // Steps succeed even if the spec has pg_hba.conf lines that PostgreSQL rejects.

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // PostgreSQL is started manually, without synchronous replication and with another socket directory. pgctl

@@ -3,7 +3,7 @@ package instance
 import (
 	"testing"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 func TestLowerMemoryLimitWaitsForSmallerBuffers(t *testing.T) {

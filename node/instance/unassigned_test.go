@@ -3,8 +3,8 @@ package instance
 import (
 	"testing"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // A restored store assigns an earlier incarnation. The running one may be in use by applications and must not

@@ -7,10 +7,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/voters"
 	"github.com/pgctl/pgctl/node/config"
-	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/node/peer"
-	"github.com/pgctl/pgctl/node/voters"
 	"github.com/pgctl/pgctl/raftstore"
 )
 

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/raftstore"
 )
 

@@ -8,7 +8,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // relayTimeout bounds the wait for the header of a relayed response, so that a frozen host yields an error.

@@ -7,10 +7,10 @@ import (
 	"testing"
 
 	"github.com/pgctl/pgctl/lab/issuer"
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/api/apitest"
 	"github.com/pgctl/pgctl/node/api/login"
 	"github.com/pgctl/pgctl/node/api/server"
-	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/node/people"
 	"github.com/pgctl/pgctl/pamoauth"
 	"github.com/pgctl/pgctl/raftstore"

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/raftstore"
 )

@@ -11,10 +11,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/apitest"
 	"github.com/pgctl/pgctl/node/api/server"
-	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/raftstore"
 )

@@ -3,8 +3,8 @@ package standby
 import (
 	"slices"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // UpstreamName returns the application_name with which an instance follows. It changes with the upstream, and is no

@@ -9,8 +9,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // LeaderTimeout is how long a standby leader may be silent before it is replaced. No commit waits for it.

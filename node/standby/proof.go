@@ -3,7 +3,7 @@ package standby
 import (
 	"time"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // MethodInspect is the peer RPC that returns the Evidence of the named instance.

@@ -11,10 +11,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/settings"
 	"github.com/pgctl/pgctl/node/api/server"
-	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/node/secrets"
-	"github.com/pgctl/pgctl/node/settings"
 	"github.com/pgctl/pgctl/provision/manifest"
 	"github.com/pgctl/pgctl/raftstore"
 )

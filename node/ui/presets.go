@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"net/netip"
 
-	"github.com/pgctl/pgctl/node/settings"
+	"github.com/pgctl/pgctl/model/settings"
 	"github.com/pgctl/pgctl/provision/manifest"
 )
 

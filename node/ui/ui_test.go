@@ -12,10 +12,10 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/lab/browser"
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/apitest"
 	"github.com/pgctl/pgctl/node/api/client"
-	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/node/ui"
 )
 

@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/instance"
-	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/volume"
 	"github.com/pgctl/pgctl/raftstore"
 )

@@ -3,7 +3,7 @@ package volumes
 import (
 	"cmp"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 const (

@@ -3,7 +3,7 @@ package volumes
 import (
 	"testing"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 const gib = 1 << 30

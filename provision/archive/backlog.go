@@ -9,7 +9,7 @@ import (
 	"syscall"
 
 	"github.com/pgctl/pgctl/internal/durable"
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // Suffixes of the files in pg_wal/archive_status. NAME.ready awaits archiving; NAME.done was archived, or was

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // Limits of the work that one archive_command or restore_command does ahead of PostgreSQL.

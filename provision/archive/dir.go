@@ -12,7 +12,7 @@ import (
 	"syscall"
 
 	"github.com/pgctl/pgctl/internal/durable"
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // Dir is a Store in a directory shared by all hosts of a cluster. The file system must support hard links.

@@ -17,7 +17,7 @@ import (
 	"filippo.io/age"
 
 	"github.com/pgctl/pgctl/internal/s3test"
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/archive"
 )
 

@@ -14,7 +14,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/pgctl/pgctl/internal/clock"
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // admissionTimeout is how long the source of a copy may take to add this host to its pg_hba.conf.

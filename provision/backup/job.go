@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // The actions of a Request besides those of a model.BackupTask.

@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // A repository keeps each snapshot of an installation in _pgctl/INSTALLATION/TIME. No cluster can have that name.

@@ -9,7 +9,7 @@ import (
 
 	"filippo.io/age"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // testSnapshots runs on an empty repository of each kind.

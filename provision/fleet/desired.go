@@ -11,8 +11,8 @@ import (
 
 	"github.com/BurntSushi/toml"
 
+	"github.com/pgctl/pgctl/model/voters"
 	"github.com/pgctl/pgctl/node/config"
-	"github.com/pgctl/pgctl/node/voters"
 	"github.com/pgctl/pgctl/packaging"
 	"github.com/pgctl/pgctl/pamoauth/module"
 	"github.com/pgctl/pgctl/provision"

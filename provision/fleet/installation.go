@@ -19,9 +19,9 @@ import (
 	"filippo.io/age"
 
 	"github.com/pgctl/pgctl/internal/durable"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/voters"
 	"github.com/pgctl/pgctl/node/api/client/contexts"
-	"github.com/pgctl/pgctl/node/model"
-	"github.com/pgctl/pgctl/node/voters"
 	"github.com/pgctl/pgctl/provision"
 	"github.com/pgctl/pgctl/provision/host"
 	"github.com/pgctl/pgctl/provision/pki"

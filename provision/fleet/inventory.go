@@ -15,8 +15,8 @@ import (
 
 	"sigs.k8s.io/yaml"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/api/client/contexts"
-	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision"
 )
 

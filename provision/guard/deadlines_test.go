@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 func instance(t *testing.T, incarnation model.Incarnation) Instance {

@@ -14,7 +14,7 @@ import (
 	"strings"
 
 	"github.com/pgctl/pgctl/internal/durable"
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // BackupSuffix is appended to the name of the backup made when pgctl first replaces a file.

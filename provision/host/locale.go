@@ -7,7 +7,7 @@ import (
 	"os"
 	"regexp"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // localeGenPath lists the locales that Debian generates again whenever the package locales is upgraded.

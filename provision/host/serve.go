@@ -6,7 +6,7 @@ import (
 	"errors"
 	"io"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // Request is an operation for an Executor, sent as one line of JSON. Exactly one field is set.

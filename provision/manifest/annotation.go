@@ -7,7 +7,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // SpecAnnotation is the annotation that can hold the section spec.pgctl, as YAML or JSON text. The CRD of the Zalando

@@ -1,7 +1,7 @@
 package manifest
 
 import (
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // archiveSection covers WAL archiving.

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // ParseTarget parses a recovery target, of which at most one part may be set. The time is in RFC 3339 format or as

@@ -22,7 +22,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // MaxSize is the maximum size of a manifest file in bytes. Callers need not read more than MaxSize+1 bytes.

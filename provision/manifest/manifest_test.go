@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 var update = flag.Bool("update", false, "rewrite the golden files")

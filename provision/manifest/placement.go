@@ -3,7 +3,7 @@ package manifest
 import (
 	"strings"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // placementSection covers the constraints on hosts.

@@ -6,7 +6,7 @@ import (
 	"strconv"
 
 	"github.com/pgctl/pgctl/internal/lazyregexp"
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 const poolerPath = "spec.connectionPooler"

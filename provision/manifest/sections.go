@@ -1,7 +1,7 @@
 package manifest
 
 import (
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // section is a group of related manifest fields with the code that reads, encodes and compares them. Each section

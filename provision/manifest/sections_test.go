@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // fullCluster returns a valid cluster in which every field of the spec is set.

@@ -4,7 +4,7 @@ import (
 	"maps"
 	"strings"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/postgres/tuning"
 )
 

@@ -3,7 +3,7 @@ package manifest
 import (
 	"errors"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 const standbyPath = "spec.standby"

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // tagsSection covers per-instance settings, the counterpart of Patroni's tags.

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 const tagged = `apiVersion: acid.zalan.do/v1

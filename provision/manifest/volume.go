@@ -3,7 +3,7 @@ package manifest
 import (
 	"strconv"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 const (

@@ -12,7 +12,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // NewIntermediate creates the intermediate CA with which servers sign host certificates. Name constraints

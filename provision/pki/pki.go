@@ -19,7 +19,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/internal/lazyregexp"
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // Role is the kind of principal that a certificate identifies.

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/pki"
 )
 

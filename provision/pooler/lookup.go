@@ -6,7 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // lookupSQL creates the function that auth_query calls, with the same name and result as the Zalando operator's.

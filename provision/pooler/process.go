@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/internal/clock"
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/process"
 	"github.com/pgctl/pgctl/provision/systemd"
 )

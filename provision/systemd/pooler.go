@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // poolerStopTimeout is short because PgBouncer 1.23 and later wait for their clients after SIGTERM.

@@ -8,7 +8,7 @@ import (
 	"os/user"
 	"strings"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // protectProc is the only property in use that is newer than systemd 243. It needs version 247.

@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 
 	"github.com/pgctl/pgctl/internal/lazyregexp"
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // Type is the way in which a pool provides space.

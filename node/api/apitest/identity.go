@@ -5,8 +5,8 @@ import (
 	"encoding/json"
 	"slices"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/api"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // CA implements server.CA.

@@ -12,8 +12,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/api"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 func clusterPath(name, rest string) string { return "/clusters/" + escapeSegment(name) + rest }

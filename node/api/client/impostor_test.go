@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/api/client"
-	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/pki"
 )
 

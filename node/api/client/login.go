@@ -5,8 +5,8 @@ import (
 	"encoding/json"
 	"net/http"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/api/login"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // StartLogin begins a login at the identity provider. It needs no credentials.

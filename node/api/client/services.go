@@ -4,8 +4,8 @@ import (
 	"context"
 	"slices"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/api"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // Services returns the sections of a libpq connection service file by service name: the primary of each cluster

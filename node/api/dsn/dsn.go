@@ -16,8 +16,8 @@ import (
 	"strings"
 	"unicode"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/api"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // Addresses are the ways to reach one service of a cluster: its primary, its standbys or one of its poolers.

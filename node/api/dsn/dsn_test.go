@@ -7,9 +7,9 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/dsn"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 var hosts = []string{"10.0.0.1", "fd00::2"}

@@ -6,8 +6,8 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/api"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // Plan is the response to GET /v1/rebalance.

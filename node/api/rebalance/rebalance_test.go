@@ -6,9 +6,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/rebalance"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // clusters returns healthy clusters c0, c1 and so on. Each string names a cluster's hosts, the primary's first.

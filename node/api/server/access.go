@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // maxTokenStateAge is how stale the local state may be when a token authorizes more than a viewer's read.

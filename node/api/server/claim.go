@@ -3,8 +3,8 @@ package server
 import (
 	"net/http"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/api"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // readClaim parses the query parameters source, takeOver and keepSource, and notes them in the audit entry.

@@ -6,10 +6,10 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/names"
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/dsn"
-	"github.com/pgctl/pgctl/node/discovery/names"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // endpointsTTL limits the age of the replication lag in a cached response. It is about one heartbeat

@@ -4,9 +4,9 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/dsn"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 func (s *server) getDSN(w http.ResponseWriter, r *http.Request) error {

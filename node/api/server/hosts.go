@@ -4,8 +4,8 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/api"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // daemonStoppedAfter is the time without a heartbeat after which a host's daemon is considered stopped.

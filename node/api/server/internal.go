@@ -7,7 +7,7 @@ import (
 	"io"
 	"net/http"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // internalCaller is a part of the daemon that calls the API. It travels in the context, which no client can reach.

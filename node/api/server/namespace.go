@@ -3,7 +3,7 @@ package server
 import (
 	"cmp"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // previousNamespace is the annotation with which a manifest moves a cluster to another namespace. It names the

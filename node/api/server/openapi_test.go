@@ -12,12 +12,12 @@ import (
 
 	"sigs.k8s.io/yaml"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/login"
 	"github.com/pgctl/pgctl/node/api/pgview"
 	"github.com/pgctl/pgctl/node/api/rebalance"
 	"github.com/pgctl/pgctl/node/api/server"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // openAPIDoc is the part of the document that is compared with the handlers.

@@ -9,8 +9,8 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/api"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // Options connects the API to the daemon. All fields except RateLimit, People, Routes and Forwarder are required.

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // TokenPrefix starts every API token. It lets secret scanners recognize a leaked one, and keeps it from being sent to

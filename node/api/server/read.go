@@ -10,8 +10,8 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/api"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // requestedState returns a snapshot that honors the query parameters consistent, index and wait. It waits for

@@ -4,7 +4,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // Anonymous is the Role of a route that needs no credentials. Such routes are also served by [NewPublic]. They are

@@ -11,8 +11,8 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/api"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // defaultKeep is the default retention of a deleted cluster's data.

@@ -20,7 +20,7 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/pgctl/pgctl/lab/harness"
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/raftstore"
 )
 

@@ -13,8 +13,8 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/pgctl/pgctl/internal/clock"
-	"github.com/pgctl/pgctl/node/discovery/names"
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/names"
 	"github.com/pgctl/pgctl/raftstore"
 )
 

@@ -14,10 +14,10 @@ import (
 
 	"github.com/miekg/dns"
 
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/names"
 	"github.com/pgctl/pgctl/node/api"
-	"github.com/pgctl/pgctl/node/discovery/names"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/raftstore"
 )
 

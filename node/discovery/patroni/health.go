@@ -10,10 +10,10 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // defaultReadinessLag is Patroni's default for maximum_lag_on_failover, in bytes.

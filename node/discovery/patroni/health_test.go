@@ -6,10 +6,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // standby returns a streaming standby in a quorum of two that has replayed all but 2 MB of the primary's WAL.

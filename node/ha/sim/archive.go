@@ -3,8 +3,8 @@ package sim
 import (
 	"slices"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha/sim/mutation"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // archive occasionally copies an open primary's flushed WAL to the archive. Standbys have no archive_command,

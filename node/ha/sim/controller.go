@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // controller is the failover controller of a server that considers itself Raft leader. It models

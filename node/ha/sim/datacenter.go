@@ -3,8 +3,8 @@ package sim
 import (
 	"slices"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // dataCenter returns the data center of host h, or "" if h is negative.

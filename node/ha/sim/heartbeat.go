@@ -3,8 +3,8 @@ package sim
 import (
 	"time"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // message is a datagram or RPC in flight.

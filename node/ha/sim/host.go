@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/ha/sim/mutation"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // host is a machine with a daemon and at most one instance.

@@ -3,8 +3,8 @@ package sim
 import (
 	"time"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // Arguments of evRepair.

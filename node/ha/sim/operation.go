@@ -4,9 +4,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/ha/sim/mutation"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // operation is a step in progress. It advances in atomic stages; between any two, the daemon or PostgreSQL

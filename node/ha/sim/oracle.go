@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // ackedCommit is a commit that a client saw succeed.

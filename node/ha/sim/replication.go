@@ -4,9 +4,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/ha/sim/mutation"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // conn is a replication connection from a WAL sender on host up to a WAL receiver on host down. It can be

@@ -3,8 +3,8 @@ package sim
 import (
 	"slices"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // requestLeaderChange submits a switchover or failover request to the Raft leader and reports whether it

@@ -1,8 +1,8 @@
 package sim
 
 import (
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // Two timelines with the same ID and fork point are indistinguishable if the store knows neither. Walks with

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // Injection is one occurrence of a fault. Faults have their own random number generators, so replaying a

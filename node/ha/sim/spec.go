@@ -3,8 +3,8 @@ package sim
 import (
 	"slices"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // changeSpec changes one durability setting or removes an instance. It reports whether it could.

@@ -3,9 +3,9 @@ package sim_test
 import (
 	"testing"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/ha/sim"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // The number of primaries on a host decides elections only between instances with the same WAL, and all invariants

@@ -4,9 +4,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/ha/sim/mutation"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // detach stops replication into the instance, durably. It mirrors standbySteps.detach in node/instance.

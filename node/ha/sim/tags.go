@@ -3,8 +3,8 @@ package sim
 import (
 	"math/rand/v2"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // drawTags sets one or two random instance tags. Options.NoFailover is drawn separately.

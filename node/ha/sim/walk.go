@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // RecoveryTimeout is the time within which a cluster must accept writes after the faults end (I3): 30 s plus

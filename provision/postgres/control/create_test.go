@@ -5,7 +5,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // A base backup is aborted only if the remainder does not fit and the disk is nearly full. The size estimate

@@ -18,7 +18,7 @@ import (
 	"syscall"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
 

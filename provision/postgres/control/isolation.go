@@ -7,7 +7,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // UserOf returns the cluster's own OS user for which the incarnation in dir was created. It returns 0 if that was

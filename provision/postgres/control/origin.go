@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 	"path/filepath"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // maxOrigins bounds the number of segments that Origins opens.

@@ -13,7 +13,7 @@ import (
 	"path/filepath"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // positionRecord is the content of position.json, next to the data directory. It states that the instance

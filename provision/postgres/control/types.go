@@ -3,7 +3,7 @@ package control
 import (
 	"time"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // State is the run state of an instance.

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )
 

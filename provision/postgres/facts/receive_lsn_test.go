@@ -4,7 +4,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // segmentStart returns the start of the WAL segment that contains lsn.

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/internal/durable"
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/api/client"
-	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/manifest"
 )
 

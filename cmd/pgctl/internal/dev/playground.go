@@ -15,8 +15,8 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/config"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // SystemDir is the default playground directory for root.

@@ -13,8 +13,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/config"
-	"github.com/pgctl/pgctl/node/model"
 	"github.com/pgctl/pgctl/provision/pooler"
 	"github.com/pgctl/pgctl/provision/process"
 )

@@ -12,9 +12,9 @@ import (
 	"unicode"
 
 	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/client"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // A Viewer reads logs through the API.

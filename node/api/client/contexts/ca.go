@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/pki"
 )
 

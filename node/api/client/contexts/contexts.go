@@ -13,8 +13,8 @@ import (
 	"strings"
 
 	"github.com/pgctl/pgctl/internal/durable"
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/config"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // Config is the content of the configuration file.

@@ -13,9 +13,9 @@ import (
 
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/internal/durable"
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/api/client"
 	"github.com/pgctl/pgctl/node/api/login"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 const (

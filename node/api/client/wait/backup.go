@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/api/client"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // BackupTask waits until a task has ended, or ctx is done, and passes each change of its progress to onProgress. It

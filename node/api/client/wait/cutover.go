@@ -5,9 +5,9 @@ import (
 	"errors"
 	"time"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/client"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // cutoverInterval is short because nothing accepts writes between the source's shutdown and the cutover.

@@ -4,9 +4,9 @@ import (
 	"context"
 	"slices"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/client"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // Moved waits until the old instance of a move is gone. It fails with CodeConflict if the move is canceled.

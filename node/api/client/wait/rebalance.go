@@ -3,10 +3,10 @@ package wait
 import (
 	"context"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/client"
 	"github.com/pgctl/pgctl/node/api/rebalance"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // Move carries out one switchover of a rebalancing plan and waits until the cluster is healthy again. It fails with

@@ -3,9 +3,9 @@ package wait
 import (
 	"context"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/client"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // Restored waits until a plan to restore a cluster in place has been carried out and the cluster is healthy. It fails

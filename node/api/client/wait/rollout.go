@@ -6,9 +6,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/api/client"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // Rollouts waits until each of the named clusters, as of the given store index or later, either waits for its

@@ -3,8 +3,8 @@ package wait
 import (
 	"context"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/api/client"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // RolledBack waits until the rollback of a cluster's upgrade, which was requested at the given store index, has opened

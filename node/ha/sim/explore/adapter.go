@@ -3,8 +3,8 @@ package explore
 import (
 	"fmt"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // This file converts model values to call the production code. Results are cached, because a search makes few

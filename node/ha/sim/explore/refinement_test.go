@@ -6,9 +6,9 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/ha/sim"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // TestSimulatorRefinesModel checks that every Leadership change that ha.Decide makes in a random simulation

@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // Config describes a bounded model: the cluster, and a budget for each event that could otherwise repeat

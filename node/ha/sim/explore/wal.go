@@ -1,8 +1,8 @@
 package explore
 
 import (
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/node/model"
 )
 
 // record is a WAL record: the timeline (3 bits), the incarnation that wrote it (4 bits), and whether it is a

@@ -3,7 +3,7 @@ package placement
 import (
 	"slices"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // Move returns the assignment of the instance that is to replace old on another host. The error says why that host

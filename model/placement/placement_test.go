@@ -10,7 +10,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // host parses "dev-1 a": a name, a data center, then any of load=N, pg=N, pool=NAME, dead, drained or a

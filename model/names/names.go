@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/pgctl/pgctl/internal/lazyregexp"
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 // Keys of the settings. Except for SettingUpdates their values are JSON strings, and "" selects the default.

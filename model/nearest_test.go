@@ -3,7 +3,7 @@ package model_test
 import (
 	"testing"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 func TestNearest(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/pgctl/pgctl/node/voters"
+	"github.com/pgctl/pgctl/model/voters"
 )
 
 const timeout = 5 * time.Minute

@@ -8,7 +8,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/pgctl/pgctl/node/voters"
+	"github.com/pgctl/pgctl/model/voters"
 )
 
 // hosts reads "a1 a2! b1-": data center and number, ! for always, - for never.

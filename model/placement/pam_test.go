@@ -3,7 +3,7 @@ package placement
 import (
 	"testing"
 
-	"github.com/pgctl/pgctl/node/model"
+	"github.com/pgctl/pgctl/model"
 )
 
 func TestPAMLinesNeedABuildWithPAM(t *testing.T) {
