@@ -70,11 +70,11 @@ linters:
             - github.com/pgctl/pgctl/node/standby
             - github.com/pgctl/pgctl/model/voters
         lower-layers:
-          files: ["${base-path}/{raftstore,provision,internal,node/api}/**", "!**/apitest/*", "!$test"]
+          files: ["${base-path}/{raftstore,provision,internal,api}/**", "!**/apitest/*", "!$test"]
           list-mode: lax
           allow:
-            - github.com/pgctl/pgctl/node/api
-            - github.com/pgctl/pgctl/node/config
+            - github.com/pgctl/pgctl/api
+            - github.com/pgctl/pgctl/provision/config
             - github.com/pgctl/pgctl/model/names
             - github.com/pgctl/pgctl/model
             - github.com/pgctl/pgctl/model/placement

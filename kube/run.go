@@ -16,8 +16,8 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 	"k8s.io/klog/v2"
 
+	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/api/client"
 )
 
 // Options are the arguments of [Run].

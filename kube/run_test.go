@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/api/client"
 )
 
 // A request to a host that loses power moves on to the next daemon before its pass times out.

@@ -9,8 +9,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/api"
 	stored "github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )

@@ -14,10 +14,10 @@ import (
 
 	"k8s.io/client-go/dynamic"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/internal/kubetest"
 	"github.com/pgctl/pgctl/lab/harness"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/provision/manifest"
 )
 

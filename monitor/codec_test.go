@@ -11,8 +11,8 @@ import (
 	"github.com/prometheus/procfs"
 	"pgregory.net/rapid"
 
+	"github.com/pgctl/pgctl/api/pgview"
 	"github.com/pgctl/pgctl/monitor/history"
-	"github.com/pgctl/pgctl/node/api/pgview"
 )
 
 func TestSnapshotsRoundTrip(t *testing.T) {

@@ -12,8 +12,8 @@ import (
 	"github.com/prometheus/procfs/blockdevice"
 	"golang.org/x/sys/unix"
 
+	"github.com/pgctl/pgctl/api/pgview"
 	"github.com/pgctl/pgctl/internal/clock"
-	"github.com/pgctl/pgctl/node/api/pgview"
 )
 
 const (

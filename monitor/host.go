@@ -4,7 +4,7 @@ import (
 	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
 
-	"github.com/pgctl/pgctl/node/api/pgview"
+	"github.com/pgctl/pgctl/api/pgview"
 )
 
 // hostRecord is what all instances of a host have in common at one moment. The history stores it as JSON.

@@ -16,8 +16,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/pgctl/pgctl/api/pgview"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/api/pgview"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 	osprocess "github.com/pgctl/pgctl/provision/process"
 )

@@ -6,9 +6,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pgctl/pgctl/api/pgview"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/monitor/history"
-	"github.com/pgctl/pgctl/node/api/pgview"
 )
 
 // lookup returns the latest moment and the part of it that describes the named instance.

@@ -5,8 +5,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/pgctl/pgctl/api/pgview"
 	"github.com/pgctl/pgctl/internal/redact"
-	"github.com/pgctl/pgctl/node/api/pgview"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
 

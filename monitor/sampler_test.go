@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgctl/pgctl/api/pgview"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/api/pgview"
 	osprocess "github.com/pgctl/pgctl/provision/process"
 )
 

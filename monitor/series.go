@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pgctl/pgctl/api/pgview"
 	"github.com/pgctl/pgctl/monitor/history"
-	"github.com/pgctl/pgctl/node/api/pgview"
 )
 
 // The values in the summary of a host record, and of an instance record. Their order is part of the history format.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/pgctl/pgctl/node/api/pgview"
+	"github.com/pgctl/pgctl/api/pgview"
 )
 
 // statistics is the result of statisticsSQL.

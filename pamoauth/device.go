@@ -10,8 +10,8 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/pgctl/pgctl/api/login"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/api/login"
 )
 
 // StartLogin begins a device login (RFC 8628) for the client at source. It fails with model.CodeRefused unless

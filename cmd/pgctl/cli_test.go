@@ -12,9 +12,9 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/api"
-	"github.com/pgctl/pgctl/node/api/apitest"
+	"github.com/pgctl/pgctl/node/apitest"
 )
 
 var update = flag.Bool("update", false, "update the expected output in testdata")

@@ -8,7 +8,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/packaging"
 )
 

@@ -14,9 +14,9 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/pgctl/pgctl/api"
+	apilogin "github.com/pgctl/pgctl/api/login"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/api"
-	apilogin "github.com/pgctl/pgctl/node/api/login"
 )
 
 func targetFlags() []cli.Flag {

@@ -6,8 +6,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/pgctl/pgctl/node/config"
 	"github.com/pgctl/pgctl/node/daemon"
+	"github.com/pgctl/pgctl/provision/config"
 )
 
 func daemonConfigFlag() cli.Flag {

@@ -10,9 +10,9 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/cmd/pgctl/internal/dev"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/api/client"
 )
 
 // afterDemo is formatted with the name by which pgctl was called.

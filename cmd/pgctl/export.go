@@ -13,11 +13,11 @@ import (
 	"github.com/urfave/cli/v2"
 	"sigs.k8s.io/yaml"
 
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/kube"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/names"
-	"github.com/pgctl/pgctl/node/api"
-	"github.com/pgctl/pgctl/node/api/client"
 	manifests "github.com/pgctl/pgctl/provision/manifest"
 )
 

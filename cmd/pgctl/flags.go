@@ -6,8 +6,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/pgctl/pgctl/node/api/client"
-	"github.com/pgctl/pgctl/node/api/client/contexts"
+	"github.com/pgctl/pgctl/api/client"
+	"github.com/pgctl/pgctl/provision/contexts"
 )
 
 // clientFlags returns the flags of all commands that call the REST API.

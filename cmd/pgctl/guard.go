@@ -8,7 +8,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/pgctl/pgctl/internal/clock"
-	"github.com/pgctl/pgctl/node/config"
+	"github.com/pgctl/pgctl/provision/config"
 	"github.com/pgctl/pgctl/provision/guard"
 )
 

@@ -9,8 +9,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/kube"
-	"github.com/pgctl/pgctl/node/api/client"
 )
 
 func kubeCommand() *cli.Command {

@@ -11,8 +11,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/pgctl/pgctl/node/api/client/contexts"
-	apilogin "github.com/pgctl/pgctl/node/api/login"
+	apilogin "github.com/pgctl/pgctl/api/login"
+	"github.com/pgctl/pgctl/provision/contexts"
 	"github.com/pgctl/pgctl/provision/fleet"
 )
 

@@ -1,7 +1,7 @@
 // Command pgctl runs highly available PostgreSQL clusters on plain servers. The same binary is the daemon on
 // every host and the operator's command-line client.
 //
-// This package holds only flags, prompts and output. Most commands call the REST API through node/api/client;
+// This package holds only flags, prompts and output. Most commands call the REST API through api/client;
 // those that set up hosts call provision/fleet.
 package main
 

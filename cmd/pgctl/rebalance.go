@@ -8,9 +8,9 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/pgctl/pgctl/api/client"
+	"github.com/pgctl/pgctl/api/rebalance"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/api/client"
-	"github.com/pgctl/pgctl/node/api/rebalance"
 )
 
 func rebalanceCommand() *cli.Command {

@@ -7,10 +7,10 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/placement"
-	"github.com/pgctl/pgctl/node/api"
-	"github.com/pgctl/pgctl/node/api/client"
 )
 
 // hostWithRoom is a host as pgctl hosts prints it.

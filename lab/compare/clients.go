@@ -13,10 +13,10 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/api/dsn"
 	"github.com/pgctl/pgctl/lab/drivers"
 	"github.com/pgctl/pgctl/lab/harness"
-	"github.com/pgctl/pgctl/node/api"
-	"github.com/pgctl/pgctl/node/api/dsn"
 )
 
 // viaHAProxy is how the drivers reach Patroni.

@@ -12,8 +12,8 @@ import (
 	"filippo.io/age"
 	"github.com/jackc/pgx/v5"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/internal/s3test"
-	"github.com/pgctl/pgctl/node/api"
 )
 
 // Numbered rows are written through two failovers, and the table is dropped. Restores to three points in time must

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/lab/browser"
-	"github.com/pgctl/pgctl/node/api"
 )
 
 // BenchmarkConsole compares the time from a click on Create to a client's first commit with that of pgctl apply

@@ -12,9 +12,9 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/internal/gittest"
 	"github.com/pgctl/pgctl/lab/browser"
-	"github.com/pgctl/pgctl/node/api"
 )
 
 // console is a browser that shows the web console.

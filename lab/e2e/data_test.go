@@ -9,8 +9,8 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/internal/writer"
-	"github.com/pgctl/pgctl/node/api"
 )
 
 // A standby whose required WAL has been removed is reinitialized automatically. Its old data is kept, and an

@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/lab/harness"
-	"github.com/pgctl/pgctl/node/api"
 )
 
 const samplingInterval = 10 * time.Millisecond // of the clients that poll; it is included in their results

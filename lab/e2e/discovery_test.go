@@ -14,8 +14,8 @@ import (
 
 	"github.com/miekg/dns"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/lab/harness"
-	"github.com/pgctl/pgctl/node/api"
 )
 
 var playgroundHosts = []string{"dev-1", "dev-2", "dev-3", "dev-4"}

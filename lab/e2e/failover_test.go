@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/api"
 )
 
 // The demo fails over under write load without losing a row, finishes within a minute and cleans up after

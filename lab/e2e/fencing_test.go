@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/api"
 )
 
 // With read fencing, a primary whose daemon hangs stops serving reads before its successor accepts a write.

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/provision/pki"
 )
 

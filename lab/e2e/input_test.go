@@ -14,7 +14,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/api"
 )
 
 // Invalid manifests are rejected with a helpful message and have no effect.

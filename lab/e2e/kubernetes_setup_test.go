@@ -14,8 +14,8 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/internal/kubetest"
-	"github.com/pgctl/pgctl/node/api"
 )
 
 // networkEnv holds the first three bytes of the playground's addresses, if they are not on loopback.

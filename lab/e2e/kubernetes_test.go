@@ -13,9 +13,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/internal/writer"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/api"
 )
 
 const credentialsSuffix = ".credentials.postgresql.acid.zalan.do"

@@ -19,8 +19,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/lab/harness"
-	"github.com/pgctl/pgctl/node/api"
 )
 
 // defaultLanes is the number of lanes unless lanesEnv overrides it. A lane is a test process with its own

@@ -18,9 +18,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgctl/pgctl/api/login"
 	"github.com/pgctl/pgctl/lab/browser"
 	"github.com/pgctl/pgctl/lab/issuer"
-	"github.com/pgctl/pgctl/node/api/login"
 	"github.com/pgctl/pgctl/pamoauth/module"
 )
 

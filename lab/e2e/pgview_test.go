@@ -18,8 +18,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	"golang.org/x/sys/unix"
 
+	"github.com/pgctl/pgctl/api/pgview"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/api/pgview"
 )
 
 // Under pgbench, the JSON and the terminal show a lock chain and a heavy writer as pg_locks and ps do. After the host

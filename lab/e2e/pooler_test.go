@@ -15,10 +15,10 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/lab/drivers"
 	"github.com/pgctl/pgctl/lab/harness"
-	"github.com/pgctl/pgctl/node/api"
-	"github.com/pgctl/pgctl/node/config"
+	"github.com/pgctl/pgctl/provision/config"
 )
 
 const pooled = "pooled"

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/api"
 )
 
 func instanceOf(t *testing.T, cluster, name string) api.InstanceDetail {

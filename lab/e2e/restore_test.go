@@ -8,8 +8,8 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/api"
 )
 
 // After an older snapshot is restored, a primary that its standbys confirm keeps running, and one without

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/api"
 )
 
 // tlsSecret returns a Secret with a new self-signed certificate for db.example.org, and a file with the certificate.

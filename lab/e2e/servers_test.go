@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/api"
 )
 
 // isolatedEnv is set in a process that runs one destructive test in a private playground.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/api"
 )
 
 // The plan, --wait and status say what happens to the instances when parameters change.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/api"
 )
 
 // A logical slot's consumer resumes after a switchover and after a failover. It receives every row, and none

@@ -12,9 +12,9 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/internal/writer"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/api"
 )
 
 // Spec changes under write load lose no data and cause no unnecessary restarts.

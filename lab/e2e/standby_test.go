@@ -10,9 +10,9 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/internal/testport"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/api"
 )
 
 // patroniEnv names the directory with patroni and etcd, and enables the tests in this file.

@@ -11,10 +11,10 @@ import (
 
 	"filippo.io/age"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/internal/s3test"
 	"github.com/pgctl/pgctl/lab/browser"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/api"
 )
 
 // A playground backs up its clusters by default. After all of its hosts are lost, another installation gets the data,

@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/api"
 )
 
 // A host with a certificate from another CA is rejected, and both sides report why. Clusters are unaffected.

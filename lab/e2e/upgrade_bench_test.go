@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/api"
 )
 
 // BenchmarkMajorUpgrade compares the write pause of an upgrade from 16 to 18, as a client of a three-instance cluster

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/api"
 )
 
 // windowIn returns a daily maintenance window of four hours that begins after the given time.

@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/internal/writer"
-	"github.com/pgctl/pgctl/node/api"
 )
 
 const (

@@ -5,9 +5,9 @@ import (
 	"errors"
 	"strconv"
 
+	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/lab/hosts"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/api/client"
 )
 
 // This file exposes the cluster under test to lab/compare, which injects its own faults.

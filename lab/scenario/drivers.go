@@ -7,8 +7,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/lab/drivers"
-	"github.com/pgctl/pgctl/node/api"
 )
 
 // DriverDSN returns the connection string of the cluster under test for a driver.

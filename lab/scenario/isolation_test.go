@@ -9,10 +9,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pgctl/pgctl/api/client"
+	"github.com/pgctl/pgctl/api/pgview"
 	"github.com/pgctl/pgctl/lab/hosts"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/api/client"
-	"github.com/pgctl/pgctl/node/api/pgview"
 )
 
 const (

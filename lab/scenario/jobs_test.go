@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/api/client"
 )
 
 // holdCopies makes pg_basebackup record its PID and wait for /mnt/release before it begins.

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/lab/hosts"
-	"github.com/pgctl/pgctl/node/api"
 )
 
 // Limits for the write gap. They are far above the targets, so that only a broken cluster exceeds them.

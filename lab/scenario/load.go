@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/lab/harness"
-	"github.com/pgctl/pgctl/node/api"
 )
 
 // Load is the workload on the cluster during a fault.

@@ -13,8 +13,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/lab/harness"
-	"github.com/pgctl/pgctl/node/api"
 )
 
 // throughPooler returns a scenario whose writer knows only the poolers. Its commits may wait for a pause.

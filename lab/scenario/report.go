@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgctl/pgctl/node/api/client"
+	"github.com/pgctl/pgctl/api/client"
 )
 
 // Summary formats r as one line.

@@ -11,10 +11,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/internal/writer"
 	"github.com/pgctl/pgctl/lab/harness"
 	"github.com/pgctl/pgctl/lab/hosts"
-	"github.com/pgctl/pgctl/node/api"
 )
 
 // Writer settings. The timeouts are short so that the write gap measures the cluster, not the client.

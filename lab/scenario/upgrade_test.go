@@ -9,9 +9,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/lab/hosts"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/api/client"
 )
 
 // TestMajorUpgradeInSandbox upgrades a cluster that has its own OS user under systemd, and rolls it back. It runs with

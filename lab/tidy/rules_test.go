@@ -14,7 +14,7 @@ var rules = []rule{
 		name: "purity",
 		paths: []string{
 			"model/*.go", "node/ha/*.go", "model/placement/*.go", "node/rollout/*.go", "model/voters/*.go",
-			"node/api/rebalance/*.go", "node/discovery/vip/plan.go", "node/poolers/route.go",
+			"api/rebalance/*.go", "node/discovery/vip/plan.go", "node/poolers/route.go",
 			"provision/postgres/tuning/*.go", "node/standby/*.go",
 			// The Raft state machine must give the same result on every server.
 			"raftstore/audit.go", "raftstore/certificates.go", "raftstore/clusters.go", "raftstore/command.go",

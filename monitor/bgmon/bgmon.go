@@ -8,7 +8,7 @@ package bgmon
 import (
 	"strings"
 
-	"github.com/pgctl/pgctl/node/api/pgview"
+	"github.com/pgctl/pgctl/api/pgview"
 )
 
 // An Object is a JSON object.

@@ -5,7 +5,7 @@ import (
 	"reflect"
 	"testing"
 
-	"github.com/pgctl/pgctl/node/api/pgview"
+	"github.com/pgctl/pgctl/api/pgview"
 )
 
 func TestConvert(t *testing.T) {

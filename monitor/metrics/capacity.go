@@ -1,7 +1,7 @@
 package metrics
 
 import (
-	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/node/capacity"
 	"github.com/pgctl/pgctl/raftstore"
 )

@@ -3,10 +3,10 @@ package metrics
 import (
 	"strconv"
 
+	"github.com/pgctl/pgctl/api/pgview"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/monitor"
-	"github.com/pgctl/pgctl/node/api/pgview"
-	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/node/server"
 )
 
 // addInstances adds the local instances that caller may see.

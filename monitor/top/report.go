@@ -6,7 +6,7 @@ import (
 	"strings"
 	"text/tabwriter"
 
-	"github.com/pgctl/pgctl/node/api/pgview"
+	"github.com/pgctl/pgctl/api/pgview"
 )
 
 // Report writes a sample as plain text.

@@ -11,9 +11,9 @@ import (
 	"github.com/gdamore/tcell/v2"
 	"github.com/rivo/tview"
 
+	"github.com/pgctl/pgctl/api/client"
+	"github.com/pgctl/pgctl/api/pgview"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/api/client"
-	"github.com/pgctl/pgctl/node/api/pgview"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/pgctl/pgctl/node/api/pgview"
+	"github.com/pgctl/pgctl/api/pgview"
 )
 
 // sortKeys maps the name of an order to the value by which processes are sorted, largest first.

@@ -7,8 +7,8 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/pgctl/pgctl/api/pgview"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/api/pgview"
 )
 
 func TestEntries(t *testing.T) {

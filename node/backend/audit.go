@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/raftstore"
 )
 

@@ -4,11 +4,11 @@ import (
 	"context"
 	"time"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/api"
-	"github.com/pgctl/pgctl/node/api/server"
 	"github.com/pgctl/pgctl/node/identity"
 	"github.com/pgctl/pgctl/node/secrets"
+	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/node/teams"
 	"github.com/pgctl/pgctl/raftstore"
 )

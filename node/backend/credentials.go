@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/api/server"
 	"github.com/pgctl/pgctl/node/identity"
+	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/provision/pki"
 	pgconfig "github.com/pgctl/pgctl/provision/postgres/config"
 	"github.com/pgctl/pgctl/raftstore"

@@ -9,11 +9,11 @@ import (
 	"os"
 	"strings"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/api"
-	"github.com/pgctl/pgctl/node/api/server"
-	"github.com/pgctl/pgctl/node/config"
 	"github.com/pgctl/pgctl/node/identity"
+	"github.com/pgctl/pgctl/node/server"
+	"github.com/pgctl/pgctl/provision/config"
 	"github.com/pgctl/pgctl/raftstore"
 )
 

@@ -3,7 +3,7 @@ package backend
 import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/names"
-	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/node/server"
 )
 
 // locate adds to a plan where the cluster will be found: its DNS name and the hosts of its new instances.

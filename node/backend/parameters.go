@@ -10,8 +10,8 @@ import (
 	"sync"
 
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/config"
 	"github.com/pgctl/pgctl/node/peer"
+	"github.com/pgctl/pgctl/provision/config"
 	pgconfig "github.com/pgctl/pgctl/provision/postgres/config"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 	"github.com/pgctl/pgctl/provision/process"

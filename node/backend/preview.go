@@ -7,7 +7,7 @@ import (
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/placement"
-	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )
 

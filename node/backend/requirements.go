@@ -8,7 +8,7 @@ import (
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/placement"
-	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/node/server"
 )
 
 // checkHosts compares what wanted needs with the inventories of the hosts that run or would run it. current is nil for

@@ -6,7 +6,7 @@ import (
 	"io"
 
 	"github.com/pgctl/pgctl/model/settings"
-	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/raftstore"
 )
 

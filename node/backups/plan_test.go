@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/api"
 )
 
 func december(day int) time.Time { return time.Date(2025, 12, day, 0, 0, 0, 0, time.UTC) }

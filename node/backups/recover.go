@@ -7,9 +7,9 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/api"
-	"github.com/pgctl/pgctl/node/api/client"
 	"github.com/pgctl/pgctl/node/secrets"
 )
 

@@ -7,9 +7,9 @@ import (
 	"testing"
 
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/api/apitest"
-	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/node/apitest"
 	"github.com/pgctl/pgctl/node/backups"
+	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/raftstore"
 )
 

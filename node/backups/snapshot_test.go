@@ -3,8 +3,8 @@ package backups
 import (
 	"testing"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model/settings"
-	"github.com/pgctl/pgctl/node/api"
 )
 
 func TestSnapshotsNeedTheirOwnKey(t *testing.T) {

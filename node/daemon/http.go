@@ -15,13 +15,13 @@ import (
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/monitor/metrics"
-	"github.com/pgctl/pgctl/node/api/server"
 	"github.com/pgctl/pgctl/node/backend"
 	"github.com/pgctl/pgctl/node/features"
 	"github.com/pgctl/pgctl/node/forward"
 	"github.com/pgctl/pgctl/node/gitsync"
 	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/people"
+	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/node/ui"
 )
 

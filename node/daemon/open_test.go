@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/config"
+	"github.com/pgctl/pgctl/provision/config"
 )
 
 // A forged lease would let a deposed primary keep writing.

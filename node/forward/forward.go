@@ -12,10 +12,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/api"
-	"github.com/pgctl/pgctl/node/api/server"
 	"github.com/pgctl/pgctl/node/peer"
+	"github.com/pgctl/pgctl/node/server"
 )
 
 // Path is the URL prefix at which [Forwarder.Handler] must be mounted.

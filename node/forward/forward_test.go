@@ -15,12 +15,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/api/apitest"
-	"github.com/pgctl/pgctl/node/api/client"
-	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/node/apitest"
 	"github.com/pgctl/pgctl/node/forward"
 	"github.com/pgctl/pgctl/node/peer"
+	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/raftstore"
 )
 

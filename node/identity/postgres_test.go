@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/api/apitest"
-	"github.com/pgctl/pgctl/node/config"
+	"github.com/pgctl/pgctl/node/apitest"
 	"github.com/pgctl/pgctl/node/gossip"
 	"github.com/pgctl/pgctl/node/membership"
+	"github.com/pgctl/pgctl/provision/config"
 	"github.com/pgctl/pgctl/provision/pki"
 )
 

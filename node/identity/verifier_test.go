@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/api/apitest"
+	"github.com/pgctl/pgctl/node/apitest"
 	"github.com/pgctl/pgctl/provision/pki"
 )
 

@@ -8,9 +8,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/api"
-	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/node/standby"
 	"github.com/pgctl/pgctl/raftstore"
 )

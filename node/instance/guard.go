@@ -7,8 +7,8 @@ import (
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
-	"github.com/pgctl/pgctl/node/config"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/provision/config"
 	"github.com/pgctl/pgctl/provision/guard"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )

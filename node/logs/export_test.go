@@ -14,8 +14,8 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/api"
 )
 
 func TestCheckSetting(t *testing.T) {

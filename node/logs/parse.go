@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/internal/redact"
-	"github.com/pgctl/pgctl/node/api"
 )
 
 const maxEntrySize = 32 << 10 // bytes of an entry that are kept

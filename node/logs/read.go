@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/peer"
 )
 

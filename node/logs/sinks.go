@@ -17,8 +17,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgctl/pgctl/node/api"
-	"github.com/pgctl/pgctl/node/config"
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/provision/config"
 )
 
 // exportedEntry is an entry with its origin. It is the format of the HTTP export.

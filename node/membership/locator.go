@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/internal/durable"
-	"github.com/pgctl/pgctl/node/config"
 	"github.com/pgctl/pgctl/node/gossip"
+	"github.com/pgctl/pgctl/provision/config"
 	"github.com/pgctl/pgctl/raftstore"
 )
 

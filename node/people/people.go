@@ -9,11 +9,11 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/api/login"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/settings"
-	"github.com/pgctl/pgctl/node/api"
-	"github.com/pgctl/pgctl/node/api/login"
-	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/node/teams"
 	"github.com/pgctl/pgctl/pamoauth"
 )

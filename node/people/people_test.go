@@ -6,12 +6,12 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pgctl/pgctl/api/login"
 	"github.com/pgctl/pgctl/lab/issuer"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/api/apitest"
-	"github.com/pgctl/pgctl/node/api/login"
-	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/node/apitest"
 	"github.com/pgctl/pgctl/node/people"
+	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/pamoauth"
 	"github.com/pgctl/pgctl/raftstore"
 )

@@ -16,9 +16,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
-	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/provision/pooler"
 	"github.com/pgctl/pgctl/raftstore"
 )

@@ -4,9 +4,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
-	"github.com/pgctl/pgctl/node/api"
 )
 
 // healthyView returns the view from the primary's host a. Standby c is in its data center, standby b is not.

@@ -3,7 +3,7 @@ package teams_test
 import (
 	"testing"
 
-	"github.com/pgctl/pgctl/node/api/apitest"
+	"github.com/pgctl/pgctl/node/apitest"
 	"github.com/pgctl/pgctl/node/teams"
 )
 

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pgctl/pgctl/node/api"
-	"github.com/pgctl/pgctl/node/api/apitest"
-	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/node/apitest"
+	"github.com/pgctl/pgctl/node/server"
 )
 
 func TestTokenIsValidUntilRevoked(t *testing.T) {

@@ -8,10 +8,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model/settings"
-	"github.com/pgctl/pgctl/node/api"
-	"github.com/pgctl/pgctl/node/api/apitest"
-	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/node/apitest"
+	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/node/ui"
 	"github.com/pgctl/pgctl/provision/manifest"
 )

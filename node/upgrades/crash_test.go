@@ -12,8 +12,8 @@ import (
 
 	"filippo.io/age"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/raftstore"
 )

@@ -12,10 +12,10 @@ import (
 	"github.com/BurntSushi/toml"
 
 	"github.com/pgctl/pgctl/model/voters"
-	"github.com/pgctl/pgctl/node/config"
 	"github.com/pgctl/pgctl/packaging"
 	"github.com/pgctl/pgctl/pamoauth/module"
 	"github.com/pgctl/pgctl/provision"
+	"github.com/pgctl/pgctl/provision/config"
 	"github.com/pgctl/pgctl/provision/host"
 	"github.com/pgctl/pgctl/provision/pki"
 )

@@ -21,8 +21,8 @@ import (
 	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/voters"
-	"github.com/pgctl/pgctl/node/api/client/contexts"
 	"github.com/pgctl/pgctl/provision"
+	"github.com/pgctl/pgctl/provision/contexts"
 	"github.com/pgctl/pgctl/provision/host"
 	"github.com/pgctl/pgctl/provision/pki"
 )

@@ -16,8 +16,8 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/api/client/contexts"
 	"github.com/pgctl/pgctl/provision"
+	"github.com/pgctl/pgctl/provision/contexts"
 )
 
 // inventoryFile is the copy of the inventory that Up saves in the installation's directory.

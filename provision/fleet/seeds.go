@@ -6,9 +6,9 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/pgctl/pgctl/node/api"
-	"github.com/pgctl/pgctl/node/api/client/contexts"
-	"github.com/pgctl/pgctl/node/config"
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/provision/config"
+	"github.com/pgctl/pgctl/provision/contexts"
 	"github.com/pgctl/pgctl/provision/host"
 )
 

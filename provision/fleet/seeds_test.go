@@ -7,9 +7,9 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/pgctl/pgctl/node/api"
-	"github.com/pgctl/pgctl/node/api/client/contexts"
-	"github.com/pgctl/pgctl/node/config"
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/provision/config"
+	"github.com/pgctl/pgctl/provision/contexts"
 	"github.com/pgctl/pgctl/provision/host"
 )
 

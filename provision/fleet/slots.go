@@ -7,11 +7,11 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/api/client"
+	"github.com/pgctl/pgctl/api/pgview"
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/api"
-	"github.com/pgctl/pgctl/node/api/client"
-	"github.com/pgctl/pgctl/node/api/pgview"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
 

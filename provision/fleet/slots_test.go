@@ -3,8 +3,8 @@ package fleet
 import (
 	"testing"
 
+	"github.com/pgctl/pgctl/api/pgview"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/api/pgview"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
 

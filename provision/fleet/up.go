@@ -7,11 +7,11 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/names"
 	"github.com/pgctl/pgctl/model/voters"
-	"github.com/pgctl/pgctl/node/api"
-	"github.com/pgctl/pgctl/node/api/client"
 	"github.com/pgctl/pgctl/provision/host"
 	"github.com/pgctl/pgctl/provision/pki"
 )

@@ -12,8 +12,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/lab/harness"
-	"github.com/pgctl/pgctl/node/api"
 )
 
 // fault is a failure that interrupts writes.

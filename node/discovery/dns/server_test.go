@@ -9,10 +9,10 @@ import (
 
 	"github.com/miekg/dns"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/lab/harness"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/names"
-	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/raftstore"
 )
 

@@ -15,9 +15,9 @@ import (
 
 	"golang.org/x/net/netutil"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
-	"github.com/pgctl/pgctl/node/api"
 	"github.com/pgctl/pgctl/raftstore"
 )
 

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/api"
 )
 
 const near, far = "10.0.1.0/24", "10.0.2.0/24"

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pgctl/pgctl/node/api/apitest"
-	"github.com/pgctl/pgctl/node/api/server"
+	"github.com/pgctl/pgctl/node/apitest"
+	"github.com/pgctl/pgctl/node/server"
 )
 
 const configuration = `apiVersion: acid.zalan.do/v1

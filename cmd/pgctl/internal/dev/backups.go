@@ -9,9 +9,9 @@ import (
 
 	"filippo.io/age"
 
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/api"
-	"github.com/pgctl/pgctl/node/api/client"
 	"github.com/pgctl/pgctl/provision/manifest"
 )
 

@@ -7,8 +7,8 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/pgctl/pgctl/node/api/client"
-	"github.com/pgctl/pgctl/node/api/client/contexts"
+	"github.com/pgctl/pgctl/api/client"
+	"github.com/pgctl/pgctl/provision/contexts"
 )
 
 const contextName = "dev"

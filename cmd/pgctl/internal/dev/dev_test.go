@@ -14,10 +14,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/api/client"
-	"github.com/pgctl/pgctl/node/api/client/contexts"
-	"github.com/pgctl/pgctl/node/config"
+	"github.com/pgctl/pgctl/provision/config"
+	"github.com/pgctl/pgctl/provision/contexts"
 	"github.com/pgctl/pgctl/provision/pki"
 	"github.com/pgctl/pgctl/provision/process"
 )

@@ -11,7 +11,7 @@ import (
 	"filippo.io/age"
 	"github.com/BurntSushi/toml"
 
-	"github.com/pgctl/pgctl/node/config"
+	"github.com/pgctl/pgctl/provision/config"
 	"github.com/pgctl/pgctl/provision/pki"
 )
 

@@ -16,7 +16,7 @@ import (
 	"syscall"
 
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/config"
+	"github.com/pgctl/pgctl/provision/config"
 )
 
 // SystemDir is the default playground directory for root.

@@ -7,8 +7,8 @@ import (
 	"os"
 	"time"
 
+	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/api/client"
 	"github.com/pgctl/pgctl/provision/fleet"
 	"github.com/pgctl/pgctl/provision/pki"
 )

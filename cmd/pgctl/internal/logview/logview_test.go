@@ -3,7 +3,7 @@ package logview
 import (
 	"testing"
 
-	"github.com/pgctl/pgctl/node/api"
+	"github.com/pgctl/pgctl/api"
 )
 
 func TestFormatEscapesTerminalControls(t *testing.T) {

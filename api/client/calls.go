@@ -1,0 +1,426 @@
+package client
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"io"
+	"math"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/model"
+)
+
+func clusterPath(name, rest string) string { return "/clusters/" + escapeSegment(name) + rest }
+
+// escapeSegment escapes name as one path segment. Unlike url.PathEscape, it also escapes "." and "..".
+func escapeSegment(name string) string {
+	if strings.Trim(name, ".") == "" {
+		return strings.ReplaceAll(name, ".", "%2E")
+	}
+	return url.PathEscape(name)
+}
+
+// Clusters lists all clusters with their health.
+func (c *Client) Clusters(ctx context.Context, options ReadOptions) (api.Clusters, error) {
+	var out api.Clusters
+	return out, c.get(ctx, "/clusters", options.query(), &out)
+}
+
+// Cluster returns the spec, leadership and instances of a cluster.
+func (c *Client) Cluster(ctx context.Context, name string, options ReadOptions) (api.ClusterDetail, error) {
+	var out api.ClusterDetail
+	return out, c.get(ctx, clusterPath(name, ""), options.query(), &out)
+}
+
+// PutCluster creates a cluster if desired.Revision is 0, and otherwise replaces that revision. It fails with
+// model.CodeConflict if the revision is not current.
+func (c *Client) PutCluster(ctx context.Context, desired model.Cluster) (api.ClusterDetail, error) {
+	var out api.ClusterDetail
+	body, err := json.Marshal(desired)
+	if err != nil {
+		return out, err
+	}
+	return out, c.call(ctx, request{method: http.MethodPut, path: clusterPath(desired.Name, ""), body: body}, &out)
+}
+
+// Apply applies a YAML or JSON manifest, or with dryRun only returns the plan. Errors refer to the manifest
+// as file.
+func (c *Client) Apply(ctx context.Context, file string, manifest []byte, dryRun bool) (api.ApplyResult, error) {
+	return c.ApplyAs(ctx, api.Claim{}, file, manifest, dryRun)
+}
+
+// ApplyAs is like Apply, on behalf of a source.
+func (c *Client) ApplyAs(
+	ctx context.Context, claim api.Claim, file string, manifest []byte, dryRun bool,
+) (api.ApplyResult, error) {
+	var out api.ApplyResult
+	query := claim.Query()
+	query.Set("dryRun", strconv.FormatBool(dryRun))
+	query.Set("file", file)
+	r := request{method: http.MethodPost, path: "/apply", query: query, body: manifest, idempotent: true}
+	return out, c.call(ctx, r, &out)
+}
+
+// Delete stops a cluster and retains its data for keep.
+func (c *Client) Delete(ctx context.Context, name string, keep time.Duration) (api.ChangeResult, error) {
+	return c.DeleteAs(ctx, api.Claim{}, name, keep)
+}
+
+// DeleteAs is like Delete, on behalf of a source.
+func (c *Client) DeleteAs(
+	ctx context.Context, claim api.Claim, name string, keep time.Duration,
+) (api.ChangeResult, error) {
+	var out api.ChangeResult
+	query := claim.Query()
+	query.Set("keep", keep.String())
+	r := request{method: http.MethodDelete, path: clusterPath(name, ""), query: query, idempotent: true}
+	return out, c.call(ctx, r, &out)
+}
+
+// Undelete restores a deleted cluster whose data is still retained. Its source becomes model.Manual.
+func (c *Client) Undelete(ctx context.Context, name string) (api.ChangeResult, error) {
+	return c.UndeleteAs(ctx, api.Claim{}, name)
+}
+
+// UndeleteAs is like Undelete, on behalf of a source.
+func (c *Client) UndeleteAs(ctx context.Context, claim api.Claim, name string) (api.ChangeResult, error) {
+	var out api.ChangeResult
+	r := request{method: http.MethodPost, path: clusterPath(name, "/undelete"), query: claim.Query()}
+	return out, c.call(ctx, r, &out)
+}
+
+// post sends a write that is not safe to repeat.
+func (c *Client) post(ctx context.Context, path string, body any) (api.ChangeResult, error) {
+	var out api.ChangeResult
+	encoded, err := json.Marshal(body)
+	if err != nil {
+		return out, err
+	}
+	return out, c.call(ctx, request{method: http.MethodPost, path: path, body: encoded}, &out)
+}
+
+// Endpoints returns the primary and standbys of a cluster, and connection strings for the user and database
+// of target.
+func (c *Client) Endpoints(
+	ctx context.Context, name string, target api.Target, options ReadOptions,
+) (api.Endpoints, error) {
+	var out api.Endpoints
+	query := options.query()
+	if target.User != "" {
+		query.Set("user", target.User)
+	}
+	if target.Database != "" {
+		query.Set("database", target.Database)
+	}
+	return out, c.get(ctx, clusterPath(name, "/endpoints"), query, &out)
+}
+
+// DSN returns a connection string for a cluster.
+func (c *Client) DSN(ctx context.Context, name string, request api.DSNRequest) (api.DSN, error) {
+	var out api.DSN
+	return out, c.get(ctx, clusterPath(name, "/dsn"), request.Query(), &out)
+}
+
+// Statuses returns the health of all clusters, worst first.
+func (c *Client) Statuses(ctx context.Context, options ReadOptions) (api.Statuses, error) {
+	var out api.Statuses
+	return out, c.get(ctx, "/status", options.query(), &out)
+}
+
+// Status returns the health of a cluster.
+func (c *Client) Status(ctx context.Context, name string, options ReadOptions) (api.Status, error) {
+	var out api.Status
+	return out, c.get(ctx, clusterPath(name, "/status"), options.query(), &out)
+}
+
+// Switchover requests a switchover to an instance, or to the best standby if to is empty. It does not wait
+// for completion.
+func (c *Client) Switchover(ctx context.Context, name, to string) (api.ChangeResult, error) {
+	return c.RequestSwitchover(ctx, name, api.PromotionRequest{To: to})
+}
+
+// RequestSwitchover is Switchover with all options.
+func (c *Client) RequestSwitchover(
+	ctx context.Context, name string, promotion api.PromotionRequest,
+) (api.ChangeResult, error) {
+	return c.post(ctx, clusterPath(name, "/switchover"), promotion)
+}
+
+// Failover requests the promotion of an instance without the old primary's cooperation. It does not wait for
+// completion.
+func (c *Client) Failover(ctx context.Context, name string, promotion api.PromotionRequest) (api.ChangeResult, error) {
+	return c.post(ctx, clusterPath(name, "/failover"), promotion)
+}
+
+// RequestMaintenance requests an action such as a pause or restart. It does not wait for completion.
+func (c *Client) RequestMaintenance(
+	ctx context.Context, name string, maintenance api.MaintenanceRequest,
+) (api.ChangeResult, error) {
+	return c.post(ctx, clusterPath(name, "/orders"), maintenance)
+}
+
+// Password returns the password of a managed PostgreSQL role.
+func (c *Client) Password(ctx context.Context, name, user string) (api.Password, error) {
+	var out api.Password
+	return out, c.get(ctx, clusterPath(name, "/users/"+escapeSegment(user)+"/password"), nil, &out)
+}
+
+// RotatePassword generates and returns a new password for a managed PostgreSQL role.
+func (c *Client) RotatePassword(ctx context.Context, name, user string) (api.Password, error) {
+	var out api.Password
+	path := clusterPath(name, "/users/"+escapeSegment(user)+"/password")
+	return out, c.call(ctx, request{method: http.MethodPost, path: path}, &out)
+}
+
+// View returns the input of the failover controller's latest decision. Its format may change between
+// versions.
+func (c *Client) View(ctx context.Context, name string) (json.RawMessage, error) {
+	var out json.RawMessage
+	return out, c.get(ctx, clusterPath(name, "/view"), nil, &out)
+}
+
+// Hosts lists the hosts.
+func (c *Client) Hosts(ctx context.Context, options ReadOptions) (api.Hosts, error) {
+	var out api.Hosts
+	return out, c.get(ctx, "/hosts", options.query(), &out)
+}
+
+// AdmitHost obtains the credentials for a new host.
+func (c *Client) AdmitHost(ctx context.Context, host api.JoinRequest) (api.JoinResponse, error) {
+	var out api.JoinResponse
+	body, err := json.Marshal(host)
+	if err != nil {
+		return out, err
+	}
+	return out, c.call(ctx, request{method: http.MethodPost, path: "/hosts", body: body, idempotent: true}, &out)
+}
+
+// Drain starts moving the instances of a host to other hosts.
+func (c *Client) Drain(ctx context.Context, host string) (api.ChangeResult, error) {
+	return c.post(ctx, "/hosts/"+url.PathEscape(host)+"/drain", nil)
+}
+
+// Undrain allows instances to be placed on a drained host again.
+func (c *Client) Undrain(ctx context.Context, host string) (api.ChangeResult, error) {
+	return c.post(ctx, "/hosts/"+url.PathEscape(host)+"/undrain", nil)
+}
+
+// RemoveHost removes a host. The host must have no instances, and its daemon must be stopped.
+func (c *Client) RemoveHost(ctx context.Context, host string) (api.ChangeResult, error) {
+	var out api.ChangeResult
+	return out, c.call(ctx, request{method: http.MethodDelete, path: "/hosts/" + url.PathEscape(host)}, &out)
+}
+
+// ReplaceHost revokes the host's certificates that precede the one with the given fingerprint.
+func (c *Client) ReplaceHost(ctx context.Context, host, fingerprint string) (api.ChangeResult, error) {
+	return c.post(ctx, "/hosts/"+url.PathEscape(host)+"/replaced", api.ReplaceHostRequest{Fingerprint: fingerprint})
+}
+
+// Servers lists the members of the Raft group.
+func (c *Client) Servers(ctx context.Context) (api.Servers, error) {
+	var out api.Servers
+	return out, c.get(ctx, "/servers", nil, &out)
+}
+
+// Recover makes server the only member of a new Raft group, after a permanent loss of quorum. The client must
+// be connected to that server, and lost must name all others.
+func (c *Client) Recover(ctx context.Context, server string, lost []string) (api.ChangeResult, error) {
+	return c.post(ctx, "/servers/"+escapeSegment(server)+"/recover", api.RecoverRequest{Lost: lost})
+}
+
+// Events returns events with an index greater than after. An empty name selects all clusters.
+func (c *Client) Events(ctx context.Context, name string, after uint64) (api.Events, error) {
+	var out api.Events
+	return out, c.get(ctx, "/events", eventQuery(name, after), &out)
+}
+
+func eventQuery(name string, after uint64) url.Values {
+	q := url.Values{}
+	if name != "" {
+		q.Set("cluster", name)
+	}
+	if after > 0 {
+		q.Set("after", strconv.FormatUint(after, 10))
+	}
+	return q
+}
+
+// FollowEvents calls handle for every event with an index greater than after, until handle returns an error
+// or ctx is done. After a disconnect it resumes on any daemon, without gaps or duplicates.
+func (c *Client) FollowEvents(ctx context.Context, name string, after uint64, handle func(model.Event) error) error {
+	last := model.Event{Index: after, Seq: math.MaxInt}
+	for ctx.Err() == nil {
+		query := eventQuery(name, max(last.Index, 1)-1) // the last index may have been received only in part
+		query.Set("follow", "true")
+		response, err := c.do(ctx, request{method: http.MethodGet, path: "/events", query: query})
+		if err != nil && model.CodeOf(err) != model.CodeUnavailable {
+			return err
+		}
+		if err == nil {
+			err = readEvents(response.Body, &last, handle)
+			response.Body.Close()
+			if err != nil {
+				return err
+			}
+		}
+		sleep(ctx, 300*time.Millisecond)
+	}
+	return ctx.Err()
+}
+
+// readEvents calls handle for each event in stream that follows last, and advances last.
+func readEvents(stream io.Reader, last *model.Event, handle func(model.Event) error) error {
+	lines := bufio.NewScanner(stream)
+	lines.Buffer(nil, 1<<20)
+	for lines.Scan() {
+		var e model.Event
+		if json.Unmarshal(lines.Bytes(), &e) != nil || e.Index == 0 {
+			continue // keep-alive or truncated line
+		}
+		if e.Index < last.Index || e.Index == last.Index && e.Seq <= last.Seq {
+			continue
+		}
+		if err := handle(e); err != nil {
+			return err
+		}
+		*last = e
+	}
+	return nil
+}
+
+// sleep waits for d or until ctx is done.
+func sleep(ctx context.Context, d time.Duration) {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-ctx.Done():
+	case <-timer.C:
+	}
+}
+
+// Settings lists the installation-wide settings.
+func (c *Client) Settings(ctx context.Context) (api.Settings, error) {
+	var out api.Settings
+	return out, c.get(ctx, "/settings", nil, &out)
+}
+
+// Setting returns one installation-wide setting.
+func (c *Client) Setting(ctx context.Context, key string) (api.Setting, error) {
+	var out api.Setting
+	return out, c.get(ctx, "/settings/"+escapeSegment(key), nil, &out)
+}
+
+// PutSetting stores a setting. If revision is not nil, it must match the current value; 0 requires that none
+// exists.
+func (c *Client) PutSetting(
+	ctx context.Context, key string, value json.RawMessage, revision *uint64,
+) (api.Setting, error) {
+	var out api.Setting
+	query := url.Values{}
+	if revision != nil {
+		query.Set("revision", strconv.FormatUint(*revision, 10))
+	}
+	path := "/settings/" + escapeSegment(key)
+	return out, c.call(ctx, request{method: http.MethodPut, path: path, query: query, body: value}, &out)
+}
+
+// Audit lists the newest entries of the audit log, oldest first.
+func (c *Client) Audit(ctx context.Context) (api.AuditLog, error) {
+	var out api.AuditLog
+	return out, c.get(ctx, "/audit", nil, &out)
+}
+
+// CA returns the certificate of the intermediate CA that signs host certificates.
+func (c *Client) CA(ctx context.Context) (api.CA, error) {
+	var out api.CA
+	return out, c.get(ctx, "/authority", nil, &out)
+}
+
+// SetCA replaces the intermediate CA that signs host certificates.
+func (c *Client) SetCA(ctx context.Context, next api.CAKey) (api.ChangeResult, error) {
+	var out api.ChangeResult
+	body, err := json.Marshal(next)
+	if err != nil {
+		return out, err
+	}
+	return out, c.call(ctx, request{method: http.MethodPut, path: "/authority", body: body, idempotent: true}, &out)
+}
+
+// RevokeCertificate revokes the certificate with the given hexadecimal SHA-256 fingerprint.
+func (c *Client) RevokeCertificate(ctx context.Context, fingerprint string) (api.ChangeResult, error) {
+	var out api.ChangeResult
+	r := request{method: http.MethodDelete, path: "/certificates/" + escapeSegment(fingerprint), idempotent: true}
+	return out, c.call(ctx, r, &out)
+}
+
+// Tokens lists the API tokens, without their secret text.
+func (c *Client) Tokens(ctx context.Context) (api.Tokens, error) {
+	var out api.Tokens
+	return out, c.get(ctx, "/tokens", nil, &out)
+}
+
+// CreateToken creates an API token. Its text cannot be retrieved later.
+func (c *Client) CreateToken(ctx context.Context, token api.TokenRequest) (api.NewToken, error) {
+	var out api.NewToken
+	body, err := json.Marshal(token)
+	if err != nil {
+		return out, err
+	}
+	return out, c.call(ctx, request{method: http.MethodPost, path: "/tokens", body: body}, &out)
+}
+
+// RevokeToken revokes the named API token.
+func (c *Client) RevokeToken(ctx context.Context, name string) (api.ChangeResult, error) {
+	var out api.ChangeResult
+	return out, c.call(ctx, request{method: http.MethodDelete, path: "/tokens/" + escapeSegment(name)}, &out)
+}
+
+// VirtualIPPools lists the pools of virtual IPs.
+func (c *Client) VirtualIPPools(ctx context.Context) (api.VirtualIPPools, error) {
+	var out api.VirtualIPPools
+	return out, c.get(ctx, "/vip-pools", nil, &out)
+}
+
+// AddVirtualIPPool reserves a range of addresses for virtual IPs.
+func (c *Client) AddVirtualIPPool(ctx context.Context, pool api.VirtualIPPoolRequest) (api.ChangeResult, error) {
+	var out api.ChangeResult
+	body, err := json.Marshal(pool)
+	if err != nil {
+		return out, err
+	}
+	return out, c.call(ctx, request{method: http.MethodPost, path: "/vip-pools", body: body}, &out)
+}
+
+// RemoveVirtualIPPool removes a pool from which no address is allocated.
+func (c *Client) RemoveVirtualIPPool(ctx context.Context, name string) (api.ChangeResult, error) {
+	var out api.ChangeResult
+	return out, c.call(ctx, request{method: http.MethodDelete, path: "/vip-pools/" + escapeSegment(name)}, &out)
+}
+
+// SaveSnapshot writes a snapshot of the replicated state and returns its size in bytes.
+func (c *Client) SaveSnapshot(ctx context.Context, to io.Writer) (int64, error) {
+	response, err := c.do(ctx, request{method: http.MethodGet, path: "/snapshot"})
+	if err != nil {
+		return 0, err
+	}
+	defer response.Body.Close()
+	return io.Copy(to, response.Body)
+}
+
+// RestoreSnapshot replaces the replicated state. Every cluster is in phase model.Unknown afterwards.
+func (c *Client) RestoreSnapshot(ctx context.Context, from io.Reader) (api.ChangeResult, error) {
+	var out api.ChangeResult
+	return out, c.call(ctx, request{method: http.MethodPut, path: "/snapshot", stream: from}, &out)
+}
+
+// Version returns the version of the responding daemon.
+func (c *Client) Version(ctx context.Context) (api.Version, error) {
+	var out api.Version
+	return out, c.get(ctx, "/version", nil, &out)
+}

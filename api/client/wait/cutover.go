@@ -1,0 +1,46 @@
+package wait
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/api/client"
+	"github.com/pgctl/pgctl/model"
+)
+
+// cutoverInterval is short because nothing accepts writes between the source's shutdown and the cutover.
+const cutoverInterval = 100 * time.Millisecond
+
+// SourceShutdown waits until a cutover would be accepted. It fails if a shutdown of the source will not suffice.
+func (w Waiter) SourceShutdown(ctx context.Context, name string, after uint64, checkpoint model.LSN) error {
+	w.interval = cutoverInterval
+	err := w.Until(ctx, name, after, func(ctx context.Context) (bool, string, error) {
+		status, err := w.Client.CutoverStatus(ctx, name, checkpoint)
+		if err == nil && !status.Ready && !status.Pending {
+			err = model.Errorf(model.CodeRefused, "%s", status.Message).WithHint("%s", status.Hint)
+		}
+		return status.Ready, status.Message + "; " + status.Hint, err
+	})
+	if e, ok := errors.AsType[*model.Error](err); ok && e.Code == model.CodeUnavailable {
+		e.Hint = "nothing was changed"
+	}
+	return err
+}
+
+// Promoted waits until a former standby cluster has a primary that accepts connections.
+func (w Waiter) Promoted(ctx context.Context, name string, after uint64) error {
+	w.interval = cutoverInterval
+	return w.Until(ctx, name, after, func(ctx context.Context) (bool, string, error) {
+		detail, err := w.Client.Cluster(ctx, name, client.ReadOptions{})
+		for _, i := range detail.Instances {
+			if l := detail.Leadership; l != nil && l.Phase == model.Steady && i.Incarnation == l.Primary &&
+				i.Live != nil && i.Live.Open && i.Live.Role == api.RolePrimary {
+				w.Progress("%s: %s is primary and accepts writes", name, i.Name)
+				return true, "", nil
+			}
+		}
+		return false, "waiting for the promotion", err
+	})
+}

@@ -1,0 +1,95 @@
+package dsn
+
+import (
+	"slices"
+
+	"github.com/pgctl/pgctl/api"
+)
+
+// parameters returns what the driver understands of instance selection, TLS and timeouts.
+func (c connection) parameters() []parameter {
+	connectTimeout := []parameter{{"connect_timeout", c.connectTimeout()}}
+	switch c.Driver {
+	case api.DriverJDBC:
+		return slices.Concat(c.selection("targetServerType", "preferSecondary"), c.tls(),
+			[]parameter{{"connectTimeout", c.connectTimeout()}, {"tcpKeepAlive", "true"}},
+			c.unnamedStatements("prepareThreshold", "0"))
+	case api.DriverAsyncpg:
+		return slices.Concat(c.sessionAttrs(), c.tls())
+	case api.DriverNodePostgres: // without uselibpqcompat, it verifies the certificate under sslmode=require
+		return append(c.tls(), parameter{"uselibpqcompat", "true"})
+	case api.DriverPgx:
+		return slices.Concat(c.sessionAttrs(), c.tls(), connectTimeout,
+			c.unnamedStatements("default_query_exec_mode", "cache_describe"))
+	case api.DriverPostgresJS:
+		return slices.Concat(c.sessionAttrs(), c.tls(), connectTimeout, []parameter{{"keep_alive", "2"}},
+			c.unnamedStatements("prepare", "false"), c.noPipelining())
+	}
+	return slices.Concat(c.sessionAttrs(), c.tls(), connectTimeout, c.libpqKeepalives())
+}
+
+// unnamedStatements returns the parameter that turns off a driver's named prepared statements, if they would fail.
+// PgBouncer supports them in transaction mode only from version 1.21, and Debian 12 has 1.18.
+func (c connection) unnamedStatements(key, value string) []parameter {
+	if !c.transactionPooling {
+		return nil
+	}
+	return []parameter{{key, value}}
+}
+
+// noPipelining makes postgres.js send one query at a time on each connection. Its pipelined queries hang or fail
+// behind PgBouncer 1.18 in transaction mode.
+func (c connection) noPipelining() []parameter {
+	if !c.transactionPooling {
+		return nil
+	}
+	return []parameter{{"max_pipeline", "1"}}
+}
+
+// sessionAttrs asks for "primary" rather than "read-write", which postgres.js lets a standby satisfy and which
+// excludes a primary with default_transaction_read_only.
+func (c connection) sessionAttrs() []parameter {
+	return c.selection("target_session_attrs", "prefer-standby")
+}
+
+func (c connection) selection(key, replica string) []parameter {
+	switch {
+	case c.Pooler: // the pooler selects the instance, and may report an outdated in_hot_standby
+		return nil
+	case c.Replica:
+		return []parameter{{key, replica}}
+	}
+	return []parameter{{key, "primary"}}
+}
+
+func (c connection) tls() []parameter {
+	if c.RootCert == "" {
+		return []parameter{{"sslmode", "require"}}
+	}
+	return []parameter{{"sslmode", "verify-full"}, {"sslrootcert", c.RootCert}}
+}
+
+// connectTimeout is in seconds and applies to each address.
+func (c connection) connectTimeout() string {
+	switch {
+	case c.Pooler: // a login waits while the pooler is paused for a switchover
+		return "30"
+	case len(c.hosts) > 1 && !c.Bulk: // a dead host delays every new connection; libpq before 17 accepts no less
+		return "2"
+	}
+	return "3"
+}
+
+// libpqKeepalives end a session about 3 s after its server's host has gone silent. The defaults take two hours for a
+// client that waits for a result, and 15 minutes for one with unacknowledged data.
+func (c connection) libpqKeepalives() []parameter {
+	if c.Bulk {
+		return []parameter{{"keepalives_idle", "30"}, {"keepalives_interval", "10"}, {"keepalives_count", "3"}}
+	}
+	list := []parameter{{"keepalives_idle", "2"}, {"keepalives_interval", "1"}, {"keepalives_count", "3"}}
+	if c.Via == api.ViaVIP && len(c.hosts) == 1 {
+		return list // the new holder answers a retransmission with a reset
+	}
+	// This also aborts a client whose data the server does not read for 3 s, hence DSNRequest.Bulk.
+	return append(list, parameter{"tcp_user_timeout", "3000"})
+}

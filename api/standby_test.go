@@ -1,0 +1,29 @@
+package api_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/model"
+)
+
+func TestStandbyOfAbandonedArchive(t *testing.T) {
+	for _, test := range []struct {
+		systemID, repository string
+		abandoned            bool
+	}{{"7", "/backups", false}, {"8", "/backups", true}, {"7", "/elsewhere", true}} {
+		v := healthyView(1)
+		v.Leadership.Phase, v.Live[0].Role = model.Following, api.RoleStandby
+		v.Cluster.Spec.Standby.Cluster = "source"
+		v.Cluster.Origin = &model.Origin{Clone: model.Clone{UID: "7"}, Repository: model.Repository{URL: "/backups"}}
+		v.Followed = &model.Generation{
+			Leadership: model.Leadership{SystemID: test.systemID}, Repository: model.Repository{URL: test.repository},
+		}
+		status := api.Health(v)
+		if strings.Contains(status.Summary, "no longer receives") != test.abandoned ||
+			(status.Health == api.LevelDegraded) != test.abandoned {
+			t.Errorf("%+v: %s: %s", test, status.Health, status.Summary)
+		}
+	}
+}

@@ -1,0 +1,331 @@
+package server_test
+
+import (
+	"context"
+	"crypto/sha256"
+	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/json"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/apitest"
+	"github.com/pgctl/pgctl/node/features"
+	"github.com/pgctl/pgctl/node/server"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+// allRoutes returns the routes that a daemon serves, including those of features.
+func allRoutes() []server.Route {
+	return server.AllRoutes(server.Options{Routes: features.Routes(features.Deps{})})
+}
+
+// forEachRoute calls f for every route, with the names of existing objects as path parameters.
+func forEachRoute(f func(method, path string)) {
+	names := strings.NewReplacer("/tokens/{name}", "/tokens/old", "/hosts/{name}", "/hosts/db1",
+		"{name}", "shop", "{user}", "app", "{key}", "defaults")
+	for _, route := range allRoutes() {
+		if !route.TLSOnly { // these come before a login; see TestLoginRoutes
+			f(route.Method, api.Prefix+names.Replace(route.Path))
+		}
+	}
+}
+
+// addToken stores a token whose text is its name.
+func addToken(t *testing.T, store *raftstore.Store, role model.Role, name, team string, validity time.Duration) {
+	t.Helper()
+	hash := sha256.Sum256([]byte(name))
+	token := model.Token{
+		Caller: model.Caller{Name: name, Role: role, Team: team}, Hash: hash[:], Expires: time.Now().Add(validity),
+	}
+	if _, err := server.Commit(t.Context(), store, raftstore.CreateToken{Token: token}); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// Without valid credentials, only the anonymous routes are accessible.
+func TestUnauthenticatedAccess(t *testing.T) {
+	store := apitest.NewStore(t)
+	backend := apitest.New().MountFeatures(store)
+	addToken(t, store, model.Admin, "late", "", -time.Second)
+	addToken(t, store, model.Admin, "good", "", time.Hour)
+	plain := server.NewPublic(backend.Options())
+	forEachRoute(func(method, path string) {
+		h := server.New(backend.Options()) // a new handler resets the limit on invalid tokens
+		public := strings.HasSuffix(path, "/endpoints") || path == "/v1/version" || path == "/v1/health" ||
+			path == "/v1/openapi.yaml"
+		for _, auth := range []string{
+			"", "Bearer ", "Bearer wrong", "Bearer late", "Basic good", "good",
+		} {
+			w := apitest.DoWithAuth(h, auth, method, path, "")
+			if public != (w.Code == 200) || !public && w.Code != http.StatusUnauthorized {
+				t.Errorf("%s %s with %q: %d %s", method, path, auth, w.Code, w.Body)
+			}
+		}
+		r := httptest.NewRequest(method, path, nil)
+		r.TLS = &tls.ConnectionState{PeerCertificates: []*x509.Certificate{{}}} // presented but not verified
+		w := httptest.NewRecorder()
+		if h.ServeHTTP(w, r); !public && w.Code != http.StatusUnauthorized {
+			t.Errorf("%s %s with any certificate: %d", method, path, w.Code)
+		}
+		w = apitest.DoWithAuth(plain, "Bearer good", method, path, "")
+		missing := w.Code == http.StatusNotFound || w.Code == http.StatusMethodNotAllowed
+		if public != (w.Code == 200) || !public && !missing {
+			t.Errorf("%s %s on the discovery port: %d", method, path, w.Code)
+		}
+	})
+}
+
+// A viewer reads, an operator changes clusters, and an admin may do everything.
+func TestRoles(t *testing.T) {
+	store := apitest.NewStore(t)
+	addToken(t, store, model.Viewer, "old", "", time.Hour)
+	for _, role := range []model.Role{model.Viewer, model.Operator, model.Admin} {
+		addToken(t, store, role, string(role), "", time.Hour)
+	}
+	tested := map[string]bool{}
+	forEachRoute(func(method, path string) {
+		if strings.HasPrefix(path, "/v1/secrets") { // these depend on the team; see package secrets
+			return
+		}
+		if strings.HasPrefix(path, "/v1/git-sources") && method != "GET" { // likewise; see package gitsync
+			return
+		}
+		secret := strings.HasSuffix(path, "/password") || strings.HasSuffix(path, "/snapshot") ||
+			strings.HasPrefix(path, "/v1/tokens") || path == "/v1/audit" || path == "/v1/vip-pools"
+		ofCluster := strings.HasPrefix(path, "/v1/clusters") || strings.HasPrefix(path, "/v1/instances") ||
+			path == "/v1/apply" || path == "/v1/import-plan"
+		reads := method == "GET" || path == "/v1/convert"
+		for role, allowed := range map[model.Role]bool{
+			model.Viewer: reads && !secret, model.Operator: !secret && (reads || ofCluster),
+			model.Admin: true,
+		} {
+			h := server.New(apitest.New().MountFeatures(store).Options())
+			w := apitest.DoWithAuth(h, "Bearer "+string(role), method, path, "")
+			if refused := w.Code == http.StatusForbidden || w.Code == http.StatusUnauthorized; refused == allowed {
+				t.Errorf("%s %s by a %s: %d %s", method, path, role, w.Code, w.Body)
+			}
+			tested[string(role)] = tested[string(role)] || allowed
+		}
+	})
+	if len(tested) != 3 {
+		t.Errorf("tried: %v", tested)
+	}
+	r := httptest.NewRequest("PUT", "/v1/settings/x", strings.NewReader("1"))
+	r.TLS = &tls.ConnectionState{VerifiedChains: [][]*x509.Certificate{{{Subject: pkix.Name{CommonName: "reader"}}}}}
+	w := httptest.NewRecorder()
+	if server.New(apitest.New().Options()).ServeHTTP(w, r); w.Code != http.StatusForbidden {
+		t.Errorf("write with a viewer certificate: got %d, want 403", w.Code)
+	}
+}
+
+// A caller restricted to a team can neither see nor create the clusters of other teams.
+func TestTeams(t *testing.T) {
+	store := apitest.NewStore(t)
+	backend := apitest.New().MountFeatures(store) // shop belongs to acme
+	for _, role := range []model.Role{model.Viewer, model.Operator, model.Admin} {
+		addToken(t, store, role, "ours-"+string(role), "acme", time.Hour)
+		addToken(t, store, role, "theirs-"+string(role), "ecom", time.Hour)
+	}
+	h := server.New(backend.Options())
+	for _, c := range []struct {
+		who, method, path, body string
+		status                  int
+		has                     string
+	}{
+		{"ours-viewer", "GET", "/v1/clusters", "", 200, `"name":"shop"`},
+		{"theirs-viewer", "GET", "/v1/clusters", "", 200, `"clusters":[]`},
+		{"theirs-viewer", "GET", "/v1/status", "", 200, `"clusters":[]`},
+		{"theirs-viewer", "GET", "/v1/hosts", "", 200, `"name":"db1"`},
+		{"theirs-viewer", "GET", "/v1/events?cluster=shop", "", 404, "no cluster"},
+		{"theirs-viewer", "GET", "/v1/events", "", 200, `"events":[{"index":5,"seq":1,`},
+		{"theirs-operator", "DELETE", "/v1/clusters/shop", "", 404, "no cluster"},
+		{"theirs-operator", "POST", "/v1/clusters/shop/switchover", "", 404, "no cluster"},
+		{"theirs-operator", "POST", "/v1/apply", `[{name: new, version: 15}]`, 403, "of team ecom"},
+		{"theirs-admin", "GET", "/v1/clusters/shop/users/app/password", "", 404, "no cluster"},
+		{"ours-admin", "GET", "/v1/clusters/shop/users/app/password", "", 200, "s3cret"},
+		{"ours-admin", "POST", "/v1/hosts/db1/drain", "", 403, "restricted to"},
+		{"ours-admin", "POST", "/v1/tokens", `{"name":"x","role":"admin"}`, 403, "restricted to"},
+		{"ours-admin", "GET", "/v1/snapshot", "", 403, "restricted to"},
+		{"ours-operator", "POST", "/v1/clusters/shop/switchover", "", 200, "requested"},
+	} {
+		w := apitest.DoWithAuth(h, "Bearer "+c.who, c.method, c.path, c.body)
+		if w.Code != c.status || !strings.Contains(w.Body.String(), c.has) {
+			t.Errorf("%s %s by %s: %d %s", c.method, c.path, c.who, w.Code, w.Body)
+		}
+	}
+}
+
+func TestTeamsDoNotSeeEventsOfGitSources(t *testing.T) {
+	store := apitest.NewStore(t)
+	backend := apitest.New().MountFeatures(store)
+	addToken(t, store, model.Viewer, "team", "acme", time.Hour)
+	addToken(t, store, model.Viewer, "all", "", time.Hour)
+	backend.Update(func(s *apitest.State) {
+		s.Events = append(s.Events, model.Event{Index: s.LastIndex, Kind: "sync.failed", Message: "merger"})
+	})
+	for who, sees := range map[string]bool{"team": false, "all": true} {
+		w := apitest.DoWithAuth(server.New(backend.Options()), "Bearer "+who, "GET", "/v1/events", "")
+		if w.Code != 200 || strings.Contains(w.Body.String(), "merger") != sees {
+			t.Errorf("%s: %d %s", who, w.Code, w.Body)
+		}
+	}
+}
+
+// Rate limits affect neither other callers nor certificates from the same address.
+func TestLimits(t *testing.T) {
+	store := apitest.NewStore(t)
+	backend := apitest.New().MountFeatures(store)
+	addToken(t, store, model.Viewer, "busy", "", time.Hour)
+	addToken(t, store, model.Viewer, "calm", "", time.Hour)
+	options := backend.Options()
+	options.RateLimit = 1
+	h := server.New(options)
+	codes := map[int]int{}
+	for range 50 {
+		codes[apitest.DoWithAuth(h, "Bearer busy", "GET", "/v1/clusters", "").Code]++
+	}
+	if codes[200] < 2 || codes[200] > 20 || codes[200]+codes[http.StatusTooManyRequests] != 50 {
+		t.Errorf("a busy caller: %v", codes)
+	}
+	if w := apitest.DoWithAuth(h, "Bearer calm", "GET", "/v1/clusters", ""); w.Code != 200 {
+		t.Errorf("another caller: %d %s", w.Code, w.Body)
+	}
+	clear(codes)
+	for range 50 {
+		codes[apitest.DoWithAuth(h, "Bearer guess", "GET", "/v1/clusters", "").Code]++
+	}
+	if codes[http.StatusUnauthorized] < 20 || codes[http.StatusTooManyRequests] < 5 {
+		t.Errorf("statuses for invalid tokens: %v", codes)
+	}
+	for range 50 {
+		if w := apitest.DoWithAuth(h, "", "GET", "/v1/health", ""); w.Code != 200 {
+			t.Fatalf("health: %d", w.Code)
+		}
+	}
+	if w := apitest.Do(h, "GET", "/v1/clusters", ""); w.Code != 200 {
+		t.Errorf("a certificate from the same address: %d %s", w.Code, w.Body)
+	}
+}
+
+// The audit log records accepted and denied requests with their origin, and no secrets.
+func TestAudit(t *testing.T) {
+	store := apitest.NewStore(t)
+	backend := apitest.New().MountFeatures(store)
+	addToken(t, store, model.Viewer, "eve", "", time.Hour)
+	h := server.New(backend.Options())
+	const same = `[{name: shop, version: 15, instances: 3, parameters: {work_mem: 8MB}}]`
+	apitest.Do(h, "POST", "/v1/apply", same)
+	apitest.Do(h, "POST", "/v1/apply?dryRun=true", `[{name: new, version: 15}]`)
+	apitest.Do(h, "GET", "/v1/clusters", "")
+	apitest.Do(h, "POST", "/v1/apply", `[{name: new, version: 15}]`)
+	apitest.Do(h, "PUT", "/v1/settings/key", `"s3cret"`)
+	apitest.Do(h, "GET", "/v1/clusters/shop/users/app/password", "")
+	apitest.Do(h, "POST", "/v1/clusters/shop/failover", `{"to":"shop-2","allowDataLoss":true}`)
+	apitest.DoWithAuth(h, "Bearer eve", "DELETE", "/v1/clusters/shop", "")
+	apitest.Do(h, "DELETE", "/v1/clusters/"+strings.Repeat("a", 5000), "")
+	text := apitest.Do(h, "GET", "/v1/audit", "").Body.String()
+	var log api.AuditLog
+	if err := json.Unmarshal([]byte(text), &log); err != nil || strings.Contains(text, "s3cret") || len(text) > 5000 {
+		t.Fatalf("%v: %d bytes: %s", err, len(text), text)
+	}
+	var got []string
+	for _, d := range log.Entries {
+		if d.From != "192.0.2.1" || d.Host != "db1" {
+			t.Errorf("wrong origin: %+v", d)
+		}
+		got = append(got, strings.Join([]string{
+			d.Caller.Name, d.Request[:min(len(d.Request), 40)], d.Cluster[:min(len(d.Cluster), 4)], d.Detail, d.Outcome,
+		}, "|"))
+	}
+	want := []string{
+		"me|POST /apply|new||done",
+		"me|PUT /settings/key|||done",
+		"me|GET /clusters/shop/users/app/password|shop||done",
+		`me|POST /clusters/shop/failover|shop|{"to":"shop-2","allowDataLoss":true}|done`,
+		"eve|DELETE /clusters/shop|shop||unauthorized",
+		"me|DELETE /clusters/" + strings.Repeat("a", 23) + "|aaaa||not_found",
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("got:\n%s\nwant:\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
+	}
+}
+
+// A daemon that is cut off from the servers cannot know whether a token was revoked.
+func TestStaleDaemonLimitsTokensToReads(t *testing.T) {
+	store := apitest.NewStore(t)
+	backend := apitest.New().MountFeatures(store)
+	addToken(t, store, model.Admin, "me", "", time.Hour)
+	backend.Update(func(f *apitest.State) { f.Age = time.Minute })
+	backend.Fail(model.Errorf(model.CodeUnavailable, "no leader"))
+	h := server.New(backend.Options())
+	for path, status := range map[string]int{
+		"/v1/clusters": 200, "/v1/clusters/shop/users/app/password": http.StatusServiceUnavailable,
+	} {
+		if w := apitest.DoWithAuth(h, "Bearer me", "GET", path, ""); w.Code != status {
+			t.Errorf("%s: %d %s", path, w.Code, w.Body)
+		}
+	}
+	if w := apitest.Do(h, "GET", "/v1/clusters/shop/users/app/password", ""); w.Code != 200 {
+		t.Errorf("with a certificate: %d %s", w.Code, w.Body)
+	}
+}
+
+// stuckLog is an audit log that blocks until answered is closed.
+type stuckLog struct{ answered chan struct{} }
+
+func (l stuckLog) RecordAuditEntry(ctx context.Context, _ model.AuditEntry, _ ...model.Event) error {
+	select {
+	case <-l.answered:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+func TestResponseDoesNotWaitForAuditLog(t *testing.T) {
+	options := apitest.New().Options()
+	log := stuckLog{make(chan struct{})}
+	options.Audit = log
+	handler := server.New(options)
+	finished := make(chan struct{})
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		r.TLS = &tls.ConnectionState{VerifiedChains: [][]*x509.Certificate{{{}}}}
+		handler.ServeHTTP(w, r)
+		close(finished)
+	}))
+	defer s.Close()
+	response, err := http.Get(s.URL + "/v1/clusters/shop/users/app/password")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer response.Body.Close()
+	if body, err := io.ReadAll(response.Body); err != nil || !strings.Contains(string(body), "s3cret") {
+		t.Errorf("%s %v", body, err)
+	}
+	select {
+	case <-finished:
+		t.Error("the response arrived only after the audit write timed out")
+	default:
+	}
+	close(log.answered)
+}
+
+// A browser sends an installed client certificate with the requests of any site.
+func TestCrossSiteRequestCannotUseCertificate(t *testing.T) {
+	r := httptest.NewRequest("POST", "/v1/clusters/shop/switchover", nil)
+	r.TLS = &tls.ConnectionState{VerifiedChains: [][]*x509.Certificate{{{}}}}
+	r.Header.Set("Sec-Fetch-Site", "cross-site")
+	w := httptest.NewRecorder()
+	if server.New(apitest.New().Options()).ServeHTTP(w, r); w.Code != http.StatusForbidden {
+		t.Errorf("got %d %s", w.Code, w.Body)
+	}
+}

@@ -1,0 +1,176 @@
+package server
+
+import (
+	"encoding/json"
+	"net/http"
+	"strconv"
+	"time"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/api/dsn"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/names"
+)
+
+// endpointsTTL limits the age of the replication lag in a cached response. It is about one heartbeat
+// interval.
+const endpointsTTL = 250 * time.Millisecond
+
+// cachedEndpoints is an encoded discovery response, complete except for its age.
+type cachedEndpoints struct {
+	changed uint64 // value of Reader.Changed when it was built
+	created time.Time
+	body    []byte   // ends with "ageMs":
+	header  []string // value of api.HeaderIndex
+	key     string   // see routingKey
+}
+
+// contentJSON is shared between responses to save an allocation. It must not be modified.
+var contentJSON = []string{"application/json"}
+
+// endpoints serves discovery.
+func (s *server) endpoints(w http.ResponseWriter, r *http.Request) error {
+	if wantsEventStream(r) {
+		return s.watchEndpoints(w, r)
+	}
+	d, age, err := s.currentEndpoints(r)
+	if err != nil {
+		return err
+	}
+	return d.write(w, age)
+}
+
+// currentEndpoints returns the response to r and the age of the state. Applications poll it, so it is cached until the
+// cluster or a host changes or endpointsTTL expires.
+func (s *server) currentEndpoints(r *http.Request) (*cachedEndpoints, time.Duration, error) {
+	name := r.PathValue("name")
+	_, age := s.State.Index()
+	changed := s.State.Changed(name) // read first: the snapshot may be newer than this, never older
+	if r.URL.RawQuery == "" {
+		if cached, ok := s.endpointCache.Load(name); ok {
+			d := cached.(*cachedEndpoints)
+			if d.changed == changed && time.Since(d.created) < endpointsTTL {
+				return d, age, nil
+			}
+		}
+	}
+	state, c, err := s.requestedCluster(r)
+	if err != nil {
+		s.endpointCache.Delete(name)
+		return nil, 0, err
+	}
+	query := r.URL.Query()
+	target := api.Target{User: query.Get("user"), Database: query.Get("database")}
+	d, age, err := s.encodeEndpoints(state, c, target)
+	if err != nil {
+		return nil, 0, err
+	}
+	if target == (api.Target{}) {
+		d.changed = changed
+		s.endpointCache.Store(name, d)
+	}
+	return d, age, nil
+}
+
+// write sends the cached response with age appended.
+func (d *cachedEndpoints) write(w http.ResponseWriter, age time.Duration) error {
+	ms := strconv.FormatInt(age.Milliseconds(), 10)
+	h := w.Header()
+	h["Content-Type"] = contentJSON
+	h[api.HeaderIndex] = d.header
+	h[api.HeaderAge] = []string{ms}
+	body := make([]byte, 0, len(d.body)+len(ms)+2)
+	body = append(append(append(body, d.body...), ms...), "}\n"...)
+	_, _ = w.Write(body) //nolint:gosec // JSON, not HTML; the write fails only if the client has disconnected
+	return nil
+}
+
+// encodeEndpoints builds the response for c, and also returns the age of state.
+func (s *server) encodeEndpoints(
+	state State, c *model.Cluster, target api.Target,
+) (*cachedEndpoints, time.Duration, error) {
+	index, age := state.Index()
+	out := s.findEndpoints(state, c, target)
+	out.Meta = api.Meta{Index: index}
+	body, err := json.Marshal(out)
+	if err != nil {
+		return nil, 0, err
+	}
+	key, err := routingKey(out)
+	return &cachedEndpoints{
+		key: key, created: time.Now(), header: []string{strconv.FormatUint(index, 10)},
+		body: body[:len(body)-len("0}")],
+	}, age, err
+}
+
+// findEndpoints lists the instances that clients can connect to. It reports a primary only if that may
+// acknowledge commits and its heartbeat does not show it closed or read-only.
+func (s *server) findEndpoints(state State, c *model.Cluster, target api.Target) api.Endpoints {
+	out := api.Endpoints{Cluster: c.Name, Standbys: []api.Endpoint{}}
+	leadership, ok := state.Leadership(c.Name)
+	if !ok || c.Deleted != nil {
+		return out
+	}
+	out.Epoch, out.Phase = leadership.Epoch, leadership.Phase
+	out.Services = servicesOf(state, c, leadership.Primary)
+	setDNSNames(&out, state, c)
+	live := map[model.Incarnation]api.LiveStatus{}
+	for _, l := range s.Live.Instances(c.Name) {
+		live[l.Incarnation] = l
+	}
+	for _, i := range state.Instances(c.Name) {
+		h, ok := state.Host(i.Host)
+		if !ok || i.Desired != model.DesiredRunning {
+			continue
+		}
+		e := api.Endpoint{Instance: i.Name, Host: i.Host, DataCenter: h.DataCenter, Address: h.Address, Port: c.Port}
+		status, reported := live[i.Incarnation]
+		if i.Incarnation != leadership.Primary || leadership.Phase == model.Following {
+			e.LagBytes = status.LagBytes
+			if !c.Spec.Tags[i.Name].NoLoadBalance {
+				out.Standbys = append(out.Standbys, e)
+			}
+			continue
+		}
+		readOnly := status.DiskFull && status.Role == api.RoleStandby
+		if leadership.Phase == model.Steady && leadership.Serving && (!reported || status.Open && !readOnly) {
+			out.Primary = &e
+		}
+	}
+	out.ReadWrite = dsn.HostLists(instanceAddresses(state, c, false), target)
+	target.Replica = true
+	out.ReadOnly = dsn.HostLists(instanceAddresses(state, c, true), target)
+	return out
+}
+
+func servicesOf(state State, c *model.Cluster, primary model.Incarnation) api.Services {
+	var instances []model.Instance
+	for _, i := range state.Instances(c.Name) {
+		instances = append(instances, *i)
+	}
+	return api.ServicesOf(c, instances, primary, func(name string) (model.Host, bool) {
+		if h, ok := state.Host(name); ok {
+			return *h, true
+		}
+		return model.Host{}, false
+	})
+}
+
+// setDNSNames fills in the names of a cluster if applications can be expected to resolve them.
+func setDNSNames(out *api.Endpoints, state State, c *model.Cluster) {
+	scheme := names.FromSettings(func(key string) string {
+		value, _, _ := state.Setting(key)
+		return string(value)
+	})
+	if !scheme.Configured {
+		return
+	}
+	n := scheme.For(c)
+	out.PrimaryDNSName, out.ReplicaDNSName = n.Primary, n.Replica
+	if out.Pooler != nil {
+		out.Pooler.DNSName = n.Pooler
+	}
+	if out.ReplicaPooler != nil {
+		out.ReplicaPooler.DNSName = n.ReplicaPooler
+	}
+}

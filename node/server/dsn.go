@@ -1,0 +1,84 @@
+package server
+
+import (
+	"net/http"
+	"slices"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/api/dsn"
+	"github.com/pgctl/pgctl/model"
+)
+
+func (s *server) getDSN(w http.ResponseWriter, r *http.Request) error {
+	request, err := api.ParseDSNRequest(r.URL.Query())
+	if err != nil {
+		return err
+	}
+	state, c, err := s.requestedCluster(r)
+	if err != nil {
+		return err
+	}
+	if c.Deleted != nil {
+		return model.Errorf(model.CodeRefused, "cluster %s is deleted", c.Name).WithHint("see pgctl undelete")
+	}
+	request.Target = dsn.WithDefaults(request.Target, c.Spec)
+	addresses, err := s.serviceAddresses(state, c, request)
+	if err != nil {
+		return err
+	}
+	out, err := dsn.Build(addresses, request)
+	if err != nil {
+		return err
+	}
+	out.Meta = metaOf(state)
+	return WriteJSON(w, out.Meta, out)
+}
+
+// serviceAddresses returns all addresses of the service that request selects.
+func (s *server) serviceAddresses(state State, c *model.Cluster, request api.DSNRequest) (dsn.Addresses, error) {
+	e, out := s.findEndpoints(state, c, request.Target), instanceAddresses(state, c, request.Replica)
+	name, vips, pooler, field := e.PrimaryDNSName, e.PrimaryVIPs, e.Pooler, "enableConnectionPooler"
+	if request.Replica {
+		name, vips, pooler, field = e.ReplicaDNSName, e.ReplicaVIPs, e.ReplicaPooler, "enableReplicaConnectionPooler"
+	}
+	if request.Pooler {
+		if pooler == nil {
+			return out, model.Errorf(model.CodeRefused, "cluster %s has no such pooler", c.Name).At("pooler").
+				WithHint("set spec.%s to true", field)
+		}
+		name, vips = pooler.DNSName, pooler.VirtualIPs
+		out = dsn.Addresses{TransactionPooling: pooler.Mode == model.PoolTransaction}
+		for _, p := range pooler.Endpoints {
+			out.Hosts, out.Port = append(out.Hosts, p.Address), p.Port
+		}
+	}
+	if !request.Pooler && request.Via != api.ViaVIP &&
+		slices.ContainsFunc(s.Live.Instances(c.Name), api.LiveStatus.AwaitsVirtualIPs) {
+		vips = nil
+	}
+	out.Name = name
+	for _, v := range vips {
+		out.VIPs = append(out.VIPs, v.Address)
+	}
+	return out, nil
+}
+
+// instanceAddresses lists the hosts of a cluster's instances, whether or not they are up. For writers, the primary
+// comes first. For readers it comes last, and standbys tagged noLoadBalance are omitted.
+func instanceAddresses(state State, c *model.Cluster, replica bool) dsn.Addresses {
+	leadership, ok := state.Leadership(c.Name)
+	var primary, standbys []string
+	for _, i := range state.Instances(c.Name) {
+		switch h, placed := state.Host(i.Host); {
+		case !ok || !placed || i.Desired != model.DesiredRunning:
+		case i.Incarnation == leadership.Primary:
+			primary = append(primary, h.Address)
+		case !replica || !c.Spec.Tags[i.Name].NoLoadBalance:
+			standbys = append(standbys, h.Address)
+		}
+	}
+	if replica {
+		return dsn.Addresses{Hosts: slices.Concat(standbys, primary), Port: c.Port}
+	}
+	return dsn.Addresses{Hosts: slices.Concat(primary, standbys), Port: c.Port}
+}

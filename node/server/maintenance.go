@@ -1,0 +1,122 @@
+package server
+
+import (
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/model"
+)
+
+// maintenanceMessages has the response for each valid action. The argument is the cluster name.
+var maintenanceMessages = map[api.MaintenanceAction]string{
+	api.MaintenancePause:      "automatic failover of %s is paused",
+	api.MaintenanceResume:     "automatic failover of %s is resumed",
+	api.MaintenanceReload:     "configuration reload of %s requested",
+	api.MaintenanceRestart:    "restart of %s requested",
+	api.MaintenanceReinit:     "reinitialization requested in cluster %s",
+	api.MaintenanceSwitchover: "a switchover of %s is scheduled",
+	api.MaintenanceCancel:     "scheduled maintenance of %s is canceled",
+	api.MaintenanceStart:      "pending work of %s may begin now",
+	api.MaintenanceContinue:   "the failure in %s is dismissed; other clusters continue",
+}
+
+func (s *server) requestMaintenance(w http.ResponseWriter, r *http.Request) error {
+	var req api.MaintenanceRequest
+	if err := ReadJSON(r, &req); err != nil {
+		return err
+	}
+	SetAuditDetail(r.Context(), req)
+	state, c, err := s.requestedCluster(r)
+	if err != nil {
+		return err
+	}
+	if maintenanceMessages[req.Action] != "" {
+		requestInfoFrom(r.Context()).operation = string(req.Action)
+	}
+	var names []string
+	for _, i := range state.Instances(c.Name) {
+		names = append(names, i.Name)
+	}
+	if err := validateMaintenance(req, c.Name, names); err != nil {
+		return err
+	}
+	index, err := s.Operator.RequestMaintenance(r.Context(), c.Name, req)
+	if err != nil {
+		return err
+	}
+	text := fmt.Sprintf(maintenanceMessages[req.Action], c.Name)
+	if req.Action == api.MaintenanceRestart && req.At != nil {
+		text = "a restart of " + c.Name + " is scheduled"
+	} else if req.Action == api.MaintenanceRestart && !req.Now {
+		if wait := state.Maintenance().SwitchoverWait(c, time.Now()); wait != nil {
+			text += "; it " + wait.Message
+		}
+	}
+	return WriteChanged(w, index, text)
+}
+
+// checkWindow refuses an immediate operation outside the maintenance window of the requested cluster, unless now is
+// set.
+func (s *server) checkWindow(r *http.Request, now bool) error {
+	state, c, err := s.requestedCluster(r)
+	if err != nil || now {
+		return err
+	}
+	if wait := state.Maintenance().WindowWait(c, time.Now()); wait != nil {
+		return wait.Err(c.Name).WithHint("use --now, or schedule it with --at %s", wait.Until.Format(time.RFC3339))
+	}
+	return nil
+}
+
+// plannedWait returns the wait for the maintenance window of desired, if the changes or earlier ones need it.
+func plannedWait(state State, desired *model.Cluster, status api.ClusterStatus, changes []api.Change) *model.Wait {
+	restarts := slices.ContainsFunc(changes, func(c api.Change) bool {
+		return c.Effect == api.EffectRestart || c.Effect == api.EffectUpgrade
+	})
+	pending := status.Maintenance != nil && len(status.Maintenance.Pending) > 0
+	if !restarts && !pending || status.Health == api.LevelStopped || desired.Spec.Instances == 0 {
+		return nil
+	}
+	return state.Maintenance().SwitchoverWait(desired, time.Now())
+}
+
+// validateMaintenance rejects unknown actions and instances, and options that do not apply to the action.
+func validateMaintenance(req api.MaintenanceRequest, cluster string, instances []string) error {
+	restart, switchover := req.Action == api.MaintenanceRestart, req.Action == api.MaintenanceSwitchover
+	switch {
+	case maintenanceMessages[req.Action] == "":
+		return model.Errorf(model.CodeInvalid, "unknown action %q", req.Action).At("action")
+	case (req.Rolling || req.Pending) && !restart:
+		return model.Errorf(model.CodeInvalid, "rolling and pending apply only to a restart").At("rolling")
+	case (req.Now || req.Upgrade) && (!restart || req.At != nil):
+		return model.Errorf(model.CodeInvalid, "now and upgrade apply only to a restart that is not scheduled").At("now")
+	case req.Work != "" &&
+		(req.Action != api.MaintenanceStart || req.Work != model.WorkRestart && req.Work != model.WorkUpgrade):
+		return model.Invalid("work", "applies only to start, and must be restart or upgrade")
+	case req.At != nil && !restart && !switchover:
+		return model.Errorf(model.CodeInvalid, "a %s cannot be scheduled", req.Action).At("at")
+	case req.At == nil && switchover:
+		return model.Errorf(model.CodeInvalid, "a time is required; for an immediate switchover use POST …/switchover").
+			At("at")
+	case req.At != nil && req.At.Before(time.Now()):
+		return model.Errorf(model.CodeInvalid, "%s is in the past", req.At.UTC().Format(time.RFC3339)).At("at").
+			WithHint("omit the time to run the action immediately")
+	case req.Instance != "" && restart && req.At != nil:
+		return model.Errorf(model.CodeInvalid, "a restart of one instance cannot be scheduled").At("at")
+	case req.Instance == "" && req.Action == api.MaintenanceReinit:
+		return model.Errorf(model.CodeInvalid, "reinit requires an instance").At("instance")
+	case req.Instance != "" && !restart && !switchover && req.Action != api.MaintenanceReinit:
+		return model.Errorf(model.CodeInvalid, "%s applies to the whole cluster, not to an instance", req.Action).
+			At("instance")
+	case req.Instance != "" && !slices.Contains(instances, req.Instance):
+		e := model.Errorf(model.CodeNotFound, "cluster %s has no instance %q", cluster, req.Instance).At("instance")
+		if near := model.Nearest(req.Instance, instances); near != "" {
+			_ = e.WithHint("did you mean %s?", near)
+		}
+		return e
+	}
+	return nil
+}

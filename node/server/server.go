@@ -1,0 +1,145 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"golang.org/x/time/rate"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/model"
+)
+
+type server struct {
+	Options
+	endpointCache sync.Map     // cluster name → *cachedEndpoints
+	watchers      atomic.Int64 // open streams of endpoints
+
+	callers      *limiterSet // requests, by caller
+	authFailures *limiterSet // invalid tokens, by client address
+}
+
+func newServer(options Options) *server {
+	return &server{
+		Options:      options,
+		callers:      newLimiterSet(rate.Limit(options.RateLimit), 2*options.RateLimit),
+		authFailures: newLimiterSet(invalidTokenRate, invalidTokenBurst),
+	}
+}
+
+// New returns the handler of the whole API. All but the [Anonymous] routes require a token, or a client certificate
+// that the TLS listener has verified (tls.VerifyClientCertIfGiven). New panics if routes conflict or lack a role.
+func New(options Options) http.Handler {
+	s := newServer(options)
+	return s.newMux(s.routes())
+}
+
+// NewPublic returns a handler of only the [Anonymous] routes, for a plain HTTP listener.
+func NewPublic(options Options) http.Handler {
+	s := newServer(options)
+	return s.newMux(slices.DeleteFunc(s.routes(), func(r Route) bool { return r.Role != Anonymous || r.TLSOnly }))
+}
+
+// newMux registers routes, and fallbacks that report an unknown method or path in the API's error format.
+func (s *server) newMux(routes []Route) http.Handler {
+	mux := http.NewServeMux()
+	allowed := map[string][]string{}
+	for _, route := range routes {
+		path := api.Prefix + route.Path
+		if route.Role != Anonymous && !route.Role.Includes(model.Viewer) {
+			panic("server: route " + route.Method + " " + path + " has no valid role")
+		}
+		mux.HandleFunc(route.Method+" "+path, s.wrap(route))
+		allowed[path] = append(allowed[path], route.Method)
+	}
+	for path, methods := range allowed {
+		mux.HandleFunc(path, func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set("Allow", strings.Join(methods, ", "))
+			s.writeError(w, r, &statusError{http.StatusMethodNotAllowed, model.Errorf(model.CodeInvalid,
+				"method %s is not allowed; this path only supports %s", r.Method, strings.Join(methods, ", "))})
+		})
+	}
+	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
+		e := model.Errorf(model.CodeNotFound, "path %s not found", r.URL.Path)
+		var paths []string
+		for path := range allowed {
+			paths = append(paths, path)
+		}
+		if near := nearestPath(r.URL.Path, paths); near != "" {
+			_ = e.WithHint("did you mean %s?", near)
+		} else {
+			_ = e.WithHint("see %s/openapi.yaml for all paths", api.Prefix)
+		}
+		s.writeError(w, r, e)
+	})
+	return mux
+}
+
+// wrap adds authentication, authorization, auditing, limits and error responses to the handler of route.
+func (s *server) wrap(route Route) http.HandlerFunc {
+	if route.Role == Anonymous {
+		return func(w http.ResponseWriter, r *http.Request) {
+			if err := route.Handler(w, r); err != nil {
+				s.writeError(w, r, err)
+			}
+		}
+	}
+	return func(w http.ResponseWriter, r *http.Request) {
+		caller, err := s.authenticateWithLimits(w, r, route)
+		if err != nil {
+			s.writeError(w, r, err)
+			return
+		}
+		if s.Forwarder != nil && needsServer(r, route) {
+			if err := s.forward(w, r); err != nil {
+				s.writeError(w, r, err)
+			}
+			return
+		}
+		info := s.newRequestInfo(r, caller, route)
+		defer func() { s.finishAudit(w, info, err) }()
+		if err = authorize(caller, route.Role, route.Scope); err != nil {
+			s.writeError(w, r, err)
+			return
+		}
+		ctx := context.WithValue(r.Context(), requestInfoKey{}, info)
+		if route.Timeout != NoTimeout {
+			var cancel context.CancelFunc
+			ctx, cancel = context.WithTimeout(ctx, cmp.Or(route.Timeout, defaultTimeout))
+			defer cancel()
+		}
+		r = r.WithContext(ctx)
+		r.Body = http.MaxBytesReader(w, r.Body, cmp.Or(route.MaxBody, defaultMaxBody))
+		if err = route.Handler(w, r); err != nil {
+			s.writeError(w, r, err)
+		}
+	}
+}
+
+// nearestPath returns the valid path that path is probably a misspelling of, or "". It considers patterns
+// with the same number of segments, and fills in their wildcards from path.
+func nearestPath(path string, patterns []string) string {
+	parts := strings.Split(path, "/")
+	var candidates []string
+	for _, pattern := range patterns {
+		segments := strings.Split(pattern, "/")
+		if len(segments) != len(parts) {
+			continue
+		}
+		for i := range segments {
+			if strings.HasPrefix(segments[i], "{") {
+				segments[i] = parts[i]
+			}
+		}
+		candidates = append(candidates, strings.Join(segments, "/"))
+	}
+	if near := model.Nearest(path, candidates); near != path {
+		return near
+	}
+	return ""
+}

@@ -1,0 +1,148 @@
+// Package contexts manages the client configuration file, by default ~/.config/pgctl/config.toml. The file holds one
+// context, a set of addresses and credentials, for each installation that the user works with.
+package contexts
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/pgctl/pgctl/internal/durable"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/provision/config"
+)
+
+// Config is the content of the configuration file.
+type Config struct {
+	Current  string             `toml:"current"` // name of the default context
+	Contexts map[string]Context `toml:"contexts"`
+}
+
+// Context describes how to reach one installation. Relative paths are relative to the configuration file.
+type Context struct {
+	Addresses []string `toml:"addresses"` // host:port of one or more daemons
+	CA        string   `toml:"ca"`        // path of the CA certificate
+	Cert      string   `toml:"cert"`      // path of the client certificate
+	Key       string   `toml:"key"`       // path of the client certificate's private key
+	Token     string   `toml:"token"`     // path of an API token, an alternative to Cert and Key
+}
+
+// DefaultPath returns the path of the current user's configuration file.
+func DefaultPath() (string, error) {
+	dir, err := os.UserConfigDir()
+	if err != nil {
+		return "", model.Errorf(model.CodeInvalid, "cannot locate the configuration: %v", err).
+			WithHint("set HOME or PGCTL_CONFIG")
+	}
+	return filepath.Join(dir, "pgctl", "config.toml"), nil
+}
+
+// Load returns the named context, or the current one if name is empty, with its paths resolved. If name is empty and
+// there is no current context, it returns the zero Context; the file may then be missing unless mustExist is set.
+func Load(path, name string, mustExist bool) (Context, error) {
+	text, err := os.ReadFile(path)
+	if errors.Is(err, os.ErrNotExist) && !mustExist && name == "" {
+		return Context{}, nil
+	}
+	if err != nil {
+		return Context{}, model.Errorf(model.CodeInvalid, "cannot read the configuration: %v", err)
+	}
+	cfg, err := Parse(path, text)
+	if err != nil {
+		return Context{}, err
+	}
+	if name == "" {
+		name = cfg.Current
+	}
+	chosen, ok := cfg.Contexts[name]
+	if !ok && name == "" {
+		return chosen, nil
+	}
+	if !ok {
+		e := model.Errorf(model.CodeNotFound, "%s has no context %q", path, name).At("context")
+		names := slices.Sorted(maps.Keys(cfg.Contexts))
+		if near := model.Nearest(name, names); near != "" {
+			return chosen, e.WithHint("did you mean %s?", near)
+		}
+		return chosen, e.WithHint("available contexts: %s", strings.Join(names, ", "))
+	}
+	for _, file := range []*string{&chosen.CA, &chosen.Cert, &chosen.Key, &chosen.Token} {
+		if *file != "" && !filepath.IsAbs(*file) {
+			*file = filepath.Join(filepath.Dir(path), *file)
+		}
+	}
+	return chosen, nil
+}
+
+// ResolveName returns name if it is not empty, and otherwise the name of the current context, if any.
+func ResolveName(path, name string) (string, error) {
+	if name != "" {
+		return name, nil
+	}
+	text, err := os.ReadFile(path)
+	if errors.Is(err, os.ErrNotExist) {
+		return "", nil
+	}
+	if err != nil {
+		return "", err
+	}
+	cfg, err := Parse(path, text)
+	return cfg.Current, err
+}
+
+// Parse decodes a configuration and rejects unknown keys. The path is used only in error messages.
+func Parse(path string, text []byte) (Config, error) {
+	var cfg Config
+	return cfg, config.DecodeTOML(path, text, &cfg)
+}
+
+// readOptional reads and parses a configuration, treating a missing file as empty.
+func readOptional(path string) (text []byte, cfg Config, err error) {
+	text, err = os.ReadFile(path)
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return nil, cfg, model.Errorf(model.CodeInvalid, "cannot read the configuration: %v", err)
+	}
+	cfg, err = Parse(path, text)
+	return text, cfg, err
+}
+
+// Add appends a context to the file, preserving the user's comments and formatting. An existing context of that name
+// is left unchanged. The first context becomes the current one. Add reports whether the context is current.
+func Add(path, name string, added Context) (current bool, err error) {
+	text, cfg, err := readOptional(path)
+	if err != nil {
+		return false, err
+	}
+	if _, exists := cfg.Contexts[name]; !exists {
+		if cfg.Current == "" && len(cfg.Contexts) == 0 {
+			text = append([]byte(fmt.Sprintf("current = %q\n", name)), text...)
+			cfg.Current = name
+		}
+		text = fmt.Appendf(text, "\n[contexts.%s]\naddresses = [\"%s\"]\n", name, strings.Join(added.Addresses, `", "`))
+		for _, f := range []struct{ key, file string }{
+			{"ca", added.CA}, {"cert", added.Cert}, {"key", added.Key}, {"token", added.Token},
+		} {
+			if f.file != "" {
+				text = fmt.Appendf(text, "%s = %q\n", f.key, f.file)
+			}
+		}
+		err = durable.WriteFile(path, text)
+	}
+	return cfg.Current == name, err
+}
+
+// SetAddresses replaces the addresses of a context written by Add, leaving the rest of the file unchanged.
+func SetAddresses(path, name string, addresses []string) error {
+	text, cfg, err := readOptional(path)
+	if err != nil || slices.Equal(cfg.Contexts[name].Addresses, addresses) {
+		return err
+	}
+	line := regexp.MustCompile(`(?m)^(\[contexts\.` + regexp.QuoteMeta(name) + `\]\naddresses = )\[.*\]$`)
+	replacement := fmt.Appendf(nil, `${1}["%s"]`, strings.Join(addresses, `", "`))
+	return durable.WriteFile(path, line.ReplaceAll(text, replacement))
+}

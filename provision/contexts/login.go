@@ -1,0 +1,166 @@
+package contexts
+
+import (
+	"cmp"
+	"context"
+	"crypto/x509"
+	"errors"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/api/client"
+	"github.com/pgctl/pgctl/api/login"
+	"github.com/pgctl/pgctl/internal/durable"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/provision/pki"
+)
+
+// LoginOptions configures Login.
+type LoginOptions struct {
+	Path      string            // configuration file to update
+	Name      string            // context name; by default derived from the CA's common name
+	Address   string            // host:port of any daemon
+	CA        *x509.Certificate // trusted root; see TrustCA
+	UserAgent string
+
+	// Cert and Key are the paths of a client certificate. If both are empty, Token is called for an API token.
+	Cert, Key string
+	Token     func() (string, error)
+	// ShowDevice, if set, selects a login at the identity provider. It tells the person where to sign in.
+	ShowDevice func(login.DeviceLogin)
+}
+
+// LoginResult describes the context that Login saved.
+type LoginResult struct {
+	Name    string
+	Current bool // whether it is the default context
+	Hosts   int  // number of hosts in the installation
+}
+
+// Login verifies credentials against a daemon and saves them as a context that lists all Raft servers. Logging in
+// again replaces the token and the addresses. It returns CodeConflict if the name belongs to another CA or to a
+// context that was not created by a token login.
+func Login(ctx context.Context, opts LoginOptions) (LoginResult, error) {
+	opts.Name = cmp.Or(opts.Name, contextName(opts.CA.Subject.CommonName))
+	if err := opts.checkConflict(); err != nil {
+		return LoginResult{}, err
+	}
+	added, hosts, err := opts.saveCredentials(ctx)
+	if err != nil {
+		return LoginResult{}, err
+	}
+	added.Addresses = []string{opts.Address}
+	for _, h := range hosts {
+		if h.Server && !slices.Contains(added.Addresses, h.API) {
+			added.Addresses = append(added.Addresses, h.API)
+		}
+	}
+	current, err := Add(opts.Path, opts.Name, added)
+	if err != nil {
+		return LoginResult{}, err
+	}
+	if err := SetAddresses(opts.Path, opts.Name, added.Addresses); err != nil {
+		return LoginResult{}, err
+	}
+	return LoginResult{Name: opts.Name, Current: current, Hosts: len(hosts)}, nil
+}
+
+func (o LoginOptions) dir() string             { return filepath.Join(filepath.Dir(o.Path), o.Name) }
+func (o LoginOptions) file(name string) string { return filepath.Join(o.dir(), name) }
+
+func (o LoginOptions) checkConflict() error {
+	_, cfg, err := readOptional(o.Path)
+	if err != nil {
+		return err
+	}
+	if old, exists := cfg.Contexts[o.Name]; exists && old.Token != o.Name+"/token" {
+		return model.Errorf(model.CodeConflict, "%s already has a context %s", o.Path, o.Name).
+			WithHint("choose another name with --context")
+	}
+	saved, err := os.ReadFile(o.file("ca.pem"))
+	if err == nil && pki.FingerprintPEM(saved) != pki.FingerprintPEM(encodePEM(o.CA)) {
+		return model.Errorf(model.CodeConflict, "context %s belongs to an installation with a different CA", o.Name).
+			WithHint("choose another name with --context, or remove %s if that installation is gone", o.dir())
+	}
+	return nil
+}
+
+// saveCredentials stages the CA and the token under temporary names and renames them once the daemon has accepted
+// them, so that a failed login keeps the old ones. It returns the context, without addresses, and the host list.
+func (o LoginOptions) saveCredentials(ctx context.Context) (Context, []api.HostDetail, error) {
+	if err := os.MkdirAll(o.dir(), 0o700); err != nil {
+		return Context{}, nil, model.Errorf(model.CodeInvalid, "cannot write the configuration: %v", err)
+	}
+	newCA, newToken := o.file("new-ca.pem"), o.file("new-token")
+	defer os.Remove(newToken)
+	defer os.Remove(newCA)
+	err := durable.WriteFile(newCA, encodePEM(o.CA))
+	if err != nil {
+		return Context{}, nil, err
+	}
+	added := Context{CA: o.Name + "/ca.pem"}
+	trial := client.Config{Addresses: []string{o.Address}, CA: newCA, UserAgent: o.UserAgent}
+	var grant login.Grant
+	if o.ShowDevice != nil {
+		if grant, err = deviceLogin(ctx, trial, o.ShowDevice); err != nil {
+			return Context{}, nil, err
+		}
+		o.Token = func() (string, error) { return grant.Token, nil }
+	}
+	if o.Cert != "" || o.Key != "" {
+		if added.Cert, err = filepath.Abs(o.Cert); err == nil {
+			added.Key, err = filepath.Abs(o.Key)
+		}
+		trial.Cert, trial.Key = added.Cert, added.Key
+	} else {
+		added.Token, trial.Token = o.Name+"/token", newToken
+		err = WriteToken(newToken, o.Token)
+	}
+	if err != nil {
+		return Context{}, nil, err
+	}
+	hosts, err := listHosts(ctx, trial)
+	if err != nil {
+		return Context{}, nil, err
+	}
+	if err = os.Rename(newCA, o.file("ca.pem")); err == nil && added.Token != "" {
+		err = errors.Join(os.Rename(newToken, o.file("token")), saveGrant(o.file("token"), grant))
+	}
+	return added, hosts, err
+}
+
+// WriteToken calls read for an API token and writes it to a file that only the owner can read.
+func WriteToken(path string, read func() (string, error)) error {
+	token, err := read()
+	if err != nil {
+		return err
+	}
+	if token == "" {
+		return model.Errorf(model.CodeInvalid, "no token provided").
+			WithHint("an admin can create one with pgctl token create NAME")
+	}
+	return durable.WriteFile(path, []byte(token+"\n"))
+}
+
+func listHosts(ctx context.Context, cfg client.Config) ([]api.HostDetail, error) {
+	daemon, err := client.New(cfg)
+	if err != nil {
+		return nil, err
+	}
+	defer daemon.Close()
+	known, err := daemon.Hosts(ctx, client.ReadOptions{})
+	return known.Hosts, err
+}
+
+// contextName converts text to a bare TOML key.
+func contextName(text string) string {
+	text = strings.Trim(regexp.MustCompile(`[^a-zA-Z0-9]+`).ReplaceAllString(text, "-"), "-")
+	if text == "" {
+		return "default"
+	}
+	return text
+}

@@ -1,0 +1,126 @@
+package contexts
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/pgctl/pgctl/api/client"
+	"github.com/pgctl/pgctl/api/login"
+	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/internal/durable"
+	"github.com/pgctl/pgctl/model"
+)
+
+const (
+	// grantSuffix names the file, next to a token file, that holds the login.Grant of a person. It takes precedence.
+	grantSuffix = ".oidc"
+	// renewBefore leaves a token enough time to be used.
+	renewBefore = 30 * time.Second
+	// maxPollFailures is how many polls of a device login in a row may get no answer.
+	maxPollFailures = 5
+)
+
+// deviceLogin calls show with what the person must do, and waits until that is done.
+func deviceLogin(ctx context.Context, cfg client.Config, show func(login.DeviceLogin)) (login.Grant, error) {
+	daemon, err := client.New(cfg)
+	if err != nil {
+		return login.Grant{}, err
+	}
+	defer daemon.Close()
+	device, err := daemon.StartLogin(ctx)
+	if err != nil {
+		return login.Grant{}, err
+	}
+	show(device)
+	failures := 0
+	for interval := time.Duration(max(device.IntervalSeconds, 1)) * time.Second; ; {
+		if err := clock.Sleep(ctx, interval); err != nil {
+			return login.Grant{}, err
+		}
+		grant, err := daemon.Grant(ctx, login.GrantRequest{DeviceCode: device.DeviceCode})
+		if model.CodeOf(err) == model.CodeUnavailable && failures < maxPollFailures {
+			failures++
+			interval += time.Second // RFC 8628, section 3.5, asks for slower polls after a timeout
+			continue
+		}
+		if failures = 0; err != nil || grant.Token != "" {
+			return grant, err
+		}
+		if grant.SlowDown {
+			interval += 5 * time.Second
+		}
+	}
+}
+
+// saveGrant stores grant for a token file. An empty grant removes that of an earlier login.
+func saveGrant(tokenPath string, grant login.Grant) error {
+	if grant.Token == "" {
+		if err := os.Remove(tokenPath + grantSuffix); !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+		return nil
+	}
+	text, err := json.Marshal(grant) //nolint:gosec // only the owner can read the file
+	if err != nil {
+		return err
+	}
+	return durable.WriteFile(tokenPath+grantSuffix, text)
+}
+
+// PersonalToken returns a client.Config.TokenSource if cfg.Token comes from a login at the identity provider, and
+// otherwise nil. The source renews the token when it is about to expire.
+func PersonalToken(cfg client.Config) func(context.Context) (string, error) {
+	path := cfg.Token
+	if _, err := os.Stat(path + grantSuffix); path == "" || err != nil {
+		return nil
+	}
+	anonymous := client.Config{Addresses: cfg.Addresses, CA: cfg.CA, UserAgent: cfg.UserAgent, Dial: cfg.Dial}
+	return func(ctx context.Context) (string, error) {
+		// Providers end a login whose refresh token is used twice, so commands take turns.
+		dir, err := os.Open(filepath.Dir(path))
+		if err != nil {
+			return "", err
+		}
+		defer dir.Close()
+		if err := syscall.Flock(int(dir.Fd()), syscall.LOCK_EX); err != nil {
+			return "", err
+		}
+		token, err := currentToken(ctx, anonymous, path)
+		if e, ok := errors.AsType[*model.Error](err); ok && e.Code == model.CodeUnauthorized {
+			return "", e.WithHint("run pgctl login --oidc %s", strings.TrimPrefix(cfg.Addresses[0], "https://"))
+		}
+		return token, err
+	}
+}
+
+func currentToken(ctx context.Context, anonymous client.Config, path string) (string, error) {
+	var grant login.Grant
+	if text, err := os.ReadFile(path + grantSuffix); err != nil || json.Unmarshal(text, &grant) != nil {
+		return "", model.Errorf(model.CodeUnauthorized, "cannot read %s", path+grantSuffix)
+	}
+	if grant.RefreshToken == "" || time.Until(grant.Expires) > renewBefore {
+		return grant.Token, nil
+	}
+	daemon, err := client.New(anonymous)
+	if err != nil {
+		return "", err
+	}
+	defer daemon.Close()
+	// Ctrl-C must not lose the new refresh token.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 15*time.Second)
+	defer cancel()
+	if grant, err = daemon.Grant(ctx, login.GrantRequest{RefreshToken: grant.RefreshToken}); err != nil {
+		return "", err
+	}
+	if grant.Token == "" {
+		return "", model.Errorf(model.CodeUnavailable, "the identity provider did not renew the token")
+	}
+	return grant.Token, saveGrant(path, grant)
+}
