@@ -55,7 +55,7 @@ linters:
           files: ["${base-path}/model/*.go", "!$test"]
           allow: [$gostd]
         pure:
-          files: ["${base-path}/node/{ha,placement,rollout,voters,api}/*.go", "!$test"]
+          files: ["${base-path}/{api,model/placement,model/voters,node/ha,node/rollout}/*.go", "!$test"]
           allow: [$gostd, github.com/pgctl/pgctl/model]
         failover-core: # imports no feature
           files: ["${base-path}/node/*.go", "!$test"]

@@ -4,7 +4,7 @@
 # Behavior: when a session is terminated while its commit waits for a synchronous standby, the server prints the prompt
 # of single-user mode, "backend> ", without a newline. The next line of the text log then does not start with
 # log_line_prefix, so a parser that expects the prefix loses the FATAL message. SyncRepWaitForLSN stops output to the
-# client, which ReadCommand takes for single-user mode. Package node/logs removes the prompt.
+# client, which ReadCommand takes for single-user mode. Package node/features/logs removes the prompt.
 #
 # Output seen, with log_line_prefix = 'PREFIX ':
 #   backend> PREFIX FATAL:  terminating connection due to administrator command

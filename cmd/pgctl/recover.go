@@ -10,7 +10,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/backups"
+	"github.com/pgctl/pgctl/node/features/backups"
 	"github.com/pgctl/pgctl/provision/backup"
 )
 

@@ -12,7 +12,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/pgctl/pgctl/api/client"
-	"github.com/pgctl/pgctl/node/ui"
+	"github.com/pgctl/pgctl/node/features/ui"
 )
 
 func uiCommand() *cli.Command {

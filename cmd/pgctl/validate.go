@@ -10,8 +10,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/pgctl/pgctl/node/features"
-	"github.com/pgctl/pgctl/node/gitsync"
-	"github.com/pgctl/pgctl/node/gitsync/fetch"
+	"github.com/pgctl/pgctl/node/features/gitsync"
+	"github.com/pgctl/pgctl/node/features/gitsync/fetch"
 )
 
 func validateCommand() *cli.Command {

@@ -14,7 +14,7 @@ var rules = []rule{
 		name: "purity",
 		paths: []string{
 			"model/*.go", "node/ha/*.go", "model/placement/*.go", "node/rollout/*.go", "model/voters/*.go",
-			"api/rebalance/*.go", "node/discovery/vip/plan.go", "node/poolers/route.go",
+			"api/rebalance/*.go", "node/discovery/vip/plan.go", "node/features/poolers/route.go",
 			"provision/postgres/tuning/*.go", "node/standby/*.go",
 			// The Raft state machine must give the same result on every server.
 			"raftstore/audit.go", "raftstore/certificates.go", "raftstore/clusters.go", "raftstore/command.go",
@@ -23,8 +23,8 @@ var rules = []rule{
 			"raftstore/state.go", "raftstore/tokens.go", "raftstore/tx.go", "raftstore/virtualips.go",
 			"raftstore/namedsecrets.go", "raftstore/inplace.go", "raftstore/purged.go", "raftstore/osusers.go",
 			"raftstore/limits.go", "raftstore/rollouts.go", "raftstore/rooms.go",
-			"raftstore/volumes.go", "node/volumes/size.go",
-			"raftstore/upgrade.go", "node/upgrades/decide.go",
+			"raftstore/volumes.go", "node/features/volumes/size.go",
+			"raftstore/upgrade.go", "node/features/upgrades/decide.go",
 		},
 		violates: impure,
 		advice:   "pure code uses no I/O, clock, randomness or goroutine; pass the value in",

@@ -17,7 +17,7 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/features"
-	"github.com/pgctl/pgctl/node/logs"
+	"github.com/pgctl/pgctl/node/features/logs"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/raftstore"
 )

@@ -6,10 +6,10 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/features/teams"
 	"github.com/pgctl/pgctl/node/identity"
 	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/node/server"
-	"github.com/pgctl/pgctl/node/teams"
 	"github.com/pgctl/pgctl/raftstore"
 )
 

@@ -7,7 +7,7 @@ import (
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/placement"
-	"github.com/pgctl/pgctl/node/capacity"
+	"github.com/pgctl/pgctl/node/features/capacity"
 	"github.com/pgctl/pgctl/raftstore"
 )
 

@@ -5,7 +5,7 @@ import (
 	"encoding/hex"
 
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/backups"
+	"github.com/pgctl/pgctl/node/features/backups"
 	"github.com/pgctl/pgctl/node/instance"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/capacity"
+	"github.com/pgctl/pgctl/node/features/capacity"
 	"github.com/pgctl/pgctl/provision/volume"
 )
 

@@ -6,8 +6,8 @@ import (
 
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/node/discovery/vip"
+	"github.com/pgctl/pgctl/node/features/poolers"
 	"github.com/pgctl/pgctl/node/instance"
-	"github.com/pgctl/pgctl/node/poolers"
 	"github.com/pgctl/pgctl/provision/pooler"
 )
 

@@ -14,15 +14,15 @@ import (
 	"golang.org/x/net/netutil"
 
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/monitor/metrics"
 	"github.com/pgctl/pgctl/node/backend"
 	"github.com/pgctl/pgctl/node/features"
+	"github.com/pgctl/pgctl/node/features/gitsync"
+	"github.com/pgctl/pgctl/node/features/metrics"
+	"github.com/pgctl/pgctl/node/features/people"
+	"github.com/pgctl/pgctl/node/features/ui"
 	"github.com/pgctl/pgctl/node/forward"
-	"github.com/pgctl/pgctl/node/gitsync"
 	"github.com/pgctl/pgctl/node/peer"
-	"github.com/pgctl/pgctl/node/people"
 	"github.com/pgctl/pgctl/node/server"
-	"github.com/pgctl/pgctl/node/ui"
 )
 
 const (

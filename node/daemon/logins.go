@@ -4,8 +4,8 @@ import (
 	"context"
 	"os"
 
+	"github.com/pgctl/pgctl/node/features/teams"
 	"github.com/pgctl/pgctl/node/secrets"
-	"github.com/pgctl/pgctl/node/teams"
 	"github.com/pgctl/pgctl/pamoauth"
 	"github.com/pgctl/pgctl/pamoauth/module"
 )

@@ -5,7 +5,7 @@ import (
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/monitor"
-	"github.com/pgctl/pgctl/monitor/metrics"
+	"github.com/pgctl/pgctl/node/features/metrics"
 	"github.com/pgctl/pgctl/node/instance"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 	"github.com/pgctl/pgctl/raftstore"

@@ -7,18 +7,18 @@ import (
 
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/backend"
-	"github.com/pgctl/pgctl/node/backups"
-	"github.com/pgctl/pgctl/node/capacity"
 	"github.com/pgctl/pgctl/node/discovery/vip"
+	"github.com/pgctl/pgctl/node/features/backups"
+	"github.com/pgctl/pgctl/node/features/capacity"
+	"github.com/pgctl/pgctl/node/features/imports"
+	"github.com/pgctl/pgctl/node/features/logs"
+	"github.com/pgctl/pgctl/node/features/upgrades"
 	"github.com/pgctl/pgctl/node/identity"
-	"github.com/pgctl/pgctl/node/imports"
-	"github.com/pgctl/pgctl/node/logs"
 	"github.com/pgctl/pgctl/node/membership"
 	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/node/standby"
-	"github.com/pgctl/pgctl/node/upgrades"
 )
 
 // services lists the daemon's background tasks. They start concurrently, after all components are open.

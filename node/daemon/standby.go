@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/backups"
-	"github.com/pgctl/pgctl/node/imports"
+	"github.com/pgctl/pgctl/node/features/backups"
+	"github.com/pgctl/pgctl/node/features/imports"
 	"github.com/pgctl/pgctl/node/instance"
 	"github.com/pgctl/pgctl/provision/postgres/source"
 )

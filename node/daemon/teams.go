@@ -2,9 +2,9 @@ package daemon
 
 import (
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/drop"
+	"github.com/pgctl/pgctl/node/features/drop"
+	"github.com/pgctl/pgctl/node/features/teams"
 	"github.com/pgctl/pgctl/node/instance"
-	"github.com/pgctl/pgctl/node/teams"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )
 

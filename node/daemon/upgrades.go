@@ -1,6 +1,6 @@
 package daemon
 
-import "github.com/pgctl/pgctl/node/upgrades"
+import "github.com/pgctl/pgctl/node/features/upgrades"
 
 func (d *daemon) newUpgradeAgent() *upgrades.Agent {
 	return &upgrades.Agent{

@@ -2,8 +2,8 @@ package daemon
 
 import (
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/features/volumes"
 	"github.com/pgctl/pgctl/node/instance"
-	"github.com/pgctl/pgctl/node/volumes"
 	"github.com/pgctl/pgctl/provision/volume"
 )
 

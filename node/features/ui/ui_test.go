@@ -16,7 +16,7 @@ import (
 	"github.com/pgctl/pgctl/lab/browser"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/apitest"
-	"github.com/pgctl/pgctl/node/ui"
+	"github.com/pgctl/pgctl/node/features/ui"
 )
 
 func must(t *testing.T, err error) {

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/gitsync/fetch"
+	"github.com/pgctl/pgctl/node/features/gitsync/fetch"
 )
 
 func cluster(name string) string {

@@ -5,7 +5,7 @@ import (
 
 	"github.com/pgctl/pgctl/model/settings"
 	"github.com/pgctl/pgctl/node/features/configfile"
-	"github.com/pgctl/pgctl/node/gitsync/fetch"
+	"github.com/pgctl/pgctl/node/features/gitsync/fetch"
 )
 
 // Validation is the result of [Validate] for one file.

@@ -10,7 +10,7 @@ import (
 	"github.com/pgctl/pgctl/lab/issuer"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/apitest"
-	"github.com/pgctl/pgctl/node/people"
+	"github.com/pgctl/pgctl/node/features/people"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/pamoauth"
 	"github.com/pgctl/pgctl/raftstore"

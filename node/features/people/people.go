@@ -13,8 +13,8 @@ import (
 	"github.com/pgctl/pgctl/api/login"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/settings"
+	"github.com/pgctl/pgctl/node/features/teams"
 	"github.com/pgctl/pgctl/node/server"
-	"github.com/pgctl/pgctl/node/teams"
 	"github.com/pgctl/pgctl/pamoauth"
 )
 

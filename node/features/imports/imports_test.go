@@ -5,7 +5,7 @@ import (
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/apitest"
-	"github.com/pgctl/pgctl/node/imports"
+	"github.com/pgctl/pgctl/node/features/imports"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/raftstore"
 )

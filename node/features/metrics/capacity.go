@@ -2,7 +2,7 @@ package metrics
 
 import (
 	"github.com/pgctl/pgctl/api"
-	"github.com/pgctl/pgctl/node/capacity"
+	"github.com/pgctl/pgctl/node/features/capacity"
 	"github.com/pgctl/pgctl/raftstore"
 )
 

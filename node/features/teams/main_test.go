@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/pgctl/pgctl/node/apitest"
-	"github.com/pgctl/pgctl/node/teams"
+	"github.com/pgctl/pgctl/node/features/teams"
 )
 
 func TestMain(m *testing.M) {
