@@ -250,7 +250,7 @@ func benchmarkHistory(b *testing.B, workload string) {
 		opening = append(opening, time.Since(began))
 	}
 	began := time.Now()
-	_, err := sampler.Series(testTarget.Name, time.UnixMilli(start), time.UnixMilli(end), defaultPoints)
+	_, err := sampler.Series(testTarget.Name, time.UnixMilli(start), time.UnixMilli(end), 300)
 	must(b, err)
 	b.ReportMetric(time.Since(began).Seconds()*1000, "series-ms")
 	slices.Sort(opening)

@@ -279,7 +279,7 @@ func testCrash(t *testing.T, server *testServer, l *testLoop) {
 	if model.CodeOf(err) != model.CodeNotFound || !strings.Contains(err.Error(), formatTime(l.now.UnixMilli())) {
 		t.Errorf("in the gap: %v", err)
 	}
-	series, err := restarted.Series(testTarget.Name, samples[0].Time, restarted.now, maxPoints)
+	series, err := restarted.Series(testTarget.Name, samples[0].Time, restarted.now, 3600)
 	must(t, err)
 	first, last := series.Points[0], series.Points[len(series.Points)-1]
 	if len(series.Points) < 61 || *first.Active != 1 || last.Status != pgview.StatusStopped || last.Connections != nil {

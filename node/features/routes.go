@@ -1,5 +1,5 @@
-// Package features lists the REST routes of all feature packages. The daemon serves this list, and the tests of
-// package server check it against openapi.yaml and the access rules.
+// Package features lists the REST routes of all feature packages. The daemon serves this list, and openapi.yaml
+// is generated from it.
 package features
 
 import (
@@ -21,6 +21,7 @@ import (
 	"github.com/pgctl/pgctl/node/features/logs"
 	"github.com/pgctl/pgctl/node/features/metrics"
 	"github.com/pgctl/pgctl/node/features/people"
+	"github.com/pgctl/pgctl/node/features/pgviews"
 	"github.com/pgctl/pgctl/node/features/teams"
 	"github.com/pgctl/pgctl/node/features/tokens"
 	"github.com/pgctl/pgctl/node/features/ui"
@@ -76,7 +77,7 @@ func Routes(deps Deps) []server.Route {
 // instanceRoutes returns the routes that are served by the host of an instance.
 func instanceRoutes(deps Deps) []forward.Route {
 	return slices.Concat(
-		monitor.Routes(deps.Sampler),
+		pgviews.Routes(deps.Sampler),
 		drop.Routes(deps.Drop),
 	)
 }

@@ -30,6 +30,7 @@ type Route struct {
 	Path    string // http.ServeMux pattern, relative to /v1/instances/{name}
 	Role    model.Role
 	Timeout time.Duration // as in server.Route
+	Doc     server.Doc
 	// Handler runs on the instance's host, after the caller was authorized. The request's context has no caller and no
 	// audit entry, so everything that the audit log needs belongs in the path. Handler must not return an error after
 	// it has begun the response.
@@ -52,7 +53,7 @@ func (f Forwarder) Routes(routes []Route) []server.Route {
 	for _, route := range routes {
 		public = append(public, server.Route{
 			Method: route.Method, Path: "/instances/{name}" + route.Path, Role: route.Role, Timeout: route.Timeout,
-			Scope: server.ScopeHandler, OnServer: route.privileged(),
+			Scope: server.ScopeHandler, OnServer: route.privileged(), Doc: route.Doc,
 			Handler: func(w http.ResponseWriter, r *http.Request) error {
 				instance, err := f.visibleInstance(r)
 				if err != nil {

@@ -17,11 +17,21 @@ import (
 // value, changing the password of a role and changing a secret of the installation need an admin.
 func Routes(store server.Store, uses Uses) []server.Route {
 	h := handlers{store, uses}
+	team := []string{"team: defaults to the caller's team"}
 	routes := []server.Route{
-		{Method: "GET", Path: "/secrets", Role: model.Operator, Handler: h.list, OnServer: true},
-		{Method: "POST", Path: "/secrets", Role: model.Operator, Handler: h.put},
-		{Method: "GET", Path: "/secrets/{name}", Role: model.Admin, Handler: h.get, AuditReads: true},
-		{Method: "DELETE", Path: "/secrets/{name}", Role: model.Operator, Handler: h.delete},
+		{Method: "GET", Path: "/secrets", Role: model.Operator, Handler: h.list, OnServer: true, Doc: server.Doc{
+			ID: "listSecrets", Summary: "List secrets without values", Blocking: true, Response: api.Secrets{}, Params: team,
+		}},
+		{Method: "POST", Path: "/secrets", Role: model.Operator, Handler: h.put, Doc: server.Doc{
+			ID: "putSecrets", Summary: "Create or replace secrets, either all or none", Request: api.SecretsRequest{},
+			Response: api.SecretsResult{},
+		}},
+		{Method: "GET", Path: "/secrets/{name}", Role: model.Admin, Handler: h.get, AuditReads: true, Doc: server.Doc{
+			ID: "getSecret", Summary: "Get a secret with its values", Response: api.SecretDetail{}, Params: team,
+		}},
+		{Method: "DELETE", Path: "/secrets/{name}", Role: model.Operator, Handler: h.delete, Doc: server.Doc{
+			ID: "deleteSecret", Summary: "Delete a secret that no cluster needs", Response: api.ChangeResult{}, Params: team,
+		}},
 	}
 	for i := range routes {
 		routes[i].Scope = server.ScopeHandler

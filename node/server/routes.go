@@ -37,12 +37,31 @@ const (
 // status; other errors are logged and yield 500.
 type HandlerFunc func(http.ResponseWriter, *http.Request) error
 
-// A Route is one operation of the API. Every route must be described in openapi.yaml.
+// Doc describes a route. `make openapi` generates openapi.yaml from it and from the comments of the types it names.
+type Doc struct {
+	ID, Summary string // the operationId, which generated clients use as a name, and one line; both are required
+	Description string
+
+	// Request and Response are each a value of the type of the JSON body, or a [Media]. Response is required.
+	Request, Response any
+	// Params lists the query parameters, and the wildcards of the path that need explaining, as "name: description" or
+	// "name=example: description". The example gives the type: true, a number, text, or all values as in a|b. The
+	// description of a required query parameter starts with "required".
+	Params []string
+	// Blocking adds the parameters index, wait and consistent; see [ReadState].
+	Blocking bool
+}
+
+// Media describes a body by content type. Each value is of the type of the JSON, or a string that describes the bytes.
+type Media map[string]any
+
+// A Route is one operation of the API.
 type Route struct {
 	Method  string
 	Path    string     // http.ServeMux pattern, relative to api.Prefix
 	Role    model.Role // minimum role, or Anonymous; required
 	Handler HandlerFunc
+	Doc     Doc
 
 	Scope   Scope
 	Timeout time.Duration // 0 means 90 seconds

@@ -24,9 +24,16 @@ import (
 func Routes(store server.Store) []server.Route {
 	h := handlers{store}
 	return []server.Route{
-		{Method: "GET", Path: "/dns", Role: model.Viewer, Handler: h.list, Scope: server.ScopeHandler},
-		{Method: "PUT", Path: "/dns/updates", Role: model.Admin, Handler: h.enableUpdates},
-		{Method: "DELETE", Path: "/dns/updates", Role: model.Admin, Handler: h.disableUpdates},
+		{Method: "GET", Path: "/dns", Role: model.Viewer, Handler: h.list, Scope: server.ScopeHandler, Doc: server.Doc{
+			ID: "getDNS", Summary: "Get the zone and the DNS names of all clusters", Blocking: true, Response: api.DNS{},
+		}},
+		{Method: "PUT", Path: "/dns/updates", Role: model.Admin, Handler: h.enableUpdates, Doc: server.Doc{
+			ID: "enableDNSUpdates", Summary: "Send the DNS names to an external server (RFC 2136), after a trial update",
+			Request: api.DNSUpdates{}, Response: api.ChangeResult{},
+		}},
+		{Method: "DELETE", Path: "/dns/updates", Role: model.Admin, Handler: h.disableUpdates, Doc: server.Doc{
+			ID: "disableDNSUpdates", Summary: "Stop sending updates, but leave the records", Response: api.ChangeResult{},
+		}},
 	}
 }
 

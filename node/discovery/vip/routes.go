@@ -17,9 +17,16 @@ import (
 func Routes(store server.Store) []server.Route {
 	h := handlers{store}
 	return []server.Route{
-		{Method: "GET", Path: "/vip-pools", Role: model.Admin, Handler: h.list},
-		{Method: "POST", Path: "/vip-pools", Role: model.Admin, Handler: h.add},
-		{Method: "DELETE", Path: "/vip-pools/{name}", Role: model.Admin, Handler: h.remove},
+		{Method: "GET", Path: "/vip-pools", Role: model.Admin, Handler: h.list, Doc: server.Doc{
+			ID: "listVirtualIPPools", Summary: "List the pools of virtual IPs", Blocking: true, Response: api.VirtualIPPools{},
+		}},
+		{Method: "POST", Path: "/vip-pools", Role: model.Admin, Handler: h.add, Doc: server.Doc{
+			ID: "addVirtualIPPool", Summary: "Reserve a range of addresses for virtual IPs", Request: api.VirtualIPPoolRequest{},
+			Response: api.ChangeResult{},
+		}},
+		{Method: "DELETE", Path: "/vip-pools/{name}", Role: model.Admin, Handler: h.remove, Doc: server.Doc{
+			ID: "removeVirtualIPPool", Summary: "Remove a pool that has no allocated address", Response: api.ChangeResult{},
+		}},
 	}
 }
 

@@ -13,22 +13,32 @@ import (
 // Routes returns the routes that list backups, submit tasks and restore in place.
 func Routes(store server.Store) []server.Route {
 	h := handlers{store}
+	verify, remove := h.submit(model.BackupVerify), h.submit(model.BackupDelete)
 	routes := []server.Route{
-		{Method: "GET", Path: "", Role: model.Viewer, Handler: h.list},
-		{Method: "POST", Path: "", Role: model.Operator, Handler: h.submit(model.BackupCreate)},
-		{Method: "POST", Path: "/{id}/verify", Role: model.Operator, Handler: h.submit(model.BackupVerify)},
-		{Method: "DELETE", Path: "/{id}", Role: model.Operator, Handler: h.submit(model.BackupDelete)},
+		{Method: "GET", Path: "/backups", Role: model.Viewer, Handler: h.list, Doc: server.Doc{
+			ID: "listBackups", Summary: "List the backups of a cluster", Blocking: true, Response: api.Backups{},
+		}},
+		{Method: "POST", Path: "/backups", Role: model.Operator, Handler: h.submit(model.BackupCreate), Doc: server.Doc{
+			ID: "createBackup", Summary: "Start a base backup", Response: api.Backups{},
+		}},
+		{Method: "POST", Path: "/backups/{id}/verify", Role: model.Operator, Handler: verify, Doc: server.Doc{
+			ID: "verifyBackup", Summary: "Start a restore drill", Response: api.Backups{},
+		}},
+		{Method: "DELETE", Path: "/backups/{id}", Role: model.Operator, Handler: remove, Doc: server.Doc{
+			ID: "deleteBackup", Summary: "Start deleting a backup", Response: api.Backups{},
+		}},
+		{Method: "POST", Path: "/dumps", Role: model.Operator, Handler: h.submit(model.BackupDump), Doc: server.Doc{
+			ID: "createLogicalBackup", Summary: "Start a logical backup", Response: api.Backups{},
+		}},
+		{Method: "POST", Path: "/restore", Role: model.Operator, Handler: h.restore, Doc: server.Doc{
+			ID: "restoreCluster", Summary: "Plan, start, cancel or undo a restore in place", Request: api.RestoreRequest{},
+			Response: api.RestorePlan{},
+		}},
 	}
 	for i := range routes {
-		routes[i].Path, routes[i].Scope = "/clusters/{name}/backups"+routes[i].Path, server.ScopeCluster
+		routes[i].Path, routes[i].Scope = "/clusters/{name}"+routes[i].Path, server.ScopeCluster
 	}
-	return append(routes, server.Route{
-		Method: "POST", Path: "/clusters/{name}/dumps", Role: model.Operator, Scope: server.ScopeCluster,
-		Handler: h.submit(model.BackupDump),
-	}, server.Route{
-		Method: "POST", Path: "/clusters/{name}/restore", Role: model.Operator, Scope: server.ScopeCluster,
-		Handler: h.restore,
-	})
+	return routes
 }
 
 type handlers struct {

@@ -68,7 +68,11 @@ func Routes(store server.Store, declared settings.Registry) []server.Route {
 		}
 		return server.WriteJSON(w, out.Meta, out)
 	}
-	return []server.Route{{Method: "POST", Path: "/settings", Role: model.Admin, Handler: apply}}
+	return []server.Route{{Method: "POST", Path: "/settings", Role: model.Admin, Handler: apply, Doc: server.Doc{
+		ID: "applySettings", Summary: "Store the settings in a file, either all or none",
+		Request:  server.Media{"application/yaml": "an OperatorConfiguration, a ConfigMap or a flat map"},
+		Response: api.SettingsResult{}, Params: []string{"dryRun=true: only return the changes"},
+	}}}
 }
 
 // Check validates a file as if the installation had no settings and no clusters.

@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/forward"
 	"github.com/pgctl/pgctl/node/server"
@@ -35,9 +36,13 @@ type Deps struct {
 
 // Routes returns the routes, which must be sent to a cluster's primary.
 func Routes(d Deps) []forward.Route {
-	route := func(kind string) forward.Route {
+	route := func(id, kind string) forward.Route {
 		return forward.Route{
 			Method: http.MethodDelete, Path: "/" + kind + "s/{" + kind + "}", Role: model.Operator, Timeout: time.Minute,
+			Doc: server.Doc{
+				ID: id, Summary: "Drop a " + kind + " that is no longer declared", Response: api.ChangeResult{},
+				Params: []string{"name: the primary instance"},
+			},
 			Handler: func(w http.ResponseWriter, r *http.Request, instance model.Instance) error {
 				name := r.PathValue(kind)
 				if err := d.drop(r.Context(), instance, kind, name); err != nil {
@@ -47,7 +52,7 @@ func Routes(d Deps) []forward.Route {
 			},
 		}
 	}
-	return []forward.Route{route("database"), route("role")}
+	return []forward.Route{route("dropDatabase", "database"), route("dropRole", "role")}
 }
 
 func (d Deps) drop(ctx context.Context, instance model.Instance, kind, name string) error {

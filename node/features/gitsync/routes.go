@@ -28,11 +28,22 @@ const (
 func Routes(store server.Store, syncer *Syncer) []server.Route {
 	h := handlers{store: store, syncer: syncer, planning: make(chan struct{}, 1)}
 	routes := []server.Route{
-		{Method: "GET", Path: "/git-sources", Role: model.Viewer, Handler: h.list},
-		{Method: "POST", Path: "/git-sources", Role: model.Operator, Handler: h.add},
-		{Method: "GET", Path: "/git-sources/{name}", Role: model.Viewer, Handler: h.get},
-		{Method: "DELETE", Path: "/git-sources/{name}", Role: model.Operator, Handler: h.remove},
-		{Method: "POST", Path: "/git-sources/{name}/run", Role: model.Operator, Handler: h.run},
+		{Method: "GET", Path: "/git-sources", Role: model.Viewer, Handler: h.list, Doc: server.Doc{
+			ID: "listGitSources", Summary: "List git sources", Blocking: true, Response: api.GitSources{},
+		}},
+		{Method: "POST", Path: "/git-sources", Role: model.Operator, Handler: h.add, Doc: server.Doc{
+			ID: "addGitSource", Summary: "Add or replace a git source and request a run, or plan that",
+			Request: api.GitSourceRequest{}, Response: api.GitSource{},
+		}},
+		{Method: "GET", Path: "/git-sources/{name}", Role: model.Viewer, Handler: h.get, Doc: server.Doc{
+			ID: "getGitSource", Summary: "Get a git source with each file's result", Blocking: true, Response: api.GitSource{},
+		}},
+		{Method: "DELETE", Path: "/git-sources/{name}", Role: model.Operator, Handler: h.remove, Doc: server.Doc{
+			ID: "removeGitSource", Summary: "Remove a git source; its clusters become manual", Response: api.ChangeResult{},
+		}},
+		{Method: "POST", Path: "/git-sources/{name}/run", Role: model.Operator, Handler: h.run, Doc: server.Doc{
+			ID: "runGitSource", Summary: "Request or plan a run", Request: api.GitRunRequest{}, Response: api.GitSource{},
+		}},
 	}
 	for i := range routes {
 		routes[i].Scope, routes[i].OnServer = server.ScopeHandler, true

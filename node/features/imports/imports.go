@@ -29,13 +29,28 @@ func Routes(store server.Store, peers *peer.Client) []server.Route {
 	h := handlers{store, peers}
 	const abort, cutover = "/clusters/{name}/import", "/clusters/{name}/cutover"
 	return []server.Route{
-		{Method: "POST", Path: "/import-plan", Role: model.Operator, Scope: server.ScopeHandler, Handler: h.plan},
-		{Method: "DELETE", Path: abort, Role: model.Operator, Scope: server.ScopeCluster, Handler: h.abort},
+		{
+			Method: "POST", Path: "/import-plan", Role: model.Operator, Scope: server.ScopeHandler, Handler: h.plan,
+			Doc: server.Doc{
+				ID: "planImport", Summary: "Check a PostgreSQL server and return the manifest that imports it",
+				Request: api.ImportRequest{}, Response: api.ImportPlan{},
+			},
+		},
+		{Method: "DELETE", Path: abort, Role: model.Operator, Scope: server.ScopeCluster, Handler: h.abort, Doc: server.Doc{
+			ID: "abortImport", Summary: "Delete a standby cluster and clean its source", Response: api.ChangeResult{},
+		}},
 		{
 			Method: "GET", Path: cutover, Role: model.Viewer, Scope: server.ScopeCluster, OnServer: true,
 			Handler: h.cutoverStatus,
+			Doc: server.Doc{
+				ID: "getCutover", Summary: "Tell whether a cutover would be accepted", Response: api.CutoverStatus{},
+				Params: []string{"checkpoint: the latest checkpoint location of the stopped source"},
+			},
 		},
-		{Method: "POST", Path: cutover, Role: model.Operator, Scope: server.ScopeCluster, Handler: h.cutOver},
+		{Method: "POST", Path: cutover, Role: model.Operator, Scope: server.ScopeCluster, Handler: h.cutOver, Doc: server.Doc{
+			ID: "cutOver", Summary: "Promote a standby cluster if its source has shut down and all WAL has arrived",
+			Request: api.CutoverRequest{}, Response: api.CutoverStatus{},
+		}},
 	}
 }
 

@@ -44,7 +44,19 @@ type Reader struct {
 // Routes returns the route that serves a cluster's merged logs. It does not use r until a request is served.
 func Routes(r *Reader) []server.Route {
 	return []server.Route{
-		{Method: "GET", Path: "/clusters/{name}/logs", Role: model.Viewer, Scope: server.ScopeCluster, Handler: r.serve},
+		{
+			Method: "GET", Path: "/clusters/{name}/logs", Role: model.Viewer, Scope: server.ScopeCluster, Handler: r.serve,
+			Doc: server.Doc{
+				ID: "getLogs", Summary: "Read the PostgreSQL logs of a cluster, merged by time", Response: api.Logs{},
+				Description: "Without since and after, returns the most recent entries. To follow the logs, repeat the " +
+					"request with the same filters and the cursor as after: at once while more is true, otherwise after a pause.",
+				Params: []string{
+					"instance: only this instance", "since=10m: an RFC 3339 time, or a duration before now",
+					"after: the cursor of an earlier response", "grep: regular expression (RE2)", "severity=warning: lowest severity",
+					"limit=200: default 200, maximum 1000",
+				},
+			},
+		},
 	}
 }
 

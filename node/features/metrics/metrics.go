@@ -39,7 +39,11 @@ type Sources struct {
 
 // Routes returns the route GET /metrics. A caller that is restricted to a team sees only its clusters.
 func Routes(s Sources) []server.Route {
-	return []server.Route{{Method: "GET", Path: "/metrics", Role: model.Viewer, Handler: s.serve}}
+	return []server.Route{{Method: "GET", Path: "/metrics", Role: model.Viewer, Handler: s.serve, Doc: server.Doc{
+		ID: "getMetrics", Summary: "Get the Prometheus metrics of this daemon and its instances",
+		Response:    server.Media{"text/plain": "Prometheus text format"},
+		Description: "Also served as /metrics, without the version prefix.",
+	}}}
 }
 
 // AtRoot serves the route at Prometheus's default path, /metrics, by passing the request on to the API.

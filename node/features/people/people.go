@@ -72,10 +72,19 @@ func (l Logins) Identify(ctx context.Context, source, token string) (model.Calle
 // Routes returns the routes below /login.
 func (l Logins) Routes() []server.Route {
 	return []server.Route{
-		{Method: "GET", Path: "/login", Role: server.Anonymous, TLSOnly: true, Handler: l.methods},
-		{Method: "POST", Path: "/login/device", Role: server.Anonymous, TLSOnly: true, Handler: l.start},
-		{Method: "POST", Path: "/login/token", Role: server.Anonymous, TLSOnly: true, Handler: l.grant},
-		{Method: "GET", Path: "/login/caller", Role: model.Viewer, Handler: caller},
+		{Method: "GET", Path: "/login", Role: server.Anonymous, TLSOnly: true, Handler: l.methods, Doc: server.Doc{
+			ID: "getLoginMethods", Summary: "Tell whether an identity provider is set", Response: login.LoginMethods{},
+		}},
+		{Method: "POST", Path: "/login/device", Role: server.Anonymous, TLSOnly: true, Handler: l.start, Doc: server.Doc{
+			ID: "startLogin", Summary: "Start a device login at the identity provider", Response: login.DeviceLogin{},
+		}},
+		{Method: "POST", Path: "/login/token", Role: server.Anonymous, TLSOnly: true, Handler: l.grant, Doc: server.Doc{
+			ID: "grantToken", Summary: "Poll for the result of a device login, or renew its token",
+			Request: login.GrantRequest{}, Response: login.Grant{},
+		}},
+		{Method: "GET", Path: "/login/caller", Role: model.Viewer, Handler: caller, Doc: server.Doc{
+			ID: "getCaller", Summary: "Get the name and rights that the credentials grant", Response: model.Caller{},
+		}},
 	}
 }
 

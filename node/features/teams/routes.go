@@ -18,9 +18,16 @@ import (
 func Routes(store server.Store) []server.Route {
 	h := handlers{store}
 	return []server.Route{
-		{Method: "GET", Path: "/teams", Role: model.Viewer, Scope: server.ScopeHandler, Handler: h.list},
-		{Method: "POST", Path: "/postgres-teams", Role: model.Admin, Handler: h.apply},
-		{Method: "DELETE", Path: "/postgres-teams/{name}", Role: model.Admin, Handler: h.delete},
+		{Method: "GET", Path: "/teams", Role: model.Viewer, Scope: server.ScopeHandler, Handler: h.list, Doc: server.Doc{
+			ID: "listTeams", Summary: "List who has access to each team's clusters", Blocking: true, Response: api.Teams{},
+		}},
+		{Method: "POST", Path: "/postgres-teams", Role: model.Admin, Handler: h.apply, Doc: server.Doc{
+			ID: "applyPostgresTeams", Summary: "Create or replace the PostgresTeam resources in a manifest",
+			Request: api.PostgresTeamsRequest{}, Response: api.PostgresTeamsResult{},
+		}},
+		{Method: "DELETE", Path: "/postgres-teams/{name}", Role: model.Admin, Handler: h.delete, Doc: server.Doc{
+			ID: "deletePostgresTeam", Summary: "Delete a PostgresTeam by its metadata.name", Response: api.ChangeResult{},
+		}},
 	}
 }
 

@@ -23,9 +23,15 @@ const (
 func Routes(store server.Store) []server.Route {
 	h := handlers{store}
 	return []server.Route{
-		{Method: "GET", Path: "/tokens", Role: model.Admin, Handler: h.list},
-		{Method: "POST", Path: "/tokens", Role: model.Admin, Handler: h.create},
-		{Method: "DELETE", Path: "/tokens/{name}", Role: model.Admin, Handler: h.revoke},
+		{Method: "GET", Path: "/tokens", Role: model.Admin, Handler: h.list, Doc: server.Doc{
+			ID: "listTokens", Summary: "List API tokens", Blocking: true, Response: api.Tokens{},
+		}},
+		{Method: "POST", Path: "/tokens", Role: model.Admin, Handler: h.create, Doc: server.Doc{
+			ID: "createToken", Summary: "Create an API token", Request: api.TokenRequest{}, Response: api.NewToken{},
+		}},
+		{Method: "DELETE", Path: "/tokens/{name}", Role: model.Admin, Handler: h.revoke, Doc: server.Doc{
+			ID: "revokeToken", Summary: "Revoke an API token", Response: api.ChangeResult{},
+		}},
 	}
 }
 

@@ -14,7 +14,13 @@ import (
 
 // Routes returns the route that converts manifests to JSON, which spares the console a YAML parser.
 func Routes() []server.Route {
-	return []server.Route{{Method: "POST", Path: "/convert", Role: model.Viewer, Handler: convert, ReadOnly: true}}
+	return []server.Route{
+		{Method: "POST", Path: "/convert", Role: model.Viewer, Handler: convert, ReadOnly: true, Doc: server.Doc{
+			ID: "convert", Summary: "Normalize the manifest of one cluster and return it as JSON; nothing is stored",
+			Request:  server.Media{"application/yaml": "a manifest", "application/json": map[string]any{}},
+			Response: api.Converted{}, Params: []string{"cloneAs: return the manifest of a clone with this name instead"},
+		}},
+	}
 }
 
 func convert(w http.ResponseWriter, r *http.Request) error {

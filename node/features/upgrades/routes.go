@@ -18,6 +18,10 @@ func Routes(store server.Store) []server.Route {
 	return []server.Route{{
 		Method: "POST", Path: "/clusters/{name}/upgrade", Role: model.Operator, Scope: server.ScopeCluster,
 		Handler: func(w http.ResponseWriter, r *http.Request) error { return serve(store, w, r) },
+		Doc: server.Doc{
+			ID: "controlUpgrade", Summary: "Retry or roll back a major version upgrade, or discard the data that it has kept",
+			Request: api.UpgradeRequest{}, Response: api.UpgradePlan{},
+		},
 	}}
 }
 

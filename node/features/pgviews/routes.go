@@ -1,8 +1,10 @@
-package monitor
+// Package pgviews serves the samples of package monitor, and signals to the processes in them, over the REST API.
+package pgviews
 
 import (
 	"fmt"
 	"net/http"
+	"path"
 	"strconv"
 	"strings"
 	"time"
@@ -10,6 +12,7 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/pgview"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/monitor"
 	"github.com/pgctl/pgctl/monitor/bgmon"
 	"github.com/pgctl/pgctl/node/forward"
 	"github.com/pgctl/pgctl/node/server"
@@ -24,17 +27,42 @@ const (
 // seriesSlots limits how many series are computed at once, since one over a whole day takes tens of megabytes.
 var seriesSlots = make(chan struct{}, 2)
 
+type handlers struct{ *monitor.Sampler }
+
 // Routes returns the routes of pgview.
-func Routes(s *Sampler) []forward.Route {
+func Routes(sampler *monitor.Sampler) []forward.Route {
+	s := handlers{sampler}
 	return []forward.Route{
-		{Method: "GET", Path: "/pgview", Role: model.Viewer, Handler: s.getSample},
-		{Method: "GET", Path: "/pgview/series", Role: model.Viewer, Handler: s.getSeries},
-		{Method: "POST", Path: "/processes/{pid}/cancel", Role: model.Operator, Handler: s.postSignal},
-		{Method: "POST", Path: "/processes/{pid}/terminate", Role: model.Operator, Handler: s.postSignal},
+		{Method: "GET", Path: "/pgview", Role: model.Viewer, Handler: s.getSample, Doc: server.Doc{
+			ID: "getSample", Summary: "Get the processes and resource usage of an instance", Response: pgview.Sample{},
+			Description: "Sizes are in bytes and rates per second. A value that could not be measured is absent.",
+			Params: []string{
+				"at=90s: an RFC 3339 time, or a duration before now",
+				"format=bg_mon: respond in the JSON shape of bg_mon, the only other format",
+			},
+		}},
+		{Method: "GET", Path: "/pgview/series", Role: model.Viewer, Handler: s.getSeries, Doc: server.Doc{
+			ID: "getSeries", Summary: "Summarize the history of an instance for charts", Response: pgview.Series{},
+			Params: []string{
+				"from=1h: a time, or a duration before now; default 5 minutes before the end",
+				"to: a time, or a duration before now; default now", "points=300: maximum number, from 1 to 3600; default 300",
+			},
+		}},
+		{Method: "POST", Path: "/processes/{pid}/cancel", Role: model.Operator, Handler: s.postSignal, Doc: server.Doc{
+			ID: "cancelProcess", Summary: "Cancel the query of a session", Request: pgview.SignalRequest{},
+			Response:    pgview.SignalResult{},
+			Description: "Refused if it could reach a commit that waits for standbys, which would then report success.",
+			Params:      []string{"pid=4711: process ID"},
+		}},
+		{Method: "POST", Path: "/processes/{pid}/terminate", Role: model.Operator, Handler: s.postSignal, Doc: server.Doc{
+			ID: "terminateProcess", Summary: "Terminate a session", Request: pgview.SignalRequest{},
+			Response: pgview.SignalResult{}, Description: "Refused for the processes of PostgreSQL and pgctl.",
+			Params: []string{"pid=4711: process ID"},
+		}},
 	}
 }
 
-func (s *Sampler) getSample(w http.ResponseWriter, r *http.Request, instance model.Instance) error {
+func (s handlers) getSample(w http.ResponseWriter, r *http.Request, instance model.Instance) error {
 	query := r.URL.Query()
 	format := query.Get("format")
 	if format != "" && format != "bg_mon" {
@@ -59,7 +87,7 @@ func (s *Sampler) getSample(w http.ResponseWriter, r *http.Request, instance mod
 	return server.WriteJSON(w, api.Meta{}, sample)
 }
 
-func (s *Sampler) getSeries(w http.ResponseWriter, r *http.Request, instance model.Instance) error {
+func (s handlers) getSeries(w http.ResponseWriter, r *http.Request, instance model.Instance) error {
 	query, now := r.URL.Query(), time.Now()
 	to, err := parseTime(query.Get("to"), "to", now)
 	if err != nil {
@@ -110,7 +138,7 @@ func parseTime(text, field string, now time.Time) (time.Time, error) {
 	return now.Add(-ago), nil
 }
 
-func (s *Sampler) postSignal(w http.ResponseWriter, r *http.Request, instance model.Instance) error {
+func (s handlers) postSignal(w http.ResponseWriter, r *http.Request, instance model.Instance) error {
 	pid, err := strconv.ParseInt(r.PathValue("pid"), 10, 32)
 	if err != nil || pid <= 0 {
 		return model.Invalid("pid", "%q is not a process ID", r.PathValue("pid"))
@@ -119,7 +147,7 @@ func (s *Sampler) postSignal(w http.ResponseWriter, r *http.Request, instance mo
 	if err := server.ReadJSON(r, &request); err != nil {
 		return err
 	}
-	signal := Signal{PID: int(pid), Started: request.Started, Terminate: strings.HasSuffix(r.URL.Path, "/terminate")}
+	signal := monitor.Signal{PID: int(pid), Started: request.Started, Terminate: path.Base(r.URL.Path) == "terminate"}
 	if err := s.Send(r.Context(), instance.Name, signal); err != nil {
 		return err
 	}
