@@ -47,7 +47,7 @@ facts: ## test the PostgreSQL behavior that the protocol relies on; prints a tab
 
 .PHONY: test-backup
 test-backup: ## test point-in-time recovery with every kind of repository, on the oldest and newest PostgreSQL
-	@deps="$${PGCTL_TEST_POSTGRES:-$$(scripts/install-test-deps)}" && PGCTL_TEST_POSTGRES="$$deps" PGCTL_BACKUP_MATRIX=1 \
+	@deps="$${PGCTL_TEST_POSTGRES:-$$(scripts/install-test-deps)}" && PGCTL_TEST_POSTGRES="$$deps" \
 		$(GO) test -count=1 -timeout 30m ./lab/e2e -run Restore
 
 .PHONY: test-lvm
@@ -62,7 +62,7 @@ test-import: ## test imports and standby clusters with Patroni and with faults
 
 .PHONY: test-upgrade
 test-upgrade: ## test major version upgrades with faults in each phase (5 minutes; needs PostgreSQL 16 and 18)
-	@deps="$${PGCTL_TEST_POSTGRES:-$$(scripts/install-test-deps)}" && PGCTL_TEST_POSTGRES="$$deps" PGCTL_UPGRADE_MATRIX=1 \
+	@deps="$${PGCTL_TEST_POSTGRES:-$$(scripts/install-test-deps)}" && PGCTL_TEST_POSTGRES="$$deps" \
 		$(GO) test -count=1 -timeout 30m ./lab/e2e -run MajorUpgrade
 
 .PHONY: lint

@@ -19,9 +19,7 @@ import (
 // Numbered rows are written through two failovers, and the table is dropped. Restores to three points in time must
 // find exactly the rows of those times.
 func TestPointInTimeRestore(t *testing.T) {
-	if os.Getenv("PGCTL_BACKUP_MATRIX") == "" {
-		t.Skip("takes minutes; run make test-backup")
-	}
+	soakOnly(t)
 	repository := archiveDir(t)
 	s := newBackupStory(t, "pitr", "15", "repository: "+repository)
 	s.writeThroughFailovers()
@@ -33,9 +31,7 @@ func TestPointInTimeRestore(t *testing.T) {
 
 // TestPointInTimeRestoreMatrix repeats the story with the other repositories and versions, and adds a total loss.
 func TestPointInTimeRestoreMatrix(t *testing.T) {
-	if os.Getenv("PGCTL_BACKUP_MATRIX") == "" {
-		t.Skip("takes minutes; run make test-backup")
-	}
+	soakOnly(t)
 	newest := installNewest(t)
 	key, err := age.GenerateX25519Identity()
 	if err != nil {

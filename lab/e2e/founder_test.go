@@ -12,9 +12,6 @@ import (
 // The only initial server loses its data directory while the servers that joined later are down. It must wait for
 // them rather than create a second Raft group.
 func TestSoleInitialServerLosesData(t *testing.T) {
-	if rerunIsolated(t) {
-		return
-	}
 	mustRun(t, "settings", "set", "servers.patience", "6s")
 	seeds := filepath.Join(testbed.dir, "dev-1", "servers.json")
 	eventually(t, "dev-1 remembers the other servers", func() (bool, string) {

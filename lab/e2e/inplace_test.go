@@ -112,9 +112,7 @@ func TestRestoreFromLiveCluster(t *testing.T) {
 
 // The right target is found at the third attempt, on the newest PostgreSQL, in lease mode and behind a pooler.
 func TestRestoreInPlaceRepeatedly(t *testing.T) {
-	if os.Getenv("PGCTL_BACKUP_MATRIX") == "" {
-		t.Skip("takes a minute; run make test-backup")
-	}
+	soakOnly(t)
 	s := &backupStory{t: t, name: "again", version: installNewest(t)}
 	repository := archiveDir(t)
 	scale := func(instances int) {
@@ -165,9 +163,7 @@ func TestRestoreInPlaceRepeatedly(t *testing.T) {
 
 // The replaced and the restored data take turns in the location of a tablespace.
 func TestRestoreTablespaceInPlace(t *testing.T) {
-	if os.Getenv("PGCTL_BACKUP_MATRIX") == "" {
-		t.Skip("too slow for make test; run make test-backup")
-	}
+	soakOnly(t)
 	s := &backupStory{t: t, name: "turns", version: installNewest(t), backup: "repository: " + archiveDir(t)}
 	apply(t, s.manifest(s.name, 1))
 	s.waitIdle(s.name, 1)

@@ -34,7 +34,7 @@ func (p *playground) setNetwork(network string) error {
 	}
 	marker := fmt.Sprintf(`{"pgctlDev": 1, "hosts": 4, "network": %q}`, network)
 	return errors.Join(os.Mkdir(p.dir, 0o755), os.Chmod(p.dir, 0o755),
-		os.WriteFile(filepath.Join(p.dir, ".pgctl-dev"), []byte(marker), 0o644))
+		os.WriteFile(filepath.Join(p.dir, markerFile), []byte(marker), 0o644))
 }
 
 // onRoutableNetwork reports whether the playground has addresses that Kubernetes accepts. If not, it runs this test
@@ -50,12 +50,12 @@ func onRoutableNetwork(t testing.TB, args ...string) bool {
 	}
 	script := "ip route add local " + routableNetwork + `.0/24 dev lo && exec "$0" "$@"`
 	child := netnsCommand("sh", append([]string{"-c", script, os.Args[0], "-test.timeout=15m"}, args...)...)
-	child.Env = append(os.Environ(), networkEnv+"="+routableNetwork, binaryEnv+"="+testbed.binary, claimsEnv+"=")
-	out, err := child.CombinedOutput()
-	if err != nil {
-		t.Errorf("%v:\n%s", err, out)
+	var out strings.Builder
+	child.Env, child.Stdout = []string{networkEnv + "=" + routableNetwork}, &out
+	if err := runAlone(child, testbed.binary, t.Name()); err != nil {
+		t.Errorf("%v:\n%s", err, &out)
 	} else if _, ok := t.(*testing.B); ok {
-		fmt.Printf("%s", out)
+		fmt.Print(&out)
 	}
 	return false
 }

@@ -4,38 +4,56 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
-	"errors"
 	"flag"
 	"fmt"
-	"io/fs"
+	"io"
 	"os"
 	"os/exec"
+	ossignal "os/signal"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/lab/harness"
 )
 
-// defaultLanes is the number of lanes unless lanesEnv overrides it. A lane is a test process with its own
-// playground and network namespace. The tests mostly wait, so there can be more lanes than CPUs.
-const defaultLanes = 3
+const (
+	// lanesEnv overrides the number of tests that run at once.
+	lanesEnv = "PGCTL_E2E_LANES"
+	// raceEnv, if not empty, builds pgctl with the race detector.
+	raceEnv = "PGCTL_E2E_RACE"
+)
 
-const lanesEnv = "PGCTL_E2E_LANES"
-
-// Environment variables passed to a lane: the binary under test, the test names, and the directory in which
-// lanes claim tests.
+// Environment variables of the process that runs one test.
 const (
 	binaryEnv = "PGCTL_E2E_BINARY"
-	testsEnv  = "PGCTL_E2E_TESTS"
-	claimsEnv = "PGCTL_E2E_CLAIMS"
+	dirEnv    = "PGCTL_E2E_DIR"  // holds the test's playground and other files
+	slowEnv   = "PGCTL_E2E_SLOW" // see soakOnly
 )
+
+// defaultLanes exceeds the number of CPUs of a small machine, because the tests mostly wait.
+const defaultLanes = 4
+
+// usualSeconds balances the lanes. It needs only the tests that take much more or less than defaultSeconds.
+var usualSeconds = map[string]int{}
+
+const defaultSeconds = 12
+
+var withRace = os.Getenv(raceEnv) != ""
+
+// soakOnly skips a test unless -run has selected it, as make soak does.
+func soakOnly(t *testing.T) {
+	t.Helper()
+	if os.Getenv(slowEnv) == "" {
+		t.Skip("too slow for make test; run make soak NAME=e2e, or select it with -run")
+	}
+}
 
 // netnsCommand returns a command that runs in a new network namespace, where the playground's addresses are
 // free.
@@ -48,130 +66,197 @@ func netnsCommand(name string, args ...string) *exec.Cmd {
 	return exec.Command("unshare", slices.Concat(unshare, shell, args)...)
 }
 
-func netnsAvailable() bool { return netnsCommand("true").Run() == nil }
+var netnsAvailable = sync.OnceValue(func() bool { return netnsCommand("true").Run() == nil })
 
-func TestMain(m *testing.M) { os.Exit(run(m)) }
+func testFlag[T any](name string) T { return flag.Lookup("test." + name).Value.(flag.Getter).Get().(T) }
 
-func run(m *testing.M) int {
+// TestMain runs each test in a process of its own, with a new playground in a new network namespace.
+func TestMain(m *testing.M) {
 	flag.Parse()
-	if flag.Lookup("test.list").Value.String() != "" {
-		return m.Run()
-	}
-	dir, err := os.MkdirTemp("", "pgctl-e2e-")
-	if err == nil {
-		err = os.Chmod(dir, 0o755) // the user postgres must reach it
+	var err error
+	switch {
+	case testFlag[string]("list") != "":
+		m.Run()
+	case os.Getenv(dirEnv) != "":
+		if err = startPlayground(); err == nil {
+			m.Run()
+		}
+	default:
+		err = runAll()
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
-		return 1
+		os.Exit(1)
+	}
+}
+
+func runAll() error {
+	// The tests' processes get the signal too. This one stays to remove their playgrounds.
+	ctx, stop := ossignal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	if limit := testFlag[time.Duration]("timeout"); limit > 0 {
+		ctx, stop = context.WithTimeout(ctx, limit)
+		defer stop()
+	}
+	dir, err := publicTempDir()
+	if err != nil {
+		return err
 	}
 	defer os.RemoveAll(dir)
-	binary := os.Getenv(binaryEnv)
-	if binary != "" {
-		return runInPlayground(m, binary, dir)
-	}
-	binary = filepath.Join(dir, "pgctl")
-	build := exec.Command("go", "build", "-o", binary, "github.com/pgctl/pgctl/cmd/pgctl")
-	build.Env = append(os.Environ(), "CGO_ENABLED=0")
+	binary := filepath.Join(dir, "pgctl")
+	build := exec.Command("go", "build", "-race="+strconv.FormatBool(withRace), "-o", binary,
+		"github.com/pgctl/pgctl/cmd/pgctl")
+	build.Env = append(os.Environ(), "CGO_ENABLED="+map[bool]string{false: "0", true: "1"}[withRace])
 	if out, err := build.CombinedOutput(); err != nil {
-		fmt.Fprintf(os.Stderr, "%s: %v\n%s\n", strings.Join(build.Args, " "), err, out)
-		return 1
+		return fmt.Errorf("%s: %w\n%s", build, err, out)
 	}
-	if tests := selectedTests(); len(tests) > 1 && netnsAvailable() {
-		return runLanes(tests, binary, dir)
+	if testFlag[string]("bench") != "" {
+		return runAlone(selfCommand(os.Stdout), binary, "Benchmark")
 	}
-	return runInPlayground(m, binary, dir)
-}
-
-// selectedTests returns the tests that match -test.run, or nil if it selects subtests.
-func selectedTests() []string {
-	pattern := flag.Lookup("test.run").Value.String()
-	if strings.Contains(pattern, "/") {
-		return nil
-	}
-	listed, err := exec.Command(os.Args[0], "-test.list", cmp.Or(pattern, ".")).Output()
-	if err != nil {
-		return nil
-	}
-	return strings.Fields(string(listed))
-}
-
-// runLanes distributes tests over parallel lanes. The first lane's output is streamed; the rest is printed at
-// the end.
-func runLanes(tests []string, binary, dir string) (status int) {
 	lanes, err := strconv.Atoi(cmp.Or(os.Getenv(lanesEnv), strconv.Itoa(defaultLanes)))
 	if err != nil || lanes < 1 {
-		fmt.Fprintf(os.Stderr, "%s must be a positive integer\n", lanesEnv)
-		return 1
+		return fmt.Errorf("%s must be a positive integer", lanesEnv)
 	}
-	lanes = min(lanes, len(tests))
-	claimsDir := filepath.Join(dir, "claims")
-	if err := os.Mkdir(claimsDir, 0o700); err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		return 1
+	if !netnsAvailable() {
+		lanes = 1
 	}
-	var wg sync.WaitGroup
-	output, failed := make([]bytes.Buffer, lanes), make([]error, lanes)
-	for n := range lanes {
-		lane := netnsCommand(os.Args[0], append(os.Args[1:len(os.Args):len(os.Args)], "-test.testlogfile=")...)
-		lane.Env = append(os.Environ(),
-			binaryEnv+"="+binary, testsEnv+"="+strings.Join(tests, " "), claimsEnv+"="+claimsDir)
-		lane.Stdout, lane.Stderr = &output[n], &output[n]
-		if n == 0 {
-			lane.Stdout, lane.Stderr = os.Stdout, os.Stderr
-		}
-		wg.Go(func() { failed[n] = lane.Run() })
+	pattern, _, _ := strings.Cut(testFlag[string]("run"), "/")
+	listed, err := exec.Command(os.Args[0], "-test.list", cmp.Or(pattern, ".")).Output()
+	if err != nil {
+		return fmt.Errorf("list the tests: %w", err)
+	}
+	tests := regexp.MustCompile(`(?m)^Test\w+`).FindAllString(string(listed), -1)
+	if len(tests) == 0 {
+		fmt.Println("testing: warning: no tests to run") // go test looks for this line
+	}
+	return runLanes(ctx, assignLanes(slices.Repeat(tests, int(testFlag[uint]("count"))), lanes), binary)
+}
+
+// assignLanes gives each test, longest first and otherwise by name, to the lane that has the least to do.
+func assignLanes(tests []string, n int) [][]string {
+	seconds := func(name string) int { return cmp.Or(usualSeconds[name], defaultSeconds) }
+	slices.SortFunc(tests, func(a, b string) int { return cmp.Or(seconds(b)-seconds(a), strings.Compare(a, b)) })
+	n = min(n, len(tests))
+	lanes, load := make([][]string, n), make([]int, n)
+	for _, name := range tests {
+		next := slices.Index(load, slices.Min(load))
+		lanes[next], load[next] = append(lanes[next], name), load[next]+seconds(name)
+	}
+	return lanes
+}
+
+// runLanes runs the lanes in parallel, and the tests of each in order. The output of a test is printed when it ends,
+// or at once if there is only one lane.
+func runLanes(ctx context.Context, lanes [][]string, binary string) error {
+	for n, tests := range lanes {
+		fmt.Printf("lane %d: %s\n", n+1, strings.Join(tests, " "))
+	}
+	var (
+		wg     sync.WaitGroup
+		mu     sync.Mutex
+		failed []string
+	)
+	start := time.Now()
+	took := make([]time.Duration, len(lanes))
+	for n, tests := range lanes {
+		wg.Go(func() {
+			for _, name := range tests {
+				var buffer bytes.Buffer
+				output := io.Writer(&buffer)
+				if len(lanes) == 1 {
+					output = os.Stdout
+				}
+				err := runTest(ctx, name, binary, output)
+				mu.Lock()
+				_, _ = buffer.WriteTo(os.Stdout)
+				if err != nil {
+					failed = append(failed, fmt.Sprintf("%s in lane %d: %v", name, n+1, err))
+				}
+				mu.Unlock()
+			}
+			took[n] = time.Since(start).Round(time.Second)
+		})
 	}
 	wg.Wait()
-	for n := range lanes {
-		_, _ = os.Stdout.Write(output[n].Bytes())
-		if failed[n] != nil {
-			status = 1
-		}
+	fmt.Println("lane times:", took)
+	if len(failed) > 0 {
+		return fmt.Errorf("failed:\n  %s", strings.Join(failed, "\n  "))
 	}
-	return status
+	return nil
 }
 
-// runUnclaimed claims and runs tests one at a time until none is left. Outside a lane it runs all selected
-// tests.
-func runUnclaimed(m *testing.M) (status int) {
-	claimsDir := os.Getenv(claimsEnv)
-	if claimsDir == "" {
-		return m.Run()
+func runTest(ctx context.Context, name, binary string, output io.Writer) error {
+	if ctx.Err() != nil {
+		return fmt.Errorf("not started: %w", context.Cause(ctx))
 	}
-	start, limit := time.Now(), flag.Lookup("test.timeout").Value.(flag.Getter).Get().(time.Duration)
-	for name := range strings.FieldsSeq(os.Getenv(testsEnv)) {
-		entry, err := os.OpenFile(filepath.Join(claimsDir, name), os.O_CREATE|os.O_EXCL, 0o600)
-		if errors.Is(err, fs.ErrExist) {
-			continue
-		}
-		if err == nil {
-			left := max(time.Second, limit-time.Since(start)) // the timeout covers the whole lane
-			err = errors.Join(entry.Close(),
-				flag.Set("test.run", "^"+name+"$"), flag.Set("test.timeout", left.String()))
-		}
-		if err != nil {
-			fmt.Fprintln(os.Stderr, err)
-			return 1
-		}
-		awaitHosts()
-		status = max(status, m.Run())
+	if harness.TimeIsUp() {
+		report(output, "SKIP", name, harness.TimeIsUpReason)
+		return nil
 	}
-	return status
+	selected := testFlag[string]("run")
+	pattern := "^" + name + "$"
+	if _, subtests, ok := strings.Cut(selected, "/"); ok {
+		pattern += "/" + subtests
+	}
+	args := []string{"-test.run=" + pattern, "-test.count=1"}
+	if deadline, ok := ctx.Deadline(); ok {
+		args = append(args, "-test.timeout="+max(time.Second, time.Until(deadline)).String())
+	}
+	c := selfCommand(output, args...)
+	c.Env = []string{slowEnv + "=" + selected}
+	return runAlone(c, binary, name)
 }
 
-// awaitHosts waits until the hosts that the previous test restarted send heartbeats, so that placement does not depend
-// on the order of the tests. It gives up silently: a host that stays down fails the tests that need it.
-func awaitHosts() {
-	_ = harness.Poll(context.Background(), 15*time.Second, "heartbeats", func(context.Context) error {
-		var hosts []api.HostDetail
-		out, _ := runCLI("", "hosts", "-o", "json")
-		err := json.Unmarshal([]byte(out), &hosts)
-		for _, h := range hosts {
-			if h.HeartbeatAgeMs == nil || *h.HeartbeatAgeMs > 1000 {
-				return fmt.Errorf("no heartbeat from %s", h.Name)
-			}
-		}
+// selfCommand returns a command that runs this test binary again, in a new network namespace if possible.
+func selfCommand(output io.Writer, overrides ...string) *exec.Cmd {
+	command := exec.Command
+	if netnsAvailable() {
+		command = netnsCommand
+	}
+	c := command(os.Args[0], slices.Concat(os.Args[1:], []string{"-test.testlogfile="}, overrides)...)
+	c.Stdout = output
+	return c
+}
+
+// runAlone runs c, which executes this test binary, with a new playground. c.Env is added to the environment, and all
+// output goes to c.Stdout. The playground is removed even if c panics.
+func runAlone(c *exec.Cmd, binary, name string) error {
+	dir, err := publicTempDir()
+	if err != nil {
 		return err
-	})
+	}
+	defer os.RemoveAll(dir)
+	c.Env = slices.Concat(os.Environ(), c.Env,
+		[]string{binaryEnv + "=" + binary, dirEnv + "=" + dir, "GORACE=atexit_sleep_ms=0"})
+	c.Stderr, c.WaitDelay = c.Stdout, 5*time.Second // a process that the test has left may hold the pipe
+	err = c.Run()
+	markers, _ := filepath.Glob(dir + "/*/" + markerFile) // well formed
+	for _, marker := range markers {
+		logs, problem := newPlayground(binary, filepath.Dir(marker)).remove()
+		if problem != nil {
+			report(c.Stdout, "FAIL", name+":daemons", problem.Error())
+		} else if err != nil {
+			report(c.Stdout, "FAIL", name+":daemons", logs)
+		}
+		err = cmp.Or(err, problem)
+	}
+	return err
+}
+
+// report prints text as the output of a test with the given result, so that go test -json attributes it.
+func report(w io.Writer, result, name, text string) {
+	frame := ""
+	if flag.Lookup("test.v").Value.String() == "test2json" {
+		frame = "\x16"
+	}
+	fmt.Fprintf(w, "%s=== RUN   %s\n%s\n%[1]s--- %[4]s: %[2]s (0.00s)\n", frame, name, text, result)
+}
+
+// publicTempDir creates a directory that the user postgres can reach.
+func publicTempDir() (string, error) {
+	dir, err := os.MkdirTemp("", "pgctl-e2e-")
+	if err != nil {
+		return "", err
+	}
+	return dir, os.Chmod(dir, 0o755)
 }

@@ -280,6 +280,9 @@ func TestFailsafe(t *testing.T) {
 
 // The guard's resident memory is small and locked.
 func TestGuardMemory(t *testing.T) {
+	if withRace {
+		t.Skip("the race detector multiplies the memory")
+	}
 	for _, host := range []string{"dev-1", "dev-2", "dev-3", "dev-4"} {
 		proc := fmt.Sprintf("/proc/%d/", processesOf(t, host).Guard)
 		kilobytes := func(file, key string) (sum int) {

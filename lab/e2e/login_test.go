@@ -40,11 +40,12 @@ func rerunWithPAM(t *testing.T) {
 	}
 	c := netnsCommand("unshare", "--mount", "sh", "-c", `mount --bind "$0" /etc/pam.d && exec "$@"`, dir,
 		os.Args[0], "-test.v", "-test.run", "^"+t.Name()+"$")
-	c.Env = append(os.Environ(), pamEnv+"=1", binaryEnv+"="+testbed.binary, claimsEnv+"=")
-	if out, err := c.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	} else if strings.Contains(string(out), "--- SKIP") {
-		t.Skipf("%s", out)
+	var out strings.Builder
+	c.Env, c.Stdout = []string{pamEnv + "=1"}, &out
+	if err := runAlone(c, testbed.binary, t.Name()); err != nil {
+		t.Fatalf("%v\n%s", err, &out)
+	} else if strings.Contains(out.String(), "--- SKIP") {
+		t.Skipf("%s", &out)
 	}
 }
 

@@ -1,5 +1,8 @@
 // Package e2e tests the pgctl binary end to end, with several hosts on this machine, real PostgreSQL, and a
 // client that records every acknowledged row.
+//
+// Every test has a new playground of four hosts, testbed. It may stop hosts and change settings, and need not undo
+// anything.
 package e2e
 
 import (
@@ -12,9 +15,11 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -23,49 +28,81 @@ import (
 	"github.com/pgctl/pgctl/lab/harness"
 )
 
-// playground is the set of hosts shared by the tests of one process.
+// playground is a set of hosts on this machine.
 type playground struct {
 	binary string
 	dir    string
 	env    []string
 }
 
+// testbed is the playground of the running test.
 var testbed *playground
 
-// runInPlayground starts a playground in dir, runs the selected tests and removes the playground.
-func runInPlayground(m *testing.M, binary, dir string) (status int) {
-	p := &playground{binary: binary, dir: filepath.Join(dir, "playground")}
-	p.env = append(os.Environ(), "PGCTL_DEV_DIR="+p.dir, "PGCTL_CONFIG="+filepath.Join(p.dir, "client.toml"))
-	if err := p.setNetwork(os.Getenv(networkEnv)); err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		return 1
-	}
-	up := p.command("dev", "up", "--hosts", "4", "--no-backups") // tests that need backups name a repository
-	// These would break the daemons' connections if they were not ignored.
-	up.Env = slices.Concat(p.env, []string{"PGPASSWORD=wrong", "PGSERVICE=missing", "PGTARGETSESSIONATTRS=standby"})
-	if out, err := up.CombinedOutput(); err != nil {
-		fmt.Fprintf(os.Stderr, "failed to start the playground: %v\n%s\n", err, out)
-		status = 1
-	} else {
-		testbed = p
-		status = runUnclaimed(m)
-	}
-	if status != 0 {
-		logs, _ := p.command("dev", "logs").CombinedOutput()
-		var output strings.Builder
-		for line := range strings.Lines(string(logs)) {
-			if !strings.Contains(line, "raft: ") { // noise about servers that tests killed
-				output.WriteString(line)
-			}
-		}
-		fmt.Fprintf(os.Stderr, "daemon logs:\n%s\n", lastLines(output.String(), 200))
-	}
-	if out, err := p.command("dev", "down", "--purge").CombinedOutput(); err != nil {
-		fmt.Fprintf(os.Stderr, "failed to stop the playground: %v\n%s\n", err, out)
-		return 1
-	}
-	return status
+const markerFile = ".pgctl-dev" // in the directory of every playground
+
+func newPlayground(binary, dir string) *playground {
+	env := append(os.Environ(), "PGCTL_DEV_DIR="+dir, "PGCTL_CONFIG="+filepath.Join(dir, "client.toml"))
+	return &playground{binary: binary, dir: dir, env: slices.Clip(env)}
 }
+
+// startPlayground starts testbed, and waits until placement can choose from all of its hosts.
+func startPlayground() error {
+	testbed = newPlayground(os.Getenv(binaryEnv), filepath.Join(os.Getenv(dirEnv), "playground"))
+	if err := testbed.setNetwork(os.Getenv(networkEnv)); err != nil {
+		return err
+	}
+	up := testbed.command("dev", "up", "--hosts", "4", "--no-backups") // tests that need backups name a repository
+	// These would break the daemons' connections if they were not ignored.
+	up.Env = append(up.Env, "PGPASSWORD=wrong", "PGSERVICE=missing", "PGTARGETSESSIONATTRS=standby")
+	if out, err := up.CombinedOutput(); err != nil {
+		return fmt.Errorf("failed to start the playground: %w\n%s", err, out)
+	}
+	return harness.Poll(context.Background(), waitTimeout, "heartbeats", func(context.Context) error { return allAlive() })
+}
+
+// allAlive returns an error unless every host has sent a heartbeat in the last second.
+func allAlive() error {
+	var hosts []api.HostDetail
+	out, _ := runCLI("", "hosts", "-o", "json") // an error does not decode
+	err := json.Unmarshal([]byte(out), &hosts)
+	for _, h := range hosts {
+		if h.HeartbeatAgeMs == nil || *h.HeartbeatAgeMs > 1000 {
+			return fmt.Errorf("no heartbeat from %s", h.Name)
+		}
+	}
+	return err
+}
+
+// remove stops and deletes the playground, and returns the end of each daemon's log. A report of the race detector in
+// a log is an error.
+func (p *playground) remove() (logs string, err error) {
+	var hosts []processes
+	out, _ := p.command("dev", "status", "-o", "json").Output() // if it fails, dev down stops the daemons
+	_ = json.Unmarshal(out, &hosts)
+	for _, h := range hosts {
+		if h.Daemon > 1 {
+			_ = syscall.Kill(h.Daemon, syscall.SIGKILL) // stopping them in turn takes two seconds
+		}
+	}
+	files, _ := filepath.Glob(p.dir + "/*/daemon.log") // well formed
+	for _, file := range files {
+		text, readErr := os.ReadFile(file)
+		err = errors.Join(err, readErr)
+		if race := raceReport.Find(text); race != nil {
+			err = errors.Join(err, fmt.Errorf("data race in %s:\n%s", file, race))
+		}
+		logs += file + ":\n" + lastLines(string(raftNoise.ReplaceAll(text, nil)), 40)
+	}
+	if out, downErr := p.command("dev", "down", "--purge").CombinedOutput(); downErr != nil {
+		err = errors.Join(err, fmt.Errorf("failed to remove the playground: %w\n%s", downErr, out))
+	}
+	return logs, err
+}
+
+var (
+	raceReport = regexp.MustCompile(`(?s)WARNING: DATA RACE.*?(\n=====|$)`)
+	raftNoise  = regexp.MustCompile(`(?m)^.*raft: .*\n`) // about servers that tests have killed
+)
 
 func lastLines(text string, n int) string {
 	lines := strings.Split(text, "\n")
@@ -184,15 +221,10 @@ func waitHealthy(t testing.TB, cluster string, standbys int) {
 	})
 }
 
-// killHost kills all processes of a host. If the test fails, the host is restarted for later tests.
+// killHost kills all processes of a host.
 func killHost(t *testing.T, host string) {
 	t.Helper()
 	mustRun(t, "dev", "kill", host)
-	t.Cleanup(func() {
-		if t.Failed() {
-			_, _ = runCLI("", "dev", "start", host)
-		}
-	})
 }
 
 // primaryOf returns the names of the primary and its host, or empty strings if there is none.

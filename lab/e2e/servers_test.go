@@ -11,28 +11,6 @@ import (
 	"github.com/pgctl/pgctl/api"
 )
 
-// isolatedEnv is set in a process that runs one destructive test in a private playground.
-const isolatedEnv = "PGCTL_E2E_ISOLATED"
-
-// rerunIsolated runs the current test in a child process with its own playground and network namespace. It
-// returns true in the parent and false in the child.
-func rerunIsolated(t *testing.T) bool {
-	t.Helper()
-	if os.Getenv(isolatedEnv) != "" {
-		return false
-	}
-	if !netnsAvailable() {
-		t.Skip("requires permission to create a network namespace")
-	}
-	lane := netnsCommand(os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v")
-	lane.Env = append(os.Environ(), binaryEnv+"="+testbed.binary, isolatedEnv+"=yes", claimsEnv+"=")
-	out, err := lane.CombinedOutput()
-	if t.Logf("%s", out); err != nil {
-		t.Fatal(err)
-	}
-	return true
-}
-
 // waitForServers waits until the Raft group has a leader and exactly the named voters, given in sorted order.
 func waitForServers(t *testing.T, name string, names ...string) {
 	t.Helper()
@@ -55,9 +33,6 @@ func waitForServers(t *testing.T, name string, names ...string) {
 // recovers the group from the survivor, and the returning servers abandon their old group. No acknowledged
 // row is lost.
 func TestServerLossAndRecovery(t *testing.T) {
-	if rerunIsolated(t) {
-		return
-	}
 	mustRun(t, "settings", "set", "servers.patience", "6s")
 	apply(t, manifest("rim", 2, "pgctl: {placement: {dataCenters: [a]}}")) // dev-1 and dev-4
 	waitHealthy(t, "rim", 1)

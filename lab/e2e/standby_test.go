@@ -15,20 +15,13 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-// patroniEnv names the directory with patroni and etcd, and enables the tests in this file.
+// patroniEnv names the directory with patroni and etcd.
 const patroniEnv = "PGCTL_TEST_PATRONI"
-
-func requireStandbyTests(t *testing.T) {
-	t.Helper()
-	if os.Getenv(patroniEnv) == "" {
-		t.Skip("takes minutes; run make test-import")
-	}
-}
 
 // A standby cluster replaces a lost leader, refuses a cutover without proof, and is promoted without loss although the
 // host of its leader fails at that moment.
 func TestStandbyFaults(t *testing.T) {
-	requireStandbyTests(t)
+	soakOnly(t)
 	const name = "follower"
 	old := startDebianServer(t)
 	mustImport(t, name, 3, old.address())
@@ -88,7 +81,7 @@ func waitForRefusal(t *testing.T, cluster, reason string) {
 
 // An import is restarted, moved and copied again on request, and leaves no trace on the source when it is aborted.
 func TestStandbyMaintenanceAndAbort(t *testing.T) {
-	requireStandbyTests(t)
+	soakOnly(t)
 	const name = "aborted"
 	old := startDebianServer(t)
 	mustImport(t, name, 2, old.address())
@@ -119,7 +112,7 @@ func TestStandbyMaintenanceAndAbort(t *testing.T) {
 
 // An abort ends only once the standby leader is known to be stopped, and keeps pgctl's role for those who need it.
 func TestStandbyMaintenanceOfSharedSource(t *testing.T) {
-	requireStandbyTests(t)
+	soakOnly(t)
 	old := startDebianServer(t)
 	const roles = "select count(*) from pg_roles where rolname = 'pgctl'"
 	mustImport(t, "slotless", 1, old.address())
@@ -185,6 +178,9 @@ postgresql:
 func startPatroni(t *testing.T) (members []*patroniMember, addresses []string) {
 	t.Helper()
 	bin, etcd := os.Getenv(patroniEnv), testport.Reserve(t)
+	if bin == "" {
+		t.Skip("requires Patroni in " + patroniEnv + "; make soak NAME=import installs it")
+	}
 	clients, peers := fmt.Sprint("http://127.0.0.1:", etcd), fmt.Sprint("http://127.0.0.1:", testport.Reserve(t))
 	startCommand(t, exec.Command(filepath.Join(bin, "etcd"), "--data-dir", t.TempDir(),
 		"--listen-client-urls", clients, "--advertise-client-urls", clients, "--listen-peer-urls", peers))
@@ -239,7 +235,7 @@ func splitByRole(t *testing.T, members []*patroniMember) (primary *patroniMember
 
 // The primary of a Patroni cluster crashes during the import. Its roles have MD5 passwords.
 func TestStandbyOfPatroni(t *testing.T) {
-	requireStandbyTests(t)
+	soakOnly(t)
 	const name = "from-patroni"
 	members, addresses := startPatroni(t)
 	first, others := splitByRole(t, members)
@@ -278,7 +274,7 @@ func TestStandbyOfPatroni(t *testing.T) {
 
 // The source fails over to a standby that lacks WAL which the standby cluster has replayed.
 func TestStandbyDiverges(t *testing.T) {
-	requireStandbyTests(t)
+	soakOnly(t)
 	const name = "diverged"
 	old, next := startDebianServer(t), newOutsideServer(t)
 	mustImport(t, name, 2, old.address(), next.address())
@@ -315,7 +311,7 @@ func (s *outsideServer) configure(hba string) {
 
 // A standby cluster follows the backup repository of another cluster through a switchover, and is promoted.
 func TestStandbyOfRepository(t *testing.T) {
-	requireStandbyTests(t)
+	soakOnly(t)
 	const name = "mirror"
 	s := newBackupStory(t, "mirrored", "15", "repository: "+archiveDir(t))
 	login := parseURL(t, dsn(t, s.name)).User.String()
@@ -356,7 +352,7 @@ func TestStandbyOfRepository(t *testing.T) {
 
 // The way out, as in docs/migrating.md: a plain PostgreSQL follows a pgctl cluster under a writer, and is promoted.
 func TestStandbyLeavesPgctl(t *testing.T) {
-	requireStandbyTests(t)
+	soakOnly(t)
 	const name = "leaving"
 	withRules := func(instances int, clients string) string {
 		rules := "patroni: {pg_hba: ['hostssl replication postgres all scram-sha-256', " +

@@ -21,12 +21,9 @@ import (
 // passwords, secrets and settings back from the repository and one key. On the way, a logical backup is loaded.
 func TestTotalLoss(t *testing.T) {
 	requireAgeAndZstd(t)
-	shared := testbed
-	mustRun(t, "dev", "down") // playgrounds have fixed ports
-	t.Cleanup(func() {
-		testbed = shared
-		mustRun(t, "dev", "up")
-	})
+	if _, err := testbed.remove(); err != nil { // playgrounds have fixed ports
+		t.Fatal(err)
+	}
 	lost := usePlayground(t, "lost")
 	repository, teamKey := lost.dir+"/backups", filepath.Join(t.TempDir(), "team.key")
 	createLostClusters(t, repository, teamKey)
@@ -68,9 +65,7 @@ func TestTotalLoss(t *testing.T) {
 
 // The servers save snapshots to S3, and the CLI reads them from there. TestTotalLoss covers the rest.
 func TestRestoreReadsSnapshotFromS3(t *testing.T) {
-	if os.Getenv("PGCTL_BACKUP_MATRIX") == "" {
-		t.Skip("too slow for make test; run make test-backup")
-	}
+	soakOnly(t)
 	key := filepath.Join(t.TempDir(), "key")
 	writeAgeKey(t, key)
 	url, endpoint := "s3://"+s3test.Bucket+"/state", s3test.Start(t)
@@ -104,20 +99,9 @@ func writeAgeKey(t *testing.T, file string) {
 
 // usePlayground starts a playground of two hosts, which the helpers use until the test has ended.
 func usePlayground(t *testing.T, name string, flags ...string) *playground {
-	p := &playground{binary: testbed.binary, dir: filepath.Join(filepath.Dir(testbed.dir), name)}
-	p.env = append(os.Environ(), "PGCTL_DEV_DIR="+p.dir, "PGCTL_CONFIG="+filepath.Join(p.dir, "client.toml"))
-	t.Cleanup(func() {
-		if t.Failed() {
-			logs, _ := p.command("dev", "logs").CombinedOutput()
-			t.Logf("daemon logs of playground %s:\n%s", name, lastLines(string(logs), 60))
-		}
-		if out, err := p.command("dev", "down", "--purge").CombinedOutput(); err != nil {
-			t.Errorf("failed to remove playground %s: %v\n%s", name, err, out)
-		}
-	})
-	testbed = p
+	testbed = newPlayground(testbed.binary, filepath.Join(filepath.Dir(testbed.dir), name))
 	mustRun(t, append([]string{"dev", "up", "--hosts", "2"}, flags...)...)
-	return p
+	return testbed
 }
 
 // createLostClusters creates ledger, with encrypted backups; loaded, in the default repository; and bare, without.

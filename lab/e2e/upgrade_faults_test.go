@@ -16,13 +16,6 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-func requireUpgradeMatrix(t *testing.T) {
-	t.Helper()
-	if os.Getenv("PGCTL_UPGRADE_MATRIX") == "" {
-		t.Skip("takes minutes; run make test-upgrade")
-	}
-}
-
 // breakpoints is an installation of PostgreSQL 18 whose initdb and pg_upgrade run the real programs, but can be stopped
 // or made to fail before and after. A breakpoint is named PROGRAM.{rehearsal,real}.{before,after}.
 type breakpoints struct {
@@ -85,7 +78,7 @@ func (b breakpoints) await(point string) {
 
 // One upgrade is interrupted in each phase, under one writer, until it succeeds.
 func TestMajorUpgradeFaults(t *testing.T) {
-	requireUpgradeMatrix(t)
+	soakOnly(t)
 	const name, rehearsal, prepare, linked = "shaken", "pg_upgrade.rehearsal.before", "initdb.real.before",
 		"pg_upgrade.real.after"
 	b, text := installBreakpoints(t), manifest(name, 3)
@@ -179,7 +172,7 @@ func TestMajorUpgradeFaults(t *testing.T) {
 // The rehearsal finds a role's setting that the new version lacks, which pg_upgrade --check does not. The cluster has
 // one instance, whose files are therefore copied.
 func TestMajorUpgradeRehearsal(t *testing.T) {
-	requireUpgradeMatrix(t)
+	soakOnly(t)
 	installForUpgrade(t, binOf(t, 18))
 	s := &backupStory{t: t, name: "rehearsed"}
 	text := manifest(s.name, 1)
@@ -218,7 +211,7 @@ func TestMajorUpgradeRehearsal(t *testing.T) {
 // In lease mode a rollback loses no commit either. In strict mode the new primary opens only with its standby, here
 // after a wait for the maintenance window.
 func TestMajorUpgradeDurability(t *testing.T) {
-	requireUpgradeMatrix(t)
+	soakOnly(t)
 	const name, failure = "durable", "pg_upgrade.real.after.fail"
 	b := installBreakpoints(t)
 	lease := manifest(name, 2, "pgctl: {durability: {mode: lease}}")

@@ -5,6 +5,8 @@ package harness
 import (
 	"context"
 	"fmt"
+	"os"
+	"strconv"
 	"time"
 
 	"github.com/pgctl/pgctl/api"
@@ -19,6 +21,16 @@ const (
 	// number of rows a writer can have in flight.
 	ProgressRows = 40
 )
+
+// TimeIsUpReason is the message of a test that is skipped because of TimeIsUp.
+const TimeIsUpReason = "the time limit of make soak has passed"
+
+// TimeIsUp reports whether the Unix time in PGCTL_TEST_UNTIL has passed. Tests that start hosts then skip, because
+// interrupting them would leave the hosts running.
+func TimeIsUp() bool {
+	until, err := strconv.ParseInt(os.Getenv("PGCTL_TEST_UNTIL"), 10, 64)
+	return err == nil && time.Now().Unix() >= until
+}
 
 // Poll calls check until it returns nil, timeout elapses or ctx is canceled. The context passed to check expires with
 // the timeout. On failure, the error reads "waiting for <what>" and wraps the last error of check.
