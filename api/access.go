@@ -39,13 +39,13 @@ type AuditLog struct {
 	Entries []model.AuditEntry `json:"entries"` // most recent entries, oldest first
 }
 
-// CA is the response to GET /v1/authority: the intermediate CA that signs host certificates.
+// CA is the response to GET /v1/ca: the intermediate CA that signs host certificates.
 type CA struct {
 	Meta
 	Certificate string `json:"certificate"` // PEM
 }
 
-// CAKey is the body of PUT /v1/authority.
+// CAKey is the body of PUT /v1/ca.
 type CAKey struct {
 	Certificate string `json:"certificate"` // PEM; signed by the root CA
 	Key         string `json:"key"`         // PEM; stored encrypted

@@ -22,7 +22,7 @@ const (
 	MaintenanceContinue   MaintenanceAction = "continue"   // dismiss a failed rollout, which holds back other clusters
 )
 
-// MaintenanceRequest is the body of POST /v1/clusters/{name}/orders.
+// MaintenanceRequest is the body of POST /v1/clusters/{name}/maintenance.
 type MaintenanceRequest struct {
 	Action   MaintenanceAction `json:"action"`
 	Instance string            `json:"instance,omitempty"` // instance to restart, reinitialize or promote

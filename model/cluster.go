@@ -108,7 +108,7 @@ type Resources struct {
 
 // Archive configures WAL archiving. The zero value disables it.
 type Archive struct {
-	Dir string `json:"folder,omitempty"` // absolute path on a file system shared by all hosts
+	Dir string `json:"directory,omitempty"` // absolute path on a file system shared by all hosts
 }
 
 // Durability configures synchronous replication and the data loss that automatic failover may accept.

@@ -340,21 +340,8 @@ func (c *controller) view(
 		})
 	}
 	c.countPrimaries(state, &v)
-	v.CanReserve = ha.ForeignMember(&v) != nil && allHostsAtLevel(state, reservedTimelineLevel)
 	m.Observe(&v, c.node.Observer.now(), c.node.Observer.resetAt())
 	return v
-}
-
-// reservedTimelineLevel is the store's feature level that introduced model.Leadership.ReservedTimeline.
-const reservedTimelineLevel = 3
-
-func allHostsAtLevel(state State, level int) bool {
-	for h := range state.Hosts() {
-		if h.Level < level {
-			return false
-		}
-	}
-	return true
 }
 
 func findMember(members []ha.Member, incarnation model.Incarnation) *ha.Member {

@@ -67,20 +67,12 @@ func (n *Node) runKeepalives(ctx context.Context) {
 func (n *Node) sendHeartbeat() int {
 	// A host that hears nothing from the servers would not receive their requests either.
 	complete := n.resendReports.Swap(false) || n.Store.Age() > ha.CutOffStoreAge
-	compact := allHostsAtLevel(n.Store.State(), compactReportLevel)
 	now := n.Clock()
 	n.mu.Lock()
 	payloads := make([][]byte, 0, len(n.agents)+1)
 	for _, a := range n.agents {
 		report := a.currentReport(now)
-		var data []byte
-		var err error
-		if compact {
-			data, err = a.encoder.encode(report, complete)
-		} else {
-			data, err = json.Marshal(report)
-		}
-		if err == nil {
+		if data, err := a.encoder.encode(report, complete); err == nil {
 			payloads = append(payloads, data)
 		}
 		if report.Writing {

@@ -15,13 +15,9 @@ import (
 // window and a free worker. The record lets it finish after the window has closed or the Raft leader has changed.
 // Nothing here is consulted for a failover or a repair.
 
-const (
-	// rolloutKey is the runAsync key of all changes to rollouts. They are proposed one at a time, so that waiting
-	// clusters do not all compete for a free worker.
-	rolloutKey = "planned work"
-	// rolloutLevel is the store's feature level that introduced rollouts.
-	rolloutLevel = 4
-)
+// rolloutKey is the runAsync key of all changes to rollouts. They are proposed one at a time, so that waiting
+// clusters do not all compete for a free worker.
+const rolloutKey = "planned work"
 
 // stepTimer measures how long a running rollout has taken no step. A new Raft leader restarts it.
 type stepTimer struct {
@@ -46,7 +42,7 @@ func (c *controller) admitRestart(
 	switch {
 	case m.RestartWait(cluster, causes, now) != nil:
 		return false, false
-	case r.Running || !allHostsAtLevel(state, rolloutLevel):
+	case r.Running:
 		return true, false
 	case causes.Requested:
 		m.Workers = 0

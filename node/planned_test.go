@@ -25,9 +25,6 @@ func newWindowFixture(t *testing.T) *windowFixture {
 	f.node.Clock = func() time.Duration { return boot + f.elapsed }
 	spec := &f.store.state.cluster.Spec
 	spec.MaintenanceWindows = []string{"01:00-02:00"}
-	for at := range f.store.state.hosts {
-		f.store.state.hosts[at].Level = rolloutLevel
-	}
 	return f
 }
 

@@ -18,11 +18,9 @@ import (
 //	the ages listed by agesOf, each a varint of nanoseconds
 //	the report with those ages zero, as JSON; optional
 //
-// A server that does not know a version treats the report as lost and asks for all contents. A payload may also be a
-// plain JSON report, which is all that servers below compactReportLevel understand.
+// A server that does not know a version treats the report as lost and asks for all contents.
 const (
-	compactReport      = 1
-	compactReportLevel = 3
+	compactReport = 1
 	// contentRepeats is the number of heartbeats that carry a new content, so that packet loss rarely costs a round trip.
 	contentRepeats = 3
 )
@@ -75,9 +73,6 @@ func newReportDecoder() *reportDecoder {
 func (d *reportDecoder) decode(payload []byte) (r ha.Report, missing bool) {
 	const headerSize = 1 + 8
 	if len(payload) < headerSize || payload[0] != compactReport {
-		if json.Unmarshal(payload, &r) != nil {
-			return ha.Report{}, false
-		}
 		return r, false
 	}
 	version, rest := binary.BigEndian.Uint64(payload[1:]), payload[headerSize:]

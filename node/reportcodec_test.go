@@ -1,7 +1,6 @@
 package node
 
 import (
-	"encoding/json"
 	"net/netip"
 	"reflect"
 	"testing"
@@ -47,12 +46,6 @@ func TestServerAsksForMissedReport(t *testing.T) {
 	host, server, sent := newFixture(t), newFixture(t).node, &lastPayloads{}
 	a := &agent{node: host.node, report: ha.Report{Instance: "shop-0", State: ha.Running}}
 	host.node.sender, host.node.agents["shop-0"] = sent, a
-	if host.node.sendHeartbeat(); !json.Valid((*sent)[0]) {
-		t.Errorf("older servers get %q", (*sent)[0])
-	}
-	for n := range host.store.state.hosts {
-		host.store.state.hosts[n].Level = compactReportLevel
-	}
 	now := boot
 	server.Clock = func() time.Duration { return now }
 	deliver := func() (InstanceReport, []byte) {

@@ -11,8 +11,6 @@ type SetBackups struct {
 
 func (SetBackups) kind() string { return "backups.set" }
 
-func (SetBackups) minLevel() int { return 3 }
-
 func (c SetBackups) check() error { return checkName("cluster", c.Cluster, maxClusterName) }
 
 // allowedFor admits the cluster's hosts, which can write to its repository anyway.

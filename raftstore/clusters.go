@@ -51,49 +51,6 @@ func (c PutCluster) check() error {
 	return PutSecrets{Secrets: c.Secrets}.check()
 }
 
-func (c PutCluster) minLevel() int {
-	if c.Cluster.Spec.Standby.Enabled() {
-		return CutOver{}.minLevel()
-	}
-	if c.Cluster.Upgrade != nil {
-		return upgradeLevel
-	}
-	if len(c.Cluster.Spec.MaintenanceWindows) > 0 {
-		return rolloutLevel
-	}
-	if s := &c.Cluster.Spec; s.TuningProfile != "" || s.Resources.MemoryRequest != 0 || len(c.Cluster.Reserved) > 0 {
-		return 4
-	}
-	if c.Cluster.Spec.AutoGrow != (model.AutoGrow{}) || c.Cluster.Spec.WALVolume != (model.Volume{}) {
-		return 4
-	}
-	if level := sourceLevel(c.Cluster.Source, c.TakeOver); level > 0 {
-		return level
-	}
-	spec := &c.Cluster.Spec
-	if spec.Pooler.Enabled() || len(spec.VirtualIPs) > 0 || len(spec.PreparedDatabases)+len(spec.Slots) > 0 {
-		return 3
-	}
-	if spec.TLS.SecretName != "" || !spec.Rotation.IsZero() || c.Cluster.OSUser != 0 {
-		return 3
-	}
-	if spec.Backup != (model.Backup{}) || spec.Clone.Cluster != "" {
-		return 3
-	}
-	if spec.LogicalBackup != (model.LogicalBackup{}) {
-		return 3
-	}
-	return min(len(spec.Pool), 1)
-}
-
-// sourceLevel returns the feature level that a command needs in order to name a source.
-func sourceLevel(source model.Source, takeOver bool) int {
-	if source != model.Manual || takeOver {
-		return 3
-	}
-	return 0
-}
-
 func (c PutCluster) apply(t *tx) error {
 	next := c.Cluster
 	old := find[model.Cluster](t, clustersTable, next.Name)
@@ -189,14 +146,6 @@ type DeleteCluster struct {
 
 func (DeleteCluster) kind() string { return "cluster.delete" }
 
-func (c DeleteCluster) minLevel() int {
-	level := sourceLevel(c.Source, c.TakeOver)
-	if c.Again {
-		return max(level, 2)
-	}
-	return level
-}
-
 func (c DeleteCluster) check() error {
 	if c.Keep < 0 {
 		return model.Errorf(model.CodeInvalid, "retention period %v is negative", c.Keep).At("keep")
@@ -238,8 +187,6 @@ type AgeCluster struct {
 
 func (AgeCluster) kind() string { return "cluster.age" }
 
-func (AgeCluster) minLevel() int { return 2 }
-
 func (c AgeCluster) check() error {
 	if c.By <= 0 {
 		return model.Errorf(model.CodeInvalid, "elapsed time %v is not positive", c.By).At("by")
@@ -280,8 +227,6 @@ type UndeleteCluster struct {
 }
 
 func (UndeleteCluster) kind() string { return "cluster.undelete" }
-
-func (c UndeleteCluster) minLevel() int { return sourceLevel(c.Source, c.TakeOver) }
 
 func (c UndeleteCluster) check() error {
 	return cmp.Or(checkName("name", c.Name, maxClusterName), c.Source.Check())

@@ -16,7 +16,7 @@ import (
 
 const (
 	versionFile = "VERSION"
-	dirFormat   = "pgctl raftstore 3\n" // content of versionFile
+	dirFormat   = "pgctl raftstore 4\n" // content of versionFile
 )
 
 // initDir creates the store directory if needed, locks it and returns the server's identity. A new directory is
@@ -57,11 +57,6 @@ func checkDirFormat(dir string) (initialized bool, err error) {
 		return false, nil
 	case dirFormat:
 		return true, nil
-	case "pgctl raftstore 1\n", "pgctl raftstore 2\n":
-		// The steps are in the message, not in a hint, so that they reach the journal however the error is logged.
-		return false, model.Errorf(model.CodeRefused, "store directory %s has an old format that is no longer "+
-			"supported: run `pgctl snapshot save FILE` with the previous pgctl version, stop all daemons, move this "+
-			"directory aside on every server, start the new version and run `pgctl snapshot restore FILE`", dir)
 	}
 	return false, model.Errorf(model.CodeRefused, "store directory %s has unknown format %.40q", dir, format).
 		WithHint("use the pgctl version that wrote it")

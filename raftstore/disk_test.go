@@ -113,15 +113,15 @@ func TestOpenSyncsLog(t *testing.T) {
 	}
 }
 
-func TestOldDirectoryIsRefusedUnmodified(t *testing.T) {
+func TestUnknownDirectoryFormatIsRefusedUnmodified(t *testing.T) {
 	dir := t.TempDir()
-	files := map[string]string{versionFile: "pgctl raftstore 2\n", databaseFile: "term and vote", "lock": "4711"}
+	files := map[string]string{versionFile: "pgctl raftstore 99\n", databaseFile: "term and vote", "lock": "4711"}
 	for name, content := range files {
 		must(t, os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600))
 	}
 	_, err := Open(Config{Dir: dir, Name: "a", Listen: "127.0.0.1:0"})
 	wantError(t, err, model.CodeRefused, "")
-	for _, want := range []string{dir, "pgctl snapshot save", "pgctl snapshot restore"} {
+	for _, want := range []string{dir, "unknown format"} {
 		if !strings.Contains(err.Error(), want) {
 			t.Errorf("error %q does not mention %q", err, want)
 		}

@@ -31,8 +31,6 @@ type PutGitSync struct {
 
 func (PutGitSync) kind() string { return "git-sync.put" }
 
-func (PutGitSync) minLevel() int { return 3 }
-
 func (c PutGitSync) check() error { return checkName("name", c.Config.Name, maxClusterName) }
 
 func (c PutGitSync) apply(t *tx) error {
@@ -60,8 +58,6 @@ type SetGitStatus struct {
 
 func (SetGitStatus) kind() string { return "git-sync.status" }
 
-func (SetGitStatus) minLevel() int { return 3 }
-
 func (c SetGitStatus) check() error { return checkName("name", c.Name, maxClusterName) }
 
 func (c SetGitStatus) apply(t *tx) error {
@@ -88,8 +84,6 @@ type DeleteGitSync struct {
 }
 
 func (DeleteGitSync) kind() string { return "git-sync.delete" }
-
-func (DeleteGitSync) minLevel() int { return 3 }
 
 func (c DeleteGitSync) check() error { return checkName("name", c.Name, maxClusterName) }
 

@@ -18,8 +18,6 @@ type SetRestore struct {
 
 func (SetRestore) kind() string { return "cluster.restore" }
 
-func (SetRestore) minLevel() int { return 3 }
-
 func (c SetRestore) check() error { return checkName("cluster", c.Cluster, maxClusterName) }
 
 func (c SetRestore) apply(t *tx) error {
@@ -64,8 +62,6 @@ type ReplaceData struct {
 }
 
 func (ReplaceData) kind() string { return "cluster.replace" }
-
-func (ReplaceData) minLevel() int { return 3 }
 
 func (c ReplaceData) check() error { return checkName("cluster", c.Cluster, maxClusterName) }
 

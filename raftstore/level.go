@@ -11,33 +11,11 @@ import (
 // Level is the feature level of this binary: the commands, fields and rows that it understands. When adding one that
 // other daemons must not ignore, raise Level and return it from the command's minLevel method. Apply refuses such a
 // command until every host has that level, since an older server would halt and an older agent would ignore the spec.
-//
-//	1  storage pools; a host starts to report its pools once all hosts support them
-//	2  elapsed retention time of deleted clusters, and changing the retention period
-//	3  the hosts' inventories of locales, libraries and extensions; poolers and virtual IPs; rollback of parameters;
-//	   reserved timelines; prepared databases, permanent slots and teams;
-//	   named secrets, spec.tls and password rotation; backups, clones and restores;
-//	   the source of a cluster, and git sources
-//	   OS users of clusters, team limits and deleting passwords
-//	4  maintenance windows and rollouts
-//	   the hosts' capacity, reserved room, memory requests, tuning profiles and moves of instances
-//	   enforced volumes, their automatic growth and WAL volumes
-//	   standby clusters
-//	   major version upgrades
-const Level = 4
+const Level = 1
 
 // leveled is implemented by commands that may require a feature level.
 type leveled interface {
 	minLevel() int
-}
-
-// Level returns the highest feature level that all hosts support.
-func (s *State) Level() int {
-	least := Level
-	for h := range s.Hosts() {
-		least = min(least, h.Level)
-	}
-	return least
 }
 
 // checkLevel returns an error if any host lacks the feature level that cmds require.
@@ -47,9 +25,6 @@ func (s *State) checkLevel(cmds []Command) error {
 		if l, ok := c.(leveled); ok {
 			need = max(need, l.minLevel())
 		}
-	}
-	if need == 0 {
-		return nil
 	}
 	for h := range s.Hosts() {
 		if h.Level < need {

@@ -3,6 +3,8 @@ package raftstore
 import (
 	"bytes"
 	"encoding/json"
+	"io"
+	"strings"
 	"testing"
 
 	"github.com/hashicorp/raft"
@@ -54,18 +56,31 @@ func TestNewerFieldStopsServer(t *testing.T) {
 	}
 }
 
+// futureCommand needs the next feature level.
+type futureCommand struct{ PutCluster }
+
+func (futureCommand) minLevel() int { return Level + 1 }
+
 // A command above any host's feature level is refused before it can halt a server.
 func TestFeatureLevelIsEnforced(t *testing.T) {
 	m := newTestFSM(t)
-	m.must(PutHost{Host: model.Host{Name: "a", Level: Level}}, PutHost{Host: model.Host{Name: "b", Version: "0.9"}})
-	pooled := putCluster("shop")
-	pooled.Cluster.Spec.Pool = "nvme"
-	wantError(t, m.state().checkLevel([]Command{pooled}), model.CodeUnavailable, "")
-	must(t, m.state().checkLevel([]Command{putCluster("shop")}))
-	m.must(PutHost{Host: model.Host{Name: "b", Level: Level}})
-	must(t, m.state().checkLevel([]Command{pooled}))
-	if m.state().Level() != Level {
-		t.Errorf("Level() = %d", m.state().Level())
+	m.must(PutHost{Host: model.Host{Name: "a", Level: Level + 1}}, PutHost{Host: model.Host{Name: "b", Level: Level}})
+	future := []Command{putCluster("shop"), futureCommand{putCluster("bank")}}
+	wantError(t, m.state().checkLevel(future), model.CodeUnavailable, "")
+	must(t, m.state().checkLevel(future[:1]))
+	m.must(PutHost{Host: model.Host{Name: "b", Level: Level + 1}})
+	must(t, m.state().checkLevel(future))
+}
+
+func TestHandshakeRejectsOtherProtocol(t *testing.T) {
+	peer := func() io.ReadWriter { return bytes.NewBuffer([]byte{99}) }
+	id := &groupIdentity{self: &identity{}, latest: &generationStore{}}
+	_, serverErr := id.serverHandshake(peer())
+	clientErr := id.clientHandshake(peer(), handshake{protocol: streamProtocol})
+	for _, err := range []error{serverErr, clientErr} {
+		if err == nil || !strings.Contains(err.Error(), "protocol version 99") {
+			t.Errorf("got %v, want a version mismatch", err)
+		}
 	}
 }
 

@@ -52,8 +52,6 @@ type PutNamedSecret struct {
 
 func (PutNamedSecret) kind() string { return "named-secret.put" }
 
-func (PutNamedSecret) minLevel() int { return 3 }
-
 func (c PutNamedSecret) check() error {
 	if size := len(c.Secret.Ciphertext); size == 0 || size > maxNamedSecret {
 		return model.Invalid("data", "an encrypted secret must have 1 to %d bytes, not %d", maxNamedSecret, size)
@@ -92,8 +90,6 @@ type DeleteNamedSecret struct {
 }
 
 func (DeleteNamedSecret) kind() string { return "named-secret.delete" }
-
-func (DeleteNamedSecret) minLevel() int { return 3 }
 
 func (c DeleteNamedSecret) check() error { return CheckSecretName(c.Team, c.Name) }
 

@@ -14,8 +14,6 @@ type RollBackParameters struct {
 
 func (RollBackParameters) kind() string { return "cluster.rollback" }
 
-func (RollBackParameters) minLevel() int { return 3 }
-
 func (c RollBackParameters) check() error { return checkName("cluster", c.Cluster, maxClusterName) }
 
 // allowedFor admits the host of the instance. It has the cluster's data and passwords already, and every instance

@@ -16,9 +16,6 @@ const (
 	DefaultWorkers       = 8
 )
 
-// rolloutLevel is the feature level of rollouts and maintenance windows.
-const rolloutLevel = 4
-
 var rolloutsTable = newTable("rollouts", func(r *model.Rollout) string { return rolloutKey(r.Cluster, r.Work) })
 
 func rolloutKey(cluster string, work model.Work) string { return cluster + "\x00" + string(work) }
@@ -52,8 +49,6 @@ type PutRollout struct {
 }
 
 func (PutRollout) kind() string { return "rollout.put" }
-
-func (PutRollout) minLevel() int { return rolloutLevel }
 
 func (c PutRollout) check() error { return checkRollout(c.Rollout.Cluster, c.Rollout.Work) }
 
@@ -98,8 +93,6 @@ type EndRollout struct {
 }
 
 func (EndRollout) kind() string { return "rollout.end" }
-
-func (EndRollout) minLevel() int { return rolloutLevel }
 
 func (c EndRollout) check() error { return checkRollout(c.Cluster, c.Work) }
 

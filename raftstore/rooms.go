@@ -101,8 +101,7 @@ func (l ledger) lacks(h *model.Host, more placement.Amounts) []placement.Shortag
 	return l.room(h).Lacks(more)
 }
 
-// reportingHost returns the named host if it reports its capacity, and otherwise nil. Hosts do so only once all of them
-// have feature level 4, so older servers never have to agree with a decision that depends on one.
+// reportingHost returns the named host if it reports its capacity, and otherwise nil.
 func reportingHost(txn *memdb.Txn, name string) *model.Host {
 	if h := get[model.Host](txn, hostsTable, name); h != nil && h.Capacity != nil {
 		return h

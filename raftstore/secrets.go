@@ -33,13 +33,6 @@ type PutSecrets struct {
 
 func (PutSecrets) kind() string { return "secrets.put" }
 
-func (c PutSecrets) minLevel() int {
-	if c.IfUnchanged {
-		return 3
-	}
-	return 0
-}
-
 func (c PutSecrets) check() error {
 	for _, s := range c.Secrets {
 		if err := checkName("cluster", s.Cluster, maxClusterName); err != nil {
@@ -87,8 +80,6 @@ type DeleteSecrets struct {
 }
 
 func (DeleteSecrets) kind() string { return "secrets.delete" }
-
-func (DeleteSecrets) minLevel() int { return 3 }
 
 func (c DeleteSecrets) check() error { return checkName("cluster", c.Cluster, maxClusterName) }
 

@@ -40,16 +40,6 @@ type PutSetting struct {
 
 func (PutSetting) kind() string { return "setting.put" }
 
-func (c PutSetting) minLevel() int {
-	switch c.Key {
-	case SettingTeamLimits:
-		return 3
-	case SettingWindows, SettingWorkers:
-		return rolloutLevel
-	}
-	return 0
-}
-
 func (c PutSetting) pack(to []byte) []byte {
 	to = appendBytes(appendBytes(to, c.Key), c.Value)
 	if c.Expect == nil {

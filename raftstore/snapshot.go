@@ -18,7 +18,7 @@ import (
 // A snapshot consists of a format line, a JSON header line, rows (table tag, uvarint length, JSON) and a
 // trailer: tag 0, the row count and a CRC-32C of all preceding bytes.
 const (
-	snapshotFormat = "pgctl-state 2\n"
+	snapshotFormat = "pgctl-state 3\n"
 	maxRow         = 4 << 20 // bytes
 )
 
@@ -106,10 +106,7 @@ func (r *crcReader) ReadByte() (byte, error) {
 func readSnapshot(from io.Reader, unmarshal unmarshalFunc, each func(*table, any) error) (uint64, error) {
 	r := &crcReader{in: bufio.NewReaderSize(from, 64<<10)}
 	format := make([]byte, len(snapshotFormat))
-	_, err := io.ReadFull(r, format)
-	if string(format) == snapshotFormatV1 {
-		unmarshal = unmarshalV1(unmarshal)
-	} else if err != nil || string(format) != snapshotFormat {
+	if _, err := io.ReadFull(r, format); err != nil || string(format) != snapshotFormat {
 		return 0, model.Errorf(model.CodeInvalid, "not a pgctl snapshot, or unsupported format %q", format)
 	}
 	line, err := readLine(r)

@@ -12,8 +12,6 @@ type CutOver struct {
 
 func (CutOver) kind() string { return "cluster.cutover" }
 
-func (CutOver) minLevel() int { return 4 }
-
 func (c CutOver) check() error {
 	if !c.Cutover.End.Known() {
 		return model.Invalid("end", "a cutover needs the end of the source's WAL")

@@ -34,8 +34,6 @@ type PutTeam struct {
 
 func (PutTeam) kind() string { return "team.put" }
 
-func (PutTeam) minLevel() int { return 3 }
-
 func (c PutTeam) check() error {
 	if len(c.Team.Members) > MaxTeamMembers {
 		return model.Invalid("members", "a team can have at most %d members", MaxTeamMembers)
@@ -56,8 +54,6 @@ type DeleteTeam struct {
 
 func (DeleteTeam) kind() string { return "team.delete" }
 
-func (DeleteTeam) minLevel() int { return 3 }
-
 func (c DeleteTeam) check() error { return checkName("id", c.ID, maxHostName) }
 
 func (c DeleteTeam) apply(t *tx) error {
@@ -75,8 +71,6 @@ type PutPostgresTeam struct {
 
 func (PutPostgresTeam) kind() string { return "postgres-team.put" }
 
-func (PutPostgresTeam) minLevel() int { return 3 }
-
 func (c PutPostgresTeam) check() error { return checkName("name", c.Team.Name, maxHostName) }
 
 func (c PutPostgresTeam) apply(t *tx) error {
@@ -91,8 +85,6 @@ type DeletePostgresTeam struct {
 }
 
 func (DeletePostgresTeam) kind() string { return "postgres-team.delete" }
-
-func (DeletePostgresTeam) minLevel() int { return 3 }
 
 func (c DeletePostgresTeam) check() error { return checkName("name", c.Name, maxHostName) }
 

@@ -8,9 +8,6 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-// upgradeLevel is the feature level that introduced major version upgrades.
-const upgradeLevel = 4
-
 // keepUpgrade carries over the upgrade of a cluster whose spec changes. If next proposes one, its version and
 // parameters move there, and the spec keeps those of the data. If it does not, a pending upgrade is withdrawn.
 func keepUpgrade(t *tx, old, next *model.Cluster) (err error) {
@@ -76,8 +73,6 @@ type SetUpgrade struct {
 }
 
 func (SetUpgrade) kind() string { return "upgrade.set" }
-
-func (SetUpgrade) minLevel() int { return upgradeLevel }
 
 func (c SetUpgrade) check() error { return checkName("cluster", c.Cluster, maxClusterName) }
 
@@ -232,8 +227,6 @@ type DiscardData struct {
 }
 
 func (DiscardData) kind() string { return "cluster.discard" }
-
-func (DiscardData) minLevel() int { return upgradeLevel }
 
 func (c DiscardData) check() error { return checkName("cluster", c.Cluster, maxClusterName) }
 

@@ -19,8 +19,6 @@ type AddVirtualIPPool struct {
 
 func (AddVirtualIPPool) kind() string { return "vip-pool.add" }
 
-func (AddVirtualIPPool) minLevel() int { return 3 }
-
 func (c AddVirtualIPPool) check() error {
 	if err := checkName("name", c.Pool.Name, maxClusterName); err != nil {
 		return err
@@ -66,8 +64,6 @@ type RemoveVirtualIPPool struct {
 
 func (RemoveVirtualIPPool) kind() string { return "vip-pool.remove" }
 
-func (RemoveVirtualIPPool) minLevel() int { return 3 }
-
 func (c RemoveVirtualIPPool) check() error { return checkName("name", c.Name, maxClusterName) }
 
 func (c RemoveVirtualIPPool) apply(t *tx) error {
@@ -98,8 +94,6 @@ type SetVirtualIPs struct {
 }
 
 func (SetVirtualIPs) kind() string { return "vips.set" }
-
-func (SetVirtualIPs) minLevel() int { return 3 }
 
 func (c SetVirtualIPs) check() error {
 	for _, v := range c.Set {

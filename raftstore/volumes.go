@@ -23,8 +23,6 @@ type ReportVolumes struct {
 
 func (ReportVolumes) kind() string { return "volumes.report" }
 
-func (ReportVolumes) minLevel() int { return 4 }
-
 func (c ReportVolumes) check() error {
 	if len(c.Error) > maxVolumeError {
 		return model.Invalid("error", "is longer than %d bytes", maxVolumeError)
@@ -60,7 +58,7 @@ func (c ReportVolumes) apply(t *tx) error {
 		}
 	}
 	next := *old
-	next.Volumes = model.VolumeStatus{} // empty maps would not be omitted, and older daemons do not know the field
+	next.Volumes = model.VolumeStatus{} // empty maps would not be omitted
 	if len(grown) > 0 {
 		next.Volumes.Grown = grown
 	}
@@ -85,8 +83,7 @@ func keptVolumes(t *tx, old, next *model.Cluster) model.VolumeStatus {
 	return kept
 }
 
-// isEnforced reports whether an instance of c may have a volume of that kind in a pool that enforces sizes. Hosts
-// report such pools only from feature level 4.
+// isEnforced reports whether an instance of c may have a volume of that kind in a pool that enforces sizes.
 func isEnforced(t *tx, c *model.Cluster, kind model.VolumeKind) bool {
 	return slices.ContainsFunc(t.instancesOf(c.Name), func(i model.Instance) bool {
 		h := find[model.Host](t, hostsTable, i.Host)

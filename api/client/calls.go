@@ -162,7 +162,7 @@ func (c *Client) Failover(ctx context.Context, name string, promotion api.Promot
 func (c *Client) RequestMaintenance(
 	ctx context.Context, name string, maintenance api.MaintenanceRequest,
 ) (api.ChangeResult, error) {
-	return c.post(ctx, clusterPath(name, "/orders"), maintenance)
+	return c.post(ctx, clusterPath(name, "/maintenance"), maintenance)
 }
 
 // Password returns the password of a managed PostgreSQL role.
@@ -339,7 +339,7 @@ func (c *Client) Audit(ctx context.Context) (api.AuditLog, error) {
 // CA returns the certificate of the intermediate CA that signs host certificates.
 func (c *Client) CA(ctx context.Context) (api.CA, error) {
 	var out api.CA
-	return out, c.get(ctx, "/authority", nil, &out)
+	return out, c.get(ctx, "/ca", nil, &out)
 }
 
 // SetCA replaces the intermediate CA that signs host certificates.
@@ -349,7 +349,7 @@ func (c *Client) SetCA(ctx context.Context, next api.CAKey) (api.ChangeResult, e
 	if err != nil {
 		return out, err
 	}
-	return out, c.call(ctx, request{method: http.MethodPut, path: "/authority", body: body, idempotent: true}, &out)
+	return out, c.call(ctx, request{method: http.MethodPut, path: "/ca", body: body, idempotent: true}, &out)
 }
 
 // RevokeCertificate revokes the certificate with the given hexadecimal SHA-256 fingerprint.

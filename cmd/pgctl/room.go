@@ -25,7 +25,7 @@ func (s *session) hostsWithRoom(ctx context.Context) ([]hostWithRoom, error) {
 		return nil, err
 	}
 	rooms, err := s.api.Rooms(ctx, client.ReadOptions{})
-	if err != nil && model.CodeOf(err) != model.CodeNotFound { // an older daemon lacks the route
+	if err != nil {
 		return nil, err
 	}
 	hosts := make([]hostWithRoom, len(out.Hosts))

@@ -50,10 +50,7 @@ func failoverCommand() *cli.Command {
 		Flags: slices.Concat([]cli.Flag{
 			&cli.StringFlag{Name: "to", Usage: "`INSTANCE` to promote"},
 			&cli.BoolFlag{Name: "allow-data-loss", Usage: "accept the loss of acknowledged commits"},
-			&cli.BoolFlag{
-				Name: "old-primary-is-dead", Aliases: []string{"old-leader-is-dead"},
-				Usage: "assert that the old primary is not running",
-			},
+			&cli.BoolFlag{Name: "old-primary-is-dead", Usage: "assert that the old primary is not running"},
 		}, waitFlags(), clientFlags()),
 		BashComplete: completeClusters,
 		Action: clientAction("NAME", func(ctx context.Context, s *session, args []string) error {

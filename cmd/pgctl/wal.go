@@ -24,7 +24,7 @@ func walCommand() *cli.Command {
 					&cli.StringFlag{Name: "to", Required: true, Usage: "`DIR` of the cluster's WAL archive"},
 					repositoryFlag(),
 					&cli.StringFlag{
-						Name: "error-file", Aliases: []string{"complaint"},
+						Name:  "error-file",
 						Usage: "write the error message to `FILE` on failure; remove the file on success",
 					},
 				},

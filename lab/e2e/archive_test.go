@@ -15,7 +15,7 @@ import (
 // standby's base backup crosses the timeline switch and finds every acknowledged row.
 func TestArchiveRecoveryAcrossFailover(t *testing.T) {
 	archive := archiveDir(t)
-	apply(t, manifest("shelf", 2, "pgctl: {archive: {folder: "+archive+"}}"))
+	apply(t, manifest("shelf", 2, "pgctl: {archive: {directory: "+archive+"}}"))
 	waitHealthy(t, "shelf", 1)
 	w := startWriter(t, "shelf")
 	waitForWrites(t, w)

@@ -36,7 +36,7 @@ func TestStaleStandbyIsReinitialized(t *testing.T) {
 
 // With an archive, a stale standby restores the missing WAL and keeps its data directory.
 func TestStandbyCatchesUpFromArchive(t *testing.T) {
-	w, offline := createStaleStandby(t, "archived", "pgctl: {archive: {folder: "+archiveDir(t)+"}}")
+	w, offline := createStaleStandby(t, "archived", "pgctl: {archive: {directory: "+archiveDir(t)+"}}")
 	waitHealthy(t, "archived", 1)
 	for _, i := range getJSON[api.ClusterDetail](t, "show", "archived").Instances {
 		if i.Name == offline.Name && i.Incarnation != offline.Incarnation {

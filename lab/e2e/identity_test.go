@@ -110,7 +110,7 @@ func TestTokenRoles(t *testing.T) {
 	})
 	audit := mustRun(t, "events", "--audit", "roles")
 	for _, line := range []string{
-		`tom +operator +127.0.0.1 +not_found +roles +POST /clusters/roles/orders`,
+		`tom +operator +127.0.0.1 +not_found +roles +POST /clusters/roles/maintenance`,
 		`olga +operator +127.0.0.1 +requested +roles`,
 		`dev +admin +127.0.0.1 +done +roles +POST /apply`,
 	} {

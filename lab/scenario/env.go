@@ -222,7 +222,7 @@ func (env *Env) manifest() string {
 		text += "    durability: " + env.durability + "\n"
 	}
 	if env.archived {
-		text += "    archive: {folder: " + hosts.SharedMount + "}\n"
+		text += "    archive: {directory: " + hosts.SharedMount + "}\n"
 	}
 	return text
 }

@@ -50,11 +50,11 @@ func TestIsolation(t *testing.T) {
 	l := tenants{o, o.lab.Hosts()[0]}
 	l.shell(l.host, "mkdir -m 1777 "+sharedRepository)
 	l.isolate(false)
-	l.create("legacy", "")
+	l.create("shared", "")
 	l.isolate(true)
 	l.create("thief", "")
 	l.create("bank", "enableConnectionPooler: true")
-	for _, name := range []string{"legacy", "bank"} {
+	for _, name := range []string{"shared", "bank"} {
 		l.sql(name, "create table gold as select 42 as bars")
 		l.awaitBackup(name)
 	}
@@ -70,7 +70,7 @@ func TestIsolation(t *testing.T) {
 	l.create("saved", "clone: {cluster: unsaved}") // a live copy
 	l.pgctl("", "backup", "verify", "bank", "--wait")
 	l.create("branch", "clone: {cluster: bank}")
-	l.create("heir", "clone: {cluster: legacy}")
+	l.create("heir", "clone: {cluster: shared}")
 	l.mustFail("branch", "ls "+sharedRepository+"/bank", "Permission denied")
 
 	// The backups of a purged cluster can be restored, and a new cluster of that name can use its directory.
@@ -83,7 +83,7 @@ func TestIsolation(t *testing.T) {
 	l.shell(l.host, "sync")
 	l.must(l.lab.Kill(t.Context(), l.host))
 	l.must(l.lab.Start(t.Context(), l.host))
-	for _, name := range []string{"legacy", "bank", "orphan", "heir"} {
+	for _, name := range []string{"shared", "bank", "orphan", "heir"} {
 		l.poll(name+" to start after a power loss", func(context.Context) error {
 			if out, err := l.psql(name, "table gold"); out != "42" {
 				return fmt.Errorf("%s: %w", out, err)
@@ -213,7 +213,7 @@ func (l tenants) checkUsers() {
 	l.Helper()
 	bank := l.cluster("bank").OSUser
 	for unit, want := range map[string]string{
-		"pgctl-postgres@legacy-0": "postgres", "pgctl-postgres@thief-0": l.cluster("thief").OSUser.Name(),
+		"pgctl-postgres@shared-0": "postgres", "pgctl-postgres@thief-0": l.cluster("thief").OSUser.Name(),
 		"pgctl-postgres@bank-0": bank.Name(), "pgctl-pooler@bank-pooler": bank.Name(),
 	} {
 		if got := l.shell(l.host, "stat -c %U /proc/"+l.mainPID(unit)); got != want {
@@ -247,8 +247,8 @@ func (l tenants) checkAttacks() {
 		}
 		l.mustFail("thief", command, reason)
 	}
-	l.mustFail("legacy", "cat "+data+"/PG_VERSION", denied)
-	l.mustFail("thief", "cat "+l.sql("legacy", "show data_directory")+"/PG_VERSION", denied)
+	l.mustFail("shared", "cat "+data+"/PG_VERSION", denied)
+	l.mustFail("thief", "cat "+l.sql("shared", "show data_directory")+"/PG_VERSION", denied)
 	l.mustFail("thief", "kill -0 "+l.mainPID("pgctl"), "not permitted")
 	l.mustFail("thief", "cat /etc/pgctl/pgctl.toml", denied)
 	l.mustFail("thief", "cd "+sharedRepository+" && mv bank stolen", "not permitted")

@@ -45,8 +45,7 @@ func (c *clusters) PutCluster(ctx context.Context, cluster model.Cluster, takeOv
 
 // proposeOSUser returns the OS user to ask for in case the cluster is new, or 0.
 func (c *clusters) proposeOSUser(cluster string) model.OSUser {
-	const level = 3 // an older daemon would run the cluster as postgres
-	if state := c.store.State(); !c.units || state.Level() < level || !teams.Isolation.Get(state.SettingValue) {
+	if !c.units || !teams.Isolation.Get(c.store.State().SettingValue) {
 		return 0
 	}
 	return model.PreferredOSUser(cluster)

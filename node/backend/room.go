@@ -42,12 +42,8 @@ func (c *clusters) commitWithRoom(
 	var tried []string
 	var refusal error
 	for {
-		state := c.store.State()
-		if err := reserve(state, c.live, &cluster, nil); err != nil {
+		if err := reserve(c.store.State(), c.live, &cluster, nil); err != nil {
 			return 0, err
-		}
-		if state.Level() < capacity.Level {
-			cluster.Reserved = nil
 		}
 		if refusal != nil && slices.Equal(tried, cluster.Reserved) { // so room was not the reason
 			return 0, refusal

@@ -2,8 +2,8 @@ package ha
 
 import "github.com/pgctl/pgctl/model"
 
-// ForeignMember returns the member with the highest timeline above all allocated and reserved ones, or nil.
-func ForeignMember(v *View) (foreign *Member) {
+// foreignMember returns the member with the highest timeline above all allocated and reserved ones, or nil.
+func foreignMember(v *View) (foreign *Member) {
 	highest := v.Leadership.ReservedTimeline
 	for _, record := range v.Leadership.History {
 		highest = max(highest, record.Timeline)
@@ -19,10 +19,7 @@ func ForeignMember(v *View) (foreign *Member) {
 // reserveTimeline records the timeline of a promotion outside pgctl. The rewind erases it from the member's reports,
 // but its WAL and history file may live on in a backup or on an external standby.
 func reserveTimeline(v View) (d Decision, due bool) {
-	if !v.CanReserve {
-		return d, false
-	}
-	m := ForeignMember(&v)
+	m := foreignMember(&v)
 	if m == nil {
 		return d, false
 	}

@@ -29,7 +29,7 @@ var update = flag.Bool("update", false, "rewrite the expected output in the scri
 //	switchover from=a to=b within=10s | none    set its Switchover
 //	catchup b from=c [abandoned] | none         set its CatchUp
 //	phase 3s, leased 2s, blocked 9s, cutoff 1s  set PhaseAge, LeaseAge, CommitsBlockedFor, CutOffFor
-//	crashes 2, warned, outage 15s, upgraded     set Crashes, CommitWaitWarned, Outage, CanReserve
+//	crashes 2, warned, outage 15s               set Crashes, CommitWaitWarned, Outage
 //	request switchover b [rolling] | failover b [lossy [dead]] | pause | resume | schedule | cancel | none
 //	a: age=0.1s state=running primary | none    add or update a member; none clears its report
 //	drop a                                      unassign a member
@@ -166,8 +166,6 @@ func (s *script) run(command string, words []string) []string {
 		s.view.CommitsBlockedFor = duration(words[0])
 	case "cutoff":
 		s.view.CutOffFor = duration(words[0])
-	case "upgraded":
-		s.view.CanReserve = true
 	case "massfailover":
 		s.view.MassFailover = true
 	case "warned":

@@ -32,8 +32,6 @@ type View struct {
 	// LeaseAge is the time since the last lease renewal was granted. A new Raft leader counts from its own
 	// election, because its predecessor may have granted one just before.
 	LeaseAge time.Duration `json:"leaseAge"`
-	// CanReserve is true if all hosts support Leadership.ReservedTimeline. It matters only if [ForeignMember] finds one.
-	CanReserve bool `json:"canReserve,omitempty"`
 	// MassFailover is true during and shortly after the failovers of several clusters, as when a host is lost.
 	MassFailover bool `json:"massFailover,omitempty"`
 	// Outage is the time since a member last reported that it accepts writes, or zero if unknown. It is used

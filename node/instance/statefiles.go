@@ -187,7 +187,7 @@ type specRecord struct {
 }
 
 type archiveRecord struct {
-	Dir string `json:"folder,omitempty"`
+	Dir string `json:"directory,omitempty"`
 }
 
 func newSpecRecord(spec *model.ClusterSpec) specRecord {

@@ -66,15 +66,13 @@ func (r *Registrar) Run(ctx context.Context) {
 		if awaitingRestore {
 			stored = submitted
 		}
-		host.Keyring, host.Pools = step, r.pools(ctx, stored)
-		host.EnforcingPools = r.enforcing(host.Pools, stored)
-		host.Postgres, host.Locales = r.inventory(stored)
-		if host.Locales != nil || r.Store.State().Level() >= 3 { // older hosts do not know these fields either
-			host.PgBouncer, host.Subnets = r.PgBouncer(), r.Subnets()
-		}
-		if stored.Capacity != nil || r.Store.State().Level() >= 4 {
-			host.Capacity = r.Capacity(stored.Capacity, host.Pools)
-		}
+		host.Keyring, host.Pools = step, r.pools(ctx)
+		host.EnforcingPools = slices.DeleteFunc(slices.Clone(host.Pools), func(name string) bool {
+			return !r.Config.Pools[name].Enforces()
+		})
+		host.Postgres, host.Locales = r.PostgresVersions(), r.Locales()
+		host.PgBouncer, host.Subnets = r.PgBouncer(), r.Subnets()
+		host.Capacity = r.Capacity(stored.Capacity, host.Pools)
 		// These fields are maintained by the Raft leader and by operators.
 		host.Revision, host.Drained = stored.Revision, stored.Drained
 		host.DetectionTimeout, host.DetectionAdjustedAt = stored.DetectionTimeout, stored.DetectionAdjustedAt
@@ -84,7 +82,7 @@ func (r *Registrar) Run(ctx context.Context) {
 			} else if awaitingRestore {
 				submitted = host
 			}
-			// Back off after a success too: an older server drops unknown fields, so the records may never match.
+			// Back off after a success too: the local state may not show it yet.
 			if clock.Sleep(ctx, backoff) != nil {
 				return
 			}
@@ -113,18 +111,6 @@ func (r *Registrar) awaitChange(ctx context.Context, index uint64, timeout time.
 	wg.Wait()
 }
 
-// inventory returns what is installed on the host, without the details that some hosts cannot decode yet.
-func (r *Registrar) inventory(stored model.Host) (versions []model.PostgresVersion, locales []string) {
-	if r.Store.State().Level() >= 3 || stored.Locales != nil {
-		return r.PostgresVersions(), r.Locales()
-	}
-	for _, v := range r.PostgresVersions() {
-		v.Libraries, v.Extensions, v.LacksPAM = nil, nil, false
-		versions = append(versions, v)
-	}
-	return versions, nil
-}
-
 // staticRecord returns the part of the host record that does not change while the daemon runs.
 func (r *Registrar) staticRecord() model.Host {
 	cfg := r.Config
@@ -151,7 +137,7 @@ func (r *Registrar) put(ctx context.Context, host model.Host) error {
 }
 
 // pools returns the storage pools to advertise, and records an event when one becomes unusable.
-func (r *Registrar) pools(ctx context.Context, stored model.Host) []string {
+func (r *Registrar) pools(ctx context.Context) []string {
 	if len(r.Config.Pools) == 0 {
 		return nil
 	}
@@ -165,18 +151,7 @@ func (r *Registrar) pools(ctx context.Context, stored model.Host) []string {
 			Message: "storage pool is unavailable: " + reason,
 		})
 	}
-	if r.Store.State().Level() < 1 && len(stored.Pools) == 0 { // some hosts do not support pools yet
-		return nil
-	}
 	return names
-}
-
-// enforcing returns those of pools that enforce sizes, unless some hosts cannot decode that yet.
-func (r *Registrar) enforcing(pools []string, stored model.Host) []string {
-	if r.Store.State().Level() < 4 && len(stored.EnforcingPools) == 0 {
-		return nil
-	}
-	return slices.DeleteFunc(slices.Clone(pools), func(name string) bool { return !r.Config.Pools[name].Enforces() })
 }
 
 // equalJSON reports whether two records have the same stored form.

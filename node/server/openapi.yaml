@@ -313,7 +313,7 @@ paths:
         '429': {$ref: '#/components/responses/TooMany'}
         '500': {$ref: '#/components/responses/Internal'}
         '503': {$ref: '#/components/responses/Unavailable'}
-  /clusters/{name}/orders:
+  /clusters/{name}/maintenance:
     post:
       operationId: requestMaintenance
       summary: Request maintenance (pause, resume, reload, restart, reinit, scheduled switchover, cancel, start, continue)
@@ -1192,7 +1192,7 @@ paths:
         '429': {$ref: '#/components/responses/TooMany'}
         '500': {$ref: '#/components/responses/Internal'}
         '503': {$ref: '#/components/responses/Unavailable'}
-  /authority:
+  /ca:
     get:
       operationId: getCA
       summary: Get the intermediate CA that signs host certificates
@@ -2118,7 +2118,7 @@ components:
       type: object
       required: []
       properties:
-        folder: {type: string}
+        directory: {type: string}
     Sample:
       type: object
       required: [instance, cluster, time, status, host, partitions, processes]

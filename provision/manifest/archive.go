@@ -8,7 +8,7 @@ import (
 var archiveSection = section{
 	fields: []field{
 		{path: "spec.pgctl.archive", treatment: object},
-		{path: "spec.pgctl.archive.folder", treatment: used, read: (*reader).archiveDir},
+		{path: "spec.pgctl.archive.directory", treatment: used, read: (*reader).archiveDir},
 	},
 	encode: encodeArchive,
 	diff:   diffArchive,
@@ -21,7 +21,7 @@ func (r *reader) archiveDir(p *element) {
 }
 
 func encodeArchive(e *encoder, c *model.Cluster) {
-	e.setOptional("spec.pgctl.archive.folder", c.Spec.Archive.Dir)
+	e.setOptional("spec.pgctl.archive.directory", c.Spec.Archive.Dir)
 }
 
 func diffArchive(d *differ, old, new *model.Cluster) {
@@ -30,5 +30,5 @@ func diffArchive(d *differ, old, new *model.Cluster) {
 	if old.Spec.ArchivesWAL() && new.Spec.ArchivesWAL() {
 		effect, reason = EffectReload, "WAL archiving continues in the new directory; take a new base backup"
 	}
-	d.value("spec.pgctl.archive.folder", from, to, effect, reason)
+	d.value("spec.pgctl.archive.directory", from, to, effect, reason)
 }

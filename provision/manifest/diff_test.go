@@ -191,7 +191,7 @@ func TestDiff(t *testing.T) {
 			`spec.volume.size: "10Gi" -> "0.1Ti" none (volumes grow online; a plain directory is only watched)`,
 		}},
 		{"archive", func(c *model.Cluster) { c.Spec.Archive.Dir = "/mnt/archive" }, []string{
-			`spec.pgctl.archive.folder: "" -> "/mnt/archive" restart (changing archive_mode requires a restart)`,
+			`spec.pgctl.archive.directory: "" -> "/mnt/archive" restart (changing archive_mode requires a restart)`,
 		}},
 		{"durability", func(c *model.Cluster) {
 			c.Spec.Durability = model.Durability{Mode: model.Lease, SyncNodes: 1, Strict: true, MaximumLag: 7}

@@ -143,7 +143,7 @@ func replicationShapes() map[string]*JSONSchema {
 
 func backupShapes() map[string]*JSONSchema {
 	return map[string]*JSONSchema{
-		"spec.pgctl.archive.folder": text("Directory for archived WAL, shared by all hosts"),
+		"spec.pgctl.archive.directory": text("Directory for archived WAL, shared by all hosts"),
 
 		backupPath + ".repository":        text("none, s3://BUCKET[/PREFIX], or a directory shared by all hosts"),
 		backupPath + ".endpoint":          text("URL of the S3 service"),

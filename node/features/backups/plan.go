@@ -75,7 +75,7 @@ func Prepare(state *raftstore.State, caller model.Caller, current, wanted *model
 	}
 	switch wanted.Origin = nil; {
 	case spec.Backup.Enabled() && spec.Archive.Dir != "":
-		return "", model.Invalid("spec.pgctl.archive.folder", "WAL is archived to the backup repository; remove this")
+		return "", model.Invalid("spec.pgctl.archive.directory", "WAL is archived to the backup repository; remove this")
 	case spec.Backup.Repository.URL == "" && spec.Backup != (model.Backup{}):
 		return "", model.Invalid("spec.pgctl.backup.repository", "is required, because the installation has no default")
 	case spec.LogicalBackup.Enabled && !spec.Backup.Enabled():

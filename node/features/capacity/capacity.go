@@ -19,9 +19,6 @@ import (
 	"github.com/pgctl/pgctl/raftstore"
 )
 
-// Level is the store's feature level that introduced capacities, reservations and moves.
-const Level = 4
-
 // Settings returns the overcommit factors.
 func Settings() (all []settings.Declaration) {
 	for _, r := range []placement.Resource{placement.CPU, placement.Memory, placement.Storage("")} {

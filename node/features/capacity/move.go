@@ -87,10 +87,6 @@ func copyOf(state *raftstore.State, old model.Instance) (model.Instance, bool) {
 
 // checkMovable returns an error unless c is running and its instances are not changing.
 func checkMovable(state *raftstore.State, c *model.Cluster) error {
-	if state.Level() < Level {
-		return model.Errorf(model.CodeUnavailable, "some hosts run a version of pgctl that cannot move instances").
-			WithHint("finish the upgrade first")
-	}
 	count, leaving := 0, false
 	for i := range state.Instances(c.Name) {
 		if i.MoveTo != "" {

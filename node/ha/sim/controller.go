@@ -77,8 +77,8 @@ func (w *World) view(s int) ha.View {
 			Acks: w.specAcks(now), Strict: w.Strict, CrossDataCenter: w.CrossDataCenter, Instances: w.Instances,
 			ReadFencing: w.ReadFencing, Mode: w.mode(),
 		},
-		CanReserve: true, MassFailover: w.MassFailover,
-		Leadership: now.leadership, Request: c.request, LeaseAge: x.heartbeats.Now() - max(c.granted, c.started),
+		MassFailover: w.MassFailover,
+		Leadership:   now.leadership, Request: c.request, LeaseAge: x.heartbeats.Now() - max(c.granted, c.started),
 		Members: slices.Grow(w.memberBuf[:0], len(now.instances))[:len(now.instances)],
 	}
 	w.memberBuf = v.Members

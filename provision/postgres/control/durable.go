@@ -86,8 +86,8 @@ func (i *Instance) ensureDirs() error {
 }
 
 // ProtectState makes the daemon's user the owner of Dir and the JSON files in it, which hold the state that the daemon
-// trusts. The instance's OS user can then read Dir, but write only to subdirectories. Earlier versions gave Dir to
-// that user, and so may an operator's chown. ProtectState does nothing if Dir does not exist.
+// trusts. The instance's OS user can then read Dir, but write only to subdirectories. An operator's chown may have
+// given Dir to that user. ProtectState does nothing if Dir does not exist.
 func (i *Instance) ProtectState() error {
 	info, err := os.Stat(i.Dir())
 	if errors.Is(err, fs.ErrNotExist) {

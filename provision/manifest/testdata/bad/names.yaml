@@ -22,7 +22,7 @@ spec:
     my db: fine
     nobodys: ""
   pgctl:
-    archive: {folder: /mnt/../etc}
+    archive: {directory: /mnt/../etc}
 ---
 apiVersion: acid.zalan.do/v1
 kind: postgresql

@@ -17,7 +17,7 @@ spec:
     durability:
       mode: quorum
       strict: false
-    archive: {folder: /mnt/archive}
+    archive: {directory: /mnt/archive}
 ---
 apiVersion: acid.zalan.do/v1
 kind: postgresql

@@ -104,7 +104,7 @@ function headerButtons({ cluster: c, leadership, instances, status }, open) {
   ];
 }
 
-const order = (body) => async (send) => (await send("POST", "/orders", { body })).message;
+const order = (body) => async (send) => (await send("POST", "/maintenance", { body })).message;
 
 // Offers to act outside the maintenance window, if that is closed.
 const windowOverride = ({ maintenance: m }, values, set) => m?.nextWindow && [
