@@ -175,7 +175,7 @@ func (i *fixture) heartbeat(at int, r ha.Report) heartbeatReply {
 	if r.State == "" {
 		r.State = ha.Running
 	}
-	data, err := json.Marshal(r)
+	data, err := new(reportEncoder).encode(r, true)
 	if err != nil {
 		i.t.Fatal(err)
 	}

@@ -24,8 +24,10 @@ func TestPrimaryRestartPrefersSwitchover(t *testing.T) {
 			i.heartbeat(1, ha.Report{Upstream: model.Incarnation("bbbbbbbb").MemberName(1)})
 			i.heartbeat(2, ha.Report{Upstream: model.Incarnation("cccccccc").MemberName(1)})
 		}
-		reportAll()
-		i.round()
+		for range 2 { // the rollout is recorded first
+			reportAll()
+			i.round()
+		}
 		reportAll()
 		l := i.round()
 		restarted := i.store.state.instances[0].Restart > 0

@@ -163,7 +163,7 @@ func TestUpload(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer remote.Close()
-	binary := provision.NewBinary([]byte("#!/bin/sh\necho '{\"unreached\":{\"tcp a\":\"b\"}}'; cat >/dev/null\n"))
+	binary := provision.NewBinary([]byte("#!/bin/sh\necho '{\"unreachable\":{\"tcp a\":\"b\"}}'; cat >/dev/null\n"))
 	if err != nil {
 		t.Fatal(err)
 	}

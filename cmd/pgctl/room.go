@@ -9,7 +9,6 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
-	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/placement"
 )
 

@@ -28,7 +28,7 @@ func isolatePrimary(direction hosts.Direction) fault {
 
 // verifyClosed checks that an isolated former primary has closed itself to clients.
 func (r *run) verifyClosed(ctx context.Context, m member) error {
-	const open = `grep -Eq '"open": *true' /var/lib/pgctl/instances/"$0"/"$1"/posture.json && echo open || echo closed`
+	const open = `grep -Eq '"open": *true' /var/lib/pgctl/instances/"$0"/"$1"/runtime.json && echo open || echo closed`
 	out, err := r.Lab.Exec(ctx, m.host, "sh", "-c", open, m.name, string(m.incarnation))
 	if err == nil && strings.TrimSpace(out) != "closed" {
 		err = fmt.Errorf("%s is still %s after ten seconds of isolation", m.name, strings.TrimSpace(out))

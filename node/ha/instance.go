@@ -35,29 +35,29 @@ type Local struct {
 	Format      int               `json:"format"`
 	Cluster     string            `json:"cluster"`
 	Instance    string            `json:"instance"`
-	Incarnation model.Incarnation `json:"life"`
+	Incarnation model.Incarnation `json:"incarnation"`
 	SystemID    string            `json:"systemID,omitempty"`
 	// Promise is the highest epoch promised. The instance acknowledges no WAL to primaries of earlier epochs.
 	// It never decreases.
-	Promise model.Epoch `json:"pledge,omitempty"`
+	Promise model.Epoch `json:"promise,omitempty"`
 	// MaxTimeline is the highest timeline to which pgctl has directed the instance, or zero if unknown. WAL
 	// on a higher timeline comes from a promotion outside pgctl.
-	MaxTimeline model.Timeline `json:"mark,omitempty"`
+	MaxTimeline model.Timeline `json:"maxTimeline,omitempty"`
 	// PendingEpoch is set when the standby attached to an upstream that was not yet promoted. The timeline
 	// allocated in that epoch is also accepted.
-	PendingEpoch model.Epoch `json:"ahead,omitempty"`
+	PendingEpoch model.Epoch `json:"pendingEpoch,omitempty"`
 	// Rule identifies the sync rule last written to synchronous_standby_names, or is nil if there was none.
 	Rule *RuleVersion `json:"rule,omitempty"`
 	// RewindEpoch is the epoch in which an unfinished rewind began, or zero. It is set before pg_rewind runs,
 	// because an interrupted pg_rewind leaves the data directory corrupt.
-	RewindEpoch model.Epoch `json:"rewinding,omitempty"`
+	RewindEpoch model.Epoch `json:"rewindEpoch,omitempty"`
 	// Rewound is true if pg_rewind has completed but the instance still needs WAL from the source to become
 	// consistent. It implies RewindEpoch != 0.
 	Rewound bool `json:"rewound,omitempty"`
 	// Restarted is the last model.Instance.Restart that was carried out.
 	Restarted uint64 `json:"restarted,omitempty"`
 	// FailsafePrimary is the primary that has announced that its failsafe checks include this incarnation.
-	FailsafePrimary model.Incarnation `json:"listed,omitempty"`
+	FailsafePrimary model.Incarnation `json:"failsafePrimary,omitempty"`
 }
 
 // AcceptsTimeline reports whether the incarnation can have reached timeline t under pgctl's direction.

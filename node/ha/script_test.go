@@ -137,6 +137,9 @@ func (s *script) run(command string, words []string) []string {
 	case "leadership":
 		s.view.Leadership = model.Leadership{Cluster: "shop", Mode: model.Quorum, Serving: true, SystemID: "7"}
 		s.set(words, leadershipSettings(&s.view.Leadership))
+		if s.view.Leadership.Phase != model.Bootstrapping {
+			s.view.Leadership.ReservedTimeline = 1 // so that a script need not list the first timeline
+		}
 		s.applyDefaults()
 	case "timeline":
 		s.timeline(words)

@@ -13,7 +13,7 @@ import (
 	"github.com/pgctl/pgctl/raftstore"
 )
 
-const methodPasswords = "secrets"
+const methodPasswords = "passwords"
 
 // Secrets encrypts and decrypts the secrets in the store. Only servers hold the key, so agents ask one to decrypt.
 type Secrets struct {

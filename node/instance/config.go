@@ -252,7 +252,7 @@ func (c *configurator) setArchiveCommands(settings *config.Settings, rc runtimeC
 	settings.Archive = true
 	if rc.Open && rc.OpenedPrimary {
 		push := slices.Concat([]string{binary, "wal", "push", "--to"}, location)
-		settings.ArchiveCommand = config.ShellCommand(append(push, "--complaint", archiveErrorFile(c.pg))...) + " %p"
+		settings.ArchiveCommand = config.ShellCommand(append(push, "--error-file", archiveErrorFile(c.pg))...) + " %p"
 	}
 	if up := rc.Upstream; up != nil && up.Restore != nil {
 		get := slices.Concat([]string{binary, "wal", "get", "--from"}, location)

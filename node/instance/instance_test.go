@@ -222,7 +222,7 @@ func TestMissedReloadIsRepeated(t *testing.T) {
 	s.state.current.runtime.Upstream = nil
 	files, _, err := s.config.render(b.task.Cluster.Spec)
 	if err == nil {
-		err = s.state.dir.saveRuntime(s.state.current.runtime)
+		err = s.state.dir.save(runtimeFile, s.state.current.runtime)
 	}
 	if err == nil {
 		_, err = s.pg.WriteFiles(b.ctx, files)
@@ -302,7 +302,7 @@ func TestDataDirIsRegisteredAfterCrash(t *testing.T) {
 func TestFullDiskDoesNotBlockStop(t *testing.T) {
 	b := newFixture(t)
 	s := b.start(false)
-	blocked := filepath.Join(s.pg.Dir(), "posture.json.tmp")
+	blocked := filepath.Join(s.pg.Dir(), "runtime.json.tmp")
 	if err := os.MkdirAll(filepath.Join(blocked, "in the way"), 0o700); err != nil {
 		t.Fatal(err)
 	}

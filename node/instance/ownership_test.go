@@ -28,11 +28,11 @@ func TestPostgresCannotChangeState(t *testing.T) {
 		return command.Run() == nil
 	}
 	check := func(when string) {
-		if !allowed("test -f state.json -a -f posture.json -a -f position.json && touch log/x pgdata/x") {
+		if !allowed("test -f state.json -a -f runtime.json -a -f position.json && touch log/x pgdata/x") {
 			t.Fatalf("%s: the state files are missing, or PostgreSQL cannot write to its own directories", when)
 		}
 		for _, attack := range []string{
-			"echo >>state.json", "echo >>posture.json", "echo >>position.json",
+			"echo >>state.json", "echo >>runtime.json", "echo >>position.json",
 			"rm -f state.json", "touch rewound", "mv pgdata other", "chmod 777 .",
 		} {
 			if allowed(attack) {

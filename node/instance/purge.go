@@ -86,7 +86,7 @@ func purgeable(state *raftstore.State, dir string) (local ha.Local, ok bool) {
 		!strings.HasPrefix(filepath.Base(dir), string(local.Incarnation)) {
 		return local, false
 	}
-	marker, err := control.ReadRegularFile(filepath.Join(dir, "pgdata", "pgctl.life"))
+	marker, err := control.ReadRegularFile(filepath.Join(dir, "pgdata", "pgctl.incarnation"))
 	if errors.Is(err, os.ErrNotExist) {
 		_, err = os.Lstat(filepath.Join(dir, "pgdata"))
 		return local, errors.Is(err, os.ErrNotExist) // an interrupted removal has already renamed pgdata

@@ -37,13 +37,13 @@ type specTrial struct {
 
 // rejection is a spec that PostgreSQL fails to start with, and the error of that start.
 type rejection struct {
-	spec   model.ClusterSpec
-	reason string
+	Spec   model.ClusterSpec `json:"spec"`
+	Reason string            `json:"reason"`
 }
 
 // concerns reports whether r is about the parameters of spec. r may be nil.
 func (r *rejection) concerns(spec *model.ClusterSpec) bool {
-	return r != nil && maps.Equal(r.spec.Parameters, spec.Parameters)
+	return r != nil && maps.Equal(r.Spec.Parameters, spec.Parameters)
 }
 
 // rendering is the origin of a set of configuration files.
@@ -61,13 +61,8 @@ func sameSpec(a, b *model.ClusterSpec) bool { return a != nil && b != nil && ref
 // loadSpecTrial reads the state files. pid is the running postmaster, or 0.
 func loadSpecTrial(dir stateDir, pid int) (*specTrial, error) {
 	t := &specTrial{dir: dir, pid: pid}
-	var errs [4]error
-	t.loaded, errs[0] = dir.loadSpec(loadedSpecFile)
-	t.effective, errs[1] = dir.loadSpec(effectiveSpecFile)
-	t.started, errs[2] = dir.loadSpec(startedSpecFile)
-	t.rejected, errs[3] = dir.loadRejection()
-	t.started = cmp.Or(t.started, t.effective) // earlier versions did not record it
-	return t, cmp.Or(errs[:]...)
+	return t, cmp.Or(dir.load(loadedSpecFile, &t.loaded), dir.load(effectiveSpecFile, &t.effective),
+		dir.load(startedSpecFile, &t.started), dir.load(rejectedSpecFile, &t.rejected))
 }
 
 // choose returns what to render for spec. The error is the reason if that has other parameters.
@@ -86,7 +81,7 @@ func (t *specTrial) choose(spec model.ClusterSpec) (rendering, error) {
 	}
 	r.isFallback = true
 	return r, model.Errorf(model.CodeInvalid,
-		"PostgreSQL fails to start with the declared parameters and keeps using earlier ones: %s", cause.reason)
+		"PostgreSQL fails to start with the declared parameters and keeps using earlier ones: %s", cause.Reason)
 }
 
 // forgetUnless drops a rejection that is not about the current spec, so that declaring its parameters again retries
@@ -107,7 +102,7 @@ func (t *specTrial) rejectionOf(spec *model.ClusterSpec) (reason string, working
 	if !t.rejected.concerns(spec) || t.started == nil {
 		return "", nil
 	}
-	return t.rejected.reason, t.started.Parameters
+	return t.rejected.Reason, t.started.Parameters
 }
 
 // current returns the loaded and the started spec, and the origin of the files. Each may be nil.
@@ -142,7 +137,7 @@ func (t *specTrial) replace(field **model.ClusterSpec, file string, spec *model.
 	if same {
 		return nil
 	}
-	if err := t.dir.saveSpec(file, spec); err != nil {
+	if err := t.dir.save(file, spec); err != nil {
 		return err
 	}
 	t.mu.Lock()
@@ -179,7 +174,7 @@ func (t *specTrial) startFailed(err error) (retry bool) {
 		return false
 	}
 	if !suspect.concerns(&failed.declared) {
-		suspect = &rejection{spec: failed.declared, reason: err.Error()}
+		suspect = &rejection{Spec: failed.declared, Reason: err.Error()}
 	}
 	t.suspect = suspect
 	return true
@@ -226,7 +221,7 @@ func (t *specTrial) save() error {
 	if !unsaved || started == nil {
 		return nil
 	}
-	err := errors.Join(t.dir.saveSpec(startedSpecFile, started), t.dir.saveRejection(rejected))
+	err := errors.Join(t.dir.save(startedSpecFile, started), t.dir.saveRejection(rejected))
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.unsaved = t.unsaved || err != nil

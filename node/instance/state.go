@@ -14,17 +14,17 @@ import (
 // runtimeConfig is the part of the configuration that the failover protocol controls, as opposed to the spec. It is
 // persisted before it takes effect, so that a restarted daemon knows what PostgreSQL may be running with.
 type runtimeConfig struct {
-	SyncNames string // synchronous_standby_names
+	SyncNames string `json:"syncNames"` // synchronous_standby_names
 	// SyncUnverified is set when SyncNames was empty or overridden and no commit has been seen to wait since.
-	SyncUnverified bool
-	Upstream       *upstream     // nil if the instance must not stream
-	Open           bool          // pg_hba.conf admits clients
-	OpenedPrimary  bool          // opened as the primary, so its WAL belongs in the archive
-	ReplayNow      bool          // replay does not wait for conflicting queries
-	Candidate      bool          // chosen for promotion: no apply delay and a short WAL retry interval
-	SyncSlots      bool          // synchronize the primary's failover slots
-	Started        bool          // started and not stopped by pgctl since, so being down means a crash
-	Promoted       *ha.Promotion // the completed promotion, until the instance follows again
+	SyncUnverified bool          `json:"syncUnverified,omitempty"`
+	Upstream       *upstream     `json:"upstream,omitempty"`      // nil if the instance must not stream
+	Open           bool          `json:"open,omitempty"`          // pg_hba.conf admits clients
+	OpenedPrimary  bool          `json:"openedPrimary,omitempty"` // as the primary, so its WAL is archived
+	ReplayNow      bool          `json:"replayNow,omitempty"`     // replay does not wait for conflicting queries
+	Candidate      bool          `json:"candidate,omitempty"`     // to be promoted: no apply delay, fast WAL retries
+	SyncSlots      bool          `json:"syncSlots,omitempty"`     // synchronize the primary's failover slots
+	Started        bool          `json:"started,omitempty"`       // and not stopped since, so being down is a crash
+	Promoted       *ha.Promotion `json:"promoted,omitempty"`      // the completed promotion, until it follows again
 }
 
 // applyDelay returns recovery_min_apply_delay. A delayed standby loses its delay once it is chosen for promotion.
@@ -37,13 +37,13 @@ func (rc runtimeConfig) applyDelay(tags model.Tags) time.Duration {
 
 // upstream is the instance that a standby streams from. It is replaced, never modified.
 type upstream struct {
-	Host string
-	Port int
-	Name string // the standby's application_name, which includes the epoch
+	Host string `json:"host"`
+	Port int    `json:"port"`
+	Name string `json:"name"` // the standby's application_name, which includes the epoch
 	// Restore bounds the WAL that the standby may fetch from the archive. Nil allows none.
-	Restore model.TimelineHistory
+	Restore model.TimelineHistory `json:"restore,omitempty"`
 	// Outside replaces Host and Port in a standby cluster.
-	Outside *outsideUpstream
+	Outside *outsideUpstream `json:"outside,omitempty"`
 }
 
 // protocolState holds the values that package ha relates to each other, such as a promise and the stop that it
@@ -106,7 +106,7 @@ func (s *stateStore) updateLocal(change func(*ha.Local)) error {
 	if reflect.DeepEqual(next, previous) {
 		return nil
 	}
-	if err := s.dir.saveLocal(next); err != nil {
+	if err := s.dir.save(localFile, next); err != nil {
 		return err
 	}
 	s.locked(func(st *protocolState) { st.local = next })
@@ -118,7 +118,7 @@ func (s *stateStore) updateLocal(change func(*ha.Local)) error {
 func (s *stateStore) updateRuntime(change func(*runtimeConfig)) error {
 	next := s.snapshot().runtime
 	change(&next)
-	if err := s.dir.saveRuntime(next); err != nil {
+	if err := s.dir.save(runtimeFile, next); err != nil {
 		return err
 	}
 	s.locked(func(st *protocolState) { st.runtime = next })
@@ -134,7 +134,7 @@ func (s *stateStore) beginStop() (persist func() error) {
 	st.runtime.Started, st.proof.confirmed = false, nil
 	st.settings.invalidate()
 	runtime := st.runtime
-	return func() error { return s.dir.saveRuntime(runtime) }
+	return func() error { return s.dir.save(runtimeFile, runtime) }
 }
 
 // resetForRewind marks a stopped instance as closed and detached, and discards its record as a primary.
@@ -146,5 +146,5 @@ func (s *stateStore) resetForRewind() error {
 		st.stopped, st.proof.confirmed = nil, nil
 		runtime = *rc
 	})
-	return s.dir.saveRuntime(runtime)
+	return s.dir.save(runtimeFile, runtime)
 }

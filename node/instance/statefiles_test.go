@@ -23,8 +23,8 @@ type stateFiles struct {
 func (f stateFiles) save(t *testing.T) stateDir {
 	t.Helper()
 	d := stateDir(t.TempDir())
-	err := errors.Join(d.saveLocal(f.local), d.saveRuntime(f.runtime), d.saveSpec(loadedSpecFile, f.loaded),
-		d.saveSpec(effectiveSpecFile, f.effective), d.saveRejection(f.rejected))
+	err := errors.Join(d.save(localFile, f.local), d.save(runtimeFile, f.runtime), d.save(loadedSpecFile, f.loaded),
+		d.save(effectiveSpecFile, f.effective), d.saveRejection(f.rejected))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -86,7 +86,7 @@ func goldenStateFiles() stateFiles {
 			},
 			Promoted: &ha.Promotion{Epoch: 7, Timeline: 4, Record: 0x3000090},
 		},
-		loaded: &spec, effective: &spec, rejected: &rejection{spec: spec, reason: "could not access file"},
+		loaded: &spec, effective: &spec, rejected: &rejection{Spec: spec, Reason: "could not access file"},
 	}
 }
 
@@ -112,8 +112,7 @@ func TestMissingStateFilesBlockCommits(t *testing.T) {
 	stateFiles{runtime: runtimeConfig{SyncNames: config.BlockCommits}}.checkLoadedFrom(t, stateDir(t.TempDir()))
 }
 
-// A field that is added to ha.Local or runtimeConfig must be added to its record type too. Fields are set one at a
-// time, so that two swapped fields fail as well.
+// Every field of ha.Local and runtimeConfig must survive a restart.
 func TestStateFilesKeepEveryField(t *testing.T) {
 	files := goldenStateFiles()
 	files.local, files.runtime = ha.Local{}, runtimeConfig{}

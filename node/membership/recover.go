@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	methodLastContact  = "age"
+	methodLastContact  = "last-contact"
 	lastContactTimeout = 2 * time.Second // for the RPC
 	recentContact      = 3 * time.Second // contact with a Raft leader within this time shows that a quorum exists
 )

@@ -35,7 +35,7 @@ func RemoveStaleSecretKey(cfg config.Daemon, log *slog.Logger) {
 	}
 }
 
-const methodInvite = "serve"
+const methodInvite = "invite"
 
 // invitation asks an agent to become a server. It is sent over mutual TLS and never enters the Raft log.
 type invitation struct {

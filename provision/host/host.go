@@ -58,7 +58,7 @@ type File struct {
 	Path         string      `json:"path"`
 	Text         []byte      `json:"text"`
 	Mode         fs.FileMode `json:"mode"`
-	RestartUnits []string    `json:"for,omitempty"` // units to restart when the file changes
+	RestartUnits []string    `json:"restartUnits,omitempty"` // units to restart when the file changes
 }
 
 // Port is a listen address of a host.
@@ -75,7 +75,7 @@ type Query struct {
 	Files        []string `json:"files"`
 	Units        []string `json:"units"`
 	Ports        []Port   `json:"ports"`
-	DataDir      string   `json:"data"`            // directory whose free space is reported
+	DataDir      string   `json:"dataDir"`         // directory whose free space is reported
 	Pools        []string `json:"pools,omitempty"` // directories
 	VolumeGroups []string `json:"volumeGroups,omitempty"`
 	// Extensions names the packages to look for.
@@ -103,26 +103,26 @@ func (d *DesiredState) Query() *Query {
 
 // Facts describes the current state of a host.
 type Facts struct {
-	OS           string            `json:"os"`        // "debian 12"
-	Packager     PackageManager    `json:"packager"`  // empty if unsupported
-	Systemd      bool              `json:"systemd"`   // booted with systemd
-	Clock        time.Time         `json:"clock"`     // wall clock time
-	FreeBytes    uint64            `json:"freeBytes"` // available in Query.DataDir
-	DataDir      string            `json:"data"`      // configured data_dir; empty without a configuration
-	PostgresDirs []string          `json:"postgres"`  // bin directories of supported PostgreSQL versions
-	InstalledSum string            `json:"program"`   // SHA-256 of BinaryPath
-	RunningSum   string            `json:"own"`       // SHA-256 of the executable that gathered the facts
-	PreviousSum  string            `json:"previous"`  // SHA-256 of PreviousBinaryPath; empty if absent
-	Updates      []string          `json:"updates"`   // "postgresql-15 15.17-0+deb12u1 -> 15.18-0+deb12u1"
-	Outdated     []string          `json:"outdated"`  // instances running a since-replaced postgres binary
-	BootID       string            `json:"boot"`      // kernel boot ID
-	Files        map[string]string `json:"files"`     // SHA-256 of the existing files, by path
-	CA           string            `json:"authority"` // PEM; empty if not part of an installation
+	OS           string            `json:"os"`           // "debian 12"
+	Packager     PackageManager    `json:"packager"`     // empty if unsupported
+	Systemd      bool              `json:"systemd"`      // booted with systemd
+	Clock        time.Time         `json:"clock"`        // wall clock time
+	FreeBytes    uint64            `json:"freeBytes"`    // available in Query.DataDir
+	DataDir      string            `json:"dataDir"`      // configured data_dir; empty without a configuration
+	PostgresDirs []string          `json:"postgres"`     // bin directories of supported PostgreSQL versions
+	InstalledSum string            `json:"installedSum"` // SHA-256 of BinaryPath
+	RunningSum   string            `json:"runningSum"`   // SHA-256 of the executable that gathered the facts
+	PreviousSum  string            `json:"previousSum"`  // SHA-256 of PreviousBinaryPath; empty if absent
+	Updates      []string          `json:"updates"`      // "postgresql-15 15.17-0+deb12u1 -> 15.18-0+deb12u1"
+	Outdated     []string          `json:"outdated"`     // instances running a since-replaced postgres binary
+	BootID       string            `json:"boot"`         // kernel boot ID
+	Files        map[string]string `json:"files"`        // SHA-256 of the existing files, by path
+	CA           string            `json:"ca"`           // PEM; empty if not part of an installation
 	Certificate  string            `json:"certificate"`
 	Units        map[string]Unit   `json:"units"`
-	Packaged     bool              `json:"packaged"` // the units were installed by a deb or rpm package
-	PortErrors   map[string]string `json:"taken"`    // listen errors, by Port.String
-	PoolErrors   []*model.Error    `json:"pools"`    // one error per unusable pool
+	Packaged     bool              `json:"packaged"`   // the units were installed by a deb or rpm package
+	PortErrors   map[string]string `json:"portErrors"` // listen errors, by Port.String
+	PoolErrors   []*model.Error    `json:"pools"`      // one error per unusable pool
 
 	Arch string `json:"arch,omitempty"` // GOARCH
 
@@ -167,22 +167,22 @@ const (
 	InstallPgBouncer  Kind = "install-pgbouncer" // optional: only clusters with a pooler need it
 	InstallExtensions Kind = "install-extensions"
 	InstallXFS        Kind = "install-xfs" // for pools that enforce sizes
-	InstallBinary     Kind = "install-program"
+	InstallBinary     Kind = "install-binary"
 	WriteFile         Kind = "write-file"
 	StartUnit         Kind = "start-unit" // enable, and start or restart
 )
 
 // Steps that run only on explicit request.
 const (
-	RemovePreviousBinary Kind = "forget-previous"  // prevent a rollback to an earlier upgrade's binary
-	RestoreBinary        Kind = "restore-program"  // roll back to PreviousBinaryPath
-	UpgradePostgres      Kind = "upgrade-postgres" // minor upgrade; does not restart instances
-	Reboot               Kind = "reboot"           // returns without waiting
+	RemovePreviousBinary Kind = "remove-previous-binary" // prevent a rollback to an earlier upgrade's binary
+	RestoreBinary        Kind = "restore-binary"         // roll back to PreviousBinaryPath
+	UpgradePostgres      Kind = "upgrade-postgres"       // minor upgrade; does not restart instances
+	Reboot               Kind = "reboot"                 // returns without waiting
 )
 
 // Step is a single provisioning action.
 type Step struct {
-	Kind Kind   `json:"do"`
+	Kind Kind   `json:"kind"`
 	File *File  `json:"file,omitempty"`
 	Unit string `json:"unit,omitempty"`
 	// Packages lists package files on the host that InstallPostgres installs instead of the distribution's, or

@@ -11,15 +11,15 @@ import (
 
 // Request is an operation for an Executor, sent as one line of JSON. Exactly one field is set.
 type Request struct {
-	Inspect *Query `json:"look,omitempty"`
-	Probe   []Port `json:"reach,omitempty"`
+	Inspect *Query `json:"inspect,omitempty"`
+	Probe   []Port `json:"probe,omitempty"`
 	Do      *Step  `json:"do,omitempty"`
 }
 
 // Response is the result of a Request.
 type Response struct {
 	Facts       *Facts            `json:"facts,omitempty"`
-	Unreachable map[string]string `json:"unreached,omitempty"` // result of Probe
+	Unreachable map[string]string `json:"unreachable,omitempty"` // result of Probe
 	Error       *model.Error      `json:"error,omitempty"`
 }
 

@@ -294,7 +294,7 @@ func simulatePIDReuse(t *testing.T, n *node) {
 func TestForeignDataDirIsRefused(t *testing.T) {
 	c := newCluster(t, versions(t)[0])
 	n := c.node(1)
-	marker := filepath.Join(n.PGData(), "pgctl.life")
+	marker := filepath.Join(n.PGData(), "pgctl.incarnation")
 	n.must(os.MkdirAll(filepath.Join(n.PGData(), "global"), 0o700))
 	n.must(os.WriteFile(filepath.Join(n.PGData(), "global", "pg_control"), []byte("12345678rest"), 0o600))
 	const id = "4050765991979987505" // of these eight bytes
@@ -311,7 +311,7 @@ func TestForeignDataDirIsRefused(t *testing.T) {
 		}
 	}
 	refused("no marker")
-	mine := `{"version":1,"life":"inst0001","instance":"shop-1","cluster":"shop","systemID":"` + id + `"}`
+	mine := `{"version":1,"incarnation":"inst0001","instance":"shop-1","cluster":"shop","systemID":"` + id + `"}`
 	for what, text := range map[string]string{
 		"other incarnation": strings.Replace(mine, "inst0001", "inst0009", 1),
 		"other system":      strings.Replace(mine, id, "1", 1),

@@ -17,14 +17,14 @@ import (
 // marker is the JSON content of the file that ties a data directory to an incarnation.
 type marker struct {
 	Version     int               `json:"version"`
-	Incarnation model.Incarnation `json:"life"`
+	Incarnation model.Incarnation `json:"incarnation"`
 	Instance    string            `json:"instance"`
 	Cluster     string            `json:"cluster"`
 	SystemID    string            `json:"systemID"`
 }
 
 const (
-	markerName    = "pgctl.life"
+	markerName    = "pgctl.incarnation"
 	markerVersion = 1
 	standbySignal = "standby.signal"
 )

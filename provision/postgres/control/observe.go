@@ -38,7 +38,7 @@ type observeResult struct {
 	Replay   model.LSN     `json:"replay"`
 	AtEnd    bool          `json:"at_end"`
 	Paused   bool          `json:"paused"`
-	Detached bool          `json:"alone"`
+	Detached bool          `json:"detached"`
 	Segment  uint64        `json:"segment"`
 	Receiver *Receiver     `json:"receiver"`
 	Upstream string        `json:"upstream"`
@@ -94,7 +94,7 @@ const observeSQL = `with a as materialized (select * from ` + activitySQL + `),
 	'at_end', exists (select from a where backend_type = 'startup'
 		and wait_event in ('RecoveryWalStream', 'RecoveryRetrieveRetryInterval')),
 	'paused', case when pg_is_in_recovery() then pg_is_wal_replay_paused() else false end,
-	'alone', pg_is_in_recovery() and coalesce(current_setting('` + detachedSetting + `', true), '') = 'on',
+	'detached', pg_is_in_recovery() and coalesce(current_setting('` + detachedSetting + `', true), '') = 'on',
 	'segment', pg_size_bytes(current_setting('wal_segment_size')),
 	'upstream', coalesce(substring(current_setting('primary_conninfo') from 'application_name=''?([^ '']+)'), ''),
 	'slots', (select coalesce(json_agg(slot_name order by slot_name), '[]') from s

@@ -50,7 +50,7 @@ func (i *Instance) StartDetached(ctx context.Context) error {
 }
 
 // detachedSetting is the custom parameter that marks a postmaster started by StartDetached.
-const detachedSetting = "pgctl.alone"
+const detachedSetting = "pgctl.detached"
 
 func (i *Instance) start(ctx context.Context, args ...string) error {
 	binary, err := i.binaryPath("postgres")
