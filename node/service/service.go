@@ -1,7 +1,8 @@
 // Package service supervises the daemon's background tasks.
 //
-// A feature that works in the background exports a Run method and is added to the list of services in package daemon.
-// Wrapping it in [WhileLeader] makes it a controller that runs only on the Raft leader.
+// A feature that works in the background describes a [Controller], which is added to the list of services in package
+// daemon. Only servers and samplers, which have no keys to reconcile, are a plain [Service]. [WhileLeader] restricts
+// either to the Raft leader.
 package service
 
 import (
@@ -65,34 +66,38 @@ func Run(ctx context.Context, log *slog.Logger, services ...Service) error {
 
 // supervise runs s until it finishes or ctx is canceled. It returns an error only for a critical service.
 func (s Service) supervise(ctx context.Context, log *slog.Logger) error {
-	for backoff := minBackoff; ; backoff = min(2*backoff, maxBackoff) {
+	if s.Critical {
+		if err := s.Run(ctx); err != nil && ctx.Err() == nil {
+			return fmt.Errorf("service %s failed: %w", s.Name, err)
+		}
+		return nil
+	}
+	for failures := 1; ; failures++ {
 		started := time.Now()
-		err := s.runOnce(ctx, log)
+		err := recovering(log, s.Name, func() error { return s.Run(ctx) })
 		if err == nil || ctx.Err() != nil {
 			return nil
 		}
-		if s.Critical {
-			return fmt.Errorf("service %s failed: %w", s.Name, err)
-		}
 		if time.Since(started) > maxBackoff {
-			backoff = minBackoff
+			failures = 1
 		}
-		log.Error("service failed; will restart", "service", s.Name, "error", err, "delay", backoff)
-		if clock.Sleep(ctx, backoff) != nil {
+		delay := Backoff(failures, minBackoff, maxBackoff)
+		log.Error("service failed; will restart", "service", s.Name, "error", err, "delay", delay)
+		if clock.Sleep(ctx, delay) != nil {
 			return nil
 		}
 	}
 }
 
-// runOnce calls s.Run and, unless s is critical, converts a panic to an error.
-func (s Service) runOnce(ctx context.Context, log *slog.Logger) (err error) {
-	if !s.Critical {
-		defer func() {
-			if p := recover(); p != nil {
-				log.Error("service panicked", "service", s.Name, "panic", p, "stack", string(debug.Stack()))
-				err = fmt.Errorf("panic: %v", p)
-			}
-		}()
-	}
-	return s.Run(ctx)
+var errPanic = errors.New("panic")
+
+// recovering calls run and converts a panic to an error.
+func recovering(log *slog.Logger, name string, run func() error) (err error) {
+	defer func() {
+		if p := recover(); p != nil {
+			log.Error("service panicked", "service", name, "panic", p, "stack", string(debug.Stack()))
+			err = fmt.Errorf("%w: %v", errPanic, p)
+		}
+	}()
+	return run()
 }

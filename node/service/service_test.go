@@ -36,7 +36,8 @@ func TestRestartBackoff(t *testing.T) {
 					ended = time.Now()
 					return fail()
 				}})
-				if err != nil || !slices.Equal(delays, want) {
+				withinJitter := func(got, most float64) bool { return got <= most && got >= most*3/4 }
+				if err != nil || !slices.EqualFunc(delays, want, withinJitter) {
 					t.Errorf("delays = %v, error = %v; want %v", delays, err, want)
 				}
 			})

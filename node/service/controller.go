@@ -1,0 +1,274 @@
+package service
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"k8s.io/client-go/util/workqueue"
+
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+const (
+	// firstRetry is the delay after a key's first failure. It doubles up to Controller.MaxBackoff.
+	firstRetry = 250 * time.Millisecond
+	// failingAfter is the number of failures in a row from which a key counts as failing. That takes about two seconds,
+	// which outlasts an election of the Raft leader.
+	failingAfter = 4
+)
+
+// Key identifies one unit of a controller's work. Cluster and Instance also say whom its events concern. The zero Key
+// suits a controller that has only one.
+type Key struct {
+	Cluster, Instance string
+	Operation         model.OperationID
+	Name              string // anything else, such as a git source
+}
+
+// Keys maps each key of a controller to a version, usually the store index at which its input last changed.
+type Keys map[Key]uint64
+
+// Controller describes a level-triggered loop. [Runtime] runs it, and supplies the waiting, backoff, panic recovery,
+// events and metrics.
+type Controller struct {
+	Name string
+
+	// Keys returns the keys that exist. It must be quick. It is called at the start, when one of Topics changes, and as
+	// Resync and Wake say. A key is reconciled when it appears and whenever its version differs. When it disappears,
+	// its reconciliation is canceled. If Keys is nil, there is only the zero Key, which is reconciled on each occasion.
+	Keys   func(*raftstore.State) Keys
+	Topics []raftstore.Topic
+	Resync time.Duration          // if positive, the longest time between two calls of Keys
+	Wake   func() <-chan struct{} // if not nil, is called before Keys and returns a channel that signals other changes
+
+	// Reconcile does the work of one key. Calls for one key never overlap, and those for different keys do not wait for
+	// each other, unless Workers is set. If again is positive, it is called again after that time at the latest. After
+	// an error or a panic it is called again with backoff. It must return soon after ctx is canceled, and release
+	// locks with defer. Panics in goroutines that it starts are not recovered.
+	Reconcile func(ctx context.Context, key Key) (again time.Duration, err error)
+
+	Interrupt  bool          // a new version cancels the reconciliation of the old one
+	Workers    int           // limit of concurrent reconciliations; 0 means none
+	MaxBackoff time.Duration // 0 means one minute
+}
+
+// Stats counts the work of a controller on this host.
+type Stats struct {
+	Runs, Errors uint64
+	Failing      int // keys
+}
+
+// StateWatcher is the part of *raftstore.Store that controllers wait for.
+type StateWatcher interface {
+	State() *raftstore.State
+	Wait(ctx context.Context, index uint64, topics ...raftstore.Topic) (*raftstore.State, error)
+}
+
+// Runtime runs controllers. All exported fields are required.
+type Runtime struct {
+	Host        string
+	Store       StateWatcher
+	RecordEvent func(model.Event)
+	Log         *slog.Logger
+
+	mu    sync.Mutex // guards stats, and the keys of all loops
+	stats map[string]Stats
+}
+
+// Stats returns the counts of each controller that has run, by name.
+func (r *Runtime) Stats() map[string]Stats {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return maps.Clone(r.stats)
+}
+
+// count changes the Stats of a controller. The caller holds r.mu.
+func (r *Runtime) count(name string, runs, errs uint64, failing int) {
+	if r.stats == nil {
+		r.stats = map[string]Stats{}
+	}
+	s := r.stats[name]
+	r.stats[name] = Stats{s.Runs + runs, s.Errors + errs, s.Failing + failing}
+}
+
+// Service returns the service that runs c. When it ends, all reconciliations have returned.
+func (r *Runtime) Service(c Controller) Service {
+	return Service{Name: c.Name, Run: func(ctx context.Context) error {
+		l := &loop{Runtime: r, Controller: c, queue: workqueue.NewTypedDelayingQueue[Key](), keys: map[Key]*keyState{}}
+		ctx, cancel := context.WithCancel(ctx)
+		var wg sync.WaitGroup
+		defer func() {
+			cancel()
+			l.queue.ShutDown()
+			wg.Wait()
+			l.setKeys(nil)
+		}()
+		wg.Go(func() { l.dispatch(ctx, &wg) })
+		return l.watch(ctx)
+	}}
+}
+
+// loop is one run of a controller.
+type loop struct {
+	*Runtime
+	Controller
+	queue workqueue.TypedDelayingInterface[Key]
+	keys  map[Key]*keyState
+}
+
+type keyState struct {
+	version  uint64
+	cancel   context.CancelFunc // of the latest reconciliation
+	failures int                // in a row
+	failing  bool               // an event has said so
+}
+
+// watch keeps the keys up to date until ctx is done or the store is closed.
+func (l *loop) watch(ctx context.Context) error {
+	for round := uint64(0); ctx.Err() == nil; round++ {
+		var wake <-chan struct{}
+		if l.Wake != nil {
+			wake = l.Wake()
+		}
+		state, keys := l.Store.State(), Keys{{}: round}
+		if l.Keys != nil {
+			keys = l.Keys(state)
+		}
+		l.setKeys(keys)
+		if err := l.await(ctx, state.Index(), wake); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (l *loop) await(ctx context.Context, index uint64, wake <-chan struct{}) error {
+	if l.Resync > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, l.Resync)
+		defer cancel()
+	}
+	return runUntil(ctx, wake, func(ctx context.Context) error {
+		_, err := l.Store.Wait(ctx, index, l.Topics...)
+		return err
+	})
+}
+
+func (l *loop) setKeys(keys Keys) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for key, s := range l.keys {
+		if _, exists := keys[key]; !exists {
+			s.cancel()
+			delete(l.keys, key)
+			if s.failing {
+				l.count(l.Name, 0, 0, -1)
+			}
+		}
+	}
+	for key, version := range keys {
+		switch s := l.keys[key]; {
+		case s == nil:
+			l.keys[key] = &keyState{cancel: func() {}}
+		case s.version == version:
+			continue
+		case l.Interrupt:
+			s.cancel()
+		}
+		l.keys[key].version = version
+		l.queue.Add(key)
+	}
+}
+
+// dispatch starts a goroutine for each key that is due.
+func (l *loop) dispatch(ctx context.Context, wg *sync.WaitGroup) {
+	slots := make(chan struct{}, cmp.Or(l.Workers, 1<<30))
+	for {
+		slots <- struct{}{}
+		key, closed := l.queue.Get()
+		if closed {
+			return
+		}
+		wg.Go(func() {
+			defer func() { l.queue.Done(key); <-slots }()
+			if e := l.reconcile(ctx, key); e.Kind != "" {
+				e.Cluster, e.Instance, e.Host = key.Cluster, key.Instance, l.Host
+				l.RecordEvent(e)
+			}
+		})
+	}
+}
+
+// reconcile runs one reconciliation and schedules the next. It returns an event if the key starts or stops failing.
+func (l *loop) reconcile(ctx context.Context, key Key) (e model.Event) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	l.mu.Lock()
+	s := l.keys[key]
+	if s != nil {
+		s.cancel = cancel
+	}
+	l.mu.Unlock()
+	if s == nil || ctx.Err() != nil {
+		return e
+	}
+	var again time.Duration
+	err := recovering(l.Log, l.Name, func() (err error) {
+		again, err = l.Reconcile(ctx, key)
+		return err
+	})
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	subject := l.Name
+	if key.Name != "" {
+		subject += " (" + key.Name + ")"
+	}
+	switch {
+	case ctx.Err() != nil: // the key is gone, or has been queued for its new version
+		return e
+	case err == nil:
+		if l.count(l.Name, 1, 0, 0); s.failing {
+			l.count(l.Name, 0, 0, -1)
+			e = model.Event{Severity: model.SeverityInfo, Kind: "controller.recovered", Message: subject + " works again"}
+		}
+		s.failures, s.failing = 0, false
+	default:
+		l.count(l.Name, 1, 1, 0)
+		s.failures++
+		again = Backoff(s.failures, firstRetry, cmp.Or(l.MaxBackoff, maxBackoff))
+		if s.failures > 1 || model.CodeOf(err) != model.CodeConflict { // a lost race is routine
+			l.Log.Warn(subject+" failed; will retry", "cluster", key.Cluster, "instance", key.Instance, "error", err)
+		}
+		if !s.failing && (s.failures >= failingAfter || errors.Is(err, errPanic)) {
+			s.failing = true
+			l.count(l.Name, 0, 0, 1)
+			e = model.Event{
+				Severity: model.SeverityWarning, Kind: "controller.failing",
+				Message: fmt.Sprintf("%s keeps failing, and will be retried: %.1000v", subject, err),
+			}
+		}
+	}
+	if again > 0 {
+		l.queue.AddAfter(key, again)
+	}
+	return e
+}
+
+// Backoff returns the delay after a number of failures in a row: first, doubled for each further failure up to limit,
+// and then shortened at random by up to a quarter, so that hosts do not retry in step.
+func Backoff(failures int, first, limit time.Duration) time.Duration {
+	delay := first
+	for n := 1; n < failures && delay < limit; n++ {
+		delay *= 2
+	}
+	delay = min(delay, limit)
+	return delay - rand.N(delay/4+1)
+}
