@@ -67,6 +67,14 @@ func CodeOf(err error) Code {
 	return CodeInternal
 }
 
+// AsError returns the first Error in err's chain, or else one with CodeInternal and the text of err.
+func AsError(err error) *Error {
+	if e, ok := errors.AsType[*Error](err); ok {
+		return e
+	}
+	return Errorf(CodeInternal, "%v", err)
+}
+
 // InFile prefixes the message of the first Error in err's chain with path. It returns err.
 func InFile(path string, err error) error {
 	if e, ok := errors.AsType[*Error](err); ok {

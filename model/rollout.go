@@ -166,6 +166,8 @@ const (
 	WaitWindow  WaitCause = "window"  // the cluster's maintenance window is closed
 	WaitWorkers WaitCause = "workers" // work is running in as many clusters as allowed
 	WaitFailure WaitCause = "failure" // the same change has failed in another cluster
+
+	WaitOperation WaitCause = "operation" // an earlier operation of the cluster has not ended
 )
 
 // Err returns the refusal of an operation on a cluster that cannot wait for its window.

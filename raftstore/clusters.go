@@ -64,6 +64,7 @@ func (c PutCluster) apply(t *tx) error {
 	next.Revision, next.Deleted, next.Rollback = t.index, nil, nil
 	if old == nil {
 		old = &model.Cluster{Source: next.Source}
+		t.forgetOperations(next.Name)
 	}
 	if err := old.CheckSource(next.Source, c.TakeOver); err != nil {
 		return err
@@ -270,6 +271,7 @@ func (c PurgeCluster) apply(t *tx) error {
 	t.touchCluster(c.Name)
 	t.drop(clustersTable, old)
 	t.markPurged(old)
+	t.purgeOperations(c.Name)
 	if l := find[model.Leadership](t, leadershipsTable, c.Name); l != nil {
 		t.drop(leadershipsTable, l)
 	}

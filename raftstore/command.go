@@ -90,6 +90,10 @@ var kinds = map[string]func() Command{
 	"git-sync.status": func() Command { return new(SetGitStatus) },
 	"git-sync.delete": func() Command { return new(DeleteGitSync) },
 
+	"operation.start":  func() Command { return new(StartOperation) },
+	"operation.cancel": func() Command { return new(CancelOperation) },
+	"operation.update": func() Command { return new(UpdateOperation) },
+
 	"rollout.put": func() Command { return new(PutRollout) },
 	"rollout.end": func() Command { return new(EndRollout) },
 

@@ -26,6 +26,10 @@ const (
 	CertificatesTopic Topic = "certificates" // a certificate was revoked
 	VirtualIPsTopic   Topic = "vips"         // a pool or the virtual IPs of a cluster changed
 
+	// OperationsTopic changes when an operation is created, or gets another phase, instance or wait. Steps and progress
+	// change no topic.
+	OperationsTopic Topic = "operations"
+
 	topicGone     Topic = "gone"     // a topic was deleted
 	topicRestored Topic = "restored" // a snapshot was restored, which changes every topic
 )

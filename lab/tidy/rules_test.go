@@ -23,7 +23,7 @@ var rules = []rule{
 			"raftstore/state.go", "raftstore/tokens.go", "raftstore/tx.go", "raftstore/virtualips.go",
 			"raftstore/namedsecrets.go", "raftstore/inplace.go", "raftstore/purged.go", "raftstore/osusers.go",
 			"raftstore/limits.go", "raftstore/rollouts.go", "raftstore/rooms.go",
-			"raftstore/volumes.go", "node/features/volumes/size.go",
+			"raftstore/operations.go", "raftstore/volumes.go", "node/features/volumes/size.go",
 			"raftstore/upgrade.go", "node/features/upgrades/decide.go",
 		},
 		violates: impure,

@@ -102,6 +102,8 @@ type daemon struct {
 	events     eventRecorder
 	logs       *logs.Reader
 
+	controllers *service.Runtime
+
 	// Credentials.
 	identity *pki.Identity
 	verifier *identity.Verifier

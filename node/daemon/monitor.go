@@ -51,7 +51,7 @@ func (d *daemon) metricSources() metrics.Sources {
 	return metrics.Sources{
 		Host: d.config.Name, Version: d.version, IsServer: d.config.Cluster.Server, Store: d.store, Sampler: d.sampler,
 		Identity: d.identity, Jobs: d.node.Jobs, HeartbeatAges: d.node.Observer.HeartbeatAges,
-		SnapshotFailures: d.snapshots.Failures, Volumes: d.volumes.Usage,
+		SnapshotFailures: d.snapshots.Failures, Volumes: d.volumes.Usage, Controllers: d.controllers.Stats,
 	}
 }
 

@@ -20,6 +20,7 @@ import (
 	"github.com/pgctl/pgctl/node/membership"
 	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/secrets"
+	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/provision/config"
 	"github.com/pgctl/pgctl/provision/gate"
 	"github.com/pgctl/pgctl/provision/pki"
@@ -82,6 +83,7 @@ func (d *daemon) open() error {
 	d.verifier.SetStore(d.store)
 	d.catchUp = newCatchUp(d.store)
 	d.events = eventRecorder{host: cfg.Name, store: d.store, log: d.log}
+	d.controllers = &service.Runtime{Host: cfg.Name, Store: d.store, RecordEvent: d.events.record, Log: d.log}
 	d.logs = &logs.Reader{Host: cfg.Name, Store: d.store, Peers: d.peers, Path: instance.NewDisks(cfg).ServerLog}
 	d.servers = &membership.Client{Store: d.store, Gossip: d.gossip, Peers: d.peers}
 	d.group = &membership.Group{Config: cfg, Store: d.store, Peers: d.peers, Log: d.log, Restart: d.requestRestart}

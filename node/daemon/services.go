@@ -8,6 +8,7 @@ import (
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/backend"
 	"github.com/pgctl/pgctl/node/discovery/vip"
+	"github.com/pgctl/pgctl/node/features"
 	"github.com/pgctl/pgctl/node/features/backups"
 	"github.com/pgctl/pgctl/node/features/capacity"
 	"github.com/pgctl/pgctl/node/features/imports"
@@ -15,6 +16,7 @@ import (
 	"github.com/pgctl/pgctl/node/features/upgrades"
 	"github.com/pgctl/pgctl/node/identity"
 	"github.com/pgctl/pgctl/node/membership"
+	"github.com/pgctl/pgctl/node/operations"
 	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/node/service"
@@ -41,6 +43,9 @@ func (d *daemon) services() []service.Service {
 		Reader: d.logs, DataDir: d.config.DataDir, ConfigDir: filepath.Dir(d.config.Path), RecordEvent: d.events.record,
 	}
 	scheduler := &backups.Scheduler{Store: d.store, LiveStatus: d.live.Instances}
+	tracker := operations.Tracker{
+		Store: d.store, LiveStatus: d.live.Instances, Kinds: features.Operations(),
+	}
 	failover := func(ctx context.Context) { d.node.Run(ctx, d.heartbeats) }
 	saveSeeds := func(ctx context.Context) { d.locator.SaveSeeds(ctx, d.store) }
 	recordPeerErrors := func(ctx context.Context) { d.peerErrors.run(ctx, d.store.IsLeader, d.events.record) }
@@ -76,6 +81,7 @@ func (d *daemon) services() []service.Service {
 		{Name: "gc-tuning", Run: d.catchUp.then(tuneGC)},
 
 		// Leader controllers.
+		d.onLeader(tracker.Controller()),
 		service.WhileLeader(d.store, service.Service{Name: "virtual-ip-allocation", Run: d.allocateVirtualIPs}),
 		service.WhileLeader(d.store, service.Service{Name: "backup-schedule", Run: scheduler.Run}),
 		service.WhileLeader(d.store, service.Service{Name: "snapshots", Run: d.snapshots.Run}),
@@ -88,6 +94,26 @@ func (d *daemon) services() []service.Service {
 			Name: "password-rotation", Run: (&secrets.Rotator{Store: d.store, Log: d.log}).Run,
 		}),
 	}
+}
+
+// onHost runs a controller on this host, once the local state has caught up.
+func (d *daemon) onHost(c service.Controller) service.Service {
+	s := d.controllers.Service(c)
+	run := s.Run
+	s.Run = func(ctx context.Context) error {
+		select {
+		case <-d.catchUp.done:
+			return run(ctx)
+		case <-ctx.Done():
+			return nil
+		}
+	}
+	return s
+}
+
+// onLeader runs a controller while this host is the Raft leader.
+func (d *daemon) onLeader(c service.Controller) service.Service {
+	return service.WhileLeader(d.store, d.onHost(c))
 }
 
 // peerMethods lists the RPCs that other daemons can call.

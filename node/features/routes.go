@@ -27,6 +27,7 @@ import (
 	"github.com/pgctl/pgctl/node/features/ui"
 	"github.com/pgctl/pgctl/node/features/upgrades"
 	"github.com/pgctl/pgctl/node/forward"
+	"github.com/pgctl/pgctl/node/operations"
 	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/node/server"
@@ -57,6 +58,7 @@ func Routes(deps Deps) []server.Route {
 		people.Logins{Store: deps.Store, Checker: deps.Checker}.Routes(),
 		secrets.Routes(deps.Store, SecretUses),
 		configfile.Routes(deps.Store, Settings()),
+		operations.Routes(deps.Store, Operations()),
 		backups.Routes(deps.Store),
 		capacity.Routes(capacity.Deps{
 			Store: deps.Store, HeartbeatAges: deps.HeartbeatAges, NewIncarnation: deps.NewIncarnation,

@@ -19,6 +19,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/monitor"
 	"github.com/pgctl/pgctl/node/server"
+	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/provision/pki"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -33,6 +34,7 @@ type Sources struct {
 	Jobs          *jobqueue.Queue
 	HeartbeatAges func() map[string]time.Duration // by host
 
+	Controllers      func() map[string]service.Stats // by name
 	SnapshotFailures func() int
 	Volumes          func(instance string) []model.VolumeUsage
 }
@@ -89,6 +91,12 @@ func (s Sources) addDaemon(b *batch) {
 	for name, n := range map[string]int{"running": running, "queued": queued} {
 		b.gauge("jobs", "Runs of initdb, base backups and rewinds on this host.", float64(n), labels{"state": name})
 	}
+	for name, stats := range s.Controllers() {
+		l := labels{"controller": name}
+		b.counter("controller_runs_total", "Reconciliations that have ended.", float64(stats.Runs), l)
+		b.counter("controller_errors_total", "Reconciliations that have failed or panicked.", float64(stats.Errors), l)
+		b.gauge("controller_failing", "Keys, such as clusters, that keep failing.", float64(stats.Failing), l)
+	}
 
 	certificates := map[string]*x509.Certificate{"host": s.Identity.Leaf()}
 	for _, root := range s.Identity.CACertificates() {
@@ -124,6 +132,7 @@ func (s Sources) addInstallation(b *batch, statuses []api.ClusterStatus) {
 				flag(status.Health == level), l.with("health", string(level)))
 		}
 		addBackups(b, &cluster, l)
+		addOperations(b, state.Operations(status.Name), l)
 		addMaintenance(b, status.Maintenance, l)
 		b.gauge("cluster_volume_errors", "Instances with a volume that cannot be created, mounted or grown.",
 			float64(len(cluster.Volumes.Errors)), l)
@@ -142,6 +151,18 @@ func (s Sources) addInstallation(b *batch, statuses []api.ClusterStatus) {
 			b.gauge("cluster_last_promotion_duration_seconds", "Duration of the last failover or switchover.",
 				last.Durations.Total().Seconds(), l)
 		}
+	}
+}
+
+func addOperations(b *batch, all []model.Operation, l labels) {
+	active := map[model.OperationKind]int{}
+	for _, op := range all {
+		if op.Active() {
+			active[op.Kind]++
+		}
+	}
+	for kind, n := range active {
+		b.gauge("cluster_operations", "Operations that are pending or running.", float64(n), l.with("kind", string(kind)))
 	}
 }
 

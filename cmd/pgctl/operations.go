@@ -1,0 +1,95 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"strconv"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/api/client"
+	"github.com/pgctl/pgctl/model"
+)
+
+func operationsCommand() *cli.Command {
+	withID := func(do func(*session, context.Context, model.OperationID) error) cli.ActionFunc {
+		return clientAction("ID", func(ctx context.Context, s *session, args []string) error {
+			id, err := strconv.ParseUint(args[0], 10, 64)
+			if err != nil {
+				return usageError("%q is not the number of an operation", args[0]).WithHint("see pgctl operations")
+			}
+			return do(s, ctx, model.OperationID(id))
+		})
+	}
+	return &cli.Command{
+		Name: "operations", ArgsUsage: "[CLUSTER]", Usage: "list, follow or cancel backups, restarts and other operations",
+		Description: withExamples("Lists the operations in progress, and the last five of each kind that have ended.",
+			"pgctl operations shop", "pgctl operations wait 12", "pgctl operations cancel 12"),
+		Flags: clientFlags(), BashComplete: completeClusters, Action: clientAction("[CLUSTER]", listOperations),
+		Subcommands: []*cli.Command{
+			{
+				Name: "wait", ArgsUsage: "ID", Usage: "follow an operation; the exit status is 0 if it succeeds",
+				Flags: append(clientFlags(),
+					&cli.DurationFlag{Name: "timeout", Value: 24 * time.Hour, Usage: "maximum `DURATION` to wait"}),
+				Action: withID((*session).awaitOperation),
+			},
+			{
+				Name: "cancel", ArgsUsage: "ID", Usage: "cancel an operation, if it is not too far along",
+				Flags: clientFlags(), Action: withID((*session).cancelOperation),
+			},
+		},
+	}
+}
+
+func listOperations(ctx context.Context, s *session, args []string) error {
+	out, err := s.api.Operations(ctx, append(args, "")[0], client.ReadOptions{})
+	if err != nil {
+		return err
+	}
+	return s.print(out.Operations, func(w io.Writer) {
+		fmt.Fprintln(w, "ID\tCLUSTER\tKIND\tPHASE\tCREATED\tTOOK\tDETAIL")
+		for _, op := range out.Operations {
+			took := "-"
+			if !op.Started.IsZero() {
+				took = api.FormatDuration(cmp.Or(op.Finished, time.Now()).Sub(op.Started).Round(time.Second))
+			}
+			fmt.Fprintf(w, "%d\t%s\t%s\t%s\t%s\t%s\t%s\n", op.ID, op.Cluster, op.Kind, op.Phase,
+				op.Created.Local().Format(time.DateTime), took, op.Describe())
+		}
+	})
+}
+
+func (s *session) cancelOperation(ctx context.Context, id model.OperationID) error {
+	op, err := s.api.CancelOperation(ctx, id)
+	if err != nil {
+		return err
+	}
+	return s.print(op, func(w io.Writer) { fmt.Fprintf(w, "%s: %s is canceled\n", op.Cluster, op) })
+}
+
+// awaitOperation follows an operation and prints its result.
+func (s *session) awaitOperation(ctx context.Context, id model.OperationID) error {
+	op, err := s.waiter().Operation(ctx, id)
+	if err != nil {
+		return err
+	}
+	return s.print(op, func(w io.Writer) { fmt.Fprintf(w, "%s: %s\n", op.Cluster, op.Result) })
+}
+
+// follow ends a command that has started an operation and printed its own result. With --wait it waits for the
+// operation, and otherwise says how to.
+func (s *session) follow(ctx context.Context, id model.OperationID) error {
+	if !s.Bool("wait") {
+		s.progressf("follow it with pgctl operations wait %d", id)
+		return nil
+	}
+	op, err := s.waiter().Operation(ctx, id)
+	if err == nil {
+		s.progressf("%s: %s", op.Cluster, op.Result)
+	}
+	return err
+}

@@ -1,0 +1,212 @@
+package model
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+)
+
+// OperationID identifies an operation within an installation. Later operations have higher IDs; 0 means none.
+type OperationID uint64
+
+// OperationKind says what an operation does. Failovers and repairs are not operations: nothing admits or cancels them.
+type OperationKind string
+
+// Kinds of operations.
+const (
+	OpBackup       OperationKind = "backup"        // a base backup, followed by the expiry of old ones
+	OpDrill        OperationKind = "drill"         // restores a backup into a scratch instance and checks it
+	OpDump         OperationKind = "dump"          // a logical backup
+	OpDeleteBackup OperationKind = "delete-backup" // deletes one base backup or dump
+	OpRestore      OperationKind = "restore"       // replaces the data of an existing cluster
+	OpClone        OperationKind = "clone"         // gives a new cluster the data of another
+	OpUpgrade      OperationKind = "upgrade"       // a major version upgrade, or its rollback
+	OpMove         OperationKind = "move"          // moves an instance to another host
+	OpCutover      OperationKind = "cutover"       // promotes a standby cluster
+	OpRestart      OperationKind = "restart"
+	OpReinit       OperationKind = "reinit" // gives a standby a new copy of the data
+	OpSwitchover   OperationKind = "switchover"
+	OpRotation     OperationKind = "rotation" // changes the password of a role
+	OpDelete       OperationKind = "delete"
+)
+
+// Admission is what happens when an operation is requested while another is active in the same cluster.
+type Admission byte
+
+// Admissions, by their symbols in the table.
+const (
+	AdmitAlongside Admission = '.' // both run
+	AdmitQueued    Admission = 'Q' // the new one waits for the active one
+	AdmitReplacing Admission = 'C' // the active one is canceled
+	AdmitNever     Admission = 'X' // the new one is refused
+)
+
+// admissions has a row for each requested kind, with a column for each active kind, in the order of the rows. Features
+// may refuse more, depending on the state of the cluster.
+var admissions = []struct {
+	columns string // spaces only group them
+	kind    OperationKind
+}{
+	{"QQQQ QQ... .... X", OpBackup},
+	{"QQQQ QQ... .... X", OpDrill},
+	{"QQQQ QQ... .... X", OpDump},
+	{"QQQQ XX... .... X", OpDeleteBackup},
+	{"CCCC CCXXX CCC. X", OpRestore},
+	{"XXXX XXXXX XXXX X", OpClone},
+	{".... XQCQQ .Q.. X", OpUpgrade},
+	{".... XXXXX .X.. X", OpMove},
+	{".... X.XXX .... X", OpCutover},
+	{".... X.... .... X", OpRestart},
+	{".... X.... .... X", OpReinit},
+	{".... X.... .... X", OpSwitchover},
+	{".... ..... .... X", OpRotation},
+	{"CCCC CCCCC CCCC .", OpDelete},
+}
+
+// OperationKinds returns all kinds of operations.
+func OperationKinds() (kinds []OperationKind) {
+	for _, row := range admissions {
+		kinds = append(kinds, row.kind)
+	}
+	return kinds
+}
+
+// During returns how an operation of kind k is admitted while one of another kind is active. Unknown kinds exclude all.
+func (k OperationKind) During(active OperationKind) Admission {
+	kinds := OperationKinds()
+	row, column := slices.Index(kinds, k), slices.Index(kinds, active)
+	if row < 0 || column < 0 {
+		return AdmitNever
+	}
+	return slices.DeleteFunc([]Admission(admissions[row].columns), func(a Admission) bool { return a == ' ' })[column]
+}
+
+// OperationPhase is the state of an operation. The last three are final.
+type OperationPhase string
+
+// Phases of an operation.
+const (
+	OpPending   OperationPhase = "pending" // it has not begun, or was interrupted and will begin again
+	OpRunning   OperationPhase = "running"
+	OpSucceeded OperationPhase = "succeeded" // it has taken effect in PostgreSQL
+	OpFailed    OperationPhase = "failed"
+	OpCanceled  OperationPhase = "canceled"
+)
+
+// Operation is the record of one piece of long-running work in a cluster. The feature that does the work keeps it up to
+// date; commands and the console follow it.
+type Operation struct {
+	ID      OperationID   `json:"id"`
+	Cluster string        `json:"cluster"`
+	Team    string        `json:"team,omitempty"` // of the cluster
+	Kind    OperationKind `json:"kind"`
+	Target  string        `json:"target,omitempty"` // what it acts on, such as a backup, an instance or a role
+
+	Phase    OperationPhase `json:"phase"`
+	Instance string         `json:"instance,omitempty"` // whose host does the work, and may report on it
+	Step     string         `json:"step,omitempty"`     // what is being done, such as "copying the data"
+	Progress Progress       `json:"progress,omitzero"`  // of the step
+	Wait     *Wait          `json:"wait,omitempty"`     // why it does not proceed
+	Result   string         `json:"result,omitempty"`   // what it has achieved, once it has succeeded
+	Error    *Error         `json:"error,omitempty"`    // why it has failed or was canceled
+
+	Created  time.Time `json:"created"`
+	Started  time.Time `json:"started,omitzero"` // when it last began to run
+	Finished time.Time `json:"finished,omitzero"`
+	Index    uint64    `json:"index"`    // store index of its creation
+	Revision uint64    `json:"revision"` // store index of the last change, for compare-and-set
+}
+
+// Active reports whether op exists and has not ended.
+func (op Operation) Active() bool { return op.Phase == OpPending || op.Phase == OpRunning }
+
+// Queued reports whether op waits for another operation. It cannot run until the store has cleared that wait.
+func (op Operation) Queued() bool { return op.Wait != nil && op.Wait.For == WaitOperation }
+
+// Run returns op as running the step that the arguments describe.
+func (op Operation) Run(format string, args ...any) Operation {
+	op.Phase, op.Wait, op.Step = OpRunning, nil, fmt.Sprintf(format, args...)
+	return op
+}
+
+// Succeed returns op as succeeded, with the result that the arguments describe.
+func (op Operation) Succeed(format string, args ...any) Operation {
+	op.Phase, op.Result = OpSucceeded, fmt.Sprintf(format, args...)
+	return op
+}
+
+// Fail returns op as failed. The code of err determines the exit status of a command that waits for op.
+func (op Operation) Fail(err error) Operation {
+	op.Phase, op.Error = OpFailed, AsError(err)
+	return op
+}
+
+// Cancel returns op as canceled, for the reason that the arguments describe.
+func (op Operation) Cancel(format string, args ...any) Operation {
+	op.Phase, op.Error = OpCanceled, Errorf(CodeConflict, format, args...)
+	return op
+}
+
+// String returns a phrase such as "operation 12 (backup)".
+func (op Operation) String() string { return fmt.Sprintf("operation %d (%s)", op.ID, op.Kind) }
+
+// Describe returns what op is doing or waiting for, or how it has ended.
+func (op Operation) Describe() string {
+	switch {
+	case op.Error != nil:
+		return op.Error.Message
+	case !op.Active():
+		return op.Result
+	case op.Wait != nil:
+		return op.Wait.Message
+	case op.Progress.Done > 0:
+		return op.Step + ": " + op.Progress.String()
+	}
+	return cmp.Or(op.Step, "about to begin")
+}
+
+// Progress measures a step in bytes. The worker reports Done and Total, and the store derives the rest.
+type Progress struct {
+	Done        int64     `json:"done"`
+	Total       int64     `json:"total,omitempty"`       // an estimate; 0 if unknown
+	Rate        int64     `json:"rate,omitempty"`        // bytes per second
+	SecondsLeft int64     `json:"secondsLeft,omitempty"` // 0 if unknown
+	At          time.Time `json:"at,omitzero"`           // when Done was reported
+}
+
+// rateWindow is the time constant with which Progress.Rate follows a change of speed.
+const rateWindow = 20 * time.Second
+
+// Next returns the progress after a report at the given time. The rate is a moving average, weighted by the time
+// between reports.
+func (p Progress) Next(done, total int64, at time.Time) Progress {
+	next := Progress{Done: done, Total: total, At: at}
+	elapsed := at.Sub(p.At).Seconds()
+	if p.At.IsZero() || elapsed <= 0 || done < p.Done {
+		return next
+	}
+	next.Rate = int64(min(float64(done-p.Done)/elapsed, 1<<50))
+	if p.Rate > 0 {
+		next.Rate = p.Rate + int64(float64(next.Rate-p.Rate)*min(elapsed/rateWindow.Seconds(), 1))
+	}
+	if next.Rate > 0 && total > done {
+		next.SecondsLeft = (total-done)/next.Rate + 1
+	}
+	return next
+}
+
+// String returns a phrase such as "512 MiB of 2048 MiB, 64 MiB/s, 25s left".
+func (p Progress) String() string {
+	text := FormatBytes(p.Done)
+	if p.Total >= p.Done {
+		text += " of " + FormatBytes(p.Total)
+	}
+	if p.Rate > 0 {
+		text += ", " + FormatBytes(p.Rate) + "/s"
+	}
+	if p.SecondsLeft > 0 {
+		text += fmt.Sprintf(", %s left", time.Duration(p.SecondsLeft)*time.Second)
+	}
+	return text
+}

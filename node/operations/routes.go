@@ -1,0 +1,121 @@
+package operations
+
+import (
+	"net/http"
+	"slices"
+	"strconv"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/server"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+// Routes returns the routes that list, read and cancel operations. Those of another team are not found.
+func Routes(store server.Store, kinds Kinds) []server.Route {
+	h := handlers{store, kinds}
+	routes := []server.Route{
+		{Method: "GET", Path: "/operations", Role: model.Viewer, Handler: h.list, Doc: server.Doc{
+			ID: "listOperations", Summary: "List active and recent operations", Blocking: true, Response: api.Operations{},
+			Params: []string{"cluster: only those of this cluster", "active=true: only those that have not ended"},
+		}},
+		{Method: "GET", Path: "/operations/{id}", Role: model.Viewer, Handler: h.get, Doc: server.Doc{
+			ID: "getOperation", Summary: "Get an operation", Blocking: true, Response: api.OperationResult{},
+		}},
+		{Method: "POST", Path: "/operations/{id}/cancel", Role: model.Operator, Handler: h.cancel, Doc: server.Doc{
+			ID: "cancelOperation", Summary: "Cancel an operation", Response: api.OperationResult{},
+		}},
+	}
+	for i := range routes {
+		routes[i].Scope = server.ScopeHandler
+	}
+	return routes
+}
+
+type handlers struct {
+	store server.Store
+	kinds Kinds
+}
+
+// isVisible goes by the cluster's current team, or by its last one once it has been purged.
+func isVisible(r *http.Request, state *raftstore.State, op model.Operation) bool {
+	if c, exists := state.Cluster(op.Cluster); exists {
+		op.Team = c.Team
+	}
+	return server.MayAccess(server.CallerFrom(r.Context()), op.Team)
+}
+
+func (h handlers) list(w http.ResponseWriter, r *http.Request) error {
+	state, meta, err := server.ReadState(r, h.store)
+	if err != nil {
+		return err
+	}
+	name, onlyActive := r.URL.Query().Get("cluster"), r.URL.Query().Get("active") == "true"
+	all := slices.DeleteFunc(state.Operations(name), func(op model.Operation) bool {
+		return !isVisible(r, state, op) || onlyActive && !op.Active()
+	})
+	if _, exists := state.Cluster(name); name != "" && len(all) == 0 &&
+		(!exists || !isVisible(r, state, model.Operation{Cluster: name})) {
+		return model.Errorf(model.CodeNotFound, "cluster %.80s does not exist", name)
+	}
+	return server.WriteJSON(w, meta, api.Operations{Meta: meta, Operations: append([]model.Operation{}, all...)})
+}
+
+func find(r *http.Request, state *raftstore.State) (model.Operation, error) {
+	id, err := strconv.ParseUint(r.PathValue("id"), 10, 64)
+	if err != nil {
+		return model.Operation{}, model.Invalid("id", "%.40q is not the number of an operation", r.PathValue("id"))
+	}
+	op, exists := state.Operation(model.OperationID(id))
+	if !exists || !isVisible(r, state, op) {
+		return model.Operation{}, model.Errorf(model.CodeNotFound, "operation %d does not exist", id).
+			WithHint("see pgctl operations")
+	}
+	return op, nil
+}
+
+func (h handlers) get(w http.ResponseWriter, r *http.Request) error {
+	state, meta, err := server.ReadState(r, h.store)
+	if err != nil {
+		return err
+	}
+	op, err := find(r, state)
+	if err != nil {
+		return err
+	}
+	return server.WriteJSON(w, meta, api.OperationResult{Meta: meta, Operation: op})
+}
+
+func (h handlers) cancel(w http.ResponseWriter, r *http.Request) error {
+	state := h.store.State()
+	op, err := find(r, state)
+	if err != nil {
+		return err
+	}
+	server.SetAuditDetail(r.Context(), map[string]any{"cluster": op.Cluster, "kind": op.Kind})
+	switch {
+	case !op.Active():
+		return model.Errorf(model.CodeConflict, "%s has already ended: %s", op, op.Phase)
+	case h.kinds[op.Kind].Cancel == nil:
+		return model.Errorf(model.CodeRefused, "%s cannot be canceled once it has been accepted", op)
+	}
+	commands, err := h.kinds[op.Kind].Cancel(state, op)
+	if err != nil {
+		return err
+	}
+	caller := server.CallerFrom(r.Context()).Name
+	// It comes first, because the other commands may end the operation in their own words.
+	index, err := server.Commit(r.Context(), h.store, append([]raftstore.Command{
+		raftstore.CancelOperation{ID: op.ID, Reason: "canceled by " + caller},
+		raftstore.RecordEvents{Events: []model.Event{{
+			Severity: model.SeverityInfo, Cluster: op.Cluster, Kind: "operation.canceled",
+			Message: op.String() + " was canceled by " + caller,
+		}}},
+	}, commands...)...)
+	if err != nil {
+		return err
+	}
+	meta := api.Meta{Index: index}
+	op, _ = h.store.State().Operation(op.ID)
+	return server.WriteJSON(w, meta, api.OperationResult{Meta: meta, Operation: op})
+}

@@ -1,0 +1,287 @@
+package raftstore
+
+import (
+	"encoding/binary"
+	"fmt"
+	"reflect"
+	"slices"
+	"time"
+
+	"github.com/hashicorp/go-memdb"
+
+	"github.com/pgctl/pgctl/model"
+)
+
+const (
+	maxActiveOperations = 32 // per cluster
+	keptOperations      = 5  // that have ended, per cluster and kind
+	// keptAfterPurge is how long the operations of a purged cluster remain, so that commands learn their results.
+	keptAfterPurge = time.Hour
+)
+
+var operationsTable = newTable("operations", func(op *model.Operation) string { return operationKey(op.ID) },
+	index[model.Operation]{"cluster", func(op *model.Operation) string { return op.Cluster }},
+	index[model.Operation]{"active", func(op *model.Operation) string {
+		if op.Active() {
+			return "y"
+		}
+		return ""
+	}})
+
+func operationKey(id model.OperationID) string {
+	return string(binary.BigEndian.AppendUint64(nil, uint64(id)))
+}
+
+// Operation looks up an operation by ID.
+func (s *State) Operation(id model.OperationID) (model.Operation, bool) {
+	return value[model.Operation](s.txn, operationsTable, operationKey(id))
+}
+
+// Operations returns the operations of a cluster, or of all if cluster is "", oldest first. Of those that have ended,
+// the store keeps the last five of each kind.
+func (s *State) Operations(cluster string) []model.Operation { return operationsOf(s.txn, cluster) }
+
+func operationsOf(txn *memdb.Txn, cluster string) []model.Operation {
+	if cluster == "" {
+		return slices.Collect(values(rows[model.Operation](txn, operationsTable, "id_prefix", "")))
+	}
+	return slices.Collect(values(rows[model.Operation](txn, operationsTable, "cluster", cluster)))
+}
+
+// ActiveOperations returns the operations of all clusters that have not ended, oldest first.
+func (s *State) ActiveOperations() []model.Operation {
+	return slices.Collect(values(rows[model.Operation](s.txn, operationsTable, "active", "y")))
+}
+
+// LastOperation returns the newest operation of a kind in a cluster, or the zero value.
+func (s *State) LastOperation(cluster string, kind model.OperationKind) model.Operation {
+	return lastOperation(s.txn, cluster, kind)
+}
+
+func lastOperation(txn *memdb.Txn, cluster string, kind model.OperationKind) (last model.Operation) {
+	for op := range rows[model.Operation](txn, operationsTable, "cluster", cluster) {
+		if op.Kind == kind {
+			last = *op
+		}
+	}
+	return last
+}
+
+// StartOperation creates an operation, as model.OperationKind.During admits it. Commit it together with the change that
+// it records: if another operation excludes it, both fail with model.CodeConflict. The store assigns the ID, team,
+// phase, times and indexes. A request for work that is still queued shares that operation.
+type StartOperation struct {
+	Operation model.Operation `json:"operation"`
+}
+
+func (StartOperation) kind() string { return "operation.start" }
+
+func (c StartOperation) check() error {
+	if !slices.Contains(model.OperationKinds(), c.Operation.Kind) {
+		return model.Invalid("kind", "unknown kind of operation %.40q", c.Operation.Kind)
+	}
+	return checkName("cluster", c.Operation.Cluster, maxClusterName)
+}
+
+func (c StartOperation) apply(t *tx) error { return t.startOperation(c.Operation) }
+
+func (t *tx) startOperation(op model.Operation) error {
+	cluster, err := findCluster(t, op.Cluster)
+	if err != nil {
+		return err
+	}
+	op.ID = 1
+	if last, _ := t.txn.Last(operationsTable.name, "id"); last != nil {
+		op.ID += last.(*model.Operation).ID
+	}
+	active := t.activeOperations(op.Cluster)
+	for _, other := range active {
+		switch admission := op.Kind.During(other.Kind); {
+		case admission == model.AdmitNever:
+			return model.Errorf(model.CodeConflict, "cannot start the %s of %s during %s", op.Kind, op.Cluster, other).
+				WithHint("run pgctl operations wait %d, or pgctl operations cancel %[1]d", other.ID)
+		case other.Queued() && other.Kind == op.Kind && other.Target == op.Target && admission == model.AdmitQueued:
+			return nil
+		}
+	}
+	active = slices.DeleteFunc(active, func(other model.Operation) bool {
+		replaced := op.Kind.During(other.Kind) == model.AdmitReplacing
+		if replaced {
+			t.putOperation(other, other.Cancel("%s took precedence", op))
+		}
+		return replaced
+	})
+	if len(active) >= maxActiveOperations {
+		return model.Errorf(model.CodeConflict, "cluster %s has %d operations in progress", op.Cluster, len(active)).
+			WithHint("see pgctl operations %s", op.Cluster)
+	}
+	op.Team, op.Phase, op.Created, op.Index = cluster.Team, model.OpPending, t.at, t.index
+	t.putOperation(model.Operation{}, op)
+	t.queueOperations(op.Cluster)
+	return nil
+}
+
+// UpdateOperation stores the phase, target, instance, step, progress, wait, result and error of an operation. It fails
+// with model.CodeConflict unless Operation.Revision is current, if the operation has ended, and if it is queued and
+// would run. Of the progress, only Done and Total are read.
+type UpdateOperation struct {
+	Operation model.Operation `json:"operation"`
+}
+
+func (UpdateOperation) kind() string { return "operation.update" }
+
+func (c UpdateOperation) check() error {
+	op := c.Operation
+	switch op.Phase {
+	case model.OpPending, model.OpRunning, model.OpSucceeded:
+		return nil
+	case model.OpFailed, model.OpCanceled:
+		if op.Error != nil {
+			return nil
+		}
+	}
+	return model.Invalid("phase", "%.40q is unknown or lacks its error", op.Phase)
+}
+
+// allowedFor admits the host that does the work.
+func (c UpdateOperation) allowedFor(state *State, host string) bool {
+	op, _ := state.Operation(c.Operation.ID)
+	i, assigned := state.Instance(op.Instance)
+	return assigned && i.Host == host && i.Cluster == op.Cluster
+}
+
+func (c UpdateOperation) apply(t *tx) error {
+	in := c.Operation
+	old := find[model.Operation](t, operationsTable, operationKey(in.ID))
+	switch {
+	case old == nil || !old.Active():
+		return model.Errorf(model.CodeConflict, "operation %d has ended", in.ID)
+	case old.Queued() && in.Phase == model.OpRunning:
+		return model.Errorf(model.CodeConflict, "%s %s", old, old.Wait.Message)
+	}
+	if err := expectRevision(old.String(), &in.Revision, old.Revision); err != nil {
+		return err
+	}
+	next := *old
+	next.Phase, next.Target, next.Instance, next.Step = in.Phase, in.Target, in.Instance, in.Step
+	next.Result, next.Error, next.Progress = in.Result, in.Error, model.Progress{}
+	if !old.Queued() {
+		next.Wait = in.Wait
+	}
+	if in.Progress.Done > 0 {
+		if next.Step == old.Step && next.Instance == old.Instance {
+			next.Progress = old.Progress
+		}
+		next.Progress = next.Progress.Next(in.Progress.Done, in.Progress.Total, t.at)
+	}
+	t.updateOperation(*old, next)
+	return nil
+}
+
+// CancelOperation ends an operation as canceled, whatever its revision. It fails with model.CodeConflict if the
+// operation has ended.
+type CancelOperation struct {
+	ID     model.OperationID `json:"id"`
+	Reason string            `json:"reason"`
+}
+
+func (CancelOperation) kind() string { return "operation.cancel" }
+
+func (CancelOperation) check() error { return nil }
+
+func (c CancelOperation) apply(t *tx) error {
+	old := find[model.Operation](t, operationsTable, operationKey(c.ID))
+	if old == nil || !old.Active() {
+		return model.Errorf(model.CodeConflict, "operation %d has ended", c.ID)
+	}
+	t.updateOperation(*old, old.Cancel("%s", c.Reason))
+	return nil
+}
+
+// updateOperation replaces the active operation old. If that ends it, those that have waited for it may run.
+func (t *tx) updateOperation(old, next model.Operation) {
+	if t.putOperation(old, next); !next.Active() {
+		t.queueOperations(next.Cluster)
+	}
+}
+
+func (t *tx) activeOperations(cluster string) []model.Operation {
+	return slices.DeleteFunc(operationsOf(t.txn, cluster), func(op model.Operation) bool { return !op.Active() })
+}
+
+// queueOperations makes each pending operation of a cluster wait for the first earlier one that it must follow.
+func (t *tx) queueOperations(cluster string) {
+	active := t.activeOperations(cluster)
+	for n, old := range active {
+		next := old
+		at := slices.IndexFunc(active[:n], func(o model.Operation) bool {
+			return old.Kind.During(o.Kind) == model.AdmitQueued
+		})
+		if at >= 0 {
+			next.Wait = &model.Wait{For: model.WaitOperation, Message: "waits for " + active[at].String()}
+		} else if old.Queued() {
+			next.Wait = nil
+		}
+		if !reflect.DeepEqual(next.Wait, old.Wait) {
+			t.putOperation(old, next)
+		}
+	}
+}
+
+// putOperation replaces old, which is zero for a new operation. It bounds the texts, which hosts and tools supply.
+func (t *tx) putOperation(old, next model.Operation) {
+	clip := func(text string, limit int) string { return fmt.Sprintf("%.*s", limit, text) }
+	next.Target, next.Step, next.Result = clip(next.Target, 200), clip(next.Step, 300), clip(next.Result, 1000)
+	if e := next.Error; e != nil {
+		next.Error = &model.Error{Code: e.Code, Message: clip(e.Message, 1200), Hint: clip(e.Hint, 300)}
+	}
+	if next.Phase != model.OpPending && (next.Started.IsZero() || old.Phase == model.OpPending && next.Active()) {
+		next.Started = t.at
+	}
+	if !next.Active() {
+		next.Finished, next.Step, next.Progress, next.Wait = t.at, "", model.Progress{}, nil
+		ended := slices.DeleteFunc(operationsOf(t.txn, next.Cluster), func(op model.Operation) bool {
+			return op.Active() || op.Kind != next.Kind
+		})
+		if len(ended) >= keptOperations {
+			t.dropOperation(ended[0].ID)
+		}
+	}
+	next.Revision = t.index
+	t.put(operationsTable, &next)
+	if next.Phase != old.Phase || next.Instance != old.Instance || !reflect.DeepEqual(next.Wait, old.Wait) {
+		t.touch(OperationsTopic)
+	}
+}
+
+// dropOperation removes an operation unless it is the newest of all, from which the next ID is derived.
+func (t *tx) dropOperation(id model.OperationID) {
+	if last, _ := t.txn.Last(operationsTable.name, "id"); last.(*model.Operation).ID != id {
+		t.drop(operationsTable, t.lookup(operationsTable, operationKey(id)))
+	}
+}
+
+// purgeOperations ends the operations of a cluster that is purged, and removes those of clusters purged long ago.
+func (t *tx) purgeOperations(cluster string) {
+	for _, op := range t.activeOperations(cluster) {
+		if op.Kind == model.OpDelete {
+			t.putOperation(op, op.Succeed("cluster %s is deleted", cluster))
+		} else {
+			t.putOperation(op, op.Cancel("cluster %s was deleted", cluster))
+		}
+	}
+	for _, op := range operationsOf(t.txn, "") {
+		if t.at.Sub(op.Finished) > keptAfterPurge && t.lookup(clustersTable, op.Cluster) == nil {
+			t.dropOperation(op.ID)
+		}
+	}
+}
+
+// forgetOperations detaches the operations of a purged cluster from its name, which a new cluster takes. They can still
+// be looked up by ID.
+func (t *tx) forgetOperations(cluster string) {
+	for _, op := range operationsOf(t.txn, cluster) {
+		op.Cluster += " (deleted)"
+		t.put(operationsTable, &op)
+	}
+}
