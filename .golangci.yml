@@ -51,39 +51,41 @@ linters:
     # Imports point down; see docs/DESIGN.md. The compiler already rejects cycles.
     depguard:
       rules:
-        model:
-          files: ["${base-path}/model/*.go", "!$test"]
-          allow: [$gostd]
+        below-node:
+          files: ["${base-path}/{kube,monitor,pamoauth,provision,raftstore,api,model,internal}/**", "!$test"]
+          deny: [{pkg: github.com/pgctl/pgctl/node}]
+        below-monitor:
+          files: ["${base-path}/{kube,provision,raftstore,api,model,internal}/**", "!$test"]
+          deny: [{pkg: github.com/pgctl/pgctl/monitor}, {pkg: github.com/pgctl/pgctl/pamoauth}]
+        below-provision:
+          files: ["${base-path}/{raftstore,api,model,internal}/**", "!$test"]
+          deny: [{pkg: github.com/pgctl/pgctl/provision}]
+        below-raftstore:
+          files: ["${base-path}/{kube,api,model,internal}/**", "!$test"]
+          deny: [{pkg: github.com/pgctl/pgctl/raftstore}]
+        below-api:
+          files: ["${base-path}/{model,internal}/**", "!$test"]
+          deny: [{pkg: github.com/pgctl/pgctl/api}]
+        below-model:
+          files: ["${base-path}/internal/**", "!$test"]
+          deny: [{pkg: github.com/pgctl/pgctl/model}]
         pure:
-          files: ["${base-path}/{api,model/placement,model/voters,node/ha,node/rollout}/*.go", "!$test"]
+          files: ["${base-path}/{api,model,model/placement,model/voters,node/ha,node/rollout}/*.go", "!$test"]
           allow: [$gostd, github.com/pgctl/pgctl/model]
         failover-core: # imports no feature
           files: ["${base-path}/node/*.go", "!$test"]
           allow:
             - $gostd
             - github.com/pgctl/pgctl/internal
-            - github.com/pgctl/pgctl/node/ha$
             - github.com/pgctl/pgctl/model
+            - github.com/pgctl/pgctl/node/ha$
             - github.com/pgctl/pgctl/node/peer
-            - github.com/pgctl/pgctl/model/placement
             - github.com/pgctl/pgctl/node/rollout
             - github.com/pgctl/pgctl/node/standby
-            - github.com/pgctl/pgctl/model/voters
-        lower-layers:
-          files: ["${base-path}/{raftstore,provision,internal,api}/**", "!**/apitest/*", "!$test"]
-          list-mode: lax
-          allow:
-            - github.com/pgctl/pgctl/api
-            - github.com/pgctl/pgctl/provision/config
-            - github.com/pgctl/pgctl/model/names
-            - github.com/pgctl/pgctl/model
-            - github.com/pgctl/pgctl/model/placement
-            - github.com/pgctl/pgctl/model/voters
-          deny:
-            - {pkg: github.com/pgctl/pgctl/node, desc: lower layers do not import the agent or features}
         outside-cmd:
           files: ["!${base-path}/cmd/**", "!$test"]
           deny:
+            - {pkg: github.com/pgctl/pgctl/kube, desc: only cmd imports the adapter}
             - {pkg: github.com/pgctl/pgctl/node/daemon, desc: only cmd imports the daemon}
             - {pkg: github.com/urfave/cli, desc: flags belong in cmd}
         outside-raftstore:

@@ -11,7 +11,7 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
-	stored "github.com/pgctl/pgctl/node/secrets"
+	"github.com/pgctl/pgctl/model/settings"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
 
@@ -31,7 +31,7 @@ type credential struct {
 
 // credentials lists the roles of a cluster that can have a password.
 func (p *pass) credentials(ctx context.Context, c *model.Cluster) ([]credential, error) {
-	settings, err := p.api.Settings(ctx)
+	stored, err := p.api.Settings(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -40,7 +40,7 @@ func (p *pass) credentials(ctx context.Context, c *model.Cluster) ([]credential,
 		return nil, err
 	}
 	values, revisions := map[string]string{}, map[string]uint64{}
-	for _, s := range settings.Settings {
+	for _, s := range stored.Settings {
 		values[s.Key] = string(s.Value)
 	}
 	for _, s := range list.Secrets {
@@ -50,11 +50,12 @@ func (p *pass) credentials(ctx context.Context, c *model.Cluster) ([]credential,
 	if c.Spec.Pooler.Enabled() {
 		roles = append(roles, c.Spec.Pooler.User)
 	}
-	lookup := func(key string) string { return values[key] }
+	template := settings.Key[string]{Name: model.SecretNameSetting, Default: model.DefaultSecretName}.
+		Get(func(key string) string { return values[key] })
 	resource := &model.Cluster{Name: p.resource.GetName(), Namespace: p.resource.GetNamespace()}
 	var all []credential
 	for _, role := range roles {
-		name, inPgctl := strings.ToLower(stored.PasswordName(lookup, resource, role)), stored.PasswordName(lookup, c, role)
+		name, inPgctl := strings.ToLower(model.SecretName(template, resource, role)), model.SecretName(template, c, role)
 		if !slices.ContainsFunc(all, func(c credential) bool { return c.name == name }) {
 			all = append(all, credential{role: role, name: name, inPgctl: inPgctl, revision: revisions[inPgctl]})
 		}
@@ -62,8 +63,8 @@ func (p *pass) credentials(ctx context.Context, c *model.Cluster) ([]credential,
 	return all, nil
 }
 
-func dataOf(secret *object) stored.Data {
-	data := stored.Data{}
+func dataOf(secret *object) map[string][]byte {
+	data := map[string][]byte{}
 	for _, key := range credentialKeys {
 		if value, err := base64.StdEncoding.DecodeString(text(secret, "data", key)); err == nil && len(value) > 0 {
 			data[key] = value
@@ -91,7 +92,7 @@ func (p *pass) offerPasswords(ctx context.Context, c *model.Cluster) error {
 			continue
 		}
 		data := dataOf(secret)
-		if _, err := stored.CheckCredentials(stored.Ref{Name: credential.name}, credential.role, data); err != nil {
+		if _, err := model.CheckCredentials(credential.name, credential.role, data); err != nil {
 			return err
 		}
 		offers = append(offers, api.Secret{Team: p.team, Name: credential.inPgctl, Data: data})

@@ -24,7 +24,7 @@ import (
 
 	"github.com/pgctl/pgctl/lab/harness"
 	"github.com/pgctl/pgctl/lab/issuer"
-	"github.com/pgctl/pgctl/pamoauth/module"
+	"github.com/pgctl/pgctl/packaging/pam"
 )
 
 // services are the module's options in the PAM service that a database of the same name uses.
@@ -81,11 +81,11 @@ func startPostgres(t testing.TB) *postgres {
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	p, data := &postgres{dir: dir, bin: bins[0]}, dir+"/run/data"
 	must(t, os.Chmod(dir, 0o755), os.Mkdir(dir+"/pam.d", 0o755), os.Mkdir(dir+"/run", 0o755), os.Chmod(dir+"/run", 0o777),
-		os.WriteFile(dir+"/pam.so", module.Library(runtime.GOARCH), 0o644))
+		os.WriteFile(dir+"/pam.so", pam.Library(runtime.GOARCH), 0o644))
 	run(t, asPostgres(p.bin+"/initdb", "--no-sync", "--no-locale", "-U", "postgres", "-D", data)...)
 	hba := "local all postgres trust\nlocal all app scram-sha-256\n"
 	for name, options := range services {
-		text := strings.ReplaceAll(module.Service, module.LibraryPath, dir+"/pam.so "+options)
+		text := strings.ReplaceAll(pam.Service, pam.LibraryPath, dir+"/pam.so "+options)
 		must(t, os.WriteFile(dir+"/pam.d/"+name, []byte(text), 0o644))
 		hba += fmt.Sprintf("local %s +team pam pamservice=%[1]s\n", name)
 	}

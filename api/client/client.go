@@ -23,7 +23,6 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/pki"
 )
 
 // Config holds the addresses of the daemons and the client's credentials.
@@ -144,7 +143,9 @@ func (c Config) tlsConfig() (*tls.Config, error) {
 
 // rejectPostgres keeps a database superuser, who can read PostgreSQL's key, from posing as a daemon to collect tokens.
 func rejectPostgres(state tls.ConnectionState) error {
-	if pki.IsServingCertificate(state.PeerCertificates[0]) {
+	c := state.PeerCertificates[0]
+	ofHost := func(u *url.URL) bool { return u.Scheme == "pgctl" && (u.Host == "server" || u.Host == "agent") }
+	if slices.Contains(c.Subject.Organization, "pgctl") && !slices.ContainsFunc(c.URIs, ofHost) {
 		return &tls.CertificateVerificationError{
 			UnverifiedCertificates: state.PeerCertificates, Err: errors.New("it is not a host certificate"),
 		}

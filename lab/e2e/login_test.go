@@ -21,7 +21,7 @@ import (
 	"github.com/pgctl/pgctl/api/login"
 	"github.com/pgctl/pgctl/lab/browser"
 	"github.com/pgctl/pgctl/lab/issuer"
-	"github.com/pgctl/pgctl/pamoauth/module"
+	"github.com/pgctl/pgctl/packaging/pam"
 )
 
 // pamEnv is set in a test process whose /etc/pam.d has pgctl's service.
@@ -33,9 +33,9 @@ func rerunWithPAM(t *testing.T) {
 		t.Skip("namespaces are not available")
 	}
 	dir := filepath.Join(filepath.Dir(testbed.dir), "pam.d") // the user postgres can read this
-	service := strings.ReplaceAll(module.Service, module.LibraryPath, dir+"/pam.so")
+	service := strings.ReplaceAll(pam.Service, pam.LibraryPath, dir+"/pam.so")
 	if err := errors.Join(os.Mkdir(dir, 0o755), os.WriteFile(dir+"/pgctl", []byte(service), 0o644),
-		os.WriteFile(dir+"/pam.so", module.Library(runtime.GOARCH), 0o644)); err != nil {
+		os.WriteFile(dir+"/pam.so", pam.Library(runtime.GOARCH), 0o644)); err != nil {
 		t.Fatal(err)
 	}
 	c := netnsCommand("unshare", "--mount", "sh", "-c", `mount --bind "$0" /etc/pam.d && exec "$@"`, dir,

@@ -6,8 +6,8 @@ import (
 
 	"github.com/pgctl/pgctl/node/features/teams"
 	"github.com/pgctl/pgctl/node/secrets"
+	"github.com/pgctl/pgctl/packaging/pam"
 	"github.com/pgctl/pgctl/pamoauth"
-	"github.com/pgctl/pgctl/pamoauth/module"
 )
 
 func (d *daemon) newTokenChecker() *pamoauth.Checker {
@@ -26,7 +26,7 @@ func (d *daemon) tokenRole() string {
 	if !pamoauth.ConfigFrom(lookup).Enabled() {
 		return ""
 	}
-	if _, err := os.Stat(module.ServicePath); err != nil {
+	if _, err := os.Stat(pam.ServicePath); err != nil {
 		return ""
 	}
 	return teams.PAMRole.Get(lookup)

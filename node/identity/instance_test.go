@@ -54,7 +54,7 @@ func TestInstanceCertificateCoversOnlyItsCluster(t *testing.T) {
 	}
 
 	_, err = Issuer{store}.serveInstanceCertificate(t.Context(), "db2", instanceCertificateRequest{Instance: "shop-0"})
-	if model.CodeOf(err) != model.CodeUnauthorized || !pki.IsServingCertificate(leaf) {
-		t.Errorf("another host's request: got %v; serving certificate: %v", err, pki.IsServingCertificate(leaf))
+	if model.CodeOf(err) != model.CodeUnauthorized || len(leaf.URIs) > 0 {
+		t.Errorf("another host's request: got %v; URIs of the serving certificate: %v", err, leaf.URIs)
 	}
 }

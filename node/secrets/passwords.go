@@ -7,8 +7,6 @@ import (
 	"iter"
 	"math/big"
 	"strings"
-	"unicode"
-	"unicode/utf8"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
@@ -17,21 +15,13 @@ import (
 	"github.com/pgctl/pgctl/raftstore"
 )
 
-// The keys of the secret that presents a role's password.
-const (
-	keyUsername = "username"
-	keyPassword = "password"
-)
-
-const maxPassword = 1024 // bytes
-
 var nameTemplate = settings.Key[string]{
-	Name: "secret_name_template", Default: "{username}.{cluster}.credentials.{tprkind}.{tprgroup}",
+	Name: model.SecretNameSetting, Default: model.DefaultSecretName,
 	Check: func(template string) error {
 		if !strings.Contains(template, "{username}") || !strings.Contains(template, "{cluster}") {
 			return errors.New("must contain {username} and {cluster}")
 		}
-		return raftstore.CheckSecretName("", expand(template, &model.Cluster{Name: "name"}, "role"))
+		return raftstore.CheckSecretName("", model.SecretName(template, &model.Cluster{Name: "name"}, "role"))
 	},
 }
 
@@ -42,14 +32,7 @@ func Settings() []settings.Declaration {
 
 // PasswordName returns the name of the secret that presents the password of a role.
 func PasswordName(lookup settings.Lookup, c *model.Cluster, role string) string {
-	return expand(nameTemplate.Get(lookup), c, role)
-}
-
-func expand(template string, c *model.Cluster, role string) string {
-	return strings.NewReplacer(
-		"{username}", strings.ReplaceAll(role, "_", "-"), "{cluster}", c.Name,
-		"{namespace}", cmp.Or(c.Namespace, "default"), "{tprkind}", "postgresql", "{tprgroup}", "acid.zalan.do",
-	).Replace(template)
+	return model.SecretName(nameTemplate.Get(lookup), c, role)
 }
 
 // NewPassword returns 32 letters and digits: 190 bits of entropy, and nothing to escape in a URL or password file.
@@ -82,7 +65,7 @@ func accountsOf(state *raftstore.State, c *model.Cluster) []account {
 	var all []account
 	for s := range state.Secrets(c.Name) {
 		if s.User != config.ReplicationRole && !strings.Contains(s.User, "/") {
-			all = append(all, account{Ref{c.Team, expand(template, c, s.User)}, s, logins[s.User]})
+			all = append(all, account{Ref{c.Team, model.SecretName(template, c, s.User)}, s, logins[s.User]})
 		}
 	}
 	return all
@@ -128,40 +111,18 @@ func (a account) open(cipher Cipher) (Data, error) {
 	if login, ok := model.ParseLogin(current.User); ok {
 		current.User = login.Name()
 	}
-	return Data{keyUsername: []byte(current.User), keyPassword: password}, err
+	return Data{model.UsernameKey: []byte(current.User), model.PasswordKey: password}, err
 }
 
 // seal returns the row for the credentials in data.
 func (a account) seal(cipher Cipher, data Data) (row model.Secret, err error) {
-	user, err := CheckCredentials(a.ref, a.own.User, data)
+	user, err := model.CheckCredentials(a.ref.String(), a.own.User, data)
 	if err != nil {
 		return row, err
 	}
 	row = model.Secret{Cluster: a.own.Cluster, User: cmp.Or(user, a.current().User)}
-	row.Ciphertext, err = cipher.Encrypt(data[keyPassword])
+	row.Ciphertext, err = cipher.Encrypt(data[model.PasswordKey])
 	return row, err
-}
-
-// CheckCredentials validates the data of the secret ref as credentials of a role. Their username, if any, must be the
-// role or a login of it; the result is its key in the store. Errors have model.CodeInvalid.
-func CheckCredentials(ref Ref, role string, data Data) (user string, err error) {
-	username, password := string(data[keyUsername]), string(data[keyPassword])
-	date, isLogin := strings.CutPrefix(username, role)
-	login, ok := model.ParseLogin(role + "/" + date)
-	switch {
-	case username == role:
-		user = role
-	case isLogin && ok && len(role) <= model.MaxRotatedRole:
-		user = login.Key()
-	case username != "":
-		return "", model.Invalid(keyUsername, "must be %s in secret %s", role, ref)
-	}
-	if password == "" || len(password) > maxPassword || !utf8.ValidString(password) ||
-		strings.ContainsFunc(password, unicode.IsControl) {
-		return "", model.Invalid(keyPassword, "must be one line of 1 to %d bytes in secret %s", maxPassword, ref).
-			WithHint("a file must not end with a newline")
-	}
-	return user, nil
 }
 
 // Passwords returns the passwords of a cluster's roles as the secrets that Adopt takes. It works only on servers.
@@ -184,7 +145,7 @@ func Adopt(
 ) (rows []model.Secret, deletions []raftstore.Command, err error) {
 	template, adopted := nameTemplate.Get(state.SettingValue), map[Ref]bool{}
 	for _, own := range generated {
-		a := account{ref: Ref{c.Team, expand(template, c, own.User)}, own: own}
+		a := account{ref: Ref{c.Team, model.SecretName(template, c, own.User)}, own: own}
 		if _, ok := state.NamedSecret(a.ref.Team, a.ref.Name); !ok || own.User == config.ReplicationRole || adopted[a.ref] {
 			rows = append(rows, own)
 			continue
@@ -211,7 +172,7 @@ func Adopt(
 func Misplaced(state *raftstore.State, c *model.Cluster, generated []model.Secret) (warnings []string) {
 	template := nameTemplate.Get(state.SettingValue)
 	for _, own := range generated {
-		name := expand(template, c, own.User)
+		name := model.SecretName(template, c, own.User)
 		if _, ok := state.NamedSecret("", name); ok && c.Team != "" {
 			warnings = append(warnings, "secret "+name+" is not used, because it was stored without --team "+c.Team)
 		}

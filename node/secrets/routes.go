@@ -93,7 +93,8 @@ func (h handlers) list(w http.ResponseWriter, r *http.Request) error {
 	}
 	for a := range accounts(state, team) {
 		out.Secrets = append(out.Secrets, api.SecretEntry{
-			Team: a.ref.Team, Name: a.ref.Name, Keys: []string{keyPassword, keyUsername}, UsedBy: []string{a.own.Cluster},
+			Team: a.ref.Team, Name: a.ref.Name, Keys: []string{model.PasswordKey, model.UsernameKey},
+			UsedBy:   []string{a.own.Cluster},
 			Revision: a.current().Revision,
 		})
 	}
@@ -261,11 +262,11 @@ func (b *batch) setPassword(r *http.Request, a account, data Data, plan *api.Sec
 		return err
 	}
 	if old, ok := b.state.Secret(row.Cluster, row.User); ok {
-		if password, err := b.store.Decrypt(old.Ciphertext); err != nil || bytes.Equal(password, data[keyPassword]) {
+		if password, err := b.store.Decrypt(old.Ciphertext); err != nil || bytes.Equal(password, data[model.PasswordKey]) {
 			return err
 		}
 	}
-	plan.Keys = []string{keyPassword}
+	plan.Keys = []string{model.PasswordKey}
 	b.commands = append(b.commands, raftstore.PutSecrets{Secrets: []model.Secret{row}, Replace: true})
 	return requireAdmin(r, "changing the password of a role")
 }

@@ -13,7 +13,7 @@ import (
 
 	"github.com/pgctl/pgctl/model/voters"
 	"github.com/pgctl/pgctl/packaging"
-	"github.com/pgctl/pgctl/pamoauth/module"
+	"github.com/pgctl/pgctl/packaging/pam"
 	"github.com/pgctl/pgctl/provision"
 	"github.com/pgctl/pgctl/provision/config"
 	"github.com/pgctl/pgctl/provision/host"
@@ -135,13 +135,13 @@ func (i *installation) desiredState(
 func pamFiles(facts *host.Facts) []host.File {
 	var library []byte // before the inspection, only the paths matter
 	if facts != nil {
-		if library = module.Library(facts.Arch); library == nil || facts.Packaged {
+		if library = pam.Library(facts.Arch); library == nil || facts.Packaged {
 			return nil
 		}
 	}
 	return []host.File{
-		{Path: module.LibraryPath, Mode: 0o644, Text: library},
-		{Path: module.ServicePath, Mode: 0o644, Text: []byte(module.Service)},
+		{Path: pam.LibraryPath, Mode: 0o644, Text: library},
+		{Path: pam.ServicePath, Mode: 0o644, Text: []byte(pam.Service)},
 	}
 }
 

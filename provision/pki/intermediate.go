@@ -71,7 +71,7 @@ func (a *CA) SignServingCertificate(
 			next.DNSNames = append(slices.Clip(next.DNSNames), alias)
 		}
 	}
-	next.Subject.Organization = []string{scheme} // see IsServingCertificate
+	next.Subject.Organization = []string{scheme} // with no URI, this tells API clients that it is not a daemon
 	next.URIs, next.ExtKeyUsage = nil, []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}
 	// Standbys do check the validity period. Make it as long as possible, so that clock errors do not break
 	// replication.
@@ -92,11 +92,6 @@ func (a *CA) IssueServingBundle(host *x509.Certificate, now time.Time) ([]byte, 
 	}
 	keyPEM, err := key.PEM()
 	return append(keyPEM, chain...), err
-}
-
-// IsServingCertificate reports whether c looks like a result of SignServingCertificate. It does not verify c.
-func IsServingCertificate(c *x509.Certificate) bool {
-	return slices.Contains(c.Subject.Organization, scheme) && HostOf(c) == ""
 }
 
 // renewalTemplate returns the template for the successor of a host certificate.

@@ -15,9 +15,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/pgctl/pgctl/internal/volumetest"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/volume"
+	"github.com/pgctl/pgctl/provision/volume/volumetest"
 )
 
 const gib = 1 << 30

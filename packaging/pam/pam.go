@@ -1,6 +1,6 @@
-// Package module embeds the PAM module and its service file. The module is built from src/pam_pgctl.c by
+// Package pam embeds the PAM module and its service file. The module is built from src/pam_pgctl.c by
 // `make pam-module` and checked in, so that building pgctl needs no C compiler. It requires glibc 2.17 or later.
-package module
+package pam
 
 import "embed"
 
