@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"net"
 	"net/http"
 	"os"
@@ -19,6 +20,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/apitest"
 	"github.com/pgctl/pgctl/node/server"
+	"github.com/pgctl/pgctl/raftstore"
 )
 
 // dial returns a client that is closed when the test ends.
@@ -44,9 +46,10 @@ func closedPort(t *testing.T) string {
 }
 
 func TestCalls(t *testing.T) {
-	w := apitest.New()
-	c := dial(t, apitest.Start(t, w))
+	w := apitest.New(t)
+	c := dial(t, apitest.Start(t, w.Options()))
 	ctx := t.Context()
+	w.Commit(raftstore.PutSetting{Key: "custom.n", Value: "1"})
 	calls := map[string]func() error{
 		"clusters": func() error { _, err := c.Clusters(ctx, client.ReadOptions{Consistent: true}); return err },
 		"put": func() error {
@@ -64,12 +67,11 @@ func TestCalls(t *testing.T) {
 		"statuses": func() error { _, err := c.Statuses(ctx, client.ReadOptions{}); return err },
 		"hosts":    func() error { _, err := c.Hosts(ctx, client.ReadOptions{}); return err },
 		"servers":  func() error { _, err := c.Servers(ctx); return err },
-		"recover":  func() error { _, err := c.Recover(ctx, "db1", []string{"db2"}); return err },
 		"version":  func() error { _, err := c.Version(ctx); return err },
 		"view":     func() error { _, err := c.View(ctx, "shop"); return err },
 		"rotate":   func() error { _, err := c.RotatePassword(ctx, "shop", "app"); return err },
 		"apply": func() error {
-			_, err := c.Apply(ctx, "new.yaml", []byte(`[{name: new, version: 15}]`), false)
+			_, err := c.Apply(ctx, "new.yaml", []byte(apitest.Manifest("new", 1)), false)
 			return err
 		},
 		"switch": func() error { _, err := c.Switchover(ctx, "shop", "shop-2"); return err },
@@ -78,11 +80,11 @@ func TestCalls(t *testing.T) {
 			return err
 		},
 		"settings": func() error {
-			old, err := c.Setting(ctx, "defaults")
+			old, err := c.Setting(ctx, "custom.n")
 			if err != nil {
 				return err
 			}
-			_, err = c.PutSetting(ctx, "defaults", json.RawMessage(`2`), &old.Revision)
+			_, err = c.PutSetting(ctx, "custom.n", json.RawMessage(`2`), &old.Revision)
 			return err
 		},
 		"snapshot": func() error {
@@ -99,6 +101,9 @@ func TestCalls(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
+	if _, err := c.Recover(ctx, "db1", []string{"db2"}); model.CodeOf(err) != model.CodeRefused {
+		t.Errorf("recover with a quorum: %v", err)
+	}
 	for _, name := range []string{"..", ".", "a/b", "ä"} {
 		if _, err := c.Cluster(ctx, name, client.ReadOptions{}); model.CodeOf(err) != model.CodeNotFound ||
 			!strings.Contains(err.Error(), "no cluster") {
@@ -109,8 +114,8 @@ func TestCalls(t *testing.T) {
 
 // Unreachable addresses are skipped, but an API error is final.
 func TestAddresses(t *testing.T) {
-	w := apitest.New()
-	config := apitest.Start(t, w)
+	w := apitest.New(t)
+	config := apitest.Start(t, w.Options())
 	config.Addresses = []string{closedPort(t), config.Addresses[0]}
 	c := dial(t, config)
 	if _, err := c.Switchover(t.Context(), "shop", ""); err != nil {
@@ -128,12 +133,12 @@ func TestAddresses(t *testing.T) {
 
 // The error of a daemon that answers is reported even if the next address is unreachable.
 func TestAnswerOutranksUnreachableAddress(t *testing.T) {
-	w := apitest.New()
-	config := apitest.Start(t, w)
+	options := apitest.New(t).Options()
+	options.CaughtUp = func() bool { return false }
+	config := apitest.Start(t, options)
 	config.Addresses = append(config.Addresses, closedPort(t))
-	w.Fail(model.Errorf(model.CodeUnavailable, "no quorum"))
-	_, err := dial(t, config).Clusters(t.Context(), client.ReadOptions{Consistent: true})
-	if err == nil || !strings.HasPrefix(err.Error(), "no quorum") {
+	_, err := dial(t, config).Clusters(t.Context(), client.ReadOptions{})
+	if err == nil || !strings.HasPrefix(err.Error(), "this daemon has not caught up") {
 		t.Errorf("got %v", err)
 	}
 }
@@ -171,14 +176,14 @@ func TestNonIdempotentRequestIsNotRetried(t *testing.T) {
 }
 
 func TestWatch(t *testing.T) {
-	w := apitest.New()
-	c := dial(t, apitest.Start(t, w))
-	answer := make(chan uint64)
+	w := apitest.New(t)
+	c := dial(t, apitest.Start(t, w.Options()))
+	answer, before := make(chan uint64), w.Store.State().Index()
 	go func() {
-		out, _ := c.Cluster(t.Context(), "shop", client.ReadOptions{Index: 7, Wait: 30 * time.Second})
+		out, _ := c.Cluster(t.Context(), "shop", client.ReadOptions{Index: before, Wait: 30 * time.Second})
 		answer <- out.Index
 	}()
-	index := w.Update(func(*apitest.State) {})
+	index := w.Commit(apitest.Events(model.Event{Cluster: "shop", Kind: "new"}))
 	if got := <-answer; got != index {
 		t.Errorf("%d, want %d", got, index)
 	}
@@ -192,7 +197,7 @@ func TestWatch(t *testing.T) {
 
 // An interrupted stream resumes without gaps or duplicates.
 func TestFollow(t *testing.T) {
-	w := apitest.New()
+	w := apitest.New(t)
 	dir := t.TempDir()
 	authority := apitest.NewCA(t, dir)
 	authority.Issue(t, "me")
@@ -200,7 +205,7 @@ func TestFollow(t *testing.T) {
 	var streams atomic.Int32
 	address := authority.Serve(t, http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
 		if streams.Add(1) <= 2 { // abort the first two streams after one event
-			rw = &abortingWriter{ResponseWriter: rw, left: 1}
+			rw = &abortingWriter{ResponseWriter: rw}
 		}
 		whole.ServeHTTP(rw, r)
 	}))
@@ -213,9 +218,7 @@ func TestFollow(t *testing.T) {
 	err := c.FollowEvents(t.Context(), "", 0, func(e model.Event) error {
 		kinds = append(kinds, e.Kind)
 		if len(kinds) == 3 {
-			w.Update(func(f *apitest.State) {
-				f.Events = append(f.Events, model.Event{Index: f.LastIndex, Kind: "new"})
-			})
+			w.Commit(apitest.Events(model.Event{Kind: "new"}))
 		}
 		if len(kinds) == 4 {
 			return enough
@@ -231,23 +234,21 @@ func TestFollow(t *testing.T) {
 	}
 }
 
-// abortingWriter drops the connection after a number of writes.
+// abortingWriter drops the connection after the first line.
 type abortingWriter struct {
 	http.ResponseWriter
-	left int
 }
 
 func (c *abortingWriter) Write(p []byte) (int, error) {
-	if c.left--; c.left < 0 {
-		panic(http.ErrAbortHandler)
-	}
-	n, err := c.ResponseWriter.Write(p)
+	line, _, _ := bytes.Cut(p, []byte("\n"))
+	_, _ = fmt.Fprintf(c.ResponseWriter, "%s\n", line)
 	c.ResponseWriter.(http.Flusher).Flush()
-	return n, err
+	panic(http.ErrAbortHandler)
 }
 
 func TestBadConfig(t *testing.T) {
-	good := apitest.Start(t, apitest.New())
+	options := apitest.New(t).Options()
+	good := apitest.Start(t, options)
 	junk := filepath.Join(t.TempDir(), "junk.pem")
 	if err := os.WriteFile(junk, []byte("junk"), 0o600); err != nil {
 		t.Fatal(err)
@@ -270,7 +271,7 @@ func TestBadConfig(t *testing.T) {
 		t.Error("an address without a host")
 	}
 	bad = good
-	bad.CA = apitest.Start(t, apitest.New()).CA
+	bad.CA = apitest.Start(t, options).CA
 	_, err := dial(t, bad).Clusters(t.Context(), client.ReadOptions{})
 	if model.CodeOf(err) != model.CodeUnauthorized {
 		t.Errorf("wrong CA: %v", err)
@@ -280,7 +281,7 @@ func TestBadConfig(t *testing.T) {
 	if _, err := dial(t, bad).Clusters(t.Context(), client.ReadOptions{}); model.CodeOf(err) != model.CodeUnauthorized {
 		t.Errorf("no certificate: %v", err)
 	}
-	other := apitest.Start(t, apitest.New())
+	other := apitest.Start(t, options)
 	bad.Cert, bad.Key = other.Cert, other.Key
 	if _, err := dial(t, bad).Clusters(t.Context(), client.ReadOptions{}); model.CodeOf(err) != model.CodeUnauthorized {
 		t.Errorf("client certificate from another CA: %v", err)

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -15,6 +17,7 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/apitest"
+	"github.com/pgctl/pgctl/raftstore"
 )
 
 var update = flag.Bool("update", false, "update the expected output in testdata")
@@ -23,14 +26,13 @@ func TestMain(m *testing.M) {
 	testscript.Main(m, map[string]func(){"pgctl": main})
 }
 
-// TestCommands runs the scripts in testdata against the real API handlers, over TLS, backed by an in-memory
-// installation.
+// TestCommands runs the scripts in testdata against the real API handlers, over TLS, on a real store.
 func TestCommands(t *testing.T) {
 	testscript.Run(t, testscript.Params{
 		Dir: "testdata", UpdateScripts: *update, RequireExplicitExec: true,
 		Setup: func(env *testscript.Env) error {
-			w := apitest.New().MountFeatures(apitest.NewStore(t))
-			cfg := apitest.Start(t, w)
+			w := apitest.New(t)
+			cfg := apitest.Start(t, w.Options())
 			env.Values["world"] = w
 			env.Setenv("PGCTL_ADDRESS", cfg.Addresses[0])
 			env.Setenv("ADDRESS", cfg.Addresses[0])
@@ -44,7 +46,7 @@ func TestCommands(t *testing.T) {
 		},
 		Cmds: map[string]func(ts *testscript.TestScript, neg bool, args []string){
 			"world": func(ts *testscript.TestScript, _ bool, args []string) {
-				changeWorld(ts, ts.Value("world").(*apitest.Backend), args)
+				changeWorld(t, ts, ts.Value("world").(*apitest.Backend), args)
 			},
 			"until": until,
 			"mode": func(ts *testscript.TestScript, _ bool, args []string) {
@@ -61,44 +63,41 @@ func TestCommands(t *testing.T) {
 	})
 }
 
-// changeWorld implements the script command "world", which modifies the fake installation.
-func changeWorld(ts *testscript.TestScript, w *apitest.Backend, args []string) {
+// changeWorld implements the script command "world", which modifies the installation.
+func changeWorld(t *testing.T, ts *testscript.TestScript, w *apitest.Backend, args []string) {
 	switch args[0] {
 	case "silent": // HOST...: heartbeats stop
-		w.UpdateHeartbeats(func(live []api.LiveStatus, lastSeen map[string]time.Duration) {
-			for i := range live {
-				for _, host := range args[1:] {
-					if live[i].Host == host {
-						live[i].AgeMs, lastSeen[host] = 9000, 9*time.Second
-					}
-				}
+		w.EditHeartbeats(func(live *api.LiveStatus) {
+			if slices.Contains(args[1:], live.Host) {
+				live.AgeMs = 9000
 			}
 		})
 	case "recruiting":
-		w.Update(func(f *apitest.State) {
-			l := f.Leaderships["shop"]
-			l.Phase, l.Primary, l.Epoch = model.Recruiting, "", l.Epoch+1
-		})
+		w.SetLeadership("shop", func(l *model.Leadership) { l.Phase, l.Primary, l.Epoch = model.Recruiting, "", l.Epoch+1 })
 	case "event": // CLUSTER KIND
-		w.Update(func(f *apitest.State) {
-			f.Events = append(f.Events, model.Event{
-				Index: f.LastIndex, At: apitest.FixedTime, Severity: model.SeverityInfo,
-				Cluster: args[1], Kind: args[2], Message: args[2],
-			})
-		})
+		w.Commit(apitest.Events(model.Event{Cluster: args[1], Kind: args[2], Message: args[2]}))
 	case "short": // CLUSTER: a new revision asks for more instances than there are hosts
-		w.Update(func(f *apitest.State) {
-			f.Clusters[args[1]].Spec.Instances, f.Clusters[args[1]].Revision = 4, f.LastIndex
-		})
+		c, _ := w.Store.State().Cluster(args[1])
+		c.Spec.Instances = 4
+		w.Commit(raftstore.PutCluster{Cluster: c})
 	case "closed-window": // the default window is closed, and shop-1 awaits a restart
 		opens := time.Now().UTC().Add(6 * time.Hour).Format("15:04")
-		w.Update(func(f *apitest.State) { f.Maintenance.DefaultWindows = []string{opens + "-" + opens} })
-		w.UpdateHeartbeats(func(live []api.LiveStatus, _ map[string]time.Duration) {
-			live[0].PendingRestart = []string{"shared_buffers"}
+		w.Commit(raftstore.PutSetting{Key: raftstore.SettingWindows, Value: `["` + opens + "-" + opens + `"]`})
+		w.EditHeartbeats(func(live *api.LiveStatus) {
+			if live.Instance == "shop-1" {
+				live.PendingRestart = []string{"shared_buffers"}
+			}
 		})
 	case "ready": // CLUSTER: becomes healthy
-		w.Update(func(f *apitest.State) { delete(f.Clusters, args[1]) })
-		w.AddCluster(args[1], 5433)
+		w.Commit(apitest.Cluster(t, args[1])...)
+	case "manifest": // FILE INSTANCES CLUSTER...: writes manifests like that of shop
+		instances, err := strconv.Atoi(args[2])
+		ts.Check(err)
+		var documents []string
+		for _, name := range args[3:] {
+			documents = append(documents, apitest.Manifest(name, instances))
+		}
+		ts.Check(os.WriteFile(ts.MkAbs(args[1]), []byte(strings.Join(documents, "\n---\n")), 0o600))
 	default:
 		ts.Fatalf("unknown world command %q", args[0])
 	}

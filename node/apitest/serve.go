@@ -105,13 +105,13 @@ func (a *CA) Serve(tb testing.TB, handler http.Handler) string {
 }
 
 // Start serves the API over TLS and returns the client configuration of an admin.
-func Start(tb testing.TB, backend *Backend) client.Config {
+func Start(tb testing.TB, options server.Options) client.Config {
 	tb.Helper()
 	dir := tb.TempDir()
 	a := NewCA(tb, dir)
 	a.Issue(tb, "me")
 	return client.Config{
-		Addresses: []string{a.Serve(tb, server.New(backend.Options()))}, CA: filepath.Join(dir, "ca.pem"),
+		Addresses: []string{a.Serve(tb, server.New(options))}, CA: filepath.Join(dir, "ca.pem"),
 		Cert: filepath.Join(dir, "me.pem"), Key: filepath.Join(dir, "me-key.pem"),
 	}
 }

@@ -1,6 +1,4 @@
-// Package backend implements the interfaces of the REST server on top of the Raft store and the failover controller.
-// Each type holds only the dependencies of the interface that it implements; the contracts of the methods are
-// documented in package server.
+// Package backend implements the core routes of the REST API, on the Raft store and the failover controller.
 //
 // New API resources do not belong here. They have a package of their own that returns its routes.
 package backend
@@ -12,7 +10,6 @@ import (
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/settings"
-	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/identity"
 	"github.com/pgctl/pgctl/node/membership"
 	"github.com/pgctl/pgctl/node/peer"
@@ -34,7 +31,7 @@ type Deps struct {
 	Started  time.Time   // when the daemon started
 	CaughtUp func() bool // reports whether the local state includes everything committed before Started
 
-	Node       *node.Node
+	Controller Controller
 	Peers      *peer.Client
 	Servers    *membership.Client
 	Group      *membership.Group
@@ -43,11 +40,12 @@ type Deps struct {
 	Secrets    *identity.Secrets
 	Settings   settings.Registry
 	SecretUses secrets.Uses
-	Live       *Live
+	Planners   []Planner
+	Live       Heartbeats
 	Parameters *ParameterValidator
 }
 
-// Options returns the options for a REST server backed by d.
+// Options returns the options for a REST server that has the core routes.
 func Options(d Deps) server.Options {
 	var forwarder *server.Forwarder
 	if !d.Config.Cluster.Server {
@@ -55,26 +53,14 @@ func Options(d Deps) server.Options {
 	}
 	return server.Options{
 		Host:                d.Config.Name,
-		Version:             d.Version,
 		Log:                 d.Log,
+		Routes:              Routes(d),
+		Store:               d.Store,
+		Started:             d.Started,
+		CaughtUp:            d.CaughtUp,
 		RateLimit:           d.Config.RequestLimit,
 		IdentifyCertificate: d.Verifier.Caller,
 		Forwarder:           forwarder,
-
-		State:    &stateReader{store: d.Store, started: d.Started, caughtUp: d.CaughtUp},
-		Live:     d.Live,
-		Hosts:    &hosts{config: d.Config, store: d.Store, secrets: d.Secrets},
-		Clusters: &clusters{store: d.Store, secrets: d.Secrets, units: d.Units, live: d.Live},
-		Settings: &settingWriter{store: d.Store, declared: d.Settings},
-		Audit:    &auditLog{store: d.Store},
-		Manifests: &manifests{
-			store: d.Store, parameters: d.Parameters, passwords: d.Secrets, secretUses: d.SecretUses, live: d.Live,
-		},
-		Operator:  &operator{store: d.Store, node: d.Node, servers: d.Servers},
-		Passwords: &passwords{store: d.Store, secrets: d.Secrets},
-		CA:        &certificates{store: d.Store, identity: d.Identity, secrets: d.Secrets},
-		Snapshots: &snapshots{store: d.Store},
-		Servers:   &servers{store: d.Store, peers: d.Peers, group: d.Group, live: d.Live, log: d.Log},
 	}
 }
 
@@ -87,14 +73,14 @@ const (
 )
 
 // Methods returns the peer RPCs that the backends of other daemons call.
-func Methods(d Deps) map[string]peer.Method {
+func Methods(live *Live, parameters *ParameterValidator) map[string]peer.Method {
 	return map[string]peer.Method{
-		methodLive:       peer.Handle(d.Live.serve),
-		methodParameters: peer.Handle(d.Parameters.serve),
-		methodPreview:    peer.Handle(d.Parameters.servePreview),
-		methodInitDB:     peer.Handle(d.Parameters.serveInitDB),
+		methodLive:       peer.Handle(live.serve),
+		methodParameters: peer.Handle(parameters.serve),
+		methodPreview:    peer.Handle(parameters.servePreview),
+		methodInitDB:     peer.Handle(parameters.serveInitDB),
 		methodIndex: peer.Handle(func(context.Context, string, struct{}) (uint64, error) {
-			return d.Store.State().Index(), nil
+			return live.Store.State().Index(), nil
 		}),
 	}
 }

@@ -1,71 +1,138 @@
 package backend
 
 import (
-	"context"
+	"net/http"
+	"slices"
 	"time"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/features/teams"
-	"github.com/pgctl/pgctl/node/identity"
-	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/node/server"
+	"github.com/pgctl/pgctl/provision/manifest"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
-// clusters implements [server.Writer].
-type clusters struct {
-	store   *raftstore.Store
-	secrets *identity.Secrets
-	live    *Live
-	units   bool // see Deps.Units
-}
+// defaultKeep is the default retention of a deleted cluster's data.
+const defaultKeep = 7 * 24 * time.Hour
 
-// PutCluster stores a cluster together with the passwords of its new roles, which are generated unless a secret
-// provides them.
-func (c *clusters) PutCluster(ctx context.Context, cluster model.Cluster, takeOver bool) (uint64, error) {
-	// The plan did not see the clusters that precede this one in the same manifest.
-	if err := checkDNSNames(c.store.State(), &cluster); err != nil {
-		return 0, err
-	}
-	generated, err := c.secrets.GenerateMissing(ctx, cluster)
+func (h *handlers) listClusters(w http.ResponseWriter, r *http.Request) error {
+	view, err := server.ReadView(r, "")
 	if err != nil {
-		return 0, err
+		return err
 	}
-	passwords, adopted, err := secrets.Adopt(c.store, c.store.State(), &cluster, generated)
+	out := api.Clusters{Meta: view.Meta, Clusters: []api.ClusterSummary{}}
+	for c := range view.Clusters() {
+		status := clusterStatus(view.State, h.Live, c)
+		summary := api.ClusterSummary{
+			Name: c.Name, Team: c.Team, Version: c.Spec.Version, Instances: c.Spec.Instances, Port: c.Port,
+			Primary: status.Primary, Health: status.Health, Summary: status.Summary, Deleted: c.Deleted != nil,
+			Hosts: []string{}, Source: c.Source,
+		}
+		if backups := c.BackupState().Backups; len(backups) > 0 {
+			summary.LastBackup = backups[len(backups)-1].Finished
+		}
+		for i := range view.State.Instances(c.Name) {
+			summary.Hosts = append(summary.Hosts, i.Host)
+		}
+		slices.Sort(summary.Hosts)
+		summary.Hosts = slices.Compact(summary.Hosts)
+		out.Clusters = append(out.Clusters, summary)
+	}
+	return server.WriteJSON(w, out.Meta, out)
+}
+
+func (h *handlers) getCluster(w http.ResponseWriter, r *http.Request) error {
+	view, c, err := server.ReadCluster(r)
 	if err != nil {
-		return 0, err
+		return err
 	}
-	cluster.OSUser = c.proposeOSUser(cluster.Name)
-	return c.commitWithRoom(ctx, cluster, func(cluster model.Cluster) (uint64, error) {
-		put := raftstore.PutCluster{Cluster: cluster, Expect: &cluster.Revision, Secrets: passwords, TakeOver: takeOver}
-		return server.Commit(ctx, c.store, append(adopted, put)...)
-	})
+	if !server.CallerFrom(r.Context()).Role.Includes(model.Operator) {
+		c = manifest.Redact(c)
+	}
+	out, err := h.clusterDetail(view, c)
+	if err != nil {
+		return err
+	}
+	return server.WriteJSON(w, out.Meta, out)
 }
 
-// proposeOSUser returns the OS user to ask for in case the cluster is new, or 0.
-func (c *clusters) proposeOSUser(cluster string) model.OSUser {
-	if !c.units || !teams.Isolation.Get(c.store.State().SettingValue) {
-		return 0
+// clusterDetail combines the spec, leadership and instances of c with heartbeat data.
+func (h *handlers) clusterDetail(view server.View, c *model.Cluster) (api.ClusterDetail, error) {
+	c = c.Declared() // so that it can be edited and sent back
+	text, err := manifest.Encode(c)
+	if err != nil {
+		return api.ClusterDetail{}, err
 	}
-	return model.PreferredOSUser(cluster)
+	out := api.ClusterDetail{
+		Meta: view.Meta, Cluster: *c, Instances: []api.InstanceDetail{}, Manifest: string(text),
+	}
+	out.Leadership = leadershipOf(view.State, c.Name)
+	live := h.Live.Instances(c.Name)
+	for i := range view.State.Instances(c.Name) {
+		detail := api.InstanceDetail{Instance: i}
+		if host, ok := view.State.Host(i.Host); ok {
+			detail.DataCenter = host.DataCenter
+		}
+		if n := slices.IndexFunc(live, func(l api.LiveStatus) bool { return l.Incarnation == i.Incarnation }); n >= 0 {
+			detail.Live = new(live[n].Current())
+		}
+		out.Instances = append(out.Instances, detail)
+	}
+	return out, nil
 }
 
-// DeleteCluster marks a cluster as deleted. Deleting it again restarts the retention period.
-func (c *clusters) DeleteCluster(
-	ctx context.Context, name string, keep time.Duration, claim api.Claim,
-) (uint64, error) {
-	deletion := raftstore.DeleteCluster{Name: name, Keep: keep, Source: claim.Source, TakeOver: claim.TakeOver}
-	if cluster, ok := c.store.State().Cluster(name); ok && cluster.Deleted != nil {
-		return server.Commit(ctx, c.store, raftstore.UndeleteCluster{
-			Name: name, Source: claim.Source, TakeOver: claim.TakeOver,
-		}, deletion)
+// deleteCluster stops a cluster and retains its data. Deleting it again with ?keep= changes the retention.
+func (h *handlers) deleteCluster(w http.ResponseWriter, r *http.Request) error {
+	keep := defaultKeep
+	if text := r.URL.Query().Get("keep"); text != "" {
+		var err error
+		if keep, err = api.ParseDuration(text, "keep"); err != nil {
+			return err
+		}
 	}
-	return server.Commit(ctx, c.store, deletion)
+	c, claim, err := claimedCluster(r)
+	if err != nil {
+		return err
+	}
+	if c.Deleted != nil && !r.URL.Query().Has("keep") { // probably a retry
+		return server.WriteChanged(w, c.Revision,
+			"cluster "+c.Name+" is already deleted; its data is kept for "+api.FormatDuration(c.Deleted.Keep))
+	}
+	if err := c.CheckSource(claim.Source, claim.TakeOver); err != nil {
+		return err
+	}
+	var commands []raftstore.Command
+	if c.Deleted != nil { // restart the retention period
+		commands = append(commands, raftstore.UndeleteCluster{Name: c.Name, Source: claim.Source, TakeOver: claim.TakeOver})
+	}
+	deletion := raftstore.DeleteCluster{Name: c.Name, Keep: keep, Source: claim.Source, TakeOver: claim.TakeOver}
+	index, err := server.Commit(r.Context(), h.Store, append(commands, deletion)...)
+	if err != nil {
+		return err
+	}
+	message := "cluster " + c.Name + " is deleted; its data is kept for " + api.FormatDuration(keep)
+	if slot := c.Spec.Standby.Slot; slot != "" {
+		message += "; replication slot " + slot + " retains WAL on the source until it is dropped"
+	}
+	return server.WriteChanged(w, index, message)
 }
 
-func (c *clusters) Undelete(ctx context.Context, name string, claim api.Claim) (uint64, error) {
-	return server.Commit(ctx, c.store, raftstore.UndeleteCluster{
-		Name: name, Source: claim.Source, TakeOver: claim.TakeOver,
-	})
+func (h *handlers) undelete(w http.ResponseWriter, r *http.Request) error {
+	c, claim, err := claimedCluster(r)
+	if err != nil {
+		return err
+	}
+	if c.Deleted == nil {
+		return model.Errorf(model.CodeConflict, "cluster %s is not deleted", c.Name)
+	}
+	index, err := server.Commit(r.Context(), h.Store,
+		raftstore.UndeleteCluster{Name: c.Name, Source: claim.Source, TakeOver: claim.TakeOver})
+	if err != nil {
+		return err
+	}
+	message := "cluster " + c.Name + " is restored"
+	if c.Source != claim.Source {
+		message += "; its source is now " + claim.Source.Label() + " instead of " + c.Source.Label()
+	}
+	return server.WriteChanged(w, index, message)
 }

@@ -6,8 +6,11 @@ import (
 	"crypto/x509"
 	"encoding/pem"
 	"net"
+	"net/http"
 	"os"
+	"slices"
 	"strings"
+	"time"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
@@ -17,40 +20,155 @@ import (
 	"github.com/pgctl/pgctl/raftstore"
 )
 
-// hosts implements [server.HostWriter].
-type hosts struct {
-	config  config.Daemon
-	store   *raftstore.Store
-	secrets *identity.Secrets
+// daemonStoppedAfter is the time without a heartbeat after which a host's daemon is considered stopped.
+const daemonStoppedAfter = 10 * time.Second
+
+func (h *handlers) listHosts(w http.ResponseWriter, r *http.Request) error {
+	view, err := server.ReadView(r, "")
+	if err != nil {
+		return err
+	}
+	instancesByHost := map[string][]string{}
+	for c := range view.Clusters() {
+		for i := range view.State.Instances(c.Name) {
+			instancesByHost[i.Host] = append(instancesByHost[i.Host], i.Name)
+		}
+	}
+	ages := h.Live.Hosts()
+	out := api.Hosts{Meta: view.Meta, Hosts: []api.HostDetail{}}
+	for host := range view.State.Hosts() {
+		detail := api.HostDetail{Host: host, Instances: instancesByHost[host.Name]}
+		slices.Sort(detail.Instances)
+		if age, ok := ages[host.Name]; ok {
+			ms := age.Milliseconds()
+			detail.HeartbeatAgeMs = &ms
+		}
+		out.Hosts = append(out.Hosts, detail)
+	}
+	return server.WriteJSON(w, out.Meta, out)
 }
 
-func (h *hosts) DrainHost(ctx context.Context, name string, drained bool) (uint64, error) {
-	return server.Commit(ctx, h.store, raftstore.DrainHost{Name: name, Drained: drained})
+// requestedHost returns the host named in the path.
+func requestedHost(r *http.Request) (*model.Host, error) {
+	view, err := server.CurrentView(r.Context(), false)
+	if err != nil {
+		return nil, err
+	}
+	name := r.PathValue("name")
+	if host, ok := view.State.Host(name); ok {
+		return &host, nil
+	}
+	var names []string
+	for host := range view.State.Hosts() {
+		names = append(names, host.Name)
+	}
+	e := model.Errorf(model.CodeNotFound, "there is no host %q", name)
+	if near := model.Nearest(name, names); near != "" {
+		_ = e.WithHint("did you mean %s?", near)
+	}
+	return nil, e
 }
 
-// RemoveHost removes a host without instances, revokes its certificates and rotates the gossip key.
-func (h *hosts) RemoveHost(ctx context.Context, name string) (uint64, error) {
-	return h.commitAndRotateKey(ctx, raftstore.RemoveHost{Name: name})
+func (h *handlers) drain(w http.ResponseWriter, r *http.Request) error {
+	return h.setDrained(w, r, true)
 }
 
-// ReplaceHost locks out the machine that previously had this host name: it revokes the certificates that precede the
-// one with the given fingerprint and rotates the gossip key.
-func (h *hosts) ReplaceHost(ctx context.Context, name, fingerprint string) (uint64, error) {
-	return h.commitAndRotateKey(ctx, raftstore.RecordCertificate{Host: name, Fingerprint: fingerprint, Renewed: true})
+func (h *handlers) undrain(w http.ResponseWriter, r *http.Request) error {
+	return h.setDrained(w, r, false)
 }
 
-func (h *hosts) commitAndRotateKey(ctx context.Context, command raftstore.Command) (uint64, error) {
-	rotation, err := identity.NewKeyRotation(ctx, h.secrets)
+func (h *handlers) setDrained(w http.ResponseWriter, r *http.Request, drained bool) error {
+	host, err := requestedHost(r)
+	if err != nil {
+		return err
+	}
+	index, err := server.Commit(r.Context(), h.Store, raftstore.DrainHost{Name: host.Name, Drained: drained})
+	if err != nil {
+		return err
+	}
+	if drained {
+		what := "the instances of " + host.Name
+		if host.Server {
+			what += ", and its Raft membership,"
+		}
+		return server.WriteChanged(w, index, what+" will move to other hosts")
+	}
+	return server.WriteChanged(w, index, host.Name+" accepts instances again")
+}
+
+// removeHost removes a host without instances and revokes its certificates. It refuses while the host's daemon may be
+// running, since it would register again.
+func (h *handlers) removeHost(w http.ResponseWriter, r *http.Request) error {
+	host, err := requestedHost(r)
+	if err != nil {
+		return err
+	}
+	ages := h.Live.Hosts()
+	if len(ages) == 0 {
+		return model.Errorf(model.CodeUnavailable,
+			"cannot confirm that the daemon on %s has stopped: no heartbeat data available", host.Name).
+			WithHint("try again in a few seconds")
+	}
+	if age, ok := ages[host.Name]; ok && age < daemonStoppedAfter {
+		return model.Errorf(model.CodeRefused, "the daemon on %s is still running and would register the host again",
+			host.Name).
+			WithHint("run `systemctl disable --now pgctl pgctl-guard` on the host first")
+	}
+	index, err := h.commitAndRotateKey(r.Context(), raftstore.RemoveHost{Name: host.Name})
+	if err != nil {
+		return err
+	}
+	return server.WriteChanged(w, index, "host "+host.Name+" is removed")
+}
+
+// admitHost returns the certificate and the gossip configuration for a new host.
+func (h *handlers) admitHost(w http.ResponseWriter, r *http.Request) error {
+	var request api.JoinRequest
+	if err := server.ReadJSON(r, &request); err != nil {
+		return err
+	}
+	server.SetAuditDetail(r.Context(), api.HostAddress{Name: request.Name, Address: request.Address})
+	out, err := h.admit(r.Context(), request)
+	if err != nil {
+		return err
+	}
+	out.Meta = server.CurrentMeta(h.Store)
+	w.Header().Set("Cache-Control", "no-store")
+	return server.WriteJSON(w, out.Meta, out)
+}
+
+// replaceHost revokes the certificates of the machine that previously had the host's name: those that precede the
+// one with the given fingerprint.
+func (h *handlers) replaceHost(w http.ResponseWriter, r *http.Request) error {
+	var body api.ReplaceHostRequest
+	if err := server.ReadJSON(r, &body); err != nil {
+		return err
+	}
+	host, err := requestedHost(r)
+	if err != nil {
+		return err
+	}
+	index, err := h.commitAndRotateKey(r.Context(),
+		raftstore.RecordCertificate{Host: host.Name, Fingerprint: body.Fingerprint, Renewed: true})
+	if err != nil {
+		return err
+	}
+	return server.WriteChanged(w, index, "previous certificates of "+host.Name+" are revoked")
+}
+
+// commitAndRotateKey also rotates the gossip key, to lock out the machine that command removes.
+func (h *handlers) commitAndRotateKey(ctx context.Context, command raftstore.Command) (uint64, error) {
+	rotation, err := identity.NewKeyRotation(ctx, h.Secrets)
 	if err != nil {
 		return 0, err
 	}
-	return server.Commit(ctx, h.store, command, rotation)
+	return server.Commit(ctx, h.Store, command, rotation)
 }
 
-// Admit returns the credentials for a new host. The gossip key is the initial one; if it has been rotated since, the
+// admit returns the credentials for a new host. The gossip key is the initial one; if it has been rotated since, the
 // host fetches the current keys using its certificate.
-func (h *hosts) Admit(ctx context.Context, request api.JoinRequest) (response api.JoinResponse, err error) {
-	state := h.store.State()
+func (h *handlers) admit(ctx context.Context, request api.JoinRequest) (response api.JoinResponse, err error) {
+	state := h.Store.State()
 	if _, exists := state.Host(request.Name); exists {
 		return response, model.Errorf(model.CodeConflict, "host %s already exists", request.Name).At("name").
 			WithHint("choose another name; if that host is lost, run `pgctl host drain` and `pgctl host remove` first")
@@ -59,15 +177,15 @@ func (h *hosts) Admit(ctx context.Context, request api.JoinRequest) (response ap
 	if err != nil {
 		return response, err
 	}
-	certificate, err := identity.Issuer{Store: h.store}.SignNewHost(ctx, request.Name, request.Address, key)
+	certificate, err := identity.Issuer{Store: h.Store}.SignNewHost(ctx, request.Name, request.Address, key)
 	if err != nil {
 		return response, err
 	}
-	ca, err := os.ReadFile(h.config.TLS.CA)
+	ca, err := os.ReadFile(h.Config.TLS.CA)
 	if err != nil {
 		return response, err
 	}
-	gossipKey, err := os.ReadFile(h.config.Cluster.GossipKeyFile)
+	gossipKey, err := os.ReadFile(h.Config.Cluster.GossipKeyFile)
 	if err != nil {
 		return response, err
 	}

@@ -21,6 +21,12 @@ const (
 	liveCacheSize = 1000
 )
 
+// Heartbeats provides the data of heartbeats; see [Live]. Tests replace it.
+type Heartbeats interface {
+	Instances(cluster string) []api.LiveStatus
+	Hosts() map[string]time.Duration
+}
+
 // Live provides the status that hosts report in their heartbeats. Only servers receive heartbeats, so on an agent Live
 // queries the servers and briefly caches the response. It is safe for concurrent use.
 type Live struct {

@@ -3,77 +3,148 @@ package backend
 import (
 	"context"
 	"encoding/json"
+	"net/http"
+	"path"
+	"slices"
+	"time"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/membership"
+	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
-// operator implements [server.Operator] by passing requests to the failover controller on the Raft leader.
-type operator struct {
-	store   *raftstore.Store
-	node    *node.Node
-	servers *membership.Client
+// Controller passes requests to the failover controller; see [LeaderController]. Tests replace it. Changes return once
+// they are accepted, without waiting for them to complete.
+type Controller interface {
+	ChangePrimary(ctx context.Context, change node.LeaderChange) error
+	RequestMaintenance(ctx context.Context, request node.MaintenanceRequest) error
+	// Reconcile has the primary revert changes made with SQL to what the spec declares, and waits for that.
+	Reconcile(ctx context.Context, cluster string) error
+	// View returns the input of the controller's latest decision.
+	View(ctx context.Context, cluster string) (json.RawMessage, error)
 }
 
-func (o *operator) Switchover(ctx context.Context, cluster, to string) (uint64, error) {
-	return o.changePrimary(ctx, node.LeaderChange{Cluster: cluster, To: to})
+// LeaderController reaches the failover controller on the Raft leader.
+type LeaderController struct {
+	Store   *raftstore.Store
+	Node    *node.Node
+	Servers *membership.Client
 }
 
-func (o *operator) Failover(ctx context.Context, cluster string, r api.PromotionRequest) (uint64, error) {
-	return o.changePrimary(ctx, node.LeaderChange{
-		Cluster: cluster, To: r.To, Failover: true,
-		AllowDataLoss: r.AllowDataLoss, OldPrimaryIsDead: r.OldPrimaryIsDead,
-	})
+// ChangePrimary implements [Controller].
+func (c LeaderController) ChangePrimary(ctx context.Context, change node.LeaderChange) error {
+	if c.Store.IsLeader() {
+		return c.Node.RequestLeaderChange(ctx, change)
+	}
+	return c.Servers.CallLeader(ctx, "request", change, nil)
 }
 
-func (o *operator) changePrimary(ctx context.Context, change node.LeaderChange) (uint64, error) {
-	if err := auditRequest(ctx, o.store); err != nil {
-		return 0, err
+// RequestMaintenance implements [Controller].
+func (c LeaderController) RequestMaintenance(ctx context.Context, request node.MaintenanceRequest) error {
+	if c.Store.IsLeader() {
+		return c.Node.RequestMaintenance(ctx, request)
 	}
-	index := o.store.State().Index()
-	if o.store.IsLeader() {
-		return index, o.node.RequestLeaderChange(ctx, change)
-	}
-	return index, o.servers.CallLeader(ctx, "request", change, nil)
+	return c.Servers.CallLeader(ctx, "maintenance", request, nil)
 }
 
-func (o *operator) RequestMaintenance(ctx context.Context, cluster string, r api.MaintenanceRequest) (uint64, error) {
-	request := node.MaintenanceRequest{
-		Cluster: cluster, Action: string(r.Action), Instance: r.Instance, Rolling: r.Rolling, Pending: r.Pending,
-		Now: r.Now, Upgrade: r.Upgrade, Work: r.Work,
-	}
-	if r.At != nil {
-		request.At = *r.At
-	}
-	err := auditRequest(ctx, o.store)
-	if err != nil {
-		return 0, err
-	}
-	if o.store.IsLeader() {
-		err = o.node.RequestMaintenance(ctx, request)
-	} else {
-		err = o.servers.CallLeader(ctx, "maintenance", request, nil)
-	}
-	if err == nil {
-		// Catch up, so that a client waiting for completion does not mistake the earlier state for the result. The
-		// request stands even if this fails.
-		_ = o.store.Linearize(ctx)
-	}
-	return o.store.State().Index(), err
+// Reconcile implements [Controller].
+func (c LeaderController) Reconcile(ctx context.Context, cluster string) error {
+	return c.Node.ReconcilePrimary(ctx, cluster)
 }
 
-func (o *operator) Reconcile(ctx context.Context, cluster string) error {
-	return o.node.ReconcilePrimary(ctx, cluster)
-}
-
-func (o *operator) View(ctx context.Context, cluster string) (json.RawMessage, error) {
-	var view json.RawMessage
-	err := o.servers.CallLeader(ctx, "view", cluster, &view)
+// View implements [Controller].
+func (c LeaderController) View(ctx context.Context, cluster string) (view json.RawMessage, err error) {
+	err = c.Servers.CallLeader(ctx, "view", cluster, &view)
 	return view, err
+}
+
+func (h *handlers) switchover(w http.ResponseWriter, r *http.Request) error {
+	state, c, request, err := readPromotion(r)
+	if err != nil {
+		return err
+	}
+	if request.AllowDataLoss || request.OldPrimaryIsDead {
+		return model.Errorf(model.CodeInvalid, "allowDataLoss and oldPrimaryIsDead do not apply to a switchover").
+			At("allowDataLoss").WithHint("use failover")
+	}
+	if wait := state.Maintenance().WindowWait(c, time.Now()); wait != nil && !request.Now {
+		return wait.Err(c.Name).WithHint("use --now, or schedule it with --at %s", wait.Until.Format(time.RFC3339))
+	}
+	return h.changePrimary(w, r, node.LeaderChange{Cluster: c.Name, To: request.To}, "switchover of "+c.Name)
+}
+
+func (h *handlers) failover(w http.ResponseWriter, r *http.Request) error {
+	_, c, request, err := readPromotion(r)
+	if err != nil {
+		return err
+	}
+	if request.To == "" {
+		return model.Errorf(model.CodeInvalid, "a failover requires the instance to promote").At("to")
+	}
+	return h.changePrimary(w, r, node.LeaderChange{
+		Cluster: c.Name, To: request.To, Failover: true,
+		AllowDataLoss: request.AllowDataLoss, OldPrimaryIsDead: request.OldPrimaryIsDead,
+	}, "failover of "+c.Name+" to "+request.To)
+}
+
+// changePrimary passes change to the controller. The response has an index from before the change.
+func (h *handlers) changePrimary(w http.ResponseWriter, r *http.Request, change node.LeaderChange, what string) error {
+	if err := server.AuditRequest(r.Context(), h.Store); err != nil {
+		return err
+	}
+	index := h.Store.State().Index()
+	if err := h.Controller.ChangePrimary(r.Context(), change); err != nil {
+		return err
+	}
+	return server.WriteChanged(w, index, what+" requested")
+}
+
+// readPromotion returns the cluster and the body of a switchover or failover request. It checks that the target
+// instance exists.
+func readPromotion(r *http.Request) (_ *raftstore.State, _ *model.Cluster, request api.PromotionRequest, _ error) {
+	if err := server.ReadJSON(r, &request); err != nil {
+		return nil, nil, request, err
+	}
+	server.SetAuditDetail(r.Context(), request)
+	view, c, err := server.ReadCluster(r)
+	if err != nil {
+		return nil, nil, request, err
+	}
+	server.SetAuditOperation(r.Context(), path.Base(r.URL.Path))
+	return view.State, c, request, checkInstance(view.State, c.Name, request.To, "to")
+}
+
+// checkInstance returns an error about field unless name is empty or an instance of the cluster.
+func checkInstance(state *raftstore.State, cluster, name, field string) error {
+	var all []string
+	for i := range state.Instances(cluster) {
+		all = append(all, i.Name)
+	}
+	if name == "" || slices.Contains(all, name) {
+		return nil
+	}
+	e := model.Errorf(model.CodeNotFound, "cluster %s has no instance %q", cluster, name).At(field)
+	if near := model.Nearest(name, all); near != "" {
+		_ = e.WithHint("did you mean %s?", near)
+	}
+	return e
+}
+
+// view sends the input of the failover controller's latest decision, for debugging.
+func (h *handlers) view(w http.ResponseWriter, r *http.Request) error {
+	view, c, err := server.ReadCluster(r)
+	if err != nil {
+		return err
+	}
+	record, err := h.Controller.View(r.Context(), c.Name)
+	if err != nil {
+		return err
+	}
+	return server.WriteJSON(w, view.Meta, record)
 }
 
 // Replay runs the failover decision and its safety check on the output of "pgctl debug view", and returns both

@@ -7,8 +7,8 @@ import (
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/placement"
-	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/provision/postgres/control"
+	"github.com/pgctl/pgctl/raftstore"
 )
 
 // previewTimeout limits each question that a plan asks another host. An answer is optional.
@@ -20,13 +20,15 @@ type previewRequest struct {
 }
 
 // preview asks the cluster's primary about a change of parameters. The result is empty if it does not answer.
-func (v *ParameterValidator) preview(ctx context.Context, current, wanted *model.Cluster) (result control.Preview) {
+func (v *ParameterValidator) preview(
+	ctx context.Context, state *raftstore.State, current, wanted *model.Cluster,
+) (result control.Preview) {
 	if current == nil || current.Spec.Version != wanted.Spec.Version || // the primary cannot speak for another version
 		maps.Equal(current.Spec.Parameters, wanted.Spec.Parameters) {
 		return result
 	}
-	primary, _ := v.primaryOf(current.Name)
-	host, ok := v.Store.State().Host(primary.Host)
+	primary, _ := primaryOf(state, current.Name)
+	host, ok := state.Host(primary.Host)
 	if !ok {
 		return result
 	}
@@ -41,8 +43,9 @@ func (v *ParameterValidator) preview(ctx context.Context, current, wanted *model
 }
 
 func (v *ParameterValidator) servePreview(ctx context.Context, _ string, r previewRequest) (control.Preview, error) {
-	cluster, exists := v.Store.State().Cluster(r.Cluster)
-	primary, ok := v.primaryOf(r.Cluster)
+	state := v.Store.State()
+	cluster, exists := state.Cluster(r.Cluster)
+	primary, ok := primaryOf(state, r.Cluster)
 	if !exists || !ok {
 		return control.Preview{}, model.Errorf(model.CodeNotFound, "cluster %s has no primary", r.Cluster)
 	}
@@ -51,8 +54,7 @@ func (v *ParameterValidator) servePreview(ctx context.Context, _ string, r previ
 	return v.Preview(ctx, primary, cluster, r.Parameters)
 }
 
-func (v *ParameterValidator) primaryOf(cluster string) (model.Instance, bool) {
-	state := v.Store.State()
+func primaryOf(state *raftstore.State, cluster string) (model.Instance, bool) {
 	l, _ := state.Leadership(cluster)
 	for i := range state.Instances(cluster) {
 		if i.Incarnation == l.Primary {
@@ -68,11 +70,13 @@ type initdbRequest struct {
 }
 
 // checkInitDB has initdb check the options of spec on a host that has its locales. It returns nil if none answers.
-func (v *ParameterValidator) checkInitDB(ctx context.Context, state server.State, spec model.ClusterSpec) *model.Error {
+func (v *ParameterValidator) checkInitDB(
+	ctx context.Context, state *raftstore.State, spec model.ClusterSpec,
+) *model.Error {
 	const attempts = 3
 	tried := 0
-	for _, host := range state.Hosts() {
-		if _, ok := host.Installation(spec.Version); !ok || len(placement.Unmet(spec, host)) > 0 || tried == attempts {
+	for host := range state.Hosts() {
+		if _, ok := host.Installation(spec.Version); !ok || len(placement.Unmet(spec, &host)) > 0 || tried == attempts {
 			continue
 		}
 		tried++

@@ -8,18 +8,17 @@ import (
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/placement"
-	"github.com/pgctl/pgctl/node/server"
+	"github.com/pgctl/pgctl/raftstore"
 )
 
 // checkHosts compares what wanted needs with the inventories of the hosts that run or would run it. current is nil for
 // a new cluster.
-func checkHosts(
-	state server.State, limits model.TeamLimits, current, wanted *model.Cluster,
-) (refused []*model.Error, warnings []string) {
+func checkHosts(state *raftstore.State, current, wanted *model.Cluster) (refused []*model.Error, warnings []string) {
+	limits := state.TeamLimits(wanted.Team)
 	var hosts []*model.Host
-	for _, i := range state.Instances(wanted.Name) {
+	for i := range state.Instances(wanted.Name) {
 		if h, ok := state.Host(i.Host); ok && i.Desired != model.DesiredRemoved {
-			hosts = append(hosts, h)
+			hosts = append(hosts, &h)
 		}
 	}
 	var unchanged []placement.Requirement // must not block other changes
@@ -42,7 +41,7 @@ func checkHosts(
 		}
 		for _, a := range plan.Add {
 			if h, ok := state.Host(a.Host); ok {
-				hosts = append(hosts, h)
+				hosts = append(hosts, &h)
 			}
 		}
 		warnings = append(warnings, missingExtensions(hosts, wanted.Spec.Version)...)
@@ -130,4 +129,15 @@ func missingExtensions(hosts []*model.Host, major int) (warnings []string) {
 		}
 	}
 	return warnings
+}
+
+// place returns the placement of a cluster's missing instances if all hosts are alive and have room.
+func place(state *raftstore.State, limits model.TeamLimits, cluster *model.Cluster) (placement.Plan, error) {
+	request := placement.Request{Cluster: *cluster, Limits: limits}
+	request.Instances = slices.Collect(state.Instances(cluster.Name))
+	for h := range state.Hosts() {
+		load := len(slices.Collect(state.InstancesOf(h.Name)))
+		request.Hosts = append(request.Hosts, placement.Host{Host: h, Alive: true, Instances: load})
+	}
+	return placement.Place(request)
 }

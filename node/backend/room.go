@@ -13,7 +13,7 @@ import (
 
 // reserve sets wanted.Reserved to the hosts that would get its missing instances once the clusters in earlier have been
 // stored. It returns an error if the hosts lack the room for what wanted adds.
-func reserve(state *raftstore.State, live *Live, wanted *model.Cluster, earlier []model.Cluster) error {
+func reserve(state *raftstore.State, live Heartbeats, wanted *model.Cluster, earlier []model.Cluster) error {
 	old, exists := state.Cluster(wanted.Name)
 	wanted.Reserved, wanted.Volumes = nil, old.Volumes
 	if err := state.CheckRoom(wanted, earlier...); err != nil {
@@ -34,22 +34,35 @@ func reserve(state *raftstore.State, live *Live, wanted *model.Cluster, earlier 
 	return err
 }
 
+// checkLimits returns an error if wanted would exceed its team's limits or the room on the hosts once earlier has been
+// stored. It sets wanted.Reserved.
+func (h *handlers) checkLimits(state *raftstore.State, wanted *model.Cluster, earlier []model.Cluster) error {
+	if err := state.CheckLimits(wanted, earlier...); err != nil {
+		return err
+	}
+	err := reserve(state, h.Live, wanted, earlier)
+	if old, exists := state.Cluster(wanted.Name); exists && old.Team != wanted.Team {
+		return nil // the error would name the hosts of another team's cluster; a change of team is checked when stored
+	}
+	return err
+}
+
 // commitWithRoom reserves room for cluster and calls commit. If a concurrent change has taken that room, it tries other
 // hosts.
-func (c *clusters) commitWithRoom(
+func (h *handlers) commitWithRoom(
 	ctx context.Context, cluster model.Cluster, commit func(model.Cluster) (uint64, error),
 ) (uint64, error) {
 	var tried []string
 	var refusal error
 	for {
-		if err := reserve(c.store.State(), c.live, &cluster, nil); err != nil {
+		if err := reserve(h.Store.State(), h.Live, &cluster, nil); err != nil {
 			return 0, err
 		}
 		if refusal != nil && slices.Equal(tried, cluster.Reserved) { // so room was not the reason
 			return 0, refusal
 		}
 		index, err := commit(cluster)
-		if model.CodeOf(err) != model.CodeRefused || c.store.Linearize(ctx) != nil {
+		if model.CodeOf(err) != model.CodeRefused || h.Store.Linearize(ctx) != nil {
 			return index, err
 		}
 		tried, refusal = cluster.Reserved, err

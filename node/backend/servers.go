@@ -2,47 +2,35 @@ package backend
 
 import (
 	"context"
-	"log/slog"
+	"net/http"
 	"sync"
 	"time"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/voters"
-	"github.com/pgctl/pgctl/node/membership"
-	"github.com/pgctl/pgctl/node/peer"
+	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
 // serverQueryTimeout keeps an unreachable server from delaying the list of servers.
 const serverQueryTimeout = 500 * time.Millisecond
 
-// servers implements [server.Servers].
-type servers struct {
-	store *raftstore.Store
-	peers *peer.Client
-	group *membership.Group
-	live  *Live
-	log   *slog.Logger
-}
-
-func (s *servers) Recover(ctx context.Context, lost []string) (uint64, error) {
-	return s.group.Recover(ctx, lost)
-}
-
-func (s *servers) Servers(ctx context.Context) (api.Servers, error) {
-	members, err := s.store.Servers()
+func (h *handlers) listServers(w http.ResponseWriter, r *http.Request) error {
+	ctx := r.Context()
+	members, err := h.Store.Servers()
 	if err != nil {
-		return api.Servers{}, err
+		return err
 	}
-	ages, indexes := s.live.Hosts(), s.appliedIndexes(ctx, members)
-	list := api.Servers{Servers: []api.Server{}, DetectionTimeoutMs: s.store.HeartbeatTimeout().Milliseconds()}
+	ages, indexes := h.Live.Hosts(), h.appliedIndexes(ctx, members)
+	list := api.Servers{Servers: []api.Server{}, DetectionTimeoutMs: h.Store.HeartbeatTimeout().Milliseconds()}
 	var voting []voters.Host
 	leaderAPI := ""
 	for _, m := range members {
-		host, known := s.store.State().Host(m.Name)
+		host, known := h.Store.State().Host(m.Name)
 		entry := api.Server{
 			Name: m.Name, Address: m.Address, DataCenter: host.DataCenter, Role: "follower",
-			Index: indexes[m.Name], RoundTripUs: s.store.RoundTrip(m.Address).Microseconds(),
+			Index: indexes[m.Name], RoundTripUs: h.Store.RoundTrip(m.Address).Microseconds(),
 		}
 		switch {
 		case m.Leader:
@@ -62,26 +50,27 @@ func (s *servers) Servers(ctx context.Context) (api.Servers, error) {
 	if len(voting) > 0 {
 		list.Advice = voters.Advice(voting)
 	}
-	list.Change = s.pendingChange(ctx, leaderAPI)
-	return list, nil
+	list.Change = h.pendingChange(ctx, leaderAPI)
+	list.Meta = server.CurrentMeta(h.Store)
+	return server.WriteJSON(w, list.Meta, list)
 }
 
 // appliedIndexes returns the applied Raft index of every member that responds in time.
-func (s *servers) appliedIndexes(ctx context.Context, members []raftstore.ServerInfo) map[string]uint64 {
+func (h *handlers) appliedIndexes(ctx context.Context, members []raftstore.ServerInfo) map[string]uint64 {
 	ctx, cancel := context.WithTimeout(ctx, serverQueryTimeout)
 	defer cancel()
 	indexes := map[string]uint64{}
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for _, m := range members {
-		host, known := s.store.State().Host(m.Name)
+		host, known := h.Store.State().Host(m.Name)
 		if !known {
 			continue
 		}
 		wg.Go(func() {
 			var index uint64
-			if err := s.peers.Call(ctx, host.API, methodIndex, nil, &index); err != nil {
-				s.log.Debug("failed to query applied Raft index", "server", m.Name, "error", err)
+			if err := h.Peers.Call(ctx, host.API, methodIndex, nil, &index); err != nil {
+				h.Log.Debug("failed to query applied Raft index", "server", m.Name, "error", err)
 				return
 			}
 			mu.Lock()
@@ -95,11 +84,11 @@ func (s *servers) appliedIndexes(ctx context.Context, members []raftstore.Server
 
 // pendingChange describes the membership change that the Raft leader is making or waiting to make. It returns "" if
 // there is none or the leader does not respond.
-func (s *servers) pendingChange(ctx context.Context, leaderAPI string) string {
+func (h *handlers) pendingChange(ctx context.Context, leaderAPI string) string {
 	ctx, cancel := context.WithTimeout(ctx, serverQueryTimeout)
 	defer cancel()
 	var c voters.Change
-	if leaderAPI == "" || s.peers.Call(ctx, leaderAPI, "voter-change", nil, &c) != nil {
+	if leaderAPI == "" || h.Peers.Call(ctx, leaderAPI, "voter-change", nil, &c) != nil {
 		return ""
 	}
 	switch c.Action {
@@ -111,4 +100,22 @@ func (s *servers) pendingChange(ctx context.Context, leaderAPI string) string {
 		return "transferring Raft leadership from " + c.Host + ": " + c.Reason
 	}
 	return c.Reason
+}
+
+// recoverGroup forms a new Raft group of the local server. The request cannot be forwarded to another one.
+func (h *handlers) recoverGroup(w http.ResponseWriter, r *http.Request) error {
+	if name := r.PathValue("name"); name != h.Config.Name {
+		return model.Errorf(model.CodeRefused, "request reached %s, not %s", h.Config.Name, name).
+			WithHint("use --address to connect to %s", name)
+	}
+	var body api.RecoverRequest
+	if err := server.ReadJSON(r, &body); err != nil {
+		return err
+	}
+	index, err := h.Group.Recover(r.Context(), body.Lost)
+	if err != nil {
+		return err
+	}
+	return server.WriteChanged(w, index,
+		h.Config.Name+" is starting a new Raft group from its local state; other hosts will join when reachable")
 }

@@ -38,9 +38,10 @@ func (d *daemon) httpServers() []*http.Server {
 	deps := backend.Deps{
 		Config: d.config, Version: d.version, Log: d.log, Units: instances.Units,
 		Store: d.store, Started: d.started, CaughtUp: d.catchUp.isDone,
-		Node: d.node, Peers: d.peers, Servers: d.servers, Group: d.group, Live: d.live,
+		Controller: backend.LeaderController{Store: d.store, Node: d.node, Servers: d.servers},
+		Peers:      d.peers, Servers: d.servers, Group: d.group, Live: d.live,
 		Identity: d.identity, Verifier: d.verifier, Secrets: d.secrets,
-		Settings: features.Settings(), SecretUses: features.SecretUses,
+		Settings: features.Settings(), SecretUses: features.SecretUses, Planners: features.Planners(),
 		Parameters: &backend.ParameterValidator{
 			Config: d.config, Store: d.store, Peers: d.peers, Versions: d.versions.list, Log: d.log,
 			Preview: instances.Preview,
@@ -54,7 +55,7 @@ func (d *daemon) httpServers() []*http.Server {
 		HeartbeatAges: d.live.Hosts, NewIncarnation: newIncarnation,
 	}
 	options.People = people.Logins{Store: d.store, Checker: d.tokenChecker}
-	options.Routes = features.Routes(featureDeps)
+	options.Routes = append(options.Routes, features.Routes(featureDeps)...)
 	mux := http.NewServeMux()
 	mux.Handle(peer.Path, peer.Handler(d.peerMethods(deps), d.verifier.HostOf))
 	mux.Handle(forward.Path, features.RelayHandler(featureDeps, d.verifier.HostOf))

@@ -3,10 +3,13 @@ package daemon
 import (
 	"time"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/monitor"
+	"github.com/pgctl/pgctl/node/backend"
 	"github.com/pgctl/pgctl/node/features/metrics"
 	"github.com/pgctl/pgctl/node/instance"
+	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -52,6 +55,7 @@ func (d *daemon) metricSources() metrics.Sources {
 		Host: d.config.Name, Version: d.version, IsServer: d.config.Cluster.Server, Store: d.store, Sampler: d.sampler,
 		Identity: d.identity, Jobs: d.node.Jobs, HeartbeatAges: d.node.Observer.HeartbeatAges,
 		SnapshotFailures: d.snapshots.Failures, Volumes: d.volumes.Usage, Controllers: d.controllers.Stats,
+		Statuses: func(view server.View) []api.ClusterStatus { return backend.Statuses(view, d.live) },
 	}
 }
 

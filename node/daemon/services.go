@@ -121,7 +121,7 @@ func (d *daemon) peerMethods(deps backend.Deps) map[string]peer.Method {
 	methods := d.node.Methods()
 	maps.Copy(methods, d.group.Methods())
 	maps.Copy(methods, d.logs.Methods())
-	maps.Copy(methods, backend.Methods(deps))
+	maps.Copy(methods, backend.Methods(d.live, deps.Parameters))
 	// These carry out what only servers may decide or authorize.
 	for _, name := range []string{
 		"request", "maintenance", "checkpoint", "reload", "reconcile", "resume-replay",

@@ -2,7 +2,6 @@ package forward_test
 
 import (
 	"bufio"
-	"context"
 	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
@@ -80,7 +79,7 @@ func newAPI(t *testing.T) http.Handler {
 	})
 	peers := peer.NewClient(func(string) *tls.Config { return config }, nil)
 	t.Cleanup(peers.Close)
-	options := apitest.New().MountFeatures(store).Options()
+	options := apitest.On(t, store).Options()
 	options.Routes = forward.Forwarder{Host: "db1", Store: store, Peers: peers}.Routes(routesOf("db1"))
 	return server.New(options)
 }
@@ -115,18 +114,11 @@ func TestRequestsReachTheHostOfTheInstance(t *testing.T) {
 	}
 }
 
-// catchingUp is the state of a daemon that has just started.
-type catchingUp struct{ server.Reader }
-
-func (catchingUp) State(context.Context, bool) (server.State, error) {
-	return nil, model.Errorf(model.CodeUnavailable, "not caught up")
-}
-
 // "Not found" would be final, and the client would not ask another daemon.
 func TestStartingDaemonDoesNotDenyAnInstance(t *testing.T) {
-	options := apitest.New().Options()
-	options.State = catchingUp{options.State}
-	options.Routes = forward.Forwarder{Host: "db1", Store: apitest.NewStore(t)}.Routes(routesOf("db1"))
+	options := apitest.On(t, apitest.NewStore(t)).Options()
+	options.CaughtUp = func() bool { return false }
+	options.Routes = forward.Forwarder{Host: "db1", Store: options.Store}.Routes(routesOf("db1"))
 	if w := apitest.Do(server.New(options), "GET", "/v1/instances/shop-1/echo", ""); w.Code != 503 {
 		t.Errorf("status %d: %s", w.Code, w.Body)
 	}

@@ -30,7 +30,7 @@ type fixture struct {
 
 func newFixture(t *testing.T, spec model.ClusterSpec) fixture {
 	f := fixture{T: t, store: apitest.NewStore(t)}
-	f.api = server.New(apitest.New().MountFeatures(f.store).Options())
+	f.api = server.New(apitest.On(t, f.store).Options())
 	put := raftstore.PutCluster{Cluster: model.Cluster{Name: "shop", Team: "acme", Spec: spec}}
 	for role := range spec.Users {
 		ciphertext, err := f.store.Encrypt([]byte("first-" + role))

@@ -17,7 +17,9 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/names"
 	"github.com/pgctl/pgctl/node/apitest"
+	"github.com/pgctl/pgctl/node/backend"
 	"github.com/pgctl/pgctl/node/features"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/raftstore"
@@ -53,8 +55,8 @@ func addToken(t *testing.T, store *raftstore.Store, role model.Role, name, team 
 
 // Without valid credentials, only the anonymous routes are accessible.
 func TestUnauthenticatedAccess(t *testing.T) {
-	store := apitest.NewStore(t)
-	backend := apitest.New().MountFeatures(store)
+	backend := apitest.New(t)
+	store := backend.Store
 	addToken(t, store, model.Admin, "late", "", -time.Second)
 	addToken(t, store, model.Admin, "good", "", time.Hour)
 	plain := server.NewPublic(backend.Options())
@@ -108,7 +110,7 @@ func TestRoles(t *testing.T) {
 			model.Viewer: reads && !secret, model.Operator: !secret && (reads || ofCluster),
 			model.Admin: true,
 		} {
-			h := server.New(apitest.New().MountFeatures(store).Options())
+			h := server.New(apitest.On(t, store).Options())
 			w := apitest.DoWithAuth(h, "Bearer "+string(role), method, path, "")
 			if refused := w.Code == http.StatusForbidden || w.Code == http.StatusUnauthorized; refused == allowed {
 				t.Errorf("%s %s by a %s: %d %s", method, path, role, w.Code, w.Body)
@@ -122,15 +124,15 @@ func TestRoles(t *testing.T) {
 	r := httptest.NewRequest("PUT", "/v1/settings/x", strings.NewReader("1"))
 	r.TLS = &tls.ConnectionState{VerifiedChains: [][]*x509.Certificate{{{Subject: pkix.Name{CommonName: "reader"}}}}}
 	w := httptest.NewRecorder()
-	if server.New(apitest.New().Options()).ServeHTTP(w, r); w.Code != http.StatusForbidden {
+	if server.New(apitest.New(t).Options()).ServeHTTP(w, r); w.Code != http.StatusForbidden {
 		t.Errorf("write with a viewer certificate: got %d, want 403", w.Code)
 	}
 }
 
 // A caller restricted to a team can neither see nor create the clusters of other teams.
 func TestTeams(t *testing.T) {
-	store := apitest.NewStore(t)
-	backend := apitest.New().MountFeatures(store) // shop belongs to acme
+	backend := apitest.New(t) // shop belongs to acme
+	store := backend.Store
 	for _, role := range []model.Role{model.Viewer, model.Operator, model.Admin} {
 		addToken(t, store, role, "ours-"+string(role), "acme", time.Hour)
 		addToken(t, store, role, "theirs-"+string(role), "ecom", time.Hour)
@@ -165,8 +167,8 @@ func TestTeams(t *testing.T) {
 }
 
 func TestTeamsDoNotSeeEventsOfGitSources(t *testing.T) {
-	store := apitest.NewStore(t)
-	backend := apitest.New().MountFeatures(store)
+	backend := apitest.New(t)
+	store := backend.Store
 	addToken(t, store, model.Viewer, "team", "acme", time.Hour)
 	addToken(t, store, model.Viewer, "all", "", time.Hour)
 	backend.Update(func(s *apitest.State) {
@@ -182,8 +184,8 @@ func TestTeamsDoNotSeeEventsOfGitSources(t *testing.T) {
 
 // Rate limits affect neither other callers nor certificates from the same address.
 func TestLimits(t *testing.T) {
-	store := apitest.NewStore(t)
-	backend := apitest.New().MountFeatures(store)
+	backend := apitest.New(t)
+	store := backend.Store
 	addToken(t, store, model.Viewer, "busy", "", time.Hour)
 	addToken(t, store, model.Viewer, "calm", "", time.Hour)
 	options := backend.Options()
@@ -218,8 +220,8 @@ func TestLimits(t *testing.T) {
 
 // The audit log records accepted and denied requests with their origin, and no secrets.
 func TestAudit(t *testing.T) {
-	store := apitest.NewStore(t)
-	backend := apitest.New().MountFeatures(store)
+	backend := apitest.New(t)
+	store := backend.Store
 	addToken(t, store, model.Viewer, "eve", "", time.Hour)
 	h := server.New(backend.Options())
 	const same = `[{name: shop, version: 15, instances: 3, parameters: {work_mem: 8MB}}]`
@@ -261,8 +263,8 @@ func TestAudit(t *testing.T) {
 
 // A daemon that is cut off from the servers cannot know whether a token was revoked.
 func TestStaleDaemonLimitsTokensToReads(t *testing.T) {
-	store := apitest.NewStore(t)
-	backend := apitest.New().MountFeatures(store)
+	backend := apitest.New(t)
+	store := backend.Store
 	addToken(t, store, model.Admin, "me", "", time.Hour)
 	backend.Update(func(f *apitest.State) { f.Age = time.Minute })
 	backend.Fail(model.Errorf(model.CodeUnavailable, "no leader"))
@@ -292,7 +294,7 @@ func (l stuckLog) RecordAuditEntry(ctx context.Context, _ model.AuditEntry, _ ..
 }
 
 func TestResponseDoesNotWaitForAuditLog(t *testing.T) {
-	options := apitest.New().Options()
+	options := apitest.New(t).Options()
 	log := stuckLog{make(chan struct{})}
 	options.Audit = log
 	handler := server.New(options)
@@ -325,7 +327,7 @@ func TestCrossSiteRequestCannotUseCertificate(t *testing.T) {
 	r.TLS = &tls.ConnectionState{VerifiedChains: [][]*x509.Certificate{{{}}}}
 	r.Header.Set("Sec-Fetch-Site", "cross-site")
 	w := httptest.NewRecorder()
-	if server.New(apitest.New().Options()).ServeHTTP(w, r); w.Code != http.StatusForbidden {
+	if server.New(apitest.New(t).Options()).ServeHTTP(w, r); w.Code != http.StatusForbidden {
 		t.Errorf("got %d %s", w.Code, w.Body)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/apitest"
 	"github.com/pgctl/pgctl/node/server"
@@ -29,7 +30,7 @@ func discover(t *testing.T, h http.Handler, query string) api.Endpoints {
 }
 
 func TestDiscovery(t *testing.T) {
-	w := apitest.New()
+	w := apitest.New(t)
 	h := server.NewPublic(w.Options())
 	for range 2 { // the second response is cached
 		out := discover(t, h, "")
@@ -57,7 +58,7 @@ func TestDiscovery(t *testing.T) {
 }
 
 func TestDiscoveryCacheIsInvalidated(t *testing.T) {
-	w := apitest.New()
+	w := apitest.New(t)
 	h := server.NewPublic(w.Options())
 	discover(t, h, "")
 	for _, c := range []struct {
@@ -86,12 +87,12 @@ func TestDiscoveryCacheIsInvalidated(t *testing.T) {
 }
 
 func TestDiscoveryOmitsClosedPrimary(t *testing.T) {
-	w := apitest.New()
+	w := apitest.New(t)
 	w.UpdateHeartbeats(func(live []api.LiveStatus, _ map[string]time.Duration) { live[0].Open = false })
 	if out := discover(t, server.NewPublic(w.Options()), ""); out.Primary != nil {
 		t.Errorf("primary = %+v, want none", out.Primary)
 	}
-	w = apitest.New()
+	w = apitest.New(t)
 	w.DropHeartbeats()
 	if out := discover(t, server.NewPublic(w.Options()), ""); out.Primary == nil {
 		t.Error("no primary reported without heartbeat data")
@@ -102,7 +103,7 @@ func TestDiscoveryOmitsClosedPrimary(t *testing.T) {
 func BenchmarkDiscovery(b *testing.B) {
 	bare := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(make([]byte, 1100)) })
 	for name, h := range map[string]http.Handler{
-		"pgctl": server.NewPublic(apitest.New().Options()), "bare": bare,
+		"pgctl": server.NewPublic(apitest.New(t).Options()), "bare": bare,
 	} {
 		b.Run(name, func(b *testing.B) {
 			listener, err := net.Listen("tcp", "127.0.0.1:0")
@@ -136,7 +137,7 @@ func BenchmarkDiscovery(b *testing.B) {
 
 // BenchmarkDiscoveryHandler is the handler alone.
 func BenchmarkDiscoveryHandler(b *testing.B) {
-	h := server.NewPublic(apitest.New().Options())
+	h := server.NewPublic(apitest.New(t).Options())
 	r := httptest.NewRequest("GET", "/v1/clusters/shop/endpoints", nil)
 	w := &discard{header: http.Header{}}
 	b.ReportAllocs()
@@ -160,7 +161,7 @@ func (unchangedReader) Changed(string) uint64 { return 1 }
 
 // An unrelated change does not invalidate the cached response.
 func TestDiscoveryIsCached(t *testing.T) {
-	w := apitest.New()
+	w := apitest.New(t)
 	options := w.Options()
 	options.State = unchangedReader{w}
 	h := server.NewPublic(options)

@@ -1,6 +1,6 @@
-// Package server implements the REST API of pgctl: routing, authentication, rate limits, the audit log, and the
-// handlers for clusters, hosts and the Raft group. These handlers reach the daemon through [Options].
+// Package server is the HTTP frame of the REST API: routing, authentication, rate limits, forwarding, the audit log,
+// errors and streams.
 //
-// Other resources live in feature packages, which return their own [Route] values; package tokens is an example.
-// Their handlers use [ReadJSON], [ReadState], [SetAuditDetail], [Commit], [WriteJSON] and [WriteChanged].
+// The handlers live in package backend and in the feature packages, which return [Route] values; package tokens is an
+// example. They use [ReadJSON], [ReadView] or [ReadState], [SetAuditDetail], [Commit], [WriteJSON] and [WriteChanged].
 package server

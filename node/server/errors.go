@@ -1,16 +1,13 @@
 package server
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
-	"io"
 	"net/http"
 	"strconv"
 
-	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -73,51 +70,4 @@ func (s *server) writeError(w http.ResponseWriter, r *http.Request, err error) {
 	w.Header().Set("Content-Length", strconv.Itoa(len(body)))
 	w.WriteHeader(status)
 	_, _ = w.Write(body) // fails only if the client has disconnected
-}
-
-// ReadJSON decodes the request body, which must be a single JSON value without unknown fields. An empty body
-// leaves into unchanged. Handlers should return its error as is.
-func ReadJSON(r *http.Request, into any) error {
-	body, err := io.ReadAll(r.Body)
-	if err != nil {
-		return bodyError(err)
-	}
-	if len(bytes.TrimSpace(body)) == 0 {
-		return nil
-	}
-	decoder := json.NewDecoder(bytes.NewReader(body))
-	decoder.DisallowUnknownFields()
-	if err := decoder.Decode(into); err != nil {
-		e := model.Errorf(model.CodeInvalid, "invalid JSON in request body: %v", err).
-			WithHint("see %s/openapi.yaml for the schema", api.Prefix)
-		if t, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
-			_ = e.At(t.Field)
-		}
-		return e
-	}
-	if decoder.More() {
-		return model.Errorf(model.CodeInvalid, "request body contains more than one JSON value")
-	}
-	return nil
-}
-
-// bodyError classifies a failure to read the request body as a client error.
-func bodyError(err error) error {
-	if _, large := errors.AsType[*http.MaxBytesError](err); large {
-		return err
-	}
-	return model.Errorf(model.CodeInvalid, "cannot read request body: %v", err)
-}
-
-// clusterNotFound returns an error that suggests a similar cluster name, if there is one.
-func clusterNotFound(state State, name string) error {
-	e := model.Errorf(model.CodeNotFound, "there is no cluster %q", name)
-	var names []string
-	for c := range state.Clusters() {
-		names = append(names, c.Name)
-	}
-	if near := model.Nearest(name, names); near != "" {
-		return e.WithHint("did you mean %s?", near)
-	}
-	return e.WithHint("pgctl list shows all clusters")
 }

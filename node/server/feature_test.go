@@ -14,7 +14,7 @@ func TestFeatureRouteScopeAndLimits(t *testing.T) {
 	store := apitest.NewStore(t)
 	addToken(t, store, model.Operator, "ours", "acme", time.Hour)
 	addToken(t, store, model.Operator, "theirs", "ecom", time.Hour)
-	options := apitest.New().MountFeatures(store).Options()
+	options := apitest.On(t, store).Options()
 	options.Routes = []server.Route{{
 		Method: "POST", Path: "/clusters/{name}/example", Role: model.Operator,
 		Scope: server.ScopeCluster, Timeout: time.Second, MaxBody: 4,

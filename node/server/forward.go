@@ -58,7 +58,7 @@ func (s *server) forward(w http.ResponseWriter, r *http.Request) error {
 				// Let the client read its own write here. The change stands even if this fails.
 				ctx, cancel := context.WithTimeout(r.Context(), catchUpTimeout)
 				defer cancel()
-				_, _ = s.State.State(ctx, true)
+				_, _ = s.view(ctx, true)
 			}
 			return nil
 		},

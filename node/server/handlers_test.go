@@ -150,7 +150,7 @@ func TestResponses(t *testing.T) {
 		{"openapi", "GET", "/v1/openapi.yaml", "", 200, `openapi: 3.1.0`},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			h := server.New(apitest.New().MountFeatures(store).Options())
+			h := server.New(apitest.On(t, store).Options())
 			w := apitest.Do(h, c.method, c.path, c.body)
 			if w.Code != c.status || !strings.Contains(w.Body.String(), c.has) {
 				t.Fatalf("%d %s\nwanted %d with %s", w.Code, w.Body, c.status, c.has)
@@ -167,7 +167,7 @@ func TestResponses(t *testing.T) {
 
 // All errors have the same JSON format, including those for unknown paths and methods.
 func TestErrors(t *testing.T) {
-	w := apitest.New()
+	w := apitest.New(t)
 	h := server.New(w.Options())
 	big := strings.Repeat("x", 1<<20+1)
 	for _, c := range []struct {
@@ -208,7 +208,7 @@ func TestErrors(t *testing.T) {
 }
 
 func TestDeletedCluster(t *testing.T) {
-	h := server.New(apitest.New().Options())
+	h := server.New(apitest.New(t).Options())
 	for _, c := range []struct {
 		method, path, body string
 		status             int
@@ -227,7 +227,7 @@ func TestDeletedCluster(t *testing.T) {
 }
 
 func TestWait(t *testing.T) {
-	w := apitest.New()
+	w := apitest.New(t)
 	h := server.New(w.Options())
 	if got := apitest.Do(h, "GET", "/v1/clusters/shop?index=7&wait=1ms", ""); got.Code != 200 {
 		t.Fatalf("nothing happened in time: %d %s", got.Code, got.Body)

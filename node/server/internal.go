@@ -24,6 +24,9 @@ func WithCaller(ctx context.Context, caller model.Caller, from string) context.C
 	return context.WithValue(ctx, internalCallerKey{}, internalCaller{caller, from})
 }
 
+// IsInternal reports whether the request in ctx comes from a part of the daemon; see [WithCaller].
+func IsInternal(ctx context.Context) bool { return requestInfoFrom(ctx).internal }
+
 func internalCallerOf(r *http.Request) (internalCaller, bool) {
 	c, ok := r.Context().Value(internalCallerKey{}).(internalCaller)
 	return c, ok

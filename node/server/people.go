@@ -31,7 +31,7 @@ func MayAccess(caller model.Caller, team string) bool {
 func (s *server) authenticatePerson(r *http.Request, token string, confirm bool) (model.Caller, error) {
 	caller, err := s.People.Identify(r.Context(), clientAddress(r), token)
 	if err == nil && confirm {
-		if _, err = s.State.State(r.Context(), true); err == nil {
+		if _, err = s.view(r.Context(), true); err == nil {
 			caller, err = s.People.Identify(r.Context(), clientAddress(r), token)
 		}
 	}

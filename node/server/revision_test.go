@@ -12,7 +12,7 @@ import (
 )
 
 func TestApplyWithRevision(t *testing.T) {
-	h := server.New(apitest.New().Options())
+	h := server.New(apitest.New(t).Options())
 	apply := func(revision uint64, manifest string, status int, has string) (next uint64) {
 		t.Helper()
 		w := apitest.Do(h, "POST", fmt.Sprintf("/v1/apply?revision=%d", revision), manifest)

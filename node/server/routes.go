@@ -2,6 +2,7 @@ package server
 
 import (
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/pgctl/pgctl/model"
@@ -15,10 +16,8 @@ const Anonymous model.Role = "anonymous"
 const NoTimeout time.Duration = -1
 
 const (
-	maxWait         = 60 * time.Second // upper limit of ?wait=
-	defaultTimeout  = maxWait + 30*time.Second
-	defaultMaxBody  = 1 << 20
-	maxSnapshotBody = 1 << 30
+	defaultTimeout = maxWait + 30*time.Second
+	defaultMaxBody = 1 << 20
 )
 
 // Scope determines whether a caller that is restricted to a team may use a route.
@@ -83,74 +82,7 @@ type Route struct {
 	TLSOnly bool
 }
 
-// routes returns the built-in routes, followed by those of feature packages.
+// routes returns Options.Routes and the route of the document that describes them.
 func (s *server) routes() []Route {
-	routes := append(s.clusterRoutes(), s.installationRoutes()...)
-	for _, route := range s.Routes {
-		route.Handler = s.featureHandler(route)
-		routes = append(routes, route)
-	}
-	return routes
-}
-
-func (s *server) clusterRoutes() []Route {
-	routes := []Route{
-		{Method: "GET", Path: "", Role: model.Viewer, Handler: s.getCluster},
-		{Method: "PUT", Path: "", Role: model.Operator, Handler: s.putCluster},
-		{Method: "DELETE", Path: "", Role: model.Operator, Handler: s.deleteCluster},
-		{Method: "POST", Path: "/undelete", Role: model.Operator, Handler: s.undelete},
-		{Method: "GET", Path: "/endpoints", Role: Anonymous, Handler: s.endpoints},
-		{Method: "GET", Path: "/dsn", Role: model.Viewer, Handler: s.getDSN},
-		{Method: "GET", Path: "/status", Role: model.Viewer, Handler: s.getStatus},
-		{Method: "POST", Path: "/switchover", Role: model.Operator, Handler: s.switchover},
-		{Method: "POST", Path: "/failover", Role: model.Operator, Handler: s.failover},
-		{Method: "POST", Path: "/maintenance", Role: model.Operator, Handler: s.requestMaintenance},
-		{Method: "GET", Path: "/users/{user}/password", Role: model.Admin, Handler: s.password, AuditReads: true},
-		{Method: "POST", Path: "/users/{user}/password", Role: model.Admin, Handler: s.rotatePassword},
-		{Method: "GET", Path: "/view", Role: model.Viewer, Handler: s.view},
-	}
-	for i := range routes {
-		routes[i].Path, routes[i].Scope = "/clusters/{name}"+routes[i].Path, ScopeCluster
-	}
-	return routes
-}
-
-func (s *server) installationRoutes() []Route {
-	return []Route{
-		{Method: "GET", Path: "/clusters", Role: model.Viewer, Handler: s.listClusters},
-		{Method: "GET", Path: "/status", Role: model.Viewer, Handler: s.listStatuses},
-		{Method: "GET", Path: "/rebalance", Role: model.Viewer, Handler: s.planRebalance},
-		// Viewers may only do a dry run; the handler checks that.
-		{Method: "POST", Path: "/apply", Role: model.Viewer, Handler: s.apply, Scope: ScopeHandler},
-		{Method: "GET", Path: "/hosts", Role: model.Viewer, Handler: s.listHosts},
-		{Method: "POST", Path: "/hosts", Role: model.Admin, Handler: s.admitHost},
-		{Method: "POST", Path: "/hosts/{name}/drain", Role: model.Admin, Handler: s.drain},
-		{Method: "POST", Path: "/hosts/{name}/undrain", Role: model.Admin, Handler: s.undrain},
-		{Method: "DELETE", Path: "/hosts/{name}", Role: model.Admin, Handler: s.removeHost},
-		{Method: "POST", Path: "/hosts/{name}/replaced", Role: model.Admin, Handler: s.replaceHost},
-		{Method: "GET", Path: "/servers", Role: model.Viewer, Handler: s.listServers},
-		{
-			Method: "POST", Path: "/servers/{name}/recover", Role: model.Admin, Handler: s.recoverGroup,
-			WithoutQuorum: true, Local: true,
-		},
-		{Method: "GET", Path: "/events", Role: model.Viewer, Handler: s.listEvents, Timeout: NoTimeout},
-		{Method: "GET", Path: "/settings", Role: model.Viewer, Handler: s.listSettings},
-		{Method: "GET", Path: "/settings/{key}", Role: model.Viewer, Handler: s.getSetting},
-		{Method: "PUT", Path: "/settings/{key}", Role: model.Admin, Handler: s.putSetting},
-		{Method: "GET", Path: "/audit", Role: model.Admin, Handler: s.listAuditEntries},
-		{Method: "GET", Path: "/ca", Role: model.Viewer, Handler: s.getCA, OnServer: true},
-		{Method: "PUT", Path: "/ca", Role: model.Admin, Handler: s.setCA},
-		{Method: "DELETE", Path: "/certificates/{fingerprint}", Role: model.Admin, Handler: s.revokeCertificate},
-		{
-			Method: "GET", Path: "/snapshot", Role: model.Admin, Handler: s.saveSnapshot,
-			Timeout: NoTimeout, AuditReads: true,
-		},
-		{
-			Method: "PUT", Path: "/snapshot", Role: model.Admin, Handler: s.restoreSnapshot,
-			Timeout: NoTimeout, MaxBody: maxSnapshotBody,
-		},
-		{Method: "GET", Path: "/version", Role: Anonymous, Handler: s.version},
-		{Method: "GET", Path: "/health", Role: Anonymous, Handler: s.health},
-		{Method: "GET", Path: "/openapi.yaml", Role: Anonymous, Handler: s.openAPI},
-	}
+	return append(slices.Clone(s.Routes), Route{Method: "GET", Path: "/openapi.yaml", Role: Anonymous, Handler: s.openAPI})
 }

@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 
 	"golang.org/x/time/rate"
@@ -17,8 +16,7 @@ import (
 
 type server struct {
 	Options
-	endpointCache sync.Map     // cluster name → *cachedEndpoints
-	watchers      atomic.Int64 // open streams of endpoints
+	watchers atomic.Int64 // see AdmitWatcher
 
 	callers      *limiterSet // requests, by caller
 	authFailures *limiterSet // invalid tokens, by client address
@@ -84,6 +82,7 @@ func (s *server) newMux(routes []Route) http.Handler {
 func (s *server) wrap(route Route) http.HandlerFunc {
 	if route.Role == Anonymous {
 		return func(w http.ResponseWriter, r *http.Request) {
+			r = r.WithContext(context.WithValue(r.Context(), requestInfoKey{}, &requestInfo{server: s}))
 			if err := route.Handler(w, r); err != nil {
 				s.writeError(w, r, err)
 			}
@@ -115,7 +114,10 @@ func (s *server) wrap(route Route) http.HandlerFunc {
 		}
 		r = r.WithContext(ctx)
 		r.Body = http.MaxBytesReader(w, r.Body, cmp.Or(route.MaxBody, defaultMaxBody))
-		if err = route.Handler(w, r); err != nil {
+		if err = checkScope(r, route); err == nil {
+			err = route.Handler(w, r)
+		}
+		if err != nil {
 			s.writeError(w, r, err)
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/apitest"
 	"github.com/pgctl/pgctl/node/server"
+	"github.com/pgctl/pgctl/provision/config"
 )
 
 // start serves the API and returns a function that sends a GET request over TLS.
@@ -45,7 +46,7 @@ func addEvent(w *apitest.Backend, cluster, kind string) {
 }
 
 func TestFollow(t *testing.T) {
-	w := apitest.New()
+	w := apitest.New(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	response := start(t, w)(ctx, "/v1/events?follow=true&cluster=shop", "")
@@ -79,7 +80,7 @@ func TestFollow(t *testing.T) {
 }
 
 func TestServerSentEvents(t *testing.T) {
-	w := apitest.New()
+	w := apitest.New(t)
 	response := start(t, w)(t.Context(), "/v1/events?follow=true&after=3", "text/event-stream")
 	if got := response.Header.Get("Content-Type"); got != "text/event-stream" {
 		t.Errorf("content type %s", got)
@@ -93,7 +94,7 @@ func TestServerSentEvents(t *testing.T) {
 }
 
 func TestTruncatedSnapshotFails(t *testing.T) {
-	options := apitest.New().Options()
+	options := apitest.New(t).Options()
 	options.Snapshots = failingSnapshots{}
 	dir := t.TempDir()
 	authority := apitest.NewCA(t, dir)

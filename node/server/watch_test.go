@@ -14,6 +14,7 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/apitest"
+	"github.com/pgctl/pgctl/node/backend"
 	"github.com/pgctl/pgctl/node/server"
 )
 
@@ -25,7 +26,7 @@ func watchRequest(ctx context.Context, url string) *http.Request {
 }
 
 func TestWatchEndpoints(t *testing.T) {
-	backend := apitest.New()
+	backend := apitest.New(t)
 	s := httptest.NewServer(server.NewPublic(backend.Options()))
 	defer s.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -76,7 +77,7 @@ func (c stuckClient) WriteString(string) (int, error) {
 
 func TestWatchersAreLimited(t *testing.T) {
 	const limit, url = 4096, "/v1/clusters/shop/endpoints"
-	backend := apitest.New()
+	backend := apitest.New(t)
 	h := server.NewPublic(backend.Options())
 	ctx, cancel := context.WithCancel(t.Context())
 	var stuck, done sync.WaitGroup

@@ -90,7 +90,7 @@ func TestDeleteAndRestoreRequests(t *testing.T) {
 	type call struct{ method, path, body, want string }
 	run := func(store *raftstore.Store, calls ...call) {
 		t.Helper()
-		h := server.New(apitest.New().MountFeatures(store).Options())
+		h := server.New(apitest.On(t, store).Options())
 		for _, c := range calls {
 			if w := apitest.Do(h, c.method, "/v1/clusters/shop"+c.path, c.body); !strings.Contains(w.Body.String(), c.want) {
 				t.Errorf("%s %s %s: %d %s, want %q", c.method, c.path, c.body, w.Code, w.Body, c.want)

@@ -37,7 +37,7 @@ func newAPI(t *testing.T) (http.Handler, *raftstore.Store) {
 	if _, err := server.Commit(t.Context(), store, commands...); err != nil {
 		t.Fatal(err)
 	}
-	options := apitest.New().Options()
+	options := apitest.On(t, store).Options()
 	options.Routes = capacity.Routes(capacity.Deps{
 		Store: store, HeartbeatAges: func() map[string]time.Duration { return nil },
 		NewIncarnation: func() model.Incarnation { return "cccccccc" },

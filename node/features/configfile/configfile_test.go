@@ -32,7 +32,7 @@ const threeErrors = "password_rotation_interval: 1\nenable_password_rotation: ma
 
 func TestApply(t *testing.T) {
 	store := apitest.NewStore(t)
-	h := server.New(apitest.New().MountFeatures(store).Options())
+	h := server.New(apitest.On(t, store).Options())
 	for _, c := range []struct {
 		query, file string
 		status      int
@@ -78,7 +78,7 @@ func FuzzApply(f *testing.F) {
 	f.Add(configMap)
 	store := apitest.NewStore(f)
 	f.Fuzz(func(t *testing.T, file string) {
-		h := server.New(apitest.New().MountFeatures(store).Options())
+		h := server.New(apitest.On(t, store).Options())
 		if w := apitest.Do(h, "POST", "/v1/settings?dryRun=true", file); w.Code >= 500 {
 			t.Errorf("%d %s", w.Code, w.Body)
 		}

@@ -47,7 +47,7 @@ type fixture struct {
 func newFixture(t *testing.T) *fixture {
 	t.Parallel()
 	store := apitest.NewStore(t)
-	syncer := &gitsync.Syncer{Store: store, API: server.New(apitest.New().MountFeatures(store).Options())}
+	syncer := &gitsync.Syncer{Store: store, API: server.New(apitest.On(t, store).Options())}
 	return &fixture{t, syncer, syncer.Checker("infra")}
 }
 

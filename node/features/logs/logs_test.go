@@ -41,7 +41,7 @@ func newReader(t *testing.T) (reader *logs.Reader, store *raftstore.Store, log s
 func TestOnlyTheTeamReadsLogs(t *testing.T) {
 	reader, store, log := newReader(t)
 	logs.AppendTo(t, log, logs.Numbered(1, 2))
-	options := apitest.New().MountFeatures(store).Options()
+	options := apitest.On(t, store).Options()
 	options.Routes = logs.Routes(reader)
 	for team, want := range map[string]int{"acme": http.StatusOK, "other": http.StatusNotFound} {
 		hash := sha256.Sum256([]byte(team))

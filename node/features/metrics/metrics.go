@@ -35,6 +35,7 @@ type Sources struct {
 	HeartbeatAges func() map[string]time.Duration // by host
 
 	Controllers      func() map[string]service.Stats // by name
+	Statuses         func(server.View) []api.ClusterStatus
 	SnapshotFailures func() int
 	Volumes          func(instance string) []model.VolumeUsage
 }
@@ -64,11 +65,11 @@ func (s Sources) serve(w http.ResponseWriter, r *http.Request) error {
 		s.addInstances(b, server.CallerFrom(r.Context()))
 	}
 	if s.Store != nil && s.Store.IsLeader() {
-		statuses, err := server.ClusterStatuses(r)
+		view, err := server.CurrentView(r.Context(), false)
 		if err != nil {
 			return err
 		}
-		s.addInstallation(b, statuses)
+		s.addInstallation(b, s.Statuses(view))
 	}
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(b, collectors.NewGoCollector(),

@@ -3,6 +3,7 @@ package people_test
 import (
 	"encoding/json"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 
@@ -17,7 +18,7 @@ import (
 )
 
 func TestLoginRoutes(t *testing.T) {
-	store := apitest.NewStore(t)
+	store := apitest.New(t).Store // has the cluster shop of team acme
 	commit := func(c raftstore.Command) {
 		if _, err := server.Commit(t.Context(), store, c); err != nil {
 			t.Fatal(err)
@@ -34,8 +35,11 @@ func TestLoginRoutes(t *testing.T) {
 	logins := people.Logins{Store: store, Checker: &pamoauth.Checker{
 		Config: func() pamoauth.Config { return pamoauth.ConfigFrom(store.State().SettingValue) },
 	}}
-	options := apitest.New().Options() // has the cluster shop of team acme
-	options.People, options.Routes = logins, logins.Routes()
+	options := apitest.On(t, store).Options()
+	options.Routes = slices.DeleteFunc(options.Routes, func(r server.Route) bool {
+		return strings.HasPrefix(r.Path, "/login")
+	})
+	options.People, options.Routes = logins, append(options.Routes, logins.Routes()...)
 	h := server.New(options)
 	expect := func(token, request, body string, status int, want string) []byte {
 		t.Helper()

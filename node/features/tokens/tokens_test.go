@@ -13,7 +13,7 @@ import (
 )
 
 func TestTokenIsValidUntilRevoked(t *testing.T) {
-	h := server.New(apitest.New().MountFeatures(apitest.NewStore(t)).Options())
+	h := server.New(apitest.New(t).Options())
 	w := apitest.Do(h, "POST", "/v1/tokens", `{"name":"ci","role":"operator"}`)
 	var token api.NewToken
 	if err := json.Unmarshal(w.Body.Bytes(), &token); err != nil || w.Code != http.StatusOK {
@@ -38,7 +38,7 @@ func TestTokenIsValidUntilRevoked(t *testing.T) {
 func TestCreate(t *testing.T) {
 	const valid = `{"name":"ci","role":"viewer"}`
 	store := apitest.NewStore(t)
-	h := server.New(apitest.New().MountFeatures(store).Options())
+	h := server.New(apitest.On(t, store).Options())
 	for _, c := range []struct {
 		body   string
 		status int

@@ -49,7 +49,7 @@ func checkSameCluster(t *testing.T, name, got, want string) {
 
 func TestConvert(t *testing.T) {
 	store := apitest.NewStore(t)
-	h := server.New(apitest.New().MountFeatures(store).Options())
+	h := server.New(apitest.On(t, store).Options())
 	for name, text := range exampleManifests(t) {
 		var out api.Converted
 		must(t, json.Unmarshal(apitest.Do(h, "POST", "/v1/convert", text).Body.Bytes(), &out))

@@ -6,17 +6,19 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/lab/browser"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/apitest"
+	"github.com/pgctl/pgctl/node/backend"
 	"github.com/pgctl/pgctl/node/features/ui"
+	"github.com/pgctl/pgctl/raftstore"
 )
 
 func must(t *testing.T, err error) {
@@ -28,7 +30,7 @@ func must(t *testing.T, err error) {
 
 // serve runs what pgctl ui runs, in front of the real API handlers.
 func serve(t *testing.T, backend *apitest.Backend) *ui.Local {
-	c, err := client.New(apitest.Start(t, backend))
+	c, err := client.New(apitest.Start(t, backend.Options()))
 	must(t, err)
 	local, err := ui.Listen(c, 0, "")
 	must(t, err)
@@ -44,7 +46,7 @@ func serve(t *testing.T, backend *apitest.Backend) *ui.Local {
 }
 
 func TestLocalListenerRefusesOthers(t *testing.T) {
-	local := serve(t, apitest.New())
+	local := serve(t, apitest.New(t))
 	link, err := url.Parse(local.URL())
 	must(t, err)
 	_, key, _ := strings.Cut(link.Fragment, "key=")
@@ -88,24 +90,34 @@ func TestLocalListenerRefusesOthers(t *testing.T) {
 	}
 }
 
+// addClusters adds the clusters app000x to app998x, of which app001x is a standby cluster.
+func addClusters(t *testing.T, backend *apitest.Backend) {
+	commands := []raftstore.Command{raftstore.PutSetting{Key: raftstore.SettingPortLast, Value: "7000"}}
+	for n := range 999 {
+		commands = append(commands, apitest.Cluster(t, fmt.Sprintf("app%03dx", n))...)
+		if last := len(commands) - 1; n == 1 {
+			set := commands[last].(raftstore.SetLeadership)
+			set.Next.Phase = model.Following
+			commands[last] = set
+		}
+	}
+	for part := range slices.Chunk(commands, 500) {
+		backend.Commit(part...)
+	}
+}
+
 // TestPages covers what needs no PostgreSQL. TestConsole in lab/e2e covers the rest.
 func TestPages(t *testing.T) {
 	const markup = `<img src=x onerror="document.title='injected'">`
-	backend := apitest.New()
-	for n := range 999 {
-		backend.AddCluster(fmt.Sprintf("app%03dx", n), 5433+n)
-	}
-	backend.UpdateHeartbeats(func(live []api.LiveStatus, _ map[string]time.Duration) {
-		for i := range live {
-			if live[i].Instance == "app777x-3" {
-				live[i].Streaming, live[i].LagBytes = false, nil
-				live[i].Volumes = []model.VolumeUsage{{Kind: model.DataVolume, SizeBytes: 10 << 30, UsedBytes: 9 << 30}}
-			}
+	backend := apitest.New(t)
+	addClusters(t, backend)
+	backend.EditHeartbeats(func(live *api.LiveStatus) {
+		if live.Instance == "app777x-3" {
+			live.Streaming, live.LagBytes = false, nil
+			live.Volumes = []model.VolumeUsage{{Kind: model.DataVolume, SizeBytes: 10 << 30, UsedBytes: 9 << 30}}
 		}
 	})
-	backend.Update(func(s *apitest.State) {
-		s.Events = append(s.Events, model.Event{Index: 6, Cluster: "app777x", Kind: "test", Message: markup + "\x1b\u202e"})
-	})
+	backend.Commit(apitest.Events(model.Event{Cluster: "app777x", Kind: "test", Message: markup + "\x1b\u202e"}))
 	b := browser.Start(t)
 	b.Open(serve(t, backend).LaunchURL())
 
@@ -131,11 +143,13 @@ func TestPages(t *testing.T) {
 	b.Press("5")
 	b.Await(`find(".notice", "This cluster has no backups")`)
 
-	backend.Update(func(s *apitest.State) {
-		l, c := *s.Leaderships["app001x"], *s.Clusters["app002x"]
-		l.Phase, c.Upgrade = model.Following, &model.Upgrade{From: 15, To: 17, Phase: model.UpgradeRehearsing}
-		s.Leaderships["app001x"], s.Clusters["app002x"] = &l, &c
-	})
+	backend.Commit(raftstore.PutCluster{Cluster: model.Cluster{
+		Name: "app002x", Team: "acme", Spec: model.ClusterSpec{Version: 17, Instances: 3}, Upgrade: &model.Upgrade{},
+	}})
+	upgraded, _ := backend.Store.State().Cluster("app002x")
+	upgrade := *upgraded.Upgrade
+	upgrade.Phase = model.UpgradeRehearsing
+	backend.Commit(raftstore.SetUpgrade{Cluster: "app002x", Upgrade: upgrade})
 	b.Eval(`location.hash = "/clusters/app001x"`)
 	b.Await(`find(".figure", "Standby leader") && find("[aria-pressed=true]", "Read-only")`)
 	b.Eval(`location.hash = "/clusters/app002x"`)

@@ -1,4 +1,4 @@
-package server
+package backend
 
 import (
 	"net/http"
@@ -7,14 +7,16 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/dsn"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/server"
+	"github.com/pgctl/pgctl/raftstore"
 )
 
-func (s *server) getDSN(w http.ResponseWriter, r *http.Request) error {
+func (h *handlers) getDSN(w http.ResponseWriter, r *http.Request) error {
 	request, err := api.ParseDSNRequest(r.URL.Query())
 	if err != nil {
 		return err
 	}
-	state, c, err := s.requestedCluster(r)
+	view, c, err := server.ReadCluster(r)
 	if err != nil {
 		return err
 	}
@@ -22,7 +24,7 @@ func (s *server) getDSN(w http.ResponseWriter, r *http.Request) error {
 		return model.Errorf(model.CodeRefused, "cluster %s is deleted", c.Name).WithHint("see pgctl undelete")
 	}
 	request.Target = dsn.WithDefaults(request.Target, c.Spec)
-	addresses, err := s.serviceAddresses(state, c, request)
+	addresses, err := h.serviceAddresses(view.State, c, request)
 	if err != nil {
 		return err
 	}
@@ -30,13 +32,15 @@ func (s *server) getDSN(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	out.Meta = metaOf(state)
-	return WriteJSON(w, out.Meta, out)
+	out.Meta = view.Meta
+	return server.WriteJSON(w, out.Meta, out)
 }
 
 // serviceAddresses returns all addresses of the service that request selects.
-func (s *server) serviceAddresses(state State, c *model.Cluster, request api.DSNRequest) (dsn.Addresses, error) {
-	e, out := s.findEndpoints(state, c, request.Target), instanceAddresses(state, c, request.Replica)
+func (h *handlers) serviceAddresses(
+	state *raftstore.State, c *model.Cluster, request api.DSNRequest,
+) (dsn.Addresses, error) {
+	e, out := h.findEndpoints(state, c, request.Target), instanceAddresses(state, c, request.Replica)
 	name, vips, pooler, field := e.PrimaryDNSName, e.PrimaryVIPs, e.Pooler, "enableConnectionPooler"
 	if request.Replica {
 		name, vips, pooler, field = e.ReplicaDNSName, e.ReplicaVIPs, e.ReplicaPooler, "enableReplicaConnectionPooler"
@@ -53,7 +57,7 @@ func (s *server) serviceAddresses(state State, c *model.Cluster, request api.DSN
 		}
 	}
 	if !request.Pooler && request.Via != api.ViaVIP &&
-		slices.ContainsFunc(s.Live.Instances(c.Name), api.LiveStatus.AwaitsVirtualIPs) {
+		slices.ContainsFunc(h.Live.Instances(c.Name), api.LiveStatus.AwaitsVirtualIPs) {
 		vips = nil
 	}
 	out.Name = name
@@ -65,16 +69,16 @@ func (s *server) serviceAddresses(state State, c *model.Cluster, request api.DSN
 
 // instanceAddresses lists the hosts of a cluster's instances, whether or not they are up. For writers, the primary
 // comes first. For readers it comes last, and standbys tagged noLoadBalance are omitted.
-func instanceAddresses(state State, c *model.Cluster, replica bool) dsn.Addresses {
+func instanceAddresses(state *raftstore.State, c *model.Cluster, replica bool) dsn.Addresses {
 	leadership, ok := state.Leadership(c.Name)
 	var primary, standbys []string
-	for _, i := range state.Instances(c.Name) {
-		switch h, placed := state.Host(i.Host); {
+	for i := range state.Instances(c.Name) {
+		switch host, placed := state.Host(i.Host); {
 		case !ok || !placed || i.Desired != model.DesiredRunning:
 		case i.Incarnation == leadership.Primary:
-			primary = append(primary, h.Address)
+			primary = append(primary, host.Address)
 		case !replica || !c.Spec.Tags[i.Name].NoLoadBalance:
-			standbys = append(standbys, h.Address)
+			standbys = append(standbys, host.Address)
 		}
 	}
 	if replica {

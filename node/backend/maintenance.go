@@ -1,6 +1,7 @@
-package server
+package backend
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 	"slices"
@@ -8,6 +9,9 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node"
+	"github.com/pgctl/pgctl/node/server"
+	"github.com/pgctl/pgctl/raftstore"
 )
 
 // maintenanceMessages has the response for each valid action. The argument is the cluster name.
@@ -23,56 +27,53 @@ var maintenanceMessages = map[api.MaintenanceAction]string{
 	api.MaintenanceContinue:   "the failure in %s is dismissed; other clusters continue",
 }
 
-func (s *server) requestMaintenance(w http.ResponseWriter, r *http.Request) error {
+func (h *handlers) requestMaintenance(w http.ResponseWriter, r *http.Request) error {
 	var req api.MaintenanceRequest
-	if err := ReadJSON(r, &req); err != nil {
+	if err := server.ReadJSON(r, &req); err != nil {
 		return err
 	}
-	SetAuditDetail(r.Context(), req)
-	state, c, err := s.requestedCluster(r)
+	server.SetAuditDetail(r.Context(), req)
+	view, c, err := server.ReadCluster(r)
 	if err != nil {
 		return err
 	}
 	if maintenanceMessages[req.Action] != "" {
-		requestInfoFrom(r.Context()).operation = string(req.Action)
+		server.SetAuditOperation(r.Context(), string(req.Action))
 	}
-	var names []string
-	for _, i := range state.Instances(c.Name) {
-		names = append(names, i.Name)
-	}
-	if err := validateMaintenance(req, c.Name, names); err != nil {
+	if err := cmp.Or(validateMaintenance(req), checkInstance(view.State, c.Name, req.Instance, "instance")); err != nil {
 		return err
 	}
-	index, err := s.Operator.RequestMaintenance(r.Context(), c.Name, req)
-	if err != nil {
+	request := node.MaintenanceRequest{
+		Cluster: c.Name, Action: string(req.Action), Instance: req.Instance, Rolling: req.Rolling,
+		Pending: req.Pending, Now: req.Now, Upgrade: req.Upgrade, Work: req.Work,
+	}
+	if req.At != nil {
+		request.At = *req.At
+	}
+	if err := server.AuditRequest(r.Context(), h.Store); err != nil {
 		return err
 	}
+	if err := h.Controller.RequestMaintenance(r.Context(), request); err != nil {
+		return err
+	}
+	// Catch up, so that a client waiting for completion does not mistake the earlier state for the result. The request
+	// stands even if this fails.
+	_ = h.Store.Linearize(r.Context())
 	text := fmt.Sprintf(maintenanceMessages[req.Action], c.Name)
 	if req.Action == api.MaintenanceRestart && req.At != nil {
 		text = "a restart of " + c.Name + " is scheduled"
 	} else if req.Action == api.MaintenanceRestart && !req.Now {
-		if wait := state.Maintenance().SwitchoverWait(c, time.Now()); wait != nil {
+		if wait := view.State.Maintenance().SwitchoverWait(c, time.Now()); wait != nil {
 			text += "; it " + wait.Message
 		}
 	}
-	return WriteChanged(w, index, text)
-}
-
-// checkWindow refuses an immediate operation outside the maintenance window of the requested cluster, unless now is
-// set.
-func (s *server) checkWindow(r *http.Request, now bool) error {
-	state, c, err := s.requestedCluster(r)
-	if err != nil || now {
-		return err
-	}
-	if wait := state.Maintenance().WindowWait(c, time.Now()); wait != nil {
-		return wait.Err(c.Name).WithHint("use --now, or schedule it with --at %s", wait.Until.Format(time.RFC3339))
-	}
-	return nil
+	return server.WriteChanged(w, h.Store.State().Index(), text)
 }
 
 // plannedWait returns the wait for the maintenance window of desired, if the changes or earlier ones need it.
-func plannedWait(state State, desired *model.Cluster, status api.ClusterStatus, changes []api.Change) *model.Wait {
+func plannedWait(
+	state *raftstore.State, desired *model.Cluster, status api.ClusterStatus, changes []api.Change,
+) *model.Wait {
 	restarts := slices.ContainsFunc(changes, func(c api.Change) bool {
 		return c.Effect == api.EffectRestart || c.Effect == api.EffectUpgrade
 	})
@@ -83,8 +84,8 @@ func plannedWait(state State, desired *model.Cluster, status api.ClusterStatus, 
 	return state.Maintenance().SwitchoverWait(desired, time.Now())
 }
 
-// validateMaintenance rejects unknown actions and instances, and options that do not apply to the action.
-func validateMaintenance(req api.MaintenanceRequest, cluster string, instances []string) error {
+// validateMaintenance rejects unknown actions, and options that do not apply to the action.
+func validateMaintenance(req api.MaintenanceRequest) error {
 	restart, switchover := req.Action == api.MaintenanceRestart, req.Action == api.MaintenanceSwitchover
 	switch {
 	case maintenanceMessages[req.Action] == "":
@@ -111,12 +112,6 @@ func validateMaintenance(req api.MaintenanceRequest, cluster string, instances [
 	case req.Instance != "" && !restart && !switchover && req.Action != api.MaintenanceReinit:
 		return model.Errorf(model.CodeInvalid, "%s applies to the whole cluster, not to an instance", req.Action).
 			At("instance")
-	case req.Instance != "" && !slices.Contains(instances, req.Instance):
-		e := model.Errorf(model.CodeNotFound, "cluster %s has no instance %q", cluster, req.Instance).At("instance")
-		if near := model.Nearest(req.Instance, instances); near != "" {
-			_ = e.WithHint("did you mean %s?", near)
-		}
-		return e
 	}
 	return nil
 }

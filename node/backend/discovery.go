@@ -1,8 +1,9 @@
-package server
+package backend
 
 import (
 	"encoding/json"
 	"net/http"
+	"slices"
 	"strconv"
 	"time"
 
@@ -10,6 +11,8 @@ import (
 	"github.com/pgctl/pgctl/api/dsn"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/names"
+	"github.com/pgctl/pgctl/node/server"
+	"github.com/pgctl/pgctl/raftstore"
 )
 
 // endpointsTTL limits the age of the replication lag in a cached response. It is about one heartbeat
@@ -18,7 +21,7 @@ const endpointsTTL = 250 * time.Millisecond
 
 // cachedEndpoints is an encoded discovery response, complete except for its age.
 type cachedEndpoints struct {
-	changed uint64 // value of Reader.Changed when it was built
+	changed uint64 // index of the last change to the cluster or a host when it was built
 	created time.Time
 	body    []byte   // ends with "ageMs":
 	header  []string // value of api.HeaderIndex
@@ -29,11 +32,11 @@ type cachedEndpoints struct {
 var contentJSON = []string{"application/json"}
 
 // endpoints serves discovery.
-func (s *server) endpoints(w http.ResponseWriter, r *http.Request) error {
-	if wantsEventStream(r) {
-		return s.watchEndpoints(w, r)
+func (h *handlers) endpoints(w http.ResponseWriter, r *http.Request) error {
+	if server.WantsEventStream(r) {
+		return h.watchEndpoints(w, r)
 	}
-	d, age, err := s.currentEndpoints(r)
+	d, age, err := h.currentEndpoints(r)
 	if err != nil {
 		return err
 	}
@@ -42,34 +45,34 @@ func (s *server) endpoints(w http.ResponseWriter, r *http.Request) error {
 
 // currentEndpoints returns the response to r and the age of the state. Applications poll it, so it is cached until the
 // cluster or a host changes or endpointsTTL expires.
-func (s *server) currentEndpoints(r *http.Request) (*cachedEndpoints, time.Duration, error) {
+func (h *handlers) currentEndpoints(r *http.Request) (*cachedEndpoints, time.Duration, error) {
 	name := r.PathValue("name")
-	_, age := s.State.Index()
-	changed := s.State.Changed(name) // read first: the snapshot may be newer than this, never older
+	age, before := h.Store.Age(), h.Store.State() // read first: the snapshot may be newer than this, never older
+	changed := max(before.Changed(raftstore.ClusterTopic(name)), before.Changed(raftstore.HostsTopic))
 	if r.URL.RawQuery == "" {
-		if cached, ok := s.endpointCache.Load(name); ok {
+		if cached, ok := h.endpointCache.Load(name); ok {
 			d := cached.(*cachedEndpoints)
 			if d.changed == changed && time.Since(d.created) < endpointsTTL {
 				return d, age, nil
 			}
 		}
 	}
-	state, c, err := s.requestedCluster(r)
+	view, c, err := server.ReadCluster(r)
 	if err != nil {
-		s.endpointCache.Delete(name)
+		h.endpointCache.Delete(name)
 		return nil, 0, err
 	}
 	query := r.URL.Query()
 	target := api.Target{User: query.Get("user"), Database: query.Get("database")}
-	d, age, err := s.encodeEndpoints(state, c, target)
+	d, err := h.encodeEndpoints(view, c, target)
 	if err != nil {
 		return nil, 0, err
 	}
 	if target == (api.Target{}) {
 		d.changed = changed
-		s.endpointCache.Store(name, d)
+		h.endpointCache.Store(name, d)
 	}
-	return d, age, nil
+	return d, time.Duration(view.Meta.AgeMs) * time.Millisecond, nil
 }
 
 // write sends the cached response with age appended.
@@ -85,45 +88,43 @@ func (d *cachedEndpoints) write(w http.ResponseWriter, age time.Duration) error 
 	return nil
 }
 
-// encodeEndpoints builds the response for c, and also returns the age of state.
-func (s *server) encodeEndpoints(
-	state State, c *model.Cluster, target api.Target,
-) (*cachedEndpoints, time.Duration, error) {
-	index, age := state.Index()
-	out := s.findEndpoints(state, c, target)
+// encodeEndpoints builds the response for c.
+func (h *handlers) encodeEndpoints(view server.View, c *model.Cluster, target api.Target) (*cachedEndpoints, error) {
+	index := view.Meta.Index
+	out := h.findEndpoints(view.State, c, target)
 	out.Meta = api.Meta{Index: index}
 	body, err := json.Marshal(out)
 	if err != nil {
-		return nil, 0, err
+		return nil, err
 	}
 	key, err := routingKey(out)
 	return &cachedEndpoints{
 		key: key, created: time.Now(), header: []string{strconv.FormatUint(index, 10)},
 		body: body[:len(body)-len("0}")],
-	}, age, err
+	}, err
 }
 
 // findEndpoints lists the instances that clients can connect to. It reports a primary only if that may
 // acknowledge commits and its heartbeat does not show it closed or read-only.
-func (s *server) findEndpoints(state State, c *model.Cluster, target api.Target) api.Endpoints {
+func (h *handlers) findEndpoints(state *raftstore.State, c *model.Cluster, target api.Target) api.Endpoints {
 	out := api.Endpoints{Cluster: c.Name, Standbys: []api.Endpoint{}}
 	leadership, ok := state.Leadership(c.Name)
 	if !ok || c.Deleted != nil {
 		return out
 	}
 	out.Epoch, out.Phase = leadership.Epoch, leadership.Phase
-	out.Services = servicesOf(state, c, leadership.Primary)
+	out.Services = api.ServicesOf(c, slices.Collect(state.Instances(c.Name)), leadership.Primary, state.Host)
 	setDNSNames(&out, state, c)
 	live := map[model.Incarnation]api.LiveStatus{}
-	for _, l := range s.Live.Instances(c.Name) {
+	for _, l := range h.Live.Instances(c.Name) {
 		live[l.Incarnation] = l
 	}
-	for _, i := range state.Instances(c.Name) {
-		h, ok := state.Host(i.Host)
+	for i := range state.Instances(c.Name) {
+		host, ok := state.Host(i.Host)
 		if !ok || i.Desired != model.DesiredRunning {
 			continue
 		}
-		e := api.Endpoint{Instance: i.Name, Host: i.Host, DataCenter: h.DataCenter, Address: h.Address, Port: c.Port}
+		e := api.Endpoint{Instance: i.Name, Host: i.Host, DataCenter: host.DataCenter, Address: host.Address, Port: c.Port}
 		status, reported := live[i.Incarnation]
 		if i.Incarnation != leadership.Primary || leadership.Phase == model.Following {
 			e.LagBytes = status.LagBytes
@@ -143,25 +144,9 @@ func (s *server) findEndpoints(state State, c *model.Cluster, target api.Target)
 	return out
 }
 
-func servicesOf(state State, c *model.Cluster, primary model.Incarnation) api.Services {
-	var instances []model.Instance
-	for _, i := range state.Instances(c.Name) {
-		instances = append(instances, *i)
-	}
-	return api.ServicesOf(c, instances, primary, func(name string) (model.Host, bool) {
-		if h, ok := state.Host(name); ok {
-			return *h, true
-		}
-		return model.Host{}, false
-	})
-}
-
 // setDNSNames fills in the names of a cluster if applications can be expected to resolve them.
-func setDNSNames(out *api.Endpoints, state State, c *model.Cluster) {
-	scheme := names.FromSettings(func(key string) string {
-		value, _, _ := state.Setting(key)
-		return string(value)
-	})
+func setDNSNames(out *api.Endpoints, state *raftstore.State, c *model.Cluster) {
+	scheme := names.FromSettings(state.SettingValue)
 	if !scheme.Configured {
 		return
 	}

@@ -1,0 +1,101 @@
+package apitest
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node"
+)
+
+// EditHeartbeats passes the status of every instance through edit from now on. Unedited, all instances are healthy.
+func (b *Backend) EditHeartbeats(edit func(*api.LiveStatus)) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.edits = append(b.edits, edit)
+}
+
+// heartbeats reports that the instances do what the store asks of them.
+type heartbeats struct{ *Backend }
+
+func (h heartbeats) edited(live api.LiveStatus) api.LiveStatus {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, edit := range h.edits {
+		edit(&live)
+	}
+	return live
+}
+
+func (h heartbeats) Instances(cluster string) (all []api.LiveStatus) {
+	state := h.Store.State()
+	c, _ := state.Cluster(cluster)
+	l, _ := state.Leadership(cluster)
+	for i := range state.Instances(cluster) {
+		live := api.LiveStatus{
+			Instance: i.Name, Host: i.Host, Incarnation: i.Incarnation, Role: api.RoleStandby, State: api.StateRunning,
+			Open: true, Timeline: 1, LSN: 0x3000060, LagBytes: new(int64(len(all) * 512)), Streaming: true,
+			AppliedRevision: c.Revision, AgeMs: 100,
+		}
+		if i.Incarnation == l.Rule.Primary {
+			live.Role, live.Streaming, live.LagBytes = api.RolePrimary, false, nil
+		}
+		if c.Deleted != nil {
+			live.State = api.StateStopped
+		}
+		all = append(all, h.edited(live))
+	}
+	return all
+}
+
+func (h heartbeats) Hosts() map[string]time.Duration {
+	ages := map[string]time.Duration{}
+	for host := range h.Store.State().Hosts() {
+		ages[host.Name] = time.Duration(h.edited(api.LiveStatus{Host: host.Name, AgeMs: 100}).AgeMs) * time.Millisecond
+	}
+	return ages
+}
+
+// controller answers in place of the failover controller.
+type controller struct{ *Backend }
+
+// ChangePrimary completes at once. It prefers the second instance, and refuses a failover that may not lose data.
+func (c controller) ChangePrimary(_ context.Context, change node.LeaderChange) error {
+	if change.Failover && !change.AllowDataLoss {
+		return model.Errorf(model.CodeRefused, "the primary of %s is healthy", change.Cluster).
+			WithHint("use pgctl switchover %s", change.Cluster)
+	}
+	to, _ := c.Store.State().Instance(cmp.Or(change.To, change.Cluster+"-2"))
+	old, _ := c.Store.State().Leadership(change.Cluster)
+	event := model.Event{
+		Cluster: change.Cluster, Instance: to.Name, Epoch: old.Epoch + 1, Kind: "primary.steady", Message: "is primary",
+	}
+	c.SetLeadership(change.Cluster, func(l *model.Leadership) {
+		l.Rule.Standbys = slices.DeleteFunc(append([]model.Incarnation{l.Rule.Primary}, l.Rule.Standbys...),
+			func(i model.Incarnation) bool { return i == to.Incarnation })
+		l.Epoch, l.Primary, l.Rule.Primary = event.Epoch, to.Incarnation, to.Incarnation
+	}, Events(event))
+	return nil
+}
+
+// RequestMaintenance records an event. Only pause and resume take effect.
+func (c controller) RequestMaintenance(_ context.Context, r node.MaintenanceRequest) error {
+	c.SetLeadership(r.Cluster, func(l *model.Leadership) {
+		l.Paused = r.Action == string(api.MaintenancePause) || l.Paused && r.Action != string(api.MaintenanceResume)
+	}, Events(model.Event{
+		Cluster: r.Cluster, Instance: r.Instance, Kind: "request." + r.Action,
+		Message: fmt.Sprintf("rolling %v, pending %v, scheduled %v", r.Rolling, r.Pending, !r.At.IsZero()),
+	}))
+	return nil
+}
+
+func (controller) Reconcile(context.Context, string) error { return nil }
+
+func (controller) View(_ context.Context, cluster string) (json.RawMessage, error) {
+	return fmt.Appendf(nil, `{"cluster":%q,"epoch":1}`, cluster), nil
+}

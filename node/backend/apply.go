@@ -1,0 +1,205 @@
+package backend
+
+import (
+	"context"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/features/teams"
+	"github.com/pgctl/pgctl/node/secrets"
+	"github.com/pgctl/pgctl/node/server"
+	"github.com/pgctl/pgctl/provision/manifest"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+// apply plans all documents before it writes any, so that an invalid manifest changes nothing.
+func (h *handlers) apply(w http.ResponseWriter, r *http.Request) error {
+	dryRun, err := server.ParseBool(r.URL.Query().Get("dryRun"), "dryRun")
+	if err != nil {
+		return err
+	}
+	if server.SetAudited(r.Context(), !dryRun); !dryRun {
+		if err := server.RequireRole(r.Context(), model.Operator); err != nil {
+			return err
+		}
+	}
+	claim, err := readClaim(r)
+	if err != nil {
+		return err
+	}
+	documents, err := h.readDocuments(r)
+	if err != nil {
+		return err
+	}
+	view, err := server.CurrentView(r.Context(), !dryRun)
+	if err != nil {
+		return err
+	}
+	if err := checkRevision(r, view, documents); err != nil {
+		return err
+	}
+	out := api.ApplyResult{Meta: view.Meta, DryRun: dryRun, Clusters: []api.ClusterPlan{}}
+	desired := make([]model.Cluster, len(documents))
+	seen := map[string]bool{}
+	for i, d := range documents {
+		if seen[d.Cluster.Name] {
+			return model.Errorf(model.CodeInvalid, "cluster %s is defined twice", d.Cluster.Name).At("metadata.name")
+		}
+		seen[d.Cluster.Name] = true
+		plan, err := h.plan(r.Context(), view, &d.Cluster, desired[:i], claim, dryRun)
+		if err != nil {
+			return err
+		}
+		plan.Warnings = append(warningsOf(d), plan.Warnings...)
+		desired[i] = d.Cluster
+		out.Clusters = append(out.Clusters, plan)
+	}
+	changes := false
+	for i := range out.Clusters {
+		if dryRun || out.Clusters[i].Action == api.ActionNone {
+			continue
+		}
+		changes = true
+		server.SetAuditCluster(r.Context(), desired[i].Name)
+		index, err := h.storeCluster(r.Context(), desired[i], claim.TakeOver)
+		if err != nil {
+			return err // earlier clusters stay applied; a retry is safe
+		}
+		out.Clusters[i].Revision, out.Meta = index, api.Meta{Index: index}
+	}
+	server.SetAudited(r.Context(), changes) // a no-op is not audited
+	if !dryRun {
+		h.reconcileUnchanged(r.Context(), out.Clusters)
+	}
+	return server.WriteJSON(w, out.Meta, out)
+}
+
+// checkRevision enforces ?revision=, if it is given. The store then enforces the revision that view has.
+func checkRevision(r *http.Request, view server.View, documents []manifest.Document) error {
+	if !r.URL.Query().Has("revision") {
+		return nil
+	}
+	expected, err := server.ParseUint(r.URL.Query().Get("revision"), "revision")
+	if err != nil {
+		return err
+	}
+	if len(documents) != 1 {
+		return model.Invalid("revision", "requires a manifest with exactly one cluster")
+	}
+	name := documents[0].Cluster.Name
+	switch c, exists := view.Cluster(name); {
+	case !exists && expected != 0:
+		return view.NotFound(name)
+	case !exists || c.Revision == expected:
+		return nil
+	case expected != 0:
+		return model.Errorf(model.CodeConflict, "cluster %s has changed since it was read", name).At("revision").
+			WithHint("it is at revision %d, not %d; read it again", c.Revision, expected)
+	case c.Deleted != nil:
+		return model.Errorf(model.CodeConflict, "a deleted cluster still has the name %s", name).At("metadata.name").
+			WithHint("choose another name, or undelete that cluster")
+	}
+	return model.Errorf(model.CodeConflict, "cluster %s already exists", name).At("metadata.name").
+		WithHint("choose another name")
+}
+
+// reconcileTimeout bounds how long apply waits for the primaries of unchanged clusters.
+const reconcileTimeout = 3 * time.Second
+
+// reconcileUnchanged makes applying an unchanged manifest restore its roles, passwords and databases. A primary that
+// fails to respond in time does so by itself later, and reports a failure in the cluster's status.
+func (h *handlers) reconcileUnchanged(ctx context.Context, plans []api.ClusterPlan) {
+	ctx, cancel := context.WithTimeout(ctx, reconcileTimeout)
+	defer cancel()
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	for _, p := range plans {
+		if p.Action != api.ActionNone {
+			continue
+		}
+		wg.Go(func() {
+			if err := h.Controller.Reconcile(ctx, p.Name); err != nil {
+				h.Log.Info("failed to reconcile an unchanged cluster", "cluster", p.Name, "error", err)
+			}
+		})
+	}
+}
+
+// putCluster creates or replaces a cluster, provided that the revision in the body is current.
+func (h *handlers) putCluster(w http.ResponseWriter, r *http.Request) error {
+	var desired model.Cluster
+	if err := server.ReadJSON(r, &desired); err != nil {
+		return err
+	}
+	if name := r.PathValue("name"); desired.Name != name {
+		return model.Errorf(model.CodeInvalid, "cluster name %q in the body does not match %q in the path",
+			desired.Name, name).At("name")
+	}
+	if desired.Deleted != nil {
+		return model.Errorf(model.CodeInvalid, "this field is read-only").At("deleted").WithHint("use DELETE")
+	}
+	claim, err := readClaim(r)
+	if err != nil {
+		return err
+	}
+	view, err := server.CurrentView(r.Context(), true)
+	if err != nil {
+		return err
+	}
+	expected := desired.Revision
+	if _, err := h.plan(r.Context(), view, &desired, nil, claim, false); err != nil {
+		return err
+	}
+	if expected != desired.Revision {
+		return model.Errorf(model.CodeConflict, "the cluster is at revision %d, not %d", desired.Revision, expected).
+			At("revision").WithHint("fetch the cluster again and retry; use revision 0 to create one")
+	}
+	if _, err := h.storeCluster(r.Context(), desired, claim.TakeOver); err != nil {
+		return err
+	}
+	if view, err = server.CurrentView(r.Context(), true); err != nil {
+		return err
+	}
+	c, ok := view.Cluster(desired.Name)
+	if !ok {
+		return view.NotFound(desired.Name)
+	}
+	out, err := h.clusterDetail(view, c)
+	if err != nil {
+		return err
+	}
+	return server.WriteJSON(w, out.Meta, out)
+}
+
+// storeCluster stores a cluster together with the passwords of its new roles, which are generated unless a secret
+// provides them.
+func (h *handlers) storeCluster(ctx context.Context, cluster model.Cluster, takeOver bool) (uint64, error) {
+	// The plan did not see the clusters that precede this one in the same manifest.
+	if err := checkDNSNames(h.Store.State(), &cluster); err != nil {
+		return 0, err
+	}
+	generated, err := h.Secrets.GenerateMissing(ctx, cluster)
+	if err != nil {
+		return 0, err
+	}
+	passwords, adopted, err := secrets.Adopt(h.Store, h.Store.State(), &cluster, generated)
+	if err != nil {
+		return 0, err
+	}
+	cluster.OSUser = h.proposeOSUser(cluster.Name)
+	return h.commitWithRoom(ctx, cluster, func(cluster model.Cluster) (uint64, error) {
+		put := raftstore.PutCluster{Cluster: cluster, Expect: &cluster.Revision, Secrets: passwords, TakeOver: takeOver}
+		return server.Commit(ctx, h.Store, append(adopted, put)...)
+	})
+}
+
+// proposeOSUser returns the OS user to ask for in case the cluster is new, or 0.
+func (h *handlers) proposeOSUser(cluster string) model.OSUser {
+	if !h.Units || !teams.Isolation.Get(h.Store.State().SettingValue) {
+		return 0
+	}
+	return model.PreferredOSUser(cluster)
+}

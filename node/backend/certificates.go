@@ -1,0 +1,55 @@
+package backend
+
+import (
+	"net/http"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/server"
+	"github.com/pgctl/pgctl/provision/pki"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+// getCA returns the certificate of the intermediate CA that signs host certificates.
+func (h *handlers) getCA(w http.ResponseWriter, _ *http.Request) error {
+	ca, ok := h.Store.State().CA()
+	if !ok {
+		return model.Errorf(model.CodeNotFound, "the servers have no intermediate CA to sign host certificates")
+	}
+	m := server.CurrentMeta(h.Store)
+	return server.WriteJSON(w, m, api.CA{Meta: m, Certificate: string(ca.Certificate)})
+}
+
+// setCA stores an intermediate CA, provided that it chains to the root that the hosts trust.
+func (h *handlers) setCA(w http.ResponseWriter, r *http.Request) error {
+	var next api.CAKey
+	if err := server.ReadJSON(r, &next); err != nil {
+		return err
+	}
+	certificate, key := []byte(next.Certificate), []byte(next.Key)
+	if err := h.Identity.VerifyPEM(certificate); err != nil {
+		return err
+	}
+	if _, err := pki.ParseCA("the certificate", certificate, "the key", key); err != nil {
+		return err
+	}
+	sealed, err := h.Secrets.Encrypt(r.Context(), key)
+	if err != nil {
+		return err
+	}
+	ca := raftstore.CA{Certificate: certificate, Key: sealed}
+	index, err := server.Commit(r.Context(), h.Store, raftstore.SetCA{CA: ca})
+	if err != nil {
+		return err
+	}
+	return server.WriteChanged(w, index, "host CA stored; the servers now renew host certificates")
+}
+
+func (h *handlers) revokeCertificate(w http.ResponseWriter, r *http.Request) error {
+	fingerprint := r.PathValue("fingerprint")
+	index, err := server.Commit(r.Context(), h.Store, raftstore.RevokeCertificate{Fingerprint: fingerprint})
+	if err != nil {
+		return err
+	}
+	return server.WriteChanged(w, index, "certificate "+fingerprint+" is revoked")
+}

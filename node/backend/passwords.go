@@ -1,0 +1,101 @@
+package backend
+
+import (
+	"context"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/server"
+	pgconfig "github.com/pgctl/pgctl/provision/postgres/config"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+func (h *handlers) password(w http.ResponseWriter, r *http.Request) error {
+	view, c, err := server.ReadCluster(r)
+	if err != nil {
+		return err
+	}
+	user := r.PathValue("user")
+	text, err := h.passwordOf(r.Context(), c.Name, user)
+	if err != nil {
+		return err
+	}
+	w.Header().Set("Cache-Control", "no-store")
+	m := view.Meta
+	return server.WriteJSON(w, m, api.Password{Meta: m, Cluster: c.Name, User: user, Password: text})
+}
+
+func (h *handlers) rotatePassword(w http.ResponseWriter, r *http.Request) error {
+	_, c, err := server.ReadCluster(r)
+	if err != nil {
+		return err
+	}
+	user := r.PathValue("user")
+	text, index, err := h.rotate(r.Context(), c.Name, user)
+	if err != nil {
+		return err
+	}
+	w.Header().Set("Cache-Control", "no-store")
+	m := api.Meta{Index: index}
+	return server.WriteJSON(w, m, api.Password{Meta: m, Cluster: c.Name, User: user, Password: text})
+}
+
+func (h *handlers) passwordOf(ctx context.Context, cluster, user string) (string, error) {
+	byRole, err := h.Secrets.Passwords(ctx, cluster)
+	if err != nil {
+		return "", err
+	}
+	if byRole[user] == "" {
+		e := model.Errorf(model.CodeNotFound, "cluster %s has no role %q with a managed password", cluster, user)
+		e = e.WithHint("add `%s: []` to spec.users, or `%[1]s: [superuser]` for a superuser, and apply the manifest", user)
+		if suggestion := model.Nearest(user, slices.Sorted(maps.Keys(byRole))); suggestion != "" {
+			e = e.WithHint("did you mean %s?", suggestion)
+		}
+		return "", e
+	}
+	return byRole[user], nil
+}
+
+// rotate returns once the new password is committed; it takes effect in PostgreSQL shortly afterwards.
+func (h *handlers) rotate(ctx context.Context, cluster, user string) (string, uint64, error) {
+	if user == pgconfig.ReplicationRole {
+		return h.rotateReplication(ctx, cluster)
+	}
+	if strings.Contains(user, "/") {
+		return "", 0, model.Invalid("user", "%.80q is not the name of a role", user)
+	}
+	if _, err := h.passwordOf(ctx, cluster, user); err != nil {
+		return "", 0, err
+	}
+	password, secret, err := h.Secrets.NewPassword(ctx, cluster, user)
+	if err != nil {
+		return "", 0, err
+	}
+	index, err := server.Commit(ctx, h.Store, raftstore.PutSecrets{Secrets: []model.Secret{secret}, Replace: true})
+	return password, index, err
+}
+
+// rotateReplication keeps the previous password, which members use for those that have not replayed the change.
+func (h *handlers) rotateReplication(ctx context.Context, cluster string) (string, uint64, error) {
+	state := h.Store.State()
+	current, ok := state.Secret(cluster, pgconfig.ReplicationRole)
+	if !ok {
+		return "", 0, model.Errorf(model.CodeNotFound, "cluster %s has no replication password yet", cluster)
+	}
+	password, next, err := h.Secrets.NewPassword(ctx, cluster, pgconfig.ReplicationRole)
+	if err != nil {
+		return "", 0, err
+	}
+	older, _ := state.Secret(cluster, pgconfig.PreviousPassword)
+	previous := model.Secret{
+		Cluster: cluster, User: pgconfig.PreviousPassword, Ciphertext: current.Ciphertext, Revision: older.Revision,
+	}
+	next.Revision = current.Revision
+	put := raftstore.PutSecrets{Secrets: []model.Secret{next, previous}, IfUnchanged: true}
+	index, err := server.Commit(ctx, h.Store, put)
+	return password, index, err
+}

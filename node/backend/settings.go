@@ -1,0 +1,72 @@
+package backend
+
+import (
+	"encoding/json"
+	"net/http"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/server"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+func (h *handlers) listSettings(w http.ResponseWriter, r *http.Request) error {
+	view, err := server.ReadView(r, "")
+	if err != nil {
+		return err
+	}
+	out := api.Settings{Meta: view.Meta, Settings: []api.SettingEntry{}}
+	for s := range view.State.Settings() {
+		out.Settings = append(out.Settings, api.SettingEntry{Key: s.Key, Value: []byte(s.Value), Revision: s.Revision})
+	}
+	return server.WriteJSON(w, out.Meta, out)
+}
+
+func (h *handlers) getSetting(w http.ResponseWriter, r *http.Request) error {
+	view, err := server.ReadView(r, "")
+	if err != nil {
+		return err
+	}
+	key := r.PathValue("key")
+	s, ok := view.State.Setting(key)
+	if !ok {
+		return model.Errorf(model.CodeNotFound, "there is no setting %q", key)
+	}
+	m := view.Meta
+	return server.WriteJSON(w, m, api.Setting{Meta: m, Key: key, Value: []byte(s.Value), Revision: s.Revision})
+}
+
+// putSetting stores the request body as the value of a setting. The store cannot validate the settings of features
+// itself: servers of different versions must agree on which commands they refuse.
+func (h *handlers) putSetting(w http.ResponseWriter, r *http.Request) error {
+	body, err := server.ReadBody(r)
+	if err != nil {
+		return err
+	}
+	if !json.Valid(body) {
+		return model.Errorf(model.CodeInvalid, "the body is not JSON").WithHint(`strings must be quoted: "value"`)
+	}
+	var revision *uint64
+	if text := r.URL.Query().Get("revision"); text != "" {
+		n, err := server.ParseUint(text, "revision")
+		if err != nil {
+			return err
+		}
+		revision = &n
+	}
+	key := r.PathValue("key")
+	value, err := h.Settings.Normalize(key, body)
+	if err != nil {
+		return err
+	}
+	if err := checkNameSetting(h.Store.State(), key, string(value)); err != nil {
+		return err
+	}
+	put := raftstore.PutSetting{Key: key, Value: string(value), Expect: revision}
+	index, err := server.Commit(r.Context(), h.Store, put)
+	if err != nil {
+		return err
+	}
+	m := api.Meta{Index: index}
+	return server.WriteJSON(w, m, api.Setting{Meta: m, Key: key, Value: body, Revision: index})
+}

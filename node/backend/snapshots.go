@@ -1,0 +1,50 @@
+package backend
+
+import (
+	"errors"
+	"net/http"
+	"time"
+
+	"github.com/pgctl/pgctl/node/server"
+)
+
+const maxSnapshotBody = 1 << 30
+
+func (h *handlers) saveSnapshot(w http.ResponseWriter, r *http.Request) error {
+	server.SetHeaders(w, server.CurrentMeta(h.Store), "application/octet-stream")
+	counted := &countingWriter{ResponseWriter: w}
+	err := h.Store.SaveSnapshot(counted)
+	if err != nil && counted.written > 0 {
+		h.Log.Error("failed to send snapshot", "error", err)
+		panic(http.ErrAbortHandler) // so that the client cannot mistake a partial snapshot for a complete one
+	}
+	return err
+}
+
+// countingWriter counts the bytes of a response body.
+type countingWriter struct {
+	http.ResponseWriter
+	written int64
+}
+
+func (c *countingWriter) Write(p []byte) (int, error) {
+	n, err := c.ResponseWriter.Write(p)
+	c.written += int64(n)
+	return n, err
+}
+
+func (h *handlers) restoreSnapshot(w http.ResponseWriter, r *http.Request) error {
+	// Uploading a large snapshot can exceed the HTTP server's read timeout.
+	err := http.NewResponseController(w).SetReadDeadline(time.Time{})
+	if err != nil && !errors.Is(err, http.ErrNotSupported) {
+		return err
+	}
+	if err := server.AuditRequest(r.Context(), h.Store); err != nil {
+		return err
+	}
+	if err := h.Store.RestoreSnapshot(r.Context(), r.Body); err != nil {
+		return err
+	}
+	return server.WriteChanged(w, h.Store.State().Index(), "state restored; the leadership of every cluster is unknown "+
+		"until its primary confirms it or an operator runs pgctl failover")
+}

@@ -1,0 +1,146 @@
+package backend
+
+import (
+	"iter"
+	"net/http"
+	"runtime"
+	"slices"
+	"time"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/api/rebalance"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/server"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+// Statuses returns the health of the clusters in view, by name.
+func Statuses(view server.View, live Heartbeats) []api.ClusterStatus {
+	all := []api.ClusterStatus{}
+	for c := range view.Clusters() {
+		all = append(all, clusterStatus(view.State, live, c))
+	}
+	return all
+}
+
+func clusterStatus(state *raftstore.State, live Heartbeats, c *model.Cluster) api.ClusterStatus {
+	instances := pointers(state.Instances(c.Name))
+	var drained []string
+	for _, i := range instances {
+		if host, ok := state.Host(i.Host); ok && host.Drained {
+			drained = append(drained, host.Name)
+		}
+	}
+	return api.Health(api.HealthView{
+		Drained: drained, Followed: followedBy(state, c), Unplaced: unplacedReason(state, c),
+		Cluster: c, Leadership: leadershipOf(state, c.Name), Instances: instances, Live: live.Instances(c.Name),
+		NoHeartbeats: len(live.Hosts()) == 0, Maintenance: state.Maintenance(), Now: time.Now(),
+	})
+}
+
+// unplacedReason returns api.HealthView.Unplaced.
+func unplacedReason(state *raftstore.State, c *model.Cluster) string {
+	if len(slices.Collect(state.Instances(c.Name))) >= c.Spec.Instances {
+		return ""
+	}
+	filter := raftstore.EventFilter{Cluster: c.Name, AfterIndex: c.Revision, Limit: maxEvents}
+	for _, e := range slices.Backward(state.Events(filter)) {
+		if e.Kind == model.EventUnplaced {
+			return e.Message
+		}
+	}
+	return ""
+}
+
+// followedBy returns api.HealthView.Followed.
+func followedBy(state *raftstore.State, c *model.Cluster) *model.Generation {
+	if c.Spec.Standby.Cluster == "" {
+		return nil
+	}
+	source, exists := state.Cluster(c.Spec.Standby.Cluster)
+	l, started := state.Leadership(c.Spec.Standby.Cluster)
+	if !exists || !started || source.Team != c.Team {
+		return nil
+	}
+	generation := source.Generation(l, nil)
+	return &generation
+}
+
+func (h *handlers) getStatus(w http.ResponseWriter, r *http.Request) error {
+	view, c, err := server.ReadCluster(r)
+	if err != nil {
+		return err
+	}
+	m := view.Meta
+	return server.WriteJSON(w, m, api.Status{Meta: m, ClusterStatus: clusterStatus(view.State, h.Live, c)})
+}
+
+// listStatuses sends the health of all clusters, worst first.
+func (h *handlers) listStatuses(w http.ResponseWriter, r *http.Request) error {
+	view, err := server.ReadView(r, "")
+	if err != nil {
+		return err
+	}
+	out := api.Statuses{Meta: view.Meta, Clusters: Statuses(view, h.Live)}
+	slices.SortStableFunc(out.Clusters, func(a, b api.ClusterStatus) int {
+		switch {
+		case a.Health.Worse(b.Health):
+			return -1
+		case b.Health.Worse(a.Health):
+			return 1
+		}
+		return 0
+	})
+	return server.WriteJSON(w, out.Meta, out)
+}
+
+// planRebalance sends the switchovers that would spread the primaries of the caller's clusters evenly.
+func (h *handlers) planRebalance(w http.ResponseWriter, r *http.Request) error {
+	now, err := server.ParseBool(r.URL.Query().Get("now"), "now")
+	if err != nil {
+		return err
+	}
+	view, err := server.ReadView(r, "")
+	if err != nil {
+		return err
+	}
+	var clusters []rebalance.Cluster
+	for c := range view.Clusters() {
+		detail, err := h.clusterDetail(view, c)
+		if err != nil {
+			return err
+		}
+		status := clusterStatus(view.State, h.Live, c)
+		clusters = append(clusters, rebalance.Cluster{ClusterDetail: detail, Status: status, Now: now})
+	}
+	plan := rebalance.New(clusters)
+	plan.Meta = view.Meta
+	return server.WriteJSON(w, plan.Meta, plan)
+}
+
+func (h *handlers) version(w http.ResponseWriter, _ *http.Request) error {
+	m := server.CurrentMeta(h.Store)
+	return server.WriteJSON(w, m, api.Version{Meta: m, Version: h.Version, Go: runtime.Version(), Host: h.Config.Name})
+}
+
+// health is the daemon's liveness check. It does not depend on Raft or on any cluster.
+func (h *handlers) health(w http.ResponseWriter, _ *http.Request) error {
+	m := server.CurrentMeta(h.Store)
+	return server.WriteJSON(w, m, api.DaemonHealth{Meta: m, Status: "ok", Host: h.Config.Name})
+}
+
+// leadershipOf returns nil until the cluster's first primary has been chosen.
+func leadershipOf(state *raftstore.State, cluster string) *model.Leadership {
+	if l, ok := state.Leadership(cluster); ok {
+		return &l
+	}
+	return nil
+}
+
+// pointers returns a pointer to a copy of each value.
+func pointers[T any](values iter.Seq[T]) (all []*T) {
+	for v := range values {
+		all = append(all, &v)
+	}
+	return all
+}

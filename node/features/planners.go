@@ -1,0 +1,42 @@
+package features
+
+import (
+	"github.com/pgctl/pgctl/node/backend"
+	"github.com/pgctl/pgctl/node/features/backups"
+	"github.com/pgctl/pgctl/node/features/imports"
+	"github.com/pgctl/pgctl/node/features/upgrades"
+	"github.com/pgctl/pgctl/provision/manifest"
+)
+
+// Planners returns the checks that features add to the plan of a cluster, in the order in which they run.
+func Planners() []backend.Planner {
+	return []backend.Planner{
+		{Prepare: checkStandby},
+		{Prepare: prepareBackups},
+		{Prepare: prepareUpgrade, Review: reviewUpgrade},
+	}
+}
+
+func checkStandby(p *backend.Plan) error {
+	warnings, err := imports.CheckSpec(p.State, p.Current, p.Wanted)
+	p.Warnings = append(p.Warnings, warnings...)
+	return err
+}
+
+func prepareBackups(p *backend.Plan) error {
+	restore, err := backups.Prepare(p.State, p.Caller, p.Current, p.Wanted)
+	if restore != "" {
+		p.Changes = append(p.Changes, manifest.Change{Path: "data", New: restore, Effect: manifest.EffectCreate})
+	}
+	return err
+}
+
+func prepareUpgrade(p *backend.Plan) error {
+	p.Baseline = upgrades.Baseline(p.Current, p.Wanted)
+	return nil
+}
+
+func reviewUpgrade(p *backend.Plan) {
+	changes, warnings := upgrades.Plan(p.State, p.Current, p.Wanted, p.Changes)
+	p.Changes, p.Warnings = changes, append(p.Warnings, warnings...)
+}

@@ -1,0 +1,98 @@
+package server
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"io"
+	"net/http"
+	"strconv"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/model"
+)
+
+// ReadJSON decodes the request body, which must be a single JSON value without unknown fields. An empty body
+// leaves into unchanged. Handlers should return its error as is.
+func ReadJSON(r *http.Request, into any) error {
+	body, err := ReadBody(r)
+	if err != nil {
+		return err
+	}
+	if len(bytes.TrimSpace(body)) == 0 {
+		return nil
+	}
+	decoder := json.NewDecoder(bytes.NewReader(body))
+	decoder.DisallowUnknownFields()
+	if err := decoder.Decode(into); err != nil {
+		e := model.Errorf(model.CodeInvalid, "invalid JSON in request body: %v", err).
+			WithHint("see %s/openapi.yaml for the schema", api.Prefix)
+		if t, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
+			_ = e.At(t.Field)
+		}
+		return e
+	}
+	if decoder.More() {
+		return model.Errorf(model.CodeInvalid, "request body contains more than one JSON value")
+	}
+	return nil
+}
+
+// ReadBody reads the request body. Handlers should return its error as is.
+func ReadBody(r *http.Request) ([]byte, error) {
+	body, err := io.ReadAll(r.Body)
+	if _, large := errors.AsType[*http.MaxBytesError](err); err != nil && !large {
+		return nil, model.Errorf(model.CodeInvalid, "cannot read request body: %v", err)
+	}
+	return body, err
+}
+
+// ParseBool parses the value of the query parameter name. Empty means false.
+func ParseBool(text, name string) (bool, error) {
+	if text == "" {
+		return false, nil
+	}
+	value, err := strconv.ParseBool(text)
+	if err != nil {
+		return false, model.Errorf(model.CodeInvalid, "%q is neither true nor false", text).At(name)
+	}
+	return value, nil
+}
+
+// ParseUint parses the value of the query parameter name. Empty means 0.
+func ParseUint(text, name string) (uint64, error) {
+	if text == "" {
+		return 0, nil
+	}
+	value, err := strconv.ParseUint(text, 10, 64)
+	if err != nil {
+		return 0, model.Errorf(model.CodeInvalid, "%q is not a number", text).At(name)
+	}
+	return value, nil
+}
+
+// WriteJSON sends body with status 200, and m in the response headers.
+func WriteJSON(w http.ResponseWriter, m api.Meta, body any) error {
+	var buffer bytes.Buffer
+	if err := json.NewEncoder(&buffer).Encode(body); err != nil {
+		return err
+	}
+	SetHeaders(w, m, "application/json")
+	w.Header().Set("Content-Length", strconv.Itoa(buffer.Len()))
+	_, _ = w.Write(buffer.Bytes()) // fails only if the client has disconnected
+	return nil
+}
+
+// WriteChanged sends an [api.ChangeResult] for the change committed at index.
+func WriteChanged(w http.ResponseWriter, index uint64, message string) error {
+	m := api.Meta{Index: index}
+	return WriteJSON(w, m, api.ChangeResult{Meta: m, Message: message})
+}
+
+// SetHeaders sets the headers that every successful response has.
+func SetHeaders(w http.ResponseWriter, m api.Meta, contentType string) {
+	h := w.Header()
+	h.Set("Content-Type", contentType)
+	h.Set(api.HeaderIndex, strconv.FormatUint(m.Index, 10))
+	h.Set(api.HeaderAge, strconv.FormatInt(m.AgeMs, 10))
+}

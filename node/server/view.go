@@ -1,0 +1,183 @@
+package server
+
+import (
+	"context"
+	"iter"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+const (
+	maxWait = 60 * time.Second // upper limit of ?wait=
+	// startupGrace is the period after startup in which requests wait for the local state to catch up instead of failing.
+	// If all daemons have just started, the client has no other daemon to try.
+	startupGrace = 5 * time.Second
+)
+
+// A View is a snapshot of the store as the caller of a request may see it. Its methods hide the clusters of other
+// teams.
+type View struct {
+	// State is not filtered. Use it for hosts and settings, and for the details of clusters that the methods return.
+	State *raftstore.State
+	Meta  api.Meta // the age of a consistent snapshot is 0
+
+	caller model.Caller
+}
+
+// Cluster returns the cluster with the given name, or false if the caller sees none.
+func (v View) Cluster(name string) (*model.Cluster, bool) {
+	if c, ok := v.State.Cluster(name); ok && MayAccess(v.caller, c.Team) {
+		return &c, true
+	}
+	return nil, false
+}
+
+// Clusters yields the caller's clusters by name, including deleted ones.
+func (v View) Clusters() iter.Seq[*model.Cluster] {
+	return func(yield func(*model.Cluster) bool) {
+		for c := range v.State.Clusters() {
+			if MayAccess(v.caller, c.Team) && !yield(&c) {
+				return
+			}
+		}
+	}
+}
+
+// Events is like [raftstore.State.Events], but applies limit after filtering. The events of hosts and settings are
+// visible to all teams.
+func (v View) Events(after uint64, cluster string, limit int) []model.Event {
+	filter := raftstore.EventFilter{Cluster: cluster, AfterIndex: after}
+	if v.caller.Team == "" {
+		filter.Limit = limit
+		return v.State.Events(filter)
+	}
+	var visible []model.Event
+	for _, e := range v.State.Events(filter) {
+		// The events of git sources name them, but not their team.
+		if _, ok := v.Cluster(e.Cluster); ok || e.Cluster == "" && !strings.HasPrefix(e.Kind, "sync.") {
+			visible = append(visible, e)
+		}
+	}
+	if after == 0 {
+		return visible[max(0, len(visible)-limit):]
+	}
+	for n := limit; n < len(visible); n++ {
+		if visible[n].Index != visible[n-1].Index {
+			return visible[:n]
+		}
+	}
+	return visible
+}
+
+// NotFound returns the error for an unknown cluster. It suggests a similar name that the caller may see.
+func (v View) NotFound(name string) error {
+	e := model.Errorf(model.CodeNotFound, "there is no cluster %q", name)
+	var names []string
+	for c := range v.Clusters() {
+		names = append(names, c.Name)
+	}
+	if near := model.Nearest(name, names); near != "" {
+		return e.WithHint("did you mean %s?", near)
+	}
+	return e.WithHint("pgctl list shows all clusters")
+}
+
+// CurrentView returns a snapshot for the request in ctx. A consistent one includes everything committed before the
+// call, and fails with model.CodeUnavailable without a Raft quorum.
+func CurrentView(ctx context.Context, consistent bool) (View, error) {
+	return requestInfoFrom(ctx).server.view(ctx, consistent)
+}
+
+func (s *server) view(ctx context.Context, consistent bool) (View, error) {
+	for !s.CaughtUp() {
+		if time.Since(s.Started) > startupGrace || clock.Sleep(ctx, 20*time.Millisecond) != nil {
+			return View{}, model.Errorf(model.CodeUnavailable,
+				"this daemon has not caught up with the servers since it started").
+				WithHint("try again, or connect to another daemon")
+		}
+	}
+	var age time.Duration
+	if !consistent {
+		age = s.Store.Age()
+	} else if err := s.Store.Linearize(ctx); err != nil {
+		return View{}, err
+	}
+	state := s.Store.State()
+	return View{State: state, Meta: api.Meta{Index: state.Index(), AgeMs: age.Milliseconds()}, caller: CallerFrom(ctx)}, nil
+}
+
+// ReadView returns a snapshot that honors the query parameters consistent, index and wait. It waits for
+// a change to cluster, or for any change if cluster is empty.
+func ReadView(r *http.Request, cluster string) (View, error) {
+	query := r.URL.Query()
+	consistent, err := ParseBool(query.Get("consistent"), "consistent")
+	if err != nil {
+		return View{}, err
+	}
+	if wait := query.Get("wait"); wait != "" {
+		index, err := ParseUint(query.Get("index"), "index")
+		if err != nil {
+			return View{}, err
+		}
+		d, err := time.ParseDuration(wait)
+		if err != nil || d < 0 {
+			return View{}, model.Errorf(model.CodeInvalid, "%q is not a duration such as 30s", wait).At("wait")
+		}
+		ctx, cancel := context.WithTimeout(r.Context(), min(d, maxWait))
+		defer cancel()
+		// An expired wait is not an error: the response shows the current state.
+		if err := AwaitChange(ctx, cluster, index); err != nil && ctx.Err() == nil {
+			return View{}, err
+		}
+		if err := r.Context().Err(); err != nil { // a canceled wait must not look like a change
+			return View{}, model.Errorf(model.CodeUnavailable, "request canceled: %v", err)
+		}
+	}
+	return CurrentView(r.Context(), consistent)
+}
+
+// ReadCluster is like [ReadView], and also returns the cluster that the path parameter {name} names.
+func ReadCluster(r *http.Request) (View, *model.Cluster, error) {
+	name := r.PathValue("name")
+	view, err := ReadView(r, name)
+	if err != nil {
+		return View{}, nil, err
+	}
+	c, ok := view.Cluster(name)
+	if !ok {
+		return View{}, nil, view.NotFound(name)
+	}
+	return view, c, nil
+}
+
+// ReadState is like [ReadView] for any change, but returns a snapshot of store that is not filtered by team.
+func ReadState(r *http.Request, store Store) (*raftstore.State, api.Meta, error) {
+	view, err := ReadView(r, "")
+	if err != nil {
+		return nil, api.Meta{}, err
+	}
+	state := store.State() // at least as new as view
+	return state, api.Meta{Index: state.Index(), AgeMs: view.Meta.AgeMs}, nil
+}
+
+// AwaitChange blocks until the cluster has a change or event newer than index, or ctx is done. An empty cluster matches
+// any change. ctx must be that of a request.
+func AwaitChange(ctx context.Context, cluster string, index uint64) error {
+	topic := raftstore.Everything
+	if cluster != "" {
+		topic = raftstore.ClusterTopic(cluster)
+	}
+	_, err := requestInfoFrom(ctx).server.Store.Wait(ctx, index, topic)
+	return err
+}
+
+// CurrentMeta returns the Meta of a response that is not built from a snapshot.
+func CurrentMeta(store Store) api.Meta {
+	return api.Meta{Index: store.State().Index(), AgeMs: store.Age().Milliseconds()}
+}
