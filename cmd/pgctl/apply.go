@@ -37,7 +37,7 @@ func applyCommand() *cli.Command {
 			"pgctl apply -f clusters/ --dry-run"),
 		Flags: slices.Concat([]cli.Flag{
 			fileFlag(),
-			&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "do not prompt for confirmation"},
+			yesFlag(),
 			&cli.BoolFlag{Name: "take-over", Usage: "manage clusters from git or Kubernetes manually from now on"},
 			&cli.BoolFlag{Name: "keep-source", Usage: "change clusters from git or Kubernetes, but leave them there"},
 			dryRunFlag(),
@@ -274,17 +274,10 @@ func (s *session) confirmDisruption(plans []api.ClusterPlan) error {
 			}
 		}
 	}
-	if len(disruptive) == 0 || s.Bool("yes") {
+	if len(disruptive) == 0 {
 		return nil
 	}
-	if !isTerminal() {
-		return model.Errorf(model.CodeRefused, "change would disrupt connected applications: %s", disruptive[0]).
-			WithHint("nothing was applied; use --yes to confirm")
-	}
-	if answer := s.ask("This will disrupt connected applications. Apply? [y/N] "); answer != "y" && answer != "yes" {
-		return model.Errorf(model.CodeRefused, "nothing was applied")
-	}
-	return nil
+	return s.confirm("disrupt connected applications: " + disruptive[0])
 }
 
 func hasChanges(plans []api.ClusterPlan) bool {

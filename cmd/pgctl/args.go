@@ -65,6 +65,7 @@ var optionHints = map[string]string{
 type argParser struct {
 	name      string         // current command, such as "pgctl host"
 	commands  []*cli.Command // its subcommands
+	optional  bool           // it takes arguments instead of a subcommand, too
 	flags     []cli.Flag     // its flags
 	path      []string
 	options   []string
@@ -115,10 +116,14 @@ func (a *argParser) argument(word string) error {
 		if c.HasName(word) {
 			a.path = append(a.path, word)
 			a.name += " " + word
-			a.commands, a.flags = c.Subcommands, c.Flags
+			a.commands, a.flags, a.optional = c.Subcommands, c.Flags, c.ArgsUsage != ""
 			return nil
 		}
 		names = append(names, c.Name)
+	}
+	if a.optional {
+		a.commands = nil
+		return a.argument(word)
 	}
 	e := usageError("unknown command %q for %s", word, a.name).WithHint("see %s --help", a.name)
 	if near := model.Nearest(word, names); near != "" {

@@ -9,22 +9,20 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
-	"github.com/pgctl/pgctl/model"
 )
 
 func deleteCommand() *cli.Command {
 	return &cli.Command{
 		Name: "delete", ArgsUsage: "NAME", Usage: "stop a cluster and remove its data after a retention period",
 		Description: withExamples(
-			"Prompts for the cluster name as confirmation; in scripts, use --yes NAME. During the\n"+
+			"Prompts for the cluster name as confirmation; in scripts, use --confirm NAME. During the\n"+
 				"retention period, pgctl undelete restores the cluster.",
 			"pgctl delete shop",
-			"pgctl delete shop --yes shop --keep 12h"),
+			"pgctl delete shop --confirm shop --keep 12h"),
 		Flags: slices.Concat([]cli.Flag{
-			&cli.StringFlag{Name: "yes", Usage: "confirm with the cluster `NAME` instead of being prompted"},
 			&cli.StringFlag{Name: "keep", Value: "7d", Usage: "keep the data for `DURATION`, such as 12h or 1d12h"},
 			&cli.BoolFlag{Name: "take-over", Usage: "delete a cluster that is managed from git or Kubernetes"},
-		}, waitFlags(), clientFlags()),
+		}, confirmFlags(), waitFlags(), clientFlags()),
 		BashComplete: completeClusters,
 		Action:       clientAction("NAME", deleteCluster),
 	}
@@ -51,17 +49,9 @@ func deleteCluster(ctx context.Context, s *session, args []string) error {
 	if err := detail.Cluster.CheckSource(claim.Source, claim.TakeOver); err != nil {
 		return err
 	}
-	confirmation := s.String("yes")
-	if confirmation == "" {
-		if !isTerminal() {
-			return model.Errorf(model.CodeRefused, "deleting cluster %s requires confirmation", name).
-				WithHint("nothing was deleted; use --yes %s to confirm", name)
-		}
-		confirmation = s.ask(fmt.Sprintf("Cluster %s with %d instances will be stopped and removed after %s.\n"+
-			"Type its name to delete it: ", name, len(detail.Instances), api.FormatDuration(keep)))
-	}
-	if confirmation != name {
-		return model.Errorf(model.CodeRefused, "%q does not match %q: nothing was deleted", confirmation, name)
+	effect := fmt.Sprintf("stop cluster %s and remove its data after %s", name, api.FormatDuration(keep))
+	if err := s.confirmByName(name, effect); err != nil {
+		return err
 	}
 	out, err := s.api.DeleteAs(ctx, claim, name, keep)
 	if err := s.printChanged(out, err); err != nil || !s.Bool("wait") {

@@ -15,11 +15,9 @@ func dropCommand() *cli.Command {
 	subcommand := func(kind, description string) *cli.Command {
 		return &cli.Command{
 			Name: kind, ArgsUsage: "CLUSTER NAME", Usage: "drop a " + kind + " that is no longer declared",
-			Description: withExamples(description+"\nPrompts for the name as confirmation; in scripts, use --yes NAME.",
+			Description: withExamples(description+"\nPrompts for confirmation; in scripts, use --confirm CLUSTER.",
 				"pgctl drop "+kind+" shop legacy"),
-			Flags: slices.Concat([]cli.Flag{
-				&cli.StringFlag{Name: "yes", Usage: "confirm with the " + kind + "'s `NAME` instead of being prompted"},
-			}, clientFlags()),
+			Flags:        slices.Concat(confirmFlags(), clientFlags()),
 			BashComplete: completeClusters,
 			Action: clientAction("CLUSTER NAME", func(ctx context.Context, s *session, args []string) error {
 				return dropObject(ctx, s, kind, args[0], args[1])
@@ -40,14 +38,8 @@ func dropObject(ctx context.Context, s *session, kind, cluster, name string) err
 	if err != nil {
 		return err
 	}
-	confirmation := s.String("yes")
-	if confirmation == "" && isTerminal() {
-		confirmation = s.ask(fmt.Sprintf("This cannot be undone. Type the name of %s %s to drop it from %s: ",
-			kind, name, cluster))
-	}
-	if confirmation != name {
-		return model.Errorf(model.CodeRefused, "dropping %s %s requires its name as confirmation", kind, name).
-			WithHint("nothing was dropped; use --yes %s to confirm", name)
+	if err := s.confirmByName(cluster, fmt.Sprintf("drop %s %s from %s for good", kind, name, cluster)); err != nil {
+		return err
 	}
 	for _, i := range detail.Instances {
 		if detail.Leadership != nil && i.Incarnation == detail.Leadership.Primary {

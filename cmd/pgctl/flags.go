@@ -35,7 +35,15 @@ func outputFlag() cli.Flag {
 }
 
 func yesFlag() cli.Flag {
-	return &cli.BoolFlag{Name: "yes", Usage: "do not prompt for confirmation"}
+	return &cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "do not prompt for confirmation"}
+}
+
+// confirmFlags returns the flags of a command that destroys data; see session.confirmByName.
+func confirmFlags() []cli.Flag {
+	return []cli.Flag{
+		&cli.StringFlag{Name: "confirm", Usage: "confirm with the cluster's `NAME` instead of being prompted"},
+		&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "do not prompt; --confirm is still required"},
+	}
 }
 
 func dryRunFlag() cli.Flag {

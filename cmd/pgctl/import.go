@@ -31,7 +31,7 @@ func importCommand() *cli.Command {
 			&cli.StringFlag{Name: "volume-size", Usage: "`SIZE` of each instance, such as 50Gi (default: twice the source)"},
 			&cli.BoolFlag{Name: "allow-collation-change", Usage: "accept another version of the C library"},
 			&cli.BoolFlag{Name: "abort", Usage: "delete the cluster, and remove what it has created on the source"},
-			&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "do not prompt for confirmation"},
+			yesFlag(),
 			dryRunFlag(),
 		}, longWaitFlags(), clientFlags()),
 		Action: clientAction("NAME", func(ctx context.Context, s *session, args []string) error {
@@ -41,25 +41,12 @@ func importCommand() *cli.Command {
 			case !s.Bool("abort"):
 				return s.startImport(ctx, args[0])
 			}
-			if err := s.confirmImport("delete cluster " + args[0] + " with its copy of the source"); err != nil {
+			if err := s.confirm("delete cluster " + args[0] + " with its copy of the source"); err != nil {
 				return err
 			}
 			return s.printChanged(s.api.AbortImport(ctx, args[0]))
 		}),
 	}
-}
-
-func (s *session) confirmImport(what string) error {
-	if s.Bool("yes") {
-		return nil
-	}
-	if !isTerminal() {
-		return model.Errorf(model.CodeRefused, "this would %s", what).WithHint("nothing was changed; use --yes to confirm")
-	}
-	if answer := s.ask("This will " + what + ". Go ahead? [y/N] "); answer != "y" && answer != "yes" {
-		return model.Errorf(model.CodeRefused, "nothing was changed")
-	}
-	return nil
 }
 
 func (s *session) startImport(ctx context.Context, name string) error {
@@ -85,7 +72,7 @@ func (s *session) startImport(ctx context.Context, name string) error {
 	if err := s.print(plan, func(w io.Writer) { printImportPlan(w, plan) }); err != nil || s.Bool("dry-run") {
 		return err
 	}
-	if err := s.confirmImport("change the source as listed, and copy it"); err != nil {
+	if err := s.confirm("change the source as listed, and copy it"); err != nil {
 		return err
 	}
 	secret := api.Secret{Team: s.String("team"), Name: plan.Secret, Data: map[string][]byte{}}

@@ -100,7 +100,7 @@ func run(app *cli.App, args []string, stderr io.Writer) int {
 	case ok:
 		return int(status)
 	case errors.Is(err, context.Canceled) && ctx.Err() != nil:
-		fmt.Fprintln(stderr, "pgctl: interrupted; submitted operations continue (see pgctl status); rerun to finish")
+		fmt.Fprintln(stderr, "pgctl: interrupted; submitted operations continue (see pgctl operations); rerun to finish")
 		return exitInterrupted
 	}
 	if f, ok := errors.AsType[formattedError](err); ok {

@@ -24,9 +24,6 @@ func majorUpgradeCommand() *cli.Command {
 			}),
 		}
 	}
-	yes := func() cli.Flag {
-		return &cli.StringFlag{Name: "yes", Usage: "confirm with the cluster `NAME` instead of being prompted"}
-	}
 	return &cli.Command{
 		Name: "major-upgrade", Usage: "follow, retry or roll back an upgrade to another major version",
 		Description: "To begin an upgrade, raise spec.postgresql.version in the cluster's manifest and apply it.",
@@ -42,10 +39,11 @@ func majorUpgradeCommand() *cli.Command {
 			action(api.UpgradeRollback, "return to the data from before the upgrade", withExamples(
 				"Loses every commit since the upgrade. Shows the plan and asks first.",
 				"pgctl major-upgrade rollback shop --wait"),
-				append(longWaitFlags(), yes(),
+				append(append(longWaitFlags(), confirmFlags()...),
 					&cli.BoolFlag{Name: "old-primary-is-dead", Usage: "assert that no instance runs on an unreachable host"})...),
 			action(api.UpgradeDiscard, "delete the data that was kept for a rollback", withExamples(
-				"Also deletes the newer data that a rollback has set aside.", "pgctl major-upgrade discard shop"), yes()),
+				"Also deletes the newer data that a rollback has set aside.", "pgctl major-upgrade discard shop"),
+				confirmFlags()...),
 			{
 				Name: "job", ArgsUsage: "[FILE]", Usage: "carry out a request of the daemon", Hidden: true,
 				Action: func(c *cli.Context) error {
@@ -111,7 +109,7 @@ func (s *session) controlUpgrade(ctx context.Context, name string, action api.Up
 		return err
 	}
 	if action != api.UpgradeRetry {
-		if err := s.confirmByName(name, string(action)); err != nil {
+		if err := s.confirmByName(name, "carry out this plan"); err != nil {
 			return err
 		}
 	}
@@ -129,19 +127,4 @@ func (s *session) controlUpgrade(ctx context.Context, name string, action api.Up
 		return s.waiter().RolledBack(ctx, name, plan.Index)
 	}
 	return s.waiter().Healthy(ctx, name, plan.Index)
-}
-
-// confirmByName has the user confirm an action with the cluster's name, in --yes or at a prompt.
-func (s *session) confirmByName(name, action string) error {
-	confirmation := s.String("yes")
-	if confirmation == "" && !isTerminal() {
-		return model.Errorf(model.CodeRefused, "the %s requires confirmation", action).
-			WithHint("nothing was changed; use --yes %s to confirm", name)
-	} else if confirmation == "" {
-		confirmation = s.ask("Type the name of the cluster to go ahead: ")
-	}
-	if confirmation != name {
-		return model.Errorf(model.CodeRefused, "%q does not match %q: nothing was changed", confirmation, name)
-	}
-	return nil
 }

@@ -26,7 +26,7 @@ func moveCommand() *cli.Command {
 		Flags: slices.Concat([]cli.Flag{
 			&cli.StringFlag{Name: "to", Usage: "`HOST` for the new instance"},
 			&cli.BoolFlag{Name: "cancel", Usage: "keep the instance where it is, and remove the new one"},
-			&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "do not prompt before moving a primary"},
+			yesFlag(),
 			dryRunFlag(), nowFlag(),
 		}, waitFlags(), clientFlags()),
 		Action: clientAction("INSTANCE", moveInstance),
@@ -56,14 +56,9 @@ func moveInstance(ctx context.Context, s *session, args []string) error {
 	if move.Wait != nil && !s.Bool("now") {
 		s.progressf("the switchover %s; use --now to override", move.Wait.Message)
 	}
-	if move.Primary && !s.Bool("yes") {
-		answer := ""
-		if isTerminal() {
-			answer = s.ask("The switchover disconnects the cluster's clients. Continue? [y/N] ")
-		}
-		if answer != "y" && answer != "yes" {
-			return model.Errorf(model.CodeRefused, "the switchover would disrupt connected applications").
-				WithHint("nothing was changed; use --yes to confirm")
+	if move.Primary {
+		if err := s.confirm("disrupt connected applications with a switchover"); err != nil {
+			return err
 		}
 	}
 	request.DryRun = false

@@ -5,12 +5,16 @@ import (
 	"fmt"
 	"os"
 	"strings"
+	"sync"
 
 	"golang.org/x/sys/unix"
 	"golang.org/x/term"
 
 	"github.com/pgctl/pgctl/model"
 )
+
+// terminal is locked during a prompt, so that progress does not write into it.
+var terminal sync.Mutex
 
 // terminalPrompter prompts the user on the terminal.
 type terminalPrompter struct{}
@@ -21,6 +25,8 @@ func (terminalPrompter) Secret(question string) (string, error) {
 		return "", model.Errorf(model.CodeUnauthorized, "cannot prompt without a terminal: %s",
 			strings.TrimSuffix(question, ": "))
 	}
+	terminal.Lock()
+	defer terminal.Unlock()
 	fmt.Fprint(os.Stderr, question)
 	line, err := term.ReadPassword(int(os.Stdin.Fd()))
 	fmt.Fprintln(os.Stderr)
@@ -32,6 +38,8 @@ func (terminalPrompter) Confirm(question string) bool {
 	if !isTerminal() {
 		return false
 	}
+	terminal.Lock()
+	defer terminal.Unlock()
 	fmt.Fprint(os.Stderr, question+" (yes/no) ")
 	line, err := bufio.NewReader(os.Stdin).ReadString('\n')
 	return err == nil && strings.TrimSpace(line) == "yes"
@@ -52,4 +60,34 @@ func (s *session) ask(question string) string {
 		fmt.Fprintln(s.App.ErrWriter)
 	}
 	return strings.TrimSpace(line)
+}
+
+// confirm has the user agree to an effect, which completes "this would", with --yes or at a prompt.
+func (s *session) confirm(effect string) error {
+	if s.Bool("yes") {
+		return nil
+	}
+	if isTerminal() {
+		if answer := s.ask("This will " + effect + ". Continue? [y/N] "); answer == "y" || answer == "yes" {
+			return nil
+		}
+	}
+	return model.Errorf(model.CodeRefused, "this would %s", effect).WithHint("nothing was changed; use --yes to confirm")
+}
+
+// confirmByName is like confirm for an effect that destroys data. It takes the cluster's name, in --confirm or at a
+// prompt, so that a script cannot hit another cluster through a variable.
+func (s *session) confirmByName(cluster, effect string) error {
+	given := s.String("confirm")
+	if given == "" && !s.Bool("yes") && isTerminal() {
+		given = s.ask("This will " + effect + ".\nType the name of the cluster to continue: ")
+	}
+	switch given {
+	case cluster:
+		return nil
+	case "":
+		return model.Errorf(model.CodeRefused, "this would %s", effect).
+			WithHint("nothing was changed; use --confirm %s", cluster)
+	}
+	return model.Errorf(model.CodeRefused, "%q does not match %q: nothing was changed", given, cluster)
 }

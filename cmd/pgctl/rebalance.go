@@ -10,7 +10,6 @@ import (
 
 	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/api/rebalance"
-	"github.com/pgctl/pgctl/model"
 )
 
 func rebalanceCommand() *cli.Command {
@@ -25,7 +24,7 @@ func rebalanceCommand() *cli.Command {
 		Flags: slices.Concat([]cli.Flag{
 			dryRunFlag(),
 			nowFlag(),
-			&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "do not prompt for confirmation"},
+			yesFlag(),
 			&cli.DurationFlag{Name: "timeout", Value: defaultWaitTimeout, Usage: "maximum `DURATION` of each switchover"},
 		}, clientFlags()),
 		Action: clientAction("", rebalancePrimaries),
@@ -41,15 +40,8 @@ func rebalancePrimaries(ctx context.Context, s *session, _ []string) error {
 	if err != nil || s.Bool("dry-run") || len(plan.Moves) == 0 {
 		return err
 	}
-	if !s.Bool("yes") {
-		answer := ""
-		if isTerminal() {
-			answer = s.ask("Each switchover disconnects the cluster's clients. Continue? [y/N] ")
-		}
-		if answer != "y" && answer != "yes" {
-			return model.Errorf(model.CodeRefused, "switchovers would disrupt connected applications").
-				WithHint("nothing was changed; use --yes to confirm")
-		}
+	if err := s.confirm("disrupt connected applications with each switchover"); err != nil {
+		return err
 	}
 	for n, m := range plan.Moves {
 		s.progressf("%s: switching over to %s (%d of %d)", m.Cluster, m.To, n+1, len(plan.Moves))

@@ -23,16 +23,15 @@ func restoreCommand() *cli.Command {
 				"and passwords remain, and the old data is kept for --undo. Subscriptions are disabled.",
 			"pgctl restore shop --to-time 2026-12-25T14:30:00+01:00 --as shop-restored --wait",
 			"pgctl restore shop --to-time 2026-12-25T14:30:00+01:00 --wait",
-			"pgctl restore shop --undo --yes shop --wait"),
+			"pgctl restore shop --undo --confirm shop --wait"),
 		Flags: slices.Concat([]cli.Flag{
 			&cli.StringFlag{Name: "as", Usage: "create the cluster `NEW` and leave NAME alone"},
 			&cli.StringFlag{Name: "to-time", Usage: "keep the commits up to this `TIME`, with its zone"},
 			&cli.StringFlag{Name: "to-lsn", Usage: "keep the WAL before this `LSN`"},
 			&cli.BoolFlag{Name: "undo", Usage: "cancel a restore in place, or return to the data that it replaced"},
-			&cli.StringFlag{Name: "yes", Usage: "confirm with the cluster `NAME` instead of being prompted"},
 			&cli.BoolFlag{Name: "old-primary-is-dead", Usage: "assert that no instance runs on an unreachable host"},
 			dryRunFlag(),
-		}, longWaitFlags(), clientFlags()),
+		}, confirmFlags(), longWaitFlags(), clientFlags()),
 		BashComplete: completeClusters,
 		Action:       clientAction("NAME", restore),
 	}
@@ -67,15 +66,8 @@ func (s *session) restoreInPlace(ctx context.Context, name string, request api.R
 	}); err != nil || s.Bool("dry-run") {
 		return err
 	}
-	confirmation := s.String("yes")
-	if confirmation == "" && !isTerminal() {
-		return model.Errorf(model.CodeRefused, "replacing the data of cluster %s requires confirmation", name).
-			WithHint("nothing was changed; use --yes %s to confirm, or --as NEW to restore into a new cluster", name)
-	} else if confirmation == "" {
-		confirmation = s.ask("Type the name of the cluster to go ahead: ")
-	}
-	if confirmation != name {
-		return model.Errorf(model.CodeRefused, "%q does not match %q: nothing was changed", confirmation, name)
+	if err := s.confirmByName(name, "replace the data of cluster "+name+" (--as NEW would leave it alone)"); err != nil {
+		return err
 	}
 	request.DryRun, request.Revision = false, plan.Revision
 	if plan, err = s.api.Restore(ctx, name, request); err != nil {

@@ -69,7 +69,7 @@ func raftCommand() *cli.Command {
 					"Make sure that the other servers are powered off: they must not continue as the old group.",
 				"pgctl raft recover db-1 --yes --lost db-2 --lost db-3"),
 			Flags: slices.Concat([]cli.Flag{
-				&cli.BoolFlag{Name: "yes", Usage: "do not prompt for confirmation; requires --lost"},
+				&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "do not prompt for confirmation; requires --lost"},
 				&cli.StringSliceFlag{Name: "lost", Usage: "permanently lost `SERVER`; repeat for every other server"},
 			}, clientFlags()),
 			Action: clientAction("SERVER", recoverServers),

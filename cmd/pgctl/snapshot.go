@@ -46,14 +46,8 @@ func restoreSnapshot(ctx context.Context, s *session, args []string) error {
 		return usageError("cannot read the snapshot: %v", err)
 	}
 	defer file.Close()
-	if !s.Bool("yes") {
-		if !isTerminal() {
-			return model.Errorf(model.CodeRefused, "a restore replaces the state of every cluster").
-				WithHint("nothing was restored; use --yes to confirm")
-		}
-		if s.ask("The state of every cluster will be replaced. Type restore: ") != "restore" {
-			return model.Errorf(model.CodeRefused, "nothing was restored")
-		}
+	if err := s.confirm("replace the state of every cluster"); err != nil {
+		return err
 	}
 	out, err := s.api.RestoreSnapshot(ctx, file)
 	return s.printChanged(out, err)

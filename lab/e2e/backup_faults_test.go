@@ -190,7 +190,7 @@ func (s *backupStory) checkInterruptedRestore(s3 *faultyS3) {
 	// No commit follows the target, although PostgreSQL needs one to stop at.
 	point := s.query(target, "clock_timestamp()")
 	await := s3.inject("PUT", "/0000", nil)
-	mustRun(t, "restore", s.name, "--to-time", point, "--yes", s.name)
+	mustRun(t, "restore", s.name, "--to-time", point, "--confirm", s.name)
 	await()
 	restartDaemonOf(t, raftLeader(t))
 	s.insertUpTo(target, 130)
@@ -246,7 +246,7 @@ func TestRestoreWaitsForUnreachablePrimary(t *testing.T) {
 	killDaemon(t, host)
 	t.Cleanup(func() { _, _ = runCLI("", "dev", "start", host) })
 	eventually(t, "the restore is requested", func() (bool, string) { // the host may have been the Raft leader
-		out, err := runCLI("", "restore", s.name, "--yes", s.name)
+		out, err := runCLI("", "restore", s.name, "--confirm", s.name)
 		return err == nil, out
 	})
 	eventually(t, "the restore waits for the primary", func() (bool, string) {
@@ -259,7 +259,7 @@ func TestRestoreWaitsForUnreachablePrimary(t *testing.T) {
 	}
 
 	killHost(t, host)
-	mustRun(t, "restore", s.name, "--yes", s.name, "--old-primary-is-dead", "--wait", "--timeout=100s")
+	mustRun(t, "restore", s.name, "--confirm", s.name, "--old-primary-is-dead", "--wait", "--timeout=100s")
 	waitForResult(t, dsn(t, s.name), countNumbers, "100 up to 100")
 	mustRun(t, "dev", "start", host)
 	s.mustRestoreInPlace("--undo")

@@ -114,7 +114,7 @@ func TestConsoleManagesClusters(t *testing.T) {
 	defer func() {
 		for _, cluster := range getJSON[[]api.ClusterSummary](t, "list") {
 			if strings.HasPrefix(cluster.Name, name) {
-				mustRun(t, "delete", cluster.Name, "--yes", cluster.Name, "--keep", "1s", "--take-over")
+				mustRun(t, "delete", cluster.Name, "--confirm", cluster.Name, "--keep", "1s", "--take-over")
 				purgedClusters = append(purgedClusters, cluster.Name)
 			}
 		}

@@ -68,7 +68,7 @@ func TestDiskFullDuringCreation(t *testing.T) {
 			t.Errorf("got %d step.failed events, want at most 1", n)
 		}
 	}
-	mustRun(t, "delete", "roomy", "--yes", "roomy")
+	mustRun(t, "delete", "roomy", "--confirm", "roomy")
 	waitStopped(t, "roomy")
 }
 
@@ -108,7 +108,7 @@ func TestPrimaryDiskFull(t *testing.T) {
 	waitForWrites(t, w)
 	waitHealthy(t, "cramped", 0)
 	checkNoDataLoss(t, w)
-	mustRun(t, "delete", "cramped", "--yes", "cramped")
+	mustRun(t, "delete", "cramped", "--confirm", "cramped")
 	waitStopped(t, "cramped")
 }
 

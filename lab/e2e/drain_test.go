@@ -20,7 +20,7 @@ func TestDrainHost(t *testing.T) {
 	w := startWriterAt(t, u.String())
 	waitForWrites(t, w)
 	_, host := primaryOf(t, "move")
-	mustRun(t, "delete", "left", "--yes", "left") // its data is kept, and does not move
+	mustRun(t, "delete", "left", "--confirm", "left") // its data is kept, and does not move
 	out := mustRun(t, "host", "drain", host, "--wait")
 	if !strings.Contains(out, "retains data of deleted clusters: left-") {
 		t.Errorf("drain did not mention the deleted cluster's data:\n%s", out)

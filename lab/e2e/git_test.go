@@ -74,7 +74,7 @@ func TestGitSync(t *testing.T) {
 
 	// Manual changes need a flag, and are drift.
 	wantOutput(t, mustFail(t, withWorkMem("7MB"), "apply", "-f", "-"), "is managed by git:infra")
-	wantOutput(t, mustFail(t, "", "delete", "git-app", "--yes", "git-app"), "is managed by git:infra")
+	wantOutput(t, mustFail(t, "", "delete", "git-app", "--confirm", "git-app"), "is managed by git:infra")
 	if out, err := runCLI(withWorkMem("7MB"), "apply", "-f", "-", "--keep-source"); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}

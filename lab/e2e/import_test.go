@@ -303,7 +303,7 @@ func BenchmarkCutover(b *testing.B) {
 		b.Logf("writes resumed %s after the source's exit; they paused for %s",
 			report.GapBegan.Add(report.LongestGap).Sub(<-exited).Round(time.Millisecond),
 			report.LongestGap.Round(time.Millisecond))
-		mustRun(b, "delete", name, "--yes", name, "--keep", "0s")
+		mustRun(b, "delete", name, "--confirm", name, "--keep", "0s")
 		if err := os.RemoveAll(old.data); err != nil {
 			b.Fatal(err)
 		}

@@ -19,7 +19,7 @@ func (s *backupStory) insertUpTo(target string, n int) {
 
 // restoreInPlace runs pgctl restore without a prompt, and waits for it.
 func (s *backupStory) restoreInPlace(args ...string) (string, error) {
-	return runCLI("", append([]string{"restore", s.name, "--yes", s.name, "--wait", "--timeout=100s"}, args...)...)
+	return runCLI("", append([]string{"restore", s.name, "--confirm", s.name, "--wait", "--timeout=100s"}, args...)...)
 }
 
 func (s *backupStory) mustRestoreInPlace(args ...string) string {
@@ -56,7 +56,7 @@ func TestRestoreInPlace(t *testing.T) {
 	before := getJSON[api.ClusterDetail](t, "show", s.name).Leadership
 
 	out := mustFail(t, "", "restore", s.name, "--to-time", point)
-	if !containsAll(out, []string{"restore backup ", ".replaced on dev-", "requires confirmation"}) {
+	if !containsAll(out, []string{"restore backup ", ".replaced on dev-", "use --confirm"}) {
 		t.Errorf("a restore without confirmation:\n%s", out)
 	}
 	if out = s.mustRestoreInPlace("--to-time", point); !strings.Contains(out, "on timeline 1, last commit at ") {

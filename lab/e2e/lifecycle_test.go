@@ -23,7 +23,7 @@ func TestClusterLifecycle(t *testing.T) {
 	waitHealthy(t, "cycle", 1)
 	checkNoDataLoss(t, w)
 
-	mustRun(t, "delete", "cycle", "--yes", "cycle", "--keep", "1h")
+	mustRun(t, "delete", "cycle", "--confirm", "cycle", "--keep", "1h")
 	waitStopped(t, "cycle")
 	if out := mustFail(t, manifest("cycle", 2), "apply", "-f", "-", "--yes"); !strings.Contains(out, "undelete") {
 		t.Errorf("applying a deleted cluster does not suggest undelete: %s", out)
@@ -41,7 +41,7 @@ func TestClusterLifecycle(t *testing.T) {
 		}
 	}
 	killHost(t, offline)
-	mustRun(t, "delete", "cycle", "--yes", "cycle", "--keep", "0s")
+	mustRun(t, "delete", "cycle", "--confirm", "cycle", "--keep", "0s")
 	eventually(t, "the cluster is purged", func() (bool, string) {
 		out, _ := runCLI("", "list", "-o", "json")
 		return !strings.Contains(out, `"cycle"`), out
@@ -68,7 +68,7 @@ func TestClusterLifecycle(t *testing.T) {
 // purgeCluster deletes a cluster and its data, so that the suite does not fill the disk.
 func purgeCluster(t testing.TB, cluster string) {
 	t.Helper()
-	mustRun(t, "delete", cluster, "--yes", cluster, "--keep", "1s")
+	mustRun(t, "delete", cluster, "--confirm", cluster, "--keep", "1s")
 	purgedClusters = append(purgedClusters, cluster)
 }
 

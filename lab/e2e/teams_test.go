@@ -88,9 +88,7 @@ func checkInfrastructureRoles(t *testing.T) {
 	expect("batch", "nightly", "f t 9MB")
 	mustRun(t, "secret", "set", "guild-zmon", "user=zmon", "pass=changed")
 	expect("zmon", "changed", "t f 4MB")
-	if out := mustFail(t, "", "drop", "role", "guild", "zmon", "--yes", "zmon"); !strings.Contains(out, "infrastructure") {
-		t.Errorf("drop role zmon: %s", out)
-	}
+	wantOutput(t, mustFail(t, "", "drop", "role", "guild", "zmon", "--confirm", "guild"), "infrastructure")
 }
 
 // waitForSlots waits until both instances of guild have the given slots besides those of members.
@@ -105,28 +103,28 @@ func waitForSlots(t *testing.T, want string) {
 func checkDrop(t *testing.T) {
 	refused := func(kind, name, confirmation, want string) {
 		t.Helper()
-		if out := mustFail(t, "", "drop", kind, "guild", name, "--yes", confirmation); !strings.Contains(out, want) {
+		if out := mustFail(t, "", "drop", kind, "guild", name, "--confirm", confirmation); !strings.Contains(out, want) {
 			t.Errorf("drop %s %s: %s", kind, name, out)
 		}
 	}
-	refused("database", "books", "books", "declared in the manifest")
-	refused("role", "ann", "ann", "a team member")
-	refused("role", "pgctl_replication", "pgctl_replication", "built in")
+	refused("database", "books", "guild", "declared in the manifest")
+	refused("role", "ann", "guild", "a team member")
+	refused("role", "pgctl_replication", "guild", "built in")
 	if out, err := runCLI(manifest("guild", 2), "apply", "-f", "-", "--yes", "--wait"); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	waitForSlots(t, "")
-	refused("role", "books_owner", "books_owner", "owner of database books")
-	refused("database", "books", "guild", "confirmation")
-	mustRun(t, "drop", "database", "guild", "books", "--yes", "books")
-	mustRun(t, "drop", "role", "guild", "books_owner", "--yes", "books_owner")
+	refused("role", "books_owner", "guild", "owner of database books")
+	refused("database", "books", "books", "does not match")
+	mustRun(t, "drop", "database", "guild", "books", "--confirm", "guild")
+	mustRun(t, "drop", "role", "guild", "books_owner", "--confirm", "guild")
 	mustRun(t, "password", "guild", "books_reader_user")
-	mustRun(t, "drop", "role", "guild", "books_reader_user", "--yes", "books_reader_user")
+	mustRun(t, "drop", "role", "guild", "books_reader_user", "--confirm", "guild")
 	eventually(t, "the password of the dropped role is gone", func() (bool, string) {
 		out := mustRun(t, "secret", "list")
 		return strings.Contains(out, "books-writer-user.guild") && !strings.Contains(out, "books-reader-user.guild"), out
 	})
-	mustRun(t, "drop", "role", "guild", "bob", "--yes", "bob")
+	mustRun(t, "drop", "role", "guild", "bob", "--confirm", "guild")
 	refused("database", "books", "books", "does not exist")
 }
 

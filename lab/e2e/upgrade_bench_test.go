@@ -49,8 +49,8 @@ func BenchmarkMajorUpgrade(b *testing.B) {
 			u.Report.Seconds, redundant.Seconds(), bytes.Fields(load)[0])
 		ratios, redundancy = append(ratios, pause.Seconds()/bare.Seconds()), append(redundancy, redundant.Seconds())
 		if round < benchRounds-1 {
-			mustRun(b, "major-upgrade", "rollback", name, "--yes", name, "--wait")
-			mustRun(b, "major-upgrade", "discard", name, "--yes", name)
+			mustRun(b, "major-upgrade", "rollback", name, "--confirm", name, "--wait")
+			mustRun(b, "major-upgrade", "discard", name, "--confirm", name)
 			apply(b, atVersion(text, 16))
 			waitHealthy(b, name, 2)
 		}

@@ -203,7 +203,7 @@ func TestMajorUpgradeRehearsal(t *testing.T) {
 	waitForWrites(t, w)
 	checkNoDataLoss(t, w)
 	waitForResult(t, admin, majorVersion, "18")
-	mustRun(t, "major-upgrade", "rollback", s.name, "--yes", s.name, "--wait")
+	mustRun(t, "major-upgrade", "rollback", s.name, "--confirm", s.name, "--wait")
 	waitForResult(t, admin, majorVersion, "15")
 	purgeCluster(t, s.name)
 }

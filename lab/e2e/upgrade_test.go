@@ -116,20 +116,20 @@ func TestMajorUpgrade(t *testing.T) {
 		countFiles(t, repository+"/raised/*/catalog") != 2 {
 		t.Errorf("the new version has no archive and backup of its own: %+v", backups)
 	}
-	if out := mustFail(t, "", "restore", s.name, "--undo", "--yes", s.name); !strings.Contains(out, "major-upgrade") {
+	if out := mustFail(t, "", "restore", s.name, "--undo", "--confirm", s.name); !strings.Contains(out, "major-upgrade") {
 		t.Errorf("undoing a restore must not roll the upgrade back:\n%s", out)
 	}
 
 	s.insertUpTo(direct, 150)
 	if out := mustFail(t, "", "major-upgrade", "rollback", s.name); !containsAll(out,
-		[]string{"LOSE EVERY COMMIT since", "requires confirmation"}) {
+		[]string{"LOSE EVERY COMMIT since", "use --confirm"}) {
 		t.Errorf("a rollback without confirmation:\n%s", out)
 	}
-	mustRun(t, "major-upgrade", "rollback", s.name, "--yes", s.name, "--wait", "--timeout=100s")
+	mustRun(t, "major-upgrade", "rollback", s.name, "--confirm", s.name, "--wait", "--timeout=100s")
 	waitForResult(t, direct, majorVersion, "16")
 	waitForResult(t, direct, countNumbers, "100 up to 100")
 	apply(t, atVersion(text, 16))
-	mustRun(t, "major-upgrade", "discard", s.name, "--yes", s.name)
+	mustRun(t, "major-upgrade", "discard", s.name, "--confirm", s.name)
 	eventually(t, "the kept data is deleted", func() (bool, string) {
 		n := instanceFiles(t, s.name, "*.replaced/pgdata")
 		return n == 0, fmt.Sprint(n, " directories remain")

@@ -63,8 +63,8 @@ func TestIsolation(t *testing.T) {
 
 	// Backups, drills and restores work all the same.
 	l.pgctl("", "backup", "create", "bank", "--logical", "--wait")
-	l.pgctl("", "restore", "thief", "--yes", "thief", "--to-lsn", l.restorePoint("thief"), "--wait")
-	l.pgctl("", "restore", "thief", "--yes", "thief", "--undo", "--wait")
+	l.pgctl("", "restore", "thief", "--confirm", "thief", "--to-lsn", l.restorePoint("thief"), "--wait")
+	l.pgctl("", "restore", "thief", "--confirm", "thief", "--undo", "--wait")
 	unsaved := fmt.Sprintf(tenantManifest, "unsaved", "", model.Quorum)
 	l.pgctl(strings.Replace(unsaved, sharedRepository, "none", 1), "apply", "-f", "-", "--wait")
 	l.create("saved", "clone: {cluster: unsaved}") // a live copy

@@ -79,7 +79,7 @@ func TestJourney(t *testing.T) {
 	}
 
 	for _, cluster := range []string{"mail", "shop", "bank"} {
-		w.mustRun("delete", cluster, "--yes", cluster, "--wait", "--keep", "1s")
+		w.mustRun("delete", cluster, "--confirm", cluster, "--wait", "--keep", "1s")
 		if _, ok := g.(containerTestbed); ok && cluster == "mail" { // mail needs the storage pool on h1
 			w.testRemoveServer()
 		}

@@ -77,7 +77,7 @@ func TestMajorUpgradeInSandbox(t *testing.T) {
 		t.Errorf("PostgreSQL runs as %s after %+v", user, u)
 	}
 	l.sql("bank", "update gold set bars = 44")
-	l.pgctl("", "major-upgrade", "rollback", "bank", "--yes", "bank", "--wait")
+	l.pgctl("", "major-upgrade", "rollback", "bank", "--confirm", "bank", "--wait")
 	check("16 43")
 }
 

@@ -192,7 +192,7 @@ func (l pooledLab) checkCopies() {
 
 	l.put(pooledCluster{name: "branch", size: "1Gi", dataCenters: "c", volume: walVolume, more: "clone: {cluster: bank}"})
 	check("branch")
-	l.pgctl("", "restore", "bank", "--yes", "bank", "--to-lsn", l.on("bank").restorePoint("bank"), "--wait")
+	l.pgctl("", "restore", "bank", "--confirm", "bank", "--to-lsn", l.on("bank").restorePoint("bank"), "--wait")
 	check("bank")
 	l.purge("bank", "branch")
 }

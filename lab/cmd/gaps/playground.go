@@ -121,7 +121,7 @@ func (p *playground) observe(ctx context.Context) (topology, error) {
 // the current cluster, because earlier faults affect how pgctl handles later ones.
 func (p *playground) ensureHealthy(ctx context.Context, fresh bool) error {
 	if fresh && p.cluster != "" {
-		if _, err := p.pgctl(ctx, "", "delete", p.cluster, "--yes", p.cluster, "--keep", "1s"); err != nil {
+		if _, err := p.pgctl(ctx, "", "delete", p.cluster, "--confirm", p.cluster, "--keep", "1s"); err != nil {
 			return err
 		}
 		p.cluster = ""
