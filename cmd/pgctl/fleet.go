@@ -28,7 +28,7 @@ func fleetFlags() []cli.Flag {
 
 // localOptions returns the options for an operation on this machine.
 func (s *session) localOptions() fleet.Options {
-	opts := fleet.Options{Version: version(), DryRun: s.Bool("dry-run"), Progress: s.progressf}
+	opts := fleet.Options{Version: version(), DryRun: s.Bool("dry-run"), Progress: reminding(s.progressf)}
 	if !s.Bool("yes") {
 		opts.Confirm = terminalPrompter{}.Confirm
 	}

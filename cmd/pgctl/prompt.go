@@ -6,6 +6,7 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"time"
 
 	"golang.org/x/sys/unix"
 	"golang.org/x/term"
@@ -90,4 +91,29 @@ func (s *session) confirmByName(cluster, effect string) error {
 			WithHint("nothing was changed; use --confirm %s", cluster)
 	}
 	return model.Errorf(model.CodeRefused, "%q does not match %q: nothing was changed", given, cluster)
+}
+
+// remindInterval is the longest silence of a command that works on hosts.
+const remindInterval = 8 * time.Second
+
+// reminding returns a function like printf that repeats its last line whenever nothing has followed for
+// remindInterval. Installing packages and rebooting can take minutes.
+func reminding(printf func(string, ...any)) func(string, ...any) {
+	last, since := "connecting", time.Now()
+	terminal.Lock()
+	defer terminal.Unlock()
+	var timer *time.Timer
+	timer = time.AfterFunc(remindInterval, func() {
+		terminal.Lock()
+		defer terminal.Unlock()
+		printf("still at work, %s after: %s", time.Since(since).Round(time.Second), last)
+		timer.Reset(remindInterval)
+	})
+	return func(format string, args ...any) {
+		terminal.Lock()
+		defer terminal.Unlock()
+		last, since = fmt.Sprintf(format, args...), time.Now()
+		printf("%s", last)
+		timer.Reset(remindInterval)
+	}
 }
