@@ -55,6 +55,13 @@ groups:
         annotations:
           summary: "No recent drill has proven that {{ $labels.cluster }} can be restored"
           description: "Set spec.pgctl.backup.verifySchedule, or run: pgctl backup verify {{ $labels.cluster }}"
+      - alert: PgctlControllerFailing
+        expr: pgctl_controller_failing > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "The background work {{ $labels.controller }} keeps failing on {{ $labels.instance }}"
+          description: "Look for controller.failing in: pgctl events"
       - alert: PgctlSnapshotsFailing
         expr: max(pgctl_snapshot_failures) > 0
         for: 30m

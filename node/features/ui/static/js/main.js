@@ -82,6 +82,7 @@ const globalKeys = {
   k: () => moveInTable(-1),
   c: () => (location.hash = "/clusters"),
   h: () => (location.hash = "/hosts"),
+  o: () => (location.hash = "/operations"),
   e: () => (location.hash = "/events"),
 };
 

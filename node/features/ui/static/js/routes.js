@@ -12,6 +12,7 @@ import { clustersPage } from "./pages/clusters.js";
 import { clonePage, createPage, editPage } from "./pages/editor/editor.js";
 import { eventsPage } from "./pages/events.js";
 import { hostsPage } from "./pages/hosts.js";
+import { operationsPage } from "./pages/operations.js";
 import { pgviewTab } from "./pages/pgview/pgview.js";
 
 // A tab is like a page, and also receives the cluster and its actions.
@@ -27,6 +28,7 @@ const clusterTabs = [
 export const routes = [
   { path: "/clusters", label: "Clusters", page: clustersPage },
   { path: "/hosts", label: "Hosts", page: hostsPage },
+  { path: "/operations", label: "Operations", page: operationsPage },
   { path: "/events", label: "Events", page: eventsPage },
   { path: "/create", page: createPage },
   { path: "/clusters/:name/clone", page: clonePage },

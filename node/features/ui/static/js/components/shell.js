@@ -37,7 +37,7 @@ export function shell({ routes, path, page, signOut, toggleShortcuts }) {
 const SHORTCUTS = [
   [["/"], "Search"],
   [["j", "k"], "Next or previous row; Enter opens it"],
-  [["c", "h", "e"], "Clusters, hosts, events"],
+  [["c", "h", "o", "e"], "Clusters, hosts, operations, events"],
   [["1", "2", "3", "4", "5"], "Tabs of a cluster"],
   [["Space"], "Pause or play pgview and logs"],
   [["←", "→"], "One second back or forward; ten with Shift"],

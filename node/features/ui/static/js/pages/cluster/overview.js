@@ -5,17 +5,20 @@ import { h } from "../../lib/dom.js";
 import { bytes, count, dateTime, duration, MISSING, sentence } from "../../lib/format.js";
 import { eventList } from "../events.js";
 import { SILENT_MS } from "../hosts.js";
+import { operationList } from "../operations.js";
 import { connectCard } from "./connect.js";
 
 export function overviewTab(page, cluster) {
   const connect = connectCard(page, cluster);
   const events = eventList(page, page.params.name);
+  const operations = operationList(page, page.params.name);
   const view = () => [
     h("div.stack", cluster.value.status.problems.map(problemNotice), otherNotices(cluster.value)),
     facts(cluster.value),
     upgradeCard(cluster.value.cluster.upgrade),
     topology(cluster.value),
     !cluster.value.cluster.deleted && connect(),
+    operations(),
     history(cluster.value),
     events(),
   ];

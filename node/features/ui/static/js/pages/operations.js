@@ -1,0 +1,72 @@
+import { Table } from "../components/table.js";
+import { card, closeDialog, dialog, errorNotice, loaded, meter, status } from "../components/widgets.js";
+import { may, path, request } from "../lib/api.js";
+import { h } from "../lib/dom.js";
+import { bytes, dateTime, duration, rate, sentence } from "../lib/format.js";
+import { get, poll } from "../lib/poll.js";
+
+const TONES = { pending: "neutral", running: "info", succeeded: "good", failed: "bad", canceled: "neutral" };
+
+const isActive = (op) => op.phase === "pending" || op.phase === "running";
+
+// Like model.Operation.Describe.
+function detail({ error, result, wait, step, progress: p }) {
+  const figures = p && [
+    bytes(p.done) + (p.total >= p.done ? ` of ${bytes(p.total)}` : ""),
+    p.rate && rate(p.rate),
+    p.secondsLeft && `${duration(p.secondsLeft * 1000)} left`,
+  ];
+  return [
+    sentence(error?.message ?? result ?? wait?.message ?? step ?? "about to begin"),
+    p && `: ${figures.filter(Boolean).join(", ")}`,
+    p?.total >= p?.done && meter(p.done / p.total),
+  ];
+}
+
+const took = ({ started, finished }) =>
+  duration(started && Math.max(0, (finished ? Date.parse(finished) : Date.now()) - Date.parse(started)));
+
+/** Returns a view of the operations of a cluster, or of all if cluster is undefined. Active ones come first. */
+export function operationList(page, cluster) {
+  const order = (a, b) => isActive(b) - isActive(a) || b.id - a.id;
+  const operations = poll(page, 2000, async () => (await get(page, "/operations", { cluster })).operations.sort(order));
+  let asking; // {op, error}
+  const ask = (op) => {
+    asking = op && { op };
+    page.update();
+  };
+
+  async function cancel(event, state) {
+    const element = event.target.closest("dialog");
+    await request("POST", `/operations/${state.op.id}/cancel`).then(() => element.close(), (e) => (state.error = e));
+    operations.refresh();
+    page.update();
+  }
+  const cancelDialog = (state) =>
+    dialog({ title: `Cancel the ${state.op.kind} of ${state.op.cluster}`, onclose: () => ask() },
+      errorNotice(state.error),
+      h("footer",
+        h("button", { autofocus: true, onclick: closeDialog }, "Let it continue"),
+        h("button.danger", { onclick: (event) => cancel(event, state) }, "Cancel it")));
+
+  const clusterLink = (op) => h("a", { href: path`#/clusters/${op.cluster}` }, op.cluster);
+  const cancelButton = (op) => isActive(op) && may("operator") && h("button", { onclick: () => ask(op) }, "Cancel…");
+  const table = new Table(page, [
+    { label: "ID", numeric: true, cell: (op) => op.id },
+    !cluster && { label: "Cluster", cell: clusterLink },
+    { label: "Kind", cell: (op) => op.kind },
+    { label: "Phase", cell: (op) => status(op.phase, TONES[op.phase]) },
+    { label: "Created", class: "muted", cell: (op) => dateTime(op.created) },
+    { label: "Took", numeric: true, cell: took },
+    { label: "Detail", class: "wrap", cell: detail },
+    { label: "Action", cell: (op) => cancelButton(op) || "" },
+  ].filter(Boolean), { key: (op) => op.id, empty: "None yet." });
+  if (cluster) table.limit = 8;
+
+  return () => [loaded(operations, (all) => card("Operations", null, table.view(all))), asking && cancelDialog(asking)];
+}
+
+export function operationsPage(page) {
+  const list = operationList(page);
+  return { title: "Operations", view: () => [h("h1", "Operations"), list()] };
+}
