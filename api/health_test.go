@@ -9,6 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/internal/proptest"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -424,7 +425,7 @@ func formatRefs(list []api.InstanceRef) string {
 func TestHealthInvariants(t *testing.T) {
 	phases := []model.Phase{model.Bootstrapping, model.Steady, model.Recruiting, model.Promoting, model.Unknown}
 	states := []api.RunState{api.StateRunning, api.StateStarting, api.StateStopped, api.StateCreating, api.StateFailed}
-	rapid.Check(t, func(t *rapid.T) {
+	proptest.Check(t, func(t *rapid.T) {
 		n := rapid.IntRange(1, 5).Draw(t, "instances")
 		v := healthyView(n)
 		l := v.Leadership

@@ -12,11 +12,12 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/pgctl/pgctl/api/pgview"
+	"github.com/pgctl/pgctl/internal/proptest"
 	"github.com/pgctl/pgctl/monitor/history"
 )
 
 func TestSnapshotsRoundTrip(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	proptest.Check(t, func(t *rapid.T) {
 		encoder, rows := newSnapshotEncoder(), map[int]*row{}
 		var records []history.Record
 		for at := range int64(8) {

@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/go-memdb"
 	"github.com/hashicorp/raft"
 
+	"github.com/pgctl/pgctl/internal/proptest"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -174,7 +175,7 @@ func randomCommand(r *rand.Rand) Command {
 
 func TestFSMIsDeterministic(t *testing.T) {
 	for seed := range uint64(4) {
-		entries := randomEntries(t, rand.New(rand.NewPCG(seed, 1)), 120)
+		entries := randomEntries(t, rand.New(rand.NewPCG(seed, proptest.Seed())), 120)
 		a, b := newTestFSM(t), newTestFSM(t)
 		for i, e := range entries {
 			a.Apply(&raft.Log{Index: uint64(i + 1), Data: e})
@@ -201,7 +202,7 @@ func (nopCloser) Close() error { return nil }
 func TestAgentsFollowEveryChange(t *testing.T) {
 	for seed := range uint64(4) {
 		server, agent := newTestFSM(t), newFSM(slog.New(slog.DiscardHandler))
-		for i, e := range randomEntries(t, rand.New(rand.NewPCG(seed, 2)), 120) {
+		for i, e := range randomEntries(t, rand.New(rand.NewPCG(seed, proptest.Seed()+1)), 120) {
 			server.Apply(&raft.Log{Index: uint64(i + 1), Data: e})
 		}
 		deltas, complete := server.recent.after(0)

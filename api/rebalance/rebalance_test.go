@@ -8,6 +8,7 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/rebalance"
+	"github.com/pgctl/pgctl/internal/proptest"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -93,7 +94,7 @@ func lowestCost(layouts []string, load map[rune]int) (cost int) {
 }
 
 func TestPlanIsAsEvenAsPossible(t *testing.T) {
-	r := rand.New(rand.NewPCG(1, 2))
+	r := rand.New(rand.NewPCG(proptest.Seed(), 2))
 	for range 300 {
 		layouts, load := make([]string, 7), map[string]int{}
 		for n := range layouts {

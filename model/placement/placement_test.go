@@ -10,6 +10,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/pgctl/pgctl/internal/proptest"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -274,7 +275,7 @@ func unevenness(r Request, on func(Host) bool) int {
 }
 
 func TestSpreadIsOptimal(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	proptest.Check(t, func(t *rapid.T) {
 		r := requests().Draw(t, "request")
 		plan, err := Place(r)
 		occupied := func(h Host) bool {
@@ -312,7 +313,7 @@ func TestSpreadIsOptimal(t *testing.T) {
 }
 
 func TestOrderDoesNotMatter(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	proptest.Check(t, func(t *rapid.T) {
 		r := requests().Draw(t, "request")
 		plan, err := Place(r)
 		shuffled := r
@@ -326,7 +327,7 @@ func TestOrderDoesNotMatter(t *testing.T) {
 }
 
 func TestRemovalsLeaveEnough(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	proptest.Check(t, func(t *rapid.T) {
 		r := requests().Draw(t, "request")
 		plan, _ := Place(r)
 		want := r.Cluster.Spec.Instances

@@ -9,6 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/pgctl/pgctl/internal/proptest"
 	"github.com/pgctl/pgctl/model/voters"
 )
 
@@ -196,7 +197,7 @@ func (w *simulation) randomEvent() {
 // voters are replaced where possible, the count is odd, and no data center holds a majority if that can be
 // avoided.
 func TestNextPreservesQuorum(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	proptest.Check(t, func(t *rapid.T) {
 		w := &simulation{T: t, View: voters.View{Timeout: timeout}}
 		for c, count := range rapid.SliceOfN(rapid.IntRange(1, 3), 1, 6).Draw(t, "hosts by data center") {
 			for n := range count {

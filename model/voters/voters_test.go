@@ -8,6 +8,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/pgctl/pgctl/internal/proptest"
 	"github.com/pgctl/pgctl/model/voters"
 )
 
@@ -59,7 +60,7 @@ func TestChoose(t *testing.T) {
 // Choose returns an odd number of servers, respects policies, and tolerates the loss of any one data center
 // if there are at least three.
 func TestChooseSurvivesDataCenterLoss(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	proptest.Check(t, func(t *rapid.T) {
 		centers := rapid.SliceOfN(rapid.IntRange(1, 4), 1, 6).Draw(t, "hosts by data center")
 		var all []voters.Host
 		for c, count := range centers {

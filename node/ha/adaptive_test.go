@@ -6,6 +6,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/pgctl/pgctl/internal/proptest"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
 )
@@ -75,7 +76,7 @@ func TestKeepaliveRefreshesReports(t *testing.T) {
 // The timeout stays within its bounds and shrinks only by decay. A failover counts as false only if standbys
 // kept replying to the old primary during the gap.
 func TestDetectionTimeoutIsBounded(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	proptest.Check(t, func(t *rapid.T) {
 		length := func(what string) time.Duration {
 			return time.Duration(rapid.Int64Range(0, int64(time.Minute)).Draw(t, what))
 		}

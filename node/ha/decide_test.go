@@ -8,6 +8,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/pgctl/pgctl/internal/proptest"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
 )
@@ -15,7 +16,7 @@ import (
 // For arbitrary reports, Decide is deterministic, does not modify its View, passes Check and preserves the
 // invariants.
 func TestDecisions(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	proptest.Check(t, func(t *rapid.T) {
 		v := drawView(t)
 		before, err := json.Marshal(v)
 		if err != nil {
@@ -75,7 +76,7 @@ func checkDecision(t *rapid.T, v ha.View, d ha.Decision) {
 
 // With unchanging reports, decisions reach a fixed point.
 func TestDecisionsConverge(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	proptest.Check(t, func(t *rapid.T) {
 		v := drawView(t)
 		var past []string
 		for range 24 {
@@ -98,7 +99,7 @@ func TestDecisionsConverge(t *testing.T) {
 }
 
 func TestInvalidInputDoesNotPanic(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	proptest.Check(t, func(t *rapid.T) {
 		v := drawView(t)
 		garble(t, &v)
 		d := ha.Decide(v)

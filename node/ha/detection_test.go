@@ -6,13 +6,14 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/pgctl/pgctl/internal/proptest"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
 )
 
 // No election starts while a probe sees progress, unless the primary itself reports a failure.
 func TestProgressVetoes(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	proptest.Check(t, func(t *rapid.T) {
 		age := func(what string) time.Duration {
 			return time.Duration(rapid.IntRange(0, 60_000).Draw(t, what)) * time.Millisecond
 		}

@@ -8,6 +8,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/pgctl/pgctl/internal/proptest"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
 )
@@ -15,7 +16,7 @@ import (
 // A change between two non-empty rules terminates and never passes through an empty rule.
 func TestRuleChangeStaysSynchronous(t *testing.T) {
 	all := []model.Incarnation{"bbbbbbbb", "cccccccc", "dddddddd", "eeeeeeee", "ffffffff"}
-	rapid.Check(t, func(t *rapid.T) {
+	proptest.Check(t, func(t *rapid.T) {
 		some := func(what string) (incarnations []model.Incarnation) {
 			for _, incarnation := range all {
 				if rapid.Bool().Draw(t, what+string(incarnation)) {
@@ -51,7 +52,7 @@ func TestRuleChangeStaysSynchronous(t *testing.T) {
 
 // The mode never changes while commits may wait for standbys, nor to lease mode without a lease.
 func TestModeChangeRequiresEmptyRule(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	proptest.Check(t, func(t *rapid.T) {
 		mode := rapid.SampledFrom([]model.Mode{model.Quorum, model.Lease})
 		l := model.Leadership{
 			Cluster:     "shop",

@@ -6,6 +6,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/pgctl/pgctl/internal/proptest"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
 )
@@ -71,7 +72,7 @@ func drawIncarnations(t *rapid.T, name string) ha.IncarnationSet {
 }
 
 func TestHasQuorumMatchesModel(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	proptest.Check(t, func(t *rapid.T) {
 		rule, recruits := drawRule(t, "rule"), drawIncarnations(t, "recruit")
 		for _, l := range rule.Lost {
 			delete(recruits, l)
@@ -84,7 +85,7 @@ func TestHasQuorumMatchesModel(t *testing.T) {
 
 // A quorum for the joint rule is a quorum for both rules.
 func TestJointRuleCoversBoth(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	proptest.Check(t, func(t *rapid.T) {
 		a, b, recruits := drawRule(t, "a"), drawRule(t, "b"), drawIncarnations(t, "recruit")
 		joint := ha.JointRule(a, b)
 		for _, l := range joint.Lost {
@@ -108,7 +109,7 @@ func TestJointRuleCoversBoth(t *testing.T) {
 // Every sequence of steps terminates, at the wanted rule unless strict mode forbids it. Each step is valid
 // and minimal, and strict mode never lowers Acks below the spec.
 func TestNextRuleStep(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	proptest.Check(t, func(t *rapid.T) {
 		rule := drawRule(t, "from")
 		var wanted []model.Incarnation
 		for _, l := range rule.Standbys {

@@ -8,6 +8,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/pgctl/pgctl/internal/proptest"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -89,7 +90,7 @@ func annotation(s string) string {
 }
 
 func TestRoundTrip(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	proptest.Check(t, func(t *rapid.T) {
 		c := clusters().Draw(t, "cluster")
 		checkRoundTrip(t, &c)
 		if changes := Diff(&c, &c, nil); len(changes) > 0 {
@@ -106,7 +107,7 @@ func TestRoundTripWithLeadingTab(t *testing.T) {
 }
 
 func TestDiffSeesEveryDifference(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	proptest.Check(t, func(t *rapid.T) {
 		a, b := clusters().Draw(t, "a"), clusters().Draw(t, "b")
 		textA, _ := Encode(&a)
 		textB, _ := Encode(&b)

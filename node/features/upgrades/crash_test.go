@@ -13,6 +13,7 @@ import (
 	"filippo.io/age"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/internal/proptest"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/raftstore"
@@ -56,7 +57,8 @@ func TestRandomCrashes(t *testing.T) {
 		if seed%500 == 0 { // the ports of one installation are limited
 			store = openStore(t)
 		}
-		w := &world{T: t, Rand: rand.New(rand.NewPCG(uint64(seed), 0)), store: store, name: fmt.Sprint("seed", seed)}
+		random := rand.New(rand.NewPCG(uint64(seed), proptest.Seed()-1))
+		w := &world{T: t, Rand: random, store: store, name: fmt.Sprint("seed", seed)}
 		w.create(1 + seed%3)
 		for n := 0; n < 400 || w.cluster().Upgrade.Active() || !w.commit(); n++ {
 			if w.faults = n < 400; n > 5000 {

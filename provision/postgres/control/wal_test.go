@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgctl/pgctl/internal/proptest"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )
@@ -20,15 +21,16 @@ func TestEndOfWAL(t *testing.T) {
 			n := c.node(1)
 			c.startPrimary(n)
 			n.must(n.sql(c.ctx, "create table public.t (x text)"))
+			r := rand.New(rand.NewPCG(proptest.Seed(), 0))
 			for round := range 6 {
-				for range 1 + rand.IntN(3) {
+				for range 1 + r.IntN(3) {
 					n.must(n.sql(c.ctx, []string{
-						"insert into public.t select repeat('x', 50 + (random() * 3000)::int) " +
-							"from generate_series(1, (random() * 500)::int)",
+						fmt.Sprintf("insert into public.t select repeat('x', 50 + n * %d %% 3000) from generate_series(1, %d) n",
+							r.IntN(3000), r.IntN(500)),
 						// This record can be longer than a segment.
-						fmt.Sprintf("select pg_logical_emit_message(false, 'x', repeat('x', %d))", rand.IntN(6<<20)),
+						fmt.Sprintf("select pg_logical_emit_message(false, 'x', repeat('x', %d))", r.IntN(6<<20)),
 						"select pg_switch_wal()", "checkpoint", "truncate public.t",
-					}[rand.IntN(5)]))
+					}[r.IntN(5)]))
 				}
 				if round%2 == 0 {
 					n.must(n.KillAll(c.ctx))
