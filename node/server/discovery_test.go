@@ -8,6 +8,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/pgctl/pgctl/api"
@@ -159,15 +160,26 @@ type unchangedReader struct{ *apitest.Backend }
 // Changed implements server.Reader.
 func (unchangedReader) Changed(string) uint64 { return 1 }
 
-// An unrelated change does not invalidate the cached response.
+// An unrelated change does not invalidate the cached response, but its age does.
 func TestDiscoveryIsCached(t *testing.T) {
 	w := apitest.New(t)
 	options := w.Options()
 	options.State = unchangedReader{w}
 	h := server.NewPublic(options)
-	first, began := discover(t, h, ""), time.Now()
+	// The clock of every bubble starts at the same time, and advances only by sleeping.
+	indexAfter := func(d time.Duration) (index uint64) {
+		synctest.Test(t, func(t *testing.T) {
+			time.Sleep(d)
+			index = discover(t, h, "").Index
+		})
+		return index
+	}
+	first := indexAfter(0)
 	w.Update(func(*apitest.State) {})
-	if again := discover(t, h, ""); again.Index != first.Index && time.Since(began) < 100*time.Millisecond {
-		t.Errorf("response was rebuilt: index %d, want %d", again.Index, first.Index)
+	if index := indexAfter(200 * time.Millisecond); index != first {
+		t.Errorf("response was rebuilt: index %d, want %d", index, first)
+	}
+	if index := indexAfter(300 * time.Millisecond); index <= first {
+		t.Errorf("response did not expire: index %d, want more than %d", index, first)
 	}
 }
