@@ -54,7 +54,7 @@ func TestAPIServer(t *testing.T) {
 		})
 		testExport(t, s)
 	} else {
-		t.Log("the operator's CRD is not installed")
+		t.Run("operator", func(t *testing.T) { t.Skip("requires the operator's CRD in PGCTL_TEST_OPERATOR_CRD") })
 	}
 }
 

@@ -192,9 +192,16 @@ func (s *Server) Must(input string, args ...string) string {
 	return out
 }
 
-// OperatorCRD returns the CRD of the Zalando operator, or "" if scripts/install-test-deps could not get it.
+// OperatorCRD returns the CRD of the Zalando operator from the file whose absolute path is in PGCTL_TEST_OPERATOR_CRD,
+// or "" if that is not set.
 func (s *Server) OperatorCRD() string {
-	text, _ := os.ReadFile(filepath.Join(s.prefix, "operator-crd.yaml"))
+	s.t.Helper()
+	path := os.Getenv("PGCTL_TEST_OPERATOR_CRD")
+	if path == "" {
+		return ""
+	}
+	text, err := os.ReadFile(path)
+	s.check(err)
 	return string(text)
 }
 
