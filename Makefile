@@ -6,6 +6,8 @@ VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo unkn
 FUZZTIME ?= 10s
 SEEDS   ?= 2000
 FROM    ?= 1
+# Only the command line sets NAME; some systems export the host name under it.
+NAME    :=
 TOOL    := CGO_ENABLED=0 $(GO) tool -modfile=scripts/tools/go.mod
 
 export GO
@@ -35,7 +37,11 @@ test: ## install the test dependencies, then run check and the tests with real s
 	@[ "$$(id -u)" != 0 ] || scripts/install-lab
 	@scripts/install-drivers
 	@bins=$$(scripts/install-test-deps) && PGCTL_TEST_POSTGRES="$$bins" \
-		scripts/test lint pure unit mutations facts integration e2e hosts
+		scripts/test lint pure mutations unit facts integration e2e hosts
+
+.PHONY: soak
+soak: ## run what test leaves out, with new seeds (hours): NAME=e2e selects, LIMIT=30m limits and repeats
+	@scripts/soak $(NAME)
 
 .PHONY: test-fresh
 test-fresh: ## run demo and test on a clone of HEAD in a minimal Debian 12 container
@@ -44,26 +50,6 @@ test-fresh: ## run demo and test on a clone of HEAD in a minimal Debian 12 conta
 .PHONY: facts
 facts: ## test the PostgreSQL behavior that the protocol relies on; prints a table
 	@deps="$${PGCTL_TEST_POSTGRES:-$$(scripts/install-test-deps)}" && PGCTL_TEST_POSTGRES="$$deps" scripts/facts
-
-.PHONY: test-backup
-test-backup: ## test point-in-time recovery with every kind of repository, on the oldest and newest PostgreSQL
-	@deps="$${PGCTL_TEST_POSTGRES:-$$(scripts/install-test-deps)}" && PGCTL_TEST_POSTGRES="$$deps" \
-		$(GO) test -count=1 -timeout 30m ./lab/e2e -run Restore
-
-.PHONY: test-lvm
-test-lvm: ## test volumes on LVM, in a QEMU guest with Debian's kernel
-	@scripts/test-lvm
-
-.PHONY: test-import
-test-import: ## test imports and standby clusters with Patroni and with faults
-	@scripts/install-postgres
-	@bin=$$(scripts/install-patroni) && PGCTL_TEST_PATRONI="$$bin" \
-		$(GO) test -count=1 -timeout 30m ./lab/e2e -run '^Test(Import|Standby(Faults|Maintenance|Of|Diverges|Leaves))'
-
-.PHONY: test-upgrade
-test-upgrade: ## test major version upgrades with faults in each phase (5 minutes; needs PostgreSQL 16 and 18)
-	@deps="$${PGCTL_TEST_POSTGRES:-$$(scripts/install-test-deps)}" && PGCTL_TEST_POSTGRES="$$deps" \
-		$(GO) test -count=1 -timeout 30m ./lab/e2e -run MajorUpgrade
 
 .PHONY: lint
 lint: ## run the static checks
@@ -87,67 +73,9 @@ lab-test: ## run all fault scenarios on lab hosts (about an hour); PGCTL_LAB sel
 vagrant-test: ## run TestJourney on six virtual machines (lab/Vagrantfile)
 	@cd lab && vagrant validate && vagrant up && PGCTL_LAB=vagrant $(GO) test ./scenario -run TestJourney -count=1 -v -timeout 1h
 
-.PHONY: bench-failover
-bench-failover: build ## compare failover times with Patroni and pg_auto_failover (hours; docs/benchmarks.md)
-	CGO_ENABLED=0 $(GO) build -o bin/compare ./lab/compare
-	@scripts/install-lab && bin/compare $(BENCHFLAGS)
-
-BASELINE ?= 370af65
-SINGLE   := -systems pgctl -faults power,postmaster,switchover -times 5
-.PHONY: bench-fleet
-bench-fleet: build ## compare many clusters with BASELINE and plain PostgreSQL (root, 70 minutes; docs/benchmarks.md)
-	@scripts/install-lab
-	rm -rf bin/baseline-src && mkdir -p bin/baseline-src && git archive $(BASELINE) | tar -x -C bin/baseline-src
-	CGO_ENABLED=0 $(GO) build -C bin/baseline-src -o ../baseline/ ./cmd/pgctl ./lab/compare && rm -rf bin/baseline-src
-	CGO_ENABLED=0 $(GO) build -o bin/compare ./lab/compare
-	PGCTL_LAB=fleet PGCTL_LAB_BASELINE=$(CURDIR)/bin/baseline/pgctl \
-		$(GO) test ./lab/scenario -run 'TestFleet$$' -count=1 -v -timeout 2h
-	bin/baseline/compare -pgctl bin/baseline/pgctl $(SINGLE)
-	bin/compare $(SINGLE)
-	CGO_ENABLED=0 $(GO) test ./node/daemon -run '^$$' -bench LeaderWith100Agents -benchtime 1x
-
-.PHONY: bench-monitor
-bench-monitor: ## compare pgview's CPU use with pg_activity, and measure its history (15 minutes; docs/benchmarks.md)
-	@if command -v pg_activity >/dev/null; then scripts/install-postgres; else scripts/install-postgres pg-activity; fi
-	CGO_ENABLED=0 $(GO) test ./monitor -run '^$$' -bench . -benchtime 1x -timeout 1h
-
-.PHONY: bench-backup
-bench-backup: ## compare backup, restore and WAL archiving with pgBackRest (5 minutes, 20 GB; docs/benchmarks.md)
-	@if command -v pgbackrest >/dev/null; then scripts/install-postgres; else scripts/install-postgres pgbackrest; fi
-	CGO_ENABLED=0 $(GO) test ./lab/e2e -run '^$$' -bench Backup -benchtime 1x -timeout 1h
-
-.PHONY: bench-tuning
-bench-tuning: ## compare tuned parameters with PostgreSQL's defaults under pgbench (4 minutes, 10 GB; docs/benchmarks.md)
-	@scripts/install-postgres
-	CGO_ENABLED=0 $(GO) test ./lab/e2e -run '^$$' -bench Tuning -benchtime 1x -timeout 1h
-
-.PHONY: bench-import
-bench-import: ## measure the pause of writes in the cutover of 1 GB (3 minutes, 10 GB; docs/benchmarks.md)
-	@scripts/install-postgres
-	CGO_ENABLED=0 $(GO) test ./lab/e2e -run '^$$' -bench Cutover -benchtime 1x -v -timeout 1h
-
-.PHONY: bench-upgrade
-bench-upgrade: ## compare a major upgrade's write pause with a bare pg_upgrade (4 minutes, 12 GB; docs/benchmarks.md)
-	@deps="$${PGCTL_TEST_POSTGRES:-$$(scripts/install-test-deps)}" && PGCTL_TEST_POSTGRES="$$deps" CGO_ENABLED=0 \
-		$(GO) test ./lab/e2e -run '^$$' -bench MajorUpgrade -benchtime 1x -timeout 1h
-
-.PHONY: bench-clients
-bench-clients: build ## measure what applications see of a failover (root, 15 minutes; docs/benchmarks.md)
-	CGO_ENABLED=0 $(GO) build -o bin/compare ./lab/compare
-	@scripts/install-lab clients && bin/compare -clients -times 3
-	PGCTL_LAB='^(pooler: switchover under pgbench|virtual IP: (switchover|power loss of the primary))$$' \
-		$(GO) test ./lab/scenario -run TestScenarios -count=3 -v -timeout 30m
-	$(GO) test ./lab/e2e -run '^$$' -bench Discovery -benchtime 3x
-
-.PHONY: bench-kubernetes
-bench-kubernetes: ## measure how soon an EndpointSlice names a new primary (2 minutes; docs/benchmarks.md)
-	@scripts/install-test-deps >/dev/null
-	$(GO) test ./lab/e2e -run '^$$' -bench Kubernetes -benchtime 3x
-
-.PHONY: bench-console
-bench-console: ## compare creating a cluster in the console and with pgctl apply (1 minute; docs/benchmarks.md)
-	@scripts/install-test-deps >/dev/null
-	$(GO) test ./lab/e2e -run '^$$' -bench Console -benchtime 1x -count 3
+.PHONY: bench
+bench: ## run the benchmark NAME, or list the names (docs/benchmarks.md)
+	@scripts/bench $(NAME)
 
 .PHONY: fuzz
 fuzz: ## run every fuzz target for FUZZTIME (10s)

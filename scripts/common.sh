@@ -53,3 +53,39 @@ postgres_bins() {
 		fi
 	done
 }
+
+# install_test_deps sets PGCTL_TEST_POSTGRES, unless it is set, after installing what the tests need.
+install_test_deps() {
+	PGCTL_TEST_POSTGRES=${PGCTL_TEST_POSTGRES:-$(scripts/install-test-deps)} && export PGCTL_TEST_POSTGRES
+}
+
+# test_environment prepares the shell for running tests.
+test_environment() {
+	umask 022
+	unset NOTIFY_SOCKET          # set under systemd and in its containers; Unbound exits if it may not write to it
+	export CGO_ENABLED=0         # like the product, so that both share the build cache
+	export RAPID_NOFAILFILE=true # later runs would replay the file
+
+	# Test data goes to memory if it fits: only the lab simulates power loss, and it has disks of its own.
+	local free_gb
+	free_gb=$(df -BG --output=avail /dev/shm 2>/dev/null | tr -dc 0-9) || free_gb=0
+	if [ "${free_gb:-0}" -ge 6 ] && ! grep -q ' /dev/shm .*noexec' /proc/mounts; then
+		export TMPDIR=/dev/shm GOTMPDIR=/tmp
+	elif [ "$(id -u)" = 0 ]; then
+		export TMPDIR=/tmp # must be accessible to the postgres user
+	fi
+}
+
+# list_names prints the functions TARGET_* of scripts/TARGET, with the descriptions after their "##".
+list_names() {
+	awk -F '[(][)] [{] ## ' -v target="$1" \
+		'sub("^" target "_", "") && NF == 2 { printf "  make %s NAME=%-11s %s\n", target, $1, $2 }' "scripts/$1"
+}
+
+# require_name TARGET NAME fails with the list of names unless the function TARGET_NAME exists.
+require_name() {
+	declare -F "$1_$2" >/dev/null && return
+	printf 'error: make %s has no NAME=%s; choose one of these:\n' "$1" "$2" >&2
+	list_names "$1" >&2
+	exit 1
+}

@@ -1,6 +1,6 @@
 // Command compare injects the same faults into pgctl, Patroni with etcd, and pg_auto_failover, using the same
 // hosts (lab/hosts) and client (internal/writer). It reports write gaps, lost rows and split brain. Run it
-// with make bench-failover.
+// with make bench NAME=failover.
 package main
 
 import (
@@ -57,7 +57,7 @@ func run(ctx context.Context, args []string) error {
 	flags.StringVar(&o.logDir, "evidence", "", "directory for the host logs of failed or slow runs")
 	flags.DurationVar(&o.timeout, "patience", 90*time.Second, "end a fault after this long even if writes fail")
 	flags.BoolVar(&onlyTable, "table", false, "print the table for -record without running anything")
-	clients := flags.Bool("clients", false, "measure real drivers during a power loss instead (make bench-clients)")
+	clients := flags.Bool("clients", false, "measure real drivers during a power loss instead (make bench NAME=clients)")
 	if err := flags.Parse(args); err != nil {
 		return err
 	}

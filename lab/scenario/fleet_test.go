@@ -25,12 +25,12 @@ const (
 
 var fleetSizes = []int{10, 30}
 
-// TestFleet is the benchmark behind make bench-fleet. It prints what idle clusters cost under plain PostgreSQL, this
-// build and the build in PGCTL_LAB_BASELINE, how the loss of a host with many primaries compares to that of one, what
-// the daemons cost a busy cluster, and whether 100 clusters stay healthy.
+// TestFleet is the benchmark behind make bench NAME=fleet. It prints what idle clusters cost under plain PostgreSQL,
+// this build and the build in PGCTL_LAB_BASELINE, how the loss of a host with many primaries compares to that of one,
+// what the daemons cost a busy cluster, and whether 100 clusters stay healthy.
 func TestFleet(t *testing.T) {
 	if os.Getenv("PGCTL_LAB") != "fleet" {
-		t.Skip("a benchmark; run make bench-fleet")
+		t.Skip("a benchmark; run make bench NAME=fleet")
 	}
 	requireLab(t)
 	var rows, results []string

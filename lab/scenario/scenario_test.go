@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgctl/pgctl/lab/harness"
 	"github.com/pgctl/pgctl/lab/hosts"
 	"github.com/pgctl/pgctl/lab/scenario"
 )
@@ -56,6 +57,7 @@ func TestScenarios(t *testing.T) {
 
 // runScenario runs s and keeps its diagnostics in a subdirectory of out.
 func runScenario(t *testing.T, env *scenario.Env, s scenario.Scenario, limit time.Duration, out, journal string) {
+	skipIfTimeIsUp(t)
 	ctx, cancel := context.WithTimeout(t.Context(), limit)
 	defer cancel()
 	dir := filepath.Join(out, regexp.MustCompile(`[^a-zA-Z0-9]+`).ReplaceAllString(s.Name, "-"))
@@ -158,7 +160,7 @@ func build(t *testing.T, command string) string {
 	return binary
 }
 
-const skipUnlessAll = "slow and needs root; set PGCTL_LAB=all or run make lab-test"
+const skipUnlessAll = "slow and needs root; set PGCTL_LAB=all or run make soak NAME=lab"
 
 // requireFullLab skips the test unless PGCTL_LAB=all and this machine can run a lab.
 func requireFullLab(t *testing.T) {
@@ -169,8 +171,16 @@ func requireFullLab(t *testing.T) {
 	requireLab(t)
 }
 
+func skipIfTimeIsUp(t *testing.T) {
+	t.Helper()
+	if harness.TimeIsUp() {
+		t.Skip(harness.TimeIsUpReason)
+	}
+}
+
 func requireLab(t *testing.T) {
 	t.Helper()
+	skipIfTimeIsUp(t)
 	if missing := hosts.MissingPrerequisites(); len(missing) > 0 {
 		t.Skipf("missing lab prerequisites: %s", strings.Join(missing, "; "))
 	}

@@ -42,7 +42,7 @@ func newLoopFixture(t *testing.T) *fixture {
 func newLVMFixture(t *testing.T) *fixture {
 	group := os.Getenv("PGCTL_TEST_VOLUME_GROUP")
 	if group == "" {
-		t.Skip("needs an empty volume group; make test-lvm provides one in a virtual machine")
+		t.Skip("needs an empty volume group; make soak NAME=lvm provides one in a virtual machine")
 	}
 	store := &volume.Store{DataDir: volumetest.DataDir(t), Run: volume.RunDirectly}
 	return &fixture{T: t, store: store, pool: volume.Pool{Type: volume.LVM, VolumeGroup: group}}
