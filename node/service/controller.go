@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/maphash"
 	"log/slog"
 	"maps"
 	"math/rand/v2"
@@ -13,6 +14,7 @@ import (
 
 	"k8s.io/client-go/util/workqueue"
 
+	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -36,6 +38,19 @@ type Key struct {
 // Keys maps each key of a controller to a version, usually the store index at which its input last changed.
 type Keys map[Key]uint64
 
+// Version returns a version for inputs that have no store index. They must not contain pointers.
+func Version(inputs ...any) uint64 {
+	return maphash.String(versionSeed, fmt.Sprintf("%#v", inputs))
+}
+
+var versionSeed = maphash.MakeSeed()
+
+// Aligned returns the time until the next multiple of interval since boot. Keys that poll with it share one wakeup.
+func Aligned(interval time.Duration) time.Duration { return interval - clock.SinceBoot()%interval }
+
+// Step is Controller.Reconcile for one key.
+type Step func(ctx context.Context) (again time.Duration, err error)
+
 // Controller describes a level-triggered loop. [Runtime] runs it, and supplies the waiting, backoff, panic recovery,
 // events and metrics.
 type Controller struct {
@@ -48,12 +63,16 @@ type Controller struct {
 	Topics []raftstore.Topic
 	Resync time.Duration          // if positive, the longest time between two calls of Keys
 	Wake   func() <-chan struct{} // if not nil, is called before Keys and returns a channel that signals other changes
+	Pause  time.Duration          // the shortest time between two calls of Keys; merges the many changes of a failover
 
 	// Reconcile does the work of one key. Calls for one key never overlap, and those for different keys do not wait for
 	// each other, unless Workers is set. If again is positive, it is called again after that time at the latest. After
 	// an error or a panic it is called again with backoff. It must return soon after ctx is canceled, and release
-	// locks with defer. Panics in goroutines that it starts are not recovered.
+	// locks with defer. Panics in goroutines that it starts are not recovered, so it should use [Each].
 	Reconcile func(ctx context.Context, key Key) (again time.Duration, err error)
+	// New replaces Reconcile for work that remembers something between calls. It is called when a key has appeared, and
+	// the result is used until the key disappears or the controller stops.
+	New func(Key) Step
 
 	Interrupt  bool          // a new version cancels the reconciliation of the old one
 	Workers    int           // limit of concurrent reconciliations; 0 means none
@@ -102,7 +121,7 @@ func (r *Runtime) count(name string, runs, errs uint64, failing int) {
 // Service returns the service that runs c. When it ends, all reconciliations have returned.
 func (r *Runtime) Service(c Controller) Service {
 	return Service{Name: c.Name, Run: func(ctx context.Context) error {
-		l := &loop{Runtime: r, Controller: c, queue: workqueue.NewTypedDelayingQueue[Key](), keys: map[Key]*keyState{}}
+		l := &loop{Runtime: r, Controller: c, queue: workqueue.NewTyped[Key](), keys: map[Key]*keyState{}}
 		ctx, cancel := context.WithCancel(ctx)
 		var wg sync.WaitGroup
 		defer func() {
@@ -120,15 +139,16 @@ func (r *Runtime) Service(c Controller) Service {
 type loop struct {
 	*Runtime
 	Controller
-	queue workqueue.TypedDelayingInterface[Key]
+	queue *workqueue.Typed[Key]
 	keys  map[Key]*keyState
 }
 
 type keyState struct {
 	version  uint64
-	cancel   context.CancelFunc // of the latest reconciliation
-	failures int                // in a row
-	failing  bool               // an event has said so
+	step     Step   // used only by the running reconciliation
+	cancel   func() // ends the running reconciliation, or withdraws the request for the next
+	failures int    // in a row
+	failing  bool   // an event has said so
 }
 
 // watch keeps the keys up to date until ctx is done or the store is closed.
@@ -142,7 +162,9 @@ func (l *loop) watch(ctx context.Context) error {
 		if l.Keys != nil {
 			keys = l.Keys(state)
 		}
-		l.setKeys(keys)
+		if l.setKeys(keys); l.Pause > 0 && clock.Sleep(ctx, l.Pause) != nil {
+			return nil
+		}
 		if err := l.await(ctx, state.Index(), wake); err != nil {
 			return err
 		}
@@ -214,6 +236,7 @@ func (l *loop) reconcile(ctx context.Context, key Key) (e model.Event) {
 	l.mu.Lock()
 	s := l.keys[key]
 	if s != nil {
+		s.cancel()
 		s.cancel = cancel
 	}
 	l.mu.Unlock()
@@ -221,8 +244,8 @@ func (l *loop) reconcile(ctx context.Context, key Key) (e model.Event) {
 		return e
 	}
 	var again time.Duration
-	err := recovering(l.Log, l.Name, func() (err error) {
-		again, err = l.Reconcile(ctx, key)
+	err := Recovering(l.Log, l.Name, func() (err error) {
+		again, err = l.call(ctx, key, s)
 		return err
 	})
 	l.mu.Lock()
@@ -231,6 +254,7 @@ func (l *loop) reconcile(ctx context.Context, key Key) (e model.Event) {
 	if key.Name != "" {
 		subject += " (" + key.Name + ")"
 	}
+	subject += " on " + l.Host
 	switch {
 	case ctx.Err() != nil: // the key is gone, or has been queued for its new version
 		return e
@@ -257,9 +281,20 @@ func (l *loop) reconcile(ctx context.Context, key Key) (e model.Event) {
 		}
 	}
 	if again > 0 {
-		l.queue.AddAfter(key, again)
+		timer := time.AfterFunc(again, func() { l.queue.Add(key) })
+		s.cancel = func() { timer.Stop() }
 	}
 	return e
+}
+
+func (l *loop) call(ctx context.Context, key Key, s *keyState) (again time.Duration, err error) {
+	if l.New == nil {
+		return l.Reconcile(ctx, key)
+	}
+	if s.step == nil {
+		s.step = l.New(key)
+	}
+	return s.step(ctx)
 }
 
 // Backoff returns the delay after a number of failures in a row: first, doubled for each further failure up to limit,

@@ -2,6 +2,7 @@ package service
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -87,7 +88,7 @@ func TestKeysFailIndependently(t *testing.T) {
 			case key.Cluster == "hangs":
 				<-ctx.Done()
 			case key.Cluster == "panics" && broken:
-				panic("bug")
+				Each([]int{1, 2}, func(int, int) { panic("bug") })
 			case key.Cluster == "fails" && broken:
 				return 0, errTest
 			case key.Cluster == "polls":
@@ -165,4 +166,33 @@ func TestChangesOfKeys(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A key has its own memory until it disappears, and only its latest request to be called again counts.
+func TestStepRemembers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		began := time.Now()
+		calls := make(chan string, 100)
+		b := startBench(t, Controller{Pause: time.Second, New: func(Key) Step {
+			n := 0
+			return func(context.Context) (time.Duration, error) {
+				n++
+				calls <- fmt.Sprint(n, "@", time.Since(began))
+				return 10 * time.Second, nil
+			}
+		}})
+		synctest.Wait()
+		b.set(map[string]uint64{"a": Version("x")}, 0) // each change waits for the pause
+		b.set(map[string]uint64{"a": Version("x")}, 0)
+		b.set(map[string]uint64{"a": Version("y")}, 15*time.Second)
+		b.set(nil, time.Minute)
+		b.set(map[string]uint64{"a": Version("y")}, 0)
+		var got []string
+		for len(calls) > 0 {
+			got = append(got, <-calls)
+		}
+		if want := []string{"1@1s", "2@3s", "3@13s", "1@1m18s"}; !slices.Equal(got, want) {
+			t.Errorf("calls %q, want %q", got, want)
+		}
+	})
 }

@@ -2,6 +2,7 @@ package service
 
 import (
 	"context"
+	"sync"
 )
 
 // LeaderWatcher reports Raft leadership. It is implemented by *raftstore.Store.
@@ -39,14 +40,16 @@ func WhileLeader(store LeaderWatcher, s Service) Service {
 // runUntil calls run with a context that is canceled when stop is closed. It ignores errors after cancellation.
 func runUntil(ctx context.Context, stop <-chan struct{}, run func(context.Context) error) error {
 	ctx, cancel := context.WithCancel(ctx)
+	var wg sync.WaitGroup
+	defer wg.Wait() // afterwards, the goroutine must not take a value from stop
 	defer cancel()
-	go func() {
+	wg.Go(func() {
 		select {
 		case <-stop:
 			cancel()
 		case <-ctx.Done():
 		}
-	}()
+	})
 	if err := run(ctx); ctx.Err() == nil {
 		return err
 	}

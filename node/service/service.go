@@ -74,7 +74,7 @@ func (s Service) supervise(ctx context.Context, log *slog.Logger) error {
 	}
 	for failures := 1; ; failures++ {
 		started := time.Now()
-		err := recovering(log, s.Name, func() error { return s.Run(ctx) })
+		err := Recovering(log, s.Name, func() error { return s.Run(ctx) })
 		if err == nil || ctx.Err() != nil {
 			return nil
 		}
@@ -91,8 +91,8 @@ func (s Service) supervise(ctx context.Context, log *slog.Logger) error {
 
 var errPanic = errors.New("panic")
 
-// recovering calls run and converts a panic to an error.
-func recovering(log *slog.Logger, name string, run func() error) (err error) {
+// Recovering calls run and converts a panic to an error.
+func Recovering(log *slog.Logger, name string, run func() error) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			log.Error("service panicked", "service", name, "panic", p, "stack", string(debug.Stack()))
@@ -100,4 +100,24 @@ func recovering(log *slog.Logger, name string, run func() error) (err error) {
 		}
 	}()
 	return run()
+}
+
+// Each calls do concurrently for all items and waits for the calls. If one panics, Each panics in its caller, where a
+// controller or the HTTP server recovers.
+func Each[T any](items []T, do func(n int, item T)) {
+	var wg sync.WaitGroup
+	panics := make(chan string, len(items))
+	for n, item := range items {
+		wg.Go(func() {
+			defer func() {
+				if p := recover(); p != nil {
+					panics <- fmt.Sprintf("%v\n%s", p, debug.Stack())
+				}
+			}()
+			do(n, item)
+		})
+	}
+	if wg.Wait(); len(panics) > 0 {
+		panic(<-panics)
+	}
 }
