@@ -11,6 +11,7 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/server"
+	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/node/standby"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -109,20 +110,13 @@ func (h handlers) prove(
 func (h handlers) holders(
 	ctx context.Context, state *raftstore.State, instances []model.Instance, end model.Position,
 ) (holders []model.Incarnation) {
-	results := make(chan model.Incarnation, len(instances))
-	for _, i := range instances {
-		go func() {
-			if e, err := h.inspect(ctx, state, i, followerTimeout); err != nil || e.End != end {
-				i.Incarnation = ""
-			}
-			results <- i.Incarnation
-		}()
-	}
-	for range instances {
-		if incarnation := <-results; incarnation != "" {
-			holders = append(holders, incarnation)
+	holders = make([]model.Incarnation, len(instances))
+	service.Each(instances, func(n int, i model.Instance) {
+		if e, err := h.inspect(ctx, state, i, followerTimeout); err == nil && e.End == end {
+			holders[n] = i.Incarnation
 		}
-	}
+	})
+	holders = slices.DeleteFunc(holders, func(i model.Incarnation) bool { return i == "" })
 	slices.Sort(holders)
 	return holders
 }

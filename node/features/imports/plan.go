@@ -6,12 +6,12 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"sync"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/placement"
 	"github.com/pgctl/pgctl/node/server"
+	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/provision/manifest"
 	"github.com/pgctl/pgctl/provision/postgres/source"
 	"github.com/pgctl/pgctl/raftstore"
@@ -129,15 +129,11 @@ func (h handlers) probe(ctx context.Context, hosts []model.Host, request ProbeRe
 	ctx, cancel := context.WithTimeout(ctx, leaderTimeout)
 	defer cancel()
 	probes := make([]*HostProbe, len(hosts))
-	var wg sync.WaitGroup
-	for i, host := range hosts {
-		wg.Go(func() {
-			if p := new(HostProbe); h.peers.Call(ctx, host.API, MethodProbe, request, p) == nil {
-				probes[i] = p
-			}
-		})
-	}
-	wg.Wait()
+	service.Each(hosts, func(i int, host model.Host) {
+		if p := new(HostProbe); h.peers.Call(ctx, host.API, MethodProbe, request, p) == nil {
+			probes[i] = p
+		}
+	})
 	return probes
 }
 

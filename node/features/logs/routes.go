@@ -15,6 +15,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/server"
+	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
@@ -144,16 +145,14 @@ func (r *Reader) readAll(
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	pages, errs := make([]page, len(instances)), make([]error, len(instances))
-	var wg sync.WaitGroup
-	for n, i := range instances {
+	service.Each(instances, func(n int, i model.Instance) {
 		one := q
 		one.Instance = i.Name
 		if after, ok := c.Positions[i.Name]; ok {
 			one.After = &after
 		}
-		wg.Go(func() { pages[n], errs[n] = r.read(ctx, state, i, one) })
-	}
-	wg.Wait()
+		pages[n], errs[n] = r.read(ctx, state, i, one)
+	})
 
 	var names []string
 	var answers []page
