@@ -24,6 +24,7 @@ import (
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/provision/config"
 	"github.com/pgctl/pgctl/provision/manifest"
+	pgconfig "github.com/pgctl/pgctl/provision/postgres/config"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
@@ -58,7 +59,10 @@ func New(tb testing.TB) *Backend {
 	password, err := b.Store.Encrypt([]byte("s3cret"))
 	check(tb, err)
 	b.Commit(slices.Concat(commands, Cluster(tb, "shop"), []raftstore.Command{
-		raftstore.PutSecrets{Secrets: []model.Secret{{Cluster: "shop", User: "app", Ciphertext: password}}},
+		raftstore.PutSecrets{Secrets: []model.Secret{
+			{Cluster: "shop", User: "app", Ciphertext: password},
+			{Cluster: "shop", User: pgconfig.ReplicationRole, Ciphertext: password},
+		}},
 		Events(model.Event{Cluster: "shop", Kind: "cluster.created", Message: "cluster created"}),
 	})...)
 	b.Commit(Events(
@@ -125,8 +129,7 @@ func (b *Backend) SetLeadership(cluster string, change func(*model.Leadership), 
 	return b.Commit(append(commands, raftstore.SetLeadership{Expect: expect, Next: l})...)
 }
 
-// Options returns the options of a server with all routes. The certificate with the common name "reader" belongs to a
-// viewer, and any other to an admin.
+// Options returns the options of a server with all routes. Every verified certificate belongs to an admin.
 func (b *Backend) Options() server.Options {
 	log := slog.New(slog.DiscardHandler)
 	daemon := config.Daemon{Name: "db1"}
@@ -143,13 +146,10 @@ func (b *Backend) Options() server.Options {
 		},
 	})
 	options.Routes = append(options.Routes, features.Routes(features.Deps{
-		Host: "db1", Store: b.Store, Peers: peers, Logs: &logs.Reader{Host: "db1", Store: b.Store, Peers: peers},
-		HeartbeatAges: heartbeats{b}.Hosts,
+		Host: "db1", Store: b.Store, Peers: peers, HeartbeatAges: heartbeats{b}.Hosts,
+		Logs: &logs.Reader{Store: b.Store, Peers: peers},
 	})...)
 	options.IdentifyCertificate = func(c *x509.Certificate) (model.Caller, bool) {
-		if c.Subject.CommonName == "reader" {
-			return model.Caller{Name: "reader", Role: model.Viewer}, true
-		}
 		return model.Caller{Name: cmp.Or(c.Subject.CommonName, "me"), Role: model.Admin}, true
 	}
 	return options

@@ -1,103 +1,61 @@
 package apitest
 
 import (
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
-	"crypto/x509/pkix"
-	"encoding/pem"
 	"io"
 	"log"
-	"math/big"
-	"net"
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/node/server"
+	"github.com/pgctl/pgctl/provision/pki"
 )
 
 // CA issues certificates for a test.
 type CA struct {
 	dir  string
-	cert *x509.Certificate
-	key  *ecdsa.PrivateKey
+	root *pki.CA
 }
 
 // NewCA creates a CA and writes ca.pem to dir.
 func NewCA(tb testing.TB, dir string) *CA {
 	tb.Helper()
-	a := &CA{dir: dir}
-	a.cert, a.key = a.issue(tb, "ca")
-	return a
+	root, err := pki.NewCA("test", time.Now())
+	check(tb, err)
+	check(tb, root.Save(filepath.Join(dir, "ca.pem"), filepath.Join(dir, "ca-key.pem")))
+	return &CA{dir, root}
 }
 
-// Issue writes NAME.pem and NAME-key.pem to the CA's directory.
-func (a *CA) Issue(tb testing.TB, name string) {
+// Issue writes NAME.pem and NAME-key.pem to the CA's directory, and returns the settings of a client or server that
+// presents them and trusts the CA.
+func (a *CA) Issue(tb testing.TB, name string) *tls.Config {
 	tb.Helper()
-	a.issue(tb, name)
-}
-
-func (a *CA) issue(tb testing.TB, name string) (*x509.Certificate, *ecdsa.PrivateKey) {
-	tb.Helper()
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	request := pki.Request{Name: name, Role: pki.Server, Addresses: []string{"127.0.0.1"}, Validity: time.Hour}
+	issued, err := a.root.Issue(request, time.Now())
 	check(tb, err)
-	template := &x509.Certificate{
-		SerialNumber: big.NewInt(time.Now().UnixNano()), Subject: pkix.Name{CommonName: name},
-		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour),
-		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth, x509.ExtKeyUsageServerAuth},
-		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
-	}
-	parent, signer := a.cert, a.key
-	if parent == nil {
-		template.IsCA, template.BasicConstraintsValid, template.KeyUsage = true, true, x509.KeyUsageCertSign
-		template.ExtKeyUsage = nil
-		parent, signer = template, key
-	}
-	der, err := x509.CreateCertificate(rand.Reader, template, parent, &key.PublicKey, signer)
+	certificate, key := filepath.Join(a.dir, name+".pem"), filepath.Join(a.dir, name+"-key.pem")
+	check(tb, issued.Save(certificate, key))
+	pair, err := tls.LoadX509KeyPair(certificate, key)
 	check(tb, err)
-	secret, err := x509.MarshalPKCS8PrivateKey(key)
-	check(tb, err)
-	a.write(tb, name+".pem", "CERTIFICATE", der)
-	a.write(tb, name+"-key.pem", "PRIVATE KEY", secret)
-	cert, err := x509.ParseCertificate(der)
-	check(tb, err)
-	return cert, key
-}
-
-func (a *CA) write(tb testing.TB, name, kind string, der []byte) {
-	tb.Helper()
-	text := pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der})
-	check(tb, os.WriteFile(filepath.Join(a.dir, name), text, 0o600))
-}
-
-func check(tb testing.TB, err error) {
-	tb.Helper()
-	if err != nil {
-		tb.Fatal(err)
+	pair.Certificate = append(pair.Certificate, a.root.Certificate.Raw)
+	pool := x509.NewCertPool()
+	pool.AddCert(a.root.Certificate)
+	return &tls.Config{
+		Certificates: []tls.Certificate{pair}, RootCAs: pool, ClientCAs: pool, ClientAuth: tls.VerifyClientCertIfGiven,
 	}
 }
 
-// Serve serves handler with the daemon's TLS settings until the test ends, and returns the address.
+// Serve serves handler over TLS until the test ends, and returns the address.
 func (a *CA) Serve(tb testing.TB, handler http.Handler) string {
 	tb.Helper()
-	a.Issue(tb, "host")
-	pair, err := tls.LoadX509KeyPair(filepath.Join(a.dir, "host.pem"), filepath.Join(a.dir, "host-key.pem"))
-	check(tb, err)
-	pair.Certificate = append(pair.Certificate, a.cert.Raw)
-	pool := x509.NewCertPool()
-	pool.AddCert(a.cert)
 	s := httptest.NewUnstartedServer(handler)
-	s.TLS = &tls.Config{
-		Certificates: []tls.Certificate{pair}, ClientCAs: pool, ClientAuth: tls.VerifyClientCertIfGiven,
-		MinVersion: tls.VersionTLS13,
-	}
+	s.TLS = a.Issue(tb, "host")
 	s.Config.ErrorLog = log.New(io.Discard, "", 0) // connections that tests break on purpose
 	s.StartTLS()
 	tb.Cleanup(func() { s.CloseClientConnections(); s.Close() })
@@ -116,14 +74,22 @@ func Start(tb testing.TB, options server.Options) client.Config {
 	}
 }
 
-// TLS returns the TLS settings of config, for use with a plain HTTP client.
-func TLS(tb testing.TB, config client.Config) *tls.Config {
-	tb.Helper()
-	pair, err := tls.LoadX509KeyPair(config.Cert, config.Key)
-	check(tb, err)
-	pem, err := os.ReadFile(config.CA)
-	check(tb, err)
-	pool := x509.NewCertPool()
-	pool.AppendCertsFromPEM(pem)
-	return &tls.Config{Certificates: []tls.Certificate{pair}, RootCAs: pool, MinVersion: tls.VersionTLS13}
+// Do sends a request to h with the verified certificate of an admin.
+func Do(h http.Handler, method, path, body string) *httptest.ResponseRecorder {
+	r := httptest.NewRequest(method, path, strings.NewReader(body))
+	r.TLS = &tls.ConnectionState{VerifiedChains: [][]*x509.Certificate{{{}}}}
+	w := httptest.NewRecorder()
+	h.ServeHTTP(w, r)
+	return w
+}
+
+// DoWithAuth sends a request to h with no certificate and the given Authorization header, if it is not empty.
+func DoWithAuth(h http.Handler, authorization, method, path, body string) *httptest.ResponseRecorder {
+	r := httptest.NewRequest(method, path, strings.NewReader(body))
+	if authorization != "" {
+		r.Header.Set("Authorization", authorization)
+	}
+	w := httptest.NewRecorder()
+	h.ServeHTTP(w, r)
+	return w
 }

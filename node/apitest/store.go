@@ -34,3 +34,10 @@ func NewStore(tb testing.TB) *raftstore.Store {
 	}
 	return store
 }
+
+func check(tb testing.TB, err error) {
+	tb.Helper()
+	if err != nil {
+		tb.Fatal(err)
+	}
+}

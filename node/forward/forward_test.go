@@ -9,12 +9,10 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/apitest"
 	"github.com/pgctl/pgctl/node/forward"
@@ -73,14 +71,12 @@ func newAPI(t *testing.T) http.Handler {
 	if _, err := server.Commit(t.Context(), store, commands...); err != nil {
 		t.Fatal(err)
 	}
-	ca.Issue(t, "db1")
-	config := apitest.TLS(t, client.Config{
-		CA: filepath.Join(dir, "ca.pem"), Cert: filepath.Join(dir, "db1.pem"), Key: filepath.Join(dir, "db1-key.pem"),
-	})
+	config := ca.Issue(t, "db1")
 	peers := peer.NewClient(func(string) *tls.Config { return config }, nil)
 	t.Cleanup(peers.Close)
 	options := apitest.On(t, store).Options()
-	options.Routes = forward.Forwarder{Host: "db1", Store: store, Peers: peers}.Routes(routesOf("db1"))
+	forwarder := forward.Forwarder{Host: "db1", Store: store, Peers: peers}
+	options.Routes = append(options.Routes, forwarder.Routes(routesOf("db1"))...)
 	return server.New(options)
 }
 

@@ -5,7 +5,6 @@ import (
 	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
-	"crypto/x509/pkix"
 	"encoding/json"
 	"io"
 	"net/http"
@@ -17,7 +16,6 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/model/names"
 	"github.com/pgctl/pgctl/node/apitest"
 	"github.com/pgctl/pgctl/node/backend"
 	"github.com/pgctl/pgctl/node/features"
@@ -27,7 +25,8 @@ import (
 
 // allRoutes returns the routes that a daemon serves, including those of features.
 func allRoutes() []server.Route {
-	return server.AllRoutes(server.Options{Routes: features.Routes(features.Deps{})})
+	routes := append(backend.Routes(backend.Deps{}), features.Routes(features.Deps{})...)
+	return server.AllRoutes(server.Options{Routes: routes})
 }
 
 // forEachRoute calls f for every route, with the names of existing objects as path parameters.
@@ -55,13 +54,13 @@ func addToken(t *testing.T, store *raftstore.Store, role model.Role, name, team 
 
 // Without valid credentials, only the anonymous routes are accessible.
 func TestUnauthenticatedAccess(t *testing.T) {
-	backend := apitest.New(t)
-	store := backend.Store
+	b := apitest.New(t)
+	store := b.Store
 	addToken(t, store, model.Admin, "late", "", -time.Second)
 	addToken(t, store, model.Admin, "good", "", time.Hour)
-	plain := server.NewPublic(backend.Options())
+	plain := server.NewPublic(b.Options())
 	forEachRoute(func(method, path string) {
-		h := server.New(backend.Options()) // a new handler resets the limit on invalid tokens
+		h := server.New(b.Options()) // a new handler resets the limit on invalid tokens
 		public := strings.HasSuffix(path, "/endpoints") || path == "/v1/version" || path == "/v1/health" ||
 			path == "/v1/openapi.yaml"
 		for _, auth := range []string{
@@ -88,7 +87,7 @@ func TestUnauthenticatedAccess(t *testing.T) {
 
 // A viewer reads, an operator changes clusters, and an admin may do everything.
 func TestRoles(t *testing.T) {
-	store := apitest.NewStore(t)
+	store := apitest.New(t).Store
 	addToken(t, store, model.Viewer, "old", "", time.Hour)
 	for _, role := range []model.Role{model.Viewer, model.Operator, model.Admin} {
 		addToken(t, store, role, string(role), "", time.Hour)
@@ -104,7 +103,7 @@ func TestRoles(t *testing.T) {
 		secret := strings.HasSuffix(path, "/password") || strings.HasSuffix(path, "/snapshot") ||
 			strings.HasPrefix(path, "/v1/tokens") || path == "/v1/audit" || path == "/v1/vip-pools"
 		ofCluster := strings.HasPrefix(path, "/v1/clusters") || strings.HasPrefix(path, "/v1/instances") ||
-			path == "/v1/apply" || path == "/v1/import-plan"
+			strings.HasPrefix(path, "/v1/operations") || path == "/v1/apply" || path == "/v1/import-plan"
 		reads := method == "GET" || path == "/v1/convert"
 		for role, allowed := range map[model.Role]bool{
 			model.Viewer: reads && !secret, model.Operator: !secret && (reads || ofCluster),
@@ -122,22 +121,26 @@ func TestRoles(t *testing.T) {
 		t.Errorf("tried: %v", tested)
 	}
 	r := httptest.NewRequest("PUT", "/v1/settings/x", strings.NewReader("1"))
-	r.TLS = &tls.ConnectionState{VerifiedChains: [][]*x509.Certificate{{{Subject: pkix.Name{CommonName: "reader"}}}}}
+	r.TLS = &tls.ConnectionState{VerifiedChains: [][]*x509.Certificate{{{}}}}
 	w := httptest.NewRecorder()
-	if server.New(apitest.New(t).Options()).ServeHTTP(w, r); w.Code != http.StatusForbidden {
+	options := apitest.On(t, store).Options()
+	options.IdentifyCertificate = func(*x509.Certificate) (model.Caller, bool) {
+		return model.Caller{Name: "reader", Role: model.Viewer}, true
+	}
+	if server.New(options).ServeHTTP(w, r); w.Code != http.StatusForbidden {
 		t.Errorf("write with a viewer certificate: got %d, want 403", w.Code)
 	}
 }
 
 // A caller restricted to a team can neither see nor create the clusters of other teams.
 func TestTeams(t *testing.T) {
-	backend := apitest.New(t) // shop belongs to acme
-	store := backend.Store
+	b := apitest.New(t) // shop belongs to acme
+	store := b.Store
 	for _, role := range []model.Role{model.Viewer, model.Operator, model.Admin} {
 		addToken(t, store, role, "ours-"+string(role), "acme", time.Hour)
 		addToken(t, store, role, "theirs-"+string(role), "ecom", time.Hour)
 	}
-	h := server.New(backend.Options())
+	h := server.New(b.Options())
 	for _, c := range []struct {
 		who, method, path, body string
 		status                  int
@@ -148,10 +151,16 @@ func TestTeams(t *testing.T) {
 		{"theirs-viewer", "GET", "/v1/status", "", 200, `"clusters":[]`},
 		{"theirs-viewer", "GET", "/v1/hosts", "", 200, `"name":"db1"`},
 		{"theirs-viewer", "GET", "/v1/events?cluster=shop", "", 404, "no cluster"},
-		{"theirs-viewer", "GET", "/v1/events", "", 200, `"events":[{"index":5,"seq":1,`},
+		{"theirs-viewer", "GET", "/v1/events", "", 200, `"kind":"host.slow"`},
+		{"theirs-viewer", "GET", "/v1/events?after=1", "", 200, `"kind":"host.slow"`},
+		{"theirs-viewer", "GET", "/v1/rebalance", "", 200, ""},
+		{"theirs-viewer", "GET", "/v1/clusters/shpo", "", 404, "pgctl list"},
+		{"theirs-operator", "PUT", "/v1/clusters/shop", `{"name":"shop","team":"acme"}`, 403, "of team ecom"},
+		{"theirs-operator", "PUT", "/v1/clusters/shop", `{"name":"shop","team":"ecom"}`, 409, "outside your team"},
+		{"ours-operator", "PUT", "/v1/clusters/new", `{"name":"new","team":"acme","spec":{"version":15}}`, 200, "acme"},
 		{"theirs-operator", "DELETE", "/v1/clusters/shop", "", 404, "no cluster"},
 		{"theirs-operator", "POST", "/v1/clusters/shop/switchover", "", 404, "no cluster"},
-		{"theirs-operator", "POST", "/v1/apply", `[{name: new, version: 15}]`, 403, "of team ecom"},
+		{"theirs-operator", "POST", "/v1/apply", apitest.Manifest("new", 1), 403, "of team ecom"},
 		{"theirs-admin", "GET", "/v1/clusters/shop/users/app/password", "", 404, "no cluster"},
 		{"ours-admin", "GET", "/v1/clusters/shop/users/app/password", "", 200, "s3cret"},
 		{"ours-admin", "POST", "/v1/hosts/db1/drain", "", 403, "restricted to"},
@@ -163,19 +172,27 @@ func TestTeams(t *testing.T) {
 		if w.Code != c.status || !strings.Contains(w.Body.String(), c.has) {
 			t.Errorf("%s %s by %s: %d %s", c.method, c.path, c.who, w.Code, w.Body)
 		}
+		if w.Code == 200 && strings.HasPrefix(c.who, "theirs") && strings.Contains(w.Body.String(), "shop") {
+			t.Errorf("%s %s shows another team's cluster: %s", c.method, c.path, w.Body)
+		}
 	}
+	forEachRoute(func(method, path string) {
+		if strings.HasPrefix(path, "/v1/clusters/shop/") && !strings.HasSuffix(path, "/endpoints") {
+			if w := apitest.DoWithAuth(h, "Bearer theirs-admin", method, path, ""); w.Code != http.StatusNotFound {
+				t.Errorf("%s %s by another team: %d %s", method, path, w.Code, w.Body)
+			}
+		}
+	})
 }
 
 func TestTeamsDoNotSeeEventsOfGitSources(t *testing.T) {
-	backend := apitest.New(t)
-	store := backend.Store
+	b := apitest.New(t)
+	store := b.Store
 	addToken(t, store, model.Viewer, "team", "acme", time.Hour)
 	addToken(t, store, model.Viewer, "all", "", time.Hour)
-	backend.Update(func(s *apitest.State) {
-		s.Events = append(s.Events, model.Event{Index: s.LastIndex, Kind: "sync.failed", Message: "merger"})
-	})
+	b.Commit(apitest.Events(model.Event{Kind: "sync.failed", Message: "merger"}))
 	for who, sees := range map[string]bool{"team": false, "all": true} {
-		w := apitest.DoWithAuth(server.New(backend.Options()), "Bearer "+who, "GET", "/v1/events", "")
+		w := apitest.DoWithAuth(server.New(b.Options()), "Bearer "+who, "GET", "/v1/events", "")
 		if w.Code != 200 || strings.Contains(w.Body.String(), "merger") != sees {
 			t.Errorf("%s: %d %s", who, w.Code, w.Body)
 		}
@@ -184,11 +201,11 @@ func TestTeamsDoNotSeeEventsOfGitSources(t *testing.T) {
 
 // Rate limits affect neither other callers nor certificates from the same address.
 func TestLimits(t *testing.T) {
-	backend := apitest.New(t)
-	store := backend.Store
+	b := apitest.New(t)
+	store := b.Store
 	addToken(t, store, model.Viewer, "busy", "", time.Hour)
 	addToken(t, store, model.Viewer, "calm", "", time.Hour)
-	options := backend.Options()
+	options := b.Options()
 	options.RateLimit = 1
 	h := server.New(options)
 	codes := map[int]int{}
@@ -220,16 +237,15 @@ func TestLimits(t *testing.T) {
 
 // The audit log records accepted and denied requests with their origin, and no secrets.
 func TestAudit(t *testing.T) {
-	backend := apitest.New(t)
-	store := backend.Store
+	b := apitest.New(t)
+	store := b.Store
 	addToken(t, store, model.Viewer, "eve", "", time.Hour)
-	h := server.New(backend.Options())
-	const same = `[{name: shop, version: 15, instances: 3, parameters: {work_mem: 8MB}}]`
-	apitest.Do(h, "POST", "/v1/apply", same)
-	apitest.Do(h, "POST", "/v1/apply?dryRun=true", `[{name: new, version: 15}]`)
+	h := server.New(b.Options())
+	apitest.Do(h, "POST", "/v1/apply", apitest.Manifest("shop", 3))
+	apitest.Do(h, "POST", "/v1/apply?dryRun=true", apitest.Manifest("new", 1))
 	apitest.Do(h, "GET", "/v1/clusters", "")
-	apitest.Do(h, "POST", "/v1/apply", `[{name: new, version: 15}]`)
-	apitest.Do(h, "PUT", "/v1/settings/key", `"s3cret"`)
+	apitest.Do(h, "POST", "/v1/apply", apitest.Manifest("new", 1))
+	apitest.Do(h, "PUT", "/v1/settings/custom.key", `"s3cret"`)
 	apitest.Do(h, "GET", "/v1/clusters/shop/users/app/password", "")
 	apitest.Do(h, "POST", "/v1/clusters/shop/failover", `{"to":"shop-2","allowDataLoss":true}`)
 	apitest.DoWithAuth(h, "Bearer eve", "DELETE", "/v1/clusters/shop", "")
@@ -250,9 +266,9 @@ func TestAudit(t *testing.T) {
 	}
 	want := []string{
 		"me|POST /apply|new||done",
-		"me|PUT /settings/key|||done",
+		"me|PUT /settings/custom.key|||done",
 		"me|GET /clusters/shop/users/app/password|shop||done",
-		`me|POST /clusters/shop/failover|shop|{"to":"shop-2","allowDataLoss":true}|done`,
+		`me|POST /clusters/shop/failover|shop|{"to":"shop-2","allowDataLoss":true}|requested`,
 		"eve|DELETE /clusters/shop|shop||unauthorized",
 		"me|DELETE /clusters/" + strings.Repeat("a", 23) + "|aaaa||not_found",
 	}
@@ -261,14 +277,23 @@ func TestAudit(t *testing.T) {
 	}
 }
 
+// cutOff is the store of a daemon that has not heard from the Raft leader for a minute.
+type cutOff struct {
+	server.Store
+	err error
+}
+
+func (cutOff) Age() time.Duration                { return time.Minute }
+func (c cutOff) Linearize(context.Context) error { return c.err }
+
 // A daemon that is cut off from the servers cannot know whether a token was revoked.
 func TestStaleDaemonLimitsTokensToReads(t *testing.T) {
-	backend := apitest.New(t)
-	store := backend.Store
+	b := apitest.New(t)
+	store := b.Store
 	addToken(t, store, model.Admin, "me", "", time.Hour)
-	backend.Update(func(f *apitest.State) { f.Age = time.Minute })
-	backend.Fail(model.Errorf(model.CodeUnavailable, "no leader"))
-	h := server.New(backend.Options())
+	options := b.Options()
+	options.Store = cutOff{store, model.Errorf(model.CodeUnavailable, "no leader")}
+	h := server.New(options)
 	for path, status := range map[string]int{
 		"/v1/clusters": 200, "/v1/clusters/shop/users/app/password": http.StatusServiceUnavailable,
 	} {
@@ -281,22 +306,25 @@ func TestStaleDaemonLimitsTokensToReads(t *testing.T) {
 	}
 }
 
-// stuckLog is an audit log that blocks until answered is closed.
-type stuckLog struct{ answered chan struct{} }
+// stuckLog is a store whose writes block until answered is closed.
+type stuckLog struct {
+	server.Store
+	answered chan struct{}
+}
 
-func (l stuckLog) RecordAuditEntry(ctx context.Context, _ model.AuditEntry, _ ...model.Event) error {
+func (l stuckLog) Apply(ctx context.Context, _ ...raftstore.Command) (raftstore.Result, error) {
 	select {
 	case <-l.answered:
-		return nil
+		return raftstore.Result{}, nil
 	case <-ctx.Done():
-		return ctx.Err()
+		return raftstore.Result{}, ctx.Err()
 	}
 }
 
 func TestResponseDoesNotWaitForAuditLog(t *testing.T) {
 	options := apitest.New(t).Options()
-	log := stuckLog{make(chan struct{})}
-	options.Audit = log
+	log := stuckLog{options.Store, make(chan struct{})}
+	options.Store = log
 	handler := server.New(options)
 	finished := make(chan struct{})
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

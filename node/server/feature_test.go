@@ -11,7 +11,7 @@ import (
 )
 
 func TestFeatureRouteScopeAndLimits(t *testing.T) {
-	store := apitest.NewStore(t)
+	store := apitest.New(t).Store
 	addToken(t, store, model.Operator, "ours", "acme", time.Hour)
 	addToken(t, store, model.Operator, "theirs", "ecom", time.Hour)
 	options := apitest.On(t, store).Options()

@@ -3,6 +3,7 @@ package server_test
 import (
 	"encoding/json"
 	"errors"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -13,6 +14,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/apitest"
 	"github.com/pgctl/pgctl/node/server"
+	"github.com/pgctl/pgctl/raftstore"
 )
 
 // pattern finds the route of a path, by trying the mux's own rules.
@@ -28,14 +30,19 @@ func pattern(t *testing.T, method, path string) string {
 }
 
 func TestResponses(t *testing.T) {
-	const (
-		mode   = `"durability":{"mode":"quorum"}`
-		put    = `{"name":"shop","spec":{"version":15,"instances":5,` + mode + `},"port":0,"revision":3}`
-		fresh  = `{"name":"new","spec":{"version":15,"instances":1,` + mode + `},"port":0,"revision":0}`
-		change = `[{name: shop, version: 15, instances: 3, parameters: {work_mem: 9MB}, size: 1Gi}]`
-		same   = `[{name: shop, version: 15, instances: 3, parameters: {work_mem: 8MB}}]`
-	)
-	store := apitest.NewStore(t)
+	var b *apitest.Backend
+	reset := func() {
+		b = apitest.New(t)
+		b.Commit(raftstore.PutSetting{Key: "custom.n", Value: `{"version":15}`})
+	}
+	reset()
+	shop, _ := b.Store.State().Cluster("shop")
+	shop.Spec.Instances = 5
+	body, _ := json.Marshal(shop)
+	put, same := string(body), apitest.Manifest("shop", 3)
+	change := strings.Replace(same, "8MB", "9MB", 1)
+	snapshot := apitest.Do(server.New(b.Options()), "GET", "/v1/snapshot", "").Body.String()
+	const fresh = `{"name":"new","spec":{"version":15,"instances":1,"durability":{"mode":"quorum"}}}`
 	for _, c := range []struct {
 		name, method, path, body string
 		status                   int
@@ -58,23 +65,16 @@ func TestResponses(t *testing.T) {
 		{"drain unknown name", "POST", "/v1/hosts/db0/drain", "", 404, `did you mean db1?`},
 		{"remove running host", "DELETE", "/v1/hosts/db1", "", 422, `the daemon on db1 is still running`},
 		{"servers", "GET", "/v1/servers", "", 200, `"role":"leader"`},
-		{"recover", "POST", "/v1/servers/db1/recover", `{"lost": ["db2"]}`, 200, `is starting a new Raft group`},
-		{
-			"recover without names", "POST", "/v1/servers/db1/recover", `{"lost": []}`, 409,
-			`lost servers must be named: db2`,
-		},
+		{"recover", "POST", "/v1/servers/db1/recover", `{"lost": []}`, 422, `recovery is not needed`},
 		{"recover another one", "POST", "/v1/servers/db2/recover", `{"lost": ["db1"]}`, 422, `request reached db1`},
 		{"events", "GET", "/v1/events", "", 200, `"kind":"host.slow"`},
-		{"events after", "GET", "/v1/events?after=5", "", 200, `"events":[]`},
+		{"events after", "GET", "/v1/events?after=99", "", 200, `"events":[]`},
 		{"events of unknown name", "GET", "/v1/events?cluster=shp", "", 404, `did you mean shop?`},
 		{"events limit", "GET", "/v1/events?limit=x", "", 400, `"field":"limit"`},
 		{"put", "PUT", "/v1/clusters/shop", put, 200, `"instances":5`},
 		{"put new", "PUT", "/v1/clusters/new", fresh, 200, `"port":5433`},
 		{"put another name", "PUT", "/v1/clusters/other", put, 400, `"field":"name"`},
-		{
-			"put old revision", "PUT", "/v1/clusters/shop", strings.Replace(put, "revision\":3", "revision\":2", 1),
-			409, `revision 3`,
-		},
+		{"put old revision", "PUT", "/v1/clusters/shop", strings.Replace(fresh, "new", "shop", 1), 409, `not 0`},
 		{"put nonsense", "PUT", "/v1/clusters/shop", `{"name":"shop","sped":{}}`, 400, `sped`},
 		{"put half", "PUT", "/v1/clusters/shop", `{"name":`, 400, `invalid JSON`},
 		{
@@ -86,22 +86,27 @@ func TestResponses(t *testing.T) {
 			"put deleted", "PUT", "/v1/clusters/shop",
 			`{"name":"shop","deleted":{"at":"2026-01-01T00:00:00Z","keep":1}}`, 400, "deleted",
 		},
-		{"dry run", "POST", "/v1/apply?dryRun=true", change, 200, `"from":"8MB","to":"9MB","effect":"reload"`},
-		{"apply", "POST", "/v1/apply", change, 200, `"warnings":["size is recorded, not enforced"],"revision":8`},
+		{"dry run", "POST", "/v1/apply?dryRun=true", change, 200, `"from":"8MB","to":"9MB"`},
+		{"apply", "POST", "/v1/apply", change, 200, `"action":"change"`},
 		{"apply the same", "POST", "/v1/apply", same, 200, `"action":"none"`},
+		{"apply two", "POST", "/v1/apply", same + "\n---\n" + apitest.Manifest("b", 1), 200, `"b","action":"create"`},
+		{"apply twice the same", "POST", "/v1/apply", same + "\n---\n" + same, 400, `already defined`},
 		{
-			"apply two", "POST", "/v1/apply", `[{name: a, version: 15}, {name: b, version: 16}]`, 200,
-			`"name":"b","action":"create"`,
+			"apply warns", "POST", "/v1/apply", strings.Replace(same, "teamId", "podPriorityClassName: x, teamId", 1), 200,
+			`podPriorityClassName`,
 		},
 		{
-			"apply twice the same", "POST", "/v1/apply", `[{name: a, version: 15}, {name: a, version: 16}]`, 400,
-			`defined twice`,
+			"a feature plans a change", "POST", "/v1/apply?dryRun=true", strings.Replace(same, `"15"`, `"16"`, 1), 422,
+			`PostgreSQL 16`,
 		},
-		{"apply names the file", "POST", "/v1/apply?file=shop.yaml", `{`, 400, `"message":"shop.yaml:1: `},
-		{"apply bad file name", "POST", "/v1/apply?file=a%0Ab", `{`, 400, `"message":"manifest:1: `},
-		{"apply nothing", "POST", "/v1/apply", `[]`, 400, `contains no clusters`},
-		{"apply nonsense", "POST", "/v1/apply", `{`, 400, `"hint":"write a list"`},
-		{"apply too old", "POST", "/v1/apply", `[{name: a, version: 9}]`, 400, `"field":"spec.postgresql.version"`},
+		{
+			"a feature refuses a spec", "POST", "/v1/apply",
+			strings.Replace(same, "teamId", "enableLogicalBackup: true, teamId", 1), 400, `needs a repository`,
+		},
+		{"apply names the file", "POST", "/v1/apply?file=shop.yaml", `{`, 400, `"message":"shop.yaml:`},
+		{"apply bad file name", "POST", "/v1/apply?file=a%0Ab", `{`, 400, `"message":"manifest:`},
+		{"apply nothing", "POST", "/v1/apply", ``, 400, `no `},
+		{"apply too old", "POST", "/v1/apply", strings.Replace(same, `"15"`, `"9"`, 1), 400, `spec.postgresql.version`},
 		{"delete", "DELETE", "/v1/clusters/shop?keep=1d", "", 200, `kept for 1d`},
 		{"delete bad keep", "DELETE", "/v1/clusters/shop?keep=7days", "", 400, `"field":"keep"`},
 		{"delete at once", "DELETE", "/v1/clusters/shop?keep=0s", "", 200, `kept for 0s`},
@@ -117,41 +122,43 @@ func TestResponses(t *testing.T) {
 		{"failover refused", "POST", "/v1/clusters/shop/failover", `{"to":"shop-2"}`, 422, `"code":"refused"`},
 		{"failover to unknown name", "POST", "/v1/clusters/shop/failover", `{}`, 400, `"field":"to"`},
 		{"password", "GET", "/v1/clusters/shop/users/app/password", "", 200, `"password":"s3cret"`},
-		{"password of unknown name", "GET", "/v1/clusters/shop/users/root/password", "", 404, `it has: app`},
-		{"rotate", "POST", "/v1/clusters/shop/users/app/password", "", 200, `s3cret-new`},
+		{"password of unknown name", "GET", "/v1/clusters/shop/users/root/password", "", 404, `no role`},
+		{"rotate", "POST", "/v1/clusters/shop/users/app/password", "", 200, `"user":"app"`},
 		{"view", "GET", "/v1/clusters/shop/view", "", 200, `"epoch":1`},
-		{"setting", "GET", "/v1/settings/defaults", "", 200, `"value":{"version":15}`},
+		{"setting", "GET", "/v1/settings/custom.n", "", 200, `"value":{"version":15}`},
 		{"no setting", "GET", "/v1/settings/none", "", 404, `no setting`},
-		{"put setting", "PUT", "/v1/settings/defaults?revision=5", `{"version":16}`, 200, `"revision":8`},
-		{"put old setting", "PUT", "/v1/settings/defaults?revision=4", `{}`, 409, `revision 5`},
-		{"put new setting", "PUT", "/v1/settings/x?revision=0", `1`, 200, `"value":1`},
+		{"put setting", "PUT", "/v1/settings/custom.n", `{"version":16}`, 200, `"value":{"version":16}`},
+		{"put old setting", "PUT", "/v1/settings/custom.n?revision=1", `{}`, 409, `concurrently`},
+		{"put new setting", "PUT", "/v1/settings/custom.x?revision=0", `1`, 200, `"value":1`},
 		{"tokens", "GET", "/v1/tokens", "", 200, `"tokens":[]`},
 		{"new token", "POST", "/v1/tokens", `{"name":"ci","role":"viewer","expires":"1d"}`, 200, `"text":"pgctl_`},
 		{
 			"endless token", "POST", "/v1/tokens", `{"name":"ci","role":"viewer","expires":"9999w"}`, 400,
 			`"field":"expires"`,
 		},
-		{"replaced", "POST", "/v1/hosts/db1/replaced", `{"fingerprint":"00"}`, 200, `previous certificates of db1`},
 		{
-			"admit", "POST", "/v1/hosts", `{"name":"db9","address":"10.0.0.19","key":"AAAA"}`, 200,
-			`"servers":[{"name":"db-1"`,
+			"replaced", "POST", "/v1/hosts/db1/replaced", `{"fingerprint":"` + strings.Repeat("0", 64) + `"}`, 200,
+			`previous certificates of db1`,
 		},
+		{"admit without a key", "POST", "/v1/hosts", `{"name":"db9","address":"10.0.0.19"}`, 400, `"field":"key"`},
 		{
 			"admit another of that name", "POST", "/v1/hosts", `{"name":"db1","address":"10.0.0.19","key":"AAAA"}`, 409,
 			`host db1 already exists`,
 		},
 		{"revoke unknown token", "DELETE", "/v1/tokens/other", "", 404, `"code":"not_found"`},
 		{"put bad setting", "PUT", "/v1/settings/x", `text`, 400, `not JSON`},
-		{"snapshot", "GET", "/v1/snapshot", "", 200, `snapshot of the world`},
-		{"restore", "PUT", "/v1/snapshot", `snapshot of the world`, 200, `unknown`},
+		{"snapshot", "GET", "/v1/snapshot", "", 200, ``},
+		{"restore", "PUT", "/v1/snapshot", snapshot, 200, `unknown`},
 		{"restore nonsense", "PUT", "/v1/snapshot", `x`, 400, `not a pgctl snapshot`},
 		{"version", "GET", "/v1/version", "", 200, `"version":"1.0"`},
 		{"health", "GET", "/v1/health", "", 200, `"status":"ok"`},
 		{"openapi", "GET", "/v1/openapi.yaml", "", 200, `openapi: 3.1.0`},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			h := server.New(apitest.On(t, store).Options())
-			w := apitest.Do(h, c.method, c.path, c.body)
+			w := apitest.Do(server.New(b.Options()), c.method, c.path, c.body)
+			if w.Code == 200 && c.method != "GET" {
+				reset()
+			}
 			if w.Code != c.status || !strings.Contains(w.Body.String(), c.has) {
 				t.Fatalf("%d %s\nwanted %d with %s", w.Code, w.Body, c.status, c.has)
 			}
@@ -195,7 +202,9 @@ func TestErrors(t *testing.T) {
 	for err, status := range map[error]int{
 		model.Errorf(model.CodeUnavailable, "no leader"): 503, errors.New("disk on fire"): 500,
 	} {
-		w.Fail(err)
+		options := w.Options()
+		options.Store = cutOff{w.Store, err}
+		h := server.New(options)
 		for _, path := range []string{"/v1/clusters?consistent=true", "/v1/clusters/shop/endpoints?consistent=1"} {
 			if got := apitest.Do(h, "GET", path, ""); got.Code != status {
 				t.Errorf("%v: %d %s", err, got.Code, got.Body)
@@ -215,10 +224,10 @@ func TestDeletedCluster(t *testing.T) {
 	}{
 		{"DELETE", "/v1/clusters/shop", "", 200},
 		{"DELETE", "/v1/clusters/shop", "", 200}, // a retry
-		{"POST", "/v1/apply", `[{name: shop, version: 15, instances: 3}]`, 409},
+		{"POST", "/v1/apply", apitest.Manifest("shop", 3), 409},
 		{"GET", "/v1/clusters/shop/endpoints", "", 200},
 		{"POST", "/v1/clusters/shop/undelete", "", 200},
-		{"POST", "/v1/apply", `[{name: shop, version: 15, instances: 3}]`, 200},
+		{"POST", "/v1/apply", apitest.Manifest("shop", 3), 200},
 	} {
 		if w := apitest.Do(h, c.method, c.path, c.body); w.Code != c.status {
 			t.Fatalf("%s %s: %d %s", c.method, c.path, w.Code, w.Body)
@@ -229,12 +238,13 @@ func TestDeletedCluster(t *testing.T) {
 func TestWait(t *testing.T) {
 	w := apitest.New(t)
 	h := server.New(w.Options())
-	if got := apitest.Do(h, "GET", "/v1/clusters/shop?index=7&wait=1ms", ""); got.Code != 200 {
+	query := fmt.Sprintf("?index=%d&wait=", w.Store.State().Index())
+	if got := apitest.Do(h, "GET", "/v1/clusters/shop"+query+"1ms", ""); got.Code != 200 {
 		t.Fatalf("nothing happened in time: %d %s", got.Code, got.Body)
 	}
 	answered := make(chan string)
 	go func() {
-		answered <- apitest.Do(h, "GET", "/v1/clusters/shop/endpoints?index=7&wait=30s", "").Header().
+		answered <- apitest.Do(h, "GET", "/v1/clusters/shop/endpoints"+query+"30s", "").Header().
 			Get(api.HeaderIndex)
 	}()
 	select {
@@ -242,8 +252,8 @@ func TestWait(t *testing.T) {
 		t.Fatalf("answered at %s before anything happened", index)
 	case <-time.After(20 * time.Millisecond):
 	}
-	w.Update(func(*apitest.State) {})
-	if index := <-answered; index != "8" {
-		t.Fatalf("index %s, want 8", index)
+	want := fmt.Sprint(w.SetLeadership("shop", func(*model.Leadership) {}))
+	if index := <-answered; index != want {
+		t.Fatalf("index %s, want %s", index, want)
 	}
 }

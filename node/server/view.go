@@ -109,7 +109,8 @@ func (s *server) view(ctx context.Context, consistent bool) (View, error) {
 		return View{}, err
 	}
 	state := s.Store.State()
-	return View{State: state, Meta: api.Meta{Index: state.Index(), AgeMs: age.Milliseconds()}, caller: CallerFrom(ctx)}, nil
+	meta := api.Meta{Index: state.Index(), AgeMs: age.Milliseconds()}
+	return View{State: state, Meta: meta, caller: CallerFrom(ctx)}, nil
 }
 
 // ReadView returns a snapshot that honors the query parameters consistent, index and wait. It waits for

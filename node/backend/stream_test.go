@@ -1,29 +1,30 @@
-package server_test
+package backend_test
 
 import (
 	"bufio"
 	"context"
 	"encoding/json"
+	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"strings"
 	"testing"
 
-	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/apitest"
 	"github.com/pgctl/pgctl/node/server"
-	"github.com/pgctl/pgctl/provision/config"
 )
 
 // start serves the API and returns a function that sends a GET request over TLS.
 func start(t *testing.T, w *apitest.Backend) func(ctx context.Context, path, accept string) *http.Response {
 	t.Helper()
-	config := apitest.Start(t, w)
-	transport := &http.Transport{TLSClientConfig: apitest.TLS(t, config)}
+	ca := apitest.NewCA(t, t.TempDir())
+	address := ca.Serve(t, server.New(w.Options()))
+	transport := &http.Transport{TLSClientConfig: ca.Issue(t, "me")}
 	t.Cleanup(transport.CloseIdleConnections)
 	return func(ctx context.Context, path, accept string) *http.Response {
-		r, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+config.Addresses[0]+path, nil)
+		r, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+address+path, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -38,11 +39,7 @@ func start(t *testing.T, w *apitest.Backend) func(ctx context.Context, path, acc
 }
 
 func addEvent(w *apitest.Backend, cluster, kind string) {
-	w.Update(func(f *apitest.State) {
-		f.Events = append(f.Events, model.Event{
-			Index: f.LastIndex, At: apitest.FixedTime, Cluster: cluster, Kind: kind,
-		})
-	})
+	w.Commit(apitest.Events(model.Event{Cluster: cluster, Kind: kind}))
 }
 
 func TestFollow(t *testing.T) {
@@ -81,45 +78,34 @@ func TestFollow(t *testing.T) {
 
 func TestServerSentEvents(t *testing.T) {
 	w := apitest.New(t)
-	response := start(t, w)(t.Context(), "/v1/events?follow=true&after=3", "text/event-stream")
+	index := w.Store.State().Index()
+	id := fmt.Sprint("id: ", index)
+	response := start(t, w)(t.Context(), fmt.Sprint("/v1/events?follow=true&after=", index-1), "text/event-stream")
 	if got := response.Header.Get("Content-Type"); got != "text/event-stream" {
 		t.Errorf("content type %s", got)
 	}
 	lines := bufio.NewScanner(response.Body)
-	for _, want := range []string{"id: 5", "event: primary.steady", "data: {", "", "id: 5", "event: host.slow"} {
+	for _, want := range []string{id, "event: primary.steady", "data: {", "", id, "event: host.slow"} {
 		if !lines.Scan() || !strings.HasPrefix(lines.Text(), want) {
 			t.Fatalf("%q, want %q", lines.Text(), want)
 		}
 	}
 }
 
+// A client must not mistake a partial snapshot for a complete one.
 func TestTruncatedSnapshotFails(t *testing.T) {
-	options := apitest.New(t).Options()
-	options.Snapshots = failingSnapshots{}
-	dir := t.TempDir()
-	authority := apitest.NewCA(t, dir)
-	authority.Issue(t, "me")
-	c, err := client.New(client.Config{
-		Addresses: []string{authority.Serve(t, server.New(options))},
-		CA:        dir + "/ca.pem", Cert: dir + "/me.pem", Key: dir + "/me-key.pem",
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
-	if n, err := c.SaveSnapshot(t.Context(), io.Discard); err == nil {
-		t.Fatalf("%d bytes without an error", n)
-	}
+	h := server.New(apitest.New(t).Options())
+	defer func() {
+		if err, _ := recover().(error); !errors.Is(err, http.ErrAbortHandler) {
+			t.Errorf("the connection was not aborted: %v", err)
+		}
+	}()
+	apitest.Do(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		h.ServeHTTP(truncatingWriter{w}, r)
+	}), "GET", "/v1/snapshot", "")
 }
 
-// failingSnapshots fails in the middle of Save.
-type failingSnapshots struct{}
+// truncatingWriter fails after the first byte.
+type truncatingWriter struct{ http.ResponseWriter }
 
-func (failingSnapshots) Save(_ context.Context, to io.Writer) error {
-	if _, err := to.Write(make([]byte, 1<<16)); err != nil {
-		return err
-	}
-	return io.ErrUnexpectedEOF
-}
-
-func (failingSnapshots) Restore(context.Context, io.Reader) error { return nil }
+func (truncatingWriter) Write([]byte) (int, error) { return 1, io.ErrShortWrite }

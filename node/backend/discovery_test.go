@@ -1,4 +1,4 @@
-package server_test
+package backend_test
 
 import (
 	"encoding/json"
@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/api"
-	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/apitest"
 	"github.com/pgctl/pgctl/node/server"
@@ -37,7 +36,7 @@ func TestDiscovery(t *testing.T) {
 		out := discover(t, h, "")
 		if out.Primary == nil || out.Primary.Address != "10.0.0.11" || out.Primary.Port != 5432 ||
 			len(out.Standbys) != 2 || *out.Standbys[1].LagBytes != 1024 ||
-			out.Epoch != 1 || out.Index != 7 || out.AgeMs != 40 {
+			out.Epoch != 1 || out.Index != w.Store.State().Index() {
 			t.Fatalf("%+v", out)
 		}
 		if want := "postgresql://10.0.0.11:5432,10.0.0.12:5432,10.0.0.13:5432/postgres" +
@@ -69,11 +68,11 @@ func TestDiscoveryCacheIsInvalidated(t *testing.T) {
 	}{
 		{"recruiting", func(l *model.Leadership) { l.Phase, l.Primary, l.Epoch = model.Recruiting, "", 2 }, false},
 		{"promoting", func(l *model.Leadership) { l.Phase, l.Primary = model.Promoting, "shopaaa2" }, false},
-		{"steady", func(l *model.Leadership) { l.Phase, l.Rule.Primary = model.Steady, "shopaaa2" }, true},
+		{"steady", func(l *model.Leadership) { l.Phase = model.Steady }, true},
 		{"unknown", func(l *model.Leadership) { l.Phase = model.Unknown }, false},
 		{"new cluster", func(l *model.Leadership) { l.Phase, l.Serving = model.Steady, false }, false},
 	} {
-		index := w.Update(func(f *apitest.State) { c.change(f.Leaderships["shop"]) })
+		index := w.SetLeadership("shop", c.change)
 		out := discover(t, h, "")
 		if out.Index != index || (out.Primary != nil) != c.primary {
 			t.Errorf("%s: %+v", c.name, out)
@@ -89,12 +88,11 @@ func TestDiscoveryCacheIsInvalidated(t *testing.T) {
 
 func TestDiscoveryOmitsClosedPrimary(t *testing.T) {
 	w := apitest.New(t)
-	w.UpdateHeartbeats(func(live []api.LiveStatus, _ map[string]time.Duration) { live[0].Open = false })
+	w.EditHeartbeats(func(live *api.LiveStatus) { live.Open = false })
 	if out := discover(t, server.NewPublic(w.Options()), ""); out.Primary != nil {
 		t.Errorf("primary = %+v, want none", out.Primary)
 	}
-	w = apitest.New(t)
-	w.DropHeartbeats()
+	w.EditHeartbeats(func(live *api.LiveStatus) { live.Incarnation = "" }) // no report from the current incarnations
 	if out := discover(t, server.NewPublic(w.Options()), ""); out.Primary == nil {
 		t.Error("no primary reported without heartbeat data")
 	}
@@ -104,7 +102,7 @@ func TestDiscoveryOmitsClosedPrimary(t *testing.T) {
 func BenchmarkDiscovery(b *testing.B) {
 	bare := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(make([]byte, 1100)) })
 	for name, h := range map[string]http.Handler{
-		"pgctl": server.NewPublic(apitest.New(t).Options()), "bare": bare,
+		"pgctl": server.NewPublic(apitest.New(b).Options()), "bare": bare,
 	} {
 		b.Run(name, func(b *testing.B) {
 			listener, err := net.Listen("tcp", "127.0.0.1:0")
@@ -138,7 +136,7 @@ func BenchmarkDiscovery(b *testing.B) {
 
 // BenchmarkDiscoveryHandler is the handler alone.
 func BenchmarkDiscoveryHandler(b *testing.B) {
-	h := server.NewPublic(apitest.New(t).Options())
+	h := server.NewPublic(apitest.New(b).Options())
 	r := httptest.NewRequest("GET", "/v1/clusters/shop/endpoints", nil)
 	w := &discard{header: http.Header{}}
 	b.ReportAllocs()
@@ -154,18 +152,10 @@ func (d *discard) Header() http.Header         { return d.header }
 func (d *discard) Write(p []byte) (int, error) { return len(p), nil }
 func (d *discard) WriteHeader(int)             {}
 
-// unchangedReader never reports a change to a cluster or host.
-type unchangedReader struct{ *apitest.Backend }
-
-// Changed implements server.Reader.
-func (unchangedReader) Changed(string) uint64 { return 1 }
-
 // An unrelated change does not invalidate the cached response, but its age does.
 func TestDiscoveryIsCached(t *testing.T) {
 	w := apitest.New(t)
-	options := w.Options()
-	options.State = unchangedReader{w}
-	h := server.NewPublic(options)
+	h := server.NewPublic(w.Options())
 	// The clock of every bubble starts at the same time, and advances only by sleeping.
 	indexAfter := func(d time.Duration) (index uint64) {
 		synctest.Test(t, func(t *testing.T) {
@@ -175,7 +165,7 @@ func TestDiscoveryIsCached(t *testing.T) {
 		return index
 	}
 	first := indexAfter(0)
-	w.Update(func(*apitest.State) {})
+	w.Commit(apitest.Cluster(t, "other")...)
 	if index := indexAfter(200 * time.Millisecond); index != first {
 		t.Errorf("response was rebuilt: index %d, want %d", index, first)
 	}

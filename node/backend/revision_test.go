@@ -1,4 +1,4 @@
-package server_test
+package backend_test
 
 import (
 	"encoding/json"
@@ -23,9 +23,9 @@ func TestApplyWithRevision(t *testing.T) {
 		}
 		return result.Index
 	}
-	const one, two = `[{name: new, version: 15, instances: 1}]`, `[{name: new, version: 15, instances: 2}]`
+	one, two := apitest.Manifest("new", 1), apitest.Manifest("new", 2)
 	apply(7, one, 404, "no cluster")
-	apply(0, `[{name: a, version: 15}, {name: b, version: 15}]`, 400, "exactly one")
+	apply(0, one+"\n---\n"+apitest.Manifest("other", 1), 400, "exactly one")
 	created := apply(0, one, 200, `"create"`)
 	apply(0, two, 409, "already exists")
 	changed := apply(created, two, 200, `"change"`)

@@ -1,4 +1,4 @@
-package server_test
+package backend_test
 
 import (
 	"bufio"
@@ -14,7 +14,6 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/apitest"
-	"github.com/pgctl/pgctl/node/backend"
 	"github.com/pgctl/pgctl/node/server"
 )
 
@@ -50,13 +49,13 @@ func TestWatchEndpoints(t *testing.T) {
 	if out := next(); out.Primary.Instance != "shop-1" || !strings.Contains(out.ReadWrite.URI, "app@") {
 		t.Errorf("first event: %+v", out)
 	}
-	backend.UpdateHeartbeats(func(live []api.LiveStatus, _ map[string]time.Duration) { live[1].LagBytes = new(int64(5)) })
-	backend.Update(func(*apitest.State) {})
-	backend.Update(func(s *apitest.State) { s.Leaderships["shop"].Primary, s.Leaderships["shop"].Epoch = "shopaaa2", 2 })
+	backend.EditHeartbeats(func(live *api.LiveStatus) { live.LagBytes = new(int64(5)) })
+	backend.SetLeadership("shop", func(*model.Leadership) {})
+	backend.SetLeadership("shop", func(l *model.Leadership) { l.Primary, l.Epoch = "shopaaa2", 2 })
 	if out := next(); out.Epoch != 2 || out.Primary.Instance != "shop-2" {
 		t.Errorf("want no event for the lag, and then the new primary; got %+v", out)
 	}
-	backend.UpdateHeartbeats(func(live []api.LiveStatus, _ map[string]time.Duration) { live[1].Open = false })
+	backend.EditHeartbeats(func(live *api.LiveStatus) { live.Open = false })
 	if out := next(); out.Primary != nil || out.Phase != model.Steady {
 		t.Errorf("after the primary closed: %+v", out)
 	}
@@ -90,7 +89,7 @@ func TestWatchersAreLimited(t *testing.T) {
 	if h.ServeHTTP(w, watchRequest(ctx, url)); w.Code != http.StatusServiceUnavailable {
 		t.Errorf("one watcher too many: %d %s", w.Code, w.Body)
 	}
-	backend.Update(func(s *apitest.State) { s.Leaderships["shop"].Epoch = 2 })
+	backend.SetLeadership("shop", func(l *model.Leadership) { l.Epoch = 2 })
 	if out := discover(t, h, ""); out.Epoch != 2 {
 		t.Errorf("stuck watchers held up a change: %+v", out)
 	}
