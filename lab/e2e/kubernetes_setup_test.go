@@ -67,6 +67,8 @@ type kubernetes struct {
 	t    testing.TB
 	args []string // of the adapter
 	log  *os.File
+
+	operatorCRD bool // instead of that of pgctl kube manifests
 }
 
 func startKubernetes(t testing.TB) *kubernetes {
@@ -83,7 +85,7 @@ func startKubernetes(t testing.TB) *kubernetes {
 		"--namespace", "prod=acme", "--namespace", "staging=acme", "--namespace", "guests=other",
 	}
 	objects := k.OperatorCRD()
-	if objects == "" {
+	if k.operatorCRD = objects != ""; !k.operatorCRD {
 		args = append(args, "--crd")
 	}
 	for _, name := range []string{"prod", "staging", "guests"} {
@@ -153,6 +155,7 @@ type kubeObject struct {
 	Endpoints []struct{ Addresses []string }
 	Ports     []struct{ Port int }
 	Reason    string
+	Message   string
 	Items     []kubeObject
 }
 
@@ -186,9 +189,29 @@ func (k *kubernetes) awaitGone(plural, namespace, name string) {
 // awaitStatus waits for a phase and a message that contains all parts.
 func (k *kubernetes) awaitStatus(namespace, name, phase string, parts ...string) {
 	k.t.Helper()
+	k.awaitMessage(namespace, name, phase, func(message string) bool {
+		return !slices.ContainsFunc(parts, func(part string) bool { return !strings.Contains(message, part) })
+	})
+}
+
+// awaitMessage waits for a phase and a matching message. The operator's CRD drops status.message since version 2, which
+// leaves the Events, and only the adapter's log in a namespace where it has no rights.
+func (k *kubernetes) awaitMessage(namespace, name, phase string, matches func(string) bool) {
+	k.t.Helper()
 	k.await("postgresqls", namespace, name, func(o kubeObject) bool {
-		missing := func(part string) bool { return !strings.Contains(o.Status.Message, part) }
-		return o.Status.PostgresClusterStatus == phase && !slices.ContainsFunc(parts, missing)
+		messages := []string{o.Status.Message}
+		if k.operatorCRD && namespace == "default" {
+			text, _ := os.ReadFile(k.log.Name()) // without it, nothing matches
+			messages = append(messages, string(text))
+		} else if k.operatorCRD {
+			query := "?fieldSelector=involvedObject.name=" + name + ",reason=" + phase
+			var events kubeObject
+			_ = k.Get(kubePath("events", namespace, "")+query, &events) // likewise
+			for _, e := range events.Items {
+				messages = append(messages, e.Message)
+			}
+		}
+		return o.Status.PostgresClusterStatus == phase && slices.ContainsFunc(messages, matches)
 	})
 }
 

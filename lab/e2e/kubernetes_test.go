@@ -183,9 +183,8 @@ func checkKubernetesRollback(t *testing.T, k *kubernetes) {
 			"-p", `{"spec": {"postgresql": {"parameters": `+value+`}}}`)
 	}
 	setParameters(`{"superuser_reserved_connections": "150"}`) // exceeds max_connections
-	k.await("postgresqls", "prod", "shop", func(o kubeObject) bool {
-		return o.Status.PostgresClusterStatus == "UpdateFailed" &&
-			strings.HasPrefix(o.Status.Message, "the change of superuser_reserved_connections was rolled back")
+	k.awaitMessage("prod", "shop", "UpdateFailed", func(message string) bool {
+		return strings.HasPrefix(message, "the change of superuser_reserved_connections was rolled back")
 	})
 	if getJSON[api.ClusterDetail](t, "show", "shop-prod").Cluster.Rollback == nil {
 		t.Error("the change was applied again")
