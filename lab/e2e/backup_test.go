@@ -19,7 +19,6 @@ import (
 // Numbered rows are written through two failovers, and the table is dropped. Restores to three points in time must
 // find exactly the rows of those times.
 func TestPointInTimeRestore(t *testing.T) {
-	soakOnly(t)
 	repository := archiveDir(t)
 	s := newBackupStory(t, "pitr", "15", "repository: "+repository)
 	s.writeThroughFailovers()

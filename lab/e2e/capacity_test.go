@@ -31,12 +31,6 @@ func memoryLeft(t *testing.T) map[string]int64 {
 
 // Five clusters that each need most of a host are applied at once to the two hosts of data center a.
 func TestCapacity(t *testing.T) {
-	eventually(t, "all hosts are alive", func() (bool, string) { // an earlier test may have just restarted one
-		silent := slices.DeleteFunc(getJSON[[]api.HostDetail](t, "hosts"), func(h api.HostDetail) bool {
-			return h.HeartbeatAgeMs != nil && *h.HeartbeatAgeMs < 1000
-		})
-		return len(silent) == 0, fmt.Sprint(len(silent), " are silent")
-	})
 	before := memoryLeft(t)
 	need := min(before["dev-1"], before["dev-4"]) / 4 * 3
 	large := func(name string, memory int64) string {

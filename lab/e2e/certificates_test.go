@@ -51,11 +51,6 @@ func servedCertificate(host string) (*x509.Certificate, error) {
 // Daemons renew short-lived certificates repeatedly without restarting or interrupting writes.
 func TestCertificateRenewal(t *testing.T) {
 	hosts := []string{"dev-1", "dev-2", "dev-3", "dev-4"}
-	t.Cleanup(func() {
-		for _, h := range hosts {
-			reissueCertificate(t, h, 365*24*time.Hour)
-		}
-	})
 	apply(t, manifest("renewed", 3))
 	waitHealthy(t, "renewed", 2)
 	for _, h := range hosts {
@@ -158,7 +153,8 @@ func TestRemovedHostIsRejected(t *testing.T) {
 	}
 	waitRotated(3)
 	base := filepath.Join(testbed.dir, "dev-4", "host")
-	mustFail(t, "", "list", "--address", "127.0.0.1:7432", "--cert", base+".pem", "--key", base+"-key.pem")
+	out := mustFail(t, "", "list", "--address", "127.0.0.1:7432", "--cert", base+".pem", "--key", base+"-key.pem")
+	wantOutput(t, out, "rejected the client certificate")
 	reissueCertificate(t, "dev-4", 365*24*time.Hour)
 	waitRotated(4)
 	waitForHeartbeat(t, "dev-4")

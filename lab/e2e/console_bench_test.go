@@ -30,7 +30,7 @@ func BenchmarkConsole(b *testing.B) {
 	}
 	var ready, clicked, applied time.Duration
 	for b.Loop() {
-		name := fmt.Sprintf("timed%d", len(purgedClusters))
+		name := fmt.Sprint("timed", time.Now().Unix())
 		definition := fillForm(name + "-cli")
 		start := time.Now()
 		apply(b, definition)

@@ -109,16 +109,8 @@ func TestConsoleManagesClusters(t *testing.T) {
 		"console.source_ranges": `[{"name":"Office","ranges":["10.1.0.0/16"]},{"name":"Local","ranges":["127.0.0.0/8"]}]`,
 	} {
 		mustRun(t, "settings", "set", key, value)
-		defer mustRun(t, "settings", "set", key, "null")
 	}
-	defer func() {
-		for _, cluster := range getJSON[[]api.ClusterSummary](t, "list") {
-			if strings.HasPrefix(cluster.Name, name) {
-				mustRun(t, "delete", cluster.Name, "--confirm", cluster.Name, "--keep", "1s", "--take-over")
-				purgedClusters = append(purgedClusters, cluster.Name)
-			}
-		}
-	}()
+
 	c.Open(startCLI(t, "ui", "--no-browser")())
 
 	target := createInConsole(t, c, name)
@@ -145,7 +137,7 @@ func TestConsoleManagesClusters(t *testing.T) {
 }
 
 func createInConsole(t *testing.T, c console, name string) (dsn string) {
-	repository, others := archiveDir(t), countOtherInstances(t, name)
+	repository := archiveDir(t)
 	c.activate("a", "Create cluster")
 	c.Await(`document.activeElement.name == "metadata.name"`)
 	c.Type("Bad_Name")
@@ -206,8 +198,7 @@ func createInConsole(t *testing.T, c console, name string) (dsn string) {
 	}
 	detail := getJSON[api.ClusterDetail](t, "show", name)
 	hosts := slices.Sorted(slices.Values([]string{detail.Instances[0].Host, detail.Instances[1].Host}))
-	// The purge of an earlier test's cluster can change the choice.
-	if planned != strings.Join(hosts, " ") && countOtherInstances(t, name) == others {
+	if planned != strings.Join(hosts, " ") {
 		t.Errorf("the plan named the hosts %q, but the cluster has %q", planned, hosts)
 	}
 	spec := detail.Cluster.Spec
@@ -215,13 +206,6 @@ func createInConsole(t *testing.T, c console, name string) (dsn string) {
 		t.Errorf("the presets were not applied:\n%s", detail.Manifest)
 	}
 	return dsn
-}
-
-func countOtherInstances(t *testing.T, cluster string) (n int) {
-	for _, host := range getJSON[[]api.HostDetail](t, "hosts") {
-		n += len(slices.DeleteFunc(host.Instances, func(name string) bool { return strings.HasPrefix(name, cluster+"-") }))
-	}
-	return n
 }
 
 func checkNameIsNotReused(t *testing.T, c console, name string) {

@@ -21,6 +21,7 @@ func TestRaftDiskFull(t *testing.T) {
 	const host = "dev-3"
 	dir, _ := mountTmpfs(t, host, "data/raft", 24)
 	mustRun(t, "dev", "start", host)
+	waitForHosts(t)
 	mustRun(t, "settings", "set", "custom.disk", "roomy")
 	filler := filepath.Join(dir, "filler")
 	fillDisk(t, filler)
@@ -46,13 +47,13 @@ func TestRaftDiskFull(t *testing.T) {
 func TestDiskFullDuringCreation(t *testing.T) {
 	dir, used := mountTmpfs(t, "dev-4", "data/instances", 12)
 	mustRun(t, "dev", "start", "dev-4")
+	waitForHosts(t)
 	spec := manifest("roomy", 2, "pgctl: {placement: {dataCenters: [a]}}") // dev-1 and dev-4
 	if out, err := runCLI(spec, "apply", "-f", "-", "--yes"); err != nil {
 		t.Fatalf("apply: %v\n%s", err, out)
 	}
 	waitForEvent(t, "roomy", "was chosen to initialize the cluster")
 	reason := "not enough disk space for a base backup"
-	// The placement depends on what earlier tests left on the hosts.
 	if getJSON[api.ClusterDetail](t, "show", "roomy").Instances[0].Host == "dev-4" {
 		reason = "No space left on device"
 	}
@@ -77,6 +78,7 @@ func TestDiskFullDuringCreation(t *testing.T) {
 func TestPrimaryDiskFull(t *testing.T) {
 	dir, _ := mountTmpfs(t, "dev-3", "data/instances", 400)
 	mustRun(t, "dev", "start", "dev-3")
+	waitForHosts(t)
 	apply(t, manifest("cramped", 1, "pgctl: {placement: {dataCenters: [c]}}")) // dev-3
 	waitHealthy(t, "cramped", 0)
 	w := startWriter(t, "cramped")
@@ -113,21 +115,12 @@ func TestPrimaryDiskFull(t *testing.T) {
 }
 
 // mountTmpfs kills a host's daemon and moves one of its directories to a tmpfs with freeMB of free space. It
-// returns the directory and its usage in MB. Test cleanup restores the directory and restarts the host.
+// returns the directory and its usage in MB.
 func mountTmpfs(t *testing.T, host, name string, freeMB int) (dir string, used int) {
 	t.Helper()
 	if os.Getuid() != 0 {
 		t.Skip("mounting a tmpfs requires root")
 	}
-	// A pending purge would free space in the middle of the test.
-	eventually(t, "deleted clusters are purged", func() (bool, string) {
-		for _, cluster := range purgedClusters {
-			if countFiles(t, filepath.Join(testbed.dir, host, "data/instances", cluster+"-*", "*")) > 0 {
-				return false, cluster
-			}
-		}
-		return true, ""
-	})
 	killDaemon(t, host)
 	dir = filepath.Join(testbed.dir, host, name)
 	aside := dir + ".aside"
@@ -140,32 +133,18 @@ func mountTmpfs(t *testing.T, host, name string, freeMB int) (dir string, used i
 	}
 	mount := exec.Command("mount", "-t", "tmpfs", "-o", "mode=755,size="+size, "pgctl-test", dir)
 	if out, err := mount.CombinedOutput(); err != nil {
-		restoreDir(t, aside, dir)
-		mustRun(t, "dev", "start", host)
 		t.Skipf("cannot mount a tmpfs: %v %s", err, out)
 	}
 	t.Cleanup(func() {
-		mustRun(t, "dev", "kill", host) // a running instance would keep its port
-		if out, err := exec.Command("cp", "-a", dir+"/.", aside).CombinedOutput(); err != nil {
-			t.Errorf("cp: %v %s", err, out)
-		}
+		mustRun(t, "dev", "kill", host) // nothing could find its instances afterwards
 		if out, err := exec.Command("umount", "-l", dir).CombinedOutput(); err != nil {
-			t.Fatalf("umount: %v %s", err, out)
+			t.Errorf("umount: %v %s", err, out)
 		}
-		restoreDir(t, aside, dir)
-		mustRun(t, "dev", "start", host)
 	})
 	if out, err := exec.Command("cp", "-a", aside+"/.", dir).CombinedOutput(); err != nil {
 		t.Fatalf("cp: %v %s", err, out)
 	}
 	return dir, used
-}
-
-func restoreDir(t *testing.T, aside, dir string) {
-	t.Helper()
-	if err := errors.Join(os.Remove(dir), os.Rename(aside, dir)); err != nil {
-		t.Fatal(err)
-	}
 }
 
 // fillDisk writes to path until the file system is full.
@@ -216,7 +195,6 @@ func TestInaccessibleDirectories(t *testing.T) {
 	if err := errors.Join(os.MkdirAll(dir, 0o755), os.Chmod(dir, 0o700)); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = os.Chmod(dir, 0o755) })
 	spec := manifest("locked", 2, "pgctl: {placement: {dataCenters: [a]}}") // dev-1 and dev-4
 	if out, err := runCLI(spec, "apply", "-f", "-", "--yes"); err != nil {
 		t.Fatalf("apply: %v\n%s", err, out)

@@ -24,7 +24,7 @@ var skippedCommands = map[string]string{
 	"PGCTL_LAB_LOAD=pgbench make ": "takes an hour",
 	"go test ":                     "benchmarks; need the source tree",
 	"scripts/install-postgres":     "already run by make test",
-	"pgctl dev down --purge":       "every run of this package ends with it",
+	"pgctl dev down --purge":       "every test of this package ends with it",
 	"pgctl daemon ":                "the playground starts its own daemons",
 	"pgctl up ":                    "TestJourney runs it on hosts that are reached over SSH",
 	"pgctl move ":                  "the free host varies; covered by TestTuningAndMove",
@@ -93,7 +93,6 @@ func TestDocumentedCommands(t *testing.T) {
 	rest := slices.DeleteFunc(append(pages, readme), func(p string) bool { return p == first })
 	pages = append([]string{first}, rest...)
 	r := &docRunner{t: t}
-	t.Cleanup(func() { _, _ = runCLI("", "dev", "up") }) // restart hosts that a page killed
 	for _, page := range pages {
 		r.dir = t.TempDir()
 		for from, to := range map[string]string{

@@ -38,7 +38,6 @@ func wantOutput(t *testing.T, out string, parts ...string) {
 // Pushes create, change and prune clusters, and nothing else deletes one.
 func TestGitSync(t *testing.T) {
 	repository := gittest.New(t)
-	t.Cleanup(func() { _, _ = runCLI("", "sync", "remove", "infra") })
 	withWorkMem := func(value string) string {
 		return strings.Replace(manifest("git-app", 1), `"15"}`, `"15", parameters: {work_mem: `+value+`}}`, 1)
 	}
@@ -54,7 +53,7 @@ func TestGitSync(t *testing.T) {
 	})
 	waitForCommit(t, "infra", commit, model.GitFailed)
 	wantOutput(t, mustFail(t, "", "sync", "status", "infra"), "restricted to the clusters of team acme")
-	wantOutput(t, mustRun(t, "events", "git-app", "--audit"), "git:infra", commit+":db/app.yaml")
+	waitForOutput(t, []string{"events", "git-app", "--audit"}, "git:infra", commit+":db/app.yaml")
 	waitHealthy(t, "git-app", 0)
 	mustRun(t, "psql", "git-app", "--", "-c", "CREATE TABLE kept AS SELECT 'still here' AS note")
 	waitForSQL := func(sql, want string) {
@@ -105,11 +104,7 @@ func TestGitSync(t *testing.T) {
 
 	checkLeaderKilledDuringSync(t, repository)
 	mustRun(t, "sync", "remove", "infra")
-	for _, c := range getJSON[[]api.ClusterSummary](t, "list") {
-		if strings.HasPrefix(c.Name, "git-") {
-			purgeCluster(t, c.Name) // needs no flag any more
-		}
-	}
+	purgeCluster(t, "git-app") // needs no flag any more
 }
 
 // checkLeaderKilledDuringSync kills the Raft leader once it has begun to apply a commit that takes several seconds.

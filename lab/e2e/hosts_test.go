@@ -8,7 +8,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 
@@ -119,9 +118,7 @@ func TestPortInUse(t *testing.T) {
 	if n := countOf(eventKinds(t, "taken", i.Name), "step.failed"); n != 1 {
 		t.Errorf("got %d step.failed events, want 1", n)
 	}
-	if out, _ := runCLI("", "status", "taken"); !containsAll(out, []string{"Address already in use"}) {
-		t.Errorf("status does not report the port conflict: %s", out)
-	}
+	waitForOutput(t, []string{"status", "taken"}, "Address already in use")
 	if err := foreign.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -159,11 +156,11 @@ func TestMissingBinaries(t *testing.T) {
 		t.Fatal(err)
 	}
 	link()
-	undo := reconfigure(t, "dev-4", map[string]string{"postgres_paths = .*": fmt.Sprintf("postgres_paths = [%q]", bin)})
-	defer func() {
-		link()
-		undo()
-	}()
+	reconfigure(t, "dev-4", map[string]string{"postgres_paths = .*": fmt.Sprintf("postgres_paths = [%q]", bin)})
+	eventually(t, "dev-4 has reported the directory", func() (bool, string) {
+		hosts := toJSON(getJSON[[]api.HostDetail](t, "hosts"))
+		return strings.Contains(hosts, bin), hosts
+	})
 	apply(t, manifest("bare", 2, "pgctl: {placement: {dataCenters: [a]}}")) // dev-1 and dev-4
 	waitHealthy(t, "bare", 1)
 	w := startWriter(t, "bare")
@@ -191,7 +188,7 @@ func TestMissingBinaries(t *testing.T) {
 }
 
 // reconfigure replaces the lines of a host's configuration that match the given patterns and restarts its
-// daemon. The returned function, which also runs at test cleanup, reverts the change.
+// daemon. The returned function reverts the change.
 func reconfigure(t testing.TB, host string, lines map[string]string) (undo func()) {
 	t.Helper()
 	path := filepath.Join(testbed.dir, host, "pgctl.toml")
@@ -215,7 +212,5 @@ func reconfigure(t testing.TB, host string, lines map[string]string) (undo func(
 		mustRun(t, "dev", "start", host)
 	}
 	put([]byte(text))
-	undo = sync.OnceFunc(func() { put(before) })
-	t.Cleanup(undo)
-	return undo
+	return func() { put(before) }
 }

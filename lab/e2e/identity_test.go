@@ -108,15 +108,15 @@ func TestTokenRoles(t *testing.T) {
 		out, err := runCLI("", "list", "--cert", bob+".pem", "--key", bob+"-key.pem")
 		return err != nil && strings.Contains(out, "rejected the client certificate"), out
 	})
-	audit := mustRun(t, "events", "--audit", "roles")
 	for _, line := range []string{
 		`tom +operator +127.0.0.1 +not_found +roles +POST /clusters/roles/maintenance`,
 		`olga +operator +127.0.0.1 +requested +roles`,
 		`dev +admin +127.0.0.1 +done +roles +POST /apply`,
 	} {
-		if !regexp.MustCompile(line).MatchString(audit) {
-			t.Errorf("the audit log lacks %q:\n%s", line, audit)
-		}
+		eventually(t, "the audit log has "+line, func() (bool, string) {
+			audit := mustRun(t, "events", "--audit", "roles")
+			return regexp.MustCompile(line).MatchString(audit), audit
+		})
 	}
 	mustRun(t, "token", "revoke", "eve")
 	mustRun(t, "token", "revoke", "tom")

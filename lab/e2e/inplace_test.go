@@ -117,7 +117,8 @@ func TestRestoreInPlaceRepeatedly(t *testing.T) {
 	repository := archiveDir(t)
 	scale := func(instances int) {
 		apply(t, strings.Replace(manifest(s.name, instances, "enableConnectionPooler: true",
-			"pgctl: {durability: {mode: lease}, backup: {repository: "+repository+"}}"), `"15"`, `"`+s.version+`"`, 1))
+			"pgctl: {durability: {mode: lease}, backup: {repository: "+repository+", schedule: "+distantSchedule+"}}"),
+			`"15"`, `"`+s.version+`"`, 1))
 	}
 	scale(2)
 	s.waitIdle(s.name, 1)

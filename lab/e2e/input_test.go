@@ -55,7 +55,7 @@ func TestBadManifests(t *testing.T) {
 			good + strings.Repeat("# "+strings.Repeat("x", 1022)+"\n", 10<<10), []string{"larger"},
 		},
 		"a path as a name": {strings.Replace(good, "name: input", "name: ../input", 1), []string{"name"}},
-		"nothing":          {"", nil},
+		"nothing":          {"", []string{"contains no"}},
 	} {
 		if out := mustFail(t, c.text, "apply", "-f", "-", "--yes"); !containsAll(out, c.want) {
 			t.Errorf("%s: output lacks %q: %s", name, c.want, out)

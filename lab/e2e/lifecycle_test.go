@@ -65,14 +65,11 @@ func TestClusterLifecycle(t *testing.T) {
 	purgeCluster(t, "cycle")
 }
 
-// purgeCluster deletes a cluster and its data, so that the suite does not fill the disk.
+// purgeCluster deletes a cluster and its data.
 func purgeCluster(t testing.TB, cluster string) {
 	t.Helper()
 	mustRun(t, "delete", cluster, "--confirm", cluster, "--keep", "1s")
-	purgedClusters = append(purgedClusters, cluster)
 }
-
-var purgedClusters []string
 
 // waitStopped waits until all instances of a cluster have stopped, and checks that its data remains.
 func waitStopped(t *testing.T, cluster string) {

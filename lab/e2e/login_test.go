@@ -137,9 +137,7 @@ func TestLoginAtIdentityProvider(t *testing.T) {
 	ann.await(t, "role admin is required", "psql", "club", "-U", "app")
 	mustRun(t, "settings", "set", "oidc.member_role", "operator")
 	ann.await(t, "restricted to the clusters of team acme", "apply", "--yes", "-f", otherTeamsManifest(t))
-	if out := mustRun(t, "events", "--audit"); !strings.Contains(out, "oidc:ann") {
-		t.Errorf("the audit log does not name the person:\n%s", out)
-	}
+	waitForOutput(t, []string{"events", "--audit"}, "oidc:ann")
 	first := checkRenewal(t, ann)
 	t.Run("console", checkConsoleLogin)
 

@@ -113,7 +113,13 @@ func checkPause(t *testing.T) {
 	if !strings.Contains(status.Summary, "paused") {
 		t.Errorf("summary = %q, want it to mention the pause", status.Summary)
 	}
+	target := dsn(t, "ops")
+	started, err := queryText(t, target, "pg_postmaster_start_time()")
+	if err != nil {
+		t.Fatal(err)
+	}
 	killPostmaster(t, "ops", primary)
+	waitForResult(t, target, "pg_postmaster_start_time() <> '"+started+"'", "true") // earlier reports are stale
 	eventually(t, primary+" serves again", func() (bool, string) {
 		for _, i := range getJSON[api.ClusterDetail](t, "show", "ops").Instances {
 			if i.Name == primary && i.Live != nil {
@@ -134,7 +140,7 @@ func checkScheduledSwitchover(t *testing.T) {
 	to := anyStandby(t)
 	mustRun(t, "switchover", "ops", "--to", to, "--at", "2999-01-01T00:00:00Z")
 	mustRun(t, "switchover", "ops", "--cancel")
-	mustRun(t, "switchover", "ops", "--to", to, "--at", time.Now().Add(3*time.Second).UTC().Format(time.RFC3339))
+	mustRun(t, "switchover", "ops", "--to", to, "--at", time.Now().Add(5*time.Second).UTC().Format(time.RFC3339))
 	eventually(t, to+" is promoted at the scheduled time", func() (bool, string) {
 		current, _ := primaryOf(t, "ops")
 		return current == to, current

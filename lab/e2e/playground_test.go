@@ -73,6 +73,16 @@ func allAlive() error {
 	return err
 }
 
+// waitForHosts waits until there is a Raft leader and placement can choose from all hosts again.
+func waitForHosts(t testing.TB) {
+	t.Helper()
+	eventually(t, "all hosts are alive", func() (bool, string) {
+		servers := getJSON[api.Servers](t, "servers").Servers
+		err := allAlive()
+		return err == nil && harness.RaftLeader(servers) != "", fmt.Sprint(err, servers)
+	})
+}
+
 // remove stops and deletes the playground, and returns the end of each daemon's log. A report of the race detector in
 // a log is an error.
 func (p *playground) remove() (logs string, err error) {
@@ -125,7 +135,7 @@ func mustRun(t testing.TB, args ...string) string {
 	return out
 }
 
-// mustFail runs a pgctl command that must fail and returns its output.
+// mustFail runs a pgctl command that must fail and returns its output, which the caller must check.
 func mustFail(t *testing.T, input string, args ...string) string {
 	t.Helper()
 	out, err := runCLI(input, args...)
@@ -268,7 +278,11 @@ func startWriterAt(t testing.TB, dsn string) *writer.Writer {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
-	w, err := writer.Start(ctx, writer.Config{DSN: dsn, Connections: 4, Interval: 2 * time.Millisecond})
+	interval := 10 * time.Millisecond // faster writers would take the CPU from the other lanes
+	if _, ok := t.(*testing.B); ok {
+		interval = 2 * time.Millisecond
+	}
+	w, err := writer.Start(ctx, writer.Config{DSN: dsn, Connections: 4, Interval: interval})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -30,7 +30,7 @@ func TestSnapshotRestore(t *testing.T) {
 	waitForWrites(t, w)
 	waitHealthy(t, "kept", 1)
 	waitForSetting(t, "kept", "work_mem", "4MB")
-	if out := mustFail(t, "", "show", "late"); !strings.Contains(out, "late") {
+	if out := mustFail(t, "", "show", "late"); !strings.Contains(out, "there is no cluster") {
 		t.Errorf("unexpected error for a cluster missing from the snapshot: %s", out)
 	}
 	dir := filepath.Join(testbed.dir, late.Host, "data/instances/late-0")

@@ -124,5 +124,5 @@ func checkTakeover(t *testing.T, live string) {
 		t.Errorf("another team without --yes: %s", out)
 	}
 	apply(t, strings.Replace(live, "namespace: live", "namespace: new, annotations: {pgctl/previous-namespace: live}", 1))
-	mustFail(t, live, "apply", "-f", "-", "--yes")
+	wantOutput(t, mustFail(t, live, "apply", "-f", "-", "--yes"), "in namespace new")
 }

@@ -71,9 +71,7 @@ func TestServerLossAndRecovery(t *testing.T) {
 	if out := mustRun(t, "settings", "get", "custom.after"); !strings.Contains(out, "two losses") {
 		t.Errorf("a setting was lost in the recovery: %s", out)
 	}
-	if out := mustRun(t, "events"); !strings.Contains(out, "unknown until its running primary confirms it") {
-		t.Errorf("no event reports the recovery: %s", out)
-	}
+	waitForOutput(t, []string{"events"}, "unknown until its running primary confirms it")
 
 	mustRun(t, "dev", "start", "dev-3") // with dev-4 it is a majority of the old group
 	mustRun(t, "dev", "start", "dev-4")

@@ -69,10 +69,10 @@ func checkScaleDown(t *testing.T, w *writer.Writer) {
 		eventually(t, i.Name+" stops", func() (bool, string) {
 			return countFiles(t, dir+"/pgdata/postmaster.pid") == 0, "still running"
 		})
-		kinds := eventKinds(t, "grow", i.Name)
-		if !slices.Contains(kinds, "standby.removed") {
-			t.Errorf("no standby.removed event for %s: %v", i.Name, kinds)
-		}
+		eventually(t, "a standby.removed event for "+i.Name, func() (bool, string) {
+			kinds := eventKinds(t, "grow", i.Name)
+			return slices.Contains(kinds, "standby.removed"), fmt.Sprint(kinds)
+		})
 	}
 	waitForWrites(t, w)
 }
@@ -246,6 +246,16 @@ func waitForEvent(t *testing.T, cluster string, words ...string) {
 			}
 		}
 		return false, "no such event"
+	})
+}
+
+// waitForOutput waits until the output of a command contains all the words. Events, the audit log and the reports of
+// agents follow the change that they describe.
+func waitForOutput(t *testing.T, args []string, words ...string) {
+	t.Helper()
+	eventually(t, fmt.Sprintf("pgctl %s prints %q", strings.Join(args, " "), words), func() (bool, string) {
+		out, _ := runCLI("", args...) // status exits nonzero for an unhealthy cluster
+		return containsAll(out, words), out
 	})
 }
 

@@ -21,7 +21,6 @@ const patroniEnv = "PGCTL_TEST_PATRONI"
 // A standby cluster replaces a lost leader, refuses a cutover without proof, and is promoted without loss although the
 // host of its leader fails at that moment.
 func TestStandbyFaults(t *testing.T) {
-	soakOnly(t)
 	const name = "follower"
 	old := startDebianServer(t)
 	mustImport(t, name, 3, old.address())

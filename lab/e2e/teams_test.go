@@ -140,7 +140,7 @@ func TestTeamLimits(t *testing.T) {
 			t.Errorf("%s of clusters that fit only one by one: %s", command, out)
 		}
 	}
-	mustFail(t, "", "show", "thrift")
+	wantOutput(t, mustFail(t, "", "show", "thrift"), "there is no cluster")
 	apply(t, cluster("thrift", 1, "1Gi"))
 	checkNameIsTaken(t, "thrift")
 	if host := hostOf(t, "thrift", "thrift-0"); host != "dev-3" {

@@ -114,7 +114,8 @@ func createLostClusters(t *testing.T, repository, teamKey string) {
 	if out, err := runCLI(team, "team", "apply", "-f", "-"); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	mustFail(t, "", "sync", "add", "manifests", "/nonexistent/manifests.git") // it is stored all the same
+	const missing = "/nonexistent/manifests.git" // the source is stored all the same
+	wantOutput(t, mustFail(t, "", "sync", "add", "manifests", missing), "does not exist")
 	const logical, none = "enableLogicalBackup: true", "pgctl: {backup: {repository: none}}"
 	if out := mustFail(t, manifest("bare", 0, logical, none), "apply", "-f", "-"); !strings.Contains(out, "a repository") {
 		t.Errorf("logical backups without a repository:\n%s", out)
@@ -122,7 +123,7 @@ func createLostClusters(t *testing.T, repository, teamKey string) {
 	apply(t, strings.Join([]string{
 		manifest("ledger", 2, logical, "logicalBackupSchedule: "+distantSchedule,
 			"pgctl: {backup: {encryptionSecret: team-key, repository: "+repository+", schedule: "+distantSchedule+"}}"),
-		manifest("loaded", 1), manifest("bare", 0, none),
+		manifest("loaded", 1, "pgctl: {backup: {schedule: "+distantSchedule+"}}"), manifest("bare", 0, none),
 	}, "---\n"))
 }
 

@@ -50,7 +50,7 @@ func TestForeignCA(t *testing.T) {
 func TestExpiredCertificate(t *testing.T) {
 	forged := filepath.Join(testbed.dir, "expired")
 	forgeCertificate(t, "dev-4", forged, time.Now().Add(-time.Hour), testbed.dir)
-	undo := reconfigure(t, "dev-4", map[string]string{
+	reconfigure(t, "dev-4", map[string]string{
 		"cert = .*": fmt.Sprintf("cert = %q", forged+".pem"),
 		"key = .*":  fmt.Sprintf("key = %q", forged+"-key.pem"),
 	})
@@ -58,16 +58,13 @@ func TestExpiredCertificate(t *testing.T) {
 		current := readCertificate(t, forged+".pem")
 		return current.NotAfter.After(time.Now()), "expires " + current.NotAfter.String()
 	})
-	undo()
-	reissueCertificate(t, "dev-4", 365*24*time.Hour) // the renewal has revoked the original one
 	eventually(t, "dev-4 is accepted again", func() (bool, string) {
 		out, err := runCLI("", "rebalance", "--dry-run", "--context", "", "--address", "127.0.0.4:7432") // asks a server
 		return err == nil, out
 	})
 }
 
-// A host with the wrong gossip key is rejected, and both sides report why. If an earlier test removed a host,
-// the keys have been rotated and the configured key is ignored.
+// A host with the wrong gossip key is rejected, and both sides report why.
 func TestWrongGossipKey(t *testing.T) {
 	key := filepath.Join(testbed.dir, "other.key")
 	raw := make([]byte, 32)
@@ -76,12 +73,10 @@ func TestWrongGossipKey(t *testing.T) {
 		t.Fatal(err)
 	}
 	undo := reconfigure(t, "dev-4", map[string]string{"gossip_key_file = .*": fmt.Sprintf("gossip_key_file = %q", key)})
-	if getJSON[[]api.HostDetail](t, "hosts")[0].Keyring == 0 {
-		waitForLog(t, "dev-4", "gossip key", "differs from the local key", "must use the same key")
-		waitForEventKind(t, "gossip.refused",
-			"the gossip key of 127.0.0.", "differs from the local key", "must use the same key")
-		undo()
-	}
+	waitForLog(t, "dev-4", "gossip key", "differs from the local key", "must use the same key")
+	waitForEventKind(t, "gossip.refused",
+		"the gossip key of 127.0.0.", "differs from the local key", "must use the same key")
+	undo()
 	waitForHeartbeat(t, "dev-4")
 }
 

@@ -211,7 +211,6 @@ func TestMajorUpgradeRehearsal(t *testing.T) {
 // In lease mode a rollback loses no commit either. In strict mode the new primary opens only with its standby, here
 // after a wait for the maintenance window.
 func TestMajorUpgradeDurability(t *testing.T) {
-	soakOnly(t)
 	const name, failure = "durable", "pg_upgrade.real.after.fail"
 	b := installBreakpoints(t)
 	lease := manifest(name, 2, "pgctl: {durability: {mode: lease}}")

@@ -42,6 +42,7 @@ func installForUpgrade(t testing.TB, newBin string) {
 		}
 		return true, ""
 	})
+	waitForHosts(t)
 }
 
 func atVersion(manifest string, major int) string {

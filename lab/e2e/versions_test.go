@@ -6,7 +6,11 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"strconv"
+	"strings"
 	"testing"
+
+	"github.com/pgctl/pgctl/api"
 )
 
 // installNewest makes the newest PostgreSQL in PGCTL_TEST_POSTGRES available on all hosts and returns its
@@ -28,9 +32,10 @@ func installNewest(t *testing.T) (major string) {
 			"postgres_paths = .*": fmt.Sprintf(`postgres_paths = ["/usr/lib/postgresql/*/bin", %q]`, from),
 		})
 	}
-	eventually(t, "a daemon is ready again", func() (bool, string) {
-		out, err := runCLI("", "list")
-		return err == nil, out
+	eventually(t, "all hosts have reported version "+major, func() (bool, string) {
+		hosts := toJSON(getJSON[[]api.HostDetail](t, "hosts"))
+		return strings.Count(hosts, strconv.Quote(from)) == len(playgroundHosts), hosts
 	})
+	waitForHosts(t)
 	return major
 }

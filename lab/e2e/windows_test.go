@@ -157,9 +157,7 @@ func TestRolloutStopsAtFirstFailure(t *testing.T) {
 	}
 	mustRun(t, "rollout", "continue", awaitFailure(2))
 	awaitFailure(1)
-	if out := mustRun(t, "events", "--audit"); !strings.Contains(out, `{"action":"continue"}`) {
-		t.Errorf("the audit log lacks the request:\n%s", out)
-	}
+	waitForOutput(t, []string{"events", "--audit"}, `{"action":"continue"}`)
 
 	// The held cluster comes first, so that it is corrected before the failure is.
 	slices.SortFunc(names, func(a, b string) int { return int(restartsOf(t, a)) - int(restartsOf(t, b)) })
