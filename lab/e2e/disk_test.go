@@ -25,11 +25,13 @@ func TestRaftDiskFull(t *testing.T) {
 	mustRun(t, "settings", "set", "custom.disk", "roomy")
 	filler := filepath.Join(dir, "filler")
 	fillDisk(t, filler)
+	// The server has reserved a few megabytes. How long it takes to use them up depends on the machine.
 	large := strings.Repeat("x", 60<<10)
-	eventually(t, "the server stops", func() (bool, string) {
-		_, _ = runCLI("", "settings", "set", "custom.disk", large) // fails if the stopping server handles it
-		return processesOf(t, host).Daemon == 0, "still running"
-	})
+	for n, pid := 0, processesOf(t, host).Daemon; alive(pid); n++ {
+		if out, err := runCLI("", "settings", "set", "custom.disk", large); n == 500 {
+			t.Fatalf("the server is still running after %d large writes; the last one: %v %.200s", n, err, out)
+		}
+	}
 	waitForLog(t, host, "cannot be written to disk", "no space left on device", "free space")
 	mustRun(t, "settings", "set", "custom.disk", "still writable")
 	if err := os.Remove(filler); err != nil {

@@ -40,8 +40,25 @@ const (
 // defaultLanes exceeds the number of CPUs of a small machine, because the tests mostly wait.
 const defaultLanes = 4
 
-// usualSeconds balances the lanes. It needs only the tests that take much more or less than defaultSeconds.
-var usualSeconds = map[string]int{}
+// usualSeconds balances the lanes with rough durations in make test, whose summary lists the slowest tests. It needs
+// only those that take much more or less than defaultSeconds.
+var usualSeconds = map[string]int{
+	"TestConsoleManagesClusters": 70, "TestDocumentedCommands": 70, "TestKubernetes": 70, "TestPointInTimeRestore": 60,
+	"TestConsole": 45, "TestServerLossAndRecovery": 45, "TestMajorUpgrade": 40, "TestMajorUpgradeDurability": 40,
+	"TestPooler": 40, "TestCertificateRenewal": 35, "TestPgview": 35, "TestTotalLoss": 35, "TestFailsafe": 30,
+	"TestLoginAtIdentityProvider": 30, "TestMaintenanceRequests": 30, "TestOperatorManifestsAndUserSQL": 30,
+	"TestParameterChanges": 30, "TestRestartWaitsForWindow": 30, "TestTuningAndMove": 30, "TestGitSync": 25,
+	"TestLogicalSlotFailover": 25, "TestOnlineSpecChanges": 25, "TestRestoreInPlace": 25, "TestRestoreTablespace": 25,
+	"TestRolloutStopsAtFirstFailure": 25, "TestSecrets": 25, "TestSnapshotRestore": 25, "TestStandbysRejoin": 25,
+	"TestBadManifests": 2, "TestChangesThroughAgent": 2, "TestExpiredCertificate": 2, "TestGuardMemory": 2,
+	"TestPlanWarnsOfMissingVirtualIPPool": 2, "TestSecondDaemon": 2, "TestUntestedMajorNeedsSetting": 2,
+	"TestWrongGossipKey": 2, "TestBackupAndRestoreUnderFaults": 2, "TestConsoleOnNewestVersion": 2,
+	"TestMajorUpgradeFaults": 2, "TestMajorUpgradeRehearsal": 2, "TestPointInTimeRestoreMatrix": 2,
+	"TestRestoreInPlaceRepeatedly": 2, "TestRestoreReadsSnapshotFromS3": 2, "TestRestoreTablespaceInPlace": 2,
+	"TestRestoreWaitsForUnreachablePrimary": 2, "TestStandbyDiverges": 2, "TestStandbyLeavesPgctl": 2,
+	"TestStandbyMaintenanceAndAbort": 2, "TestStandbyMaintenanceOfSharedSource": 2, "TestStandbyOfPatroni": 2,
+	"TestStandbyOfRepository": 2,
+}
 
 const defaultSeconds = 12
 
