@@ -51,4 +51,6 @@ type InstanceMove struct {
 	Warnings    []string `json:"warnings,omitempty"`
 
 	Wait *model.Wait `json:"wait,omitempty"` // set if the switchover waits for the maintenance window
+
+	Operation model.OperationID `json:"operation,omitempty"` // 0 in the dry run of a new move
 }

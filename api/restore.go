@@ -24,8 +24,9 @@ type RestorePlan struct {
 	Meta
 	Summary  string   `json:"summary"`
 	Steps    []string `json:"steps,omitempty"`
-	Revision uint64   `json:"revision"`         // of the cluster
-	Origin   string   `json:"origin,omitempty"` // the ID of the cluster's origin once the plan has been carried out
+	Revision uint64   `json:"revision"` // of the cluster
+
+	Operation model.OperationID `json:"operation,omitempty"` // that carries it out; 0 in a dry run
 }
 
 // AbandonRestoreCommand returns the command that gives up the restore of a cluster that has no data yet.

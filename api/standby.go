@@ -56,6 +56,8 @@ type CutoverStatus struct {
 	// Pending is true if the obstacle ends by itself once the source has been shut down.
 	Pending bool   `json:"pending,omitempty"`
 	Hint    string `json:"hint,omitempty"`
+
+	Operation model.OperationID `json:"operation,omitempty"` // of a cutover that was accepted
 }
 
 // checkFollowing checks a standby cluster, which is down only if it serves no reads.

@@ -259,6 +259,9 @@ type LiveStatus struct {
 	GuardError      string            `json:"guardError,omitempty"`      // why no guard enforces the primary's lease
 	FailsafePrimary model.Incarnation `json:"failsafePrimary,omitempty"` // primary whose failsafe check includes it
 	Archived        model.LSN         `json:"archived,omitempty"`        // end of the primary's archived WAL
+	// Copied and ToCopy are the bytes of a running base backup or restore. ToCopy is an estimate.
+	Copied int64 `json:"copied,omitempty"`
+	ToCopy int64 `json:"toCopy,omitempty"`
 	// RestartHeld is true if no change of the spec has caused PendingRestart, so that it waits for an operator.
 	RestartHeld bool `json:"restartHeld,omitempty"`
 	// LimitsRaised is true while a standby keeps limits such as max_connections at its primary's higher values.

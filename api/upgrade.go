@@ -1,7 +1,6 @@
 package api
 
 import (
-	"cmp"
 	"fmt"
 	"math"
 	"strings"
@@ -15,7 +14,7 @@ type UpgradeAction string
 
 // Values of UpgradeAction.
 const (
-	UpgradeRetry    UpgradeAction = "retry"    // continue an upgrade that has failed or is held
+	UpgradeRetry    UpgradeAction = "retry"    // continue an upgrade that has failed, is held or was canceled
 	UpgradeRollback UpgradeAction = "rollback" // return to the data from before the upgrade
 	UpgradeDiscard  UpgradeAction = "discard"  // delete the data that upgrades and their rollbacks have kept
 )
@@ -37,6 +36,8 @@ type UpgradePlan struct {
 	Summary  string   `json:"summary"`
 	Steps    []string `json:"steps,omitempty"`
 	Revision uint64   `json:"revision"` // of the cluster when the plan was made
+
+	Operation model.OperationID `json:"operation,omitempty"` // of a retry or rollback; 0 in a dry run
 }
 
 // ExpectedDowntime estimates for how long the upgrade of c will refuse writes, or is 0 before the rehearsal.
@@ -60,11 +61,11 @@ func ExpectedDowntime(c *model.Cluster) time.Duration {
 // it, which is then its only problem.
 func (h *healthChecker) checkUpgrade() bool {
 	name, u := h.Cluster.Name, h.Cluster.Upgrade
-	if u == nil || u.In(model.UpgradeWaiting, model.UpgradeCompleted) {
+	if u == nil || u.In(model.UpgradeWaiting, model.UpgradeCompleted, model.UpgradeCanceled) {
 		return false
 	}
 	subject := fmt.Sprintf("the upgrade to PostgreSQL %d ", u.To)
-	p := Problem{Level: LevelDegraded, Message: subject + "is " + string(u.Phase), Reason: u.Progress}
+	p := Problem{Level: LevelDegraded, Message: subject + "is " + string(u.Phase), Hint: "see pgctl operations " + name}
 	withdraw := fmt.Sprintf("; or set the version back to %d", u.From)
 	switch u.Phase {
 	case model.UpgradeStopping:
@@ -75,6 +76,8 @@ func (h *healthChecker) checkUpgrade() bool {
 			p.Message, p.Reason = subject+"is opening the new primary", h.Cluster.Spec.UpgradeDurability()
 		}
 		p.Hint = "pgctl major-upgrade rollback " + name + " gives it up"
+	case model.UpgradeAnalyzing, model.UpgradeFinishing:
+		p.Reason, p.Hint = "it ends when ANALYZE has run, the cluster is healthy, and any first backup is made", ""
 	case model.UpgradeRollingBack:
 		p.Reason = u.Error
 	case model.UpgradeHeld:
@@ -93,7 +96,10 @@ func (h *healthChecker) upgradeNotes() (notes []string) {
 	c := h.Cluster
 	if u := c.Upgrade; u.In(model.UpgradeWaiting) {
 		notes = append(notes, fmt.Sprintf("the upgrade to PostgreSQL %d has been rehearsed and will pause writes for "+
-			"about %s; %s", u.To, ExpectedDowntime(c), cmp.Or(u.Progress, "it is about to begin")))
+			"about %s", u.To, ExpectedDowntime(c)))
+	} else if u.In(model.UpgradeCanceled) {
+		notes = append(notes, fmt.Sprintf("the upgrade to PostgreSQL %d was canceled; run pgctl major-upgrade retry %s, "+
+			"or set the version back to %d", u.To, c.Name, u.From))
 	}
 	if len(c.KeptByUpgrades()) > 0 && !c.Upgrade.Active() {
 		notes = append(notes, "data of another PostgreSQL version is kept; pgctl major-upgrade discard "+c.Name+

@@ -19,9 +19,9 @@ const (
 	OpDrill        OperationKind = "drill"         // restores a backup into a scratch instance and checks it
 	OpDump         OperationKind = "dump"          // a logical backup
 	OpDeleteBackup OperationKind = "delete-backup" // deletes one base backup or dump
-	OpRestore      OperationKind = "restore"       // replaces the data of an existing cluster
+	OpRestore      OperationKind = "restore"       // replaces the data of a cluster, or returns to earlier data
 	OpClone        OperationKind = "clone"         // gives a new cluster the data of another
-	OpUpgrade      OperationKind = "upgrade"       // a major version upgrade, or its rollback
+	OpUpgrade      OperationKind = "upgrade"       // a major version upgrade; its rollback is a restore
 	OpMove         OperationKind = "move"          // moves an instance to another host
 	OpCutover      OperationKind = "cutover"       // promotes a standby cluster
 	OpRestart      OperationKind = "restart"
@@ -52,13 +52,13 @@ var admissions = []struct {
 	{"QQQQ QQ... .... X", OpDrill},
 	{"QQQQ QQ... .... X", OpDump},
 	{"QQQQ XX... .... X", OpDeleteBackup},
-	{"CCCC CCXXX CCC. X", OpRestore},
-	{"XXXX XXXXX XXXX X", OpClone},
-	{".... XQCQQ .Q.. X", OpUpgrade},
-	{".... XXXXX .X.. X", OpMove},
+	{"CCCC CCCCX CCC. X", OpRestore},
+	{".... XXXXX .... X", OpClone},
+	{".... QQCQQ .Q.. X", OpUpgrade},
+	{".... XXXXX .... X", OpMove},
 	{".... X.XXX .... X", OpCutover},
 	{".... X.... .... X", OpRestart},
-	{".... X.... .... X", OpReinit},
+	{".... ..... .... X", OpReinit},
 	{".... X.... .... X", OpSwitchover},
 	{".... ..... .... X", OpRotation},
 	{"CCCC CCCCC CCCC .", OpDelete},
@@ -80,6 +80,17 @@ func (k OperationKind) During(active OperationKind) Admission {
 		return AdmitNever
 	}
 	return slices.DeleteFunc([]Admission(admissions[row].columns), func(a Admission) bool { return a == ' ' })[column]
+}
+
+// Admit returns a CodeConflict error if one of a cluster's operations is active and excludes one of kind k.
+func (k OperationKind) Admit(others []Operation) error {
+	for _, other := range others {
+		if other.Active() && k.During(other.Kind) == AdmitNever {
+			return Errorf(CodeConflict, "cannot start the %s of %s during %s", k, other.Cluster, other).
+				WithHint("run pgctl operations wait %d, or pgctl operations cancel %[1]d", other.ID)
+		}
+	}
+	return nil
 }
 
 // OperationPhase is the state of an operation. The last three are final.
@@ -127,6 +138,12 @@ func (op Operation) Queued() bool { return op.Wait != nil && op.Wait.For == Wait
 // Run returns op as running the step that the arguments describe.
 func (op Operation) Run(format string, args ...any) Operation {
 	op.Phase, op.Wait, op.Step = OpRunning, nil, fmt.Sprintf(format, args...)
+	return op
+}
+
+// Await returns op as waiting. The arguments complete a sentence whose subject is the operation.
+func (op Operation) Await(cause WaitCause, format string, args ...any) Operation {
+	op.Wait, op.Progress = &Wait{For: cause, Message: fmt.Sprintf("%.1200s", fmt.Sprintf(format, args...))}, Progress{}
 	return op
 }
 

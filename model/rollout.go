@@ -168,6 +168,8 @@ const (
 	WaitFailure WaitCause = "failure" // the same change has failed in another cluster
 
 	WaitOperation WaitCause = "operation" // an earlier operation of the cluster has not ended
+	WaitCluster   WaitCause = "cluster"   // an instance or a host is not ready
+	WaitOperator  WaitCause = "operator"  // it is unlikely to proceed until an operator acts
 )
 
 // Err returns the refusal of an operation on a cluster that cannot wait for its window.

@@ -25,10 +25,12 @@ const (
 	UpgradeCompleted   UpgradePhase = "completed"    // nothing is left to do
 	UpgradeRollingBack UpgradePhase = "rolling back" // the old data has been reinstated and is starting
 	UpgradeFailed      UpgradePhase = "failed"       // the cluster has its old version, and nothing is being attempted
+	UpgradeCanceled    UpgradePhase = "canceled"     // it was given up on request, before the cluster was stopped
 )
 
 // Upgrade is the latest major version upgrade of a cluster. The version and parameters in Cluster.Spec are always those
-// of the current data; until that is converted, the declared ones are kept here.
+// of the current data; until that is converted, the declared ones are kept here. Its progress is in an
+// [Operation], which ends when the new primary accepts writes.
 type Upgrade struct {
 	From       int               `json:"from"`
 	To         int               `json:"to"`
@@ -42,7 +44,6 @@ type Upgrade struct {
 	Instance string `json:"instance,omitempty"`
 	Epoch    Epoch  `json:"epoch,omitempty"`
 	Step     uint64 `json:"step"`
-	Progress string `json:"progress,omitempty"`
 	Error    string `json:"error,omitempty"` // why it failed or was rolled back
 
 	Report   UpgradeReport `json:"report"`
@@ -73,7 +74,7 @@ func (u *Upgrade) In(phases ...UpgradePhase) bool {
 
 // Active reports whether u, which may be nil, advances without an operator.
 func (u *Upgrade) Active() bool {
-	return u != nil && !u.In(UpgradeHeld, UpgradeCompleted, UpgradeFailed)
+	return u != nil && !u.In(UpgradeHeld, UpgradeCompleted, UpgradeFailed, UpgradeCanceled)
 }
 
 // Exclusive reports whether u, which may be nil, has taken the cluster down. Its spec and its data cannot be changed

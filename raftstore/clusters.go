@@ -97,7 +97,7 @@ func (c PutCluster) apply(t *tx) error {
 	t.put(clustersTable, &next)
 	t.touch(ClustersTopic)
 	t.touchCluster(next.Name)
-	return PutSecrets{Secrets: c.Secrets}.apply(t)
+	return cmp.Or(t.recordDeclared(old, &next), PutSecrets{Secrets: c.Secrets}.apply(t))
 }
 
 // assignPorts gives next the ports that old has, and the lowest free ones for any that it lacks.

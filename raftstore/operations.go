@@ -95,12 +95,12 @@ func (t *tx) startOperation(op model.Operation) error {
 		op.ID += last.(*model.Operation).ID
 	}
 	active := t.activeOperations(op.Cluster)
+	if err := op.Kind.Admit(active); err != nil {
+		return err
+	}
 	for _, other := range active {
-		switch admission := op.Kind.During(other.Kind); {
-		case admission == model.AdmitNever:
-			return model.Errorf(model.CodeConflict, "cannot start the %s of %s during %s", op.Kind, op.Cluster, other).
-				WithHint("run pgctl operations wait %d, or pgctl operations cancel %[1]d", other.ID)
-		case other.Queued() && other.Kind == op.Kind && other.Target == op.Target && admission == model.AdmitQueued:
+		if other.Queued() && other.Kind == op.Kind && other.Target == op.Target &&
+			op.Kind.During(other.Kind) == model.AdmitQueued {
 			return nil
 		}
 	}
@@ -108,6 +108,7 @@ func (t *tx) startOperation(op model.Operation) error {
 		replaced := op.Kind.During(other.Kind) == model.AdmitReplacing
 		if replaced {
 			t.putOperation(other, other.Cancel("%s took precedence", op))
+			_ = t.withdraw(other) // if it is too late, the checks of the new work decide
 		}
 		return replaced
 	})
@@ -179,7 +180,7 @@ func (c UpdateOperation) apply(t *tx) error {
 }
 
 // CancelOperation ends an operation as canceled, whatever its revision. It fails with model.CodeConflict if the
-// operation has ended.
+// operation has ended. It withdraws an upgrade or a move, and fails with model.CodeRefused if it is too late for that.
 type CancelOperation struct {
 	ID     model.OperationID `json:"id"`
 	Reason string            `json:"reason"`
@@ -195,7 +196,7 @@ func (c CancelOperation) apply(t *tx) error {
 		return model.Errorf(model.CodeConflict, "operation %d has ended", c.ID)
 	}
 	t.updateOperation(*old, old.Cancel("%s", c.Reason))
-	return nil
+	return t.withdraw(*old)
 }
 
 // updateOperation replaces the active operation old. If that ends it, those that have waited for it may run.

@@ -29,13 +29,12 @@ func wantedAdmission(requested, active model.OperationKind) model.Admission {
 		return model.AdmitAlongside
 	case requested == model.OpDelete:
 		return model.AdmitReplacing
-	case active == model.OpDelete, requested == model.OpClone, both("delete-backup", "restore clone"),
-		both("restore move cutover", "upgrade move cutover"), both("move", "clone reinit"),
-		both("upgrade move cutover restart reinit switchover", "restore"):
+	case active == model.OpDelete, both("delete-backup clone move", "restore clone"), both("restore", "cutover"),
+		both("clone move cutover", "upgrade move cutover"), both("cutover restart switchover", "restore"):
 		return model.AdmitNever
-	case both("restore", repository+" restore clone restart reinit switchover"), both("upgrade", "upgrade"):
+	case both("restore", repository+" restore clone move restart reinit switchover"), both("restore upgrade", "upgrade"):
 		return model.AdmitReplacing
-	case both(repository, repository+" restore clone"), both("upgrade", "clone move cutover reinit"):
+	case both(repository, repository+" restore clone"), both("upgrade", "restore clone move cutover reinit"):
 		return model.AdmitQueued
 	}
 	return model.AdmitAlongside

@@ -216,6 +216,11 @@ func (t *tx) restoreRow(c change, savedIndex uint64) {
 			return
 		}
 		row.Revision, row.Running, row.Now = t.index, false, false
+	case *model.Operation:
+		if row.Revision = t.index; row.Active() && (row.Kind == model.OpRestore || row.Kind == model.OpUpgrade) {
+			*row = row.Fail(model.Errorf(model.CodeConflict, "the store was restored from a snapshot"))
+			row.Finished, row.Wait = t.at, nil
+		}
 	case *model.Host:
 		row.Revision = t.index
 	case *model.Secret:

@@ -30,5 +30,5 @@ func (c CutOver) apply(t *tx) error {
 	next := *old
 	next.Revision, next.Spec.Standby, next.Cutover = t.index, model.Standby{}, &c.Cutover
 	t.putCluster(&next)
-	return nil
+	return t.recordDeclared(old, &next)
 }

@@ -17,6 +17,7 @@ func keepUpgrade(t *tx, old, next *model.Cluster) (err error) {
 		return errUpgrading(old)
 	case !proposed && old.UpgradePending():
 		next.Upgrade = nil
+		t.cancelLast(old.Name, model.OpUpgrade, "the manifest has withdrawn it")
 		return EndRollout{Cluster: old.Name, Work: model.WorkUpgrade}.apply(t)
 	case proposed && next.Spec.Version <= old.Spec.Version:
 		return model.Invalid("spec.postgresql.version", "must be above %d for an upgrade", old.Spec.Version)
@@ -26,6 +27,7 @@ func keepUpgrade(t *tx, old, next *model.Cluster) (err error) {
 				From: old.Spec.Version, To: next.Spec.Version, Parameters: next.Spec.Parameters,
 				Phase: model.UpgradeChecking, Revision: t.index, Step: t.index,
 			}
+			t.cancelLast(old.Name, model.OpUpgrade, "another version or other parameters were declared")
 			err = endRollout(t, old.Name, u)
 		}
 		declared := *next.Upgrade
@@ -91,8 +93,11 @@ func (c SetUpgrade) apply(t *tx) error {
 	next, entered := *old, u.Phase != old.Upgrade.Phase
 	next.Upgrade, u.Revision, u.Step = &u, t.index, old.Upgrade.Step
 	if !entered && u.Instance == old.Upgrade.Instance && u.Epoch == old.Upgrade.Epoch {
-		t.put(clustersTable, &next) // progress alone wakes nothing
+		t.put(clustersTable, &next) // findings alone wake nothing
 		return nil
+	}
+	if err := t.recordUpgrade(&next, old.Upgrade); err != nil {
+		return err
 	}
 	switch u.Step = t.index; {
 	case !entered:
@@ -209,7 +214,7 @@ func afterStoreRestore(c *model.Cluster, index uint64) *model.Upgrade {
 		return nil
 	}
 	u := *c.Upgrade
-	u.Revision, u.Step, u.Instance, u.Progress = index, index, "", ""
+	u.Revision, u.Step, u.Instance = index, index, ""
 	switch {
 	case !u.Active():
 	case c.UpgradePending():

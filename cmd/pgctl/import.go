@@ -83,8 +83,8 @@ func (s *session) startImport(ctx context.Context, name string) error {
 		return err
 	}
 	result, err := s.api.Apply(ctx, "import", []byte(plan.Manifest), false)
-	if err == nil && s.Bool("wait") {
-		err = s.waiter().Healthy(ctx, name, result.Index-1)
+	if err == nil {
+		err = s.followClone(ctx, name, result.Index)
 	}
 	if err == nil {
 		s.progressf("%s: once pgctl status %[1]s is healthy, continue with pgctl cutover %[1]s --await-shutdown", name)
@@ -152,9 +152,11 @@ func cutOver(ctx context.Context, s *session, args []string) error {
 	if err := s.print(status, func(w io.Writer) { fmt.Fprintln(w, status.Message) }); err != nil || s.Bool("dry-run") {
 		return err
 	}
-	if err := s.waiter().Promoted(ctx, name, status.Index); err != nil {
+	op, err := s.waiter().Operation(ctx, status.Operation)
+	if err != nil {
 		return err
 	}
+	s.progressf("%s: %s", name, op.Result)
 	s.progressf("%s: keep the source stopped, and remove spec.standby from your copy of the manifest", name)
 	return nil
 }

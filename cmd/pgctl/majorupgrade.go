@@ -67,6 +67,10 @@ func showUpgrade(ctx context.Context, s *session, args []string) error {
 		return model.Errorf(model.CodeNotFound, "cluster %s has no upgrade", c.Name).
 			WithHint("raise spec.postgresql.version in its manifest to begin one")
 	}
+	all, err := s.api.Operations(ctx, c.Name, client.ReadOptions{})
+	if err != nil {
+		return err
+	}
 	return s.print(u, func(w io.Writer) {
 		row := func(label string, values ...string) {
 			for _, value := range slices.DeleteFunc(slices.Clone(values), func(v string) bool { return v == "" }) {
@@ -76,7 +80,11 @@ func showUpgrade(ctx context.Context, s *session, args []string) error {
 		fmt.Fprintf(w, "upgrade\tPostgreSQL %d to %d\n", u.From, u.To)
 		row("phase", string(u.Phase))
 		row("instance", u.Instance)
-		row("progress", u.Progress)
+		for _, op := range all.Operations {
+			if op.Kind == model.OpUpgrade && op.Active() {
+				row("progress", op.String()+": "+op.Describe())
+			}
+		}
 		row("error", u.Error)
 		if expected := api.ExpectedDowntime(c); u.Downtime > 0 {
 			fmt.Fprintf(w, "downtime\t%.1f s\n", u.Downtime)
@@ -117,14 +125,11 @@ func (s *session) controlUpgrade(ctx context.Context, name string, action api.Up
 	if plan, err = s.api.ControlUpgrade(ctx, name, request); err == nil && s.Bool("now") {
 		_, err = s.startNow(ctx, name, "")
 	}
-	switch {
-	case err != nil:
+	if err != nil || plan.Operation == 0 {
 		return err
-	case !s.Bool("wait"):
-		s.progressf("%s: requested; check progress with pgctl status %[1]s", name)
-		return nil
-	case action == api.UpgradeRollback:
-		return s.waiter().RolledBack(ctx, name, plan.Index)
 	}
-	return s.waiter().Healthy(ctx, name, plan.Index)
+	if err = s.follow(ctx, plan.Operation); err == nil && action == api.UpgradeRollback {
+		s.progressf("%s: set the version back in the manifest", name)
+	}
+	return err
 }

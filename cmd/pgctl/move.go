@@ -70,11 +70,7 @@ func moveInstance(ctx context.Context, s *session, args []string) error {
 			return err
 		}
 	}
-	if !s.Bool("wait") {
-		s.progressf("the move has begun; see pgctl status %s", cluster)
-		return nil
-	}
-	return s.waiter().Moved(ctx, cluster, move)
+	return s.follow(ctx, move.Operation)
 }
 
 func printMove(w io.Writer, m api.InstanceMove) {

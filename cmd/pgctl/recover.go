@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -56,24 +57,16 @@ func recoverBackups(ctx context.Context, s *session, args []string) error {
 	if err := s.print(items, func(w io.Writer) { printRecovered(w, items, s.Bool("dry-run")) }); err != nil {
 		return err
 	}
-	restoring := map[string]uint64{}
-	for _, i := range items {
-		switch {
-		case i.Outcome == backups.Failed:
-			return model.Errorf(model.CodeRefused, "not everything can be recovered").
-				WithHint("fix the causes and run this again; -o json shows the manifests")
-		case i.Kind == "cluster" && i.Outcome != backups.Skipped:
-			restoring[i.Name] = max(i.Revision, 1) - 1
+	if slices.ContainsFunc(items, func(i backups.Recovered) bool { return i.Outcome == backups.Failed }) {
+		return model.Errorf(model.CodeRefused, "not everything can be recovered").
+			WithHint("fix the causes and run this again; -o json shows the manifests")
+	}
+	for _, i := range items { // the clusters are restored at the same time, and one failure does not end the others
+		if i.Kind == "cluster" && i.Outcome != backups.Skipped && !s.Bool("dry-run") {
+			err = cmp.Or(err, s.followClone(ctx, i.Name, i.Revision))
 		}
 	}
-	if s.Bool("dry-run") {
-		return nil
-	}
-	if !s.Bool("wait") {
-		s.progressf("check progress with pgctl status")
-		return nil
-	}
-	return s.waiter().AllHealthy(ctx, restoring)
+	return err
 }
 
 func printRecovered(w io.Writer, items []backups.Recovered, dryRun bool) {

@@ -73,11 +73,7 @@ func (s *session) restoreInPlace(ctx context.Context, name string, request api.R
 	if plan, err = s.api.Restore(ctx, name, request); err != nil {
 		return err
 	}
-	if !s.Bool("wait") {
-		s.progressf("%s: requested; check progress with pgctl status %[1]s", name)
-		return nil
-	}
-	return s.waiter().Restored(ctx, name, plan)
+	return s.follow(ctx, plan.Operation)
 }
 
 func (s *session) restoreAs(ctx context.Context, sourceName, name string, target model.Clone) error {
@@ -107,9 +103,16 @@ func (s *session) restoreAs(ctx context.Context, sourceName, name string, target
 	if result.DryRun {
 		return nil
 	}
-	if !s.Bool("wait") {
-		s.progressf("%s: restoring; check progress with pgctl status %[1]s", name)
-		return nil
+	return s.followClone(ctx, name, result.Index)
+}
+
+// followClone follows the copy into a cluster, if that is in progress or began at the given store index.
+func (s *session) followClone(ctx context.Context, name string, index uint64) error {
+	all, err := s.api.Operations(ctx, name, client.ReadOptions{Consistent: true})
+	for _, op := range all.Operations {
+		if op.Kind == model.OpClone && (op.Active() || op.Index == index) {
+			return s.follow(ctx, op.ID)
+		}
 	}
-	return s.waiter().Healthy(ctx, name, result.Index-1)
+	return err
 }

@@ -123,7 +123,12 @@ func TestTuningAndMove(t *testing.T) {
 	}
 	// The closed window holds the move before its switchover.
 	mustRun(t, "move", old, "--to", free[1], "--yes")
-	mustRun(t, "move", old, "--cancel")
+	running := getJSON[api.InstanceMove](t, "move", old, "--to", free[1], "--dry-run").Operation
+	eventually(t, "the move waits for the window", func() (bool, string) {
+		out := mustRun(t, "operations", name)
+		return strings.Contains(out, "waits for the maintenance window"), out
+	})
+	mustRun(t, "operations", "cancel", fmt.Sprint(running))
 	eventually(t, "the canceled copy is gone", func() (bool, string) {
 		instances := getJSON[api.ClusterDetail](t, "show", name).Instances
 		return len(instances) == 2, fmt.Sprint(instances)

@@ -158,7 +158,11 @@ func mustImport(t testing.TB, name string, instances int, addresses ...string) s
 	if err != nil {
 		t.Fatalf("import: %v\n%s", err, out)
 	}
-	return out
+	eventually(t, name+" is healthy", func() (bool, string) {
+		status, _ := runCLI("", "status", name, "-o", "json") // an error is in the output
+		return strings.Contains(status, `"healthy"`), status
+	})
+	return out + mustRun(t, "status", name)
 }
 
 // addressesOf returns the addresses of a cluster's instances.
@@ -203,7 +207,8 @@ func TestImport(t *testing.T) {
 
 	before := startWriterAt(t, appAt(old.address()))
 	wantOutput(t, mustImport(t, name, 2, old.address()), "# creates on the source: role pgctl",
-		"replication slot pgctl_import_imported", "work_mem: 7MB", "read-only standby cluster", "; lag ")
+		"replication slot pgctl_import_imported", "work_mem: 7MB", "accepts reads", "read-only standby cluster",
+		"; lag ")
 	addresses := addressesOf(t, name)
 	for _, address := range addresses {
 		waitForResult(t, superuserAt(address), "select pg_is_in_recovery() and current_setting('work_mem') = '7MB'", "true")

@@ -64,6 +64,7 @@ func TestRestoreInPlace(t *testing.T) {
 	}
 	waitForResult(t, target, countNumbers, "100 up to 100")
 	s.waitIdle(s.name, 1)
+	waitHealthy(t, s.name, 1)
 	after := getJSON[api.ClusterDetail](t, "show", s.name).Leadership
 	if after.Epoch <= before.Epoch || after.History[0].Timeline <= before.History[len(before.History)-1].Timeline {
 		t.Errorf("an epoch or timeline was used again:\n%+v\n%+v", before, after)
@@ -147,6 +148,7 @@ func TestRestoreInPlaceRepeatedly(t *testing.T) {
 		s.mustRestoreInPlace("--undo")
 		waitForResult(t, target, countNumbers, want)
 	}
+	waitHealthy(t, s.name, 1)
 	mustRun(t, "switchover", s.name, "--wait")
 	kept, _ := filepath.Glob(testbed.dir + "/*/data/instances/" + s.name + "-?/*.replaced")
 	for _, dir := range kept {
@@ -154,7 +156,7 @@ func TestRestoreInPlaceRepeatedly(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if out, err := s.restoreInPlace("--undo"); err == nil || !strings.Contains(out, "was canceled") {
+	if out, err := s.restoreInPlace("--undo"); err == nil || !strings.Contains(out, "have been deleted") {
 		t.Errorf("returning to data that has been deleted: %v\n%s", err, out)
 	}
 	s.insertUpTo(target, 210)

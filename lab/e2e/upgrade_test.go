@@ -104,6 +104,21 @@ func TestMajorUpgrade(t *testing.T) {
 	if out := raiseVersion(t, text, 18); !containsAll(out, []string{"(major upgrade)", "durability is lowered until"}) {
 		t.Errorf("the plan:\n%s", out)
 	}
+	// A canceled rehearsal leaves nothing behind, and can be retried.
+	awaitUpgrade(t, s.name, model.UpgradeRehearsing)
+	for _, op := range getJSON[[]model.Operation](t, "operations", s.name) {
+		if op.Kind == model.OpUpgrade {
+			mustRun(t, "operations", "cancel", fmt.Sprint(op.ID))
+		}
+	}
+	waitHealthy(t, s.name, 1)
+	eventually(t, "the copy is removed", func() (bool, string) {
+		return instanceFiles(t, s.name, "*/rehearsal") == 0, "it is still there"
+	})
+	mustRun(t, "major-upgrade", "retry", s.name, "--wait", "--timeout=200s")
+	if version, err := queryText(t, direct, majorVersion); version != "18" {
+		t.Errorf("the operation has succeeded, but the version is %q: %v", version, err)
+	}
 	u := awaitUpgrade(t, s.name, model.UpgradeCompleted)
 	if !u.Link || u.Report.Seconds == 0 || u.Downtime == 0 {
 		t.Errorf("the upgrade was not rehearsed, linked and timed: %+v", u)

@@ -169,6 +169,8 @@ func liveStatus(received node.InstanceReport, primaryLSN model.LSN) api.LiveStat
 		Streaming:         r.Upstream != "",
 		Problem:           cmp.Or(r.IncarnationLost, r.Failure),
 		PendingRestart:    r.PendingRestart,
+		Copied:            r.Copied,
+		ToCopy:            r.ToCopy,
 		Restarted:         r.Restarted,
 		AppliedRevision:   r.AppliedRevision,
 		RestartHeld:       r.Settings.RestartHeld,

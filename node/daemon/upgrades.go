@@ -12,6 +12,5 @@ func (d *daemon) newUpgradeAgent() *upgrades.Agent {
 func (d *daemon) newUpgradeController() *upgrades.Controller {
 	return &upgrades.Controller{
 		Store: d.store, Node: d.node, Peers: d.peers, LiveStatus: d.live.Instances, NewIncarnation: newIncarnation,
-		Log: d.log,
 	}
 }

@@ -59,7 +59,7 @@ func (r *Report) SameStateAndProgress(o *Report) bool {
 		r.End == o.End &&
 		r.Replayed == o.Replayed &&
 		r.PrimaryEnd == o.PrimaryEnd &&
-		r.Progress == o.Progress &&
+		r.Progress == o.Progress && r.Copied == o.Copied && r.ToCopy == o.ToCopy &&
 		r.CommitWait == o.CommitWait &&
 		r.Archived == o.Archived &&
 		r.ArchiveError == o.ArchiveError &&

@@ -14,8 +14,9 @@ import (
 func TestSameState(t *testing.T) {
 	var r ha.Report
 	ages := []any{&r.HealthCheckAge, &r.UnackedFor, &r.Writing, &r.Probe, &r.FailsafeAge}
-	volatile := append([]any{&r.Replayed, &r.PrimaryEnd, &r.Progress, &r.CommitWait, &r.Archived, &r.ArchiveError},
-		ages...)
+	volatile := append([]any{
+		&r.Replayed, &r.PrimaryEnd, &r.Progress, &r.Copied, &r.ToCopy, &r.CommitWait, &r.Archived, &r.ArchiveError,
+	}, ages...)
 	for i := range reflect.TypeFor[ha.Report]().NumField() {
 		name := reflect.TypeFor[ha.Report]().Field(i).Name
 		field := reflect.ValueOf(&r).Elem().Field(i).Addr().Interface()

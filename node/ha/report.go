@@ -48,6 +48,7 @@ type Observation struct {
 	Failure           string
 	Detail            string
 	Progress          uint64
+	Copied, ToCopy    int64
 	Version           string
 	PendingRestart    []string
 	RestartInPlace    bool
@@ -158,6 +159,8 @@ func observedReport(obs *Observation) Report {
 		Parent:            obs.Parent,
 		PrimaryEnd:        obs.PrimaryEnd,
 		Progress:          obs.Progress,
+		Copied:            obs.Copied,
+		ToCopy:            obs.ToCopy,
 		Version:           obs.Version,
 		ReplayPaused:      obs.ReplayPaused,
 		CollationMismatch: obs.CollationMismatch,

@@ -177,6 +177,9 @@ type Report struct {
 	HealthCheckAge time.Duration `json:"healthCheckAge"`
 	// Progress is an opaque value that changes while the instance is cloning, recovering or writing.
 	Progress uint64 `json:"progress"`
+	// Copied and ToCopy are the bytes of a running base backup or restore. They are only shown.
+	Copied int64 `json:"copied,omitempty"`
+	ToCopy int64 `json:"toCopy,omitempty"`
 	// Version is the PostgreSQL version, such as "15.18".
 	Version string `json:"version,omitempty"`
 

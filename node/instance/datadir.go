@@ -16,6 +16,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/provision/backup"
 )
 
 // dataDir tracks whether the incarnation has a usable data directory, and the base backup that creates it.
@@ -26,17 +27,17 @@ type dataDir struct {
 	mu       sync.Mutex
 	verified bool // the directory was found to belong to this incarnation
 	clone    cloneProgress
-	restore  string // progress of a restore from a backup repository
+	restore  backup.Update // latest report of a restore from a backup repository
 }
 
 // check reports whether the data directory is usable and describes it in obs, whose Local must be set.
 func (d *dataDir) check(obs *node.Observation) bool {
 	d.mu.Lock()
 	verified, clone := d.verified, d.clone
-	obs.Detail = cmp.Or(d.restore, obs.Detail)
+	obs.Detail, obs.Copied, obs.ToCopy = cmp.Or(d.restore.Progress, obs.Detail), d.restore.Done, d.restore.Total
 	d.mu.Unlock()
 	if obs.Progress = clone.done; clone.total > 0 {
-		obs.Detail = clone.describe(d.now())
+		obs.Detail, obs.Copied, obs.ToCopy = clone.describe(d.now()), int64(clone.done), int64(clone.total)
 	}
 	rewinding := unfinishedRewind(obs.Local) != 0
 	obs.HasJob = (rewinding || !verified) && d.pg.HasJob()
@@ -103,10 +104,10 @@ func (d *dataDir) setCloneProgress(done, total int64) {
 	d.clone.done, d.clone.total = uint64(done), uint64(total)
 }
 
-func (d *dataDir) setRestoreProgress(text string) {
+func (d *dataDir) setRestoreProgress(text string, done, total int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.restore = text
+	d.restore = backup.Update{Progress: text, Done: done, Total: total}
 }
 
 func (d *dataDir) endClone() {

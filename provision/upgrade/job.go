@@ -59,6 +59,8 @@ type Request struct {
 // Update is a report of a running job. Fields that have not changed are empty.
 type Update struct {
 	Progress string `json:"progress,omitempty"`
+	Done     int64  `json:"done,omitempty"` // bytes of the copy; valid only in the report that has them
+	Total    int64  `json:"total,omitempty"`
 
 	// The result of a rehearsal; see model.UpgradeReport.
 	Seconds     float64  `json:"seconds,omitempty"`

@@ -5,8 +5,6 @@ import (
 	"errors"
 	"time"
 
-	"github.com/pgctl/pgctl/api"
-	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -27,20 +25,4 @@ func (w Waiter) SourceShutdown(ctx context.Context, name string, after uint64, c
 		e.Hint = "nothing was changed"
 	}
 	return err
-}
-
-// Promoted waits until a former standby cluster has a primary that accepts connections.
-func (w Waiter) Promoted(ctx context.Context, name string, after uint64) error {
-	w.interval = cutoverInterval
-	return w.Until(ctx, name, after, func(ctx context.Context) (bool, string, error) {
-		detail, err := w.Client.Cluster(ctx, name, client.ReadOptions{})
-		for _, i := range detail.Instances {
-			if l := detail.Leadership; l != nil && l.Phase == model.Steady && i.Incarnation == l.Primary &&
-				i.Live != nil && i.Live.Open && i.Live.Role == api.RolePrimary {
-				w.Progress("%s: %s is primary and accepts writes", name, i.Name)
-				return true, "", nil
-			}
-		}
-		return false, "waiting for the promotion", err
-	})
 }

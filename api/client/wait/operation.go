@@ -10,7 +10,7 @@ import (
 )
 
 // Operation follows an operation until it ends, and returns it. If it has failed or was canceled, the error has the
-// code that the operation gives.
+// code that the operation gives. It fails with model.CodeRefused as soon as the operation waits for an operator.
 func (w Waiter) Operation(ctx context.Context, id model.OperationID) (model.Operation, error) {
 	// The daemon that answers may not be the one that has created the operation.
 	op, err := w.Client.Operation(ctx, id, client.ReadOptions{})
@@ -23,6 +23,10 @@ func (w Waiter) Operation(ctx context.Context, id model.OperationID) (model.Oper
 			latest, err := w.Client.Operation(ctx, id, client.ReadOptions{})
 			if err == nil {
 				op = latest
+			}
+			if wait := op.Wait; wait != nil && (wait.For == model.WaitOperator || wait.For == model.WaitFailure) {
+				err = model.Errorf(model.CodeRefused, "the %s of %s %s", op.Kind, op.Cluster, wait.Message).
+					WithHint("the operation continues; see pgctl operations %s", op.Cluster)
 			}
 			return !op.Active(), op.String() + ": " + op.Describe(), err
 		})

@@ -9,6 +9,7 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/operations"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -36,11 +37,12 @@ func (h handlers) restore(w http.ResponseWriter, r *http.Request) error {
 	if request.Revision != 0 {
 		set.Expect = request.Revision
 	}
-	if plan.Index, err = server.Commit(r.Context(), h.store, set,
-		event(c.Name, model.SeverityWarning, "restore.requested", "requested to %s", plan.Summary)); err != nil {
+	op, err := operations.Start(r.Context(), h.store, model.Operation{Cluster: c.Name, Kind: model.OpRestore}, set,
+		event(c.Name, model.SeverityWarning, "restore.requested", "requested to %s", plan.Summary))
+	if err != nil {
 		return err
 	}
-	plan.Revision = plan.Index
+	plan.Index, plan.Revision, plan.Operation = op.Index, op.Index, op.ID
 	return server.WriteJSON(w, plan.Meta, plan)
 }
 
@@ -64,7 +66,7 @@ func planRestore(
 	case request.Undo && target.HasTarget():
 		err = model.Invalid("undo", "cannot be combined with a target")
 	case request.Undo && c.Restore != nil && (c.Restore.Origin != nil || !request.OldPrimaryIsDead):
-		return nil, api.RestorePlan{Summary: "cancel the pending restore", Origin: originID(c.Origin)}, nil
+		return nil, api.RestorePlan{Summary: "cancel the pending restore"}, nil
 	case request.Undo:
 		pending.Stopping = pending.Stopping || isRestoring(state, c) // otherwise the old data is looked for first
 		plan, err = planUndo(state, c)
@@ -89,7 +91,7 @@ func planReplacement(state *raftstore.State, c *model.Cluster, origin *model.Ori
 		return api.RestorePlan{}, err
 	}
 	return api.RestorePlan{
-		Summary: "restore " + backup + describeTarget(origin.Clone), Origin: origin.ID,
+		Summary: "restore " + backup + describeTarget(origin.Clone),
 		Steps: []string{
 			"archive the latest WAL, if there is a primary",
 			"stop all instances; the cluster is down until it has been restored",
@@ -117,7 +119,7 @@ func planUndo(state *raftstore.State, c *model.Cluster) (api.RestorePlan, error)
 	}
 	plan := api.RestorePlan{
 		Summary: "return to the data that was replaced at " + last.Until.Format(time.RFC3339),
-		Origin:  originID(last.Origin), Steps: []string{"stop all instances"},
+		Steps:   []string{"stop all instances"},
 	}
 	if !isRestoring(state, c) {
 		plan.Steps = append(plan.Steps, describeKeeping(state, c.Name))
@@ -138,11 +140,4 @@ func describeDirs(instances []model.Instance) string {
 		dirs = append(dirs, fmt.Sprintf("instances/%s/%s%s on %s", i.Name, i.Incarnation, model.ReplacedSuffix, i.Host))
 	}
 	return strings.Join(dirs, ", ")
-}
-
-func originID(origin *model.Origin) string {
-	if origin == nil {
-		return ""
-	}
-	return origin.ID
 }

@@ -13,7 +13,9 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/operations"
 	"github.com/pgctl/pgctl/node/peer"
+	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
@@ -23,7 +25,7 @@ const (
 	MethodDeleted = "instance-deleted"
 )
 
-const askTimeout = 2 * time.Second
+const askInterval, askTimeout = 250 * time.Millisecond, 2 * time.Second
 
 // Replacer is the leader controller that carries out restores in place. It has the primary archive its WAL, stops the
 // cluster, and replaces the incarnations of its instances. From there on the cluster is an ordinary new clone.
@@ -34,41 +36,35 @@ type Replacer struct {
 	NewIncarnation func() model.Incarnation
 }
 
-// Run works until ctx is done.
-func (r *Replacer) Run(ctx context.Context) error {
-	firstSeen := map[string]time.Duration{} // by the ID of a pending restore's origin
-	for ctx.Err() == nil {
-		state, pending := r.Store.State(), false
-		var errs error
-		for c := range state.Clusters() {
-			if c.Restore == nil {
-				continue
+// Controller returns the controller, which has a key for each pending restore.
+func (r *Replacer) Controller() service.Controller {
+	return service.Controller{
+		Name: "restore-in-place", Topics: []raftstore.Topic{raftstore.ClustersTopic}, MaxBackoff: askTimeout,
+		Keys: func(state *raftstore.State) service.Keys {
+			keys := service.Keys{}
+			for c := range state.Clusters() {
+				if c.Restore != nil {
+					keys[service.Key{Cluster: c.Name, Operation: state.LastOperation(c.Name, model.OpRestore).ID}] = c.Revision
+				}
 			}
-			pending = true
-			id := originID(c.Restore.Origin)
-			if firstSeen[id] == 0 {
-				firstSeen[id] = clock.SinceBoot()
+			return keys
+		},
+		New: func(key service.Key) service.Step {
+			began := clock.SinceBoot()
+			return func(ctx context.Context) (time.Duration, error) {
+				return askInterval, r.advance(ctx, key, clock.SinceBoot()-began)
 			}
-			if err := r.advance(ctx, state, &c, clock.SinceBoot()-firstSeen[id]); model.CodeOf(err) != model.CodeConflict {
-				errs = errors.Join(errs, err)
-			}
-		}
-		if errs != nil {
-			return errs
-		}
-		if !pending {
-			clear(firstSeen)
-			if _, err := r.Store.Wait(ctx, state.Index(), raftstore.ClustersTopic); err != nil && ctx.Err() == nil {
-				return err
-			}
-		}
-		_ = clock.Sleep(ctx, pollInterval) // the loop ends with ctx
+		},
 	}
-	return nil
 }
 
-func (r *Replacer) advance(ctx context.Context, state *raftstore.State, c *model.Cluster, waited time.Duration) error {
-	if c.Restore.Stopping {
+func (r *Replacer) advance(ctx context.Context, key service.Key, waited time.Duration) error {
+	state := r.Store.State()
+	cluster, _ := state.Cluster(key.Cluster)
+	c, op := &cluster, state.LastOperation(key.Cluster, model.OpRestore)
+	if c.Restore == nil || op.ID != key.Operation {
+		return nil
+	} else if c.Restore.Stopping {
 		return r.replace(ctx, state, c)
 	}
 	set := raftstore.SetRestore{Cluster: c.Name, Expect: c.Revision}
@@ -87,8 +83,9 @@ func (r *Replacer) advance(ctx context.Context, state *raftstore.State, c *model
 		next.Stopping, set.Restore = true, &next
 		_, err = r.Store.Apply(ctx, set)
 	} else if refusal != "" {
-		_, err = r.Store.Apply(ctx, set, event(c.Name, model.SeverityError, "restore.canceled",
-			"the restore was canceled, and nothing has changed: %s", refusal))
+		failure := model.Errorf(model.CodeConflict, "%s", refusal).WithHint("nothing was changed")
+		err = operations.Update(ctx, r.Store, op.Fail(failure), set, event(c.Name, model.SeverityError,
+			"restore.canceled", "the restore was canceled, and nothing has changed: %s", refusal))
 	}
 	return err
 }

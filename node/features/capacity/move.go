@@ -1,6 +1,7 @@
 package capacity
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 	"slices"
@@ -9,6 +10,7 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/placement"
+	"github.com/pgctl/pgctl/node/operations"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -31,9 +33,11 @@ func (d Deps) startMove(w http.ResponseWriter, r *http.Request) error {
 		return model.Invalid("to", "the host to move to is required")
 	}
 	c, _ := state.Cluster(old.Cluster)
-	added, joins := copyOf(state, old)
-	if joins = joins && old.MoveTo == request.To; !joins { // a repeated request joins the move that it has started
-		if err := checkMovable(state, &c); err != nil {
+	op := state.LastOperation(c.Name, model.OpMove)
+	added, _ := state.Instance(op.Instance)
+	joins := op.Active() && op.Target == old.Name && added.Host == request.To // the request is a repeated one
+	if !joins {
+		if err := cmp.Or(model.OpMove.Admit(state.Operations(c.Name)), checkMovable(state, &c)); err != nil {
 			return err
 		}
 		a, err := placement.Move(Request(state, d.HeartbeatAges(), &c), old, request.To)
@@ -55,54 +59,70 @@ func (d Deps) startMove(w http.ResponseWriter, r *http.Request) error {
 	}
 	if !joins && !request.DryRun {
 		old.MoveTo = added.Host
-		index, err := d.commit(r, "instance.moving", fmt.Sprintf("%s is moving from %s to %s, where %s will replace it",
-			old.Name, old.Host, added.Host, added.Name), old, added)
+		op, err := operations.Start(r.Context(), d.Store,
+			model.Operation{Cluster: c.Name, Kind: model.OpMove, Target: old.Name, Instance: added.Name},
+			raftstore.SetInstances{Cluster: c.Name, Put: []model.Instance{old, added}},
+			moveEvent(old, "instance.moving", fmt.Sprintf("%s is moving from %s to %s, where %s will replace it",
+				old.Name, old.Host, added.Host, added.Name)))
 		if err != nil {
 			return err
 		}
-		out.Index = index
+		out.Index, out.Operation = op.Index, op.ID
+	} else if joins {
+		out.Operation = op.ID
 	}
 	return server.WriteJSON(w, out.Meta, out)
 }
 
-// commit stores both instances of a move, provided that neither has changed, and records an event about the old one.
-func (d Deps) commit(r *http.Request, kind, message string, old, added model.Instance) (uint64, error) {
-	return server.Commit(r.Context(), d.Store,
-		raftstore.SetInstances{Cluster: old.Cluster, Put: []model.Instance{old, added}},
-		raftstore.RecordEvents{Events: []model.Event{{
-			Severity: model.SeverityInfo, Cluster: old.Cluster, Instance: old.Name, Host: old.Host, Kind: kind,
-			Message: message,
-		}}})
+func moveEvent(old model.Instance, kind, message string) raftstore.Command {
+	return raftstore.RecordEvents{Events: []model.Event{{
+		Severity: model.SeverityInfo, Cluster: old.Cluster, Instance: old.Name, Host: old.Host, Kind: kind, Message: message,
+	}}}
 }
 
-// copyOf returns the instance that is to replace old.
-func copyOf(state *raftstore.State, old model.Instance) (model.Instance, bool) {
-	for i := range state.Instances(old.Cluster) {
-		if i.Host == old.MoveTo && i.Desired != model.DesiredRemoved {
-			return i, true
-		}
+// TrackMove follows a move until the old instance, the operation's Target, is gone and its replacement runs.
+func TrackMove(v operations.View) model.Operation {
+	if op, halted := v.Halted(); halted {
+		return op
 	}
-	return model.Instance{}, false
+	op := v.Operation
+	old, _ := v.State.Instance(op.Target)
+	added, exists := v.State.Instance(op.Instance)
+	switch live := v.Status(added); {
+	case !exists || added.Desired == model.DesiredRemoved:
+		return op.Fail(model.Errorf(model.CodeConflict, "its replacement %s was removed", op.Instance))
+	case live.State != api.StateRunning:
+		return v.Copying(added)
+	case old.MoveTo == "":
+		return op.Succeed("%s on %s has replaced %s", added.Name, added.Host, op.Target)
+	case old.Desired == model.DesiredRemoved:
+		return v.Run("removing %s", old.Name)
+	case old.Incarnation != v.Leadership.Primary && v.Leadership.Phase == model.Steady:
+		return v.Run("waiting until %s can be removed without loss of redundancy", old.Name)
+	}
+	op = v.Run("switching over to %s once it has caught up", added.Name)
+	op.Wait = v.State.Maintenance().SwitchoverWait(&v.Cluster, v.Now)
+	return op
+}
+
+// CancelMove refuses during an election, which the new instance may win. The store withdraws the move.
+func CancelMove(state *raftstore.State, op model.Operation) ([]raftstore.Command, error) {
+	if l, _ := state.Leadership(op.Cluster); l.Phase != model.Steady {
+		return nil, model.Errorf(model.CodeConflict, "cluster %s is changing its primary", op.Cluster).WithHint("try again")
+	}
+	return nil, nil
 }
 
 // checkMovable returns an error unless c is running and its instances are not changing.
 func checkMovable(state *raftstore.State, c *model.Cluster) error {
 	count, leaving := 0, false
 	for i := range state.Instances(c.Name) {
-		if i.MoveTo != "" {
-			return model.Errorf(model.CodeConflict, "%s is moving to %s, and a cluster moves one instance at a time",
-				i.Name, i.MoveTo).WithHint("wait, or run pgctl move %s --cancel", i.Name)
-		}
-		count, leaving = count+1, leaving || i.Desired == model.DesiredRemoved
+		count, leaving = count+1, leaving || i.Desired == model.DesiredRemoved || i.MoveTo != ""
 	}
 	reason := ""
 	switch l, _ := state.Leadership(c.Name); {
 	case c.Deleted != nil || c.Spec.Instances == 0:
 		reason = "is stopped"
-	case c.Restore != nil:
-		reason = "is being restored"
-	case c.Upgrade.Active():
-		reason = "is being upgraded"
 	case c.Spec.Standby.Enabled():
 		reason = "is a standby cluster, whose instances cannot be moved on request"
 	case l.Phase != model.Steady:
@@ -139,21 +159,18 @@ func moveWarnings(state *raftstore.State, c *model.Cluster, old, added model.Ins
 func (d Deps) cancelMove(w http.ResponseWriter, r *http.Request) error {
 	state, name, instance := d.Store.State(), r.PathValue("name"), r.URL.Query().Get("instance")
 	old, _ := state.Instance(instance)
-	if old.Cluster != name || old.MoveTo == "" {
+	op := state.LastOperation(name, model.OpMove)
+	if !op.Active() || op.Target != instance {
 		return model.Errorf(model.CodeNotFound, "cluster %.80s has no instance %.80q that is moving", name, instance).
 			At("instance")
 	}
-	added, exists := copyOf(state, old)
-	switch l, _ := state.Leadership(name); {
-	case !exists || old.Desired == model.DesiredRemoved || l.Primary == added.Incarnation:
-		return model.Errorf(model.CodeConflict, "the move of %s is too far along to be canceled", old.Name).
-			WithHint("let it finish, then move the new instance back")
-	case l.Phase != model.Steady:
-		return model.Errorf(model.CodeConflict, "cluster %s is changing its primary", name).WithHint("try again")
+	if _, err := CancelMove(state, op); err != nil {
+		return err
 	}
-	old.MoveTo, added.Desired = "", model.DesiredRemoved
-	message := fmt.Sprintf("the move of %s is canceled; %s will be removed", old.Name, added.Name)
-	index, err := d.commit(r, "instance.move_canceled", message, old, added)
+	message := fmt.Sprintf("the move of %s is canceled; %s will be removed", old.Name, op.Instance)
+	index, err := server.Commit(r.Context(), d.Store,
+		raftstore.CancelOperation{ID: op.ID, Reason: "canceled by " + server.CallerFrom(r.Context()).Name},
+		moveEvent(old, "instance.move_canceled", message))
 	if err != nil {
 		return err
 	}

@@ -60,7 +60,7 @@ func TestMoveAndCancel(t *testing.T) {
 		{"POST", move, `{"instance":"shop-0","to":"db3","dryRun":true}`, 200, "no instance in data center a", idle},
 		{"POST", move, `{"instance":"shop-0","to":"db3"}`, 200, `"replacement":"shop-2","primary":true`, moving},
 		{"POST", move, `{"instance":"shop-0","to":"db3"}`, 200, `"replacement":"shop-2"`, moving},
-		{"POST", move, `{"instance":"shop-1","to":"db4"}`, 409, "one instance at a time", moving},
+		{"POST", move, `{"instance":"shop-1","to":"db4"}`, 409, "during operation 1 (move)", moving},
 		{"GET", rooms, "", 200, `"reserved":2147483648,"left":6442450944},"pools":[]},{"name":"db4"`, moving},
 		{"DELETE", move + "?instance=shop-1", "", 404, "that is moving", moving},
 		{"DELETE", move + "?instance=shop-0", "", 200, "shop-2 will be removed", idle + " shop-2>:removed"},

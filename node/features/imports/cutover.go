@@ -10,6 +10,7 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/operations"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/node/standby"
@@ -69,7 +70,22 @@ func (h handlers) cutOver(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	meta := api.Meta{Index: index}
-	return server.WriteJSON(w, meta, api.CutoverStatus{Meta: meta, Ready: true, Message: p.message})
+	op := h.store.State().LastOperation(c.Name, model.OpCutover)
+	return server.WriteJSON(w, meta, api.CutoverStatus{Meta: meta, Ready: true, Message: p.message, Operation: op.ID})
+}
+
+// TrackCutover follows the promotion of a standby cluster, by a cutover or a manifest, until a primary accepts writes.
+func TrackCutover(v operations.View) model.Operation {
+	if op, halted := v.Halted(); halted {
+		return op
+	}
+	switch primary, open := v.Primary(); {
+	case open:
+		return v.Operation.Succeed("%s is primary and accepts writes", primary.Name)
+	case v.Cluster.Spec.Standby.Enabled():
+		return v.Operation.Cancel("spec.standby was declared again")
+	}
+	return v.Run("promoting the cluster")
 }
 
 // prove asks the standby leader whether the source has shut down, and the other instances whether enough of them have

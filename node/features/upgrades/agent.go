@@ -11,9 +11,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/internal/jobqueue"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/operations"
+	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/provision/backup"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 	"github.com/pgctl/pgctl/provision/postgres/control"
@@ -37,8 +38,8 @@ type ProbeRequest struct {
 	Step        uint64            `json:"step"`
 }
 
-// Agent is the host service that does the work which upgrades assign to local instances, other than the conversion. It
-// keeps results in memory only: the next daemon starts over. All exported fields are required.
+// Agent is the host controller that does the work which upgrades assign to local instances, other than the conversion.
+// It keeps results in memory only: the next daemon starts over. All exported fields are required.
 type Agent struct {
 	Host     string
 	Address  string // on which PostgreSQL listens
@@ -48,59 +49,28 @@ type Agent struct {
 	Versions func() []model.PostgresVersion
 	Log      *slog.Logger
 
-	tasks sync.Map // the latest *task of each incarnation
+	results sync.Map // the latest result of each instance, by name
 }
 
-// task is the work of one step on one incarnation. With step 0, it only removes the files of earlier ones.
-type task struct {
-	step   uint64
-	cancel context.CancelFunc
-	ended  chan struct{}
-
-	mu     sync.Mutex
-	result Probe
+// result is the outcome of the attempts at one step.
+type result struct {
+	Probe
+	step     uint64
+	attempts int
 }
 
-func (t *task) update(change func(*Probe)) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	change(&t.result)
-}
-
-// Run works until ctx is done.
-func (a *Agent) Run(ctx context.Context) {
-	var wg sync.WaitGroup
-	defer a.tasks.Clear()
-	defer wg.Wait()
-	for ctx.Err() == nil {
-		state, assigned := a.Store.State(), map[any]bool{}
-		for i := range state.InstancesOf(a.Host) {
-			c, _ := state.Cluster(i.Cluster)
-			assigned[i.Incarnation] = true
-			previous, step := a.task(i.Incarnation), stepOf(&c, i)
-			if previous != nil && previous.step == step {
-				continue
+// Controller returns the controller, which has a key for each local incarnation. A new step interrupts the old one.
+func (a *Agent) Controller() service.Controller {
+	return service.Controller{
+		Name: "upgrade-tasks", Topics: []raftstore.Topic{raftstore.HostTopic(a.Host)}, Reconcile: a.run, Interrupt: true,
+		Keys: func(state *raftstore.State) service.Keys {
+			keys := service.Keys{}
+			for i := range state.InstancesOf(a.Host) {
+				c, _ := state.Cluster(i.Cluster)
+				keys[service.Key{Cluster: c.Name, Instance: i.Name, Name: string(i.Incarnation)}] = stepOf(&c, i)
 			}
-			running, cancel := context.WithCancel(ctx)
-			t := &task{step: step, cancel: cancel, ended: make(chan struct{})}
-			a.tasks.Store(i.Incarnation, t)
-			wg.Go(func() {
-				defer close(t.ended)
-				defer cancel()
-				if previous != nil { // they share a directory
-					previous.cancel()
-					<-previous.ended
-				}
-				a.run(running, t, i, c)
-			})
-		}
-		for incarnation, t := range a.tasks.Range {
-			if !assigned[incarnation] {
-				t.(*task).cancel()
-				a.tasks.Delete(incarnation)
-			}
-		}
-		_, _ = a.Store.Wait(ctx, state.Index(), raftstore.HostTopic(a.Host)) // the loop ends with ctx
+			return keys
+		},
 	}
 }
 
@@ -112,47 +82,67 @@ func stepOf(c *model.Cluster, i model.Instance) uint64 {
 	return 0
 }
 
-func (a *Agent) task(incarnation model.Incarnation) *task {
-	value, _ := a.tasks.Load(incarnation)
-	t, _ := value.(*task)
-	return t
+func (a *Agent) result(instance string, step uint64) result {
+	if r, ok := a.results.Load(instance); ok && r.(result).step == step {
+		return r.(result)
+	}
+	return result{step: step}
 }
 
-func (a *Agent) run(ctx context.Context, t *task, i model.Instance, c model.Cluster) {
-	for attempt := 1; ; attempt++ {
-		pg, err := a.Locate(i, c)
-		var report model.UpgradeReport
-		if err == nil {
-			report, err = a.work(ctx, t, pg, &c)
-		}
-		if ctx.Err() != nil {
-			return
-		}
-		if err == nil || model.CodeOf(err) == model.CodeRefused || attempt == attempts {
-			t.update(func(p *Probe) {
-				if *p = (Probe{Done: true, Report: report}); err != nil {
-					p.Error = fmt.Sprintf("%.1200s", model.Message(err))
-				}
-			})
-			return
-		}
-		a.Log.Info("failed to do the work of an upgrade; will retry", "instance", i.Name, "error", err)
-		_ = clock.Sleep(ctx, retryDelay) // the next attempt ends with ctx
+// run makes one attempt at the current step. Without a step, it only removes the files of earlier ones.
+func (a *Agent) run(ctx context.Context, key service.Key) (again time.Duration, err error) {
+	state := a.Store.State()
+	c, _ := state.Cluster(key.Cluster)
+	i, _ := state.Instance(key.Instance)
+	if string(i.Incarnation) != key.Name {
+		return 0, nil
 	}
+	r := a.result(i.Name, stepOf(&c, i))
+	pg, err := a.Locate(i, c)
+	if err == nil && r.step == 0 {
+		err = pg.RemoveUpgradeFiles(ctx)
+	} else if err == nil {
+		r.Report, err = a.work(ctx, pg, &c)
+	}
+	if ctx.Err() != nil {
+		return 0, nil
+	}
+	r.attempts++
+	if r.Done = err == nil || model.CodeOf(err) == model.CodeRefused || r.attempts >= attempts; !r.Done {
+		a.Log.Info("failed to do the work of an upgrade; will retry", "instance", i.Name, "error", err)
+		again = retryDelay
+	} else if err != nil {
+		r.Error = fmt.Sprintf("%.1200s", model.Message(err))
+	}
+	a.results.Store(i.Name, r)
+	return again, nil
+}
+
+// report shows the progress of a rehearsal in its operation. A report that fails is superseded by the next.
+func (a *Agent) report(ctx context.Context, c *model.Cluster, u upgrade.Update) {
+	state := a.Store.State()
+	op := state.LastOperation(c.Name, model.OpUpgrade)
+	if now, _ := state.Cluster(c.Name); !now.Upgrade.In(model.UpgradeRehearsing) || now.Upgrade.Step != c.Upgrade.Step {
+		return
+	}
+	if op.Progress = (model.Progress{Done: u.Done, Total: u.Total}); u.Done > 0 {
+		u.Progress = "copying the data"
+	}
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	_ = operations.Update(ctx, a.Store, op.Run("rehearsing on %s: %.200s", op.Instance, u.Progress))
 }
 
 func (a *Agent) work(
-	ctx context.Context, t *task, pg *control.Instance, c *model.Cluster,
+	ctx context.Context, pg *control.Instance, c *model.Cluster,
 ) (report model.UpgradeReport, err error) {
 	switch u := c.Upgrade; {
-	case t.step == 0:
-		return report, pg.RemoveUpgradeFiles(ctx)
 	case u.In(model.UpgradeChecking):
 		return upgrade.Inspect(ctx, pg.Connect, a.permittedPlugins(u))
 	case u.In(model.UpgradeRehearsing):
-		return a.rehearse(ctx, t, pg, c)
+		return a.rehearse(ctx, pg, c)
 	case u.In(model.UpgradePreparing):
-		_, err = a.runJob(ctx, t, pg, u, upgrade.Request{
+		_, err = a.runJob(ctx, pg, c, upgrade.Request{
 			Action: upgrade.Prepare, OldData: pg.PGData(), Prepared: filepath.Join(pg.Dir(), control.PreparedDirName),
 		})
 		if err != nil {
@@ -165,13 +155,11 @@ func (a *Agent) work(
 	return report, nil
 }
 
-func (a *Agent) rehearse(
-	ctx context.Context, t *task, pg *control.Instance, c *model.Cluster,
-) (model.UpgradeReport, error) {
+func (a *Agent) rehearse(ctx context.Context, pg *control.Instance, c *model.Cluster) (model.UpgradeReport, error) {
 	admitted := make(chan struct{})
 	ticket := a.Jobs.Add(jobqueue.Job{Priority: jobqueue.Routine, OnAdmit: func() { close(admitted) }})
 	defer ticket.Done()
-	t.update(func(p *Probe) { p.Progress = "queued on host " + a.Host })
+	a.report(ctx, c, upgrade.Update{Progress: "queued on host " + a.Host})
 	select {
 	case <-admitted:
 	case <-ctx.Done():
@@ -182,7 +170,7 @@ func (a *Agent) rehearse(
 	}
 	source := pg.Upstream(a.Address, c.Port, "pgctl-copy")
 	source.Bulk = true
-	result, err := a.runJob(ctx, t, pg, c.Upgrade, upgrade.Request{
+	result, err := a.runJob(ctx, pg, c, upgrade.Request{
 		Action: upgrade.Rehearse, Source: source, OldLibraries: c.Spec.Parameters["shared_preload_libraries"],
 	})
 	return model.UpgradeReport{Seconds: result.Seconds, CopySeconds: result.CopySeconds, Notes: result.Notes}, err
@@ -211,11 +199,11 @@ func (a *Agent) permittedPlugins(u *model.Upgrade) []string {
 	return append([]string{}, config.PermittedOutputPlugins(u.Parameters)...)
 }
 
-// runJob completes a request from u and runs it in a child process. It returns all its updates, merged.
+// runJob completes a request from the upgrade of c and runs it in a child process. It returns all its updates, merged.
 func (a *Agent) runJob(
-	ctx context.Context, t *task, pg *control.Instance, u *model.Upgrade, request upgrade.Request,
+	ctx context.Context, pg *control.Instance, c *model.Cluster, request upgrade.Request,
 ) (latest upgrade.Update, err error) {
-	host := model.Host{Postgres: a.Versions()}
+	u, host := c.Upgrade, model.Host{Postgres: a.Versions()}
 	from, hasOld := host.Installation(u.From)
 	to, hasNew := host.Installation(u.To)
 	if !hasOld || !hasNew {
@@ -230,10 +218,10 @@ func (a *Agent) runJob(
 	}
 	var failure string
 	err = pg.RunUpgradeJob(ctx, bytes.NewReader(input), func(line []byte) {
-		if json.Unmarshal(line, &latest) != nil { // sets only the fields that the line has
+		if latest.Done = 0; json.Unmarshal(line, &latest) != nil { // sets only the fields that the line has
 			failure = fmt.Sprintf("%.1200s %s", failure, bytes.TrimPrefix(line, []byte(backup.ErrorPrefix)))
 		}
-		t.update(func(p *Probe) { p.Progress = fmt.Sprintf("%.200s", latest.Progress) })
+		a.report(ctx, c, latest)
 	}, upgrade.Command()...)
 	switch {
 	case err == nil || failure == "":
@@ -259,8 +247,8 @@ func (a *Agent) ServeProbe(ctx context.Context, _ string, r ProbeRequest) (p Pro
 		return p, err
 	}
 	defer func() { _ = pg.Close() }() // it has only read
-	if t := a.task(i.Incarnation); t != nil && t.step == r.Step && !c.Upgrade.Exclusive() {
-		t.update(func(result *Probe) { p = *result })
+	if !c.Upgrade.Exclusive() {
+		p = a.result(i.Name, r.Step).Probe
 	}
 	if p.Free, err = pg.FreeSpace(); err != nil {
 		return p, err

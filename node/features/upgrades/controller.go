@@ -2,10 +2,8 @@ package upgrades
 
 import (
 	"context"
-	"log/slog"
 	"reflect"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/pgctl/pgctl/api"
@@ -13,18 +11,17 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/operations"
 	"github.com/pgctl/pgctl/node/peer"
+	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
 const (
-	pollInterval         = 250 * time.Millisecond
-	downPollInterval     = 10 * time.Millisecond // while the cluster is down
-	waitingPollInterval  = 2 * time.Second       // for the maintenance window
-	progressInterval     = 3 * time.Second       // limits the Raft writes of a running step
-	probeTimeout         = time.Second
-	errorDelay           = time.Second
-	runningCheckInterval = time.Second
+	pollInterval        = 250 * time.Millisecond
+	downPollInterval    = 10 * time.Millisecond // while the cluster is down
+	waitingPollInterval = 2 * time.Second       // for the maintenance window
+	probeTimeout        = time.Second
 )
 
 // Controller is the leader controller that advances upgrades. All fields are required.
@@ -34,93 +31,84 @@ type Controller struct {
 	Peers          *peer.Client
 	LiveStatus     func(cluster string) []api.LiveStatus
 	NewIncarnation func() model.Incarnation
-	Log            *slog.Logger
 }
 
-// Run works until ctx is done. Each active upgrade has a goroutine, so that none waits for another.
-func (c *Controller) Run(ctx context.Context) error {
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	var running sync.Map
-	for ctx.Err() == nil {
-		state, timeout := c.Store.State(), time.Hour
-		for cluster := range state.Clusters() {
-			if !cluster.Upgrade.Active() || cluster.Deleted != nil {
-				continue
+// Controller returns the controller, which has a key for each cluster whose upgrade may advance.
+func (c *Controller) Controller() service.Controller {
+	return service.Controller{
+		Name: "major-upgrades", Topics: []raftstore.Topic{raftstore.ClustersTopic, raftstore.OperationsTopic},
+		New: c.newStep, MaxBackoff: time.Second,
+		Keys: func(state *raftstore.State) service.Keys {
+			keys := service.Keys{}
+			for cluster := range state.Clusters() {
+				if mayAdvance(state, &cluster) {
+					keys[service.Key{Cluster: cluster.Name}] = cluster.Upgrade.Step
+				}
 			}
-			if _, found := running.LoadOrStore(cluster.Name, true); found {
-				timeout = runningCheckInterval // it may be about to end
-				continue
-			}
-			wg.Go(func() {
-				defer running.Delete(cluster.Name)
-				c.drive(ctx, cluster.Name)
-			})
-		}
-		waitCtx, cancel := context.WithTimeout(ctx, timeout)
-		_, _ = c.Store.Wait(waitCtx, state.Index(), raftstore.ClustersTopic) // a timeout starts the next scan
-		cancel()
+			return keys
+		},
 	}
-	return nil
 }
 
-// drive advances the upgrade of one cluster for as long as it is active.
-func (c *Controller) drive(ctx context.Context, name string) {
-	var step uint64
-	var stepSince, writtenAt time.Duration
-	for delay, began := time.Duration(0), clock.SinceBoot(); clock.Sleep(ctx, delay) == nil; {
+func mayAdvance(state *raftstore.State, c *model.Cluster) bool {
+	return c.Upgrade.Active() && c.Deleted == nil && !state.LastOperation(c.Name, model.OpUpgrade).Queued()
+}
+
+func (c *Controller) newStep(key service.Key) service.Step {
+	step, since := uint64(0), time.Duration(0)
+	return func(ctx context.Context) (time.Duration, error) {
 		state := c.Store.State()
-		cluster, _ := state.Cluster(name)
-		u := cluster.Upgrade
-		if !u.Active() || cluster.Deleted != nil {
-			return
+		cluster, _ := state.Cluster(key.Cluster)
+		if !mayAdvance(state, &cluster) {
+			return pollInterval, nil
 		}
-		if u.Step != step {
-			step, stepSince = u.Step, clock.SinceBoot()
+		if cluster.Upgrade.Step != step {
+			step, since = cluster.Upgrade.Step, clock.SinceBoot()
 		}
-		v := c.view(state, cluster, clock.SinceBoot()-began)
-		v.stepAge = clock.SinceBoot() - stepSince
-		c.probe(ctx, v)
-		m := decide(v)
-		delay = pollInterval
-		if u.Exclusive() {
-			delay = downPollInterval
-		} else if u.In(model.UpgradeWaiting) {
-			delay = waitingPollInterval
-		}
-		advances := m.next.Phase != u.Phase || m.next.Instance != u.Instance || m.next.Epoch != u.Epoch
-		recent := clock.SinceBoot()-writtenAt < progressInterval
-		if !advances && !m.release && (recent || reflect.DeepEqual(m.next, *u)) {
-			continue
-		}
-		err := c.commit(ctx, v, m)
-		if writtenAt = clock.SinceBoot(); advances {
-			delay = downPollInterval
-		}
-		if err != nil && ctx.Err() == nil && model.CodeOf(err) != model.CodeConflict {
-			c.Log.Warn("failed to advance an upgrade; will retry", "cluster", name, "error", err)
-			delay = errorDelay
-		}
+		v := c.view(state, cluster, clock.SinceBoot()-since)
+		return c.advance(ctx, v, state.LastOperation(cluster.Name, model.OpUpgrade))
 	}
 }
 
-// view collects what the Raft leader knows. A host that it has never heard counts as silent for observing.
-func (c *Controller) view(state *raftstore.State, cluster model.Cluster, observing time.Duration) *view {
-	v := &view{cluster: cluster}
+func (c *Controller) advance(ctx context.Context, v *view, op model.Operation) (again time.Duration, err error) {
+	u := v.cluster.Upgrade
+	c.probe(ctx, v)
+	m := decide(v)
+	if m.release || !reflect.DeepEqual(m.next, *u) {
+		err = c.commit(ctx, v, m)
+	} else if op.Active() {
+		// The store records the changes of phase, and hosts report the progress of their work.
+		if op.Wait = m.wait; v.cluster.Spec.Instances == 0 {
+			op, _ = operations.View{Operation: op, Cluster: v.cluster}.Halted()
+		}
+		err = operations.Update(ctx, c.Store, op)
+	}
+	if model.CodeOf(err) == model.CodeConflict { // a backoff would prolong the outage
+		err = nil
+	}
+	switch {
+	case u.Exclusive():
+		return downPollInterval, err
+	case u.In(model.UpgradeWaiting):
+		return waitingPollInterval, err
+	}
+	return pollInterval, err
+}
+
+// view collects what the Raft leader knows. A host that it has never heard counts as silent for the whole step.
+func (c *Controller) view(state *raftstore.State, cluster model.Cluster, stepAge time.Duration) *view {
+	v := &view{cluster: cluster, stepAge: stepAge}
 	v.leadership, _ = state.Leadership(cluster.Name)
 	maintenance, now := state.Maintenance(), time.Now()
 	rollout := maintenance.UpgradeRollout(cluster.Name)
-	if wait := maintenance.Wait(&cluster, rollout, now); wait != nil {
-		v.wait = "it " + wait.Message
-	}
-	v.hasWorker = rollout.Running
+	v.wait, v.hasWorker = maintenance.Wait(&cluster, rollout, now), rollout.Running
 	v.admission = raftstore.PutRollout{Rollout: rollout.Start(now), Workers: maintenance.Workers}
 	ages, live := c.Node.Observer.HeartbeatAges(), c.LiveStatus(cluster.Name)
 	plain := cluster
 	plain.Upgrade = nil
 	health := api.HealthView{Cluster: &plain, Leadership: &v.leadership, Live: live, Maintenance: maintenance, Now: now}
 	for i := range state.Instances(cluster.Name) {
-		m := member{Instance: i, silence: observing}
+		m := member{Instance: i, silence: stepAge}
 		m.host, _ = state.Host(i.Host)
 		if age, heard := ages[i.Host]; heard {
 			m.silence = age
@@ -156,13 +144,11 @@ func (c *Controller) probe(ctx context.Context, v *view) {
 	if ask(worker); worker.probe == nil || !worker.probe.Done && !worker.probe.Stopped {
 		return
 	}
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	for n := range v.members {
-		if i := &v.members[n]; i != worker {
-			wg.Go(func() { ask(i) })
+	service.Each(v.members, func(n int, i member) {
+		if i.Name != worker.Name {
+			ask(&v.members[n])
 		}
-	}
+	})
 }
 
 func (c *Controller) commit(ctx context.Context, v *view, m move) error {

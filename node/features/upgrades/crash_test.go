@@ -71,6 +71,10 @@ func TestRandomCrashes(t *testing.T) {
 		if r, _ := store.State().Rollout(w.name, model.WorkUpgrade); r.Running {
 			t.Errorf("%s still occupies a worker: %+v", w.name, c.Upgrade)
 		}
+		want := map[int]model.OperationPhase{16: model.OpFailed, 18: model.OpSucceeded}[c.Spec.Version]
+		if all := store.State().Operations(w.name); len(all) != 1 || all[0].Phase != want {
+			t.Errorf("%s has version %d, and the operations %+v", w.name, c.Spec.Version, all)
+		}
 		outcomes[fmt.Sprint(c.Upgrade.Phase, " ", c.Spec.Version, " ", len(c.Replaced))]++
 	}
 	for _, want := range []string{"completed 18 1", "failed 16 0", "failed 16 1"} { // the last one is a rollback

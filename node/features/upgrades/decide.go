@@ -1,6 +1,6 @@
 // Package upgrades carries out major version upgrades.
 //
-// All progress is in [model.Upgrade]. The Raft leader's [Controller] advances it by the pure function decide, and asks
+// Its state is in [model.Upgrade]. The Raft leader's [Controller] advances it by the pure function decide, and asks
 // the hosts' [Agent] for the results of their work. The conversion itself is a restore in place: every instance gets a
 // new incarnation, the old directories are kept, and the cluster is bootstrapped with pg_upgrade in place of initdb. To
 // the failover protocol that is a new cluster, and a rollback is a stopped cluster that starts again.
@@ -42,10 +42,9 @@ type Probe struct {
 	Free uint64 `json:"free"` // bytes on its file system
 
 	// The state of the work that model.Upgrade.Step identifies, if the instance has any.
-	Progress string              `json:"progress,omitempty"`
-	Done     bool                `json:"done,omitempty"`
-	Error    string              `json:"error,omitempty"`
-	Report   model.UpgradeReport `json:"report,omitzero"`
+	Done   bool                `json:"done,omitempty"`
+	Error  string              `json:"error,omitempty"`
+	Report model.UpgradeReport `json:"report,omitzero"`
 
 	// While stopping: Stopped is true if the host knows that the primary must stop, and runs no postmaster for it. End is
 	// its shutdown checkpoint, or zero if the shutdown was not clean. On a standby it is the end of the flushed WAL.
@@ -69,7 +68,7 @@ type view struct {
 	members    []member
 	stepAge    time.Duration // since this Raft leader first saw the upgrade's Step
 	unhealthy  string        // the cluster's worst problem other than the upgrade
-	wait       string        // why a disruption may not begin now
+	wait       *model.Wait   // why a disruption may not begin now
 
 	admission raftstore.PutRollout // takes a worker when it does
 	hasWorker bool
@@ -82,6 +81,7 @@ type move struct {
 	discard  []model.Incarnation
 	event    model.Event // zero unless the phase changes
 	release  bool        // give up the worker, although the upgrade continues
+	wait     *model.Wait // why it does not advance, other than for work that is being done
 }
 
 // decide returns the next state of the cluster's upgrade, which equals the current one if there is nothing to do.
@@ -99,7 +99,7 @@ func decide(v *view) move {
 	case model.UpgradeRehearsing:
 		m.rehearse(v)
 	case model.UpgradeWaiting:
-		if m.next.Progress = v.wait; v.wait == "" {
+		if m.wait = v.wait; v.wait == nil {
 			m.enter(model.UpgradePreparing)
 		}
 	case model.UpgradeStopping:
@@ -112,13 +112,17 @@ func decide(v *view) move {
 		m.finish(v)
 	case model.UpgradeRollingBack:
 		m.rollBack(v)
-	case model.UpgradeHeld, model.UpgradeCompleted, model.UpgradeFailed:
+	case model.UpgradeHeld, model.UpgradeCompleted, model.UpgradeFailed, model.UpgradeCanceled:
 	}
 	return m
 }
 
 func (m *move) enter(phase model.UpgradePhase) {
-	m.next.Phase, m.next.Instance, m.next.Epoch, m.next.Progress = phase, "", 0, ""
+	m.next.Phase, m.next.Instance, m.next.Epoch = phase, "", 0
+}
+
+func (m *move) await(what string) {
+	m.wait = &model.Wait{For: model.WaitCluster, Message: "waits " + what}
 }
 
 func (m *move) announce(severity model.Severity, kind, format string, args ...any) {
@@ -139,28 +143,27 @@ func (m *move) work(v *view, preferred *member, otherwise string) *Probe {
 	u, worker := &m.next, v.member(m.next.Instance)
 	switch {
 	case preferred == nil:
-		u.Instance, u.Epoch, u.Progress = "", 0, otherwise
+		u.Instance, u.Epoch = "", 0
+		m.await(otherwise)
 	case worker == nil || worker.silence > lostAfter || u.Epoch != v.leadership.Epoch:
-		u.Instance, u.Epoch, u.Progress = preferred.Name, v.leadership.Epoch, ""
+		u.Instance, u.Epoch = preferred.Name, v.leadership.Epoch
 	case worker.probe != nil && worker.probe.Done:
 		return worker.probe
-	case worker.probe != nil:
-		u.Progress = worker.probe.Progress
 	}
 	return nil
 }
 
 // inspect has the primary inspected, and goes on to the rehearsal or, the second time, stops the primary.
 func (m *move) inspect(v *view) {
-	u, primary, waiting := &m.next, v.primary(), "waiting for a primary"
+	u, primary, waiting := &m.next, v.primary(), "for a primary"
 	preparing := u.In(model.UpgradePreparing)
-	if preparing && v.wait != "" {
+	if preparing && v.wait != nil {
 		m.enter(model.UpgradeWaiting)
-		u.Progress = v.wait
+		m.wait = v.wait
 		return
 	}
 	if preparing && v.unhealthy != "" {
-		primary, waiting = nil, "waiting until the cluster is healthy: "+v.unhealthy
+		primary, waiting = nil, "until the cluster is healthy: "+v.unhealthy
 	}
 	result := m.work(v, primary, waiting)
 	if result == nil {
@@ -177,9 +180,9 @@ func (m *move) inspect(v *view) {
 		m.announce(model.SeverityInfo, "rehearsing", "rehearsing the upgrade to PostgreSQL %d on a copy of %s",
 			u.To, model.FormatBytes(found.Size))
 	case slices.ContainsFunc(v.members, func(i member) bool { return i.probe == nil }):
-		u.Progress = "waiting for all hosts to report their free space"
+		m.await("for all hosts to report their free space")
 	case !m.hold():
-		u.Phase, u.Progress = model.UpgradeStopping, ""
+		u.Phase = model.UpgradeStopping
 		m.announce(model.SeverityWarning, "started", "stopping %s for the upgrade to PostgreSQL %d", u.Instance, u.To)
 	}
 }
@@ -204,7 +207,7 @@ func (m *move) rehearse(v *view) {
 			preferred = &v.members[n]
 		}
 	}
-	switch result := m.work(v, preferred, "waiting for a primary"); {
+	switch result := m.work(v, preferred, "for a primary"); {
 	case result == nil:
 	case result.Error != "":
 		m.fail("the rehearsal on " + u.Instance + " failed: " + result.Error)
@@ -279,7 +282,10 @@ func (m *move) convert(v *view) {
 			reason = "host " + source.Host + " is unreachable"
 		}
 	default:
-		reason, u.Progress = cmp.Or(source.live.LastError, source.live.Problem), source.live.Activity
+		reason = cmp.Or(source.live.LastError, source.live.Problem)
+		if l.Phase == model.Steady && v.cluster.Spec.Durability.Strict && v.cluster.Spec.Acks() > 0 {
+			m.await("for the standbys to be copied, because synchronous mode is strict")
+		}
 	}
 	if reason != "" {
 		u.Phase, u.Error = model.UpgradeRollingBack, fmt.Sprintf("%.1200s", reason)
@@ -289,7 +295,7 @@ func (m *move) convert(v *view) {
 }
 
 func (m *move) analyze(v *view) {
-	result := m.work(v, v.primary(), "waiting for a primary")
+	result := m.work(v, v.primary(), "for a primary")
 	if result == nil {
 		return
 	}
@@ -299,16 +305,13 @@ func (m *move) analyze(v *view) {
 }
 
 func (m *move) finish(v *view) {
-	switch u := &m.next; {
-	case v.unhealthy != "":
-		u.Progress = v.unhealthy
-	case v.cluster.Spec.Backup.Enabled() && v.cluster.Spec.Instances > 0 && len(v.cluster.BackupState().Backups) == 0:
-		u.Progress = "waiting for the first backup of the new version"
-	default:
-		m.enter(model.UpgradeCompleted)
-		m.announce(model.SeverityInfo, "completed", "upgraded from PostgreSQL %d to %d, with all standbys; "+
-			"writes paused for %.1f s", u.From, u.To, u.Downtime)
+	c := &v.cluster
+	if v.unhealthy != "" || c.Spec.Backup.Enabled() && c.Spec.Instances > 0 && len(c.BackupState().Backups) == 0 {
+		return
 	}
+	m.enter(model.UpgradeCompleted)
+	m.announce(model.SeverityInfo, "completed", "upgraded from PostgreSQL %d to %d, with all standbys; "+
+		"writes paused for %.1f s", m.next.From, m.next.To, m.next.Downtime)
 }
 
 // rollBack waits until the old data is in service. Only then can new data that no client has seen be discarded.

@@ -1,6 +1,7 @@
 package upgrades
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -40,9 +41,9 @@ func TestChecksBeforeStopping(t *testing.T) {
 		text   string
 	}{
 		"ready":     {func(*view) {}, model.UpgradeStopping, ""},
-		"window":    {func(v *view) { v.wait = "closed" }, model.UpgradeWaiting, "closed"},
+		"window":    {func(v *view) { v.wait = &model.Wait{Message: "closed"} }, model.UpgradeWaiting, "closed"},
 		"unhealthy": {func(v *view) { v.unhealthy = "lagging" }, model.UpgradePreparing, "healthy: lagging"},
-		"silent":    {func(v *view) { v.members[1].probe = nil }, model.UpgradePreparing, "waiting for all hosts"},
+		"silent":    {func(v *view) { v.members[1].probe = nil }, model.UpgradePreparing, "waits for all hosts"},
 		"binary":    {func(v *view) { v.members[1].host.Postgres = nil }, model.UpgradeFailed, "18 is not installed on h1"},
 		"extension": {
 			func(v *view) { v.members[1].host.Postgres[0].Extensions = []string{} }, model.UpgradeFailed,
@@ -71,8 +72,8 @@ func TestChecksBeforeStopping(t *testing.T) {
 	} {
 		v := prepared()
 		c.change(v)
-		if u := decide(v).next; u.Phase != c.phase || !strings.Contains(u.Error+u.Progress, c.text) {
-			t.Errorf("%s: got %+v, want phase %s and %q", name, u, c.phase, c.text)
+		if m := decide(v); m.next.Phase != c.phase || !strings.Contains(fmt.Sprint(m.next.Error, m.wait), c.text) {
+			t.Errorf("%s: got %+v, want phase %s and %q", name, m, c.phase, c.text)
 		}
 	}
 }

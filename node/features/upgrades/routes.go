@@ -9,6 +9,7 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/operations"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -40,17 +41,28 @@ func serve(store server.Store, w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	if plan.Index, plan.Revision = state.Index(), c.Revision; !request.DryRun {
-		plan.Index, err = server.Commit(r.Context(), store, command, raftstore.RecordEvents{Events: []model.Event{{
-			Severity: model.SeverityWarning, Cluster: c.Name, Kind: "upgrade.requested",
-			Message: "requested to " + plan.Summary,
-		}}})
+	if plan.Index, plan.Revision = state.Index(), c.Revision; request.DryRun {
+		return server.WriteJSON(w, plan.Meta, plan)
+	}
+	commands := []raftstore.Command{command, raftstore.RecordEvents{Events: []model.Event{{
+		Severity: model.SeverityWarning, Cluster: c.Name, Kind: "upgrade.requested", Message: "requested to " + plan.Summary,
+	}}}}
+	op := model.Operation{Cluster: c.Name, Kind: model.OpRestore, Target: "rollback"}
+	if request.Action == api.UpgradeRollback {
+		op, err = operations.Start(r.Context(), store, op, commands...)
+		plan.Index = op.Index
+	} else if plan.Index, err = server.Commit(r.Context(), store, commands...); request.Action == api.UpgradeRetry {
+		op = store.State().LastOperation(c.Name, model.OpUpgrade)
 	}
 	if err != nil {
 		return err
 	}
+	plan.Operation = op.ID
 	return server.WriteJSON(w, plan.Meta, plan)
 }
+
+// Cancel adds nothing to the cancellation of an operation, with which the store withdraws an upgrade or refuses.
+func Cancel(*raftstore.State, model.Operation) ([]raftstore.Command, error) { return nil, nil }
 
 func planRequest(
 	state *raftstore.State, c *model.Cluster, r api.UpgradeRequest,
@@ -74,7 +86,7 @@ func planRequest(
 }
 
 func planRetry(c *model.Cluster, acceptLosses bool) (raftstore.Command, api.UpgradePlan, error) {
-	if !c.Upgrade.In(model.UpgradeFailed, model.UpgradeHeld) {
+	if !c.Upgrade.In(model.UpgradeFailed, model.UpgradeHeld, model.UpgradeCanceled) {
 		return nil, api.UpgradePlan{}, model.Errorf(model.CodeRefused, "%s has no upgrade that has failed or is held",
 			c.Name).WithHint("raise spec.postgresql.version in its manifest to begin one")
 	}

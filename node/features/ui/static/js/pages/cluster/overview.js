@@ -47,12 +47,12 @@ const runningVersion = ({ spec, upgrade }) =>
 
 function upgradeCard(upgrade) {
   if (!upgrade) return null;
-  const { from, to, phase, progress, downtime, report = {} } = upgrade;
+  const { from, to, phase, error, downtime, report = {} } = upgrade;
   const seconds = (value) => duration(value ? value * 1000 : null);
   const tone = { completed: "good", failed: "bad", held: "warn" }[phase] ?? "info";
   return card(`Upgrade from PostgreSQL ${from} to ${to}`, muted("Details, retry and rollback: pgctl major-upgrade"),
     h("div.figures",
-      figure("Phase", status(sentence(phase), tone), progress),
+      figure("Phase", status(sentence(phase), tone), error),
       figure("Rehearsal of pg_upgrade", seconds(report.seconds)),
       figure("Downtime", seconds(downtime))));
 }

@@ -1,0 +1,91 @@
+package backups
+
+import (
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/operations"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+// TrackRestore follows a restore in place, its undoing or the rollback of an upgrade until the primary accepts writes.
+// The [Replacer] ends the operation if it gives up before the cluster is stopped.
+func TrackRestore(v operations.View) model.Operation {
+	c, op := &v.Cluster, v.Operation
+	switch {
+	case c.Deleted != nil:
+	case c.Restore.Stops():
+		for _, i := range v.Instances {
+			if v.Status(i).State == api.StateUnreachable && c.Restore.WaitsFor(&v.Leadership, i.Incarnation) {
+				return op.Await(model.WaitCluster, "waits for host %s to stop %s; if you are certain that it is powered "+
+					"off, repeat the command with --old-primary-is-dead", i.Host, i.Name)
+			}
+		}
+		return v.Run("stopping the instances")
+	case c.Restore != nil && c.Restore.Origin != nil:
+		return v.Run("archiving the latest WAL")
+	case c.Restore != nil:
+		return v.Run("looking for the previous data")
+	case c.Upgrade.In(model.UpgradeRollingBack):
+		return v.Run("starting PostgreSQL %d", c.Spec.Version)
+	case c.Spec.Instances == 0 && isRestoring(v.State, c):
+		return op.Succeed("the data is set aside; the backup will be restored when the cluster is started")
+	case c.Spec.Instances == 0:
+		return op.Succeed("the data is in place; the cluster remains stopped")
+	}
+	return TrackClone(v)
+}
+
+// TrackClone follows a cluster that is getting its data until it serves that.
+func TrackClone(v operations.View) model.Operation {
+	if op, halted := v.Halted(); halted {
+		return op
+	}
+	c, l, op := &v.Cluster, &v.Leadership, v.Operation
+	first, open := v.Primary()
+	switch live := v.Status(first); {
+	case open && first.Desired != model.DesiredStopped:
+		return op.Succeed("%s is primary on PostgreSQL %d and accepts writes", first.Name, c.Spec.Version)
+	case l.Phase == model.Following && l.Serving && live.Open && live.State == api.StateRunning:
+		return op.Succeed("%s has a copy of %s and accepts reads", first.Name, c.Spec.Standby)
+	case first.Name == "":
+		return op.Await(model.WaitCluster, "waits for a primary to be chosen; see pgctl status %s", c.Name)
+	case l.Phase == model.Bootstrapping && live.LastError != "" && live.Copied == 0:
+		return op.Await(model.WaitOperator, "has failed and is being retried: %.900s; fix the cause, or run %s",
+			live.LastError, api.AbandonRestoreCommand(c))
+	case l.Phase == model.Steady && !l.Serving: // the primary opens once it has synchronous standbys
+		for _, i := range v.Instances {
+			if v.Status(i).State == api.StateCreating {
+				return v.Copying(i)
+			}
+		}
+		return v.Run("waiting for the standbys of %s", first.Name)
+	}
+	return v.Copying(first)
+}
+
+// CancelRestore leaves the cluster with the data that it had, as long as it has no other.
+func CancelRestore(state *raftstore.State, op model.Operation) ([]raftstore.Command, error) {
+	c, _ := state.Cluster(op.Cluster)
+	set := raftstore.SetRestore{Cluster: c.Name, Expect: c.Revision}
+	switch restoring := isRestoring(state, &c); {
+	case restoring && c.Restore == nil:
+		set.Restore = &model.PendingRestore{Stopping: true}
+	case restoring || c.Restore == nil:
+		return nil, model.Errorf(model.CodeRefused, "the data of %s has been replaced already", c.Name).
+			WithHint("see pgctl restore %s --undo --dry-run", c.Name)
+	}
+	return []raftstore.Command{set}, nil
+}
+
+// CancelClone deletes a cluster that has no data yet.
+func CancelClone(state *raftstore.State, op model.Operation) ([]raftstore.Command, error) {
+	switch c, _ := state.Cluster(op.Cluster); {
+	case c.Spec.Standby.Streams():
+		return nil, model.Errorf(model.CodeRefused, "%s may have a replication slot on its source", c.Name).
+			WithHint("run pgctl import %s --abort", c.Name)
+	case !isRestoring(state, &c):
+		return nil, model.Errorf(model.CodeRefused, "%s has its data already", c.Name).WithHint("see pgctl delete --help")
+	default:
+		return []raftstore.Command{raftstore.DeleteCluster{Name: c.Name, Expect: &c.Revision}}, nil
+	}
+}

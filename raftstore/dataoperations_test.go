@@ -1,0 +1,80 @@
+package raftstore
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/pgctl/pgctl/model"
+)
+
+// wantOperations compares the operations of shop with text such as "clone:canceled upgrade:queued".
+func wantOperations(t *testing.T, m *testFSM, want string) {
+	t.Helper()
+	var got []string
+	for _, op := range m.state().Operations("shop") {
+		if op.Queued() {
+			op.Phase = "queued"
+		}
+		got = append(got, fmt.Sprint(op.Kind, ":", op.Phase))
+	}
+	if strings.Join(got, " ") != want {
+		t.Fatalf("got %v, want %s", got, want)
+	}
+}
+
+func TestCloneFollowsItsManifest(t *testing.T) {
+	m, put := newTestFSM(t), putCluster("shop")
+	put.Cluster.Origin = &model.Origin{ID: "one"}
+	for _, step := range []struct {
+		instances int
+		want      string
+	}{{0, ""}, {1, "clone:pending"}, {2, "clone:pending"}, {0, "clone:canceled"}, {1, "clone:canceled clone:pending"}} {
+		put.Cluster.Spec.Instances = step.instances
+		m.must(put)
+		wantOperations(t, m, step.want)
+	}
+	if op := m.operation(2); op.Index != m.index {
+		t.Errorf("%+v was not created at index %d", op, m.index)
+	}
+}
+
+func TestUpgradeAndItsOperation(t *testing.T) {
+	m := newTestFSM(t)
+	m.must(declare(16, "1MB"))
+	initialize(m, "aaaaaaaa", 4)
+	m.must(startOperation("shop", model.OpCutover), declare(18, "2MB"))
+	m.fails(model.CodeConflict, "", advance(m, model.UpgradeRehearsing))
+	m.must(declare(18, "3MB"))
+	wantOperations(t, m, "cutover:pending upgrade:canceled upgrade:queued")
+	m.must(CancelOperation{ID: 1}, advance(m, model.UpgradeRehearsing))
+
+	m.must(startOperation("shop", model.OpRestore))
+	m.must(declare(18, "3MB"), CancelOperation{ID: 4}) // the same manifest does not begin it again
+	if c, _ := m.state().Cluster("shop"); !c.Upgrade.In(model.UpgradeCanceled) {
+		t.Errorf("a restore has not withdrawn %+v", c.Upgrade)
+	}
+
+	m.must(advance(m, model.UpgradePreparing))
+	m.must(advance(m, model.UpgradeStopping))
+	m.fails(model.CodeRefused, "", CancelOperation{ID: 5})
+	m.must(advance(m, model.UpgradeFailed))
+	wantOperations(t, m, "cutover:canceled upgrade:canceled upgrade:canceled restore:canceled upgrade:failed")
+}
+
+func TestRestoreWithdrawsMove(t *testing.T) {
+	m := newTestFSM(t)
+	m.must(putCluster("shop"))
+	initialize(m, "aaaaaaaa", 4)
+	old, _ := m.state().Instance("shop-0")
+	old.MoveTo = "h2"
+	added := model.Instance{Name: "shop-1", Cluster: "shop", Host: "h2", Desired: model.DesiredRunning}
+	m.must(StartOperation{model.Operation{Cluster: "shop", Kind: model.OpMove, Target: old.Name, Instance: added.Name}},
+		SetInstances{Cluster: "shop", Put: []model.Instance{old, added}})
+	m.must(startOperation("shop", model.OpRestore))
+	wantOperations(t, m, "move:canceled restore:pending")
+	old, _ = m.state().Instance(old.Name)
+	if added, _ = m.state().Instance(added.Name); old.MoveTo != "" || added.Desired != model.DesiredRemoved {
+		t.Errorf("the move continues: %+v, %+v", old, added)
+	}
+}
