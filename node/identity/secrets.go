@@ -91,8 +91,7 @@ func (s *Secrets) GenerateMissing(ctx context.Context, cluster model.Cluster) ([
 		exists[secret.User] = true
 	}
 	roles := append([]string{pgconfig.ReplicationRole}, cluster.Spec.RolesWithPasswords()...)
-	// An older cluster may have a role of that name whose password must not be replaced unasked. So may the source of
-	// a standby cluster.
+	// A standby cluster, also after its cutover, has the password of its source, which must not be replaced unasked.
 	wanted := cluster.Revision == 0 && !cluster.Spec.Standby.Enabled() ||
 		slices.Contains(slices.Collect(maps.Values(cluster.Spec.Databases)), pgconfig.DefaultSuperuser)
 	if wanted && !slices.Contains(roles, pgconfig.DefaultSuperuser) {

@@ -93,13 +93,13 @@ func (r *roleReconciler) fetchPasswords(ctx context.Context) error {
 	return nil
 }
 
-// desired adds the default superuser to the spec's roles. Clusters that predate it have no password for it, and may
-// have a role of that name that pgctl does not manage.
+// desired adds the default superuser to the spec's roles. A cluster that began as a standby cluster has no password
+// for it, and keeps the role as its source had it.
 func (r *roleReconciler) desired(spec model.ClusterSpec) roles.Spec {
 	users := map[string][]string{}
 	if r.passwords[config.DefaultSuperuser] != "" {
 		users[config.DefaultSuperuser] = []string{
-			"SUPERUSER", "CREATEDB", "CREATEROLE", "REPLICATION", "BYPASSRLS", // as initdb would create it
+			"SUPERUSER", "CREATEDB", "CREATEROLE", "REPLICATION", "BYPASSRLS", // as initdb creates it
 		}
 	}
 	desired := roles.Declared(spec)

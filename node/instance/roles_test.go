@@ -70,7 +70,7 @@ func TestChangesMadeWithSQLAreReverted(t *testing.T) {
 	b.must(b.reconcileAsPrimary(s))
 
 	const hasBooks = "select from pg_database where datname = 'books'"
-	b.exec(s, "alter role clerk password 'other' createdb", "drop role postgres", "drop database books")
+	b.exec(s, "alter role clerk password 'other' createdb", "alter role postgres nologin", "drop database books")
 	b.must(b.reconcileAsPrimary(s))
 	var reverted []string
 	for event := range events.Range {
@@ -79,7 +79,7 @@ func TestChangesMadeWithSQLAreReverted(t *testing.T) {
 		}
 	}
 	slices.Sort(reverted)
-	want := []string{"role clerk: NOCREATEDB", "role clerk: password set", "role postgres created"}
+	want := []string{"role clerk: NOCREATEDB", "role clerk: password set", "role postgres: LOGIN"}
 	if !slices.Equal(reverted, want) || !b.holds(s, "select from pg_roles where rolname = 'postgres' and rolsuper") {
 		t.Errorf("reverted %q, want %q", reverted, want)
 	}

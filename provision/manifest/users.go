@@ -32,7 +32,7 @@ func (r *reader) users(p *element) {
 			flags = r.flags(c)
 		}
 		if c.name == config.DefaultSuperuser && !slices.Contains(flags, "SUPERUSER") {
-			r.warn(c, "is not a superuser when listed without SUPERUSER; the operator would ignore the entry")
+			r.warn(c, "remains a superuser, because initdb creates it; use NOLOGIN to lock it")
 		}
 		put(&r.cluster.Spec.Users, c.name, flags)
 	}

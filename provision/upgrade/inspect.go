@@ -24,6 +24,10 @@ const obstaclesSQL = `
 	select format('tablespace %I: pgctl cannot upgrade a cluster with tablespaces; move its objects and drop it', spcname)
 	from pg_tablespace where oid >= 16384
 	union all
+	select format('role %I lacks LOGIN or SUPERUSER, and pg_upgrade must connect as it; restore both for the upgrade',
+		rolname)
+	from pg_roles where oid = 10 and not (rolcanlogin and rolsuper)
+	union all
 	select format('logical slot %I has no consumer, and pg_upgrade fails on unconsumed changes; start it or drop the slot',
 		slot_name)
 	from pg_replication_slots

@@ -17,7 +17,8 @@ const (
 	ReplicationRole = "pgctl_replication" // members stream and rewind as this role, over TLS only
 )
 
-// DefaultSuperuser is the role that every new cluster gets for its users, as with the Postgres Operator.
+// DefaultSuperuser is the role that initdb creates, for the cluster's users. From PostgreSQL 16 on, dumps name the
+// bootstrap superuser as the grantor of memberships, so they load only where it has the same name.
 const DefaultSuperuser = "postgres"
 
 // PreviousPassword is the name under which a cluster's passwords include the one that ReplicationRole had before its

@@ -99,9 +99,14 @@ func (i *Instance) UnlockAgent(ctx context.Context) error {
 	if exists(i.file(standbySignal)) {
 		return model.Errorf(model.CodeConflict, "%s is a standby, whose roles cannot be changed", i.Name)
 	}
+	return i.ensureAgentRole(ctx, i.PGData())
+}
+
+// ensureAgentRole creates or unlocks config.AgentRole in the data directory dir, in which no server may be running.
+func (i *Instance) ensureAgentRole(ctx context.Context, dir string) error {
 	// The first statement fails if the role exists, which does not end the session.
 	const script = "create role " + config.AgentRole + "\nalter role " + config.AgentRole + " superuser login\n"
-	cmd, err := i.toolCommand(ctx, i.PGData(), "postgres", "--single", "-D", i.PGData(), "-c", "synchronous_commit=local",
+	cmd, err := i.toolCommand(ctx, dir, "postgres", "--single", "-D", dir, "-c", "synchronous_commit=local",
 		"-c", "default_transaction_read_only=off", "-c", "exit_on_error=off", "-c", "statement_timeout=0", "template1")
 	if err != nil {
 		return err

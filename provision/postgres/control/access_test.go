@@ -33,10 +33,10 @@ func TestEnsureAccess(t *testing.T) {
 		sql         string
 		keepSession bool // the repair needs the agent's established session
 		inPostgres  bool // the statement applies to database postgres
-		lastMajor   int  // later versions refuse the statement
 	}{
 		{sql: "alter role pgctl_replication password 'of another cluster'"},
 		{sql: "alter role pgctl_replication password null"},
+		{sql: "revoke all on tablespace pg_global from pgctl; drop role pgctl"},
 		{sql: "alter role pgctl_replication nologin"},
 		{sql: "alter role pgctl_replication noreplication"},
 		{sql: "alter role pgctl_replication valid until '2001-01-01'"},
@@ -57,8 +57,8 @@ func TestEnsureAccess(t *testing.T) {
 		{sql: "alter database postgres connection limit 0"},
 		{sql: "drop database postgres (force)"},
 		{sql: "alter role pgctl nologin"},
-		{sql: "alter role pgctl nosuperuser", lastMajor: 15},
-		{sql: "alter role pgctl nosuperuser", lastMajor: 15, keepSession: true},
+		{sql: "alter role pgctl nosuperuser"},
+		{sql: "alter role pgctl nosuperuser", keepSession: true},
 		{sql: "drop role pgctl_rescue"},
 		{sql: "alter role pgctl nologin; alter role pgctl_rescue nologin", keepSession: true},
 		{sql: "alter role pgctl rename to boss"},
@@ -71,9 +71,6 @@ func TestEnsureAccess(t *testing.T) {
 			c.startPrimary(n)
 			chief := n.superuser()
 			for _, tc := range cases {
-				if tc.lastMajor != 0 && v.Major > tc.lastMajor {
-					continue
-				}
 				n.must(n.Close()) // the previous case may have left the session with another role
 				before, err := n.RolesVersion(c.ctx)
 				n.must(err)

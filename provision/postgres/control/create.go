@@ -23,9 +23,10 @@ var initOptions = []string{
 	"locale-provider", "icu-locale", "icu-rules", "builtin-locale", "text-search-config", "wal-segsize",
 }
 
-// Init creates the data directory with initdb, with data checksums and config.AgentRole as superuser. It does
-// nothing if the directory exists, and discards the remains of an interrupted attempt. options holds initdb's
-// long options without the leading dashes. If ctx is done, initdb keeps running; see HasJob and AbortJob.
+// Init creates the data directory with initdb, with data checksums, config.DefaultSuperuser as the bootstrap superuser
+// and config.AgentRole beside it. It does nothing if the directory exists, and discards the remains of an interrupted
+// attempt. options holds initdb's long options without the leading dashes. If ctx is done, initdb keeps running; see
+// HasJob and AbortJob.
 func (i *Instance) Init(ctx context.Context, options map[string]string) error {
 	args, err := initArguments(i.stagingDir(), options)
 	if err != nil {
@@ -33,7 +34,12 @@ func (i *Instance) Init(ctx context.Context, options map[string]string) error {
 	}
 	j := job{key: "initdb", dir: i.stagingDir(), tool: "initdb", args: args}
 	prepare := func() ([]string, error) { return nil, nil }
-	return i.createDataDir(ctx, j, prepare, func() error { return i.finishJob(ctx, j, io.Discard) })
+	return i.createDataDir(ctx, j, prepare, func() error {
+		if err := i.finishJob(ctx, j, io.Discard); err != nil {
+			return err
+		}
+		return i.ensureAgentRole(ctx, j.dir) // before the directory is renamed into place, so a crash cannot skip it
+	})
 }
 
 // CheckInitOptions returns why initdb refuses options on this host, or "" if it accepts them. It creates nothing.
@@ -59,7 +65,7 @@ func (i *Instance) CheckInitOptions(ctx context.Context, options map[string]stri
 
 func initArguments(dir string, options map[string]string) ([]string, error) {
 	args := []string{
-		"-D", dir, "-U", config.AgentRole, "--data-checksums",
+		"-D", dir, "-U", config.DefaultSuperuser, "--data-checksums",
 		"--auth-local=peer", "--auth-host=scram-sha-256", "--no-instructions",
 	}
 	for _, name := range slices.Sorted(maps.Keys(options)) {

@@ -66,16 +66,21 @@ func readRoles(ctx context.Context, conn *pgx.Conn) (map[string]*role, error) {
 
 // editor executes changes, and collects their descriptions and errors.
 type editor struct {
-	conn    *pgx.Conn
-	roles   map[string]*role // kept up to date with the changes that later ones depend on
-	changes []string
-	errs    []error
-	stopped bool // further statements would fail too, or wait for the same lock
+	conn      *pgx.Conn
+	roles     map[string]*role // kept up to date with the changes that later ones depend on
+	bootstrap string           // the role that initdb created
+	changes   []string
+	errs      []error
+	stopped   bool // further statements would fail too, or wait for the same lock
 }
 
 func newEditor(ctx context.Context, conn *pgx.Conn) (*editor, error) {
 	all, err := readRoles(ctx, conn)
-	return &editor{conn: conn, roles: all}, err
+	e := &editor{conn: conn, roles: all}
+	if err == nil {
+		err = conn.QueryRow(ctx, "select pg_get_userbyid(10)::text").Scan(&e.bootstrap)
+	}
+	return e, err
 }
 
 // exec reports whether sql succeeded. Several statements form one transaction.

@@ -19,7 +19,9 @@ type Repair struct {
 const WrongPassword = "role " + config.ReplicationRole + " has the wrong password"
 
 // repairsSQL lists the repairs other than the password. $1 and $2 are the agent's roles and $3 is the replication
-// role. CONNECT is granted to the role itself, because hardening scripts often revoke it from PUBLIC.
+// role. CONNECT is granted to the role itself, because hardening scripts often revoke it from PUBLIC. The
+// privilege on pg_global has no use but to make DROP ROLE fail, which the output of pg_dumpall --clean attempts for all
+// roles after it has dropped the databases. Dumps omit that privilege.
 const repairsSQL = `with own (name, super, attributes) as (values
 		($1::name, true, 'superuser login'), ($2::name, true, 'superuser login'),
 		($3::name, false, 'nosuperuser nocreatedb nocreaterole inherit login replication nobypassrls')),
@@ -38,6 +40,10 @@ const repairsSQL = `with own (name, super, attributes) as (values
 		format('alter role %I %s reset all', name, 'in database ' || quote_ident(d.datname))
 		from own join pg_authid r on rolname = name join pg_db_role_setting on setrole = r.oid
 		left join pg_database d on d.oid = setdatabase
+	union all
+	select format('role %s can be dropped', rolname), format('grant create on tablespace pg_global to %I', rolname)
+		from pg_authid r where rolname = $1::name and not exists (
+			select from pg_tablespace, aclexplode(spcacl) where spcname = 'pg_global' and grantee = r.oid)
 	union all
 	select 'database postgres is missing', 'create database postgres template template0'
 		where not exists (select from db)

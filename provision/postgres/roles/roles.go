@@ -107,6 +107,9 @@ func (e *editor) setAttributes(ctx context.Context, name string, words []string,
 		e.fail("role "+name, err)
 		return
 	}
+	if name == e.bootstrap { // PostgreSQL 16 and later insist, and so does pg_upgrade
+		wanted["SUPERUSER"] = true
+	}
 	current, found := e.roles[name]
 	verb := "alter"
 	if !found {
@@ -153,7 +156,8 @@ func (e *editor) grant(ctx context.Context, name string, admin bool, groups ...s
 		if admin {
 			sql += " with admin option"
 		}
-		if e.exec(ctx, "role "+name, sql) {
+		// PostgreSQL 15 would record pgctl's role as the grantor, and later versions reject that in a dump.
+		if e.exec(ctx, "role "+name, sql+" granted by "+quote(e.bootstrap)) {
 			r.memberships = append(r.memberships, membership{Group: group, Admin: admin})
 			e.roleChanged(name, "member of "+group)
 		}
