@@ -22,6 +22,8 @@ func (a *agent) pollInterval(v ha.InstanceView) time.Duration {
 		return ha.IdlePollInterval // the queue, the step or the store wakes the loop
 	case a.queued.ticket != nil && l.Phase == model.Steady:
 		return ha.HeartbeatInterval
+	case s.Opening && s.State == ha.Running && !busy: // PostgreSQL has been told to reload
+		return fastPoll
 	case l.Phase == model.Following && (s.Upstream != "" || s.State != ha.Running):
 		return ha.HeartbeatInterval
 	case l.Phase == model.Steady && !busy:

@@ -30,7 +30,7 @@ func newRestartPlan(cluster *model.Cluster, instances []model.Instance, v ha.Vie
 		// Pending settings are known only once the spec is applied. If PostgreSQL rejected the spec, an operator can
 		// still request a restart.
 		current := r.AppliedRevision == cluster.Revision || r.SpecRejected && requested
-		serving := m.Incarnation == l.Primary && r.Open || r.Upstream == m.Incarnation.MemberName(l.Epoch)
+		serving := m.Incarnation == l.Primary && r.AdmitsClients() || r.Upstream == m.Incarnation.MemberName(l.Epoch)
 		following := l.Phase == model.Following // no switchover would spare a writer anything
 		plan.causes.Add(instances[i].PendingRestart, parameters)
 		plan.members = append(plan.members, rollout.Member{

@@ -30,7 +30,7 @@ func roleOf(v *ha.InstanceView) Role {
 	primary := s.Primary && (l.Primary == v.Self.Incarnation || handsOver)
 	return Role{
 		Cluster: v.Self.Cluster, Instance: v.Self.Name, Epoch: l.Epoch,
-		Primary: primary, Open: s.State == ha.Running && s.Open && primary == s.Primary,
+		Primary: primary, Open: s.State == ha.Running && s.Open && !s.Opening && primary == s.Primary,
 	}
 }
 

@@ -16,6 +16,7 @@ func TestRoleOf(t *testing.T) {
 	}{
 		{"primary", "self", ha.PostgresStatus{State: ha.Running, Primary: true, Open: true}, true, true},
 		{"closed primary", "self", ha.PostgresStatus{State: ha.Running, Primary: true}, true, false},
+		{"opening", "self", ha.PostgresStatus{State: ha.Running, Primary: true, Open: true, Opening: true}, true, false},
 		{"deposed primary", "other", ha.PostgresStatus{State: ha.Running, Primary: true, Open: true}, false, false},
 		{"standby", "other", ha.PostgresStatus{State: ha.Running, Open: true}, false, true},
 		{"stopped standby", "other", ha.PostgresStatus{State: ha.Down, Open: true}, false, false},

@@ -163,7 +163,7 @@ func liveStatus(received node.InstanceReport, primaryLSN model.LSN) api.LiveStat
 		Host:              received.Host,
 		Incarnation:       r.Incarnation,
 		AgeMs:             received.Age.Milliseconds(),
-		Open:              r.Open,
+		Open:              r.AdmitsClients(),
 		Timeline:          r.End.Timeline,
 		LSN:               r.End.LSN,
 		Streaming:         r.Upstream != "",

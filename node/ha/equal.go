@@ -21,6 +21,7 @@ func (r *Report) SameState(o *Report) bool {
 		r.IncarnationLost == o.IncarnationLost &&
 		r.Primary == o.Primary &&
 		r.Open == o.Open &&
+		r.Opening == o.Opening &&
 		r.Epoch == o.Epoch &&
 		r.End.Timeline == o.End.Timeline &&
 		r.Parent == o.Parent &&

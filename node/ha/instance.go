@@ -114,8 +114,11 @@ type PostgresStatus struct {
 	StandbySignal bool `json:"standbySignal,omitempty"`
 	// Primary is true if PostgreSQL is out of recovery.
 	Primary bool `json:"primary,omitempty"`
-	// Open is true if clients are admitted.
+	// Open is true from the moment that clients may be admitted.
 	Open bool `json:"open,omitempty"`
+	// Opening is true while an Open instance still rejects clients, because the change has yet to take effect.
+	// Fencing must ignore it: the first client can get in at any time.
+	Opening bool `json:"opening,omitempty"`
 	// Timeline is the current timeline. While PostgreSQL is down it comes from pg_control, which shows a
 	// promotion only after the next checkpoint.
 	Timeline model.Timeline `json:"timeline,omitempty"`

@@ -65,7 +65,7 @@ func recordOpening(v View, primary *Member) (Decision, bool) {
 	l := v.Leadership
 	at := len(l.History) - 1
 	if at < 1 || l.History[at].Epoch != l.Epoch || l.History[at].Durations.Opening > 0 || !primary.inContact() ||
-		!primary.Report.Open || !primary.Report.Primary || primary.Report.Epoch != l.Epoch {
+		!primary.Report.AdmitsClients() || !primary.Report.Primary || primary.Report.Epoch != l.Epoch {
 		return Decision{}, false
 	}
 	next := clone(l)

@@ -141,6 +141,9 @@ func NewReport(v InstanceView, obs Observation, activity Activity) Report {
 	return r
 }
 
+// AdmitsClients reports whether the instance is open and that has taken effect, so that clients can be sent to it.
+func (r *Report) AdmitsClients() bool { return r.Open && !r.Opening }
+
 // observedReport returns the part of a report that depends on the observation alone.
 func observedReport(obs *Observation) Report {
 	return Report{
@@ -154,6 +157,7 @@ func observedReport(obs *Observation) Report {
 		Frozen:            obs.Frozen,
 		Primary:           obs.Primary,
 		Open:              obs.Open,
+		Opening:           obs.Opening,
 		End:               obs.End,
 		Replayed:          obs.Replayed,
 		Parent:            obs.Parent,

@@ -102,6 +102,7 @@ func memberSettings(m *ha.Member, primary model.Incarnation, epoch model.Epoch) 
 		"detail":            text(&r.Detail),
 		"primary":           boolean(&r.Primary),
 		"open":              boolean(&r.Open),
+		"opening":           boolean(&r.Opening),
 		"writing":           boolean(&r.Writing),
 		"epoch":             func(v string) { r.Epoch = model.Epoch(number(v)) },
 		"end":               func(v string) { r.End = position(v) },

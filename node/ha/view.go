@@ -157,8 +157,10 @@ type Report struct {
 	IncarnationLost string `json:"incarnationLost,omitempty"`
 	// Primary is true if PostgreSQL is out of recovery, whatever the Leadership says.
 	Primary bool `json:"primary,omitempty"`
-	// Open is true if clients are admitted. A closed instance admits only its agent and other members.
+	// Open is true if clients may be admitted. A closed instance admits only its agent and other members.
 	Open bool `json:"open,omitempty"`
+	// Opening is PostgresStatus.Opening.
+	Opening bool `json:"opening,omitempty"`
 	// Writing is true if the primary is generating WAL. Its host then sends a heartbeat every TickInterval.
 	Writing bool `json:"writing,omitempty"`
 	// Epoch is the epoch of the Leadership on which the agent last acted.

@@ -38,6 +38,8 @@ type configurator struct {
 func (c *configurator) update(ctx context.Context, change func(*runtimeConfig)) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.state.locked(func(st *protocolState) { st.opening = !st.runtime.Open })
+	defer c.state.locked(func(st *protocolState) { st.opening = false })
 	if change != nil {
 		if err := c.state.updateRuntime(change); err != nil {
 			return err

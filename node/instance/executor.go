@@ -64,7 +64,7 @@ func (e *executor) execute(ctx context.Context, task node.Task) error {
 	case ha.Restart:
 		return e.stopper.restart(ctx, task)
 	case ha.Reload:
-		return e.pg.Reload(ctx)
+		return e.pg.ReloadAndWait(ctx)
 	case ha.Checkpoint:
 		e.access.tryEnsure(ctx, task) // standbys log in to the target before it is promoted
 		return e.pg.PrepareStop(ctx)

@@ -89,6 +89,8 @@ func (o *observer) describe(ctx context.Context, obs *node.Observation, seen con
 	obs.Settings = st.settings.report()
 	obs.CollationMismatch = len(st.settings.collationMismatches) > 0
 	obs.Open, obs.Promoted, obs.Stopped = st.runtime.Open, st.runtime.Promoted, st.stopped
+	// The postmaster passes a reload on to the agent's session and reads pg_hba.conf before it accepts the next client.
+	obs.Opening = obs.Open && (st.opening || seen.State == control.Running && !seen.Open)
 	if st.stopped != nil {
 		obs.SwitchoverEpoch = st.stopped.Epoch
 	}

@@ -1,13 +1,21 @@
 package instance
 
 import (
+	"context"
+	"errors"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
+	"syscall"
 	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/pgctl/pgctl/internal/testport"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
@@ -83,4 +91,40 @@ func TestAlterSystemVoidsConfirmation(t *testing.T) {
 	})
 	b.do(s, confirm)
 	b.eventually("override was not repaired", proven)
+}
+
+// A postmaster that is slow to reload still rejects clients. Fencing must count the instance as open at once, and
+// routing only afterwards.
+func TestOpenCountsOnceLoaded(t *testing.T) {
+	b := newFixture(t)
+	s := b.start(false)
+	observe := func() (r ha.Report) {
+		b.eventually("the primary was not observed", func() bool {
+			r = ha.NewReport(ha.InstanceView{}, s.Observe(b.ctx), ha.Activity{})
+			return r.Primary
+		})
+		return r
+	}
+	observe() // the agent's session must exist before the postmaster stops
+	pid, _, _, _ := s.pg.Processes.Find(s.pg.PGData())
+	b.must(syscall.Kill(pid, syscall.SIGSTOP))
+	defer func() { _ = syscall.Kill(pid, syscall.SIGCONT) }()
+	b.do(s, ha.Step{Action: ha.Open, Epoch: 1})
+	if r := observe(); !r.Open || r.AdmitsClients() {
+		t.Errorf("before the reload: open %v, admits clients %v", r.Open, r.AdmitsClients())
+	}
+	short, cancel := context.WithTimeout(b.ctx, 200*time.Millisecond)
+	defer cancel()
+	if err := s.Do(short, node.Task{Step: ha.Step{Action: ha.Reload}}); !errors.Is(err, context.DeadlineExceeded) {
+		t.Errorf("a reload that has not happened returned %v", err)
+	}
+
+	b.must(syscall.Kill(pid, syscall.SIGCONT))
+	b.eventually("the primary never admits clients", func() bool { r := observe(); return r.AdmitsClients() })
+	// A wrong password shows that pg_hba.conf has let the client through.
+	dsn := "host=127.0.0.1 user=postgres password=wrong sslmode=require port=" + strconv.Itoa(s.pg.Port)
+	_, err := pgconn.Connect(b.ctx, dsn)
+	if err == nil || !strings.Contains(err.Error(), "password authentication failed") {
+		t.Errorf("the first client got %v", err)
+	}
 }

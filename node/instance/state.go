@@ -51,6 +51,7 @@ type upstream struct {
 type protocolState struct {
 	local       ha.Local      // persisted in localFile
 	runtime     runtimeConfig // persisted in runtimeFile
+	opening     bool          // an update that began while closed has yet to reload and lift the gate
 	proof       syncProof
 	settings    settingsStatus
 	stopped     *ha.Shutdown        // the last clean shutdown for an epoch

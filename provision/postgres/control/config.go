@@ -323,6 +323,24 @@ func (i *Instance) CheckNumbers(ctx context.Context, numbers []string) error {
 // Reload sends SIGHUP to the postmaster. It does not wait; see AwaitConfigLoaded.
 func (i *Instance) Reload(_ context.Context) error { return i.signal(sigReload) }
 
+// ReloadAndWait reloads and waits until the postmaster has done so. It does not wait for an instance that accepts no
+// queries, which cannot be asked.
+func (i *Instance) ReloadAndWait(ctx context.Context) error {
+	loadTime := func() ([]string, error) { return i.queryStrings(ctx, "select pg_conf_load_time()::text") }
+	before, queryErr := loadTime()
+	if err := i.Reload(ctx); err != nil || queryErr != nil {
+		return err
+	}
+	err := i.wait(ctx, func() (bool, error) {
+		now, err := loadTime()
+		return err == nil && !slices.Equal(now, before), err
+	})
+	if err != nil {
+		return fmt.Errorf("%s has not reloaded its configuration: %w", i.Name, err)
+	}
+	return nil
+}
+
 // AwaitConfigLoaded waits until a new session shows the checksum of the installed configuration. All later
 // connections are then subject to the installed pg_hba.conf.
 func (i *Instance) AwaitConfigLoaded(ctx context.Context) error {

@@ -48,6 +48,7 @@ type observeResult struct {
 	Oldest   time.Duration `json:"oldest"`
 	Sessions int           `json:"sessions"`
 	Names    string        `json:"names"`
+	Open     bool          `json:"open"`
 	Config   string        `json:"config"`
 	Loaded   string        `json:"loaded"`
 }
@@ -108,6 +109,7 @@ const observeSQL = `with a as materialized (select * from ` + activitySQL + `),
 		from a where wait_event = 'SyncRep'),
 	'sessions', (select count(*) from a where ` + clientFilterSQL + `),
 	'names', current_setting('synchronous_standby_names'),
+	'open', coalesce(current_setting('` + config.OpenSetting + `', true), '') <> 'off',
 	'loaded', pg_conf_load_time(),
 	'config', coalesce(current_setting('pgctl.config', true), ''))::text`
 
@@ -191,7 +193,7 @@ func (i *Instance) fill(o *Observation, s observeResult, tli model.Timeline, lsn
 	o.Upstream, o.Slots = s.Upstream, s.Slots
 	o.Senders, o.WaitingCommits, o.OldestWait = s.Senders, s.Waiting, s.Oldest
 	o.Sessions, o.SyncNames, o.ConfigChecksum = s.Sessions, s.Names, s.Config
-	o.ConfigLoadTime, o.segmentSize = s.Loaded, s.Segment
+	o.Open, o.ConfigLoadTime, o.segmentSize = s.Open, s.Loaded, s.Segment
 	return nil
 }
 

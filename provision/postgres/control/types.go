@@ -52,6 +52,7 @@ type Observation struct {
 	OldestWait     time.Duration // age of the oldest waiting statement, including its execution time
 	Sessions       int           // number of client sessions, excluding pgctl and members
 	SyncNames      string        // synchronous_standby_names as seen by the agent's session
+	Open           bool          // the loaded configuration admits clients
 	ConfigChecksum string        // config.Files.Checksum of the loaded configuration
 	ConfigLoadTime string        // pg_conf_load_time(); it changes with every reload
 
