@@ -267,6 +267,9 @@ func report(w io.Writer, result, name, text string) {
 		frame = "\x16"
 	}
 	fmt.Fprintf(w, "%s=== RUN   %s\n%s\n%[1]s--- %[4]s: %[2]s (0.00s)\n", frame, name, text, result)
+	if frame != "" {
+		fmt.Fprintf(w, "%s=== NAME  \n", frame) // what follows belongs to no test
+	}
 }
 
 // publicTempDir creates a directory that the user postgres can reach.
