@@ -2,6 +2,7 @@ package tokens_test
 
 import (
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"slices"
 	"strings"
@@ -39,6 +40,7 @@ func TestCreate(t *testing.T) {
 	const valid = `{"name":"ci","role":"viewer"}`
 	store := apitest.NewStore(t)
 	h := server.New(apitest.On(t, store).Options())
+	var created string // only the success has an index
 	for _, c := range []struct {
 		body   string
 		status int
@@ -49,14 +51,16 @@ func TestCreate(t *testing.T) {
 		{valid, http.StatusOK},
 		{valid, http.StatusConflict},
 	} {
-		if w := apitest.Do(h, "POST", "/v1/tokens", c.body); w.Code != c.status {
+		w := apitest.Do(h, "POST", "/v1/tokens", c.body)
+		if created += w.Header().Get(api.HeaderIndex); w.Code != c.status {
 			t.Errorf("%s: got %d %s, want %d", c.body, w.Code, w.Body, c.status)
 		}
 	}
 	if stored := slices.Collect(store.State().Tokens()); len(stored) != 1 {
 		t.Errorf("stored tokens = %v, want one", stored)
 	}
-	if entries := store.State().AuditEntries(10); len(entries) != 1 || entries[0].Detail != valid {
-		t.Errorf("audit entries = %+v, want the one committed with the token", entries)
+	entries := store.State().AuditEntries(10)
+	if len(entries) != 5 || entries[3].Detail != valid || fmt.Sprint(entries[3].Index) != created {
+		t.Errorf("audit entries = %+v, want five, the fourth committed with the token at %s", entries, created)
 	}
 }

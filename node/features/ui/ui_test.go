@@ -16,7 +16,6 @@ import (
 	"github.com/pgctl/pgctl/lab/browser"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/apitest"
-	"github.com/pgctl/pgctl/node/backend"
 	"github.com/pgctl/pgctl/node/features/ui"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -90,16 +89,11 @@ func TestLocalListenerRefusesOthers(t *testing.T) {
 	}
 }
 
-// addClusters adds the clusters app000x to app998x, of which app001x is a standby cluster.
+// addClusters adds the clusters app000x to app998x.
 func addClusters(t *testing.T, backend *apitest.Backend) {
 	commands := []raftstore.Command{raftstore.PutSetting{Key: raftstore.SettingPortLast, Value: "7000"}}
 	for n := range 999 {
 		commands = append(commands, apitest.Cluster(t, fmt.Sprintf("app%03dx", n))...)
-		if last := len(commands) - 1; n == 1 {
-			set := commands[last].(raftstore.SetLeadership)
-			set.Next.Phase = model.Following
-			commands[last] = set
-		}
 	}
 	for part := range slices.Chunk(commands, 500) {
 		backend.Commit(part...)
@@ -143,6 +137,10 @@ func TestPages(t *testing.T) {
 	b.Press("5")
 	b.Await(`find(".notice", "This cluster has no backups")`)
 
+	standby := apitest.Cluster(t, "standby")
+	following := standby[2].(raftstore.SetLeadership)
+	following.Next.Phase = model.Following
+	backend.Commit(standby[0], standby[1], following)
 	backend.Commit(raftstore.PutCluster{Cluster: model.Cluster{
 		Name: "app002x", Team: "acme", Spec: model.ClusterSpec{Version: 17, Instances: 3}, Upgrade: &model.Upgrade{},
 	}})
@@ -150,7 +148,7 @@ func TestPages(t *testing.T) {
 	upgrade := *upgraded.Upgrade
 	upgrade.Phase = model.UpgradeRehearsing
 	backend.Commit(raftstore.SetUpgrade{Cluster: "app002x", Upgrade: upgrade})
-	b.Eval(`location.hash = "/clusters/app001x"`)
+	b.Eval(`location.hash = "/clusters/standby"`)
 	b.Await(`find(".figure", "Standby leader") && find("[aria-pressed=true]", "Read-only")`)
 	b.Eval(`location.hash = "/clusters/app002x"`)
 	b.Await(`find(".card", "Upgrade from PostgreSQL 15 to 17").innerText.includes("Rehearsing")`)
