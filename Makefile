@@ -55,6 +55,10 @@ facts: ## test the PostgreSQL behavior that the protocol relies on; prints a tab
 lint: ## run the static checks
 	@nice scripts/lint
 
+.PHONY: openapi
+openapi: ## regenerate node/server/openapi.yaml from the routes and their types
+	@document=$$(CGO_ENABLED=0 $(GO) run ./lab/openapi) && printf '%s\n' "$$document" >node/server/openapi.yaml
+
 .PHONY: format
 format: ## format all Go files
 	@$(TOOL) golangci-lint fmt

@@ -20,6 +20,6 @@ type DNSNames struct {
 type DNSUpdates struct {
 	Server    string `json:"server"` // host, or host:port; the default port is 53
 	KeyName   string `json:"keyName"`
-	Algorithm string `json:"algorithm"` // such as hmac-sha256
-	Secret    string `json:"secret"`    // base64
+	Algorithm string `json:"algorithm" enum:"hmac-sha1,hmac-sha224,hmac-sha256,hmac-sha384,hmac-sha512"`
+	Secret    string `json:"secret"` // base64; stored encrypted
 }

@@ -6,8 +6,8 @@ import "github.com/pgctl/pgctl/model"
 type Endpoints struct {
 	Cluster   string      `json:"cluster"`
 	Epoch     model.Epoch `json:"epoch"`
-	Phase     model.Phase `json:"phase"`
-	Primary   *Endpoint   `json:"primary"` // nil while no instance accepts writes
+	Phase     model.Phase `json:"phase" enum:""` // empty if deleted or not yet placed
+	Primary   *Endpoint   `json:"primary"`       // nil while no instance accepts writes
 	Standbys  []Endpoint  `json:"standbys"`
 	ReadWrite ConnStrings `json:"readWrite"`
 	ReadOnly  ConnStrings `json:"readOnly"`

@@ -19,5 +19,5 @@ type JoinResponse struct {
 // HostAddress is the name and IP address of a host.
 type HostAddress struct {
 	Name    string `json:"name"`
-	Address string `json:"address"`
+	Address string `json:"address"` // IP address
 }

@@ -37,7 +37,7 @@ type ImportPlan struct {
 	Bytes    int64    `json:"bytes"`
 	Creates  []string `json:"creates,omitempty"` // what the cluster will create on the source
 	Warnings []string `json:"warnings,omitempty"`
-	Secret   string   `json:"secret"`
+	Secret   string   `json:"secret"`   // the name under which to store the credentials
 	Manifest string   `json:"manifest"` // YAML
 }
 

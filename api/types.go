@@ -182,8 +182,8 @@ type Server struct {
 	Name          string `json:"name"`
 	DataCenter    string `json:"dataCenter,omitempty"`
 	Address       string `json:"address"`
-	Role          string `json:"role"`            // leader, follower or joining (not yet a voter)
-	Index         uint64 `json:"index,omitempty"` // last index it is known to have
+	Role          string `json:"role" enum:"leader,follower,joining"` // joining: not yet a voter
+	Index         uint64 `json:"index,omitempty"`                     // last index it is known to have
 	LastContactMs *int64 `json:"lastContactMs,omitempty"`
 	// RoundTripUs is the round-trip time from the responding server, in microseconds.
 	RoundTripUs int64 `json:"roundTripUs,omitempty"`

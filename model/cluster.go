@@ -14,7 +14,8 @@ type Cluster struct {
 	Annotations map[string]string `json:"annotations,omitempty"`
 	Spec        ClusterSpec       `json:"spec"`
 
-	Source Source `json:"source,omitempty"` // set by the request that applies the manifest
+	// Source is git:NAME or kubernetes:CLUSTER/NAMESPACE/NAME, or empty if the cluster was applied by hand.
+	Source Source `json:"source,omitempty" readOnly:"true"`
 
 	Port     int       `json:"port"`              // PostgreSQL port on every host; allocated by the store
 	Revision uint64    `json:"revision"`          // store index of the last change, for compare-and-set
@@ -37,7 +38,7 @@ type Cluster struct {
 	// Tuned holds the parameters that were derived from Spec.TuningProfile. They are in Spec.Parameters too.
 	Tuned map[string]string `json:"tuned,omitempty"`
 	// Reserved lists the hosts that keep room for instances that are not placed yet. It shrinks without a new Revision.
-	Reserved []string `json:"reserved,omitempty"`
+	Reserved []string `json:"reserved,omitempty" readOnly:"true"`
 
 	Origin  *Origin      `json:"origin,omitempty"`  // non-nil if the data stems from a clone, a restore or a standby
 	Cutover *Cutover     `json:"cutover,omitempty"` // non-nil after pgctl cutover
@@ -84,12 +85,12 @@ type ClusterSpec struct {
 	PreparedDatabases map[string]PreparedDatabase `json:"preparedDatabases,omitempty"`
 	Slots             map[string]Slot             `json:"slots,omitempty"` // permanent replication slots
 
-	MaintenanceWindows []string `json:"maintenanceWindows,omitempty"` // see ParseWindow
+	MaintenanceWindows []string `json:"maintenanceWindows,omitempty"` // in UTC, such as Sat:23:00-02:00
 
 	TLS      TLS      `json:"tls,omitzero"`
 	Rotation Rotation `json:"rotation,omitzero"`
 
-	TuningProfile string `json:"tuningProfile,omitempty"` // oltp, olap or mixed; empty: no parameters are derived
+	TuningProfile string `json:"tuningProfile,omitempty" enum:"oltp,olap,mixed"` // empty: no parameters are derived
 
 	Pooler Pooler `json:"pooler,omitzero"`
 	// VirtualIPs has a key for each service that gets one virtual IP per subnet. The value lists fixed addresses,

@@ -74,7 +74,7 @@ type GitFile struct {
 
 // GitOrphan is a cluster or PostgresTeam of a git source that the repository no longer declares.
 type GitOrphan struct {
-	Kind    string   `json:"kind"` // "cluster" or "PostgresTeam"
+	Kind    string   `json:"kind" enum:"cluster,PostgresTeam"`
 	Name    string   `json:"name"`
 	State   GitState `json:"state"`
 	Message string   `json:"message"` // why it still exists

@@ -30,14 +30,14 @@ const DefaultPool = "default"
 
 // Volume describes a volume that each instance of a cluster has.
 type Volume struct {
-	Size     string   `json:"size,omitempty"` // see ParseSize
+	Size     string   `json:"size,omitempty"` // such as 8Gi
 	Pool     string   `json:"pool,omitempty"`
 	AutoGrow AutoGrow `json:"autoGrow,omitzero"`
 }
 
 // AutoGrow configures the automatic growth of a volume. The zero value disables it.
 type AutoGrow struct {
-	Maximum   string `json:"maximum,omitempty"`   // see ParseSize
+	Maximum   string `json:"maximum,omitempty"`   // such as 100Gi
 	Threshold int    `json:"threshold,omitempty"` // percent in use; 0 selects DefaultGrowThreshold
 }
 

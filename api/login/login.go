@@ -14,10 +14,10 @@ type LoginMethods struct {
 
 // DeviceLogin is the response to POST /v1/login/device.
 type DeviceLogin struct {
-	URL             string `json:"url"`        // where the person signs in
-	UserCode        string `json:"userCode"`   // for the person to enter or compare there
-	DeviceCode      string `json:"deviceCode"` // secret
-	IntervalSeconds int    `json:"intervalSeconds"`
+	URL             string `json:"url"`             // where the person signs in
+	UserCode        string `json:"userCode"`        // for the person to enter or compare there
+	DeviceCode      string `json:"deviceCode"`      // secret
+	IntervalSeconds int    `json:"intervalSeconds"` // time between polls
 }
 
 // GrantRequest is the body of POST /v1/login/token. Exactly one field is set.
@@ -28,8 +28,8 @@ type GrantRequest struct {
 
 // Grant is the response to POST /v1/login/token. Token is empty while the person has not signed in yet.
 type Grant struct {
-	Token        string    `json:"token,omitempty"` // for the API and for PostgreSQL
-	Expires      time.Time `json:"expires,omitzero"`
+	Token        string    `json:"token,omitempty"`  // for the API and for PostgreSQL
+	Expires      time.Time `json:"expires,omitzero"` // when to renew the token
 	RefreshToken string    `json:"refreshToken,omitempty"`
 	SlowDown     bool      `json:"slowDown,omitempty"` // add 5 seconds to the interval
 }

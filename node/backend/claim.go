@@ -9,6 +9,13 @@ import (
 	"github.com/pgctl/pgctl/node/server"
 )
 
+// withClaim adds the parameters of readClaim to those of a route.
+func withClaim(params ...string) []string {
+	return append(params, "source: git:NAME or kubernetes:CLUSTER/NAMESPACE/NAME; absent for a manual request",
+		"takeOver=true: take over a cluster of another source",
+		"keepSource=true: change a cluster of any source and leave it with that source")
+}
+
 // readClaim parses the query parameters source, takeOver and keepSource, and notes them in the audit entry.
 func readClaim(r *http.Request) (claim api.Claim, err error) {
 	query := r.URL.Query()

@@ -1,8 +1,11 @@
 package backend
 
 import (
+	"slices"
 	"sync"
 
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/api/rebalance"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/server"
 )
@@ -11,7 +14,7 @@ import (
 // served.
 func Routes(d Deps) []server.Route {
 	h := &handlers{Deps: d}
-	return append(h.clusterRoutes(), h.installationRoutes()...)
+	return slices.Concat(h.clusterRoutes(), h.crossClusterRoutes(), h.hostRoutes(), h.installationRoutes())
 }
 
 type handlers struct {
@@ -21,18 +24,63 @@ type handlers struct {
 
 func (h *handlers) clusterRoutes() []server.Route {
 	routes := []server.Route{
-		{Method: "GET", Path: "", Role: model.Viewer, Handler: h.getCluster},
-		{Method: "DELETE", Path: "", Role: model.Operator, Handler: h.deleteCluster},
-		{Method: "POST", Path: "/undelete", Role: model.Operator, Handler: h.undelete},
-		{Method: "GET", Path: "/endpoints", Role: server.Anonymous, Handler: h.endpoints},
-		{Method: "GET", Path: "/dsn", Role: model.Viewer, Handler: h.getDSN},
-		{Method: "GET", Path: "/status", Role: model.Viewer, Handler: h.getStatus},
-		{Method: "POST", Path: "/switchover", Role: model.Operator, Handler: h.switchover},
-		{Method: "POST", Path: "/failover", Role: model.Operator, Handler: h.failover},
-		{Method: "POST", Path: "/maintenance", Role: model.Operator, Handler: h.requestMaintenance},
-		{Method: "GET", Path: "/users/{user}/password", Role: model.Admin, Handler: h.password, AuditReads: true},
-		{Method: "POST", Path: "/users/{user}/password", Role: model.Admin, Handler: h.rotatePassword},
-		{Method: "GET", Path: "/view", Role: model.Viewer, Handler: h.view},
+		{Method: "GET", Path: "", Role: model.Viewer, Handler: h.getCluster, Doc: server.Doc{
+			ID: "getCluster", Summary: "Get a cluster's spec, leadership and instances", Blocking: true,
+			Response: api.ClusterDetail{},
+		}},
+		{Method: "DELETE", Path: "", Role: model.Operator, Handler: h.deleteCluster, Doc: server.Doc{
+			ID: "deleteCluster", Summary: "Stop a cluster and retain its data for a limited time", Response: api.ChangeResult{},
+			Params: withClaim("keep=7d: data retention; default 7d"),
+		}},
+		{Method: "POST", Path: "/undelete", Role: model.Operator, Handler: h.undelete, Doc: server.Doc{
+			ID: "undeleteCluster", Summary: "Restore a deleted cluster", Response: api.ChangeResult{}, Params: withClaim(),
+		}},
+		{Method: "GET", Path: "/endpoints", Role: server.Anonymous, Handler: h.endpoints, Doc: server.Doc{
+			ID: "getEndpoints", Summary: "Get the primary, standbys and connection strings", Blocking: true,
+			Response: server.Media{
+				"application/json":  api.Endpoints{},
+				"text/event-stream": `an "endpoints" event with the same JSON, at once and after each change`,
+			},
+			Params: []string{"user: for the connection strings", "database: for the connection strings; default postgres"},
+		}},
+		{Method: "GET", Path: "/dsn", Role: model.Viewer, Handler: h.getDSN, Doc: server.Doc{
+			ID: "getDSN", Summary: "Get a connection string without the password", Blocking: true, Response: api.DSN{},
+			Params: []string{
+				"driver=libpq|jdbc|pgx|asyncpg|node-postgres|postgres.js: default libpq", "replica=true: prefer a standby",
+				"user: default is the owner of the database", "database: default is the spec's only database, or postgres",
+				"via=vip|dns|hosts: kind of address; default is a single virtual IP, else the DNS name, else the hosts",
+				"sslrootcert: path of the CA certificate on the client; selects verify-full",
+				"pooler=true: connect to the connection pooler", "bulk=true: long TCP timeouts for COPY and restores",
+			},
+		}},
+		{Method: "GET", Path: "/status", Role: model.Viewer, Handler: h.getStatus, Doc: server.Doc{
+			ID: "getClusterStatus", Summary: "Get a cluster's health, problems and fixes", Blocking: true,
+			Response: api.Status{},
+		}},
+		{Method: "POST", Path: "/switchover", Role: model.Operator, Handler: h.switchover, Doc: server.Doc{
+			ID: "switchover", Summary: "Request a switchover", Request: api.PromotionRequest{}, Response: api.ChangeResult{},
+		}},
+		{Method: "POST", Path: "/failover", Role: model.Operator, Handler: h.failover, Doc: server.Doc{
+			ID: "failover", Summary: "Promote an instance when the primary is unavailable", Request: api.PromotionRequest{},
+			Response: api.ChangeResult{},
+		}},
+		{Method: "POST", Path: "/maintenance", Role: model.Operator, Handler: h.requestMaintenance, Doc: server.Doc{
+			ID: "requestMaintenance", Summary: "Request maintenance, such as a restart or a pause of automatic failover",
+			Request: api.MaintenanceRequest{}, Response: api.ChangeResult{},
+		}},
+		{
+			Method: "GET", Path: "/users/{user}/password", Role: model.Admin, Handler: h.password, AuditReads: true,
+			Doc: server.Doc{
+				ID: "getPassword", Summary: "Get the password of a managed role", Blocking: true, Response: api.Password{},
+			},
+		},
+		{Method: "POST", Path: "/users/{user}/password", Role: model.Admin, Handler: h.rotatePassword, Doc: server.Doc{
+			ID: "rotatePassword", Summary: "Rotate the password of a managed role", Response: api.Password{},
+		}},
+		{Method: "GET", Path: "/view", Role: model.Viewer, Handler: h.view, Doc: server.Doc{
+			ID: "getView", Summary: "Get the input of the latest failover decision (for debugging; the format is unstable)",
+			Blocking: true, Response: map[string]any{},
+		}},
 	}
 	for i := range routes {
 		routes[i].Path, routes[i].Scope = "/clusters/{name}"+routes[i].Path, server.ScopeCluster
@@ -40,43 +88,138 @@ func (h *handlers) clusterRoutes() []server.Route {
 	return routes
 }
 
-func (h *handlers) installationRoutes() []server.Route {
+// crossClusterRoutes act on many clusters, or on one that need not exist yet.
+func (h *handlers) crossClusterRoutes() []server.Route {
 	return []server.Route{
-		{Method: "GET", Path: "/clusters", Role: model.Viewer, Handler: h.listClusters},
-		{Method: "GET", Path: "/status", Role: model.Viewer, Handler: h.listStatuses},
-		{Method: "GET", Path: "/rebalance", Role: model.Viewer, Handler: h.planRebalance},
-		// Viewers may only do a dry run; the handler checks that.
-		{Method: "POST", Path: "/apply", Role: model.Viewer, Handler: h.apply, Scope: server.ScopeHandler},
-		// The cluster need not exist yet.
-		{Method: "PUT", Path: "/clusters/{name}", Role: model.Operator, Handler: h.putCluster, Scope: server.ScopeHandler},
-		{Method: "GET", Path: "/hosts", Role: model.Viewer, Handler: h.listHosts},
-		{Method: "POST", Path: "/hosts", Role: model.Admin, Handler: h.admitHost},
-		{Method: "POST", Path: "/hosts/{name}/drain", Role: model.Admin, Handler: h.drain},
-		{Method: "POST", Path: "/hosts/{name}/undrain", Role: model.Admin, Handler: h.undrain},
-		{Method: "DELETE", Path: "/hosts/{name}", Role: model.Admin, Handler: h.removeHost},
-		{Method: "POST", Path: "/hosts/{name}/replaced", Role: model.Admin, Handler: h.replaceHost},
-		{Method: "GET", Path: "/servers", Role: model.Viewer, Handler: h.listServers},
+		{Method: "GET", Path: "/clusters", Role: model.Viewer, Handler: h.listClusters, Doc: server.Doc{
+			ID: "listClusters", Summary: "List clusters with their health", Blocking: true, Response: api.Clusters{},
+		}},
+		{Method: "GET", Path: "/status", Role: model.Viewer, Handler: h.listStatuses, Doc: server.Doc{
+			ID: "getStatus", Summary: "List the health of all clusters, worst first", Blocking: true, Response: api.Statuses{},
+		}},
+		{Method: "GET", Path: "/rebalance", Role: model.Viewer, Handler: h.planRebalance, Doc: server.Doc{
+			ID: "planRebalance", Summary: "Plan the switchovers that spread primaries evenly over the hosts", Blocking: true,
+			Response: rebalance.Plan{}, Params: []string{"now=true: include clusters outside their maintenance window"},
+		}},
+		{Method: "POST", Path: "/apply", Role: model.Viewer, Handler: h.apply, Scope: server.ScopeHandler, Doc: server.Doc{
+			ID: "apply", Summary: "Create or update clusters from a manifest (idempotent); a viewer may only do a dry run",
+			Request: server.Media{
+				"application/yaml": "acid.zalan.do/v1, kind postgresql; several documents", "application/json": map[string]any{},
+			},
+			Response: api.ApplyResult{},
+			Params: withClaim(
+				"dryRun=true: return the plan without applying it", "file: file name for error messages",
+				"revision=0: the revision that the only cluster must have; 0 if it must not exist",
+			),
+		}},
 		{
-			Method: "POST", Path: "/servers/{name}/recover", Role: model.Admin, Handler: h.recoverGroup,
-			WithoutQuorum: true, Local: true,
-		},
-		{Method: "GET", Path: "/events", Role: model.Viewer, Handler: h.listEvents, Timeout: server.NoTimeout},
-		{Method: "GET", Path: "/settings", Role: model.Viewer, Handler: h.listSettings},
-		{Method: "GET", Path: "/settings/{key}", Role: model.Viewer, Handler: h.getSetting},
-		{Method: "PUT", Path: "/settings/{key}", Role: model.Admin, Handler: h.putSetting},
-		{Method: "GET", Path: "/audit", Role: model.Admin, Handler: h.listAuditEntries},
-		{Method: "GET", Path: "/ca", Role: model.Viewer, Handler: h.getCA, OnServer: true},
-		{Method: "PUT", Path: "/ca", Role: model.Admin, Handler: h.setCA},
-		{Method: "DELETE", Path: "/certificates/{fingerprint}", Role: model.Admin, Handler: h.revokeCertificate},
-		{
-			Method: "GET", Path: "/snapshot", Role: model.Admin, Handler: h.saveSnapshot,
-			Timeout: server.NoTimeout, AuditReads: true,
+			Method: "PUT", Path: "/clusters/{name}", Role: model.Operator, Handler: h.putCluster, Scope: server.ScopeHandler,
+			Doc: server.Doc{
+				ID: "putCluster", Summary: "Create a cluster (revision 0) or replace the given revision", Request: model.Cluster{},
+				Response: api.ClusterDetail{}, Params: withClaim(),
+			},
 		},
 		{
-			Method: "PUT", Path: "/snapshot", Role: model.Admin, Handler: h.restoreSnapshot,
-			Timeout: server.NoTimeout, MaxBody: maxSnapshotBody,
+			Method: "GET", Path: "/events", Role: model.Viewer, Handler: h.listEvents, Timeout: server.NoTimeout,
+			Doc: server.Doc{
+				ID: "listEvents", Summary: "List or stream events", Blocking: true,
+				Response: server.Media{
+					"application/json": api.Events{}, "application/x-ndjson": model.Event{}, "text/event-stream": "the same events",
+				},
+				Params: []string{
+					"after=0: only events with a higher index", "cluster: only events of this cluster",
+					"limit=200: default 200, maximum 1000", "follow=true: stream JSON lines or, by Accept, server-sent events",
+				},
+			},
 		},
-		{Method: "GET", Path: "/version", Role: server.Anonymous, Handler: h.version},
-		{Method: "GET", Path: "/health", Role: server.Anonymous, Handler: h.health},
+	}
+}
+
+func (h *handlers) hostRoutes() []server.Route {
+	return []server.Route{
+		{Method: "GET", Path: "/hosts", Role: model.Viewer, Handler: h.listHosts, Doc: server.Doc{
+			ID: "listHosts", Summary: "List hosts", Blocking: true, Response: api.Hosts{},
+		}},
+		{Method: "POST", Path: "/hosts", Role: model.Admin, Handler: h.admitHost, Doc: server.Doc{
+			ID: "admitHost", Summary: "Issue the certificate and gossip configuration for a new host",
+			Request: api.JoinRequest{}, Response: api.JoinResponse{},
+		}},
+		{Method: "POST", Path: "/hosts/{name}/drain", Role: model.Admin, Handler: h.drain, Doc: server.Doc{
+			ID: "drainHost", Summary: "Move the instances of a host to other hosts", Response: api.ChangeResult{},
+		}},
+		{Method: "POST", Path: "/hosts/{name}/undrain", Role: model.Admin, Handler: h.undrain, Doc: server.Doc{
+			ID: "undrainHost", Summary: "Allow instances on a drained host again", Response: api.ChangeResult{},
+		}},
+		{Method: "DELETE", Path: "/hosts/{name}", Role: model.Admin, Handler: h.removeHost, Doc: server.Doc{
+			ID: "removeHost", Summary: "Remove a stopped host that has no instances", Response: api.ChangeResult{},
+		}},
+		{Method: "POST", Path: "/hosts/{name}/replaced", Role: model.Admin, Handler: h.replaceHost, Doc: server.Doc{
+			ID: "replaceHost", Summary: "Revoke the previous certificates of a replaced host", Request: api.ReplaceHostRequest{},
+			Response: api.ChangeResult{},
+		}},
+		{Method: "GET", Path: "/servers", Role: model.Viewer, Handler: h.listServers, Doc: server.Doc{
+			ID: "listServers", Summary: "List the members of the Raft group", Response: api.Servers{},
+		}},
+		{
+			Method: "POST", Path: "/servers/{name}/recover", Role: model.Admin, Handler: h.recoverGroup, WithoutQuorum: true,
+			Local: true,
+			Doc: server.Doc{
+				ID: "recoverServers", Summary: "Recover from a permanent loss of Raft quorum", Request: api.RecoverRequest{},
+				Response:    api.ChangeResult{},
+				Description: "Must be sent to the named server, which starts a new Raft group from its local state.",
+			},
+		},
+	}
+}
+
+func (h *handlers) installationRoutes() []server.Route {
+	snapshot := server.Media{"application/octet-stream": "a snapshot of the replicated state"}
+	return []server.Route{
+		{Method: "GET", Path: "/settings", Role: model.Viewer, Handler: h.listSettings, Doc: server.Doc{
+			ID: "listSettings", Summary: "List installation-wide settings", Blocking: true, Response: api.Settings{},
+		}},
+		{Method: "GET", Path: "/settings/{key}", Role: model.Viewer, Handler: h.getSetting, Doc: server.Doc{
+			ID: "getSetting", Summary: "Get a setting", Blocking: true, Response: api.Setting{},
+		}},
+		{Method: "PUT", Path: "/settings/{key}", Role: model.Admin, Handler: h.putSetting, Doc: server.Doc{
+			ID: "putSetting", Summary: "Store a setting", Request: new(any), Response: api.Setting{},
+			Params: []string{"revision=0: expected revision; 0 for a new setting"},
+		}},
+		{Method: "GET", Path: "/audit", Role: model.Admin, Handler: h.listAuditEntries, Doc: server.Doc{
+			ID: "listAuditEntries", Summary: "List the most recent audit entries", Response: api.AuditLog{},
+			Params: []string{"limit=200: default 200, maximum 10000"},
+		}},
+		{Method: "GET", Path: "/ca", Role: model.Viewer, Handler: h.getCA, OnServer: true, Doc: server.Doc{
+			ID: "getCA", Summary: "Get the intermediate CA that signs host certificates", Response: api.CA{},
+		}},
+		{Method: "PUT", Path: "/ca", Role: model.Admin, Handler: h.setCA, Doc: server.Doc{
+			ID: "setCA", Summary: "Replace the intermediate CA", Request: api.CAKey{}, Response: api.ChangeResult{},
+		}},
+		{
+			Method: "DELETE", Path: "/certificates/{fingerprint}", Role: model.Admin, Handler: h.revokeCertificate,
+			Doc: server.Doc{
+				ID: "revokeCertificate", Summary: "Revoke a certificate by its hexadecimal SHA-256", Response: api.ChangeResult{},
+			},
+		},
+		{
+			Method: "GET", Path: "/snapshot", Role: model.Admin, Handler: h.saveSnapshot, Timeout: server.NoTimeout,
+			AuditReads: true,
+			Doc: server.Doc{
+				ID: "saveSnapshot", Summary: "Download a snapshot of the replicated state", Response: snapshot,
+			},
+		},
+		{
+			Method: "PUT", Path: "/snapshot", Role: model.Admin, Handler: h.restoreSnapshot, Timeout: server.NoTimeout,
+			MaxBody: maxSnapshotBody,
+			Doc: server.Doc{
+				ID: "restoreSnapshot", Summary: "Restore the replicated state", Request: snapshot, Response: api.ChangeResult{},
+			},
+		},
+		{Method: "GET", Path: "/version", Role: server.Anonymous, Handler: h.version, Doc: server.Doc{
+			ID: "getVersion", Summary: "Get the version of the responding daemon", Response: api.Version{},
+		}},
+		{Method: "GET", Path: "/health", Role: server.Anonymous, Handler: h.health, Doc: server.Doc{
+			ID: "getHealth", Summary: "Check that the daemon is running", Response: api.DaemonHealth{},
+		}},
 	}
 }

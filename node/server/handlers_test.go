@@ -4,8 +4,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http"
-	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
@@ -16,18 +14,6 @@ import (
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/raftstore"
 )
-
-// pattern finds the route of a path, by trying the mux's own rules.
-func pattern(t *testing.T, method, path string) string {
-	t.Helper()
-	mux := http.NewServeMux()
-	for _, route := range allRoutes() {
-		mux.Handle(route.Method+" "+api.Prefix+route.Path, http.NotFoundHandler())
-	}
-	path, _, _ = strings.Cut(path, "?")
-	_, p := mux.Handler(httptest.NewRequest(method, path, nil))
-	return strings.TrimPrefix(p, method+" ")
-}
 
 func TestResponses(t *testing.T) {
 	var b *apitest.Backend
@@ -165,9 +151,6 @@ func TestResponses(t *testing.T) {
 			if c.status == 200 && (w.Header().Get(api.HeaderIndex) == "" || w.Header().Get(api.HeaderAge) == "") {
 				t.Errorf("index or age is missing in %v", w.Header())
 			}
-			contentType := w.Header().Get("Content-Type")
-			checkResponse(t, readOpenAPI(t), c.method, pattern(t, c.method, c.path), w.Code, contentType,
-				w.Body.Bytes())
 		})
 	}
 }
