@@ -220,8 +220,9 @@ func (l *loop) dispatch(ctx context.Context, wg *sync.WaitGroup) {
 			return
 		}
 		wg.Go(func() {
-			defer func() { l.queue.Done(key); <-slots }()
-			if e := l.reconcile(ctx, key); e.Kind != "" {
+			e := l.reconcile(ctx, key)
+			l.queue.Done(key) // first, because recording blocks while there is no Raft leader
+			if <-slots; e.Kind != "" {
 				e.Cluster, e.Instance, e.Host = key.Cluster, key.Instance, l.Host
 				l.RecordEvent(e)
 			}
