@@ -169,7 +169,7 @@ func (d *daemon) serve(ctx context.Context) error {
 			return err
 		}
 	}
-	services := append(d.services(), d.discoveryServices()...)
+	services := slices.Concat(d.services(), d.networkServices(), d.discoveryServices())
 	wg.Go(func() { cancel(service.Run(ctx, d.log, services...)) })
 	d.log.Info("ready", "version", d.version, "api", d.config.Listen.API, "server", d.config.Cluster.Server)
 	notifySystemd(d.log, systemd.SdNotifyReady)

@@ -17,13 +17,10 @@ func (d *daemon) newConfirmer() *dns.Confirmer {
 func (d *daemon) discoveryServices() []service.Service {
 	patroniAPI := &patroni.Service{
 		Host: d.config.Name, Address: d.config.Address, Store: d.store, Local: d.node.Local, Live: d.live.Instances,
-		RecordEvent: d.events.record, Log: d.log,
+		Log: d.log,
 	}
 	publisher := &dns.Publisher{Store: d.store, Live: d.live.Instances, RecordEvent: d.events.record, Log: d.log}
-	services := []service.Service{
-		{Name: "patroni-api", Run: patroniAPI.Run},
-		service.WhileLeader(d.store, service.Service{Name: "dns-updates", Run: publisher.Run}),
-	}
+	services := []service.Service{d.controllers.Service(patroniAPI.Controller()), d.onLeader(publisher.Controller())}
 	if d.config.Listen.DNS == "" {
 		return services
 	}

@@ -1,13 +1,13 @@
 package daemon
 
 import (
-	"context"
 	"net/netip"
 
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/node/discovery/vip"
 	"github.com/pgctl/pgctl/node/features/poolers"
 	"github.com/pgctl/pgctl/node/instance"
+	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/provision/pooler"
 )
 
@@ -17,7 +17,7 @@ func (d *daemon) newPoolers(deps instance.Deps) *poolers.Manager {
 		Name: d.config.Name, Address: d.config.Address, Store: d.store, CaughtUp: d.catchUp.done,
 		Processes:  pooler.Host{RunDir: d.config.PoolerDir(), OSUser: d.config.PostgresUser, Units: deps.Units},
 		LiveStatus: d.live.Instances, Passwords: d.secrets.Passwords, Version: d.versions.pgBouncerVersion,
-		TLS: deps.TLS, Clock: clock.SinceBoot, RecordEvent: d.events.record, Log: d.log,
+		TLS: deps.TLS, Clock: clock.SinceBoot, Log: d.log,
 	}
 }
 
@@ -28,28 +28,16 @@ func ownsNetwork(address string) bool {
 	return err != nil || !addr.IsLoopback()
 }
 
-// reservePorts runs only where the gate does: under systemd, with nftables.
-func (d *daemon) reservePorts(ctx context.Context) error {
-	if d.gate == nil {
-		return nil
-	}
-	select {
-	case <-d.catchUp.done: // until then, the previous daemon's reservations are better than none
-		return instance.ReservePorts(ctx, d.store, d.config.Name)
-	case <-ctx.Done():
-		return nil
-	}
-}
-
-func (d *daemon) holdVirtualIPs(ctx context.Context) {
+// networkServices lists the services that manage virtual IPs and ports.
+func (d *daemon) networkServices() []service.Service {
+	allocator := &vip.Allocator{Store: d.store, Peers: d.peers, HeartbeatAges: d.live.Hosts, LiveStatus: d.live.Instances}
+	services := []service.Service{d.onLeader(allocator.Allocation()), d.onLeader(allocator.Assignment())}
 	if ownsNetwork(d.config.Address) {
-		(&vip.Holder{Host: d.config.Name, Store: d.store, RecordEvent: d.events.record, Log: d.log}).Run(ctx)
+		holder := &vip.Holder{Host: d.config.Name, Store: d.store, RecordEvent: d.events.record, Log: d.log}
+		services = append(services, d.onHost(holder.Controller()))
 	}
-}
-
-func (d *daemon) allocateVirtualIPs(ctx context.Context) error {
-	allocator := vip.Allocator{
-		Store: d.store, Peers: d.peers, HeartbeatAges: d.live.Hosts, LiveStatus: d.live.Instances, Log: d.log,
+	if d.gate != nil { // under systemd, with nftables
+		services = append(services, d.onHost(instance.PortReservations(d.store, d.config.Name)))
 	}
-	return allocator.Run(ctx)
+	return services
 }

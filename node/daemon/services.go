@@ -34,11 +34,9 @@ func (d *daemon) services() []service.Service {
 	}
 	renewer := &identity.Renewer{
 		Identity: d.identity, Files: d.config.TLS, Servers: d.servers,
-		CaughtUp: d.catchUp.isDone, RecordEvent: d.events.record, Log: d.log,
+		RecordEvent: d.events.record, Log: d.log,
 	}
-	rotator := &identity.KeyRotator{
-		Host: d.config.Name, Store: d.store, HeartbeatAges: d.node.Observer.HeartbeatAges, Log: d.log,
-	}
+	rotator := &identity.KeyRotator{Host: d.config.Name, Store: d.store, HeartbeatAges: d.node.Observer.HeartbeatAges}
 	exporter := &logs.Exporter{
 		Reader: d.logs, DataDir: d.config.DataDir, ConfigDir: filepath.Dir(d.config.Path), RecordEvent: d.events.record,
 	}
@@ -58,41 +56,38 @@ func (d *daemon) services() []service.Service {
 		{Name: "stop-unassigned", Critical: true, Run: service.Loop(d.janitor.StopUnassigned)},
 		{Name: "catch-up", Critical: true, Run: service.Loop(d.catchUp.run)},
 
-		// Host services.
-		{Name: "host-registration", Run: service.Loop(registrar.Run)},
-		{Name: "postgres-versions", Run: service.Loop(d.versions.run)},
-		{Name: "volumes", Run: d.volumes.Run},
-		{Name: "remove-purged", Run: service.Loop(d.janitor.RemovePurged)},
-		{Name: "server-addresses", Run: service.Loop(saveSeeds)},
-		{Name: "certificate-renewal", Run: service.Loop(renewer.Run)},
-		{Name: "certificate-recording", Run: service.Loop(d.verifier.RecordCertificates)},
-		{Name: "instance-certificates", Run: d.catchUp.then(d.instanceTLS.Run)},
-		{Name: "custom-certificates", Run: d.catchUp.then(d.instanceTLS.RunCustom)},
-		{Name: "peer-errors", Run: service.Loop(recordPeerErrors)},
-		{Name: "port-reservations", Run: d.reservePorts},
-		{Name: "poolers", Run: service.Loop(d.poolers.Run)},
-		{Name: "virtual-ips", Run: d.catchUp.then(d.holdVirtualIPs)},
-		{Name: "departure-event", Run: d.catchUp.then(recordDeparture)},
-		{Name: "log-export", Run: d.catchUp.then(exporter.Run)},
-		{Name: "backups", Run: d.catchUp.then(d.backups.Run)},
+		// Host controllers. The first three start before the local state has caught up.
+		d.controllers.Service(registrar.Controller()),
+		d.controllers.Service(d.volumes.Controller()),
+		d.poolers.Service(d.controllers),
+		d.onHost(d.janitor.PurgeController()),
+		d.onHost(renewer.Controller()),
+		d.onHost(d.instanceTLS.Controller()),
+		d.onHost(d.instanceTLS.CustomController()),
+		d.onHost(exporter.Controller()),
 		d.onHost(d.upgrades.Controller()),
+
+		// Host services.
+		{Name: "postgres-versions", Run: service.Loop(d.versions.run)},
+		{Name: "server-addresses", Run: service.Loop(saveSeeds)},
+		{Name: "certificate-recording", Run: service.Loop(d.verifier.RecordCertificates)},
+		{Name: "peer-errors", Run: service.Loop(recordPeerErrors)},
+		{Name: "departure-event", Run: d.catchUp.then(recordDeparture)},
+		{Name: "backups", Run: d.catchUp.then(d.backups.Run)},
 		{Name: "sampler", Run: d.sampler.Run},
 		{Name: "token-logins", Run: d.serveTokenLogins},
 		{Name: "gc-tuning", Run: d.catchUp.then(tuneGC)},
 
 		// Leader controllers.
 		d.onLeader(tracker.Controller()),
-		service.WhileLeader(d.store, service.Service{Name: "virtual-ip-allocation", Run: d.allocateVirtualIPs}),
 		service.WhileLeader(d.store, service.Service{Name: "backup-schedule", Run: scheduler.Run}),
 		service.WhileLeader(d.store, service.Service{Name: "snapshots", Run: d.snapshots.Run}),
 		d.onLeader(d.newReplacer().Controller()),
 		d.onLeader(d.newUpgradeController().Controller()),
-		service.WhileLeader(d.store, service.Service{Name: "key-rotation", Run: rotator.Run}),
-		service.WhileLeader(d.store, service.Service{Name: "git-sync", Run: d.gitSync.Run}),
-		service.WhileLeader(d.store, service.Service{Name: "teams-api", Run: d.teamsDeps().Poll}),
-		service.WhileLeader(d.store, service.Service{
-			Name: "password-rotation", Run: (&secrets.Rotator{Store: d.store, Log: d.log}).Run,
-		}),
+		d.onLeader(rotator.Controller()),
+		d.onLeader(d.gitSync.Controller()),
+		d.onLeader(d.teamsDeps().Poller()),
+		d.onLeader((&secrets.Rotator{Store: d.store}).Controller()),
 	}
 }
 

@@ -4,20 +4,17 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"maps"
 	"os"
 	"path/filepath"
 	"reflect"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/pgctl/pgctl/internal/clock"
-	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/secrets"
+	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
@@ -89,78 +86,67 @@ func (t *InstanceTLS) ClientCA(i model.Incarnation) []byte {
 	return root
 }
 
-// customSource is what an instance's own certificate depends on.
-type customSource struct {
-	team    string
-	spec    model.TLS
-	secrets uint64 // index of the last change to any secret
-	isNew   bool   // the cluster has no data yet, so no member can depend on an earlier certificate
-}
-
-// RunCustom keeps the certificates of spec.tls up to date until ctx is canceled. The local state must have caught up.
-func (t *InstanceTLS) RunCustom(ctx context.Context) {
-	var done map[model.Instance]customSource // as of the last complete update
-	var doneAt time.Duration
-	for retry := instanceCertMinRetry; clock.Sleep(ctx, retry) == nil; {
-		state, wanted := t.Store.State(), map[model.Instance]customSource{}
-		for i := range state.InstancesOf(t.Host.Config.Name) {
-			if c, _ := state.Cluster(i.Cluster); c.Spec.TLS.SecretName != "" {
-				l, _ := state.Leadership(i.Cluster)
-				wanted[i] = customSource{c.Team, c.Spec.TLS, state.Changed(raftstore.SecretsTopic), l.SystemID == ""}
-			}
-		}
-		if done == nil || !maps.Equal(wanted, done) || clock.SinceBoot()-doneAt >= customCertRecheck {
-			if err := t.updateCustom(ctx, wanted); err != nil {
-				if retry > time.Second && retry < customCertMaxRetry {
-					t.Host.Log.Warn("failed to fetch the certificate of spec.tls; will retry", "error", err)
+// CustomController returns the host controller that keeps the certificates of spec.tls up to date.
+func (t *InstanceTLS) CustomController() service.Controller {
+	host := t.Host.Config.Name
+	return service.Controller{
+		Name: "custom-certificates", Topics: []raftstore.Topic{raftstore.HostTopic(host), raftstore.SecretsTopic},
+		Pause: instanceCertPause, MaxBackoff: customCertMaxRetry,
+		Keys: func(state *raftstore.State) service.Keys {
+			keys := service.Keys{}
+			for i := range state.InstancesOf(host) {
+				key := service.Key{Cluster: i.Cluster, Instance: i.Name}
+				keys[key] = 0 // it may still have to return to pgctl's CA
+				if c, _ := state.Cluster(i.Cluster); c.Spec.TLS.SecretName != "" {
+					keys[key] = service.Version(
+						i.Incarnation, c.Team, c.Spec.TLS, state.Changed(raftstore.SecretsTopic), isNew(state, i))
 				}
-				done, retry = nil, min(2*retry, customCertMaxRetry)
-				continue
 			}
-			done, doneAt = wanted, clock.SinceBoot()
-		}
-		if retry = instanceCertMinRetry; len(t.rollovers) > 0 {
-			done, retry = nil, time.Second
-			continue
-		}
-		waitCtx, cancel := context.WithTimeout(ctx, customCertRecheck)
-		_, _ = t.Store.Wait(waitCtx, state.Index(), raftstore.HostTopic(t.Host.Config.Name), raftstore.SecretsTopic)
-		cancel()
+			return keys
+		},
+		New: func(key service.Key) service.Step { return (&customCert{InstanceTLS: t, name: key.Instance}).reconcile },
 	}
 }
 
-// updateCustom saves the wanted certificates and removes all others.
-func (t *InstanceTLS) updateCustom(ctx context.Context, wanted map[model.Instance]customSource) error {
-	if err := os.MkdirAll(t.dir(), 0o700); err != nil {
-		return err
+// isNew reports whether the cluster of i has no data yet, so that no member can depend on an earlier certificate.
+func isNew(state *raftstore.State, i model.Instance) bool {
+	l, _ := state.Leadership(i.Cluster)
+	return l.SystemID == ""
+}
+
+// customCert manages the certificate of spec.tls for one instance.
+type customCert struct {
+	*InstanceTLS
+	name   string
+	warned string        // the last warning
+	stepAt time.Duration // of the last step of a change of CA, since boot; 0 if none is in progress
+}
+
+func (t *customCert) reconcile(ctx context.Context) (again time.Duration, err error) {
+	state := t.Store.State()
+	i, _ := state.Instance(t.name)
+	if c, _ := state.Cluster(i.Cluster); c.Spec.TLS.SecretName == "" {
+		err = t.advance(i.Incarnation, secrets.Certificate{}, false)
+	} else {
+		again, err = customCertRecheck, t.update(ctx, i, &c, isNew(state, i))
 	}
-	unused, failed := filepath.Glob(t.customPath("*"))
-	for i, source := range wanted {
-		unused = slices.DeleteFunc(unused, func(path string) bool { return path == t.customPath(i.Incarnation) })
-		failed = errors.Join(failed, t.ensureCustom(ctx, i, source))
+	if t.stepAt != 0 {
+		again = time.Second
 	}
-	for _, path := range unused {
-		i := model.Incarnation(strings.TrimSuffix(filepath.Base(path), ".json"))
-		failed = errors.Join(failed, t.advance(i, secrets.Certificate{}, false))
-	}
-	return failed
+	return again, err
 }
 
 // advance takes the next step, if it is due, towards serving want. It skips all steps if atOnce is set.
-func (t *InstanceTLS) advance(i model.Incarnation, want secrets.Certificate, atOnce bool) error {
-	if t.rollovers == nil {
-		t.rollovers = map[model.Incarnation]time.Duration{}
-	}
+func (t *customCert) advance(i model.Incarnation, want secrets.Certificate, atOnce bool) error {
 	current, _ := t.custom(i)
-	stepAt, begun := t.rollovers[i]
-	next := current.next(want, begun && clock.SinceBoot()-stepAt >= rolloverDelay)
+	next := current.next(want, t.stepAt != 0 && clock.SinceBoot()-t.stepAt >= rolloverDelay)
 	if atOnce {
 		next = customState{want, nil}
 	}
 	if next.AlsoTrusted == nil {
-		delete(t.rollovers, i)
-	} else if !begun || !bytes.Equal(next.AlsoTrusted, current.AlsoTrusted) {
-		t.rollovers[i] = clock.SinceBoot()
+		t.stepAt = 0
+	} else if t.stepAt == 0 || !bytes.Equal(next.AlsoTrusted, current.AlsoTrusted) {
+		t.stepAt = clock.SinceBoot()
 	}
 	if next.Root == nil && next.AlsoTrusted == nil {
 		return os.RemoveAll(t.customPath(i))
@@ -172,12 +158,11 @@ func (t *InstanceTLS) advance(i model.Incarnation, want secrets.Certificate, atO
 	if err != nil {
 		return err
 	}
-	return durable.WriteFile(t.customPath(i), text)
+	return t.write(t.customPath(i), text)
 }
 
-// ensureCustom saves the certificate of the cluster's spec.tls. If it is unusable, the instance keeps the one it has.
-func (t *InstanceTLS) ensureCustom(ctx context.Context, i model.Instance, source customSource) error {
-	cluster := &model.Cluster{Team: source.team, Spec: model.ClusterSpec{TLS: source.spec}}
+// update saves the certificate of the cluster's spec.tls. If it is unusable, the instance keeps the one it has.
+func (t *customCert) update(ctx context.Context, i model.Instance, cluster *model.Cluster, atOnce bool) error {
 	ctx, cancel := context.WithTimeout(ctx, postgresCertTimeout)
 	defer cancel()
 	read := func(ref secrets.Ref) (secrets.Data, error) { return t.Secrets.Read(ctx, ref) }
@@ -187,24 +172,21 @@ func (t *InstanceTLS) ensureCustom(ctx context.Context, i model.Instance, source
 	} else if err != nil {
 		t.warnOnce(i, fmt.Sprintf("cannot use secret %s: %v; %s serves its previous certificate until that expires, "+
 			"and otherwise one from pgctl's CA", cluster.Spec.TLS.SecretName, err, i.Name))
-		delete(t.rollovers, i.Incarnation)
+		t.stepAt = 0
 		return nil
 	}
 	if time.Until(next.NotAfter) < customCertNotice {
 		t.warnOnce(i, fmt.Sprintf("the certificate in secret %s expires on %s; %s will then serve one from pgctl's CA",
 			cluster.Spec.TLS.SecretName, next.NotAfter.Format(time.DateTime), i.Name))
 	}
-	return t.advance(i.Incarnation, next, source.isNew)
+	return t.advance(i.Incarnation, next, atOnce)
 }
 
-func (t *InstanceTLS) warnOnce(i model.Instance, message string) {
+func (t *customCert) warnOnce(i model.Instance, message string) {
 	// Messages about an expired certificate include the current time.
 	key, _, _ := strings.Cut(message, "current time")
-	if t.warned == nil {
-		t.warned = map[string]string{}
-	}
-	if t.warned[i.Name] != key {
-		t.warned[i.Name] = key
+	if t.warned != key {
+		t.warned = key
 		t.RecordEvent(model.Event{
 			Severity: model.SeverityWarning, Cluster: i.Cluster, Instance: i.Name, Host: i.Host,
 			Kind: "certificate.custom", Message: message,

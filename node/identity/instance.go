@@ -4,26 +4,24 @@ import (
 	"context"
 	"crypto/x509"
 	"errors"
-	"fmt"
-	"maps"
 	"os"
 	"path/filepath"
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/names"
 	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/secrets"
+	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/provision/pki"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
 const (
 	methodInstanceCertificate = "instance-certificate"
-	instanceCertMinRetry      = 100 * time.Millisecond // the first server asked may not know the instance yet
+	instanceCertPause         = 100 * time.Millisecond
 	instanceCertMaxRetry      = 30 * time.Second
 )
 
@@ -79,10 +77,6 @@ type InstanceTLS struct {
 
 	Secrets     *secrets.Reader
 	RecordEvent func(model.Event)
-
-	// These are used only by RunCustom.
-	warned    map[string]string                   // last warning by instance
-	rollovers map[model.Incarnation]time.Duration // time of the last step of each change of CA in progress
 }
 
 func (t *InstanceTLS) dir() string { return filepath.Join(t.Host.Config.DataDir, "certificates") }
@@ -100,61 +94,54 @@ func (t *InstanceTLS) issued(i model.Incarnation) (cert, key, ca []byte, err err
 	return cert, key, ca, err
 }
 
-// Run keeps the certificates up to date until ctx is canceled. The local state must have caught up.
-func (t *InstanceTLS) Run(ctx context.Context) {
-	var done map[model.Instance][]string // as of the last complete update
-	var doneAt time.Duration
-	for retry := instanceCertMinRetry; clock.Sleep(ctx, retry) == nil; {
-		// The host's topic changes with every step of a failover, which must not have to share the CPU with the
-		// verification of all certificates.
-		state := t.Store.State()
-		wanted := t.wanted(state)
-		if !maps.EqualFunc(wanted, done, slices.Equal) || clock.SinceBoot()-doneAt >= postgresRenewRetry {
-			if err := t.update(ctx, wanted); err != nil {
-				if retry > time.Second && retry < instanceCertMaxRetry { // the cause may be permanent
-					t.Host.Log.Warn("failed to obtain a certificate for a cluster's names; will retry", "error", err)
-				}
-				done, doneAt, retry = nil, 0, min(2*retry, instanceCertMaxRetry)
-				continue
+// Controller returns the host controller that requests missing or outdated certificates. The zero key removes the files
+// of former instances.
+func (t *InstanceTLS) Controller() service.Controller {
+	return service.Controller{
+		Name: "instance-certificates", Keys: t.keys, Pause: instanceCertPause, MaxBackoff: instanceCertMaxRetry,
+		Topics: []raftstore.Topic{raftstore.HostTopic(t.Host.Config.Name), raftstore.SettingsTopic},
+		Reconcile: func(ctx context.Context, key service.Key) (time.Duration, error) {
+			state := t.Store.State()
+			if i, exists := state.Instance(key.Instance); exists {
+				return postgresRenewRetry, t.ensure(ctx, i, aliases(state, clusterNames(state)[i.Cluster], i))
 			}
-			done, doneAt = wanted, clock.SinceBoot()
-		}
-		retry = instanceCertMinRetry
-		waitCtx, cancel := context.WithTimeout(ctx, postgresRenewRetry)
-		_, _ = t.Store.Wait(waitCtx, state.Index(), raftstore.HostTopic(t.Host.Config.Name), raftstore.SettingsTopic)
-		cancel()
+			return postgresRenewRetry, t.removeUnused()
+		},
 	}
 }
 
-// wanted returns the aliases of the local instances. Its keys have only a name and an incarnation.
-func (t *InstanceTLS) wanted(state *raftstore.State) map[model.Instance][]string {
-	assigned, wanted := clusterNames(state), map[model.Instance][]string{}
+// keys uses no store index as a version. The host's topic changes with every step of a failover, which must not have to
+// share the CPU with the verification of all certificates.
+func (t *InstanceTLS) keys(state *raftstore.State) service.Keys {
+	assigned, keys := clusterNames(state), service.Keys{{}: 0}
 	for i := range state.InstancesOf(t.Host.Config.Name) {
-		wanted[model.Instance{Name: i.Name, Incarnation: i.Incarnation}] = aliases(state, assigned[i.Cluster], i)
+		key := service.Key{Cluster: i.Cluster, Instance: i.Name}
+		keys[key] = service.Version(i.Incarnation, aliases(state, assigned[i.Cluster], i))
+		keys[service.Key{}] += service.Version(i.Incarnation)
 	}
-	return wanted
+	return keys
 }
 
-// update requests the certificates that are missing or outdated, and removes those of former instances.
-func (t *InstanceTLS) update(ctx context.Context, wanted map[model.Instance][]string) error {
+func (t *InstanceTLS) removeUnused() error {
+	issued, _ := filepath.Glob(t.path("*")) // it fails only for a malformed pattern
+	custom, err := filepath.Glob(t.customPath("*"))
+	used := map[string]bool{} // read after the listing, so that it includes the instance of every new file
+	for i := range t.Store.State().InstancesOf(t.Host.Config.Name) {
+		used[t.path(i.Incarnation)], used[t.customPath(i.Incarnation)] = true, true
+	}
+	for _, path := range slices.Concat(issued, custom) {
+		if !used[path] {
+			err = errors.Join(err, os.RemoveAll(path))
+		}
+	}
+	return err
+}
+
+func (t *InstanceTLS) write(path string, data []byte) error {
 	if err := os.MkdirAll(t.dir(), 0o700); err != nil {
 		return err
 	}
-	used := map[string]bool{}
-	var failed error
-	for i, aliases := range wanted {
-		used[t.path(i.Incarnation)] = true
-		if err := t.ensure(ctx, i, aliases); err != nil {
-			failed = fmt.Errorf("instance %s: %w", i.Name, err)
-		}
-	}
-	files, err := filepath.Glob(filepath.Join(t.dir(), "*.pem"))
-	for _, path := range files {
-		if !used[path] {
-			err = errors.Join(err, os.Remove(path))
-		}
-	}
-	return errors.Join(failed, err)
+	return durable.WriteFile(path, data)
 }
 
 func covers(leaf *x509.Certificate, aliases []string) bool {
@@ -191,5 +178,5 @@ func (t *InstanceTLS) ensure(ctx context.Context, i model.Instance, aliases []st
 	if err != nil {
 		return err
 	}
-	return durable.WriteFile(t.path(i.Incarnation), append(keyPEM, chain...))
+	return t.write(t.path(i.Incarnation), append(keyPEM, chain...))
 }

@@ -8,7 +8,6 @@ import (
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/apitest"
-	"github.com/pgctl/pgctl/provision/config"
 	"github.com/pgctl/pgctl/provision/pki"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -36,9 +35,8 @@ func TestInstanceCertificateCoversOnlyItsCluster(t *testing.T) {
 	request := pki.Request{Name: "db1", Role: pki.Agent, Addresses: []string{"10.0.0.1"}, Validity: time.Hour}
 	host, err := ca.Issue(request, now)
 	check(t, err)
-	wanted := (&InstanceTLS{Host: &PostgresTLS{Config: config.Daemon{Name: "db1"}}}).wanted(store.State())
-	key := model.Instance{Name: instance.Name, Incarnation: instance.Incarnation}
-	chain, err := ca.SignServingCertificate(host.Certificate, host.Certificate.PublicKey, now, wanted[key]...)
+	wanted := aliases(store.State(), clusterNames(store.State())["shop"], instance)
+	chain, err := ca.SignServingCertificate(host.Certificate, host.Certificate.PublicKey, now, wanted...)
 	check(t, err)
 	block, _ := pem.Decode(chain)
 	leaf, err := x509.ParseCertificate(block.Bytes)

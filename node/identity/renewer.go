@@ -10,6 +10,7 @@ import (
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/membership"
+	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/provision/config"
 	"github.com/pgctl/pgctl/provision/pki"
 )
@@ -25,37 +26,33 @@ type Renewer struct {
 	Identity    *pki.Identity
 	Files       config.TLS
 	Servers     *membership.Client
-	CaughtUp    func() bool // reports whether the local state has caught up since startup
 	RecordEvent func(model.Event)
 	Log         *slog.Logger
+
+	lastWarning time.Duration // since boot
 }
 
-// Run renews the certificate whenever it is due (see [pki.RenewAt]) or not yet valid, until ctx is canceled.
-func (r *Renewer) Run(ctx context.Context) {
-	for !r.CaughtUp() { // the servers' addresses come from the store
-		if clock.Sleep(ctx, time.Second) != nil {
-			return
+// Controller returns the host controller that renews the certificate whenever it is due (see [pki.RenewAt]) or not yet
+// valid. The servers' addresses come from the store, so that must have caught up.
+func (r *Renewer) Controller() service.Controller {
+	return service.Controller{Name: "certificate-renewal", Reconcile: r.check}
+}
+
+// check reports a failure itself, and only near the expiry, since there are months in which to retry.
+func (r *Renewer) check(ctx context.Context, _ service.Key) (time.Duration, error) {
+	leaf, now := r.Identity.Leaf(), time.Now()
+	delay := pki.RenewAt(leaf).Sub(now)
+	if now.Before(leaf.NotBefore) || delay <= 0 {
+		err := r.renew(ctx)
+		delay = leaf.NotAfter.Sub(leaf.NotBefore) / 1000 // short-lived certificates are retried sooner
+		remaining := leaf.NotAfter.Sub(now)
+		warningDue := r.lastWarning == 0 || clock.SinceBoot()-r.lastWarning > expiryWarningInterval
+		if err != nil && remaining < expiryWarningPeriod && warningDue {
+			r.lastWarning = clock.SinceBoot()
+			r.warnExpiry(leaf, remaining, err)
 		}
 	}
-	var lastWarning time.Duration // since boot
-	for {
-		leaf, now := r.Identity.Leaf(), time.Now()
-		delay := pki.RenewAt(leaf).Sub(now)
-		if now.Before(leaf.NotBefore) || delay <= 0 {
-			err := r.renew(ctx)
-			delay = leaf.NotAfter.Sub(leaf.NotBefore) / 1000 // short-lived certificates are retried sooner
-			remaining := leaf.NotAfter.Sub(now)
-			warningDue := lastWarning == 0 || clock.SinceBoot()-lastWarning > expiryWarningInterval
-			if err != nil && remaining < expiryWarningPeriod && warningDue {
-				lastWarning = clock.SinceBoot()
-				r.warnExpiry(leaf, remaining, err)
-			}
-		}
-		// Wake at least hourly, in case the wall clock is stepped.
-		if clock.Sleep(ctx, min(max(delay, time.Second), time.Hour)) != nil {
-			return
-		}
-	}
+	return min(max(delay, time.Second), time.Hour), nil // at least hourly, in case the wall clock is stepped
 }
 
 // renew obtains and installs a certificate for a new key. Connections that are in use are not affected.

@@ -3,11 +3,10 @@ package identity
 import (
 	"context"
 	"crypto/rand"
-	"log/slog"
 	"time"
 
-	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/node/gossip"
+	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
@@ -25,37 +24,32 @@ func NewKeyRotation(ctx context.Context, secrets *Secrets) (raftstore.Command, e
 	return raftstore.RotateKeys{Sealed: sealed}, err
 }
 
-// KeyRotator is the leader controller that drives gossip key rotations. Hosts first accept the new key, then encrypt
+// KeyRotator drives gossip key rotations on the Raft leader. Hosts first accept the new key, then encrypt
 // with it, then drop the old one. Each step begins only when all live hosts have completed the previous one, so that
 // no heartbeat is lost.
 type KeyRotator struct {
 	Host          string // name of the local host
 	Store         *raftstore.Store
 	HeartbeatAges func() map[string]time.Duration // time since each host's last heartbeat
-	Log           *slog.Logger
 }
 
-// Run advances rotations until ctx is canceled. It should run only on the Raft leader.
-func (r *KeyRotator) Run(ctx context.Context) error {
-	for {
-		state := r.Store.State()
-		ring := state.Keyring()
-		if !ring.Rotating() {
-			if _, err := r.Store.Wait(ctx, state.Index(), raftstore.KeyringTopic); err != nil {
-				return err
-			}
-			continue
-		}
-		if r.allLiveHostsAt(ring.Step) {
-			_, err := r.Store.Apply(ctx, raftstore.AdvanceKeyRotation{Step: ring.Step})
-			if err != nil && ctx.Err() == nil {
-				r.Log.Info("failed to advance gossip key rotation; will retry", "error", err)
-			}
-		}
-		if err := clock.Sleep(ctx, rotationPollInterval); err != nil {
-			return err
-		}
+// Controller returns the controller that advances rotations.
+func (r *KeyRotator) Controller() service.Controller {
+	return service.Controller{
+		Name: "key-rotation", Topics: []raftstore.Topic{raftstore.KeyringTopic}, Pause: rotationPollInterval,
+		Reconcile: r.advance, MaxBackoff: rotationPollInterval,
 	}
+}
+
+func (r *KeyRotator) advance(ctx context.Context, _ service.Key) (again time.Duration, err error) {
+	ring := r.Store.State().Keyring()
+	if !ring.Rotating() {
+		return 0, nil
+	}
+	if r.allLiveHostsAt(ring.Step) {
+		_, err = r.Store.Apply(ctx, raftstore.AdvanceKeyRotation{Step: ring.Step})
+	}
+	return rotationPollInterval, err
 }
 
 func (r *KeyRotator) allLiveHostsAt(step uint64) bool {

@@ -3,12 +3,12 @@ package instance
 import (
 	"context"
 	"fmt"
-	"runtime/debug"
 	"sync"
 	"time"
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
+	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )
 
@@ -93,8 +93,7 @@ type backgroundJob struct {
 
 type jobStatus struct {
 	running  bool
-	failures int           // consecutive failed runs
-	delay    time.Duration // between the last run and the next
+	failures int // consecutive failed runs
 	nextRun  time.Duration
 }
 
@@ -124,7 +123,7 @@ func (j *backgroundJob) run(ctx context.Context, task node.Task) {
 	result := make(chan error, 1)
 	go func() {
 		defer cancel()
-		result <- j.call(callCtx, task)
+		result <- service.Recovering(j.log, j.spec.Name, func() error { return j.reconciler.Reconcile(callCtx, task) })
 	}()
 	<-callCtx.Done()
 	select {
@@ -139,17 +138,6 @@ func (j *backgroundJob) run(ctx context.Context, task node.Task) {
 	}
 }
 
-// call runs the reconciler and converts a panic into an error.
-func (j *backgroundJob) call(ctx context.Context, task node.Task) (err error) {
-	defer func() {
-		if p := recover(); p != nil {
-			j.log.Error("reconciler panicked", "reconciler", j.spec.Name, "panic", p, "stack", string(debug.Stack()))
-			err = fmt.Errorf("panic: %v", p)
-		}
-	}()
-	return j.reconciler.Reconcile(ctx, task)
-}
-
 // recordResult schedules the next run and reports a change of status. Results after shutdown are ignored.
 func (j *backgroundJob) recordResult(ctx context.Context, err error) {
 	if ctx.Err() != nil {
@@ -157,12 +145,13 @@ func (j *backgroundJob) recordResult(ctx context.Context, err error) {
 	}
 	j.mu.Lock()
 	s, wasFailing := &j.status, j.status.failures > 0
-	if err == nil {
-		s.failures, s.delay = 0, j.spec.Interval
+	delay := j.spec.Interval
+	if s.failures++; err == nil {
+		s.failures = 0
 	} else {
-		s.failures, s.delay = s.failures+1, max(j.spec.Interval, minBackoff, min(2*s.delay, maxBackoff))
+		delay = max(delay, service.Backoff(s.failures, max(delay, minBackoff), maxBackoff))
 	}
-	s.nextRun = j.now() + s.delay
+	s.nextRun = j.now() + delay
 	failures := s.failures
 	j.mu.Unlock()
 

@@ -51,8 +51,10 @@ func TestBackgroundBackoff(t *testing.T) {
 			}
 			return nil
 		}))
-		if want := []float64{0, 5, 15, 35, 75, 135, 195, 200}; !slices.Equal(runs, want) {
-			t.Errorf("ran at %v seconds, want %v", runs, want)
+		for n, most := range []float64{5, 10, 20, 40, 60, 60, 5} {
+			if delay := runs[n+1] - runs[n]; delay > most || delay < max(5, most*3/4) {
+				t.Errorf("ran at %v seconds; delay %d should be up to a quarter below %v", runs, n, most)
+			}
 		}
 	})
 }

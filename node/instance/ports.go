@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/provision/gate"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -13,29 +14,35 @@ import (
 // reservationCheckInterval bounds how long the ports stay unreserved after the host's rules have been flushed.
 const reservationCheckInterval = time.Minute
 
-// ReservePorts keeps the ports of the clusters on host reserved for their OS users until ctx is done or nftables fails.
-// The reservations outlive the daemon. No instance waits for them: a port without one is open to its cluster.
-func ReservePorts(ctx context.Context, store *raftstore.Store, host string) error {
+// PortReservations returns the host controller that keeps the ports of the clusters on host reserved for their OS
+// users. The reservations outlive the daemon. No instance waits for them: a port without one is open to its cluster.
+func PortReservations(store *raftstore.Store, host string) service.Controller {
 	var reserved map[int]model.OSUser
-	for checkDue := false; ctx.Err() == nil; {
-		state, owners := store.State(), map[int]model.OSUser{}
-		for i := range state.InstancesOf(host) {
-			c, _ := state.Cluster(i.Cluster)
-			for _, service := range model.Services {
-				owners[c.PortOf(service)] = c.OSUser
+	return service.Controller{
+		Name: "port-reservations", Topics: []raftstore.Topic{raftstore.HostTopic(host)},
+		Keys: func(state *raftstore.State) service.Keys {
+			return service.Keys{{}: service.Version(portOwners(state, host))}
+		},
+		Reconcile: func(context.Context, service.Key) (again time.Duration, err error) {
+			owners := portOwners(store.State(), host)
+			if reserved == nil || !maps.Equal(owners, reserved) || !gate.HasReservations() {
+				if err = gate.ReservePorts(owners); err == nil {
+					reserved = owners
+				}
 			}
-		}
-		delete(owners, 0) // of a pooler that is not enabled
-		if reserved == nil || !maps.Equal(owners, reserved) || checkDue && !gate.HasReservations() {
-			if err := gate.ReservePorts(owners); err != nil {
-				return err
-			}
-			reserved = owners
-		}
-		waitCtx, cancel := context.WithTimeout(ctx, reservationCheckInterval)
-		_, _ = store.Wait(waitCtx, state.Index(), raftstore.HostTopic(host))
-		checkDue = waitCtx.Err() != nil
-		cancel()
+			return reservationCheckInterval, err
+		},
 	}
-	return nil
+}
+
+func portOwners(state *raftstore.State, host string) map[int]model.OSUser {
+	owners := map[int]model.OSUser{}
+	for i := range state.InstancesOf(host) {
+		c, _ := state.Cluster(i.Cluster)
+		for _, kind := range model.Services {
+			owners[c.PortOf(kind)] = c.OSUser
+		}
+	}
+	delete(owners, 0) // of a pooler that is not enabled
+	return owners
 }

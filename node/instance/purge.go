@@ -4,15 +4,16 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
 	"time"
 
-	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 	"github.com/pgctl/pgctl/provision/process"
 	"github.com/pgctl/pgctl/raftstore"
@@ -26,28 +27,21 @@ type Janitor struct {
 	CaughtUp func() bool
 }
 
-// RemovePurged deletes the data of clusters that the store marks as purged, including retired incarnations.
-// Apart from discarded incarnations, it never deletes other data, even of clusters that the store does not know. It
-// runs until ctx is done.
-func (j *Janitor) RemovePurged(ctx context.Context) {
-	for ctx.Err() == nil {
-		if !j.CaughtUp() { // stale state could show a restored cluster as purged
-			_ = clock.Sleep(ctx, 200*time.Millisecond) // the loop ends with ctx
-			continue
-		}
-		index := j.Store.State().Index()
-		j.removePurgedOnce(ctx)
-		waitCtx, cancel := context.WithTimeout(ctx, time.Minute)
-		_, _ = j.Store.Wait(waitCtx, index, raftstore.ClustersTopic) // rescan on timeout too
-		cancel()
+// PurgeController returns the host controller that deletes the data of clusters that the store marks as purged,
+// including retired incarnations. Apart from discarded incarnations, it never deletes other data, even of clusters that
+// the store does not know. The store must have caught up: stale state could show a restored cluster as purged.
+func (j *Janitor) PurgeController() service.Controller {
+	return service.Controller{
+		Name: "remove-purged", Topics: []raftstore.Topic{raftstore.ClustersTopic}, Reconcile: j.removePurged,
 	}
 }
 
-func (j *Janitor) removePurgedOnce(ctx context.Context) {
+func (j *Janitor) removePurged(ctx context.Context, _ service.Key) (time.Duration, error) {
 	paths, err := j.Deps.Disks.findStateFiles("*")
-	if err != nil {
+	if err != nil { // a missing pool has its own event
 		j.Deps.Log.Warn("failed to scan for data of purged clusters", "error", err)
 	}
+	var failed error
 	for _, path := range paths {
 		dir := filepath.Dir(path)
 		local, ok := purgeable(j.Store.State(), dir) // reread the store: it may be restored during a long removal
@@ -59,11 +53,12 @@ func (j *Janitor) removePurgedOnce(ctx context.Context) {
 			what = "discarded data of "
 		}
 		if err := j.removeDir(ctx, dir, local); err != nil {
-			j.Deps.Log.Warn("failed to remove data of purged cluster; will retry", "directory", dir, "error", err)
+			failed = errors.Join(failed, fmt.Errorf("remove %s: %w", dir, err))
 			continue
 		}
 		j.eventf(model.SeverityInfo, "data.removed", local, "removed %s%s: %s", what, local.Cluster, dir)
 	}
+	return time.Minute, failed
 }
 
 // purgeable reports whether dir holds an incarnation of a purged cluster. Both the state file and the marker

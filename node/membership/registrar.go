@@ -5,11 +5,11 @@ import (
 	"encoding/json"
 	"log/slog"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/provision/config"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -45,70 +45,57 @@ type Registrar struct {
 	// SyncKeys installs the current gossip keys. It returns the rotation step in effect, even if it fails.
 	SyncKeys func(context.Context) (step uint64, err error)
 
-	lastPoolError string // suppresses repeated events
+	lastPoolError string     // suppresses repeated events
+	submitted     model.Host // the last record that was written while new servers awaited a restore
+	writes        int        // attempts since the record last matched
 }
 
-// Run writes the host record whenever it differs from the store's, until ctx is canceled.
-func (r *Registrar) Run(ctx context.Context) {
-	host := r.staticRecord()
-	var submitted model.Host
-	for backoff := minRegisterBackoff; ctx.Err() == nil; {
-		index, pollInterval := r.Store.State().Index(), time.Minute
-		step, err := r.SyncKeys(ctx)
-		if err != nil {
-			r.Log.Debug("failed to update gossip keys; will retry", "error", err)
-			pollInterval = time.Second
-		}
-		stored, _ := r.Store.State().Host(host.Name)
-		// While new servers await a restore, an agent keeps the state of the previous ones and does not see its own
-		// writes. Compare with what it last submitted instead.
-		awaitingRestore := r.Store.AwaitingRestore()
-		if awaitingRestore {
-			stored = submitted
-		}
-		host.Keyring, host.Pools = step, r.pools(ctx)
-		host.EnforcingPools = slices.DeleteFunc(slices.Clone(host.Pools), func(name string) bool {
-			return !r.Config.Pools[name].Enforces()
-		})
-		host.Postgres, host.Locales = r.PostgresVersions(), r.Locales()
-		host.PgBouncer, host.Subnets = r.PgBouncer(), r.Subnets()
-		host.Capacity = r.Capacity(stored.Capacity, host.Pools)
-		// These fields are maintained by the Raft leader and by operators.
-		host.Revision, host.Drained = stored.Revision, stored.Drained
-		host.DetectionTimeout, host.DetectionAdjustedAt = stored.DetectionTimeout, stored.DetectionAdjustedAt
-		if !equalJSON(stored, host) {
-			if err := r.put(ctx, host); err != nil {
-				r.Log.Info("host registration failed; will retry", "error", err)
-			} else if awaitingRestore {
-				submitted = host
-			}
-			// Back off after a success too: the local state may not show it yet.
-			if clock.Sleep(ctx, backoff) != nil {
-				return
-			}
-			backoff = min(2*backoff, maxRegisterBackoff)
-			continue
-		}
-		backoff = minRegisterBackoff
-		r.awaitChange(ctx, index, pollInterval)
+// Controller returns the controller that writes the host record whenever it differs from the store's. It must not wait
+// for the store to catch up.
+func (r *Registrar) Controller() service.Controller {
+	return service.Controller{
+		Name: "host-registration", Topics: []raftstore.Topic{raftstore.HostTopic(r.Config.Name), raftstore.KeyringTopic},
+		Wake: func() <-chan struct{} { return r.InventoryChanged }, Reconcile: r.register,
 	}
 }
 
-// awaitChange waits for a change of the inventory, or of the store after index. The timeout picks up other changes,
-// such as a mounted pool.
-func (r *Registrar) awaitChange(ctx context.Context, index uint64, timeout time.Duration) {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	var wg sync.WaitGroup
-	wg.Go(func() {
-		select {
-		case <-r.InventoryChanged:
-			cancel()
-		case <-ctx.Done():
-		}
+// register only logs failures. They are normal while a group forms, and an event could not be stored either.
+func (r *Registrar) register(ctx context.Context, _ service.Key) (time.Duration, error) {
+	host, again := r.staticRecord(), time.Minute // picks up other changes, such as a mounted pool
+	step, err := r.SyncKeys(ctx)
+	if err != nil {
+		r.Log.Debug("failed to update gossip keys; will retry", "error", err)
+		again = time.Second
+	}
+	stored, _ := r.Store.State().Host(host.Name)
+	// While new servers await a restore, an agent keeps the state of the previous ones and does not see its own
+	// writes. Compare with what it last submitted instead.
+	awaitingRestore := r.Store.AwaitingRestore()
+	if awaitingRestore {
+		stored = r.submitted
+	}
+	host.Keyring, host.Pools = step, r.pools(ctx)
+	host.EnforcingPools = slices.DeleteFunc(slices.Clone(host.Pools), func(name string) bool {
+		return !r.Config.Pools[name].Enforces()
 	})
-	_, _ = r.Store.Wait(ctx, index, raftstore.HostTopic(r.Config.Name), raftstore.KeyringTopic)
-	cancel()
-	wg.Wait()
+	host.Postgres, host.Locales = r.PostgresVersions(), r.Locales()
+	host.PgBouncer, host.Subnets = r.PgBouncer(), r.Subnets()
+	host.Capacity = r.Capacity(stored.Capacity, host.Pools)
+	// These fields are maintained by the Raft leader and by operators.
+	host.Revision, host.Drained = stored.Revision, stored.Drained
+	host.DetectionTimeout, host.DetectionAdjustedAt = stored.DetectionTimeout, stored.DetectionAdjustedAt
+	if equalJSON(stored, host) {
+		r.writes = 0
+		return again, nil
+	}
+	if err := r.put(ctx, host); err != nil {
+		r.Log.Info("host registration failed; will retry", "error", err)
+	} else if awaitingRestore {
+		r.submitted = host
+	}
+	// Back off after a success too, and despite the change that it causes: the local state may not show it yet.
+	r.writes++
+	return time.Millisecond, clock.Sleep(ctx, service.Backoff(r.writes, minRegisterBackoff, maxRegisterBackoff))
 }
 
 // staticRecord returns the part of the host record that does not change while the daemon runs.

@@ -4,15 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"maps"
 	"slices"
 	"strings"
 	"time"
 
-	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/settings"
+	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -122,39 +121,47 @@ func (p policy) steps(a account, m mode, now time.Time) (due []step) {
 // Rotator rotates passwords on schedule. It runs on the Raft leader; the primaries then apply the changes.
 type Rotator struct {
 	Store *raftstore.Store
-	Log   *slog.Logger
 }
 
-// Run rotates passwords until ctx is canceled.
-func (r *Rotator) Run(ctx context.Context) error {
-	for ctx.Err() == nil {
-		index := r.Store.State().Index()
-		if err := r.RotateDue(ctx, time.Now()); err != nil && ctx.Err() == nil {
-			r.Log.Warn("failed to rotate passwords; will retry", "error", err)
-		}
-		waitCtx, cancel := context.WithTimeout(ctx, checkInterval)
-		_, _ = r.Store.Wait(waitCtx, index, raftstore.ClustersTopic, raftstore.SettingsTopic)
-		cancel()
-		_ = clock.Sleep(ctx, minCheckPause)
+// Controller returns the leader controller that rotates the passwords of each cluster.
+func (r *Rotator) Controller() service.Controller {
+	return service.Controller{
+		Name: "password-rotation", Topics: []raftstore.Topic{raftstore.ClustersTopic, raftstore.SettingsTopic},
+		Keys: rotating, Pause: minCheckPause,
+		Reconcile: func(ctx context.Context, key service.Key) (time.Duration, error) {
+			return checkInterval, r.RotateDue(ctx, key.Cluster, time.Now())
+		},
 	}
-	return nil
 }
 
-// RotateDue makes the changes that are due at now. A failure affects only one role.
-func (r *Rotator) RotateDue(ctx context.Context, now time.Time) (failed error) {
+// covers reports whether any password of c may need rotation. A stopped cluster could not apply a change.
+func (p policy) covers(c *model.Cluster) bool {
+	return c.Deleted == nil && c.Spec.Instances > 0 && (p.all || !c.Spec.Rotation.IsZero())
+}
+
+func rotating(state *raftstore.State) service.Keys {
+	keys, p := service.Keys{}, policyOf(state.SettingValue)
+	for c := range state.Clusters() {
+		if p.covers(&c) {
+			keys[service.Key{Cluster: c.Name}] = service.Version(p, state.Changed(raftstore.ClusterTopic(c.Name)))
+		}
+	}
+	return keys
+}
+
+// RotateDue makes the changes that are due in a cluster at now. A failure affects only one role.
+func (r *Rotator) RotateDue(ctx context.Context, cluster string, now time.Time) (failed error) {
 	state := r.Store.State()
 	p := policyOf(state.SettingValue)
-	for c := range state.Clusters() {
-		// A stopped cluster could not apply a change.
-		if c.Deleted != nil || c.Spec.Instances == 0 || !p.all && c.Spec.Rotation.IsZero() {
-			continue
-		}
-		roles, owners := c.Spec.Roles(), slices.Collect(maps.Values(c.Spec.AllDatabases()))
-		for _, a := range accountsOf(state, &c) {
-			for _, s := range p.steps(a, p.modeOf(&c.Spec, roles, owners, a.own.User), now.UTC()) {
-				if err := r.commit(ctx, s, now.UTC()); err != nil && failed == nil {
-					failed = fmt.Errorf("role %s of cluster %s: %w", a.own.User, c.Name, err)
-				}
+	c, _ := state.Cluster(cluster)
+	if !p.covers(&c) {
+		return nil
+	}
+	roles, owners := c.Spec.Roles(), slices.Collect(maps.Values(c.Spec.AllDatabases()))
+	for _, a := range accountsOf(state, &c) {
+		for _, s := range p.steps(a, p.modeOf(&c.Spec, roles, owners, a.own.User), now.UTC()) {
+			if err := r.commit(ctx, s, now.UTC()); err != nil && failed == nil {
+				failed = fmt.Errorf("role %s: %w", a.own.User, err)
 			}
 		}
 	}

@@ -255,7 +255,7 @@ func TestRotation(t *testing.T) {
 		t.Helper()
 		before := passwords()
 		for range 2 { // the second run must change nothing
-			f.check(rotator.RotateDue(t.Context(), start.AddDate(0, 0, day)))
+			f.check(rotator.RotateDue(t.Context(), "shop", start.AddDate(0, 0, day)))
 		}
 		var changed []string
 		for user, password := range passwords() {

@@ -15,6 +15,7 @@ import (
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/names"
+	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
@@ -40,31 +41,18 @@ type Publisher struct {
 	Log         *slog.Logger
 }
 
-// Run publishes records until ctx is canceled.
-func (p *Publisher) Run(ctx context.Context) error {
-	for ctx.Err() == nil {
-		state := p.Store.State()
-		setting := state.SettingValue(names.SettingUpdates)
-		server, enabled := parseUpdateServer(setting)
-		if !enabled {
-			if _, err := p.Store.Wait(ctx, state.Index(), raftstore.SettingsTopic); err != nil {
-				return err
+// Controller returns the leader controller that publishes the records. Any change in the store may affect them.
+func (p *Publisher) Controller() service.Controller {
+	return service.Controller{
+		Name: "dns-updates", Topics: []raftstore.Topic{raftstore.Everything}, Pause: minPassGap, MaxBackoff: maxBackoff,
+		Keys: func(state *raftstore.State) service.Keys {
+			if server, enabled := parseUpdateServer(state.SettingValue(names.SettingUpdates)); enabled {
+				return service.Keys{{Name: server.Address}: state.Index()}
 			}
-			continue
-		}
-		secret, err := p.Store.Decrypt(server.Secret)
-		if err != nil {
-			return fmt.Errorf("cannot read the TSIG key; run pgctl dns enable-updates again: %w", err)
-		}
-		pub := &publication{
-			Publisher: p, server: server, secret: string(secret), auditAt: clock.SinceBoot() + firstAudit,
-			sent: map[string]*sent{}, reported: map[string]bool{},
-		}
-		if err := pub.run(ctx, setting); err != nil {
-			return err
-		}
+			return nil
+		},
+		New: func(service.Key) service.Step { return (&publication{Publisher: p}).pass },
 	}
-	return nil
 }
 
 func parseUpdateServer(setting string) (server updateServer, enabled bool) {
@@ -75,6 +63,7 @@ func parseUpdateServer(setting string) (server updateServer, enabled bool) {
 // publication is the state of a Publisher for one server and key.
 type publication struct {
 	*Publisher
+	setting  string // from which the next two fields come
 	server   updateServer
 	secret   string
 	zone     *zone
@@ -100,46 +89,37 @@ type change struct {
 	urgency uint64
 }
 
-// run publishes until the setting changes.
-func (p *publication) run(ctx context.Context, setting string) error {
-	delay := minPassGap
-	for {
-		state := p.Store.State()
-		if state.SettingValue(names.SettingUpdates) != setting {
-			return nil
-		}
-		idle, err := p.pass(ctx, state)
-		switch {
-		case ctx.Err() != nil:
-			return ctx.Err()
-		case err != nil:
-			p.report("", "", err)
-			delay = min(max(2*delay, pollInterval/4), maxBackoff)
-		default:
-			delay = minPassGap
-		}
-		if err := clock.Sleep(ctx, delay); err != nil {
-			return err
-		}
-		if idle { // standbys come and go without a change in the store
-			waitCtx, cancel := context.WithTimeout(ctx, pollInterval)
-			_, _ = p.Store.Wait(waitCtx, state.Index(), raftstore.Everything)
-			cancel()
-		}
+// restart forgets what was sent, because the server or the key has changed.
+func (p *publication) restart(setting string) error {
+	server, _ := parseUpdateServer(setting)
+	secret, err := p.Store.Decrypt(server.Secret)
+	if err != nil {
+		return fmt.Errorf("cannot read the TSIG key; run pgctl dns enable-updates again: %w", err)
 	}
+	*p = publication{
+		Publisher: p.Publisher, setting: setting, server: server, secret: string(secret),
+		auditAt: clock.SinceBoot() + firstAudit, sent: map[string]*sent{}, reported: map[string]bool{},
+	}
+	return nil
 }
 
-// pass sends the most urgent changes, or audits the zone if there are none. It reports whether nothing was due.
-func (p *publication) pass(ctx context.Context, state *raftstore.State) (idle bool, err error) {
+// pass sends the most urgent changes, or audits the zone if there are none.
+func (p *publication) pass(ctx context.Context) (again time.Duration, err error) {
+	state := p.Store.State()
+	if setting := state.SettingValue(names.SettingUpdates); setting != p.setting || p.sent == nil {
+		if err := p.restart(setting); err != nil {
+			return 0, err
+		}
+	}
 	p.zone = p.zone.refreshed(state)
 	changes := p.changes(state)
 	if len(changes) == 0 && clock.SinceBoot() < p.auditAt {
 		p.reportRecovery()
-		return true, nil
+		return pollInterval, nil // standbys come and go without a change in the store
 	}
 	s, err := openSession(ctx, p.server, p.secret, p.zone.origin)
 	if err != nil {
-		return false, err
+		return 0, err
 	}
 	defer s.close()
 	if len(changes) == 0 {
@@ -147,10 +127,10 @@ func (p *publication) pass(ctx context.Context, state *raftstore.State) (idle bo
 	}
 	for _, c := range changes[:min(len(changes), batchSize)] {
 		if err := p.send(s, c); err != nil {
-			return false, err
+			return 0, err
 		}
 	}
-	return false, nil
+	return minPassGap, nil
 }
 
 // changes returns the updates that are due, the most urgent first.
@@ -234,12 +214,9 @@ func (p *publication) audit(s *session) {
 	}
 }
 
-// report records a problem as an event, once. A refusal usually affects all names, so it is reported for one only.
+// report records a name's problem as an event, once. A refusal usually affects all names, so only one is reported.
 func (p *publication) report(cluster, name string, err error) {
-	key, subject := "server", p.server.Address
-	if name != "" {
-		key, subject = err.Error(), name+" on "+p.server.Address
-	}
+	key := err.Error()
 	if errors.Is(err, errForeign) {
 		key = "foreign " + cluster
 	}
@@ -247,7 +224,7 @@ func (p *publication) report(cluster, name string, err error) {
 		p.reported[key] = true
 		p.RecordEvent(model.Event{
 			Severity: model.SeverityError, Cluster: cluster, Kind: "dns.update.failed",
-			Message: fmt.Sprintf("DNS update of %s failed: %v; will retry", subject, err),
+			Message: fmt.Sprintf("DNS update of %s on %s failed: %v; will retry", name, p.server.Address, err),
 		})
 	}
 }
@@ -257,7 +234,6 @@ func (p *publication) reportRecovery() {
 	if len(p.reported) == 0 {
 		return
 	}
-	delete(p.reported, "server")
 	for _, last := range p.sent {
 		if last.retryAt != 0 {
 			return

@@ -20,6 +20,7 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/names"
+	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
@@ -67,13 +68,14 @@ func (in installation) enableUpdates(updates api.DNSUpdates) error {
 	return handlers{in.Store}.enableUpdates(httptest.NewRecorder(), r)
 }
 
-func (in installation) publisher() *Publisher {
-	return &Publisher{
+func (in installation) publisher() service.Service {
+	p := &Publisher{
 		Store: in.Store, Live: noReports, Log: slog.New(slog.DiscardHandler),
 		RecordEvent: func(e model.Event) {
 			_, _ = in.Apply(in.t.Context(), raftstore.RecordEvents{Events: []model.Event{e}})
 		},
 	}
+	return (&service.Runtime{Store: in.Store, RecordEvent: p.RecordEvent, Log: p.Log}).Service(p.Controller())
 }
 
 func (in installation) awaitEvent(t *testing.T, cluster, text string) {

@@ -14,6 +14,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/service"
 )
 
 // defaultReadinessLag is Patroni's default for maximum_lag_on_failover, in bytes.
@@ -28,17 +29,17 @@ type member struct {
 	live               func() []api.LiveStatus // may block briefly, so only checks of the lag call it
 }
 
-func (s *Service) serve(w http.ResponseWriter, r *http.Request, b binding) {
+func (s *Service) serve(w http.ResponseWriter, r *http.Request, key service.Key) {
 	if r.Method != http.MethodGet && r.Method != http.MethodHead && r.Method != http.MethodOptions {
 		w.Header().Set("Allow", "GET, HEAD, OPTIONS")
 		http.Error(w, "this API is read-only; use pgctl or its REST API", http.StatusMethodNotAllowed)
 		return
 	}
-	state, m := s.Store.State(), member{name: b.instance}
-	m.live = sync.OnceValue(func() []api.LiveStatus { return s.Live(b.cluster) })
-	m.LocalInstance, _ = s.Local(b.instance)
-	m.cluster, _ = state.Cluster(b.cluster)
-	m.leadership, _ = state.Leadership(b.cluster)
+	state, m := s.Store.State(), member{name: key.Instance}
+	m.live = sync.OnceValue(func() []api.LiveStatus { return s.Live(key.Cluster) })
+	m.LocalInstance, _ = s.Local(key.Instance)
+	m.cluster, _ = state.Cluster(key.Cluster)
+	m.leadership, _ = state.Leadership(key.Cluster)
 
 	status, body := http.StatusOK, any(nil)
 	switch path := strings.Trim(r.URL.Path, "/"); path {

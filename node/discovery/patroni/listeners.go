@@ -10,7 +10,6 @@ import (
 	"net"
 	"net/http"
 	"strconv"
-	"sync"
 	"time"
 
 	"golang.org/x/net/netutil"
@@ -18,6 +17,7 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
+	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
@@ -30,7 +30,7 @@ const (
 	maxPort        = 65535
 	maxConnections = 64 // per instance
 	requestTimeout = 5 * time.Second
-	retryInterval  = 5 * time.Second // after a port could not be opened
+	retryInterval  = 5 * time.Second // at most, after a port could not be opened
 )
 
 // CheckPortOffset validates the JSON value of SettingPortOffset.
@@ -56,99 +56,64 @@ func port(state *raftstore.State, c *model.Cluster) int {
 
 // Service listens on one port for each instance of the local host.
 type Service struct {
-	Host        string // name of the local host
-	Address     string // IP address on which to listen
-	Store       *raftstore.Store
-	Local       func(instance string) (node.LocalInstance, bool)
-	Live        func(cluster string) []api.LiveStatus
-	RecordEvent func(model.Event)
-	Log         *slog.Logger
+	Host    string // name of the local host
+	Address string // IP address on which to listen
+	Store   *raftstore.Store
+	Local   func(instance string) (node.LocalInstance, bool)
+	Live    func(cluster string) []api.LiveStatus
+	Log     *slog.Logger
 }
 
-// binding is the port of an instance.
-type binding struct {
-	cluster, instance string
-	port              int
-}
-
-// Run opens and closes listeners as instances come and go, until ctx is canceled.
-func (s *Service) Run(ctx context.Context) error {
-	var wg sync.WaitGroup
-	servers := map[binding]*http.Server{} // nil while the port cannot be opened
-	defer func() {
-		closeExcept(servers, nil)
-		wg.Wait()
-	}()
-	for ctx.Err() == nil {
-		state := s.Store.State()
-		wanted := s.bindings(state)
-		closeExcept(servers, wanted)
-		for b := range wanted {
-			if running, tried := servers[b]; running == nil {
-				servers[b] = s.start(&wg, b, !tried)
-			}
-		}
-		waitCtx, cancel := context.WithTimeout(ctx, retryInterval)
-		_, err := s.Store.Wait(waitCtx, state.Index(),
-			raftstore.HostTopic(s.Host), raftstore.ClustersTopic, raftstore.SettingsTopic)
-		expired := waitCtx.Err() != nil
-		cancel()
-		if err != nil && !expired {
-			return err
-		}
+// Controller returns the host controller that opens and closes listeners as instances come and go.
+func (s *Service) Controller() service.Controller {
+	return service.Controller{
+		Name: "patroni-api", Keys: s.bindings, New: s.listener, MaxBackoff: retryInterval,
+		Topics: []raftstore.Topic{raftstore.HostTopic(s.Host), raftstore.ClustersTopic, raftstore.SettingsTopic},
 	}
-	return nil
 }
 
-// bindings returns the ports to listen on. It leaves out those that are allocated to a cluster.
-func (s *Service) bindings(state *raftstore.State) map[binding]bool {
+// bindings returns keys whose names are the addresses to listen on. It leaves out ports that a cluster uses.
+func (s *Service) bindings(state *raftstore.State) service.Keys {
 	reserved := map[int]bool{0: true}
 	for c := range state.Clusters() {
 		reserved[c.Port], reserved[c.PoolerPort], reserved[c.ReplicaPoolerPort] = true, true, true
 	}
-	wanted := map[binding]bool{}
+	wanted := service.Keys{}
 	for i := range state.InstancesOf(s.Host) {
 		c, ok := state.Cluster(i.Cluster)
 		if p := port(state, &c); ok && !reserved[p] && i.Desired == model.DesiredRunning {
-			wanted[binding{cluster: i.Cluster, instance: i.Name, port: p}] = true
+			address := net.JoinHostPort(s.Address, strconv.Itoa(p))
+			wanted[service.Key{Cluster: i.Cluster, Instance: i.Name, Name: address}] = 0
 		}
 	}
 	return wanted
 }
 
-func closeExcept(servers map[binding]*http.Server, keep map[binding]bool) {
-	for b, server := range servers {
-		if keep[b] {
-			continue
+// listener returns a step that serves one instance until its key disappears.
+func (s *Service) listener(key service.Key) service.Step {
+	failed := false
+	return func(ctx context.Context) (time.Duration, error) {
+		listener, err := net.Listen("tcp", key.Name)
+		switch {
+		case err != nil:
+			failed = true
+			return 0, fmt.Errorf("%w; free the port or change the setting %s", err, SettingPortOffset)
+		case failed: // return once, so that the controller learns of the recovery
+			failed = false
+			return time.Millisecond, listener.Close()
 		}
-		if server != nil {
-			_ = server.Close()
-		}
-		delete(servers, b)
+		return 0, s.serveOn(ctx, listener, key)
 	}
 }
 
-// start serves b in a goroutine of wg. It returns nil if the port cannot be opened.
-func (s *Service) start(wg *sync.WaitGroup, b binding, reportFailure bool) *http.Server {
-	listener, err := net.Listen("tcp", net.JoinHostPort(s.Address, strconv.Itoa(b.port)))
-	if err != nil {
-		if reportFailure {
-			s.RecordEvent(model.Event{
-				Severity: model.SeverityWarning, Cluster: b.cluster, Instance: b.instance, Host: s.Host,
-				Kind: "patroni-api.unavailable",
-				Message: fmt.Sprintf("cannot serve the Patroni API of %s: %v; free the port or change the setting %s",
-					b.instance, err, SettingPortOffset),
-			})
-		}
-		return nil
-	}
+func (s *Service) serveOn(ctx context.Context, listener net.Listener, key service.Key) error {
 	server := &http.Server{
-		Handler:           http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { s.serve(w, r, b) }),
+		Handler:           http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { s.serve(w, r, key) }),
 		ReadHeaderTimeout: requestTimeout, ReadTimeout: requestTimeout, WriteTimeout: requestTimeout,
 		MaxHeaderBytes: 8 << 10, ErrorLog: slog.NewLogLogger(s.Log.Handler(), slog.LevelDebug),
 	}
 	server.SetKeepAlivesEnabled(false) // as in Patroni; idle clients cannot use up maxConnections
+	defer context.AfterFunc(ctx, func() { _ = server.Close() })()
 	// Serve retries temporary errors, and closes the listener when it returns.
-	wg.Go(func() { _ = server.Serve(netutil.LimitListener(listener, maxConnections)) })
-	return server
+	return server.Serve(netutil.LimitListener(listener, maxConnections))
 }

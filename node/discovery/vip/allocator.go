@@ -4,19 +4,18 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"net"
 	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/pgctl/pgctl/api"
-	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
+	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
@@ -29,102 +28,84 @@ const (
 	dialTimeout   = 500 * time.Millisecond
 	probeBatch    = 16 // addresses per probe
 	maxProbes     = 16 // per slot and attempt
-	maxMoves      = 64 // concurrent changes of holder
 )
 
 // Allocator allocates and releases virtual IPs and chooses the holders of all but the primary's. It must run on the
-// Raft leader only. All fields are required.
+// Raft leader only. All exported fields are required.
 type Allocator struct {
 	Store         *raftstore.Store
 	Peers         node.Peers
 	HeartbeatAges func() map[string]time.Duration
 	LiveStatus    func(cluster string) []api.LiveStatus
-	Log           *slog.Logger
+
+	latest atomic.Pointer[installation]
 }
 
-// Run works until ctx is canceled. Allocation probes the network and is slow, so it does not share a loop with moves.
-func (a *Allocator) Run(ctx context.Context) error {
-	var loops sync.WaitGroup
-	defer loops.Wait()
-	loops.Go(func() {
-		a.every(ctx, assignInterval, func(views []*view) {
-			var moves sync.WaitGroup
-			defer moves.Wait()
-			running := make(chan struct{}, maxMoves)
-			for _, v := range views {
-				running <- struct{}{}
-				moves.Go(func() { a.assign(ctx, v); <-running })
-			}
-		})
-	})
-	failed := map[string]attempt{}
-	a.every(ctx, allocateInterval, func(views []*view) {
-		previous := failed
-		failed = map[string]attempt{}
-		for _, v := range views {
-			name, now := v.cluster.Name, attempt{clock.SinceBoot(), fmt.Sprint(v.cluster.Revision, v.pools)}
-			if last, ok := previous[name]; ok && last.input == now.input && now.at-last.at < retryInterval {
-				failed[name] = last
-			} else if !a.allocate(ctx, v) {
-				failed[name] = now
-			}
-		}
-	})
-	return nil
+// installation is what the views of all clusters share at one store index.
+type installation struct {
+	index uint64
+	hosts map[string]model.Host
+	pools []model.VirtualIPPool
 }
 
-// attempt is a failed attempt to allocate.
-type attempt struct {
-	at    time.Duration // since boot
-	input string        // identifies the spec and the pools
-}
-
-// every calls work with the clusters that have or want virtual IPs, at the given interval while there are any.
-func (a *Allocator) every(ctx context.Context, interval time.Duration, work func([]*view)) {
-	var names []string
-	for listed := uint64(0); ctx.Err() == nil; {
-		state := a.Store.State()
-		if changed := state.Changed(raftstore.ClustersTopic); changed != listed {
-			names, listed = nil, changed
+// Allocation returns the leader controller that allocates and releases addresses. It takes one cluster at a time, since
+// all would choose the same free address.
+func (a *Allocator) Allocation() service.Controller {
+	return service.Controller{
+		Name: "virtual-ip-allocation", Topics: []raftstore.Topic{raftstore.ClustersTopic, raftstore.VirtualIPsTopic},
+		Reconcile: a.allocate, Workers: 1, MaxBackoff: allocateInterval,
+		Keys: func(state *raftstore.State) service.Keys {
+			keys, pools := service.Keys{}, service.Version(slices.Collect(state.VirtualIPPools()))
 			for c := range state.Clusters() {
 				if len(c.Spec.VirtualIPs) > 0 || len(c.VirtualIPs) > 0 || c.VirtualIPError != "" {
-					names = append(names, c.Name)
+					keys[service.Key{Cluster: c.Name}] = c.Revision + pools
 				}
 			}
-		}
-		if len(names) == 0 {
-			if _, err := a.Store.Wait(ctx, state.Index(), raftstore.ClustersTopic); err != nil {
-				return
-			}
-			continue
-		}
-		work(a.views(state, names))
-		_ = clock.Sleep(ctx, interval) // the loop checks ctx
+			return keys
+		},
 	}
 }
 
-func (a *Allocator) views(state *raftstore.State, names []string) (views []*view) {
-	shared := view{
-		hosts: map[string]model.Host{}, pools: slices.Collect(state.VirtualIPPools()), silence: a.HeartbeatAges(),
+// Assignment returns the leader controller that chooses holders. It is separate because allocation probes the network,
+// which is slow.
+func (a *Allocator) Assignment() service.Controller {
+	return service.Controller{
+		Name: "virtual-ip-assignment", Topics: []raftstore.Topic{raftstore.ClustersTopic, raftstore.VirtualIPsTopic},
+		Reconcile: a.assign, MaxBackoff: assignInterval,
+		Keys: func(state *raftstore.State) service.Keys {
+			keys := service.Keys{}
+			for c := range state.Clusters() {
+				if slices.ContainsFunc(c.VirtualIPs, func(ip model.VirtualIP) bool { return ip.Service != model.ServicePrimary }) {
+					keys[service.Key{Cluster: c.Name}] = 0 // heartbeats decide, so it polls
+				}
+			}
+			return keys
+		},
 	}
-	for h := range state.Hosts() {
-		shared.hosts[h.Name] = h
-	}
-	for _, name := range names {
-		v := shared
-		v.cluster, _ = state.Cluster(name)
-		v.leadership, _ = state.Leadership(name)
-		v.instances = slices.Collect(state.Instances(name))
-		if _, ok := v.cluster.Spec.VirtualIPs[model.ServiceReplica]; ok {
-			v.live = a.LiveStatus(name)
+}
+
+func (a *Allocator) view(cluster string) *view {
+	state, shared := a.Store.State(), a.latest.Load()
+	if shared == nil || shared.index != state.Index() {
+		shared = &installation{state.Index(), map[string]model.Host{}, slices.Collect(state.VirtualIPPools())}
+		for h := range state.Hosts() {
+			shared.hosts[h.Name] = h
 		}
-		views = append(views, &v)
+		a.latest.Store(shared)
 	}
-	return views
+	v := &view{hosts: shared.hosts, pools: shared.pools, silence: a.HeartbeatAges()}
+	v.cluster, _ = state.Cluster(cluster)
+	v.leadership, _ = state.Leadership(cluster)
+	v.instances = slices.Collect(state.Instances(cluster))
+	if _, ok := v.cluster.Spec.VirtualIPs[model.ServiceReplica]; ok {
+		v.live = a.LiveStatus(cluster)
+	}
+	return v
 }
 
 // assign moves the cluster's replica and pooler addresses away from hosts that no longer provide the service.
-func (a *Allocator) assign(ctx context.Context, v *view) {
+func (a *Allocator) assign(ctx context.Context, key service.Key) (time.Duration, error) {
+	v := a.view(key.Cluster)
 	next := slices.Clone(v.cluster.VirtualIPs)
 	var events []model.Event
 	for n, ip := range next {
@@ -144,7 +125,8 @@ func (a *Allocator) assign(ctx context.Context, v *view) {
 				"virtual IP %s of the %s was assigned to %s", ip.Address, ip.Service, host))
 		}
 	}
-	a.commit(ctx, v, next, v.cluster.VirtualIPError, events)
+	err := a.commit(ctx, v, next, v.cluster.VirtualIPError, events)
+	return service.Aligned(assignInterval), err
 }
 
 func reachable(ctx context.Context, host string, port int) bool {
@@ -156,11 +138,13 @@ func event(v *view, severity model.Severity, kind, format string, args ...any) m
 	return model.Event{Severity: severity, Cluster: v.cluster.Name, Kind: kind, Message: fmt.Sprintf(format, args...)}
 }
 
-// commit stores a change of the cluster's virtual IPs, if there is one. The next round repeats it after a failure.
-func (a *Allocator) commit(ctx context.Context, v *view, next []model.VirtualIP, problem string, events []model.Event) {
+// commit stores a change of the cluster's virtual IPs, if there is one.
+func (a *Allocator) commit(
+	ctx context.Context, v *view, next []model.VirtualIP, problem string, events []model.Event,
+) error {
 	c := &v.cluster
 	if slices.Equal(next, c.VirtualIPs) && problem == c.VirtualIPError {
-		return
+		return nil
 	}
 	commands := []raftstore.Command{
 		raftstore.SetVirtualIPs{Cluster: c.Name, Expect: c.VirtualIPs, Set: next, Error: problem},
@@ -168,16 +152,15 @@ func (a *Allocator) commit(ctx context.Context, v *view, next []model.VirtualIP,
 	if len(events) > 0 {
 		commands = append(commands, raftstore.RecordEvents{Events: events})
 	}
-	timeoutCtx, cancel := context.WithTimeout(ctx, callTimeout)
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	if _, err := a.Store.Apply(timeoutCtx, commands...); err != nil && ctx.Err() == nil {
-		a.Log.Info("failed to store virtual IPs; will retry", "cluster", c.Name, "error", err)
-	}
+	_, err := a.Store.Apply(ctx, commands...)
+	return err
 }
 
-// allocate releases the cluster's surplus addresses and allocates the missing ones. It returns false if it found no
-// address for some slot.
-func (a *Allocator) allocate(ctx context.Context, v *view) (ok bool) {
+// allocate releases the cluster's surplus addresses and allocates the missing ones.
+func (a *Allocator) allocate(ctx context.Context, key service.Key) (time.Duration, error) {
+	v, again := a.view(key.Cluster), service.Aligned(allocateInterval)
 	var next []model.VirtualIP
 	var events []model.Event
 	for _, ip := range v.cluster.VirtualIPs {
@@ -189,18 +172,16 @@ func (a *Allocator) allocate(ctx context.Context, v *view) (ok bool) {
 		}
 	}
 	if len(events) > 0 { // the holder must let go before the address is probed for another service
-		a.commit(ctx, v, next, v.cluster.VirtualIPError, events)
-		return true
+		return allocateInterval, a.commit(ctx, v, next, v.cluster.VirtualIPError, events)
 	}
 	slots, problems := v.slots()
-	ok = true
 	for _, s := range slots {
 		if slices.ContainsFunc(next, s.filledBy) {
 			continue
 		}
 		address, err := a.findAddress(ctx, v, s, next)
 		if err != nil {
-			ok, problems = false, append(problems, fmt.Sprintf("no address for the %s: %v", s.service, err))
+			again, problems = retryInterval, append(problems, fmt.Sprintf("no address for the %s: %v", s.service, err))
 			continue
 		}
 		next = append(next, model.VirtualIP{Service: s.service, Address: address, Subnet: s.subnet})
@@ -211,8 +192,7 @@ func (a *Allocator) allocate(ctx context.Context, v *view) (ok bool) {
 	if problem != "" && problem != v.cluster.VirtualIPError {
 		events = append(events, event(v, model.SeverityWarning, "vip.missing", "a virtual IP is missing: %s", problem))
 	}
-	a.commit(ctx, v, next, problem, events)
-	return ok
+	return again, a.commit(ctx, v, next, problem, events)
 }
 
 // findAddress returns an address for s that no cluster claims and no machine answers for. own are the cluster's

@@ -22,13 +22,13 @@ import (
 
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
 const (
 	// checkInterval is the time between checks that the held addresses are present and have no other owner.
 	checkInterval = time.Second
-	idleInterval  = time.Minute
 	// repeats is the number of checks that repeat the announcement of a new address, in case it was lost.
 	repeats   = 3
 	probeWait = 200 * time.Millisecond
@@ -44,7 +44,6 @@ const (
 // Store is the part of *raftstore.Store that a Holder uses.
 type Store interface {
 	State() *raftstore.State
-	Wait(ctx context.Context, index uint64, topics ...raftstore.Topic) (*raftstore.State, error)
 	Age() time.Duration
 }
 
@@ -54,6 +53,9 @@ type Holder struct {
 	Store       Store
 	RecordEvent func(model.Event) // may block
 	Log         *slog.Logger
+
+	clean    bool                     // no address is held; used only by hold
+	reported map[string]time.Duration // time of the last event by kind and address; used only by defend
 
 	mu         sync.Mutex
 	unrepeated map[netip.Addr]int // announcements that remain to be repeated
@@ -90,25 +92,31 @@ func (h *Holder) claims(state *raftstore.State) (all []claim) {
 	return all
 }
 
-// Run keeps the addresses in line with the store until ctx is canceled. The store must have caught up.
-func (h *Holder) Run(ctx context.Context) {
-	h.unrepeated = map[netip.Addr]int{}
-	var defender sync.WaitGroup
-	defer defender.Wait()
-	defender.Go(func() { h.defend(ctx) })
-	for clean := false; ctx.Err() == nil; {
-		state, interval := h.Store.State(), idleInterval
-		if claims := h.claims(state); len(claims) > 0 || !clean {
-			err := h.apply(claims)
-			if err != nil {
-				h.Log.Warn("failed to update virtual IPs; will retry", "error", err)
+// Controller returns the host controller that keeps the addresses in line with the store, which must have caught up.
+// Their defense is slow, so it has a key of its own.
+func (h *Holder) Controller() service.Controller {
+	h.unrepeated, h.reported = map[netip.Addr]int{}, map[string]time.Duration{}
+	defense, topic := service.Key{Name: "defense"}, raftstore.HostTopic(h.Host)
+	return service.Controller{
+		Name: "virtual-ips", Topics: []raftstore.Topic{topic}, MaxBackoff: checkInterval,
+		Keys: func(state *raftstore.State) service.Keys { return service.Keys{{}: state.Changed(topic), defense: 0} },
+		Reconcile: func(_ context.Context, key service.Key) (time.Duration, error) {
+			if key == defense {
+				return checkInterval, h.defend()
 			}
-			clean, interval = len(claims) == 0 && err == nil, checkInterval
-		}
-		waitCtx, cancel := context.WithTimeout(ctx, interval)
-		_, _ = h.Store.Wait(waitCtx, state.Index(), raftstore.HostTopic(h.Host)) // a timeout starts the next check
-		cancel()
+			return h.hold()
+		},
 	}
+}
+
+func (h *Holder) hold() (again time.Duration, err error) {
+	claims := h.claims(h.Store.State())
+	if len(claims) == 0 && h.clean {
+		return 0, nil
+	}
+	err = h.apply(claims)
+	h.clean = len(claims) == 0 && err == nil
+	return checkInterval, err
 }
 
 // apply adds and announces the claimed addresses, and removes pgctl's others. A failure affects only its address.
@@ -186,38 +194,34 @@ func forEachLink(present []address, claims []claim, do func(*net.Interface, []ne
 
 // defend announces an address again whenever another machine answers for it, typically a former holder that is cut
 // off from the Raft servers or whose daemon is down. It also records the events, which can block.
-func (h *Holder) defend(ctx context.Context) {
-	reported := map[string]time.Duration{}
-	report := func(c claim, severity model.Severity, kind, problem string) {
-		if at, ok := reported[kind+c.Address]; !ok || clock.SinceBoot()-at > conflictEventInterval {
-			reported[kind+c.Address] = clock.SinceBoot()
-			h.RecordEvent(model.Event{
-				Severity: severity, Cluster: c.cluster, Host: h.Host, Kind: kind,
-				Message: fmt.Sprintf("virtual IP %s on %s: %s", c.Address, h.Host, problem),
-			})
+func (h *Holder) defend() error {
+	claims := h.claims(h.Store.State())
+	if len(claims) == 0 || h.Store.Age() > maxStoreAge {
+		return nil
+	}
+	rivals, err := h.reannounce(claims)
+	h.mu.Lock()
+	failures := h.failures
+	h.mu.Unlock()
+	for _, c := range claims {
+		if owner, found := rivals[c.addr]; found {
+			h.report(c, model.SeverityWarning, "vip.conflict",
+				fmt.Sprintf("the machine with MAC address %s also answers for it; announced it again", owner))
+		}
+		if failure := failures[c.addr]; failure != nil {
+			h.report(c, model.SeverityError, "vip.failed", "cannot add the address: "+failure.Error())
 		}
 	}
-	for clock.Sleep(ctx, checkInterval) == nil {
-		claims := h.claims(h.Store.State())
-		if len(claims) == 0 || h.Store.Age() > maxStoreAge {
-			continue
-		}
-		rivals, err := h.reannounce(claims)
-		if err != nil {
-			h.Log.Warn("failed to check for other owners of virtual IPs", "error", err)
-		}
-		h.mu.Lock()
-		failures := h.failures
-		h.mu.Unlock()
-		for _, c := range claims {
-			if owner, found := rivals[c.addr]; found {
-				report(c, model.SeverityWarning, "vip.conflict",
-					fmt.Sprintf("the machine with MAC address %s also answers for it; announced it again", owner))
-			}
-			if failure := failures[c.addr]; failure != nil {
-				report(c, model.SeverityError, "vip.failed", "cannot add the address: "+failure.Error())
-			}
-		}
+	return err
+}
+
+func (h *Holder) report(c claim, severity model.Severity, kind, problem string) {
+	if at, ok := h.reported[kind+c.Address]; !ok || clock.SinceBoot()-at > conflictEventInterval {
+		h.reported[kind+c.Address] = clock.SinceBoot()
+		h.RecordEvent(model.Event{
+			Severity: severity, Cluster: c.cluster, Host: h.Host, Kind: kind,
+			Message: fmt.Sprintf("virtual IP %s on %s: %s", c.Address, h.Host, problem),
+		})
 	}
 }
 
@@ -236,8 +240,9 @@ func (h *Holder) reannounce(claims []claim) (rivals map[netip.Addr]net.HardwareA
 			return err
 		})
 	var due []claim
+	claims = slices.DeleteFunc(h.claims(h.Store.State()), idle) // it may have moved during the probe
 	h.mu.Lock()
-	for _, c := range slices.DeleteFunc(h.claims(h.Store.State()), idle) { // it may have moved during the probe
+	for _, c := range claims {
 		if _, contested := rivals[c.addr]; contested || h.unrepeated[c.addr] > 0 {
 			due = append(due, c)
 		}

@@ -22,6 +22,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/apitest"
 	"github.com/pgctl/pgctl/node/discovery/vip"
+	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
@@ -159,10 +160,11 @@ func (n *network) connect() {
 }
 
 // start runs a service until the returned function is called or the test ends.
-func (n *network) start(run func(context.Context)) (stop func()) {
+func (n *network) start(c service.Controller) (stop func()) {
 	ctx, cancel := context.WithCancel(n.Context())
 	var running sync.WaitGroup
-	running.Go(func() { run(ctx) })
+	runtime := &service.Runtime{Store: n.store, RecordEvent: func(model.Event) {}, Log: slog.Default()}
+	running.Go(func() { _ = runtime.Service(c).Run(ctx) })
 	stop = func() { cancel(); running.Wait() }
 	n.Cleanup(stop)
 	return stop
@@ -199,11 +201,11 @@ func (n *network) waitForOutcome(name, want string) {
 
 func (n *network) checkAllocation() {
 	allocator := vip.Allocator{
-		Store: n.store, Peers: n, Log: slog.New(slog.DiscardHandler),
+		Store: n.store, Peers: n,
 		HeartbeatAges: func() map[string]time.Duration { return map[string]time.Duration{"here": 0} },
 		LiveStatus:    func(string) []api.LiveStatus { return nil },
 	}
-	defer n.start(func(ctx context.Context) { _ = allocator.Run(ctx) })()
+	defer n.start(allocator.Allocation())()
 	n.ipIn(n.rival, "address add "+n.cidr(10)+" dev eth0")
 	pool := model.VirtualIPPool{Name: "p", Subnet: n.subnet, First: n.address(10), Last: n.address(11)}
 	n.apply(raftstore.AddVirtualIPPool{Pool: pool})
@@ -249,7 +251,7 @@ func (n *network) checkMoves() {
 	events := make(chan model.Event, 10)
 	startHolder := func() func() {
 		record := func(e model.Event) { events <- e }
-		return n.start((&vip.Holder{Host: "here", Store: n.store, RecordEvent: record, Log: slog.Default()}).Run)
+		return n.start((&vip.Holder{Host: "here", Store: n.store, RecordEvent: record, Log: slog.Default()}).Controller())
 	}
 
 	misdirect()

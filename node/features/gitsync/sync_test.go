@@ -9,6 +9,7 @@ import (
 	"encoding/pem"
 	"fmt"
 	"log"
+	"log/slog"
 	"net"
 	"net/http"
 	"os"
@@ -25,6 +26,7 @@ import (
 	"github.com/pgctl/pgctl/node/features/gitsync"
 	"github.com/pgctl/pgctl/node/features/gitsync/fetch"
 	"github.com/pgctl/pgctl/node/server"
+	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
@@ -257,7 +259,8 @@ func TestSilentServer(t *testing.T) {
 	defer wg.Wait()
 	defer cancel()
 	context.AfterFunc(ctx, func() { _ = listener.Close() })
-	wg.Go(func() { _ = f.Syncer.Run(ctx) })
+	runtime := &service.Runtime{Store: f.Store, RecordEvent: func(model.Event) {}, Log: slog.Default()}
+	wg.Go(func() { _ = runtime.Service(f.Syncer.Controller()).Run(ctx) })
 
 	// With SSH, only the limit of the whole fetch ends the wait.
 	_, key, _ := ed25519.GenerateKey(nil) // cannot fail

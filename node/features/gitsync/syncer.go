@@ -7,7 +7,6 @@ package gitsync
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -16,6 +15,7 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/semaphore"
 	"golang.org/x/time/rate"
 
 	"github.com/pgctl/pgctl/api"
@@ -24,6 +24,7 @@ import (
 	"github.com/pgctl/pgctl/node/features/gitsync/fetch"
 	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/node/server"
+	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
@@ -33,7 +34,7 @@ const (
 	maxParallel = 3                // teams whose sources are checked at the same time
 	passTimeout = 10 * time.Minute // what remains is applied by the next pass
 	maxBackoff  = 5 * time.Minute  // between attempts to read a repository, unless the interval is longer
-	maxCached   = 32 << 20         // bytes of the files of all sources; others are fetched for each pass
+	maxCached   = 32 << 20         // bytes, shared equally; a source that needs more is fetched for each pass
 )
 
 // Syncer synchronizes the git sources.
@@ -46,8 +47,7 @@ type Syncer struct {
 
 // progress is what the Raft leader remembers about a source between passes.
 type progress struct {
-	revision uint64 // of the source; the other fields are reset when it changes
-	due      time.Time
+	revision uint64         // of the source; the other fields are reset when it changes
 	failures int            // consecutive failures to read the repository
 	snapshot fetch.Snapshot // the files of the last pass, if they fit into the cache
 	// settled is the commit that the last pass applied without errors, and index the store index at its start.
@@ -55,121 +55,48 @@ type progress struct {
 	index   uint64
 }
 
-// Run synchronizes the sources until ctx is canceled. It must run only on the Raft leader. Each team has its own
-// queue, so that repositories which do not respond hold up no other team.
-func (s *Syncer) Run(ctx context.Context) error {
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	ctx, fail := context.WithCancelCause(ctx)
-	defer fail(nil)
-	writes, slots := rate.NewLimiter(writeRate, writeBurst), make(chan struct{}, maxParallel)
-	stops := map[string]context.CancelFunc{} // by team
-	for state := s.Store.State(); ; {
-		teams := teamsOf(state)
-		for team, stop := range stops {
-			if !teams[team] {
-				stop()
-				delete(stops, team)
-			}
-		}
-		for team := range teams {
-			if stops[team] != nil {
-				continue
-			}
-			teamCtx, stop := context.WithCancel(ctx)
-			stops[team] = stop
-			wg.Go(func() {
-				if err := s.follow(teamCtx, team, writes, slots); teamCtx.Err() == nil {
-					fail(err)
+// Controller returns the leader controller that synchronizes the sources. A team checks one source at a time, so that
+// its unresponsive repositories cannot take all slots.
+func (s *Syncer) Controller() service.Controller {
+	writes, slots := rate.NewLimiter(writeRate, writeBurst), semaphore.NewWeighted(maxParallel)
+	var teams sync.Map // of *semaphore.Weighted
+	return service.Controller{
+		Name: "git-sync", Keys: sources, Topics: []raftstore.Topic{raftstore.GitTopic},
+		New: func(key service.Key) service.Step {
+			p := &progress{}
+			return func(ctx context.Context) (time.Duration, error) {
+				source, _ := s.Store.State().GitSync(key.Name)
+				team, _ := teams.LoadOrStore(source.Config.Team, semaphore.NewWeighted(1))
+				for _, limit := range []*semaphore.Weighted{team.(*semaphore.Weighted), slots} {
+					if err := limit.Acquire(ctx, 1); err != nil {
+						return 0, err
+					}
+					defer limit.Release(1)
 				}
-			})
-		}
-		var err error
-		if state, err = s.Store.Wait(ctx, state.Index(), raftstore.GitTopic); err != nil {
-			return cmp.Or(context.Cause(ctx), err)
-		}
+				err := s.check(ctx, key.Name, p, writes)
+				p.trim(maxCached / max(1, len(sources(s.Store.State()))))
+				interval, _ := api.ParseDuration(source.Config.Interval, "interval") // validated when it was stored
+				return max(minInterval, interval, service.Backoff(p.failures+1, interval, maxBackoff)), err
+			}
+		},
 	}
 }
 
-// teamsOf returns the teams that have sources. Those without a team count as the team "".
-func teamsOf(state *raftstore.State) map[string]bool {
-	teams := map[string]bool{}
+func sources(state *raftstore.State) service.Keys {
+	keys := service.Keys{}
 	for source := range state.GitSyncs() {
-		teams[source.Config.Team] = true
+		keys[service.Key{Name: source.Config.Name}] = source.Revision
 	}
-	return teams
+	return keys
 }
 
-// follow synchronizes the sources of a team, one at a time, until ctx is canceled or the store fails.
-func (s *Syncer) follow(ctx context.Context, team string, writes *rate.Limiter, slots chan struct{}) error {
-	var known map[string]*progress
-	for ctx.Err() == nil {
-		state := s.Store.State()
-		var sync model.GitSync
-		if sync, known = earliest(state, team, known); sync.Config.Name == "" {
-			if _, err := s.Store.Wait(ctx, state.Index(), raftstore.GitTopic); err != nil {
-				return err
-			}
-			continue
-		}
-		p := known[sync.Config.Name]
-		if wait := time.Until(p.due); wait > 0 {
-			waitCtx, cancel := context.WithTimeout(ctx, wait)
-			_, err := s.Store.Wait(waitCtx, state.Index(), raftstore.GitTopic)
-			cancel()
-			if model.CodeOf(err) == model.CodeUnavailable {
-				return err
-			}
-			continue
-		}
-		select {
-		case slots <- struct{}{}:
-		case <-ctx.Done():
-			return nil
-		}
-		err := s.check(ctx, sync.Config.Name, p, writes)
-		<-slots
-		if err != nil {
-			return err
-		}
-		interval, _ := api.ParseDuration(sync.Config.Interval, "interval") // validated when it was stored
-		backoff := min(maxBackoff, min(interval, maxBackoff)<<min(p.failures, 8))
-		p.due = time.Now().Add(max(minInterval, interval, backoff))
-		trimCache(known, p, maxCached/len(teamsOf(state)))
+// trim drops the files if they exceed limit bytes.
+func (p *progress) trim(limit int) {
+	for _, f := range p.snapshot.Files {
+		limit -= len(f.Data)
 	}
-	return nil
-}
-
-// earliest returns the source of a team that is due first, if there is one, and the progress of all its sources.
-func earliest(
-	state *raftstore.State, team string, known map[string]*progress,
-) (first model.GitSync, all map[string]*progress) {
-	all = map[string]*progress{}
-	for sync := range state.GitSyncs() {
-		if sync.Config.Team != team {
-			continue
-		}
-		p := known[sync.Config.Name]
-		if p == nil || p.revision != sync.Revision {
-			p = &progress{revision: sync.Revision}
-		}
-		if all[sync.Config.Name] = p; first.Config.Name == "" || p.due.Before(all[first.Config.Name].due) {
-			first = sync
-		}
-	}
-	return first, all
-}
-
-// trimCache drops the files of latest if those of all sources exceed limit bytes.
-func trimCache(all map[string]*progress, latest *progress, limit int) {
-	size := 0
-	for _, p := range all {
-		for _, f := range p.snapshot.Files {
-			size += len(f.Data)
-		}
-	}
-	if size > limit {
-		latest.snapshot = fetch.Snapshot{}
+	if limit < 0 {
+		p.snapshot = fetch.Snapshot{}
 	}
 }
 
@@ -179,9 +106,11 @@ func (s *Syncer) check(ctx context.Context, name string, p *progress, writes *ra
 		return err
 	}
 	state := s.Store.State()
-	sync, _ := state.GitSync(name)
-	if sync.Revision != p.revision {
+	sync, exists := state.GitSync(name)
+	if !exists {
 		return nil
+	} else if sync.Revision != p.revision {
+		*p = progress{revision: sync.Revision}
 	}
 	known, settled := p.snapshot.Commit, p.settled != "" && !changedSince(state, p.index)
 	if settled {

@@ -11,12 +11,13 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/service"
+	"github.com/pgctl/pgctl/raftstore"
 )
 
 // Settings that enable the export. Their values are JSON strings with a URL; "off" disables the export.
@@ -32,7 +33,6 @@ const (
 	authFileName   = "log-export.auth" // next to pgctl.toml
 	batchSize      = 500
 	exportInterval = time.Second
-	maxBackoff     = time.Minute
 	sendTimeout    = 30 * time.Second
 )
 
@@ -78,13 +78,21 @@ type Exporter struct {
 	RecordEvent func(model.Event)
 }
 
-// Run exports until ctx is canceled. The destinations are independent of each other.
-func (e *Exporter) Run(ctx context.Context) {
-	var wg sync.WaitGroup
-	for key := range schemes {
-		wg.Go(func() { (&export{Exporter: e, key: key}).run(ctx) })
+// Controller returns the host controller that exports, with a key for each destination.
+func (e *Exporter) Controller() service.Controller {
+	return service.Controller{
+		Name: "log-export", Keys: destinations, Topics: []raftstore.Topic{raftstore.SettingsTopic}, New: e.open,
 	}
-	wg.Wait()
+}
+
+func destinations(state *raftstore.State) service.Keys {
+	keys := service.Keys{}
+	for key := range schemes {
+		if value := state.SettingValue(key); value != "" && value != `"off"` {
+			keys[service.Key{Name: key}] = service.Version(value)
+		}
+	}
+	return keys
 }
 
 // export is the state of the export to one destination.
@@ -95,39 +103,27 @@ type export struct {
 	saved     map[model.Incarnation]position
 }
 
-func (e *export) run(ctx context.Context) {
-	if text, err := os.ReadFile(e.positionFile()); err == nil && json.Unmarshal(text, &e.positions) != nil {
-		e.positions = nil
-		e.eventf(model.SeverityWarning, "logs.export.repeated", "%s is damaged; the logs are sent again",
-			e.positionFile())
+// open continues the export to a destination from the saved positions.
+func (e *Exporter) open(key service.Key) service.Step {
+	x := &export{Exporter: e, key: key.Name}
+	if text, err := os.ReadFile(x.positionFile()); err == nil && json.Unmarshal(text, &x.positions) != nil {
+		x.positions = nil
+		x.warnf("logs.export.repeated", "%s is damaged; the logs are sent again", x.positionFile())
 	}
-	var delay time.Duration
-	for failing := false; clock.Sleep(ctx, delay) == nil; {
-		more, err := e.round(ctx)
-		switch {
-		case ctx.Err() != nil:
-			return
-		case err != nil && !failing:
-			e.eventf(model.SeverityWarning, "logs.export.failed", "failed; will retry: %v", err)
-		case err == nil && failing:
-			e.eventf(model.SeverityInfo, "logs.export.recovered", "recovered")
+	return func(ctx context.Context) (time.Duration, error) {
+		more, err := x.round(ctx)
+		for more && clock.Sleep(ctx, exportInterval/100) == nil {
+			more, err = x.round(ctx)
 		}
-		switch failing = err != nil; {
-		case more:
-			delay = exportInterval / 100
-		case failing:
-			delay = min(max(2*delay, exportInterval), maxBackoff)
-		default:
-			delay = exportInterval
-		}
+		return exportInterval, err
 	}
 }
 
 func (e *export) positionFile() string { return filepath.Join(e.DataDir, e.key+".json") }
 
-func (e *export) eventf(severity model.Severity, kind, format string, args ...any) {
+func (e *export) warnf(kind, format string, args ...any) {
 	e.RecordEvent(model.Event{
-		Severity: severity, Kind: kind, Host: e.Reader.Host,
+		Severity: model.SeverityWarning, Kind: kind, Host: e.Reader.Host,
 		Message: fmt.Sprintf("%s on %s: ", e.key, e.Reader.Host) + fmt.Sprintf(format, args...),
 	})
 }
@@ -158,8 +154,7 @@ func (e *export) round(ctx context.Context) (more bool, err error) {
 			continue
 		}
 		if next[i.Incarnation], more = p.Next, more || p.More; p.Gap {
-			e.eventf(model.SeverityWarning, "logs.export.skipped",
-				"a log was rotated twice during the export; entries are missing")
+			e.warnf("logs.export.skipped", "a log was rotated twice during the export; entries are missing")
 		}
 	}
 	e.positions = next

@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -22,6 +23,7 @@ import (
 	"github.com/pgctl/pgctl/node/apitest"
 	"github.com/pgctl/pgctl/node/features/logs"
 	"github.com/pgctl/pgctl/node/server"
+	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
@@ -76,7 +78,8 @@ func TestExportResumes(t *testing.T) {
 			Reader: reader, DataDir: dir, ConfigDir: dir, RecordEvent: func(e model.Event) { events <- e },
 		}
 		var wg sync.WaitGroup
-		wg.Go(func() { exporter.Run(ctx) })
+		runtime := &service.Runtime{Store: store, RecordEvent: exporter.RecordEvent, Log: slog.Default()}
+		wg.Go(func() { _ = runtime.Service(exporter.Controller()).Run(ctx) })
 		return func() { cancel(); wg.Wait() }
 	}
 	awaitSaved := func() {
@@ -93,11 +96,11 @@ func TestExportResumes(t *testing.T) {
 
 	logs.AppendTo(t, log, logs.Numbered(0, 1200))
 	stop := start()
-	if e := <-events; e.Kind != "logs.export.failed" || !strings.Contains(e.Message, "503") {
+	if e := <-events; e.Kind != "controller.failing" || !strings.Contains(e.Message, "503") {
 		t.Errorf("event: %+v", e)
 	}
 	collector.SetStatus(http.StatusOK)
-	if e := <-events; e.Kind != "logs.export.recovered" {
+	if e := <-events; e.Kind != "controller.recovered" {
 		t.Errorf("event: %+v", e)
 	}
 	awaitSaved()

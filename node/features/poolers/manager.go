@@ -11,6 +11,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -19,16 +20,13 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
+	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/provision/pooler"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
-const (
-	// catchUpTimeout is how long a starting daemon without a Raft quorum leaves its poolers paused.
-	catchUpTimeout = 10 * time.Second
-	// sweepInterval is the time between attempts to stop a pooler that is no longer wanted.
-	sweepInterval = time.Minute
-)
+// catchUpTimeout is how long a starting daemon without a Raft quorum leaves its poolers paused.
+const catchUpTimeout = 10 * time.Second
 
 // Manager runs the poolers of one host. All exported fields are required.
 type Manager struct {
@@ -38,23 +36,24 @@ type Manager struct {
 	Store     *raftstore.Store
 	CaughtUp  <-chan struct{} // closed once Store has everything committed before the daemon started
 	// LiveStatus returns the reported status of a cluster's instances, or nil if it is unknown.
-	LiveStatus  func(cluster string) []api.LiveStatus
-	Passwords   func(ctx context.Context, cluster string) (map[string]string, error)
-	TLS         func(model.Incarnation) (cert, key, ca []byte, err error)
-	Version     func() string        // of PgBouncer
-	Clock       func() time.Duration // time since boot
-	RecordEvent func(model.Event)
-	Log         *slog.Logger
+	LiveStatus func(cluster string) []api.LiveStatus
+	Passwords  func(ctx context.Context, cluster string) (map[string]string, error)
+	TLS        func(model.Incarnation) (cert, key, ca []byte, err error)
+	Version    func() string        // of PgBouncer
+	Clock      func() time.Duration // time since boot
+	Log        *slog.Logger
 
 	mu      sync.Mutex
-	workers map[identity]*worker
+	workers map[int]*worker // by port, including ports that were used before; nil until the store has caught up
+	steps   map[service.Key]service.Step
+	wakeup  chan struct{} // signals a change of some worker's wakes
 
 	// outcomes holds the result of the last attempt, "" for success, by identity for poolers and by incarnation for the
 	// primary's lookup function.
 	outcomes sync.Map
 }
 
-// identity names a pooler on this host.
+// identity names a pooler on this host. It has only a port if no pooler should run there.
 type identity struct {
 	cluster string
 	service model.Service
@@ -62,28 +61,19 @@ type identity struct {
 	user    model.OSUser
 }
 
-// Run starts, steers and stops the poolers until ctx is canceled. It leaves them running when it returns.
-func (m *Manager) Run(ctx context.Context) {
-	if !m.awaitState(ctx) {
-		return
-	}
-	defer m.setWorkers(ctx, nil)
-	for ctx.Err() == nil {
-		state := m.Store.State()
-		wanted := m.wanted(state)
-		m.setWorkers(ctx, wanted)
-		for _, port := range m.Processes.Ports() {
-			if slices.ContainsFunc(wanted, func(id identity) bool { return id.port == port }) {
-				continue
-			}
-			if err := (pooler.Process{Host: m.Processes, Port: port}).Remove(ctx); err != nil {
-				m.Log.Warn("failed to stop a pooler that is no longer needed; will retry", "port", port, "error", err)
-			}
+// Service returns the service that starts, steers and stops the poolers. It leaves them running when it ends.
+func (m *Manager) Service(runtime *service.Runtime) service.Service {
+	m.wakeup = make(chan struct{}, 1)
+	s := runtime.Service(service.Controller{
+		Name: "poolers", Keys: m.keys, Topics: []raftstore.Topic{raftstore.HostTopic(m.Name)},
+		Wake: func() <-chan struct{} { return m.wakeup }, Reconcile: m.reconcile, MaxBackoff: maxBackoff,
+	})
+	return service.Service{Name: s.Name, Run: func(ctx context.Context) error {
+		if !m.awaitState(ctx) {
+			return nil
 		}
-		waitCtx, cancel := context.WithTimeout(ctx, sweepInterval)
-		_, _ = m.Store.Wait(waitCtx, state.Index(), raftstore.HostTopic(m.Name)) // a timeout starts the next sweep
-		cancel()
-	}
+		return s.Run(ctx)
+	}}
 }
 
 // awaitState waits until the store can be acted on. If that takes long, it ends the pauses that the previous daemon
@@ -105,10 +95,16 @@ func (m *Manager) awaitState(ctx context.Context) bool {
 	}
 }
 
-// wanted returns the poolers that should run on this host.
-func (m *Manager) wanted(state *raftstore.State) (all []identity) {
+// wanted returns what should run on each port that is or was in use on this host. The caller holds m.mu.
+func (m *Manager) wanted(state *raftstore.State) map[int]identity {
+	all := map[int]identity{}
+	for _, port := range slices.AppendSeq(m.Processes.Ports(), maps.Keys(m.workers)) {
+		all[port] = identity{port: port}
+	}
 	for i := range state.InstancesOf(m.Name) {
-		all = append(all, beside(state, i)...)
+		for _, id := range beside(state, i) {
+			all[id.port] = id
+		}
 	}
 	return all
 }
@@ -120,9 +116,9 @@ func beside(state *raftstore.State, i model.Instance) (all []identity) {
 		!slices.Contains(c.Spec.Pooler.Neighbors(slices.Collect(state.Instances(c.Name))), i) {
 		return nil
 	}
-	for _, service := range []model.Service{model.ServicePooler, model.ServiceReplicaPooler} {
-		if port := c.PortOf(service); port != 0 {
-			all = append(all, identity{c.Name, service, port, c.OSUser})
+	for _, kind := range []model.Service{model.ServicePooler, model.ServiceReplicaPooler} {
+		if port := c.PortOf(kind); port != 0 {
+			all = append(all, identity{c.Name, kind, port, c.OSUser})
 		}
 	}
 	return all
@@ -166,26 +162,40 @@ func (m *Manager) recordOutcome(key any, err error) {
 	m.outcomes.Store(key, text)
 }
 
-// setWorkers starts and stops workers to match wanted, and wakes those that remain.
-func (m *Manager) setWorkers(ctx context.Context, wanted []identity) {
+// keys updates the workers, and returns a key for each piece of their work.
+func (m *Manager) keys(state *raftstore.State) service.Keys {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	next := map[identity]*worker{}
-	for id, w := range m.workers {
-		if slices.Contains(wanted, id) {
-			next[id] = w
-			w.wake()
-		} else {
-			w.stop()
-			m.outcomes.Delete(id)
-		}
+	keys, workers := service.Keys{}, map[int]*worker{}
+	m.steps = map[service.Key]service.Step{}
+	add := func(w *worker, name string, version uint64, step service.Step) {
+		key := service.Key{Cluster: w.id.cluster, Name: fmt.Sprintf("%s, port %d", name, w.id.port)}
+		keys[key], m.steps[key] = version, step
 	}
-	for _, id := range wanted {
-		if next[id] == nil {
-			next[id] = startWorker(ctx, m, id)
+	for port, id := range m.wanted(state) {
+		w := m.workers[port]
+		if w == nil || w.id != id {
+			w = newWorker(m, id, w)
 		}
+		if workers[port] = w; id.cluster == "" {
+			add(w, "removal", 0, w.remove)
+			continue
+		}
+		add(w, w.name, state.Changed(raftstore.ClusterTopic(id.cluster))+w.wakes.Load(), w.reconcile)
+		add(w, "credentials of "+w.name, uint64(id.user), w.refreshSecrets)
 	}
-	m.workers = next
+	m.workers = workers
+	return keys
+}
+
+func (m *Manager) reconcile(ctx context.Context, key service.Key) (time.Duration, error) {
+	m.mu.Lock()
+	step := m.steps[key]
+	m.mu.Unlock()
+	if step == nil { // the key has just disappeared
+		return 0, nil
+	}
+	return step(ctx)
 }
 
 // Pause serves node.MethodPausePoolers. It fails with model.CodeUnavailable if the daemon is still starting.
@@ -193,8 +203,8 @@ func (m *Manager) Pause(ctx context.Context, _ string, request node.PoolerPause)
 	var affected []*worker
 	m.mu.Lock()
 	started := m.workers != nil
-	for id, w := range m.workers {
-		if id.cluster == request.Cluster && (id.service == model.ServiceReplicaPooler || !request.ReplicaOnly) {
+	for _, w := range m.workers {
+		if w.id.cluster == request.Cluster && (w.id.service == model.ServiceReplicaPooler || !request.ReplicaOnly) {
 			affected = append(affected, w)
 		}
 	}

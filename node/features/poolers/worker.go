@@ -47,22 +47,33 @@ type worker struct {
 	id      identity
 	name    string // CLUSTER-pooler or CLUSTER-pooler-repl, like the operator's deployments
 	process pooler.Process
-	wakeup  chan struct{}
-	stop    func()      // returns when the goroutines have exited
-	reload  atomic.Bool // PgBouncer may not have loaded the current files
+	wakes   atomic.Uint64 // counts the requests to reconcile at once
+	reload  atomic.Bool   // PgBouncer may not have loaded the current files
 
-	control   sync.Mutex // serializes commands to PgBouncer and guards the fields below
+	// These are used only by refreshSecrets.
+	passwords    map[string]string
+	fetchedIndex uint64
+	fetchedAt    time.Duration
+
+	// control serializes commands to PgBouncer and guards the fields below. Successive workers of a port share it, and
+	// check their context after locking it, so that one never acts after its successor.
+	control   *sync.Mutex
 	state     state
 	epoch     model.Epoch      // in which PgBouncer was last reloaded
 	resources *model.Resources // as last applied
 	mayBeHeld bool             // PgBouncer may be paused
 }
 
-func startWorker(ctx context.Context, m *Manager, id identity) *worker {
+// newWorker returns the worker for id, which takes over the port from previous unless that is nil.
+func newWorker(m *Manager, id identity, previous *worker) *worker {
 	w := &worker{
-		Manager: m, id: id, name: id.cluster + "-pooler", wakeup: make(chan struct{}, 1), mayBeHeld: true,
+		Manager: m, id: id, name: id.cluster + "-pooler", control: new(sync.Mutex), mayBeHeld: true,
 		process: pooler.Process{Host: m.Processes, Port: id.port, User: id.user},
 	}
+	if previous != nil {
+		w.control = previous.control
+	}
+	m.outcomes.Delete(id)
 	if id.service == model.ServiceReplicaPooler {
 		w.name += "-repl"
 	}
@@ -71,55 +82,25 @@ func startWorker(ctx context.Context, m *Manager, id identity) *worker {
 	if p := w.state.Pause; p != nil {
 		p.Until = min(p.Until, m.Clock()+maxPause)
 	}
-	ctx, cancel := context.WithCancel(ctx)
-	var running sync.WaitGroup
-	running.Go(func() { w.run(ctx) })
-	running.Go(func() { w.refreshSecrets(ctx) })
-	w.stop = func() { cancel(); running.Wait() }
 	return w
 }
 
 func (w *worker) wake() {
+	w.wakes.Add(1)
 	select {
 	case w.wakeup <- struct{}{}:
 	default:
 	}
 }
 
-// run reconciles the pooler until ctx is canceled. It records an event when that starts or stops failing.
-func (w *worker) run(ctx context.Context) {
-	for backoff := time.Duration(0); ctx.Err() == nil; {
-		paused, err := w.reconcile(ctx)
-		delay := checkInterval
-		switch {
-		case ctx.Err() != nil:
-		case err != nil:
-			if backoff == 0 {
-				w.event(model.SeverityError, "pooler.failed", "failed: %v", err)
-			}
-			w.Log.Warn("failed to update a pooler; will retry", "pooler", w.name, "error", err)
-			backoff = min(max(2*backoff, checkInterval/4), maxBackoff)
-			delay = backoff
-		case backoff > 0:
-			backoff = 0
-			w.event(model.SeverityInfo, "pooler.recovered", "has recovered")
-		}
-		if paused && err == nil {
-			delay = pausedPollInterval
-		}
-		select {
-		case <-ctx.Done():
-		case <-w.wakeup:
-		case <-time.After(delay):
-		}
+// remove stops the process on a port that no pooler needs.
+func (w *worker) remove(ctx context.Context) (time.Duration, error) {
+	w.control.Lock()
+	defer w.control.Unlock()
+	if ctx.Err() != nil {
+		return 0, ctx.Err()
 	}
-}
-
-func (w *worker) event(severity model.Severity, kind, format string, args ...any) {
-	w.RecordEvent(model.Event{
-		Severity: severity, Cluster: w.id.cluster, Host: w.Name, Kind: kind,
-		Message: fmt.Sprintf("%s on %s ", w.name, w.Name) + fmt.Sprintf(format, args...),
-	})
+	return 0, w.process.Remove(ctx)
 }
 
 func (w *worker) view() *view {
@@ -138,9 +119,12 @@ func (w *worker) view() *view {
 }
 
 // reconcile starts or repoints PgBouncer as needed, and then ends its pause if that is due.
-func (w *worker) reconcile(ctx context.Context) (paused bool, err error) {
+func (w *worker) reconcile(ctx context.Context) (again time.Duration, err error) {
 	w.control.Lock()
 	defer w.control.Unlock()
+	if ctx.Err() != nil {
+		return 0, ctx.Err()
+	}
 	v := w.view()
 	target, ready := v.route(w.id.service, w.state.Target)
 	if target.Name != "" && v.cluster.PortOf(w.id.service) == w.id.port && w.process.HasSecrets() {
@@ -155,7 +139,10 @@ func (w *worker) reconcile(ctx context.Context) (paused bool, err error) {
 		resumeErr := ignoreStopped(errors.Join(w.process.Resume(ctx), w.process.ResumeDatabases(ctx)))
 		w.mayBeHeld, err = resumeErr != nil, errors.Join(err, resumeErr)
 	}
-	return w.state.Pause != nil, err
+	if w.state.Pause != nil {
+		return pausedPollInterval, err
+	}
+	return checkInterval, err
 }
 
 func (w *worker) config(v *view, target model.Instance) pooler.Config {
@@ -287,36 +274,31 @@ func (w *worker) awaitIdle(ctx context.Context) error {
 }
 
 // refreshSecrets keeps the password and TLS files current. Fetching them can take seconds while a server is down, so
-// it is not part of reconcile.
-func (w *worker) refreshSecrets(ctx context.Context) {
-	var passwords map[string]string
-	var fetchedIndex uint64
-	var fetchedAt time.Duration
-	for delay := time.Duration(0); clock.Sleep(ctx, delay) == nil; {
-		s := w.Store.State()
-		var err error
-		// The periodic fetch corrects an answer from a server that was behind.
-		if index := s.Changed(raftstore.ClusterTopic(w.id.cluster)); index != fetchedIndex ||
-			w.Clock()-fetchedAt > passwordInterval {
-			fetchCtx, cancel := context.WithTimeout(ctx, passwordTimeout)
-			passwords, err = w.Passwords(fetchCtx, w.id.cluster)
-			fetchedIndex, fetchedAt = index, w.Clock()
-			cancel()
-		}
-		if err == nil {
-			err = w.writeSecrets(s, passwords)
-		}
-		if delay = secretsInterval; err != nil && ctx.Err() == nil {
-			w.Log.Info("failed to update a pooler's credentials; will retry", "pooler", w.name, "error", err)
-			fetchedIndex = 0
-		}
+// it is not part of reconcile. A failure is only logged: it is normal for a new cluster, and the old files still work.
+func (w *worker) refreshSecrets(ctx context.Context) (again time.Duration, err error) {
+	s := w.Store.State()
+	// The periodic fetch corrects an answer from a server that was behind.
+	if index := s.Changed(raftstore.ClusterTopic(w.id.cluster)); index != w.fetchedIndex ||
+		w.Clock()-w.fetchedAt > passwordInterval {
+		fetchCtx, cancel := context.WithTimeout(ctx, passwordTimeout)
+		defer cancel()
+		w.passwords, err = w.Passwords(fetchCtx, w.id.cluster)
+		w.fetchedIndex, w.fetchedAt = index, w.Clock()
 	}
+	if err == nil {
+		err = w.writeSecrets(ctx, s)
+	}
+	if err != nil && ctx.Err() == nil {
+		w.Log.Info("failed to update a pooler's credentials; will retry", "pooler", w.name, "error", err)
+		w.fetchedIndex = 0
+	}
+	return secretsInterval, nil
 }
 
 // writeSecrets gives PgBouncer the certificate of the instance beside it, which has the poolers' names and addresses.
-func (w *worker) writeSecrets(s *raftstore.State, passwords map[string]string) (err error) {
+func (w *worker) writeSecrets(ctx context.Context, s *raftstore.State) (err error) {
 	cluster, _ := s.Cluster(w.id.cluster)
-	secrets := pooler.Secrets{User: cluster.Spec.Pooler.User, Password: passwords[cluster.Spec.Pooler.User]}
+	secrets := pooler.Secrets{User: cluster.Spec.Pooler.User, Password: w.passwords[cluster.Spec.Pooler.User]}
 	if secrets.Password == "" {
 		return fmt.Errorf("role %q has no password yet", secrets.User)
 	}
@@ -331,6 +313,9 @@ func (w *worker) writeSecrets(s *raftstore.State, passwords map[string]string) (
 	}
 	w.control.Lock() // a reload must not see a key without its certificate
 	defer w.control.Unlock()
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
 	changed, err := w.process.WriteSecrets(secrets)
 	if changed {
 		w.reload.Store(true)

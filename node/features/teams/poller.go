@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/node/server"
+	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/provision/manifest"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -28,42 +28,52 @@ type Deps struct {
 	RecordEvent func(model.Event)
 }
 
-// Poll copies the members of all known teams from the teams API to the store until ctx is done. Run it on the Raft
-// leader. It asks about every team once per interval, and about a new team at once.
-func (d Deps) Poll(ctx context.Context) error {
-	var asked []string // in this interval
-	var last apiClient
-	var due time.Time
-	for ctx.Err() == nil {
-		state := d.Store.State()
-		period, _ := time.ParseDuration(interval.Get(state.SettingValue)) // validated
-		var ids []string
-		if directory := newDirectory(state); directory.api {
-			ids = slices.DeleteFunc(directory.known(), func(id string) bool { return manifest.CheckTeamID(id) != nil })
-		}
-		client, unusable := d.client(ctx, state)
-		if wait := time.Until(due); client != last || wait <= 0 || wait > period {
-			asked, last, due = nil, client, time.Now().Add(period)
-		}
-		pending := slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return contains(asked, id) })
-		if err := errors.Join(d.forgetOthers(ctx, state, ids), d.refreshAll(ctx, client, unusable, pending)); err != nil {
-			return err
-		}
-		asked = ids
-		waitCtx, cancel := context.WithDeadline(ctx, due)
-		_, err := d.Store.Wait(waitCtx, state.Index(),
-			raftstore.ClustersTopic, raftstore.SettingsTopic, raftstore.SecretsTopic, raftstore.TeamsTopic)
-		expired := waitCtx.Err() != nil
-		if cancel(); err != nil && !expired {
-			return err
-		}
+// Poller returns the leader controller that copies the members of all known teams from the teams API to the store. It
+// asks about every team once per interval, and at once if the team is new or the API's settings have changed.
+func (d Deps) Poller() service.Controller {
+	return service.Controller{
+		Name: "teams-api", Keys: pollKeys, Reconcile: d.poll, Workers: parallelRequests,
+		Topics: []raftstore.Topic{
+			raftstore.ClustersTopic, raftstore.SettingsTopic, raftstore.SecretsTopic, raftstore.TeamsTopic,
+		},
+	}
+}
+
+// polled returns the teams to ask the API about.
+func polled(state *raftstore.State) []string {
+	if directory := newDirectory(state); directory.api {
+		return slices.DeleteFunc(directory.known(), func(id string) bool { return manifest.CheckTeamID(id) != nil })
 	}
 	return nil
 }
 
-func contains(sorted []string, id string) bool {
-	_, found := slices.BinarySearch(sorted, id)
-	return found
+// pollKeys returns the polled teams, and the stored ones that are to be forgotten.
+func pollKeys(state *raftstore.State) service.Keys {
+	keys, get := service.Keys{}, state.SettingValue
+	for team := range state.Teams() {
+		keys[service.Key{Name: team.ID}] = 0
+	}
+	token, _ := state.NamedSecret("", secretRef(tokenSecret.Get(get)).Name)
+	version := service.Version(apiURL.Get(get), interval.Get(get), tokenSecret.Get(get), token.Revision)
+	for _, id := range polled(state) {
+		keys[service.Key{Name: id}] = version
+	}
+	return keys
+}
+
+// poll returns the errors of the store. Those of the API become the team's problem.
+func (d Deps) poll(ctx context.Context, key service.Key) (time.Duration, error) {
+	state, team := d.Store.State(), model.Team{ID: key.Name}
+	if !slices.Contains(polled(state), team.ID) {
+		_, err := server.Commit(ctx, d.Store, raftstore.DeleteTeam{ID: team.ID})
+		return 0, err
+	}
+	client, err := d.client(ctx, state)
+	if err == nil {
+		team.Members, team.Problem, err = client.members(ctx, team.ID)
+	}
+	period, _ := time.ParseDuration(interval.Get(state.SettingValue)) // validated
+	return period, d.record(ctx, team, err)
 }
 
 // client returns the configured client, or the reason why there is none.
@@ -82,37 +92,6 @@ func (d Deps) client(ctx context.Context, state *raftstore.State) (apiClient, er
 	return c, nil
 }
 
-func (d Deps) forgetOthers(ctx context.Context, state *raftstore.State, ids []string) error {
-	for team := range state.Teams() {
-		if contains(ids, team.ID) {
-			continue
-		}
-		if _, err := server.Commit(ctx, d.Store, raftstore.DeleteTeam{ID: team.ID}); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// refreshAll returns the errors of the store. Those of the API, or unusable, become the teams' problems.
-func (d Deps) refreshAll(ctx context.Context, client apiClient, unusable error, ids []string) error {
-	var wg sync.WaitGroup
-	errs, slots := make([]error, len(ids)), make(chan struct{}, parallelRequests)
-	for i, id := range ids {
-		slots <- struct{}{}
-		wg.Go(func() {
-			defer func() { <-slots }()
-			team, err := model.Team{ID: id}, unusable
-			if err == nil {
-				team.Members, team.Problem, err = client.members(ctx, id)
-			}
-			errs[i] = d.record(ctx, team, err)
-		})
-	}
-	wg.Wait()
-	return errors.Join(errs...)
-}
-
 // record stores the outcome of a request, unless it is already known.
 func (d Deps) record(ctx context.Context, team model.Team, failure error) error {
 	old, known := d.Store.State().Team(team.ID)
@@ -124,7 +103,7 @@ func (d Deps) record(ctx context.Context, team model.Team, failure error) error 
 		return nil
 	}
 	if _, err := server.Commit(ctx, d.Store, raftstore.PutTeam{Team: team}); err != nil {
-		return fmt.Errorf("team %s: %w", team.ID, err)
+		return err
 	}
 	event := model.Event{Severity: model.SeverityWarning, Kind: "team.problem", Message: team.Problem}
 	if team.Problem == "" {

@@ -3,6 +3,7 @@ package teams
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -15,6 +16,7 @@ import (
 	"github.com/pgctl/pgctl/model/settings"
 	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/node/server"
+	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/provision/manifest"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -195,7 +197,8 @@ func TestPoll(t *testing.T) {
 	defer wg.Wait()
 	defer cancel()
 	wg.Go(func() {
-		if err := f.Poll(ctx); err != nil && ctx.Err() == nil {
+		runtime := &service.Runtime{Store: f.Store, RecordEvent: f.RecordEvent, Log: slog.Default()}
+		if err := runtime.Service(f.Poller()).Run(ctx); err != nil && ctx.Err() == nil {
 			t.Error(err)
 		}
 	})

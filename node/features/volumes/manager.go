@@ -3,19 +3,21 @@
 // in plain directories.
 //
 // No agent waits for it: an instance is not opened until its volumes are mounted, and each instance has its own
-// goroutine here, so that a hanging disk affects no other.
+// key here, so that a hanging disk affects no other.
 package volumes
 
 import (
 	"context"
 	"errors"
 	"log/slog"
+	"maps"
 	"sync"
 	"time"
 
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/instance"
+	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/provision/volume"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -28,7 +30,7 @@ const (
 	watchInterval    = 30 * time.Second // the instance has no volume
 )
 
-// Manager is the host service that provides volumes.
+// Manager provides the volumes of one host.
 type Manager struct {
 	Host    string
 	Pools   map[string]volume.Pool
@@ -62,94 +64,46 @@ func (m *Manager) setUsage(instance string, usage []model.VolumeUsage) {
 	if m.usage == nil {
 		m.usage = map[string][]model.VolumeUsage{}
 	}
-	if m.usage[instance] = usage; usage == nil {
-		delete(m.usage, instance)
-	}
+	m.usage[instance] = usage
 }
 
-// scheduler runs the checks of all instances from one timer.
-type scheduler struct {
-	*Manager
-	schedules map[string]*schedule // by instance
-	sizes     sizeCache
-	finished  chan *schedule
-	running   sync.WaitGroup
-	wakeAt    time.Duration
-}
-
-// schedule tells when the next check of an instance is due. worker must not be read while busy is set.
-type schedule struct {
-	worker  *worker
-	busy    bool
-	dueAt   time.Duration
-	version uint64 // index of the cluster's last change when the last check began
-}
-
-// Run works until ctx is done. It mounts volumes without waiting for the store.
-func (m *Manager) Run(ctx context.Context) error {
-	l := &scheduler{
-		Manager: m, schedules: map[string]*schedule{}, sizes: newSizeCache(m.DirectorySizes), finished: make(chan *schedule),
-	}
-	defer l.running.Wait()
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	changed := make(chan struct{})
-	l.running.Go(func() { m.watchStore(ctx, changed) })
-	timer := time.NewTimer(watchInterval)
-	defer timer.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-changed:
-			if err := l.track(); err != nil {
-				return err
+// Controller returns the host controller that checks each instance. It mounts volumes even if the store is stale.
+func (m *Manager) Controller() service.Controller {
+	sizes := newSizeCache(m.DirectorySizes)
+	return service.Controller{
+		Name: "volumes", Keys: m.keys, Topics: []raftstore.Topic{raftstore.HostTopic(m.Host)},
+		Pause: fillingInterval, Resync: time.Minute,
+		New: func(key service.Key) service.Step {
+			w := newWorker(m, key.Name)
+			return func(ctx context.Context) (time.Duration, error) {
+				w.check(ctx, sizes)
+				return service.Aligned(w.interval), nil
 			}
-			l.startAll(ctx)
-		case <-timer.C:
-			l.startAll(ctx)
-		case s := <-l.finished:
-			s.busy, s.dueAt = false, alignedAfter(clock.SinceBoot(), s.worker.interval)
-			if _, _, assigned := m.assignment(s.worker.name); assigned || s.worker.interval < watchInterval {
-				l.startIfDue(ctx, s)
-			} else {
-				delete(l.schedules, s.worker.name)
-				m.setUsage(s.worker.name, nil)
-			}
-		}
-		timer.Reset(l.wakeAt - clock.SinceBoot())
+		},
 	}
 }
 
-func (l *scheduler) startAll(ctx context.Context) {
-	l.wakeAt = alignedAfter(clock.SinceBoot(), watchInterval)
-	for _, s := range l.schedules {
-		if !s.busy {
-			l.startIfDue(ctx, s)
+// keys returns the instances that are assigned to this host or have a volume on it, and forgets the usage of those that
+// have left. A key has no cluster, because it must stay the same when the instance is unassigned.
+func (m *Manager) keys(state *raftstore.State) service.Keys {
+	keys, assigned := service.Keys{}, map[string]bool{}
+	names, err := m.Volumes.Names()
+	if err != nil {
+		m.Log.Warn("failed to list the volumes of this host; will retry", "error", err)
+	}
+	for _, name := range names {
+		keys[service.Key{Name: instance.OfVolume(name)}] = 0
+	}
+	for i := range state.InstancesOf(m.Host) {
+		key := service.Key{Name: i.Name}
+		if keys[key], assigned[i.Name] = 0, true; len(names) > 0 || m.enforcesSizes() { // it may need a volume
+			keys[key] = state.Changed(raftstore.ClusterTopic(i.Cluster))
 		}
 	}
-}
-
-// startIfDue starts a check if its time has come, or if the cluster has changed and the instance may need a volume.
-func (l *scheduler) startIfDue(ctx context.Context, s *schedule) {
-	version := uint64(0)
-	if l.enforcesSizes() || s.worker.interval < watchInterval {
-		state := l.Store.State()
-		i, _ := state.Instance(s.worker.name)
-		version = state.Changed(raftstore.ClusterTopic(i.Cluster))
-	}
-	if clock.SinceBoot() < s.dueAt && (version == s.version || version == 0) {
-		l.wakeAt = min(l.wakeAt, s.dueAt)
-		return
-	}
-	s.busy, s.version = true, version
-	l.running.Go(func() {
-		s.worker.check(ctx, l.sizes)
-		select {
-		case l.finished <- s:
-		case <-ctx.Done():
-		}
-	})
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	maps.DeleteFunc(m.usage, func(name string, _ []model.VolumeUsage) bool { return !assigned[name] })
+	return keys
 }
 
 func (m *Manager) enforcesSizes() bool {
@@ -159,37 +113,6 @@ func (m *Manager) enforcesSizes() bool {
 		}
 	}
 	return false
-}
-
-// alignedAfter returns the next multiple of interval, so that all checks with one interval share a wakeup.
-func alignedAfter(now, interval time.Duration) time.Duration { return (now/interval + 1) * interval }
-
-// watchStore signals changes of this host's instances and their clusters.
-func (m *Manager) watchStore(ctx context.Context, changed chan<- struct{}) {
-	for ctx.Err() == nil {
-		index := m.Store.State().Index()
-		select {
-		case changed <- struct{}{}:
-		case <-ctx.Done():
-		}
-		// The loop ends with ctx. The pause merges the many changes of a failover.
-		_ = clock.Sleep(ctx, fillingInterval)
-		_, _ = m.Store.Wait(ctx, index, raftstore.HostTopic(m.Host))
-	}
-}
-
-// track adds the instances that are assigned to this host or have a volume on it.
-func (l *scheduler) track() error {
-	names, err := l.Volumes.Names()
-	for i := range l.Store.State().InstancesOf(l.Host) {
-		names = append(names, i.Name)
-	}
-	for _, name := range names {
-		if name = instance.OfVolume(name); l.schedules[name] == nil {
-			l.schedules[name] = &schedule{worker: newWorker(l.Manager, name)}
-		}
-	}
-	return err
 }
 
 func (m *Manager) assignment(name string) (model.Instance, model.Cluster, bool) {
@@ -210,7 +133,7 @@ func newSizeCache(measure func() map[string]map[model.VolumeKind]int64) sizeCach
 		mu.Lock()
 		defer mu.Unlock()
 		if now := clock.SinceBoot(); now >= validUntil {
-			sizes, validUntil = measure(), alignedAfter(now, watchInterval)
+			sizes, validUntil = measure(), now+service.Aligned(watchInterval)
 		}
 		return sizes[instance]
 	}

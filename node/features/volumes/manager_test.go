@@ -17,6 +17,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/apitest"
 	"github.com/pgctl/pgctl/node/instance"
+	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/provision/config"
 	"github.com/pgctl/pgctl/provision/volume"
 	"github.com/pgctl/pgctl/provision/volume/volumetest"
@@ -60,7 +61,8 @@ func newLoopFixture(t *testing.T) *fixture {
 func (f *fixture) start() (stop func()) {
 	ctx, cancel := context.WithCancel(f.Context())
 	done := make(chan error, 1)
-	go func() { done <- f.Manager.Run(ctx) }()
+	runtime := &service.Runtime{Store: f.Store, RecordEvent: f.RecordEvent, Log: f.Log}
+	go func() { done <- runtime.Service(f.Controller()).Run(ctx) }()
 	stop = sync.OnceFunc(func() { cancel(); f.must(<-done) })
 	f.Cleanup(stop)
 	return stop

@@ -14,6 +14,7 @@ import (
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/instance"
+	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/provision/volume"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -48,9 +49,9 @@ type volumeState struct {
 	used   int64
 	warned bool
 
-	err        error // of the last attempt
-	retryAt    time.Duration
-	retryDelay time.Duration
+	err      error // of the last attempt
+	retryAt  time.Duration
+	failures int // in a row
 
 	setAside      []string
 	setAsideBytes int64
@@ -97,21 +98,21 @@ func (w *worker) check(ctx context.Context, sizes sizeCache) {
 	}
 }
 
-// attempt calls reconcile, and backs off and records an event if it fails.
+// attempt calls reconcile, and backs off and records an event if it fails. The controller's backoff would also delay
+// the growth of the instance's other volume.
 func (w *worker) attempt(ctx context.Context, s *volumeState, caughtUp bool) {
 	limited, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	err := w.reconcile(limited, s, caughtUp)
-	if err != nil {
-		err = fmt.Errorf("%s volume: %w", s.kind, err)
-		s.retryDelay = min(max(2*s.retryDelay, time.Second), maxRetryDelay)
-	} else {
-		s.retryDelay = 0
+	if err == nil {
+		s.err, s.failures, s.retryAt = nil, 0, 0
+		return
 	}
-	if err != nil && s.err == nil && ctx.Err() == nil {
-		w.eventf(model.SeverityError, "volume.failed", "%s: %v; will retry", w.name, err)
+	s.err, s.failures = fmt.Errorf("%s volume: %w", s.kind, err), s.failures+1
+	s.retryAt = clock.SinceBoot() + service.Backoff(s.failures, time.Second, maxRetryDelay)
+	if s.failures == 1 && ctx.Err() == nil {
+		w.eventf(model.SeverityError, "volume.failed", "%s: %v; will retry", w.name, s.err)
 	}
-	s.err, s.retryAt = err, clock.SinceBoot()+s.retryDelay
 }
 
 // reconcile does what one volume needs. It creates and removes nothing on the basis of a stale store.
