@@ -14,6 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/internal/backoff"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -99,7 +100,7 @@ func (r *router) run(ctx context.Context) {
 	})()
 	var retry <-chan time.Time
 	var announced *api.Endpoints // the latest with a primary
-	for delay := minRetry; ; {
+	for failures := 0; ; {
 		select {
 		case <-ctx.Done():
 			return
@@ -114,9 +115,10 @@ func (r *router) run(ctx context.Context) {
 		}
 		err := r.publish(ctx, e, instances)
 		if retry = nil; err != nil {
-			retry, delay = time.After(delay), min(2*delay, maxPublishRetry)
+			failures++
+			retry = time.After(backoff.Delay(failures, minRetry, maxPublishRetry))
 		} else {
-			delay = minRetry
+			failures = 0
 		}
 		r.setResult(err)
 		if e.Primary != nil && (announced == nil || e.Epoch > announced.Epoch) {

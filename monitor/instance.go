@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/api/pgview"
+	"github.com/pgctl/pgctl/internal/backoff"
 	osprocess "github.com/pgctl/pgctl/provision/process"
 )
 
@@ -53,7 +54,7 @@ type instance struct {
 	session      *session // belongs to query while that is running
 	query        task[queryResult]
 	queryError   error
-	backoff      time.Duration
+	failures     int
 	retryAt      time.Time
 	statisticsAt time.Time
 	sizedAt      time.Time
@@ -176,7 +177,7 @@ func (i *instance) merge(r queryResult, now time.Time) {
 		i.postmaster = newProcess(r.postmaster)
 		i.postmaster.texts[colType], i.postmaster.queried = pgview.TypePostmaster, true
 		i.processes, i.changed = map[int]*process{r.postmaster: i.postmaster}, true
-		i.activeAt, i.statisticsAt, i.retryAt, i.backoff = now, time.Time{}, time.Time{}, 0
+		i.activeAt, i.statisticsAt, i.retryAt, i.failures = now, time.Time{}, time.Time{}, 0
 	}
 	if i.postmaster == nil || r.find {
 		return
@@ -198,14 +199,14 @@ func (i *instance) merge(r queryResult, now time.Time) {
 		return
 	}
 	if i.queryError = r.err; r.err != nil {
-		i.backoff = min(max(2*i.backoff, Interval/2), maxBackoff)
-		i.retryAt, i.statisticsAt = now.Add(i.backoff), time.Time{}
+		i.failures++
+		i.retryAt, i.statisticsAt = now.Add(backoff.Delay(i.failures, Interval/2, maxBackoff)), time.Time{}
 		for _, p := range i.processes {
 			p.stale = p != i.postmaster
 		}
 		return
 	}
-	i.backoff = 0
+	i.failures = 0
 	for _, activity := range r.activity {
 		if p := i.processes[activity.pid]; p != nil {
 			p.setActivity(activity)

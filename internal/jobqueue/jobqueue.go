@@ -11,6 +11,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/pgctl/pgctl/internal/backoff"
 )
 
 // Priority orders the waiting jobs. Lower values start first, and equal ones in the order of arrival.
@@ -75,7 +77,7 @@ func (q *Queue) Add(job Job) *Ticket {
 	q.added++
 	t := &Ticket{queue: q, number: q.added, job: job}
 	if job.Failures > 1 {
-		t.backoff = time.AfterFunc(min(time.Second<<min(job.Failures-2, 10), maxBackoff), func() {
+		t.backoff = time.AfterFunc(backoff.Delay(job.Failures-1, time.Second, maxBackoff), func() {
 			q.update(func() { t.backoff = nil })
 		})
 	}

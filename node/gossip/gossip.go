@@ -18,13 +18,14 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
+	"github.com/pgctl/pgctl/internal/backoff"
 	"github.com/pgctl/pgctl/model"
 )
 
 const (
 	// KeySize is the length of a gossip key in bytes (AES-256).
 	KeySize        = 32
-	minJoinBackoff = 200 * time.Millisecond
+	minJoinBackoff = 400 * time.Millisecond
 	maxJoinBackoff = 10 * time.Second
 	rejoinInterval = 30 * time.Second
 )
@@ -187,8 +188,7 @@ func splitIPPort(address string) (ip string, port int, err error) {
 // with backoff while this host is alone, and every rejoinInterval otherwise, which reunites the pool after a
 // partition in which both sides declared each other dead.
 func (g *Gossip) joinLoop(ctx context.Context) {
-	wait := minJoinBackoff
-	for {
+	for attempts := 1; ; attempts++ {
 		known := slices.Clone(g.config.Join)
 		for _, m := range g.Members() {
 			if m.Tags.Server && !slices.Contains(known, m.Address) {
@@ -205,7 +205,7 @@ func (g *Gossip) joinLoop(ctx context.Context) {
 				g.config.Log.Debug("failed to join gossip peer", "address", address, "error", text)
 			}
 		}
-		wait = min(2*wait, maxJoinBackoff)
+		wait := backoff.Delay(attempts, minJoinBackoff, maxJoinBackoff)
 		if g.list.NumMembers() > 1 {
 			wait = rejoinInterval
 		}

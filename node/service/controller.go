@@ -8,12 +8,12 @@ import (
 	"hash/maphash"
 	"log/slog"
 	"maps"
-	"math/rand/v2"
 	"sync"
 	"time"
 
 	"k8s.io/client-go/util/workqueue"
 
+	"github.com/pgctl/pgctl/internal/backoff"
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/raftstore"
@@ -298,13 +298,7 @@ func (l *loop) call(ctx context.Context, key Key, s *keyState) (again time.Durat
 	return s.step(ctx)
 }
 
-// Backoff returns the delay after a number of failures in a row: first, doubled for each further failure up to limit,
-// and then shortened at random by up to a quarter, so that hosts do not retry in step.
+// Backoff is [backoff.Delay], for work that retries on a schedule of its own.
 func Backoff(failures int, first, limit time.Duration) time.Duration {
-	delay := first
-	for n := 1; n < failures && delay < limit; n++ {
-		delay *= 2
-	}
-	delay = min(delay, limit)
-	return delay - rand.N(delay/4+1)
+	return backoff.Delay(failures, first, limit)
 }
