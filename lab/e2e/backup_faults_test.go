@@ -219,12 +219,17 @@ func (s *backupStory) checkDamagedBackup(s3 *faultyS3) {
 	if out := mustFail(t, "", "restore", s.name, "--as", "broken", "--wait"); !strings.Contains(out, "is damaged") {
 		t.Errorf("cloning a damaged backup:\n%s", out)
 	}
-	purgeCluster(t, "broken")
+	cancelActive(t, "broken", model.OpClone)
 	waitRemoved(t, "broken")
 	if out, err := s.restoreInPlace(); err == nil || !containsAll(out, []string{"is damaged", "faulty --undo"}) {
 		t.Errorf("restoring a damaged backup: %v\n%s", err, out)
 	}
 	s.mustRestoreInPlace("--undo")
+	if out, err := s.restoreInPlace(); err == nil {
+		t.Errorf("restoring a damaged backup again:\n%s", out)
+	}
+	cancelActive(t, s.name, model.OpRestore)
+	waitHealthy(t, s.name, 1)
 	s3.heal()
 	waitForResult(t, dsn(t, s.name), countNumbers, "200 up to 200")
 }

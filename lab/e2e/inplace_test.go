@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/model"
 )
 
 func (s *backupStory) insertUpTo(target string, n int) {
@@ -29,6 +30,19 @@ func (s *backupStory) mustRestoreInPlace(args ...string) string {
 		s.t.Fatalf("pgctl restore %v: %v\n%s", args, err, out)
 	}
 	return out
+}
+
+// cancelActive cancels the active operation of a kind in a cluster.
+func cancelActive(t *testing.T, cluster string, kind model.OperationKind) {
+	t.Helper()
+	all := getJSON[[]model.Operation](t, "operations", cluster)
+	for _, op := range all {
+		if op.Kind == kind && op.Active() {
+			mustRun(t, "operations", "cancel", fmt.Sprint(op.ID))
+			return
+		}
+	}
+	t.Fatalf("no %s is active: %+v", kind, all)
 }
 
 // instanceFiles counts the matches of pattern in the directories of a cluster's instances.
@@ -148,7 +162,7 @@ func TestRestoreInPlaceRepeatedly(t *testing.T) {
 		s.mustRestoreInPlace("--undo")
 		waitForResult(t, target, countNumbers, want)
 	}
-	waitHealthy(t, s.name, 1)
+	waitHealthy(t, s.name, 0)
 	mustRun(t, "switchover", s.name, "--wait")
 	kept, _ := filepath.Glob(testbed.dir + "/*/data/instances/" + s.name + "-?/*.replaced")
 	for _, dir := range kept {

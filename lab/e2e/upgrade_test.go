@@ -106,11 +106,7 @@ func TestMajorUpgrade(t *testing.T) {
 	}
 	// A canceled rehearsal leaves nothing behind, and can be retried.
 	awaitUpgrade(t, s.name, model.UpgradeRehearsing)
-	for _, op := range getJSON[[]model.Operation](t, "operations", s.name) {
-		if op.Kind == model.OpUpgrade {
-			mustRun(t, "operations", "cancel", fmt.Sprint(op.ID))
-		}
-	}
+	cancelActive(t, s.name, model.OpUpgrade)
 	waitHealthy(t, s.name, 1)
 	eventually(t, "the copy is removed", func() (bool, string) {
 		return instanceFiles(t, s.name, "*/rehearsal") == 0, "it is still there"
