@@ -2433,6 +2433,7 @@ components:
         message: {type: string, description: 'what was proven, or what is missing'}
         pending: {type: boolean, description: '`pending` is true if the obstacle ends by itself once the source has been shut down.'}
         hint: {type: string}
+        operation: {type: integer, description: of a cutover that was accepted}
     DNS:
       type: object
       description: DNS is the response to GET /v1/dns.
@@ -2890,6 +2891,7 @@ components:
         primary: {type: boolean, description: the move includes a switchover to `replacement`}
         warnings: {type: array, items: {type: string}}
         wait: {$ref: '#/components/schemas/Wait', description: set if the switchover waits for the maintenance window}
+        operation: {type: integer, description: 0 in the dry run of a new move}
     InstanceRef:
       type: object
       description: InstanceRef names an instance and its host.
@@ -2967,6 +2969,8 @@ components:
         guardError: {type: string, description: why no guard enforces the primary's lease}
         failsafePrimary: {type: string, description: primary whose failsafe check includes it}
         archived: {type: string, examples: [16/B374D848], description: end of the primary's archived WAL}
+        copied: {type: integer, description: '`copied` and `toCopy` are the bytes of a running base backup or restore. `toCopy` is an estimate.'}
+        toCopy: {type: integer}
         restartHeld: {type: boolean, description: '`restartHeld` is true if no change of the spec has caused `pendingRestart`, so that it waits for an operator.'}
         limitsRaised: {type: boolean, description: '`limitsRaised` is true while a standby keeps limits such as max_connections at its primary''s higher values.'}
         specError: {type: string, description: '`specError` is why revision `specErrorRevision` of the spec, or some of its parameters, cannot take effect.'}
@@ -3440,7 +3444,7 @@ components:
         summary: {type: string}
         steps: {type: array, items: {type: string}}
         revision: {type: integer, description: of the cluster}
-        origin: {type: string, description: the ID of the cluster's origin once the plan has been carried out}
+        operation: {type: integer, description: that carries it out; 0 in a dry run}
     RestoreRequest:
       type: object
       description: RestoreRequest is the body of POST /v1/clusters/{name}/restore, which replaces the data of an existing cluster.
@@ -3822,19 +3826,18 @@ components:
         tokens: {type: array, items: {$ref: '#/components/schemas/TokenEntry'}, description: sorted by name}
     Upgrade:
       type: object
-      description: Upgrade is the latest major version upgrade of a cluster. The version and parameters in Cluster.Spec are always those of the current data; until that is converted, the declared ones are kept here.
+      description: Upgrade is the latest major version upgrade of a cluster. The version and parameters in Cluster.Spec are always those of the current data; until that is converted, the declared ones are kept here. Its progress is in an Operation, which ends when the new primary accepts writes.
       required: [from, to, phase, revision, step, report]
       properties:
         from: {type: integer}
         to: {type: integer}
         parameters: {type: object, additionalProperties: {type: string}, description: for version `to`}
         tuned: {type: object, additionalProperties: {type: string}, description: see Cluster.Tuned}
-        phase: {type: string, enum: [checking, rehearsing, held, waiting, preparing, stopping, converting, analyzing, finishing, completed, rolling back, failed]}
+        phase: {type: string, enum: [checking, rehearsing, held, waiting, preparing, stopping, converting, analyzing, finishing, completed, rolling back, failed, canceled]}
         revision: {type: integer, description: 'store index of the last change, for compare-and-set'}
         instance: {type: string, description: '`instance` does the work of the phase, which was assigned to it in `epoch`. `step`, the store index at which one of the three last changed, identifies that work.'}
         epoch: {type: integer}
         step: {type: integer}
-        progress: {type: string}
         error: {type: string, description: why it failed or was rolled back}
         report: {$ref: '#/components/schemas/UpgradeReport'}
         accepted: {type: array, items: {type: string}, description: the losses that an operator has agreed to}
@@ -3851,6 +3854,7 @@ components:
         summary: {type: string}
         steps: {type: array, items: {type: string}}
         revision: {type: integer, description: of the cluster when the plan was made}
+        operation: {type: integer, description: of a retry or rollback; 0 in a dry run}
     UpgradeReport:
       type: object
       description: UpgradeReport is what the inspection of the primary and the rehearsal have found.
@@ -3964,7 +3968,7 @@ components:
       description: Wait is the reason why planned work does not begin yet.
       required: [for, message]
       properties:
-        for: {type: string, enum: [window, workers, failure, operation]}
+        for: {type: string, enum: [window, workers, failure, operation, cluster, operator]}
         until: {type: string, format: date-time, description: if it is known}
         cluster: {type: string, description: 'in which the change failed, unless it belongs to another team'}
         message: {type: string, description: completes a sentence that begins with "the restart"}
