@@ -7,13 +7,12 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/apitest"
 	"github.com/pgctl/pgctl/provision/pki"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
 func TestInstanceCertificateCoversOnlyItsCluster(t *testing.T) {
-	store, now := apitest.NewStore(t), time.Now()
+	store, now := NewStore(t), time.Now()
 	instance := model.Instance{Name: "shop-0", Cluster: "shop", Host: "db1", Incarnation: "shopaaa0"}
 	for _, command := range []raftstore.Command{
 		raftstore.PutHost{Host: model.Host{Name: "db1", Level: raftstore.Level}},

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/apitest"
 	"github.com/pgctl/pgctl/node/gossip"
 	"github.com/pgctl/pgctl/node/membership"
 	"github.com/pgctl/pgctl/provision/config"
@@ -44,7 +43,7 @@ func TestPostgresNeverGetsHostKey(t *testing.T) {
 	check(t, err)
 	defer members.Close()
 	p := &PostgresTLS{
-		Config: cfg, Identity: id, Log: log, Servers: &membership.Client{Store: apitest.NewStore(t), Gossip: members},
+		Config: cfg, Identity: id, Log: log, Servers: &membership.Client{Store: NewStore(t), Gossip: members},
 	}
 	if _, key, _, err := p.Credentials(); key != nil || model.CodeOf(err) != model.CodeUnavailable {
 		t.Errorf("without a certificate: got a key of %d bytes and error %v", len(key), err)

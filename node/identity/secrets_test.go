@@ -4,14 +4,16 @@ import (
 	"testing"
 
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/apitest"
 	"github.com/pgctl/pgctl/node/server"
 	pgconfig "github.com/pgctl/pgctl/provision/postgres/config"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
+// NewStore is apitest.NewStore. That package imports this one, so only the external test package can name it.
+var NewStore func(testing.TB) *raftstore.Store
+
 func TestHostOfLiveCloneGetsOnlyReplicationPassword(t *testing.T) {
-	s := &Secrets{IsServer: true, Store: apitest.NewStore(t)}
+	s := &Secrets{IsServer: true, Store: NewStore(t)}
 	commit := func(commands ...raftstore.Command) {
 		t.Helper()
 		_, err := server.Commit(t.Context(), s.Store, commands...)

@@ -9,14 +9,13 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/apitest"
 	"github.com/pgctl/pgctl/provision/pki"
 )
 
 // The role in a host certificate only records how the host was set up. The store's only server is db1.
 func TestCallerRoles(t *testing.T) {
 	var v Verifier
-	v.SetStore(apitest.NewStore(t))
+	v.SetStore(NewStore(t))
 	for subject, want := range map[string]model.Role{
 		"operator/x": model.Admin,
 		"server/db1": model.Operator,
