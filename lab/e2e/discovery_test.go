@@ -208,6 +208,11 @@ func (c findable) changeZoneAndPort(host string) {
 		events := mustRun(c.T, "events", "find")
 		return strings.Contains(events, "cannot serve the Patroni API"), events
 	})
+	_ = taken.Close()
+	eventually(c.T, "the freed port is used", func() (bool, string) {
+		events := mustRun(c.T, "events", "find")
+		return strings.Contains(events, fmt.Sprintf(":%d) on %s works again", c.port+3000, host)), events
+	})
 }
 
 // loseQuorum stops two Raft servers' daemons, and then that of the primary.

@@ -97,7 +97,8 @@ func (s *Service) listener(key service.Key) service.Step {
 		switch {
 		case err != nil:
 			failed = true
-			return 0, fmt.Errorf("%w; free the port or change the setting %s", err, SettingPortOffset)
+			return 0, fmt.Errorf("cannot serve the Patroni API of %s: %w; free the port or change the setting %s",
+				key.Instance, err, SettingPortOffset)
 		case failed: // return once, so that the controller learns of the recovery
 			failed = false
 			return time.Millisecond, listener.Close()
