@@ -438,8 +438,12 @@ func TestReportUnplaced(t *testing.T) {
 	if e := <-events; e.Kind != model.EventUnplaced {
 		t.Fatalf("got %+v", e)
 	}
-	if !i.c.isFree("shop") {
-		t.Error("the cluster is not evaluated while the event is being recorded")
+	// The round's other proposal may still be under way.
+	for deadline := time.Now().Add(time.Minute); !i.c.isFree("shop"); time.Sleep(time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Error("the cluster is not evaluated while the event is being recorded")
+			break
+		}
 	}
 	close(release)
 	for _, want := range []int{0, 1} {

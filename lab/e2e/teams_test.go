@@ -115,7 +115,7 @@ func checkDrop(t *testing.T) {
 	}
 	waitForSlots(t, "")
 	refused("role", "books_owner", "guild", "owner of database books")
-	refused("database", "books", "books", "does not match")
+	refused("database", "books", "guild", "does not match")
 	mustRun(t, "drop", "database", "guild", "books", "--confirm", "guild")
 	mustRun(t, "drop", "role", "guild", "books_owner", "--confirm", "guild")
 	mustRun(t, "password", "guild", "books_reader_user")
