@@ -27,6 +27,7 @@ type HealthView struct {
 	// Followed is the current data of the cluster that spec.standby.cluster names, if that is in the same team.
 	Followed *model.Generation
 
+	Operations  []model.Operation // that are active
 	Maintenance model.Maintenance
 	Now         time.Time // compared with the maintenance windows
 }
@@ -42,11 +43,11 @@ func Health(v HealthView) ClusterStatus {
 		status.Epoch, status.Phase = l.Epoch, l.Phase
 		status.Primary = h.name(l.Primary)
 	}
-	status.Maintenance = h.plannedWork()
+	status.Maintenance, status.Operations = h.plannedWork(), v.Operations
 	switch {
 	case v.Cluster.Deleted != nil:
 		left := FormatDuration(v.Cluster.Deleted.Keep - v.Cluster.Deleted.Kept.Truncate(time.Hour))
-		status.Health = LevelStopped
+		status.Health, status.Deleted = LevelStopped, true
 		status.Summary = "deleted; the data is kept for " + left + " more; pgctl undelete " + v.Cluster.Name +
 			" restores it"
 		h.checkStopped()
@@ -79,6 +80,15 @@ type healthChecker struct {
 }
 
 func (h *healthChecker) add(p Problem) { h.problems = append(h.problems, p) }
+
+// concerning runs check, and gives the problems that it finds a Concern.
+func (h *healthChecker) concerning(c Concern, check func()) {
+	known := len(h.problems)
+	check()
+	for n := known; n < len(h.problems); n++ {
+		h.problems[n].Concern = c
+	}
+}
 
 func (h *healthChecker) notes() (notes []string) {
 	for _, i := range h.Instances {
@@ -115,7 +125,7 @@ func (h *healthChecker) checkAll() {
 	}
 	h.checkVolumes()
 	h.checkRollback()
-	h.checkBackups()
+	h.concerning(ConcernOther, h.checkBackups)
 	switch l.Phase {
 	case model.Bootstrapping:
 		h.checkBootstrapping()
@@ -132,20 +142,20 @@ func (h *healthChecker) checkAll() {
 	}
 	for _, i := range h.Instances {
 		if i.Incarnation != l.Primary && i.Desired == model.DesiredRunning && l.Phase != model.Following {
-			h.checkStandby(i)
+			h.concerning(ConcernRedundancy, func() { h.checkStandby(i) })
 		}
 	}
 	if running := h.desiredRunning(); running < h.Cluster.Spec.Instances {
 		h.add(Problem{
 			Level:   LevelDegraded,
 			Message: fmt.Sprintf("%d of %d instances are placed", running, h.Cluster.Spec.Instances),
-			Reason:  h.Unplaced, Hint: h.placementHint(),
+			Reason:  h.Unplaced, Hint: h.placementHint(), Concern: ConcernRedundancy,
 		})
 	}
 	h.checkSpec()
 	if l.Paused {
 		h.add(Problem{
-			Level: LevelDegraded, Message: "automatic failover is paused",
+			Level: LevelDegraded, Message: "automatic failover is paused", Concern: ConcernOther,
 			Reason: "paused by an operator; a failed primary is not replaced until pgctl resume",
 		})
 	}
@@ -202,10 +212,9 @@ func (h *healthChecker) checkSteady() {
 	}
 	if !h.NoHeartbeats {
 		h.checkPrimary(primary)
-		h.checkArchive(primary)
-		h.checkVacuum(primary)
+		h.concerning(ConcernOther, func() { h.checkArchive(primary); h.checkVacuum(primary) })
 	}
-	h.checkRedundancy(primary)
+	h.concerning(ConcernRedundancy, func() { h.checkRedundancy(primary) })
 }
 
 // checkPrimary checks that a steady primary accepts connections and can commit.
@@ -253,7 +262,7 @@ func (h *healthChecker) checkPrimary(primary *model.Instance) {
 	case live.GuardError != "":
 		p.Level, p.Message = LevelDegraded, "no guard is watching primary "+primary.Name
 		p.Reason = live.GuardError + "; if the daemon hangs, PostgreSQL is not stopped when its lease expires"
-		p.Hint = "start pgctl-guard on host " + primary.Host
+		p.Hint, p.Concern = "start pgctl-guard on host "+primary.Host, ConcernOther
 	default:
 		return
 	}

@@ -28,6 +28,7 @@ func (h *healthChecker) plannedWork() *MaintenanceStatus {
 			causes.Add(i.PendingRestart, live.PendingRestart)
 		}
 	}
+	s.ForSpec = len(causes.Parameters) > 0
 	if s.Pending = causes.Describe(); len(s.Pending) > 0 {
 		s.Wait = m.RestartWait(c, causes, h.Now)
 		h.restartWaits = s.Wait != nil
@@ -40,6 +41,7 @@ func (h *healthChecker) plannedWork() *MaintenanceStatus {
 	}
 	if c.UpgradePending() && c.Upgrade.Active() {
 		s.Pending = append(s.Pending, fmt.Sprint("upgrade to PostgreSQL ", c.Upgrade.To))
+		s.ForSpec = true
 		s.Wait = cmp.Or(s.Wait, m.Wait(c, m.UpgradeRollout(c.Name), h.Now))
 	}
 	for _, r := range m.Rollouts {

@@ -19,14 +19,25 @@ func (h *healthChecker) checkSpec() {
 		if i.Desired == model.DesiredRemoved {
 			h.add(Problem{
 				Level: LevelDegraded, Message: i.Name + " is being removed", Instance: i.Name, Host: i.Host,
-				Reason: "it must leave the sync rule first", WaitingFor: h.refs(i.Incarnation),
+				Reason: "it must leave the sync rule first", WaitingFor: h.refs(i.Incarnation), Concern: ConcernRedundancy,
 			})
 			continue
 		}
-		known := slices.ContainsFunc(h.problems, func(p Problem) bool { return p.Instance == i.Name })
-		if p, ok := h.pendingChange(i); ok && !known {
+		known := func(p Problem) bool { return p.Instance == i.Name && p.Concern != ConcernOther }
+		if slices.ContainsFunc(h.problems, known) {
+			continue
+		}
+		work, hasWork := h.pendingWork(i)
+		change, hasChange := h.pendingChange(i)
+		add := func(p Problem) {
 			p.Level, p.Instance, p.Host, p.WaitingFor = LevelDegraded, i.Name, i.Host, h.refs(i.Incarnation)
 			h.add(p)
+		}
+		if hasChange && (!hasWork || change.Concern == ConcernSpec) {
+			add(change)
+		}
+		if hasWork {
+			add(work)
 		}
 	}
 	if l.Phase == model.Following { // the rest concerns writers
@@ -46,12 +57,12 @@ func (h *healthChecker) checkSpec() {
 		h.add(Problem{
 			Level:   LevelDegraded,
 			Message: fmt.Sprintf("the cluster has %d instances instead of %d", running, h.Cluster.Spec.Instances),
-			Reason:  "instances are removed one at a time",
+			Reason:  "instances are removed one at a time", Concern: ConcernRedundancy,
 		})
-	case l.NextRule != nil && len(h.problems) == 0:
+	case l.NextRule != nil && !slices.ContainsFunc(h.problems, func(p Problem) bool { return p.Concern != ConcernOther }):
 		h.add(Problem{
 			Level: LevelDegraded, Message: "the sync rule is changing", WaitingFor: h.refs(l.Primary),
-			Reason: "the primary has not confirmed the new rule yet",
+			Reason: "the primary has not confirmed the new rule yet", Concern: ConcernRedundancy,
 		})
 	}
 }
@@ -113,6 +124,34 @@ func (h *healthChecker) checkRollback() {
 	}
 }
 
+// pendingWork returns the first request that i has yet to carry out and that does not stem from the spec, if any.
+func (h *healthChecker) pendingWork(i *model.Instance) (Problem, bool) {
+	switch waits := h.switchoverWaits && i.Incarnation == h.Leadership.Primary; {
+	case i.Reinit:
+		return Problem{
+			Message: i.Name + " will be reinitialized", Concern: ConcernRedundancy,
+			Reason: "requested by an operator; it must leave the sync rule first",
+		}, true
+	case i.MoveTo != "" && !waits:
+		return Problem{
+			Message: i.Name + " is moving to " + i.MoveTo, Reason: "its replacement there must join first",
+			Hint: "to keep it on " + i.Host + ", run pgctl move " + i.Name + " --cancel", Concern: ConcernOther,
+		}, true
+	case slices.Contains(h.Drained, i.Host) && !waits:
+		return Problem{
+			Message: i.Name + " will move off " + i.Host + ", which is drained", Concern: ConcernOther,
+			Reason: "its replacement on another host must join first",
+			Hint:   "if this persists, no other host is eligible or has room: add one, or run pgctl host undrain " + i.Host,
+		}, true
+	case i.PendingRestart != "" && !h.restartWaits:
+		return Problem{
+			Message: i.Name + " will be restarted", Reason: "requested by an operator", Concern: ConcernOther,
+			Hint: "instances restart when the cluster is otherwise healthy, standbys first",
+		}, true
+	}
+	return Problem{}, false
+}
+
 // pendingChange returns the first change that i has yet to complete, if any.
 func (h *healthChecker) pendingChange(i *model.Instance) (Problem, bool) {
 	live := h.live[i.Incarnation]
@@ -120,27 +159,6 @@ func (h *healthChecker) pendingChange(i *model.Instance) (Problem, bool) {
 	switch l := h.Leadership; {
 	case reachable && i.Restart != live.Restarted:
 		return Problem{Message: i.Name + " is restarting", Reason: "a restart was requested"}, true
-	case i.Reinit:
-		return Problem{
-			Message: i.Name + " will be reinitialized",
-			Reason:  "requested by an operator; it must leave the sync rule first",
-		}, true
-	case i.MoveTo != "" && !(h.switchoverWaits && i.Incarnation == l.Primary):
-		return Problem{
-			Message: i.Name + " is moving to " + i.MoveTo, Reason: "its replacement there must join first",
-			Hint: "to keep it on " + i.Host + ", run pgctl move " + i.Name + " --cancel",
-		}, true
-	case slices.Contains(h.Drained, i.Host) && !(h.switchoverWaits && i.Incarnation == l.Primary):
-		return Problem{
-			Message: i.Name + " will move off " + i.Host + ", which is drained",
-			Reason:  "its replacement on another host must join first",
-			Hint:    "if this persists, no other host is eligible or has room: add one, or run pgctl host undrain " + i.Host,
-		}, true
-	case i.PendingRestart != "" && !h.restartWaits:
-		return Problem{
-			Message: i.Name + " will be restarted", Reason: "requested by an operator",
-			Hint: "instances restart when the cluster is otherwise healthy, standbys first",
-		}, true
 	case reachable && len(live.PendingRestart) > 0 && !live.RestartHeld && !h.restartWaits:
 		p := Problem{
 			Message: i.Name + " has a pending restart", Drift: true,
@@ -148,6 +166,7 @@ func (h *healthChecker) pendingChange(i *model.Instance) (Problem, bool) {
 		}
 		if p.Hint = "instances restart when the cluster is otherwise healthy, standbys first"; l.Paused {
 			p.Hint = "the instance restarts when automatic failover is resumed"
+			p.NeedsOperator = live.AppliedRevision >= h.Cluster.Revision
 		}
 		return p, true
 	case reachable && live.SpecError != "" && live.SpecErrorRevision >= h.Cluster.Revision:
@@ -169,19 +188,20 @@ func (h *healthChecker) pendingChange(i *model.Instance) (Problem, bool) {
 		return Problem{
 			Message: i.Name + " has a pending restart that no plan announced", Drift: true, NeedsOperator: true,
 			Reason: "changed by ALTER SYSTEM or an upgrade of pgctl: " + strings.Join(live.PendingRestart, ", "),
-			Hint:   "run pgctl restart " + h.Cluster.Name + " --pending, or undo the change",
+			Hint:   "run pgctl restart " + h.Cluster.Name + " --pending, or undo the change", Concern: ConcernOther,
 		}, true
 	case l.Phase == model.Following:
 	case reachable && l.Mode == model.Lease && i.Incarnation != l.Primary && live.FailsafePrimary != l.Primary:
 		return Problem{
 			Message: i.Name + " is not a failover candidate yet",
-			Reason:  "the primary has not included it in its failsafe check yet",
+			Reason:  "the primary has not included it in its failsafe check yet", Concern: ConcernRedundancy,
 		}, true
 	case l.Mode == model.Quorum && i.Incarnation != l.Primary && i.Desired == model.DesiredRunning &&
 		!l.Rule.HasStandby(i.Incarnation) && h.Cluster.Spec.Acks() > 0 && !h.Cluster.Spec.Tags[i.Name].AsyncOnly() &&
 		!h.Cluster.Spec.Durability.AcrossDataCenters:
 		return Problem{
 			Message: i.Name + " is not a synchronous standby yet", Reason: "it has not been streaming long enough",
+			Concern: ConcernRedundancy,
 		}, true
 	}
 	return Problem{}, false

@@ -46,6 +46,7 @@ type MaintenanceStatus struct {
 	NextWindow time.Time `json:"nextWindow,omitzero"` // set unless Open
 
 	Pending []string    `json:"pending,omitempty"` // such as "restart for changed parameters: shared_buffers"
+	ForSpec bool        `json:"forSpec,omitempty"` // the manifest is not fully in effect without some of Pending
 	Running bool        `json:"running,omitempty"` // the work has begun
 	Wait    *model.Wait `json:"wait,omitempty"`    // why it has not
 	Failure string      `json:"failure,omitempty"` // holds back the same change in other clusters

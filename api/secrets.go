@@ -1,6 +1,10 @@
 package api
 
-import "time"
+import (
+	"time"
+
+	"github.com/pgctl/pgctl/model"
+)
 
 // Secret is a named set of keys and values. In JSON the values are base64, as in a Kubernetes Secret.
 type Secret struct {
@@ -42,6 +46,8 @@ type SecretsRequest struct {
 type SecretsResult struct {
 	Meta
 	Secrets []SecretPlan `json:"secrets"` // in the order of the request
+
+	Operations []model.OperationID `json:"operations,omitempty"` // they end when the changed passwords are in effect
 }
 
 // SecretPlan describes the effect of storing a secret. It contains no values.

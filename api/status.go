@@ -1,6 +1,11 @@
 package api
 
-import "github.com/pgctl/pgctl/model"
+import (
+	"slices"
+	"strings"
+
+	"github.com/pgctl/pgctl/model"
+)
 
 // Level is the health of a cluster.
 type Level string
@@ -37,9 +42,11 @@ type ClusterStatus struct {
 	Backups      string      `json:"backups,omitempty"`      // see DescribeBackups
 	Volumes      string      `json:"volumes,omitempty"`      // use of the fullest enforced volume of each kind
 	NoHeartbeats bool        `json:"noHeartbeats,omitempty"` // based on the replicated state only
-	Notes        []string    `json:"notes,omitempty"`        // facts that deserve attention but do not affect Health
+	Deleted      bool        `json:"deleted,omitempty"`
+	Notes        []string    `json:"notes,omitempty"` // facts that deserve attention but do not affect Health
 
 	Maintenance *MaintenanceStatus `json:"maintenance,omitempty"` // nil without a window and without planned work
+	Operations  []model.Operation  `json:"operations,omitempty"`  // that have not ended, oldest first
 }
 
 // Problem is one reason why a cluster is not healthy.
@@ -51,10 +58,87 @@ type Problem struct {
 	Host       string        `json:"host,omitempty"`
 	WaitingFor []InstanceRef `json:"waitingFor,omitempty"` // instances whose return or progress would resolve it
 	Hint       string        `json:"hint,omitempty"`       // suggested action
+	Concern    Concern       `json:"concern,omitempty"`
 
 	Drift         bool `json:"drift,omitempty"`         // an instance's settings differ from the spec
 	NeedsOperator bool `json:"needsOperator,omitempty"` // waiting does not resolve it
 	SilentHost    bool `json:"silentHost,omitempty"`    // Instance is not the primary, and Host has stopped reporting it
+}
+
+// Concern tells whether a Problem keeps a manifest from being in effect.
+type Concern string
+
+// Values of Concern.
+const (
+	ConcernSpec       Concern = ""           // it does
+	ConcernRedundancy Concern = "redundancy" // it does as far as standbys and durability go
+	ConcernOther      Concern = "other"      // it does not, like a failed backup
+)
+
+// Outstanding returns what keeps the cluster's manifest from being in effect in PostgreSQL, or "". It fails if waiting
+// is of no use: with CodeRefused if an operator must act, and with CodeUnavailable for a maintenance window.
+//
+// If reloadOnly is set, the change in question needs only SQL or a reload on the instances that are running.
+func (c ClusterStatus) Outstanding(reloadOnly bool) (string, error) {
+	if c.Deleted {
+		return "", model.Errorf(model.CodeConflict, "cluster %s is deleted", c.Name)
+	}
+	problems := slices.DeleteFunc(slices.Clone(c.Problems), func(p Problem) bool {
+		return p.Concern == ConcernOther || p.Concern == ConcernRedundancy && reloadOnly
+	})
+	if at := slices.IndexFunc(problems, func(p Problem) bool { return !p.NeedsOperator }); at >= 0 {
+		return strings.TrimSuffix(problems[at].Message+": "+problems[at].Reason, ": "), nil
+	}
+	switch m := c.Maintenance; {
+	case c.NoHeartbeats:
+		return "this daemon has no heartbeat data; if that persists, connect to one listed by pgctl servers", nil
+	case len(problems) > 0:
+		p := problems[0]
+		return "", model.Errorf(model.CodeRefused, "%s: %s: %s", c.Name, p.Message, p.Reason).WithHint("%s", p.Hint)
+	case reloadOnly:
+		return "", nil
+	case m == nil || !m.ForSpec || m.Wait == nil:
+	case m.WaitsFor(model.WaitFailure):
+		return "", model.Errorf(model.CodeRefused, "%s: %s", c.Name, m.Summary).WithHint("%s", m.Hint(c.Name))
+	case m.WaitsFor(model.WaitWindow):
+		return "", model.Errorf(model.CodeUnavailable, "%s: the manifest is not fully in effect: pending work %s",
+			c.Name, m.Wait.Message).WithHint("%s", m.Hint(c.Name))
+	default:
+		return "pending work " + m.Wait.Message, nil
+	}
+	for _, op := range c.Operations {
+		switch {
+		case op.Kind != model.OpClone && op.Kind != model.OpUpgrade || c.Health == LevelStopped:
+		case op.Wait != nil && op.Wait.For == model.WaitOperator:
+			return "", op.Unfinished()
+		default:
+			return op.String() + ": " + op.Describe(), nil
+		}
+	}
+	return "", nil
+}
+
+// Outstanding is [ClusterStatus.Outstanding] for the named cluster, which may be gone.
+func (s Statuses) Outstanding(name string, reloadOnly bool) (string, error) {
+	return s.of(name).Outstanding(reloadOnly)
+}
+
+// Outcome describes a cluster whose manifest is in effect.
+func (s Statuses) Outcome(name string) string {
+	c := s.of(name)
+	if len(c.Problems) == 0 {
+		return c.Summary
+	}
+	return "the change is in effect; apart from that, " + c.Summary
+}
+
+func (s Statuses) of(name string) ClusterStatus {
+	for _, c := range s.Clusters {
+		if c.Name == name {
+			return c
+		}
+	}
+	return ClusterStatus{Name: name, Deleted: true}
 }
 
 // InstanceRef names an instance and its host.

@@ -3,6 +3,7 @@ package api
 import (
 	"cmp"
 	"encoding/json"
+	"slices"
 	"time"
 
 	"github.com/pgctl/pgctl/model"
@@ -41,6 +42,17 @@ type ClusterDetail struct {
 	Manifest   string            `json:"manifest"`  // the spec as YAML
 }
 
+// OpenPrimary returns the name of the primary or standby leader if a heartbeat of the last second shows it as open.
+func (d ClusterDetail) OpenPrimary() string {
+	for _, i := range d.Instances {
+		if l := d.Leadership; l != nil && l.Phase.Stable() && i.Incarnation == l.Primary && i.Live != nil &&
+			i.Live.Open && i.Live.AgeMs < 1000 && (i.Live.Role == RolePrimary || l.Phase == model.Following) {
+			return i.Name
+		}
+	}
+	return ""
+}
+
 // InstanceDetail is an instance with its last reported status.
 type InstanceDetail struct {
 	model.Instance
@@ -52,6 +64,8 @@ type InstanceDetail struct {
 type ChangeResult struct {
 	Meta
 	Message string `json:"message"`
+
+	Operation model.OperationID `json:"operation,omitempty"` // that carries out the change, if there is one
 }
 
 // ApplyResult is the response to POST /v1/apply.
@@ -77,6 +91,13 @@ type ClusterPlan struct {
 	// NewHosts are the hosts that would get the new instances now, sorted. A plan does not reserve them.
 	NewHosts []string `json:"newHosts,omitempty"`
 	DNSName  string   `json:"dnsName,omitempty"` // of the primary, whether or not a zone is configured
+}
+
+// ReloadOnly reports whether the plan changes a cluster in ways that need no more than SQL or a reload.
+func (p ClusterPlan) ReloadOnly() bool {
+	return p.Action == ActionChange && !slices.ContainsFunc(p.Changes, func(c Change) bool {
+		return c.Effect != EffectNone && c.Effect != EffectReload && c.Effect != EffectSQL
+	})
 }
 
 // Converted is the response to POST /v1/convert.
@@ -151,6 +172,8 @@ type Password struct {
 	Cluster  string `json:"cluster"`
 	User     string `json:"user"`
 	Password string `json:"password"`
+
+	Operation model.OperationID `json:"operation,omitempty"` // after a rotation: it ends when the password is in effect
 }
 
 // Hosts is the response to GET /v1/hosts.
@@ -269,6 +292,12 @@ type LiveStatus struct {
 	// SpecError is why revision SpecErrorRevision of the spec, or some of its parameters, cannot take effect.
 	SpecError         string `json:"specError,omitempty"`
 	SpecErrorRevision uint64 `json:"specErrorRevision,omitempty"`
+	// AppliedPasswords is the store index up to which a primary has set the passwords of the managed roles.
+	AppliedPasswords uint64 `json:"appliedPasswords,omitempty"`
+	// AppliedReplicationPassword is the same for a rotated replication password.
+	AppliedReplicationPassword uint64 `json:"appliedReplicationPassword,omitempty"`
+	// Assignment is the revision of the instance on which its agent acts.
+	Assignment uint64 `json:"assignment,omitempty"`
 	// LoginError is a setting that makes the logins of clients fail, but not those of pgctl.
 	LoginError string `json:"loginError,omitempty"`
 	// LastError is why the last attempt to create or start PostgreSQL failed.

@@ -69,6 +69,9 @@ func (o outcome) status(progress string) status {
 		p := o.health.Problems[0]
 		message = strings.TrimSuffix(fmt.Sprintf("%s: %s: %s", o.health.Health, p.Message, p.Reason), ": ")
 	}
+	if ops := o.health.Operations; message != "" && len(ops) > 0 { // without its progress, which would cause many writes
+		message += fmt.Sprintf("; %s is %s", ops[0], ops[0].Phase)
+	}
 	stuck := len(o.health.Problems) > 0 &&
 		!slices.ContainsFunc(o.health.Problems, func(p api.Problem) bool { return !p.NeedsOperator })
 	phase := phaseRunning

@@ -135,6 +135,9 @@ func (op Operation) Active() bool { return op.Phase == OpPending || op.Phase == 
 // Queued reports whether op waits for another operation. It cannot run until the store has cleared that wait.
 func (op Operation) Queued() bool { return op.Wait != nil && op.Wait.For == WaitOperation }
 
+// Scheduled reports whether op waits for the time that an operator has chosen.
+func (op Operation) Scheduled() bool { return op.Wait != nil && op.Wait.For == WaitSchedule }
+
 // Run returns op as running the step that the arguments describe.
 func (op Operation) Run(format string, args ...any) Operation {
 	op.Phase, op.Wait, op.Step = OpRunning, nil, fmt.Sprintf(format, args...)
@@ -163,6 +166,16 @@ func (op Operation) Fail(err error) Operation {
 func (op Operation) Cancel(format string, args ...any) Operation {
 	op.Phase, op.Error = OpCanceled, Errorf(CodeConflict, format, args...)
 	return op
+}
+
+// Unfinished returns the error of a command that does not wait until op can go on. op must have a Wait.
+func (op Operation) Unfinished() error {
+	code := CodeUnavailable
+	if op.Wait.For == WaitFailure || op.Wait.For == WaitOperator {
+		code = CodeRefused
+	}
+	return Errorf(code, "the %s of %s %s", op.Kind, op.Cluster, op.Wait.Message).
+		WithHint("operation %d continues; pgctl status %s shows how to proceed", op.ID, op.Cluster)
 }
 
 // String returns a phrase such as "operation 12 (backup)".

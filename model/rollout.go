@@ -15,8 +15,8 @@ const (
 	WorkUpgrade Work = "upgrade" // a major version upgrade
 )
 
-// Rollout is the progress of one kind of planned work in one cluster. The store has it only while the work is running,
-// has failed, or need not wait for its window.
+// Rollout admits one kind of planned work in one cluster; an Operation shows the progress. The store has it only while
+// the work is running, has failed, or need not wait for its window.
 type Rollout struct {
 	Cluster string `json:"cluster"`
 	Work    Work   `json:"work"`
@@ -168,8 +168,9 @@ const (
 	WaitFailure WaitCause = "failure" // the same change has failed in another cluster
 
 	WaitOperation WaitCause = "operation" // an earlier operation of the cluster has not ended
-	WaitCluster   WaitCause = "cluster"   // an instance or a host is not ready
+	WaitCluster   WaitCause = "cluster"   // an instance or a host is not ready, or the cluster is paused
 	WaitOperator  WaitCause = "operator"  // it is unlikely to proceed until an operator acts
+	WaitSchedule  WaitCause = "schedule"  // the time that an operator has chosen
 )
 
 // Err returns the refusal of an operation on a cluster that cannot wait for its window.

@@ -237,7 +237,7 @@ func (c *controller) reportRejection(cluster string, d *ha.Decision) {
 	if reason := c.node.rejections[cluster]; reason != nil {
 		delete(c.node.rejections, cluster)
 		d.Events = append(d.Events, model.Event{
-			Severity: model.SeverityWarning, Cluster: cluster, Kind: "schedule.refused",
+			Severity: model.SeverityWarning, Cluster: cluster, Kind: model.EventScheduleRefused,
 			Message: "scheduled operation was rejected: " + reason.Error(),
 		})
 	}

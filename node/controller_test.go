@@ -105,6 +105,8 @@ func (s *fakeStore) RecordRetention(_ context.Context, _ string, revision uint64
 	return nil
 }
 
+func (s *fakeStore) StartOperation(context.Context, model.Operation) error { return nil }
+
 func (s *fakeStore) SetRollout(_ context.Context, r model.Rollout, _ int, _ []model.Event) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -58,6 +58,10 @@ func (fakeState) TeamLimits(string) model.TeamLimits { return model.TeamLimits{}
 
 func (p fakeState) Maintenance() model.Maintenance { return p.maintenance }
 
+func (fakeState) Operations(string) []model.Operation {
+	return []model.Operation{{Kind: model.OpRestart, Phase: model.OpPending}}
+}
+
 func (p fakeState) Rollout(cluster string, work model.Work) (model.Rollout, bool) {
 	r := p.maintenance.Rollout(cluster, work)
 	return r, r.Revision != 0

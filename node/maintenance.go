@@ -207,7 +207,7 @@ func (c *controller) runScheduled(
 	next.Scheduled = nil
 	c.propose(ctx, name, func(timeoutCtx context.Context) error {
 		err := c.node.Proposer.SetLeadership(timeoutCtx, l, next, []model.Event{{
-			Severity: model.SeverityInfo, Cluster: name, Epoch: l.Epoch, Kind: "schedule.due",
+			Severity: model.SeverityInfo, Cluster: name, Epoch: l.Epoch, Kind: model.EventScheduleDue,
 			Message: fmt.Sprintf("starting scheduled %s", s.Task),
 		}})
 		if err != nil {
@@ -219,7 +219,7 @@ func (c *controller) runScheduled(
 			})
 			if err != nil {
 				c.node.RecordEvent(model.Event{
-					Severity: model.SeverityWarning, Cluster: name, Kind: "schedule.refused",
+					Severity: model.SeverityWarning, Cluster: name, Kind: model.EventScheduleRefused,
 					Message: "scheduled restart was skipped: " + err.Error(),
 				})
 			}
@@ -232,7 +232,7 @@ func (c *controller) runScheduled(
 			}
 			if reason != nil {
 				c.node.RecordEvent(model.Event{
-					Severity: model.SeverityWarning, Cluster: name, Kind: "schedule.refused",
+					Severity: model.SeverityWarning, Cluster: name, Kind: model.EventScheduleRefused,
 					Message: "scheduled switchover was skipped: " + reason.Error(),
 				})
 			}

@@ -37,6 +37,7 @@ type State interface {
 	TeamLimits(team string) model.TeamLimits
 	Maintenance() model.Maintenance
 	Rollout(cluster string, work model.Work) (model.Rollout, bool)
+	Operations(cluster string) []model.Operation
 	// Rooms returns what each host has and what is reserved of it. It reads every instance.
 	Rooms(pending ...model.Cluster) map[string]placement.Room
 	// Index returns the Raft log index of the snapshot.
@@ -79,6 +80,8 @@ type Proposer interface {
 	// SetRollout stores r, or removes it if it is not running, has not failed and has no waiver. Unless workers is 0,
 	// r cannot start while work is running in that many other clusters.
 	SetRollout(ctx context.Context, r model.Rollout, workers int, events []model.Event) error
+	// StartOperation records work that no request has started.
+	StartOperation(ctx context.Context, op model.Operation) error
 	// Purge permanently removes a deleted cluster.
 	Purge(ctx context.Context, cluster string) error
 }

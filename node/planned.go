@@ -51,6 +51,21 @@ func (c *controller) admitRestart(
 	return false, true
 }
 
+// recordRestart starts the operation for a restart that has none, because changed parameters have caused it or an
+// earlier attempt has failed. The restart does not wait for the record.
+func (c *controller) recordRestart(ctx context.Context, cluster string) {
+	key := "operation " + cluster
+	if !c.isFree(key) || slices.ContainsFunc(c.node.Store.State().Operations(cluster), func(op model.Operation) bool {
+		return op.Active() &&
+			(op.Kind == model.OpRestart && !op.Scheduled() || model.OpRestart.During(op.Kind) == model.AdmitNever)
+	}) {
+		return
+	}
+	c.propose(ctx, key, func(ctx context.Context) error {
+		return c.node.Proposer.StartOperation(ctx, model.Operation{Cluster: cluster, Kind: model.OpRestart})
+	})
+}
+
 // reviewRollout records the end or failure of a cluster's rollout. It reports whether there is such a change.
 func (c *controller) reviewRollout(
 	ctx context.Context, state State, cluster *model.Cluster, instances []model.Instance, v ha.View, plan restartPlan,

@@ -58,6 +58,9 @@ func (a *agent) buildReport(v ha.InstanceView, observed Observation, queued stri
 		activity.IncarnationLost, v.Leadership.Phase = standby.Lost(&v), model.Bootstrapping
 	}
 	report := ha.NewReport(v, observed, activity)
+	if report.Assignment = v.Self.Revision; a.op != nil {
+		report.Assignment = a.op.task.View.Self.Revision // the step may yet start PostgreSQL
+	}
 	if a.node.PoolerError != nil {
 		report.PoolerError = a.node.PoolerError(v.Self.Cluster)
 	}

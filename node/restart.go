@@ -86,6 +86,7 @@ func (c *controller) advanceRestart(
 	if next.Kind == rollout.Nothing {
 		return false
 	}
+	c.recordRestart(ctx, cluster.Name)
 	admitted, retry := c.admitRestart(ctx, state, &cluster, plan.causes)
 	if !admitted {
 		next = rollout.Decide(plan.repairs(v))

@@ -176,7 +176,10 @@ func (c DeleteCluster) apply(t *tx) error {
 	next.Restore = nil
 	t.dropRollouts(c.Name)
 	t.putCluster(&next)
-	return nil
+	if t.changeOperations(c.Name, model.OpDelete, func(op model.Operation) (model.Operation, bool) { return op, true }) {
+		return nil
+	}
+	return t.startOperation(model.Operation{Cluster: c.Name, Kind: model.OpDelete})
 }
 
 // AgeCluster adds By to the elapsed retention time of a deleted cluster.
@@ -225,6 +228,7 @@ type UndeleteCluster struct {
 	Name     string       `json:"name"`
 	Source   model.Source `json:"source,omitempty"`
 	TakeOver bool         `json:"takeOver,omitempty"`
+	Briefly  bool         `json:"briefly,omitempty"` // a DeleteCluster follows, so an ongoing deletion continues
 }
 
 func (UndeleteCluster) kind() string { return "cluster.undelete" }
@@ -246,6 +250,9 @@ func (c UndeleteCluster) apply(t *tx) error {
 	}
 	next := *old
 	next.Revision, next.Deleted, next.Source = t.index, nil, c.Source
+	t.changeOperations(c.Name, model.OpDelete, func(op model.Operation) (model.Operation, bool) {
+		return op.Cancel("the cluster was undeleted"), !c.Briefly
+	})
 	t.putCluster(&next)
 	return nil
 }

@@ -64,6 +64,9 @@ func (c SetInstances) apply(t *tx) error {
 	for _, next := range c.Put {
 		revision, host := uint64(0), ""
 		if old := find[model.Instance](t, instancesTable, instanceKey(c.Cluster, next.Name)); old != nil {
+			if err := t.recordRequests(*old, next); err != nil {
+				return err
+			}
 			revision, host = old.Revision, old.Host
 			t.touch(HostTopic(old.Host))
 		}

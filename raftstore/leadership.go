@@ -69,6 +69,9 @@ func (c SetLeadership) apply(t *tx) error {
 	}
 	t.put(leadershipsTable, &next)
 	t.touchCluster(name)
+	if old != nil {
+		t.recordLeadership(old, &next, c.Events)
+	}
 	// Compare the sync rule's primary: Leadership.Primary is also cleared by an election that the same instance wins.
 	if old != nil && old.Rule.Primary != next.Rule.Primary {
 		clearPendingRestart(t, name, old.Rule.Primary)

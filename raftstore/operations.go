@@ -13,8 +13,10 @@ import (
 )
 
 const (
-	maxActiveOperations = 32 // per cluster
+	maxActiveOperations = 32 // per cluster and kind
 	keptOperations      = 5  // that have ended, per cluster and kind
+	// keptAtLeast lets the commands that wait learn their results when many operations end at once.
+	keptAtLeast = time.Minute
 	// keptAfterPurge is how long the operations of a purged cluster remain, so that commands learn their results.
 	keptAfterPurge = time.Hour
 )
@@ -38,7 +40,7 @@ func (s *State) Operation(id model.OperationID) (model.Operation, bool) {
 }
 
 // Operations returns the operations of a cluster, or of all if cluster is "", oldest first. Of those that have ended,
-// the store keeps the last five of each kind.
+// the store keeps the last five of each kind, and more for a minute.
 func (s *State) Operations(cluster string) []model.Operation { return operationsOf(s.txn, cluster) }
 
 func operationsOf(txn *memdb.Txn, cluster string) []model.Operation {
@@ -110,7 +112,7 @@ func (t *tx) startOperation(op model.Operation) error {
 			t.putOperation(other, other.Cancel("%s took precedence", op))
 			_ = t.withdraw(other) // if it is too late, the checks of the new work decide
 		}
-		return replaced
+		return replaced || other.Kind != op.Kind
 	})
 	if len(active) >= maxActiveOperations {
 		return model.Errorf(model.CodeConflict, "cluster %s has %d operations in progress", op.Cluster, len(active)).
@@ -244,8 +246,11 @@ func (t *tx) putOperation(old, next model.Operation) {
 		ended := slices.DeleteFunc(operationsOf(t.txn, next.Cluster), func(op model.Operation) bool {
 			return op.Active() || op.Kind != next.Kind
 		})
-		if len(ended) >= keptOperations {
-			t.dropOperation(ended[0].ID)
+		for n, op := range ended {
+			if left := len(ended) - n; left >= keptOperations &&
+				(t.at.Sub(op.Finished) > keptAtLeast || left >= maxActiveOperations) {
+				t.dropOperation(op.ID)
+			}
 		}
 	}
 	next.Revision = t.index

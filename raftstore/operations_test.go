@@ -87,13 +87,13 @@ func TestQueuedOperations(t *testing.T) {
 func TestOperationsOutliveTheirClusterOnlyByID(t *testing.T) {
 	m := newTestFSM(t)
 	m.must(putCluster("a"))
-	for id := range model.OperationID(keptOperations + 2) {
+	for id := range model.OperationID(maxActiveOperations + 2) { // all within keptAtLeast
 		m.must(startOperation("a", model.OpBackup), CancelOperation{ID: id + 1})
 	}
-	if all := m.state().Operations("a"); len(all) != keptOperations || all[0].ID != 3 {
+	if all := m.state().Operations("a"); len(all) != maxActiveOperations || all[0].ID != 3 {
 		t.Fatalf("%+v", all)
 	}
-	m.must(DeleteCluster{Name: "a"}, startOperation("a", model.OpDelete))
+	m.must(DeleteCluster{Name: "a"})
 	id := m.state().LastOperation("a", model.OpDelete).ID
 	m.must(PurgeCluster{Name: "a"}, putCluster("a"))
 	if m.operation(id).Phase != model.OpSucceeded || len(m.state().Operations("a")) > 0 {

@@ -78,6 +78,13 @@ func (c PutRollout) apply(t *tx) error {
 	if next.Running && !m.HasWorker(next.Cluster) {
 		return model.Errorf(model.CodeConflict, "planned work is already running in %d clusters", c.Workers)
 	}
+	if next.Now && !old.Now { // a command that follows the restart must not give up on the window
+		t.changeOperations(next.Cluster, model.OpRestart, func(op model.Operation) (model.Operation, bool) {
+			waived := next.Work == model.WorkRestart && !op.Scheduled()
+			op.Wait = nil
+			return op, waived
+		})
+	}
 	next.Team = cluster.Team
 	t.putRollout(old, next)
 	return nil

@@ -65,6 +65,12 @@ func (c PutSecrets) apply(t *tx) error {
 		} else if !c.Replace && old.Ciphertext != nil {
 			continue
 		}
+		// The replication role's previous password is kept under a name that is no role's.
+		_, isLogin := model.ParseLogin(s.User)
+		if (c.Replace || c.IfUnchanged) && !bytes.Equal(s.Ciphertext, old.Ciphertext) &&
+			(isLogin || !strings.Contains(s.User, "/")) {
+			t.recordRotation(s)
+		}
 		s.Revision = t.index
 		t.put(secretsTable, &s)
 		t.touchCluster(s.Cluster)

@@ -13,6 +13,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/api/client/wait"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -32,7 +33,7 @@ func applyCommand() *cli.Command {
 		Description: withExamples(
 			"Prints the planned changes and applies them. Changes that disrupt connected applications\n"+
 				"require confirmation or --yes. Applying the same manifest again changes nothing. Restarts wait\n"+
-				"for the cluster's maintenance window, but --wait does not.",
+				"for the cluster's maintenance window; --wait then exits with status 7.",
 			"pgctl apply -f shop.yaml --wait",
 			"pgctl apply -f clusters/ --dry-run"),
 		Flags: slices.Concat([]cli.Flag{
@@ -215,8 +216,9 @@ func apply(ctx context.Context, s *session, _ []string) error {
 	if err := s.confirmDisruption(plans); err != nil {
 		return err
 	}
+	var stored api.SecretsResult
 	if secrets.hasChanges() {
-		if _, err := s.api.PutSecrets(ctx, secrets.secrets, false); err != nil {
+		if stored, err = s.api.PutSecrets(ctx, secrets.secrets, false); err != nil {
 			return err
 		}
 	}
@@ -231,24 +233,28 @@ func apply(ctx context.Context, s *session, _ []string) error {
 		}
 		done, index = append(done, result.Clusters...), result.Index
 	}
-	return s.followUp(ctx, done, index)
+	if err := s.followUp(ctx, done, index); err != nil || !s.Bool("wait") {
+		return err
+	}
+	return s.awaitPasswords(ctx, stored.Operations...)
 }
 
 // followUp carries out --now and --wait for the plans that were applied up to the given store index.
 func (s *session) followUp(ctx context.Context, done []api.ClusterPlan, index uint64) error {
-	after := map[string]uint64{}
+	changes := map[string]wait.Change{}
 	for n, p := range done {
-		after[p.Name] = index // skip the past events of unchanged clusters
-		if p.Action != api.ActionNone {
-			after[p.Name] = max(p.Revision, 1) - 1
+		change := wait.Change{Index: p.Revision, ReloadOnly: p.ReloadOnly()}
+		if p.Action == api.ActionNone {
+			change.Index = index // skip its past events
 		}
 		if p.Wait != nil && s.Bool("now") {
 			out, err := s.startNow(ctx, p.Name, "")
 			if err != nil {
 				return err
 			}
-			after[p.Name], done[n].Wait = out.Index, nil
+			change, done[n].Wait = wait.Change{Index: out.Index}, nil
 		}
+		changes[p.Name] = change
 		if p.Action != api.ActionNone && !s.Bool("wait") {
 			s.progressf("%s: applied; check progress with pgctl status %s", p.Name, p.Name)
 		}
@@ -258,10 +264,10 @@ func (s *session) followUp(ctx context.Context, done []api.ClusterPlan, index ui
 			return err
 		}
 	}
-	if !s.Bool("wait") || len(after) == 0 {
+	if !s.Bool("wait") {
 		return nil
 	}
-	return s.waiter().AllHealthy(ctx, after)
+	return s.waiter().Applied(ctx, changes)
 }
 
 // confirmDisruption asks for confirmation if a planned change would disrupt connected applications.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"flag"
 	"fmt"
@@ -9,14 +10,18 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/apitest"
+	"github.com/pgctl/pgctl/node/features"
+	"github.com/pgctl/pgctl/node/operations"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
@@ -34,6 +39,7 @@ func TestCommands(t *testing.T) {
 			w := apitest.New(t)
 			cfg := apitest.Start(t, w.Options())
 			env.Values["world"] = w
+			env.Defer(track(w))
 			env.Setenv("PGCTL_ADDRESS", cfg.Addresses[0])
 			env.Setenv("ADDRESS", cfg.Addresses[0])
 			env.Setenv("PGCTL_CA", cfg.CA)
@@ -61,6 +67,21 @@ func TestCommands(t *testing.T) {
 			},
 		},
 	})
+}
+
+// track keeps the operations up to date, as the Raft leader does, until stop is called.
+func track(w *apitest.Backend) (stop func()) {
+	c := operations.Tracker{Store: w.Store, LiveStatus: w.LiveStatus, Kinds: features.Operations()}.Controller()
+	ctx, cancel := context.WithCancel(context.Background())
+	var running sync.WaitGroup
+	running.Go(func() {
+		for clock.Sleep(ctx, 20*time.Millisecond) == nil {
+			for key := range c.Keys(w.Store.State()) {
+				_, _ = c.Reconcile(ctx, key) // the next round retries
+			}
+		}
+	})
+	return func() { cancel(); running.Wait() }
 }
 
 // changeWorld implements the script command "world", which modifies the installation.

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/urfave/cli/v2"
 
@@ -189,9 +190,12 @@ func serviceFileCommand() *cli.Command {
 func passwordCommand() *cli.Command {
 	return &cli.Command{
 		Name: "password", ArgsUsage: "NAME USER", Usage: "print or rotate a role's password",
+		Description: withExamples(
+			"With --rotate it prints the new password at once, and exits with status 0 when the primary has it.",
+			"pgctl password shop app --rotate"),
 		Flags: slices.Concat([]cli.Flag{
 			&cli.BoolFlag{Name: "rotate", Usage: "generate a new password first"},
-		}, clientFlags()),
+		}, passwordFlags(), clientFlags()),
 		BashComplete: completeClusters,
 		Action: clientAction("NAME USER", func(ctx context.Context, s *session, args []string) error {
 			get := s.api.Password
@@ -202,7 +206,27 @@ func passwordCommand() *cli.Command {
 			if err != nil {
 				return err
 			}
-			return s.print(out, func(w io.Writer) { fmt.Fprintln(w, out.Password) })
+			if err := s.print(out, func(w io.Writer) { fmt.Fprintln(w, out.Password) }); err != nil || !s.Bool("rotate") {
+				return err
+			}
+			return s.awaitPasswords(ctx, out.Operation)
 		}),
 	}
+}
+
+func passwordFlags() []cli.Flag {
+	return []cli.Flag{
+		&cli.BoolFlag{Name: "no-wait", Usage: "do not wait until a new password is in effect"},
+		&cli.DurationFlag{Name: "timeout", Value: time.Minute, Usage: "maximum `DURATION` to wait"},
+	}
+}
+
+// awaitPasswords waits for the operations that put new passwords into effect, unless --no-wait is given.
+func (s *session) awaitPasswords(ctx context.Context, ids ...model.OperationID) (err error) {
+	for _, id := range ids {
+		if err == nil && !s.Bool("no-wait") {
+			err = s.await(ctx, id)
+		}
+	}
+	return err
 }

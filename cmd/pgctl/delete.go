@@ -9,6 +9,7 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
+	"github.com/pgctl/pgctl/model"
 )
 
 func deleteCommand() *cli.Command {
@@ -43,7 +44,17 @@ func deleteCluster(ctx context.Context, s *session, args []string) error {
 		if !s.Bool("wait") {
 			return nil
 		}
-		return s.waiter().Healthy(ctx, name, detail.Index)
+		all, err := s.api.Operations(ctx, name, client.ReadOptions{})
+		id := model.OperationID(0)
+		for _, op := range all.Operations {
+			if op.Kind == model.OpDelete {
+				id = op.ID
+			}
+		}
+		if err != nil {
+			return err
+		}
+		return s.await(ctx, id)
 	}
 	claim := api.Claim{TakeOver: s.Bool("take-over")}
 	if err := detail.Cluster.CheckSource(claim.Source, claim.TakeOver); err != nil {
@@ -54,10 +65,7 @@ func deleteCluster(ctx context.Context, s *session, args []string) error {
 		return err
 	}
 	out, err := s.api.DeleteAs(ctx, claim, name, keep)
-	if err := s.printChanged(out, err); err != nil || !s.Bool("wait") {
-		return err
-	}
-	return s.waiter().Healthy(ctx, name, out.Index)
+	return s.followChange(ctx, out, err)
 }
 
 func undeleteCommand() *cli.Command {
@@ -69,7 +77,7 @@ func undeleteCommand() *cli.Command {
 			if err := s.printChanged(out, err); err != nil || !s.Bool("wait") {
 				return err
 			}
-			return s.waiter().Healthy(ctx, args[0], out.Index)
+			return s.awaitManifest(ctx, args[0], out.Index)
 		}),
 	}
 }

@@ -97,7 +97,7 @@ func (s *session) schedule(ctx context.Context, name string, request api.Mainten
 			WithHint("a scheduled operation ignores the maintenance window")
 	case at != "" && s.Bool("wait"):
 		return usageError("--at and --wait cannot be used together").At("wait").
-			WithHint("use pgctl events %s --follow to watch the operation", name)
+			WithHint("schedule it, and follow it with pgctl operations wait")
 	case s.Bool("cancel"):
 		request = api.MaintenanceRequest{Action: api.MaintenanceCancel}
 	case at != "":
@@ -110,14 +110,13 @@ func (s *session) schedule(ctx context.Context, name string, request api.Mainten
 	return s.submit(ctx, name, request)
 }
 
-// submit sends a maintenance request. With --wait it waits for the cluster to be healthy, which it is not
-// while the request is pending.
+// submit sends a maintenance request and follows its operation.
 func (s *session) submit(ctx context.Context, name string, request api.MaintenanceRequest) error {
 	out, err := s.api.RequestMaintenance(ctx, name, request)
-	if err := s.printChanged(out, err); err != nil || !s.Bool("wait") {
-		return err
+	if request.Action == api.MaintenanceCancel {
+		return s.printChanged(out, err)
 	}
-	return s.waiter().Healthy(ctx, name, out.Index)
+	return s.followChange(ctx, out, err)
 }
 
 // parseTime parses an RFC 3339 timestamp, or HH:MM as its next occurrence after now.

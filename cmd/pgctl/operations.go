@@ -12,6 +12,7 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
+	"github.com/pgctl/pgctl/api/client/wait"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -87,9 +88,31 @@ func (s *session) follow(ctx context.Context, id model.OperationID) error {
 		s.progressf("follow it with pgctl operations wait %d", id)
 		return nil
 	}
+	return s.await(ctx, id)
+}
+
+// await waits for the operation that a request has started. id is 0 if the daemon has found none.
+func (s *session) await(ctx context.Context, id model.OperationID) error {
+	if id == 0 {
+		return model.Errorf(model.CodeUnavailable, "the request is stored, but is not known to be in effect").
+			WithHint("see pgctl operations and pgctl status")
+	}
 	op, err := s.waiter().Operation(ctx, id)
 	if err == nil {
 		s.progressf("%s: %s", op.Cluster, op.Result)
 	}
 	return err
+}
+
+// followChange prints the response to a request, and follows the operation that the request has started.
+func (s *session) followChange(ctx context.Context, out api.ChangeResult, err error) error {
+	if err := s.printChanged(out, err); err != nil || out.Operation == 0 && !s.Bool("wait") {
+		return err
+	}
+	return s.follow(ctx, out.Operation)
+}
+
+// awaitManifest waits until a cluster runs as its manifest declares at the given store index.
+func (s *session) awaitManifest(ctx context.Context, name string, index uint64) error {
+	return s.waiter().Applied(ctx, map[string]wait.Change{name: {Index: index}})
 }

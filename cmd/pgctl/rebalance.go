@@ -8,17 +8,19 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/api/rebalance"
+	"github.com/pgctl/pgctl/model"
 )
 
 func rebalanceCommand() *cli.Command {
 	return &cli.Command{
 		Name: "rebalance", Usage: "spread primaries evenly over the hosts with switchovers",
 		Description: withExamples(
-			"Prints a plan and, after confirmation, switches one cluster over at a time. It waits until each is\n"+
-				"healthy again and stops at the first failure. Clusters that are not healthy, or outside their\n"+
-				"maintenance window, are left alone.",
+			"Prints a plan and, after confirmation, switches one cluster over at a time. It waits until each\n"+
+				"accepts connections again and stops at the first failure. Clusters that are not healthy, or\n"+
+				"outside their maintenance window, are left alone.",
 			"pgctl rebalance --dry-run",
 			"pgctl rebalance --yes"),
 		Flags: slices.Concat([]cli.Flag{
@@ -45,11 +47,34 @@ func rebalancePrimaries(ctx context.Context, s *session, _ []string) error {
 	}
 	for n, m := range plan.Moves {
 		s.progressf("%s: switching over to %s (%d of %d)", m.Cluster, m.To, n+1, len(plan.Moves))
-		if err := s.waiter().Move(ctx, m, s.Bool("now")); err != nil {
+		if err := s.movePrimary(ctx, m); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// movePrimary carries out one switchover of a plan, provided that the cluster is still as planned.
+func (s *session) movePrimary(ctx context.Context, m rebalance.Move) error {
+	before, err := s.api.Status(ctx, m.Cluster, client.ReadOptions{Consistent: true})
+	if err != nil {
+		return err
+	}
+	if before.Health != api.LevelHealthy || before.Primary != m.From.Instance {
+		return model.Errorf(model.CodeConflict, "%s has changed since the plan was made: %s", m.Cluster, before.Summary).
+			WithHint("run pgctl rebalance again")
+	}
+	if wait := before.Maintenance.WindowWait(); wait != nil && !s.Bool("now") {
+		s.progressf("%s: left alone: it %s", m.Cluster, wait.Message)
+		return nil
+	}
+	s.slowNotice = startNotice(s.App.ErrWriter, switchoverNotice)
+	defer s.slowNotice.Stop()
+	out, err := s.api.RequestSwitchover(ctx, m.Cluster, api.PromotionRequest{To: m.To.Instance, Now: s.Bool("now")})
+	if err != nil {
+		return err
+	}
+	return s.await(ctx, out.Operation)
 }
 
 func printRebalancePlan(w io.Writer, plan rebalance.Plan) {

@@ -32,9 +32,7 @@ func rolloutCommand() *cli.Command {
 				Name: "start", ArgsUsage: "NAME", Usage: "let a cluster's pending work begin outside its window",
 				Description: withExamples("The work still waits for a free worker.", "pgctl rollout start shop --wait"),
 				Flags:       slices.Concat(waitFlags(), clientFlags()), BashComplete: completeClusters,
-				Action: clientAction("NAME", func(ctx context.Context, s *session, args []string) error {
-					return s.submit(ctx, args[0], api.MaintenanceRequest{Action: api.MaintenanceStart})
-				}),
+				Action: clientAction("NAME", startRollout),
 			},
 			maintenanceCommand("continue", "dismiss a cluster's failure, so that the other clusters continue",
 				withExamples("NAME is the cluster in which the change failed. It is not repaired by this command.",
@@ -42,6 +40,19 @@ func rolloutCommand() *cli.Command {
 				api.MaintenanceRequest{Action: api.MaintenanceContinue}),
 		},
 	}
+}
+
+func startRollout(ctx context.Context, s *session, args []string) error {
+	out, err := s.startNow(ctx, args[0], "")
+	if err := s.printChanged(out, err); err != nil || !s.Bool("wait") {
+		return err
+	}
+	if out.Operation != 0 { // a restart
+		if err := s.await(ctx, out.Operation); err != nil {
+			return err
+		}
+	}
+	return s.awaitManifest(ctx, args[0], out.Index)
 }
 
 func listRollouts(ctx context.Context, s *session, _ []string) error {
@@ -88,7 +99,8 @@ func (s *session) startNow(ctx context.Context, cluster string, only model.Work)
 
 // drainHost drains a host. The switchovers of its primaries wait for their maintenance windows, unless --now is given.
 func drainHost(ctx context.Context, s *session, args []string) error {
-	if err := s.printChanged(s.api.Drain(ctx, args[0])); err != nil {
+	out, err := s.api.Drain(ctx, args[0])
+	if err := s.printChanged(out, err); err != nil {
 		return err
 	}
 	all, err := s.api.Statuses(ctx, client.ReadOptions{})
@@ -114,5 +126,5 @@ func drainHost(ctx context.Context, s *session, args []string) error {
 	if !s.Bool("wait") {
 		return nil
 	}
-	return s.waiter().Drained(ctx, args[0])
+	return s.waiter().Drained(ctx, args[0], out.Index)
 }

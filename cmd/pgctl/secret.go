@@ -29,9 +29,9 @@ func secretCommand() *cli.Command {
 					"Other users of this machine can see a VALUE in the process list; --from-file avoids that.",
 					"pgctl secret set shop-tls --team acme --from-file tls.crt=server.crt --from-file tls.key=server.key",
 					"pgctl secret set app.shop.credentials.postgresql.acid.zalan.do --team acme --from-file password=-"),
-				Flags: flags(dryRunFlag(), &cli.StringSliceFlag{
+				Flags: flags(append(passwordFlags(), dryRunFlag(), &cli.StringSliceFlag{
 					Name: "from-file", Usage: "read a value from a file, given as `KEY=PATH`; - is standard input",
-				}),
+				})...),
 				Action: clientAction("NAME [KEY=VALUE...]", setSecret),
 			},
 			{
@@ -69,7 +69,10 @@ func setSecret(ctx context.Context, s *session, args []string) (err error) {
 		return err
 	}
 	tense := map[bool]string{true: "will be", false: "was"}[s.Bool("dry-run")]
-	return s.print(out.Secrets, func(w io.Writer) { printSecretPlans(w, out.Secrets, tense) })
+	if err := s.print(out.Secrets, func(w io.Writer) { printSecretPlans(w, out.Secrets, tense) }); err != nil {
+		return err
+	}
+	return s.awaitPasswords(ctx, out.Operations...)
 }
 
 func printSecretPlans(w io.Writer, plans []api.SecretPlan, tense string) {

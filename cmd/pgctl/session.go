@@ -17,6 +17,7 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/api/client/wait"
+	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -28,7 +29,20 @@ type session struct {
 	*cli.Context
 	api        *client.Client // nil in an offline session
 	format     string         // "table", "json" or "yaml"
-	slowNotice *time.Timer    // prints a notice after progressDelay; stopped by any other output
+	slowNotice notice         // stopped by any other output
+}
+
+// notice is a line that is printed after progressDelay, and then repeated until Stop is called.
+type notice struct{ Stop func() }
+
+func startNotice(w io.Writer, text string) notice {
+	ctx, stop := context.WithCancel(context.Background())
+	go func() {
+		for delay := progressDelay; clock.Sleep(ctx, delay) == nil; delay = remindInterval {
+			fmt.Fprintln(w, text)
+		}
+	}()
+	return notice{stop}
 }
 
 // clientAction wraps a command that calls the REST API. It validates the arguments against usage (see
@@ -52,9 +66,7 @@ func clientAction(usage string, do func(context.Context, *session, []string) err
 			return err
 		}
 		defer apiClient.Close()
-		slowNotice := time.AfterFunc(progressDelay, func() {
-			fmt.Fprintf(c.App.ErrWriter, "waiting for a response from %s ...\n", strings.Join(cfg.Addresses, ", "))
-		})
+		slowNotice := startNotice(c.App.ErrWriter, "waiting for a response from "+strings.Join(cfg.Addresses, ", ")+" ...")
 		defer slowNotice.Stop()
 		err = do(c.Context, &session{Context: c, api: apiClient, format: format, slowNotice: slowNotice}, args)
 		if e, ok := errors.AsType[*model.Error](classify(err)); ok && format != "table" {
@@ -90,7 +102,7 @@ func outputFormat(c *cli.Context) (string, error) {
 // offlineSession returns a session without an API client.
 func offlineSession(c *cli.Context) (*session, error) {
 	format, err := outputFormat(c)
-	return &session{Context: c, format: format, slowNotice: time.NewTimer(0)}, err
+	return &session{Context: c, format: format, slowNotice: notice{func() {}}}, err
 }
 
 // formattedError is an error to be printed as JSON or YAML.

@@ -8,9 +8,9 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
-	"github.com/pgctl/pgctl/api/client/wait"
-	"github.com/pgctl/pgctl/model"
 )
+
+const switchoverNotice = "waiting for a checkpoint, and for any poolers to pause ..."
 
 func switchoverCommand() *cli.Command {
 	return &cli.Command{
@@ -29,11 +29,12 @@ func switchoverCommand() *cli.Command {
 				return s.schedule(ctx, args[0], api.MaintenanceRequest{Action: api.MaintenanceSwitchover, Instance: s.String("to")})
 			}
 			if s.Bool("wait") {
-				wait.ForElection(ctx, s.api, args[0])
+				s.waiter().ForElection(ctx, args[0])
+				s.slowNotice = startNotice(s.App.ErrWriter, switchoverNotice)
+				defer s.slowNotice.Stop()
 			}
-			return s.changePrimary(ctx, args[0], func() (api.ChangeResult, error) {
-				return s.api.RequestSwitchover(ctx, args[0], api.PromotionRequest{To: s.String("to"), Now: s.Bool("now")})
-			})
+			out, err := s.api.RequestSwitchover(ctx, args[0], api.PromotionRequest{To: s.String("to"), Now: s.Bool("now")})
+			return s.followChange(ctx, out, err)
 		}),
 	}
 }
@@ -58,42 +59,21 @@ func failoverCommand() *cli.Command {
 				return usageError("no instance to promote specified").
 					WithHint("use --to INSTANCE; pgctl show %s lists the instances and their LSNs", args[0])
 			}
-			return s.changePrimary(ctx, args[0], func() (api.ChangeResult, error) {
-				return s.api.Failover(ctx, args[0], api.PromotionRequest{
-					To:               s.String("to"),
-					AllowDataLoss:    s.Bool("allow-data-loss"),
-					OldPrimaryIsDead: s.Bool("old-primary-is-dead"),
-				})
-			})
+			return failover(ctx, s, args[0])
 		}),
 	}
 }
 
-// changePrimary submits a switchover or failover. With --wait it returns once the new primary accepts
-// connections, and fails if that is not the instance given by --to or, without --to, is the old one.
-func (s *session) changePrimary(ctx context.Context, name string, request func() (api.ChangeResult, error)) error {
+func failover(ctx context.Context, s *session, name string) error {
 	// With a stale epoch, the previous change of primary would be taken for this one.
-	before, err := s.api.Cluster(ctx, name, client.ReadOptions{Consistent: true})
+	before, err := s.api.Status(ctx, name, client.ReadOptions{Consistent: true})
 	if err != nil {
 		return err
 	}
-	if err := s.printChanged(request()); err != nil || !s.Bool("wait") {
+	if err := s.printChanged(s.api.Failover(ctx, name, api.PromotionRequest{
+		To: s.String("to"), AllowDataLoss: s.Bool("allow-data-loss"), OldPrimaryIsDead: s.Bool("old-primary-is-dead"),
+	})); err != nil || !s.Bool("wait") {
 		return err
 	}
-	var former model.Leadership
-	if before.Leadership != nil {
-		former = *before.Leadership
-	}
-	primary, err := s.waiter().NewPrimary(ctx, name, before.Index, former.Epoch)
-	switch to := s.String("to"); {
-	case err != nil:
-		return err
-	case to != "" && primary.Name != to:
-		return model.Errorf(model.CodeConflict, "%s became primary instead of %s", primary.Name, to).
-			WithHint("see pgctl events %s", name)
-	case to == "" && primary.Incarnation == former.Primary:
-		return model.Errorf(model.CodeConflict, "%s is still the primary", primary.Name).
-			WithHint("see pgctl events %s", name)
-	}
-	return nil
+	return s.waiter().Failover(ctx, before, s.String("to"))
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
+	"github.com/pgctl/pgctl/api/client/wait"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/features/gitsync/fetch"
 )
@@ -61,6 +62,7 @@ func syncRunFlags() []cli.Flag {
 		&cli.BoolFlag{Name: "take-over", Usage: "take over the declared clusters that now have another source"},
 		dryRunFlag(),
 		&cli.BoolFlag{Name: "no-wait", Usage: "do not wait for the result"},
+		&cli.BoolFlag{Name: "wait", Usage: "also wait until the manifests are in effect in PostgreSQL"},
 		&cli.DurationFlag{Name: "timeout", Value: defaultWaitTimeout, Usage: "maximum `DURATION` to wait"},
 	}, clientFlags())
 }
@@ -134,7 +136,20 @@ func (s *session) awaitGitSource(ctx context.Context, source api.GitSource) (err
 			return err
 		}
 	}
-	return s.printGitSource(source)
+	if err := s.printGitSource(source); err != nil || s.Bool("dry-run") || !s.Bool("wait") {
+		return err
+	}
+	all, err := s.api.Clusters(ctx, client.ReadOptions{Consistent: true})
+	if err != nil {
+		return err
+	}
+	changes := map[string]wait.Change{}
+	for _, c := range all.Clusters {
+		if c.Source == model.GitSource(source.Config.Name) && !c.Deleted {
+			changes[c.Name] = wait.Change{Index: all.Index}
+		}
+	}
+	return s.waiter().Applied(ctx, changes)
 }
 
 func listGitSources(ctx context.Context, s *session, _ []string) error {

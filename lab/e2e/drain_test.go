@@ -22,7 +22,7 @@ func TestDrainHost(t *testing.T) {
 	_, host := primaryOf(t, "move")
 	mustRun(t, "delete", "left", "--confirm", "left") // its data is kept, and does not move
 	out := mustRun(t, "host", "drain", host, "--wait")
-	if !strings.Contains(out, "retains data of deleted clusters: left-") {
+	if !strings.Contains(out, "retains data of deleted clusters: left") {
 		t.Errorf("drain did not mention the deleted cluster's data:\n%s", out)
 	}
 	for _, i := range getJSON[api.ClusterDetail](t, "show", "move").Instances {

@@ -101,7 +101,7 @@ func checkForeignObjects(t *testing.T, k *kubernetes) {
 	if got := strings.TrimSpace(mustRun(t, "password", "shop-staging", "app")); got != "chosen" {
 		t.Errorf("the password is %q", got)
 	}
-	mustRun(t, "password", "shop-staging", "app", "--rotate")
+	mustRun(t, "password", "shop-staging", "app", "--rotate", "--no-wait")
 	k.awaitStatus("staging", "shop", "SyncFailed", "Service shop-repl", "lacks the password of role app")
 	service := k.await("services", "staging", "shop-repl", nil)
 	secret := k.await("secrets", "staging", "app.shop"+credentialsSuffix, nil)
@@ -138,7 +138,7 @@ func checkKubernetesTakeOver(t *testing.T, k *kubernetes) {
 
 func checkKubernetesRotation(t *testing.T, k *kubernetes) {
 	name := "app.shop" + credentialsSuffix
-	password := getJSON[api.Password](t, "password", "shop-staging", "app", "--rotate").Password
+	password := getJSON[api.Password](t, "password", "shop-staging", "app", "--rotate", "--no-wait").Password
 	current := func(o kubeObject) bool { return string(o.Data["password"]) == password }
 	k.await("secrets", "staging", name, current)
 	k.Must("", "patch", "-n", "staging", "secret", name, "-p", `{"stringData": {"password": "edited"}}`)

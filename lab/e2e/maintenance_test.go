@@ -75,6 +75,7 @@ func checkRollingRestart(t *testing.T) {
 	if out := mustFail(t, "", "restart", "ops", "--pending"); !strings.Contains(out, "has a pending restart") {
 		t.Errorf("unexpected error for restart --pending: %s", out)
 	}
+	waitHealthy(t, "ops", 2)
 }
 
 func checkReinit(t *testing.T) {
@@ -89,6 +90,7 @@ func checkReinit(t *testing.T) {
 	if incarnationOf(t, standby) == incarnation {
 		t.Errorf("%s still has its old incarnation", standby)
 	}
+	waitHealthy(t, "ops", 2)
 }
 
 func incarnationOf(t *testing.T, instance string) model.Incarnation {
@@ -140,11 +142,13 @@ func checkScheduledSwitchover(t *testing.T) {
 	to := anyStandby(t)
 	mustRun(t, "switchover", "ops", "--to", to, "--at", "2999-01-01T00:00:00Z")
 	mustRun(t, "switchover", "ops", "--cancel")
+	waitForOperation(t, "ops", model.OpSwitchover, model.OpCanceled, "")
 	mustRun(t, "switchover", "ops", "--to", to, "--at", time.Now().Add(5*time.Second).UTC().Format(time.RFC3339))
 	eventually(t, to+" is promoted at the scheduled time", func() (bool, string) {
 		current, _ := primaryOf(t, "ops")
 		return current == to, current
 	})
+	waitForOperation(t, "ops", model.OpSwitchover, model.OpSucceeded, to+" is primary")
 	waitHealthy(t, "ops", 2)
 }
 

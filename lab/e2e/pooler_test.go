@@ -84,6 +84,14 @@ func checkPoolerLogins(t *testing.T) {
 	if _, err := queryText(t, u.String(), "1"); err != nil {
 		t.Errorf("the cluster is healthy, but its pooler is not ready: %v", err)
 	}
+	mustRun(t, "password", pooled, "app", "--rotate")
+	if _, err := queryText(t, u.String(), "1"); err == nil {
+		t.Error("the pooler admits the old password")
+	}
+	u = poolerURL(t, host)
+	if _, err := queryText(t, u.String(), "1"); err != nil {
+		t.Errorf("the pooler refuses the new password: %v", err)
+	}
 	mustExec(t, connectToPooler(t, u), "create table t (n int)")
 	waitForResult(t, u.String(), "select ssl from pg_stat_ssl where pid = pg_backend_pid()", "true")
 	waitForResult(t, poolerURL(t, host, "--replica").String(), "pg_is_in_recovery()", "true")

@@ -131,13 +131,13 @@ func checkReplicationPasswordRotation(t *testing.T) {
 	}
 
 	// The old primary dies during one rotation and misses the next.
-	mustRun(t, "password", "vault", "pgctl_replication", "--rotate")
+	mustRun(t, "password", "vault", "pgctl_replication", "--rotate", "--no-wait")
 	killHost(t, primaryHost)
 	eventually(t, "a new primary", func() (bool, string) {
 		next, _ := primaryOf(t, "vault")
 		return next != "" && next != primary, next
 	})
-	mustRun(t, "password", "vault", "pgctl_replication", "--rotate")
+	mustRun(t, "password", "vault", "pgctl_replication", "--rotate", "--no-wait")
 	mustRun(t, "dev", "up")
 	waitHealthy(t, "vault", 2)
 }

@@ -96,9 +96,10 @@ func checkUnannouncedRestartWaits(t *testing.T) {
 	execOnPrimary(t, "tuned", "ALTER SYSTEM SET work_mem = '1MB'", "ALTER SYSTEM SET max_files_per_process = 900",
 		"SELECT pg_reload_conf()")
 	text := tunedManifest(t, tunedParameters+", work_mem: 48MB")
-	out := mustFail(t, text, "apply", "-f", "-", "--wait")
+	apply(t, text) // the pending restart is not part of it
+	out := mustFail(t, "", "status", "tuned")
 	if !containsAll(out, []string{"no plan announced", "max_files_per_process", "restart tuned --pending"}) {
-		t.Errorf("apply after ALTER SYSTEM: %s", out)
+		t.Errorf("status after ALTER SYSTEM: %s", out)
 	}
 	waitForSetting(t, "tuned", "work_mem", "48MB")
 	execOnPrimary(t, "tuned", "ALTER SYSTEM RESET ALL", "SELECT pg_reload_conf()")

@@ -118,7 +118,7 @@ func checkRoleChanges(t *testing.T) {
 	waitForResult(t, target(old),
 		"SELECT current_database() || current_user || rolcreatedb FROM pg_roles WHERE rolname = current_user",
 		"reportsreporttrue")
-	fresh := strings.TrimSpace(mustRun(t, "password", "grow", "report", "--rotate"))
+	fresh := strings.Fields(mustRun(t, "password", "grow", "report", "--rotate"))[0] // progress follows
 	if fresh == old {
 		t.Fatal("the password was not replaced")
 	}

@@ -30,6 +30,16 @@ func mustApply(t *testing.T, text string, flags ...string) string {
 	return out
 }
 
+// applyOutsideWindow applies a change that cannot take effect before the window opens.
+func applyOutsideWindow(t *testing.T, text string) string {
+	t.Helper()
+	out := mustFail(t, text, "apply", "-f", "-", "--yes", "--wait")
+	if !strings.Contains(out, "not fully in effect: pending work waits for the maintenance window") {
+		t.Fatalf("apply --wait outside the window:\n%s", out)
+	}
+	return out
+}
+
 // A restart waits for its window, while failovers and repairs do not.
 func TestRestartWaitsForWindow(t *testing.T) {
 	closed, open := windowIn(6*time.Hour), windowIn(-2*time.Hour)
@@ -40,10 +50,11 @@ func TestRestartWaitsForWindow(t *testing.T) {
 
 	const both = "shared_buffers: 20MB, max_files_per_process: 900"
 	mustApply(t, windowManifest(t, closed, "shared_buffers: 20MB"))
-	out := mustApply(t, windowManifest(t, closed, both), "--wait")
-	if !containsAll(out, []string{"note: planned work waits for the maintenance window", "; pending work waits for"}) {
-		t.Errorf("neither the plan nor --wait may omit the window:\n%s", out)
+	out := applyOutsideWindow(t, windowManifest(t, closed, both))
+	if !strings.Contains(out, "note: planned work waits for the maintenance window") {
+		t.Errorf("the plan omits the window:\n%s", out)
 	}
+	waitForOperation(t, "dusk", model.OpRestart, model.OpPending, "waits for the maintenance window")
 	awaitPending := func() {
 		t.Helper()
 		eventually(t, "both changes wait in a healthy cluster", func() (bool, string) {
@@ -83,6 +94,7 @@ func TestRestartWaitsForWindow(t *testing.T) {
 	waitForSetting(t, "dusk", "shared_buffers", "20MB")
 	waitForSetting(t, "dusk", "max_files_per_process", "900")
 	waitForEvent(t, "dusk", "rolling restart has finished")
+	waitForOperation(t, "dusk", model.OpRestart, model.OpSucceeded, "")
 	if n := countEvents(t, "dusk", "rollout.started"); n != 1 {
 		t.Errorf("%d rolling restarts, want one for both changes", n)
 	}
@@ -104,7 +116,7 @@ func checkStandbyFollowsRaisedLimit(t *testing.T, raised string) {
 		m := getJSON[api.Status](t, "status", "dusk").Maintenance
 		return !m.Running, m.Summary
 	})
-	mustApply(t, raised, "--wait")
+	applyOutsideWindow(t, raised)
 	mustRun(t, "pause", "dusk")
 	primary, _ := primaryOf(t, "dusk")
 	killPostmaster(t, "dusk", primary)
@@ -195,7 +207,7 @@ func TestArchivingChangesOutsideWindow(t *testing.T) {
 		})
 	}
 	apply(t, manifest(name, 1, window))
-	mustApply(t, manifest(name, 1, window, backup), "--wait")
+	applyOutsideWindow(t, manifest(name, 1, window, backup))
 	awaitPending()
 	if task := getJSON[api.Backups](t, "backup", "list", name).Task; task != nil {
 		t.Errorf("a backup has begun without archiving: %+v", task)
@@ -206,7 +218,7 @@ func TestArchivingChangesOutsideWindow(t *testing.T) {
 		return len(state.Backups) > 0 && state.Task == nil && !m.Running, fmt.Sprintf("%+v; %s", state, m.Summary)
 	})
 
-	mustApply(t, manifest(name, 1, window), "--wait")
+	applyOutsideWindow(t, manifest(name, 1, window))
 	awaitPending()
 	execOnPrimary(t, name, "create table t ()")
 	segment := switchSegment(t, name, name+"-0")

@@ -20,6 +20,11 @@ func (b *Backend) EditHeartbeats(edit func(*api.LiveStatus)) {
 	b.edits = append(b.edits, edit)
 }
 
+// LiveStatus returns the status of a cluster's instances.
+func (b *Backend) LiveStatus(cluster string) []api.LiveStatus {
+	return heartbeats{b}.Instances(cluster)
+}
+
 // heartbeats reports that the instances do what the store asks of them.
 type heartbeats struct{ *Backend }
 
@@ -40,7 +45,7 @@ func (h heartbeats) Instances(cluster string) (all []api.LiveStatus) {
 		live := api.LiveStatus{
 			Instance: i.Name, Host: i.Host, Incarnation: i.Incarnation, Role: api.RoleStandby, State: api.StateRunning,
 			Open: true, Timeline: 1, LSN: 0x3000060, LagBytes: new(int64(len(all) * 512)), Streaming: true,
-			AppliedRevision: c.Revision, AgeMs: 100,
+			AppliedRevision: c.Revision, AppliedPasswords: state.Index(), AgeMs: 100,
 		}
 		if i.Incarnation == l.Rule.Primary {
 			live.Role, live.Streaming, live.LagBytes = api.RolePrimary, false, nil
@@ -78,6 +83,7 @@ func (c controller) ChangePrimary(_ context.Context, change node.LeaderChange) e
 	c.SetLeadership(change.Cluster, func(l *model.Leadership) {
 		l.Rule.Standbys = slices.DeleteFunc(append([]model.Incarnation{l.Rule.Primary}, l.Rule.Standbys...),
 			func(i model.Incarnation) bool { return i == to.Incarnation })
+		l.Switchover = &model.Switchover{From: l.Primary, To: to.Incarnation, Timeout: time.Minute}
 		l.Epoch, l.Primary, l.Rule.Primary = event.Epoch, to.Incarnation, to.Incarnation
 	}, Events(event))
 	return nil

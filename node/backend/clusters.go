@@ -95,15 +95,17 @@ func (h *handlers) deleteCluster(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	if c.Deleted != nil && !r.URL.Query().Has("keep") { // probably a retry
-		return server.WriteChanged(w, c.Revision,
-			"cluster "+c.Name+" is already deleted; its data is kept for "+api.FormatDuration(c.Deleted.Keep))
+		message := "cluster " + c.Name + " is already deleted; its data is kept for " + api.FormatDuration(c.Deleted.Keep)
+		return writeStarted(w, c.Revision, message, h.Store.State().LastOperation(c.Name, model.OpDelete).ID)
 	}
 	if err := c.CheckSource(claim.Source, claim.TakeOver); err != nil {
 		return err
 	}
 	var commands []raftstore.Command
 	if c.Deleted != nil { // restart the retention period
-		commands = append(commands, raftstore.UndeleteCluster{Name: c.Name, Source: claim.Source, TakeOver: claim.TakeOver})
+		commands = append(commands, raftstore.UndeleteCluster{
+			Name: c.Name, Source: claim.Source, TakeOver: claim.TakeOver, Briefly: true,
+		})
 	}
 	deletion := raftstore.DeleteCluster{Name: c.Name, Keep: keep, Source: claim.Source, TakeOver: claim.TakeOver}
 	index, err := server.Commit(r.Context(), h.Store, append(commands, deletion)...)
@@ -114,7 +116,7 @@ func (h *handlers) deleteCluster(w http.ResponseWriter, r *http.Request) error {
 	if slot := c.Spec.Standby.Slot; slot != "" {
 		message += "; replication slot " + slot + " retains WAL on the source until it is dropped"
 	}
-	return server.WriteChanged(w, index, message)
+	return writeStarted(w, index, message, h.Store.State().LastOperation(c.Name, model.OpDelete).ID)
 }
 
 func (h *handlers) undelete(w http.ResponseWriter, r *http.Request) error {

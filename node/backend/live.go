@@ -189,6 +189,10 @@ func liveStatus(received node.InstanceReport, primaryLSN model.LSN) api.LiveStat
 		DiskFull:          r.DiskFull,
 		VacuumBlocker:     r.VacuumBlocker,
 		DivergedWAL:       r.DivergedWAL,
+		Assignment:        r.Assignment,
+		AppliedPasswords:  r.Settings.Passwords,
+
+		AppliedReplicationPassword: r.Settings.ReplicationPassword,
 	}
 	switch r.State {
 	case ha.Running:

@@ -67,7 +67,23 @@ func (h *handlers) requestMaintenance(w http.ResponseWriter, r *http.Request) er
 			text += "; it " + wait.Message
 		}
 	}
-	return server.WriteChanged(w, h.Store.State().Index(), text)
+	state := h.Store.State()
+	return writeStarted(w, state.Index(), text, operationFor(state, c.Name, req, view.Meta.Index))
+}
+
+// operationFor returns the operation that a request has started or joined after the given index, or 0.
+func operationFor(state *raftstore.State, cluster string, req api.MaintenanceRequest, after uint64) model.OperationID {
+	kind := model.OperationKind(req.Action)
+	if req.Action == api.MaintenanceStart {
+		kind = model.OpRestart
+	}
+	for _, op := range slices.Backward(state.Operations(cluster)) {
+		if op.Kind == kind && op.Revision > after && op.Scheduled() == (req.At != nil) &&
+			(kind != model.OpReinit || op.Target == req.Instance) {
+			return op.ID
+		}
+	}
+	return 0
 }
 
 // plannedWait returns the wait for the maintenance window of desired, if the changes or earlier ones need it.

@@ -13,6 +13,7 @@ import (
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/membership"
+	"github.com/pgctl/pgctl/node/operations"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -74,7 +75,29 @@ func (h *handlers) switchover(w http.ResponseWriter, r *http.Request) error {
 	if wait := state.Maintenance().WindowWait(c, time.Now()); wait != nil && !request.Now {
 		return wait.Err(c.Name).WithHint("use --now, or schedule it with --at %s", wait.Until.Format(time.RFC3339))
 	}
-	return h.changePrimary(w, r, node.LeaderChange{Cluster: c.Name, To: request.To}, "switchover of "+c.Name)
+	if err := server.AuditRequest(r.Context(), h.Store); err != nil { // the controller may still refuse it
+		return err
+	}
+	op, err := operations.Start(r.Context(), h.Store, model.Operation{
+		Cluster: c.Name, Kind: model.OpSwitchover, Target: request.To, Step: "preparing the primary",
+	})
+	if err != nil {
+		return err
+	}
+	if err := h.Controller.ChangePrimary(r.Context(), node.LeaderChange{Cluster: c.Name, To: request.To}); err != nil {
+		// This fails if the switchover has begun after all. If it fails otherwise, the operation times out.
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), 2*time.Second)
+		defer cancel()
+		_ = operations.Update(ctx, h.Store, op.Fail(err))
+		return err
+	}
+	return writeStarted(w, op.Index, "switchover of "+c.Name+" requested", op.ID)
+}
+
+// writeStarted is server.WriteChanged for a change that an operation carries out.
+func writeStarted(w http.ResponseWriter, index uint64, message string, id model.OperationID) error {
+	m := api.Meta{Index: index}
+	return server.WriteJSON(w, m, api.ChangeResult{Meta: m, Message: message, Operation: id})
 }
 
 func (h *handlers) failover(w http.ResponseWriter, r *http.Request) error {
@@ -85,22 +108,17 @@ func (h *handlers) failover(w http.ResponseWriter, r *http.Request) error {
 	if request.To == "" {
 		return model.Errorf(model.CodeInvalid, "a failover requires the instance to promote").At("to")
 	}
-	return h.changePrimary(w, r, node.LeaderChange{
-		Cluster: c.Name, To: request.To, Failover: true,
-		AllowDataLoss: request.AllowDataLoss, OldPrimaryIsDead: request.OldPrimaryIsDead,
-	}, "failover of "+c.Name+" to "+request.To)
-}
-
-// changePrimary passes change to the controller. The response has an index from before the change.
-func (h *handlers) changePrimary(w http.ResponseWriter, r *http.Request, change node.LeaderChange, what string) error {
 	if err := server.AuditRequest(r.Context(), h.Store); err != nil {
 		return err
 	}
-	index := h.Store.State().Index()
-	if err := h.Controller.ChangePrimary(r.Context(), change); err != nil {
+	index := h.Store.State().Index() // from before the change
+	if err := h.Controller.ChangePrimary(r.Context(), node.LeaderChange{
+		Cluster: c.Name, To: request.To, Failover: true,
+		AllowDataLoss: request.AllowDataLoss, OldPrimaryIsDead: request.OldPrimaryIsDead,
+	}); err != nil {
 		return err
 	}
-	return server.WriteChanged(w, index, what+" requested")
+	return server.WriteChanged(w, index, "failover of "+c.Name+" to "+request.To+" requested")
 }
 
 // readPromotion returns the cluster and the body of a switchover or failover request. It checks that the target

@@ -41,7 +41,9 @@ func (h *handlers) rotatePassword(w http.ResponseWriter, r *http.Request) error 
 	}
 	w.Header().Set("Cache-Control", "no-store")
 	m := api.Meta{Index: index}
-	return server.WriteJSON(w, m, api.Password{Meta: m, Cluster: c.Name, User: user, Password: text})
+	return server.WriteJSON(w, m, api.Password{
+		Meta: m, Cluster: c.Name, User: user, Password: text, Operation: h.Store.State().RotationOf(c.Name, user, index),
+	})
 }
 
 func (h *handlers) passwordOf(ctx context.Context, cluster, user string) (string, error) {
@@ -49,7 +51,7 @@ func (h *handlers) passwordOf(ctx context.Context, cluster, user string) (string
 	if err != nil {
 		return "", err
 	}
-	if byRole[user] == "" {
+	if delete(byRole, pgconfig.PasswordsIndex); byRole[user] == "" {
 		e := model.Errorf(model.CodeNotFound, "cluster %s has no role %q with a managed password", cluster, user)
 		e = e.WithHint("add `%s: []` to spec.users, or `%[1]s: [superuser]` for a superuser, and apply the manifest", user)
 		if suggestion := model.Nearest(user, slices.Sorted(maps.Keys(byRole))); suggestion != "" {

@@ -35,6 +35,7 @@ func clusterStatus(state *raftstore.State, live Heartbeats, c *model.Cluster) ap
 		Drained: drained, Followed: followedBy(state, c), Unplaced: unplacedReason(state, c),
 		Cluster: c, Leadership: leadershipOf(state, c.Name), Instances: instances, Live: live.Instances(c.Name),
 		NoHeartbeats: len(live.Hosts()) == 0, Maintenance: state.Maintenance(), Now: time.Now(),
+		Operations: slices.DeleteFunc(state.Operations(c.Name), func(op model.Operation) bool { return !op.Active() }),
 	})
 }
 

@@ -73,6 +73,11 @@ func (s nodeStore) SetRollout(ctx context.Context, r model.Rollout, workers int,
 	return err
 }
 
+func (s nodeStore) StartOperation(ctx context.Context, op model.Operation) error {
+	_, err := s.Apply(ctx, raftstore.StartOperation{Operation: op})
+	return err
+}
+
 func (s nodeStore) Purge(ctx context.Context, cluster string) error {
 	_, err := s.Apply(ctx, raftstore.PurgeCluster{Name: cluster})
 	return err

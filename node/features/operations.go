@@ -1,21 +1,26 @@
 package features
 
 import (
+	"maps"
+
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/features/backups"
 	"github.com/pgctl/pgctl/node/features/capacity"
 	"github.com/pgctl/pgctl/node/features/imports"
 	"github.com/pgctl/pgctl/node/features/upgrades"
 	"github.com/pgctl/pgctl/node/operations"
+	"github.com/pgctl/pgctl/node/operations/core"
 )
 
 // Operations returns how each kind of operation is tracked and canceled.
 func Operations() operations.Kinds {
-	return operations.Kinds{
+	kinds := operations.Kinds{
 		model.OpRestore: {Track: backups.TrackRestore, Cancel: backups.CancelRestore},
 		model.OpClone:   {Track: backups.TrackClone, Cancel: backups.CancelClone},
 		model.OpUpgrade: {Cancel: upgrades.Cancel},
 		model.OpMove:    {Track: capacity.TrackMove, Cancel: capacity.CancelMove},
 		model.OpCutover: {Track: imports.TrackCutover},
 	}
+	maps.Copy(kinds, core.Kinds())
+	return kinds
 }

@@ -36,6 +36,7 @@ func (r *Report) SameState(o *Report) bool {
 		slices.Equal(r.PendingRestart, o.PendingRestart) &&
 		r.RestartInPlace == o.RestartInPlace &&
 		r.Restarted == o.Restarted &&
+		r.Assignment == o.Assignment &&
 		r.AppliedRevision == o.AppliedRevision &&
 		r.SpecRejected == o.SpecRejected &&
 		r.Settings == o.Settings &&

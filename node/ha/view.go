@@ -220,6 +220,8 @@ type Report struct {
 	RestartInPlace bool `json:"restartInPlace,omitempty"`
 	// Restarted is the last model.Instance.Restart that was carried out.
 	Restarted uint64 `json:"restarted,omitempty"`
+	// Assignment is the revision of the model.Instance on which the agent acts. It plays no part in failover.
+	Assignment uint64 `json:"assignment,omitempty"`
 	// AppliedRevision is the revision of the spec that PostgreSQL has loaded.
 	AppliedRevision uint64 `json:"appliedRevision,omitempty"`
 	// SpecRejected is true if PostgreSQL rejected the current spec and still runs with an earlier one.
@@ -270,6 +272,10 @@ type Settings struct {
 	LimitsRaised bool `json:"limitsRaised,omitempty"`
 	// LoginError, if not empty, is a setting that makes the logins of clients fail.
 	LoginError string `json:"loginError,omitempty"`
+	// Passwords is the store index up to which a primary has set the passwords of the managed roles, and
+	// ReplicationPassword the same for a rotated replication password.
+	Passwords           uint64 `json:"passwords,omitempty"`
+	ReplicationPassword uint64 `json:"replicationPassword,omitempty"`
 }
 
 // Promise is an instance's durable guarantee that it will acknowledge no WAL to the primary of an epoch

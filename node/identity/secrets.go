@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"strconv"
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/membership"
@@ -62,8 +63,11 @@ func (s *Secrets) Passwords(ctx context.Context, cluster string) (map[string]str
 }
 
 func (s *Secrets) decryptPasswords(cluster string) (map[string]string, error) {
-	passwords := map[string]string{}
-	for secret := range s.Store.State().Secrets(cluster) {
+	state := s.Store.State()
+	passwords := map[string]string{
+		pgconfig.PasswordsIndex: strconv.FormatUint(state.Changed(raftstore.ClusterTopic(cluster)), 10),
+	}
+	for secret := range state.Secrets(cluster) {
 		plaintext, err := s.Store.Decrypt(secret.Ciphertext)
 		if err != nil {
 			return nil, err

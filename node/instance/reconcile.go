@@ -39,6 +39,13 @@ func orderedReconcilers(deps Deps, c *components) Reconciler {
 		&resourceReconciler{instance: e.self.Name, enabled: deps.Units, cluster: c.cluster, trial: c.trial, errs: errs},
 		c.gate,
 		c.access,
+		ReconcilerFunc(func(context.Context, node.Task) error {
+			if c.access.rotated {
+				index := secrets.currentAt(c.access.password)
+				pass.update(func(s *settingsStatus) { s.replicationPassword = index })
+			}
+			return nil
+		}),
 		c.repairs,
 		ReconcilerFunc(c.senders.reportImpostor),
 		ReconcilerFunc(pass.schedule),

@@ -1,6 +1,7 @@
 package instance
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -29,7 +30,7 @@ type roleReconciler struct {
 	changeIndex func(cluster string) uint64
 
 	passwords    map[string]string
-	fetchedIndex uint64        // changeIndex when passwords were fetched
+	fetchedIndex uint64        // changeIndex of the server that sent passwords
 	applied      string        // roles, passwords, databases and epoch as last applied
 	compared     roles.Version // PostgreSQL's catalogs at the last comparison
 	databasesDue time.Duration // end of the databaseGracePeriod; 0 if none is running
@@ -41,6 +42,19 @@ func (r *roleReconciler) Reconcile(ctx context.Context, task node.Task) error {
 		return err
 	}
 	spec := r.desired(task.Cluster.Spec)
+	err := r.reconcile(ctx, task, spec)
+	hasPasswords := err == nil
+	if !hasPasswords && r.state.snapshot().settings.passwords != r.fetchedIndex { // the failure may concern the rest
+		_, failed := r.apply(ctx, roles.Spec{Users: spec.Users, Passwords: spec.Passwords}, nil, false)
+		hasPasswords = failed == nil
+	}
+	if hasPasswords {
+		r.pass.update(func(s *settingsStatus) { s.passwords = r.fetchedIndex })
+	}
+	return err
+}
+
+func (r *roleReconciler) reconcile(ctx context.Context, task node.Task, spec roles.Spec) error {
 	prepared := task.Cluster.Spec.PreparedDatabases
 	desired := fmt.Sprint(spec, prepared, task.View.Leadership.Epoch)
 	if task.Idle && !r.pass.audit && desired == r.applied && r.databasesDue == 0 {
@@ -77,19 +91,19 @@ func (r *roleReconciler) Reconcile(ctx context.Context, task node.Task) error {
 	return nil
 }
 
-// fetchPasswords fetches and decrypts the passwords after a change and in audit passes. The latter catch a fetch that
-// returned stale passwords.
+// fetchPasswords fetches and decrypts the passwords in audit passes, and after a change until a server has it too.
 func (r *roleReconciler) fetchPasswords(ctx context.Context) error {
 	index := r.changeIndex(r.self.Cluster)
-	if r.passwords != nil && !r.pass.audit && index == r.fetchedIndex {
+	if r.passwords != nil && !r.pass.audit && index <= r.fetchedIndex {
 		return nil
 	}
 	passwords, err := r.secrets.passwords(ctx, r.self.Cluster)
 	if err != nil {
 		return err
 	}
+	r.passwords, r.fetchedIndex = passwords, cmp.Or(indexOf(passwords), index)
 	delete(passwords, config.ReplicationRole)
-	r.passwords, r.fetchedIndex = passwords, index
+	delete(passwords, config.PasswordsIndex)
 	return nil
 }
 

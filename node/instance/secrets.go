@@ -1,11 +1,13 @@
 package instance
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
 	"os"
 	"slices"
+	"strconv"
 	"sync"
 	"time"
 
@@ -36,6 +38,7 @@ type secretWriter struct {
 	current   string          // the replication password, once fetched
 	previous  string          // the one before its last rotation, if any
 	changedAt time.Duration   // when current was first fetched
+	index     uint64          // of the store, as of which current is the password
 	accepts   map[string]bool // whether members accept current, by address; absent if one has not answered
 	loaded    string          // the certificates that PostgreSQL has loaded
 }
@@ -134,7 +137,26 @@ func (w *secretWriter) fetch(ctx context.Context) error {
 		w.current, w.previous, w.changedAt = next, passwords[config.PreviousPassword], w.now()
 		clear(w.accepts)
 	}
+	if next == w.current {
+		w.index = indexOf(passwords)
+	}
 	return nil
+}
+
+// indexOf returns the store index as of which fetched passwords are current, or 0.
+func indexOf(passwords map[string]string) uint64 {
+	index, _ := strconv.ParseUint(passwords[config.PasswordsIndex], 10, 64)
+	return index
+}
+
+// currentAt returns the store index as of which password is the replication password, or 0.
+func (w *secretWriter) currentAt(password string) uint64 {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if password != w.current {
+		return 0
+	}
+	return w.index
 }
 
 // rotationIsKnown reports whether there has been a rotation, and the other members have had time to fetch it.
@@ -224,7 +246,8 @@ func (k *credentialKeeper) Reconcile(ctx context.Context, task node.Task) error 
 		fetchCtx, cancel := context.WithTimeout(ctx, fetchTimeout)
 		defer cancel()
 		if k.secrets.fetch(fetchCtx) == nil { // a lost quorum is reported elsewhere
-			k.fetchedIndex, k.fetchedAt = index, k.now()
+			current, _ := k.secrets.known() // if the server was behind, the next run asks again
+			k.fetchedIndex, k.fetchedAt = min(index, cmp.Or(k.secrets.currentAt(current), index)), k.now()
 		}
 	}
 	return k.followRotation(ctx, task)

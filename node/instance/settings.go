@@ -27,6 +27,8 @@ type settingsStatus struct {
 	loginBlocker        string   // setting that makes logins fail
 	vacuumBlocker       string   // replication slot that holds back VACUUM
 	collationMismatches []string // databases whose collation version differs from this host's
+	passwords           uint64   // see ha.Settings
+	replicationPassword uint64
 
 	checkedRevision uint64 // revision of the spec that the following are about
 	rejection       string // why the instance uses an earlier spec
@@ -55,7 +57,7 @@ func (s *settingsStatus) recordWrite(revision uint64, rejected, err error) {
 
 func (s *settingsStatus) report() ha.Settings {
 	r := ha.Settings{RestartHeld: s.restartHeld, LimitsRaised: s.limitsRaised, Error: cmp.Or(s.rejection, s.ignored)}
-	r.LoginError = s.loginBlocker
+	r.LoginError, r.Passwords, r.ReplicationPassword = s.loginBlocker, s.passwords, s.replicationPassword
 	if r.Error != "" {
 		r.Revision = s.checkedRevision
 	}

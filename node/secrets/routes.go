@@ -180,14 +180,18 @@ func (h handlers) put(w http.ResponseWriter, r *http.Request) error {
 	if err := h.uses.checkChange(h.store, state, b.changed); err != nil {
 		return err
 	}
+	out := api.SecretsResult{Meta: meta, Secrets: b.plans}
 	if !request.DryRun && len(b.commands) > 0 {
 		index, err := server.Commit(r.Context(), h.store, b.commands...)
 		if err != nil {
 			return err
 		}
-		meta = api.Meta{Index: index}
+		out.Meta = api.Meta{Index: index}
+		for _, row := range b.passwords {
+			out.Operations = append(out.Operations, h.store.State().RotationOf(row.Cluster, row.User, index))
+		}
 	}
-	return server.WriteJSON(w, meta, api.SecretsResult{Meta: meta, Secrets: b.plans})
+	return server.WriteJSON(w, out.Meta, out)
 }
 
 // batch collects the changes of one request.
@@ -198,6 +202,8 @@ type batch struct {
 	plans    []api.SecretPlan
 	commands []raftstore.Command
 	changed  map[Ref]Data // named secrets only
+
+	passwords []model.Secret
 }
 
 func (b *batch) add(r *http.Request, s api.Secret) (err error) {
@@ -267,6 +273,7 @@ func (b *batch) setPassword(r *http.Request, a account, data Data, plan *api.Sec
 		}
 	}
 	plan.Keys = []string{model.PasswordKey}
+	b.passwords = append(b.passwords, row)
 	b.commands = append(b.commands, raftstore.PutSecrets{Secrets: []model.Secret{row}, Replace: true})
 	return requireAdmin(r, "changing the password of a role")
 }

@@ -75,17 +75,15 @@ func (f *fleet) awaitRecovery(ctx context.Context, t *target, before []api.Clust
 	if err := f.awaitDaemon(ctx, t); err != nil {
 		return err
 	}
+	return f.awaitHealth(ctx, before)
+}
+
+// awaitHealth waits until none of the clusters in before is less healthy than it was.
+func (f *fleet) awaitHealth(ctx context.Context, before []api.ClusterStatus) error {
 	return f.recoveryWaiter().Until(ctx, "", 0, func(ctx context.Context) (bool, string, error) {
 		now, err := f.api.Statuses(ctx, client.ReadOptions{})
 		worse := healthRegression(before, now.Clusters)
 		return err == nil && worse == "", worse, err
-	})
-}
-
-// awaitCluster waits until a cluster has regained its previous health, as of the given store index or later.
-func (f *fleet) awaitCluster(ctx context.Context, name string, index uint64, before []api.ClusterStatus) error {
-	return f.recoveryWaiter().Status(ctx, name, index, func(now api.ClusterStatus) bool {
-		return healthRegression(before, []api.ClusterStatus{now}) == ""
 	})
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
+	"github.com/pgctl/pgctl/model"
 )
 
 // restartClusters requests a rolling restart of each cluster with an instance that still runs the old binaries, and
@@ -22,21 +23,49 @@ func (f *fleet) restartClusters(ctx context.Context, now bool) error {
 	if err != nil {
 		return err
 	}
-	var requested []string
-	var index uint64
-	for _, c := range before.Clusters {
-		if c.Health == api.LevelStopped || !slices.Contains(names, c.Name) {
-			continue
-		}
+	requested := slices.DeleteFunc(before.Clusters, func(c api.ClusterStatus) bool {
+		return c.Health == api.LevelStopped || !slices.Contains(names, c.Name)
+	})
+	var ids []model.OperationID
+	for _, c := range requested {
 		out, err := f.api.RequestMaintenance(ctx, c.Name, api.MaintenanceRequest{
 			Action: api.MaintenanceRestart, Rolling: true, Upgrade: true, Now: now,
 		})
 		if err != nil {
 			return err
 		}
-		requested, index = append(requested, c.Name), out.Index
+		ids = append(ids, out.Operation)
 	}
-	return f.recoveryWaiter().Rollouts(ctx, requested, index, func(c api.ClusterStatus) bool {
-		return healthRegression(before.Clusters, []api.ClusterStatus{c}) == ""
+	for len(ids) > 0 { // the timeout starts again whenever a cluster is done
+		if ids, err = f.awaitRestart(ctx, ids); err != nil {
+			return err
+		}
+	}
+	return f.awaitHealth(ctx, requested)
+}
+
+// awaitRestart waits until some of the operations have succeeded or wait for their maintenance window, and returns the
+// rest. It fails as soon as one has failed or is held back.
+func (f *fleet) awaitRestart(ctx context.Context, ids []model.OperationID) (left []model.OperationID, err error) {
+	err = f.recoveryWaiter().Until(ctx, "", 0, func(ctx context.Context) (bool, string, error) {
+		all, err := f.api.Operations(ctx, "", client.ReadOptions{Consistent: true})
+		var clusters []string
+		left = nil
+		for _, op := range all.Operations {
+			switch {
+			case !slices.Contains(ids, op.ID):
+			case op.Error != nil:
+				return false, "", model.Errorf(op.Error.Code, "%s: %s", op.Cluster, op.Error.Message).
+					WithHint("%s", op.Error.Hint)
+			case op.Wait != nil && op.Wait.For == model.WaitFailure:
+				return false, "", op.Unfinished()
+			case !op.Active() || op.Wait != nil && op.Wait.For == model.WaitWindow:
+				f.Progress("%s: %s", op.Cluster, op.Describe())
+			default:
+				left, clusters = append(left, op.ID), append(clusters, op.Cluster)
+			}
+		}
+		return err == nil && len(left) < len(ids), "restarting " + strings.Join(clusters, ", "), err
 	})
+	return left, err
 }

@@ -167,11 +167,16 @@ func (f *fleet) reboot(ctx context.Context, t *target, before []api.ClusterStatu
 		})
 		out, err := f.api.RequestSwitchover(ctx, cluster, api.PromotionRequest{Now: hasWindow})
 		if err == nil {
-			err = f.awaitCluster(ctx, cluster, out.Index, before)
+			_, err = f.recoveryWaiter().Operation(ctx, out.Operation)
 		}
 		if err != nil {
 			return err
 		}
+	}
+	if err := f.awaitHealth(ctx, slices.DeleteFunc(slices.Clone(before), func(c api.ClusterStatus) bool {
+		return !slices.Contains(primaries[t.entry.Name], c.Name)
+	})); err != nil {
+		return err
 	}
 	resp, err := t.executor.Execute(ctx, host.Request{Inspect: &host.Query{}})
 	if err != nil {

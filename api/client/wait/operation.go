@@ -10,31 +10,39 @@ import (
 )
 
 // Operation follows an operation until it ends, and returns it. If it has failed or was canceled, the error has the
-// code that the operation gives. It fails with model.CodeRefused as soon as the operation waits for an operator.
-func (w Waiter) Operation(ctx context.Context, id model.OperationID) (model.Operation, error) {
-	// The daemon that answers may not be the one that has created the operation.
-	op, err := w.Client.Operation(ctx, id, client.ReadOptions{})
-	if model.CodeOf(err) == model.CodeNotFound {
-		op, err = w.Client.Operation(ctx, id, client.ReadOptions{Consistent: true})
+// code that the operation gives. It does not wait for an operator, or for a restart that is due after the timeout.
+func (w Waiter) Operation(ctx context.Context, id model.OperationID) (op model.Operation, err error) {
+	deadline := time.Now().Add(w.Timeout)
+	held := func() bool {
+		return op.Wait != nil && (op.Wait.For == model.WaitFailure || op.Wait.For == model.WaitOperator ||
+			op.Kind == model.OpRestart && op.Wait.Until.After(deadline))
 	}
-	if err == nil && op.Active() {
-		w.interval = 100 * time.Millisecond
+	read := func(ctx context.Context, options client.ReadOptions) error {
+		latest, err := w.Client.Operation(ctx, id, options)
+		if err == nil && latest.Revision >= op.Revision {
+			op = latest
+		}
+		return err
+	}
+	err = w.Until(ctx, "", noEvents, func(ctx context.Context) (bool, string, error) {
+		err := read(ctx, client.ReadOptions{Consistent: true}) // another daemon may have just changed it
+		return err == nil, "", err
+	})
+	if w.interval = 100 * time.Millisecond; err == nil && op.Active() {
 		err = w.Until(ctx, op.Cluster, op.Index-1, func(ctx context.Context) (bool, string, error) {
-			latest, err := w.Client.Operation(ctx, id, client.ReadOptions{})
-			if err == nil {
-				op = latest
+			err := read(ctx, client.ReadOptions{})
+			if model.CodeOf(err) == model.CodeNotFound {
+				err = read(ctx, client.ReadOptions{Consistent: true})
 			}
-			if wait := op.Wait; wait != nil && (wait.For == model.WaitOperator || wait.For == model.WaitFailure) {
-				err = model.Errorf(model.CodeRefused, "the %s of %s %s", op.Kind, op.Cluster, wait.Message).
-					WithHint("the operation continues; see pgctl operations %s", op.Cluster)
-			}
-			return !op.Active(), op.String() + ": " + op.Describe(), err
+			return !op.Active() || held(), op.String() + ": " + op.Describe(), err
 		})
 	}
-	if e, ok := errors.AsType[*model.Error](err); ok && e.Code == model.CodeUnavailable {
+	switch e, isModel := errors.AsType[*model.Error](err); {
+	case isModel && e.Code == model.CodeUnavailable:
 		return op, e.WithHint("the operation continues; follow it with pgctl operations wait %d", id)
-	}
-	if err != nil || op.Error == nil {
+	case err == nil && op.Active():
+		return op, op.Unfinished()
+	case err != nil || op.Error == nil:
 		return op, err
 	}
 	outcome := map[model.OperationPhase]string{model.OpFailed: "failed", model.OpCanceled: "was canceled"}[op.Phase]

@@ -25,6 +25,9 @@ const DefaultSuperuser = "postgres"
 // last rotation.
 const PreviousPassword = ReplicationRole + "/previous"
 
+// PasswordsIndex is the key under which a set of passwords has the store index, in decimal, as of which it is current.
+const PasswordsIndex = "/index"
+
 // RepositoryPollInterval is how often a standby cluster looks for new WAL in a backup repository.
 const RepositoryPollInterval = time.Second
 

@@ -1,0 +1,135 @@
+package wait
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/api/client"
+	"github.com/pgctl/pgctl/model"
+)
+
+// Change is a change to a cluster's manifest.
+type Change struct {
+	Index      uint64 // of the store
+	ReloadOnly bool   // see api.ClusterStatus.Outstanding
+}
+
+// Applied waits until the changes, by cluster, are in effect in PostgreSQL. A cluster in which that cannot happen does
+// not end the wait for the others; the first such error is returned.
+func (w Waiter) Applied(ctx context.Context, changes map[string]Change) error {
+	names, shown := slices.Sorted(maps.Keys(changes)), map[string]string{}
+	if len(names) == 0 {
+		return nil
+	}
+	only, after := names[0], changes[names[0]].Index
+	for _, name := range names[1:] {
+		only, after, w.interval = "", min(after, changes[name].Index), time.Second // each response is large
+	}
+	w.hide = func(e model.Event) bool {
+		c, awaited := changes[e.Cluster]
+		return !awaited || e.Index < c.Index || only == "" && e.Severity == model.SeverityInfo
+	}
+	var failures []error
+	err := w.Until(ctx, only, max(after, 1)-1, func(ctx context.Context) (bool, string, error) {
+		all, err := w.statuses(ctx, only)
+		names = slices.DeleteFunc(names, func(name string) bool {
+			if err != nil || all.Index < changes[name].Index {
+				return false
+			}
+			text, failure := all.Outstanding(name, changes[name].ReloadOnly)
+			switch {
+			case failure != nil:
+				failures = append(failures, failure)
+			case text == "":
+				w.Progress("%s: %s", name, all.Outcome(name))
+			case only == "" && text != shown[name]:
+				w.Progress("%s  %s: %s", time.Now().Format(time.TimeOnly), name, text)
+			}
+			shown[name] = text
+			return text == ""
+		})
+		state := fmt.Sprintf("%d of %d clusters are ready; waiting for %s",
+			len(changes)-len(names)-len(failures), len(changes), strings.Join(names, ", "))
+		return len(names) == 0, cmp.Or(shown[only], state), err
+	})
+	return cmp.Or(append(failures, err)...)
+}
+
+// statuses returns the status of the named cluster, or of all.
+func (w Waiter) statuses(ctx context.Context, name string) (api.Statuses, error) {
+	if name == "" {
+		return w.Client.Statuses(ctx, client.ReadOptions{})
+	}
+	one, err := w.Client.Status(ctx, name, client.ReadOptions{})
+	if model.CodeOf(err) == model.CodeNotFound { // the daemon may be behind
+		one, err = w.Client.Status(ctx, name, client.ReadOptions{Consistent: true})
+	}
+	return api.Statuses{Meta: one.Meta, Clusters: []api.ClusterStatus{one.ClusterStatus}}, err
+}
+
+// Failover waits until the instance to is an open primary in an epoch after that of before. It fails with
+// CodeConflict if another one is.
+func (w Waiter) Failover(ctx context.Context, before api.Status, to string) error {
+	w.hide = func(e model.Event) bool { return e.Epoch != 0 && e.Epoch <= before.Epoch } // they can be recorded late
+	return w.Until(ctx, before.Name, before.Index, func(ctx context.Context) (bool, string, error) {
+		detail, err := w.Client.Cluster(ctx, before.Name, client.ReadOptions{})
+		primary := detail.OpenPrimary()
+		switch {
+		case primary == "" || detail.Leadership.Epoch <= before.Epoch:
+			return false, "waiting for " + to + " to be promoted and to accept connections", err
+		case primary != to:
+			return false, "", model.Errorf(model.CodeConflict, "%s became primary instead of %s", primary, to).
+				WithHint("see pgctl events %s", before.Name)
+		}
+		w.Progress("%s: %s is primary in epoch %d and accepts connections", before.Name, to, detail.Leadership.Epoch)
+		return true, "", nil
+	})
+}
+
+// ForElection gives a cluster up to ten seconds to finish an ongoing or imminent election. It reports no error: if
+// the cluster still has no open primary, the caller's next request fails with the reason.
+func (w Waiter) ForElection(ctx context.Context, name string) {
+	w.Timeout, w.interval = 10*time.Second, 100*time.Millisecond
+	_ = w.Until(ctx, name, 0, func(ctx context.Context) (bool, string, error) {
+		detail, err := w.Client.Cluster(ctx, name, client.ReadOptions{})
+		return err != nil || detail.Leadership == nil || detail.OpenPrimary() != "", "waiting for a primary", nil
+	})
+}
+
+// Drained waits until a host that was drained at the given store index has no instances other than those of deleted
+// clusters, whose data is only retained.
+func (w Waiter) Drained(ctx context.Context, host string, index uint64) error {
+	return w.Until(ctx, "", index-1, func(ctx context.Context) (bool, string, error) {
+		all, err := w.Client.Clusters(ctx, client.ReadOptions{})
+		on := map[bool][]string{} // by whether the cluster is deleted
+		for _, c := range all.Clusters {
+			if slices.Contains(c.Hosts, host) {
+				on[c.Deleted] = append(on[c.Deleted], c.Name)
+			}
+		}
+		done := all.Index >= index && len(on[false]) == 0
+		if done && len(on[true]) > 0 {
+			w.Progress("%s retains data of deleted clusters: %s (remove it with pgctl delete NAME --keep 0s)",
+				host, strings.Join(on[true], ", "))
+		}
+		return done, host + " still has instances of " + strings.Join(on[false], ", "), err
+	})
+}
+
+// GitSource waits until a git source has finished the run that was requested at revision, or a later one.
+func (w Waiter) GitSource(ctx context.Context, name string, revision uint64) (out api.GitSource, err error) {
+	w.interval = 100 * time.Millisecond
+	err = w.Until(ctx, "", noEvents, func(ctx context.Context) (_ bool, _ string, err error) {
+		if out, err = w.Client.GitSource(ctx, name, client.ReadOptions{Consistent: true}); out.Status.Revision < revision {
+			return false, "waiting for the Raft leader to fetch git source " + name, err
+		}
+		return out.Status.State != model.GitPending, fmt.Sprintf("applying commit %.12s", out.Status.Commit), err
+	})
+	return out, err
+}

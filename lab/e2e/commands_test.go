@@ -1,0 +1,94 @@
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/model"
+)
+
+// lastOperation returns the newest operation of a kind in a cluster.
+func lastOperation(t *testing.T, cluster string, kind model.OperationKind) model.Operation {
+	t.Helper()
+	for _, op := range slices.Backward(getJSON[[]model.Operation](t, "operations", cluster)) {
+		if op.Kind == kind {
+			return op
+		}
+	}
+	return model.Operation{}
+}
+
+func waitForOperation(t *testing.T, cluster string, kind model.OperationKind, want model.OperationPhase, text string) {
+	t.Helper()
+	eventually(t, fmt.Sprintf("the %s of %s is %s", kind, cluster, want), func() (bool, string) {
+		op := lastOperation(t, cluster, kind)
+		return op.Phase == want && strings.Contains(op.Describe(), text), fmt.Sprintf("%+v: %s", op, op.Describe())
+	})
+}
+
+// A command exits with 0 when its own work has taken effect, no earlier, and whatever else is wrong.
+func TestCommandsReportTheirOwnWork(t *testing.T) {
+	const name = "hoist"
+	repository := archiveDir(t)
+	text := manifest(name, 1, "pgctl: {backup: {repository: "+repository+", schedule: "+distantSchedule+"}}")
+	apply(t, text)
+	mustQuery := func(target, what string) {
+		t.Helper()
+		if _, err := queryText(t, target, "1"); err != nil {
+			t.Errorf("right after %s: %v", what, err)
+		}
+	}
+	for range 2 {
+		old := dsn(t, name)
+		mustRun(t, "password", name, "app", "--rotate")
+		mustQuery(dsn(t, name), "the rotation")
+		if _, err := queryText(t, old, "1"); err == nil {
+			t.Error("the old password still works")
+		}
+	}
+
+	// The restart interrupts a backup, unless that is very fast.
+	execOnPrimary(t, name, "create table load as select n, md5(n::text) from generate_series(1, 300000) n")
+	mustRun(t, "backup", "create", name)
+	mustRun(t, "restart", name, "--wait")
+	mustQuery(dsn(t, name), "the restart")
+
+	// From here on, backups and archiving fail.
+	if err := os.Rename(repository, repository+".gone"); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(repository, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	mustRun(t, "pause", name)
+	mustRun(t, "restart", name)
+	waitForOperation(t, name, model.OpRestart, model.OpPending, "waits for pgctl resume")
+	mustRun(t, "operations", "cancel", fmt.Sprint(lastOperation(t, name, model.OpRestart).ID))
+	apply(t, strings.Replace(text, "users: {app: []}", "users: {app: [], clerk: []}", 1))
+	mustRun(t, "resume", name)
+	_, _ = runCLI("", "backup", "create", name, "--wait", "--timeout", "2s")
+	eventually(t, "the cluster is degraded", func() (bool, string) {
+		status := getJSON[api.Status](t, "status", name)
+		return status.Health == api.LevelDegraded, status.Summary
+	})
+	mustRun(t, "restart", name, "--wait")
+	if n := restartsOf(t, name); n != 2 {
+		t.Errorf("%d restarts, although one of three was canceled", n)
+	}
+	if out := mustFail(t, "", "password", name, "clerk", "--rotate", "--timeout", "1ns"); !strings.Contains(out, "1ns") {
+		t.Errorf("a rotation that is not in effect yet: %s", out)
+	}
+
+	mustRun(t, "delete", name, "--confirm", name, "--wait")
+	if countFiles(t, testbed.dir+"/*/data/instances/"+name+"-*/????????/pgdata/postmaster.pid") > 0 {
+		t.Error("PostgreSQL still runs after delete --wait")
+	}
+	mustRun(t, "delete", name, "--confirm", name, "--keep", "0", "--wait")
+	if out := mustFail(t, "", "show", name); !strings.Contains(out, "no cluster") {
+		t.Errorf("after delete --keep 0 --wait: %s", out)
+	}
+}

@@ -1,0 +1,124 @@
+package raftstore
+
+import (
+	"cmp"
+	"reflect"
+	"slices"
+	"time"
+
+	"github.com/pgctl/pgctl/model"
+)
+
+// The agents and the failover controller carry out restarts, reinitializations, switchovers and password changes from
+// what the store asks of them. The functions in this file keep the operations in step with those requests, whichever
+// way they come in. None that runs for a change of leadership can fail.
+
+// changeOperations replaces the active operations of a kind with what change returns, and reports whether change has
+// selected any. Their revisions advance even if nothing else does, which voids a verdict on the earlier request.
+func (t *tx) changeOperations(
+	cluster string, kind model.OperationKind, change func(model.Operation) (next model.Operation, selected bool),
+) (found bool) {
+	for _, op := range t.activeOperations(cluster) {
+		if next, selected := change(op); selected && op.Kind == kind {
+			t.updateOperation(op, next)
+			found = true
+		}
+	}
+	return found
+}
+
+// recordRequests starts or cancels the operations that a change to an instance asks for.
+func (t *tx) recordRequests(old, next model.Instance) error {
+	if next.Reinit && !old.Reinit {
+		return t.startOperation(model.Operation{Cluster: next.Cluster, Kind: model.OpReinit, Target: next.Name})
+	}
+	wasPending := old.PendingRestart != ""
+	if old.PendingRestart = next.PendingRestart; !reflect.DeepEqual(old, next) {
+		return nil // the change is not about the request
+	}
+	if next.PendingRestart != "" {
+		return t.requestRestart(next)
+	}
+	t.changeOperations(next.Cluster, model.OpRestart, func(op model.Operation) (model.Operation, bool) {
+		return op.Cancel("the request was withdrawn"), wasPending && !op.Scheduled()
+	})
+	return nil
+}
+
+// requestRestart adds an instance to its cluster's restart. One rolling restart serves all requests.
+func (t *tx) requestRestart(i model.Instance) error {
+	l := cmp.Or(find[model.Leadership](t, leadershipsTable, i.Cluster), &model.Leadership{})
+	joined := t.changeOperations(i.Cluster, model.OpRestart, func(op model.Operation) (model.Operation, bool) {
+		later := op.Scheduled() && l.Scheduled != nil
+		if op.Wait = nil; op.Target != i.Name {
+			op.Target = ""
+		}
+		return op, !later
+	})
+	if joined {
+		return nil
+	}
+	return t.startOperation(model.Operation{Cluster: i.Cluster, Kind: model.OpRestart, Target: i.Name})
+}
+
+// recordLeadership follows the schedule of a cluster, and notes when a requested switchover begins.
+func (t *tx) recordLeadership(old, next *model.Leadership, events []model.Event) {
+	direct := next.Switchover != nil && next.Switchover.Timeout > 0
+	switch s := next.Scheduled; {
+	case old.Phase.Stable() && next.Epoch > old.Epoch && (direct || next.Phase == model.Following):
+		t.changeOperations(next.Cluster, model.OpSwitchover, func(op model.Operation) (model.Operation, bool) {
+			begins := op.Phase == model.OpPending && (!op.Scheduled() || s == nil)
+			op.Instance = t.instanceName(next.Cluster, old.Primary)
+			return op.Run("switching over from %s", op.Instance), begins
+		})
+	case s != nil && (old.Scheduled == nil || *s != *old.Scheduled):
+		planned := model.Operation{
+			Cluster: next.Cluster, Kind: model.OperationKind(s.Task), Target: t.instanceName(next.Cluster, s.To),
+			Wait: &model.Wait{
+				For: model.WaitSchedule, Until: s.At, Message: "is scheduled for " + s.At.UTC().Format(time.RFC3339),
+			},
+		}
+		if !t.changeOperations(next.Cluster, planned.Kind, func(op model.Operation) (model.Operation, bool) {
+			moved := op.Scheduled()
+			op.Target, op.Wait = planned.Target, planned.Wait
+			return op, moved
+		}) {
+			_ = t.startOperation(planned) // if another operation excludes it now, that may be over by then
+		}
+	case s == nil && old.Scheduled != nil:
+		due := slices.ContainsFunc(events, func(e model.Event) bool { return e.Kind == model.EventScheduleDue })
+		kind := model.OperationKind(old.Scheduled.Task)
+		t.changeOperations(next.Cluster, kind, func(op model.Operation) (model.Operation, bool) {
+			return op.Cancel("it was removed from the schedule"), op.Scheduled() && !due
+		})
+	}
+}
+
+// instanceName returns the name of the instance with an incarnation, or "".
+func (t *tx) instanceName(cluster string, incarnation model.Incarnation) string {
+	for i := range rows[model.Instance](t.txn, instancesTable, "id_prefix", cluster+"\x00") {
+		if i.Incarnation == incarnation {
+			return i.Name
+		}
+	}
+	return ""
+}
+
+// recordRotation starts the operation for a changed password, and cancels the one for the role's previous password.
+func (t *tx) recordRotation(s model.Secret) {
+	t.changeOperations(s.Cluster, model.OpRotation, func(op model.Operation) (model.Operation, bool) {
+		return op.Cancel("a newer password has replaced this one"), op.Target == s.User
+	})
+	// A leaked password must be replaceable even if no operation is admitted.
+	_ = t.startOperation(model.Operation{Cluster: s.Cluster, Kind: model.OpRotation, Target: s.User})
+}
+
+// RotationOf returns the operation for the password that was stored at index, or 0 if none was admitted.
+func (s *State) RotationOf(cluster, user string, index uint64) model.OperationID {
+	for _, op := range s.Operations(cluster) {
+		if op.Kind == model.OpRotation && op.Target == user && op.Index == index {
+			return op.ID
+		}
+	}
+	return 0
+}
