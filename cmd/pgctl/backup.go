@@ -15,6 +15,7 @@ import (
 	"github.com/pgctl/pgctl/api/client/wait"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/backup"
+	"github.com/pgctl/pgctl/provision/process"
 )
 
 // longWaitFlags is like waitFlags for work whose duration depends on the size of a database.
@@ -52,15 +53,20 @@ func backupCommand() *cli.Command {
 					"and runs pg_amcheck.", "pgctl backup verify shop --wait")),
 			task(model.BackupDelete, "NAME ID", "delete a backup, and the WAL that only it needs", ""),
 			recoverBackupsCommand(),
-			{
-				Name: "job", ArgsUsage: "[REQUEST]", Usage: "carry out a request of the daemon", Hidden: true,
-				Action: func(c *cli.Context) error {
-					if !backup.Serve(c.Context, c.Args().First(), c.App.Reader, c.App.Writer) {
-						return exitError(exitFailed)
-					}
-					return nil
-				},
-			},
+			childCommand("job", backup.Run),
+		},
+	}
+}
+
+// childCommand returns the hidden command that serves a child job of the daemon.
+func childCommand[Request, Update any](name string, work process.Work[Request, Update]) *cli.Command {
+	return &cli.Command{
+		Name: name, ArgsUsage: "[REQUEST]", Usage: "carry out a request of the daemon", Hidden: true,
+		Action: func(c *cli.Context) error {
+			if !process.ServeChild(c.Context, c.Args().First(), c.App.Reader, c.App.Writer, work) {
+				return exitError(exitFailed)
+			}
+			return nil
 		},
 	}
 }

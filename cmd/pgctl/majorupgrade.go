@@ -44,15 +44,7 @@ func majorUpgradeCommand() *cli.Command {
 			action(api.UpgradeDiscard, "delete the data that was kept for a rollback", withExamples(
 				"Also deletes the newer data that a rollback has set aside.", "pgctl major-upgrade discard shop"),
 				confirmFlags()...),
-			{
-				Name: "job", ArgsUsage: "[FILE]", Usage: "carry out a request of the daemon", Hidden: true,
-				Action: func(c *cli.Context) error {
-					if !pgupgrade.Serve(c.Context, c.Args().First(), c.App.Reader, c.App.Writer) {
-						return exitError(exitFailed)
-					}
-					return nil
-				},
-			},
+			childCommand("job", pgupgrade.Run),
 		},
 	}
 }

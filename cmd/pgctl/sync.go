@@ -18,6 +18,8 @@ import (
 )
 
 func syncCommand() *cli.Command {
+	fetchCommand := childCommand("fetch", fetch.Read)
+	fetchCommand.Before = func(*cli.Context) error { return fetch.Confine() }
 	return &cli.Command{
 		Name: "sync", Usage: "apply the manifests in a git repository continuously",
 		Subcommands: []*cli.Command{
@@ -44,15 +46,7 @@ func syncCommand() *cli.Command {
 					return s.printChanged(s.api.RemoveGitSource(ctx, args[0]))
 				}),
 			},
-			{
-				Name: "fetch", Hidden: true, Usage: "read a repository for the daemon",
-				Action: func(c *cli.Context) error {
-					if err := fetch.Confine(); err != nil {
-						return err
-					}
-					return fetch.Serve(c.Context, c.App.Reader, c.App.Writer)
-				},
-			},
+			fetchCommand,
 		},
 	}
 }

@@ -60,6 +60,8 @@ func TestIsolation(t *testing.T) {
 	}
 	l.checkUsers()
 	l.checkAttacks()
+	l.checkBackupPriority("legacy")
+	l.checkBackupPriority("bank")
 
 	// Backups, drills and restores work all the same.
 	l.pgctl("", "backup", "create", "bank", "--logical", "--wait")
@@ -94,6 +96,35 @@ func TestIsolation(t *testing.T) {
 	l.awaitHealthy()
 	l.checkUsers()
 	l.checkSupervision()
+}
+
+// checkBackupPriority holds up a backup by stopping the archiver. It must have a unit of its own and a lower priority
+// than PostgreSQL, and must end with the daemon.
+func (l tenants) checkBackupPriority(name string) {
+	archiver := l.sql(name, "select pid from pg_stat_activity where backend_type = 'archiver'")
+	l.shell(l.host, "kill -STOP "+archiver)
+	l.pgctl("", "backup", "create", name)
+	unit, job := "pgctl-task@"+name+"-0.scratch", ""
+	l.poll("the backup of "+name, func(context.Context) error {
+		if job = l.shell(l.host, "cat /proc/"+l.mainPID(unit)+"/task/*/children 2>/dev/null || true"); job == "" {
+			return fmt.Errorf("%s has no process", unit)
+		}
+		return nil
+	})
+	nice := func(pid string) string { return l.shell(l.host, "cut -d' ' -f19 /proc/"+pid+"/task/*/stat | sort -u") }
+	weights := l.shell(l.host, "systemctl show --value -p CPUWeight -p IOWeight "+unit) // PostgreSQL has the default, 100
+	if backup, postgres := nice(job), nice(archiver); backup != "5" || postgres != "0" || weights != "33\n33" {
+		l.Errorf("%s: the backup has nice %q and the weights %q; PostgreSQL has nice %q", name, backup, weights, postgres)
+	}
+	l.shell(l.host, "kill -KILL "+l.mainPID("pgctl"))
+	l.poll("the backup to end with the daemon", func(context.Context) error {
+		if out := l.shell(l.host, "ls -d /proc/"+job+" 2>/dev/null || true"); out != "" {
+			return fmt.Errorf("%s exists", out)
+		}
+		return nil
+	})
+	l.shell(l.host, "kill -CONT "+archiver)
+	l.awaitBackup(name)
 }
 
 // checkSupervision checks that the sandbox hides an instance neither from pgview nor from the guard.

@@ -17,6 +17,7 @@ import (
 	"github.com/pgctl/pgctl/node/instance"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 	"github.com/pgctl/pgctl/provision/process"
+	"github.com/pgctl/pgctl/provision/systemd"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
@@ -71,7 +72,7 @@ func (d *daemon) instanceDeps() instance.Deps {
 		SocketDir:    d.config.SocketDir,
 		OSUser:       d.config.PostgresUser,
 		DaemonUser:   instance.DaemonUser(),
-		Units:        instance.IsService(),
+		Units:        systemd.IsService(),
 		Clock:        clock.SinceBoot,
 		DiskProbes:   &control.DiskProbes{Clock: clock.SinceBoot},
 		Overload:     &instance.Overload{Clock: clock.SinceBoot, Saturated: process.CPUsSaturated},

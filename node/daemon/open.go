@@ -24,6 +24,7 @@ import (
 	"github.com/pgctl/pgctl/provision/config"
 	"github.com/pgctl/pgctl/provision/gate"
 	"github.com/pgctl/pgctl/provision/pki"
+	"github.com/pgctl/pgctl/provision/systemd"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
@@ -50,7 +51,7 @@ func (d *daemon) prepareHost(ctx context.Context) error {
 	}
 	d.versions = &inventory{network: ownsNetwork(cfg.Address), globs: cfg.PostgresPaths, changed: make(chan struct{}, 1)}
 	d.versions.scan(ctx)
-	if instance.IsService() { // otherwise other daemons may share the network namespace
+	if systemd.IsService() { // otherwise other daemons may share the network namespace
 		d.gate = gate.Open(d.log)
 		prioritizeSession(ctx, d.log)
 	}

@@ -51,8 +51,8 @@ func (s *bootstrapSteps) restore(ctx context.Context, cluster model.Cluster) err
 	s.dataDir.setRestoreProgress("waiting for the latest WAL of "+cluster.Origin.Clone.Cluster, 0, 0)
 	prepare := func() (control.Restore, error) { return s.prepareRestore(ctx, cluster, s.pg) }
 	err := s.pg.Restore(ctx, prepare, func(line []byte) {
-		if latest.Done, latest.Total = 0, 0; json.Unmarshal(line, &latest) == nil {
-			s.dataDir.setRestoreProgress(latest.Progress, latest.Done, latest.Total)
+		if json.Unmarshal(line, &latest) == nil {
+			s.dataDir.setRestoreProgress(latest.Describe(), latest.Done, latest.Total)
 		}
 	})
 	if err != nil {

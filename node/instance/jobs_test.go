@@ -15,6 +15,7 @@ import (
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 	"github.com/pgctl/pgctl/provision/process"
+	"github.com/pgctl/pgctl/provision/systemd"
 )
 
 // hookedJobs calls functions around the start of each job.
@@ -107,7 +108,7 @@ func TestJobsOutliveTheDaemon(t *testing.T) {
 	b.interrupt(clone, context.Canceled)
 	b.eventually("pg_basebackup does not run with a low priority", func() bool {
 		nice, _ := niceOf("pg_basebackup", staging)
-		return nice >= process.JobNice
+		return nice >= systemd.JobNice
 	})
 	s := b.resume(clone)
 	t.Cleanup(func() { _ = s.pg.KillAll(context.WithoutCancel(b.ctx)) })

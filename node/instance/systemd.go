@@ -3,9 +3,7 @@ package instance
 import (
 	"context"
 	"os"
-	"os/exec"
 	"os/user"
-	"path/filepath"
 	"syscall"
 
 	"github.com/pgctl/pgctl/model"
@@ -14,10 +12,6 @@ import (
 	"github.com/pgctl/pgctl/provision/process"
 	"github.com/pgctl/pgctl/provision/systemd"
 )
-
-// IsService reports whether the daemon runs as root under systemd and can therefore give each instance a unit.
-// Otherwise PostgreSQL is started as a plain process. A daemon finds instances that were started either way.
-func IsService() bool { return os.Getenv("NOTIFY_SOCKET") != "" && os.Getuid() == 0 }
 
 // DaemonUser returns the name of the user that runs this process, or "root" if it cannot be determined.
 func DaemonUser() string {
@@ -79,18 +73,6 @@ func (u unitProcesses) StartUrgentJob(
 	command := systemd.Command{Path: path, Args: args, Env: env, Dir: dir, Output: output, Credential: credential}
 	command.Urgent = true
 	return systemd.StartJob(ctx, u.instance, command)
-}
-
-// Run runs cmd in a task unit of the instance. Each working directory has its own.
-func (u unitProcesses) Run(ctx context.Context, cmd *exec.Cmd) error {
-	command := systemd.Command{
-		Path: cmd.Path, Args: cmd.Args[1:], Env: cmd.Env, Dir: cmd.Dir, Credential: cmd.SysProcAttr.Credential,
-	}
-	name := u.instance
-	if dir := filepath.Base(cmd.Dir); dir != control.ScratchDir {
-		name += "-" + dir
-	}
-	return systemd.Run(ctx, name, command, cmd.Stdin, cmd.Stdout)
 }
 
 // resourceReconciler applies the spec's CPU and memory limits to the running unit.

@@ -11,9 +11,9 @@ import (
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/provision/backup"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 	"github.com/pgctl/pgctl/provision/postgres/control"
+	"github.com/pgctl/pgctl/provision/process"
 	"github.com/pgctl/pgctl/provision/upgrade"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -46,7 +46,7 @@ func (s *bootstrapSteps) upgrade(ctx context.Context, cluster model.Cluster) err
 	s.dataDir.setRestoreProgress("running pg_upgrade", 0, 0)
 	job := control.Restore{Access: request, Urgent: true, Args: append(upgrade.Command(), s.pg.OriginFile())}
 	if err := s.pg.Restore(ctx, func() (control.Restore, error) { return job, nil }, func([]byte) {}); err != nil {
-		if _, reason, ok := strings.Cut(err.Error(), "exit status 1: "+backup.ErrorPrefix); ok {
+		if _, reason, ok := strings.Cut(err.Error(), "exit status 1: "+process.ErrorPrefix); ok {
 			return errors.New(reason) // the rest speaks of a restore
 		}
 		return err

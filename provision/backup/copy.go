@@ -99,7 +99,7 @@ func (j *job) runBaseBackup(ctx context.Context, args []string, oneDisk bool) er
 			messages = fmt.Sprintf("%.500s %s", messages, lines.Text())
 			continue
 		}
-		j.report(Update{Progress: "copying " + percentOf(done<<10, total<<10), Done: done << 10, Total: total << 10})
+		j.report(Update{Progress: "copying", Done: done << 10, Total: total << 10})
 		if oneDisk {
 			oneDisk, err = false, checkSpace(j.dir, record{BaseBackup: model.BaseBackup{Size: (total - done) << 10}})
 		}

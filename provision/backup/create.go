@@ -136,13 +136,9 @@ func (r *receiver) readData(data []byte) error {
 		_, err := r.writer.Write(body)
 		return err
 	case "p":
-		r.job.report(Update{Progress: percentOf(r.Size, r.estimate), Done: r.Size, Total: r.estimate})
+		r.job.report(Update{Progress: "copying", Done: r.Size, Total: r.estimate})
 	}
 	return nil
-}
-
-func percentOf(done, total int64) string {
-	return fmt.Sprintf("%d%% of %s", 100*done/max(done, total, 1), model.FormatBytes(max(done, total)))
 }
 
 func (r *receiver) beginStream(s stream) error {

@@ -102,7 +102,7 @@ type dumpWriter struct {
 func (w *dumpWriter) Write(p []byte) (int, error) {
 	if w.size += int64(len(p)); time.Since(w.reportedAt) > time.Second {
 		w.reportedAt = time.Now()
-		w.report(Update{Progress: "dumped " + model.FormatBytes(w.size)})
+		w.report(Update{Progress: "dumping", Done: w.size})
 	}
 	return w.partWriter.Write(p)
 }

@@ -131,7 +131,7 @@ func (e *extractor) writeFile(root *os.Root, name string, content io.Reader) err
 	}
 	if e.done += n; time.Since(e.reportedAt) > time.Second {
 		e.reportedAt = time.Now()
-		e.report(Update{Progress: "restoring " + percentOf(e.done, e.backup.Size), Done: e.done, Total: e.backup.Size})
+		e.report(Update{Progress: "restoring", Done: e.done, Total: e.backup.Size})
 	}
 	return errors.Join(err, f.Close())
 }

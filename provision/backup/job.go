@@ -2,13 +2,10 @@ package backup
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
-	"regexp"
 	"runtime/debug"
 	"strings"
 	"time"
@@ -26,7 +23,7 @@ const (
 // LimitMemory makes the garbage collector keep a process small that does nothing but use a repository.
 func LimitMemory() { debug.SetMemoryLimit(80 << 20) }
 
-// Request is the input of Serve.
+// Request is the input of Run.
 type Request struct {
 	Action     model.BackupAction `json:"action"`
 	AccessFile string             `json:"accessFile"` // see OpenFile
@@ -55,11 +52,11 @@ type Request struct {
 	Standby     bool              `json:"standby,omitempty"` // replay nothing, and leave the data directory of a standby
 }
 
-// Update is a report of a running job. Fields that have not changed are empty.
+// Update is a report of a running job. Fields that have not changed are empty, except for Done and Total.
 type Update struct {
-	Progress string `json:"progress,omitempty"`
-	Done     int64  `json:"done,omitempty"` // in bytes
-	Total    int64  `json:"total,omitempty"`
+	Progress string `json:"progress,omitempty"` // the step, such as "replaying WAL"
+	Done     int64  `json:"done"`               // bytes of that step; 0 if it is not measured
+	Total    int64  `json:"total"`              // an estimate; 0 if unknown
 	NeedsWAL bool   `json:"needsWAL,omitempty"` // the job waits for the primary to archive its current segment
 
 	// The result:
@@ -69,6 +66,15 @@ type Update struct {
 	Dumps   []model.Dump       `json:"dumps,omitzero"` // empty, but not nil, after the last one was deleted
 }
 
+// Describe returns the step with its progress, such as "restoring 40% of 2048 MiB".
+func (u Update) Describe() string {
+	if u.Total <= 0 {
+		return u.Progress
+	}
+	total := max(u.Done, u.Total)
+	return fmt.Sprintf("%s %d%% of %s", u.Progress, 100*u.Done/total, model.FormatBytes(total))
+}
+
 type job struct {
 	Request
 	repository  *Repository
@@ -76,35 +82,26 @@ type job struct {
 	report      func(Update)
 }
 
-// ErrorPrefix begins the line in which Serve reports a failure.
-const ErrorPrefix = "error: "
+// Command returns the arguments with which pgctl serves Run as a child job.
+func Command() []string { return []string{"backup", "job"} }
 
-// Serve carries out the Request in argument or, if that is empty, in input, and reports whether it has succeeded. It
-// writes one line of JSON per Update to output. It must run in a process of pgctl that does nothing else: it limits the
-// memory of the process, and I/O on the repository may outlast ctx.
-func Serve(ctx context.Context, argument string, input io.Reader, output io.Writer) bool {
+// Run carries out a request. It restores into the working directory, which must be empty. It is the work of a child
+// job: it limits the memory of the process, and I/O on the repository may outlast ctx.
+func Run(ctx context.Context, request Request, report func(Update)) error {
 	LimitMemory()
-	if argument != "" {
-		input = strings.NewReader(argument)
-	}
-	var request Request
-	binary, binaryErr := os.Executable()
-	dir, dirErr := os.Getwd()
-	err := errors.Join(binaryErr, dirErr, json.NewDecoder(input).Decode(&request))
-	if err == nil {
-		// If the daemon has gone, the write ends this process with SIGPIPE.
-		err = run(ctx, request, binary, dir, func(u Update) { _ = json.NewEncoder(output).Encode(u) })
-	}
+	dir, err := os.Getwd()
 	if err != nil {
-		_, _ = fmt.Fprintln(output, ErrorPrefix+lineBreak.ReplaceAllString(model.Message(err), "; "))
+		return err
 	}
-	return err == nil
+	return RunIn(ctx, dir, request, report)
 }
 
-var lineBreak = regexp.MustCompile(`\s*\n\s*`)
-
-// run is Serve with the path of pgctl, for restore_command, and the empty directory into which to restore.
-func run(ctx context.Context, request Request, binary, dir string, report func(Update)) (err error) {
+// RunIn is like Run with another directory.
+func RunIn(ctx context.Context, dir string, request Request, report func(Update)) error {
+	binary, err := os.Executable() // for restore_command
+	if err != nil {
+		return err
+	}
 	if request.Action == ActionSnapshot {
 		return request.Snapshot.save(time.Now())
 	}

@@ -1,5 +1,5 @@
 // Package backup takes base backups into a repository, expires them, and restores them to a point in time. Its
-// operations run in a process of their own, as the instance's OS user; see [Serve].
+// operations run in a process of their own, as the instance's OS user; see [Run].
 //
 // A cluster has one directory in a repository:
 //

@@ -22,7 +22,7 @@ import (
 
 // server is the temporary PostgreSQL that recovers a backup.
 type server struct {
-	dir      string // private directory of its socket
+	dir      string // of its socket
 	cmd      *exec.Cmd
 	promoted chan struct{}
 	exited   chan struct{}
@@ -40,19 +40,14 @@ func (j *job) startRecovery(ctx context.Context, pgdata string, timeline model.T
 		return nil, err
 	}
 	s := &server{promoted: make(chan struct{}), exited: make(chan struct{})}
-	if s.dir, err = os.MkdirTemp("/tmp", "pgctl-restore-"); err != nil { // short enough for a socket
+	// The working directory is private and is removed with the job, but its real path may be too long for a socket.
+	s.dir = fmt.Sprintf("/proc/%d/cwd", os.Getpid())
+	settings := j.recoverySettings(timeline, data.PrimaryLimits)
+	settings["unix_socket_directories"], settings["unix_socket_permissions"] = s.dir, "0700"
+	if err := configureRecovery(pgdata, settings); err != nil {
 		return nil, err
 	}
-	settings := j.recoverySettings(timeline, data.PrimaryLimits)
-	settings["unix_socket_directories"] = s.dir
-	err = configureRecovery(pgdata, settings)
-	if err == nil {
-		err = s.start(ctx, j.Bin, pgdata)
-	}
-	if err != nil {
-		return nil, errors.Join(err, os.RemoveAll(s.dir))
-	}
-	return s, nil
+	return s, s.start(ctx, j.Bin, pgdata)
 }
 
 // configureRecovery replaces the configuration in a base backup, which is the source's and may be torn.
@@ -164,5 +159,4 @@ func (s *server) close() {
 	case <-s.exited:
 	case <-time.After(10 * time.Second): // the daemon kills whatever remains
 	}
-	_ = os.RemoveAll(s.dir) // holds at most the socket
 }

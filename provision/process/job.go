@@ -7,13 +7,8 @@ import (
 	"os/exec"
 	"strconv"
 	"syscall"
-)
 
-// The scheduling priorities of jobs. A job gets a third as much CPU time as a competing process. Lower ones
-// are not used, because a standby must be rebuilt even on a host that is always busy.
-const (
-	JobNice       = 5
-	JobIOPriority = 7 // lowest level of the best-effort class; see ioprio_set(2)
+	"github.com/pgctl/pgctl/provision/systemd"
 )
 
 // StartJob starts a process with low CPU and I/O priority and sends its output to the file. The process outlives the
@@ -23,9 +18,9 @@ func (l Local) StartJob(
 	ctx context.Context, path string, args, env []string, dir string, output *os.File, credential *syscall.Credential,
 ) error {
 	// Setting the priorities from here would race with the process starting its children.
-	words := []string{"-n", strconv.Itoa(JobNice)}
+	words := []string{"-n", strconv.Itoa(systemd.JobNice)}
 	if ionice, err := exec.LookPath("ionice"); err == nil {
-		words = append(words, ionice, "-t", "-c", "2", "-n", strconv.Itoa(JobIOPriority))
+		words = append(words, ionice, "-t", "-c", "2", "-n", strconv.Itoa(systemd.JobIOPriority))
 	}
 	return l.StartUrgentJob(ctx, "nice", append(append(words, path), args...), env, dir, output, credential)
 }

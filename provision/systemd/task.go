@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/godbus/dbus/v5"
@@ -20,41 +19,42 @@ const (
 	taskScript = `"$@" 2>&1; echo $? >&2`
 )
 
-// Run runs p in the instance's task unit, with low CPU and I/O weights, and waits for it. It copies input to the
-// process, and its stdout and stderr to output. It stops the unit when ctx is done, and also one that an earlier daemon
-// has left. p.Output is ignored.
-func Run(ctx context.Context, instance string, p Command, input io.Reader, output io.Writer) error {
-	name := "pgctl-task@" + instance + ".service"
+// Run runs p in the unit pgctl-task@TASK with the priorities of jobs, waits for it, and copies its stdout and stderr to
+// output. It stops the unit when ctx is done, and also one that an earlier daemon has left. p.Output is ignored.
+func Run(ctx context.Context, task string, p Command, input *os.File, output io.Writer) error {
+	name := "pgctl-task@" + task + ".service"
 	if err := stop(ctx, name); err != nil {
 		return err
 	}
 	defer func() { _ = stop(context.WithoutCancel(ctx), name) }() // otherwise the next call does
-	return run(ctx, name, p, input, output,
-		set("Description", "pgctl backup task of "+instance),
-		set("CPUWeight", uint64(jobWeight)),
-		set("IOWeight", uint64(jobWeight)),
-		set("IgnoreSIGPIPE", false), // ends the task if the daemon has gone
+	properties := append(lowPriority(),
+		set("Description", "pgctl task "+task),
+		set("StandardInputFileDescriptor", dbus.UnixFD(input.Fd())),
+		set("IgnoreSIGPIPE", false),
 		set("TimeoutStopUSec", uint64(taskStopTimeout.Microseconds())))
+	if sandbox(p) == nil { // it must not be able to do more than the daemon
+		const filesAndUsers = 0b11001111 // CAP_CHOWN to CAP_FOWNER, CAP_SETGID and CAP_SETUID
+		properties = append(properties, set("NoNewPrivileges", true), set("CapabilityBoundingSet", uint64(filesAndUsers)),
+			set("ProtectSystem", "full"), set("ProtectHome", "yes"))
+	}
+	return run(ctx, name, p, output, properties...)
 }
 
 // RunVolumeTool runs p outside the daemon's sandbox, waits for it, and copies its stdout and stderr to output. If ctx
 // is done, p keeps running, since an interrupted LVM command can leave a device suspended. The next call for the same
 // volume waits for it.
 func RunVolumeTool(ctx context.Context, volume string, p Command, output io.Writer) error {
-	return run(ctx, "pgctl-volume@"+volume+".service", p, nil, output,
+	return run(ctx, "pgctl-volume@"+volume+".service", p, output,
 		set("Description", "pgctl "+filepath.Base(p.Path)+" for "+volume))
 }
 
 // run runs p in the named unit, which has the given properties in addition, and waits until it has exited.
-func run(ctx context.Context, name string, p Command, input io.Reader, output io.Writer, more ...property) error {
-	var ours, theirs [3]*os.File // by the task's descriptor
-	var copying sync.WaitGroup
-	defer copying.Wait()
+func run(ctx context.Context, name string, p Command, output io.Writer, more ...property) error {
+	var ours, theirs [2]*os.File // stdout and stderr
 	defer func() { closeAll(ours[:]); closeAll(theirs[:]) }()
-	var errs [3]error
-	theirs[0], ours[0], errs[0] = os.Pipe()
+	var errs [2]error
+	ours[0], theirs[0], errs[0] = os.Pipe()
 	ours[1], theirs[1], errs[1] = os.Pipe()
-	ours[2], theirs[2], errs[2] = os.Pipe()
 	if err := errors.Join(errs[:]...); err != nil {
 		return err
 	}
@@ -64,16 +64,10 @@ func run(ctx context.Context, name string, p Command, input io.Reader, output io
 	}
 	closeAll(theirs[:])
 	defer context.AfterFunc(ctx, func() { closeAll(ours[:]) })()
-	copying.Go(func() {
-		if input != nil {
-			_, _ = io.Copy(ours[0], input) // the task need not read all of it
-		}
-		_ = ours[0].Close()
-	})
-	if _, err := io.Copy(output, ours[1]); err != nil {
+	if _, err := io.Copy(output, ours[0]); err != nil {
 		return errors.Join(ctx.Err(), err)
 	}
-	text, err := io.ReadAll(io.LimitReader(ours[2], 1<<10))
+	text, err := io.ReadAll(io.LimitReader(ours[1], 1<<10))
 	switch status := strings.TrimSpace(string(text)); {
 	case err != nil || status == "0":
 		return err
@@ -84,12 +78,11 @@ func run(ctx context.Context, name string, p Command, input io.Reader, output io
 	}
 }
 
-func taskProperties(p Command, files [3]*os.File) []property {
+func taskProperties(p Command, files [2]*os.File) []property {
 	return append(commandProperties(p),
 		set("Environment", p.Env),
-		set("StandardInputFileDescriptor", dbus.UnixFD(files[0].Fd())),
-		set("StandardOutputFileDescriptor", dbus.UnixFD(files[1].Fd())),
-		set("StandardErrorFileDescriptor", dbus.UnixFD(files[2].Fd())),
+		set("StandardOutputFileDescriptor", dbus.UnixFD(files[0].Fd())),
+		set("StandardErrorFileDescriptor", dbus.UnixFD(files[1].Fd())),
 	)
 }
 

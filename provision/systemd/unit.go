@@ -13,7 +13,6 @@ import (
 	"github.com/godbus/dbus/v5"
 
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/process"
 )
 
 const (
@@ -26,6 +25,16 @@ const (
 	jobWeight   = 33 // a third of the default CPUWeight and IOWeight
 	unlimited   = uint64(math.MaxUint64)
 )
+
+// The scheduling priorities of jobs. A job gets a third as much CPU time as a competing process. Lower ones
+// are not used, because a standby must be rebuilt even on a host that is always busy.
+const (
+	JobNice       = 5
+	JobIOPriority = 7 // lowest level of the best-effort class; see ioprio_set(2)
+)
+
+// IsService reports whether this process runs as root under systemd, and can therefore start units.
+func IsService() bool { return os.Getenv("NOTIFY_SOCKET") != "" && os.Getuid() == 0 }
 
 // Command describes the main process of a unit.
 type Command struct {
@@ -81,10 +90,8 @@ func unitProperties(instance string, p Command, r model.Resources) []property {
 	return all
 }
 
-// jobProperties returns the definition of the unit for an instance's initdb, base backup or rewind. The weights apply
-// if the kernel has the cgroup controllers, and the process priorities otherwise.
+// jobProperties returns the definition of the unit for an instance's initdb, base backup or rewind.
 func jobProperties(instance string, p Command) []property {
-	const bestEffort = 2 // IOPRIO_CLASS_BE
 	properties := append(commandProperties(p),
 		set("Description", "pgctl initdb, base backup, rewind or upgrade of "+instance),
 		set("Environment", p.Env),
@@ -93,13 +100,20 @@ func jobProperties(instance string, p Command) []property {
 	if p.Urgent {
 		return properties
 	}
-	return append(properties,
+	return append(properties, lowPriority()...)
+}
+
+// lowPriority returns the priorities of jobs. The weights apply if the kernel has the cgroup controllers, and the
+// process priorities otherwise.
+func lowPriority() []property {
+	const bestEffort = 2 // IOPRIO_CLASS_BE
+	return []property{
 		set("CPUWeight", uint64(jobWeight)),
 		set("IOWeight", uint64(jobWeight)),
-		set("Nice", int32(process.JobNice)),
+		set("Nice", int32(JobNice)),
 		set("IOSchedulingClass", int32(bestEffort)),
-		set("IOSchedulingPriority", int32(process.JobIOPriority)),
-	)
+		set("IOSchedulingPriority", int32(JobIOPriority)),
+	}
 }
 
 // commandProperties returns the properties that run p once in a unit that disappears afterwards.

@@ -1,19 +1,14 @@
 // Package upgrade runs pg_upgrade, on a copy of an instance or on the instance itself, and finds what it would lose.
 //
-// [Serve] runs in a process of its own, as the instance's OS user. [Inspect] and [Analyze] run in the daemon.
+// [Run] is the work of a child job, as the instance's OS user. [Inspect] and [Analyze] run in the daemon.
 package upgrade
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"strings"
 
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/internal/durable"
@@ -22,7 +17,7 @@ import (
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
 
-// Command returns the arguments with which pgctl calls Serve.
+// Command returns the arguments with which pgctl serves Run.
 func Command() []string { return []string{"major-upgrade", "job"} }
 
 // Action is the kind of a Request.
@@ -38,7 +33,7 @@ const (
 	Convert Action = "convert"
 )
 
-// Request is the input of Serve.
+// Request is the input of Run.
 type Request struct {
 	Action     Action            `json:"action"`
 	OldBin     string            `json:"oldBin"` // directories of PostgreSQL's programs
@@ -59,8 +54,8 @@ type Request struct {
 // Update is a report of a running job. Fields that have not changed are empty.
 type Update struct {
 	Progress string `json:"progress,omitempty"`
-	Done     int64  `json:"done,omitempty"` // bytes of the copy; valid only in the report that has them
-	Total    int64  `json:"total,omitempty"`
+	Done     int64  `json:"done"` // bytes of the copy; 0 in other steps
+	Total    int64  `json:"total"`
 
 	// The result of a rehearsal; see model.UpgradeReport.
 	Seconds     float64  `json:"seconds,omitempty"`
@@ -73,34 +68,16 @@ type Update struct {
 type job struct {
 	Request
 	dir    string // working directory
-	output io.Writer
+	report func(Update)
 }
 
-func (j *job) report(u Update) { _ = json.NewEncoder(j.output).Encode(u) } // the daemon may have gone
-
-// Serve carries out the Request in file or, if that is empty, in input, and reports whether it has succeeded. It writes
-// one line of JSON per Update to output, and a failure as a last line that begins with backup.ErrorPrefix.
-func Serve(ctx context.Context, file string, input io.Reader, output io.Writer) bool {
-	err := serve(ctx, file, input, output)
+// Run carries out a request in the working directory.
+func Run(ctx context.Context, request Request, report func(Update)) error {
+	dir, err := os.Getwd()
 	if err != nil {
-		_, _ = fmt.Fprintln(output, backup.ErrorPrefix+strings.Join(strings.Fields(model.Message(err)), " "))
-	}
-	return err == nil
-}
-
-func serve(ctx context.Context, file string, input io.Reader, output io.Writer) (err error) {
-	if file != "" {
-		text, err := os.ReadFile(file)
-		if err != nil {
-			return err
-		}
-		input = bytes.NewReader(text)
-	}
-	j := &job{output: output}
-	j.dir, err = os.Getwd()
-	if err := errors.Join(err, json.NewDecoder(input).Decode(&j.Request)); err != nil {
 		return err
 	}
+	j := &job{Request: request, dir: dir, report: report}
 	switch j.Action {
 	case Rehearse:
 		return j.rehearse(ctx)
@@ -139,18 +116,18 @@ func (j *job) rehearse(ctx context.Context) error {
 
 // copySource makes OldData a promoted and stopped copy of the source, which nothing else can reach.
 func (j *job) copySource(ctx context.Context) error {
-	binary, binaryErr := os.Executable()
-	request, err := json.Marshal(backup.Request{
+	request := backup.Request{
 		Action: backup.ActionCopy, Bin: j.OldBin,
 		Conninfo: config.GoConninfo(j.Source), LibpqConninfo: config.Conninfo(j.Source),
-	})
-	if err := errors.Join(binaryErr, err, os.Mkdir(j.OldData, 0o700)); err != nil {
-		return err
 	}
-	cmd := exec.CommandContext(ctx, binary, "backup", "job")
-	cmd.Dir, cmd.Stdin, cmd.Stdout, cmd.Stderr = j.OldData, bytes.NewReader(request), j.output, j.output
-	if err := cmd.Run(); err != nil { // it has reported the reason
-		return fmt.Errorf("(while copying the instance: %w)", err)
+	err := os.Mkdir(j.OldData, 0o700)
+	if err == nil {
+		err = backup.RunIn(ctx, j.OldData, request, func(u backup.Update) {
+			j.report(Update{Progress: u.Progress, Done: u.Done, Total: u.Total})
+		})
+	}
+	if err != nil {
+		return fmt.Errorf("copy the instance: %s", model.Message(err))
 	}
 	return nil
 }

@@ -223,7 +223,7 @@ func (a *Agent) Restore(ctx context.Context, c model.Cluster, pg *control.Instan
 		Standby: c.Spec.Standby.Enabled(),
 	})
 	return control.Restore{
-		Access: access, Args: []string{"backup", "job", string(request)}, Groups: sourceGroups(origin, pg.OSUser),
+		Access: access, Args: append(backup.Command(), string(request)), Groups: sourceGroups(origin, pg.OSUser),
 	}, err
 }
 

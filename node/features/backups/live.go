@@ -55,7 +55,7 @@ func (a *Agent) copyJob(ctx context.Context, c model.Cluster, pg *control.Instan
 	})
 	return control.Restore{
 		Access: []byte(control.PassfileLine("*", passwords[config.ReplicationRole])),
-		Args:   []string{"backup", "job", string(request)},
+		Args:   append(backup.Command(), string(request)),
 	}, err
 }
 

@@ -8,8 +8,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
-	"os/exec"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -23,6 +21,7 @@ import (
 	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/provision/backup"
 	"github.com/pgctl/pgctl/provision/manifest"
+	"github.com/pgctl/pgctl/provision/process"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
@@ -219,21 +218,9 @@ func (s *Snapshotter) save(ctx context.Context, state *raftstore.State, reposito
 		return err
 	}
 	snapshot.State = raw.Bytes()
-	return runInChild(ctx, backup.Request{Action: backup.ActionSnapshot, Snapshot: &snapshot})
-}
-
-// runInChild serves a request in another process, which unlike a goroutine can be ended if the file system hangs.
-func runInChild(ctx context.Context, request backup.Request) error {
-	binary, binaryErr := os.Executable()
-	input, err := json.Marshal(request)
-	if err := errors.Join(binaryErr, err); err != nil {
-		return err
-	}
-	cmd := exec.CommandContext(ctx, "nice", "-n", "15", binary, "backup", "job") // the daemon runs at -10
-	cmd.Dir, cmd.Env, cmd.Stdin = "/", []string{}, bytes.NewReader(input)
-	output, err := cmd.Output()
-	if _, message, failed := strings.Cut(string(output), backup.ErrorPrefix); failed {
-		return errors.New(strings.TrimSpace(message))
-	}
+	// Unlike a goroutine, a process can be ended if the file system hangs.
+	child := process.Child{Name: "snapshot", Args: backup.Command(), Dir: "/"}
+	request := backup.Request{Action: backup.ActionSnapshot, Snapshot: &snapshot}
+	_, err = process.RunChild[backup.Request, backup.Update](ctx, child, request, nil)
 	return err
 }

@@ -1,11 +1,8 @@
 package backups
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -164,21 +161,15 @@ func (r *run) create(ctx context.Context, pg *control.Instance, c *model.Cluster
 
 // execute runs a request in a child process.
 func (r *run) execute(ctx context.Context, pg *control.Instance, request backup.Request) error {
-	input, err := json.Marshal(request)
-	if err != nil {
-		return err
-	}
-	var failure string
-	err = pg.RunPgctl(ctx, bytes.NewReader(input), func(line []byte) {
+	result, err := control.RunChild(ctx, pg, control.ScratchDir, backup.Command(), request, func(u backup.Update) {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		if json.Unmarshal(line, &r.latest) != nil { // sets only the fields that the line has
-			failure = fmt.Sprintf("%.500s %s", failure, bytes.TrimPrefix(line, []byte(backup.ErrorPrefix)))
-		}
-	}, "backup", "job")
-	if err != nil && failure != "" {
-		return errors.New(failure[1:])
-	}
+		r.latest.Progress, r.latest.NeedsWAL = u.Describe(), u.NeedsWAL
+	})
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	result.Backup = cmp.Or(result.Backup, r.latest.Backup)
+	r.latest = result
 	return err
 }
 

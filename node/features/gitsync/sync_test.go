@@ -8,7 +8,6 @@ import (
 	"encoding/json"
 	"encoding/pem"
 	"fmt"
-	"log"
 	"log/slog"
 	"net"
 	"net/http"
@@ -27,6 +26,7 @@ import (
 	"github.com/pgctl/pgctl/node/features/gitsync/fetch"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/node/service"
+	"github.com/pgctl/pgctl/provision/process"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
@@ -34,8 +34,8 @@ func TestMain(m *testing.M) {
 	if !slices.Equal(os.Args[1:], []string{"sync", "fetch"}) {
 		os.Exit(m.Run())
 	}
-	if err := fetch.Serve(context.Background(), os.Stdin, os.Stdout); err != nil {
-		log.Fatal(err)
+	if !process.ServeChild(context.Background(), "", os.Stdin, os.Stdout, fetch.Read) {
+		os.Exit(1)
 	}
 }
 

@@ -1,10 +1,7 @@
 package upgrades
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"log/slog"
 	"path/filepath"
@@ -15,7 +12,6 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/operations"
 	"github.com/pgctl/pgctl/node/service"
-	"github.com/pgctl/pgctl/provision/backup"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 	"github.com/pgctl/pgctl/provision/upgrade"
@@ -212,24 +208,13 @@ func (a *Agent) runJob(
 	pg.Version = from
 	request.OldBin, request.NewBin = from.Bin, to.Bin
 	request.Superuser, request.Parameters = u.Report.Superuser, config.ForRelease(to.Version, u.Parameters)
-	input, err := json.Marshal(request)
-	if err != nil {
-		return latest, err
+	latest, err = control.RunChild(ctx, pg, control.RehearsalDir, upgrade.Command(), request, func(u upgrade.Update) {
+		a.report(ctx, c, u)
+	})
+	if err != nil && latest.Refused {
+		return latest, model.Errorf(model.CodeRefused, "%v", err)
 	}
-	var failure string
-	err = pg.RunUpgradeJob(ctx, bytes.NewReader(input), func(line []byte) {
-		if latest.Done = 0; json.Unmarshal(line, &latest) != nil { // sets only the fields that the line has
-			failure = fmt.Sprintf("%.1200s %s", failure, bytes.TrimPrefix(line, []byte(backup.ErrorPrefix)))
-		}
-		a.report(ctx, c, latest)
-	}, upgrade.Command()...)
-	switch {
-	case err == nil || failure == "":
-		return latest, err
-	case latest.Refused:
-		return latest, model.Errorf(model.CodeRefused, "%s", failure[1:])
-	}
-	return latest, errors.New(failure[1:])
+	return latest, err
 }
 
 // ServeProbe answers MethodProbe. It fails with model.CodeUnavailable until this host knows of the step.

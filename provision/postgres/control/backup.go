@@ -1,16 +1,10 @@
 package control
 
 import (
-	"bytes"
 	"context"
 	"errors"
-	"io"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"strconv"
-	"syscall"
-	"time"
 
 	"github.com/pgctl/pgctl/provision/process"
 )
@@ -72,25 +66,44 @@ func (i *Instance) Restore(ctx context.Context, prepare func() (Restore, error),
 			_, err = i.write(i.OriginFile(), r.Access)
 		}
 		return r.Args, err
-	}, func() error { return i.finishJob(ctx, j, &lineWriter{onLine: onLine}) })
+	}, func() error { return i.finishJob(ctx, j, &process.LineWriter{OnLine: onLine}) })
 	if ctx.Err() != nil { // the job may still be running
 		return err
 	}
 	return errors.Join(err, remove(i.OriginFile()))
 }
 
-// ScratchDir is the name of the working directory of RunPgctl.
-const ScratchDir = "scratch"
+// WorkDir names the working directory of a child job, beside the data directory.
+type WorkDir string
 
-// RunPgctl runs this program as the instance's OS user with a low priority, and passes each line of its output to
-// onLine. Its working directory is empty, and is removed afterwards together with any processes in it. Calls for one
-// instance must not overlap.
-func (i *Instance) RunPgctl(ctx context.Context, input io.Reader, onLine func([]byte), args ...string) error {
-	return i.runPgctlIn(ctx, filepath.Join(i.Dir(), ScratchDir), input, onLine, args)
+// Working directories. Jobs in different ones may overlap.
+const (
+	ScratchDir WorkDir = "scratch" // of backups
+	// A job in RehearsalDir can also write to the directory PreparedDirName, which remains until RemoveUpgradeFiles.
+	RehearsalDir WorkDir = "rehearsal"
+)
+
+// RunChild is process.RunChild as the instance's OS user. The working directory is empty, and is removed afterwards.
+func RunChild[Request, Update any](
+	ctx context.Context, i *Instance, dir WorkDir, args []string, request Request, onUpdate func(Update),
+) (latest Update, err error) {
+	child := process.Child{
+		Name: i.Name + "." + string(dir), Args: args, Env: i.environment(), Dir: filepath.Join(i.Dir(), string(dir)),
+		Credential: i.credential,
+	}
+	err = errors.Join(i.RemoveWorkDir(ctx, dir), i.mkdirOwned(child.Dir))
+	if err == nil && dir == RehearsalDir {
+		err = i.mkdirOwned(filepath.Join(i.Dir(), PreparedDirName))
+	}
+	if err == nil {
+		latest, err = process.RunChild(ctx, child, request, onUpdate)
+	}
+	return latest, errors.Join(err, i.RemoveWorkDir(ctx, dir))
 }
 
-// removeWorkDir removes a working directory of runPgctlIn, with the processes in it and in its data directories.
-func (i *Instance) removeWorkDir(ctx context.Context, dir string) (err error) {
+// RemoveWorkDir removes what RunChild has left under an earlier daemon, with any PostgreSQL that runs there.
+func (i *Instance) RemoveWorkDir(ctx context.Context, name WorkDir) (err error) {
+	dir := filepath.Join(i.Dir(), string(name))
 	if !exists(dir) {
 		return nil
 	}
@@ -100,58 +113,4 @@ func (i *Instance) removeWorkDir(ctx context.Context, dir string) (err error) {
 		err = errors.Join(err, i.Processes.KillAll(ctx, filepath.Join(dir, sub)))
 	}
 	return errors.Join(err, os.RemoveAll(dir))
-}
-
-func (i *Instance) runPgctlIn(
-	ctx context.Context, dir string, input io.Reader, onLine func([]byte), args []string,
-) (err error) {
-	binary, err := os.Executable()
-	if err != nil {
-		return err
-	}
-	if err := errors.Join(i.removeWorkDir(ctx, dir), i.mkdirOwned(dir)); err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, i.removeWorkDir(ctx, dir)) }()
-	cmd := exec.CommandContext(ctx, "nice", append([]string{"-n", strconv.Itoa(process.JobNice), binary}, args...)...)
-	output := &lineWriter{onLine: onLine}
-	cmd.Dir, cmd.Env, cmd.Stdin, cmd.Stdout, cmd.Stderr = dir, i.environment(), input, output, output
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Credential: i.credential}
-	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
-	cmd.WaitDelay = 2 * time.Second
-	if sandbox, ok := i.Processes.(sandbox); ok && i.User != 0 {
-		return sandbox.Run(ctx, cmd)
-	}
-	return cmd.Run()
-}
-
-// sandbox is implemented by Processes that can confine a command.
-type sandbox interface {
-	// Run is like cmd.Run for a command whose Stdout and Stderr are the same.
-	Run(ctx context.Context, cmd *exec.Cmd) error
-}
-
-// maxLine limits the memory that a process of the instance's OS user can make the daemon use.
-const maxLine = 16 << 20
-
-// lineWriter calls onLine for each complete line.
-type lineWriter struct {
-	onLine  func([]byte)
-	pending []byte
-}
-
-func (w *lineWriter) Write(p []byte) (int, error) {
-	w.pending = append(w.pending, p...)
-	for {
-		line, rest, complete := bytes.Cut(w.pending, []byte("\n"))
-		if !complete {
-			break
-		}
-		w.onLine(line)
-		w.pending = rest
-	}
-	if len(w.pending) > maxLine {
-		return 0, errors.New("output line is too long")
-	}
-	return len(p), nil
 }

@@ -5,17 +5,13 @@
 package fetch
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
+	"crypto/rand"
 	"errors"
 	"fmt"
-	"io"
 	"os"
-	"os/exec"
 	"regexp"
 	"runtime/debug"
-	"strings"
 	"syscall"
 	"time"
 
@@ -27,9 +23,8 @@ import (
 // Limits of the child process.
 const (
 	timeout   = time.Minute
-	maxMemory = 512 << 20        // bytes of address space, beyond what it has when it starts
-	maxOutput = 2 * maxTotalSize // JSON holds the files in base64
-	nobody    = 65534            // the kernel's overflow user and group
+	maxMemory = 512 << 20 // bytes of address space, beyond what it has when it starts
+	nobody    = 65534     // the kernel's overflow user and group
 )
 
 // Request selects the files to read.
@@ -48,75 +43,34 @@ type Snapshot struct {
 	Files  []File // sorted by path
 }
 
-type response struct {
-	Snapshot
-	Error string
-}
-
-// Fetch runs the current executable with the arguments "sync fetch", which must call [Confine] and [Serve]. Its
+// Fetch runs the current executable with the arguments "sync fetch", which must call [Confine] and serve [Read]. Its
 // errors may be shown to the user who configured the URL.
 func Fetch(ctx context.Context, request Request) (Snapshot, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("the fetch took longer than %v", timeout))
 	defer cancel()
-	input, _ := json.Marshal(request) // cannot fail
-	stdout, stderr := &cappedBuffer{limit: maxOutput}, &cappedBuffer{limit: 4 << 10}
-	// The link stays valid when an upgrade replaces the file.
-	cmd := exec.CommandContext(ctx, "/proc/self/exe", "sync", "fetch")
-	cmd.Args[0] = os.Args[0]
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = bytes.NewReader(input), stdout, stderr
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	err := cmd.Run()
-	var out response
-	switch crash := string(stderr.data); {
-	case ctx.Err() != nil:
-		return Snapshot{}, context.Cause(ctx)
-	case outOfMemory.MatchString(crash):
-		return Snapshot{}, fmt.Errorf("reading the repository needs more than %d MiB of memory", maxMemory>>20)
-	case err != nil:
-		firstLine, _, _ := strings.Cut(crash, "\n")
-		return Snapshot{}, fmt.Errorf("the fetch failed: %w: %s", err, firstLine)
-	case json.Unmarshal(stdout.data, &out) != nil:
-		return Snapshot{}, errors.New("the result of the fetch is malformed or too large")
-	case out.Error != "":
-		return Snapshot{}, errors.New(out.Error)
+	child := process.Child{Name: "git-" + rand.Text(), Args: []string{"sync", "fetch"}, Env: os.Environ(), Dir: "/"}
+	snapshot, err := process.RunChild[Request, Snapshot](ctx, child, request, nil)
+	if err != nil && outOfMemory.MatchString(err.Error()) {
+		err = fmt.Errorf("reading the repository needs more than %d MiB of memory", maxMemory>>20)
 	}
-	return out.Snapshot, nil
+	return snapshot, err
 }
 
 // outOfMemory matches the ways in which the Go runtime, with or without the race detector, fails at RLIMIT_AS.
 var outOfMemory = regexp.MustCompile(`out of memory|cannot allocate memory|address space collisions`)
 
-// cappedBuffer discards what exceeds its limit.
-type cappedBuffer struct {
-	data  []byte
-	limit int
-}
-
-func (b *cappedBuffer) Write(p []byte) (int, error) {
-	b.data = append(b.data, p[:min(len(p), b.limit-len(b.data))]...)
-	return len(p), nil
-}
-
-// Serve is the child process of [Fetch]. It may irreversibly give up root.
-func Serve(ctx context.Context, in io.Reader, out io.Writer) error {
-	var request Request
-	if err := json.NewDecoder(in).Decode(&request); err != nil {
-		return errors.New("malformed request") // the error could quote credentials
-	}
+// Read is the work of the child job of [Fetch]. It may irreversibly give up root.
+func Read(ctx context.Context, request Request, report func(Snapshot)) error {
 	snapshot, err := read(ctx, request)
-	if err != nil {
-		return json.NewEncoder(out).Encode(response{Error: err.Error()})
+	if err == nil {
+		report(snapshot)
 	}
-	return json.NewEncoder(out).Encode(response{Snapshot: snapshot})
+	return err
 }
 
-// Confine irreversibly limits the time, priority and memory of this process.
+// Confine irreversibly limits the memory of this process.
 func Confine() error {
-	time.AfterFunc(2*timeout, func() { os.Exit(1) }) // in case the daemon has died
-	// Either may be forbidden in a container.
-	_ = syscall.Setpriority(syscall.PRIO_PGRP, 0, process.JobNice)
-	_ = os.WriteFile("/proc/self/oom_score_adj", []byte("1000"), 0)
-
+	_ = os.WriteFile("/proc/self/oom_score_adj", []byte("1000"), 0) // may be forbidden in a container
 	self, err := procfs.Self()
 	if err != nil {
 		return err

@@ -29,6 +29,7 @@ import (
 	"golang.org/x/crypto/ssh/knownhosts"
 
 	"github.com/pgctl/pgctl/internal/gittest"
+	"github.com/pgctl/pgctl/provision/process"
 )
 
 // allocateEnv makes the child process allocate more memory than it may.
@@ -44,8 +45,8 @@ func TestMain(m *testing.M) {
 		}
 		runtime.KeepAlive(make([]byte, 2*maxMemory))
 	}
-	if err := Serve(context.Background(), os.Stdin, os.Stdout); err != nil {
-		log.Fatal(err)
+	if !process.ServeChild(context.Background(), "", os.Stdin, os.Stdout, Read) {
+		os.Exit(1)
 	}
 }
 
