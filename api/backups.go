@@ -7,10 +7,11 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-// Backups is the response of the routes below /v1/clusters/{name}/backups. After a request for a task, Task is set.
+// Backups is the response of GET /v1/clusters/{name}/backups.
 type Backups struct {
 	Meta
 	model.BackupState
+	Operations []model.Operation `json:"operations,omitempty"` // backups, drills, dumps and deletions that have not ended
 }
 
 // DescribeBackups summarizes the recovery window and the last restore drill. It returns "" without a repository.
@@ -36,19 +37,19 @@ func DescribeBackups(c *model.Cluster) string {
 // checkBackups reports a backup or restore drill that has failed, until one succeeds.
 func (h *healthChecker) checkBackups() {
 	state, name := h.Cluster.BackupState(), h.Cluster.Name
-	if t := state.Last(model.BackupCreate); t.Error != "" {
+	if t := state.Last[model.OpBackup]; t.Error != "" {
 		h.add(Problem{
 			Level: LevelDegraded, Message: "the last backup has failed", Reason: t.Error, Instance: t.Instance,
 			Hint: "pgctl retries by itself; to retry now, run pgctl backup create " + name + " --wait",
 		})
 	}
-	if t := state.Last(model.BackupDump); t.Error != "" && h.Cluster.Spec.LogicalBackup.Enabled {
+	if t := state.Last[model.OpDump]; t.Error != "" && h.Cluster.Spec.LogicalBackup.Enabled {
 		h.add(Problem{
 			Level: LevelDegraded, Message: "the last logical backup has failed", Reason: t.Error, Instance: t.Instance,
 			Hint: "pgctl retries by itself; to retry now, run pgctl backup create " + name + " --logical --wait",
 		})
 	}
-	if t := state.Last(model.BackupVerify); t.Error != "" {
+	if t := state.Last[model.OpDrill]; t.Error != "" {
 		h.add(Problem{
 			Level: LevelDegraded, Message: "the last restore drill has failed", Reason: t.Error, Instance: t.Instance,
 			Hint: "pgctl backup create " + name + " --wait, then pgctl backup verify " + name + " --wait", NeedsOperator: true,

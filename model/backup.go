@@ -1,7 +1,7 @@
 package model
 
 import (
-	"slices"
+	"maps"
 	"time"
 )
 
@@ -86,40 +86,24 @@ type BaseBackup struct {
 // WindowStart returns the first whole second to which the backup can be restored.
 func (b BaseBackup) WindowStart() time.Time { return b.Finished.Truncate(time.Second).Add(time.Second) }
 
-// BackupAction is the kind of a BackupTask.
-type BackupAction string
-
-// Backup actions.
-const (
-	BackupCreate BackupAction = "create" // also applies the retention policy
-	BackupVerify BackupAction = "verify" // a restore drill
-	BackupDelete BackupAction = "delete"
-	BackupDump   BackupAction = "dump" // creates a logical backup and expires old ones
-)
-
-// BackupTask is one action on a cluster's backups.
-type BackupTask struct {
-	ID       uint64       `json:"id"` // increases within a cluster
-	Action   BackupAction `json:"action"`
-	Backup   string       `json:"backup,omitempty"`   // ID of the backup that is created, verified or deleted
-	Instance string       `json:"instance,omitempty"` // whose host does the work; empty until one is chosen
-	Progress string       `json:"progress,omitempty"`
-
-	// These are set when the task ends.
-	Finished time.Time `json:"finished,omitzero"`
-	Seconds  float64   `json:"seconds,omitempty"`
+// BackupOutcome is how a backup, drill, dump or deletion of a backup has ended.
+type BackupOutcome struct {
+	Instance string    `json:"instance,omitempty"` // whose host did the work
+	Finished time.Time `json:"finished"`           // or when a later one was canceled; schedules count from here
+	Seconds  float64   `json:"seconds,omitempty"`  // that it took to succeed
 	Error    string    `json:"error,omitempty"`
-	Failures int       `json:"failures,omitempty"` // tasks of this action that have failed in a row
+	Failures int       `json:"failures,omitempty"` // in a row
+	Retry    time.Time `json:"retry,omitzero"`     // when a backup or dump is due again, whatever its schedule says
 }
 
 // BackupState is what the store knows about the backups of a cluster. The repository has the authoritative list.
 type BackupState struct {
-	Revision uint64       `json:"revision"`           // store index of the last change, for compare-and-set
-	Backups  []BaseBackup `json:"backups,omitempty"`  // oldest first
-	Dumps    []Dump       `json:"dumps,omitempty"`    // logical backups, oldest first
-	Task     *BackupTask  `json:"task,omitempty"`     // a cluster runs one at a time
-	Ended    []BackupTask `json:"ended,omitempty"`    // the last task of each action
-	Verified *BackupTask  `json:"verified,omitempty"` // the last drill that passed
+	Revision uint64       `json:"revision"`          // store index of the last change, for compare-and-set
+	Backups  []BaseBackup `json:"backups,omitempty"` // oldest first
+	Dumps    []Dump       `json:"dumps,omitempty"`   // logical backups, oldest first
+
+	Last     map[OperationKind]BackupOutcome `json:"last,omitempty"`     // of each kind of operation on backups
+	Verified *BackupOutcome                  `json:"verified,omitempty"` // the last drill that passed
 
 	// The primary archives its current segment when FlushWanted exceeds Flushed. Both are store indexes: all commits
 	// that preceded the index Flushed are in the repository.
@@ -127,12 +111,12 @@ type BackupState struct {
 	Flushed     uint64 `json:"flushed,omitempty"`
 }
 
-// Last returns the last task of an action that has ended, or the zero value.
-func (s BackupState) Last(action BackupAction) BackupTask {
-	if i := slices.IndexFunc(s.Ended, func(t BackupTask) bool { return t.Action == action }); i >= 0 {
-		return s.Ended[i]
-	}
-	return BackupTask{}
+// WithLast returns s with another last outcome of a kind. It does not modify s.
+func (s BackupState) WithLast(kind OperationKind, outcome BackupOutcome) BackupState {
+	last := map[OperationKind]BackupOutcome{}
+	maps.Copy(last, s.Last)
+	last[kind], s.Last = outcome, last
+	return s
 }
 
 // BackupState returns a copy of c.Backups, or the zero value if that is nil.

@@ -27,11 +27,3 @@ const DumpSuffix = "-logical"
 
 // IsDumpID reports whether id names a logical backup.
 func IsDumpID(id string) bool { return strings.HasSuffix(id, DumpSuffix) }
-
-// Describe returns the action as a verb and its object, such as "verify a backup".
-func (a BackupAction) Describe() string {
-	if a == BackupDump {
-		return "create a logical backup"
-	}
-	return string(a) + " a backup"
-}

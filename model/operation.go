@@ -122,6 +122,7 @@ type Operation struct {
 	Result   string         `json:"result,omitempty"`   // what it has achieved, once it has succeeded
 	Error    *Error         `json:"error,omitempty"`    // why it has failed or was canceled
 
+	Attempts int       `json:"attempts,omitempty"` // how often it has begun to run
 	Created  time.Time `json:"created"`
 	Started  time.Time `json:"started,omitzero"` // when it last began to run
 	Finished time.Time `json:"finished,omitzero"`

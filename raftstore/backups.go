@@ -2,8 +2,8 @@ package raftstore
 
 import "github.com/pgctl/pgctl/model"
 
-// SetBackups replaces Cluster.Backups, provided that State.Revision is current. It changes neither the cluster's
-// revision nor any topic, so that progress reports do not wake the failover loop.
+// SetBackups replaces Cluster.Backups, provided that State.Revision is current. It keeps the cluster's revision and
+// changes only BackupsTopic, so that it does not wake the failover loop.
 type SetBackups struct {
 	Cluster string            `json:"cluster"`
 	State   model.BackupState `json:"state"`
@@ -34,6 +34,7 @@ func (c SetBackups) apply(t *tx) error {
 	next := *old
 	c.State.Revision, next.Backups = t.index, &c.State
 	t.put(clustersTable, &next)
+	t.touch(BackupsTopic)
 	return nil
 }
 

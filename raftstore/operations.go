@@ -241,6 +241,9 @@ func (t *tx) putOperation(old, next model.Operation) {
 	if next.Phase != model.OpPending && (next.Started.IsZero() || old.Phase == model.OpPending && next.Active()) {
 		next.Started = t.at
 	}
+	if next.Phase == model.OpRunning && old.Phase != model.OpRunning {
+		next.Attempts++
+	}
 	if !next.Active() {
 		next.Finished, next.Step, next.Progress, next.Wait = t.at, "", model.Progress{}, nil
 		ended := slices.DeleteFunc(operationsOf(t.txn, next.Cluster), func(op model.Operation) bool {

@@ -24,6 +24,7 @@ const (
 	KeyringTopic  Topic = "keyring" // gossip keys
 
 	CertificatesTopic Topic = "certificates" // a certificate was revoked
+	BackupsTopic      Topic = "backups"      // SetBackups was applied
 	VirtualIPsTopic   Topic = "vips"         // a pool or the virtual IPs of a cluster changed
 
 	// OperationsTopic changes when an operation is created, or gets another phase, instance or wait. Steps and progress

@@ -10,27 +10,28 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-// Backups returns the backups of a cluster and the state of its backup tasks.
+// Backups returns the backups of a cluster and the work on them.
 func (c *Client) Backups(ctx context.Context, name string, options ReadOptions) (api.Backups, error) {
 	var out api.Backups
 	return out, c.get(ctx, clusterPath(name, "/backups"), options.query(), &out)
 }
 
-// SubmitBackupTask starts a task. id names the backup to verify or delete.
-func (c *Client) SubmitBackupTask(
-	ctx context.Context, name string, action model.BackupAction, id string,
-) (api.Backups, error) {
+// StartBackupWork starts a backup, dump, drill or deletion of a backup. id names the backup to verify or delete.
+func (c *Client) StartBackupWork(
+	ctx context.Context, name string, kind model.OperationKind, id string,
+) (model.Operation, error) {
 	r := request{method: http.MethodPost, path: clusterPath(name, "/backups")}
-	switch action {
-	case model.BackupDump:
+	switch kind {
+	case model.OpDump:
 		r.path = clusterPath(name, "/dumps")
-	case model.BackupVerify:
+	case model.OpDrill:
 		r.path += "/" + url.PathEscape(id) + "/verify"
-	case model.BackupDelete:
+	case model.OpDeleteBackup:
 		r.method, r.path = http.MethodDelete, r.path+"/"+url.PathEscape(id)
 	}
-	var out api.Backups
-	return out, c.call(ctx, r, &out)
+	var out api.OperationResult
+	err := c.call(ctx, r, &out)
+	return out.Operation, err
 }
 
 // Restore plans or starts a restore in place. It does not wait for completion.

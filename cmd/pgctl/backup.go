@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -12,7 +11,6 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/pgctl/pgctl/api/client"
-	"github.com/pgctl/pgctl/api/client/wait"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/backup"
 	"github.com/pgctl/pgctl/provision/process"
@@ -27,16 +25,16 @@ func longWaitFlags() []cli.Flag {
 }
 
 func backupCommand() *cli.Command {
-	task := func(action model.BackupAction, args, usage, description string) *cli.Command {
+	task := func(name string, kind model.OperationKind, args, usage, description string) *cli.Command {
 		return &cli.Command{
-			Name: string(action), ArgsUsage: args, Usage: usage, Description: description,
+			Name: name, ArgsUsage: args, Usage: usage, Description: description,
 			Flags: slices.Concat(longWaitFlags(), clientFlags()),
 			Action: clientAction(args, func(ctx context.Context, s *session, args []string) error {
-				return s.runBackupTask(ctx, action, args[0], append(args, "")[1])
+				return s.startBackupWork(ctx, kind, args[0], append(args, "")[1])
 			}),
 		}
 	}
-	create := task(model.BackupCreate, "NAME", "take a backup now", withExamples(
+	create := task("create", model.OpBackup, "NAME", "take a backup now", withExamples(
 		"Uses a standby where possible, and then deletes expired backups.",
 		"pgctl backup create shop --wait", "pgctl backup create shop --logical --wait"))
 	create.Flags = append(create.Flags, &cli.BoolFlag{Name: "logical", Usage: "run pg_dumpall instead of a base backup"})
@@ -48,10 +46,10 @@ func backupCommand() *cli.Command {
 				Name: "list", ArgsUsage: "[NAME]", Usage: "list a cluster's backups, or summarize those of all clusters",
 				Flags: clientFlags(), Action: clientAction("[NAME]", listBackups),
 			},
-			task(model.BackupVerify, "NAME [ID]", "prove that a backup can be restored", withExamples(
+			task("verify", model.OpDrill, "NAME [ID]", "prove that a backup can be restored", withExamples(
 				"Restores the backup, by default the newest, into a scratch instance, replays all WAL\n"+
 					"and runs pg_amcheck.", "pgctl backup verify shop --wait")),
-			task(model.BackupDelete, "NAME ID", "delete a backup, and the WAL that only it needs", ""),
+			task("delete", model.OpDeleteBackup, "NAME ID", "delete a backup, and the WAL that only it needs", ""),
 			recoverBackupsCommand(),
 			childCommand("job", backup.Run),
 		},
@@ -71,11 +69,11 @@ func childCommand[Request, Update any](name string, work process.Work[Request, U
 	}
 }
 
-func (s *session) runBackupTask(ctx context.Context, action model.BackupAction, name, id string) error {
+func (s *session) startBackupWork(ctx context.Context, kind model.OperationKind, name, id string) error {
 	if s.Bool("logical") {
-		action = model.BackupDump
+		kind = model.OpDump
 	}
-	if action == model.BackupVerify && id == "" {
+	if kind == model.OpDrill && id == "" {
 		out, err := s.api.Backups(ctx, name, client.ReadOptions{})
 		if err != nil {
 			return err
@@ -85,33 +83,15 @@ func (s *session) runBackupTask(ctx context.Context, action model.BackupAction, 
 		}
 		id = out.Backups[len(out.Backups)-1].ID
 	}
-	out, err := s.api.SubmitBackupTask(ctx, name, action, id)
+	op, err := s.api.StartBackupWork(ctx, name, kind, id)
 	if err != nil {
 		return err
 	}
-	if !s.Bool("wait") {
-		return s.print(out.Task, func(w io.Writer) {
-			fmt.Fprintf(w, "%s: submitted; check progress with pgctl backup list %[1]s\n", name)
-		})
+	if s.Bool("wait") {
+		return s.awaitOperation(ctx, op.ID)
 	}
-	s.slowNotice.Stop()
-	ctx, cancel := context.WithTimeout(ctx, s.Duration("timeout"))
-	defer cancel()
-	task, err := wait.BackupTask(ctx, s.api, name, *out.Task, func(t model.BackupTask) {
-		s.progressf("%s: %s", t.Instance, t.Progress)
-	})
-	if errors.Is(err, context.DeadlineExceeded) {
-		return model.Errorf(model.CodeUnavailable, "timed out; the task continues").
-			WithHint("see pgctl backup list %s", name)
-	} else if err != nil {
-		return err
-	}
-	done := map[model.BackupAction]string{
-		model.BackupCreate: "created", model.BackupVerify: "restored and checked", model.BackupDelete: "deleted",
-		model.BackupDump: "created",
-	}
-	return s.print(task, func(w io.Writer) {
-		fmt.Fprintf(w, "%s: %s backup %s in %.1f s\n", name, done[action], task.Backup, task.Seconds)
+	return s.print(op, func(w io.Writer) {
+		fmt.Fprintf(w, "%s: submitted %s; follow it with pgctl operations wait %d\n", name, op, op.ID)
 	})
 }
 
@@ -124,12 +104,12 @@ func listBackups(ctx context.Context, s *session, args []string) error {
 		return err
 	}
 	return s.print(out, func(w io.Writer) {
-		if t := out.Task; t != nil {
-			s.progressf("in progress: %s on %s: %s", t.Action, orDash(t.Instance), orDash(t.Progress))
+		for _, op := range out.Operations {
+			s.progressf("%s: %s", op, op.Describe())
 		}
-		for _, t := range out.Ended {
-			if t.Error != "" {
-				s.progressf("the last attempt to %s failed: %s", t.Action.Describe(), t.Error)
+		for _, kind := range model.OperationKinds() {
+			if failure := out.Last[kind].Error; failure != "" {
+				s.progressf("the last %s has failed: %s", kind, failure)
 			}
 		}
 		fmt.Fprintln(w, "ID\tRESTORABLE FROM\tLSN\tTIMELINE\tSIZE\tSTORED\tINSTANCE")

@@ -99,7 +99,7 @@ func (s *backupStory) backUpUntil(s3 *faultyS3, method, path string) (host strin
 	await := s3.inject(method, path, nil)
 	mustRun(s.t, "backup", "create", s.name)
 	await()
-	return hostOf(s.t, s.name, s.backups().Task.Instance)
+	return hostOf(s.t, s.name, s.backups().Operations[0].Instance)
 }
 
 // awaitBackupAfter waits for a backup that is newer than all of earlier.
@@ -107,7 +107,7 @@ func (s *backupStory) awaitBackupAfter(earlier api.Backups) {
 	s.t.Helper()
 	eventually(s.t, "a new backup is listed", func() (bool, string) {
 		now := s.backups()
-		return now.Task == nil && now.Last(model.BackupCreate).Error == "" &&
+		return now.Operations == nil && now.Last[model.OpBackup].Error == "" &&
 			now.Backups[len(now.Backups)-1].ID > earlier.Backups[len(earlier.Backups)-1].ID, fmt.Sprintf("%+v", now)
 	})
 	waitHealthy(s.t, s.name, 1)

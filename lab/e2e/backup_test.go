@@ -80,12 +80,12 @@ func (s *backupStory) manifest(name string, instances int, extra ...string) stri
 	return strings.Replace(text, `version: "15"`, `version: "`+s.version+`"`, 1)
 }
 
-// waitIdle waits until a cluster has the given number of backups and no task.
+// waitIdle waits until a cluster has the given number of backups and no work on them.
 func (s *backupStory) waitIdle(name string, backups int) (out api.Backups) {
 	s.t.Helper()
 	eventually(s.t, fmt.Sprint(name, " has ", backups, " backups"), func() (bool, string) {
 		out = getJSON[api.Backups](s.t, "backup", "list", name)
-		return len(out.Backups) == backups && out.Task == nil, fmt.Sprintf("%+v %+v", out, out.Task)
+		return len(out.Backups) == backups && out.Operations == nil, fmt.Sprintf("%+v", out)
 	})
 	return out
 }

@@ -291,7 +291,7 @@ func operateInConsole(t *testing.T, c console, name string) {
 	backups := func(n int) {
 		eventually(t, fmt.Sprint(n, " backups"), func() (bool, string) {
 			state := getJSON[api.Backups](t, "backup", "list", name)
-			return len(state.Backups) >= n && state.Task == nil, fmt.Sprintf("%+v", state)
+			return len(state.Backups) >= n && state.Operations == nil, fmt.Sprintf("%+v", state)
 		})
 	}
 	backups(1)

@@ -50,6 +50,7 @@ var usualSeconds = map[string]int{
 	"TestParameterChanges": 30, "TestRestartWaitsForWindow": 30, "TestTuningAndMove": 30, "TestGitSync": 25,
 	"TestLogicalSlotFailover": 25, "TestOnlineSpecChanges": 25, "TestRestoreInPlace": 25, "TestRestoreTablespace": 25,
 	"TestRolloutStopsAtFirstFailure": 25, "TestSecrets": 25, "TestSnapshotRestore": 25, "TestStandbysRejoin": 25,
+	"TestAbandonedBackupWork": 30, "TestPanickingBackupAffectsNoOtherCluster": 2,
 	"TestBadManifests": 2, "TestChangesThroughAgent": 2, "TestExpiredCertificate": 2, "TestGuardMemory": 2,
 	"TestPlanWarnsOfMissingVirtualIPPool": 2, "TestSecondDaemon": 2, "TestUntestedMajorNeedsSetting": 2,
 	"TestWrongGossipKey": 2, "TestBackupAndRestoreUnderFaults": 2, "TestConsoleOnNewestVersion": 2,

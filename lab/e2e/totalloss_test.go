@@ -133,7 +133,7 @@ func checkLogicalBackups(t *testing.T, repository, teamKey string) {
 	var first api.Backups
 	eventually(t, "the first logical backup is taken", func() (bool, string) {
 		first = getJSON[api.Backups](t, "backup", "list", "ledger")
-		return len(first.Dumps) == 1 && first.Task == nil, toJSON(first)
+		return len(first.Dumps) == 1 && first.Operations == nil, toJSON(first)
 	})
 	s.exec(dsn(t, "ledger"), "create table if not exists numbers (n int primary key); "+
 		"insert into numbers select generate_series(1, 100) on conflict do nothing")

@@ -209,13 +209,13 @@ func TestArchivingChangesOutsideWindow(t *testing.T) {
 	apply(t, manifest(name, 1, window))
 	applyOutsideWindow(t, manifest(name, 1, window, backup))
 	awaitPending()
-	if task := getJSON[api.Backups](t, "backup", "list", name).Task; task != nil {
+	if task := getJSON[api.Backups](t, "backup", "list", name).Operations; task != nil {
 		t.Errorf("a backup has begun without archiving: %+v", task)
 	}
 	mustRun(t, "rollout", "start", name)
 	eventually(t, "the first backup follows the restart", func() (bool, string) {
 		state, m := getJSON[api.Backups](t, "backup", "list", name), getJSON[api.Status](t, "status", name).Maintenance
-		return len(state.Backups) > 0 && state.Task == nil && !m.Running, fmt.Sprintf("%+v; %s", state, m.Summary)
+		return len(state.Backups) > 0 && state.Operations == nil && !m.Running, fmt.Sprintf("%+v; %s", state, m.Summary)
 	})
 
 	applyOutsideWindow(t, manifest(name, 1, window))

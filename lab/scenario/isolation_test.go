@@ -187,11 +187,12 @@ func (l tenants) cluster(name string) (c model.Cluster) {
 
 func (l tenants) awaitBackup(name string) {
 	l.Helper()
-	l.poll("a backup of "+name, func(context.Context) error {
-		if c := l.cluster(name); len(c.BackupState().Backups) == 0 || c.Backups.Task != nil {
-			return fmt.Errorf("%+v", c.BackupState())
+	l.poll("a backup of "+name, func(ctx context.Context) error {
+		list, err := l.api.Backups(ctx, name, client.ReadOptions{})
+		if err == nil && (len(list.Backups) == 0 || list.Operations != nil) {
+			err = fmt.Errorf("%+v", list)
 		}
-		return nil
+		return err
 	})
 }
 

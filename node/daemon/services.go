@@ -40,7 +40,7 @@ func (d *daemon) services() []service.Service {
 	exporter := &logs.Exporter{
 		Reader: d.logs, DataDir: d.config.DataDir, ConfigDir: filepath.Dir(d.config.Path), RecordEvent: d.events.record,
 	}
-	scheduler := &backups.Scheduler{Store: d.store, LiveStatus: d.live.Instances}
+	scheduler := backups.Scheduler{Store: d.store, LiveStatus: d.live.Instances}
 	tracker := operations.Tracker{
 		Store: d.store, LiveStatus: d.live.Instances, Kinds: features.Operations(),
 	}
@@ -65,6 +65,9 @@ func (d *daemon) services() []service.Service {
 		d.onHost(d.instanceTLS.Controller()),
 		d.onHost(d.instanceTLS.CustomController()),
 		d.onHost(exporter.Controller()),
+		d.onHost(d.backups.WorkController()),
+		d.onHost(d.backups.AccessController()),
+		d.onHost(d.backups.FlushController()),
 		d.onHost(d.upgrades.Controller()),
 
 		// Host services.
@@ -73,15 +76,14 @@ func (d *daemon) services() []service.Service {
 		{Name: "certificate-recording", Run: service.Loop(d.verifier.RecordCertificates)},
 		{Name: "peer-errors", Run: service.Loop(recordPeerErrors)},
 		{Name: "departure-event", Run: d.catchUp.then(recordDeparture)},
-		{Name: "backups", Run: d.catchUp.then(d.backups.Run)},
 		{Name: "sampler", Run: d.sampler.Run},
 		{Name: "token-logins", Run: d.serveTokenLogins},
 		{Name: "gc-tuning", Run: d.catchUp.then(tuneGC)},
 
 		// Leader controllers.
 		d.onLeader(tracker.Controller()),
-		service.WhileLeader(d.store, service.Service{Name: "backup-schedule", Run: scheduler.Run}),
-		service.WhileLeader(d.store, service.Service{Name: "snapshots", Run: d.snapshots.Run}),
+		d.onLeader(scheduler.Controller()),
+		d.onLeader(d.snapshots.Controller()),
 		d.onLeader(d.newReplacer().Controller()),
 		d.onLeader(d.newUpgradeController().Controller()),
 		d.onLeader(rotator.Controller()),

@@ -15,11 +15,15 @@ import (
 // Operations returns how each kind of operation is tracked and canceled.
 func Operations() operations.Kinds {
 	kinds := operations.Kinds{
-		model.OpRestore: {Track: backups.TrackRestore, Cancel: backups.CancelRestore},
-		model.OpClone:   {Track: backups.TrackClone, Cancel: backups.CancelClone},
-		model.OpUpgrade: {Cancel: upgrades.Cancel},
-		model.OpMove:    {Track: capacity.TrackMove, Cancel: capacity.CancelMove},
-		model.OpCutover: {Track: imports.TrackCutover},
+		model.OpBackup:       {Cancel: backups.Cancel},
+		model.OpDrill:        {Cancel: backups.Cancel},
+		model.OpDump:         {Cancel: backups.Cancel},
+		model.OpDeleteBackup: {Cancel: backups.Cancel},
+		model.OpRestore:      {Track: backups.TrackRestore, Cancel: backups.CancelRestore},
+		model.OpClone:        {Track: backups.TrackClone, Cancel: backups.CancelClone},
+		model.OpUpgrade:      {Cancel: upgrades.Cancel},
+		model.OpMove:         {Track: capacity.TrackMove, Cancel: capacity.CancelMove},
+		model.OpCutover:      {Track: imports.TrackCutover},
 	}
 	maps.Copy(kinds, core.Kinds())
 	return kinds

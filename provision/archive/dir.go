@@ -93,6 +93,17 @@ func partialPattern(name string) string {
 	return strings.ReplaceAll(name, "/", "+") + "~*"
 }
 
+// Unfinished returns the names of the temporary files that killed writers have left for a subdirectory.
+func (d Dir) Unfinished(dir string) (names []string) {
+	all, _ := d.List(partialDir) // leftovers only waste space
+	for _, name := range all {
+		if strings.HasPrefix(name, dir+"+") {
+			names = append(names, partialDir+"/"+name)
+		}
+	}
+	return names
+}
+
 // checkAbsent returns fs.ErrExist if path exists. It first makes the file durable, because its writer may have died
 // before the fsync.
 func checkAbsent(path string) error {

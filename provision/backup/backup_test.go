@@ -206,10 +206,14 @@ func TestCommitAndExpire(t *testing.T) {
 		check(t, r.commit(record{BaseBackup: b, SegmentSize: segment}))
 	}
 	check(t, errors.Join(r.write("backup-2failed/x", nil), r.write("backup-5running/x", nil)))
+	check(t, errors.Join(r.write("partial/backup-2failed+y~1", nil), r.write("partial/backup-5running+y~1", nil)))
 	check(t, r.expire(model.Backup{Keep: 2}, day(5)))
 	want := []string{"00000001", "00000003", "backup-2", "backup-3", "backup-4", "backup-5running", "catalog", "partial"}
 	if dirs := must(r.List("")); !slices.Equal(dirs, want) || len(must(r.records())) != 3 {
 		t.Errorf("after the expiry the repository has %v", dirs)
+	}
+	if left := must(r.List("partial")); !slices.Equal(left, []string{"backup-5running+y~1"}) {
+		t.Errorf("after the expiry the temporary files are %v", left)
 	}
 	if wal := must(r.List("00000001")); wal[0] != "000000010000000000000003" {
 		t.Errorf("after the expiry timeline 1 has %v", wal)

@@ -184,5 +184,8 @@ func (r *Repository) removeDir(dir string) error {
 	for i := range names {
 		names[i] = dir + "/" + names[i]
 	}
+	if d, ok := r.objects.(archive.Dir); ok {
+		names = append(d.Unfinished(dir), names...)
+	}
 	return r.Delete(names...)
 }

@@ -37,20 +37,23 @@ func (j *job) create(ctx context.Context) (id string, err error) {
 	}
 	defer func() { _ = conn.Close(ctx) }() // nothing is pending
 	r := receiver{job: j, conn: conn}
-	r.ID, r.Instance = time.Now().UTC().Format(idLayout), j.Instance
-	r.Version = conn.ParameterStatus("server_version")
+	r.Instance, r.Version = j.Instance, conn.ParameterStatus("server_version")
+	if r.ID, err = j.repository.unusedID(ctx, backupPrefix, ""); err != nil {
+		return "", err
+	}
 	if r.SegmentSize, err = segmentSize(ctx, conn); err != nil {
 		return "", err
 	}
 	if err := j.repository.write(r.dir()+"/manifest.yaml", j.Manifest); err != nil {
 		return "", err
 	}
-	if err := errors.Join(r.receive(ctx), r.endStream()); err != nil {
-		return "", err
+	if err = errors.Join(r.receive(ctx), r.endStream()); err == nil {
+		r.Finished, r.Stored = time.Now().UTC(), j.repository.written.Load()
+		j.report(Update{Progress: "waiting for WAL to be archived", NeedsWAL: true})
+		err = j.awaitWAL(ctx, r.record)
 	}
-	r.Finished, r.Stored = time.Now().UTC(), j.repository.written.Load()
-	j.report(Update{Progress: "waiting for WAL to be archived", NeedsWAL: true})
-	if err := j.awaitWAL(ctx, r.record); err != nil {
+	if err != nil {
+		_ = j.repository.removeDir(r.dir()) // or the next expiry does
 		return "", err
 	}
 	return r.ID, j.repository.commit(r.record)

@@ -34,7 +34,7 @@ func dumpRecordName(id string) string { return dumpCatalogDir + "/" + id + ".jso
 // runDump carries out a request to create or delete a logical backup.
 func (j *job) runDump(ctx context.Context) (err error) {
 	var result Update
-	if j.Action == model.BackupDump {
+	if j.Action == ActionDump {
 		if result.Backup, err = j.dump(ctx); err == nil {
 			err = j.repository.expireDumps(result.Backup, j.KeepSince)
 		}
@@ -55,7 +55,7 @@ func (j *job) dump(ctx context.Context) (id string, err error) {
 		return "", err
 	}
 	record := dumpRecord{Dump: model.Dump{Instance: j.Instance}}
-	if record.ID, err = j.repository.unusedDumpID(ctx); err != nil {
+	if record.ID, err = j.repository.unusedID(ctx, dumpPrefix, model.DumpSuffix); err != nil {
 		return "", err
 	}
 	dir := dumpPrefix + record.ID
@@ -78,11 +78,11 @@ func (j *job) dump(ctx context.Context) (id string, err error) {
 	return record.ID, j.repository.commitDump(record)
 }
 
-// unusedDumpID returns the ID for the current second, or for a later one if that is taken.
-func (r *Repository) unusedDumpID(ctx context.Context) (string, error) {
+// unusedID returns the ID for the current second, or for a later one if the directory prefix+ID exists.
+func (r *Repository) unusedID(ctx context.Context, prefix, suffix string) (string, error) {
 	for {
-		id := time.Now().UTC().Format(idLayout) + model.DumpSuffix
-		if names, err := r.List(dumpPrefix + id); err != nil || len(names) == 0 {
+		id := time.Now().UTC().Format(idLayout) + suffix
+		if names, err := r.List(prefix + id); err != nil || len(names) == 0 {
 			return id, err
 		}
 		if err := clock.Sleep(ctx, time.Second); err != nil {

@@ -113,7 +113,7 @@ func (j *job) tablespaceDir(s stream) string {
 			location = filepath.Dir(location)
 		}
 	}
-	if j.Action == model.BackupVerify {
+	if j.Action == ActionVerify {
 		return filepath.Join(j.dir, "tablespace-"+filepath.Base(s.Name))
 	}
 	return filepath.Join(location, privatePrefix+string(j.Incarnation))

@@ -13,11 +13,18 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-// The actions of a Request besides those of a model.BackupTask.
+// Action is the kind of a Request.
+type Action string
+
+// Actions.
 const (
-	ActionExpire  model.BackupAction = "expire"
-	ActionRestore model.BackupAction = "restore"
-	ActionCopy    model.BackupAction = "copy" // like a restore, from a running primary
+	ActionCreate  Action = "create"
+	ActionExpire  Action = "expire"
+	ActionDelete  Action = "delete"
+	ActionDump    Action = "dump" // creates a logical backup and expires old ones
+	ActionRestore Action = "restore"
+	ActionVerify  Action = "verify" // a restore drill
+	ActionCopy    Action = "copy"   // like a restore, from a running primary
 )
 
 // LimitMemory makes the garbage collector keep a process small that does nothing but use a repository.
@@ -25,8 +32,8 @@ func LimitMemory() { debug.SetMemoryLimit(80 << 20) }
 
 // Request is the input of Run.
 type Request struct {
-	Action     model.BackupAction `json:"action"`
-	AccessFile string             `json:"accessFile"` // see OpenFile
+	Action     Action `json:"action"`
+	AccessFile string `json:"accessFile"` // see OpenFile
 	// Path is the cluster's directory in the repository. For a restore it may lack the UID if there is only one.
 	Path   string `json:"path"`
 	Backup string `json:"backup,omitempty"` // ID of the backup to delete or verify; the default is the newest
@@ -114,18 +121,18 @@ func RunIn(ctx context.Context, dir string, request Request, report func(Update)
 	if j.repository, err = OpenCluster(j.AccessFile, &j.Path); err != nil {
 		return err
 	}
-	if j.Action == model.BackupDump || j.Action == model.BackupDelete && model.IsDumpID(j.Backup) {
+	if j.Action == ActionDump || j.Action == ActionDelete && model.IsDumpID(j.Backup) {
 		return j.runDump(ctx)
 	}
 	var result Update
 	switch j.Action {
-	case model.BackupCreate:
+	case ActionCreate:
 		result.Backup, err = j.create(ctx)
-	case model.BackupDelete:
+	case ActionDelete:
 		err = j.repository.remove(j.Backup)
 	case ActionExpire:
 		err = j.repository.expire(j.Policy, time.Now())
-	case ActionRestore, model.BackupVerify:
+	case ActionRestore, ActionVerify:
 		result, err = j.restore(ctx)
 	default:
 		return model.Errorf(model.CodeInvalid, "unknown action %.40q", j.Action)

@@ -28,7 +28,7 @@ func (j *job) restore(ctx context.Context) (result Update, err error) {
 		return result, err
 	}
 	pgdata := j.dir
-	if result.Backup = b.ID; j.Action == model.BackupVerify {
+	if result.Backup = b.ID; j.Action == ActionVerify {
 		pgdata = filepath.Join(j.dir, "pgdata")
 	}
 	if err := j.extract(ctx, b, pgdata); err != nil {
@@ -53,7 +53,7 @@ func (j *job) replay(ctx context.Context, pgdata string, timeline model.Timeline
 	if err := server.awaitPromotion(ctx); err != nil {
 		return "", err
 	}
-	if j.Action == model.BackupVerify {
+	if j.Action == ActionVerify {
 		j.report(Update{Progress: "running pg_amcheck"})
 		err = j.runTool(ctx, "pg_amcheck", "--all", "--install-missing", "-h", server.dir, "-U", config.AgentRole)
 	} else {
@@ -109,7 +109,7 @@ func (j *job) runTool(ctx context.Context, name string, args ...string) error {
 func (j *job) recoverySettings(timeline model.Timeline, limits map[string]int) map[string]string {
 	get := []string{j.binary, "wal", "get", "--repository", j.AccessFile, "--from", j.Path}
 	get = append(get, "--timeline", fmt.Sprint(timeline))
-	if j.Action == model.BackupVerify {
+	if j.Action == ActionVerify {
 		get = append(get, "--drill")
 	}
 	settings := map[string]string{

@@ -31,7 +31,7 @@ const (
 )
 
 // ActionSnapshot stores Request.Snapshot and expires old snapshots.
-const ActionSnapshot model.BackupAction = "snapshot"
+const ActionSnapshot Action = "snapshot"
 
 // Snapshot is the state of an installation, and where to store it.
 type Snapshot struct {

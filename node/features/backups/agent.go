@@ -8,13 +8,14 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/secrets"
+	"github.com/pgctl/pgctl/node/server"
+	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/provision/backup"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 	"github.com/pgctl/pgctl/raftstore"
@@ -23,11 +24,12 @@ import (
 const (
 	// flushTimeout is how long the primary may take to archive its current segment.
 	flushTimeout = 2 * time.Minute
-	// errorDelay is the pause after a failure to provide access to the repository or to flush WAL.
-	errorDelay = 5 * time.Second
+	// maxErrorDelay is the longest pause after a failure. Archiving or a restore may be waiting.
+	maxErrorDelay = 5 * time.Second
 )
 
-// Agent is the host service that does the backup work of local instances.
+// Agent does the backup work of local instances. Each kind of work has its own controller, so that none waits for
+// another.
 type Agent struct {
 	Host        string
 	Address     string // on which PostgreSQL listens
@@ -39,42 +41,6 @@ type Agent struct {
 	Versions    func() []model.PostgresVersion
 	RecordEvent func(model.Event)
 	Log         *slog.Logger
-}
-
-// Run works until ctx is done. Every kind of work of every instance has a goroutine, so that none waits for another.
-func (a *Agent) Run(ctx context.Context) {
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	var busy sync.Map
-	start := func(i model.Instance, kind string, work func(context.Context, model.Instance) error) {
-		key := kind + " " + string(i.Incarnation)
-		if _, running := busy.LoadOrStore(key, true); running {
-			return
-		}
-		wg.Go(func() {
-			defer busy.Delete(key)
-			if err := work(ctx, i); err != nil && ctx.Err() == nil {
-				a.Log.Warn("failed to "+kind+"; will retry", "instance", i.Name, "error", err)
-				_ = clock.Sleep(ctx, errorDelay) // ends with ctx
-			}
-		})
-	}
-	for clock.Sleep(ctx, pollInterval) == nil {
-		state := a.Store.State()
-		for i := range state.InstancesOf(a.Host) {
-			c, _ := state.Cluster(i.Cluster)
-			if !c.Spec.Backup.Enabled() {
-				continue
-			}
-			start(i, "provide access to the backup repository", a.provideAccess)
-			if task := c.BackupState().Task; task != nil && task.Instance == i.Name {
-				start(i, "report on a backup task", a.runTask)
-			}
-			if local, ok := a.Node.Local(i.Name); ok && local.ServesWrites() && needsFlush(state, &c) {
-				start(i, "archive the current WAL segment", a.flush)
-			}
-		}
-	}
 }
 
 // locate returns the handle of an instance, with the programs of its PostgreSQL version.
@@ -93,25 +59,30 @@ func (a *Agent) locate(i model.Instance) (*control.Instance, model.Cluster, erro
 	return pg, c, nil
 }
 
-// provideAccess writes the file with which archive_command opens the repository. It returns once that is out of date.
-func (a *Agent) provideAccess(ctx context.Context, i model.Instance) error {
-	version := func() [2]uint64 {
-		state := a.Store.State()
-		if current, _ := state.Instance(i.Name); current.Incarnation != i.Incarnation {
-			return [2]uint64{}
-		}
-		c, _ := state.Cluster(i.Cluster)
-		return [2]uint64{c.Revision, state.Changed(raftstore.SecretsTopic)}
+// AccessController returns the controller that writes the file with which archive_command opens the repository.
+func (a *Agent) AccessController() service.Controller {
+	return service.Controller{
+		Name: "repository-access", Reconcile: a.provideAccess, MaxBackoff: maxErrorDelay,
+		Topics: []raftstore.Topic{raftstore.HostTopic(a.Host), raftstore.SecretsTopic},
+		Keys: func(state *raftstore.State) service.Keys {
+			keys := service.Keys{}
+			for i := range state.InstancesOf(a.Host) {
+				if c, _ := state.Cluster(i.Cluster); c.Spec.Backup.Enabled() {
+					keys[service.Key{Cluster: i.Cluster, Instance: i.Name}] = service.Version(
+						i.Incarnation, c.Revision, state.Changed(raftstore.SecretsTopic))
+				}
+			}
+			return keys
+		},
 	}
-	written := version()
-	pg, err := a.writeAccess(ctx, i)
-	for err == nil && version() == written && clock.Sleep(ctx, pollInterval) == nil {
-		_, err = os.Stat(pg.RepositoryFile())
+}
+
+func (a *Agent) provideAccess(ctx context.Context, key service.Key) (time.Duration, error) {
+	i, _ := a.Store.State().Instance(key.Instance)
+	if _, err := a.writeAccess(ctx, i); !errors.Is(err, os.ErrNotExist) {
+		return service.Aligned(time.Minute), err // in case the file is lost
 	}
-	if errors.Is(err, os.ErrNotExist) { // the instance has no directory yet, or no longer
-		return nil
-	}
-	return err
+	return pollInterval, nil // the instance has no directory yet
 }
 
 func (a *Agent) writeAccess(ctx context.Context, i model.Instance) (*control.Instance, error) {
@@ -147,13 +118,42 @@ func (a *Agent) access(ctx context.Context, r model.Repository, team string) ([]
 	return text, errors.Join(errs, err)
 }
 
-// needsFlush reports whether a backup or a restore is waiting for the cluster's latest WAL.
-func needsFlush(state *raftstore.State, c *model.Cluster) bool {
+// FlushController returns the controller that has local primaries archive their latest WAL while a backup or a restore
+// is waiting for it.
+func (a *Agent) FlushController() service.Controller {
+	return service.Controller{
+		Name: "wal-flush", MaxBackoff: maxErrorDelay, Pause: pollInterval / 2, // Keys looks at all clusters
+		Topics: []raftstore.Topic{raftstore.HostTopic(a.Host), raftstore.ClustersTopic, raftstore.BackupsTopic},
+		Keys: func(state *raftstore.State) service.Keys {
+			keys := service.Keys{}
+			for i := range state.InstancesOf(a.Host) {
+				c, _ := state.Cluster(i.Cluster)
+				if l, _ := state.Leadership(c.Name); !c.Spec.Backup.Enabled() || l.Primary != i.Incarnation {
+					continue
+				}
+				if wanted := flushWanted(state, &c); wanted > c.BackupState().Flushed {
+					keys[service.Key{Cluster: i.Cluster, Instance: i.Name}] = wanted
+				}
+			}
+			return keys
+		},
+		Reconcile: func(ctx context.Context, key service.Key) (time.Duration, error) {
+			if local, ok := a.Node.Local(key.Instance); !ok || !local.ServesWrites() {
+				return pollInterval, nil
+			}
+			i, _ := a.Store.State().Instance(key.Instance)
+			return pollInterval, a.flush(ctx, i)
+		},
+	}
+}
+
+// flushWanted returns the store index before which all commits of a cluster are wanted in its repository.
+func flushWanted(state *raftstore.State, c *model.Cluster) uint64 {
 	wanted := c.BackupState().FlushWanted
 	for _, clone := range restoringFrom(state, c.Name) {
 		wanted = max(wanted, clone.Revision)
 	}
-	return wanted > c.BackupState().Flushed
+	return wanted
 }
 
 // flush makes a primary commit a transaction and archive the segment with it. Recovery to a time must find a later
@@ -177,29 +177,14 @@ func (a *Agent) flush(ctx context.Context, i model.Instance) error {
 	}
 	for err = errors.Join(err, conn.Close(ctx)); err == nil; err = clock.Sleep(ctx, 50*time.Millisecond) {
 		if _, err := os.Lstat(filepath.Join(pg.PGData(), "pg_wal", "archive_status", segment+".ready")); err != nil {
-			return a.update(ctx, i.Cluster, func(s *model.BackupState) { s.Flushed = max(s.Flushed, index) })
+			c, _ := a.Store.State().Cluster(i.Cluster)
+			next := c.BackupState()
+			next.Flushed = max(next.Flushed, index)
+			_, err := server.Commit(ctx, a.Store, raftstore.SetBackups{Cluster: c.Name, State: next})
+			return err
 		}
 	}
 	return err
-}
-
-// update changes the backup state of a cluster, and waits until the local state has the change.
-func (a *Agent) update(ctx context.Context, cluster string, change func(*model.BackupState)) error {
-	for {
-		c, _ := a.Store.State().Cluster(cluster)
-		next := c.BackupState()
-		change(&next)
-		result, err := a.Store.Apply(ctx, raftstore.SetBackups{Cluster: cluster, State: next})
-		for err == nil && a.Store.State().Index() < result.Index {
-			err = clock.Sleep(ctx, 10*time.Millisecond)
-		}
-		if model.CodeOf(err) != model.CodeConflict {
-			return err
-		}
-		if err := clock.Sleep(ctx, 100*time.Millisecond); err != nil {
-			return err
-		}
-	}
 }
 
 // Restore returns what the first instance of a clone needs to restore its data directory. It first waits until a

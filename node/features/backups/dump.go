@@ -5,7 +5,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/settings"
 	"github.com/pgctl/pgctl/provision/backup"
 	"github.com/pgctl/pgctl/provision/manifest"
@@ -28,14 +27,13 @@ var (
 const maxListedDumps = 1000
 
 // dump takes a logical backup and then expires old ones.
-func (r *run) dump(ctx context.Context, pg *control.Instance, c *model.Cluster, request backup.Request) error {
+func (t *attempt) dump(ctx context.Context, pg *control.Instance, request backup.Request) (backup.Update, error) {
 	conninfo, stop, err := pg.ServeDumpSessions(ctx)
 	if err != nil {
-		return err
+		return backup.Update{}, err
 	}
 	defer stop()
-	retention := cmp.Or(c.Spec.LogicalBackup.Retention, dumpRetention.Get(r.Store.State().SettingValue))
-	request.Instance, request.Conninfo = r.instance.Name, conninfo
-	request.KeepSince = manifest.RetentionStart(retention, time.Now())
-	return r.execute(ctx, pg, request)
+	retention := cmp.Or(t.cluster.Spec.LogicalBackup.Retention, dumpRetention.Get(t.Store.State().SettingValue))
+	request.Conninfo, request.KeepSince = conninfo, manifest.RetentionStart(retention, time.Now())
+	return t.runChild(ctx, pg, request)
 }

@@ -6,29 +6,30 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/operations"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
-// Routes returns the routes that list backups, submit tasks and restore in place.
+// Routes returns the routes that list backups, start operations on them and restore in place.
 func Routes(store server.Store) []server.Route {
 	h := handlers{store}
-	verify, remove := h.submit(model.BackupVerify), h.submit(model.BackupDelete)
+	verify, remove := h.submit(model.OpDrill), h.submit(model.OpDeleteBackup)
 	routes := []server.Route{
 		{Method: "GET", Path: "/backups", Role: model.Viewer, Handler: h.list, Doc: server.Doc{
 			ID: "listBackups", Summary: "List the backups of a cluster", Blocking: true, Response: api.Backups{},
 		}},
-		{Method: "POST", Path: "/backups", Role: model.Operator, Handler: h.submit(model.BackupCreate), Doc: server.Doc{
-			ID: "createBackup", Summary: "Start a base backup", Response: api.Backups{},
+		{Method: "POST", Path: "/backups", Role: model.Operator, Handler: h.submit(model.OpBackup), Doc: server.Doc{
+			ID: "createBackup", Summary: "Start a base backup", Response: api.OperationResult{},
 		}},
 		{Method: "POST", Path: "/backups/{id}/verify", Role: model.Operator, Handler: verify, Doc: server.Doc{
-			ID: "verifyBackup", Summary: "Start a restore drill", Response: api.Backups{},
+			ID: "verifyBackup", Summary: "Start a restore drill", Response: api.OperationResult{},
 		}},
 		{Method: "DELETE", Path: "/backups/{id}", Role: model.Operator, Handler: remove, Doc: server.Doc{
-			ID: "deleteBackup", Summary: "Start deleting a backup", Response: api.Backups{},
+			ID: "deleteBackup", Summary: "Start deleting a backup", Response: api.OperationResult{},
 		}},
-		{Method: "POST", Path: "/dumps", Role: model.Operator, Handler: h.submit(model.BackupDump), Doc: server.Doc{
-			ID: "createLogicalBackup", Summary: "Start a logical backup", Response: api.Backups{},
+		{Method: "POST", Path: "/dumps", Role: model.Operator, Handler: h.submit(model.OpDump), Doc: server.Doc{
+			ID: "createLogicalBackup", Summary: "Start a logical backup", Response: api.OperationResult{},
 		}},
 		{Method: "POST", Path: "/restore", Role: model.Operator, Handler: h.restore, Doc: server.Doc{
 			ID: "restoreCluster", Summary: "Plan, start, cancel or undo a restore in place", Request: api.RestoreRequest{},
@@ -54,7 +55,8 @@ func (h handlers) list(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return server.WriteJSON(w, meta, api.Backups{Meta: meta, BackupState: c.BackupState()})
+	active := ownOperations(state.Operations(c.Name))
+	return server.WriteJSON(w, meta, api.Backups{Meta: meta, BackupState: c.BackupState(), Operations: active})
 }
 
 func findCluster(state *raftstore.State, name string) (model.Cluster, error) {
@@ -68,56 +70,48 @@ func findCluster(state *raftstore.State, name string) (model.Cluster, error) {
 	return c, nil
 }
 
-func (h handlers) submit(action model.BackupAction) server.HandlerFunc {
+// submit starts an operation. One that is running does not answer the request, since it may lack the latest commits.
+func (h handlers) submit(kind model.OperationKind) server.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) error {
 		state := h.store.State()
 		c, err := findCluster(state, r.PathValue("name"))
-		if err != nil {
+		op := model.Operation{Cluster: c.Name, Kind: kind, Target: r.PathValue("id")}
+		switch {
+		case err != nil:
+			return err
+		case !isRunning(&c):
+			return model.Errorf(model.CodeRefused, "cluster %s is stopped", c.Name)
+		case c.Spec.Standby.Enabled():
+			return model.Errorf(model.CodeRefused, "%s is a standby cluster; its backups begin once it is promoted", c.Name)
+		}
+		if err := checkListed(state, &c, op); err != nil {
 			return err
 		}
-		next := c.BackupState()
-		// A repeated request joins the task that it has started.
-		if t := next.Task; t != nil && t.Action == action && t.Backup == r.PathValue("id") {
-			meta := api.Meta{Index: state.Index()}
-			return server.WriteJSON(w, meta, api.Backups{Meta: meta, BackupState: next})
-		}
-		task := newTask(next, action, r.PathValue("id"))
-		if err := checkTask(state, &c, task); err != nil {
+		if op, err = operations.Start(r.Context(), h.store, op); err != nil {
 			return err
 		}
-		next.Task = task
-		if next.Revision, err = server.Commit(r.Context(), h.store,
-			raftstore.SetBackups{Cluster: c.Name, State: next}); err != nil {
-			return err
-		}
-		meta := api.Meta{Index: next.Revision}
-		return server.WriteJSON(w, meta, api.Backups{Meta: meta, BackupState: next})
+		meta := api.Meta{Index: op.Revision}
+		return server.WriteJSON(w, meta, api.OperationResult{Meta: meta, Operation: op})
 	}
 }
 
-func checkTask(state *raftstore.State, c *model.Cluster, task *model.BackupTask) error {
+// checkListed returns why the backup that op names, if any, cannot be verified or deleted.
+func checkListed(state *raftstore.State, c *model.Cluster, op model.Operation) error {
 	current := c.BackupState()
-	listed := slices.ContainsFunc(current.Backups, func(b model.BaseBackup) bool { return b.ID == task.Backup })
-	isDump := slices.ContainsFunc(current.Dumps, func(d model.Dump) bool { return d.ID == task.Backup })
+	listed := slices.ContainsFunc(current.Backups, func(b model.BaseBackup) bool { return b.ID == op.Target })
+	isDump := slices.ContainsFunc(current.Dumps, func(d model.Dump) bool { return d.ID == op.Target })
 	switch {
-	case !isRunning(c):
-		return model.Errorf(model.CodeRefused, "cluster %s is stopped", c.Name)
-	case c.Spec.Standby.Enabled():
-		return model.Errorf(model.CodeRefused, "%s is a standby cluster; its backups begin once it is promoted", c.Name)
-	case current.Task != nil:
-		return model.Errorf(model.CodeConflict, "a backup task of %s is in progress: %s", c.Name, current.Task.Action).
-			WithHint("wait until pgctl backup list %s shows that it has ended", c.Name)
-	case task.Action == model.BackupDump, task.Action == model.BackupDelete && isDump:
+	case op.Target == "", op.Kind == model.OpDeleteBackup && isDump:
 		return nil
 	case isDump:
-		return model.Errorf(model.CodeRefused, "%s is a logical backup; a drill needs a base backup", task.Backup)
-	case task.Action != model.BackupCreate && !listed:
-		return model.Errorf(model.CodeNotFound, "cluster %s has no backup %.40s", c.Name, task.Backup).
+		return model.Errorf(model.CodeRefused, "%s is a logical backup; a drill needs a base backup", op.Target)
+	case !listed && (op.Kind != model.OpDeleteBackup || op.Attempts == 0): // an earlier attempt has delisted it
+		return model.Errorf(model.CodeNotFound, "cluster %s has no backup %.40s", c.Name, op.Target).
 			WithHint("see pgctl backup list %s", c.Name)
-	case task.Action != model.BackupDelete:
+	case op.Kind != model.OpDeleteBackup:
 		return nil
-	case len(current.Backups) == 1:
-		return model.Errorf(model.CodeRefused, "%s is the only backup of %s", task.Backup, c.Name).
+	case listed && len(current.Backups) == 1:
+		return model.Errorf(model.CodeRefused, "%s is the only backup of %s", op.Target, c.Name).
 			WithHint("create another one first")
 	}
 	return checkNoRestore(state, c.Name)

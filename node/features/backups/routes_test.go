@@ -110,9 +110,11 @@ func TestDeleteAndRestoreRequests(t *testing.T) {
 		call{"POST", "/restore", `{}`, "restore backup 2 of shop"},
 		call{"DELETE", "/backups/1", "", "is being restored"},
 		call{"POST", "/restore", `{"undo":true}`, "cancel the pending restore"},
+	)
+	run(newStore(t, "1", "2"),
 		call{"DELETE", "/backups/3", "", "has no backup 3"},
-		call{"DELETE", "/backups/1", "", `"action":"delete"`},
-		call{"DELETE", "/backups/2", "", "is in progress"},
+		call{"DELETE", "/backups/1", "", `"kind":"delete-backup"`},
+		call{"DELETE", "/backups/2", "", "waits for operation"},
 	)
 }
 

@@ -3,13 +3,13 @@ package backups
 import (
 	"cmp"
 	"context"
-	"errors"
 	"slices"
 	"time"
 
 	"github.com/pgctl/pgctl/api"
-	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/operations"
+	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/provision/manifest"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -17,91 +17,131 @@ import (
 const (
 	pollInterval    = 500 * time.Millisecond
 	defaultSchedule = "0 1 * * *"
-	firstRetry      = 10 * time.Second // after a failed backup; doubles up to lastRetry
-	lastRetry       = time.Hour
-	// abandonAfter is how long an instance may be silent before its task is given up.
+	// abandonAfter is how long an instance may be silent before its work is taken from it.
 	abandonAfter = 30 * time.Second
 	// maxLag is how many bytes a standby may lag and still be backed up.
 	maxLag = 64 << 20
 )
 
-// Scheduler is the leader controller that creates the tasks that are due and assigns tasks to instances.
+// Scheduler starts the operations that are due, and assigns operations to instances.
 type Scheduler struct {
 	Store      *raftstore.Store
 	LiveStatus func(cluster string) []api.LiveStatus
 }
 
-// Run schedules until ctx is done.
-func (s *Scheduler) Run(ctx context.Context) error {
-	started := time.Now()
-	for clock.Sleep(ctx, pollInterval) == nil {
-		state := s.Store.State()
-		var errs error
-		for c := range state.Clusters() {
-			if !c.Spec.Backup.Enabled() {
-				continue
-			}
-			v := view{cluster: &c, live: s.LiveStatus(c.Name), now: time.Now(), observing: time.Since(started)}
-			if logical := c.Spec.LogicalBackup; logical.Enabled {
-				v.dumpSchedule = cmp.Or(logical.Schedule, dumpSchedule.Get(state.SettingValue))
-			}
-			if next, changed := v.decide(); changed {
-				_, err := s.Store.Apply(ctx, raftstore.SetBackups{Cluster: c.Name, State: next})
-				if model.CodeOf(err) != model.CodeConflict {
-					errs = errors.Join(errs, err)
+// Controller returns the leader controller, which has a key for each cluster with a repository or with backup work.
+func (s Scheduler) Controller() service.Controller {
+	return service.Controller{
+		Name: "backup-schedule", New: s.newStep,
+		Topics: []raftstore.Topic{raftstore.ClustersTopic, raftstore.OperationsTopic, raftstore.SettingsTopic},
+		Keys: func(state *raftstore.State) service.Keys {
+			keys := service.Keys{}
+			for c := range state.Clusters() {
+				if c.Spec.Backup.Enabled() {
+					keys[service.Key{Cluster: c.Name}] = max(
+						c.Revision, c.BackupState().Revision, state.Changed(raftstore.SettingsTopic))
 				}
 			}
-		}
-		if errs != nil {
-			return errs
-		}
+			for _, op := range ownOperations(state.ActiveOperations()) {
+				key := service.Key{Cluster: op.Cluster}
+				keys[key] = max(keys[key], op.Revision)
+			}
+			return keys
+		},
 	}
-	return nil
+}
+
+func (s Scheduler) newStep(key service.Key) service.Step {
+	started := time.Now()
+	return func(ctx context.Context) (time.Duration, error) {
+		state := s.Store.State()
+		c, _ := state.Cluster(key.Cluster)
+		v := view{
+			cluster: &c, operations: state.Operations(key.Cluster), live: s.LiveStatus(key.Cluster),
+			now: time.Now(), observing: time.Since(started),
+		}
+		if logical := c.Spec.LogicalBackup; logical.Enabled {
+			v.dumpSchedule = cmp.Or(logical.Schedule, dumpSchedule.Get(state.SettingValue))
+		}
+		var err error
+		op, again := v.decide()
+		switch stored, _ := state.Operation(op.ID); {
+		case op.Kind == "":
+		case op.ID == 0:
+			_, err = operations.Start(ctx, s.Store, op)
+		case stored.Instance != "" && op.Phase != model.OpCanceled:
+			err = record(ctx, s.Store, "", op, c.BackupState())
+		default:
+			err = operations.Update(ctx, s.Store, op)
+		}
+		return again, err
+	}
 }
 
 // view is the input of the scheduler's decision about one cluster.
 type view struct {
-	cluster   *model.Cluster
-	live      []api.LiveStatus
-	now       time.Time
-	observing time.Duration // how long this Raft leader has been receiving heartbeats
+	cluster    *model.Cluster
+	operations []model.Operation
+	live       []api.LiveStatus
+	now        time.Time
+	observing  time.Duration // how long this Raft leader has been receiving heartbeats
 
 	dumpSchedule string // empty without logical backups
 }
 
-// decide returns the cluster's next backup state, and whether it differs.
-func (v view) decide() (model.BackupState, bool) {
-	state := v.cluster.BackupState()
-	if state.Task == nil {
-		if action := v.dueAction(); action != "" && v.chooseInstance(action) != "" && !v.mayNotArchive() {
-			state.Task = newTask(state, action, "")
-			state.Task.Instance = v.chooseInstance(action)
-		}
-		return state, state.Task != nil
+// decide returns an operation to start or update, or the zero value, and when to decide again at the latest. It polls
+// while it depends on heartbeats.
+func (v view) decide() (op model.Operation, again time.Duration) {
+	own := ownOperations(v.operations)
+	if len(own) == 0 {
+		return v.decideStart()
 	}
-	task := *state.Task
+	op = own[0] // the others wait for it
 	heard := slices.ContainsFunc(v.live, func(l api.LiveStatus) bool {
-		return l.Instance == task.Instance && l.AgeMs < abandonAfter.Milliseconds()
+		return l.Instance == op.Instance && l.AgeMs < abandonAfter.Milliseconds()
 	})
 	switch {
+	case op.Queued():
+	case !v.cluster.Spec.Backup.Enabled():
+		return op.Cancel("the cluster no longer has a repository"), pollInterval
 	case !isRunning(v.cluster):
-		task.Error = "the cluster was stopped"
-	case task.Instance == "":
-		task.Instance = v.chooseInstance(task.Action)
-		state.Task = &task
-		return state, task.Instance != ""
+		return op.Cancel("the cluster was stopped"), pollInterval
+	case op.Instance == "":
+		if op.Instance = v.chooseInstance(op.Kind); op.Instance == "" {
+			op.Step = cmp.Or(op.Step, "waiting for a primary")
+		}
+		return op, pollInterval
 	case !heard && v.observing > abandonAfter:
-		task.Error = task.Instance + " is unreachable"
-	default:
-		return state, false
+		return interrupt(op, op.Instance+" is unreachable"), pollInterval
 	}
-	return endTask(state, task, v.now), true
+	return model.Operation{}, pollInterval
+}
+
+// decideStart returns the most important operation that the schedules call for.
+func (v view) decideStart() (op model.Operation, again time.Duration) {
+	again = time.Minute // the wall clock may be set
+	for _, kind := range []model.OperationKind{model.OpBackup, model.OpDump, model.OpDrill} {
+		due, scheduled := v.nextTime(kind)
+		if !scheduled || !isRunning(v.cluster) || !v.cluster.Spec.Backup.Enabled() {
+			continue
+		}
+		if due.After(v.now) {
+			again = min(again, due.Sub(v.now))
+			continue
+		}
+		mustWait := func(o model.Operation) bool { return o.Active() && kind.During(o.Kind) != model.AdmitAlongside }
+		if on := v.chooseInstance(kind); on != "" && !v.mayNotArchive() && !slices.ContainsFunc(v.operations, mustWait) {
+			op = model.Operation{Cluster: v.cluster.Name, Kind: kind, Instance: on}
+		}
+		return op, pollInterval
+	}
+	return op, again
 }
 
 // mayNotArchive reports whether the primary needs a restart to begin archiving, or has yet to find that out. A backup
 // would copy all data, and then fail for lack of its WAL.
 func (v view) mayNotArchive() bool {
-	isFirst := len(v.cluster.BackupState().Ended) == 0
+	isFirst := len(v.cluster.BackupState().Last) == 0
 	return slices.ContainsFunc(v.live, func(l api.LiveStatus) bool {
 		// The revision is 0 while the spec's SQL fails, which must not prevent a backup.
 		applying := l.AppliedRevision > 0 && l.AppliedRevision < v.cluster.Revision && l.SpecError == ""
@@ -114,44 +154,39 @@ func isRunning(c *model.Cluster) bool {
 	return c.Deleted == nil && c.Spec.Instances > 0 && !c.Restore.Stops()
 }
 
-// dueAction returns the action that the schedules call for, or "". Times that were missed count as one.
-func (v view) dueAction() model.BackupAction {
+// nextTime returns when a kind of operation is due, or false if it has no schedule. Missed times count as one.
+func (v view) nextTime(kind model.OperationKind) (due time.Time, scheduled bool) {
 	state, spec := v.cluster.BackupState(), v.cluster.Spec.Backup
-	isDue := func(schedule string, last time.Time) bool {
-		next, err := manifest.NextTime(schedule, last)
-		return err == nil && !next.After(v.now)
-	}
-	needs := func(action model.BackupAction, schedule string) bool {
-		last := state.Last(action)
-		retry := min(firstRetry<<min(max(last.Failures-1, 0), 10), lastRetry)
-		return last.Finished.IsZero() || isDue(schedule, last.Finished) ||
-			last.Error != "" && v.now.Sub(last.Finished) > retry
-	}
+	last, schedule := state.Last[kind], cmp.Or(spec.Schedule, defaultSchedule)
 	switch {
-	case !isRunning(v.cluster):
-		return ""
-	case needs(model.BackupCreate, cmp.Or(spec.Schedule, defaultSchedule)):
-		return model.BackupCreate
-	case v.dumpSchedule != "" && needs(model.BackupDump, v.dumpSchedule):
-		return model.BackupDump
-	case spec.VerifySchedule == "" || len(state.Backups) == 0:
-		return ""
-	case isDue(spec.VerifySchedule, cmp.Or(state.Last(model.BackupVerify).Finished, state.Backups[0].Finished)):
-		return model.BackupVerify
+	case kind == model.OpDump:
+		schedule = v.dumpSchedule
+	case kind == model.OpDrill && len(state.Backups) == 0:
+		return due, false
+	case kind == model.OpDrill: // repeating one that has failed would tell nothing new
+		schedule, last = spec.VerifySchedule, model.BackupOutcome{Finished: cmp.Or(last.Finished, state.Backups[0].Finished)}
 	}
-	return ""
+	if schedule == "" || last.Finished.IsZero() {
+		return v.now, schedule != ""
+	}
+	due, err := manifest.NextTime(schedule, last.Finished)
+	if !last.Retry.IsZero() && (err != nil || last.Retry.Before(due)) {
+		return last.Retry, true
+	}
+	return due, err == nil
 }
 
-// chooseInstance returns a current standby, or else the primary. It returns "" while there is no primary.
+// chooseInstance returns a current standby, or else the primary. It returns "" while there is no primary, or an upgrade
+// is stopping it.
 //
 // The first backup comes from the primary, and so does the one after a failure: a standby's begins at its last
 // restartpoint, which may precede the archived WAL. So does the dump after a failure, which on a standby is usually a
 // conflict with recovery.
-func (v view) chooseInstance(action model.BackupAction) string {
+func (v view) chooseInstance(kind model.OperationKind) string {
 	var primary, standby string
 	for _, l := range v.live {
 		switch l = l.Current(); {
-		case !l.Open:
+		case !l.Open, v.cluster.Upgrade.Exclusive():
 		case l.Role == api.RolePrimary:
 			primary = l.Instance
 		case l.Streaming && l.LagBytes != nil && *l.LagBytes < maxLag && v.cluster.Spec.Tags[l.Instance].Delay == 0:
@@ -159,28 +194,10 @@ func (v view) chooseInstance(action model.BackupAction) string {
 		}
 	}
 	state := v.cluster.BackupState()
-	needsPrimary := len(state.Backups) == 0 || state.Last(model.BackupCreate).Error != ""
-	dumpFailed := action == model.BackupDump && state.Last(action).Error != ""
-	if primary == "" || action == model.BackupCreate && needsPrimary || dumpFailed {
+	needsPrimary := len(state.Backups) == 0 || state.Last[model.OpBackup].Error != ""
+	dumpFailed := kind == model.OpDump && state.Last[kind].Error != ""
+	if primary == "" || kind == model.OpBackup && needsPrimary || dumpFailed {
 		return primary
 	}
 	return cmp.Or(standby, primary)
-}
-
-func newTask(state model.BackupState, action model.BackupAction, backup string) *model.BackupTask {
-	return &model.BackupTask{ID: state.Revision + 1, Action: action, Backup: backup}
-}
-
-// endTask records the outcome of the current task.
-func endTask(state model.BackupState, task model.BackupTask, now time.Time) model.BackupState {
-	task.Finished, task.Progress = now.UTC(), ""
-	if task.Error != "" {
-		task.Failures = state.Last(task.Action).Failures + 1
-	} else if task.Action == model.BackupVerify {
-		state.Verified = &task
-	}
-	sameAction := func(t model.BackupTask) bool { return t.Action == task.Action }
-	others := slices.DeleteFunc(slices.Clone(state.Ended), sameAction)
-	state.Task, state.Ended = nil, append(others, task)
-	return state
 }

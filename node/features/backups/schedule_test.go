@@ -11,53 +11,75 @@ import (
 
 func TestDecide(t *testing.T) {
 	backedUp := time.Date(2026, 12, 25, 1, 5, 0, 0, time.UTC)
-	fail := func(v *view, failures int) {
-		v.cluster.Backups.Ended[0].Error, v.cluster.Backups.Ended[0].Failures = "x", failures
+	end := func(v *view, kind model.OperationKind, phase model.OperationPhase, times int) {
+		op := model.Operation{Kind: kind, Phase: phase, Error: model.Errorf(model.CodeInternal, "x")}
+		for range times {
+			*v.cluster.Backups = withOutcome(*v.cluster.Backups, op, backedUp)
+		}
 	}
+	fail := func(v *view, failures int) { end(v, model.OpBackup, model.OpFailed, failures) }
+	cancel := func(v *view) { end(v, model.OpBackup, model.OpCanceled, 1) }
+	cancelFirst := func(v *view) { v.cluster.Backups = &model.BackupState{}; cancel(v) }
 	running := func(v *view) {
-		v.cluster.Backups.Task = &model.BackupTask{Action: model.BackupCreate, Instance: "shop-1"}
+		v.operations = []model.Operation{{ID: 1, Kind: model.OpBackup, Phase: model.OpRunning, Instance: "shop-1"}}
+	}
+	lost := func(v *view, attempts int) { running(v); v.live, v.operations[0].Attempts = v.live[:1], attempts }
+	requested := func(v *view) { v.operations = []model.Operation{{ID: 1, Kind: model.OpDrill, Phase: model.OpPending}} }
+	restoring := func(v *view) {
+		v.operations = []model.Operation{{ID: 1, Kind: model.OpRestore, Phase: model.OpRunning}}
 	}
 	tomorrow := func(v *view) { v.now = backedUp.Add(24 * time.Hour) }
 	enabled := func(v *view, applied uint64) {
 		v.cluster.Backups, v.cluster.Revision, v.live[0].AppliedRevision = nil, 2, applied
 	}
 	dumped := func(v *view, schedule, failure string) {
-		last := model.BackupTask{Action: model.BackupDump, Finished: backedUp, Error: failure}
-		v.dumpSchedule, v.cluster.Backups.Ended = schedule, append(v.cluster.Backups.Ended, last)
+		v.dumpSchedule = schedule
+		*v.cluster.Backups = v.cluster.Backups.WithLast(model.OpDump, model.BackupOutcome{Finished: backedUp})
+		end(v, model.OpDump, model.OpFailed, len(failure))
 	}
 	for name, c := range map[string]struct {
 		change func(*view)
 		want   string
 	}{
 		"nothing is due":         {func(*view) {}, ""},
-		"first backup":           {func(v *view) { v.cluster.Backups = nil }, "create on shop-0"},
+		"first backup":           {func(v *view) { v.cluster.Backups = nil }, "backup on shop-0"},
 		"spec not applied yet":   {func(v *view) { enabled(v, 1) }, ""},
-		"spec fails":             {func(v *view) { enabled(v, 0) }, "create on shop-0"},
+		"spec fails":             {func(v *view) { enabled(v, 0) }, "backup on shop-0"},
 		"archive_mode is off":    {func(v *view) { tomorrow(v); v.live[0].PendingRestart = []string{"archive_mode"} }, ""},
-		"daily backup":           {tomorrow, "create on shop-1"},
-		"own schedule":           {func(v *view) { v.cluster.Spec.Backup.Schedule = "*/10 * * * *" }, "create on shop-1"},
-		"drill":                  {func(v *view) { v.cluster.Spec.Backup.VerifySchedule = "10 1 * * *" }, "verify on shop-1"},
+		"daily backup":           {tomorrow, "backup on shop-1"},
+		"own schedule":           {func(v *view) { v.cluster.Spec.Backup.Schedule = "*/10 * * * *" }, "backup on shop-1"},
+		"drill":                  {func(v *view) { v.cluster.Spec.Backup.VerifySchedule = "10 1 * * *" }, "drill on shop-1"},
 		"first dump":             {func(v *view) { v.dumpSchedule = "30 0 * * *" }, "dump on shop-1"},
 		"no dump is due":         {func(v *view) { dumped(v, "30 0 * * *", "") }, ""},
 		"scheduled dump":         {func(v *view) { dumped(v, "10 1 * * *", "") }, "dump on shop-1"},
 		"failed dump":            {func(v *view) { dumped(v, "30 0 * * *", "x") }, "dump on shop-0"},
 		"dumps were turned off":  {func(v *view) { dumped(v, "", "x") }, ""},
-		"backup before dump":     {func(v *view) { tomorrow(v); v.dumpSchedule = "30 0 * * *" }, "create on shop-1"},
-		"lagging standby":        {func(v *view) { tomorrow(v); *v.live[1].LagBytes = maxLag }, "create on shop-0"},
+		"backup before dump":     {func(v *view) { tomorrow(v); v.dumpSchedule = "30 0 * * *" }, "backup on shop-1"},
+		"lagging standby":        {func(v *view) { tomorrow(v); *v.live[1].LagBytes = maxLag }, "backup on shop-0"},
 		"no primary":             {func(v *view) { tomorrow(v); v.live[0].AgeMs = 5000 }, ""},
-		"retry":                  {func(v *view) { fail(v, 1) }, "create on shop-0"},
+		"retry":                  {func(v *view) { fail(v, 1) }, "backup on shop-0"},
 		"backoff":                {func(v *view) { fail(v, 20) }, ""},
 		"running":                {running, ""},
-		"host lost":              {func(v *view) { running(v); v.live = v.live[:1] }, "shop-1 is unreachable"},
+		"host lost":              {func(v *view) { lost(v, 1) }, "was interrupted and will be repeated: shop-1 is unreachable"},
+		"host lost too often":    {func(v *view) { lost(v, 10) }, "it was interrupted 10 times: shop-1 is unreachable"},
+		"requested":              {requested, "drill on shop-1"},
+		"during a restore":       {func(v *view) { tomorrow(v); restoring(v) }, ""},
+		"canceled first backup":  {cancelFirst, ""},
+		"an hour later":          {func(v *view) { cancelFirst(v); v.now = v.now.Add(time.Hour) }, "backup on shop-0"},
+		"canceled retry":         {func(v *view) { fail(v, 1); cancel(v) }, ""},
+		"canceled daily backup":  {func(v *view) { cancel(v); v.now = v.now.Add(2 * time.Hour) }, ""},
 		"new Raft leader":        {func(v *view) { running(v); v.live, v.observing = nil, 0 }, ""},
 		"stopped during a task":  {func(v *view) { running(v); v.cluster.Spec.Instances = 0 }, "the cluster was stopped"},
 		"stopped without a task": {func(v *view) { tomorrow(v); v.cluster.Spec.Instances = 0 }, ""},
 	} {
 		v := view{
-			cluster: &model.Cluster{Spec: model.ClusterSpec{Instances: 2}, Backups: &model.BackupState{
-				Backups: []model.BaseBackup{{Finished: backedUp}},
-				Ended:   []model.BackupTask{{Action: model.BackupCreate, Finished: backedUp}},
-			}},
+			cluster: &model.Cluster{
+				Spec: model.ClusterSpec{Instances: 2, Backup: model.Backup{Repository: model.Repository{URL: "/backups"}}},
+				Backups: &model.BackupState{
+					Backups: []model.BaseBackup{{Finished: backedUp}},
+					Last:    map[model.OperationKind]model.BackupOutcome{model.OpBackup: {Finished: backedUp}},
+				},
+			},
 			live: []api.LiveStatus{
 				{Instance: "shop-0", Role: api.RolePrimary, Open: true},
 				{Instance: "shop-1", Role: api.RoleStandby, Open: true, Streaming: true, LagBytes: new(int64)},
@@ -66,10 +88,10 @@ func TestDecide(t *testing.T) {
 		}
 		c.change(&v)
 		got := ""
-		if next, changed := v.decide(); changed && next.Task != nil {
-			got = fmt.Sprint(next.Task.Action, " on ", next.Task.Instance)
-		} else if changed {
-			got = next.Last(model.BackupCreate).Error
+		if op, _ := v.decide(); op.Instance != "" && op.Error == nil {
+			got = fmt.Sprint(op.Kind, " on ", op.Instance)
+		} else if op.Kind != "" {
+			got = op.Describe()
 		}
 		if got != c.want {
 			t.Errorf("%s: %q, want %q", name, got, c.want)

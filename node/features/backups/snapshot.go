@@ -14,11 +14,11 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/api"
-	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/names"
 	"github.com/pgctl/pgctl/model/settings"
 	"github.com/pgctl/pgctl/node/secrets"
+	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/provision/backup"
 	"github.com/pgctl/pgctl/provision/manifest"
 	"github.com/pgctl/pgctl/provision/process"
@@ -26,7 +26,7 @@ import (
 )
 
 const (
-	snapshotInterval = 5 * time.Second // between looks for changes; doubles after each failure, up to maxSnapshotDelay
+	snapshotInterval = 5 * time.Second // between looks for changes
 	maxSnapshotDelay = 10 * time.Minute
 	snapshotTimeout  = 10 * time.Minute
 	maxSnapshotAge   = 24 * time.Hour // leadership records change without causing a snapshot
@@ -64,7 +64,7 @@ type savedCluster struct {
 	Passwords  []api.Secret `json:"passwords"`
 }
 
-// Snapshotter is the leader controller that saves the installation's state to a repository whenever it has changed.
+// Snapshotter saves the installation's state to a repository whenever it has changed.
 type Snapshotter struct {
 	Store        *raftstore.Store
 	Installation string // a name that no other installation has
@@ -73,42 +73,55 @@ type Snapshotter struct {
 	failures atomic.Int32
 }
 
-// Failures returns how many attempts in a row have failed.
-func (s *Snapshotter) Failures() int { return int(s.failures.Load()) }
-
-// Run saves snapshots until ctx is done.
-func (s *Snapshotter) Run(ctx context.Context) error {
-	defer s.failures.Store(0)
-	var saved, target string // version and URL of the last snapshot
-	var savedAt time.Time
-	for delay := snapshotInterval; clock.Sleep(ctx, delay) == nil; {
-		state := s.Store.State()
-		repository, version := snapshotRepository.Get(state.SettingValue), ""
-		if repository.URL != "" {
-			version = versionOf(state)
-		}
-		if delay = snapshotInterval; version == "" || version == saved && time.Since(savedAt) < maxSnapshotAge {
-			s.failures.Store(0)
-			continue
-		}
-		began := time.Now()
-		switch err := s.save(ctx, state, repository); {
-		case ctx.Err() != nil:
-		case err != nil:
-			if s.failures.Add(1) == 1 {
-				s.record(model.SeverityError, "snapshot.failed", "failed to save a snapshot of the installation to "+
-					repository.URL+"; will retry: "+model.Message(err))
-			}
-			delay = min(snapshotInterval<<min(s.Failures(), 10), maxSnapshotDelay)
-		default:
-			if s.failures.Swap(0) > 0 || target != repository.URL {
-				s.record(model.SeverityInfo, "snapshot.saved", "saving snapshots of the installation to "+repository.URL)
-			}
-			saved, target, savedAt = version, repository.URL, began
-			delay = min(max(delay, 10*time.Since(began)), maxSnapshotDelay) // bounds the load of a large installation
-		}
+// Failures returns how many attempts in a row have failed, while this host is the one that saves snapshots.
+func (s *Snapshotter) Failures() int {
+	if !s.Store.IsLeader() || snapshotRepository.Get(s.Store.State().SettingValue).URL == "" {
+		return 0
 	}
-	return nil
+	return int(s.failures.Load())
+}
+
+// Controller returns the leader controller, which has a key while there is a repository. It looks for changes at
+// intervals, since they are spread over the topics of all clusters. After a failure, settings and secrets wake it.
+func (s *Snapshotter) Controller() service.Controller {
+	return service.Controller{
+		Name: "snapshots", New: s.newStep, MaxBackoff: maxSnapshotDelay,
+		Topics: []raftstore.Topic{raftstore.SettingsTopic, raftstore.SecretsTopic},
+		Keys: func(state *raftstore.State) service.Keys {
+			url := snapshotRepository.Get(state.SettingValue).URL
+			if url == "" {
+				return nil
+			}
+			return service.Keys{{Name: url}: max(state.Changed(raftstore.SettingsTopic), state.Changed(raftstore.SecretsTopic))}
+		},
+	}
+}
+
+func (s *Snapshotter) newStep(key service.Key) service.Step {
+	s.failures.Store(0)
+	var saved string // version of the last snapshot
+	var savedAt, notBefore time.Time
+	return func(ctx context.Context) (time.Duration, error) {
+		state, began := s.Store.State(), time.Now()
+		version := versionOf(state)
+		if version == "" || version == saved && began.Sub(savedAt) < maxSnapshotAge || began.Before(notBefore) {
+			s.failures.Store(0)
+			return snapshotInterval, nil
+		}
+		if err := s.save(ctx, state, snapshotRepository.Get(state.SettingValue)); err != nil {
+			if ctx.Err() == nil && s.failures.Add(1) == 1 {
+				s.record(model.SeverityError, "snapshot.failed", "failed to save a snapshot of the installation to "+
+					key.Name+"; will retry: "+model.Message(err))
+			}
+			return 0, err
+		}
+		if s.failures.Swap(0) > 0 || saved == "" {
+			s.record(model.SeverityInfo, "snapshot.saved", "saving snapshots of the installation to "+key.Name)
+		}
+		pause := min(max(snapshotInterval, 10*time.Since(began)), maxSnapshotDelay) // bounds the load
+		saved, savedAt, notBefore = version, began, time.Now().Add(pause)
+		return pause, nil
+	}
 }
 
 func (s *Snapshotter) record(severity model.Severity, kind, message string) {

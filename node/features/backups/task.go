@@ -3,191 +3,306 @@ package backups
 import (
 	"cmp"
 	"context"
-	"fmt"
-	"sync"
+	"errors"
+	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/internal/jobqueue"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node"
+	"github.com/pgctl/pgctl/node/operations"
+	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/provision/backup"
 	"github.com/pgctl/pgctl/provision/manifest"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 	"github.com/pgctl/pgctl/provision/postgres/control"
+	"github.com/pgctl/pgctl/provision/process"
+	"github.com/pgctl/pgctl/raftstore"
 )
 
-// progressInterval limits the Raft writes that a running task causes.
-const progressInterval = 3 * time.Second
+const (
+	// maxListed keeps the backup state well below the size of a Raft entry. Older backups remain in the repository.
+	maxListed = 2000
+	// settleTime is how long after a failure an agent has seen the shutdown or change of role that caused it.
+	settleTime = time.Second
+)
 
-// run is one attempt at a task. If the daemon stops, the attempt ends with it and the next daemon starts over.
-type run struct {
-	*Agent
-	instance model.Instance
-	task     model.BackupTask
-	ticket   *jobqueue.Ticket
-
-	mu     sync.Mutex
-	latest backup.Update // all updates so far, merged
+// WorkController returns the controller that carries out the operations which are assigned to local instances. It stops
+// the work as soon as that assignment ends.
+func (a *Agent) WorkController() service.Controller {
+	return service.Controller{
+		Name: "backups", Reconcile: a.work, Interrupt: true, MaxBackoff: maxErrorDelay,
+		Topics: []raftstore.Topic{raftstore.HostTopic(a.Host), raftstore.OperationsTopic},
+		Keys: func(state *raftstore.State) service.Keys {
+			keys, active := service.Keys{}, state.ActiveOperations()
+			for i := range state.InstancesOf(a.Host) {
+				keys[service.Key{Cluster: i.Cluster, Instance: i.Name}] = uint64(assignedTo(i.Name, active).ID)
+			}
+			return keys
+		},
+	}
 }
 
-// runTask carries out the task that is assigned to an instance, and records its outcome.
-func (a *Agent) runTask(ctx context.Context, i model.Instance) error {
-	c, _ := a.Store.State().Cluster(i.Cluster)
-	task := c.BackupState().Task
-	if task == nil || task.Instance != i.Name {
-		return nil
+// assignedTo returns the operation that an instance is to carry out, or the zero value.
+func assignedTo(instance string, all []model.Operation) model.Operation {
+	for _, op := range all {
+		if actions[op.Kind] != "" && op.Instance == instance && op.Active() && !op.Queued() {
+			return op
+		}
 	}
-	admitted := make(chan struct{})
-	r := &run{Agent: a, instance: i, task: *task}
-	r.ticket = a.Node.Jobs.Add(jobqueue.Job{Priority: jobqueue.Routine, OnAdmit: func() { close(admitted) }})
-	defer r.ticket.Done()
+	return model.Operation{}
+}
 
-	working, cancel := context.WithCancel(ctx)
-	var wg sync.WaitGroup
-	wg.Go(func() { r.publishProgress(working); cancel() })
+// work asks to be called again after an attempt, because the operation may come back before its absence was noticed.
+func (a *Agent) work(ctx context.Context, key service.Key) (time.Duration, error) {
+	state := a.Store.State()
+	i, exists := state.Instance(key.Instance)
+	t := &attempt{Agent: a, op: assignedTo(i.Name, state.Operations(key.Cluster)), instance: i}
+	t.cluster, t.path = locateData(state, key.Cluster)
+	switch {
+	case !exists:
+		return 0, nil
+	case t.op.Phase == model.OpPending:
+		return pollInterval, t.run(ctx)
+	case t.op.Phase == model.OpRunning:
+		op := interrupt(t.op, "the daemon on "+a.Host+" has lost track of it, usually by a restart")
+		return pollInterval, record(ctx, a.Store, a.Host, op, t.cluster.BackupState())
+	}
+	pg, _, err := a.locate(i)
+	if err != nil {
+		return 0, err
+	}
+	return 0, pg.RemoveWorkDir(ctx, control.ScratchDir)
+}
+
+// locateData returns a cluster and its directory in the repository.
+func locateData(state *raftstore.State, name string) (c model.Cluster, path string) {
+	c, _ = state.Cluster(name)
+	l, _ := state.Leadership(name)
+	return c, c.RepositoryPath(l.SystemID)
+}
+
+// attempt is one run of an operation on this host. It ends with the daemon.
+type attempt struct {
+	*Agent
+	// As they were when it began:
+	op       model.Operation
+	instance model.Instance
+	cluster  model.Cluster
+	path     string
+
+	latest atomic.Pointer[backup.Update]
+}
+
+var errOtherData = errors.New("the data or the repository of the cluster is being replaced")
+
+// current returns the stored operation and backup state, and whether the attempt still concerns the cluster's data.
+func (t *attempt) current() (op model.Operation, backups model.BackupState, sameData bool) {
+	state := t.Store.State()
+	op, _ = state.Operation(t.op.ID)
+	i, _ := state.Instance(t.instance.Name)
+	c, path := locateData(state, t.op.Cluster)
+	now, then := c.Spec.Backup.Repository, t.cluster.Spec.Backup.Repository
+	return op, c.BackupState(), i.Incarnation == t.instance.Incarnation && path == t.path && !c.Upgrade.Exclusive() &&
+		now.URL == then.URL && now.Endpoint == then.Endpoint
+}
+
+// isMine reports whether op, as stored, is still assigned to the instance.
+func (t *attempt) isMine(op model.Operation) bool {
+	return op.Active() && op.Instance == t.instance.Name
+}
+
+func (t *attempt) run(ctx context.Context) error {
+	admitted := make(chan struct{})
+	ticket := t.Node.Jobs.Add(jobqueue.Job{Priority: jobqueue.Routine, OnAdmit: func() { close(admitted) }})
+	defer ticket.Done()
+	if op, why := t.op, ticket.Waiting(); why != "" {
+		op.Step = "queued on " + t.Host + ": " + why
+		_ = operations.Update(ctx, t.Store, op) // only informs
+	}
 	select {
 	case <-admitted:
-	case <-working.Done():
-	}
-	began := time.Now()
-	err := r.work(working)
-	r.ticket.Done()
-	abandoned := working.Err() != nil
-	cancel()
-	if wg.Wait(); abandoned {
+	case <-ctx.Done():
 		return nil
 	}
-	r.task.Backup, r.task.Seconds = cmp.Or(r.latest.Backup, r.task.Backup), time.Since(began).Seconds()
-	if err != nil {
-		r.task.Error = fmt.Sprintf("%.1000s", model.Message(err))
+	if begun, err := t.begin(ctx); !begun {
+		return err
 	}
-	a.RecordEvent(r.event())
-	return a.update(ctx, i.Cluster, func(s *model.BackupState) {
-		if !r.isCurrent(*s) {
-			return
-		}
-		if *s = endTask(*s, r.task, time.Now()); r.latest.Catalog != nil {
-			s.Backups = r.latest.Catalog[max(0, len(r.latest.Catalog)-maxListed):]
-		}
-		if dumps := r.latest.Dumps; dumps != nil {
-			s.Dumps = dumps[max(0, len(dumps)-maxListedDumps):]
-		}
+	var result backup.Update
+	var err error
+	before := t.observe()
+	working, stop := context.WithCancelCause(ctx)
+	service.Each([]func(){
+		func() { result, err = t.execute(working) },
+		func() { stop(t.publishProgress(working)) },
+	}, func(_ int, do func()) {
+		defer stop(nil)
+		do()
 	})
+	ticket.Done()
+	interrupted := errors.Is(err, process.ErrInterrupted)
+	if readsInstance := t.op.Kind == model.OpBackup || t.op.Kind == model.OpDump; err != nil && readsInstance {
+		_ = clock.Sleep(ctx, settleTime) // finish notices the end of ctx
+		interrupted = interrupted || !before.Open || t.observe() != before
+	}
+	return t.finish(ctx, result, err, interrupted)
 }
 
-// maxListed keeps the backup state well below the size of a Raft entry. Older backups remain in the repository.
-const maxListed = 2000
+// begin records that the operation is running, or that it has become pointless or unsafe while it was waiting.
+func (t *attempt) begin(ctx context.Context) (begun bool, err error) {
+	op, backups, _ := t.current()
+	if !t.isMine(op) {
+		return false, nil
+	}
+	c, _ := t.Store.State().Cluster(op.Cluster)
+	if err := checkListed(t.Store.State(), &c, op); err != nil {
+		return false, operations.Update(ctx, t.Store, op.Cancel("%s", model.AsError(err).Message))
+	}
+	var commands []raftstore.Command
+	if op.Kind == model.OpDeleteBackup { // however it ends, the list must not promise the backup
+		isBackup := func(b model.BaseBackup) bool { return b.ID == op.Target }
+		isDump := func(d model.Dump) bool { return d.ID == op.Target }
+		backups.Backups = slices.DeleteFunc(slices.Clone(backups.Backups), isBackup)
+		backups.Dumps = slices.DeleteFunc(slices.Clone(backups.Dumps), isDump)
+		commands = append(commands, raftstore.SetBackups{Cluster: op.Cluster, State: backups})
+	}
+	err = operations.Update(ctx, t.Store, op.Run("starting on %s", op.Instance), commands...)
+	return err == nil, err
+}
 
-func (r *run) isCurrent(s model.BackupState) bool { return s.Task != nil && s.Task.ID == r.task.ID }
+// postgresRun identifies a period in which an instance has neither restarted nor changed its role.
+type postgresRun struct {
+	node.Role
+	pid    int
+	status string // in postmaster.pid
+}
 
-// publishProgress copies the progress to the store. It returns when the task is no longer current.
-func (r *run) publishProgress(ctx context.Context) {
-	var publishedAt time.Time
-	askedForWAL := false
-	for clock.Sleep(ctx, 100*time.Millisecond) == nil {
-		c, _ := r.Store.State().Cluster(r.instance.Cluster)
-		if !r.isCurrent(c.BackupState()) {
-			return
-		}
-		r.mu.Lock()
-		progress, askForWAL := r.latest.Progress, r.latest.NeedsWAL && !askedForWAL
-		r.mu.Unlock()
-		if waiting := r.ticket.Waiting(); waiting != "" {
-			progress = "queued: " + waiting
-		}
-		if !askForWAL && (progress == c.Backups.Task.Progress || time.Since(publishedAt) < progressInterval) {
+func (t *attempt) observe() (r postgresRun) {
+	local, _ := t.Node.Local(t.instance.Name)
+	if pg, _, err := t.locate(t.instance); err == nil {
+		r.pid, _, r.status, _ = pg.Processes.Find(pg.PGData())
+	}
+	r.Role = local.Role
+	r.Open = r.Open && r.pid != 0 && r.status != "stopping"
+	return r
+}
+
+// publishProgress copies the progress to the store until ctx is done, or returns errOtherData.
+func (t *attempt) publishProgress(ctx context.Context) error {
+	for askedForWAL := false; clock.Sleep(ctx, 100*time.Millisecond) == nil; {
+		op, backups, sameData := t.current()
+		u := t.latest.Load()
+		if !sameData {
+			return errOtherData
+		} else if u == nil || !t.isMine(op) {
 			continue
 		}
-		err := r.update(ctx, c.Name, func(s *model.BackupState) {
-			if r.isCurrent(*s) {
-				task := *s.Task
-				task.Progress, s.Task = progress, &task
-			}
-			if askForWAL {
-				s.FlushWanted = r.Store.State().Index() + 1
-			}
-		})
-		publishedAt, askedForWAL = time.Now(), askedForWAL || askForWAL && err == nil
-	}
-}
-
-func (r *run) work(ctx context.Context) error {
-	if err := ctx.Err(); err != nil {
-		return err
-	}
-	pg, err := r.writeAccess(ctx, r.instance)
-	if err != nil {
-		return err
-	}
-	c, _ := r.Store.State().Cluster(r.instance.Cluster)
-	l, _ := r.Store.State().Leadership(c.Name)
-	request := backup.Request{
-		Action: r.task.Action, Backup: r.task.Backup, AccessFile: pg.RepositoryFile(), Bin: pg.Version.Bin,
-		Path: c.RepositoryPath(l.SystemID), Target: model.Clone{Cluster: c.Name}, Policy: c.Spec.Backup,
-	}
-	switch r.task.Action {
-	case model.BackupCreate:
-		return r.create(ctx, pg, &c, request)
-	case model.BackupDump:
-		return r.dump(ctx, pg, &c, request)
-	case model.BackupDelete:
-		if err := checkNoRestore(r.Store.State(), c.Name); err != nil && !model.IsDumpID(r.task.Backup) {
-			return err
+		var commands []raftstore.Command
+		if u.NeedsWAL && !askedForWAL {
+			backups.FlushWanted = t.Store.State().Index() + 1
+			commands = append(commands, raftstore.SetBackups{Cluster: op.Cluster, State: backups})
 		}
-	}
-	return r.execute(ctx, pg, request)
-}
-
-// create takes a backup and then expires old ones, unless a restore may need them.
-func (r *run) create(ctx context.Context, pg *control.Instance, c *model.Cluster, request backup.Request) (err error) {
-	self := pg.Upstream(r.Address, c.Port, "pgctl-backup")
-	self.Bulk = true
-	request.Instance, request.Conninfo = r.instance.Name, config.GoConninfo(self)
-	if request.Manifest, err = manifest.Encode(c); err != nil {
-		return err
-	}
-	if err := r.execute(ctx, pg, request); err != nil || checkNoRestore(r.Store.State(), c.Name) != nil {
-		return err
-	}
-	request.Action = backup.ActionExpire
-	if err := r.execute(ctx, pg, request); err != nil && ctx.Err() == nil {
-		r.RecordEvent(model.Event{
-			Severity: model.SeverityWarning, Cluster: c.Name, Instance: r.instance.Name, Host: r.Host,
-			Kind: "backup.expiry_failed", Message: "failed to delete expired backups: " + model.Message(err),
-		})
+		op.Progress = model.Progress{Done: u.Done, Total: u.Total}
+		if n := len(backups.Dumps); op.Kind == model.OpDump && n > 0 {
+			op.Progress.Total = backups.Dumps[n-1].Size
+		}
+		err := operations.Update(ctx, t.Store, op.Run("%s", cmp.Or(u.Progress, op.Step)), commands...)
+		askedForWAL = askedForWAL || u.NeedsWAL && err == nil
 	}
 	return nil
 }
 
-// execute runs a request in a child process.
-func (r *run) execute(ctx context.Context, pg *control.Instance, request backup.Request) error {
-	result, err := control.RunChild(ctx, pg, control.ScratchDir, backup.Command(), request, func(u backup.Update) {
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		r.latest.Progress, r.latest.NeedsWAL = u.Describe(), u.NeedsWAL
-	})
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	result.Backup = cmp.Or(result.Backup, r.latest.Backup)
-	r.latest = result
-	return err
+// finish records how the attempt has ended. It insists, since the alternative is to repeat the work.
+func (t *attempt) finish(ctx context.Context, result backup.Update, failure error, interrupted bool) error {
+	for err := ctx.Err(); err == nil; err = clock.Sleep(ctx, pollInterval) {
+		op, backups, sameData := t.current()
+		if all := result.Catalog; all != nil && sameData {
+			backups.Backups = all[max(0, len(all)-maxListed):]
+		}
+		if all := result.Dumps; all != nil && sameData {
+			backups.Dumps = all[max(0, len(all)-maxListedDumps):]
+		}
+		switch {
+		case !t.isMine(op):
+			return nil
+		case !sameData:
+			op = interrupt(op, errOtherData.Error())
+		case interrupted:
+			op = interrupt(op, model.Message(failure))
+		case failure != nil:
+			op = op.Fail(failure)
+		default:
+			op = succeed(op, result)
+		}
+		if err = record(ctx, t.Store, t.Host, op, backups); err == nil || ctx.Err() != nil {
+			break
+		}
+		t.Log.Warn("failed to record the end of "+op.String()+"; will retry", "cluster", op.Cluster, "error", err)
+	}
+	return nil
 }
 
-func (r *run) event() model.Event {
-	t := r.task
-	e := model.Event{Severity: model.SeverityInfo, Cluster: r.instance.Cluster, Instance: t.Instance, Host: r.Host}
-	took := time.Duration(t.Seconds * float64(time.Second)).Round(100 * time.Millisecond)
-	switch {
-	case t.Error != "":
-		e.Severity, e.Kind = model.SeverityError, "backup.failed"
-		e.Message = fmt.Sprintf("failed to %s: %s", t.Action.Describe(), t.Error)
-	case t.Action == model.BackupCreate, t.Action == model.BackupDump:
-		e.Kind, e.Message = "backup.created", fmt.Sprintf("created backup %s in %s", t.Backup, took)
-	case t.Action == model.BackupVerify:
-		e.Kind = "backup.verified"
-		e.Message = fmt.Sprintf("restored backup %s up to %s, and checked it, in %s", t.Backup, r.latest.Reached, took)
+func succeed(op model.Operation, result backup.Update) model.Operation {
+	op.Target = cmp.Or(result.Backup, op.Target)
+	switch took := time.Since(op.Started).Abs().Round(100 * time.Millisecond); op.Kind {
+	case model.OpDrill:
+		return op.Succeed("restored backup %s up to %s, and checked it, in %s", op.Target, result.Reached, took)
+	case model.OpDeleteBackup:
+		return op.Succeed("deleted backup %s", op.Target)
 	default:
-		e.Kind, e.Message = "backup.deleted", "deleted backup "+t.Backup
+		return op.Succeed("created backup %s in %s", op.Target, took)
 	}
-	return e
+}
+
+func (t *attempt) execute(ctx context.Context) (backup.Update, error) {
+	pg, err := t.writeAccess(ctx, t.instance)
+	if err != nil {
+		return backup.Update{}, err
+	}
+	request := backup.Request{
+		Action: actions[t.op.Kind], Backup: t.op.Target, AccessFile: pg.RepositoryFile(), Bin: pg.Version.Bin,
+		Path: t.path, Target: model.Clone{Cluster: t.cluster.Name}, Policy: t.cluster.Spec.Backup, Instance: t.instance.Name,
+	}
+	switch t.op.Kind {
+	case model.OpBackup:
+		return t.create(ctx, pg, request)
+	case model.OpDump:
+		return t.dump(ctx, pg, request)
+	}
+	return t.runChild(ctx, pg, request)
+}
+
+// create takes a backup and then expires old ones, unless a restore may need them.
+func (t *attempt) create(
+	ctx context.Context, pg *control.Instance, request backup.Request,
+) (result backup.Update, err error) {
+	self := pg.Upstream(t.Address, t.cluster.Port, "pgctl-backup")
+	self.Bulk = true
+	request.Conninfo = config.GoConninfo(self)
+	if request.Manifest, err = manifest.Encode(&t.cluster); err != nil {
+		return result, err
+	}
+	result, err = t.runChild(ctx, pg, request)
+	if err != nil || checkNoRestore(t.Store.State(), t.cluster.Name) != nil {
+		return result, err
+	}
+	request.Action = backup.ActionExpire
+	expiry, err := t.runChild(ctx, pg, request)
+	if err != nil && ctx.Err() == nil {
+		t.RecordEvent(model.Event{
+			Severity: model.SeverityWarning, Cluster: t.cluster.Name, Instance: t.instance.Name, Host: t.Host,
+			Kind: "backup.expiry_failed", Message: "failed to delete expired backups: " + model.Message(err),
+		})
+	}
+	if expiry.Catalog != nil {
+		result.Catalog = expiry.Catalog
+	}
+	return result, nil
+}
+
+func (t *attempt) runChild(ctx context.Context, pg *control.Instance, request backup.Request) (backup.Update, error) {
+	publish := func(u backup.Update) { t.latest.Store(&u) }
+	return control.RunChild(ctx, pg, control.ScratchDir, backup.Command(), request, publish)
 }

@@ -10,7 +10,7 @@ const TONES = { pending: "neutral", running: "info", succeeded: "good", failed: 
 const isActive = (op) => op.phase === "pending" || op.phase === "running";
 
 // Like model.Operation.Describe.
-function detail({ error, result, wait, step, progress: p }) {
+export function detail({ error, result, wait, step, progress: p }) {
   const figures = p && [
     bytes(p.done) + (p.total >= p.done ? ` of ${bytes(p.total)}` : ""),
     p.rate && rate(p.rate),

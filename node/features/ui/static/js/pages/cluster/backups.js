@@ -3,8 +3,10 @@ import { card, empty, figure, muted, notice } from "../../components/widgets.js"
 import { may, path } from "../../lib/api.js";
 import { h } from "../../lib/dom.js";
 import { bytes, dateTime, duration, sentence } from "../../lib/format.js";
+import { get, poll } from "../../lib/poll.js";
+import { detail } from "../operations.js";
 
-const ACTIONS = { create: "base backup", dump: "logical backup", verify: "restore drill", delete: "deletion" };
+const KINDS = { backup: "base backup", dump: "logical backup", drill: "restore drill", "delete-backup": "deletion" };
 
 const COLUMNS = [
   { label: "ID", cell: (b) => b.id },
@@ -17,18 +19,24 @@ const COLUMNS = [
 export const hasBackups = ({ spec }) => ![undefined, "none"].includes(spec.backup?.repository.url);
 
 export function backupsTab(page, resource, actions) {
+  const work = poll(page, 2000, async () => {
+    const { operations } = await get(page, "/operations", { cluster: page.params.name, active: true });
+    return operations.filter((op) => op.kind in KINDS);
+  });
   function view() {
     const { name, spec, deleted, backups: state = {} } = resource.value.cluster;
     if (!hasBackups(resource.value.cluster)) {
       return notice("warn", "This cluster has no backups",
         h("a", { href: path`#/clusters/${name}/edit` }, "Set a repository"));
     }
-    const { backups = [], dumps = [], ended = [], task, verified } = state;
+    const { backups = [], dumps = [], last = {}, verified } = state;
     const hasDumps = spec.logicalBackup?.enabled || dumps.length > 0;
     return [
       h("div.stack",
-        task && notice("info", `A ${label(task)} is in progress`, task.instance, task.progress),
-        ended.filter((t) => t.error).map((t) => notice("bad", `The last ${label(t)} has failed`, sentence(t.error)))),
+        (work.value ?? []).map((op) =>
+          notice("info", `A ${KINDS[op.kind]} is in progress`, op.instance, detail(op))),
+        Object.entries(last).filter(([, outcome]) => outcome.error)
+          .map(([kind, { error }]) => notice("bad", `The last ${KINDS[kind]} has failed`, sentence(error)))),
       h("div.card.figures",
         figure("Restorable from", dateTime(backups[0] && windowStart(backups[0]))),
         figure("Last backup", dateTime(backups.at(-1)?.finished)),
@@ -41,8 +49,6 @@ export function backupsTab(page, resource, actions) {
   }
   return { view };
 }
-
-const label = (task) => ACTIONS[task.action] ?? task.action;
 
 // The first whole second after the backup, as in model.BaseBackup.WindowStart.
 export const windowStart = (backup) => Math.floor(Date.parse(backup.finished) / 1000) * 1000 + 1000;

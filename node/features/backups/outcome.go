@@ -1,0 +1,98 @@
+package backups
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/operations"
+	"github.com/pgctl/pgctl/node/server"
+	"github.com/pgctl/pgctl/node/service"
+	"github.com/pgctl/pgctl/provision/backup"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+const (
+	firstRetry = 10 * time.Second // after a failure; doubles up to lastRetry
+	lastRetry  = time.Hour
+	// maxAttempts is how often an operation may be interrupted. A rolling restart can do that once per instance.
+	maxAttempts = 10
+)
+
+// actions has the kinds of operations that the [Scheduler] assigns and the [Agent] carries out.
+var actions = map[model.OperationKind]backup.Action{
+	model.OpBackup: backup.ActionCreate, model.OpDrill: backup.ActionVerify, model.OpDump: backup.ActionDump,
+	model.OpDeleteBackup: backup.ActionDelete,
+}
+
+// ownOperations returns the active operations among all that are of those kinds.
+func ownOperations(all []model.Operation) []model.Operation {
+	return slices.DeleteFunc(slices.Clone(all), func(op model.Operation) bool {
+		return actions[op.Kind] == "" || !op.Active()
+	})
+}
+
+// interrupt returns op as waiting for another attempt on any instance. That is no failure, unless it keeps happening.
+func interrupt(op model.Operation, reason string) model.Operation {
+	if op.Attempts >= maxAttempts {
+		return op.Fail(model.Errorf(model.CodeUnavailable, "it was interrupted %d times: %s", op.Attempts, reason))
+	}
+	op.Phase, op.Instance, op.Progress = model.OpPending, "", model.Progress{}
+	op.Step = "was interrupted and will be repeated: " + reason
+	return op
+}
+
+// record commits an operation that has succeeded, failed or been interrupted, with its event and the backup state.
+// host is the caller's, or empty on the Raft leader.
+func record(ctx context.Context, store server.Store, host string, op model.Operation, backups model.BackupState) error {
+	e := model.Event{Severity: model.SeverityInfo, Cluster: op.Cluster, Instance: op.Instance, Host: host}
+	switch {
+	case op.Active():
+		e.Kind, e.Message = "backup.interrupted", fmt.Sprintf("%s %.1000s", op, op.Step)
+	case op.Error != nil:
+		e.Severity, e.Kind = model.SeverityError, "backup.failed"
+		e.Message = fmt.Sprintf("%s has failed: %.1000s", op, op.Error.Message)
+	case op.Kind == model.OpDrill:
+		e.Kind, e.Message = "backup.verified", op.Result
+	case op.Kind == model.OpDeleteBackup:
+		e.Kind, e.Message = "backup.deleted", op.Result
+	default:
+		e.Kind, e.Message = "backup.created", op.Result
+	}
+	return operations.Update(ctx, store, op, raftstore.RecordEvents{Events: []model.Event{e}},
+		raftstore.SetBackups{Cluster: op.Cluster, State: withOutcome(backups, op, time.Now().UTC())})
+}
+
+// withOutcome returns the backup state once an operation has reached its phase.
+func withOutcome(s model.BackupState, op model.Operation, now time.Time) model.BackupState {
+	last := s.Last[op.Kind]
+	next := model.BackupOutcome{Instance: op.Instance, Finished: now}
+	switch op.Phase {
+	case model.OpSucceeded:
+		if next.Seconds = now.Sub(op.Started).Abs().Seconds(); op.Kind == model.OpDrill {
+			s.Verified = &next
+		}
+	case model.OpFailed:
+		next.Error, next.Failures = fmt.Sprintf("%.1000s", model.Message(op.Error)), last.Failures+1
+		next.Retry = now.Add(service.Backoff(next.Failures, firstRetry, lastRetry))
+	case model.OpCanceled: // it says nothing about the backups, but the schedule must not start it again at once
+		next = last
+		if next.Finished = now; last.Finished.IsZero() || !last.Retry.IsZero() {
+			next.Retry = now.Add(lastRetry)
+		}
+	default:
+		return s
+	}
+	return s.WithLast(op.Kind, next)
+}
+
+// Cancel is [operations.Kind.Cancel] for backups, drills, dumps and deletions of backups. Their host stops the work
+// once it sees that the operation has ended.
+func Cancel(state *raftstore.State, op model.Operation) ([]raftstore.Command, error) {
+	c, _ := state.Cluster(op.Cluster)
+	op.Phase = model.OpCanceled
+	next := withOutcome(c.BackupState(), op, time.Now().UTC())
+	return []raftstore.Command{raftstore.SetBackups{Cluster: op.Cluster, State: next}}, nil
+}
