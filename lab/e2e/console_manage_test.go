@@ -399,6 +399,12 @@ func restoreInConsole(t *testing.T, c console, name, clone, target string) {
 	}
 	c.activate("a", "Open the cluster")
 	c.act("Restart", "Restart", "")
+	c.Await(`find("tr", "Waits for the maintenance window")`)
+	c.Screenshot("operations")
+	c.press("main tr", "Cancel")
+	c.confirm("Cancel it", "")
+	c.Await(`find("tr", "Canceled by") && !find(".notice", "waits for the maintenance window")`)
+	c.act("Restart", "Restart", "")
 	c.Await(`find(".notice", "waits for the maintenance window")`)
 	c.Screenshot("pending")
 	c.act("Start pending maintenance", "Start now", "")
