@@ -277,7 +277,7 @@ paths:
           description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
-            application/json: {schema: {$ref: '#/components/schemas/Backups'}}
+            application/json: {schema: {$ref: '#/components/schemas/OperationResult'}}
         "401": {$ref: '#/components/responses/Unauthorized'}
         "403": {$ref: '#/components/responses/Forbidden'}
         "404": {$ref: '#/components/responses/NotFound'}
@@ -299,7 +299,7 @@ paths:
           description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
-            application/json: {schema: {$ref: '#/components/schemas/Backups'}}
+            application/json: {schema: {$ref: '#/components/schemas/OperationResult'}}
         "401": {$ref: '#/components/responses/Unauthorized'}
         "403": {$ref: '#/components/responses/Forbidden'}
         "404": {$ref: '#/components/responses/NotFound'}
@@ -321,7 +321,7 @@ paths:
           description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
-            application/json: {schema: {$ref: '#/components/schemas/Backups'}}
+            application/json: {schema: {$ref: '#/components/schemas/OperationResult'}}
         "401": {$ref: '#/components/responses/Unauthorized'}
         "403": {$ref: '#/components/responses/Forbidden'}
         "404": {$ref: '#/components/responses/NotFound'}
@@ -419,7 +419,7 @@ paths:
           description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
-            application/json: {schema: {$ref: '#/components/schemas/Backups'}}
+            application/json: {schema: {$ref: '#/components/schemas/OperationResult'}}
         "401": {$ref: '#/components/responses/Unauthorized'}
         "403": {$ref: '#/components/responses/Forbidden'}
         "404": {$ref: '#/components/responses/NotFound'}
@@ -2121,6 +2121,17 @@ components:
         verifySchedule: {type: string, description: 'cron expression; empty: no scheduled drills'}
         keep: {type: integer, description: least number of backups to keep}
         keepDays: {type: integer, description: least length of the recovery window}
+    BackupOutcome:
+      type: object
+      description: BackupOutcome is how a backup, drill, dump or deletion of a backup has ended.
+      required: [finished]
+      properties:
+        instance: {type: string, description: whose host did the work}
+        finished: {type: string, format: date-time, description: or when a later one was canceled; schedules count from here}
+        seconds: {type: number, description: that it took to succeed}
+        error: {type: string}
+        failures: {type: integer, description: in a row}
+        retry: {type: string, format: date-time, description: 'when a backup or dump is due again, whatever its schedule says'}
     BackupState:
       type: object
       description: BackupState is what the store knows about the backups of a cluster. The repository has the authoritative list.
@@ -2129,28 +2140,13 @@ components:
         revision: {type: integer, description: 'store index of the last change, for compare-and-set'}
         backups: {type: array, items: {$ref: '#/components/schemas/BaseBackup'}, description: oldest first}
         dumps: {type: array, items: {$ref: '#/components/schemas/Dump'}, description: 'logical backups, oldest first'}
-        task: {$ref: '#/components/schemas/BackupTask', description: a cluster runs one at a time}
-        ended: {type: array, items: {$ref: '#/components/schemas/BackupTask'}, description: the last task of each action}
-        verified: {$ref: '#/components/schemas/BackupTask', description: the last drill that passed}
+        last: {type: object, additionalProperties: {$ref: '#/components/schemas/BackupOutcome'}, description: of each kind of operation on backups}
+        verified: {$ref: '#/components/schemas/BackupOutcome', description: the last drill that passed}
         flushWanted: {type: integer, description: 'The primary archives its current segment when `flushWanted` exceeds `flushed`. Both are store indexes: all commits that preceded the index `flushed` are in the repository.'}
         flushed: {type: integer}
-    BackupTask:
-      type: object
-      description: BackupTask is one action on a cluster's backups.
-      required: [id, action]
-      properties:
-        id: {type: integer, description: increases within a cluster}
-        action: {type: string, enum: [create, verify, delete, dump]}
-        backup: {type: string, description: 'ID of the backup that is created, verified or deleted'}
-        instance: {type: string, description: whose host does the work; empty until one is chosen}
-        progress: {type: string}
-        finished: {type: string, format: date-time, description: These are set when the task ends.}
-        seconds: {type: number}
-        error: {type: string}
-        failures: {type: integer, description: tasks of this action that have failed in a row}
     Backups:
       type: object
-      description: Backups is the response of the routes below /v1/clusters/{name}/backups. After a request for a task, `task` is set.
+      description: Backups is the response of GET /v1/clusters/{name}/backups.
       required: [index, ageMs, revision]
       properties:
         index: {type: integer, description: 'pass as ?index= to wait for a newer state'}
@@ -2158,11 +2154,11 @@ components:
         revision: {type: integer, description: 'store index of the last change, for compare-and-set'}
         backups: {type: array, items: {$ref: '#/components/schemas/BaseBackup'}, description: oldest first}
         dumps: {type: array, items: {$ref: '#/components/schemas/Dump'}, description: 'logical backups, oldest first'}
-        task: {$ref: '#/components/schemas/BackupTask', description: a cluster runs one at a time}
-        ended: {type: array, items: {$ref: '#/components/schemas/BackupTask'}, description: the last task of each action}
-        verified: {$ref: '#/components/schemas/BackupTask', description: the last drill that passed}
+        last: {type: object, additionalProperties: {$ref: '#/components/schemas/BackupOutcome'}, description: of each kind of operation on backups}
+        verified: {$ref: '#/components/schemas/BackupOutcome', description: the last drill that passed}
         flushWanted: {type: integer, description: 'The primary archives its current segment when `flushWanted` exceeds `flushed`. Both are store indexes: all commits that preceded the index `flushed` are in the repository.'}
         flushed: {type: integer}
+        operations: {type: array, items: {$ref: '#/components/schemas/Operation'}, description: 'backups, drills, dumps and deletions that have not ended'}
     BaseBackup:
       type: object
       description: BaseBackup describes a complete base backup whose WAL has been archived.
@@ -2245,6 +2241,7 @@ components:
         index: {type: integer, description: 'pass as ?index= to wait for a newer state'}
         ageMs: {type: integer, description: time since the state was known to be current; 0 for consistent reads}
         message: {type: string}
+        operation: {type: integer, description: 'that carries out the change, if there is one'}
     Clone:
       type: object
       description: Clone asks for a new cluster to be restored from the backups of another. It has no effect on an existing cluster.
@@ -2358,8 +2355,10 @@ components:
         backups: {type: string, description: see DescribeBackups}
         volumes: {type: string, description: use of the fullest enforced volume of each kind}
         noHeartbeats: {type: boolean, description: based on the replicated state only}
+        deleted: {type: boolean}
         notes: {type: array, items: {type: string}, description: facts that deserve attention but do not affect `health`}
         maintenance: {$ref: '#/components/schemas/MaintenanceStatus', description: absent without a window and without planned work}
+        operations: {type: array, items: {$ref: '#/components/schemas/Operation'}, description: 'that have not ended, oldest first'}
     ClusterSummary:
       type: object
       description: ClusterSummary is an entry of the cluster list.
@@ -2975,6 +2974,9 @@ components:
         limitsRaised: {type: boolean, description: '`limitsRaised` is true while a standby keeps limits such as max_connections at its primary''s higher values.'}
         specError: {type: string, description: '`specError` is why revision `specErrorRevision` of the spec, or some of its parameters, cannot take effect.'}
         specErrorRevision: {type: integer}
+        appliedPasswords: {type: integer, description: '`appliedPasswords` is the store index up to which a primary has set the passwords of the managed roles.'}
+        appliedReplicationPassword: {type: integer, description: '`appliedReplicationPassword` is the same for a rotated replication password.'}
+        assignment: {type: integer, description: '`assignment` is the revision of the instance on which its agent acts.'}
         loginError: {type: string, description: '`loginError` is a setting that makes the logins of clients fail, but not those of pgctl.'}
         lastError: {type: string, description: '`lastError` is why the last attempt to create or start PostgreSQL failed.'}
         archiveError: {type: string, description: '`archiveError` is the reason why WAL archiving on the primary fails or lags.'}
@@ -3051,6 +3053,7 @@ components:
         open: {type: boolean, description: 'a window is open, or there is none'}
         nextWindow: {type: string, format: date-time, description: set unless `open`}
         pending: {type: array, items: {type: string}, description: 'such as "restart for changed parameters: shared_buffers"'}
+        forSpec: {type: boolean, description: the manifest is not fully in effect without some of `pending`}
         running: {type: boolean, description: the work has begun}
         wait: {$ref: '#/components/schemas/Wait', description: why it has not}
         failure: {type: string, description: holds back the same change in other clusters}
@@ -3120,6 +3123,7 @@ components:
         wait: {$ref: '#/components/schemas/Wait', description: why it does not proceed}
         result: {type: string, description: 'what it has achieved, once it has succeeded'}
         error: {$ref: '#/components/schemas/Error', description: why it has failed or was canceled}
+        attempts: {type: integer, description: how often it has begun to run}
         created: {type: string, format: date-time}
         started: {type: string, format: date-time, description: when it last began to run}
         finished: {type: string, format: date-time}
@@ -3178,6 +3182,7 @@ components:
         cluster: {type: string}
         user: {type: string}
         password: {type: string}
+        operation: {type: integer, description: 'after a rotation: it ends when the password is in effect'}
     PendingRestore:
       type: object
       description: PendingRestore is a request to replace the data of an existing cluster. It ends when all instances have stopped and have been given other incarnations. The cluster is then initialized like a clone, or resumes if this is an undo.
@@ -3337,6 +3342,7 @@ components:
         host: {type: string}
         waitingFor: {type: array, items: {$ref: '#/components/schemas/InstanceRef'}, description: instances whose return or progress would resolve it}
         hint: {type: string, description: suggested action}
+        concern: {type: string, enum: ["", redundancy, other]}
         drift: {type: boolean, description: an instance's settings differ from the spec}
         needsOperator: {type: boolean, description: waiting does not resolve it}
         silentHost: {type: boolean, description: '`instance` is not the primary, and `host` has stopped reporting it'}
@@ -3565,6 +3571,7 @@ components:
         index: {type: integer, description: 'pass as ?index= to wait for a newer state'}
         ageMs: {type: integer, description: time since the state was known to be current; 0 for consistent reads}
         secrets: {type: array, items: {$ref: '#/components/schemas/SecretPlan'}, description: in the order of the request}
+        operations: {type: array, items: {type: integer}, description: they end when the changed passwords are in effect}
     Series:
       type: object
       description: Series is the response to GET /v1/instances/{name}/pgview/series.
@@ -3713,8 +3720,10 @@ components:
         backups: {type: string, description: see DescribeBackups}
         volumes: {type: string, description: use of the fullest enforced volume of each kind}
         noHeartbeats: {type: boolean, description: based on the replicated state only}
+        deleted: {type: boolean}
         notes: {type: array, items: {type: string}, description: facts that deserve attention but do not affect `health`}
         maintenance: {$ref: '#/components/schemas/MaintenanceStatus', description: absent without a window and without planned work}
+        operations: {type: array, items: {$ref: '#/components/schemas/Operation'}, description: 'that have not ended, oldest first'}
     Statuses:
       type: object
       description: Statuses is the response to GET /v1/status.
@@ -3968,7 +3977,7 @@ components:
       description: Wait is the reason why planned work does not begin yet.
       required: [for, message]
       properties:
-        for: {type: string, enum: [window, workers, failure, operation, cluster, operator]}
+        for: {type: string, enum: [window, workers, failure, operation, cluster, operator, schedule]}
         until: {type: string, format: date-time, description: if it is known}
         cluster: {type: string, description: 'in which the change failed, unless it belongs to another team'}
         message: {type: string, description: completes a sentence that begins with "the restart"}
