@@ -109,6 +109,7 @@ func changeWorld(t *testing.T, ts *testscript.TestScript, w *apitest.Backend, ar
 				live.PendingRestart = []string{"shared_buffers"}
 			}
 		})
+		w.Commit(raftstore.StartOperation{Operation: model.Operation{Cluster: "shop", Kind: model.OpRestart}})
 	case "ready": // CLUSTER: becomes healthy
 		w.Commit(apitest.Cluster(t, args[1])...)
 	case "manifest": // FILE INSTANCES CLUSTER...: writes manifests like that of shop
