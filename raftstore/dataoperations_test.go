@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"bytes"
 	"fmt"
 	"strings"
 	"testing"
@@ -76,5 +77,21 @@ func TestRestoreWithdrawsMove(t *testing.T) {
 	old, _ = m.state().Instance(old.Name)
 	if added, _ = m.state().Instance(added.Name); old.MoveTo != "" || added.Desired != model.DesiredRemoved {
 		t.Errorf("the move continues: %+v, %+v", old, added)
+	}
+}
+
+func TestStoreRestoreLeavesNothingWaiting(t *testing.T) {
+	saved, m := newTestFSM(t), newTestFSM(t)
+	saved.index += 1000 // another Raft group, which was further along
+	saved.must(putCluster("shop"), startOperation("shop", model.OpRestore), startOperation("shop", model.OpBackup),
+		SetBackups{Cluster: "shop", State: model.BackupState{Flushed: 900, FlushWanted: 901}})
+	wantOperations(t, saved, "restore:pending backup:queued")
+	var file bytes.Buffer
+	must(t, writeSnapshot(&file, saved.state(), savedTables))
+	m.must(restoreBegin{"R1"}, restoreChunk{chunk{0, file.Bytes(), "R1"}}, restoreCommit{"R1", 1})
+	wantOperations(t, m, "restore:failed backup:pending")
+	c, _ := m.state().Cluster("shop")
+	if b := c.Backups; b.Flushed >= c.Revision || b.FlushWanted > m.index || m.operation(2).Index > m.index {
+		t.Errorf("indexes lie beyond %d: %+v, %+v", m.index, b, m.operation(2))
 	}
 }

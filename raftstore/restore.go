@@ -183,6 +183,11 @@ func (t *tx) restore(from io.Reader, e model.Event) error {
 	for _, c := range all {
 		t.restoreRow(c, savedIndex)
 	}
+	for _, op := range operationsOf(t.txn, "") {
+		if op.Queued() { // possibly behind one that has just ended
+			t.queueOperations(op.Cluster)
+		}
+	}
 	t.touch(topicRestored)
 	e.Message = fmt.Sprintf("%s (index %d). The leadership of every cluster is unknown until its running primary "+
 		"confirms it or an operator promotes an instance.", e.Message, savedIndex)
@@ -200,6 +205,9 @@ func (t *tx) restoreRow(c change, savedIndex uint64) {
 		}
 		row.Restore = nil // it has since been carried out or canceled
 		row.Upgrade = afterStoreRestore(row, t.index)
+		if b := row.Backups; b != nil { // the indexes may be those of another Raft group
+			b.Revision, b.Flushed, b.FlushWanted = t.index, 0, min(b.FlushWanted, t.index)
+		}
 		for i := range row.Replaced {
 			l := &row.Replaced[i].Leadership
 			l.Phase, l.CatchUp = model.Unknown, nil
@@ -217,9 +225,10 @@ func (t *tx) restoreRow(c change, savedIndex uint64) {
 		}
 		row.Revision, row.Running, row.Now = t.index, false, false
 	case *model.Operation:
-		if row.Revision = t.index; row.Active() && (row.Kind == model.OpRestore || row.Kind == model.OpUpgrade) {
+		row.Revision, row.Index = t.index, min(row.Index, t.index)
+		if row.Active() && (row.Kind == model.OpRestore || row.Kind == model.OpUpgrade) {
 			*row = row.Fail(model.Errorf(model.CodeConflict, "the store was restored from a snapshot"))
-			row.Finished, row.Wait = t.at, nil
+			row.Finished, row.Step, row.Progress, row.Wait = t.at, "", model.Progress{}, nil
 		}
 	case *model.Host:
 		row.Revision = t.index
