@@ -95,3 +95,16 @@ func TestStoreRestoreLeavesNothingWaiting(t *testing.T) {
 		t.Errorf("indexes lie beyond %d: %+v, %+v", m.index, b, m.operation(2))
 	}
 }
+
+func TestHostsReportOnlyOnTheirOwnWork(t *testing.T) {
+	m := newTestFSM(t)
+	m.must(putCluster("shop"))
+	initialize(m, "aaaaaaaa", 4)
+	for _, kind := range []model.OperationKind{model.OpBackup, model.OpMove, model.OpSwitchover} {
+		m.must(StartOperation{model.Operation{Cluster: "shop", Kind: kind, Instance: "shop-0"}})
+		report := UpdateOperation{m.state().LastOperation("shop", kind).Succeed("done")}
+		if report.allowedFor(m.state(), "h1") != (kind == model.OpBackup) || report.allowedFor(m.state(), "h2") {
+			t.Errorf("the wrong hosts may report on a %s", kind)
+		}
+	}
+}

@@ -146,11 +146,13 @@ func (c UpdateOperation) check() error {
 	return model.Invalid("phase", "%.40q is unknown or lacks its error", op.Phase)
 }
 
-// allowedFor admits the host that does the work.
+// allowedFor admits the host that does the work. A move and a switchover name an instance too, but only the Raft leader
+// reports on them, and canceling a move removes the instance that it names.
 func (c UpdateOperation) allowedFor(state *State, host string) bool {
 	op, _ := state.Operation(c.Operation.ID)
 	i, assigned := state.Instance(op.Instance)
-	return assigned && i.Host == host && i.Cluster == op.Cluster
+	return assigned && i.Host == host && i.Cluster == op.Cluster && op.Kind != model.OpMove &&
+		op.Kind != model.OpSwitchover
 }
 
 func (c UpdateOperation) apply(t *tx) error {
