@@ -253,8 +253,10 @@ func (c UndeleteCluster) apply(t *tx) error {
 	t.changeOperations(c.Name, model.OpDelete, func(op model.Operation) (model.Operation, bool) {
 		return op.Cancel("the cluster was undeleted"), !c.Briefly
 	})
-	t.putCluster(&next)
-	return nil
+	if t.putCluster(&next); c.Briefly {
+		return nil
+	}
+	return t.recordDeclared(old, &next) // a copy of data begins again
 }
 
 // PurgeCluster permanently removes a deleted cluster's spec, leadership, instances and secrets, and frees its

@@ -38,6 +38,9 @@ func TestCloneFollowsItsManifest(t *testing.T) {
 	if op := m.operation(2); op.Index != m.index {
 		t.Errorf("%+v was not created at index %d", op, m.index)
 	}
+	m.must(DeleteCluster{Name: "shop"})
+	m.must(UndeleteCluster{Name: "shop"})
+	wantOperations(t, m, "clone:canceled clone:canceled delete:canceled clone:pending")
 }
 
 func TestUpgradeAndItsOperation(t *testing.T) {
