@@ -191,6 +191,7 @@ func TestTeamsDoNotSeeEventsOfGitSources(t *testing.T) {
 	addToken(t, store, model.Viewer, "team", "acme", time.Hour)
 	addToken(t, store, model.Viewer, "all", "", time.Hour)
 	b.Commit(apitest.Events(model.Event{Kind: "sync.failed", Message: "merger"}))
+	b.Commit(apitest.Events(model.Event{Kind: "controller.failing", Message: "git-sync (merger) keeps failing"}))
 	for who, sees := range map[string]bool{"team": false, "all": true} {
 		w := apitest.DoWithAuth(server.New(b.Options()), "Bearer "+who, "GET", "/v1/events", "")
 		if w.Code != 200 || strings.Contains(w.Body.String(), "merger") != sees {

@@ -59,8 +59,9 @@ func (v View) Events(after uint64, cluster string, limit int) []model.Event {
 	}
 	var visible []model.Event
 	for _, e := range v.State.Events(filter) {
-		// The events of git sources name them, but not their team.
-		if _, ok := v.Cluster(e.Cluster); ok || e.Cluster == "" && !strings.HasPrefix(e.Kind, "sync.") {
+		// These may name a git source or a cluster's directory, but not its team.
+		private := strings.HasPrefix(e.Kind, "sync.") || strings.HasPrefix(e.Kind, "controller.")
+		if _, ok := v.Cluster(e.Cluster); ok || e.Cluster == "" && !private {
 			visible = append(visible, e)
 		}
 	}
