@@ -100,6 +100,8 @@ func (t *InstanceTLS) Controller() service.Controller {
 	return service.Controller{
 		Name: "instance-certificates", Keys: t.keys, Pause: instanceCertPause, MaxBackoff: instanceCertMaxRetry,
 		Topics: []raftstore.Topic{raftstore.HostTopic(t.Host.Config.Name), raftstore.SettingsTopic},
+		// A new DNS domain outdates all certificates, and the servers that sign them also decide failovers.
+		Workers: 4,
 		Reconcile: func(ctx context.Context, key service.Key) (time.Duration, error) {
 			state := t.Store.State()
 			if i, exists := state.Instance(key.Instance); exists {

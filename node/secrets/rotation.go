@@ -127,7 +127,7 @@ type Rotator struct {
 func (r *Rotator) Controller() service.Controller {
 	return service.Controller{
 		Name: "password-rotation", Topics: []raftstore.Topic{raftstore.ClustersTopic, raftstore.SettingsTopic},
-		Keys: rotating, Pause: minCheckPause,
+		Keys: rotating, Pause: minCheckPause, Workers: 1, // a new policy must not flood Raft, which failovers need
 		Reconcile: func(ctx context.Context, key service.Key) (time.Duration, error) {
 			return checkInterval, r.RotateDue(ctx, key.Cluster, time.Now())
 		},

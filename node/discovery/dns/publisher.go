@@ -51,7 +51,7 @@ func (p *Publisher) Controller() service.Controller {
 			}
 			return nil
 		},
-		New: func(service.Key) service.Step { return (&publication{Publisher: p}).pass },
+		New: func(service.Key) service.Step { return (&publication{Publisher: p}).step },
 	}
 }
 
@@ -101,6 +101,14 @@ func (p *publication) restart(setting string) error {
 		auditAt: clock.SinceBoot() + firstAudit, sent: map[string]*sent{}, reported: map[string]bool{},
 	}
 	return nil
+}
+
+// step pauses after a failed pass, because each change in the store cuts the controller's backoff short.
+func (p *publication) step(ctx context.Context) (again time.Duration, err error) {
+	if again, err = p.pass(ctx); err != nil {
+		_ = clock.Sleep(ctx, pollInterval/4) // the controller checks ctx
+	}
+	return again, err
 }
 
 // pass sends the most urgent changes, or audits the zone if there are none.

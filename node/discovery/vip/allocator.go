@@ -41,11 +41,14 @@ type Allocator struct {
 	latest atomic.Pointer[installation]
 }
 
-// installation is what the views of all clusters share at one store index.
+// installation is what the views of all clusters share in one round. Reading the heartbeats takes a lock that failovers
+// need, so it is not done for each cluster.
 type installation struct {
-	index uint64
-	hosts map[string]model.Host
-	pools []model.VirtualIPPool
+	index   uint64
+	at      time.Time
+	hosts   map[string]model.Host
+	pools   []model.VirtualIPPool
+	silence map[string]time.Duration
 }
 
 // Allocation returns the leader controller that allocates and releases addresses. It takes one cluster at a time, since
@@ -86,14 +89,15 @@ func (a *Allocator) Assignment() service.Controller {
 
 func (a *Allocator) view(cluster string) *view {
 	state, shared := a.Store.State(), a.latest.Load()
-	if shared == nil || shared.index != state.Index() {
-		shared = &installation{state.Index(), map[string]model.Host{}, slices.Collect(state.VirtualIPPools())}
+	if shared == nil || shared.index != state.Index() || time.Since(shared.at) > assignInterval/4 {
+		pools := slices.Collect(state.VirtualIPPools())
+		shared = &installation{state.Index(), time.Now(), map[string]model.Host{}, pools, a.HeartbeatAges()}
 		for h := range state.Hosts() {
 			shared.hosts[h.Name] = h
 		}
 		a.latest.Store(shared)
 	}
-	v := &view{hosts: shared.hosts, pools: shared.pools, silence: a.HeartbeatAges()}
+	v := &view{hosts: shared.hosts, pools: shared.pools, silence: shared.silence}
 	v.cluster, _ = state.Cluster(cluster)
 	v.leadership, _ = state.Leadership(cluster)
 	v.instances = slices.Collect(state.Instances(cluster))
