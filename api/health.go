@@ -44,6 +44,7 @@ func Health(v HealthView) ClusterStatus {
 		status.Primary = h.name(l.Primary)
 	}
 	status.Maintenance, status.Operations = h.plannedWork(), v.Operations
+	status.UpgradeCanceled = v.Cluster.Upgrade.In(model.UpgradeCanceled)
 	switch {
 	case v.Cluster.Deleted != nil:
 		left := FormatDuration(v.Cluster.Deleted.Keep - v.Cluster.Deleted.Kept.Truncate(time.Hour))

@@ -47,6 +47,8 @@ type ClusterStatus struct {
 
 	Maintenance *MaintenanceStatus `json:"maintenance,omitempty"` // nil without a window and without planned work
 	Operations  []model.Operation  `json:"operations,omitempty"`  // that have not ended, oldest first
+
+	UpgradeCanceled bool `json:"upgradeCanceled,omitempty"` // the data keeps a lower version than the manifest declares
 }
 
 // Problem is one reason why a cluster is not healthy.
@@ -105,6 +107,10 @@ func (c ClusterStatus) Outstanding(reloadOnly bool) (string, error) {
 			c.Name, m.Wait.Message).WithHint("%s", m.Hint(c.Name))
 	default:
 		return "pending work " + m.Wait.Message, nil
+	}
+	if c.UpgradeCanceled {
+		return "", model.Errorf(model.CodeRefused, "%s: the upgrade to the declared version was canceled", c.Name).
+			WithHint("run pgctl major-upgrade retry %s, or set the version back", c.Name)
 	}
 	for _, op := range c.Operations {
 		switch {

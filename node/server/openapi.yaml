@@ -2359,6 +2359,7 @@ components:
         notes: {type: array, items: {type: string}, description: facts that deserve attention but do not affect `health`}
         maintenance: {$ref: '#/components/schemas/MaintenanceStatus', description: absent without a window and without planned work}
         operations: {type: array, items: {$ref: '#/components/schemas/Operation'}, description: 'that have not ended, oldest first'}
+        upgradeCanceled: {type: boolean, description: the data keeps a lower version than the manifest declares}
     ClusterSummary:
       type: object
       description: ClusterSummary is an entry of the cluster list.
@@ -3724,6 +3725,7 @@ components:
         notes: {type: array, items: {type: string}, description: facts that deserve attention but do not affect `health`}
         maintenance: {$ref: '#/components/schemas/MaintenanceStatus', description: absent without a window and without planned work}
         operations: {type: array, items: {$ref: '#/components/schemas/Operation'}, description: 'that have not ended, oldest first'}
+        upgradeCanceled: {type: boolean, description: the data keeps a lower version than the manifest declares}
     Statuses:
       type: object
       description: Statuses is the response to GET /v1/status.
