@@ -60,7 +60,7 @@ func TestIsolation(t *testing.T) {
 	}
 	l.checkUsers()
 	l.checkAttacks()
-	l.checkBackupPriority("legacy")
+	l.checkBackupPriority("shared")
 	l.checkBackupPriority("bank")
 
 	// Backups, drills and restores work all the same.
