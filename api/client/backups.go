@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"encoding/json"
 	"net/http"
 	"net/url"
 
@@ -12,8 +11,7 @@ import (
 
 // Backups returns the backups of a cluster and the work on them.
 func (c *Client) Backups(ctx context.Context, name string, options ReadOptions) (api.Backups, error) {
-	var out api.Backups
-	return out, c.get(ctx, clusterPath(name, "/backups"), options.query(), &out)
+	return get[api.Backups](ctx, c, clusterPath(name, "/backups"), options.query())
 }
 
 // StartBackupWork starts a backup, dump, drill or deletion of a backup. id names the backup to verify or delete.
@@ -29,18 +27,12 @@ func (c *Client) StartBackupWork(
 	case model.OpDeleteBackup:
 		r.method, r.path = http.MethodDelete, r.path+"/"+url.PathEscape(id)
 	}
-	var out api.OperationResult
-	err := c.call(ctx, r, &out)
+	out, err := call[api.OperationResult](ctx, c, r)
 	return out.Operation, err
 }
 
 // Restore plans or starts a restore in place. It does not wait for completion.
 func (c *Client) Restore(ctx context.Context, name string, restore api.RestoreRequest) (api.RestorePlan, error) {
-	var out api.RestorePlan
-	body, err := json.Marshal(restore)
-	if err != nil {
-		return out, err
-	}
-	r := request{method: http.MethodPost, path: clusterPath(name, "/restore"), body: body, idempotent: restore.DryRun}
-	return out, c.call(ctx, r, &out)
+	r := request{method: http.MethodPost, path: clusterPath(name, "/restore"), value: restore, idempotent: restore.DryRun}
+	return call[api.RestorePlan](ctx, c, r)
 }

@@ -28,25 +28,19 @@ func escapeSegment(name string) string {
 
 // Clusters lists all clusters with their health.
 func (c *Client) Clusters(ctx context.Context, options ReadOptions) (api.Clusters, error) {
-	var out api.Clusters
-	return out, c.get(ctx, "/clusters", options.query(), &out)
+	return get[api.Clusters](ctx, c, "/clusters", options.query())
 }
 
 // Cluster returns the spec, leadership and instances of a cluster.
 func (c *Client) Cluster(ctx context.Context, name string, options ReadOptions) (api.ClusterDetail, error) {
-	var out api.ClusterDetail
-	return out, c.get(ctx, clusterPath(name, ""), options.query(), &out)
+	return get[api.ClusterDetail](ctx, c, clusterPath(name, ""), options.query())
 }
 
 // PutCluster creates a cluster if desired.Revision is 0, and otherwise replaces that revision. It fails with
 // model.CodeConflict if the revision is not current.
 func (c *Client) PutCluster(ctx context.Context, desired model.Cluster) (api.ClusterDetail, error) {
-	var out api.ClusterDetail
-	body, err := json.Marshal(desired)
-	if err != nil {
-		return out, err
-	}
-	return out, c.call(ctx, request{method: http.MethodPut, path: clusterPath(desired.Name, ""), body: body}, &out)
+	r := request{method: http.MethodPut, path: clusterPath(desired.Name, ""), value: desired}
+	return call[api.ClusterDetail](ctx, c, r)
 }
 
 // Apply applies a YAML or JSON manifest, or with dryRun only returns the plan. Errors refer to the manifest
@@ -59,12 +53,11 @@ func (c *Client) Apply(ctx context.Context, file string, manifest []byte, dryRun
 func (c *Client) ApplyAs(
 	ctx context.Context, claim api.Claim, file string, manifest []byte, dryRun bool,
 ) (api.ApplyResult, error) {
-	var out api.ApplyResult
 	query := claim.Query()
 	query.Set("dryRun", strconv.FormatBool(dryRun))
 	query.Set("file", file)
 	r := request{method: http.MethodPost, path: "/apply", query: query, body: manifest, idempotent: true}
-	return out, c.call(ctx, r, &out)
+	return call[api.ApplyResult](ctx, c, r)
 }
 
 // Delete stops a cluster and retains its data for keep.
@@ -76,11 +69,10 @@ func (c *Client) Delete(ctx context.Context, name string, keep time.Duration) (a
 func (c *Client) DeleteAs(
 	ctx context.Context, claim api.Claim, name string, keep time.Duration,
 ) (api.ChangeResult, error) {
-	var out api.ChangeResult
 	query := claim.Query()
 	query.Set("keep", keep.String())
 	r := request{method: http.MethodDelete, path: clusterPath(name, ""), query: query, idempotent: true}
-	return out, c.call(ctx, r, &out)
+	return c.change(ctx, r)
 }
 
 // Undelete restores a deleted cluster whose data is still retained. Its source becomes model.Manual.
@@ -90,19 +82,13 @@ func (c *Client) Undelete(ctx context.Context, name string) (api.ChangeResult, e
 
 // UndeleteAs is like Undelete, on behalf of a source.
 func (c *Client) UndeleteAs(ctx context.Context, claim api.Claim, name string) (api.ChangeResult, error) {
-	var out api.ChangeResult
 	r := request{method: http.MethodPost, path: clusterPath(name, "/undelete"), query: claim.Query()}
-	return out, c.call(ctx, r, &out)
+	return c.change(ctx, r)
 }
 
 // post sends a write that is not safe to repeat.
-func (c *Client) post(ctx context.Context, path string, body any) (api.ChangeResult, error) {
-	var out api.ChangeResult
-	encoded, err := json.Marshal(body)
-	if err != nil {
-		return out, err
-	}
-	return out, c.call(ctx, request{method: http.MethodPost, path: path, body: encoded}, &out)
+func (c *Client) post(ctx context.Context, path string, value any) (api.ChangeResult, error) {
+	return c.change(ctx, request{method: http.MethodPost, path: path, value: value})
 }
 
 // Endpoints returns the primary and standbys of a cluster, and connection strings for the user and database
@@ -110,7 +96,6 @@ func (c *Client) post(ctx context.Context, path string, body any) (api.ChangeRes
 func (c *Client) Endpoints(
 	ctx context.Context, name string, target api.Target, options ReadOptions,
 ) (api.Endpoints, error) {
-	var out api.Endpoints
 	query := options.query()
 	if target.User != "" {
 		query.Set("user", target.User)
@@ -118,25 +103,22 @@ func (c *Client) Endpoints(
 	if target.Database != "" {
 		query.Set("database", target.Database)
 	}
-	return out, c.get(ctx, clusterPath(name, "/endpoints"), query, &out)
+	return get[api.Endpoints](ctx, c, clusterPath(name, "/endpoints"), query)
 }
 
 // DSN returns a connection string for a cluster.
 func (c *Client) DSN(ctx context.Context, name string, request api.DSNRequest) (api.DSN, error) {
-	var out api.DSN
-	return out, c.get(ctx, clusterPath(name, "/dsn"), request.Query(), &out)
+	return get[api.DSN](ctx, c, clusterPath(name, "/dsn"), request.Query())
 }
 
 // Statuses returns the health of all clusters, worst first.
 func (c *Client) Statuses(ctx context.Context, options ReadOptions) (api.Statuses, error) {
-	var out api.Statuses
-	return out, c.get(ctx, "/status", options.query(), &out)
+	return get[api.Statuses](ctx, c, "/status", options.query())
 }
 
 // Status returns the health of a cluster.
 func (c *Client) Status(ctx context.Context, name string, options ReadOptions) (api.Status, error) {
-	var out api.Status
-	return out, c.get(ctx, clusterPath(name, "/status"), options.query(), &out)
+	return get[api.Status](ctx, c, clusterPath(name, "/status"), options.query())
 }
 
 // Switchover requests a switchover to an instance, or to the best standby if to is empty. It does not wait
@@ -167,38 +149,29 @@ func (c *Client) RequestMaintenance(
 
 // Password returns the password of a managed PostgreSQL role.
 func (c *Client) Password(ctx context.Context, name, user string) (api.Password, error) {
-	var out api.Password
-	return out, c.get(ctx, clusterPath(name, "/users/"+escapeSegment(user)+"/password"), nil, &out)
+	return get[api.Password](ctx, c, clusterPath(name, "/users/"+escapeSegment(user)+"/password"), nil)
 }
 
 // RotatePassword generates and returns a new password for a managed PostgreSQL role.
 func (c *Client) RotatePassword(ctx context.Context, name, user string) (api.Password, error) {
-	var out api.Password
 	path := clusterPath(name, "/users/"+escapeSegment(user)+"/password")
-	return out, c.call(ctx, request{method: http.MethodPost, path: path}, &out)
+	return call[api.Password](ctx, c, request{method: http.MethodPost, path: path})
 }
 
 // View returns the input of the failover controller's latest decision. Its format may change between
 // versions.
 func (c *Client) View(ctx context.Context, name string) (json.RawMessage, error) {
-	var out json.RawMessage
-	return out, c.get(ctx, clusterPath(name, "/view"), nil, &out)
+	return get[json.RawMessage](ctx, c, clusterPath(name, "/view"), nil)
 }
 
 // Hosts lists the hosts.
 func (c *Client) Hosts(ctx context.Context, options ReadOptions) (api.Hosts, error) {
-	var out api.Hosts
-	return out, c.get(ctx, "/hosts", options.query(), &out)
+	return get[api.Hosts](ctx, c, "/hosts", options.query())
 }
 
 // AdmitHost obtains the credentials for a new host.
 func (c *Client) AdmitHost(ctx context.Context, host api.JoinRequest) (api.JoinResponse, error) {
-	var out api.JoinResponse
-	body, err := json.Marshal(host)
-	if err != nil {
-		return out, err
-	}
-	return out, c.call(ctx, request{method: http.MethodPost, path: "/hosts", body: body, idempotent: true}, &out)
+	return call[api.JoinResponse](ctx, c, request{method: http.MethodPost, path: "/hosts", value: host, idempotent: true})
 }
 
 // Drain starts moving the instances of a host to other hosts.
@@ -213,8 +186,7 @@ func (c *Client) Undrain(ctx context.Context, host string) (api.ChangeResult, er
 
 // RemoveHost removes a host. The host must have no instances, and its daemon must be stopped.
 func (c *Client) RemoveHost(ctx context.Context, host string) (api.ChangeResult, error) {
-	var out api.ChangeResult
-	return out, c.call(ctx, request{method: http.MethodDelete, path: "/hosts/" + url.PathEscape(host)}, &out)
+	return c.change(ctx, request{method: http.MethodDelete, path: "/hosts/" + url.PathEscape(host)})
 }
 
 // ReplaceHost revokes the host's certificates that precede the one with the given fingerprint.
@@ -224,8 +196,7 @@ func (c *Client) ReplaceHost(ctx context.Context, host, fingerprint string) (api
 
 // Servers lists the members of the Raft group.
 func (c *Client) Servers(ctx context.Context) (api.Servers, error) {
-	var out api.Servers
-	return out, c.get(ctx, "/servers", nil, &out)
+	return get[api.Servers](ctx, c, "/servers", nil)
 }
 
 // Recover makes server the only member of a new Raft group, after a permanent loss of quorum. The client must
@@ -236,8 +207,7 @@ func (c *Client) Recover(ctx context.Context, server string, lost []string) (api
 
 // Events returns events with an index greater than after. An empty name selects all clusters.
 func (c *Client) Events(ctx context.Context, name string, after uint64) (api.Events, error) {
-	var out api.Events
-	return out, c.get(ctx, "/events", eventQuery(name, after), &out)
+	return get[api.Events](ctx, c, "/events", eventQuery(name, after))
 }
 
 func eventQuery(name string, after uint64) url.Values {
@@ -306,14 +276,12 @@ func sleep(ctx context.Context, d time.Duration) {
 
 // Settings lists the installation-wide settings.
 func (c *Client) Settings(ctx context.Context) (api.Settings, error) {
-	var out api.Settings
-	return out, c.get(ctx, "/settings", nil, &out)
+	return get[api.Settings](ctx, c, "/settings", nil)
 }
 
 // Setting returns one installation-wide setting.
 func (c *Client) Setting(ctx context.Context, key string) (api.Setting, error) {
-	var out api.Setting
-	return out, c.get(ctx, "/settings/"+escapeSegment(key), nil, &out)
+	return get[api.Setting](ctx, c, "/settings/"+escapeSegment(key), nil)
 }
 
 // PutSetting stores a setting. If revision is not nil, it must match the current value; 0 requires that none
@@ -321,86 +289,63 @@ func (c *Client) Setting(ctx context.Context, key string) (api.Setting, error) {
 func (c *Client) PutSetting(
 	ctx context.Context, key string, value json.RawMessage, revision *uint64,
 ) (api.Setting, error) {
-	var out api.Setting
 	query := url.Values{}
 	if revision != nil {
 		query.Set("revision", strconv.FormatUint(*revision, 10))
 	}
 	path := "/settings/" + escapeSegment(key)
-	return out, c.call(ctx, request{method: http.MethodPut, path: path, query: query, body: value}, &out)
+	return call[api.Setting](ctx, c, request{method: http.MethodPut, path: path, query: query, body: value})
 }
 
 // Audit lists the newest entries of the audit log, oldest first.
 func (c *Client) Audit(ctx context.Context) (api.AuditLog, error) {
-	var out api.AuditLog
-	return out, c.get(ctx, "/audit", nil, &out)
+	return get[api.AuditLog](ctx, c, "/audit", nil)
 }
 
 // CA returns the certificate of the intermediate CA that signs host certificates.
 func (c *Client) CA(ctx context.Context) (api.CA, error) {
-	var out api.CA
-	return out, c.get(ctx, "/ca", nil, &out)
+	return get[api.CA](ctx, c, "/ca", nil)
 }
 
 // SetCA replaces the intermediate CA that signs host certificates.
 func (c *Client) SetCA(ctx context.Context, next api.CAKey) (api.ChangeResult, error) {
-	var out api.ChangeResult
-	body, err := json.Marshal(next)
-	if err != nil {
-		return out, err
-	}
-	return out, c.call(ctx, request{method: http.MethodPut, path: "/ca", body: body, idempotent: true}, &out)
+	return c.change(ctx, request{method: http.MethodPut, path: "/ca", value: next, idempotent: true})
 }
 
 // RevokeCertificate revokes the certificate with the given hexadecimal SHA-256 fingerprint.
 func (c *Client) RevokeCertificate(ctx context.Context, fingerprint string) (api.ChangeResult, error) {
-	var out api.ChangeResult
 	r := request{method: http.MethodDelete, path: "/certificates/" + escapeSegment(fingerprint), idempotent: true}
-	return out, c.call(ctx, r, &out)
+	return c.change(ctx, r)
 }
 
 // Tokens lists the API tokens, without their secret text.
 func (c *Client) Tokens(ctx context.Context) (api.Tokens, error) {
-	var out api.Tokens
-	return out, c.get(ctx, "/tokens", nil, &out)
+	return get[api.Tokens](ctx, c, "/tokens", nil)
 }
 
 // CreateToken creates an API token. Its text cannot be retrieved later.
 func (c *Client) CreateToken(ctx context.Context, token api.TokenRequest) (api.NewToken, error) {
-	var out api.NewToken
-	body, err := json.Marshal(token)
-	if err != nil {
-		return out, err
-	}
-	return out, c.call(ctx, request{method: http.MethodPost, path: "/tokens", body: body}, &out)
+	return call[api.NewToken](ctx, c, request{method: http.MethodPost, path: "/tokens", value: token})
 }
 
 // RevokeToken revokes the named API token.
 func (c *Client) RevokeToken(ctx context.Context, name string) (api.ChangeResult, error) {
-	var out api.ChangeResult
-	return out, c.call(ctx, request{method: http.MethodDelete, path: "/tokens/" + escapeSegment(name)}, &out)
+	return c.change(ctx, request{method: http.MethodDelete, path: "/tokens/" + escapeSegment(name)})
 }
 
 // VirtualIPPools lists the pools of virtual IPs.
 func (c *Client) VirtualIPPools(ctx context.Context) (api.VirtualIPPools, error) {
-	var out api.VirtualIPPools
-	return out, c.get(ctx, "/vip-pools", nil, &out)
+	return get[api.VirtualIPPools](ctx, c, "/vip-pools", nil)
 }
 
 // AddVirtualIPPool reserves a range of addresses for virtual IPs.
 func (c *Client) AddVirtualIPPool(ctx context.Context, pool api.VirtualIPPoolRequest) (api.ChangeResult, error) {
-	var out api.ChangeResult
-	body, err := json.Marshal(pool)
-	if err != nil {
-		return out, err
-	}
-	return out, c.call(ctx, request{method: http.MethodPost, path: "/vip-pools", body: body}, &out)
+	return c.change(ctx, request{method: http.MethodPost, path: "/vip-pools", value: pool})
 }
 
 // RemoveVirtualIPPool removes a pool from which no address is allocated.
 func (c *Client) RemoveVirtualIPPool(ctx context.Context, name string) (api.ChangeResult, error) {
-	var out api.ChangeResult
-	return out, c.call(ctx, request{method: http.MethodDelete, path: "/vip-pools/" + escapeSegment(name)}, &out)
+	return c.change(ctx, request{method: http.MethodDelete, path: "/vip-pools/" + escapeSegment(name)})
 }
 
 // SaveSnapshot writes a snapshot of the replicated state and returns its size in bytes.
@@ -415,12 +360,10 @@ func (c *Client) SaveSnapshot(ctx context.Context, to io.Writer) (int64, error) 
 
 // RestoreSnapshot replaces the replicated state. Every cluster is in phase model.Unknown afterwards.
 func (c *Client) RestoreSnapshot(ctx context.Context, from io.Reader) (api.ChangeResult, error) {
-	var out api.ChangeResult
-	return out, c.call(ctx, request{method: http.MethodPut, path: "/snapshot", stream: from}, &out)
+	return c.change(ctx, request{method: http.MethodPut, path: "/snapshot", stream: from})
 }
 
 // Version returns the version of the responding daemon.
 func (c *Client) Version(ctx context.Context) (api.Version, error) {
-	var out api.Version
-	return out, c.get(ctx, "/version", nil, &out)
+	return get[api.Version](ctx, c, "/version", nil)
 }

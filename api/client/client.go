@@ -187,35 +187,41 @@ type request struct {
 	path       string // escaped, without the prefix
 	query      url.Values
 	body       []byte
+	value      any       // instead of body; call encodes it as JSON
 	stream     io.Reader // instead of body; never sent twice
 	idempotent bool      // safe to retry on another daemon
 	accept     string    // media type; empty means JSON
 	token      string    // set by do
 }
 
-func (c *Client) get(ctx context.Context, path string, query url.Values, into any) error {
-	return c.call(ctx, request{method: http.MethodGet, path: path, query: query}, into)
+func get[T any](ctx context.Context, c *Client, path string, query url.Values) (T, error) {
+	return call[T](ctx, c, request{method: http.MethodGet, path: path, query: query})
 }
 
-// call sends r and decodes the JSON response, or discards it if into is nil.
-func (c *Client) call(ctx context.Context, r request, into any) error {
+func (c *Client) change(ctx context.Context, r request) (api.ChangeResult, error) {
+	return call[api.ChangeResult](ctx, c, r)
+}
+
+// call sends r and decodes the JSON response.
+func call[T any](ctx context.Context, c *Client, r request) (out T, err error) {
+	if r.value != nil {
+		if r.body, err = json.Marshal(r.value); err != nil {
+			return out, err
+		}
+	}
 	response, err := c.do(ctx, r)
 	if err != nil {
-		return err
+		return out, err
 	}
 	defer response.Body.Close()
-	if into == nil {
-		_, err = io.Copy(io.Discard, response.Body)
-		return err
-	}
-	if err := json.NewDecoder(response.Body).Decode(into); err != nil {
+	if err := json.NewDecoder(response.Body).Decode(&out); err != nil {
 		if ctx.Err() != nil {
-			return ctx.Err()
+			return out, ctx.Err()
 		}
-		return model.Errorf(model.CodeUnavailable, "cannot read the response from %s: %v",
+		return out, model.Errorf(model.CodeUnavailable, "cannot read the response from %s: %v",
 			response.Request.URL.Host, err)
 	}
-	return nil
+	return out, nil
 }
 
 // do tries each address, starting with the one that responded last. A request that is not idempotent is

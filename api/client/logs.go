@@ -19,7 +19,7 @@ type LogQuery struct {
 }
 
 // Logs returns one page of the merged PostgreSQL logs of a cluster.
-func (c *Client) Logs(ctx context.Context, cluster string, q LogQuery) (out api.Logs, err error) {
+func (c *Client) Logs(ctx context.Context, cluster string, q LogQuery) (api.Logs, error) {
 	query := url.Values{}
 	for name, value := range map[string]string{
 		"instance": q.Instance, "since": q.Since, "after": q.After, "grep": q.Grep, "severity": q.Severity,
@@ -31,5 +31,5 @@ func (c *Client) Logs(ctx context.Context, cluster string, q LogQuery) (out api.
 	if q.Limit != 0 {
 		query.Set("limit", strconv.Itoa(q.Limit))
 	}
-	return out, c.get(ctx, "/clusters/"+url.PathEscape(cluster)+"/logs", query, &out)
+	return get[api.Logs](ctx, c, "/clusters/"+url.PathEscape(cluster)+"/logs", query)
 }
