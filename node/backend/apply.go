@@ -129,11 +129,7 @@ func (h *handlers) reconcileUnchanged(ctx context.Context, plans []api.ClusterPl
 }
 
 // putCluster creates or replaces a cluster, provided that the revision in the body is current.
-func (h *handlers) putCluster(w http.ResponseWriter, r *http.Request) error {
-	var desired model.Cluster
-	if err := server.ReadJSON(r, &desired); err != nil {
-		return err
-	}
+func (h *handlers) putCluster(w http.ResponseWriter, r *http.Request, desired model.Cluster) error {
 	if name := r.PathValue("name"); desired.Name != name {
 		return model.Errorf(model.CodeInvalid, "cluster name %q in the body does not match %q in the path",
 			desired.Name, name).At("name")

@@ -21,11 +21,7 @@ func (h *handlers) getCA(w http.ResponseWriter, _ *http.Request) error {
 }
 
 // setCA stores an intermediate CA, provided that it chains to the root that the hosts trust.
-func (h *handlers) setCA(w http.ResponseWriter, r *http.Request) error {
-	var next api.CAKey
-	if err := server.ReadJSON(r, &next); err != nil {
-		return err
-	}
+func (h *handlers) setCA(w http.ResponseWriter, r *http.Request, next api.CAKey) error {
 	certificate, key := []byte(next.Certificate), []byte(next.Key)
 	if err := h.Identity.VerifyPEM(certificate); err != nil {
 		return err
@@ -38,18 +34,12 @@ func (h *handlers) setCA(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	ca := raftstore.CA{Certificate: certificate, Key: sealed}
-	index, err := server.Commit(r.Context(), h.Store, raftstore.SetCA{CA: ca})
-	if err != nil {
-		return err
-	}
-	return server.WriteChanged(w, index, "host CA stored; the servers now renew host certificates")
+	return server.CommitChange(w, r, h.Store, "host CA stored; the servers now renew host certificates",
+		raftstore.SetCA{CA: ca})
 }
 
 func (h *handlers) revokeCertificate(w http.ResponseWriter, r *http.Request) error {
 	fingerprint := r.PathValue("fingerprint")
-	index, err := server.Commit(r.Context(), h.Store, raftstore.RevokeCertificate{Fingerprint: fingerprint})
-	if err != nil {
-		return err
-	}
-	return server.WriteChanged(w, index, "certificate "+fingerprint+" is revoked")
+	return server.CommitChange(w, r, h.Store, "certificate "+fingerprint+" is revoked",
+		raftstore.RevokeCertificate{Fingerprint: fingerprint})
 }

@@ -15,11 +15,7 @@ import (
 // defaultKeep is the default retention of a deleted cluster's data.
 const defaultKeep = 7 * 24 * time.Hour
 
-func (h *handlers) listClusters(w http.ResponseWriter, r *http.Request) error {
-	view, err := server.ReadView(r, "")
-	if err != nil {
-		return err
-	}
+func (h *handlers) listClusters(w http.ResponseWriter, _ *http.Request, view server.View) error {
 	out := api.Clusters{Meta: view.Meta, Clusters: []api.ClusterSummary{}}
 	for c := range view.Clusters() {
 		status := clusterStatus(view.State, h.Live, c)

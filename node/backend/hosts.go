@@ -23,11 +23,7 @@ import (
 // daemonStoppedAfter is the time without a heartbeat after which a host's daemon is considered stopped.
 const daemonStoppedAfter = 10 * time.Second
 
-func (h *handlers) listHosts(w http.ResponseWriter, r *http.Request) error {
-	view, err := server.ReadView(r, "")
-	if err != nil {
-		return err
-	}
+func (h *handlers) listHosts(w http.ResponseWriter, _ *http.Request, view server.View) error {
 	instancesByHost := map[string][]string{}
 	for c := range view.Clusters() {
 		for i := range view.State.Instances(c.Name) {
@@ -122,11 +118,7 @@ func (h *handlers) removeHost(w http.ResponseWriter, r *http.Request) error {
 }
 
 // admitHost returns the certificate and the gossip configuration for a new host.
-func (h *handlers) admitHost(w http.ResponseWriter, r *http.Request) error {
-	var request api.JoinRequest
-	if err := server.ReadJSON(r, &request); err != nil {
-		return err
-	}
+func (h *handlers) admitHost(w http.ResponseWriter, r *http.Request, request api.JoinRequest) error {
 	server.SetAuditDetail(r.Context(), api.HostAddress{Name: request.Name, Address: request.Address})
 	out, err := h.admit(r.Context(), request)
 	if err != nil {
@@ -139,11 +131,7 @@ func (h *handlers) admitHost(w http.ResponseWriter, r *http.Request) error {
 
 // replaceHost revokes the certificates of the machine that previously had the host's name: those that precede the
 // one with the given fingerprint.
-func (h *handlers) replaceHost(w http.ResponseWriter, r *http.Request) error {
-	var body api.ReplaceHostRequest
-	if err := server.ReadJSON(r, &body); err != nil {
-		return err
-	}
+func (h *handlers) replaceHost(w http.ResponseWriter, r *http.Request, body api.ReplaceHostRequest) error {
 	host, err := requestedHost(r)
 	if err != nil {
 		return err

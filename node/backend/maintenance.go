@@ -27,11 +27,7 @@ var maintenanceMessages = map[api.MaintenanceAction]string{
 	api.MaintenanceContinue:   "the failure in %s is dismissed; other clusters continue",
 }
 
-func (h *handlers) requestMaintenance(w http.ResponseWriter, r *http.Request) error {
-	var req api.MaintenanceRequest
-	if err := server.ReadJSON(r, &req); err != nil {
-		return err
-	}
+func (h *handlers) requestMaintenance(w http.ResponseWriter, r *http.Request, req api.MaintenanceRequest) error {
 	server.SetAuditDetail(r.Context(), req)
 	view, c, err := server.ReadCluster(r)
 	if err != nil {

@@ -64,10 +64,13 @@ func (h *handlers) clusterRoutes() []server.Route {
 			ID: "failover", Summary: "Promote an instance when the primary is unavailable", Request: api.PromotionRequest{},
 			Response: api.ChangeResult{},
 		}},
-		{Method: "POST", Path: "/maintenance", Role: model.Operator, Handler: h.requestMaintenance, Doc: server.Doc{
-			ID: "requestMaintenance", Summary: "Request maintenance, such as a restart or a pause of automatic failover",
-			Request: api.MaintenanceRequest{}, Response: api.ChangeResult{},
-		}},
+		{
+			Method: "POST", Path: "/maintenance", Role: model.Operator, Handler: server.WithBody(h.requestMaintenance),
+			Doc: server.Doc{
+				ID: "requestMaintenance", Summary: "Request maintenance, such as a restart or a pause of automatic failover",
+				Request: api.MaintenanceRequest{}, Response: api.ChangeResult{},
+			},
+		},
 		{
 			Method: "GET", Path: "/users/{user}/password", Role: model.Admin, Handler: h.password, AuditReads: true,
 			Doc: server.Doc{
@@ -91,10 +94,10 @@ func (h *handlers) clusterRoutes() []server.Route {
 // crossClusterRoutes act on many clusters, or on one that need not exist yet.
 func (h *handlers) crossClusterRoutes() []server.Route {
 	return []server.Route{
-		{Method: "GET", Path: "/clusters", Role: model.Viewer, Handler: h.listClusters, Doc: server.Doc{
+		{Method: "GET", Path: "/clusters", Role: model.Viewer, Handler: server.WithView(h.listClusters), Doc: server.Doc{
 			ID: "listClusters", Summary: "List clusters with their health", Blocking: true, Response: api.Clusters{},
 		}},
-		{Method: "GET", Path: "/status", Role: model.Viewer, Handler: h.listStatuses, Doc: server.Doc{
+		{Method: "GET", Path: "/status", Role: model.Viewer, Handler: server.WithView(h.listStatuses), Doc: server.Doc{
 			ID: "getStatus", Summary: "List the health of all clusters, worst first", Blocking: true, Response: api.Statuses{},
 		}},
 		{Method: "GET", Path: "/rebalance", Role: model.Viewer, Handler: h.planRebalance, Doc: server.Doc{
@@ -113,7 +116,8 @@ func (h *handlers) crossClusterRoutes() []server.Route {
 			),
 		}},
 		{
-			Method: "PUT", Path: "/clusters/{name}", Role: model.Operator, Handler: h.putCluster, Scope: server.ScopeHandler,
+			Method: "PUT", Path: "/clusters/{name}", Role: model.Operator, Scope: server.ScopeHandler,
+			Handler: server.WithBody(h.putCluster),
 			Doc: server.Doc{
 				ID: "putCluster", Summary: "Create a cluster (revision 0) or replace the given revision", Request: model.Cluster{},
 				Response: api.ClusterDetail{}, Params: withClaim(),
@@ -137,10 +141,10 @@ func (h *handlers) crossClusterRoutes() []server.Route {
 
 func (h *handlers) hostRoutes() []server.Route {
 	return []server.Route{
-		{Method: "GET", Path: "/hosts", Role: model.Viewer, Handler: h.listHosts, Doc: server.Doc{
+		{Method: "GET", Path: "/hosts", Role: model.Viewer, Handler: server.WithView(h.listHosts), Doc: server.Doc{
 			ID: "listHosts", Summary: "List hosts", Blocking: true, Response: api.Hosts{},
 		}},
-		{Method: "POST", Path: "/hosts", Role: model.Admin, Handler: h.admitHost, Doc: server.Doc{
+		{Method: "POST", Path: "/hosts", Role: model.Admin, Handler: server.WithBody(h.admitHost), Doc: server.Doc{
 			ID: "admitHost", Summary: "Issue the certificate and gossip configuration for a new host",
 			Request: api.JoinRequest{}, Response: api.JoinResponse{},
 		}},
@@ -153,10 +157,13 @@ func (h *handlers) hostRoutes() []server.Route {
 		{Method: "DELETE", Path: "/hosts/{name}", Role: model.Admin, Handler: h.removeHost, Doc: server.Doc{
 			ID: "removeHost", Summary: "Remove a stopped host that has no instances", Response: api.ChangeResult{},
 		}},
-		{Method: "POST", Path: "/hosts/{name}/replaced", Role: model.Admin, Handler: h.replaceHost, Doc: server.Doc{
-			ID: "replaceHost", Summary: "Revoke the previous certificates of a replaced host", Request: api.ReplaceHostRequest{},
-			Response: api.ChangeResult{},
-		}},
+		{
+			Method: "POST", Path: "/hosts/{name}/replaced", Role: model.Admin, Handler: server.WithBody(h.replaceHost),
+			Doc: server.Doc{
+				ID: "replaceHost", Summary: "Revoke the previous certificates of a replaced host",
+				Request: api.ReplaceHostRequest{}, Response: api.ChangeResult{},
+			},
+		},
 		{Method: "GET", Path: "/servers", Role: model.Viewer, Handler: h.listServers, Doc: server.Doc{
 			ID: "listServers", Summary: "List the members of the Raft group", Response: api.Servers{},
 		}},
@@ -175,10 +182,10 @@ func (h *handlers) hostRoutes() []server.Route {
 func (h *handlers) installationRoutes() []server.Route {
 	snapshot := server.Media{"application/octet-stream": "a snapshot of the replicated state"}
 	return []server.Route{
-		{Method: "GET", Path: "/settings", Role: model.Viewer, Handler: h.listSettings, Doc: server.Doc{
+		{Method: "GET", Path: "/settings", Role: model.Viewer, Handler: server.WithView(h.listSettings), Doc: server.Doc{
 			ID: "listSettings", Summary: "List installation-wide settings", Blocking: true, Response: api.Settings{},
 		}},
-		{Method: "GET", Path: "/settings/{key}", Role: model.Viewer, Handler: h.getSetting, Doc: server.Doc{
+		{Method: "GET", Path: "/settings/{key}", Role: model.Viewer, Handler: server.WithView(h.getSetting), Doc: server.Doc{
 			ID: "getSetting", Summary: "Get a setting", Blocking: true, Response: api.Setting{},
 		}},
 		{Method: "PUT", Path: "/settings/{key}", Role: model.Admin, Handler: h.putSetting, Doc: server.Doc{
@@ -192,7 +199,7 @@ func (h *handlers) installationRoutes() []server.Route {
 		{Method: "GET", Path: "/ca", Role: model.Viewer, Handler: h.getCA, OnServer: true, Doc: server.Doc{
 			ID: "getCA", Summary: "Get the intermediate CA that signs host certificates", Response: api.CA{},
 		}},
-		{Method: "PUT", Path: "/ca", Role: model.Admin, Handler: h.setCA, Doc: server.Doc{
+		{Method: "PUT", Path: "/ca", Role: model.Admin, Handler: server.WithBody(h.setCA), Doc: server.Doc{
 			ID: "setCA", Summary: "Replace the intermediate CA", Request: api.CAKey{}, Response: api.ChangeResult{},
 		}},
 		{

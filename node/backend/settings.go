@@ -10,11 +10,7 @@ import (
 	"github.com/pgctl/pgctl/raftstore"
 )
 
-func (h *handlers) listSettings(w http.ResponseWriter, r *http.Request) error {
-	view, err := server.ReadView(r, "")
-	if err != nil {
-		return err
-	}
+func (h *handlers) listSettings(w http.ResponseWriter, _ *http.Request, view server.View) error {
 	out := api.Settings{Meta: view.Meta, Settings: []api.SettingEntry{}}
 	for s := range view.State.Settings() {
 		out.Settings = append(out.Settings, api.SettingEntry{Key: s.Key, Value: []byte(s.Value), Revision: s.Revision})
@@ -22,11 +18,7 @@ func (h *handlers) listSettings(w http.ResponseWriter, r *http.Request) error {
 	return server.WriteJSON(w, out.Meta, out)
 }
 
-func (h *handlers) getSetting(w http.ResponseWriter, r *http.Request) error {
-	view, err := server.ReadView(r, "")
-	if err != nil {
-		return err
-	}
+func (h *handlers) getSetting(w http.ResponseWriter, r *http.Request, view server.View) error {
 	key := r.PathValue("key")
 	s, ok := view.State.Setting(key)
 	if !ok {

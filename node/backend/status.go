@@ -77,11 +77,7 @@ func (h *handlers) getStatus(w http.ResponseWriter, r *http.Request) error {
 }
 
 // listStatuses sends the health of all clusters, worst first.
-func (h *handlers) listStatuses(w http.ResponseWriter, r *http.Request) error {
-	view, err := server.ReadView(r, "")
-	if err != nil {
-		return err
-	}
+func (h *handlers) listStatuses(w http.ResponseWriter, _ *http.Request, view server.View) error {
 	out := api.Statuses{Meta: view.Meta, Clusters: Statuses(view, h.Live)}
 	slices.SortStableFunc(out.Clusters, func(a, b api.ClusterStatus) int {
 		switch {

@@ -83,7 +83,7 @@ func (f Forwarder) visibleInstance(r *http.Request) (model.Instance, error) {
 	if instance, ok := find(); ok {
 		return instance, nil
 	}
-	if _, _, err := server.ReadState(r, f.Store); err != nil { // waits for a daemon that has just started to catch up
+	if _, err := server.ReadView(r, ""); err != nil { // waits for a daemon that has just started to catch up
 		return model.Instance{}, err
 	}
 	if instance, ok := find(); ok {

@@ -15,11 +15,11 @@ import (
 func Routes(store server.Store, kinds Kinds) []server.Route {
 	h := handlers{store, kinds}
 	routes := []server.Route{
-		{Method: "GET", Path: "/operations", Role: model.Viewer, Handler: h.list, Doc: server.Doc{
+		{Method: "GET", Path: "/operations", Role: model.Viewer, Handler: server.WithView(h.list), Doc: server.Doc{
 			ID: "listOperations", Summary: "List active and recent operations", Blocking: true, Response: api.Operations{},
 			Params: []string{"cluster: only those of this cluster", "active=true: only those that have not ended"},
 		}},
-		{Method: "GET", Path: "/operations/{id}", Role: model.Viewer, Handler: h.get, Doc: server.Doc{
+		{Method: "GET", Path: "/operations/{id}", Role: model.Viewer, Handler: server.WithView(h.get), Doc: server.Doc{
 			ID: "getOperation", Summary: "Get an operation", Blocking: true, Response: api.OperationResult{},
 		}},
 		{Method: "POST", Path: "/operations/{id}/cancel", Role: model.Operator, Handler: h.cancel, Doc: server.Doc{
@@ -45,20 +45,16 @@ func isVisible(r *http.Request, state *raftstore.State, op model.Operation) bool
 	return server.MayAccess(server.CallerFrom(r.Context()), op.Team)
 }
 
-func (h handlers) list(w http.ResponseWriter, r *http.Request) error {
-	state, meta, err := server.ReadState(r, h.store)
-	if err != nil {
-		return err
-	}
+func (h handlers) list(w http.ResponseWriter, r *http.Request, view server.View) error {
 	name, onlyActive := r.URL.Query().Get("cluster"), r.URL.Query().Get("active") == "true"
-	all := slices.DeleteFunc(state.Operations(name), func(op model.Operation) bool {
-		return !isVisible(r, state, op) || onlyActive && !op.Active()
+	all := slices.DeleteFunc(view.State.Operations(name), func(op model.Operation) bool {
+		return !isVisible(r, view.State, op) || onlyActive && !op.Active()
 	})
-	if _, exists := state.Cluster(name); name != "" && len(all) == 0 &&
-		(!exists || !isVisible(r, state, model.Operation{Cluster: name})) {
+	if _, exists := view.State.Cluster(name); name != "" && len(all) == 0 &&
+		(!exists || !isVisible(r, view.State, model.Operation{Cluster: name})) {
 		return model.Errorf(model.CodeNotFound, "cluster %.80s does not exist", name)
 	}
-	return server.WriteJSON(w, meta, api.Operations{Meta: meta, Operations: append([]model.Operation{}, all...)})
+	return server.WriteJSON(w, view.Meta, api.Operations{Meta: view.Meta, Operations: append([]model.Operation{}, all...)})
 }
 
 func find(r *http.Request, state *raftstore.State) (model.Operation, error) {
@@ -74,16 +70,12 @@ func find(r *http.Request, state *raftstore.State) (model.Operation, error) {
 	return op, nil
 }
 
-func (h handlers) get(w http.ResponseWriter, r *http.Request) error {
-	state, meta, err := server.ReadState(r, h.store)
+func (h handlers) get(w http.ResponseWriter, r *http.Request, view server.View) error {
+	op, err := find(r, view.State)
 	if err != nil {
 		return err
 	}
-	op, err := find(r, state)
-	if err != nil {
-		return err
-	}
-	return server.WriteJSON(w, meta, api.OperationResult{Meta: meta, Operation: op})
+	return server.WriteJSON(w, view.Meta, api.OperationResult{Meta: view.Meta, Operation: op})
 }
 
 func (h handlers) cancel(w http.ResponseWriter, r *http.Request) error {

@@ -22,7 +22,7 @@ func Routes(store server.Store, uses Uses) []server.Route {
 		{Method: "GET", Path: "/secrets", Role: model.Operator, Handler: h.list, OnServer: true, Doc: server.Doc{
 			ID: "listSecrets", Summary: "List secrets without values", Blocking: true, Response: api.Secrets{}, Params: team,
 		}},
-		{Method: "POST", Path: "/secrets", Role: model.Operator, Handler: h.put, Doc: server.Doc{
+		{Method: "POST", Path: "/secrets", Role: model.Operator, Handler: server.WithBody(h.put), Doc: server.Doc{
 			ID: "putSecrets", Summary: "Create or replace secrets, either all or none", Request: api.SecretsRequest{},
 			Response: api.SecretsResult{},
 		}},
@@ -78,12 +78,12 @@ func (h handlers) list(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	state, meta, err := server.ReadState(r, h.store)
+	view, err := server.ReadView(r, "")
 	if err != nil {
 		return err
 	}
-	out, users := api.Secrets{Meta: meta, Secrets: []api.SecretEntry{}}, h.uses.users(state, false)
-	for s := range state.NamedSecrets() {
+	out, users := api.Secrets{Meta: view.Meta, Secrets: []api.SecretEntry{}}, h.uses.users(view.State, false)
+	for s := range view.State.NamedSecrets() {
 		if team == "" || s.Team == team {
 			out.Secrets = append(out.Secrets, api.SecretEntry{
 				Team: s.Team, Name: s.Name, Keys: s.Keys, Updated: s.Updated, UsedBy: users[Ref{s.Team, s.Name}],
@@ -91,7 +91,7 @@ func (h handlers) list(w http.ResponseWriter, r *http.Request) error {
 			})
 		}
 	}
-	for a := range accounts(state, team) {
+	for a := range accounts(view.State, team) {
 		out.Secrets = append(out.Secrets, api.SecretEntry{
 			Team: a.ref.Team, Name: a.ref.Name, Keys: []string{model.PasswordKey, model.UsernameKey},
 			UsedBy:   []string{a.own.Cluster},
@@ -101,7 +101,7 @@ func (h handlers) list(w http.ResponseWriter, r *http.Request) error {
 	slices.SortFunc(out.Secrets, func(a, b api.SecretEntry) int {
 		return cmp.Or(strings.Compare(a.Team, b.Team), strings.Compare(a.Name, b.Name))
 	})
-	return server.WriteJSON(w, meta, out)
+	return server.WriteJSON(w, view.Meta, out)
 }
 
 func (h handlers) get(w http.ResponseWriter, r *http.Request) error {
@@ -109,24 +109,24 @@ func (h handlers) get(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	state, meta, err := server.ReadState(r, h.store)
+	view, err := server.ReadView(r, "")
 	if err != nil {
 		return err
 	}
 	var data Data
-	if a, ok := findAccount(state, ref); ok {
+	if a, ok := findAccount(view.State, ref); ok {
 		server.SetAuditCluster(r.Context(), a.own.Cluster)
 		ref = a.ref
 		data, err = a.open(h.store)
 	} else {
-		data, err = Open(h.store, state, ref)
+		data, err = Open(h.store, view.State, ref)
 	}
 	if err != nil {
 		return err
 	}
 	w.Header().Set("Cache-Control", "no-store")
 	secret := api.Secret{Team: ref.Team, Name: ref.Name, Data: data}
-	return server.WriteJSON(w, meta, api.SecretDetail{Meta: meta, Secret: secret})
+	return server.WriteJSON(w, view.Meta, api.SecretDetail{Meta: view.Meta, Secret: secret})
 }
 
 func (h handlers) delete(w http.ResponseWriter, r *http.Request) error {
@@ -147,19 +147,12 @@ func (h handlers) delete(w http.ResponseWriter, r *http.Request) error {
 		return model.Errorf(model.CodeRefused, "secret %s is used by cluster %s", ref, strings.Join(users, ", ")).
 			WithHint("remove the reference first; a deleted cluster uses its secrets until it is purged")
 	}
-	index, err := server.Commit(r.Context(), h.store, raftstore.DeleteNamedSecret{Team: ref.Team, Name: ref.Name})
-	if err != nil {
-		return err
-	}
-	return server.WriteChanged(w, index, "secret "+ref.String()+" is deleted")
+	return server.CommitChange(w, r, h.store, "secret "+ref.String()+" is deleted",
+		raftstore.DeleteNamedSecret{Team: ref.Team, Name: ref.Name})
 }
 
-func (h handlers) put(w http.ResponseWriter, r *http.Request) error {
-	var request api.SecretsRequest
-	if err := server.ReadJSON(r, &request); err != nil {
-		return err
-	}
-	state, meta, err := server.ReadState(r, h.store)
+func (h handlers) put(w http.ResponseWriter, r *http.Request, request api.SecretsRequest) error {
+	view, err := server.ReadView(r, "")
 	if err != nil {
 		return err
 	}
@@ -171,16 +164,16 @@ func (h handlers) put(w http.ResponseWriter, r *http.Request) error {
 		audit.Secrets = append(audit.Secrets, Ref{s.Team, s.Name})
 	}
 	server.SetAuditDetail(r.Context(), audit)
-	b := batch{store: h.store, state: state, changed: map[Ref]Data{}, plans: []api.SecretPlan{}}
+	b := batch{store: h.store, state: view.State, changed: map[Ref]Data{}, plans: []api.SecretPlan{}}
 	for _, s := range request.Secrets {
 		if err := b.add(r, s); err != nil {
 			return err
 		}
 	}
-	if err := h.uses.checkChange(h.store, state, b.changed); err != nil {
+	if err := h.uses.checkChange(h.store, view.State, b.changed); err != nil {
 		return err
 	}
-	out := api.SecretsResult{Meta: meta, Secrets: b.plans}
+	out := api.SecretsResult{Meta: view.Meta, Secrets: b.plans}
 	if !request.DryRun && len(b.commands) > 0 {
 		index, err := server.Commit(r.Context(), h.store, b.commands...)
 		if err != nil {

@@ -2,5 +2,5 @@
 // errors and streams.
 //
 // The handlers live in package backend and in the feature packages, which return [Route] values; package tokens is an
-// example. They use [ReadJSON], [ReadView] or [ReadState], [SetAuditDetail], [Commit], [WriteJSON] and [WriteChanged].
+// example. They use [WithBody], [WithView], [SetAuditDetail], [Commit] or [CommitChange], and [WriteJSON].
 package server

@@ -47,7 +47,7 @@ type Doc struct {
 	// "name=example: description". The example gives the type: true, a number, text, or all values as in a|b. The
 	// description of a required query parameter starts with "required".
 	Params []string
-	// Blocking adds the parameters index, wait and consistent; see [ReadState].
+	// Blocking adds the parameters index, wait and consistent; see [ReadView].
 	Blocking bool
 }
 

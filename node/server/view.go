@@ -158,16 +158,6 @@ func ReadCluster(r *http.Request) (View, *model.Cluster, error) {
 	return view, c, nil
 }
 
-// ReadState is like [ReadView] for any change, but returns a snapshot of store that is not filtered by team.
-func ReadState(r *http.Request, store Store) (*raftstore.State, api.Meta, error) {
-	view, err := ReadView(r, "")
-	if err != nil {
-		return nil, api.Meta{}, err
-	}
-	state := store.State() // at least as new as view
-	return state, api.Meta{Index: state.Index(), AgeMs: view.Meta.AgeMs}, nil
-}
-
 // AwaitChange blocks until the cluster has a change or event newer than index, or ctx is done. An empty cluster matches
 // any change. ctx must be that of a request.
 func AwaitChange(ctx context.Context, cluster string, index uint64) error {

@@ -62,10 +62,7 @@ func startBIND(t *testing.T) api.DNSUpdates {
 }
 
 func (in installation) enableUpdates(updates api.DNSUpdates) error {
-	body, err := json.Marshal(updates)
-	check(in.t, err)
-	r := httptest.NewRequest(http.MethodPut, "/", strings.NewReader(string(body)))
-	return handlers{in.Store}.enableUpdates(httptest.NewRecorder(), r)
+	return handlers{in.Store}.enableUpdates(httptest.NewRecorder(), httptest.NewRequest(http.MethodPut, "/", nil), updates)
 }
 
 func (in installation) publisher() service.Service {

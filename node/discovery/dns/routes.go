@@ -24,10 +24,13 @@ import (
 func Routes(store server.Store) []server.Route {
 	h := handlers{store}
 	return []server.Route{
-		{Method: "GET", Path: "/dns", Role: model.Viewer, Handler: h.list, Scope: server.ScopeHandler, Doc: server.Doc{
-			ID: "getDNS", Summary: "Get the zone and the DNS names of all clusters", Blocking: true, Response: api.DNS{},
-		}},
-		{Method: "PUT", Path: "/dns/updates", Role: model.Admin, Handler: h.enableUpdates, Doc: server.Doc{
+		{
+			Method: "GET", Path: "/dns", Role: model.Viewer, Handler: server.WithView(h.list), Scope: server.ScopeHandler,
+			Doc: server.Doc{
+				ID: "getDNS", Summary: "Get the zone and the DNS names of all clusters", Blocking: true, Response: api.DNS{},
+			},
+		},
+		{Method: "PUT", Path: "/dns/updates", Role: model.Admin, Handler: server.WithBody(h.enableUpdates), Doc: server.Doc{
 			ID: "enableDNSUpdates", Summary: "Send the DNS names to an external server (RFC 2136), after a trial update",
 			Request: api.DNSUpdates{}, Response: api.ChangeResult{},
 		}},
@@ -39,14 +42,10 @@ func Routes(store server.Store) []server.Route {
 
 type handlers struct{ store server.Store }
 
-func (h handlers) list(w http.ResponseWriter, r *http.Request) error {
-	state, meta, err := server.ReadState(r, h.store)
-	if err != nil {
-		return err
-	}
-	scheme, clusters := names.FromSettings(state.SettingValue), slices.Collect(state.Clusters())
-	updates, _ := parseUpdateServer(state.SettingValue(names.SettingUpdates))
-	out := api.DNS{Meta: meta, Zone: scheme.Zone, UpdateServer: updates.Address, Clusters: []api.DNSNames{}}
+func (h handlers) list(w http.ResponseWriter, r *http.Request, view server.View) error {
+	scheme, clusters := names.FromSettings(view.State.SettingValue), slices.Collect(view.State.Clusters())
+	updates, _ := parseUpdateServer(view.State.SettingValue(names.SettingUpdates))
+	out := api.DNS{Meta: view.Meta, Zone: scheme.Zone, UpdateServer: updates.Address, Clusters: []api.DNSNames{}}
 	assigned, _ := scheme.Assign(clusters)
 	caller := server.CallerFrom(r.Context())
 	for _, c := range clusters {
@@ -55,15 +54,11 @@ func (h handlers) list(w http.ResponseWriter, r *http.Request) error {
 				api.DNSNames{Cluster: c.Name, Primary: n.Primary, Replica: n.Replica, Port: c.Port})
 		}
 	}
-	return server.WriteJSON(w, meta, out)
+	return server.WriteJSON(w, view.Meta, out)
 }
 
 // enableUpdates stores the server and key after a trial update has succeeded.
-func (h handlers) enableUpdates(w http.ResponseWriter, r *http.Request) error {
-	var request api.DNSUpdates
-	if err := server.ReadJSON(r, &request); err != nil {
-		return err
-	}
+func (h handlers) enableUpdates(w http.ResponseWriter, r *http.Request, request api.DNSUpdates) error {
 	server.SetAuditDetail(r.Context(), map[string]string{"server": request.Server, "keyName": request.KeyName})
 	next, err := newUpdateServer(request)
 	if err != nil {
@@ -105,11 +100,7 @@ func (h handlers) save(w http.ResponseWriter, r *http.Request, next updateServer
 		return err
 	}
 	put := raftstore.PutSetting{Key: names.SettingUpdates, Value: string(value)}
-	index, err := server.Commit(r.Context(), h.store, put)
-	if err != nil {
-		return err
-	}
-	return server.WriteChanged(w, index, message)
+	return server.CommitChange(w, r, h.store, message, put)
 }
 
 var algorithms = []string{"hmac-sha1", "hmac-sha224", "hmac-sha256", "hmac-sha384", "hmac-sha512"}

@@ -17,10 +17,10 @@ import (
 func Routes(store server.Store) []server.Route {
 	h := handlers{store}
 	return []server.Route{
-		{Method: "GET", Path: "/vip-pools", Role: model.Admin, Handler: h.list, Doc: server.Doc{
+		{Method: "GET", Path: "/vip-pools", Role: model.Admin, Handler: server.WithView(h.list), Doc: server.Doc{
 			ID: "listVirtualIPPools", Summary: "List the pools of virtual IPs", Blocking: true, Response: api.VirtualIPPools{},
 		}},
-		{Method: "POST", Path: "/vip-pools", Role: model.Admin, Handler: h.add, Doc: server.Doc{
+		{Method: "POST", Path: "/vip-pools", Role: model.Admin, Handler: server.WithBody(h.add), Doc: server.Doc{
 			ID: "addVirtualIPPool", Summary: "Reserve a range of addresses for virtual IPs", Request: api.VirtualIPPoolRequest{},
 			Response: api.ChangeResult{},
 		}},
@@ -34,20 +34,16 @@ type handlers struct {
 	store server.Store
 }
 
-func (h handlers) list(w http.ResponseWriter, r *http.Request) error {
-	state, meta, err := server.ReadState(r, h.store)
-	if err != nil {
-		return err
-	}
-	out := api.VirtualIPPools{Meta: meta, Pools: []api.VirtualIPPoolDetail{}}
-	for p := range state.VirtualIPPools() {
+func (h handlers) list(w http.ResponseWriter, _ *http.Request, view server.View) error {
+	out := api.VirtualIPPools{Meta: view.Meta, Pools: []api.VirtualIPPoolDetail{}}
+	for p := range view.State.VirtualIPPools() {
 		detail := api.VirtualIPPoolDetail{VirtualIPPool: p, Hosts: []string{}, Allocated: map[string]string{}}
-		for host := range state.Hosts() {
+		for host := range view.State.Hosts() {
 			if slices.Contains(host.Subnets, p.Subnet) {
 				detail.Hosts = append(detail.Hosts, host.Name)
 			}
 		}
-		for c := range state.Clusters() {
+		for c := range view.State.Clusters() {
 			for _, ip := range c.VirtualIPs {
 				if p.Contains(ip.Address) {
 					detail.Allocated[ip.Address] = c.Name + "/" + string(ip.Service)
@@ -56,34 +52,22 @@ func (h handlers) list(w http.ResponseWriter, r *http.Request) error {
 		}
 		out.Pools = append(out.Pools, detail)
 	}
-	return server.WriteJSON(w, meta, out)
+	return server.WriteJSON(w, view.Meta, out)
 }
 
-func (h handlers) add(w http.ResponseWriter, r *http.Request) error {
-	var request api.VirtualIPPoolRequest
-	if err := server.ReadJSON(r, &request); err != nil {
-		return err
-	}
+func (h handlers) add(w http.ResponseWriter, r *http.Request, request api.VirtualIPPoolRequest) error {
 	server.SetAuditDetail(r.Context(), request)
 	pool, err := newPool(request, slices.Collect(h.store.State().Hosts()))
 	if err != nil {
 		return err
 	}
-	index, err := server.Commit(r.Context(), h.store, raftstore.AddVirtualIPPool{Pool: pool})
-	if err != nil {
-		return err
-	}
-	return server.WriteChanged(w, index,
-		"pool "+pool.Name+" provides "+pool.First+"-"+pool.Last+" in "+pool.Subnet)
+	return server.CommitChange(w, r, h.store, "pool "+pool.Name+" provides "+pool.First+"-"+pool.Last+" in "+pool.Subnet,
+		raftstore.AddVirtualIPPool{Pool: pool})
 }
 
 func (h handlers) remove(w http.ResponseWriter, r *http.Request) error {
 	name := r.PathValue("name")
-	index, err := server.Commit(r.Context(), h.store, raftstore.RemoveVirtualIPPool{Name: name})
-	if err != nil {
-		return err
-	}
-	return server.WriteChanged(w, index, "pool "+name+" is removed")
+	return server.CommitChange(w, r, h.store, "pool "+name+" is removed", raftstore.RemoveVirtualIPPool{Name: name})
 }
 
 // newPool returns the pool for a request. Its subnet is the smallest of the hosts' subnets that contains the range.

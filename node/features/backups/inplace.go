@@ -15,11 +15,7 @@ import (
 )
 
 // restore plans a restore in place or its undoing and, unless it is a dry run, leaves it to the [Replacer].
-func (h handlers) restore(w http.ResponseWriter, r *http.Request) error {
-	var request api.RestoreRequest
-	if err := server.ReadJSON(r, &request); err != nil {
-		return err
-	}
+func (h handlers) restore(w http.ResponseWriter, r *http.Request, request api.RestoreRequest) error {
 	server.SetAuditDetail(r.Context(), request)
 	state := h.store.State()
 	c, ok := state.Cluster(r.PathValue("name"))

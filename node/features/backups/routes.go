@@ -16,7 +16,7 @@ func Routes(store server.Store) []server.Route {
 	h := handlers{store}
 	verify, remove := h.submit(model.OpDrill), h.submit(model.OpDeleteBackup)
 	routes := []server.Route{
-		{Method: "GET", Path: "/backups", Role: model.Viewer, Handler: h.list, Doc: server.Doc{
+		{Method: "GET", Path: "/backups", Role: model.Viewer, Handler: server.WithView(h.list), Doc: server.Doc{
 			ID: "listBackups", Summary: "List the backups of a cluster", Blocking: true, Response: api.Backups{},
 		}},
 		{Method: "POST", Path: "/backups", Role: model.Operator, Handler: h.submit(model.OpBackup), Doc: server.Doc{
@@ -31,7 +31,7 @@ func Routes(store server.Store) []server.Route {
 		{Method: "POST", Path: "/dumps", Role: model.Operator, Handler: h.submit(model.OpDump), Doc: server.Doc{
 			ID: "createLogicalBackup", Summary: "Start a logical backup", Response: api.OperationResult{},
 		}},
-		{Method: "POST", Path: "/restore", Role: model.Operator, Handler: h.restore, Doc: server.Doc{
+		{Method: "POST", Path: "/restore", Role: model.Operator, Handler: server.WithBody(h.restore), Doc: server.Doc{
 			ID: "restoreCluster", Summary: "Plan, start, cancel or undo a restore in place", Request: api.RestoreRequest{},
 			Response: api.RestorePlan{},
 		}},
@@ -46,17 +46,13 @@ type handlers struct {
 	store server.Store
 }
 
-func (h handlers) list(w http.ResponseWriter, r *http.Request) error {
-	state, meta, err := server.ReadState(r, h.store)
+func (h handlers) list(w http.ResponseWriter, r *http.Request, view server.View) error {
+	c, err := findCluster(view.State, r.PathValue("name"))
 	if err != nil {
 		return err
 	}
-	c, err := findCluster(state, r.PathValue("name"))
-	if err != nil {
-		return err
-	}
-	active := ownOperations(state.Operations(c.Name))
-	return server.WriteJSON(w, meta, api.Backups{Meta: meta, BackupState: c.BackupState(), Operations: active})
+	active := ownOperations(view.State.Operations(c.Name))
+	return server.WriteJSON(w, view.Meta, api.Backups{Meta: view.Meta, BackupState: c.BackupState(), Operations: active})
 }
 
 func findCluster(state *raftstore.State, name string) (model.Cluster, error) {

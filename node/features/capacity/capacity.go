@@ -55,13 +55,16 @@ type Deps struct {
 func Routes(d Deps) []server.Route {
 	const move = "/clusters/{name}/move"
 	return []server.Route{
-		{Method: "GET", Path: "/capacity", Role: model.Viewer, Handler: d.listRooms, Doc: server.Doc{
+		{Method: "GET", Path: "/capacity", Role: model.Viewer, Handler: server.WithView(d.listRooms), Doc: server.Doc{
 			ID: "listRooms", Summary: "List the hosts' total and free resources", Blocking: true, Response: api.Rooms{},
 		}},
-		{Method: "POST", Path: move, Role: model.Operator, Scope: server.ScopeCluster, Handler: d.startMove, Doc: server.Doc{
-			ID: "moveInstance", Summary: "Plan or start the move of an instance to another host", Request: api.MoveRequest{},
-			Response: api.InstanceMove{},
-		}},
+		{
+			Method: "POST", Path: move, Role: model.Operator, Scope: server.ScopeCluster, Handler: server.WithBody(d.startMove),
+			Doc: server.Doc{
+				ID: "moveInstance", Summary: "Plan or start the move of an instance to another host", Request: api.MoveRequest{},
+				Response: api.InstanceMove{},
+			},
+		},
 		{
 			Method: "DELETE", Path: move, Role: model.Operator, Scope: server.ScopeCluster, Handler: d.cancelMove,
 			Doc: server.Doc{
@@ -72,12 +75,8 @@ func Routes(d Deps) []server.Route {
 	}
 }
 
-func (d Deps) listRooms(w http.ResponseWriter, r *http.Request) error {
-	state, meta, err := server.ReadState(r, d.Store)
-	if err != nil {
-		return err
-	}
-	return server.WriteJSON(w, meta, api.Rooms{Meta: meta, Hosts: Rooms(state)})
+func (d Deps) listRooms(w http.ResponseWriter, _ *http.Request, view server.View) error {
+	return server.WriteJSON(w, view.Meta, api.Rooms{Meta: view.Meta, Hosts: Rooms(view.State)})
 }
 
 // Rooms returns the room of the hosts that report their capacity, sorted by name.

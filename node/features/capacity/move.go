@@ -17,11 +17,7 @@ import (
 
 // startMove adds the new instance and marks the old one in a single commit. The controller on any Raft leader can
 // complete the move from that.
-func (d Deps) startMove(w http.ResponseWriter, r *http.Request) error {
-	var request api.MoveRequest
-	if err := server.ReadJSON(r, &request); err != nil {
-		return err
-	}
+func (d Deps) startMove(w http.ResponseWriter, r *http.Request, request api.MoveRequest) error {
 	server.SetAuditDetail(r.Context(), request)
 	state := d.Store.State()
 	old, ok := state.Instance(request.Instance)

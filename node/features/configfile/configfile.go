@@ -45,23 +45,23 @@ func Routes(store server.Store, declared settings.Registry) []server.Route {
 		if err != nil || len(file) > maxFile {
 			return model.Invalid("file", "is incomplete or larger than %d KiB", maxFile>>10)
 		}
-		state, meta, err := server.ReadState(r, store)
+		view, err := server.ReadView(r, "")
 		if err != nil {
 			return err
 		}
-		out, err := plan(declared, state.SettingValue, slices.Collect(state.Clusters()), file)
+		out, err := plan(declared, view.State.SettingValue, slices.Collect(view.State.Clusters()), file)
 		if err != nil {
 			return err
 		}
 		var keys []string
 		var commands []raftstore.Command
 		for _, c := range out.Changes {
-			old, _ := state.Setting(c.Path)
+			old, _ := view.State.Setting(c.Path)
 			keys = append(keys, c.Path)
 			commands = append(commands, raftstore.PutSetting{Key: c.Path, Value: c.To, Expect: &old.Revision})
 		}
 		server.SetAuditDetail(r.Context(), map[string]any{"dryRun": dryRun, "keys": keys})
-		if out.Meta = meta; !dryRun && len(commands) > 0 {
+		if out.Meta = view.Meta; !dryRun && len(commands) > 0 {
 			if out.Index, err = server.Commit(r.Context(), store, commands...); err != nil {
 				return err
 			}

@@ -28,10 +28,10 @@ const (
 func Routes(store server.Store, syncer *Syncer) []server.Route {
 	h := handlers{store: store, syncer: syncer, planning: make(chan struct{}, 1)}
 	routes := []server.Route{
-		{Method: "GET", Path: "/git-sources", Role: model.Viewer, Handler: h.list, Doc: server.Doc{
+		{Method: "GET", Path: "/git-sources", Role: model.Viewer, Handler: server.WithView(h.list), Doc: server.Doc{
 			ID: "listGitSources", Summary: "List git sources", Blocking: true, Response: api.GitSources{},
 		}},
-		{Method: "POST", Path: "/git-sources", Role: model.Operator, Handler: h.add, Doc: server.Doc{
+		{Method: "POST", Path: "/git-sources", Role: model.Operator, Handler: server.WithBody(h.add), Doc: server.Doc{
 			ID: "addGitSource", Summary: "Add or replace a git source and request a run, or plan that",
 			Request: api.GitSourceRequest{}, Response: api.GitSource{},
 		}},
@@ -41,9 +41,12 @@ func Routes(store server.Store, syncer *Syncer) []server.Route {
 		{Method: "DELETE", Path: "/git-sources/{name}", Role: model.Operator, Handler: h.remove, Doc: server.Doc{
 			ID: "removeGitSource", Summary: "Remove a git source; its clusters become manual", Response: api.ChangeResult{},
 		}},
-		{Method: "POST", Path: "/git-sources/{name}/run", Role: model.Operator, Handler: h.run, Doc: server.Doc{
-			ID: "runGitSource", Summary: "Request or plan a run", Request: api.GitRunRequest{}, Response: api.GitSource{},
-		}},
+		{
+			Method: "POST", Path: "/git-sources/{name}/run", Role: model.Operator, Handler: server.WithBody(h.run),
+			Doc: server.Doc{
+				ID: "runGitSource", Summary: "Request or plan a run", Request: api.GitRunRequest{}, Response: api.GitSource{},
+			},
+		},
 	}
 	for i := range routes {
 		routes[i].Scope, routes[i].OnServer = server.ScopeHandler, true
@@ -57,32 +60,28 @@ type handlers struct {
 	planning chan struct{} // admits one dry run at a time
 }
 
-func (h handlers) list(w http.ResponseWriter, r *http.Request) error {
-	state, meta, err := server.ReadState(r, h.store)
-	if err != nil {
-		return err
-	}
-	out := api.GitSources{Meta: meta, Sources: []model.GitSync{}}
-	for sync := range state.GitSyncs() {
+func (h handlers) list(w http.ResponseWriter, r *http.Request, view server.View) error {
+	out := api.GitSources{Meta: view.Meta, Sources: []model.GitSync{}}
+	for sync := range view.State.GitSyncs() {
 		if server.MayAccess(server.CallerFrom(r.Context()), sync.Config.Team) {
 			out.Sources = append(out.Sources, sync)
 		}
 	}
-	return server.WriteJSON(w, meta, out)
+	return server.WriteJSON(w, view.Meta, out)
 }
 
 // requested returns the source in the request's path. Another team's is not found.
 func (h handlers) requested(r *http.Request) (api.GitSource, error) {
-	state, meta, err := server.ReadState(r, h.store)
+	view, err := server.ReadView(r, "")
 	if err != nil {
 		return api.GitSource{}, err
 	}
-	sync, ok := state.GitSync(r.PathValue("name"))
+	sync, ok := view.State.GitSync(r.PathValue("name"))
 	if !ok || !server.MayAccess(server.CallerFrom(r.Context()), sync.Config.Team) {
 		return api.GitSource{}, model.Errorf(model.CodeNotFound, "there is no git source %.80q", r.PathValue("name")).
 			WithHint("pgctl sync list shows all sources")
 	}
-	return api.GitSource{Meta: meta, GitSync: sync}, nil
+	return api.GitSource{Meta: view.Meta, GitSync: sync}, nil
 }
 
 func (h handlers) get(w http.ResponseWriter, r *http.Request) error {
@@ -93,12 +92,8 @@ func (h handlers) get(w http.ResponseWriter, r *http.Request) error {
 	return server.WriteJSON(w, out.Meta, out)
 }
 
-func (h handlers) add(w http.ResponseWriter, r *http.Request) error {
-	var request api.GitSourceRequest
-	if err := server.ReadJSON(r, &request); err != nil {
-		return err
-	}
-	state, meta, err := server.ReadState(r, h.store)
+func (h handlers) add(w http.ResponseWriter, r *http.Request, request api.GitSourceRequest) error {
+	view, err := server.ReadView(r, "")
 	if err != nil {
 		return err
 	}
@@ -115,10 +110,10 @@ func (h handlers) add(w http.ResponseWriter, r *http.Request) error {
 	if fetch.IsLocal(c.URL) && !isAdmin(caller) {
 		return server.Forbidden("permission denied: only an admin of all teams may name a local path")
 	}
-	if err := checkSecret(state, c, keys); err != nil {
+	if err := checkSecret(view.State, c, keys); err != nil {
 		return err
 	}
-	sync, exists := state.GitSync(c.Name)
+	sync, exists := view.State.GitSync(c.Name)
 	if exists && sync.Config != c {
 		if !request.Replace || authorize(caller, sync.Config) != nil {
 			return model.Errorf(model.CodeConflict, "git source %s already exists", c.Name).
@@ -126,14 +121,10 @@ func (h handlers) add(w http.ResponseWriter, r *http.Request) error {
 		}
 	}
 	sync.Config = c
-	return h.start(w, r, api.GitSource{Meta: meta, GitSync: sync}, request.GitRunRequest)
+	return h.start(w, r, api.GitSource{Meta: view.Meta, GitSync: sync}, request.GitRunRequest)
 }
 
-func (h handlers) run(w http.ResponseWriter, r *http.Request) error {
-	var request api.GitRunRequest
-	if err := server.ReadJSON(r, &request); err != nil {
-		return err
-	}
+func (h handlers) run(w http.ResponseWriter, r *http.Request, request api.GitRunRequest) error {
 	server.SetAuditDetail(r.Context(), request)
 	source, err := h.requested(r)
 	if err != nil {
@@ -176,11 +167,8 @@ func (h handlers) remove(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	name := source.Config.Name
-	index, err := server.Commit(r.Context(), h.store, raftstore.DeleteGitSync{Name: name, Expect: source.Revision})
-	if err != nil {
-		return err
-	}
-	return server.WriteChanged(w, index, "git source "+name+" is removed; its clusters are now managed manually")
+	return server.CommitChange(w, r, h.store, "git source "+name+" is removed; its clusters are now managed manually",
+		raftstore.DeleteGitSync{Name: name, Expect: source.Revision})
 }
 
 func isAdmin(caller model.Caller) bool { return caller.Role.Includes(model.Admin) && caller.Team == "" }

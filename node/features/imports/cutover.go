@@ -48,11 +48,7 @@ func (h handlers) cutoverStatus(w http.ResponseWriter, r *http.Request) error {
 	return server.WriteJSON(w, out.Meta, out)
 }
 
-func (h handlers) cutOver(w http.ResponseWriter, r *http.Request) error {
-	var request api.CutoverRequest
-	if err := server.ReadJSON(r, &request); err != nil {
-		return err
-	}
+func (h handlers) cutOver(w http.ResponseWriter, r *http.Request, request api.CutoverRequest) error {
 	server.SetAuditDetail(r.Context(), request)
 	state := h.store.State()
 	c, err := streamingCluster(state, r)

@@ -30,7 +30,8 @@ func Routes(store server.Store, peers *peer.Client) []server.Route {
 	const abort, cutover = "/clusters/{name}/import", "/clusters/{name}/cutover"
 	return []server.Route{
 		{
-			Method: "POST", Path: "/import-plan", Role: model.Operator, Scope: server.ScopeHandler, Handler: h.plan,
+			Method: "POST", Path: "/import-plan", Role: model.Operator, Scope: server.ScopeHandler,
+			Handler: server.WithBody(h.plan),
 			Doc: server.Doc{
 				ID: "planImport", Summary: "Check a PostgreSQL server and return the manifest that imports it",
 				Request: api.ImportRequest{}, Response: api.ImportPlan{},
@@ -47,10 +48,14 @@ func Routes(store server.Store, peers *peer.Client) []server.Route {
 				Params: []string{"checkpoint: the latest checkpoint location of the stopped source"},
 			},
 		},
-		{Method: "POST", Path: cutover, Role: model.Operator, Scope: server.ScopeCluster, Handler: h.cutOver, Doc: server.Doc{
-			ID: "cutOver", Summary: "Promote a standby cluster if its source has shut down and all WAL has arrived",
-			Request: api.CutoverRequest{}, Response: api.CutoverStatus{},
-		}},
+		{
+			Method: "POST", Path: cutover, Role: model.Operator, Scope: server.ScopeCluster,
+			Handler: server.WithBody(h.cutOver),
+			Doc: server.Doc{
+				ID: "cutOver", Summary: "Promote a standby cluster if its source has shut down and all WAL has arrived",
+				Request: api.CutoverRequest{}, Response: api.CutoverStatus{},
+			},
+		},
 	}
 }
 

@@ -18,11 +18,7 @@ import (
 )
 
 // plan checks a source against the hosts that would get the cluster. It returns all obstacles at once.
-func (h handlers) plan(w http.ResponseWriter, r *http.Request) error {
-	var request api.ImportRequest
-	if err := server.ReadJSON(r, &request); err != nil {
-		return err
-	}
+func (h handlers) plan(w http.ResponseWriter, r *http.Request, request api.ImportRequest) error {
 	ctx, state := r.Context(), h.store.State()
 	server.SetAuditDetail(ctx, struct {
 		Name  string `json:"name"`

@@ -46,7 +46,8 @@ type Reader struct {
 func Routes(r *Reader) []server.Route {
 	return []server.Route{
 		{
-			Method: "GET", Path: "/clusters/{name}/logs", Role: model.Viewer, Scope: server.ScopeCluster, Handler: r.serve,
+			Method: "GET", Path: "/clusters/{name}/logs", Role: model.Viewer, Scope: server.ScopeCluster,
+			Handler: server.WithView(r.serve),
 			Doc: server.Doc{
 				ID: "getLogs", Summary: "Read the PostgreSQL logs of a cluster, merged by time", Response: api.Logs{},
 				Description: "Without since and after, returns the most recent entries. To follow the logs, repeat the " +
@@ -115,23 +116,19 @@ func (r *Reader) read(ctx context.Context, state *raftstore.State, i model.Insta
 	return p, r.Peers.Call(ctx, host.API, methodRead, q, &p)
 }
 
-func (r *Reader) serve(w http.ResponseWriter, request *http.Request) error {
-	state, meta, err := server.ReadState(request, r.Store)
-	if err != nil {
-		return err
-	}
+func (r *Reader) serve(w http.ResponseWriter, request *http.Request, view server.View) error {
 	q, c, err := parseQuery(request.URL.Query(), time.Now())
 	if err != nil {
 		return err
 	}
-	instances, err := selectInstances(state, request.PathValue("name"), q.Instance)
+	instances, err := selectInstances(view.State, request.PathValue("name"), q.Instance)
 	if err != nil {
 		return err
 	}
-	out := r.readAll(request.Context(), state, instances, q, c)
-	out.Meta = meta
+	out := r.readAll(request.Context(), view.State, instances, q, c)
+	out.Meta = view.Meta
 	w.Header().Set("Cache-Control", "no-store")
-	return server.WriteJSON(w, meta, out)
+	return server.WriteJSON(w, view.Meta, out)
 }
 
 // readAll asks all instances at once and merges their answers.

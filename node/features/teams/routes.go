@@ -18,10 +18,13 @@ import (
 func Routes(store server.Store) []server.Route {
 	h := handlers{store}
 	return []server.Route{
-		{Method: "GET", Path: "/teams", Role: model.Viewer, Scope: server.ScopeHandler, Handler: h.list, Doc: server.Doc{
-			ID: "listTeams", Summary: "List who has access to each team's clusters", Blocking: true, Response: api.Teams{},
-		}},
-		{Method: "POST", Path: "/postgres-teams", Role: model.Admin, Handler: h.apply, Doc: server.Doc{
+		{
+			Method: "GET", Path: "/teams", Role: model.Viewer, Scope: server.ScopeHandler, Handler: server.WithView(h.list),
+			Doc: server.Doc{
+				ID: "listTeams", Summary: "List who has access to each team's clusters", Blocking: true, Response: api.Teams{},
+			},
+		},
+		{Method: "POST", Path: "/postgres-teams", Role: model.Admin, Handler: server.WithBody(h.apply), Doc: server.Doc{
 			ID: "applyPostgresTeams", Summary: "Create or replace the PostgresTeam resources in a manifest",
 			Request: api.PostgresTeamsRequest{}, Response: api.PostgresTeamsResult{},
 		}},
@@ -35,18 +38,14 @@ type handlers struct {
 	store server.Store
 }
 
-func (h handlers) list(w http.ResponseWriter, r *http.Request) error {
-	state, meta, err := server.ReadState(r, h.store)
-	if err != nil {
-		return err
-	}
-	d, caller := newDirectory(state), server.CallerFrom(r.Context())
-	out := api.Teams{Meta: meta, Teams: []api.TeamAccess{}}
+func (h handlers) list(w http.ResponseWriter, r *http.Request, view server.View) error {
+	d, caller := newDirectory(view.State), server.CallerFrom(r.Context())
+	out := api.Teams{Meta: view.Meta, Teams: []api.TeamAccess{}}
 	for _, id := range d.known() {
 		if !server.MayAccess(caller, id) {
 			continue
 		}
-		reported, _ := state.Team(id)
+		reported, _ := view.State.Team(id)
 		access, people := api.TeamAccess{ID: id, Problem: reported.Problem}, d.people(id)
 		for _, name := range sortedKeys(people) {
 			if people[name] {
@@ -58,17 +57,13 @@ func (h handlers) list(w http.ResponseWriter, r *http.Request) error {
 		out.Teams = append(out.Teams, access)
 	}
 	if caller.Team == "" {
-		out.PostgresTeams = slices.Collect(state.PostgresTeams())
+		out.PostgresTeams = slices.Collect(view.State.PostgresTeams())
 	}
-	return server.WriteJSON(w, meta, out)
+	return server.WriteJSON(w, view.Meta, out)
 }
 
 // apply stores all PostgresTeams of a manifest, or none.
-func (h handlers) apply(w http.ResponseWriter, r *http.Request) error {
-	var request api.PostgresTeamsRequest
-	if err := server.ReadJSON(r, &request); err != nil {
-		return err
-	}
+func (h handlers) apply(w http.ResponseWriter, r *http.Request, request api.PostgresTeamsRequest) error {
 	wanted, err := manifest.ParseTeams("manifest", []byte(request.Manifest))
 	if err != nil {
 		return err
@@ -153,9 +148,5 @@ func diffTeams(old, new model.PostgresTeam) (changes []string) {
 
 func (h handlers) delete(w http.ResponseWriter, r *http.Request) error {
 	name := r.PathValue("name")
-	index, err := server.Commit(r.Context(), h.store, raftstore.DeletePostgresTeam{Name: name})
-	if err != nil {
-		return err
-	}
-	return server.WriteChanged(w, index, "PostgresTeam "+name+" is deleted")
+	return server.CommitChange(w, r, h.store, "PostgresTeam "+name+" is deleted", raftstore.DeletePostgresTeam{Name: name})
 }

@@ -23,10 +23,10 @@ const (
 func Routes(store server.Store) []server.Route {
 	h := handlers{store}
 	return []server.Route{
-		{Method: "GET", Path: "/tokens", Role: model.Admin, Handler: h.list, Doc: server.Doc{
+		{Method: "GET", Path: "/tokens", Role: model.Admin, Handler: server.WithView(h.list), Doc: server.Doc{
 			ID: "listTokens", Summary: "List API tokens", Blocking: true, Response: api.Tokens{},
 		}},
-		{Method: "POST", Path: "/tokens", Role: model.Admin, Handler: h.create, Doc: server.Doc{
+		{Method: "POST", Path: "/tokens", Role: model.Admin, Handler: server.WithBody(h.create), Doc: server.Doc{
 			ID: "createToken", Summary: "Create an API token", Request: api.TokenRequest{}, Response: api.NewToken{},
 		}},
 		{Method: "DELETE", Path: "/tokens/{name}", Role: model.Admin, Handler: h.revoke, Doc: server.Doc{
@@ -39,24 +39,16 @@ type handlers struct {
 	store server.Store
 }
 
-func (h handlers) list(w http.ResponseWriter, r *http.Request) error {
-	state, meta, err := server.ReadState(r, h.store)
-	if err != nil {
-		return err
-	}
-	out := api.Tokens{Meta: meta, Tokens: []api.TokenEntry{}}
-	for t := range state.Tokens() {
+func (h handlers) list(w http.ResponseWriter, _ *http.Request, view server.View) error {
+	out := api.Tokens{Meta: view.Meta, Tokens: []api.TokenEntry{}}
+	for t := range view.State.Tokens() {
 		out.Tokens = append(out.Tokens, api.TokenEntry{Caller: t.Caller, Created: t.Created, Expires: t.Expires})
 	}
-	return server.WriteJSON(w, meta, out)
+	return server.WriteJSON(w, view.Meta, out)
 }
 
 // create generates a token. The response is the only place where its text ever appears.
-func (h handlers) create(w http.ResponseWriter, r *http.Request) error {
-	var request api.TokenRequest
-	if err := server.ReadJSON(r, &request); err != nil {
-		return err
-	}
+func (h handlers) create(w http.ResponseWriter, r *http.Request, request api.TokenRequest) error {
 	server.SetAuditDetail(r.Context(), request)
 	validity, err := parseValidity(request.Expires)
 	if err != nil {
@@ -77,11 +69,7 @@ func (h handlers) create(w http.ResponseWriter, r *http.Request) error {
 
 func (h handlers) revoke(w http.ResponseWriter, r *http.Request) error {
 	name := r.PathValue("name")
-	index, err := server.Commit(r.Context(), h.store, raftstore.RevokeToken{Name: name})
-	if err != nil {
-		return err
-	}
-	return server.WriteChanged(w, index, "token "+name+" is revoked")
+	return server.CommitChange(w, r, h.store, "token "+name+" is revoked", raftstore.RevokeToken{Name: name})
 }
 
 func parseValidity(text string) (time.Duration, error) {

@@ -18,7 +18,7 @@ import (
 func Routes(store server.Store) []server.Route {
 	return []server.Route{{
 		Method: "POST", Path: "/clusters/{name}/upgrade", Role: model.Operator, Scope: server.ScopeCluster,
-		Handler: func(w http.ResponseWriter, r *http.Request) error { return serve(store, w, r) },
+		Handler: server.WithBody(handlers{store}.control),
 		Doc: server.Doc{
 			ID: "controlUpgrade", Summary: "Retry or roll back a major version upgrade, or discard the data that it has kept",
 			Request: api.UpgradeRequest{}, Response: api.UpgradePlan{},
@@ -26,13 +26,11 @@ func Routes(store server.Store) []server.Route {
 	}}
 }
 
-func serve(store server.Store, w http.ResponseWriter, r *http.Request) error {
-	var request api.UpgradeRequest
-	if err := server.ReadJSON(r, &request); err != nil {
-		return err
-	}
+type handlers struct{ store server.Store }
+
+func (h handlers) control(w http.ResponseWriter, r *http.Request, request api.UpgradeRequest) error {
 	server.SetAuditDetail(r.Context(), request)
-	state := store.State()
+	state := h.store.State()
 	c, ok := state.Cluster(r.PathValue("name"))
 	if !ok {
 		return model.Errorf(model.CodeNotFound, "cluster %.80s does not exist", r.PathValue("name"))
@@ -49,10 +47,10 @@ func serve(store server.Store, w http.ResponseWriter, r *http.Request) error {
 	}}}}
 	op := model.Operation{Cluster: c.Name, Kind: model.OpRestore, Target: "rollback"}
 	if request.Action == api.UpgradeRollback {
-		op, err = operations.Start(r.Context(), store, op, commands...)
+		op, err = operations.Start(r.Context(), h.store, op, commands...)
 		plan.Index = op.Index
-	} else if plan.Index, err = server.Commit(r.Context(), store, commands...); request.Action == api.UpgradeRetry {
-		op = store.State().LastOperation(c.Name, model.OpUpgrade)
+	} else if plan.Index, err = server.Commit(r.Context(), h.store, commands...); request.Action == api.UpgradeRetry {
+		op = h.store.State().LastOperation(c.Name, model.OpUpgrade)
 	}
 	if err != nil {
 		return err

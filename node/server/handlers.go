@@ -1,0 +1,38 @@
+package server
+
+import (
+	"net/http"
+
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+// WithBody returns a handler that passes the request's JSON body to handle; see [ReadJSON].
+func WithBody[T any](handle func(http.ResponseWriter, *http.Request, T) error) HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) error {
+		var body T
+		if err := ReadJSON(r, &body); err != nil {
+			return err
+		}
+		return handle(w, r, body)
+	}
+}
+
+// WithView returns a handler that passes a snapshot to handle. A blocking query waits for any change; see [ReadView].
+func WithView(handle func(http.ResponseWriter, *http.Request, View) error) HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) error {
+		view, err := ReadView(r, "")
+		if err != nil {
+			return err
+		}
+		return handle(w, r, view)
+	}
+}
+
+// CommitChange commits change as [Commit] does, and responds with message.
+func CommitChange(w http.ResponseWriter, r *http.Request, s Store, message string, change ...raftstore.Command) error {
+	index, err := Commit(r.Context(), s, change...)
+	if err != nil {
+		return err
+	}
+	return WriteChanged(w, index, message)
+}
