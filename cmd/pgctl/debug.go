@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -71,11 +72,8 @@ func replayFile(c *cli.Context) error {
 	return err
 }
 
-func saveBundle(ctx context.Context, s *session, args []string) error {
-	path := "pgctl-bundle.tar.gz"
-	if len(args) == 1 {
-		path = args[0]
-	}
+func saveBundle(ctx context.Context, s *session, _ []string) error {
+	path := cmp.Or(s.Args().First(), "pgctl-bundle.tar.gz")
 	parts, size, err := bundle.Save(ctx, s.api, path, s.progressf)
 	if err != nil {
 		return err

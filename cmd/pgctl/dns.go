@@ -9,6 +9,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/discovery/dns"
 )
@@ -23,7 +25,7 @@ func dnsCommand() *cli.Command {
 		Subcommands: []*cli.Command{
 			{
 				Name: "list", Usage: "list the names of all clusters", Flags: clientFlags(),
-				Action: clientAction("", listDNSNames),
+				Action: showAction((*client.Client).DNS, printDNSNames),
 			},
 			{
 				Name: "enable-updates", ArgsUsage: "SERVER[:PORT]", Usage: "send the names to a server (RFC 2136)",
@@ -45,11 +47,7 @@ func dnsCommand() *cli.Command {
 	}
 }
 
-func listDNSNames(ctx context.Context, s *session, _ []string) error {
-	out, err := s.api.DNS(ctx)
-	if err != nil {
-		return err
-	}
+func printDNSNames(s *session, out api.DNS) error {
 	return s.print(out, func(w io.Writer) {
 		fmt.Fprintln(w, "CLUSTER\tPRIMARY\tREPLICAS\tPORT")
 		for _, c := range out.Clusters {

@@ -35,10 +35,7 @@ func showEvents(ctx context.Context, s *session, args []string) error {
 	if s.Bool("audit") {
 		return s.showAuditLog(ctx, args)
 	}
-	name := ""
-	if len(args) == 1 {
-		name = args[0]
-	}
+	name := s.Args().First()
 	out, err := s.api.Events(ctx, name, s.Uint64("after"))
 	if err != nil {
 		return err

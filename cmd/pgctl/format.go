@@ -1,16 +1,12 @@
 package main
 
 import (
+	"cmp"
 	"time"
 )
 
 // orDash returns text, or "-" for an empty table cell.
-func orDash(text string) string {
-	if text == "" {
-		return "-"
-	}
-	return text
-}
+func orDash(text string) string { return cmp.Or(text, "-") }
 
 // formatAge formats an age in milliseconds.
 func formatAge(ms int64) string {

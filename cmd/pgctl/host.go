@@ -12,7 +12,6 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/voters"
@@ -44,11 +43,11 @@ func hostCommand() *cli.Command {
 			},
 			{
 				Name: "undrain", ArgsUsage: "HOST", Usage: "allow instances on a drained host again",
-				Flags: clientFlags(), Action: hostAction((*client.Client).Undrain),
+				Flags: clientFlags(), Action: changeAction("HOST", (*client.Client).Undrain),
 			},
 			{
 				Name: "remove", ArgsUsage: "HOST", Usage: "remove a drained host whose daemon has stopped",
-				Flags: clientFlags(), Action: hostAction((*client.Client).RemoveHost),
+				Flags: clientFlags(), Action: changeAction("HOST", (*client.Client).RemoveHost),
 			},
 			{
 				Name: "reboot", ArgsUsage: "HOST...", Usage: "reboot hosts one at a time, switching over first",
@@ -71,13 +70,6 @@ func hostCommand() *cli.Command {
 			},
 		},
 	}
-}
-
-// hostAction returns an action that makes one API call for a host.
-func hostAction(call func(*client.Client, context.Context, string) (api.ChangeResult, error)) cli.ActionFunc {
-	return clientAction("HOST", func(ctx context.Context, s *session, args []string) error {
-		return s.printChanged(call(s.api, ctx, args[0]))
-	})
 }
 
 func enableRenewal(ctx context.Context, s *session, _ []string) error {

@@ -30,7 +30,7 @@ func loginCommand() *cli.Command {
 			caFingerprintFlag(),
 			&cli.BoolFlag{Name: "oidc", Usage: "sign in at the identity provider with a browser, instead of using a token"},
 		}, clientFlags()...),
-		Action: login,
+		Action: offlineAction("[ADDRESS]", login),
 	}
 }
 
@@ -38,43 +38,36 @@ func caFingerprintFlag() cli.Flag {
 	return &cli.StringFlag{Name: "ca-fingerprint", Usage: "expected SHA-256 `FINGERPRINT` of the CA certificate"}
 }
 
-func login(c *cli.Context) error {
-	s, err := offlineSession(c)
-	if err != nil {
-		return err
-	}
-	if err := checkArguments(c.Command, "[ADDRESS]", c.Args().Slice()); err != nil {
-		return err
-	}
-	address := c.Args().First()
+func login(ctx context.Context, s *session, _ []string) error {
+	address := s.Args().First()
 	if address == "" {
-		address, _, _ = strings.Cut(c.String("address"), ",")
+		address, _, _ = strings.Cut(s.String("address"), ",")
 	}
 	if address == "" {
 		return usageError("no address specified").WithHint("give the address of any daemon: pgctl login 10.0.0.11:7432")
 	}
 	address = withDefaultPort(address)
-	ca, err := s.trustCA(c.Context, address)
+	ca, err := s.trustCA(ctx, address)
 	if err != nil {
 		return err
 	}
-	path, err := configPath(c)
+	path, err := configPath(s.Context)
 	if err != nil {
 		return err
 	}
 	options := contexts.LoginOptions{
-		Path: path, Name: c.String("context"), Address: address, CA: ca, UserAgent: userAgent(),
-		Cert: c.String("cert"), Key: c.String("key"), Token: s.readToken,
+		Path: path, Name: s.String("context"), Address: address, CA: ca, UserAgent: userAgent(),
+		Cert: s.String("cert"), Key: s.String("key"), Token: s.readToken,
 	}
-	if c.Bool("oidc") {
-		if options.Cert != "" || options.Key != "" || c.String("token") != "" {
+	if s.Bool("oidc") {
+		if options.Cert != "" || options.Key != "" || s.String("token") != "" {
 			return usageError("--oidc cannot be combined with --cert, --key or --token")
 		}
 		options.ShowDevice = func(device apilogin.DeviceLogin) {
 			s.progressf("To sign in, open %s\nand enter or confirm the code %s", device.URL, device.UserCode)
 		}
 	}
-	result, err := contexts.Login(c.Context, options)
+	result, err := contexts.Login(ctx, options)
 	if err != nil {
 		return err
 	}

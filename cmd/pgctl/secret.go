@@ -42,8 +42,7 @@ func secretCommand() *cli.Command {
 			{
 				Name: "delete", ArgsUsage: "NAME", Usage: "delete a secret that no cluster needs", Flags: flags(),
 				Action: clientAction("NAME", func(ctx context.Context, s *session, args []string) error {
-					out, err := s.api.DeleteSecret(ctx, s.String("team"), args[0])
-					return s.printChanged(out, err)
+					return s.printChanged(s.api.DeleteSecret(ctx, s.String("team"), args[0]))
 				}),
 			},
 		},

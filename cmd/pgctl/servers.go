@@ -18,13 +18,7 @@ import (
 func serversCommand() *cli.Command {
 	return &cli.Command{
 		Name: "servers", Usage: "list the Raft servers and pending membership changes", Flags: clientFlags(),
-		Action: clientAction("", func(ctx context.Context, s *session, _ []string) error {
-			out, err := s.api.Servers(ctx)
-			if err != nil {
-				return err
-			}
-			return s.showServers(out)
-		}),
+		Action: showAction((*client.Client).Servers, (*session).showServers),
 	}
 }
 
@@ -106,8 +100,7 @@ func recoverServers(ctx context.Context, s *session, args []string) error {
 			"\nState known only to the other servers will be lost. Type their names to remove them (%s): ",
 			strings.Join(others, " "))))
 	}
-	out, err := survivor.Recover(ctx, args[0], lost)
-	return s.printChanged(out, err)
+	return s.printChanged(survivor.Recover(ctx, args[0], lost))
 }
 
 // clientForHost returns a client for the daemon on the named host. If the host cannot be looked up, the

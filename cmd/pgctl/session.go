@@ -76,6 +76,28 @@ func clientAction(usage string, do func(context.Context, *session, []string) err
 	}
 }
 
+// showAction returns the action of a command without arguments that prints the result of one API call.
+func showAction[T any](
+	get func(*client.Client, context.Context) (T, error), show func(*session, T) error,
+) cli.ActionFunc {
+	return clientAction("", func(ctx context.Context, s *session, _ []string) error {
+		out, err := get(s.api, ctx)
+		if err != nil {
+			return err
+		}
+		return show(s, out)
+	})
+}
+
+// changeAction returns the action of a command that passes its only argument to a modifying API call.
+func changeAction(
+	usage string, change func(*client.Client, context.Context, string) (api.ChangeResult, error),
+) cli.ActionFunc {
+	return clientAction(usage, func(ctx context.Context, s *session, args []string) error {
+		return s.printChanged(change(s.api, ctx, args[0]))
+	})
+}
+
 // offlineAction is like clientAction for a command that needs no configured API client.
 func offlineAction(usage string, do func(context.Context, *session, []string) error) cli.ActionFunc {
 	return func(c *cli.Context) error {

@@ -10,6 +10,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/api/client"
 )
 
 func settingsCommand() *cli.Command {
@@ -18,11 +19,7 @@ func settingsCommand() *cli.Command {
 		Subcommands: []*cli.Command{
 			{
 				Name: "list", Usage: "list all settings", Flags: clientFlags(),
-				Action: clientAction("", func(ctx context.Context, s *session, _ []string) error {
-					out, err := s.api.Settings(ctx)
-					if err != nil {
-						return err
-					}
+				Action: showAction((*client.Client).Settings, func(s *session, out api.Settings) error {
 					return s.print(out.Settings, func(w io.Writer) {
 						fmt.Fprintln(w, "KEY\tREVISION\tVALUE")
 						for _, e := range out.Settings {
@@ -34,8 +31,7 @@ func settingsCommand() *cli.Command {
 			{
 				Name: "get", ArgsUsage: "KEY", Usage: "print the value of a setting as JSON", Flags: clientFlags(),
 				Action: clientAction("KEY", func(ctx context.Context, s *session, args []string) error {
-					out, err := s.api.Setting(ctx, args[0])
-					return s.printSetting(out, err)
+					return s.printSetting(s.api.Setting(ctx, args[0]))
 				}),
 			},
 			{
@@ -115,8 +111,7 @@ func setSetting(ctx context.Context, s *session, args []string) error {
 		n := s.Uint64("revision")
 		revision = &n
 	}
-	out, err := s.api.PutSetting(ctx, args[0], value, revision)
-	return s.printSetting(out, err)
+	return s.printSetting(s.api.PutSetting(ctx, args[0], value, revision))
 }
 
 func (s *session) printSetting(out api.Setting, err error) error {

@@ -49,6 +49,5 @@ func restoreSnapshot(ctx context.Context, s *session, args []string) error {
 	if err := s.confirm("replace the state of every cluster"); err != nil {
 		return err
 	}
-	out, err := s.api.RestoreSnapshot(ctx, file)
-	return s.printChanged(out, err)
+	return s.printChanged(s.api.RestoreSnapshot(ctx, file))
 }

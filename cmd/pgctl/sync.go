@@ -24,7 +24,10 @@ func syncCommand() *cli.Command {
 		Name: "sync", Usage: "apply the manifests in a git repository continuously",
 		Subcommands: []*cli.Command{
 			syncAddCommand(),
-			{Name: "list", Usage: "list git sources", Flags: clientFlags(), Action: clientAction("", listGitSources)},
+			{
+				Name: "list", Usage: "list git sources", Flags: clientFlags(),
+				Action: showAction((*client.Client).GitSources, printGitSources),
+			},
 			{
 				Name: "status", ArgsUsage: "NAME", Usage: "show the commit and the result for each file",
 				Description: withExamples("Exits with status 1 if the source has errors, and 10 if there is drift.",
@@ -41,10 +44,7 @@ func syncCommand() *cli.Command {
 			syncRunCommand(),
 			{
 				Name: "remove", ArgsUsage: "NAME", Usage: "stop following a repository; its clusters keep running",
-				Flags: clientFlags(),
-				Action: clientAction("NAME", func(ctx context.Context, s *session, args []string) error {
-					return s.printChanged(s.api.RemoveGitSource(ctx, args[0]))
-				}),
+				Flags: clientFlags(), Action: changeAction("NAME", (*client.Client).RemoveGitSource),
 			},
 			fetchCommand,
 		},
@@ -146,11 +146,7 @@ func (s *session) awaitGitSource(ctx context.Context, source api.GitSource) (err
 	return s.waiter().Applied(ctx, changes)
 }
 
-func listGitSources(ctx context.Context, s *session, _ []string) error {
-	out, err := s.api.GitSources(ctx)
-	if err != nil {
-		return err
-	}
+func printGitSources(s *session, out api.GitSources) error {
 	return s.print(out.Sources, func(w io.Writer) {
 		fmt.Fprintln(w, "NAME\tSTATE\tCOMMIT\tFILES\tTEAM\tBRANCH\tURL")
 		for _, g := range out.Sources {

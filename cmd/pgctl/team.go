@@ -10,6 +10,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/api/client"
 )
 
 func teamCommand() *cli.Command {
@@ -18,7 +19,7 @@ func teamCommand() *cli.Command {
 		Subcommands: []*cli.Command{
 			{
 				Name: "list", Usage: "list who has access to each team's clusters", Flags: clientFlags(),
-				Action: clientAction("", listTeams),
+				Action: showAction((*client.Client).Teams, printTeams),
 			},
 			{
 				Name: "apply", Usage: "create or replace the PostgresTeam resources in a file",
@@ -32,20 +33,13 @@ func teamCommand() *cli.Command {
 			},
 			{
 				Name: "delete", ArgsUsage: "NAME", Usage: "delete a PostgresTeam; the people it added lose their logins",
-				Flags: clientFlags(),
-				Action: clientAction("NAME", func(ctx context.Context, s *session, args []string) error {
-					return s.printChanged(s.api.DeletePostgresTeam(ctx, args[0]))
-				}),
+				Flags: clientFlags(), Action: changeAction("NAME", (*client.Client).DeletePostgresTeam),
 			},
 		},
 	}
 }
 
-func listTeams(ctx context.Context, s *session, _ []string) error {
-	out, err := s.api.Teams(ctx)
-	if err != nil {
-		return err
-	}
+func printTeams(s *session, out api.Teams) error {
 	return s.print(out, func(w io.Writer) {
 		fmt.Fprintln(w, "TEAM\tMEMBERS\tSUPERUSERS\tPROBLEM")
 		for _, t := range out.Teams {

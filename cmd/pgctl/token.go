@@ -12,6 +12,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/pki"
 )
@@ -35,11 +36,7 @@ func tokenCommand() *cli.Command {
 			},
 			{
 				Name: "list", Usage: "list tokens", Flags: clientFlags(),
-				Action: clientAction("", func(ctx context.Context, s *session, _ []string) error {
-					out, err := s.api.Tokens(ctx)
-					if err != nil {
-						return err
-					}
+				Action: showAction((*client.Client).Tokens, func(s *session, out api.Tokens) error {
 					return s.print(out.Tokens, func(w io.Writer) {
 						fmt.Fprintln(w, "NAME\tROLE\tTEAM\tCREATED\tEXPIRES")
 						for _, t := range out.Tokens {
@@ -51,10 +48,7 @@ func tokenCommand() *cli.Command {
 			},
 			{
 				Name: "revoke", ArgsUsage: "NAME", Usage: "revoke a token immediately", Flags: clientFlags(),
-				Action: clientAction("NAME", func(ctx context.Context, s *session, args []string) error {
-					out, err := s.api.RevokeToken(ctx, args[0])
-					return s.printChanged(out, err)
-				}),
+				Action: changeAction("NAME", (*client.Client).RevokeToken),
 			},
 		},
 	}
@@ -71,8 +65,7 @@ func revokeCommand() *cli.Command {
 			if text, err := os.ReadFile(args[0]); err == nil {
 				fingerprint = pki.FingerprintPEM(text)
 			}
-			out, err := s.api.RevokeCertificate(ctx, fingerprint)
-			return s.printChanged(out, err)
+			return s.printChanged(s.api.RevokeCertificate(ctx, fingerprint))
 		}),
 	}
 }

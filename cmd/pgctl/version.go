@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"fmt"
 	"io"
 	"runtime"
@@ -11,6 +10,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/api/client"
 )
 
 // release is set by the linker: -X main.release=1.2.3.
@@ -35,11 +35,7 @@ func versionCommand() *cli.Command {
 		}, clientFlags()),
 		Action: func(c *cli.Context) error {
 			if c.Bool("daemon") {
-				return clientAction("", func(ctx context.Context, s *session, _ []string) error {
-					out, err := s.api.Version(ctx)
-					if err != nil {
-						return err
-					}
+				return showAction((*client.Client).Version, func(s *session, out api.Version) error {
 					return s.print(out, func(w io.Writer) {
 						fmt.Fprintf(w, "pgctl %s on host %s, %s\n", out.Version, out.Host, out.Go)
 					})

@@ -9,6 +9,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/api/client"
 )
 
 func vipCommand() *cli.Command {
@@ -25,31 +26,23 @@ func vipCommand() *cli.Command {
 						"pgctl vip pool add fra 10.0.1.100-10.0.1.150", "pgctl vip pool add fra6 fd00:1::100/120"),
 					Flags: clientFlags(),
 					Action: clientAction("NAME RANGE", func(ctx context.Context, s *session, args []string) error {
-						out, err := s.api.AddVirtualIPPool(ctx, api.VirtualIPPoolRequest{Name: args[0], Range: args[1]})
-						return s.printChanged(out, err)
+						return s.printChanged(s.api.AddVirtualIPPool(ctx, api.VirtualIPPoolRequest{Name: args[0], Range: args[1]}))
 					}),
 				},
 				{
 					Name: "list", Usage: "list pools; -o json includes the allocated addresses", Flags: clientFlags(),
-					Action: clientAction("", listVirtualIPPools),
+					Action: showAction((*client.Client).VirtualIPPools, printVirtualIPPools),
 				},
 				{
 					Name: "remove", ArgsUsage: "NAME", Usage: "remove a pool that no cluster uses", Flags: clientFlags(),
-					Action: clientAction("NAME", func(ctx context.Context, s *session, args []string) error {
-						out, err := s.api.RemoveVirtualIPPool(ctx, args[0])
-						return s.printChanged(out, err)
-					}),
+					Action: changeAction("NAME", (*client.Client).RemoveVirtualIPPool),
 				},
 			},
 		}},
 	}
 }
 
-func listVirtualIPPools(ctx context.Context, s *session, _ []string) error {
-	out, err := s.api.VirtualIPPools(ctx)
-	if err != nil {
-		return err
-	}
+func printVirtualIPPools(s *session, out api.VirtualIPPools) error {
 	return s.print(out.Pools, func(w io.Writer) {
 		fmt.Fprintln(w, "NAME\tRANGE\tSUBNET\tALLOCATED\tHOSTS")
 		for _, p := range out.Pools {
