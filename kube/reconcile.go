@@ -231,7 +231,7 @@ func (p *pass) undelete(ctx context.Context, name string, claim api.Claim) error
 	if err := p.confirm(ctx); err != nil {
 		return err
 	}
-	if _, err := p.api.UndeleteAs(ctx, claim, name); err != nil {
+	if _, err := p.api.Undelete(ctx, claim, name); err != nil {
 		return err
 	}
 	p.memory.progress = phaseCreating
@@ -337,7 +337,7 @@ func (p *pass) finalize(ctx context.Context) error {
 		if err := p.checkCurrent(ctx); err != nil { // the resource may already have a successor
 			return err
 		}
-		result, err := p.api.DeleteAs(ctx, api.Claim{Source: p.source}, current.Cluster.Name, keepData)
+		result, err := p.api.Delete(ctx, api.Claim{Source: p.source}, current.Cluster.Name, keepData)
 		if err != nil {
 			return err
 		}

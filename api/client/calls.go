@@ -60,13 +60,8 @@ func (c *Client) ApplyAs(
 	return call[api.ApplyResult](ctx, c, r)
 }
 
-// Delete stops a cluster and retains its data for keep.
-func (c *Client) Delete(ctx context.Context, name string, keep time.Duration) (api.ChangeResult, error) {
-	return c.DeleteAs(ctx, api.Claim{}, name, keep)
-}
-
-// DeleteAs is like Delete, on behalf of a source.
-func (c *Client) DeleteAs(
+// Delete stops a cluster on behalf of a source, and retains its data for keep.
+func (c *Client) Delete(
 	ctx context.Context, claim api.Claim, name string, keep time.Duration,
 ) (api.ChangeResult, error) {
 	query := claim.Query()
@@ -75,13 +70,8 @@ func (c *Client) DeleteAs(
 	return c.change(ctx, r)
 }
 
-// Undelete restores a deleted cluster whose data is still retained. Its source becomes model.Manual.
-func (c *Client) Undelete(ctx context.Context, name string) (api.ChangeResult, error) {
-	return c.UndeleteAs(ctx, api.Claim{}, name)
-}
-
-// UndeleteAs is like Undelete, on behalf of a source.
-func (c *Client) UndeleteAs(ctx context.Context, claim api.Claim, name string) (api.ChangeResult, error) {
+// Undelete restores a deleted cluster whose data is still retained. Its source becomes that of claim.
+func (c *Client) Undelete(ctx context.Context, claim api.Claim, name string) (api.ChangeResult, error) {
 	r := request{method: http.MethodPost, path: clusterPath(name, "/undelete"), query: claim.Query()}
 	return c.change(ctx, r)
 }
@@ -121,14 +111,9 @@ func (c *Client) Status(ctx context.Context, name string, options ReadOptions) (
 	return get[api.Status](ctx, c, clusterPath(name, "/status"), options.query())
 }
 
-// Switchover requests a switchover to an instance, or to the best standby if to is empty. It does not wait
+// Switchover requests a switchover to an instance, or to the best standby if promotion.To is empty. It does not wait
 // for completion.
-func (c *Client) Switchover(ctx context.Context, name, to string) (api.ChangeResult, error) {
-	return c.RequestSwitchover(ctx, name, api.PromotionRequest{To: to})
-}
-
-// RequestSwitchover is Switchover with all options.
-func (c *Client) RequestSwitchover(
+func (c *Client) Switchover(
 	ctx context.Context, name string, promotion api.PromotionRequest,
 ) (api.ChangeResult, error) {
 	return c.post(ctx, clusterPath(name, "/switchover"), promotion)

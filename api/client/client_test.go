@@ -74,7 +74,7 @@ func TestCalls(t *testing.T) {
 			_, err := c.Apply(ctx, "new.yaml", []byte(apitest.Manifest("new", 1)), false)
 			return err
 		},
-		"switch": func() error { _, err := c.Switchover(ctx, "shop", "shop-2"); return err },
+		"switch": func() error { _, err := c.Switchover(ctx, "shop", api.PromotionRequest{To: "shop-2"}); return err },
 		"failover": func() error {
 			_, err := c.Failover(ctx, "shop", api.PromotionRequest{To: "shop-3", AllowDataLoss: true})
 			return err
@@ -118,7 +118,7 @@ func TestAddresses(t *testing.T) {
 	config := apitest.Start(t, w.Options())
 	config.Addresses = []string{closedPort(t), config.Addresses[0]}
 	c := dial(t, config)
-	if _, err := c.Switchover(t.Context(), "shop", ""); err != nil {
+	if _, err := c.Switchover(t.Context(), "shop", api.PromotionRequest{}); err != nil {
 		t.Errorf("unsent request was not retried on the next address: %v", err)
 	}
 	if _, err := c.Cluster(t.Context(), "none", client.ReadOptions{}); model.CodeOf(err) != model.CodeNotFound {
@@ -163,7 +163,7 @@ func TestNonIdempotentRequestIsNotRetried(t *testing.T) {
 		_, _ = w.Write([]byte(`{}`))
 	}))
 	c := dial(t, client.Config{Addresses: []string{hangUp, second}, CA: filepath.Join(dir, "ca.pem")})
-	_, err := c.Switchover(t.Context(), "shop", "")
+	_, err := c.Switchover(t.Context(), "shop", api.PromotionRequest{})
 	if model.CodeOf(err) != model.CodeUnavailable || requests.Load() != 1 {
 		t.Errorf("%d requests: %v", requests.Load(), err)
 	}

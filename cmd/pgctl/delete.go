@@ -64,7 +64,7 @@ func deleteCluster(ctx context.Context, s *session, args []string) error {
 	if err := s.confirmByName(name, effect); err != nil {
 		return err
 	}
-	out, err := s.api.DeleteAs(ctx, claim, name, keep)
+	out, err := s.api.Delete(ctx, claim, name, keep)
 	return s.followChange(ctx, out, err)
 }
 
@@ -73,7 +73,7 @@ func undeleteCommand() *cli.Command {
 		Name: "undelete", ArgsUsage: "NAME", Usage: "restore a deleted cluster within its retention period",
 		Flags: slices.Concat(waitFlags(), clientFlags()), BashComplete: completeClusters,
 		Action: clientAction("NAME", func(ctx context.Context, s *session, args []string) error {
-			out, err := s.api.Undelete(ctx, args[0])
+			out, err := s.api.Undelete(ctx, api.Claim{}, args[0])
 			if err := s.printChanged(out, err); err != nil || !s.Bool("wait") {
 				return err
 			}

@@ -70,7 +70,7 @@ func (s *session) movePrimary(ctx context.Context, m rebalance.Move) error {
 	}
 	s.slowNotice = startNotice(s.App.ErrWriter, switchoverNotice)
 	defer s.slowNotice.Stop()
-	out, err := s.api.RequestSwitchover(ctx, m.Cluster, api.PromotionRequest{To: m.To.Instance, Now: s.Bool("now")})
+	out, err := s.api.Switchover(ctx, m.Cluster, api.PromotionRequest{To: m.To.Instance, Now: s.Bool("now")})
 	if err != nil {
 		return err
 	}

@@ -33,7 +33,7 @@ func switchoverCommand() *cli.Command {
 				s.slowNotice = startNotice(s.App.ErrWriter, switchoverNotice)
 				defer s.slowNotice.Stop()
 			}
-			out, err := s.api.RequestSwitchover(ctx, args[0], api.PromotionRequest{To: s.String("to"), Now: s.Bool("now")})
+			out, err := s.api.Switchover(ctx, args[0], api.PromotionRequest{To: s.String("to"), Now: s.Bool("now")})
 			return s.followChange(ctx, out, err)
 		}),
 	}

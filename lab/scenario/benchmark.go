@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strconv"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/lab/hosts"
 	"github.com/pgctl/pgctl/model"
@@ -43,7 +44,7 @@ func (env *Env) Primary(ctx context.Context) (hosts.Host, string, error) {
 
 // Switchover requests a switchover to any standby. It does not wait for completion.
 func (env *Env) Switchover(ctx context.Context) error {
-	_, err := env.api.Switchover(ctx, env.cluster, "")
+	_, err := env.api.Switchover(ctx, env.cluster, api.PromotionRequest{})
 	return err
 }
 

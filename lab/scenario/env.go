@@ -233,7 +233,7 @@ func (env *Env) deleteCluster(ctx context.Context) error {
 		return nil
 	}
 	if err := env.poll(ctx, "the cluster to be deleted", func(ctx context.Context) error {
-		_, err := env.api.Delete(ctx, env.cluster, time.Second)
+		_, err := env.api.Delete(ctx, api.Claim{}, env.cluster, time.Second)
 		if model.CodeOf(err) == model.CodeNotFound {
 			return nil
 		}

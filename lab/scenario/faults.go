@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/lab/harness"
 	"github.com/pgctl/pgctl/lab/hosts"
 	"github.com/pgctl/pgctl/model"
@@ -95,7 +96,7 @@ func (r *run) switchoverToHost(ctx context.Context, h hosts.Host) error {
 
 // switchover makes to the primary, waits for the steady phase and updates r.before.
 func (r *run) switchover(ctx context.Context, to member) error {
-	if _, err := r.api.Switchover(ctx, r.cluster, to.name); err != nil {
+	if _, err := r.api.Switchover(ctx, r.cluster, api.PromotionRequest{To: to.name}); err != nil {
 		return err
 	}
 	return r.poll(ctx, to.name+" to become primary", func(ctx context.Context) error {

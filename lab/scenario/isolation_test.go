@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/api/pgview"
 	"github.com/pgctl/pgctl/lab/hosts"
@@ -165,7 +166,7 @@ func (l tenants) create(name, more string) {
 
 func (l tenants) purge(name string) {
 	l.Helper()
-	_, err := l.api.Delete(l.Context(), name, 0)
+	_, err := l.api.Delete(l.Context(), api.Claim{}, name, 0)
 	l.must(err)
 	l.poll(name+" to be purged", func(ctx context.Context) error {
 		if _, err := l.api.Cluster(ctx, name, client.ReadOptions{}); model.CodeOf(err) != model.CodeNotFound {

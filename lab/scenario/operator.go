@@ -95,7 +95,7 @@ func pauseReplay(ctx context.Context, r *run) error {
 // reason.
 func sendInvalidRequests(ctx context.Context, r *run) error {
 	past := time.Now().Add(-time.Hour)
-	_, unknown := r.api.Switchover(ctx, r.cluster, "unknown")
+	_, unknown := r.api.Switchover(ctx, r.cluster, api.PromotionRequest{To: "unknown"})
 	_, healthy := r.api.Failover(ctx, r.cluster, api.PromotionRequest{To: r.before.standbys()[0].name})
 	_, late := r.api.RequestMaintenance(ctx, r.cluster, api.MaintenanceRequest{
 		Action: api.MaintenanceSwitchover, At: &past,

@@ -149,7 +149,7 @@ func killDaemonsInPause(ctx context.Context, r *run) error {
 // retrySwitchover requests a switchover until it is accepted. It is refused while a daemon restarts.
 func (r *run) retrySwitchover(ctx context.Context) error {
 	return harness.Poll(ctx, waitTimeout, "a switchover", func(ctx context.Context) error {
-		_, err := r.api.Switchover(ctx, r.cluster, "")
+		_, err := r.api.Switchover(ctx, r.cluster, api.PromotionRequest{})
 		return err
 	})
 }

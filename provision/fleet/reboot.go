@@ -165,7 +165,7 @@ func (f *fleet) reboot(ctx context.Context, t *target, before []api.ClusterStatu
 		hasWindow := slices.ContainsFunc(before, func(c api.ClusterStatus) bool {
 			return c.Name == cluster && c.Maintenance != nil
 		})
-		out, err := f.api.RequestSwitchover(ctx, cluster, api.PromotionRequest{Now: hasWindow})
+		out, err := f.api.Switchover(ctx, cluster, api.PromotionRequest{Now: hasWindow})
 		if err == nil {
 			_, err = f.recoveryWaiter().Operation(ctx, out.Operation)
 		}

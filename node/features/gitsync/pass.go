@@ -106,7 +106,7 @@ func (p *pass) prune(ctx context.Context, orphans []model.GitOrphan, status *mod
 		if o.State == model.GitPending && p.writes != nil {
 			err := p.write(ctx, func(ctx context.Context) (err error) {
 				if o.Kind == kindCluster {
-					_, err = p.api.DeleteAs(ctx, api.Claim{Source: p.claim().Source}, o.Name, keepPruned)
+					_, err = p.api.Delete(ctx, api.Claim{Source: p.claim().Source}, o.Name, keepPruned)
 				} else if _, err = p.api.DeletePostgresTeam(ctx, o.Name); err == nil {
 					status.Teams = slices.DeleteFunc(status.Teams, func(name string) bool { return name == o.Name })
 				}
@@ -252,7 +252,7 @@ func (p *pass) planCluster(ctx context.Context, name, path string, text []byte) 
 		apply := s.do
 		s.description += " is deleted"
 		s.do = func(ctx context.Context) error {
-			if _, err := p.api.UndeleteAs(ctx, api.Claim{Source: current.Source}, name); err != nil {
+			if _, err := p.api.Undelete(ctx, api.Claim{Source: current.Source}, name); err != nil {
 				return err
 			}
 			return apply(ctx)
