@@ -258,12 +258,7 @@ func (s *Store) deliverResults() {
 			}
 		}
 	}
-	for { // shutting down: fail the units that were never proposed
-		select {
-		case p := <-s.waiting:
-			p.done(0, errNotLeader)
-		default:
-			return
-		}
+	for len(s.waiting) > 0 { // shutting down: fail the units that were never proposed
+		(<-s.waiting).done(0, errNotLeader)
 	}
 }

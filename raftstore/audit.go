@@ -19,8 +19,6 @@ type RecordAuditEntry struct {
 	AuditEntry model.AuditEntry `json:"entry"`
 }
 
-func (RecordAuditEntry) kind() string { return "audit.record" }
-
 func (c RecordAuditEntry) check() error {
 	e := c.AuditEntry
 	for _, text := range []string{e.Caller.Name, e.From, e.Request, e.Detail, e.Outcome} {
@@ -36,13 +34,7 @@ func (c RecordAuditEntry) apply(t *tx) error {
 	t.seq++
 	next.Index, next.Seq, next.At = t.index, t.seq, t.at
 	t.put(auditEntriesTable, &next)
-	if t.derived.auditEntries <= maxAuditEntries {
-		return nil
-	}
-	for oldest := range rows[model.AuditEntry](t.txn, auditEntriesTable, "id_prefix", "") {
-		t.drop(auditEntriesTable, oldest)
-		break
-	}
+	t.trim(auditEntriesTable, t.derived.auditEntries-maxAuditEntries, "id_prefix", "")
 	return nil
 }
 

@@ -19,6 +19,12 @@ type hostCommand interface {
 	allowedFor(state *State, host string) bool
 }
 
+// isAssigned reports whether an instance belongs to cluster and is on host.
+func (s *State) isAssigned(cluster, instance, host string) bool {
+	i, ok := s.Instance(instance)
+	return ok && i.Host == host && i.Cluster == cluster
+}
+
 // authorize returns an error unless an agent named host may propose every command of unit.
 func authorize(state *State, host string, unit []byte) error {
 	if err := checkSupported(unit); err != nil {
@@ -32,7 +38,7 @@ func authorize(state *State, host string, unit []byte) error {
 		if own, ok := c.(hostCommand); !ok || !own.allowedFor(state, host) {
 			return model.Errorf(model.CodeUnauthorized,
 				"command %s was refused: %s is not a Raft server and may act only on itself and its instances",
-				c.kind(), host).WithHint("send the request to one of the hosts listed by pgctl servers")
+				kindOf(c), host).WithHint("send the request to one of the hosts listed by pgctl servers")
 		}
 	}
 	return nil

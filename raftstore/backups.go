@@ -9,8 +9,6 @@ type SetBackups struct {
 	State   model.BackupState `json:"state"`
 }
 
-func (SetBackups) kind() string { return "backups.set" }
-
 func (c SetBackups) check() error { return checkName("cluster", c.Cluster, maxClusterName) }
 
 // allowedFor admits the cluster's hosts, which can write to its repository anyway.

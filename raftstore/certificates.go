@@ -1,7 +1,9 @@
 package raftstore
 
 import (
+	"cmp"
 	"encoding/hex"
+	"slices"
 
 	"github.com/pgctl/pgctl/model"
 )
@@ -19,8 +21,6 @@ var caTable = newTable("ca", func(*CA) string { return "hosts" })
 type SetCA struct {
 	CA CA `json:"ca"`
 }
-
-func (SetCA) kind() string { return "ca.set" }
 
 func (c SetCA) check() error {
 	if min(len(c.CA.Key), len(c.CA.Certificate)) == 0 || max(len(c.CA.Key), len(c.CA.Certificate)) > maxSecret {
@@ -70,13 +70,8 @@ type RecordCertificate struct {
 	Renewed     bool   `json:"renewed,omitempty"`
 }
 
-func (RecordCertificate) kind() string { return "certificate.record" }
-
 func (c RecordCertificate) check() error {
-	if err := checkName("host", c.Host, maxHostName); err != nil {
-		return err
-	}
-	return checkFingerprint(c.Fingerprint)
+	return cmp.Or(checkName("host", c.Host, maxHostName), checkFingerprint(c.Fingerprint))
 }
 
 func (c RecordCertificate) apply(t *tx) error {
@@ -96,17 +91,12 @@ func (c RecordCertificate) apply(t *tx) error {
 
 // revokeHostCertificates revokes the host's certificates that were recorded before the given index.
 func (t *tx) revokeHostCertificates(host string, before uint64) {
-	var found []*Certificate
-	for c := range rows[Certificate](t.txn, certificatesTable, "host", host) {
+	for _, c := range slices.Collect(values(rows[Certificate](t.txn, certificatesTable, "host", host))) {
 		if !c.Revoked && c.Since < before {
-			found = append(found, c)
+			c.Revoked = true
+			t.put(certificatesTable, &c)
+			t.touch(CertificatesTopic)
 		}
-	}
-	for _, c := range found {
-		next := *c
-		next.Revoked = true
-		t.put(certificatesTable, &next)
-		t.touch(CertificatesTopic)
 	}
 }
 
@@ -114,8 +104,6 @@ func (t *tx) revokeHostCertificates(host string, before uint64) {
 type RevokeCertificate struct {
 	Fingerprint string `json:"fingerprint"`
 }
-
-func (RevokeCertificate) kind() string { return "certificate.revoke" }
 
 func (c RevokeCertificate) check() error { return checkFingerprint(c.Fingerprint) }
 

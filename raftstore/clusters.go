@@ -31,8 +31,6 @@ type PutCluster struct {
 	TakeOver bool `json:"takeOver,omitempty"` // allow Cluster.Source to differ from that of the stored cluster
 }
 
-func (PutCluster) kind() string { return "cluster.put" }
-
 func (c PutCluster) check() error {
 	if err := checkName("name", c.Cluster.Name, maxClusterName); err != nil {
 		return err
@@ -53,17 +51,12 @@ func (c PutCluster) check() error {
 
 func (c PutCluster) apply(t *tx) error {
 	next := c.Cluster
-	old := find[model.Cluster](t, clustersTable, next.Name)
-	revision := uint64(0)
-	if old != nil {
-		revision = old.Revision
-	}
-	if err := expectRevision("cluster "+next.Name, c.Expect, revision); err != nil {
+	old := cmp.Or(find[model.Cluster](t, clustersTable, next.Name), &model.Cluster{Source: next.Source})
+	if err := expectRevision("cluster "+next.Name, c.Expect, old.Revision); err != nil {
 		return err
 	}
 	next.Revision, next.Deleted, next.Rollback = t.index, nil, nil
-	if old == nil {
-		old = &model.Cluster{Source: next.Source}
+	if old.Revision == 0 {
 		t.forgetOperations(next.Name)
 	}
 	if err := old.CheckSource(next.Source, c.TakeOver); err != nil {
@@ -94,9 +87,7 @@ func (c PutCluster) apply(t *tx) error {
 	}
 	keepBackups(old, &next)
 	next.VirtualIPs, next.VirtualIPError = old.VirtualIPs, old.VirtualIPError
-	t.put(clustersTable, &next)
-	t.touch(ClustersTopic)
-	t.touchCluster(next.Name)
+	t.putCluster(&next)
 	return cmp.Or(t.recordDeclared(old, &next), PutSecrets{Secrets: c.Secrets}.apply(t))
 }
 
@@ -145,8 +136,6 @@ type DeleteCluster struct {
 	TakeOver bool         `json:"takeOver,omitempty"` // the cluster passes to Source
 }
 
-func (DeleteCluster) kind() string { return "cluster.delete" }
-
 func (c DeleteCluster) check() error {
 	if c.Keep < 0 {
 		return model.Errorf(model.CodeInvalid, "retention period %v is negative", c.Keep).At("keep")
@@ -155,11 +144,8 @@ func (c DeleteCluster) check() error {
 }
 
 func (c DeleteCluster) apply(t *tx) error {
-	old, err := findCluster(t, c.Name)
+	old, err := findClusterAt(t, c.Name, c.Expect)
 	if err != nil {
-		return err
-	}
-	if err := expectRevision("cluster "+c.Name, c.Expect, old.Revision); err != nil {
 		return err
 	}
 	if err := old.CheckSource(c.Source, c.TakeOver); err != nil {
@@ -174,7 +160,7 @@ func (c DeleteCluster) apply(t *tx) error {
 	}
 	next.Revision, next.Deleted, next.Source = t.index, &deleted, c.Source
 	next.Restore = nil
-	t.dropRollouts(c.Name)
+	t.dropPrefix(rolloutsTable, c.Name+"\x00")
 	t.putCluster(&next)
 	if t.changeOperations(c.Name, model.OpDelete, func(op model.Operation) (model.Operation, bool) { return op, true }) {
 		return nil
@@ -189,8 +175,6 @@ type AgeCluster struct {
 	Expect uint64        `json:"expect"` // revision
 }
 
-func (AgeCluster) kind() string { return "cluster.age" }
-
 func (c AgeCluster) check() error {
 	if c.By <= 0 {
 		return model.Errorf(model.CodeInvalid, "elapsed time %v is not positive", c.By).At("by")
@@ -199,10 +183,7 @@ func (c AgeCluster) check() error {
 }
 
 func (c AgeCluster) apply(t *tx) error {
-	old, err := findCluster(t, c.Name)
-	if err == nil {
-		err = expectRevision("cluster "+c.Name, &c.Expect, old.Revision)
-	}
+	old, err := findClusterAt(t, c.Name, &c.Expect)
 	if err == nil && old.Deleted == nil {
 		err = model.Errorf(model.CodeRefused, "cluster %s is not deleted", c.Name)
 	}
@@ -230,8 +211,6 @@ type UndeleteCluster struct {
 	TakeOver bool         `json:"takeOver,omitempty"`
 	Briefly  bool         `json:"briefly,omitempty"` // a DeleteCluster follows, so an ongoing deletion continues
 }
-
-func (UndeleteCluster) kind() string { return "cluster.undelete" }
 
 func (c UndeleteCluster) check() error {
 	return cmp.Or(checkName("name", c.Name, maxClusterName), c.Source.Check())
@@ -265,8 +244,6 @@ type PurgeCluster struct {
 	Name string `json:"name"`
 }
 
-func (PurgeCluster) kind() string { return "cluster.purge" }
-
 func (c PurgeCluster) check() error { return checkName("name", c.Name, maxClusterName) }
 
 func (c PurgeCluster) apply(t *tx) error {
@@ -281,14 +258,8 @@ func (c PurgeCluster) apply(t *tx) error {
 	t.drop(clustersTable, old)
 	t.markPurged(old)
 	t.purgeOperations(c.Name)
-	if l := find[model.Leadership](t, leadershipsTable, c.Name); l != nil {
-		t.drop(leadershipsTable, l)
-	}
-	for i := range rows[model.Instance](t.txn, instancesTable, "id_prefix", c.Name+"\x00") {
-		t.drop(instancesTable, i)
-	}
-	for s := range rows[model.Secret](t.txn, secretsTable, "id_prefix", c.Name+"\x00") {
-		t.drop(secretsTable, s)
+	for _, tb := range []*table{leadershipsTable, instancesTable, secretsTable} {
+		t.dropPrefix(tb, c.Name+"\x00")
 	}
 	t.touch(ClustersTopic)
 	t.forget(ClusterTopic(c.Name))
@@ -300,4 +271,13 @@ func findCluster(t *tx, name string) (*model.Cluster, error) {
 		return c, nil
 	}
 	return nil, model.Errorf(model.CodeNotFound, "cluster %s does not exist", name)
+}
+
+// findClusterAt is findCluster, followed by expectRevision.
+func findClusterAt(t *tx, name string, expect *uint64) (*model.Cluster, error) {
+	c, err := findCluster(t, name)
+	if err != nil {
+		return nil, err
+	}
+	return c, expectRevision("cluster "+name, expect, c.Revision)
 }

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
+	"reflect"
 	"time"
 
 	"github.com/pgctl/pgctl/model"
@@ -35,71 +36,90 @@ type unpacker interface {
 // Command is a change to the replicated state. Only types in this package implement it. Only servers
 // may propose one, unless it also implements hostCommand.
 type Command interface {
-	kind() string    // stable name on the wire
 	check() error    // validation that does not depend on the state
 	apply(*tx) error // must be deterministic
 }
 
-// kinds maps wire names to constructors of empty commands.
-var kinds = map[string]func() Command{
-	"cluster.put":        func() Command { return new(PutCluster) },
-	"cluster.delete":     func() Command { return new(DeleteCluster) },
-	"cluster.age":        func() Command { return new(AgeCluster) },
-	"cluster.rollback":   func() Command { return new(RollBackParameters) },
-	"cluster.undelete":   func() Command { return new(UndeleteCluster) },
-	"cluster.purge":      func() Command { return new(PurgeCluster) },
-	"cluster.restore":    func() Command { return new(SetRestore) },
-	"cluster.replace":    func() Command { return new(ReplaceData) },
-	"cluster.cutover":    func() Command { return new(CutOver) },
-	"cluster.discard":    func() Command { return new(DiscardData) },
-	"upgrade.set":        func() Command { return new(SetUpgrade) },
-	"backups.set":        func() Command { return new(SetBackups) },
-	"host.put":           func() Command { return new(PutHost) },
-	"host.timeout":       func() Command { return new(SetDetectionTimeout) },
-	"host.drain":         func() Command { return new(DrainHost) },
-	"host.remove":        func() Command { return new(RemoveHost) },
-	"leadership.set":     func() Command { return new(SetLeadership) },
-	"instances.set":      func() Command { return new(SetInstances) },
-	"secrets.put":        func() Command { return new(PutSecrets) },
-	"secrets.delete":     func() Command { return new(DeleteSecrets) },
-	"setting.put":        func() Command { return new(PutSetting) },
-	"events.record":      func() Command { return new(RecordEvents) },
-	"audit.record":       func() Command { return new(RecordAuditEntry) },
-	"ca.set":             func() Command { return new(SetCA) },
-	"certificate.record": func() Command { return new(RecordCertificate) },
-	"certificate.revoke": func() Command { return new(RevokeCertificate) },
-	"keyring.rotate":     func() Command { return new(RotateKeys) },
-	"keyring.advance":    func() Command { return new(AdvanceKeyRotation) },
-	"token.create":       func() Command { return new(CreateToken) },
-	"token.revoke":       func() Command { return new(RevokeToken) },
-	"vip-pool.add":       func() Command { return new(AddVirtualIPPool) },
-	"vip-pool.remove":    func() Command { return new(RemoveVirtualIPPool) },
-	"vips.set":           func() Command { return new(SetVirtualIPs) },
+// kinds lists all commands by their stable names on the wire.
+var kinds = map[string]Command{
+	"cluster.put":        PutCluster{},
+	"cluster.delete":     DeleteCluster{},
+	"cluster.age":        AgeCluster{},
+	"cluster.rollback":   RollBackParameters{},
+	"cluster.undelete":   UndeleteCluster{},
+	"cluster.purge":      PurgeCluster{},
+	"cluster.restore":    SetRestore{},
+	"cluster.replace":    ReplaceData{},
+	"cluster.cutover":    CutOver{},
+	"cluster.discard":    DiscardData{},
+	"upgrade.set":        SetUpgrade{},
+	"backups.set":        SetBackups{},
+	"host.put":           PutHost{},
+	"host.timeout":       SetDetectionTimeout{},
+	"host.drain":         DrainHost{},
+	"host.remove":        RemoveHost{},
+	"leadership.set":     SetLeadership{},
+	"instances.set":      SetInstances{},
+	"secrets.put":        PutSecrets{},
+	"secrets.delete":     DeleteSecrets{},
+	"setting.put":        PutSetting{},
+	"events.record":      RecordEvents{},
+	"audit.record":       RecordAuditEntry{},
+	"ca.set":             SetCA{},
+	"certificate.record": RecordCertificate{},
+	"certificate.revoke": RevokeCertificate{},
+	"keyring.rotate":     RotateKeys{},
+	"keyring.advance":    AdvanceKeyRotation{},
+	"token.create":       CreateToken{},
+	"token.revoke":       RevokeToken{},
+	"vip-pool.add":       AddVirtualIPPool{},
+	"vip-pool.remove":    RemoveVirtualIPPool{},
+	"vips.set":           SetVirtualIPs{},
 
-	"volumes.report": func() Command { return new(ReportVolumes) },
+	"volumes.report": ReportVolumes{},
 
-	"named-secret.put":    func() Command { return new(PutNamedSecret) },
-	"named-secret.delete": func() Command { return new(DeleteNamedSecret) },
+	"named-secret.put":    PutNamedSecret{},
+	"named-secret.delete": DeleteNamedSecret{},
 
-	"team.put":             func() Command { return new(PutTeam) },
-	"team.delete":          func() Command { return new(DeleteTeam) },
-	"postgres-team.put":    func() Command { return new(PutPostgresTeam) },
-	"postgres-team.delete": func() Command { return new(DeletePostgresTeam) },
+	"team.put":             PutTeam{},
+	"team.delete":          DeleteTeam{},
+	"postgres-team.put":    PutPostgresTeam{},
+	"postgres-team.delete": DeletePostgresTeam{},
 
-	"git-sync.put":    func() Command { return new(PutGitSync) },
-	"git-sync.status": func() Command { return new(SetGitStatus) },
-	"git-sync.delete": func() Command { return new(DeleteGitSync) },
+	"git-sync.put":    PutGitSync{},
+	"git-sync.status": SetGitStatus{},
+	"git-sync.delete": DeleteGitSync{},
 
-	"operation.start":  func() Command { return new(StartOperation) },
-	"operation.cancel": func() Command { return new(CancelOperation) },
-	"operation.update": func() Command { return new(UpdateOperation) },
+	"operation.start":  StartOperation{},
+	"operation.cancel": CancelOperation{},
+	"operation.update": UpdateOperation{},
 
-	"rollout.put": func() Command { return new(PutRollout) },
-	"rollout.end": func() Command { return new(EndRollout) },
+	"rollout.put": PutRollout{},
+	"rollout.end": EndRollout{},
 
-	"restore.begin":  func() Command { return new(restoreBegin) },
-	"restore.chunk":  func() Command { return new(restoreChunk) },
-	"restore.commit": func() Command { return new(restoreCommit) },
+	"restore.begin":  restoreBegin{},
+	"restore.chunk":  restoreChunk{},
+	"restore.commit": restoreCommit{},
+}
+
+// kindNames is the inverse of kinds.
+var kindNames = func() map[reflect.Type]string {
+	names := map[reflect.Type]string{}
+	for kind, c := range kinds {
+		names[reflect.TypeOf(c)] = kind
+	}
+	return names
+}()
+
+// kindOf returns the wire name of a command or of a pointer to one. It is empty if kinds lacks the command.
+func kindOf(c Command) string { return kindNames[reflect.Indirect(reflect.ValueOf(c)).Type()] }
+
+// newCommand returns a pointer to an empty command of a kind, or nil if that is unknown.
+func newCommand(kind string) Command {
+	if c, known := kinds[kind]; known {
+		return reflect.New(reflect.TypeOf(c)).Interface().(Command)
+	}
+	return nil
 }
 
 // encodeUnit validates and encodes the commands of one Apply call: version, time and count, followed by the
@@ -116,14 +136,18 @@ func encodeUnit(at time.Time, cmds []Command) ([]byte, error) {
 		if err := c.check(); err != nil {
 			return nil, err
 		}
-		unit = appendBytes(unit, c.kind())
+		kind := kindOf(c)
+		if kind == "" {
+			return nil, model.Errorf(model.CodeInternal, "command %T is not listed in kinds", c)
+		}
+		unit = appendBytes(unit, kind)
 		if p, ok := c.(packer); ok {
 			unit = appendBytes(append(unit, bodyPacked), p.pack(make([]byte, 0, 512)))
 			continue
 		}
 		body, err := json.Marshal(c)
 		if err != nil {
-			return nil, model.Errorf(model.CodeInvalid, "cannot encode command %s: %v", c.kind(), err)
+			return nil, model.Errorf(model.CodeInvalid, "cannot encode command %s: %v", kind, err)
 		}
 		unit = appendBytes(append(unit, bodyJSON), body)
 	}
@@ -178,14 +202,13 @@ func checkSupported(unit []byte) error {
 	_ = r.varint()
 	for n := r.uvarint(); n > 0 && r.err == nil; n-- {
 		kind, encoding, body := string(r.bytes()), r.byte(), r.bytes()
-		newCommand, known := kinds[kind]
-		if r.err == nil && (!known || encoding > bodyPacked) {
+		if r.err == nil && (kinds[kind] == nil || encoding > bodyPacked) {
 			return newerVersionError("version %d of command %.40q", encoding, kind)
 		}
 		if r.err != nil || encoding != bodyJSON {
 			continue
 		}
-		if err := unmarshalStrict(body, newCommand()); model.CodeOf(err) == model.CodeUnavailable {
+		if err := unmarshalStrict(body, newCommand(kind)); model.CodeOf(err) == model.CodeUnavailable {
 			return err
 		}
 	}
@@ -198,17 +221,13 @@ func newerVersionError(format string, args ...any) error {
 }
 
 func decodeCommand(kind string, version byte, body []byte) (Command, error) {
-	var c Command
+	c := newCommand(kind)
 	var err error
-	newCommand, known := kinds[kind]
-	if known {
-		c = newCommand()
-	}
 	if u, packs := c.(unpacker); packs && version == bodyPacked {
 		r := wireReader{data: body}
 		u.unpack(&r)
 		err = r.end()
-	} else if known && version == bodyJSON {
+	} else if c != nil && version == bodyJSON {
 		err = json.Unmarshal(body, c)
 	} else {
 		return nil, model.Errorf(model.CodeInvalid, "unsupported version %d of command %.40q", version, kind).

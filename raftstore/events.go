@@ -27,8 +27,6 @@ type RecordEvents struct {
 	Events []model.Event `json:"events"`
 }
 
-func (RecordEvents) kind() string { return "events.record" }
-
 func (c RecordEvents) check() error {
 	for _, e := range c.Events {
 		if e.Cluster != "" {
@@ -68,22 +66,9 @@ func (c RecordEvents) apply(t *tx) error {
 		t.touch(EventsTopic)
 		if e.Cluster != "" {
 			t.touch(ClusterTopic(e.Cluster))
-			t.trimEvents(t.derived.events[e.Cluster]-maxClusterEvents, "cluster_prefix", e.Cluster+"\x00")
+			t.trim(eventsTable, t.derived.events[e.Cluster]-maxClusterEvents, "cluster_prefix", e.Cluster+"\x00")
 		}
-		t.trimEvents(t.derived.totalEvents-maxEvents, "id_prefix", "")
+		t.trim(eventsTable, t.derived.totalEvents-maxEvents, "id_prefix", "")
 	}
 	return nil
-}
-
-// trimEvents drops the n oldest events that match key in the given index.
-func (t *tx) trimEvents(n int, index, key string) {
-	if n <= 0 {
-		return
-	}
-	for e := range rows[model.Event](t.txn, eventsTable, index, key) {
-		t.drop(eventsTable, e)
-		if n--; n == 0 {
-			return
-		}
-	}
 }

@@ -14,6 +14,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -42,9 +43,6 @@ func Follow(c FollowConfig) (*Store, error) {
 	}
 	if c.Addresses == nil {
 		return nil, model.Errorf(model.CodeInvalid, "an agent requires server addresses").At("addresses")
-	}
-	if c.Log == nil {
-		c.Log = slog.New(slog.DiscardHandler)
 	}
 	generations, err := openGenerationStore(c.GenerationFile)
 	if err != nil {
@@ -75,10 +73,7 @@ func (s *Store) followServers() {
 			}
 			lost = address
 		}
-		select {
-		case <-s.ctx.Done():
-		case <-time.After(200*time.Millisecond + rand.N(300*time.Millisecond)):
-		}
+		_ = clock.Sleep(s.ctx, 200*time.Millisecond+rand.N(300*time.Millisecond)) // the loop ends with s.ctx
 	}
 }
 

@@ -64,10 +64,7 @@ func (f *framer) put(id uint64, op byte, payload []byte) bool {
 	f.buffer = binary.BigEndian.AppendUint64(f.buffer, id)
 	f.buffer = append(append(f.buffer, op), payload...)
 	f.mu.Unlock()
-	select {
-	case f.ready <- struct{}{}:
-	default:
-	}
+	offer(f.ready, struct{}{})
 	return true
 }
 

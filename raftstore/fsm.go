@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -107,9 +108,7 @@ func (f *fsm) haltIfUnsupported(entry []byte, units [][]byte) bool {
 		f.haltErr = newerVersionError("entry format version %d", entry[0])
 	}
 	for _, unit := range units {
-		if f.haltErr == nil {
-			f.haltErr = checkSupported(unit)
-		}
+		f.haltErr = cmp.Or(f.haltErr, checkSupported(unit))
 	}
 	if f.haltErr != nil {
 		f.stop(f.haltErr)
@@ -270,9 +269,6 @@ func (r *changeBuffer) after(index uint64) ([]*delta, bool) {
 
 // asModelError converts the result of a unit to a *model.Error.
 func asModelError(err error) *model.Error {
-	if err == nil {
-		return nil
-	}
 	if e, ok := err.(*model.Error); ok {
 		return e
 	}

@@ -29,15 +29,13 @@ type PutGitSync struct {
 	Expect uint64          `json:"expect"` // revision; 0: must not exist
 }
 
-func (PutGitSync) kind() string { return "git-sync.put" }
-
 func (c PutGitSync) check() error { return checkName("name", c.Config.Name, maxClusterName) }
 
 func (c PutGitSync) apply(t *tx) error {
 	next := model.GitSync{Status: model.GitStatus{State: model.GitPending}}
 	if old := find[model.GitSync](t, gitSyncsTable, c.Config.Name); old != nil {
 		next = *old
-	} else if len(slices.Collect(rows[model.GitSync](t.txn, gitSyncsTable, "id_prefix", ""))) >= maxGitSyncs {
+	} else if count(t.txn, gitSyncsTable, "") >= maxGitSyncs {
 		return model.Errorf(model.CodeRefused, "limit of %d git sources reached", maxGitSyncs)
 	}
 	if err := expectRevision("git source "+c.Config.Name, &c.Expect, next.Revision); err != nil {
@@ -55,8 +53,6 @@ type SetGitStatus struct {
 	Name   string          `json:"name"`
 	Status model.GitStatus `json:"status"`
 }
-
-func (SetGitStatus) kind() string { return "git-sync.status" }
 
 func (c SetGitStatus) check() error { return checkName("name", c.Name, maxClusterName) }
 
@@ -82,8 +78,6 @@ type DeleteGitSync struct {
 	Name   string `json:"name"`
 	Expect uint64 `json:"expect"` // revision
 }
-
-func (DeleteGitSync) kind() string { return "git-sync.delete" }
 
 func (c DeleteGitSync) check() error { return checkName("name", c.Name, maxClusterName) }
 

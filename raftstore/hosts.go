@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/pgctl/pgctl/model"
@@ -14,8 +15,6 @@ var hostsTable = newTable("hosts", func(h *model.Host) string { return h.Name })
 type PutHost struct {
 	Host model.Host `json:"host"`
 }
-
-func (PutHost) kind() string { return "host.put" }
 
 func (c PutHost) check() error { return checkName("name", c.Host.Name, maxHostName) }
 
@@ -42,16 +41,11 @@ type SetDetectionTimeout struct {
 	Events  []model.Event `json:"events,omitempty"`
 }
 
-func (SetDetectionTimeout) kind() string { return "host.timeout" }
-
 func (c SetDetectionTimeout) check() error {
 	if c.Timeout < 0 {
 		return model.Errorf(model.CodeInvalid, "detection timeout %s is negative", c.Timeout).At("timeout")
 	}
-	if err := checkName("name", c.Name, maxHostName); err != nil {
-		return err
-	}
-	return RecordEvents{c.Events}.check()
+	return cmp.Or(checkName("name", c.Name, maxHostName), RecordEvents{c.Events}.check())
 }
 
 func (c SetDetectionTimeout) apply(t *tx) error {
@@ -71,8 +65,6 @@ type DrainHost struct {
 	Name    string `json:"name"`
 	Drained bool   `json:"drained"`
 }
-
-func (DrainHost) kind() string { return "host.drain" }
 
 func (c DrainHost) check() error { return checkName("name", c.Name, maxHostName) }
 
@@ -104,8 +96,6 @@ func (c DrainHost) apply(t *tx) error {
 type RemoveHost struct {
 	Name string `json:"name"`
 }
-
-func (RemoveHost) kind() string { return "host.remove" }
 
 func (c RemoveHost) check() error { return checkName("name", c.Name, maxHostName) }
 

@@ -16,16 +16,11 @@ type SetRestore struct {
 	Restore *model.PendingRestore `json:"restore,omitempty"` // nil cancels
 }
 
-func (SetRestore) kind() string { return "cluster.restore" }
-
 func (c SetRestore) check() error { return checkName("cluster", c.Cluster, maxClusterName) }
 
 func (c SetRestore) apply(t *tx) error {
-	old, err := findCluster(t, c.Cluster)
+	old, err := findClusterAt(t, c.Cluster, &c.Expect)
 	if err != nil {
-		return err
-	}
-	if err := expectRevision("cluster "+c.Cluster, &c.Expect, old.Revision); err != nil {
 		return err
 	}
 	if old.Deleted != nil || c.Restore != nil && c.Restore.Origin == nil && len(old.Replaced) == 0 {
@@ -60,8 +55,6 @@ type ReplaceData struct {
 	// Incarnations has a new incarnation for each instance, by name. An undo ignores it.
 	Incarnations map[string]model.Incarnation `json:"incarnations,omitempty"`
 }
-
-func (ReplaceData) kind() string { return "cluster.replace" }
 
 func (c ReplaceData) check() error { return checkName("cluster", c.Cluster, maxClusterName) }
 

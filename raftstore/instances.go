@@ -24,8 +24,6 @@ type SetInstances struct {
 	Remove  []string         `json:"remove,omitempty"` // names
 }
 
-func (SetInstances) kind() string { return "instances.set" }
-
 func (c SetInstances) check() error {
 	if err := checkName("cluster", c.Cluster, maxClusterName); err != nil {
 		return err

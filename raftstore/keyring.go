@@ -63,8 +63,6 @@ type RotateKeys struct {
 	Sealed []byte `json:"sealed"`
 }
 
-func (RotateKeys) kind() string { return "keyring.rotate" }
-
 func (c RotateKeys) check() error {
 	if len(c.Sealed) == 0 || len(c.Sealed) > maxSecret {
 		return model.Errorf(model.CodeInvalid, "a key must have 1 to %d bytes, not %d", maxSecret, len(c.Sealed)).
@@ -86,8 +84,6 @@ func (c RotateKeys) apply(t *tx) error {
 type AdvanceKeyRotation struct {
 	Step uint64 `json:"step"`
 }
-
-func (AdvanceKeyRotation) kind() string { return "keyring.advance" }
 
 func (AdvanceKeyRotation) check() error { return nil }
 

@@ -42,10 +42,7 @@ func (d *rttTracker) observe(address string, conn net.Conn) {
 	}
 	d.mu.Unlock()
 	if d.longest() != before {
-		select {
-		case d.changed <- struct{}{}:
-		default: // a notification is already pending
-		}
+		offer(d.changed, struct{}{})
 	}
 }
 

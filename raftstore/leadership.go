@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/pgctl/pgctl/model"
@@ -30,16 +31,8 @@ type SetLeadership struct {
 	Events []model.Event         `json:"events,omitempty"` // recorded atomically with the change
 }
 
-func (SetLeadership) kind() string { return "leadership.set" }
-
 func (c SetLeadership) check() error {
-	if err := checkName("cluster", c.Next.Cluster, maxClusterName); err != nil {
-		return err
-	}
-	if err := c.Next.Check(); err != nil {
-		return err
-	}
-	return RecordEvents{c.Events}.check()
+	return cmp.Or(checkName("cluster", c.Next.Cluster, maxClusterName), c.Next.Check(), RecordEvents{c.Events}.check())
 }
 
 func (c SetLeadership) apply(t *tx) error {

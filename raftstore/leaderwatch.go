@@ -36,3 +36,11 @@ func (b *broadcast) notify() {
 		b.pending = nil
 	}
 }
+
+// offer sends v unless the buffer of c is full, which means that its receiver has a notification pending.
+func offer[T any](c chan<- T, v T) {
+	select {
+	case c <- v:
+	default:
+	}
+}

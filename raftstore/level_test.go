@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"io"
+	"reflect"
 	"strings"
 	"testing"
 
@@ -90,7 +91,7 @@ func TestNewerSnapshotStopsServer(t *testing.T) {
 	m.must(putCluster("shop"))
 	var stopped error
 	m.stop = func(err error) { stopped = err }
-	kinds["cluster.strange"] = func() Command { return new(unsupportedCommand) }
+	kinds["cluster.strange"], kindNames[reflect.TypeFor[unsupportedCommand]()] = unsupportedCommand{}, "cluster.strange"
 	defer delete(kinds, "cluster.strange")
 	unit, err := encodeUnit(testTime, []Command{putCluster("bank"), unsupportedCommand{}})
 	must(t, err)
@@ -105,6 +106,5 @@ func TestNewerSnapshotStopsServer(t *testing.T) {
 // unsupportedCommand fails as if it had read data from a newer version.
 type unsupportedCommand struct{}
 
-func (unsupportedCommand) kind() string    { return "cluster.strange" }
 func (unsupportedCommand) check() error    { return nil }
 func (unsupportedCommand) apply(*tx) error { return newerVersionError("field %s", "walls") }

@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"cmp"
 	"encoding/json"
 	"maps"
 	"slices"
@@ -42,12 +43,10 @@ func checkLimits(txn *memdb.Txn, next *model.Cluster, earlier ...model.Cluster) 
 	if limits.Instances == nil && limits.Storage == "" {
 		return nil
 	}
-	count := func(u *model.Usage, c *model.Cluster) {
+	add := func(u *model.Usage, c *model.Cluster) {
 		n := c.Spec.Instances
 		if n == 0 { // a stopped cluster keeps its data
-			for range rows[model.Instance](txn, instancesTable, "id_prefix", c.Name+"\x00") {
-				n++
-			}
+			n = count(txn, instancesTable, c.Name+"\x00")
 		}
 		u.Add(n, c)
 	}
@@ -64,20 +63,17 @@ func checkLimits(txn *memdb.Txn, next *model.Cluster, earlier ...model.Cluster) 
 		if c.Team != next.Team {
 			continue
 		}
-		if count(&before, c); c.Name != next.Name {
-			count(&after, c)
+		if add(&before, c); c.Name != next.Name {
+			add(&after, c)
 		}
 	}
-	count(&after, next)
+	add(&after, next)
 	return limits.Check(next, before, after)
 }
 
 // checkHostAllowed refuses to place an instance of c on a host that its team may not use.
 func checkHostAllowed(t *tx, c *model.Cluster, host string) error {
-	h := find[model.Host](t, hostsTable, host)
-	if h == nil {
-		h = &model.Host{Name: host}
-	}
+	h := cmp.Or(find[model.Host](t, hostsTable, host), &model.Host{Name: host})
 	if !teamLimits(t.txn, c.Team).Allows(h) {
 		return model.Errorf(model.CodeRefused, "team %s may not use host %s", c.Team, host).At("host")
 	}

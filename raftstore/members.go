@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -68,25 +69,31 @@ func (s ServerStatus) HasMember(name, incarnation string) bool {
 func (s *Store) PeerStatus(ctx context.Context, address string) (status ServerStatus, err error) {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
+	err = s.query(ctx, address, opStatus, &status)
+	return status, err
+}
+
+// query sends opStatus or opServers to the server at address, and decodes the response.
+func (s *Store) query(ctx context.Context, address string, op byte, into any) error {
 	type result struct {
 		response []byte
 		err      error
 	}
 	results := make(chan result, 1)
 	deliver := func(response []byte, err error) { results <- result{response, err} }
-	if err := s.clients.send(ctx, address, opStatus, nil, deliver); err != nil {
-		return status, fmt.Errorf("%s is unreachable", address)
+	if err := s.clients.send(ctx, address, op, nil, deliver); err != nil {
+		return fmt.Errorf("%s is unreachable", address)
 	}
 	select {
 	case r := <-results:
-		if err = r.err; err == nil {
-			err = json.Unmarshal(r.response, &status)
+		if r.err != nil {
+			return r.err
 		}
-		return status, err
+		return json.Unmarshal(r.response, into)
 	case <-ctx.Done():
-		return status, fmt.Errorf("%s did not respond: %w", address, ctx.Err())
+		return fmt.Errorf("%s did not respond: %w", address, ctx.Err())
 	case <-s.ctx.Done():
-		return status, s.ctx.Err()
+		return s.ctx.Err()
 	}
 }
 
@@ -117,10 +124,8 @@ func (s *Store) bootstrap(c *Config) {
 			s.log.Info("waiting for all initial servers before bootstrapping the Raft group", "missing", missing)
 			logged = missing
 		}
-		select {
-		case <-s.ctx.Done():
+		if clock.Sleep(s.ctx, pollInterval) != nil {
 			return
-		case <-time.After(pollInterval):
 		}
 	}
 }
@@ -150,24 +155,14 @@ func (s *Store) initialConfiguration(c *Config) (configuration raft.Configuratio
 // its store directory, or was superseded by a recovery. The daemon must then close the store and call Leave.
 func (s *Store) Excluded() <-chan error { return s.excluded }
 
-func (s *Store) exclude(reason string) {
-	select {
-	case s.excluded <- fmt.Errorf("%w: %s", ErrExcluded, reason):
-	default:
-	}
-}
+func (s *Store) exclude(reason string) { offer(s.excluded, fmt.Errorf("%w: %s", ErrExcluded, reason)) }
 
 func (s *Store) onSuperseded(generation uint64) {
 	s.exclude(fmt.Sprintf("the group was recovered without it (generation %d)", generation))
 }
 
 // onRumor makes watchMembership ask the other servers for their generation. An agent's word must not exclude a server.
-func (s *Store) onRumor() {
-	select {
-	case s.rumors <- struct{}{}:
-	default: // already pending
-	}
-}
+func (s *Store) onRumor() { offer(s.rumors, struct{}{}) }
 
 // watchMembership detects that this server has been excluded. It polls the other servers only while there is
 // no contact with a Raft leader.

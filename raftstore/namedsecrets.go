@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"cmp"
 	"iter"
 	"strings"
 	"time"
@@ -50,8 +51,6 @@ type PutNamedSecret struct {
 	Expect *uint64     `json:"expect,omitempty"` // revision; 0: must not exist; nil: any
 }
 
-func (PutNamedSecret) kind() string { return "named-secret.put" }
-
 func (c PutNamedSecret) check() error {
 	if size := len(c.Secret.Ciphertext); size == 0 || size > maxNamedSecret {
 		return model.Invalid("data", "an encrypted secret must have 1 to %d bytes, not %d", maxNamedSecret, size)
@@ -60,21 +59,14 @@ func (c PutNamedSecret) check() error {
 }
 
 func (c PutNamedSecret) apply(t *tx) error {
-	next, revision := c.Secret, uint64(0)
-	if old := find[NamedSecret](t, namedSecretsTable, secretKey(next.Team, next.Name)); old != nil {
-		revision = old.Revision
-	}
+	next := c.Secret
+	revision := cmp.Or(find[NamedSecret](t, namedSecretsTable, secretKey(next.Team, next.Name)), &NamedSecret{}).Revision
 	if err := expectRevision("secret "+next.Name, c.Expect, revision); err != nil {
 		return err
 	}
 	if revision == 0 {
-		count := 0
-		for range rows[NamedSecret](t.txn, namedSecretsTable, "id_prefix", next.Team+"\x00") {
-			count++
-		}
-		if count >= maxSecretsOfOneTeam {
-			return model.Errorf(model.CodeRefused, "limit of %d secrets per team reached", count).
-				WithHint("delete unused secrets")
+		if n := count(t.txn, namedSecretsTable, next.Team+"\x00"); n >= maxSecretsOfOneTeam {
+			return model.Errorf(model.CodeRefused, "limit of %d secrets per team reached", n).WithHint("delete unused secrets")
 		}
 	}
 	next.Updated, next.Revision = t.at, t.index
@@ -88,8 +80,6 @@ type DeleteNamedSecret struct {
 	Team string `json:"team,omitempty"`
 	Name string `json:"name"`
 }
-
-func (DeleteNamedSecret) kind() string { return "named-secret.delete" }
 
 func (c DeleteNamedSecret) check() error { return CheckSecretName(c.Team, c.Name) }
 

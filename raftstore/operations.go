@@ -76,8 +76,6 @@ type StartOperation struct {
 	Operation model.Operation `json:"operation"`
 }
 
-func (StartOperation) kind() string { return "operation.start" }
-
 func (c StartOperation) check() error {
 	if !slices.Contains(model.OperationKinds(), c.Operation.Kind) {
 		return model.Invalid("kind", "unknown kind of operation %.40q", c.Operation.Kind)
@@ -131,8 +129,6 @@ type UpdateOperation struct {
 	Operation model.Operation `json:"operation"`
 }
 
-func (UpdateOperation) kind() string { return "operation.update" }
-
 func (c UpdateOperation) check() error {
 	op := c.Operation
 	switch op.Phase {
@@ -150,9 +146,7 @@ func (c UpdateOperation) check() error {
 // reports on them, and canceling a move removes the instance that it names.
 func (c UpdateOperation) allowedFor(state *State, host string) bool {
 	op, _ := state.Operation(c.Operation.ID)
-	i, assigned := state.Instance(op.Instance)
-	return assigned && i.Host == host && i.Cluster == op.Cluster && op.Kind != model.OpMove &&
-		op.Kind != model.OpSwitchover
+	return state.isAssigned(op.Cluster, op.Instance, host) && op.Kind != model.OpMove && op.Kind != model.OpSwitchover
 }
 
 func (c UpdateOperation) apply(t *tx) error {
@@ -189,8 +183,6 @@ type CancelOperation struct {
 	ID     model.OperationID `json:"id"`
 	Reason string            `json:"reason"`
 }
-
-func (CancelOperation) kind() string { return "operation.cancel" }
 
 func (CancelOperation) check() error { return nil }
 

@@ -7,6 +7,7 @@
 package raftstore
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -20,6 +21,7 @@ import (
 	"filippo.io/age"
 	"github.com/hashicorp/raft"
 
+	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -71,30 +73,19 @@ func (c *Config) setDefaults() error {
 	if err := checkName("name", c.Name, maxHostName); err != nil {
 		return err
 	}
-	for _, d := range []*time.Duration{&c.Heartbeat, &c.Election, &c.Lease} {
-		if *d == 0 {
-			*d = defaultTimeout
-		}
-	}
-	if c.JoinTimeout == 0 {
-		c.JoinTimeout = 30 * time.Second
-	}
-	if c.SnapshotThreshold == 0 {
-		c.SnapshotThreshold = 8192
-	}
-	if c.TrailingLogs == 0 {
-		c.TrailingLogs = 1024
-	}
+	c.Heartbeat = cmp.Or(c.Heartbeat, defaultTimeout)
+	c.Election = cmp.Or(c.Election, defaultTimeout)
+	c.Lease = cmp.Or(c.Lease, defaultTimeout)
+	c.JoinTimeout = cmp.Or(c.JoinTimeout, 30*time.Second)
+	c.SnapshotThreshold = cmp.Or(c.SnapshotThreshold, 8192)
+	c.TrailingLogs = cmp.Or(c.TrailingLogs, 1024)
 	if c.HostOf == nil {
 		c.HostOf = func(c *x509.Certificate) string { return c.Subject.CommonName }
-	}
-	if c.Log == nil {
-		c.Log = slog.New(slog.DiscardHandler)
 	}
 	return nil
 }
 
-func (c *Config) raftConfig(self identity) *raft.Config {
+func (c *Config) raftConfig(self identity, log *slog.Logger) *raft.Config {
 	rc := raft.DefaultConfig()
 	rc.LocalID = raft.ServerID(self.qualify(c.Name))
 	rc.ShutdownOnRemove = false // watchMembership triggers an orderly shutdown
@@ -103,7 +94,7 @@ func (c *Config) raftConfig(self identity) *raft.Config {
 	rc.SnapshotThreshold, rc.TrailingLogs = c.SnapshotThreshold, c.TrailingLogs
 	rc.SnapshotInterval = 15 * time.Second
 	rc.MaxAppendEntries = 8 // entries can be large, and a batch must be stored within the 2 s transport timeout
-	rc.Logger = raftLogger(c.Log)
+	rc.Logger = raftLogger(log)
 	rc.NoLegacyTelemetry = true
 	return rc
 }
@@ -158,11 +149,8 @@ func (s *Store) openServer(c *Config) error {
 				WithHint("check for another daemon on this host, or change listen.raft")
 		}
 	}
-	if c.Advertise == "" {
-		c.Advertise = listener.Addr().String()
-	}
-	s.address = c.Advertise
-	s.transport = newTransport(listener, self.qualify(c.Advertise), &s.dialer, map[byte]func(net.Conn){
+	s.address = cmp.Or(c.Advertise, listener.Addr().String())
+	s.transport = newTransport(listener, self.qualify(s.address), &s.dialer, map[byte]func(net.Conn){
 		forwardProtocol: s.serveForward, provenProtocol: s.serveProvenForward, streamProtocol: s.serveStream,
 	})
 	return s.startRaft(c)
@@ -170,7 +158,7 @@ func (s *Store) openServer(c *Config) error {
 
 func (s *Store) startRaft(c *Config) (err error) {
 	self := s.dialer.group.self
-	rc := c.raftConfig(*self)
+	rc := c.raftConfig(*self, s.log)
 	s.timeouts = raftTimeouts{rc.HeartbeatTimeout, rc.ElectionTimeout}
 	s.net = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: s.transport, MaxPool: 4, Timeout: 2 * time.Second, Logger: rc.Logger,
@@ -219,14 +207,7 @@ func (s *Store) startRaft(c *Config) (err error) {
 // snapshotBySize bounds the replay time at startup. Raft's own threshold counts entries, whatever their size.
 func (s *Store) snapshotBySize() {
 	const limit = 64 << 20
-	ticker := time.NewTicker(time.Second)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-s.ctx.Done():
-			return
-		case <-ticker.C:
-		}
+	for clock.Sleep(s.ctx, time.Second) == nil {
 		if s.fsm.logBytes.Load() > limit {
 			if err := s.awaitFuture(s.raft.Snapshot()); err != nil && s.ctx.Err() == nil {
 				s.log.Warn("failed to take a Raft snapshot", "err", err)

@@ -90,28 +90,18 @@ type restoreBegin struct {
 	ID string `json:"id"`
 }
 
-func (restoreBegin) kind() string { return "restore.begin" }
-
 func (c restoreBegin) check() error { return checkName("id", c.ID, maxHostName) }
 
 func (c restoreBegin) apply(t *tx) error {
-	t.unstage()
+	t.dropPrefix(restoresTable, "")
 	t.put(restoresTable, &chunk{Seq: -1, ID: c.ID})
 	return nil
-}
-
-func (t *tx) unstage() {
-	for row := range rows[chunk](t.txn, restoresTable, "id_prefix", "") {
-		t.drop(restoresTable, row)
-	}
 }
 
 // restoreChunk stages one chunk.
 type restoreChunk struct {
 	Chunk chunk `json:"chunk"`
 }
-
-func (restoreChunk) kind() string { return "restore.chunk" }
 
 func (c restoreChunk) check() error {
 	if c.Chunk.Seq < 0 || len(c.Chunk.Data) == 0 {
@@ -133,8 +123,6 @@ type restoreCommit struct {
 	ID     string `json:"id"`
 	Chunks int    `json:"chunks"`
 }
-
-func (restoreCommit) kind() string { return "restore.commit" }
 
 func (c restoreCommit) check() error { return checkName("id", c.ID, maxHostName) }
 
@@ -169,15 +157,8 @@ func (t *tx) restore(from io.Reader, e model.Event) error {
 		return err
 	}
 	for _, tb := range tables {
-		if slices.Contains(securityTables, tb) {
-			continue
-		}
-		found, err := t.txn.Get(tb.name, "id_prefix", "")
-		if err != nil {
-			return err
-		}
-		for row := found.Next(); row != nil; row = found.Next() {
-			t.drop(tb, row)
+		if !slices.Contains(securityTables, tb) {
+			t.dropPrefix(tb, "")
 		}
 	}
 	for _, c := range all {

@@ -12,27 +12,17 @@ type RollBackParameters struct {
 	Reason     string            `json:"reason"`
 }
 
-func (RollBackParameters) kind() string { return "cluster.rollback" }
-
 func (c RollBackParameters) check() error { return checkName("cluster", c.Cluster, maxClusterName) }
 
 // allowedFor admits the host of the instance. It has the cluster's data and passwords already, and every instance
 // refuses the parameters that pgctl manages.
 func (c RollBackParameters) allowedFor(state *State, host string) bool {
-	for i := range state.InstancesOf(host) {
-		if i.Cluster == c.Cluster && i.Name == c.Instance {
-			return true
-		}
-	}
-	return false
+	return state.isAssigned(c.Cluster, c.Instance, host)
 }
 
 func (c RollBackParameters) apply(t *tx) error {
-	old, err := findCluster(t, c.Cluster)
+	old, err := findClusterAt(t, c.Cluster, &c.Expect)
 	if err != nil {
-		return err
-	}
-	if err := expectRevision("cluster "+c.Cluster, &c.Expect, old.Revision); err != nil {
 		return err
 	}
 	changed := model.ChangedParameters(old.Spec.Parameters, c.Parameters)

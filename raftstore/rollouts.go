@@ -48,8 +48,6 @@ type PutRollout struct {
 	Workers int           `json:"workers,omitempty"` // 0: no limit
 }
 
-func (PutRollout) kind() string { return "rollout.put" }
-
 func (c PutRollout) check() error { return checkRollout(c.Rollout.Cluster, c.Rollout.Work) }
 
 func checkRollout(cluster string, work model.Work) error {
@@ -99,8 +97,6 @@ type EndRollout struct {
 	Expect  *uint64    `json:"expect,omitempty"` // revision; nil: any
 }
 
-func (EndRollout) kind() string { return "rollout.end" }
-
 func (c EndRollout) check() error { return checkRollout(c.Cluster, c.Work) }
 
 func (c EndRollout) apply(t *tx) error {
@@ -136,11 +132,4 @@ func (t *tx) putRollout(old, next model.Rollout) {
 	next.Revision = t.index
 	t.put(rolloutsTable, &next)
 	t.touchCluster(next.Cluster)
-}
-
-// dropRollouts removes the rollouts of a cluster.
-func (t *tx) dropRollouts(cluster string) {
-	for r := range rows[model.Rollout](t.txn, rolloutsTable, "id_prefix", cluster+"\x00") {
-		t.drop(rolloutsTable, r)
-	}
 }

@@ -31,8 +31,6 @@ type PutSecrets struct {
 	IfUnchanged bool `json:"ifUnchanged,omitempty"`
 }
 
-func (PutSecrets) kind() string { return "secrets.put" }
-
 func (c PutSecrets) check() error {
 	for _, s := range c.Secrets {
 		if err := checkName("cluster", s.Cluster, maxClusterName); err != nil {
@@ -84,8 +82,6 @@ type DeleteSecrets struct {
 	Cluster string `json:"cluster"`
 	Role    string `json:"role"`
 }
-
-func (DeleteSecrets) kind() string { return "secrets.delete" }
 
 func (c DeleteSecrets) check() error { return checkName("cluster", c.Cluster, maxClusterName) }
 

@@ -88,11 +88,7 @@ func (s *Store) respond(f *framer, id, index uint64, err error) {
 		}
 		f.put(id, opNotLeader, []byte(leader))
 	default:
-		e := model.Errorf(model.CodeOf(err), "%v", err)
-		if own, ok := errors.AsType[*model.Error](err); ok {
-			e = own
-		}
-		data, _ := json.Marshal(errorResponse{index, e, errors.Is(err, ErrOutcomeUnknown)}) // cannot fail
+		data, _ := json.Marshal(errorResponse{index, model.AsError(err), errors.Is(err, ErrOutcomeUnknown)}) // cannot fail
 		f.put(id, opError, data)
 	}
 }
@@ -165,18 +161,9 @@ func (s *Store) fetchServers() ([]ServerInfo, error) {
 	ctx, cancel := context.WithTimeout(s.ctx, writeTimeout)
 	defer cancel()
 	for _, address := range s.clients.preferred(s.addresses()) {
-		responses := make(chan []byte, 1)
-		err := s.clients.send(ctx, address, opServers, nil, func(response []byte, _ error) { responses <- response })
-		if err != nil {
-			continue
-		}
-		select {
-		case response := <-responses:
-			var all []ServerInfo
-			if json.Unmarshal(response, &all) == nil {
-				return all, nil
-			}
-		case <-ctx.Done():
+		var all []ServerInfo
+		if s.query(ctx, address, opServers, &all) == nil {
+			return all, nil
 		}
 	}
 	return nil, model.Errorf(model.CodeUnavailable, "no server is reachable")
@@ -195,13 +182,8 @@ func (s *Store) confirmReads() {
 		case <-s.ctx.Done():
 			return
 		}
-		for more := true; more; {
-			select {
-			case r := <-s.reads:
-				batch = append(batch, r)
-			default:
-				more = false
-			}
+		for range len(s.reads) { // there is no other receiver
+			batch = append(batch, <-s.reads)
 		}
 		index, err := s.readIndex()
 		for _, r := range batch {

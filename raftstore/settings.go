@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"cmp"
 	"encoding/binary"
 	"encoding/json"
 	"slices"
@@ -37,8 +38,6 @@ type PutSetting struct {
 	Value  string  `json:"value"`
 	Expect *uint64 `json:"expect,omitempty"` // revision; 0: must not exist; nil: any
 }
-
-func (PutSetting) kind() string { return "setting.put" }
 
 func (c PutSetting) pack(to []byte) []byte {
 	to = appendBytes(appendBytes(to, c.Key), c.Value)
@@ -95,11 +94,8 @@ func ParseDurationSetting(value string) (time.Duration, error) {
 }
 
 func (c PutSetting) apply(t *tx) error {
-	revision := uint64(0)
-	if old := find[Setting](t, settingsTable, c.Key); old != nil {
-		revision = old.Revision
-	}
-	if err := expectRevision("setting "+c.Key, c.Expect, revision); err != nil {
+	old := cmp.Or(find[Setting](t, settingsTable, c.Key), &Setting{})
+	if err := expectRevision("setting "+c.Key, c.Expect, old.Revision); err != nil {
 		return err
 	}
 	t.put(settingsTable, &Setting{Key: c.Key, Value: c.Value, Revision: t.index})

@@ -10,8 +10,6 @@ type CutOver struct {
 	Cutover model.Cutover `json:"cutover"`
 }
 
-func (CutOver) kind() string { return "cluster.cutover" }
-
 func (c CutOver) check() error {
 	if !c.Cutover.End.Known() {
 		return model.Invalid("end", "a cutover needs the end of the source's WAL")
@@ -20,10 +18,7 @@ func (c CutOver) check() error {
 }
 
 func (c CutOver) apply(t *tx) error {
-	old, err := findCluster(t, c.Name)
-	if err == nil {
-		err = expectRevision("cluster "+c.Name, &c.Expect, old.Revision)
-	}
+	old, err := findClusterAt(t, c.Name, &c.Expect)
 	if err != nil {
 		return err
 	}

@@ -23,13 +23,18 @@ type State struct {
 
 // rows iterates, in key order, over the rows that match key in the given index.
 func rows[T any](txn *memdb.Txn, tb *table, index, key string) iter.Seq[*T] {
-	return func(yield func(*T) bool) {
+	return scan[*T](txn, tb, index, key)
+}
+
+// scan is like rows. Row is a pointer to the table's type, or any.
+func scan[Row any](txn *memdb.Txn, tb *table, index, key string) iter.Seq[Row] {
+	return func(yield func(Row) bool) {
 		found, err := txn.Get(tb.name, index, key)
 		if err != nil {
 			return
 		}
 		for row := found.Next(); row != nil; row = found.Next() {
-			if !yield(row.(*T)) {
+			if !yield(row.(Row)) {
 				return
 			}
 		}
@@ -70,11 +75,6 @@ func (s *State) Clusters() iter.Seq[model.Cluster] {
 // Leadership returns the cluster's Leadership, or false if it has none yet.
 func (s *State) Leadership(cluster string) (model.Leadership, bool) {
 	return value[model.Leadership](s.txn, leadershipsTable, cluster)
-}
-
-// Leaderships returns all Leadership records, ordered by cluster.
-func (s *State) Leaderships() iter.Seq[model.Leadership] {
-	return values(rows[model.Leadership](s.txn, leadershipsTable, "id_prefix", ""))
 }
 
 // Instance looks up an instance by name (CLUSTER-N).

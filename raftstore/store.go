@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -13,6 +14,7 @@ import (
 	"filippo.io/age"
 	"github.com/hashicorp/raft"
 
+	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -27,8 +29,7 @@ type Store struct {
 	ctx           context.Context
 	cancel        context.CancelFunc
 	loops         sync.WaitGroup
-	closeOnce     sync.Once
-	closeErr      error
+	closeOnce     func() error
 	failed        chan error
 	excluded      chan error
 	dead          chan struct{} // closed when Raft was stopped by a failure
@@ -59,6 +60,7 @@ type Store struct {
 }
 
 func newStore(name string, t *tls.Config, log *slog.Logger, generations *generationStore) *Store {
+	log = cmp.Or(log, slog.New(slog.DiscardHandler))
 	s := &Store{
 		name:      name,
 		log:       log,
@@ -76,6 +78,7 @@ func newStore(name string, t *tls.Config, log *slog.Logger, generations *generat
 		started:   time.Now(),
 	}
 	s.fsm.stop = s.fail
+	s.closeOnce = sync.OnceValue(s.shutdown)
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	group := &groupIdentity{latest: generations, onSuperseded: s.onSuperseded, onRumor: s.onRumor}
 	s.dialer = dialer{tls: t, log: log, rtt: newRTTTracker(), group: group}
@@ -90,10 +93,7 @@ func (s *Store) start(loops ...func()) {
 }
 
 // Close shuts the store down and waits for its goroutines. It does not transfer Raft leadership.
-func (s *Store) Close() error {
-	s.closeOnce.Do(func() { s.closeErr = s.shutdown() })
-	return s.closeErr
-}
+func (s *Store) Close() error { return s.closeOnce() }
 
 func (s *Store) shutdown() error {
 	var errs []error
@@ -199,11 +199,8 @@ func (s *Store) setLeaderTerm(term uint64) {
 	if s.leaderTerm.Swap(term) == term {
 		return
 	}
-	defer s.watchers.notify()
-	select {
-	case s.changes <- struct{}{}:
-	default: // a notification is already pending
-	}
+	offer(s.changes, struct{}{})
+	s.watchers.notify()
 }
 
 // trackLeadership maintains leaderTerm and Raft's timeouts. A new leader is reported only after a barrier,
@@ -267,10 +264,8 @@ func (s *Store) expediteElections() {
 			return
 		case <-preVotes:
 		}
-		select {
-		case <-s.ctx.Done():
+		if clock.Sleep(s.ctx, s.followerTimeouts().heartbeat-time.Since(s.raft.LastContact())) != nil {
 			return
-		case <-time.After(s.followerTimeouts().heartbeat - time.Since(s.raft.LastContact())):
 		}
 		if s.raft.State() == raft.Follower && time.Since(s.raft.LastContact()) >= s.followerTimeouts().heartbeat {
 			s.adjustTimeouts(true) // lowering the timeout makes Raft check it immediately

@@ -32,8 +32,6 @@ type PutTeam struct {
 	Team model.Team `json:"team"`
 }
 
-func (PutTeam) kind() string { return "team.put" }
-
 func (c PutTeam) check() error {
 	if len(c.Team.Members) > MaxTeamMembers {
 		return model.Invalid("members", "a team can have at most %d members", MaxTeamMembers)
@@ -52,8 +50,6 @@ type DeleteTeam struct {
 	ID string `json:"id"`
 }
 
-func (DeleteTeam) kind() string { return "team.delete" }
-
 func (c DeleteTeam) check() error { return checkName("id", c.ID, maxHostName) }
 
 func (c DeleteTeam) apply(t *tx) error {
@@ -69,8 +65,6 @@ type PutPostgresTeam struct {
 	Team model.PostgresTeam `json:"team"`
 }
 
-func (PutPostgresTeam) kind() string { return "postgres-team.put" }
-
 func (c PutPostgresTeam) check() error { return checkName("name", c.Team.Name, maxHostName) }
 
 func (c PutPostgresTeam) apply(t *tx) error {
@@ -83,8 +77,6 @@ func (c PutPostgresTeam) apply(t *tx) error {
 type DeletePostgresTeam struct {
 	Name string `json:"name"`
 }
-
-func (DeletePostgresTeam) kind() string { return "postgres-team.delete" }
 
 func (c DeletePostgresTeam) check() error { return checkName("name", c.Name, maxHostName) }
 

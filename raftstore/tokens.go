@@ -20,8 +20,6 @@ type CreateToken struct {
 	Token model.Token `json:"token"`
 }
 
-func (CreateToken) kind() string { return "token.create" }
-
 func (c CreateToken) check() error {
 	if err := checkName("name", c.Token.Name, maxHostName); err != nil {
 		return err
@@ -49,12 +47,8 @@ func (c CreateToken) apply(t *tx) error {
 		return model.Errorf(model.CodeConflict, "token %s already exists", c.Token.Name).At("name").
 			WithHint("revoke it first, or choose another name")
 	}
-	count := 0
-	for range rows[model.Token](t.txn, tokensTable, "id_prefix", "") {
-		count++
-	}
-	if count >= maxTokens {
-		return model.Errorf(model.CodeRefused, "limit of %d tokens reached", count).WithHint("revoke unused tokens")
+	if n := count(t.txn, tokensTable, ""); n >= maxTokens {
+		return model.Errorf(model.CodeRefused, "limit of %d tokens reached", n).WithHint("revoke unused tokens")
 	}
 	next := c.Token
 	next.Created = t.at
@@ -66,8 +60,6 @@ func (c CreateToken) apply(t *tx) error {
 type RevokeToken struct {
 	Name string `json:"name"`
 }
-
-func (RevokeToken) kind() string { return "token.revoke" }
 
 func (c RevokeToken) check() error { return checkName("name", c.Name, maxHostName) }
 

@@ -14,6 +14,8 @@ import (
 
 	"github.com/hashicorp/raft"
 	"golang.org/x/sys/unix"
+
+	"github.com/pgctl/pgctl/internal/clock"
 )
 
 // Three protocols share one port. Each connection starts with a handshake that the server acknowledges,
@@ -208,9 +210,7 @@ func (t *transport) run() {
 				return
 			}
 			t.dialer.log.Warn("failed to accept a connection", "err", err)
-			select { // back off, for example when out of file descriptors
-			case <-time.After(100 * time.Millisecond):
-			case <-t.ctx.Done():
+			if clock.Sleep(t.ctx, 100*time.Millisecond) != nil { // back off, for example when out of file descriptors
 				return
 			}
 			continue

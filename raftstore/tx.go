@@ -120,6 +120,34 @@ func (t *tx) put(tb *table, row any) { t.set(change{tb, t.lookup(tb, tb.id(row))
 // drop removes a row.
 func (t *tx) drop(tb *table, row any) { t.set(change{tb, row, nil}) }
 
+// dropPrefix removes the rows whose keys begin with prefix.
+func (t *tx) dropPrefix(tb *table, prefix string) {
+	for row := range scan[any](t.txn, tb, "id_prefix", prefix) {
+		t.drop(tb, row)
+	}
+}
+
+// count returns the number of rows whose keys begin with prefix.
+func count(txn *memdb.Txn, tb *table, prefix string) (n int) {
+	for range scan[any](txn, tb, "id_prefix", prefix) {
+		n++
+	}
+	return n
+}
+
+// trim drops the first n rows that match key in the given index.
+func (t *tx) trim(tb *table, n int, index, key string) {
+	if n <= 0 {
+		return
+	}
+	for row := range scan[any](t.txn, tb, index, key) {
+		t.drop(tb, row)
+		if n--; n == 0 {
+			return
+		}
+	}
+}
+
 func (t *tx) set(c change) {
 	t.journal = append(t.journal, c)
 	t.write(c)
@@ -157,10 +185,7 @@ func (t *tx) lookup(tb *table, key string) any {
 	if row, ok := t.latest[rowKey{tb, key}]; ok {
 		return row
 	}
-	row, err := t.base.First(tb.name, "id", key)
-	if err != nil {
-		return nil
-	}
+	row, _ := t.base.First(tb.name, "id", key) // nil on error
 	return row
 }
 
@@ -172,11 +197,9 @@ func find[T any](t *tx, tb *table, key string) *T {
 
 // get returns the row with the given key from a read transaction, or nil.
 func get[T any](txn *memdb.Txn, tb *table, key string) *T {
-	row, err := txn.First(tb.name, "id", key)
-	if err != nil || row == nil {
-		return nil
-	}
-	return row.(*T)
+	found, _ := txn.First(tb.name, "id", key) // nil on error
+	row, _ := found.(*T)
+	return row
 }
 
 // touch marks a topic as changed by this entry, which wakes its watchers.

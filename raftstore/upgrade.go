@@ -74,8 +74,6 @@ type SetUpgrade struct {
 	Complete     []model.Incarnation          `json:"complete,omitempty"`
 }
 
-func (SetUpgrade) kind() string { return "upgrade.set" }
-
 func (c SetUpgrade) check() error { return checkName("cluster", c.Cluster, maxClusterName) }
 
 func (c SetUpgrade) apply(t *tx) error {
@@ -230,8 +228,6 @@ type DiscardData struct {
 	Cluster      string              `json:"cluster"`
 	Incarnations []model.Incarnation `json:"incarnations"`
 }
-
-func (DiscardData) kind() string { return "cluster.discard" }
 
 func (c DiscardData) check() error { return checkName("cluster", c.Cluster, maxClusterName) }
 

@@ -17,8 +17,6 @@ type AddVirtualIPPool struct {
 	Pool model.VirtualIPPool `json:"pool"`
 }
 
-func (AddVirtualIPPool) kind() string { return "vip-pool.add" }
-
 func (c AddVirtualIPPool) check() error {
 	if err := checkName("name", c.Pool.Name, maxClusterName); err != nil {
 		return err
@@ -39,7 +37,6 @@ func (c AddVirtualIPPool) check() error {
 
 func (c AddVirtualIPPool) apply(t *tx) error {
 	first, last := c.Pool.Range()
-	count := 0
 	for other := range rows[model.VirtualIPPool](t.txn, virtualIPPoolsTable, "id_prefix", "") {
 		if other.Name == c.Pool.Name {
 			return model.Errorf(model.CodeConflict, "pool %s already exists", other.Name).At("name")
@@ -47,10 +44,9 @@ func (c AddVirtualIPPool) apply(t *tx) error {
 		if from, to := other.Range(); !last.Less(from) && !to.Less(first) {
 			return model.Errorf(model.CodeConflict, "overlaps pool %s (%s-%s)", other.Name, from, to).At("range")
 		}
-		count++
 	}
-	if count >= maxVirtualIPPools {
-		return model.Errorf(model.CodeRefused, "limit of %d pools reached", count)
+	if n := count(t.txn, virtualIPPoolsTable, ""); n >= maxVirtualIPPools {
+		return model.Errorf(model.CodeRefused, "limit of %d pools reached", n)
 	}
 	t.put(virtualIPPoolsTable, &c.Pool)
 	t.touch(VirtualIPsTopic)
@@ -61,8 +57,6 @@ func (c AddVirtualIPPool) apply(t *tx) error {
 type RemoveVirtualIPPool struct {
 	Name string `json:"name"`
 }
-
-func (RemoveVirtualIPPool) kind() string { return "vip-pool.remove" }
 
 func (c RemoveVirtualIPPool) check() error { return checkName("name", c.Name, maxClusterName) }
 
@@ -92,8 +86,6 @@ type SetVirtualIPs struct {
 	Set     []model.VirtualIP `json:"set,omitempty"`
 	Error   string            `json:"error,omitempty"`
 }
-
-func (SetVirtualIPs) kind() string { return "vips.set" }
 
 func (c SetVirtualIPs) check() error {
 	for _, v := range c.Set {

@@ -21,8 +21,6 @@ type ReportVolumes struct {
 	Error string                     `json:"error,omitempty"` // replaces the instance's previous error
 }
 
-func (ReportVolumes) kind() string { return "volumes.report" }
-
 func (c ReportVolumes) check() error {
 	if len(c.Error) > maxVolumeError {
 		return model.Invalid("error", "is longer than %d bytes", maxVolumeError)
@@ -31,8 +29,7 @@ func (c ReportVolumes) check() error {
 }
 
 func (c ReportVolumes) allowedFor(state *State, host string) bool {
-	i, ok := state.Instance(c.Instance)
-	return ok && i.Host == host && i.Cluster == c.Cluster
+	return state.isAssigned(c.Cluster, c.Instance, host)
 }
 
 func (c ReportVolumes) apply(t *tx) error {
