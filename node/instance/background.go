@@ -35,12 +35,17 @@ type BackgroundReconciler struct {
 
 // backgroundReconcilers returns the built-in background reconcilers, followed by those of features.
 func backgroundReconcilers(deps Deps, c *components) []BackgroundReconciler {
+	builtIn := func(name string, interval, timeout time.Duration, r Reconciler) BackgroundReconciler {
+		return BackgroundReconciler{name, interval, timeout, func(model.Instance, *control.Instance) Reconciler { return r }}
+	}
+	credentials := &credentialKeeper{env: c.env, secrets: c.secrets, changeIndex: deps.Changed}
 	return append([]BackgroundReconciler{
 		{Name: "log-rotation", Interval: 5 * time.Second, Timeout: time.Minute, New: newLogRotator},
-		{
-			Name: "diverged-wal", Interval: 10 * time.Second, Timeout: time.Minute,
-			New: func(model.Instance, *control.Instance) Reconciler { return c.diverged },
-		},
+		builtIn("diverged-wal", 10*time.Second, time.Minute, c.diverged),
+		builtIn("source", time.Second, sourceTimeout, c.observer.source),
+		builtIn("parameter-rollback", 0, 10*time.Second, rollbackReconciler(deps, c)),
+		builtIn("credentials", 500*time.Millisecond, time.Minute, credentials),
+		builtIn("permanent-slots", time.Second, time.Minute, &permanentSlots{env: c.env}),
 	}, deps.Background...)
 }
 
@@ -87,11 +92,7 @@ type backgroundJob struct {
 	spec       BackgroundReconciler
 	reconciler Reconciler
 
-	mu     sync.Mutex
-	status jobStatus
-}
-
-type jobStatus struct {
+	mu       sync.Mutex
 	running  bool
 	failures int // consecutive failed runs
 	nextRun  time.Duration
@@ -101,17 +102,17 @@ type jobStatus struct {
 func (j *backgroundJob) claim() bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if j.status.running || j.now() < j.status.nextRun {
+	if j.running || j.now() < j.nextRun {
 		return false
 	}
-	j.status.running = true
+	j.running = true
 	return true
 }
 
 func (j *backgroundJob) release() {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.status.running = false
+	j.running = false
 }
 
 // run supervises one call of the reconciler. A call that ignores its deadline is reported as failed, but the job
@@ -144,15 +145,15 @@ func (j *backgroundJob) recordResult(ctx context.Context, err error) {
 		return
 	}
 	j.mu.Lock()
-	s, wasFailing := &j.status, j.status.failures > 0
+	wasFailing := j.failures > 0
 	delay := j.spec.Interval
-	if s.failures++; err == nil {
-		s.failures = 0
+	if j.failures++; err == nil {
+		j.failures = 0
 	} else {
-		delay = max(delay, service.Backoff(s.failures, max(delay, minBackoff), maxBackoff))
+		delay = max(delay, service.Backoff(j.failures, max(delay, minBackoff), maxBackoff))
 	}
-	s.nextRun = j.now() + delay
-	failures := s.failures
+	j.nextRun = j.now() + delay
+	failures := j.failures
 	j.mu.Unlock()
 
 	if err != nil {

@@ -49,6 +49,13 @@ func (c *clusterCache) endpoints() (port int, members []string) {
 	return c.cluster.Port, c.members
 }
 
+// get returns a shallow copy of the cluster.
+func (c *clusterCache) get() *model.Cluster {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return new(c.cluster)
+}
+
 func (c *clusterCache) spec() model.ClusterSpec {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -56,21 +63,3 @@ func (c *clusterCache) spec() model.ClusterSpec {
 }
 
 func (c *clusterCache) resources() model.Resources { return c.spec().Resources }
-
-func (c *clusterCache) volumeBytes(kind model.VolumeKind) int64 {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.cluster.VolumeBytes(kind)
-}
-
-func (c *clusterCache) sourceGroups(of func(*model.Cluster) []uint32) []uint32 {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return of(&c.cluster)
-}
-
-func (c *clusterCache) repositoryPath(systemID string) string {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.cluster.RepositoryPath(systemID)
-}

@@ -224,7 +224,7 @@ func (c *configurator) settings(spec model.ClusterSpec, st *protocolState) (conf
 		settings.PrimaryLimits = data.PrimaryLimits // replay stops if max_connections and the like are below the primary's
 	}
 	if spec.ArchivesWAL() && st.local.SystemID != "" {
-		dir := c.cluster.repositoryPath(st.local.SystemID)
+		dir := c.cluster.get().RepositoryPath(st.local.SystemID)
 		location := []string{filepath.Join(spec.Archive.Dir, dir)}
 		if spec.Backup.Enabled() {
 			location = []string{dir, "--repository", c.pg.RepositoryFile()}

@@ -31,13 +31,6 @@ type permanentSlots struct {
 	checkedAt time.Duration
 }
 
-func permanentSlotsReconciler(e env) BackgroundReconciler {
-	return BackgroundReconciler{
-		Name: "permanent-slots", Interval: time.Second, Timeout: time.Minute,
-		New: func(model.Instance, *control.Instance) Reconciler { return &permanentSlots{env: e} },
-	}
-}
-
 // Reconcile checks the slots after a change of the spec, in each new epoch and every slotInterval.
 func (r *permanentSlots) Reconcile(ctx context.Context, task node.Task) error {
 	l, observed, declared := &task.View.Leadership, &task.View.Postgres, task.Cluster.Spec.Slots

@@ -2,19 +2,17 @@ package instance
 
 import (
 	"context"
-	"time"
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
-	"github.com/pgctl/pgctl/provision/postgres/control"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
 // rollbackReconciler withdraws parameters that this instance failed to start with from the cluster's spec, so that no
 // other instance is started with them. Until then the instance does not report the spec as applied, which halts the
 // rolling restart.
-func rollbackReconciler(deps Deps, c *components) BackgroundReconciler {
-	reconcile := func(ctx context.Context, task node.Task) error {
+func rollbackReconciler(deps Deps, c *components) ReconcilerFunc {
+	return func(ctx context.Context, task node.Task) error {
 		reason, working := c.trial.rejectionOf(&task.Cluster.Spec)
 		if reason == "" {
 			return nil
@@ -27,10 +25,6 @@ func rollbackReconciler(deps Deps, c *components) BackgroundReconciler {
 			return nil
 		}
 		return err
-	}
-	return BackgroundReconciler{
-		Name: "parameter-rollback", Timeout: 10 * time.Second,
-		New: func(model.Instance, *control.Instance) Reconciler { return ReconcilerFunc(reconcile) },
 	}
 }
 

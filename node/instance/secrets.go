@@ -224,15 +224,6 @@ type credentialKeeper struct {
 	ownTLS       bool          // the spec has had its own certificate
 }
 
-func credentialReconciler(deps Deps, c *components) BackgroundReconciler {
-	return BackgroundReconciler{
-		Name: "credentials", Interval: 500 * time.Millisecond, Timeout: time.Minute,
-		New: func(model.Instance, *control.Instance) Reconciler {
-			return &credentialKeeper{env: c.env, secrets: c.secrets, changeIndex: deps.Changed}
-		},
-	}
-}
-
 // Reconcile implements Reconciler.
 func (k *credentialKeeper) Reconcile(ctx context.Context, task node.Task) error {
 	// Members must trust a new CA soon after the first of them serves it, which is too long to wait for an audit pass.

@@ -35,13 +35,6 @@ type sourceWatcher struct {
 	detail   string
 }
 
-func (w *sourceWatcher) reconciler() BackgroundReconciler {
-	return BackgroundReconciler{
-		Name: "source", Interval: time.Second, Timeout: sourceTimeout,
-		New: func(model.Instance, *control.Instance) Reconciler { return w },
-	}
-}
-
 // observe adds what the watcher knows to the observation of an instance with an outsideUpstream.
 func (w *sourceWatcher) observe(obs *node.Observation, seen *control.Observation) {
 	w.mu.Lock()

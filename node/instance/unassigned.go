@@ -68,10 +68,8 @@ func (j *Janitor) stopUnassignedOnce(ctx context.Context, reported map[string]st
 // checkUnassigned reports whether an incarnation's instance is not assigned to host. A non-empty reason means
 // that it must keep running anyway: the store may have lost updates, and applications may still be using it.
 func checkUnassigned(state *raftstore.State, host string, local ha.Local) (reason string, ok bool) {
-	for i := range state.InstancesOf(host) {
-		if i.Name == local.Instance {
-			return "", false // Open retires the other incarnations of an assigned instance
-		}
+	if i, assigned := state.Instance(local.Instance); assigned && i.Host == host {
+		return "", false // Open retires the other incarnations of an assigned instance
 	}
 	if c, _ := state.Cluster(local.Cluster); c.WasReplaced(local.Incarnation) {
 		return "", true

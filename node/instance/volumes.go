@@ -217,7 +217,7 @@ func (d Disks) measureWALSpace(instance, data, wal string) (s walSpace) {
 func (s walSpace) limits(cluster *clusterCache) (slots, betweenCheckpoints string) {
 	total := s.total
 	if s.kind != "" {
-		total = max(total, cluster.volumeBytes(s.kind)) // it may have grown
+		total = max(total, cluster.get().VolumeBytes(s.kind)) // it may have grown
 	}
 	if total == 0 {
 		return "", ""

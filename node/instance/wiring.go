@@ -65,7 +65,7 @@ func openComponents(deps Deps, self model.Instance, cluster model.Cluster) (*com
 		return nil, err
 	}
 	if deps.Source.Groups != nil {
-		pg.Groups = func() []uint32 { return c.cluster.sourceGroups(deps.Source.Groups) }
+		pg.Groups = func() []uint32 { return deps.Source.Groups(c.cluster.get()) }
 	}
 	if err := reinstate(pg); err != nil {
 		return nil, err
@@ -152,9 +152,8 @@ func (c *components) connect(deps Deps) {
 func newManager(deps Deps, c *components) *manager {
 	return &manager{
 		pg: c.pg, cluster: c.cluster, state: c.state, gate: c.gate, observer: c.observer, executor: c.executor,
-		prober:  &prober{env: c.env, state: c.state, load: c.observer.activity.load},
-		ordered: orderedReconcilers(deps, c),
-		background: newBackgroundRunner(c.env, append(backgroundReconcilers(deps, c), c.observer.source.reconciler(),
-			rollbackReconciler(deps, c), credentialReconciler(deps, c), permanentSlotsReconciler(c.env))),
+		prober:     &prober{env: c.env, state: c.state, load: c.observer.activity.load},
+		ordered:    orderedReconcilers(deps, c),
+		background: newBackgroundRunner(c.env, backgroundReconcilers(deps, c)),
 	}
 }
