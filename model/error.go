@@ -30,13 +30,15 @@ type Error struct {
 }
 
 // Error formats e as "field: message (hint)".
-func (e *Error) Error() string {
+func (e *Error) Error() string { return e.format(" (%s)") }
+
+func (e *Error) format(hintFormat string) string {
 	text := e.Message
 	if e.Field != "" {
 		text = e.Field + ": " + text
 	}
 	if e.Hint != "" {
-		text += " (" + e.Hint + ")"
+		text += fmt.Sprintf(hintFormat, e.Hint)
 	}
 	return text
 }
@@ -89,17 +91,4 @@ func Invalid(key, format string, args ...any) *Error {
 }
 
 // Message formats err for a terminal, with the hint on a second, indented line.
-func Message(err error) string {
-	e, ok := errors.AsType[*Error](err)
-	if !ok {
-		return err.Error()
-	}
-	text := e.Message
-	if e.Field != "" {
-		text = e.Field + ": " + text
-	}
-	if e.Hint != "" {
-		text += "\n  " + e.Hint
-	}
-	return text
-}
+func Message(err error) string { return AsError(err).format("\n  %s") }

@@ -1,6 +1,7 @@
 package model
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strconv"
@@ -52,17 +53,7 @@ func (p Position) Known() bool { return p.Timeline != 0 && p.LSN != 0 }
 
 // Compare returns -1, 0 or +1 if p is before, equal to or after q.
 func (p Position) Compare(q Position) int {
-	switch {
-	case p.Timeline != q.Timeline && p.Timeline < q.Timeline:
-		return -1
-	case p.Timeline != q.Timeline:
-		return 1
-	case p.LSN < q.LSN:
-		return -1
-	case p.LSN > q.LSN:
-		return 1
-	}
-	return 0
+	return cmp.Or(cmp.Compare(p.Timeline, q.Timeline), cmp.Compare(p.LSN, q.LSN))
 }
 
 // String formats p as "3@16/B374D848", or as "unknown".

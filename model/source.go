@@ -1,6 +1,7 @@
 package model
 
 import (
+	"cmp"
 	"regexp"
 	"strings"
 )
@@ -35,12 +36,7 @@ func (s Source) Kubernetes() (namespace, name string, ok bool) {
 }
 
 // Label returns s for display, with "manual" for [Manual].
-func (s Source) Label() string {
-	if s == Manual {
-		return "manual"
-	}
-	return string(s)
-}
+func (s Source) Label() string { return cmp.Or(string(s), "manual") }
 
 var sourcePattern = regexp.MustCompile(`^(|git:[\w.-]+|kubernetes:[\w-]+/[\w-]+/[\w.-]+)$`)
 

@@ -1,6 +1,7 @@
 package voters
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -146,11 +147,7 @@ func (v View) desiredVoters() []string {
 	for ; size > max(3, always|1) && len(dataCenters(eligible)) >= 3 && majorityInOneDataCenter(chosen); size -= 2 {
 		chosen = pick(eligible, fallback, size-2)
 	}
-	names := make([]string, 0, len(chosen))
-	for _, h := range chosen {
-		names = append(names, h.Name)
-	}
-	return names
+	return namesOf(chosen)
 }
 
 // pick selects up to size hosts: those with policy Always, then hosts from the least represented data
@@ -201,27 +198,15 @@ func (v View) hostsByPreference() []Host {
 		}
 		return 3
 	}
-	hosts := slices.Clone(v.Hosts)
-	slices.SortFunc(hosts, func(a, b Host) int {
-		if by := rank(a) - rank(b); by != 0 {
-			return by
-		}
-		return strings.Compare(a.Name, b.Name)
+	return slices.SortedFunc(slices.Values(v.Hosts), func(a, b Host) int {
+		return cmp.Or(rank(a)-rank(b), strings.Compare(a.Name, b.Name))
 	})
-	return hosts
 }
 
 // targetSize returns the desired number of servers. It is odd, except that two existing voters are not
 // reduced to one. Three stay three even if one is lost and cannot be replaced, since it may return.
 func (v View) targetSize(always, eligible, fallback, incumbents int) int {
-	size := v.Size
-	if size == 0 {
-		size = 3
-		if len(dataCenters(v.Hosts)) >= 5 {
-			size = 5
-		}
-		size = min(max(size, always|1), maxServers)
-	}
+	size := cmp.Or(v.Size, min(defaultSize(v.Hosts, always), maxServers))
 	if eligible >= size {
 		return size
 	}

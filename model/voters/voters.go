@@ -49,17 +49,7 @@ func Choose(hosts []Host) ([]string, error) {
 				At("server of " + h.Name)
 		}
 	}
-	wanted := 3
-	if len(dataCenters(hosts)) >= 5 {
-		wanted = 5
-	}
-	wanted = max(wanted, len(always)|1) // the next odd number
-	if possible := len(always) + len(auto); possible < wanted {
-		wanted = (possible - 1) | 1
-		if possible%2 == 0 {
-			wanted = possible - 1
-		}
-	}
+	wanted := min(defaultSize(hosts, len(always)), floorOdd(len(always)+len(auto)))
 	switch {
 	case wanted < 1:
 		return nil, model.Errorf(model.CodeInvalid, "no host may be a server").At("server").
@@ -72,17 +62,24 @@ func Choose(hosts []Host) ([]string, error) {
 		return nil, model.Errorf(model.CodeInvalid, "%d servers exceed the maximum of %d", wanted, maxServers).
 			At("server")
 	}
-	chosen := always
-	for len(chosen) < wanted {
-		i := leastRepresented(auto, chosen)
-		chosen = append(chosen, auto[i])
-		auto = slices.Delete(auto, i, i+1)
+	return namesOf(pick(slices.Concat(always, auto), nil, wanted)), nil
+}
+
+// defaultSize returns the number of servers that hosts should have, if always of them must be servers.
+func defaultSize(hosts []Host, always int) int {
+	size := 3
+	if len(dataCenters(hosts)) >= 5 {
+		size = 5
 	}
-	names := make([]string, 0, len(chosen))
-	for _, h := range chosen {
+	return max(size, always|1) // the next odd number
+}
+
+func namesOf(hosts []Host) []string {
+	names := make([]string, 0, len(hosts))
+	for _, h := range hosts {
 		names = append(names, h.Name)
 	}
-	return names, nil
+	return names
 }
 
 // leastRepresented returns the index of the first host in from whose data center has the fewest chosen hosts.

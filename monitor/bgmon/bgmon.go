@@ -6,6 +6,7 @@
 package bgmon
 
 import (
+	"maps"
 	"strings"
 
 	"github.com/pgctl/pgctl/api/pgview"
@@ -120,11 +121,7 @@ func process(p pgview.Process) Object {
 
 // present removes the keys whose values are nil.
 func present(o Object) Object {
-	for key, v := range o {
-		if v == nil {
-			delete(o, key)
-		}
-	}
+	maps.DeleteFunc(o, func(_ string, v any) bool { return v == nil })
 	return o
 }
 

@@ -1,6 +1,7 @@
 package top
 
 import (
+	"cmp"
 	"fmt"
 	"strconv"
 	"strings"
@@ -29,12 +30,7 @@ func show[T any](v *T, format func(T) string) string {
 	return format(*v)
 }
 
-func orAbsent(text string) string {
-	if text == "" {
-		return absent
-	}
-	return printable(text)
-}
+func orAbsent(text string) string { return printable(cmp.Or(text, absent)) }
 
 func integer(n int64) string { return strconv.FormatInt(n, 10) }
 

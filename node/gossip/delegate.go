@@ -3,6 +3,7 @@ package gossip
 import (
 	"bytes"
 	"log/slog"
+	"maps"
 	"strings"
 	"sync"
 	"time"
@@ -16,11 +17,7 @@ import (
 type delegate struct{ *Gossip }
 
 // NodeMeta returns the encoded tags of the local host.
-func (d *delegate) NodeMeta(int) []byte {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.tags
-}
+func (d *delegate) NodeMeta(int) []byte { return d.tags }
 
 // pgctl sends no application data over gossip.
 
@@ -58,11 +55,7 @@ func (t *errorReporter) report(key string, e *model.Error) {
 	now := time.Now()
 	t.mu.Lock()
 	// Expire entries so that traffic from arbitrary addresses cannot grow the map without bound.
-	for k, at := range t.lastReported {
-		if now.Sub(at) >= reportInterval {
-			delete(t.lastReported, k)
-		}
-	}
+	maps.DeleteFunc(t.lastReported, func(_ string, at time.Time) bool { return now.Sub(at) >= reportInterval })
 	_, suppressed := t.lastReported[key]
 	if !suppressed {
 		t.lastReported[key] = now

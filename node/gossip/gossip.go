@@ -4,14 +4,15 @@ package gossip
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
-	"fmt"
 	"log"
 	"log/slog"
+	"maps"
 	"net"
+	"net/netip"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -19,6 +20,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/pgctl/pgctl/internal/backoff"
+	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -65,6 +67,7 @@ type Config struct {
 // Gossip is the local member of the gossip pool. It is safe for concurrent use.
 type Gossip struct {
 	config  Config
+	tags    []byte // config.Tags, encoded
 	list    *memberlist.Memberlist
 	keys    *memberlist.Keyring
 	stop    context.CancelFunc
@@ -72,7 +75,6 @@ type Gossip struct {
 	errors  *errorReporter
 
 	mu      sync.Mutex
-	tags    []byte // encoded
 	members map[string]Member
 }
 
@@ -86,8 +88,10 @@ func Open(config Config) (*Gossip, error) {
 		config: config, members: map[string]Member{},
 		errors: &errorReporter{lastReported: map[string]time.Time{}, onError: config.OnError, log: config.Log},
 	}
-	if err := g.setTags(config.Tags); err != nil {
-		return nil, err
+	g.tags, _ = json.Marshal(config.Tags) // strings and Booleans only: cannot fail
+	if len(g.tags) > memberlist.MetaMaxSize {
+		return nil, model.Errorf(model.CodeInvalid, "the host's tags have %d bytes, the limit is %d",
+			len(g.tags), memberlist.MetaMaxSize).WithHint("shorten the name of the data center")
 	}
 	events := &delegate{g}
 	settings.Delegate, settings.Events, settings.Conflict = events, events, events
@@ -110,20 +114,17 @@ func memberlistConfig(config Config) (*memberlist.Config, error) {
 	if config.Name == "" {
 		return nil, model.Errorf(model.CodeInvalid, "gossip requires a host name").At("name")
 	}
-	advertise := config.Advertise
-	if advertise == "" {
-		advertise = config.Bind
-	}
-	bindIP, bindPort, err1 := splitIPPort(config.Bind)
-	ip, port, err2 := splitIPPort(advertise)
+	advertise := cmp.Or(config.Advertise, config.Bind)
+	bind, err1 := netip.ParseAddrPort(config.Bind)
+	public, err2 := netip.ParseAddrPort(advertise)
 	if err1 != nil || err2 != nil {
 		return nil, model.Invalid("gossip address",
 			"%q or %q is not an address of the form ip:port", config.Bind, advertise)
 	}
 	settings := memberlist.DefaultLANConfig()
 	settings.Name = config.Name
-	settings.BindAddr, settings.BindPort = bindIP, bindPort
-	settings.AdvertiseAddr, settings.AdvertisePort = ip, port
+	settings.BindAddr, settings.BindPort = bind.Addr().String(), int(bind.Port())
+	settings.AdvertiseAddr, settings.AdvertisePort = public.Addr().String(), int(public.Port())
 	keyring, err := memberlist.NewKeyring(config.Keys, config.Keys[0])
 	if err != nil {
 		return nil, err
@@ -172,18 +173,6 @@ func (g *Gossip) SetKeys(keys [][]byte) error {
 	return nil
 }
 
-func splitIPPort(address string) (ip string, port int, err error) {
-	host, text, err := net.SplitHostPort(address)
-	if err != nil {
-		return "", 0, err
-	}
-	if net.ParseIP(host) == nil {
-		return "", 0, fmt.Errorf("%q is not an IP address", host)
-	}
-	port, err = strconv.Atoi(text)
-	return host, port, err
-}
-
 // joinLoop contacts every configured address and previously seen server that is not a live member. It retries
 // with backoff while this host is alone, and every rejoinInterval otherwise, which reunites the pool after a
 // partition in which both sides declared each other dead.
@@ -209,10 +198,8 @@ func (g *Gossip) joinLoop(ctx context.Context) {
 		if g.list.NumMembers() > 1 {
 			wait = rejoinInterval
 		}
-		select {
-		case <-ctx.Done():
+		if clock.Sleep(ctx, wait) != nil {
 			return
-		case <-time.After(wait):
 		}
 	}
 }
@@ -237,26 +224,7 @@ func (g *Gossip) Address() string { return g.list.LocalNode().Address() }
 func (g *Gossip) Members() []Member {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	all := make([]Member, 0, len(g.members))
-	for _, m := range g.members {
-		all = append(all, m)
-	}
-	slices.SortFunc(all, func(a, b Member) int { return strings.Compare(a.Name, b.Name) })
-	return all
-}
-
-func (g *Gossip) setTags(tags Tags) error {
-	encoded, err := json.Marshal(tags)
-	if err == nil && len(encoded) > memberlist.MetaMaxSize {
-		err = model.Errorf(model.CodeInvalid, "the host's tags have %d bytes, the limit is %d",
-			len(encoded), memberlist.MetaMaxSize).WithHint("shorten the name of the data center")
-	}
-	if err == nil {
-		g.mu.Lock()
-		g.tags = encoded
-		g.mu.Unlock()
-	}
-	return err
+	return slices.SortedFunc(maps.Values(g.members), func(a, b Member) int { return strings.Compare(a.Name, b.Name) })
 }
 
 // Close shuts down without announcing a leave, and waits for background work to finish.

@@ -6,7 +6,6 @@ package membership
 import (
 	"context"
 	"encoding/json"
-	"sync"
 	"time"
 
 	"github.com/pgctl/pgctl/internal/clock"
@@ -81,36 +80,12 @@ func (c *Client) CallLeader(ctx context.Context, method string, in, out any) err
 // Reachable returns the API address (host:port) of a server that responds, preferring one that is in contact with a
 // Raft leader. It fails with CodeUnavailable if none responds within two seconds.
 func (c *Client) Reachable(ctx context.Context) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, lastContactTimeout)
-	defer cancel()
-	var mu sync.Mutex
-	var wg sync.WaitGroup
-	best, bestAge := "", time.Duration(0)
-	for host := range c.Store.State().Hosts() {
-		if !host.Server {
-			continue
-		}
-		wg.Go(func() {
-			var age time.Duration
-			if c.Peers.Call(ctx, host.API, methodLastContact, nil, &age) != nil {
-				return
-			}
-			mu.Lock()
-			defer mu.Unlock()
-			if best == "" || age < bestAge {
-				best, bestAge = host.API, age
-			}
-			if age <= recentContact {
-				cancel()
-			}
-		})
-	}
-	wg.Wait()
-	if best == "" {
+	best, _ := latestContact(ctx, c.Store, c.Peers, func(h model.Host) bool { return h.Server })
+	if best.API == "" {
 		return "", model.Errorf(model.CodeUnavailable, "the request requires a Raft server, and none is reachable").
 			WithHint("run pgctl hosts to see which hosts are servers")
 	}
-	return best, nil
+	return best.API, nil
 }
 
 // ServersOnly restricts a peer RPC to callers that are Raft servers. Others get CodeUnauthorized.

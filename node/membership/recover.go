@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
@@ -64,10 +65,11 @@ func (g *Group) Recover(ctx context.Context, lost []string) (uint64, error) {
 			local.Name, strings.Join(others, ", ")).At("lost").
 			WithHint("Raft entries that only they hold will be lost, but no PostgreSQL data; list them to confirm")
 	}
-	if host, ago := g.findLeaderContact(ctx); host != "" {
+	host, ago := latestContact(ctx, g.Store, g.Peers, func(h model.Host) bool { return h.Name != g.Config.Name })
+	if host.Name != "" && ago <= recentContact {
 		return 0, model.Errorf(model.CodeRefused,
 			"%s was in contact with a Raft leader %v ago: a majority is running and %s is cut off from it",
-			host, ago.Round(time.Millisecond), local.Name).WithHint("if quorum was lost just now, try again")
+			host.Name, ago.Round(time.Millisecond), local.Name).WithHint("if quorum was lost just now, try again")
 	}
 	if err := raftstore.RequestRecovery(g.Config.RaftDir()); err != nil {
 		return 0, err
@@ -77,28 +79,36 @@ func (g *Group) Recover(ctx context.Context, lost []string) (uint64, error) {
 	return local.Applied, nil
 }
 
-// findLeaderContact queries all other hosts and returns one that recently heard from a Raft leader, or "".
-func (g *Group) findLeaderContact(ctx context.Context) (host string, ago time.Duration) {
+// latestContact asks the selected hosts how long ago they heard from a Raft leader, and returns the one with the lowest
+// answer, or the zero value if none responds. It stops at an answer within recentContact.
+func latestContact(
+	ctx context.Context, store *raftstore.Store, peers *peer.Client, selected func(model.Host) bool,
+) (best model.Host, ago time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, lastContactTimeout)
 	defer cancel()
 	var mu sync.Mutex
 	var wg sync.WaitGroup
-	for h := range g.Store.State().Hosts() {
-		if h.Name == g.Config.Name {
+	for host := range store.State().Hosts() {
+		if !selected(host) {
 			continue
 		}
 		wg.Go(func() {
 			var age time.Duration
-			if g.Peers.Call(ctx, h.API, methodLastContact, nil, &age) != nil || age > recentContact {
+			if peers.Call(ctx, host.API, methodLastContact, nil, &age) != nil {
 				return
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			host, ago = h.Name, age
+			if best.Name == "" || age < ago {
+				best, ago = host, age
+			}
+			if age <= recentContact {
+				cancel()
+			}
 		})
 	}
 	wg.Wait()
-	return host, ago
+	return best, ago
 }
 
 // serveLastContact returns the time since this daemon last heard from a Raft leader.

@@ -2,6 +2,7 @@ package peer
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -44,31 +45,28 @@ func Handle[In, Out any](handler func(ctx context.Context, from string, request 
 // Handler serves methods under Path. hostOf returns the host name in a verified certificate, or "" if it is
 // not a host certificate. Requests without a host certificate are rejected.
 func Handler(methods map[string]Method, hostOf func(*x509.Certificate) string) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		answer, err := serve(w, r, methods, hostOf)
-		var body []byte
-		if err == nil {
-			body, err = json.Marshal(answer)
-		}
-		if err == nil && len(body) > BodyLimit {
-			err = model.Errorf(model.CodeInternal, "response has %d bytes, the limit is %d", len(body), BodyLimit)
-		}
+	return RelayHandler(func(w http.ResponseWriter, r *http.Request, from string) error {
+		answer, err := serve(r, from, methods)
 		if err != nil {
-			writeError(w, err)
-			return
+			return err
+		}
+		body, err := json.Marshal(answer)
+		if err != nil {
+			return err
+		}
+		if len(body) > BodyLimit {
+			return model.Errorf(model.CodeInternal, "response has %d bytes, the limit is %d", len(body), BodyLimit)
 		}
 		w.Header().Set("Content-Type", "application/json")
 		_, _ = w.Write(body) // fails only if the caller has disconnected
-	})
+		return nil
+	}, hostOf)
 }
 
 func writeError(w http.ResponseWriter, err error) {
-	e, ok := errors.AsType[*model.Error](err)
-	if !ok {
-		e = model.Errorf(model.CodeInternal, "%v", err)
-	}
+	e := model.AsError(err)
 	w.Header().Set("Content-Type", "application/json")
-	w.WriteHeader(httpStatus(e.Code))
+	w.WriteHeader(cmp.Or(statusByCode[e.Code], http.StatusInternalServerError))
 	_ = json.NewEncoder(w).Encode(e) // fails only if the caller has disconnected
 }
 
@@ -84,20 +82,14 @@ func callingHost(r *http.Request, hostOf func(*x509.Certificate) string) (string
 	return from, nil
 }
 
-func serve(w http.ResponseWriter, r *http.Request, methods map[string]Method,
-	hostOf func(*x509.Certificate) string,
-) (any, error) {
-	from, err := callingHost(r, hostOf)
-	if err != nil {
-		return nil, err
-	}
+func serve(r *http.Request, from string, methods map[string]Method) (any, error) {
 	name, found := strings.CutPrefix(r.URL.Path, Path)
 	method := methods[name]
 	if !found || method == nil || r.Method != http.MethodPost {
 		return nil, model.Errorf(model.CodeNotFound, "unknown RPC method %s %s", r.Method, r.URL.Path).
 			WithHint("check whether the two hosts run different versions of pgctl")
 	}
-	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, BodyLimit))
+	body, err := io.ReadAll(r.Body)
 	if err != nil {
 		return nil, model.Errorf(model.CodeInvalid, "cannot read request: %v", err)
 	}
@@ -116,20 +108,13 @@ func CallerCertificate(ctx context.Context) *x509.Certificate {
 	return c
 }
 
-func httpStatus(code model.Code) int {
-	switch code {
-	case model.CodeInvalid:
-		return http.StatusBadRequest
-	case model.CodeNotFound:
-		return http.StatusNotFound
-	case model.CodeConflict, model.CodeRefused:
-		return http.StatusConflict
-	case model.CodeUnavailable:
-		return http.StatusServiceUnavailable
-	case model.CodeUnauthorized:
-		return http.StatusForbidden
-	}
-	return http.StatusInternalServerError
+var statusByCode = map[model.Code]int{
+	model.CodeInvalid:      http.StatusBadRequest,
+	model.CodeNotFound:     http.StatusNotFound,
+	model.CodeConflict:     http.StatusConflict,
+	model.CodeRefused:      http.StatusConflict,
+	model.CodeUnavailable:  http.StatusServiceUnavailable,
+	model.CodeUnauthorized: http.StatusForbidden,
 }
 
 // Client calls methods on other daemons, reusing connections. It is safe for concurrent use.
