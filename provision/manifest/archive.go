@@ -8,20 +8,10 @@ import (
 var archiveSection = section{
 	fields: []field{
 		{path: "spec.pgctl.archive", treatment: object},
-		{path: "spec.pgctl.archive.directory", treatment: used, read: (*reader).archiveDir},
+		bind("spec.pgctl.archive.directory", func(s *spec) *string { return &s.Archive.Dir },
+			dirNames.read, text("Directory for archived WAL, shared by all hosts")),
 	},
-	encode: encodeArchive,
-	diff:   diffArchive,
-}
-
-func (r *reader) archiveDir(p *element) {
-	if s, ok := r.text(p); ok && r.matches(p, s, dirNames) {
-		r.cluster.Spec.Archive.Dir = s
-	}
-}
-
-func encodeArchive(e *encoder, c *model.Cluster) {
-	e.setOptional("spec.pgctl.archive.directory", c.Spec.Archive.Dir)
+	diff: diffArchive,
 }
 
 func diffArchive(d *differ, old, new *model.Cluster) {

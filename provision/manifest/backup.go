@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"net/url"
-	"strconv"
 	"strings"
 	"time"
 
@@ -21,62 +20,62 @@ const backupPath = "spec.pgctl.backup"
 var backupSection = section{
 	fields: []field{
 		{path: backupPath, treatment: object},
-		backupText("repository", checkRepositoryURL, func(b *model.Backup) *string { return &b.Repository.URL }),
-		backupText("endpoint", checkEndpoint, func(b *model.Backup) *string { return &b.Repository.Endpoint }),
-		backupText("region", checkPlainName, func(b *model.Backup) *string { return &b.Repository.Region }),
-		backupText("credentialsSecret", checkPlainName,
-			func(b *model.Backup) *string { return &b.Repository.CredentialsSecret }),
-		backupText("encryptionSecret", checkPlainName,
-			func(b *model.Backup) *string { return &b.Repository.EncryptionSecret }),
-		backupText("schedule", checkSchedule, func(b *model.Backup) *string { return &b.Schedule }),
-		backupText("verifySchedule", checkSchedule, func(b *model.Backup) *string { return &b.VerifySchedule }),
-		{path: backupPath + ".keep", treatment: used, read: func(r *reader, p *element) {
-			n, _ := r.integer(p, 1, maxKeep)
-			r.cluster.Spec.Backup.Keep = int(n)
-		}},
-		{path: backupPath + ".keepDays", treatment: used, read: func(r *reader, p *element) {
-			n, _ := r.integer(p, 1, maxKeep)
-			r.cluster.Spec.Backup.KeepDays = int(n)
-		}},
-
+		bind(backupPath+".repository", func(s *spec) *string { return &s.Backup.Repository.URL },
+			checked(checkRepositoryURL), text("none, s3://BUCKET[/PREFIX], or a directory shared by all hosts")),
+		bind(backupPath+".endpoint", func(s *spec) *string { return &s.Backup.Repository.Endpoint },
+			checked(checkEndpoint), text("URL of the S3 service")).causes(EffectNone, ""),
+		bind(backupPath+".region", func(s *spec) *string { return &s.Backup.Repository.Region },
+			checked(checkPlainName), text("Region of the bucket")).causes(EffectNone, ""),
+		bind(backupPath+".credentialsSecret", func(s *spec) *string { return &s.Backup.Repository.CredentialsSecret },
+			checked(checkPlainName), text("Secret with the S3 credentials")).causes(EffectNone, ""),
+		bind(backupPath+".encryptionSecret", func(s *spec) *string { return &s.Backup.Repository.EncryptionSecret },
+			checked(checkPlainName), text("Secret with the encryption key")).causes(EffectNone, ""),
+		bind(backupPath+".schedule", func(s *spec) *string { return &s.Backup.Schedule },
+			checked(checkSchedule), text("When to take base backups, in cron syntax")).causes(EffectNone, ""),
+		bind(backupPath+".verifySchedule", func(s *spec) *string { return &s.Backup.VerifySchedule },
+			checked(checkSchedule), text("When to test a restore, in cron syntax")).causes(EffectNone, ""),
+		bind(backupPath+".keep", func(s *spec) *int { return &s.Backup.Keep },
+			between(1, maxKeep), integer("Number of base backups to keep")).causes(EffectNone, "applies after the next backup"),
+		bind(backupPath+".keepDays", func(s *spec) *int { return &s.Backup.KeepDays },
+			between(1, maxKeep), integer("Days for which a restore must remain possible")).
+			causes(EffectNone, "applies after the next backup"),
 		{path: "spec.clone", treatment: object},
-		{path: "spec.clone.cluster", treatment: used, read: func(r *reader, p *element) {
-			if s, ok := r.text(p); ok && r.matches(p, s, clusterNames) {
-				r.cluster.Spec.Clone.Cluster = s
-			}
-		}},
-		{path: "spec.clone.uid", treatment: used, read: func(r *reader, p *element) {
-			if s, ok := r.scalar(p); ok && r.matches(p, s, dnsLabels) {
-				r.cluster.Spec.Clone.UID = s
-			}
-		}},
-		{path: "spec.clone.timestamp", treatment: used, read: (*reader).cloneTime},
-		{path: "spec.clone.lsn", treatment: used, read: (*reader).cloneLSN},
+		bind("spec.clone.cluster", func(s *spec) *string { return &s.Clone.Cluster },
+			clusterNames.read, text("Cluster whose data the new cluster starts with")).causes(EffectNone, onlyNewClusters),
+		bind("spec.clone.uid", func(s *spec) *string { return &s.Clone.UID },
+			(*reader).cloneUID, scalar("Selects one of several clusters that had that name")).
+			causes(EffectNone, onlyNewClusters),
+		bindAs("spec.clone.timestamp", func(s *spec) *time.Time { return &s.Clone.Time },
+			(*reader).cloneTime, formatTime, scalar("Time up to which to restore, with a zone")).
+			causes(EffectNone, onlyNewClusters),
+		bindAs("spec.clone.lsn", func(s *spec) *model.LSN { return &s.Clone.LSN },
+			(*reader).cloneLSN, formatLSN, scalar("LSN up to which to restore")).causes(EffectNone, onlyNewClusters),
 		{path: "spec.clone.s3_wal_path", treatment: refused, note: noSpiloArchive},
 		{path: "spec.clone.s3_endpoint", treatment: refused, note: noSpiloArchive},
 		{path: "spec.clone.s3_access_key_id", treatment: refused, note: noSpiloArchive},
 		{path: "spec.clone.s3_secret_access_key", treatment: refused, note: noSpiloArchive},
 		{path: "spec.clone.s3_force_path_style", treatment: refused, note: noSpiloArchive},
 	},
-	check:  (*reader).checkBackup,
-	encode: encodeBackup,
-	diff:   diffBackup,
+	check: (*reader).checkBackup,
+	diff:  diffBackup,
 }
 
 const (
-	maxKeep        = 1000
-	noSpiloArchive = "pgctl cannot read the archives of WAL-G; it clones from its own repositories"
+	maxKeep         = 1000
+	onlyNewClusters = "applies only to a new cluster"
+	noSpiloArchive  = "pgctl cannot read the archives of WAL-G; it clones from its own repositories"
 )
 
-func backupText(name string, check func(string) error, value func(*model.Backup) *string) field {
-	return field{path: backupPath + "." + name, treatment: used, read: func(r *reader, p *element) {
+// checked reads a string that passes check.
+func checked(check func(string) error) readFunc[string] {
+	return func(r *reader, p *element, into *string) {
 		if s, ok := r.text(p); ok {
 			if err := check(s); err != nil {
 				r.invalid(p, "%v", err)
 			}
-			*value(&r.cluster.Spec.Backup) = s
+			*into = s
 		}
-	}}
+	}
 }
 
 // CheckRepository validates a repository that does not come from a manifest. The zero value is valid.
@@ -136,21 +135,27 @@ func NextTime(schedule string, after time.Time) (time.Time, error) {
 	return time.Time{}, invalid
 }
 
-func (r *reader) cloneTime(p *element) {
+func (r *reader) cloneUID(p *element, into *string) {
+	if s, ok := r.scalar(p); ok && r.matches(p, s, dnsLabels) {
+		*into = s
+	}
+}
+
+func (r *reader) cloneTime(p *element, into *time.Time) {
 	if p.node.Kind == yaml.ScalarNode && p.node.Value == "" {
 		return
 	}
 	if s, ok := r.scalar(p); ok {
 		t, err := time.Parse(time.RFC3339Nano, s)
-		if r.cluster.Spec.Clone.Time = t.UTC(); err != nil || t.Year() < 2000 || t.Year() > 9000 {
+		if *into = t.UTC(); err != nil || t.Year() < 2000 || t.Year() > 9000 {
 			r.invalid(p, "%q is not a time with a zone, such as 2026-12-25T14:30:00+01:00", truncate(s))
 		}
 	}
 }
 
-func (r *reader) cloneLSN(p *element) {
+func (r *reader) cloneLSN(p *element, into *model.LSN) {
 	if s, ok := r.scalar(p); ok {
-		if r.cluster.Spec.Clone.LSN, _ = model.ParseLSN(s); r.cluster.Spec.Clone.LSN == 0 {
+		if *into, _ = model.ParseLSN(s); *into == 0 {
 			r.invalid(p, "%q is not an LSN, such as 16/B374D848", truncate(s))
 		}
 	}
@@ -163,55 +168,19 @@ func (r *reader) checkBackup() {
 	}
 }
 
-// backupValues returns the section's fields as text, with empty strings for those that are not set.
-func backupValues(c *model.Cluster) [][2]string {
-	b, clone := c.Spec.Backup, c.Spec.Clone
-	var at, lsn string
-	if !clone.Time.IsZero() {
-		at = clone.Time.Format(time.RFC3339Nano)
+func formatTime(t time.Time) string {
+	if t.IsZero() {
+		return ""
 	}
-	if clone.LSN != 0 {
-		lsn = clone.LSN.String()
-	}
-	return [][2]string{
-		{backupPath + ".repository", b.Repository.URL},
-		{backupPath + ".endpoint", b.Repository.Endpoint},
-		{backupPath + ".region", b.Repository.Region},
-		{backupPath + ".credentialsSecret", b.Repository.CredentialsSecret},
-		{backupPath + ".encryptionSecret", b.Repository.EncryptionSecret},
-		{backupPath + ".schedule", b.Schedule},
-		{backupPath + ".verifySchedule", b.VerifySchedule},
-		{"spec.clone.cluster", clone.Cluster},
-		{"spec.clone.uid", clone.UID},
-		{"spec.clone.timestamp", at},
-		{"spec.clone.lsn", lsn},
-	}
+	return t.Format(time.RFC3339Nano)
 }
 
-func encodeBackup(e *encoder, c *model.Cluster) {
-	for _, v := range backupValues(c) {
-		e.setOptional(v[0], v[1])
-	}
-	e.setOptional(backupPath+".keep", c.Spec.Backup.Keep)
-	e.setOptional(backupPath+".keepDays", c.Spec.Backup.KeepDays)
-}
+func formatLSN(lsn model.LSN) string { return unlessDefault(lsn.String(), model.LSN(0).String()) }
 
 func diffBackup(d *differ, old, new *model.Cluster) {
-	before := backupValues(old)
-	for i, v := range backupValues(new) {
-		effect, reason := EffectNone, ""
-		switch {
-		case strings.HasPrefix(v[0], "spec.clone"):
-			reason = "applies only to a new cluster"
-		case i == 0 && old.Spec.ArchivesWAL() != new.Spec.ArchivesWAL():
-			effect, reason = EffectRestart, "changing archive_mode requires a restart"
-		case i == 0:
-			effect, reason = EffectReload, "earlier backups stay where they are, and are no longer listed or expired"
-		}
-		d.value(v[0], before[i][1], v[1], effect, reason)
+	effect, reason := EffectReload, "earlier backups stay where they are, and are no longer listed or expired"
+	if old.Spec.ArchivesWAL() != new.Spec.ArchivesWAL() {
+		effect, reason = EffectRestart, "changing archive_mode requires a restart"
 	}
-	count := func(n int) string { return strings.TrimPrefix(strconv.Itoa(n), "0") }
-	from, to := old.Spec.Backup, new.Spec.Backup
-	d.value(backupPath+".keep", count(from.Keep), count(to.Keep), EffectNone, "applies after the next backup")
-	d.value(backupPath+".keepDays", count(from.KeepDays), count(to.KeepDays), EffectNone, "applies after the next backup")
+	d.value(backupPath+".repository", old.Spec.Backup.Repository.URL, new.Spec.Backup.Repository.URL, effect, reason)
 }

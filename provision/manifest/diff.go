@@ -1,6 +1,7 @@
 package manifest
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -60,6 +61,11 @@ func Diff(old, new *model.Cluster, restarts func(version int, parameter string) 
 	}
 	d := &differ{restarts: restarts}
 	for _, s := range sections {
+		for _, f := range s.fields {
+			if f.effect != "" {
+				d.field(f, old, new, f.effect, f.reason)
+			}
+		}
 		if s.diff != nil {
 			s.diff(d, old, new)
 		}
@@ -86,10 +92,8 @@ type effectFunc func(key, old, new string) (Effect, string)
 
 // entries records a change for each map entry that was added, removed or modified.
 func (d *differ) entries(path string, old, new map[string]string, effect effectFunc) {
-	union := maps.Clone(new)
-	if union == nil {
-		union = map[string]string{}
-	}
+	union := map[string]string{}
+	maps.Copy(union, new)
 	maps.Copy(union, old)
 	for _, key := range slices.Sorted(maps.Keys(union)) {
 		o, inOld := old[key]
@@ -114,4 +118,18 @@ func displayValue(value string, present bool) string {
 
 func fixedEffect(e Effect, reason string) effectFunc {
 	return func(string, string, string) (Effect, string) { return e, reason }
+}
+
+// field records the changes of a bound field.
+func (d *differ) field(f field, old, new *model.Cluster, effect Effect, reason string) {
+	switch from, to := f.value(&old.Spec), f.value(&new.Spec); from := from.(type) {
+	case map[string]string:
+		d.entries(f.path, from, to.(map[string]string), fixedEffect(effect, reason))
+	case []string:
+		d.value(f.path, strings.Join(from, ", "), strings.Join(to.([]string), ", "), effect, reason)
+	case int: // 0 means not set
+		d.value(f.path, strings.TrimPrefix(fmt.Sprint(from), "0"), strings.TrimPrefix(fmt.Sprint(to), "0"), effect, reason)
+	default:
+		d.value(f.path, fmt.Sprint(from), fmt.Sprint(to), effect, reason)
+	}
 }

@@ -2,7 +2,6 @@ package manifest
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -13,16 +12,23 @@ import (
 // durabilitySection covers synchronous replication, in both its Patroni and its pgctl spelling.
 var durabilitySection = section{
 	fields: []field{
-		{path: "spec.patroni.synchronous_mode", treatment: used, read: (*reader).synchronousMode},
-		{path: "spec.patroni.synchronous_mode_strict", treatment: used, read: (*reader).synchronousStrict},
-		{path: "spec.patroni.synchronous_node_count", treatment: used, read: (*reader).synchronousCount},
-		{path: "spec.patroni.maximum_lag_on_failover", treatment: used, read: (*reader).maximumLag},
+		use("spec.patroni.synchronous_mode", (*reader).synchronousMode, boolean("false selects lease mode")),
+		use("spec.patroni.synchronous_mode_strict", (*reader).synchronousStrict,
+			boolean("Same as spec.pgctl.durability.strict")),
+		use("spec.patroni.synchronous_node_count", (*reader).synchronousCount,
+			integer("Same as spec.pgctl.durability.syncNodes")),
+		use("spec.patroni.maximum_lag_on_failover", (*reader).maximumLag,
+			integer("Largest lag of a failover candidate in lease mode, in bytes")),
 		{path: "spec.pgctl.durability", treatment: object},
-		{path: "spec.pgctl.durability.mode", treatment: used, read: (*reader).mode},
-		{path: "spec.pgctl.durability.syncNodes", treatment: used, read: (*reader).syncNodes},
-		{path: "spec.pgctl.durability.strict", treatment: used, read: (*reader).strict},
-		{path: "spec.pgctl.durability.acrossDataCenters", treatment: used, read: (*reader).acrossDataCenters},
-		{path: "spec.pgctl.durability.readFencing", treatment: used, read: (*reader).readFencing},
+		use("spec.pgctl.durability.mode", (*reader).mode,
+			text("quorum loses no acknowledged commit; lease replicates asynchronously",
+				string(model.Quorum), string(model.Lease))),
+		use("spec.pgctl.durability.syncNodes", (*reader).syncNodes, integer("Standbys that must acknowledge a commit")),
+		use("spec.pgctl.durability.strict", (*reader).strict,
+			boolean("Block commits instead of waiting for fewer standbys")),
+		use("spec.pgctl.durability.acrossDataCenters", (*reader).acrossDataCenters,
+			boolean("Commits wait for standbys outside the primary's data center")),
+		use("spec.pgctl.durability.readFencing", (*reader).readFencing, boolean("An isolated primary stops serving reads")),
 	},
 	check:  (*reader).resolveDurability,
 	encode: encodeDurability,
@@ -58,16 +64,15 @@ func (r *reader) standbyCount(p *element) (int, bool) {
 	return int(n), ok
 }
 
-var modes = map[string]model.Mode{string(model.Quorum): model.Quorum, string(model.Lease): model.Lease}
-
 func (r *reader) modeName(p *element) (model.Mode, bool) {
 	s, ok := r.text(p)
 	if !ok {
 		return "", false
 	}
-	mode, known := modes[s]
+	mode := model.Mode(s)
+	known := mode == model.Lease || mode == model.Quorum
 	if !known {
-		r.invalid(p, "must be %s, not %q", strings.Join(slices.Sorted(maps.Keys(modes)), " or "), truncate(s))
+		r.invalid(p, "must be lease or quorum, not %q", truncate(s))
 	}
 	return mode, known
 }

@@ -244,3 +244,11 @@ func (r *reader) boolean(p *element) (value, ok bool) {
 	}
 	return strings.EqualFold(p.node.Value, "true"), true
 }
+
+// between reads an integer from low to high.
+func between(low, high int64) readFunc[int] {
+	return func(r *reader, p *element, into *int) {
+		n, _ := r.integer(p, low, high)
+		*into = int(n)
+	}
+}

@@ -16,6 +16,11 @@ import (
 func Encode(c *model.Cluster) ([]byte, error) {
 	e := newEncoder()
 	for _, s := range sections {
+		for _, f := range s.fields {
+			if f.value != nil {
+				e.setOptional(f.path, f.value(&c.Spec))
+			}
+		}
 		if s.encode != nil {
 			s.encode(e, c)
 		}

@@ -7,14 +7,16 @@ import (
 	"strings"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/provision/postgres/config"
 )
 
 // hbaSection covers the user's pg_hba.conf lines.
 var hbaSection = section{
 	fields: []field{
-		{path: "spec.patroni.pg_hba", treatment: used, read: (*reader).hba},
+		use("spec.patroni.pg_hba", (*reader).hba,
+			listOf(text(""), "Lines that replace the default client rules of pg_hba.conf")),
 	},
-	encode: encodeHBA,
+	encode: func(e *encoder, c *model.Cluster) { e.setOptional("spec.patroni.pg_hba", c.Spec.HBA) },
 	diff:   diffHBA,
 }
 
@@ -69,14 +71,7 @@ scan:
 	return fields, nil
 }
 
-var (
-	hbaTypes   = []string{"local", "host", "hostssl", "hostnossl", "hostgssenc", "hostnogssenc"}
-	hbaMethods = []string{
-		"trust", "reject", "scram-sha-256", "md5", "password", "gss", "ident", "peer", "pam", "ldap",
-		"radius", "cert", "oauth",
-	}
-	hostPattern = regexp.MustCompile(`^\.?[A-Za-z0-9]([-._A-Za-z0-9]*[A-Za-z0-9])?$`)
-)
+var hostPattern = regexp.MustCompile(`^\.?[A-Za-z0-9]([-._A-Za-z0-9]*[A-Za-z0-9])?$`)
 
 // hbaRule holds the parts of a line that are checked for safety. The method is empty for a comment.
 type hbaRule struct {
@@ -95,8 +90,8 @@ func parseHBA(line string) (hbaRule, *model.Error) {
 		return hbaRule{}, err
 	}
 	kind := fields[0][0].text
-	if !slices.Contains(hbaTypes, kind) || len(fields[0]) > 1 {
-		return hbaRule{}, unknownWord("connection type", kind, hbaTypes)
+	if !slices.Contains(config.HBATypes, kind) || len(fields[0]) > 1 {
+		return hbaRule{}, unknownWord("connection type", kind, config.HBATypes)
 	}
 	at := 4 // index of the method
 	if kind == "local" {
@@ -115,8 +110,8 @@ func parseHBA(line string) (hbaRule, *model.Error) {
 			WithHint("a network such as 10.0.0.0/8, all, samehost, samenet or a host name")
 	}
 	method := fields[at][0].text
-	if !slices.Contains(hbaMethods, method) {
-		return hbaRule{}, unknownWord("method", method, hbaMethods)
+	if !slices.Contains(config.HBAMethods, method) {
+		return hbaRule{}, unknownWord("method", method, config.HBAMethods)
 	}
 	for _, option := range fields[at+1:] {
 		if !strings.Contains(option[0].text, "=") {
@@ -141,10 +136,7 @@ func isHBAAddress(s string) bool {
 func unknownWord(what, word string, known []string) *model.Error {
 	e := model.Errorf(model.CodeInvalid, "%q is not a %s", truncate(word), what).
 		WithHint("valid values: %s", strings.Join(known, ", "))
-	if suggestion := nearest(word, known); suggestion != "" {
-		e = e.WithHint("did you mean %s?", suggestion)
-	}
-	return e
+	return suggest(e, word, known)
 }
 
 // internalRole returns the pgctl role that the rule would admit, or "". The rules that pgctl writes first
@@ -187,10 +179,6 @@ func (r *reader) hba(p *element) {
 		}
 		r.cluster.Spec.HBA = append(r.cluster.Spec.HBA, line)
 	}
-}
-
-func encodeHBA(e *encoder, c *model.Cluster) {
-	e.setOptional("spec.patroni.pg_hba", c.Spec.HBA)
 }
 
 // diffHBA records the removed and added lines. If only the order changed it records all lines, because the first

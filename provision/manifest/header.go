@@ -11,8 +11,8 @@ import (
 // headerSection covers the document type and the objects that several sections share.
 var headerSection = section{
 	fields: []field{
-		{path: "apiVersion", treatment: used, read: (*reader).apiVersion},
-		{path: "kind", treatment: used, read: (*reader).kind},
+		use("apiVersion", (*reader).apiVersion, text("", "acid.zalan.do/v1")),
+		use("kind", (*reader).kind, text("", "postgresql", "Postgresql")),
 		{path: "status", treatment: ignored, note: "it is output of the Kubernetes operator, not part of the spec"},
 		{path: "spec", treatment: object},
 		{path: "spec.patroni", treatment: object},

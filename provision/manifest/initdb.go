@@ -10,10 +10,10 @@ import (
 // initdbSection covers the options of initdb.
 var initdbSection = section{
 	fields: []field{
-		{path: "spec.patroni.initdb", treatment: used, read: (*reader).initdb},
+		bind("spec.patroni.initdb", func(s *spec) *map[string]string { return &s.InitDB },
+			(*reader).initdb, mapOf(scalar(""), "Options of initdb, without leading dashes")).
+			causes(EffectRefused, "initdb options cannot be changed; create a new cluster and migrate the data"),
 	},
-	encode: encodeInitDB,
-	diff:   diffInitDB,
 }
 
 // initdbOptions lists the initdb options that a manifest may set. pgctl controls the rest, such as paths,
@@ -23,7 +23,7 @@ var initdbOptions = []string{
 	"lc-numeric", "lc-time", "locale", "locale-provider", "text-search-config", "wal-segsize",
 }
 
-func (r *reader) initdb(p *element) {
+func (r *reader) initdb(p *element, into *map[string]string) {
 	for _, c := range r.mapping(p) {
 		s, ok := r.scalar(c)
 		switch {
@@ -36,25 +36,13 @@ func (r *reader) initdb(p *element) {
 		case c.name == "auth" || c.name == "auth-host" || c.name == "auth-local":
 			r.warn(c, "has no effect: pg_hba.conf is generated; see spec.patroni.pg_hba")
 		case slices.Contains(initdbOptions, c.name) && s != "":
-			put(&r.cluster.Spec.InitDB, c.name, s)
+			put(into, c.name, s)
 		case s == "":
 			r.invalid(c, "needs a value")
 		default:
 			e := model.Errorf(model.CodeRefused, "is not a supported initdb option").
 				WithHint("supported options: data-checksums, %s", strings.Join(initdbOptions, ", "))
-			if suggestion := nearest(c.name, initdbOptions); suggestion != "" {
-				e = e.WithHint("did you mean %s?", suggestion)
-			}
-			r.problem(c, e)
+			r.problem(c, suggest(e, c.name, initdbOptions))
 		}
 	}
-}
-
-func encodeInitDB(e *encoder, c *model.Cluster) {
-	e.setOptional("spec.patroni.initdb", c.Spec.InitDB)
-}
-
-func diffInitDB(d *differ, old, new *model.Cluster) {
-	d.entries("spec.patroni.initdb", old.Spec.InitDB, new.Spec.InitDB,
-		fixedEffect(EffectRefused, "initdb options cannot be changed; create a new cluster and migrate the data"))
 }

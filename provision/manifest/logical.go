@@ -5,51 +5,27 @@ import (
 	"regexp"
 	"strconv"
 	"time"
-
-	"github.com/pgctl/pgctl/model"
-)
-
-const (
-	logicalEnabledPath   = "spec.enableLogicalBackup"
-	logicalSchedulePath  = "spec.logicalBackupSchedule"
-	logicalRetentionPath = "spec.logicalBackupRetention"
 )
 
 // logicalBackupSection covers scheduled dumps.
 var logicalBackupSection = section{
 	fields: []field{
-		{path: logicalEnabledPath, treatment: used, read: func(r *reader, p *element) {
-			r.cluster.Spec.LogicalBackup.Enabled, _ = r.boolean(p)
-		}},
-		{path: logicalSchedulePath, treatment: used, read: func(r *reader, p *element) {
-			r.cluster.Spec.LogicalBackup.Schedule = r.optionalText(p, checkSchedule)
-		}},
-		{path: logicalRetentionPath, treatment: used, read: func(r *reader, p *element) {
-			r.cluster.Spec.LogicalBackup.Retention = r.optionalText(p, CheckRetention)
-		}},
-	},
-	encode: func(e *encoder, c *model.Cluster) {
-		e.setOptional(logicalEnabledPath, c.Spec.LogicalBackup.Enabled)
-		e.setOptional(logicalSchedulePath, c.Spec.LogicalBackup.Schedule)
-		e.setOptional(logicalRetentionPath, c.Spec.LogicalBackup.Retention)
-	},
-	diff: func(d *differ, old, new *model.Cluster) {
-		from, to := old.Spec.LogicalBackup, new.Spec.LogicalBackup
-		d.value(logicalEnabledPath, strconv.FormatBool(from.Enabled), strconv.FormatBool(to.Enabled), EffectNone, "")
-		d.value(logicalSchedulePath, from.Schedule, to.Schedule, EffectNone, "")
-		d.value(logicalRetentionPath, from.Retention, to.Retention, EffectNone, "applies after the next logical backup")
+		bind("spec.enableLogicalBackup", func(s *spec) *bool { return &s.LogicalBackup.Enabled },
+			func(r *reader, p *element, into *bool) { *into, _ = r.boolean(p) },
+			boolean("Take logical backups with pg_dumpall")).causes(EffectNone, ""),
+		bind("spec.logicalBackupSchedule", func(s *spec) *string { return &s.LogicalBackup.Schedule },
+			checked(checkOptionalSchedule), text("When to take logical backups, in cron syntax")).causes(EffectNone, ""),
+		bind("spec.logicalBackupRetention", func(s *spec) *string { return &s.LogicalBackup.Retention },
+			checked(CheckRetention), text("How long to keep logical backups, such as 2 weeks")).
+			causes(EffectNone, "applies after the next logical backup"),
 	},
 }
 
-// optionalText reads a string that is empty or passes check.
-func (r *reader) optionalText(p *element, check func(string) error) string {
-	s, _ := r.text(p)
-	if s != "" {
-		if err := check(s); err != nil {
-			r.invalid(p, "%v", err)
-		}
+func checkOptionalSchedule(s string) error {
+	if s == "" {
+		return nil
 	}
-	return s
+	return checkSchedule(s)
 }
 
 // retentionPattern is the part of the relative dates of GNU date, to which the operator passes the value, that makes

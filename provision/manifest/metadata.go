@@ -2,6 +2,7 @@ package manifest
 
 import (
 	"strings"
+	"unicode"
 
 	"go.yaml.in/yaml/v3"
 
@@ -12,10 +13,12 @@ import (
 var metadataSection = section{
 	fields: []field{
 		{path: "metadata", treatment: object},
-		{path: "metadata.name", treatment: used, read: (*reader).name},
-		{path: "metadata.namespace", treatment: used, read: (*reader).namespace},
-		{path: "metadata.labels", treatment: used, read: (*reader).labels},
-		{path: "metadata.annotations", treatment: used, read: (*reader).annotations},
+		use("metadata.name", func(r *reader, p *element) { clusterNames.read(r, p, &r.cluster.Name) },
+			text("Name of the cluster, unique in the installation")),
+		use("metadata.namespace", func(r *reader, p *element) { dnsLabels.read(r, p, &r.cluster.Namespace) },
+			text("Keeps a manifest of another namespace from replacing this cluster")),
+		use("metadata.labels", (*reader).labels, mapOf(scalar(""), "Stored with the cluster")),
+		use("metadata.annotations", (*reader).annotations, mapOf(scalar(""), "Stored with the cluster")),
 		{path: "metadata.uid", treatment: ignored, note: onlyKubernetes},
 		{path: "metadata.resourceVersion", treatment: ignored, note: onlyKubernetes},
 		{path: "metadata.generation", treatment: ignored, note: onlyKubernetes},
@@ -24,7 +27,7 @@ var metadataSection = section{
 		{path: "metadata.ownerReferences", treatment: ignored, note: onlyKubernetes},
 		{path: "metadata.finalizers", treatment: ignored, note: onlyKubernetes},
 		{path: "metadata.selfLink", treatment: ignored, note: onlyKubernetes},
-		{path: "spec.teamId", treatment: used, read: (*reader).team},
+		use("spec.teamId", (*reader).team, scalar("Team that owns the cluster")),
 	},
 	encode: encodeMetadata,
 	diff:   diffMetadata,
@@ -33,18 +36,6 @@ var metadataSection = section{
 // maxMetadata limits the labels, and separately the annotations, in bytes. Both are stored in the replicated
 // state.
 const maxMetadata = 64 << 10
-
-func (r *reader) name(p *element) {
-	if s, ok := r.text(p); ok && r.matches(p, s, clusterNames) {
-		r.cluster.Name = s
-	}
-}
-
-func (r *reader) namespace(p *element) {
-	if s, ok := r.text(p); ok && r.matches(p, s, dnsLabels) {
-		r.cluster.Namespace = s
-	}
-}
 
 func (r *reader) team(p *element) {
 	if s, ok := r.scalar(p); ok && r.matches(p, s, plainNames) {
@@ -76,7 +67,7 @@ func (r *reader) metadata(p *element) map[string]string {
 			r.wrongType(c, "a string or a number")
 			continue
 		}
-		if c.name == "" || strings.ContainsFunc(c.name, isControl) || strings.ContainsRune(c.node.Value, 0) {
+		if c.name == "" || strings.ContainsFunc(c.name, unicode.IsControl) || strings.ContainsRune(c.node.Value, 0) {
 			r.invalid(c, "must have a non-empty name and no control characters")
 			continue
 		}

@@ -3,7 +3,6 @@ package manifest
 import (
 	"regexp"
 	"strings"
-	"unicode"
 
 	"github.com/pgctl/pgctl/model"
 )
@@ -97,4 +96,18 @@ func reservedDatabase(name string) string {
 	return ""
 }
 
-func isControl(c rune) bool { return unicode.IsControl(c) }
+// read stores a string that follows the rule.
+func (f nameRule) read(r *reader, p *element, into *string) {
+	if s, ok := r.text(p); ok && r.matches(p, s, f) {
+		*into = s
+	}
+}
+
+// readList appends the entries of a list that follow the rule.
+func (f nameRule) readList(r *reader, p *element, into *[]string) {
+	for _, c := range r.list(p) {
+		if s, ok := r.text(c); ok && r.matches(c, s, f) {
+			*into = append(*into, s)
+		}
+	}
+}

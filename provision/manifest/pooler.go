@@ -25,40 +25,38 @@ var (
 // poolerSection covers PgBouncer.
 var poolerSection = section{
 	fields: []field{
-		{path: "spec.enableConnectionPooler", treatment: used, read: func(r *reader, p *element) {
+		use("spec.enableConnectionPooler", func(r *reader, p *element) {
 			r.cluster.Spec.Pooler.Primary, _ = r.boolean(p)
-		}},
-		{path: "spec.enableReplicaConnectionPooler", treatment: used, read: func(r *reader, p *element) {
+		}, boolean("Run PgBouncer for the primary")),
+		use("spec.enableReplicaConnectionPooler", func(r *reader, p *element) {
 			r.cluster.Spec.Pooler.Replica, _ = r.boolean(p)
-		}},
+		}, boolean("Run PgBouncer for the standbys")),
 		{path: poolerPath, treatment: object},
-		{path: poolerPath + ".numberOfInstances", treatment: used, read: func(r *reader, p *element) {
-			n, _ := r.integer(p, 1, 9)
-			r.cluster.Spec.Pooler.Instances = int(n)
-		}},
-		{path: poolerPath + ".mode", treatment: used, read: (*reader).poolMode},
-		{path: poolerPath + ".user", treatment: used, read: func(r *reader, p *element) {
+		use(poolerPath+".numberOfInstances", func(r *reader, p *element) {
+			between(1, 9)(r, p, &r.cluster.Spec.Pooler.Instances)
+		}, integer("Number of PgBouncer processes")),
+		use(poolerPath+".mode", (*reader).poolMode, text("", string(model.PoolTransaction), string(model.PoolSession))),
+		use(poolerPath+".user", func(r *reader, p *element) {
 			r.poolerName(p, &r.cluster.Spec.Pooler.User)
-		}},
-		{path: poolerPath + ".schema", treatment: used, read: func(r *reader, p *element) {
+		}, text("Role with which PgBouncer looks up passwords")),
+		use(poolerPath+".schema", func(r *reader, p *element) {
 			r.poolerName(p, &r.cluster.Spec.Pooler.Schema)
-		}},
-		{path: poolerPath + ".maxDBConnections", treatment: used, read: func(r *reader, p *element) {
-			n, _ := r.integer(p, 1, 100_000)
-			r.cluster.Spec.Pooler.MaxDBConnections = int(n)
-		}},
+		}, text("Schema of the lookup function")),
+		use(poolerPath+".maxDBConnections", func(r *reader, p *element) {
+			between(1, 100_000)(r, p, &r.cluster.Spec.Pooler.MaxDBConnections)
+		}, integer("Limit on connections to each database")),
 		{path: poolerPath + ".dockerImage", treatment: ignored, note: "the hosts' PgBouncer package is used"},
 		{path: poolerPath + ".resources", treatment: object},
 		{path: poolerPath + ".resources.requests", treatment: object},
-		{path: poolerPath + ".resources.requests.cpu", treatment: used, read: func(r *reader, p *element) {
+		use(poolerPath+".resources.requests.cpu", func(r *reader, p *element) {
 			r.cpu(p, &r.cluster.Spec.Pooler.Resources.CPURequest)
-		}},
+		}, scalar("CPU weight under contention, such as 500m")),
 		{path: poolerPath + ".resources.requests.memory", treatment: ignored, note: "pgctl reserves no memory for poolers"},
 		{path: poolerPath + ".resources.limits", treatment: object},
-		{path: poolerPath + ".resources.limits.cpu", treatment: used, read: func(r *reader, p *element) {
+		use(poolerPath+".resources.limits.cpu", func(r *reader, p *element) {
 			r.cpu(p, &r.cluster.Spec.Pooler.Resources.CPULimit)
-		}},
-		{path: poolerPath + ".resources.limits.memory", treatment: used, read: (*reader).poolerMemory},
+		}, scalar("CPU limit, such as 1")),
+		use(poolerPath+".resources.limits.memory", (*reader).poolerMemory, scalar("Memory limit, such as 100Mi")),
 	},
 	check:  (*reader).checkPooler,
 	encode: encodePooler,

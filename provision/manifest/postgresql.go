@@ -13,8 +13,8 @@ import (
 var postgresSection = section{
 	fields: []field{
 		{path: "spec.postgresql", treatment: object},
-		{path: "spec.postgresql.version", treatment: used, read: (*reader).version},
-		{path: "spec.postgresql.parameters", treatment: used, read: (*reader).parameters},
+		use("spec.postgresql.version", (*reader).version, scalar("Major version: "+strings.Join(versions, ", "))),
+		use("spec.postgresql.parameters", (*reader).parameters, mapOf(scalar(""), "PostgreSQL configuration parameters")),
 	},
 	check:  (*reader).checkParameters,
 	encode: encodePostgres,

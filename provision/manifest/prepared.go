@@ -12,7 +12,17 @@ const preparedPath = "spec.preparedDatabases"
 
 // preparedSection covers the databases that come with schemas, extensions and roles.
 var preparedSection = section{
-	fields: []field{{path: preparedPath, treatment: used, read: (*reader).preparedDatabases}},
+	fields: []field{
+		use(preparedPath, (*reader).preparedDatabases, mapOf(record("", map[string]*JSONSchema{
+			"defaultUsers": boolean("Also create login roles for the owner, reader and writer"),
+			"extensions":   mapOf(text("Schema"), "Extensions, by name"),
+			"schemas": mapOf(record("", map[string]*JSONSchema{
+				"defaultRoles": boolean("Create an owner, reader and writer for the schema"),
+				"defaultUsers": boolean("Also create login roles for them"),
+			}), "Schemas, by name"),
+			"secretNamespace": {Description: "Has no effect: secrets belong to the cluster's team", Ignored: true},
+		}), "Databases that come with schemas, extensions and roles, by name")),
+	},
 	check:  (*reader).checkPrepared,
 	encode: encodePrepared,
 	diff: func(d *differ, old, new *model.Cluster) {

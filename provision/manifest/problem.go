@@ -73,11 +73,13 @@ func (f *file) sorted() Problems {
 	return f.problems
 }
 
-// nearest returns the known name most similar to name, or "". It skips very long lists to bound the cost of
-// hostile input.
-func nearest(name string, known []string) string {
+// suggest replaces the hint of e if name resembles a known name. A long list is not searched, to bound the time.
+func suggest(e *model.Error, name string, known []string) *model.Error {
 	if len(known) > 500 {
-		return ""
+		return e
 	}
-	return model.Nearest(name, known)
+	if near := model.Nearest(name, known); near != "" {
+		return e.WithHint("did you mean %s?", near)
+	}
+	return e
 }

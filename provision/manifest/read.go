@@ -94,20 +94,16 @@ func (r *reader) object(p *element, path string) {
 func (r *reader) unknownField(p *element, parent string) {
 	e := model.Errorf(model.CodeInvalid, "is not a known field")
 	siblings := slices.Sorted(maps.Keys(schema[parent]))
-	if suggestion := nearest(p.name, siblings); suggestion != "" {
-		r.problem(p, e.WithHint("did you mean %s?", suggestion))
-		return
-	}
-	for _, f := range fields {
-		if _, name := splitPath(f.path); name == p.name {
-			r.problem(p, e.WithHint("it belongs at %s", f.path))
-			return
-		}
-	}
 	if len(siblings) <= 8 {
 		e = e.WithHint("valid fields: %s", strings.Join(siblings, ", "))
 	}
-	r.problem(p, e)
+	for _, f := range fields {
+		if _, name := splitPath(f.path); name == p.name {
+			e = e.WithHint("it belongs at %s", f.path)
+			break
+		}
+	}
+	r.problem(p, suggest(e, p.name, siblings))
 }
 
 var requiredPaths = []string{"metadata.name", "spec.numberOfInstances", "spec.postgresql.version"}
@@ -122,9 +118,9 @@ func (r *reader) checkRequired() {
 }
 
 // put sets a map entry, allocating the map if needed, so that maps without entries stay nil.
-func put[V any](m *map[string]V, key string, value V) {
+func put[K comparable, V any](m *map[K]V, key K, value V) {
 	if *m == nil {
-		*m = map[string]V{}
+		*m = map[K]V{}
 	}
 	(*m)[key] = value
 }

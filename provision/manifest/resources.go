@@ -13,27 +13,29 @@ var resourcesSection = section{
 	fields: []field{
 		{path: "spec.resources", treatment: object},
 		{path: "spec.resources.requests", treatment: object},
-		{path: "spec.resources.requests.cpu", treatment: used, read: (*reader).cpuRequest},
-		{path: "spec.resources.requests.memory", treatment: used, read: (*reader).memoryRequest},
+		bindAs("spec.resources.requests.cpu", func(s *spec) *int64 { return &s.Resources.CPURequest },
+			(*reader).cpu, formatCPU, scalar("CPUs reserved for an instance, and its weight, such as 2 or 500m")).
+			causes(EffectReload, immediately),
+		bindAs("spec.resources.requests.memory", func(s *spec) *int64 { return &s.Resources.MemoryRequest },
+			memory(1), formatMemory, scalar("Memory reserved for an instance on its host, such as 4Gi")).
+			causes(EffectNone, "reserved on the host of each instance"),
 		{path: "spec.resources.requests.hugepages-2Mi", treatment: ignored, note: ownHugePages},
 		{path: "spec.resources.requests.hugepages-1Gi", treatment: ignored, note: ownHugePages},
 		{path: "spec.resources.limits", treatment: object},
-		{path: "spec.resources.limits.cpu", treatment: used, read: (*reader).cpuLimit},
-		{path: "spec.resources.limits.memory", treatment: used, read: (*reader).memoryLimit},
+		bindAs("spec.resources.limits.cpu", func(s *spec) *int64 { return &s.Resources.CPULimit },
+			(*reader).cpu, formatCPU, scalar("CPU limit of an instance, such as 2 or 500m")).causes(EffectReload, immediately),
+		bindAs("spec.resources.limits.memory", func(s *spec) *int64 { return &s.Resources.MemoryLimit },
+			memory(minMemory), formatMemory, scalar("Memory limit of an instance, such as 4Gi")),
 		{path: "spec.resources.limits.hugepages-2Mi", treatment: ignored, note: ownHugePages},
 		{path: "spec.resources.limits.hugepages-1Gi", treatment: ignored, note: ownHugePages},
 	},
-	encode: encodeResources,
-	diff:   diffResources,
+	diff: diffResources,
 }
 
 const (
 	minMemory   = 128 << 20 // bytes; PostgreSQL does not start with less
 	maxMilliCPU = 1 << 20   // about a thousand CPUs
 )
-
-func (r *reader) cpuRequest(p *element) { r.cpu(p, &r.cluster.Spec.Resources.CPURequest) }
-func (r *reader) cpuLimit(p *element)   { r.cpu(p, &r.cluster.Spec.Resources.CPULimit) }
 
 // cpu reads a Kubernetes CPU quantity (2, 0.5 or 500m) as millicores.
 func (r *reader) cpu(p *element, into *int64) {
@@ -54,27 +56,23 @@ func (r *reader) cpu(p *element, into *int64) {
 	*into = int64(math.Round(n))
 }
 
-func (r *reader) memoryRequest(p *element) { r.memory(p, 1, &r.cluster.Spec.Resources.MemoryRequest) }
-
-func (r *reader) memoryLimit(p *element) {
-	r.memory(p, minMemory, &r.cluster.Spec.Resources.MemoryLimit)
-}
-
 // memory reads a Kubernetes quantity of at least the given number of bytes.
-func (r *reader) memory(p *element, least float64, into *int64) {
-	s, ok := r.scalar(p)
-	if !ok {
-		return
-	}
-	switch n, ok := model.ParseSize(s); {
-	case !ok || n >= 1<<62:
-		r.problem(p, model.Errorf(model.CodeInvalid, "%q is not a size", truncate(s)).
-			WithHint("use a value such as 4Gi or 500M"))
-	case n < least:
-		r.problem(p, model.Errorf(model.CodeInvalid, "%s is too little memory for PostgreSQL", s).
-			WithHint("use at least 128Mi, and more than shared_buffers"))
-	default:
-		*into = int64(n)
+func memory(least float64) readFunc[int64] {
+	return func(r *reader, p *element, into *int64) {
+		s, ok := r.scalar(p)
+		if !ok {
+			return
+		}
+		switch n, ok := model.ParseSize(s); {
+		case !ok || n >= 1<<62:
+			r.problem(p, model.Errorf(model.CodeInvalid, "%q is not a size", truncate(s)).
+				WithHint("use a value such as 4Gi or 500M"))
+		case n < least:
+			r.problem(p, model.Errorf(model.CodeInvalid, "%s is too little memory for PostgreSQL", s).
+				WithHint("use at least 128Mi, and more than shared_buffers"))
+		default:
+			*into = int64(n)
+		}
 	}
 }
 
@@ -101,27 +99,16 @@ func formatMemory(n int64) string {
 	return strconv.FormatInt(n, 10) + []string{"", "Ki", "Mi", "Gi", "Ti"}[unit]
 }
 
-func encodeResources(e *encoder, c *model.Cluster) {
-	r := c.Spec.Resources
-	e.setOptional("spec.resources.requests.cpu", formatCPU(r.CPURequest))
-	e.setOptional("spec.resources.requests.memory", formatMemory(r.MemoryRequest))
-	e.setOptional("spec.resources.limits.cpu", formatCPU(r.CPULimit))
-	e.setOptional("spec.resources.limits.memory", formatMemory(r.MemoryLimit))
-}
+const immediately = "applies immediately, without a restart"
 
 func diffResources(d *differ, old, new *model.Cluster) {
 	from, to := old.Spec.Resources, new.Spec.Resources
-	const path, immediate = "spec.resources.", "applies immediately, without a restart"
-	d.value(path+"requests.cpu", formatCPU(from.CPURequest), formatCPU(to.CPURequest), EffectReload, immediate)
-	d.value(path+"requests.memory", formatMemory(from.MemoryRequest), formatMemory(to.MemoryRequest), EffectNone,
-		"reserved on the host of each instance")
-	d.value(path+"limits.cpu", formatCPU(from.CPULimit), formatCPU(to.CPULimit), EffectReload, immediate)
-	reason, effect := immediate, EffectReload
+	reason, effect := immediately, EffectReload
 	if to.MemoryLimit > 0 && (from.MemoryLimit == 0 || to.MemoryLimit < from.MemoryLimit) {
 		reason, effect = "applies immediately; an instance that exceeds the limit is killed", EffectLimit
 		if old.Spec.Parameters["shared_buffers"] != new.Spec.Parameters["shared_buffers"] {
 			reason = "applies with the restart that changes shared_buffers; an instance that exceeds the limit is killed"
 		}
 	}
-	d.value(path+"limits.memory", formatMemory(from.MemoryLimit), formatMemory(to.MemoryLimit), effect, reason)
+	d.value("spec.resources.limits.memory", formatMemory(from.MemoryLimit), formatMemory(to.MemoryLimit), effect, reason)
 }

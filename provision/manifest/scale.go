@@ -10,20 +10,11 @@ import (
 // scaleSection covers the number of instances.
 var scaleSection = section{
 	fields: []field{
-		{path: "spec.numberOfInstances", treatment: used, read: (*reader).instances},
+		use("spec.numberOfInstances", func(r *reader, p *element) { between(0, 9)(r, p, &r.cluster.Spec.Instances) },
+			integer("Primary plus standbys; 0 stops the cluster and keeps its data")),
 	},
-	encode: encodeScale,
+	encode: func(e *encoder, c *model.Cluster) { e.set("spec.numberOfInstances", c.Spec.Instances) },
 	diff:   diffScale,
-}
-
-func (r *reader) instances(p *element) {
-	if n, ok := r.integer(p, 0, 9); ok {
-		r.cluster.Spec.Instances = int(n)
-	}
-}
-
-func encodeScale(e *encoder, c *model.Cluster) {
-	e.set("spec.numberOfInstances", c.Spec.Instances)
 }
 
 func diffScale(d *differ, old, new *model.Cluster) {

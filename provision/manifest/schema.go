@@ -21,12 +21,12 @@ type JSONSchema struct {
 	Refused bool // setting the field to anything but false or an empty value is an error
 }
 
-// Schema returns the schema of a document of kind postgresql. The caller may modify it.
+// Schema returns the schema of a document of kind postgresql. The caller must not modify it.
 func Schema() *JSONSchema {
 	root := record("A PostgreSQL cluster of pgctl", map[string]*JSONSchema{})
-	byPath, used := map[string]*JSONSchema{"": root}, shapes()
+	byPath := map[string]*JSONSchema{"": root}
 	for _, f := range fields {
-		s := used[f.path]
+		s := f.shape
 		switch f.treatment {
 		case object:
 			s = record("", map[string]*JSONSchema{})
@@ -34,9 +34,6 @@ func Schema() *JSONSchema {
 			s = &JSONSchema{Description: "Has no effect: " + f.note, Ignored: true}
 		case refused:
 			s = &JSONSchema{Description: "Not supported: " + f.note, Refused: true}
-		}
-		if s == nil {
-			s = &JSONSchema{}
 		}
 		parent, name := splitPath(f.path)
 		byPath[parent].Properties[name], byPath[f.path] = s, s

@@ -79,15 +79,10 @@ func problemAt(path []string, value any) (all string) {
 var wrongTypePattern = regexp.MustCompile(`must be (a mapping|a list|a string|an integer|true or false)[^,]*, not `)
 
 func TestSchemaMatchesParser(t *testing.T) {
-	described := shapes()
 	for _, f := range fields {
-		if (f.treatment == used) != (described[f.path] != nil) {
-			t.Errorf("%s: shapes.go must have a line for a field if and only if it is used", f.path)
+		if (f.treatment == used) != (f.shape != nil) {
+			t.Errorf("%s: a field must have a shape if and only if it is used", f.path)
 		}
-		delete(described, f.path)
-	}
-	for path := range described {
-		t.Errorf("shapes.go describes %s, which is not a field", path)
 	}
 	validate := compiledSchema(t)
 	var walk func(s *JSONSchema, path []string)

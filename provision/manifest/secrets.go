@@ -3,73 +3,55 @@ package manifest
 import (
 	"regexp"
 	"slices"
-	"strings"
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
 
+const (
+	newLoginPath = "spec.usersWithSecretRotation"
+	inPlacePath  = "spec.usersWithInPlaceSecretRotation"
+	neverPath    = "spec.usersIgnoringSecretRotation"
+)
+
 // secretsSection covers the cluster's own certificate and the rotation of passwords.
 var secretsSection = section{
-	fields: slices.Concat([]field{{path: "spec.tls", treatment: object}}, tlsFields(), rotationFields()),
-	check:  (*reader).checkSecrets,
-	encode: encodeSecrets,
-	diff:   diffSecrets,
+	fields: []field{
+		bind(newLoginPath, func(s *spec) *[]string { return &s.Rotation.NewLogin },
+			(*reader).roleSet, listOf(text(""), "Roles whose rotation creates a new login role")).causes(EffectNone, ""),
+		bind(inPlacePath, func(s *spec) *[]string { return &s.Rotation.InPlace },
+			(*reader).roleSet, listOf(text(""), "Roles whose rotation replaces the password")).causes(EffectNone, ""),
+		bind(neverPath, func(s *spec) *[]string { return &s.Rotation.Never },
+			(*reader).roleSet, listOf(text(""), "Roles whose password is never rotated")).causes(EffectNone, ""),
+		{path: "spec.tls", treatment: object},
+		bind("spec.tls.secretName", func(s *spec) *string { return &s.TLS.SecretName },
+			(*reader).secretName, text("Secret with the server certificate")).causes(EffectReload, ""),
+		bind("spec.tls.certificateFile", func(s *spec) *string { return &s.TLS.CertificateFile },
+			(*reader).secretName, text("Key of the certificate in that secret")).causes(EffectReload, ""),
+		bind("spec.tls.privateKeyFile", func(s *spec) *string { return &s.TLS.PrivateKeyFile },
+			(*reader).secretName, text("Key of the private key in that secret")).causes(EffectReload, ""),
+		bind("spec.tls.caFile", func(s *spec) *string { return &s.TLS.CAFile },
+			(*reader).secretName, text("Key of the CA certificate")).causes(EffectReload, ""),
+		bind("spec.tls.caSecretName", func(s *spec) *string { return &s.TLS.CASecretName },
+			(*reader).secretName, text("Secret with the CA certificate, if it is another")).causes(EffectReload, ""),
+	},
+	check: (*reader).checkSecrets,
 }
 
 var secretNames = nameRule{
 	regexp.MustCompile(`^[-._A-Za-z0-9]+$`), 253, "letters, digits, dashes, underscores and dots",
 }
 
-// member is a manifest path and the value that it stands for.
-type member[T any] struct {
-	path  string
-	value *T
-}
-
-func tlsMembers(t *model.TLS) []member[string] {
-	return []member[string]{
-		{"spec.tls.secretName", &t.SecretName},
-		{"spec.tls.certificateFile", &t.CertificateFile},
-		{"spec.tls.privateKeyFile", &t.PrivateKeyFile},
-		{"spec.tls.caFile", &t.CAFile},
-		{"spec.tls.caSecretName", &t.CASecretName},
+func (r *reader) secretName(p *element, into *string) {
+	if s, ok := r.text(p); ok && s != "" && r.matches(p, s, secretNames) {
+		*into = s
 	}
 }
 
-func rotationMembers(r *model.Rotation) []member[[]string] {
-	return []member[[]string]{
-		{"spec.usersWithSecretRotation", &r.NewLogin},
-		{"spec.usersWithInPlaceSecretRotation", &r.InPlace},
-		{"spec.usersIgnoringSecretRotation", &r.Never},
-	}
-}
-
-func tlsFields() (fields []field) {
-	for i, m := range tlsMembers(&model.TLS{}) {
-		fields = append(fields, field{path: m.path, treatment: used, read: func(r *reader, p *element) {
-			if s, ok := r.text(p); ok && s != "" && r.matches(p, s, secretNames) {
-				*tlsMembers(&r.cluster.Spec.TLS)[i].value = s
-			}
-		}})
-	}
-	return fields
-}
-
-func rotationFields() (fields []field) {
-	for i, m := range rotationMembers(&model.Rotation{}) {
-		fields = append(fields, field{path: m.path, treatment: used, read: func(r *reader, p *element) {
-			var roles []string
-			for _, c := range r.list(p) {
-				if s, ok := r.text(c); ok && r.matches(c, s, roleNames) {
-					roles = append(roles, s)
-				}
-			}
-			slices.Sort(roles)
-			*rotationMembers(&r.cluster.Spec.Rotation)[i].value = slices.Compact(roles)
-		}})
-	}
-	return fields
+func (r *reader) roleSet(p *element, into *[]string) {
+	roleNames.readList(r, p, into)
+	slices.Sort(*into)
+	*into = slices.Compact(*into)
 }
 
 func (r *reader) checkSecrets() {
@@ -84,41 +66,23 @@ func (r *reader) checkSecrets() {
 		r.invalid(r.at("spec.tls.caFile"), "is missing; it names the key in caSecretName")
 	}
 	listed, users := map[string]string{}, spec.Roles()
-	for _, m := range rotationMembers(&spec.Rotation) {
-		for _, role := range *m.value {
+	paths := []string{newLoginPath, inPlacePath, neverPath}
+	for i, roles := range [][]string{spec.Rotation.NewLogin, spec.Rotation.InPlace, spec.Rotation.Never} {
+		for _, role := range roles {
 			flags, declared := users[role]
-			switch at := r.at(m.path); {
+			switch at := r.at(paths[i]); {
 			case listed[role] != "":
 				r.invalid(at, "role %s is also listed in %s", role, listed[role])
-			case m.value == &spec.Rotation.Never:
-			case !declared && (role != config.DefaultSuperuser || m.value != &spec.Rotation.InPlace):
+			case paths[i] == neverPath:
+			case !declared && (role != config.DefaultSuperuser || paths[i] != inPlacePath):
 				r.invalid(at, "role %s is not listed in spec.users", role)
 			case slices.Contains(flags, "NOLOGIN"):
 				r.warn(at, "has no effect on role "+role+", which cannot log in")
-			case m.value == &spec.Rotation.NewLogin && len(role) > model.MaxRotatedRole:
+			case paths[i] == newLoginPath && len(role) > model.MaxRotatedRole:
 				r.invalid(at, "role %s is longer than %d characters, which leaves no room for a date",
 					role, model.MaxRotatedRole)
 			}
-			listed[role] = m.path
+			listed[role] = paths[i]
 		}
-	}
-}
-
-func encodeSecrets(e *encoder, c *model.Cluster) {
-	for _, m := range rotationMembers(&c.Spec.Rotation) {
-		e.setOptional(m.path, *m.value)
-	}
-	for _, m := range tlsMembers(&c.Spec.TLS) {
-		e.setOptional(m.path, *m.value)
-	}
-}
-
-func diffSecrets(d *differ, old, new *model.Cluster) {
-	for i, m := range rotationMembers(&new.Spec.Rotation) {
-		before := *rotationMembers(&old.Spec.Rotation)[i].value
-		d.value(m.path, strings.Join(before, ", "), strings.Join(*m.value, ", "), EffectNone, "")
-	}
-	for i, m := range tlsMembers(&new.Spec.TLS) {
-		d.value(m.path, *tlsMembers(&old.Spec.TLS)[i].value, *m.value, EffectReload, "")
 	}
 }

@@ -5,15 +5,15 @@ import (
 )
 
 // section is a group of related manifest fields with the code that reads, encodes and compares them. Each section
-// has its own file; archive.go is a minimal example. Any of the functions may be nil.
+// has its own file; placement.go is a minimal example. Any of the functions may be nil.
 type section struct {
 	// fields lists the paths that the section owns. An object must precede the fields inside it.
 	fields []field
 	// check runs after the whole document is read, for defaults and validation that involve several fields.
 	check func(*reader)
-	// encode writes the section's fields so that reading them restores the same values.
+	// encode writes the fields that are not bound, so that reading them restores the same values.
 	encode func(*encoder, *model.Cluster)
-	// diff records the changed fields and their effects.
+	// diff records the changes and effects of the fields that have no fixed effect.
 	diff func(d *differ, old, new *model.Cluster)
 }
 

@@ -15,7 +15,13 @@ const slotsPath = "spec.patroni.slots"
 
 // slotsSection covers permanent replication slots.
 var slotsSection = section{
-	fields: []field{{path: slotsPath, treatment: used, read: (*reader).slots}},
+	fields: []field{
+		use(slotsPath, (*reader).slots, mapOf(record("", map[string]*JSONSchema{
+			"type":     text("physical or logical"),
+			"database": text("Database of a logical slot"),
+			"plugin":   text("Output plugin of a logical slot"),
+		}), "Permanent replication slots, by name")),
+	},
 	check:  (*reader).checkSlots,
 	encode: encodeSlots,
 	diff:   diffSlots,

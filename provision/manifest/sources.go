@@ -3,7 +3,6 @@ package manifest
 import (
 	"net/netip"
 	"slices"
-	"strings"
 
 	"github.com/pgctl/pgctl/model"
 )
@@ -11,14 +10,14 @@ import (
 // sourcesSection covers the networks that clients may connect from.
 var sourcesSection = section{
 	fields: []field{
-		{path: "spec.allowedSourceRanges", treatment: used, read: (*reader).allowedSources},
+		bind("spec.allowedSourceRanges", func(s *spec) *[]string { return &s.AllowedSources },
+			(*reader).allowedSources, listOf(text(""), "Networks from which clients may connect, in CIDR notation")).
+			causes(EffectReload, ""),
 	},
-	check:  (*reader).checkSources,
-	encode: encodeSources,
-	diff:   diffSources,
+	check: (*reader).checkSources,
 }
 
-func (r *reader) allowedSources(p *element) {
+func (r *reader) allowedSources(p *element, sources *[]string) {
 	for _, c := range r.list(p) {
 		s, ok := r.text(c)
 		if !ok {
@@ -37,8 +36,7 @@ func (r *reader) allowedSources(p *element) {
 		if masked := prefix.Masked(); masked != prefix {
 			r.warn(c, "has host bits set and is treated as "+masked.String())
 		}
-		network := prefix.Masked().String()
-		if sources := &r.cluster.Spec.AllowedSources; !slices.Contains(*sources, network) {
+		if network := prefix.Masked().String(); !slices.Contains(*sources, network) {
 			*sources = append(*sources, network)
 		}
 	}
@@ -48,13 +46,4 @@ func (r *reader) checkSources() {
 	if spec := &r.cluster.Spec; len(spec.HBA) > 0 && len(spec.AllowedSources) > 0 && !spec.Pooler.Enabled() {
 		r.warn(r.at("spec.allowedSourceRanges"), "has no effect when spec.patroni.pg_hba is set")
 	}
-}
-
-func encodeSources(e *encoder, c *model.Cluster) {
-	e.setOptional("spec.allowedSourceRanges", c.Spec.AllowedSources)
-}
-
-func diffSources(d *differ, old, new *model.Cluster) {
-	from, to := strings.Join(old.Spec.AllowedSources, ", "), strings.Join(new.Spec.AllowedSources, ", ")
-	d.value("spec.allowedSourceRanges", from, to, EffectReload, "")
 }

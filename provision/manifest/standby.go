@@ -10,29 +10,32 @@ const standbyPath = "spec.standby"
 
 // standbySection covers standby clusters. model.Standby.Check validates the combination of its fields.
 var standbySection = section{
-	fields: []field{
+	fields: append([]field{
 		{path: standbyPath, treatment: object},
-		standbyText("standby_host", func(s *model.Standby) *string { return &s.Hosts }),
-		standbyText("standby_port", func(s *model.Standby) *string { return &s.Ports }),
-		standbyText("standby_primary_slot_name", func(s *model.Standby) *string { return &s.Slot }),
-		standbyText("cluster", func(s *model.Standby) *string { return &s.Cluster }),
-		standbyText("uid", func(s *model.Standby) *string { return &s.UID }),
 		{path: standbyPath + ".s3_wal_path", treatment: refused, note: noForeignArchive},
 		{path: standbyPath + ".gs_wal_path", treatment: refused, note: noForeignArchive},
-	},
-	check:  (*reader).checkStandby,
-	encode: encodeStandby,
-	diff:   diffStandby,
+	}, standbyFields...),
+	check: (*reader).checkStandby,
+	diff:  diffStandby,
+}
+
+var standbyFields = []field{
+	bind(standbyPath+".standby_host", func(s *spec) *string { return &s.Standby.Hosts },
+		(*reader).standbyText, scalar("Server to stream from, or a comma-separated list with one primary")),
+	bind(standbyPath+".standby_port", func(s *spec) *string { return &s.Standby.Ports },
+		(*reader).standbyText, scalar("Its port, or one for each host")),
+	bind(standbyPath+".standby_primary_slot_name", func(s *spec) *string { return &s.Standby.Slot },
+		(*reader).standbyText, scalar("Replication slot on that server")),
+	bind(standbyPath+".cluster", func(s *spec) *string { return &s.Standby.Cluster },
+		(*reader).standbyText, scalar("Cluster whose backup repository to follow instead")),
+	bind(standbyPath+".uid", func(s *spec) *string { return &s.Standby.UID },
+		(*reader).standbyText, scalar("Selects one of several clusters that had that name")),
 }
 
 const noForeignArchive = "pgctl cannot read the archives of WAL-G or WAL-E; " +
 	"stream from the source with spec.standby.standby_host instead"
 
-func standbyText(name string, value func(*model.Standby) *string) field {
-	return field{path: standbyPath + "." + name, treatment: used, read: func(r *reader, p *element) {
-		*value(&r.cluster.Spec.Standby), _ = r.scalar(p)
-	}}
-}
+func (r *reader) standbyText(p *element, into *string) { *into, _ = r.scalar(p) }
 
 // checkStandby refuses a section without a source, which would yield an empty, writable cluster or a promotion.
 func (r *reader) checkStandby() {
@@ -44,22 +47,6 @@ func (r *reader) checkStandby() {
 	_, err := s.Addresses()
 	if e, ok := errors.AsType[*model.Error](err); ok && s.Streams() {
 		r.invalid(r.at(e.Field), "%s", e.Message)
-	}
-}
-
-func standbyValues(s model.Standby) [][2]string {
-	return [][2]string{
-		{standbyPath + ".standby_host", s.Hosts},
-		{standbyPath + ".standby_port", s.Ports},
-		{standbyPath + ".standby_primary_slot_name", s.Slot},
-		{standbyPath + ".cluster", s.Cluster},
-		{standbyPath + ".uid", s.UID},
-	}
-}
-
-func encodeStandby(e *encoder, c *model.Cluster) {
-	for _, v := range standbyValues(c.Spec.Standby) {
-		e.setOptional(v[0], v[1])
 	}
 }
 
@@ -80,8 +67,7 @@ func diffStandby(d *differ, old, new *model.Cluster) {
 	case from.Cluster != to.Cluster || from.UID != to.UID:
 		effect, reason = EffectRefused, "the repository that a standby cluster follows is fixed; create a new cluster"
 	}
-	before := standbyValues(from)
-	for i, v := range standbyValues(to) {
-		d.value(v[0], before[i][1], v[1], effect, reason)
+	for _, f := range standbyFields {
+		d.field(f, old, new, effect, reason)
 	}
 }

@@ -14,7 +14,15 @@ import (
 // tagsSection covers per-instance settings, the counterpart of Patroni's tags.
 var tagsSection = section{
 	fields: []field{
-		{path: "spec.pgctl.instances", treatment: used, read: (*reader).tags},
+		use("spec.pgctl.instances", (*reader).tags, mapOf(record("", map[string]*JSONSchema{
+			"noFailover":       boolean("Never promote this instance"),
+			"noSync":           boolean("Never wait for this standby"),
+			"noLoadBalance":    boolean("Send no read-only clients to this standby"),
+			"cloneFrom":        boolean("Prefer this instance as the source of base backups"),
+			"replicateFrom":    text("Instance to stream from instead of the primary"),
+			"failoverPriority": integer("Higher values are promoted first"),
+			"replayDelay":      text("Delay of replay, such as 1h"),
+		}), "Settings of single instances, by instance name")),
 	},
 	check:  (*reader).checkTags,
 	encode: encodeTags,
@@ -26,15 +34,12 @@ const maxDelay = 7 * 24 * time.Hour
 
 // tagFields are the fields of one entry of spec.pgctl.instances.
 var tagFields = map[string]func(*reader, *element, *model.Tags){
-	"noFailover":    func(r *reader, p *element, t *model.Tags) { t.NoFailover, _ = r.boolean(p) },
-	"noSync":        func(r *reader, p *element, t *model.Tags) { t.NoSync, _ = r.boolean(p) },
-	"noLoadBalance": func(r *reader, p *element, t *model.Tags) { t.NoLoadBalance, _ = r.boolean(p) },
-	"cloneFrom":     func(r *reader, p *element, t *model.Tags) { t.CloneFrom, _ = r.boolean(p) },
-	"replicateFrom": func(r *reader, p *element, t *model.Tags) { t.From, _ = r.text(p) },
-	"failoverPriority": func(r *reader, p *element, t *model.Tags) {
-		n, _ := r.integer(p, -100, 100)
-		t.Priority = int(n)
-	},
+	"noFailover":       func(r *reader, p *element, t *model.Tags) { t.NoFailover, _ = r.boolean(p) },
+	"noSync":           func(r *reader, p *element, t *model.Tags) { t.NoSync, _ = r.boolean(p) },
+	"noLoadBalance":    func(r *reader, p *element, t *model.Tags) { t.NoLoadBalance, _ = r.boolean(p) },
+	"cloneFrom":        func(r *reader, p *element, t *model.Tags) { t.CloneFrom, _ = r.boolean(p) },
+	"replicateFrom":    func(r *reader, p *element, t *model.Tags) { t.From, _ = r.text(p) },
+	"failoverPriority": func(r *reader, p *element, t *model.Tags) { between(-100, 100)(r, p, &t.Priority) },
 	"replayDelay": func(r *reader, p *element, t *model.Tags) {
 		s, ok := r.text(p)
 		d, err := time.ParseDuration(s)
@@ -64,10 +69,7 @@ func (r *reader) tags(p *element) {
 				names := slices.Sorted(maps.Keys(tagFields))
 				e := model.Errorf(model.CodeInvalid, "is not a known field").
 					WithHint("valid fields: %s", strings.Join(names, ", "))
-				if suggestion := nearest(c.name, names); suggestion != "" {
-					e = e.WithHint("did you mean %s?", suggestion)
-				}
-				r.problem(c, e)
+				r.problem(c, suggest(e, c.name, names))
 			}
 		}
 		if t != (model.Tags{}) {

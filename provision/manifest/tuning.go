@@ -12,7 +12,7 @@ import (
 var tuningSection = section{
 	fields: []field{
 		{path: "spec.pgctl.tuning", treatment: object},
-		{path: tuning.Field, treatment: used, read: (*reader).tuningProfile},
+		use(tuning.Field, (*reader).tuningProfile, text("Workload for which to derive parameters", tuning.Profiles()...)),
 	},
 	check:  (*reader).checkTuning,
 	encode: func(e *encoder, c *model.Cluster) { e.setOptional(tuning.Field, c.Spec.TuningProfile) },

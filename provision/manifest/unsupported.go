@@ -11,7 +11,7 @@ var unsupportedSection = section{
 			note: "a primary whose standbys acknowledge commits always keeps serving without the Raft quorum",
 		},
 		{path: "spec.streams", treatment: refused, note: "no change events would be streamed"},
-		{path: "spec.env", treatment: used, read: (*reader).env},
+		use("spec.env", (*reader).env, listOf(&JSONSchema{}, "Spilo's variables; only some for backups have an effect")),
 		{
 			path: "spec.envFrom", treatment: ignored,
 			note: "pgctl does not use Spilo; WAL archiving or backups configured this way will not run",

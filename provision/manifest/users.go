@@ -12,8 +12,9 @@ import (
 // usersSection covers roles and the databases they own.
 var usersSection = section{
 	fields: []field{
-		{path: "spec.users", treatment: used, read: (*reader).users},
-		{path: "spec.databases", treatment: used, read: (*reader).databases},
+		use("spec.users", (*reader).users,
+			mapOf(listOf(text(""), "Attributes, such as CREATEDB or NOLOGIN"), "Roles, by name")),
+		use("spec.databases", (*reader).databases, mapOf(text("Owner"), "Databases, by name")),
 	},
 	encode: encodeUsers,
 	diff:   diffUsers,
@@ -53,10 +54,7 @@ func (r *reader) flags(p *element) []string {
 		case !slices.Contains(all, flag):
 			e := model.Errorf(model.CodeInvalid, "%q is not a role attribute", truncate(s)).
 				WithHint("valid attributes: %s, each optionally prefixed with NO", strings.Join(userFlags, ", "))
-			if suggestion := nearest(s, all); suggestion != "" {
-				e = e.WithHint("did you mean %s?", suggestion)
-			}
-			r.problem(c, e)
+			r.problem(c, suggest(e, s, all))
 		case slices.Contains(flags, "NO"+flag) || slices.Contains(flags, strings.TrimPrefix(flag, "NO")):
 			r.invalid(c, "%s conflicts with another attribute of this role", flag)
 		default:
@@ -99,14 +97,10 @@ func (r *reader) checkOwners() {
 		if _, ok := roles[owner]; ok || owner == config.DefaultSuperuser {
 			continue
 		}
-		e := model.Errorf(model.CodeInvalid, "owner %q is not listed in spec.users", owner)
-		if suggestion := nearest(owner, users); suggestion != "" {
-			e = e.WithHint("did you mean %s?", suggestion)
-		} else {
-			e = e.WithHint("add `%s: []` to spec.users", owner)
-		}
+		e := model.Errorf(model.CodeInvalid, "owner %q is not listed in spec.users", owner).
+			WithHint("add `%s: []` to spec.users", owner)
 		path := "spec.databases." + name
-		r.file.add(r.lineOf(path), path, e)
+		r.file.add(r.lineOf(path), path, suggest(e, owner, users))
 	}
 }
 

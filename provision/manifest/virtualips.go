@@ -35,12 +35,13 @@ func virtualIPFields() []field {
 	all := []field{{path: fixedAddressesPath, treatment: object}}
 	for _, s := range model.Services {
 		all = append(all,
-			field{path: loadBalancerPaths[s], treatment: used, read: func(r *reader, p *element) {
+			use(loadBalancerPaths[s], func(r *reader, p *element) {
 				if enabled, _ := r.boolean(p); enabled {
 					r.loadBalancers = append(r.loadBalancers, s)
 				}
-			}},
-			field{path: fixedPath(s), treatment: used, read: func(r *reader, p *element) { r.fixedAddresses(p, s) }})
+			}, boolean("Allocate virtual IPs for the "+string(s)+" service")),
+			use(fixedPath(s), func(r *reader, p *element) { r.fixedAddresses(p, s) },
+				listOf(text(""), "Fixed virtual IPs of the "+string(s)+" service")))
 	}
 	return all
 }
@@ -68,15 +69,8 @@ func (r *reader) fixedAddresses(p *element, service model.Service) {
 				return
 			}
 		}
-		r.setVirtualIPs(service, append(r.cluster.Spec.VirtualIPs[service], addr.String()))
+		put(&r.cluster.Spec.VirtualIPs, service, append(r.cluster.Spec.VirtualIPs[service], addr.String()))
 	}
-}
-
-func (r *reader) setVirtualIPs(service model.Service, fixed []string) {
-	if r.cluster.Spec.VirtualIPs == nil {
-		r.cluster.Spec.VirtualIPs = map[model.Service][]string{}
-	}
-	r.cluster.Spec.VirtualIPs[service] = fixed
 }
 
 func (r *reader) checkVirtualIPs() {
@@ -93,7 +87,7 @@ func (r *reader) checkVirtualIPs() {
 		case enabled && noPooler:
 			r.warn(r.at(loadBalancerPaths[s]), "has no effect: that pooler is not enabled")
 		case enabled:
-			r.setVirtualIPs(s, fixed)
+			put(&spec.VirtualIPs, s, fixed)
 		}
 	}
 }

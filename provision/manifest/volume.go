@@ -1,33 +1,35 @@
 package manifest
 
-import (
-	"strconv"
-
-	"github.com/pgctl/pgctl/model"
-)
+import "github.com/pgctl/pgctl/model"
 
 const (
 	autoGrowPath    = "spec.pgctl.volume.autoGrow"
 	walPath         = "spec.pgctl.volume.wal"
 	walAutoGrowPath = walPath + ".autoGrow"
+
+	onlyNewInstances = "applies to new instances only"
+	maximumText      = "Size up to which the volume grows automatically"
+	thresholdText    = "Percent in use at which it grows"
 )
 
 // volumeSection covers the size, storage pool and automatic growth of the data and WAL volumes.
 var volumeSection = section{
 	fields: []field{
 		{path: "spec.volume", treatment: object},
-		sizeField("spec.volume.size", func(s *model.ClusterSpec) *string { return &s.VolumeSize }),
-		poolField("spec.volume.storageClass", func(s *model.ClusterSpec) *string { return &s.Pool }),
+		bind("spec.volume.size", func(s *spec) *string { return &s.VolumeSize },
+			(*reader).size, scalar("Size of each instance's volume, such as 10Gi; can only grow")),
+		bind("spec.volume.storageClass", func(s *spec) *string { return &s.Pool },
+			(*reader).pool, scalar("Storage pool of new instances")).causes(EffectNone, onlyNewInstances),
 		{path: "spec.volume.selector", treatment: ignored, note: noDisk},
 		{path: "spec.volume.type", treatment: ignored, note: noDisk},
 		{path: "spec.volume.iops", treatment: ignored, note: noDisk},
 		{path: "spec.volume.throughput", treatment: ignored, note: noDisk},
 		{path: "spec.volume.subPath", treatment: ignored, note: noDisk},
 		{path: "spec.volume.isSubPathExpr", treatment: ignored, note: noDisk},
-		{path: "spec.additionalVolumes", treatment: used, read: (*reader).additionalVolumes},
+		use("spec.additionalVolumes", (*reader).additionalVolumes,
+			listOf(mapOf(&JSONSchema{}, ""), "Only those that hold no data; they have no effect")),
 	},
-	encode: encodeVolume,
-	diff:   diffVolume,
+	diff: func(d *differ, old, new *model.Cluster) { d.volumeSize(model.DataVolume, old, new) },
 }
 
 // volumeExtensionSection covers what pgctl adds to the operator's spec.volume.
@@ -35,51 +37,44 @@ var volumeExtensionSection = section{
 	fields: []field{
 		{path: "spec.pgctl.volume", treatment: object},
 		{path: autoGrowPath, treatment: object},
-		sizeField(autoGrowPath+".maximum", func(s *model.ClusterSpec) *string { return &s.AutoGrow.Maximum }),
-		thresholdField(autoGrowPath+".threshold", func(s *model.ClusterSpec) *int { return &s.AutoGrow.Threshold }),
+		bind(autoGrowPath+".maximum", func(s *spec) *string { return &s.AutoGrow.Maximum },
+			(*reader).size, scalar(maximumText)).causes(EffectNone, ""),
+		bind(autoGrowPath+".threshold", func(s *spec) *int { return &s.AutoGrow.Threshold },
+			between(1, 95), integer(thresholdText)).causes(EffectNone, ""),
 		{path: walPath, treatment: object},
-		sizeField(walPath+".size", func(s *model.ClusterSpec) *string { return &s.WALVolume.Size }),
-		poolField(walPath+".storageClass", func(s *model.ClusterSpec) *string { return &s.WALVolume.Pool }),
+		bind(walPath+".size", func(s *spec) *string { return &s.WALVolume.Size },
+			(*reader).size, scalar("Size of each instance's WAL volume; can only grow")),
+		bind(walPath+".storageClass", func(s *spec) *string { return &s.WALVolume.Pool },
+			(*reader).pool, scalar("Storage pool for the WAL of new instances")).causes(EffectNone, onlyNewInstances),
 		{path: walAutoGrowPath, treatment: object},
-		sizeField(walAutoGrowPath+".maximum", func(s *model.ClusterSpec) *string { return &s.WALVolume.AutoGrow.Maximum }),
-		thresholdField(walAutoGrowPath+".threshold",
-			func(s *model.ClusterSpec) *int { return &s.WALVolume.AutoGrow.Threshold }),
+		bind(walAutoGrowPath+".maximum", func(s *spec) *string { return &s.WALVolume.AutoGrow.Maximum },
+			(*reader).size, scalar(maximumText)).causes(EffectNone, ""),
+		bind(walAutoGrowPath+".threshold", func(s *spec) *int { return &s.WALVolume.AutoGrow.Threshold },
+			between(1, 95), integer(thresholdText)).causes(EffectNone, ""),
 	},
-	check:  checkVolumeExtension,
-	encode: encodeVolumeExtension,
-	diff:   diffVolumeExtension,
+	check: checkVolumeExtension,
+	diff:  func(d *differ, old, new *model.Cluster) { d.volumeSize(model.WALVolume, old, new) },
 }
 
-func sizeField(path string, target func(*model.ClusterSpec) *string) field {
-	return field{path: path, treatment: used, read: func(r *reader, p *element) {
-		s, ok := r.scalar(p)
-		if !ok {
-			return
-		}
-		if _, ok := model.ParseSize(s); !ok {
-			r.problem(p, model.Errorf(model.CodeInvalid, "%q is not a size", truncate(s)).
-				WithHint("use a value such as 10Gi or 500M"))
-		}
-		*target(&r.cluster.Spec) = s
-	}}
+func (r *reader) size(p *element, into *string) {
+	s, ok := r.scalar(p)
+	if !ok {
+		return
+	}
+	if _, ok := model.ParseSize(s); !ok {
+		r.problem(p, model.Errorf(model.CodeInvalid, "%q is not a size", truncate(s)).
+			WithHint("use a value such as 10Gi or 500M"))
+	}
+	*into = s
 }
 
-func poolField(path string, target func(*model.ClusterSpec) *string) field {
-	return field{path: path, treatment: used, read: func(r *reader, p *element) {
-		s, ok := r.scalar(p)
-		if ok && !model.PoolPattern.MatchString(s) {
-			r.problem(p, model.Errorf(model.CodeInvalid, "%q is not a valid storage pool name", truncate(s)).
-				WithHint("use 1 to 63 lower-case letters, digits, dots and dashes"))
-		}
-		*target(&r.cluster.Spec) = s
-	}}
-}
-
-func thresholdField(path string, target func(*model.ClusterSpec) *int) field {
-	return field{path: path, treatment: used, read: func(r *reader, p *element) {
-		percent, _ := r.integer(p, 1, 95)
-		*target(&r.cluster.Spec) = int(percent)
-	}}
+func (r *reader) pool(p *element, into *string) {
+	s, ok := r.scalar(p)
+	if ok && !model.PoolPattern.MatchString(s) {
+		r.problem(p, model.Errorf(model.CodeInvalid, "%q is not a valid storage pool name", truncate(s)).
+			WithHint("use 1 to 63 lower-case letters, digits, dots and dashes"))
+	}
+	*into = s
 }
 
 func checkVolumeExtension(r *reader) {
@@ -131,30 +126,7 @@ func (r *reader) additionalVolumes(p *element) {
 	}
 }
 
-func encodeVolume(e *encoder, c *model.Cluster) {
-	e.setOptional("spec.volume.size", c.Spec.VolumeSize)
-	e.setOptional("spec.volume.storageClass", c.Spec.Pool)
-}
-
-func encodeVolumeExtension(e *encoder, c *model.Cluster) {
-	e.setOptional(autoGrowPath+".maximum", c.Spec.AutoGrow.Maximum)
-	e.setOptional(autoGrowPath+".threshold", c.Spec.AutoGrow.Threshold)
-	wal := c.Spec.WALVolume
-	e.setOptional(walPath+".size", wal.Size)
-	e.setOptional(walPath+".storageClass", wal.Pool)
-	e.setOptional(walAutoGrowPath+".maximum", wal.AutoGrow.Maximum)
-	e.setOptional(walAutoGrowPath+".threshold", wal.AutoGrow.Threshold)
-}
-
-func diffVolume(d *differ, old, new *model.Cluster) { d.volume(model.DataVolume, old, new) }
-
-func diffVolumeExtension(d *differ, old, new *model.Cluster) {
-	d.autoGrow(autoGrowPath, old.Spec.AutoGrow, new.Spec.AutoGrow)
-	d.volume(model.WALVolume, old, new)
-	d.autoGrow(walAutoGrowPath, old.Spec.WALVolume.AutoGrow, new.Spec.WALVolume.AutoGrow)
-}
-
-func (d *differ) volume(kind model.VolumeKind, old, new *model.Cluster) {
+func (d *differ) volumeSize(kind model.VolumeKind, old, new *model.Cluster) {
 	from, to := old.Spec.Volume(kind), new.Spec.Volume(kind)
 	effect, reason := EffectNone, "volumes grow online; a plain directory is only watched"
 	switch size, grown := model.SizeBytes(to.Size), old.Volumes.Grown[kind]; {
@@ -166,32 +138,4 @@ func (d *differ) volume(kind model.VolumeKind, old, new *model.Cluster) {
 		reason = "the volumes have already grown to " + model.FormatBytes(grown)
 	}
 	d.value(kind.Field()+".size", from.Size, to.Size, effect, reason)
-	d.value(kind.Field()+".storageClass", from.Pool, to.Pool, EffectNone, "applies to new instances only")
-}
-
-func (d *differ) autoGrow(path string, old, new model.AutoGrow) {
-	threshold := func(g model.AutoGrow) string {
-		if g.Threshold == 0 {
-			return ""
-		}
-		return strconv.Itoa(g.Threshold)
-	}
-	d.value(path+".maximum", old.Maximum, new.Maximum, EffectNone, "")
-	d.value(path+".threshold", threshold(old), threshold(new), EffectNone, "")
-}
-
-func volumeShapes() map[string]*JSONSchema {
-	const maximum, threshold = "Size up to which the volume grows automatically", "Percent in use at which it grows"
-	return map[string]*JSONSchema{
-		"spec.volume.size":         scalar("Size of each instance's volume, such as 10Gi; can only grow"),
-		"spec.volume.storageClass": scalar("Storage pool of new instances"),
-		"spec.additionalVolumes":   listOf(mapOf(&JSONSchema{}, ""), "Only those that hold no data; they have no effect"),
-
-		autoGrowPath + ".maximum":      scalar(maximum),
-		autoGrowPath + ".threshold":    integer(threshold),
-		walPath + ".size":              scalar("Size of each instance's WAL volume; can only grow"),
-		walPath + ".storageClass":      scalar("Storage pool for the WAL of new instances"),
-		walAutoGrowPath + ".maximum":   scalar(maximum),
-		walAutoGrowPath + ".threshold": integer(threshold),
-	}
 }

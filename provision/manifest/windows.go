@@ -3,7 +3,6 @@ package manifest
 import (
 	"errors"
 	"slices"
-	"strings"
 
 	"github.com/pgctl/pgctl/model"
 )
@@ -12,12 +11,15 @@ const windowsPath = "spec.maintenanceWindows"
 
 // windowsSection covers the times at which planned work may begin.
 var windowsSection = section{
-	fields: []field{{path: windowsPath, treatment: used, read: (*reader).maintenanceWindows}},
-	encode: func(e *encoder, c *model.Cluster) { e.setOptional(windowsPath, c.Spec.MaintenanceWindows) },
-	diff:   diffWindows,
+	fields: []field{
+		bind(windowsPath, func(s *spec) *[]string { return &s.MaintenanceWindows },
+			(*reader).maintenanceWindows,
+			listOf(text(""), "When planned restarts may begin, in UTC, such as 01:00-05:00 or Sat:23:00-02:00")).
+			causes(EffectNone, ""),
+	},
 }
 
-func (r *reader) maintenanceWindows(p *element) {
+func (r *reader) maintenanceWindows(p *element, windows *[]string) {
 	for _, c := range r.list(p) {
 		s, ok := r.text(c)
 		if !ok {
@@ -26,13 +28,8 @@ func (r *reader) maintenanceWindows(p *element) {
 		w, err := model.ParseWindow(s)
 		if e, failed := errors.AsType[*model.Error](err); failed {
 			r.problem(c, e)
-		} else if windows := &r.cluster.Spec.MaintenanceWindows; !slices.Contains(*windows, w.String()) {
+		} else if !slices.Contains(*windows, w.String()) {
 			*windows = append(*windows, w.String())
 		}
 	}
-}
-
-func diffWindows(d *differ, old, new *model.Cluster) {
-	from, to := strings.Join(old.Spec.MaintenanceWindows, ", "), strings.Join(new.Spec.MaintenanceWindows, ", ")
-	d.value(windowsPath, from, to, EffectNone, "")
 }

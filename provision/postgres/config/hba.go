@@ -131,9 +131,10 @@ func networks(field string, addresses []string) ([]string, error) {
 	return slices.Compact(cidrs), nil
 }
 
+// The connection types and authentication methods of pg_hba.conf.
 var (
-	hbaTypes   = []string{"local", "host", "hostssl", "hostnossl", "hostgssenc", "hostnogssenc"}
-	hbaMethods = []string{
+	HBATypes   = []string{"local", "host", "hostssl", "hostnossl", "hostgssenc", "hostnogssenc"}
+	HBAMethods = []string{
 		"trust", "reject", "scram-sha-256", "md5", "password", "gss", "ident", "peer", "pam", "ldap",
 		"radius", "cert", "oauth",
 	}
@@ -151,7 +152,7 @@ func checkHBA(line string) string {
 		return "unterminated quoted string"
 	case len(words) == 0:
 		return ""
-	case !slices.Contains(hbaTypes, words[0]):
+	case !slices.Contains(HBATypes, words[0]):
 		return "unknown connection type " + words[0]
 	}
 	for _, w := range words {
@@ -173,7 +174,7 @@ func checkHBA(line string) string {
 	} else {
 		rest = rest[2:]
 	}
-	if len(rest) == 0 || !slices.Contains(hbaMethods, rest[0]) {
+	if len(rest) == 0 || !slices.Contains(HBAMethods, rest[0]) {
 		return "missing or unknown authentication method"
 	}
 	for _, option := range rest[1:] {
