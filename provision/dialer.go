@@ -1,6 +1,7 @@
 package provision
 
 import (
+	"cmp"
 	"errors"
 	"io/fs"
 	"net"
@@ -31,18 +32,10 @@ type Route struct {
 
 // Or returns r with its empty fields taken from other.
 func (r Route) Or(other Route) Route {
-	if r.Port == 0 {
-		r.Port = other.Port
+	return Route{
+		Address: cmp.Or(r.Address, other.Address), User: cmp.Or(r.User, other.User), Port: cmp.Or(r.Port, other.Port),
+		Jump: cmp.Or(r.Jump, other.Jump), Key: cmp.Or(r.Key, other.Key),
 	}
-	for _, f := range []struct {
-		own   *string
-		other string
-	}{{&r.Address, other.Address}, {&r.User, other.User}, {&r.Jump, other.Jump}, {&r.Key, other.Key}} {
-		if *f.own == "" {
-			*f.own = f.other
-		}
-	}
-	return r
 }
 
 // Dialer opens SSH connections. It caches passwords and passphrases, so that the user is prompted once for
@@ -227,10 +220,7 @@ func (d *Dialer) agentSigners() []ssh.Signer {
 		}
 		d.agent = agent.NewClient(conn) // stays open until the process exits
 	}
-	signers, err := d.agent.Signers()
-	if err != nil {
-		return nil
-	}
+	signers, _ := d.agent.Signers() // an agent that fails offers no keys
 	return signers
 }
 

@@ -2,6 +2,7 @@ package provision
 
 import (
 	"bytes"
+	"cmp"
 	"compress/gzip"
 	"context"
 	"encoding/json"
@@ -38,10 +39,7 @@ func (r *Remote) Platform(ctx context.Context) (string, error) {
 	}
 	system, machine, _ := strings.Cut(strings.ToLower(strings.TrimSpace(out)), " ")
 	names := map[string]string{"x86_64": "amd64", "aarch64": "arm64"}
-	if name := names[machine]; name != "" {
-		machine = name
-	}
-	return system + "/" + machine, nil
+	return system + "/" + cmp.Or(names[machine], machine), nil
 }
 
 // Binary is a pgctl executable to upload to hosts.
@@ -60,13 +58,9 @@ func NewBinary(binary []byte) *Binary {
 
 func compress(binary []byte) ([]byte, error) {
 	var compressed bytes.Buffer
-	w, err := gzip.NewWriterLevel(&compressed, gzip.BestSpeed)
-	if err == nil {
-		_, err = w.Write(binary)
-	}
-	if err == nil {
-		err = w.Close()
-	}
+	w, _ := gzip.NewWriterLevel(&compressed, gzip.BestSpeed) // fails only for an invalid level
+	_, err := w.Write(binary)
+	err = errors.Join(err, w.Close())
 	return compressed.Bytes(), err
 }
 

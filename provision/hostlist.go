@@ -36,10 +36,10 @@ type DNS struct {
 
 func (d DNS) check() error {
 	if d.Port < 0 || d.Port > 65535 {
-		return invalid("dns.port", "invalid port %d", d.Port)
+		return model.Invalid("dns.port", "invalid port %d", d.Port)
 	}
 	if names.CheckSetting(names.SettingZone, strconv.Quote(d.Zone)) != nil {
-		return invalid("dns.zone", "%q is not a domain name", d.Zone)
+		return model.Invalid("dns.zone", "%q is not a domain name", d.Zone)
 	}
 	return nil
 }
@@ -70,14 +70,12 @@ func ReadHostList(text []byte) (*HostList, error) {
 		problem := strings.TrimPrefix(err.Error(), "error unmarshaling JSON: while decoding JSON: ")
 		return nil, model.Errorf(model.CodeInvalid, "%s", strings.TrimPrefix(problem, "json: "))
 	}
-	if list.Installation == "" {
-		list.Installation = "pgctl"
-	}
+	list.Installation = cmp.Or(list.Installation, "pgctl")
 	if !namePattern.MatchString(list.Installation) {
-		return nil, invalid("installation", "invalid name %q: use 1 to 63 of a-z, 0-9 and -", list.Installation)
+		return nil, model.Invalid("installation", "invalid name %q: use 1 to 63 of a-z, 0-9 and -", list.Installation)
 	}
 	if len(list.Hosts) == 0 {
-		return nil, invalid("hosts", "at least one host is required")
+		return nil, model.Invalid("hosts", "at least one host is required")
 	}
 	if err := cmp.Or(list.DNS.check(), list.checkPackages()); err != nil {
 		return nil, err
@@ -86,34 +84,32 @@ func ReadHostList(text []byte) (*HostList, error) {
 	for i := range list.Hosts {
 		h, at := &list.Hosts[i], fmt.Sprintf("hosts[%d].", i)
 		if !namePattern.MatchString(h.Name) {
-			return nil, invalid(at+"name", "invalid host name %q: use 1 to 63 of a-z, 0-9 and -", h.Name)
+			return nil, model.Invalid(at+"name", "invalid host name %q: use 1 to 63 of a-z, 0-9 and -", h.Name)
 		}
 		if taken[h.Name] {
-			return nil, invalid(at+"name", "duplicate host name %s", h.Name)
+			return nil, model.Invalid(at+"name", "duplicate host name %s", h.Name)
 		}
 		address, err := netip.ParseAddr(h.Address)
 		if err != nil || address.IsUnspecified() || address.Zone() != "" {
-			return nil, invalid(at+"address", "invalid IP address %q for host %s", h.Address, h.Name).
+			return nil, model.Invalid(at+"address", "invalid IP address %q for host %s", h.Address, h.Name).
 				WithHint("use the IP address that applications and other hosts connect to; ssh.address may differ")
 		}
 		if other := addresses[address]; other != "" {
-			return nil, invalid(at+"address", "%s has the same address as %s", h.Name, other)
+			return nil, model.Invalid(at+"address", "%s has the same address as %s", h.Name, other)
 		}
 		taken[h.Name], addresses[address] = true, h.Name
 		if h.DataDir != "" && !isDirPath(h.DataDir) {
-			return nil, invalid(at+"dataDir", "%q is not an absolute directory path", h.DataDir)
+			return nil, model.Invalid(at+"dataDir", "%q is not an absolute directory path", h.DataDir)
 		}
 		for _, pool := range slices.Sorted(maps.Keys(h.Pools)) {
 			if err := h.Pools[pool].Check(pool); err != nil {
-				return nil, invalid(at+"pools."+pool, "%v", err)
+				return nil, model.Invalid(at+"pools."+pool, "%v", err)
 			}
 		}
-		if h.DataCenter == "" {
-			h.DataCenter = "default"
-		}
+		h.DataCenter = cmp.Or(h.DataCenter, "default")
 		h.SSH = h.SSH.Or(list.SSH).Or(Route{Address: h.Address})
 		if h.SSH.Port < 0 || h.SSH.Port > 65535 {
-			return nil, invalid(at+"ssh.port", "invalid port %d", h.SSH.Port)
+			return nil, model.Invalid(at+"ssh.port", "invalid port %d", h.SSH.Port)
 		}
 	}
 	return &list, nil
@@ -127,7 +123,7 @@ func (l *HostList) checkPackages() error {
 	check := func(field string, names []string) error {
 		for n, name := range names {
 			if !packagePattern.MatchString(name) || strings.HasSuffix(name, ".rpm") || strings.HasSuffix(name, ".deb") {
-				return invalid(fmt.Sprintf("%s[%d]", field, n), "%.80q is not the name of a package", name).
+				return model.Invalid(fmt.Sprintf("%s[%d]", field, n), "%.80q is not the name of a package", name).
 					WithHint("use a name in the host's repositories, such as postgresql-15-cron")
 			}
 		}
@@ -142,8 +138,4 @@ func (l *HostList) checkPackages() error {
 
 func isDirPath(path string) bool {
 	return filepath.IsAbs(path) && filepath.Clean(path) == path && path != "/"
-}
-
-func invalid(field, format string, args ...any) *model.Error {
-	return model.Errorf(model.CodeInvalid, format, args...).At(field)
 }

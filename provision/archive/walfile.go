@@ -41,10 +41,7 @@ func parseName(name string) (walFile, error) {
 
 // parseHex parses up to eight already validated hexadecimal digits. It returns 0 for the empty string.
 func parseHex(digits string) uint64 {
-	n, err := strconv.ParseUint(digits, 16, 32)
-	if err != nil {
-		return 0
-	}
+	n, _ := strconv.ParseUint(digits, 16, 32) // the patterns match eight digits or none
 	return n
 }
 

@@ -4,6 +4,7 @@ package config
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -254,36 +255,24 @@ func (c *Daemon) complete() error {
 	if len(c.SocketDir) > 80 {
 		return model.Invalid("socket_dir", "path is too long for Unix sockets (at most 80 characters)")
 	}
-	if err := c.validateLimits(); err != nil {
-		return err
-	}
-	if len(c.PostgresPaths) == 0 {
-		return model.Invalid("postgres_paths", "must list at least one PostgreSQL bin directory")
-	}
-	if !slices.Contains([]string{"debug", "info", "warn", "error"}, c.Log.Level) {
-		return model.Invalid("log.level", "%q is not one of debug, info, warn, error", c.Log.Level)
-	}
-	if !slices.Contains([]string{"text", "json"}, c.Log.Format) {
-		return model.Invalid("log.format", "%q is not one of text, json", c.Log.Format)
-	}
-	if err := c.completeListeners(); err != nil {
-		return err
-	}
-	if err := c.Monitor.validate(); err != nil {
-		return err
-	}
-	if err := c.validateGuard(); err != nil {
-		return err
-	}
-	return c.validateCluster()
-}
-
-func (c *Daemon) validateLimits() error {
 	if c.RequestLimit < 0 {
 		return model.Invalid("request_limit", "%d is negative", c.RequestLimit).WithHint("use 0 to disable the limit")
 	}
 	if c.MaxJobs < 1 {
 		return model.Invalid("max_jobs", "must be at least 1, not %d", c.MaxJobs)
+	}
+	if len(c.PostgresPaths) == 0 {
+		return model.Invalid("postgres_paths", "must list at least one PostgreSQL bin directory")
+	}
+	return cmp.Or(
+		oneOf("log.level", c.Log.Level, "debug", "info", "warn", "error"),
+		oneOf("log.format", c.Log.Format, "text", "json"),
+		c.completeListeners(), c.Monitor.validate(), c.validateGuard(), c.validateCluster())
+}
+
+func oneOf(key, value string, valid ...string) error {
+	if !slices.Contains(valid, value) {
+		return model.Invalid(key, "%q is not one of %s", value, strings.Join(valid, ", "))
 	}
 	return nil
 }

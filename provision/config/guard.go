@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"path/filepath"
 
 	"github.com/pgctl/pgctl/model"
@@ -17,12 +18,9 @@ const (
 )
 
 func (c *Daemon) validateGuard() error {
-	for _, setting := range []struct{ key, value string }{{"guard", c.Guard}, {"watchdog", c.Watchdog}} {
-		switch setting.value {
-		case GuardOff, GuardAuto, GuardRequired:
-		default:
-			return model.Invalid(setting.key, "%q is not one of off, auto, required", setting.value)
-		}
+	modes := []string{GuardOff, GuardAuto, GuardRequired}
+	if err := cmp.Or(oneOf("guard", c.Guard, modes...), oneOf("watchdog", c.Watchdog, modes...)); err != nil {
+		return err
 	}
 	switch {
 	case c.Guard == GuardOff && c.Watchdog != GuardOff:

@@ -32,7 +32,7 @@ func TrustCA(ctx context.Context, address string, opts TrustOptions) (*x509.Cert
 	if err != nil {
 		return nil, err
 	}
-	got := pki.FingerprintPEM(encodePEM(ca))
+	got := pki.FingerprintPEM(pki.EncodeCertificate(ca.Raw))
 	want := strings.ToLower(strings.ReplaceAll(opts.Fingerprint, ":", ""))
 	question := fmt.Sprintf("The CA of %s is %s, SHA-256 %s. Trust it?", address, ca.Subject.CommonName, got)
 	switch {
@@ -58,10 +58,6 @@ func readCA(path string) (*x509.Certificate, error) {
 		return nil, model.Invalid("ca", "%s contains no PEM certificate", path)
 	}
 	return x509.ParseCertificate(block.Bytes)
-}
-
-func encodePEM(c *x509.Certificate) []byte {
-	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: c.Raw})
 }
 
 // fetchCA returns the self-signed root of a daemon's certificate chain. It checks only that the chain is valid for

@@ -3,6 +3,7 @@
 package contexts
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -56,9 +57,7 @@ func Load(path, name string, mustExist bool) (Context, error) {
 	if err != nil {
 		return Context{}, err
 	}
-	if name == "" {
-		name = cfg.Current
-	}
+	name = cmp.Or(name, cfg.Current)
 	chosen, ok := cfg.Contexts[name]
 	if !ok && name == "" {
 		return chosen, nil
@@ -84,14 +83,7 @@ func ResolveName(path, name string) (string, error) {
 	if name != "" {
 		return name, nil
 	}
-	text, err := os.ReadFile(path)
-	if errors.Is(err, os.ErrNotExist) {
-		return "", nil
-	}
-	if err != nil {
-		return "", err
-	}
-	cfg, err := Parse(path, text)
+	_, cfg, err := readOptional(path)
 	return cfg.Current, err
 }
 

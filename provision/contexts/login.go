@@ -82,7 +82,7 @@ func (o LoginOptions) checkConflict() error {
 			WithHint("choose another name with --context")
 	}
 	saved, err := os.ReadFile(o.file("ca.pem"))
-	if err == nil && pki.FingerprintPEM(saved) != pki.FingerprintPEM(encodePEM(o.CA)) {
+	if err == nil && pki.FingerprintPEM(saved) != pki.FingerprintPEM(pki.EncodeCertificate(o.CA.Raw)) {
 		return model.Errorf(model.CodeConflict, "context %s belongs to an installation with a different CA", o.Name).
 			WithHint("choose another name with --context, or remove %s if that installation is gone", o.dir())
 	}
@@ -98,7 +98,7 @@ func (o LoginOptions) saveCredentials(ctx context.Context) (Context, []api.HostD
 	newCA, newToken := o.file("new-ca.pem"), o.file("new-token")
 	defer os.Remove(newToken)
 	defer os.Remove(newCA)
-	err := durable.WriteFile(newCA, encodePEM(o.CA))
+	err := durable.WriteFile(newCA, pki.EncodeCertificate(o.CA.Raw))
 	if err != nil {
 		return Context{}, nil, err
 	}
@@ -159,8 +159,5 @@ func listHosts(ctx context.Context, cfg client.Config) ([]api.HostDetail, error)
 // contextName converts text to a bare TOML key.
 func contextName(text string) string {
 	text = strings.Trim(regexp.MustCompile(`[^a-zA-Z0-9]+`).ReplaceAllString(text, "-"), "-")
-	if text == "" {
-		return "default"
-	}
-	return text
+	return cmp.Or(text, "default")
 }

@@ -80,8 +80,7 @@ func openInstallation(
 	if err != nil {
 		return nil, false, err
 	}
-	i = &installation{Name: name, dir: dir}
-	i.operatorName = "operator"
+	i = &installation{Name: name, dir: dir, operatorName: "operator"}
 	if me, err := user.Current(); err == nil {
 		i.operatorName = me.Username
 	}

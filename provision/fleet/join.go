@@ -34,11 +34,10 @@ type JoinOptions struct {
 // Join adds the local machine to an existing installation. It needs no key file: a Raft server issues the host
 // certificate and supplies the gossip key.
 func Join(ctx context.Context, opts JoinOptions) error {
-	caPEM := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: opts.CA.Raw})
 	in := &installer{
 		fleet:        &fleet{Options: opts.Options},
 		opts:         UpOptions{Inventory: opts.Inventory, ShowPlan: opts.ShowPlan},
-		installation: &installation{Certificate: string(caPEM)},
+		installation: &installation{Certificate: string(pki.EncodeCertificate(opts.CA.Raw))},
 	}
 	if err := in.installation.readPackages(opts.PackageDir); err != nil {
 		return err

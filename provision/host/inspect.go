@@ -184,10 +184,7 @@ func parseRelease(text []byte) (name string, packager PackageManager) {
 func postgresDirs(ctx context.Context) []string {
 	var found []string
 	for _, pattern := range PostgresPaths {
-		dirs, err := filepath.Glob(pattern)
-		if err != nil {
-			continue // the patterns are static and valid
-		}
+		dirs, _ := filepath.Glob(pattern) // the patterns are static and valid
 		for _, dir := range dirs {
 			out, err := exec.CommandContext(ctx, filepath.Join(dir, "postgres"), "--version").Output()
 			fields := strings.Fields(string(out)) // postgres (PostgreSQL) 15.18 (Debian …)

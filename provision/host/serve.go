@@ -58,18 +58,10 @@ func Serve(ctx context.Context, in io.Reader, out io.Writer) error {
 		}
 		response, err := executor.Execute(ctx, r)
 		if err != nil {
-			response.Error = asError(err)
+			response.Error = model.AsError(err)
 		}
 		if err := responses.Encode(response); err != nil {
 			return err
 		}
 	}
-}
-
-// asError converts err to a *model.Error, preserving any code and hint.
-func asError(err error) *model.Error {
-	if e, ok := errors.AsType[*model.Error](err); ok {
-		return e
-	}
-	return model.Errorf(model.CodeInternal, "%v", err)
 }

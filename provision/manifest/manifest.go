@@ -115,22 +115,30 @@ func (f *file) read(data []byte) {
 }
 
 func (f *file) parse(data []byte) {
+	roots, err := parseDocuments(data)
+	for _, root := range roots {
+		f.document(root)
+	}
+	if err != nil {
+		f.syntaxError(err)
+	} else if len(f.documents)+len(f.problems)+len(f.skipped) == 0 && !f.wantTeams {
+		f.add(0, "", model.Errorf(model.CodeInvalid, "contains no manifest").
+			WithHint("a manifest needs apiVersion, kind, metadata and spec"))
+	}
+}
+
+// parseDocuments returns the roots of the YAML documents that are not empty, up to the first syntax error.
+func parseDocuments(data []byte) (roots []*yaml.Node, err error) {
 	decoder := yaml.NewDecoder(bytes.NewReader(data))
 	for {
 		var root yaml.Node
-		err := decoder.Decode(&root)
-		switch {
+		switch err := decoder.Decode(&root); {
 		case errors.Is(err, io.EOF):
-			if len(f.documents)+len(f.problems)+len(f.skipped) == 0 && !f.wantTeams {
-				f.add(0, "", model.Errorf(model.CodeInvalid, "contains no manifest").
-					WithHint("a manifest needs apiVersion, kind, metadata and spec"))
-			}
-			return
+			return roots, nil
 		case err != nil:
-			f.syntaxError(err)
-			return
+			return roots, err
 		case len(root.Content) > 0 && !isNull(root.Content[0]):
-			f.document(root.Content[0])
+			roots = append(roots, root.Content[0])
 		}
 	}
 }

@@ -3,8 +3,6 @@ package manifest
 import (
 	"bytes"
 	"encoding/base64"
-	"errors"
-	"io"
 	"slices"
 
 	"go.yaml.in/yaml/v3"
@@ -34,26 +32,20 @@ func SplitSecrets(name string, data []byte) (Split, error) {
 	if len(data) > MaxSize || tagDirective.Match(data) {
 		return whole, nil
 	}
+	roots, err := parseDocuments(data)
+	if err != nil {
+		return whole, nil //nolint:nilerr // see above
+	}
 	var out Split
 	f := &file{name: name}
 	lines, others := bytes.SplitAfter(data, []byte("\n")), false
-	decoder := yaml.NewDecoder(bytes.NewReader(data))
-	for {
-		var root yaml.Node
-		if err := decoder.Decode(&root); errors.Is(err, io.EOF) {
-			break
-		} else if err != nil {
-			return whole, nil //nolint:nilerr // see above
-		}
-		if len(root.Content) == 0 || isNull(root.Content[0]) {
-			continue
-		}
-		before, items := len(out.Secrets), objects(root.Content[0])
+	for _, root := range roots {
+		before, items := len(out.Secrets), objects(root)
 		for _, item := range items {
 			f.splitObject(item, &out)
 		}
 		if len(items) > 0 && len(out.Secrets)-before == len(items) {
-			blankDocument(lines, root.Content[0].Line)
+			blankDocument(lines, root.Line)
 		} else {
 			others = true
 		}
@@ -143,18 +135,9 @@ func Kinds(data []byte) (kinds []string) {
 	if len(data) > MaxSize || tagDirective.Match(data) {
 		return []string{cluster}
 	}
-	decoder := yaml.NewDecoder(bytes.NewReader(data))
-	for {
-		var root yaml.Node
-		if err := decoder.Decode(&root); errors.Is(err, io.EOF) && len(kinds) > 0 {
-			return kinds
-		} else if err != nil {
-			return []string{cluster}
-		}
-		if len(root.Content) == 0 || isNull(root.Content[0]) {
-			continue
-		}
-		for _, item := range objects(root.Content[0]) {
+	roots, err := parseDocuments(data)
+	for _, root := range roots {
+		for _, item := range objects(root) {
 			kind, foreign := foreignKind(item)
 			if !foreign {
 				kind = cluster
@@ -162,4 +145,8 @@ func Kinds(data []byte) (kinds []string) {
 			kinds = append(kinds, kind)
 		}
 	}
+	if err != nil || len(kinds) == 0 {
+		return []string{cluster}
+	}
+	return kinds
 }

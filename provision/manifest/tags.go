@@ -61,16 +61,13 @@ func (r *reader) tags(p *element) {
 	for _, entry := range r.mapping(p) {
 		var t model.Tags
 		for _, c := range r.mapping(entry) {
-			read, known := tagFields[c.name]
-			switch {
-			case known:
+			if read, known := tagFields[c.name]; known {
 				read(r, c, &t)
-			default:
-				names := slices.Sorted(maps.Keys(tagFields))
-				e := model.Errorf(model.CodeInvalid, "is not a known field").
-					WithHint("valid fields: %s", strings.Join(names, ", "))
-				r.problem(c, suggest(e, c.name, names))
+				continue
 			}
+			names := slices.Sorted(maps.Keys(tagFields))
+			e := model.Errorf(model.CodeInvalid, "is not a known field").WithHint("valid fields: %s", strings.Join(names, ", "))
+			r.problem(c, suggest(e, c.name, names))
 		}
 		if t != (model.Tags{}) {
 			put(&r.cluster.Spec.Tags, entry.name, t)
@@ -96,8 +93,7 @@ func (r *reader) checkTags() {
 			promotable--
 		}
 		if reason := upstreamProblem(&c, name); reason != "" {
-			r.file.add(r.lineOf(at+".replicateFrom"), at+".replicateFrom",
-				model.Errorf(model.CodeInvalid, "%s", reason))
+			r.file.add(r.lineOf(at+".replicateFrom"), at+".replicateFrom", model.Errorf(model.CodeInvalid, "%s", reason))
 		}
 	}
 	if promotable <= 0 && c.Spec.Instances > 0 {
@@ -148,9 +144,8 @@ func encodeTags(e *encoder, c *model.Cluster) {
 
 func diffTags(d *differ, old, new *model.Cluster) {
 	from, to := old.Spec.Tags, new.Spec.Tags
-	type texts = map[string]string
-	split := func(all map[string]model.Tags) texts {
-		out := texts{}
+	split := func(all map[string]model.Tags) map[string]string {
+		out := map[string]string{}
 		for name, t := range all {
 			for field, value := range map[string]any{
 				"noFailover":       t.NoFailover,

@@ -20,12 +20,13 @@ const (
 
 // PEM returns the PEM encodings of the certificate and the PKCS #8 private key.
 func (p *KeyPair) PEM() (certificate, key []byte, err error) {
-	der, err := x509.MarshalPKCS8PrivateKey(p.key)
-	if err != nil {
-		return nil, nil, err
-	}
-	return pem.EncodeToMemory(&pem.Block{Type: certificateBlock, Bytes: p.Certificate.Raw}),
-		pem.EncodeToMemory(&pem.Block{Type: keyBlock, Bytes: der}), nil
+	key, err = (&Key{p.key}).PEM()
+	return EncodeCertificate(p.Certificate.Raw), key, err
+}
+
+// EncodeCertificate converts a certificate from DER to PEM.
+func EncodeCertificate(der []byte) []byte {
+	return pem.EncodeToMemory(&pem.Block{Type: certificateBlock, Bytes: der})
 }
 
 // Save writes the certificate (mode 0644) and the key (mode 0600) as PEM. Each file is replaced atomically.
@@ -156,7 +157,7 @@ func ReadCertificates(path string) ([]byte, error) {
 	found, err := parseCertificates(path, text)
 	var out []byte
 	for _, c := range found {
-		out = append(out, pem.EncodeToMemory(&pem.Block{Type: certificateBlock, Bytes: c.Raw})...)
+		out = append(out, EncodeCertificate(c.Raw)...)
 	}
 	return out, err
 }

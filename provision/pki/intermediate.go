@@ -5,11 +5,8 @@ import (
 	"crypto/rand"
 	"crypto/x509"
 	"crypto/x509/pkix"
-	"encoding/pem"
 	"hash/fnv"
-	"net"
 	"net/url"
-	"slices"
 	"time"
 
 	"github.com/pgctl/pgctl/model"
@@ -64,13 +61,7 @@ func (a *CA) SignServingCertificate(
 	if err != nil {
 		return nil, err
 	}
-	for _, alias := range aliases {
-		if ip := net.ParseIP(alias); ip != nil {
-			next.IPAddresses = append(slices.Clip(next.IPAddresses), ip)
-		} else {
-			next.DNSNames = append(slices.Clip(next.DNSNames), alias)
-		}
-	}
+	addAddresses(next, aliases)
 	next.Subject.Organization = []string{scheme} // with no URI, this tells API clients that it is not a daemon
 	next.URIs, next.ExtKeyUsage = nil, []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}
 	// Standbys do check the validity period. Make it as long as possible, so that clock errors do not break
@@ -130,8 +121,7 @@ func (a *CA) signChain(template *x509.Certificate, key crypto.PublicKey) ([]byte
 	if err != nil {
 		return nil, model.Errorf(model.CodeInvalid, "cannot sign a certificate for this key: %v", err)
 	}
-	text := pem.EncodeToMemory(&pem.Block{Type: certificateBlock, Bytes: der})
-	return append(text, pem.EncodeToMemory(&pem.Block{Type: certificateBlock, Bytes: a.Certificate.Raw})...), nil
+	return append(EncodeCertificate(der), EncodeCertificate(a.Certificate.Raw)...), nil
 }
 
 // validityPeriod returns the validity that was requested for c, without the allowance for clock skew.

@@ -16,6 +16,7 @@ import (
 	"encoding/pem"
 	"net"
 	"net/url"
+	"slices"
 	"time"
 
 	"github.com/pgctl/pgctl/internal/lazyregexp"
@@ -125,14 +126,19 @@ func (a *CA) template(r Request, now time.Time) (*x509.Certificate, error) {
 	if template.NotAfter.After(a.Certificate.NotAfter) {
 		template.NotAfter = a.Certificate.NotAfter
 	}
-	for _, address := range r.Addresses {
+	addAddresses(template, r.Addresses)
+	return template, nil
+}
+
+// addAddresses adds IP addresses and DNS names to a template, whose slices may belong to another certificate.
+func addAddresses(template *x509.Certificate, addresses []string) {
+	for _, address := range addresses {
 		if ip := net.ParseIP(address); ip != nil {
-			template.IPAddresses = append(template.IPAddresses, ip)
+			template.IPAddresses = append(slices.Clip(template.IPAddresses), ip)
 		} else {
-			template.DNSNames = append(template.DNSNames, address)
+			template.DNSNames = append(slices.Clip(template.DNSNames), address)
 		}
 	}
-	return template, nil
 }
 
 // HasIssued reports whether a PEM chain leads to this CA, matches the name, role and addresses of r, and is

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/pgctl/pgctl/internal/clock"
 )
 
 // parsePIDFile returns the PID and the status (starting, ready, standby or stopping) in a postmaster.pid. The
@@ -135,10 +137,8 @@ func (l Local) KillAll(ctx context.Context, dir string) error {
 				return fmt.Errorf("kill process %d of %s: %w", v.pid, dir, err)
 			}
 		}
-		select {
-		case <-ctx.Done():
-			return fmt.Errorf("%d processes of %s are still running after SIGKILL: %w", len(victims), dir, ctx.Err())
-		case <-time.After(5 * time.Millisecond):
+		if err := clock.Sleep(ctx, 5*time.Millisecond); err != nil {
+			return fmt.Errorf("%d processes of %s are still running after SIGKILL: %w", len(victims), dir, err)
 		}
 	}
 }

@@ -157,10 +157,8 @@ func parseStat(line string) (stat, error) {
 	s.started, errs[3] = strconv.ParseUint(f[19], 10, 64)
 	s.cpuTicks, errs[4] = strconv.ParseUint(f[11], 10, 64)
 	system, errs[5] = strconv.ParseUint(f[12], 10, 64)
-	for _, err := range errs {
-		if err != nil {
-			return stat{}, fmt.Errorf("process state %q: %w", line, err)
-		}
+	if err := cmp.Or(errs[:]...); err != nil {
+		return stat{}, fmt.Errorf("process state %q: %w", line, err)
 	}
 	s.cpuTicks += system
 	return s, nil

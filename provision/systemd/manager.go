@@ -35,11 +35,10 @@ func connect(ctx context.Context) (*manager, error) {
 	m := &manager{conn: conn, signals: make(chan *dbus.Signal, 100), cancel: cancel} // a start emits about 40
 	conn.Signal(m.signals)
 	defer context.AfterFunc(ctx, m.close)()
-	if err := conn.Auth([]dbus.Auth{dbus.AuthExternal("0")}); err != nil { // the socket accepts only root
-		m.close()
-		return nil, fmt.Errorf("connect to systemd: %w", err)
+	if err = conn.Auth([]dbus.Auth{dbus.AuthExternal("0")}); err == nil { // the socket accepts only root
+		err = m.ping(ctx)
 	}
-	if err := m.ping(ctx); err != nil {
+	if err != nil {
 		m.close()
 		return nil, fmt.Errorf("connect to systemd: %w", err)
 	}

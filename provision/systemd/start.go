@@ -9,6 +9,7 @@ import (
 
 	"github.com/godbus/dbus/v5"
 
+	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -70,11 +71,8 @@ func (m *manager) startUnit(ctx context.Context, name string, properties []prope
 		if err != nil {
 			return "", err
 		}
-		select {
-		case <-ctx.Done():
-			return "", model.Errorf(model.CodeConflict, "unit already exists").
-				WithHint("systemctl status %s", name)
-		case <-time.After(unitPollInterval):
+		if clock.Sleep(ctx, unitPollInterval) != nil {
+			return "", model.Errorf(model.CodeConflict, "unit already exists").WithHint("systemctl status %s", name)
 		}
 	}
 	var auxiliary []struct { // the aux argument of StartTransientUnit, unused

@@ -79,7 +79,7 @@ func Render(s Settings) (Files, error) {
 // parameters merges defaults, user parameters and managed settings, in increasing order of precedence.
 func (s Settings) parameters() (map[string]string, error) {
 	values := maps.Clone(defaults)
-	values["max_slot_wal_keep_size"] = or(s.SlotWALKeep, "4GB")
+	values["max_slot_wal_keep_size"] = cmp.Or(s.SlotWALKeep, "4GB")
 	if s.MaxWAL != "" {
 		values["max_wal_size"] = s.MaxWAL
 	}
@@ -108,7 +108,7 @@ func (s Settings) parameters() (map[string]string, error) {
 		// pg_rewind reads a former primary's WAL from the last common checkpoint, but a shutdown or
 		// end-of-recovery checkpoint would remove that WAL. Checkpoints are at most about max_wal_size apart.
 		// Open instances keep less, because pg_rewind copies all WAL of its source.
-		values["wal_keep_size"] = or(values["max_wal_size"], "1GB")
+		values["wal_keep_size"] = cmp.Or(values["max_wal_size"], "1GB")
 	}
 	if s.Major >= FailoverSlotsMajor {
 		maps.Copy(values, s.slotSettings(values["wal_level"]))
@@ -228,13 +228,6 @@ func (s Settings) managedSettings() map[string]string {
 		managed["idle_replication_slot_timeout"] = "0"
 	}
 	return managed
-}
-
-func or(value, fallback string) string {
-	if value == "" {
-		return fallback
-	}
-	return value
 }
 
 var escaper = strings.NewReplacer(`\`, `\\`, `'`, `''`, "\n", `\n`, "\r", `\r`, "\t", `\t`)

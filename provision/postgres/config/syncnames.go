@@ -63,10 +63,5 @@ func memberSlots(names string) string {
 
 // LogicalDecodingEnabled reports whether parameters sets wal_level to logical.
 func LogicalDecodingEnabled(parameters map[string]string) bool {
-	for name, value := range parameters {
-		if strings.EqualFold(name, "wal_level") {
-			return strings.EqualFold(strings.TrimSpace(value), "logical")
-		}
-	}
-	return false
+	return strings.EqualFold(strings.TrimSpace(Value(parameters, "wal_level")), "logical")
 }

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"maps"
 	"strconv"
 	"strings"
@@ -22,7 +23,8 @@ func Value(parameters map[string]string, name string) string {
 // Limit is like Value for a parameter that is a count, and includes PostgreSQL's default. It returns false if the
 // value is not a plain integer.
 func Limit(parameters map[string]string, name string) (int, bool) {
-	n, err := strconv.ParseInt(strings.TrimSpace(or(Value(parameters, name), strconv.Itoa(builtinLimits[name]))), 0, 32)
+	value := cmp.Or(Value(parameters, name), strconv.Itoa(builtinLimits[name]))
+	n, err := strconv.ParseInt(strings.TrimSpace(value), 0, 32)
 	return int(n), err == nil
 }
 

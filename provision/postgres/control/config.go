@@ -13,7 +13,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/jackc/pgx/v5"
 	"golang.org/x/sys/unix"
 
 	"github.com/pgctl/pgctl/model"
@@ -94,8 +93,7 @@ func (i *Instance) checkConf(ctx context.Context, conf string) error {
 		return err
 	}
 	err := i.tryConf(ctx, dir, conf)
-	var failed *toolError
-	if errors.As(err, &failed) && ctx.Err() == nil {
+	if failed, ok := errors.AsType[*toolError](err); ok && ctx.Err() == nil {
 		return model.Errorf(model.CodeInvalid, "PostgreSQL rejected the configuration: %s", failed.message())
 	}
 	return err
@@ -148,14 +146,12 @@ func (i *Instance) writeHBA(ctx context.Context, f config.Files) error {
 		return nil // the lines were checked when they were rendered
 	}
 	var problem string
-	err := i.session(ctx, func(ctx context.Context, c *pgx.Conn) error {
-		return c.QueryRow(ctx, `select coalesce(string_agg(p, '; '), '') from (
+	err := i.queryValue(ctx, &problem, `select coalesce(string_agg(p, '; '), '') from (
 			select format('pg_hba.conf line %s: %s', line_number, error) p
 				from pg_hba_file_rules where error is not null
 			union all
 			select format('pg_ident.conf line %s: %s', line_number, error) from pg_ident_file_mappings
-			where error is not null) x`).Scan(&problem)
-	})
+			where error is not null) x`)
 	if err != nil || problem == "" {
 		return nil // if the query failed, rely on PostgreSQL, which ignores invalid files on reload
 	}
@@ -291,8 +287,7 @@ func (i *Instance) CheckParameters(ctx context.Context, params map[string]string
 	var errs []error
 	for _, name := range slices.Sorted(maps.Keys(params)) {
 		err := i.tryConf(ctx, dir, config.Line(name, params[name]))
-		var failed *toolError
-		if errors.As(err, &failed) && ctx.Err() == nil {
+		if failed, ok := errors.AsType[*toolError](err); ok && ctx.Err() == nil {
 			err = model.Errorf(model.CodeInvalid, "%s", failed.message()).At("parameters." + name)
 		}
 		if err != nil {
@@ -372,9 +367,7 @@ func (i *Instance) ConfigLoaded(ctx context.Context) (bool, error) {
 		return false, err
 	}
 	var read bool
-	err = i.session(ctx, func(ctx context.Context, c *pgx.Conn) error {
-		return c.QueryRow(ctx, `select pg_conf_load_time() >= $1`, info.ModTime()).Scan(&read)
-	})
+	err = i.queryValue(ctx, &read, `select pg_conf_load_time() >= $1`, info.ModTime())
 	return read, err
 }
 
@@ -382,14 +375,12 @@ func (i *Instance) ConfigLoaded(ctx context.Context) (bool, error) {
 // was removed from the file. A primary must then restart in place: its standbys keep the higher value, so a
 // switchover would not lower it.
 func (i *Instance) PendingLimitDecrease(ctx context.Context) (lower bool, err error) {
-	err = i.session(ctx, func(ctx context.Context, c *pgx.Conn) error {
-		return c.QueryRow(ctx, `select exists (select from pg_settings s
+	err = i.queryValue(ctx, &lower, `select exists (select from pg_settings s
 			left join lateral (select setting from pg_file_settings f where f.name = s.name
 				order by seqno desc limit 1) f on true
 			where s.pending_restart and s.name = any ($1) and (f.setting is not null or s.source <> 'default')
 			and case when f.setting ~ '^[0-9]+$' then f.setting::bigint < s.setting::bigint
-				else f.setting is null end)`, config.HotStandbyLimits).Scan(&lower)
-	})
+				else f.setting is null end)`, config.HotStandbyLimits)
 	return lower, err
 }
 
@@ -406,19 +397,11 @@ func (i *Instance) PendingRestart(ctx context.Context) ([]string, error) {
 // AuditSettings returns a message for each managed parameter set from another file, and for fsync or
 // full_page_writes being off.
 func (i *Instance) AuditSettings(ctx context.Context) ([]string, error) {
-	return i.queryStrings(ctx, fmt.Sprintf(`
-		select format('%%s = %%s comes from %%s', name, setting, sourcefile) from pg_settings
-			where sourcefile is not null and sourcefile <> current_setting('config_file') and name in (%s)
+	return i.queryStrings(ctx, `
+		select format('%s = %s comes from %s', name, setting, sourcefile) from pg_settings
+			where sourcefile is not null and sourcefile <> current_setting('config_file') and name = any ($1)
 		union all
-		select format('%%s is off', name) from pg_settings
+		select format('%s is off', name) from pg_settings
 			where name in ('fsync', 'full_page_writes') and setting = 'off'
-		order by 1`, managedNamesSQL()))
-}
-
-func managedNamesSQL() string {
-	var names []string
-	for _, name := range config.ManagedNames() {
-		names = append(names, "'"+name+"'")
-	}
-	return strings.Join(names, ", ")
+		order by 1`, config.ManagedNames())
 }

@@ -8,8 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -51,10 +49,8 @@ func (i *Instance) ClearAlterSystem() error {
 // LastReplayedCommit returns the time of the last commit that a standby has replayed since its start, or the zero time.
 func (i *Instance) LastReplayedCommit(ctx context.Context) (time.Time, error) {
 	var seconds int64
-	err := i.session(ctx, func(ctx context.Context, c *pgx.Conn) error {
-		return c.QueryRow(ctx, "select coalesce(extract(epoch from pg_last_xact_replay_timestamp()), 0)::bigint").
-			Scan(&seconds)
-	})
+	err := i.queryValue(ctx, &seconds,
+		"select coalesce(extract(epoch from pg_last_xact_replay_timestamp()), 0)::bigint")
 	if err != nil || seconds == 0 {
 		return time.Time{}, err
 	}

@@ -137,10 +137,8 @@ func (i *Instance) DiskHealth(ctx context.Context) Health {
 // while pg_authid is locked. It uses the agent's established session, which is not blocked.
 func (i *Instance) catalogLocked(ctx context.Context) (locked bool) {
 	const firstNormalOID = 16384 // FirstNormalObjectId; system catalogs have lower OIDs
-	err := i.session(ctx, func(ctx context.Context, c *pgx.Conn) error {
-		sql := "select exists (select from pg_locks where not granted and relation < $1)"
-		return c.QueryRow(ctx, sql, firstNormalOID).Scan(&locked)
-	})
+	const sql = "select exists (select from pg_locks where not granted and relation < $1)"
+	err := i.queryValue(ctx, &locked, sql, firstNormalOID)
 	return err == nil && locked
 }
 

@@ -124,9 +124,6 @@ func (i *Instance) receivedTimeline(end model.LSN, segment uint64) (model.Timeli
 
 // parseHex parses up to eight already validated hexadecimal digits.
 func parseHex(s string) uint64 {
-	n, err := strconv.ParseUint(s, 16, 32)
-	if err != nil {
-		return 0
-	}
+	n, _ := strconv.ParseUint(s, 16, 32) // the patterns match only eight digits
 	return n
 }

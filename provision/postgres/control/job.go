@@ -2,6 +2,7 @@ package control
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -177,13 +178,10 @@ func (i *Instance) awaitJob(ctx context.Context, progress io.Writer) (jobStatus,
 
 // failure returns why a job that has ended did not succeed, or nil.
 func (s jobStatus) failure(tool string) error {
-	switch {
-	case s.succeeded:
+	if s.succeeded {
 		return nil
-	case s.exit == "":
-		return &toolError{name: tool, err: errors.New("interrupted"), output: summarizeOutput(s.tail)}
 	}
-	return &toolError{name: tool, err: errors.New(s.exit), output: summarizeOutput(s.tail)}
+	return &toolError{name: tool, err: errors.New(cmp.Or(s.exit, "interrupted")), output: summarizeOutput(s.tail)}
 }
 
 // HasJob reports whether an initdb, base backup or rewind is running or has a result to collect. Repeating the call

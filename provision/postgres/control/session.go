@@ -192,16 +192,20 @@ func (i *Instance) closeSession(ctx context.Context) {
 }
 
 // queryStrings returns the rows of a query with a single text column.
-func (i *Instance) queryStrings(ctx context.Context, sql string, args ...any) (rows []string, err error) {
-	err = i.session(ctx, func(ctx context.Context, c *pgx.Conn) error {
-		got, err := c.Query(ctx, sql, args...)
-		if err != nil {
-			return err
-		}
-		rows, err = pgx.CollectRows(got, pgx.RowTo[string])
+func (i *Instance) queryStrings(ctx context.Context, sql string, args ...any) (values []string, err error) {
+	err = i.session(ctx, func(ctx context.Context, c *pgx.Conn) (err error) {
+		rows, _ := c.Query(ctx, sql, args...) // rows has the error
+		values, err = pgx.CollectRows(rows, pgx.RowTo[string])
 		return err
 	})
-	return rows, err
+	return values, err
+}
+
+// queryValue runs a query for a single value in the agent's session.
+func (i *Instance) queryValue(ctx context.Context, into any, sql string, args ...any) error {
+	return i.session(ctx, func(ctx context.Context, c *pgx.Conn) error {
+		return c.QueryRow(ctx, sql, args...).Scan(into)
+	})
 }
 
 // exec runs a statement on the agent's persistent session.

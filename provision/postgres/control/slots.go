@@ -15,8 +15,8 @@ import (
 // invalidated by max_slot_wal_keep_size. It leaves other slots alone; see DropSlot.
 func (i *Instance) EnsureSlots(ctx context.Context, incarnations []model.Incarnation) error {
 	for _, incarnation := range incarnations {
-		if err := checkIncarnation(incarnation); err != nil {
-			return err
+		if !incarnation.Valid() {
+			return model.Errorf(model.CodeInvalid, "invalid incarnation %q", incarnation)
 		}
 		err := i.exec(ctx, `select pg_drop_replication_slot(slot_name) from pg_replication_slots
 			where slot_name = $1 and wal_status = 'lost' and active_pid is null`, incarnation.Slot())
@@ -28,13 +28,6 @@ func (i *Instance) EnsureSlots(ctx context.Context, incarnations []model.Incarna
 		if err != nil {
 			return err
 		}
-	}
-	return nil
-}
-
-func checkIncarnation(incarnation model.Incarnation) error {
-	if !incarnation.Valid() {
-		return model.Errorf(model.CodeInvalid, "invalid incarnation %q", incarnation)
 	}
 	return nil
 }

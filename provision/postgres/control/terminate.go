@@ -21,9 +21,7 @@ func (i *Instance) terminateAll(
 	defer cancel()
 	poll := func() (bool, error) {
 		others := countHidden()
-		err = i.session(ctx, func(ctx context.Context, c *pgx.Conn) error {
-			return c.QueryRow(ctx, sql, args...).Scan(&left)
-		})
+		err = i.queryValue(ctx, &left, sql, args...)
 		left += others
 		return left == 0, err
 	}
@@ -90,8 +88,7 @@ func (i *Instance) TerminateSender(ctx context.Context, s Sender) (bool, error) 
 // returns their number. Use it together with config.Settings.ReplayNow. It reads pg_locks because
 // pg_blocking_pids does not cover the startup process.
 func (i *Instance) UnblockReplay(ctx context.Context) (ended int, err error) {
-	err = i.session(ctx, func(ctx context.Context, c *pgx.Conn) error {
-		return c.QueryRow(ctx, `select count(pg_terminate_backend(a.pid)) from pg_stat_activity a, pg_stat_activity s
+	err = i.queryValue(ctx, &ended, `select count(pg_terminate_backend(a.pid)) from pg_stat_activity a, pg_stat_activity s
 			where s.backend_type = 'startup' and a.pid <> pg_backend_pid() and a.backend_type <> 'startup'
 			and (a.pid in (select h.pid from pg_locks w
 					join pg_locks h on h.granted and h.relation = w.relation and h.database = w.database
@@ -99,8 +96,7 @@ func (i *Instance) UnblockReplay(ctx context.Context) (ended int, err error) {
 				or a.backend_type = 'client backend'
 					and (coalesce(a.usename, '') not in `+agentRolesSQL+` or a.application_name = '`+dumpApplication+`')
 					and s.wait_event in ('RecoveryConflictSnapshot', 'RecoveryConflictTablespace', 'BufferPin')
-					and (a.backend_xmin is not null or a.state <> 'idle'))`).Scan(&ended)
-	})
+					and (a.backend_xmin is not null or a.state <> 'idle'))`)
 	return ended, err
 }
 
@@ -146,11 +142,8 @@ func (i *Instance) StopIfPausedByLimits(ctx context.Context) error {
 	for _, name := range config.HotStandbyLimits {
 		values = append(values, data.PrimaryLimits[name])
 	}
-	return i.session(ctx, func(ctx context.Context, c *pgx.Conn) error {
-		_, err := c.Exec(ctx, `select pg_wal_replay_resume() where pg_get_wal_replay_pause_state() = 'paused'
+	return i.exec(ctx, `select pg_wal_replay_resume() where pg_get_wal_replay_pause_state() = 'paused'
 			and exists (select from unnest($1::text[], $2::bigint[]) required (name, value)
 				join pg_settings s using (name) where s.setting::bigint < value)`,
-			config.HotStandbyLimits, values)
-		return err
-	})
+		config.HotStandbyLimits, values)
 }

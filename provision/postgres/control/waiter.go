@@ -58,10 +58,8 @@ func (i *Instance) StartWaiter(ctx context.Context) (*Waiter, error) {
 
 // Waiting reports whether the commit is currently waiting for standbys.
 func (w *Waiter) Waiting(ctx context.Context) (waits bool, err error) {
-	err = w.instance.session(ctx, func(ctx context.Context, c *pgx.Conn) error {
-		return c.QueryRow(ctx, `select exists (select from pg_stat_activity
-			where pid = $1 and wait_event = 'SyncRep')`, w.pid).Scan(&waits)
-	})
+	err = w.instance.queryValue(ctx, &waits, `select exists (select from pg_stat_activity
+			where pid = $1 and wait_event = 'SyncRep')`, w.pid)
 	return waits, err
 }
 

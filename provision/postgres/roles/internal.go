@@ -70,10 +70,7 @@ const functionsSQL = `select oid, xmin from pg_proc where pronamespace = 'pg_cat
 // config.ReplicationRole and any others that it may keep. It changes nothing. A role or database that is missing needs
 // further repairs once it exists, so call it again after executing the result.
 func CheckInternal(ctx context.Context, conn *pgx.Conn, password string, tolerated ...string) ([]Repair, error) {
-	rows, err := conn.Query(ctx, repairsSQL, config.AgentRole, config.RescueRole, config.ReplicationRole)
-	if err != nil {
-		return nil, err
-	}
+	rows, _ := conn.Query(ctx, repairsSQL, config.AgentRole, config.RescueRole, config.ReplicationRole)
 	repairs, err := pgx.CollectRows(rows, pgx.RowToStructByPos[Repair])
 	if err != nil {
 		return nil, err

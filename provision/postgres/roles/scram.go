@@ -20,9 +20,7 @@ const iterations = 4096
 // never reaches PostgreSQL or its log.
 func verifier(password string) (string, error) {
 	salt := make([]byte, 16)
-	if _, err := rand.Read(salt); err != nil {
-		return "", err
-	}
+	_, _ = rand.Read(salt) // documented never to fail
 	return scram(password, salt, iterations)
 }
 

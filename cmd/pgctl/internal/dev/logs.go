@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"time"
+
+	"github.com/pgctl/pgctl/internal/clock"
 )
 
 // CopyLogs writes the hosts' daemon logs to w, prefixing each line with the host name if there are several hosts. If
@@ -25,13 +27,8 @@ func CopyLogs(ctx context.Context, w io.Writer, hosts []Host, follow bool) error
 			}
 			offsets[i] += n
 		}
-		if !follow {
+		if !follow || clock.Sleep(ctx, 200*time.Millisecond) != nil {
 			return nil
-		}
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-time.After(200 * time.Millisecond):
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/user"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -186,34 +187,14 @@ func create(dir string, count int) (*Playground, error) {
 	return p, os.WriteFile(p.file(markerFile), append(text, '\n'), 0o644)
 }
 
-// postgresUser returns the user and group IDs under which a root daemon runs PostgreSQL.
-func postgresUser() (uid int, gids []int, err error) {
-	u, err := user.Lookup(config.Default().PostgresUser)
-	if err != nil {
-		return 0, nil, model.Errorf(model.CodeInvalid, "%v", err).
-			WithHint("install PostgreSQL, which creates the user, or run as a non-root user")
-	}
-	uid, err = strconv.Atoi(u.Uid)
-	if err != nil {
-		return 0, nil, err
-	}
-	groups, err := u.GroupIds()
-	if err != nil {
-		return 0, nil, err
-	}
-	for _, g := range append([]string{u.Gid}, groups...) {
-		n, err := strconv.Atoi(g)
-		if err != nil {
-			return 0, nil, err
-		}
-		gids = append(gids, n)
-	}
-	return uid, gids, nil
-}
-
 // checkTraversable verifies that the postgres user has search permission on dir and all its parents.
 func checkTraversable(dir string) error {
-	uid, gids, err := postgresUser()
+	u, err := user.Lookup(config.Default().PostgresUser)
+	if err != nil {
+		return model.Errorf(model.CodeInvalid, "%v", err).
+			WithHint("install PostgreSQL, which creates the user, or run as a non-root user")
+	}
+	groups, err := u.GroupIds()
 	if err != nil {
 		return err
 	}
@@ -227,14 +208,10 @@ func checkTraversable(dir string) error {
 			return fmt.Errorf("%s: %w", d, err)
 		}
 		bit := uint32(0o001)
-		if int(s.Uid) == uid {
+		if fmt.Sprint(s.Uid) == u.Uid {
 			bit = 0o100
-		} else {
-			for _, g := range gids {
-				if int(s.Gid) == g {
-					bit = 0o010
-				}
-			}
+		} else if gid := fmt.Sprint(s.Gid); gid == u.Gid || slices.Contains(groups, gid) {
+			bit = 0o010
 		}
 		if s.Mode&bit == 0 {
 			return model.Errorf(model.CodeInvalid, "user postgres cannot access %s (mode %o)",

@@ -45,17 +45,9 @@ func (d Process) signal(s syscall.Signal) error {
 // Daemon returns the host's daemon process and whether it is running.
 func (h Host) Daemon() (Process, bool) { return runningProcess(h.pidFile()) }
 
-// startDaemon starts the host's daemon unless it is running.
-func (h Host) startDaemon(command []string) error {
-	if _, running := h.Daemon(); running {
-		return nil
-	}
-	return h.launch(append(slices.Clone(command), h.configFile()), h.pidFile())
-}
-
 // Start starts the host's daemon and guard as detached processes. For command, see DaemonCommand.
 func (h Host) Start(command []string) error {
-	if err := h.startDaemon(command); err != nil {
+	if err := h.launch(append(slices.Clone(command), h.configFile()), h.pidFile()); err != nil {
 		return err
 	}
 	return h.startGuard(command)
@@ -71,13 +63,14 @@ func DaemonCommand() ([]string, error) {
 	return []string{self, "daemon", "--config"}, nil
 }
 
-func (h Host) stopDaemon(ctx context.Context) error {
-	id, running := h.Daemon()
+// stop signals the host's daemon or guard, if it is running, and waits for it to exit.
+func (h Host) stop(ctx context.Context, what, pidFile string, signal syscall.Signal) error {
+	id, running := runningProcess(pidFile)
 	if !running {
 		return nil
 	}
-	if err := terminate(ctx, id, syscall.SIGTERM, daemonStopTimeout); err != nil {
-		return fmt.Errorf("stop the daemon of %s: %w", h.Name, err)
+	if err := terminate(ctx, id, signal, daemonStopTimeout); err != nil {
+		return fmt.Errorf("stop the %s of %s: %w", what, h.Name, err)
 	}
 	return nil
 }
@@ -152,12 +145,10 @@ var postgresBinaries = []string{"postgres", "initdb", "pg_basebackup", "pg_rewin
 func (h Host) Kill(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, killTimeout)
 	defer cancel()
-	if id, running := h.Daemon(); running {
-		if err := terminate(ctx, id, syscall.SIGKILL, killTimeout); err != nil {
-			return err
-		}
+	if err := h.stop(ctx, "daemon", h.pidFile(), syscall.SIGKILL); err != nil {
+		return err
 	}
-	if err := h.stopGuard(ctx, syscall.SIGKILL); err != nil {
+	if err := h.stop(ctx, "guard", h.guardPIDFile(), syscall.SIGKILL); err != nil {
 		return err
 	}
 	return errors.Join(h.killPostgres(ctx), h.stopPoolers(ctx))
@@ -212,7 +203,7 @@ func (p *Playground) Stop(ctx context.Context, progress ProgressFunc) error {
 	for _, h := range p.Hosts() {
 		if _, running := h.Daemon(); running {
 			progress("%s: stopping the daemon", h.Name)
-			errs = append(errs, h.stopDaemon(ctx))
+			errs = append(errs, h.stop(ctx, "daemon", h.pidFile(), syscall.SIGTERM))
 		}
 	}
 	var all []Process
@@ -229,18 +220,12 @@ func (p *Playground) Stop(ctx context.Context, progress ProgressFunc) error {
 	}
 	graceCtx, cancel := context.WithTimeout(ctx, postgresStopTimeout)
 	defer cancel()
-	poll(graceCtx, func() bool {
-		for _, id := range all {
-			if id.alive() {
-				return false
-			}
-		}
-		return true
-	})
+	poll(graceCtx, func() bool { return !slices.ContainsFunc(all, Process.alive) })
 	last, cancelLast := context.WithTimeout(context.WithoutCancel(ctx), killTimeout)
 	defer cancelLast()
 	for _, h := range p.Hosts() {
-		errs = append(errs, h.killPostgres(last), h.stopPoolers(last), h.stopGuard(last, syscall.SIGTERM))
+		errs = append(errs, h.killPostgres(last), h.stopPoolers(last),
+			h.stop(last, "guard", h.guardPIDFile(), syscall.SIGTERM))
 	}
 	return errors.Join(errs...)
 }
@@ -260,6 +245,9 @@ func runningProcess(pidFile string) (Process, bool) {
 
 // launch starts a detached process and records it in pidFile.
 func (h Host) launch(command []string, pidFile string, env ...string) error {
+	if _, running := runningProcess(pidFile); running {
+		return nil
+	}
 	local := process.Local{TimerSlack: time.Millisecond}
 	pid, started, err := local.Start(context.Background(),
 		command[0], command[1:], append(os.Environ(), env...), h.Dir, h.logFile(), nil)
