@@ -39,26 +39,47 @@ func (r record) dir() string { return backupPrefix + r.ID }
 func recordName(id string) string { return catalogDir + "/" + id + ".json" }
 
 // records returns the catalog, oldest first.
-func (r *Repository) records() (all []record, err error) {
-	names, err := r.List(catalogDir)
+func (r *Repository) records() ([]record, error) {
+	valid := func(b record, name string) bool { return name == b.ID+".json" && b.SegmentSize > 0 }
+	return readRecords(r, catalogDir, valid)
+}
+
+// readRecords decodes the files of a catalog in the order of their names.
+func readRecords[T any](r *Repository, dir string, valid func(record T, name string) bool) (all []T, err error) {
+	names, err := r.List(dir)
 	if err != nil {
 		return nil, err
 	}
 	for _, name := range names {
-		f, err := r.Get(catalogDir + "/" + name)
+		f, err := r.Get(dir + "/" + name)
 		if errors.Is(err, fs.ErrNotExist) { // expired meanwhile
 			continue
 		} else if err != nil {
 			return nil, err
 		}
-		var b record
-		err = errors.Join(json.NewDecoder(f).Decode(&b), f.Close())
-		if err != nil || name != b.ID+".json" || b.SegmentSize <= 0 {
-			return nil, model.Errorf(model.CodeRefused, "%s/%s is not the record of a backup", catalogDir, name)
+		var b T
+		if errors.Join(json.NewDecoder(f).Decode(&b), f.Close()) != nil || !valid(b, name) {
+			return nil, model.Errorf(model.CodeRefused, "%s/%s is not the record of a backup", dir, name)
 		}
 		all = append(all, b)
 	}
 	return all, nil
+}
+
+// writeRecord stores the record of backup id under name, provided that dir has the expected number of files.
+func (r *Repository) writeRecord(id, dir string, files int, name string, record any) error {
+	names, err := r.List(dir)
+	if err != nil {
+		return err
+	}
+	if len(names) != files {
+		return model.Errorf(model.CodeConflict, "backup %s has %d files instead of %d", id, len(names), files)
+	}
+	text, err := json.MarshalIndent(record, "", "  ")
+	if err != nil {
+		return err
+	}
+	return r.write(name, text)
 }
 
 func summaries(records []record) []model.BaseBackup {

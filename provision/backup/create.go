@@ -3,7 +3,6 @@ package backup
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -200,20 +199,9 @@ func (r *Repository) missingWAL(b record) (name string, later bool, err error) {
 
 // commit makes a backup usable, unless an expiry on another host has removed files of it in the meantime.
 func (r *Repository) commit(b record) error {
-	names, err := r.List(b.dir())
-	if err != nil {
-		return err
-	}
-	want := 1 // the cluster's manifest
+	files := 1 // the cluster's manifest
 	for _, s := range b.Streams {
-		want += s.Parts
+		files += s.Parts
 	}
-	if len(names) != want {
-		return model.Errorf(model.CodeConflict, "backup %s has %d files instead of %d", b.ID, len(names), want)
-	}
-	text, err := json.MarshalIndent(b, "", "  ")
-	if err != nil {
-		return err
-	}
-	return r.write(recordName(b.ID), text)
+	return r.writeRecord(b.ID, b.dir(), files, recordName(b.ID), b)
 }

@@ -3,8 +3,6 @@ package backup
 import (
 	"bytes"
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -109,39 +107,16 @@ func (w *dumpWriter) Write(p []byte) (int, error) {
 
 // commitDump lists a logical backup, unless an expiry on another host has removed parts of it in the meantime.
 func (r *Repository) commitDump(d dumpRecord) error {
-	names, err := r.List(dumpPrefix + d.ID)
-	if err != nil {
-		return err
-	}
-	if len(names) != d.Parts {
-		return model.Errorf(model.CodeConflict, "backup %s has %d files instead of %d", d.ID, len(names), d.Parts)
-	}
-	text, err := json.MarshalIndent(d, "", "  ")
-	if err != nil {
-		return err
-	}
-	return r.write(dumpRecordName(d.ID), text)
+	return r.writeRecord(d.ID, dumpPrefix+d.ID, d.Parts, dumpRecordName(d.ID), d)
 }
 
 // dumps returns the logical backups, oldest first. The result is nil only after an error.
 func (r *Repository) dumps() ([]model.Dump, error) {
-	names, err := r.List(dumpCatalogDir)
+	all, err := readRecords(r, dumpCatalogDir, func(d model.Dump, name string) bool { return name == d.ID+".json" })
 	if err != nil {
 		return nil, err
 	}
-	all := []model.Dump{}
-	for _, name := range names {
-		f, err := r.Get(dumpCatalogDir + "/" + name)
-		if err != nil {
-			return nil, err
-		}
-		var d dumpRecord
-		if err := errors.Join(json.NewDecoder(f).Decode(&d), f.Close()); err != nil || name != d.ID+".json" {
-			return nil, model.Errorf(model.CodeRefused, "%s/%s is not the record of a backup", dumpCatalogDir, name)
-		}
-		all = append(all, d.Dump)
-	}
-	return all, nil
+	return append([]model.Dump{}, all...), nil // never nil; see Update.Dumps
 }
 
 // expireDumps deletes the logical backups that ended before keepSince, and the files of those that have failed. It

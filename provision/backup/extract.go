@@ -14,10 +14,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/provision/postgres/control"
 )
-
-// privatePrefix begins the name of the directory in which an incarnation keeps a tablespace, inside its location.
-const privatePrefix = "pgctl-"
 
 // extractor writes the files of a backup.
 type extractor struct {
@@ -107,16 +105,10 @@ func (e *extractor) extractStream(ctx context.Context, s stream, pgdata string) 
 
 // tablespaceDir returns where a tablespace is restored. The location itself may be in use by the source.
 func (j *job) tablespaceDir(s stream) string {
-	location := s.Location
-	if strings.HasPrefix(filepath.Base(location), privatePrefix) {
-		if model.Incarnation(strings.TrimPrefix(filepath.Base(location), privatePrefix)).Valid() {
-			location = filepath.Dir(location)
-		}
-	}
 	if j.Action == ActionVerify {
 		return filepath.Join(j.dir, "tablespace-"+filepath.Base(s.Name))
 	}
-	return filepath.Join(location, privatePrefix+string(j.Incarnation))
+	return control.PrivateDir(control.DeclaredLocation(s.Location), j.Incarnation)
 }
 
 // writeFile does not sync the file, because PostgreSQL syncs everything before it recovers.

@@ -9,6 +9,7 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/api/client/wait"
+	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -30,40 +31,34 @@ func (f *fleet) awaitDaemon(ctx context.Context, t *target) error {
 
 // awaitRegistration waits until the daemon knows all targets.
 func (f *fleet) awaitRegistration(ctx context.Context, daemon *client.Client) error {
-	waitCtx, cancel := context.WithTimeout(ctx, joinTimeout)
-	defer cancel()
-	for {
-		missing, err := f.firstUnregistered(waitCtx, daemon)
-		if err == nil && missing == "" {
-			return nil
+	err := retry(ctx, joinTimeout, 200*time.Millisecond, func(ctx context.Context) error {
+		known, err := daemon.Hosts(ctx, client.ReadOptions{Consistent: true})
+		if err != nil {
+			return err
 		}
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-waitCtx.Done():
-			if err == nil {
-				err = fmt.Errorf("host %s is not registered", missing)
+		for _, t := range f.targets {
+			if !slices.ContainsFunc(known.Hosts, func(h api.HostDetail) bool { return h.Name == t.entry.Name }) {
+				return fmt.Errorf("host %s is not registered", t.entry.Name)
 			}
-			return model.Errorf(model.CodeUnavailable, "the daemon has not joined after %s: %s",
-				joinTimeout, model.Message(err)).
-				WithHint("see `journalctl -u pgctl` on that host")
-		case <-time.After(200 * time.Millisecond):
 		}
+		return nil
+	})
+	if err == nil || ctx.Err() != nil {
+		return ctx.Err()
 	}
+	return model.Errorf(model.CodeUnavailable, "the daemon has not joined after %s: %s", joinTimeout, model.Message(err)).
+		WithHint("see `journalctl -u pgctl` on that host")
 }
 
-// firstUnregistered returns the name of a target that the daemon does not know, or "".
-func (f *fleet) firstUnregistered(ctx context.Context, daemon *client.Client) (string, error) {
-	known, err := daemon.Hosts(ctx, client.ReadOptions{Consistent: true})
-	if err != nil {
-		return "", err
-	}
-	for _, t := range f.targets {
-		if !slices.ContainsFunc(known.Hosts, func(h api.HostDetail) bool { return h.Name == t.entry.Name }) {
-			return t.entry.Name, nil
+// retry calls try until it succeeds, the timeout passes or ctx ends. It returns the result of the last call.
+func retry(ctx context.Context, timeout, interval time.Duration, try func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	for {
+		if err := try(ctx); err == nil || clock.Sleep(ctx, interval) != nil {
+			return err
 		}
 	}
-	return "", nil
 }
 
 func (f *fleet) recoveryWaiter() wait.Waiter {

@@ -187,22 +187,12 @@ func (f *fleet) reboot(ctx context.Context, t *target, before []api.ClusterStatu
 	if _, err := t.executor.Execute(ctx, host.Request{Do: &host.Step{Kind: host.Reboot}}); err != nil {
 		return err
 	}
-	waitCtx, cancel := context.WithTimeout(ctx, bootTimeout)
-	defer cancel()
-	for {
-		err := f.reconnect(waitCtx, t, bootID)
-		if err == nil {
-			return nil
-		}
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-waitCtx.Done():
-			return model.Errorf(model.CodeUnavailable, "not back after %s: %s", bootTimeout, model.Message(err)).
-				WithHint("check the host's console; its clusters continue without it")
-		case <-time.After(time.Second):
-		}
+	err = retry(ctx, bootTimeout, time.Second, func(ctx context.Context) error { return f.reconnect(ctx, t, bootID) })
+	if err == nil || ctx.Err() != nil {
+		return ctx.Err()
 	}
+	return model.Errorf(model.CodeUnavailable, "not back after %s: %s", bootTimeout, model.Message(err)).
+		WithHint("check the host's console; its clusters continue without it")
 }
 
 // reconnect replaces the connection to a host. It fails while the host is unreachable or still has the given boot ID.

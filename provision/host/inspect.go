@@ -1,8 +1,6 @@
 package host
 
 import (
-	"bufio"
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -12,7 +10,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"runtime"
-	"strconv"
 	"strings"
 	"time"
 
@@ -26,8 +23,6 @@ import (
 
 // PostgresPaths are glob patterns for the bin directories of distribution and PGDG packages.
 var PostgresPaths = []string{"/usr/lib/postgresql/*/bin", "/usr/pgsql-*/bin", "/usr/bin"}
-
-const minPostgresVersion = 15
 
 // Inspect gathers facts about the local host. It also listens on those of q.Ports that are free until l is
 // closed, so that other hosts can probe them.
@@ -165,8 +160,8 @@ func distribution() (name string, packager PackageManager) {
 
 func parseRelease(text []byte) (name string, packager PackageManager) {
 	values := map[string]string{}
-	for lines := bufio.NewScanner(bytes.NewReader(text)); lines.Scan(); {
-		key, value, _ := strings.Cut(lines.Text(), "=")
+	for line := range strings.SplitSeq(string(text), "\n") {
+		key, value, _ := strings.Cut(line, "=")
 		values[key] = strings.Trim(value, `"'`)
 	}
 	for _, family := range strings.Fields(values["ID"] + " " + values["ID_LIKE"]) {
@@ -180,22 +175,10 @@ func parseRelease(text []byte) (name string, packager PackageManager) {
 	return strings.TrimSpace(values["ID"] + " " + values["VERSION_ID"]), packager
 }
 
-// postgresDirs returns the bin directories of supported versions, according to `postgres --version`.
-func postgresDirs(ctx context.Context) []string {
-	var found []string
-	for _, pattern := range PostgresPaths {
-		dirs, _ := filepath.Glob(pattern) // the patterns are static and valid
-		for _, dir := range dirs {
-			out, err := exec.CommandContext(ctx, filepath.Join(dir, "postgres"), "--version").Output()
-			fields := strings.Fields(string(out)) // postgres (PostgreSQL) 15.18 (Debian …)
-			if err != nil || len(fields) < 3 {
-				continue
-			}
-			digits, _, _ := strings.Cut(fields[2], ".")
-			if major, err := strconv.Atoi(digits); err == nil && major >= minPostgresVersion {
-				found = append(found, dir)
-			}
-		}
+// postgresDirs returns a bin directory for each supported major version that is installed.
+func postgresDirs(ctx context.Context) (dirs []string) {
+	for _, v := range control.Discover(ctx, PostgresPaths) {
+		dirs = append(dirs, v.Bin)
 	}
-	return found
+	return dirs
 }

@@ -1,8 +1,6 @@
 package host
 
 import (
-	"bufio"
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -16,6 +14,7 @@ import (
 	"github.com/prometheus/procfs"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/provision/postgres/config"
 )
 
 // installPostgres installs the given package files, or the distribution's packages if there are none.
@@ -29,7 +28,7 @@ func installPostgres(ctx context.Context, packages []string) error {
 		return err
 	}
 	if len(postgresDirs(ctx)) == 0 {
-		return model.Errorf(model.CodeRefused, "the distribution's PostgreSQL is older than %d", minPostgresVersion).
+		return model.Errorf(model.CodeRefused, "the distribution's PostgreSQL is older than %d", config.OldestMajor).
 			WithHint("add the repository from https://www.postgresql.org/download to the host, " +
 				"or supply newer packages with --packages, then retry")
 	}
@@ -105,9 +104,9 @@ func installedPackages(ctx context.Context) ([]string, error) {
 				"elsewhere upgrade them manually, then run `pgctl restart CLUSTER --rolling`")
 	}
 	var names []string
-	for lines := bufio.NewScanner(bytes.NewReader(out)); lines.Scan(); {
+	for line := range strings.Lines(string(out)) {
 		var status, name string
-		if n, _ := fmt.Sscan(lines.Text(), &status, &name); n == 2 && status == "ii" && !metapackages[name] {
+		if n, _ := fmt.Sscan(line, &status, &name); n == 2 && status == "ii" && !metapackages[name] {
 			names = append(names, name)
 		}
 	}

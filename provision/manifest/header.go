@@ -58,15 +58,7 @@ func (r *reader) kind(p *element) {
 // foreignKind returns the kind of n, and whether n is clearly not meant to be a cluster. A cluster with a mistake in
 // its kind or its apiVersion must be reported instead of skipped.
 func foreignKind(n *yaml.Node) (kind string, foreign bool) {
-	var version string
-	for i := 0; n.Kind == yaml.MappingNode && i+1 < len(n.Content); i += 2 {
-		switch n.Content[i].Value {
-		case "kind":
-			kind = n.Content[i+1].Value
-		case "apiVersion":
-			version = n.Content[i+1].Value
-		}
-	}
+	kind, version := valueOf(n, "kind").Value, valueOf(n, "apiVersion").Value
 	switch {
 	case kind == "PostgresTeam" || kind == "OperatorConfiguration": // the operator's other kinds
 		return kind, true

@@ -203,19 +203,20 @@ func (f *file) skip(n *yaml.Node) bool {
 
 // objects returns the items of a Kubernetes List, or n itself if it is not one.
 func objects(n *yaml.Node) []*yaml.Node {
-	kind, items := "", (*yaml.Node)(nil)
-	for i := 0; n.Kind == yaml.MappingNode && i+1 < len(n.Content); i += 2 {
-		switch n.Content[i].Value {
-		case "kind":
-			kind = n.Content[i+1].Value
-		case "items":
-			items = n.Content[i+1]
+	if items := valueOf(n, "items"); valueOf(n, "kind").Value == "List" && items.Kind == yaml.SequenceNode {
+		return items.Content
+	}
+	return []*yaml.Node{n}
+}
+
+// valueOf returns the last value of a key in a mapping, or an empty node.
+func valueOf(n *yaml.Node, key string) *yaml.Node {
+	for i := len(n.Content) - 2; n.Kind == yaml.MappingNode && i >= 0; i -= 2 {
+		if n.Content[i].Value == key {
+			return n.Content[i+1]
 		}
 	}
-	if kind != "List" || items == nil || items.Kind != yaml.SequenceNode {
-		return []*yaml.Node{n}
-	}
-	return items.Content
+	return &yaml.Node{}
 }
 
 func (f *file) cluster(top *element) {

@@ -27,12 +27,15 @@ import (
 
 const privatePrefix = "pgctl-"
 
-func (i *Instance) privateDir(location string) string {
-	return filepath.Join(location, privatePrefix+string(i.Incarnation))
+// PrivateDir returns the directory inside a tablespace's location in which an incarnation keeps its files.
+func PrivateDir(location string, incarnation model.Incarnation) string {
+	return filepath.Join(location, privatePrefix+string(incarnation))
 }
 
-// declaredLocation returns the location that CREATE TABLESPACE named, given the target of a link in pg_tblspc.
-func declaredLocation(target string) string {
+func (i *Instance) privateDir(location string) string { return PrivateDir(location, i.Incarnation) }
+
+// DeclaredLocation returns the location that CREATE TABLESPACE named, given the target of a link in pg_tblspc.
+func DeclaredLocation(target string) string {
 	if name, ok := strings.CutPrefix(filepath.Base(target), privatePrefix); ok && model.Incarnation(name).Valid() {
 		return filepath.Dir(target)
 	}
@@ -132,7 +135,7 @@ func (i *Instance) move(ctx context.Context, t tablespace, to string) (moved boo
 func (i *Instance) SetTablespacesAside(ctx context.Context) (locations []string, err error) {
 	all, err := tablespacesOf(i.PGData())
 	for _, t := range all {
-		if private := i.privateDir(declaredLocation(t.target)); t.target != private && !i.isShared(t) {
+		if private := i.privateDir(DeclaredLocation(t.target)); t.target != private && !i.isShared(t) {
 			moved, moveErr := i.move(ctx, t, private)
 			if err = errors.Join(err, moveErr); moved {
 				t.target = private
@@ -150,7 +153,7 @@ func (i *Instance) placeTablespaces(ctx context.Context) error {
 		return err
 	}
 	for _, t := range all {
-		location := declaredLocation(t.target)
+		location := DeclaredLocation(t.target)
 		if t.target != i.privateDir(location) {
 			continue
 		}
@@ -171,7 +174,7 @@ func (i *Instance) RemoveTablespaces(ctx context.Context, pgdata string) error {
 		if files := t.filesIn(t.target); files != "" && !i.isShared(t) {
 			err = errors.Join(err, i.runAsOwner(ctx, []string{"rm", "-rf", files}))
 		}
-		if declaredLocation(t.target) != t.target {
+		if DeclaredLocation(t.target) != t.target {
 			_ = i.runAsOwner(ctx, []string{"rmdir", t.target}) // it may be gone, or hold other files
 		}
 	}
@@ -193,7 +196,7 @@ func (i *Instance) stageTablespaces(ctx context.Context, from config.Upstream) (
 	}
 	escape, list, mkdir := strings.NewReplacer("=", `\=`).Replace, "", []string{"mkdir", "-p", "-m", "700"}
 	for _, target := range targets {
-		private := i.privateDir(declaredLocation(target))
+		private := i.privateDir(DeclaredLocation(target))
 		list, mkdir = list+private+"\x00", append(mkdir, private)
 		args = append(args, "--tablespace-mapping="+escape(target)+"="+escape(private))
 	}

@@ -45,9 +45,14 @@ func (d Process) signal(s syscall.Signal) error {
 // Daemon returns the host's daemon process and whether it is running.
 func (h Host) Daemon() (Process, bool) { return runningProcess(h.pidFile()) }
 
+// startDaemon starts the host's daemon unless it is running.
+func (h Host) startDaemon(command []string) error {
+	return h.launch(append(slices.Clone(command), h.configFile()), h.pidFile())
+}
+
 // Start starts the host's daemon and guard as detached processes. For command, see DaemonCommand.
 func (h Host) Start(command []string) error {
-	if err := h.launch(append(slices.Clone(command), h.configFile()), h.pidFile()); err != nil {
+	if err := h.startDaemon(command); err != nil {
 		return err
 	}
 	return h.startGuard(command)
@@ -243,7 +248,7 @@ func runningProcess(pidFile string) (Process, bool) {
 	return id, true
 }
 
-// launch starts a detached process and records it in pidFile.
+// launch starts a detached process and records it in pidFile, unless the recorded one is running.
 func (h Host) launch(command []string, pidFile string, env ...string) error {
 	if _, running := runningProcess(pidFile); running {
 		return nil
