@@ -85,14 +85,16 @@ func (t *tx) recordUpgrade(c *model.Cluster, previous *model.Upgrade) error {
 	return nil
 }
 
-// withdraw takes back the upgrade or move of an operation that has just been canceled. If it is too late for that, it
-// changes nothing and fails with model.CodeRefused.
+// withdraw takes back the request of an operation that has just been canceled. If it is too late for that, it changes
+// nothing and fails with model.CodeRefused.
 func (t *tx) withdraw(op model.Operation) error {
 	c := find[model.Cluster](t, clustersTable, op.Cluster)
 	switch {
 	case c == nil:
 	case op.Kind == model.OpMove:
 		return t.withdrawMove(op)
+	case op.Kind == model.OpRestart, op.Kind == model.OpReinit, op.Kind == model.OpSwitchover:
+		return t.withdrawRequest(op)
 	case op.Kind != model.OpUpgrade || c.Upgrade == nil:
 	case c.Upgrade.Exclusive() || !c.UpgradePending():
 		return model.Errorf(model.CodeRefused, "cluster %s has been stopped for its upgrade already", c.Name).

@@ -178,7 +178,8 @@ func (c UpdateOperation) apply(t *tx) error {
 }
 
 // CancelOperation ends an operation as canceled, whatever its revision. It fails with model.CodeConflict if the
-// operation has ended. It withdraws an upgrade or a move, and fails with model.CodeRefused if it is too late for that.
+// operation has ended. It withdraws the request of an upgrade, move, restart, reinitialization or scheduled switchover,
+// and fails with model.CodeRefused if it is too late for that.
 type CancelOperation struct {
 	ID     model.OperationID `json:"id"`
 	Reason string            `json:"reason"`

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/pgctl/pgctl/model"
 )
@@ -118,5 +119,26 @@ func TestProgressReportIsSmall(t *testing.T) {
 	op.Progress.Done++
 	if m.must(UpdateOperation{op}); m.state().Changed(OperationsTopic) != changed {
 		t.Error("a progress report woke the controllers")
+	}
+}
+
+func TestReplacedOperationsDoNotHappenLater(t *testing.T) {
+	m := newTestFSM(t)
+	m.must(PutHost{model.Host{Name: "h"}}, putCluster("a"), SetInstances{Cluster: "a", Put: []model.Instance{
+		{Name: "a-0", Cluster: "a", Host: "h", Incarnation: "aaaaaaaa", Desired: model.DesiredRunning},
+	}})
+	for _, request := range []func(*model.Instance){
+		func(i *model.Instance) { i.PendingRestart = model.RestartInPlace }, func(i *model.Instance) { i.Reinit = true },
+	} {
+		i, _ := m.state().Instance("a-0")
+		request(&i)
+		m.must(SetInstances{Cluster: "a", Put: []model.Instance{i}})
+	}
+	if active := m.state().ActiveOperations(); len(active) != 2 {
+		t.Fatalf("%+v", active)
+	}
+	m.must(DeleteCluster{Name: "a", Keep: time.Hour}, UndeleteCluster{Name: "a"})
+	if i, _ := m.state().Instance("a-0"); i.PendingRestart != "" || i.Reinit || len(m.state().ActiveOperations()) > 0 {
+		t.Errorf("%+v remains with %+v", i, m.state().ActiveOperations())
 	}
 }

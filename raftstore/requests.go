@@ -94,6 +94,35 @@ func (t *tx) recordLeadership(old, next *model.Leadership, events []model.Event)
 	}
 }
 
+// withdrawRequest takes an operation off the schedule, or clears the marks of the instances that have yet to begin it.
+func (t *tx) withdrawRequest(op model.Operation) error {
+	if l := find[model.Leadership](t, leadershipsTable, op.Cluster); op.Scheduled() && l != nil && l.Scheduled != nil {
+		next := *l
+		next.Scheduled = nil
+		return SetLeadership{Expect: ExpectLeadership(*l), Next: next}.apply(t)
+	}
+	var put []model.Instance
+	for _, i := range t.instancesOf(op.Cluster) {
+		switch {
+		case op.Kind == model.OpRestart && i.PendingRestart != "":
+			i.PendingRestart = ""
+		case op.Kind == model.OpReinit && i.Reinit && i.Name == op.Target:
+			i.Reinit = false
+		default:
+			continue
+		}
+		put = append(put, i)
+	}
+	if len(put) > 0 {
+		return SetInstances{Cluster: op.Cluster, Put: put}.apply(t)
+	}
+	err := model.Errorf(model.CodeRefused, "%s has no request left to withdraw", op)
+	if op.Kind == model.OpRestart {
+		err.Hint = "to avoid a restart for changed parameters, apply the previous manifest"
+	}
+	return err
+}
+
 // instanceName returns the name of the instance with an incarnation, or "".
 func (t *tx) instanceName(cluster string, incarnation model.Incarnation) string {
 	for i := range rows[model.Instance](t.txn, instancesTable, "id_prefix", cluster+"\x00") {

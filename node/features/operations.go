@@ -7,7 +7,6 @@ import (
 	"github.com/pgctl/pgctl/node/features/backups"
 	"github.com/pgctl/pgctl/node/features/capacity"
 	"github.com/pgctl/pgctl/node/features/imports"
-	"github.com/pgctl/pgctl/node/features/upgrades"
 	"github.com/pgctl/pgctl/node/operations"
 	"github.com/pgctl/pgctl/node/operations/core"
 )
@@ -21,7 +20,7 @@ func Operations() operations.Kinds {
 		model.OpDeleteBackup: {Cancel: backups.Cancel},
 		model.OpRestore:      {Track: backups.TrackRestore, Cancel: backups.CancelRestore},
 		model.OpClone:        {Track: backups.TrackClone, Cancel: backups.CancelClone},
-		model.OpUpgrade:      {Cancel: upgrades.Cancel},
+		model.OpUpgrade:      {Cancel: operations.Withdraw},
 		model.OpMove:         {Track: capacity.TrackMove, Cancel: capacity.CancelMove},
 		model.OpCutover:      {Track: imports.TrackCutover},
 	}

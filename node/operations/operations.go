@@ -32,6 +32,9 @@ type Kind struct {
 	Cancel func(*raftstore.State, model.Operation) ([]raftstore.Command, error)
 }
 
+// Withdraw is the Kind.Cancel of work that the store withdraws by itself; see [raftstore.CancelOperation].
+func Withdraw(*raftstore.State, model.Operation) ([]raftstore.Command, error) { return nil, nil }
+
 // Kinds holds the kinds of all features.
 type Kinds map[model.OperationKind]Kind
 

@@ -59,9 +59,6 @@ func (h handlers) control(w http.ResponseWriter, r *http.Request, request api.Up
 	return server.WriteJSON(w, plan.Meta, plan)
 }
 
-// Cancel adds nothing to the cancellation of an operation, with which the store withdraws an upgrade or refuses.
-func Cancel(*raftstore.State, model.Operation) ([]raftstore.Command, error) { return nil, nil }
-
 func planRequest(
 	state *raftstore.State, c *model.Cluster, r api.UpgradeRequest,
 ) (command raftstore.Command, plan api.UpgradePlan, err error) {

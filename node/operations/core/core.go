@@ -28,9 +28,9 @@ const (
 // Kinds returns the kinds of this package.
 func Kinds() operations.Kinds {
 	return operations.Kinds{
-		model.OpRestart:    {Track: unlessStopped(trackRestart), Cancel: cancelRestart},
-		model.OpSwitchover: {Track: unlessStopped(trackSwitchover), Cancel: cancelScheduled},
-		model.OpReinit:     {Track: unlessStopped(trackReinit), Cancel: cancelReinit},
+		model.OpRestart:    {Track: unlessStopped(trackRestart), Cancel: operations.Withdraw},
+		model.OpSwitchover: {Track: unlessStopped(trackSwitchover), Cancel: operations.Withdraw},
+		model.OpReinit:     {Track: unlessStopped(trackReinit), Cancel: operations.Withdraw},
 		model.OpRotation:   {Track: trackRotation},
 		model.OpDelete:     {Track: trackDeletion, Cancel: cancelDeletion},
 	}
@@ -69,16 +69,6 @@ func trackSchedule(v operations.View) model.Operation {
 func notBegun() error {
 	return model.Errorf(model.CodeConflict, "it has not begun, probably because the Raft leader has changed").
 		WithHint("request it again")
-}
-
-func cancelScheduled(state *raftstore.State, op model.Operation) ([]raftstore.Command, error) {
-	l, _ := state.Leadership(op.Cluster)
-	if !op.Scheduled() || l.Scheduled == nil {
-		return nil, model.Errorf(model.CodeRefused, "%s has begun", op)
-	}
-	expect := raftstore.ExpectLeadership(l)
-	l.Scheduled = nil
-	return []raftstore.Command{raftstore.SetLeadership{Expect: expect, Next: l}}, nil
 }
 
 // serves reports whether an instance accepts clients in the role that the store gives it.
@@ -137,15 +127,6 @@ func trackReinit(v operations.View) model.Operation {
 		return op.Succeed("%s has a new copy of the data and accepts connections", i.Name)
 	}
 	return v.Copying(i)
-}
-
-func cancelReinit(state *raftstore.State, op model.Operation) ([]raftstore.Command, error) {
-	i, _ := state.Instance(op.Target)
-	if !i.Reinit {
-		return nil, model.Errorf(model.CodeRefused, "the data of %s has already been set aside", op.Target)
-	}
-	i.Reinit = false
-	return []raftstore.Command{raftstore.SetInstances{Cluster: op.Cluster, Put: []model.Instance{i}}}, nil
 }
 
 // trackRotation waits for the primary. Poolers look up a role's password there at each login.

@@ -2,12 +2,10 @@ package core
 
 import (
 	"cmp"
-	"slices"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/operations"
-	"github.com/pgctl/pgctl/raftstore"
 )
 
 // restartState is what is left of a restart. Each name is that of one such instance, or "".
@@ -84,22 +82,4 @@ func trackRestart(v operations.View) model.Operation {
 		return op.Run("waiting until %s is ready", cmp.Or(s.unready, s.blocker))
 	}
 	return op.Run("preparing to restart the next instance")
-}
-
-// cancelRestart withdraws the requests for the instances that have not begun to restart.
-func cancelRestart(state *raftstore.State, op model.Operation) ([]raftstore.Command, error) {
-	if op.Scheduled() {
-		return cancelScheduled(state, op)
-	}
-	put := slices.DeleteFunc(slices.Collect(state.Instances(op.Cluster)), func(i model.Instance) bool {
-		return i.PendingRestart == ""
-	})
-	if len(put) == 0 {
-		return nil, model.Errorf(model.CodeRefused, "%s has no requested restart left to withdraw", op).
-			WithHint("to avoid a restart for changed parameters, apply the previous manifest")
-	}
-	for n := range put {
-		put[n].PendingRestart = ""
-	}
-	return []raftstore.Command{raftstore.SetInstances{Cluster: op.Cluster, Put: put}}, nil
 }
