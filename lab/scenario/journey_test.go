@@ -220,7 +220,10 @@ func (w *workstation) testRollingReboot() {
 	w.Helper()
 	const boot = "cat /proc/sys/kernel/random/boot_id"
 	before, stopWriter := w.shellAll(boot), w.startWriter("shop")
-	w.mustRunSSH("host", "reboot", "h1", "h2", "h3", "h4", "h5", "h6")
+	out := w.mustRunSSH("host", "reboot", "h1", "h2", "h3", "h4", "h5", "h6")
+	if strings.Contains(out, "chosen to initialize") {
+		w.Errorf("the progress has events from before the reboot:\n%s", out)
+	}
 	report := stopWriter()
 	w.Logf("six hosts rebooted: writes paused for %s", report.LongestGap.Round(time.Millisecond))
 	if report.LongestGap > 10*time.Second {

@@ -93,7 +93,8 @@ func Cluster(tb testing.TB, name string) []raftstore.Command {
 		})
 	}
 	return []raftstore.Command{
-		raftstore.PutCluster{Cluster: documents[0].Cluster}, instances,
+		raftstore.PutCluster{Cluster: documents[0].Cluster},
+		instances,
 		raftstore.SetLeadership{Next: model.Leadership{
 			Cluster: name, Mode: model.Quorum, Epoch: 1, SteadyEpoch: 1, Phase: model.Steady, Primary: all[0],
 			Serving: true, Rule: model.SyncRule{Primary: all[0], Standbys: all[1:], Acks: 1, Version: 2},

@@ -1,4 +1,5 @@
-// Package pooler configures and controls PgBouncer 1.18 or later. Package node/features/poolers decides what it should do.
+// Package pooler configures and controls PgBouncer 1.18 or later. Package node/features/poolers decides what it
+// should do.
 package pooler
 
 import (

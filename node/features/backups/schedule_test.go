@@ -9,6 +9,8 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
+const repeated = "was interrupted and will be repeated: shop-1 is unreachable"
+
 func TestDecide(t *testing.T) {
 	backedUp := time.Date(2026, 12, 25, 1, 5, 0, 0, time.UTC)
 	end := func(v *view, kind model.OperationKind, phase model.OperationPhase, times int) {
@@ -60,7 +62,7 @@ func TestDecide(t *testing.T) {
 		"retry":                  {func(v *view) { fail(v, 1) }, "backup on shop-0"},
 		"backoff":                {func(v *view) { fail(v, 20) }, ""},
 		"running":                {running, ""},
-		"host lost":              {func(v *view) { lost(v, 1) }, "was interrupted and will be repeated: shop-1 is unreachable"},
+		"host lost":              {func(v *view) { lost(v, 1) }, repeated},
 		"host lost too often":    {func(v *view) { lost(v, 10) }, "it was interrupted 10 times: shop-1 is unreachable"},
 		"requested":              {requested, "drill on shop-1"},
 		"during a restore":       {func(v *view) { tomorrow(v); restoring(v) }, ""},
