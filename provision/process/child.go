@@ -21,6 +21,8 @@ import (
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/systemd"
+
+	"github.com/pgctl/pgctl/internal/clock"
 )
 
 // A child job is a run of this program that carries out one request for the daemon. It reads the request from stdin as
@@ -194,19 +196,20 @@ func supervise(ctx context.Context, lifeline io.Reader, do func(context.Context)
 // endDescendants signals the children of this subreaper until it has none. SIGINT comes first, so that a PostgreSQL can
 // release its shared memory.
 func endDescendants() {
-	for began := time.Now(); time.Since(began) < descendantGrace+time.Second; time.Sleep(20 * time.Millisecond) {
+	for kill := clock.SinceBoot() + descendantGrace; clock.SinceBoot() < kill+time.Second; {
 		all, _ := listProcesses() // the pattern is well formed
 		all = slices.DeleteFunc(all, func(s stat) bool { return s.parent != os.Getpid() || s.state == 'Z' })
 		if len(all) == 0 {
 			return
 		}
 		sig := syscall.SIGINT
-		if time.Since(began) > descendantGrace {
+		if clock.SinceBoot() > kill {
 			sig = syscall.SIGKILL
 		}
 		for _, s := range all {
 			_ = Local{}.Signal(s.pid, s.started, sig) // it may have exited
 		}
+		time.Sleep(20 * time.Millisecond)
 	}
 }
 
