@@ -28,7 +28,7 @@ func fileFlag() cli.Flag {
 }
 
 func applyCommand() *cli.Command {
-	return &cli.Command{
+	return clientCommand(&cli.Command{
 		Name: "apply", ArgsUsage: "-f FILE|DIR|-", Usage: "create or update clusters from a manifest",
 		Description: withExamples(
 			"Prints the planned changes and applies them. Changes that disrupt connected applications\n"+
@@ -43,36 +43,34 @@ func applyCommand() *cli.Command {
 			&cli.BoolFlag{Name: "keep-source", Usage: "change clusters from git or Kubernetes, but leave them there"},
 			dryRunFlag(),
 			nowFlag(),
-		}, waitFlags(), clientFlags()),
-		Action: clientAction("", apply),
-	}
+		}, waitFlags(defaultWaitTimeout)),
+	}, apply)
 }
 
 func diffCommand() *cli.Command {
-	return &cli.Command{
+	return clientCommand(&cli.Command{
 		Name: "diff", ArgsUsage: "-f FILE|DIR|-", Usage: "show what apply would change",
 		Description: withExamples(
 			"Exits with status 10 if the manifest or the running instances differ from the stored spec.",
 			"pgctl diff -f shop.yaml"),
-		Flags: slices.Concat([]cli.Flag{fileFlag()}, clientFlags()),
-		Action: clientAction("", func(ctx context.Context, s *session, _ []string) error {
-			manifests, err := readManifests(s.String("file"), s.App.Reader)
-			if err != nil {
-				return err
-			}
-			plans, secrets, err := s.plan(ctx, api.Claim{KeepSource: true}, manifests)
-			if err != nil {
-				return err
-			}
-			if err := s.print(plans, func(w io.Writer) { printPlans(w, plans) }); err != nil {
-				return err
-			}
-			if hasChanges(plans) || secrets.hasChanges() {
-				return exitError(exitDifferent)
-			}
-			return nil
-		}),
-	}
+		Flags: []cli.Flag{fileFlag()},
+	}, func(ctx context.Context, s *session, _ []string) error {
+		manifests, err := readManifests(s.String("file"), s.App.Reader)
+		if err != nil {
+			return err
+		}
+		plans, secrets, err := s.plan(ctx, api.Claim{KeepSource: true}, manifests)
+		if err != nil {
+			return err
+		}
+		if err := s.print(plans, func(w io.Writer) { printPlans(w, plans) }); err != nil {
+			return err
+		}
+		if hasChanges(plans) || secrets.hasChanges() {
+			return exitError(exitDifferent)
+		}
+		return nil
+	})
 }
 
 type manifest struct {
@@ -141,13 +139,6 @@ func (s *session) plan(
 	if err != nil {
 		return nil, secrets, err
 	}
-	plans, err := s.planClusters(ctx, claim, manifests, secrets)
-	return plans, secrets, err
-}
-
-func (s *session) planClusters(
-	ctx context.Context, claim api.Claim, manifests []manifest, secrets manifestSecrets,
-) ([]api.ClusterPlan, error) {
 	plans := []api.ClusterPlan{}
 	from := map[string]string{}
 	for i, m := range manifests {
@@ -161,20 +152,20 @@ func (s *session) planClusters(
 			continue
 		}
 		if err != nil {
-			return nil, withFileName(m.name, err)
+			return nil, secrets, withFileName(m.name, err)
 		}
 		for _, p := range result.Clusters {
 			if other, ok := from[p.Name]; ok {
-				return nil, usageError("cluster %s is defined in both %s and %s", p.Name, other, m.name)
+				return nil, secrets, usageError("cluster %s is defined in both %s and %s", p.Name, other, m.name)
 			}
 			if err := secrets.cover(p); err != nil {
-				return nil, withFileName(m.name, err)
+				return nil, secrets, withFileName(m.name, err)
 			}
 			from[p.Name] = m.name
 		}
 		plans = append(plans, result.Clusters...)
 	}
-	return plans, nil
+	return plans, secrets, nil
 }
 
 // withFileName prefixes each line of an error about a manifest with the file name. Other errors are

@@ -134,31 +134,30 @@ func (a *argParser) argument(word string) error {
 	return e
 }
 
-// checkArguments validates args against a usage string such as "NAME [INSTANCE]". Names in brackets are
-// optional, and "..." allows any number of arguments.
-func checkArguments(command *cli.Command, usage string, args []string) error {
-	names := strings.Fields(usage)
-	minArgs, maxArgs := 0, len(names)
-	for _, name := range names {
-		if name[0] != '[' {
-			minArgs++
-		}
-		if strings.Contains(name, "...") {
-			maxArgs = len(args)
-		}
+// checkArguments validates the arguments against the command's ArgsUsage, such as "NAME [INSTANCE]". Names in brackets
+// are optional, "..." and "[--" allow any number of arguments, and an option ends the list.
+func checkArguments(c *cli.Context) error {
+	args, names := c.Args().Slice(), strings.Fields(c.Command.ArgsUsage)
+	unlimited := strings.Contains(c.Command.ArgsUsage, "...") || slices.Contains(names, "[--")
+	if end := slices.IndexFunc(names, func(name string) bool { return name[0] == '-' || name == "[--" }); end >= 0 {
+		names = names[:end]
 	}
-	switch {
-	case len(args) < minArgs:
-		return usageError("missing argument %s", names[len(args)]).
-			WithHint("usage: %s %s", command.HelpName, command.ArgsUsage)
-	case len(args) > max(maxArgs, minArgs):
-		return usageError("unexpected argument %q", args[maxArgs]).
-			WithHint("usage: %s %s", command.HelpName, command.ArgsUsage)
+	var e *model.Error
+	switch n := len(args); {
+	case n < len(names) && !isOptional(names[n]):
+		e = usageError("missing argument %s", names[n])
+	case n > len(names) && !unlimited:
+		e = usageError("unexpected argument %q", args[len(names)])
+	case slices.Contains(args, ""):
+		e = usageError("empty argument")
+	default:
+		return nil
 	}
-	for _, arg := range args {
-		if arg == "" {
-			return usageError("empty argument").WithHint("usage: %s %s", command.HelpName, command.ArgsUsage)
-		}
-	}
-	return nil
+	return e.WithHint("usage: %s %s", c.Command.HelpName, c.Command.ArgsUsage)
+}
+
+// isOptional reports whether all of name is in brackets, unlike [USER@]ADDRESS.
+func isOptional(name string) bool {
+	_, rest, _ := strings.Cut(name, "]")
+	return name[0] == '[' && rest == ""
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"slices"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -16,23 +15,14 @@ import (
 	"github.com/pgctl/pgctl/provision/process"
 )
 
-// longWaitFlags is like waitFlags for work whose duration depends on the size of a database.
-func longWaitFlags() []cli.Flag {
-	return []cli.Flag{
-		&cli.BoolFlag{Name: "wait", Usage: "wait for completion and show progress"},
-		&cli.DurationFlag{Name: "timeout", Value: 24 * time.Hour, Usage: "maximum `DURATION` of --wait"},
-	}
-}
-
 func backupCommand() *cli.Command {
 	task := func(name string, kind model.OperationKind, args, usage, description string) *cli.Command {
-		return &cli.Command{
+		return clientCommand(&cli.Command{
 			Name: name, ArgsUsage: args, Usage: usage, Description: description,
-			Flags: slices.Concat(longWaitFlags(), clientFlags()),
-			Action: clientAction(args, func(ctx context.Context, s *session, args []string) error {
-				return s.startBackupWork(ctx, kind, args[0], append(args, "")[1])
-			}),
-		}
+			Flags: waitFlags(longWaitTimeout),
+		}, func(ctx context.Context, s *session, args []string) error {
+			return s.startBackupWork(ctx, kind, args[0], append(args, "")[1])
+		})
 	}
 	create := task("create", model.OpBackup, "NAME", "take a backup now", withExamples(
 		"Uses a standby where possible, and then deletes expired backups.",
@@ -42,10 +32,9 @@ func backupCommand() *cli.Command {
 		Name: "backup", Usage: "create, list, verify or delete backups; recover from a total loss",
 		Subcommands: []*cli.Command{
 			create,
-			{
+			clientCommand(&cli.Command{
 				Name: "list", ArgsUsage: "[NAME]", Usage: "list a cluster's backups, or summarize those of all clusters",
-				Flags: clientFlags(), Action: clientAction("[NAME]", listBackups),
-			},
+			}, listBackups),
 			task("verify", model.OpDrill, "NAME [ID]", "prove that a backup can be restored", withExamples(
 				"Restores the backup, by default the newest, into a scratch instance, replays all WAL\n"+
 					"and runs pg_amcheck.", "pgctl backup verify shop --wait")),

@@ -10,24 +10,22 @@ import (
 )
 
 func caCommand() *cli.Command {
-	return &cli.Command{
+	return clientCommand(&cli.Command{
 		Name: "ca", Usage: "print the root certificate, for sslmode=verify-full",
 		Description: withExamples(
 			"Prints the CA that this client trusts. It also signs the certificates of PostgreSQL, which are\n"+
 				"valid for a cluster's DNS names, its virtual IPs and the addresses of its hosts.",
 			"pgctl ca > ~/.postgresql/root.crt"),
-		Flags: clientFlags(),
-		Action: clientAction("", func(_ context.Context, s *session, _ []string) error {
-			cfg, err := clientConfig(s.Context)
-			if err != nil {
-				return err
-			}
-			text, err := pki.ReadCertificates(cfg.CA)
-			if err != nil {
-				return err
-			}
-			out := map[string]string{"certificate": string(text), "fingerprint": pki.FingerprintPEM(text)}
-			return s.print(out, func(w io.Writer) { _, _ = w.Write(text) })
-		}),
-	}
+	}, func(_ context.Context, s *session, _ []string) error {
+		cfg, err := clientConfig(s.Context)
+		if err != nil {
+			return err
+		}
+		text, err := pki.ReadCertificates(cfg.CA)
+		if err != nil {
+			return err
+		}
+		out := map[string]string{"certificate": string(text), "fingerprint": pki.FingerprintPEM(text)}
+		return s.print(out, func(w io.Writer) { _, _ = w.Write(text) })
+	})
 }

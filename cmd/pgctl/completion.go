@@ -18,7 +18,7 @@ func completionCommand() *cli.Command {
 		Description: "bash: source <(pgctl completion bash)\nzsh:  source <(pgctl completion zsh)\n" +
 			"fish: pgctl completion fish | source",
 		Action: func(c *cli.Context) error {
-			if err := checkArguments(c.Command, "SHELL", c.Args().Slice()); err != nil {
+			if err := checkArguments(c); err != nil {
 				return err
 			}
 			shell := c.Args().First()

@@ -35,15 +35,14 @@ func roleFlags() []cli.Flag {
 }
 
 func psqlCommand() *cli.Command {
-	return &cli.Command{
+	return clusterCommand(&cli.Command{
 		Name: "psql", ArgsUsage: "NAME [-- PSQL-ARGUMENTS]", Usage: "run psql on a cluster's primary or a standby",
 		Description: withExamples("Looks up the addresses and the password, then runs the local psql.\n"+
 			"After pgctl login --oidc it connects as you, with your token, unless --user names another role.",
 			"pgctl psql shop",
 			"pgctl psql shop --replica -- -c 'SELECT count(*) FROM orders'"),
-		Flags: slices.Concat(targetFlags(), clientFlags()), BashComplete: completeClusters,
-		Action: clientAction("NAME [ARGUMENTS...]", execPsql),
-	}
+		Flags: targetFlags(),
+	}, execPsql)
 }
 
 // execPsql replaces this process with psql. The password is passed in the environment, which, unlike the
@@ -119,7 +118,7 @@ func (s *session) dsnRequest() api.DSNRequest {
 }
 
 func dsnCommand() *cli.Command {
-	return &cli.Command{
+	return clusterCommand(&cli.Command{
 		Name: "dsn", ArgsUsage: "NAME", Usage: "print a connection string for a driver, without the password",
 		Description: withExamples(
 			"The string remains valid after a failover. It uses the cluster's virtual IP or DNS name if there\n"+
@@ -135,10 +134,8 @@ func dsnCommand() *cli.Command {
 			&cli.BoolFlag{Name: "pooler", Usage: "connect through the cluster's connection pooler"},
 			&cli.BoolFlag{Name: "jdbc", Usage: "same as --driver jdbc"},
 			&cli.BoolFlag{Name: "keywords", Usage: "print the keyword/value format of libpq and pgx"},
-		}, targetFlags(), addressFlags(), clientFlags()),
-		BashComplete: completeClusters,
-		Action:       clientAction("NAME", printDSN),
-	}
+		}, targetFlags(), addressFlags()),
+	}, printDSN)
 }
 
 func printDSN(ctx context.Context, s *session, args []string) error {
@@ -164,54 +161,50 @@ func printDSN(ctx context.Context, s *session, args []string) error {
 }
 
 func serviceFileCommand() *cli.Command {
-	return &cli.Command{
+	return clusterCommand(&cli.Command{
 		Name: "service-file", ArgsUsage: "[NAME...]", Usage: "print a libpq connection service file",
 		Description: withExamples(
 			"Prints the services NAME and NAME-repl for the given clusters, or for all that have instances.\n"+
 				"The file contains no passwords.",
 			"pgctl service-file > ~/.pg_service.conf",
 			"psql service=shop"),
-		Flags:        slices.Concat(roleFlags(), addressFlags(), clientFlags()),
-		BashComplete: completeClusters,
-		Action: clientAction("[NAME...]", func(ctx context.Context, s *session, names []string) error {
-			services, err := s.api.Services(ctx, names, s.dsnRequest())
-			if err != nil {
-				return err
+		Flags: slices.Concat(roleFlags(), addressFlags()),
+	}, func(ctx context.Context, s *session, names []string) error {
+		services, err := s.api.Services(ctx, names, s.dsnRequest())
+		if err != nil {
+			return err
+		}
+		return s.print(services, func(w io.Writer) {
+			for _, name := range slices.Sorted(maps.Keys(services)) {
+				fmt.Fprintf(w, "[%s]\n%s\n", name, services[name].Service)
 			}
-			return s.print(services, func(w io.Writer) {
-				for _, name := range slices.Sorted(maps.Keys(services)) {
-					fmt.Fprintf(w, "[%s]\n%s\n", name, services[name].Service)
-				}
-			})
-		}),
-	}
+		})
+	})
 }
 
 func passwordCommand() *cli.Command {
-	return &cli.Command{
+	return clusterCommand(&cli.Command{
 		Name: "password", ArgsUsage: "NAME USER", Usage: "print or rotate a role's password",
 		Description: withExamples(
 			"With --rotate it prints the new password at once, and exits with status 0 when the primary has it.",
 			"pgctl password shop app --rotate"),
 		Flags: slices.Concat([]cli.Flag{
 			&cli.BoolFlag{Name: "rotate", Usage: "generate a new password first"},
-		}, passwordFlags(), clientFlags()),
-		BashComplete: completeClusters,
-		Action: clientAction("NAME USER", func(ctx context.Context, s *session, args []string) error {
-			get := s.api.Password
-			if s.Bool("rotate") {
-				get = s.api.RotatePassword
-			}
-			out, err := get(ctx, args[0], args[1])
-			if err != nil {
-				return err
-			}
-			if err := s.print(out, func(w io.Writer) { fmt.Fprintln(w, out.Password) }); err != nil || !s.Bool("rotate") {
-				return err
-			}
-			return s.awaitPasswords(ctx, out.Operation)
-		}),
-	}
+		}, passwordFlags()),
+	}, func(ctx context.Context, s *session, args []string) error {
+		get := s.api.Password
+		if s.Bool("rotate") {
+			get = s.api.RotatePassword
+		}
+		out, err := get(ctx, args[0], args[1])
+		if err != nil {
+			return err
+		}
+		if err := s.print(out, func(w io.Writer) { fmt.Fprintln(w, out.Password) }); err != nil || !s.Bool("rotate") {
+			return err
+		}
+		return s.awaitPasswords(ctx, out.Operation)
+	})
 }
 
 func passwordFlags() []cli.Flag {

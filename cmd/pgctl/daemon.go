@@ -1,9 +1,6 @@
 package main
 
 import (
-	"os/signal"
-	"syscall"
-
 	"github.com/urfave/cli/v2"
 
 	"github.com/pgctl/pgctl/node/daemon"
@@ -28,9 +25,7 @@ func daemonCommand() *cli.Command {
 			if err != nil {
 				return err
 			}
-			ctx, stop := signal.NotifyContext(c.Context, syscall.SIGTERM, syscall.SIGINT)
-			defer stop()
-			return daemon.Run(ctx, cfg, version())
+			return daemon.Run(c.Context, cfg, version())
 		},
 	}
 }

@@ -18,37 +18,34 @@ func debugCommand() *cli.Command {
 	return &cli.Command{
 		Name: "debug", Usage: "inspect failover decisions and collect diagnostics",
 		Subcommands: []*cli.Command{
-			{
+			clusterCommand(&cli.Command{
 				Name: "view", ArgsUsage: "NAME", Usage: "print the input of a cluster's failover decision as JSON",
-				Flags: clientFlags(), BashComplete: completeClusters,
-				Action: clientAction("NAME", func(ctx context.Context, s *session, args []string) error {
-					view, err := s.api.View(ctx, args[0])
-					if err != nil {
-						return err
-					}
-					if s.format == "table" {
-						s.format = "json"
-					}
-					return s.print(view, nil)
-				}),
-			},
+			}, func(ctx context.Context, s *session, args []string) error {
+				view, err := s.api.View(ctx, args[0])
+				if err != nil {
+					return err
+				}
+				if s.format == "table" {
+					s.format = "json"
+				}
+				return s.print(view, nil)
+			}),
 			{
 				Name: "replay", ArgsUsage: "[FILE]", Usage: "recompute the decision from the output of debug view",
 				Description: withExamples("Reads FILE or standard input.",
 					"pgctl debug view shop | pgctl debug replay"),
 				Action: replayFile,
 			},
-			{
+			clientCommand(&cli.Command{
 				Name: "bundle", ArgsUsage: "[FILE]", Usage: "save redacted state and events for a bug report",
-				Flags: clientFlags(), Action: clientAction("[FILE]", saveBundle),
-			},
+			}, saveBundle),
 		},
 	}
 }
 
 // replayFile needs no daemon: the decision is a pure function.
 func replayFile(c *cli.Context) error {
-	if err := checkArguments(c.Command, "[FILE]", c.Args().Slice()); err != nil {
+	if err := checkArguments(c); err != nil {
 		return err
 	}
 	from := c.App.Reader

@@ -13,7 +13,7 @@ import (
 )
 
 func deleteCommand() *cli.Command {
-	return &cli.Command{
+	return clusterCommand(&cli.Command{
 		Name: "delete", ArgsUsage: "NAME", Usage: "stop a cluster and remove its data after a retention period",
 		Description: withExamples(
 			"Prompts for the cluster name as confirmation; in scripts, use --confirm NAME. During the\n"+
@@ -23,10 +23,8 @@ func deleteCommand() *cli.Command {
 		Flags: slices.Concat([]cli.Flag{
 			&cli.StringFlag{Name: "keep", Value: "7d", Usage: "keep the data for `DURATION`, such as 12h or 1d12h"},
 			&cli.BoolFlag{Name: "take-over", Usage: "delete a cluster that is managed from git or Kubernetes"},
-		}, confirmFlags(), waitFlags(), clientFlags()),
-		BashComplete: completeClusters,
-		Action:       clientAction("NAME", deleteCluster),
-	}
+		}, confirmFlags(), waitFlags(defaultWaitTimeout)),
+	}, deleteCluster)
 }
 
 func deleteCluster(ctx context.Context, s *session, args []string) error {
@@ -69,15 +67,14 @@ func deleteCluster(ctx context.Context, s *session, args []string) error {
 }
 
 func undeleteCommand() *cli.Command {
-	return &cli.Command{
+	return clusterCommand(&cli.Command{
 		Name: "undelete", ArgsUsage: "NAME", Usage: "restore a deleted cluster within its retention period",
-		Flags: slices.Concat(waitFlags(), clientFlags()), BashComplete: completeClusters,
-		Action: clientAction("NAME", func(ctx context.Context, s *session, args []string) error {
-			out, err := s.api.Undelete(ctx, api.Claim{}, args[0])
-			if err := s.printChanged(out, err); err != nil || !s.Bool("wait") {
-				return err
-			}
-			return s.awaitManifest(ctx, args[0], out.Index)
-		}),
-	}
+		Flags: waitFlags(defaultWaitTimeout),
+	}, func(ctx context.Context, s *session, args []string) error {
+		out, err := s.api.Undelete(ctx, api.Claim{}, args[0])
+		if err := s.printChanged(out, err); err != nil || !s.Bool("wait") {
+			return err
+		}
+		return s.awaitManifest(ctx, args[0], out.Index)
+	})
 }

@@ -39,20 +39,20 @@ func devCommand() *cli.Command {
 		{
 			Name: "down", Usage: "stop all daemons and instances, keeping the data",
 			Flags:  []cli.Flag{&cli.BoolFlag{Name: "purge", Usage: "remove the playground with all its data"}},
-			Action: withPlayground("", devDown),
+			Action: withPlayground(devDown),
 		},
 		{
 			Name: "status", Usage: "list the hosts and their processes", Flags: []cli.Flag{outputFlag()},
-			Action: withPlayground("", devStatus),
+			Action: withPlayground(devStatus),
 		},
 		{
 			Name: "logs", ArgsUsage: "[HOST]", Usage: "print the daemon logs",
 			Flags:  []cli.Flag{&cli.BoolFlag{Name: "follow", Aliases: []string{"f"}, Usage: "keep printing new lines"}},
-			Action: withPlayground("[HOST]", devLogs),
+			Action: withPlayground(devLogs),
 		},
 		{
 			Name: "kill", ArgsUsage: "HOST", Usage: "simulate a host failure by killing all its processes",
-			Action: withPlayground("HOST", func(c *cli.Context, p *dev.Playground, args []string) error {
+			Action: withPlayground(func(c *cli.Context, p *dev.Playground, args []string) error {
 				h, err := p.Host(args[0])
 				if err == nil {
 					err = h.Kill(c.Context)
@@ -65,7 +65,7 @@ func devCommand() *cli.Command {
 		},
 		{
 			Name: "start", ArgsUsage: "HOST", Usage: "start a host that was killed",
-			Action: withPlayground("HOST", devStart),
+			Action: withPlayground(devStart),
 		},
 		{
 			Name: "demo", Usage: "demonstrate a failover in a temporary playground",
@@ -109,10 +109,9 @@ func devDir(named, suffix string) (string, error) {
 }
 
 // withPlayground wraps a command that requires an existing playground.
-func withPlayground(usage string, do func(*cli.Context, *dev.Playground, []string) error) cli.ActionFunc {
+func withPlayground(do func(*cli.Context, *dev.Playground, []string) error) cli.ActionFunc {
 	return func(c *cli.Context) error {
-		args := c.Args().Slice()
-		if err := checkArguments(c.Command, usage, args); err != nil {
+		if err := checkArguments(c); err != nil {
 			return err
 		}
 		dir, err := devDir(c.String("dir"), "")
@@ -123,7 +122,7 @@ func withPlayground(usage string, do func(*cli.Context, *dev.Playground, []strin
 		if err != nil {
 			return err
 		}
-		return do(c, p, args)
+		return do(c, p, c.Args().Slice())
 	}
 }
 

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"slices"
 
 	"github.com/urfave/cli/v2"
 
@@ -23,26 +22,23 @@ func dnsCommand() *cli.Command {
 			"pgctl dns list",
 			"pgctl settings set db_hosted_zone db.example.org"),
 		Subcommands: []*cli.Command{
-			{
-				Name: "list", Usage: "list the names of all clusters", Flags: clientFlags(),
-				Action: showAction((*client.Client).DNS, printDNSNames),
-			},
-			{
+			clientCommand(&cli.Command{
+				Name: "list", Usage: "list the names of all clusters",
+			}, showAction((*client.Client).DNS, printDNSNames)),
+			clientCommand(&cli.Command{
 				Name: "enable-updates", ArgsUsage: "SERVER[:PORT]", Usage: "send the names to a server (RFC 2136)",
 				Description: withExamples(
 					"Tries the key before storing it, encrypted. pgctl never changes a name that it did not create.",
 					"pgctl dns enable-updates 10.0.0.53 --key-file pgctl.key"),
-				Flags: slices.Concat([]cli.Flag{
+				Flags: []cli.Flag{
 					&cli.StringFlag{Name: "key-file", Usage: "`FILE` with the TSIG key, as tsig-keygen writes it"},
-				}, clientFlags()),
-				Action: clientAction("SERVER[:PORT]", enableDNSUpdates),
-			},
-			{
-				Name: "disable-updates", Usage: "stop sending updates; the records remain", Flags: clientFlags(),
-				Action: clientAction("", func(ctx context.Context, s *session, _ []string) error {
-					return s.printChanged(s.api.DisableDNSUpdates(ctx))
-				}),
-			},
+				},
+			}, enableDNSUpdates),
+			clientCommand(&cli.Command{
+				Name: "disable-updates", Usage: "stop sending updates; the records remain",
+			}, func(ctx context.Context, s *session, _ []string) error {
+				return s.printChanged(s.api.DisableDNSUpdates(ctx))
+			}),
 		},
 	}
 }

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"slices"
 
 	"github.com/urfave/cli/v2"
 
@@ -13,16 +12,14 @@ import (
 
 func dropCommand() *cli.Command {
 	subcommand := func(kind, description string) *cli.Command {
-		return &cli.Command{
+		return clusterCommand(&cli.Command{
 			Name: kind, ArgsUsage: "CLUSTER NAME", Usage: "drop a " + kind + " that is no longer declared",
 			Description: withExamples(description+"\nPrompts for confirmation; in scripts, use --confirm CLUSTER.",
 				"pgctl drop "+kind+" shop legacy"),
-			Flags:        slices.Concat(confirmFlags(), clientFlags()),
-			BashComplete: completeClusters,
-			Action: clientAction("CLUSTER NAME", func(ctx context.Context, s *session, args []string) error {
-				return dropObject(ctx, s, kind, args[0], args[1])
-			}),
-		}
+			Flags: confirmFlags(),
+		}, func(ctx context.Context, s *session, args []string) error {
+			return dropObject(ctx, s, kind, args[0], args[1])
+		})
 	}
 	return &cli.Command{
 		Name: "drop", Usage: "drop a database or role",

@@ -16,19 +16,17 @@ import (
 )
 
 func eventsCommand() *cli.Command {
-	return &cli.Command{
+	return clusterCommand(&cli.Command{
 		Name: "events", ArgsUsage: "[NAME]", Usage: "show the event log or the audit log",
 		Description: withExamples("Shows the events of one cluster or, without NAME, of all clusters and hosts.",
 			"pgctl events shop --follow",
 			"pgctl events --audit"),
-		Flags: slices.Concat([]cli.Flag{
+		Flags: []cli.Flag{
 			&cli.BoolFlag{Name: "follow", Usage: "keep printing new events"},
 			&cli.Uint64Flag{Name: "after", Usage: "show only events after `INDEX`"},
 			&cli.BoolFlag{Name: "audit", Usage: "show the audit log of API requests instead"},
-		}, clientFlags()),
-		BashComplete: completeClusters,
-		Action:       clientAction("[NAME]", showEvents),
-	}
+		},
+	}, showEvents)
 }
 
 func showEvents(ctx context.Context, s *session, args []string) error {

@@ -13,7 +13,6 @@ import (
 	"github.com/urfave/cli/v2"
 	"sigs.k8s.io/yaml"
 
-	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/kube"
 	"github.com/pgctl/pgctl/model"
@@ -22,7 +21,7 @@ import (
 )
 
 func exportCommand() *cli.Command {
-	return &cli.Command{
+	return clientCommand(&cli.Command{
 		Name: "export", Usage: "write the manifests of all clusters",
 		Description: withExamples(
 			"Prints one YAML document per cluster. With --dir, writes DIR/clusters/NAME.yaml instead, and\n"+
@@ -30,14 +29,13 @@ func exportCommand() *cli.Command {
 				"clusters are not exported.",
 			"pgctl export > clusters.yaml",
 			"pgctl export --dir databases"),
-		Flags: slices.Concat([]cli.Flag{
+		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "dir", Usage: "write files to `DIR`"},
 			&cli.StringFlag{Name: "team", Usage: "export only the clusters of `TEAM`"},
 			&cli.BoolFlag{Name: "kubernetes", Usage: "write only the clusters, as resources for the Kubernetes adapter"},
 			&cli.BoolFlag{Name: "overwrite", Usage: "replace files in DIR that have other content"},
-		}, clientFlags()),
-		Action: clientAction("", export),
-	}
+		},
+	}, export)
 }
 
 func export(ctx context.Context, s *session, _ []string) error {
@@ -81,20 +79,15 @@ func exportClusters(ctx context.Context, s *session) (files []manifest, err erro
 			return nil, model.Errorf(model.CodeUnauthorized, "cluster %s has values that are hidden from viewers", c.Name).
 				WithHint("export with role operator")
 		}
-		text, err := exportCluster(s, detail)
-		if err != nil {
-			return nil, err
+		text := []byte(detail.Manifest)
+		if s.Bool("kubernetes") {
+			if text, err = kube.Export(detail.Cluster); err != nil {
+				return nil, err
+			}
 		}
 		files = append(files, manifest{name: "clusters/" + c.Name + ".yaml", text: text})
 	}
 	return files, nil
-}
-
-func exportCluster(s *session, detail api.ClusterDetail) ([]byte, error) {
-	if s.Bool("kubernetes") {
-		return kube.Export(detail.Cluster)
-	}
-	return []byte(detail.Manifest), nil
 }
 
 // exportInstallation returns the PostgresTeam resources and the settings.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"strings"
 	"time"
 
@@ -71,23 +72,16 @@ func clientConfig(c *cli.Context) (client.Config, error) {
 	if err != nil {
 		return client.Config{}, err
 	}
-	out := client.Config{
-		Addresses: chosen.Addresses, CA: chosen.CA, Cert: chosen.Cert, Key: chosen.Key, Token: chosen.Token,
-		UserAgent: userAgent(),
-	}
 	if c.String("token") != "" { // the certificate may have more rights than the user means to use
-		out.Cert, out.Key = "", ""
+		chosen.Cert, chosen.Key = "", ""
+	}
+	out := client.Config{
+		Addresses: chosen.Addresses, CA: cmp.Or(c.String("ca"), chosen.CA), UserAgent: userAgent(),
+		Cert: cmp.Or(c.String("cert"), chosen.Cert), Key: cmp.Or(c.String("key"), chosen.Key),
+		Token: cmp.Or(c.String("token"), chosen.Token),
 	}
 	if list := c.String("address"); list != "" {
 		out.Addresses = strings.Split(list, ",")
-	}
-	for _, o := range []struct {
-		name string
-		into *string
-	}{{"ca", &out.CA}, {"cert", &out.Cert}, {"key", &out.Key}, {"token", &out.Token}} {
-		if value := c.String(o.name); value != "" {
-			*o.into = value
-		}
 	}
 	if len(out.Addresses) == 0 {
 		return out, usageError("no daemon address is configured").WithHint("either write %s:\n"+
@@ -101,11 +95,14 @@ func clientConfig(c *cli.Context) (client.Config, error) {
 	return out, nil
 }
 
-const defaultWaitTimeout = 5 * time.Minute
+const (
+	defaultWaitTimeout = 5 * time.Minute
+	longWaitTimeout    = 24 * time.Hour // for work whose duration depends on the size of a database
+)
 
-func waitFlags() []cli.Flag {
+func waitFlags(timeout time.Duration) []cli.Flag {
 	return []cli.Flag{
 		&cli.BoolFlag{Name: "wait", Usage: "wait for completion and show progress"},
-		&cli.DurationFlag{Name: "timeout", Value: defaultWaitTimeout, Usage: "maximum `DURATION` of --wait"},
+		&cli.DurationFlag{Name: "timeout", Value: timeout, Usage: "maximum `DURATION` of --wait"},
 	}
 }

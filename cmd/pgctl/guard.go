@@ -2,8 +2,6 @@ package main
 
 import (
 	"os"
-	"os/signal"
-	"syscall"
 
 	"github.com/urfave/cli/v2"
 
@@ -30,8 +28,6 @@ func runGuard(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	ctx, stop := signal.NotifyContext(c.Context, syscall.SIGTERM, syscall.SIGINT)
-	defer stop()
 	name, end := []byte("guard: "), []byte{'\n'}
 	log := func(line []byte) {
 		_, _ = os.Stderr.Write(name) // there is nowhere to report a failure
@@ -51,5 +47,5 @@ func runGuard(c *cli.Context) error {
 	if err := guard.LockMemory(); err != nil {
 		log([]byte("failed to lock memory: " + err.Error()))
 	}
-	return g.Run(ctx)
+	return g.Run(c.Context)
 }

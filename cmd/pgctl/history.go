@@ -16,24 +16,22 @@ import (
 )
 
 func historyCommand() *cli.Command {
-	return &cli.Command{
+	return clusterCommand(&cli.Command{
 		Name: "history", ArgsUsage: "NAME", Usage: "show a cluster's timelines and failover durations",
-		Flags: clientFlags(), BashComplete: completeClusters,
-		Action: clientAction("NAME", func(ctx context.Context, s *session, args []string) error {
-			out, err := s.api.Cluster(ctx, args[0], client.ReadOptions{})
-			if err != nil {
-				return err
-			}
-			if out.Leadership == nil {
-				return model.Errorf(model.CodeNotFound, "cluster %s has no timeline history yet", args[0])
-			}
-			events, err := s.api.Events(ctx, args[0], 0)
-			if err != nil {
-				return err
-			}
-			return s.print(out.Leadership.History, func(w io.Writer) { printHistory(w, out, events.Events) })
-		}),
-	}
+	}, func(ctx context.Context, s *session, args []string) error {
+		out, err := s.api.Cluster(ctx, args[0], client.ReadOptions{})
+		if err != nil {
+			return err
+		}
+		if out.Leadership == nil {
+			return model.Errorf(model.CodeNotFound, "cluster %s has no timeline history yet", args[0])
+		}
+		events, err := s.api.Events(ctx, args[0], 0)
+		if err != nil {
+			return err
+		}
+		return s.print(out.Leadership.History, func(w io.Writer) { printHistory(w, out, events.Events) })
+	})
 }
 
 // printHistory prints a cluster's timelines, oldest first, followed by promotions made outside pgctl, which

@@ -24,46 +24,39 @@ func hostCommand() *cli.Command {
 	return &cli.Command{
 		Name: "host", Usage: "show, add, replace, drain, reboot or remove a host",
 		Subcommands: []*cli.Command{
-			{Name: "list", Usage: "list hosts", Flags: clientFlags(), Action: clientAction("", listHosts)},
-			{
-				Name: "show", ArgsUsage: "HOST", Usage: "show the details of a host",
-				Flags: clientFlags(), Action: clientAction("HOST", showHost),
-			},
+			clientCommand(&cli.Command{Name: "list", Usage: "list hosts"}, listHosts),
+			clientCommand(&cli.Command{Name: "show", ArgsUsage: "HOST", Usage: "show the details of a host"}, showHost),
 			hostAddCommand(),
 			hostReplaceCommand(),
-			{
+			clientCommand(&cli.Command{
 				Name: "drain", ArgsUsage: "HOST", Usage: "move a host's instances to other hosts",
 				Description: withExamples(
 					"Clones each instance to another host before removing it; primaries switch over. The old\n"+
 						"data directories are kept. If no host can take an instance, it stays and pgctl status\n"+
 						"shows the reason. A switchover waits for the cluster's maintenance window.",
 					"pgctl host drain db-3 --wait"),
-				Flags:  slices.Concat([]cli.Flag{nowFlag()}, waitFlags(), clientFlags()),
-				Action: clientAction("HOST", drainHost),
-			},
-			{
+				Flags: slices.Concat([]cli.Flag{nowFlag()}, waitFlags(defaultWaitTimeout)),
+			}, drainHost),
+			clientCommand(&cli.Command{
 				Name: "undrain", ArgsUsage: "HOST", Usage: "allow instances on a drained host again",
-				Flags: clientFlags(), Action: changeAction("HOST", (*client.Client).Undrain),
-			},
-			{
+			}, changeAction((*client.Client).Undrain)),
+			clientCommand(&cli.Command{
 				Name: "remove", ArgsUsage: "HOST", Usage: "remove a drained host whose daemon has stopped",
-				Flags: clientFlags(), Action: changeAction("HOST", (*client.Client).RemoveHost),
-			},
+			}, changeAction((*client.Client).RemoveHost)),
 			{
 				Name: "reboot", ArgsUsage: "HOST...", Usage: "reboot hosts one at a time, switching over first",
 				Description: "Connects over SSH like pgctl up. Stops if the clusters do not regain their previous\n" +
 					"health after a reboot. All clusters on the hosts must be in their maintenance window.",
 				Flags: append(fleetFlags(), nowFlag()), Action: rebootHosts,
 			},
-			{
+			clientCommand(&cli.Command{
 				Name: "authority", Usage: "enable automatic renewal of host certificates",
 				Description: "Gives the Raft servers an intermediate CA for host certificates only. The root key\n" +
 					"stays on this machine. Needed only for hosts that were not set up by pgctl up.",
-				Flags: append([]cli.Flag{
+				Flags: []cli.Flag{
 					&cli.StringFlag{Name: "ca-from", Usage: "`DIR` with the installation's ca.pem and ca-key.pem"},
-				}, clientFlags()...),
-				Action: clientAction("", enableRenewal),
-			},
+				},
+			}, enableRenewal),
 			{
 				Name: "serve", Hidden: true, Usage: "serve requests from pgctl up on standard input",
 				Action: func(c *cli.Context) error { return host.Serve(c.Context, c.App.Reader, c.App.Writer) },
@@ -111,10 +104,7 @@ func rebootHosts(c *cli.Context) error {
 }
 
 func hostsCommand() *cli.Command {
-	return &cli.Command{
-		Name: "hosts", Usage: "list hosts and the room left on them", Flags: clientFlags(),
-		Action: clientAction("", listHosts),
-	}
+	return clientCommand(&cli.Command{Name: "hosts", Usage: "list hosts and the room left on them"}, listHosts)
 }
 
 func listHosts(ctx context.Context, s *session, _ []string) error {

@@ -15,7 +15,7 @@ import (
 )
 
 func importCommand() *cli.Command {
-	return &cli.Command{
+	return clientCommand(&cli.Command{
 		Name: "import", ArgsUsage: "NAME", Usage: "copy a running PostgreSQL into a new standby cluster",
 		Description: withExamples(
 			"Checks the source, shows the manifest and what will be created on the source, and asks. The new\n"+
@@ -33,20 +33,19 @@ func importCommand() *cli.Command {
 			&cli.BoolFlag{Name: "abort", Usage: "delete the cluster, and remove what it has created on the source"},
 			yesFlag(),
 			dryRunFlag(),
-		}, longWaitFlags(), clientFlags()),
-		Action: clientAction("NAME", func(ctx context.Context, s *session, args []string) error {
-			switch {
-			case s.Bool("abort") == s.IsSet("from") || s.Bool("abort") && s.Bool("dry-run"):
-				return usageError("give either --from DSN, or --abort without --dry-run")
-			case !s.Bool("abort"):
-				return s.startImport(ctx, args[0])
-			}
-			if err := s.confirm("delete cluster " + args[0] + " with its copy of the source"); err != nil {
-				return err
-			}
-			return s.printChanged(s.api.AbortImport(ctx, args[0]))
-		}),
-	}
+		}, waitFlags(longWaitTimeout)),
+	}, func(ctx context.Context, s *session, args []string) error {
+		switch {
+		case s.Bool("abort") == s.IsSet("from") || s.Bool("abort") && s.Bool("dry-run"):
+			return usageError("give either --from DSN, or --abort without --dry-run")
+		case !s.Bool("abort"):
+			return s.startImport(ctx, args[0])
+		}
+		if err := s.confirm("delete cluster " + args[0] + " with its copy of the source"); err != nil {
+			return err
+		}
+		return s.printChanged(s.api.AbortImport(ctx, args[0]))
+	})
 }
 
 func (s *session) startImport(ctx context.Context, name string) error {
@@ -106,7 +105,7 @@ func printImportPlan(w io.Writer, plan api.ImportPlan) {
 }
 
 func cutoverCommand() *cli.Command {
-	return &cli.Command{
+	return clusterCommand(&cli.Command{
 		Name: "cutover", ArgsUsage: "NAME", Usage: "promote a standby cluster whose source has been shut down",
 		Description: withExamples(
 			"Verifies that the last WAL received is the source's shutdown checkpoint and that the source has not\n"+
@@ -114,15 +113,13 @@ func cutoverCommand() *cli.Command {
 				"has crashed or is unreachable. Make sure that the source cannot start again.",
 			"pgctl cutover shop --await-shutdown",
 			"pgctl cutover shop --checkpoint 16/B374D848"),
-		Flags: slices.Concat([]cli.Flag{
+		Flags: []cli.Flag{
 			&cli.BoolFlag{Name: "await-shutdown", Usage: "wait for the source to be shut down instead of refusing"},
 			&cli.StringFlag{Name: "checkpoint", Usage: "the latest checkpoint location (`LSN`) of the stopped source"},
 			&cli.DurationFlag{Name: "timeout", Value: defaultCutoverTimeout, Usage: "stop waiting after `DURATION`"},
 			dryRunFlag(),
-		}, clientFlags()),
-		BashComplete: completeClusters,
-		Action:       clientAction("NAME", cutOver),
-	}
+		},
+	}, cutOver)
 }
 
 const defaultCutoverTimeout = 30 * time.Minute

@@ -29,7 +29,7 @@ func initCommand() *cli.Command {
 		Flags: append(localHostFlags(),
 			&cli.StringFlag{Name: "installation", Value: "pgctl", Usage: "`NAME` of the new installation"},
 			caFromFlag(), passphraseFlag()),
-		Action: offlineAction("", initInstallation),
+		Action: offlineAction(initInstallation),
 	}
 }
 
@@ -59,7 +59,7 @@ func joinCommand() *cli.Command {
 			&cli.StringFlag{Name: "ca", Usage: "the installation's CA certificate `FILE`"},
 			caFingerprintFlag(),
 			&cli.StringFlag{Name: "token", Usage: "`FILE` containing an admin token"}),
-		Action: offlineAction("ADDRESS", joinInstallation),
+		Action: offlineAction(joinInstallation),
 	}
 }
 

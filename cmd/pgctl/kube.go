@@ -26,7 +26,7 @@ func kubeCommand() *cli.Command {
 				Flags: kubeFlags(
 					&cli.StringFlag{Name: "image", Usage: "container `IMAGE` built from packaging/Containerfile"},
 					&cli.BoolFlag{Name: "crd", Usage: "include a CRD; only if the Zalando operator is not installed"}),
-				Action: offlineAction("", kubeManifests),
+				Action: offlineAction(kubeManifests),
 			},
 			{
 				Name: "run", Usage: "run the adapter",
@@ -41,7 +41,7 @@ func kubeCommand() *cli.Command {
 						Name: "lease-duration", Value: 15 * time.Second,
 						Usage: "`DURATION` after which another replica replaces a leader that has failed",
 					}),
-				Action: offlineAction("", kubeRun),
+				Action: offlineAction(kubeRun),
 			},
 		},
 	}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"io"
@@ -30,7 +31,7 @@ func loginCommand() *cli.Command {
 			caFingerprintFlag(),
 			&cli.BoolFlag{Name: "oidc", Usage: "sign in at the identity provider with a browser, instead of using a token"},
 		}, clientFlags()...),
-		Action: offlineAction("[ADDRESS]", login),
+		Action: offlineAction(login),
 	}
 }
 
@@ -39,10 +40,8 @@ func caFingerprintFlag() cli.Flag {
 }
 
 func login(ctx context.Context, s *session, _ []string) error {
-	address := s.Args().First()
-	if address == "" {
-		address, _, _ = strings.Cut(s.String("address"), ",")
-	}
+	configured, _, _ := strings.Cut(s.String("address"), ",")
+	address := cmp.Or(s.Args().First(), configured)
 	if address == "" {
 		return usageError("no address specified").WithHint("give the address of any daemon: pgctl login 10.0.0.11:7432")
 	}

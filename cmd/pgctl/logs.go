@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"slices"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -16,22 +15,20 @@ import (
 )
 
 func logsCommand() *cli.Command {
-	return &cli.Command{
+	return clusterCommand(&cli.Command{
 		Name: "logs", ArgsUsage: "NAME", Usage: "show the PostgreSQL logs of a cluster or an instance",
 		Description: withExamples("Merges the logs of all instances by time. With -o json, each line is one entry.",
 			"pgctl logs shop -f",
 			"pgctl logs shop --since 2h --severity error",
 			"pgctl logs shop-1 --grep 'deadlock|still waiting'"),
-		Flags: slices.Concat([]cli.Flag{
+		Flags: []cli.Flag{
 			&cli.BoolFlag{Name: "follow", Aliases: []string{"f"}, Usage: "keep printing new entries"},
 			&cli.StringFlag{Name: "since", Usage: "show all entries from `TIME` on: 10m, 2d or 2026-03-01T14:30:00Z"},
 			&cli.StringFlag{Name: "grep", Usage: "show only entries that match the regular expression `PATTERN`"},
 			&cli.StringFlag{Name: "severity", Usage: "show only `LEVEL` and above: log, warning, error, fatal, ..."},
 			&cli.IntFlag{Name: "limit", Aliases: []string{"n"}, Value: 200, Usage: "without --since, the last `N` entries"},
-		}, clientFlags()),
-		BashComplete: completeClusters,
-		Action:       clientAction("NAME", showLogs),
-	}
+		},
+	}, showLogs)
 }
 
 func showLogs(ctx context.Context, s *session, args []string) error {

@@ -104,7 +104,7 @@ func run(app *cli.App, args []string, stderr io.Writer) int {
 		return exitInterrupted
 	}
 	if f, ok := errors.AsType[formattedError](err); ok {
-		f.print(stderr)
+		_ = encode(stderr, f.format, f.error) // there is nowhere to report a failure
 	} else {
 		fmt.Fprintf(stderr, "pgctl: %s\n", model.Message(err))
 	}

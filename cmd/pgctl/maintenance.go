@@ -12,13 +12,11 @@ import (
 
 // maintenanceCommand returns a command that submits a fixed maintenance request for a cluster.
 func maintenanceCommand(name, usage, description string, request api.MaintenanceRequest) *cli.Command {
-	return &cli.Command{
+	return clusterCommand(&cli.Command{
 		Name: name, ArgsUsage: "NAME", Usage: usage, Description: description,
-		Flags: clientFlags(), BashComplete: completeClusters,
-		Action: clientAction("NAME", func(ctx context.Context, s *session, args []string) error {
-			return s.printChanged(s.api.RequestMaintenance(ctx, args[0], request))
-		}),
-	}
+	}, func(ctx context.Context, s *session, args []string) error {
+		return s.printChanged(s.api.RequestMaintenance(ctx, args[0], request))
+	})
 }
 
 func pauseCommand() *cli.Command {
@@ -39,21 +37,20 @@ func reloadCommand() *cli.Command {
 }
 
 func reinitCommand() *cli.Command {
-	return &cli.Command{
+	return clusterCommand(&cli.Command{
 		Name: "reinit", ArgsUsage: "NAME INSTANCE", Usage: "reinitialize a standby from a new base backup",
 		Description: withExamples(
 			"The standby is first removed from synchronous replication. Its old data directory is kept\n"+
 				"next to the new one.",
 			"pgctl reinit shop shop-2 --wait"),
-		Flags: slices.Concat(waitFlags(), clientFlags()), BashComplete: completeClusters,
-		Action: clientAction("NAME INSTANCE", func(ctx context.Context, s *session, args []string) error {
-			return s.submit(ctx, args[0], api.MaintenanceRequest{Action: api.MaintenanceReinit, Instance: args[1]})
-		}),
-	}
+		Flags: waitFlags(defaultWaitTimeout),
+	}, func(ctx context.Context, s *session, args []string) error {
+		return s.submit(ctx, args[0], api.MaintenanceRequest{Action: api.MaintenanceReinit, Instance: args[1]})
+	})
 }
 
 func restartCommand() *cli.Command {
-	return &cli.Command{
+	return clusterCommand(&cli.Command{
 		Name: "restart", ArgsUsage: "NAME [INSTANCE]", Usage: "restart instances one at a time, standbys first",
 		Description: withExamples(
 			"Without --rolling the primary restarts in place, which interrupts writes for a few seconds.\n"+
@@ -64,19 +61,17 @@ func restartCommand() *cli.Command {
 		Flags: slices.Concat([]cli.Flag{
 			&cli.BoolFlag{Name: "rolling", Usage: "switch over before restarting the primary"},
 			&cli.BoolFlag{Name: "pending", Usage: "restart only instances with settings pending a restart"},
-		}, scheduleFlags(), waitFlags(), clientFlags()),
-		BashComplete: completeClusters,
-		Action: clientAction("NAME [INSTANCE]", func(ctx context.Context, s *session, args []string) error {
-			request := api.MaintenanceRequest{
-				Action: api.MaintenanceRestart, Rolling: s.Bool("rolling"), Pending: s.Bool("pending"),
-				Now: s.Bool("now"),
-			}
-			if len(args) > 1 {
-				request.Instance = args[1]
-			}
-			return s.schedule(ctx, args[0], request)
-		}),
-	}
+		}, scheduleFlags(), waitFlags(defaultWaitTimeout)),
+	}, func(ctx context.Context, s *session, args []string) error {
+		request := api.MaintenanceRequest{
+			Action: api.MaintenanceRestart, Rolling: s.Bool("rolling"), Pending: s.Bool("pending"),
+			Now: s.Bool("now"),
+		}
+		if len(args) > 1 {
+			request.Instance = args[1]
+		}
+		return s.schedule(ctx, args[0], request)
+	})
 }
 
 func scheduleFlags() []cli.Flag {

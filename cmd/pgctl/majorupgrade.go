@@ -15,33 +15,31 @@ import (
 )
 
 func majorUpgradeCommand() *cli.Command {
-	action := func(a api.UpgradeAction, usage, description string, flags ...cli.Flag) *cli.Command {
-		return &cli.Command{
-			Name: string(a), ArgsUsage: "NAME", Usage: usage, Description: description, BashComplete: completeClusters,
-			Flags: slices.Concat(flags, []cli.Flag{dryRunFlag()}, clientFlags()),
-			Action: clientAction("NAME", func(ctx context.Context, s *session, args []string) error {
-				return s.controlUpgrade(ctx, args[0], a)
-			}),
-		}
+	control := func(a api.UpgradeAction, usage, description string, flags ...cli.Flag) *cli.Command {
+		return clusterCommand(&cli.Command{
+			Name: string(a), ArgsUsage: "NAME", Usage: usage, Description: description,
+			Flags: slices.Concat(flags, []cli.Flag{dryRunFlag()}),
+		}, func(ctx context.Context, s *session, args []string) error {
+			return s.controlUpgrade(ctx, args[0], a)
+		})
 	}
 	return &cli.Command{
 		Name: "major-upgrade", Usage: "follow, retry or roll back an upgrade to another major version",
 		Description: "To begin an upgrade, raise spec.postgresql.version in the cluster's manifest and apply it.",
 		Subcommands: []*cli.Command{
-			{
+			clusterCommand(&cli.Command{
 				Name: "show", ArgsUsage: "NAME", Usage: "show the state of the upgrade and the findings of its rehearsal",
-				Flags: clientFlags(), BashComplete: completeClusters, Action: clientAction("NAME", showUpgrade),
-			},
-			action(api.UpgradeRetry, "continue an upgrade that has failed or is held", withExamples(
+			}, showUpgrade),
+			control(api.UpgradeRetry, "continue an upgrade that has failed or is held", withExamples(
 				"An upgrade that has failed is rehearsed again.", "pgctl major-upgrade retry shop --accept-losses --wait"),
-				append(longWaitFlags(), nowFlag(),
+				append(waitFlags(longWaitTimeout), nowFlag(),
 					&cli.BoolFlag{Name: "accept-losses", Usage: "agree to lose what pgctl major-upgrade show lists"})...),
-			action(api.UpgradeRollback, "return to the data from before the upgrade", withExamples(
+			control(api.UpgradeRollback, "return to the data from before the upgrade", withExamples(
 				"Loses every commit since the upgrade. Shows the plan and asks first.",
 				"pgctl major-upgrade rollback shop --wait"),
-				append(append(longWaitFlags(), confirmFlags()...),
+				append(append(waitFlags(longWaitTimeout), confirmFlags()...),
 					&cli.BoolFlag{Name: "old-primary-is-dead", Usage: "assert that no instance runs on an unreachable host"})...),
-			action(api.UpgradeDiscard, "delete the data that was kept for a rollback", withExamples(
+			control(api.UpgradeDiscard, "delete the data that was kept for a rollback", withExamples(
 				"Also deletes the newer data that a rollback has set aside.", "pgctl major-upgrade discard shop"),
 				confirmFlags()...),
 			childCommand("job", pgupgrade.Run),
@@ -100,12 +98,7 @@ func (s *session) controlUpgrade(ctx context.Context, name string, action api.Up
 	if err != nil {
 		return err
 	}
-	if err := s.print(plan, func(w io.Writer) {
-		fmt.Fprintf(w, "cluster %s: %s\n", name, plan.Summary)
-		for i, step := range plan.Steps {
-			fmt.Fprintf(w, "  %d. %s\n", i+1, step)
-		}
-	}); err != nil || s.Bool("dry-run") {
+	if err := s.printSteps(plan, name, plan.Summary, plan.Steps); err != nil || s.Bool("dry-run") {
 		return err
 	}
 	if action != api.UpgradeRetry {

@@ -14,7 +14,7 @@ import (
 )
 
 func moveCommand() *cli.Command {
-	return &cli.Command{
+	return clientCommand(&cli.Command{
 		Name: "move", ArgsUsage: "INSTANCE --to HOST", Usage: "move an instance to another host",
 		Description: withExamples(
 			"Clones a new instance on HOST, and removes the old one once the new one has joined. A primary switches\n"+
@@ -28,9 +28,8 @@ func moveCommand() *cli.Command {
 			&cli.BoolFlag{Name: "cancel", Usage: "keep the instance where it is, and remove the new one"},
 			yesFlag(),
 			dryRunFlag(), nowFlag(),
-		}, waitFlags(), clientFlags()),
-		Action: clientAction("INSTANCE", moveInstance),
-	}
+		}, waitFlags(defaultWaitTimeout)),
+	}, moveInstance)
 }
 
 func moveInstance(ctx context.Context, s *session, args []string) error {

@@ -17,33 +17,31 @@ import (
 )
 
 func operationsCommand() *cli.Command {
-	withID := func(do func(*session, context.Context, model.OperationID) error) cli.ActionFunc {
-		return clientAction("ID", func(ctx context.Context, s *session, args []string) error {
+	withID := func(do func(*session, context.Context, model.OperationID) error) action {
+		return func(ctx context.Context, s *session, args []string) error {
 			id, err := strconv.ParseUint(args[0], 10, 64)
 			if err != nil {
 				return usageError("%q is not the number of an operation", args[0]).WithHint("see pgctl operations")
 			}
 			return do(s, ctx, model.OperationID(id))
-		})
+		}
 	}
-	return &cli.Command{
+	return clusterCommand(&cli.Command{
 		Name: "operations", ArgsUsage: "[CLUSTER]", Usage: "list, follow or cancel backups, restarts and other operations",
 		Description: withExamples("Lists the operations in progress, and the last five of each kind that have ended.",
 			"pgctl operations shop", "pgctl operations wait 12", "pgctl operations cancel 12"),
-		Flags: clientFlags(), BashComplete: completeClusters, Action: clientAction("[CLUSTER]", listOperations),
 		Subcommands: []*cli.Command{
 			{
 				Name: "wait", ArgsUsage: "ID", Usage: "follow an operation; the exit status is 0 if it succeeds",
 				Flags: append(clientFlags(),
-					&cli.DurationFlag{Name: "timeout", Value: 24 * time.Hour, Usage: "maximum `DURATION` to wait"}),
-				Action: withID((*session).awaitOperation),
+					&cli.DurationFlag{Name: "timeout", Value: longWaitTimeout, Usage: "maximum `DURATION` to wait"}),
+				Action: clientAction(withID((*session).awaitOperation)),
 			},
-			{
+			clientCommand(&cli.Command{
 				Name: "cancel", ArgsUsage: "ID", Usage: "cancel an operation, if it is not too far along",
-				Flags: clientFlags(), Action: withID((*session).cancelOperation),
-			},
+			}, withID((*session).cancelOperation)),
 		},
-	}
+	}, listOperations)
 }
 
 func listOperations(ctx context.Context, s *session, args []string) error {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"slices"
 
 	"github.com/urfave/cli/v2"
 
@@ -15,7 +14,7 @@ import (
 )
 
 func rebalanceCommand() *cli.Command {
-	return &cli.Command{
+	return clientCommand(&cli.Command{
 		Name: "rebalance", Usage: "spread primaries evenly over the hosts with switchovers",
 		Description: withExamples(
 			"Prints a plan and, after confirmation, switches one cluster over at a time. It waits until each\n"+
@@ -23,14 +22,13 @@ func rebalanceCommand() *cli.Command {
 				"outside their maintenance window, are left alone.",
 			"pgctl rebalance --dry-run",
 			"pgctl rebalance --yes"),
-		Flags: slices.Concat([]cli.Flag{
+		Flags: []cli.Flag{
 			dryRunFlag(),
 			nowFlag(),
 			yesFlag(),
 			&cli.DurationFlag{Name: "timeout", Value: defaultWaitTimeout, Usage: "maximum `DURATION` of each switchover"},
-		}, clientFlags()),
-		Action: clientAction("", rebalancePrimaries),
-	}
+		},
+	}, rebalancePrimaries)
 }
 
 func rebalancePrimaries(ctx context.Context, s *session, _ []string) error {

@@ -16,7 +16,7 @@ import (
 )
 
 func recoverBackupsCommand() *cli.Command {
-	return &cli.Command{
+	return clientCommand(&cli.Command{
 		Name: "recover", ArgsUsage: "REPOSITORY", Usage: "rebuild a lost installation's clusters in this one",
 		Description: withExamples(
 			"Reads the newest snapshot in REPOSITORY, adds its secrets and settings, and restores its clusters\n"+
@@ -30,9 +30,8 @@ func recoverBackupsCommand() *cli.Command {
 			&cli.StringFlag{Name: "endpoint", Usage: "`URL` of an S3 service other than AWS"},
 			&cli.StringFlag{Name: "region", Usage: "`NAME` of the bucket's region"},
 			dryRunFlag(),
-		}, longWaitFlags(), clientFlags()),
-		Action: clientAction("REPOSITORY", recoverBackups),
-	}
+		}, waitFlags(longWaitTimeout)),
+	}, recoverBackups)
 }
 
 func recoverBackups(ctx context.Context, s *session, args []string) error {

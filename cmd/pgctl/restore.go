@@ -15,7 +15,7 @@ import (
 )
 
 func restoreCommand() *cli.Command {
-	return &cli.Command{
+	return clusterCommand(&cli.Command{
 		Name: "restore", ArgsUsage: "NAME", Usage: "restore a cluster to a point in time, in place or as a new cluster",
 		Description: withExamples(
 			"With --as, creates a cluster with the spec of NAME and its data as of the target, or of now.\n"+
@@ -31,10 +31,8 @@ func restoreCommand() *cli.Command {
 			&cli.BoolFlag{Name: "undo", Usage: "cancel a restore in place, or return to the data that it replaced"},
 			&cli.BoolFlag{Name: "old-primary-is-dead", Usage: "assert that no instance runs on an unreachable host"},
 			dryRunFlag(),
-		}, confirmFlags(), longWaitFlags(), clientFlags()),
-		BashComplete: completeClusters,
-		Action:       clientAction("NAME", restore),
-	}
+		}, confirmFlags(), waitFlags(longWaitTimeout)),
+	}, restore)
 }
 
 func restore(ctx context.Context, s *session, args []string) error {
@@ -58,12 +56,7 @@ func (s *session) restoreInPlace(ctx context.Context, name string, request api.R
 	if err != nil {
 		return err
 	}
-	if err := s.print(plan, func(w io.Writer) {
-		fmt.Fprintf(w, "cluster %s: %s\n", name, plan.Summary)
-		for i, step := range plan.Steps {
-			fmt.Fprintf(w, "  %d. %s\n", i+1, step)
-		}
-	}); err != nil || s.Bool("dry-run") {
+	if err := s.printSteps(plan, name, plan.Summary, plan.Steps); err != nil || s.Bool("dry-run") {
 		return err
 	}
 	if err := s.confirmByName(name, "replace the data of cluster "+name+" (--as NEW would leave it alone)"); err != nil {
@@ -74,6 +67,16 @@ func (s *session) restoreInPlace(ctx context.Context, name string, request api.R
 		return err
 	}
 	return s.follow(ctx, plan.Operation)
+}
+
+// printSteps prints the plan of a restore or an upgrade.
+func (s *session) printSteps(plan any, cluster, summary string, steps []string) error {
+	return s.print(plan, func(w io.Writer) {
+		fmt.Fprintf(w, "cluster %s: %s\n", cluster, summary)
+		for i, step := range steps {
+			fmt.Fprintf(w, "  %d. %s\n", i+1, step)
+		}
+	})
 }
 
 func (s *session) restoreAs(ctx context.Context, sourceName, name string, target model.Clone) error {
@@ -93,8 +96,8 @@ func (s *session) restoreAs(ctx context.Context, sourceName, name string, target
 	} else if model.CodeOf(err) != model.CodeNotFound {
 		return err
 	}
-	var result api.ApplyResult
-	if result, err = s.api.Apply(ctx, "restore", text, s.Bool("dry-run")); err != nil {
+	result, err := s.api.Apply(ctx, "restore", text, s.Bool("dry-run"))
+	if err != nil {
 		return err
 	}
 	if err := s.print(result.Clusters, func(w io.Writer) { printPlans(w, result.Clusters) }); err != nil {

@@ -24,16 +24,14 @@ func rolloutCommand() *cli.Command {
 		Description: "Planned work begins in a cluster's maintenance window, in as many clusters at a time as the\n" +
 			"setting workers allows. If a change fails in one cluster, it is held back in the others.",
 		Subcommands: []*cli.Command{
-			{
+			clientCommand(&cli.Command{
 				Name: "list", Usage: "list the clusters whose planned work is pending, running or has failed",
-				Flags: clientFlags(), Action: clientAction("", listRollouts),
-			},
-			{
+			}, listRollouts),
+			clusterCommand(&cli.Command{
 				Name: "start", ArgsUsage: "NAME", Usage: "let a cluster's pending work begin outside its window",
 				Description: withExamples("The work still waits for a free worker.", "pgctl rollout start shop --wait"),
-				Flags:       slices.Concat(waitFlags(), clientFlags()), BashComplete: completeClusters,
-				Action: clientAction("NAME", startRollout),
-			},
+				Flags:       waitFlags(defaultWaitTimeout),
+			}, startRollout),
 			maintenanceCommand("continue", "dismiss a cluster's failure, so that the other clusters continue",
 				withExamples("NAME is the cluster in which the change failed. It is not repaired by this command.",
 					"pgctl rollout continue shop"),

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 
 	"github.com/urfave/cli/v2"
 
@@ -15,10 +14,8 @@ func schemaCommand() *cli.Command {
 		Description: withExamples("Editors with the YAML language server use it for a file that begins with\n"+
 			"# yaml-language-server: $schema=pgctl.schema.json",
 			"pgctl schema > pgctl.schema.json"),
-		Action: offlineAction("", func(_ context.Context, s *session, _ []string) error {
-			encoder := json.NewEncoder(s.App.Writer)
-			encoder.SetIndent("", "  ")
-			return encoder.Encode(manifests.Schema())
+		Action: offlineAction(func(_ context.Context, s *session, _ []string) error {
+			return encode(s.App.Writer, "json", manifests.Schema())
 		}),
 	}
 }

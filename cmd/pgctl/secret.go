@@ -18,12 +18,12 @@ import (
 func secretCommand() *cli.Command {
 	flags := func(more ...cli.Flag) []cli.Flag {
 		team := &cli.StringFlag{Name: "team", Usage: "the secret's `TEAM` (default: your token's, or the installation)"}
-		return slices.Concat([]cli.Flag{team}, more, clientFlags())
+		return append([]cli.Flag{team}, more...)
 	}
 	return &cli.Command{
 		Name: "secret", Usage: "store, show, list or delete secrets",
 		Subcommands: []*cli.Command{
-			{
+			clientCommand(&cli.Command{
 				Name: "set", ArgsUsage: "NAME [KEY=VALUE...]", Usage: "create a secret, or replace all of its keys",
 				Description: withExamples(
 					"Other users of this machine can see a VALUE in the process list; --from-file avoids that.",
@@ -32,19 +32,17 @@ func secretCommand() *cli.Command {
 				Flags: flags(append(passwordFlags(), dryRunFlag(), &cli.StringSliceFlag{
 					Name: "from-file", Usage: "read a value from a file, given as `KEY=PATH`; - is standard input",
 				})...),
-				Action: clientAction("NAME [KEY=VALUE...]", setSecret),
-			},
-			{
+			}, setSecret),
+			clientCommand(&cli.Command{
 				Name: "get", ArgsUsage: "NAME [KEY]", Usage: "print a secret, or exactly the value of one key",
-				Flags: flags(), Action: clientAction("NAME [KEY]", getSecret),
-			},
-			{Name: "list", Usage: "list secrets without their values", Flags: flags(), Action: clientAction("", listSecrets)},
-			{
+				Flags: flags(),
+			}, getSecret),
+			clientCommand(&cli.Command{Name: "list", Usage: "list secrets without their values", Flags: flags()}, listSecrets),
+			clientCommand(&cli.Command{
 				Name: "delete", ArgsUsage: "NAME", Usage: "delete a secret that no cluster needs", Flags: flags(),
-				Action: clientAction("NAME", func(ctx context.Context, s *session, args []string) error {
-					return s.printChanged(s.api.DeleteSecret(ctx, s.String("team"), args[0]))
-				}),
-			},
+			}, func(ctx context.Context, s *session, args []string) error {
+				return s.printChanged(s.api.DeleteSecret(ctx, s.String("team"), args[0]))
+			}),
 		},
 	}
 }

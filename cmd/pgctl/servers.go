@@ -16,10 +16,9 @@ import (
 )
 
 func serversCommand() *cli.Command {
-	return &cli.Command{
-		Name: "servers", Usage: "list the Raft servers and pending membership changes", Flags: clientFlags(),
-		Action: showAction((*client.Client).Servers, (*session).showServers),
-	}
+	return clientCommand(&cli.Command{
+		Name: "servers", Usage: "list the Raft servers and pending membership changes",
+	}, showAction((*client.Client).Servers, (*session).showServers))
 }
 
 func (s *session) showServers(out api.Servers) error {
@@ -53,21 +52,22 @@ func (s *session) showServers(out api.Servers) error {
 func raftCommand() *cli.Command {
 	return &cli.Command{
 		Name: "raft", Usage: "recover from a permanent loss of Raft quorum",
-		Subcommands: []*cli.Command{{
-			Name: "recover", ArgsUsage: "SERVER", Usage: "start a new Raft group from one surviving server",
-			Description: withExamples(
-				"SERVER starts a new group from its own state, and reachable hosts are added as servers.\n"+
-					"Changes known only to the lost servers are discarded, so the leadership of every cluster is\n"+
-					"unknown until its running primary confirms it or you run pgctl failover NAME --to INSTANCE.\n"+
-					"PostgreSQL data is not modified.\n\n"+
-					"Make sure that the other servers are powered off: they must not continue as the old group.",
-				"pgctl raft recover db-1 --yes --lost db-2 --lost db-3"),
-			Flags: slices.Concat([]cli.Flag{
-				&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "do not prompt for confirmation; requires --lost"},
-				&cli.StringSliceFlag{Name: "lost", Usage: "permanently lost `SERVER`; repeat for every other server"},
-			}, clientFlags()),
-			Action: clientAction("SERVER", recoverServers),
-		}},
+		Subcommands: []*cli.Command{
+			clientCommand(&cli.Command{
+				Name: "recover", ArgsUsage: "SERVER", Usage: "start a new Raft group from one surviving server",
+				Description: withExamples(
+					"SERVER starts a new group from its own state, and reachable hosts are added as servers.\n"+
+						"Changes known only to the lost servers are discarded, so the leadership of every cluster is\n"+
+						"unknown until its running primary confirms it or you run pgctl failover NAME --to INSTANCE.\n"+
+						"PostgreSQL data is not modified.\n\n"+
+						"Make sure that the other servers are powered off: they must not continue as the old group.",
+					"pgctl raft recover db-1 --yes --lost db-2 --lost db-3"),
+				Flags: []cli.Flag{
+					&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "do not prompt for confirmation; requires --lost"},
+					&cli.StringSliceFlag{Name: "lost", Usage: "permanently lost `SERVER`; repeat for every other server"},
+				},
+			}, recoverServers),
+		},
 	}
 }
 

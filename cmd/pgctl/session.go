@@ -45,86 +45,82 @@ func startNotice(w io.Writer, text string) notice {
 	return notice{stop}
 }
 
-// clientAction wraps a command that calls the REST API. It validates the arguments against usage (see
-// checkArguments) and creates the API client.
-func clientAction(usage string, do func(context.Context, *session, []string) error) cli.ActionFunc {
+// action carries out a command. Its arguments have been checked against the command's ArgsUsage.
+type action func(ctx context.Context, s *session, args []string) error
+
+// clientCommand completes a command that calls the REST API with clientFlags and its action.
+func clientCommand(c *cli.Command, do action) *cli.Command {
+	c.Flags, c.Action = slices.Concat(c.Flags, clientFlags()), clientAction(do)
+	return c
+}
+
+// clusterCommand is like clientCommand for a command whose argument the shell completes with the names of clusters.
+func clusterCommand(c *cli.Command, do action) *cli.Command {
+	c.BashComplete = completeClusters
+	return clientCommand(c, do)
+}
+
+// offlineAction checks the arguments and calls do with a session that has no API client.
+func offlineAction(do action) cli.ActionFunc {
 	return func(c *cli.Context) error {
-		args := c.Args().Slice()
-		if err := checkArguments(c.Command, usage, args); err != nil {
+		if err := checkArguments(c); err != nil {
 			return err
 		}
-		format, err := outputFormat(c)
-		if err != nil {
-			return err
-		}
-		cfg, err := clientConfig(c)
-		if err != nil {
-			return err
-		}
-		apiClient, err := client.New(cfg)
-		if err != nil {
-			return err
-		}
-		defer apiClient.Close()
-		slowNotice := startNotice(c.App.ErrWriter, "waiting for a response from "+strings.Join(cfg.Addresses, ", ")+" ...")
-		defer slowNotice.Stop()
-		err = do(c.Context, &session{Context: c, api: apiClient, format: format, slowNotice: slowNotice}, args)
-		if e, ok := errors.AsType[*model.Error](classify(err)); ok && format != "table" {
-			return formattedError{e, format}
-		}
-		return err
-	}
-}
-
-// showAction returns the action of a command without arguments that prints the result of one API call.
-func showAction[T any](
-	get func(*client.Client, context.Context) (T, error), show func(*session, T) error,
-) cli.ActionFunc {
-	return clientAction("", func(ctx context.Context, s *session, _ []string) error {
-		out, err := get(s.api, ctx)
-		if err != nil {
-			return err
-		}
-		return show(s, out)
-	})
-}
-
-// changeAction returns the action of a command that passes its only argument to a modifying API call.
-func changeAction(
-	usage string, change func(*client.Client, context.Context, string) (api.ChangeResult, error),
-) cli.ActionFunc {
-	return clientAction(usage, func(ctx context.Context, s *session, args []string) error {
-		return s.printChanged(change(s.api, ctx, args[0]))
-	})
-}
-
-// offlineAction is like clientAction for a command that needs no configured API client.
-func offlineAction(usage string, do func(context.Context, *session, []string) error) cli.ActionFunc {
-	return func(c *cli.Context) error {
 		s, err := offlineSession(c)
 		if err != nil {
-			return err
-		}
-		if err := checkArguments(c.Command, usage, c.Args().Slice()); err != nil {
 			return err
 		}
 		return do(c.Context, s, c.Args().Slice())
 	}
 }
 
-// outputFormat returns the validated value of --output.
-func outputFormat(c *cli.Context) (string, error) {
-	format := c.String("output")
-	if !slices.Contains([]string{"table", "json", "yaml"}, format) {
-		return "", usageError("unknown format %q", format).At("output").WithHint("use table, json or yaml")
-	}
-	return format, nil
+// clientAction is like offlineAction, but creates the API client.
+func clientAction(do action) cli.ActionFunc {
+	return offlineAction(func(ctx context.Context, s *session, args []string) error {
+		cfg, err := clientConfig(s.Context)
+		if err != nil {
+			return err
+		}
+		if s.api, err = client.New(cfg); err != nil {
+			return err
+		}
+		defer s.api.Close()
+		s.slowNotice = startNotice(s.App.ErrWriter, "waiting for a response from "+strings.Join(cfg.Addresses, ", ")+" ...")
+		defer s.slowNotice.Stop()
+		format := s.format // do may change it
+		err = do(ctx, s, args)
+		if e, ok := errors.AsType[*model.Error](classify(err)); ok && format != "table" {
+			return formattedError{e, format}
+		}
+		return err
+	})
 }
 
-// offlineSession returns a session without an API client.
+// showAction returns the action of a command without arguments that prints the result of one API call.
+func showAction[T any](get func(*client.Client, context.Context) (T, error), show func(*session, T) error) action {
+	return func(ctx context.Context, s *session, _ []string) error {
+		out, err := get(s.api, ctx)
+		if err != nil {
+			return err
+		}
+		return show(s, out)
+	}
+}
+
+// changeAction returns the action of a command that passes its only argument to a modifying API call.
+func changeAction(change func(*client.Client, context.Context, string) (api.ChangeResult, error)) action {
+	return func(ctx context.Context, s *session, args []string) error {
+		return s.printChanged(change(s.api, ctx, args[0]))
+	}
+}
+
+// offlineSession returns a session without an API client. It fails if --output is invalid.
 func offlineSession(c *cli.Context) (*session, error) {
-	format, err := outputFormat(c)
-	return &session{Context: c, format: format, slowNotice: notice{func() {}}}, err
+	format := c.String("output")
+	if !slices.Contains([]string{"table", "json", "yaml"}, format) {
+		return nil, usageError("unknown format %q", format).At("output").WithHint("use table, json or yaml")
+	}
+	return &session{Context: c, format: format, slowNotice: notice{func() {}}}, nil
 }
 
 // formattedError is an error to be printed as JSON or YAML.
@@ -135,14 +131,18 @@ type formattedError struct {
 
 func (f formattedError) Unwrap() error { return f.error }
 
-func (f formattedError) print(w io.Writer) {
-	text, err := json.MarshalIndent(f.error, "", "  ")
-	if f.format == "yaml" {
-		text, err = yaml.Marshal(f.error)
+// encode writes value as "json" or "yaml".
+func encode(w io.Writer, format string, value any) error {
+	if format == "json" {
+		encoder := json.NewEncoder(w)
+		encoder.SetIndent("", "  ")
+		return encoder.Encode(value)
 	}
+	text, err := yaml.Marshal(value)
 	if err == nil {
-		fmt.Fprintln(w, strings.TrimSpace(string(text)))
+		_, err = w.Write(text)
 	}
+	return err
 }
 
 // print writes value to standard output in the session's format. For the table format it calls table, which
@@ -150,18 +150,8 @@ func (f formattedError) print(w io.Writer) {
 func (s *session) print(value any, table func(w io.Writer)) error {
 	s.slowNotice.Stop()
 	out := s.App.Writer
-	switch s.format {
-	case "json":
-		encoder := json.NewEncoder(out)
-		encoder.SetIndent("", "  ")
-		return encoder.Encode(value)
-	case "yaml":
-		text, err := yaml.Marshal(value)
-		if err != nil {
-			return err
-		}
-		_, err = out.Write(text)
-		return err
+	if s.format != "table" {
+		return encode(out, s.format, value)
 	}
 	var buffer strings.Builder
 	w := tabwriter.NewWriter(&buffer, 0, 0, 2, ' ', 0)

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"slices"
 
 	"github.com/urfave/cli/v2"
 
@@ -14,52 +13,45 @@ import (
 )
 
 func settingsCommand() *cli.Command {
+	file := &cli.StringFlag{Name: "file", Aliases: []string{"f"}, Usage: "YAML or JSON `FILE`, or - for standard input"}
 	return &cli.Command{
 		Name: "settings", Usage: "show or change installation-wide settings",
 		Subcommands: []*cli.Command{
-			{
-				Name: "list", Usage: "list all settings", Flags: clientFlags(),
-				Action: showAction((*client.Client).Settings, func(s *session, out api.Settings) error {
-					return s.print(out.Settings, func(w io.Writer) {
-						fmt.Fprintln(w, "KEY\tREVISION\tVALUE")
-						for _, e := range out.Settings {
-							fmt.Fprintf(w, "%s\t%d\t%s\n", e.Key, e.Revision, e.Value)
-						}
-					})
-				}),
-			},
-			{
-				Name: "get", ArgsUsage: "KEY", Usage: "print the value of a setting as JSON", Flags: clientFlags(),
-				Action: clientAction("KEY", func(ctx context.Context, s *session, args []string) error {
-					return s.printSetting(s.api.Setting(ctx, args[0]))
-				}),
-			},
-			{
+			clientCommand(&cli.Command{
+				Name: "list", Usage: "list all settings",
+			}, showAction((*client.Client).Settings, func(s *session, out api.Settings) error {
+				return s.print(out.Settings, func(w io.Writer) {
+					fmt.Fprintln(w, "KEY\tREVISION\tVALUE")
+					for _, e := range out.Settings {
+						fmt.Fprintf(w, "%s\t%d\t%s\n", e.Key, e.Revision, e.Value)
+					}
+				})
+			})),
+			clientCommand(&cli.Command{
+				Name: "get", ArgsUsage: "KEY", Usage: "print the value of a setting as JSON",
+			}, func(ctx context.Context, s *session, args []string) error {
+				return s.printSetting(s.api.Setting(ctx, args[0]))
+			}),
+			clientCommand(&cli.Command{
 				Name: "set", ArgsUsage: "KEY VALUE", Usage: "change a setting; a VALUE that is not JSON is a string",
-				Flags: slices.Concat([]cli.Flag{
+				Flags: []cli.Flag{
 					&cli.Uint64Flag{Name: "revision", Usage: "fail unless the setting is at `REVISION` (0: unset)"},
-				}, clientFlags()),
-				Action: clientAction("KEY VALUE", setSetting),
-			},
-			{
+				},
+			}, setSetting),
+			clientCommand(&cli.Command{
 				Name: "apply", ArgsUsage: "-f FILE|-", Usage: "store the settings in a file, and print the changes",
 				Description: withExamples(
 					"The file is an OperatorConfiguration, the operator's ConfigMap, or a map of keys to values.\n"+
 						"Settings that it does not mention are left alone. If any is invalid, none is changed.",
 					"pgctl settings apply -f operator.yaml"),
-				Flags: settingsFileFlags(), Action: clientAction("", applySettings),
-			},
-			{
+				Flags: []cli.Flag{file},
+			}, applySettings),
+			clientCommand(&cli.Command{
 				Name: "diff", ArgsUsage: "-f FILE|-", Usage: "show what settings apply would change; exit status 10 if any",
-				Flags: settingsFileFlags(), Action: clientAction("", applySettings),
-			},
+				Flags: []cli.Flag{file},
+			}, applySettings),
 		},
 	}
-}
-
-func settingsFileFlags() []cli.Flag {
-	file := &cli.StringFlag{Name: "file", Aliases: []string{"f"}, Usage: "YAML or JSON `FILE`, or - for standard input"}
-	return append([]cli.Flag{file}, clientFlags()...)
 }
 
 // applySettings runs settings apply and settings diff.
@@ -100,16 +92,11 @@ func applySettings(ctx context.Context, s *session, _ []string) error {
 func setSetting(ctx context.Context, s *session, args []string) error {
 	value := json.RawMessage(args[1])
 	if !json.Valid(value) {
-		text, err := json.Marshal(args[1])
-		if err != nil {
-			return err
-		}
-		value = text
+		value, _ = json.Marshal(args[1]) // cannot fail for a string
 	}
 	var revision *uint64
 	if s.IsSet("revision") {
-		n := s.Uint64("revision")
-		revision = &n
+		revision = new(s.Uint64("revision"))
 	}
 	return s.printSetting(s.api.PutSetting(ctx, args[0], value, revision))
 }

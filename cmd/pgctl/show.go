@@ -17,46 +17,43 @@ import (
 )
 
 func listCommand() *cli.Command {
-	return &cli.Command{
-		Name: "list", Usage: "list clusters", Flags: clientFlags(),
-		Action: clientAction("", func(ctx context.Context, s *session, _ []string) error {
-			out, err := s.api.Clusters(ctx, client.ReadOptions{})
-			if err != nil {
-				return err
+	return clientCommand(&cli.Command{
+		Name: "list", Usage: "list clusters",
+	}, func(ctx context.Context, s *session, _ []string) error {
+		out, err := s.api.Clusters(ctx, client.ReadOptions{})
+		if err != nil {
+			return err
+		}
+		return s.print(out.Clusters, func(w io.Writer) {
+			fmt.Fprintln(w, "NAME\tHEALTH\tVERSION\tINSTANCES\tPORT\tPRIMARY\tSUMMARY")
+			for _, c := range out.Clusters {
+				fmt.Fprintf(w, "%s\t%s\t%d\t%d\t%d\t%s\t%s\n",
+					c.Name, c.Health, c.Version, c.Instances, c.Port, orDash(c.Primary), c.Summary)
 			}
-			return s.print(out.Clusters, func(w io.Writer) {
-				fmt.Fprintln(w, "NAME\tHEALTH\tVERSION\tINSTANCES\tPORT\tPRIMARY\tSUMMARY")
-				for _, c := range out.Clusters {
-					fmt.Fprintf(w, "%s\t%s\t%d\t%d\t%d\t%s\t%s\n",
-						c.Name, c.Health, c.Version, c.Instances, c.Port, orDash(c.Primary), c.Summary)
-				}
-			})
-		}),
-	}
+		})
+	})
 }
 
 func showCommand() *cli.Command {
-	return &cli.Command{
+	return clusterCommand(&cli.Command{
 		Name: "show", ArgsUsage: "NAME", Usage: "show a cluster's spec, leadership and instances",
 		Description: withExamples("Lists each instance with its role, timeline, LSN and replication lag.",
 			"pgctl show shop",
 			"pgctl show shop --manifest > shop.yaml"),
-		Flags: append([]cli.Flag{
+		Flags: []cli.Flag{
 			&cli.BoolFlag{Name: "manifest", Usage: "print only the spec, as a manifest for pgctl apply"},
-		}, clientFlags()...),
-		BashComplete: completeClusters,
-		Action: clientAction("NAME", func(ctx context.Context, s *session, args []string) error {
-			out, err := s.api.Cluster(ctx, args[0], client.ReadOptions{})
-			if err != nil {
-				return err
-			}
-			if s.Bool("manifest") {
-				_, err = io.WriteString(s.App.Writer, out.Manifest)
-				return err
-			}
-			return s.print(out, func(w io.Writer) { printDetail(w, out) })
-		}),
-	}
+		},
+	}, func(ctx context.Context, s *session, args []string) error {
+		out, err := s.api.Cluster(ctx, args[0], client.ReadOptions{})
+		if err != nil {
+			return err
+		}
+		if s.Bool("manifest") {
+			_, err = io.WriteString(s.App.Writer, out.Manifest)
+			return err
+		}
+		return s.print(out, func(w io.Writer) { printDetail(w, out) })
+	})
 }
 
 func printServices(w io.Writer, c *model.Cluster) {

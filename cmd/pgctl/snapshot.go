@@ -15,18 +15,16 @@ func snapshotCommand() *cli.Command {
 	return &cli.Command{
 		Name: "snapshot", Usage: "save or restore a snapshot of the Raft store",
 		Subcommands: []*cli.Command{
-			{
+			clientCommand(&cli.Command{
 				Name: "save", ArgsUsage: "FILE", Usage: "write a snapshot, including encrypted secrets, to a file",
-				Flags: clientFlags(), Action: clientAction("FILE", saveSnapshot),
-			},
-			{
+			}, saveSnapshot),
+			clientCommand(&cli.Command{
 				Name: "restore", ArgsUsage: "FILE", Usage: "replace the installation's entire state with a snapshot",
 				Description: "The snapshot may be older than the databases, so the leadership of every cluster is\n" +
 					"unknown until its running primary confirms it or you choose a primary with\n" +
 					"pgctl failover NAME --to INSTANCE.",
-				Flags:  append([]cli.Flag{yesFlag()}, clientFlags()...),
-				Action: clientAction("FILE", restoreSnapshot),
-			},
+				Flags: []cli.Flag{yesFlag()},
+			}, restoreSnapshot),
 		},
 	}
 }

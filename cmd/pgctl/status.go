@@ -22,15 +22,12 @@ import (
 const serverHeartbeatTimeout = 5 * time.Second
 
 func statusCommand() *cli.Command {
-	return &cli.Command{
+	return clusterCommand(&cli.Command{
 		Name: "status", ArgsUsage: "[NAME]", Usage: "show cluster health, problems and suggested fixes",
 		Description: withExamples("Exits with status 0 if healthy, 3 if degraded and 4 if down.",
 			"pgctl status",
 			"pgctl status shop -o json"),
-		Flags:        clientFlags(),
-		BashComplete: completeClusters,
-		Action:       clientAction("[NAME]", showStatus),
-	}
+	}, showStatus)
 }
 
 // showStatus prints the health of one or all clusters and derives the exit status from the worst.

@@ -13,7 +13,7 @@ import (
 const switchoverNotice = "waiting for a checkpoint, and for any poolers to pause ..."
 
 func switchoverCommand() *cli.Command {
-	return &cli.Command{
+	return clusterCommand(&cli.Command{
 		Name: "switchover", ArgsUsage: "NAME", Usage: "move the primary role to a standby without data loss",
 		Description: withExamples(
 			"Requires a running primary. If the primary is lost, see pgctl failover. Outside the cluster's\n"+
@@ -22,25 +22,23 @@ func switchoverCommand() *cli.Command {
 			"pgctl switchover shop --to shop-2 --at 03:00"),
 		Flags: slices.Concat([]cli.Flag{
 			&cli.StringFlag{Name: "to", Usage: "`INSTANCE` to promote (default: the best standby)"},
-		}, scheduleFlags(), waitFlags(), clientFlags()),
-		BashComplete: completeClusters,
-		Action: clientAction("NAME", func(ctx context.Context, s *session, args []string) error {
-			if s.Bool("cancel") || s.String("at") != "" {
-				return s.schedule(ctx, args[0], api.MaintenanceRequest{Action: api.MaintenanceSwitchover, Instance: s.String("to")})
-			}
-			if s.Bool("wait") {
-				s.waiter().ForElection(ctx, args[0])
-				s.slowNotice = startNotice(s.App.ErrWriter, switchoverNotice)
-				defer s.slowNotice.Stop()
-			}
-			out, err := s.api.Switchover(ctx, args[0], api.PromotionRequest{To: s.String("to"), Now: s.Bool("now")})
-			return s.followChange(ctx, out, err)
-		}),
-	}
+		}, scheduleFlags(), waitFlags(defaultWaitTimeout)),
+	}, func(ctx context.Context, s *session, args []string) error {
+		if s.Bool("cancel") || s.String("at") != "" {
+			return s.schedule(ctx, args[0], api.MaintenanceRequest{Action: api.MaintenanceSwitchover, Instance: s.String("to")})
+		}
+		if s.Bool("wait") {
+			s.waiter().ForElection(ctx, args[0])
+			s.slowNotice = startNotice(s.App.ErrWriter, switchoverNotice)
+			defer s.slowNotice.Stop()
+		}
+		out, err := s.api.Switchover(ctx, args[0], api.PromotionRequest{To: s.String("to"), Now: s.Bool("now")})
+		return s.followChange(ctx, out, err)
+	})
 }
 
 func failoverCommand() *cli.Command {
-	return &cli.Command{
+	return clusterCommand(&cli.Command{
 		Name: "failover", ArgsUsage: "NAME --to INSTANCE", Usage: "promote an instance when the primary is lost",
 		Description: withExamples(
 			"Refused while the primary is healthy. --allow-data-loss may discard acknowledged commits;\n"+
@@ -52,19 +50,16 @@ func failoverCommand() *cli.Command {
 			&cli.StringFlag{Name: "to", Usage: "`INSTANCE` to promote"},
 			&cli.BoolFlag{Name: "allow-data-loss", Usage: "accept the loss of acknowledged commits"},
 			&cli.BoolFlag{Name: "old-primary-is-dead", Usage: "assert that the old primary is not running"},
-		}, waitFlags(), clientFlags()),
-		BashComplete: completeClusters,
-		Action: clientAction("NAME", func(ctx context.Context, s *session, args []string) error {
-			if s.String("to") == "" {
-				return usageError("no instance to promote specified").
-					WithHint("use --to INSTANCE; pgctl show %s lists the instances and their LSNs", args[0])
-			}
-			return failover(ctx, s, args[0])
-		}),
-	}
+		}, waitFlags(defaultWaitTimeout)),
+	}, failover)
 }
 
-func failover(ctx context.Context, s *session, name string) error {
+func failover(ctx context.Context, s *session, args []string) error {
+	name := args[0]
+	if s.String("to") == "" {
+		return usageError("no instance to promote specified").
+			WithHint("use --to INSTANCE; pgctl show %s lists the instances and their LSNs", name)
+	}
 	// With a stale epoch, the previous change of primary would be taken for this one.
 	before, err := s.api.Status(ctx, name, client.ReadOptions{Consistent: true})
 	if err != nil {

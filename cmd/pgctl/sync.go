@@ -24,45 +24,41 @@ func syncCommand() *cli.Command {
 		Name: "sync", Usage: "apply the manifests in a git repository continuously",
 		Subcommands: []*cli.Command{
 			syncAddCommand(),
-			{
-				Name: "list", Usage: "list git sources", Flags: clientFlags(),
-				Action: showAction((*client.Client).GitSources, printGitSources),
-			},
-			{
+			clientCommand(&cli.Command{
+				Name: "list", Usage: "list git sources",
+			}, showAction((*client.Client).GitSources, printGitSources)),
+			clientCommand(&cli.Command{
 				Name: "status", ArgsUsage: "NAME", Usage: "show the commit and the result for each file",
 				Description: withExamples("Exits with status 1 if the source has errors, and 10 if there is drift.",
 					"pgctl sync status infra"),
-				Flags: clientFlags(),
-				Action: clientAction("NAME", func(ctx context.Context, s *session, args []string) error {
-					out, err := s.api.GitSource(ctx, args[0], client.ReadOptions{})
-					if err != nil {
-						return err
-					}
-					return s.printGitSource(out)
-				}),
-			},
+			}, func(ctx context.Context, s *session, args []string) error {
+				out, err := s.api.GitSource(ctx, args[0], client.ReadOptions{})
+				if err != nil {
+					return err
+				}
+				return s.printGitSource(out)
+			}),
 			syncRunCommand(),
-			{
+			clientCommand(&cli.Command{
 				Name: "remove", ArgsUsage: "NAME", Usage: "stop following a repository; its clusters keep running",
-				Flags: clientFlags(), Action: changeAction("NAME", (*client.Client).RemoveGitSource),
-			},
+			}, changeAction((*client.Client).RemoveGitSource)),
 			fetchCommand,
 		},
 	}
 }
 
 func syncRunFlags() []cli.Flag {
-	return slices.Concat([]cli.Flag{
+	return []cli.Flag{
 		&cli.BoolFlag{Name: "take-over", Usage: "take over the declared clusters that now have another source"},
 		dryRunFlag(),
 		&cli.BoolFlag{Name: "no-wait", Usage: "do not wait for the result"},
 		&cli.BoolFlag{Name: "wait", Usage: "also wait until the manifests are in effect in PostgreSQL"},
 		&cli.DurationFlag{Name: "timeout", Value: defaultWaitTimeout, Usage: "maximum `DURATION` to wait"},
-	}, clientFlags())
+	}
 }
 
 func syncAddCommand() *cli.Command {
-	return &cli.Command{
+	return clientCommand(&cli.Command{
 		Name: "add", ArgsUsage: "NAME URL", Usage: "follow a branch and apply its manifests",
 		Description: withExamples(
 			"URL is https://HOST/PATH, ssh://USER@HOST/PATH, USER@HOST:PATH or a directory on the servers.\n"+
@@ -81,24 +77,23 @@ func syncAddCommand() *cli.Command {
 			&cli.BoolFlag{Name: "correct-drift", Usage: "revert changes that are made outside git"},
 			&cli.BoolFlag{Name: "replace", Usage: "replace all options of an existing source"},
 		}, syncRunFlags()),
-		Action: clientAction("NAME URL", func(ctx context.Context, s *session, args []string) error {
-			request := api.GitSourceRequest{Replace: s.Bool("replace"), Config: model.GitConfig{
-				Name: args[0], URL: args[1], Branch: s.String("branch"), Path: s.String("path"),
-				Secret: s.String("secret"), Interval: s.String("interval"), Role: model.Role(s.String("role")),
-				Team: s.String("team"), Prune: s.Bool("prune"), CorrectDrift: s.Bool("correct-drift"),
-			}}
-			request.TakeOver, request.DryRun = s.Bool("take-over"), s.Bool("dry-run")
-			out, err := s.api.AddGitSource(ctx, request)
-			if err != nil {
-				return err
-			}
-			return s.awaitGitSource(ctx, out)
-		}),
-	}
+	}, func(ctx context.Context, s *session, args []string) error {
+		request := api.GitSourceRequest{Replace: s.Bool("replace"), Config: model.GitConfig{
+			Name: args[0], URL: args[1], Branch: s.String("branch"), Path: s.String("path"),
+			Secret: s.String("secret"), Interval: s.String("interval"), Role: model.Role(s.String("role")),
+			Team: s.String("team"), Prune: s.Bool("prune"), CorrectDrift: s.Bool("correct-drift"),
+		}}
+		request.TakeOver, request.DryRun = s.Bool("take-over"), s.Bool("dry-run")
+		out, err := s.api.AddGitSource(ctx, request)
+		if err != nil {
+			return err
+		}
+		return s.awaitGitSource(ctx, out)
+	})
 }
 
 func syncRunCommand() *cli.Command {
-	return &cli.Command{
+	return clientCommand(&cli.Command{
 		Name: "run", ArgsUsage: "NAME", Usage: "synchronize now and show the result",
 		Description: withExamples("The options apply to this run only. The exit status is that of pgctl sync status.",
 			"pgctl sync run infra",
@@ -107,16 +102,15 @@ func syncRunCommand() *cli.Command {
 			&cli.BoolFlag{Name: "correct-drift", Usage: "revert changes that were made outside git"},
 			&cli.IntFlag{Name: "confirm-prune", Usage: "allow a mass deletion of exactly `N` clusters"},
 		}, syncRunFlags()),
-		Action: clientAction("NAME", func(ctx context.Context, s *session, args []string) error {
-			out, err := s.api.RunGitSource(ctx, args[0], api.GitRunRequest{DryRun: s.Bool("dry-run"), GitRun: model.GitRun{
-				TakeOver: s.Bool("take-over"), CorrectDrift: s.Bool("correct-drift"), ConfirmPrune: s.Int("confirm-prune"),
-			}})
-			if err != nil {
-				return err
-			}
-			return s.awaitGitSource(ctx, out)
-		}),
-	}
+	}, func(ctx context.Context, s *session, args []string) error {
+		out, err := s.api.RunGitSource(ctx, args[0], api.GitRunRequest{DryRun: s.Bool("dry-run"), GitRun: model.GitRun{
+			TakeOver: s.Bool("take-over"), CorrectDrift: s.Bool("correct-drift"), ConfirmPrune: s.Int("confirm-prune"),
+		}})
+		if err != nil {
+			return err
+		}
+		return s.awaitGitSource(ctx, out)
+	})
 }
 
 // awaitGitSource prints the result of the run that source has requested.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 
 	"github.com/urfave/cli/v2"
@@ -17,24 +16,21 @@ func teamCommand() *cli.Command {
 	return &cli.Command{
 		Name: "team", Usage: "list the members of teams, or manage PostgresTeam resources",
 		Subcommands: []*cli.Command{
-			{
-				Name: "list", Usage: "list who has access to each team's clusters", Flags: clientFlags(),
-				Action: showAction((*client.Client).Teams, printTeams),
-			},
-			{
+			clientCommand(&cli.Command{
+				Name: "list", Usage: "list who has access to each team's clusters",
+			}, showAction((*client.Client).Teams, printTeams)),
+			clientCommand(&cli.Command{
 				Name: "apply", Usage: "create or replace the PostgresTeam resources in a file",
 				Description: withExamples("A PostgresTeam gives other teams and people access to a team's clusters.",
 					"pgctl team apply -f teams.yaml --dry-run"),
-				Flags: slices.Concat([]cli.Flag{
+				Flags: []cli.Flag{
 					&cli.StringFlag{Name: "file", Aliases: []string{"f"}, Usage: "manifest `FILE`, or - for standard input"},
 					&cli.BoolFlag{Name: "dry-run", Usage: "only show the changes"},
-				}, clientFlags()),
-				Action: clientAction("", applyTeams),
-			},
-			{
+				},
+			}, applyTeams),
+			clientCommand(&cli.Command{
 				Name: "delete", ArgsUsage: "NAME", Usage: "delete a PostgresTeam; the people it added lose their logins",
-				Flags: clientFlags(), Action: changeAction("NAME", (*client.Client).DeletePostgresTeam),
-			},
+			}, changeAction((*client.Client).DeletePostgresTeam)),
 		},
 	}
 }

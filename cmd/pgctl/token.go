@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"slices"
 	"strings"
 	"time"
 
@@ -21,53 +20,48 @@ func tokenCommand() *cli.Command {
 	return &cli.Command{
 		Name: "token", Usage: "create, list or revoke API tokens",
 		Subcommands: []*cli.Command{
-			{
+			clientCommand(&cli.Command{
 				Name: "create", ArgsUsage: "NAME", Usage: "create a token and print it once",
 				Description: withExamples(
 					"A viewer can read, an operator can also change clusters, and an admin can do everything.\n"+
 						"The token cannot be displayed again.",
 					"pgctl token create ci --role operator --team acme --expires 30d"),
-				Flags: slices.Concat([]cli.Flag{
+				Flags: []cli.Flag{
 					&cli.StringFlag{Name: "role", Value: string(model.Viewer), Usage: "viewer, operator or admin"},
 					&cli.StringFlag{Name: "team", Usage: "restrict the token to clusters whose teamId is `TEAM`"},
 					&cli.StringFlag{Name: "expires", Value: "90d", Usage: "validity `DURATION`, such as 720h or 30d"},
-				}, clientFlags()),
-				Action: clientAction("NAME", createToken),
-			},
-			{
-				Name: "list", Usage: "list tokens", Flags: clientFlags(),
-				Action: showAction((*client.Client).Tokens, func(s *session, out api.Tokens) error {
-					return s.print(out.Tokens, func(w io.Writer) {
-						fmt.Fprintln(w, "NAME\tROLE\tTEAM\tCREATED\tEXPIRES")
-						for _, t := range out.Tokens {
-							fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\n", t.Name, t.Role, orDash(t.Team),
-								t.Created.Local().Format(time.DateOnly), t.Expires.Local().Format(time.DateTime))
-						}
-					})
-				}),
-			},
-			{
-				Name: "revoke", ArgsUsage: "NAME", Usage: "revoke a token immediately", Flags: clientFlags(),
-				Action: changeAction("NAME", (*client.Client).RevokeToken),
-			},
+				},
+			}, createToken),
+			clientCommand(&cli.Command{
+				Name: "list", Usage: "list tokens",
+			}, showAction((*client.Client).Tokens, func(s *session, out api.Tokens) error {
+				return s.print(out.Tokens, func(w io.Writer) {
+					fmt.Fprintln(w, "NAME\tROLE\tTEAM\tCREATED\tEXPIRES")
+					for _, t := range out.Tokens {
+						fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\n", t.Name, t.Role, orDash(t.Team),
+							t.Created.Local().Format(time.DateOnly), t.Expires.Local().Format(time.DateTime))
+					}
+				})
+			})),
+			clientCommand(&cli.Command{
+				Name: "revoke", ArgsUsage: "NAME", Usage: "revoke a token immediately",
+			}, changeAction((*client.Client).RevokeToken)),
 		},
 	}
 }
 
 func revokeCommand() *cli.Command {
-	return &cli.Command{
+	return clientCommand(&cli.Command{
 		Name: "revoke", ArgsUsage: "FILE|SHA256", Usage: "revoke a certificate immediately",
 		Description: "Takes a certificate file or its SHA-256 fingerprint. Host certificates are revoked\n" +
 			"automatically when the host is removed. For tokens, use pgctl token revoke.",
-		Flags: clientFlags(),
-		Action: clientAction("FILE|SHA256", func(ctx context.Context, s *session, args []string) error {
-			fingerprint := strings.ToLower(strings.ReplaceAll(args[0], ":", ""))
-			if text, err := os.ReadFile(args[0]); err == nil {
-				fingerprint = pki.FingerprintPEM(text)
-			}
-			return s.printChanged(s.api.RevokeCertificate(ctx, fingerprint))
-		}),
-	}
+	}, func(ctx context.Context, s *session, args []string) error {
+		fingerprint := strings.ToLower(strings.ReplaceAll(args[0], ":", ""))
+		if text, err := os.ReadFile(args[0]); err == nil {
+			fingerprint = pki.FingerprintPEM(text)
+		}
+		return s.printChanged(s.api.RevokeCertificate(ctx, fingerprint))
+	})
 }
 
 // createToken prints the token to standard output, so that it can be piped, and instructions to standard

@@ -29,7 +29,7 @@ func topCommand() *cli.Command {
 			&cli.StringFlag{Name: "sort", Value: "age", Usage: "sort by `COLUMN`: " + strings.Join(top.Orders(), ", ")},
 		),
 		BashComplete: completeClusters,
-		Action:       clientAction("CLUSTER|INSTANCE", showTop),
+		Action:       clientAction(showTop),
 	}
 }
 

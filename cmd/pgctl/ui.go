@@ -6,7 +6,6 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
-	"slices"
 	"syscall"
 
 	"github.com/urfave/cli/v2"
@@ -16,7 +15,7 @@ import (
 )
 
 func uiCommand() *cli.Command {
-	return &cli.Command{
+	return clusterCommand(&cli.Command{
 		Name: "ui", ArgsUsage: "[NAME]", Usage: "open the web console in a browser",
 		Description: withExamples(
 			"Serves the console on 127.0.0.1 with your credentials until you press Ctrl-C. The printed link\n"+
@@ -24,13 +23,11 @@ func uiCommand() *cli.Command {
 			"pgctl ui",
 			"pgctl ui shop                     # start on the page of a cluster",
 			"pgctl ui --port 7480 --no-browser # on a server, for ssh -L 7480:127.0.0.1:7480"),
-		Flags: slices.Concat([]cli.Flag{
+		Flags: []cli.Flag{
 			&cli.UintFlag{Name: "port", Usage: "listen on `PORT`", DefaultText: "any free port"},
 			&cli.BoolFlag{Name: "no-browser", Usage: "only print the link"},
-		}, clientFlags()),
-		BashComplete: completeClusters,
-		Action:       clientAction("[NAME]", serveConsole),
-	}
+		},
+	}, serveConsole)
 }
 
 func serveConsole(ctx context.Context, s *session, args []string) error {

@@ -26,7 +26,7 @@ func upCommand() *cli.Command {
 			"pgctl up -f hosts.yaml --dry-run",
 			"pgctl up -f hosts.yaml"),
 		Flags: append(upFlags(), caFromFlag()),
-		Action: offlineAction("", func(ctx context.Context, s *session, _ []string) error {
+		Action: offlineAction(func(ctx context.Context, s *session, _ []string) error {
 			inventory, err := s.readInventory()
 			if err != nil {
 				return err
@@ -45,7 +45,7 @@ func hostAddCommand() *cli.Command {
 				"add the host there too.",
 			"pgctl host add admin@10.0.3.11 --dc ams1 --label disk=nvme"),
 		Flags:  slices.Concat(entryFlags(), upFlags()),
-		Action: offlineAction(sshDestination, addHost),
+		Action: offlineAction(addHost),
 	}
 }
 
@@ -72,7 +72,7 @@ func hostReplaceCommand() *cli.Command {
 		Description: "The host's instances are cloned from their primaries. If the SSH address changed, give it\n" +
 			"as " + sshDestination + ". The old machine must never be started again.",
 		Flags:  upFlags(),
-		Action: offlineAction("HOST [ADDRESS]", replaceHost),
+		Action: offlineAction(replaceHost),
 	}
 }
 

@@ -23,7 +23,7 @@ func validateCommand() *cli.Command {
 				"PostgreSQL parameters, secrets, and changes that are refused.",
 			"pgctl validate -f databases/"),
 		Flags:  []cli.Flag{fileFlag(), outputFlag()},
-		Action: offlineAction("", validate),
+		Action: offlineAction(validate),
 	}
 }
 

@@ -18,25 +18,21 @@ func vipCommand() *cli.Command {
 		Subcommands: []*cli.Command{{
 			Name: "pool", Usage: "add, list or remove address pools",
 			Subcommands: []*cli.Command{
-				{
+				clientCommand(&cli.Command{
 					Name: "add", ArgsUsage: "NAME RANGE", Usage: "reserve a range of addresses for virtual IPs",
 					Description: withExamples(
 						"The range must be in a subnet of the hosts, and outside any DHCP range. Clusters with\n"+
 							"enableMasterLoadBalancer and the like get one address in each subnet that has a pool.",
 						"pgctl vip pool add fra 10.0.1.100-10.0.1.150", "pgctl vip pool add fra6 fd00:1::100/120"),
-					Flags: clientFlags(),
-					Action: clientAction("NAME RANGE", func(ctx context.Context, s *session, args []string) error {
-						return s.printChanged(s.api.AddVirtualIPPool(ctx, api.VirtualIPPoolRequest{Name: args[0], Range: args[1]}))
-					}),
-				},
-				{
-					Name: "list", Usage: "list pools; -o json includes the allocated addresses", Flags: clientFlags(),
-					Action: showAction((*client.Client).VirtualIPPools, printVirtualIPPools),
-				},
-				{
-					Name: "remove", ArgsUsage: "NAME", Usage: "remove a pool that no cluster uses", Flags: clientFlags(),
-					Action: changeAction("NAME", (*client.Client).RemoveVirtualIPPool),
-				},
+				}, func(ctx context.Context, s *session, args []string) error {
+					return s.printChanged(s.api.AddVirtualIPPool(ctx, api.VirtualIPPoolRequest{Name: args[0], Range: args[1]}))
+				}),
+				clientCommand(&cli.Command{
+					Name: "list", Usage: "list pools; -o json includes the allocated addresses",
+				}, showAction((*client.Client).VirtualIPPools, printVirtualIPPools)),
+				clientCommand(&cli.Command{
+					Name: "remove", ArgsUsage: "NAME", Usage: "remove a pool that no cluster uses",
+				}, changeAction((*client.Client).RemoveVirtualIPPool)),
 			},
 		}},
 	}

@@ -64,14 +64,14 @@ func openArchive(c *cli.Context, dir string) archive.Store {
 }
 
 func pushWAL(c *cli.Context) error {
-	if err := checkArguments(c.Command, "PATH", c.Args().Slice()); err != nil {
+	if err := checkArguments(c); err != nil {
 		return err
 	}
 	return wal.Push(c.Context, openArchive(c, c.String("to")), c.Args().First(), c.String("error-file"))
 }
 
 func getWAL(c *cli.Context) error {
-	err := checkArguments(c.Command, "NAME PATH", c.Args().Slice())
+	err := checkArguments(c)
 	if err != nil {
 		return err
 	}
