@@ -146,7 +146,7 @@ func (h *healthChecker) checkAll() {
 			h.concerning(ConcernRedundancy, func() { h.checkStandby(i) })
 		}
 	}
-	if running := h.desiredRunning(); running < h.Cluster.Spec.Instances {
+	if running := len(h.desiredRunning()); running < h.Cluster.Spec.Instances {
 		h.add(Problem{
 			Level:   LevelDegraded,
 			Message: fmt.Sprintf("%d of %d instances are placed", running, h.Cluster.Spec.Instances),
@@ -169,15 +169,14 @@ func (h *healthChecker) placementHint() string {
 	return "add a host or change the manifest; pgctl hosts shows what is left"
 }
 
-// desiredRunning returns the number of instances that should be running.
-func (h *healthChecker) desiredRunning() int {
-	n := 0
+// desiredRunning returns the incarnations of the instances that should be running.
+func (h *healthChecker) desiredRunning() (all []model.Incarnation) {
 	for _, i := range h.Instances {
 		if i.Desired == model.DesiredRunning {
-			n++
+			all = append(all, i.Incarnation)
 		}
 	}
-	return n
+	return all
 }
 
 func (h *healthChecker) checkBootstrapping() {
@@ -244,7 +243,7 @@ func (h *healthChecker) checkPrimary(primary *model.Instance) {
 	case !live.Open:
 		p.Message = "primary " + primary.Name + " is not accepting connections"
 		p.Reason = "connections are allowed once the standbys in the sync rule confirm that they follow it"
-		p.WaitingFor = h.refsOf(rule.Standbys)
+		p.WaitingFor = h.refs(rule.Standbys...)
 	case live.State != StateRunning && primary.Restart != live.Restarted:
 		p.Message = "primary " + primary.Name + " is restarting"
 	case live.State != StateRunning:
@@ -253,7 +252,7 @@ func (h *healthChecker) checkPrimary(primary *model.Instance) {
 		p.Message = "commits are blocked"
 		p.Reason = fmt.Sprintf("%s must acknowledge, and %d of %s are streaming",
 			countStandbys(rule.Acks), len(streaming), h.names(rule.Standbys))
-		p.WaitingFor = h.refsOf(without(rule.Standbys, streaming))
+		p.WaitingFor = h.refs(without(rule.Standbys, streaming)...)
 		p.Hint = "failed standbys leave the sync rule within seconds, unless synchronous mode is strict"
 		if len(streaming) == 0 && h.allWork(rule.Standbys) {
 			p.Reason += ", although they are running"
@@ -348,7 +347,7 @@ func (h *healthChecker) healthySummary() string {
 	switch n := len(rule.Standbys); {
 	case rule.Acks > 0:
 		text += fmt.Sprintf("; commits wait for %d of %d standby%s", rule.Acks, n, plural(n))
-	case h.Leadership.Mode == model.Lease && h.desiredRunning() > 1:
+	case h.Leadership.Mode == model.Lease && len(h.desiredRunning()) > 1:
 		text += "; replication is asynchronous"
 	}
 	if h.NoHeartbeats {

@@ -19,7 +19,7 @@ func (h *healthChecker) checkRecruiting() {
 	}
 	if c := l.CatchUp; c != nil && !c.Abandoned {
 		p.Reason = h.name(c.Incarnation) + " is fetching WAL from " + h.name(c.From) + " before promotion"
-		p.WaitingFor = h.refsOf([]model.Incarnation{c.Incarnation, c.From})
+		p.WaitingFor = h.refs(c.Incarnation, c.From)
 	}
 	if h.NoHeartbeats {
 		h.add(p)
@@ -158,13 +158,9 @@ func (h *healthChecker) available(except model.Incarnation) []model.Incarnation 
 
 // streaming returns the reachable standbys of rule that are streaming WAL.
 func (h *healthChecker) streaming(rule model.SyncRule) []model.Incarnation {
-	var out []model.Incarnation
-	for _, incarnation := range rule.Standbys {
-		if !h.unreachable(incarnation) && h.live[incarnation].Streaming {
-			out = append(out, incarnation)
-		}
-	}
-	return out
+	return slices.DeleteFunc(slices.Clone(rule.Standbys), func(incarnation model.Incarnation) bool {
+		return h.unreachable(incarnation) || !h.live[incarnation].Streaming
+	})
 }
 
 // electionBlocker returns why the reachable incarnations cannot elect a primary and which instances are
@@ -191,23 +187,17 @@ func (h *healthChecker) electionBlocker(reachable []model.Incarnation) (string, 
 	if rule.Acks == 0 {
 		return "only " + primary + " has every acknowledged commit", h.refs(rule.Primary)
 	}
-	var present []model.Incarnation
-	for _, incarnation := range rule.Standbys {
-		if slices.Contains(reachable, incarnation) {
-			present = append(present, incarnation)
-		}
-	}
-	need := len(rule.Standbys) + len(rule.Lost) - rule.Acks + 1 - len(present)
+	absent := without(rule.Standbys, reachable)
+	need := len(absent) + len(rule.Lost) - rule.Acks + 1
 	if need <= 0 {
 		return "", nil
 	}
-	absent := without(rule.Standbys, present)
 	if need > len(absent) {
 		return "too many instances that may hold acknowledged commits are lost; only " + primary + " has them all",
 			h.refs(rule.Primary)
 	}
 	return fmt.Sprintf("acknowledged commits may be on unreachable instances: the election needs %s, or %d more of %s",
-		primary, need, h.names(absent)), append(h.refs(rule.Primary), h.refsOf(absent)...)
+		primary, need, h.names(absent)), append(h.refs(rule.Primary), h.refs(absent...)...)
 }
 
 // failoverAdvice returns the instances that can resolve a failure of the primary, and a hint.
@@ -270,11 +260,7 @@ func (h *healthChecker) name(incarnation model.Incarnation) string {
 	return ""
 }
 
-func (h *healthChecker) refs(incarnation model.Incarnation) []InstanceRef {
-	return h.refsOf([]model.Incarnation{incarnation})
-}
-
-func (h *healthChecker) refsOf(incarnations []model.Incarnation) []InstanceRef {
+func (h *healthChecker) refs(incarnations ...model.Incarnation) []InstanceRef {
 	var out []InstanceRef
 	for _, incarnation := range incarnations {
 		if i, ok := h.instance(incarnation); ok {
@@ -286,22 +272,10 @@ func (h *healthChecker) refsOf(incarnations []model.Incarnation) []InstanceRef {
 
 // refsExcept returns all instances that should be running, except the given ones.
 func (h *healthChecker) refsExcept(incarnation model.Incarnation, more ...model.Incarnation) []InstanceRef {
-	var incarnations []model.Incarnation
-	for _, i := range h.Instances {
-		if i.Desired == model.DesiredRunning {
-			incarnations = append(incarnations, i.Incarnation)
-		}
-	}
-	return h.refsOf(without(incarnations, append(more, incarnation)))
+	return h.refs(without(h.desiredRunning(), append(more, incarnation))...)
 }
 
 // without returns the elements of list that are not in exclude.
 func without[T comparable](list, exclude []T) []T {
-	var out []T
-	for _, v := range list {
-		if !slices.Contains(exclude, v) {
-			out = append(out, v)
-		}
-	}
-	return out
+	return slices.DeleteFunc(slices.Clone(list), func(v T) bool { return slices.Contains(exclude, v) })
 }

@@ -63,7 +63,7 @@ func (h *healthChecker) restartIsScheduled() bool {
 
 // leavingPrimary returns the primary if it must leave its host and its replacement has been placed.
 func (h *healthChecker) leavingPrimary() (*model.Instance, bool) {
-	if h.Leadership == nil || h.desiredRunning() <= h.Cluster.Spec.Instances {
+	if h.Leadership == nil || len(h.desiredRunning()) <= h.Cluster.Spec.Instances {
 		return nil, false
 	}
 	primary, ok := h.instance(h.Leadership.Primary)

@@ -47,7 +47,7 @@ func (h *healthChecker) checkSpec() {
 	h.checkPoolers()
 	h.checkVirtualIPs()
 	desired := h.Cluster.Spec.Durability
-	switch running := h.desiredRunning(); {
+	switch running := len(h.desiredRunning()); {
 	case l.Mode != desired.Mode && desired.Mode != "":
 		h.add(Problem{
 			Level:   LevelDegraded,

@@ -158,15 +158,7 @@ func (p InstanceRef) String() string { return p.Instance + " on host " + p.Host 
 
 // severity orders levels; higher is worse.
 func (l Level) severity() int {
-	switch l {
-	case LevelDown:
-		return 3
-	case LevelDegraded:
-		return 2
-	case LevelHealthy:
-		return 1
-	}
-	return 0
+	return slices.Index([]Level{LevelHealthy, LevelDegraded, LevelDown}, l)
 }
 
 // Worse reports whether l is more severe than other. The order is stopped, healthy, degraded, down.

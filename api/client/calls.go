@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -224,7 +225,7 @@ func (c *Client) FollowEvents(ctx context.Context, name string, after uint64, ha
 				return err
 			}
 		}
-		sleep(ctx, 300*time.Millisecond)
+		_ = clock.Sleep(ctx, 300*time.Millisecond)
 	}
 	return ctx.Err()
 }
@@ -247,16 +248,6 @@ func readEvents(stream io.Reader, last *model.Event, handle func(model.Event) er
 		*last = e
 	}
 	return nil
-}
-
-// sleep waits for d or until ctx is done.
-func sleep(ctx context.Context, d time.Duration) {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-	case <-timer.C:
-	}
 }
 
 // Settings lists the installation-wide settings.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/internal/clock"
 )
 
 const (
@@ -42,7 +43,7 @@ func (c *Client) WatchEndpoints(ctx context.Context, name string, handle func(ap
 			for ctx.Err() == nil {
 				c.streamEndpoints(ctx, base, name, update)
 				update(nil)
-				sleep(ctx, reconnectPause)
+				_ = clock.Sleep(ctx, reconnectPause)
 			}
 		})
 	}

@@ -13,37 +13,29 @@ func (c connection) parameters() []parameter {
 	case api.DriverJDBC:
 		return slices.Concat(c.selection("targetServerType", "preferSecondary"), c.tls(),
 			[]parameter{{"connectTimeout", c.connectTimeout()}, {"tcpKeepAlive", "true"}},
-			c.unnamedStatements("prepareThreshold", "0"))
+			c.ifTransactionPooling(parameter{"prepareThreshold", "0"}))
 	case api.DriverAsyncpg:
 		return slices.Concat(c.sessionAttrs(), c.tls())
 	case api.DriverNodePostgres: // without uselibpqcompat, it verifies the certificate under sslmode=require
 		return append(c.tls(), parameter{"uselibpqcompat", "true"})
 	case api.DriverPgx:
 		return slices.Concat(c.sessionAttrs(), c.tls(), connectTimeout,
-			c.unnamedStatements("default_query_exec_mode", "cache_describe"))
+			c.ifTransactionPooling(parameter{"default_query_exec_mode", "cache_describe"}))
 	case api.DriverPostgresJS:
 		return slices.Concat(c.sessionAttrs(), c.tls(), connectTimeout, []parameter{{"keep_alive", "2"}},
-			c.unnamedStatements("prepare", "false"), c.noPipelining())
+			c.ifTransactionPooling(parameter{"prepare", "false"}, parameter{"max_pipeline", "1"}))
 	}
 	return slices.Concat(c.sessionAttrs(), c.tls(), connectTimeout, c.libpqKeepalives())
 }
 
-// unnamedStatements returns the parameter that turns off a driver's named prepared statements, if they would fail.
-// PgBouncer supports them in transaction mode only from version 1.21, and Debian 12 has 1.18.
-func (c connection) unnamedStatements(key, value string) []parameter {
+// ifTransactionPooling returns the parameters that a driver needs only behind PgBouncer in transaction mode. They turn
+// off named prepared statements, which PgBouncer supports there only from version 1.21, while Debian 12 has 1.18.
+// Behind that version, the pipelined queries of postgres.js also hang or fail.
+func (c connection) ifTransactionPooling(list ...parameter) []parameter {
 	if !c.transactionPooling {
 		return nil
 	}
-	return []parameter{{key, value}}
-}
-
-// noPipelining makes postgres.js send one query at a time on each connection. Its pipelined queries hang or fail
-// behind PgBouncer 1.18 in transaction mode.
-func (c connection) noPipelining() []parameter {
-	if !c.transactionPooling {
-		return nil
-	}
-	return []parameter{{"max_pipeline", "1"}}
+	return list
 }
 
 // sessionAttrs asks for "primary" rather than "read-write", which postgres.js lets a standby satisfy and which
