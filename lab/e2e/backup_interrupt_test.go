@@ -26,6 +26,7 @@ func TestAbandonedBackupWork(t *testing.T) {
 	s.checkAbandonedBackups(repository)
 	s.checkAbandonedDumps(repository)
 	s.checkAbandonedDrills(repository)
+	s.checkListAfterCancel(repository)
 	waitHealthy(t, s.name, 0)
 	if n := countEvents(t, s.name, "backup.failed"); n != 0 {
 		t.Errorf("%d failures were recorded:\n%s", n, mustRun(t, "events", s.name))
@@ -96,6 +97,20 @@ func (s *backupStory) checkAbandonedBackups(repository string) {
 	mustRun(t, "operations", "wait", id)
 	s.waitIdle(s.name, 2)
 	s.awaitTidy(repository)
+}
+
+// checkListAfterCancel expires a backup as a job may just before it is canceled. The list must not promise it.
+func (s *backupStory) checkListAfterCancel(repository string) {
+	before, id := s.backups().Backups, s.startEndlessBackup()
+	records, _ := filepath.Glob(filepath.Join(repository, s.name, "*", "catalog", before[0].ID+"*"))
+	if len(records) != 1 || os.Remove(records[0]) != nil {
+		s.t.Fatalf("cannot remove %q", records)
+	}
+	mustRun(s.t, "operations", "cancel", id)
+	eventually(s.t, "the list follows the repository", func() (bool, string) {
+		now := s.backups().Backups
+		return slices.Equal(now, before[1:]), fmt.Sprint(now)
+	})
 }
 
 func (s *backupStory) checkAbandonedDumps(repository string) {

@@ -112,7 +112,8 @@ func Choose(backups []model.BaseBackup, h model.TimelineHistory, target model.Cl
 		oldest = &b
 	}
 	if oldest == nil {
-		return 0, model.Errorf(model.CodeRefused, "cluster %s has no usable backup", target.Cluster)
+		return 0, model.Errorf(model.CodeRefused, "cluster %s has no usable backup", target.Cluster).
+			WithHint("after a restore or upgrade, its first one takes a moment; see pgctl operations %s", target.Cluster)
 	}
 	return 0, model.Errorf(model.CodeRefused,
 		"the target precedes the recovery window of %s, which begins at %s (LSN %s)",

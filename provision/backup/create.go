@@ -2,6 +2,7 @@ package backup
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -49,7 +50,7 @@ func (j *job) create(ctx context.Context) (id string, err error) {
 	if err = errors.Join(r.receive(ctx), r.endStream()); err == nil {
 		r.Finished, r.Stored = time.Now().UTC(), j.repository.written.Load()
 		j.report(Update{Progress: "waiting for WAL to be archived", NeedsWAL: true})
-		err = j.awaitWAL(ctx, r.record)
+		err = cmp.Or(j.awaitWAL(ctx, r.record), ctx.Err())
 	}
 	if err != nil {
 		_ = j.repository.removeDir(r.dir()) // or the next expiry does

@@ -22,6 +22,7 @@ const (
 	ActionExpire  Action = "expire"
 	ActionDelete  Action = "delete"
 	ActionDump    Action = "dump" // creates a logical backup and expires old ones
+	ActionList    Action = "list" // reports the backups and dumps
 	ActionRestore Action = "restore"
 	ActionVerify  Action = "verify" // a restore drill
 	ActionCopy    Action = "copy"   // like a restore, from a running primary
@@ -130,6 +131,8 @@ func RunIn(ctx context.Context, dir string, request Request, report func(Update)
 		result.Backup, err = j.create(ctx)
 	case ActionDelete:
 		err = j.repository.remove(j.Backup)
+	case ActionList:
+		result.Dumps, err = j.repository.dumps()
 	case ActionExpire:
 		err = j.repository.expire(j.Policy, time.Now())
 	case ActionRestore, ActionVerify:

@@ -74,7 +74,42 @@ func (a *Agent) work(ctx context.Context, key service.Key) (time.Duration, error
 	if err != nil {
 		return 0, err
 	}
-	return 0, pg.RemoveWorkDir(ctx, control.ScratchDir)
+	if err := pg.RemoveWorkDir(ctx, control.ScratchDir); err != nil {
+		return 0, err
+	}
+	for _, op := range slices.Backward(state.Operations(key.Cluster)) {
+		if actions[op.Kind] != "" && op.Phase == model.OpCanceled && op.Instance == i.Name && op.Attempts > 0 {
+			return 0, t.relist(ctx, op)
+		}
+	}
+	return 0, nil
+}
+
+// relist reads the lists of backups again after an operation was canceled. It may have stored or expired some by then.
+func (t *attempt) relist(ctx context.Context, canceled model.Operation) error {
+	backups := t.cluster.BackupState()
+	if backups.Relisted >= canceled.ID || !t.cluster.Spec.Backup.Enabled() || !isRunning(&t.cluster) ||
+		isRestoring(t.Store.State(), &t.cluster) {
+		return nil
+	}
+	result, err := t.execute(ctx, backup.ActionList)
+	if err != nil {
+		return err
+	}
+	backups.Backups, backups.Dumps, backups.Relisted = nil, nil, canceled.ID
+	_, err = t.Store.Apply(ctx, raftstore.SetBackups{Cluster: t.cluster.Name, State: withLists(backups, result)})
+	return err
+}
+
+// withLists returns the backup state with the lists that a job has reported.
+func withLists(s model.BackupState, result backup.Update) model.BackupState {
+	if all := result.Catalog; all != nil {
+		s.Backups = all[max(0, len(all)-maxListed):]
+	}
+	if all := result.Dumps; all != nil {
+		s.Dumps = all[max(0, len(all)-maxListedDumps):]
+	}
+	return s
 }
 
 // locateData returns a cluster and its directory in the repository.
@@ -135,7 +170,7 @@ func (t *attempt) run(ctx context.Context) error {
 	before := t.observe()
 	working, stop := context.WithCancelCause(ctx)
 	service.Each([]func(){
-		func() { result, err = t.execute(working) },
+		func() { result, err = t.execute(working, actions[t.op.Kind]) },
 		func() { stop(t.publishProgress(working)) },
 	}, func(_ int, do func()) {
 		defer stop(nil)
@@ -218,11 +253,8 @@ func (t *attempt) publishProgress(ctx context.Context) error {
 func (t *attempt) finish(ctx context.Context, result backup.Update, failure error, interrupted bool) error {
 	for err := ctx.Err(); err == nil; err = clock.Sleep(ctx, pollInterval) {
 		op, backups, sameData := t.current()
-		if all := result.Catalog; all != nil && sameData {
-			backups.Backups = all[max(0, len(all)-maxListed):]
-		}
-		if all := result.Dumps; all != nil && sameData {
-			backups.Dumps = all[max(0, len(all)-maxListedDumps):]
+		if sameData {
+			backups = withLists(backups, result)
 		}
 		switch {
 		case !t.isMine(op):
@@ -256,13 +288,13 @@ func succeed(op model.Operation, result backup.Update) model.Operation {
 	}
 }
 
-func (t *attempt) execute(ctx context.Context) (backup.Update, error) {
+func (t *attempt) execute(ctx context.Context, action backup.Action) (backup.Update, error) {
 	pg, err := t.writeAccess(ctx, t.instance)
 	if err != nil {
 		return backup.Update{}, err
 	}
 	request := backup.Request{
-		Action: actions[t.op.Kind], Backup: t.op.Target, AccessFile: pg.RepositoryFile(), Bin: pg.Version.Bin,
+		Action: action, Backup: t.op.Target, AccessFile: pg.RepositoryFile(), Bin: pg.Version.Bin,
 		Path: t.path, Target: model.Clone{Cluster: t.cluster.Name}, Policy: t.cluster.Spec.Backup, Instance: t.instance.Name,
 	}
 	switch t.op.Kind {
