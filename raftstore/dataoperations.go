@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/pgctl/pgctl/model"
@@ -120,4 +121,17 @@ func (t *tx) withdrawMove(op model.Operation) error {
 	put := []model.Instance{*old, *added}
 	put[0].MoveTo, put[1].Desired = "", model.DesiredRemoved
 	return SetInstances{Cluster: op.Cluster, Put: put}.apply(t)
+}
+
+// discardCanceledCopy lets the host of a removed instance delete its data if that is the copy of a canceled move: the
+// instance has not changed since the cancellation, and has never been chosen as the primary.
+func (t *tx) discardCanceledCopy(i *model.Instance) {
+	op := lastOperation(t.txn, i.Cluster, model.OpMove)
+	l := find[model.Leadership](t, leadershipsTable, i.Cluster)
+	wasPrimary := func(r model.TimelineRecord) bool { return r.Primary == i.Incarnation }
+	if op.Phase == model.OpCanceled && op.Instance == i.Name && op.Revision == i.Revision &&
+		l != nil && !slices.ContainsFunc(l.History, wasPrimary) {
+		t.put(purgedTable, &Purged{Incarnation: i.Incarnation, Cluster: i.Cluster, At: t.at})
+		t.touch(ClustersTopic)
+	}
 }

@@ -57,6 +57,7 @@ func (c SetInstances) apply(t *tx) error {
 			return model.Errorf(model.CodeNotFound, "instance %s does not exist", name).At("remove")
 		}
 		t.drop(instancesTable, old)
+		t.discardCanceledCopy(old)
 		t.touch(HostTopic(old.Host))
 	}
 	for _, next := range c.Put {

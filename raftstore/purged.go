@@ -10,6 +10,7 @@ import (
 // Purged is a tombstone that allows hosts to remove a cluster's data. It names a PostgreSQL system identifier, so it
 // matches neither a later cluster of the same name nor one that is merely missing from the store, as after a restore.
 // A clone that was never initialized has no identifier, and leaves a tombstone for each incarnation instead.
+// So does the copy of a canceled move.
 type Purged struct {
 	SystemID    string            `json:"systemID"`
 	Incarnation model.Incarnation `json:"incarnation,omitempty"`

@@ -49,7 +49,7 @@ func (j *Janitor) removePurged(ctx context.Context, _ service.Key) (time.Duratio
 			continue
 		}
 		what := "the data of purged cluster "
-		if isDiscarded(j.Store.State(), dir, local) {
+		if _, exists := j.Store.State().Cluster(local.Cluster); exists {
 			what = "discarded data of "
 		}
 		if err := j.removeDir(ctx, dir, local); err != nil {
