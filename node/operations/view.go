@@ -1,6 +1,11 @@
 package operations
 
-import "github.com/pgctl/pgctl/model"
+import (
+	"strings"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/model"
+)
 
 // Halted returns the operation as canceled if its cluster is deleted, and as waiting if that is stopped. If neither
 // holds, halted is false.
@@ -20,13 +25,15 @@ func (v View) Run(format string, args ...any) model.Operation {
 // Copying returns the operation with the progress of an instance that is getting its data.
 func (v View) Copying(i model.Instance) model.Operation {
 	switch live := v.Status(i); {
+	case live.State == api.StateUnreachable:
+		return v.Operation.Await(model.WaitCluster, "waits for host %s, which is unreachable", i.Host)
 	case live.Copied > 0:
 		op := v.Run("copying the data to %s on %s", i.Name, i.Host)
 		op.Progress = model.Progress{Done: live.Copied, Total: live.ToCopy}
 		return op
 	case live.LastError != "":
 		return v.Operation.Await(model.WaitCluster, "will be retried, because %s has failed: %s", i.Name, live.LastError)
-	case live.Activity != "":
+	case live.Activity != "" && !strings.HasPrefix(live.Activity, "initdb"): // the agent's name for a restore, too
 		return v.Run("%s: %.200s", i.Name, live.Activity)
 	}
 	return v.Run("starting %s on %s", i.Name, i.Host)

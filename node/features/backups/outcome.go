@@ -39,7 +39,7 @@ func interrupt(op model.Operation, reason string) model.Operation {
 	if op.Attempts >= maxAttempts {
 		return op.Fail(model.Errorf(model.CodeUnavailable, "it was interrupted %d times: %s", op.Attempts, reason))
 	}
-	op.Phase, op.Instance, op.Progress = model.OpPending, "", model.Progress{}
+	op.Phase, op.Instance, op.Progress, op.Wait = model.OpPending, "", model.Progress{}, nil
 	op.Step = "was interrupted and will be repeated: " + reason
 	return op
 }

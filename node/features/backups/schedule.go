@@ -69,7 +69,7 @@ func (s Scheduler) newStep(key service.Key) service.Step {
 		case op.Kind == "":
 		case op.ID == 0:
 			_, err = operations.Start(ctx, s.Store, op)
-		case stored.Instance != "" && op.Phase != model.OpCanceled:
+		case stored.Instance != "" && (op.Instance == "" || op.Phase == model.OpFailed):
 			err = record(ctx, s.Store, "", op, c.BackupState())
 		default:
 			err = operations.Update(ctx, s.Store, op)
@@ -97,9 +97,11 @@ func (v view) decide() (op model.Operation, again time.Duration) {
 		return v.decideStart()
 	}
 	op = own[0] // the others wait for it
-	heard := slices.ContainsFunc(v.live, func(l api.LiveStatus) bool {
-		return l.Instance == op.Instance && l.AgeMs < abandonAfter.Milliseconds()
-	})
+	silentFor := func(d time.Duration) bool {
+		return v.observing > d && !slices.ContainsFunc(v.live, func(l api.LiveStatus) bool {
+			return l.Instance == op.Instance && l.AgeMs < d.Milliseconds()
+		})
+	}
 	switch {
 	case op.Queued():
 	case !v.cluster.Spec.Backup.Enabled():
@@ -111,8 +113,10 @@ func (v view) decide() (op model.Operation, again time.Duration) {
 			op.Step = cmp.Or(op.Step, "waiting for a primary")
 		}
 		return op, pollInterval
-	case !heard && v.observing > abandonAfter:
+	case silentFor(abandonAfter):
 		return interrupt(op, op.Instance+" is unreachable"), pollInterval
+	case silentFor(abandonAfter / 6):
+		return op.Await(model.WaitCluster, "waits for %s, which is unreachable", op.Instance), pollInterval
 	}
 	return model.Operation{}, pollInterval
 }
