@@ -10,6 +10,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -40,7 +41,7 @@ func moveInstance(ctx context.Context, s *session, args []string) error {
 	case s.Bool("cancel") && (s.String("to") != "" || s.Bool("dry-run")):
 		return usageError("--cancel cannot be combined with --to or --dry-run")
 	case s.Bool("cancel"):
-		return s.printChanged(s.api.CancelMove(ctx, cluster, args[0]))
+		return s.cancelMove(ctx, cluster, args[0])
 	case s.String("to") == "":
 		return usageError("no host specified").At("to").WithHint("use --to HOST; pgctl hosts shows which have room")
 	}
@@ -81,4 +82,17 @@ func printMove(w io.Writer, m api.InstanceMove) {
 	for _, warning := range m.Warnings {
 		fmt.Fprintln(w, "warning:", warning)
 	}
+}
+
+func (s *session) cancelMove(ctx context.Context, cluster, instance string) error {
+	list, err := s.api.Operations(ctx, cluster, client.ReadOptions{Consistent: true})
+	if err != nil {
+		return err
+	}
+	for _, op := range list.Operations {
+		if op.Kind == model.OpMove && op.Active() && op.Target == instance {
+			return s.cancelOperation(ctx, op.ID)
+		}
+	}
+	return model.Errorf(model.CodeNotFound, "cluster %s has no instance %q that is moving", cluster, instance)
 }

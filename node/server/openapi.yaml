@@ -579,28 +579,6 @@ paths:
         "429": {$ref: '#/components/responses/TooMany'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Error'}
-    delete:
-      operationId: cancelMove
-      summary: Cancel the move of an instance
-      security: [{certificate: [operator]}, {token: [operator]}]
-      parameters:
-        - {name: name, in: path, required: true, schema: {type: string}}
-        - {name: instance, in: query, required: true, schema: {type: string}}
-      responses:
-        "200":
-          description: OK
-          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
-          content:
-            application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
-        "400": {$ref: '#/components/responses/Invalid'}
-        "401": {$ref: '#/components/responses/Unauthorized'}
-        "403": {$ref: '#/components/responses/Forbidden'}
-        "404": {$ref: '#/components/responses/NotFound'}
-        "409": {$ref: '#/components/responses/Conflict'}
-        "422": {$ref: '#/components/responses/Refused'}
-        "429": {$ref: '#/components/responses/TooMany'}
-        "503": {$ref: '#/components/responses/Unavailable'}
-        default: {$ref: '#/components/responses/Error'}
   /clusters/{name}/restore:
     post:
       operationId: restoreCluster

@@ -53,23 +53,16 @@ type Deps struct {
 
 // Routes returns the routes for the room on hosts and for moves.
 func Routes(d Deps) []server.Route {
-	const move = "/clusters/{name}/move"
 	return []server.Route{
 		{Method: "GET", Path: "/capacity", Role: model.Viewer, Handler: server.WithView(d.listRooms), Doc: server.Doc{
 			ID: "listRooms", Summary: "List the hosts' total and free resources", Blocking: true, Response: api.Rooms{},
 		}},
 		{
-			Method: "POST", Path: move, Role: model.Operator, Scope: server.ScopeCluster, Handler: server.WithBody(d.startMove),
+			Method: "POST", Path: "/clusters/{name}/move", Role: model.Operator, Scope: server.ScopeCluster,
+			Handler: server.WithBody(d.startMove),
 			Doc: server.Doc{
 				ID: "moveInstance", Summary: "Plan or start the move of an instance to another host", Request: api.MoveRequest{},
 				Response: api.InstanceMove{},
-			},
-		},
-		{
-			Method: "DELETE", Path: move, Role: model.Operator, Scope: server.ScopeCluster, Handler: d.cancelMove,
-			Doc: server.Doc{
-				ID: "cancelMove", Summary: "Cancel the move of an instance", Response: api.ChangeResult{},
-				Params: []string{"instance: required"},
 			},
 		},
 	}

@@ -58,8 +58,11 @@ func (d Deps) startMove(w http.ResponseWriter, r *http.Request, request api.Move
 		op, err := operations.Start(r.Context(), d.Store,
 			model.Operation{Cluster: c.Name, Kind: model.OpMove, Target: old.Name, Instance: added.Name},
 			raftstore.SetInstances{Cluster: c.Name, Put: []model.Instance{old, added}},
-			moveEvent(old, "instance.moving", fmt.Sprintf("%s is moving from %s to %s, where %s will replace it",
-				old.Name, old.Host, added.Host, added.Name)))
+			raftstore.RecordEvents{Events: []model.Event{{
+				Severity: model.SeverityInfo, Cluster: c.Name, Instance: old.Name, Host: old.Host, Kind: "instance.moving",
+				Message: fmt.Sprintf("%s is moving from %s to %s, where %s will replace it",
+					old.Name, old.Host, added.Host, added.Name),
+			}}})
 		if err != nil {
 			return err
 		}
@@ -68,12 +71,6 @@ func (d Deps) startMove(w http.ResponseWriter, r *http.Request, request api.Move
 		out.Operation = op.ID
 	}
 	return server.WriteJSON(w, out.Meta, out)
-}
-
-func moveEvent(old model.Instance, kind, message string) raftstore.Command {
-	return raftstore.RecordEvents{Events: []model.Event{{
-		Severity: model.SeverityInfo, Cluster: old.Cluster, Instance: old.Name, Host: old.Host, Kind: kind, Message: message,
-	}}}
 }
 
 // TrackMove follows a move until the old instance, the operation's Target, is gone and its replacement runs.
@@ -149,26 +146,4 @@ func moveWarnings(state *raftstore.State, c *model.Cluster, old, added model.Ins
 			c.Name, from.DataCenter, to.DataCenter))
 	}
 	return warnings
-}
-
-// cancelMove keeps the old instance and has the controller remove its copy.
-func (d Deps) cancelMove(w http.ResponseWriter, r *http.Request) error {
-	state, name, instance := d.Store.State(), r.PathValue("name"), r.URL.Query().Get("instance")
-	old, _ := state.Instance(instance)
-	op := state.LastOperation(name, model.OpMove)
-	if !op.Active() || op.Target != instance {
-		return model.Errorf(model.CodeNotFound, "cluster %.80s has no instance %.80q that is moving", name, instance).
-			At("instance")
-	}
-	if _, err := CancelMove(state, op); err != nil {
-		return err
-	}
-	message := fmt.Sprintf("the move of %s is canceled; %s will be removed", old.Name, op.Instance)
-	index, err := server.Commit(r.Context(), d.Store,
-		raftstore.CancelOperation{ID: op.ID, Reason: "canceled by " + server.CallerFrom(r.Context()).Name},
-		moveEvent(old, "instance.move_canceled", message))
-	if err != nil {
-		return err
-	}
-	return server.WriteChanged(w, index, message)
 }

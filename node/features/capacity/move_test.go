@@ -10,6 +10,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/apitest"
 	"github.com/pgctl/pgctl/node/features/capacity"
+	"github.com/pgctl/pgctl/node/operations"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -42,6 +43,8 @@ func newAPI(t *testing.T) (http.Handler, *raftstore.Store) {
 		Store: store, HeartbeatAges: func() map[string]time.Duration { return nil },
 		NewIncarnation: func() model.Incarnation { return "cccccccc" },
 	})
+	kinds := operations.Kinds{model.OpMove: {Cancel: capacity.CancelMove}}
+	options.Routes = append(options.Routes, operations.Routes(store, kinds)...)
 	return server.New(options), store
 }
 
@@ -62,8 +65,7 @@ func TestMoveAndCancel(t *testing.T) {
 		{"POST", move, `{"instance":"shop-0","to":"db3"}`, 200, `"replacement":"shop-2"`, moving},
 		{"POST", move, `{"instance":"shop-1","to":"db4"}`, 409, "during operation 1 (move)", moving},
 		{"GET", rooms, "", 200, `"reserved":2147483648,"left":6442450944},"pools":[]},{"name":"db4"`, moving},
-		{"DELETE", move + "?instance=shop-1", "", 404, "that is moving", moving},
-		{"DELETE", move + "?instance=shop-0", "", 200, "shop-2 will be removed", idle + " shop-2>:removed"},
+		{"POST", "/v1/operations/1/cancel", "", 200, `"phase":"canceled"`, idle + " shop-2>:removed"},
 		{"POST", move, `{"instance":"shop-0","to":"db3"}`, 409, "adding or removing", idle + " shop-2>:removed"},
 	} {
 		w := apitest.Do(h, step.method, step.path, step.body)

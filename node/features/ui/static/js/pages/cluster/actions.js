@@ -169,7 +169,12 @@ function move({ cluster, instances }, values, set) {
     return {
       title: `Cancel the move of ${values.moving.name}`, label: "Cancel the move",
       body: h("p", `It stays on ${values.moving.host}, and its copy on ${values.moving.moveTo} is removed.`),
-      run: async (send) => (await send("DELETE", "/move", { query: { instance: values.moving.name } })).message,
+      run: async () => {
+        const { operations } = await request("GET", "/operations", { query: { cluster: cluster.name } });
+        const op = operations.findLast(({ kind, target }) => kind === "move" && target === values.moving.name);
+        await request("POST", `/operations/${op.id}/cancel`);
+        return `the move of ${op.target} is canceled; ${op.instance} will be removed`;
+      },
     };
   }
   if (values.plan) return confirmMove(title, values.plan);
