@@ -41,3 +41,11 @@ func editDistance(a, b string) int {
 	}
 	return rows[len(a)][len(b)]
 }
+
+// Suggest replaces the hint if one of candidates resembles the unknown name. It returns e.
+func (e *Error) Suggest(name string, candidates []string) *Error {
+	if near := Nearest(name, candidates); near != "" {
+		return e.WithHint("did you mean %s?", near)
+	}
+	return e
+}

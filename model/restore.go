@@ -1,7 +1,9 @@
 package model
 
 import (
+	"fmt"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -69,4 +71,13 @@ func (c *Cluster) FirstEpoch() Epoch {
 		last = max(last, g.Leadership.Epoch)
 	}
 	return last + 1
+}
+
+// ReplacedDirs lists where the hosts keep replaced incarnations, relative to their data_dir or storage pool.
+func ReplacedDirs(instances []Instance) string {
+	var dirs []string
+	for _, i := range instances {
+		dirs = append(dirs, fmt.Sprintf("instances/%s/%s%s on %s", i.Name, i.Incarnation, ReplacedSuffix, i.Host))
+	}
+	return strings.Join(dirs, ", ")
 }

@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/pgctl/pgctl/model"
@@ -25,6 +26,12 @@ var eventsTable = newTable("events",
 // RecordEvents appends to the event log. The store sets Index and Seq, and At if it is zero.
 type RecordEvents struct {
 	Events []model.Event `json:"events"`
+}
+
+// Eventf returns the command that records one event about a cluster, or about the installation if cluster is empty.
+func Eventf(cluster string, severity model.Severity, kind, format string, args ...any) Command {
+	e := model.Event{Severity: severity, Cluster: cluster, Kind: kind, Message: fmt.Sprintf(format, args...)}
+	return RecordEvents{[]model.Event{e}}
 }
 
 func (c RecordEvents) check() error {

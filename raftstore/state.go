@@ -87,6 +87,17 @@ func (s *State) Instances(cluster string) iter.Seq[model.Instance] {
 	return values(rows[model.Instance](s.txn, instancesTable, "id_prefix", cluster+"\x00"))
 }
 
+// Primary returns the instance that the cluster's Leadership names as its primary, whether or not it is running.
+func (s *State) Primary(cluster string) (model.Instance, bool) {
+	l, _ := s.Leadership(cluster)
+	for i := range s.Instances(cluster) {
+		if i.Incarnation == l.Primary {
+			return i, true
+		}
+	}
+	return model.Instance{}, false
+}
+
 // InstancesOf returns the instances assigned to a host, ordered by cluster and name.
 func (s *State) InstancesOf(host string) iter.Seq[model.Instance] {
 	return values(slices.Values(s.byHost[host]))

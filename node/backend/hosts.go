@@ -58,11 +58,7 @@ func requestedHost(r *http.Request) (*model.Host, error) {
 	for host := range view.State.Hosts() {
 		names = append(names, host.Name)
 	}
-	e := model.Errorf(model.CodeNotFound, "there is no host %q", name)
-	if near := model.Nearest(name, names); near != "" {
-		_ = e.WithHint("did you mean %s?", near)
-	}
-	return nil, e
+	return nil, model.Errorf(model.CodeNotFound, "there is no host %q", name).Suggest(name, names)
 }
 
 func (h *handlers) drain(w http.ResponseWriter, r *http.Request) error {

@@ -145,11 +145,7 @@ func checkInstance(state *raftstore.State, cluster, name, field string) error {
 	if name == "" || slices.Contains(all, name) {
 		return nil
 	}
-	e := model.Errorf(model.CodeNotFound, "cluster %s has no instance %q", cluster, name).At(field)
-	if near := model.Nearest(name, all); near != "" {
-		_ = e.WithHint("did you mean %s?", near)
-	}
-	return e
+	return model.Errorf(model.CodeNotFound, "cluster %s has no instance %q", cluster, name).At(field).Suggest(name, all)
 }
 
 // view sends the input of the failover controller's latest decision, for debugging.

@@ -52,12 +52,9 @@ func (h *handlers) passwordOf(ctx context.Context, cluster, user string) (string
 		return "", err
 	}
 	if delete(byRole, pgconfig.PasswordsIndex); byRole[user] == "" {
-		e := model.Errorf(model.CodeNotFound, "cluster %s has no role %q with a managed password", cluster, user)
-		e = e.WithHint("add `%s: []` to spec.users, or `%[1]s: [superuser]` for a superuser, and apply the manifest", user)
-		if suggestion := model.Nearest(user, slices.Sorted(maps.Keys(byRole))); suggestion != "" {
-			e = e.WithHint("did you mean %s?", suggestion)
-		}
-		return "", e
+		return "", model.Errorf(model.CodeNotFound, "cluster %s has no role %q with a managed password", cluster, user).
+			WithHint("add `%s: []` to spec.users, or `%[1]s: [superuser]` for a superuser, and apply the manifest", user).
+			Suggest(user, slices.Sorted(maps.Keys(byRole)))
 	}
 	return byRole[user], nil
 }

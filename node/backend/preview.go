@@ -27,7 +27,7 @@ func (v *ParameterValidator) preview(
 		maps.Equal(current.Spec.Parameters, wanted.Spec.Parameters) {
 		return result
 	}
-	primary, _ := primaryOf(state, current.Name)
+	primary, _ := state.Primary(current.Name)
 	host, ok := state.Host(primary.Host)
 	if !ok {
 		return result
@@ -45,23 +45,13 @@ func (v *ParameterValidator) preview(
 func (v *ParameterValidator) servePreview(ctx context.Context, _ string, r previewRequest) (control.Preview, error) {
 	state := v.Store.State()
 	cluster, exists := state.Cluster(r.Cluster)
-	primary, ok := primaryOf(state, r.Cluster)
+	primary, ok := state.Primary(r.Cluster)
 	if !exists || !ok {
 		return control.Preview{}, model.Errorf(model.CodeNotFound, "cluster %s has no primary", r.Cluster)
 	}
 	ctx, cancel := context.WithTimeout(ctx, previewTimeout)
 	defer cancel()
 	return v.Preview(ctx, primary, cluster, r.Parameters)
-}
-
-func primaryOf(state *raftstore.State, cluster string) (model.Instance, bool) {
-	l, _ := state.Leadership(cluster)
-	for i := range state.Instances(cluster) {
-		if i.Incarnation == l.Primary {
-			return i, true
-		}
-	}
-	return model.Instance{}, false
 }
 
 type initdbRequest struct {

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pgctl/pgctl/internal/backoff"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/service"
@@ -150,7 +151,7 @@ func (j *backgroundJob) recordResult(ctx context.Context, err error) {
 	if j.failures++; err == nil {
 		j.failures = 0
 	} else {
-		delay = max(delay, service.Backoff(j.failures, max(delay, minBackoff), maxBackoff))
+		delay = max(delay, backoff.Delay(j.failures, max(delay, minBackoff), maxBackoff))
 	}
 	j.nextRun = j.now() + delay
 	failures := j.failures

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pgctl/pgctl/internal/backoff"
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/service"
@@ -95,7 +96,7 @@ func (r *Registrar) register(ctx context.Context, _ service.Key) (time.Duration,
 	}
 	// Back off after a success too, and despite the change that it causes: the local state may not show it yet.
 	r.writes++
-	return time.Millisecond, clock.Sleep(ctx, service.Backoff(r.writes, minRegisterBackoff, maxRegisterBackoff))
+	return time.Millisecond, clock.Sleep(ctx, backoff.Delay(r.writes, minRegisterBackoff, maxRegisterBackoff))
 }
 
 // staticRecord returns the part of the host record that does not change while the daemon runs.

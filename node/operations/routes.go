@@ -99,10 +99,7 @@ func (h handlers) cancel(w http.ResponseWriter, r *http.Request) error {
 	// It comes first, because the other commands may end the operation in their own words.
 	index, err := server.Commit(r.Context(), h.store, append([]raftstore.Command{
 		raftstore.CancelOperation{ID: op.ID, Reason: "canceled by " + caller},
-		raftstore.RecordEvents{Events: []model.Event{{
-			Severity: model.SeverityInfo, Cluster: op.Cluster, Kind: "operation.canceled",
-			Message: op.String() + " was canceled by " + caller,
-		}}},
+		raftstore.Eventf(op.Cluster, model.SeverityInfo, "operation.canceled", "%s was canceled by %s", op, caller),
 	}, commands...)...)
 	if err != nil {
 		return err

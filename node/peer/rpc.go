@@ -11,6 +11,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"strconv"
 	"strings"
 	"time"
 
@@ -200,3 +201,9 @@ func (c *Client) Transport() http.RoundTripper { return c.http.Transport }
 
 // Close closes idle connections. The client remains usable.
 func (c *Client) Close() { c.http.CloseIdleConnections() }
+
+// Reachable reports whether a TCP port accepts a connection. That shows a service to be up while its daemon is not.
+func Reachable(ctx context.Context, host string, port int, timeout time.Duration) bool {
+	conn, err := (&net.Dialer{Timeout: timeout}).DialContext(ctx, "tcp", net.JoinHostPort(host, strconv.Itoa(port)))
+	return err == nil && conn.Close() == nil
+}

@@ -176,9 +176,7 @@ func (r *Rotator) commit(ctx context.Context, s step, now time.Time) (err error)
 	}
 	commands := []raftstore.Command{raftstore.PutSecrets{Secrets: []model.Secret{s.row}, IfUnchanged: true}}
 	if s.message != "" {
-		commands = append(commands, raftstore.RecordEvents{Events: []model.Event{{
-			Severity: model.SeverityInfo, Cluster: s.row.Cluster, Kind: "password.rotated", Message: s.message,
-		}}})
+		commands = append(commands, raftstore.Eventf(s.row.Cluster, model.SeverityInfo, "password.rotated", "%s", s.message))
 	}
 	_, err = r.Store.Apply(ctx, commands...)
 	return err

@@ -83,10 +83,7 @@ func (v View) NotFound(name string) error {
 	for c := range v.Clusters() {
 		names = append(names, c.Name)
 	}
-	if near := model.Nearest(name, names); near != "" {
-		return e.WithHint("did you mean %s?", near)
-	}
-	return e.WithHint("pgctl list shows all clusters")
+	return e.WithHint("pgctl list shows all clusters").Suggest(name, names)
 }
 
 // CurrentView returns a snapshot for the request in ctx. A consistent one includes everything committed before the

@@ -268,7 +268,7 @@ func (l *loop) reconcile(ctx context.Context, key Key) (e model.Event) {
 	default:
 		l.count(l.Name, 1, 1, 0)
 		s.failures++
-		again = Backoff(s.failures, firstRetry, cmp.Or(l.MaxBackoff, maxBackoff))
+		again = backoff.Delay(s.failures, firstRetry, cmp.Or(l.MaxBackoff, maxBackoff))
 		if s.failures > 1 || model.CodeOf(err) != model.CodeConflict { // a lost race is routine
 			l.Log.Warn(subject+" failed; will retry", "cluster", key.Cluster, "instance", key.Instance, "error", err)
 		}
@@ -296,9 +296,4 @@ func (l *loop) call(ctx context.Context, key Key, s *keyState) (again time.Durat
 		s.step = l.New(key)
 	}
 	return s.step(ctx)
-}
-
-// Backoff is [backoff.Delay], for work that retries on a schedule of its own.
-func Backoff(failures int, first, limit time.Duration) time.Duration {
-	return backoff.Delay(failures, first, limit)
 }

@@ -14,6 +14,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pgctl/pgctl/internal/backoff"
 	"github.com/pgctl/pgctl/internal/clock"
 )
 
@@ -81,7 +82,7 @@ func (s Service) supervise(ctx context.Context, log *slog.Logger) error {
 		if time.Since(started) > maxBackoff {
 			failures = 1
 		}
-		delay := Backoff(failures, minBackoff, maxBackoff)
+		delay := backoff.Delay(failures, minBackoff, maxBackoff)
 		log.Error("service failed; will restart", "service", s.Name, "error", err, "delay", delay)
 		if clock.Sleep(ctx, delay) != nil {
 			return nil

@@ -2,8 +2,6 @@ package dns
 
 import (
 	"context"
-	"net"
-	"strconv"
 	"sync"
 	"time"
 
@@ -93,10 +91,5 @@ func (c *Confirmer) check(ctx context.Context, primary model.Instance) bool {
 	if err := c.Peers.Call(callCtx, host.API, methodServesWrites, primary.Name, &serves); err == nil {
 		return serves
 	}
-	dialer := net.Dialer{Timeout: dialTimeout}
-	conn, err := dialer.DialContext(ctx, "tcp", net.JoinHostPort(host.Address, strconv.Itoa(cluster.Port)))
-	if err == nil {
-		_ = conn.Close()
-	}
-	return err == nil
+	return peer.Reachable(ctx, host.Address, cluster.Port, dialTimeout)
 }

@@ -4,10 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"net/netip"
 	"slices"
-	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -15,6 +13,7 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
+	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -117,7 +116,8 @@ func (a *Allocator) assign(ctx context.Context, key service.Key) (time.Duration,
 			continue
 		}
 		host, confirm := v.holder(ip)
-		if host == ip.Host || confirm && reachable(ctx, v.hosts[ip.Host].Address, v.cluster.PortOf(ip.Service)) {
+		if host == ip.Host ||
+			confirm && peer.Reachable(ctx, v.hosts[ip.Host].Address, v.cluster.PortOf(ip.Service), dialTimeout) {
 			continue
 		}
 		next[n].Host = host
@@ -131,11 +131,6 @@ func (a *Allocator) assign(ctx context.Context, key service.Key) (time.Duration,
 	}
 	err := a.commit(ctx, v, next, v.cluster.VirtualIPError, events)
 	return service.Aligned(assignInterval), err
-}
-
-func reachable(ctx context.Context, host string, port int) bool {
-	conn, err := (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, "tcp", net.JoinHostPort(host, strconv.Itoa(port)))
-	return err == nil && conn.Close() == nil
 }
 
 func event(v *view, severity model.Severity, kind, format string, args ...any) model.Event {

@@ -1,10 +1,8 @@
 package backups
 
 import (
-	"fmt"
 	"net/http"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/pgctl/pgctl/api"
@@ -34,18 +32,12 @@ func (h handlers) restore(w http.ResponseWriter, r *http.Request, request api.Re
 		set.Expect = request.Revision
 	}
 	op, err := operations.Start(r.Context(), h.store, model.Operation{Cluster: c.Name, Kind: model.OpRestore}, set,
-		event(c.Name, model.SeverityWarning, "restore.requested", "requested to %s", plan.Summary))
+		raftstore.Eventf(c.Name, model.SeverityWarning, "restore.requested", "requested to %s", plan.Summary))
 	if err != nil {
 		return err
 	}
 	plan.Index, plan.Revision, plan.Operation = op.Index, op.Index, op.ID
 	return server.WriteJSON(w, plan.Meta, plan)
-}
-
-func event(cluster string, severity model.Severity, kind, format string, args ...any) raftstore.Command {
-	return raftstore.RecordEvents{Events: []model.Event{{
-		Severity: severity, Cluster: cluster, Kind: kind, Message: fmt.Sprintf(format, args...),
-	}}}
 }
 
 // planRestore returns the cluster's next pending restore, which is nil if the request cancels one.
@@ -120,20 +112,11 @@ func planUndo(state *raftstore.State, c *model.Cluster) (api.RestorePlan, error)
 	if !isRestoring(state, c) {
 		plan.Steps = append(plan.Steps, describeKeeping(state, c.Name))
 	}
-	plan.Steps = append(plan.Steps, "start the instances from "+describeDirs(last.Instances))
+	plan.Steps = append(plan.Steps, "start the instances from "+model.ReplacedDirs(last.Instances))
 	return plan, nil
 }
 
 func describeKeeping(state *raftstore.State, cluster string) string {
-	return "keep the current data in " + describeDirs(slices.Collect(state.Instances(cluster))) +
+	return "keep the current data in " + model.ReplacedDirs(slices.Collect(state.Instances(cluster))) +
 		"; pgctl restore " + cluster + " --undo returns to it"
-}
-
-// describeDirs lists where the hosts keep replaced incarnations, relative to their data_dir or storage pool.
-func describeDirs(instances []model.Instance) string {
-	var dirs []string
-	for _, i := range instances {
-		dirs = append(dirs, fmt.Sprintf("instances/%s/%s%s on %s", i.Name, i.Incarnation, model.ReplacedSuffix, i.Host))
-	}
-	return strings.Join(dirs, ", ")
 }

@@ -33,21 +33,16 @@ func (a *Agent) copyJob(ctx context.Context, c model.Cluster, pg *control.Instan
 		return control.Restore{}, model.Errorf(model.CodeNotFound, "cluster %s has been deleted or replaced",
 			c.Origin.Clone.Cluster)
 	}
-	l, _ := state.Leadership(source.Name)
-	var primary model.Host
-	for i := range state.Instances(source.Name) {
-		if i.Incarnation == l.Primary && i.Desired != model.DesiredStopped {
-			primary, _ = state.Host(i.Host)
-		}
-	}
-	if primary.Address == "" {
+	primary, _ := state.Primary(source.Name)
+	host, _ := state.Host(primary.Host)
+	if host.Address == "" || primary.Desired == model.DesiredStopped {
 		return control.Restore{}, model.Errorf(model.CodeUnavailable, "cluster %s has no primary", source.Name)
 	}
 	passwords, err := a.Passwords(ctx, source.Name)
 	if err != nil {
 		return control.Restore{}, err
 	}
-	from := pg.Upstream(primary.Address, source.Port, "pgctl-copy")
+	from := pg.Upstream(host.Address, source.Port, "pgctl-copy")
 	from.Passfile, from.Bulk = pg.OriginFile(), true
 	request, err := json.Marshal(backup.Request{
 		Action: backup.ActionCopy, Conninfo: config.GoConninfo(from), LibpqConninfo: config.Conninfo(from),

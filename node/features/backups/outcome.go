@@ -6,10 +6,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pgctl/pgctl/internal/backoff"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/operations"
 	"github.com/pgctl/pgctl/node/server"
-	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/provision/backup"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -76,7 +76,7 @@ func withOutcome(s model.BackupState, op model.Operation, now time.Time) model.B
 		}
 	case model.OpFailed:
 		next.Error, next.Failures = fmt.Sprintf("%.1000s", model.Message(op.Error)), last.Failures+1
-		next.Retry = now.Add(service.Backoff(next.Failures, firstRetry, lastRetry))
+		next.Retry = now.Add(backoff.Delay(next.Failures, firstRetry, lastRetry))
 	case model.OpCanceled: // it says nothing about the backups, but the schedule must not start it again at once
 		next = last
 		if next.Finished = now; last.Finished.IsZero() || !last.Retry.IsZero() {

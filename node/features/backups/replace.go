@@ -84,7 +84,7 @@ func (r *Replacer) advance(ctx context.Context, key service.Key, waited time.Dur
 		_, err = r.Store.Apply(ctx, set)
 	} else if refusal != "" {
 		failure := model.Errorf(model.CodeConflict, "%s", refusal).WithHint("nothing was changed")
-		err = operations.Update(ctx, r.Store, op.Fail(failure), set, event(c.Name, model.SeverityError,
+		err = operations.Update(ctx, r.Store, op.Fail(failure), set, raftstore.Eventf(c.Name, model.SeverityError,
 			"restore.canceled", "the restore was canceled, and nothing has changed: %s", refusal))
 	}
 	return err
@@ -173,12 +173,12 @@ func (r *Replacer) replace(ctx context.Context, state *raftstore.State, c *model
 	}
 	message := "the restore was given up"
 	if c.Restore.Origin == nil && c.VersionOf(c.Replaced[len(c.Replaced)-1]) != c.Spec.Version {
-		message = "the upgrade is being rolled back; the newer data is kept in " + describeDirs(instances)
+		message = "the upgrade is being rolled back; the newer data is kept in " + model.ReplacedDirs(instances)
 	} else if l.SystemID != "" {
-		message = "the previous data is kept in " + describeDirs(instances) +
+		message = "the previous data is kept in " + model.ReplacedDirs(instances) +
 			"; pgctl restore " + c.Name + " --undo returns to it"
 	}
-	_, err := r.Store.Apply(ctx, swap, event(c.Name, model.SeverityWarning, "restore.replaced", "%s", message))
+	_, err := r.Store.Apply(ctx, swap, raftstore.Eventf(c.Name, model.SeverityWarning, "restore.replaced", "%s", message))
 	return err
 }
 

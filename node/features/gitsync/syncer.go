@@ -9,7 +9,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"fmt"
 	"net/http"
 	"slices"
 	"sync"
@@ -20,6 +19,7 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
+	"github.com/pgctl/pgctl/internal/backoff"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/features/gitsync/fetch"
 	"github.com/pgctl/pgctl/node/secrets"
@@ -76,7 +76,7 @@ func (s *Syncer) Controller() service.Controller {
 				err := s.check(ctx, key.Name, p, writes)
 				p.trim(maxCached / max(1, len(sources(s.Store.State()))))
 				interval, _ := api.ParseDuration(source.Config.Interval, "interval") // validated when it was stored
-				return max(minInterval, interval, service.Backoff(p.failures+1, interval, maxBackoff)), err
+				return max(minInterval, interval, backoff.Delay(p.failures+1, interval, maxBackoff)), err
 			}
 		},
 	}
@@ -235,16 +235,12 @@ func (s *Syncer) save(ctx context.Context, sync model.GitSync, status model.GitS
 	commands := []raftstore.Command{raftstore.SetGitStatus{Name: name, Status: status}}
 	failed := status.State == model.GitFailed
 	if status.State != model.GitPending && failed != (sync.Status.State == model.GitFailed) {
-		event := model.Event{
-			Severity: model.SeverityInfo, Kind: "sync.recovered", Message: "git source " + name + " has recovered",
-		}
+		event := raftstore.Eventf("", model.SeverityInfo, "sync.recovered", "git source %s has recovered", name)
 		if failed {
-			event = model.Event{
-				Severity: model.SeverityWarning, Kind: "sync.failed",
-				Message: fmt.Sprintf("git source %s has errors; see pgctl sync status %s", name, name),
-			}
+			event = raftstore.Eventf("", model.SeverityWarning, "sync.failed",
+				"git source %s has errors; see pgctl sync status %[1]s", name)
 		}
-		commands = append(commands, raftstore.RecordEvents{Events: []model.Event{event}})
+		commands = append(commands, event)
 	}
 	_, err := server.Commit(ctx, s.Store, commands...)
 	return err

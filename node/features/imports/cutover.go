@@ -59,9 +59,8 @@ func (h handlers) cutOver(w http.ResponseWriter, r *http.Request, request api.Cu
 	if obstacle != nil {
 		return obstacle
 	}
-	index, err := server.Commit(r.Context(), h.store, p.command, raftstore.RecordEvents{Events: []model.Event{{
-		Severity: model.SeverityInfo, Cluster: c.Name, Kind: "standby.cutover", Message: p.message,
-	}}})
+	index, err := server.Commit(r.Context(), h.store, p.command,
+		raftstore.Eventf(c.Name, model.SeverityInfo, "standby.cutover", "%s", p.message))
 	if err != nil {
 		return err
 	}

@@ -223,22 +223,16 @@ func (h handlers) awaitLeaderStop(ctx context.Context, cluster string) error {
 	defer cancel()
 	for {
 		state := h.store.State()
-		l, _ := state.Leadership(cluster)
-		instances := slices.Collect(state.Instances(cluster))
-		at := slices.IndexFunc(instances, func(i model.Instance) bool {
-			return i.Incarnation == l.Primary && i.Desired != model.DesiredRemoved
-		})
-		if at < 0 {
-			return clock.Sleep(ctx, abortSettleTime)
-		}
-		host, known := state.Host(instances[at].Host)
+		leader, exists := state.Primary(cluster)
+		host, known := state.Host(leader.Host)
 		var stopped bool
-		if !known || h.peers.Call(waiting, host.API, backups.MethodStopped, instances[at], &stopped) == nil && stopped {
+		if !exists || leader.Desired == model.DesiredRemoved || !known ||
+			h.peers.Call(waiting, host.API, backups.MethodStopped, leader, &stopped) == nil && stopped {
 			return clock.Sleep(ctx, abortSettleTime)
 		}
 		if clock.Sleep(waiting, 100*time.Millisecond) != nil {
 			return fmt.Errorf("host %s has not confirmed that %s is stopped, which may create the slot again",
-				host.Name, instances[at].Name)
+				host.Name, leader.Name)
 		}
 	}
 }

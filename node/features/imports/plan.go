@@ -4,12 +4,12 @@ import (
 	"context"
 	"fmt"
 	"net/http"
-	"slices"
 	"strings"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/placement"
+	"github.com/pgctl/pgctl/node/features/capacity"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/provision/manifest"
@@ -100,13 +100,8 @@ func surveySource(ctx context.Context, request *api.ImportRequest) (model.Addres
 // chooseHosts returns the hosts that the cluster would probably get. It leaves what they lack to checkHost, which can
 // name it.
 func chooseHosts(state *raftstore.State, c *model.Cluster) (hosts []model.Host, err error) {
-	request := placement.Request{Cluster: *c, Limits: state.TeamLimits(c.Team)}
+	request := capacity.Request(state, nil, c)
 	request.Cluster.Spec.InitDB, request.Cluster.Spec.Parameters = nil, nil
-	rooms := state.Rooms()
-	for h := range state.Hosts() {
-		load := len(slices.Collect(state.InstancesOf(h.Name)))
-		request.Hosts = append(request.Hosts, placement.Host{Host: h, Alive: true, Room: rooms[h.Name], Instances: load})
-	}
 	plan, err := placement.Place(request)
 	if err != nil {
 		return nil, model.Errorf(model.CodeRefused, "no place for a copy with PostgreSQL %d and a volume of %s: %s",

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net"
 	"slices"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -15,6 +14,7 @@ import (
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
+	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/provision/pooler"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -209,7 +209,7 @@ func (w *worker) abandonFormerTargets(ctx context.Context, c pooler.Config) erro
 		}
 		if _, known := usable[s.Host]; !known {
 			usable[s.Host] = sameAddress(s.Host, c.ServerHost) ||
-				w.id.service == model.ServiceReplicaPooler && reachable(ctx, s.Host, c.ServerPort)
+				w.id.service == model.ServiceReplicaPooler && peer.Reachable(ctx, s.Host, c.ServerPort, dialTimeout)
 		}
 		if !usable[s.Host] {
 			done[s.Database], w.mayBeHeld = true, true
@@ -220,11 +220,6 @@ func (w *worker) abandonFormerTargets(ctx context.Context, c pooler.Config) erro
 }
 
 func sameAddress(a, b string) bool { return net.ParseIP(a).Equal(net.ParseIP(b)) }
-
-func reachable(ctx context.Context, host string, port int) bool {
-	conn, err := (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, "tcp", net.JoinHostPort(host, strconv.Itoa(port)))
-	return err == nil && conn.Close() == nil
-}
 
 func (w *worker) saveState() error {
 	text, err := json.Marshal(w.state)

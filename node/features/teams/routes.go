@@ -9,6 +9,7 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/settings"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/provision/manifest"
 	"github.com/pgctl/pgctl/raftstore"
@@ -109,15 +110,9 @@ func planTeams(state *raftstore.State, wanted []model.PostgresTeam) (api.Postgre
 				"spec.%s: the teams on a cycle have access to each other's clusters: %s", field, strings.Join(cyclic, ", ")))
 		}
 	}
-	for _, gate := range []struct {
-		name    string
-		enabled bool
-	}{
-		{postgresTeamsEnabled.Name, postgresTeamsEnabled.Get(state.SettingValue)},
-		{postgresTeamsSuperusers.Name, postgresTeamsSuperusers.Get(state.SettingValue)},
-	} {
-		if !gate.enabled {
-			out.Warnings = append(out.Warnings, gate.name+" is false, so some or all entries have no effect")
+	for _, gate := range []settings.Key[bool]{postgresTeamsEnabled, postgresTeamsSuperusers} {
+		if !gate.Get(state.SettingValue) {
+			out.Warnings = append(out.Warnings, gate.Name+" is false, so some or all entries have no effect")
 		}
 	}
 	return out, commands

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/pgctl/pgctl/api"
@@ -42,14 +41,12 @@ func (h handlers) control(w http.ResponseWriter, r *http.Request, request api.Up
 	if plan.Index, plan.Revision = state.Index(), c.Revision; request.DryRun {
 		return server.WriteJSON(w, plan.Meta, plan)
 	}
-	commands := []raftstore.Command{command, raftstore.RecordEvents{Events: []model.Event{{
-		Severity: model.SeverityWarning, Cluster: c.Name, Kind: "upgrade.requested", Message: "requested to " + plan.Summary,
-	}}}}
+	event := raftstore.Eventf(c.Name, model.SeverityWarning, "upgrade.requested", "requested to %s", plan.Summary)
 	op := model.Operation{Cluster: c.Name, Kind: model.OpRestore, Target: "rollback"}
 	if request.Action == api.UpgradeRollback {
-		op, err = operations.Start(r.Context(), h.store, op, commands...)
+		op, err = operations.Start(r.Context(), h.store, op, command, event)
 		plan.Index = op.Index
-	} else if plan.Index, err = server.Commit(r.Context(), h.store, commands...); request.Action == api.UpgradeRetry {
+	} else if plan.Index, err = server.Commit(r.Context(), h.store, command, event); request.Action == api.UpgradeRetry {
 		op = h.store.State().LastOperation(c.Name, model.OpUpgrade)
 	}
 	if err != nil {
@@ -126,8 +123,8 @@ func planRollback(
 		Steps: []string{
 			"stop all instances",
 			fmt.Sprintf("keep the data of PostgreSQL %d in %s", c.Spec.Version,
-				describeDirs(slices.Collect(state.Instances(c.Name)))),
-			"start from " + describeDirs(kept(c, last)) + ", with the parameters and backups of that time",
+				model.ReplacedDirs(slices.Collect(state.Instances(c.Name)))),
+			"start from " + model.ReplacedDirs(kept(c, last)) + ", with the parameters and backups of that time",
 			"if the old primary's files were linked, promote a standby: unlogged tables are then empty, and slots that " +
 				"were not synchronized are gone; as after a failover, one standby is missing until it has been copied",
 		},
@@ -176,15 +173,6 @@ func planDiscard(c *model.Cluster) (raftstore.Command, api.UpgradePlan, error) {
 	}
 	return command, api.UpgradePlan{
 		Summary: "delete the kept data of other PostgreSQL versions, which rules out a rollback",
-		Steps:   []string{"delete " + describeDirs(instances) + "; backups are not affected"},
+		Steps:   []string{"delete " + model.ReplacedDirs(instances) + "; backups are not affected"},
 	}, nil
-}
-
-// describeDirs lists where the hosts keep replaced incarnations, relative to their data_dir or storage pool.
-func describeDirs(instances []model.Instance) string {
-	var dirs []string
-	for _, i := range instances {
-		dirs = append(dirs, fmt.Sprintf("instances/%s/%s%s on %s", i.Name, i.Incarnation, model.ReplacedSuffix, i.Host))
-	}
-	return strings.Join(dirs, ", ")
 }

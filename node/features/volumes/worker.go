@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/internal/backoff"
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/instance"
-	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/provision/volume"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -109,7 +109,7 @@ func (w *worker) attempt(ctx context.Context, s *volumeState, caughtUp bool) {
 		return
 	}
 	s.err, s.failures = fmt.Errorf("%s volume: %w", s.kind, err), s.failures+1
-	s.retryAt = clock.SinceBoot() + service.Backoff(s.failures, time.Second, maxRetryDelay)
+	s.retryAt = clock.SinceBoot() + backoff.Delay(s.failures, time.Second, maxRetryDelay)
 	if s.failures == 1 && ctx.Err() == nil {
 		w.eventf(model.SeverityError, "volume.failed", "%s: %v; will retry", w.name, s.err)
 	}
