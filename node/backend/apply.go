@@ -3,7 +3,7 @@ package backend
 import (
 	"context"
 	"net/http"
-	"sync"
+	"slices"
 	"time"
 
 	"github.com/pgctl/pgctl/api"
@@ -11,6 +11,7 @@ import (
 	"github.com/pgctl/pgctl/node/features/teams"
 	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/node/server"
+	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/provision/manifest"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -114,18 +115,12 @@ const reconcileTimeout = 3 * time.Second
 func (h *handlers) reconcileUnchanged(ctx context.Context, plans []api.ClusterPlan) {
 	ctx, cancel := context.WithTimeout(ctx, reconcileTimeout)
 	defer cancel()
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	for _, p := range plans {
-		if p.Action != api.ActionNone {
-			continue
+	unchanged := slices.DeleteFunc(slices.Clone(plans), func(p api.ClusterPlan) bool { return p.Action != api.ActionNone })
+	service.Each(unchanged, func(_ int, p api.ClusterPlan) {
+		if err := h.Controller.Reconcile(ctx, p.Name); err != nil {
+			h.Log.Info("failed to reconcile an unchanged cluster", "cluster", p.Name, "error", err)
 		}
-		wg.Go(func() {
-			if err := h.Controller.Reconcile(ctx, p.Name); err != nil {
-				h.Log.Info("failed to reconcile an unchanged cluster", "cluster", p.Name, "error", err)
-			}
-		})
-	}
+	})
 }
 
 // putCluster creates or replaces a cluster, provided that the revision in the body is current.

@@ -123,14 +123,10 @@ func (h *handlers) undelete(w http.ResponseWriter, r *http.Request) error {
 	if c.Deleted == nil {
 		return model.Errorf(model.CodeConflict, "cluster %s is not deleted", c.Name)
 	}
-	index, err := server.Commit(r.Context(), h.Store,
-		raftstore.UndeleteCluster{Name: c.Name, Source: claim.Source, TakeOver: claim.TakeOver})
-	if err != nil {
-		return err
-	}
 	message := "cluster " + c.Name + " is restored"
 	if c.Source != claim.Source {
 		message += "; its source is now " + claim.Source.Label() + " instead of " + c.Source.Label()
 	}
-	return server.WriteChanged(w, index, message)
+	return server.CommitChange(w, r, h.Store, message,
+		raftstore.UndeleteCluster{Name: c.Name, Source: claim.Source, TakeOver: claim.TakeOver})
 }

@@ -35,9 +35,6 @@ func (h *handlers) listEvents(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	if limit == 0 {
-		limit = defaultEvents
-	}
 	follow, err := server.ParseBool(query.Get("follow"), "follow")
 	if err != nil {
 		return err
@@ -48,7 +45,7 @@ func (h *handlers) listEvents(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	// Events outlive their cluster, so a name is unknown only if it has no events either.
-	list := view.Events(after, cluster, int(min(limit, maxEvents)))
+	list := view.Events(after, cluster, int(min(cmp.Or(limit, defaultEvents), maxEvents)))
 	if _, ok := view.Cluster(cluster); cluster != "" && !ok && len(view.Events(0, cluster, 1)) == 0 {
 		return view.NotFound(cluster)
 	}
@@ -117,14 +114,10 @@ func (h *handlers) listAuditEntries(w http.ResponseWriter, r *http.Request) erro
 	if err != nil {
 		return err
 	}
-	if limit == 0 {
-		limit = defaultAuditEntries
-	}
 	view, err := server.ReadView(r, "")
 	if err != nil {
 		return err
 	}
-	m := view.Meta
-	entries := append([]model.AuditEntry{}, view.State.AuditEntries(int(min(limit, maxAuditEntries)))...)
-	return server.WriteJSON(w, m, api.AuditLog{Meta: m, Entries: entries})
+	entries := view.State.AuditEntries(int(min(cmp.Or(limit, defaultAuditEntries), maxAuditEntries)))
+	return server.WriteJSON(w, view.Meta, api.AuditLog{Meta: view.Meta, Entries: append([]model.AuditEntry{}, entries...)})
 }

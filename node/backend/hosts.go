@@ -36,8 +36,7 @@ func (h *handlers) listHosts(w http.ResponseWriter, _ *http.Request, view server
 		detail := api.HostDetail{Host: host, Instances: instancesByHost[host.Name]}
 		slices.Sort(detail.Instances)
 		if age, ok := ages[host.Name]; ok {
-			ms := age.Milliseconds()
-			detail.HeartbeatAgeMs = &ms
+			detail.HeartbeatAgeMs = new(age.Milliseconds())
 		}
 		out.Hosts = append(out.Hosts, detail)
 	}
@@ -61,31 +60,20 @@ func requestedHost(r *http.Request) (*model.Host, error) {
 	return nil, model.Errorf(model.CodeNotFound, "there is no host %q", name).Suggest(name, names)
 }
 
-func (h *handlers) drain(w http.ResponseWriter, r *http.Request) error {
-	return h.setDrained(w, r, true)
-}
-
-func (h *handlers) undrain(w http.ResponseWriter, r *http.Request) error {
-	return h.setDrained(w, r, false)
-}
-
-func (h *handlers) setDrained(w http.ResponseWriter, r *http.Request, drained bool) error {
-	host, err := requestedHost(r)
-	if err != nil {
-		return err
-	}
-	index, err := server.Commit(r.Context(), h.Store, raftstore.DrainHost{Name: host.Name, Drained: drained})
-	if err != nil {
-		return err
-	}
-	if drained {
-		what := "the instances of " + host.Name
-		if host.Server {
-			what += ", and its Raft membership,"
+func (h *handlers) setDrained(drained bool) server.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) error {
+		host, err := requestedHost(r)
+		if err != nil {
+			return err
 		}
-		return server.WriteChanged(w, index, what+" will move to other hosts")
+		message := host.Name + " accepts instances again"
+		if drained && host.Server {
+			message = "the instances of " + host.Name + ", and its Raft membership, will move to other hosts"
+		} else if drained {
+			message = "the instances of " + host.Name + " will move to other hosts"
+		}
+		return server.CommitChange(w, r, h.Store, message, raftstore.DrainHost{Name: host.Name, Drained: drained})
 	}
-	return server.WriteChanged(w, index, host.Name+" accepts instances again")
 }
 
 // removeHost removes a host without instances and revokes its certificates. It refuses while the host's daemon may be
@@ -106,11 +94,7 @@ func (h *handlers) removeHost(w http.ResponseWriter, r *http.Request) error {
 			host.Name).
 			WithHint("run `systemctl disable --now pgctl pgctl-guard` on the host first")
 	}
-	index, err := h.commitAndRotateKey(r.Context(), raftstore.RemoveHost{Name: host.Name})
-	if err != nil {
-		return err
-	}
-	return server.WriteChanged(w, index, "host "+host.Name+" is removed")
+	return h.lockOut(w, r, "host "+host.Name+" is removed", raftstore.RemoveHost{Name: host.Name})
 }
 
 // admitHost returns the certificate and the gossip configuration for a new host.
@@ -132,21 +116,17 @@ func (h *handlers) replaceHost(w http.ResponseWriter, r *http.Request, body api.
 	if err != nil {
 		return err
 	}
-	index, err := h.commitAndRotateKey(r.Context(),
+	return h.lockOut(w, r, "previous certificates of "+host.Name+" are revoked",
 		raftstore.RecordCertificate{Host: host.Name, Fingerprint: body.Fingerprint, Renewed: true})
+}
+
+// lockOut is server.CommitChange for a command that removes a machine. It also rotates the gossip key.
+func (h *handlers) lockOut(w http.ResponseWriter, r *http.Request, message string, command raftstore.Command) error {
+	rotation, err := identity.NewKeyRotation(r.Context(), h.Secrets)
 	if err != nil {
 		return err
 	}
-	return server.WriteChanged(w, index, "previous certificates of "+host.Name+" are revoked")
-}
-
-// commitAndRotateKey also rotates the gossip key, to lock out the machine that command removes.
-func (h *handlers) commitAndRotateKey(ctx context.Context, command raftstore.Command) (uint64, error) {
-	rotation, err := identity.NewKeyRotation(ctx, h.Secrets)
-	if err != nil {
-		return 0, err
-	}
-	return server.Commit(ctx, h.Store, command, rotation)
+	return server.CommitChange(w, r, h.Store, message, command, rotation)
 }
 
 // admit returns the credentials for a new host. The gossip key is the initial one; if it has been rotated since, the

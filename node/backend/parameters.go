@@ -55,7 +55,7 @@ type validationResult struct {
 // missing version is reported by placement.
 func (v *ParameterValidator) validate(ctx context.Context, major int, parameters map[string]string) validationResult {
 	request := validationRequest{Version: major, Parameters: parameters}
-	if result, ok := v.validateLocally(ctx, request); ok {
+	if result, err := v.serve(ctx, v.Config.Name, request); err == nil {
 		return result
 	}
 	for host := range v.Store.State().Hosts() {
@@ -70,19 +70,11 @@ func (v *ParameterValidator) validate(ctx context.Context, major int, parameters
 	return validationResult{}
 }
 
+// serve validates parameters on this host. It fails if the version is not available here.
 func (v *ParameterValidator) serve(ctx context.Context, _ string, r validationRequest) (validationResult, error) {
-	result, ok := v.validateLocally(ctx, r)
-	if !ok {
-		return result, model.Errorf(model.CodeNotFound, "PostgreSQL %d is not available on this host", r.Version)
-	}
-	return result, nil
-}
-
-// validateLocally returns false if the version is not available on this host.
-func (v *ParameterValidator) validateLocally(ctx context.Context, r validationRequest) (validationResult, bool) {
 	catalog, ok := v.catalog(ctx, r.Version)
 	if !ok {
-		return validationResult{}, false
+		return validationResult{}, model.Errorf(model.CodeNotFound, "PostgreSQL %d is not available on this host", r.Version)
 	}
 	result := validationResult{NeedsRestart: map[string]bool{}}
 	for name := range r.Parameters {
@@ -98,7 +90,7 @@ func (v *ParameterValidator) validateLocally(ctx context.Context, r validationRe
 	for _, problem := range problems {
 		result.Problems = append(result.Problems, *asModelError(model.CodeInvalid, problem))
 	}
-	return result, true
+	return result, nil
 }
 
 // catalog returns the parameters that a locally installed major version supports, loading them on first use.

@@ -148,10 +148,10 @@ func (h *handlers) hostRoutes() []server.Route {
 			ID: "admitHost", Summary: "Issue the certificate and gossip configuration for a new host",
 			Request: api.JoinRequest{}, Response: api.JoinResponse{},
 		}},
-		{Method: "POST", Path: "/hosts/{name}/drain", Role: model.Admin, Handler: h.drain, Doc: server.Doc{
+		{Method: "POST", Path: "/hosts/{name}/drain", Role: model.Admin, Handler: h.setDrained(true), Doc: server.Doc{
 			ID: "drainHost", Summary: "Move the instances of a host to other hosts", Response: api.ChangeResult{},
 		}},
-		{Method: "POST", Path: "/hosts/{name}/undrain", Role: model.Admin, Handler: h.undrain, Doc: server.Doc{
+		{Method: "POST", Path: "/hosts/{name}/undrain", Role: model.Admin, Handler: h.setDrained(false), Doc: server.Doc{
 			ID: "undrainHost", Summary: "Allow instances on a drained host again", Response: api.ChangeResult{},
 		}},
 		{Method: "DELETE", Path: "/hosts/{name}", Role: model.Admin, Handler: h.removeHost, Doc: server.Doc{

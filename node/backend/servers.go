@@ -3,13 +3,13 @@ package backend
 import (
 	"context"
 	"net/http"
-	"sync"
 	"time"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/voters"
 	"github.com/pgctl/pgctl/node/server"
+	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
@@ -26,11 +26,11 @@ func (h *handlers) listServers(w http.ResponseWriter, r *http.Request) error {
 	list := api.Servers{Servers: []api.Server{}, DetectionTimeoutMs: h.Store.HeartbeatTimeout().Milliseconds()}
 	var voting []voters.Host
 	leaderAPI := ""
-	for _, m := range members {
+	for n, m := range members {
 		host, known := h.Store.State().Host(m.Name)
 		entry := api.Server{
 			Name: m.Name, Address: m.Address, DataCenter: host.DataCenter, Role: "follower",
-			Index: indexes[m.Name], RoundTripUs: h.Store.RoundTrip(m.Address).Microseconds(),
+			Index: indexes[n], RoundTripUs: h.Store.RoundTrip(m.Address).Microseconds(),
 		}
 		switch {
 		case m.Leader:
@@ -39,8 +39,7 @@ func (h *handlers) listServers(w http.ResponseWriter, r *http.Request) error {
 			entry.Role = "joining"
 		}
 		if age, ok := ages[m.Name]; ok {
-			ms := age.Milliseconds()
-			entry.LastContactMs = &ms
+			entry.LastContactMs = new(age.Milliseconds())
 		}
 		if m.Voter && known {
 			voting = append(voting, voters.Host{Name: m.Name, DataCenter: host.DataCenter})
@@ -55,30 +54,18 @@ func (h *handlers) listServers(w http.ResponseWriter, r *http.Request) error {
 	return server.WriteJSON(w, list.Meta, list)
 }
 
-// appliedIndexes returns the applied Raft index of every member that responds in time.
-func (h *handlers) appliedIndexes(ctx context.Context, members []raftstore.ServerInfo) map[string]uint64 {
+// appliedIndexes returns the applied Raft index of each member, or 0 if it does not respond in time.
+func (h *handlers) appliedIndexes(ctx context.Context, members []raftstore.ServerInfo) []uint64 {
 	ctx, cancel := context.WithTimeout(ctx, serverQueryTimeout)
 	defer cancel()
-	indexes := map[string]uint64{}
-	var mu sync.Mutex
-	var wg sync.WaitGroup
-	for _, m := range members {
-		host, known := h.Store.State().Host(m.Name)
-		if !known {
-			continue
-		}
-		wg.Go(func() {
-			var index uint64
-			if err := h.Peers.Call(ctx, host.API, methodIndex, nil, &index); err != nil {
+	indexes := make([]uint64, len(members))
+	service.Each(members, func(n int, m raftstore.ServerInfo) {
+		if host, known := h.Store.State().Host(m.Name); known {
+			if err := h.Peers.Call(ctx, host.API, methodIndex, nil, &indexes[n]); err != nil {
 				h.Log.Debug("failed to query applied Raft index", "server", m.Name, "error", err)
-				return
 			}
-			mu.Lock()
-			defer mu.Unlock()
-			indexes[m.Name] = index
-		})
-	}
-	wg.Wait()
+		}
+	})
 	return indexes
 }
 
