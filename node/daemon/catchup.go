@@ -45,13 +45,13 @@ func (c *catchUp) isDone() bool {
 }
 
 // then returns a service function that calls run once the state has caught up.
-func (c *catchUp) then(run func(context.Context)) func(context.Context) error {
+func (c *catchUp) then(run func(context.Context) error) func(context.Context) error {
 	return func(ctx context.Context) error {
 		select {
 		case <-c.done:
-			run(ctx)
+			return run(ctx)
 		case <-ctx.Done():
+			return nil
 		}
-		return nil
 	}
 }

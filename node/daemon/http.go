@@ -16,6 +16,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/backend"
 	"github.com/pgctl/pgctl/node/features"
+	"github.com/pgctl/pgctl/node/features/drop"
 	"github.com/pgctl/pgctl/node/features/gitsync"
 	"github.com/pgctl/pgctl/node/features/metrics"
 	"github.com/pgctl/pgctl/node/features/people"
@@ -51,8 +52,8 @@ func (d *daemon) httpServers() []*http.Server {
 	d.gitSync = &gitsync.Syncer{Store: d.store, Prepare: deps.Parameters.Prepare}
 	featureDeps := features.Deps{
 		Host: d.config.Name, Store: d.store, Peers: d.peers, Logs: d.logs, Sampler: d.sampler, Metrics: d.metricSources(),
-		Drop: d.dropDeps(instances), Checker: d.tokenChecker, GitSync: d.gitSync,
-		HeartbeatAges: d.live.Hosts, NewIncarnation: newIncarnation,
+		Checker: d.tokenChecker, GitSync: d.gitSync, HeartbeatAges: d.live.Hosts,
+		Drop: drop.Deps{Store: d.store, RoleOrigin: d.teamsDeps().Origin, Locate: instances.Locate},
 	}
 	options.People = people.Logins{Store: d.store, Checker: d.tokenChecker}
 	options.Routes = append(options.Routes, features.Routes(featureDeps)...)

@@ -99,13 +99,6 @@ func (p *inventory) list() []model.PostgresVersion {
 	return p.versions
 }
 
-// listLocales returns the locales of the last scan. The caller must not modify them.
-func (p *inventory) listLocales() []string {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.locales
-}
-
 // pgBouncerVersion returns the version of the last scan, or "" if PgBouncer is not installed.
 func (p *inventory) pgBouncerVersion() string {
 	p.mu.Lock()
@@ -113,9 +106,9 @@ func (p *inventory) pgBouncerVersion() string {
 	return p.pgBouncer
 }
 
-// listSubnets returns the subnets of the last scan. The caller must not modify them.
-func (p *inventory) listSubnets() []string {
+// describe copies the results of the last scan to the record of the host. The caller must not modify its lists.
+func (p *inventory) describe(host *model.Host) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.subnets
+	host.Postgres, host.Locales, host.PgBouncer, host.Subnets = p.versions, p.locales, p.pgBouncer, p.subnets
 }

@@ -36,7 +36,7 @@ func (d *daemon) newSampler(deps instance.Deps) *monitor.Sampler {
 			if !ok || i.Host != cfg.Name {
 				return nil, model.Errorf(model.CodeNotFound, "instance %s is not on this host", name)
 			}
-			return instance.Locate(deps, i, cluster)
+			return deps.Locate(i, cluster)
 		},
 		MemberName: func(cluster, name string) string {
 			incarnation, _, ok := model.ParseMemberName(name)

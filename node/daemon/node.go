@@ -2,7 +2,6 @@ package daemon
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"path/filepath"
 	"time"
@@ -31,7 +30,7 @@ func (d *daemon) newNode(deps instance.Deps) *node.Node {
 		Proposer:       store,
 		Peers:          d.peers,
 		OpenInstance:   opener.open,
-		NewIncarnation: newIncarnation,
+		NewIncarnation: model.NewIncarnation,
 		Jobs:           jobqueue.New(d.config.MaxJobs),
 		BootID:         clock.BootID(),
 		LeaseFile:      filepath.Join(d.config.RuntimeDir(), "leases.json"),
@@ -119,15 +118,4 @@ func (o *instanceOpener) open(i model.Instance, cluster model.Cluster) (node.Ins
 		})
 	}
 	return manager, err
-}
-
-// newIncarnation returns a random ID for a new incarnation of a data directory.
-func newIncarnation() model.Incarnation {
-	const alphabet = "abcdefghijklmnopqrstuvwxyz0123456789"
-	id := make([]byte, 8)
-	_, _ = rand.Read(id) // documented never to fail
-	for i := range id {
-		id[i] = alphabet[int(id[i])%len(alphabet)]
-	}
-	return model.Incarnation(id)
 }

@@ -27,9 +27,8 @@ import (
 func (d *daemon) services() []service.Service {
 	registrar := &membership.Registrar{
 		Config: d.config, Version: d.version, Store: d.store, Log: d.log, RecordEvent: d.events.record,
-		PostgresVersions: d.versions.list, ReadyPools: d.volumes.ReadyPools, SyncKeys: d.keyring.Sync,
-		Locales: d.versions.listLocales, InventoryChanged: d.versions.changed,
-		PgBouncer: d.versions.pgBouncerVersion, Subnets: d.versions.listSubnets,
+		Inventory: d.versions.describe, InventoryChanged: d.versions.changed,
+		ReadyPools: d.volumes.ReadyPools, SyncKeys: d.keyring.Sync,
 		Capacity: (&capacity.Meter{Space: d.poolSpace}).Measure,
 	}
 	renewer := &identity.Renewer{
@@ -41,9 +40,9 @@ func (d *daemon) services() []service.Service {
 		Reader: d.logs, DataDir: d.config.DataDir, ConfigDir: filepath.Dir(d.config.Path), RecordEvent: d.events.record,
 	}
 	scheduler := backups.Scheduler{Store: d.store, LiveStatus: d.live.Instances}
-	tracker := operations.Tracker{
-		Store: d.store, LiveStatus: d.live.Instances, Kinds: features.Operations(),
-	}
+	replacer := &backups.Replacer{Store: d.store, Peers: d.peers, LiveStatus: d.live.Instances}
+	upgrader := &upgrades.Controller{Store: d.store, Node: d.node, Peers: d.peers, LiveStatus: d.live.Instances}
+	tracker := operations.Tracker{Store: d.store, LiveStatus: d.live.Instances, Kinds: features.Operations()}
 	failover := func(ctx context.Context) { d.node.Run(ctx, d.heartbeats) }
 	saveSeeds := func(ctx context.Context) { d.locator.SaveSeeds(ctx, d.store) }
 	recordPeerErrors := func(ctx context.Context) { d.peerErrors.run(ctx, d.store.IsLeader, d.events.record) }
@@ -75,17 +74,17 @@ func (d *daemon) services() []service.Service {
 		{Name: "server-addresses", Run: service.Loop(saveSeeds)},
 		{Name: "certificate-recording", Run: service.Loop(d.verifier.RecordCertificates)},
 		{Name: "peer-errors", Run: service.Loop(recordPeerErrors)},
-		{Name: "departure-event", Run: d.catchUp.then(recordDeparture)},
+		{Name: "departure-event", Run: d.catchUp.then(service.Loop(recordDeparture))},
 		{Name: "sampler", Run: d.sampler.Run},
 		{Name: "token-logins", Run: d.serveTokenLogins},
-		{Name: "gc-tuning", Run: d.catchUp.then(tuneGC)},
+		{Name: "gc-tuning", Run: d.catchUp.then(service.Loop(tuneGC))},
 
 		// Leader controllers.
 		d.onLeader(tracker.Controller()),
 		d.onLeader(scheduler.Controller()),
 		d.onLeader(d.snapshots.Controller()),
-		d.onLeader(d.newReplacer().Controller()),
-		d.onLeader(d.newUpgradeController().Controller()),
+		d.onLeader(replacer.Controller()),
+		d.onLeader(upgrader.Controller()),
 		d.onLeader(rotator.Controller()),
 		d.onLeader(d.gitSync.Controller()),
 		d.onLeader(d.teamsDeps().Poller()),
@@ -96,15 +95,7 @@ func (d *daemon) services() []service.Service {
 // onHost runs a controller on this host, once the local state has caught up.
 func (d *daemon) onHost(c service.Controller) service.Service {
 	s := d.controllers.Service(c)
-	run := s.Run
-	s.Run = func(ctx context.Context) error {
-		select {
-		case <-d.catchUp.done:
-			return run(ctx)
-		case <-ctx.Done():
-			return nil
-		}
-	}
+	s.Run = d.catchUp.then(s.Run)
 	return s
 }
 

@@ -8,9 +8,3 @@ func (d *daemon) newUpgradeAgent() *upgrades.Agent {
 		Versions: d.versions.list, Log: d.log,
 	}
 }
-
-func (d *daemon) newUpgradeController() *upgrades.Controller {
-	return &upgrades.Controller{
-		Store: d.store, Node: d.node, Peers: d.peers, LiveStatus: d.live.Instances, NewIncarnation: newIncarnation,
-	}
-}

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/monitor"
 	"github.com/pgctl/pgctl/node/discovery/dns"
 	"github.com/pgctl/pgctl/node/discovery/vip"
@@ -47,8 +46,7 @@ type Deps struct {
 	Checker *pamoauth.Checker
 	GitSync *gitsync.Syncer
 
-	HeartbeatAges  func() map[string]time.Duration // by host
-	NewIncarnation func() model.Incarnation
+	HeartbeatAges func() map[string]time.Duration // by host
 }
 
 // Routes returns the routes of all features.
@@ -60,9 +58,7 @@ func Routes(deps Deps) []server.Route {
 		configfile.Routes(deps.Store, Settings()),
 		operations.Routes(deps.Store, Operations()),
 		backups.Routes(deps.Store),
-		capacity.Routes(capacity.Deps{
-			Store: deps.Store, HeartbeatAges: deps.HeartbeatAges, NewIncarnation: deps.NewIncarnation,
-		}),
+		capacity.Routes(capacity.Deps{Store: deps.Store, HeartbeatAges: deps.HeartbeatAges}),
 		imports.Routes(deps.Store, deps.Peers),
 		upgrades.Routes(deps.Store),
 		dns.Routes(deps.Store),

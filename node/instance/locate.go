@@ -7,7 +7,7 @@ import (
 
 // Locate returns a handle with which a feature can find the files of a local instance and connect to it. It changes
 // nothing and shares no state with the instance's manager. The path of an instance that has no data yet may change.
-func Locate(deps Deps, i model.Instance, cluster model.Cluster) (*control.Instance, error) {
+func (deps Deps) Locate(i model.Instance, cluster model.Cluster) (*control.Instance, error) {
 	root, walRoot, err := deps.Disks.rootsOf(i.Name)
 	if err != nil {
 		return nil, err

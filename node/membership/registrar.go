@@ -29,15 +29,9 @@ type Registrar struct {
 	Log         *slog.Logger
 	RecordEvent func(model.Event)
 
-	// PostgresVersions returns the installed PostgreSQL versions.
-	PostgresVersions func() []model.PostgresVersion
-	// Locales returns the installed locales.
-	Locales func() []string
-	// PgBouncer returns the installed version, or "".
-	PgBouncer func() string
-	// Subnets returns the subnets in which the host can hold virtual IPs.
-	Subnets func() []string
-	// InventoryChanged receives a value when the result of one of the functions above may have changed.
+	// Inventory sets the installed PostgreSQL versions, locales and PgBouncer, and the subnets for virtual IPs.
+	Inventory func(*model.Host)
+	// InventoryChanged receives a value when those may have changed.
 	InventoryChanged <-chan struct{}
 	// ReadyPools returns the usable storage pools, along with an error that describes the unusable ones.
 	ReadyPools func(context.Context) ([]string, error)
@@ -79,8 +73,7 @@ func (r *Registrar) register(ctx context.Context, _ service.Key) (time.Duration,
 	host.EnforcingPools = slices.DeleteFunc(slices.Clone(host.Pools), func(name string) bool {
 		return !r.Config.Pools[name].Enforces()
 	})
-	host.Postgres, host.Locales = r.PostgresVersions(), r.Locales()
-	host.PgBouncer, host.Subnets = r.PgBouncer(), r.Subnets()
+	r.Inventory(&host)
 	host.Capacity = r.Capacity(stored.Capacity, host.Pools)
 	// These fields are maintained by the Raft leader and by operators.
 	host.Revision, host.Drained = stored.Revision, stored.Drained

@@ -30,10 +30,9 @@ const askInterval, askTimeout = 250 * time.Millisecond, 2 * time.Second
 // Replacer is the leader controller that carries out restores in place. It has the primary archive its WAL, stops the
 // cluster, and replaces the incarnations of its instances. From there on the cluster is an ordinary new clone.
 type Replacer struct {
-	Store          *raftstore.Store
-	Peers          *peer.Client
-	LiveStatus     func(cluster string) []api.LiveStatus
-	NewIncarnation func() model.Incarnation
+	Store      *raftstore.Store
+	Peers      *peer.Client
+	LiveStatus func(cluster string) []api.LiveStatus
 }
 
 // Controller returns the controller, which has a key for each pending restore.
@@ -169,7 +168,7 @@ func (r *Replacer) replace(ctx context.Context, state *raftstore.State, c *model
 		if err == nil && !stopped || err != nil && c.Restore.WaitsFor(&l, i.Incarnation) {
 			return nil
 		}
-		swap.Incarnations[i.Name] = r.NewIncarnation()
+		swap.Incarnations[i.Name] = model.NewIncarnation()
 	}
 	message := "the restore was given up"
 	if c.Restore.Origin == nil && c.VersionOf(c.Replaced[len(c.Replaced)-1]) != c.Spec.Version {

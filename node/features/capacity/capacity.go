@@ -46,9 +46,8 @@ var errFactor = errors.New("must be a factor up to 1000, such as 1.5, or 0 to tu
 
 // Deps holds what the handlers need.
 type Deps struct {
-	Store          server.Store
-	HeartbeatAges  func() map[string]time.Duration // by host
-	NewIncarnation func() model.Incarnation
+	Store         server.Store
+	HeartbeatAges func() map[string]time.Duration // by host
 }
 
 // Routes returns the routes for the room on hosts and for moves.

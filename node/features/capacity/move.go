@@ -42,7 +42,7 @@ func (d Deps) startMove(w http.ResponseWriter, r *http.Request, request api.Move
 		}
 		added = model.Instance{
 			Name: fmt.Sprintf("%s-%d", c.Name, a.Ordinal), Cluster: c.Name, Ordinal: a.Ordinal, Host: a.Host,
-			Incarnation: d.NewIncarnation(), Desired: model.DesiredRunning,
+			Incarnation: model.NewIncarnation(), Desired: model.DesiredRunning,
 		}
 	}
 	l, _ := state.Leadership(c.Name)

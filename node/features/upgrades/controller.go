@@ -26,11 +26,10 @@ const (
 
 // Controller is the leader controller that advances upgrades. All fields are required.
 type Controller struct {
-	Store          *raftstore.Store
-	Node           *node.Node
-	Peers          *peer.Client
-	LiveStatus     func(cluster string) []api.LiveStatus
-	NewIncarnation func() model.Incarnation
+	Store      *raftstore.Store
+	Node       *node.Node
+	Peers      *peer.Client
+	LiveStatus func(cluster string) []api.LiveStatus
 }
 
 // Controller returns the controller, which has a key for each cluster whose upgrade may advance.
@@ -161,7 +160,7 @@ func (c *Controller) commit(ctx context.Context, v *view, m move) error {
 			return err
 		}
 	}
-	_, err := c.Store.Apply(ctx, commands(v, m, c.NewIncarnation)...)
+	_, err := c.Store.Apply(ctx, commands(v, m, model.NewIncarnation)...)
 	return err
 }
 
