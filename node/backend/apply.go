@@ -172,7 +172,7 @@ func (h *handlers) storeCluster(ctx context.Context, cluster model.Cluster, take
 	if err := checkDNSNames(h.Store.State(), &cluster); err != nil {
 		return 0, err
 	}
-	generated, err := h.Secrets.GenerateMissing(ctx, cluster)
+	generated, err := h.Secrets.GenerateMissing(cluster)
 	if err != nil {
 		return 0, err
 	}

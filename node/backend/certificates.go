@@ -29,7 +29,7 @@ func (h *handlers) setCA(w http.ResponseWriter, r *http.Request, next api.CAKey)
 	if _, err := pki.ParseCA("the certificate", certificate, "the key", key); err != nil {
 		return err
 	}
-	sealed, err := h.Secrets.Encrypt(r.Context(), key)
+	sealed, err := h.Store.Encrypt(key)
 	if err != nil {
 		return err
 	}

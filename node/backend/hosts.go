@@ -122,7 +122,7 @@ func (h *handlers) replaceHost(w http.ResponseWriter, r *http.Request, body api.
 
 // lockOut is server.CommitChange for a command that removes a machine. It also rotates the gossip key.
 func (h *handlers) lockOut(w http.ResponseWriter, r *http.Request, message string, command raftstore.Command) error {
-	rotation, err := identity.NewKeyRotation(r.Context(), h.Secrets)
+	rotation, err := identity.NewKeyRotation(h.Store)
 	if err != nil {
 		return err
 	}

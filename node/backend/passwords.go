@@ -70,7 +70,7 @@ func (h *handlers) rotate(ctx context.Context, cluster, user string) (string, ui
 	if _, err := h.passwordOf(ctx, cluster, user); err != nil {
 		return "", 0, err
 	}
-	password, secret, err := h.Secrets.NewPassword(ctx, cluster, user)
+	password, secret, err := h.Secrets.NewPassword(cluster, user)
 	if err != nil {
 		return "", 0, err
 	}
@@ -85,7 +85,7 @@ func (h *handlers) rotateReplication(ctx context.Context, cluster string) (strin
 	if !ok {
 		return "", 0, model.Errorf(model.CodeNotFound, "cluster %s has no replication password yet", cluster)
 	}
-	password, next, err := h.Secrets.NewPassword(ctx, cluster, pgconfig.ReplicationRole)
+	password, next, err := h.Secrets.NewPassword(cluster, pgconfig.ReplicationRole)
 	if err != nil {
 		return "", 0, err
 	}

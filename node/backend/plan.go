@@ -69,7 +69,7 @@ func (h *handlers) plan(
 	if err := h.compare(ctx, p, &out); err != nil {
 		return out, err
 	}
-	if err := h.planSecrets(ctx, p, &out); err != nil {
+	if err := h.planSecrets(p, &out); err != nil {
 		return out, err
 	}
 	if missing := out.MissingSecrets; len(missing) > 0 && !dryRun {
@@ -180,9 +180,9 @@ func (h *handlers) compare(ctx context.Context, p *Plan, out *api.ClusterPlan) e
 }
 
 // planSecrets checks the secrets that a manifest refers to, and those that hold the passwords of its new roles.
-func (h *handlers) planSecrets(ctx context.Context, p *Plan, plan *api.ClusterPlan) error {
+func (h *handlers) planSecrets(p *Plan, plan *api.ClusterPlan) error {
 	state, current, wanted := p.State, p.Current, p.Wanted
-	generated, err := h.Secrets.GenerateMissing(ctx, *wanted)
+	generated, err := h.Secrets.GenerateMissing(*wanted)
 	if err != nil {
 		return err
 	}

@@ -17,10 +17,10 @@ const (
 
 // NewKeyRotation generates a gossip key and returns the store command that starts a rotation to it. Keys are rotated
 // whenever a host that knows them is removed or replaced.
-func NewKeyRotation(ctx context.Context, secrets *Secrets) (raftstore.Command, error) {
+func NewKeyRotation(store *raftstore.Store) (raftstore.Command, error) {
 	key := make([]byte, gossip.KeySize)
 	_, _ = rand.Read(key) // documented never to fail
-	sealed, err := secrets.Encrypt(ctx, key)
+	sealed, err := store.Encrypt(key)
 	return raftstore.RotateKeys{Sealed: sealed}, err
 }
 

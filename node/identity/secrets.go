@@ -45,11 +45,6 @@ func (s *Secrets) servePasswords(_ context.Context, from, cluster string) (map[s
 	return nil, model.Errorf(model.CodeUnauthorized, "host %s has no instance of cluster %s", from, cluster)
 }
 
-// Encrypt encrypts a secret so that only servers can read it. It fails on an agent, which may store no secrets.
-func (s *Secrets) Encrypt(_ context.Context, plaintext []byte) ([]byte, error) {
-	return s.Store.Encrypt(plaintext)
-}
-
 // Passwords returns the passwords of a cluster's managed roles, by role name. On an agent it fails with
 // model.CodeUnauthorized unless an instance of the cluster is assigned to the host. The host of a live clone gets
 // the replication password of its source while it copies that.
@@ -81,15 +76,15 @@ func (s *Secrets) decryptPasswords(cluster string) (map[string]string, error) {
 }
 
 // NewPassword generates a password for a role and returns it with its encrypted form, which the caller must store.
-func (s *Secrets) NewPassword(ctx context.Context, cluster, role string) (string, model.Secret, error) {
+func (s *Secrets) NewPassword(cluster, role string) (string, model.Secret, error) {
 	password := named.NewPassword()
-	ciphertext, err := s.Encrypt(ctx, []byte(password))
+	ciphertext, err := s.Store.Encrypt([]byte(password))
 	return password, model.Secret{Cluster: cluster, User: role, Ciphertext: ciphertext}, err
 }
 
 // GenerateMissing generates passwords for the roles of a cluster that have none in the local state, including the
 // replication role and, for a new cluster, the default superuser. The caller must store them.
-func (s *Secrets) GenerateMissing(ctx context.Context, cluster model.Cluster) ([]model.Secret, error) {
+func (s *Secrets) GenerateMissing(cluster model.Cluster) ([]model.Secret, error) {
 	exists := map[string]bool{}
 	for secret := range s.Store.State().Secrets(cluster.Name) {
 		exists[secret.User] = true
@@ -109,7 +104,7 @@ func (s *Secrets) GenerateMissing(ctx context.Context, cluster model.Cluster) ([
 		if exists[role] {
 			continue
 		}
-		_, secret, err := s.NewPassword(ctx, cluster.Name, role)
+		_, secret, err := s.NewPassword(cluster.Name, role)
 		if err != nil {
 			return nil, err
 		}

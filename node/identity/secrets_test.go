@@ -25,7 +25,7 @@ func TestHostOfLiveCloneGetsOnlyReplicationPassword(t *testing.T) {
 		}})
 	}
 	source := model.Cluster{Name: "shop"}
-	passwords, err := s.GenerateMissing(t.Context(), source)
+	passwords, err := s.GenerateMissing(source)
 	check(t, err)
 	clone := model.Cluster{Name: "copy", Origin: &model.Origin{Live: true, Clone: model.Clone{Cluster: "shop", UID: "7"}}}
 	commit(raftstore.PutCluster{Cluster: source, Secrets: passwords}, raftstore.PutCluster{Cluster: clone},

@@ -7,15 +7,15 @@ import (
 
 // Locate returns a handle with which a feature can find the files of a local instance and connect to it. It changes
 // nothing and shares no state with the instance's manager. The path of an instance that has no data yet may change.
-func (deps Deps) Locate(i model.Instance, cluster model.Cluster) (*control.Instance, error) {
-	root, walRoot, err := deps.Disks.rootsOf(i.Name)
+func (d Deps) Locate(i model.Instance, cluster model.Cluster) (*control.Instance, error) {
+	root, walRoot, err := d.Disks.rootsOf(i.Name)
 	if err != nil {
 		return nil, err
 	}
 	return control.New(control.Options{
 		Data: root, WALRoot: walRoot, Name: i.Name, Cluster: i.Cluster, Incarnation: i.Incarnation,
-		Version: model.PostgresVersion{Major: cluster.Spec.Version}, SocketDir: deps.SocketDir, Port: cluster.Port,
-		OSUser: deps.OSUser, User: deps.userOf(&cluster), Log: deps.Log.With("instance", i.Name),
-		Processes: deps.processes(i.Name, func() model.Resources { return cluster.Spec.Resources }),
+		Version: model.PostgresVersion{Major: cluster.Spec.Version}, SocketDir: d.SocketDir, Port: cluster.Port,
+		OSUser: d.OSUser, User: d.userOf(&cluster), Log: d.Log.With("instance", i.Name),
+		Processes: d.processes(i.Name, func() model.Resources { return cluster.Spec.Resources }),
 	})
 }

@@ -50,11 +50,8 @@ func (a *Agent) locate(i model.Instance) (*control.Instance, model.Cluster, erro
 	if err != nil {
 		return nil, c, err
 	}
-	for _, v := range a.Versions() {
-		if v.Major == c.Spec.Version {
-			pg.Version = v
-			break
-		}
+	if v, ok := (&model.Host{Postgres: a.Versions()}).Installation(c.Spec.Version); ok {
+		pg.Version = v
 	}
 	return pg, c, nil
 }

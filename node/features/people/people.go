@@ -59,11 +59,7 @@ func (l Logins) Identify(ctx context.Context, source, token string) (model.Calle
 		caller.Role = model.Role(superuserRole.Get(state.SettingValue))
 		return caller, nil
 	}
-	var ids []string
-	for _, m := range teams.Of(state, person.Name) {
-		ids = append(ids, m.Team)
-	}
-	if caller.Team = strings.Join(ids, ","); caller.Team != "" {
+	if caller.Team = strings.Join(teams.Of(state, person.Name), ","); caller.Team != "" {
 		caller.Role = model.Role(memberRole.Get(state.SettingValue))
 	}
 	return caller, nil

@@ -119,33 +119,17 @@ func Members(state *raftstore.State, team string) map[string]bool {
 	return newDirectory(state).people(team)
 }
 
-// Membership is a person's access to the clusters of a team.
-type Membership struct {
-	Team      string
-	Superuser bool
-}
-
-// Of returns the teams to whose clusters a person has access, ordered by ID. It considers only the teams that a
+// Of returns the sorted IDs of the teams to whose clusters a person has access. It considers only the teams that a
 // cluster, a PostgresTeam or a setting names.
-func Of(state *raftstore.State, person string) []Membership {
+func Of(state *raftstore.State, person string) []string {
 	d := newDirectory(state)
 	known, own := d.known(), map[string]bool{}
 	for _, id := range known {
 		own[id] = slices.Contains(d.direct(id), person)
 	}
-	var all []Membership
-	for _, owner := range known {
-		m := Membership{}
-		for id, superuser := range d.withAccess(owner) {
-			if own[id] {
-				m = Membership{Team: owner, Superuser: m.Superuser || superuser}
-			}
-		}
-		if m.Team != "" {
-			all = append(all, m)
-		}
-	}
-	return all
+	return slices.DeleteFunc(known, func(owner string) bool {
+		return !slices.ContainsFunc(sortedKeys(d.withAccess(owner)), func(id string) bool { return own[id] })
+	})
 }
 
 // IsAdministrator reports whether a person is in one of the postgres_superuser_teams.

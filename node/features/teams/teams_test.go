@@ -100,7 +100,7 @@ func TestMembership(t *testing.T) {
 	}
 	equal(t, Members(state, "acme"), "map[ann:false dan:true eve:false ron:true vic@example.com:false]")
 	equal(t, Members(state, ""), "map[ron:true]")
-	equal(t, Of(state, "ann"), "[{acme false} {dba true} {ecom false} {virtual false}]")
+	equal(t, Of(state, "ann"), "[acme dba ecom virtual]")
 	equal(t, Of(state, "stranger"), "[]")
 	equal(t, []bool{IsAdministrator(state, "ron"), IsAdministrator(state, "dan")}, "[true false]")
 
