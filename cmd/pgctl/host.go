@@ -157,11 +157,7 @@ func showHost(ctx context.Context, s *session, args []string) error {
 			}
 		})
 	}
-	missing := model.Errorf(model.CodeNotFound, "host %s not found", args[0])
-	if near := model.Nearest(args[0], names); near != "" {
-		_ = missing.WithHint("did you mean %s?", near)
-	}
-	return missing
+	return model.Errorf(model.CodeNotFound, "host %s not found", args[0]).Suggest(args[0], names)
 }
 
 func postgresVersions(h hostWithRoom) string {

@@ -16,10 +16,7 @@ func Move(r Request, old model.Instance, to string) (Assignment, error) {
 		for _, h := range r.Hosts {
 			names = append(names, h.Name)
 		}
-		if near := model.Nearest(to, names); near != "" {
-			return Assignment{}, e.WithHint("did you mean %s?", near)
-		}
-		return Assignment{}, e
+		return Assignment{}, e.Suggest(to, names)
 	}
 	host, reason := r.Hosts[at], r.obstacles()[to]
 	if reason == "" && r.Cluster.Spec.Pooler.Enabled() && host.PgBouncer == "" {

@@ -183,11 +183,7 @@ func (r Registry) Normalize(name string, value []byte) ([]byte, error) {
 	}
 	d, ok := r[name]
 	if !ok {
-		e := model.Invalid(name, "unknown setting")
-		if near := model.Nearest(name, slices.Sorted(maps.Keys(r))); near != "" {
-			return nil, e.WithHint("did you mean %s?", near)
-		}
-		return nil, e
+		return nil, model.Invalid(name, "unknown setting").Suggest(name, slices.Sorted(maps.Keys(r)))
 	}
 	value, err := d.normalize(bytes.TrimSpace(value))
 	if e, ok := errors.AsType[*model.Error](err); ok {

@@ -192,10 +192,7 @@ func DecodeTOML(path string, text []byte, into any) error {
 	}
 	key := unknown[0].String()
 	e := model.Errorf(model.CodeInvalid, "%s: unknown key", path).At(key)
-	if near := model.Nearest(key, tomlKeys(reflect.TypeOf(into).Elem(), "", unknown[0])); near != "" {
-		_ = e.WithHint("did you mean %s?", near)
-	}
-	return e
+	return e.Suggest(key, tomlKeys(reflect.TypeOf(into).Elem(), "", unknown[0]))
 }
 
 // tomlKeys lists the dotted keys of a struct type, as suggestions for an unknown key. For a map of structs it

@@ -65,10 +65,7 @@ func Load(path, name string, mustExist bool) (Context, error) {
 	if !ok {
 		e := model.Errorf(model.CodeNotFound, "%s has no context %q", path, name).At("context")
 		names := slices.Sorted(maps.Keys(cfg.Contexts))
-		if near := model.Nearest(name, names); near != "" {
-			return chosen, e.WithHint("did you mean %s?", near)
-		}
-		return chosen, e.WithHint("available contexts: %s", strings.Join(names, ", "))
+		return chosen, e.WithHint("available contexts: %s", strings.Join(names, ", ")).Suggest(name, names)
 	}
 	for _, file := range []*string{&chosen.CA, &chosen.Cert, &chosen.Key, &chosen.Token} {
 		if *file != "" && !filepath.IsAbs(*file) {

@@ -78,8 +78,5 @@ func suggest(e *model.Error, name string, known []string) *model.Error {
 	if len(known) > 500 {
 		return e
 	}
-	if near := model.Nearest(name, known); near != "" {
-		return e.WithHint("did you mean %s?", near)
-	}
-	return e
+	return e.Suggest(name, known)
 }
