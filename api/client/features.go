@@ -1,0 +1,301 @@
+package client
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/api/login"
+	"github.com/pgctl/pgctl/api/pgview"
+	"github.com/pgctl/pgctl/api/rebalance"
+	"github.com/pgctl/pgctl/model"
+)
+
+// Operations returns the active and recent operations of a cluster, or of all if name is "".
+func (c *Client) Operations(ctx context.Context, name string, options ReadOptions) (api.Operations, error) {
+	query := options.query()
+	query.Set("cluster", name)
+	return get[api.Operations](ctx, c, "/operations", query)
+}
+
+// Operation returns one operation.
+func (c *Client) Operation(ctx context.Context, id model.OperationID, options ReadOptions) (model.Operation, error) {
+	out, err := get[api.OperationResult](ctx, c, fmt.Sprint("/operations/", id), options.query())
+	return out.Operation, err
+}
+
+// CancelOperation cancels an operation. It fails with model.CodeRefused if that is no longer possible.
+func (c *Client) CancelOperation(ctx context.Context, id model.OperationID) (model.Operation, error) {
+	r := request{method: http.MethodPost, path: fmt.Sprint("/operations/", id, "/cancel")}
+	out, err := call[api.OperationResult](ctx, c, r)
+	return out.Operation, err
+}
+
+// Backups returns the backups of a cluster and the work on them.
+func (c *Client) Backups(ctx context.Context, name string, options ReadOptions) (api.Backups, error) {
+	return get[api.Backups](ctx, c, clusterPath(name, "/backups"), options.query())
+}
+
+// StartBackupWork starts a backup, dump, drill or deletion of a backup. id names the backup to verify or delete.
+func (c *Client) StartBackupWork(
+	ctx context.Context, name string, kind model.OperationKind, id string,
+) (model.Operation, error) {
+	r := request{method: http.MethodPost, path: clusterPath(name, "/backups")}
+	switch kind {
+	case model.OpDump:
+		r.path = clusterPath(name, "/dumps")
+	case model.OpDrill:
+		r.path += "/" + url.PathEscape(id) + "/verify"
+	case model.OpDeleteBackup:
+		r.method, r.path = http.MethodDelete, r.path+"/"+url.PathEscape(id)
+	}
+	out, err := call[api.OperationResult](ctx, c, r)
+	return out.Operation, err
+}
+
+// Restore plans or starts a restore in place. It does not wait for completion.
+func (c *Client) Restore(ctx context.Context, name string, restore api.RestoreRequest) (api.RestorePlan, error) {
+	r := request{method: http.MethodPost, path: clusterPath(name, "/restore"), value: restore, idempotent: restore.DryRun}
+	return call[api.RestorePlan](ctx, c, r)
+}
+
+// ControlUpgrade plans or starts an action on a cluster's major version upgrade. It does not wait for completion.
+func (c *Client) ControlUpgrade(ctx context.Context, name string, action api.UpgradeRequest) (api.UpgradePlan, error) {
+	r := request{method: http.MethodPost, path: clusterPath(name, "/upgrade"), value: action, idempotent: action.DryRun}
+	return call[api.UpgradePlan](ctx, c, r)
+}
+
+// PlanImport checks a source and returns the manifest that imports it. It changes nothing.
+func (c *Client) PlanImport(ctx context.Context, in api.ImportRequest) (api.ImportPlan, error) {
+	r := request{method: http.MethodPost, path: "/import-plan", value: in, idempotent: true}
+	return call[api.ImportPlan](ctx, c, r)
+}
+
+// AbortImport deletes a standby cluster with its data, and removes what it has created on its source.
+func (c *Client) AbortImport(ctx context.Context, name string) (api.ChangeResult, error) {
+	return c.change(ctx, request{method: http.MethodDelete, path: clusterPath(name, "/import")})
+}
+
+// CutoverStatus tells whether CutOver would succeed. checkpoint is as in api.CutoverRequest, and may be zero.
+func (c *Client) CutoverStatus(ctx context.Context, name string, checkpoint model.LSN) (api.CutoverStatus, error) {
+	return get[api.CutoverStatus](ctx, c, clusterPath(name, "/cutover"), url.Values{"checkpoint": {checkpoint.String()}})
+}
+
+// CutOver promotes a standby cluster whose source has shut down. It does not wait for the new primary.
+func (c *Client) CutOver(ctx context.Context, name string, checkpoint model.LSN) (api.CutoverStatus, error) {
+	return call[api.CutoverStatus](ctx, c, request{
+		method: http.MethodPost, path: clusterPath(name, "/cutover"), value: api.CutoverRequest{Checkpoint: checkpoint},
+	})
+}
+
+// Rooms returns the capacity of the hosts and what is left of it.
+func (c *Client) Rooms(ctx context.Context, options ReadOptions) (api.Rooms, error) {
+	return get[api.Rooms](ctx, c, "/capacity", options.query())
+}
+
+// Move plans or starts the move of an instance of a cluster. It does not wait for completion, and can be repeated.
+func (c *Client) Move(ctx context.Context, cluster string, move api.MoveRequest) (api.InstanceMove, error) {
+	r := request{method: http.MethodPost, path: clusterPath(cluster, "/move"), value: move, idempotent: true}
+	return call[api.InstanceMove](ctx, c, r)
+}
+
+// PlanRebalance returns the switchovers that would spread the primaries evenly over the hosts. It changes nothing.
+// Clusters outside their maintenance window are left alone, unless now is set.
+func (c *Client) PlanRebalance(ctx context.Context, now bool, options ReadOptions) (rebalance.Plan, error) {
+	query := options.query()
+	if now {
+		query.Set("now", "true")
+	}
+	return get[rebalance.Plan](ctx, c, "/rebalance", query)
+}
+
+// DNS returns the zone and the names of all clusters.
+func (c *Client) DNS(ctx context.Context) (api.DNS, error) {
+	return get[api.DNS](ctx, c, "/dns", nil)
+}
+
+// EnableDNSUpdates makes the installation send its names to an external DNS server. It fails with model.CodeRefused
+// if that server does not accept a trial update.
+func (c *Client) EnableDNSUpdates(ctx context.Context, updates api.DNSUpdates) (api.ChangeResult, error) {
+	return c.change(ctx, request{method: http.MethodPut, path: "/dns/updates", value: updates, idempotent: true})
+}
+
+// DisableDNSUpdates stops the updates. It leaves the records on the external server.
+func (c *Client) DisableDNSUpdates(ctx context.Context) (api.ChangeResult, error) {
+	return c.change(ctx, request{method: http.MethodDelete, path: "/dns/updates", idempotent: true})
+}
+
+func gitSourcePath(name string) string { return "/git-sources/" + escapeSegment(name) }
+
+// GitSources lists the git sources that the caller may see.
+func (c *Client) GitSources(ctx context.Context) (api.GitSources, error) {
+	return get[api.GitSources](ctx, c, "/git-sources", nil)
+}
+
+// GitSource returns a git source with the result for each file.
+func (c *Client) GitSource(ctx context.Context, name string, options ReadOptions) (api.GitSource, error) {
+	return get[api.GitSource](ctx, c, gitSourcePath(name), options.query())
+}
+
+// AddGitSource stores a git source. It does not wait for the first synchronization.
+func (c *Client) AddGitSource(ctx context.Context, in api.GitSourceRequest) (api.GitSource, error) {
+	return call[api.GitSource](ctx, c, request{method: http.MethodPost, path: "/git-sources", value: in, idempotent: true})
+}
+
+// RunGitSource requests a synchronization. It has finished once the status has reached the returned revision and is
+// no longer pending.
+func (c *Client) RunGitSource(ctx context.Context, name string, in api.GitRunRequest) (api.GitSource, error) {
+	return call[api.GitSource](ctx, c, request{method: http.MethodPost, path: gitSourcePath(name) + "/run", value: in})
+}
+
+// RemoveGitSource removes a git source. Its clusters keep running, and their source becomes model.Manual.
+func (c *Client) RemoveGitSource(ctx context.Context, name string) (api.ChangeResult, error) {
+	return c.change(ctx, request{method: http.MethodDelete, path: gitSourcePath(name)})
+}
+
+// Secrets lists the secrets of a team or, if team is empty, all that the caller may see.
+func (c *Client) Secrets(ctx context.Context, team string) (api.Secrets, error) {
+	return get[api.Secrets](ctx, c, "/secrets", url.Values{"team": {team}})
+}
+
+// Secret returns a secret with its values.
+func (c *Client) Secret(ctx context.Context, team, name string) (api.SecretDetail, error) {
+	return get[api.SecretDetail](ctx, c, "/secrets/"+escapeSegment(name), url.Values{"team": {team}})
+}
+
+// PutSecrets creates or replaces secrets, either all or none.
+func (c *Client) PutSecrets(ctx context.Context, secrets []api.Secret, dryRun bool) (api.SecretsResult, error) {
+	in := api.SecretsRequest{Secrets: secrets, DryRun: dryRun}
+	return call[api.SecretsResult](ctx, c, request{method: http.MethodPost, path: "/secrets", value: in, idempotent: true})
+}
+
+// DeleteSecret deletes a secret. It fails with model.CodeRefused if a cluster needs it.
+func (c *Client) DeleteSecret(ctx context.Context, team, name string) (api.ChangeResult, error) {
+	r := request{method: http.MethodDelete, path: "/secrets/" + escapeSegment(name), query: url.Values{"team": {team}}}
+	return c.change(ctx, r)
+}
+
+// ApplySettings stores the settings in an OperatorConfiguration, a ConfigMap or a flat map, either all or none.
+func (c *Client) ApplySettings(ctx context.Context, file []byte, dryRun bool) (api.SettingsResult, error) {
+	query := url.Values{"dryRun": {strconv.FormatBool(dryRun)}}
+	r := request{method: http.MethodPost, path: "/settings", query: query, body: file, idempotent: true}
+	return call[api.SettingsResult](ctx, c, r)
+}
+
+// Teams lists the people who have access to each team's clusters.
+func (c *Client) Teams(ctx context.Context) (api.Teams, error) {
+	return get[api.Teams](ctx, c, "/teams", nil)
+}
+
+// ApplyPostgresTeams creates or replaces the PostgresTeam resources in a manifest.
+func (c *Client) ApplyPostgresTeams(ctx context.Context, in api.PostgresTeamsRequest) (api.PostgresTeamsResult, error) {
+	r := request{method: http.MethodPost, path: "/postgres-teams", value: in, idempotent: true}
+	return call[api.PostgresTeamsResult](ctx, c, r)
+}
+
+// DeletePostgresTeam deletes a PostgresTeam resource.
+func (c *Client) DeletePostgresTeam(ctx context.Context, name string) (api.ChangeResult, error) {
+	return c.change(ctx, request{method: http.MethodDelete, path: "/postgres-teams/" + escapeSegment(name)})
+}
+
+// Drop drops a database or role on a primary instance. kind is "database" or "role".
+func (c *Client) Drop(ctx context.Context, instance, kind, name string) (api.ChangeResult, error) {
+	path := "/instances/" + escapeSegment(instance) + "/" + kind + "s/" + escapeSegment(name)
+	return c.change(ctx, request{method: http.MethodDelete, path: path})
+}
+
+// StartLogin begins a login at the identity provider. It needs no credentials.
+func (c *Client) StartLogin(ctx context.Context) (login.DeviceLogin, error) {
+	return call[login.DeviceLogin](ctx, c, request{method: http.MethodPost, path: "/login/device", idempotent: true})
+}
+
+// Grant asks for the result of a login, or renews its token. It needs no credentials.
+func (c *Client) Grant(ctx context.Context, grant login.GrantRequest) (login.Grant, error) {
+	return call[login.Grant](ctx, c, request{method: http.MethodPost, path: "/login/token", value: grant})
+}
+
+// Caller returns the name and rights that the client's credentials grant.
+func (c *Client) Caller(ctx context.Context) (model.Caller, error) {
+	return get[model.Caller](ctx, c, "/login/caller", nil)
+}
+
+// Sample returns what an instance is doing. at is empty for the present, an RFC 3339 time, or a duration before now.
+func (c *Client) Sample(ctx context.Context, instance, at string) (pgview.Sample, error) {
+	query := url.Values{}
+	if at != "" {
+		query.Set("at", at)
+	}
+	return get[pgview.Sample](ctx, c, "/instances/"+escapeSegment(instance)+"/pgview", query)
+}
+
+// SignalProcess cancels the query of a process, or terminates its session. action is "cancel" or "terminate".
+func (c *Client) SignalProcess(
+	ctx context.Context, instance string, process pgview.Process, action string,
+) (pgview.SignalResult, error) {
+	path := fmt.Sprintf("/instances/%s/processes/%d/%s", escapeSegment(instance), process.PID, action)
+	r := request{method: http.MethodPost, path: path, value: pgview.SignalRequest{Started: process.Started}}
+	return call[pgview.SignalResult](ctx, c, r)
+}
+
+// Services returns the sections of a libpq connection service file by service name: the primary of each cluster
+// under its name, and its standbys under NAME-repl unless that is the name of a cluster too. Without names it covers
+// all clusters that the caller may see, except those that have no address of the requested kind.
+func (c *Client) Services(ctx context.Context, names []string, request api.DSNRequest) (map[string]api.DSN, error) {
+	all := len(names) == 0
+	if all {
+		list, err := c.Clusters(ctx, ReadOptions{})
+		if err != nil {
+			return nil, err
+		}
+		for _, cluster := range list.Clusters {
+			names = append(names, cluster.Name)
+		}
+	}
+	services := map[string]api.DSN{}
+	for _, name := range names {
+		for service, replica := range map[string]bool{name: false, name + "-repl": true} {
+			if replica && slices.Contains(names, service) {
+				continue
+			}
+			request.Replica = replica
+			out, err := c.DSN(ctx, name, request)
+			switch code := model.CodeOf(err); {
+			case err == nil:
+				services[service] = out
+			case !all || code != model.CodeRefused && code != model.CodeNotFound:
+				return nil, err
+			}
+		}
+	}
+	return services, nil
+}
+
+// LogQuery selects log entries. Without Since and After, it selects the most recent ones.
+type LogQuery struct {
+	Instance string // empty: all instances of the cluster
+	Since    string // an RFC 3339 time, or a duration before now such as 10m
+	After    string // the Cursor of an earlier response; takes precedence over Since
+	Grep     string // regular expression in RE2 syntax
+	Severity string // lowest severity, such as warning
+	Limit    int    // 0 selects the server's default
+}
+
+// Logs returns one page of the merged PostgreSQL logs of a cluster.
+func (c *Client) Logs(ctx context.Context, cluster string, q LogQuery) (api.Logs, error) {
+	query := url.Values{}
+	for name, value := range map[string]string{
+		"instance": q.Instance, "since": q.Since, "after": q.After, "grep": q.Grep, "severity": q.Severity,
+	} {
+		if value != "" {
+			query.Set(name, value)
+		}
+	}
+	if q.Limit != 0 {
+		query.Set("limit", strconv.Itoa(q.Limit))
+	}
+	return get[api.Logs](ctx, c, "/clusters/"+url.PathEscape(cluster)+"/logs", query)
+}

@@ -1,0 +1,98 @@
+package backend
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/names"
+	"github.com/pgctl/pgctl/model/settings"
+	"github.com/pgctl/pgctl/provision/manifest"
+	pgconfig "github.com/pgctl/pgctl/provision/postgres/config"
+	"github.com/pgctl/pgctl/provision/postgres/tuning"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+// checkDNSNames returns an error if a cluster would take a DNS name of another, of any team.
+func checkDNSNames(state *raftstore.State, wanted *model.Cluster) error {
+	scheme := names.FromSettings(state.SettingValue)
+	if current, ok := state.Cluster(wanted.Name); ok && scheme.For(&current) == scheme.For(wanted) {
+		return nil // without copying all clusters, which a git source would do once per manifest
+	}
+	return scheme.CheckCluster(wanted, slices.Collect(state.Clusters()))
+}
+
+// checkNameSetting returns an error if a change to a setting would give two clusters the same DNS name.
+func checkNameSetting(state *raftstore.State, key, value string) error {
+	if !names.IsSetting(key) {
+		return nil
+	}
+	return names.FromSettings(func(k string) string {
+		if k == key {
+			return value
+		}
+		return state.SettingValue(k)
+	}).Check(slices.Collect(state.Clusters()))
+}
+
+// checkTested refuses to give a cluster a major version that is newer than the tested ones, unless the installation
+// allows it. A cluster that has such a version can still be changed after the permission is withdrawn.
+func checkTested(lookup settings.Lookup, current, wanted *model.Cluster) error {
+	version := wanted.Spec.Version
+	if version <= pgconfig.NewestMajor || current != nil && current.Spec.Version == version ||
+		settings.AllowUntestedMajors.Get(lookup) {
+		return nil
+	}
+	return model.Errorf(model.CodeRefused, "PostgreSQL %d is newer than %d, the newest version that pgctl was tested with",
+		version, pgconfig.NewestMajor).At("spec.postgresql.version").
+		WithHint("upgrade pgctl, or have an admin run pgctl settings set %s true", settings.AllowUntestedMajors.Name)
+}
+
+// checkVolumes compares the volumes of wanted with the pools that the hosts have. current is nil for a new cluster.
+// What current has in common with wanted is not refused, so that it does not block other changes.
+func checkVolumes(hosts []*model.Host, current, wanted *model.Cluster) (refused []*model.Error, warnings []string) {
+	if wanted.Spec.Pool != "" && !slices.ContainsFunc(hosts, func(h *model.Host) bool { return len(h.Pools) > 0 }) {
+		warnings = append(warnings, "spec.volume.storageClass has no effect: no host has storage pools")
+	}
+	for _, kind := range model.VolumeKinds {
+		v := wanted.Spec.Volume(kind)
+		exists, enforced := false, false
+		for _, h := range hosts {
+			pool := v.Pool
+			if kind == model.DataVolume {
+				pool = h.PoolFor(pool)
+			}
+			exists, enforced = exists || slices.Contains(h.Pools, pool), enforced || slices.Contains(h.EnforcingPools, pool)
+		}
+		changed := current == nil || current.Spec.Volume(kind) != v
+		switch {
+		case changed && kind == model.WALVolume && v.Pool != "" && !exists:
+			refused = append(refused, model.Errorf(model.CodeRefused, "no host has storage pool %s", v.Pool).
+				At(kind.Field()+".storageClass").WithHint("see pgctl host show"))
+		case changed && enforced && v.Size == "":
+			refused = append(refused, model.Errorf(model.CodeRefused, "is required, because the storage pool enforces it").
+				At(kind.Field()+".size"))
+		case enforced && v.Size != "" && model.SizeBytes(v.Size) < model.MinVolumeSize:
+			warnings = append(warnings, kind.Field()+".size is rounded up to 1Gi, the smallest volume")
+		case !enforced && v.AutoGrow.Maximum != "":
+			warnings = append(warnings, "automatic growth of the "+string(kind)+
+				" volume has no effect: no host enforces its size")
+		}
+	}
+	return refused, warnings
+}
+
+// explainTuning adds to the changes of derived parameters how they were derived. current is nil for a new cluster.
+func explainTuning(changes []manifest.Change, current, wanted *model.Cluster) {
+	derived := tuning.Derive(wanted)
+	for i, c := range changes {
+		name, isParameter := strings.CutPrefix(c.Path, "spec.postgresql.parameters.")
+		switch {
+		case !isParameter || c.Reason != "":
+		case wanted.IsTuned(name):
+			changes[i].Reason = "tuned: " + derived[name].Reason
+		case current != nil && current.IsTuned(name):
+			changes[i].Reason = "no longer tuned"
+		}
+	}
+}
