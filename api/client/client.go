@@ -4,6 +4,7 @@ package client
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -13,6 +14,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptrace"
 	"net/url"
 	"os"
 	"regexp"
@@ -263,7 +265,9 @@ func (c *Client) send(ctx context.Context, base string, r request) (*http.Respon
 	if body == nil && r.body != nil {
 		body = bytes.NewReader(r.body)
 	}
-	request, err := http.NewRequestWithContext(ctx, r.method, target, body)
+	var conn net.Conn
+	trace := &httptrace.ClientTrace{GotConn: func(got httptrace.GotConnInfo) { conn = got.Conn }}
+	request, err := http.NewRequestWithContext(httptrace.WithClientTrace(ctx, trace), r.method, target, body)
 	if err != nil {
 		return nil, err
 	}
@@ -275,6 +279,10 @@ func (c *Client) send(ctx context.Context, base string, r request) (*http.Respon
 		request.Header.Set("Authorization", "Bearer "+r.token)
 	}
 	response, err := c.http.Do(request)
+	if errors.Is(err, net.ErrClosed) && conn != nil { // net/http drops a TLS alert that precedes the request
+		_, err = conn.Read(make([]byte, 1))
+		return nil, cmp.Or(err, net.ErrClosed)
+	}
 	if err != nil {
 		return nil, err
 	}
