@@ -70,7 +70,7 @@ var expectedErrors = map[string]string{
 // promptInput maps the prefixes of interactive commands to their input.
 var promptInput = map[string]string{
 	"pgctl delete shop":      "shop\n",
-	"pgctl snapshot restore": "restore\n",
+	"pgctl snapshot restore": "y\n",
 	"pgctl psql shop":        "select 1;\n\\q\n",
 }
 

@@ -2,7 +2,7 @@ import { Table } from "../components/table.js";
 import { card, closeDialog, dialog, errorNotice, loaded, meter, status } from "../components/widgets.js";
 import { may, path, request } from "../lib/api.js";
 import { h } from "../lib/dom.js";
-import { bytes, dateTime, duration, rate, sentence } from "../lib/format.js";
+import { bytes, dateTime, duration, rate } from "../lib/format.js";
 import { get, poll } from "../lib/poll.js";
 
 const TONES = { pending: "neutral", running: "info", succeeded: "good", failed: "bad", canceled: "neutral" };
@@ -17,7 +17,7 @@ export function detail({ error, result, wait, step, progress: p }) {
     p.secondsLeft && `${duration(p.secondsLeft * 1000)} left`,
   ];
   return [
-    sentence(error?.message ?? result ?? wait?.message ?? step ?? "about to begin"),
+    error?.message ?? result ?? wait?.message ?? step ?? "about to begin",
     p && `: ${figures.filter(Boolean).join(", ")}`,
     p?.total >= p?.done && meter(p.done / p.total),
   ];
