@@ -26,7 +26,7 @@ const (
 )
 
 // runHealthChecks checks the instance periodically. No check is required during startup and recovery, where
-// progress is monitored instead. After a crash, the check only serves to detect a full disk.
+// progress is monitored instead. After a crash, and until a full disk has room again, it checks only for the disk.
 func (a *agent) runHealthChecks(ctx context.Context) {
 	due := a.node.Clock() + rand.N(thoroughCheckInterval) // spreads the instances of a host
 	for sleep(ctx, a.node.untilNext(healthCheckInterval), nil) {
@@ -34,9 +34,9 @@ func (a *agent) runHealthChecks(ctx context.Context) {
 		a.mu.Lock()
 		thorough := needsThoroughCheck(a.self.Incarnation, &a.observed, &l, a.node.Clock() >= due)
 		required := a.observed.State == ha.Running || a.observed.Unresponsive
-		crashed := a.observed.State == ha.Down && a.observed.Crashed
+		diskOnly := a.observed.State == ha.Down && a.observed.Crashed || a.diskFull
 		a.mu.Unlock()
-		if !required && !crashed {
+		if !required && !diskOnly {
 			a.recordHealth(nil, false)
 			continue
 		}

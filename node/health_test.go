@@ -103,3 +103,37 @@ func TestUnresponsiveStandbyIsNotProbed(t *testing.T) {
 		t.Error("an instance that may be the old primary is not probed in an election")
 	}
 }
+
+// diskManager has a full disk until it is freed.
+type diskManager struct {
+	fakeManager
+	freed atomic.Bool
+}
+
+func (m *diskManager) CheckHealth(context.Context, bool) error {
+	if m.freed.Load() {
+		return nil
+	}
+	return ErrDiskFull
+}
+
+// If the agent forgot it, it would restart an instance that has just started for reads only.
+func TestFullDiskIsRememberedDuringStartup(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, n, start := &diskManager{}, newFixture(t).node, time.Now()
+		n.Clock = func() time.Duration { return boot + time.Since(start) }
+		a := &agent{node: n, manager: m, diskFull: true}
+		a.observed.State = ha.Starting
+		go a.runHealthChecks(t.Context())
+		for _, want := range []bool{true, false} {
+			time.Sleep(3 * healthCheckInterval)
+			synctest.Wait()
+			a.mu.Lock()
+			if a.diskFull != want {
+				t.Errorf("diskFull is %v", a.diskFull)
+			}
+			a.mu.Unlock()
+			m.freed.Store(true)
+		}
+	})
+}
