@@ -115,7 +115,7 @@ func checkDrop(t *testing.T) {
 	}
 	waitForSlots(t, "")
 	refused("role", "books_owner", "guild", "owner of database books")
-	refused("database", "books", "guild", "does not match")
+	refused("database", "books", "books", "does not match")
 	mustRun(t, "drop", "database", "guild", "books", "--confirm", "guild")
 	mustRun(t, "drop", "role", "guild", "books_owner", "--confirm", "guild")
 	mustRun(t, "password", "guild", "books_reader_user")
@@ -125,7 +125,7 @@ func checkDrop(t *testing.T) {
 		return strings.Contains(out, "books-writer-user.guild") && !strings.Contains(out, "books-reader-user.guild"), out
 	})
 	mustRun(t, "drop", "role", "guild", "bob", "--confirm", "guild")
-	refused("database", "books", "books", "does not exist")
+	refused("database", "books", "guild", "does not exist")
 }
 
 func TestTeamLimits(t *testing.T) {
