@@ -203,7 +203,6 @@ func TestHangingBackupAffectsNoOtherCluster(t *testing.T) {
 
 // The same holds if it panics. The panic is compiled in with an overlay, so that the daemon needs no hook.
 func TestPanickingBackupAffectsNoOtherCluster(t *testing.T) {
-	soakOnly(t)
 	const reconcile = "func (a *Agent) work(ctx context.Context, key service.Key) (time.Duration, error) {"
 	const mutation = `if a.Store.State().LastOperation(key.Cluster, model.OpDrill).Active() { panic("injected") }`
 	source, _ := filepath.Abs("../../node/features/backups/task.go")

@@ -30,7 +30,6 @@ func TestPointInTimeRestore(t *testing.T) {
 
 // TestPointInTimeRestoreMatrix repeats the story with the other repositories and versions, and adds a total loss.
 func TestPointInTimeRestoreMatrix(t *testing.T) {
-	soakOnly(t)
 	newest := installNewest(t)
 	key, err := age.GenerateX25519Identity()
 	if err != nil {

@@ -41,7 +41,6 @@ func TestConsole(t *testing.T) {
 
 // TestConsoleOnNewestVersion repeats the checks that depend on the version of PostgreSQL.
 func TestConsoleOnNewestVersion(t *testing.T) {
-	soakOnly(t)
 	const cluster = "watchednew"
 	version := installNewest(t)
 	b := browser.Start(t)

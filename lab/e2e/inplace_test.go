@@ -127,7 +127,6 @@ func TestRestoreFromLiveCluster(t *testing.T) {
 
 // The right target is found at the third attempt, on the newest PostgreSQL, in lease mode and behind a pooler.
 func TestRestoreInPlaceRepeatedly(t *testing.T) {
-	soakOnly(t)
 	s := &backupStory{t: t, name: "again", version: installNewest(t)}
 	repository := archiveDir(t)
 	scale := func(instances int) {
@@ -180,7 +179,6 @@ func TestRestoreInPlaceRepeatedly(t *testing.T) {
 
 // The replaced and the restored data take turns in the location of a tablespace.
 func TestRestoreTablespaceInPlace(t *testing.T) {
-	soakOnly(t)
 	s := &backupStory{t: t, name: "turns", version: installNewest(t), backup: "repository: " + archiveDir(t)}
 	apply(t, s.manifest(s.name, 1))
 	s.waitIdle(s.name, 1)

@@ -33,8 +33,7 @@ const (
 // Environment variables of the process that runs one test.
 const (
 	binaryEnv = "PGCTL_E2E_BINARY"
-	dirEnv    = "PGCTL_E2E_DIR"  // holds the test's playground and other files
-	slowEnv   = "PGCTL_E2E_SLOW" // see soakOnly
+	dirEnv    = "PGCTL_E2E_DIR" // holds the test's playground and other files
 )
 
 // defaultLanes exceeds the number of CPUs of a small machine, because the tests mostly wait.
@@ -43,34 +42,34 @@ const defaultLanes = 4
 // usualSeconds balances the lanes with rough durations in make test, whose summary lists the slowest tests. It needs
 // only those that take much more or less than defaultSeconds.
 var usualSeconds = map[string]int{
-	"TestConsoleManagesClusters": 70, "TestDocumentedCommands": 70, "TestKubernetes": 70, "TestPointInTimeRestore": 60,
-	"TestConsole": 45, "TestServerLossAndRecovery": 45, "TestMajorUpgrade": 40, "TestMajorUpgradeDurability": 40,
-	"TestPooler": 40, "TestCertificateRenewal": 35, "TestPgview": 35, "TestTotalLoss": 35, "TestFailsafe": 30,
-	"TestLoginAtIdentityProvider": 30, "TestMaintenanceRequests": 30, "TestOperatorManifestsAndUserSQL": 30,
-	"TestParameterChanges": 30, "TestRestartWaitsForWindow": 30, "TestTuningAndMove": 30, "TestGitSync": 25,
-	"TestLogicalSlotFailover": 25, "TestOnlineSpecChanges": 25, "TestRestoreInPlace": 25, "TestRestoreTablespace": 25,
-	"TestRolloutStopsAtFirstFailure": 25, "TestSecrets": 25, "TestSnapshotRestore": 25, "TestStandbysRejoin": 25,
-	"TestAbandonedBackupWork": 30, "TestPanickingBackupAffectsNoOtherCluster": 2,
-	"TestBadManifests": 2, "TestChangesThroughAgent": 2, "TestExpiredCertificate": 2, "TestGuardMemory": 2,
-	"TestPlanWarnsOfMissingVirtualIPPool": 2, "TestSecondDaemon": 2, "TestUntestedMajorNeedsSetting": 2,
-	"TestWrongGossipKey": 2, "TestBackupAndRestoreUnderFaults": 2, "TestConsoleOnNewestVersion": 2,
-	"TestMajorUpgradeFaults": 2, "TestMajorUpgradeRehearsal": 2, "TestPointInTimeRestoreMatrix": 2,
-	"TestRestoreInPlaceRepeatedly": 2, "TestRestoreReadsSnapshotFromS3": 2, "TestRestoreTablespaceInPlace": 2,
-	"TestRestoreWaitsForUnreachablePrimary": 2, "TestStandbyDiverges": 2, "TestStandbyLeavesPgctl": 2,
-	"TestStandbyMaintenanceAndAbort": 2, "TestStandbyMaintenanceOfSharedSource": 2, "TestStandbyOfPatroni": 2,
-	"TestStandbyOfRepository": 2,
+	"TestDocumentedCommands": 125, "TestKubernetes": 90, "TestConsoleManagesClusters": 90,
+	"TestServerLossAndRecovery": 75, "TestPointInTimeRestore": 70, "TestMajorUpgradeDurability": 65, "TestConsole": 65,
+	"TestTotalLoss": 65, "TestPooler": 60, "TestMajorUpgrade": 60, "TestSecrets": 60, "TestRestartWaitsForWindow": 55,
+	"TestDrivers": 50, "TestReplacedDataDirectory": 50, "TestLoginAtIdentityProvider": 50, "TestOnlineSpecChanges": 50,
+	"TestCertificateRenewal": 45, "TestStandbysRejoin": 45, "TestMaintenanceRequests": 45, "TestStandbyFaults": 45,
+	"TestOperatorManifestsAndUserSQL": 45, "TestSnapshotRestore": 40, "TestLogicalSlotFailover": 40,
+	"TestSoleInitialServerLosesData": 10, "TestForeignDirectory": 10, "TestStatusNamesCauseOfFailedCreation": 10,
+	"TestCapacity": 10, "TestTokenRoles": 10, "TestTeamLimits": 5, "TestSecondDaemon": 5, "TestBadManifests": 5,
+	"TestWrongGossipKey": 5, "TestChangesThroughAgent": 5, "TestExpiredCertificate": 5,
+	"TestUntestedMajorNeedsSetting": 5, "TestGuardMemory": 5, "TestPlanWarnsOfMissingVirtualIPPool": 5,
 }
 
-const defaultSeconds = 12
+const defaultSeconds = 25
+
+// slowTests run only if -run selects them, as make soak does.
+var slowTests = []string{
+	"TestBackupAndRestoreUnderFaults", "TestConsoleOnNewestVersion", "TestMajorUpgradeFaults",
+	"TestMajorUpgradeRehearsal", "TestPanickingBackupAffectsNoOtherCluster", "TestPgviewOnNewestVersion",
+	"TestPointInTimeRestoreMatrix", "TestRestoreInPlaceRepeatedly", "TestRestoreReadsSnapshotFromS3",
+	"TestRestoreTablespaceInPlace", "TestRestoreWaitsForUnreachablePrimary", "TestStandbyDiverges",
+	"TestStandbyLeavesPgctl", "TestStandbyMaintenanceAndAbort", "TestStandbyMaintenanceOfSharedSource",
+	"TestStandbyOfPatroni", "TestStandbyOfRepository",
+}
 
 var withRace = os.Getenv(raceEnv) != ""
 
-// soakOnly skips a test unless -run has selected it, as make soak does.
-func soakOnly(t *testing.T) {
-	t.Helper()
-	if os.Getenv(slowEnv) == "" {
-		t.Skip("too slow for make test; run make soak NAME=e2e, or select it with -run")
-	}
+func isLeftOut(name string) bool {
+	return testFlag[string]("run") == "" && slices.Contains(slowTests, name)
 }
 
 // netnsCommand returns a command that runs in a new network namespace, where the playground's addresses are
@@ -158,7 +157,9 @@ func assignLanes(tests []string, n int) [][]string {
 	lanes, load := make([][]string, n), make([]int, n)
 	for _, name := range tests {
 		next := slices.Index(load, slices.Min(load))
-		lanes[next], load[next] = append(lanes[next], name), load[next]+seconds(name)
+		if lanes[next] = append(lanes[next], name); !isLeftOut(name) {
+			load[next] += seconds(name)
+		}
 	}
 	return lanes
 }
@@ -211,6 +212,10 @@ func runTest(ctx context.Context, name, binary string, output io.Writer) error {
 		report(output, "SKIP", name, harness.TimeIsUpReason)
 		return nil
 	}
+	if isLeftOut(name) {
+		report(output, "SKIP", name, "too slow for make test; run make soak NAME=e2e, or select it with -run")
+		return nil
+	}
 	selected := testFlag[string]("run")
 	pattern := "^" + name + "$"
 	if _, subtests, ok := strings.Cut(selected, "/"); ok {
@@ -220,9 +225,7 @@ func runTest(ctx context.Context, name, binary string, output io.Writer) error {
 	if deadline, ok := ctx.Deadline(); ok {
 		args = append(args, "-test.timeout="+max(time.Second, time.Until(deadline)).String())
 	}
-	c := selfCommand(output, args...)
-	c.Env = []string{slowEnv + "=" + selected}
-	return runAlone(c, binary, name)
+	return runAlone(selfCommand(output, args...), binary, name)
 }
 
 // selfCommand returns a command that runs this test binary again, in a new network namespace if possible.
@@ -236,16 +239,15 @@ func selfCommand(output io.Writer, overrides ...string) *exec.Cmd {
 	return c
 }
 
-// runAlone runs c, which executes this test binary, with a new playground. c.Env is added to the environment, and all
-// output goes to c.Stdout. The playground is removed even if c panics.
+// runAlone runs c, which executes this test binary, with a new playground. All output goes to c.Stdout.
+// The playground is removed even if c panics.
 func runAlone(c *exec.Cmd, binary, name string) error {
 	dir, err := publicTempDir()
 	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	c.Env = slices.Concat(os.Environ(), c.Env,
-		[]string{binaryEnv + "=" + binary, dirEnv + "=" + dir, "GORACE=atexit_sleep_ms=0"})
+	c.Env = append(os.Environ(), binaryEnv+"="+binary, dirEnv+"="+dir, "GORACE=atexit_sleep_ms=0")
 	c.Stderr, c.WaitDelay = c.Stdout, 5*time.Second // a process that the test has left may hold the pipe
 	err = c.Run()
 	markers, _ := filepath.Glob(dir + "/*/" + markerFile) // well formed

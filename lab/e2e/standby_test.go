@@ -80,7 +80,6 @@ func waitForRefusal(t *testing.T, cluster, reason string) {
 
 // An import is restarted, moved and copied again on request, and leaves no trace on the source when it is aborted.
 func TestStandbyMaintenanceAndAbort(t *testing.T) {
-	soakOnly(t)
 	const name = "aborted"
 	old := startDebianServer(t)
 	mustImport(t, name, 2, old.address())
@@ -111,7 +110,6 @@ func TestStandbyMaintenanceAndAbort(t *testing.T) {
 
 // An abort ends only once the standby leader is known to be stopped, and keeps pgctl's role for those who need it.
 func TestStandbyMaintenanceOfSharedSource(t *testing.T) {
-	soakOnly(t)
 	old := startDebianServer(t)
 	const roles = "select count(*) from pg_roles where rolname = 'pgctl'"
 	mustImport(t, "slotless", 1, old.address())
@@ -234,7 +232,6 @@ func splitByRole(t *testing.T, members []*patroniMember) (primary *patroniMember
 
 // The primary of a Patroni cluster crashes during the import. Its roles have MD5 passwords.
 func TestStandbyOfPatroni(t *testing.T) {
-	soakOnly(t)
 	const name = "from-patroni"
 	members, addresses := startPatroni(t)
 	first, others := splitByRole(t, members)
@@ -273,7 +270,6 @@ func TestStandbyOfPatroni(t *testing.T) {
 
 // The source fails over to a standby that lacks WAL which the standby cluster has replayed.
 func TestStandbyDiverges(t *testing.T) {
-	soakOnly(t)
 	const name = "diverged"
 	old, next := startDebianServer(t), newOutsideServer(t)
 	mustImport(t, name, 2, old.address(), next.address())
@@ -310,7 +306,6 @@ func (s *outsideServer) configure(hba string) {
 
 // A standby cluster follows the backup repository of another cluster through a switchover, and is promoted.
 func TestStandbyOfRepository(t *testing.T) {
-	soakOnly(t)
 	const name = "mirror"
 	s := newBackupStory(t, "mirrored", "15", "repository: "+archiveDir(t))
 	login := parseURL(t, dsn(t, s.name)).User.String()
@@ -351,7 +346,6 @@ func TestStandbyOfRepository(t *testing.T) {
 
 // The way out, as in docs/migrating.md: a plain PostgreSQL follows a pgctl cluster under a writer, and is promoted.
 func TestStandbyLeavesPgctl(t *testing.T) {
-	soakOnly(t)
 	const name = "leaving"
 	withRules := func(instances int, clients string) string {
 		rules := "patroni: {pg_hba: ['hostssl replication postgres all scram-sha-256', " +

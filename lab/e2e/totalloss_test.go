@@ -65,7 +65,6 @@ func TestTotalLoss(t *testing.T) {
 
 // The servers save snapshots to S3, and the CLI reads them from there. TestTotalLoss covers the rest.
 func TestRestoreReadsSnapshotFromS3(t *testing.T) {
-	soakOnly(t)
 	key := filepath.Join(t.TempDir(), "key")
 	writeAgeKey(t, key)
 	url, endpoint := "s3://"+s3test.Bucket+"/state", s3test.Start(t)

@@ -78,7 +78,6 @@ func (b breakpoints) await(point string) {
 
 // One upgrade is interrupted in each phase, under one writer, until it succeeds.
 func TestMajorUpgradeFaults(t *testing.T) {
-	soakOnly(t)
 	const name, rehearsal, prepare, linked = "shaken", "pg_upgrade.rehearsal.before", "initdb.real.before",
 		"pg_upgrade.real.after"
 	b, text := installBreakpoints(t), manifest(name, 3)
@@ -172,7 +171,6 @@ func TestMajorUpgradeFaults(t *testing.T) {
 // The rehearsal finds a role's setting that the new version lacks, which pg_upgrade --check does not. The cluster has
 // one instance, whose files are therefore copied.
 func TestMajorUpgradeRehearsal(t *testing.T) {
-	soakOnly(t)
 	installForUpgrade(t, binOf(t, 18))
 	s := &backupStory{t: t, name: "rehearsed"}
 	text := manifest(s.name, 1)
