@@ -104,7 +104,7 @@ type BackupState struct {
 
 	Last     map[OperationKind]BackupOutcome `json:"last,omitempty"`     // of each kind of operation on backups
 	Verified *BackupOutcome                  `json:"verified,omitempty"` // the last drill that passed
-	Relisted OperationID                     `json:"relisted,omitempty"` // the last canceled one after which the lists were read again
+	Relisted OperationID                     `json:"relisted,omitempty"` // the canceled one that the lists reflect
 
 	// The primary archives its current segment when FlushWanted exceeds Flushed. Both are store indexes: all commits
 	// that preceded the index Flushed are in the repository.

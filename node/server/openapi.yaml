@@ -2120,7 +2120,7 @@ components:
         dumps: {type: array, items: {$ref: '#/components/schemas/Dump'}, description: 'logical backups, oldest first'}
         last: {type: object, additionalProperties: {$ref: '#/components/schemas/BackupOutcome'}, description: of each kind of operation on backups}
         verified: {$ref: '#/components/schemas/BackupOutcome', description: the last drill that passed}
-        relisted: {type: integer, description: the last canceled one after which the lists were read again}
+        relisted: {type: integer, description: the canceled one that the lists reflect}
         flushWanted: {type: integer, description: 'The primary archives its current segment when `flushWanted` exceeds `flushed`. Both are store indexes: all commits that preceded the index `flushed` are in the repository.'}
         flushed: {type: integer}
     Backups:
@@ -2135,7 +2135,7 @@ components:
         dumps: {type: array, items: {$ref: '#/components/schemas/Dump'}, description: 'logical backups, oldest first'}
         last: {type: object, additionalProperties: {$ref: '#/components/schemas/BackupOutcome'}, description: of each kind of operation on backups}
         verified: {$ref: '#/components/schemas/BackupOutcome', description: the last drill that passed}
-        relisted: {type: integer, description: the last canceled one after which the lists were read again}
+        relisted: {type: integer, description: the canceled one that the lists reflect}
         flushWanted: {type: integer, description: 'The primary archives its current segment when `flushWanted` exceeds `flushed`. Both are store indexes: all commits that preceded the index `flushed` are in the repository.'}
         flushed: {type: integer}
         operations: {type: array, items: {$ref: '#/components/schemas/Operation'}, description: 'backups, drills, dumps and deletions that have not ended'}
