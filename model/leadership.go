@@ -1,7 +1,6 @@
 package model
 
 import (
-	"crypto/rand"
 	"regexp"
 	"slices"
 	"strconv"
@@ -12,17 +11,6 @@ import (
 // characters (a–z, 0–9). Sync rules and promises refer to incarnations, so a reinitialized instance is never
 // credited with commits that its previous data directory acknowledged.
 type Incarnation string
-
-// NewIncarnation returns a random ID for a new incarnation of a data directory.
-func NewIncarnation() Incarnation {
-	const alphabet = "abcdefghijklmnopqrstuvwxyz0123456789"
-	id := make([]byte, 8)
-	_, _ = rand.Read(id) // documented never to fail
-	for i := range id {
-		id[i] = alphabet[int(id[i])%len(alphabet)]
-	}
-	return Incarnation(id)
-}
 
 var incarnationPattern = regexp.MustCompile(`^[a-z0-9]{8}$`)
 

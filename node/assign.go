@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"crypto/rand"
 	"fmt"
 	"slices"
 	"time"
@@ -376,4 +377,15 @@ func (c *controller) bootstrap(cluster model.Cluster, instances []model.Instance
 		}
 	}
 	return nil
+}
+
+// NewIncarnation returns a random ID for a new incarnation of a data directory.
+func NewIncarnation() model.Incarnation {
+	const alphabet = "abcdefghijklmnopqrstuvwxyz0123456789"
+	id := make([]byte, 8)
+	_, _ = rand.Read(id) // documented never to fail
+	for i := range id {
+		id[i] = alphabet[int(id[i])%len(alphabet)]
+	}
+	return model.Incarnation(id)
 }

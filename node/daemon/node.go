@@ -30,7 +30,7 @@ func (d *daemon) newNode(deps instance.Deps) *node.Node {
 		Proposer:       store,
 		Peers:          d.peers,
 		OpenInstance:   opener.open,
-		NewIncarnation: model.NewIncarnation,
+		NewIncarnation: node.NewIncarnation,
 		Jobs:           jobqueue.New(d.config.MaxJobs),
 		BootID:         clock.BootID(),
 		LeaseFile:      filepath.Join(d.config.RuntimeDir(), "leases.json"),

@@ -13,6 +13,7 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/operations"
 	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/service"
@@ -168,7 +169,7 @@ func (r *Replacer) replace(ctx context.Context, state *raftstore.State, c *model
 		if err == nil && !stopped || err != nil && c.Restore.WaitsFor(&l, i.Incarnation) {
 			return nil
 		}
-		swap.Incarnations[i.Name] = model.NewIncarnation()
+		swap.Incarnations[i.Name] = node.NewIncarnation()
 	}
 	message := "the restore was given up"
 	if c.Restore.Origin == nil && c.VersionOf(c.Replaced[len(c.Replaced)-1]) != c.Spec.Version {

@@ -10,6 +10,7 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/placement"
+	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/operations"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/raftstore"
@@ -42,7 +43,7 @@ func (d Deps) startMove(w http.ResponseWriter, r *http.Request, request api.Move
 		}
 		added = model.Instance{
 			Name: fmt.Sprintf("%s-%d", c.Name, a.Ordinal), Cluster: c.Name, Ordinal: a.Ordinal, Host: a.Host,
-			Incarnation: model.NewIncarnation(), Desired: model.DesiredRunning,
+			Incarnation: node.NewIncarnation(), Desired: model.DesiredRunning,
 		}
 	}
 	l, _ := state.Leadership(c.Name)

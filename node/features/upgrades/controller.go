@@ -160,7 +160,7 @@ func (c *Controller) commit(ctx context.Context, v *view, m move) error {
 			return err
 		}
 	}
-	_, err := c.Store.Apply(ctx, commands(v, m, model.NewIncarnation)...)
+	_, err := c.Store.Apply(ctx, commands(v, m, node.NewIncarnation)...)
 	return err
 }
 
