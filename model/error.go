@@ -63,10 +63,7 @@ func CodeOf(err error) Code {
 	if err == nil {
 		return ""
 	}
-	if e, ok := errors.AsType[*Error](err); ok {
-		return e.Code
-	}
-	return CodeInternal
+	return AsError(err).Code
 }
 
 // AsError returns the first Error in err's chain, or else one with CodeInternal and the text of err.
