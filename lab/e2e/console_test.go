@@ -184,7 +184,7 @@ func checkPgviewPage(t *testing.T, b *browser.Browser, cluster, primary string) 
 	b.Await(`find(".processes td", "checkpointer")`)
 	b.Press("n")
 	b.Press("/")
-	b.Type("set n = 3")
+	b.Type("stock set n = 3") // each word is matched by itself, and all but the first also match pgbench
 	b.Await(`%s.length == 3 && %s`, rows, chainIsShown)
 	b.Press("Escape")
 	moment := b.Eval(`$(".moment").value`)
