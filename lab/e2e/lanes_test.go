@@ -37,7 +37,7 @@ const (
 )
 
 // defaultLanes exceeds the number of CPUs of a small machine, because the tests mostly wait.
-const defaultLanes = 4
+const defaultLanes = 3
 
 // usualSeconds balances the lanes with rough durations in make test, whose summary lists the slowest tests. It needs
 // only those that take much more or less than defaultSeconds.
@@ -45,7 +45,7 @@ var usualSeconds = map[string]int{
 	"TestDocumentedCommands": 125, "TestKubernetes": 90, "TestConsoleManagesClusters": 90,
 	"TestServerLossAndRecovery": 75, "TestPointInTimeRestore": 70, "TestMajorUpgradeDurability": 65, "TestConsole": 65,
 	"TestTotalLoss": 65, "TestPooler": 60, "TestMajorUpgrade": 60, "TestSecrets": 60, "TestRestartWaitsForWindow": 55,
-	"TestDrivers": 50, "TestReplacedDataDirectory": 50, "TestLoginAtIdentityProvider": 50, "TestOnlineSpecChanges": 50,
+	"TestReplacedDataDirectory": 50, "TestLoginAtIdentityProvider": 50, "TestOnlineSpecChanges": 50,
 	"TestCertificateRenewal": 45, "TestStandbysRejoin": 45, "TestMaintenanceRequests": 45, "TestStandbyFaults": 45,
 	"TestOperatorManifestsAndUserSQL": 45, "TestSnapshotRestore": 40, "TestLogicalSlotFailover": 40,
 	"TestSoleInitialServerLosesData": 10, "TestForeignDirectory": 10, "TestStatusNamesCauseOfFailedCreation": 10,
@@ -58,7 +58,8 @@ const defaultSeconds = 25
 
 // slowTests run only if -run selects them, as make soak does.
 var slowTests = []string{
-	"TestBackupAndRestoreUnderFaults", "TestConsoleOnNewestVersion", "TestMajorUpgradeFaults",
+	"TestBackupAndRestoreUnderFaults", "TestConsoleOnNewestVersion", "TestDrivers",
+	"TestMajorUpgradeFaults",
 	"TestMajorUpgradeRehearsal", "TestPanickingBackupAffectsNoOtherCluster", "TestPgviewOnNewestVersion",
 	"TestPointInTimeRestoreMatrix", "TestRestoreInPlaceRepeatedly", "TestRestoreReadsSnapshotFromS3",
 	"TestRestoreTablespaceInPlace", "TestRestoreWaitsForUnreachablePrimary", "TestStandbyDiverges",
