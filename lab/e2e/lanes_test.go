@@ -58,8 +58,7 @@ const defaultSeconds = 25
 
 // slowTests run only if -run selects them, as make soak does.
 var slowTests = []string{
-	"TestBackupAndRestoreUnderFaults", "TestConsoleOnNewestVersion", "TestDrivers",
-	"TestMajorUpgradeFaults",
+	"TestBackupAndRestoreUnderFaults", "TestConsoleOnNewestVersion", "TestDrivers", "TestMajorUpgradeFaults",
 	"TestMajorUpgradeRehearsal", "TestPanickingBackupAffectsNoOtherCluster", "TestPgviewOnNewestVersion",
 	"TestPointInTimeRestoreMatrix", "TestRestoreInPlaceRepeatedly", "TestRestoreReadsSnapshotFromS3",
 	"TestRestoreTablespaceInPlace", "TestRestoreWaitsForUnreachablePrimary", "TestStandbyDiverges",
@@ -240,15 +239,16 @@ func selfCommand(output io.Writer, overrides ...string) *exec.Cmd {
 	return c
 }
 
-// runAlone runs c, which executes this test binary, with a new playground. All output goes to c.Stdout.
-// The playground is removed even if c panics.
+// runAlone runs c, which executes this test binary, with a new playground. c.Env is added to the environment, and all
+// output goes to c.Stdout. The playground is removed even if c panics.
 func runAlone(c *exec.Cmd, binary, name string) error {
 	dir, err := publicTempDir()
 	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	c.Env = append(os.Environ(), binaryEnv+"="+binary, dirEnv+"="+dir, "GORACE=atexit_sleep_ms=0")
+	c.Env = slices.Concat(os.Environ(), c.Env,
+		[]string{binaryEnv + "=" + binary, dirEnv + "=" + dir, "GORACE=atexit_sleep_ms=0"})
 	c.Stderr, c.WaitDelay = c.Stdout, 5*time.Second // a process that the test has left may hold the pipe
 	err = c.Run()
 	markers, _ := filepath.Glob(dir + "/*/" + markerFile) // well formed
