@@ -126,10 +126,9 @@ func TestStaleStandbyIsNotPromoted(t *testing.T) {
 func TestLeaseModeFailover(t *testing.T) {
 	apply(t, manifest("async", 2, "pgctl: {durability: {mode: lease}}"))
 	waitHealthy(t, "async", 0)
-	w := startWriter(t, "async")
-	waitForWrites(t, w)
 	old, host := primaryOf(t, "async")
-	killHost(t, host)
+	killHost(t, host) // before the standby has received any WAL, which would tell it its lag
+	w := startWriter(t, "async")
 	waitForWrites(t, w)
 	if current, _ := primaryOf(t, "async"); current == old {
 		t.Errorf("%s is still the primary", old)

@@ -161,8 +161,8 @@ func (o *observer) describeStandby(obs *node.Observation, seen control.Observati
 	obs.Timeline, obs.Replayed, obs.End, obs.ReplayPaused = seen.Timeline, seen.Replay, seen.End, seen.Paused
 	obs.History, _ = o.pg.History(seen.Timeline) // timeline 1 has no history file
 	obs.Parent = obs.History.Parent()
-	if seen.Receiver != nil {
-		obs.Receiver, o.primaryEnd = seen.Receiver.Name, seen.Receiver.LatestEnd
+	if seen.Receiver != nil { // an upstream that has had no WAL to send has not reported its end
+		obs.Receiver, o.primaryEnd = seen.Receiver.Name, cmp.Or(seen.Receiver.LatestEnd, st.sourceEnd)
 	}
 	switch {
 	case st.runtime.Upstream == nil:

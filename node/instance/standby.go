@@ -81,6 +81,7 @@ func (s *standbySteps) follow(ctx context.Context, task node.Task) error {
 		return err
 	}
 	s.startup.markAttached()
+	s.state.locked(func(st *protocolState) { st.sourceEnd = task.View.Source.End })
 	s.secrets.prepareLogin(ctx, task.View.Source.StreamAddress(), task.View.Source.Port)
 	err := s.config.update(ctx, func(rc *runtimeConfig) {
 		rc.Upstream = upstreamFor(task, s.self.Incarnation)

@@ -56,6 +56,7 @@ type protocolState struct {
 	settings    settingsStatus
 	stopped     *ha.Shutdown        // the last clean shutdown for an epoch
 	controlData control.ControlData // pg_control as last read
+	sourceEnd   model.LSN           // the upstream's end of WAL when the instance began to follow it
 }
 
 // stateStore guards the protocolState of an incarnation and persists its durable parts.
