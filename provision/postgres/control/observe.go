@@ -72,12 +72,12 @@ const sendersSQL = `select a.pid, extract(epoch from a.backend_start)::text star
 	where pg_get_userbyid(a.usesysid) not in ` + agentRolesSQL
 
 // clientFilterSQL selects the sessions, database workers and WAL senders that belong to neither pgctl nor a
-// member. It spares the workers that an extension starts without naming a role, such as the launcher of pg_cron. They
-// run as the bootstrap superuser (OID 10), and some are not started again.
+// member. It spares the workers that only start an extension's other workers, because some, such as the launcher of
+// pg_cron, would not be started again. Like a job of postgres, they run as OID 10, so only their names tell them apart.
 const clientFilterSQL = `pid <> pg_backend_pid()
 	and coalesce(pg_get_userbyid(usesysid), '') not in ` + ownRolesSQL + `
 	and backend_type <> 'autovacuum worker'
-	and (usesysid is distinct from 10 or backend_type ~ '^(client backend|walsender|parallel worker|logical replication)')
+	and (usesysid is distinct from 10 or backend_type !~* 'launcher|scheduler|supervisor|manager|master')
 	and (datid is not null or backend_type = 'walsender')`
 
 // observeSQL reads the WAL receiver first: if there is none, the positions read afterwards are final. It is
