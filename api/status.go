@@ -124,21 +124,16 @@ func (c ClusterStatus) Outstanding(reloadOnly bool) (string, error) {
 	return "", nil
 }
 
-// Outstanding is [ClusterStatus.Outstanding] for the named cluster, which may be gone.
-func (s Statuses) Outstanding(name string, reloadOnly bool) (string, error) {
-	return s.of(name).Outstanding(reloadOnly)
-}
-
 // Outcome describes a cluster whose manifest is in effect.
-func (s Statuses) Outcome(name string) string {
-	c := s.of(name)
+func (c ClusterStatus) Outcome() string {
 	if len(c.Problems) == 0 {
 		return c.Summary
 	}
 	return "the change is in effect; apart from that, " + c.Summary
 }
 
-func (s Statuses) of(name string) ClusterStatus {
+// Of returns the status of the named cluster. One that is not listed counts as deleted.
+func (s Statuses) Of(name string) ClusterStatus {
 	for _, c := range s.Clusters {
 		if c.Name == name {
 			return c

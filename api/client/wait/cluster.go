@@ -21,7 +21,7 @@ type Change struct {
 }
 
 // Applied waits until the changes, by cluster, are in effect in PostgreSQL. A cluster in which that cannot happen does
-// not end the wait for the others; the first such error is returned.
+// not end the wait for the others; the first such error is returned, and the others are reported.
 func (w Waiter) Applied(ctx context.Context, changes map[string]Change) error {
 	names, shown := slices.Sorted(maps.Keys(changes)), map[string]string{}
 	if len(names) == 0 {
@@ -42,12 +42,14 @@ func (w Waiter) Applied(ctx context.Context, changes map[string]Change) error {
 			if err != nil || all.Index < changes[name].Index {
 				return false
 			}
-			text, failure := all.Outstanding(name, changes[name].ReloadOnly)
+			text, failure := all.Of(name).Outstanding(changes[name].ReloadOnly)
 			switch {
 			case failure != nil:
-				failures = append(failures, failure)
+				if failures = append(failures, failure); len(failures) > 1 {
+					w.Progress("%s", model.AsError(failure).Message)
+				}
 			case text == "":
-				w.Progress("%s: %s", name, all.Outcome(name))
+				w.Progress("%s: %s", name, all.Of(name).Outcome())
 			case only == "" && text != shown[name]:
 				w.Progress("%s  %s: %s", time.Now().Format(time.TimeOnly), name, text)
 			}
