@@ -102,12 +102,15 @@ type BackupState struct {
 	Backups  []BaseBackup `json:"backups,omitempty"` // oldest first
 	Dumps    []Dump       `json:"dumps,omitempty"`   // logical backups, oldest first
 
+	Gaps     []ArchiveGap  `json:"gaps,omitempty"`    // oldest first
+	Archived RecoveryPoint `json:"archived,omitzero"` // how far the archive is known to reach
+
 	Last     map[OperationKind]BackupOutcome `json:"last,omitempty"`     // of each kind of operation on backups
 	Verified *BackupOutcome                  `json:"verified,omitempty"` // the last drill that passed
 	Relisted OperationID                     `json:"relisted,omitempty"` // the canceled one that the lists reflect
 
 	// The primary archives its current segment when FlushWanted exceeds Flushed. Both are store indexes: all commits
-	// that preceded the index Flushed are in the repository.
+	// that preceded the index Flushed are in the repository, and Archived includes them.
 	FlushWanted uint64 `json:"flushWanted,omitempty"`
 	Flushed     uint64 `json:"flushed,omitempty"`
 }
