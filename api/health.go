@@ -24,8 +24,8 @@ type HealthView struct {
 	Unplaced     string   // why further instances fit on no host, if known
 	NoHeartbeats bool     // the daemon has no heartbeat data; only the replicated state is checked
 
-	// Followed is the current data of the cluster that spec.standby.cluster names, if that is in the same team.
-	Followed *model.Generation
+	// Followed is the current series of the cluster that spec.standby.cluster names, if that is in the same team.
+	Followed *model.Series
 
 	Operations  []model.Operation // that are active
 	Maintenance model.Maintenance

@@ -17,9 +17,7 @@ func TestStandbyOfAbandonedArchive(t *testing.T) {
 		v.Leadership.Phase, v.Live[0].Role = model.Following, api.RoleStandby
 		v.Cluster.Spec.Standby.Cluster = "source"
 		v.Cluster.Origin = &model.Origin{Clone: model.Clone{UID: "7"}, Repository: model.Repository{URL: "/backups"}}
-		v.Followed = &model.Generation{
-			Leadership: model.Leadership{SystemID: test.systemID}, Repository: model.Repository{URL: test.repository},
-		}
+		v.Followed = &model.Series{UID: test.systemID, Repository: model.Repository{URL: test.repository}}
 		status := api.Health(v)
 		if strings.Contains(status.Summary, "no longer receives") != test.abandoned ||
 			(status.Health == api.LevelDegraded) != test.abandoned {

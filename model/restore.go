@@ -29,14 +29,12 @@ func (r *PendingRestore) WaitsFor(l *Leadership, incarnation Incarnation) bool {
 }
 
 // Generation is the data that a cluster has had between two restores in place or upgrades: its directories on the
-// hosts, and its directory in a repository.
+// hosts. Its backups are in the cluster's history; see SeriesEntry.
 type Generation struct {
-	Until      time.Time    `json:"until"` // when it was replaced
-	Origin     *Origin      `json:"origin,omitempty"`
-	Leadership Leadership   `json:"leadership"`
-	Instances  []Instance   `json:"instances"`
-	Repository Repository   `json:"repository"`
-	Backups    []BaseBackup `json:"backups,omitempty"`
+	Until      time.Time  `json:"until"` // when it was replaced
+	Origin     *Origin    `json:"origin,omitempty"`
+	Leadership Leadership `json:"leadership"`
+	Instances  []Instance `json:"instances"`
 
 	// These are set once an upgrade or its rollback has changed the cluster's version; see Cluster.VersionOf.
 	Version    int               `json:"version,omitempty"`
@@ -50,10 +48,7 @@ func (g Generation) UID() string { return (&Cluster{Origin: g.Origin}).UID(g.Lea
 
 // Generation describes the current data of a cluster, given its leadership and instances.
 func (c *Cluster) Generation(l Leadership, instances []Instance) Generation {
-	return Generation{
-		Origin: c.Origin, Leadership: l, Instances: instances,
-		Repository: c.Spec.Backup.Repository, Backups: c.BackupState().Backups,
-	}
+	return Generation{Origin: c.Origin, Leadership: l, Instances: instances}
 }
 
 // WasReplaced reports whether an incarnation belongs to one of c.Replaced.

@@ -36,18 +36,24 @@ func (c SetBackups) apply(t *tx) error {
 	return nil
 }
 
-// keepBackups carries over the fields about backups that a spec cannot change. A new repository starts out empty.
-func keepBackups(old, next *model.Cluster) {
-	if old.Revision != 0 {
-		next.Origin = old.Origin
+// keepBackups carries over the fields about backups that a spec cannot change. Another repository ends the series.
+func keepBackups(t *tx, old, next *model.Cluster) {
+	next.Backups, next.Restore, next.Replaced, next.Cutover = old.Backups, old.Restore, old.Replaced, old.Cutover
+	if old.Revision == 0 {
+		return
 	}
-	next.Backups, next.Restore, next.Replaced, next.Cutover = nil, old.Restore, old.Replaced, old.Cutover
-	if sameLocation(old.Spec.Backup.Repository, next.Spec.Backup.Repository) {
-		next.Backups = old.Backups
+	next.Origin = old.Origin
+	moved := !old.Spec.Backup.Repository.SameLocation(next.Spec.Backup.Repository)
+	if moved {
+		t.endSeries(old, model.EndedByRepository)
+	}
+	if old.Team != next.Team {
+		t.moveHistory(old.Name, old.Team, next.Team)
+	}
+	if moved {
+		next.Backups = t.resumeSeries(next, t.systemID(next.Name), true)
 	}
 }
-
-func sameLocation(a, b model.Repository) bool { return a.URL == b.URL && a.Endpoint == b.Endpoint }
 
 // CopySource returns the cluster that a live clone may still copy. That ends once the clone has its data, or if the
 // name of the source passes to other data.

@@ -85,7 +85,7 @@ func (c PutCluster) apply(t *tx) error {
 	if err := keepUpgrade(t, old, &next); err != nil {
 		return err
 	}
-	keepBackups(old, &next)
+	keepBackups(t, old, &next)
 	next.VirtualIPs, next.VirtualIPError = old.VirtualIPs, old.VirtualIPError
 	t.putCluster(&next)
 	return cmp.Or(t.recordDeclared(old, &next), PutSecrets{Secrets: c.Secrets}.apply(t))
@@ -239,7 +239,7 @@ func (c UndeleteCluster) apply(t *tx) error {
 }
 
 // PurgeCluster permanently removes a deleted cluster's spec, leadership, instances and secrets, and frees its
-// port. Its events remain, and a Purged record allows hosts to remove its data.
+// port. Its events and its history of backups remain, and a Purged record allows hosts to remove its data.
 type PurgeCluster struct {
 	Name string `json:"name"`
 }
@@ -257,6 +257,7 @@ func (c PurgeCluster) apply(t *tx) error {
 	t.touchCluster(c.Name)
 	t.drop(clustersTable, old)
 	t.markPurged(old)
+	t.endSeries(old, model.EndedByPurge)
 	t.purgeOperations(c.Name)
 	for _, tb := range []*table{leadershipsTable, instancesTable, secretsTable} {
 		t.dropPrefix(tb, c.Name+"\x00")

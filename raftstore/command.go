@@ -54,6 +54,8 @@ var kinds = map[string]Command{
 	"cluster.discard":    DiscardData{},
 	"upgrade.set":        SetUpgrade{},
 	"backups.set":        SetBackups{},
+	"series.add":         AddSeries{},
+	"series.update":      UpdateSeries{},
 	"host.put":           PutHost{},
 	"host.timeout":       SetDetectionTimeout{},
 	"host.drain":         DrainHost{},

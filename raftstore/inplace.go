@@ -83,10 +83,15 @@ func (c ReplaceData) apply(t *tx) error {
 		next.Replaced = appendGeneration(next.Replaced, current)
 	}
 	next.Revision, next.Restore, next.Origin = t.index, nil, incoming.Origin
-	next.Backups = &model.BackupState{Revision: t.index}
-	if sameLocation(incoming.Repository, next.Spec.Backup.Repository) {
-		next.Backups.Backups = incoming.Backups
+	switch {
+	case rolledBack:
+		t.endSeries(old, model.EndedByRollback)
+	case old.Restore.Origin == nil:
+		t.endSeries(old, model.EndedByUndo)
+	default:
+		t.endSeries(old, model.EndedByRestore)
 	}
+	next.Backups = t.resumeSeries(&next, incoming.Leadership.SystemID, false)
 	t.putCluster(&next) // notifies the hosts of the outgoing instances
 	t.swapGeneration(current, incoming)
 	t.touchCluster(c.Cluster)

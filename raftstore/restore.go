@@ -211,6 +211,8 @@ func (t *tx) restoreRow(c change, savedIndex uint64) {
 			*row = row.Fail(model.Errorf(model.CodeConflict, "the store was restored from a snapshot"))
 			row.Finished, row.Step, row.Progress, row.Wait = t.at, "", model.Progress{}, nil
 		}
+	case *model.SeriesEntry:
+		row.Revision = t.index
 	case *model.Host:
 		row.Revision = t.index
 	case *model.Secret:

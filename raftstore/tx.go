@@ -67,7 +67,7 @@ var tables = []*table{
 	settingsTable, hostsTable, clustersTable, leadershipsTable, instancesTable, secretsTable, eventsTable,
 	topicsTable, restoresTable, purgedTable, tokensTable, auditEntriesTable,
 	caTable, certificatesTable, keyringTable, sealedKeysTable, virtualIPPoolsTable, namedSecretsTable,
-	teamsTable, postgresTeamsTable, gitSyncsTable, rolloutsTable, operationsTable,
+	teamsTable, postgresTeamsTable, gitSyncsTable, rolloutsTable, operationsTable, seriesTable,
 }
 
 func newDB() *memdb.MemDB {

@@ -157,6 +157,7 @@ func (c SetUpgrade) convert(t *tx, next *model.Cluster, l *model.Leadership) (er
 	if u.Link && len(c.Complete) == 0 {
 		return model.Errorf(model.CodeRefused, "linking would leave %s without an untouched instance", c.Cluster)
 	}
+	t.endSeries(next, model.EndedByUpgrade)
 	switchVersion(next, &current, incoming)
 	next.Replaced = appendGeneration(next.Replaced, current)
 	next.Revision, next.Origin, next.Rollback = t.index, nil, nil

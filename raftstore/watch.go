@@ -25,6 +25,7 @@ const (
 
 	CertificatesTopic Topic = "certificates" // a certificate was revoked
 	BackupsTopic      Topic = "backups"      // SetBackups was applied
+	HistoryTopic      Topic = "history"      // an earlier series of a cluster was added, changed or removed
 	VirtualIPsTopic   Topic = "vips"         // a pool or the virtual IPs of a cluster changed
 
 	// OperationsTopic changes when an operation is created, or gets another phase, instance or wait. Steps and progress

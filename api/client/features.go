@@ -40,6 +40,12 @@ func (c *Client) Backups(ctx context.Context, name string, options ReadOptions) 
 	return get[api.Backups](ctx, c, clusterPath(name, "/backups"), options.query())
 }
 
+// AddSeries adds a series that has ended to the history of its cluster name and team, unless it is there already. The
+// cluster need not exist. Only admins may call it.
+func (c *Client) AddSeries(ctx context.Context, e model.SeriesEntry) (api.ChangeResult, error) {
+	return c.change(ctx, request{method: http.MethodPost, path: "/backup-series", value: e, idempotent: true})
+}
+
 // StartBackupWork starts a backup, dump, drill or deletion of a backup. id names the backup to verify or delete.
 func (c *Client) StartBackupWork(
 	ctx context.Context, name string, kind model.OperationKind, id string,

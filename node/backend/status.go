@@ -54,7 +54,7 @@ func unplacedReason(state *raftstore.State, c *model.Cluster) string {
 }
 
 // followedBy returns api.HealthView.Followed.
-func followedBy(state *raftstore.State, c *model.Cluster) *model.Generation {
+func followedBy(state *raftstore.State, c *model.Cluster) *model.Series {
 	if c.Spec.Standby.Cluster == "" {
 		return nil
 	}
@@ -63,8 +63,7 @@ func followedBy(state *raftstore.State, c *model.Cluster) *model.Generation {
 	if !exists || !started || source.Team != c.Team {
 		return nil
 	}
-	generation := source.Generation(l, nil)
-	return &generation
+	return new(source.Series(l.SystemID))
 }
 
 func (h *handlers) getStatus(w http.ResponseWriter, r *http.Request) error {

@@ -74,7 +74,7 @@ func planReplacement(state *raftstore.State, c *model.Cluster, origin *model.Ori
 	if err := checkTarget(origin.Clone, "time", "lsn"); err != nil {
 		return api.RestorePlan{}, err
 	}
-	backup, err := chooseBackup(ofVersion(c, generationsOf(state, c), c.Spec.Version), c.Team, origin)
+	backup, err := chooseBackup(ofVersion(state.History(c.Name, c.Team), c.Spec.Version), c.Team, origin)
 	if err != nil {
 		return api.RestorePlan{}, err
 	}

@@ -46,6 +46,11 @@ func SecretUses(state *raftstore.State, c *model.Cluster) []secrets.Use {
 	if isRestoring(state, c) || c.Spec.Standby.Cluster != "" && c.Origin != nil {
 		uses = append(uses, usesOf(c.Origin.Repository, c.Origin.Team, "origin")...)
 	}
+	for _, e := range state.History(c.Name, c.Team) {
+		if !e.Current() {
+			uses = append(uses, usesOf(e.Repository, e.Team, "earlier backups")...)
+		}
+	}
 	return uses
 }
 
@@ -130,11 +135,12 @@ func resolveSource(state *raftstore.State, caller model.Caller, wanted *model.Cl
 	origin := wanted.Origin
 	target := origin.Clone
 	source, exists := state.Cluster(target.Cluster)
-	generations := slices.DeleteFunc(generationsOf(state, &source), func(g model.Generation) bool {
-		return cmp.Or(target.UID, g.UID()) != g.UID()
+	l, _ := state.Leadership(source.Name)
+	generations := slices.DeleteFunc(state.History(source.Name, source.Team), func(g model.SeriesEntry) bool {
+		return cmp.Or(target.UID, g.UID) != g.UID
 	})
-	known := exists && len(generations) > 0
-	generations = ofVersion(&source, generations, wanted.Spec.Version)
+	known := exists && (target.UID == "" || len(generations) > 0)
+	generations = ofVersion(generations, wanted.Spec.Version)
 	switch {
 	case caller.Team != "" && (!known || !server.MayAccess(caller, source.Team)), !known && !wanted.Spec.Backup.Enabled():
 		return "", model.Errorf(model.CodeNotFound, "cluster %s does not exist", target.Cluster).At("spec.clone.cluster").
@@ -142,10 +148,10 @@ func resolveSource(state *raftstore.State, caller model.Caller, wanted *model.Cl
 	case !known:
 		origin.Repository, origin.Team, origin.External = wanted.Spec.Backup.Repository, wanted.Team, true
 		return fmt.Sprintf("a backup of %s from %s%s", target.Cluster, origin.Repository.URL, describeTarget(target)), nil
-	case len(generations) == 0:
+	case len(generations) == 0 && source.Spec.Version != wanted.Spec.Version:
 		return "", model.Invalid("spec.postgresql.version", "must be %d, like that of %s", source.Spec.Version, source.Name)
-	case !target.HasTarget() && len(generations[0].Backups) == 0 && generations[0].Until.IsZero():
-		return planCopy(&source, generations[0], wanted)
+	case !target.HasTarget() && (len(generations) == 0 || len(generations[0].Backups) == 0 && generations[0].Current()):
+		return planCopy(&source, source.Generation(l, nil), wanted)
 	case !source.Spec.Backup.Enabled():
 		return "", noRepositoryError(source.Name).At("spec.clone.cluster")
 	}
@@ -154,28 +160,20 @@ func resolveSource(state *raftstore.State, caller model.Caller, wanted *model.Cl
 	return text + describeTarget(target), err
 }
 
-// generationsOf returns the current data of a cluster, followed by what restores have replaced, latest first.
-func generationsOf(state *raftstore.State, c *model.Cluster) []model.Generation {
-	l, _ := state.Leadership(c.Name)
-	all := append(slices.Clone(c.Replaced), c.Generation(l, nil))
-	slices.Reverse(all)
-	return all
-}
-
-// ofVersion returns those generations of c that a PostgreSQL major version can restore.
-func ofVersion(c *model.Cluster, generations []model.Generation, version int) []model.Generation {
-	return slices.DeleteFunc(generations, func(g model.Generation) bool { return c.VersionOf(g) != version })
+// ofVersion returns those series that a PostgreSQL major version can restore.
+func ofVersion(all []model.SeriesEntry, version int) []model.SeriesEntry {
+	return slices.DeleteFunc(all, func(e model.SeriesEntry) bool { return e.Version != version })
 }
 
 // chooseBackup points origin at the first of generations whose backups cover its target, and describes the backup.
-func chooseBackup(generations []model.Generation, team string, origin *model.Origin) (string, error) {
+func chooseBackup(generations []model.SeriesEntry, team string, origin *model.Origin) (string, error) {
 	target := origin.Clone
 	if !target.HasTarget() {
-		generations = generations[:1]
+		generations = generations[:min(1, len(generations))]
 	}
 	var refusal error
 	for _, g := range generations {
-		if !g.Until.IsZero() && target.Time.After(g.Until) {
+		if !g.Ended.IsZero() && target.Time.After(g.Ended) {
 			continue
 		}
 		i, err := backup.Choose(g.Backups, nil, target)
@@ -185,10 +183,10 @@ func chooseBackup(generations []model.Generation, team string, origin *model.Ori
 			}
 			continue
 		}
-		origin.Repository, origin.Team, origin.Clone.UID = g.Repository, team, g.UID()
+		origin.Repository, origin.Team, origin.Clone.UID = g.Repository, team, g.UID
 		text := fmt.Sprintf("backup %s of %s (%s", g.Backups[i].ID, target.Cluster, model.FormatBytes(g.Backups[i].Size))
-		if !g.Until.IsZero() {
-			text += ", of the data that was replaced at " + g.Until.Format(time.RFC3339)
+		if !g.Ended.IsZero() {
+			text += ", of the data that was replaced at " + g.Ended.Format(time.RFC3339)
 		}
 		return text + ")", nil
 	}

@@ -39,7 +39,7 @@ func Routes(store server.Store) []server.Route {
 	for i := range routes {
 		routes[i].Path, routes[i].Scope = "/clusters/{name}"+routes[i].Path, server.ScopeCluster
 	}
-	return routes
+	return append(routes, h.historyRoutes()...)
 }
 
 type handlers struct {

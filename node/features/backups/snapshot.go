@@ -158,9 +158,9 @@ func gitSources(state *raftstore.State) (all []model.GitConfig) {
 // cloneOf returns the spec.clone that restores a cluster's backups, or the zero value if it has none.
 // Until the first backup after a restore in place, those are the backups of the replaced data.
 func cloneOf(state *raftstore.State, c *model.Cluster) model.Clone {
-	for _, g := range generationsOf(state, c) {
-		if len(g.Backups) > 0 && g.Repository == c.Spec.Backup.Repository {
-			return model.Clone{Cluster: c.Name, UID: g.UID()}
+	for _, g := range state.History(c.Name, c.Team) {
+		if len(g.Backups) > 0 && g.Repository == c.Spec.Backup.Repository && g.EndedBy != model.EndedByPurge {
+			return model.Clone{Cluster: c.Name, UID: g.UID}
 		}
 	}
 	return model.Clone{}

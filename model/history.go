@@ -1,0 +1,64 @@
+package model
+
+import "time"
+
+// SeriesEnd is the reason why a cluster no longer writes to a series.
+type SeriesEnd string
+
+// The reasons for the end of a series.
+const (
+	EndedByRestore    SeriesEnd = "restore"    // in place
+	EndedByUndo       SeriesEnd = "undo"       // of a restore in place
+	EndedByUpgrade    SeriesEnd = "upgrade"    // to another major version
+	EndedByRollback   SeriesEnd = "rollback"   // of an upgrade
+	EndedByRepository SeriesEnd = "repository" // which was changed or removed
+	EndedByPurge      SeriesEnd = "purge"      // of the deleted cluster
+	EndedByLoss       SeriesEnd = "loss"       // of the installation
+)
+
+// SeriesEntry is a series in the history of a cluster. A history belongs to a name and team, and outlives the cluster.
+type SeriesEntry struct {
+	Series
+	Cluster string `json:"cluster"`
+	Team    string `json:"team,omitempty"`   // also owns the secrets of Repository
+	OSUser  OSUser `json:"osUser,omitempty"` // owns the files, if Repository is a directory
+	Dumps   []Dump `json:"dumps,omitempty"`  // oldest first
+
+	// Spec and Tuned are the cluster's at the end of the series. They define a copy that needs an older version or whose
+	// source is purged, and the retention of a purged cluster's backups.
+	Spec  ClusterSpec       `json:"spec"`
+	Tuned map[string]string `json:"tuned,omitempty"`
+
+	// The rest is zero for the series that the cluster is writing to.
+	Ended    time.Time `json:"ended,omitzero"`
+	EndedBy  SeriesEnd `json:"endedBy,omitempty"`
+	Expiry   *Expiry   `json:"expiry,omitempty"`   // non-nil while expired files remain to be deleted
+	Revision uint64    `json:"revision,omitempty"` // store index of the last change, for compare-and-set
+}
+
+// Expiry names the files of an earlier series that are no longer listed, and must be deleted from its repository.
+type Expiry struct {
+	Through string   `json:"through,omitempty"` // the ID of the newest base backup that has expired
+	Dumps   []string `json:"dumps,omitempty"`   // IDs of logical backups
+	Error   string   `json:"error,omitempty"`   // why the last attempt has failed
+}
+
+// Current reports whether the cluster is writing to the series, or will once it runs.
+func (e SeriesEntry) Current() bool { return e.EndedBy == "" }
+
+// Path returns the directory of the series in its repository.
+func (e SeriesEntry) Path() string { return e.Cluster + "/" + e.UID }
+
+// SameLocation reports whether two repositories are in the same place, whichever secrets open them.
+func (r Repository) SameLocation(other Repository) bool {
+	return r.URL == other.URL && r.Endpoint == other.Endpoint
+}
+
+// SeriesEntry returns the series that the cluster is writing to, given its system identifier. It returns false if the
+// cluster has no repository or no data yet, or is a standby cluster.
+func (c *Cluster) SeriesEntry(systemID string) (SeriesEntry, bool) {
+	return SeriesEntry{
+		Series: c.Series(systemID), Cluster: c.Name, Team: c.Team, OSUser: c.OSUser, Dumps: c.BackupState().Dumps,
+		Spec: c.Spec, Tuned: c.Tuned,
+	}, c.Spec.Backup.Enabled() && systemID != "" && !c.Spec.Standby.Enabled()
+}

@@ -1,0 +1,158 @@
+package raftstore
+
+import (
+	"cmp"
+	"iter"
+	"regexp"
+	"slices"
+
+	"github.com/pgctl/pgctl/model"
+)
+
+// seriesTable holds the series that have ended. The current one of a cluster is in Cluster.Backups.
+var seriesTable = newTable("series", seriesKey)
+
+func seriesKey(e *model.SeriesEntry) string {
+	return historyKey(e.Cluster, e.Team) + e.UID + "\x00" + e.Repository.URL + "\x00" + e.Repository.Endpoint
+}
+
+func historyKey(cluster, team string) string { return cluster + "\x00" + team + "\x00" }
+
+// History returns all series of a cluster name and team: the current one, if such a cluster exists and has one, then
+// the earlier ones, beginning with the last to end. Those of a purged cluster remain until they expire.
+func (s *State) History(cluster, team string) []model.SeriesEntry {
+	all := slices.Collect(values(rows[model.SeriesEntry](s.txn, seriesTable, "id_prefix", historyKey(cluster, team))))
+	slices.SortStableFunc(all, func(a, b model.SeriesEntry) int { return b.Ended.Compare(a.Ended) })
+	c, _ := s.Cluster(cluster)
+	l, _ := s.Leadership(cluster)
+	if current, ok := c.SeriesEntry(l.SystemID); ok && c.Team == team {
+		all = slices.Insert(all, 0, current)
+	}
+	return all
+}
+
+// EarlierSeries returns the series that have ended, of all clusters including purged ones, ordered by name and team.
+func (s *State) EarlierSeries() iter.Seq[model.SeriesEntry] {
+	return values(rows[model.SeriesEntry](s.txn, seriesTable, "id_prefix", ""))
+}
+
+func (t *tx) systemID(cluster string) string {
+	return cmp.Or(find[model.Leadership](t, leadershipsTable, cluster), &model.Leadership{}).SystemID
+}
+
+// endSeries adds the current series of c to its history, unless nothing is known to be in it. It must be called before
+// the cluster's leadership is replaced.
+func (t *tx) endSeries(c *model.Cluster, by model.SeriesEnd) {
+	e, ok := c.SeriesEntry(t.systemID(c.Name))
+	if ok && (len(e.Backups)+len(e.Dumps) > 0 || e.Archived.LSN != 0) {
+		e.Ended, e.EndedBy = t.at, by
+		t.putSeries(e)
+	}
+}
+
+func (t *tx) putSeries(e model.SeriesEntry) {
+	e.Revision = t.index
+	t.put(seriesTable, &e)
+	t.touch(HistoryTopic)
+}
+
+// resumeSeries returns the backup state with which c begins to write to its repository. If it has written to the same
+// directory before, that series becomes the current one again. moved means that c comes from another repository.
+func (t *tx) resumeSeries(c *model.Cluster, systemID string, moved bool) *model.BackupState {
+	state := &model.BackupState{Revision: t.index}
+	current, _ := c.SeriesEntry(systemID)
+	e := find[model.SeriesEntry](t, seriesTable, seriesKey(&current))
+	if e == nil {
+		return state
+	}
+	t.drop(seriesTable, e)
+	t.touch(HistoryTopic)
+	state.Backups, state.Dumps, state.Gaps, state.Archived = e.Backups, e.Dumps, e.Gaps, e.Archived
+	if windows := e.Windows(); len(windows) > 0 && (moved || e.EndedBy == model.EndedByRepository) {
+		// How much WAL went elsewhere is unknown, but every later backup starts beyond the last known point.
+		last := windows[len(windows)-1].End
+		state.Gaps = append(slices.Clone(e.Gaps), model.ArchiveGap{
+			After: last, Until: max(last.LSN, e.Archived.LSN) + 1, Reason: "the cluster did not use this repository",
+		})
+	}
+	return state
+}
+
+// moveHistory passes the history of a cluster to its new team.
+func (t *tx) moveHistory(cluster, from, to string) {
+	for _, e := range slices.Collect(rows[model.SeriesEntry](t.txn, seriesTable, "id_prefix", historyKey(cluster, from))) {
+		moved := *e
+		moved.Team = to
+		t.drop(seriesTable, e)
+		t.putSeries(moved)
+	}
+}
+
+// AddSeries adds a series that another installation has written to the history of its name and team. The cluster need
+// not exist. If the history has that series already, nothing changes.
+type AddSeries struct {
+	Entry model.SeriesEntry `json:"entry"`
+}
+
+// uidPattern matches the results of model.Cluster.UID. A UID becomes part of a path in which files are deleted.
+var uidPattern = regexp.MustCompile(`^[0-9]{1,20}(-[0-9a-z]{1,32})?$`)
+
+func (c AddSeries) check() error {
+	switch e := c.Entry; {
+	case !uidPattern.MatchString(e.UID):
+		return model.Invalid("uid", "%.60q is not the UID of a cluster", e.UID)
+	case e.Ended.IsZero() || e.Current():
+		return model.Invalid("ended", "and endedBy are required")
+	case e.OSUser != 0 && !e.OSUser.Valid():
+		return model.Invalid("osUser", "%d is outside the range for clusters", e.OSUser)
+	case !(model.Backup{Repository: e.Repository}).Enabled():
+		return model.Invalid("repository", "is required")
+	}
+	return checkName("cluster", c.Entry.Cluster, maxClusterName)
+}
+
+func (c AddSeries) apply(t *tx) error {
+	key := seriesKey(&c.Entry)
+	if cluster := find[model.Cluster](t, clustersTable, c.Entry.Cluster); cluster != nil {
+		current, _ := cluster.SeriesEntry(t.systemID(cluster.Name))
+		if current.UID == c.Entry.UID && current.Repository.SameLocation(c.Entry.Repository) {
+			return nil
+		}
+	}
+	if find[model.SeriesEntry](t, seriesTable, key) == nil {
+		t.putSeries(c.Entry)
+	}
+	return nil
+}
+
+// UpdateSeries changes what is known about the content of an earlier series, provided that Entry.Revision is current.
+// It takes Backups, Dumps, Gaps, Archived and Expiry from Entry.
+type UpdateSeries struct {
+	Entry  model.SeriesEntry `json:"entry"`
+	Forget bool              `json:"forget,omitempty"` // remove the series from the history instead
+}
+
+func (c UpdateSeries) check() error { return checkName("cluster", c.Entry.Cluster, maxClusterName) }
+
+// allowedFor admits the hosts of the cluster that has the history.
+func (c UpdateSeries) allowedFor(state *State, host string) bool {
+	cluster, _ := state.Cluster(c.Entry.Cluster)
+	return cluster.Team == c.Entry.Team && SetBackups{Cluster: c.Entry.Cluster}.allowedFor(state, host)
+}
+
+func (c UpdateSeries) apply(t *tx) error {
+	e := c.Entry
+	old := find[model.SeriesEntry](t, seriesTable, seriesKey(&e))
+	if old == nil || old.Revision != e.Revision {
+		return model.Errorf(model.CodeConflict, "the earlier backups of %s were modified concurrently", e.Cluster)
+	}
+	if c.Forget {
+		t.drop(seriesTable, old)
+		t.touch(HistoryTopic)
+		return nil
+	}
+	next := *old
+	next.Backups, next.Dumps, next.Gaps, next.Archived, next.Expiry = e.Backups, e.Dumps, e.Gaps, e.Archived, e.Expiry
+	t.putSeries(next)
+	return nil
+}
