@@ -98,7 +98,7 @@ func (h *healthChecker) notes() (notes []string) {
 				"delete that directory when it is no longer needed", i.Name, d, i.Host))
 		}
 	}
-	return slices.Concat(notes, h.volumeNotes(), h.upgradeNotes())
+	return slices.Concat(notes, h.volumeNotes(), h.upgradeNotes(), h.workerNotes())
 }
 
 // checkAll checks availability first, then redundancy and conformance to the spec.

@@ -92,6 +92,9 @@ type ClusterSpec struct {
 
 	TuningProfile string `json:"tuningProfile,omitempty" enum:"oltp,olap,mixed"` // empty: no parameters are derived
 
+	// ExtensionWorkers begins as stopped in a clone. If a change omits it, the cluster keeps its value.
+	ExtensionWorkers ExtensionWorkers `json:"extensionWorkers,omitempty"`
+
 	Pooler Pooler `json:"pooler,omitzero"`
 	// VirtualIPs has a key for each service that gets one virtual IP per subnet. The value lists fixed addresses,
 	// which are used instead of a pool's in their subnets.

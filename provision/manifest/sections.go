@@ -41,6 +41,7 @@ var sections = []section{
 	archiveSection,
 	backupSection,
 	standbySection,
+	workersSection,
 	logicalBackupSection,
 	poolerSection,
 	virtualIPsSection,

@@ -61,6 +61,7 @@ func fullCluster() *model.Cluster {
 		},
 		LogicalBackup: model.LogicalBackup{Enabled: true, Schedule: "30 00 * * *", Retention: "2 weeks"},
 
+		ExtensionWorkers:   model.WorkersStopped,
 		MaintenanceWindows: []string{"Sat:23:00-02:00"},
 
 		Clone: model.Clone{Cluster: "origin", UID: "7512", Time: time.Date(2026, 12, 25, 14, 30, 0, 0, time.UTC), LSN: 1},

@@ -1,0 +1,33 @@
+package api
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/pgctl/pgctl/model"
+)
+
+// DescribeStoppedWorkers says which background workers a spec keeps from running, and how to start them. It returns ""
+// if there are none.
+func DescribeStoppedWorkers(spec model.ClusterSpec) string {
+	libraries := spec.StoppedLibraries()
+	if len(libraries) == 0 {
+		return ""
+	}
+	return "the background workers of " + strings.Join(libraries, ", ") + " are stopped, and with them subscriptions " +
+		"and parallel query; to start them, set " + model.ExtensionWorkersField + " to running"
+}
+
+// workerNotes is silent until the instances have been restarted for the spec, because the workers run until then.
+func (h *healthChecker) workerNotes() []string {
+	note := DescribeStoppedWorkers(h.Cluster.Spec)
+	for _, live := range h.live {
+		if live.LimitsRaised || slices.Contains(live.PendingRestart, "max_worker_processes") {
+			return nil
+		}
+	}
+	if note == "" {
+		return nil
+	}
+	return []string{note}
+}
