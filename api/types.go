@@ -172,6 +172,7 @@ type Password struct {
 	Cluster  string `json:"cluster"`
 	User     string `json:"user"`
 	Password string `json:"password"`
+	Warning  string `json:"warning,omitempty"` // why PostgreSQL may not accept the password
 
 	Operation model.OperationID `json:"operation,omitempty"` // after a rotation: it ends when the password is in effect
 }

@@ -53,6 +53,8 @@ type Origin struct {
 	Team       string     `json:"team,omitempty"` // owner of the repository's secrets
 	Live       bool       `json:"live,omitempty"` // the running source is copied instead
 
+	Passwords string `json:"passwords,omitempty"` // the cluster whose passwords a standby cluster shares
+
 	// These tell whose files the restore may read in a repository that is a directory.
 	SourceUser *OSUser `json:"sourceUser,omitempty"` // that of a source in this installation
 	External   bool    `json:"external,omitempty"`   // the source is unknown; only callers without a team can ask for it

@@ -52,7 +52,8 @@ func (c PutSecrets) check() error {
 
 func (c PutSecrets) apply(t *tx) error {
 	for _, s := range c.Secrets {
-		if _, err := findCluster(t, s.Cluster); err != nil {
+		cluster, err := findCluster(t, s.Cluster)
+		if err != nil {
 			return err
 		}
 		old := cmp.Or(find[model.Secret](t, secretsTable, secretKey(s.Cluster, s.User)), &model.Secret{})
@@ -72,6 +73,7 @@ func (c PutSecrets) apply(t *tx) error {
 		s.Revision = t.index
 		t.put(secretsTable, &s)
 		t.touchCluster(s.Cluster)
+		t.sharePassword(cluster, *old, s)
 	}
 	return nil
 }

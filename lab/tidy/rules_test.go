@@ -22,7 +22,7 @@ var rules = []rule{
 			"raftstore/keyring.go", "raftstore/leadership.go", "raftstore/secrets.go", "raftstore/settings.go",
 			"raftstore/state.go", "raftstore/tokens.go", "raftstore/tx.go", "raftstore/virtualips.go",
 			"raftstore/namedsecrets.go", "raftstore/inplace.go", "raftstore/purged.go", "raftstore/osusers.go",
-			"raftstore/limits.go", "raftstore/rollouts.go", "raftstore/rooms.go",
+			"raftstore/limits.go", "raftstore/rollouts.go", "raftstore/rooms.go", "raftstore/sharedpasswords.go",
 			"raftstore/operations.go", "raftstore/volumes.go", "node/features/volumes/size.go",
 			"raftstore/upgrade.go", "node/features/upgrades/decide.go",
 		},
