@@ -55,6 +55,9 @@ type Origin struct {
 
 	Passwords string `json:"passwords,omitempty"` // the cluster whose passwords a standby cluster shares
 
+	// Archived is how far the source's archive was known to reach. A repository that ends earlier fails the restore.
+	Archived RecoveryPoint `json:"archived,omitzero"`
+
 	// These tell whose files the restore may read in a repository that is a directory.
 	SourceUser *OSUser `json:"sourceUser,omitempty"` // that of a source in this installation
 	External   bool    `json:"external,omitempty"`   // the source is unknown; only callers without a team can ask for it
