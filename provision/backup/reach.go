@@ -1,0 +1,36 @@
+package backup
+
+import (
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/provision/archive"
+)
+
+// WAL returns the WAL along the latest history in the repository. It fails if there is no backup.
+func (r *Repository) WAL() (archive.WAL, error) {
+	all, err := r.records()
+	if err != nil {
+		return archive.WAL{}, err
+	} else if len(all) == 0 {
+		return archive.WAL{}, model.Errorf(model.CodeNotFound, "the repository has no backup of the cluster")
+	}
+	history, err := archive.LatestHistory(r)
+	return archive.WAL{Store: r, History: history, SegmentSize: all[0].SegmentSize}, err
+}
+
+// Reach returns the time and the end of the last commit in the repository, where a restore without a target ends. It
+// is zero if there was none since the oldest backup began. Only the last segments are read, so gaps may precede it.
+func (r *Repository) Reach() (model.RecoveryPoint, error) {
+	wal, err := r.WAL()
+	if err != nil {
+		return model.RecoveryPoint{}, err
+	}
+	all, err := r.records()
+	if err != nil || len(all) == 0 {
+		return model.RecoveryPoint{}, err
+	}
+	end, err := wal.End()
+	if err != nil {
+		return model.RecoveryPoint{}, err
+	}
+	return wal.LastCommit(all[0].Start, end)
+}
