@@ -279,13 +279,13 @@ func (h *healthChecker) allWork(incarnations []model.Incarnation) bool {
 
 func (h *healthChecker) checkArchive(primary *model.Instance) {
 	if reason := h.live[primary.Incarnation].ArchiveError; reason != "" {
+		to := h.Cluster.Spec.Backup.Repository
+		to.URL = cmp.Or(h.Cluster.Spec.Archive.Dir, to.URL)
 		h.add(Problem{
 			Level: LevelDegraded, Instance: primary.Name, Host: primary.Host,
 			Message: "WAL of " + h.Cluster.Name + " is not being archived",
 			Reason:  reason,
-			Hint: "check that " + cmp.Or(h.Cluster.Spec.Archive.Dir, h.Cluster.Spec.Backup.Repository.URL) +
-				" exists on host " + primary.Host +
-				", has free space, and is writable by the PostgreSQL user",
+			Hint:    repositoryHint(reason, to, h.Cluster.Team, "on host "+primary.Host, "the PostgreSQL user"),
 		})
 	}
 }

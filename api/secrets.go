@@ -6,6 +6,10 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
+// ConfirmParam is the query parameter that names a secret, setting or cluster whose change may make backups unreadable.
+// It can be repeated. Without it, such a change fails with model.CodeRefused and with ConfirmParam as the field.
+const ConfirmParam = "confirm"
+
 // Secret is a named set of keys and values. In JSON the values are base64, as in a Kubernetes Secret.
 type Secret struct {
 	Team string            `json:"team,omitempty"` // empty: the caller's team or, if it has none, the installation
@@ -31,7 +35,7 @@ type SecretEntry struct {
 	Name    string    `json:"name"`
 	Keys    []string  `json:"keys"`
 	Updated time.Time `json:"updated,omitzero"`
-	UsedBy  []string  `json:"usedBy,omitempty"` // clusters
+	UsedBy  []string  `json:"usedBy,omitempty"` // clusters, settings and git sources
 	// Revision changes whenever the values do, so that a client need not read them, which is audited.
 	Revision uint64 `json:"revision,omitempty"`
 }

@@ -22,6 +22,8 @@ const (
 type Statuses struct {
 	Meta
 	Clusters []ClusterStatus `json:"clusters"` // worst first, then by name
+
+	Installation *InstallationStatus `json:"installation,omitempty"` // absent for a caller that is restricted to a team
 }
 
 // Status is the response to GET /v1/clusters/{name}/status.

@@ -44,6 +44,8 @@ type Cluster struct {
 	Cutover *Cutover     `json:"cutover,omitempty"` // non-nil after pgctl cutover
 	Backups *BackupState `json:"backups,omitempty"` // changes without a new Revision
 
+	KeyChanged time.Time `json:"keyChanged,omitzero" readOnly:"true"` // when its backups got another encryptionSecret
+
 	Restore  *PendingRestore `json:"restore,omitempty"`  // non-nil while a restore in place is being prepared
 	Replaced []Generation    `json:"replaced,omitempty"` // the data that restores in place have set aside, oldest first
 

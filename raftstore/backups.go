@@ -39,10 +39,14 @@ func (c SetBackups) apply(t *tx) error {
 // keepBackups carries over the fields about backups that a spec cannot change. Another repository ends the series.
 func keepBackups(t *tx, old, next *model.Cluster) {
 	next.Backups, next.Restore, next.Replaced, next.Cutover = old.Backups, old.Restore, old.Replaced, old.Cutover
-	if old.Revision == 0 {
+	if next.KeyChanged = old.KeyChanged; old.Revision == 0 {
 		return
 	}
 	next.Origin = old.Origin
+	sameSecret := old.Spec.Backup.Repository.EncryptionSecret == next.Spec.Backup.Repository.EncryptionSecret
+	if !sameSecret || old.Team != next.Team {
+		next.KeyChanged = t.at
+	}
 	moved := !old.Spec.Backup.Repository.SameLocation(next.Spec.Backup.Repository)
 	if moved {
 		t.endSeries(old, model.EndedByRepository)

@@ -80,6 +80,9 @@ var kinds = map[string]Command{
 
 	"volumes.report": ReportVolumes{},
 
+	"snapshots.set": SetSnapshots{},
+	"kit.set":       SetKit{},
+
 	"named-secret.put":    PutNamedSecret{},
 	"named-secret.delete": DeleteNamedSecret{},
 

@@ -68,6 +68,7 @@ var tables = []*table{
 	topicsTable, restoresTable, purgedTable, tokensTable, auditEntriesTable,
 	caTable, certificatesTable, keyringTable, sealedKeysTable, virtualIPPoolsTable, namedSecretsTable,
 	teamsTable, postgresTeamsTable, gitSyncsTable, rolloutsTable, operationsTable, seriesTable,
+	safeguardsTable,
 }
 
 func newDB() *memdb.MemDB {

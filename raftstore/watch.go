@@ -22,6 +22,7 @@ const (
 	TeamsTopic    Topic = "teams"   // the members of a team, or a PostgresTeam
 	GitTopic      Topic = "git"     // a git source or its status
 	KeyringTopic  Topic = "keyring" // gossip keys
+	KitTopic      Topic = "kit"     // SetKit was applied
 
 	CertificatesTopic Topic = "certificates" // a certificate was revoked
 	BackupsTopic      Topic = "backups"      // SetBackups was applied

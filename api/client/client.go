@@ -258,8 +258,8 @@ func (c *Client) do(ctx context.Context, r request) (*http.Response, error) {
 // send makes one attempt at one address.
 func (c *Client) send(ctx context.Context, base string, r request) (*http.Response, error) {
 	target := base + api.Prefix + r.path
-	if len(r.query) > 0 {
-		target += "?" + r.query.Encode()
+	if query := confirmedQuery(ctx, r); len(query) > 0 {
+		target += "?" + query.Encode()
 	}
 	body := r.stream
 	if body == nil && r.body != nil {
