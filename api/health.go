@@ -52,13 +52,16 @@ func Health(v HealthView) ClusterStatus {
 		status.Summary = "deleted; the data is kept for " + left + " more; pgctl undelete " + v.Cluster.Name +
 			" restores it"
 		h.checkStopped()
+		h.checkLastWAL()
 	case v.Cluster.Spec.Instances == 0:
 		status.Health, status.Summary = LevelStopped, "stopped: numberOfInstances is 0; the data is kept"
 		h.checkStopped()
+		h.checkLastWAL()
 	default:
 		h.checkAll()
 		status.Health, status.Summary = LevelHealthy, h.healthySummary()
 	}
+	h.checkUnarchived()
 	slices.SortStableFunc(h.problems, func(a, b Problem) int {
 		return cmp.Compare(b.Level.severity(), a.Level.severity())
 	})

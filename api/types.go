@@ -40,6 +40,9 @@ type ClusterDetail struct {
 	Leadership *model.Leadership `json:"leadership,omitempty"`
 	Instances  []InstanceDetail  `json:"instances"` // by ordinal
 	Manifest   string            `json:"manifest"`  // the spec as YAML
+
+	// WALAtRisk describes WAL that is not archived, and that stopping the cluster would not archive either.
+	WALAtRisk string `json:"walAtRisk,omitempty"`
 }
 
 // OpenPrimary returns the name of the primary or standby leader if a heartbeat of the last second shows it as open.
@@ -96,7 +99,7 @@ type ClusterPlan struct {
 // ReloadOnly reports whether the plan changes a cluster in ways that need no more than SQL or a reload.
 func (p ClusterPlan) ReloadOnly() bool {
 	return p.Action == ActionChange && !slices.ContainsFunc(p.Changes, func(c Change) bool {
-		return c.Effect != EffectNone && c.Effect != EffectReload && c.Effect != EffectSQL
+		return c.Effect != EffectNone && c.Effect != EffectReload && c.Effect != EffectSQL && c.Effect != EffectArchive
 	})
 }
 
@@ -146,13 +149,14 @@ const (
 	EffectPromote    Effect = "promote"         // a standby cluster stops following its source and accepts writes
 	EffectTeam       Effect = "change team"     // the former team's tokens lose access
 	EffectUpgrade    Effect = "major upgrade"   // after a rehearsal, the cluster is stopped and converted
+	EffectArchive    Effect = "leave archive"   // the recovery window is interrupted until the next base backup
 )
 
-// Disruptive reports whether the effect can disconnect clients or lock them out. The CLI asks for confirmation of such
-// changes.
+// Disruptive reports whether the effect can disconnect clients, lock them out, or interrupt the recovery window. The CLI
+// asks for confirmation of such changes.
 func (e Effect) Disruptive() bool {
 	return e == EffectRestart || e == EffectRemove || e == EffectStop || e == EffectLimit || e == EffectDisconnect ||
-		e == EffectTeam || e == EffectPromote || e == EffectUpgrade
+		e == EffectTeam || e == EffectPromote || e == EffectUpgrade || e == EffectArchive
 }
 
 // PromotionRequest is the body of POST /v1/clusters/{name}/switchover and /failover.

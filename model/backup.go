@@ -118,6 +118,9 @@ type BackupState struct {
 	// that preceded the index Flushed are in the repository, and Archived includes them.
 	FlushWanted uint64 `json:"flushWanted,omitempty"`
 	Flushed     uint64 `json:"flushed,omitempty"`
+
+	// Stopped is the revision of the primary's instance at the last stop whose WAL is all archived.
+	Stopped uint64 `json:"stopped,omitempty"`
 }
 
 // WithLast returns s with another last outcome of a kind. It does not modify s.

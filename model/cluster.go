@@ -46,6 +46,9 @@ type Cluster struct {
 
 	KeyChanged time.Time `json:"keyChanged,omitzero" readOnly:"true"` // when its backups got another encryptionSecret
 
+	// Unarchived is the WAL that stopped and former primaries have left. It changes without a new Revision.
+	Unarchived []UnarchivedWAL `json:"unarchived,omitempty" readOnly:"true"`
+
 	Restore  *PendingRestore `json:"restore,omitempty"`  // non-nil while a restore in place is being prepared
 	Replaced []Generation    `json:"replaced,omitempty"` // the data that restores in place have set aside, oldest first
 
@@ -57,6 +60,8 @@ type Deletion struct {
 	At   time.Time     `json:"at"`
 	Keep time.Duration `json:"keep"`           // retention period of the data directories
 	Kept time.Duration `json:"kept,omitempty"` // elapsed part of Keep, measured with monotonic clocks
+
+	DiscardWAL bool `json:"discardWAL,omitempty"` // the purge does not wait for WAL that cannot be archived
 }
 
 // ClusterSpec is the desired configuration of a cluster, as read from the spec of its manifest. Its JSON form

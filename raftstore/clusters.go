@@ -86,7 +86,7 @@ func (c PutCluster) apply(t *tx) error {
 		return err
 	}
 	keepBackups(t, old, &next)
-	next.VirtualIPs, next.VirtualIPError = old.VirtualIPs, old.VirtualIPError
+	next.VirtualIPs, next.VirtualIPError, next.Unarchived = old.VirtualIPs, old.VirtualIPError, old.Unarchived
 	t.putCluster(&next)
 	return cmp.Or(t.recordDeclared(old, &next), PutSecrets{Secrets: c.Secrets}.apply(t))
 }
@@ -132,6 +132,8 @@ type DeleteCluster struct {
 	Expect *uint64       `json:"expect,omitempty"` // revision; nil: any
 	Again  bool          `json:"again,omitempty"`  // change Keep of a cluster that is already deleted
 
+	DiscardWAL bool `json:"discardWAL,omitempty"` // see model.Deletion
+
 	Source   model.Source `json:"source,omitempty"`   // must be the cluster's, unless TakeOver
 	TakeOver bool         `json:"takeOver,omitempty"` // the cluster passes to Source
 }
@@ -154,7 +156,7 @@ func (c DeleteCluster) apply(t *tx) error {
 	if (old.Deleted != nil) != c.Again {
 		return model.Errorf(model.CodeConflict, "cluster %s is already deleted, or was undeleted", c.Name)
 	}
-	next, deleted := *old, model.Deletion{At: t.at, Keep: c.Keep}
+	next, deleted := *old, model.Deletion{At: t.at, Keep: c.Keep, DiscardWAL: c.DiscardWAL}
 	if c.Again {
 		deleted.At, deleted.Kept = old.Deleted.At, old.Deleted.Kept
 	}

@@ -56,6 +56,7 @@ var kinds = map[string]Command{
 	"backups.set":        SetBackups{},
 	"series.add":         AddSeries{},
 	"series.update":      UpdateSeries{},
+	"unarchived.set":     SetUnarchived{},
 	"host.put":           PutHost{},
 	"host.timeout":       SetDetectionTimeout{},
 	"host.drain":         DrainHost{},

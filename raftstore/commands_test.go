@@ -107,10 +107,10 @@ func TestHosts(t *testing.T) {
 	m.must(putCluster("shop"), SetInstances{
 		Cluster: "shop", Put: []model.Instance{{Name: "shop-0", Cluster: "shop", Host: "h1"}},
 	})
-	m.fails(model.CodeConflict, "", RemoveHost{"h1"})
+	m.fails(model.CodeConflict, "", RemoveHost{Name: "h1"})
 	m.must(SetInstances{Cluster: "shop", Remove: []string{"shop-0"}})
-	m.must(RemoveHost{"h1"})
-	m.fails(model.CodeNotFound, "", RemoveHost{"h1"})
+	m.must(RemoveHost{Name: "h1"})
+	m.fails(model.CodeNotFound, "", RemoveHost{Name: "h1"})
 	if got := slices.Collect(m.state().Hosts()); len(got) != 0 {
 		t.Fatalf("%v", got)
 	}

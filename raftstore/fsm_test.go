@@ -41,9 +41,9 @@ func TestFailedUnitLeavesNothing(t *testing.T) {
 	before := snapshotBytes(t, m.state())
 	for _, cmds := range [][]Command{
 		{putCluster("new"), PutHost{model.Host{Name: "h"}}, DeleteCluster{Name: "none"}},
-		{DeleteCluster{Name: "cluster-00001"}, PurgeCluster{Name: "cluster-00001"}, RemoveHost{"none"}},
-		{RecordEvents{[]model.Event{{Kind: "x"}}}, PutSetting{Key: "k", Value: "w"}, RemoveHost{"none"}},
-		{restoreBegin{"R2"}, RemoveHost{"none"}},
+		{DeleteCluster{Name: "cluster-00001"}, PurgeCluster{Name: "cluster-00001"}, RemoveHost{Name: "none"}},
+		{RecordEvents{[]model.Event{{Kind: "x"}}}, PutSetting{Key: "k", Value: "w"}, RemoveHost{Name: "none"}},
+		{restoreBegin{"R2"}, RemoveHost{Name: "none"}},
 	} {
 		m.index-- // snapshots include the index
 		if err := m.do(cmds...); err == nil {
@@ -63,7 +63,7 @@ func TestUnitsOfOneEntryAreIndependent(t *testing.T) {
 	var batch []*pendingUnit
 	for _, cmd := range []Command{
 		putCluster("a"),
-		RemoveHost{"none"},
+		RemoveHost{Name: "none"},
 		PutCluster{Cluster: model.Cluster{Name: "a"}, Expect: ptr(uint64(0))},
 		putCluster("b"),
 	} {
@@ -158,7 +158,7 @@ func randomCommand(r *rand.Rand) Command {
 	case 5:
 		return PutHost{model.Host{Name: host}}
 	case 6:
-		return RemoveHost{host}
+		return RemoveHost{Name: host}
 	case 7:
 		return SetInstances{Cluster: name, Put: []model.Instance{{Name: name + "-0", Cluster: name, Host: host}}}
 	case 8:

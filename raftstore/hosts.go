@@ -92,9 +92,10 @@ func (c DrainHost) apply(t *tx) error {
 }
 
 // RemoveHost unregisters a host and revokes its certificates. It fails with CodeConflict while any instance
-// is assigned to the host.
+// is assigned to the host, and with CodeRefused while the host has WAL to archive.
 type RemoveHost struct {
-	Name string `json:"name"`
+	Name       string `json:"name"`
+	DiscardWAL bool   `json:"discardWAL,omitempty"` // give that WAL up
 }
 
 func (c RemoveHost) check() error { return checkName("name", c.Name, maxHostName) }
@@ -108,6 +109,9 @@ func (c RemoveHost) apply(t *tx) error {
 		return model.Errorf(model.CodeConflict, "host %s still has instance %s", c.Name, instances[0].Name).
 			WithHint("move its instances first: pgctl host drain %s; "+
 				"instances of deleted clusters are removed when their retention period ends", c.Name)
+	}
+	if err := t.forgetUnarchived(c.Name, c.DiscardWAL); err != nil {
+		return err
 	}
 	t.drop(hostsTable, old)
 	t.revokeHostCertificates(c.Name, t.index+1)

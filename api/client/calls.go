@@ -65,7 +65,21 @@ func (c *Client) ApplyAs(
 func (c *Client) Delete(
 	ctx context.Context, claim api.Claim, name string, keep time.Duration,
 ) (api.ChangeResult, error) {
+	return c.deleteCluster(ctx, claim.Query(), name, keep)
+}
+
+// DeleteDiscardingWAL is like Delete, but the data is removed after keep even if some of its WAL cannot be archived.
+func (c *Client) DeleteDiscardingWAL(
+	ctx context.Context, claim api.Claim, name string, keep time.Duration,
+) (api.ChangeResult, error) {
 	query := claim.Query()
+	query.Set("discardWAL", "true")
+	return c.deleteCluster(ctx, query, name, keep)
+}
+
+func (c *Client) deleteCluster(
+	ctx context.Context, query url.Values, name string, keep time.Duration,
+) (api.ChangeResult, error) {
 	query.Set("keep", keep.String())
 	r := request{method: http.MethodDelete, path: clusterPath(name, ""), query: query, idempotent: true}
 	return c.change(ctx, r)
@@ -171,8 +185,13 @@ func (c *Client) Undrain(ctx context.Context, host string) (api.ChangeResult, er
 }
 
 // RemoveHost removes a host. The host must have no instances, and its daemon must be stopped.
-func (c *Client) RemoveHost(ctx context.Context, host string) (api.ChangeResult, error) {
-	return c.change(ctx, request{method: http.MethodDelete, path: "/hosts/" + url.PathEscape(host)})
+// Unless discardWAL is set, it must have no WAL to archive either.
+func (c *Client) RemoveHost(ctx context.Context, host string, discardWAL bool) (api.ChangeResult, error) {
+	query := url.Values{}
+	if discardWAL {
+		query.Set("discardWAL", "true")
+	}
+	return c.change(ctx, request{method: http.MethodDelete, path: "/hosts/" + url.PathEscape(host), query: query})
 }
 
 // ReplaceHost revokes the host's certificates that precede the one with the given fingerprint.

@@ -261,20 +261,21 @@ func (s *session) followUp(ctx context.Context, done []api.ClusterPlan, index ui
 	return s.waiter().Applied(ctx, changes)
 }
 
-// confirmDisruption asks for confirmation if a planned change would disrupt connected applications.
+// confirmDisruption asks for confirmation if a planned change would disrupt applications or the recovery window.
 func (s *session) confirmDisruption(plans []api.ClusterPlan) error {
-	var disruptive []string
 	for _, p := range plans {
 		for _, c := range p.Changes {
-			if p.Action == api.ActionChange && c.Effect.Disruptive() {
-				disruptive = append(disruptive, p.Name+": "+c.Path+" ("+string(c.Effect)+")")
+			change := p.Name + ": " + c.Path + " (" + string(c.Effect) + ")"
+			switch {
+			case p.Action != api.ActionChange:
+			case c.Effect == api.EffectArchive:
+				return s.confirm("interrupt the recovery window: " + change)
+			case c.Effect.Disruptive():
+				return s.confirm("disrupt connected applications: " + change)
 			}
 		}
 	}
-	if len(disruptive) == 0 {
-		return nil
-	}
-	return s.confirm("disrupt connected applications: " + disruptive[0])
+	return nil
 }
 
 func hasChanges(plans []api.ClusterPlan) bool {

@@ -17,7 +17,8 @@ func deleteCommand() *cli.Command {
 		Name: "delete", ArgsUsage: "NAME", Usage: "stop a cluster and remove its data after a retention period",
 		Description: withExamples(
 			"Prompts for the cluster name as confirmation; in scripts, use --confirm NAME. During the\n"+
-				"retention period, pgctl undelete restores the cluster.",
+				"retention period, pgctl undelete restores the cluster. The data is not removed before its\n"+
+				"last WAL is archived, unless the prompt has named WAL that cannot be.",
 			"pgctl delete shop",
 			"pgctl delete shop --confirm shop --keep 12h"),
 		Flags: slices.Concat([]cli.Flag{
@@ -59,10 +60,15 @@ func deleteCluster(ctx context.Context, s *session, args []string) error {
 		return err
 	}
 	effect := fmt.Sprintf("stop cluster %s and remove its data after %s", name, api.FormatDuration(keep))
+	remove := s.api.Delete
+	if detail.WALAtRisk != "" {
+		s.progressf("warning: the archive lacks %s", detail.WALAtRisk)
+		effect, remove = effect+", including WAL that is not archived by then", s.api.DeleteDiscardingWAL
+	}
 	if err := s.confirmByName(name, effect); err != nil {
 		return err
 	}
-	out, err := s.api.Delete(ctx, claim, name, keep)
+	out, err := remove(ctx, claim, name, keep)
 	return s.followChange(ctx, out, err)
 }
 

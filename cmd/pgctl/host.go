@@ -42,7 +42,12 @@ func hostCommand() *cli.Command {
 			}, changeAction((*client.Client).Undrain)),
 			clientCommand(&cli.Command{
 				Name: "remove", ArgsUsage: "HOST", Usage: "remove a drained host whose daemon has stopped",
-			}, changeAction((*client.Client).RemoveHost)),
+				Flags: []cli.Flag{
+					&cli.BoolFlag{Name: "discard-wal", Usage: "give up WAL that the host has failed to archive"},
+				},
+			}, func(ctx context.Context, s *session, args []string) error {
+				return s.printChanged(s.api.RemoveHost(ctx, args[0], s.Bool("discard-wal")))
+			}),
 			{
 				Name: "reboot", ArgsUsage: "HOST...", Usage: "reboot hosts one at a time, switching over first",
 				Description: "Connects over SSH like pgctl up. Stops if the clusters do not regain their previous\n" +

@@ -74,6 +74,9 @@ func (h *handlers) clusterDetail(view server.View, c *model.Cluster) (api.Cluste
 		}
 		out.Instances = append(out.Instances, detail)
 	}
+	if out.Leadership != nil {
+		out.WALAtRisk = api.WALAtRisk(c, out.Leadership, slices.Collect(view.State.Instances(c.Name)), live)
+	}
 	return out, nil
 }
 
@@ -85,6 +88,10 @@ func (h *handlers) deleteCluster(w http.ResponseWriter, r *http.Request) error {
 		if keep, err = api.ParseDuration(text, "keep"); err != nil {
 			return err
 		}
+	}
+	discard, err := server.ParseBool(r.URL.Query().Get("discardWAL"), "discardWAL")
+	if err != nil {
+		return err
 	}
 	c, claim, err := claimedCluster(r)
 	if err != nil {
@@ -103,7 +110,9 @@ func (h *handlers) deleteCluster(w http.ResponseWriter, r *http.Request) error {
 			Name: c.Name, Source: claim.Source, TakeOver: claim.TakeOver, Briefly: true,
 		})
 	}
-	deletion := raftstore.DeleteCluster{Name: c.Name, Keep: keep, Source: claim.Source, TakeOver: claim.TakeOver}
+	deletion := raftstore.DeleteCluster{
+		Name: c.Name, Keep: keep, Source: claim.Source, TakeOver: claim.TakeOver, DiscardWAL: discard,
+	}
 	index, err := server.Commit(r.Context(), h.Store, append(commands, deletion)...)
 	if err != nil {
 		return err

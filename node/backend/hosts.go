@@ -94,7 +94,11 @@ func (h *handlers) removeHost(w http.ResponseWriter, r *http.Request) error {
 			host.Name).
 			WithHint("run `systemctl disable --now pgctl pgctl-guard` on the host first")
 	}
-	return h.lockOut(w, r, "host "+host.Name+" is removed", raftstore.RemoveHost{Name: host.Name})
+	discard, err := server.ParseBool(r.URL.Query().Get("discardWAL"), "discardWAL")
+	if err != nil {
+		return err
+	}
+	return h.lockOut(w, r, "host "+host.Name+" is removed", raftstore.RemoveHost{Name: host.Name, DiscardWAL: discard})
 }
 
 // admitHost returns the certificate and the gossip configuration for a new host.

@@ -30,7 +30,8 @@ func (h *handlers) clusterRoutes() []server.Route {
 		}},
 		{Method: "DELETE", Path: "", Role: model.Operator, Handler: h.deleteCluster, Doc: server.Doc{
 			ID: "deleteCluster", Summary: "Stop a cluster and retain its data for a limited time", Response: api.ChangeResult{},
-			Params: withClaim("keep=7d: data retention; default 7d"),
+			Params: withClaim("keep=7d: data retention; default 7d",
+				"discardWAL=true: remove the data after that time even if some of its WAL cannot be archived"),
 		}},
 		{Method: "POST", Path: "/undelete", Role: model.Operator, Handler: h.undelete, Doc: server.Doc{
 			ID: "undeleteCluster", Summary: "Restore a deleted cluster", Response: api.ChangeResult{}, Params: withClaim(),
@@ -156,6 +157,7 @@ func (h *handlers) hostRoutes() []server.Route {
 		}},
 		{Method: "DELETE", Path: "/hosts/{name}", Role: model.Admin, Handler: h.removeHost, Doc: server.Doc{
 			ID: "removeHost", Summary: "Remove a stopped host that has no instances", Response: api.ChangeResult{},
+			Params: []string{"discardWAL=true: give up WAL that the host has failed to archive"},
 		}},
 		{
 			Method: "POST", Path: "/hosts/{name}/replaced", Role: model.Admin, Handler: server.WithBody(h.replaceHost),

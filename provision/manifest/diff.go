@@ -31,6 +31,7 @@ const (
 	EffectTeam           Effect = "change team"     // the former team's tokens lose access
 	EffectPromote        Effect = "promote"         // a standby cluster stops following its source and accepts writes
 	EffectUpgrade        Effect = "major upgrade"   // rehearses pg_upgrade, then stops the cluster and runs it
+	EffectArchive        Effect = "leave archive"   // interrupts the recovery window until the next base backup
 	EffectRefused        Effect = "refused"         // not allowed; see Change.Reason
 )
 

@@ -265,7 +265,7 @@ const confirmRestore = (name, { plan, body }) => ({
 
 const RETENTIONS = [["7d", "7 days"], ["1d", "1 day"], ["30d", "30 days"], ["0s", "Remove it at once"]];
 
-function remove({ cluster }, values, set) {
+function remove({ cluster, walAtRisk }, values, set) {
   const [title, keep] = [`Delete ${cluster.name}`, values.keep ?? RETENTIONS[0][0]];
   if (cluster.source) {
     return { title, body: h("p", `This cluster is managed by ${describeSource(cluster.source)}. Remove it there.`) };
@@ -275,10 +275,12 @@ function remove({ cluster }, values, set) {
     body: [
       h("p", "All instances stop, and their clients are disconnected. ",
         keep === "0s" ? h("strong", "This cannot be undone.") : "You can undelete the cluster while its data is kept."),
+      walAtRisk && h("div.notice.warn", `The archive lacks ${walAtRisk}. `,
+        "WAL that is not archived when the data is removed is lost."),
       h("label.field", "Keep the data for", select("Keep the data for", RETENTIONS, keep, set("keep"))),
     ],
     async run(send) {
-      const { message } = await send("DELETE", "", { query: { keep } });
+      const { message } = await send("DELETE", "", { query: { keep, discardWAL: walAtRisk ? true : undefined } });
       if (keep === "0s") location.hash = "/clusters";
       return message;
     },

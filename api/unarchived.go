@@ -1,0 +1,85 @@
+package api
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/pgctl/pgctl/model"
+)
+
+// WALAtRisk describes the WAL of a cluster that is not archived, and that stopping the cluster would not archive
+// either. It returns "" if none is known. Plans show it before they remove data or leave an archive.
+func WALAtRisk(c *model.Cluster, l *model.Leadership, instances []model.Instance, live []LiveStatus) string {
+	var all []string
+	for _, w := range c.Unarchived {
+		if w.Error != "" {
+			all = append(all, fmt.Sprintf("%s (%s)", w, w.Error))
+		}
+	}
+	primary, status := l.PrimaryAmong(instances), LiveStatus{State: StateUnreachable}
+	if at := slices.IndexFunc(live, func(s LiveStatus) bool { return s.Incarnation == l.Primary }); at >= 0 {
+		status = live[at].Current()
+	}
+	switch {
+	case !c.LacksLastWAL(l, primary):
+	case l.Phase != model.Steady:
+		all = append(all, "the latest WAL (the cluster has no primary)")
+	case !c.ArchivesLastWAL(l, primary): // it is listed above
+	case status.State == StateUnreachable:
+		all = append(all, fmt.Sprintf("the latest WAL of %s (host %s is unreachable)", primary.Name, primary.Host))
+	case status.ArchiveError != "":
+		all = append(all, fmt.Sprintf("the latest WAL of %s (%s)", primary.Name, status.ArchiveError))
+	case status.State != StateRunning && primary.Desired == model.DesiredRunning:
+		all = append(all, fmt.Sprintf("the latest WAL of %s (PostgreSQL is not running)", primary.Name))
+	}
+	return strings.Join(all, "; ")
+}
+
+// checkUnarchived reports the WAL that stopped and former primaries have failed to archive.
+func (h *healthChecker) checkUnarchived() {
+	for _, w := range h.Cluster.Unarchived {
+		if w.Error == "" {
+			continue
+		}
+		p := Problem{
+			Level: LevelDegraded, Concern: ConcernOther, Instance: w.Instance, Host: w.Host,
+			Message: "the archive lacks " + w.String(), Reason: w.Error,
+			Hint: "start the cluster, so that the primary archives it",
+		}
+		if w.Dir != "" {
+			p.Hint = fmt.Sprintf("pgctl keeps retrying; check that %s is writable on host %s, or give up by deleting %s",
+				cmp.Or(h.Cluster.Spec.Archive.Dir, h.Cluster.Spec.Backup.Repository.URL), w.Host, w.Dir)
+		}
+		h.add(p)
+	}
+}
+
+// checkLastWAL reports a stopped cluster whose last WAL is not known to be archived, unless checkUnarchived does.
+func (h *healthChecker) checkLastWAL() {
+	l, primary := h.Leadership, model.Instance{}
+	if l == nil {
+		return
+	}
+	if i, ok := h.instance(l.Primary); ok {
+		primary = *i
+	}
+	p := Problem{
+		Level: LevelStopped, Concern: ConcernOther, Instance: primary.Name, Host: primary.Host,
+		Message: "the last WAL is not known to be archived",
+	}
+	switch {
+	case !h.Cluster.LacksLastWAL(l, primary):
+		return
+	case l.Phase != model.Steady:
+		p.Reason, p.Hint = "the cluster was stopped while it had no primary", "start the cluster, and stop it again"
+	case !h.Cluster.ArchivesLastWAL(l, primary):
+		return
+	case h.NoHeartbeats || h.unreachable(primary.Incarnation):
+		p.Reason = "no heartbeat from host " + primary.Host
+	default:
+		p.Level, p.Concern, p.Message = LevelDegraded, ConcernSpec, "the last WAL of "+primary.Name+" is being archived"
+	}
+	h.add(p)
+}

@@ -1,0 +1,79 @@
+package raftstore
+
+import (
+	"slices"
+
+	"github.com/pgctl/pgctl/model"
+)
+
+// maxUnarchivedPerHost bounds what one host can add to a cluster's row.
+const maxUnarchivedPerHost = 16
+
+// SetUnarchived replaces the entries of Cluster.Unarchived for one instance name on one host. Like [SetBackups], it
+// keeps the cluster's revision.
+type SetUnarchived struct {
+	Cluster  string                `json:"cluster"`
+	Instance string                `json:"instance"`
+	Host     string                `json:"host"`
+	WAL      []model.UnarchivedWAL `json:"wal,omitempty"`
+}
+
+func (c SetUnarchived) check() error {
+	for _, w := range c.WAL {
+		if w.Instance != c.Instance || w.Host != c.Host || clusterOf(w.Instance) != c.Cluster {
+			return model.Invalid("wal", "belongs to another instance or host")
+		}
+		if len(w.Instance)+len(w.UID)+len(w.Dir)+len(w.Error) > 8<<10 {
+			return model.Invalid("wal", "is too long")
+		}
+	}
+	return checkName("cluster", c.Cluster, maxClusterName)
+}
+
+// allowedFor lets a host report on itself. The instance may have been removed by then.
+func (c SetUnarchived) allowedFor(_ *State, host string) bool { return c.Host == host }
+
+func (c SetUnarchived) apply(t *tx) error {
+	old, err := findCluster(t, c.Cluster)
+	if err != nil {
+		return err
+	}
+	next, added := *old, c.WAL
+	next.Unarchived = slices.DeleteFunc(slices.Clone(old.Unarchived), func(w model.UnarchivedWAL) bool {
+		return w.Host == c.Host && w.Instance == c.Instance
+	})
+	room := maxUnarchivedPerHost
+	for _, w := range next.Unarchived {
+		if w.Host == c.Host {
+			room--
+		}
+	}
+	if next.Unarchived = append(next.Unarchived, added[:min(len(added), room)]...); len(next.Unarchived) == 0 {
+		next.Unarchived = nil
+	}
+	t.put(clustersTable, &next)
+	t.touch(BackupsTopic)
+	return nil
+}
+
+// forgetUnarchived gives up the WAL that a host has yet to archive. It fails if there is any, unless discard is set.
+func (t *tx) forgetUnarchived(host string, discard bool) error {
+	onHost := func(w model.UnarchivedWAL) bool { return w.Host == host }
+	for _, c := range slices.Collect(rows[model.Cluster](t.txn, clustersTable, "id_prefix", "")) {
+		at := slices.IndexFunc(c.Unarchived, onHost)
+		if at < 0 {
+			continue
+		}
+		if !discard {
+			return model.Errorf(model.CodeRefused, "this would discard WAL that is not archived: %s", c.Unarchived[at]).
+				WithHint("run the daemon on %s until pgctl status %s no longer shows it, or use --discard-wal", host, c.Name)
+		}
+		next := *c
+		if next.Unarchived = slices.DeleteFunc(slices.Clone(c.Unarchived), onHost); len(next.Unarchived) == 0 {
+			next.Unarchived = nil
+		}
+		t.put(clustersTable, &next)
+		t.touch(BackupsTopic)
+	}
+	return nil
+}
