@@ -11,11 +11,14 @@ import (
 type Backups struct {
 	Meta
 	model.BackupState
+	// Windows are the periods of the current series to which the cluster can be restored, oldest first.
+	Windows []model.RecoveryWindow `json:"windows,omitempty"`
+
 	Operations []model.Operation `json:"operations,omitempty"` // backups, drills, dumps and deletions that have not ended
 }
 
-// DescribeBackups summarizes the recovery window and the last restore drill. It returns "" without a repository.
-func DescribeBackups(c *model.Cluster) string {
+// describeBackups summarizes the recovery windows and the last restore drill. It returns "" without a repository.
+func describeBackups(c *model.Cluster, windows []model.RecoveryWindow) string {
 	state := c.BackupState()
 	switch {
 	case !c.Spec.Backup.Enabled():
@@ -23,8 +26,7 @@ func DescribeBackups(c *model.Cluster) string {
 	case len(state.Backups) == 0:
 		return "none yet"
 	}
-	text := fmt.Sprintf("restorable from %s on, last backup %s, ", state.Backups[0].WindowStart().Format(time.RFC3339),
-		state.Backups[len(state.Backups)-1].ID)
+	text := DescribeWindows(windows) + ", last backup " + state.Backups[len(state.Backups)-1].ID + ", "
 	if n := len(state.Dumps); n > 0 {
 		text += "last logical backup " + state.Dumps[n-1].ID + ", "
 	}
@@ -37,6 +39,7 @@ func DescribeBackups(c *model.Cluster) string {
 // checkBackups reports a backup or restore drill that has failed, until one succeeds.
 func (h *healthChecker) checkBackups() {
 	state, name := h.Cluster.BackupState(), h.Cluster.Name
+	h.checkWindow()
 	if t := state.Last[model.OpBackup]; t.Error != "" {
 		h.add(Problem{
 			Level: LevelDegraded, Message: "the last backup has failed", Reason: t.Error, Instance: t.Instance,

@@ -38,11 +38,12 @@ func Health(v HealthView) ClusterStatus {
 	for _, l := range v.Live {
 		h.live[l.Incarnation] = l
 	}
-	status := ClusterStatus{Name: v.Cluster.Name, NoHeartbeats: v.NoHeartbeats, Backups: DescribeBackups(v.Cluster)}
+	status := ClusterStatus{Name: v.Cluster.Name, NoHeartbeats: v.NoHeartbeats}
 	if l := v.Leadership; l != nil {
 		status.Epoch, status.Phase = l.Epoch, l.Phase
-		status.Primary = h.name(l.Primary)
+		status.Primary, status.Windows = h.name(l.Primary), Windows(v.Cluster, l.Primary, v.Live)
 	}
+	status.Backups = describeBackups(v.Cluster, status.Windows)
 	status.Maintenance, status.Operations = h.plannedWork(), v.Operations
 	status.UpgradeCanceled = v.Cluster.Upgrade.In(model.UpgradeCanceled)
 	switch {
@@ -101,7 +102,7 @@ func (h *healthChecker) notes() (notes []string) {
 				"delete that directory when it is no longer needed", i.Name, d, i.Host))
 		}
 	}
-	return slices.Concat(notes, h.volumeNotes(), h.upgradeNotes(), h.workerNotes())
+	return slices.Concat(notes, h.volumeNotes(), h.windowNotes(), h.upgradeNotes(), h.workerNotes())
 }
 
 // checkAll checks availability first, then redundancy and conformance to the spec.
@@ -215,7 +216,7 @@ func (h *healthChecker) checkSteady() {
 	}
 	if !h.NoHeartbeats {
 		h.checkPrimary(primary)
-		h.concerning(ConcernOther, func() { h.checkArchive(primary); h.checkVacuum(primary) })
+		h.concerning(ConcernOther, func() { h.checkArchive(primary); h.checkRepository(primary); h.checkVacuum(primary) })
 	}
 	h.concerning(ConcernRedundancy, func() { h.checkRedundancy(primary) })
 }

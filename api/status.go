@@ -41,11 +41,15 @@ type ClusterStatus struct {
 	Epoch        model.Epoch `json:"epoch,omitempty"`
 	Phase        model.Phase `json:"phase,omitempty"`
 	Problems     []Problem   `json:"problems"`               // worst first
-	Backups      string      `json:"backups,omitempty"`      // see DescribeBackups
+	Backups      string      `json:"backups,omitempty"`      // summary of the windows, backups and drills
 	Volumes      string      `json:"volumes,omitempty"`      // use of the fullest enforced volume of each kind
 	NoHeartbeats bool        `json:"noHeartbeats,omitempty"` // based on the replicated state only
 	Deleted      bool        `json:"deleted,omitempty"`
 	Notes        []string    `json:"notes,omitempty"` // facts that deserve attention but do not affect Health
+
+	// Windows are the periods of the current series of backups to which the cluster can be restored, oldest first. The
+	// end of the last one is the latest restorable time.
+	Windows []model.RecoveryWindow `json:"recoveryWindows,omitempty"`
 
 	Maintenance *MaintenanceStatus `json:"maintenance,omitempty"` // nil without a window and without planned work
 	Operations  []model.Operation  `json:"operations,omitempty"`  // that have not ended, oldest first

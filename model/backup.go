@@ -1,6 +1,7 @@
 package model
 
 import (
+	"cmp"
 	"maps"
 	"time"
 )
@@ -25,7 +26,16 @@ type Backup struct {
 	VerifySchedule string     `json:"verifySchedule,omitempty"` // cron expression; empty: no scheduled drills
 	Keep           int        `json:"keep,omitempty"`           // least number of backups to keep
 	KeepDays       int        `json:"keepDays,omitempty"`       // least length of the recovery window
+	// MaxDataLoss is the time within which a commit must reach the repository; 0 means one minute.
+	MaxDataLoss time.Duration `json:"maxDataLoss,omitempty"`
 }
+
+// DataLossLimit returns MaxDataLoss or its default.
+func (b Backup) DataLossLimit() time.Duration { return cmp.Or(b.MaxDataLoss, time.Minute) }
+
+// ArchiveTimeout returns how long a commit may stay in the current WAL segment, in whole seconds. The rest of
+// DataLossLimit is for archiving and checking the segment.
+func (b Backup) ArchiveTimeout() time.Duration { return (b.DataLossLimit() * 2 / 3).Truncate(time.Second) }
 
 // Enabled reports whether the cluster has a repository.
 func (b Backup) Enabled() bool { return b.Repository.URL != "" && b.Repository.URL != NoRepository }
@@ -86,6 +96,10 @@ type BaseBackup struct {
 	Finished time.Time `json:"finished"`
 	Size     int64     `json:"size"`   // in bytes
 	Stored   int64     `json:"stored"` // bytes after compression
+
+	// Unusable is why the last check of the repository found that the backup cannot be restored.
+	Unusable string `json:"unusable,omitempty"`
+	BadFile  string `json:"badFile,omitempty"` // the file that could not be read, if that is the reason
 }
 
 // WindowStart returns the first whole second to which the backup can be restored.

@@ -1,9 +1,12 @@
 package model
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
-// RecoveryPoint is a position in WAL together with a time: every commit up to Time lies before LSN, in the history of
-// Timeline. The zero value means unknown.
+// RecoveryPoint is a position in WAL together with a time: every commit that was acknowledged by Time lies before
+// LSN, in the history of Timeline. The zero value means unknown.
 type RecoveryPoint struct {
 	Time     time.Time `json:"time"`
 	Timeline Timeline  `json:"timeline"`
@@ -12,9 +15,10 @@ type RecoveryPoint struct {
 
 // ArchiveGap is WAL that a repository lacks or cannot return, although later WAL was archived.
 type ArchiveGap struct {
-	After  RecoveryPoint `json:"after"`  // the last point before it that can be restored
-	Until  LSN           `json:"until"`  // where readable WAL continues
-	Reason string        `json:"reason"` // such as "000000010000000000000005 is missing"
+	After  RecoveryPoint `json:"after"`          // the last point before it that can be restored
+	From   LSN           `json:"from,omitempty"` // the start of its first segment, if known
+	Until  LSN           `json:"until"`          // where readable WAL continues
+	Reason string        `json:"reason"`         // such as "000000010000000000000005 is missing"
 }
 
 // RecoveryWindow is a period in which every moment can be restored: a backup that ended at Start is followed by
@@ -53,29 +57,52 @@ func (c *Cluster) Series(systemID string) Series {
 	}
 }
 
+// gapAfter returns the index of the first gap that recovery from b would run into, or -1.
+func (s Series) gapAfter(b BaseBackup) int {
+	return slices.IndexFunc(s.Gaps, func(gap ArchiveGap) bool { return gap.Until > b.Start })
+}
+
 // Windows returns the recovery windows of s, oldest first. There are several only if its archive has gaps.
 func (s Series) Windows() (windows []RecoveryWindow) {
+	seen := map[int]bool{} // the backups before one gap share a window
 	for _, b := range s.Backups {
 		w := RecoveryWindow{Start: RecoveryPoint{Time: b.Finished, Timeline: b.Timeline, LSN: b.End}, End: s.Archived}
-		consistent := true
-		for _, gap := range s.Gaps {
-			if gap.Until > b.Start {
-				w.End, consistent = gap.After, gap.After.LSN >= b.End
-				break
-			}
+		gap := s.gapAfter(b)
+		if gap >= 0 {
+			w.End = s.Gaps[gap].After
 		}
-		if w.End.LSN < w.Start.LSN || w.End.Time.Before(w.Start.Time) {
-			w.End = w.Start // a backup is listed only once its own WAL is archived
-		}
-		switch n := len(windows); {
-		case !consistent:
-		case n > 0 && w.Start.LSN <= windows[n-1].End.LSN:
-			if w.End.Time.After(windows[n-1].End.Time) {
-				windows[n-1].End = w.End
-			}
+		switch {
+		case b.Unusable != "" || seen[gap]:
+			continue
+		case w.End.LSN >= w.Start.LSN && !w.End.Time.Before(w.Start.Time):
+		case gap >= 0 || b.Timeline < w.End.Timeline:
+			continue
 		default:
-			windows = append(windows, w)
+			w.End = w.Start // a backup is listed only once its own WAL is archived, which Archived may not show yet
 		}
+		seen[gap], windows = true, append(windows, w)
 	}
 	return windows
+}
+
+// Broken returns why the newest backup cannot be recovered up to the end of the archive, or "".
+func (s Series) Broken() string {
+	if len(s.Backups) == 0 {
+		return ""
+	}
+	newest := s.Backups[len(s.Backups)-1]
+	if newest.Unusable != "" {
+		return "backup " + newest.ID + " is unusable: " + newest.Unusable
+	}
+	if gap := s.gapAfter(newest); gap >= 0 {
+		return "gap in the WAL archive: " + s.Gaps[gap].Reason
+	}
+	return ""
+}
+
+// ArchiveStatus is what the host of a primary knows about its repository beyond BackupState, which changes rarely.
+type ArchiveStatus struct {
+	Error    string        `json:"error,omitempty"`   // why the repository cannot be checked
+	Overdue  bool          `json:"overdue,omitempty"` // commits older than Backup.MaxDataLoss are not known to be in it
+	Archived RecoveryPoint `json:"archived,omitzero"` // like BackupState.Archived
 }

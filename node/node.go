@@ -170,6 +170,8 @@ type Config struct {
 	ReportLiveness func(stuck string)
 	// PoolerError returns why this host's poolers of a cluster do not work, or "". It may be nil and must not block.
 	PoolerError func(cluster string) string
+	// Repository returns what is verified in the repository of a primary. It may be nil and must not block.
+	Repository func(model.Incarnation) model.ArchiveStatus
 	// Volumes returns the use of an instance's volumes. It may be nil and must not block.
 	Volumes func(instance string) []model.VolumeUsage
 	// Contention returns the total time that the daemon has waited for a CPU, and whether it is waiting for I/O.

@@ -64,6 +64,9 @@ func (a *agent) buildReport(v ha.InstanceView, observed Observation, queued stri
 	if a.node.PoolerError != nil {
 		report.PoolerError = a.node.PoolerError(v.Self.Cluster)
 	}
+	if a.node.Repository != nil {
+		report.Repository = a.node.Repository(v.Self.Incarnation)
+	}
 	if a.node.Volumes != nil {
 		report.Volumes = a.node.Volumes(v.Self.Name)
 	}

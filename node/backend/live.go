@@ -184,6 +184,7 @@ func liveStatus(received node.InstanceReport, primaryLSN model.LSN) api.LiveStat
 		FailsafePrimary:   r.FailsafePrimary,
 		Archived:          r.Archived,
 		ArchiveError:      r.ArchiveError,
+		Repository:        r.Repository,
 		PoolerError:       r.PoolerError,
 		Volumes:           r.Volumes,
 		DiskFull:          r.DiskFull,

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/monitor"
 	"github.com/pgctl/pgctl/node/discovery/dns"
 	"github.com/pgctl/pgctl/node/discovery/vip"
@@ -47,6 +48,7 @@ type Deps struct {
 	GitSync *gitsync.Syncer
 
 	HeartbeatAges func() map[string]time.Duration // by host
+	LiveStatus    func(cluster string) []api.LiveStatus
 }
 
 // Routes returns the routes of all features.
@@ -57,7 +59,7 @@ func Routes(deps Deps) []server.Route {
 		secrets.Routes(deps.Store, SecretUses),
 		configfile.Routes(deps.Store, Settings()),
 		operations.Routes(deps.Store, Operations()),
-		backups.Routes(deps.Store),
+		backups.Routes(deps.Store, deps.LiveStatus),
 		capacity.Routes(capacity.Deps{Store: deps.Store, HeartbeatAges: deps.HeartbeatAges}),
 		imports.Routes(deps.Store, deps.Peers),
 		upgrades.Routes(deps.Store),

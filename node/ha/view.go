@@ -235,6 +235,8 @@ type Report struct {
 	Archived model.LSN `json:"archived,omitempty"`
 	// ArchiveError, if not empty, is why WAL archiving on the primary is failing or lagging.
 	ArchiveError string `json:"archiveError,omitempty"`
+	// Repository is what the primary's host has verified in the backup repository. It is for display only.
+	Repository model.ArchiveStatus `json:"repository,omitzero"`
 	// PoolerError, if not empty, is why connection pooling on the host does not work. It is for display only.
 	PoolerError string `json:"poolerError,omitempty"`
 	// Volumes is the use of the instance's volumes. It is for display only.

@@ -11,9 +11,9 @@ import (
 	"github.com/pgctl/pgctl/raftstore"
 )
 
-// Routes returns the routes that list backups, start operations on them and restore in place.
-func Routes(store server.Store) []server.Route {
-	h := handlers{store}
+// Routes returns the routes that list backups, start operations on them and restore in place. live may be nil.
+func Routes(store server.Store, live func(cluster string) []api.LiveStatus) []server.Route {
+	h := handlers{store: store, live: live}
 	verify, remove := h.submit(model.OpDrill), h.submit(model.OpDeleteBackup)
 	routes := []server.Route{
 		{Method: "GET", Path: "/backups", Role: model.Viewer, Handler: server.WithView(h.list), Doc: server.Doc{
@@ -44,6 +44,17 @@ func Routes(store server.Store) []server.Route {
 
 type handlers struct {
 	store server.Store
+	live  func(cluster string) []api.LiveStatus
+}
+
+// windows returns the recovery windows of a cluster's current series, as its status shows them.
+func (h handlers) windows(state *raftstore.State, c *model.Cluster) []model.RecoveryWindow {
+	var live []api.LiveStatus
+	if h.live != nil {
+		live = h.live(c.Name)
+	}
+	l, _ := state.Leadership(c.Name)
+	return api.Windows(c, l.Primary, live)
 }
 
 func (h handlers) list(w http.ResponseWriter, r *http.Request, view server.View) error {
@@ -52,7 +63,9 @@ func (h handlers) list(w http.ResponseWriter, r *http.Request, view server.View)
 		return err
 	}
 	active := ownOperations(view.State.Operations(c.Name))
-	return server.WriteJSON(w, view.Meta, api.Backups{Meta: view.Meta, BackupState: c.BackupState(), Operations: active})
+	return server.WriteJSON(w, view.Meta, api.Backups{
+		Meta: view.Meta, BackupState: c.BackupState(), Windows: h.windows(view.State, &c), Operations: active,
+	})
 }
 
 func findCluster(state *raftstore.State, name string) (model.Cluster, error) {

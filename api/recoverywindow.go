@@ -1,0 +1,106 @@
+package api
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/pgctl/pgctl/model"
+)
+
+// LatestArchived returns how far the archive of a cluster's current series reaches. The primary's heartbeat usually
+// has a later point than the store.
+func LatestArchived(c *model.Cluster, primary model.Incarnation, live []LiveStatus) model.RecoveryPoint {
+	point := c.BackupState().Archived
+	for _, l := range live {
+		if l.Incarnation == primary && l.Repository.Archived.Time.After(point.Time) {
+			point = l.Repository.Archived
+		}
+	}
+	return point
+}
+
+// Windows returns the recovery windows of a cluster's current series, up to LatestArchived.
+func Windows(c *model.Cluster, primary model.Incarnation, live []LiveStatus) []model.RecoveryWindow {
+	if !c.Spec.Backup.Enabled() {
+		return nil
+	}
+	series := c.Series("")
+	series.Archived = LatestArchived(c, primary, live)
+	return series.Windows()
+}
+
+// DescribeWindows returns text such as "restorable from 2026-12-25T01:00:08Z to 2026-12-26T14:30:00Z". Both times lie
+// in the window. Only the last three windows are named.
+func DescribeWindows(windows []model.RecoveryWindow) string {
+	if len(windows) == 0 {
+		return "not restorable"
+	}
+	var parts []string
+	omitted := max(0, len(windows)-3)
+	if omitted > 0 {
+		parts = append(parts, fmt.Sprintf("in %d earlier windows", omitted))
+	}
+	for _, w := range windows[omitted:] {
+		from, to := w.Start.Time.Truncate(time.Second).Add(time.Second), w.End.Time.Truncate(time.Second)
+		if to.Before(from) {
+			from, to = w.Start.Time, w.End.Time
+		}
+		parts = append(parts, "from "+from.UTC().Format(time.RFC3339Nano)+" to "+to.UTC().Format(time.RFC3339Nano))
+	}
+	return "restorable " + strings.Join(parts, " and ")
+}
+
+// checkWindow reports that new commits cannot be restored, although they may be archived.
+func (h *healthChecker) checkWindow() {
+	if reason := h.Cluster.Series("").Broken(); reason != "" {
+		h.add(Problem{
+			Level: LevelDegraded, Message: "the newest backup cannot be recovered up to the present", Reason: reason,
+			Hint: "pgctl takes a new backup by itself; putting back a lost file or key also repairs the recovery window",
+		})
+	}
+}
+
+// checkRepository reports why the end of the recovery window does not advance.
+func (h *healthChecker) checkRepository(primary *model.Instance) {
+	live, spec := h.live[primary.Incarnation], h.Cluster.Spec.Backup
+	p := Problem{
+		Level: LevelDegraded, Instance: primary.Name, Host: primary.Host,
+		Hint: "check that host " + primary.Host + " can read and write " + spec.Repository.URL,
+	}
+	if live.Repository.Error != "" && live.ArchiveError == "" {
+		p.Message, p.Reason = "the recovery window cannot be verified", live.Repository.Error
+		h.add(p)
+	}
+	if live.Repository.Overdue {
+		p.Message = "commits have not reached the repository within maxDataLoss (" + spec.DataLossLimit().String() + ")"
+		p.Reason = "no commit is known to be archived"
+		if t := LatestArchived(h.Cluster, primary.Incarnation, h.Live).Time; !t.IsZero() {
+			p.Reason = "the archive ends at " + t.UTC().Format(time.RFC3339)
+		}
+		p.Hint += " fast enough, or raise spec.pgctl.backup.maxDataLoss"
+		h.add(p)
+	}
+}
+
+// windowNotes names the damage that later backups have made harmless for new commits.
+func (h *healthChecker) windowNotes() (notes []string) {
+	series := h.Cluster.Series("")
+	if series.Broken() != "" {
+		return nil
+	}
+	if n := len(series.Gaps); n > 0 {
+		notes = append(notes, "the recovery window has a gap before the newest backup: "+series.Gaps[n-1].Reason)
+	}
+	var unusable []model.BaseBackup
+	for _, b := range series.Backups {
+		if b.Unusable != "" {
+			unusable = append(unusable, b)
+		}
+	}
+	if n := len(unusable); n > 0 {
+		notes = append(notes, fmt.Sprintf("%d of %d backups are unusable, such as %s: %s",
+			n, len(series.Backups), unusable[n-1].ID, unusable[n-1].Unusable))
+	}
+	return notes
+}
