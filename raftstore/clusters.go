@@ -2,6 +2,7 @@ package raftstore
 
 import (
 	"cmp"
+	"slices"
 	"strconv"
 	"time"
 
@@ -88,27 +89,35 @@ func (c PutCluster) apply(t *tx) error {
 	keepBackups(t, old, &next)
 	next.VirtualIPs, next.VirtualIPError, next.Unarchived = old.VirtualIPs, old.VirtualIPError, old.Unarchived
 	t.putCluster(&next)
+	t.useReservation(&next)
 	return cmp.Or(t.recordDeclared(old, &next), PutSecrets{Secrets: c.Secrets}.apply(t))
 }
 
-// assignPorts gives next the ports that old has, and the lowest free ones for any that it lacks.
+// assignPorts gives next the ports that old has. For any that it lacks, it takes the one that is reserved for it, or
+// the lowest that is neither used nor reserved.
 func assignPorts(t *tx, old, next *model.Cluster) error {
 	first := portSetting(t, SettingPortFirst, defaultPortFirst)
 	last := portSetting(t, SettingPortLast, min(first+defaultPortLast-defaultPortFirst, 65535))
 	from, exhausted := first, false
-	assign := func(needed bool, port int) int {
+	own, others := t.reservedPorts(next)
+	assign := func(needed bool, port, reserved int) int {
 		if !needed {
 			return 0
 		}
-		if port == 0 {
-			port = t.derived.freePort(from, last)
-			from, exhausted = port+1, exhausted || port == 0
+		if port == 0 && reserved != 0 {
+			port = t.derived.freePort(reserved, reserved)
+		}
+		for port == 0 && !exhausted {
+			free := t.derived.freePort(from, last)
+			if from, exhausted = free+1, free == 0; !others[free] && !slices.Contains(own.Ports(), free) {
+				port = free
+			}
 		}
 		return port
 	}
-	next.Port = assign(true, old.Port)
-	next.PoolerPort = assign(next.Spec.Pooler.Primary, old.PoolerPort)
-	next.ReplicaPoolerPort = assign(next.Spec.Pooler.Replica, old.ReplicaPoolerPort)
+	next.Port = assign(true, old.Port, own.Port)
+	next.PoolerPort = assign(next.Spec.Pooler.Primary, old.PoolerPort, own.PoolerPort)
+	next.ReplicaPoolerPort = assign(next.Spec.Pooler.Replica, old.ReplicaPoolerPort, own.ReplicaPoolerPort)
 	if exhausted {
 		return model.Errorf(model.CodeConflict, "no free PostgreSQL port between %d and %d", first, last).
 			WithHint("raise the setting %s, or delete clusters", SettingPortLast)

@@ -44,6 +44,7 @@ type Command interface {
 var kinds = map[string]Command{
 	"cluster.put":        PutCluster{},
 	"cluster.delete":     DeleteCluster{},
+	"cluster.reserve":    ReserveAddresses{},
 	"cluster.age":        AgeCluster{},
 	"cluster.rollback":   RollBackParameters{},
 	"cluster.undelete":   UndeleteCluster{},

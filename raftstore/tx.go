@@ -66,7 +66,7 @@ func (k keyIndexer[T]) PrefixFromArgs(args ...any) ([]byte, error) {
 var tables = []*table{
 	settingsTable, hostsTable, clustersTable, leadershipsTable, instancesTable, secretsTable, eventsTable,
 	topicsTable, restoresTable, purgedTable, tokensTable, auditEntriesTable,
-	caTable, certificatesTable, keyringTable, sealedKeysTable, virtualIPPoolsTable, namedSecretsTable,
+	caTable, certificatesTable, keyringTable, sealedKeysTable, virtualIPPoolsTable, reservationsTable, namedSecretsTable,
 	teamsTable, postgresTeamsTable, gitSyncsTable, rolloutsTable, operationsTable, seriesTable,
 	safeguardsTable,
 }

@@ -116,6 +116,7 @@ func (c SetVirtualIPs) apply(t *tx) error {
 	next := *old
 	next.VirtualIPs, next.VirtualIPError = c.Set, c.Error
 	t.putCluster(&next)
+	t.useReservation(&next)
 	t.touch(VirtualIPsTopic)
 	return nil
 }

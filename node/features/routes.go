@@ -60,6 +60,7 @@ func Routes(deps Deps) []server.Route {
 		configfile.Routes(deps.Store, Settings()),
 		operations.Routes(deps.Store, Operations()),
 		backups.Routes(deps.Store, deps.LiveStatus),
+		backups.RecoveryRoutes(deps.Store),
 		capacity.Routes(capacity.Deps{Store: deps.Store, HeartbeatAges: deps.HeartbeatAges}),
 		imports.Routes(deps.Store, deps.Peers),
 		upgrades.Routes(deps.Store),

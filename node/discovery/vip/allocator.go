@@ -174,6 +174,7 @@ func (a *Allocator) allocate(ctx context.Context, key service.Key) (time.Duratio
 		return allocateInterval, a.commit(ctx, v, next, v.cluster.VirtualIPError, events)
 	}
 	slots, problems := v.slots()
+	reservations := slices.Collect(a.Store.State().Reservations())
 	for _, s := range slots {
 		if slices.ContainsFunc(next, s.filledBy) {
 			continue
@@ -186,6 +187,10 @@ func (a *Allocator) allocate(ctx context.Context, key service.Key) (time.Duratio
 		next = append(next, model.VirtualIP{Service: s.service, Address: address, Subnet: s.subnet})
 		events = append(events, event(v, model.SeverityInfo, "vip.allocated",
 			"virtual IP %s was allocated for the %s", address, s.service))
+		if old := v.reserved(s, reservations); old != "" && old != address {
+			events = append(events, event(v, model.SeverityWarning, "vip.changed",
+				"the %s has virtual IP %s instead of %s, which is in use or in no pool", s.service, address, old))
+		}
 	}
 	problem := strings.Join(problems, "; ")
 	if problem != "" && problem != v.cluster.VirtualIPError {
@@ -220,7 +225,7 @@ func (a *Allocator) findAddress(ctx context.Context, v *view, s slot, own []mode
 	for _, h := range v.hosts { // a host that is down does not answer
 		taken[h.Address] = true
 	}
-	free := unallocated(v.pools, s.subnet, taken, probeBatch*maxProbes)
+	free := v.choices(s, taken, slices.Collect(a.Store.State().Reservations()), time.Now())
 	for batch := range slices.Chunk(free, probeBatch) {
 		used, err := a.probe(ctx, v, s, batch)
 		if err != nil {

@@ -189,6 +189,35 @@ func (v *view) holder(ip model.VirtualIP) (host string, confirm bool) {
 	})
 }
 
+// reserved returns the address that the cluster had for s in a lost installation, or "".
+func (v *view) reserved(s slot, reservations []model.Reservation) string {
+	for _, r := range reservations {
+		for _, ip := range r.VirtualIPs {
+			if r.IsFor(&v.cluster) && ip.Service == s.service && inSubnet(s.subnet, ip.Address) {
+				return ip.Address
+			}
+		}
+	}
+	return ""
+}
+
+// choices returns the addresses of pools to try for s: the one that is reserved for it, and then those that are reserved
+// for nothing. It adds to taken.
+func (v *view) choices(s slot, taken map[string]bool, reservations []model.Reservation, now time.Time) []netip.Addr {
+	var first []netip.Addr
+	own := v.reserved(s, reservations)
+	if addr, err := netip.ParseAddr(own); err == nil && !taken[own] &&
+		slices.ContainsFunc(v.pools, func(p model.VirtualIPPool) bool { return p.Contains(own) }) {
+		first, taken[own] = append(first, addr), true
+	}
+	for _, r := range reservations {
+		for _, ip := range r.VirtualIPs {
+			taken[ip.Address] = taken[ip.Address] || now.Before(r.Until)
+		}
+	}
+	return append(first, unallocated(v.pools, s.subnet, taken, probeBatch*maxProbes-len(first))...)
+}
+
 // unallocated returns up to limit addresses of the pools in subnet that are not in taken.
 func unallocated(pools []model.VirtualIPPool, subnet string, taken map[string]bool, limit int) (free []netip.Addr) {
 	for _, p := range pools {

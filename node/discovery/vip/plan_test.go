@@ -148,3 +148,39 @@ func FuzzParsers(f *testing.F) {
 		}
 	})
 }
+
+// Whichever cluster asks first, each gets the address that it had in a lost installation.
+func TestReservedAddressesGoToTheirServices(t *testing.T) {
+	now := time.Now()
+	reserve := func(cluster string, service model.Service, address string) model.Reservation {
+		return model.Reservation{
+			Cluster: cluster, Until: now.Add(time.Hour), VirtualIPs: []model.VirtualIP{{Service: service, Address: address}},
+		}
+	}
+	all := []model.Reservation{
+		reserve("shop", model.ServicePooler, "10.0.1.100"), reserve("analytics", model.ServicePrimary, "10.0.1.102"),
+		reserve("moved", model.ServicePrimary, "10.0.1.7"),
+	}
+	for _, test := range []struct {
+		cluster, team string
+		service       model.Service
+		taken         string
+		later         time.Duration
+		want          string
+	}{
+		{"analytics", "", model.ServicePrimary, "", 0, "[10.0.1.102 10.0.1.101]"},
+		{"analytics", "", model.ServicePrimary, "10.0.1.102", 0, "[10.0.1.101]"},
+		{"analytics", "others", model.ServicePrimary, "", 0, "[10.0.1.101]"},
+		{"shop", "", model.ServicePrimary, "", 0, "[10.0.1.101]"},
+		{"shop", "", model.ServicePooler, "", 0, "[10.0.1.100 10.0.1.101]"},
+		{"moved", "", model.ServicePrimary, "", 0, "[10.0.1.101]"},
+		{"analytics", "", model.ServicePrimary, "", 2 * time.Hour, "[10.0.1.102 10.0.1.100 10.0.1.101]"},
+	} {
+		v := healthyView()
+		v.cluster.Name, v.cluster.Team = test.cluster, test.team
+		got := v.choices(slot{test.service, near, ""}, map[string]bool{test.taken: true}, all, now.Add(test.later))
+		if fmt.Sprint(got) != test.want {
+			t.Errorf("%+v: %v", test, got)
+		}
+	}
+}

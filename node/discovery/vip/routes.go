@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
@@ -41,6 +42,13 @@ func (h handlers) list(w http.ResponseWriter, _ *http.Request, view server.View)
 		for host := range view.State.Hosts() {
 			if slices.Contains(host.Subnets, p.Subnet) {
 				detail.Hosts = append(detail.Hosts, host.Name)
+			}
+		}
+		for r := range view.State.Reservations() {
+			for _, ip := range r.VirtualIPs {
+				if p.Contains(ip.Address) && time.Now().Before(r.Until) {
+					detail.Allocated[ip.Address] = r.Cluster + "/" + string(ip.Service) + " (reserved)"
+				}
 			}
 		}
 		for c := range view.State.Clusters() {
