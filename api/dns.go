@@ -22,4 +22,6 @@ type DNSUpdates struct {
 	KeyName   string `json:"keyName"`
 	Algorithm string `json:"algorithm" enum:"hmac-sha1,hmac-sha224,hmac-sha256,hmac-sha384,hmac-sha512"`
 	Secret    string `json:"secret"` // base64; stored encrypted
+	// Owner takes over the names of a lost installation. It is the value of "pgctl-owner" in their TXT records.
+	Owner string `json:"owner,omitempty"`
 }

@@ -1,6 +1,7 @@
 package dns
 
 import (
+	"cmp"
 	"crypto/rand"
 	"encoding/base64"
 	"encoding/json"
@@ -65,7 +66,7 @@ func (h handlers) enableUpdates(w http.ResponseWriter, r *http.Request, request 
 		return err
 	}
 	state := h.store.State()
-	if next.Owner = owner(state); next.Owner == "" {
+	if next.Owner = cmp.Or(request.Owner, owner(state)); next.Owner == "" {
 		next.Owner = strings.ToLower(rand.Text())
 	}
 	if next.Secret, err = h.store.Encrypt([]byte(request.Secret)); err != nil {
@@ -125,6 +126,8 @@ func newUpdateServer(request api.DNSUpdates) (updateServer, error) {
 		return s, model.Invalid("algorithm", "%.40q is not one of %s", request.Algorithm, strings.Join(algorithms, ", "))
 	case secretErr != nil || len(secret) == 0 || len(secret) > 1024:
 		return s, model.Invalid("secret", "must be 1 to 1024 bytes in base64")
+	case len(request.Owner) > 64 || strings.Trim(request.Owner, "abcdefghijklmnopqrstuvwxyz0123456789") != "":
+		return s, model.Invalid("owner", "must be up to 64 lower-case letters and digits")
 	}
 	return s, nil
 }
