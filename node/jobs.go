@@ -40,11 +40,15 @@ func (a *agent) queueStep(v ha.InstanceView, observed Observation, steps []ha.St
 	}
 	action, priority := steps[0].Action, jobPriority(v)
 	cluster, _ := a.node.Store.State().Cluster(a.self.Cluster)
+	name := action.JobName()
+	if action == ha.Initialize && cluster.Origin != nil {
+		name = "the restore"
+	}
 	if observed.HasJob || cluster.Upgrade.Exclusive() {
 		priority = jobqueue.Immediate
 	}
 	if priority > jobqueue.Blocking && a.node.Clock() < time.Duration(a.node.newJobsFrom.Load()) {
-		return fmt.Sprintf("%s is queued on host %s (its daemon is starting)", action.JobName(), a.self.Host)
+		return fmt.Sprintf("%s is queued on host %s (its daemon is starting)", name, a.self.Host)
 	}
 	if a.queued.ticket == nil {
 		job := jobqueue.Job{Priority: priority, OnAdmit: func() { notify(a.wake) }}
@@ -58,7 +62,7 @@ func (a *agent) queueStep(v ha.InstanceView, observed Observation, steps []ha.St
 		a.queued.ticket.SetPriority(jobPriority(v)) // a resumed copy must not occupy the slots of urgent jobs
 		return ""
 	}
-	waiting = fmt.Sprintf("%s is queued on host %s (%s)", action.JobName(), a.self.Host, waiting)
+	waiting = fmt.Sprintf("%s is queued on host %s (%s)", name, a.self.Host, waiting)
 	if a.lastError != "" && observed.State == ha.Running { // otherwise it is in Report.LastError
 		waiting += "; last error: " + a.lastError
 	}

@@ -58,6 +58,9 @@ func (a *agent) buildReport(v ha.InstanceView, observed Observation, queued stri
 		activity.IncarnationLost, v.Leadership.Phase = standby.Lost(&v), model.Bootstrapping
 	}
 	report := ha.NewReport(v, observed, activity)
+	if op := a.op; op != nil && op.task.Action == ha.Initialize && op.task.Cluster.Origin != nil && observed.Detail == "" {
+		report.Detail = "the restore is running"
+	}
 	if report.Assignment = v.Self.Revision; a.op != nil {
 		report.Assignment = a.op.task.View.Self.Revision // the step may yet start PostgreSQL
 	}

@@ -1,8 +1,6 @@
 package operations
 
 import (
-	"strings"
-
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 )
@@ -33,7 +31,7 @@ func (v View) Copying(i model.Instance) model.Operation {
 		return op
 	case live.LastError != "":
 		return v.Operation.Await(model.WaitCluster, "will be retried, because %s has failed: %s", i.Name, live.LastError)
-	case live.Activity != "" && !strings.HasPrefix(live.Activity, "initdb"): // the agent's name for a restore, too
+	case live.Activity != "":
 		return v.Run("%s: %.200s", i.Name, live.Activity)
 	}
 	return v.Run("starting %s on %s", i.Name, i.Host)
