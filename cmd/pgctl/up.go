@@ -24,8 +24,9 @@ func upCommand() *cli.Command {
 				"after an interruption. See examples/hosts.yaml for the format.\n\n"+
 				"The installation's keys stay on this machine, in a file encrypted with a passphrase.",
 			"pgctl up -f hosts.yaml --dry-run",
-			"pgctl up -f hosts.yaml"),
-		Flags: append(upFlags(), caFromFlag()),
+			"pgctl up -f hosts.yaml",
+			"pgctl up -f new-hosts.yaml --anew"),
+		Flags: append(upFlags(), caFromFlag(), anewFlag()),
 		Action: offlineAction(func(ctx context.Context, s *session, _ []string) error {
 			inventory, err := s.readInventory()
 			if err != nil {
@@ -106,17 +107,25 @@ func caFromFlag() cli.Flag {
 	return &cli.StringFlag{Name: "ca-from", Usage: "`DIR` with the ca.pem and ca-key.pem for a new installation"}
 }
 
+func anewFlag() cli.Flag {
+	return &cli.BoolFlag{Name: "anew", Usage: "after the loss of all hosts, set the old keys aside and start again"}
+}
+
 // up completes opts from the flags, runs fleet.Up and prints the outcome.
 func (s *session) up(ctx context.Context, opts fleet.UpOptions) (fleet.UpResult, error) {
-	opts.CADir, opts.PackageDir = s.String("ca-from"), s.String("packages")
+	opts.CADir, opts.PackageDir, opts.Anew = s.String("ca-from"), s.String("packages"), s.Bool("anew")
 	opts.ShowPlan = s.printHostPlans
 	opts.Passphrase = func(isNew bool) (string, error) {
 		return s.readPassphrase(opts.Inventory.List.Installation, isNew)
 	}
 	result, err := fleet.Up(ctx, opts)
 	if err == nil && !opts.DryRun {
-		s.progressf("%s is running: %d hosts, %d servers\n\nTry: %s hosts; %[4]s apply -f shop.yaml --wait",
-			result.Name, result.Hosts, result.Servers, commandPrefix(result.Name, result.CurrentContext))
+		next := "apply -f shop.yaml --wait"
+		if opts.Anew {
+			next = "backup recover --kit FILE --dry-run"
+		}
+		s.progressf("%s is running: %d hosts, %d servers\n\nTry: %s hosts; %[4]s %s",
+			result.Name, result.Hosts, result.Servers, commandPrefix(result.Name, result.CurrentContext), next)
 	}
 	return result, err
 }

@@ -135,3 +135,29 @@ func SetAddresses(path, name string, addresses []string) error {
 	replacement := fmt.Appendf(nil, `${1}["%s"]`, strings.Join(addresses, `", "`))
 	return durable.WriteFile(path, line.ReplaceAll(text, replacement))
 }
+
+// Rename gives a context another name, if it exists, and moves its paths from the directory of the old name to that of
+// the new one. It renames no file, and does not change which name is current.
+func Rename(path, from, to string) error {
+	text, cfg, err := readOptional(path)
+	if _, exists := cfg.Contexts[from]; err != nil || !exists {
+		return err
+	}
+	header := regexp.MustCompile(`^\s*\[contexts\.["']?` + regexp.QuoteMeta(from) + `["']?\]`)
+	files := strings.NewReplacer(`"`+from+"/", `"`+to+"/", `'`+from+"/", `'`+to+"/")
+	var next []byte
+	inside := false
+	for line := range strings.Lines(string(text)) {
+		if strings.HasPrefix(strings.TrimSpace(line), "[") {
+			inside, line = header.MatchString(line), header.ReplaceAllLiteralString(line, fmt.Sprintf("[contexts.%q]", to))
+		} else if inside {
+			line = files.Replace(line)
+		}
+		next = append(next, line...)
+	}
+	cfg, err = Parse(path, next)
+	if _, remains := cfg.Contexts[from]; err != nil || remains {
+		return model.Errorf(model.CodeRefused, "cannot rename the context %s in %s", from, path).WithHint("rename it by hand")
+	}
+	return durable.WriteFile(path, next)
+}

@@ -71,11 +71,9 @@ func installationDir(name string) (string, error) {
 	return filepath.Join(filepath.Dir(path), name), nil
 }
 
-// openInstallation decrypts an installation's key file. If there is none, it generates the keys without saving them,
-// taking the CA from caDir if that is set.
-func openInstallation(
-	name, caDir string, passphrase func(isNew bool) (string, error), now time.Time,
-) (i *installation, isNew bool, err error) {
+// openInstallation decrypts an installation's key file. If there is none or opts.Anew is set, it generates the keys
+// without saving them, taking the CA from opts.CADir if that is set.
+func openInstallation(name string, opts UpOptions, now time.Time) (i *installation, isNew bool, err error) {
 	dir, err := installationDir(name)
 	if err != nil {
 		return nil, false, err
@@ -85,15 +83,15 @@ func openInstallation(
 		i.operatorName = me.Username
 	}
 	sealed, err := os.ReadFile(i.keyFile())
-	isNew = errors.Is(err, fs.ErrNotExist)
+	isNew = opts.Anew || errors.Is(err, fs.ErrNotExist)
 	if err != nil && !isNew {
 		return nil, false, err
 	}
-	if i.passphrase, err = passphrase(isNew); err != nil {
+	if i.passphrase, err = opts.Passphrase(isNew); err != nil {
 		return nil, false, err
 	}
 	if isNew {
-		err = i.generateKeys(caDir, now)
+		err = i.generateKeys(opts.CADir, now)
 	} else {
 		err = i.decrypt(sealed)
 	}
@@ -249,7 +247,7 @@ func (i *installation) validateHosts(hosts []provision.HostEntry) error {
 			return model.Errorf(model.CodeRefused, "initial server %s must keep address %s",
 				h.Name, i.Servers[at].Address).
 				At("address of " + h.Name).
-				WithHint("give the new machine the old address, or use a new host name")
+				WithHint("give the new machine the old address, or use a new host name; if all hosts are lost, use --anew")
 		}
 	}
 	return nil

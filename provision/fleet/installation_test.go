@@ -32,7 +32,7 @@ func newTestInstallation(t *testing.T) (*installation, []provision.HostEntry) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	i, isNew, err := openInstallation(list.Installation, "", fixedPassphrase("open"), time.Now())
+	i, isNew, err := openInstallation(list.Installation, UpOptions{Passphrase: fixedPassphrase("open")}, time.Now())
 	if err == nil {
 		err = i.chooseServers(list.Hosts)
 	}
@@ -51,11 +51,11 @@ func TestInstallationSaveAndOpen(t *testing.T) {
 	if err != nil || strings.Contains(string(text), "PRIVATE") || strings.Contains(string(text), i.GossipKey) {
 		t.Errorf("the keys are not encrypted (%v)", err)
 	}
-	again, isNew, err := openInstallation(i.Name, "", fixedPassphrase("open"), time.Now())
+	again, isNew, err := openInstallation(i.Name, UpOptions{Passphrase: fixedPassphrase("open")}, time.Now())
 	if err != nil || isNew || again.Key != i.Key || len(again.Servers) != 3 {
 		t.Errorf("%v, new: %t, %d servers", err, isNew, len(again.Servers))
 	}
-	_, _, err = openInstallation(i.Name, "", fixedPassphrase("wrong"), time.Now())
+	_, _, err = openInstallation(i.Name, UpOptions{Passphrase: fixedPassphrase("wrong")}, time.Now())
 	if model.CodeOf(err) != model.CodeUnauthorized {
 		t.Errorf("a wrong passphrase: %v", err)
 	}
@@ -80,14 +80,14 @@ func TestInstallationWithExistingCA(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, _, err = openInstallation("branch", dir, fixedPassphrase("open"), time.Now())
+	_, _, err = openInstallation("branch", UpOptions{CADir: dir, Passphrase: fixedPassphrase("open")}, time.Now())
 	if err == nil || !strings.Contains(err.Error(), "ca.pem") {
 		t.Errorf("empty CA directory: %v", err)
 	}
 	if err := own.Save(filepath.Join(dir, "ca.pem"), filepath.Join(dir, "ca-key.pem")); err != nil {
 		t.Fatal(err)
 	}
-	i, _, err := openInstallation("branch", dir, fixedPassphrase("open"), time.Now())
+	i, _, err := openInstallation("branch", UpOptions{CADir: dir, Passphrase: fixedPassphrase("open")}, time.Now())
 	if certificate, _, _ := own.PEM(); err != nil || i.Certificate != string(certificate) {
 		t.Errorf("the given CA was not used: %v", err)
 	}

@@ -26,6 +26,9 @@ type UpOptions struct {
 	PackageDir string
 	// Replaced names a host that is now a different machine. Its earlier certificates are revoked.
 	Replaced string
+	// Anew founds the installation again after the loss of all its hosts, with new keys. The old keys and context are
+	// renamed. It fails with CodeRefused while one of the old hosts answers.
+	Anew bool
 	// Passphrase returns the passphrase of the installation's key file. isNew is true if the file will be created.
 	Passphrase func(isNew bool) (string, error)
 	// ShowPlan is called once, before confirmation.
@@ -53,6 +56,7 @@ type installer struct {
 	*fleet
 	opts         UpOptions
 	installation *installation
+	earlier      earlier
 }
 
 // Up creates an installation or reconciles its hosts with the inventory. It installs PostgreSQL, pgctl, certificates,
@@ -65,7 +69,7 @@ func Up(ctx context.Context, opts UpOptions) (UpResult, error) {
 		return UpResult{}, err
 	}
 	defer in.close()
-	steps, err := in.plan(ctx)
+	steps, err := in.plan(ctx, isNew)
 	if err != nil || opts.DryRun {
 		return UpResult{}, err
 	}
@@ -81,6 +85,9 @@ func Up(ctx context.Context, opts UpOptions) (UpResult, error) {
 	if err := in.apply(ctx); err != nil {
 		return UpResult{}, err
 	}
+	if err := os.RemoveAll(in.installation.file(unfinishedFile)); err != nil {
+		return UpResult{}, err
+	}
 	return UpResult{
 		Name: in.installation.Name, Hosts: len(in.targets), Servers: len(in.installation.Servers),
 		CurrentContext: current, CAFingerprint: pki.FingerprintPEM([]byte(in.installation.Certificate)),
@@ -93,7 +100,11 @@ func (in *installer) open() (isNew bool, err error) {
 		return false, err
 	}
 	list := in.opts.Inventory.List
-	in.installation, isNew, err = openInstallation(list.Installation, in.opts.CADir, in.opts.Passphrase, time.Now())
+	if in.earlier, err = readEarlier(in.opts.Inventory); err != nil {
+		return false, err
+	}
+	in.opts.Anew = in.opts.Anew && !in.earlier.resumes
+	in.installation, isNew, err = openInstallation(list.Installation, in.opts, time.Now())
 	if err != nil {
 		return false, err
 	}
@@ -109,10 +120,21 @@ func (in *installer) open() (isNew bool, err error) {
 }
 
 // plan inspects all hosts, shows the plan and returns its number of steps.
-func (in *installer) plan(ctx context.Context) (int, error) {
+func (in *installer) plan(ctx context.Context, isNew bool) (int, error) {
+	if in.opts.Anew { // the inspection would only say that a host belongs to another installation
+		if alive := in.answering(ctx, slices.Concat(in.earlier.context, in.earlier.hosts)); len(alive) > 0 {
+			return 0, errNotLost(in.installation.Name, alive)
+		}
+	}
 	in.Progress("inspecting %d hosts", len(in.targets))
 	if err := in.forEach(ctx, in.targets, func(t *target) error { return in.inspect(ctx, t) }); err != nil {
 		return 0, err
+	}
+	if err := in.checkFounding(ctx, isNew); err != nil {
+		return 0, err
+	}
+	if in.opts.Anew && in.earlier.exists {
+		in.Progress("no host of the earlier %s answers; its keys and context will be set aside", in.installation.Name)
 	}
 	if err := in.forEach(ctx, in.targets, func(t *target) error { return in.checkConnectivity(ctx, t) }); err != nil {
 		return 0, err
@@ -194,6 +216,11 @@ func (in *installer) showPlan() (steps int, err error) {
 // saveLocalState writes the keys, the inventory and the client context, and reports whether that context is current.
 // It must run before any host is changed, or an interruption could leave hosts whose keys were never saved.
 func (in *installer) saveLocalState(isNew bool) (current bool, err error) {
+	if in.opts.Anew {
+		if err := in.setAside(time.Now()); err != nil {
+			return false, err
+		}
+	}
 	if isNew {
 		if err := in.installation.save(); err != nil {
 			return false, err

@@ -1,0 +1,199 @@
+package fleet
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"io/fs"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/provision/contexts"
+	"github.com/pgctl/pgctl/provision/host"
+)
+
+const (
+	// unfinishedFile is in an installation's directory until the Up that founds it anew has succeeded.
+	unfinishedFile = "unfinished"
+	answerTimeout  = 5 * time.Second
+)
+
+// earlier is what the workstation has under the name of an installation, apart from its encrypted keys.
+type earlier struct {
+	exists  bool     // there is a directory or a context
+	context []string // the addresses of its context, host:port
+	hosts   []string // those of the saved inventory
+	ca      []byte   // PEM; may be empty
+	resumes bool     // an interrupted Up has founded it anew, with the same inventory
+}
+
+func readEarlier(inventory *Inventory) (e earlier, err error) {
+	path, err := contexts.DefaultPath()
+	if err != nil {
+		return e, err
+	}
+	name := inventory.List.Installation
+	dir := filepath.Join(filepath.Dir(path), name)
+	current, err := contexts.Load(path, name, false)
+	e.context, e.exists = current.Addresses, err == nil
+	if _, err := os.Lstat(dir); err == nil {
+		e.exists = true
+	}
+	for _, file := range []string{current.CA, filepath.Join(dir, "ca.pem")} {
+		text, _ := os.ReadFile(file) // without a CA, whatever listens counts as an answer
+		e.ca = append(e.ca, text...)
+	}
+	text, _ := os.ReadFile(filepath.Join(dir, inventoryFile)) // a context alone has none
+	if saved, err := ParseInventory(text); err == nil {
+		for _, h := range saved.List.Hosts {
+			e.hosts = append(e.hosts, (&target{entry: h}).apiAddress())
+		}
+	}
+	_, err = os.Lstat(filepath.Join(dir, unfinishedFile))
+	e.resumes = err == nil && bytes.Equal(text, inventory.text)
+	return e, nil
+}
+
+// checkFounding refuses a plan that cannot lead to a running installation, or would found one beside a running
+// namesake. The hosts must have been inspected.
+func (in *installer) checkFounding(ctx context.Context, isNew bool) error {
+	name := in.installation.Name
+	switch {
+	case in.opts.Anew:
+		alive := in.answering(ctx, slices.Concat(in.earlier.context, in.earlier.hosts))
+		for _, t := range in.targets {
+			if t.facts.CA != "" { // the preflight check lets it pass if the CA is reused
+				alive = append(alive, t.apiAddress())
+			}
+		}
+		if len(alive) > 0 {
+			return errNotLost(name, alive)
+		}
+	case isNew && len(in.earlier.context) > 0:
+		return model.Errorf(model.CodeRefused, "this machine has a context %s, but not the keys of that installation", name).
+			WithHint("put its keys back as %s; or choose another name; or, if all its hosts are lost, use --anew",
+				in.installation.keyFile())
+	case !isNew && !in.findsServer(ctx):
+		var servers []string
+		for _, s := range in.installation.Servers {
+			servers = append(servers, s.Name+" at "+s.Address)
+		}
+		return model.Errorf(model.CodeRefused, "no server of %s answers, and its initial servers (%s) are not all listed, "+
+			"so the hosts would have nothing to join", name, strings.Join(servers, ", ")).
+			WithHint("nothing was changed. Start or list the servers. If all hosts are lost, repeat this with --anew, " +
+				"which sets the old keys and context aside, and then run pgctl backup recover; see docs/backups.md")
+	}
+	return ctx.Err()
+}
+
+func errNotLost(name string, alive []string) error {
+	return model.Errorf(model.CodeRefused, "%s is not lost: it still has hosts at %s", name, strings.Join(alive, ", ")).
+		WithHint("nothing was changed. Omit --anew to add hosts to it. To give it up, stop pgctl and PostgreSQL there; " +
+			"to reuse such a host, also move /etc/pgctl and /var/lib/pgctl aside")
+}
+
+// findsServer reports whether the hosts of an existing installation may find a server, or can form the Raft group.
+func (in *installer) findsServer(ctx context.Context) bool {
+	known, listed, members := slices.Concat(in.installation.serverAddresses(APIPort), in.earlier.context), 0, false
+	for _, t := range in.targets {
+		if in.installation.isServer(t.entry.Name) {
+			listed++
+		}
+		if t.facts.CA != "" && (slices.Contains(known, t.apiAddress()) || !t.facts.Units[host.DaemonUnit].Active) {
+			return true // it is a server, or may turn out to be one
+		}
+		members = members || t.facts.CA != ""
+	}
+	if listed == len(in.installation.Servers) {
+		return true
+	}
+	if members {
+		if _, err := in.connectAPI(ctx); model.CodeOf(err) != model.CodeUnavailable || err == nil {
+			return true // or the operator's certificate must be renewed before one can ask
+		}
+	}
+	return len(in.answering(ctx, known)) > 0
+}
+
+// answering returns those of addresses at which a daemon of the earlier installation answers this machine or the first
+// host. It skips the listed hosts, where the inspection itself may be listening.
+func (in *installer) answering(ctx context.Context, addresses []string) []string {
+	dialers := []dialFunc{new(net.Dialer).DialContext}
+	for _, t := range in.targets {
+		if t.facts != nil {
+			addresses = slices.DeleteFunc(addresses, func(address string) bool { return address == t.apiAddress() })
+		}
+		if remote := t.remote.Load(); remote != nil && len(dialers) == 1 {
+			dialers = append(dialers, remote.DialContext)
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
+	defer cancel()
+	var wg sync.WaitGroup
+	found := make([]string, len(addresses)*len(dialers))
+	for n := range found {
+		wg.Go(func() {
+			if address := addresses[n/len(dialers)]; answers(ctx, dialers[n%len(dialers)], address, in.earlier.ca) {
+				found[n] = address
+			}
+		})
+	}
+	wg.Wait()
+	slices.Sort(found)
+	return slices.DeleteFunc(slices.Compact(found), func(address string) bool { return address == "" })
+}
+
+type dialFunc func(ctx context.Context, network, address string) (net.Conn, error)
+
+// answers reports whether something listens at address that is not shown to have another CA. A daemon that hangs counts.
+func answers(ctx context.Context, dial dialFunc, address string, ca []byte) bool {
+	name, _, err := net.SplitHostPort(address)
+	if err != nil {
+		name, address = address, net.JoinHostPort(address, strconv.Itoa(APIPort))
+	}
+	conn, err := dial(ctx, "tcp", address)
+	if err != nil {
+		return false
+	}
+	defer conn.Close()
+	roots := x509.NewCertPool()
+	if !roots.AppendCertsFromPEM(ca) {
+		return true
+	}
+	err = tls.Client(conn, &tls.Config{RootCAs: roots, ServerName: name, MinVersion: tls.VersionTLS13}).HandshakeContext(ctx)
+	_, foreign := errors.AsType[x509.UnknownAuthorityError](err)
+	return !foreign
+}
+
+// setAside renames the directory and the context of the earlier installation, and marks the new one as unfinished.
+func (in *installer) setAside(now time.Time) error {
+	i := in.installation
+	if in.earlier.exists {
+		path, err := contexts.DefaultPath()
+		if err != nil {
+			return err
+		}
+		name := i.Name + "-lost-" + now.UTC().Format("20060102T150405Z")
+		if err := contexts.Rename(path, i.Name, name); err != nil {
+			return err
+		}
+		aside := filepath.Join(filepath.Dir(i.dir), name)
+		if err := os.Rename(i.dir, aside); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+		in.Progress("the keys and the context of the lost installation are kept as %s", aside)
+	}
+	if err := os.MkdirAll(i.dir, 0o700); err != nil {
+		return err
+	}
+	return os.WriteFile(i.file(unfinishedFile), nil, 0o600)
+}
