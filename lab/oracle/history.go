@@ -1,0 +1,108 @@
+// Package oracle has the pure parts of the randomized recovery test in lab/e2e: the schedule that a seed draws, and what
+// a restored cluster must hold.
+package oracle
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+)
+
+// Change is a transaction that creates or removes a fact, such as "row 7" or "database d1". A fact is created once at
+// most, and not after it was removed.
+type Change struct {
+	Fact    string
+	Removes bool
+	Begun   time.Time // before it was sent
+	Acked   time.Time // after it was acknowledged; zero if its outcome is unknown
+}
+
+// History is what clients have done to a cluster. The zero value is that of an empty cluster.
+type History struct {
+	past    []era
+	current era
+}
+
+// era is the life of one version of the data. It replaced its predecessor at some time in takeover.
+type era struct {
+	takeover Period
+	base     []string
+	changes  []Change
+}
+
+// Record adds a change to the current data.
+func (h *History) Record(c Change) { h.current.changes = append(h.current.changes, c) }
+
+// Fork records that the data was replaced by facts at some time in p: by a restore in place, its undoing, or a new
+// cluster of the same name.
+func (h *History) Fork(p Period, facts []string) {
+	h.past, h.current = append(h.past, h.current), era{takeover: p, base: facts}
+}
+
+// Check returns an error unless facts can be what the cluster held in p. Changes that were acknowledged by p.From must
+// be in effect, and those begun after p.To must not. The others may be.
+func (h *History) Check(p Period, facts []string) error {
+	var errs []error
+	eras := append(slices.Clone(h.past), h.current)
+	for i, e := range eras {
+		if e.takeover.From.After(p.To) || i+1 < len(eras) && eras[i+1].takeover.To.Before(p.From) {
+			continue
+		}
+		err := e.check(p, facts)
+		if err == nil {
+			return nil
+		}
+		errs = append(errs, err)
+	}
+	return errors.Join(errs...)
+}
+
+// CheckUndo returns an error unless facts can be the end of the data that the last Fork has replaced.
+func (h *History) CheckUndo(facts []string) error {
+	return h.past[len(h.past)-1].check(At(h.current.takeover.To), facts)
+}
+
+func (e era) check(p Period, facts []string) error {
+	required, allowed := map[string]bool{}, map[string]bool{}
+	for _, fact := range e.base {
+		required[fact], allowed[fact] = true, true
+	}
+	for _, c := range e.changes {
+		certain := !c.Acked.IsZero() && !c.Acked.After(p.From)
+		switch {
+		case c.Begun.After(p.To):
+		case c.Removes:
+			required[c.Fact], allowed[c.Fact] = false, allowed[c.Fact] && !certain
+		default:
+			required[c.Fact], allowed[c.Fact] = certain, true
+		}
+	}
+	var surplus []string
+	for _, fact := range facts {
+		if delete(required, fact); !allowed[fact] {
+			surplus = append(surplus, fact)
+		}
+	}
+	maps.DeleteFunc(required, func(_ string, is bool) bool { return !is })
+	if len(required)+len(surplus) == 0 {
+		return nil
+	}
+	missing := slices.Sorted(maps.Keys(required))
+	return fmt.Errorf("as of %s, %d facts are missing %q and %d are surplus %q",
+		p, len(missing), missing[:min(5, len(missing))], len(surplus), surplus[:min(5, len(surplus))])
+}
+
+// OutsideRemovals returns t or, if something was being removed then, the time before that began. DROP DATABASE is not
+// atomic, so no restore can make a moment within it usable.
+func (h *History) OutsideRemovals(t time.Time) time.Time {
+	for _, e := range append(slices.Clone(h.past), h.current) {
+		for _, c := range e.changes {
+			if c.Removes && c.Begun.Before(t) && c.Acked.After(t) {
+				return c.Begun
+			}
+		}
+	}
+	return t
+}
