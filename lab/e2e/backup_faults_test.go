@@ -20,9 +20,10 @@ import (
 
 // faultyS3 relays requests to an S3 service, except those that its fault matches.
 type faultyS3 struct {
-	t     *testing.T
-	url   string
-	fault atomic.Pointer[s3Fault]
+	t       *testing.T
+	url     string
+	service http.Handler // without faults
+	fault   atomic.Pointer[s3Fault]
 }
 
 type s3Fault struct {
@@ -38,7 +39,8 @@ func startFaultyS3(t *testing.T) *faultyS3 {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s, proxy := &faultyS3{t: t}, httputil.NewSingleHostReverseProxy(service)
+	proxy := httputil.NewSingleHostReverseProxy(service)
+	s := &faultyS3{t: t, service: proxy}
 	proxy.ErrorLog = log.New(io.Discard, "", 0)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if f := s.fault.Load(); f != nil && strings.Contains(r.Method, f.method) && strings.Contains(r.URL.Path, f.path) {

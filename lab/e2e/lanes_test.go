@@ -28,6 +28,8 @@ const (
 	lanesEnv = "PGCTL_E2E_LANES"
 	// raceEnv, if not empty, builds pgctl with the race detector.
 	raceEnv = "PGCTL_E2E_RACE"
+	// prebuiltEnv is the absolute path of a pgctl to test instead, such as one from before a fix.
+	prebuiltEnv = "PGCTL_E2E_PREBUILT"
 )
 
 // Environment variables of the process that runs one test.
@@ -58,6 +60,7 @@ const defaultSeconds = 25
 
 // slowTests run only if -run selects them, as make soak does.
 var slowTests = []string{
+	"TestRecoveryFixedSeed", "TestRecoveryOnDirectory", "TestRecoveryOnS3",
 	"TestBackupAndRestoreUnderFaults", "TestConsoleOnNewestVersion", "TestDrivers", "TestMajorUpgradeFaults",
 	"TestMajorUpgradeRehearsal", "TestPanickingBackupAffectsNoOtherCluster", "TestPgviewOnNewestVersion",
 	"TestPointInTimeRestoreMatrix", "TestRestoreInPlaceRepeatedly", "TestRestoreReadsSnapshotFromS3",
@@ -123,6 +126,9 @@ func runAll() error {
 	binary := filepath.Join(dir, "pgctl")
 	build := exec.Command("go", "build", "-race="+strconv.FormatBool(withRace), "-o", binary,
 		"github.com/pgctl/pgctl/cmd/pgctl")
+	if prebuilt := os.Getenv(prebuiltEnv); prebuilt != "" {
+		build = exec.Command("install", prebuilt, binary) // where the user postgres can run it
+	}
 	build.Env = append(os.Environ(), "CGO_ENABLED="+map[bool]string{false: "0", true: "1"}[withRace])
 	if out, err := build.CombinedOutput(); err != nil {
 		return fmt.Errorf("%s: %w\n%s", build, err, out)

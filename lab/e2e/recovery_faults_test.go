@@ -1,0 +1,240 @@
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/internal/s3test"
+	"github.com/pgctl/pgctl/lab/harness"
+	"github.com/pgctl/pgctl/model"
+)
+
+// recoveryFault is a fault that the recovery test can draw.
+type recoveryFault struct {
+	name   string
+	weight float64
+	// inject is given the host that matters most at the time. It and undo run on any goroutine, so they must not call
+	// t.Fatal.
+	inject func(r *recoveryRound, host string) (undo func())
+}
+
+var hostFaults = []recoveryFault{
+	{"the host is killed", 1, (*recoveryRound).killHost},
+	{"the daemon is killed", 1, (*recoveryRound).killDaemon},
+	{"the Raft leader is killed", 1, func(r *recoveryRound, host string) func() {
+		if servers, _ := tryJSON[api.Servers]("servers"); harness.RaftLeader(servers.Servers) != "" {
+			host = harness.RaftLeader(servers.Servers)
+		}
+		return r.killDaemon(host)
+	}},
+}
+
+// backupSite has the repositories of the recovery test.
+type backupSite struct {
+	repository func(n int) string // fields of spec.pgctl.backup; n is less than siteRepositories
+	faults     []recoveryFault
+}
+
+const siteRepositories = 3
+
+func newDirectorySite(t *testing.T) *backupSite {
+	mount := archiveDir(t)
+	must := func(err error) {
+		if err != nil {
+			t.Error(err)
+		}
+	}
+	for n := range siteRepositories {
+		must(os.Mkdir(fmt.Sprint(mount, "/", n), 0o777))
+		must(os.Chmod(fmt.Sprint(mount, "/", n), 0o777|os.ModeSticky))
+	}
+	chmod := func(pattern string, during, after os.FileMode) func(*recoveryRound, string) func() {
+		return func(*recoveryRound, string) func() {
+			dirs, _ := filepath.Glob(mount + pattern) // well formed
+			set := func(mode os.FileMode) {
+				for _, dir := range dirs {
+					_ = os.Chmod(dir, mode) // pgctl removes empty directories
+				}
+			}
+			set(during)
+			return func() { set(after) }
+		}
+	}
+	return &backupSite{
+		repository: func(n int) string { return fmt.Sprint("repository: ", mount, "/", n) },
+		faults: append([]recoveryFault{
+			{"the repository is missing", 4, func(*recoveryRound, string) func() {
+				must(os.Rename(mount, mount+"-away"))
+				return func() { must(os.Rename(mount+"-away", mount)) }
+			}},
+			{"the repository denies access", 1, chmod("", 0, 0o777)},
+			{"the repository takes no more files", 2, chmod("/*/*/*/partial", 0o550, 0o750)},
+		}, hostFaults...),
+	}
+}
+
+func newS3Site(t *testing.T) *backupSite {
+	s3 := startFaultyS3(t)
+	mustRun(t, "secret", "set", "s3", "--team", "acme",
+		"AWS_ACCESS_KEY_ID="+s3test.AccessID, "AWS_SECRET_ACCESS_KEY="+s3test.AccessKey)
+	respond := func(method string, f http.HandlerFunc) func(*recoveryRound, string) func() {
+		return func(*recoveryRound, string) func() {
+			s3.inject(method, "", f)
+			return s3.heal
+		}
+	}
+	refuse := func(status int, code string) http.HandlerFunc {
+		return func(w http.ResponseWriter, _ *http.Request) {
+			w.WriteHeader(status)
+			_, _ = io.WriteString(w, "<Error><Code>"+code+"</Code><Message>injected</Message></Error>")
+		}
+	}
+	return &backupSite{
+		repository: func(n int) string {
+			return fmt.Sprintf("repository: 's3://%s/%d', endpoint: '%s', region: us-east-1, credentialsSecret: s3",
+				s3test.Bucket, n, s3.url)
+		},
+		faults: append([]recoveryFault{
+			{"the repository is missing", 2, respond("", refuse(http.StatusNotFound, "NoSuchBucket"))},
+			{"the repository is full", 2, respond("PUT", refuse(http.StatusInsufficientStorage, "XMinioStorageFull"))},
+			{"the repository hangs", 1, respond("", nil)},
+			{"the repository is slow", 2, respond("", func(w http.ResponseWriter, r *http.Request) {
+				time.Sleep(500 * time.Millisecond)
+				s3.service.ServeHTTP(w, r)
+			})},
+			{"the repository loses its replies", 2, respond("PUT", func(_ http.ResponseWriter, r *http.Request) {
+				s3.service.ServeHTTP(httptest.NewRecorder(), r)
+				panic(http.ErrAbortHandler)
+			})},
+		}, hostFaults...),
+	}
+}
+
+func (r *recoveryRound) dev(command, host string) {
+	if out, err := runCLI("", "dev", command, host); err != nil {
+		r.logf("pgctl dev %s %s: %v: %s", command, host, err, out) // a crash can meet a fault on the same host
+	}
+}
+
+func (r *recoveryRound) killHost(host string) (undo func()) {
+	r.dev("kill", host)
+	return func() { r.dev("start", host) }
+}
+
+func (r *recoveryRound) killDaemon(host string) (undo func()) {
+	all, _ := tryJSON[[]processes]("dev", "status") // it reads only files
+	for _, p := range all {
+		if p.Name == host && p.Daemon > 1 {
+			_ = syscall.Kill(p.Daemon, syscall.SIGKILL) // it may have exited
+			for alive(p.Daemon) {
+				time.Sleep(10 * time.Millisecond)
+			}
+		}
+	}
+	return func() { r.dev("start", host) }
+}
+
+func (r *recoveryRound) primaryHost() string {
+	if _, host := primaryOf(r.t, r.name); host != "" {
+		return host
+	}
+	return playgroundHosts[0]
+}
+
+// inject starts a fault, unless one is in effect.
+func (r *recoveryRound) inject(name, host string) {
+	r.faulting.Lock()
+	defer r.faulting.Unlock()
+	if r.undo == nil {
+		at := slices.IndexFunc(r.site.faults, func(f recoveryFault) bool { return f.name == name })
+		r.undo = r.site.faults[at].inject(r, host)
+		r.logf("fault: %s (%s)", name, host)
+	}
+}
+
+func (r *recoveryRound) heal() {
+	r.faulting.Lock()
+	defer r.faulting.Unlock()
+	if r.undo != nil {
+		r.undo()
+		r.undo = nil
+		r.logf("the fault has ended")
+	}
+}
+
+// arm injects a fault for two seconds once a point of progress is observed, unless r.disarm is called first.
+func (r *recoveryRound) arm(fault, point string) {
+	ctx, cancel := context.WithCancel(r.t.Context())
+	var wg sync.WaitGroup
+	r.disarm = func() { cancel(); wg.Wait() }
+	primary := r.primaryHost()
+	wg.Go(func() {
+		for harness.Sleep(ctx, 5*time.Millisecond) == nil {
+			if path, reached := progressPoints[point](r); reached {
+				host := primary
+				if rest, ok := strings.CutPrefix(path, testbed.dir+"/"); ok {
+					host, _, _ = strings.Cut(rest, "/")
+				}
+				r.inject(fault, host)
+				_ = harness.Sleep(ctx, 2*time.Second) // or until the step ends
+				r.heal()
+				return
+			}
+		}
+	})
+}
+
+// Keys of progressPoints.
+const (
+	whenRunning   = "it runs"
+	whenStopping  = "PostgreSQL stops"
+	whenCopying   = "data is copied"
+	whenReplaying = "WAL is replayed"
+)
+
+// progressPoints tell whether the work of a step has got somewhere. path is a file on the host that does it, or empty.
+var progressPoints = map[string]func(*recoveryRound) (path string, reached bool){
+	whenRunning: func(r *recoveryRound) (string, bool) {
+		time.Sleep(harness.PollInterval)
+		all, _ := tryJSON[[]model.Operation]("operations") // it is called again
+		return "", slices.ContainsFunc(all, func(op model.Operation) bool {
+			return op.Kind == r.kind && op.Phase == model.OpRunning
+		})
+	},
+	whenStopping: func(r *recoveryRound) (string, bool) {
+		for _, path := range r.glob("/*/pgdata/postmaster.pid") {
+			if text, _ := os.ReadFile(path); strings.Contains(string(text), "stopping") {
+				return path, true
+			}
+		}
+		return "", false
+	},
+	whenCopying: func(r *recoveryRound) (string, bool) { return r.scratchFile("base", 1) },
+	whenReplaying: func(r *recoveryRound) (string, bool) { // with some WAL beyond that of the backup
+		if path, ok := r.scratchFile("pgctl_prefetch/0*", 3); ok {
+			return path, true
+		}
+		return r.scratchFile("pg_wal/RECOVERYXLOG", 1)
+	},
+}
+
+// scratchFile returns a match of pattern in a data directory that is being built, if there are at least n.
+func (r *recoveryRound) scratchFile(pattern string, n int) (path string, ok bool) {
+	found := append(r.glob("/*/pgdata.new/"+pattern), r.glob("/*/scratch/pgdata/"+pattern)...)
+	if len(found) < n {
+		return "", false
+	}
+	return found[0], true
+}

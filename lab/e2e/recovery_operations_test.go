@@ -1,0 +1,426 @@
+package e2e
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"filippo.io/age"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/lab/oracle"
+	"github.com/pgctl/pgctl/model"
+)
+
+// recoveryOperation is something that the recovery test can do to a cluster. See also oracle.Choice.
+type recoveryOperation struct {
+	name         string // TARGET stands for the moment that the step has drawn
+	weight, lure float64
+	kind         model.OperationKind  // that it starts, if any
+	needs        func(*recoveryRound) // prepares the cluster
+	run          func(*recoveryRound)
+	points       []string // keys of progressPoints
+	closes       bool
+	shrinks      bool // giving up a part of the recovery window is its purpose
+}
+
+const upgradeOperation = "upgrade"
+
+type rr = recoveryRound // keeps the table readable
+
+var (
+	ofWork    = []string{whenRunning}
+	ofStop    = []string{whenStopping}
+	ofCopy    = []string{whenCopying, whenStopping}
+	ofRestore = []string{whenCopying, whenReplaying, whenReplaying}
+	ofInPlace = []string{whenRunning, whenStopping, whenCopying, whenReplaying}
+)
+
+var recoveryOperations = []recoveryOperation{
+	{name: "write a backlog of WAL", weight: 8, needs: (*rr).start, run: (*rr).writeBacklog},
+	{name: "idle", weight: 1, lure: 2, run: func(*rr) { time.Sleep(6 * time.Second) }},
+	{name: "create a database", weight: 1, lure: 3, needs: (*rr).start, run: (*rr).createDatabase},
+	{name: "drop a database", weight: 5, lure: 10, needs: (*rr).haveDatabase, run: (*rr).dropDatabase},
+	{name: "create a tablespace", weight: 1, lure: 3, needs: (*rr).start, run: (*rr).createTablespace},
+	{name: "drop a tablespace", weight: 1, lure: 10, needs: (*rr).haveTablespace, run: (*rr).dropTablespace},
+
+	{name: "stop", weight: 5, lure: 2, needs: (*rr).start, run: (*rr).stop, points: ofStop},
+	{name: "scale", weight: 1, needs: (*rr).start, run: func(r *rr) { r.scale(3 - r.Instances) }, points: ofCopy},
+	{name: "crash the primary's host", weight: 2, lure: 1, needs: (*rr).start, run: (*rr).crash},
+	{name: "change the key", weight: 1, run: (*rr).changeKey},
+	{name: "change the repository", weight: 2, lure: 3, needs: (*rr).start, run: (*rr).changeRepository},
+	{name: "delete", weight: 2, lure: 2, kind: model.OpDelete, needs: (*rr).start, run: (*rr).delete, points: ofStop},
+	{name: "purge and create", weight: 1, lure: 3, kind: model.OpDelete, needs: (*rr).start, run: (*rr).recreate},
+	{name: "move the primary", weight: 4, kind: model.OpMove, needs: (*rr).start, run: (*rr).move, points: ofCopy},
+	{name: "reinit", weight: 1, kind: model.OpReinit, needs: (*rr).haveStandby, run: (*rr).reinit, points: ofCopy},
+	{name: upgradeOperation, weight: 1, lure: 3, kind: model.OpUpgrade, needs: (*rr).start, run: (*rr).upgrade},
+	{
+		name: "switch over", weight: 2, lure: 1, kind: model.OpSwitchover, needs: (*rr).haveStandby, points: ofStop,
+		run: pgctlStep("switchover NAME --wait"),
+	},
+	{
+		name: "restart", weight: 1, kind: model.OpRestart, needs: (*rr).start, points: ofStop,
+		run: pgctlStep("restart NAME --wait"),
+	},
+	{
+		name: "rotate a password", weight: 0.5, kind: model.OpRotation, needs: (*rr).start,
+		run: pgctlStep("password NAME spare --rotate"),
+	},
+
+	{
+		name: "back up", weight: 3, lure: 1, kind: model.OpBackup, needs: (*rr).start, points: ofWork,
+		run: pgctlStep("backup create NAME --wait"),
+	},
+	{
+		name: "dump", weight: 0.5, kind: model.OpDump, needs: (*rr).start, points: ofWork,
+		run: pgctlStep("backup create NAME --logical --wait"),
+	},
+	{
+		name: "drill", weight: 1, kind: model.OpDrill, needs: func(r *rr) { r.awaitBackups(1) }, points: ofRestore,
+		run: pgctlStep("backup verify NAME --wait"),
+	},
+	{
+		name: "delete the oldest backup", weight: 1, kind: model.OpDeleteBackup, shrinks: true, points: ofWork,
+		needs: (*rr).haveTwoBackups, run: func(r *rr) { pgctlStep("backup delete NAME --wait " + r.awaitBackups(2))(r) },
+	},
+
+	{
+		name: "restore to TARGET", weight: 2, lure: 2, kind: model.OpRestore, needs: (*rr).undelete, points: ofInPlace,
+		run: (*rr).restoreMoment,
+	},
+	{
+		name: "restore everything", weight: 1, lure: 2, kind: model.OpRestore, points: ofInPlace,
+		needs: func(r *rr) { r.awaitBackups(1) }, run: (*rr).restoreLatest,
+	},
+	{name: "undo a restore", weight: 1, lure: 2, kind: model.OpRestore, needs: (*rr).haveRestored, run: (*rr).undoRestore},
+	{
+		name: "promote a standby cluster", weight: 1, kind: model.OpCutover,
+		needs: func(r *rr) { r.awaitBackups(1) }, run: (*rr).promoteCopy,
+	},
+	{
+		name: "copy everything", weight: 1, kind: model.OpClone, closes: true, points: ofRestore,
+		needs: (*rr).haveBackup, run: (*rr).copyLatest,
+	},
+	{name: "copy TARGET", weight: 2, kind: model.OpClone, closes: true, points: ofRestore, run: (*rr).copyMoment},
+}
+
+// pgctlStep returns a step that runs a command, in which NAME stands for the cluster.
+func pgctlStep(command string) func(*recoveryRound) {
+	return func(r *recoveryRound) { r.do("", strings.Fields(strings.ReplaceAll(command, "NAME", r.name))...) }
+}
+
+func (r *recoveryRound) newName(prefix string) string {
+	r.names++
+	return fmt.Sprint(prefix, r.names)
+}
+
+// knowsMaxDataLoss is false for a pgctl from before that field.
+var knowsMaxDataLoss = sync.OnceValue(func() bool {
+	out, _ := runCLI("", "schema")
+	return strings.Contains(out, "maxDataLoss")
+})
+
+func (r *recoveryRound) manifest(name string, instances int, extra ...string) string {
+	if r.SmallSegments {
+		extra = append(extra, "patroni: {initdb: {wal-segsize: '1'}}")
+	}
+	text := atVersion(manifest(name, instances, extra...), r.version)
+	return strings.Replace(text, "{app: []}", "{app: [superuser], spare: []}", 1)
+}
+
+func (r *recoveryRound) applyManifest(text string) {
+	r.t.Helper()
+	r.do(text, "apply", "-f", "-", "--yes", "--wait")
+}
+
+// apply makes the cluster what r describes.
+func (r *recoveryRound) apply() {
+	r.t.Helper()
+	backup, instances := r.site.repository(r.repository)+", keep: 99, schedule: "+distantSchedule, r.Instances
+	if r.Encrypted {
+		backup += ", encryptionSecret: " + r.name
+	}
+	if r.Eager && knowsMaxDataLoss() {
+		backup += ", maxDataLoss: 5s"
+	}
+	if r.stopped {
+		instances = 0
+	}
+	r.applyManifest(r.manifest(r.name, instances, "pgctl: {backup: {"+backup+"}}"))
+}
+
+func (r *recoveryRound) create() {
+	r.apply()
+	var hosts []string
+	for _, host := range playgroundHosts {
+		hosts = append(hosts, addressOf(host))
+	}
+	r.ledger.connectTo(fmt.Sprintf("host=%s port=%d user=app password='%s' dbname=app target_session_attrs=read-write",
+		strings.Join(hosts, ","), getJSON[api.ClusterDetail](r.t, "show", r.name).Cluster.Port,
+		strings.TrimSpace(r.do("", "password", r.name, "app"))), true)
+}
+
+func (r *recoveryRound) stop() {
+	r.stopped = true
+	r.apply()
+}
+
+func (r *recoveryRound) start() {
+	if r.undelete(); r.stopped {
+		r.stopped = false
+		r.apply()
+	}
+}
+
+func (r *recoveryRound) scale(instances int) {
+	r.Instances = instances
+	r.apply()
+}
+
+func (r *recoveryRound) haveStandby() {
+	if r.start(); r.Instances == 1 {
+		r.scale(2)
+	}
+}
+
+func (r *recoveryRound) delete() {
+	r.deleted = true
+	pgctlStep("delete NAME --confirm NAME --wait")(r)
+}
+
+func (r *recoveryRound) undelete() {
+	if r.deleted {
+		r.deleted = false
+		r.do("", "undelete", r.name)
+		r.apply()
+	}
+}
+
+func (r *recoveryRound) recreate() {
+	begun := time.Now()
+	r.ledger.connectTo("", false)
+	pgctlStep("delete NAME --confirm NAME --keep 0 --wait")(r)
+	r.fork(begun, nil)
+	r.undoable = false
+	r.create()
+}
+
+// fork records that the cluster's data has been replaced.
+func (r *recoveryRound) fork(begun time.Time, facts []string) {
+	r.ledger.with(func(h *oracle.History) { h.Fork(oracle.Period{From: begun, To: time.Now()}, facts) })
+	r.databases, r.tablespaces, r.undoable = nil, nil, true
+}
+
+func (r *recoveryRound) crash() {
+	r.disturbed = true
+	restart := r.killHost(r.primaryHost())
+	if r.Instances > 1 {
+		_ = r.ledger.insist(patience) // a fault may prevent the failover
+	}
+	restart()
+}
+
+func (r *recoveryRound) move() {
+	detail := getJSON[api.ClusterDetail](r.t, "show", r.name)
+	free := slices.DeleteFunc(slices.Clone(playgroundHosts), func(host string) bool {
+		return slices.ContainsFunc(detail.Instances, func(i api.InstanceDetail) bool { return i.Host == host })
+	})
+	primary, _ := primaryOf(r.t, r.name)
+	r.do("", "move", primary, "--to", free[0], "--yes", "--wait")
+}
+
+func (r *recoveryRound) reinit() {
+	r.do("", "reinit", r.name, standbysOf(r.t, r.name)[0].Name, "--wait")
+}
+
+func (r *recoveryRound) upgrade() {
+	if r.hadTablespace || r.version == 18 {
+		r.logf("skipped: the cluster cannot be upgraded")
+		return
+	}
+	r.version, r.upgraded, r.undoable = 18, time.Now(), false
+	r.apply()
+}
+
+func (r *recoveryRound) changeKey() {
+	key, err := age.GenerateX25519Identity()
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	r.keys = slices.Insert(r.keys, 0, key.String())
+	r.do(strings.Join(r.keys, "\n"), "secret", "set", r.name, "--team", "acme", "--from-file", "AGE_SECRET_KEY=-")
+}
+
+func (r *recoveryRound) changeRepository() {
+	r.repository = (r.repository + 1) % siteRepositories
+	r.apply()
+}
+
+// writeBacklog fills segments faster than they can be archived, and more than a restore fetches at once.
+func (r *recoveryRound) writeBacklog() {
+	segments := map[bool]int{false: 30, true: 200}[r.SmallSegments]
+	r.sql(oracle.Change{}, "create table if not exists filler (n int); do 'begin for n in 1..%d loop "+
+		"insert into filler values (n); perform pg_switch_wal(); end loop; end'", segments)
+}
+
+func (r *recoveryRound) createDatabase() {
+	name := r.newName("d")
+	r.sql(oracle.Change{Fact: "database " + name}, "create database %s", name)
+	r.databases = append(r.databases, name)
+}
+
+func (r *recoveryRound) haveDatabase() {
+	if r.start(); len(r.databases) == 0 {
+		r.createDatabase()
+	}
+}
+
+func (r *recoveryRound) dropDatabase() {
+	name := r.databases[0]
+	r.sql(oracle.Change{Fact: "database " + name, Removes: true}, "drop database if exists %s with (force)", name)
+	r.databases = r.databases[1:]
+}
+
+// occupiedTablespace is in the refusal to replay CREATE TABLESPACE into a location that is in use. On the playground's
+// one file system it always is, so docs/backups.md asks for a backup after each.
+const occupiedTablespace = "the WAL creates a tablespace"
+
+func (r *recoveryRound) createTablespace() {
+	if r.Instances > 1 {
+		r.logf("skipped: a standby would use the same location")
+		return
+	}
+	name := r.newName("s")
+	location := archiveDir(r.t) + "/" + name
+	r.sql(oracle.Change{}, "copy (select) to program 'mkdir -p %s'", location)
+	r.sql(oracle.Change{Fact: "tablespace " + name}, "create tablespace %s location '%s'", name, location)
+	r.sql(oracle.Change{Fact: "table " + name}, "create table %s tablespace %[1]s as select 'table %[1]s' as fact", name)
+	r.tablespaces, r.hadTablespace = append(r.tablespaces, name), true
+	pgctlStep("backup create NAME --wait")(r)
+}
+
+func (r *recoveryRound) haveTablespace() {
+	if r.start(); len(r.tablespaces) == 0 {
+		r.createTablespace()
+	}
+}
+
+func (r *recoveryRound) dropTablespace() {
+	for _, name := range r.tablespaces {
+		r.sql(oracle.Change{Fact: "table " + name, Removes: true}, "drop table if exists %s", name)
+		r.sql(oracle.Change{Fact: "tablespace " + name, Removes: true}, "drop tablespace if exists %s", name)
+	}
+	r.tablespaces = nil
+}
+
+// awaitBackups starts the cluster, waits until its current series has at least n backups, and returns the oldest.
+func (r *recoveryRound) awaitBackups(n int) (id string) {
+	r.start()
+	var list api.Backups
+	eventually(r.t, fmt.Sprint(r.name, " has ", n, " backups"), func() (bool, string) {
+		list = getJSON[api.Backups](r.t, "backup", "list", r.name)
+		return len(list.Backups) >= n, toJSON(list)
+	})
+	return list.Backups[0].ID
+}
+
+// haveBackup starts the cluster only if it has no backup.
+func (r *recoveryRound) haveBackup() {
+	if len(getJSON[api.Backups](r.t, "backup", "list", r.name).Backups) == 0 {
+		r.awaitBackups(1)
+	}
+}
+
+func (r *recoveryRound) haveTwoBackups() {
+	r.awaitBackups(1)
+	pgctlStep("backup create NAME --wait")(r)
+}
+
+func formatTarget(t time.Time) string { return t.UTC().Format(time.RFC3339Nano) }
+
+// replace restores in place, and starts the cluster. verify gets the result before the history forks. The client keeps
+// writing until its connection breaks.
+func (r *recoveryRound) replace(verify func(facts []string), args ...string) {
+	begun, dsn := time.Now(), r.ledger.target()
+	r.ledger.connectTo("", false)
+	r.do("", append([]string{"restore", r.name, "--confirm", r.name, "--wait"}, args...)...)
+	r.start()
+	facts := r.observe(r.name)
+	verify(facts)
+	r.fork(begun, facts)
+	r.ledger.connectTo(dsn, true)
+}
+
+func (r *recoveryRound) restoreMoment() {
+	at := r.moment(r.upgraded)
+	r.replace(func(facts []string) { r.check(r.name, oracle.At(at), facts) }, "--to-time", formatTarget(at))
+}
+
+func (r *recoveryRound) restoreLatest() {
+	r.replace(func(facts []string) { r.check(r.name, oracle.At(time.Now()), facts) })
+}
+
+func (r *recoveryRound) haveRestored() {
+	if r.undelete(); !r.undoable {
+		r.kind = model.OpRestore
+		r.restoreMoment()
+	}
+}
+
+func (r *recoveryRound) undoRestore() {
+	r.replace(func(facts []string) {
+		r.ledger.with(func(h *oracle.History) {
+			if err := h.CheckUndo(facts); err != nil {
+				r.t.Errorf("WRONG DATA after the undo: %v", err)
+			}
+		})
+	}, "--undo")
+}
+
+// clone restores into a new cluster, to a time or without a target, and checks and deletes that.
+func (r *recoveryRound) clone(at time.Time) {
+	name, want := r.newName(r.name+"-c"), oracle.At(at)
+	args, input, target := []string{"restore", r.name, "--as", name, "--wait"}, "", ""
+	if at.IsZero() {
+		want.From = time.Now()
+	} else {
+		args, target = append(args, "--to-time", formatTarget(at)), ", timestamp: '"+formatTarget(at)+"'"
+	}
+	if r.Instances > 1 && r.upgraded.IsZero() { // a manifest can save the standby
+		args, input = []string{"apply", "-f", "-", "--wait"}, r.manifest(name, 1, "clone: {cluster: "+r.name+target+"}")
+	}
+	switch out, err := r.try(input, args...); {
+	case err == nil:
+		facts := r.observe(name)
+		if at.IsZero() {
+			want.To = time.Now()
+		}
+		r.check(name, want, facts)
+	case strings.Contains(out, occupiedTablespace):
+		r.logf("skipped: %s", occupiedTablespace)
+	default:
+		r.t.Errorf("NOT RESTORABLE: %v\n%s", err, out)
+	}
+	_, _ = runCLI("", "delete", name, "--confirm", name, "--keep", "0") // or else at the end of the round
+}
+
+func (r *recoveryRound) copyLatest() { r.clone(time.Time{}) }
+
+func (r *recoveryRound) copyMoment() { r.clone(r.moment(time.Time{})) }
+
+// promoteCopy promotes a cluster that follows the repository. It must have all that was restorable.
+func (r *recoveryRound) promoteCopy() {
+	name := r.newName(r.name + "-c")
+	r.applyManifest(r.manifest(name, 1, "standby: {cluster: "+r.name+"}"))
+	var want oracle.Period
+	if _, err := r.windows(); err == nil {
+		want.From = slices.MaxFunc(r.promised, func(a, b oracle.Period) int { return a.To.Compare(b.To) }).To
+	}
+	r.applyManifest(r.manifest(name, 1))
+	facts := r.observe(name)
+	want.To = time.Now()
+	r.check(name, want, facts)
+	r.do("", "delete", name, "--confirm", name, "--keep", "0")
+}

@@ -1,0 +1,354 @@
+package e2e
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/internal/proptest"
+	"github.com/pgctl/pgctl/lab/harness"
+	"github.com/pgctl/pgctl/lab/oracle"
+	"github.com/pgctl/pgctl/model"
+)
+
+// roundsEnv overrides the number of rounds that make soak runs on each kind of repository.
+const roundsEnv = "ROUNDS"
+
+// patience is how long a fault may hold up an operation. It exceeds what an operation takes that ignores the fault.
+const patience = 12 * time.Second
+
+// The randomized recovery test is described in docs/verification.md. This seed is short, and finds losses that pgctl
+// once had.
+func TestRecoveryFixedSeed(t *testing.T) { playRounds(t, newDirectorySite(t), 1, 1) }
+
+func TestRecoveryOnDirectory(t *testing.T) {
+	playRounds(t, newDirectorySite(t), proptest.Seed(), soakRounds(t))
+}
+
+func TestRecoveryOnS3(t *testing.T) { playRounds(t, newS3Site(t), proptest.Seed(), soakRounds(t)) }
+
+func soakRounds(t *testing.T) int {
+	n, err := strconv.Atoi(cmp.Or(os.Getenv(roundsEnv), "10"))
+	if err != nil {
+		t.Fatalf("%s: %v", roundsEnv, err)
+	}
+	return n
+}
+
+func drawRound(seed uint64, n int, faults []recoveryFault) oracle.Round {
+	var operationChoices, faultChoices []oracle.Choice
+	for _, op := range recoveryOperations {
+		operationChoices = append(operationChoices,
+			oracle.Choice{Name: op.name, Weight: op.weight, Points: op.points, Lure: op.lure, Closes: op.closes})
+	}
+	for _, f := range faults {
+		faultChoices = append(faultChoices, oracle.Choice{Name: f.name, Weight: f.weight})
+	}
+	return oracle.Draw(seed, n, operationChoices, faultChoices)
+}
+
+// playRounds runs a subtest for each round, named by its number. Each has a cluster of its own, so it can run alone.
+func playRounds(t *testing.T, site *backupSite, seed uint64, rounds int) {
+	for _, kind := range model.OperationKinds() {
+		if !slices.ContainsFunc(recoveryOperations, func(op recoveryOperation) bool { return op.kind == kind }) {
+			t.Errorf("recoveryOperations has no operation of the kind %s", kind)
+		}
+	}
+	for n := 1; n <= rounds && !harness.TimeIsUp(); n++ {
+		t.Run(strconv.Itoa(n), func(t *testing.T) {
+			r := &recoveryRound{t: t, site: site, name: fmt.Sprintf("r%d-db", n), Round: drawRound(seed, n, site.faults)}
+			t.Logf("seed %d, round %d: %s", seed, n, r.Round)
+			r.play()
+		})
+	}
+}
+
+// recoveryRound is the state of one round.
+type recoveryRound struct {
+	oracle.Round
+	t      *testing.T
+	site   *backupSite
+	name   string // of the cluster, and the start of the names of its copies
+	ledger ledger
+
+	// These describe the cluster as it has been requested.
+	version, repository int
+	keys                []string // newest first
+	stopped, deleted    bool
+
+	databases, tablespaces []string  // that the current data has, and that may be dropped
+	hadTablespace          bool      // which rules out an upgrade
+	undoable               bool      // the current data comes from a restore in place or its undoing
+	upgraded               time.Time // when; earlier moments cannot be restored in place
+	names                  int       // counts those that were given out
+
+	steps    []oracle.Period // when those ran that have ended
+	promised []oracle.Period // all that pgctl has called restorable
+	kind     model.OperationKind
+	target   oracle.Moment
+
+	disturbed bool       // there was a fault since the cluster was last seen at rest
+	disarm    func()     // ends the wait for a fault within the step
+	faulting  sync.Mutex // guards undo
+	undo      func()     // ends the current fault; nil without one
+}
+
+func (r *recoveryRound) logf(format string, args ...any) {
+	r.t.Helper()
+	r.t.Logf("%s %s", oracle.At(time.Now()), fmt.Sprintf(format, args...))
+}
+
+func (r *recoveryRound) play() {
+	r.version, r.disarm = 15, func() {}
+	if slices.ContainsFunc(r.Steps, func(s oracle.Step) bool { return s.Operation == upgradeOperation }) {
+		installForUpgrade(r.t, binOf(r.t, 18))
+	}
+	defer r.purge()
+	if r.Encrypted {
+		r.changeKey()
+	}
+	r.create()
+	r.awaitBackups(1)
+	if r.Busy {
+		defer r.ledger.keepWriting()()
+	}
+	for i, s := range r.Steps {
+		r.logf("step %d: %s", i+1, s)
+		r.step(s)
+	}
+	r.logf("checking the cluster itself")
+	r.calm()
+	r.start()
+	r.checkTidy()
+	now := oracle.At(time.Now())
+	facts := r.observe(r.name)
+	r.check(r.name, oracle.Period{From: now.From, To: time.Now()}, facts)
+}
+
+func (r *recoveryRound) step(s oracle.Step) {
+	op := recoveryOperations[slices.IndexFunc(recoveryOperations, func(op recoveryOperation) bool {
+		return op.name == s.Operation
+	})]
+	lasting := s.Fault != "" && s.Point == ""
+	if !lasting {
+		r.heal()
+	}
+	r.kind, r.target = "", s.Target
+	if op.needs != nil {
+		r.patiently(op.needs)
+	}
+	if !r.stopped && !r.deleted {
+		if err := r.ledger.insist(3 * time.Second); err != nil {
+			r.logf("no row was written: %v", err)
+		}
+	}
+	if lasting {
+		r.inject(s.Fault, r.primaryHost())
+	} else if s.Fault != "" {
+		r.arm(s.Fault, s.Point)
+	}
+	r.kind, r.disturbed = op.kind, r.disturbed || s.Fault != ""
+	begun := time.Now()
+	r.patiently(op.run)
+	r.steps = append(r.steps, oracle.Period{From: begun, To: time.Now()})
+	r.disarm()
+	if op.shrinks {
+		r.promised = nil
+	}
+	if lasting {
+		_, _ = r.windows() // what is promised during a fault counts too
+	} else {
+		r.checkPromises()
+	}
+}
+
+// patiently ends the current fault if f takes long. Waiting for its end is a correct response to a fault.
+func (r *recoveryRound) patiently(f func(*recoveryRound)) {
+	defer time.AfterFunc(patience, r.heal).Stop()
+	f(r)
+}
+
+// do runs a pgctl command. If it fails because of a fault, the fault ends. Then the step's operation must succeed by
+// itself, or else the command when it is repeated.
+func (r *recoveryRound) do(input string, args ...string) (out string) {
+	r.t.Helper()
+	out, err := r.try(input, args...)
+	if err != nil {
+		r.t.Fatalf("pgctl %s: %v\n%s", strings.Join(args, " "), err, out)
+	}
+	return out
+}
+
+func (r *recoveryRound) try(input string, args ...string) (string, error) {
+	r.t.Helper()
+	begun := time.Now()
+	if slices.Contains(args, "--wait") {
+		args = append(args, "--timeout=100s")
+	}
+	out, err := runCLI(input, args...)
+	if err == nil || !r.disturbed || strings.Contains(out, occupiedTablespace) {
+		return out, err
+	}
+	r.logf("pgctl %s has failed after a fault: %s", args[0], lastLines(strings.TrimSpace(out), 2))
+	r.calm()
+	if slices.ContainsFunc(getJSON[[]model.Operation](r.t, "operations"), func(op model.Operation) bool {
+		return op.Kind == r.kind && op.Created.After(begun) && op.Phase == model.OpSucceeded
+	}) {
+		return out, nil
+	}
+	return runCLI(input, args...)
+}
+
+// calm ends all faults, and waits until the round's clusters have no operations and follow their manifests.
+func (r *recoveryRound) calm() {
+	r.t.Helper()
+	r.disarm()
+	r.heal()
+	waitForHosts(r.t)
+	eventually(r.t, "nothing is stuck", func() (bool, string) {
+		for _, c := range getJSON[api.Statuses](r.t, "status").Clusters {
+			unsettled := slices.ContainsFunc(c.Problems, func(p api.Problem) bool { return p.Concern != api.ConcernOther })
+			if strings.HasPrefix(c.Name, r.name) && (c.Operations != nil || unsettled && c.Health != api.LevelStopped) {
+				return false, toJSON(c)
+			}
+		}
+		return true, ""
+	})
+	r.disturbed = false
+}
+
+// tryJSON is like getJSON, but makes one attempt, and may be called from any goroutine.
+func tryJSON[T any](args ...string) (result T, err error) {
+	out, _ := testbed.command(append(args, "-o", "json")...).Output() // an error does not decode
+	err = json.Unmarshal(out, &result)
+	return result, err
+}
+
+// openEnded is how pgctl described the recovery window before it knew its end.
+var openEnded = regexp.MustCompile(`restorable from (\S+) on,`)
+
+// windows returns what pgctl calls restorable, and remembers it.
+func (r *recoveryRound) windows() (all []oracle.Period, err error) {
+	now := time.Now()
+	list, err := tryJSON[struct {
+		Series []struct{ Windows []model.RecoveryWindow }
+	}]("backup", "list", r.name)
+	for _, series := range list.Series {
+		for _, w := range series.Windows {
+			all = append(all, oracle.Period{From: w.Start.Time, To: w.End.Time})
+		}
+	}
+	if err == nil && all == nil {
+		var status api.Status
+		status, err = tryJSON[api.Status]("status", r.name)
+		if m := openEnded.FindStringSubmatch(status.Backups); m != nil {
+			if from, _ := time.Parse(time.RFC3339, m[1]); from.Before(now) {
+				all = []oracle.Period{{From: from, To: now}}
+			}
+		}
+	}
+	r.promised = append(oracle.Uncovered(r.promised, all), all...)
+	return all, err
+}
+
+// checkPromises checks that every moment is restorable that ever was.
+func (r *recoveryRound) checkPromises() {
+	err := harness.Poll(r.t.Context(), waitTimeout/3, "earlier windows", func(context.Context) error {
+		windows, err := r.windows()
+		if lost := oracle.Uncovered(r.promised, windows); err == nil && lost != nil {
+			err = fmt.Errorf("%v was restorable, and now only %v is", lost, windows)
+		}
+		return err
+	})
+	if err != nil {
+		r.t.Errorf("the recovery window has shrunk: %v", err)
+		r.promised = nil
+	}
+}
+
+// moment returns the target of the step among the restorable moments, from earliest on.
+func (r *recoveryRound) moment(earliest time.Time) time.Time {
+	var windows []oracle.Period
+	eventually(r.t, "something is restorable", func() (bool, string) {
+		all, err := r.windows()
+		windows = slices.DeleteFunc(all, func(w oracle.Period) bool { return w.From.Before(earliest) })
+		return len(windows) > 0, fmt.Sprint(err)
+	})
+	at := r.ledger.outsideRemovals(r.target.In(windows, r.steps))
+	r.logf("the target is %s, in %v", oracle.At(at), windows)
+	return at
+}
+
+func (r *recoveryRound) check(cluster string, p oracle.Period, facts []string) {
+	r.t.Helper()
+	r.ledger.with(func(h *oracle.History) {
+		if err := h.Check(p, facts); err != nil {
+			r.t.Errorf("WRONG DATA in %s: %v", cluster, err)
+		}
+	})
+}
+
+// checkTidy checks that the running cluster becomes healthy, and that no work has left anything behind.
+func (r *recoveryRound) checkTidy() {
+	if err := r.ledger.insist(waitTimeout); err != nil {
+		r.t.Error(err)
+	}
+	eventually(r.t, "nothing is stuck or left over", func() (bool, string) {
+		status := getJSON[api.Status](r.t, "status", r.name)
+		left := scratchProcesses()
+		for _, name := range []string{"scratch", "rehearsal", "pgdata.new"} {
+			left = append(left, r.glob("/????????/"+name)...)
+		}
+		slots, err := queryText(r.t, r.ledger.target(), "select count(*) from pg_replication_slots")
+		return status.Health == api.LevelHealthy && status.Operations == nil && left == nil &&
+			slots == strconv.Itoa(r.Instances-1), fmt.Sprintf("%s; left: %q; slots: %s %v", toJSON(status), left, slots, err)
+	})
+	r.checkPromises()
+}
+
+// glob returns the matches of a pattern in the directories of the instances of the cluster and its copies.
+func (r *recoveryRound) glob(pattern string) []string {
+	found, _ := filepath.Glob(testbed.dir + "/dev-?/data/instances/" + r.name + "-*" + pattern) // well formed
+	return found
+}
+
+// purge deletes the round's clusters, and checks that their processes and data go with them.
+func (r *recoveryRound) purge() {
+	r.disarm()
+	r.heal()
+	r.ledger.connectTo("", true)
+	waitForHosts(r.t)
+	if r.t.Failed() {
+		for _, command := range []string{"status", "operations", "backup list " + r.name, "events " + r.name} {
+			out, _ := runCLI("", strings.Fields(command)...) // an error is output too
+			r.t.Logf("pgctl %s\n%s", command, lastLines(out, 50))
+		}
+	}
+	eventually(r.t, "the clusters are purged", func() (bool, string) {
+		left := r.glob("/*/pgdata*")
+		for _, c := range getJSON[api.Statuses](r.t, "status").Clusters {
+			if strings.HasPrefix(c.Name, r.name) {
+				out, _ := runCLI("", "delete", c.Name, "--confirm", c.Name, "--keep", "0", "--wait") // or it is repeated
+				left = append(left, c.Name+": "+out)
+			}
+		}
+		links, _ := filepath.Glob("/proc/[1-9]*/cwd")
+		for _, link := range links {
+			if dir, _ := os.Readlink(link); strings.HasPrefix(dir, testbed.dir) && strings.Contains(dir, "/"+r.name) {
+				left = append(left, link+": "+dir)
+			}
+		}
+		return left == nil, fmt.Sprint(left)
+	})
+}
