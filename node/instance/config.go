@@ -109,14 +109,16 @@ func (c *configurator) accept(spec *model.ClusterSpec) error {
 // write installs the files for r and reloads PostgreSQL if they changed. On success, handled is false only if
 // PostgreSQL is running and was not reloaded.
 func (c *configurator) write(ctx context.Context, r rendering) (handled bool, err error) {
-	files, parameters, err := c.render(r.actual)
+	files, primaryLimits, err := c.render(r.actual)
 	if err == nil {
 		err = c.writeRestorePermit()
 	}
 	if err != nil {
 		return false, err
 	}
-	r.limitsRaised, r.actual.Parameters = !maps.Equal(parameters, r.actual.Parameters), parameters
+	wanted := effectiveParameters(r.actual)
+	r.limitsRaised = !maps.Equal(config.RaiseLimits(wanted, primaryLimits), wanted)
+	r.actual.Parameters = config.RaiseLimits(r.actual.Parameters, primaryLimits)
 	changed, err := c.pg.WriteFiles(ctx, files)
 	_, _, _, running := c.pg.Processes.Find(c.pg.PGData())
 	if err == nil {
@@ -181,14 +183,23 @@ func (c *configurator) withFilesLocked(f func(config.Files) error) error {
 	return f(files)
 }
 
-// render returns the files for spec and the user parameters in them, which on a standby may have higher limits.
-func (c *configurator) render(spec model.ClusterSpec) (files config.Files, parameters map[string]string, err error) {
+// render returns the files for spec and, on a standby, the primary's limits, to which those in the files are raised.
+func (c *configurator) render(spec model.ClusterSpec) (files config.Files, primaryLimits map[string]int, err error) {
 	var settings config.Settings
 	c.state.locked(func(st *protocolState) { settings, err = c.settings(spec, st) })
 	if err == nil {
 		files, err = config.Render(settings)
 	}
-	return files, config.RaiseLimits(spec.Parameters, settings.PrimaryLimits), err
+	return files, settings.PrimaryLimits, err
+}
+
+// effectiveParameters returns the parameters of spec, adjusted for spec.ExtensionWorkers. The result must not be stored
+// as a spec's parameters, because a rollback would make it the cluster's.
+func effectiveParameters(spec model.ClusterSpec) map[string]string {
+	if len(spec.StoppedLibraries()) > 0 {
+		return config.WithoutWorkers(spec.Parameters)
+	}
+	return spec.Parameters
 }
 
 func (c *configurator) settings(spec model.ClusterSpec, st *protocolState) (config.Settings, error) {
@@ -197,13 +208,13 @@ func (c *configurator) settings(spec model.ClusterSpec, st *protocolState) (conf
 	settings := config.Settings{
 		Major: spec.Version, Instance: c.self.Name, Port: port,
 		Listen:    model.ListenAddress(c.listen, spec.ListensOnVirtualIPs()),
-		SocketDir: c.socketDir, TLS: c.pg.TLS(), Parameters: spec.Parameters,
+		SocketDir: c.socketDir, TLS: c.pg.TLS(), Parameters: effectiveParameters(spec),
 		SyncNames: rc.SyncNames, Open: rc.Open, ReplayNow: rc.ReplayNow, FastPromotion: rc.Candidate,
 		ReplayDelay: rc.applyDelay(spec.Tags[c.self.Name]), SyncSlots: rc.SyncSlots,
 		Members: members, HBA: spec.HBA, AllowedSources: spec.AllowedSources, DaemonUser: c.daemonUser,
 	}
 	settings.SlotWALKeep, settings.MaxWAL = c.walSpace.limits(c.cluster)
-	if rest, declared := config.WithoutOutputPlugins(spec.Parameters); declared && !c.pg.AcceptsOutputPlugins() {
+	if rest, declared := config.WithoutOutputPlugins(settings.Parameters); declared && !c.pg.AcceptsOutputPlugins() {
 		settings.Parameters = rest
 	}
 	if c.tokenRole != nil {

@@ -232,7 +232,7 @@ func TestReachedHistory(t *testing.T) {
 
 func TestRecoveryTargetSyntax(t *testing.T) {
 	j := &job{Request: Request{Target: model.Clone{Time: day(2)}}}
-	s := j.recoverySettings(16, nil)
+	s := j.recoverySettings(16)
 	if s["recovery_target_timeline"] != "16" || s["recovery_target_time"] != "2026-12-02 01:00:00.000000+00:00" {
 		t.Errorf("settings: %v", s)
 	}

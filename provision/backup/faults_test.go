@@ -123,7 +123,7 @@ func TestTornFilesInBackup(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "pg_control") {
 		t.Errorf("recovery with a cut pg_control: %v", err)
 	}
-	check(t, configureRecovery(pgdata, new(job).recoverySettings(1, nil)))
+	check(t, configureRecovery(pgdata, new(job).recoverySettings(1)))
 	for _, name := range names {
 		if text, _ := os.ReadFile(filepath.Join(pgdata, name)); strings.Contains(string(text), "torn") {
 			t.Errorf("recovery would read the backup's %s", name)

@@ -58,6 +58,11 @@ type Request struct {
 	Bin         string            `json:"bin,omitempty"` // directory of PostgreSQL's programs
 	Incarnation model.Incarnation `json:"incarnation,omitempty"`
 	Standby     bool              `json:"standby,omitempty"` // replay nothing, and leave the data directory of a standby
+
+	// Of the cluster that gets the data, also to copy:
+	Parameters   map[string]string `json:"parameters,omitempty"`   // see config.DataParameters
+	Port         int               `json:"port,omitempty"`         // 0 if the data will not run
+	CronDatabase string            `json:"cronDatabase,omitempty"` // cron.database_name
 }
 
 // Update is a report of a running job. Fields that have not changed are empty, except for Done and Total.

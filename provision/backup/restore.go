@@ -57,7 +57,7 @@ func (j *job) replay(ctx context.Context, pgdata string, timeline model.Timeline
 		j.report(Update{Progress: "running pg_amcheck"})
 		err = j.runTool(ctx, "pg_amcheck", "--all", "--install-missing", "-h", server.dir, "-U", config.AgentRole)
 	} else {
-		err = server.detachSubscriptions(ctx)
+		err = server.detach(ctx, j)
 	}
 	if err == nil {
 		err = server.stop(ctx)
@@ -105,19 +105,16 @@ func (j *job) runTool(ctx context.Context, name string, args ...string) error {
 	return nil
 }
 
-// recoverySettings returns the settings of an instance that nothing but this job can reach, and that reaches nothing.
-func (j *job) recoverySettings(timeline model.Timeline, limits map[string]int) map[string]string {
+// recoverySettings returns what makes a config.Sandbox recover to the target.
+func (j *job) recoverySettings(timeline model.Timeline) map[string]string {
 	get := []string{j.binary, "wal", "get", "--repository", j.AccessFile, "--from", j.Path}
 	get = append(get, "--timeline", fmt.Sprint(timeline))
 	if j.Action == ActionVerify {
 		get = append(get, "--drill")
 	}
 	settings := map[string]string{
-		"listen_addresses": "", "hot_standby": "off", "autovacuum": "off", "max_logical_replication_workers": "0",
-		"lc_messages": "C", "log_timezone": "UTC", "log_checkpoints": "off", "wal_log_hints": "on",
+		"hot_standby": "off", "lc_messages": "C", "log_timezone": "UTC", "log_checkpoints": "off", "wal_log_hints": "on",
 		"min_wal_size": "2GB", "max_wal_size": "2GB", "wal_recycle": "off", // valid for every segment size
-		"max_prepared_transactions": fmt.Sprint(max(limits["max_prepared_transactions"], 1000)),
-		"max_locks_per_transaction": fmt.Sprint(max(limits["max_locks_per_transaction"], 64)),
 
 		"restore_command":          config.ShellCommand(get...) + " %f %p",
 		"recovery_target_timeline": fmt.Sprint(timeline), // in decimal: a leading zero would mean octal

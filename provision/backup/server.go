@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -13,8 +14,6 @@ import (
 	"strings"
 	"syscall"
 	"time"
-
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
@@ -27,6 +26,8 @@ type server struct {
 	promoted chan struct{}
 	exited   chan struct{}
 
+	source map[string]string // the settings in the base backup
+
 	// From its log; valid once it has exited.
 	err      error
 	failures []string
@@ -35,14 +36,14 @@ type server struct {
 
 // startRecovery starts PostgreSQL on the base backup in pgdata.
 func (j *job) startRecovery(ctx context.Context, pgdata string, timeline model.Timeline) (*server, error) {
-	data, err := readControlData(pgdata)
+	settings, source, err := j.sandboxSettings(pgdata)
 	if err != nil {
 		return nil, err
 	}
-	s := &server{promoted: make(chan struct{}), exited: make(chan struct{})}
+	s := &server{source: source, promoted: make(chan struct{}), exited: make(chan struct{})}
 	// The working directory is private and is removed with the job, but its real path may be too long for a socket.
 	s.dir = fmt.Sprintf("/proc/%d/cwd", os.Getpid())
-	settings := j.recoverySettings(timeline, data.PrimaryLimits)
+	maps.Copy(settings, j.recoverySettings(timeline))
 	settings["unix_socket_directories"], settings["unix_socket_permissions"] = s.dir, "0700"
 	if err := configureRecovery(pgdata, settings); err != nil {
 		return nil, err
@@ -126,21 +127,6 @@ func (s *server) awaitPromotion(ctx context.Context) error {
 			WithHint("restore without a target to get everything that was archived")
 	}
 	return fmt.Errorf("recovery failed: %s (%w)", cause, s.err)
-}
-
-// detachSubscriptions keeps a clone from consuming, or dropping, the replication slots that its source subscribes with.
-// The catalog is shared, whereas ALTER SUBSCRIPTION would need a connection to every database.
-func (s *server) detachSubscriptions(ctx context.Context) (err error) {
-	var conn *pgconn.PgConn
-	for _, database := range []string{"postgres", "template1"} {
-		conn, err = pgconn.Connect(ctx, fmt.Sprintf("host=%s port=5432 user=%s dbname=%s "+
-			"options='-c role=none -c default_transaction_read_only=off'", s.dir, config.AgentRole, database))
-		if err == nil {
-			const sql = "update pg_catalog.pg_subscription set subenabled = false, subslotname = null"
-			return errors.Join(conn.Exec(ctx, sql).Close(), conn.Close(ctx))
-		}
-	}
-	return err
 }
 
 // stop shuts PostgreSQL down cleanly.

@@ -47,8 +47,8 @@ type Request struct {
 	Link     bool   `json:"link,omitempty"`     // OldData cannot be started afterwards
 
 	// To rehearse:
-	Source       config.Upstream `json:"source,omitzero"`
-	OldLibraries string          `json:"oldLibraries,omitempty"` // shared_preload_libraries of the source
+	Source        config.Upstream   `json:"source,omitzero"`
+	OldParameters map[string]string `json:"oldParameters,omitempty"` // config.DataParameters of the source
 }
 
 // Update is a report of a running job. Fields that have not changed are empty.
@@ -98,10 +98,7 @@ func (j *job) rehearse(ctx context.Context) error {
 	}
 	result := Update{CopySeconds: (clock.SinceBoot() - began).Seconds()}
 	j.report(Update{Progress: "running pg_upgrade on the copy"})
-	err := appendSettings(j.OldData, map[string]string{"shared_preload_libraries": j.OldLibraries})
-	if err == nil {
-		err = j.initdb(ctx, newData)
-	}
+	err := j.initdb(ctx, newData)
 	if began = clock.SinceBoot(); err == nil {
 		result.Notes, err = j.pgUpgrade(ctx, newData)
 	}
@@ -117,7 +114,7 @@ func (j *job) rehearse(ctx context.Context) error {
 // copySource makes OldData a promoted and stopped copy of the source, which nothing else can reach.
 func (j *job) copySource(ctx context.Context) error {
 	request := backup.Request{
-		Action: backup.ActionCopy, Bin: j.OldBin,
+		Action: backup.ActionCopy, Bin: j.OldBin, Parameters: j.OldParameters,
 		Conninfo: config.GoConninfo(j.Source), LibpqConninfo: config.Conninfo(j.Source),
 	}
 	err := os.Mkdir(j.OldData, 0o700)

@@ -14,6 +14,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/pgctl/pgctl/provision/backup"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
 
@@ -49,6 +50,11 @@ func (j *job) initdb(ctx context.Context, dir string) error {
 
 // pgUpgrade upgrades OldData into the result of initdb in newData, and returns what is left to do by hand.
 func (j *job) pgUpgrade(ctx context.Context, newData string) (notes []string, err error) {
+	oldMajor, oldErr := backup.MajorOf(j.OldData)
+	newMajor, err := backup.MajorOf(newData)
+	if err := errors.Join(oldErr, err); err != nil {
+		return nil, err
+	}
 	sockets, err := os.MkdirTemp("/tmp", "pgctl-upgrade-") // private, and short enough for a socket
 	if err != nil {
 		return nil, err
@@ -58,8 +64,8 @@ func (j *job) pgUpgrade(ctx context.Context, newData string) (notes []string, er
 	// The new server gets the declared parameters, such as the libraries that extensions need, but not their memory: in
 	// a rehearsal, the instance is running beside it.
 	err = errors.Join(os.WriteFile(hba, []byte("local all all trust\n"), 0o600),
-		appendSettings(newData, map[string]string{"max_replication_slots": strconv.Itoa(config.DefaultMaxSlots)}),
 		appendSettings(newData, j.Parameters),
+		appendSettings(newData, config.Sandbox{Major: newMajor, Parameters: j.Parameters}.Settings()),
 		appendSettings(newData, map[string]string{
 			"shared_buffers": config.DefaultSharedBuffers, "huge_pages": "off", "lc_messages": "C",
 			"log_destination": "stderr",
@@ -70,9 +76,7 @@ func (j *job) pgUpgrade(ctx context.Context, newData string) (notes []string, er
 	args := []string{
 		"--old-bindir", j.OldBin, "--new-bindir", j.NewBin, "--old-datadir", j.OldData, "--new-datadir", newData,
 		"--username=" + j.Superuser, "--socketdir", sockets, "--jobs", strconv.Itoa(min(runtime.NumCPU(), 8)),
-		// The old configuration stays as it is, for a rollback. archive_mode remains on, so that no WAL is removed.
-		"--old-options", "-c hba_file=" + hba + " -c ssl=off -c archive_command= -c synchronous_standby_names= " +
-			"-c logging_collector=off -c log_destination=stderr -c lc_messages=C",
+		"--old-options", oldOptions(oldMajor, hba),
 	}
 	if j.Link {
 		args = append(args, "--link")
@@ -88,6 +92,23 @@ func (j *job) pgUpgrade(ctx context.Context, newData string) (notes []string, er
 	}
 	return notes, errors.Join(os.RemoveAll(filepath.Join(j.dir, "update_extensions.sql")),
 		os.RemoveAll(filepath.Join(j.dir, "delete_old_cluster.sh")))
+}
+
+// oldOptions returns the command line of the old server, whose configuration stays as it is, for a rollback.
+//
+// pg_upgrade reads the next transaction ID before it starts that server, so anything that the server wrote would be
+// corrupt in the new one. archive_mode remains on, so that no WAL is removed.
+func oldOptions(major int, hba string) string {
+	settings := config.NoWriters(major)
+	maps.Copy(settings, map[string]string{
+		"hba_file": hba, "ssl": "off", "archive_command": "", "synchronous_standby_names": "",
+		"logging_collector": "off", "log_destination": "stderr", "lc_messages": "C",
+	})
+	var options []string
+	for _, name := range slices.Sorted(maps.Keys(settings)) {
+		options = append(options, "-c", name+"="+settings[name])
+	}
+	return strings.Join(options, " ")
 }
 
 var updatePattern = regexp.MustCompile(`(?m)^ALTER EXTENSION .* UPDATE;$`)

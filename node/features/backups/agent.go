@@ -199,11 +199,11 @@ func (a *Agent) Restore(ctx context.Context, c model.Cluster, pg *control.Instan
 	if err != nil {
 		return control.Restore{}, err
 	}
-	request, err := json.Marshal(backup.Request{
+	request, err := json.Marshal(forCluster(&c, backup.Request{
 		Action: backup.ActionRestore, AccessFile: pg.OriginFile(), Target: origin.Clone,
 		Path: filepath.Join(origin.Clone.Cluster, origin.Clone.UID), Bin: pg.Version.Bin, Incarnation: pg.Incarnation,
 		Standby: c.Spec.Standby.Enabled(),
-	})
+	}))
 	return control.Restore{
 		Access: access, Args: append(backup.Command(), string(request)), Groups: sourceGroups(origin, pg.OSUser),
 	}, err

@@ -80,13 +80,13 @@ func planReplacement(state *raftstore.State, c *model.Cluster, origin *model.Ori
 	}
 	return api.RestorePlan{
 		Summary: "restore " + backup + describeTarget(origin.Clone),
-		Steps: []string{
+		Steps: withWorkerStep(c.Spec, []string{
 			"archive the latest WAL, if there is a primary",
 			"stop all instances; the cluster is down until it has been restored",
 			describeKeeping(state, c.Name),
 			"restore on the same hosts, with the same addresses and passwords; they need room for a second copy",
 			"disable all subscriptions, and start a new series of backups",
-		},
+		}),
 	}, nil
 }
 

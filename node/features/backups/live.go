@@ -44,10 +44,10 @@ func (a *Agent) copyJob(ctx context.Context, c model.Cluster, pg *control.Instan
 	}
 	from := pg.Upstream(host.Address, source.Port, "pgctl-copy")
 	from.Passfile, from.Bulk = pg.OriginFile(), true
-	request, err := json.Marshal(backup.Request{
+	request, err := json.Marshal(forCluster(&c, backup.Request{
 		Action: backup.ActionCopy, Conninfo: config.GoConninfo(from), LibpqConninfo: config.Conninfo(from),
 		Bin: pg.Version.Bin, Incarnation: pg.Incarnation,
-	})
+	}))
 	return control.Restore{
 		Access: []byte(control.PassfileLine("*", passwords[config.ReplicationRole])),
 		Args:   append(backup.Command(), string(request)),

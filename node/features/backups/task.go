@@ -302,6 +302,8 @@ func (t *attempt) execute(ctx context.Context, action backup.Action) (backup.Upd
 		return t.create(ctx, pg, request)
 	case model.OpDump:
 		return t.dump(ctx, pg, request)
+	case model.OpDrill:
+		request.Parameters = config.DataParameters(t.cluster.Spec.Parameters)
 	}
 	return t.runChild(ctx, pg, request)
 }

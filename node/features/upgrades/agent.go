@@ -167,7 +167,7 @@ func (a *Agent) rehearse(ctx context.Context, pg *control.Instance, c *model.Clu
 	source := pg.Upstream(a.Address, c.Port, "pgctl-copy")
 	source.Bulk = true
 	result, err := a.runJob(ctx, pg, c, upgrade.Request{
-		Action: upgrade.Rehearse, Source: source, OldLibraries: c.Spec.Parameters["shared_preload_libraries"],
+		Action: upgrade.Rehearse, Source: source, OldParameters: config.DataParameters(c.Spec.Parameters),
 	})
 	return model.UpgradeReport{Seconds: result.Seconds, CopySeconds: result.CopySeconds, Notes: result.Notes}, err
 }

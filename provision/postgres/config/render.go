@@ -35,6 +35,7 @@ var defaults = map[string]string{
 	"max_connections":                "100",
 	"superuser_reserved_connections": "5",
 	"max_wal_senders":                "20",
+	"max_worker_processes":           "8", // explicit, because a limit that leaves the file counts as lowered
 	"max_replication_slots":          strconv.Itoa(DefaultMaxSlots),
 	"wal_level":                      "replica",
 	"timezone":                       "UTC",
@@ -102,6 +103,7 @@ func (s Settings) parameters() (map[string]string, error) {
 		}
 		values[name] = value
 	}
+	defaultOrigins(s.Major, values)
 	maps.Copy(values, s.managedSettings())
 	maps.Copy(values, logSettings(values["log_destination"]))
 	if !s.Open {
@@ -154,7 +156,7 @@ func logSettings(wanted string) map[string]string {
 }
 
 // builtinLimits holds PostgreSQL's nonzero defaults for the HotStandbyLimits that are not in defaults.
-var builtinLimits = map[string]int{"max_worker_processes": 8, "max_locks_per_transaction": 64}
+var builtinLimits = map[string]int{"max_locks_per_transaction": 64}
 
 // receiverSettings make a standby notice a dead upstream and reconnect quickly. They are not set on an open primary,
 // where they would apply to users' subscriptions. wal_sender_timeout is set per connection; see Conninfo.

@@ -1,0 +1,91 @@
+package backups
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/provision/backup"
+	"github.com/pgctl/pgctl/provision/postgres/config"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+// PrepareWorkers decides whether the extensions of wanted run their background workers, and returns what its owner must
+// know about that. current is nil for a new cluster. It must follow Prepare, which finds the source of a clone.
+func PrepareWorkers(state *raftstore.State, current, wanted *model.Cluster) (warnings []string, err error) {
+	var source *model.ClusterSpec
+	if current == nil && wanted.Spec.Clone.Cluster != "" {
+		source = &model.ClusterSpec{}
+		if c, known := state.Cluster(wanted.Spec.Clone.Cluster); known && !wanted.Origin.External {
+			source = &c.Spec
+		}
+	}
+	return decideWorkers(source, current, &wanted.Spec)
+}
+
+// decideWorkers implements PrepareWorkers. source is nil unless spec is that of a new clone, and empty if it is unknown.
+func decideWorkers(source *model.ClusterSpec, current *model.Cluster, spec *model.ClusterSpec) ([]string, error) {
+	libraries := spec.WorkerLibraries()
+	switch declared := spec.ExtensionWorkers; {
+	case declared == model.WorkersRunning:
+		spec.ExtensionWorkers = ""
+	case declared != "" && declared != model.WorkersStopped:
+		return nil, model.Invalid(model.ExtensionWorkersField, "must be running or stopped")
+	case declared != "" && spec.Standby.Enabled():
+		return nil, model.Invalid(model.ExtensionWorkersField,
+			"cannot be stopped in a standby cluster, which needs as much room for workers as its source")
+	case declared == "" && current != nil:
+		spec.ExtensionWorkers = current.Spec.ExtensionWorkers
+	case declared == "" && source != nil && len(libraries)+len(source.WorkerLibraries()) > 0:
+		spec.ExtensionWorkers = model.WorkersStopped // the source's jobs are in the data, even if the library comes later
+	}
+	var warnings []string
+	names := strings.Join(libraries, ", ")
+	switch stopped := spec.StoppedLibraries(); {
+	case len(stopped) > 0 && (current == nil || !slices.Equal(stopped, current.Spec.StoppedLibraries())):
+		warnings = append(warnings, api.DescribeStoppedWorkers(*spec))
+	case len(stopped) > 0 || len(libraries) == 0:
+	case source != nil:
+		warnings = append(warnings, "the background workers of "+names+" start at once, and do in the copy what they "+
+			"do in its source; to prevent that, remove "+model.ExtensionWorkersField)
+	case current != nil && current.Spec.Standby.Enabled() && !spec.Standby.Enabled():
+		warnings = append(warnings, describePromotedWorkers(libraries))
+	}
+	if source != nil && tracksCommits(source) && !tracksCommits(spec) {
+		warnings = append(warnings, "the copy loses the commit timestamps; to keep them, set track_commit_timestamp")
+	}
+	return warnings, nil
+}
+
+func describePromotedWorkers(libraries []string) string {
+	text := "the background workers of " + strings.Join(libraries, ", ") + " start, and do what they do in the source"
+	if slices.Contains(libraries, "pg_cron") {
+		text += "; cron.job.nodeport is still the source's port, so update it"
+	}
+	return text
+}
+
+func tracksCommits(spec *model.ClusterSpec) bool {
+	return config.IsOn(config.Value(spec.Parameters, "track_commit_timestamp"))
+}
+
+// withWorkerStep adds to the steps of a restore in place what the extensions do afterwards. The cluster remains the
+// only one of its kind, so it keeps its setting.
+func withWorkerStep(spec model.ClusterSpec, steps []string) []string {
+	if libraries := spec.WorkerLibraries(); len(libraries) > 0 && spec.ExtensionWorkers != model.WorkersStopped {
+		return append(steps, "resume the background workers of "+strings.Join(libraries, ", ")+" at once; to look at "+
+			"the data before they run, first set "+model.ExtensionWorkersField+" to stopped")
+	}
+	if note := api.DescribeStoppedWorkers(spec); note != "" {
+		return append(steps, "start no jobs: "+note)
+	}
+	return steps
+}
+
+// forCluster completes a request that replays WAL with the settings of the cluster that gets the data.
+func forCluster(c *model.Cluster, request backup.Request) backup.Request {
+	request.Parameters, request.Port = config.DataParameters(c.Spec.Parameters), c.Port
+	request.CronDatabase = config.Value(c.Spec.Parameters, "cron.database_name")
+	return request
+}

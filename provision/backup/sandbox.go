@@ -1,0 +1,101 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/pgctl/pgctl/provision/postgres/config"
+)
+
+// MajorOf returns the PostgreSQL major version of a data directory.
+func MajorOf(pgdata string) (int, error) {
+	text, err := os.ReadFile(filepath.Join(pgdata, "PG_VERSION"))
+	if err != nil {
+		return 0, err
+	}
+	return strconv.Atoi(strings.TrimSpace(string(text)))
+}
+
+// sandboxSettings returns the settings that the base backup in pgdata needs, and those of its source. The settings of
+// extensions are the source's: they may be secret, so a Request, which is on a command line, cannot have them.
+func (j *job) sandboxSettings(pgdata string) (settings, source map[string]string, err error) {
+	data, controlErr := readControlData(pgdata)
+	major, err := MajorOf(pgdata)
+	if err := errors.Join(controlErr, err); err != nil {
+		return nil, nil, err
+	}
+	conf, _ := os.ReadFile(filepath.Join(pgdata, "postgresql.conf")) // recovery can do without
+	source = config.ParseLines(string(conf))
+	parameters := maps.Clone(source)
+	// This host may lack the source's libraries, and the restored cluster starts with its own in any case.
+	delete(parameters, "shared_preload_libraries")
+	maps.Copy(parameters, j.Parameters)
+	return config.Sandbox{Major: major, Parameters: parameters, Replayed: data.PrimaryLimits}.Settings(), source, nil
+}
+
+// detach keeps the promoted data from acting as its source.
+func (s *server) detach(ctx context.Context, j *job) error {
+	// A clone must neither consume nor drop the replication slots that its source subscribes with. The catalog is shared,
+	// whereas ALTER SUBSCRIPTION would need a connection to every database.
+	conn, err := s.session(ctx, "postgres")
+	if err != nil {
+		if conn, err = s.session(ctx, "template1"); err != nil {
+			return err
+		}
+	}
+	var hasCronDatabase bool
+	database := cmp.Or(j.CronDatabase, s.source["cron.database_name"], "postgres")
+	if _, err = conn.Exec(ctx, "update pg_subscription set subenabled = false, subslotname = null"); err == nil {
+		err = conn.QueryRow(ctx, `select exists (select from pg_database
+			where datname = $1 and datallowconn and datconnlimit <> -2)`, database).Scan(&hasCronDatabase) // -2: half dropped
+	}
+	from, _ := strconv.Atoi(s.source["port"]) // 0 if unknown
+	if err := errors.Join(err, conn.Close(ctx)); err != nil || !hasCronDatabase || j.Port == 0 || j.Port == from {
+		return err
+	}
+	if err := s.redirectCronJobs(ctx, database, from, j.Port); err != nil {
+		return fmt.Errorf("point the jobs of pg_cron at the copy: %w", err)
+	}
+	return nil
+}
+
+// redirectCronJobs changes the port of the jobs that ran on their own server. pg_cron connects to the port that it
+// stored with a job, so a copy on the source's host would run the job in the source.
+func (s *server) redirectCronJobs(ctx context.Context, database string, from, to int) error {
+	conn, err := s.session(ctx, database)
+	if err != nil {
+		return err
+	}
+	// Only a superuser can create the extension, whereas any owner of a database can create a table of this name.
+	var installed bool
+	err = conn.QueryRow(ctx, "select exists (select from pg_extension where extname = 'pg_cron')").Scan(&installed)
+	if err == nil && installed {
+		_, err = conn.Exec(ctx, `update cron.job set nodeport = $2 where nodeport = $1
+			and (nodename in ('', 'localhost', '127.0.0.1', '::1', $3) or nodename like '/%')`,
+			from, to, s.source["cron.host"])
+	}
+	return errors.Join(err, conn.Close(ctx))
+}
+
+// session connects as a superuser, without the defaults of the database and without firing triggers.
+func (s *server) session(ctx context.Context, database string) (*pgx.Conn, error) {
+	settings, err := pgx.ParseConfig(fmt.Sprintf("host=%s port=5432 user=%s", s.dir, config.AgentRole))
+	if err != nil {
+		return nil, err
+	}
+	settings.Database = database
+	maps.Copy(settings.RuntimeParams, map[string]string{
+		"role": "none", "default_transaction_read_only": "off", "search_path": "pg_catalog", "statement_timeout": "0",
+		"session_replication_role": "replica", "session_preload_libraries": "", "local_preload_libraries": "",
+	})
+	return pgx.ConnectConfig(ctx, settings)
+}
