@@ -69,7 +69,11 @@ func execPsql(ctx context.Context, s *session, args []string) error {
 		if err != nil {
 			return err
 		}
-		password = stored.Password
+		if password = stored.Password; stored.Warning != "" && os.Getenv("PGPASSWORD") != "" {
+			password = os.Getenv("PGPASSWORD")
+		} else if stored.Warning != "" {
+			fmt.Fprintf(s.App.ErrWriter, "warning: %s; to use another, set PGPASSWORD\n", stored.Warning)
+		}
 	}
 	arguments := []string{"psql", "--dbname=" + conn.DSN}
 	if rest := args[1:]; len(rest) > 0 && rest[0] == "--" {

@@ -26,7 +26,12 @@ func (h *handlers) password(w http.ResponseWriter, r *http.Request) error {
 	}
 	w.Header().Set("Cache-Control", "no-store")
 	m := view.Meta
-	return server.WriteJSON(w, m, api.Password{Meta: m, Cluster: c.Name, User: user, Password: text})
+	out := api.Password{Meta: m, Cluster: c.Name, User: user, Password: text}
+	if c.Spec.Standby.Enabled() && !view.State.HasSourcePassword(c, user) {
+		out.Warning = c.Name + " is a standby cluster: until its promotion, role " + user +
+			" has the password that it has in the source, which may differ from the stored one"
+	}
+	return server.WriteJSON(w, m, out)
 }
 
 func (h *handlers) rotatePassword(w http.ResponseWriter, r *http.Request) error {

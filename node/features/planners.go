@@ -1,6 +1,8 @@
 package features
 
 import (
+	"slices"
+
 	"github.com/pgctl/pgctl/node/backend"
 	"github.com/pgctl/pgctl/node/features/backups"
 	"github.com/pgctl/pgctl/node/features/imports"
@@ -13,6 +15,7 @@ func Planners() []backend.Planner {
 	return []backend.Planner{
 		{Prepare: checkStandby},
 		{Prepare: prepareBackups},
+		{Prepare: prepareCopy},
 		{Prepare: prepareUpgrade, Review: reviewUpgrade},
 	}
 }
@@ -28,6 +31,12 @@ func prepareBackups(p *backend.Plan) error {
 	if restore != "" {
 		p.Changes = append(p.Changes, manifest.Change{Path: "data", New: restore, Effect: manifest.EffectCreate})
 	}
+	return err
+}
+
+func prepareCopy(p *backend.Plan) error {
+	warnings, err := backups.PrepareWorkers(p.State, p.Current, p.Wanted)
+	p.Warnings = slices.Concat(p.Warnings, warnings, backups.PasswordWarnings(p.State, p.Current, p.Wanted))
 	return err
 }
 

@@ -83,7 +83,8 @@ func (s *Secrets) NewPassword(cluster, role string) (string, model.Secret, error
 }
 
 // GenerateMissing generates passwords for the roles of a cluster that have none in the local state, including the
-// replication role and, for a new cluster, the default superuser. The caller must store them.
+// replication role and, for a new cluster, the default superuser. A new standby cluster gets those of its source
+// instead, if it can. The caller must store them.
 func (s *Secrets) GenerateMissing(cluster model.Cluster) ([]model.Secret, error) {
 	exists := map[string]bool{}
 	for secret := range s.Store.State().Secrets(cluster.Name) {
@@ -100,6 +101,11 @@ func (s *Secrets) GenerateMissing(cluster model.Cluster) ([]model.Secret, error)
 		roles = append(roles, cluster.Spec.Pooler.User)
 	}
 	var secrets []model.Secret
+	for _, shared := range s.Store.State().SharedPasswords(&cluster) {
+		if !exists[shared.User] {
+			secrets, exists[shared.User] = append(secrets, shared), true
+		}
+	}
 	for _, role := range roles {
 		if exists[role] {
 			continue

@@ -14,6 +14,7 @@ import (
 func planStandby(state *raftstore.State, caller model.Caller, wanted *model.Cluster) (string, error) {
 	source := wanted.Spec.Standby
 	wanted.Origin = newOrigin(model.Clone{Cluster: source.Cluster, UID: source.UID})
+	defer func() { wanted.Origin.Passwords = passwordSource(state, wanted) }() // once the origin is complete
 	if source.Streams() {
 		return "a read-only copy of " + source.String(), nil
 	}

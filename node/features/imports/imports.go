@@ -6,9 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"net/http"
-	"slices"
 	"strings"
 	"time"
 
@@ -97,8 +95,7 @@ func CheckSpec(state *raftstore.State, current, wanted *model.Cluster) (warnings
 		return nil, err
 	}
 	l, _ := state.Leadership(wanted.Name)
-	roles := wanted.Spec.Roles()
-	_, reserved := roles[model.StandbyRole]
+	_, reserved := wanted.Spec.Roles()[model.StandbyRole]
 	switch promotes := current != nil && current.Spec.Standby.Enabled() && !s.Enabled(); {
 	case promotes && (l.Phase == "" || l.Phase == model.Following && !l.Serving):
 		return nil, model.Errorf(model.CodeRefused, "cannot be removed before the source has been copied").
@@ -117,10 +114,6 @@ func CheckSpec(state *raftstore.State, current, wanted *model.Cluster) (warnings
 		return nil, model.Invalid("spec.users."+model.StandbyRole, "its secret holds the credentials for spec.standby")
 	case current != nil:
 		return nil, nil
-	}
-	if len(roles) > 0 {
-		warnings = append(warnings, "at the promotion, the roles in the manifest get the passwords in their secrets: "+
-			strings.Join(slices.Sorted(maps.Keys(roles)), ", "))
 	}
 	if s.Streams() {
 		warnings = append(warnings, "if missing, these are created on the source: "+strings.Join(creations(s, true), "; "))
