@@ -43,7 +43,7 @@ func walCommand() *cli.Command {
 					repositoryFlag(),
 					&cli.UintFlag{Name: "timeline", Usage: "the target `TIMELINE` of pgctl's own restore", Hidden: true},
 					&cli.StringFlag{Name: "follow", Usage: "a standby cluster's error `FILE`", Hidden: true},
-					&cli.BoolFlag{Name: "drill", Usage: "the restore is a drill", Hidden: true},
+					&cli.StringFlag{Name: "last", Usage: "the last `SEGMENT` that pgctl's own restore needs", Hidden: true},
 				},
 				Action: getWAL,
 			},
@@ -81,7 +81,7 @@ func getWAL(c *cli.Context) error {
 	} else if errorFile := c.String("follow"); errorFile != "" {
 		err = wal.GetForStandbyCluster(c.Context, c.String("repository"), c.String("from"), name, path, errorFile)
 	} else if timeline := model.Timeline(c.Uint("timeline")); timeline != 0 {
-		err = wal.GetForRestore(c.Context, store, timeline, name, path, c.Bool("drill"))
+		err = wal.GetForRestore(c.Context, store, timeline, c.String("last"), name, path)
 	} else {
 		err = wal.Get(c.Context, store, name, path, c.Bool("allow-data-loss"))
 	}

@@ -11,8 +11,9 @@ import (
 const (
 	infoShutdownCheckpoint, infoOnlineCheckpoint = 0x00, 0x10
 
-	rmgrTransaction                       = 1
-	infoPrepare, infoAbort, infoAbortPrepared = 0x10, 0x20, 0x40 // COMMIT and COMMIT PREPARED lie below and between
+	rmgrTransaction                    = 1
+	infoCommit, infoPrepare, infoAbort = 0x00, 0x10, 0x20
+	infoAbortPrepared                  = 0x40 // follows COMMIT PREPARED; no later kind ends a transaction
 )
 
 // Record is a WAL record whose checksum is right. It is valid only until the next one is read.

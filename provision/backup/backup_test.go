@@ -231,9 +231,10 @@ func TestReachedHistory(t *testing.T) {
 }
 
 func TestRecoveryTargetSyntax(t *testing.T) {
-	j := &job{Request: Request{Target: model.Clone{Time: day(2)}}}
-	s := j.recoverySettings(16)
-	if s["recovery_target_timeline"] != "16" || s["recovery_target_time"] != "2026-12-02 01:00:00.000000+00:00" {
+	wal := archive.WAL{History: model.TimelineHistory{{Timeline: 16, End: archive.OpenEnded}}, SegmentSize: segment}
+	s := new(job).targetSettings(route{wal: wal, stop: archive.Stop{Start: 2*segment - 40, End: 2 * segment}})
+	if s["recovery_target_timeline"] != "16" || s["recovery_target_lsn"] != "0/1FFFD8" ||
+		!strings.Contains(s["restore_command"], "000000100000000000000001") {
 		t.Errorf("settings: %v", s)
 	}
 }

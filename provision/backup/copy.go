@@ -47,11 +47,11 @@ func (j *job) copyLive(ctx context.Context) (Update, error) {
 	}
 	segments, _ := filepath.Glob(filepath.Join(j.dir, "pg_wal", "0*")) // well formed; sorted
 	for _, segment := range segments {
-		if err := CheckTablespaces(j.dir, segment, false); err != nil {
+		if err := CheckTablespaces(j.dir, segment); err != nil {
 			return Update{}, err
 		}
 	}
-	reached, err := j.replay(ctx, j.dir, 0)
+	reached, err := j.replay(ctx, j.dir, route{})
 	return Update{Reached: reached}, err
 }
 

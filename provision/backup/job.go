@@ -63,7 +63,17 @@ type Request struct {
 	Parameters   map[string]string `json:"parameters,omitempty"`   // see config.DataParameters
 	Port         int               `json:"port,omitempty"`         // 0 if the data will not run
 	CronDatabase string            `json:"cronDatabase,omitempty"` // cron.database_name
+
+	// Archived is how far the repository is known to reach. Unflushed means that the source still has later WAL.
+	Archived  model.RecoveryPoint `json:"archived,omitzero"`
+	Unflushed bool                `json:"unflushed,omitempty"`
 }
+
+// The steps of a restore whose progress is in bytes of WAL.
+const (
+	StepVerifyWAL = "verifying WAL"
+	StepReplay    = "replaying WAL"
+)
 
 // Update is a report of a running job. Fields that have not changed are empty, except for Done and Total.
 type Update struct {

@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/model"
@@ -23,34 +25,44 @@ const SpoolDir = "pgctl_prefetch"
 // restore recovers a backup up to the target. A restore leaves the cleanly stopped data directory of a primary in dir.
 // A drill checks the result with pg_amcheck instead, and leaves files for the caller to delete.
 func (j *job) restore(ctx context.Context) (result Update, err error) {
-	b, history, err := j.choose()
+	r, err := j.plan(ctx)
+	if err == nil {
+		err = j.clearRelocated(r.stop.Edits)
+	}
 	if err != nil {
 		return result, err
 	}
 	pgdata := j.dir
-	if result.Backup = b.ID; j.Action == ActionVerify {
+	if result.Backup = r.backup.ID; j.Action == ActionVerify {
 		pgdata = filepath.Join(j.dir, "pgdata")
 	}
-	if err := j.extract(ctx, b, pgdata); err != nil {
+	if err := j.extract(ctx, r.backup, pgdata); err != nil {
 		return result, err
 	}
 	if j.Standby {
 		return result, errors.Join(control.WriteDurable(filepath.Join(pgdata, "standby.signal"), nil),
 			exec.CommandContext(ctx, "sync", "--file-system", pgdata).Run())
 	}
-	result.Reached, err = j.replay(ctx, pgdata, history.Parent().Timeline)
+	result.Reached, err = j.replay(ctx, pgdata, r)
 	return result, err
 }
 
-// replay recovers the base backup in pgdata along a timeline, and describes the point that it has reached.
-func (j *job) replay(ctx context.Context, pgdata string, timeline model.Timeline) (reached string, err error) {
-	j.report(Update{Progress: "replaying WAL"})
-	server, err := j.startRecovery(ctx, pgdata, timeline)
+// replay recovers the base backup in pgdata along a route, and describes the point that it has reached.
+func (j *job) replay(ctx context.Context, pgdata string, r route) (reached string, err error) {
+	j.report(Update{Progress: StepReplay})
+	if err := j.prepareEdits(pgdata, r.stop.Edits); err != nil {
+		return "", err
+	}
+	server, err := j.startRecovery(ctx, pgdata, r)
 	if err != nil {
 		return "", err
 	}
 	defer server.close()
 	if err := server.awaitPromotion(ctx); err != nil {
+		return "", err
+	}
+	notes, err := server.reviveDatabases(ctx, r.stop.Edits.Overwritten)
+	if err != nil {
 		return "", err
 	}
 	if j.Action == ActionVerify {
@@ -66,32 +78,38 @@ func (j *job) replay(ctx context.Context, pgdata string, timeline model.Timeline
 		return "", err
 	}
 	end, err := finishRecovery(pgdata)
-	reached = fmt.Sprintf("LSN %s on timeline %d", end.End, end.Timeline)
-	if server.commit != "" {
-		reached += ", last commit at " + server.commit
+	if err := errors.Join(err, j.finishEdits(pgdata, r.stop.Edits)); err != nil {
+		return "", err
 	}
-	return reached, err
+	return describeEnd(end, r.stop, server.commit, notes)
 }
 
-func (j *job) choose() (record, model.TimelineHistory, error) {
-	all, err := j.repository.records()
-	if err != nil {
-		return record{}, nil, err
+// describeEnd returns where a recovery has forked, or an error if that is not at its stop, which a copy lacks. logged
+// is the time of the last commit according to PostgreSQL's log.
+func describeEnd(fork model.TimelineSwitch, stop archive.Stop, logged string, notes []string) (string, error) {
+	text := fmt.Sprintf("LSN %s on timeline %d", fork.End, fork.Timeline)
+	switch {
+	case stop.End != 0 && fork != model.TimelineSwitch{Timeline: stop.Timeline, End: stop.End}:
+		return "", fmt.Errorf("recovery has ended at %s instead of LSN %s on timeline %d", text, stop.End, stop.Timeline)
+	case !stop.LastCommit.IsZero():
+		text += ", last commit at " + stop.LastCommit.Format(time.RFC3339Nano)
+	case logged != "":
+		text += ", last commit at " + logged
+	default:
+		text += ", with no commit since the backup began"
 	}
-	all = slices.DeleteFunc(all, func(b record) bool { return j.Backup != "" && b.ID != j.Backup })
-	history, err := archive.LatestHistory(j.repository)
-	if err != nil && len(all) > 0 {
-		return record{}, nil, err
+	if len(notes) > 0 {
+		text += fmt.Sprintf(" (%.400s)", strings.Join(notes, "; "))
 	}
-	i, err := Choose(summaries(all), history, j.Target)
-	if err != nil {
-		return record{}, nil, err
-	}
+	return text, nil
+}
+
+func (j *job) checkVersion(b record) error {
 	version, err := exec.Command(filepath.Join(j.Bin, "postgres"), "--version").Output()
-	if major, _, _ := strings.Cut(all[i].Version, "."); err == nil && !strings.Contains(string(version), ") "+major+".") {
-		err = model.Errorf(model.CodeRefused, "backup %s needs PostgreSQL %s", all[i].ID, major)
+	if major, _, _ := strings.Cut(b.Version, "."); err == nil && !strings.Contains(string(version), ") "+major+".") {
+		return impossible(fmt.Errorf("backup %s needs PostgreSQL %s", b.ID, major))
 	}
-	return all[i], history, err
+	return err
 }
 
 func (j *job) runTool(ctx context.Context, name string, args ...string) error {
@@ -105,31 +123,29 @@ func (j *job) runTool(ctx context.Context, name string, args ...string) error {
 	return nil
 }
 
-// recoverySettings returns what makes a config.Sandbox recover to the target.
-func (j *job) recoverySettings(timeline model.Timeline) map[string]string {
-	get := []string{j.binary, "wal", "get", "--repository", j.AccessFile, "--from", j.Path}
-	get = append(get, "--timeline", fmt.Sprint(timeline))
-	if j.Action == ActionVerify {
-		get = append(get, "--drill")
-	}
+// recoverySettings returns what makes a config.Sandbox recover along a route.
+func (j *job) recoverySettings(r route) map[string]string {
 	settings := map[string]string{
 		"hot_standby": "off", "lc_messages": "C", "log_timezone": "UTC", "log_checkpoints": "off", "wal_log_hints": "on",
 		"min_wal_size": "2GB", "max_wal_size": "2GB", "wal_recycle": "off", // valid for every segment size
-
-		"restore_command":          config.ShellCommand(get...) + " %f %p",
-		"recovery_target_timeline": fmt.Sprint(timeline), // in decimal: a leading zero would mean octal
-		"recovery_target_action":   "promote",
 	}
-	if j.Action == ActionCopy { // all WAL is in pg_wal
-		settings["restore_command"], settings["recovery_target_timeline"] = "false", "current"
-	}
-	if t := j.Target.Time; !t.IsZero() {
-		settings["recovery_target_time"] = t.UTC().Format("2006-01-02 15:04:05.000000+00:00") // Z is rejected
-	}
-	if j.Target.LSN != 0 { // a position from pg_current_wal_lsn() is where the next record begins
-		settings["recovery_target_lsn"], settings["recovery_target_inclusive"] = j.Target.LSN.String(), "off"
-	}
+	maps.Copy(settings, j.targetSettings(r))
 	return settings
+}
+
+// targetSettings returns the settings that make recovery follow a route.
+func (j *job) targetSettings(r route) map[string]string {
+	if r.stop.End == 0 { // all WAL is in pg_wal
+		return map[string]string{"restore_command": "false", "recovery_target_timeline": "current"}
+	}
+	timeline := fmt.Sprint(r.wal.History.Parent().Timeline) // in decimal: a leading zero would mean octal
+	return map[string]string{
+		"restore_command": config.ShellCommand(j.binary, "wal", "get", "--repository", j.AccessFile, "--from", j.Path,
+			"--timeline", timeline, "--last", r.wal.Segment(r.stop.End-1)) + " %f %p",
+		"recovery_target_timeline": timeline, "recovery_target_action": "promote",
+		// An exclusive target would need the next record, which may not be archived.
+		"recovery_target_lsn": r.stop.Start.String(), "recovery_target_inclusive": "on",
+	}
 }
 
 // finishRecovery corrects the history of the timeline that recovery has created, and returns where it forked.
@@ -172,8 +188,8 @@ func readControlData(pgdata string) (control.ControlData, error) {
 }
 
 // CheckTablespaces returns an error if replaying the segment at path in pgdata would create a tablespace in a location
-// that another data directory uses. Recovery would write into that one's files. A drill may use no location at all.
-func CheckTablespaces(pgdata, path string, drill bool) error {
+// that another data directory uses. Recovery would write into that one's files.
+func CheckTablespaces(pgdata, path string) error {
 	locations, err := archive.CreatedTablespaces(path, filepath.Join(pgdata, SpoolDir))
 	if err != nil {
 		return fmt.Errorf("look for new tablespaces: %v", err) // not %w: this is not the end of WAL
@@ -186,7 +202,7 @@ func CheckTablespaces(pgdata, path string, drill bool) error {
 			target, _ := os.Readlink(link)
 			return target == location
 		})
-		if drill || used && !own {
+		if used && !own {
 			return model.Errorf(model.CodeRefused,
 				"the WAL creates a tablespace in %s, which may belong to another instance; "+
 					"use a later backup, or restore on a host where that directory is empty", location)

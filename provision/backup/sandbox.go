@@ -46,11 +46,9 @@ func (j *job) sandboxSettings(pgdata string) (settings, source map[string]string
 func (s *server) detach(ctx context.Context, j *job) error {
 	// A clone must neither consume nor drop the replication slots that its source subscribes with. The catalog is shared,
 	// whereas ALTER SUBSCRIPTION would need a connection to every database.
-	conn, err := s.session(ctx, "postgres")
+	conn, err := s.sharedSession(ctx)
 	if err != nil {
-		if conn, err = s.session(ctx, "template1"); err != nil {
-			return err
-		}
+		return err
 	}
 	var hasCronDatabase bool
 	database := cmp.Or(j.CronDatabase, s.source["cron.database_name"], "postgres")
@@ -84,6 +82,14 @@ func (s *server) redirectCronJobs(ctx context.Context, database string, from, to
 			from, to, s.source["cron.host"])
 	}
 	return errors.Join(err, conn.Close(ctx))
+}
+
+// sharedSession is like session, for work on the shared catalogs.
+func (s *server) sharedSession(ctx context.Context) (*pgx.Conn, error) {
+	if conn, err := s.session(ctx, "postgres"); err == nil {
+		return conn, nil
+	}
+	return s.session(ctx, "template1")
 }
 
 // session connects as a superuser, without the defaults of the database and without firing triggers.

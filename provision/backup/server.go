@@ -15,7 +15,6 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
 
@@ -25,6 +24,7 @@ type server struct {
 	cmd      *exec.Cmd
 	promoted chan struct{}
 	exited   chan struct{}
+	restored func() // is called for each segment that restore_command has fetched
 
 	source map[string]string // the settings in the base backup
 
@@ -35,15 +35,17 @@ type server struct {
 }
 
 // startRecovery starts PostgreSQL on the base backup in pgdata.
-func (j *job) startRecovery(ctx context.Context, pgdata string, timeline model.Timeline) (*server, error) {
+func (j *job) startRecovery(ctx context.Context, pgdata string, r route) (*server, error) {
 	settings, source, err := j.sandboxSettings(pgdata)
 	if err != nil {
 		return nil, err
 	}
 	s := &server{source: source, promoted: make(chan struct{}), exited: make(chan struct{})}
+	m := meter{report: j.report, step: StepReplay, total: int64(r.stop.End - r.backup.Start)}
+	s.restored = func() { m.add(r.wal.SegmentSize) }
 	// The working directory is private and is removed with the job, but its real path may be too long for a socket.
 	s.dir = fmt.Sprintf("/proc/%d/cwd", os.Getpid())
-	maps.Copy(settings, j.recoverySettings(timeline))
+	maps.Copy(settings, j.recoverySettings(r))
 	settings["unix_socket_directories"], settings["unix_socket_permissions"] = s.dir, "0700"
 	if err := configureRecovery(pgdata, settings); err != nil {
 		return nil, err
@@ -87,6 +89,7 @@ func (s *server) start(ctx context.Context, bin, pgdata string) error {
 
 var (
 	commitPattern  = regexp.MustCompile(`LOG:  last completed transaction was at log time (.*)`)
+	segmentPattern = regexp.MustCompile(`LOG:  restored log file "[0-9A-F]{24}" from archive`)
 	failurePattern = regexp.MustCompile(`(?:FATAL:  |PANIC:  |^pgctl: |^error: )(.*)`)
 )
 
@@ -96,6 +99,9 @@ func (s *server) readLog(log io.Reader) {
 		line := lines.Text()
 		if m := commitPattern.FindStringSubmatch(line); m != nil {
 			s.commit = m[1]
+		}
+		if promoted != nil && segmentPattern.MatchString(line) {
+			s.restored()
 		}
 		if m := failurePattern.FindStringSubmatch(line); m != nil && len(s.failures) < 3 {
 			s.failures = append(s.failures, m[1])
@@ -117,16 +123,7 @@ func (s *server) awaitPromotion(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	cause := strings.Join(s.failures, "; ")
-	if strings.Contains(cause, "recovery ended before configured recovery target was reached") {
-		last := ""
-		if s.commit != "" {
-			last = ", whose last commit was at " + s.commit
-		}
-		return model.Errorf(model.CodeRefused, "the target lies beyond the archived WAL%s", last).
-			WithHint("restore without a target to get everything that was archived")
-	}
-	return fmt.Errorf("recovery failed: %s (%w)", cause, s.err)
+	return fmt.Errorf("recovery failed: %s (%w)", strings.Join(s.failures, "; "), s.err)
 }
 
 // stop shuts PostgreSQL down cleanly.

@@ -20,7 +20,6 @@ import (
 
 const (
 	fileTimeout        = 2 * time.Minute // per file; a segment is at most 1 GB
-	gapDelay           = 3 * time.Second // a gap may be a segment that is still being archived in parallel
 	permitPollInterval = 20 * time.Millisecond
 )
 
@@ -62,31 +61,31 @@ func Get(ctx context.Context, store archive.Store, name, path string, allowGap b
 }
 
 // GetForRestore is like Get for a restore job, which follows the given timeline and runs in its data directory. It
-// fetches ahead, and refuses WAL that would overwrite another instance's tablespace.
-func GetForRestore(
-	ctx context.Context, store archive.Store, timeline model.Timeline, name, path string, drill bool,
-) error {
+// fetches ahead. The WAL ends with the segment named last, so the absence of an earlier one aborts recovery.
+func GetForRestore(ctx context.Context, store archive.Store, timeline model.Timeline, last, name, path string) error {
+	const timelineDigits = 8
+	isSegment := len(name) == len(last) && len(name) > timelineDigits
+	if isSegment && name[timelineDigits:] > last[timelineDigits:] {
+		return ErrEndOfWAL
+	}
 	err := withTimeout(ctx, func() error {
 		history, err := archive.HistoryOf(store, timeline)
 		if err != nil {
 			return fmt.Errorf("cannot read the archive: %v", err) // not %w: a missing archive is not the end of WAL
 		}
-		ahead := archive.Prefetcher{Store: store, Wanted: name, Spool: backup.SpoolDir}
-		if err = restore(ahead, history, name, path); model.CodeOf(err) == model.CodeNotFound {
-			time.Sleep(gapDelay)
-			err = restore(store, history, name, path)
-		}
-		if err != nil {
+		err = restore(archive.Prefetcher{Store: store, Wanted: name, Spool: backup.SpoolDir}, history, name, path)
+		if err != nil || !isSegment {
 			return err
 		}
-		return backup.CheckTablespaces(".", path, drill)
+		return backup.ApplyPatches(name, path)
 	})
-	if errors.Is(err, fs.ErrNotExist) {
+	switch {
+	case err == nil:
+		return nil
+	case !isSegment && errors.Is(err, fs.ErrNotExist):
 		return ErrEndOfWAL
-	} else if err != nil {
-		return model.Errorf(model.CodeUnavailable, "%v", err)
 	}
-	return nil
+	return model.Errorf(model.CodeUnavailable, "recovery needs %s: %v", name, err)
 }
 
 // OpenRepository is like backup.OpenFile, but leaves a failure to the first use of the store. Push can then report it
@@ -150,7 +149,7 @@ func GetForStandbyCluster(ctx context.Context, accessFile, dir, name, path, erro
 		if err := restore(store, history, name, path); err != nil {
 			return err
 		}
-		return backup.CheckTablespaces(".", path, false)
+		return backup.CheckTablespaces(".", path)
 	})
 	if err == nil || errors.Is(err, fs.ErrNotExist) {
 		_ = os.Remove(errorFile) // usually does not exist

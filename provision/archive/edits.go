@@ -1,0 +1,136 @@
+package archive
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+	"slices"
+	"strconv"
+
+	"github.com/pgctl/pgctl/model"
+)
+
+// More kinds of records, from PostgreSQL's commands/dbcommands_xlog.h, commands/tablespace.h and access/heapam_xlog.h.
+const (
+	infoNoop                       = 0x20
+	infoDropTablespace             = 0x10
+	rmgrDatabase, infoDropDatabase = 4, 0x20
+	rmgrHeap, infoInplace          = 10, 0x70
+
+	globalTablespace = 1664 // GLOBALTABLESPACE_OID
+	oidSize          = 4
+)
+
+// AliasDir is the relative directory in which edited WAL locates tablespaces. Its name is short, because an edit cannot
+// make a record longer.
+const AliasDir = "_"
+
+// Edits keep a recovery from acting on files in ways that no rollback undoes. It must not create a tablespace where the
+// source has it, nor remove a database or tablespace for a transaction that has not committed when recovery ends.
+type Edits struct {
+	Patches     map[string][]Patch // by the name of the segment
+	Tablespaces []Tablespace       // that the patches relocate
+
+	// Overwritten has the rows of shared catalogs that were changed in place after the end of the backup, as the file
+	// node followed by the ctid, such as "1262(0,5)". That is how DROP DATABASE marks a database as invalid.
+	Overwritten []string
+}
+
+// Patch replaces bytes of a segment.
+type Patch struct {
+	Offset int64  `json:"offset"`
+	Bytes  []byte `json:"bytes"`
+}
+
+// Tablespace is one that the WAL creates.
+type Tablespace struct {
+	OID      uint32
+	Location string // in the source
+	Alias    string // what recovery sees instead: an entry of AliasDir
+}
+
+// editor collects the records that may need an edit.
+type editor struct {
+	wal       WAL
+	backupEnd model.LSN
+
+	creations, drops []Record
+	overwritten      map[string]model.LSN // the end of the first record for each row
+}
+
+func (r Record) xid() uint32 { return binary.NativeEndian.Uint32(r.bytes[4:]) }
+
+func (r Record) clone() Record {
+	r.bytes, r.pieces = slices.Clone(r.bytes), slices.Clone(r.pieces)
+	return r
+}
+
+func (e *editor) note(r Record) {
+	switch {
+	case r.is(rmgrTablespace, infoCreateTblspc):
+		e.creations = append(e.creations, r.clone())
+	case r.Start < e.backupEnd: // the backup may lack the files already
+	case r.is(rmgrDatabase, infoDropDatabase), r.is(rmgrTablespace, infoDropTablespace):
+		if r.xid() != 0 { // otherwise it follows the commit of ALTER DATABASE SET TABLESPACE
+			e.drops = append(e.drops, r.clone())
+		}
+	case r.is(rmgrTransaction, infoCommit), r.is(rmgrTransaction, infoAbort):
+		e.drops = slices.DeleteFunc(e.drops, func(drop Record) bool { return drop.xid() == r.xid() })
+	case r.is(rmgrHeap, infoInplace):
+		block, data := r.parse()
+		if len(block) == 0 || len(data) < 2 || binary.NativeEndian.Uint32(block) != globalTablespace {
+			return
+		}
+		row := fmt.Sprintf("%d(%d,%d)", binary.NativeEndian.Uint32(block[8:]), binary.NativeEndian.Uint32(block[12:]),
+			binary.NativeEndian.Uint16(data))
+		if e.overwritten[row] == 0 {
+			e.overwritten[row] = r.End
+		}
+	}
+}
+
+// upTo returns the edits for a recovery that ends at an LSN.
+func (e *editor) upTo(end model.LSN) (edits Edits, err error) {
+	edits.Patches = map[string][]Patch{}
+	for _, r := range e.creations {
+		_, data := r.parse() // xl_tblspc_create_rec
+		path := data[min(oidSize, len(data)):]
+		if r.End > end || !bytes.HasPrefix(path, []byte("/")) { // or it is inside the data directory
+			continue
+		}
+		t := Tablespace{
+			OID: binary.NativeEndian.Uint32(data), Location: string(bytes.TrimRight(path, "\x00")),
+			Alias: AliasDir + "/" + strconv.FormatInt(int64(len(edits.Tablespaces)), 36),
+		}
+		if len(t.Alias) > len(t.Location) {
+			return edits, model.Errorf(model.CodeRefused,
+				"the WAL creates a tablespace in %s, which is too short a path to be replaced; use a later backup", t.Location)
+		}
+		clear(path[copy(path, t.Alias):])
+		edits.Tablespaces = append(edits.Tablespaces, t)
+		e.patch(r, edits.Patches)
+	}
+	for _, r := range e.drops {
+		if r.End <= end {
+			r.bytes[16], r.bytes[17] = infoNoop, rmgrXLOG
+			e.patch(r, edits.Patches)
+		}
+	}
+	for row, at := range e.overwritten {
+		if at <= end {
+			edits.Overwritten = append(edits.Overwritten, row)
+		}
+	}
+	slices.Sort(edits.Overwritten)
+	return edits, nil
+}
+
+// patch adds the patches that put a modified record in the place of the original.
+func (e *editor) patch(r Record, patches map[string][]Patch) {
+	binary.NativeEndian.PutUint32(r.bytes[crcOffset:], checksum(r.bytes))
+	for _, p := range r.pieces {
+		name := e.wal.Segment(p.at)
+		patches[name] = append(patches[name], Patch{Offset: int64(p.at - e.wal.floor(p.at)), Bytes: r.bytes[:p.length]})
+		r.bytes = r.bytes[p.length:]
+	}
+}

@@ -1,0 +1,126 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"io"
+	"io/fs"
+	"slices"
+	"time"
+
+	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/provision/archive"
+)
+
+// gapDelay is how long a missing segment gets to appear. It may still be being archived, in parallel with later ones.
+const gapDelay = 3 * time.Second
+
+// route is the way of a recovery from a backup to its end. That of a copy, which has all its WAL, is the zero value.
+type route struct {
+	backup record
+	wal    archive.WAL
+	stop   archive.Stop
+}
+
+// impossible marks an error that no retry can fix.
+func impossible(err error) *model.Error {
+	return model.Errorf(model.CodeRefused, "%s: %v", model.RestoreImpossible, err)
+}
+
+// plan chooses the backup and, except for a standby, verifies the WAL after it and finds where recovery must end.
+func (j *job) plan(ctx context.Context) (r route, err error) {
+	var tooLate []string
+	for {
+		var history model.TimelineHistory
+		if r.backup, history, err = j.choose(tooLate); err != nil || j.Standby {
+			return r, err
+		}
+		r.wal = archive.WAL{Store: j.repository, History: history, SegmentSize: r.backup.SegmentSize}
+		switch r.stop, err = j.resolve(ctx, r); {
+		case errors.Is(err, archive.ErrLaterBackup): // the clock of the host that took it was behind
+			tooLate = append(tooLate, r.backup.ID)
+		case errors.Is(err, archive.ErrBeyond) && !j.Unflushed:
+			return r, impossible(err).WithHint("restore without a target to get everything that was archived")
+		default:
+			return r, err
+		}
+	}
+}
+
+func (j *job) resolve(ctx context.Context, r route) (archive.Stop, error) {
+	listed, err := r.wal.End()
+	if err != nil {
+		return archive.Stop{}, err
+	}
+	// A directory that was away for a moment has looked empty.
+	next := r.wal.Segment(max(listed, r.backup.End))
+	if f, err := j.repository.Get(next[:8] + "/" + next); err == nil {
+		again, err := r.wal.End()
+		if err := errors.Join(err, f.Close()); err != nil {
+			return archive.Stop{}, err
+		}
+		listed = max(again, listed, r.backup.End)
+	}
+	m := meter{report: j.report, step: StepVerifyWAL, total: int64(max(listed, r.backup.End) - r.backup.Start)}
+	r.wal.Store = watchedStore{Store: j.repository, get: func(name string) (io.ReadCloser, error) {
+		if err := ctx.Err(); err != nil {
+			return nil, err
+		}
+		m.add(r.wal.SegmentSize)
+		f, err := j.repository.Get(name)
+		if errors.Is(err, fs.ErrNotExist) && clock.Sleep(ctx, gapDelay) == nil {
+			return j.repository.Get(name)
+		}
+		return f, err
+	}}
+	return r.wal.Resolve(archive.Goal{Backup: r.backup.BaseBackup, Target: j.Target, Known: j.Archived, Listed: listed})
+}
+
+// watchedStore is a store with another Get.
+type watchedStore struct {
+	archive.Store
+	get func(name string) (io.ReadCloser, error)
+}
+
+func (s watchedStore) Get(name string) (io.ReadCloser, error) { return s.get(name) }
+
+// meter reports the progress of a step, at most once a second.
+type meter struct {
+	report      func(Update)
+	step        string
+	done, total int64
+	reportedAt  time.Time
+}
+
+func (m *meter) add(bytes int64) {
+	if m.done += bytes; time.Since(m.reportedAt) > time.Second {
+		m.reportedAt = time.Now()
+		m.report(Update{Progress: m.step, Done: min(m.done, m.total), Total: m.total})
+	}
+}
+
+// choose returns the newest backup that precedes the target, apart from those with the given IDs.
+func (j *job) choose(except []string) (record, model.TimelineHistory, error) {
+	all, err := j.repository.records()
+	if err != nil {
+		return record{}, nil, err
+	}
+	all = slices.DeleteFunc(all, func(b record) bool {
+		return j.Backup != "" && b.ID != j.Backup || slices.Contains(except, b.ID)
+	})
+	history, err := archive.LatestHistory(j.repository)
+	if err != nil && len(all)+len(except) > 0 {
+		return record{}, nil, err
+	}
+	i, err := Choose(summaries(all), history, j.Target)
+	if err == nil {
+		return all[i], history, j.checkVersion(all[i])
+	}
+	if _, none := Choose(summaries(all), history, model.Clone{}); none == nil {
+		err = impossible(err)
+	} else if len(except) > 0 {
+		err = impossible(archive.ErrLaterBackup)
+	}
+	return record{}, nil, err // without any backup, the repository may only be away
+}
