@@ -67,17 +67,23 @@ func (h *healthChecker) checkSpec() {
 	}
 }
 
+// InvalidDatabase begins a LiveStatus.LoginError that is about declared databases, whose names follow.
+const InvalidDatabase = "an unfinished DROP DATABASE has left an invalid database: "
+
 // checkLogins reports the settings that make logins fail. Standbys usually share the primary's, so each is listed once.
 func (h *healthChecker) checkLogins() {
 	seen := map[string]bool{"": true}
 	for _, i := range h.Instances {
 		if reason := h.live[i.Incarnation].LoginError; !seen[reason] && !h.unreachable(i.Incarnation) {
 			seen[reason] = true
+			hint := "install the library, or reset the parameter as a superuser with " +
+				"PGOPTIONS='-c session_preload_libraries='"
+			if strings.HasPrefix(reason, InvalidDatabase) {
+				hint = "restore the cluster to a time before that, or finish the DROP DATABASE to get an empty database"
+			}
 			h.add(Problem{
 				Level: LevelDegraded, Message: "clients cannot log in", Reason: reason, Instance: i.Name, Host: i.Host,
-				Hint: "install the library, or reset the parameter as a superuser with " +
-					"PGOPTIONS='-c session_preload_libraries='",
-				NeedsOperator: true,
+				Hint: hint, NeedsOperator: true,
 			})
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
@@ -25,6 +26,7 @@ type settingsStatus struct {
 	restartHeld         bool     // no change of the spec has caused any of pendingRestart
 	limitsRaised        bool     // a standby has higher limits than declared, to match its primary
 	loginBlocker        string   // setting that makes logins fail
+	invalidDatabases    string   // like loginBlocker, for declared databases
 	vacuumBlocker       string   // replication slot that holds back VACUUM
 	collationMismatches []string // databases whose collation version differs from this host's
 	passwords           uint64   // see ha.Settings
@@ -57,7 +59,8 @@ func (s *settingsStatus) recordWrite(revision uint64, rejected, err error) {
 
 func (s *settingsStatus) report() ha.Settings {
 	r := ha.Settings{RestartHeld: s.restartHeld, LimitsRaised: s.limitsRaised, Error: cmp.Or(s.rejection, s.ignored)}
-	r.LoginError, r.Passwords, r.ReplicationPassword = s.loginBlocker, s.passwords, s.replicationPassword
+	r.LoginError = cmp.Or(s.loginBlocker, s.invalidDatabases)
+	r.Passwords, r.ReplicationPassword = s.passwords, s.replicationPassword
 	if r.Error != "" {
 		r.Revision = s.checkedRevision
 	}
@@ -81,7 +84,7 @@ type settingsAuditor struct {
 }
 
 // Reconcile verifies in an audit pass that PostgreSQL has loaded the spec, and reloads it if not.
-func (a *settingsAuditor) Reconcile(ctx context.Context, _ node.Task) error {
+func (a *settingsAuditor) Reconcile(ctx context.Context, task node.Task) error {
 	if err := a.trial.save(); err != nil { // a full disk must not end the pass
 		a.log.Warn("failed to record the spec that PostgreSQL started with; will retry", "error", err)
 	}
@@ -100,7 +103,7 @@ func (a *settingsAuditor) Reconcile(ctx context.Context, _ node.Task) error {
 		err = a.checkSettings(ctx, written, loaded)
 	}
 	if err == nil {
-		err = a.checkDatabases(ctx)
+		err = a.checkDatabases(ctx, task.Cluster.Spec)
 	}
 	a.pass.specLoaded = a.pass.specLoaded && loaded
 	if err == nil && !loaded { // the reload is in progress or was never requested
@@ -187,7 +190,7 @@ func (a *settingsAuditor) reportDeviations(ctx context.Context) error {
 }
 
 // checkDatabases refreshes the rest of the settingsStatus.
-func (a *settingsAuditor) checkDatabases(ctx context.Context) error {
+func (a *settingsAuditor) checkDatabases(ctx context.Context, spec model.ClusterSpec) error {
 	slot, err := a.pg.SlotBlockingVacuum(ctx, maxSlotXminAge)
 	if err != nil {
 		return err
@@ -196,6 +199,15 @@ func (a *settingsAuditor) checkDatabases(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	a.pass.update(func(s *settingsStatus) { s.vacuumBlocker, s.collationMismatches = slot, mismatches })
+	invalid, err := a.pg.InvalidDatabases(ctx)
+	if err != nil {
+		return err
+	}
+	invalid = slices.DeleteFunc(invalid, func(name string) bool { return spec.AllDatabases()[name] == "" })
+	a.pass.update(func(s *settingsStatus) {
+		if s.vacuumBlocker, s.collationMismatches, s.invalidDatabases = slot, mismatches, ""; len(invalid) > 0 {
+			s.invalidDatabases = shorten(api.InvalidDatabase + strings.Join(invalid, ", "))
+		}
+	})
 	return nil
 }
