@@ -2,6 +2,7 @@ package api
 
 import (
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/pgctl/pgctl/model"
@@ -66,10 +67,13 @@ func (h *healthChecker) checkRestore() bool {
 	if h.Cluster.Origin == nil || h.Leadership.Phase != model.Bootstrapping || live.LastError == "" {
 		return false
 	}
+	hint := "pgctl keeps retrying; fix the cause, or run "
+	if strings.Contains(live.LastError, model.RestoreImpossible) {
+		hint = "run "
+	}
 	h.add(Problem{
 		Level: LevelDown, Message: "the restore has failed", Reason: live.LastError, Instance: live.Instance,
-		Hint:          "pgctl keeps retrying; fix the cause, or run " + AbandonRestoreCommand(h.Cluster),
-		NeedsOperator: true,
+		Hint: hint + AbandonRestoreCommand(h.Cluster), NeedsOperator: true,
 	})
 	return true
 }

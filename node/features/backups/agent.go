@@ -191,10 +191,14 @@ func (a *Agent) Restore(ctx context.Context, c model.Cluster, pg *control.Instan
 	if origin.Live {
 		return a.copyJob(ctx, c, pg)
 	}
-	// Recovery notices by itself if it does not reach a target.
-	if err := a.awaitFlush(ctx, c); err != nil && !origin.Clone.HasTarget() {
+	if err := finalFailure(a.Store.State(), c.Name); err != nil {
 		return control.Restore{}, err
 	}
+	flushErr := a.awaitFlush(ctx, c)
+	if flushErr != nil && !origin.Clone.HasTarget() { // the job notices by itself if it does not reach a target
+		return control.Restore{}, flushErr
+	}
+	known, _ := knownEnd(sourceOf(a.Store.State(), origin).Series, origin)
 	access, err := a.access(ctx, origin.Repository, origin.Team)
 	if err != nil {
 		return control.Restore{}, err
@@ -202,7 +206,7 @@ func (a *Agent) Restore(ctx context.Context, c model.Cluster, pg *control.Instan
 	request, err := json.Marshal(forCluster(&c, backup.Request{
 		Action: backup.ActionRestore, AccessFile: pg.OriginFile(), Target: origin.Clone,
 		Path: filepath.Join(origin.Clone.Cluster, origin.Clone.UID), Bin: pg.Version.Bin, Incarnation: pg.Incarnation,
-		Standby: c.Spec.Standby.Enabled(),
+		Standby: c.Spec.Standby.Enabled(), Archived: known, Unflushed: flushErr != nil,
 	}))
 	return control.Restore{
 		Access: access, Args: append(backup.Command(), string(request)), Groups: sourceGroups(origin, pg.OSUser),
@@ -217,8 +221,14 @@ func (a *Agent) awaitFlush(ctx context.Context, clone model.Cluster) error {
 		state := a.Store.State()
 		source, _ := state.Cluster(name)
 		l, _ := state.Leadership(name)
-		isSource := source.UID(l.SystemID) == clone.Origin.Clone.UID && source.Spec.Backup.Enabled()
-		if !isSource || !isRunning(&source) || source.BackupState().Flushed >= clone.Revision {
+		primary, _ := state.Primary(name)
+		series := sourceOf(state, clone.Origin)
+		_, covered := knownEnd(series.Series, clone.Origin)
+		flushed := source.BackupState().Flushed >= clone.Revision
+		if !isRunning(&source) {
+			flushed = !source.ArchivesLastWAL(&l, primary)
+		}
+		if series.UID == "" || !series.Current() || covered || flushed {
 			return nil
 		}
 		if clock.Sleep(ctx, 100*time.Millisecond) != nil {

@@ -70,7 +70,9 @@ func (r *Replacer) advance(ctx context.Context, key service.Key, waited time.Dur
 	set := raftstore.SetRestore{Cluster: c.Name, Expect: c.Revision}
 	stop, refusal := true, ""
 	if c.Restore.Origin != nil {
-		stop, refusal = mayStop(c, r.LiveStatus(c.Name), waited)
+		if stop, refusal = mayStop(c, r.LiveStatus(c.Name), waited); stop {
+			stop, refusal = mayReach(state, c, waited)
+		}
 	} else if last := c.Replaced[len(c.Replaced)-1]; c.VersionOf(last) != c.Spec.Version {
 		isDeleted := func(i model.Instance) (bool, error) { return r.ask(ctx, state, MethodDeleted, i) }
 		stop, refusal = mayRollBack(last, isDeleted, waited)
@@ -94,7 +96,6 @@ func (r *Replacer) advance(ctx context.Context, key service.Key, waited time.Dur
 // neither is set, it is too early to tell. A working primary is not stopped for a restore that is bound to fail.
 func mayStop(c *model.Cluster, live []api.LiveStatus, waited time.Duration) (stop bool, refusal string) {
 	at := slices.IndexFunc(live, func(l api.LiveStatus) bool { return l.Current().Open && l.Role == api.RolePrimary })
-	target := c.Restore.Origin.Clone
 	switch {
 	case !isRunning(c):
 		return true, ""
@@ -105,13 +106,20 @@ func mayStop(c *model.Cluster, live []api.LiveStatus, waited time.Duration) (sto
 			"or set numberOfInstances to 0 first to restore only what is archived"
 	case c.BackupState().Flushed < c.Revision:
 		return false, ""
-	case target.LSN > live[at].LSN && isCurrentData(c, target.UID):
-		if waited > abandonAfter { // the heartbeat may have been older than the target
-			refusal = "the target lies beyond the end of the WAL, " + live[at].LSN.String()
-		}
-		return false, refusal
 	}
 	return true, ""
+}
+
+// mayReach is like mayStop for the target of the restore, once no further WAL is expected from a running primary.
+func mayReach(state *raftstore.State, c *model.Cluster, waited time.Duration) (stop bool, refusal string) {
+	source := sourceOf(state, c.Restore.Origin)
+	l, _ := state.Leadership(c.Name)
+	primary, _ := state.Primary(c.Name)
+	refusal = whyUnreachable(source.Series, c.Restore.Origin.Clone)
+	if refusal != "" && source.Current() && !isRunning(c) && c.ArchivesLastWAL(&l, primary) && waited <= abandonAfter {
+		return false, ""
+	}
+	return refusal == "", refusal
 }
 
 // mayRollBack is like mayStop for the rollback of an upgrade to g. That cannot be undone, so a host must first confirm
@@ -150,10 +158,6 @@ func (r *Replacer) isDeleted(ctx context.Context, state *raftstore.State, g mode
 		deleted, err := r.ask(ctx, state, MethodDeleted, i)
 		return err != nil || !deleted
 	})
-}
-
-func isCurrentData(c *model.Cluster, uid string) bool {
-	return !slices.ContainsFunc(c.Replaced, func(g model.Generation) bool { return g.UID() == uid })
 }
 
 // replace swaps the incarnations once the hosts have confirmed that the old ones are stopped.

@@ -1,9 +1,12 @@
 package backups
 
 import (
+	"strings"
+
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/operations"
+	"github.com/pgctl/pgctl/provision/backup"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
@@ -44,11 +47,16 @@ func TrackClone(v operations.View) model.Operation {
 	first, open := v.Primary()
 	switch live := v.Status(first); {
 	case open && first.Desired != model.DesiredStopped:
-		return op.Succeed("%s is primary on PostgreSQL %d and accepts writes", first.Name, c.Spec.Version)
+		return op.Succeed("%s is primary on PostgreSQL %d and accepts writes%s", first.Name, c.Spec.Version,
+			pointReached(v.State, op))
 	case l.Phase == model.Following && l.Serving && live.Open && live.State == api.StateRunning:
 		return op.Succeed("%s has a copy of %s and accepts reads", first.Name, c.Spec.Standby)
 	case first.Name == "":
 		return op.Await(model.WaitCluster, "waits for a primary to be chosen; see pgctl status %s", c.Name)
+	case l.Phase == model.Bootstrapping && strings.Contains(live.LastError, model.RestoreImpossible):
+		_, why, _ := strings.Cut(live.LastError, model.RestoreImpossible)
+		return op.Fail(model.Errorf(model.CodeRefused, "%s%.900s", model.RestoreImpossible, why).
+			WithHint("run %s", api.AbandonRestoreCommand(c)))
 	case l.Phase == model.Bootstrapping && live.LastError != "" && live.Copied == 0:
 		return op.Await(model.WaitOperator, "has failed and is being retried: %.900s; fix the cause, or run %s",
 			live.LastError, api.AbandonRestoreCommand(c))
@@ -60,7 +68,13 @@ func TrackClone(v operations.View) model.Operation {
 		}
 		return v.Run("waiting for the standbys of %s", first.Name)
 	}
-	return v.Copying(first)
+	op = v.Copying(first)
+	for _, step := range []string{backup.StepVerifyWAL, backup.StepReplay} {
+		if op.Progress.Done > 0 && strings.Contains(v.Status(first).Activity, step) {
+			op.Step = step + " on " + first.Host
+		}
+	}
+	return op
 }
 
 // CancelRestore leaves the cluster with the data that it had, as long as it has no other.

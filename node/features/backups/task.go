@@ -297,6 +297,7 @@ func (t *attempt) execute(ctx context.Context, action backup.Action) (backup.Upd
 		Action: action, Backup: t.op.Target, AccessFile: pg.RepositoryFile(), Bin: pg.Version.Bin,
 		Path: t.path, Target: model.Clone{Cluster: t.cluster.Name}, Policy: t.cluster.Spec.Backup, Instance: t.instance.Name,
 	}
+	request.Archived = t.cluster.BackupState().Archived
 	switch t.op.Kind {
 	case model.OpBackup:
 		return t.create(ctx, pg, request)

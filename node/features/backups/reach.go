@@ -1,0 +1,79 @@
+package backups
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+// sourceOf returns the series from which origin is restored, as it is now, or the zero value if the store lacks it.
+func sourceOf(state *raftstore.State, origin *model.Origin) model.SeriesEntry {
+	for _, e := range state.History(origin.Clone.Cluster, origin.Team) {
+		if e.UID == origin.Clone.UID && e.Repository.SameLocation(origin.Repository) {
+			return e
+		}
+	}
+	return model.SeriesEntry{}
+}
+
+// knownEnd returns the point up to which a restore from s must find WAL, unless it meets its target earlier. covered
+// reports whether the target is known to lie before it.
+func knownEnd(s model.Series, origin *model.Origin) (end model.RecoveryPoint, covered bool) {
+	for _, w := range s.Windows() {
+		if origin.Clone.HasTarget() && w.Covers(origin.Clone) {
+			return w.End, true // WAL beyond a gap does not matter
+		}
+	}
+	return slices.MaxFunc([]model.RecoveryPoint{origin.Archived, s.Archived}, func(a, b model.RecoveryPoint) int {
+		return cmp.Or(cmp.Compare(a.Timeline, b.Timeline), cmp.Compare(a.LSN, b.LSN), a.Time.Compare(b.Time))
+	}), false
+}
+
+// whyUnreachable returns why s is not known to reach a target, or "". Without one, all its WAL must be reachable.
+func whyUnreachable(s model.Series, target model.Clone) string {
+	windows := s.Windows()
+	if len(windows) == 0 {
+		return "no backup can be restored"
+	}
+	end := windows[len(windows)-1].End
+	text := fmt.Sprintf("%s (LSN %s)", end.Time.UTC().Format(time.RFC3339Nano), end.LSN)
+	switch {
+	case !target.HasTarget() && end.LSN < s.Archived.LSN:
+		return "the WAL archive has a gap after " + text
+	case !target.HasTarget(), slices.ContainsFunc(windows, func(w model.RecoveryWindow) bool { return w.Covers(target) }):
+		return ""
+	case target.LSN > end.LSN || target.Time.After(end.Time):
+		return "the target lies beyond the end of the recovery window, " + text
+	}
+	return "the target lies outside the recovery window"
+}
+
+// finalFailure returns the error with which the restore of a cluster without data has been given up, or nil.
+func finalFailure(state *raftstore.State, cluster string) error {
+	op := state.LastOperation(cluster, model.OpRestore)
+	if clone := state.LastOperation(cluster, model.OpClone); clone.ID > op.ID {
+		op = clone
+	}
+	if op.Phase == model.OpFailed && strings.Contains(op.Error.Message, model.RestoreImpossible) {
+		return model.Errorf(model.CodeRefused, "%s", op.Error.Message)
+	}
+	return nil
+}
+
+// pointReached returns what the event backup.restored says about the data that an operation has restored, or "".
+func pointReached(state *raftstore.State, op model.Operation) string {
+	if op.Index == 0 {
+		return ""
+	}
+	for _, e := range slices.Backward(state.Events(raftstore.EventFilter{Cluster: op.Cluster, AfterIndex: op.Index})) {
+		if e.Kind == "backup.restored" {
+			return "; " + e.Message
+		}
+	}
+	return ""
+}
