@@ -14,6 +14,11 @@ type Backups struct {
 	model.BackupState
 	// Windows are the periods of the current series to which the cluster can be restored, oldest first.
 	Windows []model.RecoveryWindow `json:"windows,omitempty"`
+	// Version and Repository are those of the current series, and omitted if the cluster is purged or has no repository.
+	Version    int              `json:"version,omitempty"`
+	Repository model.Repository `json:"repository,omitzero"`
+	// Earlier are the other series in the history of the cluster, beginning with the last to end.
+	Earlier []BackupSeries `json:"earlier,omitempty"`
 
 	Operations []model.Operation `json:"operations,omitempty"` // backups, drills, dumps and deletions that have not ended
 }

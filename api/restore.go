@@ -11,6 +11,8 @@ type RestoreRequest struct {
 	// The recovery target. If neither is set, all archived WAL is replayed.
 	Time time.Time `json:"time,omitzero"`
 	LSN  model.LSN `json:"lsn,omitempty"`
+	// Backup is the ID of the base backup to begin with. By default, pgctl chooses.
+	Backup string `json:"backup,omitempty"`
 	// Undo cancels a pending restore, or else returns to the data that the last restore or undo has replaced.
 	Undo bool `json:"undo,omitempty"`
 	// OldPrimaryIsDead asserts that no instance on an unreachable host is running.

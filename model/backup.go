@@ -35,7 +35,9 @@ func (b Backup) DataLossLimit() time.Duration { return cmp.Or(b.MaxDataLoss, tim
 
 // ArchiveTimeout returns how long a commit may stay in the current WAL segment, in whole seconds. The rest of
 // DataLossLimit is for archiving and checking the segment.
-func (b Backup) ArchiveTimeout() time.Duration { return (b.DataLossLimit() * 2 / 3).Truncate(time.Second) }
+func (b Backup) ArchiveTimeout() time.Duration {
+	return (b.DataLossLimit() * 2 / 3).Truncate(time.Second)
+}
 
 // Enabled reports whether the cluster has a repository.
 func (b Backup) Enabled() bool { return b.Repository.URL != "" && b.Repository.URL != NoRepository }
@@ -50,6 +52,8 @@ type Clone struct {
 	// The recovery target. If neither is set, all archived WAL is replayed.
 	Time time.Time `json:"time,omitzero"`
 	LSN  LSN       `json:"lsn,omitempty"`
+
+	Backup string `json:"backup,omitempty"` // ID of the base backup to begin with; by default, pgctl chooses
 }
 
 // HasTarget reports whether recovery ends at a given time or LSN.

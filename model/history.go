@@ -16,6 +16,15 @@ const (
 	EndedByLoss       SeriesEnd = "loss"       // of the installation
 )
 
+// Describe returns a phrase such as "a major upgrade", or "" for a series that has not ended.
+func (e SeriesEnd) Describe() string {
+	return map[SeriesEnd]string{
+		EndedByRestore: "a restore in place", EndedByUndo: "the undoing of a restore", EndedByUpgrade: "a major upgrade",
+		EndedByRollback: "the rollback of an upgrade", EndedByRepository: "a change of repository",
+		EndedByPurge: "the purge of the cluster", EndedByLoss: "the loss of the installation",
+	}[e]
+}
+
 // SeriesEntry is a series in the history of a cluster. A history belongs to a name and team, and outlives the cluster.
 type SeriesEntry struct {
 	Series

@@ -5,10 +5,10 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"time"
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/backup"
@@ -39,6 +39,7 @@ func backupCommand() *cli.Command {
 				"Restores the backup, by default the newest, into a scratch instance, replays all WAL\n"+
 					"and runs pg_amcheck.", "pgctl backup verify shop --wait")),
 			task("delete", model.OpDeleteBackup, "NAME ID", "delete a backup, and the WAL that only it needs", ""),
+			pruneBackupsCommand(),
 			recoverBackupsCommand(),
 			childCommand("job", backup.Run),
 		},
@@ -101,15 +102,9 @@ func listBackups(ctx context.Context, s *session, args []string) error {
 				s.progressf("the last %s has failed: %s", kind, failure)
 			}
 		}
-		fmt.Fprintln(w, "ID\tRESTORABLE FROM\tLSN\tTIMELINE\tSIZE\tSTORED\tINSTANCE")
-		for _, b := range out.Backups {
-			fmt.Fprintf(w, "%s\t%s\t%s\t%d\t%s\t%s\t%s\n", b.ID, b.WindowStart().Local().Format(time.RFC3339), b.End,
-				b.Timeline, model.FormatBytes(b.Size), model.FormatBytes(b.Stored), b.Instance)
-		}
-		for _, d := range out.Dumps {
-			fmt.Fprintf(w, "%s\t-\t-\t-\t%s\t%s\t%s\n",
-				d.ID, model.FormatBytes(d.Size), model.FormatBytes(d.Stored), d.Instance)
-		}
+		printPeriods(w, out.Series())
+		fmt.Fprintln(w)
+		printBackups(w, out.Series())
 	})
 }
 
@@ -121,6 +116,11 @@ func summarizeBackups(ctx context.Context, s *session) error {
 	if err != nil {
 		return err
 	}
+	earlier, err := s.api.EarlierSeries(ctx, client.ReadOptions{})
+	if err != nil {
+		return err
+	}
+	all.Clusters = api.WithEarlierSeries(all.Clusters, earlier.Series)
 	return s.print(all.Clusters, func(w io.Writer) {
 		fmt.Fprintln(w, "CLUSTER\tBACKUPS")
 		for _, c := range all.Clusters {

@@ -19,6 +19,7 @@ func restoreCommand() *cli.Command {
 		Name: "restore", ArgsUsage: "NAME", Usage: "restore a cluster to a point in time, in place or as a new cluster",
 		Description: withExamples(
 			"With --as, creates a cluster with the spec of NAME and its data as of the target, or of now.\n"+
+				"NAME may have been deleted, and the copy gets the PostgreSQL version that it had at the target.\n"+
 				"Without it, stops NAME and replaces its data, after showing the plan and asking. Its addresses\n"+
 				"and passwords remain, and the old data is kept for --undo. Subscriptions are disabled.",
 			"pgctl restore shop --to-time 2026-12-25T14:30:00+01:00 --as shop-restored --wait",
@@ -28,6 +29,7 @@ func restoreCommand() *cli.Command {
 			&cli.StringFlag{Name: "as", Usage: "create the cluster `NEW` and leave NAME alone"},
 			&cli.StringFlag{Name: "to-time", Usage: "keep the commits up to this `TIME`, with its zone"},
 			&cli.StringFlag{Name: "to-lsn", Usage: "keep the WAL before this `LSN`"},
+			&cli.StringFlag{Name: "backup", Usage: "begin with the base backup `ID` instead of choosing one"},
 			&cli.BoolFlag{Name: "undo", Usage: "cancel a restore in place, or return to the data that it replaced"},
 			&cli.BoolFlag{Name: "old-primary-is-dead", Usage: "assert that no instance runs on an unreachable host"},
 			dryRunFlag(),
@@ -43,11 +45,14 @@ func restore(ctx context.Context, s *session, args []string) error {
 	case !s.IsSet("as"):
 		return s.restoreInPlace(ctx, args[0], api.RestoreRequest{
 			Time: target.Time, LSN: target.LSN, Undo: s.Bool("undo"), OldPrimaryIsDead: s.Bool("old-primary-is-dead"),
+			Backup: s.String("backup"),
 		})
 	case s.String("as") == "" || s.Bool("undo") || s.Bool("old-primary-is-dead"):
 		return usageError("--as needs a name, and excludes --undo and --old-primary-is-dead")
 	}
-	return s.restoreAs(ctx, args[0], s.String("as"), target)
+	return s.restoreAs(ctx, args[0], api.CloneRequest{
+		Name: s.String("as"), Time: target.Time, LSN: target.LSN, Backup: s.String("backup"),
+	})
 }
 
 func (s *session) restoreInPlace(ctx context.Context, name string, request api.RestoreRequest) error {
@@ -79,12 +84,9 @@ func (s *session) printSteps(plan any, cluster, summary string, steps []string) 
 	})
 }
 
-func (s *session) restoreAs(ctx context.Context, sourceName, name string, target model.Clone) error {
-	source, err := s.api.Cluster(ctx, sourceName, client.ReadOptions{})
-	if err != nil {
-		return err
-	}
-	text, err := manifests.Encode(manifests.CloneOf(source.Cluster, name, target))
+func (s *session) restoreAs(ctx context.Context, source string, request api.CloneRequest) error {
+	name := request.Name
+	clone, err := s.api.CloneManifest(ctx, source, request)
 	if err != nil {
 		return err
 	}
@@ -96,7 +98,7 @@ func (s *session) restoreAs(ctx context.Context, sourceName, name string, target
 	} else if model.CodeOf(err) != model.CodeNotFound {
 		return err
 	}
-	result, err := s.api.Apply(ctx, "restore", text, s.Bool("dry-run"))
+	result, err := s.api.Apply(ctx, "restore", []byte(clone.Manifest), s.Bool("dry-run"))
 	if err != nil {
 		return err
 	}

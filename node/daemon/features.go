@@ -35,7 +35,7 @@ func (d *daemon) newBackupAgent(deps instance.Deps) backups.Agent {
 	return backups.Agent{
 		Host: d.config.Name, Address: d.config.Address, Store: d.store, Node: d.node, Secrets: d.namedSecrets,
 		Versions: d.versions.list, RecordEvent: d.events.record, Log: d.log, Passwords: d.secrets.Passwords,
-		Locate: deps.Locate,
+		Locate: deps.Locate, Credential: deps.Credential,
 	}
 }
 

@@ -66,6 +66,7 @@ func (d *daemon) services() []service.Service {
 		d.onHost(exporter.Controller()),
 		d.onHost(d.backups.WorkController()),
 		d.onHost(d.backups.AccessController()),
+		d.onHost(d.backups.ExpiryController()),
 		d.onHost(d.backups.FlushController()),
 		d.onHost(d.upgrades.Controller()),
 
@@ -83,6 +84,7 @@ func (d *daemon) services() []service.Service {
 		d.onLeader(tracker.Controller()),
 		d.onLeader(scheduler.Controller()),
 		d.onLeader(d.snapshots.Controller()),
+		d.onLeader(d.backups.PurgedExpiryController()),
 		d.onLeader(replacer.Controller()),
 		d.onLeader(upgrader.Controller()),
 		d.onLeader(rotator.Controller()),

@@ -1,6 +1,8 @@
 package instance
 
 import (
+	"syscall"
+
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )
@@ -18,4 +20,10 @@ func (d Deps) Locate(i model.Instance, cluster model.Cluster) (*control.Instance
 		OSUser: d.OSUser, User: d.userOf(&cluster), Log: d.Log.With("instance", i.Name),
 		Processes: d.processes(i.Name, func() model.Resources { return cluster.Spec.Resources }),
 	})
+}
+
+// Credential returns that of the processes of a cluster with the given OS user, which may be 0. It is nil if they run
+// as the daemon's user.
+func (d Deps) Credential(user model.OSUser) (*syscall.Credential, error) {
+	return control.CredentialOf(d.OSUser, d.userOf(&model.Cluster{OSUser: user}))
 }

@@ -1,8 +1,10 @@
 package backup
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
+	"io"
 	"io/fs"
 	"slices"
 	"strings"
@@ -22,6 +24,7 @@ const (
 
 // record is the content of a file in the catalog.
 type record struct {
+	header
 	model.BaseBackup
 	SegmentSize int64    `json:"segmentSize"` // in bytes
 	Streams     []stream `json:"streams"`
@@ -57,8 +60,12 @@ func readRecords[T any](r *Repository, dir string, valid func(record T, name str
 		} else if err != nil {
 			return nil, err
 		}
+		text, err := io.ReadAll(f)
+		if err := cmp.Or(err, f.Close(), r.checkHeader(dir+"/"+name, text)); err != nil {
+			return nil, err
+		}
 		var b T
-		if errors.Join(json.NewDecoder(f).Decode(&b), f.Close()) != nil || !valid(b, name) {
+		if json.Unmarshal(text, &b) != nil || !valid(b, name) {
 			return nil, model.Errorf(model.CodeRefused, "%s/%s is not the record of a backup", dir, name)
 		}
 		all = append(all, b)
@@ -97,13 +104,13 @@ func inHistory(b model.BaseBackup, h model.TimelineHistory) bool {
 }
 
 // Choose returns the index of the newest of backups, which are sorted by age, from which recovery along history h can
-// reach target. h may be nil if it is unknown.
+// reach target, or of the one that target names. h may be nil if it is unknown.
 //
 // The backup must have ended before the target: given an earlier time, PostgreSQL may return later data without a word.
 func Choose(backups []model.BaseBackup, h model.TimelineHistory, target model.Clone) (int, error) {
 	var oldest *model.BaseBackup
 	for i, b := range slices.Backward(backups) {
-		if !inHistory(b, h) {
+		if !inHistory(b, h) || cmp.Or(target.Backup, b.ID) != b.ID {
 			continue
 		}
 		if (target.Time.IsZero() || !b.Finished.After(target.Time)) && (target.LSN == 0 || b.End <= target.LSN) {
@@ -120,13 +127,18 @@ func Choose(backups []model.BaseBackup, h model.TimelineHistory, target model.Cl
 		target.Cluster, oldest.WindowStart().Format(time.RFC3339), oldest.End)
 }
 
+// LeastKept returns the number of backups that a policy keeps regardless of their age.
+func LeastKept(policy model.Backup) int {
+	if policy.Keep == 0 && policy.KeepDays == 0 {
+		return defaultKeep
+	}
+	return policy.Keep
+}
+
 // firstKept returns the index of the oldest backup that the policy retains. That is the newest one from which both
 // policy.Keep backups and a window of policy.KeepDays remain. Backups that h has abandoned do not count.
 func firstKept(backups []model.BaseBackup, h model.TimelineHistory, policy model.Backup, now time.Time) int {
-	keep := policy.Keep
-	if keep == 0 && policy.KeepDays == 0 {
-		keep = defaultKeep
-	}
+	keep := LeastKept(policy)
 	for i, b := range slices.Backward(backups) {
 		if !inHistory(b, h) {
 			continue

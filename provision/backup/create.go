@@ -204,5 +204,6 @@ func (r *Repository) commit(b record) error {
 	for _, s := range b.Streams {
 		files += s.Parts
 	}
+	b.header = r.header(recordName(b.ID))
 	return r.writeRecord(b.ID, b.dir(), files, recordName(b.ID), b)
 }

@@ -23,6 +23,7 @@ const (
 
 // dumpRecord is the content of a file in the catalog of logical backups.
 type dumpRecord struct {
+	header
 	model.Dump
 	Parts int `json:"parts"`
 }
@@ -107,6 +108,7 @@ func (w *dumpWriter) Write(p []byte) (int, error) {
 
 // commitDump lists a logical backup, unless an expiry on another host has removed parts of it in the meantime.
 func (r *Repository) commitDump(d dumpRecord) error {
+	d.header = r.header(dumpRecordName(d.ID))
 	return r.writeRecord(d.ID, dumpPrefix+d.ID, d.Parts, dumpRecordName(d.ID), d)
 }
 

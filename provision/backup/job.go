@@ -53,6 +53,8 @@ type Request struct {
 
 	Snapshot *Snapshot `json:"snapshot,omitempty"` // all that ActionSnapshot needs
 
+	Deletion *Deletion `json:"deletion,omitempty"` // all that ActionExpireEarlier needs
+
 	// To restore or verify:
 	Target      model.Clone       `json:"target,omitzero"`
 	Bin         string            `json:"bin,omitempty"` // directory of PostgreSQL's programs
@@ -127,6 +129,11 @@ func RunIn(ctx context.Context, dir string, request Request, report func(Update)
 	}
 	if request.Action == ActionSnapshot {
 		return request.Snapshot.save(time.Now())
+	}
+	if request.Action == ActionExpireEarlier {
+		left, err := request.Deletion.run()
+		report(left)
+		return err
 	}
 	j := &job{Request: request, binary: binary, dir: dir, report: report}
 	if j.Action == ActionCopy {

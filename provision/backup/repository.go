@@ -56,6 +56,7 @@ type objects interface {
 // and is safe for concurrent use.
 type Repository struct {
 	objects
+	path       string // NAME/UID
 	identities []age.Identity
 	recipient  age.Recipient // nil without encryption
 	written    atomic.Int64  // bytes stored
@@ -76,7 +77,7 @@ func OpenFile(file, path string) (*Repository, error) {
 
 // Open returns the directory path of a repository. It does no I/O.
 func Open(access Access, path string) (r *Repository, err error) {
-	r = &Repository{objects: archive.Dir(filepath.Join(access.URL, path))}
+	r = &Repository{objects: archive.Dir(filepath.Join(access.URL, path)), path: path}
 	if strings.HasPrefix(access.URL, "s3://") {
 		if r.objects, err = openBucket(access, path); err != nil {
 			return nil, err

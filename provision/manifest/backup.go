@@ -50,6 +50,8 @@ var backupSection = section{
 			causes(EffectNone, onlyNewClusters),
 		bindAs("spec.clone.lsn", func(s *spec) *model.LSN { return &s.Clone.LSN },
 			(*reader).cloneLSN, formatLSN, scalar("LSN up to which to restore")).causes(EffectNone, onlyNewClusters),
+		bind("spec.clone.backup", func(s *spec) *string { return &s.Clone.Backup },
+			checked(checkBackupID), text("ID of the base backup to begin with")).causes(EffectNone, onlyNewClusters),
 		{path: "spec.clone.s3_wal_path", treatment: refused, note: noSpiloArchive},
 		{path: "spec.clone.s3_endpoint", treatment: refused, note: noSpiloArchive},
 		{path: "spec.clone.s3_access_key_id", treatment: refused, note: noSpiloArchive},
@@ -168,6 +170,13 @@ func (r *reader) checkBackup() {
 	}
 }
 
+func checkBackupID(id string) error {
+	if _, err := time.Parse("20060102T150405Z", id); err != nil {
+		return errors.New("must be the ID of a base backup, such as 20261225T010000Z")
+	}
+	return nil
+}
+
 func formatTime(t time.Time) string {
 	if t.IsZero() {
 		return ""
@@ -178,7 +187,7 @@ func formatTime(t time.Time) string {
 func formatLSN(lsn model.LSN) string { return unlessDefault(lsn.String(), model.LSN(0).String()) }
 
 func diffBackup(d *differ, old, new *model.Cluster) {
-	effect, reason := EffectReload, "earlier backups stay where they are, and are no longer listed or expired"
+	effect, reason := EffectReload, "earlier backups stay where they are, and can be restored until they expire"
 	if old.Spec.ArchivesWAL() != new.Spec.ArchivesWAL() {
 		effect, reason = EffectRestart, "changing archive_mode requires a restart"
 	}

@@ -64,7 +64,10 @@ func fullCluster() *model.Cluster {
 		ExtensionWorkers:   model.WorkersStopped,
 		MaintenanceWindows: []string{"Sat:23:00-02:00"},
 
-		Clone: model.Clone{Cluster: "origin", UID: "7512", Time: time.Date(2026, 12, 25, 14, 30, 0, 0, time.UTC), LSN: 1},
+		Clone: model.Clone{
+			Cluster: "origin", UID: "7512", Time: time.Date(2026, 12, 25, 14, 30, 0, 0, time.UTC), LSN: 1,
+			Backup: "20261225T010000Z",
+		},
 
 		Standby: model.Standby{Hosts: "a,b", Ports: "5433", Slot: "copy", Cluster: "origin", UID: "7512"},
 	}}

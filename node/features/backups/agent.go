@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/pgctl/pgctl/internal/clock"
@@ -39,6 +40,7 @@ type Agent struct {
 	Passwords   func(ctx context.Context, cluster string) (map[string]string, error)
 	Locate      func(model.Instance, model.Cluster) (*control.Instance, error)
 	Versions    func() []model.PostgresVersion
+	Credential  func(model.OSUser) (*syscall.Credential, error) // of a cluster's processes on this host
 	RecordEvent func(model.Event)
 	Log         *slog.Logger
 }

@@ -1,32 +1,246 @@
 package backups
 
 import (
+	"cmp"
+	"fmt"
 	"net/http"
+	"slices"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/server"
+	"github.com/pgctl/pgctl/provision/backup"
 	"github.com/pgctl/pgctl/provision/manifest"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
-// historyRoutes returns the routes for the earlier series of clusters.
+// historyRoutes returns the routes that concern all series of a cluster. They also work once it is purged.
 func (h handlers) historyRoutes() []server.Route {
-	return []server.Route{
-		{Method: "POST", Path: "/backup-series", Role: model.Admin, Handler: server.WithBody(h.addSeries), Doc: server.Doc{
+	return []server.Route{{
+		Method: "GET", Path: "/clusters/{name}/backups", Role: model.Viewer, Scope: server.ScopeHandler,
+		Handler: server.WithView(h.list), Doc: server.Doc{
+			ID: "listBackups", Summary: "List the backups of a cluster", Blocking: true, Response: api.Backups{},
+		},
+	}, {
+		Method: "POST", Path: "/clusters/{name}/clone-manifest", Role: model.Operator, Scope: server.ScopeHandler,
+		ReadOnly: true, Handler: h.cloneManifest, Doc: server.Doc{
+			ID: "getCloneManifest", Summary: "Get the manifest that restores a cluster as a new one",
+			Request: api.CloneRequest{}, Response: api.CloneManifest{},
+		},
+	}, {
+		Method: "POST", Path: "/clusters/{name}/prune-backups", Role: model.Operator, Scope: server.ScopeHandler,
+		Handler: h.prune, Doc: server.Doc{
+			ID: "pruneBackups", Summary: "Plan or start deleting the earlier series of a cluster's backups",
+			Request: api.PruneRequest{}, Response: api.BackupSeriesList{},
+		},
+	}, {
+		Method: "GET", Path: "/backup-series", Role: model.Viewer, Scope: server.ScopeHandler,
+		Handler: server.WithView(h.listSeries), Doc: server.Doc{
+			ID: "listBackupSeries", Summary: "List the earlier series of backups of all clusters, including purged ones",
+			Blocking: true, Response: api.BackupSeriesList{},
+		},
+	}, {
+		Method: "POST", Path: "/backup-series", Role: model.Admin, Handler: server.WithBody(h.addSeries), Doc: server.Doc{
 			ID: "addBackupSeries", Summary: "Add backups of a lost installation to the history of a cluster",
 			Request: model.SeriesEntry{}, Response: api.ChangeResult{},
-		}},
+		},
+	}}
+}
+
+// source is a cluster name as one caller sees it.
+type source struct {
+	cluster *model.Cluster // nil if it is purged
+	history []model.SeriesEntry
+}
+
+// findSource returns the cluster of a name with its history, or else the history of a purged cluster of that name: that
+// of the given team, or the one that ended last. It returns false if the caller has access to none.
+func findSource(state *raftstore.State, caller model.Caller, name, team string) (source, bool) {
+	if c, exists := state.Cluster(name); exists && server.MayAccess(caller, c.Team) {
+		return source{&c, state.History(name, c.Team)}, true
 	}
+	var last *model.SeriesEntry
+	for e := range state.EarlierSeries() {
+		if e.Cluster == name && server.MayAccess(caller, e.Team) &&
+			(last == nil || e.Team == team || last.Team != team && e.Ended.After(last.Ended)) {
+			last = &e
+		}
+	}
+	if last == nil {
+		return source{}, false
+	}
+	return source{history: state.History(name, last.Team)}, true
+}
+
+// readSource is findSource for the name in the path of a request.
+func readSource(r *http.Request, view server.View) (source, error) {
+	s, found := findSource(view.State, server.CallerFrom(r.Context()), r.PathValue("name"), "")
+	if !found {
+		return s, view.NotFound(r.PathValue("name"))
+	}
+	return s, nil
+}
+
+func (s source) earlier() []model.SeriesEntry {
+	return slices.DeleteFunc(slices.Clone(s.history), model.SeriesEntry.Current)
+}
+
+// describeSeries returns earlier series without their spec, which viewers may not see whole.
+func describeSeries(state *raftstore.State, earlier []model.SeriesEntry) []api.BackupSeries {
+	all := []api.BackupSeries{}
+	for _, e := range earlier {
+		all = append(all, api.BackupSeries{
+			Series: e.Series, Cluster: e.Cluster, Team: e.Team, Purged: isPurged(state, e), Windows: e.Windows(),
+			Dumps: e.Dumps, Ended: e.Ended, EndedBy: e.EndedBy, Expiry: e.Expiry,
+			KeptUntil: retentionOf(state, e.Cluster, e.Team).until,
+		})
+	}
+	return all
+}
+
+func (h handlers) listSeries(w http.ResponseWriter, r *http.Request, view server.View) error {
+	visible := slices.DeleteFunc(slices.Collect(view.State.EarlierSeries()), func(e model.SeriesEntry) bool {
+		return !server.MayAccess(server.CallerFrom(r.Context()), e.Team)
+	})
+	out := api.BackupSeriesList{Meta: view.Meta, Series: describeSeries(view.State, visible)}
+	return server.WriteJSON(w, view.Meta, out)
 }
 
 // addSeries is for admins only, because the history decides which files a team may restore and delete.
 func (h handlers) addSeries(w http.ResponseWriter, r *http.Request, e model.SeriesEntry) error {
-	server.SetAuditCluster(r.Context(), e.Cluster)
+	server.SetAuditCluster(r.Context(), fmt.Sprintf("%.63s", e.Cluster))
 	server.SetAuditDetail(r.Context(), map[string]string{"team": e.Team, "repository": e.Repository.URL, "uid": e.UID})
 	if err := manifest.CheckRepository(e.Repository); err != nil {
 		return model.Invalid("repository", "%s", model.Message(err))
 	}
 	return server.CommitChange(w, r, h.store, "the history of "+e.Cluster+" includes "+e.Path(),
 		raftstore.AddSeries{Entry: e})
+}
+
+// cloneManifest chooses only the spec. Applying the manifest checks the rest, and reports the target that it refuses.
+func (h handlers) cloneManifest(w http.ResponseWriter, r *http.Request) error {
+	view, err := server.ReadView(r, "")
+	if err != nil {
+		return err
+	}
+	s, err := readSource(r, view)
+	if err != nil {
+		return err
+	}
+	var request api.CloneRequest
+	if err := server.ReadJSON(r, &request); err != nil {
+		return err
+	}
+	target := model.Clone{Cluster: r.PathValue("name"), Time: request.Time, LSN: request.LSN, Backup: request.Backup}
+	text, err := manifest.Encode(s.cloneAt(request.Name, target))
+	if err != nil {
+		return err
+	}
+	return server.WriteJSON(w, view.Meta, api.CloneManifest{Meta: view.Meta, Manifest: string(text)})
+}
+
+// cloneAt returns a cluster that restores s up to target. It has the spec of s, but the version and parameters of the
+// data at that time.
+func (s source) cloneAt(name string, target model.Clone) *model.Cluster {
+	chosen, err := choose(s.history, target)
+	if s.cluster == nil {
+		e := s.history[0]
+		if err == nil {
+			e = chosen.SeriesEntry
+		}
+		return manifest.CloneOf(model.Cluster{Name: e.Cluster, Team: e.Team, Spec: e.Spec, Tuned: e.Tuned}, name, target)
+	}
+	clone := manifest.CloneOf(*s.cluster, name, target)
+	clone.Upgrade = nil
+	if err == nil && chosen.Version != clone.Spec.Version && (target.HasTarget() || target.Backup != "") {
+		clone.Spec.Version, clone.Spec.Parameters, clone.Tuned = chosen.Version, chosen.Spec.Parameters, chosen.Tuned
+	}
+	return clone
+}
+
+// prune lets earlier series expire at once, or removes them from the history.
+func (h handlers) prune(w http.ResponseWriter, r *http.Request) error {
+	server.SetAuditCluster(r.Context(), fmt.Sprintf("%.63s", r.PathValue("name")))
+	view, err := server.CurrentView(r.Context(), true)
+	if err != nil {
+		return err
+	}
+	s, err := readSource(r, view)
+	if err != nil {
+		return err
+	}
+	var request api.PruneRequest
+	if err := server.ReadJSON(r, &request); err != nil {
+		return err
+	}
+	server.SetAuditDetail(r.Context(), request)
+	selected := slices.DeleteFunc(s.earlier(), func(e model.SeriesEntry) bool {
+		return !request.Before.IsZero() && e.Ended.After(request.Before)
+	})
+	var commands []raftstore.Command
+	for _, e := range selected {
+		if err := checkUnused(view.State, e); err != nil {
+			return err
+		}
+		var dumps []string
+		for _, d := range e.Dumps {
+			dumps = append(dumps, d.ID)
+		}
+		e = withExpiry(e, len(e.Backups), dumps)
+		e.Expiry.Through, e.Expiry.Error = max(e.Expiry.Through, backup.LastID(e.Ended)), ""
+		commands = append(commands, raftstore.UpdateSeries{Entry: e, Forget: request.Forget})
+	}
+	out := api.BackupSeriesList{Meta: view.Meta, Series: describeSeries(view.State, selected)}
+	if !request.DryRun && len(commands) > 0 {
+		if out.Index, err = server.Commit(r.Context(), h.store, commands...); err != nil {
+			return err
+		}
+	}
+	return server.WriteJSON(w, out.Meta, out)
+}
+
+// resolveSource completes the origin of a clone, and describes where its data will come from.
+func resolveSource(state *raftstore.State, caller model.Caller, wanted *model.Cluster) (string, error) {
+	origin, version := wanted.Origin, wanted.Spec.Version
+	target := origin.Clone
+	s, _ := findSource(state, caller, target.Cluster, wanted.Team)
+	l, _ := state.Leadership(target.Cluster)
+	namesCurrent := s.cluster != nil && cmp.Or(target.UID, s.cluster.UID(l.SystemID)) == s.cluster.UID(l.SystemID)
+	known := namesCurrent || slices.ContainsFunc(s.history, func(e model.SeriesEntry) bool {
+		return cmp.Or(target.UID, e.UID) == e.UID && len(e.Backups) > 0
+	})
+	switch {
+	case !known && (caller.Team != "" || !wanted.Spec.Backup.Enabled()):
+		return "", model.Errorf(model.CodeNotFound, "cluster %s does not exist", target.Cluster).At("spec.clone.cluster").
+			WithHint("to restore it from a repository, set spec.pgctl.backup and use credentials without a team")
+	case !known:
+		origin.Repository, origin.Team, origin.External = wanted.Spec.Backup.Repository, wanted.Team, true
+		return fmt.Sprintf("a backup of %s from %s%s", target.Cluster, origin.Repository.URL, describeTarget(target)), nil
+	case !namesCurrent:
+	case s.cluster.Spec.Version != version && len(ofVersion(s.history, version)) == 0 && !target.HasTarget():
+		return "", model.Invalid("spec.postgresql.version", "must be %d, like that of %s",
+			s.cluster.Spec.Version, target.Cluster)
+	case s.cluster.Spec.Version == version && !target.HasTarget() && target.Backup == "" &&
+		len(s.cluster.BackupState().Backups) == 0:
+		return planCopy(s.cluster, s.cluster.Generation(l, nil), wanted)
+	case len(s.history) == 0 && !s.cluster.Spec.Backup.Enabled():
+		return "", noRepositoryError(target.Cluster).At("spec.clone.cluster")
+	}
+	chosen, err := chooseFor(s.history, target, version)
+	if err != nil {
+		return "", err
+	} else if chosen.Version != version {
+		return "", model.Invalid("spec.postgresql.version", "must be %d, like that of %s at the target",
+			chosen.Version, target.Cluster)
+	}
+	origin.SourceUser = &chosen.OSUser
+	return chosen.use(origin), nil
+}
+
+// chooseFor is like choose, but prefers the series of a PostgreSQL major version.
+func chooseFor(history []model.SeriesEntry, target model.Clone, version int) (choice, error) {
+	if chosen, err := choose(ofVersion(history, version), target); err == nil {
+		return chosen, nil
+	}
+	return choose(history, target)
 }

@@ -44,14 +44,14 @@ func (h handlers) restore(w http.ResponseWriter, r *http.Request, request api.Re
 func planRestore(
 	state *raftstore.State, c *model.Cluster, request api.RestoreRequest,
 ) (pending *model.PendingRestore, plan api.RestorePlan, err error) {
-	target := model.Clone{Cluster: c.Name, Time: request.Time, LSN: request.LSN}
+	target := model.Clone{Cluster: c.Name, Time: request.Time, LSN: request.LSN, Backup: request.Backup}
 	pending = &model.PendingRestore{OldPrimaryIsDead: request.OldPrimaryIsDead, Stopping: c.Restore.Stops()}
 	switch {
 	case c.Deleted != nil:
 		err = model.Errorf(model.CodeRefused, "cluster %s is deleted", c.Name).WithHint("run pgctl undelete %s", c.Name)
 	case c.Spec.Standby.Enabled():
 		err = model.Errorf(model.CodeRefused, "%s is a standby cluster, which has no backups of its own", c.Name)
-	case request.Undo && target.HasTarget():
+	case request.Undo && (target.HasTarget() || target.Backup != ""):
 		err = model.Invalid("undo", "cannot be combined with a target")
 	case request.Undo && c.Restore != nil && (c.Restore.Origin != nil || !request.OldPrimaryIsDead):
 		return nil, api.RestorePlan{Summary: "cancel the pending restore"}, nil
@@ -59,7 +59,8 @@ func planRestore(
 		pending.Stopping = pending.Stopping || isRestoring(state, c) // otherwise the old data is looked for first
 		plan, err = planUndo(state, c)
 	case !c.Spec.Backup.Enabled():
-		err = noRepositoryError(c.Name)
+		err = noRepositoryError(c.Name).
+			WithHint("set spec.pgctl.backup.repository, or restore any earlier backups as a new cluster with --as")
 	case isRestoring(state, c):
 		err = model.Errorf(model.CodeConflict, "cluster %s is still being restored", c.Name).
 			WithHint("wait for it, or give up with %s", api.AbandonRestoreCommand(c))
@@ -74,12 +75,20 @@ func planReplacement(state *raftstore.State, c *model.Cluster, origin *model.Ori
 	if err := checkTarget(origin.Clone, "time", "lsn"); err != nil {
 		return api.RestorePlan{}, err
 	}
-	backup, err := chooseBackup(ofVersion(state.History(c.Name, c.Team), c.Spec.Version), c.Team, origin)
-	if err != nil {
+	history := state.History(c.Name, c.Team)
+	chosen, err := chooseFor(history, origin.Clone, c.Spec.Version)
+	switch {
+	case err != nil:
 		return api.RestorePlan{}, err
+	case chosen.Version != c.Spec.Version:
+		return api.RestorePlan{}, model.Errorf(model.CodeRefused, "at the target, %s had PostgreSQL %d instead of %d",
+			c.Name, chosen.Version, c.Spec.Version).
+			WithHint("add --as NEW to restore it as a new cluster of PostgreSQL %d", chosen.Version)
+	case chosen.OSUser != c.OSUser:
+		origin.SourceUser = &chosen.OSUser
 	}
 	return api.RestorePlan{
-		Summary: "restore " + backup + describeTarget(origin.Clone),
+		Summary: "restore " + chosen.use(origin),
 		Steps: withWorkerStep(c.Spec, []string{
 			"archive the latest WAL, if there is a primary",
 			"stop all instances; the cluster is down until it has been restored",

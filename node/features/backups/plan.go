@@ -3,18 +3,13 @@
 package backups
 
 import (
-	"cmp"
 	"crypto/rand"
-	"fmt"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/settings"
 	"github.com/pgctl/pgctl/node/secrets"
-	"github.com/pgctl/pgctl/node/server"
-	"github.com/pgctl/pgctl/provision/backup"
 	"github.com/pgctl/pgctl/provision/manifest"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -36,7 +31,7 @@ var defaultRepository = settings.Key[model.Repository]{
 
 // Settings returns the installation settings of this package.
 func Settings() []settings.Declaration {
-	return []settings.Declaration{defaultRepository, dumpSchedule, dumpRetention, snapshotRepository}
+	return []settings.Declaration{defaultRepository, dumpSchedule, dumpRetention, snapshotRepository, purgedBackupDays}
 }
 
 // SecretUses implements [secrets.Uses]. A clone can read the secrets of its source only until it is restored,
@@ -127,73 +122,7 @@ func describeTarget(target model.Clone) string {
 }
 
 func sameClone(a, b model.Clone) bool {
-	return a.Cluster == b.Cluster && a.UID == b.UID && a.Time.Equal(b.Time) && a.LSN == b.LSN
-}
-
-// resolveSource completes the origin of a clone, and describes where its data will come from.
-func resolveSource(state *raftstore.State, caller model.Caller, wanted *model.Cluster) (string, error) {
-	origin := wanted.Origin
-	target := origin.Clone
-	source, exists := state.Cluster(target.Cluster)
-	l, _ := state.Leadership(source.Name)
-	generations := slices.DeleteFunc(state.History(source.Name, source.Team), func(g model.SeriesEntry) bool {
-		return cmp.Or(target.UID, g.UID) != g.UID
-	})
-	known := exists && (target.UID == "" || len(generations) > 0)
-	generations = ofVersion(generations, wanted.Spec.Version)
-	switch {
-	case caller.Team != "" && (!known || !server.MayAccess(caller, source.Team)), !known && !wanted.Spec.Backup.Enabled():
-		return "", model.Errorf(model.CodeNotFound, "cluster %s does not exist", target.Cluster).At("spec.clone.cluster").
-			WithHint("to restore it from a repository, set spec.pgctl.backup and use credentials without a team")
-	case !known:
-		origin.Repository, origin.Team, origin.External = wanted.Spec.Backup.Repository, wanted.Team, true
-		return fmt.Sprintf("a backup of %s from %s%s", target.Cluster, origin.Repository.URL, describeTarget(target)), nil
-	case len(generations) == 0 && source.Spec.Version != wanted.Spec.Version:
-		return "", model.Invalid("spec.postgresql.version", "must be %d, like that of %s", source.Spec.Version, source.Name)
-	case !target.HasTarget() && (len(generations) == 0 || len(generations[0].Backups) == 0 && generations[0].Current()):
-		return planCopy(&source, source.Generation(l, nil), wanted)
-	case !source.Spec.Backup.Enabled():
-		return "", noRepositoryError(source.Name).At("spec.clone.cluster")
-	}
-	origin.SourceUser = &source.OSUser
-	text, err := chooseBackup(generations, source.Team, origin)
-	return text + describeTarget(target), err
-}
-
-// ofVersion returns those series that a PostgreSQL major version can restore.
-func ofVersion(all []model.SeriesEntry, version int) []model.SeriesEntry {
-	return slices.DeleteFunc(all, func(e model.SeriesEntry) bool { return e.Version != version })
-}
-
-// chooseBackup points origin at the first of generations whose backups cover its target, and describes the backup.
-func chooseBackup(generations []model.SeriesEntry, team string, origin *model.Origin) (string, error) {
-	target := origin.Clone
-	if !target.HasTarget() {
-		generations = generations[:min(1, len(generations))]
-	}
-	var refusal error
-	for _, g := range generations {
-		if !g.Ended.IsZero() && target.Time.After(g.Ended) {
-			continue
-		}
-		i, err := backup.Choose(g.Backups, nil, target)
-		if err != nil {
-			if refusal == nil || len(g.Backups) > 0 { // name the start of the oldest window
-				refusal = err
-			}
-			continue
-		}
-		origin.Repository, origin.Team, origin.Clone.UID = g.Repository, team, g.UID
-		text := fmt.Sprintf("backup %s of %s (%s", g.Backups[i].ID, target.Cluster, model.FormatBytes(g.Backups[i].Size))
-		if !g.Ended.IsZero() {
-			text += ", of the data that was replaced at " + g.Ended.Format(time.RFC3339)
-		}
-		return text + ")", nil
-	}
-	if refusal == nil {
-		refusal = model.Errorf(model.CodeRefused, "that data of %s was replaced before the target", target.Cluster)
-	}
-	return "", refusal
+	return a.Cluster == b.Cluster && a.UID == b.UID && a.Time.Equal(b.Time) && a.LSN == b.LSN && a.Backup == b.Backup
 }
 
 func noRepositoryError(cluster string) *model.Error {

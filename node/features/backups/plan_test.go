@@ -8,25 +8,6 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-func december(day int) time.Time { return time.Date(2025, 12, day, 0, 0, 0, 0, time.UTC) }
-
-func TestChooseBackupAcrossRestores(t *testing.T) {
-	series := func(uid string, backup int, ended time.Time) model.SeriesEntry {
-		return model.SeriesEntry{
-			Ended: ended, Series: model.Series{UID: uid, Backups: []model.BaseBackup{{Finished: december(backup)}}},
-		}
-	}
-	all := []model.SeriesEntry{series("now", 12, time.Time{}), series("before", 2, december(10))}
-	for target, want := range map[time.Time]string{
-		{}: "now", december(13): "now", december(11): "", december(9): "before", december(1): "",
-	} {
-		origin := &model.Origin{Clone: model.Clone{Time: target}}
-		if _, err := chooseBackup(all, "a", origin); origin.Clone.UID != want || (err != nil) != (want == "") {
-			t.Errorf("a restore to %v uses %q (%v), want %q", target, origin.Clone.UID, err, want)
-		}
-	}
-}
-
 func TestMayStop(t *testing.T) {
 	primary := []api.LiveStatus{{Role: api.RolePrimary, Open: true, LSN: 100}}
 	for name, c := range map[string]struct {

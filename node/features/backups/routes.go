@@ -16,9 +16,6 @@ func Routes(store server.Store, live func(cluster string) []api.LiveStatus) []se
 	h := handlers{store: store, live: live}
 	verify, remove := h.submit(model.OpDrill), h.submit(model.OpDeleteBackup)
 	routes := []server.Route{
-		{Method: "GET", Path: "/backups", Role: model.Viewer, Handler: server.WithView(h.list), Doc: server.Doc{
-			ID: "listBackups", Summary: "List the backups of a cluster", Blocking: true, Response: api.Backups{},
-		}},
 		{Method: "POST", Path: "/backups", Role: model.Operator, Handler: h.submit(model.OpBackup), Doc: server.Doc{
 			ID: "createBackup", Summary: "Start a base backup", Response: api.OperationResult{},
 		}},
@@ -58,14 +55,19 @@ func (h handlers) windows(state *raftstore.State, c *model.Cluster) []model.Reco
 }
 
 func (h handlers) list(w http.ResponseWriter, r *http.Request, view server.View) error {
-	c, err := findCluster(view.State, r.PathValue("name"))
+	s, err := readSource(r, view)
 	if err != nil {
 		return err
 	}
-	active := ownOperations(view.State.Operations(c.Name))
-	return server.WriteJSON(w, view.Meta, api.Backups{
-		Meta: view.Meta, BackupState: c.BackupState(), Windows: h.windows(view.State, &c), Operations: active,
-	})
+	out := api.Backups{Meta: view.Meta, Earlier: describeSeries(view.State, s.earlier())}
+	if c := s.cluster; c != nil && c.Spec.Backup.Enabled() {
+		out.BackupState, out.Windows = c.BackupState(), h.windows(view.State, c)
+		out.Version, out.Repository = c.Spec.Version, c.Spec.Backup.Repository
+		out.Operations = ownOperations(view.State.Operations(c.Name))
+	} else if len(out.Earlier) == 0 {
+		return noRepositoryError(r.PathValue("name"))
+	}
+	return server.WriteJSON(w, view.Meta, out)
 }
 
 func findCluster(state *raftstore.State, name string) (model.Cluster, error) {
@@ -114,6 +116,9 @@ func checkListed(state *raftstore.State, c *model.Cluster, op model.Operation) e
 		return nil
 	case isDump:
 		return model.Errorf(model.CodeRefused, "%s is a logical backup; a drill needs a base backup", op.Target)
+	case !listed && len(selectSeries(state.History(c.Name, c.Team), model.Clone{Backup: op.Target})) > 0:
+		return model.Errorf(model.CodeRefused, "%s belongs to an earlier series of %s", op.Target, c.Name).
+			WithHint("test it with pgctl restore %s --backup %s --as NEW, or see pgctl backup prune --help", c.Name, op.Target)
 	case !listed && (op.Kind != model.OpDeleteBackup || op.Attempts == 0): // an earlier attempt has delisted it
 		return model.Errorf(model.CodeNotFound, "cluster %s has no backup %.40s", c.Name, op.Target).
 			WithHint("see pgctl backup list %s", c.Name)

@@ -23,7 +23,8 @@ func planStandby(state *raftstore.State, caller model.Caller, wanted *model.Clus
 		e.Field = strings.Replace(e.Field, "spec.clone", "spec.standby", 1)
 	}
 	// Unlike a clone, it keeps the repository's credentials and key, where its superusers can read them.
-	if owner, exists := state.Cluster(source.Cluster); err == nil && exists && owner.Team != wanted.Team {
+	owner, exists := state.Cluster(source.Cluster)
+	if err == nil && (exists && owner.Team != wanted.Team || !wanted.Origin.Live && wanted.Origin.Team != wanted.Team) {
 		return "", model.Errorf(model.CodeRefused, "cluster %s belongs to another team", source.Cluster).
 			At("spec.standby.cluster").WithHint("use the same teamId, or standby_host")
 	}

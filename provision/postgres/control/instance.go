@@ -136,6 +136,14 @@ func New(o Options) (*Instance, error) {
 	return i, nil
 }
 
+// CredentialOf returns the credential of the processes of a new instance with the given Options.OSUser and
+// Options.User, or nil if they run as the daemon's user.
+func CredentialOf(postgres string, user model.OSUser) (*syscall.Credential, error) {
+	i := &Instance{Options: Options{Data: os.DevNull, OSUser: postgres, User: user}}
+	err := i.setUser()
+	return i.credential, err
+}
+
 func (i *Instance) setUser() error {
 	i.uid, i.gid = os.Getuid(), os.Getgid()
 	if i.uid != 0 {

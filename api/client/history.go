@@ -1,0 +1,25 @@
+package client
+
+import (
+	"context"
+	"net/http"
+
+	"github.com/pgctl/pgctl/api"
+)
+
+// EarlierSeries returns the earlier series of backups of all clusters, including purged ones, ordered by name and team.
+func (c *Client) EarlierSeries(ctx context.Context, options ReadOptions) (api.BackupSeriesList, error) {
+	return get[api.BackupSeriesList](ctx, c, "/backup-series", options.query())
+}
+
+// CloneManifest returns the manifest that restores a cluster, which may be purged, as a new one. It changes nothing.
+func (c *Client) CloneManifest(ctx context.Context, source string, in api.CloneRequest) (api.CloneManifest, error) {
+	r := request{method: http.MethodPost, path: clusterPath(source, "/clone-manifest"), value: in, idempotent: true}
+	return call[api.CloneManifest](ctx, c, r)
+}
+
+// PruneBackups plans or starts the deletion of a cluster's earlier series. It does not wait for completion.
+func (c *Client) PruneBackups(ctx context.Context, name string, in api.PruneRequest) (api.BackupSeriesList, error) {
+	r := request{method: http.MethodPost, path: clusterPath(name, "/prune-backups"), value: in, idempotent: in.DryRun}
+	return call[api.BackupSeriesList](ctx, c, r)
+}

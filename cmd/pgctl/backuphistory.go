@@ -1,0 +1,96 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/model"
+	manifests "github.com/pgctl/pgctl/provision/manifest"
+)
+
+func pruneBackupsCommand() *cli.Command {
+	return clusterCommand(&cli.Command{
+		Name: "prune", ArgsUsage: "NAME", Usage: "delete earlier backups before they expire",
+		Description: withExamples(
+			"Deletes, in the background, the backups and WAL from before a restore in place, an upgrade,\n"+
+				"a change of repository or a purge. The series that the cluster is writing to remains.",
+			"pgctl backup prune shop --dry-run", "pgctl backup prune shop --before 2026-12-01T00:00:00Z --confirm shop"),
+		Flags: slices.Concat([]cli.Flag{
+			&cli.StringFlag{Name: "before", Usage: "spare the series that ended after this `TIME`, with its zone"},
+			&cli.BoolFlag{Name: "forget", Usage: "only stop listing them, such as when their repository is gone"},
+			dryRunFlag(),
+		}, confirmFlags()),
+	}, pruneBackups)
+}
+
+func pruneBackups(ctx context.Context, s *session, args []string) error {
+	name := args[0]
+	before, err := manifests.ParseTarget(s.String("before"), "")
+	if err != nil {
+		return err
+	}
+	request := api.PruneRequest{Before: before.Time, Forget: s.Bool("forget"), DryRun: true}
+	plan, err := s.api.PruneBackups(ctx, name, request)
+	if err != nil {
+		return err
+	} else if len(plan.Series) == 0 {
+		return s.print(plan, func(w io.Writer) { fmt.Fprintf(w, "cluster %s has no such earlier backups\n", name) })
+	}
+	if err := s.print(plan, func(w io.Writer) { printPeriods(w, plan.Series) }); err != nil || s.Bool("dry-run") {
+		return err
+	}
+	effect, done := "delete these backups of "+name+" for good", "the backups are being deleted; see pgctl backup list"
+	if request.Forget {
+		effect, done = "forget these backups of "+name, "the backups are no longer listed; their files remain"
+	}
+	if err := s.confirmByName(name, effect); err != nil {
+		return err
+	}
+	request.DryRun, request.Before = false, plan.Series[0].Ended // spares a series that has ended since the plan
+	if _, err = s.api.PruneBackups(ctx, name, request); err == nil {
+		s.progressf("%s", done)
+	}
+	return err
+}
+
+// printPeriods prints a table of the periods that the given series can be restored to, newest first.
+func printPeriods(w io.Writer, all []api.BackupSeries) {
+	fmt.Fprintln(w, "RESTORABLE FROM\tUNTIL\tVERSION\tREPOSITORY\tSERIES")
+	for _, e := range all {
+		row := func(from, until string) {
+			fmt.Fprintf(w, "%s\t%s\t%d\t%s\t%s\n", from, until, e.Version, e.Repository.URL, e.Describe())
+		}
+		if len(e.Windows) == 0 {
+			row("-", "-")
+		}
+		for _, window := range slices.Backward(e.Windows) {
+			from, until := window.Start.Time.Truncate(time.Second).Add(time.Second), window.End.Time
+			if layout := time.RFC3339; until.Before(from) { // it contains no whole second
+				row(window.Start.Time.Local().Format(time.RFC3339Nano), until.Local().Format(time.RFC3339Nano))
+			} else {
+				row(from.Local().Format(layout), until.Local().Format(layout))
+			}
+		}
+	}
+}
+
+// printBackups prints a table of the base and logical backups of the given series, oldest first.
+func printBackups(w io.Writer, all []api.BackupSeries) {
+	fmt.Fprintln(w, "ID\tRESTORABLE FROM\tLSN\tTIMELINE\tVERSION\tSIZE\tSTORED\tINSTANCE")
+	for _, e := range slices.Backward(all) {
+		for _, b := range e.Backups {
+			fmt.Fprintf(w, "%s\t%s\t%s\t%d\t%d\t%s\t%s\t%s\n", b.ID, b.WindowStart().Local().Format(time.RFC3339), b.End,
+				b.Timeline, e.Version, model.FormatBytes(b.Size), model.FormatBytes(b.Stored), b.Instance)
+		}
+		for _, d := range e.Dumps {
+			fmt.Fprintf(w, "%s\t-\t-\t-\t%d\t%s\t%s\t%s\n",
+				d.ID, e.Version, model.FormatBytes(d.Size), model.FormatBytes(d.Stored), d.Instance)
+		}
+	}
+}

@@ -1,0 +1,183 @@
+package backups
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/provision/backup"
+)
+
+// choice is the series and the backup from which a target is restored.
+type choice struct {
+	model.SeriesEntry
+	backup   model.BaseBackup
+	unproven bool   // the archive is not known to reach the target
+	other    string // the ID of a backup of other data that the cluster had at the same time
+}
+
+// choose returns the first series of a history, ordered as by raftstore.State.History, that can be restored to target.
+// Without a time or an LSN, only the first counts, because any other would silently lack later commits.
+func choose(history []model.SeriesEntry, target model.Clone) (choice, error) {
+	history = selectSeries(history, target)
+	if len(history) == 0 && target.Backup != "" {
+		return choice{}, model.Errorf(model.CodeNotFound, "cluster %s has no backup %.40s", target.Cluster, target.Backup).
+			WithHint("see pgctl backup list %s", target.Cluster)
+	}
+	var found []choice
+	for _, e := range history {
+		reached, proven := reaches(e, target)
+		usable := slices.DeleteFunc(slices.Clone(e.Backups), func(b model.BaseBackup) bool { return b.Unusable != "" })
+		if i, err := backup.Choose(usable, nil, target); reached && err == nil {
+			found = append(found, choice{SeriesEntry: e, backup: usable[i], unproven: !proven})
+		}
+		if !target.HasTarget() {
+			break
+		}
+	}
+	if len(found) == 0 {
+		return choice{}, unreachable(history, target)
+	}
+	first := found[max(0, slices.IndexFunc(found, func(c choice) bool { return !c.unproven }))]
+	for _, c := range slices.Backward(found) {
+		if c.UID != first.UID && !target.Time.IsZero() {
+			first.other = c.backup.ID
+		}
+	}
+	return first, nil
+}
+
+// selectSeries returns the series that have the UID and the backup that target names, if any, with only that backup.
+func selectSeries(history []model.SeriesEntry, target model.Clone) (selected []model.SeriesEntry) {
+	for _, e := range history {
+		if i := slices.IndexFunc(e.Backups, func(b model.BaseBackup) bool { return b.ID == target.Backup }); i >= 0 {
+			e.Backups = e.Backups[i : i+1]
+		} else if target.Backup != "" {
+			continue
+		}
+		if cmp.Or(target.UID, e.UID) == e.UID {
+			selected = append(selected, e)
+		}
+	}
+	return selected
+}
+
+// ofVersion returns those series that a PostgreSQL major version can restore.
+func ofVersion(all []model.SeriesEntry, version int) []model.SeriesEntry {
+	return slices.DeleteFunc(slices.Clone(all), func(e model.SeriesEntry) bool { return e.Version != version })
+}
+
+// reaches reports whether a restore of e to target may be tried, and whether its WAL is known to be there. The current
+// series extends to the present, because a restore first has it archived. An earlier one may extend beyond its last
+// known point, which only a target that names the series may try.
+func reaches(e model.SeriesEntry, target model.Clone) (reached, proven bool) {
+	windows := e.Windows()
+	if len(windows) == 0 {
+		return false, false
+	}
+	named, last := target.UID != "" || target.Backup != "", windows[len(windows)-1]
+	_, broken := gapAfter(e, last)
+	switch {
+	case !target.HasTarget():
+		return !broken || named, !broken
+	case slices.ContainsFunc(windows, func(w model.RecoveryWindow) bool { return w.Covers(target) }):
+		return true, true
+	case broken || precedes(target, last.Start):
+		return false, false
+	case e.Current():
+		return true, true
+	}
+	return named && !target.Time.After(e.Ended), false
+}
+
+// gapAfter returns the gap that ends a window of e, or false if the window extends to the end of the archive.
+func gapAfter(e model.SeriesEntry, w model.RecoveryWindow) (model.ArchiveGap, bool) {
+	for _, gap := range e.Gaps {
+		if gap.Until > w.End.LSN {
+			return gap, true
+		}
+	}
+	return model.ArchiveGap{}, false
+}
+
+func precedes(target model.Clone, p model.RecoveryPoint) bool {
+	if target.LSN != 0 {
+		return target.LSN < p.LSN
+	}
+	return target.HasTarget() && target.Time.Before(p.Time)
+}
+
+// unreachable returns the error for a target that no series reaches. It names the windows on both sides.
+func unreachable(history []model.SeriesEntry, target model.Clone) error {
+	var before, after *model.RecoveryWindow
+	var reason string
+	for _, e := range history {
+		for _, w := range e.Windows() {
+			if precedes(target, w.Start) {
+				if after == nil || w.Start.Time.Before(after.Start.Time) {
+					after = &w
+				}
+			} else if before == nil || w.End.Time.After(before.End.Time) {
+				before, reason = &w, e.EndedBy.Describe()
+				if gap, broken := gapAfter(e, w); broken {
+					reason = "a gap in the WAL archive: " + gap.Reason
+				}
+			}
+		}
+	}
+	var text string
+	name := target.Cluster
+	switch {
+	case before == nil && after == nil:
+		return model.Errorf(model.CodeRefused, "cluster %s has no usable backup", name).
+			WithHint("after a restore or upgrade, its first one takes a moment; see pgctl operations %s", name)
+	case before == nil:
+		text = fmt.Sprintf("the target precedes the recovery window of %s, which begins at %s", name, startOf(*after))
+	case !target.HasTarget():
+		text = fmt.Sprintf("no backup of %s reaches its latest data; the last recovery window ends at %s", name,
+			endOf(*before, reason))
+	default:
+		text = fmt.Sprintf("the target lies outside the recovery windows of %s: one ends at %s", name, endOf(*before, reason))
+		if after != nil {
+			text += ", and the next begins at " + startOf(*after)
+		}
+	}
+	return model.Errorf(model.CodeRefused, "%s", text).WithHint("choose a time from pgctl backup list %s", name)
+}
+
+// startOf names the first whole second of w, and endOf the last.
+func startOf(w model.RecoveryWindow) string {
+	return fmt.Sprintf("%s (LSN %s)", formatTime(w.Start.Time.Add(time.Second)), w.Start.LSN)
+}
+
+func endOf(w model.RecoveryWindow, reason string) string {
+	if reason != "" {
+		reason = "; then came " + reason
+	}
+	return fmt.Sprintf("%s (LSN %s%s)", formatTime(w.End.Time), w.End.LSN, reason)
+}
+
+func formatTime(t time.Time) string { return t.UTC().Format(time.RFC3339) }
+
+// use points origin at the choice, and describes the restore.
+func (c choice) use(origin *model.Origin) string {
+	origin.Repository, origin.Team, origin.Clone.UID, origin.Archived = c.Repository, c.Team, c.UID, c.Archived
+	if i, err := backup.Choose(c.Backups, nil, origin.Clone); err == nil && c.Backups[i].Unusable != "" {
+		origin.Clone.Backup = c.backup.ID // the repository's catalog does not know that the newer one is unusable
+	}
+	text := fmt.Sprintf("backup %s of %s (%s", c.backup.ID, c.Cluster, model.FormatBytes(c.backup.Size))
+	if !c.Current() {
+		text += fmt.Sprintf(", PostgreSQL %d in %s, from before %s at %s",
+			c.Version, c.Repository.URL, c.EndedBy.Describe(), formatTime(c.Ended))
+	}
+	text += ")" + describeTarget(origin.Clone)
+	if c.unproven {
+		text += ", which is not known to be complete"
+	}
+	if c.other != "" {
+		text += "; for the other data that " + c.Cluster + " had at that time, name backup " + c.other
+	}
+	return text
+}

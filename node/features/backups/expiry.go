@@ -1,0 +1,157 @@
+package backups
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/service"
+	"github.com/pgctl/pgctl/provision/backup"
+	"github.com/pgctl/pgctl/provision/process"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+const (
+	expiryInterval = time.Hour   // backups also expire as time passes
+	expiryTimeout  = time.Hour   // the next attempt continues
+	heldInterval   = time.Minute // between looks whether a series is still in use
+)
+
+// ExpiryController returns the controller that applies retention to the earlier series of the clusters whose primary is
+// on this host.
+func (a *Agent) ExpiryController() service.Controller {
+	return a.expiryController("earlier-backups", func(state *raftstore.State, e model.SeriesEntry) bool {
+		primary, _ := state.Primary(e.Cluster)
+		return primary.Host == a.Host && !isPurged(state, e)
+	})
+}
+
+// PurgedExpiryController returns the leader controller that does the same for purged clusters, which have no hosts.
+func (a *Agent) PurgedExpiryController() service.Controller {
+	return a.expiryController("purged-backups", isPurged)
+}
+
+// isPurged reports whether no cluster has the history that e belongs to.
+func isPurged(state *raftstore.State, e model.SeriesEntry) bool {
+	c, exists := state.Cluster(e.Cluster)
+	return !exists || c.Team != e.Team
+}
+
+// seriesKey names no cluster if that is purged, because its name and its events may have passed to another team.
+func seriesKey(state *raftstore.State, e model.SeriesEntry) service.Key {
+	key := service.Key{Name: strings.TrimSpace(e.Repository.Endpoint + " " + e.Repository.URL + "/" + e.Path())}
+	if !isPurged(state, e) {
+		key.Cluster = e.Cluster
+	}
+	return key
+}
+
+func (a *Agent) expiryController(
+	name string, isMine func(*raftstore.State, model.SeriesEntry) bool,
+) service.Controller {
+	return service.Controller{
+		Name: name, Workers: 2, MaxBackoff: expiryInterval, Pause: pollInterval,
+		Topics: []raftstore.Topic{
+			raftstore.HistoryTopic, raftstore.BackupsTopic, raftstore.ClustersTopic, raftstore.SecretsTopic,
+			raftstore.SettingsTopic, raftstore.HostTopic(a.Host),
+		},
+		Keys: func(state *raftstore.State) service.Keys {
+			keys := service.Keys{}
+			for e := range state.EarlierSeries() {
+				if c, _ := state.Cluster(e.Cluster); isMine(state, e) {
+					keys[seriesKey(state, e)] = service.Version(e.Revision, c.Revision,
+						c.BackupState().Last[model.OpBackup].Finished.UnixNano(), state.Changed(raftstore.SecretsTopic),
+						state.Changed(raftstore.SettingsTopic))
+				}
+			}
+			return keys
+		},
+		Reconcile: func(ctx context.Context, key service.Key) (time.Duration, error) {
+			state := a.Store.State()
+			for e := range state.EarlierSeries() {
+				if seriesKey(state, e) == key && isMine(state, e) {
+					return a.expireSeries(ctx, state, e)
+				}
+			}
+			return 0, nil
+		},
+	}
+}
+
+// expireSeries takes one step. Backups leave the list in one and the repository in the next, so that however a deletion
+// ends, no restore is promised them.
+func (a *Agent) expireSeries(ctx context.Context, state *raftstore.State, e model.SeriesEntry) (time.Duration, error) {
+	next, expired := retentionOf(state, e.Cluster, e.Team).expire(e, time.Now())
+	switch {
+	case e.Expiry == nil && !expired:
+		return expiryInterval, nil
+	case checkUnused(state, e) != nil:
+		return heldInterval, nil
+	case e.Expiry == nil:
+		_, err := a.Store.Apply(ctx, raftstore.UpdateSeries{Entry: next})
+		return pollInterval, err
+	}
+	left, err := a.deleteExpired(ctx, state, e)
+	if err != nil {
+		if expiry := *e.Expiry; expiry.Error == "" && ctx.Err() == nil {
+			expiry.Error, e.Expiry = fmt.Sprintf("%.500s", model.Message(err)), &expiry
+			_, _ = a.Store.Apply(ctx, raftstore.UpdateSeries{Entry: e}) // only informs
+		}
+		return 0, err
+	}
+	// The repository may have backups that the list lacked. They get a decision of their own.
+	e.Expiry, e.Backups, e.Dumps = nil, left.Catalog[max(0, len(left.Catalog)-maxListed):], left.Dumps
+	if len(e.Backups) == 0 {
+		e.Gaps, e.Archived = nil, model.RecoveryPoint{}
+	}
+	update := raftstore.UpdateSeries{Entry: e, Forget: len(e.Backups)+len(e.Dumps) == 0}
+	if _, err = a.Store.Apply(ctx, update); err == nil && update.Forget {
+		a.RecordEvent(model.Event{
+			Severity: model.SeverityInfo, Cluster: e.Cluster, Host: a.Host, Kind: "backup.expired",
+			Message: fmt.Sprintf("deleted the backups from before %s at %s", e.EndedBy.Describe(), formatTime(e.Ended)),
+		})
+	}
+	return pollInterval, err
+}
+
+// deleteExpired carries out e.Expiry as the user that wrote the files. After a recovery they may have been given to the
+// cluster's new user, so that one is tried next.
+func (a *Agent) deleteExpired(
+	ctx context.Context, state *raftstore.State, e model.SeriesEntry,
+) (left backup.Update, err error) {
+	ctx, cancel := context.WithTimeout(ctx, expiryTimeout)
+	defer cancel()
+	deletion := backup.Deletion{Path: e.Path(), Expiry: *e.Expiry, Ended: e.Ended}
+	access, err := a.access(ctx, e.Repository, e.Team)
+	if err != nil {
+		return left, err
+	}
+	if err := json.Unmarshal(access, &deletion.Access); err != nil {
+		return left, err
+	}
+	users := []model.OSUser{e.OSUser}
+	if c, _ := state.Cluster(e.Cluster); !isPurged(state, e) {
+		users = slices.Compact(append(users, c.OSUser))
+	}
+	child := process.Child{
+		Name: fmt.Sprintf("%s.expiry-%x", e.Cluster, service.Version(seriesKey(state, e))),
+		Args: backup.Command(), Dir: "/",
+	}
+	request := backup.Request{Action: backup.ActionExpireEarlier, Deletion: &deletion}
+	var failures error
+	for _, user := range users {
+		if child.Credential, err = a.Credential(user); err == nil {
+			left, err = process.RunChild[backup.Request, backup.Update](ctx, child, request, nil)
+		}
+		if err == nil {
+			return left, nil
+		}
+		failures = errors.Join(failures, err)
+	}
+	return left, failures
+}

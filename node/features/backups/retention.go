@@ -1,0 +1,133 @@
+package backups
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/settings"
+	"github.com/pgctl/pgctl/provision/backup"
+	"github.com/pgctl/pgctl/provision/manifest"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+// lossGrace is how long a series of a lost installation is kept in any case. If that installation still runs, it takes
+// a backup meanwhile, which then prevents the deletion.
+const lossGrace = 8 * 24 * time.Hour
+
+// purgedBackupDays is how long the backups of a cluster remain after it was purged or has lost its repository, unless
+// its keepDays is higher. No new backups will displace them.
+var purgedBackupDays = settings.Key[int]{
+	Name: "purged_backup_days", Default: 30,
+	Check: func(days int) error {
+		if days < 1 || days > 36500 {
+			return errors.New("must be between 1 and 36500")
+		}
+		return nil
+	},
+}
+
+// retention is the input of the decision which earlier backups of a history have expired. Those of the current series
+// are the newest, and expire after each backup; see backup.ActionExpire.
+type retention struct {
+	history []model.SeriesEntry // as from raftstore.State.History; not empty
+	policy  model.Backup
+	dumps   string    // the retention of logical backups; see manifest.RetentionStart
+	until   time.Time // when all base backups expire, if no more are being taken
+}
+
+// retentionOf returns the retention of a history that has a series.
+func retentionOf(state *raftstore.State, name, team string) retention {
+	r := retention{history: state.History(name, team)}
+	c, exists := state.Cluster(name)
+	if last := r.history[0]; !exists || c.Team != team || !c.Spec.Backup.Enabled() {
+		c.Spec = last.Spec
+		if last.EndedBy != model.EndedByLoss { // otherwise this may be the only copy, which nobody has given up
+			r.until = last.Ended.AddDate(0, 0, max(last.Spec.Backup.KeepDays, purgedBackupDays.Get(state.SettingValue)))
+		}
+	}
+	r.policy, r.dumps = c.Spec.Backup, cmp.Or(c.Spec.LogicalBackup.Retention, dumpRetention.Get(state.SettingValue))
+	return r
+}
+
+// expire returns the earlier series e without what has expired, and with an Expiry that names it. It returns false if
+// nothing has.
+func (r retention) expire(e model.SeriesEntry, now time.Time) (model.SeriesEntry, bool) {
+	if e.EndedBy == model.EndedByLoss && now.Sub(e.Ended) < lossGrace ||
+		r.history[0].Current() && len(r.history[0].Windows()) == 0 {
+		return e, false
+	}
+	isOver := !r.until.IsZero() && now.After(r.until)
+	n := 0
+	for n < len(e.Backups) && (isOver || !r.keeps(e, n, now)) {
+		n++
+	}
+	var dumps []string
+	for _, d := range e.Dumps {
+		if d.Finished.Before(manifest.RetentionStart(r.dumps, now)) && (isOver || r.hasDumpAfter(d.Finished)) {
+			dumps = append(dumps, d.ID)
+		}
+	}
+	onlyWAL := len(e.Backups) == 0 && (e.Archived.LSN != 0 || len(e.Dumps) == 0)
+	return withExpiry(e, n, dumps), n > 0 || len(dumps) > 0 || onlyWAL
+}
+
+// keeps reports whether the policy needs backup i of e: for its count, or for a moment in its days. The newest usable
+// backup of a history is always needed.
+func (r retention) keeps(e model.SeriesEntry, i int, now time.Time) bool {
+	newer := 0
+	for _, other := range r.history {
+		windows := other.Windows()
+		for _, b := range other.Backups {
+			usable := func(w model.RecoveryWindow) bool { return w.Covers(model.Clone{Time: b.Finished}) }
+			if b.Unusable == "" && b.Finished.After(e.Backups[i].Finished) && slices.ContainsFunc(windows, usable) {
+				newer++
+			}
+		}
+	}
+	neededUntil := e.Ended
+	if i+1 < len(e.Backups) {
+		neededUntil = e.Backups[i+1].Finished
+	}
+	return newer < max(backup.LeastKept(r.policy), 1) ||
+		r.policy.KeepDays > 0 && !neededUntil.Before(now.AddDate(0, 0, -r.policy.KeepDays))
+}
+
+func (r retention) hasDumpAfter(t time.Time) bool {
+	return slices.ContainsFunc(r.history, func(e model.SeriesEntry) bool {
+		return len(e.Dumps) > 0 && e.Dumps[len(e.Dumps)-1].Finished.After(t)
+	})
+}
+
+// withExpiry moves the oldest n base backups of e and the given logical ones from its lists to its Expiry. The WAL goes
+// with the last base backup.
+func withExpiry(e model.SeriesEntry, n int, dumps []string) model.SeriesEntry {
+	var expiry model.Expiry
+	if e.Expiry != nil {
+		expiry = *e.Expiry
+	}
+	if n > 0 {
+		expiry.Through = e.Backups[n-1].ID
+	}
+	expiry.Dumps = slices.Concat(expiry.Dumps, dumps)
+	e.Expiry, e.Backups = &expiry, e.Backups[n:]
+	e.Dumps = slices.DeleteFunc(slices.Clone(e.Dumps), func(d model.Dump) bool { return slices.Contains(dumps, d.ID) })
+	return e
+}
+
+// checkUnused returns an error if something that is running may need the files of the earlier series e.
+func checkUnused(state *raftstore.State, e model.SeriesEntry) error {
+	for c := range state.Clusters() {
+		follows := c.Spec.Standby.Cluster == e.Cluster && c.Origin != nil && cmp.Or(c.Origin.Clone.UID, e.UID) == e.UID
+		switch {
+		case follows:
+			return model.Errorf(model.CodeRefused, "the standby cluster %s follows earlier backups of %s", c.Name, e.Cluster).
+				WithHint("promote it, or delete it with --keep 0")
+		case c.Name == e.Cluster && c.Team == e.Team && (c.Restore != nil || c.Upgrade.Exclusive()):
+			return model.Errorf(model.CodeRefused, "the data of %s is being replaced", c.Name).WithHint("wait for it")
+		}
+	}
+	return checkNoRestore(state, e.Cluster)
+}

@@ -1,0 +1,104 @@
+package backup
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/provision/archive"
+)
+
+// ActionExpireEarlier carries out Request.Deletion, and reports the backups and dumps that remain.
+const ActionExpireEarlier Action = "expire-earlier"
+
+// Deletion is the expiry of backups in a series that has ended.
+type Deletion struct {
+	Access Access       `json:"access"`
+	Path   string       `json:"path"` // NAME/UID
+	Expiry model.Expiry `json:"expiry"`
+	Ended  time.Time    `json:"ended"`
+}
+
+// LastID returns an ID that is not below that of any backup of a series that ended at the given time. It allows for
+// clocks that differ.
+func LastID(ended time.Time) string { return ended.Add(time.Minute).UTC().Format(idLayout) }
+
+// ownDirPattern matches the directories of a series that hold WAL, parts of backups or temporary files.
+var ownDirPattern = regexp.MustCompile(`^([0-9A-F]{8}|backup-[0-9]{8}T[0-9]{6}Z|partial|probe)$`)
+
+// run deletes the expired backups. With the last base backup it deletes all WAL, and the directory of the series unless
+// something else is in there. It deletes nothing if a record cannot be read, or if another writer has added one.
+func (d *Deletion) run() (left Update, err error) {
+	r, err := Open(d.Access, d.Path)
+	if err != nil {
+		return left, err
+	}
+	if _, err := r.List(""); errors.Is(err, fs.ErrNotExist) {
+		if others, _ := os.ReadDir(d.Access.URL); len(others) == 0 {
+			return left, fmt.Errorf("%s is missing or empty on this host; it may not be mounted", d.Access.URL)
+		}
+		return left, nil
+	}
+	all, err := r.records()
+	if err != nil {
+		return left, err
+	}
+	dumps, err := r.dumps()
+	if err != nil {
+		return left, err
+	}
+	if n := len(all); n > 0 && all[n-1].ID > LastID(d.Ended) {
+		return left, model.Errorf(model.CodeRefused, "%s has the later backup %s, so another installation writes to it",
+			d.Path, all[n-1].ID)
+	}
+	for len(all) > 0 && all[0].ID <= d.Expiry.Through {
+		if err := r.Delete(recordName(all[0].ID)); err != nil {
+			return left, err
+		}
+		all = all[1:]
+	}
+	for _, id := range d.Expiry.Dumps {
+		if strings.Contains(id, "/") {
+			return left, model.Errorf(model.CodeInvalid, "%.40q is not the ID of a backup", id)
+		} else if err := r.removeDump(id); err != nil {
+			return left, err
+		}
+	}
+	left.Catalog = summaries(all)
+	left.Dumps = slices.DeleteFunc(dumps, func(x model.Dump) bool { return slices.Contains(d.Expiry.Dumps, x.ID) })
+	if len(all) > 0 {
+		return left, r.collectGarbage()
+	}
+	return left, r.removeSeries(left.Dumps)
+}
+
+// removeSeries deletes all that pgctl writes, except for the given logical backups.
+func (r *Repository) removeSeries(kept []model.Dump) error {
+	dirs, err := r.List("")
+	if err != nil {
+		return err
+	}
+	for _, dir := range dirs {
+		id, isDump := strings.CutPrefix(dir, dumpPrefix)
+		isDump = isDump && model.IsDumpID(id) && !slices.ContainsFunc(kept, func(d model.Dump) bool { return d.ID == id })
+		if isDump || ownDirPattern.MatchString(dir) {
+			if err := r.removeDir(dir); err != nil {
+				return err
+			}
+		}
+	}
+	if root, ok := r.objects.(archive.Dir); ok { // each removal fails unless the directory is empty
+		for _, dir := range append(dirs, "", "..") {
+			_ = syscall.Rmdir(filepath.Join(string(root), dir))
+		}
+	}
+	return nil
+}

@@ -1,0 +1,37 @@
+package backup
+
+import (
+	"encoding/json"
+	"path"
+
+	"github.com/pgctl/pgctl/model"
+)
+
+// recordFormat is the only format of records that this build writes and reads.
+const recordFormat = 1
+
+// header is part of every record in a catalog. Whatever else changes, a record remains a JSON object with these keys.
+type header struct {
+	Format int    `json:"format"`
+	Path   string `json:"path"` // of the record in the repository: NAME/UID/catalog/ID.json
+}
+
+func (r *Repository) header(name string) header {
+	return header{Format: recordFormat, Path: path.Join(r.path, name)}
+}
+
+// checkHeader returns an error unless text is a record of this build's format that was written under name.
+func (r *Repository) checkHeader(name string, text []byte) error {
+	var found header
+	switch want := r.header(name); {
+	case json.Unmarshal(text, &found) != nil:
+		return model.Errorf(model.CodeRefused, "%s is not the record of a backup", name)
+	case found.Format != want.Format:
+		return model.Errorf(model.CodeRefused, "%s has format %d, which is not readable by this build of pgctl",
+			name, found.Format).WithHint("use the build that wrote it, or a later one")
+	case found.Path != want.Path:
+		return model.Errorf(model.CodeRefused, "%s was written as %.200q", want.Path, found.Path).
+			WithHint("when you copy a repository, keep the names of its directories")
+	}
+	return nil
+}
