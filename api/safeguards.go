@@ -75,7 +75,7 @@ func InstallationHealth(v InstallationView) InstallationStatus {
 	const write = "run pgctl backup kit FILE, and keep that file outside the installation"
 	switch lacks := "it lacks " + strings.Join(v.Kit.Lacks, ", "); {
 	case v.Kit.Unusable:
-		degrade("the recovery kit is out of date, and does not open the snapshots", lacks, write)
+		degrade("the recovery kit is out of date, and may not open the snapshots", lacks, write)
 	case len(v.Kit.Lacks) > 0:
 		out.Notes = append(out.Notes, "the recovery kit is out of date: "+lacks+"; "+write)
 	case v.Kit.Written.IsZero() && url != "" && v.HasClusters:

@@ -7,7 +7,7 @@ import (
 )
 
 // ConfirmParam is the query parameter that names a secret, setting or cluster whose change may make backups unreadable.
-// It can be repeated. Without it, such a change fails with model.CodeRefused and with ConfirmParam as the field.
+// It can be repeated. Without it, such a change fails with model.CodeRefused.
 const ConfirmParam = "confirm"
 
 // Secret is a named set of keys and values. In JSON the values are base64, as in a Kubernetes Secret.

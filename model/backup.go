@@ -104,6 +104,9 @@ type BaseBackup struct {
 	// Unusable is why the last check of the repository found that the backup cannot be restored.
 	Unusable string `json:"unusable,omitempty"`
 	BadFile  string `json:"badFile,omitempty"` // the file that could not be read, if that is the reason
+
+	// Key is the public age key that was found to suffice for the backup, its first WAL and its timeline's history.
+	Key string `json:"key,omitempty"`
 }
 
 // WindowStart returns the first whole second to which the backup can be restored.

@@ -19,5 +19,5 @@ type KitState struct {
 
 	// The Raft leader keeps these up to date.
 	Lacks    []string `json:"lacks,omitempty"`    // descriptions of the items that are new or have changed
-	Unusable bool     `json:"unusable,omitempty"` // it does not open the snapshots that are now being saved
+	Unusable bool     `json:"unusable,omitempty"` // it lacks something that the newest snapshot needs
 }

@@ -39,6 +39,7 @@ func applyCommand() *cli.Command {
 		Flags: slices.Concat([]cli.Flag{
 			fileFlag(),
 			yesFlag(),
+			confirmLossFlag("cluster or secret"),
 			&cli.BoolFlag{Name: "take-over", Usage: "manage clusters from git or Kubernetes manually from now on"},
 			&cli.BoolFlag{Name: "keep-source", Usage: "change clusters from git or Kubernetes, but leave them there"},
 			dryRunFlag(),
@@ -53,7 +54,7 @@ func diffCommand() *cli.Command {
 		Description: withExamples(
 			"Exits with status 10 if the manifest or the running instances differ from the stored spec.",
 			"pgctl diff -f shop.yaml"),
-		Flags: []cli.Flag{fileFlag()},
+		Flags: []cli.Flag{fileFlag(), confirmLossFlag("cluster or secret")},
 	}, func(ctx context.Context, s *session, _ []string) error {
 		manifests, err := readManifests(s.String("file"), s.App.Reader)
 		if err != nil {

@@ -40,6 +40,7 @@ func backupCommand() *cli.Command {
 					"and runs pg_amcheck.", "pgctl backup verify shop --wait")),
 			task("delete", model.OpDeleteBackup, "NAME ID", "delete a backup, and the WAL that only it needs", ""),
 			pruneBackupsCommand(),
+			kitCommand(),
 			recoverBackupsCommand(),
 			childCommand("job", backup.Run),
 		},
@@ -125,6 +126,12 @@ func summarizeBackups(ctx context.Context, s *session) error {
 		fmt.Fprintln(w, "CLUSTER\tBACKUPS")
 		for _, c := range all.Clusters {
 			fmt.Fprintf(w, "%s\t%s\n", c.Name, cmp.Or(c.Backups, noBackups))
+		}
+		if i := all.Installation; i != nil {
+			fmt.Fprintf(w, "\nsnapshots of the installation: %s\n", i.Snapshots)
+			for _, p := range i.Problems {
+				fmt.Fprintf(w, "%s: %s\n", p.Message, p.Reason)
+			}
 		}
 	})
 }

@@ -47,6 +47,13 @@ func confirmFlags() []cli.Flag {
 	}
 }
 
+// confirmLossFlag returns the flag with which clientAction accepts that a change makes backups unreadable.
+func confirmLossFlag(what string) cli.Flag {
+	return &cli.StringSliceFlag{
+		Name: "confirm", Usage: "accept that backups may become unreadable, with the `NAME` of the " + what,
+	}
+}
+
 func dryRunFlag() cli.Flag {
 	return &cli.BoolFlag{Name: "dry-run", Usage: "show the plan without applying it"}
 }

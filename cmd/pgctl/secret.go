@@ -29,7 +29,7 @@ func secretCommand() *cli.Command {
 					"Other users of this machine can see a VALUE in the process list; --from-file avoids that.",
 					"pgctl secret set shop-tls --team acme --from-file tls.crt=server.crt --from-file tls.key=server.key",
 					"pgctl secret set app.shop.credentials.postgresql.acid.zalan.do --team acme --from-file password=-"),
-				Flags: flags(append(passwordFlags(), dryRunFlag(), &cli.StringSliceFlag{
+				Flags: flags(append(passwordFlags(), dryRunFlag(), confirmLossFlag("secret"), &cli.StringSliceFlag{
 					Name: "from-file", Usage: "read a value from a file, given as `KEY=PATH`; - is standard input",
 				})...),
 			}, setSecret),
@@ -39,7 +39,8 @@ func secretCommand() *cli.Command {
 			}, getSecret),
 			clientCommand(&cli.Command{Name: "list", Usage: "list secrets without their values", Flags: flags()}, listSecrets),
 			clientCommand(&cli.Command{
-				Name: "delete", ArgsUsage: "NAME", Usage: "delete a secret that no cluster needs", Flags: flags(),
+				Name: "delete", ArgsUsage: "NAME", Usage: "delete a secret that nothing needs",
+				Flags: flags(confirmLossFlag("secret")),
 			}, func(ctx context.Context, s *session, args []string) error {
 				return s.printChanged(s.api.DeleteSecret(ctx, s.String("team"), args[0]))
 			}),

@@ -88,7 +88,7 @@ func clientAction(do action) cli.ActionFunc {
 		s.slowNotice = startNotice(s.App.ErrWriter, "waiting for a response from "+strings.Join(cfg.Addresses, ", ")+" ...")
 		defer s.slowNotice.Stop()
 		format := s.format // do may change it
-		err = do(ctx, s, args)
+		err = do(client.Confirming(ctx, s.StringSlice("confirm")...), s, args)
 		if e, ok := errors.AsType[*model.Error](classify(err)); ok && format != "table" {
 			return formattedError{e, format}
 		}

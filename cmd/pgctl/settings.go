@@ -36,6 +36,7 @@ func settingsCommand() *cli.Command {
 				Name: "set", ArgsUsage: "KEY VALUE", Usage: "change a setting; a VALUE that is not JSON is a string",
 				Flags: []cli.Flag{
 					&cli.Uint64Flag{Name: "revision", Usage: "fail unless the setting is at `REVISION` (0: unset)"},
+					confirmLossFlag("setting"),
 				},
 			}, setSetting),
 			clientCommand(&cli.Command{
@@ -44,11 +45,11 @@ func settingsCommand() *cli.Command {
 					"The file is an OperatorConfiguration, the operator's ConfigMap, or a map of keys to values.\n"+
 						"Settings that it does not mention are left alone. If any is invalid, none is changed.",
 					"pgctl settings apply -f operator.yaml"),
-				Flags: []cli.Flag{file},
+				Flags: []cli.Flag{file, confirmLossFlag("setting")},
 			}, applySettings),
 			clientCommand(&cli.Command{
 				Name: "diff", ArgsUsage: "-f FILE|-", Usage: "show what settings apply would change; exit status 10 if any",
-				Flags: []cli.Flag{file},
+				Flags: []cli.Flag{file, confirmLossFlag("setting")},
 			}, applySettings),
 		},
 	}

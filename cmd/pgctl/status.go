@@ -34,6 +34,7 @@ func statusCommand() *cli.Command {
 func showStatus(ctx context.Context, s *session, args []string) error {
 	var list []api.ClusterStatus
 	var value any
+	var installation *api.InstallationStatus
 	if len(args) == 1 {
 		out, err := s.api.Status(ctx, args[0], client.ReadOptions{})
 		if err != nil {
@@ -45,12 +46,19 @@ func showStatus(ctx context.Context, s *session, args []string) error {
 		if err != nil {
 			return err
 		}
-		list, value = out.Clusters, out
+		list, value, installation = out.Clusters, out, out.Installation
 	}
-	if err := s.print(value, func(w io.Writer) { printStatus(w, list) }); err != nil {
+	err := s.print(value, func(w io.Writer) {
+		printStatus(w, list)
+		printInstallation(w, installation)
+	})
+	if err != nil {
 		return err
 	}
 	worst := api.LevelHealthy
+	if installation != nil {
+		worst = installation.Health
+	}
 	if reason := s.checkQuorum(ctx); reason != "" {
 		worst = api.LevelDegraded
 		s.progressf("servers: degraded: %s", reason)
@@ -138,6 +146,22 @@ func printStatus(w io.Writer, list []api.ClusterStatus) {
 	}
 	if several {
 		printTotals(w, list)
+	}
+}
+
+// printInstallation prints the state of snapshots and of the recovery kit if it needs attention. i may be nil.
+func printInstallation(w io.Writer, i *api.InstallationStatus) {
+	if i == nil || len(i.Problems)+len(i.Notes) == 0 {
+		return
+	}
+	fmt.Fprintf(w, "\ninstallation: %s\n", i.Health)
+	for _, p := range i.Problems {
+		fmt.Fprintf(w, "  %s: %s\n", p.Level, p.Message)
+		printDiagnosis(w, p)
+	}
+	fmt.Fprintf(w, "  snapshots: %s\n", i.Snapshots)
+	for _, note := range i.Notes {
+		fmt.Fprintf(w, "  note: %s\n", note)
 	}
 }
 

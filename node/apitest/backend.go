@@ -17,6 +17,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/backend"
 	"github.com/pgctl/pgctl/node/features"
+	"github.com/pgctl/pgctl/node/features/backups"
 	"github.com/pgctl/pgctl/node/features/logs"
 	"github.com/pgctl/pgctl/node/identity"
 	"github.com/pgctl/pgctl/node/membership"
@@ -141,7 +142,7 @@ func (b *Backend) Options() server.Options {
 		Controller: controller{b}, Live: heartbeats{b}, Peers: peers,
 		Group:    &membership.Group{Config: daemon, Store: b.Store, Peers: peers, Log: log},
 		Secrets:  &identity.Secrets{IsServer: true, Store: b.Store},
-		Settings: features.Settings(), SecretUses: features.SecretUses, Planners: features.Planners(),
+		Settings: features.Settings(), SecretUses: features.SecretChecks(), Planners: features.Planners(),
 		Parameters: &backend.ParameterValidator{
 			Config: daemon, Store: b.Store, Peers: peers, Log: log, Versions: func() []model.PostgresVersion { return nil },
 		},
@@ -149,6 +150,9 @@ func (b *Backend) Options() server.Options {
 	options.Routes = append(options.Routes, features.Routes(features.Deps{
 		Host: "db1", Store: b.Store, Peers: peers, HeartbeatAges: heartbeats{b}.Hosts,
 		Logs: &logs.Reader{Store: b.Store, Peers: peers},
+		Kits: backups.Kits{
+			Store: b.Store, Installation: "test", SecretKey: func() ([]byte, error) { return []byte("secret key"), nil },
+		},
 	})...)
 	options.IdentifyCertificate = func(c *x509.Certificate) (model.Caller, bool) {
 		return model.Caller{Name: cmp.Or(c.Subject.CommonName, "me"), Role: model.Admin}, true

@@ -39,7 +39,7 @@ type Deps struct {
 	Verifier   *identity.Verifier
 	Secrets    *identity.Secrets
 	Settings   settings.Registry
-	SecretUses secrets.Uses
+	SecretUses secrets.Checks
 	Planners   []Planner
 	Live       Heartbeats
 	Parameters *ParameterValidator

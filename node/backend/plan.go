@@ -27,6 +27,9 @@ type Plan struct {
 	// Baseline has the parameters from which tuning starts. It is Current unless a planner prepares another.
 	Baseline *model.Cluster
 
+	Secrets   secrets.ReadFunc // of State
+	Confirmed bool             // the request names the cluster in api.ConfirmParam
+
 	Changes  []manifest.Change
 	Warnings []string
 }
@@ -63,6 +66,7 @@ func (h *handlers) plan(
 		desired.Port, desired.Revision = current.Port, current.Revision
 	}
 	p := &Plan{State: view.State, Caller: server.CallerFrom(ctx), Current: current, Wanted: desired, Baseline: current}
+	p.Secrets, p.Confirmed = secrets.ReadFrom(h.Store, view.State), server.Confirmed(ctx, desired.Name)
 	if err := h.prepare(p, earlier); err != nil {
 		return out, err
 	}
@@ -190,7 +194,7 @@ func (h *handlers) planSecrets(p *Plan, plan *api.ClusterPlan) error {
 		return err
 	}
 	plan.Warnings = append(plan.Warnings, secrets.Misplaced(state, wanted, generated)...)
-	plan.MissingSecrets, err = h.SecretUses.CheckCluster(h.Store, state, current, wanted)
+	plan.MissingSecrets, err = h.SecretUses.Clusters.CheckCluster(h.Store, state, current, wanted)
 	return err
 }
 

@@ -112,6 +112,7 @@ func (h *handlers) crossClusterRoutes() []server.Route {
 			},
 			Response: api.ApplyResult{},
 			Params: withClaim(
+				server.ConfirmDoc,
 				"dryRun=true: return the plan without applying it", "file: file name for error messages",
 				"revision=0: the revision that the only cluster must have; 0 if it must not exist",
 			),
@@ -121,7 +122,7 @@ func (h *handlers) crossClusterRoutes() []server.Route {
 			Handler: server.WithBody(h.putCluster),
 			Doc: server.Doc{
 				ID: "putCluster", Summary: "Create a cluster (revision 0) or replace the given revision", Request: model.Cluster{},
-				Response: api.ClusterDetail{}, Params: withClaim(),
+				Response: api.ClusterDetail{}, Params: withClaim(server.ConfirmDoc),
 			},
 		},
 		{
@@ -192,7 +193,7 @@ func (h *handlers) installationRoutes() []server.Route {
 		}},
 		{Method: "PUT", Path: "/settings/{key}", Role: model.Admin, Handler: h.putSetting, Doc: server.Doc{
 			ID: "putSetting", Summary: "Store a setting", Request: new(any), Response: api.Setting{},
-			Params: []string{"revision=0: expected revision; 0 for a new setting"},
+			Params: []string{"revision=0: expected revision; 0 for a new setting", server.ConfirmDoc},
 		}},
 		{Method: "GET", Path: "/audit", Role: model.Admin, Handler: h.listAuditEntries, Doc: server.Doc{
 			ID: "listAuditEntries", Summary: "List the most recent audit entries", Response: api.AuditLog{},

@@ -54,6 +54,14 @@ func (h *handlers) putSetting(w http.ResponseWriter, r *http.Request) error {
 	if err := checkNameSetting(h.Store.State(), key, string(value)); err != nil {
 		return err
 	}
+	view, err := server.CurrentView(r.Context(), true) // another server may just have stored a secret
+	if err != nil {
+		return err
+	}
+	changed := map[string]string{key: string(value)}
+	if err := h.SecretUses.CheckSettings(r.Context(), h.Store, view.State, changed); err != nil {
+		return err
+	}
 	put := raftstore.PutSetting{Key: key, Value: string(value), Expect: revision}
 	index, err := server.Commit(r.Context(), h.Store, put)
 	if err != nil {

@@ -10,6 +10,7 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/rebalance"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/features/backups"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -76,8 +77,11 @@ func (h *handlers) getStatus(w http.ResponseWriter, r *http.Request) error {
 }
 
 // listStatuses sends the health of all clusters, worst first.
-func (h *handlers) listStatuses(w http.ResponseWriter, _ *http.Request, view server.View) error {
+func (h *handlers) listStatuses(w http.ResponseWriter, r *http.Request, view server.View) error {
 	out := api.Statuses{Meta: view.Meta, Clusters: Statuses(view, h.Live)}
+	if server.CallerFrom(r.Context()).Team == "" {
+		out.Installation = new(backups.InstallationStatus(view.State, time.Now()))
+	}
 	slices.SortStableFunc(out.Clusters, func(a, b api.ClusterStatus) int {
 		switch {
 		case a.Health.Worse(b.Health):

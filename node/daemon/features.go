@@ -47,6 +47,10 @@ func (d *daemon) newSnapshotter() *backups.Snapshotter {
 	}
 }
 
+func (d *daemon) kits() backups.Kits {
+	return backups.Kits{Store: d.store, Installation: d.snapshots.Installation, SecretKey: d.config.ReadSecretKey}
+}
+
 func (d *daemon) newUpgradeAgent() *upgrades.Agent {
 	return &upgrades.Agent{
 		Host: d.config.Name, Address: d.config.Address, Store: d.store, Jobs: d.node.Jobs, Locate: d.backups.Locate,

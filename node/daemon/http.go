@@ -42,7 +42,7 @@ func (d *daemon) httpServers() []*http.Server {
 		Controller: backend.LeaderController{Store: d.store, Node: d.node, Servers: d.servers},
 		Peers:      d.peers, Servers: d.servers, Group: d.group, Live: d.live,
 		Identity: d.identity, Verifier: d.verifier, Secrets: d.secrets,
-		Settings: features.Settings(), SecretUses: features.SecretUses, Planners: features.Planners(),
+		Settings: features.Settings(), SecretUses: features.SecretChecks(), Planners: features.Planners(),
 		Parameters: &backend.ParameterValidator{
 			Config: d.config, Store: d.store, Peers: d.peers, Versions: d.versions.list, Log: d.log,
 			Preview: instances.Preview,
@@ -53,6 +53,7 @@ func (d *daemon) httpServers() []*http.Server {
 	featureDeps := features.Deps{
 		Host: d.config.Name, Store: d.store, Peers: d.peers, Logs: d.logs, Sampler: d.sampler, Metrics: d.metricSources(),
 		Checker: d.tokenChecker, GitSync: d.gitSync, HeartbeatAges: d.live.Hosts, LiveStatus: d.live.Instances,
+		Kits: d.kits(),
 		Drop: drop.Deps{Store: d.store, RoleOrigin: d.teamsDeps().Origin, Locate: instances.Locate},
 	}
 	options.People = people.Logins{Store: d.store, Checker: d.tokenChecker}

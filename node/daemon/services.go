@@ -85,6 +85,7 @@ func (d *daemon) services() []service.Service {
 		d.onLeader(scheduler.Controller()),
 		d.onLeader(d.snapshots.Controller()),
 		d.onLeader(d.backups.PurgedExpiryController()),
+		d.onLeader(d.kits().Controller()),
 		d.onLeader(replacer.Controller()),
 		d.onLeader(upgrader.Controller()),
 		d.onLeader(rotator.Controller()),

@@ -16,6 +16,7 @@ func Planners() []backend.Planner {
 		{Prepare: checkStandby},
 		{Prepare: prepareBackups},
 		{Prepare: prepareCopy},
+		{Prepare: checkBackupKeys},
 		{Prepare: prepareUpgrade, Review: reviewUpgrade},
 	}
 }
@@ -38,6 +39,10 @@ func prepareCopy(p *backend.Plan) error {
 	warnings, err := backups.PrepareWorkers(p.State, p.Current, p.Wanted)
 	p.Warnings = slices.Concat(p.Warnings, warnings, backups.PasswordWarnings(p.State, p.Current, p.Wanted))
 	return err
+}
+
+func checkBackupKeys(p *backend.Plan) error {
+	return backups.CheckKeys(p.State, p.Secrets, p.Current, p.Wanted, p.Confirmed)
 }
 
 func prepareUpgrade(p *backend.Plan) error {

@@ -46,6 +46,7 @@ type Deps struct {
 	Drop    drop.Deps
 	Checker *pamoauth.Checker
 	GitSync *gitsync.Syncer
+	Kits    backups.Kits
 
 	HeartbeatAges func() map[string]time.Duration // by host
 	LiveStatus    func(cluster string) []api.LiveStatus
@@ -56,11 +57,12 @@ func Routes(deps Deps) []server.Route {
 	return slices.Concat(
 		tokens.Routes(deps.Store),
 		people.Logins{Store: deps.Store, Checker: deps.Checker}.Routes(),
-		secrets.Routes(deps.Store, SecretUses),
-		configfile.Routes(deps.Store, Settings()),
+		secrets.Routes(deps.Store, SecretChecks()),
+		configfile.Routes(deps.Store, Settings(), SecretChecks()),
 		operations.Routes(deps.Store, Operations()),
 		backups.Routes(deps.Store, deps.LiveStatus),
 		backups.RecoveryRoutes(deps.Store),
+		deps.Kits.Routes(),
 		capacity.Routes(capacity.Deps{Store: deps.Store, HeartbeatAges: deps.HeartbeatAges}),
 		imports.Routes(deps.Store, deps.Peers),
 		upgrades.Routes(deps.Store),

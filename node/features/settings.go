@@ -9,6 +9,7 @@ import (
 	"github.com/pgctl/pgctl/node/discovery/patroni"
 	"github.com/pgctl/pgctl/node/features/backups"
 	"github.com/pgctl/pgctl/node/features/capacity"
+	"github.com/pgctl/pgctl/node/features/gitsync"
 	"github.com/pgctl/pgctl/node/features/imports"
 	"github.com/pgctl/pgctl/node/features/logs"
 	"github.com/pgctl/pgctl/node/features/people"
@@ -43,7 +44,9 @@ func SecretUses(state *raftstore.State, cluster *model.Cluster) []secrets.Use {
 		backups.SecretUses,
 		imports.SecretUses,
 		teams.SecretUses,
-		introspectionSecret,
+		func(state *raftstore.State, _ *model.Cluster) []secrets.Use {
+			return introspectionSecret(state.SettingValue)
+		},
 		secrets.TLSUses,
 	} {
 		all = append(all, uses(state, cluster)...)
@@ -51,14 +54,30 @@ func SecretUses(state *raftstore.State, cluster *model.Cluster) []secrets.Use {
 	return all
 }
 
+// SecretChecks returns everything against which a change of a secret or setting is checked.
+func SecretChecks() secrets.Checks {
+	return secrets.Checks{
+		Clusters: SecretUses, Loss: backups.SecretLoss, SettingLoss: backups.SettingLoss,
+		Installation: func(state *raftstore.State, get settings.Lookup) []secrets.Use {
+			return slices.Concat(
+				backups.SettingUses(state, get),
+				teams.SettingUses(state, get),
+				introspectionSecret(get),
+				gitsync.SecretUses(state),
+			)
+		},
+	}
+}
+
 // introspectionSecret returns the credentials with which a host checks the tokens of logins.
-func introspectionSecret(state *raftstore.State, _ *model.Cluster) []secrets.Use {
-	name := pamoauth.ConfigFrom(state.SettingValue).IntrospectionSecret
+func introspectionSecret(get settings.Lookup) []secrets.Use {
+	const setting = "oidc.introspection_secret_name"
+	name := pamoauth.ConfigFrom(get).IntrospectionSecret
 	if name == "" {
 		return nil
 	}
 	return []secrets.Use{{
-		Ref: secrets.Ref{Name: name}, Field: "oidc.introspection_secret_name",
+		Ref: secrets.Ref{Name: name}, Field: setting, User: "setting " + setting,
 		Keys: []string{pamoauth.ClientIDKey, pamoauth.ClientSecretKey},
 	}}
 }

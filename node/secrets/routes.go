@@ -15,8 +15,8 @@ import (
 
 // Routes returns the routes of /v1/secrets. An operator may list, store and delete the secrets of teams. Reading a
 // value, changing the password of a role and changing a secret of the installation need an admin.
-func Routes(store server.Store, uses Uses) []server.Route {
-	h := handlers{store, uses}
+func Routes(store server.Store, checks Checks) []server.Route {
+	h := handlers{store, checks}
 	team := []string{"team: defaults to the caller's team"}
 	routes := []server.Route{
 		{Method: "GET", Path: "/secrets", Role: model.Operator, Handler: h.list, OnServer: true, Doc: server.Doc{
@@ -24,13 +24,14 @@ func Routes(store server.Store, uses Uses) []server.Route {
 		}},
 		{Method: "POST", Path: "/secrets", Role: model.Operator, Handler: server.WithBody(h.put), Doc: server.Doc{
 			ID: "putSecrets", Summary: "Create or replace secrets, either all or none", Request: api.SecretsRequest{},
-			Response: api.SecretsResult{},
+			Response: api.SecretsResult{}, Params: []string{server.ConfirmDoc},
 		}},
 		{Method: "GET", Path: "/secrets/{name}", Role: model.Admin, Handler: h.get, AuditReads: true, Doc: server.Doc{
 			ID: "getSecret", Summary: "Get a secret with its values", Response: api.SecretDetail{}, Params: team,
 		}},
 		{Method: "DELETE", Path: "/secrets/{name}", Role: model.Operator, Handler: h.delete, Doc: server.Doc{
-			ID: "deleteSecret", Summary: "Delete a secret that no cluster needs", Response: api.ChangeResult{}, Params: team,
+			ID: "deleteSecret", Summary: "Delete a secret that nothing needs", Response: api.ChangeResult{},
+			Params: []string{team[0], server.ConfirmDoc},
 		}},
 	}
 	for i := range routes {
@@ -40,8 +41,8 @@ func Routes(store server.Store, uses Uses) []server.Route {
 }
 
 type handlers struct {
-	store server.Store
-	uses  Uses
+	store  server.Store
+	checks Checks
 }
 
 // teamOf returns the team that a request is about, which defaults to the caller's.
@@ -82,7 +83,12 @@ func (h handlers) list(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	out, users := api.Secrets{Meta: view.Meta, Secrets: []api.SecretEntry{}}, h.uses.users(view.State, false)
+	out, users := api.Secrets{Meta: view.Meta, Secrets: []api.SecretEntry{}}, h.checks.users(view.State, false)
+	for _, names := range users {
+		for i := range names {
+			names[i] = strings.TrimPrefix(names[i], "cluster ")
+		}
+	}
 	for s := range view.State.NamedSecrets() {
 		if team == "" || s.Team == team {
 			out.Secrets = append(out.Secrets, api.SecretEntry{
@@ -143,9 +149,12 @@ func (h handlers) delete(w http.ResponseWriter, r *http.Request) error {
 		return model.Errorf(model.CodeRefused, "secret %s is the password of role %s in cluster %s",
 			ref.Name, a.own.User, a.own.Cluster).WithHint("it is deleted when the cluster is purged")
 	}
-	if users := h.uses.users(state, true)[ref]; stored && len(users) > 0 {
-		return model.Errorf(model.CodeRefused, "secret %s is used by cluster %s", ref, strings.Join(users, ", ")).
-			WithHint("remove the reference first; a deleted cluster uses its secrets until it is purged")
+	if users := h.checks.users(state, true)[ref]; stored && len(users) > 0 {
+		return model.Errorf(model.CodeRefused, "secret %s is used by %s", ref, strings.Join(users, ", ")).
+			WithHint("remove the reference first; a cluster uses its secrets until it is purged or their backups expire")
+	}
+	if err := h.checks.checkLoss(r.Context(), h.store, state, ref, nil); err != nil {
+		return err
 	}
 	return server.CommitChange(w, r, h.store, "secret "+ref.String()+" is deleted",
 		raftstore.DeleteNamedSecret{Team: ref.Team, Name: ref.Name})
@@ -170,7 +179,7 @@ func (h handlers) put(w http.ResponseWriter, r *http.Request, request api.Secret
 			return err
 		}
 	}
-	if err := h.uses.checkChange(h.store, view.State, b.changed); err != nil {
+	if err := h.checks.checkChange(r.Context(), h.store, view.State, b.changed); err != nil {
 		return err
 	}
 	out := api.SecretsResult{Meta: view.Meta, Secrets: b.plans}

@@ -1,7 +1,6 @@
 package secrets
 
 import (
-	"errors"
 	"slices"
 	"strings"
 
@@ -22,6 +21,13 @@ type Use struct {
 	Check func(ReadFunc) error
 	// Optional means that the feature works without the secret, so that plans do not require it.
 	Optional bool
+
+	// These are only for Checks.Installation.
+	User string // such as "setting snapshot_repository"
+	// Private returns an error if a team's secret has something that only this one may have. It may be nil.
+	Private func(own Data, ref Ref, other Data) error
+
+	dormant bool // the cluster is deleted, so any content will do
 }
 
 // Uses returns the secrets that the hosts of cluster need. It must not do I/O.
@@ -58,7 +64,7 @@ func (uses Uses) CheckCluster(
 	if current != nil && current.Spec.TLS == wanted.Spec.TLS {
 		before = uses(state, current)
 	}
-	read := func(ref Ref) (Data, error) { return Open(cipher, state, ref) }
+	read := ReadFrom(cipher, state)
 	var missing []api.MissingSecret
 	for _, u := range uses(state, wanted) {
 		// A certificate that has since expired must not stand in the way of an unrelated change.
@@ -74,39 +80,4 @@ func (uses Uses) CheckCluster(
 		}
 	}
 	return missing, nil
-}
-
-// checkChange returns an error if replacing the secrets in changed would break a cluster that uses one of them.
-func (uses Uses) checkChange(cipher Cipher, state *raftstore.State, changed map[Ref]Data) error {
-	read := func(ref Ref) (Data, error) {
-		if data, ok := changed[ref]; ok {
-			return data, nil
-		}
-		return Open(cipher, state, ref)
-	}
-	for c := range state.Clusters() {
-		for _, u := range uses(state, &c) {
-			if changed[u.Ref] == nil || c.Deleted != nil {
-				continue
-			}
-			if e, ok := errors.AsType[*model.Error](u.check(read)); ok && e.Code != model.CodeNotFound {
-				e.Message = "cluster " + c.Name + " could not use it: " + e.Message
-				return e
-			}
-		}
-	}
-	return nil
-}
-
-// users returns, for each secret, the clusters that use it. If needed is true, it ignores optional uses.
-func (uses Uses) users(state *raftstore.State, needed bool) map[Ref][]string {
-	users := map[Ref][]string{}
-	for c := range state.Clusters() {
-		for _, u := range uses(state, &c) {
-			if !(needed && u.Optional) && !slices.Contains(users[u.Ref], c.Name) {
-				users[u.Ref] = append(users[u.Ref], c.Name)
-			}
-		}
-	}
-	return users
 }

@@ -101,7 +101,7 @@ func TestRoles(t *testing.T) {
 			return
 		}
 		secret := strings.HasSuffix(path, "/password") || strings.HasSuffix(path, "/snapshot") ||
-			strings.HasPrefix(path, "/v1/tokens") || path == "/v1/audit" || path == "/v1/vip-pools"
+			strings.HasPrefix(path, "/v1/tokens") || path == "/v1/audit" || path == "/v1/vip-pools" || path == "/v1/kit"
 		ofCluster := strings.HasPrefix(path, "/v1/clusters") || strings.HasPrefix(path, "/v1/instances") ||
 			strings.HasPrefix(path, "/v1/operations") || path == "/v1/apply" || path == "/v1/import-plan"
 		reads := method == "GET" || path == "/v1/convert"

@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"net"
 	"net/http"
+	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -33,6 +35,8 @@ type requestInfo struct {
 	recorded  bool   // the handler has claimed the entry
 	internal  bool   // see WithCaller
 	operation string // see SetAuditOperation
+
+	confirmed []string // see Confirmed
 }
 
 type requestInfoKey struct{}
@@ -95,7 +99,21 @@ func (s *server) newRequestInfo(r *http.Request, caller model.Caller, route Rout
 	if isInternal {
 		entry.From = truncate(internal.from)
 	}
-	return &requestInfo{server: s, caller: caller, entry: entry, audited: audited(r, route), internal: isInternal}
+	confirmed := r.URL.Query()[api.ConfirmParam]
+	if len(confirmed) > 0 {
+		entry.Request = truncate(entry.Request + "?" + url.Values{api.ConfirmParam: confirmed}.Encode())
+	}
+	return &requestInfo{
+		server: s, caller: caller, entry: entry, audited: audited(r, route), internal: isInternal, confirmed: confirmed,
+	}
+}
+
+// ConfirmDoc describes api.ConfirmParam in Doc.Params.
+const ConfirmDoc = api.ConfirmParam + ": the name of what is changed, to accept that backups may become unreadable"
+
+// Confirmed reports whether the request in ctx has name in its parameter api.ConfirmParam.
+func Confirmed(ctx context.Context, name string) bool {
+	return slices.Contains(requestInfoFrom(ctx).confirmed, name)
 }
 
 // audited reports whether r belongs in the audit log.

@@ -56,6 +56,7 @@ func (j *job) create(ctx context.Context) (id string, err error) {
 		_ = j.repository.removeDir(r.dir()) // or the next expiry does
 		return "", err
 	}
+	r.Key = j.repository.soleKey(r.record)
 	return r.ID, j.repository.commit(r.record)
 }
 

@@ -45,6 +45,26 @@ type Kit struct {
 	Files map[string][]byte `json:"-"`
 }
 
+// Describe lists what k holds, and what a kit usually holds but k does not. It names no secret value.
+func (k Kit) Describe() (holds, lacks []string) {
+	holds, lacks = []string{}, []string{}
+	if k.Snapshots.URL != "" {
+		holds = append(holds, "the access to the snapshots in "+k.Snapshots.URL)
+	} else {
+		lacks = append(lacks, "access to snapshots, because the setting snapshot_repository is not set")
+	}
+	for _, r := range k.Repositories {
+		if text := "the access to the backups in " + r.URL; !slices.Contains(holds, text) {
+			holds = append(holds, text)
+		}
+	}
+	holds = append(holds, "the secret key of the servers", "the names and addresses of the hosts")
+	if len(k.Files) == 0 {
+		lacks = append(lacks, "keys.age and hosts.yaml, which only the machine that ran pgctl up or init has")
+	}
+	return append(holds, slices.Sorted(maps.Keys(k.Files))...), lacks
+}
+
 // WriteKit encrypts k into a new file with mode 0600. It fails with model.CodeConflict if path exists.
 func WriteKit(path string, k Kit, to ...age.Recipient) error {
 	var sealed bytes.Buffer

@@ -52,7 +52,8 @@ func SecretUses(state *raftstore.State, c *model.Cluster) []secrets.Use {
 func usesOf(r model.Repository, team, field string) (uses []secrets.Use) {
 	add := func(name, field string, keys ...string) {
 		if name != "" {
-			uses = append(uses, secrets.Use{Ref: secrets.Ref{Team: team, Name: name}, Field: field, Keys: keys})
+			ref := secrets.Ref{Team: team, Name: name}
+			uses = append(uses, secrets.Use{Ref: ref, Field: field, Keys: keys, Check: checkValues(ref, keys)})
 		}
 	}
 	add(r.CredentialsSecret, field+".credentialsSecret", keyAccessID, keyAccessKey)

@@ -10,26 +10,16 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync/atomic"
-	"time"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/names"
 	"github.com/pgctl/pgctl/model/settings"
 	"github.com/pgctl/pgctl/node/secrets"
-	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/provision/backup"
 	"github.com/pgctl/pgctl/provision/manifest"
 	"github.com/pgctl/pgctl/provision/process"
 	"github.com/pgctl/pgctl/raftstore"
-)
-
-const (
-	snapshotInterval = 5 * time.Second // between looks for changes
-	maxSnapshotDelay = 10 * time.Minute
-	snapshotTimeout  = 10 * time.Minute
-	maxSnapshotAge   = 24 * time.Hour // leadership records change without causing a snapshot
 )
 
 // snapshotRepository is where the Raft leader saves the installation's state. Its secrets are the installation's.
@@ -62,70 +52,6 @@ type savedCluster struct {
 	Manifest   string       `json:"manifest"`   // if HasBackups, its spec.clone restores them
 	HasBackups bool         `json:"hasBackups"` // otherwise the data cannot be recovered
 	Passwords  []api.Secret `json:"passwords"`
-}
-
-// Snapshotter saves the installation's state to a repository whenever it has changed.
-type Snapshotter struct {
-	Store        *raftstore.Store
-	Installation string // a name that no other installation has
-	RecordEvent  func(model.Event)
-
-	failures atomic.Int32
-}
-
-// Failures returns how many attempts in a row have failed, while this host is the one that saves snapshots.
-func (s *Snapshotter) Failures() int {
-	if !s.Store.IsLeader() || snapshotRepository.Get(s.Store.State().SettingValue).URL == "" {
-		return 0
-	}
-	return int(s.failures.Load())
-}
-
-// Controller returns the leader controller, which has a key while there is a repository. It looks for changes at
-// intervals, since they are spread over the topics of all clusters. After a failure, settings and secrets wake it.
-func (s *Snapshotter) Controller() service.Controller {
-	return service.Controller{
-		Name: "snapshots", New: s.newStep, MaxBackoff: maxSnapshotDelay,
-		Topics: []raftstore.Topic{raftstore.SettingsTopic, raftstore.SecretsTopic},
-		Keys: func(state *raftstore.State) service.Keys {
-			url := snapshotRepository.Get(state.SettingValue).URL
-			if url == "" {
-				return nil
-			}
-			return service.Keys{{Name: url}: max(state.Changed(raftstore.SettingsTopic), state.Changed(raftstore.SecretsTopic))}
-		},
-	}
-}
-
-func (s *Snapshotter) newStep(key service.Key) service.Step {
-	s.failures.Store(0)
-	var saved string // version of the last snapshot
-	var savedAt, notBefore time.Time
-	return func(ctx context.Context) (time.Duration, error) {
-		state, began := s.Store.State(), time.Now()
-		version := versionOf(state)
-		if version == "" || version == saved && began.Sub(savedAt) < maxSnapshotAge || began.Before(notBefore) {
-			s.failures.Store(0)
-			return snapshotInterval, nil
-		}
-		if err := s.save(ctx, state, snapshotRepository.Get(state.SettingValue)); err != nil {
-			if ctx.Err() == nil && s.failures.Add(1) == 1 {
-				s.record(model.SeverityError, "snapshot.failed", "failed to save a snapshot of the installation to "+
-					key.Name+"; will retry: "+model.Message(err))
-			}
-			return 0, err
-		}
-		if s.failures.Swap(0) > 0 || saved == "" {
-			s.record(model.SeverityInfo, "snapshot.saved", "saving snapshots of the installation to "+key.Name)
-		}
-		pause := min(max(snapshotInterval, 10*time.Since(began)), maxSnapshotDelay) // bounds the load
-		saved, savedAt, notBefore = version, began, time.Now().Add(pause)
-		return pause, nil
-	}
-}
-
-func (s *Snapshotter) record(severity model.Severity, kind, message string) {
-	s.RecordEvent(model.Event{Severity: severity, Kind: kind, Message: fmt.Sprintf("%.1000s", message)})
 }
 
 // versionOf returns a value that changes whenever the result of export does. It is empty without clusters, so that an
@@ -213,8 +139,6 @@ func checkKeyIsPrivate(identities string, all []api.Secret) error {
 }
 
 func (s *Snapshotter) save(ctx context.Context, state *raftstore.State, repository model.Repository) error {
-	ctx, cancel := context.WithTimeout(ctx, snapshotTimeout)
-	defer cancel()
 	snapshot := backup.Snapshot{Installation: s.Installation}
 	access, err := (&Agent{Secrets: &secrets.Reader{IsServer: true, Store: s.Store}}).access(ctx, repository, "")
 	if err != nil {

@@ -21,6 +21,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/names"
 	"github.com/pgctl/pgctl/model/settings"
+	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -34,7 +35,7 @@ const (
 type object = map[string]json.RawMessage
 
 // Routes returns the route that applies a file. Settings that the file does not mention are left alone.
-func Routes(store server.Store, declared settings.Registry) []server.Route {
+func Routes(store server.Store, declared settings.Registry, checks secrets.Checks) []server.Route {
 	apply := func(w http.ResponseWriter, r *http.Request) error {
 		text := r.URL.Query().Get("dryRun")
 		dryRun, err := strconv.ParseBool(text)
@@ -55,12 +56,16 @@ func Routes(store server.Store, declared settings.Registry) []server.Route {
 		}
 		var keys []string
 		var commands []raftstore.Command
+		changed := map[string]string{}
 		for _, c := range out.Changes {
 			old, _ := view.State.Setting(c.Path)
-			keys = append(keys, c.Path)
+			keys, changed[c.Path] = append(keys, c.Path), c.To
 			commands = append(commands, raftstore.PutSetting{Key: c.Path, Value: c.To, Expect: &old.Revision})
 		}
 		server.SetAuditDetail(r.Context(), map[string]any{"dryRun": dryRun, "keys": keys})
+		if err := checks.CheckSettings(r.Context(), store, view.State, changed); err != nil {
+			return err
+		}
 		if out.Meta = view.Meta; !dryRun && len(commands) > 0 {
 			if out.Index, err = server.Commit(r.Context(), store, commands...); err != nil {
 				return err
@@ -71,7 +76,7 @@ func Routes(store server.Store, declared settings.Registry) []server.Route {
 	return []server.Route{{Method: "POST", Path: "/settings", Role: model.Admin, Handler: apply, Doc: server.Doc{
 		ID: "applySettings", Summary: "Store the settings in a file, either all or none",
 		Request:  server.Media{"application/yaml": "an OperatorConfiguration, a ConfigMap or a flat map"},
-		Response: api.SettingsResult{}, Params: []string{"dryRun=true: only return the changes"},
+		Response: api.SettingsResult{}, Params: []string{"dryRun=true: only return the changes", server.ConfirmDoc},
 	}}}
 }
 

@@ -214,6 +214,27 @@ func normalize(c *model.GitConfig, caller model.Caller) (keys []string, err erro
 	return fetch.Check(c.URL, c.Branch)
 }
 
+// SecretUses returns the secrets of all git sources.
+func SecretUses(state *raftstore.State) (uses []secrets.Use) {
+	for s := range state.GitSyncs() {
+		c := s.Config
+		if c.Secret == "" {
+			continue
+		}
+		ref := secrets.Ref{Team: c.Team, Name: c.Secret}
+		keys, _ := fetch.Check(c.URL, c.Branch) // it passed when the source was added
+		check := func(read secrets.ReadFunc) error {
+			data, err := read(ref)
+			if err != nil {
+				return err
+			}
+			return fetch.CheckCredentials(c.URL, data)
+		}
+		uses = append(uses, secrets.Use{Ref: ref, User: "git source " + c.Name, Keys: keys, Check: check})
+	}
+	return uses
+}
+
 // checkSecret returns an error unless the secret of c exists and has keys.
 func checkSecret(state *raftstore.State, c model.GitConfig, keys []string) error {
 	secret, exists := state.NamedSecret(c.Team, c.Secret)

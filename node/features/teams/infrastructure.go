@@ -123,6 +123,29 @@ func SecretUses(state *raftstore.State, _ *model.Cluster) (uses []secrets.Use) {
 	return uses
 }
 
+// SettingUses returns the secrets that the settings of this package name.
+func SettingUses(state *raftstore.State, get settings.Lookup) (uses []secrets.Use) {
+	for _, s := range roleSources(get) {
+		ref := secretRef(s.SecretName)
+		check := func(read secrets.ReadFunc) error {
+			data, err := read(ref)
+			if err != nil {
+				return err
+			}
+			return s.read(data, func(string, string, ...string) {})
+		}
+		uses = append(uses, secrets.Use{Ref: ref, Field: s.setting, User: "setting " + s.setting, Check: check})
+	}
+	if name := tokenSecret.Get(get); name != "" {
+		_, exists := state.NamedSecret("", secretRef(name).Name)
+		uses = append(uses, secrets.Use{
+			Ref: secretRef(name), Field: tokenSecret.Name, User: "setting " + tokenSecret.Name, Keys: []string{tokenKey},
+			Optional: !exists && !apiEnabled.Get(get), // the operator names one by default, even without the API
+		})
+	}
+	return uses
+}
+
 // infrastructureRole is a role that every cluster has.
 type infrastructureRole struct {
 	details

@@ -2,6 +2,7 @@ package fetch
 
 import (
 	"cmp"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
@@ -56,6 +57,23 @@ func Check(url, branch string) (keys []string, err error) {
 		return []string{KeySSHKey, KeyKnownHosts}, nil
 	}
 	return nil, nil
+}
+
+// CheckCredentials returns an error unless credentials could be used for url. The error quotes no value.
+func CheckCredentials(url string, credentials map[string][]byte) error {
+	if IsLocal(url) {
+		return nil
+	}
+	auth, err := authMethod(url, credentials)
+	switch ca, hasCA := credentials[KeyCA]; {
+	case err != nil:
+		return err
+	case hasCA && !x509.NewCertPool().AppendCertsFromPEM(ca):
+		return errors.New(KeyCA + " holds no PEM certificate")
+	case auth == nil && !hasCA:
+		return errors.New("it has neither " + KeyPassword + " nor " + KeyCA)
+	}
+	return nil
 }
 
 // authMethod returns the credentials for a remote URL, or nil for anonymous HTTPS. It never uses those of the host.

@@ -1,5 +1,5 @@
 import { Table } from "../components/table.js";
-import { badge, card, HEALTH_TONES, loaded, matcher, muted, searchBox, status } from "../components/widgets.js";
+import { badge, card, HEALTH_TONES, loaded, matcher, muted, notice, searchBox, status } from "../components/widgets.js";
 import { may, path } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { dateTime, number, sentence } from "../lib/format.js";
@@ -30,6 +30,7 @@ const COLUMNS = [
 
 export function clustersPage(page) {
   const clusters = poll(page, 3000, async () => (await get(page, "/clusters")).clusters);
+  const installation = poll(page, 15_000, async () => (await get(page, "/status")).installation);
   const table = new Table(page, COLUMNS, { key: (c) => c.name, sortBy: "Health", empty: "No cluster matches." });
 
   function healthFilter(all, level) {
@@ -64,6 +65,8 @@ export function clustersPage(page) {
   const view = () => [
     h("div.title-bar", h("h1", "Clusters"),
       may("operator") && h("a.button.primary", { href: "#/create" }, "Create cluster")),
+    h("div.stack", installation.value?.problems.map((p) =>
+      notice("warn", sentence(p.message), ...[p.reason, p.hint].map((text) => text && sentence(text) + ".")))),
     loaded(clusters, list),
   ];
   return { title: "Clusters", view, keys: { n: () => (location.hash = "/create") } };

@@ -1,0 +1,91 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+
+	"filippo.io/age"
+	"github.com/urfave/cli/v2"
+
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/provision/backup"
+	"github.com/pgctl/pgctl/provision/fleet"
+)
+
+func kitCommand() *cli.Command {
+	return clientCommand(&cli.Command{
+		Name: "kit", ArgsUsage: "FILE", Usage: "write everything that must be kept outside the installation to one file",
+		Description: withExamples(
+			"FILE gets the locations, credentials and keys of the snapshots and backups, the servers' secret key,\n"+
+				"and the keys and host list that pgctl up keeps on this machine. It is encrypted with a passphrase\n"+
+				"or to an age key, and must not exist. pgctl status says when it is out of date.",
+			"pgctl backup kit prod-kit.age",
+			"pgctl backup kit prod-kit.age --recipient \"$(age-keygen -y safe.key)\""),
+		Flags: []cli.Flag{
+			&cli.StringSliceFlag{Name: "recipient", Usage: "encrypt to this public age `KEY` instead of a passphrase"},
+			passphraseFlag(),
+		},
+	}, writeKit)
+}
+
+func writeKit(ctx context.Context, s *session, args []string) error {
+	path := args[0]
+	if _, err := os.Lstat(path); err == nil { // before the prompt; WriteKit checks again
+		return model.Errorf(model.CodeConflict, "%s exists", path).WithHint("choose another name; a kit replaces no file")
+	}
+	answer, err := s.api.Kit(ctx)
+	if err != nil {
+		return err
+	}
+	var kit backup.Kit
+	if json.Unmarshal(answer.Content, &kit) != nil { // the error could quote a secret
+		return model.Errorf(model.CodeInternal, "the server has sent a malformed kit")
+	}
+	cfg, err := clientConfig(s.Context)
+	if err == nil {
+		kit.Files, err = fleet.KitFiles(cfg.CA)
+	}
+	if err != nil {
+		return err
+	}
+	s.slowNotice.Stop()
+	recipients, err := s.kitRecipients()
+	if err != nil {
+		return err
+	}
+	if err := backup.WriteKit(path, kit, recipients...); err != nil {
+		return err
+	}
+	if _, err := s.api.RecordKit(ctx, answer); err != nil {
+		s.progressf("%s is complete, but pgctl status does not know of it", path)
+		return err
+	}
+	holds, lacks := kit.Describe()
+	for _, text := range lacks {
+		s.progressf("warning: the kit lacks %s", text)
+	}
+	return s.print(map[string]any{"file": path, "holds": holds, "lacks": lacks}, func(w io.Writer) {
+		fmt.Fprintf(w, "wrote %s; keep it outside the installation. It holds:\n  %s\n", path, strings.Join(holds, "\n  "))
+	})
+}
+
+// kitRecipients returns the keys of --recipient, or else the one that a passphrase stands for.
+func (s *session) kitRecipients() ([]age.Recipient, error) {
+	if keys := s.StringSlice("recipient"); len(keys) > 0 {
+		all, err := age.ParseRecipients(strings.NewReader(strings.Join(keys, "\n")))
+		if err != nil { // it could quote a private key
+			return nil, usageError("is not a public age key, such as age-keygen -y prints").At("recipient")
+		}
+		return all, nil
+	}
+	phrase, err := s.readPassphrase("the recovery kit", true)
+	if err != nil {
+		return nil, err
+	}
+	recipient, err := age.NewScryptRecipient(phrase)
+	return []age.Recipient{recipient}, err
+}

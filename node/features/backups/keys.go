@@ -1,0 +1,298 @@
+package backups
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+	"unicode"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/settings"
+	"github.com/pgctl/pgctl/node/secrets"
+	"github.com/pgctl/pgctl/provision/backup"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+const (
+	// keyMargin allows for the time that a host takes to learn of another key, and for the difference of clocks.
+	keyMargin = 2 * time.Second
+	// discardKeys is the annotation with which a manifest from any source gives up the keys in the secret that it names.
+	discardKeys = "pgctl/discard-keys"
+	maxNamed    = 8 // items of a list in a message
+)
+
+// checkValues returns a Use.Check for the given keys of a repository's secret.
+func checkValues(ref secrets.Ref, keys []string) func(secrets.ReadFunc) error {
+	return func(read secrets.ReadFunc) error {
+		data, err := read(ref)
+		if err != nil {
+			return err
+		}
+		for _, key := range keys {
+			text := strings.TrimSpace(string(data[key]))
+			switch {
+			case key == keyIdentity && len(keysOf(data)) == 0:
+				return fmt.Errorf("%s is not an age identity, such as the output of age-keygen", key)
+			case key != keyIdentity && (text == "" || strings.ContainsFunc(text, unicode.IsControl)):
+				return fmt.Errorf("%s must be one line of text", key)
+			}
+		}
+		return nil
+	}
+}
+
+// keysOf returns the public keys of the age identities in a secret, as backup.KeyID. The first one encrypts.
+func keysOf(data secrets.Data) []string {
+	keys := backup.Recipients(strings.TrimSpace(string(data[keyIdentity])))
+	for i, key := range keys {
+		keys[i] = backup.KeyID(key)
+	}
+	return keys
+}
+
+// keysIn is keysOf for a secret that may be unnamed or missing.
+func keysIn(read secrets.ReadFunc, team, name string) []string {
+	data, _ := read(secrets.Ref{Team: team, Name: name})
+	return keysOf(data)
+}
+
+// SettingUses returns the secrets that the settings of this package name.
+func SettingUses(state *raftstore.State, get settings.Lookup) []secrets.Use {
+	uses := usesOf(snapshotRepository.Get(get), "", "")
+	for i, u := range uses {
+		uses[i].Field, uses[i].User = snapshotRepository.Name, "setting "+snapshotRepository.Name
+		if slices.Contains(u.Keys, keyIdentity) {
+			uses[i].Private = func(own secrets.Data, ref secrets.Ref, other secrets.Data) error {
+				return checkKeyIsPrivate(string(own[keyIdentity]), []api.Secret{{Team: ref.Team, Name: ref.Name, Data: other}})
+			}
+		}
+	}
+	// Each team has its own secrets for the default repository. At least one team must have them.
+	for _, u := range usesOf(defaultRepository.Get(get), "TEAM", "") {
+		var refs []secrets.Ref
+		for s := range state.NamedSecrets() {
+			if s.Name == u.Name && s.Team != "" {
+				refs = append(refs, secrets.Ref{Team: s.Team, Name: s.Name})
+			}
+		}
+		if refs == nil {
+			refs = append(refs, u.Ref)
+		}
+		for _, ref := range refs {
+			uses = append(uses, secrets.Use{
+				Ref: ref, Field: defaultRepository.Name, User: "setting " + defaultRepository.Name, Keys: u.Keys,
+				Check: checkValues(ref, u.Keys), Optional: len(refs) > 1,
+			})
+		}
+	}
+	return uses
+}
+
+// keyChange replaces one list of public keys with another.
+type keyChange struct {
+	old, next []string
+	since     time.Time // from which on old[0] has encrypted everything
+}
+
+func (k keyChange) dropped() []string {
+	return slices.DeleteFunc(slices.Clone(k.old), func(key string) bool { return slices.Contains(k.next, key) })
+}
+
+// inSeries describes the part of a series that may need a dropped key, or returns "".
+func (k keyChange) inSeries(e model.SeriesEntry) string {
+	dropped := k.dropped()
+	if len(dropped) == 0 {
+		return ""
+	}
+	isSafe := func(id, key string) bool {
+		return dropped[0] != k.old[0] && key == k.old[0] && backup.Began(id).After(k.since.Add(keyMargin))
+	}
+	var backups, dumps, parts []string
+	for _, b := range e.Backups {
+		if !isSafe(b.ID, b.Key) {
+			backups = append(backups, b.ID)
+		}
+	}
+	for _, d := range e.Dumps {
+		if !isSafe(d.ID, k.old[0]) {
+			dumps = append(dumps, d.ID)
+		}
+	}
+	if len(backups) > 0 {
+		parts = append(parts, describeRange("backup", backups)+" with WAL")
+	} else if len(e.Backups) == 0 && e.Current() {
+		parts = append(parts, "the WAL")
+	}
+	if len(dumps) > 0 {
+		parts = append(parts, describeRange("logical backup", dumps))
+	}
+	if len(parts) == 0 {
+		return ""
+	}
+	return strings.Join(parts, " and ") + " of " + describeOwner(e)
+}
+
+func describeRange(noun string, ids []string) string {
+	if len(ids) == 1 {
+		return noun + " " + ids[0]
+	}
+	return fmt.Sprintf("%d %ss (%s to %s)", len(ids), noun, ids[0], ids[len(ids)-1])
+}
+
+func describeOwner(e model.SeriesEntry) string {
+	if e.Current() {
+		return "cluster " + e.Cluster
+	}
+	return fmt.Sprintf("cluster %s from before %s", e.Cluster, e.Ended.UTC().Format(time.RFC3339))
+}
+
+// inSnapshots describes the snapshots that need a dropped key, or returns "".
+func (k keyChange) inSnapshots(s model.SnapshotState) string {
+	var last time.Time
+	for _, key := range k.dropped() {
+		if s.Keys[key].After(last) {
+			last = s.Keys[key]
+		}
+	}
+	if last.IsZero() {
+		return ""
+	}
+	return "the snapshots of the installation up to " + last.UTC().Format(time.RFC3339)
+}
+
+// describeLoss completes a sentence about what has the keys. It returns "" if all of needers are empty.
+func describeLoss(dropped, needers []string) string {
+	needers = slices.DeleteFunc(needers, func(text string) bool { return text == "" })
+	if len(needers) == 0 {
+		return ""
+	}
+	return "would lose the key " + abridge(dropped, ", ") + ", without which these may be unreadable: " +
+		abridge(needers, "; ")
+}
+
+func abridge(items []string, separator string) string {
+	if len(items) > maxNamed {
+		items = append(items[:maxNamed:maxNamed], fmt.Sprintf("and %d more", len(items)-maxNamed))
+	}
+	return strings.Join(items, separator)
+}
+
+// allSeries returns the current and earlier series of all clusters, including purged ones.
+func allSeries(state *raftstore.State) (all []model.SeriesEntry) {
+	for c := range state.Clusters() {
+		l, _ := state.Leadership(c.Name)
+		if e, ok := c.SeriesEntry(l.SystemID); ok {
+			all = append(all, e)
+		}
+	}
+	return slices.AppendSeq(all, state.EarlierSeries())
+}
+
+// keysSince returns keyChange.since for a series.
+func keysSince(state *raftstore.State, e model.SeriesEntry) time.Time {
+	secret, _ := state.NamedSecret(e.Team, e.Repository.EncryptionSecret)
+	if c, _ := state.Cluster(e.Cluster); c.KeyChanged.After(secret.Updated) {
+		return c.KeyChanged
+	}
+	return secret.Updated
+}
+
+// SecretLoss implements [secrets.Checks.Loss].
+func SecretLoss(state *raftstore.State, ref secrets.Ref, old, next secrets.Data) string {
+	k := keyChange{old: keysOf(old), next: keysOf(next)}
+	if len(k.dropped()) == 0 && (next[keyAccessKey] != nil || old[keyAccessKey] == nil) {
+		return ""
+	}
+	var needers, locked []string
+	for _, e := range allSeries(state) {
+		if e.Team == ref.Team && e.Repository.EncryptionSecret == ref.Name {
+			k.since = keysSince(state, e)
+			needers = append(needers, k.inSeries(e))
+		}
+		if e.Team == ref.Team && e.Repository.CredentialsSecret == ref.Name && next[keyAccessKey] == nil {
+			locked = append(locked, describeOwner(e))
+		}
+	}
+	for c := range state.Clusters() {
+		reads := isRestoring(state, &c) || c.Spec.Standby.Cluster != "" && c.Origin != nil
+		if reads && len(k.dropped()) > 0 && c.Origin.External &&
+			ref == (secrets.Ref{Team: c.Origin.Team, Name: c.Origin.Repository.EncryptionSecret}) {
+			needers = append(needers, "the backups that cluster "+c.Name+" is reading")
+		}
+	}
+	if ref == (secrets.Ref{Name: snapshotRepository.Get(state.SettingValue).EncryptionSecret}) {
+		needers = append(needers, k.inSnapshots(currentSnapshots(state)))
+	}
+	loss := describeLoss(k.dropped(), needers)
+	if loss == "" && len(locked) > 0 {
+		return "would lose the credentials for the backups of " + abridge(locked, "; ")
+	}
+	return loss
+}
+
+// clusterLoss is like SecretLoss for a change of a cluster's team or of the secret that its repository names.
+func clusterLoss(state *raftstore.State, read secrets.ReadFunc, current, wanted *model.Cluster) string {
+	l, _ := state.Leadership(current.Name)
+	var dropped, needers []string
+	for _, e := range state.History(current.Name, current.Team) {
+		from, to := e.Repository.EncryptionSecret, e.Repository.EncryptionSecret
+		if r := wanted.Spec.Backup.Repository; e.UID == current.UID(l.SystemID) && r.SameLocation(e.Repository) {
+			to = r.EncryptionSecret // it goes on writing to that series, or returns to it
+		}
+		if from == to && current.Team == wanted.Team {
+			continue
+		}
+		k := keyChange{keysIn(read, current.Team, from), keysIn(read, wanted.Team, to), keysSince(state, e)}
+		if text := k.inSeries(e); text != "" {
+			dropped, needers = append(dropped, k.dropped()...), append(needers, text)
+		}
+	}
+	slices.Sort(dropped)
+	return describeLoss(slices.Compact(dropped), needers)
+}
+
+// CheckKeys refuses a change of a cluster that takes a key away from its backups, unless it is confirmed. A dry run does
+// not judge a secret that does not exist yet, since the caller may be about to create it. current may be nil.
+func CheckKeys(state *raftstore.State, read secrets.ReadFunc, current, wanted *model.Cluster, confirmed bool) error {
+	if current == nil || confirmed {
+		return nil
+	}
+	from, to := current.Spec.Backup.Repository.EncryptionSecret, wanted.Spec.Backup.Repository.EncryptionSecret
+	if _, exists := state.NamedSecret(wanted.Team, to); to != "" && !exists {
+		return nil // the plan reports it as missing
+	}
+	from = cmp.Or(from, current.Name)
+	if loss := clusterLoss(state, read, current, wanted); loss != "" && wanted.Annotations[discardKeys] != from {
+		return model.Errorf(model.CodeRefused, "cluster %s %s", current.Name, loss).
+			At("spec.pgctl.backup.encryptionSecret").
+			WithHint("name a secret that has the old keys below the new one; to accept the loss, use --confirm %s, "+
+				"or add the annotation `%s: %s`", current.Name, discardKeys, from)
+	}
+	return nil
+}
+
+// SettingLoss implements [secrets.Checks.SettingLoss].
+func SettingLoss(state *raftstore.State, read secrets.ReadFunc, setting string, next settings.Lookup) string {
+	switch setting {
+	case snapshotRepository.Name:
+		from, to := snapshotRepository.Get(state.SettingValue), snapshotRepository.Get(next)
+		k := keyChange{old: keysIn(read, "", from.EncryptionSecret), next: keysIn(read, "", to.EncryptionSecret)}
+		if from.SameLocation(to) {
+			return describeLoss(k.dropped(), []string{k.inSnapshots(currentSnapshots(state))})
+		}
+	case defaultRepository.Name:
+		from, to := defaultRepository.Get(state.SettingValue), defaultRepository.Get(next)
+		for c := range state.Clusters() {
+			if wanted := c; c.Spec.Backup.Repository == from && c.Deleted == nil {
+				wanted.Spec.Backup.Repository = to
+				if loss := clusterLoss(state, read, &c, &wanted); loss != "" {
+					return "cluster " + c.Name + ", if its manifest names no repository, " + loss
+				}
+			}
+		}
+	}
+	return ""
+}

@@ -1,0 +1,221 @@
+package backups
+
+import (
+	"context"
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/secrets"
+	"github.com/pgctl/pgctl/node/server"
+	"github.com/pgctl/pgctl/node/service"
+	"github.com/pgctl/pgctl/provision/backup"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+const digestSize = 8 // bytes
+
+// Kits supplies the content of recovery kits, and finds out when the last one is out of date. It works only on servers.
+type Kits struct {
+	Store        server.Store
+	Installation string                 // see Snapshotter
+	SecretKey    func() ([]byte, error) // reads the key that encrypts the secrets in the store
+}
+
+// kitContent is a kit together with the facts that it holds.
+type kitContent struct {
+	backup.Kit
+	items []kitItem
+}
+
+type kitItem struct {
+	digest      string
+	description string
+	essential   bool // the newest snapshot cannot be read without it
+}
+
+// add records a fact. The digest is keyed, because all hosts get it and could otherwise test guesses of a password.
+func (k *kitContent) add(description string, essential bool, values ...string) {
+	mac := hmac.New(sha256.New, []byte(k.SecretKey))
+	fmt.Fprintf(mac, "%q %t", values, essential)
+	k.items = append(k.items, kitItem{hex.EncodeToString(mac.Sum(nil)[:digestSize]), description, essential})
+}
+
+// addRepository returns the access to r. A secret that no longer exists is left out.
+func (k *kitContent) addRepository(read secrets.ReadFunc, r model.Repository, team, what string, essential bool) (
+	backup.Access, error,
+) {
+	var data [2]secrets.Data
+	for i, name := range []string{r.CredentialsSecret, r.EncryptionSecret} {
+		var err error
+		if data[i], err = read(secrets.Ref{Team: team, Name: name}); err != nil && model.CodeOf(err) != model.CodeNotFound {
+			return backup.Access{}, err
+		}
+	}
+	text := func(value []byte) string { return strings.TrimSpace(string(value)) }
+	a := backup.Access{
+		URL: r.URL, Endpoint: r.Endpoint, Region: r.Region, Identities: text(data[1][keyIdentity]),
+		AccessID: text(data[0][keyAccessID]), AccessKey: text(data[0][keyAccessKey]),
+	}
+	k.add("the location of "+what, essential, a.URL, a.Endpoint, a.Region)
+	if a.AccessKey != "" {
+		k.add("the credentials for "+what, essential, a.AccessID, a.AccessKey)
+	}
+	for _, key := range keysOf(data[1]) {
+		k.add("the key of "+what, essential, key)
+	}
+	return a, nil
+}
+
+func (k Kits) content(state *raftstore.State) (out kitContent, err error) {
+	key, err := k.SecretKey()
+	if err != nil {
+		return out, err
+	}
+	read := secrets.ReadFrom(k.Store, state)
+	out.Installation, out.SecretKey = k.Installation, strings.TrimSpace(string(key))
+	out.add("the secret key of the servers", false, "secret key")
+	if r := snapshotRepository.Get(state.SettingValue); r.URL != "" {
+		if out.Snapshots, err = out.addRepository(read, r, "", "the snapshots", true); err != nil {
+			return out, err
+		}
+	}
+	type owned struct {
+		model.Repository
+		team string
+	}
+	var all []owned
+	for c := range state.Clusters() {
+		if c.Spec.Backup.Enabled() {
+			all = append(all, owned{c.Spec.Backup.Repository, c.Team})
+		}
+	}
+	for e := range state.EarlierSeries() {
+		all = append(all, owned{e.Repository, e.Team})
+	}
+	for i, r := range all {
+		if slices.Contains(all[:i], r) {
+			continue
+		}
+		access, err := out.addRepository(read, r.Repository, r.team, "the backups in "+r.URL, false)
+		if err != nil {
+			return out, err
+		}
+		if !slices.Contains(out.Repositories, access) {
+			out.Repositories = append(out.Repositories, access)
+		}
+	}
+	for h := range state.Hosts() {
+		out.Hosts = append(out.Hosts, h.Name+" "+h.Address)
+		out.add("host "+h.Name, false, h.Name, h.Address)
+	}
+	return out, nil
+}
+
+// reviewKit returns the state of a kit in the light of the items that one written now would have.
+func reviewKit(kit model.KitState, items []kitItem) model.KitState {
+	kit.Lacks, kit.Unusable = nil, false
+	for _, item := range items {
+		if slices.Contains(kit.Digests, item.digest) {
+			continue
+		}
+		kit.Unusable = kit.Unusable || item.essential
+		if len(kit.Lacks) < maxNamed && !slices.Contains(kit.Lacks, item.description) {
+			kit.Lacks = append(kit.Lacks, item.description)
+		}
+	}
+	return kit
+}
+
+// Controller returns the leader controller that keeps model.KitState up to date. It has a key once there is a kit.
+func (k Kits) Controller() service.Controller {
+	topics := []raftstore.Topic{
+		raftstore.KitTopic, raftstore.SettingsTopic, raftstore.SecretsTopic, raftstore.ClustersTopic,
+		raftstore.HistoryTopic, raftstore.HostsTopic,
+	}
+	return service.Controller{
+		Name: "recovery-kit", Topics: topics, Pause: time.Second,
+		Keys: func(state *raftstore.State) service.Keys {
+			if state.Kit().Written.IsZero() {
+				return nil
+			}
+			var changed uint64
+			for _, topic := range topics {
+				changed = max(changed, state.Changed(topic))
+			}
+			return service.Keys{{}: changed}
+		},
+		Reconcile: func(ctx context.Context, _ service.Key) (time.Duration, error) { return 0, k.review(ctx) },
+	}
+}
+
+func (k Kits) review(ctx context.Context) error {
+	state := k.Store.State()
+	content, err := k.content(state)
+	if err != nil {
+		return err
+	}
+	old := state.Kit()
+	if next := reviewKit(old, content.items); next.Unusable != old.Unusable || !slices.Equal(next.Lacks, old.Lacks) {
+		_, err = server.Commit(ctx, k.Store, raftstore.SetKit{State: next, Review: true})
+	}
+	return err
+}
+
+// Routes returns the routes of /v1/kit.
+func (k Kits) Routes() []server.Route {
+	return []server.Route{
+		{Method: "GET", Path: "/kit", Role: model.Admin, Handler: k.get, AuditReads: true, Doc: server.Doc{
+			ID: "getKit", Summary: "Get the keys and locations that must be kept outside the installation", Response: api.Kit{},
+		}},
+		{Method: "PUT", Path: "/kit", Role: model.Admin, Handler: server.WithBody(k.put), Doc: server.Doc{
+			ID: "recordKit", Summary: "Record that a recovery kit was written", Request: api.KitRequest{},
+			Response: api.ChangeResult{},
+		}},
+	}
+}
+
+func (k Kits) get(w http.ResponseWriter, r *http.Request) error {
+	view, err := server.CurrentView(r.Context(), true)
+	if err != nil {
+		return err
+	}
+	content, err := k.content(view.State)
+	if err != nil {
+		return err
+	}
+	out := api.Kit{Meta: view.Meta}
+	for _, item := range content.items {
+		out.Digests = append(out.Digests, item.digest)
+	}
+	content.Created = time.Now().UTC().Truncate(time.Second)
+	if out.Content, err = json.Marshal(content.Kit); err != nil { //nolint:gosec // the kit exists to carry the secrets
+		return err
+	}
+	if err := server.AuditRequest(r.Context(), k.Store); err != nil { // no key leaves without a record
+		return err
+	}
+	w.Header().Set("Cache-Control", "no-store")
+	return server.WriteJSON(w, out.Meta, out)
+}
+
+func (k Kits) put(w http.ResponseWriter, r *http.Request, request api.KitRequest) error {
+	if len(request.Digests) == 0 {
+		return model.Invalid("digests", "is required")
+	}
+	content, err := k.content(k.Store.State())
+	if err != nil {
+		return err
+	}
+	slices.Sort(request.Digests)
+	kit := reviewKit(model.KitState{Written: time.Now().UTC(), Digests: slices.Compact(request.Digests)}, content.items)
+	return server.CommitChange(w, r, k.Store, "the recovery kit is recorded", raftstore.SetKit{State: kit})
+}

@@ -1,0 +1,180 @@
+package secrets
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/settings"
+	"github.com/pgctl/pgctl/node/server"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+// Checks knows everything that uses secrets, and judges changes of secrets and settings by that. Its methods work only
+// on servers. Its functions must not do I/O, and are all required.
+type Checks struct {
+	Clusters Uses
+	// Installation returns the uses by settings, whose values it takes from get, and by anything else that is no cluster.
+	Installation func(state *raftstore.State, get settings.Lookup) []Use
+	// Loss describes what may become unreadable if a secret gets the content next, which is nil for a deletion.
+	Loss func(state *raftstore.State, ref Ref, old, next Data) string
+	// SettingLoss is like Loss for a setting that gets its value from next.
+	SettingLoss func(state *raftstore.State, read ReadFunc, setting string, next settings.Lookup) string
+}
+
+// ReadFrom returns a ReadFunc for the secrets in state. It works only on servers.
+func ReadFrom(cipher Cipher, state *raftstore.State) ReadFunc {
+	return func(ref Ref) (Data, error) { return Open(cipher, state, ref) }
+}
+
+// all returns every use, with User set.
+func (c Checks) all(state *raftstore.State) []Use {
+	all := c.Installation(state, state.SettingValue)
+	for cluster := range state.Clusters() {
+		for _, u := range c.Clusters(state, &cluster) {
+			u.User, u.dormant = "cluster "+cluster.Name, cluster.Deleted != nil
+			all = append(all, u)
+		}
+	}
+	return all
+}
+
+// users returns, for each secret, what uses it. If needed is true, it ignores optional uses.
+func (c Checks) users(state *raftstore.State, needed bool) map[Ref][]string {
+	users := map[Ref][]string{}
+	for _, u := range c.all(state) {
+		if !(needed && u.Optional) && !slices.Contains(users[u.Ref], u.User) {
+			users[u.Ref] = append(users[u.Ref], u.User)
+		}
+	}
+	return users
+}
+
+// checkChange returns an error if replacing the secrets in changed would break something that uses one of them, or
+// would cause a loss that the request in ctx does not confirm.
+func (c Checks) checkChange(ctx context.Context, cipher Cipher, state *raftstore.State, changed map[Ref]Data) error {
+	read := func(ref Ref) (Data, error) {
+		if data, ok := changed[ref]; ok {
+			return data, nil
+		}
+		return Open(cipher, state, ref)
+	}
+	refs := refsOf(changed)
+	for _, u := range c.all(state) {
+		var err error
+		if changed[u.Ref] != nil && !u.dormant {
+			err = cmp.Or(u.check(read), u.checkPrivate(read, teamSecrets(state)))
+		}
+		err = cmp.Or(err, u.checkPrivate(read, refs))
+		if e, ok := errors.AsType[*model.Error](err); ok && e.Code != model.CodeNotFound {
+			e.Message = u.User + " could not use it: " + e.Message
+			return e
+		}
+	}
+	for _, ref := range refs {
+		if err := c.checkLoss(ctx, cipher, state, ref, changed[ref]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func refsOf(changed map[Ref]Data) (refs []Ref) {
+	for ref := range changed {
+		refs = append(refs, ref)
+	}
+	slices.SortFunc(refs, func(a, b Ref) int { return strings.Compare(a.String(), b.String()) })
+	return refs
+}
+
+func teamSecrets(state *raftstore.State) (refs []Ref) {
+	for s := range state.NamedSecrets() {
+		if s.Team != "" {
+			refs = append(refs, Ref{s.Team, s.Name})
+		}
+	}
+	return refs
+}
+
+// checkPrivate applies u.Private to those of others that belong to a team.
+func (u Use) checkPrivate(read ReadFunc, others []Ref) error {
+	if u.Private == nil {
+		return nil
+	}
+	own, err := read(u.Ref)
+	for _, ref := range others {
+		if ref.Team == "" || err != nil {
+			continue
+		}
+		if other, readErr := read(ref); readErr == nil {
+			err = u.Private(own, ref, other)
+		}
+	}
+	return err
+}
+
+func (c Checks) checkLoss(ctx context.Context, cipher Cipher, state *raftstore.State, ref Ref, next Data) error {
+	old, err := Open(cipher, state, ref)
+	if model.CodeOf(err) == model.CodeNotFound {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	if loss := c.Loss(state, ref, old, next); loss != "" && !server.Confirmed(ctx, ref.Name) {
+		return model.Errorf(model.CodeRefused, "secret %s %s", ref, loss).WithHint(keepKeysHint, ref.Name)
+	}
+	return nil
+}
+
+const keepKeysHint = "nothing was changed; to change a key, put the new one first and keep the old ones below it; " +
+	"to accept the loss, use --confirm %s"
+
+// CheckSettings returns an error if the settings in changed, which holds JSON, would newly depend on a secret that is
+// missing or unfit, or would cause a loss that the request in ctx does not confirm.
+func (c Checks) CheckSettings(
+	ctx context.Context, cipher Cipher, state *raftstore.State, changed map[string]string,
+) error {
+	next := func(name string) string { return cmp.Or(changed[name], state.SettingValue(name)) }
+	read, before := ReadFrom(cipher, state), c.Installation(state, state.SettingValue)
+	for _, u := range c.Installation(state, next) {
+		same := func(old Use) bool { return old.Ref == u.Ref && old.Field == u.Field && old.Optional == u.Optional }
+		if next(u.Field) == state.SettingValue(u.Field) && slices.ContainsFunc(before, same) {
+			continue // a use that is already broken must not stand in the way of an unrelated change
+		}
+		err := cmp.Or(u.check(read), u.checkPrivate(read, teamSecrets(state)))
+		switch {
+		case err == nil, u.Optional && model.CodeOf(err) == model.CodeNotFound:
+		case model.CodeOf(err) == model.CodeNotFound:
+			return missingForSetting(state, u)
+		default:
+			return model.AsError(err).At(u.Field)
+		}
+	}
+	for name := range changed {
+		if loss := c.SettingLoss(state, read, name, next); loss != "" && !server.Confirmed(ctx, name) {
+			return model.Errorf(model.CodeRefused, "%s", loss).At(name).WithHint(keepKeysHint, name)
+		}
+	}
+	return nil
+}
+
+// missingForSetting explains that the secret of u does not exist, and points out one of that name with another owner.
+func missingForSetting(state *raftstore.State, u Use) error {
+	e := notFound(u.Ref).At(u.Field)
+	e.Code = model.CodeInvalid
+	for s := range state.NamedSecrets() {
+		switch {
+		case s.Name != u.Name:
+		case u.Team == "":
+			e.Message += " without a team; the one of team " + s.Team + " does not count"
+			return e
+		case s.Team == "":
+			e.Message += "; the one without a team does not count"
+			return e
+		}
+	}
+	return e
+}
