@@ -213,7 +213,7 @@ func (s *backupStory) checkRefusals() {
 			t.Errorf("pgctl %v does not say %q:\n%s", args, want, out)
 		}
 	}
-	// The failed restore is retried, so it holds on to all backups.
+	// The failed restore holds on to all backups until its cluster is deleted.
 	oldest := s.waitIdle(s.name, 2).Backups[0].ID
 	if out := mustFail(t, "", "backup", "delete", s.name, oldest); !strings.Contains(out, "late is being restored") {
 		t.Errorf("deleting a backup during a restore:\n%s", out)
@@ -271,21 +271,24 @@ func TestRestoreTablespace(t *testing.T) {
 	s.exec(s.superuser(s.name), "copy (select) to program 'mkdir -p "+location+"'")
 	s.exec(s.superuser(s.name), "create tablespace space owner app location '"+location+"'")
 	s.exec(dsn(t, s.name), "create table numbers tablespace space as select generate_series(1, 100) as n")
-	out := mustFail(t, "", "restore", s.name, "--as", "clash", "--wait", "--timeout", waitTimeout.String())
-	if !strings.Contains(out, "creates a tablespace") {
-		t.Errorf("replaying CREATE TABLESPACE:\n%s", out)
+	s.exec(dsn(t, s.name), "create unlogged table scratch (n int) tablespace space")
+	check := func(name string) {
+		clone := s.restore(name, "")
+		s.exec(clone, "delete from numbers where n > 10; insert into scratch values (1)")
+		s.exec(s.superuser(name), "checkpoint")
+		waitForResult(t, clone, countNumbers, "10 up to 10")
+		waitForResult(t, dsn(t, s.name), countNumbers, "100 up to 100")
+		if countFiles(t, location+"/pgctl-*/PG_15_*") != 1 || countFiles(t, location+"/PG_15_*") != 1 ||
+			instanceFiles(t, name, "*/pgdata/pg_tblspc/*") != 1 {
+			t.Errorf("%s does not have a tablespace directory of its own", name)
+		}
+		purgeCluster(t, name)
+		waitRemoved(t, name)
 	}
-	purgeCluster(t, "clash")
+	check("from-wal")
+	mustRun(t, "backup", "verify", s.name, "--wait")
 	mustRun(t, "backup", "create", s.name, "--wait")
-	clone := s.restore("spaced-copy", "")
-	s.exec(clone, "delete from numbers where n > 10")
-	s.exec(s.superuser("spaced-copy"), "checkpoint")
-	waitForResult(t, clone, countNumbers, "10 up to 10")
-	waitForResult(t, dsn(t, s.name), countNumbers, "100 up to 100")
-	if countFiles(t, location+"/pgctl-*/PG_15_*") != 1 || countFiles(t, location+"/PG_15_*") != 1 {
-		t.Error("the clone does not have a tablespace directory of its own")
-	}
-	purgeCluster(t, "spaced-copy")
+	check("from-backup")
 	purgeCluster(t, s.name)
 }
 

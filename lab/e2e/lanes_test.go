@@ -69,6 +69,7 @@ var slowTests = []string{
 	"TestRestoreTablespaceInPlace", "TestRestoreWaitsForUnreachablePrimary", "TestStandbyDiverges",
 	"TestStandbyLeavesPgctl", "TestStandbyMaintenanceAndAbort", "TestStandbyMaintenanceOfSharedSource",
 	"TestStandbyOfPatroni", "TestStandbyOfRepository",
+	"TestRestoreDuringDropDatabase", "TestRestoreLosesItsRepository",
 }
 
 var withRace = os.Getenv(raceEnv) != ""

@@ -79,11 +79,14 @@ func (r Record) parse() (block, data []byte) {
 			skip = 3
 		case id == 252: // XLR_BLOCK_ID_TOPLEVEL_XID
 			skip = 5
-		case id == 0 && block == nil && len(rest) >= 27:
+		case id == 0 && block == nil && len(rest) >= 20:
 			if skip = 4; rest[1]&hasImage != 0 {
 				if skip += 5; rest[8]&hasHole != 0 && rest[8]&compressed != 0 {
 					skip += 2
 				}
+			}
+			if len(rest) < skip+16 {
+				return nil, nil
 			}
 			block, skip = rest[skip:skip+16], skip+16
 		default:

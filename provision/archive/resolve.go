@@ -65,6 +65,9 @@ func (w WAL) Resolve(g Goal) (stop Stop, err error) {
 	if err == nil { // including the beginning of a record that is cut off
 		read = max(read, w.floor(end-1)+model.LSN(w.SegmentSize))
 	}
+	if w.beforeRecords(g.Target.LSN) && read == w.floor(g.Target.LSN) {
+		read = g.Target.LSN
+	}
 	proven := stop.LastCommit
 	if read >= known.LSN && known.Time.After(proven) {
 		proven = known.Time
@@ -89,6 +92,9 @@ func describeEnd(lsn model.LSN, t time.Time) string {
 	return fmt.Sprintf("%s (LSN %s)", t.UTC().Format(time.RFC3339Nano), lsn)
 }
 
+// beforeRecords reports whether lsn precedes all records of its segment, which is then not needed to reach it.
+func (w WAL) beforeRecords(lsn model.LSN) bool { return lsn-w.floor(lsn) <= headerSize }
+
 // vouched returns what a point that the archive once reached says about its current history.
 func (w WAL) vouched(p model.RecoveryPoint) (model.RecoveryPoint, error) {
 	switch end, inHistory := w.History.EndOf(p.Timeline); {
@@ -98,7 +104,7 @@ func (w WAL) vouched(p model.RecoveryPoint) (model.RecoveryPoint, error) {
 		return model.RecoveryPoint{}, nil
 	case p.LSN > end: // a failover has discarded the rest
 		return model.RecoveryPoint{LSN: w.floor(end)}, nil
-	case p.LSN-w.floor(p.LSN) <= headerSize: // no record of this segment precedes it
+	case w.beforeRecords(p.LSN):
 		p.LSN = w.floor(p.LSN)
 	}
 	return p, nil

@@ -30,6 +30,12 @@ func TestTrackRestore(t *testing.T) {
 		"running: has failed and is being retried: damaged": func(v *operations.View) {
 			bootstrapping(v, api.LiveStatus{LastError: "damaged"})
 		},
+		"failed: no retry can succeed: too late": func(v *operations.View) {
+			bootstrapping(v, api.LiveStatus{LastError: "restore: " + model.RestoreImpossible + ": too late"})
+		},
+		"running: replaying WAL on h1: 10 MiB of 40 MiB": func(v *operations.View) {
+			bootstrapping(v, api.LiveStatus{Copied: 10 << 20, ToCopy: 40 << 20, Activity: "replaying WAL 25% of 40 MiB"})
+		},
 		"canceled: cluster shop was deleted": func(v *operations.View) { v.Cluster.Deleted = &model.Deletion{} },
 	} {
 		v := operations.View{

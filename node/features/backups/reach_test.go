@@ -1,0 +1,46 @@
+package backups
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pgctl/pgctl/model"
+)
+
+func TestReachOfSeries(t *testing.T) {
+	point := func(n int) model.RecoveryPoint {
+		return model.RecoveryPoint{Time: time.Unix(int64(n), 0), Timeline: 1, LSN: model.LSN(n)}
+	}
+	backup := func(n int) model.BaseBackup {
+		return model.BaseBackup{Timeline: 1, Start: model.LSN(n - 1), End: model.LSN(n), Finished: point(n).Time}
+	}
+	s := model.Series{
+		Backups: []model.BaseBackup{backup(10), backup(40)}, Archived: point(50),
+		Gaps: []model.ArchiveGap{{After: point(20), Until: 30}},
+	}
+	for _, c := range []struct {
+		target  model.Clone
+		known   int
+		refusal string
+	}{
+		{known: 50},
+		{target: model.Clone{Time: point(15).Time}, known: 20},
+		{target: model.Clone{Time: point(50).Time}, known: 50},
+		{target: model.Clone{Time: point(35).Time}, known: 50, refusal: "outside"},
+		{target: model.Clone{Time: point(51).Time}, known: 50, refusal: "beyond"},
+		{target: model.Clone{LSN: 51}, known: 50, refusal: "beyond"},
+	} {
+		known, _ := knownEnd(s, &model.Origin{Clone: c.target, Archived: point(45)})
+		why := whyUnreachable(s, c.target)
+		if known != point(c.known) || !strings.Contains(why, c.refusal) || c.refusal == "" && why != "" {
+			t.Errorf("%+v: known up to %v, %q", c, known, why)
+		}
+	}
+	if known, _ := knownEnd(model.Series{}, &model.Origin{Archived: point(45)}); known != point(45) {
+		t.Errorf("without its series, an origin is known up to %v", known)
+	}
+	if s.Backups = s.Backups[:1]; !strings.Contains(whyUnreachable(s, model.Clone{}), "has a gap") {
+		t.Error("all WAL is reachable across a gap")
+	}
+}
