@@ -90,6 +90,10 @@ func TestRestoreInPlace(t *testing.T) {
 
 	s.mustRestoreInPlace("--undo")
 	waitForResult(t, target, countNumbers, "150 up to 150")
+	if all := getJSON[api.Backups](t, "backup", "list", s.name).Earlier; len(all) != 1 ||
+		all[0].EndedBy != model.EndedByUndo || len(all[0].Windows) != 1 {
+		t.Errorf("the undone data cannot be restored: %+v", all)
+	}
 	s.insertUpTo(target, 160)
 	purgeCluster(t, s.name)
 	waitRemoved(t, s.name)

@@ -70,6 +70,7 @@ var slowTests = []string{
 	"TestStandbyLeavesPgctl", "TestStandbyMaintenanceAndAbort", "TestStandbyMaintenanceOfSharedSource",
 	"TestStandbyOfPatroni", "TestStandbyOfRepository",
 	"TestRestoreDuringDropDatabase", "TestRestoreLosesItsRepository",
+	"TestRestoreAcrossRepositoriesAndPurge", "TestRestoreBeforeMajorUpgrade",
 }
 
 var withRace = os.Getenv(raceEnv) != ""

@@ -64,6 +64,7 @@ func TestS3Repository(t *testing.T) {
 
 func testRepository(t *testing.T, access Access) {
 	testSnapshots(t, access)
+	testDeletion(t, access)
 	key, other := must(age.GenerateX25519Identity()).String(), must(age.GenerateX25519Identity()).String()
 	open := func(identities string) *Repository {
 		access.Identities = identities

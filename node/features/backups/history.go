@@ -37,7 +37,7 @@ func (h handlers) historyRoutes() []server.Route {
 		Method: "GET", Path: "/backup-series", Role: model.Viewer, Scope: server.ScopeHandler,
 		Handler: server.WithView(h.listSeries), Doc: server.Doc{
 			ID: "listBackupSeries", Summary: "List the earlier series of backups of all clusters, including purged ones",
-			Blocking: true, Response: api.BackupSeriesList{},
+			Blocking: true, Response: api.BackupSeriesList{}, Params: []string{"cluster: list only those of this name"},
 		},
 	}, {
 		Method: "POST", Path: "/backup-series", Role: model.Admin, Handler: server.WithBody(h.addSeries), Doc: server.Doc{
@@ -99,8 +99,9 @@ func describeSeries(state *raftstore.State, earlier []model.SeriesEntry) []api.B
 }
 
 func (h handlers) listSeries(w http.ResponseWriter, r *http.Request, view server.View) error {
+	name := r.URL.Query().Get("cluster")
 	visible := slices.DeleteFunc(slices.Collect(view.State.EarlierSeries()), func(e model.SeriesEntry) bool {
-		return !server.MayAccess(server.CallerFrom(r.Context()), e.Team)
+		return !server.MayAccess(server.CallerFrom(r.Context()), e.Team) || cmp.Or(name, e.Cluster) != e.Cluster
 	})
 	out := api.BackupSeriesList{Meta: view.Meta, Series: describeSeries(view.State, visible)}
 	return server.WriteJSON(w, view.Meta, out)

@@ -5,6 +5,7 @@ import { h } from "../../lib/dom.js";
 import { bytes, dateTime, duration, sentence } from "../../lib/format.js";
 import { get, poll } from "../../lib/poll.js";
 import { detail } from "../operations.js";
+import { earlierBackups } from "./history.js";
 
 const KINDS = { backup: "base backup", dump: "logical backup", drill: "restore drill", "delete-backup": "deletion" };
 
@@ -47,7 +48,8 @@ export function backupsTab(page, resource, actions) {
       hasDumps && list("Logical backups", null, dumps),
     ];
   }
-  return { view };
+  const earlier = earlierBackups(page);
+  return { view: () => [view(), earlier()].flat() };
 }
 
 // The first whole second after the backup, as in model.BaseBackup.WindowStart.

@@ -1,0 +1,157 @@
+package backups
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pgctl/pgctl/model"
+)
+
+func onDay(day int) time.Time { return time.Date(2025, 12, day, 0, 0, 0, 0, time.UTC) }
+
+func pointOnDay(day int) model.RecoveryPoint {
+	return model.RecoveryPoint{Time: onDay(day), Timeline: 1, LSN: model.LSN(100 * day)}
+}
+
+// seriesOfDays returns a series that is archived up to one day and has backups of others, whose IDs are the UID and
+// the day. Unless by is empty, it has ended a day after that.
+func seriesOfDays(uid string, by model.SeriesEnd, archived int, backups ...int) model.SeriesEntry {
+	e := model.SeriesEntry{Cluster: "shop", EndedBy: by, Series: model.Series{UID: uid, Archived: pointOnDay(archived)}}
+	if by != "" {
+		e.Ended = onDay(archived + 1)
+	}
+	for _, day := range backups {
+		end := pointOnDay(day).LSN
+		e.Backups = append(e.Backups, model.BaseBackup{
+			ID: fmt.Sprintf("%s%02d", uid, day), Timeline: 1, Start: end - 10, End: end, Finished: onDay(day),
+		})
+	}
+	return e
+}
+
+func withGap(e model.SeriesEntry, after int) model.SeriesEntry {
+	e.Gaps = []model.ArchiveGap{{After: pointOnDay(after), Until: pointOnDay(after).LSN + 50, Reason: "it is missing"}}
+	return e
+}
+
+func TestChooseAmongAllSeries(t *testing.T) {
+	type history = []model.SeriesEntry
+	at := func(day int) model.Clone { return model.Clone{Time: onDay(day)} }
+	all := history{
+		seriesOfDays("c", "", 22, 20), withGap(seriesOfDays("b", model.EndedByRepository, 17, 10, 15), 12),
+		seriesOfDays("a", model.EndedByUpgrade, 6, 2, 4),
+	}
+	undone := history{seriesOfDays("a", "", 9, 2), seriesOfDays("b", model.EndedByUndo, 6, 4)}
+	broken := history{withGap(seriesOfDays("a", "", 9, 2), 4)}
+	damaged := history{seriesOfDays("a", "", 9, 2, 4)}
+	damaged[0].Backups[1].Unusable = "a part is missing"
+	for name, c := range map[string]struct {
+		history history
+		target  model.Clone
+		want    string
+	}{
+		"latest":            {all, model.Clone{}, "backup c20 "},
+		"not yet archived":  {all, at(25), "backup c20 "},
+		"other repository":  {all, at(16), "backup b15 "},
+		"before a gap":      {all, at(12), "backup b10 "},
+		"in a gap":          {all, at(13), "gap in the WAL archive: it is missing), and the next begins at 2025-12-15"},
+		"before an upgrade": {all, at(3), "from before a major upgrade"},
+		"by LSN":            {all, model.Clone{LSN: 450}, "backup a04 "},
+		"between series":    {all, at(7), "one ends at 2025-12-06T00:00:00Z (LSN 0/258; then came a major upgrade)"},
+		"too early":         {all, at(1), "precedes the recovery window of shop, which begins at 2025-12-02"},
+		"named tail":        {all, model.Clone{Time: onDay(7), UID: "a"}, "not known to be complete"},
+		"named, too late":   {all, model.Clone{Time: onDay(8), UID: "a"}, "lies outside"},
+		"named, in a gap":   {all, model.Clone{Time: onDay(13), UID: "b"}, "lies outside"},
+		"named backup":      {all, model.Clone{Time: onDay(5), Backup: "a02"}, "backup a02 "},
+		"backup too late":   {all, model.Clone{Time: onDay(3), Backup: "a04"}, "precedes"},
+		"unknown backup":    {all, model.Clone{Backup: "x"}, "has no backup x"},
+		"after an undo":     {undone, at(5), "backup a02 "},
+		"names the other":   {undone, at(5), "name backup b04"},
+		"the undone data":   {undone, model.Clone{Time: onDay(5), Backup: "b04"}, "backup b04 "},
+		"latest after gap":  {broken, model.Clone{}, "no backup of shop reaches its latest data"},
+		"now, after a gap":  {broken, at(10), "lies outside"},
+		"unusable backup":   {damaged, at(5), "backup a02 "},
+		"no backup yet":     {append(history{seriesOfDays("d", "", 25)}, all[2]), model.Clone{}, "reaches its latest data"},
+		"nothing":           {nil, at(5), "no usable backup"},
+	} {
+		c.target.Cluster = "shop"
+		chosen, err := choose(c.history, c.target)
+		got, origin := fmt.Sprint(err), &model.Origin{Clone: c.target}
+		if err == nil {
+			got = chosen.use(origin)
+		}
+		if !strings.Contains(got, c.want) || origin.Archived != chosen.Archived {
+			t.Errorf("%s: %s, want %q", name, got, c.want)
+		}
+		if name == "unusable backup" && origin.Clone.Backup != "a02" {
+			t.Error("the job would choose the unusable backup")
+		}
+	}
+}
+
+func TestRetentionOfEarlierSeries(t *testing.T) {
+	type history = []model.SeriesEntry
+	now, old := seriesOfDays("b", "", 29, 20, 25), seriesOfDays("a", model.EndedByUpgrade, 18, 2, 8, 14)
+	lost := seriesOfDays("a", model.EndedByLoss, 23, 2)
+	for name, c := range map[string]struct {
+		retention
+		want string // the backups of the last series that remain
+	}{
+		"default":           {retention{history: history{now, old}}, "a02 a08 a14"},
+		"count":             {retention{history: history{now, old}, policy: model.Backup{Keep: 3}}, "a14"},
+		"count is reached":  {retention{history: history{now, old}, policy: model.Backup{Keep: 2}}, ""},
+		"days":              {retention{history: history{now, old}, policy: model.Backup{KeepDays: 20}}, "a08 a14"},
+		"days have passed":  {retention{history: history{now, old}, policy: model.Backup{KeepDays: 10}}, ""},
+		"count beyond days": {retention{history: history{now, old}, policy: model.Backup{Keep: 3, KeepDays: 1}}, "a14"},
+		"unusable ones": {
+			retention{history: history{withGap(seriesOfDays("b", "", 29, 20, 25), 19), old}, policy: model.Backup{Keep: 2}},
+			"a14",
+		},
+		"no new backup yet": {
+			retention{history: history{seriesOfDays("b", "", 29), old}, policy: model.Backup{Keep: 1}}, "a02 a08 a14",
+		},
+		"undone data": {
+			retention{history: history{seriesOfDays("b", "", 29, 1, 25), old}, policy: model.Backup{KeepDays: 15}}, "a14",
+		},
+		"just lost":       {retention{history: history{now, lost}, policy: model.Backup{Keep: 1}}, "a02"},
+		"purged":          {retention{history: history{old}, policy: model.Backup{KeepDays: 1}, until: onDay(31)}, "a14"},
+		"purged long ago": {retention{history: history{old}, until: onDay(29)}, ""},
+	} {
+		e := c.history[len(c.history)-1]
+		next, expired := c.expire(e, onDay(30))
+		var left []string
+		for _, b := range next.Backups {
+			left = append(left, b.ID)
+		}
+		gone := len(e.Backups) - len(left)
+		if got := strings.Join(left, " "); got != c.want || expired != (gone > 0) ||
+			expired && next.Expiry.Through != e.Backups[gone-1].ID {
+			t.Errorf("%s: %q remain with %+v (%t), want %q", name, got, next.Expiry, expired, c.want)
+		}
+	}
+}
+
+func TestRetentionOfEarlierDumps(t *testing.T) {
+	old := seriesOfDays("a", model.EndedByPurge, 18, 2)
+	old.Dumps = []model.Dump{{ID: "one", Finished: onDay(3)}, {ID: "two", Finished: onDay(4)}}
+	for _, c := range []struct {
+		retention
+		want []string
+	}{
+		{retention{dumps: "1 week"}, []string{"one"}},
+		{retention{dumps: "1 week", until: onDay(29)}, []string{"one", "two"}},
+		{retention{until: onDay(29)}, nil},
+	} {
+		c.history = []model.SeriesEntry{old}
+		if next, _ := c.expire(old, onDay(30)); !slices.Equal(next.Expiry.Dumps, c.want) || len(next.Dumps)+len(c.want) != 2 {
+			t.Errorf("%q until %v: %v expire, want %v", c.dumps, c.until, next.Expiry.Dumps, c.want)
+		}
+	}
+	old.Backups, old.Archived = nil, model.RecoveryPoint{}
+	if _, expired := (retention{history: []model.SeriesEntry{old}}).expire(old, onDay(30)); expired {
+		t.Error("a series with only dumps that are kept expires over and over")
+	}
+}

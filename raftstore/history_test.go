@@ -1,0 +1,81 @@
+package raftstore
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pgctl/pgctl/model"
+)
+
+func TestHistoryOfSeries(t *testing.T) {
+	m := newTestFSM(t)
+	put := func(team, repository string) {
+		t.Helper()
+		c := putCluster("shop")
+		c.Cluster.Team, c.Cluster.Spec.Backup.Repository.URL = team, repository
+		m.must(c)
+	}
+	backUp := func(id string) {
+		t.Helper()
+		c, _ := m.state().Cluster("shop")
+		state := c.BackupState()
+		state.Backups, state.Archived.LSN = []model.BaseBackup{{ID: id, Start: 5, End: 10}}, 20
+		m.must(SetBackups{Cluster: "shop", State: state})
+	}
+	expect := func(team string, want ...string) {
+		t.Helper()
+		got := map[string]bool{}
+		for _, e := range m.state().History("shop", team) {
+			got[strings.TrimSpace(fmt.Sprint(e.Repository.URL, " ", e.UID, " ", len(e.Backups), " ", e.EndedBy))] = true
+		}
+		for _, text := range want {
+			if !got[text] {
+				t.Fatalf("team %s has the series %v, want %q", team, got, want)
+			}
+		}
+		if len(got) != len(want) {
+			t.Fatalf("team %s has the series %v, want %q", team, got, want)
+		}
+	}
+	put("a", "/one")
+	initialize(m, "aaaaaaaa", 4)
+	backUp("1")
+	m.must(requestRestore(m, &model.Origin{ID: "new"}))
+	expect("a", "/one 7 1 restore")
+	initialize(m, "bbbbbbbb", 5)
+	backUp("2")
+	m.must(requestRestore(m, nil))
+	expect("a", "/one 7 1", "/one 7-new 1 undo")
+	if current := m.state().History("shop", "a")[0]; current.Archived.LSN != 20 || len(current.Gaps) != 0 {
+		t.Errorf("after an undo, the series is %+v", current)
+	}
+
+	put("a", "/two")
+	expect("a", "/two 7 0", "/one 7 1 repository", "/one 7-new 1 undo")
+	put("b", "/one")
+	expect("a")
+	expect("b", "/one 7 1", "/one 7-new 1 undo")
+	if current := m.state().History("shop", "b")[0]; current.Broken() == "" || len(current.Windows()) != 1 {
+		t.Errorf("after a return to a repository, its WAL counts as continuous: %+v", current)
+	}
+
+	m.must(DeleteCluster{Name: "shop"}, PurgeCluster{Name: "shop"})
+	put("a", "/one")
+	expect("a")
+	expect("b", "/one 7 1 purge", "/one 7-new 1 undo")
+	e := m.state().History("shop", "b")[0]
+	m.must(UpdateSeries{Entry: e})
+	m.fails(model.CodeConflict, "", UpdateSeries{Entry: e, Forget: true})
+}
+
+func TestAddSeriesRefusesOtherPaths(t *testing.T) {
+	for uid, valid := range map[string]bool{"7": true, "7-ab3": true, "": false, "..": false, "7/../../x": false} {
+		e := model.SeriesEntry{Cluster: "shop", Ended: time.Unix(1, 0), EndedBy: model.EndedByLoss}
+		e.UID, e.Repository.URL = uid, "/backups"
+		if err := (AddSeries{Entry: e}).check(); (err == nil) != valid {
+			t.Errorf("UID %q: %v", uid, err)
+		}
+	}
+}
