@@ -23,7 +23,7 @@ func (c *controller) assign(
 		}
 	}
 	if cluster.Deleted != nil {
-		return c.expire(cluster)
+		return c.expire(cluster, c.awaitsWAL(&cluster, &l, instances))
 	}
 	if cluster.Spec.Instances == 0 || cluster.Restore.Stops() {
 		return nil
@@ -137,14 +137,14 @@ const retentionCommitInterval = time.Hour
 
 // expire purges a deleted cluster once its retention period has elapsed. The period is accumulated from the
 // monotonic clock, because a wrong wall clock would purge all deleted clusters at once.
-func (c *controller) expire(cluster model.Cluster) proposal {
+func (c *controller) expire(cluster model.Cluster, awaitsWAL bool) proposal {
 	timer, now := c.retention[cluster.Name], c.node.Clock()
 	if timer.revision != cluster.Revision {
 		timer = retentionTimer{revision: cluster.Revision, start: now}
 		c.retention[cluster.Name] = timer
 	}
 	switch kept := now - timer.start; {
-	case cluster.Deleted.Kept+kept >= cluster.Deleted.Keep:
+	case cluster.Deleted.Kept+kept >= cluster.Deleted.Keep && !awaitsWAL:
 		delete(c.retention, cluster.Name)
 		return func(ctx context.Context) error { return c.node.Proposer.Purge(ctx, cluster.Name) }
 	case kept-timer.proposed >= retentionCommitInterval:
@@ -155,6 +155,23 @@ func (c *controller) expire(cluster model.Cluster) proposal {
 		}
 	}
 	return nil
+}
+
+// awaitsWAL reports whether a purge would destroy WAL that has yet to be archived. It does not wait for a host that is
+// lost, nor for WAL that has failed to archive and that the user has agreed to give up.
+func (c *controller) awaitsWAL(cluster *model.Cluster, l *model.Leadership, instances []model.Instance) bool {
+	isAlive := func(host, instance string) bool {
+		age, heard := c.node.Observer.HeartbeatAges()[host]
+		if !heard {
+			_, age = c.node.Observer.report(host, instance, c.electedAt)
+		}
+		return age <= ha.MaxDetectionTimeout
+	}
+	primary := l.PrimaryAmong(instances)
+	return cluster.ArchivesLastWAL(l, primary) && isAlive(primary.Host, primary.Name) ||
+		slices.ContainsFunc(cluster.Unarchived, func(w model.UnarchivedWAL) bool {
+			return (w.Error == "" || !cluster.Deleted.DiscardWAL) && isAlive(w.Host, w.Instance)
+		})
 }
 
 // assignmentStatus reports whether the cluster has exactly the requested number of instances, none of them

@@ -99,7 +99,7 @@ func (c SetUpgrade) apply(t *tx) error {
 	}
 	switch u.Step = t.index; {
 	case !entered:
-	case u.In(model.UpgradePreparing) && next.Backups != nil: // shortens the tail that the old archive will lack
+	case u.In(model.UpgradePreparing) && next.Backups != nil: // shortens the backlog that the stop must wait for
 		backups := *next.Backups
 		backups.FlushWanted, backups.Revision, next.Backups = t.index, t.index, &backups
 	case u.In(model.UpgradeStopping):

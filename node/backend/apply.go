@@ -172,6 +172,11 @@ func (h *handlers) storeCluster(ctx context.Context, cluster model.Cluster, take
 	if err := checkDNSNames(h.Store.State(), &cluster); err != nil {
 		return 0, err
 	}
+	for _, planner := range h.Planners {
+		if planner.Before != nil {
+			planner.Before(ctx, h.Store, &cluster)
+		}
+	}
 	generated, err := h.Secrets.GenerateMissing(cluster)
 	if err != nil {
 		return 0, err

@@ -29,17 +29,20 @@ type Plan struct {
 
 	Secrets   secrets.ReadFunc // of State
 	Confirmed bool             // the request names the cluster in api.ConfirmParam
+	WALAtRisk string // see api.WALAtRisk
 
 	Changes  []manifest.Change
 	Warnings []string
 }
 
-// A Planner is a feature's part in planning. Either function may be nil.
+// A Planner is a feature's part in planning. Any function may be nil.
 type Planner struct {
 	// Prepare validates and completes Wanted before it is compared. The changes that it adds follow the differences.
 	Prepare func(*Plan) error
 	// Review corrects the changes. One with manifest.EffectRefused fails the plan.
 	Review func(*Plan)
+	// Before is called just before a cluster is stored, and may take a few seconds.
+	Before func(ctx context.Context, store server.Store, wanted *model.Cluster)
 }
 
 // plan compares desired with the stored cluster, and fills in its source and the stored port and revision. earlier
@@ -67,6 +70,10 @@ func (h *handlers) plan(
 	}
 	p := &Plan{State: view.State, Caller: server.CallerFrom(ctx), Current: current, Wanted: desired, Baseline: current}
 	p.Secrets, p.Confirmed = secrets.ReadFrom(h.Store, view.State), server.Confirmed(ctx, desired.Name)
+	if l, ok := view.State.Leadership(desired.Name); ok && exists {
+		instances := slices.Collect(view.State.Instances(desired.Name))
+		p.WALAtRisk = api.WALAtRisk(current, &l, instances, h.Live.Instances(desired.Name))
+	}
 	if err := h.prepare(p, earlier); err != nil {
 		return out, err
 	}

@@ -127,6 +127,7 @@ type daemon struct {
 	tokenChecker *pamoauth.Checker
 	gitSync      *gitsync.Syncer
 	backups      *backups.Agent
+	drainer      *backups.Drainer
 	snapshots    *backups.Snapshotter
 	upgrades     *upgrades.Agent
 }

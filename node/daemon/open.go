@@ -100,6 +100,8 @@ func (d *daemon) open() error {
 	d.live = &backend.Live{IsServer: cfg.Cluster.Server, Store: d.store, Peers: d.peers}
 	d.backups = &backups.Agent{} // instances refer to it, and it to the node
 	deps := d.instanceDeps()
+	d.drainer = backups.NewDrainer(d.backups, deps.Outboxes)
+	deps.OnUnarchived = d.drainer.Wake
 	d.poolers = d.newPoolers(deps)
 	deps.Background = append(deps.Background, d.poolers.LookupReconciler())
 	d.janitor = &instance.Janitor{Deps: deps, Store: d.store, CaughtUp: d.catchUp.isDone}

@@ -236,6 +236,7 @@ func (c *configurator) settings(spec model.ClusterSpec, st *protocolState) (conf
 	}
 	if spec.ArchivesWAL() && st.local.SystemID != "" {
 		dir := c.cluster.get().RepositoryPath(st.local.SystemID)
+		settings.KeepsWAL = c.pg.OutboxPath(filepath.Base(dir)) != ""
 		location := []string{filepath.Join(spec.Archive.Dir, dir)}
 		if spec.Backup.Enabled() {
 			location = []string{dir, "--repository", c.pg.RepositoryFile()}

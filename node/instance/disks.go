@@ -106,7 +106,12 @@ func (d Disks) ServerLog(i model.Instance) string {
 }
 
 // findStateFiles returns the localFile of every incarnation whose directory name matches the glob pattern.
-func (d Disks) findStateFiles(pattern string) (paths []string, err error) {
+func (d Disks) findStateFiles(pattern string) ([]string, error) {
+	return d.find(filepath.Join("*", pattern, localFile))
+}
+
+// find returns the paths that match a glob pattern, which begins with the name of an instance, on all disks.
+func (d Disks) find(pattern string) (paths []string, err error) {
 	roots := []string{d.defaultRoot}
 	for _, pool := range d.pools {
 		if !pool.Enforces() {
@@ -121,7 +126,7 @@ func (d Disks) findStateFiles(pattern string) (paths []string, err error) {
 	}
 	slices.Sort(roots)
 	for _, dir := range slices.Compact(roots) {
-		found, globErr := filepath.Glob(filepath.Join(dir, "instances", "*", pattern, localFile))
+		found, globErr := filepath.Glob(filepath.Join(dir, "instances", pattern))
 		paths, err = append(paths, found...), errors.Join(err, globErr)
 	}
 	return paths, err

@@ -22,6 +22,7 @@
 //	datadir.go     dataDir verifies the data directory and tracks a base backup
 //	startup.go     startupTracker follows a standby that does not accept connections yet
 //	archive.go     archiver monitors WAL archiving
+//	outbox.go      outbox keeps the WAL that a stopped primary has not archived
 //	slots.go       slotManager maintains physical replication slots
 //	senders.go     senderMonitor terminates WAL senders that interfere with members
 //	secrets.go     secretWriter installs the replication password and the TLS certificate

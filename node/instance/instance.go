@@ -53,6 +53,8 @@ type Deps struct {
 	TokenRole func() string
 	// PrepareRestore returns the job that restores the first instance of a clone. It may wait for the source.
 	PrepareRestore func(context.Context, model.Cluster, *control.Instance) (control.Restore, error)
+	// OnUnarchived is called when an instance has left WAL for the host to archive; see Outboxes. It may be nil.
+	OnUnarchived func()
 	// CloneAddresses returns the addresses of the hosts that are copying a cluster for a live clone. It may be nil.
 	CloneAddresses func(cluster string) []string
 	Source         SourceDeps

@@ -69,8 +69,8 @@ func purgeable(state *raftstore.State, dir string) (local ha.Local, ok bool) {
 		return local, false
 	}
 	local, err = stateDir(dir).loadLocal()
-	if err != nil || local.Format != localFormat ||
-		!state.IsPurged(local.Cluster, local.SystemID, local.Incarnation) && !isDiscarded(state, dir, local) {
+	if err != nil || local.Format != localFormat || !state.IsPurged(local.Cluster, local.SystemID, local.Incarnation) &&
+		(!isDiscarded(state, dir, local) || hasOutbox(dir)) {
 		return local, false
 	}
 	// A clone inherits its system identifier, so it matches the tombstone of an earlier clone of the same name.

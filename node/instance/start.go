@@ -27,6 +27,7 @@ type startSteps struct {
 	dataDir   *dataDir
 	startup   *startupTracker
 	bootstrap *bootstrapSteps
+	outbox    *outbox
 }
 
 // start starts PostgreSQL with a synchronous_standby_names that no standby matches, so that it cannot acknowledge a
@@ -96,6 +97,9 @@ func (s *startSteps) configureAndStart(ctx context.Context, task node.Task) erro
 	}
 	if err := adjustReserve(); err != nil {
 		s.log.Warn("failed to allocate or release the reserved disk space", "error", err)
+	}
+	if task.Standby { // it may have been the primary, and have crashed
+		s.outbox.fill()
 	}
 	if err := s.pg.SetStandby(task.Standby); err != nil { // first, because rendering depends on standby.signal
 		return err

@@ -17,6 +17,7 @@ type stopSteps struct {
 	config *configurator
 	guard  *leaseGuard
 	gate   *clientGate
+	outbox *outbox
 }
 
 // stop shuts PostgreSQL down within the task's time limit. It leaves a closed configuration behind, so that a manual
@@ -35,7 +36,11 @@ func (s *stopSteps) stop(ctx context.Context, task node.Task) error {
 	if task.Epoch != 0 || task.Action == ha.Restart {
 		s.checkpoint(ctx)
 	}
-	if err := s.shutDown(ctx, task); err != nil {
+	err := s.shutDown(ctx, task)
+	if task.Action != ha.Restart { // even if the step was canceled: the instance may never be started again
+		s.outbox.fill()
+	}
+	if err != nil {
 		return err
 	}
 	record, _ := task.View.Leadership.Record(observed.Timeline)

@@ -131,14 +131,15 @@ func (c *components) connect(deps Deps) {
 		env: c.env, deps: deps.Source, state: c.state, config: c.config, startup: c.startup, bootstrap: bootstrap,
 	}
 	c.observer.source = &sourceWatcher{followingSteps: following}
+	outbox := &outbox{env: c.env, state: c.state, cluster: c.cluster, filled: deps.OnUnarchived}
 	c.executor = &executor{
 		following: following,
 		pg:        c.pg, startup: c.startup, slots: c.slots, guard: c.guard, bootstrap: bootstrap, access: c.access,
 		starter: &startSteps{
 			env: c.env, state: c.state, config: c.config, trial: c.trial, secrets: c.secrets, dataDir: c.dataDir,
-			startup: c.startup, bootstrap: bootstrap, access: c.access,
+			startup: c.startup, bootstrap: bootstrap, access: c.access, outbox: outbox,
 		},
-		stopper: &stopSteps{env: c.env, state: c.state, config: c.config, guard: c.guard, gate: c.gate},
+		stopper: &stopSteps{env: c.env, state: c.state, config: c.config, guard: c.guard, gate: c.gate, outbox: outbox},
 		standby: &standbySteps{
 			env: c.env, state: c.state, config: c.config, startup: c.startup, diverged: c.diverged, secrets: c.secrets,
 		},

@@ -51,6 +51,8 @@ type Request struct {
 	Policy    model.Backup `json:"policy,omitzero"`
 	KeepSince time.Time    `json:"keepSince,omitzero"` // logical backups that ended earlier expire
 
+	Drain *Drain `json:"drain,omitempty"`
+
 	Snapshot *Snapshot `json:"snapshot,omitempty"` // all that ActionSnapshot needs
 
 	Deletion *Deletion `json:"deletion,omitempty"` // all that ActionExpireEarlier needs
@@ -134,6 +136,9 @@ func RunIn(ctx context.Context, dir string, request Request, report func(Update)
 		left, err := request.Deletion.run()
 		report(left)
 		return err
+	}
+	if request.Action == ActionDrain {
+		return request.drain()
 	}
 	j := &job{Request: request, binary: binary, dir: dir, report: report}
 	if j.Action == ActionCopy {

@@ -173,6 +173,9 @@ func (r *Replacer) replace(ctx context.Context, state *raftstore.State, c *model
 		if err == nil && !stopped || err != nil && c.Restore.WaitsFor(&l, i.Incarnation) {
 			return nil
 		}
+		if err == nil && i.Incarnation == l.Primary && c.ArchivesLastWAL(&l, i) {
+			return nil // the series that ends here is to reach the stop
+		}
 		swap.Incarnations[i.Name] = node.NewIncarnation()
 	}
 	message := "the restore was given up"

@@ -88,7 +88,11 @@ func TrackMove(v operations.View) model.Operation {
 	case live.State != api.StateRunning:
 		return v.Copying(added)
 	case old.MoveTo == "":
-		return op.Succeed("%s on %s has replaced %s", added.Name, added.Host, op.Target)
+		op = op.Succeed("%s on %s has replaced %s", added.Name, added.Host, op.Target)
+		if w, failed := v.Cluster.FailedWAL(); failed {
+			op.Result += "; the archive still lacks " + w.String()
+		}
+		return op
 	case old.Desired == model.DesiredRemoved:
 		return v.Run("removing %s", old.Name)
 	case old.Incarnation != v.Leadership.Primary && v.Leadership.Phase == model.Steady:

@@ -30,6 +30,9 @@ const (
 	lostAfter = ha.MaxDetectionTimeout - 2*time.Second
 	// stopTimeout bounds the phase in which failover is paused. The agent kills PostgreSQL before that.
 	stopTimeout = ha.PlannedStopTimeout + 5*time.Second
+	// lastWALTimeout is how long, from the beginning of the stop, the outage may last for the old version's last WAL.
+	// After that, or after a failure, the host archives it in the background.
+	lastWALTimeout = 10 * time.Second
 	// workerTimeout is how long a step after the outage may keep the worker. It can wait indefinitely, as for a standby
 	// on a lost host, and must not block the planned work of other clusters.
 	workerTimeout = 15 * time.Minute
@@ -252,6 +255,9 @@ func (m *move) stop(v *view) {
 	}
 	if u.Link && len(m.complete) == 0 { // the shutdown has waited for the standbys that were streaming
 		m.fail("no standby has confirmed the last WAL of " + primary.Name + ", so there would be no way back")
+		return
+	}
+	if v.cluster.ArchivesLastWAL(l, primary.Instance) && v.stepAge < lastWALTimeout {
 		return
 	}
 	u.Phase = model.UpgradeConverting

@@ -163,12 +163,17 @@ func trackRotation(v operations.View) model.Operation {
 	return op.Run("%s has yet to set the password of role %s", primary.Name, role)
 }
 
-// trackDeletion waits for the instances to stop. Without a retention period, the store ends it with the purge.
+// trackDeletion waits for the instances to stop, and for their last WAL. Without a retention period, the store ends it
+// with the purge.
 func trackDeletion(v operations.View) model.Operation {
 	op := v.Operation
+	failed, hasFailed := v.Cluster.FailedWAL()
 	switch {
 	case v.Cluster.Deleted == nil:
 		return op.Cancel("the cluster was undeleted")
+	case v.Cluster.Deleted.Keep == 0 && hasFailed && !v.Cluster.Deleted.DiscardWAL:
+		return op.Await(model.WaitOperator, "waits for %s to be archived, which fails: %s; "+
+			"to give it up, run pgctl delete %s --keep 0 again", failed, failed.Error, op.Cluster)
 	case v.Cluster.Deleted.Keep == 0:
 		return op.Run("removing the cluster")
 	}
@@ -189,8 +194,14 @@ func trackDeletion(v operations.View) model.Operation {
 				WithHint("it is stopped when the daemon on host %s is back", i.Host)
 		}
 	}
-	if silent != nil {
+	primary, _ := v.Primary()
+	switch state := v.Status(primary).State; {
+	case silent != nil:
 		return op.Fail(silent)
+	case v.Cluster.ArchivesLastWAL(&v.Leadership, primary) && state != "" && state != api.StateUnreachable:
+		return op.Run("archiving the last WAL of %s", primary.Name)
+	case hasFailed:
+		return op.Succeed("the cluster is deleted, and its instances are stopped; the archive still lacks %s", failed)
 	}
 	return op.Succeed("the cluster is deleted, and its instances are stopped")
 }

@@ -211,6 +211,9 @@ func (s Settings) managedSettings() map[string]string {
 	if s.Standby || !s.Open {
 		maps.Copy(managed, receiverSettings)
 	}
+	if s.KeepsWAL {
+		managed["wal_recycle"] = "off"
+	}
 	if s.ReplayDelay > 0 {
 		managed["recovery_min_apply_delay"] = strconv.FormatInt(s.ReplayDelay.Milliseconds(), 10) + "ms"
 	}

@@ -60,6 +60,7 @@ type Settings struct {
 	RestoreCommand  string
 	Archive         bool          // turns archive_mode on
 	ArchiveCommand  string        // set only on the primary; while empty, unarchived WAL is retained
+	KeepsWAL        bool          // there are hard links to segments, which recycling would overwrite
 	FastPromotion   bool          // the standby will be promoted as soon as its upstream stops
 	ReplayNow       bool          // cancel conflicting queries at once (max_standby_*_delay = 0), for elections
 	ReplayDelay     time.Duration // recovery_min_apply_delay; 0 for a promotable instance

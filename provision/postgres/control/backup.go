@@ -80,6 +80,7 @@ type WorkDir string
 // Working directories. Jobs in different ones may overlap.
 const (
 	ScratchDir WorkDir = "scratch" // of backups
+	DrainDir   WorkDir = "drain"   // of the job that archives an Outbox
 	// A job in RehearsalDir can also write to the directory PreparedDirName, which remains until RemoveUpgradeFiles.
 	RehearsalDir WorkDir = "rehearsal"
 )

@@ -119,3 +119,10 @@ func ParseControlData(data []byte) (ControlData, error) {
 func (c ControlData) Clean() bool {
 	return c.State == "shut down" || c.State == "shut down in recovery" && c.MinRecovery.LSN > 0
 }
+
+// SwitchedAt returns the end of the last segment with commits, if a primary has completed it at a clean shutdown. While
+// archive_mode is on, PostgreSQL switches to a new segment for the shutdown checkpoint.
+func (c ControlData) SwitchedAt() (end model.LSN, complete bool) {
+	const smallestSegment, firstRecord = 1 << 20, 40 // SizeOfXLogLongPHD; other pages have 24 bytes of header
+	return c.Checkpoint - firstRecord, c.State == "shut down" && c.Checkpoint%smallestSegment == firstRecord
+}

@@ -233,7 +233,7 @@ func (i *Instance) StopNotify(ctx context.Context, timeout time.Duration, ended 
 		}
 		if polls++; polls%10 == 1 { // scanning processes takes CPU that the next primary needs
 			i.Processes.TerminateConnecting(i.PGData())
-			i.Processes.TerminateArchiver(i.PGData()) // shutdown would otherwise wait for the archive backlog
+			i.Processes.TerminateArchiver(i.PGData()) // shutdown would wait for the backlog; see SetWALAside
 		}
 	}
 	for _, sig := range []syscall.Signal{sigFast, sigImmediate} {

@@ -1,0 +1,308 @@
+package backups
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/server"
+	"github.com/pgctl/pgctl/node/service"
+	"github.com/pgctl/pgctl/provision/archive"
+	"github.com/pgctl/pgctl/provision/backup"
+	"github.com/pgctl/pgctl/provision/postgres/control"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+const (
+	stopPollInterval = 50 * time.Millisecond // an upgrade waits for the last WAL while the cluster is down
+	maxDrainDelay    = 10 * time.Second      // after a failure
+	outboxScanEvery  = time.Minute           // besides Drainer.Wake
+)
+
+// Drainer archives the WAL that stopped and former primaries have left on this host, and records the end of a stopped
+// cluster's archive. PostgreSQL's shutdown therefore never waits for the archive, and neither does a change of primary.
+type Drainer struct {
+	agent    *Agent
+	outboxes func(instance string) ([]control.Outbox, error)
+	wake     chan struct{}
+	wakes    atomic.Uint64
+}
+
+// NewDrainer returns a Drainer. outboxes finds those of the instances whose names match a glob pattern.
+func NewDrainer(a *Agent, outboxes func(instance string) ([]control.Outbox, error)) *Drainer {
+	return &Drainer{agent: a, outboxes: outboxes, wake: make(chan struct{}, 1)}
+}
+
+// Wake tells d that an instance has filled its outbox. It does not block.
+func (d *Drainer) Wake() {
+	d.wakes.Add(1)
+	select {
+	case d.wake <- struct{}{}:
+	default:
+	}
+}
+
+// Controller returns the host controller, which has a key for each instance name with work to do.
+func (d *Drainer) Controller() service.Controller {
+	var found []control.Outbox
+	var wakes uint64
+	var nextScan time.Duration
+	return service.Controller{
+		Name: "wal-drain", Reconcile: d.reconcile, MaxBackoff: maxDrainDelay, Resync: outboxScanEvery,
+		Topics: []raftstore.Topic{raftstore.HostTopic(d.agent.Host), raftstore.ClustersTopic},
+		Wake:   func() <-chan struct{} { return d.wake }, Pause: stopPollInterval,
+		Keys: func(state *raftstore.State) service.Keys {
+			if now, n := clock.SinceBoot(), d.wakes.Load(); n != wakes || now >= nextScan {
+				wakes, nextScan = n, now+outboxScanEvery
+				found, _ = d.outboxes("*") // a missing disk has its own event
+			}
+			keys := service.Keys{}
+			for _, o := range found {
+				keys[service.Key{Cluster: o.Cluster, Instance: o.Name}] = wakes
+			}
+			for c := range state.Clusters() {
+				for _, w := range c.Unarchived {
+					if w.Host == d.agent.Host {
+						keys[service.Key{Cluster: c.Name, Instance: w.Instance}] = wakes
+					}
+				}
+			}
+			for i := range state.InstancesOf(d.agent.Host) {
+				if wanted := lastWALWanted(state, i); wanted != 0 {
+					keys[service.Key{Cluster: i.Cluster, Instance: i.Name}] = service.Version(i.Revision, wanted)
+				}
+			}
+			return keys
+		},
+	}
+}
+
+// lastWALWanted returns a store index if i is a primary that was told to stop, and the end of its archive has yet to be
+// recorded, either for that stop or for a later restore. Otherwise it returns 0.
+func lastWALWanted(state *raftstore.State, i model.Instance) uint64 {
+	if i.Desired != model.DesiredStopped {
+		return 0
+	}
+	c, _ := state.Cluster(i.Cluster)
+	l, _ := state.Leadership(i.Cluster)
+	if l.Phase != model.Steady || l.Primary != i.Incarnation || !l.Serving || !c.NeedsWAL() {
+		return 0
+	}
+	if wanted := flushWanted(state, &c); c.LacksLastWAL(&l, i) || wanted > c.BackupState().Flushed {
+		return max(wanted, i.Revision)
+	}
+	return 0
+}
+
+// drainPass is one attempt for an instance name.
+type drainPass struct {
+	*Agent
+	state   *raftstore.State
+	cluster model.Cluster
+	name    string
+	left    []model.UnarchivedWAL
+}
+
+func (d *Drainer) reconcile(ctx context.Context, key service.Key) (time.Duration, error) {
+	a, now := d.agent, time.Now().UTC()
+	if i, _ := a.Store.State().Instance(key.Instance); i.Host == a.Host && i.Desired == model.DesiredStopped {
+		if stopped, err := a.ServeStopped(ctx, "", i); err != nil || !stopped {
+			return stopPollInterval, err
+		}
+	}
+	// A host that is cut off could take a deposed primary for the current one, and archive WAL beyond the fork.
+	if err := a.Store.Linearize(ctx); err != nil {
+		return 0, err
+	}
+	p := &drainPass{Agent: a, state: a.Store.State(), name: key.Instance}
+	l, _ := p.state.Leadership(key.Cluster)
+	if p.cluster, _ = p.state.Cluster(key.Cluster); p.cluster.Name == "" {
+		return 0, nil // the purge removes the outbox
+	} else if l.Phase == model.Recruiting || l.Phase == model.Promoting || l.Phase == model.Unknown {
+		return pollInterval, nil // the history is not settled
+	}
+	var stop *model.RecoveryPoint
+	i, _ := p.state.Instance(key.Instance)
+	if i.Host == a.Host && lastWALWanted(p.state, i) != 0 {
+		var err error
+		if stop, err = p.setLastWALAside(ctx, i, &l, now); errors.Is(err, errStillRunning) {
+			return stopPollInterval, nil
+		} else if err != nil {
+			p.left = append(p.left, p.entry(p.cluster.UID(l.SystemID), err))
+		}
+	}
+	outboxes, err := d.outboxes(key.Instance)
+	if err != nil {
+		return 0, err
+	}
+	for _, o := range outboxes {
+		err = errors.Join(err, p.drain(ctx, o, stop != nil))
+	}
+	var commands []raftstore.Command
+	if stop != nil && len(p.left) == 0 {
+		commands = append(commands, p.recordStop(i, *stop))
+	}
+	if failed := p.record(ctx, commands...); failed != nil || err != nil || len(p.left) == 0 {
+		return 0, errors.Join(err, failed)
+	} else if p.left[0].Error != "" {
+		return maxDrainDelay, nil
+	}
+	return stopPollInterval, nil
+}
+
+var errStillRunning = errors.New("PostgreSQL is still running")
+
+// setLastWALAside fills the outbox of a stopped primary. It returns where the archive will end, or an error if the last
+// segment is incomplete. Archiving that would collide with what PostgreSQL makes of it after the next start.
+func (p *drainPass) setLastWALAside(
+	ctx context.Context, i model.Instance, l *model.Leadership, now time.Time,
+) (*model.RecoveryPoint, error) {
+	pg, _, err := p.locate(i)
+	if err != nil {
+		return nil, err
+	}
+	data, err := pg.ControlData(ctx)
+	if _, _, _, running := pg.Processes.Find(pg.PGData()); running {
+		return nil, errStillRunning
+	} else if err != nil {
+		return nil, err
+	}
+	if _, err := pg.SetWALAside(p.cluster.UID(l.SystemID), steadyTimeline(l)); err != nil {
+		return nil, err
+	}
+	end, complete := data.SwitchedAt()
+	if !complete {
+		return nil, errors.New("PostgreSQL has not completed its last segment with a clean shutdown")
+	}
+	return &model.RecoveryPoint{Time: now, Timeline: data.Timeline, LSN: end}, nil
+}
+
+// steadyTimeline returns the timeline of the last primary that could acknowledge commits.
+func steadyTimeline(l *model.Leadership) model.Timeline {
+	for _, r := range slices.Backward(l.History) {
+		if r.State == model.TimelineSteady {
+			return r.Timeline
+		}
+	}
+	return 1
+}
+
+func (p *drainPass) entry(uid string, err error) model.UnarchivedWAL {
+	w := model.UnarchivedWAL{Instance: p.name, Host: p.Host, UID: uid}
+	if err != nil {
+		w.Error = fmt.Sprintf("%.400s", model.Message(err))
+	}
+	return w
+}
+
+// destination returns the leadership of the data with a UID, and the spec that says where its WAL goes. It returns
+// false if the cluster has no such data.
+func (p *drainPass) destination(uid string) (l model.Leadership, spec model.ClusterSpec, known bool) {
+	if l, _ = p.state.Leadership(p.cluster.Name); p.cluster.UID(l.SystemID) == uid {
+		return l, p.cluster.Spec, true
+	}
+	at := slices.IndexFunc(p.cluster.Replaced, func(g model.Generation) bool { return g.UID() == uid })
+	if spec = p.cluster.Spec; at < 0 {
+		return l, spec, false
+	}
+	for _, e := range p.state.History(p.cluster.Name, p.cluster.Team) {
+		if e.UID == uid {
+			spec.Backup.Repository, spec.Archive = e.Repository, model.Archive{}
+			break
+		}
+	}
+	return p.cluster.Replaced[at].Leadership, spec, true
+}
+
+// drain works on an outbox for at most flushTimeout, and notes what is left. Progress counts as success.
+func (p *drainPass) drain(ctx context.Context, o control.Outbox, stopped bool) error {
+	l, spec, known := p.destination(o.UID)
+	if !known {
+		return nil
+	} else if !spec.ArchivesWAL() { // the plan that removed the archive has said so
+		return os.RemoveAll(o.Path)
+	}
+	outbox := archive.Outbox{
+		Dir: o.Path, WAL: filepath.Join(o.PGData(), "pg_wal"), Timeline: steadyTimeline(&l),
+		Primary: l.Primary != "" && strings.HasPrefix(string(o.Incarnation), string(l.Primary)),
+	}
+	note := func(err error) int {
+		names, _ := outbox.Segments() // an empty outbox is removed
+		w := p.entry(o.UID, err)
+		current, _ := p.state.Leadership(p.cluster.Name)
+		if w.Files, w.Dir = len(names), o.Path; w.Files > 0 && (p.cluster.NeedsWAL() || l.Revision != current.Revision) {
+			p.left = append(p.left, w)
+		}
+		return w.Files
+	}
+	earlier := len(p.left)
+	before := note(nil)
+	if !stopped && len(p.stored()) == 0 { // so that neither the host nor the cluster is removed meanwhile
+		if err := p.record(ctx); err != nil {
+			return err
+		}
+	}
+	p.left = p.left[:earlier]
+	timedOut, err := p.push(ctx, o, spec, outbox)
+	if after, _ := outbox.Segments(); timedOut && len(after) < before {
+		err = nil
+	}
+	if note(err) == 0 {
+		_ = os.Remove(o.Path) // fails if the instance is filling it again
+	}
+	return err
+}
+
+func (p *drainPass) push(
+	ctx context.Context, o control.Outbox, spec model.ClusterSpec, outbox archive.Outbox,
+) (timedOut bool, err error) {
+	limit := errors.New("timed out waiting for the archive")
+	ctx, cancel := context.WithTimeoutCause(ctx, flushTimeout, limit)
+	defer cancel()
+	request := backup.Request{
+		Action: backup.ActionDrain, Path: p.cluster.Name + "/" + o.UID, AccessFile: o.RepositoryFile(),
+		Drain: &backup.Drain{Outbox: outbox, ArchiveDir: spec.Archive.Dir},
+	}
+	// A host that has no instance of the cluster any more may not read its secrets, and uses those that it has.
+	if access, err := p.access(ctx, spec.Backup.Repository, p.cluster.Team); err == nil {
+		request.Drain.Access = access
+	}
+	_, err = control.RunChild(ctx, o.Instance, control.DrainDir, backup.Command(), request, func(backup.Update) {})
+	return errors.Is(err, limit), err
+}
+
+// recordStop returns the command that ends the recovery window at the stop.
+func (p *drainPass) recordStop(primary model.Instance, stop model.RecoveryPoint) raftstore.Command {
+	next := p.cluster.BackupState()
+	next.Stopped, next.Flushed, next.Archived = primary.Revision, max(next.Flushed, p.state.Index()), stop
+	return raftstore.SetBackups{Cluster: p.cluster.Name, State: next}
+}
+
+// stored returns what the store says about the instance on this host.
+func (p *drainPass) stored() []model.UnarchivedWAL {
+	c, _ := p.Store.State().Cluster(p.cluster.Name)
+	return slices.DeleteFunc(slices.Clone(c.Unarchived), func(w model.UnarchivedWAL) bool {
+		return w.Host != p.Host || w.Instance != p.name
+	})
+}
+
+// record commits what is left, if that has changed, together with commands.
+func (p *drainPass) record(ctx context.Context, commands ...raftstore.Command) error {
+	if !slices.Equal(p.left, p.stored()) {
+		commands = append(commands,
+			raftstore.SetUnarchived{Cluster: p.cluster.Name, Instance: p.name, Host: p.Host, WAL: p.left})
+	}
+	if len(commands) == 0 {
+		return nil
+	}
+	_, err := server.Commit(ctx, p.Store, commands...)
+	return err
+}

@@ -1,0 +1,150 @@
+package archive
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/pgctl/pgctl/internal/durable"
+	"github.com/pgctl/pgctl/model"
+)
+
+// An outbox is a directory with hard links to the WAL that a primary had not archived when it stopped. PostgreSQL never
+// archives that WAL once it is a standby, and both a restartpoint and pg_rewind remove it from pg_wal.
+
+// Waiting returns the files in the directory wal, a pg_wal, that belong in an outbox: the segments that are ready for
+// archiving and, if there are any, the timeline histories. It ignores the timelines after newest.
+func Waiting(wal string, newest model.Timeline) (names []string, err error) {
+	statuses, err := os.ReadDir(filepath.Join(wal, "archive_status"))
+	for _, status := range statuses {
+		name, ready := strings.CutSuffix(status.Name(), readySuffix)
+		if f, err := parseName(name); ready && err == nil && f.segment && f.timeline <= newest {
+			names = append(names, name)
+		}
+	}
+	if len(names) == 0 {
+		return nil, err
+	}
+	entries, err := os.ReadDir(wal)
+	for _, e := range entries {
+		if f, err := parseName(e.Name()); err == nil && f.history && f.timeline <= newest {
+			names = append(names, f.name)
+		}
+	}
+	return names, err
+}
+
+// Outbox is the input of Drain.
+type Outbox struct {
+	Dir string `json:"dir"`
+	WAL string `json:"wal"` // the pg_wal in which the files are marked as archived; it need not exist
+
+	Timeline model.Timeline `json:"timeline"`          // of the cluster's latest primary
+	Primary  bool           `json:"primary,omitempty"` // the files come from that primary
+}
+
+// Segments returns the names of the segments in o, sorted.
+func (o Outbox) Segments() (names []string, err error) {
+	entries, err := os.ReadDir(o.Dir)
+	for _, e := range entries {
+		if f, err := parseName(e.Name()); err == nil && f.segment {
+			names = append(names, f.name)
+		}
+	}
+	return names, err
+}
+
+// Drain archives the segments of o that belong to the history of o.Timeline, and empties o. It stops at the first
+// failure, and can be repeated. Only the primary supplies that history, so others fail until it has been archived.
+func Drain(s Store, o Outbox) error {
+	names, err := o.Segments()
+	if err != nil {
+		return err
+	}
+	histories, _ := filepath.Glob(filepath.Join(o.Dir, "*.history")) // the pattern is valid
+	if len(names) > 0 {
+		if err := o.pushSegments(s, names, histories); err != nil {
+			return err
+		}
+	}
+	for _, path := range histories {
+		err = errors.Join(err, os.Remove(path))
+	}
+	return errors.Join(err, durable.SyncDirs(o.Dir))
+}
+
+func (o Outbox) pushSegments(s Store, names, histories []string) error {
+	own := filepath.Join(o.Dir, fmt.Sprintf("%08X.history", uint32(o.Timeline)))
+	if o.Primary && slices.Contains(histories, own) {
+		if err := Push(s, own); err != nil {
+			return err
+		}
+	}
+	h, err := HistoryOf(s, o.Timeline)
+	if errors.Is(err, fs.ErrNotExist) {
+		return model.Errorf(model.CodeUnavailable, "the primary has not archived the history of timeline %d", o.Timeline)
+	} else if err != nil {
+		return err
+	}
+	for _, t := range h[:len(h)-1] { // their primaries may have archived nothing at all
+		if path := filepath.Join(o.Dir, fmt.Sprintf("%08X.history", uint32(t.Timeline))); slices.Contains(histories, path) {
+			if err := Push(s, path); err != nil {
+				return err
+			}
+		}
+	}
+	first, err := os.Stat(filepath.Join(o.Dir, names[0]))
+	if err != nil {
+		return err
+	}
+	var mu sync.Mutex
+	inParallel(len(names), max(first.Size(), 1), func(i int) {
+		mu.Lock()
+		failed := err
+		mu.Unlock()
+		if failed == nil {
+			failed = o.pushSegment(s, h, names[i])
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		if err == nil {
+			err = failed
+		}
+	})
+	return err
+}
+
+// pushSegment removes a segment from o, after archiving it unless a failover has abandoned it.
+func (o Outbox) pushSegment(s Store, h model.TimelineHistory, name string) error {
+	file, _ := parseName(name) // see Segments
+	path := filepath.Join(o.Dir, name)
+	f, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = f.Close() }() // read-only
+	info, err := f.Stat()
+	if err != nil {
+		return err
+	}
+	if file.inHistory(h, info.Size()) {
+		// PostgreSQL recycles only what it has archived itself.
+		if err := Push(s, path); err != nil && !file.recycled(f) {
+			return err
+		}
+	}
+	status := filepath.Join(o.WAL, "archive_status", name)
+	_ = os.Rename(status+readySuffix, status+doneSuffix) // or it is pushed again
+	return os.Remove(path)
+}
+
+// recycled reports whether r has been reused for a later segment than f.
+func (f walFile) recycled(r *os.File) bool {
+	address, size, err := readHeader(r)
+	return err == nil && address > f.start(size)
+}
