@@ -46,11 +46,11 @@ func (h *healthChecker) checkUnarchived() {
 		p := Problem{
 			Level: LevelDegraded, Concern: ConcernOther, Instance: w.Instance, Host: w.Host,
 			Message: "the archive lacks " + w.String(), Reason: w.Error,
-			Hint: "start the cluster, so that the primary archives it",
+			Hint: "start the cluster, or restore it without the last commits",
 		}
 		if w.Dir != "" {
-			p.Hint = fmt.Sprintf("pgctl keeps retrying; check that %s is writable on host %s, or give up by deleting %s",
-				cmp.Or(h.Cluster.Spec.Archive.Dir, h.Cluster.Spec.Backup.Repository.URL), w.Host, w.Dir)
+			p.Hint = fmt.Sprintf("pgctl keeps retrying from %s; check that %s is writable on host %s",
+				w.Dir, cmp.Or(h.Cluster.Spec.Archive.Dir, h.Cluster.Spec.Backup.Repository.URL), w.Host)
 		}
 		h.add(p)
 	}

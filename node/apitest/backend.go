@@ -148,7 +148,7 @@ func (b *Backend) Options() server.Options {
 		},
 	})
 	options.Routes = append(options.Routes, features.Routes(features.Deps{
-		Host: "db1", Store: b.Store, Peers: peers, HeartbeatAges: heartbeats{b}.Hosts,
+		Host: "db1", Store: b.Store, Peers: peers, HeartbeatAges: heartbeats{b}.Hosts, LiveStatus: b.LiveStatus,
 		Logs: &logs.Reader{Store: b.Store, Peers: peers},
 		Kits: backups.Kits{
 			Store: b.Store, Installation: "test", SecretKey: func() ([]byte, error) { return []byte("secret key"), nil },

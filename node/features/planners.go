@@ -17,6 +17,7 @@ func Planners() []backend.Planner {
 		{Prepare: prepareBackups},
 		{Prepare: prepareCopy},
 		{Prepare: checkBackupKeys},
+		{Review: reviewWAL, Before: backups.FlushBeforeLeaving},
 		{Prepare: prepareUpgrade, Review: reviewUpgrade},
 	}
 }
@@ -43,6 +44,11 @@ func prepareCopy(p *backend.Plan) error {
 
 func checkBackupKeys(p *backend.Plan) error {
 	return backups.CheckKeys(p.State, p.Secrets, p.Current, p.Wanted, p.Confirmed)
+}
+
+func reviewWAL(p *backend.Plan) {
+	changes, warnings := backups.ReviewWAL(p.Current, p.Wanted, p.WALAtRisk, p.Changes)
+	p.Changes, p.Warnings = changes, append(p.Warnings, warnings...)
 }
 
 func prepareUpgrade(p *backend.Plan) error {

@@ -63,7 +63,7 @@ func Routes(deps Deps) []server.Route {
 		backups.Routes(deps.Store, deps.LiveStatus),
 		backups.RecoveryRoutes(deps.Store),
 		deps.Kits.Routes(),
-		capacity.Routes(capacity.Deps{Store: deps.Store, HeartbeatAges: deps.HeartbeatAges}),
+		capacity.Routes(capacity.Deps{Store: deps.Store, HeartbeatAges: deps.HeartbeatAges, LiveStatus: deps.LiveStatus}),
 		imports.Routes(deps.Store, deps.Peers),
 		upgrades.Routes(deps.Store),
 		dns.Routes(deps.Store),

@@ -48,6 +48,7 @@ var errFactor = errors.New("must be a factor up to 1000, such as 1.5, or 0 to tu
 type Deps struct {
 	Store         server.Store
 	HeartbeatAges func() map[string]time.Duration // by host
+	LiveStatus    func(cluster string) []api.LiveStatus
 }
 
 // Routes returns the routes for the room on hosts and for moves.

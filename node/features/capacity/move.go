@@ -53,6 +53,10 @@ func (d Deps) startMove(w http.ResponseWriter, r *http.Request, request api.Move
 	}
 	if out.Primary {
 		out.Wait = state.Maintenance().SwitchoverWait(&c, time.Now())
+		if wal := api.WALAtRisk(&c, &l, []model.Instance{old}, d.LiveStatus(c.Name)); wal != "" {
+			out.Warnings = append(out.Warnings, fmt.Sprintf("the archive lacks %s; host %s keeps the WAL of %s after the "+
+				"move, and must stay until it has archived it", wal, old.Host, old.Name))
+		}
 	}
 	if !joins && !request.DryRun {
 		old.MoveTo = added.Host

@@ -41,6 +41,7 @@ func newAPI(t *testing.T) (http.Handler, *raftstore.Store) {
 	options := apitest.On(t, store).Options()
 	options.Routes = capacity.Routes(capacity.Deps{
 		Store: store, HeartbeatAges: func() map[string]time.Duration { return nil },
+		LiveStatus: func(string) []api.LiveStatus { return nil },
 	})
 	kinds := operations.Kinds{model.OpMove: {Cancel: capacity.CancelMove}}
 	options.Routes = append(options.Routes, operations.Routes(store, kinds)...)

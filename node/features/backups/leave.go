@@ -1,0 +1,79 @@
+package backups
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/server"
+	"github.com/pgctl/pgctl/provision/manifest"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+// leaveTimeout is how long a change of repository waits for the old one to get the latest WAL.
+const leaveTimeout = 8 * time.Second
+
+// leavesArchive reports whether wanted no longer archives to where current has a recovery window.
+func leavesArchive(current, wanted *model.Cluster) bool {
+	if current == nil || !current.NeedsWAL() {
+		return false
+	}
+	return current.Spec.Archive != wanted.Spec.Archive ||
+		!current.Spec.Backup.Repository.SameLocation(wanted.Spec.Backup.Repository)
+}
+
+// ReviewWAL returns the changes of a plan with their effect on the recovery window, and warnings about WAL that they
+// leave unarchived. atRisk is the result of api.WALAtRisk.
+func ReviewWAL(
+	current, wanted *model.Cluster, atRisk string, changes []manifest.Change,
+) (_ []manifest.Change, warnings []string) {
+	stops := slices.ContainsFunc(changes, func(c manifest.Change) bool { return c.Effect == manifest.EffectStop })
+	if !leavesArchive(current, wanted) {
+		if stops && atRisk != "" {
+			warnings = append(warnings, "the archive lacks "+atRisk+"; a restore cannot have those commits until it is archived")
+		}
+		return changes, warnings
+	}
+	changes = slices.Clone(changes)
+	for n, c := range changes {
+		isLocation := slices.ContainsFunc([]string{".backup.repository", ".backup.endpoint", ".archive.directory"},
+			func(field string) bool { return strings.HasSuffix(c.Path, field) })
+		if isLocation && c.Effect != manifest.EffectRestart { // which is confirmed anyway
+			changes[n].Effect = manifest.EffectArchive
+		}
+	}
+	warning := "no moment between this change and the end of the next base backup can be restored"
+	if !wanted.Spec.ArchivesWAL() {
+		warning = "no moment after this change can be restored"
+	}
+	switch {
+	case atRisk != "":
+		warning += "; the old archive ends earlier, because it will never get " + atRisk
+	case current.Spec.Backup.Enabled() && isRunning(current):
+		warning += "; the old repository first gets the latest WAL, unless that takes more than " + leaveTimeout.String()
+	}
+	return changes, []string{warning}
+}
+
+// FlushBeforeLeaving gives a cluster whose repository is about to change some time to archive its latest WAL there.
+// [ReviewWAL] has announced what a failure means.
+func FlushBeforeLeaving(ctx context.Context, store server.Store, wanted *model.Cluster) {
+	c, exists := store.State().Cluster(wanted.Name)
+	if !exists || !leavesArchive(&c, wanted) || !c.Spec.Backup.Enabled() || !isRunning(&c) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, leaveTimeout)
+	defer cancel()
+	for index := store.State().Index() + 1; c.BackupState().Flushed < index; c, _ = store.State().Cluster(c.Name) {
+		if next := c.BackupState(); next.FlushWanted < index {
+			next.FlushWanted = index
+			_, _ = store.Apply(ctx, raftstore.SetBackups{Cluster: c.Name, State: next}) // repeated until it shows
+		}
+		if clock.Sleep(ctx, stopPollInterval) != nil {
+			return
+		}
+	}
+}
