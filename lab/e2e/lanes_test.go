@@ -60,6 +60,8 @@ const defaultSeconds = 25
 
 // slowTests run only if -run selects them, as make soak does.
 var slowTests = []string{
+	"TestBackupKeepsWALInOldRepository", "TestBackupKeepsWALOfMovedPrimary", "TestBackupKeepsWALOfStoppedCluster",
+	"TestMajorUpgradeArchivesLastWAL",
 	"TestMajorUpgradeOfSubscriber", "TestRestoreOfManySubscriptionsOnNewestVersion",
 	"TestRestoredCopyLeavesSlotOfPglogical", "TestRestoredCopyRunsNoJobs", "TestStandbyOfBackupsKeepsPasswords",
 	"TestRecoveryFixedSeed", "TestRecoveryOnDirectory", "TestRecoveryOnS3",

@@ -219,23 +219,19 @@ func (a *Agent) awaitFlush(ctx context.Context, clone model.Cluster) error {
 	ctx, cancel := context.WithTimeout(ctx, flushTimeout)
 	defer cancel()
 	name := clone.Origin.Clone.Cluster
-	for {
+	for began := clock.SinceBoot(); ; {
 		state := a.Store.State()
 		source, _ := state.Cluster(name)
-		l, _ := state.Leadership(name)
-		primary, _ := state.Primary(name)
 		series := sourceOf(state, clone.Origin)
 		_, covered := knownEnd(series.Series, clone.Origin)
-		flushed := source.BackupState().Flushed >= clone.Revision
-		if !isRunning(&source) {
-			flushed = !source.ArchivesLastWAL(&l, primary)
-		}
-		if series.UID == "" || !series.Current() || covered || flushed {
-			return nil
+		last := lastWALOf(state, clone.Origin)
+		flushed := !last.running || source.BackupState().Flushed >= clone.Revision
+		if covered || flushed && !last.coming(clock.SinceBoot()-began) {
+			return checkLastWAL(state, clone.Origin)
 		}
 		if clock.Sleep(ctx, 100*time.Millisecond) != nil {
 			return model.Errorf(model.CodeUnavailable, "%s has not archived its latest WAL; see pgctl status %[1]s, "+
-				"or set its numberOfInstances to 0 to restore only what is archived", name)
+				"or restore only what is archived with a target from pgctl backup list %[1]s", name)
 		}
 	}
 }

@@ -108,7 +108,9 @@ type drainPass struct {
 	state   *raftstore.State
 	cluster model.Cluster
 	name    string
-	left    []model.UnarchivedWAL
+
+	left       []model.UnarchivedWAL
+	unfinished bool // an outbox is not empty, even if the archive does not need it yet
 }
 
 func (d *Drainer) reconcile(ctx context.Context, key service.Key) (time.Duration, error) {
@@ -144,18 +146,18 @@ func (d *Drainer) reconcile(ctx context.Context, key service.Key) (time.Duration
 		return 0, err
 	}
 	for _, o := range outboxes {
-		err = errors.Join(err, p.drain(ctx, o, stop != nil))
+		err = errors.Join(err, p.drain(ctx, o))
 	}
 	var commands []raftstore.Command
 	if stop != nil && len(p.left) == 0 {
 		commands = append(commands, p.recordStop(i, *stop))
 	}
-	if failed := p.record(ctx, commands...); failed != nil || err != nil || len(p.left) == 0 {
-		return 0, errors.Join(err, failed)
-	} else if p.left[0].Error != "" {
-		return maxDrainDelay, nil
+	if err = errors.Join(err, p.record(ctx, p.left, commands...)); p.unfinished {
+		return stopPollInterval, err
+	} else if len(p.left) > 0 {
+		return maxDrainDelay, err
 	}
-	return stopPollInterval, nil
+	return 0, err
 }
 
 var errStillRunning = errors.New("PostgreSQL is still running")
@@ -223,7 +225,7 @@ func (p *drainPass) destination(uid string) (l model.Leadership, spec model.Clus
 }
 
 // drain works on an outbox for at most flushTimeout, and notes what is left. Progress counts as success.
-func (p *drainPass) drain(ctx context.Context, o control.Outbox, stopped bool) error {
+func (p *drainPass) drain(ctx context.Context, o control.Outbox) error {
 	l, spec, known := p.destination(o.UID)
 	if !known {
 		return nil
@@ -234,30 +236,28 @@ func (p *drainPass) drain(ctx context.Context, o control.Outbox, stopped bool) e
 		Dir: o.Path, WAL: filepath.Join(o.PGData(), "pg_wal"), Timeline: steadyTimeline(&l),
 		Primary: l.Primary != "" && strings.HasPrefix(string(o.Incarnation), string(l.Primary)),
 	}
-	note := func(err error) int {
-		names, _ := outbox.Segments() // an empty outbox is removed
-		w := p.entry(o.UID, err)
-		current, _ := p.state.Leadership(p.cluster.Name)
-		if w.Files, w.Dir = len(names), o.Path; w.Files > 0 && (p.cluster.NeedsWAL() || l.Revision != current.Revision) {
-			p.left = append(p.left, w)
-		}
-		return w.Files
-	}
-	earlier := len(p.left)
-	before := note(nil)
-	if !stopped && len(p.stored()) == 0 { // so that neither the host nor the cluster is removed meanwhile
-		if err := p.record(ctx); err != nil {
+	needed := p.cluster.NeedsWAL() || p.cluster.WasReplaced(l.Primary)
+	before, _ := outbox.Segments() // the job reports an error
+	w := p.entry(o.UID, nil)
+	if w.Files, w.Dir = len(before), o.Path; needed && w.Files > 0 && len(p.stored()) == 0 {
+		if err := p.record(ctx, []model.UnarchivedWAL{w}); err != nil { // so that nothing removes it meanwhile
 			return err
 		}
 	}
-	p.left = p.left[:earlier]
 	timedOut, err := p.push(ctx, o, spec, outbox)
-	if after, _ := outbox.Segments(); timedOut && len(after) < before {
+	after, listErr := outbox.Segments()
+	if timedOut && len(after) < len(before) {
 		err = nil
 	}
-	if note(err) == 0 {
+	if len(after) == 0 && listErr == nil {
 		_ = os.Remove(o.Path) // fails if the instance is filling it again
+		return err
 	}
+	if w = p.entry(o.UID, errors.Join(err, listErr)); needed {
+		w.Files, w.Dir = len(after), o.Path
+		p.left = append(p.left, w)
+	}
+	p.unfinished = true
 	return err
 }
 
@@ -295,10 +295,10 @@ func (p *drainPass) stored() []model.UnarchivedWAL {
 }
 
 // record commits what is left, if that has changed, together with commands.
-func (p *drainPass) record(ctx context.Context, commands ...raftstore.Command) error {
-	if !slices.Equal(p.left, p.stored()) {
+func (p *drainPass) record(ctx context.Context, left []model.UnarchivedWAL, commands ...raftstore.Command) error {
+	if !slices.Equal(left, p.stored()) {
 		commands = append(commands,
-			raftstore.SetUnarchived{Cluster: p.cluster.Name, Instance: p.name, Host: p.Host, WAL: p.left})
+			raftstore.SetUnarchived{Cluster: p.cluster.Name, Instance: p.name, Host: p.Host, WAL: left})
 	}
 	if len(commands) == 0 {
 		return nil

@@ -87,8 +87,12 @@ func planReplacement(state *raftstore.State, c *model.Cluster, origin *model.Ori
 	case chosen.OSUser != c.OSUser:
 		origin.SourceUser = &chosen.OSUser
 	}
+	summary := "restore " + chosen.use(origin)
+	if warning := LastWALWarning(state, origin); warning != "" {
+		summary += "; " + warning
+	}
 	return api.RestorePlan{
-		Summary: "restore " + chosen.use(origin),
+		Summary: summary,
 		Steps: withWorkerStep(c.Spec, []string{
 			"archive the latest WAL, if there is a primary",
 			"stop all instances; the cluster is down until it has been restored",

@@ -103,7 +103,7 @@ func mayStop(c *model.Cluster, live []api.LiveStatus, waited time.Duration) (sto
 		return c.Restore.OldPrimaryIsDead || waited > abandonAfter, ""
 	case c.BackupState().Flushed < c.Revision && waited > flushTimeout:
 		return false, "the primary has not archived its latest WAL; repair archiving, " +
-			"or set numberOfInstances to 0 first to restore only what is archived"
+			"or set numberOfInstances to 0 first, and restore to a target in the recovery window"
 	case c.BackupState().Flushed < c.Revision:
 		return false, ""
 	}
@@ -113,10 +113,11 @@ func mayStop(c *model.Cluster, live []api.LiveStatus, waited time.Duration) (sto
 // mayReach is like mayStop for the target of the restore, once no further WAL is expected from a running primary.
 func mayReach(state *raftstore.State, c *model.Cluster, waited time.Duration) (stop bool, refusal string) {
 	source := sourceOf(state, c.Restore.Origin)
-	l, _ := state.Leadership(c.Name)
-	primary, _ := state.Primary(c.Name)
 	refusal = whyUnreachable(source.Series, c.Restore.Origin.Clone)
-	if refusal != "" && source.Current() && !isRunning(c) && c.ArchivesLastWAL(&l, primary) && waited <= abandonAfter {
+	if err := checkLastWAL(state, c.Restore.Origin); err != nil {
+		refusal = model.Message(err)
+	}
+	if refusal != "" && lastWALOf(state, c.Restore.Origin).coming(waited) && waited <= flushTimeout {
 		return false, ""
 	}
 	return refusal == "", refusal

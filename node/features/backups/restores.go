@@ -47,8 +47,12 @@ func TrackClone(v operations.View) model.Operation {
 	first, open := v.Primary()
 	switch live := v.Status(first); {
 	case open && first.Desired != model.DesiredStopped:
-		return op.Succeed("%s is primary on PostgreSQL %d and accepts writes%s", first.Name, c.Spec.Version,
+		op = op.Succeed("%s is primary on PostgreSQL %d and accepts writes%s", first.Name, c.Spec.Version,
 			pointReached(v.State, op))
+		if warning := LastWALWarning(v.State, c.Origin); warning != "" && pointReached(v.State, op) != "" {
+			op.Result += "; " + warning
+		}
+		return op
 	case l.Phase == model.Following && l.Serving && live.Open && live.State == api.StateRunning:
 		return op.Succeed("%s has a copy of %s and accepts reads", first.Name, c.Spec.Standby)
 	case first.Name == "":

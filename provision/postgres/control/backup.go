@@ -30,7 +30,7 @@ func (i *Instance) RemoveRepositoryFile() error { return remove(i.RepositoryFile
 // removeRestoredTablespaces deletes the private directories that an incomplete restore has linked to, and the
 // tablespaces that its recovery has created. Recovery needs an unused location, so they would block a retry.
 func (i *Instance) removeRestoredTablespaces(ctx context.Context) (err error) {
-	links, _ := filepath.Glob(filepath.Join(i.stagingDir(), "pg_tblspc", "*")) // well formed
+	links, _ := filepath.Glob(filepath.Join(i.stagingDir(), "pg_tblspc", "*"))        // well formed
 	aliases, _ := filepath.Glob(filepath.Join(i.stagingDir(), "pg_tblspc", "_", "*")) // see archive.AliasDir
 	for _, link := range append(links, aliases...) {
 		if target, _ := os.Readlink(link); filepath.IsAbs(target) && target == i.privateDir(filepath.Dir(target)) {

@@ -1,0 +1,150 @@
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/model"
+)
+
+// walStory is a cluster with a backup and the table item.
+type walStory struct {
+	*backupStory
+	repository string
+}
+
+func newWALStory(t *testing.T, name string, instances int) walStory {
+	t.Helper()
+	repository := archiveDir(t)
+	s := walStory{&backupStory{t: t, name: name, version: "15", backup: "repository: " + repository}, repository}
+	apply(t, s.manifest(name, instances))
+	s.waitIdle(name, 1)
+	s.run("create table item (n int)")
+	return s
+}
+
+func (s walStory) run(statements ...string) {
+	s.t.Helper()
+	for _, sql := range statements {
+		s.exec(s.superuser(s.name), sql)
+	}
+}
+
+// insert commits each number in a segment of its own. The last segment stays incomplete.
+func (s walStory) insert(numbers ...int) {
+	s.t.Helper()
+	for _, n := range numbers {
+		s.run("select pg_switch_wal()", fmt.Sprintf("insert into item values (%d)", n))
+	}
+}
+
+// breakRepository makes archiving fail, and then inserts numbers.
+func (s walStory) breakRepository(numbers ...int) (repair func()) {
+	s.t.Helper()
+	rename := func(from, to string) {
+		if err := os.Rename(from, to); err != nil {
+			s.t.Fatal(err)
+		}
+	}
+	rename(s.repository, s.repository+".away")
+	s.insert(numbers...)
+	return func() { rename(s.repository+".away", s.repository) }
+}
+
+func (s walStory) wantRows(cluster, want string) {
+	s.t.Helper()
+	if got := s.query(s.superuser(cluster), "(select string_agg(n::text, ' ' order by n) from item)"); got != want {
+		s.t.Errorf("%s has the rows %q, want %q", cluster, got, want)
+	}
+}
+
+func (s walStory) waitDrained() {
+	s.t.Helper()
+	eventually(s.t, "no WAL is left", func() (bool, string) {
+		left := storedCluster(s.t, s.name).Unarchived
+		files := countFiles(s.t, testbed.dir+"/*/data/instances/"+s.name+"-*/*/unarchived-*")
+		return len(left) == 0 && files == 0, fmt.Sprint(left, " in ", files, " directories")
+	})
+}
+
+// The shutdown ends the archiver in the middle of a backlog.
+func TestStopArchivesLastWAL(t *testing.T) {
+	s := newWALStory(t, "halted", 1)
+	s.insert(1)
+	s.run("create table filler (n int)",
+		"do 'begin for n in 1..40 loop insert into filler values (n); perform pg_switch_wal(); end loop; end'",
+		"insert into item values (2)")
+	quiet := time.Now()
+	apply(t, s.manifest(s.name, 0))
+	status := getJSON[api.Status](t, "status", s.name)
+	if n := len(status.Windows); status.Health != api.LevelStopped || len(status.Problems) > 0 || n != 1 ||
+		status.Windows[0].End.Time.Before(quiet) {
+		t.Errorf("want a stopped cluster that can be restored to %s: %+v", quiet, status)
+	}
+	mustRun(t, "restore", s.name, "--as", "halted-copy", "--wait")
+	s.wantRows("halted-copy", "1 2")
+}
+
+// The primary moves while archiving fails. Its replacement never had the WAL.
+func TestBackupKeepsWALOfMovedPrimary(t *testing.T) {
+	s := newWALStory(t, "ledger", 1)
+	repair := s.breakRepository(1, 2, 3, 4, 5)
+	waitForOutput(t, []string{"status", s.name}, "is not being archived")
+	primary, host := primaryOf(t, s.name)
+	to := map[bool]string{true: "dev-2", false: "dev-1"}[host == "dev-1"]
+	wantOutput(t, mustRun(t, "move", primary, "--to", to, "--yes", "--wait"), "host "+host+" keeps the WAL of "+primary)
+	waitForOutput(t, []string{"status", s.name}, "the archive lacks", "WAL files of "+primary+" on "+host)
+	restartDaemonOf(t, host)
+	repair()
+	s.insert(6, 7)
+	s.waitDrained()
+	mustRun(t, "restore", s.name, "--as", "ledger-copy", "--wait")
+	s.wantRows("ledger-copy", "1 2 3 4 5 6 7")
+}
+
+// While archiving fails, neither a restore nor a purge takes the archive of a stopped cluster for complete.
+func TestBackupKeepsWALOfStoppedCluster(t *testing.T) {
+	s := newWALStory(t, "stuck", 1)
+	repair := s.breakRepository(1, 2)
+	wantOutput(t, mustRun(t, "delete", s.name, "--confirm", s.name, "--keep", "1h", "--wait"), "the archive still lacks")
+	waitForOutput(t, []string{"status", s.name}, "the archive lacks", "no such file or directory")
+	wantOutput(t, mustRun(t, "restore", s.name, "--as", "early", "--dry-run"), "the restore fails until that is archived")
+	wantOutput(t, mustFail(t, "", "delete", s.name, "--keep", "0"), "including WAL that is not archived")
+	repair()
+	s.waitDrained()
+	mustRun(t, "undelete", s.name, "--wait")
+
+	s.insert(3)
+	mustRun(t, "delete", s.name, "--confirm", s.name, "--keep", "0", "--wait")
+	mustRun(t, "restore", s.name, "--as", "stuck-copy", "--wait")
+	s.wantRows("stuck-copy", "1 2 3")
+}
+
+// A change of repository asks, and the old one gets the latest commits.
+func TestBackupKeepsWALInOldRepository(t *testing.T) {
+	s := newWALStory(t, "mover", 1)
+	s.insert(1)
+	before := time.Now()
+	moved := strings.Replace(s.manifest(s.name, 1), s.repository, archiveDir(t), 1)
+	wantOutput(t, mustFail(t, moved, "apply", "-f", "-"), "interrupt the recovery window", "no moment between")
+	apply(t, moved)
+	s.insert(2)
+	mustRun(t, "restore", s.name, "--to-time", formatTarget(before), "--as", "mover-copy", "--wait")
+	s.wantRows("mover-copy", "1")
+}
+
+// The old version's series reaches up to the stop of the upgrade.
+func TestMajorUpgradeArchivesLastWAL(t *testing.T) {
+	newest := installNewest(t)
+	s := newWALStory(t, "aged", 1)
+	s.insert(1)
+	s.version = newest
+	mustApply(t, s.manifest(s.name, 1))
+	u := awaitUpgrade(t, s.name, model.UpgradeAnalyzing, model.UpgradeFinishing, model.UpgradeCompleted)
+	mustRun(t, "restore", s.name, "--to-time", formatTarget(u.Stopped), "--as", "aged-copy", "--wait")
+	s.wantRows("aged-copy", "1")
+}

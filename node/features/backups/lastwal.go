@@ -1,0 +1,90 @@
+package backups
+
+import (
+	"slices"
+	"time"
+
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+// lastWAL is what the store knows about WAL of a series that no running primary is going to archive.
+type lastWAL struct {
+	left     []model.UnarchivedWAL
+	running  bool // the series has a primary that flushes it on request
+	complete bool // its primary has stopped, and everything up to then is archived
+	expected bool // the host of that primary has yet to report
+}
+
+func lastWALOf(state *raftstore.State, origin *model.Origin) lastWAL {
+	source, _ := state.Cluster(origin.Clone.Cluster)
+	series := sourceOf(state, origin)
+	if origin.Live || series.UID == "" {
+		return lastWAL{complete: true}
+	}
+	w := lastWAL{left: slices.DeleteFunc(slices.Clone(source.Unarchived), func(w model.UnarchivedWAL) bool {
+		return w.UID != series.UID
+	})}
+	l, _ := state.Leadership(source.Name)
+	primary, _ := state.Primary(source.Name)
+	switch {
+	case !series.Current():
+		w.complete = len(w.left) == 0
+	case isRunning(&source):
+		w.running = true
+	default:
+		w.complete, w.expected = !source.LacksLastWAL(&l, primary), source.ArchivesLastWAL(&l, primary)
+		if w.complete && origin.Clone.Time.After(series.Archived.Time) { // the host confirms that it is still stopped
+			w.expected = lastWALWanted(state, primary) != 0
+		}
+	}
+	return w
+}
+
+// coming reports whether a restore that has waited for some time should wait longer, for a host to archive WAL.
+func (w lastWAL) coming(waited time.Duration) bool {
+	return w.expected && waited < abandonAfter || slices.ContainsFunc(w.left, func(w model.UnarchivedWAL) bool {
+		return w.Files > 0 && (w.Error == "" || waited < maxDrainDelay+maxErrorDelay) // the cause may be gone
+	})
+}
+
+// lacks describes the end of the series that a restore without a target would miss, or returns "". held reports whether
+// a host has that WAL and keeps trying to archive it. Gaps before the end are for the restore itself to find.
+func (w lastWAL) lacks() (what string, held bool) {
+	switch {
+	case w.running || w.complete:
+		return "", false
+	case len(w.left) == 0:
+		return "the last WAL of its primary", false
+	}
+	what = w.left[0].String()
+	if w.left[0].Error != "" {
+		what += " (" + w.left[0].Error + ")"
+	}
+	return what, slices.ContainsFunc(w.left, func(w model.UnarchivedWAL) bool { return w.Files > 0 })
+}
+
+// checkLastWAL returns an error if origin has no target, and would miss commits that can still be archived.
+func checkLastWAL(state *raftstore.State, origin *model.Origin) error {
+	what, held := lastWALOf(state, origin).lacks()
+	if !held || origin.Clone.HasTarget() {
+		return nil
+	}
+	return model.Errorf(model.CodeUnavailable, "%s has not archived its latest WAL: the archive lacks %s; repair that, "+
+		"or restore only what is archived with a target from pgctl backup list %[1]s", origin.Clone.Cluster, what)
+}
+
+// LastWALWarning returns what a restore from origin, which may be nil, is going to miss as things are, or "".
+func LastWALWarning(state *raftstore.State, origin *model.Origin) string {
+	if origin == nil || origin.Clone.HasTarget() {
+		return ""
+	}
+	switch what, held := lastWALOf(state, origin).lacks(); {
+	case what == "":
+		return ""
+	case held:
+		return "the archive of " + origin.Clone.Cluster + " lacks " + what + "; the restore fails until that is archived"
+	default:
+		return "the archive of " + origin.Clone.Cluster + " may lack " + what + ", and so the restore its last commits"
+	}
+}
