@@ -47,7 +47,8 @@ func (r *Repository) records() ([]record, error) {
 	return readRecords(r, catalogDir, valid)
 }
 
-// readRecords decodes the files of a catalog in the order of their names.
+// readRecords decodes the files of a catalog in the order of their names. It skips those whose key has been given up,
+// which shows in that a later one is readable. Otherwise no backup could ever succeed again.
 func readRecords[T any](r *Repository, dir string, valid func(record T, name string) bool) (all []T, err error) {
 	names, err := r.List(dir)
 	if err != nil {
@@ -56,6 +57,8 @@ func readRecords[T any](r *Repository, dir string, valid func(record T, name str
 	for _, name := range names {
 		f, err := r.Get(dir + "/" + name)
 		if errors.Is(err, fs.ErrNotExist) { // expired meanwhile
+			continue
+		} else if lacksKey(err) && name != names[len(names)-1] {
 			continue
 		} else if err != nil {
 			return nil, err
@@ -160,12 +163,23 @@ func (r *Repository) expire(policy model.Backup, now time.Time) error {
 	if err != nil {
 		return err
 	}
-	for _, b := range all[:firstKept(summaries(all), h, policy, now)] {
-		if err := r.Delete(recordName(b.ID)); err != nil {
+	if first := firstKept(summaries(all), h, policy, now); first > 0 {
+		if err := r.deleteRecords(func(id string) bool { return id < all[first].ID }); err != nil {
 			return err
 		}
 	}
 	return r.collectGarbage()
+}
+
+// deleteRecords deletes the records of expired backups, oldest first. It includes those that records skips.
+func (r *Repository) deleteRecords(expired func(id string) bool) error {
+	names, err := r.List(catalogDir)
+	for _, name := range names {
+		if id, ok := strings.CutSuffix(name, ".json"); ok && err == nil && expired(id) {
+			err = r.Delete(recordName(id))
+		}
+	}
+	return err
 }
 
 // remove deletes one backup.
@@ -185,6 +199,9 @@ func (r *Repository) collectGarbage() error {
 	all, err := r.records()
 	if err != nil || len(all) == 0 {
 		return err
+	}
+	if names, err := r.List(catalogDir); err != nil || len(names) > len(all) {
+		return err // what an unreadable backup needs is unknown, and its key may return
 	}
 	dirs, err := r.List("")
 	if err != nil {

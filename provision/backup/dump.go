@@ -132,6 +132,16 @@ func (r *Repository) expireDumps(newest string, keepSince time.Time) error {
 	if err != nil {
 		return err
 	}
+	names, err := r.List(dumpCatalogDir)
+	if err != nil {
+		return err
+	}
+	for _, name := range names { // those whose key has been given up expire like the others
+		id := strings.TrimSuffix(name, ".json")
+		if !slices.ContainsFunc(all, func(d model.Dump) bool { return d.ID == id }) {
+			all = append(all, model.Dump{ID: id, Finished: Began(id)})
+		}
+	}
 	for _, dir := range dirs {
 		id, isDump := strings.CutPrefix(dir, dumpPrefix)
 		isKept := func(d model.Dump) bool { return d.ID == id && !d.Finished.Before(keepSince) }

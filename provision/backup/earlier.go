@@ -35,7 +35,7 @@ func LastID(ended time.Time) string { return ended.Add(time.Minute).UTC().Format
 var ownDirPattern = regexp.MustCompile(`^([0-9A-F]{8}|backup-[0-9]{8}T[0-9]{6}Z|partial|probe)$`)
 
 // run deletes the expired backups. With the last base backup it deletes all WAL, and the directory of the series unless
-// something else is in there. It deletes nothing if a record cannot be read, or if another writer has added one.
+// something else is in there. It deletes nothing if records fails, or if another writer has added a backup.
 func (d *Deletion) run() (left Update, err error) {
 	r, err := Open(d.Access, d.Path)
 	if err != nil {
@@ -59,12 +59,11 @@ func (d *Deletion) run() (left Update, err error) {
 		return left, model.Errorf(model.CodeRefused, "%s has the later backup %s, so another installation writes to it",
 			d.Path, all[n-1].ID)
 	}
-	for len(all) > 0 && all[0].ID <= d.Expiry.Through {
-		if err := r.Delete(recordName(all[0].ID)); err != nil {
-			return left, err
-		}
-		all = all[1:]
+	expired := func(id string) bool { return id <= d.Expiry.Through }
+	if err := r.deleteRecords(expired); err != nil {
+		return left, err
 	}
+	all = slices.DeleteFunc(all, func(b record) bool { return expired(b.ID) })
 	for _, id := range d.Expiry.Dumps {
 		if strings.Contains(id, "/") {
 			return left, model.Errorf(model.CodeInvalid, "%.40q is not the ID of a backup", id)

@@ -10,6 +10,13 @@ import (
 	"github.com/pgctl/pgctl/provision/archive"
 )
 
+const otherKey = "is encrypted with another key"
+
+// lacksKey reports whether err means that no identity decrypts a file.
+func lacksKey(err error) bool {
+	return err != nil && strings.HasSuffix(model.AsError(err).Message, otherKey)
+}
+
 // Recipients returns the public keys of an age identity file, in its order. It returns nil if Open would refuse it.
 func Recipients(identities string) (all []string) {
 	parsed, _ := age.ParseIdentities(strings.NewReader(identities)) // the error could quote a key

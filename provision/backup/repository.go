@@ -194,7 +194,7 @@ func (r *Repository) decode(name string, data []byte) (plain []byte, err error) 
 		var from io.Reader
 		from, err = age.Decrypt(bytes.NewReader(data), r.identities...)
 		if _, wrongKey := errors.AsType[*age.NoIdentityMatchError](err); wrongKey || len(r.identities) == 0 {
-			return nil, model.Errorf(model.CodeRefused, "%s is encrypted with another key", name).
+			return nil, model.Errorf(model.CodeRefused, "%s %s", name, otherKey).
 				WithHint("add that key to the secret that spec.pgctl.backup.encryptionSecret names")
 		}
 		if err == nil {
