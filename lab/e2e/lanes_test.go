@@ -62,6 +62,7 @@ const defaultSeconds = 25
 var slowTests = []string{
 	"TestBackupKeepsWALInOldRepository", "TestBackupKeepsWALOfMovedPrimary", "TestBackupKeepsWALOfStoppedCluster",
 	"TestMajorUpgradeArchivesLastWAL",
+	"TestBackupKeyChanges",
 	"TestMajorUpgradeOfSubscriber", "TestRestoreOfManySubscriptionsOnNewestVersion",
 	"TestRestoredCopyLeavesSlotOfPglogical", "TestRestoredCopyRunsNoJobs", "TestStandbyOfBackupsKeepsPasswords",
 	"TestRecoveryFixedSeed", "TestRecoveryOnDirectory", "TestRecoveryOnS3",

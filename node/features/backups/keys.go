@@ -254,8 +254,8 @@ func clusterLoss(state *raftstore.State, read secrets.ReadFunc, current, wanted 
 	return describeLoss(slices.Compact(dropped), needers)
 }
 
-// CheckKeys refuses a change of a cluster that takes a key away from its backups, unless it is confirmed. A dry run does
-// not judge a secret that does not exist yet, since the caller may be about to create it. current may be nil.
+// CheckKeys refuses a change of a cluster that takes a key away from its backups, unless it is confirmed. It does not
+// judge a secret that does not exist yet, since the caller may be about to create it. current may be nil.
 func CheckKeys(state *raftstore.State, read secrets.ReadFunc, current, wanted *model.Cluster, confirmed bool) error {
 	if current == nil || confirmed {
 		return nil

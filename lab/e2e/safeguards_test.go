@@ -1,0 +1,113 @@
+package e2e
+
+import (
+	"encoding/json"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"filippo.io/age"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/provision/backup"
+)
+
+func awaitInstallation(t *testing.T, health api.Level, want string) {
+	t.Helper()
+	eventually(t, "the installation is "+string(health)+" with "+want, func() (bool, string) {
+		var all api.Statuses
+		out, err := testbed.command("status", "-o", "json").Output()
+		if json.Unmarshal(out, &all) != nil || all.Installation == nil {
+			return false, string(out)
+		}
+		text := toJSON(all.Installation)
+		return all.Installation.Health == health && (err == nil) == (health == api.LevelHealthy) &&
+			strings.Contains(text, want), text
+	})
+}
+
+// Failing snapshots and a kit that is out of date show in the status, whichever server is the Raft leader.
+func TestBackupKitAndSnapshotStatus(t *testing.T) {
+	dir := t.TempDir()
+	repository, key, kit := filepath.Join(dir, "repository"), filepath.Join(dir, "key"), filepath.Join(dir, "kit")
+	writeAgeKey(t, key)
+	setting := toJSON(model.Repository{URL: repository, EncryptionSecret: "state-key"})
+	wantOutput(t, mustFail(t, "", "settings", "set", "snapshot_repository", setting), "state-key does not exist")
+	mustRun(t, "secret", "set", "state-key", "--from-file", "AGE_SECRET_KEY="+key)
+	mustRun(t, "settings", "set", "snapshot_repository", setting)
+	apply(t, manifest("unsaved", 0))
+	awaitInstallation(t, api.LevelDegraded, "snapshots of the installation are failing")
+	wantOutput(t, mustRun(t, "backup", "list"), "none yet in "+repository)
+	restartDaemonOf(t, raftLeader(t))
+	awaitInstallation(t, api.LevelDegraded, "snapshots of the installation are failing")
+
+	if err := os.Mkdir(repository, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	awaitInstallation(t, api.LevelHealthy, "no recovery kit")
+	wantOutput(t, mustRun(t, "backup", "list"), "the newest in "+repository)
+	safe, _ := age.GenerateX25519Identity()
+	if out := mustRun(t, "backup", "kit", kit, "--recipient", safe.Recipient().String()); strings.Contains(out, "AGE-") {
+		t.Errorf("backup kit prints a key: %s", out)
+	}
+	wantOutput(t, mustFail(t, "", "backup", "kit", kit, "--recipient", safe.Recipient().String()), "exists")
+	wantOutput(t, mustRun(t, "events", "--audit"), "GET /kit")
+	awaitInstallation(t, api.LevelHealthy, `"problems":[]}`)
+	content, err := backup.ReadKit(kit, safe.String(), nil)
+	if err == nil {
+		_, _, err = backup.LoadSnapshot(content.Snapshots, "")
+	}
+	if err != nil || !strings.HasPrefix(content.SecretKey, "AGE-SECRET-KEY-") {
+		t.Errorf("the kit does not open the snapshots, or lacks the secret key: %v", err)
+	}
+	if _, err := exec.LookPath("age"); err == nil { // otherwise TestRestoreWithoutPgctl says so
+		unpack := exec.Command("sh", "-c", `age -d -i - "$0" | tar -t`, kit)
+		unpack.Stdin = strings.NewReader(safe.String())
+		out, _ := unpack.CombinedOutput()
+		wantOutput(t, string(out), "snapshot.key")
+	}
+
+	writeAgeKey(t, key)
+	change := []string{"secret", "set", "state-key", "--from-file", "AGE_SECRET_KEY=" + key}
+	wantOutput(t, mustFail(t, "", change...), "the snapshots of the installation")
+	mustRun(t, append(change, "--confirm", "state-key")...)
+	awaitInstallation(t, api.LevelDegraded, "it lacks the key of the snapshots")
+	mustRun(t, "backup", "kit", kit+"2", "--recipient", safe.Recipient().String())
+	awaitInstallation(t, api.LevelHealthy, `"problems":[]}`)
+}
+
+// A key is rotated and then removed without a question. Another is given up, and backups go on.
+func TestBackupKeyChanges(t *testing.T) {
+	old, _ := age.GenerateX25519Identity()
+	next, _ := age.GenerateX25519Identity()
+	set := func(keys string, flags ...string) (string, error) {
+		command := []string{"secret", "set", "vault-key", "--team", "acme", "--from-file", "AGE_SECRET_KEY=-"}
+		return runCLI(keys, append(command, flags...)...)
+	}
+	expect := func(refusal, keys string, flags ...string) {
+		t.Helper()
+		if out, err := set(keys, flags...); (err == nil) != (refusal == "") || !strings.Contains(out, refusal) {
+			t.Fatalf("%v %s, want %q", err, out, refusal)
+		}
+	}
+	expect("", old.String())
+	apply(t, manifest("vault", 1, "pgctl: {backup: {keep: 1, encryptionSecret: vault-key, repository: "+
+		archiveDir(t)+", schedule: "+distantSchedule+"}}"))
+	s := &backupStory{t: t}
+	expect(s.waitIdle("vault", 1).Backups[0].ID, next.String())
+	expect("not an age identity", "oops")
+	expect("", next.String()+"\n"+old.String())
+	eventually(t, "the old key can be removed", func() (bool, string) {
+		mustRun(t, "backup", "create", "vault", "--wait")
+		out, err := set(next.String())
+		return err == nil, out
+	})
+	mustRun(t, "backup", "verify", "vault", "--wait")
+
+	expect("", old.String(), "--confirm", "vault-key")
+	mustRun(t, "backup", "create", "vault", "--wait")
+	mustRun(t, "backup", "verify", "vault", "--wait")
+}

@@ -1,0 +1,178 @@
+package features_test
+
+import (
+	"encoding/json"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"filippo.io/age"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/apitest"
+	"github.com/pgctl/pgctl/node/server"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+// installation is the API in front of a store with the cluster shop of team acme.
+type installation struct {
+	*testing.T
+	*apitest.Backend
+	handler http.Handler
+}
+
+func newInstallation(t *testing.T) installation {
+	b := apitest.New(t)
+	return installation{t, b, server.New(b.Options())}
+}
+
+// expect sends a request as an admin. It must succeed if refusal is empty, and otherwise fail with that text.
+func (i installation) expect(refusal, method, path, body string) {
+	i.Helper()
+	w := apitest.Do(i.handler, method, "/v1"+path, body)
+	got := w.Body.String()
+	if (w.Code == http.StatusOK) != (refusal == "") || !strings.Contains(got, refusal) {
+		i.Errorf("%s %s: %d %s, want %q", method, path, w.Code, got, refusal)
+	}
+	if strings.Contains(got, "AGE-SECRET-KEY-") || strings.Contains(got, "hunter2") {
+		i.Errorf("%s %s reveals a value: %s", method, path, got)
+	}
+}
+
+func secret(team, name string, pairs ...string) string {
+	s := api.Secret{Team: team, Name: name, Data: map[string][]byte{}}
+	for pair := range slices.Chunk(pairs, 2) {
+		s.Data[pair[0]] = []byte(pair[1])
+	}
+	body, _ := json.Marshal(api.SecretsRequest{Secrets: []api.Secret{s}})
+	return string(body)
+}
+
+func keys(team, name string, keys ...*age.X25519Identity) string {
+	text := "# created by a test\n"
+	for _, key := range keys {
+		text += key.String() + "\n"
+	}
+	return secret(team, name, "AGE_SECRET_KEY", text)
+}
+
+func newKey() *age.X25519Identity {
+	key, _ := age.GenerateX25519Identity()
+	return key
+}
+
+func shop(backup string) string {
+	return strings.Replace(apitest.Manifest("shop", 3), "teamId: acme,", "teamId: acme, pgctl: {backup: {"+backup+"}},", 1)
+}
+
+func (i installation) setBackup(b model.BaseBackup) {
+	c, _ := i.Store.State().Cluster("shop")
+	state := c.BackupState()
+	state.Backups = []model.BaseBackup{b}
+	i.Commit(raftstore.SetBackups{Cluster: "shop", State: state})
+}
+
+func TestBackupKeysAreKept(t *testing.T) {
+	i, old, next := newInstallation(t), newKey(), newKey()
+	const lost = "backup 20260101T000000Z with WAL of cluster shop"
+	i.expect("", "POST", "/secrets", secret("acme", "junk", "AGE_SECRET_KEY", "hunter2"))
+	i.expect("not an age identity", "POST", "/apply", shop("repository: /backups, encryptionSecret: junk"))
+	i.expect("", "POST", "/secrets", keys("acme", "key", old))
+	i.expect("", "POST", "/apply", shop("repository: /backups, encryptionSecret: key"))
+	i.setBackup(model.BaseBackup{ID: "20260101T000000Z", Key: old.Recipient().String()})
+
+	i.expect("not an age identity", "POST", "/secrets?confirm=key", secret("acme", "key", "AGE_SECRET_KEY", "hunter2"))
+	i.expect(lost, "POST", "/secrets", keys("acme", "key", next))
+	i.expect(old.Recipient().String(), "POST", "/secrets?confirm=other", keys("acme", "key", next))
+	i.expect("", "POST", "/secrets", keys("acme", "other", next))
+	i.expect(lost, "POST", "/apply", shop("repository: /backups, encryptionSecret: other"))
+	i.expect(lost, "POST", "/apply?dryRun=true", shop("repository: /backups"))
+	i.expect("", "POST", "/apply?dryRun=true&confirm=shop", shop("repository: /backups"))
+	i.expect("", "POST", "/apply?dryRun=true", strings.Replace(shop("repository: /backups"),
+		"{name: shop}", "{name: shop, annotations: {pgctl/discard-keys: key}}", 1))
+	i.expect("", "POST", "/secrets", keys("rival", "key", next))
+	i.expect(lost, "POST", "/apply",
+		strings.Replace(shop("repository: /backups, encryptionSecret: key"), "acme", "rival", 1))
+	i.expect("", "PUT", "/settings/backup_repository", `{"url": "/backups", "encryptionSecret": "key"}`)
+	i.expect(lost, "PUT", "/settings/backup_repository", `"/backups"`)
+	i.expect("", "PUT", "/settings/backup_repository", `null`)
+
+	// A rotation.
+	i.expect("", "POST", "/secrets", keys("acme", "key", next, old))
+	i.expect(lost, "POST", "/secrets", keys("acme", "key", next))
+	later := time.Now().UTC().Add(time.Hour).Format("20060102T150405Z")
+	i.setBackup(model.BaseBackup{ID: later, Key: next.Recipient().String()})
+	i.expect("", "POST", "/secrets", keys("acme", "key", next))
+
+	// The backups in an earlier repository, and those of a purged cluster, still count.
+	i.expect("", "POST", "/apply", shop("repository: /elsewhere"))
+	i.expect("of cluster shop from before", "POST", "/secrets", keys("acme", "key", old))
+	i.expect("used by cluster shop", "DELETE", "/secrets/key?team=acme", "")
+	i.Commit(raftstore.DeleteCluster{Name: "shop"}, raftstore.PurgeCluster{Name: "shop"})
+	i.expect("of cluster shop from before", "DELETE", "/secrets/key?team=acme", "")
+	i.expect("", "DELETE", "/secrets/key?team=acme&confirm=key", "")
+	if audit, _ := json.Marshal(i.Store.State().AuditEntries(100)); !strings.Contains(string(audit), "?confirm=key") {
+		t.Errorf("the audit log lacks the confirmation: %s", audit)
+	}
+}
+
+func TestSnapshotSettingIsChecked(t *testing.T) {
+	i, key, other := newInstallation(t), newKey(), newKey()
+	const setting = "/settings/snapshot_repository"
+	value := func(name string) string { return `{"url": "/backups", "encryptionSecret": "` + name + `"}` }
+	i.expect("secret key does not exist", "PUT", setting, value("key"))
+	i.expect("secret key does not exist", "POST", "/settings", `{"snapshot_repository": `+value("key")+`}`)
+	i.expect("", "POST", "/secrets", keys("acme", "key", key))
+	i.expect("the one of team acme does not count", "PUT", setting, value("key"))
+	i.expect("", "POST", "/secrets", secret("", "key", "other", "hunter2"))
+	i.expect("has no key", "PUT", setting, value("key"))
+	i.expect("", "POST", "/secrets", keys("", "key", key))
+	i.expect("snapshots need their own", "PUT", setting, value("key"))
+	i.expect("", "DELETE", "/secrets/key?team=acme", "")
+	i.expect("", "PUT", setting, value("key"))
+	i.expect("snapshots need their own", "POST", "/secrets", keys("acme", "copy", other, key))
+	i.expect("used by setting snapshot_repository", "DELETE", "/secrets/key?confirm=key", "")
+
+	i.Commit(raftstore.SetSnapshots{State: model.SnapshotState{
+		Repository: model.Repository{URL: "/backups"}, Keys: map[string]time.Time{key.Recipient().String(): time.Now()},
+	}})
+	i.expect("the snapshots of the installation", "POST", "/secrets", keys("", "key", other))
+	i.expect("", "POST", "/secrets", keys("", "other", other))
+	i.expect("the snapshots of the installation", "PUT", setting, value("other"))
+	i.expect("", "PUT", setting+"?confirm=snapshot_repository", value("other"))
+}
+
+func TestOtherUsesOfSecrets(t *testing.T) {
+	i := newInstallation(t)
+	s3 := func(key string) string {
+		return secret("acme", "s3", "AWS_ACCESS_KEY_ID", "id", "AWS_SECRET_ACCESS_KEY", key)
+	}
+	const repository = `{"url": "s3://backups", "credentialsSecret": "s3"}`
+	i.expect("secret s3 of team TEAM does not exist", "PUT", "/settings/backup_repository", repository)
+	i.expect("", "POST", "/secrets", s3("hunter2\n"))
+	i.expect("", "PUT", "/settings/backup_repository", repository)
+	i.expect("must be one line", "POST", "/secrets", s3(" \n"))
+	i.expect("must be one line", "POST", "/secrets", s3("[default]\nkey=hunter2"))
+
+	i.expect("does not exist", "PUT", "/settings/infrastructure_roles_secret_name", `"robots"`)
+	i.expect("", "POST", "/secrets", secret("", "robots", "user1", "robot", "password1", "hunter2"))
+	i.expect("", "PUT", "/settings/infrastructure_roles_secret_name", `"robots"`)
+	i.expect("is missing or empty", "POST", "/secrets", secret("", "robots", "user1", "robot", "passwort1", "hunter2"))
+	i.expect("does not exist", "PUT", "/settings/oidc.introspection_secret_name", `"client"`)
+
+	i.expect("", "PUT", "/settings/oauth_token_secret_name", `"token"`)
+	i.expect("secret token does not exist", "PUT", "/settings/enable_teams_api", `true`)
+	i.expect("", "POST", "/secrets", secret("", "token", "read-only-token-secret", "hunter2"))
+	i.expect("used by setting oauth_token_secret_name", "DELETE", "/secrets/token", "")
+
+	i.expect("", "POST", "/secrets", secret("acme", "git", "git-password", "hunter2"))
+	i.Commit(raftstore.PutGitSync{Config: model.GitConfig{
+		Name: "manifests", Team: "acme", Secret: "git", URL: "https://git.example.com/a", Role: model.Operator,
+	}})
+	i.expect("git source manifests could not use it", "POST", "/secrets", secret("acme", "git", "password", "hunter2"))
+	i.expect("no PEM certificate", "POST", "/secrets", secret("acme", "git", "git-ca", "hunter2"))
+	i.expect("used by git source manifests", "DELETE", "/secrets/git?team=acme", "")
+}
