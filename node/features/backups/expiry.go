@@ -96,6 +96,12 @@ func (a *Agent) expireSeries(ctx context.Context, state *raftstore.State, e mode
 		_, err := a.Store.Apply(ctx, raftstore.UpdateSeries{Entry: next})
 		return pollInterval, err
 	}
+	// A host that is cut off may not know that the cluster writes to the series again, or that a restore has begun.
+	if err := a.Store.Linearize(ctx); err != nil {
+		return 0, err
+	} else if now := a.Store.State(); now.Changed(raftstore.HistoryTopic) > state.Index() || checkUnused(now, e) != nil {
+		return pollInterval, nil
+	}
 	left, err := a.deleteExpired(ctx, state, e)
 	if err != nil {
 		if expiry := *e.Expiry; expiry.Error == "" && ctx.Err() == nil {
