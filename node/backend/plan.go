@@ -29,7 +29,7 @@ type Plan struct {
 
 	Secrets   secrets.ReadFunc // of State
 	Confirmed bool             // the request names the cluster in api.ConfirmParam
-	WALAtRisk string // see api.WALAtRisk
+	WALAtRisk string           // see api.WALAtRisk
 
 	Changes  []manifest.Change
 	Warnings []string
