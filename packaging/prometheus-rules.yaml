@@ -45,6 +45,16 @@ groups:
         annotations:
           summary: "The last backup of {{ $labels.cluster }} is {{ $value | humanizeDuration }} old"
           description: "Run: pgctl backup list {{ $labels.cluster }}"
+      - alert: PgctlRecoveryWindowBehind
+        expr: >-
+          time() - max by (cluster, team) (pgctl_cluster_recovery_window_end_timestamp_seconds)
+          > max by (cluster, team) (pgctl_cluster_max_data_loss_seconds) + 120
+          unless on (cluster) pgctl_cluster_health{health="stopped"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The latest restorable time of {{ $labels.cluster }} is {{ $value | humanizeDuration }} ago"
+          description: "Run: pgctl status {{ $labels.cluster }}"
       - alert: PgctlRestoreUnproven
         expr: >-
           max by (cluster, team) (pgctl_cluster_backups) > 0

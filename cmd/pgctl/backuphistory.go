@@ -85,7 +85,11 @@ func printBackups(w io.Writer, all []api.BackupSeries) {
 	fmt.Fprintln(w, "ID\tRESTORABLE FROM\tLSN\tTIMELINE\tVERSION\tSIZE\tSTORED\tINSTANCE")
 	for _, e := range slices.Backward(all) {
 		for _, b := range e.Backups {
-			fmt.Fprintf(w, "%s\t%s\t%s\t%d\t%d\t%s\t%s\t%s\n", b.ID, b.WindowStart().Local().Format(time.RFC3339), b.End,
+			from := b.WindowStart().Local().Format(time.RFC3339)
+			if b.Unusable != "" {
+				from = "unusable"
+			}
+			fmt.Fprintf(w, "%s\t%s\t%s\t%d\t%d\t%s\t%s\t%s\n", b.ID, from, b.End,
 				b.Timeline, e.Version, model.FormatBytes(b.Size), model.FormatBytes(b.Stored), b.Instance)
 		}
 		for _, d := range e.Dumps {

@@ -229,7 +229,8 @@ func (s *backupStory) checkDrillFindsDamage(repository string) {
 	if err := os.Rename(segments[len(segments)-2], segments[0]+"-away"); err != nil {
 		t.Fatal(err)
 	}
-	if out := mustFail(t, "", "backup", "verify", s.name, "--wait"); !strings.Contains(out, "gap in the WAL archive") {
+	out := mustFail(t, "", "backup", "verify", s.name, before[1].ID, "--wait")
+	if !strings.Contains(out, "gap in the WAL archive") {
 		t.Errorf("a drill across a gap:\n%s", out)
 	}
 	if out, _ := runCLI("", "status", s.name); !strings.Contains(out, "the last restore drill has failed") {
@@ -238,7 +239,14 @@ func (s *backupStory) checkDrillFindsDamage(repository string) {
 	if err := os.Rename(segments[0]+"-away", segments[len(segments)-2]); err != nil {
 		t.Fatal(err)
 	}
-	mustRun(t, "backup", "create", s.name, "--wait")
+	var now api.Backups // a routine survey may have come upon the gap, and started the backup
+	eventually(t, "the archive has no gap", func() (bool, string) {
+		now = s.backups()
+		return now.Gaps == nil && now.Operations == nil, fmt.Sprintf("%+v", now)
+	})
+	if now.Backups[len(now.Backups)-1].ID == before[1].ID {
+		mustRun(t, "backup", "create", s.name, "--wait")
+	}
 	if after := s.waitIdle(s.name, 2).Backups; after[0].ID != before[1].ID || countFiles(t, segments[0]) != 0 {
 		t.Errorf("the oldest backup or its WAL has not expired: %+v", after)
 	}

@@ -65,6 +65,7 @@ var slowTests = []string{
 	"TestBackupKeyChanges",
 	"TestMajorUpgradeOfSubscriber", "TestRestoreOfManySubscriptionsOnNewestVersion",
 	"TestRestoredCopyLeavesSlotOfPglogical", "TestRestoredCopyRunsNoJobs", "TestStandbyOfBackupsKeepsPasswords",
+	"TestBackupWindowUnderFaults",
 	"TestRecoveryFixedSeed", "TestRecoveryOnDirectory", "TestRecoveryOnS3",
 	"TestBackupAndRestoreUnderFaults", "TestConsoleOnNewestVersion", "TestDrivers", "TestMajorUpgradeFaults",
 	"TestMajorUpgradeRehearsal", "TestPanickingBackupAffectsNoOtherCluster", "TestPgviewOnNewestVersion",

@@ -44,6 +44,7 @@ func requestWithToken(t *testing.T, host, tokenFile, method, path string) string
 // backupMetrics exist only after a backup and a drill, so TestTotalLoss checks them instead of TestPgview.
 var backupMetrics = []string{
 	"pgctl_cluster_last_backup_timestamp_seconds", "pgctl_cluster_last_drill_timestamp_seconds",
+	"pgctl_cluster_recovery_window_end_timestamp_seconds", "pgctl_cluster_max_data_loss_seconds",
 }
 
 const prometheusAddress = "127.0.0.1:19090"

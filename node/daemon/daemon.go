@@ -128,6 +128,7 @@ type daemon struct {
 	gitSync      *gitsync.Syncer
 	backups      *backups.Agent
 	drainer      *backups.Drainer
+	windows      *backups.WindowKeeper
 	snapshots    *backups.Snapshotter
 	upgrades     *upgrades.Agent
 }

@@ -38,6 +38,7 @@ func (d *daemon) newNode(deps instance.Deps) *node.Node {
 		WallClock:      time.Now,
 		RecordEvent:    d.events.record,
 		PoolerError:    d.poolers.Problem,
+		Repository:     d.windows.Status,
 		Volumes:        d.volumes.Usage,
 		ReportLiveness: systemdWatchdog(d.log),
 		Contention:     process.Contention,

@@ -67,8 +67,8 @@ func (d *daemon) services() []service.Service {
 		d.onHost(d.backups.WorkController()),
 		d.onHost(d.backups.AccessController()),
 		d.onHost(d.backups.ExpiryController()),
-		d.onHost(d.backups.FlushController()),
 		d.onHost(d.drainer.Controller()),
+		d.onHost(d.windows.Controller()),
 		d.onHost(d.upgrades.Controller()),
 
 		// Host services.

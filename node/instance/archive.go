@@ -119,7 +119,7 @@ func (a *archiver) prepareForPromotion(task node.Task) {
 }
 
 // Reconcile records events when the archive may have a gap, when archiving fails and when it recovers.
-func (a *archiver) Reconcile(context.Context, node.Task) error {
+func (a *archiver) Reconcile(_ context.Context, task node.Task) error {
 	a.mu.Lock()
 	s := a.state
 	a.state.gap, a.state.previousPrimary = "", ""
@@ -132,7 +132,7 @@ func (a *archiver) Reconcile(context.Context, node.Task) error {
 			}
 		}
 	}
-	if s.gap != "" {
+	if s.gap != "" && !task.Cluster.Spec.Backup.Enabled() { // a repository is surveyed, which needs no guess
 		a.eventf(model.SeverityError, "archive.gap", "the archive may be missing %s; take a new base backup", s.gap)
 	}
 	var severity model.Severity

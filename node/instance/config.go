@@ -240,6 +240,7 @@ func (c *configurator) settings(spec model.ClusterSpec, st *protocolState) (conf
 		location := []string{filepath.Join(spec.Archive.Dir, dir)}
 		if spec.Backup.Enabled() {
 			location = []string{dir, "--repository", c.pg.RepositoryFile()}
+			settings.ArchiveTimeout = strconv.Itoa(int(spec.Backup.ArchiveTimeout().Seconds())) + "s"
 		}
 		if err := c.setArchiveCommands(&settings, rc, location); err != nil {
 			return settings, err

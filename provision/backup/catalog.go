@@ -41,10 +41,41 @@ func (r record) dir() string { return backupPrefix + r.ID }
 
 func recordName(id string) string { return catalogDir + "/" + id + ".json" }
 
-// records returns the catalog, oldest first.
+// records returns those records of the catalog that can be read, oldest first.
 func (r *Repository) records() ([]record, error) {
-	valid := func(b record, name string) bool { return name == b.ID+".json" && b.SegmentSize > 0 }
-	return readRecords(r, catalogDir, valid)
+	all, err := r.catalog()
+	return slices.DeleteFunc(all, func(b record) bool { return b.Unusable != "" }), err
+}
+
+// catalog returns all records, oldest first. One that is damaged, or needs another key or build, has only ID and
+// Unusable, so that it cannot keep the other backups from being used. If none can be read, that is an error.
+func (r *Repository) catalog() (all []record, err error) {
+	names, err := r.List(catalogDir)
+	if err != nil {
+		return nil, err
+	}
+	var refusal error
+	for _, name := range names {
+		id := strings.TrimSuffix(name, ".json")
+		switch b, err := r.record(id); {
+		case errors.Is(err, fs.ErrNotExist): // expired meanwhile
+		case model.CodeOf(err) == model.CodeRefused:
+			refusal = err
+			all = append(all, record{BaseBackup: model.BaseBackup{ID: id, Unusable: model.AsError(err).Message}})
+		case err != nil:
+			return nil, err
+		default:
+			all = append(all, b)
+		}
+	}
+	if !slices.ContainsFunc(all, func(b record) bool { return b.Unusable == "" }) {
+		return nil, refusal
+	}
+	return all, nil
+}
+
+func (r *Repository) record(id string) (record, error) {
+	return readRecord(r, recordName(id), func(b record) bool { return b.ID == id && b.SegmentSize > 0 })
 }
 
 // readRecords decodes the files of a catalog in the order of their names. It skips those whose key has been given up,
@@ -55,7 +86,7 @@ func readRecords[T any](r *Repository, dir string, valid func(record T, name str
 		return nil, err
 	}
 	for _, name := range names {
-		f, err := r.Get(dir + "/" + name)
+		b, err := readRecord(r, dir+"/"+name, func(b T) bool { return valid(b, name) })
 		if errors.Is(err, fs.ErrNotExist) { // expired meanwhile
 			continue
 		} else if lacksKey(err) && name != names[len(names)-1] {
@@ -63,17 +94,24 @@ func readRecords[T any](r *Repository, dir string, valid func(record T, name str
 		} else if err != nil {
 			return nil, err
 		}
-		text, err := io.ReadAll(f)
-		if err := cmp.Or(err, f.Close(), r.checkHeader(dir+"/"+name, text)); err != nil {
-			return nil, err
-		}
-		var b T
-		if json.Unmarshal(text, &b) != nil || !valid(b, name) {
-			return nil, model.Errorf(model.CodeRefused, "%s/%s is not the record of a backup", dir, name)
-		}
 		all = append(all, b)
 	}
 	return all, nil
+}
+
+func readRecord[T any](r *Repository, name string, valid func(T) bool) (b T, err error) {
+	f, err := r.Get(name)
+	if err != nil {
+		return b, err
+	}
+	text, err := io.ReadAll(f)
+	if err := cmp.Or(err, f.Close(), r.checkHeader(name, text)); err != nil {
+		return b, err
+	}
+	if json.Unmarshal(text, &b) != nil || !valid(b) {
+		return b, model.Errorf(model.CodeRefused, "%s is not the record of a backup", name)
+	}
+	return b, nil
 }
 
 // writeRecord stores the record of backup id under name, provided that dir has the expected number of files.
@@ -139,11 +177,12 @@ func LeastKept(policy model.Backup) int {
 }
 
 // firstKept returns the index of the oldest backup that the policy retains. That is the newest one from which both
-// policy.Keep backups and a window of policy.KeepDays remain. Backups that h has abandoned do not count.
+// policy.Keep backups and a window of policy.KeepDays remain. Unusable backups, such as those that h has abandoned, do
+// not count.
 func firstKept(backups []model.BaseBackup, h model.TimelineHistory, policy model.Backup, now time.Time) int {
 	keep := LeastKept(policy)
 	for i, b := range slices.Backward(backups) {
-		if !inHistory(b, h) {
+		if b.Unusable != "" || !inHistory(b, h) {
 			continue
 		}
 		if keep--; keep <= 0 && (policy.KeepDays == 0 || b.Finished.Before(now.AddDate(0, 0, -policy.KeepDays))) {
@@ -153,11 +192,16 @@ func firstKept(backups []model.BaseBackup, h model.TimelineHistory, policy model
 	return 0
 }
 
-// expire applies a retention policy.
-func (r *Repository) expire(policy model.Backup, now time.Time) error {
-	all, err := r.records()
+// expire applies a retention policy. unusable has the IDs of the backups that a survey has found to be so.
+func (r *Repository) expire(policy model.Backup, now time.Time, unusable ...string) error {
+	all, err := r.catalog()
 	if err != nil {
 		return err
+	}
+	for i, b := range all {
+		if slices.Contains(unusable, b.ID) {
+			all[i].Unusable = "surveyed"
+		}
 	}
 	h, err := archive.LatestHistory(r)
 	if err != nil {
@@ -196,7 +240,7 @@ func (r *Repository) remove(id string) error {
 // collectGarbage deletes the WAL that no backup needs, and the files of backups that have expired or failed. It spares
 // those that began after the newest complete one, which may still be running. Timeline histories are kept.
 func (r *Repository) collectGarbage() error {
-	all, err := r.records()
+	all, err := r.catalog()
 	if err != nil || len(all) == 0 {
 		return err
 	}
@@ -219,6 +263,9 @@ func (r *Repository) collectGarbage() error {
 	needed := newest.Start
 	for _, b := range all {
 		needed = min(needed, b.Start) // a later backup of a standby may start earlier
+	}
+	if needed == 0 { // a record is unreadable
+		return nil
 	}
 	segments, err := archive.SegmentsBefore(r, needed, newest.SegmentSize)
 	if err != nil {

@@ -47,7 +47,7 @@ func (d *Deletion) run() (left Update, err error) {
 		}
 		return left, nil
 	}
-	all, err := r.records()
+	all, err := r.catalog()
 	if err != nil {
 		return left, err
 	}

@@ -23,6 +23,7 @@ const (
 	ActionDelete  Action = "delete"
 	ActionDump    Action = "dump" // creates a logical backup and expires old ones
 	ActionList    Action = "list" // reports the backups and dumps
+	ActionSurvey  Action = "survey"
 	ActionRestore Action = "restore"
 	ActionVerify  Action = "verify" // a restore drill
 	ActionCopy    Action = "copy"   // like a restore, from a running primary
@@ -50,9 +51,11 @@ type Request struct {
 	// To expire backups:
 	Policy    model.Backup `json:"policy,omitzero"`
 	KeepSince time.Time    `json:"keepSince,omitzero"` // logical backups that ended earlier expire
+	Unusable  []string     `json:"unusable,omitempty"` // IDs of backups that do not count
 
 	Drain *Drain `json:"drain,omitempty"`
 
+	Survey   *Survey   `json:"survey,omitempty"`   // for ActionSurvey
 	Snapshot *Snapshot `json:"snapshot,omitempty"` // all that ActionSnapshot needs
 
 	Deletion *Deletion `json:"deletion,omitempty"` // all that ActionExpireEarlier needs
@@ -90,7 +93,8 @@ type Update struct {
 	Backup  string             `json:"backup,omitempty"`  // ID of the backup that was created or restored
 	Reached string             `json:"reached,omitempty"` // describes the point at which recovery ended
 	Catalog []model.BaseBackup `json:"catalog,omitempty"`
-	Dumps   []model.Dump       `json:"dumps,omitzero"` // empty, but not nil, after the last one was deleted
+	Dumps   []model.Dump       `json:"dumps,omitzero"`  // empty, but not nil, after the last one was deleted
+	Found   *model.Series      `json:"found,omitempty"` // by a survey
 }
 
 // Describe returns the step with its progress, such as "restoring 40% of 2048 MiB".
@@ -154,6 +158,10 @@ func RunIn(ctx context.Context, dir string, request Request, report func(Update)
 	}
 	var result Update
 	switch j.Action {
+	case ActionSurvey:
+		result.Found, err = j.repository.survey(*j.Survey)
+		report(result)
+		return err
 	case ActionCreate:
 		result.Backup, err = j.create(ctx)
 	case ActionDelete:
@@ -161,14 +169,14 @@ func RunIn(ctx context.Context, dir string, request Request, report func(Update)
 	case ActionList:
 		result.Dumps, err = j.repository.dumps()
 	case ActionExpire:
-		err = j.repository.expire(j.Policy, time.Now())
+		err = j.repository.expire(j.Policy, time.Now(), j.Unusable...)
 	case ActionRestore, ActionVerify:
 		result, err = j.restore(ctx)
 	default:
 		return model.Errorf(model.CodeInvalid, "unknown action %.40q", j.Action)
 	}
 	if j.Action != ActionRestore { // even a failed action may have changed the catalog
-		all, listErr := j.repository.records()
+		all, listErr := j.repository.catalog()
 		if result.Catalog = summaries(all); err == nil {
 			err = listErr
 		}

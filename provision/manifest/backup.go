@@ -39,6 +39,9 @@ var backupSection = section{
 		bind(backupPath+".keepDays", func(s *spec) *int { return &s.Backup.KeepDays },
 			between(1, maxKeep), integer("Days for which a restore must remain possible")).
 			causes(EffectNone, "applies after the next backup"),
+		bindAs(backupPath+".maxDataLoss", func(s *spec) *time.Duration { return &s.Backup.MaxDataLoss },
+			(*reader).maxDataLoss, formatDuration, text("Time within which commits reach the repository, such as 60s")).
+			causes(EffectReload, ""),
 		{path: "spec.clone", treatment: object},
 		bind("spec.clone.cluster", func(s *spec) *string { return &s.Clone.Cluster },
 			clusterNames.read, text("Cluster whose data the new cluster starts with")).causes(EffectNone, onlyNewClusters),
@@ -136,6 +139,23 @@ func NextTime(schedule string, after time.Time) (time.Time, error) {
 	}
 	return time.Time{}, invalid
 }
+
+func (r *reader) maxDataLoss(p *element, into *time.Duration) {
+	s, ok := r.scalar(p)
+	d, err := time.ParseDuration(s)
+	switch {
+	case !ok:
+	case err != nil:
+		r.problem(p, model.Errorf(model.CodeInvalid, "%q is not a duration", truncate(s)).
+			WithHint("use a value such as 30s or 5m"))
+	case d < 5*time.Second || d > time.Hour:
+		r.invalid(p, "must be between 5s and 1h")
+	default:
+		*into = d
+	}
+}
+
+func formatDuration(d time.Duration) string { return unlessDefault(d.String(), "0s") }
 
 func (r *reader) cloneUID(p *element, into *string) {
 	if s, ok := r.scalar(p); ok && r.matches(p, s, dnsLabels) {

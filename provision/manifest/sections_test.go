@@ -57,7 +57,7 @@ func fullCluster() *model.Cluster {
 				URL: "s3://backups/pg", Endpoint: "https://s3.example.com", Region: "eu-1",
 				CredentialsSecret: "s3", EncryptionSecret: "age",
 			},
-			Schedule: "30 2 * * *", VerifySchedule: "0 5 * * 0", Keep: 3, KeepDays: 14,
+			Schedule: "30 2 * * *", VerifySchedule: "0 5 * * 0", Keep: 3, KeepDays: 14, MaxDataLoss: 90 * time.Second,
 		},
 		LogicalBackup: model.LogicalBackup{Enabled: true, Schedule: "30 00 * * *", Retention: "2 weeks"},
 

@@ -15,7 +15,6 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/secrets"
-	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/provision/backup"
 	"github.com/pgctl/pgctl/provision/postgres/control"
@@ -117,35 +116,6 @@ func (a *Agent) access(ctx context.Context, r model.Repository, team string) ([]
 	return text, errors.Join(errs, err)
 }
 
-// FlushController returns the controller that has local primaries archive their latest WAL while a backup or a restore
-// is waiting for it.
-func (a *Agent) FlushController() service.Controller {
-	return service.Controller{
-		Name: "wal-flush", MaxBackoff: maxErrorDelay, Pause: pollInterval / 2, // Keys looks at all clusters
-		Topics: []raftstore.Topic{raftstore.HostTopic(a.Host), raftstore.ClustersTopic, raftstore.BackupsTopic},
-		Keys: func(state *raftstore.State) service.Keys {
-			keys := service.Keys{}
-			for i := range state.InstancesOf(a.Host) {
-				c, _ := state.Cluster(i.Cluster)
-				if l, _ := state.Leadership(c.Name); !c.Spec.Backup.Enabled() || l.Primary != i.Incarnation {
-					continue
-				}
-				if wanted := flushWanted(state, &c); wanted > c.BackupState().Flushed {
-					keys[service.Key{Cluster: i.Cluster, Instance: i.Name}] = wanted
-				}
-			}
-			return keys
-		},
-		Reconcile: func(ctx context.Context, key service.Key) (time.Duration, error) {
-			if local, ok := a.Node.Local(key.Instance); !ok || !local.ServesWrites() {
-				return pollInterval, nil
-			}
-			i, _ := a.Store.State().Instance(key.Instance)
-			return pollInterval, a.flush(ctx, i)
-		},
-	}
-}
-
 // flushWanted returns the store index before which all commits of a cluster are wanted in its repository.
 func flushWanted(state *raftstore.State, c *model.Cluster) uint64 {
 	wanted := c.BackupState().FlushWanted
@@ -153,37 +123,6 @@ func flushWanted(state *raftstore.State, c *model.Cluster) uint64 {
 		wanted = max(wanted, clone.Revision)
 	}
 	return wanted
-}
-
-// flush makes a primary commit a transaction and archive the segment with it. Recovery to a time must find a later
-// commit; a checkpoint or a restore point will not do.
-func (a *Agent) flush(ctx context.Context, i model.Instance) error {
-	ctx, cancel := context.WithTimeout(ctx, flushTimeout)
-	defer cancel()
-	index := a.Store.State().Index()
-	pg, _, err := a.locate(i)
-	if err != nil {
-		return err
-	}
-	conn, err := pg.Connect(ctx, "postgres")
-	if err != nil {
-		return err
-	}
-	var segment string
-	_, err = conn.Exec(ctx, "set synchronous_commit = local; select pg_current_xact_id()")
-	if err == nil {
-		err = conn.QueryRow(ctx, "select pg_walfile_name(pg_switch_wal() - 1)").Scan(&segment)
-	}
-	for err = errors.Join(err, conn.Close(ctx)); err == nil; err = clock.Sleep(ctx, 50*time.Millisecond) {
-		if _, err := os.Lstat(filepath.Join(pg.PGData(), "pg_wal", "archive_status", segment+".ready")); err != nil {
-			c, _ := a.Store.State().Cluster(i.Cluster)
-			next := c.BackupState()
-			next.Flushed = max(next.Flushed, index)
-			_, err := server.Commit(ctx, a.Store, raftstore.SetBackups{Cluster: c.Name, State: next})
-			return err
-		}
-	}
-	return err
 }
 
 // Restore returns what the first instance of a clone needs to restore its data directory. It first waits until a

@@ -111,7 +111,8 @@ func (a *Agent) expireSeries(ctx context.Context, state *raftstore.State, e mode
 		return 0, err
 	}
 	// The repository may have backups that the list lacked. They get a decision of their own.
-	e.Expiry, e.Backups, e.Dumps = nil, left.Catalog[max(0, len(left.Catalog)-maxListed):], left.Dumps
+	e.Backups = keepDamage(left.Catalog[max(0, len(left.Catalog)-maxListed):], e.Backups)
+	e.Expiry, e.Dumps = nil, left.Dumps
 	if len(e.Backups) == 0 {
 		e.Gaps, e.Archived = nil, model.RecoveryPoint{}
 	}

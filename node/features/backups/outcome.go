@@ -79,7 +79,8 @@ func withOutcome(s model.BackupState, op model.Operation, now time.Time) model.B
 		next.Retry = now.Add(backoff.Delay(next.Failures, firstRetry, lastRetry))
 	case model.OpCanceled: // it says nothing about the backups, but the schedule must not start it again at once
 		next = last
-		if next.Finished = now; last.Finished.IsZero() || !last.Retry.IsZero() {
+		broken := op.Kind == model.OpBackup && model.Series{Backups: s.Backups, Gaps: s.Gaps}.Broken() != ""
+		if next.Finished = now; last.Finished.IsZero() || !last.Retry.IsZero() || broken {
 			next.Retry = now.Add(lastRetry)
 		}
 	default:

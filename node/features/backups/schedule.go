@@ -63,6 +63,14 @@ func (s Scheduler) newStep(key service.Key) service.Step {
 		if logical := c.Spec.LogicalBackup; logical.Enabled {
 			v.dumpSchedule = cmp.Or(logical.Schedule, dumpSchedule.Get(state.SettingValue))
 		}
+		l, _ := state.Leadership(c.Name)
+		if next := c.BackupState(); c.Spec.Backup.Enabled() {
+			var news bool
+			if next.Archived, news = lastWords(&c, l.Primary, v.live); news {
+				_, err := s.Store.Apply(ctx, raftstore.SetBackups{Cluster: c.Name, State: next})
+				return pollInterval, err
+			}
+		}
 		var err error
 		op, again := v.decide()
 		switch stored, _ := state.Operation(op.ID); {
@@ -173,6 +181,10 @@ func (v view) nextTime(kind model.OperationKind) (due time.Time, scheduled bool)
 	if schedule == "" || last.Finished.IsZero() {
 		return v.now, schedule != ""
 	}
+	if kind == model.OpBackup && last.Retry.IsZero() && v.cluster.Series("").Broken() != "" {
+		// The pause keeps a repository that loses files from being busy with backups all the time.
+		last.Retry = last.Finished.Add(max(firstRetry, time.Duration(last.Seconds*float64(time.Second))))
+	}
 	due, err := manifest.NextTime(schedule, last.Finished)
 	if !last.Retry.IsZero() && (err != nil || last.Retry.Before(due)) {
 		return last.Retry, true
@@ -183,7 +195,7 @@ func (v view) nextTime(kind model.OperationKind) (due time.Time, scheduled bool)
 // chooseInstance returns a current standby, or else the primary. It returns "" while there is no primary, or an upgrade
 // is stopping it.
 //
-// The first backup comes from the primary, and so does the one after a failure: a standby's begins at its last
+// The first backup comes from the primary, and so does the one after a failure or a gap: a standby's begins at its last
 // restartpoint, which may precede the archived WAL. So does the dump after a failure, which on a standby is usually a
 // conflict with recovery.
 func (v view) chooseInstance(kind model.OperationKind) string {
@@ -198,7 +210,8 @@ func (v view) chooseInstance(kind model.OperationKind) string {
 		}
 	}
 	state := v.cluster.BackupState()
-	needsPrimary := len(state.Backups) == 0 || state.Last[model.OpBackup].Error != ""
+	needsPrimary := len(state.Backups) == 0 || state.Last[model.OpBackup].Error != "" || len(state.Gaps) > 0 ||
+		v.cluster.Series("").Broken() != ""
 	dumpFailed := kind == model.OpDump && state.Last[kind].Error != ""
 	if primary == "" || kind == model.OpBackup && needsPrimary || dumpFailed {
 		return primary

@@ -30,6 +30,7 @@ func TestDecide(t *testing.T) {
 	restoring := func(v *view) {
 		v.operations = []model.Operation{{ID: 1, Kind: model.OpRestore, Phase: model.OpRunning}}
 	}
+	gap := func(v *view) { v.cluster.Backups.Gaps = []model.ArchiveGap{{Until: 1, Reason: "x is missing"}} }
 	tomorrow := func(v *view) { v.now = backedUp.Add(24 * time.Hour) }
 	enabled := func(v *view, applied uint64) {
 		v.cluster.Backups, v.cluster.Revision, v.live[0].AppliedRevision = nil, 2, applied
@@ -45,6 +46,11 @@ func TestDecide(t *testing.T) {
 	}{
 		"nothing is due":         {func(*view) {}, ""},
 		"first backup":           {func(v *view) { v.cluster.Backups = nil }, "backup on shop-0"},
+		"gap":                    {gap, "backup on shop-0"},
+		"gap right after backup": {func(v *view) { gap(v); v.now = backedUp }, ""},
+		"gap, canceled backup":   {func(v *view) { gap(v); cancel(v) }, ""},
+		"gap before the backup":  {func(v *view) { gap(v); v.cluster.Backups.Backups[0].Start = 1 }, ""},
+		"unusable backup":        {func(v *view) { v.cluster.Backups.Backups[0].Unusable = "x" }, "backup on shop-0"},
 		"spec not applied yet":   {func(v *view) { enabled(v, 1) }, ""},
 		"spec fails":             {func(v *view) { enabled(v, 0) }, "backup on shop-0"},
 		"archive_mode is off":    {func(v *view) { tomorrow(v); v.live[0].PendingRestart = []string{"archive_mode"} }, ""},

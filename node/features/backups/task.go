@@ -96,7 +96,9 @@ func (t *attempt) relist(ctx context.Context, canceled model.Operation) error {
 	if err != nil {
 		return err
 	}
-	backups.Backups, backups.Dumps, backups.Relisted = nil, nil, canceled.ID
+	if backups.Dumps, backups.Relisted = nil, canceled.ID; result.Catalog == nil {
+		backups.Backups = nil
+	}
 	_, err = t.Store.Apply(ctx, raftstore.SetBackups{Cluster: t.cluster.Name, State: withLists(backups, result)})
 	return err
 }
@@ -104,7 +106,7 @@ func (t *attempt) relist(ctx context.Context, canceled model.Operation) error {
 // withLists returns the backup state with the lists that a job has reported.
 func withLists(s model.BackupState, result backup.Update) model.BackupState {
 	if all := result.Catalog; all != nil {
-		s.Backups = all[max(0, len(all)-maxListed):]
+		s.Backups = keepDamage(all[max(0, len(all)-maxListed):], s.Backups)
 	}
 	if all := result.Dumps; all != nil {
 		s.Dumps = all[max(0, len(all)-maxListedDumps):]
@@ -322,6 +324,12 @@ func (t *attempt) create(
 	result, err = t.runChild(ctx, pg, request)
 	if err != nil || checkNoRestore(t.Store.State(), t.cluster.Name) != nil {
 		return result, err
+	}
+	_, latest, _ := t.current()
+	for _, b := range latest.Backups {
+		if b.Unusable != "" {
+			request.Unusable = append(request.Unusable, b.ID)
+		}
 	}
 	request.Action = backup.ActionExpire
 	expiry, err := t.runChild(ctx, pg, request)

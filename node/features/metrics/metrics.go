@@ -8,6 +8,7 @@ import (
 	"crypto/x509"
 	"encoding/pem"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -132,7 +133,7 @@ func (s Sources) addInstallation(b *batch, statuses []api.ClusterStatus) {
 			b.gauge("cluster_health", "1 for the health that pgctl status reports, 0 for the others.",
 				flag(status.Health == level), l.with("health", string(level)))
 		}
-		addBackups(b, &cluster, l)
+		addBackups(b, &cluster, status.Windows, l)
 		addOperations(b, state.Operations(status.Name), l)
 		addMaintenance(b, status.Maintenance, l)
 		b.gauge("cluster_volume_errors", "Instances with a volume that cannot be created, mounted or grown.",
@@ -184,14 +185,25 @@ func addMaintenance(b *batch, m *api.MaintenanceStatus, l labels) {
 	}
 }
 
-func addBackups(b *batch, cluster *model.Cluster, l labels) {
+func addBackups(b *batch, cluster *model.Cluster, windows []model.RecoveryWindow, l labels) {
 	state := cluster.BackupState()
-	b.gauge("cluster_backups", "Usable base backups; 0 also without a repository.", float64(len(state.Backups)), l)
-	if n := len(state.Backups); n > 0 {
+	usable := slices.DeleteFunc(slices.Clone(state.Backups), func(b model.BaseBackup) bool { return b.Unusable != "" })
+	b.gauge("cluster_backups", "Usable base backups; 0 also without a repository.", float64(len(usable)), l)
+	if cluster.Spec.Backup.Enabled() {
+		b.gauge("cluster_recovery_windows", "Periods to which the cluster can be restored; several mean gaps.",
+			float64(len(windows)), l)
+		b.gauge("cluster_max_data_loss_seconds", "Time within which commits must reach the repository.",
+			cluster.Spec.Backup.DataLossLimit().Seconds(), l)
+	}
+	if n := len(windows); n > 0 {
 		b.gauge("cluster_recovery_window_start_timestamp_seconds", "Earliest time to which the cluster can be restored.",
-			float64(state.Backups[0].WindowStart().Unix()), l)
+			float64(windows[0].Start.Time.Unix()+1), l)
+		b.gauge("cluster_recovery_window_end_timestamp_seconds", "Latest time to which the cluster can be restored.",
+			float64(windows[n-1].End.Time.Unix()), l)
+	}
+	if n := len(usable); n > 0 {
 		b.gauge("cluster_last_backup_timestamp_seconds", "End of the newest base backup.",
-			float64(state.Backups[n-1].Finished.Unix()), l)
+			float64(usable[n-1].Finished.Unix()), l)
 	}
 	if drill := state.Verified; drill != nil {
 		b.gauge("cluster_last_drill_timestamp_seconds", "End of the last restore drill that passed.",

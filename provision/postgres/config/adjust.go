@@ -14,7 +14,9 @@ var (
 )
 
 // IsOn reports whether the value of a Boolean parameter is one of the usual spellings of true.
-func IsOn(value string) bool { return slices.Contains(onValues, strings.ToLower(strings.TrimSpace(value))) }
+func IsOn(value string) bool {
+	return slices.Contains(onValues, strings.ToLower(strings.TrimSpace(value)))
+}
 
 // redundant lists, for Guarded parameters, the values that ask for what pgctl does anyway.
 var redundant = map[string][]string{

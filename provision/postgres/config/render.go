@@ -85,7 +85,7 @@ func (s Settings) parameters() (map[string]string, error) {
 		values["max_wal_size"] = s.MaxWAL
 	}
 	if s.Archive {
-		values["archive_timeout"] = "5min"
+		values["archive_timeout"] = cmp.Or(s.ArchiveTimeout, "5min")
 	}
 	if s.PrimaryConninfo != "" {
 		// After a failover, a standby cannot acknowledge commits until it has created the first segment of

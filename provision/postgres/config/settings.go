@@ -61,6 +61,7 @@ type Settings struct {
 	Archive         bool          // turns archive_mode on
 	ArchiveCommand  string        // set only on the primary; while empty, unarchived WAL is retained
 	KeepsWAL        bool          // there are hard links to segments, which recycling would overwrite
+	ArchiveTimeout  string        // default of archive_timeout; empty means five minutes
 	FastPromotion   bool          // the standby will be promoted as soon as its upstream stops
 	ReplayNow       bool          // cancel conflicting queries at once (max_standby_*_delay = 0), for elections
 	ReplayDelay     time.Duration // recovery_min_apply_delay; 0 for a promotable instance

@@ -81,6 +81,7 @@ type WorkDir string
 const (
 	ScratchDir WorkDir = "scratch" // of backups
 	DrainDir   WorkDir = "drain"   // of the job that archives an Outbox
+	SurveyDir  WorkDir = "survey"  // of checks of the repository
 	// A job in RehearsalDir can also write to the directory PreparedDirName, which remains until RemoveUpgradeFiles.
 	RehearsalDir WorkDir = "rehearsal"
 )

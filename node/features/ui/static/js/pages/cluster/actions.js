@@ -216,10 +216,10 @@ const backUp = ({ cluster }) => ({
 });
 
 function restore(detail, values, set) {
-  const { name, backups } = detail.cluster;
+  const { name } = detail.cluster;
   if (values.plan) return confirmRestore(name, values);
   values.time ??= LOCAL_TIME.format(Date.now());
-  const [time, oldest] = [LOCAL_TIME.parse(values.time), backups?.backups?.[0]];
+  const [time, oldest] = [LOCAL_TIME.parse(values.time), detail.status.recoveryWindows?.[0]];
   const option = (inPlace, label, note) => h("label.option",
     h("input", {
       type: "radio", name: "target", checked: Boolean(values.inPlace) === inPlace,

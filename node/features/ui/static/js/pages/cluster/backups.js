@@ -31,15 +31,21 @@ export function backupsTab(page, resource, actions) {
         h("a", { href: path`#/clusters/${name}/edit` }, "Set a repository"));
     }
     const { backups = [], dumps = [], last = {}, verified } = state;
+    const { recoveryWindows: windows = [] } = resource.value.status;
     const hasDumps = spec.logicalBackup?.enabled || dumps.length > 0;
     return [
       h("div.stack",
         (work.value ?? []).map((op) =>
           notice("info", `A ${KINDS[op.kind]} is in progress`, op.instance, detail(op))),
         Object.entries(last).filter(([, outcome]) => outcome.error)
-          .map(([kind, { error }]) => notice("bad", `The last ${KINDS[kind]} has failed`, sentence(error)))),
+          .map(([kind, { error }]) => notice("bad", `The last ${KINDS[kind]} has failed`, sentence(error))),
+        backups.filter((b) => b.unusable).slice(-3)
+          .map((b) => notice("bad", `Backup ${b.id} is unusable`, b.unusable)),
+        windows.slice(1).map((next, i) => notice("warn", "The recovery window has a gap",
+          `No time between ${dateTime(windows[i].end.time)} and ${dateTime(windowStart(next))} can be restored`))),
       h("div.card.figures",
-        figure("Restorable from", dateTime(backups[0] && windowStart(backups[0]))),
+        figure("Restorable from", dateTime(windows[0] && windowStart(windows[0]))),
+        figure("Restorable until", dateTime(windows.at(-1)?.end.time)),
         figure("Last backup", dateTime(backups.at(-1)?.finished)),
         figure("Last proven restore", verified ? dateTime(verified.finished) : "Never",
           verified ? `took ${duration(verified.seconds * 1000)}` : `run pgctl backup verify ${name}`)),
@@ -52,8 +58,8 @@ export function backupsTab(page, resource, actions) {
   return { view: () => [view(), earlier()].flat() };
 }
 
-// The first whole second after the backup, as in model.BaseBackup.WindowStart.
-export const windowStart = (backup) => Math.floor(Date.parse(backup.finished) / 1000) * 1000 + 1000;
+// The first whole second of a recovery window, as in api.DescribeWindows.
+export const windowStart = ({ start }) => Math.floor(Date.parse(start.time) / 1000) * 1000 + 1000;
 
 const list = (title, tools, rows) =>
   card(title, tools, rows.length ? plainTable(COLUMNS, rows.toReversed()) : empty("None yet."));

@@ -1,0 +1,153 @@
+package e2e
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pgctl/pgctl/api"
+)
+
+func newWindowStory(t *testing.T, name string, instances int) (s *backupStory, repository string) {
+	t.Helper()
+	repository = archiveDir(t)
+	s = &backupStory{t: t, name: name, version: "15", backup: "maxDataLoss: 5s, repository: " + repository}
+	apply(t, strings.Replace(s.manifest(name, instances), "keep: 2", "keep: 9", 1))
+	s.waitIdle(name, 1)
+	return s, repository
+}
+
+// commitUpTo inserts rows, and returns a time by which they were acknowledged.
+func (s *backupStory) commitUpTo(n int) time.Time {
+	s.insertUpTo(dsn(s.t, s.name), n)
+	return time.Now()
+}
+
+// awaitStatus waits until the status of the cluster, whatever its health, meets a condition.
+func (s *backupStory) awaitStatus(what string, ok func(api.ClusterStatus) bool) (status api.ClusterStatus) {
+	s.t.Helper()
+	eventually(s.t, what, func() (bool, string) {
+		status = api.ClusterStatus{}
+		out, _ := runCLI("", "status", s.name, "-o", "json")
+		return json.NewDecoder(strings.NewReader(out)).Decode(&status) == nil && ok(status), out
+	})
+	return status
+}
+
+func latestRestorable(status api.ClusterStatus) time.Time {
+	if n := len(status.Windows); n > 0 {
+		return status.Windows[n-1].End.Time
+	}
+	return time.Time{}
+}
+
+// awaitRestorable waits until the cluster is healthy, and has a number of windows that reach a time.
+func (s *backupStory) awaitRestorable(moment time.Time, windows int) api.ClusterStatus {
+	s.t.Helper()
+	return s.awaitStatus(fmt.Sprint(windows, " windows reach ", moment), func(status api.ClusterStatus) bool {
+		return status.Health == api.LevelHealthy && len(status.Windows) == windows && latestRestorable(status).After(moment)
+	})
+}
+
+func (s *backupStory) awaitProblem(text string) api.ClusterStatus {
+	s.t.Helper()
+	return s.awaitStatus("the status says "+text, func(status api.ClusterStatus) bool {
+		return status.Health == api.LevelDegraded && strings.Contains(fmt.Sprint(status.Problems), text)
+	})
+}
+
+func setMode(t *testing.T, dir string, mode os.FileMode) {
+	t.Helper()
+	if err := os.Chmod(dir, mode); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// WAL that waits for the archive is lost, as it is with a primary's host. Nobody may call that period restorable.
+func TestBackupFollowsGap(t *testing.T) {
+	s, repository := newWindowStory(t, "ledger", 1)
+	before := s.commitUpTo(10)
+	s.awaitRestorable(before, 1) // nobody has asked for a segment
+
+	setMode(t, repository, 0)
+	lost := s.commitUpTo(20)
+	switchSegment(t, s.name, s.name+"-0")
+	waiting, _ := filepath.Glob(testbed.dir + "/*/data/instances/ledger-0/*/pgdata/pg_wal/archive_status/*.ready")
+	for _, file := range waiting {
+		if err := os.Rename(file, strings.TrimSuffix(file, "ready")+"done"); err != nil {
+			t.Fatal(err)
+		}
+		_ = os.Remove(filepath.Join(file, "../..", strings.TrimSuffix(filepath.Base(file), ".ready"))) // or it is retried
+	}
+	setMode(t, repository, 0o777|os.ModeSticky)
+
+	waitForEvent(t, s.name, "the WAL archive has a gap")
+	status := s.awaitRestorable(s.commitUpTo(30), 2)
+	if end := status.Windows[0].End.Time; end.Before(before) || !end.Before(lost) || len(status.Notes) != 1 ||
+		!strings.Contains(status.Backups, " and from ") {
+		t.Errorf("rows were archived by %s and lost by %s, but the status is %+v", before, lost, status)
+	}
+	out := mustFail(t, "", "restore", s.name, "--as", "copy", "--to-time", lost.Format(time.RFC3339Nano), "--dry-run")
+	if !strings.Contains(out, "gap in the WAL archive") {
+		t.Errorf("planning a restore into the gap:\n%s", out)
+	}
+}
+
+// The window follows an idle cluster, a failover, a repository that fails, a file that is deleted and put back, and a
+// repository that is emptied.
+func TestBackupWindowUnderFaults(t *testing.T) {
+	s, repository := newWindowStory(t, "pane", 2)
+	waitHealthy(t, s.name, 1)
+	s.awaitRestorable(s.commitUpTo(10), 1)
+	segments := filepath.Join(repository, s.name, "*/0000000?/0000000?0*")
+	writes := func() string { return fmt.Sprint(countFiles(t, segments), " files, revision ", s.backups().Revision) }
+	eventually(t, "the window of an idle cluster grows without a write", func() (bool, string) {
+		before := writes()
+		s.awaitRestorable(time.Now().Add(5*time.Second), 1)
+		return writes() == before, before + ", then " + writes()
+	})
+
+	_, host := primaryOf(t, s.name)
+	killHost(t, host)
+	s.commitUpTo(20)
+	mustRun(t, "dev", "start", host)
+	s.awaitRestorable(s.commitUpTo(30), 1)
+
+	setMode(t, repository, 0)
+	unarchived := s.commitUpTo(40)
+	if status := s.awaitProblem("within maxDataLoss"); !latestRestorable(status).Before(unarchived) {
+		t.Errorf("a commit that is not archived is called restorable: %s", status.Backups)
+	}
+	setMode(t, repository, 0o777|os.ModeSticky)
+	s.awaitRestorable(unarchived, 1)
+	if n := countEvents(t, s.name, "archive.gap") + countEvents(t, s.name, "backup.unusable"); n != 0 {
+		t.Errorf("there were false alarms:\n%s", mustRun(t, "events", s.name))
+	}
+
+	files, _ := filepath.Glob(segments)
+	file, away := files[len(files)-2], filepath.Join(repository, "away")
+	if err := os.Rename(file, away); err != nil {
+		t.Fatal(err)
+	}
+	waitForEvent(t, s.name, filepath.Base(file)+" is missing")
+	status := s.awaitRestorable(time.Now(), 2)
+	target := status.Windows[0].End.Time.Format(time.RFC3339Nano)
+	mustRun(t, "restore", s.name, "--as", "copy", "--to-time", target, "--wait")
+	if err := os.Rename(away, file); err != nil {
+		t.Fatal(err)
+	}
+	s.awaitRestorable(time.Now(), 1)
+
+	if err := os.RemoveAll(filepath.Join(repository, s.name)); err != nil {
+		t.Fatal(err)
+	}
+	emptied := time.Now()
+	waitForEvent(t, s.name, "is unusable")
+	s.awaitStatus("the window begins anew", func(status api.ClusterStatus) bool {
+		return status.Health == api.LevelHealthy && len(status.Windows) == 1 && status.Windows[0].Start.Time.After(emptied)
+	})
+}

@@ -1,0 +1,216 @@
+package backups
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/pgctl/pgctl/internal/backoff"
+	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/service"
+	"github.com/pgctl/pgctl/provision/archive"
+	"github.com/pgctl/pgctl/provision/backup"
+	"github.com/pgctl/pgctl/provision/postgres/control"
+)
+
+const (
+	// minSurveyTimeout is raised for a repository whose full surveys take long. Meanwhile the window stands still.
+	minSurveyTimeout = 30 * time.Second
+	maxSurveyTimeout = 30 * time.Minute
+	parallelSurveys  = 4 // on a host, unless they take longer than tolerance
+	// surveySpacing is the average time between the routine full surveys of a host, whatever its number of primaries.
+	surveySpacing     = 10 * time.Second
+	maxSurveyInterval = time.Hour
+	// confirmAfter is how long damage must persist to be recorded. A survey may overlap with an expiry or an unmount.
+	confirmAfter = 2 * time.Second
+	// confirmAfterHandover is the same while a former primary is known to have WAL that it may yet archive.
+	confirmAfterHandover = 20 * time.Second
+)
+
+// surveyState schedules the surveys of a repository. A full one checks all backups and WAL; see backup.Survey.
+type surveyState struct {
+	verified model.LSN // the last survey has covered the WAL before it
+	inputs   uint64    // a version of what calls for a full survey when it changes
+	fullDue  time.Duration
+	took     time.Duration // by the last full survey
+	round    int
+	troubles int // full surveys in a row that have failed, or found the newest backup cut off
+
+	blocked   bool // the end of the window waits for a full survey
+	surveyErr error
+	suspect   *model.Series // damage that is not recorded yet
+	suspected time.Duration
+}
+
+// verify advances the end of the archive over the WAL that the primary has archived and a survey has found.
+func (w *watcher) verify(ctx context.Context, failing bool) error {
+	series := w.cluster.Series("")
+	var accessChanged int64
+	if info, err := os.Lstat(w.pg.RepositoryFile()); err == nil {
+		accessChanged = info.ModTime().UnixNano()
+	}
+	inputs := service.Version(backupIDs(series.Backups), accessChanged, failing, len(w.cluster.Unarchived))
+	full := len(series.Backups) > 0 && (inputs != w.inputs || clock.SinceBoot() >= w.fullDue)
+	if !full && !w.awaits(w.written) {
+		return nil
+	}
+	through, err := archive.ArchivedThrough(w.pg.PGData(), w.written, int64(w.segmentSize))
+	if err != nil {
+		return err
+	}
+	usable := slices.ContainsFunc(series.Backups, func(b model.BaseBackup) bool { return b.Unusable == "" })
+	if !full && !w.blocked && usable && through > w.verified && w.awaits(through) {
+		found, err := w.survey(ctx, backup.Survey{From: w.verified, Through: through})
+		full = err != nil || len(found.Gaps) > 0
+	}
+	if full {
+		w.inputs = inputs
+		if err := w.surveyAll(ctx, series, through); err != nil {
+			return err
+		}
+	}
+	if len(series.Backups) == 0 { // there is no window to verify
+		w.surveyState = surveyState{}
+	}
+	if !w.blocked && (full || w.awaits(through)) {
+		w.verified = max(w.verified, through)
+		w.advance(through)
+	}
+	return nil
+}
+
+// surveyAll runs a full survey, records what has changed, and schedules the next one.
+func (w *watcher) surveyAll(ctx context.Context, stored model.Series, through model.LSN) error {
+	known, began := stored, clock.SinceBoot()
+	if w.suspect != nil {
+		known.Backups, known.Gaps = keepDamage(known.Backups, w.suspect.Backups), w.suspect.Gaps
+	}
+	if w.round++; w.round == 1 {
+		w.round += rand.IntN(1 << 20) //nolint:gosec // only keeps restarts from reading the same files
+	}
+	known.Archived = w.archived
+	// A new primary archives some WAL again, which must not hide a gap before the end of the window.
+	request := backup.Survey{Series: known, Through: max(through, w.floor(w.archived.LSN)), Round: w.round}
+	found, err := w.survey(ctx, request)
+	now := clock.SinceBoot()
+	w.keeper.mu.Lock()
+	interval := max(w.cluster.Spec.Backup.DataLossLimit(), time.Duration(w.keeper.primaries)*surveySpacing)
+	w.keeper.mu.Unlock()
+	w.took = now - began
+	w.fullDue = now + min(max(interval, 20*w.took), maxSurveyInterval)
+	if w.troubles++; err != nil || found.Broken() != "" {
+		w.fullDue = now + backoff.Delay(w.troubles, time.Second, min(interval, maxSurveyInterval)/4)
+	} else {
+		w.troubles = 0
+	}
+	if w.surveyErr, w.blocked = err, true; err != nil {
+		return ctx.Err()
+	}
+	if gaps, backups := newDamage(stored, found); len(gaps)+len(backups) > 0 {
+		if w.suspect == nil {
+			w.suspected = now
+		}
+		delay := confirmAfter
+		if len(w.cluster.Unarchived) > 0 {
+			delay = confirmAfterHandover
+		}
+		if w.suspect = &found; now < w.suspected+delay {
+			w.fullDue = now + confirmAfter
+			return nil
+		}
+	}
+	if err := w.recordDamage(ctx, found); err != nil {
+		w.fullDue = now
+		return err
+	}
+	w.suspect, w.blocked = nil, false
+	return nil
+}
+
+// survey runs a survey as the cluster's user.
+func (w *watcher) survey(ctx context.Context, s backup.Survey) (model.Series, error) {
+	var access backup.Access
+	text, err := control.ReadRegularFile(w.pg.RepositoryFile())
+	if wanted := w.cluster.Spec.Backup.Repository; err != nil || json.Unmarshal(text, &access) != nil ||
+		access.URL != wanted.URL || access.Endpoint != wanted.Endpoint {
+		return model.Series{}, model.Errorf(model.CodeUnavailable, "the daemon has not provided access to the repository")
+	}
+	if w.flushing() == w.flushed { // otherwise someone is waiting
+		select {
+		case w.keeper.surveys <- struct{}{}:
+			defer func() { <-w.keeper.surveys }()
+		case <-time.After(tolerance): // another cluster's repository may hang
+		case <-ctx.Done():
+		}
+	}
+	ctx, cancel := context.WithTimeoutCause(ctx, min(max(minSurveyTimeout, 4*w.took), maxSurveyTimeout),
+		model.Errorf(model.CodeUnavailable, "the repository does not respond in time"))
+	defer cancel()
+	s.History, s.SegmentSize = w.history, int64(w.segmentSize)
+	l, _ := w.Store.State().Leadership(w.cluster.Name)
+	request := backup.Request{
+		Action: backup.ActionSurvey, AccessFile: w.pg.RepositoryFile(), Path: w.cluster.RepositoryPath(l.SystemID),
+		Survey: &s,
+	}
+	result, err := control.RunChild[backup.Request, backup.Update](
+		ctx, w.pg, control.SurveyDir, backup.Command(), request, nil)
+	if err != nil || result.Found == nil {
+		return model.Series{}, cmp.Or[error](err, model.Errorf(model.CodeInternal, "the survey has reported nothing"))
+	}
+	return *result.Found, nil
+}
+
+// recordDamage stores the result of a full survey, if it is news.
+func (w *watcher) recordDamage(ctx context.Context, found model.Series) error {
+	state := w.Store.State()
+	c, _ := state.Cluster(w.cluster.Name)
+	next, known := c.BackupState(), c.Series("")
+	if !slices.Equal(backupIDs(next.Backups), backupIDs(found.Backups)) {
+		return model.Errorf(model.CodeConflict, "the backups of %s have changed during their survey", c.Name)
+	}
+	sameFlaw := func(a, b model.BaseBackup) bool { return a.Unusable == b.Unusable && a.BadFile == b.BadFile }
+	sameGap := func(a, b model.ArchiveGap) bool {
+		return a.From == b.From && a.Until == b.Until && a.Reason == b.Reason && a.After.Time.Equal(b.After.Time)
+	}
+	if slices.EqualFunc(next.Backups, found.Backups, sameFlaw) && slices.EqualFunc(next.Gaps, found.Gaps, sameGap) {
+		return nil
+	}
+	next.Backups, next.Gaps = found.Backups, found.Gaps
+	expiring := len(ownOperations(state.Operations(c.Name))) > 0
+	subject := model.Event{Cluster: c.Name, Instance: w.instance.Name, Host: w.Host}
+	return w.commit(ctx, next, damageEvents(subject, known, found, expiring)...)
+}
+
+// damageEvents describes the change from known to found. While expiring, older backups may vanish on purpose.
+func damageEvents(subject model.Event, known, found model.Series, expiring bool) (events []model.Event) {
+	add := func(severity model.Severity, kind, format string, args ...any) {
+		e := subject
+		e.Severity, e.Kind, e.Message = severity, kind, fmt.Sprintf(format, args...)
+		events = append(events, e)
+	}
+	gaps, backups := newDamage(known, found)
+	if n := len(gaps); n > 0 {
+		gap := gaps[n-1]
+		text := fmt.Sprintf("the WAL archive has a gap from %s to %s: %s", gap.From, gap.Until, shorten(gap.Reason))
+		if !gap.After.Time.IsZero() {
+			text += "; earlier backups can be restored up to " + gap.After.Time.UTC().Format(time.RFC3339)
+		}
+		add(model.SeverityError, "archive.gap", "%s", text)
+	}
+	if n := len(backups); n > 0 && (!expiring || found.Broken() != "") {
+		add(model.SeverityError, "backup.unusable", "backup %s is unusable (%d in all): %s",
+			backups[n-1].ID, n, shorten(backups[n-1].Unusable))
+	}
+	if known.Broken() != "" && found.Broken() == "" {
+		add(model.SeverityInfo, "archive.repaired", "the newest backup can be recovered up to the present again")
+	}
+	return events
+}
+
+func shorten(text string) string { return fmt.Sprintf("%.300s", text) }

@@ -1,0 +1,343 @@
+package backups
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/server"
+	"github.com/pgctl/pgctl/node/service"
+	"github.com/pgctl/pgctl/provision/archive"
+	"github.com/pgctl/pgctl/provision/postgres/control"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+const (
+	maxSampleInterval = 10 * time.Second
+	sampleTimeout     = 30 * time.Second
+	// warmUp is how long a primary that has just opened is spared a switch of its WAL segment.
+	warmUp = 2 * time.Second
+	// tolerance is how long a check may fail, and by how much it may lag, before the cluster is degraded.
+	tolerance = 5 * time.Second
+	// storeInterval is how often a busy cluster's end of the archive is copied from the heartbeats to the store.
+	storeInterval = 5 * time.Minute
+)
+
+// WindowKeeper keeps the recovery windows of local primaries true: Archived, Gaps and Flushed in [model.BackupState],
+// and which backups are unusable. The first two fields are required.
+type WindowKeeper struct {
+	Agent      *Agent
+	LiveStatus func(cluster string) []api.LiveStatus
+
+	mu        sync.Mutex
+	reports   map[model.Incarnation]windowReport
+	primaries int
+	surveys   chan struct{} // limits those that run at once
+}
+
+// windowReport is a model.ArchiveStatus whose problems depend on the time, since the watcher may be blocked.
+type windowReport struct {
+	series             uint64 // see seriesVersion
+	archived           model.RecoveryPoint
+	failure            string
+	failsAt, overdueAt time.Duration // since boot; 0 for never
+}
+
+// Status returns what an incarnation has verified as a primary. It does not block.
+func (k *WindowKeeper) Status(incarnation model.Incarnation) model.ArchiveStatus {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	r, now := k.reports[incarnation], clock.SinceBoot()
+	status := model.ArchiveStatus{Archived: r.archived, Overdue: r.overdueAt != 0 && now > r.overdueAt}
+	if now > r.failsAt {
+		status.Error = r.failure
+	}
+	return status
+}
+
+// seriesVersion changes when an instance gets other data or another directory in a repository.
+func seriesVersion(state *raftstore.State, i model.Instance) uint64 {
+	c, path := locateData(state, i.Cluster)
+	return service.Version(i.Incarnation, path, c.Spec.Version, c.Spec.Backup.Repository.URL,
+		c.Spec.Backup.Repository.Endpoint)
+}
+
+// Controller returns the controller that has a key for each local primary with a repository.
+func (k *WindowKeeper) Controller() service.Controller {
+	k.surveys = make(chan struct{}, parallelSurveys)
+	return service.Controller{
+		Name: "recovery-window", MaxBackoff: maxErrorDelay, Keys: k.keys, Pause: pollInterval / 2, // Keys is not cheap
+		Topics: []raftstore.Topic{raftstore.HostTopic(k.Agent.Host), raftstore.ClustersTopic, raftstore.BackupsTopic},
+		New: func(key service.Key) service.Step {
+			w := &watcher{}
+			return func(ctx context.Context) (time.Duration, error) {
+				state := k.Agent.Store.State()
+				i, exists := state.Instance(key.Instance)
+				if !exists {
+					return 0, nil
+				}
+				if series := seriesVersion(state, i); series != w.series {
+					w = &watcher{Agent: k.Agent, keeper: k, instance: i, series: series}
+				}
+				defer w.publish()
+				return w.step(ctx, state)
+			}
+		},
+	}
+}
+
+// keys also forgets the reports that no longer concern the series of a local instance.
+func (k *WindowKeeper) keys(state *raftstore.State) service.Keys {
+	keys, series := service.Keys{}, map[model.Incarnation]uint64{}
+	for i := range state.InstancesOf(k.Agent.Host) {
+		c, _ := state.Cluster(i.Cluster)
+		if !c.Spec.Backup.Enabled() {
+			continue
+		}
+		series[i.Incarnation] = seriesVersion(state, i)
+		if l, _ := state.Leadership(c.Name); l.Primary == i.Incarnation && !c.Spec.Standby.Enabled() {
+			keys[service.Key{Cluster: i.Cluster, Instance: i.Name}] = max(flushWanted(state, &c), c.BackupState().Revision)
+		}
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.primaries = len(keys)
+	maps.DeleteFunc(k.reports, func(i model.Incarnation, r windowReport) bool { return r.series != series[i] })
+	return keys
+}
+
+// watcher follows one primary while it writes to one series.
+type watcher struct {
+	*Agent
+	keeper   *WindowKeeper
+	instance model.Instance
+	series   uint64
+	pg       *control.Instance
+	cluster  model.Cluster // as of this step
+
+	progress
+	period
+	storedAt time.Duration // all such times are since boot
+	wanted   struct{ flush, asOf uint64 }
+}
+
+// period is what a watcher knows since its primary last opened.
+type period struct {
+	opened, sampleDue, switchedAt time.Duration
+
+	history     model.TimelineHistory // ends with the current timeline; nil before the first sample
+	segmentSize model.LSN
+	written     model.LSN // the end of the last complete segment
+	sampleErr   error
+	failingFrom time.Duration
+
+	surveyState
+}
+
+func (w *watcher) step(ctx context.Context, state *raftstore.State) (again time.Duration, err error) {
+	w.cluster, _ = state.Cluster(w.instance.Cluster)
+	local, ok := w.Node.Local(w.instance.Name)
+	if !ok || !local.ServesWrites() || w.history != nil && local.Report.End.Timeline > w.history.Parent().Timeline {
+		if w.history != nil {
+			_ = w.store(ctx, true) // without it, the window merely ends earlier
+		}
+		w.progress, w.period = progress{archived: w.archived, flushed: w.flushed}, period{}
+		return service.Aligned(pollInterval), nil
+	}
+	if w.pg == nil {
+		if w.pg, _, err = w.locate(w.instance); err != nil {
+			return 0, err
+		}
+	}
+	if w.wanted.asOf != state.Index() {
+		w.wanted.flush, w.wanted.asOf = flushWanted(state, &w.cluster), state.Index()
+	}
+	failing := local.Report.ArchiveError != ""
+	var flush uint64
+	if w.wanted.flush > max(w.cluster.BackupState().Flushed, w.flushing()) {
+		flush = state.Index()
+	}
+	if flush != 0 || clock.SinceBoot() >= w.sampleDue {
+		w.sampleErr = w.sample(ctx, flush, failing)
+	}
+	if w.history != nil {
+		w.publish() // the survey may take long
+		err = w.verify(ctx, failing)
+	}
+	if err == nil && w.history != nil {
+		err = w.store(ctx, failing || w.surveyErr != nil)
+	}
+	switch {
+	case err == nil && flush != 0 && w.sampleErr != nil:
+		return 0, w.sampleErr
+	case len(w.pending) > 0 && clock.SinceBoot() < w.switchedAt+tolerance: // someone may be waiting
+		return 50 * time.Millisecond, err
+	}
+	return service.Aligned(time.Second), err
+}
+
+// sampleSQL takes its time before its snapshot, and that before its positions.
+const sampleSQL = `select statement_timestamp(), pg_current_snapshot()::text,
+	(pg_current_wal_insert_lsn() - '0/0')::bigint, (pg_current_wal_flush_lsn() - '0/0')::bigint,
+	('x' || left(pg_walfile_name(pg_current_wal_flush_lsn()), 8))::bit(32)::bigint,
+	pg_size_bytes(current_setting('wal_segment_size')), current_setting('wal_block_size')::bigint,
+	current_setting('archive_mode') <> 'off'`
+
+// sample adds a sample of the primary. For a flush it first commits a transaction, because recovery to a time stops at
+// a later commit.
+//
+// It then switches to a new segment for a flush, or if archive_timeout has not done so in time. That happens if the
+// parameter is overridden, and if the sample was taken after the segment with the last commit had ended.
+func (w *watcher) sample(ctx context.Context, flush uint64, failing bool) error {
+	now, policy := clock.SinceBoot(), w.cluster.Spec.Backup
+	if w.sampleDue = now + min(policy.DataLossLimit()/6, maxSampleInterval); w.opened == 0 {
+		w.opened, w.sampleDue = now, min(w.sampleDue, now+warmUp)
+	}
+	ctx, cancel := context.WithTimeout(ctx, sampleTimeout)
+	defer cancel()
+	conn, err := w.pg.Connect(ctx, "postgres")
+	if err != nil {
+		return err
+	}
+	defer func() { _ = conn.Close(ctx) }() // nothing is pending
+	s := sample{taken: now, flush: flush}
+	var insert, flushed, timeline, size, page int64
+	var archives bool
+	read := func(t *time.Time) error {
+		return conn.QueryRow(ctx, sampleSQL).Scan(t, &s.snapshot, &insert, &flushed, &timeline, &size, &page, &archives)
+	}
+	if err := read(&s.Time); err != nil || !archives { // the status asks for the restart
+		return err
+	}
+	if flush != 0 {
+		if _, err := conn.Exec(ctx, "set synchronous_commit = local; select pg_current_xact_id()"); err != nil {
+			return err
+		}
+		if err := read(new(time.Time)); err != nil {
+			return err
+		}
+	}
+	w.segmentSize, s.Time, s.Timeline = model.LSN(size), s.Time.UTC(), model.Timeline(timeline)
+	s.LSN = recordEnd(model.LSN(insert), w.segmentSize, model.LSN(page))
+	if err := w.follow(s.Timeline); err != nil {
+		return err
+	}
+	w.written = w.floor(model.LSN(flushed))
+	late := len(w.pending) > 0 && !w.awaits(w.written) && !failing && now >= w.opened+warmUp &&
+		s.Time.Sub(w.archived.Time) >= policy.ArchiveTimeout()
+	if flush != 0 || late {
+		const sql = "select (pg_current_wal_flush_lsn() - '0/0')::bigint"
+		if _, err = conn.Exec(ctx, "select pg_switch_wal()"); err == nil {
+			err = conn.QueryRow(ctx, sql).Scan(&flushed)
+		}
+		if err != nil {
+			return err
+		}
+		w.written, w.switchedAt = w.floor(model.LSN(flushed)), now
+	}
+	w.add(s, w.segmentSize, failing || w.blocked)
+	return nil
+}
+
+func (w *watcher) floor(lsn model.LSN) model.LSN { return lsn - lsn%w.segmentSize }
+
+// follow reads the history of the primary's timeline, and starts from the latest point on it that anyone has verified.
+func (w *watcher) follow(timeline model.Timeline) error {
+	if w.history != nil {
+		if timeline != w.history.Parent().Timeline {
+			return model.Errorf(model.CodeConflict, "%s has changed to timeline %d", w.instance.Name, timeline)
+		}
+		return nil
+	}
+	h, err := w.pg.History(timeline)
+	if err != nil {
+		return err
+	}
+	w.history = append(h, model.TimelineSwitch{Timeline: timeline, End: archive.OpenEnded})
+	points := []model.RecoveryPoint{w.archived, w.cluster.BackupState().Archived}
+	for _, l := range w.keeper.LiveStatus(w.cluster.Name) {
+		if l.Incarnation != w.instance.Incarnation && w.cluster.BackupState().Archived.LSN != 0 { // else another series
+			points = append(points, l.Repository.Archived)
+		}
+	}
+	w.archived = model.RecoveryPoint{}
+	for _, p := range points {
+		if isLater(onHistory(p, w.history), w.archived) {
+			w.archived = p
+		}
+	}
+	return nil
+}
+
+func (w *watcher) publish() {
+	r := windowReport{series: w.series, archived: w.archived}
+	if len(w.pending) > 0 {
+		r.overdueAt = w.pending[0].taken + w.cluster.Spec.Backup.DataLossLimit() + tolerance
+	}
+	if err := cmp.Or(w.surveyErr, w.sampleErr); err == nil {
+		w.failingFrom = 0
+	} else {
+		if w.failingFrom == 0 {
+			w.failingFrom = clock.SinceBoot()
+		}
+		r.failure, r.failsAt = shorten(model.Message(err)), w.failingFrom+tolerance
+	}
+	w.keeper.mu.Lock()
+	defer w.keeper.mu.Unlock()
+	if w.keeper.reports == nil {
+		w.keeper.reports = map[model.Incarnation]windowReport{}
+	}
+	w.keeper.reports[w.instance.Incarnation] = r
+}
+
+// store copies the end of the archive to the store if that is worth a write: for a flush, after storeInterval unless
+// the cluster is idle, and once it has stalled.
+func (w *watcher) store(ctx context.Context, stalled bool) error {
+	c, _ := w.Store.State().Cluster(w.cluster.Name)
+	next, now := c.BackupState(), clock.SinceBoot()
+	valid := onHistory(next.Archived, w.history)
+	due := stalled || valid.LSN == 0 || w.archived.LSN > valid.LSN && now >= w.storedAt+storeInterval
+	if w.flushed <= next.Flushed && valid == next.Archived && (!due || !isLater(w.archived, valid)) {
+		return nil
+	}
+	if next.Archived, next.Flushed = valid, max(next.Flushed, w.flushed); isLater(w.archived, valid) {
+		next.Archived = w.archived
+	}
+	err := w.commit(ctx, next)
+	if err == nil {
+		w.storedAt = now
+	}
+	return err
+}
+
+// commit stores a backup state that was derived from the current one, unless the watcher has been superseded.
+func (w *watcher) commit(ctx context.Context, next model.BackupState, events ...model.Event) error {
+	state := w.Store.State()
+	i, _ := state.Instance(w.instance.Name)
+	if l, _ := state.Leadership(w.cluster.Name); l.Primary != i.Incarnation || seriesVersion(state, i) != w.series {
+		return model.Errorf(model.CodeConflict, "%s no longer writes to that repository", w.instance.Name)
+	}
+	commands := []raftstore.Command{raftstore.SetBackups{Cluster: w.cluster.Name, State: next}}
+	if len(events) > 0 {
+		commands = append(commands, raftstore.RecordEvents{Events: events})
+	}
+	_, err := server.Commit(ctx, w.Store, commands...)
+	return err
+}
+
+// lastWords returns the end of the archive that a silent primary has reported, if the store has an earlier one. A
+// restore can then rely on what the status shows.
+func lastWords(c *model.Cluster, primary model.Incarnation, live []api.LiveStatus) (model.RecoveryPoint, bool) {
+	i := slices.IndexFunc(live, func(l api.LiveStatus) bool { return l.Incarnation == primary })
+	if i < 0 || live[i].Current().State != api.StateUnreachable {
+		return model.RecoveryPoint{}, false
+	}
+	stored, reported := c.BackupState().Archived, live[i].Repository.Archived
+	return reported, stored.LSN != 0 && isLater(reported, stored)
+}

@@ -1,0 +1,73 @@
+package archive
+
+import (
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/pgctl/pgctl/model"
+)
+
+// Gaps returns the runs of segments, from the one with an LSN up to a later segment boundary, for which flaw returns a
+// reason. After is left zero. It does no I/O.
+//
+// flaw gets the start of a segment. Damage tends to come in runs, so suspect is true next to a flawed segment, and flaw
+// may be asked again about a segment that it has passed.
+func (w WAL) Gaps(from, to model.LSN, flaw func(at model.LSN, suspect bool) string) (gaps []model.ArchiveGap) {
+	size, clean := model.LSN(w.SegmentSize), w.floor(from) // no segment before clean needs another look
+	for at := clean; at+size <= to; at += size {
+		gap := model.ArchiveGap{From: at, Until: at + size, Reason: flaw(at, false)}
+		if gap.Reason == "" {
+			continue
+		}
+		for ; gap.From > clean; gap.From -= size {
+			reason := flaw(gap.From-size, true)
+			if reason == "" {
+				break
+			}
+			gap.Reason = reason
+		}
+		for gap.Until+size <= to && flaw(gap.Until, true) != "" {
+			gap.Until += size
+		}
+		gaps, at, clean = append(gaps, gap), gap.Until, gap.Until+size
+	}
+	return gaps
+}
+
+// Key returns the name in the store of the segment that holds lsn.
+func (w WAL) Key(lsn model.LSN) string {
+	name := w.Segment(lsn)
+	return name[:8] + "/" + name
+}
+
+// CheckSegment reads the segment that begins at an LSN. It returns model.CodeRefused if the file holds something else,
+// and otherwise the errors of the store.
+func (w WAL) CheckSegment(at model.LSN) error {
+	f, err := w.Store.Get(w.Key(at))
+	if err != nil {
+		return err
+	}
+	defer func() { _ = f.Close() }() // read-only
+	address, size, invalid := readHeader(f)
+	rest, err := io.Copy(io.Discard, f)
+	if err == nil && (invalid != nil || address != at || size != w.SegmentSize || headerSize+rest != size) {
+		err = model.Errorf(model.CodeRefused, "%s is damaged: it does not hold the WAL at %s", w.Key(at), at)
+	}
+	return err
+}
+
+// ArchivedThrough returns the LSN before which a primary has no segment left to archive. written is the end of its last
+// complete segment, and must have been determined before.
+func ArchivedThrough(data string, written model.LSN, segmentSize int64) (model.LSN, error) {
+	statuses, err := os.ReadDir(filepath.Join(data, "pg_wal", "archive_status"))
+	for _, status := range statuses {
+		if name, ready := strings.CutSuffix(status.Name(), readySuffix); ready {
+			if f, err := parseName(name); err == nil && f.segment {
+				written = min(written, f.start(segmentSize))
+			}
+		}
+	}
+	return written, err
+}

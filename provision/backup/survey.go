@@ -1,0 +1,251 @@
+package backup
+
+import (
+	"cmp"
+	"errors"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/provision/archive"
+)
+
+// sampleBytes is how much a survey reads of each of the newest WAL, older WAL and backups in a directory. From S3,
+// where downloads cost money, it reads one file of each.
+const sampleBytes = 16 << 20
+
+// Survey asks whether a repository has the backups of a series, and all WAL that the primary no longer means to
+// archive. It lists every file, and reads the records of the backups, the oldest and the newest WAL, whatever was
+// unreadable before, and a sample of the rest. It writes nothing.
+type Survey struct {
+	Series      model.Series          `json:"series"`  // as last known
+	History     model.TimelineHistory `json:"history"` // the primary's, in the form of archive.LatestHistory
+	SegmentSize int64                 `json:"segmentSize"`
+	// From, if not 0, limits the survey to the WAL from there on. The result then tells only whether there are gaps.
+	From    model.LSN `json:"from,omitempty"`
+	Through model.LSN `json:"through"` // a segment boundary
+	Round   int       `json:"round"`   // consecutive rounds take consecutive samples, until all files have been read
+}
+
+type surveyor struct {
+	Survey
+	repository *Repository
+	wal        archive.WAL
+	listings   map[string][]string
+	err        error // the first that says nothing about a file, such as a timeout
+}
+
+// survey returns request.Series with the Gaps and the unusable Backups that the repository has now.
+func (r *Repository) survey(request Survey) (*model.Series, error) {
+	s := &surveyor{
+		Survey: request, repository: r, listings: map[string][]string{},
+		wal: archive.WAL{Store: r, History: request.History, SegmentSize: request.SegmentSize},
+	}
+	if err := r.checkReachable(); err != nil {
+		return nil, err
+	}
+	found := request.Series
+	if s.From != 0 {
+		found.Gaps = s.findGaps(s.From)
+	} else {
+		found.Backups, found.Gaps = s.checkBackups(), nil
+		if from := neededFrom(found.Backups); from != 0 {
+			found.Gaps = s.findGaps(from)
+			s.dateGaps(from, found.Gaps)
+			found = withoutCutBackups(found, s.wal)
+		}
+	}
+	return &found, cmp.Or(s.err, r.checkReachable())
+}
+
+// checkReachable returns an error unless the absence of a file from the repository proves that it is gone.
+func (r *Repository) checkReachable() error {
+	_, err := r.List("")
+	if dir, ok := r.objects.(archive.Dir); ok && errors.Is(err, fs.ErrNotExist) {
+		_, err = os.Stat(filepath.Dir(filepath.Dir(string(dir)))) // the repository, which may have been emptied
+	}
+	return err
+}
+
+// neededFrom returns the lowest start of the usable backups, or 0.
+func neededFrom(backups []model.BaseBackup) (from model.LSN) {
+	for _, b := range backups {
+		if b.Unusable == "" {
+			from = min(cmp.Or(from, b.Start), b.Start)
+		}
+	}
+	return from
+}
+
+// withoutCutBackups marks the backups that have a gap in their own WAL, and drops the gaps that precede all others.
+func withoutCutBackups(s model.Series, wal archive.WAL) model.Series {
+	for i, b := range s.Backups {
+		for _, gap := range s.Gaps {
+			if s.Backups[i].Unusable == "" && gap.From < b.End && gap.Until > b.Start {
+				s.Backups[i].Unusable, s.Backups[i].BadFile = gap.Reason, wal.Key(max(gap.From, b.Start))
+			}
+		}
+	}
+	from := neededFrom(s.Backups)
+	s.Gaps = slices.DeleteFunc(s.Gaps, func(gap model.ArchiveGap) bool { return from == 0 || gap.Until <= from })
+	return s
+}
+
+// flaw returns what the error of reading a file says about the file, or "".
+func (s *surveyor) flaw(name string, err error) string {
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return name + " is missing"
+	case errors.Is(err, fs.ErrPermission):
+		return name + " is not readable: permission denied"
+	case err != nil && model.CodeOf(err) == model.CodeRefused:
+		return model.AsError(err).Message
+	}
+	s.err = cmp.Or(s.err, err)
+	return ""
+}
+
+// look returns what is wrong with a file, or "". It calls read, or consults the listing if that is nil.
+func (s *surveyor) look(name string, read func() error) string {
+	dir := path.Dir(name)
+	names, listed := s.listings[dir]
+	if s.err != nil {
+		return ""
+	} else if !listed && read == nil {
+		var err error
+		if names, err = s.repository.List(dir); err != nil {
+			return s.flaw(name, err)
+		}
+		s.listings[dir], listed = names, true
+	}
+	if _, found := slices.BinarySearch(names, path.Base(name)); listed && !found {
+		return s.flaw(name, fs.ErrNotExist)
+	} else if read == nil {
+		return ""
+	}
+	return s.flaw(name, read())
+}
+
+func (s *surveyor) read(name string) string {
+	return s.look(name, func() error {
+		f, err := s.repository.Get(name)
+		if err != nil {
+			return err
+		}
+		return f.Close()
+	})
+}
+
+// sampleSize returns how many files of a size make up a sample.
+func (s *surveyor) sampleSize(fileSize int64) int {
+	if _, isDir := s.repository.objects.(archive.Dir); !isDir {
+		return 1
+	}
+	return int(max(1, sampleBytes/fileSize))
+}
+
+// inSample reports whether the sample of this round has file i of n.
+func (s *surveyor) inSample(i, n int, fileSize int64) bool {
+	size := s.sampleSize(fileSize)
+	return (i+n-s.Round*size%n)%n < size
+}
+
+// checkBackups returns the backups of the series with Unusable and BadFile brought up to date.
+func (s *surveyor) checkBackups() []model.BaseBackup {
+	backups := slices.Clone(s.Series.Backups)
+	h, err := archive.LatestHistory(s.repository)
+	var noHistory string
+	if h.Parent().Timeline > s.History.Parent().Timeline {
+		s.err = model.Errorf(model.CodeConflict, "the archive has timeline %d, which is later than the primary's",
+			h.Parent().Timeline)
+	} else if model.CodeOf(err) != model.CodeNotFound { // without any WAL, that is the better reason
+		noHistory = s.flaw("the history of the latest timeline", err)
+	}
+	parts, total := make([][]string, len(backups)), 0
+	for i := range backups {
+		parts[i] = s.checkBackup(&backups[i])
+		backups[i].Unusable, total = cmp.Or(backups[i].Unusable, noHistory), total+len(parts[i])
+	}
+	n := 0
+	for i := range backups {
+		for _, name := range parts[i] {
+			if b := &backups[i]; b.Unusable == "" && s.inSample(n, total, partSize) {
+				if b.Unusable = s.read(name); b.Unusable != "" {
+					b.BadFile = name
+				}
+			}
+			n++
+		}
+	}
+	return backups
+}
+
+// checkBackup updates b, and returns the names of its parts if they all exist.
+func (s *surveyor) checkBackup(b *model.BaseBackup) (parts []string) {
+	var stored record
+	known := b.BadFile
+	if b.Unusable, b.BadFile = "", ""; !inHistory(*b, s.History) {
+		b.Unusable = "a failover has discarded its WAL"
+		return nil
+	}
+	b.Unusable = s.look(recordName(b.ID), func() (err error) {
+		stored, err = s.repository.record(b.ID)
+		return err
+	})
+	for _, stream := range stored.Streams {
+		for n := 0; n < stream.Parts && b.Unusable == ""; n++ {
+			part := partName(stored.dir()+"/"+stream.Name, n)
+			parts, b.Unusable = append(parts, part), s.look(part, nil)
+		}
+	}
+	if known != "" {
+		if reason := s.read(known); reason != "" {
+			b.Unusable, b.BadFile = cmp.Or(b.Unusable, reason), known
+		}
+	}
+	if b.Unusable != "" {
+		return nil
+	}
+	return parts
+}
+
+func (s *surveyor) findGaps(from model.LSN) []model.ArchiveGap {
+	size := model.LSN(s.SegmentSize)
+	from -= from % size
+	n := int((max(s.Through, from) - from) / size)
+	return s.wal.Gaps(from, s.Through, func(at model.LSN, suspect bool) string {
+		i := int((at - from) / size)
+		known := slices.ContainsFunc(s.Series.Gaps, func(gap model.ArchiveGap) bool { return gap.From == at })
+		if suspect || known || i >= n-s.sampleSize(s.SegmentSize) ||
+			s.From == 0 && (i == 0 || s.inSample(i, n, s.SegmentSize)) {
+			return s.look(s.wal.Key(at), func() error { return s.wal.CheckSegment(at) })
+		}
+		return s.look(s.wal.Key(at), nil)
+	})
+}
+
+// dateGaps sets After to the latest point that is known to precede each gap.
+func (s *surveyor) dateGaps(from model.LSN, gaps []model.ArchiveGap) {
+	for i := range gaps {
+		gap := &gaps[i]
+		for _, known := range s.Series.Gaps {
+			if known.From == gap.From {
+				gap.After = known.After
+			}
+		}
+		if gap.After.LSN == 0 && s.err == nil {
+			var err error
+			gap.After, err = s.wal.LastCommit(from, gap.From)
+			if code := model.CodeOf(err); code != model.CodeNotFound && code != model.CodeRefused {
+				s.err = err // otherwise no window ends here
+			}
+		}
+		if end := s.Series.Archived; end.LSN <= gap.From && end.Time.After(gap.After.Time) {
+			gap.After = end
+		}
+		from = gap.Until
+	}
+}
