@@ -7,7 +7,7 @@ import (
 	"github.com/pgctl/pgctl/api"
 )
 
-// PrepareRecovery reserves the addresses of a lost installation's clusters, and adds their backups to the history.
-func (c *Client) PrepareRecovery(ctx context.Context, in api.RecoveryRequest) (api.ChangeResult, error) {
-	return c.change(ctx, request{method: http.MethodPost, path: "/recovery", value: in, idempotent: true})
+// ReserveAddresses keeps ports and virtual IPs for the clusters of a lost installation.
+func (c *Client) ReserveAddresses(ctx context.Context, in api.ReservationRequest) (api.ChangeResult, error) {
+	return c.change(ctx, request{method: http.MethodPost, path: "/reservations", value: in, idempotent: true})
 }

@@ -10,23 +10,29 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/features/backups"
 	"github.com/pgctl/pgctl/provision/backup"
+	manifests "github.com/pgctl/pgctl/provision/manifest"
 )
 
 func recoverBackupsCommand() *cli.Command {
 	return clientCommand(&cli.Command{
-		Name: "recover", ArgsUsage: "REPOSITORY", Usage: "rebuild a lost installation's clusters in this one",
+		Name: "recover", ArgsUsage: "[REPOSITORY]", Usage: "rebuild a lost installation's clusters in this one",
 		Description: withExamples(
-			"Reads the newest snapshot in REPOSITORY, adds its secrets and settings, and restores its clusters\n"+
-				"from their backups. Nothing that exists is changed, so the command can be repeated. For S3, set\n"+
-				"AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.",
-			"pgctl backup recover /mnt/backups/pgctl --snapshot-key snapshot.key --wait",
-			"pgctl backup recover s3://backups/postgres --snapshot-key snapshot.key --dry-run"),
+			"Reads the newest snapshot, adds its secrets and settings, and restores its clusters from their\n"+
+				"backups, with their addresses. Nothing that exists is changed, so the command can be repeated.\n"+
+				"Without a kit, give REPOSITORY and --snapshot-key, and for S3 set AWS_ACCESS_KEY_ID and\n"+
+				"AWS_SECRET_ACCESS_KEY. With a kit, these override what it says.",
+			"pgctl backup recover --kit prod-kit.age --dry-run",
+			"pgctl backup recover --kit prod-kit.age --to-time 2026-12-25T14:30:00+01:00 --wait",
+			"pgctl backup recover s3://backups/postgres --snapshot-key snapshot.key --wait"),
 		Flags: slices.Concat([]cli.Flag{
-			&cli.StringFlag{Name: "snapshot-key", Usage: "`FILE` with the age key of the snapshots (required)"},
-			&cli.StringFlag{Name: "snapshot", Usage: "use the snapshot `INSTALLATION/TIME` instead of the newest"},
+			&cli.StringFlag{Name: "kit", Usage: "`FILE` that pgctl backup kit wrote"},
+			&cli.StringFlag{Name: "identity", Usage: "`FILE` with the age key of the kit, if it has no passphrase"},
+			passphraseFlag(),
+			&cli.StringFlag{Name: "to-time", Usage: "keep the commits up to this `TIME`, with its zone"},
+			&cli.StringFlag{Name: "snapshot-key", Usage: "`FILE` with the age key of the snapshots"},
+			&cli.StringFlag{Name: "snapshot", Usage: "use the snapshot `INSTALLATION[/TIME]` instead of the newest"},
 			&cli.StringFlag{Name: "endpoint", Usage: "`URL` of an S3 service other than AWS"},
 			&cli.StringFlag{Name: "region", Usage: "`NAME` of the bucket's region"},
 			dryRunFlag(),
@@ -34,46 +40,93 @@ func recoverBackupsCommand() *cli.Command {
 	}, recoverBackups)
 }
 
-func recoverBackups(ctx context.Context, s *session, args []string) error {
-	key, err := os.ReadFile(s.String("snapshot-key"))
+func recoverBackups(ctx context.Context, s *session, _ []string) error {
+	target, err := manifests.ParseTarget(s.String("to-time"), "")
 	if err != nil {
-		return usageError("cannot read the key: %v", err).WithHint("name its file with --snapshot-key")
-	}
-	access := backup.Access{
-		URL: args[0], Endpoint: s.String("endpoint"), Region: s.String("region"), Identities: string(key),
-		AccessID: os.Getenv("AWS_ACCESS_KEY_ID"), AccessKey: os.Getenv("AWS_SECRET_ACCESS_KEY"),
+		return err
 	}
 	s.slowNotice.Stop()
-	name, snapshot, err := backup.LoadSnapshot(access, s.String("snapshot"))
+	opts := backups.RecoverOptions{
+		Snapshot: s.String("snapshot"), Time: target.Time, DryRun: s.Bool("dry-run"), Progress: s.progressf,
+	}
+	if opts.Installation, opts.Access, err = s.lostInstallation(); err != nil {
+		return err
+	}
+	items, err := backups.Recover(ctx, s.api, opts)
 	if err != nil {
 		return err
 	}
-	s.progressf("using snapshot %s", name)
-	items, err := backups.Recover(ctx, s.api, snapshot, s.Bool("dry-run"))
-	if err != nil {
-		return err
-	}
-	if err := s.print(items, func(w io.Writer) { printRecovered(w, items, s.Bool("dry-run")) }); err != nil {
-		return err
-	}
-	if slices.ContainsFunc(items, func(i backups.Recovered) bool { return i.Outcome == backups.Failed }) {
-		return model.Errorf(model.CodeRefused, "not everything can be recovered").
-			WithHint("fix the causes and run this again; -o json shows the manifests")
-	}
-	for _, i := range items { // the clusters are restored at the same time, and one failure does not end the others
-		if i.Kind == "cluster" && i.Outcome != backups.Skipped && !s.Bool("dry-run") {
-			err = cmp.Or(err, s.followClone(ctx, i.Name, i.Revision))
+	waits := s.Bool("wait") && !opts.DryRun
+	if !waits || s.format == "table" {
+		if err := s.print(items, func(w io.Writer) { printRecovered(w, items, opts.DryRun) }); err != nil {
+			return err
 		}
 	}
-	return err
+	if waits {
+		if err := backups.AwaitRecovery(ctx, s.waiter(), items); err != nil {
+			return err
+		}
+		if err := s.print(items, func(w io.Writer) { printRestored(w, items) }); err != nil {
+			return err
+		}
+	} else if !opts.DryRun {
+		s.progressf("repeat this with --wait to follow the restores and see how far they got")
+	}
+	return backups.RecoveryError(items)
+}
+
+// lostInstallation returns what the kit, the flags and the environment say about the snapshots.
+func (s *session) lostInstallation() (installation string, access backup.Access, err error) {
+	keys := map[string]string{}
+	for _, flag := range []string{"identity", "snapshot-key"} {
+		text, err := os.ReadFile(s.String(flag))
+		if keys[flag] = string(text); err != nil && s.IsSet(flag) {
+			return "", access, usageError("cannot read the key: %v", err).At(flag)
+		}
+	}
+	var kit backup.Kit
+	if path := s.String("kit"); path != "" {
+		kit, err = backup.ReadKit(path, keys["identity"], func() (string, error) { return s.readPassphrase("the recovery kit", false) })
+		if err != nil {
+			return "", access, err
+		}
+	}
+	access = kit.Snapshots
+	access.URL, access.Identities = cmp.Or(s.Args().First(), access.URL), cmp.Or(keys["snapshot-key"], access.Identities)
+	access.Endpoint = cmp.Or(s.String("endpoint"), access.Endpoint)
+	access.Region = cmp.Or(s.String("region"), access.Region)
+	if access.AccessID == "" || s.Args().Present() && os.Getenv("AWS_ACCESS_KEY_ID") != "" {
+		access.AccessID, access.AccessKey = os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY")
+	}
+	if access.URL == "" || access.Identities == "" {
+		return "", access, usageError("the repository of the snapshots and their key are required").
+			WithHint("give a --kit that was written after snapshot_repository was set, or REPOSITORY and --snapshot-key")
+	}
+	return kit.Installation, access, nil
 }
 
 func printRecovered(w io.Writer, items []backups.Recovered, dryRun bool) {
 	fmt.Fprintln(w, "KIND\tNAME\tOUTCOME\tDETAIL")
 	for _, i := range items {
-		if dryRun && i.Outcome == backups.Created {
-			i.Outcome = "would be created"
+		if dryRun && (i.Outcome == backups.Created || i.Outcome == backups.Listed) {
+			i.Outcome = "would be " + i.Outcome
 		}
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", i.Kind, i.Name, i.Outcome, orDash(i.Detail))
+		for _, note := range i.Notes {
+			fmt.Fprintf(w, "\t\t\t%s\n", note)
+		}
+	}
+}
+
+func printRestored(w io.Writer, items []backups.Recovered) {
+	fmt.Fprintln(w, "\nCLUSTER\tRESULT")
+	for _, i := range items {
+		if i.Kind != "cluster" {
+			continue
+		}
+		fmt.Fprintf(w, "%s\t%s\n", i.Name, cmp.Or(i.Result, string(i.Outcome)+": "+orDash(i.Detail)))
+		for _, note := range i.Notes {
+			fmt.Fprintf(w, "\t%s\n", note)
+		}
 	}
 }

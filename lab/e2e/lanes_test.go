@@ -62,7 +62,7 @@ const defaultSeconds = 25
 var slowTests = []string{
 	"TestBackupKeepsWALInOldRepository", "TestBackupKeepsWALOfMovedPrimary", "TestBackupKeepsWALOfStoppedCluster",
 	"TestMajorUpgradeArchivesLastWAL",
-	"TestBackupKeyChanges",
+	"TestBackupKeyChanges", "TestTotalLossTwice",
 	"TestMajorUpgradeOfSubscriber", "TestRestoreOfManySubscriptionsOnNewestVersion",
 	"TestRestoredCopyLeavesSlotOfPglogical", "TestRestoredCopyRunsNoJobs", "TestStandbyOfBackupsKeepsPasswords",
 	"TestBackupWindowUnderFaults",

@@ -57,8 +57,8 @@ func TestBackupKitAndSnapshotStatus(t *testing.T) {
 	wantOutput(t, mustRun(t, "events", "--audit"), "GET /kit")
 	awaitInstallation(t, api.LevelHealthy, `"problems":[]}`)
 	content, err := backup.ReadKit(kit, safe.String(), nil)
-	if err == nil {
-		_, _, err = backup.LoadSnapshot(content.Snapshots, "")
+	if all, _ := backup.ListSnapshots(content.Snapshots); err == nil {
+		_, err = backup.LoadSnapshot(content.Snapshots, append(all[content.Installation], "none")[0])
 	}
 	if err != nil || !strings.HasPrefix(content.SecretKey, "AGE-SECRET-KEY-") {
 		t.Errorf("the kit does not open the snapshots, or lacks the secret key: %v", err)

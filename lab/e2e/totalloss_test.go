@@ -18,7 +18,8 @@ import (
 )
 
 // A playground backs up its clusters by default. After all of its hosts are lost, another installation gets the data,
-// passwords, secrets and settings back from the repository and one key. On the way, a logical backup is loaded.
+// passwords, ports, earlier backups, secrets and settings back from the repository and the kit. On the way, a logical
+// backup is loaded.
 func TestTotalLoss(t *testing.T) {
 	requireAgeAndZstd(t)
 	if _, err := testbed.remove(); err != nil { // playgrounds have fixed ports
@@ -31,36 +32,136 @@ func TestTotalLoss(t *testing.T) {
 	checkBackupsAreShown(t)
 
 	s := &backupStory{t: t}
+	earlier := s.query(dsn(t, "ledger"), exactNow)
 	s.exec(dsn(t, "ledger"), "insert into numbers select generate_series(101, 200) on conflict do nothing")
-	primary, _ := primaryOf(t, "ledger")
-	last := switchSegment(t, "ledger", primary)
 	mustRun(t, "password", "ledger", "app", "--rotate") // the last change, so a snapshot that has it has all others
-	password := mustRun(t, "password", "ledger", "app")
-	key := filepath.Join(t.TempDir(), "snapshot.key")
-	if err := exec.Command("cp", lost.dir+"/snapshot.key", key).Run(); err != nil {
+	password, ports := mustRun(t, "password", "ledger", "app"), portsOf(t, "ledger", "loaded")
+	kit := writeKit(t)
+	awaitSnapshot(t, repository, lost.dir+"/snapshot.key", password)
+	mustRun(t, "backup", "create", "ledger", "--wait") // causes no snapshot, and has the rows archived
+	backups := s.waitIdle("ledger", 2).Backups
+	loseAllHosts(t)
+
+	usePlayground(t, "new", "--no-backups")
+	checkRecovery(t, kit, teamKey)
+	if mustRun(t, "password", "ledger", "app") != password {
+		t.Error("the password was not recovered")
+	}
+	if now := portsOf(t, "ledger", "loaded"); !slices.Equal(now, ports) {
+		t.Errorf("the ports were %v, and are %v", ports, now)
+	}
+	waitForResult(t, dsn(t, "ledger"), countNumbers, "200 up to 200")
+	waitForResult(t, dsn(t, "loaded"), countNumbers, "100 up to 100")
+	wantOutput(t, mustRun(t, "backup", "list", "ledger"), backups[0].ID, backups[1].ID)
+	wantOutput(t, mustRun(t, "restore", "ledger", "--to-time", earlier, "--as", "old", "--dry-run"), backups[0].ID)
+	s.waitIdle("ledger", 1)
+}
+
+// A recovery to a time brings back a cluster that was purged later, and can be continued after a failure. When that
+// installation is lost in turn, the first kit leads to its data, and the moments before both losses remain.
+func TestTotalLossTwice(t *testing.T) {
+	requireAgeAndZstd(t)
+	if _, err := testbed.remove(); err != nil { // playgrounds have fixed ports
 		t.Fatal(err)
 	}
-	awaitSnapshot(t, repository, key, password)
-	eventually(t, "the last segment is archived", func() (bool, string) {
-		return countFiles(t, filepath.Join(repository, "ledger/*", last[:8], last)) == 1, last + " is not there"
+	first := usePlayground(t, "first")
+	repository, key := first.dir+"/backups", first.dir+"/snapshot.key"
+	s := &backupStory{t: t}
+	insert := func(cluster string, from, to int) {
+		s.exec(dsn(t, cluster), fmt.Sprintf("create table if not exists numbers (n int primary key); "+
+			"insert into numbers select generate_series(%d, %d) on conflict do nothing", from, to))
+	}
+	save := func() {
+		mustRun(t, "backup", "create", "kept", "--wait")
+		mustRun(t, "password", "kept", "app", "--rotate")
+		awaitSnapshot(t, repository, key, mustRun(t, "password", "kept", "app"))
+	}
+	apply(t, manifest("gone", 1)+"---\n"+manifest("kept", 1))
+	for _, cluster := range []string{"gone", "kept"} {
+		s.waitIdle(cluster, 1)
+		insert(cluster, 1, 10)
+	}
+	save()
+	target := s.query(dsn(t, "kept"), exactNow)
+	insert("kept", 11, 20)
+	insert("gone", 11, 20)
+	undone := s.query(dsn(t, "kept"), exactNow)
+	insert("kept", 21, 30)
+	mustRun(t, "backup", "create", "gone", "--wait")
+	purgeCluster(t, "gone")
+	apply(t, manifest("later", 1))
+	s.waitIdle("later", 1)
+	save()
+	kit := writeKit(t)
+	loseAllHosts(t)
+
+	usePlayground(t, "second", "--no-backups")
+	wantOutput(t, mustFail(t, "", append(kit, "--to-time", "2020-01-01T00:00:00Z")...), "is in no recovery window")
+	command := append(slices.Clone(kit), "--to-time", target, "--wait")
+	hidden, _ := filepath.Glob(repository + "/gone/*/backup-*")
+	rename := func(from, to string) {
+		for _, dir := range hidden {
+			if err := os.Rename(dir+from, dir+to); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	rename("", ".hidden")
+	wantOutput(t, strings.Join(strings.Fields(mustFail(t, "", command...)), " "),
+		"cluster later skipped", "not everything was recovered: cluster gone", "kept kept-0 is primary")
+	rename(".hidden", "")
+	eventually(t, "repeating the command succeeds", func() (bool, string) {
+		out, err := runCLI("", command...)
+		return err == nil, out
 	})
+	waitForResult(t, dsn(t, "gone"), countNumbers, "10 up to 10")
+	waitForResult(t, dsn(t, "kept"), countNumbers, "10 up to 10")
+	s.waitIdle("kept", 1)
+	s.waitIdle("gone", 1)
+	insert("kept", 100, 100)
+	save()
+	loseAllHosts(t)
+
+	usePlayground(t, "third", "--no-backups")
+	t.Log(mustRun(t, append(kit, "--wait")...))
+	waitForResult(t, dsn(t, "kept"), countNumbers, "11 up to 100")
+	mustRun(t, "restore", "kept", "--to-time", undone, "--as", "old", "--wait")
+	waitForResult(t, dsn(t, "old"), countNumbers, "20 up to 20")
+	mustRun(t, "restore", "later", "--as", "later", "--dry-run")
+}
+
+const exactNow = `select to_char(clock_timestamp() at time zone 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS.US"Z"')`
+
+// writeKit writes a recovery kit, and returns the command that recovers from it.
+func writeKit(t *testing.T) []string {
+	dir := t.TempDir()
+	key, err := age.GenerateX25519Identity()
+	if err == nil {
+		err = os.WriteFile(dir+"/key", []byte(key.String()), 0o600)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	mustRun(t, "backup", "kit", dir+"/kit", "--recipient", key.Recipient().String())
+	return []string{"backup", "recover", "--kit", dir + "/kit", "--identity", dir + "/key"}
+}
+
+func loseAllHosts(t *testing.T) {
 	for _, host := range []string{"dev-1", "dev-2"} {
 		mustRun(t, "dev", "kill", host)
 	}
 	for _, host := range []string{"dev-1", "dev-2"} {
-		if err := os.RemoveAll(filepath.Join(lost.dir, host, "data")); err != nil {
+		if err := os.RemoveAll(filepath.Join(testbed.dir, host, "data")); err != nil {
 			t.Fatal(err)
 		}
 	}
+}
 
-	usePlayground(t, "new", "--no-backups")
-	checkRecovery(t, repository, key, teamKey)
-	if mustRun(t, "password", "ledger", "app") != password {
-		t.Error("the password was not recovered")
+func portsOf(t *testing.T, clusters ...string) (ports []int) {
+	for _, name := range clusters {
+		ports = append(ports, getJSON[api.ClusterDetail](t, "show", name).Cluster.Port)
 	}
-	waitForResult(t, dsn(t, "ledger"), countNumbers, "200 up to 200")
-	waitForResult(t, dsn(t, "loaded"), countNumbers, "100 up to 100")
-	s.waitIdle("ledger", 1)
+	return ports
 }
 
 // The servers save snapshots to S3, and the CLI reads them from there. TestTotalLoss covers the rest.
@@ -120,9 +221,10 @@ func createLostClusters(t *testing.T, repository, teamKey string) {
 		t.Errorf("logical backups without a repository:\n%s", out)
 	}
 	apply(t, strings.Join([]string{
+		manifest("bare", 0, none), // takes the lowest port
 		manifest("ledger", 2, logical, "logicalBackupSchedule: "+distantSchedule,
 			"pgctl: {backup: {encryptionSecret: team-key, repository: "+repository+", schedule: "+distantSchedule+"}}"),
-		manifest("loaded", 1, "pgctl: {backup: {schedule: "+distantSchedule+"}}"), manifest("bare", 0, none),
+		manifest("loaded", 1, "pgctl: {backup: {schedule: "+distantSchedule+"}}"),
 	}, "---\n"))
 }
 
@@ -192,28 +294,28 @@ func awaitSnapshot(t *testing.T, repository, key, password string) {
 	})
 }
 
-func checkRecovery(t *testing.T, repository, key, wrongKey string) {
-	command := []string{"backup", "recover", repository, "--snapshot-key"}
-	if out := mustFail(t, "", append(command, wrongKey)...); !strings.Contains(out, "encrypted with another key") {
-		t.Errorf("recovering with the wrong key:\n%s", out)
+func checkRecovery(t *testing.T, command []string, wrongKey string) {
+	run := func(args ...string) string {
+		return strings.Join(strings.Fields(mustRun(t, slices.Concat(command, args)...)), " ")
 	}
-	plan := mustRun(t, append(command, key, "--dry-run")...)
+	wantOutput(t, mustFail(t, "", append(command, "--snapshot-key", wrongKey)...), "encrypted with another key")
+	plan := run("--dry-run")
+	wantOutput(t, plan, "cluster ledger would be created the archive reaches 20", "backups ledger would be listed")
 	if left := mustRun(t, "list") + mustRun(t, "secret", "list"); strings.Contains(left, "acme") {
 		t.Errorf("a dry run has changed something:\n%s\n%s", plan, left)
 	}
-	out := strings.Join(strings.Fields(mustRun(t, append(command, key, "--wait")...)), " ")
-	if !containsAll(out, []string{
+	out := run("--wait")
+	wantOutput(t, out,
 		"cluster ledger created", "cluster bare skipped it had no backup", "PostgresTeam friends created",
-		"setting postgres.port.first exists", "setting snapshot_repository created", "git source manifests created",
-	}) {
+		"setting postgres.port.first exists", "setting snapshot_repository created", "git source manifests created")
+	if _, results, _ := strings.Cut(out, "CLUSTER RESULT"); !strings.Contains(results, "last commit") ||
+		strings.Contains(out, "initdb") {
 		t.Errorf("recover printed: %s", out)
 	}
 	if got := mustRun(t, "settings", "get", "logical_backup_s3_retention_time"); !strings.Contains(got, "2 weeks") {
 		t.Errorf("recovered setting: %s", got)
 	}
-	_, snapshot, _ := strings.Cut(out, "using snapshot ")
-	again := mustRun(t, append(command, key, "--snapshot", strings.Fields(snapshot)[0])...)
-	if strings.Contains(again, "created") {
-		t.Errorf("a second run has created something:\n%s", again)
+	if again := run("--wait"); strings.Contains(again, "created") || !strings.Contains(again, "last commit") {
+		t.Errorf("a second run has created something, or does not repeat the results:\n%s", again)
 	}
 }

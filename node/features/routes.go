@@ -61,7 +61,7 @@ func Routes(deps Deps) []server.Route {
 		configfile.Routes(deps.Store, Settings(), SecretChecks()),
 		operations.Routes(deps.Store, Operations()),
 		backups.Routes(deps.Store, deps.LiveStatus),
-		backups.RecoveryRoutes(deps.Store),
+		backups.ReservationRoutes(deps.Store),
 		deps.Kits.Routes(),
 		capacity.Routes(capacity.Deps{Store: deps.Store, HeartbeatAges: deps.HeartbeatAges, LiveStatus: deps.LiveStatus}),
 		imports.Routes(deps.Store, deps.Peers),

@@ -7,6 +7,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"path"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -112,80 +113,76 @@ func expiredSnapshots(ids []string, now time.Time) (expired []string) {
 	return expired
 }
 
-// LoadSnapshot returns the name and the Portable part of a snapshot. Names have the form INSTALLATION/TIME. If name is
-// empty, it selects the newest snapshot, and fails with model.CodeConflict if there are several installations.
-func LoadSnapshot(access Access, name string) (found string, portable []byte, err error) {
+// SnapshotName identifies a snapshot in a repository. Its form is INSTALLATION/TIME.
+type SnapshotName string
+
+// Installation returns the part before the slash.
+func (n SnapshotName) Installation() string {
+	installation, _, _ := strings.Cut(string(n), "/")
+	return installation
+}
+
+// Time returns when the snapshot was saved, rounded down to a second, or the zero time if the name is malformed.
+func (n SnapshotName) Time() time.Time {
+	t, _ := time.Parse(idLayout, path.Base(string(n)))
+	return t
+}
+
+// ListSnapshots returns the names of the snapshots by installation, newest first. Some may be incomplete.
+func ListSnapshots(access Access) (map[string][]SnapshotName, error) {
+	all, err := Open(access, snapshotDir)
+	if err != nil {
+		return nil, err
+	}
+	installations, err := all.List("")
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	names := map[string][]SnapshotName{}
+	for _, installation := range installations {
+		r, err := Open(access, snapshotDir+"/"+installation)
+		if err != nil {
+			return nil, err
+		}
+		ids, err := r.snapshotIDs()
+		if err != nil {
+			return nil, err
+		}
+		for _, id := range slices.Backward(ids) {
+			names[installation] = append(names[installation], SnapshotName(installation+"/"+id))
+		}
+	}
+	return names, nil
+}
+
+// LoadSnapshot returns the Portable part of a snapshot. It fails with model.CodeNotFound if that is absent or
+// incomplete, and with model.CodeRefused if it is damaged or has another key.
+func LoadSnapshot(access Access, name SnapshotName) (portable []byte, err error) {
 	if access.Identities == "" {
-		return "", nil, errNoSnapshotKey
+		return nil, errNoSnapshotKey
 	}
 	r, err := Open(access, snapshotDir)
-	if err == nil && name == "" {
-		name, err = newestSnapshot(r, access)
-	}
 	if err != nil {
-		return "", nil, err
+		return nil, err
 	}
-	file := name + "/" + installationFile
+	file := string(name) + "/" + installationFile
 	stored, err := r.objects.Get(file)
 	if errors.Is(err, fs.ErrNotExist) {
-		return "", nil, model.Errorf(model.CodeNotFound, "%s has no snapshot %.80s", access.URL, name)
+		return nil, model.Errorf(model.CodeNotFound, "%s has no snapshot %.80s", access.URL, name)
 	} else if err != nil {
-		return "", nil, err
+		return nil, err
 	}
 	raw, err := io.ReadAll(io.LimitReader(stored, maxFileSize))
 	if err := errors.Join(err, stored.Close()); err != nil {
-		return "", nil, err
+		return nil, err
 	}
 	// Clusters can often write to the repository, but only a holder of the key can encrypt to it.
 	if !bytes.HasPrefix(raw, []byte(ageMagic)) {
-		return "", nil, model.Errorf(model.CodeRefused, "%s is not encrypted, so pgctl did not write it", file)
+		return nil, model.Errorf(model.CodeRefused, "%s is not encrypted, so pgctl did not write it", file)
 	}
 	portable, err = r.decode(file, raw)
 	if e, ok := errors.AsType[*model.Error](err); ok && e.Hint != "" {
 		e.Hint = "use the key in the secret that the setting snapshot_repository named"
 	}
-	return name, portable, err
-}
-
-func newestSnapshot(all *Repository, access Access) (string, error) {
-	installations, err := all.List("")
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return "", err
-	}
-	var names []string
-	for _, installation := range installations {
-		id, err := newestComplete(access, installation)
-		if err != nil {
-			return "", err
-		}
-		if id != "" {
-			names = append(names, installation+"/"+id)
-		}
-	}
-	switch len(names) {
-	case 0:
-		return "", model.Errorf(model.CodeNotFound, "%s has no snapshot of an installation", access.URL)
-	case 1:
-		return names[0], nil
-	}
-	return "", model.Errorf(model.CodeConflict, "%s has snapshots of several installations", access.URL).
-		WithHint("choose one with --snapshot; their newest are %s", strings.Join(names, ", "))
-}
-
-// newestComplete returns the ID of an installation's newest complete snapshot, or "".
-func newestComplete(access Access, installation string) (string, error) {
-	r, err := Open(access, snapshotDir+"/"+installation)
-	if err != nil {
-		return "", err
-	}
-	ids, err := r.snapshotIDs()
-	if err != nil {
-		return "", err
-	}
-	for _, id := range slices.Backward(ids) {
-		if files, err := r.List(id); err != nil || slices.Contains(files, installationFile) {
-			return id, err
-		}
-	}
-	return "", nil
+	return portable, err
 }

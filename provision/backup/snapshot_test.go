@@ -17,9 +17,9 @@ func testSnapshots(t *testing.T, access Access) {
 	plain, wrong := access, access
 	access.Identities = must(age.GenerateX25519Identity()).String()
 	wrong.Identities = must(age.GenerateX25519Identity()).String()
-	expect := func(a Access, name, want string) {
+	expect := func(a Access, name SnapshotName, want string) {
 		t.Helper()
-		_, got, err := LoadSnapshot(a, name)
+		got, err := LoadSnapshot(a, name)
 		if err != nil {
 			got = []byte(err.Error())
 		}
@@ -30,7 +30,9 @@ func testSnapshots(t *testing.T, access Access) {
 	save := func(a Access, installation string, at time.Time) error {
 		return (&Snapshot{Access: a, Installation: installation, Portable: []byte(at.Format(time.Kitchen))}).save(at)
 	}
-	expect(access, "", "has no snapshot of an installation")
+	if names := must(ListSnapshots(access)); len(names) > 0 {
+		t.Errorf("an empty repository has the snapshots %v", names)
+	}
 	if err := save(plain, "a", day(1)); err == nil {
 		t.Error("a snapshot was saved without a key")
 	}
@@ -42,12 +44,15 @@ func testSnapshots(t *testing.T, access Access) {
 
 	r := must(Open(plain, snapshotDir+"/a"))
 	check(t, r.write("20261202T000000Z/"+stateFile, nil)) // interrupted
-	expect(access, "", "1:10AM")
-	expect(wrong, "", "encrypted with another key")
+	expect(access, "a/20261202T000000Z", "has no snapshot a/")
+	expect(wrong, "a/20261201T011000Z", "encrypted with another key")
 	check(t, r.write("20261202T000000Z/"+installationFile, []byte("forged")))
-	expect(access, "", "is not encrypted")
+	expect(access, "a/20261202T000000Z", "is not encrypted")
 	check(t, save(access, "b", day(3)))
-	expect(access, "", "their newest are a/20261202T000000Z, b/20261203T010000Z")
+	names := must(ListSnapshots(access))
+	if len(names) != 2 || names["a"][0] != "a/20261202T000000Z" || !names["b"][0].Time().Equal(day(3)) {
+		t.Errorf("snapshots of two installations: %v", names)
+	}
 }
 
 func TestSnapshotDirectoryMustNotBeALink(t *testing.T) {

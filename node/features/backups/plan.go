@@ -31,7 +31,9 @@ var defaultRepository = settings.Key[model.Repository]{
 
 // Settings returns the installation settings of this package.
 func Settings() []settings.Declaration {
-	return []settings.Declaration{defaultRepository, dumpSchedule, dumpRetention, snapshotRepository, purgedBackupDays}
+	return []settings.Declaration{
+		defaultRepository, dumpSchedule, dumpRetention, snapshotRepository, purgedBackupDays, recoveredFrom,
+	}
 }
 
 // SecretUses implements [secrets.Uses]. A clone can read the secrets of its source only until it is restored,

@@ -1,16 +1,23 @@
 package backups
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
+	"strings"
+	"time"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/names"
 	"github.com/pgctl/pgctl/node/secrets"
+	"github.com/pgctl/pgctl/provision/backup"
 )
 
 // Outcome is what Recover did about one item of a snapshot.
@@ -20,76 +27,151 @@ type Outcome string
 const (
 	Created Outcome = "created" // or, in a dry run, would be
 	Exists  Outcome = "exists"  // and is left alone
+	Listed  Outcome = "listed"  // backups are in the history, or would be
 	Skipped Outcome = "skipped"
 	Failed  Outcome = "failed"
 )
 
 // Recovered describes one item of a snapshot.
 type Recovered struct {
-	Kind    string  `json:"kind"` // secret, setting, PostgresTeam, VIP pool, cluster or git source
-	Name    string  `json:"name"`
-	Outcome Outcome `json:"outcome"`
-	Detail  string  `json:"detail,omitempty"`
+	// Kind is secret, setting, PostgresTeam, VIP pool, backups, cluster, DNS updates or git source.
+	Kind    string   `json:"kind"`
+	Name    string   `json:"name"`
+	Outcome Outcome  `json:"outcome"`
+	Detail  string   `json:"detail,omitempty"`
+	Notes   []string `json:"notes,omitempty"` // what is not as it was, such as an address
 	// For a cluster:
 	Manifest string `json:"manifest,omitempty"`
-	Revision uint64 `json:"revision,omitempty"` // store index of its creation
+	Result   string `json:"result,omitempty"` // of its restore, with the last commit; see AwaitRecovery
+
+	virtualIPs []model.VirtualIP // that it is expected to get
+}
+
+const (
+	kindCluster       = "cluster"
+	untilNothingFails = "until nothing fails"
+)
+
+// RecoverOptions configures Recover. Access and Progress are required.
+type RecoverOptions struct {
+	Access       backup.Access // of the snapshots
+	Installation string        // the lost one, or one from which that was recovered; empty if unknown
+	Snapshot     string        // INSTALLATION or INSTALLATION/TIME, which overrides the choice
+	Time         time.Time     // the last moment whose commits to keep; zero for all
+	DryRun       bool
+	Progress     func(format string, args ...any) // prints one line
 }
 
 // recovery is the state of Recover.
 type recovery struct {
-	api    *client.Client
-	dryRun bool
-	exists map[[2]string]bool // by kind and name
-	items  []Recovered
+	RecoverOptions
+	api      *client.Client
+	saved    installation
+	exists   map[[2]string]bool // by kind and name
+	settings map[string]string  // that the installation has, or would have after a dry run
+	network  network
+	items    []Recovered
 }
 
-// Recover adds what an installation lacks from the result of backup.LoadSnapshot. Clusters are restored from their
-// backups, with their passwords. It changes nothing that exists, so it can be repeated after a failure. An item that
-// fails does not stop the others, and is no error.
-func Recover(ctx context.Context, c *client.Client, snapshot []byte, dryRun bool) ([]Recovered, error) {
-	var saved installation
-	if json.Unmarshal(snapshot, &saved) != nil { // the error could quote a secret
-		return nil, model.Errorf(model.CodeInvalid, "the snapshot is malformed")
-	}
-	r := &recovery{api: c, dryRun: dryRun, exists: map[[2]string]bool{}}
+// Recover adds what an installation lacks from the newest snapshot of a lost one. Clusters are restored from their
+// backups, with their passwords, addresses and recovery windows. It changes nothing that exists, so it can be repeated
+// after a failure. An item that fails does not stop the others, and is no error; see [RecoveryError].
+func Recover(ctx context.Context, c *client.Client, opts RecoverOptions) ([]Recovered, error) {
+	r := &recovery{RecoverOptions: opts, api: c, exists: map[[2]string]bool{}, settings: map[string]string{}}
 	if err := r.listExisting(ctx); err != nil {
 		return nil, err
 	}
-	for _, s := range saved.Secrets {
+	source, err := r.load()
+	if err != nil {
+		return nil, err
+	}
+	if err := r.begin(ctx, source); err != nil {
+		return nil, err
+	}
+	for _, s := range r.saved.Secrets {
 		r.add("secret", secrets.Ref{Team: s.Team, Name: s.Name}.String(), func() error { return r.putSecret(ctx, s) })
 	}
-	keys := slices.Sorted(maps.Keys(saved.Settings))
-	for _, key := range keys {
-		if !followsClusters(key) {
-			r.addSetting(ctx, key, saved.Settings[key])
+	for _, key := range slices.Sorted(maps.Keys(r.saved.Settings)) {
+		if key != snapshotRepository.Name && key != recoveredFrom.Name {
+			r.addSetting(ctx, key)
 		}
 	}
-	for _, t := range saved.PostgresTeams {
+	for _, t := range r.saved.PostgresTeams {
 		r.add("PostgresTeam", t.Name, func() error { return r.putTeam(ctx, t) })
 	}
-	for _, pool := range saved.VirtualIPPools {
+	for _, pool := range r.saved.VirtualIPPools {
 		r.addPool(ctx, pool)
 	}
-	for _, cluster := range saved.Clusters {
-		r.addCluster(ctx, cluster)
-	}
-	failed := slices.ContainsFunc(r.items, func(i Recovered) bool { return i.Outcome == Failed })
-	for _, source := range saved.GitSources {
-		r.addGitSource(ctx, source, failed)
-	}
-	for _, key := range slices.DeleteFunc(keys, func(key string) bool { return !followsClusters(key) }) {
-		if failed {
-			r.items = append(r.items, Recovered{Kind: "setting", Name: key, Outcome: Skipped, Detail: "until nothing fails"})
-		} else {
-			r.addSetting(ctx, key, saved.Settings[key])
-		}
-	}
+	r.addClusters(ctx)
+	r.finish(ctx)
 	return r.items, ctx.Err()
 }
 
-// followsClusters reports whether a setting must wait until everything else is back. The new installation would
-// otherwise save its partial state.
-func followsClusters(key string) bool { return key == snapshotRepository.Name }
+// begin records the source, so that a repetition finds it among this installation's own snapshots, and reserves the
+// addresses of all clusters before any is created.
+func (r *recovery) begin(ctx context.Context, source backup.SnapshotName) error {
+	var missing []model.Reservation
+	taken := map[string]bool{}
+	for _, c := range r.saved.Clusters {
+		own := c.Addresses
+		own.VirtualIPs = slices.DeleteFunc(slices.Clone(own.VirtualIPs), func(ip model.VirtualIP) bool {
+			return taken[ip.Address] // it has passed on from a cluster that was deleted
+		})
+		for _, ip := range own.VirtualIPs {
+			taken[ip.Address] = true
+		}
+		if !r.exists[[2]string{kindCluster, c.Name}] {
+			missing = append(missing, own)
+		}
+	}
+	if r.DryRun || len(missing) == 0 {
+		return nil
+	}
+	for some := range slices.Chunk(missing, 100) {
+		if _, err := r.api.ReserveAddresses(ctx, api.ReservationRequest{Reservations: some}); err != nil {
+			return err
+		}
+	}
+	_, err := r.api.PutSetting(ctx, recoveredFrom.Name, json.RawMessage(strconv.Quote(string(source))), nil)
+	return err
+}
+
+// finish adds what must wait until everything else is back. A git source would create the missing clusters without
+// their data, and a snapshot of the partial state would supersede the complete one.
+func (r *recovery) finish(ctx context.Context) {
+	failed := RecoveryError(r.items) != nil
+	for _, source := range r.saved.GitSources {
+		r.addGitSource(ctx, source, failed)
+	}
+	switch key := snapshotRepository.Name; {
+	case r.saved.Settings[key] == "":
+	case failed && !r.exists[[2]string{"setting", key}]:
+		r.items = append(r.items, Recovered{Kind: "setting", Name: key, Outcome: Skipped, Detail: untilNothingFails})
+	default:
+		r.addSetting(ctx, key)
+	}
+	if updates := r.saved.DNSUpdates; updates != nil {
+		r.exists[[2]string{"DNS updates", updates.Server}] = r.exists[[2]string{"setting", names.SettingUpdates}]
+		r.add("DNS updates", updates.Server, func() (err error) {
+			if !r.DryRun {
+				_, err = r.api.EnableDNSUpdates(ctx, *updates)
+			}
+			return err
+		})
+	}
+}
+
+// RecoveryError returns an error if any of items has failed.
+func RecoveryError(items []Recovered) error {
+	for _, i := range items {
+		if i.Outcome == Failed {
+			return model.Errorf(model.CodeRefused, "not everything was recovered: %s %s: %s",
+				i.Kind, i.Name, cmp.Or(i.Result, i.Detail)).
+				WithHint("fix the causes and run this again; -o json shows the manifests")
+		}
+	}
+	return nil
+}
 
 func (r *recovery) listExisting(ctx context.Context) error {
 	clusters, err := r.api.Clusters(ctx, client.ReadOptions{Consistent: true})
@@ -97,7 +179,19 @@ func (r *recovery) listExisting(ctx context.Context) error {
 		return err
 	}
 	for _, c := range clusters.Clusters {
-		r.exists[[2]string{"cluster", c.Name}] = true
+		r.exists[[2]string{kindCluster, c.Name}] = true
+		detail, err := r.api.Cluster(ctx, c.Name, client.ReadOptions{})
+		if err != nil {
+			return err
+		}
+		r.network.clusters = append(r.network.clusters, detail.Cluster)
+	}
+	hosts, err := r.api.Hosts(ctx, client.ReadOptions{})
+	if err != nil {
+		return err
+	}
+	for _, h := range hosts.Hosts {
+		r.network.hosts = append(r.network.hosts, h.Host)
 	}
 	stored, err := r.api.Secrets(ctx, "")
 	if err != nil {
@@ -111,14 +205,14 @@ func (r *recovery) listExisting(ctx context.Context) error {
 		return err
 	}
 	for _, s := range settings.Settings {
-		r.exists[[2]string{"setting", s.Key}] = true
+		r.exists[[2]string{"setting", s.Key}], r.settings[s.Key] = true, compactJSON(s.Value)
 	}
 	pools, err := r.api.VirtualIPPools(ctx)
 	if err != nil {
 		return err
 	}
 	for _, p := range pools.Pools {
-		r.exists[[2]string{"VIP pool", p.Name}] = true
+		r.exists[[2]string{"VIP pool", p.Name}], r.network.pools = true, append(r.network.pools, p.VirtualIPPool)
 	}
 	sources, err := r.api.GitSources(ctx)
 	if err != nil {
@@ -140,36 +234,57 @@ func (r *recovery) add(kind, name string, create func() error) *Recovered {
 	if r.exists[[2]string{kind, name}] {
 		item.Outcome = Exists
 	} else if err := create(); err != nil {
-		item.Outcome, item.Detail = Failed, model.Message(err)
+		item.Outcome, item.Detail = Failed, oneLine(err)
 	}
 	r.items = append(r.items, item)
 	return &r.items[len(r.items)-1]
 }
 
 func (r *recovery) putSecret(ctx context.Context, s api.Secret) error {
-	_, err := r.api.PutSecrets(ctx, []api.Secret{s}, r.dryRun)
+	_, err := r.api.PutSecrets(ctx, []api.Secret{s}, r.DryRun)
 	return err
 }
 
-func (r *recovery) addSetting(ctx context.Context, key, value string) {
-	r.add("setting", key, func() (err error) {
-		if !r.dryRun {
+func (r *recovery) addSetting(ctx context.Context, key string) {
+	value := compactJSON([]byte(r.saved.Settings[key]))
+	item := r.add("setting", key, func() (err error) {
+		if !r.DryRun {
 			_, err = r.api.PutSetting(ctx, key, json.RawMessage(value), new(uint64))
 		}
 		return err
 	})
+	if item.Outcome == Created {
+		r.settings[key] = value
+	} else if item.Outcome == Exists && r.settings[key] != value {
+		item.Detail = fmt.Sprintf("it was %.200s", value)
+	}
+}
+
+// oneLine returns an error with its hint, for a cell of a table.
+func oneLine(err error) string { return strings.ReplaceAll(model.Message(err), "\n  ", "; ") }
+
+func compactJSON(text []byte) string {
+	var out bytes.Buffer
+	if json.Compact(&out, text) != nil {
+		return string(text)
+	}
+	return out.String()
 }
 
 // addPool skips a pool that does not suit the new hosts, which may well be in another network.
 func (r *recovery) addPool(ctx context.Context, pool model.VirtualIPPool) {
 	var err error
 	item := r.add("VIP pool", pool.Name, func() error {
-		if !r.dryRun {
+		if !r.network.reaches(pool.First) {
+			err = model.Errorf(model.CodeInvalid, "no host has an interface in %s", pool.Subnet)
+		} else if !r.DryRun {
 			_, err = r.api.AddVirtualIPPool(ctx, api.VirtualIPPoolRequest{Name: pool.Name, Range: pool.First + "-" + pool.Last})
 		}
 		return err
 	})
-	if err != nil && model.CodeOf(err) != model.CodeUnavailable {
+	if item.Outcome == Created {
+		r.network.pools = append(r.network.pools, pool)
+	} else if err != nil && model.CodeOf(err) != model.CodeUnavailable {
 		item.Outcome = Skipped
 	}
 }
@@ -178,11 +293,11 @@ func (r *recovery) addPool(ctx context.Context, pool model.VirtualIPPool) {
 func (r *recovery) addGitSource(ctx context.Context, source model.GitConfig, failed bool) {
 	const kind = "git source"
 	if failed && !r.exists[[2]string{kind, source.Name}] {
-		r.items = append(r.items, Recovered{Kind: kind, Name: source.Name, Outcome: Skipped, Detail: "until nothing fails"})
+		r.items = append(r.items, Recovered{Kind: kind, Name: source.Name, Outcome: Skipped, Detail: untilNothingFails})
 		return
 	}
 	item := r.add(kind, source.Name, func() (err error) {
-		if !r.dryRun {
+		if !r.DryRun {
 			_, err = r.api.AddGitSource(ctx, api.GitSourceRequest{Config: source})
 		}
 		return err
@@ -203,41 +318,7 @@ func (r *recovery) putTeam(ctx context.Context, t model.PostgresTeam) error {
 		"spec": spec,
 	})
 	if err == nil {
-		_, err = r.api.ApplyPostgresTeams(ctx, api.PostgresTeamsRequest{Manifest: string(text), DryRun: r.dryRun})
+		_, err = r.api.ApplyPostgresTeams(ctx, api.PostgresTeamsRequest{Manifest: string(text), DryRun: r.DryRun})
 	}
 	return err
-}
-
-func (r *recovery) addCluster(ctx context.Context, c savedCluster) {
-	if !c.HasBackups {
-		r.items = append(r.items, Recovered{
-			Kind: "cluster", Name: c.Name, Outcome: Skipped, Detail: "it had no backup", Manifest: c.Manifest,
-		})
-		return
-	}
-	var revision uint64
-	item := r.add("cluster", c.Name, func() (err error) {
-		revision, err = r.createCluster(ctx, c)
-		return err
-	})
-	if item.Manifest, item.Revision = c.Manifest, revision; item.Outcome != Created || r.dryRun {
-		return
-	}
-	created, err := r.api.Cluster(ctx, c.Name, client.ReadOptions{Consistent: true})
-	if err == nil && created.Cluster.Port != c.Port {
-		item.Detail = fmt.Sprintf("its port is now %d instead of %d", created.Cluster.Port, c.Port)
-	}
-}
-
-// createCluster stores the passwords under the names from which a new cluster adopts them, and applies the manifest.
-func (r *recovery) createCluster(ctx context.Context, c savedCluster) (revision uint64, err error) {
-	for _, s := range c.Passwords {
-		if !r.exists[[2]string{"secret", secrets.Ref{Team: s.Team, Name: s.Name}.String()}] {
-			if err := r.putSecret(ctx, s); err != nil {
-				return 0, err
-			}
-		}
-	}
-	result, err := r.api.Apply(ctx, c.Name, []byte(c.Manifest), r.dryRun)
-	return result.Index, err
 }

@@ -7,37 +7,29 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/server"
-	"github.com/pgctl/pgctl/provision/manifest"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
-// RecoveryRoutes returns the route through which [Recover] stores what a manifest cannot express.
-func RecoveryRoutes(store server.Store) []server.Route {
+// ReservationRoutes returns the route through which [Recover] keeps the addresses of clusters for them.
+func ReservationRoutes(store server.Store) []server.Route {
 	return []server.Route{{
-		Method: "POST", Path: "/recovery", Role: model.Admin, Handler: server.WithBody(handlers{store: store}.prepareRecovery),
+		Method: "POST", Path: "/reservations", Role: model.Admin, Handler: server.WithBody(handlers{store: store}.reserve),
 		Doc: server.Doc{
-			ID: "prepareRecovery", Summary: "Reserve the addresses and list the backups of a lost installation's clusters",
-			Request: api.RecoveryRequest{}, Response: api.ChangeResult{},
+			ID: "reserveAddresses", Summary: "Reserve the ports and virtual IPs of a lost installation's clusters",
+			Request: api.ReservationRequest{}, Response: api.ChangeResult{},
 		},
 	}}
 }
 
-func (h handlers) prepareRecovery(w http.ResponseWriter, r *http.Request, request api.RecoveryRequest) error {
+func (h handlers) reserve(w http.ResponseWriter, r *http.Request, request api.ReservationRequest) error {
+	server.SetAuditDetail(r.Context(), request)
 	var commands []raftstore.Command
-	var paths []string
 	for _, reservation := range request.Reservations {
 		commands = append(commands, raftstore.ReserveAddresses{Reservation: reservation})
 	}
-	for _, e := range request.Series {
-		if err := manifest.CheckRepository(e.Repository); err != nil {
-			return model.Invalid("series", "%s", model.Message(err))
-		}
-		commands, paths = append(commands, raftstore.AddSeries{Entry: e}), append(paths, e.Path())
-	}
 	if len(commands) == 0 {
-		return model.Invalid("reservations", "or series are required")
+		return model.Invalid("reservations", "is required")
 	}
-	server.SetAuditDetail(r.Context(), map[string]any{"reservations": len(request.Reservations), "series": paths})
-	message := fmt.Sprintf("stored %d reservations and %d series of backups", len(request.Reservations), len(paths))
-	return server.CommitChange(w, r, h.store, message, commands...)
+	return server.CommitChange(w, r, h.store, fmt.Sprintf("reserved the addresses of %d clusters", len(commands)),
+		commands...)
 }

@@ -4,16 +4,12 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"crypto/sha256"
 	"encoding/json"
 	"errors"
-	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/model/names"
 	"github.com/pgctl/pgctl/model/settings"
 	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/provision/backup"
@@ -32,97 +28,6 @@ var snapshotRepository = settings.Key[model.Repository]{
 		}
 		return manifest.CheckRepository(r)
 	},
-}
-
-// installation is the part of the state that makes sense on other hosts and with another secret key. It is the content
-// of installation.json, which later versions of pgctl must be able to read.
-type installation struct {
-	Settings      map[string]string    `json:"settings"` // the values are JSON
-	Secrets       []api.Secret         `json:"secrets"`
-	PostgresTeams []model.PostgresTeam `json:"postgresTeams"`
-	Clusters      []savedCluster       `json:"clusters"` // ordered by port
-
-	VirtualIPPools []model.VirtualIPPool `json:"virtualIPPools,omitempty"`
-	GitSources     []model.GitConfig     `json:"gitSources,omitempty"`
-}
-
-type savedCluster struct {
-	Name       string       `json:"name"`
-	Port       int          `json:"port"`
-	Manifest   string       `json:"manifest"`   // if HasBackups, its spec.clone restores them
-	HasBackups bool         `json:"hasBackups"` // otherwise the data cannot be recovered
-	Passwords  []api.Secret `json:"passwords"`
-}
-
-// versionOf returns a value that changes whenever the result of export does. It is empty without clusters, so that an
-// installation that is about to be recovered adds nothing to the repository.
-func versionOf(state *raftstore.State) string {
-	sum, isEmpty := sha256.New(), true
-	fmt.Fprintln(sum, state.Changed(raftstore.ClustersTopic), state.Changed(raftstore.SettingsTopic),
-		state.Changed(raftstore.SecretsTopic), state.Changed(raftstore.TeamsTopic),
-		slices.Collect(state.VirtualIPPools()), gitSources(state))
-	for c := range state.Clusters() {
-		isEmpty = false
-		fmt.Fprintln(sum, c.Revision, cloneOf(state, &c).UID)
-		for password := range state.Secrets(c.Name) {
-			fmt.Fprintln(sum, password.Revision)
-		}
-	}
-	if isEmpty {
-		return ""
-	}
-	return string(sum.Sum(nil))
-}
-
-func gitSources(state *raftstore.State) (all []model.GitConfig) {
-	for s := range state.GitSyncs() {
-		all = append(all, s.Config)
-	}
-	return all
-}
-
-// cloneOf returns the spec.clone that restores a cluster's backups, or the zero value if it has none.
-// Until the first backup after a restore in place, those are the backups of the replaced data.
-func cloneOf(state *raftstore.State, c *model.Cluster) model.Clone {
-	for _, g := range state.History(c.Name, c.Team) {
-		if len(g.Backups) > 0 && g.Repository == c.Spec.Backup.Repository && g.EndedBy != model.EndedByPurge {
-			return model.Clone{Cluster: c.Name, UID: g.UID}
-		}
-	}
-	return model.Clone{}
-}
-
-func export(cipher secrets.Cipher, state *raftstore.State) (installation, error) {
-	out := installation{
-		Settings: map[string]string{}, PostgresTeams: slices.Collect(state.PostgresTeams()),
-		VirtualIPPools: slices.Collect(state.VirtualIPPools()), GitSources: gitSources(state),
-	}
-	for s := range state.Settings() {
-		if s.Key != names.SettingUpdates { // holds a key that only these servers can decrypt
-			out.Settings[s.Key] = s.Value
-		}
-	}
-	for s := range state.NamedSecrets() {
-		data, err := secrets.Open(cipher, state, secrets.Ref{Team: s.Team, Name: s.Name})
-		if err != nil {
-			return out, err
-		}
-		out.Secrets = append(out.Secrets, api.Secret{Team: s.Team, Name: s.Name, Data: data})
-	}
-	for c := range state.Clusters() {
-		if c.Deleted != nil {
-			continue
-		}
-		c.Spec.Clone = cloneOf(state, &c)
-		text, encodeErr := manifest.Encode(&c)
-		passwords, err := secrets.Passwords(cipher, state, &c)
-		if err := errors.Join(encodeErr, err); err != nil {
-			return out, err
-		}
-		out.Clusters = append(out.Clusters, savedCluster{c.Name, c.Port, string(text), c.Spec.Clone.UID != "", passwords})
-	}
-	slices.SortFunc(out.Clusters, func(a, b savedCluster) int { return cmp.Compare(a.Port, b.Port) })
-	return out, nil
 }
 
 // checkKeyIsPrivate refuses a snapshot key that a team also has. Its superusers could read every other team's secrets.

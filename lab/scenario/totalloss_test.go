@@ -1,0 +1,178 @@
+package scenario_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"filippo.io/age"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/lab/hosts"
+	"github.com/pgctl/pgctl/model"
+)
+
+// TestRecoveryOnNewHosts follows "Recover from the loss of the installation" in docs/backups.md. It loses h1 and h2, and
+// recovers on h3 and h4 from the same workstation. Then it loses those, and recovers on h5 from a new one.
+func TestRecoveryOnNewHosts(t *testing.T) {
+	requireFullLab(t)
+	lab, binary := startLab(t, hosts.Config{Name: labName("pgctl-loss"), Sites: []int{5}, Bare: true})
+	createAdmin(t, lab)
+	w := newWorkstation(t, containerTestbed{lab}, binary)
+	repository, kit := filepath.Join(lab.SharedDir(), "backups"), filepath.Join(w.home, "prod-kit.age")
+	if err := os.Mkdir(repository, 0o755); err != nil || os.Chmod(repository, 0o777|os.ModeSticky) != nil {
+		t.Fatalf("cannot create %s: %v", repository, err)
+	}
+	w.mustRunSSH("up", "-f", w.listHosts(1, 2))
+	w.prepareForLoss(kit)
+	before := w.addresses()
+	earlier := w.insertAndSave(1)
+	w.insertAndSave(2)
+
+	list := w.listHosts(3, 4)
+	w.expectRefusal("is not lost", "up", "-f", list, "--anew")
+	w.lose("h1", "h2")
+	w.expectRefusal("no server of prod answers", "up", "-f", list)
+	w.shellAt(lossAddress(3), "test ! -e /etc/pgctl/pgctl.toml")
+	w.mustRunSSH("up", "-f", list, "--anew")
+	if kept, _ := filepath.Glob(w.home + "/.config/pgctl/prod-lost-*/keys.age"); len(kept) != 1 {
+		t.Errorf("the old keys are not kept: %v", kept)
+	}
+	command := []string{"backup", "recover", repository, "--kit", kit}
+	t.Log(w.mustRun(append(command, "--dry-run")...))
+	w.checkRecovery(command, before, "2")
+	w.insertAndSave(3)
+
+	w.lose("h3", "h4")
+	w = newWorkstation(t, containerTestbed{lab}, binary)
+	w.mustRunSSH("up", "-f", w.listHosts(5), "--anew")
+	w.checkRecovery(command, before, "3")
+	w.mustRun("restore", "shop", "--to-time", earlier, "--as", "shop-old", "--wait")
+	if got := w.query("shop-old", "select count(*) from numbers"); got != "1" {
+		t.Errorf("a restore to before both losses has %s rows, want 1", got)
+	}
+}
+
+func lossAddress(n int) string { return fmt.Sprint("10.77.1.", 10+n) }
+
+// listHosts writes the host list of prod with the given hosts, and records their SSH keys.
+func (w *workstation) listHosts(numbers ...int) string {
+	list := "installation: prod\nhosts:\n"
+	for _, n := range numbers {
+		w.shellAt(lossAddress(n), "true")
+		list += fmt.Sprintf("  - {name: h%d, address: %s}\n", n, lossAddress(n))
+	}
+	return w.write("hosts.yaml", list)
+}
+
+// prepareForLoss creates two clusters whose addresses and ports are not those that they would get in order.
+func (w *workstation) prepareForLoss(kit string) {
+	key, err := age.GenerateX25519Identity()
+	if err != nil {
+		w.Fatal(err)
+	}
+	const repository = hosts.SharedMount + "/backups"
+	w.mustRun("secret", "set", "snapshot-key", "--from-file", "AGE_SECRET_KEY="+w.write("snapshot.key", key.String()))
+	w.mustRun("settings", "set", "snapshot_repository", `{"url": "`+repository+`", "encryptionSecret": "snapshot-key"}`)
+	w.mustRun("settings", "set", "backup_repository", repository)
+	w.mustRun("vip", "pool", "add", "lab", "10.77.1.100-10.77.1.110")
+	apply := func(name, extra string) {
+		text := strings.Replace(manifest(name), "numberOfInstances: 3", "numberOfInstances: 1", 1) + extra
+		w.mustRun("apply", "-f", w.write("cluster.yaml", strings.Replace(text, "1Gi", "100Mi", 1)), "--wait")
+	}
+	const primary = "  enableMasterLoadBalancer: true\n"
+	apply("shop", "")
+	apply("analytics", primary)
+	apply("shop", primary+"  enableReplicaLoadBalancer: true\n  enableConnectionPooler: true\n"+
+		"  enableMasterPoolerLoadBalancer: true\n")
+	w.poll(time.Minute, "the virtual IPs", func() error {
+		if all := w.addresses(); len(all[0].VirtualIPs) != 3 || len(all[1].VirtualIPs) != 1 {
+			return fmt.Errorf("%+v", all)
+		}
+		return nil
+	})
+	w.mustRun("backup", "create", "analytics", "--wait")
+	w.mustRun("backup", "create", "shop", "--wait")
+	w.mustRun("backup", "kit", kit)
+}
+
+func (w *workstation) getJSON(into any, args ...string) {
+	w.Helper()
+	out, err := w.command(append(args, "-o", "json")...).Output()
+	if err != nil || json.Unmarshal(out, into) != nil {
+		w.Fatalf("pgctl %v: %v\n%s", args, err, out)
+	}
+}
+
+// addresses returns the ports and virtual IPs of shop and analytics.
+func (w *workstation) addresses() (all []model.Reservation) {
+	for _, name := range []string{"shop", "analytics"} {
+		var detail api.ClusterDetail
+		w.getJSON(&detail, "show", name)
+		r := detail.Cluster.Reservation()
+		slices.SortFunc(r.VirtualIPs, func(a, b model.VirtualIP) int { return strings.Compare(a.Address, b.Address) })
+		all = append(all, r)
+	}
+	return all
+}
+
+func (w *workstation) query(cluster, sql string) string {
+	w.Helper()
+	out, err := w.command("psql", cluster, "-U", "app", "--", "-XqAt", "-c", sql).Output()
+	if err != nil {
+		w.Fatalf("%s: %s: %v", cluster, sql, err)
+	}
+	return strings.TrimSpace(string(out))
+}
+
+// insertAndSave commits a row to shop, and waits until it and a later snapshot are in the repository. It returns a time
+// after the commit.
+func (w *workstation) insertAndSave(n int) string {
+	w.query("shop", fmt.Sprintf("create table if not exists numbers (n int); insert into numbers values (%d)", n))
+	at := time.Now()
+	w.mustRun("backup", "create", "shop", "--wait")
+	changed := time.Now()
+	w.mustRun("secret", "set", "marker", fmt.Sprint("N=", n))
+	w.poll(time.Minute, "a snapshot", func() error {
+		var status api.Statuses
+		if w.getJSON(&status, "status"); !status.Installation.LastSnapshot.After(changed) {
+			return fmt.Errorf("%+v", status.Installation)
+		}
+		return nil
+	})
+	return at.Format(time.RFC3339Nano)
+}
+
+func (w *workstation) lose(names ...string) {
+	if err := w.Power(w.Context(), false, names...); err != nil {
+		w.Fatal(err)
+	}
+}
+
+func (w *workstation) expectRefusal(want string, args ...string) {
+	w.Helper()
+	out, err := w.run(append(args, "--yes", "--ssh-config", filepath.Join(w.home, "ssh-config"))...)
+	if err == nil || !strings.Contains(out, want) {
+		w.Fatalf("pgctl %v: %v, want %q\n%s", args, err, want, out)
+	}
+}
+
+func (w *workstation) checkRecovery(command []string, before []model.Reservation, rows string) {
+	w.Helper()
+	out := w.mustRun(append(command, "--wait")...)
+	if w.Log(out); !strings.Contains(out, "last commit") || strings.Contains(out, "initdb") {
+		w.Error("recover does not name the last commit, or speaks of initdb")
+	}
+	if after := w.addresses(); !reflect.DeepEqual(after, before) {
+		w.Errorf("the addresses were %+v, and are %+v", before, after)
+	}
+	if got := w.query("shop", "select count(*) from numbers"); got != rows {
+		w.Errorf("shop has %s rows, want %s", got, rows)
+	}
+}

@@ -1,0 +1,137 @@
+package backups
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/names"
+	"github.com/pgctl/pgctl/node/discovery/dns"
+	"github.com/pgctl/pgctl/node/secrets"
+	"github.com/pgctl/pgctl/provision/manifest"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+// installation is the part of the state that makes sense on other hosts and with another secret key. It is the content
+// of installation.json, which later versions of pgctl must be able to read.
+type installation struct {
+	Settings      map[string]string    `json:"settings"` // the values are JSON
+	Secrets       []api.Secret         `json:"secrets"`
+	PostgresTeams []model.PostgresTeam `json:"postgresTeams"`
+	Clusters      []savedCluster       `json:"clusters"` // without deleted ones; ordered by port
+
+	// Series has those of all clusters, including deleted and purged ones; for each name and team, the newest is first.
+	// A current one may have more backups and WAL than it says, but not less WAL.
+	Series []model.SeriesEntry `json:"series,omitempty"`
+
+	VirtualIPPools []model.VirtualIPPool `json:"virtualIPPools,omitempty"`
+	GitSources     []model.GitConfig     `json:"gitSources,omitempty"`
+	DNSUpdates     *api.DNSUpdates       `json:"dnsUpdates,omitempty"`
+}
+
+type savedCluster struct {
+	Name      string            `json:"name"`
+	Manifest  string            `json:"manifest"`
+	Addresses model.Reservation `json:"addresses"`
+	Origin    model.Clone       `json:"origin,omitzero"` // from where its data was restored, if it was
+	Passwords []api.Secret      `json:"passwords"`
+
+	deleted bool // it was deleted after the target of a recovery
+	later   bool // it is not known to have existed at that target
+}
+
+// versionOf returns a value that changes whenever the result of export does, except for what the repository tells
+// better: the backups of current series, and their ends within an hour. It is empty without clusters, so that an
+// installation that is about to be recovered adds nothing to the repository.
+func versionOf(state *raftstore.State) string {
+	sum, isEmpty := sha256.New(), true
+	fmt.Fprintln(sum, state.Changed(raftstore.ClustersTopic), state.Changed(raftstore.SettingsTopic),
+		state.Changed(raftstore.SecretsTopic), state.Changed(raftstore.TeamsTopic), state.Changed(raftstore.HistoryTopic),
+		slices.Collect(state.VirtualIPPools()), gitSources(state))
+	var archived time.Time
+	for c := range state.Clusters() {
+		isEmpty, archived = false, latest(archived, c.BackupState().Archived.Time)
+		l, _ := state.Leadership(c.Name)
+		fmt.Fprintln(sum, c.Revision, c.UID(l.SystemID), len(c.BackupState().Backups) > 0)
+		for password := range state.Secrets(c.Name) {
+			fmt.Fprintln(sum, password.Revision)
+		}
+	}
+	if isEmpty {
+		return ""
+	}
+	fmt.Fprintln(sum, archived.Truncate(time.Hour).Unix())
+	return string(sum.Sum(nil))
+}
+
+func gitSources(state *raftstore.State) (all []model.GitConfig) {
+	for s := range state.GitSyncs() {
+		all = append(all, s.Config)
+	}
+	return all
+}
+
+func export(cipher secrets.Cipher, state *raftstore.State) (out installation, err error) {
+	out = installation{
+		Settings: map[string]string{}, PostgresTeams: slices.Collect(state.PostgresTeams()), Series: exportSeries(state),
+		VirtualIPPools: slices.Collect(state.VirtualIPPools()), GitSources: gitSources(state),
+	}
+	for s := range state.Settings() {
+		if s.Key != names.SettingUpdates { // holds a key that only these servers can decrypt
+			out.Settings[s.Key] = s.Value
+		}
+	}
+	if out.DNSUpdates, err = dns.ExportUpdates(state, cipher.Decrypt); err != nil {
+		return out, err
+	}
+	for s := range state.NamedSecrets() {
+		data, err := secrets.Open(cipher, state, secrets.Ref{Team: s.Team, Name: s.Name})
+		if err != nil {
+			return out, err
+		}
+		out.Secrets = append(out.Secrets, api.Secret{Team: s.Team, Name: s.Name, Data: data})
+	}
+	reservations := slices.Collect(state.Reservations())
+	for c := range state.Clusters() {
+		if c.Deleted != nil {
+			continue
+		}
+		c.Spec.Clone = model.Clone{}
+		text, encodeErr := manifest.Encode(&c)
+		passwords, err := secrets.Passwords(cipher, state, &c)
+		if err := errors.Join(encodeErr, err); err != nil {
+			return out, err
+		}
+		saved := savedCluster{Name: c.Name, Manifest: string(text), Addresses: c.Reservation(), Passwords: passwords}
+		if c.Origin != nil {
+			saved.Origin = c.Origin.Clone
+		}
+		if i := slices.IndexFunc(reservations, func(r model.Reservation) bool { return r.IsFor(&c) }); i >= 0 {
+			saved.Addresses.VirtualIPs = append(saved.Addresses.VirtualIPs, reservations[i].VirtualIPs...)
+		}
+		out.Clusters = append(out.Clusters, saved)
+	}
+	slices.SortFunc(out.Clusters, func(a, b savedCluster) int { return cmp.Compare(a.Addresses.Port, b.Addresses.Port) })
+	return out, nil
+}
+
+// exportSeries treats a deleted cluster as purged, since only its backups outlast the hosts.
+func exportSeries(state *raftstore.State) (all []model.SeriesEntry) {
+	for c := range state.Clusters() {
+		l, _ := state.Leadership(c.Name)
+		if e, ok := c.SeriesEntry(l.SystemID); ok {
+			if c.Deleted != nil {
+				e.Ended, e.EndedBy = c.Deleted.At, model.EndedByPurge
+			}
+			all = append(all, e)
+		}
+	}
+	earlier := slices.Collect(state.EarlierSeries())
+	slices.SortStableFunc(earlier, func(a, b model.SeriesEntry) int { return b.Ended.Compare(a.Ended) })
+	return append(all, earlier...)
+}

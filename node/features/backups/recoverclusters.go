@@ -1,0 +1,258 @@
+package backups
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/api/client"
+	"github.com/pgctl/pgctl/api/client/wait"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/names"
+	"github.com/pgctl/pgctl/node/secrets"
+	"github.com/pgctl/pgctl/provision/backup"
+	"github.com/pgctl/pgctl/provision/manifest"
+)
+
+// addClusters restores the history of every name and team, and then the clusters.
+func (r *recovery) addClusters(ctx context.Context) {
+	type owner struct{ cluster, team string }
+	var owners []owner
+	histories, failures := map[owner][]lostSeries{}, map[owner]error{}
+	for _, e := range r.saved.Series {
+		o := owner{e.Cluster, e.Team}
+		if histories[o] == nil {
+			owners = append(owners, o)
+		}
+		histories[o] = append(histories[o], r.inspect(e))
+	}
+	for _, o := range owners {
+		failures[o] = r.addHistory(ctx, histories[o])
+	}
+	for _, c := range r.saved.Clusters {
+		if o := (owner{c.Name, c.Addresses.Team}); failures[o] == nil {
+			r.addCluster(ctx, c, histories[o])
+		}
+	}
+}
+
+// inspect ends a series that was current, with the backups and WAL that have reached the repository since the snapshot.
+func (r *recovery) inspect(e model.SeriesEntry) lostSeries {
+	s := lostSeries{SeriesEntry: e, current: e.Current()}
+	if !s.current {
+		return s
+	}
+	found, short, err := backup.Inspect(r.accessTo(e), e)
+	if err != nil {
+		s.unread = oneLine(err)
+	} else if s.SeriesEntry = found; short {
+		s.short = e.Archived
+	}
+	s.later = slices.DeleteFunc(backup.LaterSeries(r.accessTo(e), s.SeriesEntry), func(uid string) bool {
+		return slices.ContainsFunc(r.saved.Series, func(known model.SeriesEntry) bool { return known.UID == uid })
+	})
+	s.Ended, s.EndedBy = s.Archived.Time, model.EndedByLoss
+	for _, b := range s.Backups {
+		s.Ended = latest(s.Ended, b.Finished)
+	}
+	for _, earlier := range r.saved.Series { // a history is ordered by this time
+		if earlier.Cluster == e.Cluster && !earlier.Current() {
+			s.Ended = latest(s.Ended, earlier.Ended.Add(time.Microsecond))
+		}
+	}
+	if s.Ended.IsZero() {
+		s.Ended = time.Now()
+	}
+	return s
+}
+
+// isOwn reports whether a series may be that of the cluster that had its name last.
+func isOwn(s lostSeries) bool { return s.EndedBy == model.EndedByLoss }
+
+func latest(a, b time.Time) time.Time {
+	if b.After(a) {
+		return b
+	}
+	return a
+}
+
+// addHistory lists those series of one name and team in the installation that are not empty.
+func (r *recovery) addHistory(ctx context.Context, history []lostSeries) (err error) {
+	var windows []model.RecoveryWindow
+	item := Recovered{Kind: "backups", Name: history[0].Cluster, Outcome: Exists}
+	for _, s := range history {
+		if windows = slices.Concat(s.Windows(), windows); len(s.Backups)+len(s.Dumps) == 0 && s.Archived.LSN == 0 {
+			continue
+		}
+		if err == nil && !r.DryRun {
+			_, err = r.api.AddSeries(ctx, s.SeriesEntry)
+		}
+		item.Outcome = Listed
+	}
+	if item.Detail = api.DescribeWindows(windows); err != nil {
+		item.Outcome, item.Detail = Failed, oneLine(err)
+	}
+	if item.Outcome != Exists {
+		r.items = append(r.items, item)
+	}
+	return err
+}
+
+func (r *recovery) addCluster(ctx context.Context, saved savedCluster, history []lostSeries) {
+	item := Recovered{Kind: kindCluster, Name: saved.Name, Outcome: Created, Manifest: saved.Manifest}
+	existing := slices.IndexFunc(r.network.clusters, func(c model.Cluster) bool { return c.Name == saved.Name })
+	if existing >= 0 {
+		c := &r.network.clusters[existing]
+		item.Outcome, item.Notes, item.virtualIPs = Exists, changedPorts(saved.Addresses, c), saved.Addresses.VirtualIPs
+		if c.Origin == nil && len(history) > 0 {
+			item.Detail = "it was not restored from the backups; see pgctl backup list " + c.Name
+		}
+		r.items = append(r.items, item)
+		return
+	}
+	series, target, err := chooseLatest(history, saved.Origin)
+	if !r.Time.IsZero() && (saved.deleted || slices.ContainsFunc(history, isOwn)) {
+		series, target, err = chooseAt(history, r.Time)
+	}
+	switch {
+	case err != nil && saved.deleted:
+		return
+	case model.CodeOf(err) == model.CodeNotFound && (saved.later || errors.Is(err, errNoBackup)):
+		item.Outcome, item.Detail, err = Skipped, oneLine(err), nil
+	case err == nil:
+		item.Detail, item.Notes = describeChoice(series, target, r.Time)
+		err = r.createCluster(ctx, &item, saved, series, target)
+	}
+	if err != nil {
+		item.Outcome, item.Detail, item.Notes = Failed, oneLine(err), nil
+	}
+	r.items = append(r.items, item)
+}
+
+// definition returns the saved cluster as a clone of one of its series. If that is from before a major upgrade, so are
+// the version and the parameters.
+func definition(saved savedCluster, series lostSeries, target model.Clone) (*model.Cluster, error) {
+	documents, err := manifest.Parse(saved.Name, []byte(saved.Manifest), manifest.Options{})
+	if err != nil {
+		return nil, err
+	} else if len(documents) != 1 {
+		return nil, model.Errorf(model.CodeInvalid, "the snapshot has no manifest of %s", saved.Name)
+	}
+	c := &documents[0].Cluster
+	if c.Spec.Clone = target; c.Spec.Version != series.Version {
+		c.Spec.Version, c.Spec.Parameters, c.Tuned = series.Version, series.Spec.Parameters, series.Tuned
+	}
+	return c, nil
+}
+
+// createCluster stores the passwords under the names from which a new cluster adopts them, and applies the manifest.
+func (r *recovery) createCluster(
+	ctx context.Context, item *Recovered, saved savedCluster, series lostSeries, target model.Clone,
+) error {
+	c, err := definition(saved, series, target)
+	if err != nil {
+		return err
+	}
+	text, err := manifest.Encode(c)
+	if err != nil {
+		return err
+	}
+	item.Manifest = string(text)
+	for _, s := range saved.Passwords {
+		if !r.exists[[2]string{"secret", secrets.Ref{Team: s.Team, Name: s.Name}.String()}] {
+			if err := r.putSecret(ctx, s); err != nil {
+				return err
+			}
+		}
+	}
+	if _, err := r.api.Apply(ctx, c.Name, text, r.DryRun); err != nil {
+		return err
+	}
+	kept, changes := r.network.predict(saved.Addresses, c.Spec)
+	item.virtualIPs, item.Notes = kept, slices.Concat(item.Notes, changes, r.differences(c, series))
+	if !r.DryRun {
+		created, err := r.api.Cluster(ctx, c.Name, client.ReadOptions{Consistent: true})
+		item.Notes = append(item.Notes, changedPorts(saved.Addresses, &created.Cluster)...)
+		return err
+	}
+	return nil
+}
+
+// differences describes what else is not as it was in a recovered cluster.
+func (r *recovery) differences(c *model.Cluster, series lostSeries) (notes []string) {
+	was := names.FromSettings(func(key string) string { return r.saved.Settings[key] }).For(c)
+	is := names.FromSettings(func(key string) string { return r.settings[key] }).For(c)
+	if is.Primary != was.Primary {
+		notes = append(notes, "its DNS name is now "+is.Primary+" instead of "+was.Primary)
+	}
+	if is.Replica != was.Replica {
+		notes = append(notes, "the DNS name of its standbys is now "+is.Replica+" instead of "+was.Replica)
+	}
+	if !series.current {
+		notes = append(notes, fmt.Sprintf("this data is of PostgreSQL %d, and was replaced or deleted at %s",
+			series.Version, exactTime(series.Ended)))
+	}
+	if c.Spec.Instances == 0 {
+		notes = append(notes, "it was stopped, and is restored when it is started")
+	}
+	spec := c.Spec
+	spec.ExtensionWorkers = model.WorkersStopped // as in any clone; this may be a rehearsal
+	if note := api.DescribeStoppedWorkers(spec); note != "" {
+		notes = append(notes, note)
+	}
+	return notes
+}
+
+// allocationTimeout is how long virtual IPs may take after a restore has ended.
+const allocationTimeout = 20 * time.Second
+
+// AwaitRecovery waits for the restores of the clusters among items, and sets their Result. One that fails gets the
+// outcome Failed, and does not end the wait for the others. Notes get the virtual IPs that have turned out to differ.
+func AwaitRecovery(ctx context.Context, w wait.Waiter, items []Recovered) error {
+	for n := range items {
+		item := &items[n]
+		if item.Kind != kindCluster || item.Outcome != Created && item.Outcome != Exists {
+			continue
+		}
+		if err := awaitRestore(ctx, w, item); ctx.Err() != nil {
+			return ctx.Err()
+		} else if err != nil {
+			item.Outcome, item.Result = Failed, oneLine(err)
+		}
+	}
+	return nil
+}
+
+func awaitRestore(ctx context.Context, w wait.Waiter, item *Recovered) error {
+	all, err := w.Client.Operations(ctx, item.Name, client.ReadOptions{Consistent: true})
+	var last model.Operation
+	for _, op := range all.Operations {
+		if op.Kind == model.OpClone && op.ID > last.ID {
+			last = op
+		}
+	}
+	if err != nil || last.ID == 0 {
+		return err
+	}
+	if last, err = w.Operation(ctx, last.ID); err != nil {
+		return err
+	}
+	var changes []string
+	item.Result, w.Timeout, w.Progress = last.Result, allocationTimeout, func(string, ...any) {}
+	err = w.Until(ctx, item.Name, 0, func(ctx context.Context) (bool, string, error) {
+		detail, err := w.Client.Cluster(ctx, item.Name, client.ReadOptions{})
+		if err != nil {
+			return false, "", err
+		}
+		var pending bool
+		changes, pending = changedVirtualIPs(item.virtualIPs, &detail.Cluster)
+		return !pending, "", nil
+	})
+	if item.Notes = append(item.Notes, changes...); len(changes) > 0 {
+		return nil
+	}
+	return err
+}

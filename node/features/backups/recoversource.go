@@ -1,0 +1,201 @@
+package backups
+
+import (
+	"cmp"
+	"encoding/json"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/settings"
+	"github.com/pgctl/pgctl/provision/backup"
+)
+
+// recoveredFrom is the snapshot that was the newest of a lost installation when this one was recovered from it.
+var recoveredFrom = settings.Key[string]{Name: "recovered_from"}
+
+// head is the newest complete snapshot of an installation.
+type head struct {
+	name backup.SnapshotName
+	from backup.SnapshotName // its setting recovered_from
+}
+
+// chooseInstallation returns the installation that was lost last: the end of a chain in which each was recovered from
+// the last snapshot of the one before. One that has saved another since was only copied, as in a rehearsal.
+//
+// The chain begins at start, if that is not empty. It ends early at resumed, from which a recovery has begun already.
+func chooseInstallation(heads []head, start, resumed string) (head, error) {
+	successors := func(h head) []head {
+		return slices.DeleteFunc(slices.Clone(heads), func(next head) bool { return next.from != h.name || next == h })
+	}
+	named := func(installation string) []head {
+		return slices.DeleteFunc(slices.Clone(heads), func(h head) bool { return h.name.Installation() != installation })
+	}
+	candidates := named(cmp.Or(start, resumed))
+	if len(candidates) == 0 {
+		candidates = slices.DeleteFunc(slices.Clone(heads), func(h head) bool { return len(successors(h)) > 0 })
+	}
+	for range heads {
+		if len(candidates) != 1 {
+			break
+		}
+		h := candidates[0]
+		if candidates = successors(h); len(candidates) == 0 || h.name.Installation() == resumed {
+			return h, nil
+		}
+	}
+	var newest []string
+	for _, h := range candidates {
+		newest = append(newest, string(h.name))
+	}
+	return head{}, model.Errorf(model.CodeConflict, "the repository has snapshots of several installations").
+		WithHint("choose one with --snapshot; their newest are %s", strings.Join(newest, ", "))
+}
+
+func (r *recovery) read(name backup.SnapshotName) (saved installation, err error) {
+	text, err := backup.LoadSnapshot(r.Access, name)
+	if err == nil && json.Unmarshal(text, &saved) != nil { // the error could quote a secret
+		err = model.Errorf(model.CodeRefused, "snapshot %s is malformed", name)
+	}
+	return saved, err
+}
+
+func lostSnapshot(values map[string]string) backup.SnapshotName {
+	return backup.SnapshotName(recoveredFrom.Get(func(key string) string { return values[key] }))
+}
+
+// readHeads returns the head of each installation that the key opens. It fails if the wanted one has another key.
+func (r *recovery) readHeads(all map[string][]backup.SnapshotName, wanted string) (heads []head, err error) {
+	var unreadable []error
+	for _, installation := range slices.Sorted(maps.Keys(all)) {
+		for _, name := range all[installation] {
+			saved, err := r.read(name)
+			switch code := model.CodeOf(err); {
+			case err == nil:
+				heads = append(heads, head{name, lostSnapshot(saved.Settings)})
+			case code == model.CodeNotFound: // it was interrupted
+				continue
+			case code == model.CodeRefused && installation != wanted:
+				unreadable = append(unreadable, err)
+			default:
+				return nil, err
+			}
+			break
+		}
+	}
+	if len(heads) == 0 {
+		return nil, cmp.Or(append(unreadable,
+			model.Errorf(model.CodeNotFound, "%s has no snapshot of an installation", r.Access.URL))...)
+	}
+	for _, err := range unreadable {
+		r.Progress("warning: ignoring another installation, which may be a later one: %s", model.AsError(err).Message)
+	}
+	return heads, nil
+}
+
+// choose returns the snapshot to recover, and the newest of its installation.
+func (r *recovery) choose(all map[string][]backup.SnapshotName) (name, newest backup.SnapshotName, err error) {
+	name = backup.SnapshotName(r.Snapshot)
+	wanted := cmp.Or(name.Installation(), r.Installation)
+	switch {
+	case wanted != "" && len(all[wanted]) == 0:
+		return "", "", model.Errorf(model.CodeNotFound, "%s has no snapshot of installation %.80s", r.Access.URL, wanted)
+	case strings.Contains(r.Snapshot, "/"):
+		return name, all[wanted][0], nil
+	case name != "":
+		all = map[string][]backup.SnapshotName{wanted: all[wanted]}
+	}
+	heads, err := r.readHeads(all, wanted)
+	if err != nil {
+		return "", "", err
+	}
+	resumed := lostSnapshot(r.settings)
+	h, err := chooseInstallation(heads, wanted, resumed.Installation())
+	if h.from == resumed && slices.Contains(all[h.name.Installation()], resumed) {
+		return resumed, resumed, err // this installation has the CA of the lost one, and so saves beside it
+	}
+	return h.name, h.name, err
+}
+
+// load sets r.saved, and returns the value for recovered_from.
+func (r *recovery) load() (backup.SnapshotName, error) {
+	all, err := backup.ListSnapshots(r.Access)
+	if err != nil {
+		return "", err
+	}
+	name, newest, err := r.choose(all)
+	if err == nil {
+		r.saved, err = r.read(name)
+	}
+	if err != nil {
+		return "", err
+	}
+	r.Progress("using snapshot %s", name)
+	older := all[name.Installation()]
+	for i := slices.Index(older, name); i >= 0 && i < len(older) && !r.Time.IsZero(); i++ {
+		then, err := r.read(older[i])
+		if model.CodeOf(err) == model.CodeNotFound {
+			continue
+		} else if err != nil {
+			r.Progress("warning: clusters that were deleted after the target may be missing: %s", oneLine(err))
+			continue
+		}
+		if r.saved.addDeleted(then); older[i].Time().Before(r.Time) {
+			r.saved.markLater(then)
+			break
+		}
+	}
+	return newest, nil
+}
+
+// addDeleted adds the clusters of an earlier snapshot that s no longer has, with the secrets that their manifests name.
+func (s *installation) addDeleted(earlier installation) {
+	for _, c := range earlier.Clusters {
+		if s.has(c.Name) {
+			continue
+		}
+		c.deleted = true
+		s.Clusters = append(s.Clusters, c)
+		for _, secret := range earlier.Secrets {
+			same := func(o api.Secret) bool { return o.Team == secret.Team && o.Name == secret.Name }
+			if secret.Team == c.Addresses.Team && strings.Contains(c.Manifest, secret.Name) &&
+				!slices.ContainsFunc(s.Secrets, same) {
+				s.Secrets = append(s.Secrets, secret)
+			}
+		}
+	}
+}
+
+// markLater marks the clusters that were created after the last snapshot before the target.
+func (s *installation) markLater(before installation) {
+	for i, c := range s.Clusters {
+		s.Clusters[i].later = !before.has(c.Name)
+	}
+}
+
+func (s *installation) has(cluster string) bool {
+	return slices.ContainsFunc(s.Clusters, func(c savedCluster) bool { return c.Name == cluster })
+}
+
+// accessTo returns what opens the repository of a series from this machine. If that is where the snapshots are, it is
+// reached in the same way as they are: it may be mounted elsewhere here.
+func (r *recovery) accessTo(e model.SeriesEntry) backup.Access {
+	value := func(name, key string) string {
+		for _, s := range r.saved.Secrets {
+			if s.Team == e.Team && s.Name == name {
+				return strings.TrimSpace(string(s.Data[key]))
+			}
+		}
+		return ""
+	}
+	at := e.Repository
+	if at.SameLocation(snapshotRepository.Get(func(key string) string { return r.saved.Settings[key] })) {
+		at.URL, at.Endpoint = r.Access.URL, r.Access.Endpoint
+	}
+	return backup.Access{
+		URL: at.URL, Endpoint: at.Endpoint, Region: at.Region, Identities: value(at.EncryptionSecret, keyIdentity),
+		AccessID: value(at.CredentialsSecret, keyAccessID), AccessKey: value(at.CredentialsSecret, keyAccessKey),
+	}
+}

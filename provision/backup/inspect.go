@@ -1,0 +1,66 @@
+package backup
+
+import (
+	"errors"
+	"io/fs"
+	"slices"
+
+	"github.com/pgctl/pgctl/model"
+)
+
+// Inspect returns a series to which nothing writes any more as its repository has it, given what was last known of it.
+// short reports that the WAL ends before known.Archived. It writes nothing.
+func Inspect(access Access, known model.SeriesEntry) (found model.SeriesEntry, short bool, err error) {
+	r, err := Open(access, known.Path())
+	if err != nil {
+		return known, false, err
+	}
+	found = known
+	all, err := r.records()
+	switch {
+	case err != nil && !errors.Is(err, fs.ErrNotExist):
+		return known, false, err
+	case len(all) == 0 && len(known.Backups) > 0:
+		return known, false, model.Errorf(model.CodeNotFound, "%s has no backup in %s", access.URL, known.Path())
+	case len(all) == 0:
+		return known, false, nil
+	}
+	if found.Dumps, err = r.dumps(); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return known, false, err
+	}
+	wal, err := r.WAL()
+	if err != nil {
+		return known, false, err
+	}
+	end, err := wal.End()
+	if err != nil {
+		return known, false, err
+	}
+	reach, err := r.Reach()
+	if err != nil {
+		return known, false, err
+	}
+	found.Backups, found.Archived, short = summaries(all), reach, end < known.Archived.LSN
+	newest := all[len(all)-1]
+	backedUp := model.RecoveryPoint{Time: newest.Finished, Timeline: newest.Timeline, LSN: newest.End}
+	for _, p := range []model.RecoveryPoint{backedUp, known.Archived} { // no commit follows in an idle cluster
+		if p.LSN <= end && p.LSN >= reach.LSN && p.Time.After(found.Archived.Time) {
+			found.Archived = p
+		}
+	}
+	return found, short, nil
+}
+
+// LaterSeries returns the UIDs of the other series with the name of e that have a backup from after its end. It omits
+// those that it cannot read.
+func LaterSeries(access Access, e model.SeriesEntry) []string {
+	r, err := Open(access, e.Cluster)
+	if err != nil {
+		return nil
+	}
+	uids, _ := r.List("")
+	return slices.DeleteFunc(uids, func(uid string) bool {
+		names, _ := r.List(uid + "/" + catalogDir)
+		return uid == e.UID || len(names) == 0 || slices.Max(names) < e.Archived.Time.UTC().Format(idLayout)
+	})
+}
