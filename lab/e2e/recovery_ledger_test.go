@@ -36,11 +36,6 @@ func (l *ledger) target() (dsn string) {
 	return dsn
 }
 
-func (l *ledger) outsideRemovals(t time.Time) time.Time {
-	l.with(func(h *oracle.History) { t = h.OutsideRemovals(t) })
-	return t
-}
-
 // connectTo sets the DSN of the next connection.
 func (l *ledger) connectTo(dsn string, hangUp bool) {
 	l.mu.Lock()

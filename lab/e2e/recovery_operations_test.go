@@ -202,15 +202,9 @@ func (r *recoveryRound) recreate() {
 	begun := time.Now()
 	r.ledger.connectTo("", false)
 	pgctlStep("delete NAME --confirm NAME --keep 0 --wait")(r)
-	r.fork(begun, nil)
-	r.undoable = false
+	r.ledger.with(func(h *oracle.History) { h.Fork(oracle.Period{From: begun, To: time.Now()}, nil) })
+	r.databases, r.tablespaces, r.undoable = nil, nil, false
 	r.create()
-}
-
-// fork records that the cluster's data has been replaced.
-func (r *recoveryRound) fork(begun time.Time, facts []string) {
-	r.ledger.with(func(h *oracle.History) { h.Fork(oracle.Period{From: begun, To: time.Now()}, facts) })
-	r.databases, r.tablespaces, r.undoable = nil, nil, true
 }
 
 func (r *recoveryRound) crash() {
@@ -283,10 +277,6 @@ func (r *recoveryRound) dropDatabase() {
 	r.databases = r.databases[1:]
 }
 
-// occupiedTablespace is in the refusal to replay CREATE TABLESPACE into a location that is in use. On the playground's
-// one file system it always is, so docs/backups.md asks for a backup after each.
-const occupiedTablespace = "the WAL creates a tablespace"
-
 func (r *recoveryRound) createTablespace() {
 	if r.Instances > 1 {
 		r.logf("skipped: a standby would use the same location")
@@ -298,7 +288,6 @@ func (r *recoveryRound) createTablespace() {
 	r.sql(oracle.Change{Fact: "tablespace " + name}, "create tablespace %s location '%s'", name, location)
 	r.sql(oracle.Change{Fact: "table " + name}, "create table %s tablespace %[1]s as select 'table %[1]s' as fact", name)
 	r.tablespaces, r.hadTablespace = append(r.tablespaces, name), true
-	pgctlStep("backup create NAME --wait")(r)
 }
 
 func (r *recoveryRound) haveTablespace() {
@@ -340,26 +329,39 @@ func (r *recoveryRound) haveTwoBackups() {
 
 func formatTarget(t time.Time) string { return t.UTC().Format(time.RFC3339Nano) }
 
-// replace restores in place, and starts the cluster. verify gets the result before the history forks. The client keeps
-// writing until its connection breaks.
-func (r *recoveryRound) replace(verify func(facts []string), args ...string) {
+// replace restores in place, and starts the cluster. The client keeps writing until its connection breaks. fork checks
+// and records the result.
+func (r *recoveryRound) replace(fork func(*oracle.History, oracle.Period, []string) error, args ...string) {
 	begun, dsn := time.Now(), r.ledger.target()
 	r.ledger.connectTo("", false)
 	r.do("", append([]string{"restore", r.name, "--confirm", r.name, "--wait"}, args...)...)
 	r.start()
 	facts := r.observe(r.name)
-	verify(facts)
-	r.fork(begun, facts)
+	r.ledger.with(func(h *oracle.History) {
+		if err := fork(h, oracle.Period{From: begun, To: time.Now()}, facts); err != nil {
+			r.t.Errorf("WRONG DATA in %s: %v", r.name, err)
+		}
+	})
+	r.databases, r.tablespaces, r.undoable = nil, nil, true
 	r.ledger.connectTo(dsn, true)
 }
 
 func (r *recoveryRound) restoreMoment() {
 	at := r.moment(r.upgraded)
-	r.replace(func(facts []string) { r.check(r.name, oracle.At(at), facts) }, "--to-time", formatTarget(at))
+	r.replace(func(h *oracle.History, took oracle.Period, facts []string) error {
+		defer h.Fork(took, facts)
+		return h.Check(oracle.At(at), facts)
+	}, "--to-time", formatTarget(at))
 }
 
 func (r *recoveryRound) restoreLatest() {
-	r.replace(func(facts []string) { r.check(r.name, oracle.At(time.Now()), facts) })
+	r.replace(func(h *oracle.History, took oracle.Period, facts []string) error {
+		defer h.Fork(took, facts)
+		if r.disturbed { // a primary that crashes instead of stopping keeps the commits that followed the request
+			return h.Check(took, facts)
+		}
+		return h.Check(oracle.At(took.To), facts)
+	})
 }
 
 func (r *recoveryRound) haveRestored() {
@@ -369,15 +371,7 @@ func (r *recoveryRound) haveRestored() {
 	}
 }
 
-func (r *recoveryRound) undoRestore() {
-	r.replace(func(facts []string) {
-		r.ledger.with(func(h *oracle.History) {
-			if err := h.CheckUndo(facts); err != nil {
-				r.t.Errorf("WRONG DATA after the undo: %v", err)
-			}
-		})
-	}, "--undo")
-}
+func (r *recoveryRound) undoRestore() { r.replace((*oracle.History).Undo, "--undo") }
 
 // clone restores into a new cluster, to a time or without a target, and checks and deletes that.
 func (r *recoveryRound) clone(at time.Time) {
@@ -391,17 +385,17 @@ func (r *recoveryRound) clone(at time.Time) {
 	if r.Instances > 1 && r.upgraded.IsZero() { // a manifest can save the standby
 		args, input = []string{"apply", "-f", "-", "--wait"}, r.manifest(name, 1, "clone: {cluster: "+r.name+target+"}")
 	}
-	switch out, err := r.try(input, args...); {
-	case err == nil:
+	if out, err := r.try(input, args...); err != nil {
+		r.t.Errorf("NOT RESTORABLE: %v\n%s", err, out)
+	} else {
 		facts := r.observe(name)
 		if at.IsZero() {
 			want.To = time.Now()
+			if r.disturbed && (r.stopped || r.deleted) && strings.Contains(out, "may lack") { // its primary had crashed
+				want.From = r.lastPromised()
+			}
 		}
 		r.check(name, want, facts)
-	case strings.Contains(out, occupiedTablespace):
-		r.logf("skipped: %s", occupiedTablespace)
-	default:
-		r.t.Errorf("NOT RESTORABLE: %v\n%s", err, out)
 	}
 	_, _ = runCLI("", "delete", name, "--confirm", name, "--keep", "0") // or else at the end of the round
 }
@@ -414,10 +408,8 @@ func (r *recoveryRound) copyMoment() { r.clone(r.moment(time.Time{})) }
 func (r *recoveryRound) promoteCopy() {
 	name := r.newName(r.name + "-c")
 	r.applyManifest(r.manifest(name, 1, "standby: {cluster: "+r.name+"}"))
-	var want oracle.Period
-	if _, err := r.windows(); err == nil {
-		want.From = slices.MaxFunc(r.promised, func(a, b oracle.Period) int { return a.To.Compare(b.To) }).To
-	}
+	_, _ = r.windows() // or an earlier promise counts
+	want := oracle.Period{From: r.lastPromised()}
 	r.applyManifest(r.manifest(name, 1))
 	facts := r.observe(name)
 	want.To = time.Now()

@@ -98,7 +98,7 @@ type recoveryRound struct {
 	kind     model.OperationKind
 	target   oracle.Moment
 
-	disturbed bool       // there was a fault since the cluster was last seen at rest
+	disturbed bool       // there has been a fault, whose effects may last
 	disarm    func()     // ends the wait for a fault within the step
 	faulting  sync.Mutex // guards undo
 	undo      func()     // ends the current fault; nil without one
@@ -197,17 +197,19 @@ func (r *recoveryRound) try(input string, args ...string) (string, error) {
 		args = append(args, "--timeout=100s")
 	}
 	out, err := runCLI(input, args...)
-	if err == nil || !r.disturbed || strings.Contains(out, occupiedTablespace) {
-		return out, err
-	}
-	r.logf("pgctl %s has failed after a fault: %s", args[0], lastLines(strings.TrimSpace(out), 2))
-	r.calm()
-	if slices.ContainsFunc(getJSON[[]model.Operation](r.t, "operations"), func(op model.Operation) bool {
+	succeeded := func(op model.Operation) bool {
 		return op.Kind == r.kind && op.Created.After(begun) && op.Phase == model.OpSucceeded
-	}) {
-		return out, nil
 	}
-	return runCLI(input, args...)
+	for pause := time.Second; err != nil && r.disturbed && pause < 10*time.Second; pause *= 2 {
+		r.logf("pgctl %s has failed after a fault: %s", args[0], lastLines(strings.TrimSpace(out), 2))
+		r.calm()
+		if slices.ContainsFunc(getJSON[[]model.Operation](r.t, "operations"), succeeded) {
+			return out, nil
+		}
+		time.Sleep(pause) // what has failed backs off, without showing in the status
+		out, err = runCLI(input, args...)
+	}
+	return out, err
 }
 
 // calm ends all faults, and waits until the round's clusters have no operations and follow their manifests.
@@ -225,7 +227,6 @@ func (r *recoveryRound) calm() {
 		}
 		return true, ""
 	})
-	r.disturbed = false
 }
 
 // tryJSON is like getJSON, but makes one attempt, and may be called from any goroutine.
@@ -241,13 +242,12 @@ var openEnded = regexp.MustCompile(`restorable from (\S+) on,`)
 // windows returns what pgctl calls restorable, and remembers it.
 func (r *recoveryRound) windows() (all []oracle.Period, err error) {
 	now := time.Now()
-	list, err := tryJSON[struct {
-		Series []struct{ Windows []model.RecoveryWindow }
-	}]("backup", "list", r.name)
-	for _, series := range list.Series {
-		for _, w := range series.Windows {
-			all = append(all, oracle.Period{From: w.Start.Time, To: w.End.Time})
-		}
+	list, err := tryJSON[api.Backups]("backup", "list", r.name)
+	for _, series := range list.Earlier {
+		list.Windows = append(slices.Clone(series.Windows), list.Windows...)
+	}
+	for _, w := range list.Windows {
+		all = append(all, oracle.Period{From: w.Start.Time, To: w.End.Time})
 	}
 	if err == nil && all == nil {
 		var status api.Status
@@ -277,6 +277,16 @@ func (r *recoveryRound) checkPromises() {
 	}
 }
 
+// lastPromised returns the latest time that pgctl has called restorable.
+func (r *recoveryRound) lastPromised() (last time.Time) {
+	for _, p := range r.promised {
+		if p.To.After(last) {
+			last = p.To
+		}
+	}
+	return last
+}
+
 // moment returns the target of the step among the restorable moments, from earliest on.
 func (r *recoveryRound) moment(earliest time.Time) time.Time {
 	var windows []oracle.Period
@@ -285,7 +295,7 @@ func (r *recoveryRound) moment(earliest time.Time) time.Time {
 		windows = slices.DeleteFunc(all, func(w oracle.Period) bool { return w.From.Before(earliest) })
 		return len(windows) > 0, fmt.Sprint(err)
 	})
-	at := r.ledger.outsideRemovals(r.target.In(windows, r.steps))
+	at := r.target.In(windows, r.steps)
 	r.logf("the target is %s, in %v", oracle.At(at), windows)
 	return at
 }

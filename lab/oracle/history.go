@@ -1,5 +1,5 @@
-// Package oracle has the pure parts of the randomized recovery test in lab/e2e: the schedule that a seed draws, and what
-// a restored cluster must hold.
+// Package oracle has the pure parts of the randomized recovery test in lab/e2e: the schedule that a seed draws, and
+// what a restored cluster must hold.
 package oracle
 
 import (
@@ -28,6 +28,7 @@ type History struct {
 // era is the life of one version of the data. It replaced its predecessor at some time in takeover.
 type era struct {
 	takeover Period
+	undoes   bool // it continues the era before its predecessor
 	base     []string
 	changes  []Change
 }
@@ -35,14 +36,25 @@ type era struct {
 // Record adds a change to the current data.
 func (h *History) Record(c Change) { h.current.changes = append(h.current.changes, c) }
 
-// Fork records that the data was replaced by facts at some time in p: by a restore in place, its undoing, or a new
-// cluster of the same name.
+// Fork records that the data was replaced by facts at some time in p: by a restore in place, or by a new cluster of the
+// same name.
 func (h *History) Fork(p Period, facts []string) {
 	h.past, h.current = append(h.past, h.current), era{takeover: p, base: facts}
 }
 
+// Undo is like Fork for the undoing of the last Fork or Undo. It returns an error unless facts can be the end of the
+// data that this had replaced.
+func (h *History) Undo(p Period, facts []string) error {
+	err := h.past[len(h.past)-1].check(At(p.To), facts)
+	h.Fork(p, facts)
+	h.current.undoes = true
+	return err
+}
+
 // Check returns an error unless facts can be what the cluster held in p. Changes that were acknowledged by p.From must
 // be in effect, and those begun after p.To must not. The others may be.
+//
+// For the time of data that was undone, the data that was set aside meanwhile is right too.
 func (h *History) Check(p Period, facts []string) error {
 	var errs []error
 	eras := append(slices.Clone(h.past), h.current)
@@ -51,17 +63,12 @@ func (h *History) Check(p Period, facts []string) error {
 			continue
 		}
 		err := e.check(p, facts)
-		if err == nil {
+		if err == nil || i > 0 && i+1 < len(eras) && eras[i+1].undoes && eras[i-1].check(p, facts) == nil {
 			return nil
 		}
 		errs = append(errs, err)
 	}
 	return errors.Join(errs...)
-}
-
-// CheckUndo returns an error unless facts can be the end of the data that the last Fork has replaced.
-func (h *History) CheckUndo(facts []string) error {
-	return h.past[len(h.past)-1].check(At(h.current.takeover.To), facts)
 }
 
 func (e era) check(p Period, facts []string) error {
@@ -92,17 +99,4 @@ func (e era) check(p Period, facts []string) error {
 	missing := slices.Sorted(maps.Keys(required))
 	return fmt.Errorf("as of %s, %d facts are missing %q and %d are surplus %q",
 		p, len(missing), missing[:min(5, len(missing))], len(surplus), surplus[:min(5, len(surplus))])
-}
-
-// OutsideRemovals returns t or, if something was being removed then, the time before that began. DROP DATABASE is not
-// atomic, so no restore can make a moment within it usable.
-func (h *History) OutsideRemovals(t time.Time) time.Time {
-	for _, e := range append(slices.Clone(h.past), h.current) {
-		for _, c := range e.changes {
-			if c.Removes && c.Begun.Before(t) && c.Acked.After(t) {
-				return c.Begun
-			}
-		}
-	}
-	return t
 }

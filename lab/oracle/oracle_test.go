@@ -24,10 +24,10 @@ func TestCheck(t *testing.T) {
 	add("b", 24, 25)
 	h.Fork(between(30, 35), []string{"a", "db"}) // restored to 15
 	add("c", 40, 41)
-	if h.CheckUndo([]string{"a", "b"}) != nil || h.CheckUndo([]string{"a", "db", "c"}) == nil {
+	if other := h; other.Undo(between(50, 55), []string{"a", "db", "c"}) == nil ||
+		h.Undo(between(50, 55), []string{"a", "b"}) != nil {
 		t.Error("an undo must return to the end of the replaced data")
 	}
-	h.Fork(between(50, 55), []string{"a", "b"})
 	add("d", 60, 61)
 
 	for _, c := range []struct {
@@ -44,7 +44,7 @@ func TestCheck(t *testing.T) {
 		{12, 24, "a,a b,a db", "b"},
 		{29, 29, "a b", "a db,a"},
 		{32, 32, "a b,a db", "a,a b db"},
-		{45, 45, "a db c", "a b,a db,a db c unknown"},
+		{45, 45, "a db c,a b", "a b c,a db,a db c unknown"},
 		{70, 70, "a b d", "a b,a b c d,a b d unknown"},
 	} {
 		for want, all := range map[bool]string{true: c.right, false: c.wrong} {
@@ -53,11 +53,6 @@ func TestCheck(t *testing.T) {
 					t.Errorf("%q from %d to %d: %v, want accepted: %t", facts, c.from, c.to, err, want)
 				}
 			}
-		}
-	}
-	for at, want := range map[int]int{11: 11, 21: 20, 22: 22} {
-		if got := h.OutsideRemovals(second(at)); !got.Equal(second(want)) {
-			t.Errorf("OutsideRemovals(%d) = %d, want %d", at, got.Unix(), want)
 		}
 	}
 }
