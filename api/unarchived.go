@@ -46,11 +46,14 @@ func (h *healthChecker) checkUnarchived() {
 		p := Problem{
 			Level: LevelDegraded, Concern: ConcernOther, Instance: w.Instance, Host: w.Host,
 			Message: "the archive lacks " + w.String(), Reason: w.Error,
-			Hint: "start the cluster, or restore it without the last commits",
+			Hint: "after a crash, only a start of the cluster archives it; otherwise pgctl keeps retrying",
 		}
 		if w.Dir != "" {
 			p.Hint = fmt.Sprintf("pgctl keeps retrying from %s; check that %s is writable on host %s",
 				w.Dir, cmp.Or(h.Cluster.Spec.Archive.Dir, h.Cluster.Spec.Backup.Repository.URL), w.Host)
+		}
+		if d := h.Cluster.Deleted; d != nil && !d.DiscardWAL {
+			p.Hint += "; the data is kept meanwhile, unless you run pgctl delete " + h.Cluster.Name + " --keep 0"
 		}
 		h.add(p)
 	}

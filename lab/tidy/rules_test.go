@@ -24,7 +24,7 @@ var rules = []rule{
 			"raftstore/namedsecrets.go", "raftstore/inplace.go", "raftstore/purged.go", "raftstore/osusers.go",
 			"raftstore/limits.go", "raftstore/rollouts.go", "raftstore/rooms.go", "raftstore/sharedpasswords.go",
 			"raftstore/operations.go", "raftstore/volumes.go", "node/features/volumes/size.go",
-			"raftstore/upgrade.go", "node/features/upgrades/decide.go",
+			"raftstore/upgrade.go", "node/features/upgrades/decide.go", "raftstore/unarchived.go",
 		},
 		violates: impure,
 		advice:   "pure code uses no I/O, clock, randomness or goroutine; pass the value in",

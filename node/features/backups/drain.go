@@ -1,6 +1,7 @@
 package backups
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,7 +25,10 @@ import (
 const (
 	stopPollInterval = 50 * time.Millisecond // an upgrade waits for the last WAL while the cluster is down
 	maxDrainDelay    = 10 * time.Second      // after a failure
-	outboxScanEvery  = time.Minute           // besides Drainer.Wake
+	// An attempt times out after drainTimeout, plus the time for one segment at slowestRate bytes per second.
+	drainTimeout    = 20 * time.Second
+	slowestRate     = 1 << 20
+	outboxScanEvery = time.Minute // besides Drainer.Wake
 )
 
 // Drainer archives the WAL that stopped and former primaries have left on this host, and records the end of a stopped
@@ -57,7 +61,7 @@ func (d *Drainer) Controller() service.Controller {
 	var nextScan time.Duration
 	return service.Controller{
 		Name: "wal-drain", Reconcile: d.reconcile, MaxBackoff: maxDrainDelay, Resync: outboxScanEvery,
-		Topics: []raftstore.Topic{raftstore.HostTopic(d.agent.Host), raftstore.ClustersTopic},
+		Topics: []raftstore.Topic{raftstore.HostTopic(d.agent.Host), raftstore.ClustersTopic, raftstore.BackupsTopic},
 		Wake:   func() <-chan struct{} { return d.wake }, Pause: stopPollInterval,
 		Keys: func(state *raftstore.State) service.Keys {
 			if now, n := clock.SinceBoot(), d.wakes.Load(); n != wakes || now >= nextScan {
@@ -150,7 +154,12 @@ func (d *Drainer) reconcile(ctx context.Context, key service.Key) (time.Duration
 	}
 	var commands []raftstore.Command
 	if stop != nil && len(p.left) == 0 {
-		commands = append(commands, p.recordStop(i, *stop))
+		next, err := p.endWindow(ctx, i, &l, *stop)
+		if err != nil {
+			p.left = append(p.left, p.entry(p.cluster.UID(l.SystemID), err))
+		} else {
+			commands = append(commands, raftstore.SetBackups{Cluster: key.Cluster, State: next})
+		}
 	}
 	if err = errors.Join(err, p.record(ctx, p.left, commands...)); p.unfinished {
 		return stopPollInterval, err
@@ -224,7 +233,7 @@ func (p *drainPass) destination(uid string) (l model.Leadership, spec model.Clus
 	return p.cluster.Replaced[at].Leadership, spec, true
 }
 
-// drain works on an outbox for at most flushTimeout, and notes what is left. Progress counts as success.
+// drain works on an outbox for a limited time, and notes what is left. Progress counts as success.
 func (p *drainPass) drain(ctx context.Context, o control.Outbox) error {
 	l, spec, known := p.destination(o.UID)
 	if !known {
@@ -265,7 +274,8 @@ func (p *drainPass) push(
 	ctx context.Context, o control.Outbox, spec model.ClusterSpec, outbox archive.Outbox,
 ) (timedOut bool, err error) {
 	limit := errors.New("timed out waiting for the archive")
-	ctx, cancel := context.WithTimeoutCause(ctx, flushTimeout, limit)
+	timeout := drainTimeout + time.Duration(control.SegmentSize(o.Path)/slowestRate)*time.Second
+	ctx, cancel := context.WithTimeoutCause(ctx, timeout, limit)
 	defer cancel()
 	request := backup.Request{
 		Action: backup.ActionDrain, Path: p.cluster.Name + "/" + o.UID, AccessFile: o.RepositoryFile(),
@@ -279,11 +289,65 @@ func (p *drainPass) push(
 	return errors.Is(err, limit), err
 }
 
-// recordStop returns the command that ends the recovery window at the stop.
-func (p *drainPass) recordStop(primary model.Instance, stop model.RecoveryPoint) raftstore.Command {
+// endWindow returns the backup state with which the recovery window reaches the stop, or a gap before it. It fails while
+// another host holds WAL that may close that gap.
+func (p *drainPass) endWindow(
+	ctx context.Context, primary model.Instance, l *model.Leadership, stop model.RecoveryPoint,
+) (model.BackupState, error) {
 	next := p.cluster.BackupState()
+	if p.cluster.Spec.Backup.Enabled() && next.Stopped != primary.Revision {
+		found, err := p.surveyUpTo(ctx, primary, l, stop)
+		if err != nil {
+			return next, fmt.Errorf("failed to check the repository: %w", err)
+		}
+		at := slices.IndexFunc(p.cluster.Unarchived, func(w model.UnarchivedWAL) bool {
+			return w.Instance != p.name && w.Files > 0 && w.UID == found.UID
+		})
+		if at >= 0 && found.Broken() != "" {
+			return next, fmt.Errorf("%s; waiting for %s", found.Broken(), p.cluster.Unarchived[at])
+		}
+		next.Backups, next.Gaps = found.Backups, found.Gaps
+	}
 	next.Stopped, next.Flushed, next.Archived = primary.Revision, max(next.Flushed, p.state.Index()), stop
-	return raftstore.SetBackups{Cluster: p.cluster.Name, State: next}
+	return next, nil
+}
+
+// surveyUpTo returns the current series with the gaps that it has before stop. Unless there are any, it looks only at
+// the WAL that the store does not know to be archived.
+func (p *drainPass) surveyUpTo(
+	ctx context.Context, primary model.Instance, l *model.Leadership, stop model.RecoveryPoint,
+) (model.Series, error) {
+	series := p.cluster.Series(l.SystemID)
+	pg, err := p.writeAccess(ctx, primary)
+	if err != nil {
+		return series, err
+	}
+	history, err := pg.History(stop.Timeline)
+	size := control.SegmentSize(filepath.Join(pg.PGData(), "pg_wal"))
+	if err != nil || size == 0 {
+		return series, cmp.Or(err, errors.New("pg_wal has no segment"))
+	}
+	history = append(history, model.TimelineSwitch{Timeline: stop.Timeline, End: archive.OpenEnded})
+	series.Archived = onHistory(series.Archived, history)
+	survey := func(from model.LSN) (model.Series, error) {
+		ctx, cancel := context.WithTimeout(ctx, flushTimeout)
+		defer cancel()
+		request := backup.Request{
+			Action: backup.ActionSurvey, AccessFile: pg.RepositoryFile(), Path: p.cluster.RepositoryPath(l.SystemID),
+			Survey: &backup.Survey{Series: series, History: history, SegmentSize: size, From: from, Through: stop.LSN},
+		}
+		result, err := control.RunChild(ctx, pg, control.DrainDir, backup.Command(), request, func(backup.Update) {})
+		if err != nil || result.Found == nil {
+			return series, cmp.Or(err, errors.New("the survey has reported nothing"))
+		}
+		return *result.Found, nil
+	}
+	if series.Archived.LSN != 0 && series.Broken() == "" {
+		if found, err := survey(series.Archived.LSN); err != nil || len(found.Gaps) == 0 {
+			return series, err
+		}
+	}
+	return survey(0)
 }
 
 // stored returns what the store says about the instance on this host.

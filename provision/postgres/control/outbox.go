@@ -60,3 +60,16 @@ func (i *Instance) SetWALAside(uid string, newest model.Timeline) (bool, error) 
 	}
 	return true, errors.Join(err, durable.SyncDirs(dir, filepath.Dir(dir), i.Dir()))
 }
+
+// SegmentSize returns the size in bytes of the WAL segments in dir, such as pg_wal or an outbox, or 0 if it has none.
+func SegmentSize(dir string) int64 {
+	entries, _ := os.ReadDir(dir) // then it has none
+	for _, e := range entries {
+		if m := segmentPattern.FindStringSubmatch(e.Name()); m != nil && m[4] == "" {
+			if info, err := e.Info(); err == nil {
+				return info.Size()
+			}
+		}
+	}
+	return 0
+}
