@@ -75,7 +75,7 @@ func newDirectorySite(t *testing.T) *backupSite {
 	return &backupSite{
 		repository: func(n int) string { return fmt.Sprint("repository: ", mount, "/", n) },
 		faults: append([]recoveryFault{
-			{"the repository is missing", 4, func(*recoveryRound, string) func() {
+			{"the repository is missing", 6, func(*recoveryRound, string) func() {
 				must(os.Rename(mount, mount+"-away"))
 				return func() { must(os.Rename(mount+"-away", mount)) }
 			}},

@@ -16,14 +16,13 @@ import (
 
 // recoveryOperation is something that the recovery test can do to a cluster. See also oracle.Choice.
 type recoveryOperation struct {
-	name         string // TARGET stands for the moment that the step has drawn
-	weight, lure float64
-	kind         model.OperationKind  // that it starts, if any
-	needs        func(*recoveryRound) // prepares the cluster
-	run          func(*recoveryRound)
-	points       []string // keys of progressPoints
-	closes       bool
-	shrinks      bool // giving up a part of the recovery window is its purpose
+	name                 string // TARGET stands for the moment that the step has drawn
+	weight, lure, closes float64
+	kind                 model.OperationKind  // that it starts, if any
+	needs                func(*recoveryRound) // prepares the cluster
+	run                  func(*recoveryRound)
+	points               []string // keys of progressPoints
+	shrinks              bool     // giving up a part of the recovery window is its purpose
 }
 
 const upgradeOperation = "upgrade"
@@ -34,26 +33,25 @@ var (
 	ofWork    = []string{whenRunning}
 	ofStop    = []string{whenStopping}
 	ofCopy    = []string{whenCopying, whenStopping}
-	ofRestore = []string{whenCopying, whenReplaying, whenReplaying}
+	ofRestore = []string{whenCopying, whenReplaying, whenReplaying, whenReplaying}
 	ofInPlace = []string{whenRunning, whenStopping, whenCopying, whenReplaying}
 )
 
 var recoveryOperations = []recoveryOperation{
-	{name: "write a backlog of WAL", weight: 8, needs: (*rr).start, run: (*rr).writeBacklog},
 	{name: "idle", weight: 1, lure: 2, run: func(*rr) { time.Sleep(6 * time.Second) }},
 	{name: "create a database", weight: 1, lure: 3, needs: (*rr).start, run: (*rr).createDatabase},
 	{name: "drop a database", weight: 5, lure: 10, needs: (*rr).haveDatabase, run: (*rr).dropDatabase},
 	{name: "create a tablespace", weight: 1, lure: 3, needs: (*rr).start, run: (*rr).createTablespace},
 	{name: "drop a tablespace", weight: 1, lure: 10, needs: (*rr).haveTablespace, run: (*rr).dropTablespace},
 
-	{name: "stop", weight: 5, lure: 2, needs: (*rr).start, run: (*rr).stop, points: ofStop},
+	{name: "stop", weight: 2, lure: 2, closes: 0.35, needs: (*rr).start, run: (*rr).stop, points: ofStop},
 	{name: "scale", weight: 1, needs: (*rr).start, run: func(r *rr) { r.scale(3 - r.Instances) }, points: ofCopy},
 	{name: "crash the primary's host", weight: 2, lure: 1, needs: (*rr).start, run: (*rr).crash},
 	{name: "change the key", weight: 1, run: (*rr).changeKey},
 	{name: "change the repository", weight: 2, lure: 3, needs: (*rr).start, run: (*rr).changeRepository},
 	{name: "delete", weight: 2, lure: 2, kind: model.OpDelete, needs: (*rr).start, run: (*rr).delete, points: ofStop},
 	{name: "purge and create", weight: 1, lure: 3, kind: model.OpDelete, needs: (*rr).start, run: (*rr).recreate},
-	{name: "move the primary", weight: 4, kind: model.OpMove, needs: (*rr).start, run: (*rr).move, points: ofCopy},
+	{name: "move the primary", weight: 6, kind: model.OpMove, needs: (*rr).start, run: (*rr).move, points: ofCopy},
 	{name: "reinit", weight: 1, kind: model.OpReinit, needs: (*rr).haveStandby, run: (*rr).reinit, points: ofCopy},
 	{name: upgradeOperation, weight: 1, lure: 3, kind: model.OpUpgrade, needs: (*rr).start, run: (*rr).upgrade},
 	{
@@ -100,10 +98,10 @@ var recoveryOperations = []recoveryOperation{
 		needs: func(r *rr) { r.awaitBackups(1) }, run: (*rr).promoteCopy,
 	},
 	{
-		name: "copy everything", weight: 1, kind: model.OpClone, closes: true, points: ofRestore,
+		name: "copy everything", weight: 1, kind: model.OpClone, closes: 1, points: ofRestore,
 		needs: (*rr).haveBackup, run: (*rr).copyLatest,
 	},
-	{name: "copy TARGET", weight: 2, kind: model.OpClone, closes: true, points: ofRestore, run: (*rr).copyMoment},
+	{name: "copy TARGET", weight: 2, kind: model.OpClone, closes: 1, points: ofRestore, run: (*rr).copyMoment},
 }
 
 // pgctlStep returns a step that runs a command, in which NAME stands for the cluster.

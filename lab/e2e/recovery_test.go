@@ -149,6 +149,9 @@ func (r *recoveryRound) step(s oracle.Step) {
 		r.patiently(op.needs)
 	}
 	if !r.stopped && !r.deleted {
+		if s.Backlog {
+			r.patiently((*recoveryRound).writeBacklog)
+		}
 		if err := r.ledger.insist(3 * time.Second); err != nil {
 			r.logf("no row was written: %v", err)
 		}

@@ -80,7 +80,7 @@ func TestMoment(t *testing.T) {
 
 func TestDraw(t *testing.T) {
 	operations := []Choice{
-		{Name: "rare", Weight: 1}, {Name: "common", Weight: 9}, {Name: "last", Points: []string{"p"}, Closes: true},
+		{Name: "rare", Weight: 1}, {Name: "common", Weight: 9}, {Name: "last", Points: []string{"p"}, Closes: 1},
 	}
 	faults := []Choice{{Name: "fault", Weight: 1}}
 	counts := map[string]int{}

@@ -18,7 +18,7 @@ type Choice struct {
 	// These apply to operations.
 	Points []string // of its progress, at which a fault can strike
 	Lure   float64  // added to the weight of 1 with which a restore aims just before or after it
-	Closes bool     // every round ends with it; there may be several
+	Closes float64  // the share of the rounds that end with it, in the order of the choices
 }
 
 // Round is the life of one cluster.
@@ -34,6 +34,7 @@ type Round struct {
 // Step is an operation, and the fault that it meets.
 type Step struct {
 	Operation string
+	Backlog   bool   // much WAL is written just before
 	Target    Moment // if the operation needs one
 	Fault     string // empty: none
 	// Point is the progress at which Fault strikes, for a moment. If it is empty, Fault begins before the step and
@@ -112,33 +113,38 @@ func (d dice) pick(choices []Choice) (best int) {
 	return best
 }
 
-// Draw returns a round of a seed. It has three to five operations, followed by those that close every round.
+// Draw returns a round of a seed. It has two to four operations, followed by those that close it.
 func Draw(seed uint64, round int, operations, faults []Choice) Round {
 	d := dice(fmt.Sprint(seed)).of(round)
 	r := Round{
 		Instances: 1 + d.below("instances", 3)/2, Busy: d.roll("busy") < 0.4, Encrypted: d.roll("encrypted") < 0.6,
 		SmallSegments: d.roll("segments") < 0.4, Eager: d.roll("eager") < 0.5,
 	}
-	drawn := make([]Choice, 3+d.below("steps", 3))
+	drawn := make([]Choice, 2+d.below("steps", 3))
 	for i := range drawn {
 		drawn[i] = operations[d.of(i).of("operation").pick(operations)]
 	}
 	var lastsFrom, lastsTo int
 	if d.roll("lasting") < 0.6 {
 		lastsFrom = d.below("from", len(drawn)-1)
-		lastsTo = min(len(drawn), lastsFrom+2+d.below("length", 3))
+		lastsTo = min(len(drawn)+d.below("closing", 2), lastsFrom+2+d.below("length", 3))
 	}
-	drawn = append(drawn, slices.DeleteFunc(slices.Clone(operations), func(c Choice) bool { return !c.Closes })...)
+	for _, op := range operations {
+		if d.of("closes").roll(op.Name) < op.Closes {
+			drawn = append(drawn, op)
+		}
+	}
 	var lures []Choice
 	for i, op := range drawn {
-		s, at := Step{Operation: op.Name}, d.of(i)
+		at := d.of(i)
+		s := Step{Operation: op.Name, Backlog: at.roll("backlog") < 0.25}
 		s.Target = Moment{Anchor: anywhere, Fraction: at.roll("fraction")}
 		if i > 0 {
 			s.Target.Anchor, s.Target.Step = anchors[at.of("anchor").pick(anchors)].Name, at.of("lure").pick(lures)
 		}
 		if lastsFrom <= i && i < lastsTo {
 			s.Fault = faults[d.of("fault").pick(faults)].Name
-		} else if len(op.Points) > 0 && at.roll("inside") < 0.35 {
+		} else if len(op.Points) > 0 && at.roll("inside") < 0.45 {
 			s.Fault, s.Point = faults[at.of("fault").pick(faults)].Name, op.Points[at.below("point", len(op.Points))]
 		}
 		r.Steps, lures = append(r.Steps, s), append(lures, Choice{Name: fmt.Sprint(i), Weight: 1 + op.Lure})
@@ -157,6 +163,9 @@ func (m Moment) String() string {
 // String returns the operation, with its target in place of the word TARGET, and the fault.
 func (s Step) String() string {
 	text := strings.Replace(s.Operation, "TARGET", s.Target.String(), 1)
+	if s.Backlog {
+		text += ", after a backlog of WAL"
+	}
 	switch {
 	case s.Point != "":
 		return fmt.Sprintf("%s; when %s: %s", text, s.Point, s.Fault)
