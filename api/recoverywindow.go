@@ -64,10 +64,9 @@ func (h *healthChecker) checkWindow() {
 // checkRepository reports why the end of the recovery window does not advance.
 func (h *healthChecker) checkRepository(primary *model.Instance) {
 	live, spec := h.live[primary.Incarnation], h.Cluster.Spec.Backup
-	p := Problem{
-		Level: LevelDegraded, Instance: primary.Name, Host: primary.Host,
-		Hint: "check that host " + primary.Host + " can read and write " + spec.Repository.URL,
-	}
+	p := Problem{Level: LevelDegraded, Instance: primary.Name, Host: primary.Host}
+	failure := live.ArchiveError + live.Repository.Error
+	p.Hint = repositoryHint(failure, spec.Repository, h.Cluster.Team, "on host "+primary.Host, "the PostgreSQL user")
 	if live.Repository.Error != "" && live.ArchiveError == "" {
 		p.Message, p.Reason = "the recovery window cannot be verified", live.Repository.Error
 		h.add(p)
@@ -78,7 +77,10 @@ func (h *healthChecker) checkRepository(primary *model.Instance) {
 		if t := LatestArchived(h.Cluster, primary.Incarnation, h.Live).Time; !t.IsZero() {
 			p.Reason = "the archive ends at " + t.UTC().Format(time.RFC3339)
 		}
-		p.Hint += " fast enough, or raise spec.pgctl.backup.maxDataLoss"
+		if failure == "" {
+			p.Hint = "check that host " + primary.Host + " can write to " + spec.Repository.URL +
+				" fast enough, or raise spec.pgctl.backup.maxDataLoss"
+		}
 		h.add(p)
 	}
 }

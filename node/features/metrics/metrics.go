@@ -125,6 +125,12 @@ func (s Sources) addInstallation(b *batch, statuses []api.ClusterStatus) {
 	}
 	b.gauge("snapshot_failures", "Attempts in a row that failed to save the state to snapshot_repository.",
 		float64(s.SnapshotFailures()), nil)
+	if saved := state.Snapshots().Saved; !saved.IsZero() {
+		b.gauge("snapshot_timestamp_seconds", "When the newest snapshot was saved.", float64(saved.Unix()), nil)
+	}
+	if kit := state.Kit(); !kit.Written.IsZero() {
+		b.gauge("recovery_kit_outdated", "1 if the last recovery kit lacks something.", flag(len(kit.Lacks) > 0), nil)
+	}
 	addRooms(b, state)
 	for _, status := range statuses {
 		cluster, _ := state.Cluster(status.Name)
