@@ -210,7 +210,7 @@ func (v view) chooseInstance(kind model.OperationKind) string {
 		}
 	}
 	state := v.cluster.BackupState()
-	needsPrimary := len(state.Backups) == 0 || state.Last[model.OpBackup].Error != "" || len(state.Gaps) > 0 ||
+	needsPrimary := len(state.Backups) == 0 || state.Last[model.OpBackup].Error != "" ||
 		v.cluster.Series("").Broken() != ""
 	dumpFailed := kind == model.OpDump && state.Last[kind].Error != ""
 	if primary == "" || kind == model.OpBackup && needsPrimary || dumpFailed {

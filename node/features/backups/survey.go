@@ -51,6 +51,9 @@ type surveyState struct {
 // verify advances the end of the archive over the WAL that the primary has archived and a survey has found.
 func (w *watcher) verify(ctx context.Context, failing bool) error {
 	series := w.cluster.Series("")
+	if len(series.Backups) == 0 { // there is no window to verify
+		w.surveyState = surveyState{}
+	}
 	var accessChanged int64
 	if info, err := os.Lstat(w.pg.RepositoryFile()); err == nil {
 		accessChanged = info.ModTime().UnixNano()
@@ -74,9 +77,6 @@ func (w *watcher) verify(ctx context.Context, failing bool) error {
 		if err := w.surveyAll(ctx, series, through); err != nil {
 			return err
 		}
-	}
-	if len(series.Backups) == 0 { // there is no window to verify
-		w.surveyState = surveyState{}
 	}
 	if !w.blocked && (full || w.awaits(through)) {
 		w.verified = max(w.verified, through)

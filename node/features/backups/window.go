@@ -164,7 +164,9 @@ func (w *watcher) step(ctx context.Context, state *raftstore.State) (again time.
 		flush = state.Index()
 	}
 	if flush != 0 || clock.SinceBoot() >= w.sampleDue {
-		w.sampleErr = w.sample(ctx, flush, failing)
+		if w.sampleErr = w.sample(ctx, flush, failing); w.sampleErr != nil {
+			w.sampleDue = 0
+		}
 	}
 	if w.history != nil {
 		w.publish() // the survey may take long
@@ -182,8 +184,8 @@ func (w *watcher) step(ctx context.Context, state *raftstore.State) (again time.
 	return service.Aligned(time.Second), err
 }
 
-// sampleSQL takes its time before its snapshot, and that before its positions.
-const sampleSQL = `select statement_timestamp(), pg_current_snapshot()::text,
+// sampleSQL takes its time before its snapshot, and that before its positions. The time does not depend on DateStyle.
+const sampleSQL = `select (extract(epoch from statement_timestamp()) * 1000000)::bigint, pg_current_snapshot()::text,
 	(pg_current_wal_insert_lsn() - '0/0')::bigint, (pg_current_wal_flush_lsn() - '0/0')::bigint,
 	('x' || left(pg_walfile_name(pg_current_wal_flush_lsn()), 8))::bit(32)::bigint,
 	pg_size_bytes(current_setting('wal_segment_size')), current_setting('wal_block_size')::bigint,
@@ -207,23 +209,23 @@ func (w *watcher) sample(ctx context.Context, flush uint64, failing bool) error 
 	}
 	defer func() { _ = conn.Close(ctx) }() // nothing is pending
 	s := sample{taken: now, flush: flush}
-	var insert, flushed, timeline, size, page int64
+	var micros, insert, flushed, timeline, size, page int64
 	var archives bool
-	read := func(t *time.Time) error {
+	read := func(t *int64) error {
 		return conn.QueryRow(ctx, sampleSQL).Scan(t, &s.snapshot, &insert, &flushed, &timeline, &size, &page, &archives)
 	}
-	if err := read(&s.Time); err != nil || !archives { // the status asks for the restart
+	if err := read(&micros); err != nil || !archives { // the status asks for the restart
 		return err
 	}
 	if flush != 0 {
 		if _, err := conn.Exec(ctx, "set synchronous_commit = local; select pg_current_xact_id()"); err != nil {
 			return err
 		}
-		if err := read(new(time.Time)); err != nil {
+		if err := read(new(int64)); err != nil {
 			return err
 		}
 	}
-	w.segmentSize, s.Time, s.Timeline = model.LSN(size), s.Time.UTC(), model.Timeline(timeline)
+	w.segmentSize, s.Time, s.Timeline = model.LSN(size), time.UnixMicro(micros).UTC(), model.Timeline(timeline)
 	s.LSN = recordEnd(model.LSN(insert), w.segmentSize, model.LSN(page))
 	if err := w.follow(s.Timeline); err != nil {
 		return err
