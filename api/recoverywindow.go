@@ -85,10 +85,12 @@ func (h *healthChecker) checkRepository(primary *model.Instance) {
 	}
 }
 
-// windowNotes names the damage that later backups have made harmless for new commits.
+// windowNotes names the damage that does not concern new commits.
 func (h *healthChecker) windowNotes() (notes []string) {
 	series := h.Cluster.Series("")
-	if series.Broken() != "" {
+	if reason := series.Broken(); reason != "" && (h.Cluster.Deleted != nil || h.Cluster.Spec.Instances == 0) {
+		return []string{"the newest backup cannot be recovered up to the stop: " + reason}
+	} else if reason != "" { // checkWindow reports it
 		return nil
 	}
 	if n := len(series.Gaps); n > 0 {

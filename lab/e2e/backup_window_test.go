@@ -97,8 +97,8 @@ func TestBackupFollowsGap(t *testing.T) {
 	}
 }
 
-// The window follows an idle cluster, a failover, a repository that fails, a file that is deleted and put back, and a
-// repository that is emptied.
+// The window follows an idle cluster, a failover, a repository that fails, a file that is deleted and put back, a
+// repository that is emptied, and a stop.
 func TestBackupWindowUnderFaults(t *testing.T) {
 	s, repository := newWindowStory(t, "pane", 2)
 	waitHealthy(t, s.name, 1)
@@ -149,5 +149,17 @@ func TestBackupWindowUnderFaults(t *testing.T) {
 	waitForEvent(t, s.name, "is unusable")
 	s.awaitStatus("the window begins anew", func(status api.ClusterStatus) bool {
 		return status.Health == api.LevelHealthy && len(status.Windows) == 1 && status.Windows[0].Start.Time.After(emptied)
+	})
+
+	last := s.commitUpTo(50)
+	apply(t, s.manifest(s.name, 0))
+	s.awaitStatus("the window reaches the stop", func(status api.ClusterStatus) bool {
+		return status.Health == api.LevelStopped && s.backups().Stopped != 0 && latestRestorable(status).After(last)
+	})
+	if files, _ = filepath.Glob(segments); os.Remove(files[len(files)-1]) != nil {
+		t.Fatalf("cannot remove the last of %q", files)
+	}
+	s.awaitStatus("the stopped cluster has a gap", func(status api.ClusterStatus) bool {
+		return strings.Contains(fmt.Sprint(status.Notes), "cannot be recovered up to the stop")
 	})
 }

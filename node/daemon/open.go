@@ -99,7 +99,7 @@ func (d *daemon) open() error {
 	}
 	d.live = &backend.Live{IsServer: cfg.Cluster.Server, Store: d.store, Peers: d.peers}
 	d.backups = &backups.Agent{} // instances refer to it, and it to the node
-	d.windows = &backups.WindowKeeper{Agent: d.backups, LiveStatus: d.live.Instances}
+	d.windows = &backups.WindowKeeper{Agent: d.backups, LiveStatus: d.live.Instances, RuntimeDir: cfg.RuntimeDir()}
 	deps := d.instanceDeps()
 	d.drainer = backups.NewDrainer(d.backups, deps.Outboxes)
 	deps.OnUnarchived = d.drainer.Wake

@@ -21,12 +21,12 @@ const sampleBytes = 16 << 20
 // archive. It lists every file, and reads the records of the backups, the oldest and the newest WAL, whatever was
 // unreadable before, and a sample of the rest. It writes nothing.
 type Survey struct {
-	Series      model.Series          `json:"series"`  // as last known
-	History     model.TimelineHistory `json:"history"` // the primary's, in the form of archive.LatestHistory
-	SegmentSize int64                 `json:"segmentSize"`
+	Series      model.Series          `json:"series"`      // as last known
+	History     model.TimelineHistory `json:"history"`     // the primary's, in the form of archive.LatestHistory
+	SegmentSize int64                 `json:"segmentSize"` // a full survey takes that of the backups
 	// From, if not 0, limits the survey to the WAL from there on. The result then tells only whether there are gaps.
 	From    model.LSN `json:"from,omitempty"`
-	Through model.LSN `json:"through"` // a segment boundary
+	Through model.LSN `json:"through"` // the segments that end by then are expected
 	Round   int       `json:"round"`   // consecutive rounds take consecutive samples, until all files have been read
 }
 
@@ -52,7 +52,7 @@ func (r *Repository) survey(request Survey) (*model.Series, error) {
 		found.Gaps = s.findGaps(s.From)
 	} else {
 		found.Backups, found.Gaps = s.checkBackups(), nil
-		if from := neededFrom(found.Backups); from != 0 {
+		if from := neededFrom(found.Backups); from != 0 && s.err == nil {
 			found.Gaps = s.findGaps(from)
 			s.dateGaps(from, found.Gaps)
 			found = withoutCutBackups(found, s.wal)
@@ -195,6 +195,9 @@ func (s *surveyor) checkBackup(b *model.BaseBackup) (parts []string) {
 		stored, err = s.repository.record(b.ID)
 		return err
 	})
+	if b.Unusable == "" && s.err == nil {
+		s.SegmentSize, s.wal.SegmentSize = stored.SegmentSize, stored.SegmentSize
+	}
 	for _, stream := range stored.Streams {
 		for n := 0; n < stream.Parts && b.Unusable == ""; n++ {
 			part := partName(stored.dir()+"/"+stream.Name, n)

@@ -67,7 +67,7 @@ func (s *surveyed) expect(rounds int, want, reason string) {
 	for range rounds {
 		s.round++
 		s.series = *must(s.open().survey(Survey{
-			Series: s.series, History: history, SegmentSize: segment, Through: surveyedEnd * segment, Round: s.round,
+			Series: s.series, History: history, Through: surveyedEnd*segment + 8, Round: s.round,
 		}))
 	}
 	var got, reasons []string

@@ -96,7 +96,7 @@ func (w *watcher) surveyAll(ctx context.Context, stored model.Series, through mo
 	}
 	known.Archived = w.archived
 	// A new primary archives some WAL again, which must not hide a gap before the end of the window.
-	request := backup.Survey{Series: known, Through: max(through, w.floor(w.archived.LSN)), Round: w.round}
+	request := backup.Survey{Series: known, Through: max(through, w.archived.LSN), Round: w.round}
 	found, err := w.survey(ctx, request)
 	now := clock.SinceBoot()
 	w.keeper.mu.Lock()

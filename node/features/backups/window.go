@@ -3,8 +3,12 @@ package backups
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"maps"
+	"os"
+	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -30,10 +34,11 @@ const (
 )
 
 // WindowKeeper keeps the recovery windows of local primaries true: Archived, Gaps and Flushed in [model.BackupState],
-// and which backups are unusable. The first two fields are required.
+// and which backups are unusable. The exported fields are required.
 type WindowKeeper struct {
 	Agent      *Agent
 	LiveStatus func(cluster string) []api.LiveStatus
+	RuntimeDir string // the daemon's
 
 	mu        sync.Mutex
 	reports   map[model.Incarnation]windowReport
@@ -123,17 +128,20 @@ type watcher struct {
 
 	progress
 	period
-	storedAt time.Duration // all such times are since boot
-	wanted   struct{ flush, asOf uint64 }
+	storedAt   time.Duration // all such times are since boot
+	remembered model.RecoveryPoint
+	wanted     struct{ flush, asOf uint64 }
 }
 
-// period is what a watcher knows since its primary last opened.
+// period is what a watcher knows since its primary last opened or stopped.
 type period struct {
+	stopped bool
+
 	opened, sampleDue, switchedAt time.Duration
 
 	history     model.TimelineHistory // ends with the current timeline; nil before the first sample
-	segmentSize model.LSN
-	written     model.LSN // the end of the last complete segment
+	segmentSize model.LSN             // 0 while stopped
+	written     model.LSN             // the end of the last complete segment
 	sampleErr   error
 	failingFrom time.Duration
 
@@ -142,12 +150,18 @@ type period struct {
 
 func (w *watcher) step(ctx context.Context, state *raftstore.State) (again time.Duration, err error) {
 	w.cluster, _ = state.Cluster(w.instance.Cluster)
+	w.instance, _ = state.Instance(w.instance.Name)
 	local, ok := w.Node.Local(w.instance.Name)
-	if !ok || !local.ServesWrites() || w.history != nil && local.Report.End.Timeline > w.history.Parent().Timeline {
-		if w.history != nil {
+	serving := ok && local.ServesWrites()
+	changed := w.history != nil && local.Report.End.Timeline > w.history.Parent().Timeline
+	stopped := !serving && isAtRest(&w.cluster, w.instance)
+	if stopped != w.stopped || !stopped && (!serving || changed) {
+		if w.history != nil && !w.stopped {
 			_ = w.store(ctx, true) // without it, the window merely ends earlier
 		}
-		w.progress, w.period = progress{archived: w.archived, flushed: w.flushed}, period{}
+		w.progress, w.period = progress{archived: w.archived, flushed: w.flushed}, period{stopped: stopped}
+	}
+	if !serving && !stopped {
 		return service.Aligned(pollInterval), nil
 	}
 	if w.pg == nil {
@@ -155,13 +169,40 @@ func (w *watcher) step(ctx context.Context, state *raftstore.State) (again time.
 			return 0, err
 		}
 	}
+	if stopped {
+		return service.Aligned(maxSampleInterval / 5), w.watchStopped(ctx)
+	}
+	return w.watchRunning(ctx, state, local.Report.ArchiveError != "")
+}
+
+// isAtRest reports whether a cluster is stopped with all its WAL archived, and nothing is being done to its data.
+func isAtRest(c *model.Cluster, primary model.Instance) bool {
+	state := c.BackupState()
+	return c.Spec.Instances == 0 && c.Deleted == nil && c.Restore == nil && !c.Upgrade.Exclusive() &&
+		state.Stopped == primary.Revision && state.Archived.LSN != 0
+}
+
+// watchStopped keeps surveying the repository of a stopped cluster.
+func (w *watcher) watchStopped(ctx context.Context) error {
+	if w.history == nil {
+		if err := w.follow(w.cluster.BackupState().Archived.Timeline); err != nil {
+			return err
+		}
+	}
+	return w.verify(ctx, false)
+}
+
+func (w *watcher) watchRunning(
+	ctx context.Context, state *raftstore.State, failing bool,
+) (again time.Duration, err error) {
 	if w.wanted.asOf != state.Index() {
 		w.wanted.flush, w.wanted.asOf = flushWanted(state, &w.cluster), state.Index()
 	}
-	failing := local.Report.ArchiveError != ""
 	var flush uint64
 	if w.wanted.flush > max(w.cluster.BackupState().Flushed, w.flushing()) {
-		flush = state.Index()
+		if flush = state.Index(); w.history != nil && w.sampleErr == nil {
+			_ = w.store(ctx, true) // the series may be about to end, even if the flush fails
+		}
 	}
 	if flush != 0 || clock.SinceBoot() >= w.sampleDue {
 		if w.sampleErr = w.sample(ctx, flush, failing); w.sampleErr != nil {
@@ -262,7 +303,7 @@ func (w *watcher) follow(timeline model.Timeline) error {
 		return err
 	}
 	w.history = append(h, model.TimelineSwitch{Timeline: timeline, End: archive.OpenEnded})
-	points := []model.RecoveryPoint{w.archived, w.cluster.BackupState().Archived}
+	points := []model.RecoveryPoint{w.archived, w.cluster.BackupState().Archived, w.recall()}
 	for _, l := range w.keeper.LiveStatus(w.cluster.Name) {
 		if l.Incarnation != w.instance.Incarnation && w.cluster.BackupState().Archived.LSN != 0 { // else another series
 			points = append(points, l.Repository.Archived)
@@ -290,12 +331,45 @@ func (w *watcher) publish() {
 		}
 		r.failure, r.failsAt = shorten(model.Message(err)), w.failingFrom+tolerance
 	}
+	w.remember()
 	w.keeper.mu.Lock()
 	defer w.keeper.mu.Unlock()
 	if w.keeper.reports == nil {
 		w.keeper.reports = map[model.Incarnation]windowReport{}
 	}
 	w.keeper.reports[w.instance.Incarnation] = r
+}
+
+// memo is the content of a file that carries the end of the archive over a restart of the daemon.
+type memo struct {
+	Series   string              `json:"series"`
+	Archived model.RecoveryPoint `json:"archived"`
+}
+
+// memoFile returns the path of the memo, and what its Series must be.
+func (w *watcher) memoFile() (path, series string) {
+	l, _ := w.Store.State().Leadership(w.cluster.Name)
+	r := w.cluster.Spec.Backup.Repository
+	return filepath.Join(w.keeper.RuntimeDir, "archived-"+w.instance.Name+".json"),
+		strings.Join([]string{string(w.instance.Incarnation), r.URL, r.Endpoint, w.cluster.UID(l.SystemID)}, " ")
+}
+
+// remember ignores errors, like recall: without a memo, the window ends earlier for a moment.
+func (w *watcher) remember() {
+	if w.archived != w.remembered {
+		path, series := w.memoFile()
+		text, _ := json.Marshal(memo{series, w.archived})
+		_, w.remembered = os.WriteFile(path, text, 0o600), w.archived
+	}
+}
+
+func (w *watcher) recall() model.RecoveryPoint {
+	var m memo
+	path, series := w.memoFile()
+	if text, err := os.ReadFile(path); err != nil || json.Unmarshal(text, &m) != nil || m.Series != series {
+		return model.RecoveryPoint{}
+	}
+	return m.Archived
 }
 
 // store copies the end of the archive to the store if that is worth a write: for a flush, after storeInterval unless
