@@ -86,8 +86,8 @@ func (s *session) lostInstallation() (installation string, access backup.Access,
 	}
 	var kit backup.Kit
 	if path := s.String("kit"); path != "" {
-		kit, err = backup.ReadKit(path, keys["identity"], func() (string, error) { return s.readPassphrase("the recovery kit", false) })
-		if err != nil {
+		passphrase := func() (string, error) { return s.readPassphrase("the recovery kit", false) }
+		if kit, err = backup.ReadKit(path, keys["identity"], passphrase); err != nil {
 			return "", access, err
 		}
 	}

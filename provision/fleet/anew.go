@@ -154,7 +154,8 @@ func (in *installer) answering(ctx context.Context, addresses []string) []string
 
 type dialFunc func(ctx context.Context, network, address string) (net.Conn, error)
 
-// answers reports whether something listens at address that is not shown to have another CA. A daemon that hangs counts.
+// answers reports whether something listens at address that is not shown to have another CA. A daemon that
+// hangs counts.
 func answers(ctx context.Context, dial dialFunc, address string, ca []byte) bool {
 	name, _, err := net.SplitHostPort(address)
 	if err != nil {
@@ -169,7 +170,8 @@ func answers(ctx context.Context, dial dialFunc, address string, ca []byte) bool
 	if !roots.AppendCertsFromPEM(ca) {
 		return true
 	}
-	err = tls.Client(conn, &tls.Config{RootCAs: roots, ServerName: name, MinVersion: tls.VersionTLS13}).HandshakeContext(ctx)
+	config := &tls.Config{RootCAs: roots, ServerName: name, MinVersion: tls.VersionTLS13}
+	err = tls.Client(conn, config).HandshakeContext(ctx)
 	_, foreign := errors.AsType[x509.UnknownAuthorityError](err)
 	return !foreign
 }

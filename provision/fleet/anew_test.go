@@ -90,5 +90,6 @@ func TestUpAfterTotalLoss(t *testing.T) {
 	if again, isNew := inspected(true, "h5", "h6", "h7"); isNew || again.installation.Key != anew.installation.Key {
 		t.Error("repeating an interrupted run has made other keys")
 	}
-	expect(&installer{fleet: anew.fleet, installation: anew.installation, earlier: anew.earlier}, true, "has a context prod")
+	anew.opts.Anew = false
+	expect(anew, true, "has a context prod")
 }

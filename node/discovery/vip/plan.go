@@ -201,8 +201,8 @@ func (v *view) reserved(s slot, reservations []model.Reservation) string {
 	return ""
 }
 
-// choices returns the addresses of pools to try for s: the one that is reserved for it, and then those that are reserved
-// for nothing. It adds to taken.
+// choices returns the addresses of pools to try for s: the one that is reserved for it, and then those that are
+// reserved for nothing. It adds to taken.
 func (v *view) choices(s slot, taken map[string]bool, reservations []model.Reservation, now time.Time) []netip.Addr {
 	var first []netip.Addr
 	own := v.reserved(s, reservations)

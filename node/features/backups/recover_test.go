@@ -65,6 +65,7 @@ func TestChooseLostSeries(t *testing.T) {
 		{[]lostSeries{empty, moved, old(model.EndedByRestore)}, restored, 0, "now to its end"},
 		{[]lostSeries{empty, old(model.EndedByPurge)}, model.Clone{}, 0, "it had no backup"},
 		{[]lostSeries{empty, old(model.EndedByUndo)}, model.Clone{}, 0, "it had no backup"},
+		{[]lostSeries{moved, old(model.EndedByRestore)}, restored, 0, "it had no backup"},
 		{nil, model.Clone{}, 0, "it had no backup"},
 		{[]lostSeries{short}, model.Clone{}, 0, "has lost its end"},
 		{[]lostSeries{broken}, model.Clone{}, 0, "gap in the WAL archive"},

@@ -32,6 +32,9 @@ func chooseLatest(history []lostSeries, origin model.Clone) (lostSeries, model.C
 	first := func(matches func(lostSeries) bool) int {
 		return slices.IndexFunc(history, func(s lostSeries) bool { return len(s.Backups) > 0 && matches(s) })
 	}
+	if len(history) == 0 || history[0].EndedBy == model.EndedByRepository { // it has gone on without backups
+		return lostSeries{}, model.Clone{}, errNoBackup
+	}
 	i := first(func(s lostSeries) bool { return history[0].current && s.UID == history[0].UID })
 	if i < 0 {
 		i = first(func(s lostSeries) bool { return s.Cluster == origin.Cluster && s.UID == origin.UID })
@@ -39,7 +42,7 @@ func chooseLatest(history []lostSeries, origin model.Clone) (lostSeries, model.C
 			return history[i], origin, nil
 		}
 	}
-	if i < 0 && len(history) > 1 && history[1].EndedBy == model.EndedByUpgrade {
+	if i < 0 && history[0].current && len(history) > 1 && history[1].EndedBy == model.EndedByUpgrade {
 		i = first(func(s lostSeries) bool { return s.UID == history[1].UID })
 	}
 	if i < 0 {
