@@ -43,6 +43,7 @@ func TestTotalLoss(t *testing.T) {
 	loseAllHosts(t)
 
 	usePlayground(t, "new", "--no-backups")
+	checkLostWAL(t, kit, repository)
 	checkRecovery(t, kit, teamKey)
 	if mustRun(t, "password", "ledger", "app") != password {
 		t.Error("the password was not recovered")
@@ -292,6 +293,21 @@ func awaitSnapshot(t *testing.T, repository, key, password string) {
 		out, err := exec.Command("sh", "-c", script, repository, key, strings.TrimSpace(password)).CombinedOutput()
 		return err == nil, fmt.Sprintf("%v %s", err, out)
 	})
+}
+
+// checkLostWAL hides the WAL that the snapshot knows to be archived.
+func checkLostWAL(t *testing.T, command []string, repository string) {
+	segments, _ := filepath.Glob(repository + "/ledger/*/0000000?/" + strings.Repeat("?", 24))
+	rename := func(from, to string) {
+		for _, file := range segments[1:] {
+			if err := os.Rename(file+from, file+to); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	rename("", ".hidden")
+	defer rename(".hidden", "")
+	wantOutput(t, mustFail(t, "", append(command, "--dry-run")...), "the repository has lost its end")
 }
 
 func checkRecovery(t *testing.T, command []string, wrongKey string) {

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"errors"
 	"io/fs"
 	"slices"
@@ -36,11 +37,8 @@ func Inspect(access Access, known model.SeriesEntry) (found model.SeriesEntry, s
 	if err != nil {
 		return known, false, err
 	}
-	reach, err := r.Reach()
-	if err != nil {
-		return known, false, err
-	}
-	found.Backups, found.Archived, short = summaries(all), reach, end < known.Archived.LSN
+	reach, reachErr := r.Reach()
+	found.Backups, found.Archived = summaries(all), reach
 	newest := all[len(all)-1]
 	backedUp := model.RecoveryPoint{Time: newest.Finished, Timeline: newest.Timeline, LSN: newest.End}
 	for _, p := range []model.RecoveryPoint{backedUp, known.Archived} { // no commit follows in an idle cluster
@@ -48,7 +46,18 @@ func Inspect(access Access, known model.SeriesEntry) (found model.SeriesEntry, s
 			found.Archived = p
 		}
 	}
-	return found, short, nil
+	for _, b := range known.Backups { // a survey reads only a sample, and what was unreadable before
+		if i := slices.IndexFunc(all, func(r record) bool { return r.ID == b.ID }); i >= 0 {
+			found.Backups[i].BadFile = b.BadFile
+		}
+	}
+	survey := Survey{Series: found.Series, History: wal.History, SegmentSize: wal.SegmentSize, Through: end}
+	checked, err := r.survey(survey)
+	if err != nil || reachErr != nil && checked.Broken() == "" {
+		return known, false, cmp.Or(err, reachErr)
+	}
+	found.Series = *checked
+	return found, end < known.Archived.LSN, nil
 }
 
 // LaterSeries returns the UIDs of the other series with the name of e that have a backup from after its end. It omits

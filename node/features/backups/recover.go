@@ -52,6 +52,9 @@ const (
 	untilNothingFails = "until nothing fails"
 )
 
+// requestPause keeps the requests for hundreds of clusters below the default request_limit.
+const requestPause = 5 * time.Millisecond
+
 // RecoverOptions configures Recover. Access and Progress are required.
 type RecoverOptions struct {
 	Access       backup.Access // of the snapshots
@@ -180,6 +183,7 @@ func (r *recovery) listExisting(ctx context.Context) error {
 	}
 	for _, c := range clusters.Clusters {
 		r.exists[[2]string{kindCluster, c.Name}] = true
+		time.Sleep(requestPause)
 		detail, err := r.api.Cluster(ctx, c.Name, client.ReadOptions{})
 		if err != nil {
 			return err
@@ -241,6 +245,7 @@ func (r *recovery) add(kind, name string, create func() error) *Recovered {
 }
 
 func (r *recovery) putSecret(ctx context.Context, s api.Secret) error {
+	time.Sleep(requestPause)
 	_, err := r.api.PutSecrets(ctx, []api.Secret{s}, r.DryRun)
 	return err
 }

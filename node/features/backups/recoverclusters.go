@@ -88,6 +88,7 @@ func (r *recovery) addHistory(ctx context.Context, history []lostSeries) (err er
 			continue
 		}
 		if err == nil && !r.DryRun {
+			time.Sleep(requestPause)
 			_, err = r.api.AddSeries(ctx, s.SeriesEntry)
 		}
 		item.Outcome = Listed

@@ -1,6 +1,7 @@
 package backups
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -17,6 +18,20 @@ type lostSeries struct {
 	unread  string              // why the repository could not be read; the entry is then that of the snapshot
 	short   model.RecoveryPoint // if not zero, the archive once reached this far, but no longer does
 	later   []string            // UIDs of namesakes with later backups, which the snapshot does not know
+}
+
+// incomplete returns why no backup of s leads to all commits that were archived, or "".
+func (s lostSeries) incomplete() string {
+	windows := s.Windows()
+	if s.short.LSN != 0 {
+		return "the archive reached " + exactTime(s.short.Time) + ", but the repository has lost its end"
+	} else if len(windows) == 0 {
+		return cmp.Or(s.Broken(), "no backup is usable")
+	}
+	if gap, broken := gapAfter(s.SeriesEntry, windows[len(windows)-1]); broken {
+		return "gap in the WAL archive: " + gap.Reason
+	}
+	return ""
 }
 
 func exactTime(t time.Time) string { return t.UTC().Format(time.RFC3339Nano) }
@@ -49,11 +64,7 @@ func chooseLatest(history []lostSeries, origin model.Clone) (lostSeries, model.C
 		return lostSeries{}, model.Clone{}, errNoBackup
 	}
 	s := history[i]
-	reason := s.Broken()
-	if s.short.LSN != 0 {
-		reason = "the archive reached " + exactTime(s.short.Time) + ", but the repository has lost its end"
-	}
-	if reason != "" {
+	if reason := s.incomplete(); reason != "" {
 		return s, model.Clone{}, model.Errorf(model.CodeRefused, "%s", reason).
 			WithHint("it is %s; accept that with --to-time", api.DescribeWindows(s.Windows()))
 	}
@@ -71,18 +82,18 @@ func chooseAt(history []lostSeries, t time.Time) (lostSeries, model.Clone, error
 		case n == 0 || !s.current && t.After(s.Ended):
 		case slices.ContainsFunc(windows, func(w model.RecoveryWindow) bool { return w.Covers(target) }):
 			return s, target, nil
-		case t.Before(windows[n-1].End.Time) || s.short.LSN != 0 || s.Broken() != "":
+		case t.Before(windows[n-1].End.Time) || s.incomplete() != "":
 		case s.current && s.unread == "":
 			return s, model.Clone{Cluster: s.Cluster, UID: s.UID}, nil
 		default: // the plan or the restore will tell
 			return s, target, nil
 		}
 	}
-	if len(all) == 0 {
+	if !slices.ContainsFunc(history, func(s lostSeries) bool { return len(s.Backups) > 0 }) {
 		return lostSeries{}, model.Clone{}, errNoBackup
 	}
 	code := model.CodeRefused
-	if !slices.ContainsFunc(all, func(w model.RecoveryWindow) bool { return w.Start.Time.Before(t) }) {
+	if len(all) > 0 && !slices.ContainsFunc(all, func(w model.RecoveryWindow) bool { return w.Start.Time.Before(t) }) {
 		code = model.CodeNotFound
 	}
 	return lostSeries{}, model.Clone{}, model.Errorf(code, "%s is in no recovery window; it is %s",
