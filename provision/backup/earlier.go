@@ -1,8 +1,10 @@
 package backup
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -35,7 +37,7 @@ func LastID(ended time.Time) string { return ended.Add(time.Minute).UTC().Format
 var ownDirPattern = regexp.MustCompile(`^([0-9A-F]{8}|backup-[0-9]{8}T[0-9]{6}Z|partial|probe)$`)
 
 // run deletes the expired backups. With the last base backup it deletes all WAL, and the directory of the series unless
-// something else is in there. It deletes nothing if records fails, or if another writer has added a backup.
+// something else is in there. It deletes nothing if anyone else seems to write to the series.
 func (d *Deletion) run() (left Update, err error) {
 	r, err := Open(d.Access, d.Path)
 	if err != nil {
@@ -47,23 +49,12 @@ func (d *Deletion) run() (left Update, err error) {
 		}
 		return left, nil
 	}
-	all, err := r.catalog()
-	if err != nil {
+	if err := d.checkWriter(r); err != nil {
 		return left, err
 	}
-	dumps, err := r.dumps()
-	if err != nil {
+	if err := r.deleteRecords(func(id string) bool { return id <= d.Expiry.Through }); err != nil {
 		return left, err
 	}
-	if n := len(all); n > 0 && all[n-1].ID > LastID(d.Ended) {
-		return left, model.Errorf(model.CodeRefused, "%s has the later backup %s, so another installation writes to it",
-			d.Path, all[n-1].ID)
-	}
-	expired := func(id string) bool { return id <= d.Expiry.Through }
-	if err := r.deleteRecords(expired); err != nil {
-		return left, err
-	}
-	all = slices.DeleteFunc(all, func(b record) bool { return expired(b.ID) })
 	for _, id := range d.Expiry.Dumps {
 		if strings.Contains(id, "/") {
 			return left, model.Errorf(model.CodeInvalid, "%.40q is not the ID of a backup", id)
@@ -71,12 +62,44 @@ func (d *Deletion) run() (left Update, err error) {
 			return left, err
 		}
 	}
-	left.Catalog = summaries(all)
-	left.Dumps = slices.DeleteFunc(dumps, func(x model.Dump) bool { return slices.Contains(d.Expiry.Dumps, x.ID) })
-	if len(all) > 0 {
+	all, err := r.catalog()
+	if err != nil {
+		return left, err
+	}
+	if left.Dumps, err = r.dumps(); err != nil {
+		return left, err
+	}
+	if left.Catalog = summaries(all); len(all) > 0 {
 		return left, r.collectGarbage()
 	}
 	return left, r.removeSeries(left.Dumps)
+}
+
+// checkWriter returns an error if a backup began after the end of the series, or its record has another format or path.
+// One that is damaged or whose key was given up can still expire.
+func (d *Deletion) checkWriter(r *Repository) error {
+	names, err := r.List(catalogDir)
+	if err != nil {
+		return err
+	}
+	for _, name := range names {
+		id := strings.TrimSuffix(name, ".json")
+		if id > LastID(d.Ended) {
+			return model.Errorf(model.CodeRefused, "%s has the later backup %s, so another installation writes to it",
+				d.Path, id)
+		}
+		f, err := r.Get(catalogDir + "/" + name)
+		if model.CodeOf(err) == model.CodeRefused {
+			continue
+		} else if err != nil {
+			return err
+		}
+		text, err := io.ReadAll(f)
+		if err := cmp.Or(err, f.Close(), r.checkHeader(catalogDir+"/"+name, text)); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // removeSeries deletes all that pgctl writes, except for the given logical backups.

@@ -83,10 +83,13 @@ func TestRecordsAreBoundToFormatAndPath(t *testing.T) {
 		t.Errorf("the records of another series: %v, %v", err, dumpErr)
 	}
 	check(t, r.write(recordName(idOfDay(4)), []byte(`{"format": 2, "streams": "in another shape"}`)))
-	_, deleteErr := (&Deletion{Access: access, Path: "shop/1", Ended: day(5), Expiry: model.Expiry{Through: "9"}}).run()
-	for _, err := range []error{r.expire(model.Backup{Keep: 1}, day(5)), deleteErr} {
-		if !strings.Contains(fmt.Sprint(err), "not readable by this build") || len(must(r.List(catalogDir))) != 4 {
-			t.Errorf("an expiry beside a record of a later format: %v", err)
-		}
+	_, err = (&Deletion{Access: access, Path: "shop/1", Ended: day(5), Expiry: model.Expiry{Through: "9"}}).run()
+	if !strings.Contains(fmt.Sprint(err), "not readable by this build") || len(must(r.List(catalogDir))) != 4 {
+		t.Errorf("deleting a series with a record of a later format: %v", err)
+	}
+	check(t, r.expire(model.Backup{Keep: 1}, day(5)))
+	if all := must(r.catalog()); len(all) != 2 || !strings.Contains(all[1].Unusable, "not readable by this build") ||
+		len(must(r.List("00000001"))) != 3 {
+		t.Errorf("an expiry beside a record of a later format has deleted WAL, or left %+v", all)
 	}
 }

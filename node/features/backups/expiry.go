@@ -87,10 +87,14 @@ func (a *Agent) expiryController(
 // ends, no restore is promised them.
 func (a *Agent) expireSeries(ctx context.Context, state *raftstore.State, e model.SeriesEntry) (time.Duration, error) {
 	next, expired := retentionOf(state, e.Cluster, e.Team).expire(e, time.Now())
+	c, _ := state.Cluster(e.Cluster)
+	stillWritten := slices.ContainsFunc(c.Unarchived, func(w model.UnarchivedWAL) bool {
+		return w.UID == e.UID && w.Error == ""
+	})
 	switch {
 	case e.Expiry == nil && !expired:
 		return expiryInterval, nil
-	case checkUnused(state, e) != nil:
+	case stillWritten, checkUnused(state, e) != nil:
 		return heldInterval, nil
 	case e.Expiry == nil:
 		_, err := a.Store.Apply(ctx, raftstore.UpdateSeries{Entry: next})

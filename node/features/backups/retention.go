@@ -13,8 +13,8 @@ import (
 	"github.com/pgctl/pgctl/raftstore"
 )
 
-// lossGrace is how long a series of a lost installation is kept in any case. If that installation still runs, it takes
-// a backup meanwhile, which then prevents the deletion.
+// lossGrace is how long a history is kept whole after the loss of its installation. If that still runs, it takes a
+// backup meanwhile, which then prevents the deletion of its series.
 const lossGrace = 8 * 24 * time.Hour
 
 // purgedBackupDays is how long the backups of a cluster remain after it was purged or has lost its repository, unless
@@ -55,8 +55,8 @@ func retentionOf(state *raftstore.State, name, team string) retention {
 // expire returns the earlier series e without what has expired, and with an Expiry that names it. It returns false if
 // nothing has.
 func (r retention) expire(e model.SeriesEntry, now time.Time) (model.SeriesEntry, bool) {
-	if e.EndedBy == model.EndedByLoss && now.Sub(e.Ended) < lossGrace ||
-		r.history[0].Current() && len(r.history[0].Windows()) == 0 {
+	justLost := func(e model.SeriesEntry) bool { return e.EndedBy == model.EndedByLoss && now.Sub(e.Ended) < lossGrace }
+	if slices.ContainsFunc(r.history, justLost) || r.history[0].Current() && len(r.history[0].Windows()) == 0 {
 		return e, false
 	}
 	isOver := !r.until.IsZero() && now.After(r.until)
