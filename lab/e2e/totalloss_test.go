@@ -299,7 +299,7 @@ func awaitSnapshot(t *testing.T, repository, key, password string) {
 func checkLostWAL(t *testing.T, command []string, repository string) {
 	segments, _ := filepath.Glob(repository + "/ledger/*/0000000?/" + strings.Repeat("?", 24))
 	rename := func(from, to string) {
-		for _, file := range segments[1:] {
+		for _, file := range segments {
 			if err := os.Rename(file+from, file+to); err != nil {
 				t.Fatal(err)
 			}
