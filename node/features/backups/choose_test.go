@@ -95,7 +95,8 @@ func TestChooseAmongAllSeries(t *testing.T) {
 func TestRetentionOfEarlierSeries(t *testing.T) {
 	type history = []model.SeriesEntry
 	now, old := seriesOfDays("b", "", 29, 20, 25), seriesOfDays("a", model.EndedByUpgrade, 18, 2, 8, 14)
-	lost := seriesOfDays("a", model.EndedByLoss, 23, 2)
+	lost, damaged := seriesOfDays("a", model.EndedByLoss, 23, 2), seriesOfDays("b", "", 29, 20, 25)
+	damaged.Backups[1].Unusable = "a part is missing"
 	for name, c := range map[string]struct {
 		retention
 		want string // the backups of the last series that remain
@@ -106,10 +107,7 @@ func TestRetentionOfEarlierSeries(t *testing.T) {
 		"days":              {retention{history: history{now, old}, policy: model.Backup{KeepDays: 20}}, "a08 a14"},
 		"days have passed":  {retention{history: history{now, old}, policy: model.Backup{KeepDays: 10}}, ""},
 		"count beyond days": {retention{history: history{now, old}, policy: model.Backup{Keep: 3, KeepDays: 1}}, "a14"},
-		"unusable ones": {
-			retention{history: history{withGap(seriesOfDays("b", "", 29, 20, 25), 19), old}, policy: model.Backup{Keep: 2}},
-			"a14",
-		},
+		"unusable ones":     {retention{history: history{damaged, old}, policy: model.Backup{Keep: 2}}, "a14"},
 		"no new backup yet": {
 			retention{history: history{seriesOfDays("b", "", 29), old}, policy: model.Backup{Keep: 1}}, "a02 a08 a14",
 		},
