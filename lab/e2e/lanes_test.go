@@ -61,7 +61,7 @@ const defaultSeconds = 25
 // slowTests run only if -run selects them, as make soak does.
 var slowTests = []string{
 	"TestBackupKeepsWALInOldRepository", "TestBackupKeepsWALOfMovedPrimary", "TestBackupKeepsWALOfStoppedCluster",
-	"TestMajorUpgradeArchivesLastWAL",
+	"TestBackupKeepsWALOfDemotedPrimary", "TestMajorUpgradeArchivesLastWAL",
 	"TestBackupKeyChanges", "TestTotalLossTwice",
 	"TestMajorUpgradeOfSubscriber", "TestRestoreOfManySubscriptionsOnNewestVersion",
 	"TestRestoredCopyLeavesSlotOfPglogical", "TestRestoredCopyRunsNoJobs", "TestStandbyOfBackupsKeepsPasswords",

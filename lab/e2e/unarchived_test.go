@@ -3,6 +3,7 @@ package e2e
 import (
 	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -104,6 +105,39 @@ func TestBackupKeepsWALOfMovedPrimary(t *testing.T) {
 	s.waitDrained()
 	mustRun(t, "restore", s.name, "--as", "ledger-copy", "--wait")
 	s.wantRows("ledger-copy", "1 2 3 4 5 6 7")
+}
+
+// A former primary that stays as a standby removes its backlog from pg_wal. Its successor was copied too late for it.
+func TestBackupKeepsWALOfDemotedPrimary(t *testing.T) {
+	s := newWALStory(t, "demoted", 1)
+	old, _ := primaryOf(t, s.name)
+	repair := s.breakRepository(1, 2, 3)
+	apply(t, s.manifest(s.name, 2))
+	mustRun(t, "switchover", s.name, "--wait")
+	waitForOutput(t, []string{"status", s.name}, "the archive lacks", "of "+old)
+	kept, _ := filepath.Glob(testbed.dir + "/*/data/instances/" + old + "/*/unarchived-*/*")
+	if len(kept) < 3 {
+		t.Fatalf("kept %v", kept)
+	}
+	// The new primary's archive works again, and lets the standby remove its WAL, but the outbox stays unreadable.
+	if err := os.Chmod(kept[0], 0); err != nil {
+		t.Fatal(err)
+	}
+	repair()
+	inWAL := filepath.Join(kept[0], "../../pgdata/pg_wal", filepath.Base(kept[0]))
+	eventually(t, "the former primary has removed its backlog", func() (bool, string) {
+		s.run("do 'begin for n in 1..20 loop perform pg_current_xact_id(), pg_create_restore_point(''x''), "+
+			"pg_switch_wal(); end loop; end'", "checkpoint")
+		execOn(t, s.name, old, "checkpoint")
+		return countFiles(t, inWAL) == 0, inWAL + " exists"
+	})
+	if err := os.Chmod(kept[0], 0o600); err != nil {
+		t.Fatal(err)
+	}
+	s.waitDrained()
+	first := getJSON[api.Backups](t, "backup", "list", s.name).Backups[0].ID
+	mustRun(t, "restore", s.name, "--backup", first, "--as", "demoted-copy", "--wait")
+	s.wantRows("demoted-copy", "1 2 3")
 }
 
 // While archiving fails, neither a restore nor a purge takes the archive of a stopped cluster for complete.

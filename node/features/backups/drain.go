@@ -289,8 +289,8 @@ func (p *drainPass) push(
 	return errors.Is(err, limit), err
 }
 
-// endWindow returns the backup state with which the recovery window reaches the stop, or a gap before it. It fails while
-// another host holds WAL that may close that gap.
+// endWindow returns the backup state with which the recovery window reaches the stop, or a gap before it. It fails
+// while another host holds WAL that may close that gap.
 func (p *drainPass) endWindow(
 	ctx context.Context, primary model.Instance, l *model.Leadership, stop model.RecoveryPoint,
 ) (model.BackupState, error) {
