@@ -17,14 +17,15 @@ func PrepareWorkers(state *raftstore.State, current, wanted *model.Cluster) (war
 	var source *model.ClusterSpec
 	if current == nil && wanted.Spec.Clone.Cluster != "" {
 		source = &model.ClusterSpec{}
-		if c, known := state.Cluster(wanted.Spec.Clone.Cluster); known && !wanted.Origin.External {
+		c, known := state.Cluster(wanted.Spec.Clone.Cluster)
+		if o := wanted.Origin; known && !o.External && (o.Live || o.Team == c.Team) { // the name may have changed hands
 			source = &c.Spec
 		}
 	}
 	return decideWorkers(source, current, &wanted.Spec)
 }
 
-// decideWorkers implements PrepareWorkers. source is nil unless spec is that of a new clone, and empty if it is unknown.
+// decideWorkers implements PrepareWorkers. source is nil unless spec is a new clone's, and empty if it is unknown.
 func decideWorkers(source *model.ClusterSpec, current *model.Cluster, spec *model.ClusterSpec) ([]string, error) {
 	libraries := spec.WorkerLibraries()
 	switch declared := spec.ExtensionWorkers; {
