@@ -19,6 +19,7 @@ paths:
       summary: Create or update clusters from a manifest (idempotent); a viewer may only do a dry run
       security: [{certificate: [viewer]}, {token: [viewer]}]
       parameters:
+        - {name: confirm, in: query, description: 'the name of what is changed, to accept that backups may become unreadable', schema: {type: string}}
         - {name: dryRun, in: query, description: return the plan without applying it, schema: {type: boolean}}
         - {name: file, in: query, description: file name for error messages, schema: {type: string}}
         - {name: revision, in: query, description: the revision that the only cluster must have; 0 if it must not exist, schema: {type: integer}}
@@ -61,6 +62,51 @@ paths:
         "400": {$ref: '#/components/responses/Invalid'}
         "401": {$ref: '#/components/responses/Unauthorized'}
         "403": {$ref: '#/components/responses/Forbidden'}
+        "429": {$ref: '#/components/responses/TooMany'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Error'}
+  /backup-series:
+    get:
+      operationId: listBackupSeries
+      summary: List the earlier series of backups of all clusters, including purged ones
+      security: [{certificate: [viewer]}, {token: [viewer]}]
+      parameters:
+        - {name: cluster, in: query, description: list only those of this name, schema: {type: string}}
+        - {$ref: '#/components/parameters/index'}
+        - {$ref: '#/components/parameters/wait'}
+        - {$ref: '#/components/parameters/consistent'}
+      responses:
+        "200":
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/BackupSeriesList'}}
+        "400": {$ref: '#/components/responses/Invalid'}
+        "401": {$ref: '#/components/responses/Unauthorized'}
+        "403": {$ref: '#/components/responses/Forbidden'}
+        "429": {$ref: '#/components/responses/TooMany'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Error'}
+    post:
+      operationId: addBackupSeries
+      summary: Add backups of a lost installation to the history of a cluster
+      security: [{certificate: [admin]}, {token: [admin]}]
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: '#/components/schemas/SeriesEntry'}}
+      responses:
+        "200":
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
+        "400": {$ref: '#/components/responses/Invalid'}
+        "401": {$ref: '#/components/responses/Unauthorized'}
+        "403": {$ref: '#/components/responses/Forbidden'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "422": {$ref: '#/components/responses/Refused'}
         "429": {$ref: '#/components/responses/TooMany'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Error'}
@@ -196,6 +242,7 @@ paths:
       parameters:
         - {name: name, in: path, required: true, schema: {type: string}}
         - {name: keep, in: query, description: data retention; default 7d, schema: {type: string, examples: [7d]}}
+        - {name: discardWAL, in: query, description: remove the data after that time even if some of its WAL cannot be archived, schema: {type: boolean}}
         - {name: source, in: query, description: 'git:NAME or kubernetes:CLUSTER/NAMESPACE/NAME; absent for a manual request', schema: {type: string}}
         - {name: takeOver, in: query, description: take over a cluster of another source, schema: {type: boolean}}
         - {name: keepSource, in: query, description: change a cluster of any source and leave it with that source, schema: {type: boolean}}
@@ -220,6 +267,7 @@ paths:
       security: [{certificate: [operator]}, {token: [operator]}]
       parameters:
         - {name: name, in: path, required: true, schema: {type: string}}
+        - {name: confirm, in: query, description: 'the name of what is changed, to accept that backups may become unreadable', schema: {type: string}}
         - {name: source, in: query, description: 'git:NAME or kubernetes:CLUSTER/NAMESPACE/NAME; absent for a manual request', schema: {type: string}}
         - {name: takeOver, in: query, description: take over a cluster of another source, schema: {type: boolean}}
         - {name: keepSource, in: query, description: change a cluster of any source and leave it with that source, schema: {type: boolean}}
@@ -244,6 +292,26 @@ paths:
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Error'}
   /clusters/{name}/backups:
+    post:
+      operationId: createBackup
+      summary: Start a base backup
+      security: [{certificate: [operator]}, {token: [operator]}]
+      parameters:
+        - {name: name, in: path, required: true, schema: {type: string}}
+      responses:
+        "200":
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/OperationResult'}}
+        "401": {$ref: '#/components/responses/Unauthorized'}
+        "403": {$ref: '#/components/responses/Forbidden'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "422": {$ref: '#/components/responses/Refused'}
+        "429": {$ref: '#/components/responses/TooMany'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Error'}
     get:
       operationId: listBackups
       summary: List the backups of a cluster
@@ -263,26 +331,6 @@ paths:
         "401": {$ref: '#/components/responses/Unauthorized'}
         "403": {$ref: '#/components/responses/Forbidden'}
         "404": {$ref: '#/components/responses/NotFound'}
-        "429": {$ref: '#/components/responses/TooMany'}
-        "503": {$ref: '#/components/responses/Unavailable'}
-        default: {$ref: '#/components/responses/Error'}
-    post:
-      operationId: createBackup
-      summary: Start a base backup
-      security: [{certificate: [operator]}, {token: [operator]}]
-      parameters:
-        - {name: name, in: path, required: true, schema: {type: string}}
-      responses:
-        "200":
-          description: OK
-          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
-          content:
-            application/json: {schema: {$ref: '#/components/schemas/OperationResult'}}
-        "401": {$ref: '#/components/responses/Unauthorized'}
-        "403": {$ref: '#/components/responses/Forbidden'}
-        "404": {$ref: '#/components/responses/NotFound'}
-        "409": {$ref: '#/components/responses/Conflict'}
-        "422": {$ref: '#/components/responses/Refused'}
         "429": {$ref: '#/components/responses/TooMany'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Error'}
@@ -327,6 +375,31 @@ paths:
         "404": {$ref: '#/components/responses/NotFound'}
         "409": {$ref: '#/components/responses/Conflict'}
         "422": {$ref: '#/components/responses/Refused'}
+        "429": {$ref: '#/components/responses/TooMany'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Error'}
+  /clusters/{name}/clone-manifest:
+    post:
+      operationId: getCloneManifest
+      summary: Get the manifest that restores a cluster as a new one
+      security: [{certificate: [operator]}, {token: [operator]}]
+      parameters:
+        - {name: name, in: path, required: true, schema: {type: string}}
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: '#/components/schemas/CloneRequest'}}
+      responses:
+        "200":
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/CloneManifest'}}
+        "400": {$ref: '#/components/responses/Invalid'}
+        "401": {$ref: '#/components/responses/Unauthorized'}
+        "403": {$ref: '#/components/responses/Forbidden'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "413": {$ref: '#/components/responses/TooLarge'}
         "429": {$ref: '#/components/responses/TooMany'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Error'}
@@ -569,6 +642,32 @@ paths:
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/json: {schema: {$ref: '#/components/schemas/InstanceMove'}}
+        "400": {$ref: '#/components/responses/Invalid'}
+        "401": {$ref: '#/components/responses/Unauthorized'}
+        "403": {$ref: '#/components/responses/Forbidden'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "422": {$ref: '#/components/responses/Refused'}
+        "429": {$ref: '#/components/responses/TooMany'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Error'}
+  /clusters/{name}/prune-backups:
+    post:
+      operationId: pruneBackups
+      summary: Plan or start deleting the earlier series of a cluster's backups
+      security: [{certificate: [operator]}, {token: [operator]}]
+      parameters:
+        - {name: name, in: path, required: true, schema: {type: string}}
+      requestBody:
+        content:
+          application/json: {schema: {$ref: '#/components/schemas/PruneRequest'}}
+      responses:
+        "200":
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/BackupSeriesList'}}
         "400": {$ref: '#/components/responses/Invalid'}
         "401": {$ref: '#/components/responses/Unauthorized'}
         "403": {$ref: '#/components/responses/Forbidden'}
@@ -1065,12 +1164,14 @@ paths:
       security: [{certificate: [admin]}, {token: [admin]}]
       parameters:
         - {name: name, in: path, required: true, schema: {type: string}}
+        - {name: discardWAL, in: query, description: give up WAL that the host has failed to archive, schema: {type: boolean}}
       responses:
         "200":
           description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
+        "400": {$ref: '#/components/responses/Invalid'}
         "401": {$ref: '#/components/responses/Unauthorized'}
         "403": {$ref: '#/components/responses/Forbidden'}
         "404": {$ref: '#/components/responses/NotFound'}
@@ -1320,6 +1421,46 @@ paths:
         "429": {$ref: '#/components/responses/TooMany'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Error'}
+  /kit:
+    get:
+      operationId: getKit
+      summary: Get the keys and locations that must be kept outside the installation
+      description: The request is recorded in the audit log.
+      security: [{certificate: [admin]}, {token: [admin]}]
+      responses:
+        "200":
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/Kit'}}
+        "401": {$ref: '#/components/responses/Unauthorized'}
+        "403": {$ref: '#/components/responses/Forbidden'}
+        "429": {$ref: '#/components/responses/TooMany'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Error'}
+    put:
+      operationId: recordKit
+      summary: Record that a recovery kit was written
+      security: [{certificate: [admin]}, {token: [admin]}]
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: '#/components/schemas/KitRequest'}}
+      responses:
+        "200":
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
+        "400": {$ref: '#/components/responses/Invalid'}
+        "401": {$ref: '#/components/responses/Unauthorized'}
+        "403": {$ref: '#/components/responses/Forbidden'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "422": {$ref: '#/components/responses/Refused'}
+        "429": {$ref: '#/components/responses/TooMany'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Error'}
   /login:
     get:
       operationId: getLoginMethods
@@ -1542,6 +1683,30 @@ paths:
         "429": {$ref: '#/components/responses/TooMany'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Error'}
+  /reservations:
+    post:
+      operationId: reserveAddresses
+      summary: Reserve the ports and virtual IPs of a lost installation's clusters
+      security: [{certificate: [admin]}, {token: [admin]}]
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: '#/components/schemas/ReservationRequest'}}
+      responses:
+        "200":
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
+        "400": {$ref: '#/components/responses/Invalid'}
+        "401": {$ref: '#/components/responses/Unauthorized'}
+        "403": {$ref: '#/components/responses/Forbidden'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "422": {$ref: '#/components/responses/Refused'}
+        "429": {$ref: '#/components/responses/TooMany'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Error'}
   /secrets:
     get:
       operationId: listSecrets
@@ -1568,6 +1733,8 @@ paths:
       operationId: putSecrets
       summary: Create or replace secrets, either all or none
       security: [{certificate: [operator]}, {token: [operator]}]
+      parameters:
+        - {name: confirm, in: query, description: 'the name of what is changed, to accept that backups may become unreadable', schema: {type: string}}
       requestBody:
         required: true
         content:
@@ -1611,11 +1778,12 @@ paths:
         default: {$ref: '#/components/responses/Error'}
     delete:
       operationId: deleteSecret
-      summary: Delete a secret that no cluster needs
+      summary: Delete a secret that nothing needs
       security: [{certificate: [operator]}, {token: [operator]}]
       parameters:
         - {name: name, in: path, required: true, schema: {type: string}}
         - {name: team, in: query, description: defaults to the caller's team, schema: {type: string}}
+        - {name: confirm, in: query, description: 'the name of what is changed, to accept that backups may become unreadable', schema: {type: string}}
       responses:
         "200":
           description: OK
@@ -1702,6 +1870,7 @@ paths:
       security: [{certificate: [admin]}, {token: [admin]}]
       parameters:
         - {name: dryRun, in: query, description: only return the changes, schema: {type: boolean}}
+        - {name: confirm, in: query, description: 'the name of what is changed, to accept that backups may become unreadable', schema: {type: string}}
       requestBody:
         required: true
         content:
@@ -1751,6 +1920,7 @@ paths:
       parameters:
         - {name: key, in: path, required: true, schema: {type: string}}
         - {name: revision, in: query, description: expected revision; 0 for a new setting, schema: {type: integer}}
+        - {name: confirm, in: query, description: 'the name of what is changed, to accept that backups may become unreadable', schema: {type: string}}
       requestBody:
         required: true
         content:
@@ -2060,6 +2230,22 @@ components:
       description: Archive configures WAL archiving. The zero value disables it.
       properties:
         directory: {type: string, description: absolute path on a file system shared by all hosts}
+    ArchiveGap:
+      type: object
+      description: ArchiveGap is WAL that a repository lacks or cannot return, although later WAL was archived.
+      required: [after, until, reason]
+      properties:
+        after: {$ref: '#/components/schemas/RecoveryPoint', description: the last point before it that can be restored}
+        from: {type: string, examples: [16/B374D848], description: 'the start of its first segment, if known'}
+        until: {type: string, examples: [16/B374D848], description: where readable WAL continues}
+        reason: {type: string, description: such as "000000010000000000000005 is missing"}
+    ArchiveStatus:
+      type: object
+      description: ArchiveStatus is what the host of a primary knows about its repository beyond BackupState, which changes rarely.
+      properties:
+        error: {type: string, description: why the repository cannot be checked}
+        overdue: {type: boolean, description: commits older than Backup.MaxDataLoss are not known to be in it}
+        archived: {$ref: '#/components/schemas/RecoveryPoint', description: like BackupState.Archived}
     AuditEntry:
       type: object
       description: AuditEntry records one REST API request and its outcome. It never contains secrets.
@@ -2099,6 +2285,7 @@ components:
         verifySchedule: {type: string, description: 'cron expression; empty: no scheduled drills'}
         keep: {type: integer, description: least number of backups to keep}
         keepDays: {type: integer, description: least length of the recovery window}
+        maxDataLoss: {type: integer, description: in nanoseconds; `maxDataLoss` is the time within which a commit must reach the repository; 0 means one minute.}
     BackupOutcome:
       type: object
       description: BackupOutcome is how a backup, drill, dump or deletion of a backup has ended.
@@ -2110,6 +2297,34 @@ components:
         error: {type: string}
         failures: {type: integer, description: in a row}
         retry: {type: string, format: date-time, description: 'when a backup or dump is due again, whatever its schedule says'}
+    BackupSeries:
+      type: object
+      description: BackupSeries is a directory of a repository to which a cluster no longer writes. Its backups can be restored until they expire.
+      required: [uid, version, repository, cluster, ended, endedBy]
+      properties:
+        uid: {type: string, description: see Cluster.UID}
+        version: {type: integer, description: PostgreSQL major version}
+        repository: {$ref: '#/components/schemas/Repository'}
+        backups: {type: array, items: {$ref: '#/components/schemas/BaseBackup'}, description: oldest first}
+        gaps: {type: array, items: {$ref: '#/components/schemas/ArchiveGap'}, description: oldest first}
+        archived: {$ref: '#/components/schemas/RecoveryPoint', description: how far the archive is known to reach}
+        cluster: {type: string}
+        team: {type: string}
+        purged: {type: boolean, description: the team has no cluster of this name}
+        windows: {type: array, items: {$ref: '#/components/schemas/RecoveryWindow'}, description: 'the periods that can be restored, oldest first'}
+        dumps: {type: array, items: {$ref: '#/components/schemas/Dump'}, description: 'logical backups, oldest first'}
+        ended: {type: string, format: date-time}
+        endedBy: {type: string, enum: [restore, undo, upgrade, rollback, repository, purge, loss]}
+        keptUntil: {type: string, format: date-time, description: '`keptUntil` is when the last base backup expires, if the cluster is purged or has no repository.'}
+        expiry: {$ref: '#/components/schemas/Expiry', description: present while expired files remain to be deleted}
+    BackupSeriesList:
+      type: object
+      description: BackupSeriesList is the response of GET /v1/backup-series, and to a PruneRequest.
+      required: [index, ageMs, series]
+      properties:
+        index: {type: integer, description: 'pass as ?index= to wait for a newer state'}
+        ageMs: {type: integer, description: time since the state was known to be current; 0 for consistent reads}
+        series: {type: array, items: {$ref: '#/components/schemas/BackupSeries'}}
     BackupState:
       type: object
       description: BackupState is what the store knows about the backups of a cluster. The repository has the authoritative list.
@@ -2118,11 +2333,14 @@ components:
         revision: {type: integer, description: 'store index of the last change, for compare-and-set'}
         backups: {type: array, items: {$ref: '#/components/schemas/BaseBackup'}, description: oldest first}
         dumps: {type: array, items: {$ref: '#/components/schemas/Dump'}, description: 'logical backups, oldest first'}
+        gaps: {type: array, items: {$ref: '#/components/schemas/ArchiveGap'}, description: oldest first}
+        archived: {$ref: '#/components/schemas/RecoveryPoint', description: how far the archive is known to reach}
         last: {type: object, additionalProperties: {$ref: '#/components/schemas/BackupOutcome'}, description: of each kind of operation on backups}
         verified: {$ref: '#/components/schemas/BackupOutcome', description: the last drill that passed}
         relisted: {type: integer, description: the canceled one that the lists reflect}
-        flushWanted: {type: integer, description: 'The primary archives its current segment when `flushWanted` exceeds `flushed`. Both are store indexes: all commits that preceded the index `flushed` are in the repository.'}
+        flushWanted: {type: integer, description: 'The primary archives its current segment when `flushWanted` exceeds `flushed`. Both are store indexes: all commits that preceded the index `flushed` are in the repository, and `archived` includes them.'}
         flushed: {type: integer}
+        stopped: {type: integer, description: '`stopped` is the revision of the primary''s instance at the last stop whose WAL is all archived.'}
     Backups:
       type: object
       description: Backups is the response of GET /v1/clusters/{name}/backups.
@@ -2133,11 +2351,18 @@ components:
         revision: {type: integer, description: 'store index of the last change, for compare-and-set'}
         backups: {type: array, items: {$ref: '#/components/schemas/BaseBackup'}, description: oldest first}
         dumps: {type: array, items: {$ref: '#/components/schemas/Dump'}, description: 'logical backups, oldest first'}
+        gaps: {type: array, items: {$ref: '#/components/schemas/ArchiveGap'}, description: oldest first}
+        archived: {$ref: '#/components/schemas/RecoveryPoint', description: how far the archive is known to reach}
         last: {type: object, additionalProperties: {$ref: '#/components/schemas/BackupOutcome'}, description: of each kind of operation on backups}
         verified: {$ref: '#/components/schemas/BackupOutcome', description: the last drill that passed}
         relisted: {type: integer, description: the canceled one that the lists reflect}
-        flushWanted: {type: integer, description: 'The primary archives its current segment when `flushWanted` exceeds `flushed`. Both are store indexes: all commits that preceded the index `flushed` are in the repository.'}
+        flushWanted: {type: integer, description: 'The primary archives its current segment when `flushWanted` exceeds `flushed`. Both are store indexes: all commits that preceded the index `flushed` are in the repository, and `archived` includes them.'}
         flushed: {type: integer}
+        stopped: {type: integer, description: '`stopped` is the revision of the primary''s instance at the last stop whose WAL is all archived.'}
+        windows: {type: array, items: {$ref: '#/components/schemas/RecoveryWindow'}, description: '`windows` are the periods of the current series to which the cluster can be restored, oldest first.'}
+        version: {type: integer, description: '`version` and `repository` are those of the current series, and omitted if the cluster is purged or has no repository.'}
+        repository: {$ref: '#/components/schemas/Repository'}
+        earlier: {type: array, items: {$ref: '#/components/schemas/BackupSeries'}, description: '`earlier` are the other series in the history of the cluster, beginning with the last to end.'}
         operations: {type: array, items: {$ref: '#/components/schemas/Operation'}, description: 'backups, drills, dumps and deletions that have not ended'}
     BaseBackup:
       type: object
@@ -2153,6 +2378,9 @@ components:
         finished: {type: string, format: date-time}
         size: {type: integer, description: in bytes}
         stored: {type: integer, description: bytes after compression}
+        unusable: {type: string, description: '`unusable` is why the last check of the repository found that the backup cannot be restored.'}
+        badFile: {type: string, description: 'the file that could not be read, if that is the reason'}
+        key: {type: string, description: '`key` is the public age key that was found to suffice for the backup, its first WAL and its timeline''s history.'}
     CA:
       type: object
       description: 'CA is the response to GET /v1/ca: the intermediate CA that signs host certificates.'
@@ -2211,7 +2439,7 @@ components:
         path: {type: string, description: such as "spec.postgresql.parameters.work_mem"}
         from: {type: string}
         to: {type: string}
-        effect: {type: string, enum: [none, create, reload, sql, endpoints, sync rule, add instance, start, restart, remove instance, stop, disconnect, limit memory, promote, change team, major upgrade]}
+        effect: {type: string, enum: [none, create, reload, sql, endpoints, sync rule, add instance, start, restart, remove instance, stop, disconnect, limit memory, promote, change team, major upgrade, leave archive]}
         reason: {type: string, description: explains an effect that is not obvious}
     ChangeResult:
       type: object
@@ -2230,6 +2458,24 @@ components:
         uid: {type: string, description: selects one of the clusters that have had this name; see RepositoryPath}
         time: {type: string, format: date-time, description: 'The recovery target. If neither is set, all archived WAL is replayed.'}
         lsn: {type: string, examples: [16/B374D848]}
+        backup: {type: string, description: 'ID of the base backup to begin with; by default, pgctl chooses'}
+    CloneManifest:
+      type: object
+      description: CloneManifest is the response to a CloneRequest.
+      required: [index, ageMs, manifest]
+      properties:
+        index: {type: integer, description: 'pass as ?index= to wait for a newer state'}
+        ageMs: {type: integer, description: time since the state was known to be current; 0 for consistent reads}
+        manifest: {type: string, description: 'YAML for POST /v1/apply, with the version that the cluster had at the target'}
+    CloneRequest:
+      type: object
+      description: CloneRequest is the body of POST /v1/clusters/{name}/clone-manifest.
+      required: [name]
+      properties:
+        name: {type: string, description: of the new cluster}
+        time: {type: string, format: date-time, description: 'The recovery target. If neither is set, all archived WAL is replayed.'}
+        lsn: {type: string, examples: [16/B374D848]}
+        backup: {type: string, description: 'ID of the base backup to begin with; by default, pgctl chooses'}
     Cluster:
       type: object
       description: Cluster is a user's cluster definition together with the fields that the store assigns.
@@ -2257,6 +2503,8 @@ components:
         origin: {$ref: '#/components/schemas/Origin', description: 'present if the data stems from a clone, a restore or a standby'}
         cutover: {$ref: '#/components/schemas/Cutover', description: present after pgctl cutover}
         backups: {$ref: '#/components/schemas/BackupState', description: changes without a new `revision`}
+        keyChanged: {type: string, format: date-time, description: when its backups got another encryptionSecret, readOnly: true}
+        unarchived: {type: array, items: {$ref: '#/components/schemas/UnarchivedWAL'}, description: '`unarchived` is the WAL that stopped and former primaries have left. It changes without a new `revision`.', readOnly: true}
         restore: {$ref: '#/components/schemas/PendingRestore', description: present while a restore in place is being prepared}
         replaced: {type: array, items: {$ref: '#/components/schemas/Generation'}, description: 'the data that restores in place have set aside, oldest first'}
         upgrade: {$ref: '#/components/schemas/Upgrade', description: changes without a new `revision` until it replaces the data}
@@ -2271,6 +2519,7 @@ components:
         leadership: {$ref: '#/components/schemas/Leadership'}
         instances: {type: array, items: {$ref: '#/components/schemas/InstanceDetail'}, description: by ordinal}
         manifest: {type: string, description: the spec as YAML}
+        walAtRisk: {type: string, description: '`walAtRisk` describes WAL that is not archived, and that stopping the cluster would not archive either.'}
     ClusterPlan:
       type: object
       description: ClusterPlan describes the effect of a manifest on one cluster.
@@ -2318,6 +2567,7 @@ components:
         tls: {$ref: '#/components/schemas/TLS'}
         rotation: {$ref: '#/components/schemas/Rotation'}
         tuningProfile: {type: string, enum: [oltp, olap, mixed], description: 'empty: no parameters are derived'}
+        extensionWorkers: {type: string, enum: [running, stopped], description: '`extensionWorkers` begins as stopped in a clone. If a change omits it, the cluster keeps its value.'}
         pooler: {$ref: '#/components/schemas/Pooler'}
         virtualIPs: {type: object, additionalProperties: {type: [array, "null"], items: {type: string}}, description: '`virtualIPs` has a key for each service that gets one virtual IP per subnet. The value lists fixed addresses, which are used instead of a pool''s in their subnets.'}
     ClusterStatus:
@@ -2332,11 +2582,12 @@ components:
         epoch: {type: integer}
         phase: {type: string, enum: [bootstrapping, steady, recruiting, promoting, following, unknown]}
         problems: {type: array, items: {$ref: '#/components/schemas/Problem'}, description: worst first}
-        backups: {type: string, description: see DescribeBackups}
+        backups: {type: string, description: 'summary of the windows, backups and drills'}
         volumes: {type: string, description: use of the fullest enforced volume of each kind}
         noHeartbeats: {type: boolean, description: based on the replicated state only}
         deleted: {type: boolean}
         notes: {type: array, items: {type: string}, description: facts that deserve attention but do not affect `health`}
+        recoveryWindows: {type: array, items: {$ref: '#/components/schemas/RecoveryWindow'}, description: '`recoveryWindows` are the periods of the current series of backups to which the cluster can be restored, oldest first. The end of the last one is the latest restorable time.'}
         maintenance: {$ref: '#/components/schemas/MaintenanceStatus', description: absent without a window and without planned work}
         operations: {type: array, items: {$ref: '#/components/schemas/Operation'}, description: 'that have not ended, oldest first'}
         upgradeCanceled: {type: boolean, description: the data keeps a lower version than the manifest declares}
@@ -2442,6 +2693,7 @@ components:
         keyName: {type: string}
         algorithm: {type: string, enum: [hmac-sha1, hmac-sha224, hmac-sha256, hmac-sha384, hmac-sha512]}
         secret: {type: string, description: base64; stored encrypted}
+        owner: {type: string, description: '`owner` takes over the names of a lost installation. It is the value of "pgctl-owner" in their TXT records.'}
     DSN:
       type: object
       description: DSN is the response to GET /v1/clusters/{name}/dsn. It contains no password.
@@ -2474,6 +2726,7 @@ components:
         at: {type: string, format: date-time}
         keep: {type: integer, description: in nanoseconds; retention period of the data directories}
         kept: {type: integer, description: 'in nanoseconds; elapsed part of `keep`, measured with monotonic clocks'}
+        discardWAL: {type: boolean, description: the purge does not wait for WAL that cannot be archived}
     DeviceLogin:
       type: object
       description: DeviceLogin is the response to POST /v1/login/device.
@@ -2579,6 +2832,13 @@ components:
         index: {type: integer, description: 'pass as ?index= to wait for a newer state'}
         ageMs: {type: integer, description: time since the state was known to be current; 0 for consistent reads}
         events: {type: array, items: {$ref: '#/components/schemas/Event'}, description: oldest first}
+    Expiry:
+      type: object
+      description: Expiry names the files of an earlier series that are no longer listed, and must be deleted from its repository.
+      properties:
+        through: {type: string, description: the ID of the newest base backup that has expired}
+        dumps: {type: array, items: {type: string}, description: IDs of logical backups}
+        error: {type: string, description: why the last attempt has failed}
     FailoverDurations:
       type: object
       description: FailoverDurations breaks down the duration of a change of primary, as measured by the Raft leader. It is zero while the change is in progress.
@@ -2589,15 +2849,13 @@ components:
         opening: {type: integer, description: in nanoseconds; until it accepted clients}
     Generation:
       type: object
-      description: 'Generation is the data that a cluster has had between two restores in place or upgrades: its directories on the hosts, and its directory in a repository.'
-      required: [until, leadership, instances, repository]
+      description: 'Generation is the data that a cluster has had between two restores in place or upgrades: its directories on the hosts. Its backups are in the cluster''s history; see SeriesEntry.'
+      required: [until, leadership, instances]
       properties:
         until: {type: string, format: date-time, description: when it was replaced}
         origin: {$ref: '#/components/schemas/Origin'}
         leadership: {$ref: '#/components/schemas/Leadership'}
         instances: {type: array, items: {$ref: '#/components/schemas/Instance'}}
-        repository: {$ref: '#/components/schemas/Repository'}
-        backups: {type: array, items: {$ref: '#/components/schemas/BaseBackup'}}
         version: {type: integer, description: These are set once an upgrade or its rollback has changed the cluster's version; see Cluster.VersionOf.}
         parameters: {type: object, additionalProperties: {type: string}}
         tuned: {type: object, additionalProperties: {type: string}}
@@ -2821,6 +3079,17 @@ components:
         standby: {$ref: '#/components/schemas/Standby', description: hosts and ports}
         credentials: {type: object, additionalProperties: {type: string}, description: '`credentials` has the keys of the secret, such as SourcePasswordKey. The role must be a superuser.'}
         allowCollationChange: {type: boolean, description: '`allowCollationChange` turns a difference between the C libraries of source and hosts into a warning.'}
+    InstallationStatus:
+      type: object
+      description: InstallationStatus tells whether the installation could be recovered after a total loss.
+      required: [health, snapshots, problems]
+      properties:
+        health: {type: string, enum: [healthy, degraded, down, stopped]}
+        snapshots: {type: string, description: 'one phrase, with the age of the newest'}
+        lastSnapshot: {type: string, format: date-time, description: in the current repository}
+        kitWritten: {type: string, format: date-time, description: when pgctl backup kit last succeeded}
+        problems: {type: array, items: {$ref: '#/components/schemas/Problem'}}
+        notes: {type: array, items: {type: string}, description: advice that does not affect `health`}
     Instance:
       type: object
       description: Instance assigns one PostgreSQL instance of a cluster to a host. `incarnation` identifies its data directory; a directory of any other incarnation is moved aside and never used.
@@ -2898,6 +3167,21 @@ components:
         ca: {type: string, description: 'root CA certificate, PEM'}
         gossipKey: {type: string, description: secret}
         servers: {type: array, items: {$ref: '#/components/schemas/HostAddress'}, description: initial gossip contacts}
+    Kit:
+      type: object
+      description: Kit is the response to GET /v1/kit.
+      required: [index, ageMs, content, digests]
+      properties:
+        index: {type: integer, description: 'pass as ?index= to wait for a newer state'}
+        ageMs: {type: integer, description: time since the state was known to be current; 0 for consistent reads}
+        content: {type: string, contentEncoding: base64, description: 'kit.json, which holds keys and credentials in plain text'}
+        digests: {type: array, items: {type: string}, description: for KitRequest}
+    KitRequest:
+      type: object
+      description: KitRequest is the body of PUT /v1/kit, which records that a kit has been written.
+      required: [digests]
+      properties:
+        digests: {type: array, items: {type: string}}
     Leadership:
       type: object
       description: Leadership is a cluster's leader lock and the replicated state of its failover protocol. Each agent derives its actions from this record and its local state alone.
@@ -2961,6 +3245,7 @@ components:
         loginError: {type: string, description: '`loginError` is a setting that makes the logins of clients fail, but not those of pgctl.'}
         lastError: {type: string, description: '`lastError` is why the last attempt to create or start PostgreSQL failed.'}
         archiveError: {type: string, description: '`archiveError` is the reason why WAL archiving on the primary fails or lags.'}
+        repository: {$ref: '#/components/schemas/ArchiveStatus', description: '`repository` is what the primary''s host has verified in the backup repository.'}
         poolerError: {type: string, description: '`poolerError` is the reason why a pooler on the instance''s host does not work, or why the primary cannot serve one.'}
         volumes: {type: array, items: {$ref: '#/components/schemas/VolumeUsage'}, description: '`volumes` has the use of the instance''s volumes, in steps of one percent. It is empty until that is measured.'}
         vacuumBlocker: {type: string, description: '`vacuumBlocker` is the replication slot on the primary that keeps VACUUM from removing dead rows.'}
@@ -3136,6 +3421,8 @@ components:
         repository: {$ref: '#/components/schemas/Repository'}
         team: {type: string, description: owner of the repository's secrets}
         live: {type: boolean, description: the running source is copied instead}
+        passwords: {type: string, description: the cluster whose passwords a standby cluster shares}
+        archived: {$ref: '#/components/schemas/RecoveryPoint', description: '`archived` is how far the source''s archive was known to reach. A repository that ends earlier fails the restore.'}
         sourceUser: {type: integer, description: These tell whose files the restore may read in a repository that is a directory. that of a source in this installation}
         external: {type: boolean, description: the source is unknown; only callers without a team can ask for it}
     Partition:
@@ -3163,6 +3450,7 @@ components:
         cluster: {type: string}
         user: {type: string}
         password: {type: string}
+        warning: {type: string, description: why PostgreSQL may not accept the password}
         operation: {type: integer, description: 'after a rotation: it ends when the password is in effect'}
     PendingRestore:
       type: object
@@ -3371,12 +3659,34 @@ components:
         allowDataLoss: {type: boolean, description: failover only}
         oldPrimaryIsDead: {type: boolean, description: '`oldPrimaryIsDead` is the operator''s assertion that the old primary is no longer running. Failover only.'}
         now: {type: boolean, description: '`now` allows a switchover outside the maintenance window. A failover never waits for one.'}
+    PruneRequest:
+      type: object
+      description: PruneRequest is the body of POST /v1/clusters/{name}/prune-backups, which deletes earlier series in the background. The response lists them.
+      properties:
+        before: {type: string, format: date-time, description: spare the series that ended after this time}
+        forget: {type: boolean, description: 'remove them from the history, and leave their files alone'}
+        dryRun: {type: boolean}
     RecoverRequest:
       type: object
       description: RecoverRequest is the body of POST /v1/servers/{name}/recover.
       required: [lost]
       properties:
         lost: {type: array, items: {type: string}, description: 'must name all other servers, which are removed permanently'}
+    RecoveryPoint:
+      type: object
+      description: 'RecoveryPoint is a position in WAL together with a time: every commit that was acknowledged by `time` lies before LSN, in the history of `timeline`. The zero value means unknown.'
+      required: [time, timeline, lsn]
+      properties:
+        time: {type: string, format: date-time}
+        timeline: {type: integer}
+        lsn: {type: string, examples: [16/B374D848]}
+    RecoveryWindow:
+      type: object
+      description: 'RecoveryWindow is a period in which every moment can be restored: a backup that ended at `start` is followed by continuous WAL up to `end`.'
+      required: [start, end]
+      properties:
+        start: {$ref: '#/components/schemas/RecoveryPoint'}
+        end: {$ref: '#/components/schemas/RecoveryPoint'}
     ReplaceHostRequest:
       type: object
       description: ReplaceHostRequest is the body of POST /v1/hosts/{name}/replaced.
@@ -3413,6 +3723,24 @@ components:
         region: {type: string}
         credentialsSecret: {type: string, description: These name secrets of the cluster's team.}
         encryptionSecret: {type: string}
+    Reservation:
+      type: object
+      description: Reservation holds the ports and virtual IPs of a cluster of a lost installation until a cluster with the same name and team takes them.
+      required: [cluster]
+      properties:
+        cluster: {type: string}
+        team: {type: string}
+        port: {type: integer}
+        poolerPort: {type: integer}
+        replicaPoolerPort: {type: integer}
+        virtualIPs: {type: array, items: {$ref: '#/components/schemas/VirtualIP'}}
+        until: {type: string, format: date-time, description: after which other clusters may get them, readOnly: true}
+    ReservationRequest:
+      type: object
+      description: ReservationRequest is the body of POST /v1/reservations. Those of clusters that exist are ignored.
+      required: [reservations]
+      properties:
+        reservations: {type: array, items: {$ref: '#/components/schemas/Reservation'}}
     Resources:
       type: object
       description: Resources are what each instance reserves on its host, and its cgroup limits. A limit of zero means unlimited.
@@ -3438,6 +3766,7 @@ components:
       properties:
         time: {type: string, format: date-time, description: 'The recovery target. If neither is set, all archived WAL is replayed.'}
         lsn: {type: string, examples: [16/B374D848]}
+        backup: {type: string, description: '`backup` is the ID of the base backup to begin with. By default, pgctl chooses.'}
         undo: {type: boolean, description: '`undo` cancels a pending restore, or else returns to the data that the last restore or undo has replaced.'}
         oldPrimaryIsDead: {type: boolean, description: '`oldPrimaryIsDead` asserts that no instance on an unreachable host is running.'}
         dryRun: {type: boolean}
@@ -3518,7 +3847,7 @@ components:
         name: {type: string}
         keys: {type: array, items: {type: string}}
         updated: {type: string, format: date-time}
-        usedBy: {type: array, items: {type: string}, description: clusters}
+        usedBy: {type: array, items: {type: string}, description: 'clusters, settings and git sources'}
         revision: {type: integer, description: '`revision` changes whenever the values do, so that a client need not read them, which is audited.'}
     SecretPlan:
       type: object
@@ -3564,6 +3893,27 @@ components:
         to: {type: string, format: date-time}
         stepMs: {type: integer}
         points: {type: array, items: {$ref: '#/components/schemas/Point'}, description: oldest first; steps without samples are left out}
+    SeriesEntry:
+      type: object
+      description: SeriesEntry is a series in the history of a cluster. A history belongs to a name and team, and outlives the cluster.
+      required: [uid, version, repository, cluster, spec]
+      properties:
+        uid: {type: string, description: see Cluster.UID}
+        version: {type: integer, description: PostgreSQL major version}
+        repository: {$ref: '#/components/schemas/Repository'}
+        backups: {type: array, items: {$ref: '#/components/schemas/BaseBackup'}, description: oldest first}
+        gaps: {type: array, items: {$ref: '#/components/schemas/ArchiveGap'}, description: oldest first}
+        archived: {$ref: '#/components/schemas/RecoveryPoint', description: how far the archive is known to reach}
+        cluster: {type: string}
+        team: {type: string, description: also owns the secrets of `repository`}
+        osUser: {type: integer, description: 'owns the files, if `repository` is a directory'}
+        dumps: {type: array, items: {$ref: '#/components/schemas/Dump'}, description: oldest first}
+        spec: {$ref: '#/components/schemas/ClusterSpec', description: '`spec` and `tuned` are the cluster''s at the end of the series. They define a copy that needs an older version or whose source is purged, and the retention of a purged cluster''s backups.'}
+        tuned: {type: object, additionalProperties: {type: string}}
+        ended: {type: string, format: date-time, description: The rest is zero for the series that the cluster is writing to.}
+        endedBy: {type: string, enum: [restore, undo, upgrade, rollback, repository, purge, loss]}
+        expiry: {$ref: '#/components/schemas/Expiry', description: present while expired files remain to be deleted}
+        revision: {type: integer, description: 'store index of the last change, for compare-and-set'}
     Server:
       type: object
       description: Server is a member of the Raft group, as seen by the responding daemon.
@@ -3698,11 +4048,12 @@ components:
         epoch: {type: integer}
         phase: {type: string, enum: [bootstrapping, steady, recruiting, promoting, following, unknown]}
         problems: {type: array, items: {$ref: '#/components/schemas/Problem'}, description: worst first}
-        backups: {type: string, description: see DescribeBackups}
+        backups: {type: string, description: 'summary of the windows, backups and drills'}
         volumes: {type: string, description: use of the fullest enforced volume of each kind}
         noHeartbeats: {type: boolean, description: based on the replicated state only}
         deleted: {type: boolean}
         notes: {type: array, items: {type: string}, description: facts that deserve attention but do not affect `health`}
+        recoveryWindows: {type: array, items: {$ref: '#/components/schemas/RecoveryWindow'}, description: '`recoveryWindows` are the periods of the current series of backups to which the cluster can be restored, oldest first. The end of the last one is the latest restorable time.'}
         maintenance: {$ref: '#/components/schemas/MaintenanceStatus', description: absent without a window and without planned work}
         operations: {type: array, items: {$ref: '#/components/schemas/Operation'}, description: 'that have not ended, oldest first'}
         upgradeCanceled: {type: boolean, description: the data keeps a lower version than the manifest declares}
@@ -3714,6 +4065,7 @@ components:
         index: {type: integer, description: 'pass as ?index= to wait for a newer state'}
         ageMs: {type: integer, description: time since the state was known to be current; 0 for consistent reads}
         clusters: {type: array, items: {$ref: '#/components/schemas/ClusterStatus'}, description: 'worst first, then by name'}
+        installation: {$ref: '#/components/schemas/InstallationStatus', description: absent for a caller that is restricted to a team}
     Switchover:
       type: object
       description: Switchover is an operator-requested change of primary that is in progress. A new Raft leader restarts its timeout.
@@ -3815,6 +4167,17 @@ components:
         index: {type: integer, description: 'pass as ?index= to wait for a newer state'}
         ageMs: {type: integer, description: time since the state was known to be current; 0 for consistent reads}
         tokens: {type: array, items: {$ref: '#/components/schemas/TokenEntry'}, description: sorted by name}
+    UnarchivedWAL:
+      type: object
+      description: UnarchivedWAL is WAL that a stopped or former primary has left on its host. That host archives it, even after the instance was removed.
+      required: [instance, host, uid]
+      properties:
+        instance: {type: string}
+        host: {type: string}
+        uid: {type: string, description: of the series that it belongs to}
+        files: {type: integer, description: complete segments; 0 if only an incomplete one is left}
+        dir: {type: string, description: where the host keeps them}
+        error: {type: string, description: why the last attempt failed; empty while archiving makes progress}
     Upgrade:
       type: object
       description: Upgrade is the latest major version upgrade of a cluster. The version and parameters in Cluster.Spec are always those of the current data; until that is converted, the declared ones are kept here. Its progress is in an Operation, which ends when the new primary accepts writes.
