@@ -85,7 +85,7 @@ func TestRestoreLosesItsRepository(t *testing.T) {
 	}
 	eventually(t, "the attempt has failed", func() (bool, string) {
 		out, _ := runCLI("", "events", "copy")
-		return strings.Contains(out, "recovery needs 0"), out
+		return strings.Contains(out, repository+": no such file"), out
 	})
 	if err := os.Rename(repository+"-away", repository); err != nil {
 		t.Fatal(err)

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -105,6 +106,9 @@ func (j *job) choose(except []string) (record, model.TimelineHistory, error) {
 	all, err := j.repository.records()
 	if err != nil {
 		return record{}, nil, err
+	} else if len(all) == 0 { // not final: the repository may only be away
+		return record{}, nil, cmp.Or[error](j.repository.checkReachable(),
+			model.Errorf(model.CodeNotFound, "the repository has no backup in %s", j.Path))
 	}
 	all = slices.DeleteFunc(all, func(b record) bool {
 		return j.Backup != "" && b.ID != j.Backup || slices.Contains(except, b.ID)
@@ -122,5 +126,5 @@ func (j *job) choose(except []string) (record, model.TimelineHistory, error) {
 	} else if len(except) > 0 {
 		err = impossible(archive.ErrLaterBackup)
 	}
-	return record{}, nil, err // without any backup, the repository may only be away
+	return record{}, nil, err
 }
