@@ -128,8 +128,9 @@ type BackupState struct {
 	Backups  []BaseBackup `json:"backups,omitempty"` // oldest first
 	Dumps    []Dump       `json:"dumps,omitempty"`   // logical backups, oldest first
 
-	Gaps     []ArchiveGap  `json:"gaps,omitempty"`    // oldest first
-	Archived RecoveryPoint `json:"archived,omitzero"` // how far the archive is known to reach
+	Gaps     []ArchiveGap   `json:"gaps,omitempty"`    // oldest first
+	Unused   []UnusedPeriod `json:"unused,omitempty"`  // oldest first
+	Archived RecoveryPoint  `json:"archived,omitzero"` // how far the archive is known to reach
 
 	Last     map[OperationKind]BackupOutcome `json:"last,omitempty"`     // of each kind of operation on backups
 	Verified *BackupOutcome                  `json:"verified,omitempty"` // the last drill that passed

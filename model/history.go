@@ -41,6 +41,8 @@ type SeriesEntry struct {
 	// The rest is zero for the series that the cluster is writing to.
 	Ended    time.Time `json:"ended,omitzero"`
 	EndedBy  SeriesEnd `json:"endedBy,omitempty"`
+	Complete bool      `json:"complete,omitempty"` // its primary had stopped, and all WAL up to then is archived
+	Added    time.Time `json:"added,omitzero"`     // when it was recovered from another installation
 	Expiry   *Expiry   `json:"expiry,omitempty"`   // non-nil while expired files remain to be deleted
 	Revision uint64    `json:"revision,omitempty"` // store index of the last change, for compare-and-set
 }

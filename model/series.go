@@ -21,6 +21,16 @@ type ArchiveGap struct {
 	Reason string        `json:"reason"`         // such as "000000010000000000000005 is missing"
 }
 
+// UnusedPeriod is a time in which the data of a series was set aside and the cluster had other data, until an undo or a
+// rollback. Its WAL continues without a gap, but lacks the commits of that time.
+type UnusedPeriod struct {
+	After RecoveryPoint `json:"after"` // the last point before it that can be restored
+	Until time.Time     `json:"until"`
+}
+
+// Contains reports whether t lies strictly within p.
+func (p UnusedPeriod) Contains(t time.Time) bool { return t.After(p.After.Time) && t.Before(p.Until) }
+
 // RecoveryWindow is a period in which every moment can be restored: a backup that ended at Start is followed by
 // continuous WAL up to End.
 type RecoveryWindow struct {
@@ -43,9 +53,10 @@ type Series struct {
 	Version    int        `json:"version"` // PostgreSQL major version
 	Repository Repository `json:"repository"`
 
-	Backups  []BaseBackup  `json:"backups,omitempty"` // oldest first
-	Gaps     []ArchiveGap  `json:"gaps,omitempty"`    // oldest first
-	Archived RecoveryPoint `json:"archived,omitzero"` // how far the archive is known to reach
+	Backups  []BaseBackup   `json:"backups,omitempty"` // oldest first
+	Gaps     []ArchiveGap   `json:"gaps,omitempty"`    // oldest first
+	Unused   []UnusedPeriod `json:"unused,omitempty"`  // oldest first
+	Archived RecoveryPoint  `json:"archived,omitzero"` // how far the archive is known to reach
 }
 
 // Series returns the series that the cluster is writing to, given its system identifier.
@@ -53,7 +64,7 @@ func (c *Cluster) Series(systemID string) Series {
 	state := c.BackupState()
 	return Series{
 		UID: c.UID(systemID), Version: c.Spec.Version, Repository: c.Spec.Backup.Repository,
-		Backups: state.Backups, Gaps: state.Gaps, Archived: state.Archived,
+		Backups: state.Backups, Gaps: state.Gaps, Unused: state.Unused, Archived: state.Archived,
 	}
 }
 
@@ -62,7 +73,7 @@ func (s Series) gapAfter(b BaseBackup) int {
 	return slices.IndexFunc(s.Gaps, func(gap ArchiveGap) bool { return gap.Until > b.Start })
 }
 
-// Windows returns the recovery windows of s, oldest first. There are several only if its archive has gaps.
+// Windows returns the recovery windows of s, oldest first. There are several only if it has gaps or unused periods.
 func (s Series) Windows() (windows []RecoveryWindow) {
 	seen := map[int]bool{} // the backups before one gap share a window
 	for _, b := range s.Backups {
@@ -80,9 +91,26 @@ func (s Series) Windows() (windows []RecoveryWindow) {
 		default:
 			w.End = w.Start // a backup is listed only once its own WAL is archived, which Archived may not show yet
 		}
-		seen[gap], windows = true, append(windows, w)
+		seen[gap], windows = true, append(windows, w.without(s.Unused)...)
 	}
 	return windows
+}
+
+// without returns the parts of w outside the periods.
+func (w RecoveryWindow) without(periods []UnusedPeriod) (parts []RecoveryWindow) {
+	for _, p := range periods {
+		if !w.End.Time.After(p.After.Time) || !w.Start.Time.Before(p.Until) {
+			continue
+		}
+		if !p.After.Time.Before(w.Start.Time) {
+			parts = append(parts, RecoveryWindow{Start: w.Start, End: p.After})
+			w.Start = p.After
+		}
+		if w.Start.Time = p.Until; w.End.Time.Before(p.Until) {
+			return parts
+		}
+	}
+	return append(parts, w)
 }
 
 // Broken returns why the newest backup cannot be recovered up to the end of the archive, or "".

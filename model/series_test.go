@@ -20,6 +20,9 @@ func TestRecoveryWindows(t *testing.T) {
 	gap := func(after, until model.LSN) []model.ArchiveGap {
 		return []model.ArchiveGap{{After: at(after), Until: until, Reason: "missing"}}
 	}
+	unused := func(after, until model.LSN) []model.UnusedPeriod {
+		return []model.UnusedPeriod{{After: at(after), Until: at(until).Time}}
+	}
 	for name, c := range map[string]struct {
 		change func(*model.Series)
 		want   string
@@ -37,6 +40,10 @@ func TestRecoveryWindows(t *testing.T) {
 		"last is unusable":      {func(s *model.Series) { s.Backups[1].Unusable = "x" }, "20-90", true},
 		"end precedes the last": {func(s *model.Series) { s.Archived = at(40) }, "20-40", false},
 		"end is unknown":        {func(s *model.Series) { s.Archived = model.RecoveryPoint{} }, "20-20", false},
+		"unused for a while":    {func(s *model.Series) { s.Unused = unused(30, 40) }, "20-30 40-90", false},
+		"unused until lately":   {func(s *model.Series) { s.Unused = unused(90, 95) }, "20-90", false},
+		"unused before all":     {func(s *model.Series) { s.Unused = unused(5, 15) }, "20-90", false},
+		"unused, then a gap":    {func(s *model.Series) { s.Unused, s.Gaps = unused(25, 28), gap(30, 50) }, "20-25 28-30 60-90", false},
 		"two gaps": {func(s *model.Series) {
 			s.Gaps = append(gap(30, 40), gap(70, 80)...)
 		}, "20-30 60-70", true},

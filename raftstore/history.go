@@ -45,9 +45,16 @@ func (t *tx) systemID(cluster string) string {
 func (t *tx) endSeries(c *model.Cluster, by model.SeriesEnd) {
 	e, ok := c.SeriesEntry(t.systemID(c.Name))
 	if ok && (len(e.Backups)+len(e.Dumps) > 0 || e.Archived.LSN != 0) {
-		e.Ended, e.EndedBy = t.at, by
+		e.Ended, e.EndedBy, e.Complete = t.at, by, t.hasLastWAL(c)
 		t.putSeries(e)
 	}
+}
+
+// hasLastWAL reports whether the primary of c has stopped, and its host has archived all WAL up to then.
+func (t *tx) hasLastWAL(c *model.Cluster) bool {
+	state := State{txn: t.txn}
+	primary, ok := state.Primary(c.Name)
+	return ok && primary.Desired == model.DesiredStopped && c.BackupState().Stopped == primary.Revision
 }
 
 func (t *tx) putSeries(e model.SeriesEntry) {
@@ -68,9 +75,16 @@ func (t *tx) resumeSeries(c *model.Cluster, systemID string, moved bool) *model.
 	t.drop(seriesTable, e)
 	t.touch(HistoryTopic)
 	state.Backups, state.Dumps, state.Gaps, state.Archived = e.Backups, e.Dumps, e.Gaps, e.Archived
-	if windows := e.Windows(); len(windows) > 0 && (moved || e.EndedBy == model.EndedByRepository) {
-		// How much WAL went elsewhere is unknown, but every later backup starts beyond the last known point.
+	if windows := e.Windows(); len(windows) > 0 {
 		last := windows[len(windows)-1].End
+		state.Unused = slices.DeleteFunc(slices.Clone(e.Unused), func(p model.UnusedPeriod) bool {
+			return p.Until.Before(windows[0].Start.Time) || p.After.Time.Equal(last.Time)
+		})
+		if !moved && e.EndedBy != model.EndedByRepository {
+			state.Unused = append(state.Unused, model.UnusedPeriod{After: last, Until: t.at})
+			return state
+		}
+		// How much WAL went elsewhere is unknown, but every later backup starts beyond the last known point.
 		state.Gaps = append(slices.Clone(e.Gaps), model.ArchiveGap{
 			After: last, Until: max(last.LSN, e.Archived.LSN) + 1, Reason: "the cluster did not use this repository",
 		})
@@ -120,6 +134,7 @@ func (c AddSeries) apply(t *tx) error {
 		}
 	}
 	if find[model.SeriesEntry](t, seriesTable, key) == nil {
+		c.Entry.Added = t.at
 		t.putSeries(c.Entry)
 	}
 	return nil

@@ -48,7 +48,8 @@ func TestHistoryOfSeries(t *testing.T) {
 	backUp("2")
 	m.must(requestRestore(m, nil))
 	expect("a", "/one 7 1", "/one 7-new 1 undo")
-	if current := m.state().History("shop", "a")[0]; current.Archived.LSN != 20 || len(current.Gaps) != 0 {
+	if current := m.state().History("shop", "a")[0]; current.Archived.LSN != 20 || len(current.Gaps) != 0 ||
+		len(current.Unused) != 1 {
 		t.Errorf("after an undo, the series is %+v", current)
 	}
 

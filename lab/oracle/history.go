@@ -28,7 +28,6 @@ type History struct {
 // era is the life of one version of the data. It replaced its predecessor at some time in takeover.
 type era struct {
 	takeover Period
-	undoes   bool // it continues the era before its predecessor
 	base     []string
 	changes  []Change
 }
@@ -47,14 +46,11 @@ func (h *History) Fork(p Period, facts []string) {
 func (h *History) Undo(p Period, facts []string) error {
 	err := h.past[len(h.past)-1].check(At(p.To), facts)
 	h.Fork(p, facts)
-	h.current.undoes = true
 	return err
 }
 
 // Check returns an error unless facts can be what the cluster held in p. Changes that were acknowledged by p.From must
 // be in effect, and those begun after p.To must not. The others may be.
-//
-// For the time of data that was undone, the data that was set aside meanwhile is right too.
 func (h *History) Check(p Period, facts []string) error {
 	var errs []error
 	eras := append(slices.Clone(h.past), h.current)
@@ -63,7 +59,7 @@ func (h *History) Check(p Period, facts []string) error {
 			continue
 		}
 		err := e.check(p, facts)
-		if err == nil || i > 0 && i+1 < len(eras) && eras[i+1].undoes && eras[i-1].check(p, facts) == nil {
+		if err == nil {
 			return nil
 		}
 		errs = append(errs, err)

@@ -44,7 +44,7 @@ func TestCheck(t *testing.T) {
 		{12, 24, "a,a b,a db", "b"},
 		{29, 29, "a b", "a db,a"},
 		{32, 32, "a b,a db", "a,a b db"},
-		{45, 45, "a db c,a b", "a b c,a db,a db c unknown"},
+		{45, 45, "a db c", "a b,a b c,a db,a db c unknown"},
 		{70, 70, "a b d", "a b,a b c d,a b d unknown"},
 	} {
 		for want, all := range map[bool]string{true: c.right, false: c.wrong} {

@@ -14,8 +14,7 @@ import (
 type choice struct {
 	model.SeriesEntry
 	backup   model.BaseBackup
-	unproven bool   // the archive is not known to reach the target
-	other    string // the ID of a backup of other data that the cluster had at the same time
+	unproven bool // the archive is not known to reach the target
 }
 
 // choose returns the first series of a history, ordered as by raftstore.State.History, that can be restored to target.
@@ -40,13 +39,7 @@ func choose(history []model.SeriesEntry, target model.Clone) (choice, error) {
 	if len(found) == 0 {
 		return choice{}, unreachable(history, target)
 	}
-	first := found[max(0, slices.IndexFunc(found, func(c choice) bool { return !c.unproven }))]
-	for _, c := range slices.Backward(found) {
-		if c.UID != first.UID && !target.Time.IsZero() {
-			first.other = c.backup.ID
-		}
-	}
-	return first, nil
+	return found[max(0, slices.IndexFunc(found, func(c choice) bool { return !c.unproven }))], nil
 }
 
 // selectSeries returns the series that have the UID and the backup that target names, if any, with only that backup.
@@ -84,7 +77,8 @@ func reaches(e model.SeriesEntry, target model.Clone) (reached, proven bool) {
 		return !broken || named, !broken
 	case slices.ContainsFunc(windows, func(w model.RecoveryWindow) bool { return w.Covers(target) }):
 		return true, true
-	case broken || precedes(target, last.Start):
+	case broken || precedes(target, last.Start),
+		slices.ContainsFunc(e.Unused, func(p model.UnusedPeriod) bool { return p.Contains(target.Time) }):
 		return false, false
 	case e.Current():
 		return true, true
@@ -175,9 +169,6 @@ func (c choice) use(origin *model.Origin) string {
 	text += ")" + describeTarget(origin.Clone)
 	if c.unproven {
 		text += ", which is not known to be complete"
-	}
-	if c.other != "" {
-		text += "; for the other data that " + c.Cluster + " had at that time, name backup " + c.other
 	}
 	return text
 }

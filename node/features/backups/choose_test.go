@@ -45,6 +45,7 @@ func TestChooseAmongAllSeries(t *testing.T) {
 		seriesOfDays("a", model.EndedByUpgrade, 6, 2, 4),
 	}
 	undone := history{seriesOfDays("a", "", 9, 2), seriesOfDays("b", model.EndedByUndo, 6, 4)}
+	undone[0].Unused = []model.UnusedPeriod{{After: pointOnDay(3), Until: onDay(8)}}
 	broken := history{withGap(seriesOfDays("a", "", 9, 2), 4)}
 	damaged := history{seriesOfDays("a", "", 9, 2, 4)}
 	damaged[0].Backups[1].Unusable = "a part is missing"
@@ -68,9 +69,10 @@ func TestChooseAmongAllSeries(t *testing.T) {
 		"named backup":      {all, model.Clone{Time: onDay(5), Backup: "a02"}, "backup a02 "},
 		"backup too late":   {all, model.Clone{Time: onDay(3), Backup: "a04"}, "precedes"},
 		"unknown backup":    {all, model.Clone{Backup: "x"}, "has no backup x"},
-		"after an undo":     {undone, at(5), "backup a02 "},
-		"names the other":   {undone, at(5), "name backup b04"},
-		"the undone data":   {undone, model.Clone{Time: onDay(5), Backup: "b04"}, "backup b04 "},
+		"before a restore":  {undone, at(3), "backup a02 "},
+		"the undone data":   {undone, at(5), "backup b04 "},
+		"during an undo":    {undone, at(7), "lies outside"},
+		"after an undo":     {undone, at(8), "backup a02 "},
 		"latest after gap":  {broken, model.Clone{}, "no backup of shop reaches its latest data"},
 		"now, after a gap":  {broken, at(10), "lies outside"},
 		"unusable backup":   {damaged, at(5), "backup a02 "},
@@ -96,7 +98,7 @@ func TestRetentionOfEarlierSeries(t *testing.T) {
 	type history = []model.SeriesEntry
 	now, old := seriesOfDays("b", "", 29, 20, 25), seriesOfDays("a", model.EndedByUpgrade, 18, 2, 8, 14)
 	lost, damaged := seriesOfDays("a", model.EndedByLoss, 23, 2), seriesOfDays("b", "", 29, 20, 25)
-	damaged.Backups[1].Unusable = "a part is missing"
+	damaged.Backups[1].Unusable, lost.Added = "a part is missing", onDay(24)
 	for name, c := range map[string]struct {
 		retention
 		want string // the backups of the last series that remain
@@ -113,6 +115,10 @@ func TestRetentionOfEarlierSeries(t *testing.T) {
 		},
 		"undone data": {
 			retention{history: history{seriesOfDays("b", "", 29, 1, 25), old}, policy: model.Backup{KeepDays: 15}}, "a14",
+		},
+		"in the same directory": {
+			retention{history: history{seriesOfDays("a", "", 29, 2, 8, 14, 20), old}, policy: model.Backup{Keep: 4}},
+			"a02 a08 a14",
 		},
 		"just lost":       {retention{history: history{now, lost}, policy: model.Backup{Keep: 1}}, "a02"},
 		"purged":          {retention{history: history{old}, policy: model.Backup{KeepDays: 1}, until: onDay(31)}, "a14"},
