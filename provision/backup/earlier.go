@@ -27,6 +27,9 @@ type Deletion struct {
 	Path   string       `json:"path"` // NAME/UID
 	Expiry model.Expiry `json:"expiry"`
 	Ended  time.Time    `json:"ended"`
+	// Later has the IDs of backups of the series that followed in other repositories. If one is in this one, the two are
+	// the same under different addresses. Nothing is deleted then, and the result has only InUse.
+	Later []string `json:"later,omitempty"`
 }
 
 // LastID returns an ID that is not below that of any backup of a series that ended at the given time. It allows for
@@ -49,7 +52,12 @@ func (d *Deletion) run() (left Update, err error) {
 		}
 		return left, nil
 	}
-	if err := d.checkWriter(r); err != nil {
+	names, err := r.List(catalogDir)
+	left.InUse = slices.ContainsFunc(d.Later, func(id string) bool { return slices.Contains(names, id+".json") })
+	if err != nil || left.InUse {
+		return left, err
+	}
+	if err := d.checkWriter(r, names); err != nil {
 		return left, err
 	}
 	if err := r.deleteRecords(func(id string) bool { return id <= d.Expiry.Through }); err != nil {
@@ -77,11 +85,7 @@ func (d *Deletion) run() (left Update, err error) {
 
 // checkWriter returns an error if a backup began after the end of the series, or its record has another format or path.
 // One that is damaged or whose key was given up can still expire.
-func (d *Deletion) checkWriter(r *Repository) error {
-	names, err := r.List(catalogDir)
-	if err != nil {
-		return err
-	}
+func (d *Deletion) checkWriter(r *Repository, names []string) error {
 	for _, name := range names {
 		id := strings.TrimSuffix(name, ".json")
 		if id > LastID(d.Ended) {

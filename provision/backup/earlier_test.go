@@ -39,6 +39,11 @@ func testDeletion(t *testing.T, access Access) {
 		len(must(r.records())) != 3 {
 		t.Errorf("deleting in a series with a backup from after its end: %v", err)
 	}
+	all := model.Expiry{Through: idOfDay(3)}
+	renamed := Deletion{Access: access, Path: "old/1", Expiry: all, Ended: day(3), Later: []string{idOfDay(3)}}
+	if !must(renamed.run()).InUse || len(must(r.records())) != 3 {
+		t.Error("a series that is still in use under another address was deleted")
+	}
 	left := must(run(4, model.Expiry{Through: idOfDay(1)}))
 	if len(left.Catalog) != 2 || len(left.Dumps) != 1 || len(must(r.List("00000001"))) != 2 ||
 		len(must(r.List(backupPrefix+idOfDay(1)))) != 0 {

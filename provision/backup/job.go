@@ -95,6 +95,7 @@ type Update struct {
 	Catalog []model.BaseBackup `json:"catalog,omitempty"`
 	Dumps   []model.Dump       `json:"dumps,omitzero"`  // empty, but not nil, after the last one was deleted
 	Found   *model.Series      `json:"found,omitempty"` // by a survey
+	InUse   bool               `json:"inUse,omitempty"` // see Deletion.Later
 }
 
 // Describe returns the step with its progress, such as "restoring 40% of 2048 MiB".

@@ -91,10 +91,11 @@ func (a *Agent) expireSeries(ctx context.Context, state *raftstore.State, e mode
 	stillWritten := slices.ContainsFunc(c.Unarchived, func(w model.UnarchivedWAL) bool {
 		return w.UID == e.UID && w.Error == ""
 	})
+	later, settled := laterBackups(state.History(e.Cluster, e.Team), e)
 	switch {
 	case e.Expiry == nil && !expired:
 		return expiryInterval, nil
-	case stillWritten, checkUnused(state, e) != nil:
+	case stillWritten, !settled, checkUnused(state, e) != nil:
 		return heldInterval, nil
 	case e.Expiry == nil:
 		_, err := a.Store.Apply(ctx, raftstore.UpdateSeries{Entry: next})
@@ -106,7 +107,14 @@ func (a *Agent) expireSeries(ctx context.Context, state *raftstore.State, e mode
 	} else if now := a.Store.State(); now.Changed(raftstore.HistoryTopic) > state.Index() || checkUnused(now, e) != nil {
 		return pollInterval, nil
 	}
-	left, err := a.deleteExpired(ctx, state, e)
+	left, err := a.deleteExpired(ctx, state, e, later)
+	if err == nil && left.InUse {
+		_, err := a.Store.Apply(ctx, raftstore.UpdateSeries{Entry: e, Forget: true})
+		return pollInterval, err
+	} else if err == nil && (len(e.Backups) > 0 && len(left.Catalog) == 0 || len(e.Dumps) > 0 && len(left.Dumps) == 0) {
+		err = fmt.Errorf("%s lacks the backups in %s that have not expired; it may not be mounted on %s",
+			e.Repository.URL, e.Path(), a.Host)
+	}
 	if err != nil {
 		if expiry := *e.Expiry; expiry.Error == "" && ctx.Err() == nil {
 			expiry.Error, e.Expiry = fmt.Sprintf("%.500s", model.Message(err)), &expiry
@@ -133,11 +141,11 @@ func (a *Agent) expireSeries(ctx context.Context, state *raftstore.State, e mode
 // deleteExpired carries out e.Expiry as the user that wrote the files. After a recovery they may have been given to the
 // cluster's new user, so that one is tried next.
 func (a *Agent) deleteExpired(
-	ctx context.Context, state *raftstore.State, e model.SeriesEntry,
+	ctx context.Context, state *raftstore.State, e model.SeriesEntry, later []string,
 ) (left backup.Update, err error) {
 	ctx, cancel := context.WithTimeout(ctx, expiryTimeout)
 	defer cancel()
-	deletion := backup.Deletion{Path: e.Path(), Expiry: *e.Expiry, Ended: e.Ended}
+	deletion := backup.Deletion{Path: e.Path(), Expiry: *e.Expiry, Ended: e.Ended, Later: later}
 	access, err := a.access(ctx, e.Repository, e.Team)
 	if err != nil {
 		return left, err

@@ -13,7 +13,7 @@ import (
 	"github.com/pgctl/pgctl/raftstore"
 )
 
-// lossGrace is how long a history is kept whole after the loss of its installation. If that still runs, it takes a
+// lossGrace is how long a history is kept whole after its recovery from a lost installation. If that still runs, it takes a
 // backup meanwhile, which then prevents the deletion of its series.
 const lossGrace = 8 * 24 * time.Hour
 
@@ -45,7 +45,8 @@ func retentionOf(state *raftstore.State, name, team string) retention {
 	if last := r.history[0]; !exists || c.Team != team || !c.Spec.Backup.Enabled() {
 		c.Spec = last.Spec
 		if last.EndedBy != model.EndedByLoss { // otherwise this may be the only copy, which nobody has given up
-			r.until = last.Ended.AddDate(0, 0, max(last.Spec.Backup.KeepDays, purgedBackupDays.Get(state.SettingValue)))
+			r.until = latest(last.Ended, last.Added).
+				AddDate(0, 0, max(last.Spec.Backup.KeepDays, purgedBackupDays.Get(state.SettingValue)))
 		}
 	}
 	r.policy, r.dumps = c.Spec.Backup, cmp.Or(c.Spec.LogicalBackup.Retention, dumpRetention.Get(state.SettingValue))
@@ -55,7 +56,7 @@ func retentionOf(state *raftstore.State, name, team string) retention {
 // expire returns the earlier series e without what has expired, and with an Expiry that names it. It returns false if
 // nothing has.
 func (r retention) expire(e model.SeriesEntry, now time.Time) (model.SeriesEntry, bool) {
-	justLost := func(e model.SeriesEntry) bool { return e.EndedBy == model.EndedByLoss && now.Sub(e.Ended) < lossGrace }
+	justLost := func(e model.SeriesEntry) bool { return now.Sub(e.Added) < lossGrace }
 	if slices.ContainsFunc(r.history, justLost) || r.history[0].Current() && len(r.history[0].Windows()) == 0 {
 		return e, false
 	}
@@ -77,13 +78,13 @@ func (r retention) expire(e model.SeriesEntry, now time.Time) (model.SeriesEntry
 // keeps reports whether the policy needs backup i of e: for its count, or for a moment in its days. The newest usable
 // backup of a history is always needed.
 func (r retention) keeps(e model.SeriesEntry, i int, now time.Time) bool {
-	newer := 0
+	newer := map[[2]string]bool{} // two repositories may list the same backup
 	for _, other := range r.history {
 		windows := other.Windows()
 		for _, b := range other.Backups {
 			usable := func(w model.RecoveryWindow) bool { return w.Covers(model.Clone{Time: b.Finished}) }
 			if b.Unusable == "" && b.Finished.After(e.Backups[i].Finished) && slices.ContainsFunc(windows, usable) {
-				newer++
+				newer[[2]string{other.UID, b.ID}] = true
 			}
 		}
 	}
@@ -91,7 +92,7 @@ func (r retention) keeps(e model.SeriesEntry, i int, now time.Time) bool {
 	if i+1 < len(e.Backups) {
 		neededUntil = e.Backups[i+1].Finished
 	}
-	return newer < max(backup.LeastKept(r.policy), 1) ||
+	return len(newer) < max(backup.LeastKept(r.policy), 1) ||
 		r.policy.KeepDays > 0 && !neededUntil.Before(now.AddDate(0, 0, -r.policy.KeepDays))
 }
 
@@ -115,6 +116,22 @@ func withExpiry(e model.SeriesEntry, n int, dumps []string) model.SeriesEntry {
 	e.Expiry, e.Backups = &expiry, e.Backups[n:]
 	e.Dumps = slices.DeleteFunc(slices.Clone(e.Dumps), func(d model.Dump) bool { return slices.Contains(dumps, d.ID) })
 	return e
+}
+
+// laterBackups returns the IDs of the backups that the data of e has got since in other repositories. A repository that
+// has one of them too is the same under another address. It returns false while the cluster has yet to take one.
+func laterBackups(history []model.SeriesEntry, e model.SeriesEntry) (ids []string, settled bool) {
+	settled = true
+	for _, other := range history {
+		if other.UID != e.UID || !other.Current() && !other.Ended.After(e.Ended) {
+			continue
+		}
+		later := slices.DeleteFunc(slices.Clone(other.Backups), func(b model.BaseBackup) bool {
+			return !b.Finished.After(e.Ended)
+		})
+		ids, settled = append(ids, backupIDs(later)...), settled && (len(later) > 0 || !other.Current())
+	}
+	return ids, settled
 }
 
 // checkUnused returns an error if something that is running may need the files of the earlier series e.
