@@ -85,7 +85,7 @@ func Prepare(state *raftstore.State, caller model.Caller, current, wanted *model
 		return "", model.Invalid("spec.enableLogicalBackup", "needs a repository to keep the dumps in").
 			WithHint("set spec.pgctl.backup.repository, or the setting %s", defaultRepository.Name)
 	case current != nil && isRestoring(state, current) && len(current.Replaced) == 0 &&
-		!sameClone(current.Spec.Clone, spec.Clone):
+		spec.Clone.Cluster != "" && !sameClone(current.Spec.Clone, spec.Clone):
 		return "", model.Errorf(model.CodeRefused, "cannot be changed while the cluster is being restored").
 			At("spec.clone").WithHint("run pgctl delete %s --keep 0, and create it again", current.Name)
 	case current == nil && spec.Standby.Enabled():

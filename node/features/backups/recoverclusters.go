@@ -63,7 +63,7 @@ func (r *recovery) inspect(e model.SeriesEntry) lostSeries {
 			s.Ended = latest(s.Ended, earlier.Ended.Add(time.Microsecond))
 		}
 	}
-	if s.Ended.IsZero() {
+	if s.Ended.IsZero() || s.unread != "" { // it may have gone on long after the snapshot
 		s.Ended = time.Now()
 	}
 	return s

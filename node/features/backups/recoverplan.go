@@ -68,7 +68,11 @@ func chooseLatest(history []lostSeries, origin model.Clone) (lostSeries, model.C
 		return s, model.Clone{}, model.Errorf(model.CodeRefused, "%s", reason).
 			WithHint("it is %s; accept that with --to-time", api.DescribeWindows(s.Windows()))
 	}
-	return s, model.Clone{Cluster: s.Cluster, UID: s.UID}, nil
+	target := model.Clone{Cluster: s.Cluster, UID: s.UID}
+	if i > 0 && history[0].UID == s.UID { // in another repository, which has no backup yet
+		target.Backup = s.Backups[len(s.Backups)-1].ID
+	}
+	return s, target, nil
 }
 
 // chooseAt is like chooseLatest for the data as of a time. If the archive has no commit after that, as in an idle

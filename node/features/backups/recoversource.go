@@ -134,6 +134,7 @@ func (r *recovery) load() (backup.SnapshotName, error) {
 	}
 	r.Progress("using snapshot %s", name)
 	older := all[name.Installation()]
+	var before installation // without a snapshot from before the target, no cluster is known to have existed
 	for i := slices.Index(older, name); i >= 0 && i < len(older) && !r.Time.IsZero(); i++ {
 		then, err := r.read(older[i])
 		if model.CodeOf(err) == model.CodeNotFound {
@@ -143,9 +144,12 @@ func (r *recovery) load() (backup.SnapshotName, error) {
 			continue
 		}
 		if r.saved.addDeleted(then); older[i].Time().Before(r.Time) {
-			r.saved.markLater(then)
+			before = then
 			break
 		}
+	}
+	if !r.Time.IsZero() {
+		r.saved.markLater(before)
 	}
 	return newest, nil
 }
