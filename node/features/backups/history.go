@@ -53,10 +53,11 @@ type source struct {
 	history []model.SeriesEntry
 }
 
-// findSource returns the cluster of a name with its history, or else the history of a purged cluster of that name: that
-// of the given team, or the one that ended last. It returns false if the caller has access to none.
+// findSource returns the history that a name has in the given team, or else the cluster of that name with its history,
+// or else the history that ended last. It returns false if the caller has access to none.
 func findSource(state *raftstore.State, caller model.Caller, name, team string) (source, bool) {
-	if c, exists := state.Cluster(name); exists && server.MayAccess(caller, c.Team) {
+	c, exists := state.Cluster(name)
+	if exists && server.MayAccess(caller, c.Team) && (team == "" || team == c.Team || state.History(name, team) == nil) {
 		return source{&c, state.History(name, c.Team)}, true
 	}
 	var last *model.SeriesEntry

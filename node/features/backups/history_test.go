@@ -109,6 +109,11 @@ func TestHistoryOfPurgedClusterStaysInItsTeam(t *testing.T) {
 	if _, text := planOldClone(store, "a", 16); !strings.Contains(text, "backup "+oldBackup) {
 		t.Errorf("a clone of the purged cluster: %s", text)
 	}
+	wanted := cloneOf(model.Clone{Cluster: "shop"})
+	wanted.Team, wanted.Spec.Version = "a", 17
+	if _, err := backups.Prepare(store.State(), model.Caller{}, nil, wanted); err != nil || wanted.Origin.Team != "a" {
+		t.Errorf("a clone in team a by a caller without a team: %+v, %v", wanted.Origin, err)
+	}
 	askAs(t, store, "a", "POST", "/clusters/shop/prune-backups", `{"dryRun":true}`, oldBackup)
 	askAs(t, store, "a", "POST", "/clusters/shop/prune-backups", `{"before":"2025-12-07T00:00:00Z"}`, "!/new")
 	if all := store.State().History("shop", "a"); len(all[0].Backups) != 1 || all[0].Expiry != nil ||
