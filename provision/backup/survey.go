@@ -13,8 +13,8 @@ import (
 	"github.com/pgctl/pgctl/provision/archive"
 )
 
-// sampleBytes is how much a survey reads of each of the newest WAL, older WAL and backups in a directory. From S3,
-// where downloads cost money, it reads one file of each.
+// sampleBytes is how much a survey reads of each of the newest WAL, older WAL and backups in a directory. From S3, it
+// reads one file of each.
 const sampleBytes = 16 << 20
 
 // Survey asks whether a repository has the backups of a series, and all WAL that the primary no longer means to
@@ -28,6 +28,8 @@ type Survey struct {
 	From    model.LSN `json:"from,omitempty"`
 	Through model.LSN `json:"through"` // the segments that end by then are expected
 	Round   int       `json:"round"`   // consecutive rounds take consecutive samples, until all files have been read
+	// Light skips the sample on S3, where downloads cost money. Files that are missing are found all the same.
+	Light bool `json:"light,omitempty"`
 }
 
 type surveyor struct {
@@ -141,7 +143,9 @@ func (s *surveyor) read(name string) string {
 
 // sampleSize returns how many files of a size make up a sample.
 func (s *surveyor) sampleSize(fileSize int64) int {
-	if _, isDir := s.repository.objects.(archive.Dir); !isDir {
+	if _, isDir := s.repository.objects.(archive.Dir); !isDir && s.Light {
+		return 0
+	} else if !isDir {
 		return 1
 	}
 	return int(max(1, sampleBytes/fileSize))
@@ -223,7 +227,7 @@ func (s *surveyor) findGaps(from model.LSN) []model.ArchiveGap {
 		i := int((at - from) / size)
 		known := slices.ContainsFunc(s.Series.Gaps, func(gap model.ArchiveGap) bool { return gap.From == at })
 		if suspect || known || i >= n-s.sampleSize(s.SegmentSize) ||
-			s.From == 0 && (i == 0 || s.inSample(i, n, s.SegmentSize)) {
+			s.From == 0 && (i == 0 && s.sampleSize(s.SegmentSize) > 0 || s.inSample(i, n, s.SegmentSize)) {
 			return s.look(s.wal.Key(at), func() error { return s.wal.CheckSegment(at) })
 		}
 		return s.look(s.wal.Key(at), nil)

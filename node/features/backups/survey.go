@@ -40,7 +40,8 @@ type surveyState struct {
 	fullDue  time.Duration
 	took     time.Duration // by the last full survey
 	round    int
-	troubles int // full surveys in a row that have failed, or found the newest backup cut off
+	sampleAt time.Duration // when the next full survey must read a sample; see backup.Survey.Light
+	troubles int           // full surveys in a row that have failed, or found the newest backup cut off
 
 	blocked   bool // the end of the window waits for a full survey
 	surveyErr error
@@ -73,7 +74,9 @@ func (w *watcher) verify(ctx context.Context, failing bool) error {
 		full = err != nil || len(found.Gaps) > 0
 	}
 	if full {
-		w.inputs = inputs
+		if inputs != w.inputs {
+			w.inputs, w.sampleAt = inputs, 0
+		}
 		if err := w.surveyAll(ctx, series, through); err != nil {
 			return err
 		}
@@ -97,7 +100,11 @@ func (w *watcher) surveyAll(ctx context.Context, stored model.Series, through mo
 	known.Archived = w.archived
 	// A new primary archives some WAL again, which must not hide a gap before the end of the window.
 	request := backup.Survey{Series: known, Through: max(through, w.archived.LSN), Round: w.round}
+	request.Light = began < w.sampleAt
 	found, err := w.survey(ctx, request)
+	if err == nil && !request.Light {
+		w.sampleAt = began + maxSurveyInterval
+	}
 	now := clock.SinceBoot()
 	w.keeper.mu.Lock()
 	interval := max(w.cluster.Spec.Backup.DataLossLimit(), time.Duration(w.keeper.primaries)*surveySpacing)
