@@ -16,6 +16,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/api/client"
 	apilogin "github.com/pgctl/pgctl/api/login"
 	"github.com/pgctl/pgctl/model"
 )
@@ -59,6 +60,9 @@ func execPsql(ctx context.Context, s *session, args []string) error {
 	password, err := s.connectAsPerson(ctx, &request)
 	if err != nil {
 		return err
+	}
+	if c, err := s.api.Cluster(ctx, args[0], client.ReadOptions{}); err == nil && c.Cluster.Spec.Standby.Enabled() {
+		request.Replica = true // it has no primary
 	}
 	conn, err := s.api.DSN(ctx, args[0], request)
 	if err != nil {
