@@ -14,8 +14,9 @@ import (
 func WALAtRisk(c *model.Cluster, l *model.Leadership, instances []model.Instance, live []LiveStatus) string {
 	var all []string
 	for _, w := range c.Unarchived {
-		if w.Error != "" {
-			all = append(all, fmt.Sprintf("%s (%s)", w, w.Error))
+		heard := func(s LiveStatus) bool { return s.Instance == w.Instance && s.Current().State != StateUnreachable }
+		if w.Error != "" || !slices.ContainsFunc(live, heard) {
+			all = append(all, fmt.Sprintf("%s (%s)", w, cmp.Or(w.Error, "its host has yet to archive that")))
 		}
 	}
 	primary, status := l.PrimaryAmong(instances), LiveStatus{State: StateUnreachable}
@@ -52,11 +53,16 @@ func (h *healthChecker) checkUnarchived() {
 			p.Hint = fmt.Sprintf("pgctl keeps retrying from %s; check that %s is writable on host %s",
 				w.Dir, cmp.Or(h.Cluster.Spec.Archive.Dir, h.Cluster.Spec.Backup.Repository.URL), w.Host)
 		}
-		if d := h.Cluster.Deleted; d != nil && !d.DiscardWAL {
-			p.Hint += "; the data is kept meanwhile, unless you run pgctl delete " + h.Cluster.Name + " --keep 0"
-		}
-		h.add(p)
+		h.add(h.holdingPurge(p))
 	}
+}
+
+// holdingPurge adds to a problem with the last WAL that a deleted cluster is not purged while it lasts.
+func (h *healthChecker) holdingPurge(p Problem) Problem {
+	if d := h.Cluster.Deleted; d != nil && !d.DiscardWAL && p.Concern == ConcernOther {
+		p.Hint += "; the data is kept meanwhile, unless you run pgctl delete " + h.Cluster.Name + " --keep 0"
+	}
+	return p
 }
 
 // checkLastWAL reports a stopped cluster whose last WAL is not known to be archived, unless checkUnarchived does.
@@ -80,9 +86,9 @@ func (h *healthChecker) checkLastWAL() {
 	case !h.Cluster.ArchivesLastWAL(l, primary):
 		return
 	case h.NoHeartbeats || h.unreachable(primary.Incarnation):
-		p.Reason = "no heartbeat from host " + primary.Host
+		p.Reason, p.Hint = "no heartbeat from host "+primary.Host, "start pgctl on that host"
 	default:
 		p.Level, p.Concern, p.Message = LevelDegraded, ConcernSpec, "the last WAL of "+primary.Name+" is being archived"
 	}
-	h.add(p)
+	h.add(h.holdingPurge(p))
 }

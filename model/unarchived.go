@@ -37,6 +37,11 @@ func (c *Cluster) LacksLastWAL(l *Leadership, primary Instance) bool {
 	return c.NeedsWAL() && l.Serving && l.Phase != Following && !archived
 }
 
+// HasWALOn reports whether a host has yet to archive WAL of the cluster.
+func (c *Cluster) HasWALOn(host string) bool {
+	return slices.ContainsFunc(c.Unarchived, func(w UnarchivedWAL) bool { return w.Host == host })
+}
+
 // FailedWAL returns the first of c.Unarchived that its host has failed to archive.
 func (c *Cluster) FailedWAL() (UnarchivedWAL, bool) {
 	if at := slices.IndexFunc(c.Unarchived, func(w UnarchivedWAL) bool { return w.Error != "" }); at >= 0 {

@@ -157,8 +157,8 @@ func (c *controller) expire(cluster model.Cluster, awaitsWAL bool) proposal {
 	return nil
 }
 
-// awaitsWAL reports whether a purge would destroy WAL that has yet to be archived. It does not wait for a host that is
-// lost, nor for WAL that has failed to archive and that the user has agreed to give up.
+// awaitsWAL reports whether a purge would destroy WAL that has yet to be archived. If the user has agreed to give that
+// up, it waits only for hosts that are alive and making progress.
 func (c *controller) awaitsWAL(cluster *model.Cluster, l *model.Leadership, instances []model.Instance) bool {
 	isAlive := func(host, instance string) bool {
 		age, heard := c.node.Observer.HeartbeatAges()[host]
@@ -168,9 +168,12 @@ func (c *controller) awaitsWAL(cluster *model.Cluster, l *model.Leadership, inst
 		return age <= ha.MaxDetectionTimeout
 	}
 	primary := l.PrimaryAmong(instances)
+	if !cluster.Deleted.DiscardWAL {
+		return cluster.LacksLastWAL(l, primary) || len(cluster.Unarchived) > 0
+	}
 	return cluster.ArchivesLastWAL(l, primary) && isAlive(primary.Host, primary.Name) ||
 		slices.ContainsFunc(cluster.Unarchived, func(w model.UnarchivedWAL) bool {
-			return (w.Error == "" || !cluster.Deleted.DiscardWAL) && isAlive(w.Host, w.Instance)
+			return w.Error == "" && isAlive(w.Host, w.Instance)
 		})
 }
 

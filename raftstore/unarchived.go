@@ -30,8 +30,11 @@ func (c SetUnarchived) check() error {
 	return checkName("cluster", c.Cluster, maxClusterName)
 }
 
-// allowedFor lets a host report on itself. The instance may have been removed by then.
-func (c SetUnarchived) allowedFor(_ *State, host string) bool { return c.Host == host }
+// allowedFor lets a host of the cluster report on itself, and go on with that once its instance is removed.
+func (c SetUnarchived) allowedFor(state *State, host string) bool {
+	cluster, _ := state.Cluster(c.Cluster)
+	return c.Host == host && (cluster.HasWALOn(host) || SetBackups{Cluster: c.Cluster}.allowedFor(state, host))
+}
 
 func (c SetUnarchived) apply(t *tx) error {
 	old, err := findCluster(t, c.Cluster)

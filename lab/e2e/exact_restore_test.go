@@ -18,10 +18,9 @@ import (
 func newQuietStory(t *testing.T, name, version, repository string) *backupStory {
 	t.Helper()
 	s := &backupStory{t: t, name: name, version: version, backup: "repository: " + repository}
-	apply(t, s.manifest(name, 1))
+	apply(t, strings.Replace(s.manifest(name, 1), "postgresql: {", "postgresql: {parameters: {autovacuum: 'off'}, ", 1))
 	s.waitIdle(name, 1)
-	s.exec(s.superuser(name), "alter system set autovacuum = off")
-	s.exec(s.superuser(name), "select pg_reload_conf()")
+	s.expect(name, "current_setting('autovacuum')", "off")
 	return s
 }
 

@@ -17,8 +17,8 @@ func Planners() []backend.Planner {
 		{Prepare: prepareBackups},
 		{Prepare: prepareCopy},
 		{Prepare: checkBackupKeys},
-		{Review: reviewWAL, Before: backups.FlushBeforeLeaving},
 		{Prepare: prepareUpgrade, Review: reviewUpgrade},
+		{Review: reviewWAL, Before: backups.FlushBeforeLeaving},
 	}
 }
 

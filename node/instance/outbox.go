@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/postgres/control"
@@ -28,12 +29,17 @@ func (o *outbox) fill() {
 	if _, _, _, running := o.pg.Processes.Find(o.pg.PGData()); running {
 		return
 	}
-	filled, err := o.pg.SetWALAside(c.UID(local.SystemID), max(local.MaxTimeline, 1))
+	uid, newest := c.UID(local.SystemID), max(local.MaxTimeline, 1)
+	filled, err := o.pg.SetWALAside(uid, newest)
+	if errors.Is(err, syscall.ENOSPC) && o.pg.ReleaseSpace() == nil { // a failing archive fills the disk
+		filled, err = o.pg.SetWALAside(uid, newest)
+	}
 	if filled && o.filled != nil {
 		o.filled()
 	}
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		o.log.Error("failed to keep the WAL that is not archived; the archive may get a gap", "error", err)
+		o.eventf(model.SeverityError, "archive.gap",
+			"failed to keep the WAL that %s has not archived; the archive may get a gap: %v", o.self.Name, err)
 	}
 }
 

@@ -101,9 +101,16 @@ func (r *Reader) serve(ctx context.Context, from string, request readRequest) (D
 			return nil, err
 		}
 	}
+	uses := func(c *model.Cluster) bool {
+		return slices.ContainsFunc(r.Uses(state, c), func(u Use) bool { return u.Ref == request.Ref })
+	}
 	for i := range state.InstancesOf(from) {
-		cluster, ok := state.Cluster(i.Cluster)
-		if ok && slices.ContainsFunc(r.Uses(state, &cluster), func(u Use) bool { return u.Ref == request.Ref }) {
+		if cluster, ok := state.Cluster(i.Cluster); ok && uses(&cluster) {
+			return r.Read(ctx, request.Ref)
+		}
+	}
+	for cluster := range state.Clusters() {
+		if cluster.HasWALOn(from) && uses(&cluster) { // its instance has left
 			return r.Read(ctx, request.Ref)
 		}
 	}

@@ -165,7 +165,8 @@ func (a *Agent) awaitFlush(ctx context.Context, clone model.Cluster) error {
 		_, covered := knownEnd(series.Series, clone.Origin)
 		last := lastWALOf(state, clone.Origin)
 		flushed := !last.running || source.BackupState().Flushed >= clone.Revision
-		if covered || flushed && !last.coming(clock.SinceBoot()-began) {
+		whole := last.running && series.Broken() == "" // a flush includes a survey
+		if covered || flushed && (whole || !last.coming(clock.SinceBoot()-began)) {
 			return checkLastWAL(state, clone.Origin)
 		}
 		if clock.Sleep(ctx, 100*time.Millisecond) != nil {

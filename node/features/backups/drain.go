@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -133,6 +134,9 @@ func (d *Drainer) reconcile(ctx context.Context, key service.Key) (time.Duration
 	if p.cluster, _ = p.state.Cluster(key.Cluster); p.cluster.Name == "" {
 		return 0, nil // the purge removes the outbox
 	} else if l.Phase == model.Recruiting || l.Phase == model.Promoting || l.Phase == model.Unknown {
+		if !isRunning(&p.cluster) { // no election takes place
+			return outboxScanEvery, nil
+		}
 		return pollInterval, nil // the history is not settled
 	}
 	var stop *model.RecoveryPoint
@@ -249,9 +253,7 @@ func (p *drainPass) drain(ctx context.Context, o control.Outbox) error {
 	before, _ := outbox.Segments() // the job reports an error
 	w := p.entry(o.UID, nil)
 	if w.Files, w.Dir = len(before), o.Path; needed && w.Files > 0 && len(p.stored()) == 0 {
-		if err := p.record(ctx, []model.UnarchivedWAL{w}); err != nil { // so that nothing removes it meanwhile
-			return err
-		}
+		_ = p.record(ctx, []model.UnarchivedWAL{w}) // so that nothing removes it meanwhile; archiving matters more
 	}
 	timedOut, err := p.push(ctx, o, spec, outbox)
 	after, listErr := outbox.Segments()
@@ -281,7 +283,7 @@ func (p *drainPass) push(
 		Action: backup.ActionDrain, Path: p.cluster.Name + "/" + o.UID, AccessFile: o.RepositoryFile(),
 		Drain: &backup.Drain{Outbox: outbox, ArchiveDir: spec.Archive.Dir},
 	}
-	// A host that has no instance of the cluster any more may not read its secrets, and uses those that it has.
+	// A host that may no longer read the cluster's secrets uses those that it has.
 	if access, err := p.access(ctx, spec.Backup.Repository, p.cluster.Team); err == nil {
 		request.Drain.Access = access
 	}
@@ -350,6 +352,8 @@ func (p *drainPass) surveyUpTo(
 	return survey(0)
 }
 
+var digits = regexp.MustCompile(`[0-9A-F]+`)
+
 // stored returns what the store says about the instance on this host.
 func (p *drainPass) stored() []model.UnarchivedWAL {
 	c, _ := p.Store.State().Cluster(p.cluster.Name)
@@ -358,9 +362,14 @@ func (p *drainPass) stored() []model.UnarchivedWAL {
 	})
 }
 
-// record commits what is left, if that has changed, together with commands.
+// record commits what is left, if that has changed, together with commands. Errors that differ only in their digits,
+// as in the name of a temporary file, count as the same.
 func (p *drainPass) record(ctx context.Context, left []model.UnarchivedWAL, commands ...raftstore.Command) error {
-	if !slices.Equal(left, p.stored()) {
+	same := func(a, b model.UnarchivedWAL) bool {
+		a.Error, b.Error = digits.ReplaceAllString(a.Error, ""), digits.ReplaceAllString(b.Error, "")
+		return a == b
+	}
+	if !slices.EqualFunc(left, p.stored(), same) {
 		commands = append(commands,
 			raftstore.SetUnarchived{Cluster: p.cluster.Name, Instance: p.name, Host: p.Host, WAL: left})
 	}

@@ -29,7 +29,7 @@ func lastWALOf(state *raftstore.State, origin *model.Origin) lastWAL {
 	primary, _ := state.Primary(source.Name)
 	switch {
 	case !series.Current():
-		w.complete = len(w.left) == 0
+		w.complete = series.Complete || len(w.left) == 0
 	case isRunning(&source):
 		w.running = true
 	default:
@@ -43,7 +43,7 @@ func lastWALOf(state *raftstore.State, origin *model.Origin) lastWAL {
 
 // coming reports whether a restore that has waited for some time should wait longer, for a host to archive WAL.
 func (w lastWAL) coming(waited time.Duration) bool {
-	return w.expected && waited < abandonAfter || slices.ContainsFunc(w.left, func(w model.UnarchivedWAL) bool {
+	return w.expected && waited < abandonAfter || !w.complete && slices.ContainsFunc(w.left, func(w model.UnarchivedWAL) bool {
 		return w.Files > 0 && (w.Error == "" || waited < maxDrainDelay+maxErrorDelay) // the cause may be gone
 	})
 }
@@ -55,7 +55,7 @@ func (w lastWAL) lacks() (what string, held bool) {
 	case w.running || w.complete:
 		return "", false
 	case len(w.left) == 0:
-		return "the last WAL of its primary", false
+		return "the last WAL of its primary", w.expected
 	}
 	what = w.left[0].String()
 	if w.left[0].Error != "" {

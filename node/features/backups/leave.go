@@ -30,7 +30,9 @@ func leavesArchive(current, wanted *model.Cluster) bool {
 func ReviewWAL(
 	current, wanted *model.Cluster, atRisk string, changes []manifest.Change,
 ) (_ []manifest.Change, warnings []string) {
-	stops := slices.ContainsFunc(changes, func(c manifest.Change) bool { return c.Effect == manifest.EffectStop })
+	stops := slices.ContainsFunc(changes, func(c manifest.Change) bool {
+		return c.Effect == manifest.EffectStop || c.Effect == manifest.EffectUpgrade
+	})
 	if !leavesArchive(current, wanted) {
 		if stops && atRisk != "" {
 			warnings = append(warnings, "the archive lacks "+atRisk+"; a restore cannot have those commits until it is archived")

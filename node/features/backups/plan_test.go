@@ -9,24 +9,22 @@ import (
 )
 
 func TestMayStop(t *testing.T) {
-	primary := []api.LiveStatus{{Role: api.RolePrimary, Open: true, LSN: 100}}
+	primary := []api.LiveStatus{{Role: api.RolePrimary, Open: true}}
 	for name, c := range map[string]struct {
 		live         []api.LiveStatus
 		flushed      uint64
-		target       model.LSN
 		waited       time.Duration
 		stop, refuse bool
 	}{
-		"archived":         {live: primary, flushed: 5, stop: true},
-		"archiving":        {live: primary, flushed: 4, waited: time.Minute},
-		"archiving fails":  {live: primary, flushed: 4, waited: time.Hour, refuse: true},
-		"failover":         {waited: time.Second},
-		"no primary":       {waited: time.Minute, stop: true},
-		"LSN never exists": {live: primary, flushed: 5, target: 101, waited: time.Minute, refuse: true},
+		"archived":        {live: primary, flushed: 5, stop: true},
+		"archiving":       {live: primary, flushed: 4, waited: time.Minute},
+		"archiving fails": {live: primary, flushed: 4, waited: time.Hour, refuse: true},
+		"failover":        {waited: time.Second},
+		"no primary":      {waited: time.Minute, stop: true},
 	} {
 		cluster := &model.Cluster{
 			Spec: model.ClusterSpec{Instances: 1}, Revision: 5, Backups: &model.BackupState{Flushed: c.flushed},
-			Restore: &model.PendingRestore{Origin: newOrigin(model.Clone{LSN: c.target})},
+			Restore: &model.PendingRestore{Origin: newOrigin(model.Clone{})},
 		}
 		if stop, refusal := mayStop(cluster, c.live, c.waited); stop != c.stop || (refusal != "") != c.refuse {
 			t.Errorf("%s: mayStop = %v, %q", name, stop, refusal)
