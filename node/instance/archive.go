@@ -29,6 +29,7 @@ type archiver struct {
 	env
 	liveStatus func(cluster string) []api.LiveStatus
 	reported   model.Severity // severity of the ongoing failure, if any; used only by Reconcile
+	wokenAt    time.Duration  // likewise
 
 	mu    sync.Mutex
 	state archiveState
@@ -118,7 +119,8 @@ func (a *archiver) prepareForPromotion(task node.Task) {
 	a.state = next
 }
 
-// Reconcile records events when the archive may have a gap, when archiving fails and when it recovers.
+// Reconcile records events when the archive may have a gap, when archiving fails and when it recovers, and has a
+// failing archiver retry.
 func (a *archiver) Reconcile(_ context.Context, task node.Task) error {
 	a.mu.Lock()
 	s := a.state
@@ -134,6 +136,10 @@ func (a *archiver) Reconcile(_ context.Context, task node.Task) error {
 	}
 	if s.gap != "" && !task.Cluster.Spec.Backup.Enabled() { // a repository is surveyed, which needs no guess
 		a.eventf(model.SeverityError, "archive.gap", "the archive may be missing %s; take a new base backup", s.gap)
+	}
+	if now := a.now(); s.health.retryDue(now, a.wokenAt) {
+		a.wokenAt = now
+		a.pg.Processes.WakeArchiver(a.pg.PGData())
 	}
 	var severity model.Severity
 	switch {
@@ -160,6 +166,12 @@ type archiveHealth struct {
 	emptyAt    time.Duration // when the backlog was last empty
 	failure    string        // empty while archiving keeps up
 	critical   bool          // the backlog will fill the disk within diskFullCritical
+}
+
+// retryDue reports whether a failing archiver should try again. The pause is a quarter of the outage so far, so a short
+// one does not hold up the archive for the minute that PostgreSQL would wait, and a long one does not flood its log.
+func (h *archiveHealth) retryDue(now, last time.Duration) bool {
+	return h.failure != "" && now-last >= max(2*time.Second, (now-h.progressAt)/4)
 }
 
 // update adds a sample. lastError is the error of the last archive_command, if it failed.

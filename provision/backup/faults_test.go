@@ -56,11 +56,14 @@ func (d *dying) Delete(names ...string) error {
 }
 
 func TestInterruptedExpiry(t *testing.T) {
-	for files, interrupted := 0, true; interrupted; files++ {
+	for files, interrupted := 0, true; interrupted && !t.Failed(); files++ {
 		r := must(Open(Access{URL: t.TempDir()}, "shop/1"))
 		fill(t, r)
-		interrupted = (&Repository{objects: &dying{r.objects, files}}).expire(model.Backup{Keep: 2}, day(5)) != nil
-		checkComplete(t, r)
+		mortal := &Repository{objects: &dying{r.objects, files}, path: r.path}
+		interrupted = mortal.expire(model.Backup{Keep: 2}, day(5)) != nil
+		if checkComplete(t, r); files > 100 {
+			t.Error("the expiry never completes")
+		}
 		check(t, r.expire(model.Backup{Keep: 2}, day(5)))
 		want := []string{"00000001", "backup-3", "backup-4", "catalog", "partial"}
 		if dirs := must(r.List("")); !slices.Equal(dirs, want) || len(must(r.List("00000001"))) != 2 {

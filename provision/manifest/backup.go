@@ -40,7 +40,7 @@ var backupSection = section{
 			between(1, maxKeep), integer("Days for which a restore must remain possible")).
 			causes(EffectNone, "applies after the next backup"),
 		bindAs(backupPath+".maxDataLoss", func(s *spec) *time.Duration { return &s.Backup.MaxDataLoss },
-			(*reader).maxDataLoss, formatDuration, text("Time within which commits reach the repository, such as 60s")).
+			(*reader).maxDataLoss, formatDuration, scalar("Time within which commits reach the repository, such as 60s")).
 			causes(EffectReload, ""),
 		{path: "spec.clone", treatment: object},
 		bind("spec.clone.cluster", func(s *spec) *string { return &s.Clone.Cluster },

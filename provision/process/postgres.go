@@ -208,7 +208,7 @@ func (l Local) TerminateConnecting(dir string) map[int]uint64 {
 	if parent, _, status, running := l.Find(dir); running && status == "ready" {
 		awaitTitles(parent)
 	}
-	return l.terminateChildren(dir, func(pid int, parentTitle string) bool {
+	return l.signalChildren(dir, syscall.SIGTERM, func(pid int, parentTitle string) bool {
 		text := title(pid)
 		connecting := text == parentTitle && text != ""
 		for _, suffix := range connectingTitles {
@@ -232,7 +232,7 @@ func awaitTitles(parent int) {
 
 // TerminateReceiver sends SIGTERM to the WAL receiver, if any, and returns its start time by PID.
 func (l Local) TerminateReceiver(dir string) map[int]uint64 {
-	return l.terminateChildren(dir, func(pid int, _ string) bool {
+	return l.signalChildren(dir, syscall.SIGTERM, func(pid int, _ string) bool {
 		return strings.HasPrefix(backendTitle(pid), "walreceiver")
 	})
 }
@@ -264,11 +264,17 @@ func (l Local) RecoveryActivity(dir string) (segment string, cpuTicks uint64, ha
 
 // TerminateArchiver sends SIGTERM to the archiver and its archive_command.
 func (l Local) TerminateArchiver(dir string) {
-	isArchiver := func(pid int, _ string) bool { return strings.HasPrefix(backendTitle(pid), "archiver") }
-	for pid := range l.terminateChildren(dir, isArchiver) {
+	for pid := range l.signalChildren(dir, syscall.SIGTERM, isArchiver) {
 		_ = syscall.Kill(-pid, syscall.SIGTERM) // the archiver leads a process group, which may be gone already
 	}
 }
+
+// WakeArchiver makes the archiver try again. By itself, it waits for a minute or a new segment after three failures.
+func (l Local) WakeArchiver(dir string) {
+	l.signalChildren(dir, syscall.SIGUSR1, isArchiver) // which only sets its latch
+}
+
+func isArchiver(pid int, _ string) bool { return strings.HasPrefix(backendTitle(pid), "archiver") }
 
 // backendTitle returns a process title without the prefix "postgres: CLUSTER_NAME: ", or "" if pid is not a
 // child of a postmaster.
@@ -283,16 +289,17 @@ func backendTitle(pid int) string {
 	return text
 }
 
-// terminateChildren sends SIGTERM to the matching children of the postmaster and returns their start times by
-// PID.
-func (l Local) terminateChildren(dir string, match func(pid int, parentTitle string) bool) map[int]uint64 {
+// signalChildren sends sig to the matching children of the postmaster and returns their start times by PID.
+func (l Local) signalChildren(
+	dir string, sig syscall.Signal, match func(pid int, parentTitle string) bool,
+) map[int]uint64 {
 	parent, _, _, running := l.Find(dir)
 	if !running {
 		return nil
 	}
 	signalled, parentTitle := map[int]uint64{}, title(parent)
 	for _, s := range children(parent) {
-		if match(s.pid, parentTitle) && l.Signal(s.pid, s.started, syscall.SIGTERM) == nil {
+		if match(s.pid, parentTitle) && l.Signal(s.pid, s.started, sig) == nil {
 			signalled[s.pid] = s.started
 		}
 	}

@@ -63,6 +63,8 @@ type Processes interface {
 	RecoveryActivity(dir string) (segment string, ticks uint64, hasReceiver bool)
 	// TerminateArchiver signals the archiver and its archive_command to exit.
 	TerminateArchiver(dir string)
+	// WakeArchiver makes an archiver that has given up for a while try again.
+	WakeArchiver(dir string)
 	// AwaitExit waits for a process to exit. It returns false if waiting is unsupported or ctx is done.
 	AwaitExit(ctx context.Context, pid int, started uint64) bool
 	// Progress returns an I/O counter that changes while recovery or pg_rewind makes progress in dir.
