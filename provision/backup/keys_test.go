@@ -52,13 +52,13 @@ func TestCatalogWithLostKey(t *testing.T) {
 		t.Errorf("with the wrong key: %v", err)
 	}
 	add(r, "2", 2)
-	check(t, r.expire(model.Backup{Keep: 1}, day(1)))
+	check(t, r.expire(model.Backup{Keep: 2}, day(1)))
 	if !slices.Contains(must(r.List("")), "backup-1") || len(must(r.List("00000001"))) != 2 {
 		t.Errorf("after one new backup, the repository has %v and %v", must(r.List("")), must(r.List("00000001")))
 	}
 	add(r, "3", 3)
-	check(t, r.expire(model.Backup{Keep: 1}, day(1)))
-	if slices.Contains(must(r.List("")), "backup-1") || len(must(r.List(catalogDir))) != 1 {
+	check(t, r.expire(model.Backup{Keep: 2}, day(1)))
+	if slices.Contains(must(r.List("")), "backup-1") || len(must(r.List(catalogDir))) != 2 {
 		t.Errorf("after two, it has %v and %v", must(r.List("")), must(r.List(catalogDir)))
 	}
 }
