@@ -67,9 +67,10 @@ func (h *healthChecker) checkBackups() {
 }
 
 // checkRestore reports whether the last attempt to restore a clone has failed, which is then its only problem.
+// One that is followed by an attempt that makes progress does not count.
 func (h *healthChecker) checkRestore() bool {
 	live := h.live[h.Leadership.Primary]
-	if h.Cluster.Origin == nil || h.Leadership.Phase != model.Bootstrapping || live.LastError == "" {
+	if h.Cluster.Origin == nil || h.Leadership.Phase != model.Bootstrapping || live.LastError == "" || live.Copied > 0 {
 		return false
 	}
 	hint := "pgctl keeps retrying; fix the cause, or run "

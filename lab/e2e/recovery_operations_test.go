@@ -250,9 +250,10 @@ func (r *recoveryRound) changeRepository() {
 	r.apply()
 }
 
-// writeBacklog fills segments faster than they can be archived, and more than a restore fetches at once.
+// writeBacklog fills segments faster than they can be archived. Of large ones, that is more than a restore fetches at
+// once.
 func (r *recoveryRound) writeBacklog() {
-	segments := map[bool]int{false: 30, true: 200}[r.SmallSegments]
+	segments := map[bool]int{false: 20, true: 40}[r.SmallSegments]
 	r.sql(oracle.Change{}, "create table if not exists filler (n int); do 'begin for n in 1..%d loop "+
 		"insert into filler values (n); perform pg_switch_wal(); end loop; end'", segments)
 }

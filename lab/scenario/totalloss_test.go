@@ -84,7 +84,7 @@ func (w *workstation) prepareForLoss(kit string) {
 	w.mustRun("vip", "pool", "add", "lab", "10.77.1.100-10.77.1.110")
 	apply := func(name, extra string) {
 		text := strings.Replace(manifest(name), "numberOfInstances: 3", "numberOfInstances: 1", 1) + extra
-		w.mustRun("apply", "-f", w.write("cluster.yaml", strings.Replace(text, "1Gi", "100Mi", 1)), "--wait")
+		w.mustRun("apply", "-f", w.write("cluster.yaml", strings.Replace(text, "1Gi", "100Mi", 1)), "--yes", "--wait")
 	}
 	const primary = "  enableMasterLoadBalancer: true\n"
 	apply("shop", "")

@@ -2307,6 +2307,7 @@ components:
         repository: {$ref: '#/components/schemas/Repository'}
         backups: {type: array, items: {$ref: '#/components/schemas/BaseBackup'}, description: oldest first}
         gaps: {type: array, items: {$ref: '#/components/schemas/ArchiveGap'}, description: oldest first}
+        unused: {type: array, items: {$ref: '#/components/schemas/UnusedPeriod'}, description: oldest first}
         archived: {$ref: '#/components/schemas/RecoveryPoint', description: how far the archive is known to reach}
         cluster: {type: string}
         team: {type: string}
@@ -2334,6 +2335,7 @@ components:
         backups: {type: array, items: {$ref: '#/components/schemas/BaseBackup'}, description: oldest first}
         dumps: {type: array, items: {$ref: '#/components/schemas/Dump'}, description: 'logical backups, oldest first'}
         gaps: {type: array, items: {$ref: '#/components/schemas/ArchiveGap'}, description: oldest first}
+        unused: {type: array, items: {$ref: '#/components/schemas/UnusedPeriod'}, description: oldest first}
         archived: {$ref: '#/components/schemas/RecoveryPoint', description: how far the archive is known to reach}
         last: {type: object, additionalProperties: {$ref: '#/components/schemas/BackupOutcome'}, description: of each kind of operation on backups}
         verified: {$ref: '#/components/schemas/BackupOutcome', description: the last drill that passed}
@@ -2352,6 +2354,7 @@ components:
         backups: {type: array, items: {$ref: '#/components/schemas/BaseBackup'}, description: oldest first}
         dumps: {type: array, items: {$ref: '#/components/schemas/Dump'}, description: 'logical backups, oldest first'}
         gaps: {type: array, items: {$ref: '#/components/schemas/ArchiveGap'}, description: oldest first}
+        unused: {type: array, items: {$ref: '#/components/schemas/UnusedPeriod'}, description: oldest first}
         archived: {$ref: '#/components/schemas/RecoveryPoint', description: how far the archive is known to reach}
         last: {type: object, additionalProperties: {$ref: '#/components/schemas/BackupOutcome'}, description: of each kind of operation on backups}
         verified: {$ref: '#/components/schemas/BackupOutcome', description: the last drill that passed}
@@ -3903,6 +3906,7 @@ components:
         repository: {$ref: '#/components/schemas/Repository'}
         backups: {type: array, items: {$ref: '#/components/schemas/BaseBackup'}, description: oldest first}
         gaps: {type: array, items: {$ref: '#/components/schemas/ArchiveGap'}, description: oldest first}
+        unused: {type: array, items: {$ref: '#/components/schemas/UnusedPeriod'}, description: oldest first}
         archived: {$ref: '#/components/schemas/RecoveryPoint', description: how far the archive is known to reach}
         cluster: {type: string}
         team: {type: string, description: also owns the secrets of `repository`}
@@ -3912,6 +3916,8 @@ components:
         tuned: {type: object, additionalProperties: {type: string}}
         ended: {type: string, format: date-time, description: The rest is zero for the series that the cluster is writing to.}
         endedBy: {type: string, enum: [restore, undo, upgrade, rollback, repository, purge, loss]}
+        complete: {type: boolean, description: 'its primary had stopped, and all WAL up to then is archived'}
+        added: {type: string, format: date-time, description: when it was recovered from another installation}
         expiry: {$ref: '#/components/schemas/Expiry', description: present while expired files remain to be deleted}
         revision: {type: integer, description: 'store index of the last change, for compare-and-set'}
     Server:
@@ -4178,6 +4184,13 @@ components:
         files: {type: integer, description: complete segments; 0 if only an incomplete one is left}
         dir: {type: string, description: where the host keeps them}
         error: {type: string, description: why the last attempt failed; empty while archiving makes progress}
+    UnusedPeriod:
+      type: object
+      description: UnusedPeriod is a time in which the data of a series was set aside and the cluster had other data, until an undo or a rollback. Its WAL continues without a gap, but lacks the commits of that time.
+      required: [after, until]
+      properties:
+        after: {$ref: '#/components/schemas/RecoveryPoint', description: the last point before it that can be restored}
+        until: {type: string, format: date-time}
     Upgrade:
       type: object
       description: Upgrade is the latest major version upgrade of a cluster. The version and parameters in Cluster.Spec are always those of the current data; until that is converted, the declared ones are kept here. Its progress is in an Operation, which ends when the new primary accepts writes.

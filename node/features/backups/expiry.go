@@ -123,13 +123,14 @@ func (a *Agent) expireSeries(ctx context.Context, state *raftstore.State, e mode
 		return 0, err
 	}
 	// The repository may have backups that the list lacked. They get a decision of their own.
+	hadBackups := e.Expiry.Through != "" || len(e.Expiry.Dumps) > 0
 	e.Backups = keepDamage(left.Catalog[max(0, len(left.Catalog)-maxListed):], e.Backups)
 	e.Expiry, e.Dumps = nil, left.Dumps
 	if len(e.Backups) == 0 {
 		e.Gaps, e.Archived = nil, model.RecoveryPoint{}
 	}
 	update := raftstore.UpdateSeries{Entry: e, Forget: len(e.Backups)+len(e.Dumps) == 0}
-	if _, err = a.Store.Apply(ctx, update); err == nil && update.Forget {
+	if _, err = a.Store.Apply(ctx, update); err == nil && update.Forget && hadBackups {
 		a.RecordEvent(model.Event{
 			Severity: model.SeverityInfo, Cluster: e.Cluster, Host: a.Host, Kind: "backup.expired",
 			Message: fmt.Sprintf("deleted the backups from before %s at %s", e.EndedBy.Describe(), formatTime(e.Ended)),
