@@ -33,7 +33,9 @@ type Scheduler struct {
 func (s Scheduler) Controller() service.Controller {
 	return service.Controller{
 		Name: "backup-schedule", New: s.newStep,
-		Topics: []raftstore.Topic{raftstore.ClustersTopic, raftstore.OperationsTopic, raftstore.SettingsTopic},
+		Topics: []raftstore.Topic{
+			raftstore.ClustersTopic, raftstore.BackupsTopic, raftstore.OperationsTopic, raftstore.SettingsTopic,
+		},
 		Keys: func(state *raftstore.State) service.Keys {
 			keys := service.Keys{}
 			for c := range state.Clusters() {
