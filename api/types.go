@@ -152,8 +152,8 @@ const (
 	EffectArchive    Effect = "leave archive"   // the recovery window is interrupted until the next base backup
 )
 
-// Disruptive reports whether the effect can disconnect clients, lock them out, or interrupt the recovery window. The CLI
-// asks for confirmation of such changes.
+// Disruptive reports whether the effect can disconnect clients, lock them out, or interrupt the recovery window. The
+// CLI asks for confirmation of such changes.
 func (e Effect) Disruptive() bool {
 	return e == EffectRestart || e == EffectRemove || e == EffectStop || e == EffectLimit || e == EffectDisconnect ||
 		e == EffectTeam || e == EffectPromote || e == EffectUpgrade || e == EffectArchive

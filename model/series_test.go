@@ -43,7 +43,9 @@ func TestRecoveryWindows(t *testing.T) {
 		"unused for a while":    {func(s *model.Series) { s.Unused = unused(30, 40) }, "20-30 40-90", false},
 		"unused until lately":   {func(s *model.Series) { s.Unused = unused(90, 95) }, "20-90", false},
 		"unused before all":     {func(s *model.Series) { s.Unused = unused(5, 15) }, "20-90", false},
-		"unused, then a gap":    {func(s *model.Series) { s.Unused, s.Gaps = unused(25, 28), gap(30, 50) }, "20-25 28-30 60-90", false},
+		"unused, then a gap": {func(s *model.Series) {
+			s.Unused, s.Gaps = unused(25, 28), gap(30, 50)
+		}, "20-25 28-30 60-90", false},
 		"two gaps": {func(s *model.Series) {
 			s.Gaps = append(gap(30, 40), gap(70, 80)...)
 		}, "20-30 60-70", true},

@@ -86,7 +86,7 @@ func execPsql(ctx context.Context, s *session, args []string) error {
 		return usageError("unexpected argument %q", rest[0]).WithHint("put psql arguments after --")
 	}
 	s.slowNotice.Stop()
-	return syscall.Exec(path, arguments, append(os.Environ(), "PGPASSWORD="+password))
+	return syscall.Exec(path, arguments, append(os.Environ(), "PGPASSWORD="+password)) //nolint:gosec // the user's own
 }
 
 // connectAsPerson adapts request to the person who is logged in, and returns the person's token. It returns "" for

@@ -180,7 +180,8 @@ func TestStandbyOfBackupsKeepsPasswords(t *testing.T) {
 	}
 	wantOutput(t, mustFail(t, "", "psql", name, "-U", "later", "--", "-c", "select"), "is a standby cluster")
 
-	password := strings.TrimSpace(mustRun(t, "password", s.name, "app", "--rotate"))
+	mustRun(t, "password", s.name, "app", "--rotate")
+	password := strings.TrimSpace(mustRun(t, "password", s.name, "app"))
 	promoted := strings.Replace(text, "  "+section+"\n", "", 1)
 	wantOutput(t, mustFail(t, promoted, "apply", "-f", "-"), "(promote)", "those in the source: later\n")
 	apply(t, promoted)

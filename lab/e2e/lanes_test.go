@@ -60,21 +60,18 @@ const defaultSeconds = 25
 
 // slowTests run only if -run selects them, as make soak does.
 var slowTests = []string{
-	"TestBackupKeepsWALInOldRepository", "TestBackupKeepsWALOfMovedPrimary", "TestBackupKeepsWALOfStoppedCluster",
-	"TestBackupKeepsWALOfDemotedPrimary", "TestMajorUpgradeArchivesLastWAL",
-	"TestBackupKeyChanges", "TestTotalLossTwice",
-	"TestMajorUpgradeOfSubscriber", "TestRestoreOfManySubscriptionsOnNewestVersion",
-	"TestRestoredCopyLeavesSlotOfPglogical", "TestRestoredCopyRunsNoJobs", "TestStandbyOfBackupsKeepsPasswords",
-	"TestBackupWindowUnderFaults",
-	"TestRecoveryFixedSeed", "TestRecoveryOnDirectory", "TestRecoveryOnS3",
-	"TestBackupAndRestoreUnderFaults", "TestConsoleOnNewestVersion", "TestDrivers", "TestMajorUpgradeFaults",
-	"TestMajorUpgradeRehearsal", "TestPanickingBackupAffectsNoOtherCluster", "TestPgviewOnNewestVersion",
-	"TestPointInTimeRestoreMatrix", "TestRestoreInPlaceRepeatedly", "TestRestoreReadsSnapshotFromS3",
-	"TestRestoreTablespaceInPlace", "TestRestoreWaitsForUnreachablePrimary", "TestStandbyDiverges",
-	"TestStandbyLeavesPgctl", "TestStandbyMaintenanceAndAbort", "TestStandbyMaintenanceOfSharedSource",
-	"TestStandbyOfPatroni", "TestStandbyOfRepository",
-	"TestRestoreDuringDropDatabase", "TestRestoreLosesItsRepository",
-	"TestRestoreAcrossRepositoriesAndPurge", "TestRestoreBeforeMajorUpgrade",
+	"TestBackupAndRestoreUnderFaults", "TestBackupKeepsWALInOldRepository", "TestBackupKeepsWALOfDemotedPrimary",
+	"TestBackupKeepsWALOfMovedPrimary", "TestBackupKeepsWALOfStoppedCluster", "TestBackupKeyChanges",
+	"TestBackupWindowUnderFaults", "TestConsoleOnNewestVersion", "TestDrivers", "TestMajorUpgradeArchivesLastWAL",
+	"TestMajorUpgradeFaults", "TestMajorUpgradeOfSubscriber", "TestMajorUpgradeRehearsal",
+	"TestPanickingBackupAffectsNoOtherCluster", "TestPgviewOnNewestVersion", "TestPointInTimeRestoreMatrix",
+	"TestRecoveryOnDirectory", "TestRecoveryOnS3", "TestRestoreAcrossRepositoriesAndPurge",
+	"TestRestoreBeforeMajorUpgrade", "TestRestoreDuringDropDatabase", "TestRestoreInPlaceRepeatedly",
+	"TestRestoreLosesItsRepository", "TestRestoreOfManySubscriptionsOnNewestVersion", "TestRestoreReadsSnapshotFromS3",
+	"TestRestoreTablespaceInPlace", "TestRestoreWaitsForUnreachablePrimary", "TestRestoredCopyLeavesSlotOfPglogical",
+	"TestRestoredCopyRunsNoJobs", "TestStandbyDiverges", "TestStandbyLeavesPgctl", "TestStandbyMaintenanceAndAbort",
+	"TestStandbyMaintenanceOfSharedSource", "TestStandbyOfBackupsKeepsPasswords", "TestStandbyOfPatroni",
+	"TestStandbyOfRepository", "TestTotalLossTwice",
 }
 
 var withRace = os.Getenv(raceEnv) != ""

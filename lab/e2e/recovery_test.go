@@ -28,9 +28,9 @@ const roundsEnv = "ROUNDS"
 // patience is how long a fault may hold up an operation. It exceeds what an operation takes that ignores the fault.
 const patience = 12 * time.Second
 
-// The randomized recovery test is described in docs/verification.md. This seed is short, and finds losses that pgctl
-// once had.
-func TestRecoveryFixedSeed(t *testing.T) { playRounds(t, newDirectorySite(t), 1, 1) }
+// The randomized recovery test is described in docs/verification.md. This seed is short, and finds two losses that
+// pgctl once had: from a repository that vanishes during a restore, and from a target just before DROP DATABASE.
+func TestRecoveryFixedSeed(t *testing.T) { playRounds(t, newDirectorySite(t), 12787, 1) }
 
 func TestRecoveryOnDirectory(t *testing.T) {
 	playRounds(t, newDirectorySite(t), proptest.Seed(), soakRounds(t))

@@ -43,7 +43,10 @@ func lastWALOf(state *raftstore.State, origin *model.Origin) lastWAL {
 
 // coming reports whether a restore that has waited for some time should wait longer, for a host to archive WAL.
 func (w lastWAL) coming(waited time.Duration) bool {
-	return w.expected && waited < abandonAfter || !w.complete && slices.ContainsFunc(w.left, func(w model.UnarchivedWAL) bool {
+	if w.complete && !w.expected {
+		return false
+	}
+	return w.expected && waited < abandonAfter || slices.ContainsFunc(w.left, func(w model.UnarchivedWAL) bool {
 		return w.Files > 0 && (w.Error == "" || waited < maxDrainDelay+maxErrorDelay) // the cause may be gone
 	})
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/pgctl/pgctl/raftstore"
 )
 
-// lossGrace is how long a history is kept whole after its recovery from a lost installation. If that still runs, it takes a
-// backup meanwhile, which then prevents the deletion of its series.
+// lossGrace is how long a history is kept whole after its recovery from a lost installation. If that still runs, it
+// takes a backup meanwhile, which then prevents the deletion of its series.
 const lossGrace = 8 * 24 * time.Hour
 
 // purgedBackupDays is how long the backups of a cluster remain after it was purged or has lost its repository, unless
