@@ -60,6 +60,9 @@ type editor struct {
 
 func (r Record) xid() uint32 { return binary.NativeEndian.Uint32(r.bytes[4:]) }
 
+// endsMove reports whether r removes the old files of a database after ALTER DATABASE SET TABLESPACE has committed.
+func (r Record) endsMove() bool { return r.is(rmgrDatabase, infoDropDatabase) && r.xid() == 0 }
+
 func (r Record) clone() Record {
 	r.bytes, r.pieces = slices.Clone(r.bytes), slices.Clone(r.pieces)
 	return r
@@ -70,10 +73,9 @@ func (e *editor) note(r Record) {
 	case r.is(rmgrTablespace, infoCreateTblspc):
 		e.creations = append(e.creations, r.clone())
 	case r.Start < e.backupEnd: // the backup may lack the files already
+	case r.endsMove():
 	case r.is(rmgrDatabase, infoDropDatabase), r.is(rmgrTablespace, infoDropTablespace):
-		if r.xid() != 0 { // otherwise it follows the commit of ALTER DATABASE SET TABLESPACE
-			e.drops = append(e.drops, r.clone())
-		}
+		e.drops = append(e.drops, r.clone())
 	case r.is(rmgrTransaction, infoCommit), r.is(rmgrTransaction, infoAbort):
 		e.drops = slices.DeleteFunc(e.drops, func(drop Record) bool { return drop.xid() == r.xid() })
 	case r.is(rmgrHeap, infoInplace):

@@ -58,7 +58,7 @@ func (w WAL) Resolve(g Goal) (stop Stop, err error) {
 		if edits.note(r); commit {
 			stop.LastCommit = t
 		}
-		if r.End >= g.Backup.End && (commit || stop.End == 0) {
+		if r.End >= g.Backup.End && (commit || r.endsMove() || stop.End == 0) {
 			stop.Start, stop.End, stop.Timeline = r.Start, r.End, w.TimelineAt(r.End)
 		}
 	}

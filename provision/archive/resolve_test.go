@@ -156,6 +156,19 @@ func TestResolve(t *testing.T) {
 	}
 }
 
+// ALTER DATABASE SET TABLESPACE removes the old files after its commit. Left behind, they would prevent a move back.
+func TestResolveCompletesMove(t *testing.T) {
+	w := &testWAL{}
+	backup := model.BaseBackup{Timeline: 1, Start: testSegment + headerSize, End: w.commit(10)}
+	w.commit(20)
+	moved := w.add(rmgrDatabase, infoDropDatabase, 0, "")
+	w.commit(30)
+	stop, err := w.wal().Resolve(Goal{Backup: backup, Target: model.Clone{Time: second(25)}, Listed: w.switchSegment()})
+	if err != nil || stop.End != moved || len(stop.Edits.Patches) > 0 {
+		t.Errorf("%+v, %v; want %s", stop, err, moved)
+	}
+}
+
 func TestKnownPointAfterFailover(t *testing.T) {
 	wal := WAL{SegmentSize: testSegment}
 	wal.History = model.TimelineHistory{{Timeline: 1, End: 3*testSegment + 800}, {Timeline: 3, End: OpenEnded}}
