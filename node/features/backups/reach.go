@@ -67,12 +67,20 @@ func finalFailure(state *raftstore.State, cluster string) error {
 
 // pointReached returns what the event backup.restored says about the data that an operation has restored, or "".
 func pointReached(state *raftstore.State, op model.Operation) string {
+	if text := lastEvent(state, op, "backup.restored"); text != "" {
+		return "; " + text
+	}
+	return ""
+}
+
+// lastEvent returns the message of the cluster's last event of a kind since an operation was requested, or "".
+func lastEvent(state *raftstore.State, op model.Operation, kind string) string {
 	if op.Index == 0 {
 		return ""
 	}
 	for _, e := range slices.Backward(state.Events(raftstore.EventFilter{Cluster: op.Cluster, AfterIndex: op.Index})) {
-		if e.Kind == "backup.restored" {
-			return "; " + e.Message
+		if e.Kind == kind {
+			return e.Message
 		}
 	}
 	return ""

@@ -46,10 +46,12 @@ func TrackClone(v operations.View) model.Operation {
 	c, l, op := &v.Cluster, &v.Leadership, v.Operation
 	first, open := v.Primary()
 	switch live := v.Status(first); {
+	case open && live.AppliedPasswords == 0 && lastEvent(v.State, op, "spec.failed") == "":
+		return v.Run("setting the passwords on %s", first.Name)
 	case open && first.Desired != model.DesiredStopped:
 		op = op.Succeed("%s is primary on PostgreSQL %d and accepts writes%s", first.Name, c.Spec.Version,
 			pointReached(v.State, op))
-		if warning := LastWALWarning(v.State, c.Origin); warning != "" && pointReached(v.State, op) != "" {
+		if warning := LastWALWarning(v.State, c.Origin, nil); warning != "" && pointReached(v.State, op) != "" {
 			op.Result += "; " + warning
 		}
 		return op

@@ -23,7 +23,8 @@ func TestTrackRestore(t *testing.T) {
 		"running: waits for host h1": func(v *operations.View) {
 			v.Cluster.Restore, v.Live[0].AgeMs = &model.PendingRestore{Stopping: true}, 9000
 		},
-		"running: starting shop-0": func(v *operations.View) { v.Live[0].Incarnation = "replaced" },
+		"running: setting the passwords": func(v *operations.View) { v.Live[0].AppliedPasswords = 0 },
+		"running: starting shop-0":       func(v *operations.View) { v.Live[0].Incarnation = "replaced" },
 		"running: copying the data to shop-0 on h1: 10 MiB of 40 MiB": func(v *operations.View) {
 			bootstrapping(v, api.LiveStatus{Copied: 10 << 20, ToCopy: 40 << 20, LastError: "of an earlier attempt"})
 		},
@@ -43,7 +44,7 @@ func TestTrackRestore(t *testing.T) {
 			Cluster:    model.Cluster{Name: "shop", Spec: model.ClusterSpec{Instances: 2}},
 			Leadership: model.Leadership{Phase: model.Steady, Serving: true, Primary: "a"},
 			Instances:  []model.Instance{{Name: "shop-0", Host: "h1", Incarnation: "a"}, {Name: "shop-1", Incarnation: "b"}},
-			Live:       []api.LiveStatus{{Incarnation: "a", Open: true, Role: api.RolePrimary}},
+			Live:       []api.LiveStatus{{Incarnation: "a", Open: true, Role: api.RolePrimary, AppliedPasswords: 1}},
 		}
 		change(&v)
 		if op := TrackRestore(v); !strings.HasPrefix(string(op.Phase)+": "+op.Describe(), want) {
