@@ -226,6 +226,10 @@ func (h *healthChecker) recoveryHint(refs []InstanceRef) string {
 	if len(hosts) == 0 {
 		text = "the required instances no longer exist"
 	}
+	if len(h.Instances) == 1 && len(h.Cluster.BackupState().Backups) > 0 {
+		return fmt.Sprintf("%s; if it is permanently lost: pgctl restore %s --to-time TIME --old-primary-is-dead",
+			text, h.Cluster.Name)
+	}
 	return fmt.Sprintf("%s; if they are permanently lost: pgctl failover %s --to %s --allow-data-loss",
 		text, h.Cluster.Name, h.mostAdvanced())
 }

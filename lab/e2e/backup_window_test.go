@@ -163,3 +163,35 @@ func TestBackupWindowUnderFaults(t *testing.T) {
 		return strings.Contains(fmt.Sprint(status.Notes), "cannot be recovered up to the stop")
 	})
 }
+
+// The window that the status shows holds after the only instance is lost, although the store learns of it late.
+func TestRestoreAfterLossOfOnlyInstance(t *testing.T) {
+	s, _ := newWindowStory(t, "single", 1)
+	target := s.commitUpTo(10)
+	s.awaitRestorable(target, 1)
+	_, host := primaryOf(t, s.name)
+	killHost(t, host)
+	s.awaitStatus("the status advises a restore", func(status api.ClusterStatus) bool {
+		return strings.Contains(fmt.Sprint(status.Problems), "--to-time TIME --old-primary-is-dead")
+	})
+	wantOutput(t, mustRun(t, "restore", s.name, "--as", "copy", "--dry-run"), "host "+host+" is unreachable")
+	s.mustRestoreInPlace("--to-time", target.Format(time.RFC3339Nano), "--old-primary-is-dead")
+	waitForResult(t, dsn(t, s.name), countNumbers, "10 up to 10")
+}
+
+// The repository gets a second address. Deleting what was under the first must not touch the series that goes on.
+func TestBackupRepositoryIsRenamed(t *testing.T) {
+	s, repository := newWindowStory(t, "renamed", 1)
+	target := s.commitUpTo(10)
+	if err := os.Symlink(repository, repository+"-link"); err != nil {
+		t.Fatal(err)
+	}
+	s.backup += "-link"
+	apply(t, s.manifest(s.name, 1))
+	mustRun(t, "backup", "prune", s.name, "--confirm", s.name)
+	eventually(t, "the earlier series is gone", func() (bool, string) {
+		list := s.backups()
+		return len(list.Earlier) == 0, toJSON(list)
+	})
+	s.expectCopy(target.Format(time.RFC3339Nano), 10)
+}

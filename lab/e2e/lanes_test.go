@@ -60,6 +60,7 @@ const defaultSeconds = 25
 
 // slowTests run only if -run selects them, as make soak does.
 var slowTests = []string{
+	"TestBackupRepositoryIsRenamed", "TestRestoreAfterLossOfOnlyInstance",
 	"TestBackupAndRestoreUnderFaults", "TestBackupKeepsWALInOldRepository", "TestBackupKeepsWALOfDemotedPrimary",
 	"TestBackupKeepsWALOfMovedPrimary", "TestBackupKeepsWALOfStoppedCluster", "TestBackupKeyChanges",
 	"TestBackupWindowUnderFaults", "TestConsoleOnNewestVersion", "TestDrivers", "TestMajorUpgradeArchivesLastWAL",

@@ -27,9 +27,10 @@ type Plan struct {
 	// Baseline has the parameters from which tuning starts. It is Current unless a planner prepares another.
 	Baseline *model.Cluster
 
-	Secrets   secrets.ReadFunc // of State
-	Confirmed bool             // the request names the cluster in api.ConfirmParam
-	WALAtRisk string           // see api.WALAtRisk
+	Secrets    secrets.ReadFunc // of State
+	Confirmed  bool             // the request names the cluster in api.ConfirmParam
+	WALAtRisk  string           // see api.WALAtRisk
+	LiveStatus func(cluster string) []api.LiveStatus
 
 	Changes  []manifest.Change
 	Warnings []string
@@ -70,6 +71,7 @@ func (h *handlers) plan(
 	}
 	p := &Plan{State: view.State, Caller: server.CallerFrom(ctx), Current: current, Wanted: desired, Baseline: current}
 	p.Secrets, p.Confirmed = secrets.ReadFrom(h.Store, view.State), server.Confirmed(ctx, desired.Name)
+	p.LiveStatus = h.Live.Instances
 	if l, ok := view.State.Leadership(desired.Name); ok && exists {
 		instances := slices.Collect(view.State.Instances(desired.Name))
 		p.WALAtRisk = api.WALAtRisk(current, &l, instances, h.Live.Instances(desired.Name))

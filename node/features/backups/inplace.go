@@ -24,6 +24,11 @@ func (h handlers) restore(w http.ResponseWriter, r *http.Request, request api.Re
 	if err != nil {
 		return err
 	}
+	if pending != nil {
+		if warning := LastWALWarning(state, pending.Origin, h.live); warning != "" {
+			plan.Summary += "; " + warning
+		}
+	}
 	if plan.Index, plan.Revision = state.Index(), c.Revision; request.DryRun {
 		return server.WriteJSON(w, plan.Meta, plan)
 	}
@@ -88,9 +93,6 @@ func planReplacement(state *raftstore.State, c *model.Cluster, origin *model.Ori
 		origin.SourceUser = &chosen.OSUser
 	}
 	summary := "restore " + chosen.use(origin)
-	if warning := LastWALWarning(state, origin); warning != "" {
-		summary += "; " + warning
-	}
 	return api.RestorePlan{
 		Summary: summary,
 		Steps: withWorkerStep(c.Spec, []string{

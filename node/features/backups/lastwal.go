@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -29,7 +30,8 @@ func lastWALOf(state *raftstore.State, origin *model.Origin) lastWAL {
 	primary, _ := state.Primary(source.Name)
 	switch {
 	case !series.Current():
-		w.complete = series.Complete || len(w.left) == 0
+		stopped := series.EndedBy == model.EndedByPurge || series.EndedBy == model.EndedByRestore
+		w.complete = series.Complete || len(w.left) == 0 && !stopped
 	case isRunning(&source):
 		w.running = true
 	default:
@@ -77,17 +79,36 @@ func checkLastWAL(state *raftstore.State, origin *model.Origin) error {
 		"or restore only what is archived with a target from pgctl backup list %[1]s", origin.Clone.Cluster, what)
 }
 
-// LastWALWarning returns what a restore from origin, which may be nil, is going to miss as things are, or "".
-func LastWALWarning(state *raftstore.State, origin *model.Origin) string {
-	if origin == nil || origin.Clone.HasTarget() {
+// LastWALWarning returns what a restore from origin, which may be nil, is going to miss or wait for as things are, or
+// "". live may be nil.
+func LastWALWarning(state *raftstore.State, origin *model.Origin, live func(cluster string) []api.LiveStatus) string {
+	if origin == nil {
 		return ""
 	}
-	switch what, held := lastWALOf(state, origin).lacks(); {
-	case what == "":
+	last := lastWALOf(state, origin)
+	switch what, held := last.lacks(); {
+	case last.running && live != nil:
+		return flushWarning(state, origin.Clone, live(origin.Clone.Cluster))
+	case what == "" || origin.Clone.HasTarget():
 		return ""
 	case held:
 		return "the archive of " + origin.Clone.Cluster + " lacks " + what + "; the restore fails until that is archived"
 	default:
 		return "the archive of " + origin.Clone.Cluster + " may lack " + what + ", and so the restore its last commits"
 	}
+}
+
+// flushWarning returns why a running source is not going to archive the WAL up to a target soon, or "".
+func flushWarning(state *raftstore.State, target model.Clone, live []api.LiveStatus) string {
+	c, _ := state.Cluster(target.Cluster)
+	l, _ := state.Leadership(c.Name)
+	windows := api.Windows(&c, l.Primary, live)
+	covers := func(w model.RecoveryWindow) bool { return target.HasTarget() && w.Covers(target) }
+	c.Unarchived = nil // that of former primaries does not hold up a flush
+	atRisk := api.WALAtRisk(&c, &l, slices.Collect(state.Instances(c.Name)), live)
+	if atRisk == "" || slices.ContainsFunc(windows, covers) {
+		return ""
+	}
+	return "the archive lacks " + atRisk + ", which the restore needs; without it, " + c.Name + " is " +
+		api.DescribeWindows(windows)
 }

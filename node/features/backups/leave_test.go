@@ -52,7 +52,7 @@ func TestLastWAL(t *testing.T) {
 		soon, later, lacks, held bool
 	}{
 		"archived":       {w: lastWAL{complete: true}},
-		"silent host":    {w: lastWAL{expected: true}, soon: true, lacks: true},
+		"silent host":    {w: lastWAL{expected: true}, soon: true, lacks: true, held: true},
 		"long backlog":   {w: lastWAL{expected: true, left: left(5, "")}, soon: true, later: true, lacks: true, held: true},
 		"failing":        {w: lastWAL{left: left(5, "denied")}, soon: true, lacks: true, held: true},
 		"crashed":        {w: lastWAL{left: left(0, "incomplete")}, lacks: true},

@@ -69,7 +69,9 @@ func (r *Replacer) advance(ctx context.Context, key service.Key, waited time.Dur
 	}
 	set := raftstore.SetRestore{Cluster: c.Name, Expect: c.Revision}
 	stop, refusal := true, ""
-	if c.Restore.Origin != nil {
+	if news, err := storeLastWords(ctx, r.Store, c, r.LiveStatus(c.Name)); news {
+		return err
+	} else if c.Restore.Origin != nil {
 		if stop, refusal = mayStop(c, r.LiveStatus(c.Name), waited); stop {
 			stop, refusal = mayReach(state, c, waited)
 		}

@@ -44,6 +44,13 @@ func (s Scheduler) Controller() service.Controller {
 						c.Revision, c.BackupState().Revision, state.Changed(raftstore.SettingsTopic))
 				}
 			}
+			for c := range state.Clusters() {
+				if isRestoring(state, &c) {
+					if source := (service.Key{Cluster: c.Origin.Clone.Cluster}); keys[source] != 0 {
+						keys[source] = max(keys[source], c.Revision)
+					}
+				}
+			}
 			for _, op := range ownOperations(state.ActiveOperations()) {
 				key := service.Key{Cluster: op.Cluster}
 				keys[key] = max(keys[key], op.Revision)
@@ -65,16 +72,14 @@ func (s Scheduler) newStep(key service.Key) service.Step {
 		if logical := c.Spec.LogicalBackup; logical.Enabled {
 			v.dumpSchedule = cmp.Or(logical.Schedule, dumpSchedule.Get(state.SettingValue))
 		}
-		l, _ := state.Leadership(c.Name)
-		if next := c.BackupState(); c.Spec.Backup.Enabled() {
-			var news bool
-			if next.Archived, news = lastWords(&c, l.Primary, v.live); news {
-				_, err := s.Store.Apply(ctx, raftstore.SetBackups{Cluster: c.Name, State: next})
-				return pollInterval, err
-			}
+		news, err := storeLastWords(ctx, s.Store, &c, v.live)
+		if news {
+			return pollInterval, err
 		}
-		var err error
 		op, again := v.decide()
+		if len(restoringFrom(state, c.Name)) > 0 { // which may be waiting for such news
+			again = min(again, pollInterval)
+		}
 		switch stored, _ := state.Operation(op.ID); {
 		case op.Kind == "":
 		case op.ID == 0:

@@ -407,8 +407,20 @@ func (w *watcher) commit(ctx context.Context, next model.BackupState, events ...
 	return err
 }
 
-// lastWords returns the end of the archive that a silent primary has reported, if the store has an earlier one. A
+// storeLastWords stores the end of the archive that a silent primary has reported, and reports whether that was news. A
 // restore can then rely on what the status shows.
+func storeLastWords(
+	ctx context.Context, store *raftstore.Store, c *model.Cluster, live []api.LiveStatus,
+) (bool, error) {
+	l, _ := store.State().Leadership(c.Name)
+	next, news := c.BackupState(), false
+	if next.Archived, news = lastWords(c, l.Primary, live); !news || !c.Spec.Backup.Enabled() {
+		return false, nil
+	}
+	_, err := store.Apply(ctx, raftstore.SetBackups{Cluster: c.Name, State: next})
+	return true, err
+}
+
 func lastWords(c *model.Cluster, primary model.Incarnation, live []api.LiveStatus) (model.RecoveryPoint, bool) {
 	i := slices.IndexFunc(live, func(l api.LiveStatus) bool { return l.Incarnation == primary })
 	if i < 0 || live[i].Current().State != api.StateUnreachable {
