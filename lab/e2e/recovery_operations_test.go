@@ -55,6 +55,10 @@ var recoveryOperations = []recoveryOperation{
 	{name: "reinit", weight: 1, kind: model.OpReinit, needs: (*rr).haveStandby, run: (*rr).reinit, points: ofCopy},
 	{name: upgradeOperation, weight: 1, lure: 3, kind: model.OpUpgrade, needs: (*rr).start, run: (*rr).upgrade},
 	{
+		name: upgradeOperation + " and roll back", weight: 1, lure: 3, kind: model.OpUpgrade, needs: (*rr).start,
+		run: (*rr).upgradeAndRollBack,
+	},
+	{
 		name: "switch over", weight: 2, lure: 1, kind: model.OpSwitchover, needs: (*rr).haveStandby, points: ofStop,
 		run: pgctlStep("switchover NAME --wait"),
 	},
@@ -227,13 +231,33 @@ func (r *recoveryRound) reinit() {
 	r.do("", "reinit", r.name, standbysOf(r.t, r.name)[0].Name, "--wait")
 }
 
+func (r *recoveryRound) mayUpgrade() bool { return !r.hadTablespace && r.version != 18 }
+
 func (r *recoveryRound) upgrade() {
-	if r.hadTablespace || r.version == 18 {
+	if !r.mayUpgrade() {
 		r.logf("skipped: the cluster cannot be upgraded")
 		return
 	}
 	r.version, r.upgraded, r.undoable = 18, time.Now(), false
 	r.apply()
+}
+
+// upgradeAndRollBack writes to the new version, whose time must stay restorable although the rollback discards it.
+func (r *recoveryRound) upgradeAndRollBack() {
+	upgrades, begun := r.mayUpgrade(), time.Now()
+	if r.upgrade(); !upgrades {
+		return
+	}
+	upgrade := oracle.Period{From: begun, To: time.Now()}
+	if err := r.ledger.insist(waitTimeout); err != nil {
+		r.t.Fatal(err)
+	}
+	r.version, r.upgraded, r.kind = 15, time.Now(), model.OpRestore
+	r.replaceWith(func(h *oracle.History, took oracle.Period, facts []string) error {
+		defer h.Fork(took, facts)
+		return h.Check(upgrade, facts)
+	}, "major-upgrade", "rollback")
+	r.undoable = false
 }
 
 func (r *recoveryRound) changeKey() {
@@ -328,12 +352,17 @@ func (r *recoveryRound) haveTwoBackups() {
 
 func formatTarget(t time.Time) string { return t.UTC().Format(time.RFC3339Nano) }
 
-// replace restores in place, and starts the cluster. The client keeps writing until its connection breaks. fork checks
-// and records the result.
-func (r *recoveryRound) replace(fork func(*oracle.History, oracle.Period, []string) error, args ...string) {
+// fork checks and records the facts in data that has replaced the cluster's in a period.
+type fork func(h *oracle.History, took oracle.Period, facts []string) error
+
+func (r *recoveryRound) replace(f fork, args ...string) { r.replaceWith(f, append([]string{"restore"}, args...)...) }
+
+// replaceWith runs a command that replaces the data, and starts the cluster. The client keeps writing until its
+// connection breaks.
+func (r *recoveryRound) replaceWith(fork fork, command ...string) {
 	begun, dsn := time.Now(), r.ledger.target()
 	r.ledger.connectTo("", false)
-	r.do("", append([]string{"restore", r.name, "--confirm", r.name, "--wait"}, args...)...)
+	r.do("", append(command, r.name, "--confirm", r.name, "--wait")...)
 	r.start()
 	facts := r.observe(r.name)
 	r.ledger.with(func(h *oracle.History) {

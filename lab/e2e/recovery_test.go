@@ -111,7 +111,8 @@ func (r *recoveryRound) logf(format string, args ...any) {
 
 func (r *recoveryRound) play() {
 	r.version, r.disarm = 15, func() {}
-	if slices.ContainsFunc(r.Steps, func(s oracle.Step) bool { return s.Operation == upgradeOperation }) {
+	upgrades := func(s oracle.Step) bool { return strings.HasPrefix(s.Operation, upgradeOperation) }
+	if slices.ContainsFunc(r.Steps, upgrades) {
 		installForUpgrade(r.t, binOf(r.t, 18))
 	}
 	defer r.purge()
