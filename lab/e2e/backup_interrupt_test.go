@@ -21,7 +21,8 @@ import (
 func TestAbandonedBackupWork(t *testing.T) {
 	repository := archiveDir(t)
 	s := &backupStory{t: t, name: "hoist", version: "15", backup: "repository: " + repository}
-	apply(t, s.manifest(s.name, 1))
+	const prepared = "postgresql: {parameters: {max_prepared_transactions: '1'}, "
+	apply(t, strings.Replace(s.manifest(s.name, 1), "postgresql: {", prepared, 1))
 	s.waitIdle(s.name, 1)
 	s.checkAbandonedBackups(repository)
 	s.checkAbandonedDumps(repository)
@@ -142,8 +143,8 @@ func (s *backupStory) checkAbandonedDumps(repository string) {
 	}
 }
 
-// block replaces a file with a pipe, on which readers hang, and returns the function that puts it back.
-func block(t *testing.T, pattern string) (unblock func()) {
+// block replaces a file with a pipe, on which readers hang.
+func block(t *testing.T, pattern string) {
 	t.Helper()
 	found, _ := filepath.Glob(pattern)
 	if len(found) != 1 {
@@ -153,21 +154,20 @@ func block(t *testing.T, pattern string) (unblock func()) {
 	if err := errors.Join(os.Rename(file, away), syscall.Mkfifo(file, 0o644), os.Chmod(file, 0o644)); err != nil {
 		t.Fatal(err)
 	}
-	return func() {
-		if err := os.Rename(away, file); err != nil {
-			t.Fatal(err)
-		}
-	}
 }
 
 func (s *backupStory) checkAbandonedDrills(repository string) {
 	t, host := s.t, hostOf(s.t, s.name, s.name+"-0")
-	segment := s.query(dsn(t, s.name), fmt.Sprintf("pg_walfile_name('%s')", s.backups().Backups[1].Start))
-	unblock := block(t, filepath.Join(repository, s.name, "*", segment[:8], segment))
+	archive := func(sql ...string) {
+		execAt(t, s.superuser(s.name), sql...)
+		segment := switchSegment(t, s.name, s.name+"-0")
+		waitForResult(t, s.superuser(s.name), "select last_archived_wal >= '"+segment+"' from pg_stat_archiver", "true")
+	}
+	archive("create table held (n int)", "begin; lock held; prepare transaction 'held'") // pg_amcheck waits for it
 	awaitRecovery := func() {
-		eventually(t, "the drill's PostgreSQL waits for WAL", func() (bool, string) {
+		eventually(t, "the drill's PostgreSQL waits for a lock", func() (bool, string) {
 			all := scratchProcesses()
-			return slices.ContainsFunc(all, func(p string) bool { return strings.Contains(p, segment) }), fmt.Sprint(all)
+			return strings.Contains(fmt.Sprint(all), "SELECT waiting"), fmt.Sprint(all)
 		})
 	}
 	id := s.start("verify")
@@ -183,8 +183,8 @@ func (s *backupStory) checkAbandonedDrills(repository string) {
 	})
 	mustRun(t, "dev", "start", host)
 	awaitRecovery()
+	archive("rollback prepared 'held'")
 	killHost(t, host)
-	unblock()
 	mustRun(t, "dev", "start", host)
 	if out := mustRun(t, "operations", "wait", id); !strings.Contains(out, "and checked it") {
 		t.Errorf("the drill was not repeated:\n%s", out)
