@@ -111,6 +111,9 @@ func checkListed(state *raftstore.State, c *model.Cluster, op model.Operation) e
 	current := c.BackupState()
 	listed := slices.ContainsFunc(current.Backups, func(b model.BaseBackup) bool { return b.ID == op.Target })
 	isDump := slices.ContainsFunc(current.Dumps, func(d model.Dump) bool { return d.ID == op.Target })
+	delisted := op.Attempts > 0 || slices.ContainsFunc(state.Operations(c.Name), func(o model.Operation) bool {
+		return o.Kind == model.OpDeleteBackup && o.Target == op.Target && o.Phase == model.OpFailed
+	})
 	switch {
 	case op.Target == "", op.Kind == model.OpDeleteBackup && isDump:
 		return nil
@@ -119,7 +122,7 @@ func checkListed(state *raftstore.State, c *model.Cluster, op model.Operation) e
 	case !listed && len(selectSeries(state.History(c.Name, c.Team), model.Clone{Backup: op.Target})) > 0:
 		return model.Errorf(model.CodeRefused, "%s belongs to an earlier series of %s", op.Target, c.Name).
 			WithHint("test it with pgctl restore %s --backup %s --as NEW, or see pgctl backup prune --help", c.Name, op.Target)
-	case !listed && (op.Kind != model.OpDeleteBackup || op.Attempts == 0): // an earlier attempt has delisted it
+	case !listed && (op.Kind != model.OpDeleteBackup || !delisted): // an earlier attempt may have left its files
 		return model.Errorf(model.CodeNotFound, "cluster %s has no backup %.40s", c.Name, op.Target).
 			WithHint("see pgctl backup list %s", c.Name)
 	case op.Kind != model.OpDeleteBackup:
