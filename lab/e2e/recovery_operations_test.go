@@ -228,7 +228,13 @@ func (r *recoveryRound) move() {
 }
 
 func (r *recoveryRound) reinit() {
-	r.do("", "reinit", r.name, standbysOf(r.t, r.name)[0].Name, "--wait")
+	command := func() []string { return []string{"reinit", r.name, standbysOf(r.t, r.name)[0].Name, "--wait"} }
+	if _, err := runCLI("", append(command(), "--timeout=100s")...); err != nil && !r.disturbed {
+		r.t.Fatal(err)
+	} else if err != nil { // the standby may have been promoted
+		r.calm()
+		r.do("", command()...)
+	}
 }
 
 func (r *recoveryRound) mayUpgrade() bool { return !r.hadTablespace && r.version != 18 }
@@ -258,6 +264,7 @@ func (r *recoveryRound) upgradeAndRollBack() {
 		return h.Check(upgrade, facts)
 	}, "major-upgrade", "rollback")
 	r.undoable = false
+	r.apply() // the manifest still has the new version
 }
 
 func (r *recoveryRound) changeKey() {
