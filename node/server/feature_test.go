@@ -49,3 +49,16 @@ func TestRouteWithoutRolePanics(t *testing.T) {
 	}()
 	server.New(server.Options{Routes: []server.Route{{Method: "GET", Path: "/example"}}})
 }
+
+// A handler that reads the store of a starting daemon would answer "not found", which clients take as final.
+func TestStartingDaemonPlansNoChange(t *testing.T) {
+	options := apitest.On(t, apitest.NewStore(t)).Options()
+	options.CaughtUp = func() bool { return false }
+	options.Routes = []server.Route{{
+		Method: "POST", Path: "/clusters/{name}/example", Role: model.Operator, Scope: server.ScopeCluster,
+		Handler: func(http.ResponseWriter, *http.Request) error { return model.Errorf(model.CodeNotFound, "no cluster") },
+	}}
+	if w := apitest.Do(server.New(options), "POST", "/v1/clusters/shop/example", ""); w.Code != 503 {
+		t.Errorf("status %d: %s", w.Code, w.Body)
+	}
+}

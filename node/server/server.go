@@ -114,7 +114,13 @@ func (s *server) wrap(route Route) http.HandlerFunc {
 		}
 		r = r.WithContext(ctx)
 		r.Body = http.MaxBytesReader(w, r.Body, cmp.Or(route.MaxBody, defaultMaxBody))
-		if err = checkScope(r, route); err == nil {
+		if info.audited && !route.WithoutQuorum { // a change must not be planned on the state of a starting daemon
+			_, err = s.view(ctx, false)
+		}
+		if err == nil {
+			err = checkScope(r, route)
+		}
+		if err == nil {
 			err = route.Handler(w, r)
 		}
 		if err != nil {
