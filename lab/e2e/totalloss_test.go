@@ -183,7 +183,7 @@ func TestRestoreReadsSnapshotFromS3(t *testing.T) {
 	waitForEventKind(t, "snapshot.saved", url)
 	c := testbed.command("backup", "recover", url, "--endpoint", endpoint, "--snapshot-key", key, "--dry-run")
 	c.Env = slices.Concat(c.Env, credentials)
-	if out, err := c.CombinedOutput(); err != nil || !strings.Contains(string(out), "it had no backup") {
+	if out, err := c.CombinedOutput(); err != nil || !strings.Contains(string(out), "unsaved") {
 		t.Errorf("recover: %v\n%s", err, out)
 	}
 }
