@@ -276,7 +276,7 @@ func TestRestoreTablespace(t *testing.T) {
 	s.waitIdle(s.name, 1)
 	checkSwitchedSegment(t, s.name)
 	location := filepath.Join(archiveDir(t), "space")
-	s.exec(s.superuser(s.name), "copy (select) to program 'mkdir -p "+location+"'")
+	s.exec(s.superuser(s.name), "copy (select limit 0) to program 'mkdir -p "+location+"'")
 	s.exec(s.superuser(s.name), "create tablespace space owner app location '"+location+"'")
 	s.exec(dsn(t, s.name), "create table numbers tablespace space as select generate_series(1, 100) as n")
 	s.exec(dsn(t, s.name), "create unlogged table scratch (n int) tablespace space")

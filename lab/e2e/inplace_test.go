@@ -105,7 +105,7 @@ func TestRestoreFromLiveCluster(t *testing.T) {
 	const in = "pgctl: {placement: {dataCenters: [%s]}, backup: {repository: %s}}"
 	apply(t, manifest(s.name, 1, fmt.Sprintf(in, "b", "none")))
 	location := archiveDir(t) + "/space"
-	s.exec(s.superuser(s.name), "copy (select) to program 'mkdir -p "+location+"'")
+	s.exec(s.superuser(s.name), "copy (select limit 0) to program 'mkdir -p "+location+"'")
 	s.exec(s.superuser(s.name), "create tablespace space owner app location '"+location+"'")
 	s.exec(s.superuser(s.name),
 		"create subscription feed connection 'host=/nonexistent' publication p with (connect = off)")
@@ -187,7 +187,7 @@ func TestRestoreTablespaceInPlace(t *testing.T) {
 	apply(t, s.manifest(s.name, 1))
 	s.waitIdle(s.name, 1)
 	target, location := dsn(t, s.name), archiveDir(t)+"/space"
-	s.exec(s.superuser(s.name), "copy (select) to program 'mkdir -p "+location+"'")
+	s.exec(s.superuser(s.name), "copy (select limit 0) to program 'mkdir -p "+location+"'")
 	s.exec(s.superuser(s.name), "create tablespace space owner app location '"+location+"'")
 	s.exec(target, "create table numbers (n int primary key) tablespace space")
 	s.insertUpTo(target, 100)

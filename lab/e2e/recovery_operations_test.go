@@ -314,7 +314,7 @@ func (r *recoveryRound) createTablespace() {
 	}
 	name := r.newName("s")
 	location := archiveDir(r.t) + "/" + name
-	r.sql(oracle.Change{}, "copy (select) to program 'mkdir -p %s'", location)
+	r.sql(oracle.Change{}, "copy (select limit 0) to program 'mkdir -p %s'", location)
 	r.sql(oracle.Change{Fact: "tablespace " + name}, "create tablespace %s location '%s'", name, location)
 	r.sql(oracle.Change{Fact: "table " + name}, "create table %s tablespace %[1]s as select 'table %[1]s' as fact", name)
 	r.tablespaces, r.hadTablespace = append(r.tablespaces, name), true
@@ -362,7 +362,9 @@ func formatTarget(t time.Time) string { return t.UTC().Format(time.RFC3339Nano) 
 // fork checks and records the facts in data that has replaced the cluster's in a period.
 type fork func(h *oracle.History, took oracle.Period, facts []string) error
 
-func (r *recoveryRound) replace(f fork, args ...string) { r.replaceWith(f, append([]string{"restore"}, args...)...) }
+func (r *recoveryRound) replace(f fork, args ...string) {
+	r.replaceWith(f, append([]string{"restore"}, args...)...)
+}
 
 // replaceWith runs a command that replaces the data, and starts the cluster. The client keeps writing until its
 // connection breaks.

@@ -21,7 +21,7 @@ func TestTablespaceIsCopiedAndPurged(t *testing.T) {
 		return strings.Replace(manifest("yard", instances), "{app: []}", "{app: [SUPERUSER]}", 1)
 	}
 	apply(t, yard(1))
-	execOnPrimary(t, "yard", "COPY (SELECT) TO PROGRAM 'mkdir "+location+"'",
+	execOnPrimary(t, "yard", "COPY (SELECT LIMIT 0) TO PROGRAM 'mkdir "+location+"'",
 		"CREATE TABLESPACE quick LOCATION '"+location+"'", "CREATE TABLE box TABLESPACE quick AS SELECT 7 AS n")
 	apply(t, yard(2))
 	mustRun(t, "reinit", "yard", "yard-1", "--wait")

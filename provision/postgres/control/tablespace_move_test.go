@@ -18,7 +18,7 @@ func TestTablespacesFollowTheirInstance(t *testing.T) {
 	old := c.node(0)
 	c.startPrimary(old)
 	location := filepath.Join(filepath.Dir(old.ServerLog()), "a=b [c]") // PostgreSQL may write there
-	old.must(old.sql(c.ctx, fmt.Sprintf("copy (select) to program $$mkdir -p '%s/lost+found'$$", location)))
+	old.must(old.sql(c.ctx, fmt.Sprintf("copy (select limit 0) to program $$mkdir -p '%s/lost+found'$$", location)))
 	old.must(old.sql(c.ctx, "create tablespace quick location '"+location+"'"))
 	old.must(old.sql(c.ctx, "create table public.box tablespace quick as select 7 as n"))
 	checkEntries := func(when string, want ...string) {
