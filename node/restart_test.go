@@ -95,10 +95,11 @@ func TestRollingRestartWaitsForCheckpoint(t *testing.T) {
 	}
 	close(i.store.checkpointDone)
 	i.c.background.Wait()
-	if step(); i.node.requestOf("shop") == nil && i.store.State().(fakeState).leadership.Switchover == nil {
+	step()
+	i.c.background.Wait() // for the commit of the request that the round has taken
+	if i.node.requestOf("shop") == nil && i.store.State().(fakeState).leadership.Switchover == nil {
 		t.Error("no switchover after the checkpoint")
 	}
-	i.c.background.Wait()
 }
 
 // Pending settings wait for a scheduled restart, and requested restarts can be canceled before they begin.
