@@ -51,7 +51,7 @@ func (a *agent) queueStep(v ha.InstanceView, observed Observation, steps []ha.St
 		return fmt.Sprintf("%s is queued on host %s (its daemon is starting)", name, a.self.Host)
 	}
 	if a.queued.ticket == nil {
-		job := jobqueue.Job{Priority: priority, OnAdmit: func() { notify(a.wake) }}
+		job := jobqueue.Job{Priority: priority, Owner: cluster.Team, OnAdmit: func() { notify(a.wake) }}
 		if a.failures.action == action {
 			job.Failures = a.failures.count
 		}

@@ -48,7 +48,7 @@ func TestQueuedRewindDoesNotDelayElection(t *testing.T) {
 		n.OpenInstance = func(model.Instance, model.Cluster) (InstanceManager, error) { return manager, nil }
 		n.Clock = func() time.Duration { return boot + time.Since(start) }
 		n.Store, n.Peers, n.Jobs = hostStore{in.store}, sourcePeers{}, jobqueue.New(1)
-		other := n.Jobs.Add(jobqueue.Job{Priority: jobqueue.Routine, OnAdmit: func() {}})
+		other := n.Jobs.Add(jobqueue.Job{Priority: jobqueue.Repair, OnAdmit: func() {}})
 		defer n.stopAgents()
 		enter(steady)
 		n.ensureAgent(t.Context(), in.store.state.instances[0], n.Store.State())

@@ -3,6 +3,10 @@
 // The queue only decides when a job may start; it runs nothing. A caller adds a job, starts the work once its ticket
 // is admitted, and calls Done when the work has ended or is no longer wanted. No method blocks, so the caller can do
 // more urgent things while it waits.
+//
+// The limit applies to each class of priority: a job counts only the running jobs of its own class and of more urgent
+// ones, so it never waits for less urgent work, which may take hours. An owner that has filled the slots leaves one
+// more to the others.
 package jobqueue
 
 import (
@@ -15,16 +19,16 @@ import (
 	"github.com/pgctl/pgctl/internal/backoff"
 )
 
-// Priority orders the waiting jobs. Lower values start first, and equal ones in the order of arrival.
+// Priority orders the waiting jobs. Lower values start first. Of equal ones, that of the owner with the fewest
+// running jobs starts first, and then the one that arrived first.
 type Priority int
 
-// Priorities. Callers may use the values between Repair and Routine for finer distinctions.
+// Priorities. Each begins a class, within which callers may use higher values for finer distinctions.
 const (
 	// Immediate jobs are admitted at once, even beyond the limit. It is for work that is already running, or that a
 	// failover is waiting for.
 	Immediate Priority = 0
-	// Blocking jobs end an outage. Only Blocking and Immediate jobs count towards their limit, so they never wait for
-	// less urgent work, which may take hours.
+	// Blocking jobs end an outage.
 	Blocking Priority = 1
 	// Repair jobs restore the redundancy of a cluster. Add the number of its working standbys.
 	Repair Priority = 100
@@ -40,6 +44,7 @@ const maxBackoff = 30 * time.Second
 // Job describes one attempt at a piece of heavy work.
 type Job struct {
 	Priority Priority
+	Owner    string // the team
 	// Failures is the number of attempts that have failed in a row. The first retry is not delayed. Later ones are
 	// held back for 1 s, 2 s, 4 s and so on, up to 30 s, and other jobs go first meanwhile.
 	Failures int
@@ -102,27 +107,38 @@ func (q *Queue) update(change func()) {
 }
 
 func (q *Queue) admit() {
-	slices.SortFunc(q.waiting, func(a, b *Ticket) int {
-		return cmp.Or(cmp.Compare(a.job.Priority, b.job.Priority), cmp.Compare(a.number, b.number))
-	})
-	q.waiting = slices.DeleteFunc(q.waiting, func(t *Ticket) bool {
-		if !q.canStart(t) {
-			return false
+	for {
+		held := map[string]int{}
+		for _, t := range q.running {
+			held[t.job.Owner]++
 		}
-		q.running = append(q.running, t)
+		slices.SortFunc(q.waiting, func(a, b *Ticket) int {
+			return cmp.Or(cmp.Compare(a.job.Priority, b.job.Priority), cmp.Compare(held[a.job.Owner], held[b.job.Owner]),
+				cmp.Compare(a.number, b.number))
+		})
+		next := slices.IndexFunc(q.waiting, q.canStart)
+		if next < 0 {
+			return
+		}
+		t := q.waiting[next]
+		q.waiting, q.running = slices.Delete(q.waiting, next, next+1), append(q.running, t)
 		t.job.OnAdmit()
-		return true
-	})
+	}
 }
 
+// class counts Immediate and Blocking as one.
+func (p Priority) class() int { return int(p / Repair) }
+
 func (q *Queue) canStart(t *Ticket) bool {
-	competing := 0
+	competing, owners := 0, map[string]bool{}
 	for _, other := range q.running {
-		if t.job.Priority > Blocking || other.job.Priority <= Blocking {
+		if other.job.Priority.class() <= t.job.Priority.class() {
 			competing++
+			owners[other.job.Owner] = true
 		}
 	}
-	return t.job.Priority == Immediate || t.backoff == nil && competing < q.limit
+	monopoly := len(owners) == 1 && !owners[t.job.Owner]
+	return t.job.Priority == Immediate || t.backoff == nil && (competing < q.limit || monopoly)
 }
 
 // SetPriority changes the priority of the job. It keeps its time of arrival.

@@ -20,7 +20,11 @@ func newRecorder(t *testing.T, limit int) *recorder {
 }
 
 func (r *recorder) add(name string, p Priority, failures int) {
-	r.tickets[name] = r.Add(Job{Priority: p, Failures: failures, OnAdmit: func() {
+	owner, _, _ := strings.Cut(name, "/")
+	if owner == name {
+		owner = ""
+	}
+	r.tickets[name] = r.Add(Job{Priority: p, Owner: owner, Failures: failures, OnAdmit: func() {
 		r.admitted = append(r.admitted, name)
 	}})
 }
@@ -36,7 +40,7 @@ func (r *recorder) expect(want string) {
 
 func TestOrder(t *testing.T) {
 	r := newRecorder(t, 1)
-	r.add("first", Routine, 0)
+	r.add("first", Repair, 0)
 	r.add("backup", Routine, 0)
 	r.add("new", Create, 0)
 	r.add("two", Repair+2, 0)
@@ -76,6 +80,28 @@ func TestUrgentJobsDoNotWaitForOthers(t *testing.T) {
 	r.expect("copy down failover also")
 	r.tickets["also"].Done()
 	r.expect("copy down failover also next")
+}
+
+func TestRoutineWorkHoldsUpNothingElse(t *testing.T) {
+	r := newRecorder(t, 1)
+	r.add("backup", Routine, 0)
+	r.add("drill", Routine, 0)
+	r.add("new", Create, 0)
+	r.add("repair", Repair+1, 0)
+	r.expect("backup new repair")
+}
+
+func TestNoOwnerHoldsAllSlots(t *testing.T) {
+	r := newRecorder(t, 2)
+	for _, name := range []string{"a/1", "a/2", "a/3", "a/4", "b/1", "b/2", "c/1"} {
+		r.add(name, Routine, 0)
+	}
+	r.expect("a/1 a/2 b/1")
+	r.tickets["b/1"].Done()
+	r.expect("a/1 a/2 b/1 b/2")
+	r.tickets["a/1"].Done()
+	r.tickets["b/2"].Done()
+	r.expect("a/1 a/2 b/1 b/2 c/1") // before a/3, whose owner has a slot
 }
 
 func TestBackoff(t *testing.T) {

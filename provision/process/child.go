@@ -2,6 +2,7 @@ package process
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -33,7 +34,7 @@ const (
 	ErrorPrefix = "error: "
 
 	// maxLine limits the memory that a child, which a cluster's superusers can control, makes the daemon use.
-	maxLine = 16 << 20
+	maxLine = 4 << 20
 
 	// An abandoned child gives its descendants descendantGrace to exit, and then its own work cleanupGrace.
 	descendantGrace = 2 * time.Second
@@ -50,10 +51,11 @@ type Child struct {
 	Env        []string // the daemon's is not inherited
 	Dir        string
 	Credential *syscall.Credential // nil means the daemon's user
+	MaxLine    int                 // of its output, in bytes; 0 means 4 MiB
 }
 
 // RunChild runs a child job with the priorities of jobs, in a unit of its own if the daemon is a systemd service. All
-// its processes end when ctx is done or the daemon dies.
+// its processes end when ctx is done, the job stalls or the daemon dies.
 //
 // An update sets only the fields that its JSON has. onUpdate, which may be nil, gets all updates so far merged, and so
 // does the result, even after a failure.
@@ -64,8 +66,10 @@ func RunChild[Request, Update any](
 	if err != nil {
 		return latest, err
 	}
+	ctx, stop := UntilStalled(ctx, c.Dir, StallTimeout)
+	defer stop()
 	var reason, other string
-	err = c.run(ctx, input, &LineWriter{OnLine: func(line []byte) {
+	err = c.run(ctx, input, &LineWriter{Max: c.MaxLine, OnLine: func(line []byte) {
 		if text, failed := bytes.CutPrefix(line, []byte(ErrorPrefix)); failed {
 			reason = fmt.Sprintf("%.1200s", text)
 		} else if json.Unmarshal(line, &latest) != nil {
@@ -213,9 +217,10 @@ func endDescendants() {
 	}
 }
 
-// LineWriter calls OnLine for each complete line that is written to it. It fails on a line of more than 16 MiB.
+// LineWriter calls OnLine for each complete line that is written to it. It fails on a line of more than 4 MiB.
 type LineWriter struct {
 	OnLine  func([]byte)
+	Max     int // length of a line, in bytes; 0 means 4 MiB
 	pending []byte
 }
 
@@ -228,7 +233,7 @@ func (w *LineWriter) Write(p []byte) (int, error) {
 			w.pending = nil
 		}
 	}
-	if len(w.pending) > maxLine {
+	if len(w.pending) > cmp.Or(w.Max, maxLine) {
 		return 0, errors.New("output line is too long")
 	}
 	return len(p), nil
