@@ -14,6 +14,7 @@ import (
 
 	"github.com/pgctl/pgctl/api/pgview"
 	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/internal/untrusted"
 )
 
 const (
@@ -47,8 +48,13 @@ func statDirectory(path string) directory {
 // regularly, so that a million files do not monopolize a core or the disk. It returns 0 if it cannot read dir.
 func directorySize(ctx context.Context, dir string) (size int64) {
 	const filesPerPause, pause = 500, 20 * time.Millisecond
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return 0
+	}
+	defer root.Close()
 	files := 0
-	err := fs.WalkDir(os.DirFS(dir), ".", func(path string, entry fs.DirEntry, err error) error {
+	err = untrusted.Walk(root, ".", func(path string, entry fs.DirEntry, err error) error {
 		switch {
 		case err != nil && path == ".":
 			return err

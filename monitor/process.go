@@ -2,12 +2,12 @@ package monitor
 
 import (
 	"math"
-	"os"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/pgctl/pgctl/api/pgview"
+	"github.com/pgctl/pgctl/internal/untrusted"
 	osprocess "github.com/pgctl/pgctl/provision/process"
 )
 
@@ -119,7 +119,7 @@ func (p *process) read(proc *procReader, interval time.Duration) bool {
 // processType returns the type in the title of a process, or "" for a backend that is still connecting. It is for
 // processes that SQL does not describe. Reading the title blocks while the process holds its memory map locked.
 func processType(pid int, instance string) string {
-	title, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/cmdline") // empty if the process has exited
+	title, _ := untrusted.ReadFilePrefix("/proc/"+strconv.Itoa(pid)+"/cmdline", 4<<10) // empty if the process has exited
 	text := strings.TrimPrefix(strings.TrimPrefix(string(title), "postgres: "), instance+": ")
 	for _, name := range []string{
 		"archiver", "autovacuum launcher", "autovacuum worker", "background writer", "checkpointer", "io worker",

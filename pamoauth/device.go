@@ -3,7 +3,6 @@ package pamoauth
 import (
 	"cmp"
 	"context"
-	"io"
 	"net/http"
 	"net/url"
 	"strings"
@@ -11,6 +10,7 @@ import (
 	"unicode"
 
 	"github.com/pgctl/pgctl/api/login"
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -103,7 +103,7 @@ func (c *Checker) asClient(ctx context.Context, source, endpoint string, form ur
 			excerpt(err, form.Get("refresh_token")+form.Get("device_code")))
 	}
 	defer response.Body.Close()
-	body, _ := io.ReadAll(response.Body) // a partial body is not valid JSON
+	body, _ := untrusted.ReadAll(response.Body, maxResponseSize) // a partial body is not valid JSON
 	reply, err := parseClaims(body)
 	status := response.StatusCode
 	if err != nil || status >= http.StatusTooManyRequests || status != http.StatusOK && reply.text("error") == "" {

@@ -5,10 +5,11 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"net/url"
 	"time"
+
+	"github.com/pgctl/pgctl/internal/untrusted"
 )
 
 const (
@@ -59,7 +60,7 @@ func fetchClaims(client *http.Client, r *http.Request) (c claims, status int, er
 		return nil, 0, err
 	}
 	defer response.Body.Close()
-	body, err := io.ReadAll(response.Body)
+	body, err := untrusted.ReadAll(response.Body, maxResponseSize)
 	switch {
 	case response.StatusCode != http.StatusOK:
 		err = fmt.Errorf("HTTP status %d", response.StatusCode)

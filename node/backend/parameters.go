@@ -191,7 +191,7 @@ func (v *ParameterValidator) binaries(major int) (*control.Instance, error) {
 	return control.New(control.Options{
 		Name: "check", Cluster: "check", Incarnation: "checking", Version: version,
 		Data: v.Config.DataDir, SocketDir: v.Config.SocketDir, OSUser: v.Config.PostgresUser,
-		Processes: process.Local{}, Log: v.Log,
+		CheckOnly: true, Processes: process.Local{}, Log: v.Log,
 	})
 }
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/provision/archive"
@@ -62,8 +63,8 @@ func (a *archiver) scanBacklog(archives bool, now time.Duration) {
 		a.state = archiveState{}
 		return
 	}
-	lastError, _ := control.ReadRegularFile(archiveErrorFile(a.pg)) // exists only after a failure
-	a.state.health.update(now, archive.ReadBacklog(a.pg.PGData()), string(lastError))
+	lastError, _ := untrusted.ReadFilePrefix(archiveErrorFile(a.pg), maxErrorText) // exists only after a failure
+	a.state.health.update(now, archive.ReadBacklog(a.pg.PGData()), untrusted.Line(string(lastError)))
 }
 
 // status returns the position up to which WAL is archived, and a description of any failure.
@@ -236,3 +237,6 @@ func (r *restoreReconciler) Reconcile(ctx context.Context, task node.Task) error
 		}
 	})
 }
+
+// maxErrorText is how much is read of a file in which archive_command or restore_command has left its error, in bytes.
+const maxErrorText = 4 << 10

@@ -16,6 +16,7 @@ import (
 
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/internal/durable"
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/provision/config"
@@ -118,7 +119,7 @@ func (d Disks) find(pattern string) (paths []string, err error) {
 			roots = append(roots, pool.Path)
 		}
 	}
-	links, err := filepath.Glob(d.Link("*"))
+	links, err := untrusted.Glob(d.Link("*"))
 	for _, link := range links {
 		if dir, err := os.Readlink(link); err == nil {
 			roots = append(roots, dir)
@@ -126,7 +127,7 @@ func (d Disks) find(pattern string) (paths []string, err error) {
 	}
 	slices.Sort(roots)
 	for _, dir := range slices.Compact(roots) {
-		found, globErr := filepath.Glob(filepath.Join(dir, "instances", pattern))
+		found, globErr := untrusted.Glob(filepath.Join(dir, "instances", pattern))
 		paths, err = append(paths, found...), errors.Join(err, globErr)
 	}
 	return paths, err
@@ -139,7 +140,7 @@ func (d Disks) removeIfEmpty(dir string) {
 	}
 	instance := filepath.Base(dir)
 	if root, _ := d.linkedRoot(instance, model.WALVolume); root != "" {
-		files, _ := filepath.Glob(filepath.Join(root, "wal", instance, "*"))
+		files, _ := untrusted.Glob(filepath.Join(root, "wal", instance, "*"))
 		for _, file := range files {
 			if isProbeFile(file) {
 				_ = os.Remove(file)
@@ -160,7 +161,7 @@ const mountTimeout = time.Minute
 // AwaitDisk fails with model.CodeUnavailable after a minute.
 func AwaitDisk(ctx context.Context, c config.Daemon, log *slog.Logger) error {
 	record := c.Path + ".disk"
-	text, err := os.ReadFile(record)
+	text, err := untrusted.ReadFile(record)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}

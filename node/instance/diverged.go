@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"sync/atomic"
 
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
@@ -32,7 +33,7 @@ func (w *divergedWAL) keep(ctx context.Context, source *ha.Source) {
 
 // noteRetired reports the WAL of earlier incarnations that a base backup of source will not contain.
 func (w *divergedWAL) noteRetired(ctx context.Context, source *ha.Source) {
-	dirs, _ := filepath.Glob(filepath.Join(filepath.Dir(w.pg.Dir()), "*"+retiredInfix+"*")) // the pattern is valid
+	dirs, _ := untrusted.Glob(filepath.Join(filepath.Dir(w.pg.Dir()), "*"+retiredInfix+"*")) // the pattern is valid
 	for _, dir := range dirs {
 		d, err := w.pg.NoteDivergedWAL(ctx, filepath.Base(dir), lineageOf(source))
 		if err != nil { // often the reason why it was retired

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
@@ -95,7 +96,7 @@ func (s *followingSteps) route(ctx context.Context, task *node.Task) (route, err
 		return r, model.Errorf(model.CodeUnavailable, "the cluster has no standby leader")
 	}
 	r.login.SSLMode = "verify-ca"
-	r.login.CA, err = control.ReadRegularFile(r.caFile)
+	r.login.CA, err = untrusted.ReadFile(r.caFile)
 	return r, err
 }
 

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/provision/postgres/control"
@@ -20,7 +21,7 @@ const retiredInfix = ".diverged-"
 // INCARNATION.diverged-EPOCH, which pgctl never starts. Those that a restore has replaced get model.ReplacedSuffix.
 func retireOtherIncarnations(e env, cluster *model.Cluster, leadership func(string) (model.Leadership, bool)) error {
 	parent := filepath.Dir(e.pg.Dir())
-	entries, err := os.ReadDir(parent)
+	entries, err := untrusted.ReadDir(parent)
 	if os.IsNotExist(err) {
 		return nil
 	}

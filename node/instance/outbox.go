@@ -7,6 +7,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 	"github.com/pgctl/pgctl/provision/process"
@@ -70,6 +71,6 @@ func (d Deps) Outboxes(instance string) (found []control.Outbox, err error) {
 
 // hasOutbox reports whether the incarnation in dir has WAL that waits to be archived.
 func hasOutbox(dir string) bool {
-	files, _ := filepath.Glob(filepath.Join(dir, control.OutboxPrefix+"*", "*")) // the pattern is valid
+	files, _ := untrusted.Glob(filepath.Join(dir, control.OutboxPrefix+"*", "*")) // the pattern is valid
 	return len(files) > 0
 }

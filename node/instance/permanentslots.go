@@ -6,13 +6,13 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/pgctl/pgctl/internal/durable"
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/provision/postgres/control"
@@ -41,7 +41,7 @@ func (r *permanentSlots) Reconcile(ctx context.Context, task node.Task) error {
 		return nil
 	}
 	path := filepath.Join(r.pg.Dir(), permanentSlotsFile)
-	text, err := os.ReadFile(path)
+	text, err := untrusted.ReadFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}

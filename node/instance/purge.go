@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/service"
@@ -81,7 +82,7 @@ func purgeable(state *raftstore.State, dir string) (local ha.Local, ok bool) {
 		!strings.HasPrefix(filepath.Base(dir), string(local.Incarnation)) {
 		return local, false
 	}
-	marker, err := control.ReadRegularFile(filepath.Join(dir, "pgdata", "pgctl.incarnation"))
+	marker, err := untrusted.ReadFile(filepath.Join(dir, "pgdata", "pgctl.incarnation"))
 	if errors.Is(err, os.ErrNotExist) {
 		_, err = os.Lstat(filepath.Join(dir, "pgdata"))
 		return local, errors.Is(err, os.ErrNotExist) // an interrupted removal has already renamed pgdata
@@ -119,7 +120,7 @@ func (j *Janitor) removeDir(ctx context.Context, dir string, local ha.Local) err
 	if err := pg.RemoveWAL(); err != nil {
 		return err
 	}
-	entries, err := os.ReadDir(dir)
+	entries, err := untrusted.ReadDir(dir)
 	if err != nil {
 		return err
 	}
@@ -145,7 +146,7 @@ func removeAll(ctx context.Context, path string) error {
 		return err
 	}
 	defer root.Close()
-	err = fs.WalkDir(root.FS(), filepath.Base(path), func(name string, e fs.DirEntry, err error) error {
+	err = untrusted.Walk(root, filepath.Base(path), func(name string, e fs.DirEntry, err error) error {
 		if err = errors.Join(err, ctx.Err()); err != nil || e.IsDir() {
 			return err
 		}

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
@@ -150,11 +151,11 @@ func (w *sourceWatcher) sweepSlot(ctx context.Context, login source.Login, a mod
 }
 
 func (w *sourceWatcher) watchRepository(ctx context.Context) error {
-	failure, _ := control.ReadRegularFile(restoreErrorFile(w.pg)) // exists only after a failure
+	failure, _ := untrusted.ReadFilePrefix(restoreErrorFile(w.pg), maxErrorText) // exists only after a failure
 	at, err := w.pg.LastReplayedCommit(ctx)
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.problem, w.detail = fmt.Sprintf("%.300s", failure), "no commit replayed since the start"
+	w.problem, w.detail = fmt.Sprintf("%.300s", untrusted.Line(string(failure))), "no commit replayed since the start"
 	if !at.IsZero() {
 		w.detail = "has the commits up to " + at.Format(time.RFC3339)
 	}

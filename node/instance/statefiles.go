@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/provision/postgres/config"
@@ -32,7 +33,7 @@ func (d stateDir) path(name string) string { return filepath.Join(string(d), nam
 
 // load decodes a state file into record. A missing file leaves record unchanged.
 func (d stateDir) load(name string, record any) error {
-	text, err := control.ReadRegularFile(d.path(name))
+	text, err := untrusted.ReadFile(d.path(name))
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
 	}

@@ -10,6 +10,7 @@ import (
 	"syscall"
 
 	"github.com/pgctl/pgctl/internal/durable"
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/provision/postgres/control"
@@ -78,7 +79,7 @@ func (d Disks) volumeDir(instance string, kind model.VolumeKind) string {
 // SetAside returns the directories on an instance's volume that belong to its earlier incarnations.
 func (d Disks) SetAside(i model.Instance, kind model.VolumeKind) (dirs []string) {
 	parent := d.volumeDir(i.Name, kind)
-	entries, _ := os.ReadDir(parent) // missing until the first incarnation is created
+	entries, _ := untrusted.ReadDir(parent) // missing until the first incarnation is created
 	for _, e := range entries {
 		if e.IsDir() && !strings.HasPrefix(e.Name(), string(i.Incarnation)) {
 			dirs = append(dirs, filepath.Join(parent, e.Name()))
@@ -101,10 +102,10 @@ func (d Disks) HasData(i model.Instance) bool {
 func (d Disks) Vacate(instance string, kind model.VolumeKind) (bool, error) {
 	name, parent := VolumeName(instance, kind), d.volumeDir(instance, kind)
 	root := volume.Root(d.defaultRoot, name)
-	if entries, err := os.ReadDir(filepath.Dir(root)); err != nil || len(entries) > 1 {
+	if entries, err := untrusted.ReadDir(filepath.Dir(root)); err != nil || len(entries) > 1 {
 		return false, err
 	}
-	entries, _ := os.ReadDir(parent) // on an error, rmdir decides
+	entries, _ := untrusted.ReadDir(parent) // on an error, rmdir decides
 	for _, e := range entries {
 		if path := filepath.Join(parent, e.Name()); isLeftover(path, kind) {
 			if err := os.RemoveAll(path); err != nil {
@@ -130,7 +131,7 @@ func (d Disks) Vacate(instance string, kind model.VolumeKind) (bool, error) {
 // credentials and an empty WAL directory.
 func isLeftover(path string, kind model.VolumeKind) bool {
 	if kind == model.WALVolume {
-		entries, err := os.ReadDir(path)
+		entries, err := untrusted.ReadDir(path)
 		return isProbeFile(path) || err == nil && len(entries) == 0
 	}
 	missing := func(name string) bool {

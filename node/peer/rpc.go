@@ -8,13 +8,13 @@ import (
 	"crypto/x509"
 	"encoding/json"
 	"errors"
-	"io"
 	"net"
 	"net/http"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -90,7 +90,7 @@ func serve(r *http.Request, from string, methods map[string]Method) (any, error)
 		return nil, model.Errorf(model.CodeNotFound, "unknown RPC method %s %s", r.Method, r.URL.Path).
 			WithHint("check whether the two hosts run different versions of pgctl")
 	}
-	body, err := io.ReadAll(r.Body)
+	body, err := untrusted.ReadAll(r.Body, BodyLimit)
 	if err != nil {
 		return nil, model.Errorf(model.CodeInvalid, "cannot read request: %v", err)
 	}
@@ -162,7 +162,7 @@ func (c *Client) Call(ctx context.Context, address, method string, in, out any) 
 	if err != nil {
 		return c.transportError(address, method, err)
 	}
-	answer, err := io.ReadAll(io.LimitReader(response.Body, BodyLimit+1))
+	answer, err := untrusted.ReadPrefix(response.Body, BodyLimit+1)
 	if closeErr := response.Body.Close(); err == nil {
 		err = closeErr
 	}

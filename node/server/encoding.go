@@ -4,11 +4,11 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
-	"io"
 	"net/http"
 	"strconv"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -40,7 +40,7 @@ func ReadJSON(r *http.Request, into any) error {
 
 // ReadBody reads the request body. Handlers should return its error as is.
 func ReadBody(r *http.Request) ([]byte, error) {
-	body, err := io.ReadAll(r.Body)
+	body, err := untrusted.ReadAll(r.Body, 2*defaultMaxBody) // the route's own limit is normally lower
 	if _, large := errors.AsType[*http.MaxBytesError](err); err != nil && !large {
 		return nil, model.Errorf(model.CodeInvalid, "cannot read request body: %v", err)
 	}

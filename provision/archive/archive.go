@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -105,7 +106,7 @@ func HistoryOf(s Store, timeline model.Timeline) (model.TimelineHistory, error) 
 		if err != nil {
 			return nil, err
 		}
-		text, err = io.ReadAll(f)
+		text, err = untrusted.ReadAll(f, untrusted.MaxFile)
 		if err := errors.Join(err, f.Close()); err != nil {
 			return nil, err
 		}

@@ -9,6 +9,7 @@ import (
 	"syscall"
 
 	"github.com/pgctl/pgctl/internal/durable"
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -31,7 +32,7 @@ type Backlog struct {
 func ReadBacklog(data string) (b Backlog) {
 	wal := filepath.Join(data, "pg_wal")
 	// Read the statuses first, so that a segment archived concurrently still counts as waiting.
-	statuses, err := os.ReadDir(filepath.Join(wal, "archive_status"))
+	statuses, err := untrusted.ReadDir(filepath.Join(wal, "archive_status"))
 	if err != nil {
 		return b
 	}
@@ -43,7 +44,7 @@ func ReadBacklog(data string) (b Backlog) {
 			b.Files++
 		}
 	}
-	entries, _ := os.ReadDir(wal) // on error, From stays unknown
+	entries, _ := untrusted.ReadDir(wal) // on error, From stays unknown
 	size := int64(0)
 	for _, e := range entries {
 		f, err := parseName(e.Name())
@@ -73,7 +74,7 @@ func ReadBacklog(data string) (b Backlog) {
 // archived and are skipped.
 func Requeue(data string, h model.TimelineHistory, from model.LSN) error {
 	status := filepath.Join(data, "pg_wal", "archive_status")
-	statuses, err := os.ReadDir(status)
+	statuses, err := untrusted.ReadDir(status)
 	if err != nil {
 		return err
 	}

@@ -2,10 +2,10 @@ package archive
 
 import (
 	"io"
-	"os"
 	"path/filepath"
 	"strings"
 
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -61,7 +61,7 @@ func (w WAL) CheckSegment(at model.LSN) error {
 // ArchivedThrough returns the LSN before which a primary has no segment left to archive. written is the end of its last
 // complete segment, and must have been determined before.
 func ArchivedThrough(data string, written model.LSN, segmentSize int64) (model.LSN, error) {
-	statuses, err := os.ReadDir(filepath.Join(data, "pg_wal", "archive_status"))
+	statuses, err := untrusted.ReadDir(filepath.Join(data, "pg_wal", "archive_status"))
 	for _, status := range statuses {
 		if name, ready := strings.CutSuffix(status.Name(), readySuffix); ready {
 			if f, err := parseName(name); err == nil && f.segment {

@@ -11,6 +11,7 @@ import (
 	"sync"
 
 	"github.com/pgctl/pgctl/internal/durable"
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -20,7 +21,7 @@ import (
 // Waiting returns the files in the directory wal, a pg_wal, that belong in an outbox: the segments that are ready for
 // archiving and, if there are any, the timeline histories. It ignores the timelines after newest.
 func Waiting(wal string, newest model.Timeline) (names []string, err error) {
-	statuses, err := os.ReadDir(filepath.Join(wal, "archive_status"))
+	statuses, err := untrusted.ReadDir(filepath.Join(wal, "archive_status"))
 	for _, status := range statuses {
 		name, ready := strings.CutSuffix(status.Name(), readySuffix)
 		if f, err := parseName(name); ready && err == nil && f.segment && f.timeline <= newest {
@@ -30,7 +31,7 @@ func Waiting(wal string, newest model.Timeline) (names []string, err error) {
 	if len(names) == 0 {
 		return nil, err
 	}
-	entries, err := os.ReadDir(wal)
+	entries, err := untrusted.ReadDir(wal)
 	for _, e := range entries {
 		if f, err := parseName(e.Name()); err == nil && f.history && f.timeline <= newest {
 			names = append(names, f.name)
@@ -50,7 +51,7 @@ type Outbox struct {
 
 // Segments returns the names of the segments in o, sorted.
 func (o Outbox) Segments() (names []string, err error) {
-	entries, err := os.ReadDir(o.Dir)
+	entries, err := untrusted.ReadDir(o.Dir)
 	for _, e := range entries {
 		if f, err := parseName(e.Name()); err == nil && f.segment {
 			names = append(names, f.name)
@@ -66,7 +67,7 @@ func Drain(s Store, o Outbox) error {
 	if err != nil {
 		return err
 	}
-	histories, _ := filepath.Glob(filepath.Join(o.Dir, "*.history")) // the pattern is valid
+	histories, _ := untrusted.Glob(filepath.Join(o.Dir, "*.history")) // the pattern is valid
 	if len(names) > 0 {
 		if err := o.pushSegments(s, names, histories); err != nil {
 			return err

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"os/user"
@@ -16,6 +15,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/process"
 	"github.com/pgctl/pgctl/provision/systemd"
@@ -65,7 +65,7 @@ type Host struct {
 
 // Ports returns the ports of the processes that have a directory, whether or not they are running.
 func (h Host) Ports() []int {
-	entries, _ := os.ReadDir(h.RunDir) // an unreadable directory has no usable poolers
+	entries, _ := untrusted.ReadDir(h.RunDir) // an unreadable directory has no usable poolers
 	var ports []int
 	for _, e := range entries {
 		if port, err := strconv.Atoi(e.Name()); err == nil && e.IsDir() {
@@ -135,7 +135,7 @@ func (p Process) ReadFile(name string) []byte {
 	if info, err := file.Stat(); err != nil || !info.Mode().IsRegular() {
 		return nil
 	}
-	text, err := io.ReadAll(io.LimitReader(file, maxFileSize))
+	text, err := untrusted.ReadPrefix(file, maxFileSize)
 	if err != nil {
 		return nil
 	}

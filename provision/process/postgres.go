@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/internal/untrusted"
 )
 
 // parsePIDFile returns the PID and the status (starting, ready, standby or stopping) in a postmaster.pid. The
@@ -74,7 +75,7 @@ func readFile(path string) ([]byte, error) {
 
 // Environment returns the initial environment of a process as name=value pairs, or nil if it cannot be read.
 func (Local) Environment(pid int) []string {
-	text, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/environ")
+	text, err := untrusted.ReadFilePrefix("/proc/"+strconv.Itoa(pid)+"/environ", 128<<10)
 	if err != nil || len(text) == 0 {
 		return nil
 	}
@@ -177,7 +178,7 @@ func processTree(dir string, sessions map[int]bool) ([]stat, error) {
 }
 
 func listProcesses() ([]stat, error) {
-	names, err := filepath.Glob("/proc/[1-9]*")
+	names, err := untrusted.Glob("/proc/[1-9]*")
 	if err != nil {
 		return nil, fmt.Errorf("list processes: %w", err)
 	}
@@ -320,7 +321,7 @@ func children(parent int) (found []stat) {
 // CONFIG_PROC_CHILDREN, it falls back to a much slower scan of all processes.
 func ChildPIDs(parent int) (pids []int) {
 	pid := strconv.Itoa(parent)
-	text, err := os.ReadFile("/proc/" + pid + "/task/" + pid + "/children")
+	text, err := untrusted.ReadFile("/proc/" + pid + "/task/" + pid + "/children")
 	if err != nil {
 		all, _ := listProcesses() // empty without /proc
 		for _, s := range all {
@@ -339,7 +340,7 @@ func ChildPIDs(parent int) (pids []int) {
 
 // title returns the current command line of a process, or "" if it has exited.
 func title(pid int) string {
-	text, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/cmdline")
+	text, err := untrusted.ReadFilePrefix("/proc/"+strconv.Itoa(pid)+"/cmdline", 4<<10)
 	if err != nil {
 		return ""
 	}
@@ -367,7 +368,7 @@ func (l Local) Progress(dir string) (bytes uint64) {
 
 // ioBytes returns the sum of rchar and wchar in /proc/PID/io, or 0 if the process has exited.
 func ioBytes(pid int) (bytes uint64) {
-	counters, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/io")
+	counters, err := untrusted.ReadFile("/proc/" + strconv.Itoa(pid) + "/io")
 	if err != nil {
 		return 0
 	}

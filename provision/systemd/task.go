@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/godbus/dbus/v5"
+
+	"github.com/pgctl/pgctl/internal/untrusted"
 )
 
 const (
@@ -67,7 +69,7 @@ func run(ctx context.Context, name string, p Command, output io.Writer, more ...
 	if _, err := io.Copy(output, ours[0]); err != nil {
 		return errors.Join(ctx.Err(), err)
 	}
-	text, err := io.ReadAll(io.LimitReader(ours[1], 1<<10))
+	text, err := untrusted.ReadPrefix(ours[1], 1<<10)
 	switch status := strings.TrimSpace(string(text)); {
 	case err != nil || status == "0":
 		return err

@@ -22,7 +22,8 @@ const (
 	// stopTimeout is how long a host shutdown waits for the shutdown checkpoint.
 	stopTimeout = 5 * time.Minute
 	openFiles   = 65536
-	jobWeight   = 33 // a third of the default CPUWeight and IOWeight
+	maxTasks    = 20_000 // far beyond any useful max_connections; others must still be able to fork
+	jobWeight   = 33     // a third of the default CPUWeight and IOWeight
 	unlimited   = uint64(math.MaxUint64)
 )
 
@@ -82,7 +83,7 @@ func unitProperties(instance string, p Command, r model.Resources) []property {
 		set("KillSignal", int32(syscall.SIGINT)),
 		set("TimeoutStopUSec", uint64(stopTimeout.Microseconds())),
 		set("LimitNOFILE", uint64(openFiles)),
-		set("TasksMax", unlimited), // max_connections is the limit
+		set("TasksMax", uint64(maxTasks)),
 	)
 	if r != (model.Resources{}) { // systemd writes a file per limit, so skip the defaults
 		all = append(all, limits(r)...)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/pgctl/pgctl/internal/backoff"
 	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/provision/archive"
@@ -143,7 +144,7 @@ func (w *watcher) surveyAll(ctx context.Context, stored model.Series, through mo
 // survey runs a survey as the cluster's user.
 func (w *watcher) survey(ctx context.Context, s backup.Survey) (model.Series, error) {
 	var access backup.Access
-	text, err := control.ReadRegularFile(w.pg.RepositoryFile())
+	text, err := untrusted.ReadFile(w.pg.RepositoryFile())
 	if wanted := w.cluster.Spec.Backup.Repository; err != nil || json.Unmarshal(text, &access) != nil ||
 		access.URL != wanted.URL || access.Endpoint != wanted.Endpoint {
 		return model.Series{}, model.Errorf(model.CodeUnavailable, "the daemon has not provided access to the repository")

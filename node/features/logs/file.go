@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )
 
@@ -50,7 +51,7 @@ func openSegment(path string) (segment, error) {
 }
 
 func (s segment) readHead() ([]byte, error) {
-	return io.ReadAll(io.NewSectionReader(s.file, 0, headSize))
+	return untrusted.ReadPrefix(io.NewSectionReader(s.file, 0, headSize), headSize)
 }
 
 func (s segment) positionAt(offset int64) position {

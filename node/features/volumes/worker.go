@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"path/filepath"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -13,6 +13,7 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/internal/backoff"
 	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/instance"
 	"github.com/pgctl/pgctl/provision/volume"
@@ -239,7 +240,11 @@ func (w *worker) grow(ctx context.Context, s *volumeState, caughtUp bool) error 
 // fileBytes returns the total size of the files below dirs that can be read.
 func fileBytes(ctx context.Context, dirs []string) (total int64) {
 	for _, dir := range dirs {
-		_ = filepath.WalkDir(dir, func(_ string, entry fs.DirEntry, err error) error {
+		root, err := os.OpenRoot(dir)
+		if err != nil {
+			continue
+		}
+		_ = untrusted.Walk(root, ".", func(_ string, entry fs.DirEntry, err error) error {
 			if err == nil {
 				if info, err := entry.Info(); err == nil {
 					total += info.Size()
@@ -247,6 +252,7 @@ func fileBytes(ctx context.Context, dirs []string) (total int64) {
 			}
 			return ctx.Err()
 		})
+		_ = root.Close()
 	}
 	return total
 }

@@ -73,7 +73,7 @@ func (c Catalog) SplitNumbers(params map[string]string) (rest map[string]string,
 }
 
 func (c Catalog) validate(name, value string) error {
-	if err := checkValue(name, value); err != nil {
+	if err := CheckValue(name, value); err != nil {
 		return err
 	}
 	p, known := c[name]
@@ -107,20 +107,20 @@ var minimums = map[string]int64{
 
 // Forbidden reports whether pgctl rejects this user setting on every PostgreSQL version. name must be lower
 // case.
-func Forbidden(name, value string) bool { return checkValue(name, value) != nil }
+func Forbidden(name, value string) bool { return CheckValue(name, value) != nil }
 
 // CheckManaged is the part of [Catalog.Validate] that does not depend on the PostgreSQL version.
 func CheckManaged(params map[string]string) (errs []error) {
 	for _, name := range slices.Sorted(maps.Keys(params)) {
-		if err := checkValue(strings.ToLower(name), params[name]); err != nil {
+		if err := CheckValue(strings.ToLower(name), params[name]); err != nil {
 			errs = append(errs, err)
 		}
 	}
 	return errs
 }
 
-// checkValue rejects guarded parameters and values that pgctl cannot operate with.
-func checkValue(name, value string) error {
+// CheckValue rejects guarded parameters and values that pgctl cannot operate with.
+func CheckValue(name, value string) error {
 	if name == "" || strings.Trim(name, "abcdefghijklmnopqrstuvwxyz0123456789_.$") != "" {
 		return invalidParameter(name, "invalid parameter name %q", name)
 	}

@@ -98,7 +98,7 @@ func (s Settings) parameters() (map[string]string, error) {
 	}
 	for name, value := range RaiseLimits(s.Parameters, s.PrimaryLimits) {
 		name = strings.ToLower(name)
-		if err := checkValue(name, value); err != nil {
+		if err := CheckValue(name, value); err != nil {
 			return nil, err
 		}
 		values[name] = value

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 
 	"github.com/jackc/pgx/v5"
 
@@ -106,14 +105,6 @@ func (i *Instance) UnlockAgent(ctx context.Context) error {
 func (i *Instance) ensureAgentRole(ctx context.Context, dir string) error {
 	// The first statement fails if the role exists, which does not end the session.
 	const script = "create role " + config.AgentRole + "\nalter role " + config.AgentRole + " superuser login\n"
-	cmd, err := i.toolCommand(ctx, dir, "postgres", "--single", "-D", dir, "-c", "synchronous_commit=local",
-		"-c", "default_transaction_read_only=off", "-c", "exit_on_error=off", "-c", "statement_timeout=0", "template1")
-	if err != nil {
-		return err
-	}
-	cmd.Stdin = strings.NewReader(script)
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return &toolError{name: "postgres", err: err, output: summarizeOutput(string(out))}
-	}
-	return nil
+	return i.runSingleUser(ctx, dir, script, "-c", "synchronous_commit=local",
+		"-c", "default_transaction_read_only=off", "-c", "exit_on_error=off", "-c", "statement_timeout=0")
 }

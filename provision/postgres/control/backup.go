@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/provision/process"
 )
 
@@ -30,8 +31,8 @@ func (i *Instance) RemoveRepositoryFile() error { return remove(i.RepositoryFile
 // removeRestoredTablespaces deletes the private directories that an incomplete restore has linked to, and the
 // tablespaces that its recovery has created. Recovery needs an unused location, so they would block a retry.
 func (i *Instance) removeRestoredTablespaces(ctx context.Context) (err error) {
-	links, _ := filepath.Glob(filepath.Join(i.stagingDir(), "pg_tblspc", "*"))        // well formed
-	aliases, _ := filepath.Glob(filepath.Join(i.stagingDir(), "pg_tblspc", "_", "*")) // see archive.AliasDir
+	links, _ := untrusted.Glob(filepath.Join(i.stagingDir(), "pg_tblspc", "*"))        // well formed
+	aliases, _ := untrusted.Glob(filepath.Join(i.stagingDir(), "pg_tblspc", "_", "*")) // see archive.AliasDir
 	for _, link := range append(links, aliases...) {
 		if target, _ := os.Readlink(link); filepath.IsAbs(target) && target == i.privateDir(filepath.Dir(target)) {
 			err = errors.Join(err, i.runAsOwner(context.WithoutCancel(ctx), []string{"rm", "-rf", target}))

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"maps"
 	"os"
@@ -15,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
@@ -60,7 +60,7 @@ func (i *Instance) errIfAbsent(present bool) error {
 
 func (i *Instance) hasFiles(f config.Files) bool {
 	for name, want := range map[string]string{confName: f.Conf, hbaName: f.HBA, identName: f.Ident} {
-		if text, err := ReadRegularFile(i.file(name)); err != nil || string(text) != want {
+		if text, err := untrusted.ReadFile(i.file(name)); err != nil || string(text) != want {
 			return false
 		}
 	}
@@ -130,9 +130,9 @@ func (e *toolError) message() string {
 func (i *Instance) writeHBA(ctx context.Context, f config.Files) error {
 	old, changed := map[string][]byte{}, false
 	for name, text := range map[string]string{hbaName: f.HBA, identName: f.Ident} {
-		before, err := ReadRegularFile(i.file(name))
+		before, err := untrusted.ReadFile(i.file(name))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, unix.ELOOP) &&
-			model.CodeOf(err) != model.CodeRefused {
+			!errors.Is(err, untrusted.ErrNotRegular) && !errors.Is(err, untrusted.ErrTooLarge) {
 			return err
 		}
 		old[name] = before
@@ -173,7 +173,7 @@ func (i *Instance) ResetAlterSystem(names []string) (bool, error) { return i.str
 
 // stripAuto applies stripGuarded to postgresql.auto.conf and reports whether the file changed.
 func (i *Instance) stripAuto(also ...string) (bool, error) {
-	text, err := ReadRegularFile(i.file(autoName))
+	text, err := untrusted.ReadFile(i.file(autoName))
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
 	}
@@ -219,7 +219,7 @@ func (i *Instance) reportEdits(f config.Files) {
 	var text [3]string
 	var changed []string
 	for n, file := range []struct{ name, want string }{{confName, f.Conf}, {hbaName, f.HBA}, {identName, f.Ident}} {
-		found, _ := ReadRegularFile(i.file(file.name)) // a missing file counts as modified
+		found, _ := untrusted.ReadFile(i.file(file.name)) // a missing file counts as modified
 		if text[n] = string(found); text[n] != file.want {
 			changed = append(changed, file.name)
 		}
@@ -233,29 +233,6 @@ func (i *Instance) reportEdits(f config.Files) {
 	i.reportRepair("rewrote manually edited or corrupt files: " + strings.Join(changed, ", "))
 }
 
-// ReadRegularFile reads a file in a directory that the PostgreSQL OS user can write to. It rejects a symlink,
-// which could expose a file that only root may read, and special files such as pipes, which could block.
-func ReadRegularFile(path string) ([]byte, error) {
-	file, err := openRegularFile(path)
-	if err != nil {
-		return nil, err
-	}
-	defer file.Close()
-	return io.ReadAll(file)
-}
-
-// openRegularFile opens path for reading, with the checks described at ReadRegularFile.
-func openRegularFile(path string) (*os.File, error) {
-	file, err := os.OpenFile(path, os.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0)
-	if err != nil {
-		return nil, err
-	}
-	if info, err := file.Stat(); err != nil || !info.Mode().IsRegular() {
-		return nil, errors.Join(err, file.Close(), model.Errorf(model.CodeRefused, "%s is not a regular file", path))
-	}
-	return file, nil
-}
-
 func (i *Instance) reportRepair(what string) {
 	i.Log.Warn("repaired PostgreSQL configuration", "instance", i.Name, "action", what)
 	if i.OnRepair != nil {
@@ -263,8 +240,11 @@ func (i *Instance) reportRepair(what string) {
 	}
 }
 
+// maxParameterErrors bounds the processes that CheckParameters starts.
+const maxParameterErrors = 5
+
 // CheckParameters validates user parameters with the postgres binary, including units and enum values. It
-// returns a *model.Error for each rejected parameter.
+// returns a *model.Error for each of the first rejected parameters.
 func (i *Instance) CheckParameters(ctx context.Context, params map[string]string) []error {
 	if len(params) == 0 {
 		return nil
@@ -277,23 +257,29 @@ func (i *Instance) CheckParameters(ctx context.Context, params map[string]string
 	if err != nil {
 		return []error{err}
 	}
-	var all strings.Builder
-	for name, value := range params {
-		all.WriteString(config.Line(name, value))
-	}
-	if i.tryConf(ctx, dir, all.String()) == nil {
-		return nil
-	}
 	var errs []error
-	for _, name := range slices.Sorted(maps.Keys(params)) {
-		err := i.tryConf(ctx, dir, config.Line(name, params[name]))
-		if failed, ok := errors.AsType[*toolError](err); ok && ctx.Err() == nil {
-			err = model.Errorf(model.CodeInvalid, "%s", failed.message()).At("parameters." + name)
+	var bisect func(names []string)
+	bisect = func(names []string) {
+		if len(errs) >= maxParameterErrors {
+			return
 		}
-		if err != nil {
+		var conf strings.Builder
+		for _, name := range names {
+			conf.WriteString(config.Line(name, params[name]))
+		}
+		err := i.tryConf(ctx, dir, conf.String())
+		switch failed, rejected := errors.AsType[*toolError](err); {
+		case err == nil:
+		case !rejected || ctx.Err() != nil:
 			errs = append(errs, err)
+		case len(names) == 1:
+			errs = append(errs, model.Errorf(model.CodeInvalid, "%s", failed.message()).At("parameters."+names[0]))
+		default:
+			bisect(names[:len(names)/2])
+			bisect(names[len(names)/2:])
 		}
 	}
+	bisect(slices.Sorted(maps.Keys(params)))
 	return errs
 }
 
@@ -339,7 +325,7 @@ func (i *Instance) ReloadAndWait(ctx context.Context) error {
 // AwaitConfigLoaded waits until a new session shows the checksum of the installed configuration. All later
 // connections are then subject to the installed pg_hba.conf.
 func (i *Instance) AwaitConfigLoaded(ctx context.Context) error {
-	conf, err := ReadRegularFile(i.file(confName))
+	conf, err := untrusted.ReadFile(i.file(confName))
 	if err != nil {
 		return err
 	}

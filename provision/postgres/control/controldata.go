@@ -9,13 +9,14 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
 
 // ControlData reads pg_control. The file lags behind the data while PostgreSQL runs and after a crash.
 func (i *Instance) ControlData(ctx context.Context) (ControlData, error) {
-	data, err := ReadRegularFile(i.file("global/pg_control"))
+	data, err := untrusted.ReadFile(i.file("global/pg_control"))
 	if err != nil {
 		return ControlData{}, err
 	}

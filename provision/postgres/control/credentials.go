@@ -6,8 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/jackc/pgx/v5"
-
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
@@ -73,7 +72,7 @@ func (i *Instance) AcceptsPassword(ctx context.Context, member config.Upstream, 
 		return false, err
 	}
 	cfg.Password = password
-	conn, err := pgx.ConnectConfig(ctx, cfg)
+	conn, err := untrusted.Connect(ctx, cfg)
 	if pgErr, ok := asPgError(err); ok && pgErr.Code == codeWrongPassword {
 		return false, nil
 	}

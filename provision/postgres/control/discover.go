@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
@@ -24,7 +25,7 @@ var versionPattern = regexp.MustCompile(`^postgres \(PostgreSQL\) (([0-9]+)\.([0
 func Discover(ctx context.Context, globs []string) []model.PostgresVersion {
 	newest, minors := map[int]model.PostgresVersion{}, map[int]int{}
 	for _, glob := range globs {
-		found, err := filepath.Glob(filepath.Join(glob, "postgres"))
+		found, err := untrusted.Glob(filepath.Join(glob, "postgres"))
 		if err != nil {
 			continue
 		}

@@ -13,6 +13,7 @@ import (
 	"slices"
 
 	"github.com/pgctl/pgctl/internal/durable"
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -167,7 +168,7 @@ func (w *walReader) copySegments(ctx context.Context, d *model.DivergedWAL, dir 
 
 // pruneDivergedSets makes room for one more copy. It removes those without commits first, then the oldest.
 func (i *Instance) pruneDivergedSets() (err error) {
-	dirs, _ := filepath.Glob(filepath.Join(i.Dir(), divergedDir, "*")) // sorted by timeline; the pattern is valid
+	dirs, _ := untrusted.Glob(filepath.Join(i.Dir(), divergedDir, "*")) // sorted by timeline; the pattern is valid
 	worth := func(dir string) int {
 		d, _ := readDivergedSet(dir) // an interrupted copy has no summary
 		return min(d.Commits, 1)
@@ -212,7 +213,7 @@ const inPlaceSet = "retired"
 // LatestDivergedWAL returns the latest diverged WAL with commits that any incarnation of the instance has kept on this
 // host, or nil.
 func (i *Instance) LatestDivergedWAL() (latest *model.DivergedWAL) {
-	dirs, _ := filepath.Glob(filepath.Join(filepath.Dir(i.Dir()), "*", divergedDir, "*")) // the pattern is valid
+	dirs, _ := untrusted.Glob(filepath.Join(filepath.Dir(i.Dir()), "*", divergedDir, "*")) // the pattern is valid
 	for _, dir := range dirs {
 		d, err := readDivergedSet(dir)
 		if err == nil && d.Commits > 0 && exists(d.Dir) && (latest == nil || d.From > latest.From) {
@@ -232,7 +233,7 @@ func writeDivergedSet(dir string, d model.DivergedWAL) error {
 }
 
 func readDivergedSet(dir string) (d model.DivergedWAL, err error) {
-	text, err := ReadRegularFile(filepath.Join(dir, divergedSummary))
+	text, err := untrusted.ReadFile(filepath.Join(dir, divergedSummary))
 	if err == nil {
 		err = json.Unmarshal(text, &d)
 	}

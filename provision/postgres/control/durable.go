@@ -10,6 +10,7 @@ import (
 	"syscall"
 
 	"github.com/pgctl/pgctl/internal/durable"
+	"github.com/pgctl/pgctl/internal/untrusted"
 )
 
 // WriteDurable atomically replaces a file, with mode 0600, and syncs both the file and its directory. After a
@@ -25,7 +26,7 @@ func writeDurable(path string, data []byte, uid, gid int) error {
 
 // write durably writes a file owned by the instance's OS user, and reports whether its contents changed.
 func (i *Instance) write(path string, data []byte) (bool, error) {
-	if old, err := ReadRegularFile(path); err == nil && bytes.Equal(old, data) {
+	if old, err := untrusted.ReadFile(path); err == nil && bytes.Equal(old, data) {
 		return false, nil
 	}
 	return true, writeDurable(path, data, i.uid, i.gid)
@@ -103,7 +104,7 @@ func (i *Instance) ProtectState() error {
 			return err
 		}
 	}
-	entries, err := os.ReadDir(i.Dir())
+	entries, err := untrusted.ReadDir(i.Dir())
 	for _, entry := range entries {
 		path := filepath.Join(i.Dir(), entry.Name())
 		info, statErr := entry.Info() // fails if the file was just removed

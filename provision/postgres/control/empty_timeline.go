@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -38,7 +39,7 @@ func (i *Instance) removeEmptyTimelines(above model.Timeline) error {
 
 // timelineSegments returns the paths of the segments of timeline t.
 func (i *Instance) timelineSegments(t model.Timeline) ([]string, error) {
-	return filepath.Glob(filepath.Join(i.PGData(), "pg_wal", fmt.Sprintf("%08X????????????????", uint32(t))))
+	return untrusted.Glob(filepath.Join(i.PGData(), "pg_wal", fmt.Sprintf("%08X????????????????", uint32(t))))
 }
 
 // hasRecords reports whether timeline t has WAL at the point where it branched from its parent.
@@ -60,7 +61,7 @@ func (i *Instance) hasRecords(t model.Timeline) (bool, error) {
 	}
 	end, size := int64(h.Parent().End), info.Size()
 	name := fmt.Sprintf("%08X%08X%08X", uint32(t), end>>32, end&0xFFFFFFFF/size)
-	file, err := openRegularFile(filepath.Join(i.PGData(), "pg_wal", name))
+	file, err := untrusted.Open(filepath.Join(i.PGData(), "pg_wal", name))
 	if errors.Is(err, os.ErrNotExist) {
 		return true, nil // its first segment has already been recycled
 	}

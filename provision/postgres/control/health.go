@@ -13,6 +13,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 	"github.com/pgctl/pgctl/provision/process"
@@ -178,12 +179,12 @@ func (i *Instance) dial(ctx context.Context, database string, settings map[strin
 	cfg.User, cfg.Password, cfg.Fallbacks = config.AgentRole, "", nil
 	cfg.RuntimeParams = settings
 	cfg.DefaultQueryExecMode = pgx.QueryExecModeSimpleProtocol // WAL senders support only this protocol
-	conn, err := pgx.ConnectConfig(ctx, cfg)
+	conn, err := untrusted.Connect(ctx, cfg)
 	if !needsRescue(err) {
 		return conn, err
 	}
 	cfg.User = config.RescueRole
-	if conn, rescueErr := pgx.ConnectConfig(ctx, cfg); !needsRescue(rescueErr) {
+	if conn, rescueErr := untrusted.Connect(ctx, cfg); !needsRescue(rescueErr) {
 		return conn, rescueErr
 	}
 	return nil, err
@@ -196,7 +197,7 @@ func dialUpstream(ctx context.Context, u config.Upstream, replication string) (*
 	if err != nil {
 		return nil, err
 	}
-	return pgx.ConnectConfig(ctx, cfg)
+	return untrusted.Connect(ctx, cfg)
 }
 
 func upstreamConfig(u config.Upstream, replication string) (*pgx.ConnConfig, error) {

@@ -4,11 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"regexp"
 	"strconv"
 
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -23,7 +23,7 @@ func (i *Instance) History(t model.Timeline) (model.TimelineHistory, error) {
 	if t <= 1 {
 		return nil, nil
 	}
-	text, err := ReadRegularFile(i.historyFile(t))
+	text, err := untrusted.ReadFile(i.historyFile(t))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, model.Errorf(model.CodeNotFound, "%s has no history file for timeline %d", i.Name, t)
 	}
@@ -58,7 +58,7 @@ func (i *Instance) writePlaceholders(from, to model.Timeline) error {
 // removeHistoriesAbove removes the history files of timelines above t. A standby started with them hangs
 // silently.
 func (i *Instance) removeHistoriesAbove(t model.Timeline) error {
-	entries, err := os.ReadDir(filepath.Join(i.PGData(), "pg_wal"))
+	entries, err := untrusted.ReadDir(filepath.Join(i.PGData(), "pg_wal"))
 	if err != nil {
 		return err
 	}
@@ -77,7 +77,7 @@ func (i *Instance) removeHistoriesAbove(t model.Timeline) error {
 // highestTimeline returns the highest timeline among the segments in pg_wal whose number satisfies covers, or
 // 0 if there are none.
 func (i *Instance) highestTimeline(covers func(high, low uint64) bool) (model.Timeline, error) {
-	entries, err := os.ReadDir(filepath.Join(i.PGData(), "pg_wal"))
+	entries, err := untrusted.ReadDir(filepath.Join(i.PGData(), "pg_wal"))
 	if err != nil {
 		return 0, err
 	}
@@ -92,7 +92,7 @@ func (i *Instance) highestTimeline(covers func(high, low uint64) bool) (model.Ti
 
 // WALRange returns outer bounds of the WAL in pg_wal, including preallocated segments, or zeros if unknown.
 func (i *Instance) WALRange() (from, to model.LSN) {
-	entries, err := os.ReadDir(filepath.Join(i.PGData(), "pg_wal"))
+	entries, err := untrusted.ReadDir(filepath.Join(i.PGData(), "pg_wal"))
 	if err != nil {
 		return 0, 0
 	}

@@ -18,6 +18,7 @@ import (
 	"syscall"
 
 	"github.com/jackc/pgx/v5"
+
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
@@ -85,6 +86,7 @@ type Options struct {
 	Port        int
 	OSUser      string       // runs PostgreSQL if the daemon is root; defaults to "postgres"
 	User        model.OSUser // replaces OSUser for a new incarnation; New sets it to that of an existing one
+	CheckOnly   bool         // it has no data, and its tools check a user's input; under systemd they run in units
 	Processes   Processes
 	DiskProbes  *DiskProbes       // shared by the instances of a host; may be nil
 	Groups      func() []uint32   // further groups of the postmaster; may be nil

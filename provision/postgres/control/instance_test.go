@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 	"github.com/pgctl/pgctl/provision/postgres/control"
@@ -367,10 +368,10 @@ func TestLinksAreNotFollowed(t *testing.T) {
 	if err := errors.Join(os.WriteFile(secret, []byte("s3cret"), 0o600), os.Symlink(secret, link)); err != nil {
 		t.Fatal(err)
 	}
-	if text, err := control.ReadRegularFile(link); err == nil || len(text) > 0 {
+	if text, err := untrusted.ReadFile(link); err == nil || len(text) > 0 {
 		t.Errorf("%q, %v", text, err)
 	}
-	if text, err := control.ReadRegularFile(secret); err != nil || string(text) != "s3cret" {
+	if text, err := untrusted.ReadFile(secret); err != nil || string(text) != "s3cret" {
 		t.Errorf("%q, %v", text, err)
 	}
 	n := newCluster(t, versions(t)[0]).node(1)

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -76,7 +77,7 @@ func dirWith(file string, candidates ...string) string {
 
 // baseNames returns the names of the files in dir that end in suffix, without it.
 func baseNames(dir, suffix string) (names []string) {
-	entries, _ := os.ReadDir(dir) // nil stands for unknown
+	entries, _ := untrusted.ReadDir(dir) // nil stands for unknown
 	for _, entry := range entries {
 		if filepath.Ext(entry.Name()) == suffix && !strings.Contains(entry.Name(), "--") { // NAME--VERSION.control
 			names = append(names, strings.TrimSuffix(entry.Name(), suffix))

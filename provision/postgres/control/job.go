@@ -20,6 +20,8 @@ import (
 
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/internal/durable"
+	"github.com/pgctl/pgctl/internal/untrusted"
+	"github.com/pgctl/pgctl/provision/process"
 )
 
 // A job is a run of initdb, pg_basebackup, pg_rewind or a restore. It has a low priority and outlives the daemon, so
@@ -75,7 +77,7 @@ func (i *Instance) jobFile() string { return filepath.Join(i.Dir(), "job.log") }
 
 // jobStatus reads the state of the job. It returns the zero value if there is no job file.
 func (i *Instance) jobStatus() (s jobStatus, err error) {
-	f, err := openRegularFile(i.jobFile())
+	f, err := untrusted.Open(i.jobFile())
 	if errors.Is(err, os.ErrNotExist) {
 		return s, nil
 	} else if err != nil {
@@ -87,7 +89,7 @@ func (i *Instance) jobStatus() (s jobStatus, err error) {
 	if s.running = errors.Is(err, unix.EWOULDBLOCK); err != nil && !s.running {
 		return s, fmt.Errorf("lock %s: %w", f.Name(), err)
 	}
-	head, err := io.ReadAll(io.LimitReader(f, 1<<10))
+	head, err := untrusted.ReadPrefix(f, 1<<10)
 	size, seekErr := f.Seek(0, io.SeekEnd)
 	header, output, complete := strings.Cut(string(head), "\n")
 	if err := errors.Join(err, seekErr); err != nil || !complete {
@@ -95,7 +97,7 @@ func (i *Instance) jobStatus() (s jobStatus, err error) {
 	}
 	boot, key, _ := strings.Cut(header, " ")
 	s.key, s.thisBoot, s.hasOutput = key, boot == clock.BootID(), output != ""
-	tail, err := io.ReadAll(io.NewSectionReader(f, max(size-jobTail, int64(len(header))), jobTail))
+	tail, err := untrusted.ReadPrefix(io.NewSectionReader(f, max(size-jobTail, int64(len(header))), jobTail), jobTail)
 	s.tail = string(tail)
 	if m := exitStatusPattern.FindStringSubmatchIndex(s.tail); m != nil {
 		code, _ := strconv.Atoi(s.tail[m[2]:m[3]]) // digits
@@ -148,29 +150,37 @@ func (i *Instance) credentialWith(groups func() []uint32) *syscall.Credential {
 }
 
 // awaitJob waits for the job to end, and meanwhile copies all its output to progress in whole lines. If ctx is done
-// first, the job keeps running.
+// first, the job keeps running. One that stalls is aborted.
 func (i *Instance) awaitJob(ctx context.Context, progress io.Writer) (jobStatus, error) {
-	f, err := openRegularFile(i.jobFile())
+	f, err := untrusted.Open(i.jobFile())
 	if err != nil {
 		return jobStatus{}, err
 	}
 	defer func() { _ = f.Close() }() // read-only
+	working, stop := process.UntilStalled(ctx, i.Dir(), process.StallTimeout)
+	defer stop()
 	var pending bytes.Buffer
 	for waited := time.Duration(0); ; {
 		s, err := i.jobStatus()
 		if err != nil {
 			return s, err
 		}
-		if _, err := pending.ReadFrom(f); err != nil {
+		n, err := pending.ReadFrom(io.LimitReader(f, untrusted.MaxFile))
+		if err != nil {
 			return s, err
 		}
 		lines := pending.Next(bytes.LastIndexByte(pending.Bytes(), '\n') + 1)
-		if _, err := progress.Write(lines); err != nil || !s.running {
+		if _, err := progress.Write(lines); err != nil || !s.running && n < untrusted.MaxFile {
 			return s, err
 		}
+		if pending.Len() > untrusted.MaxFile {
+			pending.Reset() // no tool writes such a line
+		}
 		delay := min(pollInterval+waited/20, maxJobPollInterval)
-		if err := clock.Sleep(ctx, delay); err != nil {
-			return s, err
+		if err := clock.Sleep(working, delay); ctx.Err() != nil {
+			return s, ctx.Err()
+		} else if err != nil {
+			return s, errors.Join(context.Cause(working), i.AbortJob())
 		}
 		waited += delay
 	}

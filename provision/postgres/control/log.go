@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/pgctl/pgctl/internal/untrusted"
 )
 
 const (
@@ -17,7 +19,7 @@ const (
 )
 
 // OpenLog opens a log for reading, with the checks described at ReadRegularFile.
-func OpenLog(path string) (*os.File, error) { return openRegularFile(path) }
+func OpenLog(path string) (*os.File, error) { return untrusted.Open(path) }
 
 // RotateLogs moves the contents of each PostgreSQL log (text, CSV, JSON) of 64 MB or more to NAME.1,
 // replacing that file.

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"strconv"
 
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -52,7 +53,7 @@ func (i *Instance) Exists(systemID string) (bool, error) {
 	if systemID != "" && found != systemID {
 		return false, i.foreignDataError("its system identifier is %s, the cluster's is %s", found, systemID)
 	}
-	text, err := ReadRegularFile(filepath.Join(i.PGData(), markerName))
+	text, err := untrusted.ReadFile(filepath.Join(i.PGData(), markerName))
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, i.foreignDataError("the pgctl marker file is missing")
 	}
@@ -97,7 +98,7 @@ func (i *Instance) writeMarker(dir string) error {
 
 // systemIdentifier reads the system identifier, the first field of pg_control in all versions.
 func systemIdentifier(dir string) (string, error) {
-	f, err := openRegularFile(filepath.Join(dir, "global", "pg_control"))
+	f, err := untrusted.Open(filepath.Join(dir, "global", "pg_control"))
 	if err != nil {
 		return "", err
 	}

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 
 	"github.com/pgctl/pgctl/internal/durable"
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/archive"
 )
@@ -63,7 +64,7 @@ func (i *Instance) SetWALAside(uid string, newest model.Timeline) (bool, error) 
 
 // SegmentSize returns the size in bytes of the WAL segments in dir, such as pg_wal or an outbox, or 0 if it has none.
 func SegmentSize(dir string) int64 {
-	entries, _ := os.ReadDir(dir) // then it has none
+	entries, _ := untrusted.ReadDir(dir) // then it has none
 	for _, e := range entries {
 		if m := segmentPattern.FindStringSubmatch(e.Name()); m != nil && m[4] == "" {
 			if info, err := e.Info(); err == nil {

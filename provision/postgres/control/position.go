@@ -9,10 +9,11 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -50,7 +51,7 @@ func (i *Instance) RecordPosition(p model.Position) error {
 		return err
 	}
 	text = append(text, '\n')
-	if old, err := ReadRegularFile(i.positionFile()); err == nil && bytes.Equal(old, text) {
+	if old, err := untrusted.ReadFile(i.positionFile()); err == nil && bytes.Equal(old, text) {
 		return nil
 	}
 	return WriteDurable(i.positionFile(), text)
@@ -62,7 +63,7 @@ func (i *Instance) ClearPosition() error { return remove(i.positionFile()) }
 // VerifyPosition returns model.CodeRefused if the stopped instance lacks WAL that RecordPosition recorded,
 // which means that its data was replaced with an older copy or snapshot.
 func (i *Instance) VerifyPosition() error {
-	text, err := ReadRegularFile(i.positionFile())
+	text, err := untrusted.ReadFile(i.positionFile())
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -106,7 +107,7 @@ func (i *Instance) pageSums(p model.Position) (map[model.Timeline]string, error)
 		return nil, nil
 	}
 	dir := filepath.Join(i.PGData(), "pg_wal")
-	entries, err := os.ReadDir(dir)
+	entries, err := untrusted.ReadDir(dir)
 	if err != nil {
 		return nil, err
 	}
@@ -141,7 +142,7 @@ func (i *Instance) pageSums(p model.Position) (map[model.Timeline]string, error)
 
 // pageSum hashes a WAL page from checksumOffset through the byte at file offset last.
 func pageSum(path string, last uint64) (string, error) {
-	f, err := openRegularFile(path)
+	f, err := untrusted.Open(path)
 	if err != nil {
 		return "", err
 	}

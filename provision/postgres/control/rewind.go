@@ -14,6 +14,7 @@ import (
 
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/internal/durable"
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
@@ -135,7 +136,7 @@ func (i *Instance) awaitRewind(ctx context.Context, f config.Files) error {
 // the segments that the source no longer has, while recovery starts at the redo point of the last common
 // checkpoint, which may be far before the checkpoint record.
 func (i *Instance) missingSegment() string {
-	label, err := ReadRegularFile(i.file("backup_label"))
+	label, err := untrusted.ReadFile(i.file("backup_label"))
 	if err != nil {
 		return ""
 	}
@@ -155,7 +156,7 @@ func (i *Instance) missingSegment() string {
 	}
 	for at := begin - begin%w.size; at <= checkpoint; at += w.size {
 		name := w.segmentName(at)
-		if found, err := filepath.Glob(filepath.Join(w.dir, "????????"+name)); err == nil && len(found) == 0 {
+		if found, err := untrusted.Glob(filepath.Join(w.dir, "????????"+name)); err == nil && len(found) == 0 {
 			return name
 		}
 	}
@@ -261,8 +262,7 @@ func (i *Instance) ensureTimelineCheckpoint(ctx context.Context) error {
 	if err := remove(i.file(standbySignal)); err != nil {
 		return err
 	}
-	_, err = i.runTool(ctx, i.PGData(), nil, "postgres", "--single", "-D", i.PGData(), "template1")
-	return err
+	return i.runSingleUser(ctx, i.PGData(), "")
 }
 
 // connectionErrorPattern matches pg_rewind failures caused by the connection rather than the data.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -38,11 +39,20 @@ var userSettings = map[string]string{
 	"role":                                "none", // a database may default to a less privileged role
 }
 
+// unlogged keeps the text of pgctl's statements, which can have password verifiers, out of the log and the statistics.
+var unlogged = map[string]string{
+	"log_statement": "none", "log_min_error_statement": "panic", "log_error_verbosity": "terse",
+	"log_min_duration_statement": "-1", "log_min_duration_sample": "-1", "log_transaction_sample_rate": "0",
+	"debug_print_parse": "off", "debug_print_rewritten": "off", "debug_print_plan": "off",
+	"log_min_messages": "warning", "pgaudit.log": "none", "pg_stat_statements.track_utility": "off",
+}
+
 // sessionSettings returns userSettings together with those that only the agent can set.
 func (i *Instance) sessionSettings(name string) map[string]string {
 	s := maps.Clone(userSettings)
 	s["application_name"] = name
 	s["session_preload_libraries"], s["local_preload_libraries"] = "", "" // a library may be missing on this host
+	maps.Copy(s, unlogged)
 	if i.Version.Major >= 17 {
 		s["event_triggers"] = "off"
 		s["transaction_timeout"] = "0"

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
@@ -89,7 +90,7 @@ func (i *Instance) prepareStart(ctx context.Context) error {
 	if ok, err := i.Exists(""); err != nil || !ok {
 		return errors.Join(err, i.errIfAbsent(ok))
 	}
-	conf, err := ReadRegularFile(i.file(confName))
+	conf, err := untrusted.ReadFile(i.file(confName))
 	if err != nil {
 		return err
 	}
@@ -114,7 +115,7 @@ func (i *Instance) prepareStart(ctx context.Context) error {
 		return err
 	}
 	lock := i.socketPath() + ".lock"
-	if text, err := ReadRegularFile(lock); err == nil && strings.Contains(string(text), "\n"+i.PGData()+"\n") {
+	if text, err := untrusted.ReadFile(lock); err == nil && strings.Contains(string(text), "\n"+i.PGData()+"\n") {
 		if err := remove(lock); err != nil {
 			return err
 		}
@@ -148,7 +149,7 @@ func (i *Instance) lastMessages() string {
 
 // logTail returns the last 2000 bytes of the PostgreSQL log.
 func (i *Instance) logTail() (string, error) {
-	f, err := openRegularFile(i.ServerLog())
+	f, err := untrusted.Open(i.ServerLog())
 	if err != nil {
 		return "", err
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
@@ -50,11 +51,11 @@ type tablespace struct {
 
 // tablespacesOf returns the tablespaces outside a data directory.
 func tablespacesOf(pgdata string) ([]tablespace, error) {
-	entries, err := os.ReadDir(filepath.Join(pgdata, "pg_tblspc"))
+	entries, err := untrusted.ReadDir(filepath.Join(pgdata, "pg_tblspc"))
 	if errors.Is(err, fs.ErrNotExist) || err == nil && len(entries) == 0 {
 		return nil, nil
 	}
-	major, versionErr := ReadRegularFile(filepath.Join(pgdata, "PG_VERSION"))
+	major, versionErr := untrusted.ReadFile(filepath.Join(pgdata, "PG_VERSION"))
 	if err := errors.Join(err, versionErr); err != nil {
 		return nil, err
 	}
@@ -70,7 +71,7 @@ func tablespacesOf(pgdata string) ([]tablespace, error) {
 
 // filesIn returns the directory in location that has the name of t's, or "".
 func (t tablespace) filesIn(location string) string {
-	entries, _ := os.ReadDir(location) // it may be missing
+	entries, _ := untrusted.ReadDir(location) // it may be missing
 	for _, entry := range entries {
 		if strings.HasPrefix(entry.Name(), t.prefix) {
 			return filepath.Join(location, entry.Name())
@@ -83,8 +84,8 @@ func (t tablespace) filesIn(location string) string {
 // of t. That happens if a standby replays CREATE TABLESPACE for a location in use, as in a playground.
 func (i *Instance) isShared(t tablespace) bool {
 	files := t.filesIn(t.target)
-	stopped, _ := filepath.Glob(filepath.Join(i.Data, "instances/*/*/pgdata/pg_tblspc/*")) // well formed
-	running, _ := filepath.Glob("/proc/[0-9]*/cwd/pg_tblspc/*")
+	stopped, _ := untrusted.Glob(filepath.Join(i.Data, "instances/*/*/pgdata/pg_tblspc/*")) // well formed
+	running, _ := untrusted.Glob("/proc/[0-9]*/cwd/pg_tblspc/*")
 	return slices.ContainsFunc(append(stopped, running...), func(link string) bool {
 		return sameFile(filepath.Join(link, filepath.Base(files)), files) &&
 			!sameFile(filepath.Dir(filepath.Dir(link)), t.pgdata)
@@ -102,7 +103,7 @@ func (i *Instance) runAsOwner(ctx context.Context, commands ...[]string) error {
 	for _, args := range commands {
 		cmd := exec.CommandContext(ctx, args[0], args[1:]...)
 		cmd.Dir, cmd.Env, cmd.SysProcAttr = "/", i.environment(), &syscall.SysProcAttr{Credential: i.credential}
-		if out, err := cmd.CombinedOutput(); err != nil {
+		if out, err := untrusted.CombinedOutput(cmd); err != nil {
 			return fmt.Errorf("%s: %w", summarizeOutput(string(out)), err)
 		}
 	}
@@ -226,7 +227,7 @@ func sourceTablespaces(ctx context.Context, from config.Upstream) ([]string, err
 
 // removeStagedTablespaces deletes the private directories of a base backup that did not complete.
 func (i *Instance) removeStagedTablespaces(ctx context.Context) error {
-	list, err := ReadRegularFile(i.stagedTablespacesFile())
+	list, err := untrusted.ReadFile(i.stagedTablespacesFile())
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}

@@ -1,16 +1,22 @@
 package control
 
 import (
-	"bytes"
+	"cmp"
 	"context"
+	"crypto/rand"
+	"errors"
 	"fmt"
 	"io"
+	"os"
 	"os/exec"
 	"regexp"
 	"slices"
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/pgctl/pgctl/internal/untrusted"
+	"github.com/pgctl/pgctl/provision/systemd"
 )
 
 // environment returns the environment for PostgreSQL binaries. It inherits nothing from the daemon and
@@ -39,18 +45,61 @@ func (i *Instance) runTool(
 	if err != nil {
 		return "", err
 	}
-	var stdout, stderr bytes.Buffer
+	var stdout, stderr untrusted.Tail
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
 	if errOut != nil {
 		cmd.Stderr = io.MultiWriter(&stderr, errOut)
 	}
-	if err := cmd.Run(); err != nil {
+	if i.CheckOnly && systemd.IsService() {
+		err = runInUnit(ctx, cmd, "", io.MultiWriter(&stdout, cmd.Stderr))
+	} else {
+		err = cmd.Run()
+	}
+	if err != nil {
 		if ctx.Err() != nil {
 			err = ctx.Err()
 		}
 		return "", &toolError{name: name, err: err, output: summarizeOutput(stderr.String())}
 	}
 	return stdout.String(), nil
+}
+
+// runSingleUser runs script, of less than 4 KiB, in single-user mode in the data directory dir. That loads whatever
+// libraries a superuser has configured, so it must have neither the daemon's priorities nor its OOM score.
+func (i *Instance) runSingleUser(ctx context.Context, dir, script string, options ...string) error {
+	args := slices.Concat([]string{"--single", "-D", dir}, options, []string{"template1"})
+	cmd, err := i.toolCommand(ctx, dir, "postgres", args...)
+	if err != nil {
+		return err
+	}
+	var output untrusted.Tail
+	if systemd.IsService() {
+		err = runInUnit(ctx, cmd, script, &output)
+	} else {
+		cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(script), &output, &output
+		err = cmd.Run()
+	}
+	if err != nil {
+		return &toolError{name: "postgres", err: cmp.Or(ctx.Err(), err), output: summarizeOutput(output.String())}
+	}
+	return nil
+}
+
+// runInUnit runs cmd outside the daemon's cgroup, confined and with the priorities of jobs. stdin must fit in a pipe.
+func runInUnit(ctx context.Context, cmd *exec.Cmd, stdin string, output io.Writer) error {
+	input, feed, err := os.Pipe()
+	if err != nil {
+		return err
+	}
+	defer input.Close()
+	_, err = feed.WriteString(stdin)
+	if err := errors.Join(err, feed.Close()); err != nil {
+		return err
+	}
+	p := systemd.Command{
+		Path: cmd.Path, Args: cmd.Args[1:], Env: cmd.Env, Dir: cmd.Dir, Credential: cmd.SysProcAttr.Credential,
+	}
+	return systemd.Run(ctx, "check."+rand.Text()[:8], p, input, output)
 }
 
 // toolCommand returns the command that runTool runs.

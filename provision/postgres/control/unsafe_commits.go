@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"context"
 	"io"
+
+	"github.com/pgctl/pgctl/internal/untrusted"
 )
 
 // UnsafeCommitSettings describes each synchronous_commit override under which commits do not wait for a
@@ -36,7 +38,7 @@ type CanceledWaitCounter struct {
 // result is a lower bound.
 func (c *CanceledWaitCounter) Count(i *Instance) (int, error) {
 	const limit = 8 << 20
-	log, err := openRegularFile(i.ServerLog())
+	log, err := untrusted.Open(i.ServerLog())
 	if err != nil {
 		return 0, err
 	}

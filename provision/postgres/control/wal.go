@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -218,7 +219,7 @@ func (w *walReader) open(at model.LSN) error {
 			break
 		}
 		name := fmt.Sprintf("%08X", uint32(t)) + w.segmentName(at)
-		file, err := openRegularFile(filepath.Join(w.dir, name))
+		file, err := untrusted.Open(filepath.Join(w.dir, name))
 		if err == nil {
 			w.file, w.reached = file, t
 			return nil
@@ -239,7 +240,7 @@ func (w *walReader) segmentName(at model.LSN) string {
 
 // detectSegmentSize sets w.size from an existing segment.
 func (w *walReader) detectSegmentSize() error {
-	entries, err := os.ReadDir(w.dir)
+	entries, err := untrusted.ReadDir(w.dir)
 	if err != nil {
 		return err
 	}

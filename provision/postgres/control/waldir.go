@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/pgctl/pgctl/internal/durable"
+	"github.com/pgctl/pgctl/internal/untrusted"
 )
 
 // WALDir returns the directory to which pg_wal links if the instance has a WALRoot.
@@ -117,7 +118,7 @@ func (i *Instance) copyWAL(ctx context.Context, data *os.Root) error {
 	}
 	defer to.Close()
 	var dirs []string
-	err = fs.WalkDir(from.FS(), ".", func(name string, entry fs.DirEntry, err error) error {
+	err = untrusted.Walk(from, ".", func(name string, entry fs.DirEntry, err error) error {
 		switch err = errors.Join(err, ctx.Err()); {
 		case err != nil:
 			return err
@@ -153,7 +154,7 @@ func (i *Instance) RemoveWAL() error {
 	if err := i.CheckWALRoot(); err != nil || i.WALRoot == "" {
 		return err
 	}
-	dirs, err := filepath.Glob(i.WALDir() + "*")
+	dirs, err := untrusted.Glob(i.WALDir() + "*")
 	for _, dir := range dirs {
 		err = errors.Join(err, os.RemoveAll(dir))
 	}

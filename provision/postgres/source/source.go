@@ -21,6 +21,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
@@ -106,7 +107,7 @@ func (l Login) Connect(ctx context.Context, a model.Address, database string) (*
 	} {
 		cfg.RuntimeParams[name] = value
 	}
-	conn, err := pgx.ConnectConfig(ctx, cfg)
+	conn, err := untrusted.Connect(ctx, cfg)
 	if err != nil {
 		return nil, &ConnectError{Address: a, cause: err}
 	}
@@ -157,11 +158,11 @@ func (l Login) Open(ctx context.Context, a model.Address) (*Link, error) {
 		}
 		return conn, err
 	}
-	conn, err := pgconn.ConnectConfig(ctx, &cfg.Config)
+	conn, err := untrusted.Connect(ctx, cfg)
 	if err != nil {
 		return nil, &ConnectError{Address: a, Refused: refused.Load() && !other.Load(), cause: err}
 	}
-	link := &Link{Address: a, conn: conn}
+	link := &Link{Address: a, conn: conn.PgConn()}
 	if err := link.identify(ctx); err != nil {
 		link.Close()
 		return nil, fmt.Errorf("%s: %w", a, err)

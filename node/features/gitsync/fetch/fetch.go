@@ -48,7 +48,10 @@ type Snapshot struct {
 func Fetch(ctx context.Context, request Request) (Snapshot, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("the fetch took longer than %v", timeout))
 	defer cancel()
-	child := process.Child{Name: "git-" + rand.Text(), Args: []string{"sync", "fetch"}, Env: os.Environ(), Dir: "/"}
+	child := process.Child{
+		Name: "git-" + rand.Text(), Args: []string{"sync", "fetch"}, Env: os.Environ(), Dir: "/",
+		MaxLine: 16 << 20, // all files, in base64
+	}
 	snapshot, err := process.RunChild[Request, Snapshot](ctx, child, request, nil)
 	if err != nil && outOfMemory.MatchString(err.Error()) {
 		err = fmt.Errorf("reading the repository needs more than %d MiB of memory", maxMemory>>20)

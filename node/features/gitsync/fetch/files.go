@@ -13,6 +13,7 @@ import (
 	"github.com/go-git/go-git/v5/plumbing/filemode"
 	"github.com/go-git/go-git/v5/plumbing/object"
 
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/provision/manifest"
 )
 
@@ -69,7 +70,7 @@ func (c *collector) add(name string, regular bool, open func() (io.ReadCloser, e
 			return err
 		}
 		defer content.Close()
-		if file.Data, err = io.ReadAll(io.LimitReader(content, manifest.MaxSize+1)); err != nil {
+		if file.Data, err = untrusted.ReadPrefix(content, manifest.MaxSize+1); err != nil {
 			return err
 		}
 		if len(file.Data) > manifest.MaxSize {
@@ -122,6 +123,7 @@ func (c *collector) addTree(repository objectReader, dir string, tree *object.Tr
 func ReadDir(dir string) ([]File, error) {
 	var c collector
 	root := os.DirFS(dir)
+	//nolint:forbidigo // runs in the CLI, on the user's own files
 	err := fs.WalkDir(root, ".", func(name string, entry fs.DirEntry, err error) error {
 		if err != nil || name == "." {
 			return err
