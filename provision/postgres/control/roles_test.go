@@ -2,6 +2,8 @@ package control_test
 
 import (
 	"fmt"
+	"maps"
+	"os"
 	"strings"
 	"testing"
 
@@ -21,6 +23,9 @@ func TestDeclaredRoles(t *testing.T) {
 			n.conf.Open, n.conf.Parameters["autovacuum"] = true, "off"
 			c.startPrimary(n)
 			testPreparedDatabase(t, n)
+			testExtensionBesideForeignCode(t, n)
+			testVerifiersAreNotLogged(t, n)
+			testResponsesAreBounded(t, n)
 			testPeople(t, n)
 			testUnchangedRolesWriteNoWAL(t, n)
 		})
@@ -256,5 +261,64 @@ func TestPermanentSlots(t *testing.T) {
 				t.Errorf("slots after Drop: %v", left)
 			}
 		})
+	}
+}
+
+// The script of an extension that is not trusted runs as a superuser, so no lesser role may have code on its path.
+func testExtensionBesideForeignCode(t *testing.T, n *node) {
+	ctx := n.c.ctx
+	conn, err := n.Connect(ctx, "shop")
+	n.must(err)
+	defer conn.Close(ctx)
+	install := func(extension string) error {
+		_, err := n.Alter(ctx, "shop", func(conn *pgx.Conn) ([]string, error) {
+			return roles.Prepare(ctx, conn, "shop", model.PreparedDatabase{Extensions: map[string]string{extension: "own"}})
+		})
+		return err
+	}
+	exec := func(sql string) {
+		_, err := conn.Exec(ctx, sql)
+		n.must(err)
+	}
+	exec("create schema own authorization shop_owner; set role shop_owner")
+	exec("begin; create function own.answer() returns int language sql as 'select 42'")
+	if err := install("pageinspect"); err == nil {
+		t.Error("installed beside an uncommitted function")
+	}
+	exec("commit")
+	if err := install("pageinspect"); err == nil || !strings.Contains(err.Error(), "belongs to shop_owner") {
+		t.Errorf("beside a function of the owner: %v", err)
+	}
+	n.must(install("hstore")) // trusted
+	exec("drop function own.answer")
+	n.must(install("pageinspect"))
+}
+
+func testVerifiersAreNotLogged(t *testing.T, n *node) {
+	logging := map[string]string{"log_statement": "all", "log_min_duration_statement": "0"}
+	maps.Copy(n.conf.Parameters, logging)
+	n.apply()
+	n.must(n.AwaitConfigLoaded(n.c.ctx))
+	n.applyRoles(roles.Spec{Users: map[string][]string{"quiet": nil}, Passwords: map[string]string{"quiet": "quiet"}})
+	if n.sql(n.c.ctx, "alter role missing password 'SCRAM-SHA-256$x'") == nil {
+		t.Error("the statement was meant to fail")
+	}
+	n.must(n.tryLogin("quiet", "quiet"))
+	log, err := os.ReadFile(n.ServerLog())
+	if err != nil || !strings.Contains(string(log), `"log_statement" changed`) || strings.Contains(string(log), "SCRAM-") {
+		t.Errorf("%v: the log is:\n%s", err, log)
+	}
+	maps.DeleteFunc(n.conf.Parameters, func(name, _ string) bool { return logging[name] != "" })
+	n.apply()
+}
+
+func testResponsesAreBounded(t *testing.T, n *node) {
+	for sql, fits := range map[string]bool{
+		"select repeat('x', 1000000)": true, "select repeat('x', 3000000)": false,
+		"select repeat('x', 1000) from generate_series(1, 20000)": false,
+	} {
+		if err := n.sql(n.c.ctx, sql); (err == nil) != fits {
+			t.Errorf("%s: %v", sql, err)
+		}
 	}
 }

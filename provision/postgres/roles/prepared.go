@@ -2,13 +2,16 @@ package roles
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -185,16 +188,89 @@ func (e *editor) applyExtensions(ctx context.Context, subject string, wanted map
 	for before := 0; len(pending) != before && !e.stopped; {
 		before, e.errs = len(pending), e.errs[:earlierErrors]
 		for _, name := range sortedKeys(pending) {
-			sql := "create extension " + quote(name) + " schema "
-			if current[name] != "" {
-				sql = "alter extension " + quote(name) + " set schema "
-			}
-			if e.exec(ctx, subject+": extension "+name, sql+quote(pending[name])) {
+			about, schema := subject+": extension "+name, pending[name]
+			if current[name] == "" && e.createExtension(ctx, about, name, schema) ||
+				current[name] != "" && e.exec(ctx, about, "alter extension "+quote(name)+" set schema "+quote(schema)) {
 				e.changed("%s: extension %s is in schema %s", subject, name, pending[name])
 				delete(pending, name)
 			}
 		}
 	}
+}
+
+// foreignCodeSQL finds code of a lesser role on the search path of the script of extension $1 in schema $2. The script
+// runs as a superuser and could call it by accident, unless the extension is marked as trusted; see "Security
+// Considerations for Extensions" in the PostgreSQL manual.
+const foreignCodeSQL = `select pg_describe_object(class, o.oid, 0) || ' belongs to ' || quote_ident(rolname)
+	from pg_available_extensions a
+	join pg_available_extension_versions v on (v.name, v.version) = (a.name, a.default_version),
+	(select tableoid, oid, pronamespace, proowner from pg_proc
+		union all select tableoid, oid, oprnamespace, oprowner from pg_operator
+		union all select tableoid, oid, typnamespace, typowner from pg_type where typtype = 'd') o (class, oid, nsp, owner)
+	join pg_roles r on r.oid = owner
+	join pg_namespace n on n.oid = nsp
+	where a.name = $1 and not v.trusted and not rolsuper
+		and (nspname = $2 or nsp in (select extnamespace from pg_extension where extname = any(v.requires)))
+	order by 1 limit 1`
+
+// createExtension installs an extension unless foreignCodeSQL finds something. A lock keeps new code out meanwhile. It
+// also holds up the DDL of applications, so it is taken only if the check has passed without it.
+func (e *editor) createExtension(ctx context.Context, subject, name, schema string) bool {
+	create := "create extension " + quote(name) + " schema " + quote(schema)
+	var risky bool
+	err := e.conn.QueryRow(ctx, `select exists(select from pg_available_extensions a join pg_available_extension_versions v
+		on (v.name, v.version) = (a.name, a.default_version) where a.name = $1 and not v.trusted)`, name).Scan(&risky)
+	if err == nil && !risky {
+		return e.exec(ctx, subject, create)
+	}
+	if err == nil {
+		err = e.checkForeignCode(ctx, name, schema)
+	}
+	if err == nil {
+		defer func() { _, _ = e.conn.Exec(ctx, "rollback") }() // does nothing after the commit
+		if !e.exec(ctx, subject, "begin; lock pg_proc, pg_operator, pg_type in share row exclusive mode") {
+			return false
+		}
+		err = e.checkForeignCode(ctx, name, schema)
+	}
+	if err != nil {
+		e.fail(subject, err)
+		return false
+	}
+	return e.exec(ctx, subject, create+"; commit")
+}
+
+func (e *editor) checkForeignCode(ctx context.Context, extension, schema string) error {
+	if err := e.awaitWriters(ctx); err != nil {
+		return err
+	}
+	var found string
+	switch err := e.conn.QueryRow(ctx, foreignCodeSQL, extension, schema).Scan(&found); {
+	case errors.Is(err, pgx.ErrNoRows):
+		return nil
+	case err != nil:
+		return err
+	}
+	return fmt.Errorf("%s, and the installation could run it as a superuser; name an empty schema, "+
+		"or have a superuser create the extension", found)
+}
+
+// awaitWriters waits up to two seconds for the open transactions that have written to the database. What they have
+// created is not visible yet, and they hold no lock on the catalog for it.
+func (e *editor) awaitWriters(ctx context.Context) error {
+	var open []string
+	err := e.conn.QueryRow(ctx, `select array(
+		select backend_xid::text from pg_stat_activity
+			where datname = current_database() and backend_xid is not null and pid <> pg_backend_pid()
+		union all select transaction::text from pg_prepared_xacts where database = current_database())`).Scan(&open)
+	for tries := 0; err == nil && len(open) > 0; tries++ {
+		if tries == 20 || clock.Sleep(ctx, 100*time.Millisecond) != nil {
+			return fmt.Errorf("waiting for transaction %s to end", open[0])
+		}
+		err = e.conn.QueryRow(ctx, "select array(select transactionid::text from pg_locks "+
+			"where granted and transactionid::text = any($1::text[]))", open).Scan(&open)
+	}
+	return err
 }
 
 // queryMap runs a query that returns keys and values.

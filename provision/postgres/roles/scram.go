@@ -16,6 +16,9 @@ import (
 // iterations is PostgreSQL's default work factor.
 const iterations = 4096
 
+// maxIterations limits what a superuser can make the daemon compute. A verifier with more is replaced.
+const maxIterations = 1 << 16
+
 // verifier returns a SCRAM-SHA-256 verifier (RFC 5803) with a random salt, so that the plaintext password
 // never reaches PostgreSQL or its log.
 func verifier(password string) (string, error) {
@@ -54,7 +57,7 @@ func matches(stored, password string) bool {
 		return false
 	}
 	rounds, err := strconv.Atoi(m[1])
-	if err != nil || rounds < 1 {
+	if err != nil || rounds < 1 || rounds > maxIterations {
 		return false
 	}
 	salt, err := base64.StdEncoding.DecodeString(m[2])
