@@ -10,6 +10,7 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/backup"
 	"github.com/pgctl/pgctl/provision/process"
@@ -130,7 +131,7 @@ func summarizeBackups(ctx context.Context, s *session) error {
 		if i := all.Installation; i != nil {
 			fmt.Fprintf(w, "\nsnapshots of the installation: %s\n", i.Snapshots)
 			for _, p := range i.Problems {
-				fmt.Fprintf(w, "%s: %s\n", p.Message, p.Reason)
+				fmt.Fprintf(w, "%s: %s\n", p.Message, untrusted.Line(p.Reason))
 			}
 		}
 	})

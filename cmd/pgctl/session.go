@@ -18,6 +18,7 @@ import (
 	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/api/client/wait"
 	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -27,6 +28,7 @@ const progressDelay = 2 * time.Second
 // session holds the state of one command invocation.
 type session struct {
 	*cli.Context
+	raw        io.Writer      // standard output, for data that must stay as it is
 	api        *client.Client // nil in an offline session
 	format     string         // "table", "json" or "yaml"
 	slowNotice notice         // stopped by any other output
@@ -114,13 +116,19 @@ func changeAction(change func(*client.Client, context.Context, string) (api.Chan
 	}
 }
 
-// offlineSession returns a session without an API client. It fails if --output is invalid.
+// offlineSession returns a session without an API client, whose output is escaped for a terminal. It fails
+// if --output is invalid.
 func offlineSession(c *cli.Context) (*session, error) {
 	format := c.String("output")
 	if !slices.Contains([]string{"table", "json", "yaml"}, format) {
 		return nil, usageError("unknown format %q", format).At("output").WithHint("use table, json or yaml")
 	}
-	return &session{Context: c, format: format, slowNotice: notice{func() {}}}, nil
+	s := &session{Context: c, format: format, raw: c.App.Writer, slowNotice: notice{func() {}}}
+	if escaped, ok := s.raw.(untrusted.Terminal); ok { // by an earlier session
+		s.raw = escaped.Raw
+	}
+	c.App.Writer, c.App.ErrWriter = untrusted.Terminal{Raw: s.raw}, untrusted.Terminal{Raw: c.App.ErrWriter}
+	return s, nil
 }
 
 // formattedError is an error to be printed as JSON or YAML.
@@ -150,6 +158,9 @@ func encode(w io.Writer, format string, value any) error {
 func (s *session) print(value any, table func(w io.Writer)) error {
 	s.slowNotice.Stop()
 	out := s.App.Writer
+	if s.format == "yaml" { // it has escapes of its own, and others would change a value
+		out = s.raw
+	}
 	if s.format != "table" {
 		return encode(out, s.format, value)
 	}

@@ -49,7 +49,7 @@ func showCommand() *cli.Command {
 			return err
 		}
 		if s.Bool("manifest") {
-			_, err = io.WriteString(s.App.Writer, out.Manifest)
+			_, err = io.WriteString(s.raw, out.Manifest)
 			return err
 		}
 		return s.print(out, func(w io.Writer) { printDetail(w, out) })

@@ -15,6 +15,7 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -167,7 +168,7 @@ func printInstallation(w io.Writer, i *api.InstallationStatus) {
 
 func printDiagnosis(w io.Writer, p api.Problem) {
 	if p.Reason != "" {
-		fmt.Fprintf(w, "    cause        %s\n", p.Reason)
+		fmt.Fprintf(w, "    cause        %s\n", untrusted.Line(p.Reason))
 	}
 	if len(p.WaitingFor) > 0 {
 		var places []string

@@ -67,7 +67,7 @@ func checkLogsCommand(t *testing.T, cluster, primary, standby string) {
 		for !strings.Contains(line, "marker") {
 			line = follow()
 		}
-		if !containsAll(line, []string{instance, fmt.Sprintf(`WARNING:  marker %d \x1b[2J`, n)}) {
+		if !containsAll(line, []string{instance, fmt.Sprintf(`WARNING:  marker %d \u001b[2J`, n)}) {
 			t.Errorf("followed line %d: %q", n, line)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/api/client"
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -103,6 +104,7 @@ func (w Waiter) reportEvents(ctx context.Context, name string, after uint64) {
 // FormatEvent formats an event's subject, severity and message as one line, without the time.
 func FormatEvent(e model.Event) string {
 	subject := cmp.Or(e.Instance, e.Cluster, e.Host)
+	e.Message = untrusted.Line(e.Message)
 	if e.Severity == model.SeverityInfo {
 		return fmt.Sprintf("%-16s %s", subject, e.Message)
 	}

@@ -6,14 +6,13 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
-	"unicode"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -73,7 +72,7 @@ func (v Viewer) Run(ctx context.Context, name string, q client.LogQuery) error {
 func (v Viewer) warn(problems []api.LogProblem, warned []string) (instances []string) {
 	for _, p := range problems {
 		if instances = append(instances, p.Instance); !slices.Contains(warned, p.Instance) {
-			v.Warn("warning: %s", escape(strings.TrimPrefix(p.Instance+": "+p.Message, ": ")))
+			v.Warn("warning: %s", untrusted.Escape(strings.TrimPrefix(p.Instance+": "+p.Message, ": ")))
 		}
 	}
 	return instances
@@ -101,18 +100,5 @@ func Format(e api.LogEntry) string {
 	if e.Truncated {
 		text += " [truncated]"
 	}
-	return strings.ReplaceAll(escape(text), "\n", "\n    ") + "\n"
-}
-
-// escape replaces the characters that control a terminal or the direction of text with Go's escape sequences.
-func escape(text string) string {
-	var b strings.Builder
-	for _, r := range text {
-		if r != '\n' && r != '\t' && (unicode.IsControl(r) || unicode.Is(unicode.Bidi_Control, r)) {
-			b.WriteString(strings.Trim(strconv.QuoteRuneToASCII(r), "'"))
-		} else {
-			b.WriteRune(r)
-		}
-	}
-	return b.String()
+	return strings.ReplaceAll(untrusted.Escape(text), "\n", "\n    ") + "\n"
 }
