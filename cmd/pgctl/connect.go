@@ -81,6 +81,10 @@ func execPsql(ctx context.Context, s *session, args []string) error {
 	}
 	arguments := []string{"psql", "--dbname=" + conn.DSN}
 	if rest := args[1:]; len(rest) > 0 && rest[0] == "--" {
+		// psql would let it replace the whole connection string, and reach the local server.
+		if slices.ContainsFunc(rest, func(a string) bool { return a == "-d" || strings.HasPrefix(a, "--dbname") }) {
+			return usageError("choose the database with --database, before --")
+		}
 		arguments = append(arguments, rest[1:]...)
 	} else if len(rest) > 0 {
 		return usageError("unexpected argument %q", rest[0]).WithHint("put psql arguments after --")
