@@ -21,6 +21,8 @@ import (
 	"golang.org/x/sys/unix"
 	"golang.org/x/time/rate"
 
+	"github.com/pgctl/pgctl/internal/connlimit"
+	"github.com/pgctl/pgctl/internal/share"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -36,7 +38,7 @@ const (
 )
 
 const (
-	maxConnections = 1024 // further ones wait in the backlog
+	maxConnections = 1024 // of which one cluster can have half
 	loginTimeout   = 8 * time.Second
 )
 
@@ -49,6 +51,8 @@ type Server struct {
 	// OSUser is the user that PostgreSQL runs as. Only that user, those of clusters and the daemon's own may connect.
 	OSUser string
 	Log    *slog.Logger
+
+	checks *share.Slots // by OS user, so that one cluster cannot take all requests to the provider
 }
 
 // Run serves until ctx is canceled. It does not wait for requests to the provider, which end by themselves, so that a
@@ -58,11 +62,12 @@ func (s *Server) Run(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("listen for the PAM module: %w", err)
 	}
+	s.checks = share.New(maxConnections, maxRequests/2)
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer listener.Close()
 	defer context.AfterFunc(ctx, func() { _ = listener.Close() })()
-	slots, logLimit := make(chan struct{}, maxConnections), rate.NewLimiter(5, 100)
+	limits, logLimit := &connlimit.Limits{Total: maxConnections, PerGroup: maxConnections / 2}, rate.NewLimiter(5, 100)
 	for {
 		conn, err := listener.AcceptUnix()
 		if ctx.Err() != nil {
@@ -70,14 +75,15 @@ func (s *Server) Run(ctx context.Context) error {
 		} else if err != nil {
 			return err
 		}
-		if !s.isPostgres(conn) {
+		uid, ok := s.postgresUser(conn)
+		if !ok {
 			_ = conn.Close()
 			continue
 		}
-		slots <- struct{}{}
+		counted := limits.Admit(conn)
+		connlimit.Assign(counted, uid)
 		wg.Go(func() {
-			defer func() { <-slots }()
-			if err := s.serve(ctx, conn); err != nil && logLimit.Allow() {
+			if err := s.serve(ctx, counted, uid); err != nil && logLimit.Allow() {
 				s.Log.Warn("token login failed", "error", err)
 			}
 		})
@@ -108,7 +114,8 @@ func listen(dir string) (*net.UnixListener, error) {
 	return listener, nil
 }
 
-func (s *Server) isPostgres(conn *net.UnixConn) bool {
+// postgresUser returns the user at the other end of conn, and whether that may ask.
+func (s *Server) postgresUser(conn *net.UnixConn) (uid string, ok bool) {
 	var peer *unix.Ucred
 	if raw, err := conn.SyscallConn(); err == nil {
 		_ = raw.Control(func(fd uintptr) {
@@ -117,15 +124,18 @@ func (s *Server) isPostgres(conn *net.UnixConn) bool {
 			}
 		})
 	}
-	if peer == nil || int(peer.Uid) == os.Getuid() || model.OSUser(peer.Uid).Valid() {
-		return peer != nil
+	if peer == nil {
+		return "", false
+	}
+	if uid = strconv.Itoa(int(peer.Uid)); int(peer.Uid) == os.Getuid() || model.OSUser(peer.Uid).Valid() {
+		return uid, true
 	}
 	postgres, err := user.Lookup(s.OSUser)
-	return err == nil && postgres.Uid == strconv.Itoa(int(peer.Uid))
+	return uid, err == nil && postgres.Uid == uid
 }
 
 // serve answers one request, and returns why the login failed.
-func (s *Server) serve(ctx context.Context, conn net.Conn) error {
+func (s *Server) serve(ctx context.Context, conn net.Conn, uid string) error {
 	defer conn.Close()
 	ctx, cancel := context.WithTimeout(ctx, loginTimeout)
 	defer cancel()
@@ -134,8 +144,15 @@ func (s *Server) serve(ctx context.Context, conn net.Conn) error {
 	if err != nil {
 		return fmt.Errorf("read the request of the PAM module: %w", err)
 	}
+	release, err := s.checks.Acquire(ctx, uid)
+	if err != nil {
+		return fmt.Errorf("wait for the other logins of OS user %s: %w", uid, err)
+	}
 	verdict := make(chan error, 1)
-	go func() { verdict <- s.check(ctx, l) }()
+	go func() {
+		defer release()
+		verdict <- s.check(ctx, l)
+	}()
 	select {
 	case err = <-verdict:
 	case <-ctx.Done():

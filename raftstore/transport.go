@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/internal/connlimit"
 )
 
 // Three protocols share one port. Each connection starts with a handshake that the server acknowledges,
@@ -27,7 +28,7 @@ const (
 	// provenProtocol is forwardProtocol, preceded by the listener's proof that it is a server.
 	provenProtocol = 'P'
 
-	protocolVersion  = 4
+	protocolVersion  = 5
 	handshakeTimeout = 5 * time.Second
 	dialTimeout      = 2 * time.Second
 	userTimeout      = 3 * time.Second // TCP_USER_TIMEOUT
@@ -129,6 +130,8 @@ type transport struct {
 	ctx          context.Context
 	cancel       context.CancelFunc
 
+	unauthenticated connlimit.Limits
+
 	mu    sync.Mutex
 	conns map[net.Conn]*tls.Conn // value is nil before the handshake or without TLS
 	wg    sync.WaitGroup
@@ -137,7 +140,7 @@ type transport struct {
 func newTransport(l net.Listener, advertise string, d *dialer, handlers map[byte]func(net.Conn)) *transport {
 	t := &transport{
 		Listener: l, advertise: advertise, dialer: d, handlers: handlers, raft: make(chan net.Conn),
-		conns: map[net.Conn]*tls.Conn{},
+		conns: map[net.Conn]*tls.Conn{}, unauthenticated: connlimit.Limits{Total: 1024, PerGroup: 128},
 	}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	if d.tls != nil {
@@ -215,6 +218,9 @@ func (t *transport) run() {
 			}
 			continue
 		}
+		setTCPTimeouts(conn)
+		raw := conn
+		conn = t.unauthenticated.Admit(raw)
 		t.mu.Lock()
 		if t.ctx.Err() != nil {
 			t.mu.Unlock()
@@ -222,13 +228,13 @@ func (t *transport) run() {
 			return
 		}
 		t.conns[conn] = nil
-		t.wg.Go(func() { t.serve(conn) })
+		t.wg.Go(func() { t.serve(conn, raw) })
 		t.mu.Unlock()
 	}
 }
 
-func (t *transport) serve(tcp net.Conn) {
-	setTCPTimeouts(tcp)
+// serve handles the connection tcp, which is raw with the limits for unauthenticated ones.
+func (t *transport) serve(tcp, raw net.Conn) {
 	conn := net.Conn(&trackedConn{Conn: tcp, transport: t})
 	if t.tls != nil {
 		conn = tls.Server(conn, t.tls)
@@ -236,18 +242,19 @@ func (t *transport) serve(tcp net.Conn) {
 	protocol, err := t.negotiate(conn)
 	if err != nil {
 		_ = conn.Close()
-		if t.ctx.Err() == nil && !errors.Is(err, io.EOF) {
+		if t.ctx.Err() == nil && !errors.Is(err, io.EOF) && !errors.Is(err, net.ErrClosed) {
 			t.dialer.limiter.warn(t.dialer.log, "rejected an incoming connection", tcp.RemoteAddr().String(), err)
 		}
 		return
 	}
+	connlimit.Assign(tcp, "")
 	t.markAccepted(tcp, conn)
 	if protocol != raftProtocol {
 		defer conn.Close()
 		t.handlers[protocol](conn)
 		return
 	}
-	t.dialer.rtt.observe(tcp.RemoteAddr().String(), tcp)
+	t.dialer.rtt.observe(tcp.RemoteAddr().String(), raw)
 	select {
 	case t.raft <- conn:
 	case <-t.ctx.Done():

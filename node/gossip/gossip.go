@@ -97,7 +97,10 @@ func Open(config Config) (*Gossip, error) {
 	settings.Delegate, settings.Events, settings.Conflict = events, events, events
 	settings.Logger = log.New(&logWriter{log: config.Log, errors: g.errors}, "", 0)
 	g.keys = settings.Keyring
-	if g.list, err = memberlist.Create(settings); err != nil {
+	if settings.Transport, err = listen(settings); err == nil {
+		g.list, err = memberlist.Create(settings)
+	}
+	if err != nil {
 		return nil, model.Errorf(model.CodeUnavailable, "cannot start gossip: %v", err).
 			WithHint("check that the address belongs to this host and is not in use by another daemon")
 	}

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/miekg/dns"
-	"golang.org/x/net/netutil"
 
+	"github.com/pgctl/pgctl/internal/connlimit"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -67,7 +67,9 @@ func (s *Server) Run(ctx context.Context) error {
 	handler := s.handler(ctx)
 	for _, server := range []*dns.Server{
 		{PacketConn: packets, UDPSize: maxUDPSize},
-		{Listener: impatientListener{netutil.LimitListener(listener, maxConnections)}},
+		{Listener: impatientListener{
+			(&connlimit.Limits{Total: maxConnections, PerGroup: maxConnections}).Listener(listener),
+		}},
 	} {
 		server.Handler = handler
 		server.NotifyStartedFunc = func() { // Shutdown fails before this point

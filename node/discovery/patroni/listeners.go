@@ -12,9 +12,8 @@ import (
 	"strconv"
 	"time"
 
-	"golang.org/x/net/netutil"
-
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/internal/connlimit"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/service"
@@ -42,8 +41,8 @@ func CheckPortOffset(value string) error {
 	return nil
 }
 
-// port returns the API port of a cluster, or 0 if it has none.
-func port(state *raftstore.State, c *model.Cluster) int {
+// Port returns the API port of a cluster, or 0 if it has none.
+func Port(state *raftstore.State, c *model.Cluster) int {
 	offset, err := strconv.Atoi(state.SettingValue(SettingPortOffset))
 	if err != nil {
 		offset = defaultPortOffset
@@ -81,7 +80,7 @@ func (s *Service) bindings(state *raftstore.State) service.Keys {
 	wanted := service.Keys{}
 	for i := range state.InstancesOf(s.Host) {
 		c, ok := state.Cluster(i.Cluster)
-		if p := port(state, &c); ok && !reserved[p] && i.Desired == model.DesiredRunning {
+		if p := Port(state, &c); ok && !reserved[p] && i.Desired == model.DesiredRunning {
 			address := net.JoinHostPort(s.Address, strconv.Itoa(p))
 			wanted[service.Key{Cluster: i.Cluster, Instance: i.Name, Name: address}] = 0
 		}
@@ -116,5 +115,6 @@ func (s *Service) serveOn(ctx context.Context, listener net.Listener, key servic
 	server.SetKeepAlivesEnabled(false) // as in Patroni; idle clients cannot use up maxConnections
 	defer context.AfterFunc(ctx, func() { _ = server.Close() })()
 	// Serve retries temporary errors, and closes the listener when it returns.
-	return server.Serve(netutil.LimitListener(listener, maxConnections))
+	limits := &connlimit.Limits{Total: maxConnections, PerGroup: maxConnections}
+	return server.Serve(limits.Listener(listener))
 }
