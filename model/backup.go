@@ -14,6 +14,9 @@ type Repository struct {
 	// These name secrets of the cluster's team.
 	CredentialsSecret string `json:"credentialsSecret,omitempty"`
 	EncryptionSecret  string `json:"encryptionSecret,omitempty"`
+	// AcceptUnencrypted keeps what was written before EncryptionSecret was set readable. Meanwhile, whoever can write to
+	// the repository can choose what a restore returns.
+	AcceptUnencrypted bool `json:"acceptUnencrypted,omitempty"`
 }
 
 // NoRepository is the Repository.URL with which a cluster declines the installation's default.

@@ -4,12 +4,12 @@ import (
 	"cmp"
 	"encoding/json"
 	"errors"
-	"io"
 	"io/fs"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/archive"
 )
@@ -104,7 +104,7 @@ func readRecord[T any](r *Repository, name string, valid func(T) bool) (b T, err
 	if err != nil {
 		return b, err
 	}
-	text, err := io.ReadAll(f)
+	text, err := untrusted.ReadAll(f, untrusted.MaxFile)
 	if err := cmp.Or(err, f.Close(), r.checkHeader(name, text)); err != nil {
 		return b, err
 	}

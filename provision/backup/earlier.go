@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -14,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/archive"
 )
@@ -98,7 +98,7 @@ func (d *Deletion) checkWriter(r *Repository, names []string) error {
 		} else if err != nil {
 			return err
 		}
-		text, err := io.ReadAll(f)
+		text, err := untrusted.ReadAll(f, untrusted.MaxFile)
 		if err := cmp.Or(err, f.Close(), r.checkHeader(catalogDir+"/"+name, text)); err != nil {
 			return err
 		}

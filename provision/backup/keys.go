@@ -10,11 +10,15 @@ import (
 	"github.com/pgctl/pgctl/provision/archive"
 )
 
-const otherKey = "is encrypted with another key"
+const (
+	otherKey     = "is encrypted with another key"
+	notEncrypted = "is not encrypted, so nothing proves that this cluster wrote it"
+)
 
-// lacksKey reports whether err means that no identity decrypts a file.
+// lacksKey reports whether err means that a file may be intact, but needs another key or none.
 func lacksKey(err error) bool {
-	return err != nil && strings.HasSuffix(model.AsError(err).Message, otherKey)
+	message := model.AsError(err).Message
+	return err != nil && (strings.HasSuffix(message, otherKey) || strings.HasSuffix(message, notEncrypted))
 }
 
 // Recipients returns the public keys of an age identity file, in its order. It returns nil if Open would refuse it.
@@ -27,11 +31,8 @@ func Recipients(identities string) (all []string) {
 }
 
 func recipientOf(identity age.Identity) string {
-	switch key := identity.(type) {
-	case *age.X25519Identity:
-		return key.Recipient().String()
-	case *age.HybridIdentity:
-		return key.Recipient().String()
+	if key := recipientFor(identity); key != nil {
+		return key.String()
 	}
 	return ""
 }
@@ -51,8 +52,8 @@ func (r *Repository) soleKey(b record) string {
 	if len(r.identities) == 0 {
 		return ""
 	}
-	if len(r.identities) > 1 {
-		first := &Repository{objects: r.objects, identities: r.identities[:1]}
+	if len(r.identities) > 1 || r.lenient {
+		first := &Repository{objects: r.objects, path: r.path, identities: r.identities[:1]}
 		if _, err := archive.HistoryOf(first, b.Timeline); err != nil {
 			return ""
 		}

@@ -12,7 +12,8 @@
 //	dump-ID/dump.sql.000000 ...           consecutive parts of the output of pg_dumpall
 //	dumps/ID.json                         like catalog, for those logical backups
 //
-// Every file is one zstd frame, inside an age file if the repository is encrypted. No file is ever overwritten.
+// Every file is one zstd frame, inside an age file if the repository has a key, which also authenticates it together
+// with its path. No file is ever overwritten, except to encrypt a timeline history.
 package backup
 
 import (
@@ -23,6 +24,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"path"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -43,7 +45,8 @@ type Access struct {
 	AccessID  string `json:"accessID,omitempty"`
 	AccessKey string `json:"accessKey,omitempty"`
 	// Identities is an age identity file. The first identity encrypts, and any of them decrypts.
-	Identities string `json:"identities,omitempty"`
+	Identities        string `json:"identities,omitempty"`
+	AcceptUnencrypted bool   `json:"acceptUnencrypted,omitempty"` // see model.Repository
 }
 
 // objects is a store from which files can be deleted.
@@ -58,8 +61,8 @@ type Repository struct {
 	objects
 	path       string // NAME/UID
 	identities []age.Identity
-	recipient  age.Recipient // nil without encryption
-	written    atomic.Int64  // bytes stored
+	lenient    bool         // accepts files that are not encrypted despite identities
+	written    atomic.Int64 // bytes stored
 }
 
 // OpenFile is like Open, with the Access that a file holds as JSON.
@@ -77,7 +80,7 @@ func OpenFile(file, path string) (*Repository, error) {
 
 // Open returns the directory path of a repository. It does no I/O.
 func Open(access Access, path string) (r *Repository, err error) {
-	r = &Repository{objects: archive.Dir(filepath.Join(access.URL, path)), path: path}
+	r = &Repository{objects: archive.Dir(filepath.Join(access.URL, path)), path: path, lenient: access.AcceptUnencrypted}
 	if strings.HasPrefix(access.URL, "s3://") {
 		if r.objects, err = openBucket(access, path); err != nil {
 			return nil, err
@@ -87,15 +90,7 @@ func Open(access Access, path string) (r *Repository, err error) {
 		return r, nil
 	}
 	r.identities, _ = age.ParseIdentities(strings.NewReader(access.Identities)) // the error could quote the key
-	if len(r.identities) > 0 {
-		switch first := r.identities[0].(type) {
-		case *age.X25519Identity:
-			r.recipient = first.Recipient()
-		case *age.HybridIdentity:
-			r.recipient = first.Recipient()
-		}
-	}
-	if r.recipient == nil {
+	if len(r.identities) == 0 || recipientFor(r.identities[0]) == nil {
 		return nil, model.Errorf(model.CodeInvalid, "the encryption key is not an age identity").
 			WithHint("generate one with age-keygen")
 	}
@@ -103,7 +98,8 @@ func Open(access Access, path string) (r *Repository, err error) {
 }
 
 const (
-	ageMagic = "age-encryption.org/"
+	ageMagic  = "age-encryption.org/"
+	zstdMagic = "\x28\xb5\x2f\xfd" // RFC 8878
 	// maxFileSize is that of the largest WAL segment. It bounds the memory that a forged file can claim.
 	maxFileSize = 1 << 30
 	workers     = 3 // files that are compressed or transferred at once
@@ -138,8 +134,8 @@ func (r *Repository) Put(name string, content io.Reader) (err error) {
 	stored := newBuffer()
 	defer buffers.Put(stored)
 	var out io.WriteCloser = nopCloser{stored}
-	if r.recipient != nil {
-		if out, err = age.Encrypt(stored, r.recipient); err != nil {
+	if len(r.identities) > 0 {
+		if out, err = age.Encrypt(stored, placedKey{r.identities[0], path.Join(r.path, name)}); err != nil {
 			return err
 		}
 	}
@@ -157,7 +153,30 @@ func (r *Repository) Put(name string, content io.Reader) (err error) {
 		return err
 	}
 	r.written.Add(int64(stored.Len()))
-	return r.objects.Put(name, bytes.NewReader(stored.Bytes()))
+	err = r.objects.Put(name, bytes.NewReader(stored.Bytes()))
+	if errors.Is(err, fs.ErrExist) && strings.HasSuffix(name, ".history") && r.isUnencryptedCopy(name, stored.Bytes()) {
+		// Each later backup needs the history, so it would never expire. If this is interrupted, the next segment brings it.
+		if err = r.Delete(name); err == nil {
+			err = r.objects.Put(name, bytes.NewReader(stored.Bytes()))
+		}
+	}
+	return err
+}
+
+// isUnencryptedCopy reports whether the file name stems from before the key, and has the content of encrypted.
+func (r *Repository) isUnencryptedCopy(name string, encrypted []byte) bool {
+	if len(r.identities) == 0 {
+		return false
+	}
+	keyless := Repository{objects: r.objects}
+	file, err := keyless.Get(name)
+	if err != nil {
+		return false
+	}
+	defer file.Close()
+	old, readErr := io.ReadAll(file)
+	next, err := r.decode(name, encrypted)
+	return err == nil && readErr == nil && bytes.Equal(old, next)
 }
 
 type nopCloser struct{ io.Writer }
@@ -192,7 +211,11 @@ func (r *Repository) decode(name string, data []byte) (plain []byte, err error) 
 		opened := newBuffer()
 		defer buffers.Put(opened)
 		var from io.Reader
-		from, err = age.Decrypt(bytes.NewReader(data), r.identities...)
+		var keys []age.Identity
+		for _, identity := range r.identities {
+			keys = append(keys, placedKey{identity, path.Join(r.path, name)})
+		}
+		from, err = age.Decrypt(bytes.NewReader(data), keys...)
 		if _, wrongKey := errors.AsType[*age.NoIdentityMatchError](err); wrongKey || len(r.identities) == 0 {
 			return nil, model.Errorf(model.CodeRefused, "%s %s", name, otherKey).
 				WithHint("add that key to the secret that spec.pgctl.backup.encryptionSecret names")
@@ -201,6 +224,11 @@ func (r *Repository) decode(name string, data []byte) (plain []byte, err error) 
 			_, err = opened.ReadFrom(from)
 		}
 		data = opened.Bytes()
+	} else if len(r.identities) > 0 && !r.lenient && bytes.HasPrefix(data, []byte(zstdMagic)) {
+		return nil, model.Errorf(model.CodeRefused, "%s %s", name, notEncrypted).
+			WithHint("if it was written before the repository had a key, set spec.pgctl.backup.acceptUnencrypted")
+	} else if len(r.identities) > 0 && !r.lenient {
+		err = errors.New("it is not an age file")
 	}
 	if err == nil && len(data) == 0 {
 		err = io.ErrUnexpectedEOF

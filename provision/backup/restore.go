@@ -35,6 +35,11 @@ func (j *job) restore(ctx context.Context) (result Update, err error) {
 	pgdata := j.dir
 	if result.Backup = r.backup.ID; j.Action == ActionVerify {
 		pgdata = filepath.Join(j.dir, "pgdata")
+		manifest, err := j.repository.Get(r.backup.dir() + "/manifest.yaml") // which a recovery by hand applies
+		if err != nil {
+			return result, err
+		}
+		_ = manifest.Close() // Get has verified it
 	}
 	if err := j.extract(ctx, r.backup, pgdata); err != nil {
 		return result, err

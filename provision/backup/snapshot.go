@@ -1,10 +1,8 @@
 package backup
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path"
@@ -15,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -161,6 +160,7 @@ func LoadSnapshot(access Access, name SnapshotName) (portable []byte, err error)
 	if access.Identities == "" {
 		return nil, errNoSnapshotKey
 	}
+	access.AcceptUnencrypted = false // snapshots have always had a key
 	r, err := Open(access, snapshotDir)
 	if err != nil {
 		return nil, err
@@ -172,13 +172,9 @@ func LoadSnapshot(access Access, name SnapshotName) (portable []byte, err error)
 	} else if err != nil {
 		return nil, err
 	}
-	raw, err := io.ReadAll(io.LimitReader(stored, maxFileSize))
+	raw, err := untrusted.ReadPrefix(stored, maxFileSize)
 	if err := errors.Join(err, stored.Close()); err != nil {
 		return nil, err
-	}
-	// Clusters can often write to the repository, but only a holder of the key can encrypt to it.
-	if !bytes.HasPrefix(raw, []byte(ageMagic)) {
-		return nil, model.Errorf(model.CodeRefused, "%s is not encrypted, so pgctl did not write it", file)
 	}
 	portable, err = r.decode(file, raw)
 	if e, ok := errors.AsType[*model.Error](err); ok && e.Hint != "" {

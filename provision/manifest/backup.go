@@ -30,6 +30,10 @@ var backupSection = section{
 			checked(checkPlainName), text("Secret with the S3 credentials")).causes(EffectNone, ""),
 		bind(backupPath+".encryptionSecret", func(s *spec) *string { return &s.Backup.Repository.EncryptionSecret },
 			checked(checkPlainName), text("Secret with the encryption key")).causes(EffectNone, ""),
+		bind(backupPath+".acceptUnencrypted", func(s *spec) *bool { return &s.Backup.Repository.AcceptUnencrypted },
+			func(r *reader, p *element, into *bool) { *into, _ = r.boolean(p) },
+			boolean("Read files from before the encryption key was set")).
+			causes(EffectNone, "while it is true, the files in the repository are not authenticated"),
 		bind(backupPath+".schedule", func(s *spec) *string { return &s.Backup.Schedule },
 			checked(checkSchedule), text("When to take base backups, in cron syntax")).causes(EffectNone, ""),
 		bind(backupPath+".verifySchedule", func(s *spec) *string { return &s.Backup.VerifySchedule },

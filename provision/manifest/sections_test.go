@@ -55,7 +55,7 @@ func fullCluster() *model.Cluster {
 		Backup: model.Backup{
 			Repository: model.Repository{
 				URL: "s3://backups/pg", Endpoint: "https://s3.example.com", Region: "eu-1",
-				CredentialsSecret: "s3", EncryptionSecret: "age",
+				CredentialsSecret: "s3", EncryptionSecret: "age", AcceptUnencrypted: true,
 			},
 			Schedule: "30 2 * * *", VerifySchedule: "0 5 * * 0", Keep: 3, KeepDays: 14, MaxDataLoss: 90 * time.Second,
 		},
