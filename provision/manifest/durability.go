@@ -156,7 +156,7 @@ func (r *reader) resolveDurability() {
 func encodeDurability(e *encoder, c *model.Cluster) {
 	d := c.Spec.Durability
 	e.setOptional("spec.patroni.maximum_lag_on_failover", d.MaximumLag)
-	e.set("spec.pgctl.durability.mode", d.Mode)
+	e.setOptional("spec.pgctl.durability.mode", d.Mode)
 	e.setOptional("spec.pgctl.durability.syncNodes", d.SyncNodes)
 	e.setOptional("spec.pgctl.durability.strict", d.Strict)
 	e.setOptional("spec.pgctl.durability.acrossDataCenters", d.AcrossDataCenters)

@@ -32,7 +32,9 @@ const (
 	// maxExpanded limits the size of all values after alias expansion, counting 16 extra bytes per value, so
 	// that a few aliases cannot expand to gigabytes.
 	maxExpanded = 4 * MaxSize
-	maxEntries  = 10_000 // per mapping or list
+	// maxSeparators limits the memory of the YAML parser, which takes about 200 bytes for each value.
+	maxSeparators = 60_000
+	maxEntries    = 10_000 // per mapping or list
 	// maxDepth limits nesting. The format needs eight levels, and pod templates in ignored fields about
 	// twenty.
 	maxDepth = 100
@@ -44,7 +46,7 @@ const (
 type Options struct {
 	// CheckParameters validates PostgreSQL parameters for a major version. It returns an error, with the
 	// parameter name in Field, for each unknown name, invalid value or setting managed by pgctl. If it is
-	// nil, only syntax is checked.
+	// nil, only the rules that hold for all versions are checked.
 	CheckParameters func(version int, parameters map[string]string) []model.Error
 }
 
@@ -104,6 +106,9 @@ func (f *file) read(data []byte) {
 	case len(data) > MaxSize:
 		f.add(0, "", model.Errorf(model.CodeInvalid, "is larger than %d KiB", MaxSize>>10).
 			WithHint("split it into several files"))
+	case countSeparators(data) > maxSeparators:
+		f.add(0, "", model.Errorf(model.CodeInvalid, "has more than %d lines and list items", maxSeparators).
+			WithHint("split it into several files"))
 	case !utf8.Valid(data):
 		f.add(0, "", model.Errorf(model.CodeInvalid, "is not UTF-8 text"))
 	case tagDirective.Match(data): // YAML parsing time is quadratic in the number of directives
@@ -112,6 +117,13 @@ func (f *file) read(data []byte) {
 	default:
 		f.parse(data)
 	}
+}
+
+func countSeparators(data []byte) (n int) {
+	for _, separator := range []string{"\n", "\r", "\u0085", "\u2028", "\u2029", ",", "[", "{", "- ", "? "} {
+		n += bytes.Count(data, []byte(separator))
+	}
+	return n - bytes.Count(data, []byte("\r\n"))
 }
 
 func (f *file) parse(data []byte) {
@@ -233,6 +245,11 @@ func (f *file) cluster(top *element) {
 	if line, ok := f.clusters[r.cluster.Name]; ok {
 		f.add(r.lineOf("metadata.name"), "metadata.name", model.Errorf(model.CodeInvalid,
 			"cluster %q is already defined on line %d", r.cluster.Name, line))
+		return
+	}
+	if size := len(declaredJSON(&r.cluster)); size > maxStored {
+		f.add(top.line, "spec", model.Errorf(model.CodeInvalid, "takes %d KiB in the store; the maximum is %d",
+			size>>10, maxStored>>10))
 		return
 	}
 	f.clusters[r.cluster.Name] = r.lineOf("metadata.name")

@@ -62,9 +62,14 @@ func (r *reader) parameters(p *element) {
 		if adjusted.Warning != "" {
 			r.warn(c, adjusted.Warning)
 		}
-		if !adjusted.Drop {
-			put(&r.cluster.Spec.Parameters, c.name, adjusted.Value)
+		if adjusted.Drop {
+			continue
 		}
+		if err := config.CheckValue(strings.ToLower(c.name), adjusted.Value); err != nil {
+			r.problem(c, model.AsError(err))
+			continue
+		}
+		put(&r.cluster.Spec.Parameters, c.name, adjusted.Value)
 	}
 }
 
