@@ -80,7 +80,8 @@ func (l *Lab) spawn(h Host) error {
 		"systemd-nspawn", "--quiet", "--register=no", "--keep-unit", "--console=read-only", "--link-journal=no",
 		"--resolv-conf=off", "--timezone=off", "--machine="+h.namespace, "--hostname="+h.Name,
 		"--directory="+h.Root(), "--bind="+h.disk()+":"+dataMount, "--bind="+l.SharedDir()+":"+SharedMount,
-		"--network-namespace-path="+netnsDir+h.namespace, "--capability=CAP_NET_ADMIN", "--boot")
+		"--network-namespace-path="+netnsDir+h.namespace, "--capability=CAP_NET_ADMIN,CAP_BPF",
+		"--system-call-filter=bpf", "--boot")
 	console, err := os.OpenFile(h.Console(), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
 	if err != nil {
 		return err

@@ -64,6 +64,17 @@ type Listen struct {
 	DNS       string `toml:"dns"`       // UDP and TCP; disabled if empty
 }
 
+// Ports returns the ports of all listeners that are enabled.
+func (l Listen) Ports() (ports []int) {
+	for _, address := range []string{l.API, l.Raft, l.Gossip, l.Heartbeat, l.Discovery, l.DNS} {
+		_, text, _ := net.SplitHostPort(address) // validated by Load
+		if port, err := strconv.ParseUint(text, 10, 16); err == nil {
+			ports = append(ports, int(port))
+		}
+	}
+	return ports
+}
+
 // TLS is the [tls] section: the paths of the CA certificate, host certificate and host key, all PEM-encoded.
 type TLS struct {
 	CA   string `toml:"ca"`
