@@ -10,7 +10,7 @@ issues:
 
 linters:
   default: standard # errcheck, govet, ineffassign, staticcheck, unused
-  enable: [depguard, funlen, gochecknoinits, godox, gomoddirectives, gosec, lll, revive]
+  enable: [depguard, forbidigo, funlen, gochecknoinits, godox, gomoddirectives, gosec, lll, revive]
   exclusions:
     presets: [std-error-handling]
     rules:
@@ -20,7 +20,22 @@ linters:
         linters: [funlen, gosec]
       - path: ^(lab|node/ha/sim)/ # test tools
         linters: [gosec]
+      # forbidigo applies to the code that runs in the daemon and can meet a tenant's input.
+      - path-except: ^(node|monitor|pamoauth|provision/(postgres|pooler|process|systemd)|provision/archive/(backlog|gaps|outbox))
+        linters: [forbidigo]
+      - path: _test\.go$|^node/ha/sim/|^provision/postgres/facts/
+        linters: [forbidigo]
+      - path: ^(node/(identity|membership|backend)/|node/lease\.go|monitor/history/) # their files are root's
+        text: os\.Read|filepath\.Glob
+        linters: [forbidigo]
   settings:
+    forbidigo:
+      analyze-types: true
+      forbid:
+        - pattern: ^(io\.ReadAll|os\.Read(File|Dir)|filepath\.(Glob|Walk(Dir)?)|fs\.WalkDir|exec\.Cmd\.CombinedOutput|(pgx|pgconn)\.Connect(Config)?)$
+          msg: has no limit; use package untrusted
+        - pattern: ^netutil\.LimitListener$
+          msg: lets idle clients lock others out; use package connlimit
     funlen: {lines: 70, statements: -1, ignore-comments: false}
     lll: {line-length: 120}
     staticcheck:

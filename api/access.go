@@ -17,6 +17,7 @@ type TokenEntry struct {
 	model.Caller
 	Created time.Time `json:"created"`
 	Expires time.Time `json:"expires"`
+	Creator string    `json:"creator,omitempty"` // name of the caller
 }
 
 // TokenRequest is the body of POST /v1/tokens.

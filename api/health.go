@@ -289,7 +289,7 @@ func (h *healthChecker) checkArchive(primary *model.Instance) {
 			Level: LevelDegraded, Instance: primary.Name, Host: primary.Host,
 			Message: "WAL of " + h.Cluster.Name + " is not being archived",
 			Reason:  reason,
-			Hint:    repositoryHint(reason, to, h.Cluster.Team, "on host "+primary.Host, "the PostgreSQL user"),
+			Hint:    repositoryHint(reason, to, h.Cluster.Owner(), "on host "+primary.Host, "the PostgreSQL user"),
 		})
 	}
 }

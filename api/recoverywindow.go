@@ -66,7 +66,7 @@ func (h *healthChecker) checkRepository(primary *model.Instance) {
 	live, spec := h.live[primary.Incarnation], h.Cluster.Spec.Backup
 	p := Problem{Level: LevelDegraded, Instance: primary.Name, Host: primary.Host}
 	failure := live.ArchiveError + live.Repository.Error
-	p.Hint = repositoryHint(failure, spec.Repository, h.Cluster.Team, "on host "+primary.Host, "the PostgreSQL user")
+	p.Hint = repositoryHint(failure, spec.Repository, h.Cluster.Owner(), "on host "+primary.Host, "the PostgreSQL user")
 	if live.Repository.Error != "" && live.ArchiveError == "" {
 		p.Message, p.Reason = "the recovery window cannot be verified", live.Repository.Error
 		h.add(p)

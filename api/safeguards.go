@@ -67,7 +67,7 @@ func InstallationHealth(v InstallationView) InstallationStatus {
 	switch {
 	case state.Error != "":
 		degrade("snapshots of the installation are failing", state.Error,
-			repositoryHint(state.Error, v.Repository, "", "on all servers", "the daemon's user"))
+			repositoryHint(state.Error, v.Repository, model.Installation, "on all servers", "the daemon's user"))
 	case v.HasClusters && !state.Saved.IsZero() && age > overdueSnapshot:
 		degrade("the snapshot of the installation is overdue", "one is due every day",
 			"check that there is a Raft leader with pgctl servers")
@@ -84,9 +84,9 @@ func InstallationHealth(v InstallationView) InstallationStatus {
 	return out
 }
 
-// repositoryHint suggests a fix for a failure to write to r, whose secrets belong to team. Only the text of the error
+// repositoryHint suggests a fix for a failure to write to r, whose secrets belong to owner. Only the error's text
 // survives the way from archive_command, so it matches on that. where and user complete the advice for a directory.
-func repositoryHint(failure string, r model.Repository, team, where, user string) string {
+func repositoryHint(failure string, r model.Repository, owner model.Owner, where, user string) string {
 	mentions := func(phrases ...string) bool {
 		for _, p := range phrases {
 			if strings.Contains(strings.ToLower(failure), p) {
@@ -95,9 +95,7 @@ func repositoryHint(failure string, r model.Repository, team, where, user string
 		}
 		return false
 	}
-	if team != "" {
-		team = " --team " + team
-	}
+	team := owner.Flag()
 	isS3 := strings.HasPrefix(r.URL, "s3://")
 	denied := isS3 && mentions("access key", "access denied", "accessdenied", "signature", "forbidden", "credential")
 	switch {

@@ -23,7 +23,7 @@ func TestInstallationHealth(t *testing.T) {
 		{func(v *view) { v.Repository.URL, v.Snapshots.Error = "/other", "x" }, false, "none yet in /other"},
 		{func(v *view) { v.Snapshots.Error = "connection refused" }, true, "can be reached on all servers"},
 		{func(v *view) { v.Snapshots.Error = "Access Denied." }, true, "write to s3://b with pgctl secret set s3"},
-		{func(v *view) { v.Snapshots.Error = "the key is not an age identity" }, true, "pgctl secret set key --from-file"},
+		{func(v *view) { v.Snapshots.Error = "the key is not an age identity" }, true, "pgctl secret set key --installation"},
 		{func(v *view) { v.Now = now.Add(27 * time.Hour) }, true, "overdue"},
 		{func(v *view) { v.Now, v.HasClusters = now.Add(27*time.Hour), false }, false, "27h1m0s ago"},
 		{func(v *view) { v.Kit = model.KitState{} }, false, "no recovery kit"},

@@ -12,9 +12,9 @@ const ConfirmParam = "confirm"
 
 // Secret is a named set of keys and values. In JSON the values are base64, as in a Kubernetes Secret.
 type Secret struct {
-	Team string            `json:"team,omitempty"` // empty: the caller's team or, if it has none, the installation
-	Name string            `json:"name"`
-	Data map[string][]byte `json:"data"`
+	Owner model.Owner       `json:"team,omitempty"` // a team or _installation; empty: the caller's team, if any
+	Name  string            `json:"name"`
+	Data  map[string][]byte `json:"data"`
 }
 
 // SecretDetail is the response to GET /v1/secrets/{name}.
@@ -31,11 +31,11 @@ type Secrets struct {
 
 // SecretEntry describes a secret without its values.
 type SecretEntry struct {
-	Team    string    `json:"team,omitempty"`
-	Name    string    `json:"name"`
-	Keys    []string  `json:"keys"`
-	Updated time.Time `json:"updated,omitzero"`
-	UsedBy  []string  `json:"usedBy,omitempty"` // clusters, settings and git sources
+	Owner   model.Owner `json:"team,omitempty"`
+	Name    string      `json:"name"`
+	Keys    []string    `json:"keys"`
+	Updated time.Time   `json:"updated,omitzero"`
+	UsedBy  []string    `json:"usedBy,omitempty"` // clusters, settings and git sources
 	// Revision changes whenever the values do, so that a client need not read them, which is audited.
 	Revision uint64 `json:"revision,omitempty"`
 }
@@ -56,18 +56,18 @@ type SecretsResult struct {
 
 // SecretPlan describes the effect of storing a secret. It contains no values.
 type SecretPlan struct {
-	Team   string   `json:"team,omitempty"`
-	Name   string   `json:"name"`
-	Action Action   `json:"action"`
-	Keys   []string `json:"keys,omitempty"` // that are added, changed or removed
+	Owner  model.Owner `json:"team,omitempty"`
+	Name   string      `json:"name"`
+	Action Action      `json:"action"`
+	Keys   []string    `json:"keys,omitempty"` // that are added, changed or removed
 }
 
 // MissingSecret is a secret that a manifest refers to and that does not exist yet.
 type MissingSecret struct {
-	Team    string `json:"team,omitempty"`
-	Name    string `json:"name"`
-	Field   string `json:"field"`
-	Message string `json:"message"`
+	Owner   model.Owner `json:"team,omitempty"`
+	Name    string      `json:"name"`
+	Field   string      `json:"field"`
+	Message string      `json:"message"`
 }
 
 // SettingsResult is the response to POST /v1/settings.

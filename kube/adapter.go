@@ -184,7 +184,7 @@ func (a *adapter) fingerprints(ctx context.Context, team string) map[key]fingerp
 	if err != nil {
 		return nil
 	}
-	list, err := a.clients[team].Secrets(ctx, team)
+	list, err := a.clients[team].Secrets(ctx, model.Owner(team))
 	if err != nil {
 		return nil
 	}

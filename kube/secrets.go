@@ -35,7 +35,7 @@ func (p *pass) credentials(ctx context.Context, c *model.Cluster) ([]credential,
 	if err != nil {
 		return nil, err
 	}
-	list, err := p.api.Secrets(ctx, p.team)
+	list, err := p.api.Secrets(ctx, model.Owner(p.team))
 	if err != nil {
 		return nil, err
 	}
@@ -95,7 +95,7 @@ func (p *pass) offerPasswords(ctx context.Context, c *model.Cluster) error {
 		if _, err := model.CheckCredentials(credential.name, credential.role, data); err != nil {
 			return err
 		}
-		offers = append(offers, api.Secret{Team: p.team, Name: credential.inPgctl, Data: data})
+		offers = append(offers, api.Secret{Owner: model.Owner(p.team), Name: credential.inPgctl, Data: data})
 	}
 	if len(offers) > 0 {
 		_, err = p.api.PutSecrets(ctx, offers, false)
@@ -122,7 +122,7 @@ func (p *pass) deliverPasswords(ctx context.Context, c *model.Cluster) error {
 
 // read returns the secret in pgctl, at its listed revision or a later one.
 func (p *pass) read(ctx context.Context, c credential) (api.SecretDetail, error) {
-	secret, err := p.api.Secret(ctx, p.team, c.inPgctl)
+	secret, err := p.api.Secret(ctx, model.Owner(p.team), c.inPgctl)
 	if err == nil && secret.Index < c.revision {
 		err = model.Errorf(model.CodeUnavailable, "the server has not received the latest password yet")
 	}

@@ -35,6 +35,8 @@ type Token struct {
 	Hash    []byte    `json:"hash"` // SHA-256 of the secret, which is random and needs no salt
 	Created time.Time `json:"created"`
 	Expires time.Time `json:"expires"` // compared with the wall clock of the daemon serving the request
+
+	Creator string `json:"creator,omitempty"` // name of the caller
 }
 
 // AuditEntry records one REST API request and its outcome. It never contains secrets.
@@ -45,8 +47,33 @@ type AuditEntry struct {
 	Caller  Caller    `json:"caller"`
 	From    string    `json:"from"`    // client address
 	Host    string    `json:"host"`    // host that served the request
-	Request string    `json:"request"` // HTTP method and path
+	Request string    `json:"request"` // HTTP method, path and query
 	Cluster string    `json:"cluster,omitempty"`
 	Detail  string    `json:"detail,omitempty"`
 	Outcome string    `json:"outcome"` // "done", "requested" for asynchronous work, or an error Code
+
+	ClusterID ClusterID `json:"clusterID,omitempty"` // of Cluster when the request arrived
+	Changes   []string  `json:"changes,omitempty"`   // as "PATH: OLD -> NEW"
+	// Skipped is the number of the caller's failed requests before this one that were only counted.
+	Skipped int `json:"skipped,omitempty"`
+}
+
+// Outcomes of successful requests.
+const (
+	AuditDone      = "done"
+	AuditRequested = "requested" // passed to the Raft leader; a rejection adds a second entry
+)
+
+// Failed reports whether the request was refused or has failed.
+func (e *AuditEntry) Failed() bool { return e.Outcome != AuditDone && e.Outcome != AuditRequested }
+
+// Key identifies the caller. A token, a certificate and a person may have the same name, but rarely the same rights.
+func (c Caller) Key() string { return string(c.Role) + " " + c.Team + " " + c.Name }
+
+// Share returns whose share of the API's resources the caller uses: that of its team, or one of its own.
+func (c Caller) Share() string {
+	if c.Team != "" {
+		return "team " + c.Team
+	}
+	return c.Name
 }

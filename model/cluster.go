@@ -17,6 +17,8 @@ type Cluster struct {
 	// Source is git:NAME or kubernetes:CLUSTER/NAMESPACE/NAME, or empty if the cluster was applied by hand.
 	Source Source `json:"source,omitempty" readOnly:"true"`
 
+	ID ClusterID `json:"id,omitempty" readOnly:"true"` // assigned by the store
+
 	Port     int       `json:"port"`              // PostgreSQL port on every host; allocated by the store
 	Revision uint64    `json:"revision"`          // store index of the last change, for compare-and-set
 	Deleted  *Deletion `json:"deleted,omitempty"` // non-nil while the cluster is stopped and waits to be purged

@@ -19,11 +19,15 @@ type Event struct {
 	At       time.Time `json:"at"`
 	Severity Severity  `json:"severity"`
 	Cluster  string    `json:"cluster,omitempty"`
-	Instance string    `json:"instance,omitempty"`
-	Host     string    `json:"host,omitempty"`
-	Epoch    Epoch     `json:"epoch,omitempty"`
-	Kind     string    `json:"kind"` // stable identifier for filters, such as "primary.failed"
-	Message  string    `json:"message"`
+	// The store sets these from Cluster. An event without a cluster has an Owner if it is only that team's concern.
+	ClusterID ClusterID `json:"clusterID,omitempty"`
+	Owner     Owner     `json:"team,omitempty"`
+
+	Instance string `json:"instance,omitempty"`
+	Host     string `json:"host,omitempty"`
+	Epoch    Epoch  `json:"epoch,omitempty"`
+	Kind     string `json:"kind"` // stable identifier for filters, such as "primary.failed"
+	Message  string `json:"message"`
 }
 
 // EventUnplaced is the Kind of an event whose Message says why an instance of the cluster fits on no host.

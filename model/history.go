@@ -28,10 +28,11 @@ func (e SeriesEnd) Describe() string {
 // SeriesEntry is a series in the history of a cluster. A history belongs to a name and team, and outlives the cluster.
 type SeriesEntry struct {
 	Series
-	Cluster string `json:"cluster"`
-	Team    string `json:"team,omitempty"`   // also owns the secrets of Repository
-	OSUser  OSUser `json:"osUser,omitempty"` // owns the files, if Repository is a directory
-	Dumps   []Dump `json:"dumps,omitempty"`  // oldest first
+	Cluster   string    `json:"cluster"`
+	ClusterID ClusterID `json:"clusterID,omitempty"` // of the cluster that wrote it
+	Team      string    `json:"team,omitempty"`      // also owns the secrets of Repository
+	OSUser    OSUser    `json:"osUser,omitempty"`    // owns the files, if Repository is a directory
+	Dumps     []Dump    `json:"dumps,omitempty"`     // oldest first
 
 	// Spec and Tuned are the cluster's at the end of the series. They define a copy that needs an older version or whose
 	// source is purged, and the retention of a purged cluster's backups.
@@ -69,7 +70,7 @@ func (r Repository) SameLocation(other Repository) bool {
 // cluster has no repository or no data yet, or is a standby cluster.
 func (c *Cluster) SeriesEntry(systemID string) (SeriesEntry, bool) {
 	return SeriesEntry{
-		Series: c.Series(systemID), Cluster: c.Name, Team: c.Team, OSUser: c.OSUser, Dumps: c.BackupState().Dumps,
-		Spec: c.Spec, Tuned: c.Tuned,
+		Series: c.Series(systemID), Cluster: c.Name, ClusterID: c.ID, Team: c.Team, OSUser: c.OSUser,
+		Dumps: c.BackupState().Dumps, Spec: c.Spec, Tuned: c.Tuned,
 	}, c.Spec.Backup.Enabled() && systemID != "" && !c.Spec.Standby.Enabled()
 }

@@ -37,6 +37,9 @@ type Host struct {
 	Keyring             uint64    `json:"keyring,omitempty"` // last gossip key rotation step applied
 	Revision            uint64    `json:"revision"`
 
+	HeartbeatKey []byte `json:"heartbeatKey,omitempty"` // public X25519 key
+	Issuer       string `json:"issuer,omitempty"`       // identifies the CA that has signed its certificate
+
 	EnforcingPools []string `json:"enforcingPools,omitempty"` // those of Pools that enforce the sizes of volumes
 }
 

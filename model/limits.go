@@ -1,17 +1,36 @@
 package model
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
 )
 
-// TeamLimits restricts the clusters of a team. The zero value allows everything.
+// TeamLimits restricts the clusters of a team. Counts that are nil have the defaults of WithDefaults.
 type TeamLimits struct {
 	Hosts      []string          `json:"hosts,omitempty"`      // names of the hosts that may get its instances
 	HostLabels map[string]string `json:"hostLabels,omitempty"` // labels that those hosts must have
 	Instances  *int              `json:"instances,omitempty"`  // in all its clusters
 	Storage    string            `json:"storage,omitempty"`    // sum of the volumes of those instances; see ParseSize
+	Clusters   *int              `json:"clusters,omitempty"`
+	Ports      *int              `json:"ports,omitempty"`      // one for each cluster and pooler
+	VirtualIPs *int              `json:"virtualIPs,omitempty"` // from the pools
+	Secrets    *int              `json:"secrets,omitempty"`
+	AllowList
+}
+
+// DefaultSecrets is the default of TeamLimits.Secrets.
+const DefaultSecrets = 2000
+
+// WithDefaults returns l with the counts that a team has unless an admin says otherwise, given how many ports and
+// addresses in pools the installation has. It leaves half of each to the other teams.
+func (l TeamLimits) WithDefaults(ports, addresses int) TeamLimits {
+	l.Clusters, l.Ports = cmp.Or(l.Clusters, new(300)), cmp.Or(l.Ports, new(max(ports/2, 3)))
+	if addresses > 0 {
+		l.VirtualIPs = cmp.Or(l.VirtualIPs, new(max(addresses/2, len(Services))))
+	}
+	return l
 }
 
 // Validate returns an error if a limit is malformed.
@@ -19,13 +38,16 @@ func (l TeamLimits) Validate() error {
 	if _, ok := ParseSize(l.Storage); l.Storage != "" && !ok {
 		return fmt.Errorf("storage %.40q is not a size such as 500Gi", l.Storage)
 	}
-	if l.Instances != nil && *l.Instances < 0 {
-		return fmt.Errorf("instances must not be negative, but is %d", *l.Instances)
+	for i, n := range []*int{l.Instances, l.Clusters, l.Ports, l.VirtualIPs, l.Secrets} {
+		if n != nil && *n < 0 {
+			key := []string{"instances", "clusters", "ports", "virtualIPs", "secrets"}[i]
+			return fmt.Errorf("%s must not be negative, but is %d", key, *n)
+		}
 	}
 	if l.Hosts != nil && len(l.Hosts) == 0 {
 		return errors.New("hosts is empty; omit it to allow all hosts, or set instances to 0 to allow none")
 	}
-	return nil
+	return l.AllowList.Validate()
 }
 
 // Allows reports whether h may get a new instance of the team.
@@ -40,12 +62,29 @@ func (l TeamLimits) Allows(h *Host) bool {
 
 // Usage is what counts towards TeamLimits.
 type Usage struct {
-	Instances int
-	Storage   int64 // bytes
+	Clusters, Instances, Ports, VirtualIPs int
+
+	Storage int64 // bytes
 }
 
-// Add counts n instances of c. A volume that grows automatically counts with its maximum.
-func (u *Usage) Add(n int, c *Cluster) {
+// Add counts c with n instances. A volume that grows automatically counts with its maximum.
+func (u *Usage) Add(n int, c *Cluster, pools []VirtualIPPool) {
+	u.Clusters, u.Ports = u.Clusters+1, u.Ports+1
+	for _, enabled := range []bool{c.Spec.Pooler.Primary, c.Spec.Pooler.Replica} {
+		if enabled {
+			u.Ports++
+		}
+	}
+	for _, fixed := range c.Spec.VirtualIPs {
+		if len(fixed) == 0 {
+			u.VirtualIPs++
+		}
+		for _, address := range fixed {
+			if InPool(pools, address) {
+				u.VirtualIPs++
+			}
+		}
+	}
 	const limit = 1 << 62 // beyond any limit that matters, and safe from overflow
 	size := 0.0
 	for _, kind := range VolumeKinds {
@@ -58,9 +97,20 @@ func (u *Usage) Add(n int, c *Cluster) {
 // beyond a limit. A team that is over a limit can therefore still make other changes.
 func (l TeamLimits) Check(c *Cluster, before, after Usage) error {
 	const hint = "stopped and deleted clusters count until they are purged; an admin can change the setting team_limits"
-	if l.Instances != nil && after.Instances > max(before.Instances, *l.Instances) {
-		return Errorf(CodeRefused, "team %s would have %d instances, but its limit is %d",
-			c.Team, after.Instances, *l.Instances).At("spec.numberOfInstances").WithHint(hint)
+	for _, n := range []struct {
+		what, field   string
+		limit         *int
+		before, after int
+	}{
+		{"clusters", "metadata.name", l.Clusters, before.Clusters, after.Clusters},
+		{"instances", "spec.numberOfInstances", l.Instances, before.Instances, after.Instances},
+		{"ports", "spec", l.Ports, before.Ports, after.Ports},
+		{"virtual IPs", "spec", l.VirtualIPs, before.VirtualIPs, after.VirtualIPs},
+	} {
+		if n.limit != nil && n.after > max(n.before, *n.limit) {
+			return Errorf(CodeRefused, "team %s would have %d %s, but its limit is %d", c.Team, n.after, n.what, *n.limit).
+				At(n.field).WithHint(hint)
+		}
 	}
 	limit, limited := ParseSize(l.Storage)
 	switch {

@@ -2,6 +2,7 @@ package model
 
 import (
 	"cmp"
+	"math/big"
 	"net/netip"
 	"slices"
 )
@@ -87,6 +88,21 @@ func (p VirtualIPPool) Contains(address string) bool {
 	first, last := p.Range()
 	addr, err := netip.ParseAddr(address)
 	return err == nil && !addr.Less(first) && !last.Less(addr)
+}
+
+// Size returns the number of addresses in the pool, but at most 65536.
+func (p VirtualIPPool) Size() int {
+	first, last := p.Range()
+	n := new(big.Int).Sub(new(big.Int).SetBytes(last.AsSlice()), new(big.Int).SetBytes(first.AsSlice()))
+	if n.BitLen() > 16 {
+		return 1 << 16
+	}
+	return int(n.Int64()) + 1
+}
+
+// InPool reports whether one of pools contains address.
+func InPool(pools []VirtualIPPool, address string) bool {
+	return slices.ContainsFunc(pools, func(p VirtualIPPool) bool { return p.Contains(address) })
 }
 
 // PortOf returns the TCP port of a service on all of its addresses, or 0 for a pooler that is not enabled.

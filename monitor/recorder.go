@@ -27,8 +27,8 @@ const (
 )
 
 func streamName(t Target) string {
-	team := sha256.Sum256([]byte(t.Team))
-	return fmt.Sprintf("%s.%x", t.Name, team[:8])
+	owner := sha256.Sum256([]byte(t.Team + string(t.ClusterID)))
+	return fmt.Sprintf("%s.%x", t.Name, owner[:8])
 }
 
 // recorder writes moments to the history.

@@ -41,7 +41,8 @@ const (
 type Target struct {
 	Name, Cluster string
 	// Team owns the history. If a cluster is recreated for another team, the old history is not shown.
-	Team string
+	Team      string
+	ClusterID model.ClusterID
 	// Incarnation changes with the data directory.
 	Incarnation model.Incarnation
 }

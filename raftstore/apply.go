@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -67,7 +68,7 @@ type proposal struct {
 // On a follower or agent, State may lag behind the result; Wait(ctx, result.Index-1, Everything) waits for
 // it.
 func (s *Store) Apply(ctx context.Context, cmds ...Command) (Result, error) {
-	if err := s.State().checkLevel(cmds); err != nil {
+	if err := cmp.Or(s.State().checkLevel(cmds), s.checkSpecs(cmds)); err != nil {
 		return Result{}, err
 	}
 	unit, err := encodeUnit(time.Now(), cmds)

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"slices"
 
 	"github.com/pgctl/pgctl/model"
@@ -26,7 +27,7 @@ func (s *State) isAssigned(cluster, instance, host string) bool {
 }
 
 // authorize returns an error unless an agent named host may propose every command of unit.
-func authorize(state *State, host string, unit []byte) error {
+func (s *Store) authorize(host string, unit []byte) error {
 	if err := checkSupported(unit); err != nil {
 		return err
 	}
@@ -35,13 +36,13 @@ func authorize(state *State, host string, unit []byte) error {
 		return err
 	}
 	for _, c := range commands {
-		if own, ok := c.(hostCommand); !ok || !own.allowedFor(state, host) {
+		if own, ok := c.(hostCommand); !ok || !own.allowedFor(s.State(), host) {
 			return model.Errorf(model.CodeUnauthorized,
 				"command %s was refused: %s is not a Raft server and may act only on itself and its instances",
 				kindOf(c), host).WithHint("send the request to one of the hosts listed by pgctl servers")
 		}
 	}
-	return nil
+	return s.checkSpecs(commands)
 }
 
 // IsServer reports whether host is a Raft server. A server consults its Raft configuration, and an agent the host's
@@ -58,15 +59,17 @@ func (s *Store) IsServer(host string) bool {
 // peerAuthority tells servers from agents on a server's connections. A certificate cannot, because hosts change roles.
 //
 // A peer is a server if it is in the local Raft configuration. That configuration is empty while joining and stale
-// after an outage, so any other peer may prove that it holds the secret key, which only servers do.
+// after an outage, so any other peer may prove that it holds the secret key, which only servers do. It offers a proof
+// with each of its keys, and the one with the key that this server uses counts. So a key that was replaced opens
+// nothing, and a server that has missed a rotation still recognizes the others.
 type peerAuthority struct {
-	secretKey string
-	hostOf    func(*x509.Certificate) string
-	isMember  func(host string) bool
+	secretKeys func() SecretKeys
+	hostOf     func(*x509.Certificate) string
+	isMember   func(host string) bool
 }
 
 func (s *Store) newPeerAuthority(c *Config) *peerAuthority {
-	return &peerAuthority{secretKey: c.SecretKey, hostOf: c.HostOf, isMember: func(host string) bool {
+	return &peerAuthority{secretKeys: s.SecretKeys, hostOf: c.HostOf, isMember: func(host string) bool {
 		initial := slices.ContainsFunc(c.Servers, func(p Peer) bool { return p.Name == host })
 		return s.IsServer(host) || initial && s.raft.LastIndex() == 0
 	}}
@@ -89,18 +92,22 @@ const (
 	listeningSide = "listener"
 )
 
-// proof returns an HMAC of the connection's exported keying material (RFC 8446, section 7.5), which is of no use on
-// any other connection.
+// proof returns an HMAC of the connection's exported keying material (RFC 8446, section 7.5) under each key, which is
+// of no use on any other connection. The result is their number, followed by 32 bytes for each.
 func (a *peerAuthority) proof(conn any, side string) ([]byte, error) {
 	secure, ok := conn.(*tls.Conn)
-	if a == nil || a.secretKey == "" || !ok {
+	if a == nil || len(a.secretKeys()) == 0 || !ok {
 		return nil, errors.New("this daemon has no secret key")
 	}
-	state := secure.ConnectionState()
+	state, keys := secure.ConnectionState(), a.secretKeys()
 	material, err := state.ExportKeyingMaterial("EXPORTER-pgctl-server", []byte(side), sha256.Size)
-	mac := hmac.New(sha256.New, []byte(a.secretKey))
-	mac.Write(material)
-	return mac.Sum(nil), err
+	proof := []byte{byte(min(len(keys), math.MaxUint8))}
+	for _, key := range keys[:proof[0]] {
+		mac := hmac.New(sha256.New, []byte(key.String()))
+		mac.Write(material)
+		proof = mac.Sum(proof)
+	}
+	return proof, err
 }
 
 func (a *peerAuthority) sendProof(conn io.Writer, side string) error {
@@ -112,14 +119,20 @@ func (a *peerAuthority) sendProof(conn io.Writer, side string) error {
 }
 
 func (a *peerAuthority) checkProof(conn io.Reader, side string) error {
-	want, err := a.proof(conn, side)
+	own, err := a.proof(conn, side)
 	if err != nil {
 		return err
 	}
-	got := make([]byte, len(want))
-	if _, err := io.ReadFull(conn, got); err != nil || !hmac.Equal(got, want) {
-		host, _ := a.outsider(conn)
-		return fmt.Errorf("%s is not in the Raft configuration and did not prove that it has the secret key", host)
+	var n [1]byte
+	_, _ = io.ReadFull(conn, n[:]) // after an error there is no proof
+	got := make([]byte, int(n[0])*sha256.Size)
+	if _, err := io.ReadFull(conn, got); err == nil {
+		for proof := range slices.Chunk(got, sha256.Size) {
+			if hmac.Equal(proof, own[1:1+sha256.Size]) {
+				return nil
+			}
+		}
 	}
-	return nil
+	host, _ := a.outsider(conn)
+	return fmt.Errorf("%s is not in the Raft configuration and did not prove that it has the secret key", host)
 }

@@ -49,7 +49,10 @@ func TestAgentActsOnlyOnItself(t *testing.T) {
 func (g *group) rogue(generation uint64) *dialer {
 	s := newStore("rogue", g.ca.config(g.t, "rogue", time.Now().Add(time.Hour)), slog.New(slog.DiscardHandler),
 		&generationStore{generation: generation})
-	s.dialer.group.authority = s.newPeerAuthority(&Config{SecretKey: "guessed"})
+	guessed, err := age.GenerateX25519Identity()
+	must(g.t, err)
+	s.UseSecretKeys(SecretKeys{guessed})
+	s.dialer.group.authority = s.newPeerAuthority(&Config{})
 	s.dialer.group.authority.hostOf, s.dialer.group.authority.isMember = g.stores[0].dialer.group.authority.hostOf,
 		func(string) bool { return true }
 	return &s.dialer

@@ -39,13 +39,16 @@ func (s *State) CA() (CA, bool) {
 	return value[CA](s.txn, caTable, "hosts")
 }
 
-// Certificate records a certificate that a host has presented or that was revoked. Revocations are kept
+// Certificate records a certificate that a host has presented or that was revoked, or an intermediate CA that was
+// replaced, by its pki.ID. Revocations are kept
 // forever, because hosts do not check each other's expiry dates.
 type Certificate struct {
 	Fingerprint string `json:"fingerprint"` // SHA-256, hexadecimal
 	Host        string `json:"host"`        // empty for an operator's certificate
 	Revoked     bool   `json:"revoked,omitempty"`
-	Since       uint64 `json:"since"` // store index at which it was first recorded
+	Since       uint64 `json:"since"`             // store index at which it was first recorded
+	Issued      bool   `json:"issued,omitempty"`  // a server has recorded it as it signed it
+	Creator     string `json:"creator,omitempty"` // the caller who has admitted the host; only for its first certificate
 }
 
 var certificatesTable = newTable("certificates", func(c *Certificate) string { return c.Fingerprint },
@@ -68,6 +71,8 @@ type RecordCertificate struct {
 	Host        string `json:"host"`
 	Fingerprint string `json:"fingerprint"`
 	Renewed     bool   `json:"renewed,omitempty"`
+	Issued      bool   `json:"issued,omitempty"`  // see Certificate
+	Creator     string `json:"creator,omitempty"` // see Certificate
 }
 
 func (c RecordCertificate) check() error {
@@ -77,7 +82,7 @@ func (c RecordCertificate) check() error {
 func (c RecordCertificate) apply(t *tx) error {
 	known := find[Certificate](t, certificatesTable, c.Fingerprint)
 	if known == nil {
-		known = &Certificate{Fingerprint: c.Fingerprint, Host: c.Host, Since: t.index}
+		known = &Certificate{Fingerprint: c.Fingerprint, Host: c.Host, Since: t.index, Issued: c.Issued, Creator: c.Creator}
 		t.put(certificatesTable, known)
 	}
 	if known.Revoked {
@@ -121,4 +126,33 @@ func (c RevokeCertificate) apply(t *tx) error {
 // Certificate looks up a certificate by its SHA-256 fingerprint.
 func (s *State) Certificate(fingerprint string) (Certificate, bool) {
 	return value[Certificate](s.txn, certificatesTable, fingerprint)
+}
+
+// IsRevoked reports whether any of the fingerprints is revoked.
+func (s *State) IsRevoked(fingerprints ...string) bool {
+	return slices.ContainsFunc(fingerprints, func(fingerprint string) bool {
+		record, _ := s.Certificate(fingerprint)
+		return record.Revoked
+	})
+}
+
+// Revocations returns all fingerprints that are revoked, sorted.
+func (s *State) Revocations() (all []string) {
+	for c := range rows[Certificate](s.txn, certificatesTable, "id_prefix", "") {
+		if c.Revoked {
+			all = append(all, c.Fingerprint)
+		}
+	}
+	return all
+}
+
+// HostsAdmittedBy returns the sorted names of the hosts that a caller has admitted, and that can still authenticate.
+func (s *State) HostsAdmittedBy(caller string) (hosts []string) {
+	for c := range rows[Certificate](s.txn, certificatesTable, "id_prefix", "") {
+		if _, registered := s.Host(c.Host); c.Creator == caller && (registered || !c.Revoked) {
+			hosts = append(hosts, c.Host)
+		}
+	}
+	slices.Sort(hosts)
+	return slices.Compact(hosts)
 }

@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"bytes"
 	"crypto/sha256"
 	"crypto/tls"
 	"encoding/hex"
@@ -118,5 +119,24 @@ func TestRevokedConnectionIsClosed(t *testing.T) {
 	last := apply(t, s, PutSetting{Key: "last"})
 	if agent.State().Index() >= last {
 		t.Error("the agent still receives changes")
+	}
+}
+
+// A restore undoes no revocation, and brings those of the snapshot to a new installation.
+func TestRevocationsSurviveRestore(t *testing.T) {
+	restore := func(m *testFSM, data []byte) {
+		m.must(restoreBegin{"a"}, restoreChunk{chunk{0, data, "a"}}, restoreCommit{"a", 1})
+	}
+	m, fresh := newTestFSM(t), newTestFSM(t)
+	m.must(PutHost{Host: model.Host{Name: "db-1"}}, RecordCertificate{Host: "db-1", Fingerprint: fingerprintOf("a")},
+		RevokeCertificate{Fingerprint: fingerprintOf("b")})
+	var saved bytes.Buffer
+	must(t, writeSnapshot(&saved, m.state(), savedTables))
+	m.must(RemoveHost{Name: "db-1"})
+	if restore(m, saved.Bytes()); !m.state().IsRevoked(fingerprintOf("a")) {
+		t.Error("the restore has admitted a removed host again")
+	}
+	if restore(fresh, saved.Bytes()); !fresh.state().IsRevoked(fingerprintOf("b")) {
+		t.Error("a new installation admits a revoked certificate")
 	}
 }

@@ -2,9 +2,14 @@ package raftstore
 
 import (
 	"cmp"
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
 	"slices"
 	"strconv"
 	"time"
+
+	"github.com/hashicorp/go-memdb"
 
 	"github.com/pgctl/pgctl/model"
 )
@@ -57,7 +62,8 @@ func (c PutCluster) apply(t *tx) error {
 		return err
 	}
 	next.Revision, next.Deleted, next.Rollback = t.index, nil, nil
-	if old.Revision == 0 {
+	if next.ID = old.ID; old.Revision == 0 {
+		next.ID = t.newClusterID(next.Name)
 		t.forgetOperations(next.Name)
 	}
 	if err := old.CheckSource(next.Source, c.TakeOver); err != nil {
@@ -80,7 +86,7 @@ func (c PutCluster) apply(t *tx) error {
 	if err := assignOSUser(t, old, &next); err != nil {
 		return err
 	}
-	if err := checkFixedAddresses(t, &next); err != nil {
+	if err := checkFixedAddresses(t, old, &next); err != nil {
 		return err
 	}
 	if err := keepUpgrade(t, old, &next); err != nil {
@@ -93,11 +99,16 @@ func (c PutCluster) apply(t *tx) error {
 	return cmp.Or(t.recordDeclared(old, &next), PutSecrets{Secrets: c.Secrets}.apply(t))
 }
 
+// newClusterID returns the same ID on every server, and by the proposer's time another one in every installation.
+func (t *tx) newClusterID(name string) model.ClusterID {
+	sum := sha256.Sum256(fmt.Append(nil, name, " ", t.index, " ", t.at.UnixNano()))
+	return model.ClusterID(hex.EncodeToString(sum[:8]))
+}
+
 // assignPorts gives next the ports that old has. For any that it lacks, it takes the one that is reserved for it, or
 // the lowest that is neither used nor reserved.
 func assignPorts(t *tx, old, next *model.Cluster) error {
-	first := portSetting(t, SettingPortFirst, defaultPortFirst)
-	last := portSetting(t, SettingPortLast, min(first+defaultPortLast-defaultPortFirst, 65535))
+	first, last := portRange(t.txn)
 	from, exhausted := first, false
 	own, others := t.reservedPorts(next)
 	assign := func(needed bool, port, reserved int) int {
@@ -125,8 +136,16 @@ func assignPorts(t *tx, old, next *model.Cluster) error {
 	return nil
 }
 
-func portSetting(t *tx, key string, fallback int) int {
-	if s := find[Setting](t, settingsTable, key); s != nil {
+// PortRange returns the first and last port that a cluster or pooler can get.
+func (s *State) PortRange() (first, last int) { return portRange(s.txn) }
+
+func portRange(txn *memdb.Txn) (first, last int) {
+	first = portSetting(txn, SettingPortFirst, defaultPortFirst)
+	return first, portSetting(txn, SettingPortLast, min(first+defaultPortLast-defaultPortFirst, 65535))
+}
+
+func portSetting(txn *memdb.Txn, key string, fallback int) int {
+	if s := get[Setting](txn, settingsTable, key); s != nil {
 		if port, err := strconv.Atoi(s.Value); err == nil {
 			return port
 		}
@@ -292,4 +311,24 @@ func findClusterAt(t *tx, name string, expect *uint64) (*model.Cluster, error) {
 		return nil, err
 	}
 	return c, expectRevision("cluster "+name, expect, c.Revision)
+}
+
+// specCommand is implemented by the commands that bring a spec, or a part of one, from outside the store.
+type specCommand interface {
+	// cluster returns the cluster with that spec.
+	cluster(*State) model.Cluster
+}
+
+func (c PutCluster) cluster(*State) model.Cluster { return c.Cluster }
+
+// checkSpecs applies Config.CheckCluster to what cmds would store.
+func (s *Store) checkSpecs(cmds []Command) error {
+	for _, c := range cmds {
+		if c, ok := c.(specCommand); ok && s.checkCluster != nil {
+			if err := s.checkCluster(new(c.cluster(s.State()))); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }

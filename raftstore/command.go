@@ -74,6 +74,8 @@ var kinds = map[string]Command{
 	"certificate.revoke": RevokeCertificate{},
 	"keyring.rotate":     RotateKeys{},
 	"keyring.advance":    AdvanceKeyRotation{},
+	"secret-key.set":     SetSecretKey{},
+	"secret-key.apply":   Reencrypt{},
 	"token.create":       CreateToken{},
 	"token.revoke":       RevokeToken{},
 	"vip-pool.add":       AddVirtualIPPool{},

@@ -2,6 +2,7 @@ package raftstore
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -207,11 +208,17 @@ func TestEventsAreBounded(t *testing.T) {
 		m.must(RecordEvents{batch})
 	}
 	got = m.state().Events(EventFilter{})
-	if len(got) != maxEvents || got[0].Message != "0" || got[0].Cluster != "" || got[len(got)-1].Seq != 500 {
-		t.Fatalf("%d events from %+v", len(got), got[0])
+	if len(got) != maxEvents || got[2*maxClusterEvents].Message != "2000" || got[len(got)-1].Seq != 500 {
+		t.Fatalf("%d events; after those of the clusters: %+v", len(got), got[2*maxClusterEvents])
 	}
-	if len(m.derived.events) != 1 || m.derived.totalEvents != maxEvents {
-		t.Fatalf("counted %v, %d", m.derived.events, m.derived.totalEvents)
+	for i := range 20 { // one team cannot displace the events of others
+		noisy := putCluster(fmt.Sprint("noisy-", i))
+		noisy.Cluster.Team = "acme"
+		m.must(noisy, RecordEvents{slices.Repeat(event(noisy.Cluster.Name, 0).Events, maxClusterEvents)})
+	}
+	want := map[model.Owner]int{model.NoTeam: 2000, model.Installation: 4000, "acme": 4000}
+	if !maps.Equal(m.derived.ownerEvents, want) || m.derived.totalEvents != maxEvents {
+		t.Fatalf("counted %v, %d", m.derived.ownerEvents, m.derived.totalEvents)
 	}
 }
 

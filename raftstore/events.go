@@ -1,13 +1,14 @@
 package raftstore
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
 	"github.com/pgctl/pgctl/model"
 )
 
-// Limits of the event log. The oldest events are dropped first.
+// Limits of the event log. When it is full, the owner with the most events loses its oldest.
 const (
 	maxEvents        = 10_000
 	maxClusterEvents = 1_000
@@ -21,9 +22,30 @@ var eventsTable = newTable("events",
 			return ""
 		}
 		return e.Cluster + "\x00" + eventKey(e.Index, e.Seq)
+	}},
+	index[model.Event]{"owner", func(e *model.Event) string {
+		return string(chargedTo(e)) + "\x00" + eventKey(e.Index, e.Seq)
 	}})
 
-// RecordEvents appends to the event log. The store sets Index and Seq, and At if it is zero.
+// chargedTo returns whose share of the log an event takes.
+func chargedTo(e *model.Event) model.Owner {
+	if e.Cluster == "" {
+		return cmp.Or(e.Owner, model.Installation)
+	}
+	return e.Owner
+}
+
+// largest returns the key with the highest count, and of several the same one on every server.
+func largest(counts map[model.Owner]int) (owner model.Owner) {
+	for other, n := range counts {
+		if n > counts[owner] || n == counts[owner] && other < owner {
+			owner = other
+		}
+	}
+	return owner
+}
+
+// RecordEvents appends to the event log. The store sets Index, Seq and the cluster's identity, and At if it is zero.
 type RecordEvents struct {
 	Events []model.Event `json:"events"`
 }
@@ -58,7 +80,7 @@ func (c RecordEvents) allowedFor(state *State, host string) bool {
 		hosted[i.Cluster] = true
 	}
 	return !slices.ContainsFunc(c.Events, func(e model.Event) bool {
-		return e.Host != host || !hosted[e.Cluster] && !slices.Contains(leftoverKinds, e.Kind)
+		return e.Host != host || e.Owner != model.NoTeam || !hosted[e.Cluster] && !slices.Contains(leftoverKinds, e.Kind)
 	})
 }
 
@@ -69,13 +91,18 @@ func (c RecordEvents) apply(t *tx) error {
 		if e.At.IsZero() {
 			e.At = t.at
 		}
+		if c := find[model.Cluster](t, clustersTable, e.Cluster); c != nil {
+			e.ClusterID, e.Owner = c.ID, c.Owner()
+		}
 		t.put(eventsTable, &e)
 		t.touch(EventsTopic)
 		if e.Cluster != "" {
 			t.touch(ClusterTopic(e.Cluster))
 			t.trim(eventsTable, t.derived.events[e.Cluster]-maxClusterEvents, "cluster_prefix", e.Cluster+"\x00")
 		}
-		t.trim(eventsTable, t.derived.totalEvents-maxEvents, "id_prefix", "")
+		if excess := t.derived.totalEvents - maxEvents; excess > 0 {
+			t.trim(eventsTable, excess, "owner_prefix", string(largest(t.derived.ownerEvents))+"\x00")
+		}
 	}
 	return nil
 }

@@ -8,7 +8,7 @@ import (
 )
 
 // maxGitSyncs bounds the work of the Raft leader.
-const maxGitSyncs = 100
+const maxGitSyncs, maxGitSyncsOfTeam = 200, 50
 
 var gitSyncsTable = newTable("gitsyncs", func(s *model.GitSync) string { return s.Config.Name })
 
@@ -35,8 +35,18 @@ func (c PutGitSync) apply(t *tx) error {
 	next := model.GitSync{Status: model.GitStatus{State: model.GitPending}}
 	if old := find[model.GitSync](t, gitSyncsTable, c.Config.Name); old != nil {
 		next = *old
-	} else if count(t.txn, gitSyncsTable, "") >= maxGitSyncs {
-		return model.Errorf(model.CodeRefused, "limit of %d git sources reached", maxGitSyncs)
+	}
+	all, own := 0, 0
+	for other := range rows[model.GitSync](t.txn, gitSyncsTable, "id_prefix", "") {
+		if other.Config.Name != c.Config.Name {
+			if all++; other.Config.Team == c.Config.Team && c.Config.Team != "" {
+				own++
+			}
+		}
+	}
+	if all >= maxGitSyncs || own >= maxGitSyncsOfTeam {
+		return model.Errorf(model.CodeRefused, "limit of %d git sources reached, or of %d for one team",
+			maxGitSyncs, maxGitSyncsOfTeam)
 	}
 	if err := expectRevision("git source "+c.Config.Name, &c.Expect, next.Revision); err != nil {
 		return err

@@ -9,7 +9,7 @@ import (
 
 // handshake is the first message on a connection: version (1 byte), protocol (1), the caller's generation (8)
 // and the length-prefixed incarnation of the intended server. The response is version (1), generation (8) and
-// status (1). A proof (32; see peerAuthority) follows from the listener for provenProtocol, and from the caller
+// status (1). A proof (see peerAuthority) follows from the listener for provenProtocol, and from the caller
 // after statusProve.
 type handshake struct {
 	protocol   byte

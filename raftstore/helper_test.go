@@ -221,10 +221,11 @@ type testFSM struct {
 	*fsm
 	t     testing.TB
 	index uint64
+	at    time.Time // of the next unit
 }
 
 func newTestFSM(t testing.TB) *testFSM {
-	return &testFSM{fsm: newFSM(slog.New(slog.DiscardHandler)), t: t}
+	return &testFSM{fsm: newFSM(slog.New(slog.DiscardHandler)), t: t, at: testTime}
 }
 
 var testTime = time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
@@ -232,7 +233,7 @@ var testTime = time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 // do applies one unit.
 func (m *testFSM) do(cmds ...Command) error {
 	m.t.Helper()
-	unit, err := encodeUnit(testTime, cmds)
+	unit, err := encodeUnit(m.at, cmds)
 	if err != nil {
 		return err
 	}

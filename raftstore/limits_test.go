@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"fmt"
 	"testing"
 
 	"github.com/pgctl/pgctl/model"
@@ -55,4 +56,18 @@ func TestTeamLimits(t *testing.T) {
 	m.fails(model.CodeRefused, "spec.numberOfInstances", cluster("wiki", "acme", 4, "1Gi"))
 	existing, _ := m.state().Instance("shop-0")
 	m.must(SetInstances{Cluster: "shop", Put: []model.Instance{existing}})
+}
+
+// Without any setting, one team leaves half of the ports to the others.
+func TestDefaultShareOfPorts(t *testing.T) {
+	m := newTestFSM(t)
+	of := func(team string, n int) PutCluster {
+		return PutCluster{Cluster: model.Cluster{Name: fmt.Sprint(team, n), Team: team}}
+	}
+	m.must(PutSetting{Key: SettingPortLast, Value: "5441"})
+	for n := range 5 {
+		m.must(of("greedy", n))
+	}
+	m.fails(model.CodeRefused, "spec", of("greedy", 5))
+	m.must(of("other", 0))
 }

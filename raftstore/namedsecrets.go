@@ -3,44 +3,47 @@ package raftstore
 import (
 	"cmp"
 	"iter"
-	"strings"
 	"time"
 
 	"github.com/pgctl/pgctl/model"
 )
 
 const (
-	maxSecretName       = 253 // as in Kubernetes
-	maxNamedSecret      = 256 << 10
-	maxSecretsOfOneTeam = 2000
+	maxSecretName  = 253 // as in Kubernetes
+	maxNamedSecret = 256 << 10
+	usualSecret    = 4 << 10 // bytes that an owner may have for each secret of its limit
 )
 
 // NamedSecret is a set of keys and values, like a Kubernetes Secret. It is not replicated to agents.
 type NamedSecret struct {
-	Team       string    `json:"team,omitempty"` // empty for a secret of the installation
-	Name       string    `json:"name"`           // unique within the team
-	Keys       []string  `json:"keys"`           // sorted
-	Ciphertext []byte    `json:"ciphertext"`     // a JSON object, encrypted with Store.Encrypt
-	Updated    time.Time `json:"updated"`
-	Revision   uint64    `json:"revision"`
+	Owner      model.Owner `json:"team,omitempty"`
+	Name       string      `json:"name"`       // unique for the owner
+	Keys       []string    `json:"keys"`       // sorted
+	Ciphertext []byte      `json:"ciphertext"` // a JSON object, encrypted with Store.Encrypt
+	Updated    time.Time   `json:"updated"`
+	Revision   uint64      `json:"revision"`
 }
 
-var namedSecretsTable = newTable("namedsecrets", func(s *NamedSecret) string { return secretKey(s.Team, s.Name) })
+var namedSecretsTable = newTable("namedsecrets", (*NamedSecret).key)
+
+func (s *NamedSecret) key() string { return secretKey(string(s.Owner), s.Name) }
 
 // NamedSecret looks up a secret. It always returns false on agents.
-func (s *State) NamedSecret(team, name string) (NamedSecret, bool) {
-	return value[NamedSecret](s.txn, namedSecretsTable, secretKey(team, name))
+func (s *State) NamedSecret(owner model.Owner, name string) (NamedSecret, bool) {
+	return value[NamedSecret](s.txn, namedSecretsTable, secretKey(string(owner), name))
 }
 
-// NamedSecrets returns all secrets, ordered by team and name. It yields nothing on agents.
+// NamedSecrets returns all secrets, ordered by owner and name. It yields nothing on agents.
 func (s *State) NamedSecrets() iter.Seq[NamedSecret] {
 	return values(rows[NamedSecret](s.txn, namedSecretsTable, "id_prefix", ""))
 }
 
-// CheckSecretName returns an error with CodeInvalid unless team and name can identify a NamedSecret.
-func CheckSecretName(team, name string) error {
-	if len(team) > maxSecretName || strings.Contains(team, "\x00") {
-		return model.Invalid("team", "invalid team %.80q", team)
+// CheckSecretName returns an error with CodeInvalid unless owner and name can identify a NamedSecret.
+func CheckSecretName(owner model.Owner, name string) error {
+	if owner != model.NoTeam && owner != model.Installation {
+		if err := checkName("team", string(owner), maxHostName); err != nil {
+			return err
+		}
 	}
 	return checkName("name", name, maxSecretName)
 }
@@ -55,19 +58,17 @@ func (c PutNamedSecret) check() error {
 	if size := len(c.Secret.Ciphertext); size == 0 || size > maxNamedSecret {
 		return model.Invalid("data", "an encrypted secret must have 1 to %d bytes, not %d", maxNamedSecret, size)
 	}
-	return CheckSecretName(c.Secret.Team, c.Secret.Name)
+	return CheckSecretName(c.Secret.Owner, c.Secret.Name)
 }
 
 func (c PutNamedSecret) apply(t *tx) error {
 	next := c.Secret
-	revision := cmp.Or(find[NamedSecret](t, namedSecretsTable, secretKey(next.Team, next.Name)), &NamedSecret{}).Revision
+	revision := cmp.Or(find[NamedSecret](t, namedSecretsTable, next.key()), &NamedSecret{}).Revision
 	if err := expectRevision("secret "+next.Name, c.Expect, revision); err != nil {
 		return err
 	}
-	if revision == 0 {
-		if n := count(t.txn, namedSecretsTable, next.Team+"\x00"); n >= maxSecretsOfOneTeam {
-			return model.Errorf(model.CodeRefused, "limit of %d secrets per team reached", n).WithHint("delete unused secrets")
-		}
+	if err := checkSecretLimits(t, &next, revision == 0); err != nil {
+		return err
 	}
 	next.Updated, next.Revision = t.at, t.index
 	t.put(namedSecretsTable, &next)
@@ -75,16 +76,39 @@ func (c PutNamedSecret) apply(t *tx) error {
 	return nil
 }
 
-// DeleteNamedSecret deletes a secret.
-type DeleteNamedSecret struct {
-	Team string `json:"team,omitempty"`
-	Name string `json:"name"`
+func checkSecretLimits(t *tx, next *NamedSecret, isNew bool) error {
+	limit := *cmp.Or(teamLimits(t.txn, string(next.Owner)).Secrets, new(model.DefaultSecrets))
+	if next.Owner == model.Installation {
+		limit = model.DefaultSecrets
+	}
+	n, size := 0, len(next.Ciphertext)
+	for s := range rows[NamedSecret](t.txn, namedSecretsTable, "id_prefix", string(next.Owner)+"\x00") {
+		if s.Name != next.Name {
+			n, size = n+1, size+len(s.Ciphertext)
+		}
+	}
+	const hint = "delete unused secrets, or have an admin raise secrets in the setting " + SettingTeamLimits
+	switch room := max(limit, model.DefaultSecrets) * usualSecret; {
+	case isNew && n >= limit:
+		return model.Errorf(model.CodeRefused, "limit of %d secrets for %s reached", limit, next.Owner.Describe()).
+			WithHint(hint)
+	case size > room:
+		return model.Errorf(model.CodeRefused, "the secrets of %s would take more than %s", next.Owner.Describe(),
+			model.FormatBytes(int64(room))).WithHint(hint)
+	}
+	return nil
 }
 
-func (c DeleteNamedSecret) check() error { return CheckSecretName(c.Team, c.Name) }
+// DeleteNamedSecret deletes a secret.
+type DeleteNamedSecret struct {
+	Owner model.Owner `json:"team,omitempty"`
+	Name  string      `json:"name"`
+}
+
+func (c DeleteNamedSecret) check() error { return CheckSecretName(c.Owner, c.Name) }
 
 func (c DeleteNamedSecret) apply(t *tx) error {
-	old := find[NamedSecret](t, namedSecretsTable, secretKey(c.Team, c.Name))
+	old := find[NamedSecret](t, namedSecretsTable, secretKey(string(c.Owner), c.Name))
 	if old == nil {
 		return model.Errorf(model.CodeNotFound, "secret %s does not exist", c.Name)
 	}

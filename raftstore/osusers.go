@@ -14,12 +14,19 @@ func assignOSUser(t *tx, old, next *model.Cluster) error {
 	if next.OSUser == 0 {
 		return nil
 	}
-	taken := map[model.OSUser]bool{}
+	taken, former := map[model.OSUser]bool{}, map[model.OSUser]bool{} // former: of the team's purged clusters
 	for c := range rows[model.Cluster](t.txn, clustersTable, "id_prefix", "") {
 		taken[c.OSUser] = true
 	}
 	for p := range rows[Purged](t.txn, purgedTable, "id_prefix", "") {
 		taken[p.OSUser] = taken[p.OSUser] || p.Cluster != next.Name || p.Team != next.Team
+		if p.Team == next.Team && next.Team != "" {
+			former[p.OSUser] = true
+		}
+	}
+	if len(former) >= model.OSUsers/2 && (!former[next.OSUser] || taken[next.OSUser]) {
+		return model.Errorf(model.CodeRefused, "the purged clusters of team %s hold half of all OS users", next.Team).
+			At("metadata.name").WithHint("reuse the name of one of them")
 	}
 	for range model.OSUsers {
 		if !taken[next.OSUser] {

@@ -18,7 +18,6 @@ import (
 	"path/filepath"
 	"time"
 
-	"filippo.io/age"
 	"github.com/hashicorp/raft"
 
 	"github.com/pgctl/pgctl/internal/clock"
@@ -48,8 +47,11 @@ type Config struct {
 	Dial       func(ctx context.Context, network, address string) (net.Conn, error)
 	TLS        *tls.Config  // for mutual TLS in both directions; nil only in tests
 	VerifyPeer VerifyFunc   // nil uses the standard verification of crypto/tls
-	SecretKey  string       // age X25519 identity (AGE-SECRET-KEY-1…), required by Encrypt and Decrypt
+	SecretKey  string       // see ParseSecretKeys; required by Encrypt and Decrypt
 	Log        *slog.Logger // nil disables logging
+	// CheckCluster validates each cluster that a command or a restored snapshot would store; nil only in tests. It runs
+	// before Raft gets the change, because servers of different versions must agree on what the state machine refuses.
+	CheckCluster func(*model.Cluster) error
 	// HostOf returns the host name in a verified certificate. It defaults to the common name.
 	HostOf func(*x509.Certificate) string
 	// ExplainError, if set, rewrites connection errors for the log. It is called at most once a minute per
@@ -111,14 +113,12 @@ func Open(c Config) (*Store, error) {
 	}
 	s := newStore(c.Name, c.TLS, c.Log, generations)
 	s.dialer.open, s.dialer.verify, s.dialer.limiter.explain = c.Dial, c.VerifyPeer, c.ExplainError
-	s.dialer.group.authority = s.newPeerAuthority(&c)
-	if c.SecretKey != "" {
-		identity, err := age.ParseX25519Identity(c.SecretKey)
-		if err != nil {
-			return nil, model.Errorf(model.CodeInvalid, "invalid secret key: %v", err).At("secretKey")
-		}
-		s.secretKey = identity
+	s.dialer.group.authority, s.checkCluster = s.newPeerAuthority(&c), c.CheckCluster
+	keys, err := ParseSecretKeys(c.SecretKey)
+	if err != nil {
+		return nil, err
 	}
+	s.UseSecretKeys(keys)
 	if err := s.openServer(&c); err != nil {
 		_ = s.shutdown()
 		return nil, err

@@ -2,6 +2,7 @@ package raftstore
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"fmt"
@@ -27,24 +28,29 @@ type chunk struct {
 var restoresTable = newTable("restores", func(c *chunk) string { return fmt.Sprintf("%08d", c.Seq) })
 
 // serverOnlyTables are never sent to agents: they contain secrets, or only servers need them.
-var serverOnlyTables = []*table{secretsTable, restoresTable, caTable, sealedKeysTable, namedSecretsTable, gitSyncsTable}
+var serverOnlyTables = []*table{
+	secretsTable, restoresTable, caTable, sealedKeysTable, namedSecretsTable, gitSyncsTable, auditEntriesTable,
+}
 
 // agentTables are streamed to agents.
 var agentTables = slices.DeleteFunc(slices.Clone(tables), func(t *table) bool {
 	return slices.Contains(serverOnlyTables, t)
 })
 
-// securityTables are neither saved nor restored, so that a restore cannot undo a revocation or erase the
-// audit log.
-var securityTables = []*table{tokensTable, auditEntriesTable, caTable, certificatesTable, keyringTable, sealedKeysTable}
+// securityTables are not replaced by a restore, so that it cannot undo a revocation or erase the audit log. Of them,
+// only the certificates are saved: a restore adds their revocations to those that the store has.
+var securityTables = []*table{
+	tokensTable, revokedTokensTable, auditEntriesTable, caTable, certificatesTable, keyringTable, sealedKeysTable,
+	secretKeyTable,
+}
 
 // savedTables are written by SaveSnapshot.
 var savedTables = slices.DeleteFunc(slices.Clone(tables), func(t *table) bool {
-	return t == restoresTable || t == topicsTable || slices.Contains(securityTables, t)
+	return t == restoresTable || t == topicsTable || slices.Contains(securityTables, t) && t != certificatesTable
 })
 
-// SaveSnapshot writes this server's state to w. Secrets remain encrypted. Tokens, certificates, the CA,
-// gossip keys and the audit log are omitted. It fails with CodeRefused on an agent.
+// SaveSnapshot writes this server's state to w. Secrets remain encrypted. Tokens, the CA, gossip keys
+// and the audit log are omitted. It fails with CodeRefused on an agent.
 func (s *Store) SaveSnapshot(w io.Writer) error {
 	if s.raft == nil {
 		return model.Errorf(model.CodeRefused, "cannot save a snapshot on an agent, which holds no secrets").
@@ -62,8 +68,16 @@ func (s *Store) RestoreSnapshot(ctx context.Context, r io.Reader) error {
 	if err != nil {
 		return fmt.Errorf("reading the snapshot: %w", err)
 	}
-	discard := func(*table, any) error { return nil }
-	if _, err := readSnapshot(bytes.NewReader(data), unmarshalStrict, discard); err != nil {
+	var invalid error
+	_, err = readSnapshot(bytes.NewReader(data), unmarshalStrict, func(_ *table, row any) error {
+		if c, ok := row.(*model.Cluster); ok && invalid == nil {
+			if err := s.checkSpecs([]Command{PutCluster{Cluster: *c}}); err != nil {
+				invalid = model.Errorf(model.CodeInvalid, "cluster %.80q of the snapshot is invalid: %v", c.Name, err)
+			}
+		}
+		return nil
+	})
+	if err := cmp.Or(err, invalid); err != nil {
 		return err
 	}
 	id, seq := rand.Text(), 0
@@ -179,6 +193,13 @@ func (t *tx) restore(from io.Reader, e model.Event) error {
 // by accident.
 func (t *tx) restoreRow(c change, savedIndex uint64) {
 	switch row := c.after.(type) {
+	case *Certificate:
+		known := find[Certificate](t, certificatesTable, row.Fingerprint)
+		if known != nil {
+			row.Since, row.Revoked, row.Issued = known.Since, row.Revoked || known.Revoked, row.Issued || known.Issued
+		}
+		row.Since = min(row.Since, t.index) // the index may be that of another Raft group
+		t.touch(CertificatesTopic)
 	case *model.Cluster:
 		row.Revision = t.index
 		if row.Deleted != nil { // restart retention: the cluster may have been undeleted since the snapshot

@@ -14,10 +14,15 @@ type RollBackParameters struct {
 
 func (c RollBackParameters) check() error { return checkName("cluster", c.Cluster, maxClusterName) }
 
-// allowedFor admits the host of the instance. It has the cluster's data and passwords already, and every instance
-// refuses the parameters that pgctl manages.
+// allowedFor admits the host of the instance. It has the cluster's data and passwords already.
 func (c RollBackParameters) allowedFor(state *State, host string) bool {
 	return state.isAssigned(c.Cluster, c.Instance, host)
+}
+
+func (c RollBackParameters) cluster(state *State) model.Cluster {
+	next, _ := state.Cluster(c.Cluster)
+	next.Spec.Parameters, next.Rollback = c.Parameters, &model.Rollback{}
+	return next
 }
 
 func (c RollBackParameters) apply(t *tx) error {

@@ -3,13 +3,8 @@ package raftstore
 import (
 	"bytes"
 	"cmp"
-	"errors"
-	"fmt"
-	"io"
 	"slices"
 	"strings"
-
-	"filippo.io/age"
 
 	"github.com/pgctl/pgctl/model"
 )
@@ -17,6 +12,8 @@ import (
 const (
 	maxUserName = 63
 	maxSecret   = 64 << 10 // bytes of ciphertext
+	// maxPasswords limits those of one cluster. They stay when their roles leave the manifest.
+	maxPasswords = 5000
 )
 
 var secretsTable = newTable("secrets", func(s *model.Secret) string { return secretKey(s.Cluster, s.User) })
@@ -51,6 +48,7 @@ func (c PutSecrets) check() error {
 }
 
 func (c PutSecrets) apply(t *tx) error {
+	grown := ""
 	for _, s := range c.Secrets {
 		cluster, err := findCluster(t, s.Cluster)
 		if err != nil {
@@ -74,6 +72,13 @@ func (c PutSecrets) apply(t *tx) error {
 		t.put(secretsTable, &s)
 		t.touchCluster(s.Cluster)
 		t.sharePassword(cluster, *old, s)
+		if old.Ciphertext == nil {
+			grown = s.Cluster
+		}
+	}
+	if grown != "" && count(t.txn, secretsTable, grown+"\x00") > maxPasswords {
+		return model.Errorf(model.CodeRefused, "cluster %s would have more than %d stored passwords", grown, maxPasswords).
+			WithHint("remove unused roles with pgctl drop")
 	}
 	return nil
 }
@@ -110,42 +115,4 @@ func (c DeleteSecrets) apply(t *tx) error {
 		}
 	}
 	return nil
-}
-
-var errNoKey = model.Errorf(model.CodeRefused, "this daemon does not have the secret key").
-	WithHint("only servers hold the key; connect to a server")
-
-// Encrypt encrypts plain with Config.SecretKey, in age format. It fails with CodeRefused if there is no key,
-// as on agents.
-func (s *Store) Encrypt(plain []byte) ([]byte, error) {
-	if s.secretKey == nil {
-		return nil, errNoKey
-	}
-	var cipher bytes.Buffer
-	w, err := age.Encrypt(&cipher, s.secretKey.Recipient())
-	if err != nil {
-		return nil, fmt.Errorf("encrypting a secret: %w", err)
-	}
-	_, err = w.Write(plain)
-	if err := errors.Join(err, w.Close()); err != nil {
-		return nil, fmt.Errorf("encrypting a secret: %w", err)
-	}
-	return cipher.Bytes(), nil
-}
-
-// Decrypt decrypts the output of Encrypt. It fails with CodeRefused if the key is missing or does not match.
-func (s *Store) Decrypt(cipher []byte) ([]byte, error) {
-	if s.secretKey == nil {
-		return nil, errNoKey
-	}
-	r, err := age.Decrypt(bytes.NewReader(cipher), s.secretKey)
-	if err != nil {
-		return nil, model.Errorf(model.CodeRefused, "cannot decrypt secret: %v", err).
-			WithHint("all servers need the secret key that the secret was encrypted with")
-	}
-	plain, err := io.ReadAll(r)
-	if err != nil {
-		return nil, fmt.Errorf("decrypting a secret: %w", err)
-	}
-	return plain, nil
 }

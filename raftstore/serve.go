@@ -74,7 +74,7 @@ func (s *Store) authorizePeer(conn net.Conn, unit []byte) error {
 	if !s.IsLeader() {
 		return errNotLeader
 	}
-	return authorize(s.State(), host, unit)
+	return s.authorize(host, unit)
 }
 
 func (s *Store) respond(f *framer, id, index uint64, err error) {

@@ -141,7 +141,7 @@ func (s *State) Secrets(cluster string) iter.Seq[model.Secret] {
 
 // EventFilter selects events for State.Events.
 type EventFilter struct {
-	Cluster    string // empty for all events
+	Cluster    string // empty for all events; excludes those of its earlier namesakes, if it exists
 	AfterIndex uint64 // start after this index; 0 selects the newest events
 	Limit      int    // 0 for no limit; exceeded rather than splitting the events of one index
 }
@@ -165,6 +165,7 @@ func (s *State) Events(f EventFilter) []model.Event {
 		return nil
 	}
 	var events []model.Event
+	current, exists := s.Cluster(f.Cluster)
 	for row := found.Next(); row != nil; row = found.Next() {
 		e := row.(*model.Event)
 		last := len(events) - 1
@@ -172,7 +173,9 @@ func (s *State) Events(f EventFilter) []model.Event {
 			f.Limit > 0 && last+1 >= f.Limit && e.Index != events[last].Index {
 			break
 		}
-		events = append(events, *e)
+		if !exists || e.ClusterID == current.ID {
+			events = append(events, *e)
+		}
 	}
 	if f.AfterIndex == 0 {
 		slices.Reverse(events)

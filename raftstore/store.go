@@ -11,7 +11,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"filippo.io/age"
 	"github.com/hashicorp/raft"
 
 	"github.com/pgctl/pgctl/internal/clock"
@@ -40,7 +39,8 @@ type Store struct {
 	transport    *transport
 	disk         *disk
 	timeouts     raftTimeouts // as configured, before adjusting for latency
-	secretKey    *age.X25519Identity
+	checkCluster func(*model.Cluster) error
+	secretKeys   atomic.Pointer[SecretKeys]
 	leaderTerm   atomic.Uint64 // term in which this server is leader and has caught up, or 0
 	changes      chan struct{}
 	rumors       chan struct{} // see onRumor

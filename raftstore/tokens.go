@@ -3,6 +3,7 @@ package raftstore
 import (
 	"crypto/sha256"
 	"crypto/subtle"
+	"encoding/hex"
 	"iter"
 
 	"github.com/pgctl/pgctl/model"
@@ -13,6 +14,14 @@ const maxTokens = 10_000
 
 var tokensTable = newTable("tokens", func(t *model.Token) string { return t.Name },
 	index[model.Token]{"hash", func(t *model.Token) string { return string(t.Hash) }})
+
+// revokedTokensTable keeps revoked tokens until they expire, so that the audit log can name one that is still used.
+var revokedTokensTable = newTable("revokedtokens", func(t *model.Token) string { return hex.EncodeToString(t.Hash) })
+
+// RevokedToken looks up a revoked token by the SHA-256 hash of its secret.
+func (s *State) RevokedToken(hash []byte) (model.Token, bool) {
+	return value[model.Token](s.txn, revokedTokensTable, hex.EncodeToString(hash))
+}
 
 // CreateToken adds a REST API token. Its name must be unique, because it identifies the caller in the audit
 // log.
@@ -69,6 +78,13 @@ func (c RevokeToken) apply(t *tx) error {
 		return model.Errorf(model.CodeNotFound, "token %s does not exist", c.Name).WithHint("see `pgctl token list`")
 	}
 	t.drop(tokensTable, old)
+	kept := 0
+	for revoked := range rows[model.Token](t.txn, revokedTokensTable, "id_prefix", "") {
+		if kept++; kept >= maxTokens || revoked.Expires.Before(t.at) {
+			t.drop(revokedTokensTable, revoked)
+		}
+	}
+	t.put(revokedTokensTable, old)
 	return nil
 }
 

@@ -68,7 +68,7 @@ var tables = []*table{
 	topicsTable, restoresTable, purgedTable, tokensTable, auditEntriesTable,
 	caTable, certificatesTable, keyringTable, sealedKeysTable, virtualIPPoolsTable, reservationsTable, namedSecretsTable,
 	teamsTable, postgresTeamsTable, gitSyncsTable, rolloutsTable, operationsTable, seriesTable,
-	safeguardsTable,
+	safeguardsTable, revokedTokensTable, secretKeyTable,
 }
 
 func newDB() *memdb.MemDB {
@@ -231,8 +231,10 @@ func (t *tx) touchCluster(name string) {
 type derived struct {
 	ports        [65536 / 64]uint64
 	events       map[string]int // event count by cluster; "" for events without one
+	ownerEvents  map[model.Owner]int
 	totalEvents  int
 	auditEntries int
+	auditBytes   map[string]int // by auditGroup
 	byHost       hostIndex
 	shared       bool // byHost is referenced by a published State and must be copied on write
 }
@@ -253,11 +255,8 @@ func (d *derived) update(c change) {
 		d.countEvent(c.before, -1)
 		d.countEvent(c.after, +1)
 	case auditEntriesTable:
-		if c.before == nil {
-			d.auditEntries++
-		} else if c.after == nil {
-			d.auditEntries--
-		}
+		d.countAuditEntry(c.before, -1)
+		d.countAuditEntry(c.after, +1)
 	}
 }
 
@@ -309,8 +308,24 @@ func (d *derived) countEvent(row any, n int) {
 		return
 	}
 	d.totalEvents += n
-	if d.events[e.Cluster] += n; d.events[e.Cluster] == 0 {
-		delete(d.events, e.Cluster)
+	tally(&d.events, e.Cluster, n)
+	tally(&d.ownerEvents, chargedTo(e), n)
+}
+
+func (d *derived) countAuditEntry(row any, n int) {
+	if e, ok := row.(*model.AuditEntry); ok {
+		d.auditEntries += n
+		tally(&d.auditBytes, auditGroup(e), n*auditSize(e))
+	}
+}
+
+// tally adds n to a count, and keeps none that is zero.
+func tally[K comparable](counts *map[K]int, key K, n int) {
+	if *counts == nil {
+		*counts = map[K]int{}
+	}
+	if (*counts)[key] += n; (*counts)[key] == 0 {
+		delete(*counts, key)
 	}
 }
 

@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"cmp"
 	"iter"
 	"net/netip"
 	"slices"
@@ -109,7 +110,7 @@ func (c SetVirtualIPs) apply(t *tx) error {
 		if slices.ContainsFunc(old.VirtualIPs, func(o model.VirtualIP) bool { return o.Address == v.Address }) {
 			continue
 		}
-		if err := checkAddressFree(t, c.Cluster, v.Address); err != nil {
+		if err := cmp.Or(checkAddressFree(t, c.Cluster, v.Address), checkNotHost(t, v.Address)); err != nil {
 			return err
 		}
 	}
@@ -131,11 +132,25 @@ func checkAddressFree(t *tx, cluster, address string) *model.Error {
 	return nil
 }
 
-// checkFixedAddresses returns an error if c asks for a virtual IP of another cluster.
-func checkFixedAddresses(t *tx, c *model.Cluster) error {
+// checkNotHost refuses the address of a host. A probe does not, while that host is down.
+func checkNotHost(t *tx, address string) *model.Error {
+	for h := range rows[model.Host](t.txn, hostsTable, "id_prefix", "") {
+		if h.Address == address {
+			return model.Errorf(model.CodeConflict, "%s is the address of host %s", address, h.Name)
+		}
+	}
+	return nil
+}
+
+// checkFixedAddresses returns an error if c asks for a virtual IP of another cluster, or newly for a host's address.
+func checkFixedAddresses(t *tx, old, c *model.Cluster) error {
 	for _, service := range model.Services {
 		for _, address := range c.Spec.VirtualIPs[service] {
-			if err := checkAddressFree(t, c.Name, address); err != nil {
+			err := checkAddressFree(t, c.Name, address)
+			if err == nil && !slices.Contains(old.ClaimedAddresses(), address) {
+				err = checkNotHost(t, address)
+			}
+			if err != nil {
 				return err.At("spec.pgctl.virtualIPs." + string(service))
 			}
 		}

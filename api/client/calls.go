@@ -293,8 +293,9 @@ func (c *Client) PutSetting(
 }
 
 // Audit lists the newest entries of the audit log, oldest first.
-func (c *Client) Audit(ctx context.Context) (api.AuditLog, error) {
-	return get[api.AuditLog](ctx, c, "/audit", nil)
+func (c *Client) Audit(ctx context.Context, cluster, caller string, limit int) (api.AuditLog, error) {
+	query := url.Values{"cluster": {cluster}, "caller": {caller}, "limit": {strconv.Itoa(limit)}}
+	return get[api.AuditLog](ctx, c, "/audit", query)
 }
 
 // CA returns the certificate of the intermediate CA that signs host certificates.
@@ -305,6 +306,16 @@ func (c *Client) CA(ctx context.Context) (api.CA, error) {
 // SetCA replaces the intermediate CA that signs host certificates.
 func (c *Client) SetCA(ctx context.Context, next api.CAKey) (api.ChangeResult, error) {
 	return c.change(ctx, request{method: http.MethodPut, path: "/ca", value: next, idempotent: true})
+}
+
+// Keys returns the state of the installation's keys.
+func (c *Client) Keys(ctx context.Context, options ReadOptions) (api.Keys, error) {
+	return get[api.Keys](ctx, c, "/keys", options.query())
+}
+
+// RotateKey begins to replace the secret key or the gossip key.
+func (c *Client) RotateKey(ctx context.Context, name api.KeyName) (api.ChangeResult, error) {
+	return c.change(ctx, request{method: http.MethodPost, path: "/keys/" + escapeSegment(string(name)) + "/rotate"})
 }
 
 // RevokeCertificate revokes the certificate with the given hexadecimal SHA-256 fingerprint.

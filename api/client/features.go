@@ -163,14 +163,16 @@ func (c *Client) RemoveGitSource(ctx context.Context, name string) (api.ChangeRe
 	return c.change(ctx, request{method: http.MethodDelete, path: gitSourcePath(name)})
 }
 
-// Secrets lists the secrets of a team or, if team is empty, all that the caller may see.
-func (c *Client) Secrets(ctx context.Context, team string) (api.Secrets, error) {
-	return get[api.Secrets](ctx, c, "/secrets", url.Values{"team": {team}})
+func ownerQuery(owner model.Owner) url.Values { return url.Values{"team": {string(owner)}} }
+
+// Secrets lists the secrets of an owner or, for model.NoTeam, all that the caller may see.
+func (c *Client) Secrets(ctx context.Context, owner model.Owner) (api.Secrets, error) {
+	return get[api.Secrets](ctx, c, "/secrets", ownerQuery(owner))
 }
 
 // Secret returns a secret with its values.
-func (c *Client) Secret(ctx context.Context, team, name string) (api.SecretDetail, error) {
-	return get[api.SecretDetail](ctx, c, "/secrets/"+escapeSegment(name), url.Values{"team": {team}})
+func (c *Client) Secret(ctx context.Context, owner model.Owner, name string) (api.SecretDetail, error) {
+	return get[api.SecretDetail](ctx, c, "/secrets/"+escapeSegment(name), ownerQuery(owner))
 }
 
 // PutSecrets creates or replaces secrets, either all or none.
@@ -180,8 +182,8 @@ func (c *Client) PutSecrets(ctx context.Context, secrets []api.Secret, dryRun bo
 }
 
 // DeleteSecret deletes a secret. It fails with model.CodeRefused if a cluster needs it.
-func (c *Client) DeleteSecret(ctx context.Context, team, name string) (api.ChangeResult, error) {
-	r := request{method: http.MethodDelete, path: "/secrets/" + escapeSegment(name), query: url.Values{"team": {team}}}
+func (c *Client) DeleteSecret(ctx context.Context, owner model.Owner, name string) (api.ChangeResult, error) {
+	r := request{method: http.MethodDelete, path: "/secrets/" + escapeSegment(name), query: ownerQuery(owner)}
 	return c.change(ctx, r)
 }
 

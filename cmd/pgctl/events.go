@@ -5,13 +5,12 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/urfave/cli/v2"
 
 	"github.com/pgctl/pgctl/api/client/wait"
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -20,18 +19,22 @@ func eventsCommand() *cli.Command {
 		Name: "events", ArgsUsage: "[NAME]", Usage: "show the event log or the audit log",
 		Description: withExamples("Shows the events of one cluster or, without NAME, of all clusters and hosts.",
 			"pgctl events shop --follow",
-			"pgctl events --audit"),
+			"pgctl events --audit --caller deploy"),
 		Flags: []cli.Flag{
 			&cli.BoolFlag{Name: "follow", Usage: "keep printing new events"},
 			&cli.Uint64Flag{Name: "after", Usage: "show only events after `INDEX`"},
 			&cli.BoolFlag{Name: "audit", Usage: "show the audit log of API requests instead"},
+			&cli.StringFlag{Name: "caller", Usage: "with --audit, show only the requests of `NAME`"},
+			&cli.IntFlag{Name: "limit", Value: 200, Usage: "with --audit, show the last `N` entries"},
 		},
 	}, showEvents)
 }
 
-func showEvents(ctx context.Context, s *session, args []string) error {
+func showEvents(ctx context.Context, s *session, _ []string) error {
 	if s.Bool("audit") {
-		return s.showAuditLog(ctx, args)
+		return s.showAuditLog(ctx)
+	} else if s.IsSet("caller") || s.IsSet("limit") {
+		return usageError("--caller and --limit need --audit")
 	}
 	name := s.Args().First()
 	out, err := s.api.Events(ctx, name, s.Uint64("after"))
@@ -72,21 +75,27 @@ func printEvent(w io.Writer, e model.Event) {
 	fmt.Fprintf(w, "%s  %s\n", e.At.UTC().Format("2006-01-02T15:04:05.000Z"), wait.FormatEvent(e))
 }
 
-// showAuditLog prints the audit log, filtered by cluster if args names one.
-func (s *session) showAuditLog(ctx context.Context, args []string) error {
-	out, err := s.api.Audit(ctx)
+func (s *session) showAuditLog(ctx context.Context) error {
+	out, err := s.api.Audit(ctx, s.Args().First(), s.String("caller"), s.Int("limit"))
 	if err != nil {
 		return err
-	}
-	if len(args) == 1 {
-		otherCluster := func(d model.AuditEntry) bool { return d.Cluster != args[0] }
-		out.Entries = slices.DeleteFunc(out.Entries, otherCluster)
 	}
 	return s.print(out.Entries, func(w io.Writer) {
 		fmt.Fprintln(w, "TIME\tCALLER\tROLE\tSOURCE\tOUTCOME\tCLUSTER\tREQUEST")
 		for _, d := range out.Entries {
-			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", d.At.Local().Format(time.DateTime), d.Caller.Name,
-				d.Caller.Role, d.From, d.Outcome, orDash(d.Cluster), strings.TrimSpace(d.Request+" "+d.Detail))
+			if d.Skipped > 0 {
+				d.Detail += fmt.Sprintf(" (after %d more that failed)", d.Skipped)
+			}
+			fmt.Fprint(w, d.At.Local().Format(time.DateTime))
+			for _, cell := range []string{
+				d.Caller.Name, string(d.Caller.Role), d.From, d.Outcome, orDash(d.Cluster), d.Request + " " + d.Detail,
+			} {
+				fmt.Fprint(w, "\t", untrusted.Line(cell))
+			}
+			fmt.Fprintln(w)
+			for _, change := range d.Changes {
+				fmt.Fprintf(w, "\t\t\t\t\t\t  %s\n", untrusted.Line(change))
+			}
 		}
 	})
 }

@@ -34,7 +34,7 @@ func commands() []*cli.Command {
 		category("Manage the Raft store",
 			serversCommand(), settingsCommand(), snapshotCommand(), raftCommand()),
 		category("Control access",
-			loginCommand(), tokenCommand(), teamCommand(), secretCommand(), revokeCommand()),
+			loginCommand(), tokenCommand(), teamCommand(), secretCommand(), keysCommand(), revokeCommand()),
 		category("Run by systemd or PostgreSQL",
 			daemonCommand(), guardCommand(), walCommand()),
 		category("Other",

@@ -74,7 +74,7 @@ func (s *session) startImport(ctx context.Context, name string) error {
 	if err := s.confirm("change the source as listed, and copy it"); err != nil {
 		return err
 	}
-	secret := api.Secret{Team: s.String("team"), Name: plan.Secret, Data: map[string][]byte{}}
+	secret := api.Secret{Owner: model.Owner(s.String("team")), Name: plan.Secret, Data: map[string][]byte{}}
 	for key, value := range credentials {
 		secret.Data[key] = []byte(value)
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/pgctl/pgctl/internal/durable"
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -89,6 +90,7 @@ func hideHelpCommands(commands []*cli.Command) {
 func run(app *cli.App, args []string, stderr io.Writer) int {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
+	stderr = untrusted.Terminal{Raw: stderr}
 	args, err := reorderArgs(app, args)
 	if err == nil {
 		err = classify(app.RunContext(ctx, args))

@@ -17,8 +17,17 @@ import (
 
 func secretCommand() *cli.Command {
 	flags := func(more ...cli.Flag) []cli.Flag {
-		team := &cli.StringFlag{Name: "team", Usage: "the secret's `TEAM` (default: your token's, or the installation)"}
-		return append([]cli.Flag{team}, more...)
+		team := &cli.StringFlag{Name: "team", Usage: "the secret's `TEAM` (default: your token's, or none)"}
+		installation := &cli.BoolFlag{
+			Name: "installation", Usage: "a secret for settings, which no manifest can name",
+			Action: func(c *cli.Context, _ bool) error {
+				if c.IsSet("team") {
+					return usageError("give either --team or --installation")
+				}
+				return nil
+			},
+		}
+		return append([]cli.Flag{team, installation}, more...)
 	}
 	return &cli.Command{
 		Name: "secret", Usage: "store, show, list or delete secrets",
@@ -28,7 +37,8 @@ func secretCommand() *cli.Command {
 				Description: withExamples(
 					"Other users of this machine can see a VALUE in the process list; --from-file avoids that.",
 					"pgctl secret set shop-tls --team acme --from-file tls.crt=server.crt --from-file tls.key=server.key",
-					"pgctl secret set app.shop.credentials.postgresql.acid.zalan.do --team acme --from-file password=-"),
+					"pgctl secret set app.shop.credentials.postgresql.acid.zalan.do --team acme --from-file password=-",
+					"pgctl secret set snapshot-key --installation --from-file AGE_SECRET_KEY=snapshot.key"),
 				Flags: flags(append(passwordFlags(), dryRunFlag(), confirmLossFlag("secret"), &cli.StringSliceFlag{
 					Name: "from-file", Usage: "read a value from a file, given as `KEY=PATH`; - is standard input",
 				})...),
@@ -42,14 +52,21 @@ func secretCommand() *cli.Command {
 				Name: "delete", ArgsUsage: "NAME", Usage: "delete a secret that nothing needs",
 				Flags: flags(confirmLossFlag("secret")),
 			}, func(ctx context.Context, s *session, args []string) error {
-				return s.printChanged(s.api.DeleteSecret(ctx, s.String("team"), args[0]))
+				return s.printChanged(s.api.DeleteSecret(ctx, s.secretOwner(), args[0]))
 			}),
 		},
 	}
 }
 
+func (s *session) secretOwner() model.Owner {
+	if s.Bool("installation") {
+		return model.Installation
+	}
+	return model.Owner(s.String("team"))
+}
+
 func setSecret(ctx context.Context, s *session, args []string) (err error) {
-	secret := api.Secret{Team: s.String("team"), Name: args[0], Data: map[string][]byte{}}
+	secret := api.Secret{Owner: s.secretOwner(), Name: args[0], Data: map[string][]byte{}}
 	literals := args[1:]
 	for i, pair := range slices.Concat(literals, s.StringSlice("from-file")) {
 		key, value, ok := strings.Cut(pair, "=")
@@ -75,10 +92,7 @@ func setSecret(ctx context.Context, s *session, args []string) (err error) {
 
 func printSecretPlans(w io.Writer, plans []api.SecretPlan, tense string) {
 	for _, p := range plans {
-		name := p.Name
-		if p.Team != "" {
-			name += " of team " + p.Team
-		}
+		name := p.Owner.Qualify(p.Name)
 		if p.Action == api.ActionNone {
 			fmt.Fprintf(w, "secret %s is up to date\n", name)
 		} else {
@@ -88,7 +102,7 @@ func printSecretPlans(w io.Writer, plans []api.SecretPlan, tense string) {
 }
 
 func getSecret(ctx context.Context, s *session, args []string) error {
-	out, err := s.api.Secret(ctx, s.String("team"), args[0])
+	out, err := s.api.Secret(ctx, s.secretOwner(), args[0])
 	if err != nil {
 		return err
 	}
@@ -108,19 +122,19 @@ func getSecret(ctx context.Context, s *session, args []string) error {
 	if s.format != "table" {
 		return s.print(value, nil)
 	}
-	_, err = s.App.Writer.Write(value)
+	_, err = s.raw.Write(value)
 	return err
 }
 
 func listSecrets(ctx context.Context, s *session, _ []string) error {
-	out, err := s.api.Secrets(ctx, s.String("team"))
+	out, err := s.api.Secrets(ctx, s.secretOwner())
 	if err != nil {
 		return err
 	}
 	return s.print(out.Secrets, func(w io.Writer) {
 		fmt.Fprintln(w, "TEAM\tNAME\tKEYS\tUSED BY")
 		for _, e := range out.Secrets {
-			fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", orDash(e.Team), e.Name, strings.Join(e.Keys, ","),
+			fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", orDash(string(e.Owner)), e.Name, strings.Join(e.Keys, ","),
 				orDash(strings.Join(e.UsedBy, ",")))
 		}
 	})
@@ -144,7 +158,7 @@ func (s *session) planSecrets(ctx context.Context, files []manifest) (out manife
 		files[i].text, files[i].skipped = split.Rest, split.Rest == nil
 		teams = append(teams, split.Teams...)
 		for _, secret := range split.Secrets {
-			out.secrets = append(out.secrets, api.Secret{Team: secret.Team, Name: secret.Name, Data: secret.Data})
+			out.secrets = append(out.secrets, api.Secret{Owner: model.Owner(secret.Team), Name: secret.Name, Data: secret.Data})
 		}
 	}
 	if len(out.secrets) == 0 {
@@ -153,11 +167,11 @@ func (s *session) planSecrets(ctx context.Context, files []manifest) (out manife
 	slices.Sort(teams)
 	teams = slices.Compact(teams)
 	for i, secret := range out.secrets {
-		if secret.Team == "" && len(teams) > 1 {
+		if secret.Owner == model.NoTeam && len(teams) > 1 {
 			return out, usageError("secret %s could belong to any of the teams %q", secret.Name, teams).
 				WithHint("set metadata.labels.team")
-		} else if secret.Team == "" && len(teams) == 1 {
-			out.secrets[i].Team = teams[0]
+		} else if secret.Owner == model.NoTeam && len(teams) == 1 {
+			out.secrets[i].Owner = model.Owner(teams[0])
 		}
 	}
 	result, err := s.api.PutSecrets(ctx, out.secrets, true)
@@ -177,7 +191,7 @@ func (m manifestSecrets) hasChanges() bool {
 // cover returns an error if a cluster needs a secret that neither exists nor is among m.
 func (m manifestSecrets) cover(plan api.ClusterPlan) error {
 	for _, missing := range plan.MissingSecrets {
-		same := func(p api.SecretPlan) bool { return p.Team == missing.Team && p.Name == missing.Name }
+		same := func(p api.SecretPlan) bool { return p.Owner == missing.Owner && p.Name == missing.Name }
 		if !slices.ContainsFunc(m.plans, same) {
 			return model.Invalid(missing.Field, "%s", missing.Message)
 		}

@@ -44,8 +44,8 @@ const defaultLanes = 3
 // usualSeconds balances the lanes with rough durations in make test, whose summary lists the slowest tests. It needs
 // only those that take much more or less than defaultSeconds.
 var usualSeconds = map[string]int{
-	"TestDocumentedCommands": 125, "TestKubernetes": 90, "TestConsoleManagesClusters": 90,
-	"TestServerLossAndRecovery": 75, "TestPointInTimeRestore": 70, "TestMajorUpgradeDurability": 65, "TestConsole": 65,
+	"TestDocumentedCommands": 105, "TestKubernetes": 65, "TestKeyRotation": 35, "TestConsoleManagesClusters": 90,
+	"TestServerLossAndRecovery": 75, "TestPointInTimeRestore": 70, "TestMajorUpgradeDurability": 65, "TestConsole": 50,
 	"TestTotalLoss": 65, "TestPooler": 60, "TestMajorUpgrade": 60, "TestSecrets": 60, "TestRestartWaitsForWindow": 55,
 	"TestReplacedDataDirectory": 50, "TestLoginAtIdentityProvider": 50, "TestOnlineSpecChanges": 50,
 	"TestCertificateRenewal": 45, "TestStandbysRejoin": 45, "TestMaintenanceRequests": 45, "TestStandbyFaults": 45,
@@ -65,7 +65,8 @@ var slowTests = []string{
 	"TestBackupKeyChanges", "TestBackupRepositoryIsRenamed", "TestBackupWindowUnderFaults", "TestCertificateRenewal",
 	"TestConsoleManagesClusters", "TestConsoleOnNewestVersion", "TestDrivers", "TestMaintenanceRequests",
 	"TestMajorUpgradeArchivesLastWAL", "TestMajorUpgradeFaults", "TestMajorUpgradeOfSubscriber",
-	"TestMajorUpgradeRehearsal", "TestPanickingBackupAffectsNoOtherCluster", "TestPgviewOnNewestVersion",
+	"TestMajorUpgradeRehearsal", "TestOddClustersStopNoController",
+	"TestPanickingBackupAffectsNoOtherCluster", "TestPgviewOnNewestVersion",
 	"TestPointInTimeRestoreMatrix", "TestRecoveryOnDirectory", "TestRecoveryOnS3",
 	"TestRestoreAcrossRepositoriesAndPurge", "TestRestoreAfterLossOfOnlyInstance", "TestRestoreBeforeMajorUpgrade",
 	"TestRestoreDuringDropDatabase", "TestRestoreInPlaceRepeatedly", "TestRestoreLosesItsRepository",
@@ -265,7 +266,7 @@ func runAlone(c *exec.Cmd, binary, name string) error {
 	c.Stderr, c.WaitDelay = c.Stdout, 5*time.Second // a process that the test has left may hold the pipe
 	err = c.Run()
 	markers, _ := filepath.Glob(dir + "/*/" + markerFile) // well formed
-	for _, marker := range markers {
+	for _, marker := range slices.Backward(markers) {     // a recovered playground writes to the first one's repository
 		logs, problem := newPlayground(binary, filepath.Dir(marker)).remove()
 		if problem != nil {
 			report(c.Stdout, "FAIL", name+":daemons", problem.Error())

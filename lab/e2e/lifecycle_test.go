@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/pgctl/pgctl/api"
+	manifests "github.com/pgctl/pgctl/provision/manifest"
 )
 
 // Data survives stop and start, and delete and undelete. A purge removes it from every host, including one
@@ -68,6 +69,10 @@ func TestClusterLifecycle(t *testing.T) {
 // purgeCluster deletes a cluster and its data.
 func purgeCluster(t testing.TB, cluster string) {
 	t.Helper()
+	// Whatever the test has done to the cluster, a snapshot with it must be accepted.
+	if err := manifests.Validate(new(getJSON[api.ClusterDetail](t, "show", cluster).Cluster)); err != nil {
+		t.Errorf("the stored form of %s: %v", cluster, err)
+	}
 	mustRun(t, "delete", cluster, "--confirm", cluster, "--keep", "1s")
 }
 

@@ -35,8 +35,8 @@ func TestBackupKitAndSnapshotStatus(t *testing.T) {
 	repository, key, kit := filepath.Join(dir, "repository"), filepath.Join(dir, "key"), filepath.Join(dir, "kit")
 	writeAgeKey(t, key)
 	setting := toJSON(model.Repository{URL: repository, EncryptionSecret: "state-key"})
-	wantOutput(t, mustFail(t, "", "settings", "set", "snapshot_repository", setting), "state-key does not exist")
-	mustRun(t, "secret", "set", "state-key", "--from-file", "AGE_SECRET_KEY="+key)
+	wantOutput(t, mustFail(t, "", "settings", "set", "snapshot_repository", setting), "installation does not exist")
+	mustRun(t, "secret", "set", "state-key", "--installation", "--from-file", "AGE_SECRET_KEY="+key)
 	mustRun(t, "settings", "set", "snapshot_repository", setting)
 	apply(t, manifest("unsaved", 0))
 	awaitInstallation(t, api.LevelDegraded, "snapshots of the installation are failing")
@@ -71,7 +71,7 @@ func TestBackupKitAndSnapshotStatus(t *testing.T) {
 	}
 
 	writeAgeKey(t, key)
-	change := []string{"secret", "set", "state-key", "--from-file", "AGE_SECRET_KEY=" + key}
+	change := []string{"secret", "set", "state-key", "--installation", "--from-file", "AGE_SECRET_KEY=" + key}
 	wantOutput(t, mustFail(t, "", change...), "the snapshots of the installation")
 	mustRun(t, append(change, "--confirm", "state-key")...)
 	awaitInstallation(t, api.LevelDegraded, "it lacks the key of the snapshots")

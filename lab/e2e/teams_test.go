@@ -66,8 +66,9 @@ func TestTeamsAndPreparedDatabases(t *testing.T) {
 
 // checkInfrastructureRoles logs in as a role from each of the operator's three formats, and changes a password.
 func checkInfrastructureRoles(t *testing.T) {
-	mustRun(t, "secret", "set", "guild-robots", "user1=robot", "password1=beep", "inrole1=pg_monitor", "batch=nightly")
-	mustRun(t, "secret", "set", "guild-zmon", "user=zmon", "pass=watch")
+	mustRun(t, "secret", "set", "guild-robots", "--installation",
+		"user1=robot", "password1=beep", "inrole1=pg_monitor", "batch=nightly")
+	mustRun(t, "secret", "set", "guild-zmon", "--installation", "user=zmon", "pass=watch")
 	for _, setting := range [][2]string{
 		{"infrastructure_roles_secret_name", "guild-robots"},
 		{"infrastructure_roles_secrets", "secretname:guild-zmon,userkey:user,passwordkey:pass,defaultrolevalue:pg_monitor"},
@@ -86,7 +87,7 @@ func checkInfrastructureRoles(t *testing.T) {
 	expect("robot", "beep", "t f 4MB")
 	expect("zmon", "watch", "t f 4MB")
 	expect("batch", "nightly", "f t 9MB")
-	mustRun(t, "secret", "set", "guild-zmon", "user=zmon", "pass=changed")
+	mustRun(t, "secret", "set", "guild-zmon", "--installation", "user=zmon", "pass=changed")
 	expect("zmon", "changed", "t f 4MB")
 	wantOutput(t, mustFail(t, "", "drop", "role", "guild", "zmon", "--confirm", "guild"), "infrastructure")
 }

@@ -171,7 +171,8 @@ func TestRestoreReadsSnapshotFromS3(t *testing.T) {
 	writeAgeKey(t, key)
 	url, endpoint := "s3://"+s3test.Bucket+"/state", s3test.Start(t)
 	credentials := []string{"AWS_ACCESS_KEY_ID=" + s3test.AccessID, "AWS_SECRET_ACCESS_KEY=" + s3test.AccessKey}
-	mustRun(t, append([]string{"secret", "set", "state-s3", "--from-file", "AGE_SECRET_KEY=" + key}, credentials...)...)
+	mustRun(t, append([]string{"secret", "set", "state-s3", "--installation", "--from-file", "AGE_SECRET_KEY=" + key},
+		credentials...)...)
 	apply(t, manifest("unsaved", 0))
 	defer purgeCluster(t, "unsaved")
 	repository := model.Repository{URL: url, Endpoint: endpoint, EncryptionSecret: "state-s3"}

@@ -264,7 +264,7 @@ func (l tenants) checkAttacks() {
 		`$l = IO::Socket::INET->new(LocalAddr => $a, Listen => 1, ReuseAddr => 1) or die "cannot listen";`+
 		`IO::Socket::INET->new(PeerAddr => $a, Timeout => 2) or die "unreachable"'`, bank.Port)
 	for command, reason := range map[string]string{
-		squat:                                    "unreachable",
+		squat:                                    "cannot listen",
 		"cat " + data + "/PG_VERSION":            denied,
 		"wc " + filepath.Dir(data) + "/passfile": denied,
 		"wc /proc/" + pid + "/cmdline":           "No such file",

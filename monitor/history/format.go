@@ -8,6 +8,8 @@ import (
 	"sync"
 
 	"github.com/klauspost/compress/zstd"
+
+	"github.com/pgctl/pgctl/internal/untrusted"
 )
 
 // An open segment is a sequence of records:
@@ -155,7 +157,7 @@ var decompressor = sync.OnceValue(func() *zstd.Decoder {
 })
 
 func decompress(r io.Reader, size int64) (Decoder, error) {
-	data, err := io.ReadAll(io.LimitReader(r, min(size, maxDecodedSize)))
+	data, err := untrusted.ReadPrefix(r, min(size, maxDecodedSize))
 	if err == nil {
 		data, err = decompressor().DecodeAll(data, nil)
 	}

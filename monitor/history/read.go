@@ -3,11 +3,12 @@ package history
 import (
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
+
+	"github.com/pgctl/pgctl/internal/untrusted"
 )
 
 // Reader reads the stream in the directory that it names.
@@ -88,7 +89,7 @@ func readSegment(dir string, s segment, details bool) ([]Record, error) {
 	}
 	defer file.Close()
 	if s.open {
-		data, err := io.ReadAll(io.LimitReader(file, maxDecodedSize))
+		data, err := untrusted.ReadPrefix(file, maxDecodedSize)
 		return decodeOpen(data, s.start), err
 	}
 	records, err := decodeSealed(file, details)

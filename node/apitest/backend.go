@@ -149,10 +149,9 @@ func (b *Backend) Options() server.Options {
 	})
 	options.Routes = append(options.Routes, features.Routes(features.Deps{
 		Host: "db1", Store: b.Store, Peers: peers, HeartbeatAges: heartbeats{b}.Hosts, LiveStatus: b.LiveStatus,
-		Logs: &logs.Reader{Store: b.Store, Peers: peers},
-		Kits: backups.Kits{
-			Store: b.Store, Installation: "test", SecretKey: func() ([]byte, error) { return []byte("secret key"), nil },
-		},
+		Logs:       &logs.Reader{Store: b.Store, Peers: peers},
+		Kits:       backups.Kits{Store: b.Store, Installation: "test", SecretKeys: b.Store.SecretKeys},
+		SecretKeys: &identity.SecretKeys{Config: daemon, Store: b.Store, Peers: peers},
 	})...)
 	options.IdentifyCertificate = func(c *x509.Certificate) (model.Caller, bool) {
 		return model.Caller{Name: cmp.Or(c.Subject.CommonName, "me"), Role: model.Admin}, true

@@ -31,6 +31,11 @@ func (h *handlers) apply(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+	release, err := server.AdmitPlan(r)
+	if err != nil {
+		return err
+	}
+	defer release()
 	documents, err := h.readDocuments(r)
 	if err != nil {
 		return err
@@ -58,6 +63,7 @@ func (h *handlers) apply(w http.ResponseWriter, r *http.Request) error {
 		desired[i] = d.Cluster
 		out.Clusters = append(out.Clusters, plan)
 	}
+	release()
 	changes := false
 	for i := range out.Clusters {
 		if dryRun || out.Clusters[i].Action == api.ActionNone {
@@ -65,6 +71,7 @@ func (h *handlers) apply(w http.ResponseWriter, r *http.Request) error {
 		}
 		changes = true
 		server.SetAuditCluster(r.Context(), desired[i].Name)
+		server.SetAuditChanges(r.Context(), out.Clusters[i].Changes)
 		index, err := h.storeCluster(r.Context(), desired[i], claim.TakeOver)
 		if err != nil {
 			return err // earlier clusters stay applied; a retry is safe
@@ -136,14 +143,27 @@ func (h *handlers) putCluster(w http.ResponseWriter, r *http.Request, desired mo
 	if err != nil {
 		return err
 	}
+	release, err := server.AdmitPlan(r)
+	if err != nil {
+		return err
+	}
+	defer release()
+	document, err := manifest.Normalize(&desired, h.parseOptions(r.Context()))
+	if err != nil {
+		return err
+	}
 	view, err := server.CurrentView(r.Context(), true)
 	if err != nil {
 		return err
 	}
 	expected := desired.Revision
-	if _, err := h.plan(r.Context(), view, &desired, nil, claim, false); err != nil {
+	desired = document.Cluster
+	plan, err := h.plan(r.Context(), view, &desired, nil, claim, false)
+	if err != nil {
 		return err
 	}
+	release()
+	server.SetAuditChanges(r.Context(), plan.Changes)
 	if expected != desired.Revision {
 		return model.Errorf(model.CodeConflict, "the cluster is at revision %d, not %d", desired.Revision, expected).
 			At("revision").WithHint("fetch the cluster again and retry; use revision 0 to create one")

@@ -1,7 +1,9 @@
 package backend
 
 import (
+	"crypto/x509"
 	"net/http"
+	"slices"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
@@ -20,7 +22,8 @@ func (h *handlers) getCA(w http.ResponseWriter, _ *http.Request) error {
 	return server.WriteJSON(w, m, api.CA{Meta: m, Certificate: string(ca.Certificate)})
 }
 
-// setCA stores an intermediate CA, provided that it chains to the root that the hosts trust.
+// setCA stores an intermediate CA, provided that it chains to the root that the hosts trust. It revokes the previous
+// one, which makes all hosts renew what that has signed.
 func (h *handlers) setCA(w http.ResponseWriter, r *http.Request, next api.CAKey) error {
 	certificate, key := []byte(next.Certificate), []byte(next.Key)
 	if err := h.Identity.VerifyPEM(certificate); err != nil {
@@ -33,9 +36,24 @@ func (h *handlers) setCA(w http.ResponseWriter, r *http.Request, next api.CAKey)
 	if err != nil {
 		return err
 	}
-	ca := raftstore.CA{Certificate: certificate, Key: sealed}
-	return server.CommitChange(w, r, h.Store, "host CA stored; the servers now renew host certificates",
-		raftstore.SetCA{CA: ca})
+	view, err := server.CurrentView(r.Context(), true)
+	if err != nil {
+		return err
+	}
+	commands := []raftstore.Command{raftstore.SetCA{CA: raftstore.CA{Certificate: certificate, Key: sealed}}}
+	old, replaces := view.State.CA()
+	replaces = replaces && pki.FingerprintPEM(old.Certificate) != pki.FingerprintPEM(certificate)
+	isRoot := func(root *x509.Certificate) bool { return pki.IssuerID(root) == pki.ID(certificate) }
+	if view.State.IsRevoked(pki.ID(certificate)) || slices.ContainsFunc(h.Identity.CACertificates(), isRoot) ||
+		replaces && pki.ID(old.Certificate) == pki.ID(certificate) {
+		return model.Invalid("certificate", "must have another subject than the root and all earlier intermediate CAs")
+	}
+	if replaces {
+		commands = append(commands, raftstore.RevokeCertificate{Fingerprint: pki.ID(old.Certificate)},
+			raftstore.Eventf("", model.SeverityInfo, "key.rotated", "the intermediate CA is being replaced"))
+	}
+	server.SetAuditDetail(r.Context(), map[string]string{"fingerprint": pki.FingerprintPEM(certificate)})
+	return server.CommitChange(w, r, h.Store, "host CA stored; the servers now renew host certificates", commands...)
 }
 
 func (h *handlers) revokeCertificate(w http.ResponseWriter, r *http.Request) error {

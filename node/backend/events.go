@@ -118,6 +118,13 @@ func (h *handlers) listAuditEntries(w http.ResponseWriter, r *http.Request) erro
 	if err != nil {
 		return err
 	}
-	entries := view.State.AuditEntries(int(min(cmp.Or(limit, defaultAuditEntries), maxAuditEntries)))
+	cluster, caller := r.URL.Query().Get("cluster"), r.URL.Query().Get("caller")
+	var entries []model.AuditEntry
+	for e := range view.State.AuditEntriesAfter(0) {
+		if (cluster == "" || e.Cluster == cluster) && (caller == "" || e.Caller.Name == caller) {
+			entries = append(entries, e)
+		}
+	}
+	entries = entries[max(0, len(entries)-int(min(cmp.Or(limit, defaultAuditEntries), maxAuditEntries))):]
 	return server.WriteJSON(w, view.Meta, api.AuditLog{Meta: view.Meta, Entries: append([]model.AuditEntry{}, entries...)})
 }

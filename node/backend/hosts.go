@@ -145,7 +145,8 @@ func (h *handlers) admit(ctx context.Context, request api.JoinRequest) (response
 	if err != nil {
 		return response, err
 	}
-	certificate, err := identity.Issuer{Store: h.Store}.SignNewHost(ctx, request.Name, request.Address, key)
+	creator := server.CallerFrom(ctx).Name
+	certificate, err := identity.Issuer{Store: h.Store}.SignNewHost(ctx, request.Name, request.Address, creator, key)
 	if err != nil {
 		return response, err
 	}

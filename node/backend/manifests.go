@@ -22,19 +22,7 @@ func (h *handlers) readDocuments(r *http.Request) ([]manifest.Document, error) {
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), parseTimeout)
-	defer cancel()
-	documents, err := manifest.Parse(fileName(r.URL.Query().Get("file")), body, manifest.Options{
-		CheckParameters: func(version int, parameters map[string]string) []model.Error {
-			problems := h.Parameters.validate(ctx, version, parameters).Problems
-			for i, p := range problems { // the parser prepends the manifest path
-				if field := strings.TrimPrefix(p.Field, "parameters."); field != "" {
-					problems[i].Field = field
-				}
-			}
-			return problems
-		},
-	})
+	documents, err := manifest.Parse(fileName(r.URL.Query().Get("file")), body, h.parseOptions(r.Context()))
 	if err != nil {
 		return nil, asModelError(model.CodeInvalid, err)
 	}
@@ -42,6 +30,22 @@ func (h *handlers) readDocuments(r *http.Request) ([]manifest.Document, error) {
 		return nil, model.Errorf(model.CodeInvalid, "the manifest contains no clusters")
 	}
 	return documents, nil
+}
+
+// parseOptions has PostgreSQL check the parameters, for at most parseTimeout in all.
+func (h *handlers) parseOptions(ctx context.Context) manifest.Options {
+	deadline := time.Now().Add(parseTimeout)
+	return manifest.Options{CheckParameters: func(version int, parameters map[string]string) []model.Error {
+		ctx, cancel := context.WithDeadline(ctx, deadline)
+		defer cancel()
+		problems := h.Parameters.validate(ctx, version, parameters).Problems
+		for i, p := range problems { // the parser prepends the manifest path
+			if field := strings.TrimPrefix(p.Field, "parameters."); field != "" {
+				problems[i].Field = field
+			}
+		}
+		return problems
+	}}
 }
 
 // warningsOf describes the fields of d that pgctl ignores.

@@ -195,9 +195,12 @@ func (h *handlers) installationRoutes() []server.Route {
 			ID: "putSetting", Summary: "Store a setting", Request: new(any), Response: api.Setting{},
 			Params: []string{"revision=0: expected revision; 0 for a new setting", server.ConfirmDoc},
 		}},
-		{Method: "GET", Path: "/audit", Role: model.Admin, Handler: h.listAuditEntries, Doc: server.Doc{
+		{Method: "GET", Path: "/audit", Role: model.Admin, Handler: h.listAuditEntries, OnServer: true, Doc: server.Doc{
 			ID: "listAuditEntries", Summary: "List the most recent audit entries", Response: api.AuditLog{},
-			Params: []string{"limit=200: default 200, maximum 10000"},
+			Params: []string{
+				"limit=200: default 200, maximum 10000", "cluster: only entries about this cluster",
+				"caller: only those of this caller",
+			},
 		}},
 		{Method: "GET", Path: "/ca", Role: model.Viewer, Handler: h.getCA, OnServer: true, Doc: server.Doc{
 			ID: "getCA", Summary: "Get the intermediate CA that signs host certificates", Response: api.CA{},

@@ -62,6 +62,7 @@ func (h *handlers) putSetting(w http.ResponseWriter, r *http.Request) error {
 	if err := h.SecretUses.CheckSettings(r.Context(), h.Store, view.State, changed); err != nil {
 		return err
 	}
+	server.SetAuditChanges(r.Context(), []api.Change{{Path: key, From: view.State.SettingValue(key), To: string(value)}})
 	put := raftstore.PutSetting{Key: key, Value: string(value), Expect: revision}
 	index, err := server.Commit(r.Context(), h.Store, put)
 	if err != nil {

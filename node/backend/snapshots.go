@@ -2,6 +2,7 @@ package backend
 
 import (
 	"errors"
+	"fmt"
 	"net/http"
 	"time"
 
@@ -45,6 +46,11 @@ func (h *handlers) restoreSnapshot(w http.ResponseWriter, r *http.Request) error
 	if err := h.Store.RestoreSnapshot(r.Context(), r.Body); err != nil {
 		return err
 	}
-	return server.WriteChanged(w, h.Store.State().Index(), "state restored; the leadership of every cluster is unknown "+
-		"until its primary confirms it or an operator runs pgctl failover")
+	message := "state restored; the leadership of every cluster is unknown until its primary confirms it or an " +
+		"operator runs pgctl failover"
+	if n := h.Store.Undecryptable(); n > 0 {
+		message += fmt.Sprintf("; warning: this server cannot decrypt %d passwords and secrets; add the secret key of "+
+			"the newest recovery kit to secret.key on all servers (that in data_dir, if any), and restart them", n)
+	}
+	return server.WriteChanged(w, h.Store.State().Index(), message)
 }

@@ -27,7 +27,7 @@ func routingKey(e api.Endpoints) (string, error) {
 // local state becomes stale or current again. Nothing is queued. A slow client skips intermediate values, and one that
 // stops reading is dropped. Errors after the first event only end the stream.
 func (h *handlers) watchEndpoints(w http.ResponseWriter, r *http.Request) error {
-	done, err := server.AdmitWatcher(r.Context())
+	done, err := server.AdmitWatcher(r)
 	if err != nil {
 		return err
 	}

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"context"
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -80,22 +81,33 @@ func TestWatchersAreLimited(t *testing.T) {
 	h := server.NewPublic(backend.Options())
 	ctx, cancel := context.WithCancel(t.Context())
 	var stuck, done sync.WaitGroup
-	stuck.Add(limit)
-	for range limit {
-		done.Go(func() { h.ServeHTTP(stuckClient{httptest.NewRecorder(), ctx, stuck.Done}, watchRequest(ctx, url)) })
+	from := func(client int) *http.Request {
+		r := watchRequest(ctx, url)
+		r.RemoteAddr = fmt.Sprintf("192.0.2.%d:1", client)
+		return r
 	}
-	stuck.Wait()
-	w := httptest.NewRecorder()
-	if h.ServeHTTP(w, watchRequest(ctx, url)); w.Code != http.StatusServiceUnavailable {
-		t.Errorf("one watcher too many: %d %s", w.Code, w.Body)
+	refuses := func(client int) {
+		w := httptest.NewRecorder()
+		if h.ServeHTTP(w, from(client)); w.Code != http.StatusServiceUnavailable {
+			t.Errorf("one watcher too many from client %d: %d %s", client, w.Code, w.Body)
+		}
 	}
+	for client := range 4 {
+		stuck.Add(limit / 4)
+		for range limit / 4 {
+			done.Go(func() { h.ServeHTTP(stuckClient{httptest.NewRecorder(), ctx, stuck.Done}, from(client)) })
+		}
+		stuck.Wait()
+		refuses(client)
+	}
+	refuses(5)
 	backend.SetLeadership("shop", func(l *model.Leadership) { l.Epoch = 2 })
 	if out := discover(t, h, ""); out.Epoch != 2 {
 		t.Errorf("stuck watchers held up a change: %+v", out)
 	}
 	cancel()
 	done.Wait()
-	w = httptest.NewRecorder()
+	w := httptest.NewRecorder()
 	if h.ServeHTTP(w, watchRequest(t.Context(), "/v1/clusters/none/endpoints")); w.Code != http.StatusNotFound {
 		t.Errorf("unknown cluster, after the watchers have left: %d %s", w.Code, w.Body)
 	}

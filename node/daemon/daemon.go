@@ -105,10 +105,12 @@ type daemon struct {
 	controllers *service.Runtime
 
 	// Credentials.
-	identity *pki.Identity
-	verifier *identity.Verifier
-	secrets  *identity.Secrets
-	keyring  *identity.Keyring
+	identity   *pki.Identity
+	verifier   *identity.Verifier
+	secrets    *identity.Secrets
+	keyring    *identity.Keyring
+	hostKeys   *identity.HostKeys
+	secretKeys *identity.SecretKeys
 
 	instanceTLS *identity.InstanceTLS
 

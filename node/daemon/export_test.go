@@ -33,8 +33,18 @@ func RunAgents(
 		ReportLiveness: func(string) {}, Contention: process.Contention,
 		OpenInstance: func(i model.Instance, _ model.Cluster) (node.InstanceManager, error) { return open(view, i), nil },
 	})
+	own, err := identity.LoadHostKeys(cfg, log)
+	if err != nil {
+		return err
+	}
+	host, _ := store.State().Host(cfg.Name)
+	host.HeartbeatKey = own.Own.PublicKey().Bytes()
+	if _, err := store.Apply(ctx, raftstore.PutHost{Host: host}); err != nil {
+		return err
+	}
 	heartbeats, err := peer.Listen(peer.Config{
 		Host: cfg.Name, Boot: clock.BootID(), Listen: cfg.Listen.Heartbeat, Keys: keys.Keys, Log: log,
+		HostKey: own.Own, Hosts: identity.RegisteredKeys(store.State()),
 		OnAnswer: func(a peer.Answer) { n.HandleHeartbeatReply(a.Payload) },
 	})
 	if err != nil {

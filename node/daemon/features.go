@@ -28,6 +28,7 @@ import (
 	"github.com/pgctl/pgctl/pamoauth"
 	"github.com/pgctl/pgctl/provision/pooler"
 	"github.com/pgctl/pgctl/provision/postgres/source"
+	"github.com/pgctl/pgctl/provision/systemd"
 	"github.com/pgctl/pgctl/provision/volume"
 )
 
@@ -48,7 +49,7 @@ func (d *daemon) newSnapshotter() *backups.Snapshotter {
 }
 
 func (d *daemon) kits() backups.Kits {
-	return backups.Kits{Store: d.store, Installation: d.snapshots.Installation, SecretKey: d.config.ReadSecretKey}
+	return backups.Kits{Store: d.store, Installation: d.snapshots.Installation, SecretKeys: d.store.SecretKeys}
 }
 
 func (d *daemon) newUpgradeAgent() *upgrades.Agent {
@@ -144,8 +145,12 @@ func (d *daemon) networkServices() []service.Service {
 		holder := &vip.Holder{Host: d.config.Name, Store: d.store, RecordEvent: d.events.record, Log: d.log}
 		services = append(services, d.onHost(holder.Controller()))
 	}
-	if d.gate != nil { // under systemd, with nftables
-		services = append(services, d.onHost(instance.PortReservations(d.store, d.config.Name)))
+	if systemd.IsService() {
+		ports := instance.PortReservations{
+			Store: d.store, Host: d.config.Name, Daemon: d.config.Listen.Ports(), DaemonPortOf: patroni.Port,
+			HasNFTables: d.gate != nil, Log: d.log,
+		}
+		services = append(services, d.onHost(ports.Controller()))
 	}
 	return services
 }
@@ -154,7 +159,7 @@ func (d *daemon) newTokenChecker() *pamoauth.Checker {
 	return &pamoauth.Checker{
 		Config: func() pamoauth.Config { return pamoauth.ConfigFrom(d.store.State().SettingValue) },
 		Secret: func(ctx context.Context, name, key string) (string, error) {
-			return d.namedSecrets.Value(ctx, secrets.Ref{Name: name}, key)
+			return d.namedSecrets.Value(ctx, secrets.Ref{Owner: model.Installation, Name: name}, key)
 		},
 	}
 }

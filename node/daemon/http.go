@@ -11,8 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/net/netutil"
-
+	"github.com/pgctl/pgctl/internal/connlimit"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/backend"
 	"github.com/pgctl/pgctl/node/features"
@@ -27,10 +26,13 @@ import (
 )
 
 const (
-	// maxConnections limits each listener, so that clients cannot use up the daemon's file descriptors. Without
-	// any, it could not observe its instances and would consider them down.
-	maxConnections  = 16 << 10
-	shutdownTimeout = time.Second
+	// These limit each listener, so that clients cannot use up the daemon's file descriptors. Without any, it could not
+	// observe its instances and would consider them down. Other daemons and admins are exempt.
+	maxConnections   = 8 << 10
+	maxOfClient      = 256  // by address, or by share once it has authenticated
+	maxOfPlainClient = 1024 // without TLS, a connection takes less memory
+	maxHeaderBytes   = 64 << 10
+	shutdownTimeout  = time.Second
 )
 
 // httpServers returns the HTTPS server for the REST API and peer RPC and, if configured, the discovery server.
@@ -53,7 +55,7 @@ func (d *daemon) httpServers() []*http.Server {
 	featureDeps := features.Deps{
 		Host: d.config.Name, Store: d.store, Peers: d.peers, Logs: d.logs, Sampler: d.sampler, Metrics: d.metricSources(),
 		Checker: d.tokenChecker, GitSync: d.gitSync, HeartbeatAges: d.live.Hosts, LiveStatus: d.live.Instances,
-		Kits: d.kits(),
+		Kits: d.kits(), SecretKeys: d.secretKeys,
 		Drop: drop.Deps{Store: d.store, RoleOrigin: d.teamsDeps().Origin, Locate: instances.Locate},
 	}
 	options.People = people.Logins{Store: d.store, Checker: d.tokenChecker}
@@ -70,7 +72,9 @@ func (d *daemon) httpServers() []*http.Server {
 	errorLog := slog.NewLogLogger(d.log.Handler(), slog.LevelDebug)
 	servers := []*http.Server{{
 		Addr:              d.config.Listen.API,
-		Handler:           markVerified(mux),
+		Handler:           markVerified(mux, d.verifier.HostOf),
+		ConnContext:       server.ConnContext,
+		MaxHeaderBytes:    maxHeaderBytes,
 		TLSConfig:         d.identity.APIConfig(),
 		ReadHeaderTimeout: 5 * time.Second,
 		ReadTimeout:       30 * time.Second,
@@ -81,6 +85,7 @@ func (d *daemon) httpServers() []*http.Server {
 		servers = append(servers, &http.Server{
 			Addr:              d.config.Listen.Discovery,
 			Handler:           server.NewPublic(options),
+			MaxHeaderBytes:    maxHeaderBytes,
 			ReadHeaderTimeout: 5 * time.Second,
 			ReadTimeout:       10 * time.Second,
 			WriteTimeout:      100 * time.Second, // a blocking query may take 60 s
@@ -92,13 +97,15 @@ func (d *daemon) httpServers() []*http.Server {
 }
 
 // markVerified fills in VerifiedChains, which crypto/tls leaves empty because package pki does the verification. It is
-// safe only on a listener that uses [pki.Identity.APIConfig].
-func markVerified(next http.Handler) http.Handler {
+// safe only on a listener that uses [pki.Identity.APIConfig]. It also exempts other daemons from the listener's limits.
+func markVerified(next http.Handler, hostOf func(*x509.Certificate) string) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.TLS != nil && len(r.TLS.PeerCertificates) > 0 {
 			state := *r.TLS
 			state.VerifiedChains = [][]*x509.Certificate{state.PeerCertificates}
-			r.TLS = &state
+			if r.TLS = &state; hostOf(state.PeerCertificates[0]) != "" {
+				server.ExemptConnection(r)
+			}
 		}
 		next.ServeHTTP(w, r)
 	})
@@ -112,7 +119,11 @@ func startHTTP(ctx context.Context, wg *sync.WaitGroup, s *http.Server, fail fun
 		return model.Errorf(model.CodeUnavailable, "cannot listen on %s: %v", s.Addr, err).
 			WithHint("check that the address belongs to this host and is not in use by another daemon")
 	}
-	listener = netutil.LimitListener(listener, maxConnections)
+	limits := &connlimit.Limits{Total: maxConnections, PerGroup: maxOfClient}
+	if s.TLSConfig == nil {
+		limits.PerGroup = maxOfPlainClient
+	}
+	listener = limits.Listener(listener)
 	s.BaseContext = func(net.Listener) context.Context { return ctx }
 	wg.Go(func() {
 		var err error

@@ -86,6 +86,11 @@ func (p *inventory) scan(ctx context.Context) {
 	if p.versions = found; locales != nil {
 		p.locales = locales
 	}
+	p.notify()
+}
+
+// notify makes the host's record be written again.
+func (p *inventory) notify() {
 	select {
 	case p.changed <- struct{}{}:
 	default:

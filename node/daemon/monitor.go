@@ -63,7 +63,7 @@ func sampledInstances(state *raftstore.State, host string) (targets []monitor.Ta
 	for i := range state.InstancesOf(host) {
 		cluster, _ := state.Cluster(i.Cluster)
 		targets = append(targets, monitor.Target{
-			Name: i.Name, Cluster: i.Cluster, Team: cluster.Team, Incarnation: i.Incarnation,
+			Name: i.Name, Cluster: i.Cluster, ClusterID: cluster.ID, Team: cluster.Team, Incarnation: i.Incarnation,
 		})
 	}
 	return targets

@@ -23,6 +23,7 @@ import (
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/provision/config"
 	"github.com/pgctl/pgctl/provision/gate"
+	"github.com/pgctl/pgctl/provision/manifest"
 	"github.com/pgctl/pgctl/provision/pki"
 	"github.com/pgctl/pgctl/provision/systemd"
 	"github.com/pgctl/pgctl/raftstore"
@@ -65,6 +66,9 @@ func (d *daemon) open() error {
 	if err != nil {
 		return err
 	}
+	if d.hostKeys, err = identity.LoadHostKeys(cfg, d.log); err != nil {
+		return err
+	}
 	d.verifier = identity.NewVerifier(d.identity, cfg.Cluster.Server, d.log)
 	d.peerErrors = newPeerErrors(cfg.Name)
 	d.peers = peer.NewClient(d.identity.ClientConfig, pki.Explain)
@@ -89,6 +93,7 @@ func (d *daemon) open() error {
 	d.servers = &membership.Client{Store: d.store, Gossip: d.gossip, Peers: d.peers}
 	d.group = &membership.Group{Config: cfg, Store: d.store, Peers: d.peers, Log: d.log, Restart: d.requestRestart}
 	d.secrets = &identity.Secrets{IsServer: cfg.Cluster.Server, Store: d.store, Servers: d.servers}
+	d.secretKeys = &identity.SecretKeys{Config: cfg, Store: d.store, Peers: d.peers}
 	d.namedSecrets = &secrets.Reader{
 		IsServer: cfg.Cluster.Server, Store: d.store, Uses: features.SecretUses, CallServer: d.servers.CallAny,
 	}
@@ -112,9 +117,14 @@ func (d *daemon) open() error {
 	*d.backups = d.newBackupAgent(deps)
 	d.snapshots, d.upgrades = d.newSnapshotter(), d.newUpgradeAgent()
 	d.live.Observer = d.node.Observer // set last, because the node's instances in turn use d.live
+	return d.openHeartbeats(keys)
+}
 
+func (d *daemon) openHeartbeats(keys identity.KeySet) (err error) {
+	cfg := d.config
 	d.heartbeats, err = peer.Listen(peer.Config{
 		Host: cfg.Name, Boot: clock.BootID(), Listen: cfg.Listen.Heartbeat, Keys: keys.Keys, Log: d.log,
+		HostKey: d.hostKeys.Own, Hosts: d.hostKeys.Hosts,
 		OnHeartbeat: func(h peer.Heartbeat) []byte { return d.node.HandleHeartbeat(h.Host, h.Number, h.Payloads) },
 		OnAnswer:    func(a peer.Answer) { d.node.HandleHeartbeatReply(a.Payload) },
 	})
@@ -181,6 +191,7 @@ func (d *daemon) openStore() (*raftstore.Store, error) {
 		GenerationFile:  cfg.GenerationFile(),
 		DiscoverServers: d.locator.RaftAddresses,
 		HostOf:          pki.HostOf,
+		CheckCluster:    manifest.Validate,
 		TLS:             d.verifier.StoreTLS(),
 		VerifyPeer:      d.verifier.VerifyStorePeer,
 		ExplainError:    d.peerErrors.connectionFailed,

@@ -109,7 +109,8 @@ func (p *playground) fillStore(hosts, clusters int) {
 		}
 	}
 	apply(raftstore.PutSetting{Key: "postgres.port.first", Value: "2000"},
-		raftstore.PutSetting{Key: "postgres.port.last", Value: "65000"})
+		raftstore.PutSetting{Key: "postgres.port.last", Value: "65000"},
+		raftstore.PutSetting{Key: raftstore.SettingTeamLimits, Value: `{"*": {"clusters": 65000, "ports": 65000}}`})
 	for n := range hosts {
 		apply(raftstore.PutHost{Host: model.Host{
 			Name: hostName(n), DataCenter: "a", Address: "10.0.0.1", API: "10.0.0.1:7432", Level: raftstore.Level,

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"path/filepath"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/backend"
 	"github.com/pgctl/pgctl/node/discovery/vip"
@@ -21,19 +22,14 @@ import (
 	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/node/standby"
+	"github.com/pgctl/pgctl/provision/pki"
 )
 
 // services lists the daemon's background tasks. They start concurrently, after all components are open.
 func (d *daemon) services() []service.Service {
-	registrar := &membership.Registrar{
-		Config: d.config, Version: d.version, Store: d.store, Log: d.log, RecordEvent: d.events.record,
-		Inventory: d.versions.describe, InventoryChanged: d.versions.changed,
-		ReadyPools: d.volumes.ReadyPools, SyncKeys: d.keyring.Sync,
-		Capacity: (&capacity.Meter{Space: d.poolSpace}).Measure,
-	}
 	renewer := &identity.Renewer{
 		Identity: d.identity, Files: d.config.TLS, Servers: d.servers,
-		RecordEvent: d.events.record, Log: d.log,
+		RecordEvent: d.events.record, Log: d.log, Store: d.store, OnRenewed: d.versions.notify,
 	}
 	rotator := &identity.KeyRotator{Host: d.config.Name, Store: d.store, HeartbeatAges: d.node.Observer.HeartbeatAges}
 	exporter := &logs.Exporter{
@@ -56,10 +52,12 @@ func (d *daemon) services() []service.Service {
 		{Name: "catch-up", Critical: true, Run: service.Loop(d.catchUp.run)},
 
 		// Host controllers. The first three start before the local state has caught up.
-		d.controllers.Service(registrar.Controller()),
+		d.controllers.Service(d.registrar().Controller()),
 		d.controllers.Service(d.volumes.Controller()),
 		d.poolers.Service(d.controllers),
 		d.onHost(d.janitor.PurgeController()),
+		d.onHost(d.hostKeys.Controller(d.store, d.heartbeats)),
+		d.onHost(d.secretKeys.Controller()),
 		d.onHost(renewer.Controller()),
 		d.onHost(d.instanceTLS.Controller()),
 		d.onHost(d.instanceTLS.CustomController()),
@@ -90,6 +88,7 @@ func (d *daemon) services() []service.Service {
 		d.onLeader(replacer.Controller()),
 		d.onLeader(upgrader.Controller()),
 		d.onLeader(rotator.Controller()),
+		d.onLeader(d.secretKeys.Reencrypter()),
 		d.onLeader(d.gitSync.Controller()),
 		d.onLeader(d.teamsDeps().Poller()),
 		d.onLeader((&secrets.Rotator{Store: d.store}).Controller()),
@@ -133,7 +132,20 @@ func (d *daemon) peerMethods(deps backend.Deps) map[string]peer.Method {
 		maps.Copy(methods, d.secrets.Methods())
 		maps.Copy(methods, d.namedSecrets.Methods())
 		maps.Copy(methods, d.keyring.Methods())
+		methods[identity.MethodSecretKeys] = d.servers.ServersOnly(peer.Handle(d.secretKeys.Exchange))
 		maps.Copy(methods, identity.Issuer{Store: d.store}.Methods())
 	}
 	return methods
+}
+
+func (d *daemon) registrar() *membership.Registrar {
+	return &membership.Registrar{
+		Config: d.config, Version: d.version, Store: d.store, Log: d.log, RecordEvent: d.events.record,
+		Inventory: d.versions.describe, InventoryChanged: d.versions.changed,
+		ReadyPools: d.volumes.ReadyPools, SyncKeys: d.keyring.Sync,
+		Credentials: func(h *model.Host) {
+			h.HeartbeatKey, h.Issuer = d.hostKeys.Own.PublicKey().Bytes(), pki.IssuerID(d.identity.Leaf())
+		},
+		Capacity: (&capacity.Meter{Space: d.poolSpace}).Measure,
+	}
 }

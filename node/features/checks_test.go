@@ -1,6 +1,7 @@
 package features_test
 
 import (
+	"crypto/sha256"
 	"encoding/json"
 	"net/http"
 	"slices"
@@ -43,7 +44,7 @@ func (i installation) expect(refusal, method, path, body string) {
 }
 
 func secret(team, name string, pairs ...string) string {
-	s := api.Secret{Team: team, Name: name, Data: map[string][]byte{}}
+	s := api.Secret{Owner: model.Owner(team), Name: name, Data: map[string][]byte{}}
 	for pair := range slices.Chunk(pairs, 2) {
 		s.Data[pair[0]] = []byte(pair[1])
 	}
@@ -114,7 +115,8 @@ func TestBackupKeysAreKept(t *testing.T) {
 	i.Commit(raftstore.DeleteCluster{Name: "shop"}, raftstore.PurgeCluster{Name: "shop"})
 	i.expect("of cluster shop from before", "DELETE", "/secrets/key?team=acme", "")
 	i.expect("", "DELETE", "/secrets/key?team=acme&confirm=key", "")
-	if audit, _ := json.Marshal(i.Store.State().AuditEntries(100)); !strings.Contains(string(audit), "?confirm=key") {
+	audit, _ := json.Marshal(slices.Collect(i.Store.State().AuditEntriesAfter(0)))
+	if !strings.Contains(string(audit), "confirm=key") {
 		t.Errorf("the audit log lacks the confirmation: %s", audit)
 	}
 }
@@ -123,24 +125,24 @@ func TestSnapshotSettingIsChecked(t *testing.T) {
 	i, key, other := newInstallation(t), newKey(), newKey()
 	const setting = "/settings/snapshot_repository"
 	value := func(name string) string { return `{"url": "/backups", "encryptionSecret": "` + name + `"}` }
-	i.expect("secret key does not exist", "PUT", setting, value("key"))
-	i.expect("secret key does not exist", "POST", "/settings", `{"snapshot_repository": `+value("key")+`}`)
+	i.expect("key of the installation does not exist", "PUT", setting, value("key"))
+	i.expect("key of the installation does not exist", "POST", "/settings", `{"snapshot_repository": `+value("key")+`}`)
 	i.expect("", "POST", "/secrets", keys("acme", "key", key))
 	i.expect("the one of team acme does not count", "PUT", setting, value("key"))
-	i.expect("", "POST", "/secrets", secret("", "key", "other", "hunter2"))
+	i.expect("", "POST", "/secrets", secret("_installation", "key", "other", "hunter2"))
 	i.expect("has no key", "PUT", setting, value("key"))
-	i.expect("", "POST", "/secrets", keys("", "key", key))
+	i.expect("", "POST", "/secrets", keys("_installation", "key", key))
 	i.expect("snapshots need their own", "PUT", setting, value("key"))
 	i.expect("", "DELETE", "/secrets/key?team=acme", "")
 	i.expect("", "PUT", setting, value("key"))
 	i.expect("snapshots need their own", "POST", "/secrets", keys("acme", "copy", other, key))
-	i.expect("used by setting snapshot_repository", "DELETE", "/secrets/key?confirm=key", "")
+	i.expect("used by setting snapshot_repository", "DELETE", "/secrets/key?team=_installation&confirm=key", "")
 
 	i.Commit(raftstore.SetSnapshots{State: model.SnapshotState{
 		Repository: model.Repository{URL: "/backups"}, Keys: map[string]time.Time{key.Recipient().String(): time.Now()},
 	}})
-	i.expect("the snapshots of the installation", "POST", "/secrets", keys("", "key", other))
-	i.expect("", "POST", "/secrets", keys("", "other", other))
+	i.expect("the snapshots of the installation", "POST", "/secrets", keys("_installation", "key", other))
+	i.expect("", "POST", "/secrets", keys("_installation", "other", other))
 	i.expect("the snapshots of the installation", "PUT", setting, value("other"))
 	i.expect("", "PUT", setting+"?confirm=snapshot_repository", value("other"))
 }
@@ -158,15 +160,16 @@ func TestOtherUsesOfSecrets(t *testing.T) {
 	i.expect("must be one line", "POST", "/secrets", s3("[default]\nkey=hunter2"))
 
 	i.expect("does not exist", "PUT", "/settings/infrastructure_roles_secret_name", `"robots"`)
-	i.expect("", "POST", "/secrets", secret("", "robots", "user1", "robot", "password1", "hunter2"))
+	i.expect("", "POST", "/secrets", secret("_installation", "robots", "user1", "robot", "password1", "hunter2"))
 	i.expect("", "PUT", "/settings/infrastructure_roles_secret_name", `"robots"`)
-	i.expect("is missing or empty", "POST", "/secrets", secret("", "robots", "user1", "robot", "passwort1", "hunter2"))
+	i.expect("is missing or empty", "POST", "/secrets",
+		secret("_installation", "robots", "user1", "robot", "passwort1", "hunter2"))
 	i.expect("does not exist", "PUT", "/settings/oidc.introspection_secret_name", `"client"`)
 
 	i.expect("", "PUT", "/settings/oauth_token_secret_name", `"token"`)
-	i.expect("secret token does not exist", "PUT", "/settings/enable_teams_api", `true`)
-	i.expect("", "POST", "/secrets", secret("", "token", "read-only-token-secret", "hunter2"))
-	i.expect("used by setting oauth_token_secret_name", "DELETE", "/secrets/token", "")
+	i.expect("token of the installation does not exist", "PUT", "/settings/enable_teams_api", `true`)
+	i.expect("", "POST", "/secrets", secret("_installation", "token", "read-only-token-secret", "hunter2"))
+	i.expect("used by setting oauth_token_secret_name", "DELETE", "/secrets/token?team=_installation", "")
 
 	i.expect("", "POST", "/secrets", secret("acme", "git", "git-password", "hunter2"))
 	i.Commit(raftstore.PutGitSync{Config: model.GitConfig{
@@ -175,4 +178,50 @@ func TestOtherUsesOfSecrets(t *testing.T) {
 	i.expect("git source manifests could not use it", "POST", "/secrets", secret("acme", "git", "password", "hunter2"))
 	i.expect("no PEM certificate", "POST", "/secrets", secret("acme", "git", "git-ca", "hunter2"))
 	i.expect("used by git source manifests", "DELETE", "/secrets/git?team=acme", "")
+}
+
+// A cluster without a team has a scope of its own, which is not that of the settings.
+func TestNoManifestNamesSecretsOfTheInstallation(t *testing.T) {
+	i := newInstallation(t)
+	i.expect("", "POST", "/secrets", keys("_installation", "key", newKey()))
+	plain := strings.Replace(shop("repository: /backups, encryptionSecret: key"), "{name: shop}", "{name: plain}", 1)
+	i.expect("secret key does not exist", "POST", "/apply", strings.Replace(plain, "teamId: acme,", "", 1))
+	i.expect("teamId", "POST", "/apply", strings.Replace(plain, "acme", "_installation", 1))
+	i.expect("", "POST", "/secrets", keys("", "key", newKey()))
+	i.expect("", "POST", "/apply", strings.Replace(plain, "teamId: acme,", "", 1))
+}
+
+// What a manifest names outside its cluster needs an admin, by whichever way it comes in.
+func TestAllowLists(t *testing.T) {
+	i := newInstallation(t)
+	hash := sha256.Sum256([]byte("ci"))
+	i.Commit(raftstore.CreateToken{Token: model.Token{
+		Caller: model.Caller{Name: "ci", Role: model.Operator, Team: "acme"},
+		Hash:   hash[:], Expires: time.Now().Add(time.Hour),
+	}})
+	with := func(section string) string {
+		return strings.Replace(apitest.Manifest("new", 1), "teamId: acme,", "teamId: acme, "+section+",", 1)
+	}
+	requests := [][3]string{
+		{"POST", "/apply?dryRun=true", with("pgctl: {backup: {repository: /backups/acme}}")},
+		{"POST", "/apply?dryRun=true", with("pgctl: {archive: {directory: /backups/acme/wal}}")},
+		{"POST", "/apply?dryRun=true", with(`pgctl: {backup: {repository: "s3://bucket", endpoint: "http://127.0.0.1:1"}}`)},
+		{"POST", "/apply?dryRun=true", with("enableMasterLoadBalancer: true, pgctl: {virtualIPs: {primary: [10.0.0.99]}}")},
+		{"POST", "/apply?dryRun=true", with(`standby: {standby_host: 127.0.0.1, standby_port: "1"}`)},
+		{"POST", "/import-plan", `{"name": "new", "team": "acme", "instances": 1,
+			"standby": {"hosts": "127.0.0.1", "ports": "1"}}`},
+		{"PUT", "/clusters/put", `{"name": "put", "team": "acme", "spec": {"version": 15,
+			"backup": {"repository": {"url": "/backups/acme"}}}}`},
+	}
+	for _, allowed := range []bool{false, true} {
+		for _, r := range requests {
+			w := apitest.DoWithAuth(i.handler, "Bearer ci", r[0], "/v1"+r[1], r[2])
+			if strings.Contains(w.Body.String(), "not on the allow list") == allowed {
+				t.Errorf("%s with allowed=%t: %d %s", r, allowed, w.Code, w.Body)
+			}
+		}
+		i.expect("", "PUT", "/settings/team_limits",
+			`{"acme": {"directories": ["/backups/acme"], "servers": ["127.0.0.1:1"], "addresses": ["10.0.0.0/24"]}}`)
+	}
+	i.expect("db2", "POST", "/apply", with("enableMasterLoadBalancer: true, pgctl: {virtualIPs: {primary: [10.0.0.12]}}"))
 }

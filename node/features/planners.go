@@ -13,6 +13,7 @@ import (
 // Planners returns the checks that features add to the plan of a cluster, in the order in which they run.
 func Planners() []backend.Planner {
 	return []backend.Planner{
+		{Prepare: checkAllowed},
 		{Prepare: checkStandby},
 		{Prepare: prepareBackups},
 		{Prepare: prepareCopy},
@@ -20,6 +21,14 @@ func Planners() []backend.Planner {
 		{Prepare: prepareUpgrade, Review: reviewUpgrade},
 		{Review: reviewWAL, Before: backups.FlushBeforeLeaving},
 	}
+}
+
+func checkAllowed(p *backend.Plan) error {
+	known := backups.DefaultRepository(p.State).References()
+	if p.Current != nil { // it may be changing its team
+		known = append(known, p.Current.Spec.References()...)
+	}
+	return p.State.CheckAllowed(p.Caller, p.Wanted.Team, p.Wanted.Spec.References(), known...)
 }
 
 func checkStandby(p *backend.Plan) error {

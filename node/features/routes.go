@@ -18,6 +18,7 @@ import (
 	"github.com/pgctl/pgctl/node/features/drop"
 	"github.com/pgctl/pgctl/node/features/gitsync"
 	"github.com/pgctl/pgctl/node/features/imports"
+	"github.com/pgctl/pgctl/node/features/keys"
 	"github.com/pgctl/pgctl/node/features/logs"
 	"github.com/pgctl/pgctl/node/features/metrics"
 	"github.com/pgctl/pgctl/node/features/people"
@@ -27,6 +28,7 @@ import (
 	"github.com/pgctl/pgctl/node/features/ui"
 	"github.com/pgctl/pgctl/node/features/upgrades"
 	"github.com/pgctl/pgctl/node/forward"
+	"github.com/pgctl/pgctl/node/identity"
 	"github.com/pgctl/pgctl/node/operations"
 	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/secrets"
@@ -41,12 +43,13 @@ type Deps struct {
 	Peers *peer.Client
 	Logs  *logs.Reader
 
-	Sampler *monitor.Sampler
-	Metrics metrics.Sources
-	Drop    drop.Deps
-	Checker *pamoauth.Checker
-	GitSync *gitsync.Syncer
-	Kits    backups.Kits
+	Sampler    *monitor.Sampler
+	Metrics    metrics.Sources
+	Drop       drop.Deps
+	Checker    *pamoauth.Checker
+	GitSync    *gitsync.Syncer
+	Kits       backups.Kits
+	SecretKeys *identity.SecretKeys
 
 	HeartbeatAges func() map[string]time.Duration // by host
 	LiveStatus    func(cluster string) []api.LiveStatus
@@ -56,6 +59,7 @@ type Deps struct {
 func Routes(deps Deps) []server.Route {
 	return slices.Concat(
 		tokens.Routes(deps.Store),
+		keys.Deps{SecretKeys: deps.SecretKeys, HeartbeatAges: deps.HeartbeatAges}.Routes(),
 		people.Logins{Store: deps.Store, Checker: deps.Checker}.Routes(),
 		secrets.Routes(deps.Store, SecretChecks()),
 		configfile.Routes(deps.Store, Settings(), SecretChecks()),

@@ -77,7 +77,7 @@ func introspectionSecret(get settings.Lookup) []secrets.Use {
 		return nil
 	}
 	return []secrets.Use{{
-		Ref: secrets.Ref{Name: name}, Field: setting, User: "setting " + setting,
+		Ref: secrets.Ref{Owner: model.Installation, Name: name}, Field: setting, User: "setting " + setting,
 		Keys: []string{pamoauth.ClientIDKey, pamoauth.ClientSecretKey},
 	}}
 }

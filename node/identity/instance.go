@@ -63,7 +63,7 @@ func (i Issuer) serveInstanceCertificate(
 		return nil, err
 	}
 	more := aliases(state, clusterNames(state)[instance.Cluster], instance)
-	return ca.SignServingCertificate(peer.CallerCertificate(ctx), key, time.Now(), more...)
+	return ca.SignServingCertificate(peer.CallerCertificate(ctx), key, time.Now(), pki.ServingValidity, more...)
 }
 
 // InstanceTLS gives each local instance a certificate that is also valid for its cluster's DNS names and virtual IPs.
@@ -99,7 +99,9 @@ func (t *InstanceTLS) issued(i model.Incarnation) (cert, key, ca []byte, err err
 func (t *InstanceTLS) Controller() service.Controller {
 	return service.Controller{
 		Name: "instance-certificates", Keys: t.keys, Pause: instanceCertPause, MaxBackoff: instanceCertMaxRetry,
-		Topics: []raftstore.Topic{raftstore.HostTopic(t.Host.Config.Name), raftstore.SettingsTopic},
+		Topics: []raftstore.Topic{
+			raftstore.HostTopic(t.Host.Config.Name), raftstore.SettingsTopic, raftstore.CertificatesTopic,
+		},
 		// A new DNS domain outdates all certificates, and the servers that sign them also decide failovers.
 		Workers: 4,
 		Reconcile: func(ctx context.Context, key service.Key) (time.Duration, error) {
@@ -115,10 +117,10 @@ func (t *InstanceTLS) Controller() service.Controller {
 // keys uses no store index as a version. The host's topic changes with every step of a failover, which must not have to
 // share the CPU with the verification of all certificates.
 func (t *InstanceTLS) keys(state *raftstore.State) service.Keys {
-	assigned, keys := clusterNames(state), service.Keys{{}: 0}
+	assigned, keys, certificates := clusterNames(state), service.Keys{{}: 0}, state.Changed(raftstore.CertificatesTopic)
 	for i := range state.InstancesOf(t.Host.Config.Name) {
 		key := service.Key{Cluster: i.Cluster, Instance: i.Name}
-		keys[key] = service.Version(i.Incarnation, aliases(state, assigned[i.Cluster], i))
+		keys[key] = service.Version(i.Incarnation, aliases(state, assigned[i.Cluster], i), certificates)
 		keys[service.Key{}] += service.Version(i.Incarnation)
 	}
 	return keys
@@ -154,7 +156,7 @@ func covers(leaf *x509.Certificate, aliases []string) bool {
 func (t *InstanceTLS) ensure(ctx context.Context, i model.Instance, aliases []string) error {
 	chain, _ := readBundle(t.path(i.Incarnation))
 	current := t.Host.validLeaf(chain)
-	if covers(current, aliases) && time.Now().Before(pki.RenewAt(current)) {
+	if covers(current, aliases) && !t.Host.isDue(current) {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, postgresCertTimeout)
@@ -173,7 +175,9 @@ func (t *InstanceTLS) ensure(ctx context.Context, i model.Instance, aliases []st
 	switch next := t.Host.validLeaf(chain); {
 	case !covers(next, aliases):
 		return errors.New("the server signed a certificate for other names")
-	case covers(current, aliases) && !next.NotAfter.After(current.NotAfter): // it expires with the same CA
+	case t.Host.isRetired(next):
+		return errStaleState
+	case covers(current, aliases) && !t.Host.improves(next, current):
 		return nil
 	}
 	keyPEM, err := key.PEM()

@@ -35,7 +35,7 @@ func TestInstanceCertificateCoversOnlyItsCluster(t *testing.T) {
 	host, err := ca.Issue(request, now)
 	check(t, err)
 	wanted := aliases(store.State(), clusterNames(store.State())["shop"], instance)
-	chain, err := ca.SignServingCertificate(host.Certificate, host.Certificate.PublicKey, now, wanted...)
+	chain, err := ca.SignServingCertificate(host.Certificate, host.Certificate.PublicKey, now, time.Hour, wanted...)
 	check(t, err)
 	block, _ := pem.Decode(chain)
 	leaf, err := x509.ParseCertificate(block.Bytes)

@@ -33,7 +33,10 @@ func (i Issuer) Methods() map[string]peer.Method {
 }
 
 // SignNewHost signs the first certificate of an agent, records it in the store and returns its PEM chain.
-func (i Issuer) SignNewHost(ctx context.Context, name, address string, key crypto.PublicKey) ([]byte, error) {
+// creator is the caller who admits it.
+func (i Issuer) SignNewHost(
+	ctx context.Context, name, address, creator string, key crypto.PublicKey,
+) ([]byte, error) {
 	ca, err := i.loadCA()
 	if err != nil {
 		return nil, err
@@ -44,7 +47,7 @@ func (i Issuer) SignNewHost(ctx context.Context, name, address string, key crypt
 	if err != nil {
 		return nil, err
 	}
-	return chain, i.record(ctx, name, chain)
+	return chain, i.record(ctx, name, creator, chain)
 }
 
 func (i Issuer) serveRenewal(ctx context.Context, from string, publicKey []byte) ([]byte, error) {
@@ -62,7 +65,7 @@ func (i Issuer) serveRenewal(ctx context.Context, from string, publicKey []byte)
 	if err != nil {
 		return nil, err
 	}
-	return chain, i.record(ctx, from, chain)
+	return chain, i.record(ctx, from, "", chain)
 }
 
 func (i Issuer) servePostgresCertificate(ctx context.Context, _ string, publicKey []byte) ([]byte, error) {
@@ -70,13 +73,15 @@ func (i Issuer) servePostgresCertificate(ctx context.Context, _ string, publicKe
 	if err != nil {
 		return nil, err
 	}
-	return ca.SignServingCertificate(peer.CallerCertificate(ctx), key, time.Now())
+	return ca.SignServingCertificate(peer.CallerCertificate(ctx), key, time.Now(), pki.ServingValidity)
 }
 
 // record stores the fingerprint of a new certificate. It must succeed before the certificate is handed out, so that
 // removing the host revokes the certificate even if it was never used.
-func (i Issuer) record(ctx context.Context, host string, chain []byte) error {
-	_, err := i.Store.Apply(ctx, raftstore.RecordCertificate{Host: host, Fingerprint: pki.FingerprintPEM(chain)})
+func (i Issuer) record(ctx context.Context, host, creator string, chain []byte) error {
+	_, err := i.Store.Apply(ctx, raftstore.RecordCertificate{
+		Host: host, Fingerprint: pki.FingerprintPEM(chain), Issued: true, Creator: creator,
+	})
 	return err
 }
 

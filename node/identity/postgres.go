@@ -52,11 +52,11 @@ func (p *PostgresTLS) Credentials() (cert, key, ca []byte, err error) {
 	}
 	path, retry := filepath.Join(p.Config.DataDir, "postgres.pem"), postgresCertRetry
 	cert, key = readBundle(path)
-	if key != nil {
+	current := p.validLeaf(cert)
+	if current != nil && !p.isRetired(current) {
 		retry = postgresRenewRetry
 	}
-	current := p.validLeaf(cert)
-	due := current == nil || !time.Now().Before(pki.RenewAt(current))
+	due := current == nil || p.isDue(current)
 	if now := clock.SinceBoot(); due && (p.lastAttempt == 0 || now-p.lastAttempt > retry) {
 		p.lastAttempt = now
 		if p.lastError = p.request(path, current); p.lastError != nil {
@@ -64,10 +64,12 @@ func (p *PostgresTLS) Credentials() (cert, key, ca []byte, err error) {
 		}
 		cert, key = readBundle(path)
 	}
-	if key != nil {
-		return cert, key, ca, nil
+	if p.validLeaf(cert) == nil { // such as one that has expired unused
+		if cert, installedKey, _, err := p.installed(ca); err == nil || key == nil {
+			return cert, installedKey, ca, err
+		}
 	}
-	return p.installed(ca)
+	return cert, key, ca, nil
 }
 
 // installed returns the credentials in [config.Daemon.PostgresCertificateFile].
@@ -102,8 +104,7 @@ func (p *PostgresTLS) request(path string, current *x509.Certificate) error {
 	if err := p.Servers.CallAny(ctx, methodPostgresCertificate, publicKey, &chain); err != nil {
 		return err
 	}
-	// These certificates expire with the CA. One that lasts no longer is not worth reloading every instance.
-	if next := p.validLeaf(chain); current != nil && (next == nil || !next.NotAfter.After(current.NotAfter)) {
+	if next := p.validLeaf(chain); current != nil && (next == nil || !p.improves(next, current)) {
 		return nil
 	}
 	keyPEM, err := key.PEM()
@@ -111,6 +112,19 @@ func (p *PostgresTLS) request(path string, current *x509.Certificate) error {
 		return err
 	}
 	return durable.WriteFile(path, append(keyPEM, chain...))
+}
+
+func (p *PostgresTLS) isRetired(c *x509.Certificate) bool {
+	return p.Servers.Store.State().IsRevoked(pki.IssuerID(c))
+}
+
+func (p *PostgresTLS) isDue(c *x509.Certificate) bool {
+	return p.isRetired(c) || !time.Now().Before(pki.ServingRenewAt(c))
+}
+
+// improves reports whether next is worth a reload. It is not if both expire with the same CA.
+func (p *PostgresTLS) improves(next, current *x509.Certificate) bool {
+	return next.NotAfter.After(current.NotAfter) || p.isRetired(current) && !p.isRetired(next)
 }
 
 // validLeaf returns the first certificate of a PEM chain, or nil if it is untrusted or not for this host's address.

@@ -51,7 +51,7 @@ func TestPostgresNeverGetsHostKey(t *testing.T) {
 
 	hostCert, hostKey, err := host.PEM()
 	check(t, err)
-	sameKey, err := ca.SignServingCertificate(host.Certificate, host.Certificate.PublicKey, now)
+	sameKey, err := ca.SignServingCertificate(host.Certificate, host.Certificate.PublicKey, now, time.Hour)
 	check(t, err)
 	for name, cert := range map[string][]byte{"host certificate": hostCert, "host key": sameKey} {
 		check(t, os.WriteFile(cfg.PostgresCertificateFile(), append(bytes.Clone(hostKey), cert...), 0o600))

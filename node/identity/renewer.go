@@ -13,6 +13,7 @@ import (
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/provision/config"
 	"github.com/pgctl/pgctl/provision/pki"
+	"github.com/pgctl/pgctl/raftstore"
 )
 
 const (
@@ -26,22 +27,30 @@ type Renewer struct {
 	Identity    *pki.Identity
 	Files       config.TLS
 	Servers     *membership.Client
+	Store       *raftstore.Store
+	OnRenewed   func() // must not block
 	RecordEvent func(model.Event)
 	Log         *slog.Logger
 
 	lastWarning time.Duration // since boot
 }
 
-// Controller returns the host controller that renews the certificate whenever it is due (see [pki.RenewAt]) or not yet
-// valid. The servers' addresses come from the store, so that must have caught up.
+// Controller returns the host controller that renews the certificate whenever it is due (see [pki.RenewAt]), not yet
+// valid, or from a CA that was replaced. The servers' addresses come from the store, so that must have caught up.
 func (r *Renewer) Controller() service.Controller {
-	return service.Controller{Name: "certificate-renewal", Reconcile: r.check}
+	return service.Controller{
+		Name: "certificate-renewal", Topics: []raftstore.Topic{raftstore.CertificatesTopic}, Reconcile: r.check,
+		Pause: time.Second,
+	}
 }
 
 // check reports a failure itself, and only near the expiry, since there are months in which to retry.
 func (r *Renewer) check(ctx context.Context, _ service.Key) (time.Duration, error) {
 	leaf, now := r.Identity.Leaf(), time.Now()
 	delay := pki.RenewAt(leaf).Sub(now)
+	if r.Store.State().IsRevoked(pki.IssuerID(leaf)) {
+		return time.Second, r.renew(ctx)
+	}
 	if now.Before(leaf.NotBefore) || delay <= 0 {
 		err := r.renew(ctx)
 		delay = leaf.NotAfter.Sub(leaf.NotBefore) / 1000 // short-lived certificates are retried sooner
@@ -80,6 +89,7 @@ func (r *Renewer) renew(ctx context.Context) error {
 	}
 	r.Identity.UseCertificateOf(next)
 	r.Servers.Peers.Close()
+	r.OnRenewed()
 	r.Log.Info("renewed the host certificate", "expires", next.Leaf().NotAfter.UTC())
 	return nil
 }
@@ -90,8 +100,8 @@ func (r *Renewer) warnExpiry(leaf *x509.Certificate, remaining time.Duration, ca
 		severity, verb = model.SeverityError, "expired"
 	}
 	message := fmt.Sprintf("the certificate of %s %s on %s UTC and could not be renewed: %v; "+
-		"to renew it manually, install a new one as %s and restart the daemon; "+
-		"other hosts accept an expired certificate, but clients that verify it cannot connect",
+		"run pgctl up, or install new ones as %s and postgres.pem beside it and restart the daemon; "+
+		"other daemons accept an expired certificate, but standbys and clients that verify one cannot connect",
 		r.Identity.Name, verb, leaf.NotAfter.UTC().Format(time.DateTime), cause, r.Files.Cert)
 	r.Log.Warn(message)
 	r.RecordEvent(model.Event{Severity: severity, Host: r.Identity.Name, Kind: "certificate.expires", Message: message})

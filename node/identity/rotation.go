@@ -12,7 +12,8 @@ import (
 
 const (
 	rotationPollInterval = time.Second
-	rotationHostTimeout  = 10 * time.Second // a rotation does not wait for hosts that have been silent this long
+	// RotationHostTimeout is the silence after which a rotation no longer waits for a host.
+	RotationHostTimeout = 10 * time.Second
 )
 
 // NewKeyRotation generates a gossip key and returns the store command that starts a rotation to it. Keys are rotated
@@ -56,7 +57,7 @@ func (r *KeyRotator) allLiveHostsAt(step uint64) bool {
 	ages := r.HeartbeatAges()
 	for host := range r.Store.State().Hosts() {
 		age, ok := ages[host.Name]
-		alive := ok && age < rotationHostTimeout || host.Name == r.Host
+		alive := ok && age < RotationHostTimeout || host.Name == r.Host
 		if alive && host.Keyring != step {
 			return false
 		}

@@ -8,10 +8,8 @@ package identity
 
 import (
 	"context"
-	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/hex"
 	"log/slog"
 	"sync/atomic"
 	"time"
@@ -70,14 +68,19 @@ func (v *Verifier) revoked(c *x509.Certificate) bool {
 	if store == nil {
 		return false
 	}
-	record, ok := store.State().Certificate(fingerprint(c))
+	state, fingerprints := store.State(), pki.Fingerprints(c)
+	record, ok := state.Certificate(fingerprints[0])
+	// Whoever has the key of a replaced CA can still sign. What the servers have signed with it lasts until its renewal.
+	if state.IsRevoked(fingerprints...) || !record.Issued && state.IsRevoked(pki.IssuerID(c)) {
+		return true
+	}
 	if !ok && v.isServer && pki.HostOf(c) != "" {
 		select {
 		case v.unrecorded <- c:
 		default: // the host's next connection queues it again
 		}
 	}
-	return record.Revoked
+	return false
 }
 
 // RecordCertificates adds the certificates that hosts present to the store, so that removing a host can revoke them.
@@ -137,6 +140,9 @@ func (v *Verifier) Caller(c *x509.Certificate) (model.Caller, bool) {
 		return model.Caller{}, false
 	}
 	role, name := pki.Subject(c)
+	if !role.IsHost() && time.Now().After(c.NotAfter) { // a connection can outlast it
+		return model.Caller{}, false
+	}
 	caller := model.Caller{Name: name}
 	switch {
 	case role == pki.Operator:
@@ -151,6 +157,5 @@ func (v *Verifier) Caller(c *x509.Certificate) (model.Caller, bool) {
 
 // fingerprint returns the key under which the store records c: its SHA-256 digest in hex.
 func fingerprint(c *x509.Certificate) string {
-	sum := sha256.Sum256(c.Raw)
-	return hex.EncodeToString(sum[:])
+	return pki.Fingerprints(c)[0]
 }

@@ -27,7 +27,8 @@ func TestCallerRoles(t *testing.T) {
 	} {
 		uri, err := url.Parse("pgctl://" + subject)
 		check(t, err)
-		if caller, ok := v.Caller(&x509.Certificate{URIs: []*url.URL{uri}}); caller.Role != want || ok != (want != "") {
+		caller, ok := v.Caller(&x509.Certificate{URIs: []*url.URL{uri}, NotAfter: time.Now().Add(time.Hour)})
+		if caller.Role != want || ok != (want != "") {
 			t.Errorf("%s: got %+v, %v; want role %q", subject, caller, ok, want)
 		}
 	}

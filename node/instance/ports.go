@@ -2,6 +2,8 @@ package instance
 
 import (
 	"context"
+	"fmt"
+	"log/slog"
 	"maps"
 	"time"
 
@@ -14,20 +16,42 @@ import (
 // reservationCheckInterval bounds how long the ports stay unreserved after the host's rules have been flushed.
 const reservationCheckInterval = time.Minute
 
-// PortReservations returns the host controller that keeps the ports of the clusters on host reserved for their OS
-// users. The reservations outlive the daemon. No instance waits for them: a port without one is open to its cluster.
-func PortReservations(store *raftstore.Store, host string) service.Controller {
-	var reserved map[int]model.OSUser
+// PortReservations keeps the ports of the clusters on Host reserved for their OS users, and keeps those users from the
+// daemon's ports and from those that other clusters can get. The reservations outlive the daemon. No instance waits for
+// them: a host learns of one long before it first starts.
+type PortReservations struct {
+	Store  *raftstore.Store
+	Host   string
+	Daemon []int // its ports
+	// DaemonPortOf returns a further port on which the daemon answers for a cluster, or 0.
+	DaemonPortOf func(*raftstore.State, *model.Cluster) int
+	HasNFTables  bool
+	Log          *slog.Logger
+}
+
+// Controller returns the host controller.
+func (p PortReservations) Controller() service.Controller {
+	var filtered map[int]model.OSUser
+	var denied string
 	return service.Controller{
-		Name: "port-reservations", Topics: []raftstore.Topic{raftstore.HostTopic(host)},
+		Name: "port-reservations", Topics: []raftstore.Topic{raftstore.HostTopic(p.Host), raftstore.SettingsTopic},
 		Keys: func(state *raftstore.State) service.Keys {
-			return service.Keys{{}: service.Version(portOwners(state, host))}
+			return service.Keys{{}: service.Version(p.owners(state), p.reserved(state))}
 		},
 		Reconcile: func(context.Context, service.Key) (again time.Duration, err error) {
-			owners := portOwners(store.State(), host)
-			if reserved == nil || !maps.Equal(owners, reserved) || !gate.HasReservations() {
-				if err = gate.ReservePorts(owners); err == nil {
-					reserved = owners
+			state := p.Store.State()
+			owners, reserved := p.owners(state), p.reserved(state)
+			// Without instances the state may not have been loaded yet, and the last rule is better than none.
+			if next := fmt.Sprint(owners, reserved); next != denied && len(owners) > 0 {
+				if err := gate.DenyBind(reserved, owners); err != nil {
+					p.Log.Warn("failed to keep clusters from binding the ports of the daemon and of each other",
+						"error", err, "hint", "this needs cgroup v2, Linux 5.8 and CAP_BPF")
+				}
+				denied = next
+			}
+			if p.HasNFTables && (filtered == nil || !maps.Equal(owners, filtered) || !gate.HasReservations()) {
+				if err = gate.ReservePorts(owners, p.Daemon); err == nil {
+					filtered = owners
 				}
 			}
 			return reservationCheckInterval, err
@@ -35,10 +59,25 @@ func PortReservations(store *raftstore.Store, host string) service.Controller {
 	}
 }
 
-func portOwners(state *raftstore.State, host string) map[int]model.OSUser {
+func (p PortReservations) reserved(state *raftstore.State) []gate.PortRange {
+	first, last := state.PortRange()
+	all := []gate.PortRange{{First: first, Last: last}}
+	if from := p.DaemonPortOf(state, &model.Cluster{Port: first}); from > 0 {
+		all = append(all, gate.PortRange{First: from, Last: from + last - first})
+	}
+	for _, port := range p.Daemon {
+		all = append(all, gate.PortRange{First: port, Last: port})
+	}
+	return all
+}
+
+func (p PortReservations) owners(state *raftstore.State) map[int]model.OSUser {
 	owners := map[int]model.OSUser{}
-	for i := range state.InstancesOf(host) {
+	for i := range state.InstancesOf(p.Host) {
 		c, _ := state.Cluster(i.Cluster)
+		if _, taken := owners[p.DaemonPortOf(state, &c)]; !taken {
+			owners[p.DaemonPortOf(state, &c)] = 0
+		}
 		for _, kind := range model.Services {
 			owners[c.PortOf(kind)] = c.OSUser
 		}

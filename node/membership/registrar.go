@@ -37,6 +37,8 @@ type Registrar struct {
 	ReadyPools func(context.Context) ([]string, error)
 	// Capacity returns what the host has, given what it reported last and its usable pools.
 	Capacity func(stored *model.Capacity, pools []string) *model.Capacity
+	// Credentials sets the host's heartbeat key and the issuer of its certificate.
+	Credentials func(*model.Host)
 	// SyncKeys installs the current gossip keys. It returns the rotation step in effect, even if it fails.
 	SyncKeys func(context.Context) (step uint64, err error)
 
@@ -74,6 +76,7 @@ func (r *Registrar) register(ctx context.Context, _ service.Key) (time.Duration,
 		return !r.Config.Pools[name].Enforces()
 	})
 	r.Inventory(&host)
+	r.Credentials(&host)
 	host.Capacity = r.Capacity(stored.Capacity, host.Pools)
 	// These fields are maintained by the Raft leader and by operators.
 	host.Revision, host.Drained = stored.Revision, stored.Drained

@@ -18,10 +18,11 @@ import (
 //	body (AES-256-GCM):     kind (1), token (16), lane (4), heartbeat (8), part (2), parts (2),
 //	                        host and boot ID (each prefixed by a 1-byte length),
 //	                        payloads (each prefixed by a uvarint length)
+//	MAC of all that (16):   see hostkeys.go
 //
 // Every session derives its own key, which makes the sequence number safe to use as the nonce.
 const (
-	frameVersion  = 2
+	frameVersion  = 3
 	headerSize    = 1 + tokenSize + 8
 	tokenSize     = 16
 	tagSize       = 16
@@ -36,7 +37,7 @@ const (
 // token is a random, unique value: a session ID or a challenge.
 type token [tokenSize]byte
 
-// frame is the decrypted body of a datagram. Its slices alias the datagram.
+// frame is the decrypted body of a datagram. Its slices alias the buffer of open.
 type frame struct {
 	kind        byte
 	token       token  // heartbeats: the challenge, or zero if none is known; replies: the addressed session
@@ -99,17 +100,17 @@ func seal(buf []byte, aead cipher.AEAD, session token, sequence uint64, f *frame
 
 // parseHeader decodes the unencrypted header of a datagram.
 func parseHeader(datagram []byte) (session token, sequence uint64, err error) {
-	if len(datagram) < headerSize+fixedSize+2+tagSize || datagram[0] != frameVersion {
+	if len(datagram) < headerSize+fixedSize+2+tagSize+macSize || datagram[0] != frameVersion {
 		return session, 0, errMalformed
 	}
 	copy(session[:], datagram[1:])
 	return session, binary.BigEndian.Uint64(datagram[1+tokenSize:]), nil
 }
 
-// open decrypts a datagram in place and decodes it into f, reusing f.payloads.
-func open(datagram []byte, aead cipher.AEAD, sequence uint64, f *frame) error {
+// open decrypts a datagram into buf and decodes it into f, reusing f.payloads. It does not check the MAC.
+func open(buf, datagram []byte, aead cipher.AEAD, sequence uint64, f *frame) error {
 	n := nonce(sequence)
-	plain, err := aead.Open(datagram[headerSize:headerSize], n[:], datagram[headerSize:], datagram[:headerSize])
+	plain, err := aead.Open(buf[:0], n[:], datagram[headerSize:len(datagram)-macSize], datagram[:headerSize])
 	if err != nil {
 		return errUnknownKey
 	}

@@ -3,6 +3,7 @@ package peer
 import (
 	"bytes"
 	"crypto/cipher"
+	"crypto/ecdh"
 	"crypto/rand"
 	"errors"
 	"log/slog"
@@ -31,6 +32,9 @@ type Config struct {
 	Listen string   // ip:port (UDP) to receive on and send from
 	Keys   [][]byte // gossip keys; the first encrypts, all are accepted
 	Log    *slog.Logger
+
+	HostKey *ecdh.PrivateKey // X25519; authenticates this host
+	Hosts   []HostKey        // until SetHosts
 
 	// OnHeartbeat is called for every accepted datagram and may return an answer. It runs on the socket's
 	// only reading goroutine, so it must not block. The payloads are valid only until it returns. If it is
@@ -80,6 +84,8 @@ type Heartbeats struct {
 	lanes     []*lane // indexed by lane number
 	byTarget  map[netip.AddrPort]*lane
 	scratch   []byte
+	pairs     map[string]*pair          // by host
+	servers   map[netip.AddrPort]string // names by address
 
 	receiver receiver // owned by the reading goroutine
 }
@@ -118,9 +124,10 @@ func Listen(config Config) (*Heartbeats, error) {
 }
 
 func start(config Config, conn packetConn) (*Heartbeats, error) {
-	if len(config.Host) == 0 || len(config.Host) > maxNameLength || len(config.Boot) > maxNameLength {
+	if len(config.Host) == 0 || len(config.Host) > maxNameLength || len(config.Boot) > maxNameLength ||
+		config.HostKey == nil {
 		return nil, errors.Join(conn.Close(),
-			model.Errorf(model.CodeInvalid, "heartbeats require a host name and a boot ID"))
+			model.Errorf(model.CodeInvalid, "heartbeats require a host name, a boot ID and a host key"))
 	}
 	h := &Heartbeats{config: config, conn: conn, done: make(chan struct{}), byTarget: map[netip.AddrPort]*lane{}}
 	if err := h.SetKeys(config.Keys); err != nil {
@@ -128,7 +135,9 @@ func start(config Config, conn packetConn) (*Heartbeats, error) {
 	}
 	h.receiver = receiver{
 		bySession: map[token]*session{}, byHost: map[string]*peerState{}, answered: map[string]answerPosition{},
+		plain: make([]byte, bufferSize),
 	}
+	h.SetHosts(config.Hosts)
 	h.reader.Go(h.readLoop)
 	return h, nil
 }
@@ -153,6 +162,7 @@ func (h *Heartbeats) SetKeys(shared [][]byte) error {
 	if len(h.keys) == 0 || !bytes.Equal(h.keys[0].root, next[0].root) {
 		var session token
 		_, _ = rand.Read(session[:]) // documented never to fail
+		*(*[sessionOwnerSize]byte)(session[:]) = sessionOwner(h.config.Host)
 		aead, err := next[0].sessionCipher(session)
 		if err != nil {
 			return err
@@ -207,7 +217,7 @@ func (h *Heartbeats) Send(payloads [][]byte, targets []netip.AddrPort) (uint64, 
 			remaining -= need
 		default:
 			h.packed = append(h.packed, [][]byte{p})
-			overhead := headerSize + fixedSize + tagSize + 2 + len(h.config.Host) + len(h.config.Boot)
+			overhead := headerSize + fixedSize + tagSize + macSize + 2 + len(h.config.Host) + len(h.config.Boot)
 			remaining = datagramSize - overhead - need
 		}
 	}
@@ -234,7 +244,7 @@ func (h *Heartbeats) laneTo(target netip.AddrPort) *lane {
 func (h *Heartbeats) sendTo(l *lane) error {
 	var errs []error
 	for i, payloads := range h.packed {
-		errs = append(errs, h.write(l.target, &frame{
+		errs = append(errs, h.write(h.servers[l.target], l.target, &frame{
 			kind: kindHeartbeat, token: l.challenge, lane: l.number, heartbeat: h.heartbeat,
 			part: uint16(i + 1), parts: uint16(len(h.packed)), payloads: payloads,
 		}))
@@ -242,11 +252,15 @@ func (h *Heartbeats) sendTo(l *lane) error {
 	return errors.Join(errs...)
 }
 
-func (h *Heartbeats) write(to netip.AddrPort, f *frame) error {
+func (h *Heartbeats) write(host string, to netip.AddrPort, f *frame) error {
 	f.host, f.boot = []byte(h.config.Host), []byte(h.config.Boot)
 	h.sequence++
 	h.scratch = seal(h.scratch, h.aead, h.session, h.sequence, f)
-	_, err := h.conn.WriteToUDPAddrPort(h.scratch, to)
+	datagram, err := h.appendMAC(h.scratch, h.scratch, host)
+	if err == nil {
+		h.scratch = datagram
+		_, err = h.conn.WriteToUDPAddrPort(datagram, to)
+	}
 	return err
 }
 
@@ -254,7 +268,7 @@ func (h *Heartbeats) write(to netip.AddrPort, f *frame) error {
 func (h *Heartbeats) reply(to netip.AddrPort, sessionID token, kind byte, request *frame, payload []byte) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	err := h.write(to, &frame{
+	err := h.write(string(request.host), to, &frame{
 		kind: kind, token: sessionID, lane: request.lane,
 		heartbeat: request.heartbeat, part: request.part, parts: request.parts,
 		payloads: [][]byte{payload},
@@ -268,7 +282,7 @@ func (h *Heartbeats) reply(to netip.AddrPort, sessionID token, kind byte, reques
 func (h *Heartbeats) handleChallenge(f *frame) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if int(f.lane) >= len(h.lanes) || len(f.payloads) != 1 || len(f.payloads[0]) != tokenSize {
+	if len(f.payloads) != 1 || len(f.payloads[0]) != tokenSize {
 		return
 	}
 	l := h.lanes[f.lane]

@@ -2,6 +2,8 @@ package peer
 
 import (
 	"bytes"
+	"crypto/ecdh"
+	"crypto/sha256"
 	"fmt"
 	"log/slog"
 	"net"
@@ -84,6 +86,12 @@ func (l *log) wait(t testing.TB, line string) {
 	}
 }
 
+func keyOf(host string) *ecdh.PrivateKey {
+	seed := sha256.Sum256([]byte(host))
+	key, _ := ecdh.X25519().NewPrivateKey(seed[:]) // any 32 bytes will do
+	return key
+}
+
 func socket(t testing.TB, config Config, copies func(int) int) (*Heartbeats, *network) {
 	t.Helper()
 	conn, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
@@ -95,6 +103,12 @@ func socket(t testing.TB, config Config, copies func(int) int) (*Heartbeats, *ne
 	}
 	if config.Log == nil {
 		config.Log = slog.New(slog.DiscardHandler)
+	}
+	if config.HostKey == nil {
+		config.HostKey = keyOf(config.Host)
+	}
+	for _, name := range []string{"server", "db-1", "gone", "x", "y", "a", "b"} {
+		config.Hosts = append(config.Hosts, HostKey{Host: name, Public: keyOf(name).PublicKey().Bytes()})
 	}
 	n := &network{packetConn: conn, copies: copies}
 	h, err := start(config, n)
@@ -126,6 +140,7 @@ func send(t testing.TB, h *Heartbeats, to []netip.AddrPort, payloads ...string) 
 	for i, p := range payloads {
 		raw[i] = []byte(p)
 	}
+	h.SetHosts(append(slices.Clone(h.config.Hosts), HostKey{"server", keyOf("server").PublicKey().Bytes(), to[0]}))
 	n, err := h.Send(raw, to)
 	if err != nil {
 		t.Fatal(err)
@@ -258,6 +273,37 @@ func TestUnknownKeyIsRejected(t *testing.T) {
 	}
 }
 
+// Every host has the shared key, so that must not suffice to speak for another.
+func TestHostCannotSpeakForAnother(t *testing.T) {
+	t.Parallel()
+	answers := &log{}
+	s, heartbeats, to := server(t)
+	h, _ := socket(t, Config{Host: "db-1", Boot: "b1", OnAnswer: func(a Answer) { answers.add("%s", a.Payload) }}, nil)
+	send(t, h, to, "first")
+	answers.wait(t, "re first")
+
+	forger, _ := socket(t, Config{Host: "db-1", Boot: "forged", HostKey: keyOf("x")}, nil)
+	unknown, _ := socket(t, Config{Host: "removed", Boot: "forged"}, nil)
+	thief, _ := socket(t, Config{Host: "x", Boot: "forged"}, nil)
+	thief.mu.Lock()
+	thief.session, thief.aead = h.session, h.aead
+	thief.mu.Unlock()
+	for _, other := range []*Heartbeats{forger, unknown, thief} {
+		send(t, other, to, "lie")
+	}
+	y, _ := socket(t, Config{Host: "y"}, nil) // answers in the server's place
+	y.reply(h.Addr(), h.session, kindAnswer, &frame{host: []byte("db-1"), heartbeat: 9, part: 1}, []byte("forged"))
+	send(t, h, to, "last")
+	answers.wait(t, "re last")
+	s.Close()
+	if all := slices.Concat(heartbeats.all(), answers.all()); strings.Contains(strings.Join(all, " "), "forged") {
+		t.Errorf("accepted: %q", all)
+	}
+	if len(s.receiver.byHost) != 1 || s.receiver.byHost["db-1"].candidate != nil {
+		t.Errorf("forged heartbeats have left state behind: %v", s.receiver.byHost)
+	}
+}
+
 type writer struct{ log *log }
 
 func (w writer) Write(b []byte) (int, error) { w.log.add("%s", b); return len(b), nil }
@@ -303,7 +349,7 @@ func TestListenErrors(t *testing.T) {
 		"in use by another": {Host: "a", Keys: [][]byte{shared}, Listen: h.Addr().String()},
 		"a key of 16 bytes": {Host: "a", Listen: "127.0.0.1:0"},
 	} {
-		config.Log = slog.New(slog.DiscardHandler)
+		config.Log, config.HostKey = slog.New(slog.DiscardHandler), keyOf("a")
 		if _, err := Listen(config); err == nil || !strings.Contains(err.Error(), what) {
 			t.Errorf("%s: %v", what, err)
 		}
@@ -321,7 +367,7 @@ func FuzzHandle(f *testing.F) {
 	good := seal(nil, aead, token{9}, 5, &frame{
 		kind: kindHeartbeat, host: []byte("b"), payloads: [][]byte{[]byte("x"), {}},
 	})
-	f.Add(good, false)
+	f.Add(append(slices.Clone(good), make([]byte, macSize)...), false)
 	f.Add(slices.Clone(good[headerSize:len(good)-tagSize]), true)
 	f.Add([]byte{1, 0, 255}, true)
 	f.Fuzz(func(_ *testing.T, data []byte, inside bool) {
@@ -341,12 +387,14 @@ func FuzzHandle(f *testing.F) {
 // BenchmarkReceive measures one datagram from a known host. 1,000 hosts send about 3,000 per second.
 func BenchmarkReceive(b *testing.B) {
 	h, _ := socket(b, Config{Host: "a", OnHeartbeat: func(Heartbeat) []byte { return nil }}, nil)
-	id := token{9}
+	var id token
+	*(*[sessionOwnerSize]byte)(id[:]) = sessionOwner("db-1")
 	aead, err := h.keys[0].sessionCipher(id)
 	if err != nil {
 		b.Fatal(err)
 	}
-	own := &Heartbeats{config: h.config, keys: h.keys, receiver: receiver{
+	own := &Heartbeats{config: h.config, keys: h.keys, pairs: h.pairs, receiver: receiver{
+		plain:     make([]byte, bufferSize),
 		bySession: map[token]*session{id: {id: id, aead: aead, root: h.keys[0].root, challenge: token{1}}},
 		byHost:    map[string]*peerState{},
 	}}
@@ -364,6 +412,7 @@ func BenchmarkReceive(b *testing.B) {
 	for b.Loop() {
 		sequence++
 		buf = seal(buf, aead, id, sequence, f)
+		buf, _ = own.appendMAC(buf, buf, "db-1") // the key is the same in both directions
 		if err := own.handle(buf, netip.AddrPort{}); err != nil {
 			b.Fatal(err)
 		}

@@ -23,6 +23,7 @@ type receiver struct {
 
 	lastKeyWarning time.Time // rate-limits warnings about unknown keys
 	frame          frame
+	plain          []byte // holds its content
 }
 
 // answerPosition identifies the latest datagram that a host has answered.
@@ -73,7 +74,7 @@ func (h *Heartbeats) readLoop() {
 	}
 }
 
-// handle processes one datagram, decrypting it in place.
+// handle processes one datagram.
 func (h *Heartbeats) handle(datagram []byte, from netip.AddrPort) error {
 	id, sequence, err := parseHeader(datagram)
 	if err != nil {
@@ -86,9 +87,12 @@ func (h *Heartbeats) handle(datagram []byte, from netip.AddrPort) error {
 		return errUnknownKey // the session's key has been retired
 	}
 	if s != nil {
-		err = open(datagram, s.aead, sequence, f)
+		err = open(r.plain, datagram, s.aead, sequence, f)
 	} else {
 		s, err = r.openNewSession(datagram, id, sequence, accepted)
+	}
+	if err == nil {
+		err = h.authenticate(datagram, id, string(f.host))
 	}
 	if err != nil {
 		return err
@@ -96,8 +100,8 @@ func (h *Heartbeats) handle(datagram []byte, from netip.AddrPort) error {
 	switch {
 	case f.kind == kindHeartbeat && h.config.OnHeartbeat != nil:
 		h.handleHeartbeat(s, f, sequence, from)
-	case f.token != own:
-		// Addressed to an earlier session on this address.
+	case f.token != own || !h.isReceiver(f.lane, string(f.host)):
+		// Addressed to an earlier session on this address, or from a host that was not asked.
 	case f.kind == kindChallenge:
 		h.handleChallenge(f)
 	case f.kind == kindAnswer && h.config.OnAnswer != nil && len(f.payloads) == 1:
@@ -122,8 +126,7 @@ func (r *receiver) openNewSession(datagram []byte, id token, sequence uint64, ke
 		if cipherErr != nil {
 			return nil, cipherErr
 		}
-		// Decrypt a copy, because a failed attempt overwrites its input.
-		if err = open(slices.Clone(datagram), aead, sequence, &r.frame); err == nil {
+		if err = open(r.plain, datagram, aead, sequence, &r.frame); err == nil {
 			return &session{id: id, aead: aead, root: k.root}, nil
 		}
 	}

@@ -92,21 +92,21 @@ func refsOf(changed map[Ref]Data) (refs []Ref) {
 
 func teamSecrets(state *raftstore.State) (refs []Ref) {
 	for s := range state.NamedSecrets() {
-		if s.Team != "" {
-			refs = append(refs, Ref{s.Team, s.Name})
+		if s.Owner != model.Installation {
+			refs = append(refs, Ref{s.Owner, s.Name})
 		}
 	}
 	return refs
 }
 
-// checkPrivate applies u.Private to those of others that belong to a team.
+// checkPrivate applies u.Private to those of others that a manifest can name.
 func (u Use) checkPrivate(read ReadFunc, others []Ref) error {
 	if u.Private == nil {
 		return nil
 	}
 	own, err := read(u.Ref)
 	for _, ref := range others {
-		if ref.Team == "" || err != nil {
+		if ref.Owner == model.Installation || err != nil {
 			continue
 		}
 		if other, readErr := read(ref); readErr == nil {
@@ -166,14 +166,9 @@ func missingForSetting(state *raftstore.State, u Use) error {
 	e := notFound(u.Ref).At(u.Field)
 	e.Code = model.CodeInvalid
 	for s := range state.NamedSecrets() {
-		switch {
-		case s.Name != u.Name:
-		case u.Team == "":
-			e.Message += " without a team; the one of team " + s.Team + " does not count"
-			return e
-		case s.Team == "":
-			e.Message += "; the one without a team does not count"
-			return e
+		if s.Name == u.Name {
+			e.Message += "; the one of " + s.Owner.Describe() + " does not count"
+			break
 		}
 	}
 	return e

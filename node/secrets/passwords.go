@@ -21,7 +21,7 @@ var nameTemplate = settings.Key[string]{
 		if !strings.Contains(template, "{username}") || !strings.Contains(template, "{cluster}") {
 			return errors.New("must contain {username} and {cluster}")
 		}
-		return raftstore.CheckSecretName("", model.SecretName(template, &model.Cluster{Name: "name"}, "role"))
+		return raftstore.CheckSecretName(model.NoTeam, model.SecretName(template, &model.Cluster{Name: "name"}, "role"))
 	},
 }
 
@@ -65,17 +65,18 @@ func accountsOf(state *raftstore.State, c *model.Cluster) []account {
 	var all []account
 	for s := range state.Secrets(c.Name) {
 		if s.User != config.ReplicationRole && !strings.Contains(s.User, "/") {
-			all = append(all, account{Ref{c.Team, model.SecretName(template, c, s.User)}, s, logins[s.User]})
+			all = append(all, account{Ref{c.Owner(), model.SecretName(template, c, s.User)}, s, logins[s.User]})
 		}
 	}
 	return all
 }
 
-// accounts returns the accounts of a team or, if team is empty, of all clusters.
-func accounts(state *raftstore.State, team string) iter.Seq[account] {
+// accounts returns the accounts of a team or, for model.NoTeam, of all clusters: who manages those without a team
+// manages all.
+func accounts(state *raftstore.State, owner model.Owner) iter.Seq[account] {
 	return func(yield func(account) bool) {
 		for c := range state.Clusters() {
-			if team != "" && c.Team != team {
+			if owner != model.NoTeam && c.Owner() != owner {
 				continue
 			}
 			for _, a := range accountsOf(state, &c) {
@@ -89,7 +90,7 @@ func accounts(state *raftstore.State, team string) iter.Seq[account] {
 
 // findAccount returns the account that ref names. The name includes the cluster's, so ref needs no team.
 func findAccount(state *raftstore.State, ref Ref) (account, bool) {
-	for a := range accounts(state, ref.Team) {
+	for a := range accounts(state, ref.Owner) {
 		if a.ref.Name == ref.Name {
 			return a, true
 		}
@@ -132,7 +133,7 @@ func Passwords(cipher Cipher, state *raftstore.State, c *model.Cluster) (all []a
 		if err != nil {
 			return nil, err
 		}
-		all = append(all, api.Secret{Team: a.ref.Team, Name: a.ref.Name, Data: data})
+		all = append(all, api.Secret{Owner: a.ref.Owner, Name: a.ref.Name, Data: data})
 	}
 	return all, nil
 }
@@ -145,8 +146,8 @@ func Adopt(
 ) (rows []model.Secret, deletions []raftstore.Command, err error) {
 	template, adopted := nameTemplate.Get(state.SettingValue), map[Ref]bool{}
 	for _, own := range generated {
-		a := account{ref: Ref{c.Team, model.SecretName(template, c, own.User)}, own: own}
-		if _, ok := state.NamedSecret(a.ref.Team, a.ref.Name); !ok || own.User == config.ReplicationRole || adopted[a.ref] {
+		a := account{ref: Ref{c.Owner(), model.SecretName(template, c, own.User)}, own: own}
+		if _, ok := state.NamedSecret(a.ref.Owner, a.ref.Name); !ok || own.User == config.ReplicationRole || adopted[a.ref] {
 			rows = append(rows, own)
 			continue
 		}
@@ -162,18 +163,18 @@ func Adopt(
 			rows = append(rows, own)
 		}
 		adopted[a.ref] = true
-		deletions = append(deletions, raftstore.DeleteNamedSecret{Team: a.ref.Team, Name: a.ref.Name})
+		deletions = append(deletions, raftstore.DeleteNamedSecret{Owner: a.ref.Owner, Name: a.ref.Name})
 	}
 	return rows, deletions, nil
 }
 
 // Misplaced returns a warning for each of the generated passwords that would have been adopted if its secret belonged
-// to the cluster's team instead of the installation.
+// to the cluster's team instead of to none.
 func Misplaced(state *raftstore.State, c *model.Cluster, generated []model.Secret) (warnings []string) {
 	template := nameTemplate.Get(state.SettingValue)
 	for _, own := range generated {
 		name := model.SecretName(template, c, own.User)
-		if _, ok := state.NamedSecret("", name); ok && c.Team != "" {
+		if _, ok := state.NamedSecret(model.NoTeam, name); ok && c.Team != "" {
 			warnings = append(warnings, "secret "+name+" is not used, because it was stored without --team "+c.Team)
 		}
 	}

@@ -13,11 +13,11 @@ import (
 	"github.com/pgctl/pgctl/raftstore"
 )
 
-// Routes returns the routes of /v1/secrets. An operator may list, store and delete the secrets of teams. Reading a
+// Routes returns the routes of /v1/secrets. An operator may list, store and delete the secrets of clusters. Reading a
 // value, changing the password of a role and changing a secret of the installation need an admin.
 func Routes(store server.Store, checks Checks) []server.Route {
 	h := handlers{store, checks}
-	team := []string{"team: defaults to the caller's team"}
+	team := []string{"team: a team, or _installation for the secrets of settings; default is the caller's team, if any"}
 	routes := []server.Route{
 		{Method: "GET", Path: "/secrets", Role: model.Operator, Handler: h.list, OnServer: true, Doc: server.Doc{
 			ID: "listSecrets", Summary: "List secrets without values", Blocking: true, Response: api.Secrets{}, Params: team,
@@ -45,17 +45,17 @@ type handlers struct {
 	checks Checks
 }
 
-// teamOf returns the team that a request is about, which defaults to the caller's.
-func teamOf(r *http.Request, requested string) (string, error) {
+// ownerOf returns the owner that a request is about, which defaults to the caller's team.
+func ownerOf(r *http.Request, requested model.Owner) (model.Owner, error) {
 	caller := server.CallerFrom(r.Context())
 	switch {
 	case requested == "" && strings.Contains(caller.Team, ","):
 		return "", model.Invalid("team", "%s is in several teams: %s", caller.Name, caller.Team).
 			WithHint("name one with --team, or with the label team of a Secret")
-	case requested != "" && !server.MayAccess(caller, requested):
+	case requested != "" && !server.MayAccess(caller, string(requested)):
 		return "", server.Forbidden("permission denied: %s is restricted to team %s", caller.Name, caller.Team)
 	}
-	return cmp.Or(requested, caller.Team), nil
+	return cmp.Or(requested, model.Owner(caller.Team)), nil
 }
 
 func requireAdmin(r *http.Request, what string) error {
@@ -69,13 +69,13 @@ func requireAdmin(r *http.Request, what string) error {
 // requested returns the secret in the request's path, and notes it in the audit entry.
 func requested(r *http.Request) (ref Ref, err error) {
 	ref.Name = r.PathValue("name")
-	ref.Team, err = teamOf(r, r.URL.Query().Get("team"))
+	ref.Owner, err = ownerOf(r, model.Owner(r.URL.Query().Get("team")))
 	server.SetAuditDetail(r.Context(), ref)
 	return ref, err
 }
 
 func (h handlers) list(w http.ResponseWriter, r *http.Request) error {
-	team, err := teamOf(r, r.URL.Query().Get("team"))
+	owner, err := ownerOf(r, model.Owner(r.URL.Query().Get("team")))
 	if err != nil {
 		return err
 	}
@@ -90,22 +90,22 @@ func (h handlers) list(w http.ResponseWriter, r *http.Request) error {
 		}
 	}
 	for s := range view.State.NamedSecrets() {
-		if team == "" || s.Team == team {
+		if owner == model.NoTeam || s.Owner == owner {
 			out.Secrets = append(out.Secrets, api.SecretEntry{
-				Team: s.Team, Name: s.Name, Keys: s.Keys, Updated: s.Updated, UsedBy: users[Ref{s.Team, s.Name}],
+				Owner: s.Owner, Name: s.Name, Keys: s.Keys, Updated: s.Updated, UsedBy: users[Ref{s.Owner, s.Name}],
 				Revision: s.Revision,
 			})
 		}
 	}
-	for a := range accounts(view.State, team) {
+	for a := range accounts(view.State, owner) {
 		out.Secrets = append(out.Secrets, api.SecretEntry{
-			Team: a.ref.Team, Name: a.ref.Name, Keys: []string{model.PasswordKey, model.UsernameKey},
+			Owner: a.ref.Owner, Name: a.ref.Name, Keys: []string{model.PasswordKey, model.UsernameKey},
 			UsedBy:   []string{a.own.Cluster},
 			Revision: a.current().Revision,
 		})
 	}
 	slices.SortFunc(out.Secrets, func(a, b api.SecretEntry) int {
-		return cmp.Or(strings.Compare(a.Team, b.Team), strings.Compare(a.Name, b.Name))
+		return cmp.Or(strings.Compare(string(a.Owner), string(b.Owner)), strings.Compare(a.Name, b.Name))
 	})
 	return server.WriteJSON(w, view.Meta, out)
 }
@@ -131,20 +131,20 @@ func (h handlers) get(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	w.Header().Set("Cache-Control", "no-store")
-	secret := api.Secret{Team: ref.Team, Name: ref.Name, Data: data}
+	secret := api.Secret{Owner: ref.Owner, Name: ref.Name, Data: data}
 	return server.WriteJSON(w, view.Meta, api.SecretDetail{Meta: view.Meta, Secret: secret})
 }
 
 func (h handlers) delete(w http.ResponseWriter, r *http.Request) error {
 	ref, err := requested(r)
-	if err == nil && ref.Team == "" {
+	if err == nil && ref.Owner == model.Installation {
 		err = requireAdmin(r, "deleting a secret of the installation")
 	}
 	if err != nil {
 		return err
 	}
 	state := h.store.State()
-	_, stored := state.NamedSecret(ref.Team, ref.Name)
+	_, stored := state.NamedSecret(ref.Owner, ref.Name)
 	if a, ok := findAccount(state, ref); ok && !stored {
 		return model.Errorf(model.CodeRefused, "secret %s is the password of role %s in cluster %s",
 			ref.Name, a.own.User, a.own.Cluster).WithHint("it is deleted when the cluster is purged")
@@ -157,7 +157,7 @@ func (h handlers) delete(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	return server.CommitChange(w, r, h.store, "secret "+ref.String()+" is deleted",
-		raftstore.DeleteNamedSecret{Team: ref.Team, Name: ref.Name})
+		raftstore.DeleteNamedSecret{Owner: ref.Owner, Name: ref.Name})
 }
 
 func (h handlers) put(w http.ResponseWriter, r *http.Request, request api.SecretsRequest) error {
@@ -170,7 +170,8 @@ func (h handlers) put(w http.ResponseWriter, r *http.Request, request api.Secret
 		Secrets []Ref `json:"secrets"`
 	}{DryRun: request.DryRun}
 	for _, s := range request.Secrets {
-		audit.Secrets = append(audit.Secrets, Ref{s.Team, s.Name})
+		owner, _ := ownerOf(r, s.Owner) // add reports the error
+		audit.Secrets = append(audit.Secrets, Ref{cmp.Or(s.Owner, owner), s.Name})
 	}
 	server.SetAuditDetail(r.Context(), audit)
 	b := batch{store: h.store, state: view.State, changed: map[Ref]Data{}, plans: []api.SecretPlan{}}
@@ -210,20 +211,20 @@ type batch struct {
 
 func (b *batch) add(r *http.Request, s api.Secret) (err error) {
 	ref := Ref{Name: s.Name}
-	if ref.Team, err = teamOf(r, s.Team); err != nil {
+	if ref.Owner, err = ownerOf(r, s.Owner); err != nil {
 		return err
 	}
-	if err := raftstore.CheckSecretName(ref.Team, ref.Name); err != nil {
+	if err := raftstore.CheckSecretName(ref.Owner, ref.Name); err != nil {
 		return err
 	}
 	a, isAccount := findAccount(b.state, ref)
 	if isAccount {
 		ref = a.ref
 	}
-	if slices.ContainsFunc(b.plans, func(p api.SecretPlan) bool { return Ref{p.Team, p.Name} == ref }) {
+	if slices.ContainsFunc(b.plans, func(p api.SecretPlan) bool { return Ref{p.Owner, p.Name} == ref }) {
 		return model.Invalid("name", "secret %s is defined twice", ref)
 	}
-	plan := api.SecretPlan{Team: ref.Team, Name: ref.Name, Action: api.ActionChange}
+	plan := api.SecretPlan{Owner: ref.Owner, Name: ref.Name, Action: api.ActionChange}
 	if isAccount {
 		err = b.setPassword(r, a, s.Data, &plan)
 	} else {
@@ -237,8 +238,8 @@ func (b *batch) add(r *http.Request, s api.Secret) (err error) {
 }
 
 func (b *batch) setNamed(r *http.Request, ref Ref, data Data, plan *api.SecretPlan) error {
-	if ref.Team == "" {
-		if err := requireAdmin(r, "storing a secret without a team"); err != nil {
+	if ref.Owner == model.Installation {
+		if err := requireAdmin(r, "storing a secret of the installation"); err != nil {
 			return err
 		}
 	}

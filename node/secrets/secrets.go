@@ -1,5 +1,5 @@
-// Package secrets keeps named secrets: sets of keys and values, like Kubernetes Secrets, that belong to a team or to
-// the installation. They are encrypted in the store, and only servers hold them.
+// Package secrets keeps named secrets: sets of keys and values, like Kubernetes Secrets, each with a [model.Owner].
+// They are encrypted in the store, and only servers hold them.
 package secrets
 
 import (
@@ -18,20 +18,15 @@ const maxData = 128 << 10
 
 var keyPattern = lazyregexp.New(`^[-._a-zA-Z0-9]{1,253}$`) // as in Kubernetes
 
-// Ref identifies a secret. A manifest refers to the secrets of its cluster's team, and a setting to those of the
-// installation, whose Team is empty.
+// Ref identifies a secret. A manifest refers to the secrets of its cluster's owner, and a setting to those of the
+// installation.
 type Ref struct {
-	Team string `json:"team,omitempty"`
-	Name string `json:"name"`
+	Owner model.Owner `json:"team,omitempty"`
+	Name  string      `json:"name"`
 }
 
-// String returns the name and the team, for messages.
-func (r Ref) String() string {
-	if r.Team == "" {
-		return r.Name
-	}
-	return r.Name + " of team " + r.Team
-}
+// String returns the name and the owner, for messages.
+func (r Ref) String() string { return r.Owner.Qualify(r.Name) }
 
 // Data is the content of a secret. Values are arbitrary bytes.
 type Data map[string][]byte
@@ -71,14 +66,14 @@ func Seal(cipher Cipher, ref Ref, data Data) (raftstore.PutNamedSecret, error) {
 	if err != nil {
 		return raftstore.PutNamedSecret{}, err
 	}
-	secret := raftstore.NamedSecret{Team: ref.Team, Name: ref.Name, Keys: data.Keys()}
+	secret := raftstore.NamedSecret{Owner: ref.Owner, Name: ref.Name, Keys: data.Keys()}
 	secret.Ciphertext, err = cipher.Encrypt(plain)
 	return raftstore.PutNamedSecret{Secret: secret}, err
 }
 
 // Open decrypts a secret. It works only on servers, and fails with model.CodeNotFound if state has no such secret.
 func Open(cipher Cipher, state *raftstore.State, ref Ref) (Data, error) {
-	secret, ok := state.NamedSecret(ref.Team, ref.Name)
+	secret, ok := state.NamedSecret(ref.Owner, ref.Name)
 	if !ok {
 		return nil, notFound(ref)
 	}
@@ -94,9 +89,6 @@ func Open(cipher Cipher, state *raftstore.State, ref Ref) (Data, error) {
 }
 
 func notFound(ref Ref) *model.Error {
-	command := "pgctl secret set " + ref.Name
-	if ref.Team != "" {
-		command += " --team " + ref.Team
-	}
-	return model.Errorf(model.CodeNotFound, "secret %s does not exist", ref).WithHint("create it with %s", command)
+	return model.Errorf(model.CodeNotFound, "secret %s does not exist", ref).
+		WithHint("create it with pgctl secret set %s%s", ref.Name, ref.Owner.Flag())
 }

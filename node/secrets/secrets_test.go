@@ -56,7 +56,7 @@ func (f fixture) commit(commands ...raftstore.Command) {
 
 func (f fixture) seal(team, name string, data secrets.Data) {
 	f.Helper()
-	put, err := secrets.Seal(f.store, secrets.Ref{Team: team, Name: name}, data)
+	put, err := secrets.Seal(f.store, secrets.Ref{Owner: model.Owner(team), Name: name}, data)
 	f.check(err)
 	f.commit(put)
 }
@@ -74,7 +74,7 @@ func (f fixture) password(user string) string {
 }
 
 func putBody(team, name string, pairs ...string) string {
-	s := api.Secret{Team: team, Name: name, Data: map[string][]byte{}}
+	s := api.Secret{Owner: model.Owner(team), Name: name, Data: map[string][]byte{}}
 	for pair := range slices.Chunk(pairs, 2) {
 		s.Data[pair[0]] = []byte(pair[1])
 	}
@@ -116,10 +116,14 @@ func TestRoutes(t *testing.T) {
 		{"rival", "POST", "", putBody("acme", "s3", "key", "x"), 403, "restricted"},
 		{"rival", "POST", "", putBody("", appSecret, "password", "x"), 200, `"team":"rival"`},
 		{"rival", "DELETE", "/s3", "", 404, "does not exist"},
-		{"ops", "POST", "", putBody("", "global", "key", value), 403, "admin"},
-		{"root", "POST", "", putBody("", "global", "key", value), 200, "create"},
+		{"ops", "POST", "", putBody("", "shared", "key", value), 200, "create"},
+		{"acme-admin", "POST", "", putBody("_installation", "global", "key", value), 403, "restricted"},
+		{"ops", "POST", "", putBody("_installation", "global", "key", value), 403, "admin"},
+		{"root", "POST", "", putBody("_installation", "global", "key", value), 200, "create"},
 		{"acme-admin", "GET", "/global", "", 404, "does not exist"},
-		{"ops", "DELETE", "/global", "", 403, "admin"},
+		{"acme-admin", "GET", "/global?team=_installation", "", 403, "restricted"},
+		{"root", "GET", "/global", "", 404, "does not exist"},
+		{"ops", "DELETE", "/global?team=_installation", "", 403, "admin"},
 		{"root", "POST", "", putBody("", "bad name", "key", value), 400, "invalid name"},
 		{"root", "POST", "", putBody("", "empty"), 400, "at least one key"},
 		{"root", "POST", "", putBody("", "big", "key", strings.Repeat("x", 200<<10)), 400, "128 KiB"},
@@ -145,7 +149,7 @@ func TestRoutes(t *testing.T) {
 	}
 	var snapshot bytes.Buffer
 	f.check(f.store.SaveSnapshot(&snapshot))
-	audit, _ := json.Marshal(f.store.State().AuditEntries(100))
+	audit, _ := json.Marshal(slices.Collect(f.store.State().AuditEntriesAfter(0)))
 	if all := snapshot.String() + string(audit); strings.Contains(all, value) || strings.Contains(all, encoded) {
 		t.Error("the store has a value in plain text")
 	}
@@ -193,10 +197,10 @@ func TestAgentReadsOnlyWhatItsClustersUse(t *testing.T) {
 			Name: "shop-0", Cluster: "shop", Host: "db2", Incarnation: "abcdefgh", Desired: model.DesiredRunning,
 		}},
 	})
-	used := secrets.Ref{Team: "acme", Name: "tls"}
-	others := []secrets.Ref{{Team: "acme", Name: "unused"}, {Team: "rival", Name: "tls"}, {Name: "tls"}}
+	used := secrets.Ref{Owner: "acme", Name: "tls"}
+	others := []secrets.Ref{{Owner: "acme", Name: "unused"}, {Owner: "rival", Name: "tls"}, {Name: "tls"}}
 	for _, ref := range append(others, used) {
-		f.seal(ref.Team, ref.Name, secrets.Data{"k": []byte("v1")})
+		f.seal(string(ref.Owner), ref.Name, secrets.Data{"k": []byte("v1")})
 	}
 	methods := (&secrets.Reader{IsServer: true, Store: f.store, Uses: secrets.TLSUses}).Methods()
 	reachable := true

@@ -43,9 +43,9 @@ func TLSUses(_ *raftstore.State, c *model.Cluster) []Use {
 		_, err := LoadCertificate(read, c, time.Now())
 		return err
 	}
-	uses := []Use{{Ref: Ref{c.Team, spec.SecretName}, Field: "spec.tls.secretName", Check: check}}
+	uses := []Use{{Ref: Ref{c.Owner(), spec.SecretName}, Field: "spec.tls.secretName", Check: check}}
 	if spec.CASecretName != "" {
-		uses = append(uses, Use{Ref: Ref{c.Team, spec.CASecretName}, Field: "spec.tls.caSecretName", Check: check})
+		uses = append(uses, Use{Ref: Ref{c.Owner(), spec.CASecretName}, Field: "spec.tls.caSecretName", Check: check})
 	}
 	return uses
 }
@@ -54,7 +54,7 @@ func TLSUses(_ *raftstore.State, c *model.Cluster) []Use {
 // members can verify it at now, since replication uses the same certificate as clients.
 func LoadCertificate(read ReadFunc, c *model.Cluster, now time.Time) (out Certificate, err error) {
 	spec := c.Spec.TLS
-	data, err := read(Ref{c.Team, spec.SecretName})
+	data, err := read(Ref{c.Owner(), spec.SecretName})
 	if err != nil {
 		return out, err
 	}
@@ -74,7 +74,7 @@ func LoadCertificate(read ReadFunc, c *model.Cluster, now time.Time) (out Certif
 	}
 	var clientCAs []*x509.Certificate
 	if spec.CAFile != "" {
-		caData, err := read(Ref{c.Team, cmp.Or(spec.CASecretName, spec.SecretName)})
+		caData, err := read(Ref{c.Owner(), cmp.Or(spec.CASecretName, spec.SecretName)})
 		if err != nil {
 			return out, err
 		}

@@ -72,9 +72,9 @@ func (uses Uses) CheckCluster(
 		if u.Optional || !strings.HasPrefix(u.Field, "spec.") || slices.ContainsFunc(before, same) {
 			continue
 		}
-		if _, ok := state.NamedSecret(u.Team, u.Name); !ok {
+		if _, ok := state.NamedSecret(u.Owner, u.Name); !ok {
 			missing = append(missing,
-				api.MissingSecret{Team: u.Team, Name: u.Name, Field: u.Field, Message: notFound(u.Ref).Error()})
+				api.MissingSecret{Owner: u.Owner, Name: u.Name, Field: u.Field, Message: notFound(u.Ref).Error()})
 		} else if err := u.check(read); err != nil && model.CodeOf(err) != model.CodeNotFound {
 			return nil, err
 		}

@@ -3,10 +3,12 @@ package server
 import (
 	"context"
 	"crypto/sha256"
+	"errors"
 	"net/http"
 	"strings"
 	"time"
 
+	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -15,7 +17,7 @@ import (
 const maxTokenStateAge = 3 * time.Second
 
 // authenticate identifies the caller by the Authorization header or, if there is none, by the client
-// certificate.
+// certificate. It also returns the former owner of a token that is revoked or has expired.
 func (s *server) authenticate(r *http.Request, route Route) (model.Caller, error) {
 	if scheme, text, _ := strings.Cut(r.Header.Get("Authorization"), " "); scheme != "" {
 		return s.authenticateToken(r, route, scheme, text)
@@ -52,11 +54,12 @@ func (s *server) authenticateToken(r *http.Request, route Route, scheme, text st
 	hash := sha256.Sum256([]byte(text))
 	token, ok := view.State.TokenOf(hash[:])
 	if !ok || !strings.EqualFold(scheme, "Bearer") {
-		return model.Caller{}, model.Errorf(model.CodeUnauthorized, "unknown token").
+		revoked, _ := view.State.RevokedToken(hash[:])
+		return revoked.Caller, model.Errorf(model.CodeUnauthorized, "unknown token").
 			WithHint("it was revoked or belongs to another installation; get a new one and run pgctl login")
 	}
 	if time.Now().After(token.Expires) {
-		return model.Caller{}, model.Errorf(model.CodeUnauthorized, "token %s expired on %s", token.Name,
+		return token.Caller, model.Errorf(model.CodeUnauthorized, "token %s expired on %s", token.Name,
 			token.Expires.UTC().Format(time.DateTime)).
 			WithHint("get a new token from an admin and run pgctl login")
 	}
@@ -65,10 +68,47 @@ func (s *server) authenticateToken(r *http.Request, route Route, scheme, text st
 			return model.Caller{}, err
 		}
 		if _, ok := view.State.TokenOf(hash[:]); !ok {
-			return model.Caller{}, model.Errorf(model.CodeUnauthorized, "token %s was revoked", token.Name)
+			return token.Caller, model.Errorf(model.CodeUnauthorized, "token %s was revoked", token.Name)
 		}
 	}
 	return token.Caller, nil
+}
+
+// recheckInterval is how long a stream that reads no snapshots of the store can outlive the caller's access.
+const recheckInterval = time.Second
+
+// whileAllowed serves a read, and ends it when the caller loses access: by revocation or expiry, by a change of its
+// teams, or because the cluster is no longer its team's.
+func (s *server) whileAllowed(w http.ResponseWriter, r *http.Request, route Route) error {
+	info, probe := requestInfoFrom(r.Context()), r.Clone(context.WithoutCancel(r.Context()))
+	info.recheck = func() error {
+		caller, err := s.authenticate(probe, Route{Role: model.Viewer})
+		if model.CodeOf(err) == model.CodeUnauthorized {
+			return err
+		} else if err == nil && caller != info.caller {
+			return Forbidden("permission denied: the rights of %s have changed", caller.Name)
+		}
+		if name := info.subject.Load(); name != nil {
+			if c, ok := s.Store.State().Cluster(*name); ok && !MayAccess(info.caller, c.Team) {
+				return model.Errorf(model.CodeNotFound, "there is no cluster %q", *name)
+			}
+		}
+		return nil
+	}
+	ctx, end := context.WithCancelCause(r.Context())
+	defer end(nil)
+	defer time.AfterFunc(recheckInterval, func() {
+		for err := ctx.Err(); err == nil; err = clock.Sleep(ctx, recheckInterval) {
+			if err := info.recheck(); err != nil {
+				end(err)
+			}
+		}
+	}).Stop()
+	err := route.Handler(w, r.WithContext(ctx))
+	if denied, ok := errors.AsType[*model.Error](context.Cause(ctx)); ok && err != nil {
+		return denied
+	}
+	return err
 }
 
 // authorize checks the caller's role and team restriction. Whether a particular cluster belongs to the team

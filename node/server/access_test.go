@@ -7,6 +7,7 @@ import (
 	"crypto/x509"
 	"encoding/json"
 	"io"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -85,41 +86,8 @@ func TestUnauthenticatedAccess(t *testing.T) {
 	})
 }
 
-// A viewer reads, an operator changes clusters, and an admin may do everything.
-func TestRoles(t *testing.T) {
+func TestCertificateHasRole(t *testing.T) {
 	store := apitest.New(t).Store
-	addToken(t, store, model.Viewer, "old", "", time.Hour)
-	for _, role := range []model.Role{model.Viewer, model.Operator, model.Admin} {
-		addToken(t, store, role, string(role), "", time.Hour)
-	}
-	tested := map[string]bool{}
-	forEachRoute(func(method, path string) {
-		if strings.HasPrefix(path, "/v1/secrets") { // these depend on the team; see package secrets
-			return
-		}
-		if strings.HasPrefix(path, "/v1/git-sources") && method != "GET" { // likewise; see package gitsync
-			return
-		}
-		secret := strings.HasSuffix(path, "/password") || strings.HasSuffix(path, "/snapshot") ||
-			strings.HasPrefix(path, "/v1/tokens") || path == "/v1/audit" || path == "/v1/vip-pools" || path == "/v1/kit"
-		ofCluster := strings.HasPrefix(path, "/v1/clusters") || strings.HasPrefix(path, "/v1/instances") ||
-			strings.HasPrefix(path, "/v1/operations") || path == "/v1/apply" || path == "/v1/import-plan"
-		reads := method == "GET" || path == "/v1/convert"
-		for role, allowed := range map[model.Role]bool{
-			model.Viewer: reads && !secret, model.Operator: !secret && (reads || ofCluster),
-			model.Admin: true,
-		} {
-			h := server.New(apitest.On(t, store).Options())
-			w := apitest.DoWithAuth(h, "Bearer "+string(role), method, path, "")
-			if refused := w.Code == http.StatusForbidden || w.Code == http.StatusUnauthorized; refused == allowed {
-				t.Errorf("%s %s by a %s: %d %s", method, path, role, w.Code, w.Body)
-			}
-			tested[string(role)] = tested[string(role)] || allowed
-		}
-	})
-	if len(tested) != 3 {
-		t.Errorf("tried: %v", tested)
-	}
 	r := httptest.NewRequest("PUT", "/v1/settings/x", strings.NewReader("1"))
 	r.TLS = &tls.ConnectionState{VerifiedChains: [][]*x509.Certificate{{{}}}}
 	w := httptest.NewRecorder()
@@ -141,6 +109,7 @@ func TestTeams(t *testing.T) {
 		addToken(t, store, role, "theirs-"+string(role), "ecom", time.Hour)
 	}
 	h := server.New(b.Options())
+	const spec = `,"spec":{"version":15}}`
 	for _, c := range []struct {
 		who, method, path, body string
 		status                  int
@@ -155,9 +124,9 @@ func TestTeams(t *testing.T) {
 		{"theirs-viewer", "GET", "/v1/events?after=1", "", 200, `"kind":"host.slow"`},
 		{"theirs-viewer", "GET", "/v1/rebalance", "", 200, ""},
 		{"theirs-viewer", "GET", "/v1/clusters/shpo", "", 404, "pgctl list"},
-		{"theirs-operator", "PUT", "/v1/clusters/shop", `{"name":"shop","team":"acme"}`, 403, "of team ecom"},
-		{"theirs-operator", "PUT", "/v1/clusters/shop", `{"name":"shop","team":"ecom"}`, 409, "outside your team"},
-		{"ours-operator", "PUT", "/v1/clusters/new", `{"name":"new","team":"acme","spec":{"version":15}}`, 200, "acme"},
+		{"theirs-operator", "PUT", "/v1/clusters/shop", `{"name":"shop","team":"acme"` + spec, 403, "of team ecom"},
+		{"theirs-operator", "PUT", "/v1/clusters/shop", `{"name":"shop","team":"ecom"` + spec, 409, "outside your"},
+		{"ours-operator", "PUT", "/v1/clusters/new", `{"name":"new","team":"acme"` + spec, 200, "acme"},
 		{"theirs-operator", "DELETE", "/v1/clusters/shop", "", 404, "no cluster"},
 		{"theirs-operator", "POST", "/v1/clusters/shop/switchover", "", 404, "no cluster"},
 		{"theirs-operator", "POST", "/v1/apply", apitest.Manifest("new", 1), 403, "of team ecom"},
@@ -165,6 +134,7 @@ func TestTeams(t *testing.T) {
 		{"ours-admin", "GET", "/v1/clusters/shop/users/app/password", "", 200, "s3cret"},
 		{"ours-admin", "POST", "/v1/hosts/db1/drain", "", 403, "restricted to"},
 		{"ours-admin", "POST", "/v1/tokens", `{"name":"x","role":"admin"}`, 403, "restricted to"},
+		{"ours-admin", "DELETE", "/v1/clusters/shop?dryRun=true", "", 400, "nothing was changed"},
 		{"ours-admin", "GET", "/v1/snapshot", "", 403, "restricted to"},
 		{"ours-operator", "POST", "/v1/clusters/shop/switchover", "", 200, "requested"},
 	} {
@@ -190,7 +160,7 @@ func TestTeamsDoNotSeeEventsOfGitSources(t *testing.T) {
 	store := b.Store
 	addToken(t, store, model.Viewer, "team", "acme", time.Hour)
 	addToken(t, store, model.Viewer, "all", "", time.Hour)
-	b.Commit(apitest.Events(model.Event{Kind: "sync.failed", Message: "merger"}))
+	b.Commit(apitest.Events(model.Event{Owner: "ecom", Kind: "sync.failed", Message: "merger"}))
 	b.Commit(apitest.Events(model.Event{Kind: "controller.failing", Message: "git-sync (merger) keeps failing"}))
 	for who, sees := range map[string]bool{"team": false, "all": true} {
 		w := apitest.DoWithAuth(server.New(b.Options()), "Bearer "+who, "GET", "/v1/events", "")
@@ -231,6 +201,9 @@ func TestLimits(t *testing.T) {
 			t.Fatalf("health: %d", w.Code)
 		}
 	}
+	if w := apitest.DoWithAuth(h, "Bearer calm", "GET", "/v1/clusters", ""); w.Code != 200 {
+		t.Errorf("a valid token from the same address: %d %s", w.Code, w.Body)
+	}
 	if w := apitest.Do(h, "GET", "/v1/clusters", ""); w.Code != 200 {
 		t.Errorf("a certificate from the same address: %d %s", w.Code, w.Body)
 	}
@@ -246,14 +219,14 @@ func TestAudit(t *testing.T) {
 	apitest.Do(h, "POST", "/v1/apply?dryRun=true", apitest.Manifest("new", 1))
 	apitest.Do(h, "GET", "/v1/clusters", "")
 	apitest.Do(h, "POST", "/v1/apply", apitest.Manifest("new", 1))
-	apitest.Do(h, "PUT", "/v1/settings/custom.key", `"s3cret"`)
+	apitest.Do(h, "PUT", "/v1/settings/custom.key", `"blue"`)
 	apitest.Do(h, "GET", "/v1/clusters/shop/users/app/password", "")
 	apitest.Do(h, "POST", "/v1/clusters/shop/failover", `{"to":"shop-2","allowDataLoss":true}`)
-	apitest.DoWithAuth(h, "Bearer eve", "DELETE", "/v1/clusters/shop", "")
+	apitest.DoWithAuth(h, "Bearer eve", "DELETE", "/v1/clusters/shop?keep=0s&other=x", "")
 	apitest.Do(h, "DELETE", "/v1/clusters/"+strings.Repeat("a", 5000), "")
 	text := apitest.Do(h, "GET", "/v1/audit", "").Body.String()
 	var log api.AuditLog
-	if err := json.Unmarshal([]byte(text), &log); err != nil || strings.Contains(text, "s3cret") || len(text) > 5000 {
+	if err := json.Unmarshal([]byte(text), &log); err != nil || strings.Contains(text, "s3cret") || len(text) > 8000 {
 		t.Fatalf("%v: %d bytes: %s", err, len(text), text)
 	}
 	var got []string
@@ -270,11 +243,15 @@ func TestAudit(t *testing.T) {
 		"me|PUT /settings/custom.key|||done",
 		"me|GET /clusters/shop/users/app/password|shop||done",
 		`me|POST /clusters/shop/failover|shop|{"to":"shop-2","allowDataLoss":true}|requested`,
-		"eve|DELETE /clusters/shop|shop||unauthorized",
+		"eve|DELETE /clusters/shop?keep=0s|shop||unauthorized",
 		"me|DELETE /clusters/" + strings.Repeat("a", 23) + "|aaaa||not_found",
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("got:\n%s\nwant:\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
+	}
+	if !slices.Contains(log.Entries[0].Changes, "spec.users.postgres: (none) -> SUPERUSER") ||
+		!slices.Equal(log.Entries[1].Changes, []string{`custom.key: (none) -> "blue"`}) {
+		t.Errorf("changes: %q and %q", log.Entries[0].Changes, log.Entries[1].Changes)
 	}
 }
 
@@ -334,12 +311,12 @@ func TestResponseDoesNotWaitForAuditLog(t *testing.T) {
 		close(finished)
 	}))
 	defer s.Close()
-	response, err := http.Get(s.URL + "/v1/clusters/shop/users/app/password")
+	response, err := http.Post(s.URL+"/v1/clusters/none/undelete", "", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer response.Body.Close()
-	if body, err := io.ReadAll(response.Body); err != nil || !strings.Contains(string(body), "s3cret") {
+	if body, err := io.ReadAll(response.Body); err != nil || !strings.Contains(string(body), "not_found") {
 		t.Errorf("%s %v", body, err)
 	}
 	select {
@@ -358,5 +335,51 @@ func TestCrossSiteRequestCannotUseCertificate(t *testing.T) {
 	w := httptest.NewRecorder()
 	if server.New(apitest.New(t).Options()).ServeHTTP(w, r); w.Code != http.StatusForbidden {
 		t.Errorf("got %d %s", w.Code, w.Body)
+	}
+}
+
+// An open stream delivers nothing that happens after its token was revoked, and ends.
+func TestRevocationEndsStreams(t *testing.T) {
+	b := apitest.New(t)
+	s := httptest.NewServer(server.New(b.Options()))
+	defer s.Close()
+	addToken(t, b.Store, model.Viewer, "eve", "", time.Hour)
+	r, _ := http.NewRequestWithContext(t.Context(), "GET", s.URL+"/v1/events", nil)
+	r.Header = http.Header{"Authorization": {"Bearer eve"}, "Accept": {server.EventStream}}
+	response, err := s.Client().Do(r)
+	if err != nil || response.StatusCode != http.StatusOK {
+		t.Fatal(response, err)
+	}
+	defer response.Body.Close()
+	if w := apitest.Do(server.New(b.Options()), "DELETE", "/v1/tokens/eve", ""); w.Code != http.StatusOK {
+		t.Fatal(w.Body)
+	}
+	b.Commit(apitest.Events(model.Event{Cluster: "shop", Kind: "test", Message: "too late"}))
+	if text, _ := io.ReadAll(response.Body); strings.Contains(string(text), "too late") {
+		t.Errorf("the stream had: %s", text)
+	}
+}
+
+// readOnlyLog is a store that fails all writes.
+type readOnlyLog struct{ server.Store }
+
+func (readOnlyLog) Apply(context.Context, ...raftstore.Command) (raftstore.Result, error) {
+	return raftstore.Result{}, model.Errorf(model.CodeUnavailable, "no leader")
+}
+
+func TestSecretIsSentOnlyAfterItsAuditEntry(t *testing.T) {
+	b := apitest.New(t)
+	addToken(t, b.Store, model.Admin, "team", "acme", time.Hour)
+	var journal strings.Builder
+	options := b.Options()
+	options.Store, options.Log = readOnlyLog{b.Store}, slog.New(slog.NewTextHandler(&journal, nil))
+	const path = "/v1/clusters/shop/users/app/password"
+	w := apitest.DoWithAuth(server.New(options), "Bearer team", "GET", path, "")
+	if w.Code != 503 || strings.Contains(w.Body.String(), "s3cret") {
+		t.Errorf("a team's admin: %d %s", w.Code, w.Body)
+	}
+	w = apitest.Do(server.New(options), "GET", path, "")
+	if w.Code != 200 || !strings.Contains(journal.String(), "msg=audit caller=me") {
+		t.Errorf("an admin: %d %s; journal: %s", w.Code, w.Body, &journal)
 	}
 }

@@ -1,13 +1,17 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
+	"fmt"
 	"net"
 	"net/http"
 	"net/url"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/pgctl/pgctl/api"
@@ -15,15 +19,9 @@ import (
 	"github.com/pgctl/pgctl/raftstore"
 )
 
-// Audit outcomes of successful requests. The outcome of a failed request is its error code.
 const (
-	outcomeDone      = "done"
-	outcomeRequested = "requested" // passed to the Raft leader; a rejection adds a second entry
-)
-
-const (
-	maxDetail     = 512         // bytes
-	recordTimeout = time.Second // for writing an entry after the response
+	maxDetail     = 1024            // bytes
+	recordTimeout = 3 * time.Second // for writing an entry that no change accompanies
 )
 
 // requestInfo is stored in the context of every request.
@@ -37,6 +35,10 @@ type requestInfo struct {
 	operation string // see SetAuditOperation
 
 	confirmed []string // see Confirmed
+
+	checked uint64                 // store index before the caller's access was checked
+	recheck func() error           // see whileAllowed; nil for other requests
+	subject atomic.Pointer[string] // name of the cluster
 }
 
 type requestInfoKey struct{}
@@ -65,10 +67,14 @@ func claimAuditEntry(ctx context.Context, outcome string) (model.AuditEntry, boo
 // Commit applies commands atomically with the audit entry of the request in ctx, and returns the index of the change.
 // It waits for the change to reach the local state, so that a client can read its own writes.
 func Commit(ctx context.Context, store Store, commands ...raftstore.Command) (uint64, error) {
-	if entry, ok := claimAuditEntry(ctx, outcomeDone); ok {
+	entry, audited := claimAuditEntry(ctx, model.AuditDone)
+	if audited {
 		commands = append(commands, raftstore.RecordAuditEntry{AuditEntry: entry})
 	}
 	result, err := store.Apply(ctx, commands...)
+	if audited && err == nil {
+		requestInfoFrom(ctx).server.logEntry(entry, nil)
+	}
 	for err == nil {
 		index := store.State().Index()
 		if index >= result.Index {
@@ -81,31 +87,87 @@ func Commit(ctx context.Context, store Store, commands ...raftstore.Command) (ui
 
 // AuditRequest stores the audit entry of the request in ctx ahead of an action that cannot be committed with it.
 func AuditRequest(ctx context.Context, store Store) (err error) {
-	if entry, ok := claimAuditEntry(ctx, outcomeRequested); ok {
+	if entry, ok := claimAuditEntry(ctx, model.AuditRequested); ok {
 		_, err = store.Apply(ctx, raftstore.RecordAuditEntry{AuditEntry: entry})
+		requestInfoFrom(ctx).server.logEntry(entry, err)
 	}
 	return err
 }
 
-func (s *server) newRequestInfo(r *http.Request, caller model.Caller, route Route) *requestInfo {
-	entry := model.AuditEntry{
-		Caller: caller, From: origin(r), Host: s.Host,
-		Request: truncate(r.Method + " " + strings.TrimPrefix(r.URL.EscapedPath(), api.Prefix)),
+// logEntry writes e to the daemon's log, and so to the journal. err is why the store lacks it, if it does.
+func (s *server) logEntry(e model.AuditEntry, err error) {
+	fields := []any{
+		"caller", e.Caller.Name, "role", e.Caller.Role, "from", e.From, "request", e.Request, "outcome", e.Outcome,
 	}
-	if route.Scope == ScopeCluster || route.Path == "/clusters/{name}" {
-		entry.Cluster = truncate(r.PathValue("name"))
+	for key, value := range slices.All([]string{e.Caller.Team, e.Cluster, e.Detail, strings.Join(e.Changes, "; ")}) {
+		if value != "" {
+			fields = append(fields, []string{"team", "cluster", "detail", "changes"}[key], value)
+		}
+	}
+	if e.Skipped > 0 {
+		fields = append(fields, "skipped", e.Skipped)
+	}
+	if err != nil {
+		s.Log.Warn("audit", append(fields, "notStored", err)...)
+	} else {
+		s.Log.Info("audit", fields...)
+	}
+}
+
+// auditedWriter stores the audit entry of a request before it sends the first byte of the response. Without a quorum,
+// the entry in the journal is enough for an admin, who may need a password to end that outage.
+type auditedWriter struct {
+	http.ResponseWriter
+	ctx context.Context
+	err error
+}
+
+func (w *auditedWriter) Write(p []byte) (int, error) {
+	if info := requestInfoFrom(w.ctx); !info.recorded {
+		entry, _ := claimAuditEntry(w.ctx, model.AuditDone)
+		w.err = info.server.storeEntry(entry)
+		if model.CodeOf(w.err) == model.CodeUnavailable && info.caller.IsAdmin() {
+			w.err = nil
+		}
+	}
+	if w.err != nil {
+		return 0, w.err
+	}
+	return w.ResponseWriter.Write(p)
+}
+
+// Unwrap serves http.ResponseController.
+func (w *auditedWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+
+func (s *server) newRequestInfo(r *http.Request, caller model.Caller, route Route) *requestInfo {
+	query, request := r.URL.Query(), r.Method+" "+strings.TrimPrefix(r.URL.EscapedPath(), api.Prefix)
+	options := url.Values{} // only those that the route knows, so that no other can push them out
+	for _, param := range route.Doc.Params {
+		if name := param[:strings.IndexAny(param+":", "=:")]; query.Get(name) != "" {
+			options.Set(name, fmt.Sprintf("%.100s", query.Get(name)))
+		}
+	}
+	if len(options) > 0 {
+		request += "?" + options.Encode()
 	}
 	internal, isInternal := internalCallerOf(r)
+	info := &requestInfo{
+		server: s, caller: caller, audited: audited(r, route), internal: isInternal, confirmed: query[api.ConfirmParam],
+		entry: model.AuditEntry{Caller: caller, From: origin(r), Host: s.Host, Request: truncate(request)},
+	}
 	if isInternal {
-		entry.From = truncate(internal.from)
+		info.entry.From = truncate(internal.from)
 	}
-	confirmed := r.URL.Query()[api.ConfirmParam]
-	if len(confirmed) > 0 {
-		entry.Request = truncate(entry.Request + "?" + url.Values{api.ConfirmParam: confirmed}.Encode())
+	if route.Scope == ScopeCluster || route.Path == "/clusters/{name}" {
+		info.setCluster(truncate(r.PathValue("name")))
 	}
-	return &requestInfo{
-		server: s, caller: caller, entry: entry, audited: audited(r, route), internal: isInternal, confirmed: confirmed,
-	}
+	return info
+}
+
+func (info *requestInfo) setCluster(name string) {
+	c, _ := info.server.Store.State().Cluster(name)
+	info.entry.Cluster, info.entry.ClusterID = name, c.ID
+	info.subject.Store(&name)
 }
 
 // ConfirmDoc describes api.ConfirmParam in Doc.Params.
@@ -136,9 +198,19 @@ func SetAuditDetail(ctx context.Context, detail any) {
 	requestInfoFrom(ctx).entry.Detail = truncate(string(text))
 }
 
-// SetAuditCluster names the cluster in the audit entry of the request in ctx, for routes without [ScopeCluster].
+// SetAuditCluster names the cluster in the audit entry of the request in ctx, for routes without [ScopeCluster]. A
+// read ends if that cluster passes to a team that is not the caller's.
 func SetAuditCluster(ctx context.Context, cluster string) {
-	requestInfoFrom(ctx).entry.Cluster = cluster
+	requestInfoFrom(ctx).setCluster(cluster)
+}
+
+// SetAuditChanges lists in the audit entry of the request in ctx what it changes. Values must not be secret.
+func SetAuditChanges(ctx context.Context, changes []api.Change) {
+	lines := make([]string, len(changes))
+	for i, c := range changes {
+		lines[i] = c.Path + ": " + cmp.Or(c.From, "(none)") + " -> " + cmp.Or(c.To, "(none)")
+	}
+	requestInfoFrom(ctx).entry.Changes = lines
 }
 
 // SetAuditOperation names what the request in ctx asks of an existing cluster, such as "switchover". If the request
@@ -160,23 +232,34 @@ func (s *server) finishAudit(w http.ResponseWriter, info *requestInfo, err error
 	}
 	// Do not make the client wait for the audit log, which blocks while Raft has no quorum.
 	_ = http.NewResponseController(w).Flush()
-	info.entry.Outcome = outcomeDone
-	if err != nil {
-		info.entry.Outcome = string(model.CodeOf(err))
+	entry := info.entry
+	if entry.Outcome = model.AuditDone; err != nil {
+		entry.Outcome, entry.Changes = string(model.CodeOf(err)), nil
 	}
+	switch {
+	case err != nil && !s.failures.admit(entry, func(e model.AuditEntry) { _ = s.storeEntry(e) }):
+	case model.CodeOf(err) == model.CodeUnavailable: // the store would fail again
+		s.logEntry(entry, err)
+	default:
+		_ = s.storeEntry(entry, info.rejectionEvents(err)...)
+	}
+}
+
+// storeEntry writes an entry to the store and to the log, where it also reports a failure.
+func (s *server) storeEntry(entry model.AuditEntry, events ...model.Event) (err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), recordTimeout)
 	defer cancel()
-	if model.CodeOf(err) != model.CodeUnavailable { // otherwise this write would fail too
-		commands := []raftstore.Command{raftstore.RecordAuditEntry{AuditEntry: info.entry}}
-		if events := info.rejectionEvents(err); len(events) > 0 {
-			commands = append(commands, raftstore.RecordEvents{Events: events})
-		}
+	commands := []raftstore.Command{raftstore.RecordAuditEntry{AuditEntry: entry}}
+	if len(events) > 0 {
+		commands = append(commands, raftstore.RecordEvents{Events: events})
+	}
+	if s.Forwarder != nil {
+		err = errors.New("only Raft servers can store audit entries")
+	} else {
 		_, err = s.Store.Apply(ctx, commands...)
 	}
-	if err != nil {
-		s.Log.Warn("failed to write audit entry", "caller", info.caller.Name, "from", info.entry.From,
-			"request", info.entry.Request, "outcome", info.entry.Outcome, "error", err)
-	}
+	s.logEntry(entry, err)
+	return err
 }
 
 // rejectionEvents returns an event with the reason why a cluster operation was rejected; the audit log has

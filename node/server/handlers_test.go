@@ -135,6 +135,7 @@ func TestResponses(t *testing.T) {
 		{"put bad setting", "PUT", "/v1/settings/x", `text`, 400, `not JSON`},
 		{"snapshot", "GET", "/v1/snapshot", "", 200, ``},
 		{"restore", "PUT", "/v1/snapshot", snapshot, 200, `unknown`},
+		{"restore with another key", "PUT", "/v1/snapshot", snapshot, 200, `cannot decrypt 2`},
 		{"restore nonsense", "PUT", "/v1/snapshot", `x`, 400, `not a pgctl snapshot`},
 		{"version", "GET", "/v1/version", "", 200, `"version":"1.0"`},
 		{"health", "GET", "/v1/health", "", 200, `"status":"ok"`},

@@ -53,6 +53,8 @@ paths:
       security: [{certificate: [admin]}, {token: [admin]}]
       parameters:
         - {name: limit, in: query, description: 'default 200, maximum 10000', schema: {type: integer}}
+        - {name: cluster, in: query, description: only entries about this cluster, schema: {type: string}}
+        - {name: caller, in: query, description: only those of this caller, schema: {type: string}}
       responses:
         "200":
           description: OK
@@ -1421,6 +1423,49 @@ paths:
         "429": {$ref: '#/components/responses/TooMany'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Error'}
+  /keys:
+    get:
+      operationId: listKeys
+      summary: List the keys and the state of their rotations
+      security: [{certificate: [admin]}, {token: [admin]}]
+      parameters:
+        - {$ref: '#/components/parameters/index'}
+        - {$ref: '#/components/parameters/wait'}
+        - {$ref: '#/components/parameters/consistent'}
+      responses:
+        "200":
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/Keys'}}
+        "400": {$ref: '#/components/responses/Invalid'}
+        "401": {$ref: '#/components/responses/Unauthorized'}
+        "403": {$ref: '#/components/responses/Forbidden'}
+        "429": {$ref: '#/components/responses/TooMany'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Error'}
+  /keys/{name}/rotate:
+    post:
+      operationId: rotateKey
+      summary: Begin to replace a key
+      security: [{certificate: [admin]}, {token: [admin]}]
+      parameters:
+        - {name: name, in: path, required: true, description: 'for the CA, use PUT /ca', schema: {type: string, enum: [secret, gossip]}}
+      responses:
+        "200":
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
+        "400": {$ref: '#/components/responses/Invalid'}
+        "401": {$ref: '#/components/responses/Unauthorized'}
+        "403": {$ref: '#/components/responses/Forbidden'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "422": {$ref: '#/components/responses/Refused'}
+        "429": {$ref: '#/components/responses/TooMany'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Error'}
   /kit:
     get:
       operationId: getKit
@@ -1713,7 +1758,7 @@ paths:
       summary: List secrets without values
       security: [{certificate: [operator]}, {token: [operator]}]
       parameters:
-        - {name: team, in: query, description: defaults to the caller's team, schema: {type: string}}
+        - {name: team, in: query, description: 'a team, or _installation for the secrets of settings; default is the caller''s team, if any', schema: {type: string}}
         - {$ref: '#/components/parameters/index'}
         - {$ref: '#/components/parameters/wait'}
         - {$ref: '#/components/parameters/consistent'}
@@ -1762,7 +1807,7 @@ paths:
       security: [{certificate: [admin]}, {token: [admin]}]
       parameters:
         - {name: name, in: path, required: true, schema: {type: string}}
-        - {name: team, in: query, description: defaults to the caller's team, schema: {type: string}}
+        - {name: team, in: query, description: 'a team, or _installation for the secrets of settings; default is the caller''s team, if any', schema: {type: string}}
       responses:
         "200":
           description: OK
@@ -1782,7 +1827,7 @@ paths:
       security: [{certificate: [operator]}, {token: [operator]}]
       parameters:
         - {name: name, in: path, required: true, schema: {type: string}}
-        - {name: team, in: query, description: defaults to the caller's team, schema: {type: string}}
+        - {name: team, in: query, description: 'a team, or _installation for the secrets of settings; default is the caller''s team, if any', schema: {type: string}}
         - {name: confirm, in: query, description: 'the name of what is changed, to accept that backups may become unreadable', schema: {type: string}}
       responses:
         "200":
@@ -2257,10 +2302,13 @@ components:
         caller: {$ref: '#/components/schemas/Caller'}
         from: {type: string, description: client address}
         host: {type: string, description: host that served the request}
-        request: {type: string, description: HTTP method and path}
+        request: {type: string, description: 'HTTP method, path and query'}
         cluster: {type: string}
         detail: {type: string}
         outcome: {type: string, description: '"done", "requested" for asynchronous work, or an error Code'}
+        clusterID: {type: string, description: of `cluster` when the request arrived}
+        changes: {type: array, items: {type: string}, description: 'as "PATH: OLD -> NEW"'}
+        skipped: {type: integer, description: '`skipped` is the number of the caller''s failed requests before this one that were only counted.'}
     AuditLog:
       type: object
       description: AuditLog is the response to GET /v1/audit.
@@ -2491,6 +2539,7 @@ components:
         annotations: {type: object, additionalProperties: {type: string}}
         spec: {$ref: '#/components/schemas/ClusterSpec'}
         source: {type: string, description: '`source` is git:NAME or kubernetes:CLUSTER/NAMESPACE/NAME, or empty if the cluster was applied by hand.', readOnly: true}
+        id: {type: string, description: assigned by the store, readOnly: true}
         port: {type: integer, description: PostgreSQL port on every host; allocated by the store}
         revision: {type: integer, description: 'store index of the last change, for compare-and-set'}
         deleted: {$ref: '#/components/schemas/Deletion', description: present while the cluster is stopped and waits to be purged}
@@ -2822,6 +2871,8 @@ components:
         at: {type: string, format: date-time}
         severity: {type: string, enum: [info, warning, error]}
         cluster: {type: string}
+        clusterID: {type: string, description: The store sets these from `cluster`. An event without a cluster has an `team` if it is only that team's concern.}
+        team: {type: string}
         instance: {type: string}
         host: {type: string}
         epoch: {type: integer}
@@ -3015,6 +3066,8 @@ components:
         detectionAdjustedAt: {type: string, format: date-time, description: '`detectionAdjustedAt` is the time of the last change of `detectionTimeout`.'}
         keyring: {type: integer, description: last gossip key rotation step applied}
         revision: {type: integer}
+        heartbeatKey: {type: string, contentEncoding: base64, description: public X25519 key}
+        issuer: {type: string, description: identifies the CA that has signed its certificate}
         enforcingPools: {type: array, items: {type: string}, description: those of `pools` that enforce the sizes of volumes}
         instances: {type: array, items: {type: string}, description: sorted}
         heartbeatAgeMs: {type: integer, description: absent if no heartbeat was received}
@@ -3170,6 +3223,23 @@ components:
         ca: {type: string, description: 'root CA certificate, PEM'}
         gossipKey: {type: string, description: secret}
         servers: {type: array, items: {$ref: '#/components/schemas/HostAddress'}, description: initial gossip contacts}
+    Key:
+      type: object
+      description: Key is the state of a key. It contains nothing secret.
+      required: [name]
+      properties:
+        name: {type: string, enum: [secret, ca, gossip]}
+        id: {type: string, description: 'a public key, a fingerprint or a number; changes with each rotation'}
+        pending: {type: string, description: '`pending` says what remains of the last rotation, and is empty once it is complete.'}
+        behind: {type: array, items: {type: string}, description: '`behind` lists the hosts that still use an earlier key. One that is down catches up when it returns.'}
+    Keys:
+      type: object
+      description: Keys is the response to GET /v1/keys.
+      required: [index, ageMs, keys]
+      properties:
+        index: {type: integer, description: 'pass as ?index= to wait for a newer state'}
+        ageMs: {type: integer, description: time since the state was known to be current; 0 for consistent reads}
+        keys: {type: array, items: {$ref: '#/components/schemas/Key'}}
     Kit:
       type: object
       description: Kit is the response to GET /v1/kit.
@@ -3726,6 +3796,7 @@ components:
         region: {type: string}
         credentialsSecret: {type: string, description: These name secrets of the cluster's team.}
         encryptionSecret: {type: string}
+        acceptUnencrypted: {type: boolean, description: '`acceptUnencrypted` keeps what was written before `encryptionSecret` was set readable. Meanwhile, whoever can write to the repository can choose what a restore returns.'}
     Reservation:
       type: object
       description: Reservation holds the ports and virtual IPs of a cluster of a lost installation until a cluster with the same name and team takes them.
@@ -3828,7 +3899,7 @@ components:
       description: Secret is a named set of keys and values. In JSON the values are base64, as in a Kubernetes Secret.
       required: [name, data]
       properties:
-        team: {type: string, description: 'empty: the caller''s team or, if it has none, the installation'}
+        team: {type: string, description: 'a team or _installation; empty: the caller''s team, if any'}
         name: {type: string}
         data: {type: object, additionalProperties: {type: string, contentEncoding: base64}}
     SecretDetail:
@@ -3838,7 +3909,7 @@ components:
       properties:
         index: {type: integer, description: 'pass as ?index= to wait for a newer state'}
         ageMs: {type: integer, description: time since the state was known to be current; 0 for consistent reads}
-        team: {type: string, description: 'empty: the caller''s team or, if it has none, the installation'}
+        team: {type: string, description: 'a team or _installation; empty: the caller''s team, if any'}
         name: {type: string}
         data: {type: object, additionalProperties: {type: string, contentEncoding: base64}}
     SecretEntry:
@@ -3909,6 +3980,7 @@ components:
         unused: {type: array, items: {$ref: '#/components/schemas/UnusedPeriod'}, description: oldest first}
         archived: {$ref: '#/components/schemas/RecoveryPoint', description: how far the archive is known to reach}
         cluster: {type: string}
+        clusterID: {type: string, description: of the cluster that wrote it}
         team: {type: string, description: also owns the secrets of `repository`}
         osUser: {type: integer, description: 'owns the files, if `repository` is a directory'}
         dumps: {type: array, items: {$ref: '#/components/schemas/Dump'}, description: oldest first}
@@ -4156,6 +4228,7 @@ components:
         team: {type: string, description: restricts access to this team's clusters; empty means all teams}
         created: {type: string, format: date-time}
         expires: {type: string, format: date-time}
+        creator: {type: string, description: name of the caller}
     TokenRequest:
       type: object
       description: TokenRequest is the body of POST /v1/tokens.

@@ -10,9 +10,10 @@ import (
 )
 
 const (
-	invalidTokenBurst = 20 // per client address
-	invalidTokenRate  = rate.Limit(0.2)
-	maxLimiters       = 10_000 // idle limiters are evicted at this size
+	invalidTokenBurst  = 20 // per client address
+	invalidTokenRate   = rate.Limit(0.2)
+	consistentReadRate = 100    // per second and client address
+	maxLimiters        = 10_000 // idle limiters are evicted at this size
 )
 
 // limiterSet holds one token bucket per key.
@@ -58,25 +59,21 @@ func tooManyRequests(w http.ResponseWriter, format string, args ...any) error {
 	return &statusError{http.StatusTooManyRequests, model.Errorf(model.CodeUnavailable, format, args...)}
 }
 
-// authenticateWithLimits authenticates r, limiting invalid tokens per address and requests per caller.
-// Certificates cannot be guessed, so they are accepted even from a throttled address.
+// authenticateWithLimits authenticates r, limiting invalid tokens per address and requests per caller. Valid
+// credentials are accepted even from a throttled address, which others may share: they cannot be guessed.
 func (s *server) authenticateWithLimits(w http.ResponseWriter, r *http.Request, route Route) (model.Caller, error) {
 	if internal, ok := internalCallerOf(r); ok {
 		return internal.caller, nil
 	}
-	address := clientAddress(r)
-	failures, hasToken := s.authFailures.limiter(address), r.Header.Get("Authorization") != ""
-	if hasToken && failures.Tokens() < 1 {
-		return model.Caller{}, tooManyRequests(w, "too many invalid tokens from %s", address)
-	}
 	caller, err := s.authenticate(r, route)
 	if err != nil {
-		if hasToken && model.CodeOf(err) == model.CodeUnauthorized {
-			failures.Allow()
+		invalid := r.Header.Get("Authorization") != "" && model.CodeOf(err) == model.CodeUnauthorized
+		if address := clientAddress(r); invalid && caller.Name == "" && !s.authFailures.limiter(address).Allow() {
+			err = tooManyRequests(w, "too many invalid tokens from %s", address)
 		}
 		return caller, err
 	}
-	if s.RateLimit > 0 && !s.callers.limiter(string(caller.Role)+" "+caller.Name).Allow() {
+	if s.RateLimit > 0 && !s.callers.limiter(caller.Key()).Allow() {
 		return caller, tooManyRequests(w, "%s exceeded the limit of %d requests per second", caller.Name, s.RateLimit)
 	}
 	return caller, nil

@@ -9,15 +9,16 @@ import (
 )
 
 // Anonymous is the Role of a route that needs no credentials. Such routes are also served by [NewPublic]. They are
-// not rate limited or audited, and their Timeout and MaxBody are ignored.
+// not audited, and their Timeout and MaxBody are ignored.
 const Anonymous model.Role = "anonymous"
 
 // NoTimeout is the Timeout of a route that streams for as long as the client stays connected.
 const NoTimeout time.Duration = -1
 
 const (
-	defaultTimeout = maxWait + 30*time.Second
-	defaultMaxBody = 1 << 20
+	defaultTimeout   = maxWait + 30*time.Second
+	defaultMaxBody   = 1 << 20
+	maxAnonymousBody = 64 << 10
 )
 
 // Scope determines whether a caller that is restricted to a team may use a route.
@@ -66,8 +67,8 @@ type Route struct {
 	Timeout time.Duration // 0 means 90 seconds
 	MaxBody int64         // in bytes; 0 means 1 MiB
 
-	// AuditReads records GET requests in the audit log, for responses that contain secrets. Other methods are always
-	// recorded.
+	// AuditReads records GET requests in the audit log, for responses that contain secrets, before the first byte
+	// is sent. Other methods are always recorded.
 	AuditReads bool
 	// ReadOnly makes a POST request count as a read, which is neither audited nor passed to a server.
 	ReadOnly bool

@@ -6,27 +6,33 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"sync/atomic"
 
 	"golang.org/x/time/rate"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/internal/share"
 	"github.com/pgctl/pgctl/model"
 )
 
 type server struct {
 	Options
-	watchers atomic.Int64 // see AdmitWatcher
+	watchers, reads counter
+	writes, plans   *share.Slots
+	failures        failureCounter
 
-	callers      *limiterSet // requests, by caller
-	authFailures *limiterSet // invalid tokens, by client address
+	callers         *limiterSet // requests, by caller
+	authFailures    *limiterSet // invalid tokens, by client address
+	consistentReads *limiterSet // without credentials, by client address
 }
 
 func newServer(options Options) *server {
 	return &server{
-		Options:      options,
-		callers:      newLimiterSet(rate.Limit(options.RateLimit), 2*options.RateLimit),
-		authFailures: newLimiterSet(invalidTokenRate, invalidTokenBurst),
+		Options:         options,
+		callers:         newLimiterSet(rate.Limit(options.RateLimit), 2*options.RateLimit),
+		authFailures:    newLimiterSet(invalidTokenRate, invalidTokenBurst),
+		consistentReads: newLimiterSet(consistentReadRate, 2*consistentReadRate),
+		writes:          share.New(64*maxWritesOfShare, maxWritesOfShare),
+		plans:           share.New(maxPlans, maxPlansOfShare),
 	}
 }
 
@@ -83,50 +89,78 @@ func (s *server) wrap(route Route) http.HandlerFunc {
 	if route.Role == Anonymous {
 		return func(w http.ResponseWriter, r *http.Request) {
 			r = r.WithContext(context.WithValue(r.Context(), requestInfoKey{}, &requestInfo{server: s}))
-			if err := route.Handler(w, r); err != nil {
+			if err := s.serveAnonymous(w, r, route); err != nil {
 				s.writeError(w, r, err)
 			}
 		}
 	}
 	return func(w http.ResponseWriter, r *http.Request) {
+		index := s.Store.State().Index()
 		caller, err := s.authenticateWithLimits(w, r, route)
-		if err != nil {
-			s.writeError(w, r, err)
-			return
-		}
-		if s.Forwarder != nil && needsServer(r, route) {
-			if err := s.forward(w, r); err != nil {
-				s.writeError(w, r, err)
-			}
-			return
-		}
 		info := s.newRequestInfo(r, caller, route)
-		defer func() { s.finishAudit(w, info, err) }()
-		if err = authorize(caller, route.Role, route.Scope); err != nil {
-			s.writeError(w, r, err)
-			return
-		}
-		ctx := context.WithValue(r.Context(), requestInfoKey{}, info)
-		if route.Timeout != NoTimeout {
-			var cancel context.CancelFunc
-			ctx, cancel = context.WithTimeout(ctx, cmp.Or(route.Timeout, defaultTimeout))
-			defer cancel()
-		}
-		r = r.WithContext(ctx)
-		r.Body = http.MaxBytesReader(w, r.Body, cmp.Or(route.MaxBody, defaultMaxBody))
-		if info.audited && !route.WithoutQuorum { // a change must not be planned on the state of a starting daemon
-			_, err = s.view(ctx, false)
-		}
-		if err == nil {
-			err = checkScope(r, route)
-		}
-		if err == nil {
-			err = route.Handler(w, r)
+		info.checked = index
+		switch {
+		case err != nil:
+			info.audited = caller.Name != "" && model.CodeOf(err) == model.CodeUnauthorized // such as a revoked token
+		case s.Forwarder != nil && needsServer(r, route):
+			info.audited, err = false, s.forward(w, r)
+		default:
+			err = s.serve(w, r, route, info)
 		}
 		if err != nil {
 			s.writeError(w, r, err)
+		}
+		s.finishAudit(w, info, err)
+	}
+}
+
+// serve passes an authenticated request to the handler of route, if and as long as the caller may make it.
+func (s *server) serve(w http.ResponseWriter, r *http.Request, route Route, info *requestInfo) error {
+	if err := authorize(info.caller, route.Role, route.Scope); err != nil {
+		return err
+	}
+	if err := checkDryRun(r, route); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancel(context.WithValue(r.Context(), requestInfoKey{}, info))
+	defer cancel()
+	if route.Timeout != NoTimeout {
+		ctx, cancel = context.WithTimeout(ctx, cmp.Or(route.Timeout, defaultTimeout))
+		defer cancel()
+	}
+	r = r.WithContext(ctx)
+	r.Body = http.MaxBytesReader(w, r.Body, cmp.Or(route.MaxBody, defaultMaxBody))
+	done, err := s.admit(w, r, info)
+	if err != nil {
+		return err
+	}
+	defer done()
+	if info.audited && !route.WithoutQuorum { // a change must not be planned on the state of a starting daemon
+		if _, err := s.view(ctx, false); err != nil {
+			return err
 		}
 	}
+	if err := checkScope(r, route); err != nil {
+		return err
+	}
+	if route.AuditReads {
+		held := &auditedWriter{ResponseWriter: w, ctx: ctx}
+		err = route.Handler(held, r)
+		return cmp.Or(held.err, err)
+	}
+	if r.Method != http.MethodGet || info.internal {
+		return route.Handler(w, r)
+	}
+	return s.whileAllowed(w, r, route)
+}
+
+// checkDryRun refuses a change that the caller takes for a dry run, on a route that would ignore the parameter.
+func checkDryRun(r *http.Request, route Route) error {
+	known := slices.ContainsFunc(route.Doc.Params, func(param string) bool { return strings.HasPrefix(param, "dryRun=") })
+	if r.Method != http.MethodGet && !known && r.URL.Query().Has("dryRun") {
+		return model.Invalid("dryRun", "this route has no such query parameter; nothing was changed")
+	}
+	return nil
 }
 
 // nearestPath returns the valid path that path is probably a misspelling of, or "". It considers patterns

@@ -1,13 +1,10 @@
 package server
 
 import (
-	"context"
 	"io"
 	"net/http"
 	"strings"
 	"time"
-
-	"github.com/pgctl/pgctl/model"
 )
 
 const (
@@ -17,8 +14,6 @@ const (
 	EventStream = "text/event-stream"
 
 	writeTimeout = 30 * time.Second // a client that stops reading is dropped after this
-	// maxWatchers limits the streams of a listener that need no credentials. They must leave connections for requests.
-	maxWatchers = 4096
 )
 
 // WantsEventStream reports whether r asks for server-sent events.
@@ -32,15 +27,4 @@ func Send(w http.ResponseWriter, text string) bool {
 	_ = control.SetWriteDeadline(time.Now().Add(writeTimeout)) // not supported by httptest.ResponseRecorder
 	_, err := io.WriteString(w, text)
 	return err == nil && control.Flush() == nil
-}
-
-// AdmitWatcher counts the stream of an [Anonymous] route against the listener's limit until done is called.
-func AdmitWatcher(ctx context.Context) (done func(), err error) {
-	watchers := &requestInfoFrom(ctx).server.watchers
-	if watchers.Add(1) > maxWatchers {
-		watchers.Add(-1)
-		return nil, model.Errorf(model.CodeUnavailable, "this daemon already has %d watchers", maxWatchers).
-			WithHint("connect to another daemon, or poll")
-	}
-	return func() { watchers.Add(-1) }, nil
 }

@@ -59,9 +59,7 @@ func (v View) Events(after uint64, cluster string, limit int) []model.Event {
 	}
 	var visible []model.Event
 	for _, e := range v.State.Events(filter) {
-		// These may name a git source or a cluster's directory, but not its team.
-		private := strings.HasPrefix(e.Kind, "sync.") || strings.HasPrefix(e.Kind, "controller.")
-		if _, ok := v.Cluster(e.Cluster); ok || e.Cluster == "" && !private {
+		if v.seesEvent(&e) {
 			visible = append(visible, e)
 		}
 	}
@@ -76,9 +74,24 @@ func (v View) Events(after uint64, cluster string, limit int) []model.Event {
 	return visible
 }
 
+// seesEvent decides for a caller with a team. The events of a cluster go with it to another team, and stay with their
+// team when it is purged.
+func (v View) seesEvent(e *model.Event) bool {
+	if c, ok := v.State.Cluster(e.Cluster); ok && c.ID == e.ClusterID {
+		return MayAccess(v.caller, c.Team)
+	}
+	if e.Cluster != "" || e.Owner != model.NoTeam {
+		return MayAccess(v.caller, string(e.Owner))
+	}
+	return !strings.HasPrefix(e.Kind, "controller.") // they may name a git source or a cluster's directory
+}
+
 // NotFound returns the error for an unknown cluster. It suggests a similar name that the caller may see.
 func (v View) NotFound(name string) error {
 	e := model.Errorf(model.CodeNotFound, "there is no cluster %q", name)
+	if v.caller.Role == "" {
+		return e // the route is anonymous
+	}
 	var names []string
 	for c := range v.Clusters() {
 		names = append(names, c.Name)
@@ -88,8 +101,15 @@ func (v View) NotFound(name string) error {
 
 // CurrentView returns a snapshot for the request in ctx. A consistent one includes everything committed before the
 // call, and fails with model.CodeUnavailable without a Raft quorum.
+//
+// It also fails if the caller of a read has lost access since the request began.
 func CurrentView(ctx context.Context, consistent bool) (View, error) {
-	return requestInfoFrom(ctx).server.view(ctx, consistent)
+	info := requestInfoFrom(ctx)
+	view, err := info.server.view(ctx, consistent)
+	if err == nil && info.recheck != nil && view.Meta.Index != info.checked {
+		err = info.recheck()
+	}
+	return view, err
 }
 
 func (s *server) view(ctx context.Context, consistent bool) (View, error) {

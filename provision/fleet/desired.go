@@ -82,9 +82,12 @@ func (i *installation) desiredState(
 	}
 	put(host.CAPath, 0o644, []byte(i.Certificate), host.DaemonUnit)
 	put("/etc/pgctl/gossip.key", 0o600, []byte(i.GossipKey+"\n"), host.DaemonUnit)
-	// Once the daemon runs, the servers distribute and remove the secret key themselves.
-	if i.isServer(h.Name) && (facts == nil || !facts.Units[host.DaemonUnit].Active) {
-		put("/etc/pgctl/secret.key", 0o600, []byte(i.SecretKey+"\n"), host.DaemonUnit)
+	// Once the daemon has run, the servers distribute, rotate and remove the secret key themselves.
+	const keyPath = "/etc/pgctl/secret.key"
+	hasRun := facts != nil &&
+		(facts.Units[host.DaemonUnit].Active || facts.CA == i.Certificate && facts.Files[keyPath] != "")
+	if i.isServer(h.Name) && !hasRun {
+		put(keyPath, 0o600, []byte(i.SecretKey+"\n"), host.DaemonUnit)
 	}
 	request := pki.Request{
 		Name: h.Name, Role: pki.Agent, Addresses: []string{h.Address}, Validity: pki.HostCertificateValidity,

@@ -2,6 +2,7 @@ package fleet
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/rand"
 	"encoding/base64"
 	"encoding/json"
@@ -99,6 +100,30 @@ func openInstallation(name string, opts UpOptions, now time.Time) (i *installati
 		i.ca, err = pki.ParseCA(i.keyFile(), []byte(i.Certificate), i.keyFile(), []byte(i.Key))
 	}
 	return i, isNew, err
+}
+
+// RootCA loads the root CA with its key from dir. If that is empty, it looks next to the client's CA file: for the
+// keys.age of Up, which needs the passphrase, and for ca-key.pem.
+func RootCA(dir, caFile string, passphrase func() (string, error)) (*pki.CA, error) {
+	i := &installation{dir: cmp.Or(dir, filepath.Dir(caFile))}
+	sealed, err := os.ReadFile(i.keyFile())
+	if errors.Is(err, fs.ErrNotExist) {
+		if _, err := os.Stat(i.file("ca-key.pem")); err != nil {
+			return nil, model.Invalid("ca-from", "%s has neither keys.age nor ca-key.pem", i.dir).
+				WithHint("run this where pgctl up ran, or name the directory with the key of the root CA")
+		}
+		return pki.LoadCA(i.file("ca.pem"), i.file("ca-key.pem"))
+	}
+	if err == nil {
+		i.passphrase, err = passphrase()
+	}
+	if err == nil {
+		err = i.decrypt(sealed)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return pki.ParseCA(i.keyFile(), []byte(i.Certificate), i.keyFile(), []byte(i.Key))
 }
 
 // readPackages loads the .deb and .rpm files in dir, if it is set.

@@ -340,6 +340,11 @@ func EnableCertificateRenewal(ctx context.Context, daemon *client.Client, root *
 	if err != nil && model.CodeOf(err) != model.CodeNotFound {
 		return err
 	}
+	return ReplaceIntermediate(ctx, daemon, root)
+}
+
+// ReplaceIntermediate gives the Raft servers a new intermediate CA. It fails like EnableCertificateRenewal.
+func ReplaceIntermediate(ctx context.Context, daemon *client.Client, root *pki.CA) error {
 	intermediate, err := root.NewIntermediate(time.Now())
 	if err != nil {
 		return err

@@ -20,7 +20,10 @@ const portsTableName = "pgctl_ports"
 //
 // Any user can listen on the port of an instance that is restarting. Clients that do not verify the server's name would
 // then give their passwords to another cluster's superuser.
-func ReservePorts(owners map[int]model.OSUser) error {
+//
+// Those users can also open only 20 connections a second to the ports in daemon, on any host. They share their address
+// with this host's daemon, whose handshakes a flood would displace.
+func ReservePorts(owners map[int]model.OSUser, daemon []int) error {
 	var ports, users, pairs []nftables.SetElement
 	seen := map[model.OSUser]bool{}
 	for number, owner := range owners {
@@ -63,6 +66,12 @@ func ReservePorts(owners map[int]model.OSUser) error {
 			Hooknum: nftables.ChainHookOutput, Priority: nftables.ChainPriorityFilter,
 		})
 		c.AddRule(&nftables.Rule{Table: table, Chain: chain, Exprs: rule})
+		var guarded []nftables.SetElement
+		for _, port := range slices.Compact(slices.Sorted(slices.Values(daemon))) {
+			guarded = append(guarded, nftables.SetElement{Key: binary.BigEndian.AppendUint16(nil, uint16(port))})
+		}
+		c.AddRule(&nftables.Rule{Table: table, Chain: chain, Exprs: limitConnections(
+			in("daemon", nftables.TypeInetService, guarded, false), in("limited", nftables.TypeUID, users, false))})
 	}
 	if err == nil {
 		err = c.Flush()
@@ -71,6 +80,23 @@ func ReservePorts(owners map[int]model.OSUser) error {
 		return fmt.Errorf("reserve the clusters' ports with nftables: %w", err)
 	}
 	return nil
+}
+
+// limitConnections returns a rule that drops excess SYN packets, if register 1 satisfies toPort with their destination
+// port and ofUser with their user.
+func limitConnections(toPort, ofUser expr.Any) []expr.Any {
+	const flagsOffset, syn, ack = 13, 0x02, 0x10 // RFC 9293, section 3.1
+	return []expr.Any{
+		&expr.Meta{Key: expr.MetaKeyL4PROTO, Register: 1},
+		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: []byte{unix.IPPROTO_TCP}},
+		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseTransportHeader, Offset: flagsOffset, Len: 1},
+		&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: 1, Mask: []byte{syn | ack}, Xor: []byte{0}},
+		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: []byte{syn}},
+		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseTransportHeader, Offset: 2, Len: 2}, toPort,
+		&expr.Meta{Key: expr.MetaKeySKUID, Register: 1}, ofUser,
+		&expr.Limit{Type: expr.LimitTypePkts, Rate: 20, Over: true, Unit: expr.LimitTimeSecond, Burst: 5},
+		&expr.Verdict{Kind: expr.VerdictDrop},
+	}
 }
 
 // HasReservations reports whether the last ReservePorts is still in effect. Reloading the nftables service ends that.

@@ -22,7 +22,9 @@ func (a *CA) NewIntermediate(now time.Time) (*CA, error) {
 			WithHint("run pgctl up once a year to renew host certificates")
 	}
 	pair, err := sign(&x509.Certificate{
-		Subject:               pkix.Name{CommonName: name + " hosts", Organization: []string{scheme}},
+		Subject: pkix.Name{
+			CommonName: name + " hosts", Organization: []string{scheme}, SerialNumber: rand.Text(),
+		},
 		NotBefore:             now.Add(-clockSkew),
 		NotAfter:              a.Certificate.NotAfter,
 		KeyUsage:              x509.KeyUsageCertSign,
@@ -55,7 +57,7 @@ func (a *CA) Renew(presented *x509.Certificate, key crypto.PublicKey, now time.T
 // PEM chain as Renew does. The certificate is valid for the host's addresses and for aliases, which are DNS names or IP
 // addresses. It has no role, so it grants no access to pgctl.
 func (a *CA) SignServingCertificate(
-	host *x509.Certificate, key crypto.PublicKey, now time.Time, aliases ...string,
+	host *x509.Certificate, key crypto.PublicKey, now time.Time, validity time.Duration, aliases ...string,
 ) ([]byte, error) {
 	next, err := a.renewalTemplate(host, now)
 	if err != nil {
@@ -64,20 +66,31 @@ func (a *CA) SignServingCertificate(
 	addAddresses(next, aliases)
 	next.Subject.Organization = []string{scheme} // with no URI, this tells API clients that it is not a daemon
 	next.URIs, next.ExtKeyUsage = nil, []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}
-	// Standbys do check the validity period. Make it as long as possible, so that clock errors do not break
-	// replication.
-	next.NotBefore, next.NotAfter = a.Certificate.NotBefore, a.Certificate.NotAfter
+	// Standbys do check the validity period. It begins with the CA's, so that a clock that is behind breaks nothing.
+	if end := next.NotBefore.Add(clockSkew + validity); end.Before(a.Certificate.NotAfter) {
+		next.NotAfter = end
+	} else {
+		next.NotAfter = a.Certificate.NotAfter
+	}
+	next.NotBefore = a.Certificate.NotBefore
 	return a.signChain(next, key)
 }
 
+// ServingValidity is the lifetime of PostgreSQL's certificates. A superuser can read the key, and its names and
+// addresses may pass to others. It is renewed after a third, which leaves 20 days for outages and wrong clocks.
+const ServingValidity = 30 * 24 * time.Hour
+
+// ServingRenewAt returns the time at which a certificate for PostgreSQL is due for renewal.
+func ServingRenewAt(c *x509.Certificate) time.Time { return c.NotAfter.Add(-ServingValidity * 2 / 3) }
+
 // IssueServingBundle is like SignServingCertificate, but generates the key. It returns the key followed by the chain,
-// in PEM.
+// in PEM. No server renews it, so it lasts as long as a host's certificate.
 func (a *CA) IssueServingBundle(host *x509.Certificate, now time.Time) ([]byte, error) {
 	key, err := NewKey()
 	if err != nil {
 		return nil, err
 	}
-	chain, err := a.SignServingCertificate(host, key.Public(), now)
+	chain, err := a.SignServingCertificate(host, key.Public(), now, HostCertificateValidity)
 	if err != nil {
 		return nil, err
 	}

@@ -60,7 +60,7 @@ func TestIntermediateCA(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	served, err := hosts.SignServingCertificate(agent.Leaf(), key.Public(), f.now)
+	served, err := hosts.SignServingCertificate(agent.Leaf(), key.Public(), f.now, day/2)
 	if err != nil || agent.VerifyPEM(served) != nil {
 		t.Fatalf("serving certificate: %v, %v", err, agent.VerifyPEM(served))
 	}
@@ -69,6 +69,9 @@ func TestIntermediateCA(t *testing.T) {
 	if err != nil || leaf.VerifyHostname("127.0.0.1") != nil || pki.HostOf(leaf) != "" ||
 		agent.VerifyClient(tls.ConnectionState{PeerCertificates: []*x509.Certificate{leaf}}) == nil {
 		t.Errorf("a serving certificate must be valid for the address and grant no access: %v", err)
+	}
+	if want := f.now.Add(day / 2); leaf.NotAfter.Sub(want).Abs() > time.Second {
+		t.Errorf("the serving certificate expires at %s, want %s", leaf.NotAfter, want)
 	}
 	newHost := pki.Request{Name: "db-3", Role: pki.Agent, Addresses: []string{"127.0.0.1"}, Validity: day}
 	chain, err := hosts.Sign(newHost, key.Public(), f.now)

@@ -207,6 +207,11 @@ func (a *Allocator) findAddress(ctx context.Context, v *view, s slot, own []mode
 		if subnet, _ := netip.ParsePrefix(s.subnet); !usable(subnet, addr) {
 			return "", fmt.Errorf("%s is the network or broadcast address of %s", addr, subnet)
 		}
+		for _, h := range v.hosts { // it may have joined after the spec was stored
+			if h.Address == s.fixed {
+				return "", fmt.Errorf("%s is the address of host %s", addr, h.Name)
+			}
+		}
 		used, err := a.probe(ctx, v, s, []netip.Addr{addr})
 		if owner, found := used[addr]; found {
 			return "", fmt.Errorf("%s is in use by %s", addr, owner)

@@ -88,7 +88,7 @@ func (a *Agent) writeAccess(ctx context.Context, i model.Instance) (*control.Ins
 	if err != nil {
 		return nil, err
 	}
-	access, err := a.access(ctx, c.Spec.Backup.Repository, c.Team)
+	access, err := a.access(ctx, c.Spec.Backup.Repository, c.Owner())
 	if err != nil {
 		return nil, err
 	}
@@ -96,13 +96,13 @@ func (a *Agent) writeAccess(ctx context.Context, i model.Instance) (*control.Ins
 }
 
 // access returns the JSON of a backup.Access.
-func (a *Agent) access(ctx context.Context, r model.Repository, team string) ([]byte, error) {
+func (a *Agent) access(ctx context.Context, r model.Repository, owner model.Owner) ([]byte, error) {
 	var errs error
 	value := func(secret, key string) string {
 		if secret == "" {
 			return ""
 		}
-		text, err := a.Secrets.Value(ctx, secrets.Ref{Team: team, Name: secret}, key)
+		text, err := a.Secrets.Value(ctx, secrets.Ref{Owner: owner, Name: secret}, key)
 		if text = strings.TrimSpace(text); err == nil && text == "" { // would silently turn encryption off
 			err = model.Errorf(model.CodeInvalid, "%s in secret %s is empty", key, secret)
 		}
@@ -112,6 +112,7 @@ func (a *Agent) access(ctx context.Context, r model.Repository, team string) ([]
 	text, err := json.Marshal(backup.Access{ //nolint:gosec // the file exists to carry the secrets
 		URL: r.URL, Endpoint: r.Endpoint, Region: r.Region, Identities: value(r.EncryptionSecret, keyIdentity),
 		AccessID: value(r.CredentialsSecret, keyAccessID), AccessKey: value(r.CredentialsSecret, keyAccessKey),
+		AcceptUnencrypted: r.AcceptUnencrypted,
 	})
 	return text, errors.Join(errs, err)
 }
@@ -140,7 +141,7 @@ func (a *Agent) Restore(ctx context.Context, c model.Cluster, pg *control.Instan
 		return control.Restore{}, flushErr
 	}
 	known, _ := knownEnd(sourceOf(a.Store.State(), origin).Series, origin)
-	access, err := a.access(ctx, origin.Repository, origin.Team)
+	access, err := a.access(ctx, origin.Repository, origin.Owner())
 	if err != nil {
 		return control.Restore{}, err
 	}

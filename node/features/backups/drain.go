@@ -284,7 +284,7 @@ func (p *drainPass) push(
 		Drain: &backup.Drain{Outbox: outbox, ArchiveDir: spec.Archive.Dir},
 	}
 	// A host that may no longer read the cluster's secrets uses those that it has.
-	if access, err := p.access(ctx, spec.Backup.Repository, p.cluster.Team); err == nil {
+	if access, err := p.access(ctx, spec.Backup.Repository, p.cluster.Owner()); err == nil {
 		request.Drain.Access = access
 	}
 	_, err = control.RunChild(ctx, o.Instance, control.DrainDir, backup.Command(), request, func(backup.Update) {})

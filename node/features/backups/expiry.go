@@ -147,7 +147,7 @@ func (a *Agent) deleteExpired(
 	ctx, cancel := context.WithTimeout(ctx, expiryTimeout)
 	defer cancel()
 	deletion := backup.Deletion{Path: e.Path(), Expiry: *e.Expiry, Ended: e.Ended, Later: later}
-	access, err := a.access(ctx, e.Repository, e.Team)
+	access, err := a.access(ctx, e.Repository, e.Owner())
 	if err != nil {
 		return left, err
 	}

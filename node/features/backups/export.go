@@ -32,6 +32,7 @@ type installation struct {
 	VirtualIPPools []model.VirtualIPPool `json:"virtualIPPools,omitempty"`
 	GitSources     []model.GitConfig     `json:"gitSources,omitempty"`
 	DNSUpdates     *api.DNSUpdates       `json:"dnsUpdates,omitempty"`
+	Revoked        []string              `json:"revoked,omitempty"` // fingerprints, for the same root CA
 }
 
 type savedCluster struct {
@@ -42,7 +43,7 @@ type savedCluster struct {
 	Passwords []api.Secret      `json:"passwords"`
 
 	deleted bool // it was deleted after the target of a recovery
-	later   bool // it is not known to have existed at that target
+	later   bool // the last snapshot before that target lacks it
 }
 
 // versionOf returns a value that changes whenever the result of export does, except for what the repository tells
@@ -52,7 +53,8 @@ func versionOf(state *raftstore.State) string {
 	sum, isEmpty := sha256.New(), true
 	fmt.Fprintln(sum, state.Changed(raftstore.ClustersTopic), state.Changed(raftstore.SettingsTopic),
 		state.Changed(raftstore.SecretsTopic), state.Changed(raftstore.TeamsTopic), state.Changed(raftstore.HistoryTopic),
-		slices.Collect(state.VirtualIPPools()), gitSources(state))
+		slices.Collect(state.VirtualIPPools()), gitSources(state), state.Changed(raftstore.CertificatesTopic),
+		state.SecretKeyID(), len(state.Outdated()) > 0)
 	var archived time.Time
 	for c := range state.Clusters() {
 		isEmpty, archived = false, latest(archived, c.BackupState().Archived.Time)
@@ -79,7 +81,7 @@ func gitSources(state *raftstore.State) (all []model.GitConfig) {
 func export(cipher secrets.Cipher, state *raftstore.State) (out installation, err error) {
 	out = installation{
 		Settings: map[string]string{}, PostgresTeams: slices.Collect(state.PostgresTeams()), Series: exportSeries(state),
-		VirtualIPPools: slices.Collect(state.VirtualIPPools()), GitSources: gitSources(state),
+		VirtualIPPools: slices.Collect(state.VirtualIPPools()), GitSources: gitSources(state), Revoked: state.Revocations(),
 	}
 	for s := range state.Settings() {
 		if s.Key != names.SettingUpdates { // holds a key that only these servers can decrypt
@@ -90,11 +92,11 @@ func export(cipher secrets.Cipher, state *raftstore.State) (out installation, er
 		return out, err
 	}
 	for s := range state.NamedSecrets() {
-		data, err := secrets.Open(cipher, state, secrets.Ref{Team: s.Team, Name: s.Name})
+		data, err := secrets.Open(cipher, state, secrets.Ref{Owner: s.Owner, Name: s.Name})
 		if err != nil {
 			return out, err
 		}
-		out.Secrets = append(out.Secrets, api.Secret{Team: s.Team, Name: s.Name, Data: data})
+		out.Secrets = append(out.Secrets, api.Secret{Owner: s.Owner, Name: s.Name, Data: data})
 	}
 	reservations := slices.Collect(state.Reservations())
 	for c := range state.Clusters() {

@@ -54,19 +54,19 @@ func keysOf(data secrets.Data) []string {
 }
 
 // keysIn is keysOf for a secret that may be unnamed or missing.
-func keysIn(read secrets.ReadFunc, team, name string) []string {
-	data, _ := read(secrets.Ref{Team: team, Name: name})
+func keysIn(read secrets.ReadFunc, owner model.Owner, name string) []string {
+	data, _ := read(secrets.Ref{Owner: owner, Name: name})
 	return keysOf(data)
 }
 
 // SettingUses returns the secrets that the settings of this package name.
 func SettingUses(state *raftstore.State, get settings.Lookup) []secrets.Use {
-	uses := usesOf(snapshotRepository.Get(get), "", "")
+	uses := usesOf(snapshotRepository.Get(get), model.Installation, "")
 	for i, u := range uses {
 		uses[i].Field, uses[i].User = snapshotRepository.Name, "setting "+snapshotRepository.Name
 		if slices.Contains(u.Keys, keyIdentity) {
 			uses[i].Private = func(own secrets.Data, ref secrets.Ref, other secrets.Data) error {
-				return checkKeyIsPrivate(string(own[keyIdentity]), []api.Secret{{Team: ref.Team, Name: ref.Name, Data: other}})
+				return checkKeyIsPrivate(string(own[keyIdentity]), []api.Secret{{Owner: ref.Owner, Name: ref.Name, Data: other}})
 			}
 		}
 	}
@@ -74,8 +74,8 @@ func SettingUses(state *raftstore.State, get settings.Lookup) []secrets.Use {
 	for _, u := range usesOf(defaultRepository.Get(get), "TEAM", "") {
 		var refs []secrets.Ref
 		for s := range state.NamedSecrets() {
-			if s.Name == u.Name && s.Team != "" {
-				refs = append(refs, secrets.Ref{Team: s.Team, Name: s.Name})
+			if s.Name == u.Name && s.Owner != model.Installation {
+				refs = append(refs, secrets.Ref{Owner: s.Owner, Name: s.Name})
 			}
 		}
 		if refs == nil {
@@ -193,7 +193,7 @@ func allSeries(state *raftstore.State) (all []model.SeriesEntry) {
 
 // keysSince returns keyChange.since for a series.
 func keysSince(state *raftstore.State, e model.SeriesEntry) time.Time {
-	secret, _ := state.NamedSecret(e.Team, e.Repository.EncryptionSecret)
+	secret, _ := state.NamedSecret(e.Owner(), e.Repository.EncryptionSecret)
 	if c, _ := state.Cluster(e.Cluster); c.KeyChanged.After(secret.Updated) {
 		return c.KeyChanged
 	}
@@ -208,22 +208,22 @@ func SecretLoss(state *raftstore.State, ref secrets.Ref, old, next secrets.Data)
 	}
 	var needers, locked []string
 	for _, e := range allSeries(state) {
-		if e.Team == ref.Team && e.Repository.EncryptionSecret == ref.Name {
+		if e.Owner() == ref.Owner && e.Repository.EncryptionSecret == ref.Name {
 			k.since = keysSince(state, e)
 			needers = append(needers, k.inSeries(e))
 		}
-		if e.Team == ref.Team && e.Repository.CredentialsSecret == ref.Name && next[keyAccessKey] == nil {
+		if e.Owner() == ref.Owner && e.Repository.CredentialsSecret == ref.Name && next[keyAccessKey] == nil {
 			locked = append(locked, describeOwner(e))
 		}
 	}
 	for c := range state.Clusters() {
 		reads := isRestoring(state, &c) || c.Spec.Standby.Cluster != "" && c.Origin != nil
 		if reads && len(k.dropped()) > 0 && c.Origin.External &&
-			ref == (secrets.Ref{Team: c.Origin.Team, Name: c.Origin.Repository.EncryptionSecret}) {
+			ref == (secrets.Ref{Owner: c.Origin.Owner(), Name: c.Origin.Repository.EncryptionSecret}) {
 			needers = append(needers, "the backups that cluster "+c.Name+" is reading")
 		}
 	}
-	if ref == (secrets.Ref{Name: snapshotRepository.Get(state.SettingValue).EncryptionSecret}) {
+	if ref == (secrets.Ref{Owner: model.Installation, Name: snapshotRepository.Get(state.SettingValue).EncryptionSecret}) {
 		needers = append(needers, k.inSnapshots(currentSnapshots(state)))
 	}
 	loss := describeLoss(k.dropped(), needers)
@@ -245,7 +245,7 @@ func clusterLoss(state *raftstore.State, read secrets.ReadFunc, current, wanted 
 		if from == to && current.Team == wanted.Team {
 			continue
 		}
-		k := keyChange{keysIn(read, current.Team, from), keysIn(read, wanted.Team, to), keysSince(state, e)}
+		k := keyChange{keysIn(read, current.Owner(), from), keysIn(read, wanted.Owner(), to), keysSince(state, e)}
 		if text := k.inSeries(e); text != "" {
 			dropped, needers = append(dropped, k.dropped()...), append(needers, text)
 		}
@@ -254,14 +254,40 @@ func clusterLoss(state *raftstore.State, read secrets.ReadFunc, current, wanted 
 	return describeLoss(slices.Compact(dropped), needers)
 }
 
+// unencryptedLoss is like clusterLoss for a cluster that would begin to refuse files that are not encrypted.
+func unencryptedLoss(state *raftstore.State, current, wanted *model.Cluster) string {
+	strict := func(r model.Repository) bool { return r.EncryptionSecret != "" && !r.AcceptUnencrypted }
+	l, _ := state.Leadership(current.Name)
+	next := wanted.Spec.Backup.Repository
+	for _, e := range state.History(current.Name, current.Team) {
+		if e.UID != current.UID(l.SystemID) || !next.SameLocation(e.Repository) || strict(e.Repository) || !strict(next) {
+			continue
+		}
+		// The absence of a key is like a key that is dropped.
+		k := keyChange{old: []string{"none"}, since: keysSince(state, e)}
+		if n := len(e.Backups); e.Repository.EncryptionSecret != "" && n > 0 && e.Backups[n-1].Key != "" {
+			k.next = []string{e.Backups[n-1].Key}
+			k.old = append(k.next, "none")
+		}
+		if text := k.inSeries(e); text != "" {
+			return "would refuse files that are not encrypted, and so may lose " + text
+		}
+	}
+	return ""
+}
+
 // CheckKeys refuses a change of a cluster that takes a key away from its backups, unless it is confirmed. It does not
 // judge a secret that does not exist yet, since the caller may be about to create it. current may be nil.
 func CheckKeys(state *raftstore.State, read secrets.ReadFunc, current, wanted *model.Cluster, confirmed bool) error {
 	if current == nil || confirmed {
 		return nil
 	}
+	if loss := unencryptedLoss(state, current, wanted); loss != "" {
+		return model.Errorf(model.CodeRefused, "cluster %s %s", current.Name, loss).At("spec.pgctl.backup.acceptUnencrypted").
+			WithHint("set this to true until they have expired; to accept the loss, use --confirm %s", current.Name)
+	}
 	from, to := current.Spec.Backup.Repository.EncryptionSecret, wanted.Spec.Backup.Repository.EncryptionSecret
-	if _, exists := state.NamedSecret(wanted.Team, to); to != "" && !exists {
+	if _, exists := state.NamedSecret(wanted.Owner(), to); to != "" && !exists {
 		return nil // the plan reports it as missing
 	}
 	from = cmp.Or(from, current.Name)
@@ -279,7 +305,10 @@ func SettingLoss(state *raftstore.State, read secrets.ReadFunc, setting string, 
 	switch setting {
 	case snapshotRepository.Name:
 		from, to := snapshotRepository.Get(state.SettingValue), snapshotRepository.Get(next)
-		k := keyChange{old: keysIn(read, "", from.EncryptionSecret), next: keysIn(read, "", to.EncryptionSecret)}
+		k := keyChange{
+			old:  keysIn(read, model.Installation, from.EncryptionSecret),
+			next: keysIn(read, model.Installation, to.EncryptionSecret),
+		}
 		if from.SameLocation(to) {
 			return describeLoss(k.dropped(), []string{k.inSnapshots(currentSnapshots(state))})
 		}
@@ -288,7 +317,7 @@ func SettingLoss(state *raftstore.State, read secrets.ReadFunc, setting string, 
 		for c := range state.Clusters() {
 			if wanted := c; c.Spec.Backup.Repository == from && c.Deleted == nil {
 				wanted.Spec.Backup.Repository = to
-				if loss := clusterLoss(state, read, &c, &wanted); loss != "" {
+				if loss := cmp.Or(clusterLoss(state, read, &c, &wanted), unencryptedLoss(state, &c, &wanted)); loss != "" {
 					return "cluster " + c.Name + ", if its manifest names no repository, " + loss
 				}
 			}

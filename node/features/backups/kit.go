@@ -1,6 +1,7 @@
 package backups
 
 import (
+	"cmp"
 	"context"
 	"crypto/hmac"
 	"crypto/sha256"
@@ -26,8 +27,8 @@ const digestSize = 8 // bytes
 // Kits supplies the content of recovery kits, and finds out when the last one is out of date. It works only on servers.
 type Kits struct {
 	Store        server.Store
-	Installation string                 // see Snapshotter
-	SecretKey    func() ([]byte, error) // reads the key that encrypts the secrets in the store
+	Installation string // see Snapshotter
+	SecretKeys   func() raftstore.SecretKeys
 }
 
 // kitContent is a kit together with the facts that it holds.
@@ -37,26 +38,31 @@ type kitContent struct {
 }
 
 type kitItem struct {
-	digest      string
+	digests     []string // under each secret key, so that a rotation does not outdate it
 	description string
 	essential   bool // the newest snapshot cannot be read without it
 }
 
 // add records a fact. The digest is keyed, because all hosts get it and could otherwise test guesses of a password.
 func (k *kitContent) add(description string, essential bool, values ...string) {
-	mac := hmac.New(sha256.New, []byte(k.SecretKey))
-	fmt.Fprintf(mac, "%q %t", values, essential)
-	k.items = append(k.items, kitItem{hex.EncodeToString(mac.Sum(nil)[:digestSize]), description, essential})
+	item := kitItem{description: description, essential: essential}
+	for key := range strings.FieldsSeq(k.SecretKey) {
+		mac := hmac.New(sha256.New, []byte(key))
+		fmt.Fprintf(mac, "%q %t", values, essential)
+		item.digests = append(item.digests, hex.EncodeToString(mac.Sum(nil)[:digestSize]))
+	}
+	k.items = append(k.items, item)
 }
 
 // addRepository returns the access to r. A secret that no longer exists is left out.
-func (k *kitContent) addRepository(read secrets.ReadFunc, r model.Repository, team, what string, essential bool) (
-	backup.Access, error,
-) {
+func (k *kitContent) addRepository(
+	read secrets.ReadFunc, r model.Repository, owner model.Owner, what string, essential bool,
+) (backup.Access, error) {
 	var data [2]secrets.Data
 	for i, name := range []string{r.CredentialsSecret, r.EncryptionSecret} {
 		var err error
-		if data[i], err = read(secrets.Ref{Team: team, Name: name}); err != nil && model.CodeOf(err) != model.CodeNotFound {
+		data[i], err = read(secrets.Ref{Owner: owner, Name: name})
+		if err != nil && model.CodeOf(err) != model.CodeNotFound {
 			return backup.Access{}, err
 		}
 	}
@@ -64,6 +70,7 @@ func (k *kitContent) addRepository(read secrets.ReadFunc, r model.Repository, te
 	a := backup.Access{
 		URL: r.URL, Endpoint: r.Endpoint, Region: r.Region, Identities: text(data[1][keyIdentity]),
 		AccessID: text(data[0][keyAccessID]), AccessKey: text(data[0][keyAccessKey]),
+		AcceptUnencrypted: r.AcceptUnencrypted,
 	}
 	k.add("the location of "+what, essential, a.URL, a.Endpoint, a.Region)
 	if a.AccessKey != "" {
@@ -76,36 +83,36 @@ func (k *kitContent) addRepository(read secrets.ReadFunc, r model.Repository, te
 }
 
 func (k Kits) content(state *raftstore.State) (out kitContent, err error) {
-	key, err := k.SecretKey()
-	if err != nil {
-		return out, err
+	keys := k.SecretKeys().Merge(nil, state.SecretKeyID())
+	if len(keys) == 0 || keys.IDs()[0] != cmp.Or(state.SecretKeyID(), keys.IDs()[0]) {
+		return out, model.Errorf(model.CodeUnavailable, "this server has not received the secret key yet")
 	}
 	read := secrets.ReadFrom(k.Store, state)
-	out.Installation, out.SecretKey = k.Installation, strings.TrimSpace(string(key))
-	out.add("the secret key of the servers", false, "secret key")
+	out.Installation, out.SecretKey = k.Installation, strings.TrimSpace(keys.Text())
+	out.add("the secret key of the servers", false, keys.IDs()[0])
 	if r := snapshotRepository.Get(state.SettingValue); r.URL != "" {
-		if out.Snapshots, err = out.addRepository(read, r, "", "the snapshots", true); err != nil {
+		if out.Snapshots, err = out.addRepository(read, r, model.Installation, "the snapshots", true); err != nil {
 			return out, err
 		}
 	}
 	type owned struct {
 		model.Repository
-		team string
+		owner model.Owner
 	}
 	var all []owned
 	for c := range state.Clusters() {
 		if c.Spec.Backup.Enabled() {
-			all = append(all, owned{c.Spec.Backup.Repository, c.Team})
+			all = append(all, owned{c.Spec.Backup.Repository, c.Owner()})
 		}
 	}
 	for e := range state.EarlierSeries() {
-		all = append(all, owned{e.Repository, e.Team})
+		all = append(all, owned{e.Repository, e.Owner()})
 	}
 	for i, r := range all {
 		if slices.Contains(all[:i], r) {
 			continue
 		}
-		access, err := out.addRepository(read, r.Repository, r.team, "the backups in "+r.URL, false)
+		access, err := out.addRepository(read, r.Repository, r.owner, "the backups in "+r.URL, false)
 		if err != nil {
 			return out, err
 		}
@@ -124,7 +131,7 @@ func (k Kits) content(state *raftstore.State) (out kitContent, err error) {
 func reviewKit(kit model.KitState, items []kitItem) model.KitState {
 	kit.Lacks, kit.Unusable = nil, false
 	for _, item := range items {
-		if slices.Contains(kit.Digests, item.digest) {
+		if slices.ContainsFunc(item.digests, func(digest string) bool { return slices.Contains(kit.Digests, digest) }) {
 			continue
 		}
 		kit.Unusable = kit.Unusable || item.essential
@@ -139,7 +146,7 @@ func reviewKit(kit model.KitState, items []kitItem) model.KitState {
 func (k Kits) Controller() service.Controller {
 	topics := []raftstore.Topic{
 		raftstore.KitTopic, raftstore.SettingsTopic, raftstore.SecretsTopic, raftstore.ClustersTopic,
-		raftstore.HistoryTopic, raftstore.HostsTopic,
+		raftstore.HistoryTopic, raftstore.HostsTopic, raftstore.KeyringTopic,
 	}
 	return service.Controller{
 		Name: "recovery-kit", Topics: topics, Pause: time.Second,
@@ -194,7 +201,7 @@ func (k Kits) get(w http.ResponseWriter, r *http.Request) error {
 	}
 	out := api.Kit{Meta: view.Meta}
 	for _, item := range content.items {
-		out.Digests = append(out.Digests, item.digest)
+		out.Digests = append(out.Digests, item.digests[0])
 	}
 	content.Created = time.Now().UTC().Truncate(time.Second)
 	if out.Content, err = json.Marshal(content.Kit); err != nil { //nolint:gosec // the kit exists to carry the secrets

@@ -50,7 +50,7 @@ func PasswordWarnings(state *raftstore.State, current, wanted *model.Cluster) []
 	case current == nil && wanted.Spec.Standby.Enabled():
 		shared := state.SharedPasswords(wanted)
 		roles = slices.DeleteFunc(roles, func(role string) bool {
-			_, provided := state.NamedSecret(wanted.Team, secrets.PasswordName(state.SettingValue, wanted, role))
+			_, provided := state.NamedSecret(wanted.Owner(), secrets.PasswordName(state.SettingValue, wanted, role))
 			return !provided && slices.ContainsFunc(shared, func(s model.Secret) bool { return s.User == role })
 		})
 	case current != nil && current.Spec.Standby.Enabled() && !wanted.Spec.Standby.Enabled():

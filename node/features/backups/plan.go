@@ -29,6 +29,11 @@ var defaultRepository = settings.Key[model.Repository]{
 	Check:     manifest.CheckRepository,
 }
 
+// DefaultRepository returns the repository of the clusters that name none.
+func DefaultRepository(state *raftstore.State) model.Repository {
+	return defaultRepository.Get(state.SettingValue)
+}
+
 // Settings returns the installation settings of this package.
 func Settings() []settings.Declaration {
 	return []settings.Declaration{
@@ -39,22 +44,22 @@ func Settings() []settings.Declaration {
 // SecretUses implements [secrets.Uses]. A clone can read the secrets of its source only until it is restored,
 // and a standby cluster until it is promoted.
 func SecretUses(state *raftstore.State, c *model.Cluster) []secrets.Use {
-	uses := usesOf(c.Spec.Backup.Repository, c.Team, "spec.pgctl.backup")
+	uses := usesOf(c.Spec.Backup.Repository, c.Owner(), "spec.pgctl.backup")
 	if isRestoring(state, c) || c.Spec.Standby.Cluster != "" && c.Origin != nil {
-		uses = append(uses, usesOf(c.Origin.Repository, c.Origin.Team, "origin")...)
+		uses = append(uses, usesOf(c.Origin.Repository, c.Origin.Owner(), "origin")...)
 	}
 	for _, e := range state.History(c.Name, c.Team) {
 		if !e.Current() {
-			uses = append(uses, usesOf(e.Repository, e.Team, "earlier backups")...)
+			uses = append(uses, usesOf(e.Repository, e.Owner(), "earlier backups")...)
 		}
 	}
 	return uses
 }
 
-func usesOf(r model.Repository, team, field string) (uses []secrets.Use) {
+func usesOf(r model.Repository, owner model.Owner, field string) (uses []secrets.Use) {
 	add := func(name, field string, keys ...string) {
 		if name != "" {
-			ref := secrets.Ref{Team: team, Name: name}
+			ref := secrets.Ref{Owner: owner, Name: name}
 			uses = append(uses, secrets.Use{Ref: ref, Field: field, Keys: keys, Check: checkValues(ref, keys)})
 		}
 	}
@@ -74,7 +79,7 @@ func isRestoring(state *raftstore.State, c *model.Cluster) bool {
 func Prepare(state *raftstore.State, caller model.Caller, current, wanted *model.Cluster) (string, error) {
 	spec := &wanted.Spec
 	if spec.Backup.Repository == (model.Repository{}) && spec.Archive.Dir == "" {
-		spec.Backup.Repository = defaultRepository.Get(state.SettingValue)
+		spec.Backup.Repository = DefaultRepository(state)
 	}
 	switch wanted.Origin = nil; {
 	case spec.Backup.Enabled() && spec.Archive.Dir != "":

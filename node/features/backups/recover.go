@@ -34,7 +34,7 @@ const (
 
 // Recovered describes one item of a snapshot.
 type Recovered struct {
-	// Kind is secret, setting, PostgresTeam, VIP pool, backups, cluster, DNS updates or git source.
+	// Kind is revocations, secret, setting, PostgresTeam, VIP pool, backups, cluster, DNS updates or git source.
 	Kind    string   `json:"kind"`
 	Name    string   `json:"name"`
 	Outcome Outcome  `json:"outcome"`
@@ -91,8 +91,11 @@ func Recover(ctx context.Context, c *client.Client, opts RecoverOptions) ([]Reco
 	if err := r.begin(ctx, source); err != nil {
 		return nil, err
 	}
+	if n := len(r.saved.Revoked); n > 0 {
+		r.add("revocations", fmt.Sprintf("of %d certificates", n), func() error { return r.revoke(ctx) })
+	}
 	for _, s := range r.saved.Secrets {
-		r.add("secret", secrets.Ref{Team: s.Team, Name: s.Name}.String(), func() error { return r.putSecret(ctx, s) })
+		r.add("secret", secrets.Ref{Owner: s.Owner, Name: s.Name}.String(), func() error { return r.putSecret(ctx, s) })
 	}
 	for _, key := range slices.Sorted(maps.Keys(r.saved.Settings)) {
 		if key != snapshotRepository.Name && key != recoveredFrom.Name {
@@ -202,7 +205,7 @@ func (r *recovery) listExisting(ctx context.Context) error {
 		return err
 	}
 	for _, s := range stored.Secrets {
-		r.exists[[2]string{"secret", secrets.Ref{Team: s.Team, Name: s.Name}.String()}] = true
+		r.exists[[2]string{"secret", secrets.Ref{Owner: s.Owner, Name: s.Name}.String()}] = true
 	}
 	settings, err := r.api.Settings(ctx)
 	if err != nil {
@@ -242,6 +245,16 @@ func (r *recovery) add(kind, name string, create func() error) *Recovered {
 	}
 	r.items = append(r.items, item)
 	return &r.items[len(r.items)-1]
+}
+
+func (r *recovery) revoke(ctx context.Context) (err error) {
+	for _, fingerprint := range r.saved.Revoked {
+		if !r.DryRun && err == nil {
+			time.Sleep(requestPause)
+			_, err = r.api.RevokeCertificate(ctx, fingerprint)
+		}
+	}
+	return err
 }
 
 func (r *recovery) putSecret(ctx context.Context, s api.Secret) error {

@@ -163,7 +163,7 @@ func (r *recovery) createCluster(
 	}
 	item.Manifest = string(text)
 	for _, s := range saved.Passwords {
-		if !r.exists[[2]string{"secret", secrets.Ref{Team: s.Team, Name: s.Name}.String()}] {
+		if !r.exists[[2]string{"secret", secrets.Ref{Owner: s.Owner, Name: s.Name}.String()}] {
 			if err := r.putSecret(ctx, s); err != nil {
 				return err
 			}

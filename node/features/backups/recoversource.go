@@ -134,7 +134,6 @@ func (r *recovery) load() (backup.SnapshotName, error) {
 	}
 	r.Progress("using snapshot %s", name)
 	older := all[name.Installation()]
-	var before installation // without a snapshot from before the target, no cluster is known to have existed
 	for i := slices.Index(older, name); i >= 0 && i < len(older) && !r.Time.IsZero(); i++ {
 		then, err := r.read(older[i])
 		if model.CodeOf(err) == model.CodeNotFound {
@@ -144,12 +143,9 @@ func (r *recovery) load() (backup.SnapshotName, error) {
 			continue
 		}
 		if r.saved.addDeleted(then); older[i].Time().Before(r.Time) {
-			before = then
+			r.saved.markLater(then) // without such a snapshot, every cluster may have existed
 			break
 		}
-	}
-	if !r.Time.IsZero() {
-		r.saved.markLater(before)
 	}
 	return newest, nil
 }
@@ -163,8 +159,8 @@ func (s *installation) addDeleted(earlier installation) {
 		c.deleted = true
 		s.Clusters = append(s.Clusters, c)
 		for _, secret := range earlier.Secrets {
-			same := func(o api.Secret) bool { return o.Team == secret.Team && o.Name == secret.Name }
-			if secret.Team == c.Addresses.Team && strings.Contains(c.Manifest, secret.Name) &&
+			same := func(o api.Secret) bool { return o.Owner == secret.Owner && o.Name == secret.Name }
+			if secret.Owner == model.Owner(c.Addresses.Team) && strings.Contains(c.Manifest, secret.Name) &&
 				!slices.ContainsFunc(s.Secrets, same) {
 				s.Secrets = append(s.Secrets, secret)
 			}
@@ -188,7 +184,7 @@ func (s *installation) has(cluster string) bool {
 func (r *recovery) accessTo(e model.SeriesEntry) backup.Access {
 	value := func(name, key string) string {
 		for _, s := range r.saved.Secrets {
-			if s.Team == e.Team && s.Name == name {
+			if s.Owner == e.Owner() && s.Name == name {
 				return strings.TrimSpace(string(s.Data[key]))
 			}
 		}
@@ -201,5 +197,6 @@ func (r *recovery) accessTo(e model.SeriesEntry) backup.Access {
 	return backup.Access{
 		URL: at.URL, Endpoint: at.Endpoint, Region: at.Region, Identities: value(at.EncryptionSecret, keyIdentity),
 		AccessID: value(at.CredentialsSecret, keyAccessID), AccessKey: value(at.CredentialsSecret, keyAccessKey),
+		AcceptUnencrypted: at.AcceptUnencrypted,
 	}
 }

@@ -30,13 +30,14 @@ var snapshotRepository = settings.Key[model.Repository]{
 	},
 }
 
-// checkKeyIsPrivate refuses a snapshot key that a team also has. Its superusers could read every other team's secrets.
+// checkKeyIsPrivate refuses a snapshot key that a manifest can name. A superuser could read all secrets with it.
 func checkKeyIsPrivate(identities string, all []api.Secret) error {
 	for key := range strings.FieldsSeq(identities) {
 		for _, s := range all {
-			if s.Team != "" && strings.HasPrefix(key, "AGE-SECRET-KEY-") && bytes.Contains(s.Data[keyIdentity], []byte(key)) {
-				return model.Errorf(model.CodeRefused, "the key is also in secret %s of team %s; snapshots need their own",
-					s.Name, s.Team)
+			shared := strings.HasPrefix(key, "AGE-SECRET-KEY-") && bytes.Contains(s.Data[keyIdentity], []byte(key))
+			if shared && s.Owner != model.Installation {
+				return model.Errorf(model.CodeRefused, "the key is also in secret %s of %s; snapshots need their own",
+					s.Name, s.Owner.Describe())
 			}
 		}
 	}
@@ -45,7 +46,8 @@ func checkKeyIsPrivate(identities string, all []api.Secret) error {
 
 func (s *Snapshotter) save(ctx context.Context, state *raftstore.State, repository model.Repository) error {
 	snapshot := backup.Snapshot{Installation: s.Installation}
-	access, err := (&Agent{Secrets: &secrets.Reader{IsServer: true, Store: s.Store}}).access(ctx, repository, "")
+	agent := &Agent{Secrets: &secrets.Reader{IsServer: true, Store: s.Store}}
+	access, err := agent.access(ctx, repository, model.Installation)
 	if err != nil {
 		return err
 	}

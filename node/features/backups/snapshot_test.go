@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/settings"
 )
 
@@ -12,8 +13,13 @@ func TestSnapshotsNeedTheirOwnKey(t *testing.T) {
 	for _, c := range []struct {
 		team, key string
 		ok        bool
-	}{{"", file, true}, {"acme", "# public key: age1y\nAGE-SECRET-KEY-1C", true}, {"acme", "AGE-SECRET-KEY-1B", false}} {
-		secret := api.Secret{Team: c.team, Data: map[string][]byte{keyIdentity: []byte(c.key)}}
+	}{
+		{"_installation", file, true},
+		{"", file, false},
+		{"acme", "# public key: age1y\nAGE-SECRET-KEY-1C", true},
+		{"acme", "AGE-SECRET-KEY-1B", false},
+	} {
+		secret := api.Secret{Owner: model.Owner(c.team), Data: map[string][]byte{keyIdentity: []byte(c.key)}}
 		if err := checkKeyIsPrivate(file, []api.Secret{secret}); (err == nil) != c.ok {
 			t.Errorf("team %q has key %q: %v", c.team, c.key, err)
 		}

@@ -93,8 +93,8 @@ func (s *Snapshotter) Controller() service.Controller {
 func accessVersion(state *raftstore.State) uint64 {
 	setting, _ := state.Setting(snapshotRepository.Name)
 	repository := snapshotRepository.Get(state.SettingValue)
-	key, _ := state.NamedSecret("", repository.EncryptionSecret)
-	credentials, _ := state.NamedSecret("", repository.CredentialsSecret)
+	key, _ := state.NamedSecret(model.Installation, repository.EncryptionSecret)
+	credentials, _ := state.NamedSecret(model.Installation, repository.CredentialsSecret)
 	return max(setting.Revision, key.Revision, credentials.Revision)
 }
 
@@ -132,7 +132,7 @@ func (l *snapshotLoop) step(ctx context.Context) (time.Duration, error) {
 	} else if err != nil {
 		return 0, errors.Join(err, l.fail(ctx, known, err))
 	}
-	keys := keysIn(secrets.ReadFrom(l.Store, state), "", known.Repository.EncryptionSecret)
+	keys := keysIn(secrets.ReadFrom(l.Store, state), model.Installation, known.Repository.EncryptionSecret)
 	if err := l.store(ctx, afterSnapshot(known, keys, began.UTC())); err != nil {
 		return 0, err
 	}

@@ -153,7 +153,9 @@ func (t *attempt) isMine(op model.Operation) bool {
 
 func (t *attempt) run(ctx context.Context) error {
 	admitted := make(chan struct{})
-	ticket := t.Node.Jobs.Add(jobqueue.Job{Priority: jobqueue.Routine, OnAdmit: func() { close(admitted) }})
+	ticket := t.Node.Jobs.Add(jobqueue.Job{
+		Priority: jobqueue.Routine, Owner: t.cluster.Team, OnAdmit: func() { close(admitted) },
+	})
 	defer ticket.Done()
 	if op, why := t.op, ticket.Waiting(); why != "" {
 		op.Step = "queued on " + t.Host + ": " + why

@@ -14,6 +14,7 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/node/service"
@@ -366,7 +367,7 @@ func (w *watcher) remember() {
 func (w *watcher) recall() model.RecoveryPoint {
 	var m memo
 	path, series := w.memoFile()
-	if text, err := os.ReadFile(path); err != nil || json.Unmarshal(text, &m) != nil || m.Series != series {
+	if text, err := untrusted.ReadFile(path); err != nil || json.Unmarshal(text, &m) != nil || m.Series != series {
 		return model.RecoveryPoint{}
 	}
 	return m.Archived

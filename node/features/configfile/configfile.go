@@ -18,6 +18,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/names"
 	"github.com/pgctl/pgctl/model/settings"
@@ -42,8 +43,8 @@ func Routes(store server.Store, declared settings.Registry, checks secrets.Check
 		if err != nil && text != "" {
 			return model.Invalid("dryRun", "must be true or false")
 		}
-		file, err := io.ReadAll(io.LimitReader(r.Body, maxFile+1))
-		if err != nil || len(file) > maxFile {
+		file, err := untrusted.ReadAll(r.Body, maxFile)
+		if err != nil {
 			return model.Invalid("file", "is incomplete or larger than %d KiB", maxFile>>10)
 		}
 		view, err := server.ReadView(r, "")
@@ -54,15 +55,14 @@ func Routes(store server.Store, declared settings.Registry, checks secrets.Check
 		if err != nil {
 			return err
 		}
-		var keys []string
 		var commands []raftstore.Command
 		changed := map[string]string{}
 		for _, c := range out.Changes {
 			old, _ := view.State.Setting(c.Path)
-			keys, changed[c.Path] = append(keys, c.Path), c.To
+			changed[c.Path] = c.To
 			commands = append(commands, raftstore.PutSetting{Key: c.Path, Value: c.To, Expect: &old.Revision})
 		}
-		server.SetAuditDetail(r.Context(), map[string]any{"dryRun": dryRun, "keys": keys})
+		server.SetAuditChanges(r.Context(), out.Changes)
 		if err := checks.CheckSettings(r.Context(), store, view.State, changed); err != nil {
 			return err
 		}

@@ -107,13 +107,18 @@ func (h handlers) add(w http.ResponseWriter, r *http.Request, request api.GitSou
 	if err := authorize(caller, c); err != nil {
 		return err
 	}
-	if fetch.IsLocal(c.URL) && !isAdmin(caller) {
+	if fetch.IsLocal(c.URL) && !caller.IsAdmin() {
 		return server.Forbidden("permission denied: only an admin of all teams may name a local path")
 	}
 	if err := checkSecret(view.State, c, keys); err != nil {
 		return err
 	}
 	sync, exists := view.State.GitSync(c.Name)
+	if sync.Config.URL != c.URL || sync.Config.Team != c.Team {
+		if err := view.State.CheckAllowed(caller, c.Team, []model.Reference{fetch.Server(c.URL)}); err != nil {
+			return err
+		}
+	}
 	if exists && sync.Config != c {
 		if !request.Replace || authorize(caller, sync.Config) != nil {
 			return model.Errorf(model.CodeConflict, "git source %s already exists", c.Name).
@@ -171,12 +176,10 @@ func (h handlers) remove(w http.ResponseWriter, r *http.Request) error {
 		raftstore.DeleteGitSync{Name: name, Expect: source.Revision})
 }
 
-func isAdmin(caller model.Caller) bool { return caller.Role.Includes(model.Admin) && caller.Team == "" }
-
 // authorize returns an error unless caller may manage a source, which must not have more rights than the caller.
 func authorize(caller model.Caller, c model.GitConfig) error {
 	switch {
-	case c.Team == "" && !isAdmin(caller):
+	case c.Team == "" && !caller.IsAdmin():
 		return server.Forbidden("permission denied: a git source without a team needs an admin of all teams")
 	case !server.MayAccess(caller, c.Team):
 		return server.Forbidden("permission denied: %s is restricted to team %s", caller.Name, caller.Team)
@@ -221,7 +224,7 @@ func SecretUses(state *raftstore.State) (uses []secrets.Use) {
 		if c.Secret == "" {
 			continue
 		}
-		ref := secrets.Ref{Team: c.Team, Name: c.Secret}
+		ref := secrets.Ref{Owner: c.Owner(), Name: c.Secret}
 		keys, _ := fetch.Check(c.URL, c.Branch) // it passed when the source was added
 		check := func(read secrets.ReadFunc) error {
 			data, err := read(ref)
@@ -237,10 +240,10 @@ func SecretUses(state *raftstore.State) (uses []secrets.Use) {
 
 // checkSecret returns an error unless the secret of c exists and has keys.
 func checkSecret(state *raftstore.State, c model.GitConfig, keys []string) error {
-	secret, exists := state.NamedSecret(c.Team, c.Secret)
+	secret, exists := state.NamedSecret(c.Owner(), c.Secret)
 	if c.Secret != "" && !exists {
-		return model.Invalid("secret", "secret %.300s does not exist", secrets.Ref{Team: c.Team, Name: c.Secret}).
-			WithHint("create it with pgctl secret set")
+		return model.Invalid("secret", "secret %.300s does not exist", secrets.Ref{Owner: c.Owner(), Name: c.Secret}).
+			WithHint("create it with pgctl secret set NAME%s", c.Owner().Flag())
 	}
 	if slices.ContainsFunc(keys, func(key string) bool { return !slices.Contains(secret.Keys, key) }) {
 		return model.Invalid("secret", "SSH needs a secret with the keys %s", strings.Join(keys, " and "))

@@ -3,9 +3,9 @@ package gitsync
 import (
 	"crypto/sha256"
 	"encoding/hex"
-	"strconv"
 	"strings"
 
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -66,10 +66,5 @@ func printable(text string) string {
 	if len(text) > maxMessage {
 		text = text[:maxMessage] + "..."
 	}
-	return strings.Map(func(c rune) rune {
-		if c == '\n' || strconv.IsPrint(c) {
-			return c
-		}
-		return '?'
-	}, strings.ToValidUTF8(text, "?"))
+	return untrusted.Escape(text)
 }

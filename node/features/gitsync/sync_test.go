@@ -90,7 +90,7 @@ func (f *fixture) syncWithoutWrite(want string) {
 	f.Helper()
 	written := func() string {
 		state := f.Store.State()
-		return fmt.Sprint(len(state.AuditEntries(1000)), state.Changed(raftstore.GitTopic),
+		return fmt.Sprint(len(slices.Collect(state.AuditEntriesAfter(0))), state.Changed(raftstore.GitTopic),
 			state.Changed(raftstore.SettingsTopic), state.Changed(raftstore.TeamsTopic), state.Changed(raftstore.EventsTopic))
 	}
 	before := written()
@@ -128,8 +128,11 @@ func TestSettingsAndDrift(t *testing.T) {
 	f.add(repository.Bare, `,"role":"admin"`)
 	f.sync("synced: synced skipped")
 	f.wantSetting("1")
-	if e := f.Store.State().AuditEntries(1)[0]; e.Caller.Name != "git:infra" || e.From != commit+":settings.yaml" {
-		t.Errorf("audit entry: %+v", e)
+	audit := slices.Collect(f.Store.State().AuditEntriesAfter(0))
+	if !slices.ContainsFunc(audit, func(e model.AuditEntry) bool {
+		return e.Caller.Name == "git:infra" && e.From == commit+":settings.yaml" && len(e.Changes) == 1
+	}) {
+		t.Errorf("audit log: %+v", audit)
 	}
 	f.syncWithoutWrite("synced: synced skipped")
 
@@ -209,6 +212,9 @@ func TestRights(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+	apitest.On(t, f.Store).Commit(raftstore.PutSetting{
+		Key: raftstore.SettingTeamLimits, Value: `{"*": {"servers": ["example.org"]}}`,
+	})
 	source := func(name, more string) string {
 		return `{"replace":true,"config":{"name":"` + name + `","url":"https://example.org/a"` + more + `}}`
 	}
@@ -222,6 +228,7 @@ func TestRights(t *testing.T) {
 		{"ecom", "POST", "/git-sources", source("a", `,"team":"acme"`), 403, "restricted to team ecom"},
 		{"acme", "POST", "/git-sources", source("a", `,"role":"admin"`), 400, "cannot have role admin"},
 		{"acme", "POST", "/git-sources", source("a", `,"url":"/etc"`), 403, "local path"},
+		{"acme", "POST", "/git-sources", source("a", `,"url":"https://127.0.0.1:7432/a"`), 422, "team_limits"},
 		{"acme", "POST", "/git-sources", source("a", `,"path":"../x"`), 400, "inside the repository"},
 		{"acme", "POST", "/git-sources", source("a", `,"secret":"x"`), 400, "x of team acme does not exist"},
 		{"acme", "POST", "/git-sources", source("a", `,"url":"git@example.org:a"`), 400, "git-known-hosts"},
@@ -265,7 +272,7 @@ func TestSilentServer(t *testing.T) {
 	// With SSH, only the limit of the whole fetch ends the wait.
 	_, key, _ := ed25519.GenerateKey(nil) // cannot fail
 	der, _ := x509.MarshalPKCS8PrivateKey(key)
-	secret, _ := json.Marshal(api.Secret{Team: "acme", Name: "key", Data: map[string][]byte{
+	secret, _ := json.Marshal(api.Secret{Owner: "acme", Name: "key", Data: map[string][]byte{
 		fetch.KeySSHKey: pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}), fetch.KeyKnownHosts: []byte("#"),
 	}})
 	f.do("POST", "/secrets", `{"secrets":[`+string(secret)+`]}`)

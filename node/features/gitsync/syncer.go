@@ -9,17 +9,17 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"slices"
-	"sync"
 	"time"
 
-	"golang.org/x/sync/semaphore"
 	"golang.org/x/time/rate"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/internal/backoff"
+	"github.com/pgctl/pgctl/internal/share"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/features/gitsync/fetch"
 	"github.com/pgctl/pgctl/node/secrets"
@@ -58,22 +58,19 @@ type progress struct {
 // Controller returns the leader controller that synchronizes the sources. A team checks one source at a time, so that
 // its unresponsive repositories cannot take all slots.
 func (s *Syncer) Controller() service.Controller {
-	writes, slots := rate.NewLimiter(writeRate, writeBurst), semaphore.NewWeighted(maxParallel)
-	var teams sync.Map // of *semaphore.Weighted
+	writes, slots := rate.NewLimiter(writeRate, writeBurst), share.New(maxParallel, 1)
 	return service.Controller{
 		Name: "git-sync", Keys: sources, Topics: []raftstore.Topic{raftstore.GitTopic},
 		New: func(key service.Key) service.Step {
 			p := &progress{}
 			return func(ctx context.Context) (time.Duration, error) {
 				source, _ := s.Store.State().GitSync(key.Name)
-				team, _ := teams.LoadOrStore(source.Config.Team, semaphore.NewWeighted(1))
-				for _, limit := range []*semaphore.Weighted{team.(*semaphore.Weighted), slots} {
-					if err := limit.Acquire(ctx, 1); err != nil {
-						return 0, err
-					}
-					defer limit.Release(1)
+				release, err := slots.Acquire(ctx, source.Config.Team)
+				if err != nil {
+					return 0, err
 				}
-				err := s.check(ctx, key.Name, p, writes)
+				defer release()
+				err = s.check(ctx, key.Name, p, writes)
 				p.trim(maxCached / max(1, len(sources(s.Store.State()))))
 				interval, _ := api.ParseDuration(source.Config.Interval, "interval") // validated when it was stored
 				return max(minInterval, interval, backoff.Delay(p.failures+1, interval, maxBackoff)), err
@@ -200,7 +197,7 @@ func (s *Syncer) fetch(
 ) (snapshot fetch.Snapshot, err error) {
 	request := fetch.Request{URL: c.URL, Branch: c.Branch, Path: c.Path, Known: known}
 	if c.Secret != "" {
-		request.Credentials, err = secrets.Open(s.Store, state, secrets.Ref{Team: c.Team, Name: c.Secret})
+		request.Credentials, err = secrets.Open(s.Store, state, secrets.Ref{Owner: c.Owner(), Name: c.Secret})
 		if err != nil {
 			return snapshot, err
 		}
@@ -235,12 +232,15 @@ func (s *Syncer) save(ctx context.Context, sync model.GitSync, status model.GitS
 	commands := []raftstore.Command{raftstore.SetGitStatus{Name: name, Status: status}}
 	failed := status.State == model.GitFailed
 	if status.State != model.GitPending && failed != (sync.Status.State == model.GitFailed) {
-		event := raftstore.Eventf("", model.SeverityInfo, "sync.recovered", "git source %s has recovered", name)
-		if failed {
-			event = raftstore.Eventf("", model.SeverityWarning, "sync.failed",
-				"git source %s has errors; see pgctl sync status %[1]s", name)
+		e := model.Event{
+			Owner: sync.Config.Owner(), Severity: model.SeverityInfo, Kind: "sync.recovered",
+			Message: "git source " + name + " has recovered",
 		}
-		commands = append(commands, event)
+		if failed {
+			e.Severity, e.Kind = model.SeverityWarning, "sync.failed"
+			e.Message = fmt.Sprintf("git source %s has errors; see pgctl sync status %[1]s", name)
+		}
+		commands = append(commands, raftstore.RecordEvents{Events: []model.Event{e}})
 	}
 	_, err := server.Commit(ctx, s.Store, commands...)
 	return err

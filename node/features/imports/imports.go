@@ -12,6 +12,7 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/internal/share"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/features/backups"
 	"github.com/pgctl/pgctl/node/peer"
@@ -24,7 +25,7 @@ import (
 
 // Routes returns the routes that plan, abort and complete an import.
 func Routes(store server.Store, peers *peer.Client) []server.Route {
-	h := handlers{store, peers}
+	h := handlers{store, peers, share.New(4, 1)}
 	const abort, cutover = "/clusters/{name}/import", "/clusters/{name}/cutover"
 	return []server.Route{
 		{
@@ -60,11 +61,13 @@ func Routes(store server.Store, peers *peer.Client) []server.Route {
 type handlers struct {
 	store server.Store
 	peers *peer.Client
+
+	surveys *share.Slots // apart from other plans, since they wait for a remote server
 }
 
 // SecretOf returns the secret with the credentials for a cluster's spec.standby.standby_host.
 func SecretOf(state *raftstore.State, c *model.Cluster) secrets.Ref {
-	return secrets.Ref{Team: c.Team, Name: secrets.PasswordName(state.SettingValue, c, model.StandbyRole)}
+	return secrets.Ref{Owner: c.Owner(), Name: secrets.PasswordName(state.SettingValue, c, model.StandbyRole)}
 }
 
 // SecretUses implements [secrets.Uses].
@@ -199,7 +202,7 @@ func (h handlers) abort(w http.ResponseWriter, r *http.Request) error {
 				config.AgentRole, c.Name)
 	}
 	index, err := server.Commit(ctx, h.store, raftstore.DeleteCluster{Name: c.Name, Again: true},
-		raftstore.DeleteNamedSecret{Team: ref.Team, Name: ref.Name})
+		raftstore.DeleteNamedSecret{Owner: ref.Owner, Name: ref.Name})
 	if err != nil {
 		return err
 	}

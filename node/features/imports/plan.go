@@ -1,6 +1,7 @@
 package imports
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -27,6 +28,11 @@ func (h handlers) plan(w http.ResponseWriter, r *http.Request, request api.Impor
 	if err := checkRequest(server.CallerFrom(ctx), state, &request); err != nil {
 		return err
 	}
+	release, err := h.surveys.Acquire(ctx, server.CallerFrom(ctx).Share())
+	if err != nil {
+		return err
+	}
+	defer release()
 	primary, survey, err := surveySource(ctx, &request)
 	if err != nil {
 		return err
@@ -34,6 +40,13 @@ func (h handlers) plan(w http.ResponseWriter, r *http.Request, request api.Impor
 	f := findings{allowCollationChange: request.AllowCollationChange}
 	if f.checkSource(&survey); len(f.obstacles) > 0 {
 		return f.err()
+	}
+	var locations []model.Reference
+	for _, path := range survey.Tablespaces {
+		locations = append(locations, model.Reference{Kind: model.DirectoryReference, Value: path, Field: "tablespaces"})
+	}
+	if err := state.CheckAllowed(server.CallerFrom(ctx), request.Team, locations); err != nil {
+		return err
 	}
 	f.checkMembers(&survey, request.Standby)
 	c := f.deriveCluster(&request, &survey)
@@ -71,7 +84,7 @@ func checkRequest(caller model.Caller, state *raftstore.State, request *api.Impo
 	if request.Instances < 1 || !request.Standby.Streams() {
 		return model.Errorf(model.CodeInvalid, "an import needs a source and at least one instance")
 	}
-	return request.Standby.Check()
+	return cmp.Or(request.Standby.Check(), state.CheckAllowed(caller, request.Team, request.Standby.References()))
 }
 
 // surveySource examines the first host of the source that is a primary.

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"net/url"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/internal/durable"
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/raftstore"
@@ -67,7 +67,8 @@ func parseDestination(key string, value []byte) (*url.URL, error) {
 	return to, nil
 }
 
-// An Exporter sends the logs of the local instances to the destinations in the settings.
+// An Exporter sends the logs of the local instances, and this host's part of the audit log, to
+// the destinations in the settings.
 //
 // It holds one batch in memory per destination; the log files are the buffer. Its position is saved after each round
 // of batches, so a crash repeats entries instead of skipping them.
@@ -106,7 +107,7 @@ type export struct {
 // open continues the export to a destination from the saved positions.
 func (e *Exporter) open(key service.Key) service.Step {
 	x := &export{Exporter: e, key: key.Name}
-	if text, err := os.ReadFile(x.positionFile()); err == nil && json.Unmarshal(text, &x.positions) != nil {
+	if text, err := untrusted.ReadFile(x.positionFile()); err == nil && json.Unmarshal(text, &x.positions) != nil {
 		x.positions = nil
 		x.warnf("logs.export.repeated", "%s is damaged; the logs are sent again", x.positionFile())
 	}
@@ -139,12 +140,13 @@ func (e *export) round(ctx context.Context) (more bool, err error) {
 	}
 	var readErr, sendErr error
 	next := map[model.Incarnation]position{} // without the instances that have left
+	next[auditLog], more, sendErr = e.sendAudit(ctx, state, to)
 	for i := range state.InstancesOf(e.Reader.Host) {
 		after := e.positions[i.Incarnation]
 		if next[i.Incarnation] = after; sendErr != nil {
 			continue
 		}
-		p, err := e.Reader.readLocal(ctx, query{Instance: i.Name, After: &after, Limit: batchSize})
+		p, err := e.Reader.readLocal(ctx, query{Instance: i.Name, After: &after, Limit: batchSize, exporting: true})
 		if err != nil {
 			readErr = fmt.Errorf("read the log of %s: %w", i.Name, err)
 			continue
@@ -162,12 +164,42 @@ func (e *export) round(ctx context.Context) (more bool, err error) {
 }
 
 func (e *export) send(ctx context.Context, to *url.URL, cluster model.Cluster, records []record) error {
-	if len(records) == 0 {
-		return nil
-	}
 	entries := make([]exportedEntry, len(records))
 	for i, r := range records {
 		entries[i] = exportedEntry{LogEntry: r.Entry, Cluster: cluster.Name, Team: cluster.Team, Host: e.Reader.Host}
+	}
+	return e.deliver(ctx, to, entries)
+}
+
+// auditLog stands for the audit log in export.positions. Its offset is a store index.
+const auditLog model.Incarnation = "audit"
+
+// sendAudit sends one batch of the audit entries of requests that this host has served.
+func (e *export) sendAudit(
+	ctx context.Context, state *raftstore.State, to *url.URL,
+) (p position, more bool, err error) {
+	var entries []exportedEntry
+	p = e.positions[auditLog]
+	if uint64(p.Offset) > state.Index() { // of another Raft group
+		p.Offset = 0
+	}
+	for entry := range state.AuditEntriesAfter(uint64(p.Offset)) {
+		if more = len(entries) >= batchSize && int64(entry.Index) != p.Offset; more {
+			break
+		}
+		if p.Offset = int64(entry.Index); entry.Host == e.Reader.Host {
+			entries = append(entries, exportAudit(entry))
+		}
+	}
+	if err := e.deliver(ctx, to, entries); err != nil {
+		return e.positions[auditLog], false, err
+	}
+	return p, more, nil
+}
+
+func (e *export) deliver(ctx context.Context, to *url.URL, entries []exportedEntry) error {
+	if len(entries) == 0 {
+		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, sendTimeout)
 	defer cancel()

@@ -106,6 +106,11 @@ func TestExportResumes(t *testing.T) {
 	awaitSaved()
 	stop()
 	logs.AppendTo(t, log, logs.Numbered(1200, 1300))
+	for _, host := range []string{reader.Host, "other"} { // each server exports what it has served
+		entry := model.AuditEntry{Caller: model.Caller{Name: "eve"}, Host: host, Request: "POST /apply", Outcome: "done"}
+		_, err = store.Apply(t.Context(), raftstore.RecordAuditEntry{AuditEntry: entry})
+		logs.Must(t, err)
+	}
 	defer start()()
 	awaitSaved()
 
@@ -113,6 +118,7 @@ func TestExportResumes(t *testing.T) {
 	for n := range 1300 {
 		want = append(want, fmt.Sprint("entry ", n))
 	}
+	want = slices.Insert(want, 1200, "POST /apply by eve: done")
 	if got := collector.Messages(); !slices.Equal(got, want) {
 		t.Errorf("received %d entries, want the %d of the log in order", len(got), len(want))
 	}

@@ -28,6 +28,8 @@ type query struct {
 	Grep     string    `json:"grep,omitempty"`
 	Severity string    `json:"severity,omitempty"`
 	Limit    int       `json:"limit"`
+
+	exporting bool
 }
 
 func (q query) isTail() bool { return q.After == nil && q.Since.IsZero() }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/internal/share"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/server"
@@ -27,6 +28,7 @@ const (
 	forwardTimeout = 5 * time.Second
 	tailTimeout    = 20 * time.Second
 	// maxReads limits concurrent reads on a host, so that searches cannot take all CPUs from the daemon.
+	// Each team has one at a time, and so has the export.
 	maxReads = 2
 )
 
@@ -39,7 +41,7 @@ type Reader struct {
 	Path func(model.Instance) string
 
 	once  sync.Once
-	slots chan struct{}
+	slots *share.Slots
 }
 
 // Routes returns the route that serves a cluster's merged logs. It does not use r until a request is served.
@@ -79,14 +81,17 @@ func (r *Reader) readLocal(ctx context.Context, q query) (page, error) {
 	if !ok || instance.Host != r.Host {
 		return page{}, model.Errorf(model.CodeUnavailable, "instance %s is not on host %s", q.Instance, r.Host)
 	}
-	r.once.Do(func() { r.slots = make(chan struct{}, maxReads) })
-	select {
-	case r.slots <- struct{}{}:
-		defer func() { <-r.slots }()
-	case <-ctx.Done():
-		return page{}, ctx.Err()
-	}
 	cluster, _ := state.Cluster(instance.Cluster)
+	owner := cluster.Owner()
+	if q.exporting {
+		owner = model.Installation
+	}
+	r.once.Do(func() { r.slots = share.New(maxReads, 1) })
+	release, err := r.slots.Acquire(ctx, string(owner))
+	if err != nil {
+		return page{}, err
+	}
+	defer release()
 	location, err := time.LoadLocation(parameter(cluster, "log_timezone"))
 	if err != nil { // PostgreSQL accepts more spellings than Go
 		location = time.UTC

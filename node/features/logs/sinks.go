@@ -13,11 +13,14 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/config"
 )
 
@@ -27,6 +30,15 @@ type exportedEntry struct {
 	Cluster string `json:"cluster"`
 	Team    string `json:"team,omitempty"`
 	Host    string `json:"host"`
+
+	Audit *model.AuditEntry `json:"audit,omitempty"` // set if this is no entry of a PostgreSQL log
+}
+
+func exportAudit(e model.AuditEntry) exportedEntry {
+	summary := fmt.Sprintf("%s by %s: %s", e.Request, e.Caller.Name, e.Outcome)
+	return exportedEntry{
+		LogEntry: api.LogEntry{Time: e.At, Severity: "LOG", Message: summary}, Cluster: e.Cluster, Host: e.Host, Audit: &e,
+	}
 }
 
 // sendHTTP posts entries as JSON lines. authFile, if it exists, holds the value of the Authorization header.
@@ -64,7 +76,9 @@ func sendHTTP(ctx context.Context, to *url.URL, authFile string, entries []expor
 }
 
 const (
-	facilityLocal0 = 16   // PostgreSQL's default syslog_facility
+	facilityLocal0 = 16 // PostgreSQL's default syslog_facility
+	facilityAudit  = 13 // "log audit"
+	syslogTime     = "2006-01-02T15:04:05.000Z07:00"
 	maxSyslogSize  = 8000 // rsyslog splits messages of more than 8096 bytes by default
 )
 
@@ -77,7 +91,7 @@ var syslogLevels = map[string]int{
 func formatSyslog(e exportedEntry) string {
 	stamp, pid, text := "-", "-", e.Message
 	if !e.Time.IsZero() {
-		stamp = e.Time.Format("2006-01-02T15:04:05.000Z07:00")
+		stamp = e.Time.Format(syslogTime)
 	}
 	if e.PID != 0 {
 		pid = strconv.Itoa(e.PID)
@@ -94,6 +108,17 @@ func formatSyslog(e exportedEntry) string {
 	return strings.ToValidUTF8(message[:min(len(message), maxSyslogSize)], "")
 }
 
+// formatAudit returns the JSON of e in the format of RFC 5424. What does not fit follows in further messages.
+func formatAudit(e model.AuditEntry) (messages []string) {
+	text, _ := json.Marshal(e) // it was stored as JSON
+	head := fmt.Sprintf("<%d>1 %s %s pgctl - audit - ",
+		facilityAudit*8+syslogLevels["LOG"], e.At.Format(syslogTime), e.Host)
+	for part := range slices.Chunk([]rune(string(text)), (maxSyslogSize-len(head))/utf8.UTFMax) {
+		messages = append(messages, head+string(part))
+	}
+	return messages
+}
+
 // sendSyslog sends entries as datagrams or, over TCP and TLS, with the octet counting of RFC 6587. Syslog has no
 // acknowledgements, so each batch uses a new connection: a write to an old one succeeds even if the server is gone.
 func sendSyslog(ctx context.Context, to *url.URL, entries []exportedEntry) (err error) {
@@ -107,8 +132,15 @@ func sendSyslog(ctx context.Context, to *url.URL, entries []exportedEntry) (err 
 	}
 	defer func() { err = errors.Join(err, conn.Close()) }()
 	defer context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Now()) })()
+	var messages []string
 	for _, e := range entries {
-		message := formatSyslog(e)
+		if e.Audit != nil {
+			messages = append(messages, formatAudit(*e.Audit)...)
+		} else {
+			messages = append(messages, formatSyslog(e))
+		}
+	}
+	for _, message := range messages {
 		if network == "tcp" {
 			message = strconv.Itoa(len(message)) + " " + message
 		}

@@ -137,7 +137,7 @@ func SettingUses(state *raftstore.State, get settings.Lookup) (uses []secrets.Us
 		uses = append(uses, secrets.Use{Ref: ref, Field: s.setting, User: "setting " + s.setting, Check: check})
 	}
 	if name := tokenSecret.Get(get); name != "" {
-		_, exists := state.NamedSecret("", secretRef(name).Name)
+		_, exists := state.NamedSecret(model.Installation, secretRef(name).Name)
 		uses = append(uses, secrets.Use{
 			Ref: secretRef(name), Field: tokenSecret.Name, User: "setting " + tokenSecret.Name, Keys: []string{tokenKey},
 			Optional: !exists && !apiEnabled.Get(get), // the operator names one by default, even without the API

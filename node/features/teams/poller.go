@@ -53,7 +53,7 @@ func pollKeys(state *raftstore.State) service.Keys {
 	for team := range state.Teams() {
 		keys[service.Key{Name: team.ID}] = 0
 	}
-	token, _ := state.NamedSecret("", secretRef(tokenSecret.Get(get)).Name)
+	token, _ := state.NamedSecret(model.Installation, secretRef(tokenSecret.Get(get)).Name)
 	version := service.Version(apiURL.Get(get), interval.Get(get), tokenSecret.Get(get), token.Revision)
 	for _, id := range polled(state) {
 		keys[service.Key{Name: id}] = version

@@ -81,7 +81,7 @@ func Settings() []settings.Declaration {
 
 // secretRef returns the installation's secret that a setting names, ignoring a Kubernetes namespace.
 func secretRef(name string) secrets.Ref {
-	return secrets.Ref{Name: name[strings.LastIndexByte(name, '/')+1:]}
+	return secrets.Ref{Owner: model.Installation, Name: name[strings.LastIndexByte(name, '/')+1:]}
 }
 
 func checkURL(text string) error {

@@ -62,7 +62,7 @@ func (f fixture) secret(name string, values map[string]string) {
 	for key, value := range values {
 		data[key] = []byte(value)
 	}
-	put, err := secrets.Seal(f.Secrets.Store, secrets.Ref{Name: name}, data)
+	put, err := secrets.Seal(f.Secrets.Store, secrets.Ref{Owner: model.Installation, Name: name}, data)
 	must(f.t, err)
 	f.commit(put)
 }
@@ -215,7 +215,7 @@ func TestPoll(t *testing.T) {
 			}
 		}
 	}
-	await("[]", "oauth_token_secret_name: secret token does not exist")
+	await("[]", "oauth_token_secret_name: secret token of the installation does not exist")
 	f.secret("token", map[string]string{tokenKey: "hush\n"})
 	await("[ann bob]", "")
 	response.Store("<html>")
@@ -241,13 +241,14 @@ func TestInfrastructureRoles(t *testing.T) {
 	equal(t, spec.Passwords, "map[batch:p7 one:p1 three:p3 zmon:p8]")
 	equal(t, spec.MemberOf, "map[batch:[one] one:[pg_monitor] three:[] zmon:[x]]")
 	equal(t, []any{spec.Users["batch"], spec.Settings["batch"]}, "[[createdb] map[work_mem:8MB]]")
-	equal(t, err, `infrastructure_roles_secret_name: secret legacy: key "user4" is missing, or has an invalid or `+
-		"reserved role name\nsecret legacy: key \"password5\" is missing or empty\n"+
+	equal(t, err, `infrastructure_roles_secret_name: secret legacy of the installation: key "user4" is missing, `+
+		"or has an invalid or reserved role name\n"+
+		"secret legacy of the installation: key \"password5\" is missing or empty\n"+
 		"role app: skipped, because the manifest declares a role of that name")
 
 	f.set("infrastructure_roles_secrets", `[{"secretname": "gone", "userkey": "u", "passwordkey": "p"}]`)
 	spec, err = f.desiredInfrastructure(t.Context(), f.Store.State(), cluster)
-	if len(spec.Users) != 3 || !strings.Contains(err.Error(), "infrastructure_roles_secrets: secret gone does not") {
+	if len(spec.Users) != 3 || !strings.Contains(err.Error(), "infrastructure_roles_secrets: secret gone of the") {
 		t.Errorf("with a missing secret: %v, %v", spec.Users, err)
 	}
 }

@@ -6,6 +6,8 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"net/http"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/pgctl/pgctl/api"
@@ -42,7 +44,9 @@ type handlers struct {
 func (h handlers) list(w http.ResponseWriter, _ *http.Request, view server.View) error {
 	out := api.Tokens{Meta: view.Meta, Tokens: []api.TokenEntry{}}
 	for t := range view.State.Tokens() {
-		out.Tokens = append(out.Tokens, api.TokenEntry{Caller: t.Caller, Created: t.Created, Expires: t.Expires})
+		out.Tokens = append(out.Tokens, api.TokenEntry{
+			Caller: t.Caller, Created: t.Created, Expires: t.Expires, Creator: t.Creator,
+		})
 	}
 	return server.WriteJSON(w, view.Meta, out)
 }
@@ -57,7 +61,9 @@ func (h handlers) create(w http.ResponseWriter, r *http.Request, request api.Tok
 	text := server.TokenPrefix + rand.Text() + rand.Text() // at least 256 random bits
 	hash := sha256.Sum256([]byte(text))
 	expires := time.Now().Add(validity).UTC().Truncate(time.Second)
-	token := model.Token{Caller: request.Caller, Hash: hash[:], Expires: expires}
+	token := model.Token{
+		Caller: request.Caller, Hash: hash[:], Expires: expires, Creator: server.CallerFrom(r.Context()).Name,
+	}
 	index, err := server.Commit(r.Context(), h.store, raftstore.CreateToken{Token: token})
 	if err != nil {
 		return err
@@ -69,7 +75,30 @@ func (h handlers) create(w http.ResponseWriter, r *http.Request, request api.Tok
 
 func (h handlers) revoke(w http.ResponseWriter, r *http.Request) error {
 	name := r.PathValue("name")
-	return server.CommitChange(w, r, h.store, "token "+name+" is revoked", raftstore.RevokeToken{Name: name})
+	index, err := server.Commit(r.Context(), h.store, raftstore.RevokeToken{Name: name})
+	if err != nil {
+		return err
+	}
+	message := "token " + name + " is revoked"
+	if made := madeBy(h.store.State(), name); len(made) > 0 {
+		message += "; what it has created remains: " + strings.Join(made, ", ")
+	}
+	return server.WriteChanged(w, index, message)
+}
+
+// madeBy lists the tokens and hosts that stem from a caller, also through the tokens that it has created.
+func madeBy(state *raftstore.State, name string) (made []string) {
+	for makers := []string{name}; len(makers) > 0; makers = makers[1:] {
+		for t := range state.Tokens() {
+			if t.Creator == makers[0] && !slices.Contains(made, "token "+t.Name) {
+				made, makers = append(made, "token "+t.Name), append(makers, t.Name)
+			}
+		}
+		for _, host := range state.HostsAdmittedBy(makers[0]) {
+			made = append(made, "host "+host)
+		}
+	}
+	return made
 }
 
 func parseValidity(text string) (time.Duration, error) {

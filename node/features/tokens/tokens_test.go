@@ -59,7 +59,7 @@ func TestCreate(t *testing.T) {
 	if stored := slices.Collect(store.State().Tokens()); len(stored) != 1 {
 		t.Errorf("stored tokens = %v, want one", stored)
 	}
-	entries := store.State().AuditEntries(10)
+	entries := slices.Collect(store.State().AuditEntriesAfter(0))
 	if len(entries) != 5 || entries[3].Detail != valid || fmt.Sprint(entries[3].Index) != created {
 		t.Errorf("audit entries = %+v, want five, the fourth committed with the token at %s", entries, created)
 	}

@@ -1,7 +1,6 @@
 package ui
 
 import (
-	"io"
 	"net/http"
 
 	"sigs.k8s.io/yaml"
@@ -24,9 +23,14 @@ func Routes() []server.Route {
 }
 
 func convert(w http.ResponseWriter, r *http.Request) error {
-	body, err := io.ReadAll(r.Body)
+	release, err := server.AdmitPlan(r)
 	if err != nil {
-		return model.Errorf(model.CodeInvalid, "cannot read request body: %v", err)
+		return err
+	}
+	defer release()
+	body, err := server.ReadBody(r)
+	if err != nil {
+		return err
 	}
 	documents, err := manifest.Parse("manifest", body, manifest.Options{})
 	if err != nil {

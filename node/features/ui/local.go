@@ -17,6 +17,7 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/server"
 )
@@ -117,7 +118,7 @@ func (l *Local) relay(w http.ResponseWriter, r *http.Request) {
 			WithHint("open the link that pgctl ui printed"))
 		return
 	}
-	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBody))
+	body, err := untrusted.ReadAll(r.Body, maxBody)
 	if err != nil {
 		writeError(w, http.StatusBadRequest, model.Errorf(model.CodeInvalid, "cannot read request body: %v", err))
 		return

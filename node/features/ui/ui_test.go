@@ -91,7 +91,10 @@ func TestLocalListenerRefusesOthers(t *testing.T) {
 
 // addClusters adds the clusters app000x to app998x.
 func addClusters(t *testing.T, backend *apitest.Backend) {
-	commands := []raftstore.Command{raftstore.PutSetting{Key: raftstore.SettingPortLast, Value: "7000"}}
+	commands := []raftstore.Command{
+		raftstore.PutSetting{Key: raftstore.SettingPortLast, Value: "7000"},
+		raftstore.PutSetting{Key: raftstore.SettingTeamLimits, Value: `{"acme": {"clusters": 1500, "ports": 1500}}`},
+	}
 	for n := range 999 {
 		commands = append(commands, apitest.Cluster(t, fmt.Sprintf("app%03dx", n))...)
 	}

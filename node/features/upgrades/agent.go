@@ -153,7 +153,7 @@ func (a *Agent) work(
 
 func (a *Agent) rehearse(ctx context.Context, pg *control.Instance, c *model.Cluster) (model.UpgradeReport, error) {
 	admitted := make(chan struct{})
-	ticket := a.Jobs.Add(jobqueue.Job{Priority: jobqueue.Routine, OnAdmit: func() { close(admitted) }})
+	ticket := a.Jobs.Add(jobqueue.Job{Priority: jobqueue.Routine, Owner: c.Team, OnAdmit: func() { close(admitted) }})
 	defer ticket.Done()
 	a.report(ctx, c, upgrade.Update{Progress: "queued on host " + a.Host})
 	select {

@@ -50,7 +50,7 @@ func (p *Playground) useRepository(ctx context.Context, c *client.Client) error 
 	if _, err := c.Setting(ctx, "snapshot_repository"); model.CodeOf(err) != model.CodeNotFound {
 		return err
 	}
-	secret := api.Secret{Name: snapshotSecret, Data: map[string][]byte{"AGE_SECRET_KEY": key}}
+	secret := api.Secret{Owner: model.Installation, Name: snapshotSecret, Data: map[string][]byte{"AGE_SECRET_KEY": key}}
 	if _, err := c.PutSecrets(ctx, []api.Secret{secret}, false); err != nil {
 		return err
 	}

@@ -34,6 +34,15 @@ const maxURL = 400 // bytes
 // IsLocal reports whether url names a directory.
 func IsLocal(url string) bool { return strings.HasPrefix(strings.TrimPrefix(url, "file://"), "/") }
 
+// Server returns the server of a URL that Check has accepted and that is not local.
+func Server(url string) model.Reference {
+	if e, err := transport.NewEndpoint(url); err == nil {
+		port := cmp.Or(e.Port, map[string]int{"https": 443, "ssh": 22}[e.Protocol])
+		url = e.Protocol + "://" + net.JoinHostPort(strings.Trim(e.Host, "[]"), strconv.Itoa(port))
+	}
+	return model.ServerOf(url, "url")
+}
+
 // Check validates a URL and a branch, and returns the keys that the credentials must have. Its errors do not quote the
 // URL, which might hold a password.
 func Check(url, branch string) (keys []string, err error) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"strings"
 
 	"github.com/go-git/go-git/v5"
@@ -12,6 +13,8 @@ import (
 	"github.com/go-git/go-git/v5/plumbing/object"
 	"github.com/go-git/go-git/v5/plumbing/storer"
 	"github.com/go-git/go-git/v5/plumbing/transport"
+	"github.com/go-git/go-git/v5/plumbing/transport/client"
+	githttp "github.com/go-git/go-git/v5/plumbing/transport/http"
 	"github.com/go-git/go-git/v5/storage/memory"
 )
 
@@ -72,6 +75,8 @@ func openRemote(ctx context.Context, request Request) (objectReader, plumbing.Ha
 	}
 	dropPrivileges()
 	storage, ca := &limitedStorage{Storage: memory.NewStorage()}, request.Credentials[KeyCA]
+	https := &http.Client{Transport: http.DefaultTransport, CheckRedirect: stayOnServer}
+	client.InstallProtocol("https", githttp.NewClient(https))
 	remote := git.NewRemote(storage, &config.RemoteConfig{Name: git.DefaultRemoteName, URLs: []string{request.URL}})
 	listed, err := remote.ListContext(ctx, &git.ListOptions{Auth: auth, CABundle: ca})
 	if err != nil {
@@ -147,4 +152,12 @@ func (s *limitedStorage) SetEncodedObject(o plumbing.EncodedObject) (plumbing.Ha
 		return plumbing.ZeroHash, fmt.Errorf("the commit has more than %d MiB of files", maxCommitSize>>20)
 	}
 	return s.Storage.SetEncodedObject(o)
+}
+
+// stayOnServer refuses a redirect to another server, which no allow list has been asked about.
+func stayOnServer(next *http.Request, earlier []*http.Request) error {
+	if next.URL.Host != earlier[0].URL.Host {
+		return fmt.Errorf("the server redirects to %.100q; use that URL for the source", next.URL.Host)
+	}
+	return nil
 }
