@@ -71,6 +71,7 @@ func TestJourney(t *testing.T) {
 	if !strings.Contains(servers[0], "server.key") { // h1 always runs an instance
 		t.Errorf("no server.key on h1: %q", servers[0])
 	}
+	w.rotateKeys()
 	w.testDataCenterLoss()
 	w.testReplaceHost()
 	w.testRollingReboot()
@@ -159,6 +160,19 @@ func (w *workstation) testDataCenterLoss() {
 		if report > 20*time.Second {
 			w.Errorf("writes to %s paused for %s", cluster, report)
 		}
+	}
+}
+
+// rotateKeys replaces all keys. pgctl up must not bring back those of the founding.
+func (w *workstation) rotateKeys() {
+	w.Helper()
+	for _, key := range []string{"ca", "secret", "gossip"} {
+		w.mustRun("keys", "rotate", key)
+	}
+	before := w.mustRun("keys", "list")
+	out := w.mustRunSSH("up")
+	if after := w.mustRun("keys", "list"); after != before {
+		w.Errorf("the keys were\n%s\nand are\n%s\nafter pgctl up:\n%s", before, after, out)
 	}
 }
 

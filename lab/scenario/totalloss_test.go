@@ -78,10 +78,11 @@ func (w *workstation) prepareForLoss(kit string) {
 		w.Fatal(err)
 	}
 	const repository = hosts.SharedMount + "/backups"
-	w.mustRun("secret", "set", "snapshot-key", "--from-file", "AGE_SECRET_KEY="+w.write("snapshot.key", key.String()))
+	w.mustRun("secret", "set", "snapshot-key", "--installation",
+		"--from-file", "AGE_SECRET_KEY="+w.write("snapshot.key", key.String()))
 	w.mustRun("settings", "set", "snapshot_repository", `{"url": "`+repository+`", "encryptionSecret": "snapshot-key"}`)
 	w.mustRun("settings", "set", "backup_repository", repository)
-	w.mustRun("vip", "pool", "add", "lab", "10.77.1.100-10.77.1.110")
+	w.mustRun("vip", "pool", "add", "lab", "10.77.1.100-10.77.1.120")
 	apply := func(name, extra string) {
 		text := strings.Replace(manifest(name), "numberOfInstances: 3", "numberOfInstances: 1", 1) + extra
 		w.mustRun("apply", "-f", w.write("cluster.yaml", strings.Replace(text, "1Gi", "100Mi", 1)), "--yes", "--wait")
@@ -99,6 +100,7 @@ func (w *workstation) prepareForLoss(kit string) {
 	})
 	w.mustRun("backup", "create", "analytics", "--wait")
 	w.mustRun("backup", "create", "shop", "--wait")
+	w.rotateKeys()
 	w.mustRun("backup", "kit", kit)
 }
 
