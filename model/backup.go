@@ -14,8 +14,8 @@ type Repository struct {
 	// These name secrets of the cluster's team.
 	CredentialsSecret string `json:"credentialsSecret,omitempty"`
 	EncryptionSecret  string `json:"encryptionSecret,omitempty"`
-	// AcceptUnencrypted keeps what was written before EncryptionSecret was set readable. Meanwhile, whoever can write to
-	// the repository can choose what a restore returns.
+	// AcceptUnencrypted keeps what was written before EncryptionSecret was set readable. Meanwhile, write access to
+	// the repository decides what a restore returns.
 	AcceptUnencrypted bool `json:"acceptUnencrypted,omitempty"`
 }
 

@@ -3796,7 +3796,7 @@ components:
         region: {type: string}
         credentialsSecret: {type: string, description: These name secrets of the cluster's team.}
         encryptionSecret: {type: string}
-        acceptUnencrypted: {type: boolean, description: '`acceptUnencrypted` keeps what was written before `encryptionSecret` was set readable. Meanwhile, whoever can write to the repository can choose what a restore returns.'}
+        acceptUnencrypted: {type: boolean, description: '`acceptUnencrypted` keeps what was written before `encryptionSecret` was set readable. Meanwhile, write access to the repository decides what a restore returns.'}
     Reservation:
       type: object
       description: Reservation holds the ports and virtual IPs of a cluster of a lost installation until a cluster with the same name and team takes them.

@@ -12,7 +12,7 @@ import (
 	"github.com/pgctl/pgctl/provision/archive"
 )
 
-// Whoever can write to the repository, and knows the public key, still cannot choose what is read.
+// Write access to the repository and the public key are not enough to forge a file.
 func TestFilesAreAuthenticated(t *testing.T) {
 	key, dir := must(age.GenerateX25519Identity()), t.TempDir()
 	access := Access{URL: dir, Identities: key.String()}
