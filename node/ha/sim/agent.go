@@ -338,6 +338,8 @@ func (w *World) onProbe(h int) {
 	switch peer := &w.hosts[to]; {
 	case !w.reaches(h, to) || !w.reaches(to, h) || peer.frozenUntil > w.now: // the probe times out
 		return
+	case peer.pg.state != ha.Down && w.login(to) > time.Second:
+		return
 	case peer.pg.state == ha.Down:
 		p.Refused = true
 	default:

@@ -1,16 +1,20 @@
 package sim
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // maxBenignWait is the longest a commit may wait in a benign walk, not counting FreezeAll. It allows for all
 // replication connections breaking at once and reconnecting after 100 ms.
 const maxBenignWait = 250 * time.Millisecond
 
 // recordWriteAttempt starts the I4 timer, whether or not an instance accepts the client. Attempts before the
-// first acknowledged commit and during FreezeAll are ignored.
+// first acknowledged commit and during FreezeAll are ignored, and starved hosts may delay commits.
 func (w *World) recordWriteAttempt() {
 	o := &w.oracle
-	if !w.Benign || o.lastAckAt == 0 || o.blockedSince != 0 || w.now < o.frozenUntil {
+	if !w.Benign || o.lastAckAt == 0 || o.blockedSince != 0 || w.now < o.frozenUntil ||
+		slices.Contains(w.Faults, Starvation) {
 		return
 	}
 	o.blockedSince = w.now

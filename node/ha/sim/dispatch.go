@@ -31,7 +31,11 @@ func (w *World) handle(e event) {
 		w.drop(e)
 		return
 	}
-	if later := max(x.frozenUntil, w.hangEnd(x, e.kind)); later > w.now {
+	later := max(x.frozenUntil, w.hangEnd(x, e.kind))
+	if later <= w.now && !e.ready {
+		later, e.ready = w.now+w.cpuWait(h), true
+	}
+	if later > w.now {
 		e.at, e.order = later+w.localDelay(), w.order+1
 		w.order++
 		w.queue.push(e)

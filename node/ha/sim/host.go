@@ -12,16 +12,18 @@ import (
 
 // host is a machine with a daemon and at most one instance.
 type host struct {
-	number       int
-	name         string
-	instance     string
-	up           bool
-	daemon       bool          // the daemon process exists
-	frozenUntil  time.Duration // end of the host's suspension
-	hungUntil    time.Duration // end of the daemon's suspension
-	stalledUntil time.Duration // end of the disk stall
-	fullUntil    time.Duration // end of the disk-full condition
-	generation   uint64        // incremented when the daemon starts or exits
+	number        int
+	name          string
+	instance      string
+	up            bool
+	daemon        bool          // the daemon process exists
+	frozenUntil   time.Duration // end of the host's suspension
+	hungUntil     time.Duration // end of the daemon's suspension
+	stuttersUntil time.Duration // end of the daemon's repeated suspensions
+	stalledUntil  time.Duration // end of the disk stall
+	fullUntil     time.Duration // end of the disk-full condition
+	machine       *machine
+	generation    uint64 // incremented when the daemon starts or exits
 
 	applied        int           // index into raft.versions of the local store copy
 	contactAt      time.Duration // last contact with a server
@@ -107,7 +109,7 @@ func (w *World) epochOf(h int, c *conn) model.Epoch {
 func newHost(n int) host {
 	return host{
 		number: n, name: fmt.Sprintf("host-%d", n), instance: fmt.Sprintf("%s-%d", cluster, n),
-		pg: postgres{state: ha.Down},
+		pg: postgres{state: ha.Down}, machine: &machine{},
 	}
 }
 

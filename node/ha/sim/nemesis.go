@@ -19,6 +19,7 @@ const (
 	repairVote
 	repairWALLoss
 	repairReplayPause
+	repairStutter // the next stop
 )
 
 // shortDuration returns a random fault duration between 0.1 s and 2 s.
@@ -341,6 +342,8 @@ func (w *World) onRepair(e event) {
 		}
 	case repairPause:
 		w.setPaused(false)
+	case repairStutter:
+		w.stutter(h, x.stuttersUntil)
 	case repairVote:
 		w.readmit(h)
 	case repairWALLoss:

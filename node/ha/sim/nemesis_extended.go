@@ -29,6 +29,10 @@ func (w *World) injectExtended(f Fault, h int) bool {
 		return w.pauseReplay(h)
 	case DataCenterLoss:
 		w.failDataCenter(w.dataCenter(h))
+	case Starvation:
+		w.injectStarvation(h)
+	case Stutter:
+		w.stutter(h, w.now+w.longDuration())
 	}
 	return true
 }

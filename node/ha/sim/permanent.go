@@ -80,7 +80,7 @@ func (w *World) heal() {
 		x.hungUntil = min(x.hungUntil, w.now)
 		x.stalledUntil = min(x.stalledUntil, w.now)
 		x.fullUntil, x.pg.sessionsUntil = min(x.fullUntil, w.now), 0
-		w.slow[h] = 0
+		w.slow[h], x.stuttersUntil, x.machine.starvedUntil = 0, 0, 0
 		w.unblockReplay(h)
 		if !w.LastingPauses {
 			w.resumeReplay(h)

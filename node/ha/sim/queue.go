@@ -49,6 +49,7 @@ type event struct {
 	at    time.Duration
 	order uint64
 	kind  eventKind
+	ready bool // it has waited for a CPU
 	host  int8
 	arg   int32
 	token uint64
