@@ -187,11 +187,12 @@ type Hosts struct {
 	Hosts []HostDetail `json:"hosts"` // sorted by name
 }
 
-// HostDetail is a host with the names of its instances and the age of its last heartbeat.
+// HostDetail is a host with the names of its instances and its state.
 type HostDetail struct {
 	model.Host
-	Instances      []string `json:"instances,omitempty"`      // sorted
-	HeartbeatAgeMs *int64   `json:"heartbeatAgeMs,omitempty"` // nil if no heartbeat was received
+	Instances      []string        `json:"instances,omitempty"`      // sorted
+	State          model.HostState `json:"state,omitempty"`          // absent if no heartbeat was received
+	HeartbeatAgeMs *int64          `json:"heartbeatAgeMs,omitempty"` // nil if no heartbeat was received
 }
 
 // Servers is the response to GET /v1/servers.

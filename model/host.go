@@ -1,9 +1,6 @@
 package model
 
-import (
-	"regexp"
-	"time"
-)
+import "regexp"
 
 // PoolPattern matches valid storage pool names. It follows the syntax of Kubernetes storage class names.
 var PoolPattern = regexp.MustCompile(`^[a-z0-9]([a-z0-9.-]{0,61}[a-z0-9])?$`)
@@ -29,13 +26,8 @@ type Host struct {
 	Subnets     []string          `json:"subnets,omitempty"`   // CIDRs of the interfaces that can hold virtual IPs
 	Capacity    *Capacity         `json:"capacity,omitempty"`  // nil if unknown
 	Drained     bool              `json:"drained,omitempty"`   // must run no instances and hold no Raft vote
-	// DetectionTimeout is how long the host may be silent before it is considered failed. It adapts to
-	// observed stalls; zero selects the minimum.
-	DetectionTimeout time.Duration `json:"detectionTimeout,omitempty"`
-	// DetectionAdjustedAt is the time of the last change of DetectionTimeout.
-	DetectionAdjustedAt time.Time `json:"detectionAdjustedAt"`
-	Keyring             uint64    `json:"keyring,omitempty"` // last gossip key rotation step applied
-	Revision            uint64    `json:"revision"`
+	Keyring     uint64            `json:"keyring,omitempty"`   // last gossip key rotation step applied
+	Revision    uint64            `json:"revision"`
 
 	HeartbeatKey []byte `json:"heartbeatKey,omitempty"` // public X25519 key
 	Issuer       string `json:"issuer,omitempty"`       // identifies the CA that has signed its certificate

@@ -12,7 +12,6 @@ import (
 )
 
 const (
-	observeTimeout    = time.Second
 	stepRetryDelay    = time.Second     // before a failed step is retried
 	reconcileInterval = 2 * time.Second // between reconciliations while nothing changes
 	exitWatchInterval = time.Second     // between attempts to watch a postmaster
@@ -66,6 +65,8 @@ type agent struct {
 	observed    Observation
 	announcedAt time.Duration // when the report last triggered an immediate heartbeat
 	healthyAt   time.Duration // last successful health check
+	starvedFor  time.Duration // see ha.Report.StarvedFor
+	checkedAt   time.Duration // end of the last health check; 0 while one is running
 	ackedAt     time.Duration // when enough standbys last replied for commits to complete
 	progressAt  time.Duration // when the instance last made progress
 	diskFull    bool          // the last health check returned ErrDiskFull
@@ -301,10 +302,10 @@ func (a *agent) atRest(v ha.InstanceView) bool {
 // observe returns the state of the instance. It spares PostgreSQL the query only while nothing depends on the replies
 // of standbys, which leave no other trace.
 func (a *agent) observe(ctx context.Context, l model.Leadership) Observation {
-	ctx, cancel := context.WithTimeout(ctx, observeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, ha.CheckInterval)
 	defer cancel()
 	observe := a.manager.Observe
-	mayBeCutOff := a.observed.Primary && a.node.storeAge() > ha.CutOffStoreAge // only this goroutine writes a.observed
+	mayBeCutOff := a.observed.Primary && a.node.storeAge() > ha.MaxStoreAge // only this goroutine writes a.observed
 	if a.resting && l.Phase == model.Steady && l.NextRule == nil && !mayBeCutOff {
 		observe = a.manager.ObserveIdle
 	}

@@ -160,20 +160,13 @@ func (c *controller) expire(cluster model.Cluster, awaitsWAL bool) proposal {
 // awaitsWAL reports whether a purge would destroy WAL that has yet to be archived. If the user has agreed to give that
 // up, it waits only for hosts that are alive and making progress.
 func (c *controller) awaitsWAL(cluster *model.Cluster, l *model.Leadership, instances []model.Instance) bool {
-	isAlive := func(host, instance string) bool {
-		age, heard := c.node.Observer.HeartbeatAges()[host]
-		if !heard {
-			_, age = c.node.Observer.report(host, instance, c.electedAt)
-		}
-		return age <= ha.MaxDetectionTimeout
-	}
 	primary := l.PrimaryAmong(instances)
 	if !cluster.Deleted.DiscardWAL {
 		return cluster.LacksLastWAL(l, primary) || len(cluster.Unarchived) > 0
 	}
-	return cluster.ArchivesLastWAL(l, primary) && isAlive(primary.Host, primary.Name) ||
+	return cluster.ArchivesLastWAL(l, primary) && !c.node.Observer.Host(primary.Host).Lost() ||
 		slices.ContainsFunc(cluster.Unarchived, func(w model.UnarchivedWAL) bool {
-			return w.Error == "" && isAlive(w.Host, w.Instance)
+			return w.Error == "" && !c.node.Observer.Host(w.Host).Lost()
 		})
 }
 
@@ -255,14 +248,14 @@ func (c *controller) desiredStateUpdates(cluster model.Cluster, instances []mode
 }
 
 // removable returns the leaving instances that no sync rule names and that are stopped or have not reported
-// for the maximum detection timeout. Their hosts set the data directories aside.
+// for ha.HangTimeout. Their hosts set the data directories aside.
 func (c *controller) removable(l model.Leadership, leaving []model.Instance) (removed []string) {
 	for _, i := range leaving {
 		inRule := inAnyRule(l, i.Incarnation)
 		report, age := c.node.Observer.report(i.Host, i.Name, c.electedAt)
 		stopped := report.Incarnation == i.Incarnation && age <= ha.ContactTimeout &&
 			(report.State == ha.Down || report.State == ha.Absent)
-		if !inRule && (stopped || age > ha.MaxDetectionTimeout) {
+		if !inRule && (stopped || age > ha.HangTimeout) {
 			removed = append(removed, i.Name)
 		}
 	}
@@ -272,13 +265,8 @@ func (c *controller) removable(l model.Leadership, leaving []model.Instance) (re
 // stranded returns the instances of a new cluster whose hosts failed before bootstrap. They hold no data and
 // can be placed elsewhere.
 func (c *controller) stranded(instances []model.Instance) (removed []string) {
-	ages := c.node.Observer.HeartbeatAges()
 	for _, i := range instances { // agents do not report before bootstrap, so use the host's heartbeat
-		age, heard := ages[i.Host]
-		if !heard {
-			_, age = c.node.Observer.report(i.Host, i.Name, c.electedAt)
-		}
-		if age > ha.MaxDetectionTimeout {
+		if c.node.Observer.Host(i.Host).Lost() {
 			removed = append(removed, i.Name)
 		}
 	}
@@ -297,20 +285,18 @@ func primaryName(l model.Leadership, instances []model.Instance) string {
 // targetsSilentHost reports whether the plan uses a host whose heartbeats are overdue. Placement is
 // permanent, so it is worth waiting until that host recovers or counts as dead.
 func (c *controller) targetsSilentHost(plan placement.Plan) bool {
-	ages := c.node.Observer.HeartbeatAges()
 	return slices.ContainsFunc(plan.Add, func(a placement.Assignment) bool {
-		return ages[a.Host] > ha.MinDetectionTimeout
+		return !c.node.Observer.Host(a.Host).Responsive()
 	})
 }
 
 // candidates returns all hosts with their liveness, load and room.
 func (c *controller) candidates(state State, cluster string) []placement.Host {
-	ages, loads, rooms := c.node.Observer.HeartbeatAges(), c.hostLoads(state), c.hostRooms(state)
+	status, loads, rooms := c.node.Observer.Hosts(), c.hostLoads(state), c.hostRooms(state)
 	var hosts []placement.Host
 	for h := range state.Hosts() {
-		age, heard := ages[h.Name]
 		hosts = append(hosts, placement.Host{
-			Host: h, Alive: heard && age <= ha.MaxDetectionTimeout, Instances: loads[h.Name],
+			Host: h, Alive: status[h.Name].Alive(), Instances: loads[h.Name],
 			Primaries: c.primariesOn(state, h.Name, cluster), Room: rooms[h.Name],
 		})
 	}
@@ -375,9 +361,8 @@ func (c *controller) markForRemoval(cluster string, instances []model.Instance, 
 
 // bootstrap creates the Leadership of a new cluster. The first instance on a reachable host runs initdb.
 func (c *controller) bootstrap(cluster model.Cluster, instances []model.Instance) proposal {
-	ages := c.node.Observer.HeartbeatAges()
 	for _, i := range instances {
-		if age, heard := ages[i.Host]; heard && age <= ha.ContactTimeout {
+		if c.node.Observer.Host(i.Host).State == model.HostUp {
 			next := ha.NewLeadership(cluster.Name, cluster.Spec.Durability.Mode, i.Incarnation)
 			next.Epoch = cluster.FirstEpoch()
 			if cluster.Spec.Standby.Enabled() && len(cluster.Replaced) == 0 {

@@ -22,7 +22,6 @@ type controller struct {
 	queue        workQueue
 	electedAt    time.Duration // observer time at which this server became Raft leader
 	nextRound    time.Duration // delay until the next round, at most one tick
-	adaptedAt    time.Duration // node clock time of the last review of detection timeouts
 	retention    map[string]retentionTimer
 	checkpointAt map[string]time.Duration // node clock time of the last checkpoint for a rolling restart
 	switchoverAt map[string]time.Duration // node clock time of the last switchover request for a removal
@@ -62,8 +61,8 @@ func newController(n *Node) *controller {
 	}
 }
 
-// runController runs on every server. It drives the Observer's clock and, while this server is the Raft
-// leader, runs controller rounds.
+// runController runs on every server. It drives the Observer's clock, watches the hosts and, while this server is
+// the Raft leader, runs controller rounds.
 func (n *Node) runController(ctx context.Context) {
 	var c *controller
 	interval := time.Duration(ha.TickInterval) // followers tick less often; they only keep report ages current
@@ -88,9 +87,10 @@ func (n *Node) runController(ctx context.Context) {
 			c = nil
 		}
 		n.reconcileVoters(ctx, leads)
+		nextInquiry := n.watchHosts(ctx)
 		if c != nil {
-			c.nextRound = ha.TickInterval
-			n.controllerLiveness.checkIn(roundLimit)
+			c.nextRound = min(nextInquiry, ha.TickInterval)
+			n.controllerLiveness.checkIn(ha.HangTimeout) // a round may cover thousands of clusters
 			c.round(ctx)
 			n.controllerLiveness.checkIn(idleLimit)
 			next = c.nextRound
@@ -99,7 +99,7 @@ func (n *Node) runController(ctx context.Context) {
 	if c != nil {
 		c.background.Wait()
 	}
-	n.voterChanges.Wait()
+	n.background.Wait()
 }
 
 // isFree reports whether no background work is running under key.
@@ -152,10 +152,8 @@ func (c *controller) evaluate(ctx context.Context, state State, cluster model.Cl
 		return
 	}
 	c.callStandbys(ctx, state, view, decision)
-	if decision.RecheckAfter > 0 {
-		c.nextRound = min(c.nextRound, decision.RecheckAfter)
-	}
 	m.RecordDecision(view, decision)
+	c.node.Observer.recordDecision(&view, &decision)
 	c.recordChoice(view, decision)
 	if decision.Next == nil && len(decision.Replace) == 0 && len(decision.Events) > 0 {
 		c.propose(ctx, cluster.Name, func(ctx context.Context) error {
@@ -327,20 +325,20 @@ func (c *controller) view(
 		host, _ := state.Host(i.Host)
 		report, age := c.node.Observer.report(i.Host, i.Name, c.electedAt)
 		v.Members = append(v.Members, ha.Member{
-			Instance:         i.Name,
-			Host:             i.Host,
-			DataCenter:       host.DataCenter,
-			Incarnation:      i.Incarnation,
-			Leaving:          i.Desired == model.DesiredRemoved || i.Reinit,
-			Report:           report,
-			Age:              age,
-			DetectionTimeout: host.DetectionTimeout,
-			Tags:             cluster.Spec.Tags[i.Name],
-			Misplaced:        !cluster.Spec.Placement.Allows(host.DataCenter),
+			Instance:    i.Name,
+			Host:        i.Host,
+			DataCenter:  host.DataCenter,
+			Incarnation: i.Incarnation,
+			Leaving:     i.Desired == model.DesiredRemoved || i.Reinit,
+			Report:      report,
+			Age:         age,
+			HostStatus:  c.node.Observer.Host(i.Host),
+			Tags:        cluster.Spec.Tags[i.Name],
+			Misplaced:   !cluster.Spec.Placement.Allows(host.DataCenter),
 		})
 	}
 	c.countPrimaries(state, &v)
-	m.Observe(&v, c.node.Observer.now(), c.node.Observer.resetAt())
+	m.Observe(&v, c.node.Observer.now())
 	return v
 }
 

@@ -73,17 +73,6 @@ func (s *fakeStore) SetInstances(
 	return nil
 }
 
-func (s *fakeStore) SetDetectionTimeout(_ context.Context, host string, timeout time.Duration, _ []model.Event) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for at := range s.state.hosts {
-		if s.state.hosts[at].Name == host {
-			s.state.hosts[at].DetectionTimeout = timeout
-		}
-	}
-	return nil
-}
-
 func (s *fakeStore) Call(_ context.Context, _, method string, in, _ any) error {
 	if method == "checkpoint" && s.checkpointDone != nil {
 		<-s.checkpointDone
@@ -190,9 +179,21 @@ func (i *fixture) heartbeat(at int, r ha.Report) heartbeatReply {
 	return a
 }
 
+// detectionTicks is the number of rounds after which a silent host is unreachable.
+const detectionTicks = int((ha.HeartbeatInterval + ha.DefaultHostTimeout) / ha.TickInterval)
+
+// findLateHostsDead ends the inquiries that are due without an answer.
+func (i *fixture) findLateHostsDead() {
+	inquiries, _ := i.node.Observer.inquiries(i.node.Host, i.store.State())
+	for _, q := range inquiries {
+		i.node.Observer.recordAnswers([]ha.Inquiry{q}, map[string]ha.Answer{q.Host: ha.NoAnswer})
+	}
+}
+
 // round runs one controller round and waits for its proposals.
 func (i *fixture) round() model.Leadership {
 	i.node.Observer.tick(i.node.Observer.tracker.LastTick() + ha.TickInterval)
+	i.findLateHostsDead()
 	i.c.round(i.t.Context())
 	i.c.background.Wait()
 	return i.store.state.leadership
@@ -212,15 +213,14 @@ func TestFailoverFromSilentPrimary(t *testing.T) {
 	i := newFixture(t)
 	i.reportAllHealthy()
 	for tick := 1; i.round().Phase == model.Steady; tick++ {
-		if tick > int(ha.MinDetectionTimeout/ha.TickInterval)+1 {
+		if tick > detectionTicks+1 {
 			t.Fatal("no failover after the detection timeout")
 		}
 		i.heartbeat(1, ha.Report{})
 		i.heartbeat(2, ha.Report{})
 	}
 	l := i.store.state.leadership
-	if l.Phase != model.Recruiting || l.Epoch != 2 || l.Rule.Acks != 1 ||
-		!slices.Contains(i.store.calls, "probe shop-1") || !slices.Contains(i.store.calls, "probe shop-2") {
+	if l.Phase != model.Recruiting || l.Epoch != 2 || l.Rule.Acks != 1 || len(i.store.calls) > 0 {
 		t.Fatalf("calls: %v; leadership: %+v", i.store.calls, l)
 	}
 	promise := &ha.Promise{Epoch: 2, Position: model.Position{Timeline: 1, LSN: 0x500}}
@@ -240,7 +240,7 @@ func TestNewClusterAbandonsLostHost(t *testing.T) {
 	i.reportAllHealthy()
 	i.store.state.leadership, i.store.state.cluster.Spec.Instances = model.Leadership{}, 1
 	i.store.state.instances = i.store.state.instances[:1]
-	for range int(ha.MaxDetectionTimeout/ha.TickInterval) + 2 {
+	for range int(ha.HangTimeout/ha.TickInterval) + 2 {
 		i.node.Observer.tick(i.node.Observer.tracker.LastTick() + ha.TickInterval)
 	}
 	if i.round(); len(i.store.state.instances) > 0 {
@@ -252,7 +252,7 @@ func TestNewClusterAbandonsLostHost(t *testing.T) {
 func TestNewClusterBootstrapsImmediately(t *testing.T) {
 	i := newFixture(t)
 	i.store.state.leadership = model.Leadership{}
-	for range int(ha.MaxDetectionTimeout/ha.TickInterval) + 2 {
+	for range int(ha.HangTimeout/ha.TickInterval) + 2 {
 		i.sequence++
 		for _, host := range []string{"one", "two", "three"} {
 			i.node.HandleHeartbeat(host, i.sequence, nil)
@@ -270,7 +270,7 @@ func TestInstanceOnDeadHostIsRemoved(t *testing.T) {
 	i.store.state.leadership.Rule.Standbys = []model.Incarnation{"bbbbbbbb"}
 	i.store.state.instances[2].Desired = model.DesiredRemoved
 	i.store.state.cluster.Spec.Instances = 2
-	for range int(ha.MaxDetectionTimeout/ha.TickInterval) + 2 {
+	for range int(ha.HangTimeout/ha.TickInterval) + 2 {
 		i.heartbeat(0, ha.Report{
 			Primary: true, Open: true,
 			Senders: []ha.WALSender{{Incarnation: "bbbbbbbb", Epoch: 1, Streaming: true}},
@@ -293,16 +293,16 @@ func TestPlacementWaitsForPausedHost(t *testing.T) {
 	i.node.startedAt -= settleTime
 	all := i.store.state.instances
 	i.store.state.cluster.Spec.Version, i.store.state.leadership, i.store.state.instances = 15, model.Leadership{}, nil
-	for tick := range int(ha.MaxDetectionTimeout/ha.TickInterval) + 2 {
+	for tick := range int(ha.HangTimeout/ha.TickInterval) + 2 {
 		i.sequence++
 		i.node.HandleHeartbeat("one", i.sequence, nil)
 		i.node.HandleHeartbeat("two", i.sequence, nil)
 		i.round()
-		if tick > int(ha.MinDetectionTimeout/ha.TickInterval) && tick < int(ha.MaxDetectionTimeout/ha.TickInterval)-1 &&
+		if tick > detectionTicks && tick < int(ha.HangTimeout/ha.TickInterval)-1 &&
 			len(i.store.state.instances) > 0 {
 			t.Fatalf("tick %d: placement did not wait for the paused host: %+v", tick, i.store.state.instances)
 		}
-		if tick < int(ha.MinDetectionTimeout/ha.TickInterval) {
+		if tick < detectionTicks {
 			i.store.state.instances = nil // undo placements made before the host counts as silent
 		}
 	}
@@ -355,7 +355,7 @@ func TestFailoverIgnoresWallClock(t *testing.T) {
 		i.heartbeat(1, ha.Report{})
 		i.heartbeat(2, ha.Report{})
 	}
-	if least := int(ha.MinDetectionTimeout / ha.TickInterval); silent < least-1 || silent > least+1 {
+	if least := detectionTicks; silent < least-2 || silent > least+1 {
 		t.Errorf("failover after %d ticks, want %d", silent, least)
 	}
 }

@@ -124,7 +124,7 @@ func TestFailsafeExtendsLease(t *testing.T) {
 	now := time.Duration(c.clock.Load())
 	c.advance(300 * time.Millisecond)
 	for _, host := range []string{"two", "three"} {
-		if r := c.agents[host].currentReport(now + 300*time.Millisecond); r.FailsafeAge != 300*time.Millisecond {
+		if r := c.agents[host].currentReport(now+300*time.Millisecond, 0); r.FailsafeAge != 300*time.Millisecond {
 			t.Errorf("%s reports an approval age of %s", host, r.FailsafeAge)
 		}
 		if got := c.managers[host].recorded; !slices.Equal(got, []model.Incarnation{"aaaaaaaa"}) {
@@ -176,7 +176,7 @@ func TestFailsafeRegistration(t *testing.T) {
 	if got := c.round(t, false); !slices.Equal(got, []string{"three", "two"}) || c.remaining() != 0 {
 		t.Fatalf("called %v, lease remaining %s", got, c.remaining())
 	}
-	if got := c.agents["two"].currentReport(time.Duration(c.clock.Load())).FailsafeAge; got != time.Minute {
+	if got := c.agents["two"].currentReport(time.Duration(c.clock.Load()), 0).FailsafeAge; got != time.Minute {
 		t.Errorf("registration changed the approval age to %s", got)
 	}
 	c.unreachable = ""
@@ -250,7 +250,7 @@ func TestRenewalExtendsGuardDeadline(t *testing.T) {
 func TestRestartedAgentAssumesRecentApproval(t *testing.T) {
 	c := newLeaseCluster(t, "one", "two")
 	a := c.agents["two"]
-	if age := a.currentReport(a.node.Clock()).FailsafeAge; age != 0 {
+	if age := a.currentReport(a.node.Clock(), 0).FailsafeAge; age != 0 {
 		t.Errorf("approval age = %s, want 0", age)
 	}
 }

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math/rand/v2"
@@ -16,34 +17,34 @@ import (
 var (
 	ErrDiskFull = errors.New("no space left on the data directory's file system")
 	ErrFrozen   = errors.New("postmaster is suspended by a signal")
+	ErrStarved  = errors.New("PostgreSQL is waiting for a CPU")
 )
 
-const (
-	healthCheckInterval = time.Second
-	healthCheckTimeout  = 3 * time.Second
-	// thoroughCheckInterval is the longest time between two new connections to a primary that shows no sign of trouble.
-	thoroughCheckInterval = 20 * time.Second
-)
+// thoroughCheckInterval is the longest time between two new connections to a primary that shows no sign of trouble.
+const thoroughCheckInterval = 20 * time.Second
 
 // runHealthChecks checks the instance periodically. No check is required during startup and recovery, where
 // progress is monitored instead. After a crash, and until a full disk has room again, it checks only for the disk.
 func (a *agent) runHealthChecks(ctx context.Context) {
 	due := a.node.Clock() + rand.N(thoroughCheckInterval) // spreads the instances of a host
-	for sleep(ctx, a.node.untilNext(healthCheckInterval), nil) {
+	for sleep(ctx, a.node.untilNext(ha.CheckInterval), nil) {
 		l, _ := a.node.Store.State().Leadership(a.self.Cluster)
 		a.mu.Lock()
+		delay := ha.CheckDelay(a.checkedAt, a.node.Clock())
+		last := cmp.Or(a.checkedAt, a.node.Clock()) + delay
+		a.starvedFor, a.checkedAt = a.starvedFor+delay, 0
 		thorough := needsThoroughCheck(a.self.Incarnation, &a.observed, &l, a.node.Clock() >= due)
 		required := a.observed.State == ha.Running || a.observed.Unresponsive
 		diskOnly := a.observed.State == ha.Down && a.observed.Crashed || a.diskFull
 		a.mu.Unlock()
 		if !required && !diskOnly {
-			a.recordHealth(nil, false)
+			a.recordHealth(nil, false, last)
 			continue
 		}
-		timeoutCtx, cancel := context.WithTimeout(ctx, healthCheckTimeout)
+		timeoutCtx, cancel := context.WithTimeout(ctx, ha.ConfirmedHangTimeout)
 		err := a.manager.CheckHealth(timeoutCtx, thorough)
 		cancel()
-		a.recordHealth(err, required)
+		a.recordHealth(err, required, last)
 		for thorough && due <= a.node.Clock() {
 			due += thoroughCheckInterval
 		}
@@ -56,17 +57,20 @@ func needsThoroughCheck(self model.Incarnation, o *Observation, l *model.Leaders
 	if o.Unresponsive { // and so of unknown role
 		return l.Primary == self || l.Phase != model.Steady
 	}
-	return o.Primary && (due || l.Phase == model.Recruiting || o.CommitWait >= healthCheckInterval)
+	return o.Primary && (due || l.Phase == model.Recruiting || o.CommitWait >= ha.CheckInterval)
 }
 
-// recordHealth stores the result of a health check. It advances healthyAt only if a check was required.
-func (a *agent) recordHealth(err error, required bool) {
+// recordHealth stores the result of a health check. It advances healthyAt only if a check was required. The result covers
+// the time from since.
+func (a *agent) recordHealth(err error, required bool, since time.Duration) {
 	full, frozen := errors.Is(err, ErrDiskFull), errors.Is(err, ErrFrozen)
 	a.mu.Lock()
 	changed := full != a.diskFull || frozen != a.frozen
-	a.diskFull, a.frozen = full, frozen
+	a.diskFull, a.frozen, a.checkedAt = full, frozen, a.node.Clock()
 	if required && (err == nil || full) { // PostgreSQL is still alive when its disk is full
-		a.healthyAt = a.node.Clock()
+		a.healthyAt, a.starvedFor = a.node.Clock(), 0
+	} else if errors.Is(err, ErrStarved) {
+		a.starvedFor += a.node.Clock() - since
 	}
 	a.mu.Unlock()
 	if changed {
@@ -84,7 +88,7 @@ func (a *agent) probePrimary(ctx context.Context) {
 		if m.Incarnation != l.Primary || m.Incarnation == a.self.Incarnation || !known {
 			continue
 		}
-		timeoutCtx, cancel := context.WithTimeout(ctx, observeTimeout)
+		timeoutCtx, cancel := context.WithTimeout(ctx, ha.CheckInterval)
 		p := a.manager.ProbePrimary(timeoutCtx, host.Address, cluster.Port)
 		cancel()
 		p.Primary, p.Epoch = l.Primary, l.Epoch

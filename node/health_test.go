@@ -126,7 +126,7 @@ func TestFullDiskIsRememberedDuringStartup(t *testing.T) {
 		a.observed.State = ha.Starting
 		go a.runHealthChecks(t.Context())
 		for _, want := range []bool{true, false} {
-			time.Sleep(3 * healthCheckInterval)
+			time.Sleep(3 * ha.CheckInterval)
 			synctest.Wait()
 			a.mu.Lock()
 			if a.diskFull != want {

@@ -24,10 +24,7 @@ type sentHeartbeat struct {
 	at     model.Instant
 }
 
-const (
-	heartbeatHistory   = 64          // 19 s of regular heartbeats; a lease lasts 5 s
-	hostPauseThreshold = time.Second // a longer gap between sends means the host was paused, not just busy
-)
+const heartbeatHistory = 64 // 19 s of regular heartbeats; a lease lasts 5 s
 
 // runHeartbeats sends a heartbeat to all servers periodically and whenever a report changes.
 func (n *Node) runHeartbeats(ctx context.Context) {
@@ -66,12 +63,12 @@ func (n *Node) runKeepalives(ctx context.Context) {
 // sendHeartbeat sends the reports of all agents, and returns the number of payloads.
 func (n *Node) sendHeartbeat() int {
 	// A host that hears nothing from the servers would not receive their requests either.
-	complete := n.resendReports.Swap(false) || n.Store.Age() > ha.CutOffStoreAge
-	now := n.Clock()
+	complete := n.resendReports.Swap(false) || n.Store.Age() > ha.MaxStoreAge
+	storeAge, now := n.storeAge(), n.Clock()
 	n.mu.Lock()
 	payloads := make([][]byte, 0, len(n.agents)+1)
 	for _, a := range n.agents {
-		report := a.currentReport(now)
+		report := a.currentReport(now, storeAge)
 		if data, err := a.encoder.encode(report, complete); err == nil {
 			payloads = append(payloads, data)
 		}
@@ -113,9 +110,9 @@ func (n *Node) storeAge() time.Duration {
 	return min(age, now-n.awakeSince)
 }
 
-// detectHostPause resets awakeSince if no heartbeat was sent for hostPauseThreshold. The caller must hold mu.
+// detectHostPause resets awakeSince if no heartbeat was sent for ha.CheckInterval. The caller must hold mu.
 func (n *Node) detectHostPause(now time.Duration) {
-	if last := len(n.sent); last > 0 && now-n.sent[last-1].at.Up > hostPauseThreshold {
+	if last := len(n.sent); last > 0 && now-n.sent[last-1].at.Up > ha.CheckInterval {
 		n.awakeSince = now
 	}
 }

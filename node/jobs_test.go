@@ -53,7 +53,7 @@ func TestQueuedRewindDoesNotDelayElection(t *testing.T) {
 		enter(steady)
 		n.ensureAgent(t.Context(), in.store.state.instances[0], n.Store.State())
 		enter(steady)
-		r := n.agents["shop-0"].currentReport(n.Clock())
+		r := n.agents["shop-0"].currentReport(n.Clock(), 0)
 		if manager.count(ha.Rewind) != 0 || r.State != ha.Running || !r.Queued ||
 			!strings.HasPrefix(r.Detail, "rewind is queued on host one") {
 			t.Fatalf("%d rewinds, report %+v", manager.count(ha.Rewind), r)

@@ -41,7 +41,7 @@ func TestUnreachableCandidateDoesNotBlockOthers(t *testing.T) {
 	for _, after := range []time.Duration{0, presenceInterval, presenceInterval, minJoinBackoff} {
 		now += after
 		n.reconcileVoters(t.Context(), true)
-		n.voterChanges.Wait()
+		n.background.Wait()
 	}
 	if want := []string{"x1", "y1", "z1", "x1"}; !slices.Equal(group.tried, want) || events != 3 {
 		t.Errorf("tried %v with %d events, want %v with 3", group.tried, events, want)

@@ -39,8 +39,8 @@ func (p fakeState) Leadership(string) (model.Leadership, bool) {
 
 func (p fakeState) Instances(string) iter.Seq[model.Instance] { return slices.Values(p.instances) }
 
-func (p fakeState) InstancesOf(string) iter.Seq[model.Instance] {
-	return slices.Values(p.instances[:0])
+func (p fakeState) InstancesOf(host string) iter.Seq[model.Instance] {
+	return slices.Values(slices.DeleteFunc(slices.Clone(p.instances), func(i model.Instance) bool { return i.Host != host }))
 }
 
 func (p fakeState) Hosts() iter.Seq[model.Host] { return slices.Values(p.hosts) }
@@ -53,6 +53,8 @@ func (p fakeState) Host(name string) (model.Host, bool) {
 	}
 	return model.Host{}, false
 }
+
+func (fakeState) SettingValue(string) string { return "" }
 
 func (fakeState) TeamLimits(string) model.TeamLimits { return model.TeamLimits{} }
 

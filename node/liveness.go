@@ -17,14 +17,7 @@ type liveness struct {
 
 const (
 	idleLimit    = 4 * ha.HeartbeatInterval // loops sleep for at most two intervals; the rest is slack for a busy host
-	observeLimit = 3 * observeTimeout       // one agent iteration; exceeded if Observe ignores its timeout
-	roundLimit   = 10 * time.Second         // one controller round, which may cover thousands of clusters
-)
-
-const (
-	// starvedLimit is how long a loop may be overdue while the host holds the daemon back. It bounds the time for
-	// which a busy host can hide a deadlock.
-	starvedLimit = 30 * time.Second
+	observeLimit = 3 * ha.CheckInterval     // one agent iteration; exceeded if Observe ignores its timeout
 	// calmTicks is the number of checks in a row in which an overdue loop must have been free to run.
 	calmTicks = 2
 )
@@ -90,7 +83,7 @@ func (h *hangCheck) stuck(overdue, elapsed time.Duration) bool {
 		h.calm = 0
 	}
 	h.sampled, h.cpuWait = true, cpuWait
-	return h.calm >= calmTicks || overdue > starvedLimit
+	return h.calm >= calmTicks || overdue > ha.StarvedTimeout
 }
 
 // overdueLoop advances all timers and returns the loop that is overdue by the longest time, or "" and 0.

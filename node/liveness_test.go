@@ -61,11 +61,11 @@ func TestStarvedLoopIsNotStuck(t *testing.T) {
 		from, to time.Duration // when the restart is due
 	}{
 		{"idle host", func(time.Duration) time.Duration { return tick / 100 }, false, tick, time.Second},
-		{"no CPU", func(time.Duration) time.Duration { return tick / 2 }, false, starvedLimit, starvedLimit + tick},
-		{"slow disk", func(time.Duration) time.Duration { return 0 }, true, starvedLimit, starvedLimit + tick},
+		{"no CPU", func(time.Duration) time.Duration { return tick / 2 }, false, ha.StarvedTimeout, ha.StarvedTimeout + tick},
+		{"slow disk", func(time.Duration) time.Duration { return 0 }, true, ha.StarvedTimeout, ha.StarvedTimeout + tick},
 		{
 			"no CPU on every other tick", func(d time.Duration) time.Duration { return d % (2 * tick) }, false,
-			starvedLimit, starvedLimit + tick,
+			ha.StarvedTimeout, ha.StarvedTimeout + tick,
 		},
 		{
 			"no CPU for 6 s", func(d time.Duration) time.Duration { return max(6*time.Second-d, 0) }, false,

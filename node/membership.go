@@ -55,7 +55,7 @@ func (n *Node) startVoterChange(ctx context.Context, next voters.Change) {
 		n.changingVoters.Store(false)
 		return
 	}
-	n.voterChanges.Go(func() {
+	n.background.Go(func() {
 		defer n.changingVoters.Store(false)
 		timeoutCtx, cancel := context.WithTimeout(ctx, voterChangeTimeout)
 		defer cancel()

@@ -34,6 +34,8 @@ type State interface {
 	InstancesOf(host string) iter.Seq[model.Instance]
 	Hosts() iter.Seq[model.Host]
 	Host(name string) (model.Host, bool)
+	// SettingValue is a settings.Lookup.
+	SettingValue(name string) string
 	TeamLimits(team string) model.TeamLimits
 	Maintenance() model.Maintenance
 	Rollout(cluster string, work model.Work) (model.Rollout, bool)
@@ -73,8 +75,6 @@ type Proposer interface {
 	SetLeadership(ctx context.Context, old, next model.Leadership, events []model.Event) error
 	// SetInstances creates or updates the instances in put and deletes those named in remove.
 	SetInstances(ctx context.Context, cluster string, put []model.Instance, remove []string, events []model.Event) error
-	// SetDetectionTimeout sets how long a host may miss heartbeats before it counts as failed.
-	SetDetectionTimeout(ctx context.Context, host string, timeout time.Duration, events []model.Event) error
 	// RecordRetention adds to the elapsed retention time of a deleted cluster at the given revision.
 	RecordRetention(ctx context.Context, cluster string, revision uint64, elapsed time.Duration) error
 	// SetRollout stores r, or removes it if it is not running, has not failed and has no waiver. Unless workers is 0,
@@ -102,7 +102,7 @@ type Executor interface {
 // Prober checks PostgreSQL independently of Observe and of any running step.
 type Prober interface {
 	// CheckHealth checks the local instance. If thorough is set, PostgreSQL must answer a new connection. The error may
-	// wrap ErrDiskFull or ErrFrozen. Calls must not overlap.
+	// wrap ErrDiskFull, ErrFrozen or ErrStarved. Calls must not overlap.
 	CheckHealth(ctx context.Context, thorough bool) error
 	// ProbePrimary checks the primary at host and port from this standby.
 	ProbePrimary(ctx context.Context, host string, port int) ha.Probe
@@ -164,7 +164,7 @@ type Config struct {
 	// guard.
 	ExtendGuardDeadline func(incarnation model.Incarnation, epoch model.Epoch, until model.Instant)
 	Clock               func() time.Duration // CLOCK_BOOTTIME; used for all timeouts and leases
-	WallClock           func() time.Time     // only for schedules, windows and the decay of detection timeouts
+	WallClock           func() time.Time     // only for schedules and windows
 	// ReportLiveness is called every heartbeat interval with the name of a stuck loop, or "" if there is
 	// none. It must not block.
 	ReportLiveness func(stuck string)
@@ -185,15 +185,15 @@ type Node struct {
 	Config
 	Observer       *Observer
 	sender         HeartbeatSender
-	wakeHeartbeat  chan struct{} // a report changed
-	wakeController chan struct{} // the controller may have work
-	wakeKeepalive  chan struct{} // the last heartbeat reported writes on a local primary
-	stateChanged   atomic.Bool   // the store changed since the controller last listed clusters
-	presence       presence      // owned by runController
-	changingVoters atomic.Bool   // a voter change is in progress
-	voterChanges   sync.WaitGroup
-	newJobsFrom    atomic.Int64 // clock reading; see jobResumeTime
-	hurriedAgents  atomic.Int64 // see spreadPoll
+	wakeHeartbeat  chan struct{}  // a report changed
+	wakeController chan struct{}  // the controller may have work
+	wakeKeepalive  chan struct{}  // the last heartbeat reported writes on a local primary
+	stateChanged   atomic.Bool    // the store changed since the controller last listed clusters
+	presence       presence       // owned by runController
+	changingVoters atomic.Bool    // a voter change is in progress
+	background     sync.WaitGroup // of runController: changes of voters, and inquiries
+	newJobsFrom    atomic.Int64   // clock reading; see jobResumeTime
+	hurriedAgents  atomic.Int64   // see spreadPoll
 	roles          roleTable
 	resendReports  atomic.Bool               // a server has asked for the content of all reports
 	decoders       map[string]*reportDecoder // by host; owned by HandleHeartbeat

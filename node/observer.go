@@ -9,7 +9,7 @@ import (
 )
 
 // Observer holds the latest heartbeats and reports received by a server. It measures ages in observer time,
-// which advances only on timely ticks, so that a pause of this daemon is not mistaken for a failure of other
+// which leaves out pauses of this daemon, so that they are not mistaken for a failure of other
 // hosts. It is safe for concurrent use.
 type Observer struct {
 	mu         sync.Mutex
@@ -21,6 +21,10 @@ type Observer struct {
 
 	leasedIndex uint64   // state index at which leased was computed
 	leased      []string // clusters that use leases
+
+	hostsIndex   uint64 // state index at which the tracker got the hosts
+	hostNames    []string
+	standbyHosts map[string][]string // by the primaries' host, at that index; filled on demand
 }
 
 // grant holds the lease renewals for one heartbeat of a host: its sequence number and the epoch of each
@@ -40,7 +44,7 @@ func newObserver() *Observer {
 	}
 }
 
-// tick advances observer time. A late tick resets all ages and drops unsent grants.
+// tick advances observer time. A late tick drops unsent grants.
 func (o *Observer) tick(clock time.Duration) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -97,11 +101,41 @@ func (o *Observer) outage(instances []model.Instance) time.Duration {
 	return o.tracker.LastTick() - last
 }
 
-// takeGaps returns, by host, the heartbeat gaps that have ended since the last call.
-func (o *Observer) takeGaps() map[string]time.Duration {
+// inquiries returns the result of ha.HeartbeatTracker.Inquiries for the hosts and the timeout in state.
+func (o *Observer) inquiries(self string, state State) ([]ha.Inquiry, time.Duration) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.tracker.TakeGaps()
+	if o.standbyHosts == nil || o.hostsIndex != state.Index() {
+		var names []string
+		for h := range state.Hosts() {
+			names = append(names, h.Name)
+		}
+		o.tracker.SetHosts(names)
+		o.hostNames = names
+		o.tracker.HostTimeout = time.Duration(HostTimeout.Get(state.SettingValue))
+		o.hostsIndex, o.standbyHosts = state.Index(), map[string][]string{}
+	}
+	return o.tracker.Inquiries(self, func(host string) []string {
+		if _, known := o.standbyHosts[host]; !known {
+			o.standbyHosts[host] = standbyHosts(state, host)
+		}
+		return o.standbyHosts[host]
+	})
+}
+
+// recordAnswers ends the inquiries of one witness, given its answers by host.
+func (o *Observer) recordAnswers(inquiries []ha.Inquiry, answers map[string]ha.Answer) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, q := range inquiries {
+		o.tracker.RecordAnswer(q, answers[q.Host])
+	}
+}
+
+func (o *Observer) recordDecision(v *ha.View, d *ha.Decision) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.tracker.RecordDecision(v, d)
 }
 
 // takeChanged returns the instances whose reports have changed since the last call.
@@ -113,19 +147,11 @@ func (o *Observer) takeChanged() map[string]bool {
 	return changed
 }
 
-// report returns the latest report of an instance and its age. A report that never arrived ages from since or
-// from the last reset.
+// report returns the latest report of an instance and its age. A report that never arrived ages from since.
 func (o *Observer) report(host, instance string, since time.Duration) (ha.Report, time.Duration) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.tracker.Report(host, instance, since)
-}
-
-// resetAt returns the observer time at which all ages were last reset.
-func (o *Observer) resetAt() time.Duration {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.tracker.ResetAt()
 }
 
 func (o *Observer) now() time.Duration {
@@ -162,15 +188,27 @@ func (o *Observer) Report(host, instance string) (InstanceReport, bool) {
 	return InstanceReport{Host: host, Report: r, Age: o.tracker.Now() - h.ReportedAt[instance]}, ok
 }
 
-// HeartbeatAges returns the time since each host's last heartbeat. Hosts that never sent one are omitted.
-func (o *Observer) HeartbeatAges() map[string]time.Duration {
+// Hosts returns the status of each host, by name. It is empty until the first heartbeat has arrived.
+func (o *Observer) Hosts() map[string]ha.HostStatus {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	ages := map[string]time.Duration{}
-	for host, h := range o.tracker.Hosts() {
-		ages[host] = o.tracker.Now() - h.At
+	all := map[string]ha.HostStatus{}
+	for host := range o.tracker.Hosts() {
+		all[host] = o.tracker.Host(host)
 	}
-	return ages
+	for _, host := range o.hostNames {
+		if len(all) > 0 && all[host].State == "" {
+			all[host] = o.tracker.Host(host)
+		}
+	}
+	return all
+}
+
+// Host returns the status of a host.
+func (o *Observer) Host(name string) ha.HostStatus {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.tracker.Host(name)
 }
 
 // InstanceReport is the latest report of an instance, with the host that sent it and its age in observer

@@ -39,34 +39,17 @@ func TestReportAgeExcludesObserverPauses(t *testing.T) {
 	if age := ageOf(o, "one", "shop-0"); age != time.Second {
 		t.Fatalf("after a second of silence the age is %s", age)
 	}
-	o.tick(o.tracker.LastTick() + ha.TickInterval + ha.MaxTickDelay) // late, but within tolerance
-	if age := ageOf(o, "one", "shop-0"); age != time.Second+ha.TickInterval+ha.MaxTickDelay {
+	o.tick(o.tracker.LastTick() + ha.TickInterval + ha.TickInterval) // late, but within tolerance
+	if age := ageOf(o, "one", "shop-0"); age != time.Second+ha.TickInterval+ha.TickInterval {
 		t.Fatalf("a slightly late tick was not counted: age = %s", age)
 	}
+	before := ageOf(o, "one", "shop-0")
 	o.tick(o.tracker.LastTick() + time.Minute) // the observer was paused
-	if age := ageOf(o, "one", "shop-0"); age > ha.TickInterval {
-		t.Fatalf("the observer's pause was counted: age = %s", age)
+	if age := ageOf(o, "one", "shop-0"); age != before+ha.TickInterval {
+		t.Fatalf("after a pause of the observer, the age has gone from %s to %s", before, age)
 	}
-	advance(o, 300*time.Millisecond)
-	heard := ageOf(o, "one", "shop-0")
-	if o.becomeLeader(); ageOf(o, "one", "shop-0") != heard {
-		t.Fatalf("age after a Raft election = %s, want %s", ageOf(o, "one", "shop-0"), heard)
-	}
-	advance(o, time.Minute)
-	if o.becomeLeader(); ageOf(o, "one", "shop-0") > ha.ProbeAfter {
-		t.Fatalf("age after a Raft election leaves no time for probes: %s", ageOf(o, "one", "shop-0"))
-	}
-}
-
-func TestMissingReportAgesFromClockReset(t *testing.T) {
-	o := startedObserver()
-	advance(o, time.Second)
-	if age := ageOf(o, "two", "shop-1"); age < time.Second || age > time.Second+ha.TickInterval {
-		t.Fatalf("age of a missing report = %s", age)
-	}
-	o.tick(o.tracker.LastTick() + time.Minute)
-	if age := ageOf(o, "two", "shop-1"); age > ha.TickInterval {
-		t.Fatalf("age of a missing report after a pause = %s", age)
+	if o.becomeLeader(); ageOf(o, "one", "shop-0") > ha.ContactTimeout-ha.HeartbeatInterval {
+		t.Fatalf("age after a Raft election leaves no time for a heartbeat: %s", ageOf(o, "one", "shop-0"))
 	}
 }
 
@@ -81,7 +64,7 @@ func TestReportAgeIsPerInstance(t *testing.T) {
 	if age := ageOf(o, "one", "crm-0"); age != 0 {
 		t.Errorf("age of crm-0 = %s, want 0", age)
 	}
-	if age := o.HeartbeatAges()["one"]; age != 0 {
+	if age := o.Host("one").Age; age != 0 {
 		t.Errorf("age of the host = %s, want 0", age)
 	}
 }
@@ -113,7 +96,7 @@ func TestRecordDetectsStateChanges(t *testing.T) {
 	}
 }
 
-// The outage keeps growing while the ages that drive decisions are reset.
+// The outage keeps growing while the ages that drive decisions stand still.
 func TestOutageSurvivesPausesAndLeaderChanges(t *testing.T) {
 	o, instances := startedObserver(), []model.Instance{{Name: "shop-0"}, {Name: "shop-1"}}
 	o.record("two", 1, []ha.Report{runningReport("shop-1")})

@@ -22,9 +22,7 @@ const (
 	transactionDrainTimeout = 10 * time.Second
 	sessionDrainTimeout     = time.Second
 	// startAfterDrain is the time in which the operation must begin once the poolers are drained.
-	startAfterDrain = 2 * time.Second
-	// poolerSilence is the heartbeat age from which a host is not waited for. It outlasts a restart of the daemon.
-	poolerSilence     = 3 * time.Second
+	startAfterDrain   = 2 * time.Second
 	pausePollInterval = 20 * time.Millisecond
 )
 
@@ -182,8 +180,7 @@ func (c *controller) callPoolers(
 		host, _ := c.node.Store.State().Host(i.Host)
 		calls.Go(func() {
 			for {
-				age, heard := c.node.Observer.HeartbeatAges()[i.Host]
-				if !heard || age > poolerSilence ||
+				if !c.node.Observer.Host(i.Host).Responsive() ||
 					c.node.Peers.Call(ctx, host.API, MethodPausePoolers, pause, nil) == nil {
 					return
 				}

@@ -39,6 +39,7 @@ func newPauseFixture(t *testing.T) (i *fixture, poolers busyPoolers, round func(
 	t.Cleanup(i.c.background.Wait)
 	return i, poolers, func() model.Leadership {
 		i.node.Observer.tick(i.node.Observer.tracker.LastTick() + ha.TickInterval)
+		i.findLateHostsDead()
 		i.c.round(t.Context())
 		for !i.c.isFree("shop") {
 			time.Sleep(time.Millisecond)
@@ -80,7 +81,7 @@ func TestPauseDoesNotDelayFailover(t *testing.T) {
 	round()
 	<-poolers.requests
 	for tick := 2; round().Phase == model.Steady; tick++ {
-		if tick > int(ha.MinDetectionTimeout/ha.TickInterval)+1 {
+		if tick > detectionTicks+1 {
 			t.Fatal("no failover after the detection timeout")
 		}
 		i.heartbeat(1, ha.Report{})

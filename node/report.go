@@ -84,15 +84,16 @@ func (a *agent) idleFor() time.Duration {
 }
 
 // currentReport returns the latest report with its ages computed as of now.
-func (a *agent) currentReport(now time.Duration) ha.Report {
+func (a *agent) currentReport(now, storeAge time.Duration) ha.Report {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	r := a.report
 	r.HealthCheckAge, r.FailsafeAge = now-a.healthyAt, now-a.failsafe.approvedAt
+	r.StarvedFor, r.StoreAge = a.starvedFor+ha.CheckDelay(a.checkedAt, now), storeAge
 	if r.Primary {
 		r.UnackedFor, r.Writing = now-a.ackedAt, r.Open && now-a.progressAt <= ha.ContactTimeout
 	}
-	if a.probe != nil && now-a.probedAt < ha.MinDetectionTimeout {
+	if a.probe != nil && now-a.probedAt < ha.ConfirmedHangTimeout {
 		p := *a.probe
 		p.Age = now - a.probedAt
 		r.Probe = &p

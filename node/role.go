@@ -3,6 +3,7 @@ package node
 import (
 	"maps"
 	"sync"
+	"time"
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
@@ -21,6 +22,9 @@ type Role struct {
 	// Open is true if PostgreSQL is running and admits clients, as the primary or as a standby. It is false for a
 	// former primary that has lost the leader lock and has not stopped yet.
 	Open bool
+	// CutOff is true if an open primary has recently heard from neither a server nor enough standbys. It stays open for up
+	// to ha.FenceAfter, but cannot acknowledge commits and may already have been replaced.
+	CutOff bool
 }
 
 func roleOf(v *ha.InstanceView) Role {
@@ -28,9 +32,12 @@ func roleOf(v *ha.InstanceView) Role {
 	handsOver := l.Phase == model.Recruiting && l.Switchover != nil && !l.Switchover.Released &&
 		l.Switchover.From == v.Self.Incarnation
 	primary := s.Primary && (l.Primary == v.Self.Incarnation || handsOver)
+	const patience = ha.HeartbeatInterval + ha.TickInterval // between two observations, with some slack
+	unacked := s.CommitWait > patience || l.EffectiveRule().Acks > 0 && v.UnackedFor > time.Second+patience
 	return Role{
 		Cluster: v.Self.Cluster, Instance: v.Self.Name, Epoch: l.Epoch,
 		Primary: primary, Open: s.State == ha.Running && s.Open && !s.Opening && primary == s.Primary,
+		CutOff: s.Primary && s.Open && v.StoreAge > ha.MaxStoreAge && unacked,
 	}
 }
 
@@ -48,9 +55,8 @@ type LocalInstance struct {
 	Report ha.Report
 }
 
-// ServesWrites reports whether the instance is an open primary that is not cut off. One that is cut off stays open for
-// up to ha.FenceAfter, but cannot acknowledge commits and may already have been replaced.
-func (i *LocalInstance) ServesWrites() bool { return i.Role.Primary && i.Role.Open && !i.Report.CutOff }
+// ServesWrites reports whether the instance is an open primary that is not cut off.
+func (i *LocalInstance) ServesWrites() bool { return i.Role.Primary && i.Role.Open && !i.Role.CutOff }
 
 // Local describes a local instance. It returns false until the instance has been observed; see [Node.Roles].
 func (n *Node) Local(instance string) (LocalInstance, bool) {
@@ -60,7 +66,7 @@ func (n *Node) Local(instance string) (LocalInstance, bool) {
 	if !observed || err != nil {
 		return LocalInstance{}, false
 	}
-	return LocalInstance{Role: role, Report: a.currentReport(n.Clock())}, true
+	return LocalInstance{Role: role, Report: a.currentReport(n.Clock(), n.storeAge())}, true
 }
 
 // roleTable is a copy-on-write map of roles. The zero value is empty and ready to use.

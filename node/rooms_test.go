@@ -52,7 +52,7 @@ func TestMoveDoesNotDelayFailover(t *testing.T) {
 	})
 	i.reportAllHealthy()
 	for tick := 1; i.round().Phase == model.Steady; tick++ {
-		if tick > int(ha.MinDetectionTimeout/ha.TickInterval)+1 {
+		if tick > detectionTicks+1 {
 			t.Fatal("no failover after the detection timeout")
 		}
 		i.heartbeat(1, ha.Report{})

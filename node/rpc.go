@@ -13,6 +13,8 @@ import (
 // Methods returns the RPC methods that the node serves to other daemons, by name.
 func (n *Node) Methods() map[string]peer.Method {
 	return map[string]peer.Method{
+		"witness": peer.Handle(n.serveWitness),
+
 		// Served by the host of an instance.
 		"source":        peer.Handle(n.serveSource),
 		"probe":         peer.Handle(n.serveProbe),

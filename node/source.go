@@ -117,7 +117,7 @@ func (a *agent) describeSource(ctx context.Context, req sourceRequest) (ha.Sourc
 	host, _ := state.Host(a.self.Host)
 	// Observe again. The caller stopped receiving before it asked, so a fresh end of WAL covers everything it
 	// received from here; the cached one might not.
-	ctx, cancel := context.WithTimeout(ctx, observeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, ha.CheckInterval)
 	defer cancel()
 	o = a.manager.Observe(ctx)
 	l, _ := state.Leadership(a.self.Cluster)

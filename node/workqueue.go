@@ -83,7 +83,6 @@ func (q *workQueue) notePhase(cluster string, phase model.Phase, now time.Durati
 func (c *controller) round(ctx context.Context) {
 	state := c.node.Store.State()
 	c.refreshClusters(state)
-	c.adaptDetectionTimeouts(ctx, state)
 	for name := range c.dueClusters(state) {
 		if c.isFree(name) {
 			state = c.node.Store.State() // includes a proposal that was committed during this round
@@ -125,12 +124,11 @@ func (c *controller) dueClusters(state State) map[string]bool {
 	return due
 }
 
-// activeClusters returns the clusters that have work in progress or an instance on a host with an overdue
-// heartbeat.
+// activeClusters returns the clusters that have work in progress or an instance on a host that is not up.
 func (c *controller) activeClusters(state State) []string {
 	names := slices.Collect(maps.Keys(c.queue.active))
-	for host, age := range c.node.Observer.HeartbeatAges() {
-		if age <= ha.HeartbeatInterval+ha.TickInterval {
+	for host, status := range c.node.Observer.Hosts() {
+		if status.State == model.HostUp {
 			continue
 		}
 		for i := range state.InstancesOf(host) {

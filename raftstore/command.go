@@ -59,7 +59,6 @@ var kinds = map[string]Command{
 	"series.update":      UpdateSeries{},
 	"unarchived.set":     SetUnarchived{},
 	"host.put":           PutHost{},
-	"host.timeout":       SetDetectionTimeout{},
 	"host.drain":         DrainHost{},
 	"host.remove":        RemoveHost{},
 	"leadership.set":     SetLeadership{},

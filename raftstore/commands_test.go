@@ -266,18 +266,3 @@ func TestDrainedHostStaysDrained(t *testing.T) {
 }
 
 // A host that registers again, for example after an upgrade, keeps its detection timeout.
-func TestSetDetectionTimeout(t *testing.T) {
-	m := newTestFSM(t)
-	m.fails(model.CodeNotFound, "", SetDetectionTimeout{Name: "one", Timeout: time.Second})
-	m.must(PutHost{Host: model.Host{Name: "one", DetectionTimeout: time.Hour}})
-	if h, _ := m.state().Host("one"); h.DetectionTimeout != 0 {
-		t.Fatalf("PutHost set the detection timeout to %s", h.DetectionTimeout)
-	}
-	m.fails(model.CodeInvalid, "timeout", SetDetectionTimeout{Name: "one", Timeout: -1})
-	m.must(SetDetectionTimeout{Name: "one", Timeout: 3 * time.Second})
-	m.must(PutHost{Host: model.Host{Name: "one", Address: "10.0.0.1"}})
-	h, _ := m.state().Host("one")
-	if h.DetectionTimeout != 3*time.Second || h.DetectionAdjustedAt.IsZero() || h.Address != "10.0.0.1" {
-		t.Fatalf("%+v", h)
-	}
-}

@@ -1,9 +1,6 @@
 package raftstore
 
 import (
-	"cmp"
-	"time"
-
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -11,7 +8,7 @@ const maxHostName = 128
 
 var hostsTable = newTable("hosts", func(h *model.Host) string { return h.Name })
 
-// PutHost registers or updates a host. It preserves the fields set by SetDetectionTimeout and DrainHost.
+// PutHost registers or updates a host. It preserves the field set by DrainHost.
 type PutHost struct {
 	Host model.Host `json:"host"`
 }
@@ -22,42 +19,14 @@ func (c PutHost) allowedFor(_ *State, host string) bool { return c.Host.Name == 
 
 func (c PutHost) apply(t *tx) error {
 	next := c.Host
-	next.Revision, next.DetectionTimeout, next.DetectionAdjustedAt, next.Drained = t.index, 0, time.Time{}, false
+	next.Revision, next.Drained = t.index, false
 	if old := find[model.Host](t, hostsTable, next.Name); old != nil {
-		next.DetectionTimeout, next.DetectionAdjustedAt = old.DetectionTimeout, old.DetectionAdjustedAt
 		next.Drained = old.Drained
 	}
 	t.put(hostsTable, &next)
 	t.touch(HostsTopic)
 	t.touch(HostTopic(next.Name))
 	return nil
-}
-
-// SetDetectionTimeout sets how long a host may miss heartbeats before it is considered failed. It takes no
-// expected revision, since the value affects only timing and not safety.
-type SetDetectionTimeout struct {
-	Name    string        `json:"name"`
-	Timeout time.Duration `json:"timeout"`
-	Events  []model.Event `json:"events,omitempty"`
-}
-
-func (c SetDetectionTimeout) check() error {
-	if c.Timeout < 0 {
-		return model.Errorf(model.CodeInvalid, "detection timeout %s is negative", c.Timeout).At("timeout")
-	}
-	return cmp.Or(checkName("name", c.Name, maxHostName), RecordEvents{c.Events}.check())
-}
-
-func (c SetDetectionTimeout) apply(t *tx) error {
-	old := find[model.Host](t, hostsTable, c.Name)
-	if old == nil {
-		return model.Errorf(model.CodeNotFound, "host %s does not exist", c.Name)
-	}
-	next := *old
-	next.DetectionTimeout, next.DetectionAdjustedAt, next.Revision = c.Timeout, t.at, t.index
-	t.put(hostsTable, &next)
-	t.touch(HostTopic(next.Name))
-	return RecordEvents{c.Events}.apply(t)
 }
 
 // DrainHost sets or clears a host's drained flag. Instances are moved off a drained host.

@@ -6,7 +6,6 @@ import (
 	"strconv"
 
 	"github.com/pgctl/pgctl/api"
-	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/lab/hosts"
 	"github.com/pgctl/pgctl/model"
 )
@@ -51,22 +50,17 @@ func (env *Env) Switchover(ctx context.Context) error {
 // FailoverStats is pgctl's own account of the faults so far.
 type FailoverStats struct {
 	Durations model.FailoverDurations // of the last change of primary
-	Adapted   bool                    // a host's detection timeout was adjusted, which affects later runs
 }
 
 // FailoverStats returns the statistics of the cluster under test.
 func (env *Env) FailoverStats(ctx context.Context) (a FailoverStats, err error) {
 	err = env.poll(ctx, "failover statistics", func(ctx context.Context) error {
-		s, clusterErr := env.observe(ctx)
-		known, hostsErr := env.api.Hosts(ctx, client.ReadOptions{Consistent: true})
-		if err := errors.Join(clusterErr, hostsErr); err != nil {
+		s, err := env.observe(ctx)
+		if err != nil {
 			return err
 		}
 		if l := s.detail.Leadership; l != nil && l.Epoch > 1 {
 			a.Durations = l.History[len(l.History)-1].Durations
-		}
-		for _, h := range known.Hosts {
-			a.Adapted = a.Adapted || h.DetectionTimeout != 0
 		}
 		return nil
 	})

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/pgctl/pgctl/model"
 )
@@ -19,8 +20,8 @@ import (
 // Lookup returns the stored JSON of a setting, or "". raftstore.State.SettingValue is one.
 type Lookup func(name string) string
 
-// Key is a setting with a value of type T. A string, bool, int, []string ("a,b") or map[string]string ("a:1,b:2") may
-// also be given as text. For any other type, or another syntax, set ParseText.
+// Key is a setting with a value of type T. A string, bool, int, [Duration], []string ("a,b") or map[string]string
+// ("a:1,b:2") may also be given as text. For any other type, or another syntax, set ParseText.
 type Key[T any] struct {
 	Name    string
 	Default T
@@ -38,6 +39,29 @@ func (k Key[T]) Get(lookup Lookup) T {
 		}
 	}
 	return k.Default
+}
+
+// Duration is a setting in the syntax of [time.ParseDuration]. Zero is written "off", and none is negative.
+type Duration time.Duration
+
+// MarshalText implements encoding.TextMarshaler.
+func (d Duration) MarshalText() ([]byte, error) {
+	if d == 0 {
+		return []byte("off"), nil
+	}
+	return []byte(time.Duration(d).String()), nil
+}
+
+// UnmarshalText implements encoding.TextUnmarshaler.
+func (d *Duration) UnmarshalText(text []byte) error {
+	if *d = 0; string(text) == "off" {
+		return nil
+	}
+	parsed, err := time.ParseDuration(string(text))
+	if *d = Duration(parsed); parsed < 0 {
+		return errors.New("must not be negative")
+	}
+	return err
 }
 
 // Unset is the JSON value that resets a setting to its default.
@@ -82,6 +106,8 @@ func parseText(text string, into any) (err error) {
 		*value, err = strconv.ParseBool(text)
 	case *int:
 		*value, err = strconv.Atoi(text)
+	case *Duration:
+		err = value.UnmarshalText([]byte(text))
 	case *[]string:
 		*value = []string{}
 		for _, item := range items {
@@ -113,6 +139,8 @@ func describe(value any) string {
 		return "true or false"
 	case *int:
 		return "an integer"
+	case *Duration:
+		return "a duration, such as 500ms or 10m"
 	case *[]string:
 		return "a list of strings, such as a,b"
 	case *map[string]string:

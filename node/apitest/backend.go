@@ -148,7 +148,7 @@ func (b *Backend) Options() server.Options {
 		},
 	})
 	options.Routes = append(options.Routes, features.Routes(features.Deps{
-		Host: "db1", Store: b.Store, Peers: peers, HeartbeatAges: heartbeats{b}.Hosts, LiveStatus: b.LiveStatus,
+		Host: "db1", Store: b.Store, Peers: peers, HostStatus: heartbeats{b}.Hosts, LiveStatus: b.LiveStatus,
 		Logs:       &logs.Reader{Store: b.Store, Peers: peers},
 		Kits:       backups.Kits{Store: b.Store, Installation: "test", SecretKeys: b.Store.SecretKeys},
 		SecretKeys: &identity.SecretKeys{Config: daemon, Store: b.Store, Peers: peers},

@@ -11,6 +11,7 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
+	"github.com/pgctl/pgctl/node/ha"
 )
 
 // EditHeartbeats passes the status of every instance through edit from now on. Unedited, all instances are healthy.
@@ -58,12 +59,17 @@ func (h heartbeats) Instances(cluster string) (all []api.LiveStatus) {
 	return all
 }
 
-func (h heartbeats) Hosts() map[string]time.Duration {
-	ages := map[string]time.Duration{}
+func (h heartbeats) Hosts() map[string]ha.HostStatus {
+	all := map[string]ha.HostStatus{}
 	for host := range h.Store.State().Hosts() {
-		ages[host.Name] = time.Duration(h.edited(api.LiveStatus{Host: host.Name, AgeMs: 100}).AgeMs) * time.Millisecond
+		s := ha.HostStatus{State: model.HostUp}
+		s.Age = time.Duration(h.edited(api.LiveStatus{Host: host.Name, AgeMs: 100}).AgeMs) * time.Millisecond
+		if s.Age > ha.ContactTimeout {
+			s.State = model.HostUnreachable
+		}
+		all[host.Name] = s
 	}
-	return ages
+	return all
 }
 
 // controller answers in place of the failover controller.

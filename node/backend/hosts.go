@@ -10,7 +10,6 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
@@ -20,9 +19,6 @@ import (
 	"github.com/pgctl/pgctl/raftstore"
 )
 
-// daemonStoppedAfter is the time without a heartbeat after which a host's daemon is considered stopped.
-const daemonStoppedAfter = 10 * time.Second
-
 func (h *handlers) listHosts(w http.ResponseWriter, _ *http.Request, view server.View) error {
 	instancesByHost := map[string][]string{}
 	for c := range view.Clusters() {
@@ -30,13 +26,13 @@ func (h *handlers) listHosts(w http.ResponseWriter, _ *http.Request, view server
 			instancesByHost[i.Host] = append(instancesByHost[i.Host], i.Name)
 		}
 	}
-	ages := h.Live.Hosts()
+	hosts := h.Live.Hosts()
 	out := api.Hosts{Meta: view.Meta, Hosts: []api.HostDetail{}}
 	for host := range view.State.Hosts() {
 		detail := api.HostDetail{Host: host, Instances: instancesByHost[host.Name]}
 		slices.Sort(detail.Instances)
-		if age, ok := ages[host.Name]; ok {
-			detail.HeartbeatAgeMs = new(age.Milliseconds())
+		if status := hosts[host.Name]; status.Heard() {
+			detail.State, detail.HeartbeatAgeMs = status.State, new(status.Age.Milliseconds())
 		}
 		out.Hosts = append(out.Hosts, detail)
 	}
@@ -83,13 +79,13 @@ func (h *handlers) removeHost(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	ages := h.Live.Hosts()
-	if len(ages) == 0 {
+	hosts := h.Live.Hosts()
+	if len(hosts) == 0 {
 		return model.Errorf(model.CodeUnavailable,
 			"cannot confirm that the daemon on %s has stopped: no heartbeat data available", host.Name).
 			WithHint("try again in a few seconds")
 	}
-	if age, ok := ages[host.Name]; ok && age < daemonStoppedAfter {
+	if hosts[host.Name].Alive() {
 		return model.Errorf(model.CodeRefused, "the daemon on %s is still running and would register the host again",
 			host.Name).
 			WithHint("run `systemctl disable --now pgctl pgctl-guard` on the host first")

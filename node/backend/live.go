@@ -24,7 +24,7 @@ const (
 // Heartbeats provides the data of heartbeats; see [Live]. Tests replace it.
 type Heartbeats interface {
 	Instances(cluster string) []api.LiveStatus
-	Hosts() map[string]time.Duration
+	Hosts() map[string]ha.HostStatus
 }
 
 // Live provides the status that hosts report in their heartbeats. Only servers receive heartbeats, so on an agent Live
@@ -40,7 +40,7 @@ type Live struct {
 }
 
 type liveResponse struct {
-	Hosts     map[string]time.Duration `json:"hosts"`
+	Hosts     map[string]ha.HostStatus `json:"hosts"`
 	Instances []api.LiveStatus         `json:"instances"`
 }
 
@@ -51,10 +51,10 @@ type liveCacheEntry struct {
 	response liveResponse
 }
 
-// Hosts returns the time since each host's last heartbeat. It returns nil if no server is reachable.
-func (l *Live) Hosts() map[string]time.Duration {
+// Hosts returns the status of each host. It returns nil if no server is reachable.
+func (l *Live) Hosts() map[string]ha.HostStatus {
 	if l.IsServer {
-		return l.Observer.HeartbeatAges()
+		return l.Observer.Hosts()
 	}
 	return l.cached("").Hosts
 }
@@ -71,7 +71,7 @@ func (l *Live) serve(_ context.Context, _, cluster string) (liveResponse, error)
 	if !l.IsServer {
 		return liveResponse{}, notServerError()
 	}
-	return liveResponse{Hosts: l.Observer.HeartbeatAges(), Instances: l.observed(cluster)}, nil
+	return liveResponse{Hosts: l.Observer.Hosts(), Instances: l.observed(cluster)}, nil
 }
 
 func (l *Live) cached(cluster string) liveResponse {

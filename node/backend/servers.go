@@ -22,7 +22,7 @@ func (h *handlers) listServers(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	ages, indexes := h.Live.Hosts(), h.appliedIndexes(ctx, members)
+	hosts, indexes := h.Live.Hosts(), h.appliedIndexes(ctx, members)
 	list := api.Servers{Servers: []api.Server{}, DetectionTimeoutMs: h.Store.HeartbeatTimeout().Milliseconds()}
 	var voting []voters.Host
 	leaderAPI := ""
@@ -38,8 +38,8 @@ func (h *handlers) listServers(w http.ResponseWriter, r *http.Request) error {
 		case !m.Voter:
 			entry.Role = "joining"
 		}
-		if age, ok := ages[m.Name]; ok {
-			entry.LastContactMs = new(age.Milliseconds())
+		if status := hosts[m.Name]; status.Heard() {
+			entry.LastContactMs = new(status.Age.Milliseconds())
 		}
 		if m.Voter && known {
 			voting = append(voting, voters.Host{Name: m.Name, DataCenter: host.DataCenter})

@@ -139,7 +139,7 @@ func ownsNetwork(address string) bool {
 
 // networkServices lists the services that manage virtual IPs and ports.
 func (d *daemon) networkServices() []service.Service {
-	allocator := &vip.Allocator{Store: d.store, Peers: d.peers, HeartbeatAges: d.live.Hosts, LiveStatus: d.live.Instances}
+	allocator := &vip.Allocator{Store: d.store, Peers: d.peers, HostStatus: d.live.Hosts, LiveStatus: d.live.Instances}
 	services := []service.Service{d.onLeader(allocator.Allocation()), d.onLeader(allocator.Assignment())}
 	if ownsNetwork(d.config.Address) {
 		holder := &vip.Holder{Host: d.config.Name, Store: d.store, RecordEvent: d.events.record, Log: d.log}

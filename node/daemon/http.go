@@ -54,7 +54,7 @@ func (d *daemon) httpServers() []*http.Server {
 	d.gitSync = &gitsync.Syncer{Store: d.store, Prepare: deps.Parameters.Prepare}
 	featureDeps := features.Deps{
 		Host: d.config.Name, Store: d.store, Peers: d.peers, Logs: d.logs, Sampler: d.sampler, Metrics: d.metricSources(),
-		Checker: d.tokenChecker, GitSync: d.gitSync, HeartbeatAges: d.live.Hosts, LiveStatus: d.live.Instances,
+		Checker: d.tokenChecker, GitSync: d.gitSync, HostStatus: d.live.Hosts, LiveStatus: d.live.Instances,
 		Kits: d.kits(), SecretKeys: d.secretKeys,
 		Drop: drop.Deps{Store: d.store, RoleOrigin: d.teamsDeps().Origin, Locate: instances.Locate},
 	}

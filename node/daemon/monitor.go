@@ -53,7 +53,7 @@ func (d *daemon) newSampler(deps instance.Deps) *monitor.Sampler {
 func (d *daemon) metricSources() metrics.Sources {
 	return metrics.Sources{
 		Host: d.config.Name, Version: d.version, IsServer: d.config.Cluster.Server, Store: d.store, Sampler: d.sampler,
-		Identity: d.identity, Jobs: d.node.Jobs, HeartbeatAges: d.node.Observer.HeartbeatAges,
+		Identity: d.identity, Jobs: d.node.Jobs, HostStatus: d.node.Observer.Hosts,
 		SnapshotFailures: d.snapshots.Failures, Volumes: d.volumes.Usage, Controllers: d.controllers.Stats,
 		Statuses: func(view server.View) []api.ClusterStatus { return backend.Statuses(view, d.live) },
 	}

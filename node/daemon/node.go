@@ -75,7 +75,6 @@ func (d *daemon) instanceDeps() instance.Deps {
 		Units:        systemd.IsService(),
 		Clock:        clock.SinceBoot,
 		DiskProbes:   &control.DiskProbes{Clock: clock.SinceBoot},
-		Overload:     &instance.Overload{Clock: clock.SinceBoot, Saturated: process.CPUsSaturated},
 		Passwords:    d.secrets.Passwords,
 		TLS:          d.instanceTLS.Credentials,
 		ClientCA:     d.instanceTLS.ClientCA,

@@ -31,7 +31,7 @@ func (d *daemon) services() []service.Service {
 		Identity: d.identity, Files: d.config.TLS, Servers: d.servers,
 		RecordEvent: d.events.record, Log: d.log, Store: d.store, OnRenewed: d.versions.notify,
 	}
-	rotator := &identity.KeyRotator{Host: d.config.Name, Store: d.store, HeartbeatAges: d.node.Observer.HeartbeatAges}
+	rotator := &identity.KeyRotator{Host: d.config.Name, Store: d.store, HostStatus: d.node.Observer.Hosts}
 	exporter := &logs.Exporter{
 		Reader: d.logs, DataDir: d.config.DataDir, ConfigDir: filepath.Dir(d.config.Path), RecordEvent: d.events.record,
 	}
@@ -115,7 +115,7 @@ func (d *daemon) peerMethods(deps backend.Deps) map[string]peer.Method {
 	maps.Copy(methods, backend.Methods(d.live, deps.Parameters))
 	// These carry out what only servers may decide or authorize.
 	for _, name := range []string{
-		"request", "maintenance", "checkpoint", "reload", "reconcile", "resume-replay",
+		"request", "maintenance", "checkpoint", "reload", "reconcile", "resume-replay", "witness",
 		"parameters", "preview-parameters", "initdb-options",
 	} {
 		methods[name] = d.servers.ServersOnly(methods[name])

@@ -51,11 +51,6 @@ func (s nodeStore) SetInstances(
 	return err
 }
 
-func (s nodeStore) SetDetectionTimeout(ctx context.Context, host string, d time.Duration, events []model.Event) error {
-	_, err := s.Apply(ctx, raftstore.SetDetectionTimeout{Name: host, Timeout: d, Events: events})
-	return err
-}
-
 func (s nodeStore) RecordRetention(ctx context.Context, cluster string, revision uint64, elapsed time.Duration) error {
 	_, err := s.Apply(ctx, raftstore.AgeCluster{Name: cluster, By: elapsed, Expect: revision})
 	return err

@@ -6,7 +6,6 @@ import (
 	"crypto/x509"
 	"net/http"
 	"slices"
-	"time"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/monitor"
@@ -28,6 +27,7 @@ import (
 	"github.com/pgctl/pgctl/node/features/ui"
 	"github.com/pgctl/pgctl/node/features/upgrades"
 	"github.com/pgctl/pgctl/node/forward"
+	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/identity"
 	"github.com/pgctl/pgctl/node/operations"
 	"github.com/pgctl/pgctl/node/peer"
@@ -51,15 +51,15 @@ type Deps struct {
 	Kits       backups.Kits
 	SecretKeys *identity.SecretKeys
 
-	HeartbeatAges func() map[string]time.Duration // by host
-	LiveStatus    func(cluster string) []api.LiveStatus
+	HostStatus func() map[string]ha.HostStatus // by host
+	LiveStatus func(cluster string) []api.LiveStatus
 }
 
 // Routes returns the routes of all features.
 func Routes(deps Deps) []server.Route {
 	return slices.Concat(
 		tokens.Routes(deps.Store),
-		keys.Deps{SecretKeys: deps.SecretKeys, HeartbeatAges: deps.HeartbeatAges}.Routes(),
+		keys.Deps{SecretKeys: deps.SecretKeys, HostStatus: deps.HostStatus}.Routes(),
 		people.Logins{Store: deps.Store, Checker: deps.Checker}.Routes(),
 		secrets.Routes(deps.Store, SecretChecks()),
 		configfile.Routes(deps.Store, Settings(), SecretChecks()),
@@ -67,7 +67,7 @@ func Routes(deps Deps) []server.Route {
 		backups.Routes(deps.Store, deps.LiveStatus),
 		backups.ReservationRoutes(deps.Store),
 		deps.Kits.Routes(),
-		capacity.Routes(capacity.Deps{Store: deps.Store, HeartbeatAges: deps.HeartbeatAges, LiveStatus: deps.LiveStatus}),
+		capacity.Routes(capacity.Deps{Store: deps.Store, HostStatus: deps.HostStatus, LiveStatus: deps.LiveStatus}),
 		imports.Routes(deps.Store, deps.Peers),
 		upgrades.Routes(deps.Store),
 		dns.Routes(deps.Store),

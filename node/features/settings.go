@@ -6,6 +6,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/names"
 	"github.com/pgctl/pgctl/model/settings"
+	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/discovery/patroni"
 	"github.com/pgctl/pgctl/node/features/backups"
 	"github.com/pgctl/pgctl/node/features/capacity"
@@ -27,7 +28,7 @@ func Settings() settings.Registry {
 		capacity.Settings(),
 		rawSettings(),
 		maintenanceSettings(),
-		[]settings.Declaration{settings.AllowUntestedMajors},
+		[]settings.Declaration{settings.AllowUntestedMajors, node.HostTimeout},
 		teams.Settings(),
 		pamoauth.Settings(),
 		people.Settings(),

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/pgctl/pgctl/model"
 )
@@ -21,9 +20,6 @@ type Decision struct {
 	Resume []model.Incarnation `json:"resume,omitempty"`
 	// Events are to be recorded. There is at least one if Next is set.
 	Events []model.Event `json:"events,omitempty"`
-	// RecheckAfter, if positive, is when the detection timeout expires. Deciding again at that moment avoids
-	// waiting for the next tick.
-	RecheckAfter time.Duration `json:"recheckAfter,omitempty"`
 	// Waiting tells the operator what the cluster is waiting for and, where possible, how to resolve it.
 	Waiting string `json:"waiting,omitempty"`
 	// Rejection is set if View.Request was rejected.
@@ -130,7 +126,7 @@ func decideBootstrapping(v View) Decision {
 	l := v.Leadership
 	primary := v.member(l.Primary)
 	switch {
-	case primary == nil || primary.Age > MaxDetectionTimeout && v.PhaseAge > MaxDetectionTimeout:
+	case primary == nil || primary.Age > HangTimeout && v.PhaseAge > HangTimeout:
 		for _, m := range v.Members {
 			if m.Incarnation != l.Primary && m.Age <= ContactTimeout && m.Incarnation != "" && !m.Leaving {
 				next := NewLeadership(l.Cluster, l.Mode, m.Incarnation)

@@ -2,6 +2,7 @@ package ha
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/pgctl/pgctl/model"
@@ -13,61 +14,70 @@ func primaryFailed(v *View, primary *Member) (reason string, failed bool) {
 	switch {
 	case primary == nil:
 		return "the primary instance no longer exists", true
-	case primary.inContact() && (primary.Report.IncarnationLost != "" || primary.Report.State == Absent):
-		return primary.Instance + " lost its data: " + primary.Report.IncarnationLost, true
-	case primary.inContact() && primary.Report.Failure != "":
-		return primary.Instance + ": " + primary.Report.Failure, true
-	case primary.inContact() && primary.Report.DiskFull && hasCandidate(v, primary):
-		return "the disk of " + primary.Instance + " is full", true
-	case primary.inContact() && selfFenced(primary) && hasCandidate(v, primary):
-		return fmt.Sprintf("%s closed to clients: its host has received nothing from the Raft servers for %s",
-			primary.Instance, primary.Report.StoreAge.Round(time.Second)), true
-	case primary.inContact() && hung(v, primary) && !primary.Report.wasUp():
-		return fmt.Sprintf("startup of %s has made no progress for %s",
-			primary.Instance, primary.IdleFor.Round(time.Second)), true
-	case primary.inContact() && hung(v, primary):
-		return fmt.Sprintf("%s has been unresponsive for %s",
-			primary.Instance, primary.Report.HealthCheckAge.Round(time.Second)), true
-	case primary.hasReport() && !primary.suspect() && v.CutOffFor == 0:
-		return "", false
+	case primary.inContact():
+		reason = reportedFailure(v, primary)
+		return reason, reason != ""
 	}
 	silence := fmt.Sprintf("no heartbeat from %s (host %s) for %s",
 		primary.Instance, primary.Host, primary.Age.Round(TickInterval))
-	over := primary.Age > primary.detectionTimeout()
-	if v.CutOffFor > 0 && !primary.suspect() { // allow probes as much time as after missed heartbeats
-		silence = fmt.Sprintf("%s (host %s) sends heartbeats but receives nothing from Raft servers or standbys",
-			primary.Instance, primary.Host)
-		over = v.CutOffFor > primary.detectionTimeout()-primary.probeAfter()
+	if primary.HostStatus.Silence > primary.Age {
+		silence = fmt.Sprintf("%s (host %s) sends heartbeats but receives nothing", primary.Instance, primary.Host)
 	}
-	probes, _ := mergeProbes(v, primary)
+	probes, probed := mergeProbes(v, primary)
+	blocked := probed && v.CommitsBlockedFor > HangTimeout
 	switch {
-	case probes.Progress && v.CommitsBlockedFor <= HangTimeout:
-		return silence + ", but standbys still receive WAL from it", false
-	case probes.Progress:
+	case probes.Progress && blocked:
 		return silence + ", and its commits are blocked: too few synchronous standbys are streaming " +
 			"and its daemon cannot replace them", true
-	case probes.Answered && !probes.Closed && primary.Age <= HangTimeout: // outranks a refusal by a firewall
-		return silence + ", but PostgreSQL still responds", false
-	case probes.Refused && !probes.Answered && primary.suspect():
+	case probes.Progress:
+		return silence + ", but standbys still receive WAL from it", false
+	case unreachable(v, primary):
+		return silence, true
+	case probes.Refused && !probes.Answered: // an answer outranks a refusal by a firewall
 		return silence + ", and PostgreSQL refuses connections", true
-	case probes.Closed && over:
+	case probes.Closed && primary.failed():
 		return silence + ", and PostgreSQL is closed to clients with no daemon to reopen it", true
+	case blocked:
+		return silence + ", and PostgreSQL makes no progress", true
+	case primary.HostStatus.State == model.HostBusy:
+		return silence + ", but the host answers", false
 	}
-	return silence, over
+	return silence, false
 }
 
-// suspect reports whether m has missed enough heartbeats to be probed.
-func (m *Member) suspect() bool { return m.Age > m.probeAfter() }
-
-func (m *Member) probeAfter() time.Duration { return ProbeAfter - m.writingDiscount() }
-
-// cutOff reports whether the primary considers itself cut off and an election could succeed without it.
-func cutOff(v *View, primary *Member) bool {
-	if primary == nil || !primary.Report.CutOff {
-		return false
+// reportedFailure returns the failure that the primary's own report shows, or "".
+func reportedFailure(v *View, primary *Member) string {
+	switch r, name := &primary.Report, primary.Instance; {
+	case r.IncarnationLost != "" || r.State == Absent:
+		return name + " lost its data: " + r.IncarnationLost
+	case r.Failure != "":
+		return name + ": " + r.Failure
+	case r.DiskFull && hasCandidate(v, primary):
+		return "the disk of " + name + " is full"
+	case selfFenced(primary) && hasCandidate(v, primary):
+		return fmt.Sprintf("%s closed to clients: its host has received nothing from the Raft servers for %s",
+			name, r.StoreAge.Round(time.Second))
+	case hung(v, primary) && !r.wasUp():
+		return fmt.Sprintf("startup of %s has made no progress for %s", name, primary.IdleFor.Round(time.Second))
+	case hung(v, primary):
+		return fmt.Sprintf("%s has been unresponsive for %s", name, r.HealthCheckAge.Round(time.Second))
+	case starved(v, primary):
+		return fmt.Sprintf("%s has waited for a CPU for %s", name, r.StarvedFor.Round(time.Second))
 	}
-	_, others := canRecruit(*v)
-	return others
+	return ""
+}
+
+// unreachable reports whether the primary's host is unreachable, also from the host of one of its standbys.
+func unreachable(v *View, primary *Member) bool {
+	host, standbys := &primary.HostStatus, false
+	for i := range v.Members {
+		if m := &v.Members[i]; m != primary && m.inContact() {
+			if standbys = true; slices.Contains(host.Witnesses, m.Host) {
+				return host.State == model.HostUnreachable
+			}
+		}
+	}
+	return host.State == model.HostUnreachable && (!standbys || host.Silence > HangTimeout)
 }
 
 // selfFenced reports whether the primary has closed because no traffic reaches its host. Its heartbeats may
@@ -77,17 +87,26 @@ func selfFenced(primary *Member) bool {
 	return r.Primary && r.State == Running && !r.Open && r.StoreAge > FenceAfter
 }
 
-// hung reports whether PostgreSQL is up but stuck: health checks fail, it makes no progress, and a commit, a
-// probe or its startup is waiting. A failed probe shortens the timeout, and a successful one vetoes.
+// hung reports whether PostgreSQL is up but stuck: health checks fail although it could have had a CPU, it makes no
+// progress, and a commit, a probe or its startup is waiting. A failed probe shortens the timeout, and a successful one
+// vetoes.
 func hung(v *View, primary *Member) bool {
 	r, limit := primary.Report, HangTimeout
-	probes, asked := mergeProbes(v, primary)
+	probes, probed := mergeProbes(v, primary)
 	// Unresponsive alone gets the full timeout, because a lock on pg_authid has the same symptom.
-	if r.wasUp() && r.Frozen || r.State == Running && asked && !probes.Progress {
+	if r.wasUp() && r.Frozen || r.State == Running && probed {
 		limit = ConfirmedHangTimeout
 	}
-	waited := r.CommitWait > 0 || asked || r.State != Running
-	return !probes.Progress && waited && r.HealthCheckAge > limit && primary.IdleFor > limit
+	waited := r.CommitWait > 0 || probed || r.State != Running
+	return !probes.Progress && waited && r.HealthCheckAge-r.StarvedFor > limit && primary.IdleFor > limit
+}
+
+// starved reports whether the primary has been without a CPU for so long that a standby would do better. The primaries
+// of a host go one at a time, since each relieves the others.
+func starved(v *View, primary *Member) bool {
+	probes, probed := mergeProbes(v, primary)
+	return min(primary.Report.HealthCheckAge, primary.IdleFor) > StarvedTimeout && probed && !probes.Progress &&
+		!primary.HostStatus.FailingOver
 }
 
 // wasUp reports whether PostgreSQL has finished starting.
@@ -105,65 +124,78 @@ func hasCandidate(v *View, primary *Member) bool {
 	return false
 }
 
-// probers returns the members that should probe the primary now. Probes are needed while it misses
-// heartbeats, fails health checks or reports being cut off.
-func probers(v View, primary *Member) []model.Incarnation {
-	if !primary.suspect() && v.CutOffFor == 0 &&
-		(primary.Report.HealthCheckAge <= ProbeUnhealthyAfter || !primary.Report.wasUp()) {
-		return nil
+// probers returns the members that should probe the primary now. A probe is a login and a write, so a primary that is
+// known to be short of CPU time is spared for as long as no result could lead to an election.
+func probers(v View, primary *Member) (ask []model.Incarnation) {
+	r, state := &primary.Report, primary.HostStatus.State
+	due := state == model.HostStopped || state == model.HostUp && primary.Age > ContactTimeout ||
+		primary.Age > ConfirmedHangTimeout
+	if primary.inContact() {
+		due = r.wasUp() && (r.HealthCheckAge-r.StarvedFor > ConfirmedHangTimeout-CheckInterval ||
+			r.HealthCheckAge > StarvedTimeout)
 	}
-	return availableProbers(v, primary)
-}
-
-// recentProbes returns the members' recent probes of the primary in this epoch.
-func recentProbes(v *View, primary *Member) (found []*Probe) {
 	for i := range v.Members {
 		m := &v.Members[i]
 		p := m.Report.Probe
-		if m != primary && p != nil && m.inContact() && p.Primary == primary.Incarnation &&
-			p.Epoch == v.Leadership.Epoch && p.Age+m.Age <= MinDetectionTimeout {
+		if due && m != primary && m.inContact() &&
+			(p == nil || p.Primary != primary.Incarnation || p.Age+m.Age >= CheckInterval) {
+			ask = append(ask, m.Incarnation)
+		}
+	}
+	return ask
+}
+
+// recentProbes returns the members' recent probes of the primary in this epoch. A member that is unwell itself can vouch
+// for the primary, but cannot testify against it.
+func recentProbes(v *View, primary *Member) (found []*Probe) {
+	limit := ConfirmedHangTimeout
+	if primary.HostStatus.State == model.HostUnreachable {
+		limit = min(limit, primary.HostStatus.Silence)
+	}
+	for i := range v.Members {
+		m := &v.Members[i]
+		p := m.Report.Probe
+		if m == primary || p == nil || !m.inContact() || p.Primary != primary.Incarnation ||
+			p.Epoch != v.Leadership.Epoch || p.Age+m.Age > limit {
+			continue
+		}
+		if p.Progress || p.Refused || p.Closed || m.isWell() {
 			found = append(found, p)
 		}
 	}
 	return found
 }
 
+// isWell reports whether m is in contact, and neither its host nor its PostgreSQL is slow.
+func (m *Member) isWell() bool {
+	r := &m.Report
+	return m.inContact() && m.HostStatus.State != model.HostBusy && !r.Unresponsive &&
+		(r.State != Running || r.HealthCheckAge <= ConfirmedHangTimeout-CheckInterval)
+}
+
 // mergeProbes returns the union of the recent probe results, and whether there are any.
-func mergeProbes(v *View, primary *Member) (all Probe, asked bool) {
+func mergeProbes(v *View, primary *Member) (all Probe, probed bool) {
 	for _, p := range recentProbes(v, primary) {
-		asked = true
+		probed = true
 		all.Progress = all.Progress || p.Progress
 		all.Answered = all.Answered || p.Answered
 		all.Refused = all.Refused || p.Refused
 		all.Closed = all.Closed || p.Closed
 	}
-	return all, asked
+	return all, probed
 }
 
-// commitsBlocked reports whether probes find too few streaming standbys for the primary's actual
+// canCommit reports whether probes find enough streaming standbys for the primary's actual
 // synchronous_standby_names. If the primary's daemon is down, that setting cannot be updated.
-func commitsBlocked(v *View, primary *Member) bool {
-	needed, counting := 0, 0
+func canCommit(v *View, primary *Member) bool {
+	progress, needed, counting := false, 0, 0
 	for _, p := range recentProbes(v, primary) {
-		needed = max(needed, p.RequiredAcks)
+		progress, needed = progress || p.Progress, max(needed, p.RequiredAcks)
 		if p.Progress && p.Synchronous {
 			counting++
 		}
 	}
-	return counting < needed
-}
-
-// availableProbers returns the reachable standbys that have not probed within the last HeartbeatInterval.
-func availableProbers(v View, primary *Member) (ask []model.Incarnation) {
-	for i := range v.Members {
-		m := &v.Members[i]
-		p := m.Report.Probe
-		if m != primary && m.inContact() &&
-			(p == nil || p.Primary != primary.Incarnation || p.Age+m.Age >= HeartbeatInterval) {
-			ask = append(ask, m.Incarnation)
-		}
-	}
-	return ask
+	return progress && counting >= needed
 }
 
 // EventCommitsWait is the kind of the event emitted when a commit has waited for CommitWaitWarning.

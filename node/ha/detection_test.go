@@ -102,7 +102,7 @@ func TestCommitWaitWarnsOnce(t *testing.T) {
 				{Incarnation: "bbbbbbbb", Report: ha.Report{Incarnation: "bbbbbbbb", State: ha.Running, Epoch: 1}},
 			},
 		}
-		m.Observe(&v, time.Duration(second)*time.Second, 0)
+		m.Observe(&v, time.Duration(second)*time.Second)
 		d := ha.Decide(v)
 		for _, e := range d.Events {
 			if e.Kind == ha.EventCommitsWait {
@@ -131,34 +131,6 @@ func TestShouldUnblockReplay(t *testing.T) {
 	} {
 		if c.pg.ShouldUnblockReplay(c.electing) != c.ended {
 			t.Errorf("%+v: ShouldUnblockReplay(%v) = %v", c.pg, c.electing, !c.ended)
-		}
-	}
-}
-
-// A primary is cut off only if it hears from neither the Raft servers nor the standbys that its commits need.
-func TestReportCutOff(t *testing.T) {
-	long, now := 3*time.Second, 600*time.Millisecond
-	for _, c := range []struct {
-		store, unacked, waiting time.Duration
-		acks                    int
-		cutOff                  bool
-	}{
-		{store: long, unacked: long, acks: 1, cutOff: true},
-		{store: long, unacked: now, waiting: now, acks: 1, cutOff: true},
-		{store: long, unacked: time.Second, acks: 1},
-		{store: long, unacked: long},
-		{store: now, unacked: long, waiting: long, acks: 1},
-	} {
-		v := ha.InstanceView{StoreAge: c.store, UnackedFor: c.unacked}
-		v.Leadership.Rule.Acks = c.acks
-		obs := ha.Observation{PostgresStatus: ha.PostgresStatus{
-			State:      ha.Running,
-			Primary:    true,
-			Open:       true,
-			CommitWait: c.waiting,
-		}}
-		if r := ha.NewReport(v, obs, ha.Activity{}); r.CutOff != c.cutOff {
-			t.Errorf("%+v: CutOff = %v", c, r.CutOff)
 		}
 	}
 }

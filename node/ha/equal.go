@@ -17,7 +17,6 @@ func (r *Report) SameState(o *Report) bool {
 		r.Unresponsive == o.Unresponsive &&
 		r.Frozen == o.Frozen &&
 		(r.StoreAge > FenceAfter) == (o.StoreAge > FenceAfter) &&
-		r.CutOff == o.CutOff &&
 		r.IncarnationLost == o.IncarnationLost &&
 		r.Primary == o.Primary &&
 		r.Open == o.Open &&

@@ -1,21 +1,24 @@
 package ha
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
-// MaxTickDelay is how late a tick may be before a [HeartbeatTracker] assumes that its own process was paused.
-const MaxTickDelay = 150 * time.Millisecond
-
-// HeartbeatTracker records the heartbeats that a Raft server receives. It measures their age in observer
-// time, which leaves out pauses of the local process so that they are not mistaken for failures of other
-// hosts. It is not safe for concurrent use.
+// HeartbeatTracker records the heartbeats that a Raft server receives, and judges each host; see [HostStatus]. It
+// measures ages in observer time, which leaves out pauses of the local process so that they are not mistaken for
+// failures of other hosts. It is not safe for concurrent use.
 type HeartbeatTracker struct {
 	// TickInterval is the expected time between calls to Tick.
 	TickInterval time.Duration
+	// HostTimeout is the silence after which a host is unreachable: the setting failover.host_timeout.
+	HostTimeout time.Duration
 
 	now      time.Duration // observer time
 	lastTick time.Duration // host clock at the last tick; zero before the first
-	resetAt  time.Duration // observer time of the last reset
 	hosts    map[string]*HostHeartbeat
+	names    []string // see SetHosts
+	evidence map[string]*hostEvidence
 }
 
 // HostHeartbeat is the heartbeat state of one host. All times are in observer time.
@@ -26,29 +29,29 @@ type HostHeartbeat struct {
 	Sequence uint64
 	// Reports holds the latest report of each instance, by name.
 	Reports map[string]Report
-	// PendingGap is the longest heartbeat gap that has ended since reports last arrived. It moves to Gap with
-	// the next reports, which are needed to interpret it.
-	PendingGap time.Duration
-	// Gap is the longest gap that TakeGaps has not returned yet.
-	Gap time.Duration
 	// ReportedAt is when each report was last known to be current. A heartbeat may omit an instance.
 	ReportedAt map[string]time.Duration
+
+	writing bool // keepalives follow the last reports
+	stale   bool // they showed that the host receives no updates of the store
 }
 
 // NewHeartbeatTracker returns an empty tracker.
 func NewHeartbeatTracker() HeartbeatTracker {
-	return HeartbeatTracker{TickInterval: TickInterval, hosts: map[string]*HostHeartbeat{}}
+	return HeartbeatTracker{
+		TickInterval: TickInterval, HostTimeout: DefaultHostTimeout,
+		hosts: map[string]*HostHeartbeat{}, evidence: map[string]*hostEvidence{},
+	}
 }
 
-// Tick advances observer time, given the host's monotonic clock. Call it periodically and before Record. It
-// reports whether the tick was the first or late, in which case all heartbeat ages are reset to zero.
+// Tick advances observer time, given the host's monotonic clock. Call it periodically and before recording anything.
+// It reports whether the tick was the first or late, in which case only the expected interval counts.
 func (h *HeartbeatTracker) Tick(clock time.Duration) (late bool) {
 	elapsed := clock - h.lastTick
 	if elapsed <= 0 {
 		return false
 	}
-	if late = h.lastTick == 0 || elapsed > h.TickInterval+MaxTickDelay; late {
-		h.reset(0)
+	if late = h.lastTick == 0 || elapsed > h.TickInterval+TickInterval; late {
 		elapsed = h.TickInterval
 	}
 	h.lastTick = clock
@@ -56,27 +59,28 @@ func (h *HeartbeatTracker) Tick(clock time.Duration) (late bool) {
 	return late
 }
 
-// BecomeLeader must be called when this server becomes the Raft leader. Heartbeats received as a follower
-// still count, so a primary that failed together with the previous Raft leader is replaced promptly. Their
-// ages are capped at the probe threshold, so that standbys get the usual time to probe the primary.
+// BecomeLeader must be called when this server becomes the Raft leader. What it saw as a follower still counts, so a
+// primary that failed together with the previous Raft leader is replaced promptly. But it may have been cut off itself,
+// so every report gets the time for another heartbeat, and witnesses are asked again.
 func (h *HeartbeatTracker) BecomeLeader() {
-	h.reset(ProbeAfter - (HeartbeatInterval - TickInterval))
-}
-
-// reset caps all heartbeat ages at longest and discards recorded gaps.
-func (h *HeartbeatTracker) reset(longest time.Duration) {
-	h.resetAt = h.now
-	since := h.now - longest
+	since := h.now - (ContactTimeout - HeartbeatInterval)
 	for _, host := range h.hosts {
-		host.At, host.PendingGap, host.Gap = max(host.At, since), 0, 0
 		for instance, at := range host.ReportedAt {
 			host.ReportedAt[instance] = max(at, since)
 		}
 	}
+	for _, e := range h.evidence {
+		e.due, e.witnesses = max(e.due, h.now-h.HostTimeout), nil
+		for witness, at := range e.askAt {
+			if at <= h.now+CheckInterval { // otherwise its answer is yet to come
+				delete(e.askAt, witness)
+			}
+		}
+	}
 }
 
-// Record registers a heartbeat. If reports is nil, it is a keepalive, which refreshes the reports of the
-// immediately preceding heartbeat provided that one arrived. Record returns the instances that need the
+// Record registers one datagram of a heartbeat. If reports is nil, it is a keepalive, which refreshes the reports of
+// the immediately preceding heartbeat provided that one arrived. Record returns the instances that need the
 // controller's attention now, and whether this is the host's first heartbeat.
 func (h *HeartbeatTracker) Record(host string, sequence uint64, reports []Report) (changed []string, newHost bool) {
 	from := h.hosts[host]
@@ -84,21 +88,30 @@ func (h *HeartbeatTracker) Record(host string, sequence uint64, reports []Report
 		from = &HostHeartbeat{Reports: map[string]Report{}, ReportedAt: map[string]time.Duration{}}
 		h.hosts[host] = from
 	}
-	gap := h.now - from.At
-	if !newHost && sequence > from.Sequence && gap > ContactTimeout { // a daemon restart is not a gap
-		from.PendingGap = max(from.PendingGap, gap)
-	}
-	if reports != nil {
-		from.Gap, from.PendingGap = max(from.Gap, from.PendingGap), 0
-	}
-	if reports == nil && sequence == from.Sequence+1 && gap <= ContactTimeout {
+	if reports == nil && sequence == from.Sequence+1 && h.now-from.At <= ContactTimeout {
 		for instance, at := range from.ReportedAt {
 			if from.At-at < TickInterval { // it was in one of the previous heartbeat's datagrams
 				from.ReportedAt[instance] = h.now
 			}
 		}
 	}
+	if reports != nil && sequence != from.Sequence {
+		// A host that was paused has received nothing meanwhile either.
+		from.writing, from.stale = false, len(reports) > 0 && reports[0].StoreAge-(h.now-from.At) > MaxStoreAge
+	}
+	from.writing = from.writing || slices.ContainsFunc(reports, func(r Report) bool { return r.Writing })
 	from.At, from.Sequence = h.now, sequence
+	e, next := h.evidenceOf(host), HeartbeatInterval
+	if newHost || h.now-e.heardAt > StandbyTimeout {
+		e.heardSince = h.now
+	}
+	if e.heardAt = h.now; from.writing {
+		next = TickInterval
+	}
+	if !from.stale { // a host that can send but not receive is of no use
+		e.upAt = h.now
+		e.recordLife(h.now, next, Abstained)
+	}
 	for _, r := range reports {
 		old, known := from.Reports[r.Instance]
 		if !known || !old.SameState(&r) || len(r.Senders) > 0 && (r.Promoted != nil || !r.Primary) || r.Probe != nil {
@@ -109,22 +122,18 @@ func (h *HeartbeatTracker) Record(host string, sequence uint64, reports []Report
 	return changed, newHost
 }
 
-// Report returns the latest report of an instance and its age. If there is none, the age counts from since or
-// from the last reset, whichever is later.
+// Report returns the latest report of an instance and its age. If there is none, the age counts from since.
 func (h *HeartbeatTracker) Report(host, instance string, since time.Duration) (Report, time.Duration) {
 	if from := h.hosts[host]; from != nil {
 		if at, known := from.ReportedAt[instance]; known {
 			return from.Reports[instance], h.now - at
 		}
 	}
-	return Report{}, h.now - max(since, h.resetAt)
+	return Report{}, h.now - since
 }
 
-// Hosts returns the state of every known host, by name. The map is not a copy.
+// Hosts returns the heartbeats of every host that has sent one, by name. The map is not a copy.
 func (h *HeartbeatTracker) Hosts() map[string]*HostHeartbeat { return h.hosts }
-
-// ResetAt returns the observer time at which heartbeat ages were last reset.
-func (h *HeartbeatTracker) ResetAt() time.Duration { return h.resetAt }
 
 // Now returns the current observer time.
 func (h *HeartbeatTracker) Now() time.Duration { return h.now }

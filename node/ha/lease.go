@@ -158,7 +158,7 @@ func leaseWaitReason(v View, recruits []*Member) string {
 		promised := m.Report.Promise != nil && m.Report.Promise.Epoch == l.Epoch && m.inContact()
 		canPromise := m.Report.State != Absent && m.Report.State != Initializing &&
 			m.Report.IncarnationLost == "" && m.IdleFor <= ProgressTimeout
-		if m.Incarnation != l.Rule.Primary && m.hasReport() && m.Age <= m.detectionTimeout() && canPromise &&
+		if m.Incarnation != l.Rule.Primary && m.hasReport() && !m.failed() && canPromise &&
 			!promised && m.promotionBlocker() == "" {
 			return m.Instance + " is reachable but has not joined the election yet"
 		}

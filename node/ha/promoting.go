@@ -133,7 +133,7 @@ func promotionFailure(v View, primary *Member) string {
 	switch {
 	case primary == nil:
 		return "the elected instance no longer exists"
-	case primary.Age > primary.detectionTimeout():
+	case primary.failed():
 		return fmt.Sprintf("no heartbeat from %s for %s", primary.Instance, primary.Age.Round(TickInterval))
 	case !primary.inContact():
 		return ""

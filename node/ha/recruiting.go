@@ -168,7 +168,7 @@ func resumable(v View, old *Member) bool {
 	}
 	return !promotedExternally(&v.Leadership, old.Incarnation, r.End.Timeline) && r.Primary && r.State == Running &&
 		r.Failure == "" && r.IncarnationLost == "" &&
-		r.HealthCheckAge+old.Age < min(v.PhaseAge, MaxHealthCheckAge)
+		r.HealthCheckAge+old.Age < min(v.PhaseAge, ConfirmedHangTimeout)
 }
 
 // promotedExternally reports whether timeline t was not allocated to the incarnation. Either it was promoted

@@ -87,8 +87,6 @@ func NewReport(v InstanceView, obs Observation, activity Activity) Report {
 	r.IncarnationLost = IncarnationLost(v, obs, activity.IncarnationLost)
 	r.Leased, r.Unguarded = v.LeaseRemaining > LeaseStopMargin, v.Unguarded()
 	r.NewerRule = newerRule(&l, &obs)
-	acked := obs.CommitWait <= CutOffCommitWait && (l.EffectiveRule().Acks == 0 || v.UnackedFor <= CutOffReplyAge)
-	r.CutOff = r.Primary && r.Open && v.StoreAge > CutOffStoreAge && !acked
 	if g := obs.Guard; r.Unguarded != "" && g.Required && g.FailingFor > GuardTimeout && r.Failure == "" {
 		r.Failure = "required guard is unavailable: " + g.Failure
 	}

@@ -2,7 +2,6 @@ package ha_test
 
 import (
 	"flag"
-	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -28,14 +27,13 @@ var update = flag.Bool("update", false, "rewrite the expected output in the scri
 //	timeline 2 failed b epoch=2 parent=1@500    append to its history
 //	switchover from=a to=b within=10s | none    set its Switchover
 //	catchup b from=c [abandoned] | none         set its CatchUp
-//	phase 3s, leased 2s, blocked 9s, cutoff 1s  set PhaseAge, LeaseAge, CommitsBlockedFor, CutOffFor
+//	phase 3s, leased 2s, blocked 9s             set PhaseAge, LeaseAge, CommitsBlockedFor
 //	crashes 2, warned, outage 15s               set Crashes, CommitWaitWarned, Outage
 //	request switchover b [rolling] | failover b [lossy [dead]] | pause | resume | schedule | cancel | none
 //	a: age=0.1s state=running primary | none    add or update a member; none clears its report
 //	drop a                                      unassign a member
 //	decide                                      print the Decision, which must pass Check
 //	commit                                      apply the Decision to the View
-//	gap a 2s                                    print the detection timeout after a heartbeat gap
 //
 // Commands for Act:
 //
@@ -167,8 +165,6 @@ func (s *script) run(command string, words []string) []string {
 		s.view.LeaseAge = duration(words[0])
 	case "blocked":
 		s.view.CommitsBlockedFor = duration(words[0])
-	case "cutoff":
-		s.view.CutOffFor = duration(words[0])
 	case "massfailover":
 		s.view.MassFailover = true
 	case "warned":
@@ -183,9 +179,6 @@ func (s *script) run(command string, words []string) []string {
 		return s.decide()
 	case "commit":
 		return s.commit()
-	case "gap":
-		timeout, falseFailover := ha.AdaptDetectionTimeout(&s.view, s.member(words[0]), duration(words[1]))
-		return []string{fmt.Sprintf("detection timeout %s, false failover: %v", timeout, falseFailover)}
 	default:
 		return s.runAct(command, words)
 	}
@@ -306,6 +299,7 @@ func (s *script) updateMember(name string, words []string) {
 			Incarnation: m.Incarnation,
 			Age:         time.Minute,
 			IdleFor:     time.Minute,
+			HostStatus:  lostHost(time.Minute),
 		}
 		return
 	}

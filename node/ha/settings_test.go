@@ -83,8 +83,12 @@ func switchoverSettings(p *model.Switchover) settings {
 func memberSettings(m *ha.Member, primary model.Incarnation, epoch model.Epoch) settings {
 	r := &m.Report
 	known := settings{
-		"age":               wait(&m.Age),
-		"detect":            wait(&m.DetectionTimeout),
+		"age":               func(v string) { m.Age, m.HostStatus = duration(v), lostHost(duration(v)) },
+		"host":              func(v string) { m.HostStatus = ha.HostStatus{State: model.HostState(v), Age: m.Age} },
+		"silence":           wait(&m.HostStatus.Silence),
+		"witnesses":         func(v string) { m.HostStatus.Witnesses = hostNames(v) },
+		"failingover":       boolean(&m.HostStatus.FailingOver),
+		"starved":           wait(&r.StarvedFor),
 		"streaming":         wait(&m.StreamingFor),
 		"stalled":           wait(&m.StalledFor),
 		"idle":              wait(&m.IdleFor),
@@ -139,6 +143,24 @@ func memberSettings(m *ha.Member, primary model.Incarnation, epoch model.Epoch) 
 	}
 	addProtocolSettings(known, r, primary, epoch)
 	return known
+}
+
+// lostHost returns the status of a host that lost power age ago.
+func lostHost(age time.Duration) ha.HostStatus {
+	s := ha.HostStatus{State: model.HostUp, Age: age, Silence: max(age-ha.HeartbeatInterval, 0)}
+	if s.Silence > ha.DefaultHostTimeout {
+		s.State, s.Witnesses = model.HostUnreachable, hostNames("abcde")
+	} else if age > ha.ContactTimeout {
+		s.State = model.HostUnknown
+	}
+	return s
+}
+
+func hostNames(letters string) (names []string) {
+	for _, letter := range letters {
+		names = append(names, "host-"+string(letter))
+	}
+	return names
 }
 
 // addProtocolSettings adds the settings for the optional protocol fields of a report.

@@ -26,11 +26,7 @@ func decideSteady(v View) Decision {
 		}
 		reason = d.Waiting // keep reconciling: removing a dead standby may make an election possible
 	case reason != "":
-		return Decision{
-			Waiting:      reason,
-			Probers:      probers(v, primary),
-			RecheckAfter: max(0, primary.detectionTimeout()-primary.Age),
-		}
+		return Decision{Waiting: reason, Probers: probers(v, primary)}
 	}
 	d := openNewCluster(v, l.NextRule == nil && l.Rule.Acks >= v.Spec.Acks, reconcileRule(v, primary))
 	d.Waiting = cmp.Or(d.Waiting, reason)
@@ -106,8 +102,8 @@ func startFailover(v View, primary *Member, reason string) Decision {
 	next := clone(l)
 	next.Epoch, next.Phase, next.Primary, next.Switchover = l.Epoch+1, model.Recruiting, "", nil
 	if primary != nil {
-		next.DetectionTime = primary.Age
-		if primary.inContact() && primary.Report.Failure == "" { // hung or cut off, so Age understates the outage
+		next.DetectionTime = max(primary.Age, primary.HostStatus.Silence)
+		if primary.inContact() && primary.Report.Failure == "" { // hung or self-fenced, so Age understates the outage
 			next.DetectionTime = max(primary.Age, min(primary.Report.HealthCheckAge, primary.IdleFor),
 				min(primary.Report.CommitWait, primary.Report.StoreAge))
 		}

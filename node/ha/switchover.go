@@ -20,7 +20,7 @@ func decideSwitchover(v View, from *Member) Decision {
 		return commit(v, next, s, kind, subject, format, args...)
 	}
 	switch {
-	case from == nil || from.Age > from.detectionTimeout() || from.inContact() && from.Report.Failure != "":
+	case from == nil || from.failed() || from.inContact() && from.Report.Failure != "":
 		next.Switchover = nil
 		return elect(model.SeverityError, "primary.failed", p.From,
 			"primary failed during the switchover; starting an election")

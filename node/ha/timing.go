@@ -11,34 +11,27 @@ const (
 	HeartbeatInterval = 300 * time.Millisecond
 	// ContactTimeout is how long a member counts as in contact after a heartbeat.
 	ContactTimeout = 2 * HeartbeatInterval
-	// TickInterval is how often the controller calls Decide.
+	// TickInterval is how often the controller calls Decide, and a host with a writing primary sends a heartbeat.
 	TickInterval = 100 * time.Millisecond
-	// ProbeAfter is the heartbeat gap after which standbys are asked to probe the primary.
-	ProbeAfter = 600 * time.Millisecond
-	// ProbeUnhealthyAfter is the time without a passed health check that has the same effect.
-	ProbeUnhealthyAfter = 2 * time.Second
-	// MinDetectionTimeout is the default heartbeat gap after which a primary has failed. It tolerates a host
-	// pause of 1 s that begins just before a heartbeat is due.
-	MinDetectionTimeout = 1400 * time.Millisecond
-	// MaxDetectionTimeout is the upper bound for AdaptDetectionTimeout.
-	MaxDetectionTimeout = 10 * time.Second
-	// HangTimeout is how long a primary may be up without making progress.
+	// MaxStoreAge is the oldest that the store's copy gets on a healthy host. Updates arrive every 0.5 s and are at most
+	// 0.2 s old.
+	MaxStoreAge = 700 * time.Millisecond
+	// DefaultHostTimeout is the default of failover.host_timeout. It tolerates a virtual machine that pauses for 1 s.
+	DefaultHostTimeout = 1100 * time.Millisecond
+	// MinHostTimeout is the lowest value of that setting. The highest is HangTimeout.
+	MinHostTimeout = 250 * time.Millisecond
+	// CheckInterval is how often an agent checks its instance or probes a suspect primary, and how long it waits for
+	// PostgreSQL.
+	CheckInterval = time.Second
+	// HangTimeout is how long a primary may be up without making progress, not counting waits for a CPU.
 	HangTimeout = 10 * time.Second
-	// ConfirmedHangTimeout replaces HangTimeout if the postmaster is suspended or probes confirm the hang.
+	// ConfirmedHangTimeout replaces HangTimeout if the postmaster is suspended or a probe confirms the hang. Health checks
+	// and probes that are older than this prove nothing.
 	ConfirmedHangTimeout = 3 * time.Second
-	// MaxHealthCheckAge is the age of the oldest health check that lets a primary resume. Checks run every second.
-	MaxHealthCheckAge = 3 * time.Second
-	// CommitWaitWarning is the commit wait that triggers EventCommitsWait.
-	CommitWaitWarning = 5 * time.Second
+	// StarvedTimeout bounds the time for which waits for a CPU can excuse a lack of progress.
+	StarvedTimeout = 30 * time.Second
 	// FenceAfter is how long a primary stays open with neither store contact nor acknowledgements.
 	FenceAfter = 5 * time.Second
-)
-
-// A primary sets Report.CutOff when CutOffStoreAge and one of the other two limits are exceeded.
-const (
-	CutOffStoreAge   = 700 * time.Millisecond // store updates arrive every 0.5 s and are at most 0.2 s old
-	CutOffCommitWait = 400 * time.Millisecond
-	CutOffReplyAge   = 1400 * time.Millisecond // standbys reply every second; the agent polls every 0.3 s
 )
 
 // Standbys and the sync rule.
@@ -52,6 +45,8 @@ const (
 	// WALWaitTimeout is how long a standby that accepts no connections waits for WAL before it is detached.
 	// The primary may have removed that WAL.
 	WALWaitTimeout = 20 * time.Second
+	// CommitWaitWarning is the commit wait that triggers EventCommitsWait.
+	CommitWaitWarning = 5 * time.Second
 	// MinJoinDelay is how long a standby must stream before it joins the sync rule. The delay doubles with each
 	// removal within RemovalWindow, up to MaxJoinDelay.
 	MinJoinDelay  = 1 * time.Second
@@ -110,18 +105,27 @@ const (
 	DetachTimeout = 2 * time.Second
 )
 
+// CheckDelay returns by how much a health check is overdue at now if the previous one ended at ended. The agent had no
+// CPU in that time, so it belongs to Report.StarvedFor. ended is 0 while a check is running.
+func CheckDelay(ended, now time.Duration) time.Duration {
+	if ended == 0 {
+		return 0
+	}
+	return max(now-ended-CheckInterval, 0)
+}
+
 // IdlePollInterval is the result of PollInterval for an idle instance.
 const IdlePollInterval = 2 * HeartbeatInterval
 
 // PollInterval returns how long an agent with no work waits before it observes its instance again; idle is
 // the time since the WAL last advanced. Idle instances are polled less often, since a PostgreSQL exit or a
 // spec change wakes the agent anyway. The exceptions are a primary with a lease, which must begin to stop in
-// time, and one that may have to report that it is cut off.
+// time, and one that may be cut off.
 func PollInterval(v *InstanceView, idle time.Duration) time.Duration {
 	switch {
 	case v.Postgres.CommitWait > TickInterval:
 		return TickInterval
-	case idle > ContactTimeout && !v.Leadership.UsesLease() && v.StoreAge <= CutOffStoreAge:
+	case idle > ContactTimeout && !v.Leadership.UsesLease() && v.StoreAge <= MaxStoreAge:
 		return IdlePollInterval
 	}
 	return HeartbeatInterval

@@ -20,8 +20,7 @@ type ClusterTracker struct {
 	crashes          []time.Duration
 	crashEpoch       model.Epoch   // last epoch counted in crashes
 	commitWaitWarned bool          // see View.CommitWaitWarned
-	unblockedAt      time.Duration // when commitsBlocked was last false
-	reachableAt      time.Duration // when cutOff was last false
+	unblockedAt      time.Duration // see View.CommitsBlockedFor
 }
 
 // memberTracker is the per-member state of a ClusterTracker.
@@ -46,32 +45,27 @@ func NewClusterTracker(now time.Duration) *ClusterTracker {
 	return &ClusterTracker{since: now, members: map[model.Incarnation]*memberTracker{}}
 }
 
-// Observe records the state in v and fills in the derived fields of v and its members. resetAt is
-// [HeartbeatTracker.ResetAt]. A reset makes old reports look new, so PhaseAge restarts with it; otherwise
-// they would appear to have been received during the phase.
-func (t *ClusterTracker) Observe(v *View, now, resetAt time.Duration) {
+// Observe records the state in v and fills in the derived fields of v and its members.
+func (t *ClusterTracker) Observe(v *View, now time.Duration) {
 	l := v.Leadership
 	elapsed := now - t.now
 	t.now = now
 	prepared := l.Switchover != nil && l.Switchover.Prepared
 	if t.epoch != l.Epoch || t.phase != l.Phase || t.prepared != prepared {
 		t.epoch, t.phase, t.prepared, t.since = l.Epoch, l.Phase, prepared, now
-		t.unblockedAt, t.reachableAt = now, now
+		t.unblockedAt = now
 	}
-	v.PhaseAge = now - max(t.since, resetAt)
+	v.PhaseAge = now - t.since
 	primary := v.member(l.Primary)
 	if primary != nil && primary.crashed() && primary.Age <= ContactTimeout && t.crashEpoch != l.Epoch {
 		t.crashEpoch = l.Epoch
 		t.crashes = append(t.crashes, now)
 	}
-	if primary == nil || !commitsBlocked(v, primary) {
+	if primary == nil || primary.inContact() || canCommit(v, primary) ||
+		!slices.ContainsFunc(v.Members, func(m Member) bool { return m.isWell() }) {
 		t.unblockedAt = now
 	}
 	v.CommitsBlockedFor = now - t.unblockedAt
-	if !cutOff(v, primary) {
-		t.reachableAt = now
-	}
-	v.CutOffFor = now - max(t.reachableAt, resetAt)
 	t.commitWaitWarned = t.commitWaitWarned && primary != nil && primary.Report.CommitWait >= CommitWaitWarning
 	v.CommitWaitWarned = t.commitWaitWarned
 	t.crashes = recent(t.crashes, now, CrashWindow)

@@ -37,7 +37,7 @@ func newTrackerFixture() *trackerFixture {
 func (r *trackerFixture) observe(after time.Duration) *ha.Member {
 	r.now += after
 	r.view.Members[1].StreamingFor = 0
-	r.tracker.Observe(&r.view, r.now, 0)
+	r.tracker.Observe(&r.view, r.now)
 	return &r.view.Members[1]
 }
 
@@ -212,25 +212,11 @@ func TestCrashWindow(t *testing.T) {
 	}
 }
 
-// After an observer pause, an old health check must not appear younger than the phase.
-func TestPhaseAgeAfterClockReset(t *testing.T) {
-	r := newTrackerFixture()
-	r.observe(0)
-	r.observe(20 * second)
-	if r.view.PhaseAge != 20*second {
-		t.Fatalf("PhaseAge = %s, want 20s", r.view.PhaseAge)
-	}
-	r.tracker.Observe(&r.view, r.now+second, r.now)
-	if r.view.PhaseAge != second {
-		t.Errorf("after a reset: PhaseAge = %s, want 1s", r.view.PhaseAge)
-	}
-}
-
 // A successful probe shows that commits complete only if it comes from a synchronous standby.
 func TestCommitsBlockedFor(t *testing.T) {
 	r := newTrackerFixture()
 	probe := &ha.Probe{Primary: "aaaaaaaa", Epoch: 1, Progress: true, RequiredAcks: 1, Synchronous: true}
-	r.view.Members[1].Report.Probe = probe
+	r.view.Members[0].Age, r.view.Members[1].Report.Probe = time.Minute, probe
 	r.observe(0)
 	if r.observe(time.Minute); r.view.CommitsBlockedFor != 0 {
 		t.Errorf("synchronous prober: CommitsBlockedFor = %s, want 0", r.view.CommitsBlockedFor)
@@ -242,31 +228,6 @@ func TestCommitsBlockedFor(t *testing.T) {
 	probe.RequiredAcks = 0
 	if r.observe(second); r.view.CommitsBlockedFor != 0 {
 		t.Errorf("empty rule: CommitsBlockedFor = %s, want 0", r.view.CommitsBlockedFor)
-	}
-}
-
-// CutOffFor runs only while an election is possible. It starts at zero on a new Raft primary, which leaves
-// time for probes.
-func TestCutOffFor(t *testing.T) {
-	r := newTrackerFixture()
-	primary := r.primary()
-	primary.CutOff = true
-	if r.observe(0); r.view.CutOffFor != 0 {
-		t.Errorf("first observation: CutOffFor = %s, want 0", r.view.CutOffFor)
-	}
-	if r.observe(second); r.view.CutOffFor != second {
-		t.Errorf("CutOffFor = %s, want 1s", r.view.CutOffFor)
-	}
-	for name, change := range map[string]func(){
-		"primary reachable":   func() { primary.CutOff = false },
-		"standby unreachable": func() { r.view.Members[1].Age = second },
-	} {
-		before, age := *primary, r.view.Members[1].Age
-		change()
-		if r.observe(second); r.view.CutOffFor != 0 {
-			t.Errorf("%s: CutOffFor = %s, want 0", name, r.view.CutOffFor)
-		}
-		*primary, r.view.Members[1].Age = before, age
 	}
 }
 

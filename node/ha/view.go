@@ -23,12 +23,9 @@ type View struct {
 	Crashes int `json:"crashes"`
 	// CommitWaitWarned is true if EventCommitsWait was emitted and commits have been waiting ever since.
 	CommitWaitWarned bool `json:"commitWaitWarned,omitempty"`
-	// CommitsBlockedFor is how long probes have found too few synchronous standbys streaming for the primary
-	// to complete a commit.
+	// CommitsBlockedFor is how long the primary has been out of contact, and no probes have shown that it can commit
+	// although a member was fit to probe it.
 	CommitsBlockedFor time.Duration `json:"commitsBlockedFor,omitempty"`
-	// CutOffFor is how long the primary has set Report.CutOff while enough other members were in contact for
-	// an election.
-	CutOffFor time.Duration `json:"cutOffFor,omitempty"`
 	// LeaseAge is the time since the last lease renewal was granted. A new Raft leader counts from its own
 	// election, because its predecessor may have granted one just before.
 	LeaseAge time.Duration `json:"leaseAge"`
@@ -100,8 +97,8 @@ type Member struct {
 	Report Report `json:"report"`
 	// Age is the time since the last heartbeat that covered this instance.
 	Age time.Duration `json:"age"`
-	// DetectionTimeout is the Age at which the host counts as failed. Zero means MinDetectionTimeout.
-	DetectionTimeout time.Duration `json:"detectionTimeout,omitempty"`
+	// HostStatus is the verdict on Host.
+	HostStatus HostStatus `json:"hostStatus,omitzero"`
 	// StreamingFor is how long the standby has streamed from the primary without interruption in this epoch.
 	StreamingFor time.Duration `json:"streamingFor,omitempty"`
 	// StalledFor is how long the standby's flush LSN has stood still while behind the primary's.
@@ -177,6 +174,8 @@ type Report struct {
 	PrimaryEnd model.LSN `json:"primaryEnd,omitempty"`
 	// HealthCheckAge is the time since PostgreSQL last passed the agent's health check.
 	HealthCheckAge time.Duration `json:"healthCheckAge"`
+	// StarvedFor is the part of HealthCheckAge in which PostgreSQL or the agent was waiting for a CPU.
+	StarvedFor time.Duration `json:"starvedFor,omitempty"`
 	// Progress is an opaque value that changes while the instance is cloning, recovering or writing.
 	Progress uint64 `json:"progress"`
 	// Copied and ToCopy are the bytes of a running base backup or restore. They are only shown.
@@ -211,9 +210,6 @@ type Report struct {
 	CommitWait time.Duration `json:"commitWait,omitempty"`
 	// UnackedFor is the time since enough standbys to complete a commit last replied to the primary.
 	UnackedFor time.Duration `json:"unackedFor,omitempty"`
-	// CutOff is true if the primary has recently heard from neither a Raft server nor enough standbys. If
-	// such a report arrives, the network has probably failed in one direction only.
-	CutOff bool `json:"cutOff,omitempty"`
 	// PendingRestart lists the changed settings that require a restart.
 	PendingRestart []string `json:"pendingRestart,omitempty"`
 	// RestartInPlace is true if they require restarting the primary itself instead of a switchover.
@@ -327,11 +323,11 @@ type Confirmation struct {
 }
 
 // Probe is the result of a member connecting directly to the primary's PostgreSQL. Probes distinguish a
-// failed primary from a failed daemon or a lost link to the Raft leader.
+// failed primary from a failed daemon, and confirm a hang.
 type Probe struct {
 	Primary model.Incarnation `json:"primary"`
 	Epoch   model.Epoch       `json:"epoch"`
-	// Progress is true if the primary is open and a WAL record written there reached this member.
+	// Progress is true if the primary is open and WAL that it has just written reached this member.
 	Progress bool `json:"progress"`
 	// Answered is true if PostgreSQL responded at all.
 	Answered bool `json:"answered"`
@@ -389,24 +385,18 @@ func (m *Member) backlog() string {
 	return ""
 }
 
-// inContact reports whether m has reported within ContactTimeout.
-func (m *Member) inContact() bool { return m.hasReport() && m.Age <= ContactTimeout }
+// inContact reports whether m has reported within ContactTimeout, and its daemon is not known to be gone since.
+func (m *Member) inContact() bool {
+	return m.hasReport() && m.Age <= ContactTimeout &&
+		m.HostStatus.State != model.HostUnreachable && m.HostStatus.State != model.HostStopped
+}
+
+// failed reports whether m's agent has been silent for too long to wait for it.
+func (m *Member) failed() bool { return m.HostStatus.failed(m.Age) }
 
 // hasReport reports whether m.Report describes the assigned incarnation.
 func (m *Member) hasReport() bool {
 	return m.Report.Incarnation == m.Incarnation && m.Incarnation != ""
-}
-
-func (m *Member) detectionTimeout() time.Duration {
-	return max(m.DetectionTimeout, MinDetectionTimeout) - m.writingDiscount()
-}
-
-// writingDiscount returns by how much timeouts shrink because m's host sends heartbeats more often than usual.
-func (m *Member) writingDiscount() time.Duration {
-	if m.Report.Writing {
-		return HeartbeatInterval - TickInterval
-	}
-	return 0
 }
 
 // rolledBack reports whether m's promise has less WAL than m once had. It may then lack commits that it

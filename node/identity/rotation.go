@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/node/gossip"
+	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -29,9 +30,9 @@ func NewKeyRotation(store *raftstore.Store) (raftstore.Command, error) {
 // with it, then drop the old one. Each step begins only when all live hosts have completed the previous one, so that
 // no heartbeat is lost.
 type KeyRotator struct {
-	Host          string // name of the local host
-	Store         *raftstore.Store
-	HeartbeatAges func() map[string]time.Duration // time since each host's last heartbeat
+	Host       string // name of the local host
+	Store      *raftstore.Store
+	HostStatus func() map[string]ha.HostStatus // by host
 }
 
 // Controller returns the controller that advances rotations.
@@ -54,10 +55,10 @@ func (r *KeyRotator) advance(ctx context.Context, _ service.Key) (again time.Dur
 }
 
 func (r *KeyRotator) allLiveHostsAt(step uint64) bool {
-	ages := r.HeartbeatAges()
+	hosts := r.HostStatus()
 	for host := range r.Store.State().Hosts() {
-		age, ok := ages[host.Name]
-		alive := ok && age < RotationHostTimeout || host.Name == r.Host
+		status := hosts[host.Name]
+		alive := status.Heard() && status.Age < RotationHostTimeout || host.Name == r.Host
 		if alive && host.Keyring != step {
 			return false
 		}

@@ -2,10 +2,10 @@ package instance
 
 import (
 	"context"
-	"errors"
 	"sync"
 	"time"
 
+	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )
 
@@ -13,20 +13,15 @@ const (
 	// settleTime is how long queries continue after the last sign of activity, to see its effects: a new WAL sender
 	// must authenticate, and a reload must reach all processes.
 	settleTime = time.Second
-	// maxReuseAge bounds the delay in noticing what leaves no sign, such as a hang of all processes.
-	maxReuseAge = 10 * time.Second
 	// idleAfter is the time without WAL or a reload after which an instance is idle. It leaves every periodic check time
 	// to run once more.
 	idleAfter = 15 * time.Second
-	// maxRetryWait is when a failed query is retried even if an overloaded host is busy with other retries.
-	maxRetryWait = 30 * time.Second
 )
 
 // activityTracker queries PostgreSQL's status, but spares an instance in which nothing happens. It is safe for
 // concurrent use.
 type activityTracker struct {
 	env
-	load hostLoad
 
 	mu        sync.Mutex
 	last      control.Observation
@@ -34,62 +29,41 @@ type activityTracker struct {
 	mark      control.ActivityMark
 	markedAt  time.Duration // when mark was first seen
 	changedAt time.Duration // of the last query that found new WAL or settings, or unfinished work
-	failure   *failedQuery  // of the last query, or nil
-}
-
-type failedQuery struct {
-	seen control.Observation
-	err  error
 }
 
 // status returns the result of control.Instance.Observe. If mayReuse is set, that is the previous one as long as the
 // operating system shows no activity.
 func (t *activityTracker) status(ctx context.Context, mayReuse bool) (_ control.Observation, reused bool, _ error) {
 	t.mu.Lock()
-	last, failure, queriedAt := t.last, t.failure, t.queriedAt
+	last := t.last
 	t.mu.Unlock()
 	now := t.now()
 	mark, ok := t.pg.ActivityMark(&last) // before the query, so that the next mark shows what the query missed
 	if t.updateMark(mark, ok, now) && mayReuse && last.Settled() {
 		return last, true, nil
 	}
-	var seen control.Observation
-	var err error
-	observe := func() { seen, err = t.pg.Observe(ctx) }
-	if failure == nil || !t.load.limited() || now-queriedAt >= maxRetryWait || !t.isPostmaster(failure.seen.PID) {
-		observe()
-	} else if !t.load.retry(observe) {
-		t.load.recordTimeout()
-		return failure.seen, false, failure.err
-	}
-	if errors.Is(err, context.DeadlineExceeded) {
-		t.load.recordTimeout()
-	}
+	seen, err := t.pg.Observe(ctx)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if seen.State != control.Running || seen.Paused || len(seen.WaitingCommits) > 0 || seen.PID != last.PID ||
 		seen.End != last.End || seen.InRecovery && seen.Replay < seen.End.LSN || seen.ConfigLoadTime != last.ConfigLoadTime {
 		t.changedAt = now
 	}
-	if t.last, t.queriedAt, t.failure = seen, now, nil; err != nil {
-		t.last, t.failure = control.Observation{}, &failedQuery{seen, err}
+	if t.last, t.queriedAt = seen, now; err != nil {
+		t.last = control.Observation{}
 	}
 	return seen, false, err
 }
 
-func (t *activityTracker) isPostmaster(pid int) bool {
-	current, _, _, running := t.pg.Processes.Find(t.pg.PGData())
-	return running && current == pid
-}
-
-// updateMark records the current mark, and reports whether the last result is still current.
+// updateMark records the current mark, and reports whether the last result is still current. Its age is
+// limited, because some things leave no sign, such as a hang of all processes.
 func (t *activityTracker) updateMark(mark control.ActivityMark, ok bool, now time.Duration) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if !ok || mark != t.mark {
 		t.mark, t.markedAt = mark, now
 	}
-	return t.queriedAt-t.markedAt >= settleTime && now-t.queriedAt < maxReuseAge
+	return t.queriedAt-t.markedAt >= settleTime && now-t.queriedAt < ha.HangTimeout
 }
 
 // idle reports whether the instance has neither written WAL nor reloaded its configuration for idleAfter.

@@ -45,7 +45,7 @@ func TestIdleObservationSeesActivity(t *testing.T) {
 
 	rest()
 	queried := s.observer.activity.queriedAt
-	now.Add(int64(maxReuseAge))
+	now.Add(int64(ha.HangTimeout))
 	if s.ObserveIdle(b.ctx); s.observer.activity.queriedAt == queried {
 		t.Error("an observation is reused without a limit")
 	}

@@ -1,11 +1,13 @@
 package instance
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"syscall"
 	"testing"
 
+	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
 )
 
@@ -45,8 +47,10 @@ func TestFullDiskAllowsReads(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(disk, "others"), make([]byte, 150<<20), 0o600); err == nil {
 		t.Fatal("the disk is not completely full")
 	}
-	p := &prober{env: s.env, load: s.observer.activity.load}
-	b.eventually("an overload hides the full disk", func() bool { return p.checkOnOverloadedHost(b.ctx, false).DiskFull })
+	p := &prober{env: s.env}
+	b.eventually("a routine check misses the full disk", func() bool {
+		return errors.Is(p.checkLiveness(b.ctx, false), node.ErrDiskFull)
+	})
 	b.do(s, ha.Step{Action: ha.Start, Standby: true, ReadOnly: true})
 	b.eventually("standby does not accept connections", func() bool { return s.Observe(b.ctx).State == ha.Running })
 	if found := b.count(s); found != rows || !s.Observe(b.ctx).Open {

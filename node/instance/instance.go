@@ -46,7 +46,6 @@ type Deps struct {
 	Guard      *Guard // nil if the guard is disabled
 	Units      bool   // start PostgreSQL in transient systemd units
 	Gate       portGate
-	Overload   *Overload                      // shared by all instances of the host
 	DiskProbes *control.DiskProbes            // may be nil
 	Versions   func() []model.PostgresVersion // PostgreSQL versions installed on this host
 	// TokenRole returns the role whose members log in with a token by default, or "". It may be nil.

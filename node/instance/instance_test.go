@@ -76,7 +76,6 @@ func newFixture(t *testing.T) *fixture {
 		RecordEvent:   func(model.Event) {},
 		Apply:         func(context.Context, raftstore.Command) error { return nil },
 		Changed:       func(string) uint64 { return 1 },
-		Overload:      &Overload{Clock: clock.SinceBoot, Saturated: func() bool { return false }},
 		InputsChanged: func(string) uint64 { return 1 },
 		Leadership:    func(string) (model.Leadership, bool) { return model.Leadership{}, false },
 		Gate:          (*gate.Gate)(nil),

@@ -2,7 +2,6 @@ package instance
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -14,96 +13,53 @@ import (
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )
 
-// probeArrivalTimeout limits the wait for a probe record from the primary. A later result would be reported too late.
-const probeArrivalTimeout = 300 * time.Millisecond
-
 // prober runs the active checks of failure detection.
 type prober struct {
 	env
 	state *stateStore
-	load  hostLoad
 
-	lastErr       error // of the last liveness check
-	unanswered    bool  // the last probe got no response
-	starvedChecks int   // liveness checks excused since the last one that passed
+	failing    bool // the last liveness check has failed
+	unanswered bool // the last login got no response in time
 }
 
-const (
-	// maxStarvedChecks limits how long a lack of CPU time excuses an instance that does not respond: up to 3 minutes.
-	maxStarvedChecks = 60
-	// overloadedDiskWait is how long a check waits for the disk of an overloaded host. A later one gets the result.
-	overloadedDiskWait = 250 * time.Millisecond
-)
-
-// checkLiveness probes PostgreSQL and its disk independently of the observer's connection. Any response from
+// checkLiveness checks PostgreSQL and its disk independently of the observer's connection. Any response from
 // PostgreSQL counts, even an error. A new connection costs PostgreSQL several milliseconds, so unless thorough is set,
-// one is opened only if the instance does not look healthy or has not responded to the last one.
+// one is opened only if the postmaster is suspended or has not responded to the last one.
 func (p *prober) checkLiveness(ctx context.Context, thorough bool) error {
-	var h control.Health
-	switch {
-	case p.load.limited() && !errors.Is(p.lastErr, node.ErrDiskFull) && !p.frozen():
-		h = p.checkOnOverloadedHost(ctx, thorough)
-	case !thorough && p.lastErr == nil && p.starvedChecks == 0 && p.pg.DiskHealth(ctx).Disk && !p.frozen():
-		return nil
-	default:
-		h = p.probe(ctx)
+	check := p.pg.DiskHealth
+	if thorough || p.unanswered || p.pg.Processes.Frozen(p.pg.PGData()) {
+		check = p.pg.HealthProbe
 	}
-	err := p.evaluate(h)
-	if err != nil && p.lastErr == nil {
+	h := check(ctx)
+	err := evaluate(h)
+	if err != nil && !p.failing {
 		p.log.Warn("failed to verify that PostgreSQL is alive", "error", err)
 	}
-	p.lastErr = err
+	p.failing, p.unanswered = err != nil, h.Unanswered
 	return err
 }
 
-// checkOnOverloadedHost counts the instance as starved rather than wait long or add to the load. A late result would
-// make the standbys probe the primary, which wakes all instances of an idle cluster.
-func (p *prober) checkOnOverloadedHost(ctx context.Context, thorough bool) control.Health {
-	h := control.Health{Starved: true, Errors: []string{"the host is too overloaded for another probe"}}
-	if thorough || p.unanswered {
-		if !p.load.retry(func() { h = p.probe(ctx) }) && p.unanswered {
-			p.load.recordTimeout()
-		}
-		return h
-	}
-	ctx, cancel := context.WithTimeout(ctx, overloadedDiskWait)
-	defer cancel()
-	h = p.pg.DiskHealth(ctx)
-	h.Session, h.Starved = true, true
-	return h
-}
-
-func (p *prober) probe(ctx context.Context) control.Health {
-	h, repeated := p.pg.HealthProbe(ctx), p.unanswered
-	if p.unanswered = !h.Session && !h.Replication; p.unanswered && !h.Frozen {
-		// One failure can start an election. On saturated CPUs, it may be the daemon that was late.
-		h.Starved = p.load.recordTimeout() && !repeated || h.Starved
-	}
-	h.Starved = h.Starved || p.load.limited()
-	return h
-}
-
-func (p *prober) frozen() bool { return p.pg.Processes.Frozen(p.pg.PGData()) }
-
-// evaluate lets a starved instance pass. The probes and the election that a failure causes would add to the overload.
-func (p *prober) evaluate(h control.Health) error {
+// evaluate returns the error for node.Prober.CheckHealth. A lack of CPU time is no excuse while the disk fails too.
+func evaluate(h control.Health) error {
 	switch {
 	case h.DiskFull:
 		return fmt.Errorf("%w: %v", node.ErrDiskFull, h.Errors)
-	case (h.Session || h.Replication) && h.Disk:
-		p.starvedChecks = 0
+	case h.Disk && !h.Unanswered:
 		return nil
 	case h.Frozen:
 		return fmt.Errorf("%w: %v", node.ErrFrozen, h.Errors)
-	case h.Starved && p.starvedChecks < maxStarvedChecks:
-		p.starvedChecks++
-		return nil
+	case h.Disk && h.Starved:
+		return fmt.Errorf("%w: %v", node.ErrStarved, h.Errors)
 	}
 	return model.Errorf(model.CodeUnavailable, "liveness check failed: %v", h.Errors)
 }
 
 // probePrimary checks whether the primary responds and is open, and whether a WAL record written there arrives here.
+// If the login takes too long, WAL that other sessions write meanwhile counts instead.
 func (p *prober) probePrimary(ctx context.Context, host string, port int) ha.Probe {
+	brief, cancel := context.WithTimeout(ctx, ha.TickInterval)
+	before, _ := p.pg.Observe(brief) // on an error, it shows no WAL receiver
+	cancel()
 	primary := p.pg.ProbePrimary(ctx, p.pg.Upstream(host, port, "pgctl-probe"))
 	up := p.state.snapshot().runtime.Upstream
 	result := ha.Probe{
@@ -112,7 +68,10 @@ func (p *prober) probePrimary(ctx context.Context, host string, port int) ha.Pro
 		// Match the epoch too: the primary's daemon may have died before it learned that it resumes in a new one.
 		Synchronous: up != nil && strings.Contains(primary.SyncNames, `"`+up.Name+`"`),
 	}
-	ctx, cancel := context.WithTimeout(ctx, probeArrivalTimeout)
+	if !primary.Answered && !primary.Refused && before.Receiver != nil {
+		primary.Open, primary.Written = true, before.Receive+1
+	}
+	ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), ha.HeartbeatInterval)
 	defer cancel()
 	for primary.Written > 0 && primary.Open && ctx.Err() == nil && !result.Progress {
 		seen, err := p.pg.Observe(ctx)

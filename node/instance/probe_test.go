@@ -1,28 +1,20 @@
 package instance
 
 import (
+	"errors"
 	"testing"
 
+	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )
 
-func TestStarvationExcusesLivenessForALimitedTime(t *testing.T) {
-	var p prober
-	starved := control.Health{Starved: true, Disk: true}
-	if p.evaluate(control.Health{Disk: true}) == nil {
-		t.Error("an instance that is stuck passed")
+func TestStarvationExcusesLoginsButNotTheDisk(t *testing.T) {
+	if err := evaluate(control.Health{Unanswered: true, Starved: true, Disk: true}); !errors.Is(err, node.ErrStarved) {
+		t.Errorf("a starved login: %v", err)
 	}
-	for range 2 {
-		for n := range maxStarvedChecks {
-			if err := p.evaluate(starved); err != nil {
-				t.Fatalf("check %d of a starved instance: %v", n, err)
-			}
-		}
-		if p.evaluate(starved) == nil {
-			t.Error("starvation is excused without a limit")
-		}
-		if err := p.evaluate(control.Health{Session: true, Disk: true}); err != nil {
-			t.Error(err)
+	for _, h := range []control.Health{{Unanswered: true, Disk: true}, {Unanswered: true, Starved: true}, {}} {
+		if err := evaluate(h); err == nil || errors.Is(err, node.ErrStarved) {
+			t.Errorf("%+v: %v", h, err)
 		}
 	}
 }

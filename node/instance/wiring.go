@@ -114,14 +114,10 @@ func (c *components) connect(deps Deps) {
 	c.slots = &slotManager{env: c.env, liveStatus: deps.LiveStatus, archiver: c.archiver}
 	c.senders = &senderMonitor{env: c.env}
 	c.diverged = &divergedWAL{env: c.env}
-	load := hostLoad{deps.Overload, c.self.Name, func() model.Phase {
-		l, _ := deps.Leadership(c.self.Cluster)
-		return l.Phase
-	}}
 	c.observer = &observer{
 		env: c.env, state: c.state, cluster: c.cluster, trial: c.trial, dataDir: c.dataDir, startup: c.startup,
 		guard: c.guard, archiver: c.archiver, senders: c.senders, diverged: c.diverged,
-		activity: &activityTracker{env: c.env, load: load}, dirSync: startDirSync(c.log, c.pg.Dir(), c.pg.PGData()),
+		activity: &activityTracker{env: c.env}, dirSync: startDirSync(c.log, c.pg.Dir(), c.pg.PGData()),
 	}
 	bootstrap := &bootstrapSteps{
 		env: c.env, state: c.state, secrets: c.secrets, dataDir: c.dataDir, diverged: c.diverged,
@@ -153,7 +149,7 @@ func (c *components) connect(deps Deps) {
 func newManager(deps Deps, c *components) *manager {
 	return &manager{
 		pg: c.pg, cluster: c.cluster, state: c.state, gate: c.gate, observer: c.observer, executor: c.executor,
-		prober:     &prober{env: c.env, state: c.state, load: c.observer.activity.load},
+		prober:     &prober{env: c.env, state: c.state},
 		ordered:    orderedReconcilers(deps, c),
 		background: newBackgroundRunner(c.env, backgroundReconcilers(deps, c)),
 	}

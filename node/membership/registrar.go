@@ -78,9 +78,8 @@ func (r *Registrar) register(ctx context.Context, _ service.Key) (time.Duration,
 	r.Inventory(&host)
 	r.Credentials(&host)
 	host.Capacity = r.Capacity(stored.Capacity, host.Pools)
-	// These fields are maintained by the Raft leader and by operators.
+	// These fields are maintained by the store and by operators.
 	host.Revision, host.Drained = stored.Revision, stored.Drained
-	host.DetectionTimeout, host.DetectionAdjustedAt = stored.DetectionTimeout, stored.DetectionAdjustedAt
 	if equalJSON(stored, host) {
 		r.writes = 0
 		return again, nil

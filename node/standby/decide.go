@@ -93,7 +93,7 @@ func (v *View) unfit(leader *ha.Member) string {
 		return inContact(&m) && m.Report.Upstream == followerName(leader.Incarnation)
 	})
 	switch {
-	case leader.Age > max(LeaderTimeout, leader.DetectionTimeout) && !relays:
+	case leader.Age > LeaderTimeout && leader.HostStatus.State != model.HostUnknown && !relays:
 		return "no heartbeat from standby leader " + name
 	case !inContact(leader):
 		return ""

@@ -24,7 +24,7 @@ const (
 	maxConnections = 256
 	maxUDPSize     = 1232 // fits into the smallest IPv6 packet
 	// staleAfter is the age of the local state beyond which it may have missed a failover. A healthy host stays below
-	// ha.CutOffStoreAge, and detecting a failure takes ha.MinDetectionTimeout.
+	// ha.MaxStoreAge, and detecting a failure takes ha.DefaultHostTimeout by default.
 	staleAfter = time.Second
 )
 

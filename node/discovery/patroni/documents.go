@@ -142,7 +142,7 @@ func describeCluster(state *raftstore.State, c *model.Cluster, l *model.Leadersh
 	members := []object{}
 	for i := range state.Instances(c.Name) {
 		at := slices.IndexFunc(live, func(s api.LiveStatus) bool { return s.Incarnation == i.Incarnation })
-		if at < 0 || live[at].AgeMs > ha.MaxDetectionTimeout.Milliseconds() || i.Desired != model.DesiredRunning {
+		if at < 0 || live[at].AgeMs > ha.HangTimeout.Milliseconds() || i.Desired != model.DesiredRunning {
 			continue
 		}
 		host, _ := state.Host(i.Host)

@@ -55,7 +55,7 @@ func TestHealthPaths(t *testing.T) {
 			func(m *member) { m.Role.Primary = true },
 			"primary leader read-only read-only-sync read-only-quorum health readiness liveness",
 		},
-		"primary that is cut off": {func(m *member) { m.Role.Primary, m.Report.CutOff = true, true }, "health liveness"},
+		"primary that is cut off": {func(m *member) { m.Role.Primary, m.Role.CutOff = true, true }, "health liveness"},
 		"not observed yet":        {func(m *member) { m.LocalInstance = node.LocalInstance{} }, "liveness"},
 	} {
 		m := standby()

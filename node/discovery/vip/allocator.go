@@ -13,6 +13,7 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
+	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/raftstore"
@@ -32,10 +33,10 @@ const (
 // Allocator allocates and releases virtual IPs and chooses the holders of all but the primary's. It must run on the
 // Raft leader only. All exported fields are required.
 type Allocator struct {
-	Store         *raftstore.Store
-	Peers         node.Peers
-	HeartbeatAges func() map[string]time.Duration
-	LiveStatus    func(cluster string) []api.LiveStatus
+	Store      *raftstore.Store
+	Peers      node.Peers
+	HostStatus func() map[string]ha.HostStatus
+	LiveStatus func(cluster string) []api.LiveStatus
 
 	latest atomic.Pointer[installation]
 }
@@ -43,11 +44,11 @@ type Allocator struct {
 // installation is what the views of all clusters share in one round. Reading the heartbeats takes a lock that failovers
 // need, so it is not done for each cluster.
 type installation struct {
-	index   uint64
-	at      time.Time
-	hosts   map[string]model.Host
-	pools   []model.VirtualIPPool
-	silence map[string]time.Duration
+	index  uint64
+	at     time.Time
+	hosts  map[string]model.Host
+	pools  []model.VirtualIPPool
+	status map[string]ha.HostStatus
 }
 
 // Allocation returns the leader controller that allocates and releases addresses. It takes one cluster at a time, since
@@ -90,13 +91,13 @@ func (a *Allocator) view(cluster string) *view {
 	state, shared := a.Store.State(), a.latest.Load()
 	if shared == nil || shared.index != state.Index() || time.Since(shared.at) > assignInterval/4 {
 		pools := slices.Collect(state.VirtualIPPools())
-		shared = &installation{state.Index(), time.Now(), map[string]model.Host{}, pools, a.HeartbeatAges()}
+		shared = &installation{state.Index(), time.Now(), map[string]model.Host{}, pools, a.HostStatus()}
 		for h := range state.Hosts() {
 			shared.hosts[h.Name] = h
 		}
 		a.latest.Store(shared)
 	}
-	v := &view{hosts: shared.hosts, pools: shared.pools, silence: shared.silence}
+	v := &view{hosts: shared.hosts, pools: shared.pools, status: shared.status}
 	v.cluster, _ = state.Cluster(cluster)
 	v.leadership, _ = state.Leadership(cluster)
 	v.instances = slices.Collect(state.Instances(cluster))

@@ -22,6 +22,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/apitest"
 	"github.com/pgctl/pgctl/node/discovery/vip"
+	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -202,8 +203,10 @@ func (n *network) waitForOutcome(name, want string) {
 func (n *network) checkAllocation() {
 	allocator := vip.Allocator{
 		Store: n.store, Peers: n,
-		HeartbeatAges: func() map[string]time.Duration { return map[string]time.Duration{"here": 0} },
-		LiveStatus:    func(string) []api.LiveStatus { return nil },
+		HostStatus: func() map[string]ha.HostStatus {
+			return map[string]ha.HostStatus{"here": {State: model.HostUp}}
+		},
+		LiveStatus: func(string) []api.LiveStatus { return nil },
 	}
 	defer n.start(allocator.Allocation())()
 	n.ipIn(n.rival, "address add "+n.cidr(10)+" dev eth0")

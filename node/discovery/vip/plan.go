@@ -20,7 +20,7 @@ type view struct {
 	instances  []model.Instance
 	hosts      map[string]model.Host // all hosts, by name
 	pools      []model.VirtualIPPool
-	silence    map[string]time.Duration // time since each host's last heartbeat
+	status     map[string]ha.HostStatus // by host
 	live       []api.LiveStatus
 }
 
@@ -138,10 +138,7 @@ func (v *view) keeps(ip model.VirtualIP) bool {
 }
 
 // alive reports whether a host's heartbeats arrive.
-func (v *view) alive(host string) bool {
-	silence, heard := v.silence[host]
-	return heard && silence <= max(v.hosts[host].DetectionTimeout, ha.MinDetectionTimeout)
-}
+func (v *view) alive(host string) bool { return v.status[host].Responsive() }
 
 // serves reports whether i was last seen accepting clients in the given role.
 func (v *view) serves(i model.Instance, role api.Role) bool {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/ha"
 )
 
 const near, far = "10.0.1.0/24", "10.0.2.0/24"
@@ -17,7 +18,7 @@ const near, far = "10.0.1.0/24", "10.0.2.0/24"
 // healthyView returns a cluster whose primary a and standby b share a subnet. Standby c is in another data center.
 func healthyView() *view {
 	v := &view{
-		leadership: model.Leadership{Primary: "a"}, hosts: map[string]model.Host{}, silence: map[string]time.Duration{},
+		leadership: model.Leadership{Primary: "a"}, hosts: map[string]model.Host{}, status: map[string]ha.HostStatus{},
 		pools: []model.VirtualIPPool{
 			{Subnet: near, First: "10.0.1.100", Last: "10.0.1.102"}, {Subnet: far, First: "10.0.2.100", Last: "10.0.2.100"},
 		},
@@ -27,7 +28,7 @@ func healthyView() *view {
 	for n, subnet := range []string{near, near, far} {
 		name := string(rune('a' + n))
 		v.hosts[name] = model.Host{Name: name, DataCenter: subnet, Subnets: []string{subnet}, PgBouncer: "1.18.0"}
-		v.silence[name] = 0
+		v.status[name] = ha.HostStatus{State: model.HostUp}
 		v.instances = append(v.instances, model.Instance{
 			Name: name, Ordinal: n, Host: name, Incarnation: model.Incarnation(name), Desired: model.DesiredRunning,
 		})
@@ -101,7 +102,7 @@ func TestHolder(t *testing.T) {
 		{"no reports yet", replica, func(v *view) { v.live = nil }, "b", "", true},
 		{"new pooler", pooler, func(*view) {}, "", "b", false},
 		{"pooler beside the primary", pooler, func(*view) {}, "a", "a", false},
-		{"silent pooler", pooler, func(v *view) { v.silence["b"] = time.Minute }, "b", "a", true},
+		{"silent pooler", pooler, func(v *view) { v.status["b"] = ha.HostStatus{State: model.HostUnreachable} }, "b", "a", true},
 	} {
 		v := healthyView()
 		test.edit(v)

@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
-	"time"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
@@ -46,9 +45,9 @@ var errFactor = errors.New("must be a factor up to 1000, such as 1.5, or 0 to tu
 
 // Deps holds what the handlers need.
 type Deps struct {
-	Store         server.Store
-	HeartbeatAges func() map[string]time.Duration // by host
-	LiveStatus    func(cluster string) []api.LiveStatus
+	Store      server.Store
+	HostStatus func() map[string]ha.HostStatus // by host
+	LiveStatus func(cluster string) []api.LiveStatus
 }
 
 // Routes returns the routes for the room on hosts and for moves.
@@ -104,9 +103,9 @@ func allotment(room placement.Room, of placement.Resource) api.Allotment {
 }
 
 // Request returns the input for placing instances of c, as it will be once c and the clusters in earlier have been
-// stored. ages are those of the hosts' heartbeats; without any, all hosts count as alive.
+// stored. Without the status of any host, all count as alive.
 func Request(
-	state *raftstore.State, ages map[string]time.Duration, c *model.Cluster, earlier ...model.Cluster,
+	state *raftstore.State, hosts map[string]ha.HostStatus, c *model.Cluster, earlier ...model.Cluster,
 ) placement.Request {
 	request := placement.Request{
 		Cluster: *c, Instances: slices.Collect(state.Instances(c.Name)), Limits: state.TeamLimits(c.Team),
@@ -118,10 +117,9 @@ func Request(
 		}
 	}
 	for h := range state.Hosts() {
-		age, heard := ages[h.Name]
 		host := placement.Host{
 			Host: h, Room: rooms[h.Name], Instances: pending[h.Name],
-			Alive: len(ages) == 0 || heard && age <= ha.MaxDetectionTimeout,
+			Alive: len(hosts) == 0 || hosts[h.Name].Alive(),
 		}
 		for range state.InstancesOf(h.Name) {
 			host.Instances++

@@ -37,7 +37,7 @@ func (d Deps) startMove(w http.ResponseWriter, r *http.Request, request api.Move
 		if err := cmp.Or(model.OpMove.Admit(state.Operations(c.Name)), checkMovable(state, &c)); err != nil {
 			return err
 		}
-		a, err := placement.Move(Request(state, d.HeartbeatAges(), &c), old, request.To)
+		a, err := placement.Move(Request(state, d.HostStatus(), &c), old, request.To)
 		if err != nil {
 			return err
 		}

@@ -5,12 +5,12 @@ import (
 	"net/http"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/apitest"
 	"github.com/pgctl/pgctl/node/features/capacity"
+	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/operations"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/raftstore"
@@ -41,7 +41,7 @@ func newAPI(t *testing.T) (http.Handler, *raftstore.Store) {
 	}
 	options := apitest.On(t, store).Options()
 	options.Routes = capacity.Routes(capacity.Deps{
-		Store: store, HeartbeatAges: func() map[string]time.Duration { return nil },
+		Store: store, HostStatus: func() map[string]ha.HostStatus { return nil },
 		LiveStatus: func(string) []api.LiveStatus { return nil },
 	})
 	kinds := operations.Kinds{model.OpMove: {Cancel: capacity.CancelMove}}

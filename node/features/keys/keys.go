@@ -7,10 +7,10 @@ import (
 	"fmt"
 	"net/http"
 	"strconv"
-	"time"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/identity"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/provision/pki"
@@ -19,8 +19,8 @@ import (
 
 // Deps holds what the handlers need. None of it is used until a request is served.
 type Deps struct {
-	SecretKeys    *identity.SecretKeys
-	HeartbeatAges func() map[string]time.Duration // by host
+	SecretKeys *identity.SecretKeys
+	HostStatus func() map[string]ha.HostStatus // by host
 }
 
 // Routes returns the routes of /v1/keys.
@@ -56,7 +56,7 @@ func (d Deps) rotate(w http.ResponseWriter, r *http.Request) (err error) {
 }
 
 func (d Deps) list(w http.ResponseWriter, _ *http.Request, view server.View) error {
-	state, ring, ages := view.State, view.State.Keyring(), d.HeartbeatAges()
+	state, ring, hosts := view.State, view.State.Keyring(), d.HostStatus()
 	secret := api.Key{Name: api.KeySecret, ID: state.SecretKeyID()}
 	if own := d.SecretKeys.Store.SecretKeys().IDs(); len(own) > 0 {
 		secret.ID = cmp.Or(secret.ID, own[0])
@@ -70,7 +70,7 @@ func (d Deps) list(w http.ResponseWriter, _ *http.Request, view server.View) err
 	for h := range state.Hosts() {
 		behind := func(key *api.Key) {
 			key.Behind = append(key.Behind, h.Name)
-			if age, heard := ages[h.Name]; heard && age < identity.RotationHostTimeout {
+			if status := hosts[h.Name]; status.Heard() && status.Age < identity.RotationHostTimeout {
 				key.Pending = "waiting for host " + h.Name
 			}
 		}

@@ -9,7 +9,6 @@ import (
 	"encoding/pem"
 	"net/http"
 	"slices"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
@@ -19,6 +18,7 @@ import (
 	"github.com/pgctl/pgctl/internal/jobqueue"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/monitor"
+	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/provision/pki"
@@ -33,7 +33,7 @@ type Sources struct {
 	Sampler       *monitor.Sampler
 	Identity      *pki.Identity
 	Jobs          *jobqueue.Queue
-	HeartbeatAges func() map[string]time.Duration // by host
+	HostStatus    func() map[string]ha.HostStatus // by host
 
 	Controllers      func() map[string]service.Stats // by name
 	Statuses         func(server.View) []api.ClusterStatus
@@ -120,8 +120,10 @@ func (s Sources) addDaemon(b *batch) {
 
 func (s Sources) addInstallation(b *batch, statuses []api.ClusterStatus) {
 	state := s.Store.State()
-	for host, age := range s.HeartbeatAges() {
-		b.gauge("host_heartbeat_age_seconds", "Time since a host's last heartbeat.", age.Seconds(), labels{"host": host})
+	for host, status := range s.HostStatus() {
+		b.gauge("host_heartbeat_age_seconds", "Time since a host's last heartbeat.", status.Age.Seconds(),
+			labels{"host": host})
+		b.gauge("host_state", "1 for the state that pgctl hosts reports.", 1, labels{"host": host, "state": string(status.State)})
 	}
 	b.gauge("snapshot_failures", "Attempts in a row that failed to save the state to snapshot_repository.",
 		float64(s.SnapshotFailures()), nil)

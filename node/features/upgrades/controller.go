@@ -102,15 +102,15 @@ func (c *Controller) view(state *raftstore.State, cluster model.Cluster, stepAge
 	rollout := maintenance.UpgradeRollout(cluster.Name)
 	v.wait, v.hasWorker = maintenance.Wait(&cluster, rollout, now), rollout.Running
 	v.admission = raftstore.PutRollout{Rollout: rollout.Start(now), Workers: maintenance.Workers}
-	ages, live := c.Node.Observer.HeartbeatAges(), c.LiveStatus(cluster.Name)
+	hosts, live := c.Node.Observer.Hosts(), c.LiveStatus(cluster.Name)
 	plain := cluster
 	plain.Upgrade = nil
 	health := api.HealthView{Cluster: &plain, Leadership: &v.leadership, Live: live, Maintenance: maintenance, Now: now}
 	for i := range state.Instances(cluster.Name) {
-		m := member{Instance: i, silence: stepAge}
+		m := member{Instance: i, status: ha.HostStatus{Age: stepAge}}
 		m.host, _ = state.Host(i.Host)
-		if age, heard := ages[i.Host]; heard {
-			m.silence = age
+		if status := hosts[i.Host]; status.Heard() {
+			m.status = status
 		}
 		if n := slices.IndexFunc(live, func(l api.LiveStatus) bool { return l.Incarnation == i.Incarnation }); n >= 0 {
 			m.live = live[n].Current()
@@ -132,7 +132,7 @@ func (c *Controller) probe(ctx context.Context, v *view) {
 		defer cancel()
 		var p Probe
 		request := ProbeRequest{Instance: i.Name, Incarnation: i.Incarnation, Step: u.Step}
-		if i.silence <= ha.MinDetectionTimeout && c.Peers.Call(ctx, i.host.API, MethodProbe, request, &p) == nil {
+		if i.status.Responsive() && c.Peers.Call(ctx, i.host.API, MethodProbe, request, &p) == nil {
 			i.probe = &p
 		}
 	}

@@ -322,11 +322,11 @@ func (w *world) view() *view {
 	v.leadership, _ = state.Leadership(w.name)
 	v.admission.Rollout = state.Maintenance().UpgradeRollout(w.name).Start(time.Time{})
 	for i := range state.Instances(w.name) {
-		m, h := member{Instance: i}, w.hosts[i.Host]
+		m, h := member{Instance: i, status: ha.HostStatus{State: model.HostUp}}, w.hosts[i.Host]
 		m.host.Postgres = []model.PostgresVersion{{Major: 18}}
 		known, d := w.local(i.Host)
 		if h.down || h.cut {
-			m.silence = time.Duration(w.IntN(12)) * time.Second
+			m.status = ha.HostStatus{State: model.HostStopped, Age: time.Duration(w.IntN(12)) * time.Second}
 		} else if c, _ := h.state.Cluster(w.name); d != nil && known.Incarnation == i.Incarnation {
 			m.live = api.LiveStatus{Open: d.running && v.leadership.Serving, Role: api.RolePrimary, LastError: d.failure}
 			p := Probe{Free: 1 << 30, Done: true, Stopped: known.Desired == model.DesiredStopped && !d.running}

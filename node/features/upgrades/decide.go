@@ -27,7 +27,7 @@ import (
 const (
 	// lostAfter is how long a host may be silent before its work is given up. It outlasts a restart of the daemon, and
 	// ends before the failover controller would move the bootstrap to a host without the data.
-	lostAfter = ha.MaxDetectionTimeout - 2*time.Second
+	lostAfter = ha.HangTimeout - 2*time.Second
 	// stopTimeout bounds the phase in which failover is paused. The agent kills PostgreSQL before that.
 	stopTimeout = ha.PlannedStopTimeout + 5*time.Second
 	// lastWALTimeout is how long, from the beginning of the stop, the outage may last for the old version's last WAL.
@@ -58,10 +58,10 @@ type Probe struct {
 // member is an instance as the Raft leader sees it.
 type member struct {
 	model.Instance
-	host    model.Host
-	silence time.Duration  // since the host's last heartbeat
-	live    api.LiveStatus // zero if this incarnation has not reported
-	probe   *Probe         // nil if the host has not answered, or was not asked
+	host   model.Host
+	status ha.HostStatus  // of its host
+	live   api.LiveStatus // zero if this incarnation has not reported
+	probe  *Probe         // nil if the host has not answered, or was not asked
 }
 
 // view is the input of decide.
@@ -148,7 +148,7 @@ func (m *move) work(v *view, preferred *member, otherwise string) *Probe {
 	case preferred == nil:
 		u.Instance, u.Epoch = "", 0
 		m.await(otherwise)
-	case worker == nil || worker.silence > lostAfter || u.Epoch != v.leadership.Epoch:
+	case worker == nil || worker.status.Age > lostAfter || u.Epoch != v.leadership.Epoch:
 		u.Instance, u.Epoch = preferred.Name, v.leadership.Epoch
 	case worker.probe != nil && worker.probe.Done:
 		return worker.probe
@@ -235,7 +235,7 @@ func (m *move) stop(v *view) {
 	case primary == nil || l.Phase != model.Steady || l.Epoch != u.Epoch || l.Primary != primary.Incarnation:
 		m.fail("the primary changed while it was being stopped")
 		return
-	case primary.silence > ha.MinDetectionTimeout:
+	case !primary.status.Responsive():
 		m.fail("host " + primary.Host + " stopped responding while " + primary.Name + " was being stopped")
 		return
 	case v.stepAge > stopTimeout:
@@ -283,7 +283,7 @@ func (m *move) convert(v *view) {
 	case source == nil || l.Phase == model.Bootstrapping && l.Primary != source.Incarnation:
 		reason = "the host of " + u.Instance + " was lost"
 	case l.Primary != source.Incarnation: // the new standbys are replacing it
-	case source.silence > lostAfter:
+	case source.status.Age > lostAfter:
 		if v.reaches(previous.Rule.Standbys) { // otherwise the old cluster could not start either
 			reason = "host " + source.Host + " is unreachable"
 		}
@@ -363,7 +363,7 @@ func (v *view) canTakeOver(i member) bool {
 func (v *view) reaches(incarnations []model.Incarnation) bool {
 	return slices.ContainsFunc(v.cluster.Replaced[len(v.cluster.Replaced)-1].Instances, func(old model.Instance) bool {
 		i := v.member(old.Name)
-		return slices.Contains(incarnations, old.Incarnation) && i != nil && i.silence <= lostAfter
+		return slices.Contains(incarnations, old.Incarnation) && i != nil && i.status.Age <= lostAfter
 	})
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
@@ -20,6 +21,7 @@ func prepared() *view {
 	}
 	for _, n := range []string{"0", "1"} {
 		v.members = append(v.members, member{
+			status: ha.HostStatus{State: model.HostUp},
 			Instance: model.Instance{
 				Name: "shop-" + n, Host: "h" + n, Incarnation: model.Incarnation(n), Desired: model.DesiredRunning,
 			},

@@ -41,7 +41,10 @@ type agent struct {
 	reportedAt    time.Duration // when a changed report was last sent
 	observed      ha.Observation
 	healthyAt     time.Duration
-	diskFull      bool // result of the last health check
+	starvedFor    time.Duration
+	checkedAt     time.Duration
+	loginEnds     time.Duration // of the health check's pending login, or 0
+	diskFull      bool          // result of the last health check
 	progressAt    time.Duration
 	probe         *ha.Probe
 	probedAt      time.Duration
@@ -315,14 +318,24 @@ func (w *World) onSourceReply(h int, at int32) {
 	}
 }
 
-// onHealthCheck runs the periodic health check of the local PostgreSQL.
+// onHealthCheck runs the periodic health check of the local PostgreSQL. On a starved primary, each is a login.
 func (w *World) onHealthCheck(h int) {
 	x := &w.hosts[h]
-	w.after(time.Second, evHealthCheck, h, 0, x.generation)
-	x.agent.diskFull = (x.agent.observed.State == ha.Running || x.agent.observed.Crashed) && x.fullUntil > w.now
-	if x.agent.observed.State == ha.Running && x.pg.state == ha.Running && x.stalledUntil <= w.now {
-		x.agent.healthyAt = w.now
+	a := &x.agent
+	w.after(ha.CheckInterval, evHealthCheck, h, 0, x.generation)
+	a.diskFull = (a.observed.State == ha.Running || a.observed.Crashed) && x.fullUntil > w.now
+	if a.loginEnds == 0 && x.pg.primary && w.now < x.machine.starvedUntil {
+		a.loginEnds = w.now + w.login(h)
 	}
+	switch {
+	case a.observed.State != ha.Running || x.pg.state != ha.Running || x.stalledUntil > w.now:
+		a.starvedFor += ha.CheckDelay(a.checkedAt, w.now)
+	case a.loginEnds > w.now+ha.CheckInterval:
+		a.starvedFor += w.now - max(a.checkedAt, a.healthyAt)
+	default:
+		a.healthyAt, a.starvedFor, a.loginEnds = w.now, 0, 0
+	}
+	a.checkedAt = w.now
 }
 
 // onProbe makes the standby on h probe the primary, unless a probe is already running.
@@ -334,11 +347,11 @@ func (w *World) onProbe(h int) {
 		return
 	}
 	p := w.newProbe(h, to)
-	x.agent.probeDeadline = w.now + time.Second
+	x.agent.probeDeadline = w.now + ha.CheckInterval
 	switch peer := &w.hosts[to]; {
-	case !w.reaches(h, to) || !w.reaches(to, h) || peer.frozenUntil > w.now: // the probe times out
-		return
-	case peer.pg.state != ha.Down && w.login(to) > time.Second:
+	case !w.reaches(h, to) || !w.reaches(to, h) || peer.frozenUntil > w.now,
+		peer.pg.state != ha.Down && w.login(to) > ha.CheckInterval:
+		w.after(ha.CheckInterval, evProbeTimeout, h, int32(x.pg.flushed), x.generation)
 		return
 	case peer.pg.state == ha.Down:
 		p.Refused = true
@@ -357,6 +370,13 @@ func (w *World) onProbe(h int) {
 			}
 		}
 	}
+	w.recordProbe(h, p)
+}
+
+// onProbeTimeout completes a probe whose login got no response. flushed is the standby's position at its start.
+func (w *World) onProbeTimeout(h, flushed int) {
+	p := w.newProbe(h, -1)
+	p.Progress = w.receiverOf(h) >= 0 && w.hosts[h].pg.flushed > flushed
 	w.recordProbe(h, p)
 }
 

@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"slices"
 	"time"
 )
 
@@ -10,11 +9,10 @@ import (
 const maxBenignWait = 250 * time.Millisecond
 
 // recordWriteAttempt starts the I4 timer, whether or not an instance accepts the client. Attempts before the
-// first acknowledged commit and during FreezeAll are ignored, and starved hosts may delay commits.
+// first acknowledged commit and during FreezeAll are ignored.
 func (w *World) recordWriteAttempt() {
 	o := &w.oracle
-	if !w.Benign || o.lastAckAt == 0 || o.blockedSince != 0 || w.now < o.frozenUntil ||
-		slices.Contains(w.Faults, Starvation) {
+	if !w.Benign || o.lastAckAt == 0 || o.blockedSince != 0 || w.now < o.frozenUntil || o.mayWait {
 		return
 	}
 	o.blockedSince = w.now

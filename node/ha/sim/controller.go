@@ -54,6 +54,7 @@ func (w *World) onTick(s int, reason int32, token uint64) {
 	} else if token != x.controller.term {
 		return
 	}
+	w.watchHosts(s)
 	c := &x.controller
 	if reason == tickFailed {
 		c.busy = false
@@ -86,7 +87,7 @@ func (w *World) view(s int) ha.View {
 		report, age := x.heartbeats.Report(instance.Host, instance.Name, c.started)
 		v.Members[i] = ha.Member{
 			Instance: instance.Name, Host: instance.Host, Incarnation: instance.Incarnation, Report: report,
-			Age: age, DetectionTimeout: w.detect[i], Leaving: instance.Desired == model.DesiredRemoved,
+			Age: age, HostStatus: x.heartbeats.Host(instance.Host), Leaving: instance.Desired == model.DesiredRemoved,
 		}
 		v.Members[i].Tags, v.Members[i].DataCenter = w.Tags[i], w.dataCenter(i)
 		v.Members[i].Tags.NoFailover, v.Members[i].Primaries = w.NoFailover == i+1, w.Primaries[i]
@@ -101,10 +102,7 @@ func (w *World) evaluate(s int) {
 	c := &x.controller
 	now := w.localState(s)
 	v := w.view(s)
-	c.tracker.Observe(&v, x.heartbeats.Now(), x.heartbeats.ResetAt())
-	if gaps := x.heartbeats.TakeGaps(); w.raft.leader == s { // only the real Raft leader can commit new timeouts
-		w.adaptDetection(&v, gaps)
-	}
+	c.tracker.Observe(&v, x.heartbeats.Now())
 	if gone := removable(now.leadership, v.Members); len(gone) > 0 {
 		w.count("instance removed")
 		c.busy, c.proposal = true, proposal{replace: gone}
@@ -129,6 +127,7 @@ func (w *World) evaluate(s int) {
 		w.requestResume(s, now.hostOf(incarnation))
 	}
 	c.tracker.RecordDecision(v, d)
+	x.heartbeats.RecordDecision(&v, &d)
 	c.waitReason = d.Waiting
 	if w.tracing && d.Waiting != c.tracedWait {
 		c.tracedWait = d.Waiting
@@ -154,29 +153,6 @@ func (w *World) evaluate(s int) {
 	}
 	c.busy, c.proposal = true, proposal{next: d.Next, from: now.leadership, replace: d.Replace}
 	w.after(w.localDelay(), evCommit, s, 0, c.term)
-}
-
-// adaptDetection adjusts each host's detection timeout to its heartbeat gaps. It also checks that a failover
-// is classified as false only if the old primary received a standby's reply during the gap.
-func (w *World) adaptDetection(v *ha.View, gaps map[string]time.Duration) {
-	for i := range v.Members {
-		gap := gaps[v.Members[i].Host]
-		if gap == 0 {
-			continue
-		}
-		spurious := false
-		if w.detect[i], spurious = ha.AdaptDetectionTimeout(v, &v.Members[i], gap); spurious {
-			w.count("false failover")
-			x := &w.hosts[i]
-			seq := w.hosts[w.raft.leader].heartbeats.Hosts()[x.name].Sequence
-			// A heartbeat sent before the host froze proves nothing.
-			late := w.clock(i)-x.sent[seq%uint64(len(x.sent))] > ha.ContactTimeout
-			if x.pg.primary && w.now-x.lastReplyAt > gap && !w.oracle.lossAccepted && !w.restored && !late {
-				w.violate("failover of %s classified as false, but no standby replied during the gap of %s",
-					v.Members[i].Instance, gap)
-			}
-		}
-	}
 }
 
 func (w *World) finishRequest(s int, d ha.Decision) {

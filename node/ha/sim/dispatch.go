@@ -59,7 +59,8 @@ func (w *World) hangEnd(x *host, k eventKind) (until time.Duration) {
 // drop discards e and frees its message, if any.
 func (w *World) drop(e event) {
 	switch e.kind {
-	case evHeartbeatArrives, evSourceRequest, evSourceReply, evGranted, evLease, evFailsafeRequest, evFailsafeReply:
+	case evHeartbeatArrives, evSourceRequest, evSourceReply, evGranted, evLease, evFailsafeRequest, evFailsafeReply,
+		evInquiry, evAnswer:
 		w.take(e.arg)
 	}
 }
@@ -81,6 +82,10 @@ func (w *World) deliver(h int, e event) bool {
 		w.onFailsafeRequest(h, e.arg)
 	case evFailsafeReply:
 		w.onFailsafeReply(h, e.arg)
+	case evInquiry:
+		w.onInquiry(h, e.arg)
+	case evAnswer:
+		w.onAnswer(h, e.arg)
 	default:
 		return false
 	}
@@ -140,6 +145,8 @@ func (w *World) handleDaemon(h int, e event) {
 		w.onHealthCheck(h)
 	case evProbe:
 		w.onProbe(h)
+	case evProbeTimeout:
+		w.onProbeTimeout(h, int(e.arg))
 	case evProbePoll:
 		w.onProbePoll(h, int(e.arg))
 	}

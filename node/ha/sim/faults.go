@@ -69,7 +69,7 @@ func (f Fault) String() string { return faultNames[f] }
 // hosts other than the primary's.
 var benignFaults = []Fault{
 	PowerLoss, DaemonKill, DaemonHang, RaftElection, LostConnection, CutPair, CutOneWay, FreezeAll, PartitionedElection,
-	RaftDataLoss, DaemonKillAll, SlotLoss, ClockStep,
+	RaftDataLoss, DaemonKillAll, SlotLoss, ClockStep, Starvation, Stutter,
 }
 
 // Faults returns all faults in order.

@@ -18,6 +18,7 @@ type message struct {
 	end         model.Position
 	failsafe    *ha.FailsafeRequest
 	incarnation model.Incarnation
+	inquiry     *inquiry
 }
 
 // post stores m until delivery and returns the index to pass to take.
@@ -63,6 +64,8 @@ func (w *World) onHeartbeat(h int, again bool) {
 		report := x.agent.report
 		m.report = &report
 		m.report.HealthCheckAge, m.report.FailsafeAge = w.now-x.agent.healthyAt, w.clock(h)-x.agent.failsafe.grantedAt
+		m.report.StarvedFor = x.agent.starvedFor + ha.CheckDelay(x.agent.checkedAt, w.now)
+		m.report.StoreAge = w.now - x.contactAt
 		m.report.UnackedFor = w.now - x.agent.ackedAt
 		m.report.Writing = report.Primary && report.Open && w.now-x.agent.progressAt <= ha.ContactTimeout
 		if m.report.Writing && x.keepalivesLeft == 0 {
@@ -71,7 +74,7 @@ func (w *World) onHeartbeat(h int, again bool) {
 		if m.report.Writing {
 			x.keepalivesLeft = int(ha.HeartbeatInterval/ha.TickInterval) - 1
 		}
-		if p := x.agent.probe; p != nil && w.now-x.agent.probedAt < ha.MinDetectionTimeout {
+		if p := x.agent.probe; p != nil && w.now-x.agent.probedAt < ha.ConfirmedHangTimeout {
 			aged := *p
 			aged.Age = w.now - x.agent.probedAt
 			m.report.Probe = &aged

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -37,6 +38,7 @@ type host struct {
 	heartbeats    ha.HeartbeatTracker
 	lastHeartbeat [8]uint64 // generation<<32 | sequence by sender, to drop reordered heartbeats
 	controller    controller
+	watchAt       time.Duration // when a tick is scheduled for watchHosts
 
 	wallOffset time.Duration     // error of the wall clock
 	drift      int               // clock rate error in thousandths
@@ -46,8 +48,6 @@ type host struct {
 
 	disk disk
 	pg   postgres
-
-	lastReplyAt time.Duration // last reply from any standby, or the start of the agent
 }
 
 // disk holds the state files that the agent keeps beside the data directory.
@@ -149,6 +149,12 @@ func (w *World) startDaemon(h int) {
 	x.generation++
 	x.daemon, x.ready, x.hungUntil, x.leads, x.heartbeatSeq, x.keepalivesLeft = true, false, 0, false, 0, 0
 	x.agent, x.heartbeats, x.controller = agent{}, ha.NewHeartbeatTracker(), controller{}
+	var names []string
+	for _, o := range w.hosts {
+		names = append(names, o.name)
+	}
+	x.heartbeats.SetHosts(names)
+	x.heartbeats.HostTimeout, x.watchAt = cmp.Or(w.HostTimeout, ha.DefaultHostTimeout), 0
 	x.contactAt = w.now
 	x.applied = max(0, x.applied-w.intN(8)) // the store copy on disk may lag behind
 	if mutation.PromiseNotDurable.On() {
@@ -222,7 +228,6 @@ func (w *World) ensureAgent(h int) {
 		assigned: true, self: i, healthyAt: w.now, iteration: x.agent.iteration,
 		failsafe: failsafeState{grantedAt: w.initialFailsafeTime(h)},
 	}
-	x.lastReplyAt = w.now
 	if x.pg.incarnation != i.Incarnation ||
 		x.disk.local.Incarnation != "" && x.disk.local.Incarnation != i.Incarnation {
 		w.setAside(h, i.Incarnation)

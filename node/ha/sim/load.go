@@ -48,6 +48,7 @@ func (w *World) login(h int) time.Duration {
 // injectStarvation starves h, or all hosts.
 func (w *World) injectStarvation(h int) {
 	lag, until, all := w.shortDuration(), w.now+w.longDuration(), w.intN(2) == 0
+	w.oracle.mayWait, w.oracle.blockedSince = true, 0
 	for o := range w.hosts {
 		if all || o == h {
 			w.hosts[o].machine.starve(lag, until)

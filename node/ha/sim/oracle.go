@@ -29,6 +29,7 @@ type oracle struct {
 
 	blockedSince time.Duration // start of a client's wait in a benign walk, or 0
 	frozenUntil  time.Duration // end of FreezeAll
+	mayWait      bool          // a host has been starved, so commits may be slow
 
 	canSwitchFor    time.Duration // how long a primary with a full disk has had a switchover target
 	unrecoverableAt time.Duration // when a full disk last made recovery impossible
@@ -122,7 +123,8 @@ func (w *World) checkPromotion(v *ha.View, next *model.Leadership) {
 	var primary *ha.Report
 	for i := range v.Members {
 		m := &v.Members[i]
-		known := m.Age <= ha.ContactTimeout && m.Report.Incarnation == m.Incarnation && m.Report.IncarnationLost == ""
+		known := m.Age <= ha.ContactTimeout && m.Report.Incarnation == m.Incarnation && m.Report.IncarnationLost == "" &&
+			m.HostStatus.State != model.HostUnreachable && m.HostStatus.State != model.HostStopped
 		waitedFor := known && !m.Leaving && !m.Report.DiskFull && !m.Report.ReplayPaused && !m.Tags.AsyncOnly()
 		// Standbys in the primary's data center are not required; see checkDataCenters.
 		near := w.CrossDataCenter && next.Rule.Acks > 0 &&

@@ -19,6 +19,7 @@ const (
 	evSourceReply                       // the reply arrives
 	evHealthCheck                       // an agent checks PostgreSQL's health
 	evProbe                             // a standby probes the primary
+	evProbeTimeout                      // a standby gives up its login
 	evProbePoll                         // a standby checks whether its probe record has arrived
 	evDaemonStart                       // a daemon starts
 	evGrant                             // a server starts a lease grant
@@ -27,6 +28,8 @@ const (
 	evFailsafe                          // a primary starts a failsafe check
 	evFailsafeRequest                   // a standby receives a failsafe request
 	evFailsafeReply                     // the reply arrives
+	evInquiry                           // a witness begins to test a host, or looks at the result
+	evAnswer                            // its answer arrives, or the server stops waiting
 	evStartup                           // the startup process runs
 	evReload                            // the postmaster reloads
 	evCheckpointer                      // the checkpointer reloads

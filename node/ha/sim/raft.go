@@ -107,7 +107,7 @@ func (w *World) retransmit() {
 		connected := w.reaches(int(c.up), int(c.down)) && w.reaches(int(c.down), int(c.up)) &&
 			w.hosts[c.up].frozenUntil <= w.now && w.hosts[c.down].frozenUntil <= w.now
 		if connected { // idle WAL receivers also send status updates
-			c.replied, w.hosts[c.up].lastReplyAt = w.now+w.hosts[c.down].wallOffset, w.now
+			c.replied = w.now + w.hosts[c.down].wallOffset
 		}
 		switch {
 		case connected && (c.answered < w.hosts[c.up].pg.flushed || !c.streaming):

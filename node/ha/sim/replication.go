@@ -179,7 +179,7 @@ func (w *World) onReply(id uint64, flushed int) {
 		c.names = up.conf.names
 	}
 	c.hasReply, c.flushed, c.answered = true, max(c.flushed, flushed), max(c.answered, flushed)
-	c.replied, w.hosts[c.up].lastReplyAt = w.now+w.hosts[c.down].wallOffset, w.now
+	c.replied = w.now + w.hosts[c.down].wallOffset
 	if c.diverged {
 		c.streaming = true
 	}

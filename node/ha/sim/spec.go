@@ -50,7 +50,7 @@ func removable(l model.Leadership, members []ha.Member) (gone []model.Incarnatio
 			ha.JointRule(ha.ElectionRule(&l), l.EffectiveRule()).HasStandby(m.Incarnation)
 		stopped := m.Report.Incarnation == m.Incarnation && m.Age <= ha.ContactTimeout &&
 			(m.Report.State == ha.Down || m.Report.State == ha.Absent)
-		if m.Leaving && !named && (stopped || m.Age > ha.MaxDetectionTimeout) {
+		if m.Leaving && !named && (stopped || m.Age > ha.HangTimeout) {
 			gone = append(gone, m.Incarnation)
 		}
 	}

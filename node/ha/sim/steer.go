@@ -32,9 +32,8 @@ func MutationOptions(bug mutation.ID, seed uint64) Options {
 
 // benignTriggers maps each mutation that violates I4 to the fault that exposes it.
 var benignTriggers = map[mutation.ID]Fault{
-	mutation.ProbeWritesNoWAL:     DaemonHang,
-	mutation.ObserverPauseCounted: FreezeAll,
-	mutation.FailoverWithoutProbe: PartitionedElection,
+	mutation.ProbeWritesNoWAL:    DaemonHang,
+	mutation.SilenceAloneDecides: Starvation,
 }
 
 // bias describes the walks that expose a mutation. faults, permanent and lease apply to every walk, the other

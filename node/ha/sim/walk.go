@@ -13,6 +13,8 @@ import (
 // an allowance for replay, rewind and cloning.
 const RecoveryTimeout = 45 * time.Second
 
+var hostTimeouts = [...]time.Duration{ha.DefaultHostTimeout, ha.MinHostTimeout}
+
 // RandomOptions derives options from seed. Each walk omits some faults so that the others coincide more
 // often.
 func RandomOptions(seed uint64) Options {
@@ -39,6 +41,7 @@ func drawBase(seed uint64) Options {
 	if r.IntN(8) == 0 {
 		o.Acks = r.IntN(o.Instances)
 	}
+	o.HostTimeout = hostTimeouts[seed/12%2]
 	if seed%12 == 0 {
 		o.Instances = max(o.Instances, 3) // with two instances, one cut link can justify a failover
 		o.Acks = o.Instances / 2

@@ -19,6 +19,7 @@ type Options struct {
 	FaultInterval    time.Duration              // mean time between faults
 	WriteInterval    time.Duration              // mean time between commits
 	Faults           []Fault                    // faults to draw from; repeat one to weight it
+	HostTimeout      time.Duration              // failover.host_timeout; 0 for the default
 	Benign           bool                       // inject faults one at a time and check I4
 	SlowReloadOdds   int                        // one in this many processes is slow to reload
 	ReplayBatch      int                        // maximum records replayed at a time
@@ -63,7 +64,6 @@ type World struct {
 	archived map[model.Timeline][]record
 	cut      [8][8]bool // from, to
 	slow     [8]time.Duration
-	detect   [8]time.Duration // adaptive detection timeout, by host
 	rules    []syncNames
 
 	records            uint32

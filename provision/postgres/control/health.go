@@ -74,53 +74,51 @@ func (i *Instance) PrepareStop(ctx context.Context) error {
 	return err
 }
 
-// HealthProbe checks liveness with concurrent probes that time out after one second: a new session, a
-// replication connection if that session fails or is slow, and a synced write next to the data directory. An
-// instance whose new sessions are blocked by a catalog lock counts as alive.
+// HealthProbe logs in and makes a synced write next to the data directory, and waits up to one second for both. What has
+// not ended by then continues, and the next call waits for it again.
 func (i *Instance) HealthProbe(parent context.Context) Health {
 	ctx, cancel := context.WithTimeout(parent, queryTimeout)
 	defer cancel()
-	var h Health
-	var session, replication, disk error
-	var all sync.WaitGroup
-	sessionDone := make(chan struct{})
-	all.Go(func() {
-		defer close(sessionDone)
-		h.Session, session = responded(i.newSession(ctx, nil, func(ctx context.Context, c *pgx.Conn) error {
-			_, err := c.Exec(ctx, "select 1")
-			return err
-		}))
-	})
-	all.Go(func() {
-		select {
-		case <-sessionDone:
-			if h.Session {
-				return
-			}
-		case <-time.After(queryTimeout / 4):
-		}
-		h.Replication, replication = responded(i.probeReplication(ctx))
-	})
-	all.Go(func() {
-		disk = i.probeDisk(ctx, nil) // another instance's write says nothing about this directory
-		h.Disk, h.DiskFull = disk == nil, disk != nil && isDiskFull(disk)
-	})
-
-	all.Wait()
-	h.Frozen = i.Processes.Frozen(i.PGData())
-	if !h.Session && !h.Replication && !h.Frozen {
-		h.Starved = i.Processes.Starved(i.PGData())
-		h.Session = !h.Starved && i.catalogLocked(parent)
-	}
-	for _, probe := range []struct {
-		what string
-		err  error
-	}{{"session", session}, {"replication", replication}, {"disk", disk}} {
-		if probe.err != nil {
-			h.Errors = append(h.Errors, fmt.Sprintf("%s: %v", probe.what, probe.err))
-		}
+	i.loginProbe.start(i.probeLogin)
+	h := i.checkDisk(ctx, nil) // another instance's write says nothing about this directory
+	if err := i.loginProbe.await(ctx); err != nil {
+		h.Errors = append(h.Errors, "login: "+err.Error())
+		h.Frozen = i.Processes.Frozen(i.PGData())
+		h.Starved = !responded(err) && !h.Frozen && i.Processes.Runnable(i.PGData())
+		h.Unanswered = !responded(err) && (h.Frozen || !i.catalogLocked(parent))
 	}
 	return h
+}
+
+// probeLogin opens a new session and, if that fails or is slow, a replication connection. It returns the first response
+// from PostgreSQL, which may be an error.
+func (i *Instance) probeLogin(ctx context.Context) error {
+	var all sync.WaitGroup
+	defer all.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	results, pending := make(chan error, 2), 1
+	all.Go(func() {
+		results <- i.newSession(ctx, nil, func(ctx context.Context, c *pgx.Conn) error {
+			_, err := c.Exec(ctx, "select 1")
+			return err
+		})
+	})
+	var err error
+	select {
+	case err = <-results:
+		if pending--; responded(err) {
+			return err
+		}
+	case <-time.After(queryTimeout / 2):
+	}
+	all.Go(func() { results <- i.probeReplication(ctx) })
+	for range pending + 1 {
+		if err = <-results; responded(err) {
+			break
+		}
+	}
+	return err
 }
 
 // DiskHealth is a check that costs PostgreSQL nothing. It sets the fields of Health that concern the disk as
@@ -128,10 +126,7 @@ func (i *Instance) HealthProbe(parent context.Context) Health {
 func (i *Instance) DiskHealth(ctx context.Context) Health {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
-	if err := i.probeDisk(ctx, i.DiskProbes); err != nil {
-		return Health{DiskFull: isDiskFull(err), Errors: []string{"disk: " + err.Error()}}
-	}
-	return Health{Disk: true}
+	return i.checkDisk(ctx, i.DiskProbes)
 }
 
 // catalogLocked reports whether any process waits for a lock on a system catalog, as every new session does
@@ -143,10 +138,10 @@ func (i *Instance) catalogLocked(ctx context.Context) (locked bool) {
 	return err == nil && locked
 }
 
-// responded reports whether err is nil or came from PostgreSQL itself. It passes err through.
-func responded(err error) (bool, error) {
+// responded reports whether err is nil or came from PostgreSQL itself.
+func responded(err error) bool {
 	_, isPgErr := asPgError(err)
-	return err == nil || isPgErr, err
+	return err == nil || isPgErr
 }
 
 // probeReplication runs IDENTIFY_SYSTEM on a new replication connection, which needs no database.
@@ -215,26 +210,18 @@ func upstreamConfig(u config.Upstream, replication string) (*pgx.ConnConfig, err
 	return cfg, nil
 }
 
-// probeDisk writes and syncs a small file and checks free space. A hung disk blocks the goroutine, so later
-// probes wait for that one instead of starting another. shared may be nil.
-func (i *Instance) probeDisk(ctx context.Context, shared *DiskProbes) error {
-	i.probeMu.Lock()
-	defer i.probeMu.Unlock()
-	if i.diskProbe == nil {
-		done := make(chan error, 1)
-		i.diskProbe = done
-		wasFull := i.diskFull
-		go func() {
-			done <- errors.Join(shared.write(i.Dir()), checkFreeSpace(i.Dir(), wasFull), i.probeWALDisk(shared, wasFull))
-		}()
-	}
-	select {
-	case err := <-i.diskProbe:
-		i.diskProbe, i.diskFull = nil, errors.Is(err, syscall.ENOSPC)
+// checkDisk writes and syncs a small file and checks free space. shared may be nil.
+func (i *Instance) checkDisk(ctx context.Context, shared *DiskProbes) Health {
+	i.diskProbe.start(func(context.Context) error {
+		wasFull := i.diskFull.Load()
+		err := errors.Join(shared.write(i.Dir()), checkFreeSpace(i.Dir(), wasFull), i.probeWALDisk(shared, wasFull))
+		i.diskFull.Store(errors.Is(err, syscall.ENOSPC))
 		return err
-	case <-ctx.Done():
-		return fmt.Errorf("write and fsync in %s: %w", i.Dir(), ctx.Err())
+	})
+	if err := i.diskProbe.await(ctx); err != nil {
+		return Health{DiskFull: isDiskFull(err), Errors: []string{fmt.Sprintf("write and fsync in %s: %v", i.Dir(), err)}}
 	}
+	return Health{Disk: true}
 }
 
 // PostgreSQL panics if it cannot create a WAL segment, so a disk counts as full below lowSpace bytes. To

@@ -13,7 +13,6 @@ import (
 	"os/user"
 	"path/filepath"
 	"strconv"
-	"sync"
 	"sync/atomic"
 	"syscall"
 
@@ -51,8 +50,8 @@ type Processes interface {
 	Environment(pid int) []string
 	// Frozen reports whether the postmaster is suspended, as by SIGSTOP.
 	Frozen(dir string) bool
-	// Starved reports whether the processes that handle new connections are waiting for a CPU.
-	Starved(dir string) bool
+	// Runnable reports whether a process of the instance is running or waiting for a CPU.
+	Runnable(dir string) bool
 	// TerminateConnecting signals backends that are still connecting, and so are not in pg_stat_activity, to exit. It
 	// returns their start times by PID.
 	TerminateConnecting(dir string) map[int]uint64
@@ -114,9 +113,9 @@ type Instance struct {
 	freeAtStart   atomic.Uint64                // free bytes when the last base backup started
 	skipChecksums atomic.Bool                  // set after a base backup failed checksum verification
 
-	diskProbe chan error // result of the disk probe in flight, if any; guarded by probeMu
-	diskFull  bool       // the last disk probe found the disk full; guarded by probeMu
-	probeMu   sync.Mutex
+	diskProbe, loginProbe attempt
+	query                 atomic.Pointer[attempt] // the latest of patientSession
+	diskFull              atomic.Bool             // the last disk probe found the disk full
 }
 
 // maxSocketPath is the size of sun_path without the terminating NUL.

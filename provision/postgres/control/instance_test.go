@@ -42,13 +42,14 @@ func TestSingleInstance(t *testing.T) {
 			if err != nil || lsn <= o.End.LSN {
 				t.Errorf("FlushedProbe = %s, %v; want a position past %s", lsn, err, o.End)
 			}
-			if h := n.HealthProbe(c.ctx); !h.Session || !h.Disk || len(h.Errors) > 0 {
+			if h := n.HealthProbe(c.ctx); h.Unanswered || !h.Disk || len(h.Errors) > 0 {
 				t.Errorf("health: %+v", h)
 			}
 			if err := n.Init(c.ctx, nil); err != nil {
 				t.Errorf("second Init: %v", err)
 			}
 			testHealthWithLockedCatalog(t, n)
+			testSlowObservation(t, n)
 			testHealthWithUnwritableDirectory(t, n)
 			testInvalidConfig(t, n)
 			testStripAlterSystem(t, n)
@@ -58,7 +59,7 @@ func TestSingleInstance(t *testing.T) {
 			if clean, err := n.Stop(c.ctx, time.Minute); err != nil || !clean {
 				t.Errorf("Stop = %v, %v; want a clean shutdown", clean, err)
 			}
-			if h := n.HealthProbe(c.ctx); h.Session || h.Replication || !h.Disk {
+			if h := n.HealthProbe(c.ctx); !h.Unanswered || !h.Disk {
 				t.Errorf("health after Stop: %+v", h)
 			}
 			testControlData(t, n)
@@ -88,11 +89,41 @@ func testHealthWithLockedCatalog(t *testing.T, n *node) {
 	defer conn.Close(context.WithoutCancel(n.c.ctx))
 	_, err = conn.Exec(n.c.ctx, "begin; lock table pg_authid in access exclusive mode")
 	n.must(err)
-	if h := n.HealthProbe(n.c.ctx); !h.Session || h.Replication || len(h.Errors) != 2 {
+	if h := n.HealthProbe(n.c.ctx); h.Unanswered || len(h.Errors) != 1 {
 		t.Errorf("health with pg_authid locked: %+v", h)
+	}
+	n.HealthProbe(n.c.ctx)
+	var waiting int
+	n.must(conn.QueryRow(n.c.ctx, "select count(*) from pg_locks where not granted").Scan(&waiting))
+	if waiting > 2 {
+		t.Errorf("%d logins are waiting; the second probe should have waited for those of the first", waiting)
 	}
 	_, err = conn.Exec(n.c.ctx, "rollback")
 	n.must(err)
+	if h := n.HealthProbe(n.c.ctx); len(h.Errors) > 0 {
+		t.Errorf("health after the lock was released: %+v", h)
+	}
+}
+
+// A query that takes too long does not cost the session, whose replacement would only add to the load.
+func testSlowObservation(t *testing.T, n *node) {
+	t.Helper()
+	conn, err := n.Connect(n.c.ctx, "postgres")
+	n.must(err)
+	defer conn.Close(context.WithoutCancel(n.c.ctx))
+	session := func() (pid int) {
+		n.until("an observation", running)
+		const sql = "select pid from pg_stat_activity where backend_type = 'walsender' and application_name = 'pgctl-agent'"
+		n.must(conn.QueryRow(n.c.ctx, sql).Scan(&pid))
+		return pid
+	}
+	before := session()
+	n.must(syscall.Kill(before, syscall.SIGSTOP))
+	_, err = n.Observe(n.c.ctx)
+	n.must(syscall.Kill(before, syscall.SIGCONT))
+	if after := session(); !errors.Is(err, context.DeadlineExceeded) || after != before {
+		t.Errorf("after the error %v, the session has gone from PID %d to %d", err, before, after)
+	}
 }
 
 func testInvalidConfig(t *testing.T, n *node) {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
@@ -137,7 +138,8 @@ func (i *Instance) Observe(ctx context.Context) (Observation, error) {
 	var tli model.Timeline
 	var lsn model.LSN
 	var s observeResult
-	err := i.session(ctx, func(ctx context.Context, c *pgx.Conn) (err error) {
+	var systemID string
+	err := i.patientSession(ctx, func(ctx context.Context, c *pgx.Conn) (err error) {
 		if i.prepared != c {
 			if i.systemID, _, _, err = identify(ctx, c); err != nil {
 				return err
@@ -155,7 +157,7 @@ func (i *Instance) Observe(ctx context.Context) (Observation, error) {
 		if err = json.Unmarshal([]byte(text), &s); err != nil {
 			return err
 		}
-		if o.SystemID = i.systemID; s.Recovery { // no SQL function returns a standby's replay timeline
+		if systemID = i.systemID; s.Recovery { // no SQL function returns a standby's replay timeline
 			_, tli, lsn, err = identify(ctx, c)
 			return err
 		}
@@ -171,6 +173,7 @@ func (i *Instance) Observe(ctx context.Context) (Observation, error) {
 		o.Reason = err.Error()
 		return o, fmt.Errorf("observe %s: %w", i.Name, err)
 	}
+	o.SystemID = systemID
 	return o, i.fill(&o, s, tli, lsn)
 }
 

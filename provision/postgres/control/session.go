@@ -128,6 +128,30 @@ func (i *Instance) session(ctx context.Context, f func(context.Context, *pgx.Con
 	case <-ctx.Done():
 		return ctx.Err()
 	}
+	return i.useSession(ctx, f)
+}
+
+// patientSession is like session, but f continues after a timeout, and so the connection survives. If it returns an
+// error, f may still be running.
+func (i *Instance) patientSession(ctx context.Context, f func(context.Context, *pgx.Conn) error) error {
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	defer cancel()
+	select {
+	case <-i.connLock:
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	query := &attempt{}
+	i.query.Store(query)
+	query.start(func(ctx context.Context) error {
+		defer func() { i.connLock <- struct{}{} }()
+		return i.useSession(ctx, f)
+	})
+	return query.await(ctx)
+}
+
+// useSession is the part of session that needs connLock.
+func (i *Instance) useSession(ctx context.Context, f func(context.Context, *pgx.Conn) error) error {
 	if i.conn != nil {
 		err := f(ctx, i.conn)
 		if pgErr, ok := asPgError(err); ok && pgErr.Code == codeNoPrivilege { // its role is no longer a superuser
@@ -189,6 +213,9 @@ func (i *Instance) newSession(
 
 // closeSession closes the agent's persistent session.
 func (i *Instance) closeSession(ctx context.Context) {
+	if query := i.query.Load(); query != nil {
+		query.cancel()
+	}
 	select {
 	case <-i.connLock:
 	case <-ctx.Done():
@@ -240,20 +267,14 @@ func (i *Instance) Show(ctx context.Context, setting string) (value string, err 
 	return value, err
 }
 
-// Close closes the agent's session and waits up to one second for a pending disk probe. PostgreSQL keeps
+// Close closes the agent's session and waits up to one second for pending probes. PostgreSQL keeps
 // running.
 func (i *Instance) Close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), queryTimeout)
 	defer cancel()
 	i.closeSession(ctx)
-	i.probeMu.Lock()
-	defer i.probeMu.Unlock()
-	if i.diskProbe != nil {
-		select {
-		case <-i.diskProbe:
-		case <-ctx.Done():
-		}
-	}
+	i.loginProbe.cancel()
+	_, _ = i.loginProbe.await(ctx), i.diskProbe.await(ctx) // their results no longer matter
 	return nil
 }
 

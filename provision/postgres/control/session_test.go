@@ -33,7 +33,7 @@ func TestSessionIgnoresUserDefaults(t *testing.T) {
 			n.must(n.sql(c.ctx, "alter role all set session_preload_libraries = 'missing'"))
 			n.must(n.Close()) // force a new session
 			n.until("answer", running)
-			if h := n.HealthProbe(c.ctx); !h.Session {
+			if h := n.HealthProbe(c.ctx); h.Unanswered {
 				t.Errorf("%+v", h)
 			}
 			n.must(n.sql(c.ctx, "create table public.t (x int)"))

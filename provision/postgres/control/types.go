@@ -85,15 +85,14 @@ type Sender struct {
 	ReplyTime int64     `json:"replied"` // Unix microseconds by the standby's clock; 0 before the first reply
 }
 
-// Health is the result of HealthProbe. Any response from PostgreSQL, even an error, counts as alive.
+// Health is the result of HealthProbe or DiskHealth.
 type Health struct {
-	Session     bool     // a new session got a response, or is blocked by a catalog lock
-	Replication bool     // a replication connection got a response; tried only if the session failed or was slow
-	Disk        bool     // the test write succeeded and enough space is free
-	DiskFull    bool     // the disk or quota is full, or nearly so
-	Frozen      bool     // the postmaster is suspended, as by SIGSTOP
-	Starved     bool     // no connection got a response because PostgreSQL is waiting for a CPU
-	Errors      []string // one message per probe that returned an error
+	Unanswered bool     // a login has had no response yet, not even an error, and no catalog lock explains that
+	Disk       bool     // the test write succeeded and enough space is free
+	DiskFull   bool     // the disk or quota is full, or nearly so
+	Frozen     bool     // the postmaster is suspended, as by SIGSTOP
+	Starved    bool     // Unanswered, and a process of PostgreSQL is waiting for a CPU
+	Errors     []string // one message per probe that returned an error
 }
 
 // ControlData holds the fields of pg_control that pgctl uses. Timeline, Checkpoint and Redo describe the last

@@ -28,7 +28,7 @@ var undetectable = map[mutation.ID]string{
 	mutation.AbortDuringRewind:      "time is not modeled",
 	mutation.ProbeWritesNoWAL:       "time is not modeled",
 	mutation.ObserverPauseCounted:   "time is not modeled",
-	mutation.FailoverWithoutProbe:   "time is not modeled",
+	mutation.SilenceAloneDecides:    "time is not modeled",
 }
 
 func TestMutationsAreDetected(t *testing.T) {

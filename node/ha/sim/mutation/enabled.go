@@ -38,5 +38,5 @@ var All = []ID{
 	LeaseWithoutMargin, PromiseBeforeStop,
 
 	NextRuleBlocks, OldPrimaryStaysDown, FailedPromotionRepeats, ClosedPrimaryKept, PromiseWaitsForReplay,
-	HungPrimaryKept, AbortDuringRewind, ProbeWritesNoWAL, ObserverPauseCounted, FailoverWithoutProbe,
+	HungPrimaryKept, AbortDuringRewind, ProbeWritesNoWAL, ObserverPauseCounted, SilenceAloneDecides,
 }

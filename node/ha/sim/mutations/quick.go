@@ -13,6 +13,6 @@ var quickMutations = []mutation.ID{
 	mutation.ElectBeforeStop, mutation.OpenAfterCrash, mutation.ShrinkBeforeCommit, mutation.NextRuleIgnored,
 	mutation.ConfirmWithoutProbe, mutation.SyncNamesNotDurable, mutation.OldPrimaryStaysDown,
 	mutation.FailedPromotionRepeats, mutation.ClosedPrimaryKept, mutation.PromiseWaitsForReplay,
-	mutation.HungPrimaryKept, mutation.AbortDuringRewind, mutation.ProbeWritesNoWAL, mutation.ObserverPauseCounted,
-	mutation.FailoverWithoutProbe, mutation.PromiseBeforeStop,
+	mutation.HungPrimaryKept, mutation.AbortDuringRewind, mutation.ProbeWritesNoWAL,
+	mutation.SilenceAloneDecides, mutation.PromiseBeforeStop,
 }

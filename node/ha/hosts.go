@@ -1,0 +1,208 @@
+package ha
+
+import (
+	"math"
+	"slices"
+	"time"
+
+	"github.com/pgctl/pgctl/model"
+)
+
+// A host whose heartbeat is late may be dead or merely slow. Its kernel tells the two apart, because it answers a TCP
+// SYN even if no process gets to run. So a server asks other hosts, the witnesses, to connect to it.
+
+// HostStatus is what a server knows about a host. The zero value stands for a host that it does not know.
+type HostStatus struct {
+	State model.HostState `json:"state,omitempty"`
+	// Age is the time since the last heartbeat or, if Unheard is set, since the server learned of the host.
+	Age time.Duration `json:"age,omitempty"`
+	// Unheard is true if no heartbeat has arrived yet.
+	Unheard bool `json:"unheard,omitempty"`
+	// UpFor is how long heartbeats have been arriving without a gap of StandbyTimeout.
+	UpFor time.Duration `json:"upFor,omitempty"`
+	// Silence is how long a sign of life has been overdue: a heartbeat of a host that receives the store's updates, or
+	// an answer of its kernel.
+	Silence time.Duration `json:"silence,omitempty"`
+	// Witnesses are the hosts that got no answer during Silence.
+	Witnesses []string `json:"witnesses,omitempty"`
+	// FailingOver is true for ProgressTimeout after an election has begun for one of the host's primaries.
+	FailingOver bool `json:"failingOver,omitempty"`
+}
+
+// Heard reports whether the host has ever sent a heartbeat.
+func (s HostStatus) Heard() bool { return s.State != "" && !s.Unheard }
+
+// Responsive reports whether the host's daemon can be expected to act now. It tolerates a restart of the daemon.
+func (s HostStatus) Responsive() bool { return s.Heard() && !s.failed(s.Age) }
+
+// Alive reports whether the host has sent a heartbeat within HangTimeout, and so may be given new work.
+func (s HostStatus) Alive() bool { return s.Heard() && !s.Lost() }
+
+// Lost reports whether the host has been silent for HangTimeout, and so its work may be given up.
+func (s HostStatus) Lost() bool { return s.Age > HangTimeout }
+
+// failed reports whether something on the host that was last heard of age ago should no longer be waited for.
+func (s HostStatus) failed(age time.Duration) bool {
+	return s.State == model.HostUnreachable || s.State != model.HostUnknown && age > StandbyTimeout
+}
+
+// Inquiry is a request to Witness to connect to Host.
+type Inquiry struct {
+	Witness, Host string
+	at            time.Duration
+}
+
+// Answer is the result of an Inquiry.
+type Answer string
+
+// Values of Answer.
+const (
+	Abstained Answer = ""         // the witness was late or unreachable, or could not reach the server either
+	Accepted  Answer = "accepted" // a connection was established
+	Refused   Answer = "refused"  // the kernel answered that nothing listens on the daemon's port
+	NoAnswer  Answer = "none"
+)
+
+// hostEvidence holds the signs of life of one host, in observer time.
+type hostEvidence struct {
+	heardAt    time.Duration // last heartbeat
+	heardSince time.Duration // see HostStatus.UpFor
+	upAt       time.Duration // last heartbeat that was a sign of life
+	aliveAt    time.Duration // last sign of life
+	due        time.Duration // next sign of life
+	answer     Answer        // of its kernel, since the last heartbeat that was a sign of life
+	witnesses  []string      // see HostStatus.Witnesses
+	askAt      map[string]time.Duration
+	electionAt time.Duration
+}
+
+func (e *hostEvidence) recordLife(now, next time.Duration, answer Answer) {
+	e.aliveAt, e.due, e.answer, e.witnesses = now, now+next, answer, nil
+}
+
+// SetHosts names the hosts of the installation. One that is new is due to send a heartbeat.
+func (h *HeartbeatTracker) SetHosts(names []string) {
+	known := h.evidence
+	h.names, h.evidence = names, map[string]*hostEvidence{}
+	for _, name := range names {
+		if known[name] != nil {
+			h.evidence[name] = known[name]
+		}
+		h.evidenceOf(name)
+	}
+}
+
+func (h *HeartbeatTracker) evidenceOf(host string) *hostEvidence {
+	if h.evidence[host] == nil {
+		h.evidence[host] = &hostEvidence{
+			heardAt: h.now, upAt: -ContactTimeout, due: h.now + HeartbeatInterval, electionAt: -ProgressTimeout,
+			askAt: map[string]time.Duration{},
+		}
+	}
+	return h.evidence[host]
+}
+
+// Host returns the status of a host.
+func (h *HeartbeatTracker) Host(name string) HostStatus {
+	e := h.evidenceOf(name)
+	s := HostStatus{
+		Age: h.now - e.heardAt, Silence: max(h.now-e.due, 0), Witnesses: e.witnesses,
+		FailingOver: h.now-e.electionAt < ProgressTimeout, Unheard: h.hosts[name] == nil,
+	}
+	if !s.Unheard && s.Age <= StandbyTimeout {
+		s.UpFor = h.now - e.heardSince
+	}
+	switch {
+	case s.Silence >= h.HostTimeout && h.enoughWitnesses(name), s.Silence >= h.HostTimeout+HangTimeout:
+		s.State = model.HostUnreachable
+	case e.answer == Refused && e.aliveAt > e.heardAt:
+		s.State = model.HostStopped
+	case h.now-e.upAt <= ContactTimeout:
+		s.State = model.HostUp
+	case e.answer != Abstained && s.Silence < h.HostTimeout:
+		s.State = model.HostBusy
+	default:
+		s.State = model.HostUnknown
+	}
+	return s
+}
+
+// enoughWitnesses reports whether two hosts got no answer from host, or one if no second one is in contact.
+func (h *HeartbeatTracker) enoughWitnesses(host string) bool {
+	witnesses := h.evidence[host].witnesses
+	return len(witnesses) > 1 || len(witnesses) == 1 && !slices.ContainsFunc(h.names, func(other string) bool {
+		return other != host && other != witnesses[0] && h.canWitness(other)
+	})
+}
+
+func (h *HeartbeatTracker) canWitness(host string) bool {
+	e := h.evidenceOf(host)
+	return h.now-e.heardAt <= HangTimeout && len(e.witnesses) == 0 && e.answer != Refused
+}
+
+// Inquiries returns the inquiries that server self should make now. Each must end with RecordAnswer. next is the time
+// after which there may be more, or a host may become unreachable.
+//
+// The server first tries a late host itself, which usually settles the matter. It then asks the hosts that
+// standbyHosts returns: those with a standby of a primary on that host.
+func (h *HeartbeatTracker) Inquiries(
+	self string, standbyHosts func(host string) []string,
+) (due []Inquiry, next time.Duration) {
+	next = HeartbeatInterval
+	for _, host := range h.names {
+		e, witnesses := h.evidence[host], []string{self}
+		silence := h.now - e.due
+		for _, threshold := range [...]time.Duration{TickInterval / 2, TickInterval, h.HostTimeout} {
+			if silence < threshold {
+				next = min(next, threshold-silence)
+			}
+		}
+		if silence < TickInterval/2 {
+			continue
+		} else if silence >= TickInterval {
+			witnesses = h.witnessesOf(host, append(witnesses, standbyHosts(host)...))
+		}
+		for _, witness := range witnesses {
+			if h.now >= e.askAt[witness] {
+				e.askAt[witness] = math.MaxInt64
+				due = append(due, Inquiry{Witness: witness, Host: host, at: h.now})
+			}
+		}
+	}
+	return due, next
+}
+
+// witnessesOf returns those of wanted that can test host, and others to make three: one may fail at the same time.
+func (h *HeartbeatTracker) witnessesOf(host string, wanted []string) (witnesses []string) {
+	for n, name := range slices.Concat(wanted, h.names) {
+		if n >= len(wanted) && len(witnesses) >= 3 {
+			break
+		}
+		if n == 0 || name != host && h.canWitness(name) && !slices.Contains(witnesses, name) {
+			witnesses = append(witnesses, name)
+		}
+	}
+	return witnesses
+}
+
+// RecordAnswer ends an inquiry. It ignores the answer if the host has shown a sign of life since the inquiry began.
+func (h *HeartbeatTracker) RecordAnswer(q Inquiry, answer Answer) {
+	e := h.evidenceOf(q.Host)
+	switch {
+	case answer == Abstained || e.aliveAt > q.at:
+	case answer != NoAnswer:
+		e.recordLife(h.now, HeartbeatInterval, answer)
+	case !slices.Contains(e.witnesses, q.Witness):
+		e.witnesses = append(slices.Clip(e.witnesses), q.Witness) // a HostStatus may share the old slice
+	}
+	if e.askAt[q.Witness] = h.now + TickInterval/2; h.Host(q.Host).State == model.HostUnreachable {
+		e.askAt[q.Witness] = h.now + CheckInterval
+	}
+}
+
+// RecordDecision notes the host whose primary d deposes; see HostStatus.FailingOver.
+func (h *HeartbeatTracker) RecordDecision(v *View, d *Decision) {
+	if m := v.member(v.Leadership.Primary); m != nil && d.Next != nil && d.Next.Phase == model.Recruiting {
+		h.evidenceOf(m.Host).electionAt = h.now
+	}
+}
