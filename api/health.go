@@ -149,6 +149,7 @@ func (h *healthChecker) checkAll() {
 		if i.Incarnation != l.Primary && i.Desired == model.DesiredRunning && l.Phase != model.Following {
 			h.concerning(ConcernRedundancy, func() { h.checkStandby(i) })
 		}
+		h.checkReplay(i)
 	}
 	if running := len(h.desiredRunning()); running < h.Cluster.Spec.Instances {
 		h.add(Problem{

@@ -118,6 +118,27 @@ func (h *healthChecker) checkStandby(i *model.Instance) {
 	h.add(p)
 }
 
+// checkReplay reports a standby whose readers see stale data.
+func (h *healthChecker) checkReplay(i *model.Instance) {
+	live := h.live[i.Incarnation]
+	if !live.Lagging || !live.Streaming && !live.ReplayPaused || h.unreachable(i.Incarnation) {
+		return
+	}
+	p := Problem{
+		Level: LevelDegraded, Instance: i.Name, Host: i.Host, Concern: ConcernOther,
+		Message: i.Name + " is lagging", Reason: live.Activity + ", so it is not among the replica endpoints",
+		Hint: "look for a long query on it that conflicts with recovery, or for a slow disk on host " + i.Host,
+	}
+	if live.ReplayPaused {
+		p.Message, p.Reason = "WAL replay is paused on "+i.Name, "it is not among the replica endpoints"
+		p.Hint, p.NeedsOperator = "run SELECT pg_wal_replay_resume() on "+i.Name, true
+	}
+	if live.LagBytes != nil && *live.LagBytes > 0 {
+		p.Reason += "; " + model.FormatBytes(*live.LagBytes) + " are not replayed"
+	}
+	h.add(p)
+}
+
 // failure returns the reason why i is not working, if one is known.
 func (h *healthChecker) failure(i *model.Instance) (string, bool) {
 	live, ok := h.live[i.Incarnation]

@@ -204,7 +204,7 @@ func (h *healthChecker) pendingChange(i *model.Instance) (Problem, bool) {
 		}, true
 	case l.Mode == model.Quorum && i.Incarnation != l.Primary && i.Desired == model.DesiredRunning &&
 		!l.Rule.HasStandby(i.Incarnation) && h.Cluster.Spec.Acks() > 0 && !h.Cluster.Spec.Tags[i.Name].AsyncOnly() &&
-		!h.Cluster.Spec.Durability.AcrossDataCenters:
+		!h.Cluster.Spec.Durability.AcrossDataCenters && !live.Lagging:
 		return Problem{
 			Message: i.Name + " is not a synchronous standby yet", Reason: "it has not been streaming long enough",
 			Concern: ConcernRedundancy,

@@ -276,7 +276,7 @@ type LiveStatus struct {
 	Open            bool              `json:"open"` // accepts client connections
 	Timeline        model.Timeline    `json:"timeline"`
 	LSN             model.LSN         `json:"lsn"`                       // WAL flush position
-	LagBytes        *int64            `json:"lagBytes,omitempty"`        // behind the primary; nil if unknown
+	LagBytes        *int64            `json:"lagBytes,omitempty"`        // WAL not yet replayed; nil if unknown
 	Streaming       bool              `json:"streaming"`                 // the WAL receiver is streaming
 	Activity        string            `json:"activity,omitempty"`        // long-running operation and its progress
 	Problem         string            `json:"problem,omitempty"`         // failure that needs an operator
@@ -288,6 +288,10 @@ type LiveStatus struct {
 	GuardError      string            `json:"guardError,omitempty"`      // why no guard enforces the primary's lease
 	FailsafePrimary model.Incarnation `json:"failsafePrimary,omitempty"` // primary whose failsafe check includes it
 	Archived        model.LSN         `json:"archived,omitempty"`        // end of the primary's archived WAL
+	// ReplayPaused is true after pg_wal_replay_pause.
+	ReplayPaused bool `json:"replayPaused,omitempty"`
+	// Lagging is true if replay is paused or exceeds max_replica_lag. The replica endpoints omit such a standby.
+	Lagging bool `json:"lagging,omitempty"`
 	// Copied and ToCopy are the bytes of a running base backup or restore. ToCopy is an estimate.
 	Copied int64 `json:"copied,omitempty"`
 	ToCopy int64 `json:"toCopy,omitempty"`

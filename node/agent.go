@@ -53,6 +53,7 @@ type agent struct {
 	reconciledAt    time.Duration
 	reinitCause     error // non-nil once the instance must be reinitialized
 	replies         ha.ReplyTracker
+	lag             ha.LagTracker
 	replyAge        time.Duration // upper bound on the time since enough standbys replied
 	source          ha.SourceCache
 	cascade         ha.CascadeTracker

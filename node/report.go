@@ -64,6 +64,7 @@ func (a *agent) buildReport(v ha.InstanceView, observed Observation, queued stri
 	if report.Assignment = v.Self.Revision; a.op != nil {
 		report.Assignment = a.op.task.View.Self.Revision // the step may yet start PostgreSQL
 	}
+	report.ReplayLag = a.lag.Update(&observed, a.node.Clock())
 	if a.node.PoolerError != nil {
 		report.PoolerError = a.node.PoolerError(v.Self.Cluster)
 	}

@@ -25,10 +25,10 @@ const (
 	contentRepeats = 3
 )
 
-const ageCount = 5
+const ageCount = 6
 
 func agesOf(r *ha.Report) [ageCount]*time.Duration {
-	return [...]*time.Duration{&r.HealthCheckAge, &r.FailsafeAge, &r.UnackedFor, &r.StoreAge, &r.StarvedFor}
+	return [...]*time.Duration{&r.HealthCheckAge, &r.FailsafeAge, &r.UnackedFor, &r.StoreAge, &r.StarvedFor, &r.ReplayLag}
 }
 
 // reportEncoder encodes the successive reports of one instance. The zero value is ready to use.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/settings"
 	"github.com/pgctl/pgctl/node/ha"
 )
 
@@ -39,6 +40,17 @@ func roleOf(v *ha.InstanceView) Role {
 		Primary: primary, Open: s.State == ha.Running && s.Open && !s.Opening && primary == s.Primary,
 		CutOff: s.Primary && s.Open && v.StoreAge > ha.MaxStoreAge && unacked,
 	}
+}
+
+// MaxReplicaLag is the setting for how long a standby may be behind before it leaves the replica endpoints.
+var MaxReplicaLag = settings.Key[settings.Duration]{Name: "max_replica_lag", Default: settings.Duration(30 * time.Second)}
+
+// LagLimit returns the limit for ha.Report.Lagging. A standby's replayDelay does not count.
+func LagLimit(get settings.Lookup, tags model.Tags) time.Duration {
+	if limit := MaxReplicaLag.Get(get); limit > 0 {
+		return time.Duration(limit) + tags.Delay
+	}
+	return 0
 }
 
 // Roles returns the roles of the local instances by instance name, and a channel that is closed when they change. The

@@ -116,7 +116,8 @@ func (h *handlers) findEndpoints(state *raftstore.State, c *model.Cluster, targe
 	out.Services = api.ServicesOf(c, slices.Collect(state.Instances(c.Name)), leadership.Primary, state.Host)
 	setDNSNames(&out, state, c)
 	live := map[model.Incarnation]api.LiveStatus{}
-	for _, l := range h.Live.Instances(c.Name) {
+	reports := h.Live.Instances(c.Name)
+	for _, l := range reports {
 		live[l.Incarnation] = l
 	}
 	for i := range state.Instances(c.Name) {
@@ -128,7 +129,7 @@ func (h *handlers) findEndpoints(state *raftstore.State, c *model.Cluster, targe
 		status, reported := live[i.Incarnation]
 		if i.Incarnation != leadership.Primary || leadership.Phase == model.Following {
 			e.LagBytes = status.LagBytes
-			if !c.Spec.Tags[i.Name].NoLoadBalance {
+			if !c.Spec.Tags[i.Name].NoLoadBalance && !status.Lagging {
 				out.Standbys = append(out.Standbys, e)
 			}
 			continue
@@ -138,9 +139,9 @@ func (h *handlers) findEndpoints(state *raftstore.State, c *model.Cluster, targe
 			out.Primary = &e
 		}
 	}
-	out.ReadWrite = dsn.HostLists(instanceAddresses(state, c, false), target)
+	out.ReadWrite = dsn.HostLists(instanceAddresses(state, c, false, reports), target)
 	target.Replica = true
-	out.ReadOnly = dsn.HostLists(instanceAddresses(state, c, true), target)
+	out.ReadOnly = dsn.HostLists(instanceAddresses(state, c, true, reports), target)
 	return out
 }
 

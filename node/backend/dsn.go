@@ -40,7 +40,8 @@ func (h *handlers) getDSN(w http.ResponseWriter, r *http.Request) error {
 func (h *handlers) serviceAddresses(
 	state *raftstore.State, c *model.Cluster, request api.DSNRequest,
 ) (dsn.Addresses, error) {
-	e, out := h.findEndpoints(state, c, request.Target), instanceAddresses(state, c, request.Replica)
+	e := h.findEndpoints(state, c, request.Target)
+	out := instanceAddresses(state, c, request.Replica, h.Live.Instances(c.Name))
 	name, vips, pooler, field := e.PrimaryDNSName, e.PrimaryVIPs, e.Pooler, "enableConnectionPooler"
 	if request.Replica {
 		name, vips, pooler, field = e.ReplicaDNSName, e.ReplicaVIPs, e.ReplicaPooler, "enableReplicaConnectionPooler"
@@ -68,16 +69,17 @@ func (h *handlers) serviceAddresses(
 }
 
 // instanceAddresses lists the hosts of a cluster's instances, whether or not they are up. For writers, the primary
-// comes first. For readers it comes last, and standbys tagged noLoadBalance are omitted.
-func instanceAddresses(state *raftstore.State, c *model.Cluster, replica bool) dsn.Addresses {
+// comes first. For readers it comes last, and standbys that lag or are tagged noLoadBalance are omitted.
+func instanceAddresses(state *raftstore.State, c *model.Cluster, replica bool, live []api.LiveStatus) dsn.Addresses {
 	leadership, ok := state.Leadership(c.Name)
 	var primary, standbys []string
 	for i := range state.Instances(c.Name) {
+		lags := func(l api.LiveStatus) bool { return l.Incarnation == i.Incarnation && l.Lagging }
 		switch host, placed := state.Host(i.Host); {
 		case !ok || !placed || i.Desired != model.DesiredRunning:
 		case i.Incarnation == leadership.Primary:
 			primary = append(primary, host.Address)
-		case !replica || !c.Spec.Tags[i.Name].NoLoadBalance:
+		case !replica || !c.Spec.Tags[i.Name].NoLoadBalance && !slices.ContainsFunc(live, lags):
 			standbys = append(standbys, host.Address)
 		}
 	}

@@ -132,23 +132,32 @@ func (l *Live) observed(cluster string) []api.LiveStatus {
 	state := l.Store.State()
 	leadership, _ := state.Leadership(cluster)
 	var reports []node.InstanceReport
-	var primaryLSN model.LSN
+	var primaryLSN, workingLSN model.LSN
 	following := leadership.Phase == model.Following
 	for i := range state.Instances(cluster) {
 		if r, ok := l.Observer.Report(i.Host, i.Name); ok && r.Report.Incarnation == i.Incarnation {
 			reports = append(reports, r)
 			if i.Incarnation == leadership.Primary && r.Report.Primary {
-				primaryLSN = r.Report.End.LSN
+				if primaryLSN = r.Report.End.LSN; r.Age <= ha.StandbyTimeout {
+					workingLSN = primaryLSN
+				}
 			} else if i.Incarnation == leadership.Primary && following && r.Report.Upstream != "" {
 				primaryLSN = r.Report.PrimaryEnd // of the source
 			}
 		}
 	}
 	var all []api.LiveStatus
+	c, _ := state.Cluster(cluster)
 	for _, r := range reports {
 		live := liveStatus(r, primaryLSN)
 		if following && live.State == api.StateRunning && !live.Streaming {
 			live.Activity = r.Report.Detail // the lag behind a repository
+		}
+		live.Lagging = r.Report.Lagging(node.LagLimit(state.SettingValue, c.Spec.Tags[live.Instance]), workingLSN)
+		if r.Report.ReplayPaused {
+			live.Activity = "WAL replay is paused"
+		} else if live.Lagging {
+			live.Activity = "WAL replay is " + r.Report.ReplayLag.Round(time.Second).String() + " behind"
 		}
 		all = append(all, live)
 	}
@@ -167,6 +176,7 @@ func liveStatus(received node.InstanceReport, primaryLSN model.LSN) api.LiveStat
 		Timeline:          r.End.Timeline,
 		LSN:               r.End.LSN,
 		Streaming:         r.Upstream != "",
+		ReplayPaused:      r.ReplayPaused,
 		Problem:           cmp.Or(r.IncarnationLost, r.Failure),
 		PendingRestart:    r.PendingRestart,
 		Copied:            r.Copied,
@@ -220,7 +230,7 @@ func liveStatus(received node.InstanceReport, primaryLSN model.LSN) api.LiveStat
 		live.State = api.StateFailed
 	}
 	if !r.Primary && primaryLSN > 0 && r.End.LSN > 0 {
-		lag := max(int64(primaryLSN)-int64(r.End.LSN), 0)
+		lag := max(int64(primaryLSN)-int64(cmp.Or(r.Replayed, r.End.LSN)), 0)
 		live.LagBytes = &lag
 	}
 	return live

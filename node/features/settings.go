@@ -28,7 +28,7 @@ func Settings() settings.Registry {
 		capacity.Settings(),
 		rawSettings(),
 		maintenanceSettings(),
-		[]settings.Declaration{settings.AllowUntestedMajors, node.HostTimeout},
+		[]settings.Declaration{settings.AllowUntestedMajors, node.HostTimeout, node.MaxReplicaLag},
 		teams.Settings(),
 		pamoauth.Settings(),
 		people.Settings(),

@@ -13,7 +13,7 @@ import (
 // Every field of Report must be compared or be listed here as volatile.
 func TestSameState(t *testing.T) {
 	var r ha.Report
-	ages := []any{&r.HealthCheckAge, &r.StarvedFor, &r.UnackedFor, &r.Writing, &r.Probe, &r.FailsafeAge}
+	ages := []any{&r.HealthCheckAge, &r.StarvedFor, &r.ReplayLag, &r.UnackedFor, &r.Writing, &r.Probe, &r.FailsafeAge}
 	volatile := append([]any{
 		&r.Replayed, &r.PrimaryEnd, &r.Progress, &r.Copied, &r.ToCopy, &r.CommitWait, &r.Archived, &r.ArchiveError,
 		&r.Repository,

@@ -186,6 +186,9 @@ type Report struct {
 
 	// ReplayPaused is true if WAL replay is paused on a standby.
 	ReplayPaused bool `json:"replayPaused,omitempty"`
+	// ReplayLag is how long a standby has been behind the WAL that it knows of, or without a WAL receiver. It plays no
+	// part in failover.
+	ReplayLag time.Duration `json:"replayLag,omitempty"`
 	// CollationMismatch is true if the host's collation versions differ from those that built the indexes.
 	CollationMismatch bool `json:"collationMismatch,omitempty"`
 

@@ -209,7 +209,9 @@ func (r *resolver) standbys(cluster string) []target {
 	reports := r.live(cluster)
 	var found []target
 	for i := range r.state.Instances(cluster) {
-		readable := func(s api.LiveStatus) bool { return isRecent(s, i) && s.Role == api.RoleStandby && s.Open }
+		readable := func(s api.LiveStatus) bool {
+			return isRecent(s, i) && s.Role == api.RoleStandby && s.Open && !s.Lagging
+		}
 		if i.Desired == model.DesiredRunning && i.Incarnation != addressee(&l) && !c.Spec.Tags[i.Name].NoLoadBalance &&
 			(len(reports) == 0 || slices.ContainsFunc(reports, readable)) {
 			found = r.appendInstance(found, i)

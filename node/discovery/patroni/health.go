@@ -6,9 +6,11 @@ import (
 	"net/http"
 	"net/url"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
@@ -26,6 +28,7 @@ type member struct {
 	name               string
 	cluster            model.Cluster
 	leadership         model.Leadership
+	lagLimit           time.Duration           // see node.LagLimit
 	live               func() []api.LiveStatus // may block briefly, so only checks of the lag call it
 }
 
@@ -40,6 +43,7 @@ func (s *Service) serve(w http.ResponseWriter, r *http.Request, key service.Key)
 	m.LocalInstance, _ = s.Local(key.Instance)
 	m.cluster, _ = state.Cluster(key.Cluster)
 	m.leadership, _ = state.Leadership(key.Cluster)
+	m.lagLimit = node.LagLimit(state.SettingValue, m.cluster.Spec.Tags[m.name])
 
 	status, body := http.StatusOK, any(nil)
 	switch path := strings.Trim(r.URL.Path, "/"); path {
@@ -101,7 +105,14 @@ func (m *member) isReplica(query url.Values) bool {
 	limit, limited := parseSize(query.Get("lag"))
 	state := query.Get("replication_state")
 	return m.isOpenStandby() && !m.cluster.Spec.Tags[m.name].NoLoadBalance &&
-		(!limited || m.isWithin(limit, m.Report.Replayed)) && (state == "" || state == m.replicationState())
+		(!limited && !m.isLagging() || limited && m.isWithin(limit, m.Report.Replayed)) &&
+		(state == "" || state == m.replicationState())
+}
+
+// isLagging asks the servers only if the standby cannot tell by itself, because it does not stream.
+func (m *member) isLagging() bool {
+	return m.Report.Lagging(m.lagLimit, 0) || m.lagLimit > 0 && m.Report.ReplayLag > m.lagLimit &&
+		slices.ContainsFunc(m.live(), func(l api.LiveStatus) bool { return l.Instance == m.name && l.Lagging })
 }
 
 func (m *member) isReady(query url.Values) bool {

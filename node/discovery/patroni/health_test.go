@@ -46,6 +46,7 @@ func TestHealthPaths(t *testing.T) {
 		"async standby": {
 			func(m *member) { m.leadership.Rule = model.SyncRule{} }, "replica read-only async health liveness",
 		},
+		"paused standby": {func(m *member) { m.Report.ReplayPaused = true }, "health liveness"},
 		"closed standby": {func(m *member) { m.Role.Open = false }, "health liveness"},
 		"noLoadBalance": {
 			func(m *member) { m.cluster.Spec.Tags = map[string]model.Tags{"shop-2": {NoLoadBalance: true}} },

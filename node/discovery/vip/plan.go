@@ -143,7 +143,7 @@ func (v *view) alive(host string) bool { return v.status[host].Responsive() }
 // serves reports whether i was last seen accepting clients in the given role.
 func (v *view) serves(i model.Instance, role api.Role) bool {
 	return v.alive(i.Host) && slices.ContainsFunc(v.live, func(l api.LiveStatus) bool {
-		return l.Incarnation == i.Incarnation && l.Role == role && l.Open
+		return l.Incarnation == i.Incarnation && l.Role == role && l.Open && !l.Lagging
 	})
 }
 

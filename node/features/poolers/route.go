@@ -31,7 +31,7 @@ type view struct {
 // serves reports whether i was last seen accepting clients in the given role, and has no restart under way.
 func (v *view) serves(i model.Instance, role api.Role) bool {
 	return slices.ContainsFunc(v.live, func(l api.LiveStatus) bool {
-		return l.Incarnation == i.Incarnation && l.Role == role && l.Open && l.Restarted == i.Restart &&
+		return l.Incarnation == i.Incarnation && l.Role == role && l.Open && !l.Lagging && l.Restarted == i.Restart &&
 			l.AgeMs <= maxReportAge.Milliseconds()
 	})
 }
