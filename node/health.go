@@ -60,8 +60,8 @@ func needsThoroughCheck(self model.Incarnation, o *Observation, l *model.Leaders
 	return o.Primary && (due || l.Phase == model.Recruiting || o.CommitWait >= ha.CheckInterval)
 }
 
-// recordHealth stores the result of a health check. It advances healthyAt only if a check was required. The result covers
-// the time from since.
+// recordHealth stores the result of a health check. It advances healthyAt only if a check was required. The result
+// covers the time from since.
 func (a *agent) recordHealth(err error, required bool, since time.Duration) {
 	full, frozen := errors.Is(err, ErrDiskFull), errors.Is(err, ErrFrozen)
 	a.mu.Lock()

@@ -40,7 +40,8 @@ func (p fakeState) Leadership(string) (model.Leadership, bool) {
 func (p fakeState) Instances(string) iter.Seq[model.Instance] { return slices.Values(p.instances) }
 
 func (p fakeState) InstancesOf(host string) iter.Seq[model.Instance] {
-	return slices.Values(slices.DeleteFunc(slices.Clone(p.instances), func(i model.Instance) bool { return i.Host != host }))
+	elsewhere := func(i model.Instance) bool { return i.Host != host }
+	return slices.Values(slices.DeleteFunc(slices.Clone(p.instances), elsewhere))
 }
 
 func (p fakeState) Hosts() iter.Seq[model.Host] { return slices.Values(p.hosts) }

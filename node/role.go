@@ -43,7 +43,9 @@ func roleOf(v *ha.InstanceView) Role {
 }
 
 // MaxReplicaLag is the setting for how long a standby may be behind before it leaves the replica endpoints.
-var MaxReplicaLag = settings.Key[settings.Duration]{Name: "max_replica_lag", Default: settings.Duration(30 * time.Second)}
+var MaxReplicaLag = settings.Key[settings.Duration]{
+	Name: "max_replica_lag", Default: settings.Duration(30 * time.Second),
+}
 
 // LagLimit returns the limit for ha.Report.Lagging. A standby's replayDelay does not count.
 func LagLimit(get settings.Lookup, tags model.Tags) time.Duration {

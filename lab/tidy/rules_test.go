@@ -49,7 +49,6 @@ var rules = []rule{
 		name:  "wall clock",
 		paths: instanceControl,
 		except: []string{
-			"node/detection.go",   // daily decay of detection timeouts
 			"node/maintenance.go", // scheduled tasks
 			"node/planned.go",     // maintenance windows
 		},

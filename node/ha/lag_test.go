@@ -11,6 +11,7 @@ import (
 // The primary writes one byte a second. Each standby is observed every second, and judged in the second five minutes.
 func TestLagging(t *testing.T) {
 	type positions func(now model.LSN) (received, replayed model.LSN)
+	stuck := func(model.LSN) (_, _ model.LSN) { return 100, 100 }
 	for name, c := range map[string]struct {
 		at           positions
 		disconnected bool
@@ -21,8 +22,8 @@ func TestLagging(t *testing.T) {
 		"always a minute behind": {at: func(n model.LSN) (_, _ model.LSN) { return n, n - 60 }, want: true},
 		"blocked replay":         {at: func(n model.LSN) (_, _ model.LSN) { return n, 100 }, want: true},
 		"caught up again":        {at: func(n model.LSN) (_, _ model.LSN) { return n, n / 390 * n }},
-		"disconnected":           {at: func(model.LSN) (_, _ model.LSN) { return 100, 100 }, disconnected: true, want: true},
-		"primary is down":        {at: func(model.LSN) (_, _ model.LSN) { return 100, 100 }, disconnected: true, noPrimary: true},
+		"disconnected":           {at: stuck, disconnected: true, want: true},
+		"primary is down":        {at: stuck, disconnected: true, noPrimary: true},
 	} {
 		var tracker ha.LagTracker
 		for now := model.LSN(100); now < 700; now++ {

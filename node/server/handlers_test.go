@@ -45,7 +45,7 @@ func TestResponses(t *testing.T) {
 		{"status", "GET", "/v1/clusters/shop/status", "", 200, `"problems":[]`},
 		{"all statuses", "GET", "/v1/status", "", 200, `"clusters":[{`},
 		{"endpoints", "GET", "/v1/clusters/shop/endpoints", "", 200, `"primary":{"instance":"shop-1"`},
-		{"hosts", "GET", "/v1/hosts", "", 200, `"instances":["shop-1"],"heartbeatAgeMs":100`},
+		{"hosts", "GET", "/v1/hosts", "", 200, `"instances":["shop-1"],"state":"up","heartbeatAgeMs":100`},
 		{"drain", "POST", "/v1/hosts/db1/drain", "", 200, `move to other hosts`},
 		{"undrain", "POST", "/v1/hosts/db1/undrain", "", 200, `accepts instances again`},
 		{"drain unknown name", "POST", "/v1/hosts/db0/drain", "", 404, `did you mean db1?`},

@@ -102,7 +102,7 @@ func TestHolder(t *testing.T) {
 		{"no reports yet", replica, func(v *view) { v.live = nil }, "b", "", true},
 		{"new pooler", pooler, func(*view) {}, "", "b", false},
 		{"pooler beside the primary", pooler, func(*view) {}, "a", "a", false},
-		{"silent pooler", pooler, func(v *view) { v.status["b"] = ha.HostStatus{State: model.HostUnreachable} }, "b", "a", true},
+		{"silent pooler", pooler, func(v *view) { delete(v.status, "b") }, "b", "a", true},
 	} {
 		v := healthyView()
 		test.edit(v)

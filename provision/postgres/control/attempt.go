@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"github.com/pgctl/pgctl/internal/clock"
 )
 
 // attemptTimeout is when an attempt is given up, so that a new one can be made.
@@ -21,14 +23,14 @@ type attemptRun struct {
 	cancel context.CancelFunc
 	done   chan struct{}
 	err    error
-	ended  time.Time
+	ended  time.Duration // since boot
 }
 
 // start runs f in the background, unless an earlier function is still running or has a recent result for await.
 func (a *attempt) start(f func(context.Context) error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if r := a.current; r != nil && (!r.over() || time.Since(r.ended) < 2*queryTimeout) {
+	if r := a.current; r != nil && (!r.over() || clock.SinceBoot()-r.ended < 2*queryTimeout) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), attemptTimeout)
@@ -38,7 +40,7 @@ func (a *attempt) start(f func(context.Context) error) {
 		defer close(r.done)
 		defer cancel()
 		r.err = f(ctx)
-		r.ended = time.Now()
+		r.ended = clock.SinceBoot()
 	}()
 }
 

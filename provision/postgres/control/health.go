@@ -74,8 +74,8 @@ func (i *Instance) PrepareStop(ctx context.Context) error {
 	return err
 }
 
-// HealthProbe logs in and makes a synced write next to the data directory, and waits up to one second for both. What has
-// not ended by then continues, and the next call waits for it again.
+// HealthProbe logs in and makes a synced write next to the data directory, and waits up to one second for both. What
+// has not ended by then continues, and the next call waits for it again.
 func (i *Instance) HealthProbe(parent context.Context) Health {
 	ctx, cancel := context.WithTimeout(parent, queryTimeout)
 	defer cancel()
