@@ -24,6 +24,9 @@ type HealthView struct {
 	Unplaced     string   // why further instances fit on no host, if known
 	NoHeartbeats bool     // the daemon has no heartbeat data; only the replicated state is checked
 
+	// Outlook tells, by instance name, what will become of an instance whose host is lost.
+	Outlook map[string]string
+
 	// Followed is the current series of the cluster that spec.standby.cluster names, if that is in the same team.
 	Followed *model.Series
 

@@ -100,6 +100,7 @@ func (h *healthChecker) checkStandby(i *model.Instance) {
 		p.Hint = "see pgctl events " + h.Cluster.Name
 		if h.unreachable(i.Incarnation) {
 			p.Hint, p.SilentHost = "start host "+i.Host+" or its pgctl daemon", reported
+			p.Reason = strings.TrimSuffix(p.Reason+"; "+h.Outlook[i.Name], "; ")
 		}
 	case live.DiskFull:
 		p.Message = "the disk of " + i.Name + " is full"

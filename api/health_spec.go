@@ -138,6 +138,11 @@ func (h *healthChecker) pendingWork(i *model.Instance) (Problem, bool) {
 			Message: i.Name + " will be reinitialized", Concern: ConcernRedundancy,
 			Reason: "requested by an operator; it must leave the sync rule first",
 		}, true
+	case i.Lost && i.MoveTo != "":
+		return Problem{
+			Message: i.Name + " is being rebuilt on " + i.MoveTo, Concern: ConcernOther,
+			Reason: "host " + i.Host + " is lost; if it returns first, the copy is canceled",
+		}, true
 	case i.MoveTo != "" && !waits:
 		return Problem{
 			Message: i.Name + " is moving to " + i.MoveTo, Reason: "its replacement there must join first",

@@ -57,6 +57,9 @@ type Cluster struct {
 	Upgrade *Upgrade `json:"upgrade,omitempty"` // changes without a new Revision until it replaces the data
 }
 
+// DefaultKeep is how long the data of a deleted cluster is kept by default, and that of a replaced instance always.
+const DefaultKeep = 7 * 24 * time.Hour
+
 // Deletion marks a deleted cluster that can still be restored with "pgctl undelete".
 type Deletion struct {
 	At   time.Time     `json:"at"`
@@ -154,6 +157,9 @@ func (d Durability) Acks(n int) int {
 type Placement struct {
 	DataCenters []string          `json:"dataCenters,omitempty"`
 	HostLabels  map[string]string `json:"hostLabels,omitempty"`
+
+	// KeepLostInstances makes the cluster wait for a lost host instead of rebuilding its instance elsewhere.
+	KeepLostInstances bool `json:"keepLostInstances,omitempty"`
 }
 
 // Allows reports whether instances may run in dataCenter.
@@ -176,6 +182,7 @@ type Instance struct {
 	Revision       uint64       `json:"revision"`
 
 	MoveTo string  `json:"moveTo,omitempty"` // host of the instance that replaces it
+	Lost   bool    `json:"lost,omitempty"`   // it is being replaced because its host is lost
 	Pool   *string `json:"pool,omitempty"`   // ClusterSpec.Pool when it was placed; nil if that has not changed since
 }
 

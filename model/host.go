@@ -32,6 +32,10 @@ type Host struct {
 	HeartbeatKey []byte `json:"heartbeatKey,omitempty"` // public X25519 key
 	Issuer       string `json:"issuer,omitempty"`       // identifies the CA that has signed its certificate
 
+	// Boot is the kernel's boot ID. Rebooting is set for a planned reboot, and ends when Boot changes.
+	Boot      string `json:"boot,omitempty"`
+	Rebooting bool   `json:"rebooting,omitempty"`
+
 	EnforcingPools []string `json:"enforcingPools,omitempty"` // those of Pools that enforce the sizes of volumes
 }
 

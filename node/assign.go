@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"crypto/rand"
-	"fmt"
 	"slices"
 	"time"
 
@@ -316,14 +315,7 @@ func (c *controller) addInstances(cluster model.Cluster, plan placement.Plan, ha
 		var put []model.Instance
 		var events []model.Event
 		for _, a := range plan.Add {
-			i := model.Instance{
-				Name:        fmt.Sprintf("%s-%d", cluster.Name, a.Ordinal),
-				Cluster:     cluster.Name,
-				Ordinal:     a.Ordinal,
-				Host:        a.Host,
-				Incarnation: c.node.NewIncarnation(),
-				Desired:     model.DesiredRunning,
-			}
+			i := a.Instance(cluster.Name, c.node.NewIncarnation())
 			put = append(put, i)
 			events = append(events, model.Event{
 				Severity: model.SeverityInfo,

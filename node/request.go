@@ -24,6 +24,8 @@ type LeaderChange struct {
 	Failover         bool   `json:"failover,omitempty"`         // do not wait for a clean shutdown of the primary
 	AllowDataLoss    bool   `json:"allowDataLoss,omitempty"`    // accept the loss of acknowledged commits
 	OldPrimaryIsDead bool   `json:"oldPrimaryIsDead,omitempty"` // the operator guarantees that the primary is down
+
+	Reason string `json:"reason,omitempty"` // see ha.Request.Reason
 }
 
 const requestTimeout = 15 * time.Second
@@ -38,6 +40,7 @@ func (n *Node) RequestLeaderChange(ctx context.Context, change LeaderChange) err
 	r := &pendingRequest{
 		request: ha.Request{
 			Failover: change.Failover, AllowDataLoss: change.AllowDataLoss, OldPrimaryIsDead: change.OldPrimaryIsDead,
+			Reason: change.Reason,
 		},
 		result: make(chan error, 1),
 	}

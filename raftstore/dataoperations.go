@@ -119,7 +119,7 @@ func (t *tx) withdrawMove(op model.Operation) error {
 			WithHint("let it finish, then move the new instance back")
 	}
 	put := []model.Instance{*old, *added}
-	put[0].MoveTo, put[1].Desired = "", model.DesiredRemoved
+	put[0].MoveTo, put[0].Lost, put[1].Desired = "", false, model.DesiredRemoved
 	return SetInstances{Cluster: op.Cluster, Put: put}.apply(t)
 }
 

@@ -8,7 +8,8 @@ const maxHostName = 128
 
 var hostsTable = newTable("hosts", func(h *model.Host) string { return h.Name })
 
-// PutHost registers or updates a host. It preserves the field set by DrainHost.
+// PutHost registers or updates a host. It preserves the fields set by DrainHost and, until the host has
+// booted again, by PlanReboot.
 type PutHost struct {
 	Host model.Host `json:"host"`
 }
@@ -19,10 +20,31 @@ func (c PutHost) allowedFor(_ *State, host string) bool { return c.Host.Name == 
 
 func (c PutHost) apply(t *tx) error {
 	next := c.Host
-	next.Revision, next.Drained = t.index, false
+	next.Revision, next.Drained, next.Rebooting = t.index, false, false
 	if old := find[model.Host](t, hostsTable, next.Name); old != nil {
-		next.Drained = old.Drained
+		next.Drained, next.Rebooting = old.Drained, old.Rebooting && old.Boot == next.Boot
 	}
+	t.put(hostsTable, &next)
+	t.touch(HostsTopic)
+	t.touch(HostTopic(next.Name))
+	return nil
+}
+
+// PlanReboot sets or clears a host's Rebooting flag. Its instances are not replaced while that is set.
+type PlanReboot struct {
+	Name    string `json:"name"`
+	Planned bool   `json:"planned"`
+}
+
+func (c PlanReboot) check() error { return checkName("name", c.Name, maxHostName) }
+
+func (c PlanReboot) apply(t *tx) error {
+	old := find[model.Host](t, hostsTable, c.Name)
+	if old == nil {
+		return model.Errorf(model.CodeNotFound, "host %s does not exist", c.Name)
+	}
+	next := *old
+	next.Rebooting, next.Revision = c.Planned, t.index
 	t.put(hostsTable, &next)
 	t.touch(HostsTopic)
 	t.touch(HostTopic(next.Name))

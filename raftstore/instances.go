@@ -59,6 +59,9 @@ func (c SetInstances) apply(t *tx) error {
 		t.drop(instancesTable, old)
 		t.discardCanceledCopy(old)
 		t.touch(HostTopic(old.Host))
+		if err := t.retire(old); err != nil {
+			return err
+		}
 	}
 	for _, next := range c.Put {
 		revision, host := uint64(0), ""

@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"fmt"
 	"slices"
 	"time"
 
@@ -10,12 +11,16 @@ import (
 // Purged is a tombstone that allows hosts to remove a cluster's data. It names a PostgreSQL system identifier, so it
 // matches neither a later cluster of the same name nor one that is merely missing from the store, as after a restore.
 // A clone that was never initialized has no identifier, and leaves a tombstone for each incarnation instead.
-// So does the copy of a canceled move.
+// So do the copy of a canceled move, and an instance that was replaced because its host was lost.
 type Purged struct {
 	SystemID    string            `json:"systemID"`
 	Incarnation model.Incarnation `json:"incarnation,omitempty"`
 	Cluster     string            `json:"cluster"`
 	At          time.Time         `json:"at"`
+
+	// These are set for a replaced instance. Its data stays on Host until AgeRetired has used up Keep.
+	Host string        `json:"host,omitempty"`
+	Keep time.Duration `json:"keep,omitempty"`
 
 	// These are set if the cluster had an OS user of its own.
 	OSUser model.OSUser `json:"osUser,omitempty"`
@@ -59,12 +64,63 @@ func (t *tx) markPurged(c *model.Cluster) {
 // tombstone, and no current cluster of that name uses or keeps it.
 func (s *State) IsPurged(cluster, systemID string, incarnation model.Incarnation) bool {
 	marked := func(p Purged) bool {
-		_, found := value[Purged](s.txn, purgedTable, p.key())
-		return found
+		stored, found := value[Purged](s.txn, purgedTable, p.key())
+		return found && stored.Keep == 0
 	}
 	c, _ := s.Cluster(cluster)
 	l, _ := s.Leadership(cluster)
 	kept := slices.ContainsFunc(c.Replaced, func(g model.Generation) bool { return g.Leadership.SystemID == systemID })
 	return marked(Purged{Incarnation: incarnation, Cluster: cluster}) ||
 		marked(Purged{SystemID: systemID, Cluster: cluster}) && l.SystemID != systemID && !kept
+}
+
+// retire starts the retention of an instance's data if it has been removed because its host was lost.
+func (t *tx) retire(i *model.Instance) error {
+	if !i.Lost || i.MoveTo == "" {
+		return nil
+	}
+	t.put(purgedTable, &Purged{
+		Incarnation: i.Incarnation, Cluster: i.Cluster, At: t.at, Host: i.Host, Keep: model.DefaultKeep,
+	})
+	return RecordEvents{[]model.Event{{
+		Severity: model.SeverityInfo, Cluster: i.Cluster, Instance: i.Name, Host: i.Host, Kind: "instance.retired",
+		Message: fmt.Sprintf("%s has been replaced; if host %s returns, it keeps the data for %d days",
+			i.Name, i.Host, model.DefaultKeep/(24*time.Hour)),
+	}}}.apply(t)
+}
+
+// Retired returns the tombstones of the replaced instances whose data is still kept.
+func (s *State) Retired() (all []Purged) {
+	for p := range rows[Purged](s.txn, purgedTable, "id_prefix", "") {
+		if p.Keep > 0 {
+			all = append(all, *p)
+		}
+	}
+	return all
+}
+
+// AgeRetired shortens the time for which the data of a replaced instance is kept.
+type AgeRetired struct {
+	Cluster     string            `json:"cluster"`
+	Incarnation model.Incarnation `json:"incarnation"`
+	By          time.Duration     `json:"by"`
+}
+
+func (c AgeRetired) check() error {
+	if c.By <= 0 {
+		return model.Invalid("by", "must be positive")
+	}
+	return checkName("cluster", c.Cluster, maxClusterName)
+}
+
+func (c AgeRetired) apply(t *tx) error {
+	old := find[Purged](t, purgedTable, (&Purged{Incarnation: c.Incarnation, Cluster: c.Cluster}).key())
+	if old == nil {
+		return model.Errorf(model.CodeNotFound, "cluster %s has no such replaced instance", c.Cluster)
+	}
+	next := *old
+	next.Keep = max(old.Keep-c.By, 0)
+	t.put(purgedTable, &next)
+	t.touch(ClustersTopic)
+	return nil
 }

@@ -184,6 +184,15 @@ func (c *Client) Undrain(ctx context.Context, host string) (api.ChangeResult, er
 	return c.post(ctx, "/hosts/"+url.PathEscape(host)+"/undrain", nil)
 }
 
+// PlanReboot announces or withdraws the reboot of a host. Its instances are not replaced until it has booted again.
+func (c *Client) PlanReboot(ctx context.Context, host string, planned bool) (api.ChangeResult, error) {
+	method := http.MethodDelete
+	if planned {
+		method = http.MethodPut
+	}
+	return c.change(ctx, request{method: method, path: "/hosts/" + url.PathEscape(host) + "/reboot"})
+}
+
 // RemoveHost removes a host. The host must have no instances, and its daemon must be stopped.
 // Unless discardWAL is set, it must have no WAL to archive either.
 func (c *Client) RemoveHost(ctx context.Context, host string, discardWAL bool) (api.ChangeResult, error) {

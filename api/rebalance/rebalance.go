@@ -43,6 +43,7 @@ type Cluster struct {
 	api.ClusterDetail // the manifest is not used
 	Status            api.ClusterStatus
 	Now               bool // it may move outside its maintenance window
+	Pinned            bool // it must stay as it is
 }
 
 // role is the primary role of a cluster while the plan is made.
@@ -99,6 +100,8 @@ func New(clusters []Cluster) Plan {
 // obstacle returns why the cluster must not be switched over now, or "".
 func (c *Cluster) obstacle() string {
 	switch {
+	case c.Pinned:
+		return "it is pinned"
 	case c.Status.NoHeartbeats:
 		return "its health is unknown"
 	case c.Status.Health != api.LevelHealthy:

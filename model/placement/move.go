@@ -30,3 +30,26 @@ func Move(r Request, old model.Instance, to string) (Assignment, error) {
 	}
 	return Assignment{Ordinal: r.freeOrdinal(0), Host: to}, nil
 }
+
+// Replace returns the assignment of an instance that is to replace old, whose host is lost. It chooses as Place does,
+// but overcommits no host, and does not give up the second data center of a cluster whose commits wait for one.
+func Replace(r Request, old model.Instance) (Assignment, error) {
+	center := map[string]string{}
+	for _, h := range r.Hosts {
+		center[h.Name] = h.DataCenter
+	}
+	others := slices.DeleteFunc(r.current(), func(i model.Instance) bool {
+		return i.Name == old.Name || !r.isAlive(i.Host)
+	})
+	plan, err := additions(r, others, 1, false)
+	if err != nil {
+		return Assignment{}, err
+	}
+	a := plan.Add[0]
+	elsewhere := func(i model.Instance) bool { return center[i.Host] != center[a.Host] }
+	if r.Cluster.Spec.Durability.AcrossDataCenters && len(others) > 0 && !slices.ContainsFunc(others, elsewhere) {
+		return Assignment{}, model.Errorf(model.CodeUnavailable,
+			"acrossDataCenters needs a host outside data center %s, and none can take an instance", center[a.Host])
+	}
+	return a, nil
+}

@@ -37,6 +37,14 @@ type Assignment struct {
 	Overcommits bool // Host has no room for it
 }
 
+// Instance returns the record of the new instance.
+func (a Assignment) Instance(cluster string, incarnation model.Incarnation) model.Instance {
+	return model.Instance{
+		Name: fmt.Sprintf("%s-%d", cluster, a.Ordinal), Cluster: cluster, Ordinal: a.Ordinal, Host: a.Host,
+		Incarnation: incarnation, Desired: model.DesiredRunning,
+	}
+}
+
 // Plan is the next placement change. At most one field is set.
 type Plan struct {
 	Add        []Assignment // sorted by ordinal

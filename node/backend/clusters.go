@@ -3,7 +3,6 @@ package backend
 import (
 	"net/http"
 	"slices"
-	"time"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
@@ -11,9 +10,6 @@ import (
 	"github.com/pgctl/pgctl/provision/manifest"
 	"github.com/pgctl/pgctl/raftstore"
 )
-
-// defaultKeep is the default retention of a deleted cluster's data.
-const defaultKeep = 7 * 24 * time.Hour
 
 func (h *handlers) listClusters(w http.ResponseWriter, _ *http.Request, view server.View) error {
 	out := api.Clusters{Meta: view.Meta, Clusters: []api.ClusterSummary{}}
@@ -60,29 +56,35 @@ func (h *handlers) clusterDetail(view server.View, c *model.Cluster) (api.Cluste
 		return api.ClusterDetail{}, err
 	}
 	out := api.ClusterDetail{
-		Meta: view.Meta, Cluster: *c, Instances: []api.InstanceDetail{}, Manifest: string(text),
+		Meta: view.Meta, Cluster: *c, Manifest: string(text),
 	}
 	out.Leadership = leadershipOf(view.State, c.Name)
 	live := h.Live.Instances(c.Name)
-	for i := range view.State.Instances(c.Name) {
-		detail := api.InstanceDetail{Instance: i}
-		if host, ok := view.State.Host(i.Host); ok {
-			detail.DataCenter = host.DataCenter
-		}
-		if n := slices.IndexFunc(live, func(l api.LiveStatus) bool { return l.Incarnation == i.Incarnation }); n >= 0 {
-			detail.Live = new(live[n].Current())
-		}
-		out.Instances = append(out.Instances, detail)
-	}
+	out.Instances = instanceDetails(view.State, c.Name, live)
 	if out.Leadership != nil {
 		out.WALAtRisk = api.WALAtRisk(c, out.Leadership, slices.Collect(view.State.Instances(c.Name)), live)
 	}
 	return out, nil
 }
 
+func instanceDetails(state *raftstore.State, cluster string, live []api.LiveStatus) []api.InstanceDetail {
+	all := []api.InstanceDetail{}
+	for i := range state.Instances(cluster) {
+		detail := api.InstanceDetail{Instance: i}
+		if host, ok := state.Host(i.Host); ok {
+			detail.DataCenter = host.DataCenter
+		}
+		if n := slices.IndexFunc(live, func(l api.LiveStatus) bool { return l.Incarnation == i.Incarnation }); n >= 0 {
+			detail.Live = new(live[n].Current())
+		}
+		all = append(all, detail)
+	}
+	return all
+}
+
 // deleteCluster stops a cluster and retains its data. Deleting it again with ?keep= changes the retention.
 func (h *handlers) deleteCluster(w http.ResponseWriter, r *http.Request) error {
-	keep := defaultKeep
+	keep := model.DefaultKeep
 	if text := r.URL.Query().Get("keep"); text != "" {
 		var err error
 		if keep, err = api.ParseDuration(text, "keep"); err != nil {

@@ -72,6 +72,20 @@ func (h *handlers) setDrained(drained bool) server.HandlerFunc {
 	}
 }
 
+func (h *handlers) planReboot(planned bool) server.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) error {
+		host, err := requestedHost(r)
+		if err != nil {
+			return err
+		}
+		message := "no reboot of " + host.Name + " is planned"
+		if planned {
+			message = "the instances of " + host.Name + " are not replaced until it has booted again"
+		}
+		return server.CommitChange(w, r, h.Store, message, raftstore.PlanReboot{Name: host.Name, Planned: planned})
+	}
+}
+
 // removeHost removes a host without instances and revokes its certificates. It refuses while the host's daemon may be
 // running, since it would register again.
 func (h *handlers) removeHost(w http.ResponseWriter, r *http.Request) error {

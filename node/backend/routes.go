@@ -156,6 +156,12 @@ func (h *handlers) hostRoutes() []server.Route {
 		{Method: "POST", Path: "/hosts/{name}/undrain", Role: model.Admin, Handler: h.setDrained(false), Doc: server.Doc{
 			ID: "undrainHost", Summary: "Allow instances on a drained host again", Response: api.ChangeResult{},
 		}},
+		{Method: "PUT", Path: "/hosts/{name}/reboot", Role: model.Admin, Handler: h.planReboot(true), Doc: server.Doc{
+			ID: "planReboot", Summary: "Keep a host's instances until it has booted again", Response: api.ChangeResult{},
+		}},
+		{Method: "DELETE", Path: "/hosts/{name}/reboot", Role: model.Admin, Handler: h.planReboot(false), Doc: server.Doc{
+			ID: "cancelReboot", Summary: "Withdraw the planned reboot of a host", Response: api.ChangeResult{},
+		}},
 		{Method: "DELETE", Path: "/hosts/{name}", Role: model.Admin, Handler: h.removeHost, Doc: server.Doc{
 			ID: "removeHost", Summary: "Remove a stopped host that has no instances", Response: api.ChangeResult{},
 			Params: []string{"discardWAL=true: give up WAL that the host has failed to archive"},

@@ -11,6 +11,7 @@ import (
 	"github.com/pgctl/pgctl/api/rebalance"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/features/backups"
+	"github.com/pgctl/pgctl/node/features/healing"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -32,10 +33,12 @@ func clusterStatus(state *raftstore.State, live Heartbeats, c *model.Cluster) ap
 			drained = append(drained, host.Name)
 		}
 	}
+	hosts := live.Hosts()
 	return api.Health(api.HealthView{
+		Outlook: healing.View{State: state, Hosts: hosts, Live: live.Instances, Now: time.Now()}.Outlook(c),
 		Drained: drained, Followed: followedBy(state, c), Unplaced: unplacedReason(state, c),
 		Cluster: c, Leadership: leadershipOf(state, c.Name), Instances: instances, Live: live.Instances(c.Name),
-		NoHeartbeats: len(live.Hosts()) == 0, Maintenance: state.Maintenance(), Now: time.Now(),
+		NoHeartbeats: len(hosts) == 0, Maintenance: state.Maintenance(), Now: time.Now(),
 		Operations: slices.DeleteFunc(state.Operations(c.Name), func(op model.Operation) bool { return !op.Active() }),
 	})
 }
@@ -106,16 +109,25 @@ func (h *handlers) planRebalance(w http.ResponseWriter, r *http.Request) error {
 	}
 	var clusters []rebalance.Cluster
 	for c := range view.Clusters() {
-		detail, err := h.clusterDetail(view, c)
-		if err != nil {
-			return err
-		}
-		status := clusterStatus(view.State, h.Live, c)
-		clusters = append(clusters, rebalance.Cluster{ClusterDetail: detail, Status: status, Now: now})
+		clusters = append(clusters, rebalanceInput(view.State, h.Live, c, now))
 	}
 	plan := rebalance.New(clusters)
 	plan.Meta = view.Meta
 	return server.WriteJSON(w, plan.Meta, plan)
+}
+
+// RebalanceInput returns the input of rebalance.New for all clusters.
+func RebalanceInput(state *raftstore.State, live Heartbeats) (all []rebalance.Cluster) {
+	for c := range state.Clusters() {
+		all = append(all, rebalanceInput(state, live, &c, false))
+	}
+	return all
+}
+
+func rebalanceInput(state *raftstore.State, live Heartbeats, c *model.Cluster, now bool) rebalance.Cluster {
+	detail := api.ClusterDetail{Cluster: *c, Leadership: leadershipOf(state, c.Name)}
+	detail.Instances = instanceDetails(state, c.Name, nil)
+	return rebalance.Cluster{ClusterDetail: detail, Status: clusterStatus(state, live, c), Now: now}
 }
 
 func (h *handlers) version(w http.ResponseWriter, _ *http.Request) error {

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"path/filepath"
 
+	"github.com/pgctl/pgctl/api/rebalance"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/backend"
@@ -12,6 +13,7 @@ import (
 	"github.com/pgctl/pgctl/node/features"
 	"github.com/pgctl/pgctl/node/features/backups"
 	"github.com/pgctl/pgctl/node/features/capacity"
+	"github.com/pgctl/pgctl/node/features/healing"
 	"github.com/pgctl/pgctl/node/features/imports"
 	"github.com/pgctl/pgctl/node/features/logs"
 	"github.com/pgctl/pgctl/node/features/upgrades"
@@ -23,6 +25,7 @@ import (
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/node/standby"
 	"github.com/pgctl/pgctl/provision/pki"
+	"github.com/pgctl/pgctl/raftstore"
 )
 
 // services lists the daemon's background tasks. They start concurrently, after all components are open.
@@ -39,6 +42,7 @@ func (d *daemon) services() []service.Service {
 	replacer := &backups.Replacer{Store: d.store, Peers: d.peers, LiveStatus: d.live.Instances}
 	upgrader := &upgrades.Controller{Store: d.store, Node: d.node, Peers: d.peers, LiveStatus: d.live.Instances}
 	tracker := operations.Tracker{Store: d.store, LiveStatus: d.live.Instances, Kinds: features.Operations()}
+	healer := healing.Healer{Store: d.store, HostStatus: d.live.Hosts, LiveStatus: d.live.Instances}
 	failover := func(ctx context.Context) { d.node.Run(ctx, d.heartbeats) }
 	saveSeeds := func(ctx context.Context) { d.locator.SaveSeeds(ctx, d.store) }
 	recordPeerErrors := func(ctx context.Context) { d.peerErrors.run(ctx, d.store.IsLeader, d.events.record) }
@@ -87,11 +91,21 @@ func (d *daemon) services() []service.Service {
 		d.onLeader(d.kits().Controller()),
 		d.onLeader(replacer.Controller()),
 		d.onLeader(upgrader.Controller()),
+		d.onLeader(healer.Replacer()),
+		d.onLeader(healer.Retirer()),
+		d.onLeader(d.balancer(healer).Controller()),
 		d.onLeader(rotator.Controller()),
 		d.onLeader(d.secretKeys.Reencrypter()),
 		d.onLeader(d.gitSync.Controller()),
 		d.onLeader(d.teamsDeps().Poller()),
 		d.onLeader((&secrets.Rotator{Store: d.store}).Controller()),
+	}
+}
+
+func (d *daemon) balancer(healer healing.Healer) healing.Balancer {
+	return healing.Balancer{
+		Healer: healer, ChangePrimary: d.node.RequestLeaderChange,
+		Clusters: func(state *raftstore.State) []rebalance.Cluster { return backend.RebalanceInput(state, d.live) },
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/pgctl/pgctl/node/features/backups"
 	"github.com/pgctl/pgctl/node/features/capacity"
 	"github.com/pgctl/pgctl/node/features/gitsync"
+	"github.com/pgctl/pgctl/node/features/healing"
 	"github.com/pgctl/pgctl/node/features/imports"
 	"github.com/pgctl/pgctl/node/features/logs"
 	"github.com/pgctl/pgctl/node/features/people"
@@ -26,6 +27,7 @@ func Settings() settings.Registry {
 	return settings.NewRegistry(slices.Concat(
 		backups.Settings(),
 		capacity.Settings(),
+		healing.Settings(),
 		rawSettings(),
 		maintenanceSettings(),
 		[]settings.Declaration{settings.AllowUntestedMajors, node.HostTimeout, node.MaxReplicaLag},

@@ -80,6 +80,7 @@ func (r *Registrar) register(ctx context.Context, _ service.Key) (time.Duration,
 	host.Capacity = r.Capacity(stored.Capacity, host.Pools)
 	// These fields are maintained by the store and by operators.
 	host.Revision, host.Drained = stored.Revision, stored.Drained
+	host.Rebooting = stored.Rebooting
 	if equalJSON(stored, host) {
 		r.writes = 0
 		return again, nil
@@ -101,7 +102,7 @@ func (r *Registrar) staticRecord() model.Host {
 		Name: cfg.Name, DataCenter: cfg.DataCenter, Labels: cfg.Labels,
 		Address: cfg.Address, API: cfg.Listen.API, Heartbeat: cfg.Listen.Heartbeat,
 		Server: cfg.Cluster.Server, MayServe: cfg.Cluster.MayServe,
-		Version: r.Version, Level: raftstore.Level,
+		Version: r.Version, Level: raftstore.Level, Boot: clock.BootID(),
 	}
 	if host.Server {
 		host.Raft = cfg.Listen.Raft

@@ -10,6 +10,9 @@ var placementSection = section{
 		bind("spec.pgctl.placement.hostLabels", func(s *spec) *map[string]string { return &s.Placement.HostLabels },
 			(*reader).hostLabels, mapOf(scalar(""), "Labels that a host must have")).
 			causes(EffectNone, "existing instances are not moved"),
+		bind("spec.pgctl.placement.keepLostInstances", func(s *spec) *bool { return &s.Placement.KeepLostInstances },
+			func(r *reader, p *element, into *bool) { *into, _ = r.boolean(p) },
+			boolean("Wait for a lost host instead of rebuilding its instance elsewhere")).causes(EffectNone, ""),
 	},
 }
 

@@ -30,7 +30,9 @@ func fullCluster() *model.Cluster {
 		},
 		AutoGrow:  model.AutoGrow{Maximum: "50Gi", Threshold: 70},
 		WALVolume: model.Volume{Size: "4Gi", Pool: "log", AutoGrow: model.AutoGrow{Maximum: "8Gi", Threshold: 60}},
-		Placement: model.Placement{DataCenters: []string{"a"}, HostLabels: map[string]string{"ssd": "true"}},
+		Placement: model.Placement{
+			DataCenters: []string{"a"}, HostLabels: map[string]string{"ssd": "true"}, KeepLostInstances: true,
+		},
 		Tags: map[string]model.Tags{"shop-2": {
 			NoFailover: true, Priority: 3, NoSync: true, NoLoadBalance: true,
 			CloneFrom: true, From: "shop-1", Delay: time.Hour,

@@ -2,6 +2,7 @@ package capacity
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"net/http"
 	"slices"
@@ -16,8 +17,18 @@ import (
 	"github.com/pgctl/pgctl/raftstore"
 )
 
-// startMove adds the new instance and marks the old one in a single commit. The controller on any Raft leader can
-// complete the move from that.
+// StartMove adds the new instance, marks the old one and records e about it, in a single commit. The controller on any
+// Raft leader can complete the move from that.
+func StartMove(
+	ctx context.Context, store server.Store, old, added model.Instance, e model.Event,
+) (model.Operation, error) {
+	old.MoveTo, e.Cluster, e.Instance, e.Host = added.Host, old.Cluster, old.Name, old.Host
+	return operations.Start(ctx, store,
+		model.Operation{Cluster: old.Cluster, Kind: model.OpMove, Target: old.Name, Instance: added.Name},
+		raftstore.SetInstances{Cluster: old.Cluster, Put: []model.Instance{old, added}},
+		raftstore.RecordEvents{Events: []model.Event{e}})
+}
+
 func (d Deps) startMove(w http.ResponseWriter, r *http.Request, request api.MoveRequest) error {
 	server.SetAuditDetail(r.Context(), request)
 	state := d.Store.State()
@@ -41,10 +52,7 @@ func (d Deps) startMove(w http.ResponseWriter, r *http.Request, request api.Move
 		if err != nil {
 			return err
 		}
-		added = model.Instance{
-			Name: fmt.Sprintf("%s-%d", c.Name, a.Ordinal), Cluster: c.Name, Ordinal: a.Ordinal, Host: a.Host,
-			Incarnation: node.NewIncarnation(), Desired: model.DesiredRunning,
-		}
+		added = a.Instance(c.Name, node.NewIncarnation())
 	}
 	l, _ := state.Leadership(c.Name)
 	out := api.InstanceMove{
@@ -59,15 +67,12 @@ func (d Deps) startMove(w http.ResponseWriter, r *http.Request, request api.Move
 		}
 	}
 	if !joins && !request.DryRun {
-		old.MoveTo = added.Host
-		op, err := operations.Start(r.Context(), d.Store,
-			model.Operation{Cluster: c.Name, Kind: model.OpMove, Target: old.Name, Instance: added.Name},
-			raftstore.SetInstances{Cluster: c.Name, Put: []model.Instance{old, added}},
-			raftstore.RecordEvents{Events: []model.Event{{
-				Severity: model.SeverityInfo, Cluster: c.Name, Instance: old.Name, Host: old.Host, Kind: "instance.moving",
-				Message: fmt.Sprintf("%s is moving from %s to %s, where %s will replace it",
-					old.Name, old.Host, added.Host, added.Name),
-			}}})
+		old.Lost = false
+		op, err := StartMove(r.Context(), d.Store, old, added, model.Event{
+			Severity: model.SeverityInfo, Kind: "instance.moving",
+			Message: fmt.Sprintf("%s is moving from %s to %s, where %s will replace it",
+				old.Name, old.Host, added.Host, added.Name),
+		})
 		if err != nil {
 			return err
 		}
@@ -99,7 +104,7 @@ func TrackMove(v operations.View) model.Operation {
 		return op
 	case old.Desired == model.DesiredRemoved:
 		return v.Run("removing %s", old.Name)
-	case old.Incarnation != v.Leadership.Primary && v.Leadership.Phase == model.Steady:
+	case old.Incarnation != v.Leadership.Primary && v.Leadership.Phase.Stable():
 		return v.Run("waiting until %s can be removed without loss of redundancy", old.Name)
 	}
 	op = v.Run("switching over to %s once it has caught up", added.Name)
@@ -109,7 +114,7 @@ func TrackMove(v operations.View) model.Operation {
 
 // CancelMove refuses during an election, which the new instance may win. The store withdraws the move.
 func CancelMove(state *raftstore.State, op model.Operation) ([]raftstore.Command, error) {
-	if l, _ := state.Leadership(op.Cluster); l.Phase != model.Steady {
+	if l, _ := state.Leadership(op.Cluster); !l.Phase.Stable() {
 		return nil, model.Errorf(model.CodeConflict, "cluster %s is changing its primary", op.Cluster).WithHint("try again")
 	}
 	return nil, nil

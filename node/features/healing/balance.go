@@ -1,0 +1,109 @@
+package healing
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/pgctl/pgctl/api/rebalance"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/settings"
+	"github.com/pgctl/pgctl/node"
+	"github.com/pgctl/pgctl/node/operations"
+	"github.com/pgctl/pgctl/node/service"
+	"github.com/pgctl/pgctl/provision/postgres/config"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+var rebalanceWhen = settings.Key[string]{
+	Name: "rebalance_primaries", Default: "window",
+	Check: func(when string) error {
+		if when != "window" && when != "always" && when != "off" {
+			return errors.New("must be window, always or off")
+		}
+		return nil
+	},
+}
+
+// Balancer spreads the primaries over the hosts, one switchover at a time.
+type Balancer struct {
+	Healer
+	Clusters      func(*raftstore.State) []rebalance.Cluster // all, sorted by name
+	ChangePrimary func(context.Context, node.LeaderChange) error
+}
+
+// Controller returns the leader controller.
+func (b Balancer) Controller() service.Controller {
+	return service.Controller{Name: "rebalance-primaries", Reconcile: b.balance}
+}
+
+func (b Balancer) balance(ctx context.Context, _ service.Key) (time.Duration, error) {
+	v := b.view()
+	move, due := v.nextMove(b.Clusters)
+	if !due {
+		return min(v.settleTime()/2, time.Minute), nil
+	}
+	op, err := operations.Start(ctx, b.Store, model.Operation{
+		Cluster: move.Cluster, Kind: model.OpSwitchover, Target: move.To.Instance, Step: "preparing the primary",
+	}, raftstore.Eventf(move.Cluster, model.SeverityInfo, "rebalance.started",
+		"switching over from %s to %s to spread the primaries evenly", move.From, move.To))
+	if err != nil {
+		return 0, err
+	}
+	err = b.ChangePrimary(ctx, node.LeaderChange{
+		Cluster: move.Cluster, To: move.To.Instance, Reason: "spreading the primaries: switching over",
+	})
+	if err != nil {
+		return 0, errors.Join(err, operations.Update(ctx, b.Store, op.Fail(err)))
+	}
+	return pollInterval, nil
+}
+
+// settleTime is how long hosts and clusters must have been undisturbed before a primary is moved.
+func (v View) settleTime() time.Duration {
+	return time.Duration(cmp.Or(replaceAfter.Get(v.State.SettingValue), replaceAfter.Default))
+}
+
+// nextMove returns the switchover to make now, if any. It calls all only if some cluster may be moved.
+func (v View) nextMove(all func(*raftstore.State) []rebalance.Cluster) (rebalance.Move, bool) {
+	for _, status := range v.Hosts {
+		if !status.Lost() && status.UpFor < v.settleTime() { // it may be flapping
+			return rebalance.Move{}, false
+		}
+	}
+	running := func(op model.Operation) bool { return op.Kind == model.OpSwitchover && !op.Scheduled() }
+	movable := map[string]bool{}
+	for c := range v.State.Clusters() {
+		if v.mayMove(&c) {
+			movable[c.Name] = true
+		}
+	}
+	if len(movable) == 0 || slices.ContainsFunc(v.State.ActiveOperations(), running) {
+		return rebalance.Move{}, false
+	}
+	clusters := all(v.State)
+	for n := range clusters {
+		clusters[n].Pinned = !movable[clusters[n].Cluster.Name]
+	}
+	if moves := rebalance.New(clusters).Moves; len(moves) > 0 {
+		return moves[0], true
+	}
+	return rebalance.Move{}, false
+}
+
+// mayMove reports whether c may be switched over now without a request. A switchover can cost logical slots.
+func (v View) mayMove(c *model.Cluster) bool {
+	when, m := rebalanceWhen.Get(v.State.SettingValue), v.State.Maintenance()
+	if when == "off" || when == "window" && len(m.Windows(c)) == 0 || m.WindowWait(c, v.Now) != nil {
+		return false
+	}
+	l, _ := v.State.Leadership(c.Name)
+	recent := func(t time.Time) bool { return v.Now.Sub(t).Abs() < v.settleTime() }
+	return l.Phase == model.Steady && !config.LogicalDecodingEnabled(c.Spec.Parameters) &&
+		!slices.ContainsFunc(l.History, func(r model.TimelineRecord) bool { return recent(r.At) }) &&
+		!slices.ContainsFunc(v.State.Operations(c.Name), func(op model.Operation) bool {
+			return op.Active() || op.Kind == model.OpSwitchover && recent(op.Finished)
+		})
+}

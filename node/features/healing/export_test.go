@@ -1,0 +1,15 @@
+package healing
+
+import (
+	"context"
+	"time"
+
+	"github.com/pgctl/pgctl/api/rebalance"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+func (h Healer) Age(ctx context.Context, by time.Duration) error { return h.age(ctx, by) }
+
+func (v View) NextMove(all func(*raftstore.State) []rebalance.Cluster) (rebalance.Move, bool) {
+	return v.nextMove(all)
+}

@@ -1,0 +1,269 @@
+// Package healing restores the redundancy and the balance that the loss of a host has cost. It rebuilds the host's
+// instances elsewhere, later discards the data that the host still has, and spreads the primaries again.
+//
+// A replacement is an ordinary move, so the store has all its progress and the failover controller completes it.
+package healing
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/placement"
+	"github.com/pgctl/pgctl/model/settings"
+	"github.com/pgctl/pgctl/node"
+	"github.com/pgctl/pgctl/node/features/capacity"
+	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/operations"
+	"github.com/pgctl/pgctl/node/server"
+	"github.com/pgctl/pgctl/node/service"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+var replaceAfter = settings.Key[settings.Duration]{
+	Name: "replace_instances_after", Default: settings.Duration(10 * time.Minute),
+	Check: func(d settings.Duration) error {
+		if d != 0 && time.Duration(d) < ha.HangTimeout {
+			return fmt.Errorf("must be at least %s, or off", ha.HangTimeout)
+		}
+		return nil
+	},
+}
+
+// Settings returns the settings of this package.
+func Settings() []settings.Declaration { return []settings.Declaration{replaceAfter, rebalanceWhen} }
+
+const (
+	pollInterval = 2 * time.Second
+	// copiesPerHost limits the replacements that go to one host at a time. Its job queue runs no more by default, and
+	// those that have not begun stay in the order of their need and cost nothing if the lost host returns.
+	copiesPerHost = 2
+)
+
+// View is the input of the decisions in this package.
+type View struct {
+	State *raftstore.State
+	Hosts map[string]ha.HostStatus
+	Live  func(cluster string) []api.LiveStatus
+	Now   time.Time // compared with the ends of operations
+}
+
+// Outlook returns, by instance name, what will become of those instances of c whose hosts are lost.
+func (v View) Outlook(c *model.Cluster) (outlook map[string]string) {
+	for i := range v.State.Instances(c.Name) {
+		if !v.isLost(i) {
+			continue
+		}
+		if outlook == nil {
+			outlook = map[string]string{}
+		}
+		_, outlook[i.Name] = v.replacement(c, i)
+		outlook[i.Name] = cmp.Or(outlook[i.Name], "it is about to be rebuilt on another host")
+	}
+	return outlook
+}
+
+// isLost reports whether i is on a lost host, and nothing is moving it off yet.
+func (v View) isLost(i model.Instance) bool {
+	if !v.Hosts[i.Host].Lost() || i.Desired != model.DesiredRunning || i.MoveTo != "" {
+		return false
+	}
+	host, _ := v.State.Host(i.Host)
+	return !host.Drained
+}
+
+// replacement returns where the lost instance old is to be rebuilt now, or else why not.
+func (v View) replacement(c *model.Cluster, old model.Instance) (a placement.Assignment, wait string) {
+	if wait = cmp.Or(v.policyObstacle(c, old), v.clusterObstacle(c, old)); wait != "" {
+		return a, wait
+	}
+	a, err := placement.Replace(capacity.Request(v.State, v.Hosts, c), old)
+	if err != nil {
+		return a, "it cannot be rebuilt: " + model.Message(err)
+	}
+	copies := 0
+	for i := range v.State.InstancesOf(a.Host) {
+		if op := v.State.LastOperation(i.Cluster, model.OpMove); op.Active() && op.Instance == i.Name {
+			copies++
+		}
+	}
+	if copies >= copiesPerHost {
+		return a, "it will be rebuilt when host " + a.Host + " has finished other copies"
+	}
+	return a, ""
+}
+
+// policyObstacle returns why old should be waited for instead of replaced, or "".
+func (v View) policyObstacle(c *model.Cluster, old model.Instance) string {
+	const not = "it is not rebuilt elsewhere "
+	host, _ := v.State.Host(old.Host)
+	after, status := time.Duration(replaceAfter.Get(v.State.SettingValue)), v.Hosts[old.Host]
+	_, tagged := c.Spec.Tags[old.Name]
+	reason := ""
+	switch {
+	case after == 0:
+		reason = "because replace_instances_after is off"
+	case c.Spec.Placement.KeepLostInstances:
+		reason = "because keepLostInstances is set"
+	case tagged:
+		reason = "because its settings in spec.pgctl.instances would not apply to a replacement"
+	case host.Rebooting:
+		reason = "during a planned reboot"
+	case status.State == model.HostBusy:
+		reason = "while its host accepts connections"
+	case v.partitionLikely():
+		reason = "while so many hosts are missing that a network partition is likelier"
+	case status.Age < after:
+		return "it will be rebuilt elsewhere once the host has been silent for " + after.String()
+	default:
+		return ""
+	}
+	return not + reason + "; if the host is lost for good, run pgctl host drain " + old.Host
+}
+
+// partitionLikely reports whether several hosts are missing that are a whole data center, or a third of all.
+func (v View) partitionLikely() bool {
+	all, missing := 0, 0
+	size, gone := map[string]int{}, map[string]int{} // by data center
+	for h := range v.State.Hosts() {
+		if h.Drained {
+			continue
+		}
+		if size[h.DataCenter]++; !v.Hosts[h.Name].Lost() {
+			all++
+			continue
+		}
+		gone[h.DataCenter]++
+		for range v.State.InstancesOf(h.Name) { // one that has been emptied no longer matters
+			all, missing = all+1, missing+1
+			break
+		}
+	}
+	for center, n := range gone {
+		if n > 1 && n == size[center] {
+			return true
+		}
+	}
+	return missing > 1 && 3*missing >= all
+}
+
+// clusterObstacle returns why c cannot take a new instance now, or "".
+func (v View) clusterObstacle(c *model.Cluster, old model.Instance) string {
+	const will = "it will be rebuilt elsewhere "
+	l, _ := v.State.Leadership(c.Name)
+	instances, last := slices.Collect(v.State.Instances(c.Name)), v.State.LastOperation(c.Name, model.OpMove)
+	after := time.Duration(replaceAfter.Get(v.State.SettingValue))
+	isSource := func(s api.LiveStatus) bool { return s.Incarnation == l.Primary && s.Current().Open && !s.DiskFull }
+	changes := func(i model.Instance) bool { return i.Desired != model.DesiredRunning || i.MoveTo != "" }
+	switch {
+	case l.Paused:
+		return will + "once automatic failover is resumed"
+	case !l.Phase.Stable() || !slices.ContainsFunc(v.Live(c.Name), isSource):
+		return will + "once the cluster has a primary to copy from"
+	case len(instances) != c.Spec.Instances || slices.ContainsFunc(instances, changes) ||
+		model.OpMove.Admit(v.State.Operations(c.Name)) != nil:
+		return will + "when the cluster's current work has ended"
+	case last.Target == old.Name && last.Error != nil && v.Now.Sub(last.Finished).Abs() < after:
+		return fmt.Sprintf("%s%s after the last attempt: %s", will, after, last.Error.Message)
+	}
+	return ""
+}
+
+// working returns the number of instances of a cluster that are running.
+func (v View) working(cluster string) (n int) {
+	for _, s := range v.Live(cluster) {
+		if s.Current().State == api.StateRunning {
+			n++
+		}
+	}
+	return n
+}
+
+// lostInstances returns the instances for which isLost holds, those of the clusters with the fewest copies first.
+func (v View) lostInstances() (lost []model.Instance) {
+	working := map[string]int{}
+	for name, status := range v.Hosts {
+		if !status.Lost() {
+			continue
+		}
+		for i := range v.State.InstancesOf(name) {
+			if v.isLost(i) {
+				lost, working[i.Cluster] = append(lost, i), v.working(i.Cluster)
+			}
+		}
+	}
+	slices.SortFunc(lost, func(a, b model.Instance) int {
+		return cmp.Or(cmp.Compare(working[a.Cluster], working[b.Cluster]), cmp.Compare(a.Name, b.Name))
+	})
+	return lost
+}
+
+// cancelReason returns why op, if it is a replacement, should be canceled, or "". A copy that is complete is kept.
+func (v View) cancelReason(op model.Operation) string {
+	old, _ := v.State.Instance(op.Target)
+	added, _ := v.State.Instance(op.Instance)
+	l, _ := v.State.Leadership(op.Cluster)
+	if op.Kind != model.OpMove || !old.Lost || old.Desired != model.DesiredRunning || !l.Phase.Stable() ||
+		l.Primary == added.Incarnation {
+		return ""
+	}
+	live := operations.View{Live: v.Live(op.Cluster)}
+	switch after := time.Duration(replaceAfter.Get(v.State.SettingValue)); {
+	case old.Incarnation == l.Primary,
+		live.Status(old).State == api.StateRunning && live.Status(added).State != api.StateRunning:
+		return "host " + old.Host + " has returned"
+	case after > 0 && v.Hosts[added.Host].Age >= after:
+		return "host " + added.Host + " was lost too"
+	}
+	return ""
+}
+
+// Healer runs the leader controllers of this package.
+type Healer struct {
+	Store      server.Store
+	HostStatus func() map[string]ha.HostStatus
+	LiveStatus func(cluster string) []api.LiveStatus
+}
+
+func (h Healer) view() View {
+	return View{State: h.Store.State(), Hosts: h.HostStatus(), Live: h.LiveStatus, Now: time.Now()}
+}
+
+// Replacer returns the controller that starts and cancels replacements.
+func (h Healer) Replacer() service.Controller {
+	return service.Controller{Name: "replace-instances", Reconcile: h.replace, MaxBackoff: ha.HangTimeout}
+}
+
+func (h Healer) replace(ctx context.Context, _ service.Key) (_ time.Duration, failed error) {
+	v := h.view()
+	for _, op := range v.State.ActiveOperations() {
+		if reason := v.cancelReason(op); reason != "" {
+			_, err := server.Commit(ctx, h.Store, raftstore.CancelOperation{ID: op.ID, Reason: reason},
+				raftstore.Eventf(op.Cluster, model.SeverityInfo, "operation.canceled",
+					"the replacement of %s was canceled: %s", op.Target, reason))
+			failed = errors.Join(failed, err)
+		}
+	}
+	for _, old := range v.lostInstances() {
+		v.State = h.Store.State() // with the replacements that have just begun
+		c, _ := v.State.Cluster(old.Cluster)
+		a, wait := v.replacement(&c, old)
+		if wait != "" {
+			continue
+		}
+		added := a.Instance(c.Name, node.NewIncarnation())
+		old.Lost = true
+		_, err := capacity.StartMove(ctx, h.Store, old, added, model.Event{
+			Severity: model.SeverityWarning, Kind: "instance.rebuilding",
+			Message: fmt.Sprintf("host %s has been silent for %s; %s on %s will replace %s",
+				old.Host, v.Hosts[old.Host].Age.Round(time.Second), added.Name, added.Host, old.Name),
+		})
+		failed = errors.Join(failed, err)
+	}
+	return service.Aligned(pollInterval), failed
+}
