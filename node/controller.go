@@ -378,13 +378,22 @@ func (n *Node) View(name string) (DecisionRecord, error) {
 	if decided {
 		return last, nil
 	}
+	v, ok := n.CurrentView(name)
+	if !ok {
+		return DecisionRecord{}, model.Errorf(model.CodeNotFound, "cluster %q does not exist or is not initialized yet", name)
+	}
+	return DecisionRecord{v, ha.Decide(v)}, nil
+}
+
+// CurrentView returns the input of ha.Decide from this server's heartbeats, without what depends on earlier ones. It
+// returns false if the cluster does not exist or is not initialized.
+func (n *Node) CurrentView(name string) (ha.View, bool) {
 	state := n.Store.State()
 	cluster, ok := state.Cluster(name)
 	l, hasLeadership := state.Leadership(name)
 	if !ok || !hasLeadership {
-		return DecisionRecord{}, model.Errorf(model.CodeNotFound, "cluster %q does not exist or is not initialized yet", name)
+		return ha.View{}, false
 	}
 	c := &controller{node: n}
-	v := c.view(state, cluster, slices.Collect(state.Instances(name)), l, ha.NewClusterTracker(0))
-	return DecisionRecord{v, ha.Decide(v)}, nil
+	return c.view(state, cluster, slices.Collect(state.Instances(name)), l, ha.NewClusterTracker(n.Observer.now())), true
 }

@@ -17,6 +17,13 @@ groups:
         annotations:
           summary: "Cluster {{ $labels.cluster }} is degraded"
           description: "Run: pgctl status {{ $labels.cluster }}"
+      - alert: PgctlClustersAtRisk
+        expr: count by (loss) (max by (cluster, loss) (pgctl_cluster_at_risk) == 1) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} clusters would not survive the loss of one {{ $labels.loss }}"
+          description: "Run: pgctl whatif"
       - alert: PgctlPrimaryChanged
         expr: time() - max by (cluster, team) (pgctl_cluster_last_promotion_timestamp_seconds) < 600
         labels: {severity: info}

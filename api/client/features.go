@@ -119,6 +119,11 @@ func (c *Client) PlanRebalance(ctx context.Context, now bool, options ReadOption
 	return get[rebalance.Plan](ctx, c, "/rebalance", query)
 }
 
+// WhatIf predicts the effects of losing host or dataCenter or, if both are empty, each host and each data center.
+func (c *Client) WhatIf(ctx context.Context, host, dataCenter string) (api.WhatIf, error) {
+	return get[api.WhatIf](ctx, c, "/whatif", url.Values{"host": {host}, "dc": {dataCenter}})
+}
+
 // DNS returns the zone and the names of all clusters.
 func (c *Client) DNS(ctx context.Context) (api.DNS, error) {
 	return get[api.DNS](ctx, c, "/dns", nil)

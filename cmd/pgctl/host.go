@@ -52,7 +52,10 @@ func hostCommand() *cli.Command {
 				Name: "reboot", ArgsUsage: "HOST...", Usage: "reboot hosts one at a time, switching over first",
 				Description: "Connects over SSH like pgctl up. Stops if the clusters do not regain their previous\n" +
 					"health after a reboot. All clusters on the hosts must be in their maintenance window.",
-				Flags: append(fleetFlags(), nowFlag()), Action: rebootHosts,
+				Flags: append(fleetFlags(), nowFlag(), &cli.BoolFlag{
+					Name: "force", Usage: "reboot even if a cluster accepts no writes meanwhile; see pgctl whatif",
+				}),
+				Action: rebootHosts,
 			},
 			clientCommand(&cli.Command{
 				Name: "authority", Usage: "enable automatic renewal of host certificates",
@@ -97,6 +100,7 @@ func rebootHosts(c *cli.Context) error {
 	}
 	return fleet.Reboot(c.Context, fleet.RebootOptions{
 		Options: s.sshOptions(), Inventory: inventory, Hosts: c.Args().Slice(), Now: c.Bool("now"),
+		Force: c.Bool("force"),
 		ShowPlan: func(plan fleet.RebootPlan) error {
 			return s.print(plan.Primaries, func(w io.Writer) {
 				fmt.Fprintln(w, "HOST\tSWITCHOVERS")
@@ -118,12 +122,13 @@ func listHosts(ctx context.Context, s *session, _ []string) error {
 		return err
 	}
 	return s.print(hosts, func(w io.Writer) {
-		fmt.Fprintln(w, "NAME\tDATA CENTER\tADDRESS\tSERVER\tVERSION\tPOSTGRESQL\tLAST SEEN\t"+
+		fmt.Fprintln(w, "NAME\tDATA CENTER\tADDRESS\tSERVER\tVERSION\tPOSTGRESQL\tSTATE\tLAST SEEN\t"+
 			"CPUS LEFT\tMEMORY LEFT\tSTORAGE LEFT\tINSTANCES")
 		for _, h := range hosts {
-			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n",
+			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n",
 				h.Name, orDash(h.DataCenter), h.Address, yesOrDash(h.Server), orDash(h.Version),
-				orDash(postgresVersions(h)), formatLastSeen(h.HeartbeatAgeMs), h.left(), orDash(strings.Join(h.Instances, ",")))
+				orDash(postgresVersions(h)), orDash(string(h.State)), formatLastSeen(h.HeartbeatAgeMs), h.left(),
+				orDash(strings.Join(h.Instances, ",")))
 		}
 	})
 }
@@ -155,6 +160,8 @@ func showHost(ctx context.Context, s *session, args []string) error {
 				{"pgctl", h.Version},
 				{"postgresql", postgresVersions(h)},
 				{"pools", strings.Join(h.Pools, " ")},
+				{"state", string(h.State)},
+				{"rebooting", yesOrDash(h.Rebooting)},
 				{"last seen", formatLastSeen(h.HeartbeatAgeMs)},
 				{"instances", strings.Join(h.Instances, " ")},
 			}, h.roomLines()...) {

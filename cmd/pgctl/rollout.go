@@ -97,6 +97,13 @@ func (s *session) startNow(ctx context.Context, cluster string, only model.Work)
 
 // drainHost drains a host. The switchovers of its primaries wait for their maintenance windows, unless --now is given.
 func drainHost(ctx context.Context, s *session, args []string) error {
+	if prediction, err := s.api.WhatIf(ctx, args[0], ""); err == nil { // a drain must work during an outage too
+		for _, c := range prediction.Losses[0].Clusters {
+			if c.NoRoom != "" {
+				s.progressf("warning: %s has no room on another host: %s", c.Name, c.NoRoom)
+			}
+		}
+	}
 	out, err := s.api.Drain(ctx, args[0])
 	if err := s.printChanged(out, err); err != nil {
 		return err

@@ -81,7 +81,7 @@ func checkTokenLogin(t *testing.T, b *browser.Browser, cluster string) {
 	b.Eval(`location.hash = "/clusters/%s/logs"`, cluster)
 	b.Await(`find(".notice", "There is no cluster")`)
 	b.Press("h")
-	b.Await(`find("td", "dev-3") && find(".badge", "leader")`)
+	b.Await(`find("td", "dev-3") && find(".badge", "leader") && find("td", "Host dev-3")`)
 	b.Screenshot("hosts")
 	mustRun(t, "token", "revoke", "console")
 	b.Await(`find("h1", "Sign in")`)

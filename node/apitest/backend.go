@@ -19,6 +19,7 @@ import (
 	"github.com/pgctl/pgctl/node/features"
 	"github.com/pgctl/pgctl/node/features/backups"
 	"github.com/pgctl/pgctl/node/features/logs"
+	"github.com/pgctl/pgctl/node/features/whatif"
 	"github.com/pgctl/pgctl/node/identity"
 	"github.com/pgctl/pgctl/node/membership"
 	"github.com/pgctl/pgctl/node/peer"
@@ -149,6 +150,9 @@ func (b *Backend) Options() server.Options {
 	})
 	options.Routes = append(options.Routes, features.Routes(features.Deps{
 		Host: "db1", Store: b.Store, Peers: peers, HostStatus: heartbeats{b}.Hosts, LiveStatus: b.LiveStatus,
+		WhatIf: whatif.Deps{
+			HostStatus: heartbeats{b}.Hosts, Servers: b.Store.Servers, View: heartbeats{b}.view,
+		},
 		Logs:       &logs.Reader{Store: b.Store, Peers: peers},
 		Kits:       backups.Kits{Store: b.Store, Installation: "test", SecretKeys: b.Store.SecretKeys},
 		SecretKeys: &identity.SecretKeys{Config: daemon, Store: b.Store, Peers: peers},

@@ -72,6 +72,35 @@ func (h heartbeats) Hosts() map[string]ha.HostStatus {
 	return all
 }
 
+// view returns the input of ha.Decide for what Instances reports.
+func (h heartbeats) view(cluster string) (v ha.View, exists bool) {
+	state, hosts := h.Store.State(), h.Hosts()
+	c, _ := state.Cluster(cluster)
+	v.Leadership, exists = state.Leadership(cluster)
+	v.Spec = ha.Spec{Instances: c.Spec.Instances, Acks: c.Spec.Acks(), Strict: c.Spec.Durability.Strict}
+	var senders []ha.WALSender
+	for _, l := range h.Instances(cluster) {
+		if l.Streaming {
+			senders = append(senders,
+				ha.WALSender{Incarnation: l.Incarnation, Epoch: v.Leadership.Epoch, Streaming: true, Flushed: l.LSN})
+		}
+		v.Members = append(v.Members, ha.Member{
+			Instance: l.Instance, Host: l.Host, Incarnation: l.Incarnation, HostStatus: hosts[l.Host],
+			Tags: c.Spec.Tags[l.Instance], Report: ha.Report{
+				Incarnation: l.Incarnation, SystemID: v.Leadership.SystemID, State: ha.Running, Open: l.Open,
+				Primary: l.Role == api.RolePrimary, End: model.Position{Timeline: l.Timeline, LSN: l.LSN}, Replayed: l.LSN,
+				FailsafePrimary: v.Leadership.Primary,
+			},
+		})
+	}
+	for n := range v.Members {
+		if v.Members[n].Report.Primary {
+			v.Members[n].Report.Senders = senders
+		}
+	}
+	return v, exists
+}
+
 // controller answers in place of the failover controller.
 type controller struct{ *Backend }
 

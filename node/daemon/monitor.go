@@ -8,6 +8,7 @@ import (
 	"github.com/pgctl/pgctl/monitor"
 	"github.com/pgctl/pgctl/node/backend"
 	"github.com/pgctl/pgctl/node/features/metrics"
+	"github.com/pgctl/pgctl/node/features/whatif"
 	"github.com/pgctl/pgctl/node/instance"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/provision/postgres/control"
@@ -50,10 +51,14 @@ func (d *daemon) newSampler(deps instance.Deps) *monitor.Sampler {
 	})
 }
 
+func (d *daemon) whatIf() whatif.Deps {
+	return whatif.Deps{HostStatus: d.node.Observer.Hosts, View: d.node.CurrentView, Servers: d.store.Servers}
+}
+
 func (d *daemon) metricSources() metrics.Sources {
 	return metrics.Sources{
 		Host: d.config.Name, Version: d.version, IsServer: d.config.Cluster.Server, Store: d.store, Sampler: d.sampler,
-		Identity: d.identity, Jobs: d.node.Jobs, HostStatus: d.node.Observer.Hosts,
+		Identity: d.identity, Jobs: d.node.Jobs, HostStatus: d.node.Observer.Hosts, Risks: d.whatIf().Risks,
 		SnapshotFailures: d.snapshots.Failures, Volumes: d.volumes.Usage, Controllers: d.controllers.Stats,
 		Statuses: func(view server.View) []api.ClusterStatus { return backend.Statuses(view, d.live) },
 	}

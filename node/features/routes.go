@@ -26,6 +26,7 @@ import (
 	"github.com/pgctl/pgctl/node/features/tokens"
 	"github.com/pgctl/pgctl/node/features/ui"
 	"github.com/pgctl/pgctl/node/features/upgrades"
+	"github.com/pgctl/pgctl/node/features/whatif"
 	"github.com/pgctl/pgctl/node/forward"
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/identity"
@@ -46,6 +47,7 @@ type Deps struct {
 	Sampler    *monitor.Sampler
 	Metrics    metrics.Sources
 	Drop       drop.Deps
+	WhatIf     whatif.Deps
 	Checker    *pamoauth.Checker
 	GitSync    *gitsync.Syncer
 	Kits       backups.Kits
@@ -68,6 +70,7 @@ func Routes(deps Deps) []server.Route {
 		backups.ReservationRoutes(deps.Store),
 		deps.Kits.Routes(),
 		capacity.Routes(capacity.Deps{Store: deps.Store, HostStatus: deps.HostStatus, LiveStatus: deps.LiveStatus}),
+		deps.WhatIf.Routes(),
 		imports.Routes(deps.Store, deps.Peers),
 		upgrades.Routes(deps.Store),
 		dns.Routes(deps.Store),

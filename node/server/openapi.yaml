@@ -1203,6 +1203,47 @@ paths:
         "429": {$ref: '#/components/responses/TooMany'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Error'}
+  /hosts/{name}/reboot:
+    put:
+      operationId: planReboot
+      summary: Keep a host's instances until it has booted again
+      security: [{certificate: [admin]}, {token: [admin]}]
+      parameters:
+        - {name: name, in: path, required: true, schema: {type: string}}
+      responses:
+        "200":
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
+        "401": {$ref: '#/components/responses/Unauthorized'}
+        "403": {$ref: '#/components/responses/Forbidden'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "422": {$ref: '#/components/responses/Refused'}
+        "429": {$ref: '#/components/responses/TooMany'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Error'}
+    delete:
+      operationId: cancelReboot
+      summary: Withdraw the planned reboot of a host
+      security: [{certificate: [admin]}, {token: [admin]}]
+      parameters:
+        - {name: name, in: path, required: true, schema: {type: string}}
+      responses:
+        "200":
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
+        "401": {$ref: '#/components/responses/Unauthorized'}
+        "403": {$ref: '#/components/responses/Forbidden'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "422": {$ref: '#/components/responses/Refused'}
+        "429": {$ref: '#/components/responses/TooMany'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Error'}
   /hosts/{name}/replaced:
     post:
       operationId: replaceHost
@@ -2210,6 +2251,30 @@ paths:
         "429": {$ref: '#/components/responses/TooMany'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Error'}
+  /whatif:
+    get:
+      operationId: predictLosses
+      summary: Predict the effects of losing a host or a data center
+      description: Without a parameter, it covers each host and each data center in turn.
+      security: [{certificate: [viewer]}, {token: [viewer]}]
+      parameters:
+        - {name: host, in: query, description: only the loss of this host, schema: {type: string}}
+        - {name: dc, in: query, description: only the loss of this data center, schema: {type: string}}
+        - {$ref: '#/components/parameters/index'}
+        - {$ref: '#/components/parameters/wait'}
+        - {$ref: '#/components/parameters/consistent'}
+      responses:
+        "200":
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/WhatIf'}}
+        "400": {$ref: '#/components/responses/Invalid'}
+        "401": {$ref: '#/components/responses/Unauthorized'}
+        "403": {$ref: '#/components/responses/Forbidden'}
+        "429": {$ref: '#/components/responses/TooMany'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Error'}
 components:
   securitySchemes:
     certificate: {type: mutualTLS, description: client certificate signed by the CA of the installation}
@@ -2572,6 +2637,20 @@ components:
         instances: {type: array, items: {$ref: '#/components/schemas/InstanceDetail'}, description: by ordinal}
         manifest: {type: string, description: the spec as YAML}
         walAtRisk: {type: string, description: '`walAtRisk` describes WAL that is not archived, and that stopping the cluster would not archive either.'}
+    ClusterLoss:
+      type: object
+      description: ClusterLoss is the effect of a Loss on one cluster.
+      required: [name, outcome]
+      properties:
+        name: {type: string}
+        outcome: {type: string, enum: [continues, failsOver, stops]}
+        reason: {type: string, description: why it stops}
+        losesPrimary: {type: boolean}
+        newPrimary: {$ref: '#/components/schemas/InstanceRef', description: '`newPrimary` is the likeliest successor. The `alternatives` are as well qualified: one of them wins if it has more WAL at that moment, or fewer primaries on its host when the election takes place.'}
+        alternatives: {type: array, items: {$ref: '#/components/schemas/InstanceRef'}}
+        mayLoseCommits: {type: boolean, description: '`mayLoseCommits` is true if acknowledged commits may exist only on the lost instances.'}
+        rebuiltOn: {type: array, items: {type: string}, description: '`rebuiltOn` lists the hosts that could take replacements for the lost instances. `noRoom` is why one fits nowhere.'}
+        noRoom: {type: string}
     ClusterPlan:
       type: object
       description: ClusterPlan describes the effect of a manifest on one cluster.
@@ -3040,8 +3119,8 @@ components:
         address: {type: string, description: IP address}
     HostDetail:
       type: object
-      description: HostDetail is a host with the names of its instances and the age of its last heartbeat.
-      required: [name, dataCenter, address, api, heartbeat, server, version, detectionAdjustedAt, revision]
+      description: HostDetail is a host with the names of its instances and its state.
+      required: [name, dataCenter, address, api, heartbeat, server, version, revision]
       properties:
         name: {type: string}
         dataCenter: {type: string}
@@ -3062,14 +3141,15 @@ components:
         subnets: {type: array, items: {type: string}, description: CIDRs of the interfaces that can hold virtual IPs}
         capacity: {$ref: '#/components/schemas/Capacity', description: absent if unknown}
         drained: {type: boolean, description: must run no instances and hold no `raft` vote}
-        detectionTimeout: {type: integer, description: in nanoseconds; `detectionTimeout` is how long the host may be silent before it is considered failed. It adapts to observed stalls; zero selects the minimum.}
-        detectionAdjustedAt: {type: string, format: date-time, description: '`detectionAdjustedAt` is the time of the last change of `detectionTimeout`.'}
         keyring: {type: integer, description: last gossip key rotation step applied}
         revision: {type: integer}
         heartbeatKey: {type: string, contentEncoding: base64, description: public X25519 key}
         issuer: {type: string, description: identifies the CA that has signed its certificate}
+        boot: {type: string, description: '`boot` is the kernel''s boot ID. `rebooting` is set for a planned reboot, and ends when `boot` changes.'}
+        rebooting: {type: boolean}
         enforcingPools: {type: array, items: {type: string}, description: those of `pools` that enforce the sizes of volumes}
         instances: {type: array, items: {type: string}, description: sorted}
+        state: {type: string, enum: [up, busy, stopped, unknown, unreachable], description: absent if no heartbeat was received}
         heartbeatAgeMs: {type: integer, description: absent if no heartbeat was received}
     HostLoad:
       type: object
@@ -3162,6 +3242,7 @@ components:
         reinit: {type: boolean, description: reinitialize once it has left the sync rule}
         revision: {type: integer}
         moveTo: {type: string, description: host of the instance that replaces it}
+        lost: {type: boolean, description: it is being replaced because its host is lost}
         pool: {type: string, description: ClusterSpec.Pool when it was placed; absent if that has not changed since}
     InstanceDetail:
       type: object
@@ -3179,6 +3260,7 @@ components:
         reinit: {type: boolean, description: reinitialize once it has left the sync rule}
         revision: {type: integer}
         moveTo: {type: string, description: host of the instance that replaces it}
+        lost: {type: boolean, description: it is being replaced because its host is lost}
         pool: {type: string, description: ClusterSpec.Pool when it was placed; absent if that has not changed since}
         dataCenter: {type: string}
         live: {$ref: '#/components/schemas/LiveStatus', description: absent if no heartbeat was received}
@@ -3294,7 +3376,7 @@ components:
         open: {type: boolean, description: accepts client connections}
         timeline: {type: integer}
         lsn: {type: string, examples: [16/B374D848], description: WAL flush position}
-        lagBytes: {type: integer, description: behind the primary; absent if unknown}
+        lagBytes: {type: integer, description: WAL not yet replayed; absent if unknown}
         streaming: {type: boolean, description: the WAL receiver is streaming}
         activity: {type: string, description: long-running operation and its progress}
         problem: {type: string, description: failure that needs an operator}
@@ -3306,6 +3388,8 @@ components:
         guardError: {type: string, description: why no guard enforces the primary's lease}
         failsafePrimary: {type: string, description: primary whose failsafe check includes it}
         archived: {type: string, examples: [16/B374D848], description: end of the primary's archived WAL}
+        replayPaused: {type: boolean, description: '`replayPaused` is true after pg_wal_replay_pause.'}
+        lagging: {type: boolean, description: '`lagging` is true if replay is paused or exceeds max_replica_lag. The replica endpoints omit such a standby.'}
         copied: {type: integer, description: '`copied` and `toCopy` are the bytes of a running base backup or restore. `toCopy` is an estimate.'}
         toCopy: {type: integer}
         restartHeld: {type: boolean, description: '`restartHeld` is true if no change of the spec has caused `pendingRestart`, so that it waits for an operator.'}
@@ -3368,6 +3452,17 @@ components:
         cursor: {type: string, description: 'pass as ?after= to read the entries that follow'}
         more: {type: boolean, description: 'entries may follow already, so do not wait before continuing'}
         problems: {type: array, items: {$ref: '#/components/schemas/LogProblem'}, description: instances whose entries are missing from this response}
+    Loss:
+      type: object
+      description: Loss predicts what would happen if a host or a data center failed now, in addition to what has failed already.
+      required: [voters, votersLeft, raftQuorum, clusters]
+      properties:
+        host: {type: string, description: exactly one of `host` and `dataCenter` is set}
+        dataCenter: {type: string}
+        voters: {type: integer, description: of the Raft group}
+        votersLeft: {type: integer, description: that would still be reachable}
+        raftQuorum: {type: boolean, description: 'without it, no cluster can fail over or remove a standby from its sync rule'}
+        clusters: {type: array, items: {$ref: '#/components/schemas/ClusterLoss'}, description: 'those that would be affected, sorted by name'}
     MaintenanceRequest:
       type: object
       description: MaintenanceRequest is the body of POST /v1/clusters/{name}/maintenance.
@@ -3538,6 +3633,7 @@ components:
       properties:
         dataCenters: {type: array, items: {type: string}}
         hostLabels: {type: object, additionalProperties: {type: string}}
+        keepLostInstances: {type: boolean, description: '`keepLostInstances` makes the cluster wait for a lost host instead of rebuilding its instance elsewhere.'}
     Plan:
       type: object
       description: Plan is the response to GET /v1/rebalance.
@@ -4412,3 +4508,11 @@ components:
         until: {type: string, format: date-time, description: if it is known}
         cluster: {type: string, description: 'in which the change failed, unless it belongs to another team'}
         message: {type: string, description: completes a sentence that begins with "the restart"}
+    WhatIf:
+      type: object
+      description: WhatIf is the response to GET /v1/whatif.
+      required: [index, ageMs, losses]
+      properties:
+        index: {type: integer, description: 'pass as ?index= to wait for a newer state'}
+        ageMs: {type: integer, description: time since the state was known to be current; 0 for consistent reads}
+        losses: {type: array, items: {$ref: '#/components/schemas/Loss'}, description: 'hosts by name, then data centers by name'}

@@ -98,38 +98,42 @@ func healthRegression(before, now []api.ClusterStatus) string {
 	return ""
 }
 
-// checkSafeToStop returns an error if stopping the host now would cost the Raft quorum.
-func (f *fleet) checkSafeToStop(ctx context.Context, host string) error {
-	out, err := f.api.Servers(ctx)
+// checkSafeToStop returns an error if stopping the host now would cost the Raft quorum, or would stop a cluster for
+// which matters returns true. matters may be nil.
+func (f *fleet) checkSafeToStop(ctx context.Context, host string, matters func(api.ClusterLoss) bool) error {
+	var out api.WhatIf
+	err := retry(ctx, joinTimeout, time.Second, func(ctx context.Context) (err error) { // a server may have just started
+		out, err = f.api.WhatIf(ctx, host, "")
+		return err
+	})
 	if err != nil {
 		return err
 	}
-	return checkQuorumWithout(host, out.Servers)
+	servers, err := f.api.Servers(ctx)
+	if err != nil {
+		return err
+	}
+	votes := slices.ContainsFunc(servers.Servers, func(s api.Server) bool { return s.Name == host && isReachable(s) })
+	return checkLoss(out.Losses[0], votes, matters)
 }
 
 func isReachable(s api.Server) bool {
 	return s.LastContactMs != nil && time.Duration(*s.LastContactMs)*time.Millisecond <= maxContactAge
 }
 
-// checkQuorumWithout returns CodeRefused if host is a voter and the other reachable voters are not a majority.
-func checkQuorumWithout(host string, servers []api.Server) error {
-	voters, reachable, isVoter := 0, 0, false
-	for _, s := range servers {
-		switch {
-		case s.Role == "joining":
-			continue
-		case s.Name == host:
-			isVoter = true
-		case isReachable(s):
-			reachable++
+// checkLoss returns CodeRefused if checkSafeToStop should fail. votes is true if the host is a reachable server.
+func checkLoss(loss api.Loss, votes bool, matters func(api.ClusterLoss) bool) error {
+	if votes && !loss.RaftQuorum && loss.Voters >= 3 { // smaller groups never tolerate a failure
+		return model.Errorf(model.CodeRefused,
+			"stopping %s would lose the Raft quorum and disable failover (%d servers, %d others reachable)",
+			loss.Host, loss.Voters, loss.VotersLeft).
+			WithHint("restore the other servers first; see pgctl servers")
+	}
+	for _, c := range loss.Clusters {
+		if c.Outcome == api.LossStops && matters != nil && matters(c) {
+			return model.Errorf(model.CodeRefused, "cluster %s would accept no writes while %s is down: %s",
+				c.Name, loss.Host, c.Reason).WithHint("see pgctl whatif --host %s; --force accepts that", loss.Host)
 		}
-		voters++
 	}
-	if !isVoter || reachable > voters/2 || voters < 3 { // smaller groups never tolerate a failure
-		return nil
-	}
-	return model.Errorf(model.CodeRefused,
-		"stopping %s would lose the Raft quorum and disable failover (%d servers, %d others reachable)",
-		host, voters, reachable).
-		WithHint("restore the other servers first; see pgctl servers")
+	return nil
 }

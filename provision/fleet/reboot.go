@@ -2,6 +2,7 @@ package fleet
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strings"
 	"time"
@@ -15,13 +16,14 @@ import (
 // bootTimeout is how long a host may take to boot, including its firmware.
 const bootTimeout = 15 * time.Minute
 
-// RebootOptions configures Reboot. All fields but Now are required, as is Options.SSH.
+// RebootOptions configures Reboot. All fields but Now and Force are required, as is Options.SSH.
 type RebootOptions struct {
 	Options
 	Inventory *Inventory
 	Hosts     []string               // names, in reboot order
 	ShowPlan  func(RebootPlan) error // called once, before confirmation
 	Now       bool                   // ignore the maintenance windows of the hosts' clusters
+	Force     bool                   // accept that a cluster takes no writes while a host is down
 }
 
 // RebootPlan describes what Reboot will do.
@@ -31,8 +33,8 @@ type RebootPlan struct {
 }
 
 // Reboot reboots hosts one at a time, switching over their primaries first. It stops if taking a host down would cost
-// the Raft quorum, or if the clusters do not regain their previous health. It reboots no host while one of that host's
-// clusters is outside its maintenance window.
+// the Raft quorum or a cluster's writes, or if the clusters do not regain their previous health. It reboots no host
+// while one of that host's clusters is outside its maintenance window.
 func Reboot(ctx context.Context, opts RebootOptions) error {
 	f, err := openFleet(opts.Options, opts.Inventory.List)
 	if err != nil {
@@ -73,10 +75,10 @@ func Reboot(ctx context.Context, opts RebootOptions) error {
 	for _, t := range chosen {
 		err := f.checkWindows(ctx, []string{t.entry.Name}, opts.Now) // one may have closed meanwhile
 		if err == nil {
-			err = f.checkSafeToStop(ctx, t.entry.Name)
+			err = f.checkSafeToStop(ctx, t.entry.Name, func(c api.ClusterLoss) bool { return !opts.Force && !c.LosesPrimary })
 		}
 		if err == nil {
-			err = f.reboot(ctx, t, before.Clusters)
+			err = f.reboot(ctx, t, before.Clusters, opts.Force)
 		}
 		if err == nil {
 			err = f.awaitRecovery(ctx, t, before.Clusters)
@@ -153,7 +155,7 @@ func (f *fleet) primariesByHost(ctx context.Context) (map[string][]string, error
 }
 
 // reboot switches over a host's primaries, reboots it and waits until it is back.
-func (f *fleet) reboot(ctx context.Context, t *target, before []api.ClusterStatus) error {
+func (f *fleet) reboot(ctx context.Context, t *target, before []api.ClusterStatus, force bool) error {
 	primaries, err := f.primariesByHost(ctx) // the previous reboot may have moved primaries here
 	if err != nil {
 		return err
@@ -178,14 +180,28 @@ func (f *fleet) reboot(ctx context.Context, t *target, before []api.ClusterStatu
 	})); err != nil {
 		return err
 	}
+	if err := f.checkSafeToStop(ctx, t.entry.Name, func(api.ClusterLoss) bool { return !force }); err != nil {
+		return err
+	}
+	return f.restartHost(ctx, t)
+}
+
+// restartHost reboots a host and waits until it is back. Its instances are not replaced meanwhile.
+func (f *fleet) restartHost(ctx context.Context, t *target) error {
 	resp, err := t.executor.Execute(ctx, host.Request{Inspect: &host.Query{}})
 	if err != nil {
+		return err
+	}
+	if _, err := f.api.PlanReboot(ctx, t.entry.Name, true); err != nil {
 		return err
 	}
 	bootID := resp.Facts.BootID
 	f.Progress("%s: rebooting", t.entry.Name)
 	if _, err := t.executor.Execute(ctx, host.Request{Do: &host.Step{Kind: host.Reboot}}); err != nil {
-		return err
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), maxContactAge)
+		defer cancel()
+		_, undone := f.api.PlanReboot(ctx, t.entry.Name, false)
+		return errors.Join(err, undone)
 	}
 	err = retry(ctx, bootTimeout, time.Second, func(ctx context.Context) error { return f.reconnect(ctx, t, bootID) })
 	if err == nil || ctx.Err() != nil {

@@ -182,7 +182,7 @@ func (f *fleet) rollOut(ctx context.Context, plan []HostUpgrade) error {
 	}
 	for n, c := range plan {
 		f.Progress("%s (%d of %d)", c.Host, n+1, len(plan))
-		err := f.checkSafeToStop(ctx, c.Host)
+		err := f.checkSafeToStop(ctx, c.Host, nil) // PostgreSQL keeps running
 		if err == nil {
 			err = f.applySteps(ctx, c.target)
 		}

@@ -83,27 +83,24 @@ func TestHealthRegression(t *testing.T) {
 	}
 }
 
-func TestCheckQuorumWithout(t *testing.T) {
-	recent, long := int64(900), int64(60_000)
-	reachable := func(name string) api.Server { return api.Server{Name: name, LastContactMs: &recent} }
-	a, b, c := reachable("a"), reachable("b"), reachable("c")
-	gone, never := api.Server{Name: "c", LastContactMs: &long}, api.Server{Name: "c"}
-	joining := api.Server{Name: "d", Role: "joining", LastContactMs: &recent}
-	for _, test := range []struct {
-		without string
-		servers []api.Server
+func TestCheckLoss(t *testing.T) {
+	all := func(api.ClusterLoss) bool { return true }
+	stops := []api.ClusterLoss{{Outcome: api.LossFailsOver}, {Outcome: api.LossStops}}
+	for n, test := range []struct {
+		loss    api.Loss
+		votes   bool
+		matters func(api.ClusterLoss) bool
 		refused bool
 	}{
-		{"a", []api.Server{a, b, c}, false},
-		{"a", []api.Server{a, b, gone}, true},
-		{"a", []api.Server{a, b, never}, true},
-		{"c", []api.Server{a, b, gone}, false},
-		{"a", []api.Server{a, b, gone, joining}, true},
-		{"z", []api.Server{a, b, gone}, false},
-		{"a", []api.Server{a}, false},
+		{api.Loss{Voters: 3, RaftQuorum: true, Clusters: stops[:1]}, true, all, false},
+		{api.Loss{Voters: 3}, true, nil, true},
+		{api.Loss{Voters: 3}, false, nil, false},
+		{api.Loss{Voters: 1}, true, nil, false},
+		{api.Loss{Voters: 3, RaftQuorum: true, Clusters: stops}, true, all, true},
+		{api.Loss{Voters: 3, RaftQuorum: true, Clusters: stops}, true, nil, false},
 	} {
-		if err := checkQuorumWithout(test.without, test.servers); (err != nil) != test.refused {
-			t.Errorf("%s of %d: %v", test.without, len(test.servers), err)
+		if err := checkLoss(test.loss, test.votes, test.matters); (err != nil) != test.refused {
+			t.Errorf("case %d: %v", n, err)
 		}
 	}
 }

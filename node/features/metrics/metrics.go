@@ -18,6 +18,7 @@ import (
 	"github.com/pgctl/pgctl/internal/jobqueue"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/monitor"
+	"github.com/pgctl/pgctl/node/features/whatif"
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/node/service"
@@ -37,6 +38,7 @@ type Sources struct {
 
 	Controllers      func() map[string]service.Stats // by name
 	Statuses         func(server.View) []api.ClusterStatus
+	Risks            func(*raftstore.State) map[string]whatif.Risks // by cluster
 	SnapshotFailures func() int
 	Volumes          func(instance string) []model.VolumeUsage
 }
@@ -123,7 +125,8 @@ func (s Sources) addInstallation(b *batch, statuses []api.ClusterStatus) {
 	for host, status := range s.HostStatus() {
 		b.gauge("host_heartbeat_age_seconds", "Time since a host's last heartbeat.", status.Age.Seconds(),
 			labels{"host": host})
-		b.gauge("host_state", "1 for the state that pgctl hosts reports.", 1, labels{"host": host, "state": string(status.State)})
+		b.gauge("host_state", "1 for the state that pgctl hosts reports.", 1,
+			labels{"host": host, "state": string(status.State)})
 	}
 	b.gauge("snapshot_failures", "Attempts in a row that failed to save the state to snapshot_repository.",
 		float64(s.SnapshotFailures()), nil)
@@ -134,6 +137,7 @@ func (s Sources) addInstallation(b *batch, statuses []api.ClusterStatus) {
 		b.gauge("recovery_kit_outdated", "1 if the last recovery kit lacks something.", flag(len(kit.Lacks) > 0), nil)
 	}
 	addRooms(b, state)
+	risks := s.Risks(state)
 	for _, status := range statuses {
 		cluster, _ := state.Cluster(status.Name)
 		l := labels{"cluster": status.Name, "team": cluster.Team}
@@ -141,6 +145,7 @@ func (s Sources) addInstallation(b *batch, statuses []api.ClusterStatus) {
 			b.gauge("cluster_health", "1 for the health that pgctl status reports, 0 for the others.",
 				flag(status.Health == level), l.with("health", string(level)))
 		}
+		addRisks(b, state, &cluster, risks, l)
 		addBackups(b, &cluster, status.Windows, l)
 		addOperations(b, state.Operations(status.Name), l)
 		addMaintenance(b, status.Maintenance, l)
@@ -161,6 +166,24 @@ func (s Sources) addInstallation(b *batch, statuses []api.ClusterStatus) {
 			b.gauge("cluster_last_promotion_duration_seconds", "Duration of the last failover or switchover.",
 				last.Durations.Total().Seconds(), l)
 		}
+	}
+}
+
+// addRisks omits the losses that a cluster is not laid out to survive.
+func addRisks(b *batch, state *raftstore.State, c *model.Cluster, all map[string]whatif.Risks, l labels) {
+	const help = "1 if losing one host, or one data center, would leave the cluster without writes; see pgctl whatif."
+	risks, known := all[c.Name]
+	if !known || c.Spec.Instances < 2 {
+		return
+	}
+	b.gauge("cluster_at_risk", help, flag(risks.Host), l.with("loss", "host"))
+	centers := map[string]bool{}
+	for i := range state.Instances(c.Name) {
+		h, _ := state.Host(i.Host)
+		centers[h.DataCenter] = true
+	}
+	if len(centers) > 1 {
+		b.gauge("cluster_at_risk", help, flag(risks.DataCenter), l.with("loss", "data_center"))
 	}
 }
 

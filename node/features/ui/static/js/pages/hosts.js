@@ -10,13 +10,15 @@ import { get, poll } from "../lib/poll.js";
 /** The age of a heartbeat beyond which its content is not shown as current. */
 export const SILENT_MS = 5000;
 
-export const isUp = (host) => host.heartbeatAgeMs != null && host.heartbeatAgeMs < SILENT_MS;
+export const isUp = (host) => host.state === "up" || host.state === "busy";
 const labels = (host) => Object.entries(host.labels ?? {}).map(([key, value]) => `${key}=${value}`);
 
 function hostStatus(host) {
+  if (host.state === "busy") return status("Busy", "warn");
   if (isUp(host)) return host.drained ? status("Drained", "neutral") : status("Up", "good");
   if (host.heartbeatAgeMs == null) return status("No heartbeat", "warn");
-  return status(`Silent for ${duration(host.heartbeatAgeMs)}`, "bad");
+  const what = host.state === "stopped" ? "Daemon stopped" : "Silent";
+  return status(`${what} for ${duration(host.heartbeatAgeMs)}`, "bad");
 }
 
 /** A column with what is left of a resource. pick returns its entries in a host's capacity. */
@@ -53,11 +55,39 @@ const COLUMNS = [
   { label: "Labels", class: "fill", cell: (host) => labels(host).map((label) => badge(label)) },
 ];
 
+/** A column with the clusters of a loss that match. Each links to its page; explain gives the tooltip. */
+function affected(label, match, explain) {
+  const shown = 5;
+  const link = (c) => [h("a", { href: `#/clusters/${c.name}`, title: explain(c) }, c.name), " "];
+  const cell = (loss) => {
+    const all = loss.clusters.filter(match);
+    return [all.slice(0, shown).map(link), all.length > shown && muted(`and ${number(all.length - shown)} more`)];
+  };
+  return { label, value: (loss) => loss.clusters.filter(match).length, cell };
+}
+
+const lossName = (loss) => (loss.host ? `Host ${loss.host}` : `Data center ${loss.dataCenter}`);
+
+const LOSS_COLUMNS = [
+  { label: "Loss of", value: lossName },
+  {
+    label: "Raft quorum", value: (loss) => Number(loss.raftQuorum),
+    cell: (loss) => status(
+      `${loss.raftQuorum ? "Kept" : "Lost"}, ${loss.votersLeft} of ${loss.voters}`, loss.raftQuorum ? "good" : "bad"),
+  },
+  affected("Fail over", (c) => c.newPrimary, (c) => `To ${c.newPrimary.instance} on ${c.newPrimary.host}`),
+  affected("Stop", (c) => c.outcome === "stops", (c) => sentence(c.reason)),
+  affected("May lose commits", (c) => c.mayLoseCommits, () => "Only the lost instances may have the latest commits."),
+  affected("No room to rebuild", (c) => c.noRoom, (c) => c.noRoom),
+];
+
 export function hostsPage(page) {
   const hosts = poll(page, 3000, async () => (await get(page, "/hosts")).hosts);
   const raft = poll(page, 3000, () => get(page, "/servers")); // separate: it can fail while there is no quorum
   const capacity = poll(page, 10_000, async () => (await get(page, "/capacity")).hosts);
   const table = new Table(page, COLUMNS, { key: (host) => host.name, sortBy: "Status", empty: "No host matches." });
+  const losses = poll(page, 10_000, async () => (await get(page, "/whatif")).losses);
+  const lossTable = new Table(page, LOSS_COLUMNS, { key: lossName, sortBy: "Loss of", empty: "There are no hosts." });
 
   function list(all) {
     const { servers, advice, change } = (!raft.error && raft.value) || {};
@@ -79,6 +109,7 @@ export function hostsPage(page) {
       card(["Hosts ", muted(number(rows.length))],
         searchBox("Search hosts or instances", page.query.search, (search) => page.setQuery({ search })),
         table.view(table.sorted(rows))),
+      card("What if one is lost?", null, loaded(losses, (all) => lossTable.view(lossTable.sorted(all)))),
     ];
   }
 

@@ -1,0 +1,95 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/pgctl/pgctl/api"
+)
+
+func whatifCommand() *cli.Command {
+	return clientCommand(&cli.Command{
+		Name: "whatif", Usage: "predict what the loss of a host or a data center would do",
+		Description: withExamples(
+			"Runs the failover decisions and placement on the current state, and changes nothing. Without a\n"+
+				"flag, it prints a line for each host and each data center.",
+			"pgctl whatif",
+			"pgctl whatif --host db-2",
+			"pgctl whatif --dc fra -o json"),
+		Flags: []cli.Flag{
+			&cli.StringFlag{Name: "host", Usage: "show the loss of `HOST` cluster by cluster"},
+			&cli.StringFlag{Name: "dc", Usage: "show the loss of data center `NAME` cluster by cluster"},
+		},
+	}, func(ctx context.Context, s *session, _ []string) error {
+		out, err := s.api.WhatIf(ctx, s.String("host"), s.String("dc"))
+		if err != nil {
+			return err
+		}
+		if s.String("host") == "" && s.String("dc") == "" {
+			return s.print(out, func(w io.Writer) { printLosses(w, out.Losses) })
+		}
+		return s.print(out, func(w io.Writer) { printLoss(w, out.Losses[0]) })
+	})
+}
+
+func printLosses(w io.Writer, losses []api.Loss) {
+	fmt.Fprintln(w, "LOSS OF\tRAFT QUORUM\tFAIL OVER\tSTOP\tMAY LOSE COMMITS\tNO ROOM TO REBUILD")
+	for _, l := range losses {
+		list := func(match func(api.ClusterLoss) bool) string {
+			const shown = 3
+			names := l.Names(match)
+			if len(names) > shown {
+				return fmt.Sprintf("%d clusters", len(names))
+			}
+			return orDash(strings.Join(names, ","))
+		}
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n", l, formatQuorum(l),
+			list(func(c api.ClusterLoss) bool { return c.Outcome == api.LossFailsOver }),
+			list(func(c api.ClusterLoss) bool { return c.Outcome == api.LossStops }),
+			list(func(c api.ClusterLoss) bool { return c.MayLoseCommits }),
+			list(func(c api.ClusterLoss) bool { return c.NoRoom != "" }))
+	}
+}
+
+func formatQuorum(l api.Loss) string {
+	verdict := "kept"
+	if !l.RaftQuorum {
+		verdict = "LOST"
+	}
+	return fmt.Sprintf("%s (%d of %d)", verdict, l.VotersLeft, l.Voters)
+}
+
+func printLoss(w io.Writer, l api.Loss) {
+	fmt.Fprintf(w, "Raft quorum without %s: %s\n\n", l, formatQuorum(l))
+	if len(l.Clusters) == 0 {
+		fmt.Fprintln(w, "no cluster would be affected")
+		return
+	}
+	fmt.Fprintln(w, "CLUSTER\tCOMMITS\tROOM ON\tOUTCOME")
+	for _, c := range l.Clusters {
+		commits, outcome := "safe", string(c.Outcome)
+		if c.MayLoseCommits {
+			commits = "MAY BE LOST"
+		}
+		if c.NewPrimary != nil {
+			outcome = "fails over to " + c.NewPrimary.String()
+		} else if c.Reason != "" {
+			outcome = "STOPS: " + c.Reason
+		}
+		for _, other := range c.Alternatives {
+			outcome += ", or to " + other.String()
+		}
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", c.Name, commits, orDash(strings.Join(c.RebuiltOn, ",")), outcome)
+	}
+	separator := "\n"
+	for _, c := range l.Clusters {
+		if c.NoRoom != "" {
+			fmt.Fprintf(w, "%s%s: %s\n", separator, c.Name, c.NoRoom)
+			separator = ""
+		}
+	}
+}
