@@ -166,11 +166,12 @@ func recentProbes(v *View, primary *Member) (found []*Probe) {
 	return found
 }
 
-// isWell reports whether m is in contact, and neither its host nor its PostgreSQL is slow.
+// isWell reports whether m is in contact, and neither its host nor its PostgreSQL is slow. One that waits for WAL
+// passes no health check, but is not slow.
 func (m *Member) isWell() bool {
 	r := &m.Report
 	return m.inContact() && m.HostStatus.State != model.HostBusy && !r.Unresponsive &&
-		(r.State != Running || r.HealthCheckAge <= ConfirmedHangTimeout-CheckInterval)
+		(r.State != Running || r.NeedsWAL || r.HealthCheckAge <= ConfirmedHangTimeout-CheckInterval)
 }
 
 // mergeProbes returns the union of the recent probe results, and whether there are any.
