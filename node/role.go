@@ -33,8 +33,8 @@ func roleOf(v *ha.InstanceView) Role {
 	handsOver := l.Phase == model.Recruiting && l.Switchover != nil && !l.Switchover.Released &&
 		l.Switchover.From == v.Self.Incarnation
 	primary := s.Primary && (l.Primary == v.Self.Incarnation || handsOver)
-	const patience = ha.HeartbeatInterval + ha.TickInterval // between two observations, with some slack
-	unacked := s.CommitWait > patience || l.EffectiveRule().Acks > 0 && v.UnackedFor > time.Second+patience
+	const grace = ha.HeartbeatInterval + ha.TickInterval // between two observations, with some slack
+	unacked := s.CommitWait > grace || l.EffectiveRule().Acks > 0 && v.UnackedFor > time.Second+grace
 	return Role{
 		Cluster: v.Self.Cluster, Instance: v.Self.Name, Epoch: l.Epoch,
 		Primary: primary, Open: s.State == ha.Running && s.Open && !s.Opening && primary == s.Primary,

@@ -145,8 +145,8 @@ func probers(v View, primary *Member) (ask []model.Incarnation) {
 	return ask
 }
 
-// recentProbes returns the members' recent probes of the primary in this epoch. A member that is unwell itself can
-// vouch for the primary, but cannot testify against it.
+// recentProbes returns the members' recent probes of the primary in this epoch. A probe without a result is left out
+// if the member that made it is slow itself.
 func recentProbes(v *View, primary *Member) (found []*Probe) {
 	limit := ConfirmedHangTimeout
 	if primary.HostStatus.State == model.HostUnreachable {

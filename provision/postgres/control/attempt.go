@@ -11,7 +11,7 @@ import (
 // attemptTimeout is when an attempt is given up, so that a new one can be made.
 const attemptTimeout = 10 * queryTimeout
 
-// attempt is a check that outlasts the patience of its callers. On a host that is short of CPU time, checks that were
+// attempt is a check that outlasts the timeouts of its callers. On a host that is short of CPU time, checks that were
 // abandoned after a second would all fail, and their repetitions would keep it saturated. The zero value is idle. It is
 // safe for concurrent use.
 type attempt struct {
