@@ -230,6 +230,9 @@ func (i *Instance) reportEdits(f config.Files) {
 	if rendered && present.Intact() || !rendered && !running {
 		return // unmodified, or a new data directory that has no generated files yet
 	}
+	if _, err := os.Lstat(i.file("backup_label")); err == nil && !running {
+		return // a new copy, whose source may have changed its files between two of them
+	}
 	i.reportRepair("rewrote manually edited or corrupt files: " + strings.Join(changed, ", "))
 }
 
