@@ -120,6 +120,7 @@ func (h *handlers) findEndpoints(state *raftstore.State, c *model.Cluster, targe
 	for _, l := range reports {
 		live[l.Incarnation] = l
 	}
+	fallback := []api.Endpoint{} // a standby leader stands in for the primary, however far it is behind
 	for i := range state.Instances(c.Name) {
 		host, ok := state.Host(i.Host)
 		if !ok || i.Desired != model.DesiredRunning {
@@ -131,6 +132,8 @@ func (h *handlers) findEndpoints(state *raftstore.State, c *model.Cluster, targe
 			e.LagBytes = status.LagBytes
 			if !c.Spec.Tags[i.Name].NoLoadBalance && !status.Lagging {
 				out.Standbys = append(out.Standbys, e)
+			} else if i.Incarnation == leadership.Primary && status.Lagging {
+				fallback = append(fallback, e)
 			}
 			continue
 		}
@@ -138,6 +141,9 @@ func (h *handlers) findEndpoints(state *raftstore.State, c *model.Cluster, targe
 		if leadership.Phase == model.Steady && leadership.Serving && (!reported || status.Open && !readOnly) {
 			out.Primary = &e
 		}
+	}
+	if len(out.Standbys) == 0 {
+		out.Standbys = fallback
 	}
 	out.ReadWrite = dsn.HostLists(instanceAddresses(state, c, false, reports), target)
 	target.Replica = true

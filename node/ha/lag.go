@@ -34,6 +34,9 @@ func (t *LagTracker) Update(o *Observation, now time.Duration) time.Duration {
 // Lagging reports whether readers should avoid the standby: its replay is paused, or has been behind for more than
 // limit. primaryEnd is the end of a working primary's WAL, or 0 if there is none. A limit of 0 means no limit.
 func (r *Report) Lagging(limit time.Duration, primaryEnd model.LSN) bool {
-	behind := r.ReplayLag > limit && r.Replayed < max(r.End.LSN, primaryEnd)
+	if r.Upstream != "" { // otherwise its WAL may end within a record, which cannot be replayed
+		primaryEnd = max(primaryEnd, r.End.LSN)
+	}
+	behind := r.ReplayLag > limit && r.Replayed < primaryEnd
 	return r.State == Running && !r.Primary && (r.ReplayPaused || limit > 0 && behind)
 }

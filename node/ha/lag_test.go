@@ -24,6 +24,9 @@ func TestLagging(t *testing.T) {
 		"caught up again":        {at: func(n model.LSN) (_, _ model.LSN) { return n, n / 390 * n }},
 		"disconnected":           {at: stuck, disconnected: true, want: true},
 		"primary is down":        {at: stuck, disconnected: true, noPrimary: true},
+		"primary died within a record": {
+			at: func(model.LSN) (_, _ model.LSN) { return 100, 90 }, disconnected: true, noPrimary: true,
+		},
 	} {
 		var tracker ha.LagTracker
 		for now := model.LSN(100); now < 700; now++ {
@@ -33,7 +36,7 @@ func TestLagging(t *testing.T) {
 			} else if c.noPrimary {
 				primaryEnd = 0
 			}
-			r := ha.Report{State: ha.Running, End: o.End, Replayed: o.Replayed}
+			r := ha.Report{State: ha.Running, End: o.End, Replayed: o.Replayed, Upstream: o.Receiver}
 			r.ReplayLag = tracker.Update(&o, time.Duration(now)*time.Second)
 			if now >= 400 && r.Lagging(30*time.Second, primaryEnd) != c.want {
 				t.Errorf("%s: at %d s, the lag is %s", name, now, r.ReplayLag)
