@@ -15,6 +15,8 @@ const (
 	stepRetryDelay    = time.Second     // before a failed step is retried
 	reconcileInterval = 2 * time.Second // between reconciliations while nothing changes
 	exitWatchInterval = time.Second     // between attempts to watch a postmaster
+	// idleReconcileInterval replaces reconcileInterval while neither the instance nor the store changes.
+	idleReconcileInterval = 10 * time.Second
 	// reconcileDelayAfterOpen postpones the first reconciliation of a newly opened primary. It starts with a
 	// checkpoint, which would compete for the disk with the first commits of reconnecting clients.
 	reconcileDelayAfterOpen = 250 * time.Millisecond
@@ -51,7 +53,9 @@ type agent struct {
 	lossReported    bool         // the loss of the incarnation was recorded as an event
 	reconciled      reconcileKey // inputs of the last reconciliation
 	reconciledAt    time.Duration
-	reinitCause     error // non-nil once the instance must be reinitialized
+	storeIndex      uint64
+	storeChangedAt  time.Duration // when storeIndex was first seen
+	reinitCause     error         // non-nil once the instance must be reinitialized
 	replies         ha.ReplyTracker
 	lag             ha.LagTracker
 	replyAge        time.Duration // upper bound on the time since enough standbys replied
@@ -193,7 +197,7 @@ func (a *agent) run(ctx context.Context) {
 	for {
 		a.liveness.checkIn(observeLimit)
 		delay := a.spreadPoll(a.iterate(ctx))
-		a.liveness.checkIn(idleLimit)
+		a.liveness.checkIn(idleLimit + max(delay-ha.IdlePollInterval, 0))
 		if delay >= ha.TickInterval {
 			delay = a.node.untilNext(delay)
 		}
@@ -297,7 +301,7 @@ func (a *agent) atRest(v ha.InstanceView) bool {
 	if !v.Postgres.Primary {
 		v.StoreAge = 0
 	}
-	return a.pollInterval(v) == ha.IdlePollInterval
+	return a.pollInterval(v) >= ha.IdlePollInterval
 }
 
 // observe returns the state of the instance. It spares PostgreSQL the query only while nothing depends on the replies
@@ -362,6 +366,17 @@ func reconcileKeyOf(task Task) reconcileKey {
 	return reconcileKey{task.Cluster.Revision, task.View.Leadership.Epoch, task.View.Postgres.Open}
 }
 
+// reconcileEvery returns the time between two reconciliations.
+func (a *agent) reconcileEvery(task *Task, now time.Duration) time.Duration {
+	if index := a.node.Store.State().Index(); index != a.storeIndex {
+		a.storeIndex, a.storeChangedAt = index, now
+	}
+	if task.Idle && task.View.Leadership.Phase == model.Steady && now-a.storeChangedAt > idleReconcileInterval {
+		return idleReconcileInterval
+	}
+	return reconcileInterval
+}
+
 // maybeReconcile starts Reconcile in the background if it is due and neither a step nor another Reconcile is
 // running. It does not wait for a slow sync rule confirmation: the standbys needed for it may have to be
 // rewound, which requires the checkpoint that Reconcile performs on the primary.
@@ -376,7 +391,7 @@ func (a *agent) maybeReconcile(task Task) {
 	}
 	busy := a.op != nil && (!a.op.task.Preemptible() || now-a.op.startedAt < reconcileInterval)
 	backingOff := a.failedAt != 0 && now-a.failedAt < stepRetryDelay
-	upToDate := key == a.reconciled && now-a.reconciledAt < reconcileInterval && len(a.requests) == 0
+	upToDate := key == a.reconciled && now-a.reconciledAt < a.reconcileEvery(&task, now) && len(a.requests) == 0
 	if busy || backingOff || upToDate || task.View.Postgres.State != ha.Running {
 		return
 	}

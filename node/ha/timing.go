@@ -114,17 +114,19 @@ func CheckDelay(ended, now time.Duration) time.Duration {
 	return max(now-ended-CheckInterval, 0)
 }
 
-// IdlePollInterval is the result of PollInterval for an idle instance.
+// IdlePollInterval is the least result of PollInterval for an idle instance.
 const IdlePollInterval = 2 * HeartbeatInterval
 
 // PollInterval returns how long an agent with no work waits before it observes its instance again; idle is
 // the time since the WAL last advanced. Idle instances are polled less often, since a PostgreSQL exit or a
 // spec change wakes the agent anyway. The exceptions are a primary with a lease, which must begin to stop in
-// time, and one that may be cut off.
+// time, and one that may be cut off. No failover waits for news of a standby that is streaming and has long been idle.
 func PollInterval(v *InstanceView, idle time.Duration) time.Duration {
 	switch {
 	case v.Postgres.CommitWait > TickInterval:
 		return TickInterval
+	case idle > HangTimeout && v.Postgres.Receiver != "":
+		return 3 * IdlePollInterval
 	case idle > ContactTimeout && !v.Leadership.UsesLease() && v.StoreAge <= MaxStoreAge:
 		return IdlePollInterval
 	}

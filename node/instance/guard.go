@@ -67,19 +67,23 @@ type leaseGuard struct {
 
 	mu        sync.Mutex
 	healthyAt time.Duration // when the guard last worked, or was first checked
+	slot      guard.Slot    // as last observed
 }
 
-// observe returns the guard's state for the postmaster in seen, or nil if the guard is disabled.
-func (g *leaseGuard) observe(seen control.Observation) *ha.GuardState {
+// observe returns the guard's state for the postmaster in seen, or nil if the guard is disabled. idle means that no
+// step has run since the last call, so that an unarmed slot still is.
+func (g *leaseGuard) observe(seen control.Observation, idle bool) *ha.GuardState {
 	if g.host == nil {
 		return nil
 	}
-	slot := g.host.deadlines.Lookup(g.self.Incarnation)
-	state := &ha.GuardState{Required: g.host.required(), Armed: slot.Armed}
-	state.Stale = slot.Armed && seen.PID != 0 && (slot.Postmaster != seen.PID || slot.Started != seen.Started)
-	now := g.now()
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	if !idle || g.slot.Armed {
+		g.slot = g.host.deadlines.Lookup(g.self.Incarnation)
+	}
+	state := &ha.GuardState{Required: g.host.required(), Armed: g.slot.Armed}
+	state.Stale = state.Armed && seen.PID != 0 && (g.slot.Postmaster != seen.PID || g.slot.Started != seen.Started)
+	now := g.now()
 	if state.Failure = g.host.failure(state.Armed); state.Failure == "" || g.healthyAt == 0 {
 		g.healthyAt = now
 	}

@@ -76,7 +76,7 @@ func (o *observer) observe(ctx context.Context, mayReuse bool) node.Observation 
 	obs.StartedExternally, obs.Unsynced = seen.StartedExternally, !o.dirSync.done.Load()
 	obs.Idle, obs.Reused = o.activity.idle(), reused
 	o.senders.terminateImpostors(ctx, seen.Senders)
-	obs.Guard = o.guard.observe(seen)
+	obs.Guard = o.guard.observe(seen, reused)
 	o.state.locked(func(st *protocolState) { o.describe(ctx, &obs, seen, st) })
 	return obs
 }

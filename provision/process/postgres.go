@@ -33,19 +33,27 @@ func parsePIDFile(text string) (pid int, status string, err error) {
 // Find returns the postmaster of a data directory and its status, even if pgctl did not start it. The PID in
 // postmaster.pid is trusted only if it belongs to a PostgreSQL binary running in dir.
 func (Local) Find(dir string) (pid int, started uint64, status string, running bool) {
-	text, err := readFile(filepath.Join(dir, "postmaster.pid"))
-	if err != nil {
-		return 0, 0, "", false
-	}
-	pid, status, err = parsePIDFile(string(text))
-	if err != nil {
-		return 0, 0, "", false
-	}
-	s, err := readStat(pid)
-	if err != nil || !s.running() || !runsInDataDir(pid, filepath.Clean(dir)) && !runsInDataDir(pid, resolve(dir)) {
+	pid, status, s, ok := lockOwner(dir)
+	if !ok || !isPostmaster(pid, dir) {
 		return 0, 0, "", false
 	}
 	return pid, s.started, status, true
+}
+
+// lockOwner returns the running process that postmaster.pid names. Its PID may have been reused.
+func lockOwner(dir string) (pid int, status string, s stat, ok bool) {
+	text, err := readFile(filepath.Join(dir, "postmaster.pid"))
+	if err == nil {
+		pid, status, err = parsePIDFile(string(text))
+	}
+	if err == nil {
+		s, err = readStat(pid)
+	}
+	return pid, status, s, err == nil && s.running()
+}
+
+func isPostmaster(pid int, dir string) bool {
+	return runsInDataDir(pid, filepath.Clean(dir)) || runsInDataDir(pid, resolve(dir))
 }
 
 // readStart returns the first 4 kB of a file. PostgreSQL's OS user can replace postmaster.pid with a pipe or a link to
@@ -84,9 +92,8 @@ func (Local) Environment(pid int) []string {
 
 // Frozen reports whether the postmaster of dir is suspended by a signal or a debugger.
 func (Local) Frozen(dir string) bool {
-	pid, started, _, running := Local{}.Find(dir)
-	s, err := readStat(pid)
-	return running && err == nil && s.started == started && (s.state == 'T' || s.state == 't')
+	pid, _, s, ok := lockOwner(dir)
+	return ok && (s.state == 'T' || s.state == 't') && isPostmaster(pid, dir) // the dearest test comes last
 }
 
 // postgresBinaries lists the binaries that run with the data directory as their working directory.
