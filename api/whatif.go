@@ -48,9 +48,9 @@ type ClusterLoss struct {
 	Alternatives []InstanceRef `json:"alternatives,omitempty"`
 	// MayLoseCommits is true if acknowledged commits may exist only on the lost instances.
 	MayLoseCommits bool `json:"mayLoseCommits,omitempty"`
-	// RebuiltOn lists the hosts that could take replacements for the lost instances. NoRoom is why one fits nowhere.
-	RebuiltOn []string `json:"rebuiltOn,omitempty"`
-	NoRoom    string   `json:"noRoom,omitempty"`
+	// RoomOn lists the hosts that could take replacements for the lost instances. NoRoom is why one fits nowhere.
+	RoomOn []string `json:"roomOn,omitempty"`
+	NoRoom string   `json:"noRoom,omitempty"`
 }
 
 // LossOutcome tells whether a cluster accepts writes after a Loss, without an operator.

@@ -199,19 +199,23 @@ func (c *controller) primaryHealthy(l model.Leadership, instances []model.Instan
 }
 
 // replacementsReady reports whether the moving instances can be removed. Every remaining standby
-// must be in the sync rule or, if it is meant to be asynchronous, be streaming.
+// must be in the sync rule or, if it is meant to be asynchronous, be streaming. If all moving instances are lost, their
+// removal costs nothing, and only their replacements count: another standby may be lost too and waiting for its turn.
 func replacementsReady(
 	state State, cluster model.Cluster, instances []model.Instance, l model.Leadership, reports map[string]InstanceReport,
 ) bool {
-	center := "" // the primary's data center
+	center, allLost, targets := "", true, map[string]bool{} // center is the primary's
 	for _, i := range instances {
 		if i.Incarnation == l.Primary {
 			center = dataCenterOf(state, i.Host)
 		}
+		if isMoving(state, i) {
+			allLost, targets[i.MoveTo] = allLost && i.Lost, true
+		}
 	}
 	for _, i := range instances {
 		if i.Desired == model.DesiredRemoved || isMoving(state, i) || i.Incarnation == l.Primary ||
-			l.Rule.HasStandby(i.Incarnation) {
+			l.Rule.HasStandby(i.Incarnation) || allLost && len(targets) > 0 && !targets[i.Host] {
 			continue
 		}
 		heard := reports[i.Name]
@@ -246,15 +250,15 @@ func (c *controller) desiredStateUpdates(cluster model.Cluster, instances []mode
 	return put
 }
 
-// removable returns the leaving instances that no sync rule names and that are stopped or have not reported
-// for ha.HangTimeout. Their hosts set the data directories aside.
+// removable returns the leaving instances that no sync rule names and that are stopped, on a lost host, or have
+// not reported for ha.HangTimeout. Their hosts set the data directories aside.
 func (c *controller) removable(l model.Leadership, leaving []model.Instance) (removed []string) {
 	for _, i := range leaving {
 		inRule := inAnyRule(l, i.Incarnation)
 		report, age := c.node.Observer.report(i.Host, i.Name, c.electedAt)
 		stopped := report.Incarnation == i.Incarnation && age <= ha.ContactTimeout &&
 			(report.State == ha.Down || report.State == ha.Absent)
-		if !inRule && (stopped || age > ha.HangTimeout) {
+		if !inRule && (stopped || age > ha.HangTimeout || c.node.Observer.Host(i.Host).Lost()) {
 			removed = append(removed, i.Name)
 		}
 	}

@@ -130,6 +130,22 @@ func TestPendingSettingsWaitForScheduledRestart(t *testing.T) {
 	}
 }
 
+// Replacements take turns, so the first must not wait for a second standby that is lost too.
+func TestReplacementIgnoresAnotherLostStandby(t *testing.T) {
+	s := newFixture(t).store.state
+	l, first := s.leadership, &s.instances[1]
+	added := model.Instance{Name: "shop-4", Host: "new", Incarnation: "dddddddd", Desired: model.DesiredRunning}
+	first.MoveTo = added.Host
+	for _, c := range []struct{ lost, inRule bool }{{true, true}, {true, false}, {false, true}} {
+		if first.Lost, l.Rule.Standbys = c.lost, nil; c.inRule {
+			l.Rule.Standbys = []model.Incarnation{added.Incarnation}
+		}
+		if got := replacementsReady(s, s.cluster, append(s.instances, added), l, nil); got != (c.lost && c.inRule) {
+			t.Errorf("%+v: replacementsReady = %v", c, got)
+		}
+	}
+}
+
 // With acrossDataCenters, a standby in the primary's data center never joins the sync rule. It must not block
 // a drain.
 func TestReplacementsReadyAcrossDataCenters(t *testing.T) {

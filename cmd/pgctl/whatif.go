@@ -83,7 +83,7 @@ func printLoss(w io.Writer, l api.Loss) {
 		for _, other := range c.Alternatives {
 			outcome += ", or to " + other.String()
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", c.Name, commits, orDash(strings.Join(c.RebuiltOn, ",")), outcome)
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", c.Name, commits, orDash(strings.Join(c.RoomOn, ",")), outcome)
 	}
 	separator := "\n"
 	for _, c := range l.Clusters {

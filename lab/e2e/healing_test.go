@@ -35,7 +35,7 @@ func TestLostInstanceIsReplaced(t *testing.T) {
 	w := startWriter(t, name)
 	old, host := primaryOf(t, name)
 	if c := getJSON[api.WhatIf](t, "whatif", "--host", host).Losses[0].Clusters[0]; c.Outcome != api.LossFailsOver ||
-		len(c.RebuiltOn) != 1 {
+		len(c.RoomOn) != 1 {
 		t.Fatalf("prediction: %+v", c)
 	}
 	killHost(t, host)

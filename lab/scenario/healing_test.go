@@ -59,7 +59,7 @@ func TestSelfHealing(t *testing.T) {
 		for _, i := range detail.Instances {
 			on = append(on, i.Host)
 		}
-		if !asPredicted || len(on) != 3 || slices.Contains(on, victim.Name) || !slices.Contains(on, c.RebuiltOn[0]) {
+		if !asPredicted || len(on) != 3 || slices.Contains(on, victim.Name) || !slices.Contains(on, c.RoomOn[0]) {
 			t.Errorf("predicted %+v, but the primary is %s and the instances are on %v", c, primary, on)
 		}
 	}

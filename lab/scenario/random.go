@@ -10,8 +10,7 @@ import (
 )
 
 // RandomSequence returns a scenario that injects randomly chosen faults into one cluster for the given
-// duration. A single writer runs throughout, and adaptive timeouts and crash counts carry over between
-// faults.
+// duration. A single writer runs throughout, and crash counts carry over between faults.
 func RandomSequence(seed uint64, duration time.Duration) Scenario {
 	candidates := slices.DeleteFunc(All(), func(s Scenario) bool {
 		return s.placement != onDataHosts || s.size != 0 || s.settings != "" || s.durability != "" ||

@@ -35,11 +35,14 @@ func (s HostStatus) Heard() bool { return s.State != "" && !s.Unheard }
 // Responsive reports whether the host's daemon can be expected to act now. It tolerates a restart of the daemon.
 func (s HostStatus) Responsive() bool { return s.Heard() && !s.failed(s.Age) }
 
-// Alive reports whether the host has sent a heartbeat within HangTimeout, and so may be given new work.
+// Alive reports whether the host has been heard and is not lost, and so may be given new work.
 func (s HostStatus) Alive() bool { return s.Heard() && !s.Lost() }
 
-// Lost reports whether the host has been silent for HangTimeout, and so its work may be given up.
-func (s HostStatus) Lost() bool { return s.Age > HangTimeout }
+// Absence returns how long the host has sent no heartbeat, or has been unable to receive.
+func (s HostStatus) Absence() time.Duration { return max(s.Age, s.Silence) }
+
+// Lost reports whether the host has been absent for HangTimeout, and so its work may be given up.
+func (s HostStatus) Lost() bool { return s.Absence() > HangTimeout }
 
 // failed reports whether something on the host that was last heard of age ago should no longer be waited for.
 func (s HostStatus) failed(age time.Duration) bool {
@@ -80,14 +83,17 @@ func (e *hostEvidence) recordLife(now, next time.Duration, answer Answer) {
 	e.aliveAt, e.due, e.answer, e.witnesses = now, now+next, answer, nil
 }
 
-// SetHosts names the hosts of the installation. One that is new is due to send a heartbeat.
+// SetHosts names the hosts of the installation. One that is new is due to send a heartbeat. Others are
+// forgotten once they are silent.
 func (h *HeartbeatTracker) SetHosts(names []string) {
-	known := h.evidence
-	h.names, h.evidence = names, map[string]*hostEvidence{}
-	for _, name := range names {
-		if known[name] != nil {
-			h.evidence[name] = known[name]
+	h.names = names
+	for name, e := range h.evidence {
+		if h.now-e.heardAt > HangTimeout && !slices.Contains(names, name) {
+			delete(h.evidence, name)
+			delete(h.hosts, name)
 		}
+	}
+	for _, name := range names {
 		h.evidenceOf(name)
 	}
 }

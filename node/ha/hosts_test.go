@@ -86,6 +86,14 @@ func TestHostState(t *testing.T) {
 	}
 }
 
+func TestRemovedHostIsForgotten(t *testing.T) {
+	w := newWatch("a", "p", "s")
+	w.run(2*ha.HangTimeout, "a", "s")
+	if w.SetHosts([]string{"a", "s"}); w.Hosts()["p"] != nil || w.Host("p").Alive() {
+		t.Errorf("the removed host is %+v", w.Host("p"))
+	}
+}
+
 func TestOneWitnessSufficesWithTwoHosts(t *testing.T) {
 	w := newWatch("s", "p")
 	w.answers = map[string]ha.Answer{"s": ha.NoAnswer}

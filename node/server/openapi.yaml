@@ -2649,7 +2649,7 @@ components:
         newPrimary: {$ref: '#/components/schemas/InstanceRef', description: '`newPrimary` is the likeliest successor. The `alternatives` are as well qualified: one of them wins if it has more WAL at that moment, or fewer primaries on its host when the election takes place.'}
         alternatives: {type: array, items: {$ref: '#/components/schemas/InstanceRef'}}
         mayLoseCommits: {type: boolean, description: '`mayLoseCommits` is true if acknowledged commits may exist only on the lost instances.'}
-        rebuiltOn: {type: array, items: {type: string}, description: '`rebuiltOn` lists the hosts that could take replacements for the lost instances. `noRoom` is why one fits nowhere.'}
+        roomOn: {type: array, items: {type: string}, description: '`roomOn` lists the hosts that could take replacements for the lost instances. `noRoom` is why one fits nowhere.'}
         noRoom: {type: string}
     ClusterPlan:
       type: object

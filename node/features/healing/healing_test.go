@@ -94,6 +94,9 @@ func TestReplacementWaits(t *testing.T) {
 		"once the host has been silent for 10m": func(f *fleet) {
 			f.hosts["db3"] = ha.HostStatus{State: model.HostUnreachable, Age: 9 * time.Minute}
 		},
+		"its data center are returning": func(f *fleet) {
+			f.hosts["db4"] = ha.HostStatus{State: model.HostUp, UpFor: time.Minute}
+		},
 		"its host accepts connections": func(f *fleet) {
 			f.hosts["db3"] = ha.HostStatus{State: model.HostBusy, Age: time.Hour}
 		},
@@ -167,6 +170,30 @@ func TestLeastRedundancyFirstAndFewAtATime(t *testing.T) {
 		if moves := f.heal(); moves != "wiki-3>db4 bank-3>db4" {
 			t.Errorf("moves: %s", moves)
 		}
+	}
+}
+
+// Its reports keep saying that the instance runs, which must not count as a return.
+func TestHostThatCannotReceiveIsReplaced(t *testing.T) {
+	f := newFleet(t)
+	f.addHost("db0", "c")
+	f.hosts["db0"] = ha.HostStatus{State: model.HostUnreachable, Silence: time.Hour}
+	f.hosts["db3"] = f.hosts["db0"]
+	for range 2 {
+		if moves := f.heal(); moves != "shop-3>db4" {
+			t.Errorf("moves: %q", moves)
+		}
+	}
+}
+
+func TestAnotherDataCenterDoesNotStopHealing(t *testing.T) {
+	f := newFleet(t)
+	for _, spare := range []string{"db5", "db6"} {
+		f.addHost(spare, "d")
+		f.lose(spare)
+	}
+	if f.lose("db3"); f.heal() != "shop-3>db4" {
+		t.Errorf("moves: %q", f.heal())
 	}
 }
 

@@ -86,27 +86,36 @@ func (v View) replacement(c *model.Cluster, old model.Instance) (a placement.Ass
 	if err != nil {
 		return a, "it cannot be rebuilt: " + model.Message(err)
 	}
-	copies := 0
-	for i := range v.State.InstancesOf(a.Host) {
-		if op := v.State.LastOperation(i.Cluster, model.OpMove); op.Active() && op.Instance == i.Name {
-			copies++
+	switch after := v.after(); {
+	case v.Hosts[old.Host].Absence() < after:
+		wait = "it will be rebuilt elsewhere once the host has been silent for " + after.String()
+	case v.copiesTo(a.Host) >= copiesPerHost:
+		wait = "it will be rebuilt when host " + a.Host + " has finished other copies"
+	}
+	return a, wait
+}
+
+func (v View) after() time.Duration { return time.Duration(replaceAfter.Get(v.State.SettingValue)) }
+
+// copiesTo returns the number of moves to host whose data has yet to arrive.
+func (v View) copiesTo(host string) (n int) {
+	for i := range v.State.InstancesOf(host) {
+		op, live := v.State.LastOperation(i.Cluster, model.OpMove), operations.View{Live: v.Live(i.Cluster)}
+		if op.Active() && op.Instance == i.Name && live.Status(i).State != api.StateRunning {
+			n++
 		}
 	}
-	if copies >= copiesPerHost {
-		return a, "it will be rebuilt when host " + a.Host + " has finished other copies"
-	}
-	return a, ""
+	return n
 }
 
 // policyObstacle returns why old should be waited for instead of replaced, or "".
 func (v View) policyObstacle(c *model.Cluster, old model.Instance) string {
 	const not = "it is not rebuilt elsewhere "
 	host, _ := v.State.Host(old.Host)
-	after, status := time.Duration(replaceAfter.Get(v.State.SettingValue)), v.Hosts[old.Host]
 	_, tagged := c.Spec.Tags[old.Name]
 	reason := ""
 	switch {
-	case after == 0:
+	case v.after() == 0:
 		reason = "because replace_instances_after is off"
 	case c.Spec.Placement.KeepLostInstances:
 		reason = "because keepLostInstances is set"
@@ -114,42 +123,54 @@ func (v View) policyObstacle(c *model.Cluster, old model.Instance) string {
 		reason = "because its settings in spec.pgctl.instances would not apply to a replacement"
 	case host.Rebooting:
 		reason = "during a planned reboot"
-	case status.State == model.HostBusy:
+	case v.Hosts[old.Host].State == model.HostBusy:
 		reason = "while its host accepts connections"
-	case v.partitionLikely():
+	case v.partitionLikely(host.DataCenter):
 		reason = "while so many hosts are missing that a network partition is likelier"
-	case status.Age < after:
-		return "it will be rebuilt elsewhere once the host has been silent for " + after.String()
+	case v.isReturning(host.DataCenter):
+		reason = "while the hosts of its data center are returning"
 	default:
 		return ""
 	}
 	return not + reason + "; if the host is lost for good, run pgctl host drain " + old.Host
 }
 
-// partitionLikely reports whether several hosts are missing that are a whole data center, or a third of all.
-func (v View) partitionLikely() bool {
-	all, missing := 0, 0
-	size, gone := map[string]int{}, map[string]int{} // by data center
+// partitionLikely reports whether several hosts are missing that are all of a data center, or a third of all hosts.
+func (v View) partitionLikely(center string) bool {
+	all, missing, local, localMissing := 0, 0, 0, 0
 	for h := range v.State.Hosts() {
 		if h.Drained {
 			continue
 		}
-		if size[h.DataCenter]++; !v.Hosts[h.Name].Lost() {
+		lost := v.Hosts[h.Name].Lost()
+		if h.DataCenter == center {
+			if local++; lost {
+				localMissing++
+			}
+		}
+		if !lost {
 			all++
 			continue
 		}
-		gone[h.DataCenter]++
 		for range v.State.InstancesOf(h.Name) { // one that has been emptied no longer matters
 			all, missing = all+1, missing+1
 			break
 		}
 	}
-	for center, n := range gone {
-		if n > 1 && n == size[center] {
-			return true
+	return local > 1 && localMissing == local || missing > 1 && 3*missing >= all
+}
+
+// isReturning reports whether all hosts of a data center that are up have only just returned. After a power cut, the
+// others then get the time to boot.
+func (v View) isReturning(center string) (returning bool) {
+	for h := range v.State.Hosts() {
+		if status := v.Hosts[h.Name]; h.DataCenter == center && status.Alive() {
+			if returning = status.UpFor < v.after(); !returning {
+				break
+			}
 		}
 	}
-	return missing > 1 && 3*missing >= all
+	return returning
 }
 
 // clusterObstacle returns why c cannot take a new instance now, or "".
@@ -157,7 +178,7 @@ func (v View) clusterObstacle(c *model.Cluster, old model.Instance) string {
 	const will = "it will be rebuilt elsewhere "
 	l, _ := v.State.Leadership(c.Name)
 	instances, last := slices.Collect(v.State.Instances(c.Name)), v.State.LastOperation(c.Name, model.OpMove)
-	after := time.Duration(replaceAfter.Get(v.State.SettingValue))
+	busy, after := model.OpMove.Admit(v.State.Operations(c.Name)), v.after()
 	isSource := func(s api.LiveStatus) bool { return s.Incarnation == l.Primary && s.Current().Open && !s.DiskFull }
 	changes := func(i model.Instance) bool { return i.Desired != model.DesiredRunning || i.MoveTo != "" }
 	switch {
@@ -165,8 +186,9 @@ func (v View) clusterObstacle(c *model.Cluster, old model.Instance) string {
 		return will + "once automatic failover is resumed"
 	case !l.Phase.Stable() || !slices.ContainsFunc(v.Live(c.Name), isSource):
 		return will + "once the cluster has a primary to copy from"
-	case len(instances) != c.Spec.Instances || slices.ContainsFunc(instances, changes) ||
-		model.OpMove.Admit(v.State.Operations(c.Name)) != nil:
+	case busy != nil:
+		return will + "when another operation has ended or is canceled: " + model.Message(busy)
+	case len(instances) != c.Spec.Instances || slices.ContainsFunc(instances, changes):
 		return will + "when the cluster's current work has ended"
 	case last.Target == old.Name && last.Error != nil && v.Now.Sub(last.Finished).Abs() < after:
 		return fmt.Sprintf("%s%s after the last attempt: %s", will, after, last.Error.Message)
@@ -213,11 +235,12 @@ func (v View) cancelReason(op model.Operation) string {
 		return ""
 	}
 	live := operations.View{Live: v.Live(op.Cluster)}
-	switch after := time.Duration(replaceAfter.Get(v.State.SettingValue)); {
+	switch after := v.after(); {
 	case old.Incarnation == l.Primary,
-		live.Status(old).State == api.StateRunning && live.Status(added).State != api.StateRunning:
+		!v.Hosts[old.Host].Lost() && live.Status(old).State == api.StateRunning &&
+			live.Status(added).State != api.StateRunning:
 		return "host " + old.Host + " has returned"
-	case after > 0 && v.Hosts[added.Host].Age >= after:
+	case after > 0 && v.Hosts[added.Host].Absence() >= after:
 		return "host " + added.Host + " was lost too"
 	}
 	return ""
@@ -261,7 +284,7 @@ func (h Healer) replace(ctx context.Context, _ service.Key) (_ time.Duration, fa
 		_, err := capacity.StartMove(ctx, h.Store, old, added, model.Event{
 			Severity: model.SeverityWarning, Kind: "instance.rebuilding",
 			Message: fmt.Sprintf("host %s has been silent for %s; %s on %s will replace %s",
-				old.Host, v.Hosts[old.Host].Age.Round(time.Second), added.Name, added.Host, old.Name),
+				old.Host, v.Hosts[old.Host].Absence().Round(time.Second), added.Name, added.Host, old.Name),
 		})
 		failed = errors.Join(failed, err)
 	}

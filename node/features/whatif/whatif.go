@@ -195,7 +195,7 @@ func (f *fleet) predict(loss *api.Loss) {
 	}
 }
 
-// findRoom places a replacement for each lost instance, as package healing would.
+// findRoom places a replacement for each lost instance, whether package healing or a drain would create it.
 func (f *fleet) findRoom(loss *api.Loss) {
 	if f.hosts == nil {
 		f.hosts = capacity.Request(f.state, f.status, &model.Cluster{}).Hosts
@@ -218,7 +218,7 @@ func (f *fleet) findRoom(loss *api.Loss) {
 				effect.NoRoom = model.Message(err)
 				break
 			}
-			effect.RebuiltOn, r.Instances = append(effect.RebuiltOn, a.Host), append(r.Instances, a.Instance(c.Name, ""))
+			effect.RoomOn, r.Instances = append(effect.RoomOn, a.Host), append(r.Instances, a.Instance(c.Name, ""))
 			h := &hosts[slices.IndexFunc(hosts, func(h placement.Host) bool { return h.Name == a.Host })]
 			if h.Instances++; h.Room.Capacity != nil {
 				h.Room = h.Room.With(placement.Demand(&c, &h.Host))
