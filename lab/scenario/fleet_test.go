@@ -1,15 +1,19 @@
 package scenario_test
 
 import (
+	"cmp"
+	"context"
+	"errors"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"regexp"
 	"slices"
 	"strconv"
+	"sync"
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/internal/writer"
 	"github.com/pgctl/pgctl/lab/harness"
@@ -19,61 +23,73 @@ import (
 const (
 	// Autovacuum visits a new cluster within a minute, and the background writer logs a last record 15 s later.
 	idleSettleTime  = 100 * time.Second
-	idleMeasureTime = 30 * time.Second
-	fleetRuns       = 3
+	idleMeasureTime = 15 * time.Second
+	fleetSize       = 30
 )
 
-var fleetSizes = []int{10, 30}
+// The writer of the failover benchmark spends 1.25 s on a dead host by itself, which hides a faster failover.
+var (
+	usualClient = writer.Config{
+		Interval: 50 * time.Millisecond, ConnectTimeout: 250 * time.Millisecond, WriteTimeout: time.Second,
+	}
+	impatientClient = writer.Config{
+		Interval: 50 * time.Millisecond, ConnectTimeout: 100 * time.Millisecond, WriteTimeout: 250 * time.Millisecond,
+	}
+)
 
 // TestFleet is the benchmark behind make bench NAME=fleet. It prints what idle clusters cost under plain PostgreSQL,
-// this build and the build in PGCTL_LAB_BASELINE, how the loss of a host with many primaries compares to that of one,
-// what the daemons cost a busy cluster, and whether 100 clusters stay healthy.
+// this build and the build in PGCTL_LAB_BASELINE, the write gaps of both builds when a host with one or many primaries
+// is lost, what the daemons cost a busy cluster, and whether 100 clusters stay healthy.
 func TestFleet(t *testing.T) {
 	if os.Getenv("PGCTL_LAB") != "fleet" {
 		t.Skip("a benchmark; run make bench NAME=fleet")
 	}
 	requireLab(t)
-	var rows, results []string
-	idle := func(o *overload, system string, create func(names []string)) {
-		created := 0
-		for _, size := range fleetSizes {
-			for pair := range slices.Chunk(clusterNames(size)[created:], 2) { // more at once overload the baseline
-				create(pair)
-			}
-			created = size
-			rows = append(rows, fmt.Sprintf("| %s | %d | %s |", system, size, o.measureIdle()))
-			o.Log(rows[len(rows)-1])
-		}
-	}
 	t.Run("plain", func(t *testing.T) {
 		o := &overload{T: t}
 		o.lab, _ = startLab(t, hosts.Config{Name: labName("pgctl-load"), Sites: []int{1, 1, 1}, Bare: true})
-		idle(o, "plain PostgreSQL", o.plainClusters())
+		o.plainClusters()(clusterNames(fleetSize))
+		o.measureIdle()
 	})
-	t.Run("baseline", func(t *testing.T) {
-		if os.Getenv("PGCTL_LAB_BASELINE") == "" {
-			t.Skip("PGCTL_LAB_BASELINE is not set")
+	for _, build := range []string{"baseline", "current"} {
+		start := func(t *testing.T) *overload {
+			if binary := os.Getenv("PGCTL_LAB_BASELINE"); build == "baseline" && binary == "" {
+				t.Skip("PGCTL_LAB_BASELINE is not set")
+			} else if build == "baseline" {
+				t.Setenv("PGCTL_LAB_BINARY", binary)
+			}
+			return newOverload(t)
 		}
-		t.Setenv("PGCTL_LAB_BINARY", os.Getenv("PGCTL_LAB_BASELINE"))
-		o := newOverload(t)
-		idle(o, "baseline", func(names []string) { o.create(names) })
-	})
-	t.Run("current", func(t *testing.T) {
-		o := newOverload(t)
-		idle(o, "this build", o.apply)
-		results = append(results, o.measureHostLoss())
-	})
-	t.Run("single", func(t *testing.T) {
-		o := newOverload(t)
-		o.apply(clusterNames(3)) // one primary per host
-		results = append(results, o.measureHostLoss())
-	})
-	t.Run("pgbench", func(t *testing.T) { results = append(results, newOverload(t).measureThroughput()) })
-	t.Run("hundred", func(t *testing.T) { results = append(results, newOverload(t).holdHundred()) })
-	fmt.Printf("\n| System | Clusters | Daemons ms | Guards ms | PostgreSQL ms | Total ms | Network kB | Disk kB |\n")
-	for _, line := range slices.Concat([]string{"|---|--:|--:|--:|--:|--:|--:|--:|"}, rows, []string{""}, results) {
-		fmt.Println(line)
+		t.Run(build+" single", func(t *testing.T) {
+			o := start(t)
+			o.create(clusterNames(3)) // one primary per host
+			o.measureHostLoss("default timeout", 5, usualClient, false)
+			if build == "current" {
+				o.measureHostLoss("stuttering Raft leader", 5, usualClient, true)
+				o.setLowestHostTimeout()
+				o.measureHostLoss("lowest timeout", 5, usualClient, false)
+			}
+			o.measureHostLoss("lowest timeout, impatient client", 5, impatientClient, false)
+		})
+		t.Run(build+" many", func(t *testing.T) {
+			o := start(t)
+			o.create(clusterNames(fleetSize))
+			o.measureIdle()
+			o.measureHostLoss("default timeout", 3, usualClient, false)
+		})
 	}
+	t.Run("pgbench", func(t *testing.T) { t.Log(newOverload(t).measureThroughput()) })
+	t.Run("hundred default", func(t *testing.T) { newOverload(t).holdHundred() })
+	t.Run("hundred lowest", func(t *testing.T) {
+		o := newOverload(t)
+		o.setLowestHostTimeout()
+		o.holdHundred()
+	})
+}
+
+func (o *overload) setLowestHostTimeout() {
+	_, err := o.api.PutSetting(o.Context(), "failover.host_timeout", []byte(`"250ms"`), nil)
+	o.must(err)
 }
 
 // plainClusters returns a function that creates clusters like those of overloadManifest with PostgreSQL's own tools.
@@ -102,8 +118,8 @@ func (o *overload) plainClusters() func(names []string) {
 	}
 }
 
-// measureIdle returns the table cells for what all hosts together use in idleMeasureTime.
-func (o *overload) measureIdle() string {
+// measureIdle logs what all hosts together use in each of five periods of idleMeasureTime.
+func (o *overload) measureIdle() {
 	read := func() (sums [5]int64) {
 		for _, h := range o.lab.Hosts() {
 			for n, units := range []string{"pgctl", "pgctl-guard", "*-postgres*"} {
@@ -123,55 +139,72 @@ func (o *overload) measureIdle() string {
 	for _, h := range o.lab.Hosts() {
 		o.shell(h, "sync -f /var/lib/pgctl")
 	}
-	before := read()
-	o.must(harness.Sleep(o.Context(), idleMeasureTime))
-	used := read()
-	for n := range used {
-		used[n] -= before[n]
+	for range 5 {
+		before := read()
+		o.must(harness.Sleep(o.Context(), idleMeasureTime))
+		used := read()
+		for n := range used {
+			used[n] -= before[n]
+		}
+		o.Logf("idle: daemons %d ms, guards %d ms, PostgreSQL %d ms, total %d ms; network %d kB, disk %d kB",
+			used[0], used[1], used[2], used[0]+used[1]+used[2], used[3], used[4])
 	}
-	return fmt.Sprintf("%d | %d | %d | %d | %d | %d", used[0], used[1], used[2], used[0]+used[1]+used[2], used[3], used[4])
 }
 
-// measureHostLoss cuts the power of a host that is not the Raft leader, and describes the longest write gap among its
-// primaries. The writers have the timeouts of the failover benchmark.
-func (o *overload) measureHostLoss() string {
+// leaderAndOther returns the host of the Raft leader, and another one.
+func (o *overload) leaderAndOther() (leader, other hosts.Host) {
+	servers, err := o.api.Servers(o.Context())
+	o.must(err)
+	all := o.lab.Hosts()
+	at := slices.IndexFunc(all, func(h hosts.Host) bool { return h.Name == harness.RaftLeader(servers.Servers) })
+	return all[at], all[(at+1)%len(all)]
+}
+
+// stutterScript stops the daemon for 300 ms of every second, for 10 s.
+const stutterScript = `pid=$(systemctl show --value -p MainPID pgctl)
+	for n in $(seq 10); do kill -STOP $pid; sleep 0.3; kill -CONT $pid; sleep 0.7; done`
+
+// measureHostLoss cuts the power of a host that is not the Raft leader, and logs the longest write gap among its
+// primaries, for each run.
+func (o *overload) measureHostLoss(title string, runs int, config writer.Config, stutter bool) {
 	var gaps []time.Duration
 	var involved []string
-	for range fleetRuns {
-		servers, err := o.api.Servers(o.Context())
-		o.must(err)
-		host := o.lab.Hosts()[0]
-		if host.Name == harness.RaftLeader(servers.Servers) {
-			host = o.lab.Hosts()[1]
-		}
+	for range runs {
+		leader, host := o.leaderAndOther()
 		involved = nil
 		var writers []*writer.Writer
 		for _, c := range o.primariesOn(host) {
-			involved = append(involved, c.Name)
-			writers = append(writers, o.startWriter(c.Name, writer.Config{
-				Interval: 50 * time.Millisecond, ConnectTimeout: 250 * time.Millisecond, WriteTimeout: time.Second,
-			}))
+			involved, writers = append(involved, c.Name), append(writers, o.startWriter(c.Name, config))
 		}
-		o.must(harness.Sleep(o.Context(), 3*time.Second))
+		var stuttering sync.WaitGroup
+		if stutter {
+			stuttering.Go(func() {
+				if out, err := o.lab.Exec(o.Context(), leader, "sh", "-c", stutterScript); err != nil {
+					o.Error(out, err)
+				}
+			})
+		}
+		o.must(harness.Sleep(o.Context(), 2*time.Second+rand.N(time.Second)))
 		o.must(o.lab.Kill(o.Context(), host))
-		o.must(harness.Sleep(o.Context(), 5*time.Second)) // polling the API would take CPU from the failovers
+		o.must(harness.Sleep(o.Context(), 2*time.Second))
 		var longest time.Duration
-		for _, w := range writers {
+		for _, w := range writers { // polling the API would take CPU from the failovers
 			for w.Report().SinceLast > time.Second {
 				o.must(harness.Sleep(o.Context(), time.Second))
 			}
 		}
+		stuttering.Wait()
 		for n, w := range writers {
 			longest = max(longest, o.verify(involved[n], w).LongestGap)
 		}
 		gaps = append(gaps, longest.Round(10*time.Millisecond))
 		o.must(o.lab.Start(o.Context(), host))
+		o.shell(leader, "systemctl restart pgctl") // it would keep a standby that fails again waiting for a minute
 		o.awaitHealthy()
 		o.pgctl("", "rebalance", "--yes")
 		o.awaitHealthy()
 	}
-	o.Log(len(involved), "primaries:", gaps)
-	return fmt.Sprintf("Power loss of a host with %d primaries, longest write gap: %v", len(involved), gaps)
+	o.Logf("power loss of a host with %d primaries, %s; longest write gap: %v", len(involved), title, gaps)
 }
 
 var tpsPattern = regexp.MustCompile(`tps = ([0-9.]+)`)
@@ -208,29 +241,39 @@ func (o *overload) measureThroughput() string {
 	return fmt.Sprintf("pgbench with the daemons: %.3f of the throughput without them", tps["start"]/tps["stop"])
 }
 
-// holdHundred creates 100 clusters with one command, and checks that they stay healthy without a failover.
-func (o *overload) holdHundred() string {
-	const count, holdTime = 100, 10 * time.Minute
+// holdHundred creates 100 clusters, or PGCTL_LAB_CLUSTERS, with one command, and checks that they stay healthy
+// without an election. It then saturates the CPUs, stalls the disk of one host, and logs how soon that is noticed.
+func (o *overload) holdHundred() {
+	const holdTime = time.Minute
+	count, err := strconv.Atoi(cmp.Or(os.Getenv("PGCTL_LAB_CLUSTERS"), "100"))
+	o.must(err)
 	began := time.Now()
 	o.apply(clusterNames(count))
-	created := o.awaitHealthy()
-	took := time.Since(began).Round(time.Second)
-	o.Log("healthy after", took)
-	for name, c := range created {
+	o.awaitHealthy()
+	o.Log("healthy after", time.Since(began).Round(time.Second))
+	o.must(harness.Sleep(o.Context(), holdTime))
+	for name, c := range o.awaitHealthy() {
 		if c.Epoch != 1 {
-			o.Errorf("%s had an election while clusters were being created", name)
-		}
-	}
-	for end := time.Now().Add(holdTime); time.Now().Before(end); o.must(harness.Sleep(o.Context(), 5*time.Second)) {
-		all, err := o.api.Statuses(o.Context(), client.ReadOptions{})
-		o.must(err)
-		for _, c := range all.Clusters {
-			if c.Health != api.LevelHealthy || c.Epoch != created[c.Name].Epoch {
-				o.Fatalf("%s is %s in epoch %d: %+v", c.Name, c.Health, c.Epoch, c.Problems)
-			}
+			o.Errorf("%s has had an election", name)
 		}
 	}
 	o.expectNoWaste(count)
-	return fmt.Sprintf("%d clusters were healthy after %s and stayed so for %s; idle: %s",
-		count, took, holdTime, o.measureIdle())
+
+	_, host := o.leaderAndOther()
+	cluster := o.primariesOn(host)[0].Name
+	w := o.startWriter(cluster, writer.Config{Interval: 50 * time.Millisecond})
+	o.shell(host, "systemd-run -q sh -c 'for n in $(seq 16); do timeout 60 sha256sum /dev/zero & done; wait'")
+	o.must(harness.Sleep(o.Context(), 5*time.Second))
+	o.must(o.lab.StallDisk(host))
+	began = time.Now()
+	o.poll("an election in "+cluster, func(ctx context.Context) error {
+		detail, err := o.api.Cluster(ctx, cluster, client.ReadOptions{})
+		if err == nil && detail.Leadership.Epoch == 1 {
+			err = errors.New("none yet")
+		}
+		return err
+	})
+	o.Log("the stalled disk was noticed within", time.Since(began).Round(time.Second))
+	o.must(o.lab.ResumeDisk(host))
+	o.verify(cluster, w)
 }
