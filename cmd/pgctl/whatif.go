@@ -21,15 +21,19 @@ func whatifCommand() *cli.Command {
 			"pgctl whatif --host db-2",
 			"pgctl whatif --dc fra -o json"),
 		Flags: []cli.Flag{
-			&cli.StringFlag{Name: "host", Usage: "show the loss of `HOST` cluster by cluster"},
-			&cli.StringFlag{Name: "dc", Usage: "show the loss of data center `NAME` cluster by cluster"},
+			&cli.StringSliceFlag{Name: "host", Usage: "show the loss of `HOST` cluster by cluster"},
+			&cli.StringSliceFlag{Name: "dc", Usage: "show the loss of data center `NAME` cluster by cluster"},
 		},
 	}, func(ctx context.Context, s *session, _ []string) error {
-		out, err := s.api.WhatIf(ctx, s.String("host"), s.String("dc"))
+		host, dc := s.StringSlice("host"), s.StringSlice("dc")
+		if len(host)+len(dc) > 1 {
+			return usageError("give only one --host or --dc")
+		}
+		out, err := s.api.WhatIf(ctx, strings.Join(host, ""), strings.Join(dc, ""))
 		if err != nil {
 			return err
 		}
-		if s.String("host") == "" && s.String("dc") == "" {
+		if len(out.Losses) != 1 || len(host)+len(dc) == 0 {
 			return s.print(out, func(w io.Writer) { printLosses(w, out.Losses) })
 		}
 		return s.print(out, func(w io.Writer) { printLoss(w, out.Losses[0]) })
