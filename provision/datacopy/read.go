@@ -1,0 +1,111 @@
+package datacopy
+
+import (
+	"context"
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"sync"
+	"syscall"
+
+	"golang.org/x/time/rate"
+)
+
+// chunks holds buffers of chunkSize. Go aligns allocations of this size to a page, as O_DIRECT requires.
+var chunks = sync.Pool{New: func() any { return new([chunkSize]byte) }}
+
+// Limiter limits a rate of bytes. A nil one does not. It is safe for concurrent use.
+type Limiter rate.Limiter
+
+// NewLimiter returns a limiter, or nil if bytesPerSecond is 0.
+func NewLimiter(bytesPerSecond float64) *Limiter {
+	if bytesPerSecond <= 0 {
+		return nil
+	}
+	return (*Limiter)(rate.NewLimiter(rate.Limit(bytesPerSecond), chunkSize))
+}
+
+// Wait waits until n bytes may pass, or ctx is done.
+func (l *Limiter) Wait(ctx context.Context, n int) error {
+	for ; l != nil && n > 0; n -= chunkSize {
+		if err := (*rate.Limiter)(l).WaitN(ctx, min(n, chunkSize)); err != nil {
+			return err
+		}
+	}
+	return ctx.Err()
+}
+
+// Reader reads a data directory on this host. It is safe for concurrent use.
+type Reader struct {
+	Dir      string
+	Limiter  *Limiter
+	Verifier *Verifier
+	// Uncached reads the disk instead of the page cache where the file system can, and leaves the cache as it is.
+	Uncached bool
+}
+
+// Read passes the content of an extent to use, in pieces that are whole blocks except at the end of the file, and
+// that are valid until use returns. It returns the extent with the size that it had, or false if the file is gone.
+func (r *Reader) Read(ctx context.Context, e Extent, use func(data []byte) error) (_ Extent, found bool, _ error) {
+	if e.Dir {
+		return e, true, nil
+	}
+	f, err := r.open(e.Path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return e, false, nil
+	} else if err != nil {
+		return e, false, err
+	}
+	defer func() { _ = f.Close() }() // read-only
+	buffer := chunks.Get().(*[chunkSize]byte)
+	defer chunks.Put(buffer)
+	limit := e.readLimit()
+	for e.Size = 0; e.End() < limit; {
+		n, err := readAt(f, buffer[:], e.End())
+		r.Verifier.Check(e.Path, e.End(), buffer[:n])
+		if e.Size += int64(n); err == nil {
+			err = errors.Join(r.Limiter.Wait(ctx, n), use(buffer[:n]))
+		}
+		if err != nil || n < chunkSize {
+			return e, true, err
+		}
+	}
+	return e, true, nil
+}
+
+func (r *Reader) open(name string) (*os.File, error) {
+	name = filepath.Join(r.Dir, name)
+	if r.Uncached {
+		if f, err := os.OpenFile(name, os.O_RDONLY|syscall.O_DIRECT, 0); !errors.Is(err, syscall.EINVAL) {
+			return f, err
+		}
+	}
+	return os.Open(name)
+}
+
+// readAt fills buffer unless the file ends first. With O_DIRECT, a read from an end that is not aligned may fail.
+func readAt(f *os.File, buffer []byte, offset int64) (int, error) {
+	n, err := f.ReadAt(buffer, offset)
+	if errors.Is(err, io.EOF) || n > 0 && errors.Is(err, syscall.EINVAL) {
+		err = nil
+	}
+	return n, err
+}
+
+// Damage returns the result of [Verifier.Confirm] for what has been read.
+func (r *Reader) Damage(ctx context.Context) (string, error) {
+	buffer := chunks.Get().(*[chunkSize]byte)
+	defer chunks.Put(buffer)
+	return r.Verifier.Confirm(ctx, func(name string, offset int64) ([]byte, error) {
+		f, err := r.open(name)
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil, nil
+		} else if err != nil {
+			return nil, err
+		}
+		n, err := readAt(f, buffer[:pageSize], offset)
+		return buffer[:n], errors.Join(err, f.Close())
+	})
+}

@@ -1,0 +1,214 @@
+package datacopy
+
+import (
+	"context"
+	"encoding/binary"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"maps"
+	"net"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/model"
+)
+
+// Session is a connection to the source of a copy. It runs SQL in a WAL sender, so that clients cannot use up its
+// place. The role must be allowed to call pg_backup_start, pg_backup_stop and the functions that pg_rewind needs.
+type Session struct {
+	conn     *pgconn.PgConn
+	conninfo string
+	spare    int64 // WAL senders that were free
+
+	Version     string    // server_version
+	SegmentSize int64     // of the WAL, in bytes
+	Verifier    *Verifier // nil if the pages cannot be verified
+}
+
+// connect overrides what the owner of the database may have set.
+func connect(ctx context.Context, conninfo, replication string) (*pgconn.PgConn, error) {
+	config, err := pgconn.ParseConfig(conninfo)
+	if err != nil {
+		return nil, err
+	}
+	maps.Copy(config.RuntimeParams, map[string]string{
+		"replication": replication, "search_path": "pg_catalog", "standard_conforming_strings": "on",
+		"client_encoding": "SQL_ASCII", "bytea_output": "hex", "jit": "off", "enable_memoize": "off",
+		"default_transaction_isolation": "read committed", "lock_timeout": "0",
+	})
+	config.DialFunc = (&net.Dialer{KeepAlive: 5 * time.Second}).DialContext
+	conn, err := pgconn.ConnectConfig(ctx, config)
+	if err != nil || replication != "database" {
+		return conn, err
+	}
+	const since17 = `select set_config('transaction_timeout', '0', false)
+		where current_setting('transaction_timeout', true) <> '0'`
+	if _, err := query(ctx, conn, since17); err != nil {
+		closeConn(conn)
+		return nil, err
+	}
+	return conn, nil
+}
+
+// Connect opens a session. conninfo is in the syntax of pgx.
+func Connect(ctx context.Context, conninfo string) (*Session, error) {
+	conn, err := connect(ctx, conninfo, "database")
+	if err != nil {
+		return nil, err
+	}
+	s := &Session{conn: conn, conninfo: conninfo, Version: conn.ParameterStatus("server_version")}
+	row, err := s.row(ctx, fmt.Sprintf(`select pg_size_bytes(current_setting('wal_segment_size')),
+		current_setting('data_checksums') = 'on' and current_setting('block_size') = '%d'
+		and pg_size_bytes(current_setting('segment_size')) = %d,
+		current_setting('max_wal_senders')::int - (select count(*) from pg_stat_get_wal_senders())`,
+		pageSize, pageSize*segmentPages))
+	if err == nil {
+		s.spare, _ = strconv.ParseInt(row[2], 10, 32) // a bigint
+		s.SegmentSize, err = strconv.ParseInt(row[0], 10, 32)
+	}
+	if err != nil {
+		s.Close()
+		return nil, err
+	}
+	if row[1] == "t" {
+		s.Verifier = &Verifier{}
+	}
+	return s, nil
+}
+
+// Close ends the session, and with it a backup that is in progress.
+func (s *Session) Close() { closeConn(s.conn) }
+
+func closeConn(conn *pgconn.PgConn) {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+	defer cancel()
+	_ = conn.Close(ctx) // nothing is pending
+}
+
+func literal(text string) string { return "'" + strings.ReplaceAll(text, "'", "''") + "'" }
+
+// query returns the rows of one statement as text. A null is empty.
+func query(ctx context.Context, conn *pgconn.PgConn, sql string) (rows [][]string, err error) {
+	results, err := conn.Exec(ctx, sql).ReadAll()
+	if err != nil {
+		return nil, err
+	}
+	for _, values := range results[0].Rows {
+		row := make([]string, len(values))
+		for i, value := range values {
+			row[i] = string(value)
+		}
+		rows = append(rows, row)
+	}
+	return rows, nil
+}
+
+func (s *Session) row(ctx context.Context, sql string) ([]string, error) {
+	rows, err := query(ctx, s.conn, sql)
+	if err != nil {
+		return nil, err
+	} else if len(rows) != 1 {
+		return nil, fmt.Errorf("PostgreSQL has returned %d rows instead of one", len(rows))
+	}
+	return rows[0], nil
+}
+
+// readFile returns up to size bytes of a file in the data directory, or none if it does not exist.
+func (s *Session) readFile(ctx context.Context, path string, offset, size int64) ([]byte, error) {
+	row, err := s.row(ctx, fmt.Sprintf("select pg_read_binary_file(%s, %d, %d, true)", literal(path), offset, size))
+	if err != nil {
+		return nil, err
+	}
+	return hex.DecodeString(strings.TrimPrefix(row[0], `\x`))
+}
+
+// StartBackup begins a backup with a fast checkpoint, and returns the position from which it needs WAL.
+func (s *Session) StartBackup(ctx context.Context, label string) (model.LSN, error) {
+	row, err := s.row(ctx, "select pg_backup_start("+literal(label)+", true)")
+	if err != nil {
+		return 0, err
+	}
+	return model.ParseLSN(row[0])
+}
+
+// While calls work, and cancels it if the session ends. work must not use the session.
+func (s *Session) While(ctx context.Context, work func(context.Context) error) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	watched := make(chan struct{})
+	go func() {
+		defer close(watched)
+		cancel(s.conn.WaitForNotification(ctx)) // none comes; the end of ctx leaves the connection usable
+	}()
+	err := work(ctx)
+	cancel(nil)
+	<-watched
+	return err
+}
+
+// Ending is what completes a copy of the files.
+type Ending struct {
+	Label   string `json:"label"`   // the content of backup_label
+	Control []byte `json:"control"` // that of ControlFile
+}
+
+var labelTimelinePattern = regexp.MustCompile(`(?m)^START TIMELINE: (\d+)$`)
+
+// StopBackup ends a backup whose files have all been read, without waiting for the archive. It returns the position up
+// to which the copy needs WAL. It fails if a standby has been promoted meanwhile.
+func (s *Session) StopBackup(ctx context.Context) (e Ending, end model.Position, err error) {
+	if e.Control, err = s.readControl(ctx); err != nil {
+		return e, end, err
+	}
+	row, err := s.row(ctx, "select lsn, labelfile from pg_backup_stop(false)")
+	if err != nil {
+		return e, end, err
+	}
+	m := labelTimelinePattern.FindStringSubmatch(row[1])
+	if m == nil {
+		return e, end, errors.New("the backup label names no timeline")
+	}
+	if e.Label, row[1] = row[1], m[1]; strings.Contains(e.Label, "\nBACKUP FROM: standby\n") {
+		// It may have followed another timeline since the start, which pg_backup_stop does not tell.
+		row, err = s.row(ctx, `select min_recovery_end_lsn, min_recovery_end_timeline from pg_control_recovery()
+			where min_recovery_end_timeline > 0`)
+		if err != nil {
+			return e, end, fmt.Errorf("read the end of the standby's backup: %w", err)
+		}
+	}
+	timeline, timelineErr := strconv.ParseUint(row[1], 10, 32)
+	lsn, err := model.ParseLSN(row[0])
+	return e, model.Position{Timeline: model.Timeline(timeline), LSN: lsn}, errors.Join(err, timelineErr)
+}
+
+// readControl reads pg_control until it is not torn.
+func (s *Session) readControl(ctx context.Context) ([]byte, error) {
+	for range 20 {
+		data, err := s.readFile(ctx, ControlFile, 0, pageSize)
+		if err != nil || hasValidCRC(data) {
+			return data, err
+		}
+		if err := clock.Sleep(ctx, 50*time.Millisecond); err != nil {
+			return nil, err
+		}
+	}
+	return nil, errors.New("pg_control has an invalid checksum")
+}
+
+// hasValidCRC reports whether pg_control has a word that is the CRC-32C of all before it. Its place depends on the
+// version, but is within the first sector.
+func hasValidCRC(control []byte) bool {
+	table := crc32.MakeTable(crc32.Castagnoli)
+	for at := 256; at+4 <= min(len(control), 512); at += 4 {
+		if crc32.Checksum(control[:at], table) == binary.NativeEndian.Uint32(control[at:]) {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,259 @@
+package datacopy
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/pgctl/pgctl/model"
+)
+
+// Target is a directory that becomes a copy. It may hold anything at first, and must be used by nothing else. Call
+// Prepare, then Hashes and a [Writer] for each extent from any goroutine, and then Finish.
+type Target struct {
+	Dir string
+	// Link returns the directory to which a directory of the copy is to link, or "". That one is emptied likewise.
+	Link func(Extent) string
+	// Seed is another data directory, or "". What Dir lacks is first taken from there, by reflink where the file system
+	// can, so that only the differences need fetching. It is never changed.
+	Seed string
+
+	files  []Extent
+	have   map[string]int64  // the sizes of the files that Dir had
+	seeded map[string]string // the directories of tablespaces in Seed, by their paths in the copy
+
+	mu   sync.Mutex
+	ends map[string]int64 // of the files that did not end as listed; -1 if they have vanished
+}
+
+// Prepare creates the directories among files, which are sorted by path, and removes all that is not among them. It
+// returns the number of bytes that have yet to be written to Dir itself, outside links.
+func (t *Target) Prepare(files []Extent) (missing int64, err error) {
+	t.files, t.have, t.seeded, t.ends = files, map[string]int64{}, map[string]string{}, map[string]int64{}
+	if err := t.prepareDir(Extent{Path: "."}); err != nil {
+		return 0, err
+	}
+	var links []string
+	for _, e := range files {
+		switch {
+		case !filepath.IsLocal(e.Path):
+			return 0, model.Errorf(model.CodeRefused, "%.100q is outside the data directory", e.Path)
+		case e.Dir:
+			if err := t.prepareDir(e); err != nil {
+				return 0, err
+			} else if t.Link(e) != "" {
+				links = append(links, e.Path+"/")
+			}
+		case !slices.ContainsFunc(links, func(link string) bool { return strings.HasPrefix(e.Path, link) }):
+			missing += max(e.Size-t.have[e.Path], 0)
+		}
+	}
+	return missing, nil
+}
+
+func (t *Target) prepareDir(dir Extent) error {
+	name := filepath.Join(t.Dir, dir.Path)
+	if outside := t.Link(dir); outside != "" {
+		// The link comes first, since a cleanup finds the directory by it.
+		err := errors.Join(os.RemoveAll(name), os.Symlink(outside, name), os.MkdirAll(outside, 0o700))
+		if err != nil {
+			return model.Errorf(model.CodeUnavailable, "cannot prepare a tablespace: %v", err).
+				WithHint("create %s on this host, owned by the cluster's user", filepath.Dir(outside))
+		}
+	} else if err := os.Mkdir(name, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
+		return err
+	}
+	if isTablespace(path.Dir(dir.Path)) && t.Seed != "" { // its name changes with the major version
+		found, _ := filepath.Glob(filepath.Join(t.Seed, path.Dir(dir.Path), "PG_*")) // no seed otherwise
+		if len(found) > 0 {
+			t.seeded[dir.Path] = found[0]
+		}
+	}
+	entries, err := os.ReadDir(name)
+	for _, entry := range entries {
+		wanted := Extent{Path: path.Join(dir.Path, entry.Name())}
+		at, listed := slices.BinarySearchFunc(t.files, wanted, func(a, b Extent) int {
+			return strings.Compare(a.Path, b.Path)
+		})
+		switch info, infoErr := entry.Info(); {
+		case listed && t.files[at].Dir && (entry.IsDir() || t.Link(t.files[at]) != ""):
+		case listed && !t.files[at].Dir && infoErr == nil && info.Mode().IsRegular():
+			t.have[wanted.Path] = info.Size()
+		default:
+			err = errors.Join(err, os.RemoveAll(filepath.Join(name, entry.Name())))
+		}
+	}
+	return err
+}
+
+// Hashes returns those of the blocks of an extent that the target has. The blocks after them are missing.
+func (t *Target) Hashes(ctx context.Context, e Extent) (hashes []Hash, err error) {
+	end := min(t.have[e.Path], e.End())
+	if from := max(end, e.Offset); from < e.End() && t.Seed != "" {
+		end = from + t.seed(e.Path, from, e.End()-from)
+	}
+	if end <= e.Offset {
+		return nil, nil
+	}
+	f, err := os.Open(filepath.Join(t.Dir, e.Path))
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = f.Close() }() // read-only
+	buffer := chunks.Get().(*[chunkSize]byte)
+	defer chunks.Put(buffer)
+	for at := e.Offset; at < end; at += chunkSize {
+		data := buffer[:min(end-at, chunkSize)]
+		if _, err := f.ReadAt(data, at); err != nil || ctx.Err() != nil {
+			return nil, errors.Join(err, ctx.Err())
+		}
+		for block := range slices.Chunk(data, BlockSize) {
+			hashes = append(hashes, Sum(block))
+		}
+	}
+	return hashes, nil
+}
+
+// seed copies a range of a file from Seed, and returns how many bytes it got. The old data may be unreadable, and an
+// error of the target shows again when the rest is written.
+func (t *Target) seed(name string, offset, size int64) int64 {
+	source := filepath.Join(t.Seed, name)
+	if database := path.Dir(name); t.seeded[path.Dir(database)] != "" {
+		source = filepath.Join(t.seeded[path.Dir(database)], path.Base(database), path.Base(name))
+	}
+	from, err := os.OpenFile(source, os.O_RDONLY|unix.O_NONBLOCK, 0)
+	if err != nil {
+		return 0
+	}
+	defer func() { _ = from.Close() }() // read-only
+	to, err := t.open(name)
+	if err != nil {
+		return 0
+	}
+	_, fromErr := from.Seek(offset, io.SeekStart)
+	_, toErr := to.Seek(offset, io.SeekStart)
+	var n int64
+	if fromErr == nil && toErr == nil {
+		n, _ = io.CopyN(to, from, size) // by copy_file_range(2)
+	}
+	if startWriteback(to, offset, n); to.Close() != nil {
+		return 0
+	}
+	return n
+}
+
+func (t *Target) open(name string) (*os.File, error) {
+	return os.OpenFile(filepath.Join(t.Dir, name), os.O_WRONLY|os.O_CREATE, 0o600)
+}
+
+// startWriteback lets the disk work while the copy goes on.
+func startWriteback(f *os.File, offset, size int64) {
+	if size >= chunkSize {
+		_ = unix.SyncFileRange(int(f.Fd()), offset, size, unix.SYNC_FILE_RANGE_WRITE) // only a hint
+	}
+}
+
+// setEnd notes that a file of the source ended at size, or had vanished if that is -1. The lowest end counts: what was
+// read beyond it was written after a truncation, and is in the WAL.
+func (t *Target) setEnd(name string, size int64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if end, known := t.ends[name]; !known || size < end {
+		t.ends[name] = size
+	}
+}
+
+// Finish gives the files their sizes and adds the two of the Ending. It syncs everything if durable is set; otherwise
+// PostgreSQL does before it recovers.
+func (t *Target) Finish(ctx context.Context, ending Ending, durable bool) error {
+	w := t.NewWriter()
+	err := errors.Join(w.WriteAt("backup_label", 0, []byte(ending.Label)), w.WriteAt(ControlFile, 0, ending.Control))
+	if err := errors.Join(err, w.Close()); err != nil {
+		return err
+	}
+	all := append(t.files, Extent{Path: "backup_label", Size: int64(len(ending.Label))},
+		Extent{Path: ControlFile, Size: int64(len(ending.Control))}, Extent{Path: ".", Dir: true})
+	return Each(ctx, len(all), func(_ context.Context, i int) error {
+		e, name := all[i], filepath.Join(t.Dir, all[i].Path)
+		if end, known := t.ends[e.Path]; end < 0 {
+			return os.RemoveAll(name)
+		} else if known {
+			e.Size = end
+		}
+		flags := os.O_WRONLY | os.O_CREATE
+		if e.Dir {
+			flags = os.O_RDONLY
+		}
+		f, err := os.OpenFile(name, flags, 0o600)
+		if err != nil {
+			return err
+		}
+		if info, statErr := f.Stat(); statErr != nil || !e.Dir && info.Size() < e.Size {
+			err = errors.Join(statErr, fmt.Errorf("the copy of %s is incomplete", e.Path))
+		} else if !e.Dir && info.Size() > e.Size {
+			err = f.Truncate(e.Size)
+		}
+		if durable && err == nil {
+			err = f.Sync()
+		}
+		return errors.Join(err, f.Close())
+	})
+}
+
+// Writer writes blocks to a Target, and joins those that follow each other. It belongs to one goroutine.
+type Writer struct {
+	target  *Target
+	path    string
+	file    *os.File
+	buffer  *[chunkSize]byte
+	offset  int64 // of buffer
+	pending int
+}
+
+// NewWriter returns a writer, which must be closed.
+func (t *Target) NewWriter() *Writer {
+	return &Writer{target: t, buffer: chunks.Get().(*[chunkSize]byte)}
+}
+
+// WriteAt writes at most one block to a file.
+func (w *Writer) WriteAt(path string, offset int64, block []byte) (err error) {
+	if path != w.path || offset != w.offset+int64(w.pending) || w.pending+len(block) > chunkSize {
+		err, w.offset = w.flush(path != w.path), offset
+	}
+	if err == nil && w.file == nil {
+		w.path = path
+		w.file, err = w.target.open(path)
+	}
+	if err == nil {
+		w.pending += copy(w.buffer[w.pending:], block)
+	}
+	return err
+}
+
+func (w *Writer) flush(closeFile bool) error {
+	if w.file == nil {
+		return nil
+	}
+	_, err := w.file.WriteAt(w.buffer[:w.pending], w.offset)
+	startWriteback(w.file, w.offset, int64(w.pending))
+	if w.pending = 0; closeFile {
+		err, w.file = errors.Join(err, w.file.Close()), nil
+	}
+	return err
+}
+
+// Close writes what is pending.
+func (w *Writer) Close() error {
+	defer chunks.Put(w.buffer)
+	return w.flush(true)
+}

@@ -1,0 +1,187 @@
+package datacopy
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"sync/atomic"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgproto3"
+
+	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/internal/durable"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/provision/archive"
+)
+
+// walStream receives the WAL of a copy while that runs, so that the source need not keep it for hours. See "Streaming
+// Replication Protocol" in the manual.
+type walStream struct {
+	conn        *pgconn.PgConn
+	slot        string
+	timeline    model.Timeline
+	history     []byte
+	segmentSize int64
+
+	dir      string
+	segment  *os.File
+	received atomic.Uint64 // an LSN
+}
+
+func openStream(ctx context.Context, source *Session, slot string) (*walStream, error) {
+	conn, err := connect(ctx, source.conninfo, "true")
+	if err != nil {
+		return nil, err
+	}
+	s := &walStream{conn: conn, slot: slot, segmentSize: source.SegmentSize}
+	if slot == "" {
+		s.slot = fmt.Sprint("copy_", conn.PID())
+		_, err = query(ctx, conn, "CREATE_REPLICATION_SLOT "+s.slot+" TEMPORARY PHYSICAL (RESERVE_WAL)")
+	}
+	if err == nil {
+		err = s.identify(ctx)
+	}
+	if err != nil {
+		closeConn(conn)
+		return nil, err
+	}
+	return s, nil
+}
+
+func (s *walStream) identify(ctx context.Context) error {
+	rows, err := query(ctx, s.conn, "IDENTIFY_SYSTEM")
+	if err != nil {
+		return err
+	}
+	timeline, err := strconv.ParseUint(rows[0][1], 10, 32)
+	if s.timeline = model.Timeline(timeline); timeline <= 1 {
+		return err
+	}
+	if rows, err = query(ctx, s.conn, fmt.Sprint("TIMELINE_HISTORY ", timeline)); err == nil {
+		s.history = []byte(rows[0][1])
+	}
+	return err
+}
+
+var errTimelineChanged = errors.New("the source has changed its timeline during the copy")
+
+// receiveWhile durably writes the WAL from start on to dir while work runs, and then up to the position that it
+// returns.
+func (s *walStream) receiveWhile(
+	ctx context.Context, dir string, start model.LSN, work func(context.Context) (model.Position, error),
+) error {
+	if s.dir = dir; s.history != nil {
+		name := fmt.Sprintf("%08X.history", uint32(s.timeline))
+		if err := errors.Join(durable.WriteFile(filepath.Join(dir, name), s.history), s.markDone(name)); err != nil {
+			return err
+		}
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	stopped := make(chan struct{})
+	go func() {
+		defer close(stopped)
+		cancel(fmt.Errorf("receive WAL: %w", s.receive(ctx, start-start%model.LSN(s.segmentSize))))
+	}()
+	end, err := work(ctx)
+	if err == nil && end.Timeline != s.timeline {
+		err = errTimelineChanged
+	}
+	for err == nil && model.LSN(s.received.Load()) < end.LSN {
+		err = clock.Sleep(ctx, 5*time.Millisecond)
+	}
+	if err != nil && ctx.Err() != nil {
+		err = context.Cause(ctx)
+	}
+	cancel(nil)
+	<-stopped
+	closeConn(s.conn)
+	if s.segment != nil {
+		err = errors.Join(err, s.segment.Sync(), s.segment.Close())
+	}
+	return errors.Join(err, durable.SyncDirs(dir))
+}
+
+// receive ends only with an error.
+func (s *walStream) receive(ctx context.Context, from model.LSN) error {
+	const dataHeader, keepaliveSize = 25, 18
+	s.received.Store(uint64(from))
+	err := s.send(&pgproto3.Query{
+		String: fmt.Sprintf(`START_REPLICATION SLOT "%s" PHYSICAL %s TIMELINE %d`, s.slot, from, s.timeline),
+	})
+	for err == nil {
+		var message pgproto3.BackendMessage
+		message, err = s.conn.ReceiveMessage(ctx)
+		switch m := message.(type) {
+		case *pgproto3.ErrorResponse:
+			err = pgconn.ErrorResponseToPgError(m)
+		case *pgproto3.CopyDone, *pgproto3.CommandComplete:
+			err = errTimelineChanged
+		case *pgproto3.CopyData:
+			if len(m.Data) >= dataHeader && m.Data[0] == 'w' {
+				err = s.write(binary.BigEndian.Uint64(m.Data[1:]), m.Data[dataHeader:])
+			} else if len(m.Data) == keepaliveSize && m.Data[keepaliveSize-1] != 0 { // it asks for a reply
+				err = s.reply()
+			}
+		}
+	}
+	return err
+}
+
+func (s *walStream) send(message pgproto3.FrontendMessage) error {
+	s.conn.Frontend().Send(message)
+	return s.conn.Frontend().Flush()
+}
+
+// reply confirms all that was received. That advances the slot, and a source that shuts down waits for it.
+func (s *walStream) reply() error {
+	if s.segment != nil {
+		if err := s.segment.Sync(); err != nil {
+			return err
+		}
+	}
+	status := binary.BigEndian.AppendUint64([]byte{'r'}, s.received.Load())
+	status = append(status, status[1:]...)                                          // written and flushed
+	return s.send(&pgproto3.CopyData{Data: append(status, make([]byte, 8+8+1)...)}) // no replay, clock or request
+}
+
+func (s *walStream) write(at uint64, data []byte) (err error) {
+	if at != s.received.Load() {
+		return fmt.Errorf("the source has sent %s instead of %s", model.LSN(at), model.LSN(s.received.Load()))
+	}
+	for len(data) > 0 {
+		name, offset := archive.SegmentName(s.timeline, model.LSN(at), s.segmentSize), int64(at)%s.segmentSize
+		if s.segment == nil {
+			if s.segment, err = os.OpenFile(filepath.Join(s.dir, name), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600); err != nil {
+				return err
+			} else if err := s.segment.Truncate(s.segmentSize); err != nil {
+				return err
+			}
+		}
+		n, err := s.segment.Write(data[:min(int64(len(data)), s.segmentSize-offset)])
+		complete := offset+int64(n) == s.segmentSize
+		if complete {
+			err, s.segment = errors.Join(s.segment.Sync(), s.segment.Close(), s.markDone(name)), nil
+		}
+		if err != nil {
+			return err
+		}
+		at, data = at+uint64(n), data[n:]
+		if s.received.Store(at); complete {
+			if err := s.reply(); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// markDone keeps the copy from archiving a file that is its source's to archive.
+func (s *walStream) markDone(name string) error {
+	return os.WriteFile(filepath.Join(s.dir, "archive_status", name+".done"), nil, 0o600)
+}
