@@ -153,6 +153,7 @@ func (h *healthChecker) checkAll() {
 			h.concerning(ConcernRedundancy, func() { h.checkStandby(i) })
 		}
 		h.checkReplay(i)
+		h.checkDamage(i)
 	}
 	if running := len(h.desiredRunning()); running < h.Cluster.Spec.Instances {
 		h.add(Problem{

@@ -54,10 +54,15 @@ func (h *healthChecker) checkSpec() {
 			Message: fmt.Sprintf("the cluster is in %s mode instead of %s mode", l.Mode, desired.Mode),
 		})
 	case running > h.Cluster.Spec.Instances && !h.switchoverWaits:
+		reason := "instances are removed one at a time"
+		if at := slices.IndexFunc(h.Instances, func(i *model.Instance) bool { return i.Lost }); at >= 0 {
+			reason = h.Instances[at].Name + " is lost, and is removed once its replacement on " + h.Instances[at].MoveTo +
+				" has joined"
+		}
 		h.add(Problem{
 			Level:   LevelDegraded,
 			Message: fmt.Sprintf("the cluster has %d instances instead of %d", running, h.Cluster.Spec.Instances),
-			Reason:  "instances are removed one at a time", Concern: ConcernRedundancy,
+			Reason:  reason, Concern: ConcernRedundancy,
 		})
 	case l.NextRule != nil && !slices.ContainsFunc(h.problems, func(p Problem) bool { return p.Concern != ConcernOther }):
 		h.add(Problem{
@@ -87,6 +92,27 @@ func (h *healthChecker) checkLogins() {
 			})
 		}
 	}
+}
+
+// checkDamage reports invalid pages, and what their repair depends on.
+func (h *healthChecker) checkDamage(i *model.Instance) {
+	if !i.Damaged() {
+		return
+	}
+	p := Problem{
+		Level: LevelDegraded, Message: i.Name + " is damaged", Reason: i.LastScrub().Damage, Instance: i.Name, Host: i.Host,
+		Hint:    "check the disk of " + i.Host + "; it is repaired once the others run and a scrub finds one intact",
+		Concern: ConcernOther,
+	}
+	switch {
+	case !slices.ContainsFunc(h.Instances, func(other *model.Instance) bool { return !other.Damaged() }):
+		p.Hint, p.NeedsOperator = "no instance is intact; restore a backup, or drop the relation and scrub again", true
+	case i.LastScrub().RepairObstacle() != "":
+		p.Hint, p.NeedsOperator = "it is not repaired: "+i.LastScrub().RepairObstacle(), true
+	case h.Leadership.Paused || h.Leadership.Phase == model.Following:
+		p.Hint, p.NeedsOperator = "a paused or standby cluster is not repaired by itself; see pgctl reinit", true
+	}
+	h.add(p)
 }
 
 func (h *healthChecker) checkPoolers() {
@@ -133,7 +159,7 @@ func (h *healthChecker) checkRollback() {
 // pendingWork returns the first request that i has yet to carry out and that does not stem from the spec, if any.
 func (h *healthChecker) pendingWork(i *model.Instance) (Problem, bool) {
 	switch waits := h.switchoverWaits && i.Incarnation == h.Leadership.Primary; {
-	case i.Reinit:
+	case i.Reinit && !i.Damaged():
 		return Problem{
 			Message: i.Name + " will be reinitialized", Concern: ConcernRedundancy,
 			Reason: "requested by an operator; it must leave the sync rule first",

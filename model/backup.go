@@ -11,6 +11,7 @@ type Repository struct {
 	URL      string `json:"url,omitempty"`      // an absolute path that all hosts share, or s3://BUCKET[/PREFIX]
 	Endpoint string `json:"endpoint,omitempty"` // URL of an S3 service other than AWS
 	Region   string `json:"region,omitempty"`
+	CA       string `json:"ca,omitempty"` // PEM certificates that verify Endpoint, instead of the host's
 	// These name secrets of the cluster's team.
 	CredentialsSecret string `json:"credentialsSecret,omitempty"`
 	EncryptionSecret  string `json:"encryptionSecret,omitempty"`
@@ -31,6 +32,9 @@ type Backup struct {
 	KeepDays       int        `json:"keepDays,omitempty"`       // least length of the recovery window
 	// MaxDataLoss is the time within which a commit must reach the repository; 0 means one minute.
 	MaxDataLoss time.Duration `json:"maxDataLoss,omitempty"`
+	// The bytes per second that a base backup may read and store, in the syntax of ParseSize; empty means no limit.
+	MaxReadRate   string `json:"maxReadRate,omitempty"`
+	MaxUploadRate string `json:"maxUploadRate,omitempty"`
 }
 
 // DataLossLimit returns MaxDataLoss or its default.
@@ -102,7 +106,14 @@ type BaseBackup struct {
 	End      LSN       `json:"end"` // on Timeline
 	Finished time.Time `json:"finished"`
 	Size     int64     `json:"size"`   // in bytes
-	Stored   int64     `json:"stored"` // bytes after compression
+	Stored   int64     `json:"stored"` // bytes that it has added to the repository, after compression
+	// Damage describes pages that were already invalid in the instance. No undamaged one was available.
+	Damage string `json:"damage,omitempty"`
+
+	// Keep exempts the backup from expiry. Once the retention has passed it, it is Detached: only its own WAL remains, so
+	// it is in no recovery window, and is restored by its ID, to its end.
+	Keep     bool `json:"keep,omitempty"`
+	Detached bool `json:"detached,omitempty"`
 
 	// Unusable is why the last check of the repository found that the backup cannot be restored.
 	Unusable string `json:"unusable,omitempty"`

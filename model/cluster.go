@@ -46,6 +46,7 @@ type Cluster struct {
 	Cutover *Cutover     `json:"cutover,omitempty"` // non-nil after pgctl cutover
 	Backups *BackupState `json:"backups,omitempty"` // changes without a new Revision
 
+	Created    time.Time `json:"created,omitzero" readOnly:"true"`
 	KeyChanged time.Time `json:"keyChanged,omitzero" readOnly:"true"` // when its backups got another encryptionSecret
 
 	// Unarchived is the WAL that stopped and former primaries have left. It changes without a new Revision.
@@ -184,6 +185,8 @@ type Instance struct {
 	MoveTo string  `json:"moveTo,omitempty"` // host of the instance that replaces it
 	Lost   bool    `json:"lost,omitempty"`   // it is being replaced because its host is lost
 	Pool   *string `json:"pool,omitempty"`   // ClusterSpec.Pool when it was placed; nil if that has not changed since
+
+	Scrub *Scrub `json:"scrub,omitempty"` // it may concern an earlier incarnation; see LastScrub
 }
 
 // DesiredState is the state to which the agent brings an instance.

@@ -29,6 +29,17 @@ const (
 	OpSwitchover   OperationKind = "switchover"
 	OpRotation     OperationKind = "rotation" // changes the password of a role
 	OpDelete       OperationKind = "delete"
+	OpScrub        OperationKind = "scrub" // reads all files of an instance, and verifies their pages
+)
+
+// OperationMode is a variant of a kind of operation.
+type OperationMode string
+
+// Modes of operations.
+const (
+	ModeFull OperationMode = "full" // of a backup: it shares no block with earlier ones
+	ModeKeep OperationMode = "keep" // of a backup: it never expires
+	ModeSlow OperationMode = "slow" // of a scrub: its rate is limited
 )
 
 // Admission is what happens when an operation is requested while another is active in the same cluster.
@@ -48,20 +59,21 @@ var admissions = []struct {
 	columns string // spaces only group them
 	kind    OperationKind
 }{
-	{"QQQQ QQ... .... X", OpBackup},
-	{"QQQQ QQ... .... X", OpDrill},
-	{"QQQQ QQ... .... X", OpDump},
-	{"QQQQ XX... .... X", OpDeleteBackup},
-	{"CCCC CCCCX CCC. X", OpRestore},
-	{".... XXXXX .... X", OpClone},
-	{".... QQCQQ .Q.. X", OpUpgrade},
-	{".... XXXXX .... X", OpMove},
-	{".... X.XXX .... X", OpCutover},
-	{".... X.... .... X", OpRestart},
-	{".... ..... .... X", OpReinit},
-	{".... X.... .... X", OpSwitchover},
-	{".... ..... .... X", OpRotation},
-	{"CCCC CCCCC CCCC .", OpDelete},
+	{"QQQQ QQ... .... X.", OpBackup},
+	{"QQQQ QQ... .... X.", OpDrill},
+	{"QQQQ QQ... .... X.", OpDump},
+	{"QQQQ XX... .... X.", OpDeleteBackup},
+	{"CCCC CCCCX CCC. XC", OpRestore},
+	{".... XXXXX .... X.", OpClone},
+	{".... QQCQQ .Q.. X.", OpUpgrade},
+	{".... XXXXX .... X.", OpMove},
+	{".... X.XXX .... X.", OpCutover},
+	{".... X.... .... X.", OpRestart},
+	{".... ..... .... X.", OpReinit},
+	{".... X.... .... X.", OpSwitchover},
+	{".... ..... .... X.", OpRotation},
+	{"CCCC CCCCC CCCC .C", OpDelete},
+	{".... X.... .... X.", OpScrub},
 }
 
 // OperationKinds returns all kinds of operations.
@@ -113,6 +125,8 @@ type Operation struct {
 	Team    string        `json:"team,omitempty"` // of the cluster
 	Kind    OperationKind `json:"kind"`
 	Target  string        `json:"target,omitempty"` // what it acts on, such as a backup, an instance or a role
+	// Mode is a variant of the kind, or empty.
+	Mode OperationMode `json:"mode,omitempty"`
 
 	Phase    OperationPhase `json:"phase"`
 	Instance string         `json:"instance,omitempty"` // whose host does the work, and may report on it

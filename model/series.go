@@ -83,7 +83,7 @@ func (s Series) Windows() (windows []RecoveryWindow) {
 			w.End = s.Gaps[gap].After
 		}
 		switch {
-		case b.Unusable != "" || seen[gap]:
+		case b.Unusable != "" || b.Detached || seen[gap]:
 			continue
 		case w.End.LSN >= w.Start.LSN && !w.End.Time.Before(w.Start.Time):
 		case gap >= 0 || b.Timeline < w.End.Timeline:

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"sync"
 	"time"
@@ -21,6 +22,9 @@ const (
 	// checkpoint, which would compete for the disk with the first commits of reconnecting clients.
 	reconcileDelayAfterOpen = 250 * time.Millisecond
 )
+
+// ErrUnassigned is the form of ErrSuperseded with which a step ends if its incarnation has left this host.
+var ErrUnassigned = fmt.Errorf("%w: the incarnation is no longer assigned", ErrSuperseded)
 
 // agent runs the observe, act and report loop for one incarnation of a local instance. All its timestamps are
 // readings of Config.Clock.
@@ -91,7 +95,7 @@ func (n *Node) manageAgents(ctx context.Context) {
 		for i := range state.InstancesOf(n.Host) {
 			wanted[i.Name] = i
 		}
-		for _, a := range n.stopUnassignedAgents(wanted, ErrSuperseded) {
+		for _, a := range n.stopUnassignedAgents(wanted, ErrUnassigned) {
 			n.roles.remove(a.self.Name)
 		}
 		for _, i := range wanted {

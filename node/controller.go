@@ -334,6 +334,7 @@ func (c *controller) view(
 			Age:         age,
 			HostStatus:  c.node.Observer.Host(i.Host),
 			Tags:        cluster.Spec.Tags[i.Name],
+			Damaged:     i.Damaged(),
 			Misplaced:   !cluster.Spec.Placement.Allows(host.DataCenter),
 		})
 	}

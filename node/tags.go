@@ -24,7 +24,8 @@ func (a *agent) applyTags(
 		for _, m := range v.Members {
 			// A standby that is not streaming may have been promoted manually, and its clone would be
 			// mistaken for the primary's data. After a failed attempt, fall back to the primary.
-			if tags[m.Name].CloneFrom && slices.Contains(v.Source.Streaming, m.Incarnation) && a.lastError == "" {
+			if tags[m.Name].CloneFrom && !m.Damaged() && slices.Contains(v.Source.Streaming, m.Incarnation) &&
+				a.lastError == "" {
 				from = m.Name
 			}
 		}

@@ -39,7 +39,8 @@ func (c SetBackups) apply(t *tx) error {
 // keepBackups carries over the fields about backups that a spec cannot change. Another repository ends the series.
 func keepBackups(t *tx, old, next *model.Cluster) {
 	next.Backups, next.Restore, next.Replaced, next.Cutover = old.Backups, old.Restore, old.Replaced, old.Cutover
-	if next.KeyChanged = old.KeyChanged; old.Revision == 0 {
+	if next.Created, next.KeyChanged = old.Created, old.KeyChanged; old.Revision == 0 {
+		next.Created = t.at
 		return
 	}
 	next.Origin = old.Origin

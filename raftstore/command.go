@@ -64,6 +64,7 @@ var kinds = map[string]Command{
 	"host.remove":        RemoveHost{},
 	"leadership.set":     SetLeadership{},
 	"instances.set":      SetInstances{},
+	"scrub.record":       RecordScrub{},
 	"retired.age":        AgeRetired{},
 	"secrets.put":        PutSecrets{},
 	"secrets.delete":     DeleteSecrets{},

@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"cmp"
 	"strings"
 
 	"github.com/pgctl/pgctl/model"
@@ -86,4 +87,49 @@ func (c SetInstances) apply(t *tx) error {
 	releaseReserved(t, cluster)
 	t.touchCluster(c.Cluster)
 	return nil
+}
+
+// RecordScrub stores the result of reading an instance, with an event if the damage is news. It does nothing if the
+// instance no longer has that incarnation, or if the reading found nothing but began before damage was recorded.
+type RecordScrub struct {
+	Instance    string            `json:"instance"`
+	Incarnation model.Incarnation `json:"incarnation"`
+	Damage      string            `json:"damage,omitempty"`
+	NoRoom      bool              `json:"noRoom,omitempty"`
+	Began       uint64            `json:"began,omitempty"` // store index; needed unless there is damage
+}
+
+func (c RecordScrub) check() error {
+	if len(c.Damage) > 2000 {
+		return model.Invalid("damage", "is too long")
+	}
+	return checkName("instance", c.Instance, maxHostName)
+}
+
+func (c RecordScrub) allowedFor(state *State, host string) bool {
+	return state.isAssigned(clusterOf(c.Instance), c.Instance, host)
+}
+
+func (c RecordScrub) apply(t *tx) error {
+	old := find[model.Instance](t, instancesTable, instanceKey(clusterOf(c.Instance), c.Instance))
+	if old == nil || old.Incarnation != c.Incarnation || c.Damage == "" && c.Began < old.LastScrub().Index {
+		return nil
+	}
+	next := *old
+	result := model.Scrub{Incarnation: c.Incarnation, Finished: t.at, Index: c.Began, Damage: c.Damage, NoRoom: c.NoRoom}
+	if c.Damage != "" {
+		result.Index = t.index
+	}
+	result = result.Following(*cmp.Or(old.Scrub, &model.Scrub{}))
+	next.Scrub, next.Revision = &result, t.index
+	t.put(instancesTable, &next)
+	t.touchCluster(next.Cluster)
+	t.touch(OperationsTopic) // a repair may be due
+	if c.Damage == "" || c.Damage == old.LastScrub().Damage {
+		return nil
+	}
+	return RecordEvents{Events: []model.Event{{
+		Severity: model.SeverityError, Cluster: next.Cluster, Instance: next.Name, Host: next.Host,
+		Kind: model.EventDamaged, Message: next.Name + " is damaged: " + c.Damage,
+	}}}.apply(t)
 }

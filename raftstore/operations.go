@@ -99,7 +99,7 @@ func (t *tx) startOperation(op model.Operation) error {
 		return err
 	}
 	for _, other := range active {
-		if other.Queued() && other.Kind == op.Kind && other.Target == op.Target &&
+		if other.Queued() && other.Kind == op.Kind && other.Target == op.Target && other.Mode == op.Mode &&
 			op.Kind.During(other.Kind) == model.AdmitQueued {
 			return nil
 		}

@@ -31,9 +31,10 @@ func wantedAdmission(requested, active model.OperationKind) model.Admission {
 	case requested == model.OpDelete:
 		return model.AdmitReplacing
 	case active == model.OpDelete, both("delete-backup clone move", "restore clone"), both("restore", "cutover"),
-		both("clone move cutover", "upgrade move cutover"), both("cutover restart switchover", "restore"):
+		both("clone move cutover", "upgrade move cutover"), both("cutover restart switchover scrub", "restore"):
 		return model.AdmitNever
-	case both("restore", repository+" restore clone move restart reinit switchover"), both("restore upgrade", "upgrade"):
+	case both("restore", repository+" restore clone move restart reinit switchover scrub"),
+		both("restore upgrade", "upgrade"):
 		return model.AdmitReplacing
 	case both(repository, repository+" restore clone"), both("upgrade", "restore clone move cutover reinit"):
 		return model.AdmitQueued

@@ -46,12 +46,15 @@ func (c *Client) AddSeries(ctx context.Context, e model.SeriesEntry) (api.Change
 	return c.change(ctx, request{method: http.MethodPost, path: "/backup-series", value: e, idempotent: true})
 }
 
-// StartBackupWork starts a backup, dump, drill or deletion of a backup. id names the backup to verify or delete.
-func (c *Client) StartBackupWork(
-	ctx context.Context, name string, kind model.OperationKind, id string,
-) (model.Operation, error) {
+// StartBackupWork starts a backup, dump, drill or deletion of a backup. It reads the cluster, kind, mode and target
+// of op.
+func (c *Client) StartBackupWork(ctx context.Context, op model.Operation) (model.Operation, error) {
+	name, id := op.Cluster, op.Target
 	r := request{method: http.MethodPost, path: clusterPath(name, "/backups")}
-	switch kind {
+	if op.Mode != "" {
+		r.query = url.Values{"mode": {string(op.Mode)}}
+	}
+	switch op.Kind {
 	case model.OpDump:
 		r.path = clusterPath(name, "/dumps")
 	case model.OpDrill:
@@ -61,6 +64,11 @@ func (c *Client) StartBackupWork(
 	}
 	out, err := call[api.OperationResult](ctx, c, r)
 	return out.Operation, err
+}
+
+// Scrub starts a scrub of each instance of a cluster, and returns those operations.
+func (c *Client) Scrub(ctx context.Context, name string) (api.Operations, error) {
+	return call[api.Operations](ctx, c, request{method: http.MethodPost, path: clusterPath(name, "/scrubs")})
 }
 
 // Restore plans or starts a restore in place. It does not wait for completion.

@@ -26,9 +26,12 @@ func backupCommand() *cli.Command {
 		})
 	}
 	create := task("create", model.OpBackup, "NAME", "take a backup now", withExamples(
-		"Uses a standby where possible, and then deletes expired backups.",
+		"Uses a standby where possible, stores the blocks that have changed, and then deletes expired\n"+
+			"backups.",
 		"pgctl backup create shop --wait", "pgctl backup create shop --logical --wait"))
-	create.Flags = append(create.Flags, &cli.BoolFlag{Name: "logical", Usage: "run pg_dumpall instead of a base backup"})
+	create.Flags = append(create.Flags, &cli.BoolFlag{Name: "logical", Usage: "run pg_dumpall instead of a base backup"},
+		&cli.BoolFlag{Name: "full", Usage: "store all blocks anew, instead of sharing those of earlier backups"},
+		&cli.BoolFlag{Name: "keep", Usage: "let the backup never expire"})
 	return &cli.Command{
 		Name: "backup", Usage: "create, list, verify or delete backups; recover from a total loss",
 		Subcommands: []*cli.Command{
@@ -40,12 +43,41 @@ func backupCommand() *cli.Command {
 				"Restores the backup, by default the newest, into a scratch instance, replays all WAL\n"+
 					"and runs pg_amcheck.", "pgctl backup verify shop --wait")),
 			task("delete", model.OpDeleteBackup, "NAME ID", "delete a backup, and the WAL that only it needs", ""),
+			scrubCommand(),
+			extractCommand(),
 			pruneBackupsCommand(),
 			kitCommand(),
 			recoverBackupsCommand(),
 			childCommand("job", backup.Run),
 		},
 	}
+}
+
+func scrubCommand() *cli.Command {
+	return clientCommand(&cli.Command{
+		Name: "scrub", ArgsUsage: "NAME", Usage: "check all pages of a cluster's instances for damage",
+		Description: withExamples(
+			"Reads each instance from its disk and verifies the checksums. A damaged instance is then\n"+
+				"repaired from an intact one. With --wait, the command fails if it finds damage.",
+			"pgctl backup scrub shop --wait"),
+		Flags: waitFlags(longWaitTimeout),
+	}, func(ctx context.Context, s *session, args []string) (failed error) {
+		out, err := s.api.Scrub(ctx, args[0])
+		for i := 0; i < len(out.Operations) && s.Bool("wait") && ctx.Err() == nil; i++ {
+			op, waitErr := s.waiter().Operation(ctx, out.Operations[i].ID)
+			if failed = cmp.Or(failed, waitErr); op.ID != 0 {
+				out.Operations[i] = op
+			}
+		}
+		if err != nil {
+			return err
+		}
+		return cmp.Or(s.print(out, func(w io.Writer) {
+			for _, op := range out.Operations {
+				fmt.Fprintf(w, "%s\t%s\t%s\n", op.Target, op, op.Describe())
+			}
+		}), failed)
+	})
 }
 
 // childCommand returns the hidden command that serves a child job of the daemon.
@@ -75,7 +107,16 @@ func (s *session) startBackupWork(ctx context.Context, kind model.OperationKind,
 		}
 		id = out.Backups[len(out.Backups)-1].ID
 	}
-	op, err := s.api.StartBackupWork(ctx, name, kind, id)
+	op := model.Operation{Cluster: name, Kind: kind, Target: id}
+	switch full, keep := s.Bool("full"), s.Bool("keep"); {
+	case full && keep:
+		return usageError("--full cannot be combined with --keep").WithHint("take the full backup first")
+	case full:
+		op.Mode = model.ModeFull
+	case keep:
+		op.Mode = model.ModeKeep
+	}
+	op, err := s.api.StartBackupWork(ctx, op)
 	if err != nil {
 		return err
 	}

@@ -88,6 +88,12 @@ func printBackups(w io.Writer, all []api.BackupSeries) {
 			from := b.WindowStart().Local().Format(time.RFC3339)
 			if b.Unusable != "" {
 				from = "unusable"
+			} else if b.Damage != "" {
+				from += " (has damaged pages)"
+			} else if b.Detached {
+				from = "only by its ID (kept)"
+			} else if b.Keep {
+				from += " (kept)"
 			}
 			fmt.Fprintf(w, "%s\t%s\t%s\t%d\t%d\t%s\t%s\t%s\n", b.ID, from, b.End,
 				b.Timeline, e.Version, model.FormatBytes(b.Size), model.FormatBytes(b.Stored), b.Instance)

@@ -33,10 +33,8 @@ func recoverBackupsCommand() *cli.Command {
 			&cli.StringFlag{Name: "to-time", Usage: "keep the commits up to this `TIME`, with its zone"},
 			&cli.StringFlag{Name: "snapshot-key", Usage: "`FILE` with the age key of the snapshots"},
 			&cli.StringFlag{Name: "snapshot", Usage: "use the snapshot `INSTALLATION[/TIME]` instead of the newest"},
-			&cli.StringFlag{Name: "endpoint", Usage: "`URL` of an S3 service other than AWS"},
-			&cli.StringFlag{Name: "region", Usage: "`NAME` of the bucket's region"},
 			dryRunFlag(),
-		}, waitFlags(longWaitTimeout)),
+		}, s3Flags(), waitFlags(longWaitTimeout)),
 	}, recoverBackups)
 }
 
@@ -79,9 +77,8 @@ func recoverBackups(ctx context.Context, s *session, _ []string) error {
 func (s *session) lostInstallation() (installation string, access backup.Access, err error) {
 	keys := map[string]string{}
 	for _, flag := range []string{"identity", "snapshot-key"} {
-		text, err := os.ReadFile(s.String(flag))
-		if keys[flag] = string(text); err != nil && s.IsSet(flag) {
-			return "", access, usageError("cannot read the key: %v", err).At(flag)
+		if keys[flag], err = readFileFlag(s.Context, flag); err != nil {
+			return "", access, err
 		}
 	}
 	var kit backup.Kit
@@ -93,8 +90,9 @@ func (s *session) lostInstallation() (installation string, access backup.Access,
 	}
 	access = kit.Snapshots
 	access.URL, access.Identities = cmp.Or(s.Args().First(), access.URL), cmp.Or(keys["snapshot-key"], access.Identities)
-	access.Endpoint = cmp.Or(s.String("endpoint"), access.Endpoint)
-	access.Region = cmp.Or(s.String("region"), access.Region)
+	if err := applyS3Flags(s.Context, &access); err != nil {
+		return "", access, err
+	}
 	if access.AccessID == "" || s.Args().Present() && os.Getenv("AWS_ACCESS_KEY_ID") != "" {
 		access.AccessID, access.AccessKey = os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY")
 	}

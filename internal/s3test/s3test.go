@@ -1,4 +1,4 @@
-// Package s3test runs SeaweedFS as an S3 service for tests.
+// Package s3test runs SeaweedFS or Garage as an S3 service for tests.
 package s3test
 
 import (
@@ -47,7 +47,7 @@ func Start(t testing.TB) (endpoint string) {
 		args = append(args, fmt.Sprintf("-%s.port=%d", part, ports[2*i]), fmt.Sprintf("-%s.port.grpc=%d", part, ports[2*i+1]))
 	}
 	var log bytes.Buffer
-	cmd := exec.Command(findBinary(t), args...)
+	cmd := exec.Command(findBinary(t, "seaweedfs", "weed"), args...)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = dir, &log, &log
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if err := cmd.Start(); err != nil {
@@ -63,17 +63,18 @@ func Start(t testing.TB) (endpoint string) {
 	return "http://" + address
 }
 
-func findBinary(t testing.TB) string {
+func findBinary(t testing.TB, service, program string) string {
 	t.Helper()
 	cache, _ := os.UserCacheDir() // there are other candidates
 	for _, name := range []string{
-		"/var/cache/pgctl-test-seaweedfs/bin/weed", cache + "/pgctl/postgres-seaweedfs/bin/weed", "weed",
+		"/var/cache/pgctl-test-" + service + "/bin/" + program, cache + "/pgctl/postgres-" + service + "/bin/" + program,
+		program,
 	} {
 		if path, err := exec.LookPath(name); err == nil {
 			return path
 		}
 	}
-	t.Skip("requires SeaweedFS; scripts/install-test-deps installs it if micromamba is available")
+	t.Skipf("requires %s; scripts/install-test-deps installs it if micromamba is available", service)
 	return ""
 }
 
@@ -85,7 +86,7 @@ func freePorts(t testing.TB, n int) (ports []int) {
 	return ports
 }
 
-// createBucket retries until the service stores a file.
+// createBucket retries until the service has stored two files. The second may take it 20 s.
 func createBucket(ctx context.Context, address string) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
@@ -95,10 +96,13 @@ func createBucket(ctx context.Context, address string) error {
 	if err != nil {
 		return err
 	}
-	for {
+	for stored := 0; ; {
 		_ = client.MakeBucket(ctx, Bucket, minio.MakeBucketOptions{}) // an earlier attempt may have created it
 		_, err := client.PutObject(ctx, Bucket, "ready", bytes.NewReader([]byte("x")), 1, minio.PutObjectOptions{})
-		if err == nil || clock.Sleep(ctx, 100*time.Millisecond) != nil {
+		if err == nil {
+			stored++
+		}
+		if stored == 2 || clock.Sleep(ctx, 100*time.Millisecond) != nil {
 			return err
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -27,7 +28,7 @@ const (
 // backupTool is one side of BenchmarkBackup: a PostgreSQL server, and the tool that archives its WAL.
 type backupTool struct {
 	name, pgdata, conninfo string
-	backup                 func()
+	backup                 func(full bool)
 	// restore returns the connection string of a promoted copy, and a function that removes it.
 	restore func(lsn string) (conninfo string, remove func())
 }
@@ -65,11 +66,77 @@ func BenchmarkBackup(b *testing.B) {
 	}
 	compare("backup", func(t backupTool) time.Duration {
 		began := time.Now()
-		t.backup()
+		t.backup(true)
 		return time.Since(began)
 	})
 	compare("restore", func(t backupTool) time.Duration { return t.timeRestore(b) })
+	compare("increment", func(t backupTool) time.Duration {
+		t.changePages(b)
+		began := time.Now()
+		t.backup(false)
+		return time.Since(began)
+	})
 	b.ReportMetric(peak, "peak-MB")
+	fmt.Print(mustRun(b, "backup", "list", "bench"))
+	tools[0].measureRestic(b)
+	tools[0].measureReinit(b)
+}
+
+// changePages updates a row in 1% of the pages, at random.
+func (t backupTool) changePages(b *testing.B) {
+	t.sql(b, `update orders set customer = 0 where ctid = any (array(select format('(%s,%s)',
+		(random() * relpages)::int, (1 + random() * 20)::int)::tid
+		from pg_class, generate_series(1, relpages / 100) where relname = 'orders'))`, "checkpoint")
+	syscall.Sync()
+}
+
+// measureRestic prints what a general-purpose deduplicating program, if it is installed, stores of such a change.
+func (t backupTool) measureRestic(b *testing.B) {
+	if _, err := exec.LookPath("restic"); err != nil {
+		return
+	}
+	repository := benchDir(b, "restic")
+	restic := func(args ...string) string {
+		return benchRun(b, exec.Command("env", append([]string{"RESTIC_PASSWORD=x", "restic", "--no-cache", "-r", repository},
+			args...)...))
+	}
+	restic("init")
+	for range 2 {
+		t.changePages(b)
+		began := time.Now()
+		added := regexp.MustCompile(`Added to .*`).FindString(restic("backup", t.pgdata+"/base"))
+		fmt.Printf("restic: %.2f s; %s\n", time.Since(began).Seconds(), added)
+	}
+	benchRun(b, exec.Command("rm", "-r", repository))
+}
+
+// measureReinit prints the time and the network traffic of a new standby, and of reinitializing one that differs in 1%
+// of its pages.
+func (t backupTool) measureReinit(b *testing.B) {
+	measure := func(what string, do func()) {
+		sent := func() uint64 {
+			self, _ := procfs.Self()
+			devices, _ := self.NetDev() // a failure shows as no traffic
+			return devices["lo"].TxBytes
+		}
+		syscall.Sync()
+		began, before := time.Now(), sent()
+		do()
+		fmt.Printf("%s: %.2f s, %d MB sent\n", what, time.Since(began).Seconds(), (sent()-before)>>20)
+	}
+	measure("new standby", func() {
+		apply(b, strings.Replace(mustRun(b, "export"), "numberOfInstances: 1", "numberOfInstances: 2", 1))
+		waitHealthy(b, "bench", 1)
+	})
+	for range benchRounds {
+		pgdata := dataDirOf(b, "bench", "bench-1")
+		standby := backupTool{conninfo: t.conninfo + " host=" + filepath.Join(pgdata, "../../../../../run")}
+		old, _ := filepath.Glob(pgdata + "/../../*.diverged-*")
+		benchRun(b, exec.Command("rm", append([]string{"-rf"}, old...)...))
+		standby.sql(b, "select pg_wal_replay_pause()")
+		t.changePages(b)
+		measure("reinit", func() { mustRun(b, "reinit", "bench", "bench-1", "--wait") })
+	}
 }
 
 func (t backupTool) sql(b *testing.B, statements ...string) string {
@@ -199,8 +266,15 @@ func startPgctlSide(b *testing.B) backupTool {
 	t, copies := backupTool{name: "pgctl"}, 0
 	t.pgdata, t.conninfo = create("bench", "patroni: {initdb: {wal-segsize: '16', data-checksums: 'true'}}",
 		"pgctl: {backup: {repository: "+benchDir(b, "repository")+"}}")
-	t.backup = func() { mustRun(b, "backup", "create", "bench", "--wait") }
-	t.backup() // joins the first one
+	knowsFull := strings.Contains(mustRun(b, "backup", "create", "--help"), "--full") // a baseline may not
+	t.backup = func(full bool) {
+		args := []string{"backup", "create", "bench", "--wait"}
+		if full && knowsFull {
+			args = append(args, "--full")
+		}
+		mustRun(b, args...)
+	}
+	t.backup(false) // joins the first one
 	t.restore = func(lsn string) (string, func()) {
 		copies++
 		name := fmt.Sprint("bench-copy", copies)
@@ -242,7 +316,9 @@ func startPgBackRestSide(b *testing.B) backupTool {
 		"-c archive_mode=on -c archive_command='pgbackrest --config="+dir+"/conf --stanza=bench archive-push %p'")
 	b.Cleanup(stop)
 	pgbackrest("stanza-create")
-	t.conninfo, t.backup = conninfo, func() { pgbackrest("backup", "--type=full") }
+	t.conninfo, t.backup = conninfo, func(full bool) {
+		pgbackrest("backup", "--type="+map[bool]string{true: "full", false: "incr"}[full])
+	}
 	t.restore = func(lsn string) (string, func()) {
 		pgbackrest("restore", "--pg1-path="+dir+"/copy", "--type=lsn", "--target="+lsn, "--target-action=promote")
 		conninfo, stop := start(dir+"/copy", "5433", "")

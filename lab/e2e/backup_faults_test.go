@@ -69,6 +69,18 @@ func (s *faultyS3) inject(method, path string, respond http.HandlerFunc) (await 
 	}
 }
 
+// duringRestores has respond answer the requests for an index while a data directory is being created. Surveys read
+// indexes too.
+func (s *faultyS3) duringRestores(respond http.HandlerFunc) {
+	s.inject("GET", "/index.", func(w http.ResponseWriter, r *http.Request) {
+		if staged, _ := filepath.Glob(testbed.dir + "/*/data/instances/*/*/pgdata.new"); len(staged) > 0 {
+			respond(w, r)
+		} else {
+			s.service.ServeHTTP(w, r)
+		}
+	})
+}
+
 func (s *faultyS3) heal() {
 	if f := s.fault.Swap(nil); f != nil {
 		close(f.ended)
@@ -122,7 +134,7 @@ func restartDaemonOf(t *testing.T, host string) {
 
 func (s *backupStory) checkInterruptedBackups(s3 *faultyS3) {
 	t, before := s.t, s.backups()
-	host := s.backUpUntil(s3, "PUT", "/base.tar.")
+	host := s.backUpUntil(s3, "PUT", "/index.")
 	restartDaemonOf(t, host)
 	if n := len(s.backups().Backups); n != 1 {
 		t.Errorf("%d backups are listed while the second is incomplete", n)
@@ -132,7 +144,7 @@ func (s *backupStory) checkInterruptedBackups(s3 *faultyS3) {
 
 	// The standby that is being backed up is promoted.
 	before = s.backups()
-	s.backUpUntil(s3, "PUT", "/base.tar.")
+	s.backUpUntil(s3, "PUT", "/index.")
 	_, host = primaryOf(t, s.name)
 	killHost(t, host)
 	s.insertUpTo(dsn(t, s.name), 110)
@@ -196,8 +208,15 @@ func (s *backupStory) checkInterruptedRestore(s3 *faultyS3) {
 	restartDaemonOf(t, raftLeader(t))
 	s.insertUpTo(target, 130)
 
-	await = s3.inject("GET", "/base.tar.", nil)
-	await()
+	var held atomic.Bool
+	s3.duringRestores(func(w http.ResponseWriter, r *http.Request) {
+		if f := s3.fault.Load(); f != nil {
+			held.Store(true)
+			<-f.ended
+		}
+		s3.service.ServeHTTP(w, r)
+	})
+	eventually(t, "the restore reads the backup", func() (bool, string) { return held.Load(), "it has not begun" })
 	if n := instanceFiles(t, s.name, "*/pgdata/postmaster.pid"); n != 0 {
 		t.Errorf("%d instances are running during the restore", n)
 	}
@@ -213,7 +232,7 @@ func (s *backupStory) checkInterruptedRestore(s3 *faultyS3) {
 func (s *backupStory) checkDamagedBackup(s3 *faultyS3) {
 	t := s.t
 	s.insertUpTo(dsn(t, s.name), 200)
-	s3.inject("GET", "/base.tar.000001", func(w http.ResponseWriter, _ *http.Request) {
+	s3.duringRestores(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Last-Modified", "Mon, 01 Jan 2024 00:00:00 GMT")
 		_, _ = io.WriteString(w, "rubbish")
 	})

@@ -90,8 +90,8 @@ func (s *backupStory) checkAbandonedBackups(repository string) {
 	t := s.t
 	id := s.startEndlessBackup()
 	mustRun(t, "operations", "cancel", id)
-	s.awaitTidy(repository)
-	s.waitIdle(s.name, 1)
+	eventually(t, "the job has ended", func() (bool, string) { return scratchProcesses() == nil, "it runs" })
+	s.waitIdle(s.name, 1) // what it has stored is left for the next
 
 	id = s.startEndlessBackup()
 	mustRun(t, "restart", s.name, "--wait")

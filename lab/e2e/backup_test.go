@@ -352,8 +352,10 @@ func TestRestoreWithoutPgctl(t *testing.T) {
 		return countFiles(t, filepath.Join(repository, "plain/*", last[:8], last)) == 1, last + " is not there"
 	})
 	purgeCluster(t, s.name)
-	runDocumented(t, "backups.md", "mkdir -m 700 /restore ", "/restore", dir+"/data",
-		"/mnt/backups/pgctl/shop", repository+"/plain", "/etc/backup.key", dir+"/key")
+	extract := []string{"backup", "extract", repository, s.name, dir + "/data", "--all-wal"}
+	wantOutput(t, mustFail(t, "", extract...), "encrypted with another key")
+	mustRun(t, append(extract, "--key", dir+"/key")...)
+	wantOutput(t, mustFail(t, "", append(extract, "--key", dir+"/key")...), "is not empty")
 	pgCtl := func(action string) error {
 		script := `[ "$(id -u)" != 0 ] || { chown -R postgres data && as="runuser -u postgres --"; }
 			$as /usr/lib/postgresql/15/bin/pg_ctl -D data -l data/log ` + action

@@ -54,7 +54,6 @@ var skippedCommands = map[string]string{
 	"pgctl major-upgrade ":         "shop has the only version that is always installed; covered by TestMajorUpgrade",
 	"pgctl restore ":               "shop has no repository; covered by TestPointInTimeRestore",
 	"for part in /mnt/":            "covered by TestTotalLoss",
-	"mkdir -m 700 /restore ":       "covered by TestRestoreWithoutPgctl",
 	"pg_basebackup ":               "covered by TestArchiveRecoveryAcrossFailover",
 	"cp -a /backup/shop ":          "covered by TestArchiveRecoveryAcrossFailover",
 }

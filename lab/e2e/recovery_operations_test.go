@@ -76,6 +76,15 @@ var recoveryOperations = []recoveryOperation{
 		run: pgctlStep("backup create NAME --wait"),
 	},
 	{
+		name: "back up in full", weight: 0.5, kind: model.OpBackup, needs: (*rr).start, points: ofWork,
+		run: pgctlStep("backup create NAME --full --wait"),
+	},
+	{
+		name: "back up for good", weight: 0.5, kind: model.OpBackup, needs: (*rr).start, points: ofWork,
+		run: pgctlStep("backup create NAME --keep --wait"),
+	},
+	{name: "scrub", weight: 1, kind: model.OpScrub, needs: (*rr).start, run: pgctlStep("backup scrub NAME --wait")},
+	{
 		name: "dump", weight: 0.5, kind: model.OpDump, needs: (*rr).start, points: ofWork,
 		run: pgctlStep("backup create NAME --logical --wait"),
 	},

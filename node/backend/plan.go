@@ -27,6 +27,7 @@ type Plan struct {
 	// Baseline has the parameters from which tuning starts. It is Current unless a planner prepares another.
 	Baseline *model.Cluster
 
+	Context    context.Context  // of the request
 	Secrets    secrets.ReadFunc // of State
 	Confirmed  bool             // the request names the cluster in api.ConfirmParam
 	WALAtRisk  string           // see api.WALAtRisk
@@ -71,7 +72,7 @@ func (h *handlers) plan(
 	}
 	p := &Plan{State: view.State, Caller: server.CallerFrom(ctx), Current: current, Wanted: desired, Baseline: current}
 	p.Secrets, p.Confirmed = secrets.ReadFrom(h.Store, view.State), server.Confirmed(ctx, desired.Name)
-	p.LiveStatus = h.Live.Instances
+	p.Context, p.LiveStatus = ctx, h.Live.Instances
 	if l, ok := view.State.Leadership(desired.Name); ok && exists {
 		instances := slices.Collect(view.State.Instances(desired.Name))
 		p.WALAtRisk = api.WALAtRisk(current, &l, instances, h.Live.Instances(desired.Name))

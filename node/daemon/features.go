@@ -18,6 +18,7 @@ import (
 	"github.com/pgctl/pgctl/node/features/capacity"
 	"github.com/pgctl/pgctl/node/features/imports"
 	"github.com/pgctl/pgctl/node/features/poolers"
+	"github.com/pgctl/pgctl/node/features/scrub"
 	"github.com/pgctl/pgctl/node/features/teams"
 	"github.com/pgctl/pgctl/node/features/upgrades"
 	"github.com/pgctl/pgctl/node/features/volumes"
@@ -46,6 +47,14 @@ func (d *daemon) newSnapshotter() *backups.Snapshotter {
 	return &backups.Snapshotter{
 		Store: d.store, Installation: hex.EncodeToString(fingerprint[:6]), RecordEvent: d.events.record,
 	}
+}
+
+func (d *daemon) scrubAgent() scrub.Agent {
+	return scrub.Agent{Host: d.config.Name, Store: d.store, Local: d.node.Local, Locate: d.backups.Handle}
+}
+
+func (d *daemon) scrubScheduler() scrub.Scheduler {
+	return scrub.Scheduler{Store: d.store, LiveStatus: d.live.Instances, ChangePrimary: d.node.RequestLeaderChange}
 }
 
 func (d *daemon) kits() backups.Kits {

@@ -44,7 +44,8 @@ func (d *daemon) httpServers() []*http.Server {
 		Controller: backend.LeaderController{Store: d.store, Node: d.node, Servers: d.servers},
 		Peers:      d.peers, Servers: d.servers, Group: d.group, Live: d.live,
 		Identity: d.identity, Verifier: d.verifier, Secrets: d.secrets,
-		Settings: features.Settings(), SecretUses: features.SecretChecks(), Planners: features.Planners(),
+		Settings: features.Settings(), SecretUses: features.SecretChecks(),
+		Planners: append(features.Planners(), features.RepositoryCheck()),
 		Parameters: &backend.ParameterValidator{
 			Config: d.config, Store: d.store, Peers: d.peers, Versions: d.versions.list, Log: d.log,
 			Preview: instances.Preview,

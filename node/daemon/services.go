@@ -34,11 +34,9 @@ func (d *daemon) services() []service.Service {
 		Identity: d.identity, Files: d.config.TLS, Servers: d.servers,
 		RecordEvent: d.events.record, Log: d.log, Store: d.store, OnRenewed: d.versions.notify,
 	}
-	rotator := &identity.KeyRotator{Host: d.config.Name, Store: d.store, HostStatus: d.node.Observer.Hosts}
 	exporter := &logs.Exporter{
 		Reader: d.logs, DataDir: d.config.DataDir, ConfigDir: filepath.Dir(d.config.Path), RecordEvent: d.events.record,
 	}
-	scheduler := backups.Scheduler{Store: d.store, LiveStatus: d.live.Instances}
 	replacer := &backups.Replacer{Store: d.store, Peers: d.peers, LiveStatus: d.live.Instances}
 	upgrader := &upgrades.Controller{Store: d.store, Node: d.node, Peers: d.peers, LiveStatus: d.live.Instances}
 	tracker := operations.Tracker{Store: d.store, LiveStatus: d.live.Instances, Kinds: features.Operations()}
@@ -69,6 +67,7 @@ func (d *daemon) services() []service.Service {
 		d.onHost(d.backups.WorkController()),
 		d.onHost(d.backups.AccessController()),
 		d.onHost(d.backups.ExpiryController()),
+		d.onHost(d.scrubAgent().Controller()),
 		d.onHost(d.drainer.Controller()),
 		d.onHost(d.windows.Controller()),
 		d.onHost(d.upgrades.Controller()),
@@ -85,7 +84,7 @@ func (d *daemon) services() []service.Service {
 
 		// Leader controllers.
 		d.onLeader(tracker.Controller()),
-		d.onLeader(scheduler.Controller()),
+		d.onLeader(backups.Scheduler{Store: d.store, LiveStatus: d.live.Instances}.Controller()),
 		d.onLeader(d.snapshots.Controller()),
 		d.onLeader(d.backups.PurgedExpiryController()),
 		d.onLeader(d.kits().Controller()),
@@ -93,8 +92,9 @@ func (d *daemon) services() []service.Service {
 		d.onLeader(upgrader.Controller()),
 		d.onLeader(healer.Replacer()),
 		d.onLeader(healer.Retirer()),
+		d.onLeader(d.scrubScheduler().Controller()),
 		d.onLeader(d.balancer(healer).Controller()),
-		d.onLeader(rotator.Controller()),
+		d.onLeader((&identity.KeyRotator{Host: d.config.Name, Store: d.store, HostStatus: d.live.Hosts}).Controller()),
 		d.onLeader(d.secretKeys.Reencrypter()),
 		d.onLeader(d.gitSync.Controller()),
 		d.onLeader(d.teamsDeps().Poller()),

@@ -7,6 +7,7 @@ import (
 	"github.com/pgctl/pgctl/node/features/backups"
 	"github.com/pgctl/pgctl/node/features/capacity"
 	"github.com/pgctl/pgctl/node/features/imports"
+	"github.com/pgctl/pgctl/node/features/scrub"
 	"github.com/pgctl/pgctl/node/operations"
 	"github.com/pgctl/pgctl/node/operations/core"
 )
@@ -22,6 +23,7 @@ func Operations() operations.Kinds {
 		model.OpClone:        {Track: backups.TrackClone, Cancel: backups.CancelClone},
 		model.OpUpgrade:      {Cancel: operations.Withdraw},
 		model.OpMove:         {Track: capacity.TrackMove, Cancel: capacity.CancelMove},
+		model.OpScrub:        {Cancel: operations.Withdraw, Track: scrub.Track},
 		model.OpCutover:      {Track: imports.TrackCutover},
 	}
 	maps.Copy(kinds, core.Kinds())

@@ -23,6 +23,16 @@ func Planners() []backend.Planner {
 	}
 }
 
+// RepositoryCheck returns the planner that tests a new S3 repository. Unlike the others, it uses the network.
+func RepositoryCheck() backend.Planner {
+	var prober backups.Prober
+	return backend.Planner{Prepare: func(p *backend.Plan) error {
+		warnings, err := prober.Check(p.Context, p.Secrets, p.Current, p.Wanted, p.Confirmed)
+		p.Warnings = append(p.Warnings, warnings...)
+		return err
+	}}
+}
+
 func checkAllowed(p *backend.Plan) error {
 	known := backups.DefaultRepository(p.State).References()
 	if p.Current != nil { // it may be changing its team

@@ -22,6 +22,7 @@ import (
 	"github.com/pgctl/pgctl/node/features/metrics"
 	"github.com/pgctl/pgctl/node/features/people"
 	"github.com/pgctl/pgctl/node/features/pgviews"
+	"github.com/pgctl/pgctl/node/features/scrub"
 	"github.com/pgctl/pgctl/node/features/teams"
 	"github.com/pgctl/pgctl/node/features/tokens"
 	"github.com/pgctl/pgctl/node/features/ui"
@@ -69,6 +70,7 @@ func Routes(deps Deps) []server.Route {
 		backups.Routes(deps.Store, deps.LiveStatus),
 		backups.ReservationRoutes(deps.Store),
 		deps.Kits.Routes(),
+		scrub.Routes(deps.Store),
 		capacity.Routes(capacity.Deps{Store: deps.Store, HostStatus: deps.HostStatus, LiveStatus: deps.LiveStatus}),
 		deps.WhatIf.Routes(),
 		imports.Routes(deps.Store, deps.Peers),

@@ -15,6 +15,7 @@ import (
 	"github.com/pgctl/pgctl/node/features/imports"
 	"github.com/pgctl/pgctl/node/features/logs"
 	"github.com/pgctl/pgctl/node/features/people"
+	"github.com/pgctl/pgctl/node/features/scrub"
 	"github.com/pgctl/pgctl/node/features/teams"
 	"github.com/pgctl/pgctl/node/features/ui"
 	"github.com/pgctl/pgctl/node/secrets"
@@ -28,6 +29,7 @@ func Settings() settings.Registry {
 		backups.Settings(),
 		capacity.Settings(),
 		healing.Settings(),
+		scrub.Settings(),
 		rawSettings(),
 		maintenanceSettings(),
 		[]settings.Declaration{settings.AllowUntestedMajors, node.HostTimeout, node.MaxReplicaLag},

@@ -18,6 +18,8 @@ const (
 // is the primary's PostgreSQL version.
 func (m *Member) impairment(version string) string {
 	switch r := &m.Report; {
+	case m.Damaged:
+		return "its data is damaged"
 	case r.CollationMismatch:
 		return "collation versions on its host differ from those the indexes were built with"
 	case m.backlog() != "" && m.Tags.Delay == 0:

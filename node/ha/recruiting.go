@@ -341,6 +341,8 @@ func switchoverBlocker(v View, primary, m *Member) string {
 	}
 	if reason := m.promotionBlocker(); reason != "" { // report lasting obstacles before transient ones
 		return reason
+	} else if m.Damaged {
+		return "its data is damaged"
 	}
 	s, ok := v.sender(primary, m.Incarnation)
 	if !ok {

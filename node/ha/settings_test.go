@@ -95,6 +95,7 @@ func memberSettings(m *ha.Member, primary model.Incarnation, epoch model.Epoch) 
 		"removals":          count(&m.Removals),
 		"leaving":           boolean(&m.Leaving),
 		"dc":                text(&m.DataCenter),
+		"damaged":           boolean(&m.Damaged),
 		"misplaced":         boolean(&m.Misplaced),
 		"primaries":         count(&m.Primaries),
 		"highwater":         func(v string) { m.HighWater = position(v) },

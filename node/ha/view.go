@@ -87,6 +87,8 @@ type Member struct {
 	Incarnation model.Incarnation `json:"incarnation"`
 	// Leaving is true if the instance is being removed and should leave the sync rule.
 	Leaving bool `json:"leaving,omitempty"`
+	// Damaged is true if it has invalid pages. It is no target of a switchover, and loses ties in elections.
+	Damaged bool `json:"damaged,omitempty"`
 	// Misplaced is true if the spec no longer lists DataCenter. Such a member loses ties in elections.
 	Misplaced bool `json:"misplaced,omitempty"`
 	// Primaries is the number of other clusters whose primary is on Host. It breaks the last tie in elections.

@@ -3,13 +3,15 @@ package instance
 import (
 	"context"
 	"encoding/json"
-	"errors"
+	"fmt"
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/provision/backup"
+	"github.com/pgctl/pgctl/provision/postgres/config"
 	"github.com/pgctl/pgctl/provision/postgres/control"
+	"github.com/pgctl/pgctl/raftstore"
 )
 
 // bootstrapSteps creates the data directory, with initdb, from a backup repository or from another instance.
@@ -21,6 +23,7 @@ type bootstrapSteps struct {
 	diverged *divergedWAL
 
 	prepareRestore func(context.Context, model.Cluster, *control.Instance) (control.Restore, error)
+	apply          func(context.Context, raftstore.Command) error
 	versions       func() []model.PostgresVersion
 }
 
@@ -64,6 +67,7 @@ func (s *bootstrapSteps) restore(ctx context.Context, cluster model.Cluster) err
 		s.eventf(model.SeverityInfo, "backup.restored", "restored backup %s of %s up to %s",
 			latest.Backup, cluster.Origin.Clone.Cluster, latest.Reached)
 	}
+	s.reportCopy(ctx, latest)
 	return s.ensureRegistered(ctx)
 }
 
@@ -74,18 +78,51 @@ func (s *bootstrapSteps) clone(ctx context.Context, task node.Task) error {
 	source := task.View.Source
 	s.diverged.noteRetired(ctx, source)
 	s.secrets.prepareLogin(ctx, source.StreamAddress(), source.Port)
-	from := s.pg.Upstream(source.StreamAddress(), source.Port, "pgctl-copy")
-	err := s.pg.BaseBackup(ctx, from, s.self.Incarnation.Slot(), s.dataDir.setCloneProgress)
-	s.dataDir.endClone()
-	if errors.Is(err, control.ErrPageChecksum) {
-		s.eventf(model.SeverityError, "data.damaged",
-			"the base backup source on %s has corrupt pages, which are copied unchanged; "+
-				"check its disk and its PostgreSQL log (%v)", source.StreamAddress(), err)
+	// The state file lets a purge find what an interrupted copy has left.
+	if err := s.state.updateLocal(func(*ha.Local) {}); err != nil {
+		return err
 	}
+	from := s.pg.Upstream(source.StreamAddress(), source.Port, "pgctl-copy")
+	from.Bulk = true
+	request := backup.Request{
+		Action: backup.ActionStandby, Conninfo: config.GoConninfo(from), Slot: s.self.Incarnation.Slot(),
+		Incarnation: s.self.Incarnation, Seed: s.pg.Seed(),
+	}
+	if s.pg.WALRoot != "" {
+		request.WALDir = s.pg.WALDir()
+	}
+	argument, err := json.Marshal(request)
 	if err != nil {
 		return err
 	}
+	var result backup.Update
+	err = s.pg.Copy(ctx, fmt.Sprint(from.Host, " ", from.Port), append(backup.Command(), string(argument)),
+		s.dataDir.setCloneProgress, func(line []byte) { _ = json.Unmarshal(line, &result) }) // others are errors
+	if s.dataDir.endClone(); err != nil {
+		return err
+	}
+	s.reportCopy(ctx, result)
 	return s.register(ctx, source.Timeline, task.Epoch)
+}
+
+// reportCopy records what was notable about a copy or restore.
+func (s *bootstrapSteps) reportCopy(ctx context.Context, result backup.Update) {
+	if result.Fetched < result.Size*9/10 {
+		s.eventf(model.SeverityInfo, "instance.copied", "%s has fetched %s of %s, and had the rest already",
+			s.self.Name, model.FormatBytes(result.Fetched), model.FormatBytes(result.Size))
+	}
+	if result.Damage == "" {
+		return
+	}
+	// A standby with damaged pages is better than none. The scrub of its source follows from the record.
+	damage := fmt.Sprintf("%.300s, as copied from its source", result.Damage)
+	ctx, cancel := context.WithTimeout(ctx, ha.HangTimeout)
+	defer cancel()
+	record := raftstore.RecordScrub{Instance: s.self.Name, Incarnation: s.self.Incarnation, Damage: damage}
+	record.NoRoom = !s.pg.HasRoomFor(result.Size)
+	if err := s.apply(ctx, record); err != nil {
+		s.eventf(model.SeverityError, model.EventDamaged, "%s is damaged: %s", s.self.Name, damage)
+	}
 }
 
 // register records the system identifier, timeline and epoch of a new data directory.

@@ -81,8 +81,12 @@ func (e *executor) execute(ctx context.Context, task node.Task) error {
 // endJob kills the job of a step that was superseded, and passes on the step's error. If the daemon is stopping
 // instead, the job keeps running for the next one.
 func (e *executor) endJob(ctx context.Context, err error) error {
-	if err != nil && errors.Is(context.Cause(ctx), node.ErrSuperseded) {
+	switch cause := context.Cause(ctx); {
+	case err == nil:
+	case errors.Is(cause, node.ErrUnassigned):
 		return errors.Join(err, e.pg.AbortJob())
+	case errors.Is(cause, node.ErrSuperseded):
+		return errors.Join(err, e.pg.StopJob())
 	}
 	return err
 }

@@ -98,7 +98,11 @@ func TestJobsOutliveTheDaemon(t *testing.T) {
 	b := newJobFixture(t)
 	clone, staging := ha.Step{Action: ha.Clone, Epoch: 1}, b.open().pg.PGData()+".new"
 	b.interrupt(clone, node.ErrSuperseded)
-	if _, running := niceOf("pg_basebackup", staging); running {
+	if _, err := os.Stat(staging); err != nil {
+		t.Errorf("the next attempt cannot resume: %v", err)
+	}
+	b.interrupt(clone, node.ErrUnassigned)
+	if _, running := niceOf(jobBinary, staging); running {
 		t.Error("a superseded base backup is still running")
 	}
 	if _, err := os.Stat(staging); !errors.Is(err, os.ErrNotExist) {
@@ -106,8 +110,8 @@ func TestJobsOutliveTheDaemon(t *testing.T) {
 	}
 
 	b.interrupt(clone, context.Canceled)
-	b.eventually("pg_basebackup does not run with a low priority", func() bool {
-		nice, _ := niceOf("pg_basebackup", staging)
+	b.eventually("the copy does not run with a low priority", func() bool {
+		nice, _ := niceOf(jobBinary, staging)
 		return nice >= systemd.JobNice
 	})
 	s := b.resume(clone)

@@ -45,7 +45,7 @@ func (s *bootstrapSteps) upgrade(ctx context.Context, cluster model.Cluster) err
 	defer s.dataDir.setRestoreProgress("", 0, 0)
 	s.dataDir.setRestoreProgress("running pg_upgrade", 0, 0)
 	job := control.Restore{Access: request, Urgent: true, Args: append(upgrade.Command(), s.pg.OriginFile())}
-	if err := s.pg.Restore(ctx, func() (control.Restore, error) { return job, nil }, func([]byte) {}); err != nil {
+	if err := s.pg.Convert(ctx, job); err != nil {
 		if _, reason, ok := strings.Cut(err.Error(), "exit status 1: "+process.ErrorPrefix); ok {
 			return errors.New(reason) // the rest speaks of a restore
 		}

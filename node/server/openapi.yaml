@@ -300,12 +300,14 @@ paths:
       security: [{certificate: [operator]}, {token: [operator]}]
       parameters:
         - {name: name, in: path, required: true, schema: {type: string}}
+        - {name: mode, in: query, description: 'full shares no block with earlier backups, and keep never expires', schema: {type: string}}
       responses:
         "200":
           description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/json: {schema: {$ref: '#/components/schemas/OperationResult'}}
+        "400": {$ref: '#/components/responses/Invalid'}
         "401": {$ref: '#/components/responses/Unauthorized'}
         "403": {$ref: '#/components/responses/Forbidden'}
         "404": {$ref: '#/components/responses/NotFound'}
@@ -702,6 +704,27 @@ paths:
         "404": {$ref: '#/components/responses/NotFound'}
         "409": {$ref: '#/components/responses/Conflict'}
         "413": {$ref: '#/components/responses/TooLarge'}
+        "422": {$ref: '#/components/responses/Refused'}
+        "429": {$ref: '#/components/responses/TooMany'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Error'}
+  /clusters/{name}/scrubs:
+    post:
+      operationId: scrubCluster
+      summary: Start a scrub of each instance
+      security: [{certificate: [operator]}, {token: [operator]}]
+      parameters:
+        - {name: name, in: path, required: true, schema: {type: string}}
+      responses:
+        "200":
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/Operations'}}
+        "401": {$ref: '#/components/responses/Unauthorized'}
+        "403": {$ref: '#/components/responses/Forbidden'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
         "422": {$ref: '#/components/responses/Refused'}
         "429": {$ref: '#/components/responses/TooMany'}
         "503": {$ref: '#/components/responses/Unavailable'}
@@ -2399,6 +2422,8 @@ components:
         keep: {type: integer, description: least number of backups to keep}
         keepDays: {type: integer, description: least length of the recovery window}
         maxDataLoss: {type: integer, description: in nanoseconds; `maxDataLoss` is the time within which a commit must reach the repository; 0 means one minute.}
+        maxReadRate: {type: string, description: 'The bytes per second that a base backup may read and store, in the syntax of ParseSize; empty means no limit.'}
+        maxUploadRate: {type: string}
     BackupOutcome:
       type: object
       description: BackupOutcome is how a backup, drill, dump or deletion of a backup has ended.
@@ -2493,7 +2518,10 @@ components:
         end: {type: string, examples: [16/B374D848], description: on `timeline`}
         finished: {type: string, format: date-time}
         size: {type: integer, description: in bytes}
-        stored: {type: integer, description: bytes after compression}
+        stored: {type: integer, description: 'bytes that it has added to the repository, after compression'}
+        damage: {type: string, description: '`damage` describes pages that were already invalid in the instance. No undamaged one was available.'}
+        keep: {type: boolean, description: '`keep` exempts the backup from expiry. Once the retention has passed it, it is `detached`: only its own WAL remains, so it is in no recovery window, and is restored by its ID, to its end.'}
+        detached: {type: boolean}
         unusable: {type: string, description: '`unusable` is why the last check of the repository found that the backup cannot be restored.'}
         badFile: {type: string, description: 'the file that could not be read, if that is the reason'}
         key: {type: string, description: '`key` is the public age key that was found to suffice for the backup, its first WAL and its timeline''s history.'}
@@ -2620,6 +2648,7 @@ components:
         origin: {$ref: '#/components/schemas/Origin', description: 'present if the data stems from a clone, a restore or a standby'}
         cutover: {$ref: '#/components/schemas/Cutover', description: present after pgctl cutover}
         backups: {$ref: '#/components/schemas/BackupState', description: changes without a new `revision`}
+        created: {type: string, format: date-time, readOnly: true}
         keyChanged: {type: string, format: date-time, description: when its backups got another encryptionSecret, readOnly: true}
         unarchived: {type: array, items: {$ref: '#/components/schemas/UnarchivedWAL'}, description: '`unarchived` is the WAL that stopped and former primaries have left. It changes without a new `revision`.', readOnly: true}
         restore: {$ref: '#/components/schemas/PendingRestore', description: present while a restore in place is being prepared}
@@ -3244,6 +3273,7 @@ components:
         moveTo: {type: string, description: host of the instance that replaces it}
         lost: {type: boolean, description: it is being replaced because its host is lost}
         pool: {type: string, description: ClusterSpec.Pool when it was placed; absent if that has not changed since}
+        scrub: {$ref: '#/components/schemas/Scrub', description: it may concern an earlier incarnation; see LastScrub}
     InstanceDetail:
       type: object
       description: InstanceDetail is an instance with its last reported status.
@@ -3262,6 +3292,7 @@ components:
         moveTo: {type: string, description: host of the instance that replaces it}
         lost: {type: boolean, description: it is being replaced because its host is lost}
         pool: {type: string, description: ClusterSpec.Pool when it was placed; absent if that has not changed since}
+        scrub: {$ref: '#/components/schemas/Scrub', description: it may concern an earlier incarnation; see LastScrub}
         dataCenter: {type: string}
         live: {$ref: '#/components/schemas/LiveStatus', description: absent if no heartbeat was received}
     InstanceMove:
@@ -3548,8 +3579,9 @@ components:
         id: {type: integer}
         cluster: {type: string}
         team: {type: string, description: of the cluster}
-        kind: {type: string, enum: [backup, drill, dump, delete-backup, restore, clone, upgrade, move, cutover, restart, reinit, switchover, rotation, delete]}
+        kind: {type: string, enum: [backup, drill, dump, delete-backup, restore, clone, upgrade, move, cutover, restart, reinit, switchover, rotation, delete, scrub]}
         target: {type: string, description: 'what it acts on, such as a backup, an instance or a role'}
+        mode: {type: string, enum: [full, keep, slow], description: '`mode` is a variant of the kind, or empty.'}
         phase: {type: string, enum: [pending, running, succeeded, failed, canceled]}
         instance: {type: string, description: 'whose host does the work, and may report on it'}
         step: {type: string, description: 'what is being done, such as "copying the data"'}
@@ -3890,6 +3922,7 @@ components:
         url: {type: string, description: 'an absolute path that all hosts share, or s3://BUCKET[/PREFIX]'}
         endpoint: {type: string, description: URL of an S3 service other than AWS}
         region: {type: string}
+        ca: {type: string, description: 'PEM certificates that verify `endpoint`, instead of the host''s'}
         credentialsSecret: {type: string, description: These name secrets of the cluster's team.}
         encryptionSecret: {type: string}
         acceptUnencrypted: {type: boolean, description: '`acceptUnencrypted` keeps what was written before `encryptionSecret` was set readable. Meanwhile, write access to the repository decides what a restore returns.'}
@@ -3990,6 +4023,18 @@ components:
         rolling: {type: boolean}
         pending: {type: boolean}
         at: {type: string, format: date-time}
+    Scrub:
+      type: object
+      description: Scrub is the result of reading all files of an instance. A backup or copy that finds damage records one too.
+      required: [incarnation, finished, index]
+      properties:
+        incarnation: {type: string}
+        finished: {type: string, format: date-time}
+        index: {type: integer, description: 'of the store, when the reading began or damage was recorded'}
+        damage: {type: string, description: such as "invalid checksum in page 7 of base/5/16384"}
+        noRoom: {type: boolean, description: '`noRoom` is true if the disk could not hold a second copy, which a repair needs.'}
+        repairs: {type: integer, description: '`repairs` counts the instance''s earlier incarnations that were damaged, since `repaired`.'}
+        repaired: {type: string, format: date-time}
     Secret:
       type: object
       description: Secret is a named set of keys and values. In JSON the values are base64, as in a Kubernetes Secret.

@@ -18,7 +18,12 @@ type WAL struct {
 
 // Segment returns the name of the segment that holds lsn. One with a switch point belongs to the later timeline.
 func (w WAL) Segment(lsn model.LSN) string {
-	return SegmentName(w.TimelineAt(w.floor(lsn)+model.LSN(w.SegmentSize)), lsn, w.SegmentSize)
+	return SegmentName(w.SegmentTimeline(lsn), lsn, w.SegmentSize)
+}
+
+// SegmentTimeline returns the timeline in the name of the segment that holds lsn.
+func (w WAL) SegmentTimeline(lsn model.LSN) model.Timeline {
+	return w.TimelineAt(w.floor(lsn) + model.LSN(w.SegmentSize))
 }
 
 // TimelineAt returns the timeline of the WAL that ends at lsn.

@@ -44,6 +44,11 @@ func read(r *Repository, name string) (string, error) {
 	return string(text), errors.Join(err, f.Close())
 }
 
+// commitNext commits a backup that has seen the catalog as it is.
+func commitNext(r *Repository, b record) error {
+	return r.commit(b, newestID(must(r.List(catalogDir))))
+}
+
 func TestDirectoryRepository(t *testing.T) { testRepository(t, Access{URL: t.TempDir()}) }
 
 func TestS3Repository(t *testing.T) {
@@ -53,6 +58,7 @@ func TestS3Repository(t *testing.T) {
 		AccessID: s3test.AccessID, AccessKey: s3test.AccessKey,
 	}
 	testRepository(t, access)
+	testProxies(t, access)
 	wrongKey, wrongBucket := access, access
 	wrongKey.AccessKey, wrongBucket.URL = "wrong", "s3://missing"
 	for _, a := range []Access{wrongKey, wrongBucket} { // recovery would take a missing file for the end of WAL
@@ -65,13 +71,16 @@ func TestS3Repository(t *testing.T) {
 func testRepository(t *testing.T, access Access) {
 	testSnapshots(t, access)
 	testDeletion(t, access)
+	testIncrements(t, access)
 	key, other := must(age.GenerateX25519Identity()).String(), must(age.GenerateX25519Identity()).String()
 	open := func(identities string) *Repository {
 		access.Identities = identities
 		return must(Open(access, "shop/1"))
 	}
 	r := open(key)
-	check(t, r.checkNoOverwrite())
+	if weaker, err := Probe(t.Context(), access, "shop"); weaker || err != nil {
+		t.Errorf("Probe = %v, %v", weaker, err)
+	}
 
 	// Above 16 MiB, minio-go would use a multipart upload, which overwrites.
 	large := make([]byte, 17<<20)
@@ -130,13 +139,12 @@ func TestParts(t *testing.T) {
 	w := r.newPartWriter("b/stream")
 	must(w.Write(content))
 	check(t, w.Close())
-	reader := func() io.Reader { return &partReader{repository: r, name: "b/stream", parts: w.parts} }
-	if got := must(io.ReadAll(reader())); w.parts != 3 || !bytes.Equal(got, content) {
-		t.Errorf("read %d of %d bytes from %d parts", len(got), len(content), w.parts)
+	got := ""
+	for n := range w.parts {
+		got += must(read(r, partName("b/stream", n)))
 	}
-	check(t, r.Delete("b/stream.000002"))
-	if _, err := io.ReadAll(reader()); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("reading without the last part: %v", err)
+	if w.parts != 3 || got != string(content) {
+		t.Errorf("read %d of %d bytes from %d parts", len(got), len(content), w.parts)
 	}
 }
 
@@ -163,6 +171,15 @@ func TestChoose(t *testing.T) {
 		if i, err := Choose(catalog, history, target); (err != nil) != (want == "") || err == nil && catalog[i].ID != want {
 			t.Errorf("Choose(%+v) = %s, %v; want %q", target, catalog[i].ID, err, want)
 		}
+	}
+}
+
+func TestDamagedBackupIsTheLastResort(t *testing.T) {
+	all := slices.Clone(catalog)
+	all[3].Damage = "invalid checksum"
+	if all[must(Choose(all, history, model.Clone{}))].ID != "2" || must(Choose(all[3:], history, model.Clone{})) != 0 ||
+		all[firstKept(all, history, model.Backup{Keep: 1}, day(5))].ID != "2" {
+		t.Error("the intact backup is not preferred or not kept")
 	}
 }
 
@@ -201,10 +218,10 @@ func TestCommitAndExpire(t *testing.T) {
 	}
 	for _, b := range catalog {
 		check(t, r.write(backupPrefix+b.ID+"/manifest.yaml", nil))
-		if err := r.commit(record{BaseBackup: b, Streams: []stream{{Parts: 1}}}); err == nil {
+		if err := commitNext(r, record{BaseBackup: b, Parts: 1}); err == nil {
 			t.Error("a backup without its part was listed")
 		}
-		check(t, r.commit(record{BaseBackup: b, SegmentSize: segment}))
+		check(t, commitNext(r, record{BaseBackup: b, SegmentSize: segment}))
 	}
 	check(t, errors.Join(r.write("backup-2failed/x", nil), r.write("backup-5running/x", nil)))
 	check(t, errors.Join(r.write("partial/backup-2failed+y~1", nil), r.write("partial/backup-5running+y~1", nil)))

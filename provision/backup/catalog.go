@@ -5,39 +5,49 @@ import (
 	"encoding/json"
 	"errors"
 	"io/fs"
+	"path"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
 	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/archive"
+	"github.com/pgctl/pgctl/provision/datacopy"
 )
 
 const (
 	catalogDir   = "catalog"
 	backupPrefix = "backup-"
-	idLayout     = "20060102T150405Z"
+	// Empty files in the directory of a backup; see model.BaseBackup.Keep.
+	keepMark, detachedMark = "keep", "detached"
+	idLayout               = "20060102T150405Z"
 	// defaultKeep is the number of backups to keep if the policy has neither a count nor an age.
 	defaultKeep = 7
+	// maxRecordSize also applies to the parts of an index.
+	maxRecordSize = 16 << 20
 )
 
 // record is the content of a file in the catalog.
 type record struct {
 	header
 	model.BaseBackup
-	SegmentSize int64    `json:"segmentSize"` // in bytes
-	Streams     []stream `json:"streams"`
-}
-
-// stream is a file that is stored in parts.
-type stream struct {
-	Name     string `json:"name"`
-	Parts    int    `json:"parts"`
-	Location string `json:"location,omitempty"` // of a tablespace
+	datacopy.Ending
+	SegmentSize int64 `json:"segmentSize"` // in bytes
+	Parts       int   `json:"parts"`       // of the index
+	// Packs has those that the index refers to, by the ID of the backup that stored them.
+	Packs packSet `json:"packs"`
 }
 
 func (r record) dir() string { return backupPrefix + r.ID }
+
+// needs reports whether a file is one of the backup's own or a pack that it uses.
+func (r record) needs(name string) bool {
+	id, isPack := strings.CutPrefix(path.Dir(name), packPrefix)
+	n, err := strconv.Atoi(path.Base(name))
+	return path.Dir(name) == r.dir() || isPack && err == nil && r.Packs.has(packID{id, n})
+}
 
 func recordName(id string) string { return catalogDir + "/" + id + ".json" }
 
@@ -75,7 +85,23 @@ func (r *Repository) catalog() (all []record, err error) {
 }
 
 func (r *Repository) record(id string) (record, error) {
-	return readRecord(r, recordName(id), func(b record) bool { return b.ID == id && b.SegmentSize > 0 })
+	b, err := readRecord(r, recordName(id), func(b record) bool { return b.ID == id && b.SegmentSize > 0 })
+	if err != nil || !b.Keep {
+		return b, err
+	}
+	names, err := r.List(b.dir())
+	b.Detached = slices.Contains(names, detachedMark)
+	return b, err
+}
+
+// ownWAL yields the start of each segment that the backup needs to become consistent.
+func (r record) ownWAL(yield func(model.LSN) bool) {
+	size := model.LSN(r.SegmentSize)
+	for at := r.Start - r.Start%size; at < r.End; at += size {
+		if !yield(at) {
+			return
+		}
+	}
 }
 
 // readRecords decodes the files of a catalog in the order of their names. It skips those whose key has been given up,
@@ -104,7 +130,7 @@ func readRecord[T any](r *Repository, name string, valid func(T) bool) (b T, err
 	if err != nil {
 		return b, err
 	}
-	text, err := untrusted.ReadAll(f, untrusted.MaxFile)
+	text, err := untrusted.ReadAll(f, maxRecordSize)
 	if err := cmp.Or(err, f.Close(), r.checkHeader(name, text)); err != nil {
 		return b, err
 	}
@@ -148,16 +174,23 @@ func inHistory(b model.BaseBackup, h model.TimelineHistory) bool {
 // reach target, or of the one that target names. h may be nil if it is unknown.
 //
 // The backup must have ended before the target: given an earlier time, PostgreSQL may return later data without a word.
+// One with damaged pages is the last resort.
 func Choose(backups []model.BaseBackup, h model.TimelineHistory, target model.Clone) (int, error) {
 	var oldest *model.BaseBackup
+	damaged := -1
 	for i, b := range slices.Backward(backups) {
-		if !inHistory(b, h) || cmp.Or(target.Backup, b.ID) != b.ID {
+		if !inHistory(b, h) || cmp.Or(target.Backup, b.ID) != b.ID || b.Detached && target.Backup == "" {
 			continue
 		}
 		if (target.Time.IsZero() || !b.Finished.After(target.Time)) && (target.LSN == 0 || b.End <= target.LSN) {
-			return i, nil
+			if damaged = max(damaged, i); b.Damage == "" {
+				return i, nil
+			}
 		}
 		oldest = &b
+	}
+	if damaged >= 0 {
+		return damaged, nil
 	}
 	if oldest == nil {
 		return 0, model.Errorf(model.CodeRefused, "cluster %s has no usable backup", target.Cluster).
@@ -177,12 +210,12 @@ func LeastKept(policy model.Backup) int {
 }
 
 // firstKept returns the index of the oldest backup that the policy retains. That is the newest one from which both
-// policy.Keep backups and a window of policy.KeepDays remain. Unusable backups, such as those that h has abandoned, do
-// not count.
+// policy.Keep backups and a window of policy.KeepDays remain. Backups that are damaged or unusable, such as those that
+// h has abandoned, do not count.
 func firstKept(backups []model.BaseBackup, h model.TimelineHistory, policy model.Backup, now time.Time) int {
 	keep := LeastKept(policy)
 	for i, b := range slices.Backward(backups) {
-		if b.Unusable != "" || !inHistory(b, h) {
+		if b.Unusable != "" || b.Damage != "" || b.Detached || !inHistory(b, h) {
 			continue
 		}
 		if keep--; keep <= 0 && (policy.KeepDays == 0 || b.Finished.Before(now.AddDate(0, 0, -policy.KeepDays))) {
@@ -207,12 +240,25 @@ func (r *Repository) expire(policy model.Backup, now time.Time, unusable ...stri
 	if err != nil {
 		return err
 	}
-	if first := firstKept(summaries(all), h, policy, now); first > 0 {
-		if err := r.deleteRecords(func(id string) bool { return id < all[first].ID }); err != nil {
+	for _, b := range all[:firstKept(summaries(all), h, policy, now)] {
+		switch {
+		case b.Detached, b.Start == 0 && r.mayBeKept(b): // its record is unreadable, and its key may return
+		case b.Keep:
+			err = r.write(b.dir()+"/"+detachedMark, nil)
+		default:
+			err = r.Delete(recordName(b.ID))
+		}
+		if err != nil && !errors.Is(err, fs.ErrExist) {
 			return err
 		}
 	}
 	return r.collectGarbage()
+}
+
+// mayBeKept reports whether b has, or may have, the mark of a backup that never expires.
+func (r *Repository) mayBeKept(b record) bool {
+	names, err := r.List(b.dir())
+	return err != nil || slices.Contains(names, keepMark)
 }
 
 // deleteRecords deletes the records of expired backups, oldest first. It includes those that records skips.
@@ -234,12 +280,16 @@ func (r *Repository) remove(id string) error {
 	if err := r.removeDir(backupPrefix + id); err != nil {
 		return err
 	}
-	return r.collectGarbage()
+	return r.collectGarbage(id)
 }
 
-// collectGarbage deletes the WAL that no backup needs, and the files of backups that have expired or failed. It spares
-// those that began after the newest complete one, which may still be running. Timeline histories are kept.
-func (r *Repository) collectGarbage() error {
+// collectGarbage deletes the WAL and the packs that no backup needs, and the indexes of backups that have expired or
+// failed. It spares what began after the newest complete backup, which may still be running or be resumed, unless its
+// ID is among deleted. Timeline histories are kept.
+//
+// It takes no lock, and several may run at once. A running backup uses only packs of the newest complete one and later
+// ones, and is not listed unless that is still the newest; see commit.
+func (r *Repository) collectGarbage(deleted ...string) error {
 	all, err := r.catalog()
 	if err != nil || len(all) == 0 {
 		return err
@@ -251,18 +301,31 @@ func (r *Repository) collectGarbage() error {
 	if err != nil {
 		return err
 	}
-	newest := all[len(all)-1]
-	for _, dir := range dirs {
-		listed := slices.ContainsFunc(all, func(b record) bool { return b.dir() == dir })
-		if strings.HasPrefix(dir, backupPrefix) && !listed && dir < newest.dir() {
-			if err := r.removeDir(dir); err != nil {
-				return err
-			}
+	newest, used := all[len(all)-1], packSet{}
+	needed, spared := newest.Start, map[string]bool{} // the names of segments, without the timeline
+	for _, b := range all {
+		if used.addAll(b.Packs); !b.Detached {
+			needed = min(needed, b.Start) // a later backup of a standby may start earlier
+			continue
+		}
+		for at := range b.ownWAL {
+			spared[archive.SegmentName(0, at, b.SegmentSize)[8:]] = true
 		}
 	}
-	needed := newest.Start
-	for _, b := range all {
-		needed = min(needed, b.Start) // a later backup of a standby may start earlier
+	for _, dir := range dirs {
+		listed := slices.ContainsFunc(all, func(b record) bool { return b.dir() == dir })
+		switch id, hasPacks := strings.CutPrefix(dir, packPrefix); {
+		case strings.HasPrefix(dir, backupPrefix) && !listed && dir < newest.dir():
+			err = r.removeDir(dir)
+		case hasPacks && needed != 0 && (id <= newest.ID || slices.Contains(deleted, id)):
+			err = r.removeExcept(dir, func(name string) bool {
+				n, err := strconv.Atoi(name)
+				return err != nil || used.has(packID{id, n})
+			})
+		}
+		if err != nil {
+			return err
+		}
 	}
 	if needed == 0 { // a record is unreadable
 		return nil
@@ -271,14 +334,35 @@ func (r *Repository) collectGarbage() error {
 	if err != nil {
 		return err
 	}
-	return r.Delete(segments...)
+	return r.Delete(slices.DeleteFunc(segments, func(name string) bool { return spared[path.Base(name)[8:]] })...)
+}
+
+// discardUnfinished deletes what has been stored since the newest complete backup.
+func (r *Repository) discardUnfinished() error {
+	records, err := r.List(catalogDir)
+	dirs, dirsErr := r.List("")
+	if err := errors.Join(err, dirsErr); err != nil {
+		return err
+	}
+	for _, dir := range dirs {
+		kind, id, _ := strings.Cut(dir, "-")
+		if (kind+"-" == backupPrefix || kind+"-" == packPrefix) && id > newestID(records) {
+			err = errors.Join(err, r.removeDir(dir))
+		}
+	}
+	return err
 }
 
 func (r *Repository) removeDir(dir string) error {
+	return r.removeExcept(dir, func(string) bool { return false })
+}
+
+func (r *Repository) removeExcept(dir string, keep func(name string) bool) error {
 	names, err := r.List(dir)
 	if err != nil {
 		return err
 	}
+	names = slices.DeleteFunc(names, keep)
 	for i := range names {
 		names[i] = dir + "/" + names[i]
 	}

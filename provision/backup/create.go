@@ -1,164 +1,108 @@
 package backup
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
-	"strconv"
+	"maps"
+	"slices"
+	"strings"
+	"syscall"
 	"time"
-
-	"github.com/jackc/pgx/v5/pgconn"
-	"github.com/jackc/pgx/v5/pgproto3"
 
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/archive"
+	"github.com/pgctl/pgctl/provision/datacopy"
 )
 
-const (
-	// archiveTimeout is how long a finished backup waits for the next of its segments to be archived.
-	archiveTimeout = 10 * time.Minute
-	manifestStream = "backup_manifest"
-	baseStream     = "base.tar"
-)
+// archiveTimeout is how long a finished backup waits for the next of its segments to be archived.
+const archiveTimeout = 10 * time.Minute
 
-// create takes a base backup. It speaks the protocol of pg_basebackup itself, because that program cannot stream a
-// cluster with tablespaces. See "Streaming Replication Protocol" in the PostgreSQL manual.
-func (j *job) create(ctx context.Context) (id string, err error) {
-	if err := j.repository.checkNoOverwrite(); err != nil {
-		return "", err
-	}
-	conn, err := pgconn.Connect(ctx, j.Conninfo+" replication=true")
-	if err != nil {
-		return "", err
-	}
-	defer func() { _ = conn.Close(ctx) }() // nothing is pending
-	r := receiver{job: j, conn: conn}
-	r.Instance, r.Version = j.Instance, conn.ParameterStatus("server_version")
-	if r.ID, err = j.repository.unusedID(ctx, backupPrefix, ""); err != nil {
-		return "", err
-	}
-	if r.SegmentSize, err = segmentSize(ctx, conn); err != nil {
-		return "", err
-	}
-	if err := j.repository.write(r.dir()+"/manifest.yaml", j.Manifest); err != nil {
-		return "", err
-	}
-	if err = errors.Join(r.receive(ctx), r.endStream()); err == nil {
-		r.Finished, r.Stored = time.Now().UTC(), j.repository.written.Load()
-		j.report(Update{Progress: "waiting for WAL to be archived", NeedsWAL: true})
-		err = cmp.Or(j.awaitWAL(ctx, r.record), ctx.Err())
-	}
-	if err != nil {
-		_ = j.repository.removeDir(r.dir()) // or the next expiry does
-		return "", err
-	}
-	r.Key = j.repository.soleKey(r.record)
-	return r.ID, j.repository.commit(r.record)
-}
-
-func segmentSize(ctx context.Context, conn *pgconn.PgConn) (int64, error) {
-	results, err := conn.Exec(ctx, "SHOW wal_segment_size").ReadAll()
-	if err != nil {
-		return 0, err
-	}
-	var size int64
-	var unit string
-	if _, err := fmt.Sscanf(string(results[0].Rows[0][0]), "%d%s", &size, &unit); err != nil || unit != "GB" {
-		return size << 20, err
-	}
-	return size << 30, nil
-}
-
-// receiver stores the response to BASE_BACKUP.
-type receiver struct {
-	record
-	job      *job
-	conn     *pgconn.PgConn
-	writer   *partWriter // of the last of Streams
-	estimate int64       // total bytes
-}
-
-func (r *receiver) receive(ctx context.Context) error {
-	r.conn.Frontend().Send(&pgproto3.Query{
-		String: "BASE_BACKUP (LABEL 'pgctl " + r.ID + "', PROGRESS, CHECKPOINT 'fast', WAIT false, MANIFEST 'yes')",
-	})
-	err := r.conn.Frontend().Flush()
-	defer context.AfterFunc(ctx, func() { _ = r.conn.Conn().Close() })() // cheaper than watching ctx per message
-	for err == nil {
-		var message pgproto3.BackendMessage
-		message, err = r.conn.ReceiveMessage(context.Background())
-		switch m := message.(type) {
-		case *pgproto3.DataRow:
-			err = r.readRow(m.Values)
-		case *pgproto3.CopyData:
-			err = r.readData(m.Data)
-		case *pgproto3.ErrorResponse:
-			err = pgconn.ErrorResponseToPgError(m)
-		case *pgproto3.ReadyForQuery:
-			if r.End != 0 {
-				return nil
-			}
-			err = errors.New("PostgreSQL sent no end position")
+// create takes a base backup of the instance in DataDir. If it fails, the next one resumes from what it has stored.
+func (j *job) create(ctx context.Context) (result Update, err error) {
+	defer func() {
+		if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) { // WAL needs the room more
+			err = errors.Join(err, j.repository.discardUnfinished())
 		}
+	}()
+	if _, err := j.repository.probe(); err != nil {
+		return result, err
 	}
-	return fmt.Errorf("base backup of %s: %w", r.Instance, err)
+	j.report(Update{Progress: "reading the index of the last backup"})
+	base, err := j.repository.loadBase(ctx, j.Full)
+	if err != nil {
+		return result, err
+	}
+	b := record{BaseBackup: model.BaseBackup{Instance: j.Instance, Keep: j.Keep}}
+	if b.ID, err = j.repository.nextID(ctx, base.latest); err != nil {
+		return result, err
+	}
+	if err := j.repository.write(b.dir()+"/manifest.yaml", j.Manifest); err != nil {
+		return result, err
+	}
+	if err := j.readInstance(ctx, &b, base); err != nil {
+		return result, fmt.Errorf("base backup of %s: %w", j.Instance, err)
+	}
+	if result.Size, result.Damage = b.Size, b.Damage; b.Damage != "" && !j.AcceptDamage {
+		return result, model.Errorf(model.CodeRefused, "%s has an %s", j.Instance, b.Damage)
+	}
+	b.Finished, b.Stored = time.Now().UTC(), j.repository.written.Load()
+	j.report(Update{Progress: "waiting for WAL to be archived", NeedsWAL: true})
+	if err := cmp.Or(j.awaitWAL(ctx, b), ctx.Err()); err != nil {
+		return result, err
+	}
+	b.Key, result.Backup = j.repository.soleKey(b), b.ID
+	return result, j.repository.commit(b, base.newest)
 }
 
-// readRow handles the rows around the data: the start position, one per tablespace, and the end position.
-func (r *receiver) readRow(values [][]byte) error {
-	if len(values) != 2 {
-		kilobytes, _ := strconv.ParseInt(string(values[len(values)-1]), 10, 53) // only for progress reports
-		r.estimate += kilobytes << 10
-		return nil
-	}
-	lsn, err := model.ParseLSN(string(values[0]))
-	timeline, timelineErr := strconv.ParseUint(string(values[1]), 10, 32)
-	if r.Timeline = model.Timeline(timeline); r.Start == 0 {
-		r.Start = lsn
-	} else {
-		r.End = lsn
-	}
-	return errors.Join(err, timelineErr)
+// nextID returns the ID for a new backup. It follows latest even if the clock of this host is behind.
+func (r *Repository) nextID(ctx context.Context, latest string) (string, error) {
+	id, err := r.unusedID(ctx, backupPrefix, "")
+	return max(id, Began(latest).Add(time.Second).Format(idLayout)), err
 }
 
-func (r *receiver) readData(data []byte) error {
-	switch kind, body := data[:min(1, len(data))], data[min(1, len(data)):]; string(kind) {
-	case "n":
-		name, location, _ := bytes.Cut(body, []byte{0})
-		return r.beginStream(stream{Name: string(name), Location: string(bytes.TrimRight(location, "\x00"))})
-	case "m":
-		return r.beginStream(stream{Name: manifestStream})
-	case "d":
-		if r.writer == nil {
-			return errors.New("PostgreSQL sent data outside an archive")
-		}
-		r.Size += int64(len(body))
-		_, err := r.writer.Write(body)
-		return err
-	case "p":
-		r.job.report(Update{Progress: "copying", Done: r.Size, Total: r.estimate})
-	}
-	return nil
-}
-
-func (r *receiver) beginStream(s stream) error {
-	if err := r.endStream(); err != nil {
+// readInstance stores the files between the start and the end of a backup, and completes b.
+func (j *job) readInstance(ctx context.Context, b *record, base *base) error {
+	session, err := datacopy.Connect(ctx, j.Conninfo)
+	if err != nil {
 		return err
 	}
-	r.Streams, r.writer = append(r.Streams, s), r.job.repository.newPartWriter(r.dir()+"/"+s.Name)
-	return nil
+	defer session.Close()
+	j.report(Update{Progress: "waiting for a checkpoint"})
+	if b.Start, err = session.StartBackup(ctx, "pgctl "+b.ID); err != nil {
+		return err
+	}
+	err = session.While(ctx, func(ctx context.Context) error { return j.storeFiles(ctx, b, base, session.Verifier) })
+	if err != nil {
+		return err
+	}
+	ending, end, err := session.StopBackup(ctx)
+	b.Ending, b.Timeline, b.End = ending, end.Timeline, end.LSN
+	b.Version, b.SegmentSize = session.Version, session.SegmentSize
+	return err
 }
 
-func (r *receiver) endStream() error {
-	if r.writer == nil {
-		return nil
+// storeFiles stores the blocks that base lacks and the index of all, and describes them in b.
+func (j *job) storeFiles(ctx context.Context, b *record, base *base, verifier *datacopy.Verifier) error {
+	files, err := datacopy.List(j.DataDir)
+	if err != nil {
+		return err
 	}
-	err := r.writer.Close()
-	r.Streams[len(r.Streams)-1].Parts, r.writer = r.writer.parts, nil
+	readRate, _ := model.ParseSize(j.Policy.MaxReadRate) // 0 if there is none
+	uploadRate, _ := model.ParseSize(j.Policy.MaxUploadRate)
+	s := &storer{
+		repository: j.repository, id: b.ID, base: base, used: packSet{}, uploads: datacopy.NewLimiter(uploadRate),
+		reader: datacopy.Reader{Dir: j.DataDir, Limiter: datacopy.NewLimiter(readRate), Verifier: verifier},
+		meter:  meter{report: j.report, step: "copying", total: datacopy.TotalSize(files)},
+	}
+	batches := datacopy.Batches(files)
+	err = datacopy.Each(ctx, len(batches), func(ctx context.Context, n int) error { return s.store(ctx, n, batches[n]) })
+	if b.Parts, b.Packs, b.Size = len(batches), s.used, s.meter.done; err == nil {
+		b.Damage, err = s.reader.Damage(ctx)
+	}
 	return err
 }
 
@@ -199,12 +143,45 @@ func (r *Repository) missingWAL(b record) (name string, later bool, err error) {
 	return archive.FirstMissing(r, h, b.Start, b.End, b.SegmentSize)
 }
 
-// commit makes a backup usable, unless an expiry on another host has removed files of it in the meantime.
-func (r *Repository) commit(b record) error {
-	files := 1 // the cluster's manifest
-	for _, s := range b.Streams {
-		files += s.Parts
+// commit makes a backup usable. newest is the ID of the complete backup that was the newest when it began. While that
+// remains so, no collector deletes a pack that it may use; the second check covers those that missed the new record.
+func (r *Repository) commit(b record, newest string) error {
+	check := func() error {
+		names, err := r.List(catalogDir)
+		others := slices.DeleteFunc(names, func(name string) bool { return name == b.ID+".json" })
+		if err == nil && newestID(others) != newest {
+			return model.Errorf(model.CodeConflict, "another backup was created or deleted during backup %s", b.ID)
+		}
+		return err
 	}
-	b.header = r.header(recordName(b.ID))
-	return r.writeRecord(b.ID, b.dir(), files, recordName(b.ID), b)
+	present, err := r.listPacks(slices.Collect(maps.Keys(b.Packs)))
+	if err := cmp.Or(err, check()); err != nil {
+		return err
+	}
+	if missing, lacks := b.Packs.firstMissingFrom(present); lacks {
+		return model.Errorf(model.CodeConflict, "%s was deleted during backup %s", missing.name(), b.ID)
+	}
+	files := 1 + b.Parts // with manifest.yaml
+	if b.header = r.header(recordName(b.ID)); b.Keep {
+		if files, err = files+1, r.write(b.dir()+"/"+keepMark, nil); err != nil {
+			return err
+		}
+	}
+	if err := r.writeRecord(b.ID, b.dir(), files, recordName(b.ID), b); err != nil {
+		return err
+	}
+	if err := check(); err != nil {
+		return errors.Join(err, r.Delete(recordName(b.ID)))
+	}
+	return nil
+}
+
+// newestID returns the last ID among the sorted names of records, or "".
+func newestID(names []string) (id string) {
+	for _, name := range names {
+		if found, ok := strings.CutSuffix(name, ".json"); ok {
+			id = found
+		}
+	}
+	return id
 }

@@ -50,7 +50,7 @@ func (j *job) runDump(ctx context.Context) (err error) {
 
 // dump stores the output of pg_dumpall. After a failure it removes what it has stored.
 func (j *job) dump(ctx context.Context) (id string, err error) {
-	if err := j.repository.checkNoOverwrite(); err != nil {
+	if _, err := j.repository.probe(); err != nil {
 		return "", err
 	}
 	record := dumpRecord{Dump: model.Dump{Instance: j.Instance}}

@@ -37,7 +37,7 @@ type Deletion struct {
 func LastID(ended time.Time) string { return ended.Add(time.Minute).UTC().Format(idLayout) }
 
 // ownDirPattern matches the directories of a series that hold WAL, parts of backups or temporary files.
-var ownDirPattern = regexp.MustCompile(`^([0-9A-F]{8}|backup-[0-9]{8}T[0-9]{6}Z|partial|probe)$`)
+var ownDirPattern = regexp.MustCompile(`^([0-9A-F]{8}|(backup|packs)-[0-9]{8}T[0-9]{6}Z|partial|probe)$`)
 
 // run deletes the expired backups. With the last base backup it deletes all WAL, and the directory of the series unless
 // something else is in there. It deletes nothing if anyone else seems to write to the series.
@@ -98,7 +98,7 @@ func (d *Deletion) checkWriter(r *Repository, names []string) error {
 		} else if err != nil {
 			return err
 		}
-		text, err := untrusted.ReadAll(f, untrusted.MaxFile)
+		text, err := untrusted.ReadAll(f, maxRecordSize)
 		if err := cmp.Or(err, f.Close(), r.checkHeader(catalogDir+"/"+name, text)); err != nil {
 			return err
 		}

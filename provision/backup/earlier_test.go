@@ -23,7 +23,7 @@ func fillSeries(t *testing.T, access Access, path string) *Repository {
 		b := model.BaseBackup{ID: idOfDay(n), Timeline: 1, Start: model.LSN(n) * segment}
 		check(t, r.write("00000001/"+archive.SegmentName(1, b.Start, segment), nil))
 		check(t, r.write(backupPrefix+b.ID+"/manifest.yaml", nil))
-		check(t, r.commit(record{BaseBackup: b, SegmentSize: segment}))
+		check(t, commitNext(r, record{BaseBackup: b, SegmentSize: segment}))
 	}
 	check(t, r.write(dumpPrefix+"1-logical/dump.sql.000000", nil))
 	check(t, r.commitDump(dumpRecord{Dump: model.Dump{ID: "1-logical"}, Parts: 1}))
@@ -87,7 +87,7 @@ func TestRecordsAreBoundToFormatAndPath(t *testing.T) {
 	if strings.Count(fmt.Sprint(errors.Join(err, dumpErr)), `was written as "shop/1/`) != 2 {
 		t.Errorf("the records of another series: %v, %v", err, dumpErr)
 	}
-	check(t, r.write(recordName(idOfDay(4)), []byte(`{"format": 2, "streams": "in another shape"}`)))
+	check(t, r.write(recordName(idOfDay(4)), []byte(`{"format": 3, "parts": "in another shape"}`)))
 	_, err = (&Deletion{Access: access, Path: "shop/1", Ended: day(5), Expiry: model.Expiry{Through: "9"}}).run()
 	if !strings.Contains(fmt.Sprint(err), "not readable by this build") || len(must(r.List(catalogDir))) != 4 {
 		t.Errorf("deleting a series with a record of a later format: %v", err)

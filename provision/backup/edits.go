@@ -41,7 +41,7 @@ func ApplyPatches(segment, path string) error {
 // relocated returns where a tablespace that the WAL creates is restored. If it was created during the backup, that has
 // files in the same place.
 func (j *job) relocated(t archive.Tablespace) string {
-	return j.tablespaceDir(stream{Name: fmt.Sprint(t.OID, ".tar"), Location: t.Location})
+	return j.tablespaceDir(fmt.Sprint(t.OID), t.Location)
 }
 
 // clearRelocated removes what an earlier attempt has left of the tablespaces that the WAL creates. Their directories

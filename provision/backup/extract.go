@@ -1,63 +1,143 @@
 package backup
 
 import (
-	"archive/tar"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
+	"path"
 	"path/filepath"
-	"strings"
-	"time"
+	"slices"
+	"sync/atomic"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/provision/datacopy"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )
 
-// extractor writes the files of a backup.
+// extractor writes the files of a backup. It is safe for concurrent use.
 type extractor struct {
-	*job
-	backup     record
-	done       int64
-	reportedAt time.Time
-	buffer     []byte
+	repository *Repository
+	target     datacopy.Target
+	sizes      map[string]int64 // by path
+	meter      meter
+	fetched    atomic.Int64
 }
 
-// extract unpacks a backup into pgdata and checks it against its manifest.
-func (j *job) extract(ctx context.Context, b record, pgdata string) error {
-	if err := checkSpace(j.dir, b); err != nil {
-		return err
+// extract makes pgdata equal to a backup, and returns the bytes that it had to fetch for that. Every block, fetched or
+// found, has matched its hash. See datacopy.Target.Finish for durable.
+func (j *job) extract(ctx context.Context, b record, pgdata string, durable bool) (fetched int64, err error) {
+	j.report(Update{Progress: "reading the index"})
+	files, err := j.repository.files(ctx, b)
+	if err != nil {
+		return 0, fmt.Errorf("read the index of backup %s: %w", b.ID, err)
 	}
-	e := &extractor{job: j, backup: b, buffer: make([]byte, 256<<10)}
-	if err := os.MkdirAll(filepath.Join(pgdata, "pg_tblspc"), 0o700); err != nil {
-		return err
+	e := &extractor{
+		repository: j.repository, sizes: map[string]int64{},
+		target: datacopy.Target{Dir: pgdata, Link: j.link, Seed: j.Seed},
+		meter:  meter{report: j.report, step: "restoring", total: datacopy.TotalSize(files)},
 	}
-	for _, s := range b.Streams {
-		if err := e.extractStream(ctx, s, pgdata); err != nil {
-			return fmt.Errorf("extract %s of backup %s: %w", s.Name, b.ID, err)
+	for _, f := range files {
+		e.sizes[f.Path] = f.Size
+	}
+	missing, err := e.target.Prepare(files)
+	if err := cmp.Or(err, checkSpace(pgdata, missing)); err != nil {
+		return 0, err
+	}
+	err = datacopy.Each(ctx, b.Parts, func(ctx context.Context, n int) error {
+		return e.extractPart(ctx, indexName(b.ID, n))
+	})
+	if err != nil {
+		return 0, fmt.Errorf("extract backup %s: %w", b.ID, err)
+	}
+	return e.fetched.Load(), e.target.Finish(ctx, b.Ending, durable)
+}
+
+// files returns the directories and files of a backup. A file ends with its first gap: what was read beyond that was
+// written after a truncation, and is in the WAL.
+func (r *Repository) files(ctx context.Context, b record) (files []datacopy.Extent, err error) {
+	parts := make([][]datacopy.Extent, b.Parts)
+	err = datacopy.Each(ctx, b.Parts, func(_ context.Context, n int) error {
+		part, err := r.indexPart(indexName(b.ID, n))
+		for _, e := range part.Extents {
+			parts[n] = append(parts[n], e.Extent)
+		}
+		return err
+	})
+	for _, part := range parts {
+		for _, e := range part {
+			switch last := len(files) - 1; {
+			case e.Offset == 0:
+				files = append(files, e)
+			case last >= 0 && files[last].Path == e.Path && files[last].Size == e.Offset:
+				files[last].Size += e.Size
+			}
 		}
 	}
-	j.report(Update{Progress: "verifying checksums"})
-	if err := j.runTool(ctx, "pg_verifybackup", "--quiet", "--no-parse-wal", pgdata); err != nil {
-		return err
-	}
-	return os.Remove(filepath.Join(pgdata, manifestStream))
+	return files, err
 }
 
-// checkSpace refuses a restore that would leave the other instances on the disk without room for their WAL.
-func checkSpace(dir string, b record) error {
+// place is where a block belongs.
+type place struct {
+	block
+	path   string
+	offset int64
+}
+
+func (e *extractor) extractPart(ctx context.Context, name string) (err error) {
+	part, err := e.repository.indexPart(name)
+	if err != nil {
+		return err
+	}
+	needed := make([][]place, len(part.Packs))
+	for _, extent := range part.Extents {
+		if extent.End() > e.sizes[extent.Path] {
+			continue
+		}
+		have, err := e.target.Hashes(ctx, extent.Extent)
+		if err != nil {
+			return err
+		}
+		for i, b := range extent.blocks() {
+			if i < len(have) && have[i] == b.hash {
+				e.meter.add(datacopy.BlockSize)
+			} else {
+				needed[b.pack] = append(needed[b.pack], place{b, extent.Path, extent.Offset + int64(i)*datacopy.BlockSize})
+			}
+		}
+	}
+	w := e.target.NewWriter()
+	defer func() { err = errors.Join(err, w.Close()) }()
+	for n, places := range needed {
+		if len(places) == 0 {
+			continue
+		}
+		slices.SortStableFunc(places, func(a, b place) int { return cmp.Compare(a.block.offset, b.block.offset) })
+		blocks := make([]block, len(places))
+		for i, p := range places {
+			blocks[i] = p.block
+		}
+		err := e.repository.readBlocks(part.Packs[n], blocks, func(i int, data []byte) error {
+			e.fetched.Add(int64(len(data)))
+			return w.WriteAt(places[i].path, places[i].offset, data)
+		})
+		if err := cmp.Or(err, ctx.Err()); err != nil {
+			return err
+		}
+		e.meter.add(int64(len(places)) * datacopy.BlockSize)
+	}
+	return nil
+}
+
+// checkSpace refuses to write need bytes if that would leave the other instances on the disk without room for their
+// WAL.
+func checkSpace(dir string, need int64) error {
 	var disk unix.Statfs_t
 	if err := unix.Statfs(dir, &disk); err != nil {
 		return err
-	}
-	need := b.Size
-	for _, s := range b.Streams {
-		if s.Location != "" { // may go to another disk
-			need -= int64(max(s.Parts-1, 0)) * partSize
-		}
 	}
 	if free := int64(disk.Bavail) * disk.Bsize; free < need+need/5+min(need, 1<<30) {
 		return model.Errorf(model.CodeUnavailable, "not enough disk space to restore %s: %s free in %s",
@@ -66,64 +146,30 @@ func checkSpace(dir string, b record) error {
 	return nil
 }
 
-func (e *extractor) extractStream(ctx context.Context, s stream, pgdata string) error {
-	from := &partReader{repository: e.repository, name: e.backup.dir() + "/" + s.Name, parts: s.Parts}
-	defer from.wait()
-	dir := pgdata
-	if s.Name != baseStream && s.Name != manifestStream {
-		dir = e.tablespaceDir(s)
-		link := filepath.Join(pgdata, "pg_tblspc", filepath.Base(strings.TrimSuffix(s.Name, ".tar")))
-		// The directory is private, so anything in it stems from an earlier attempt.
-		if err := errors.Join(os.RemoveAll(dir), os.MkdirAll(dir, 0o700), os.Symlink(dir, link)); err != nil {
-			return err
-		}
+// link implements datacopy.Target.Link.
+func (j *job) link(dir datacopy.Extent) string {
+	if dir.Location != "" {
+		return j.tablespaceDir(path.Base(dir.Path), dir.Location)
+	} else if dir.Path == "pg_wal" {
+		return j.WALDir
 	}
-	root, err := os.OpenRoot(dir)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = root.Close() }() // only a handle
-	if s.Name == manifestStream {
-		return e.writeFile(root, s.Name, from)
-	}
-	for files := tar.NewReader(from); ctx.Err() == nil; {
-		header, err := files.Next()
-		switch {
-		case errors.Is(err, io.EOF):
-			return nil
-		case err == nil && header.Typeflag == tar.TypeDir:
-			err = root.MkdirAll(filepath.Clean(header.Name), 0o700)
-		case err == nil && header.Typeflag == tar.TypeReg:
-			err = e.writeFile(root, header.Name, files)
-		} // the only links are those of tablespaces
-		if err != nil {
-			return err
-		}
-	}
-	return ctx.Err()
+	return ""
 }
 
 // tablespaceDir returns where a tablespace is restored. The location itself may be in use by the source.
-func (j *job) tablespaceDir(s stream) string {
-	if j.Action == ActionVerify {
-		return filepath.Join(j.dir, "tablespace-"+filepath.Base(s.Name))
+func (j *job) tablespaceDir(oid, location string) string {
+	if j.Incarnation == "" { // the data is not for an instance
+		return filepath.Join(j.dir, "tablespace-"+oid)
 	}
-	return control.PrivateDir(control.DeclaredLocation(s.Location), j.Incarnation)
+	return control.PrivateDir(control.DeclaredLocation(location), j.Incarnation)
 }
 
-// writeFile does not sync the file, because PostgreSQL syncs everything before it recovers.
-func (e *extractor) writeFile(root *os.Root, name string, content io.Reader) error {
-	f, err := root.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
-	if err != nil {
-		return err
+// checkCreatedTablespaces is CheckTablespaces for all WAL in pgdata.
+func checkCreatedTablespaces(pgdata string) error {
+	err := os.MkdirAll(filepath.Join(pgdata, SpoolDir), 0o700)
+	segments, _ := filepath.Glob(filepath.Join(pgdata, "pg_wal", "0*")) // well formed; sorted
+	for i := 0; i < len(segments) && err == nil; i++ {
+		err = CheckTablespaces(pgdata, segments[i])
 	}
-	n, err := io.CopyBuffer(struct{ io.Writer }{f}, content, e.buffer) // hides ReadFrom, which has a small buffer
-	if n >= partSize {
-		_ = unix.SyncFileRange(int(f.Fd()), 0, 0, unix.SYNC_FILE_RANGE_WRITE) // only starts the writeback early
-	}
-	if e.done += n; time.Since(e.reportedAt) > time.Second {
-		e.reportedAt = time.Now()
-		e.report(Update{Progress: "restoring", Done: e.done, Total: e.backup.Size})
-	}
-	return errors.Join(err, f.Close())
+	return err
 }

@@ -19,7 +19,7 @@ func fill(t *testing.T, r *Repository) {
 		b.Timeline = 1
 		check(t, r.write("00000001/"+archive.SegmentName(1, b.Start, segment), nil))
 		check(t, r.write(backupPrefix+b.ID+"/manifest.yaml", nil))
-		check(t, r.commit(record{BaseBackup: b, SegmentSize: segment}))
+		check(t, commitNext(r, record{BaseBackup: b, SegmentSize: segment}))
 	}
 }
 

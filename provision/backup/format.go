@@ -3,12 +3,13 @@ package backup
 import (
 	"encoding/json"
 	"path"
+	"strings"
 
 	"github.com/pgctl/pgctl/model"
 )
 
-// recordFormat is the only format of records that this build writes and reads.
-const recordFormat = 1
+// The only formats of records that this build writes and reads. Base backups of format 1 were tar files.
+const recordFormat, baseBackupFormat = 1, 2
 
 // header is part of every record in a catalog. Whatever else changes, a record remains a JSON object with these keys.
 type header struct {
@@ -17,7 +18,11 @@ type header struct {
 }
 
 func (r *Repository) header(name string) header {
-	return header{Format: recordFormat, Path: path.Join(r.path, name)}
+	h := header{Format: recordFormat, Path: path.Join(r.path, name)}
+	if strings.HasPrefix(name, catalogDir+"/") || strings.HasPrefix(name, backupPrefix) {
+		h.Format = baseBackupFormat
+	}
+	return h
 }
 
 // checkHeader returns an error unless text is a record of this build's format that was written under name.

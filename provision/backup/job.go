@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"runtime/debug"
+	"slices"
 	"strings"
 	"time"
 
@@ -25,8 +26,10 @@ const (
 	ActionList    Action = "list" // reports the backups and dumps
 	ActionSurvey  Action = "survey"
 	ActionRestore Action = "restore"
-	ActionVerify  Action = "verify" // a restore drill
-	ActionCopy    Action = "copy"   // like a restore, from a running primary
+	ActionVerify  Action = "verify"  // a restore drill
+	ActionCopy    Action = "copy"    // like a restore, from a running primary
+	ActionStandby Action = "standby" // copies a running instance, and replays nothing
+	ActionScrub   Action = "scrub"
 )
 
 // LimitMemory makes the garbage collector keep a process small that does nothing but use a repository.
@@ -44,9 +47,17 @@ type Request struct {
 	Instance string `json:"instance,omitempty"`
 	Conninfo string `json:"conninfo,omitempty"` // of a role with REPLICATION or, for a dump, of a superuser
 	Manifest []byte `json:"manifest,omitempty"`
+	DataDir  string `json:"dataDir,omitempty"` // also to scrub, with Bin and Policy.MaxReadRate
+	Full     bool   `json:"full,omitempty"`    // use no block of a complete backup
+	Keep     bool   `json:"keep,omitempty"`
+	// AcceptDamage lists the backup even if it has pages with invalid checksums.
+	AcceptDamage bool `json:"acceptDamage,omitempty"`
 
 	// To copy, besides Conninfo:
-	LibpqConninfo string `json:"libpqConninfo,omitempty"`
+	Slot   string `json:"slot,omitempty"`   // see datacopy.Copy
+	WALDir string `json:"walDir,omitempty"` // to which pg_wal links, if any
+	// Seed is older data that spares transfers, also for a restore; see datacopy.Target.
+	Seed string `json:"seed,omitempty"`
 
 	// To expire backups:
 	Policy    model.Backup `json:"policy,omitzero"`
@@ -90,12 +101,16 @@ type Update struct {
 	NeedsWAL bool   `json:"needsWAL,omitempty"` // the job waits for the primary to archive its current segment
 
 	// The result:
-	Backup  string             `json:"backup,omitempty"`  // ID of the backup that was created or restored
-	Reached string             `json:"reached,omitempty"` // describes the point at which recovery ended
-	Catalog []model.BaseBackup `json:"catalog,omitempty"`
-	Dumps   []model.Dump       `json:"dumps,omitzero"`  // empty, but not nil, after the last one was deleted
-	Found   *model.Series      `json:"found,omitempty"` // by a survey
-	InUse   bool               `json:"inUse,omitempty"` // see Deletion.Later
+	Backup      string             `json:"backup,omitempty"`      // ID of the backup that was created or restored
+	Reached     string             `json:"reached,omitempty"`     // describes the point at which recovery ended
+	Size        int64              `json:"size,omitempty"`        // bytes of data that were restored, copied or scrubbed
+	Fetched     int64              `json:"fetched,omitempty"`     // those of them that were not there already
+	Damage      string             `json:"damage,omitempty"`      // describes the damaged pages that were read
+	NoChecksums bool               `json:"noChecksums,omitempty"` // a scrub could only find read errors
+	Catalog     []model.BaseBackup `json:"catalog,omitempty"`
+	Dumps       []model.Dump       `json:"dumps,omitzero"`  // empty, but not nil, after the last one was deleted
+	Found       *model.Series      `json:"found,omitempty"` // by a survey
+	InUse       bool               `json:"inUse,omitempty"` // see Deletion.Later
 }
 
 // Describe returns the step with its progress, such as "restoring 40% of 2048 MiB".
@@ -117,10 +132,13 @@ type job struct {
 // Command returns the arguments with which pgctl serves Run as a child job.
 func Command() []string { return []string{"backup", "job"} }
 
-// Run carries out a request. It restores into the working directory, which must be empty. It is the work of a child
-// job: it limits the memory of the process, and I/O on the repository may outlast ctx.
+// Run carries out a request. It restores into the working directory, and keeps what is of use there. It is the work of
+// a child job: it limits the memory of the process, and I/O on the repository may outlast ctx.
 func Run(ctx context.Context, request Request, report func(Update)) error {
 	LimitMemory()
+	if request.Action == ActionCreate || request.Action == ActionRestore || request.Action == ActionVerify {
+		debug.SetMemoryLimit(192 << 20) // each worker has a pack and a part of the index
+	}
 	dir, err := os.Getwd()
 	if err != nil {
 		return err
@@ -146,8 +164,8 @@ func RunIn(ctx context.Context, dir string, request Request, report func(Update)
 		return request.drain()
 	}
 	j := &job{Request: request, binary: binary, dir: dir, report: report}
-	if j.Action == ActionCopy {
-		result, err := j.copyLive(ctx)
+	if work := j.withoutRepository(); work != nil {
+		result, err := work(ctx)
 		report(result)
 		return err
 	}
@@ -164,7 +182,7 @@ func RunIn(ctx context.Context, dir string, request Request, report func(Update)
 		report(result)
 		return err
 	case ActionCreate:
-		result.Backup, err = j.create(ctx)
+		result, err = j.create(ctx)
 	case ActionDelete:
 		err = j.repository.remove(j.Backup)
 	case ActionList:
@@ -186,13 +204,40 @@ func RunIn(ctx context.Context, dir string, request Request, report func(Update)
 	return err
 }
 
+// withoutRepository returns the work of an action that needs no repository, or nil.
+func (j *job) withoutRepository() func(context.Context) (Update, error) {
+	return map[Action]func(context.Context) (Update, error){
+		ActionCopy: j.copyLive, ActionStandby: j.copyFiles, ActionScrub: j.scrub,
+	}[j.Action]
+}
+
 // OpenCluster is like OpenFile. If path lacks the UID and the repository has only one, it is added.
 func OpenCluster(accessFile string, path *string) (*Repository, error) {
-	repository, err := OpenFile(accessFile, *path)
+	access, err := readAccess(accessFile)
+	if err != nil {
+		return nil, err
+	}
+	return openCluster(access, path, "", "set spec.clone.uid to")
+}
+
+// openCluster also tells series apart by the ID of a backup, if that is not empty. advice begins the hint otherwise.
+func openCluster(access Access, path *string, backup, advice string) (*Repository, error) {
+	repository, err := Open(access, *path)
 	if err != nil || strings.Contains(*path, "/") {
 		return repository, err
 	}
 	uids, err := repository.List("")
+	var described []string
+	if len(uids) > 1 { // a versioned bucket may go on listing a directory whose files are all deleted
+		uids = slices.DeleteFunc(uids, func(uid string) bool {
+			records, err := repository.List(uid + "/" + catalogDir)
+			if err == nil && (len(records) == 0 || backup != "" && !slices.Contains(records, backup+".json")) {
+				return true
+			}
+			described = append(described, fmt.Sprintf("%s (last backup %s)", uid, newestID(records)))
+			return false
+		})
+	}
 	switch {
 	case err != nil && !errors.Is(err, fs.ErrNotExist):
 		return nil, err
@@ -200,8 +245,8 @@ func OpenCluster(accessFile string, path *string) (*Repository, error) {
 		return nil, model.Errorf(model.CodeNotFound, "the repository has no cluster %s", *path)
 	case len(uids) > 1:
 		return nil, model.Errorf(model.CodeConflict, "the repository has several clusters named %s", *path).
-			WithHint("set spec.clone.uid to one of %s", strings.Join(uids, ", "))
+			WithHint("%s one of %s", advice, strings.Join(described, ", "))
 	}
 	*path += "/" + uids[0]
-	return OpenFile(accessFile, *path)
+	return Open(access, *path)
 }

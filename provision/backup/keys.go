@@ -53,7 +53,7 @@ func (r *Repository) soleKey(b record) string {
 		return ""
 	}
 	if len(r.identities) > 1 || r.lenient {
-		first := &Repository{objects: r.objects, path: r.path, identities: r.identities[:1]}
+		first := r.strict()
 		if _, err := archive.HistoryOf(first, b.Timeline); err != nil {
 			return ""
 		}

@@ -44,7 +44,7 @@ func TestCatalogWithLostKey(t *testing.T) {
 		check(t, r.write(name[:8]+"/"+name, nil))
 		check(t, r.write(backupPrefix+id+"/manifest.yaml", nil))
 		b := model.BaseBackup{ID: id, Timeline: 1, Start: n * segment, End: n*segment + 1}
-		check(t, r.commit(record{BaseBackup: b, SegmentSize: segment}))
+		check(t, commitNext(r, record{BaseBackup: b, SegmentSize: segment}))
 	}
 	lost, r := open(), open()
 	add(lost, "1", 1)

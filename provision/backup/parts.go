@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
-	"io"
 	"sync"
 )
 
@@ -65,52 +64,4 @@ func (w *partWriter) Close() error {
 	}
 	w.wg.Wait()
 	return w.err
-}
-
-// partReader reads what a partWriter has stored, and fetches ahead.
-type partReader struct {
-	repository  *Repository
-	name        string
-	next, parts int
-	ahead       []chan fetchedPart
-	current     io.ReadCloser
-}
-
-type fetchedPart struct {
-	content io.ReadCloser
-	err     error
-}
-
-func (r *partReader) Read(p []byte) (int, error) {
-	for {
-		if r.current != nil {
-			if n, _ := r.current.Read(p); n > 0 || len(p) == 0 { // in memory, so it fails only at its end
-				return n, nil
-			}
-			_, r.current = r.current.Close(), nil
-		}
-		for ; len(r.ahead) < workers && r.next < r.parts; r.next++ {
-			result, name := make(chan fetchedPart, 1), partName(r.name, r.next)
-			r.ahead = append(r.ahead, result)
-			go func() {
-				content, err := r.repository.Get(name)
-				result <- fetchedPart{content, err}
-			}()
-		}
-		if len(r.ahead) == 0 {
-			return 0, io.EOF
-		}
-		part := <-r.ahead[0]
-		if r.ahead = r.ahead[1:]; part.err != nil {
-			return 0, part.err
-		}
-		r.current = part.content
-	}
-}
-
-// wait waits for the parts that are still being fetched.
-func (r *partReader) wait() {
-	for _, result := range r.ahead {
-		<-result
-	}
 }

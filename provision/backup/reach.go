@@ -1,6 +1,8 @@
 package backup
 
 import (
+	"slices"
+
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/archive"
 )
@@ -32,5 +34,6 @@ func (r *Repository) Reach() (model.RecoveryPoint, error) {
 	if err != nil {
 		return model.RecoveryPoint{}, err
 	}
-	return wal.LastCommit(all[0].Start, end)
+	first := max(slices.IndexFunc(all, func(b record) bool { return !b.Detached }), 0)
+	return wal.LastCommit(all[first].Start, end)
 }

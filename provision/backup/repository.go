@@ -4,20 +4,21 @@
 // A cluster has one directory in a repository:
 //
 //	00000001/000000010000000000000003     WAL and timeline histories, as in package archive
-//	backup-ID/base.tar.000000 ...         consecutive parts of the data directory's tar file
-//	backup-ID/OID.tar.000000 ...          the same for each tablespace
-//	backup-ID/backup_manifest.000000 ...  input of pg_verifybackup
+//	packs-ID/000000 ...                   the blocks that backup ID was the first to store; see pack
+//	backup-ID/index.000000 ...            all its files, and where their blocks are; see indexPart
 //	backup-ID/manifest.yaml               the cluster's manifest
 //	catalog/ID.json                       written last and deleted first; without it, a backup does not exist
 //	dump-ID/dump.sql.000000 ...           consecutive parts of the output of pg_dumpall
 //	dumps/ID.json                         like catalog, for those logical backups
 //
-// Every file is one zstd frame, inside an age file if the repository has a key, which also authenticates it together
-// with its path. No file is ever overwritten, except to encrypt a timeline history.
+// Every file is compressed with zstd, inside an age file if the repository has a key, which also authenticates it
+// together with its path. No file is ever overwritten, except to encrypt a timeline history.
 package backup
 
 import (
 	"bytes"
+	"context"
+	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -26,6 +27,7 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -42,6 +44,7 @@ type Access struct {
 	URL       string `json:"url"`
 	Endpoint  string `json:"endpoint,omitempty"`
 	Region    string `json:"region,omitempty"`
+	CA        string `json:"ca,omitempty"` // see model.Repository
 	AccessID  string `json:"accessID,omitempty"`
 	AccessKey string `json:"accessKey,omitempty"`
 	// Identities is an age identity file. The first identity encrypts, and any of them decrypts.
@@ -67,15 +70,22 @@ type Repository struct {
 
 // OpenFile is like Open, with the Access that a file holds as JSON.
 func OpenFile(file, path string) (*Repository, error) {
-	text, err := os.ReadFile(file)
+	access, err := readAccess(file)
 	if err != nil {
-		return nil, model.Errorf(model.CodeUnavailable, "the daemon has not provided access to the repository: %v", err)
-	}
-	var access Access
-	if json.Unmarshal(text, &access) != nil { // the error could quote a secret
-		return nil, model.Errorf(model.CodeInvalid, "%s is malformed", file)
+		return nil, err
 	}
 	return Open(access, path)
+}
+
+func readAccess(file string) (access Access, err error) {
+	text, err := os.ReadFile(file)
+	if err != nil {
+		return access, model.Errorf(model.CodeUnavailable, "the daemon has not provided access to the repository: %v", err)
+	}
+	if json.Unmarshal(text, &access) != nil { // the error could quote a secret
+		return access, model.Errorf(model.CodeInvalid, "%s is malformed", file)
+	}
+	return access, nil
 }
 
 // Open returns the directory path of a repository. It does no I/O.
@@ -113,7 +123,7 @@ var (
 		return e
 	}}
 	decoder = sync.OnceValue(func() *zstd.Decoder {
-		d, _ := zstd.NewReader(nil, zstd.WithDecoderConcurrency(workers), zstd.WithDecoderMaxMemory(maxFileSize))
+		d, _ := zstd.NewReader(nil, zstd.WithDecoderConcurrency(0), zstd.WithDecoderMaxMemory(maxFileSize))
 		return d
 	})
 )
@@ -133,11 +143,9 @@ func newBuffer() *bytes.Buffer {
 func (r *Repository) Put(name string, content io.Reader) (err error) {
 	stored := newBuffer()
 	defer buffers.Put(stored)
-	var out io.WriteCloser = nopCloser{stored}
-	if len(r.identities) > 0 {
-		if out, err = age.Encrypt(stored, placedKey{r.identities[0], path.Join(r.path, name)}); err != nil {
-			return err
-		}
+	out, err := r.seal(name, stored)
+	if err != nil {
+		return err
 	}
 	e := encoders.Get().(*zstd.Encoder)
 	defer encoders.Put(e)
@@ -161,6 +169,27 @@ func (r *Repository) Put(name string, content io.Reader) (err error) {
 		}
 	}
 	return err
+}
+
+// seal returns a writer that encrypts the file name into stored, if the repository has a key.
+func (r *Repository) seal(name string, stored io.Writer) (io.WriteCloser, error) {
+	if len(r.identities) == 0 {
+		return nopCloser{stored}, nil
+	}
+	return age.Encrypt(stored, placedKey{r.identities[0], path.Join(r.path, name)})
+}
+
+// keysFor returns the keys that may open the file name.
+func (r *Repository) keysFor(name string) (keys []age.Identity) {
+	for _, identity := range r.identities {
+		keys = append(keys, placedKey{identity, path.Join(r.path, name)})
+	}
+	return keys
+}
+
+// strict returns the repository as it can be read with nothing but the key that it encrypts with.
+func (r *Repository) strict() *Repository {
+	return &Repository{objects: r.objects, path: r.path, identities: r.identities[:min(len(r.identities), 1)]}
 }
 
 // isUnencryptedCopy reports whether the file name stems from before the key, and has the content of encrypted.
@@ -211,11 +240,7 @@ func (r *Repository) decode(name string, data []byte) (plain []byte, err error) 
 		opened := newBuffer()
 		defer buffers.Put(opened)
 		var from io.Reader
-		var keys []age.Identity
-		for _, identity := range r.identities {
-			keys = append(keys, placedKey{identity, path.Join(r.path, name)})
-		}
-		from, err = age.Decrypt(bytes.NewReader(data), keys...)
+		from, err = age.Decrypt(bytes.NewReader(data), r.keysFor(name)...)
 		if _, wrongKey := errors.AsType[*age.NoIdentityMatchError](err); wrongKey || len(r.identities) == 0 {
 			return nil, model.Errorf(model.CodeRefused, "%s %s", name, otherKey).
 				WithHint("add that key to the secret that spec.pgctl.backup.encryptionSecret names")
@@ -237,9 +262,16 @@ func (r *Repository) decode(name string, data []byte) (plain []byte, err error) 
 		plain, err = decoder().DecodeAll(data, newBuffer().AvailableBuffer())
 	}
 	if err != nil {
-		return nil, model.Errorf(model.CodeRefused, "%s is damaged: %v", name, err)
+		return nil, damaged(name, err)
 	}
 	return plain, nil
+}
+
+// Damaged is part of the message of every error about a file whose content is wrong.
+const Damaged = " is damaged: "
+
+func damaged(name string, reason any) error {
+	return model.Errorf(model.CodeRefused, "%s%s%v", name, Damaged, reason)
 }
 
 // pooledReader returns its buffer to the pool when it is closed.
@@ -257,20 +289,33 @@ func (p *pooledReader) Close() error {
 	return nil
 }
 
-// checkNoOverwrite verifies that the repository is writable and refuses to replace a file. Some S3 services ignore the
-// condition that asks for this.
-func (r *Repository) checkNoOverwrite() error {
-	const name = "probe/no-overwrite"
-	err := r.write(name, nil)
-	if err == nil {
-		err = r.write(name, nil)
+// Probe verifies that a repository can be written, read and listed, with a file below NAME that it then deletes. weaker
+// is true if the repository ignores conditional writes, so that two writers of one name can both succeed.
+func Probe(ctx context.Context, access Access, cluster string) (weaker bool, err error) {
+	r, err := Open(access, cluster+"/_probe")
+	if err != nil {
+		return false, err
 	}
-	switch {
-	case errors.Is(err, fs.ErrExist):
-		return nil
-	case err != nil:
-		return fmt.Errorf("cannot write to the repository: %w", err)
+	if b, ok := r.objects.(*bucket); ok {
+		b.ctx = ctx
 	}
-	return model.Errorf(model.CodeRefused, "the repository overwrites files despite If-None-Match").
-		WithHint("use an S3 service that supports conditional writes")
+	return r.probe()
+}
+
+func (r *Repository) probe() (weaker bool, err error) {
+	name := "probe/" + rand.Text()
+	if err := r.write(name, nil); err != nil {
+		return false, fmt.Errorf("cannot write to the repository: %w", err)
+	}
+	defer func() { _ = r.Delete(name) }() // a locked bucket may refuse, and so may its credentials
+	if b, ok := r.objects.(*bucket); ok {
+		if weaker, err = b.checkOverwrite(name); err != nil {
+			return false, err
+		}
+	}
+	names, err := r.List(path.Dir(name))
+	if err == nil && !slices.Contains(names, path.Base(name)) {
+		err = errors.New("the repository does not list a file that it has just stored")
+	}
+	return weaker, err
 }

@@ -41,12 +41,12 @@ func (j *job) restore(ctx context.Context) (result Update, err error) {
 		}
 		_ = manifest.Close() // Get has verified it
 	}
-	if err := j.extract(ctx, r.backup, pgdata); err != nil {
+	result.Size, result.Damage = r.backup.Size, r.backup.Damage
+	if result.Fetched, err = j.extract(ctx, r.backup, pgdata, j.Standby); err != nil {
 		return result, err
 	}
 	if j.Standby {
-		return result, errors.Join(control.WriteDurable(filepath.Join(pgdata, "standby.signal"), nil),
-			exec.CommandContext(ctx, "sync", "--file-system", pgdata).Run())
+		return result, control.WriteDurable(filepath.Join(pgdata, "standby.signal"), nil)
 	}
 	result.Reached, err = j.replay(ctx, pgdata, r)
 	return result, err

@@ -4,9 +4,11 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/pgctl/pgctl/internal/clock"
@@ -50,6 +52,11 @@ func (j *job) plan(ctx context.Context) (r route, err error) {
 }
 
 func (j *job) resolve(ctx context.Context, r route) (archive.Stop, error) {
+	if b := r.backup.BaseBackup; b.Detached && j.Target.HasTarget() && j.Target.LSN != b.End {
+		return archive.Stop{}, impossible(fmt.Errorf("the WAL after backup %s has expired", b.ID))
+	} else if b.Detached {
+		return r.wal.Resolve(archive.Goal{Backup: b, Target: model.Clone{LSN: b.End}})
+	}
 	listed, err := r.wal.End()
 	if err != nil {
 		return archive.Stop{}, err
@@ -86,15 +93,26 @@ type watchedStore struct {
 
 func (s watchedStore) Get(name string) (io.ReadCloser, error) { return s.get(name) }
 
-// meter reports the progress of a step, at most once a second.
+// meter reports the progress of a step, at most once a second. It is safe for concurrent use.
 type meter struct {
+	mu          sync.Mutex
 	report      func(Update)
 	step        string
 	done, total int64
 	reportedAt  time.Time
 }
 
+// addOf is like add for a step that learns its total late.
+func (m *meter) addOf(bytes, total int64) {
+	m.mu.Lock()
+	m.total = total
+	m.mu.Unlock()
+	m.add(bytes)
+}
+
 func (m *meter) add(bytes int64) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
 	if m.done += bytes; time.Since(m.reportedAt) > time.Second {
 		m.reportedAt = time.Now()
 		m.report(Update{Progress: m.step, Done: min(m.done, m.total), Total: m.total})
@@ -117,8 +135,12 @@ func (j *job) choose(except []string) (record, model.TimelineHistory, error) {
 	if err != nil && len(all)+len(except) > 0 {
 		return record{}, nil, err
 	}
-	i, err := Choose(summaries(all), history, j.Target)
-	if err == nil {
+	target := j.Target
+	target.Backup = cmp.Or(j.Backup, target.Backup)
+	i, err := Choose(summaries(all), history, target)
+	if err == nil && j.Bin == "" { // it is only extracted
+		return all[i], history, nil
+	} else if err == nil {
 		return all[i], history, j.checkVersion(all[i])
 	}
 	if _, none := Choose(summaries(all), history, model.Clone{}); none == nil {

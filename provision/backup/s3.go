@@ -4,6 +4,9 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
 	"fmt"
 	"io"
 	"io/fs"
@@ -11,6 +14,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/minio/minio-go/v7"
@@ -25,6 +29,7 @@ const requestTimeout = 5 * time.Minute // including retries
 type bucket struct {
 	client       minio.Core
 	name, prefix string
+	ctx          context.Context // of all requests
 }
 
 func openBucket(access Access, dir string) (*bucket, error) {
@@ -32,43 +37,121 @@ func openBucket(access Access, dir string) (*bucket, error) {
 	if err != nil {
 		return nil, model.Errorf(model.CodeInvalid, "invalid S3 endpoint: %v", err)
 	}
+	transport, err := minio.DefaultTransport(endpoint.Scheme == "https")
+	if err != nil {
+		return nil, err
+	}
+	if access.CA != "" && transport.TLSClientConfig != nil {
+		transport.TLSClientConfig.RootCAs = x509.NewCertPool()
+		transport.TLSClientConfig.RootCAs.AppendCertsFromPEM([]byte(access.CA)) // the handshake reports an empty pool
+	}
 	client, err := minio.New(endpoint.Host, &minio.Options{
 		Creds:  credentials.NewStaticV4(access.AccessID, access.AccessKey, ""),
-		Secure: endpoint.Scheme == "https", Region: access.Region, MaxRetries: 5,
+		Secure: endpoint.Scheme == "https", Region: access.Region, MaxRetries: 5, Transport: transport,
 	})
 	if err != nil {
 		return nil, model.Errorf(model.CodeInvalid, "invalid S3 endpoint: %v", err)
 	}
 	name, prefix, _ := strings.Cut(strings.TrimPrefix(access.URL, "s3://"), "/")
-	return &bucket{client: minio.Core{Client: client}, name: name, prefix: path.Join(prefix, dir) + "/"}, nil
+	return &bucket{
+		client: minio.Core{Client: client}, name: name, prefix: path.Join(prefix, dir) + "/", ctx: context.Background(),
+	}, nil
 }
 
-// Put implements archive.Store. It sends a single request of known size: minio-go omits the condition from multipart
-// uploads, and would complete one of unknown size after a read error.
+// Put implements archive.Store. Some services ignore the condition that keeps a file from being replaced, so it looks
+// for the name first. Packs have names of their own, and the hashes in an index would expose a replacement.
 func (b *bucket) Put(name string, content io.Reader) error {
 	// net/http may go on reading a body after an early response, when the caller is already reusing its buffer.
 	var copied bytes.Buffer
-	size, err := io.Copy(&copied, content)
-	if err != nil {
+	if _, err := io.Copy(&copied, content); err != nil {
 		return fmt.Errorf("store %s: %w", name, err)
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
+	err := fs.ErrNotExist
+	if !strings.HasPrefix(name, packPrefix) {
+		err = b.checkContent(name, copied.Bytes())
+	}
+	if !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if err = b.putNew(name, copied.Bytes()); errors.Is(err, fs.ErrExist) {
+		// After a lost reply, minio-go repeats the request, which then meets its own first attempt.
+		if b.checkContent(name, copied.Bytes()) == nil {
+			return nil
+		}
+	}
+	return err
+}
+
+// putNew sends a single request of known size: minio-go omits the condition from multipart uploads, and would complete
+// one of unknown size after a read error.
+func (b *bucket) putNew(name string, content []byte) error {
+	ctx, cancel := context.WithTimeout(b.ctx, requestTimeout)
 	defer cancel()
 	options := minio.PutObjectOptions{DisableMultipart: true, SendContentMd5: true, DisableContentSha256: true}
 	options.SetMatchETagExcept("*")
-	_, err = b.client.Client.PutObject(ctx, b.name, b.prefix+name, bytes.NewReader(copied.Bytes()), size, options)
+	_, err := b.client.Client.PutObject(ctx, b.name, b.prefix+name, bytes.NewReader(content), int64(len(content)), options)
 	return b.translate(name, err)
+}
+
+// checkContent returns nil if a file has the given content, and an error with fs.ErrExist if it has another.
+func (b *bucket) checkContent(name string, content []byte) error {
+	f, err := b.Get(name)
+	if err != nil {
+		return err
+	}
+	stored, err := io.ReadAll(io.LimitReader(f, int64(len(content))+1))
+	if err = errors.Join(err, f.Close()); err == nil && !bytes.Equal(stored, content) {
+		err = fs.ErrExist
+	}
+	return b.translate(name, err)
+}
+
+// checkOverwrite uses up the existing file name to find out whether the service ignores conditions. It then fails if a
+// rejected request also destroys the file, since such a service writes in place and can leave mixed or cut files.
+func (b *bucket) checkOverwrite(name string) (unconditional bool, err error) {
+	content := []byte("second")
+	if err := b.putNew(name, content); errors.Is(err, fs.ErrExist) {
+		return false, nil
+	} else if err != nil {
+		return false, err
+	}
+	ctx, cancel := context.WithTimeout(b.ctx, requestTimeout)
+	defer cancel()
+	const wrongMD5 = "AAAAAAAAAAAAAAAAAAAAAA=="
+	_, err = b.client.PutObject(ctx, b.name, b.prefix+name, strings.NewReader("third"), 5, wrongMD5, "",
+		minio.PutObjectOptions{DisableContentSha256: true})
+	if err == nil {
+		return true, nil // it does not verify digests, so this proves nothing
+	}
+	if err = b.checkContent(name, content); errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrExist) {
+		return true, model.Errorf(model.CodeRefused, "the S3 service loses a file when a request to replace it fails").
+			WithHint("use one that writes atomically")
+	}
+	return true, err
 }
 
 // Get implements archive.Store.
 func (b *bucket) Get(name string) (io.ReadCloser, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
-	body, _, _, err := b.client.GetObject(ctx, b.name, b.prefix+name, minio.GetObjectOptions{})
+	return b.get(name, minio.GetObjectOptions{})
+}
+
+func (b *bucket) get(name string, options minio.GetObjectOptions) (io.ReadCloser, error) {
+	ctx, cancel := context.WithTimeout(b.ctx, requestTimeout)
+	body, _, _, err := b.client.GetObject(ctx, b.name, b.prefix+name, options)
 	if err != nil {
 		cancel()
 		return nil, b.translate(name, err)
 	}
 	return cancelOnClose{body, cancel}, nil
+}
+
+// getFrom is like Get for size bytes from an offset.
+func (b *bucket) getFrom(name string, offset, size int64) (io.ReadCloser, error) {
+	var options minio.GetObjectOptions
+	if err := options.SetRange(offset, offset+size-1); err != nil {
+		return nil, err
+	}
+	return b.get(name, options)
 }
 
 type cancelOnClose struct {
@@ -83,7 +166,7 @@ func (c cancelOnClose) Close() error {
 
 // List implements archive.Store.
 func (b *bucket) List(dir string) (names []string, err error) {
-	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
+	ctx, cancel := context.WithTimeout(b.ctx, requestTimeout)
 	defer cancel()
 	prefix := path.Join(b.prefix, dir) + "/"
 	for object := range b.client.Client.ListObjects(ctx, b.name, minio.ListObjectsOptions{Prefix: prefix}) {
@@ -100,7 +183,7 @@ func (b *bucket) List(dir string) (names []string, err error) {
 // Delete implements objects.
 func (b *bucket) Delete(names ...string) error {
 	for _, name := range names {
-		ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
+		ctx, cancel := context.WithTimeout(b.ctx, requestTimeout)
 		err := b.client.RemoveObject(ctx, b.name, b.prefix+name, minio.RemoveObjectOptions{})
 		cancel()
 		if err != nil {
@@ -116,11 +199,17 @@ func (b *bucket) translate(name string, err error) error {
 	if err == nil {
 		return nil
 	}
+	if _, untrusted := errors.AsType[*tls.CertificateVerificationError](err); untrusted {
+		return model.Errorf(model.CodeUnavailable, "s3://%s: %v", b.name, err).
+			WithHint("if the service has a private CA, name it in the repository's field ca")
+	}
 	switch minio.ToErrorResponse(err).Code {
 	case "NoSuchKey":
 		err = fs.ErrNotExist
 	case "PreconditionFailed":
 		err = fs.ErrExist
+	case "XMinioStorageFull", "XMinioAdminBucketQuotaExceeded", "QuotaExceeded", "InsufficientCapacity":
+		err = fmt.Errorf("%w (%w)", err, syscall.ENOSPC)
 	}
 	return fmt.Errorf("s3://%s/%s%s: %w", b.name, b.prefix, name, err)
 }

@@ -37,13 +37,14 @@ type surveyor struct {
 	repository *Repository
 	wal        archive.WAL
 	listings   map[string][]string
-	err        error // the first that says nothing about a file, such as a timeout
+	packs      packSet // present, of the backups whose packs have been listed
+	err        error   // the first that says nothing about a file, such as a timeout
 }
 
 // survey returns request.Series with the Gaps and the unusable Backups that the repository has now.
 func (r *Repository) survey(request Survey) (*model.Series, error) {
 	s := &surveyor{
-		Survey: request, repository: r, listings: map[string][]string{},
+		Survey: request, repository: r, listings: map[string][]string{}, packs: packSet{},
 		wal: archive.WAL{Store: r, History: request.History, SegmentSize: request.SegmentSize},
 	}
 	if err := r.checkReachable(); err != nil {
@@ -75,7 +76,7 @@ func (r *Repository) checkReachable() error {
 // neededFrom returns the lowest start of the usable backups, or 0.
 func neededFrom(backups []model.BaseBackup) (from model.LSN) {
 	for _, b := range backups {
-		if b.Unusable == "" {
+		if b.Unusable == "" && !b.Detached {
 			from = min(cmp.Or(from, b.Start), b.Start)
 		}
 	}
@@ -168,32 +169,48 @@ func (s *surveyor) checkBackups() []model.BaseBackup {
 	} else if model.CodeOf(err) != model.CodeNotFound { // without any WAL, that is the better reason
 		noHistory = s.flaw("the history of the latest timeline", err)
 	}
-	parts, total := make([][]string, len(backups)), 0
+	records, used := make([]record, len(backups)), packSet{}
+	var files []string // that may be sampled
 	for i := range backups {
-		parts[i] = s.checkBackup(&backups[i])
-		backups[i].Unusable, total = cmp.Or(backups[i].Unusable, noHistory), total+len(parts[i])
-	}
-	n := 0
-	for i := range backups {
-		for _, name := range parts[i] {
-			if b := &backups[i]; b.Unusable == "" && s.inSample(n, total, partSize) {
-				if b.Unusable = s.read(name); b.Unusable != "" {
-					b.BadFile = name
-				}
+		records[i] = s.checkBackup(&backups[i])
+		if backups[i].Unusable = cmp.Or(backups[i].Unusable, noHistory); backups[i].Unusable == "" {
+			used.addAll(records[i].Packs)
+			for n := range records[i].Parts {
+				files = append(files, indexName(backups[i].ID, n))
 			}
-			n++
 		}
+	}
+	spoil := func(name, reason string) {
+		for i := range backups {
+			if b := &backups[i]; reason != "" && b.Unusable == "" && records[i].needs(name) {
+				b.Unusable, b.BadFile = reason, name
+			}
+		}
+	}
+	for _, b := range slices.Clone(backups) { // a backup that was running may have used a pack that was found damaged
+		spoil(b.BadFile, b.Unusable)
+	}
+	n, total := len(files), len(files)+used.count()
+	for n, name := range files {
+		if s.inSample(n, total, partSize) {
+			spoil(name, s.read(name))
+		}
+	}
+	for id := range used.all() {
+		if s.inSample(n, total, partSize) {
+			spoil(id.name(), s.read(id.name()))
+		}
+		n++
 	}
 	return backups
 }
 
-// checkBackup updates b, and returns the names of its parts if they all exist.
-func (s *surveyor) checkBackup(b *model.BaseBackup) (parts []string) {
-	var stored record
+// checkBackup updates b, and returns its record if that is readable.
+func (s *surveyor) checkBackup(b *model.BaseBackup) (stored record) {
 	known := b.BadFile
 	if b.Unusable, b.BadFile = "", ""; !inHistory(*b, s.History) {
 		b.Unusable = "a failover has discarded its WAL"
-		return nil
+		return stored
 	}
 	b.Unusable = s.look(recordName(b.ID), func() (err error) {
 		stored, err = s.repository.record(b.ID)
@@ -202,21 +219,39 @@ func (s *surveyor) checkBackup(b *model.BaseBackup) (parts []string) {
 	if b.Unusable == "" && s.err == nil {
 		s.SegmentSize, s.wal.SegmentSize = stored.SegmentSize, stored.SegmentSize
 	}
-	for _, stream := range stored.Streams {
-		for n := 0; n < stream.Parts && b.Unusable == ""; n++ {
-			part := partName(stored.dir()+"/"+stream.Name, n)
-			parts, b.Unusable = append(parts, part), s.look(part, nil)
+	for n := 0; n < stored.Parts && b.Unusable == ""; n++ {
+		b.Unusable = s.look(indexName(b.ID, n), nil)
+	}
+	if b.Unusable = cmp.Or(b.Unusable, s.missingPack(stored.Packs)); stored.Detached {
+		for at := range stored.ownWAL {
+			b.Unusable = cmp.Or(b.Unusable, s.look(s.wal.Key(at), nil))
 		}
 	}
+	b.Detached = b.Detached || stored.Detached
 	if known != "" {
 		if reason := s.read(known); reason != "" {
 			b.Unusable, b.BadFile = cmp.Or(b.Unusable, reason), known
 		}
 	}
-	if b.Unusable != "" {
-		return nil
+	return stored
+}
+
+// missingPack returns the flaw of the first of packs that the repository lacks, or "".
+func (s *surveyor) missingPack(packs packSet) string {
+	for id := range packs {
+		if _, listed := s.packs[id]; listed || s.err != nil {
+			continue
+		}
+		present, err := s.repository.listPacks([]string{id})
+		if err != nil {
+			return s.flaw(packPrefix+id, err)
+		}
+		s.packs[id] = present[id]
 	}
-	return parts
+	if missing, lacks := packs.firstMissingFrom(s.packs); lacks && s.err == nil {
+		return s.flaw(missing.name(), fs.ErrNotExist)
+	}
+	return ""
 }
 
 func (s *surveyor) findGaps(from model.LSN) []model.ArchiveGap {

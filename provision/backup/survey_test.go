@@ -37,11 +37,16 @@ func newSurveyed(t *testing.T) *surveyed {
 		s.putSegment(n+1, n+1)
 	}
 	for _, b := range catalog {
-		stored := record{BaseBackup: b, SegmentSize: segment, Streams: []stream{{Name: baseStream, Parts: 3}}}
-		for _, name := range []string{"manifest.yaml", "base.tar.000000", "base.tar.000001", "base.tar.000002"} {
-			check(t, r.write(stored.dir()+"/"+name, []byte("data")))
+		stored := record{BaseBackup: b, SegmentSize: segment, Parts: 1, Packs: packSet{b.ID: {3}}}
+		for _, name := range []string{
+			stored.dir() + "/manifest.yaml", indexName(b.ID, 0), packID{b.ID, 0}.name(), packID{b.ID, 1}.name(),
+		} {
+			check(t, r.write(name, []byte("data")))
 		}
-		check(t, r.commit(stored))
+		if b.ID == "4" {
+			stored.Packs.add(packID{"2", 0})
+		}
+		check(t, commitNext(r, stored))
 	}
 	return s
 }
@@ -129,11 +134,17 @@ func TestSurveyFindsGaps(t *testing.T) {
 
 func TestSurveyFindsUnusableBackups(t *testing.T) {
 	s := newSurveyed(t)
-	s.remove("backup-1/base.tar.000002")
-	s.expect(1, "backup1 backup3", "base.tar.000002 is missing")
-	s.damage("backup-4/base.tar.000001")
-	s.expect(3, "backup1 backup3 backup4", "base.tar.000001 is damaged")
-	s.expect(1, "backup1 backup3 backup4", "base.tar.000001 is damaged")
+	s.remove("packs-1/000001")
+	s.expect(1, "backup1 backup3", "packs-1/000001 is missing")
+	s.damage("packs-2/000000") // which two backups share
+	s.expect(3, "backup1 backup2 backup3 backup4", "packs-2/000000 is damaged")
+	s.series.Backups[3].Unusable, s.series.Backups[3].BadFile = "", "" // as if it had just been committed
+	s.expect(1, "backup1 backup2 backup3 backup4", "packs-2/000000 is damaged")
+	s.remove("packs-2/000000")
+	check(t, s.open().write("packs-2/000000", nil))
+	s.damage(indexName("4", 0))
+	s.expect(3, "backup1 backup3 backup4", "index.000000 is damaged")
+	s.expect(1, "backup1 backup3 backup4", "index.000000 is damaged")
 
 	key := s.access.Identities
 	s.access.Identities = must(age.GenerateX25519Identity()).String()

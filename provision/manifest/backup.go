@@ -2,6 +2,7 @@ package manifest
 
 import (
 	"cmp"
+	"crypto/x509"
 	"errors"
 	"net/url"
 	"strings"
@@ -26,6 +27,8 @@ var backupSection = section{
 			checked(checkEndpoint), text("URL of the S3 service")).causes(EffectNone, ""),
 		bind(backupPath+".region", func(s *spec) *string { return &s.Backup.Repository.Region },
 			checked(checkPlainName), text("Region of the bucket")).causes(EffectNone, ""),
+		bind(backupPath+".ca", func(s *spec) *string { return &s.Backup.Repository.CA },
+			(*reader).certificates, text("PEM certificates that verify the S3 service")).causes(EffectNone, ""),
 		bind(backupPath+".credentialsSecret", func(s *spec) *string { return &s.Backup.Repository.CredentialsSecret },
 			checked(checkPlainName), text("Secret with the S3 credentials")).causes(EffectNone, ""),
 		bind(backupPath+".encryptionSecret", func(s *spec) *string { return &s.Backup.Repository.EncryptionSecret },
@@ -46,6 +49,10 @@ var backupSection = section{
 		bindAs(backupPath+".maxDataLoss", func(s *spec) *time.Duration { return &s.Backup.MaxDataLoss },
 			(*reader).maxDataLoss, formatDuration, scalar("Time within which commits reach the repository, such as 60s")).
 			causes(EffectReload, ""),
+		bind(backupPath+".maxReadRate", func(s *spec) *string { return &s.Backup.MaxReadRate },
+			(*reader).rate, scalar("Bytes per second that a base backup may read, such as 100Mi")).causes(EffectNone, ""),
+		bind(backupPath+".maxUploadRate", func(s *spec) *string { return &s.Backup.MaxUploadRate },
+			(*reader).rate, scalar("Bytes per second that a base backup may store")).causes(EffectNone, ""),
 		{path: "spec.clone", treatment: object},
 		bind("spec.clone.cluster", func(s *spec) *string { return &s.Clone.Cluster },
 			clusterNames.read, text("Cluster whose data the new cluster starts with")).causes(EffectNone, onlyNewClusters),
@@ -94,7 +101,33 @@ func CheckRepository(r model.Repository) error {
 	}
 	return cmp.Or(checkRepositoryURL(r.URL), checkEndpoint(cmp.Or(r.Endpoint, "https://default")),
 		checkPlainName(cmp.Or(r.Region, "default")), checkPlainName(cmp.Or(r.CredentialsSecret, "none")),
-		checkPlainName(cmp.Or(r.EncryptionSecret, "none")))
+		checkPlainName(cmp.Or(r.EncryptionSecret, "none")), checkCA(r.CA))
+}
+
+func checkCA(text string) error {
+	isOdd := func(c rune) bool { return c != '\n' && (c < ' ' || c > '~') }
+	if text != "" && (len(text) > 16<<10 || strings.ContainsFunc(text, isOdd) || strings.Contains(text, "PRIVATE KEY") ||
+		!x509.NewCertPool().AppendCertsFromPEM([]byte(text))) {
+		return errors.New("must be at most 16 kB of PEM certificates, without a private key")
+	}
+	return nil
+}
+
+// certificates reads the only kind of text that has several lines.
+func (r *reader) certificates(p *element, into *string) {
+	if !strings.Contains(p.node.Value, "\n") {
+		checked(checkCA)(r, p, into)
+	} else if *into = p.node.Value; checkCA(*into) != nil {
+		r.invalid(p, "%v", checkCA(*into))
+	}
+}
+
+// rate refuses a limit so low that a job would count as stalled, which is usually a missing unit.
+func (r *reader) rate(p *element, into *string) {
+	r.size(p, into)
+	if rate, ok := model.ParseSize(*into); ok && rate < 1e6 {
+		r.invalid(p, "must be at least 1M")
+	}
 }
 
 var bucketURL = lazyregexp.New(`^s3://[a-z0-9][-.a-z0-9]{1,61}[a-z0-9](/[A-Za-z0-9_][-_.A-Za-z0-9]*)*$`)

@@ -9,6 +9,15 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
+const testCA = `-----BEGIN CERTIFICATE-----
+MIHUMIGHAhQtraXb/ZcsOu8oUuDXEPBHTk4M3DAFBgMrZXAwDTELMAkGA1UEAwwC
+Y2EwHhcNMjYxMjI3MTEyNzE1WhcNMzYxMjI0MTEyNzE1WjANMQswCQYDVQQDDAJj
+YTAqMAUGAytlcAMhADdY+3QdBuQ9MKqaejU/TanOrjlp6pFmMh78YNI7U6ZFMAUG
+AytlcANBAOeGb1pMEh3rRLy84BGVPWj3PccEgThH4yjx2os+9zsSOUkKHn55wiNe
+m4SIDlOJ9TX0VtG+FKp/eqkZgyJm4Ao=
+-----END CERTIFICATE-----
+`
+
 // fullCluster returns a valid cluster in which every field of the spec is set.
 func fullCluster() *model.Cluster {
 	return &model.Cluster{Name: "shop", Spec: model.ClusterSpec{
@@ -56,10 +65,11 @@ func fullCluster() *model.Cluster {
 		Archive: model.Archive{Dir: "/mnt/archive"},
 		Backup: model.Backup{
 			Repository: model.Repository{
-				URL: "s3://backups/pg", Endpoint: "https://s3.example.com", Region: "eu-1",
+				URL: "s3://backups/pg", Endpoint: "https://s3.example.com", Region: "eu-1", CA: testCA,
 				CredentialsSecret: "s3", EncryptionSecret: "age", AcceptUnencrypted: true,
 			},
 			Schedule: "30 2 * * *", VerifySchedule: "0 5 * * 0", Keep: 3, KeepDays: 14, MaxDataLoss: 90 * time.Second,
+			MaxReadRate: "100Mi", MaxUploadRate: "20M",
 		},
 		LogicalBackup: model.LogicalBackup{Enabled: true, Schedule: "30 00 * * *", Retention: "2 weeks"},
 

@@ -1,6 +1,7 @@
 package process
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -120,6 +121,19 @@ func runsInDataDir(pid int, dir string) bool {
 	return err == nil && postgresBinaries[strings.TrimSuffix(filepath.Base(exe), " (deleted)")]
 }
 
+// JobName is $0 of the shell that runs a job.
+const JobName = "pgctl-job"
+
+// isJobIn reports whether pid is the shell of a job with working directory dir.
+func isJobIn(pid int, dir string) bool {
+	proc := "/proc/" + strconv.Itoa(pid)
+	if cwd, err := os.Readlink(proc + "/cwd"); err != nil || !isDataDir(cwd, dir) {
+		return false
+	}
+	args, _ := readFile(proc + "/cmdline") // it may have exited
+	return bytes.Contains(args, []byte("\x00"+JobName+"\x00"))
+}
+
 // isDataDir reports whether cwd, a working directory as /proc shows it, is dir. After a lazy unmount, /proc shows only
 // the path within the file system. That still identifies an instance's directory, which has a random incarnation.
 func isDataDir(cwd, dir string) bool {
@@ -127,7 +141,7 @@ func isDataDir(cwd, dir string) bool {
 	return cwd == dir || strings.Contains(cwd, "/instances/") && strings.HasSuffix(dir, cwd)
 }
 
-// KillAll sends SIGKILL to all PostgreSQL binaries running in dir, their descendants and the other processes
+// KillAll sends SIGKILL to all PostgreSQL binaries and jobs running in dir, their descendants and the other processes
 // of their sessions. It repeats until none remains or ctx is done.
 func (l Local) KillAll(ctx context.Context, dir string) error {
 	dir = resolve(dir)
@@ -160,7 +174,7 @@ func processTree(dir string, sessions map[int]bool) ([]stat, error) {
 	}
 	in := map[int]bool{}
 	for _, s := range all {
-		if runsInDataDir(s.pid, dir) {
+		if runsInDataDir(s.pid, dir) || isJobIn(s.pid, dir) {
 			in[s.pid] = true
 			if s.session == s.pid {
 				sessions[s.pid] = true

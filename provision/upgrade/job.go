@@ -115,7 +115,7 @@ func (j *job) rehearse(ctx context.Context) error {
 func (j *job) copySource(ctx context.Context) error {
 	request := backup.Request{
 		Action: backup.ActionCopy, Bin: j.OldBin, Parameters: j.OldParameters,
-		Conninfo: config.GoConninfo(j.Source), LibpqConninfo: config.Conninfo(j.Source),
+		Conninfo: config.GoConninfo(j.Source),
 	}
 	err := os.Mkdir(j.OldData, 0o700)
 	if err == nil {

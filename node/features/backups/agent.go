@@ -57,6 +57,12 @@ func (a *Agent) locate(i model.Instance) (*control.Instance, model.Cluster, erro
 	return pg, c, nil
 }
 
+// Handle returns the handle of a local instance, with the programs of its PostgreSQL version.
+func (a *Agent) Handle(i model.Instance) (*control.Instance, error) {
+	pg, _, err := a.locate(i)
+	return pg, err
+}
+
 // AccessController returns the controller that writes the file with which archive_command opens the repository.
 func (a *Agent) AccessController() service.Controller {
 	return service.Controller{
@@ -109,12 +115,17 @@ func (a *Agent) access(ctx context.Context, r model.Repository, owner model.Owne
 		errs = errors.Join(errs, err)
 		return text
 	}
-	text, err := json.Marshal(backup.Access{ //nolint:gosec // the file exists to carry the secrets
-		URL: r.URL, Endpoint: r.Endpoint, Region: r.Region, Identities: value(r.EncryptionSecret, keyIdentity),
+	text, err := json.Marshal(accessTo(r, value)) //nolint:gosec // the file exists to carry the secrets
+	return text, errors.Join(errs, err)
+}
+
+// accessTo returns the access to r. value returns a value of one of its secrets, whose name may be empty.
+func accessTo(r model.Repository, value func(secret, key string) string) backup.Access {
+	return backup.Access{
+		URL: r.URL, Endpoint: r.Endpoint, Region: r.Region, CA: r.CA, Identities: value(r.EncryptionSecret, keyIdentity),
 		AccessID: value(r.CredentialsSecret, keyAccessID), AccessKey: value(r.CredentialsSecret, keyAccessKey),
 		AcceptUnencrypted: r.AcceptUnencrypted,
-	})
-	return text, errors.Join(errs, err)
+	}
 }
 
 // flushWanted returns the store index before which all commits of a cluster are wanted in its repository.
@@ -148,7 +159,7 @@ func (a *Agent) Restore(ctx context.Context, c model.Cluster, pg *control.Instan
 	request, err := json.Marshal(forCluster(&c, backup.Request{
 		Action: backup.ActionRestore, AccessFile: pg.OriginFile(), Target: origin.Clone,
 		Path: filepath.Join(origin.Clone.Cluster, origin.Clone.UID), Bin: pg.Version.Bin, Incarnation: pg.Incarnation,
-		Standby: c.Spec.Standby.Enabled(), Archived: known, Unflushed: flushErr != nil,
+		Standby: c.Spec.Standby.Enabled(), Archived: known, Unflushed: flushErr != nil, Seed: pg.Seed(),
 	}))
 	return control.Restore{
 		Access: access, Args: append(backup.Command(), string(request)), Groups: sourceGroups(origin, pg.OSUser),

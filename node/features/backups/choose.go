@@ -28,6 +28,9 @@ func choose(history []model.SeriesEntry, target model.Clone) (choice, error) {
 	var found []choice
 	for _, e := range history {
 		reached, proven := reaches(e, target)
+		if target.Backup != "" && e.Backups[0].Detached {
+			reached, proven = !target.HasTarget() || target.LSN == e.Backups[0].End, true
+		}
 		usable := slices.DeleteFunc(slices.Clone(e.Backups), func(b model.BaseBackup) bool { return b.Unusable != "" })
 		if i, err := backup.Choose(usable, nil, target); reached && err == nil {
 			found = append(found, choice{SeriesEntry: e, backup: usable[i], unproven: !proven})
@@ -165,6 +168,9 @@ func (c choice) use(origin *model.Origin) string {
 	if !c.Current() {
 		text += fmt.Sprintf(", PostgreSQL %d in %s, from before %s at %s",
 			c.Version, c.Repository.URL, c.EndedBy.Describe(), formatTime(c.Ended))
+	}
+	if c.backup.Detached {
+		return text + ") as of its end at " + formatTime(c.backup.Finished) + ", since the later WAL has expired"
 	}
 	text += ")" + describeTarget(origin.Clone)
 	if c.unproven {

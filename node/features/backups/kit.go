@@ -59,20 +59,18 @@ func (k *kitContent) addRepository(
 	read secrets.ReadFunc, r model.Repository, owner model.Owner, what string, essential bool,
 ) (backup.Access, error) {
 	var data [2]secrets.Data
-	for i, name := range []string{r.CredentialsSecret, r.EncryptionSecret} {
+	names := []string{r.CredentialsSecret, r.EncryptionSecret}
+	for i, name := range names {
 		var err error
 		data[i], err = read(secrets.Ref{Owner: owner, Name: name})
 		if err != nil && model.CodeOf(err) != model.CodeNotFound {
 			return backup.Access{}, err
 		}
 	}
-	text := func(value []byte) string { return strings.TrimSpace(string(value)) }
-	a := backup.Access{
-		URL: r.URL, Endpoint: r.Endpoint, Region: r.Region, Identities: text(data[1][keyIdentity]),
-		AccessID: text(data[0][keyAccessID]), AccessKey: text(data[0][keyAccessKey]),
-		AcceptUnencrypted: r.AcceptUnencrypted,
-	}
-	k.add("the location of "+what, essential, a.URL, a.Endpoint, a.Region)
+	a := accessTo(r, func(secret, key string) string {
+		return strings.TrimSpace(string(data[slices.Index(names, secret)][key]))
+	})
+	k.add("the location of "+what, essential, a.URL, a.Endpoint, a.Region, a.CA)
 	if a.AccessKey != "" {
 		k.add("the credentials for "+what, essential, a.AccessID, a.AccessKey)
 	}

@@ -45,7 +45,7 @@ func (a *Agent) copyJob(ctx context.Context, c model.Cluster, pg *control.Instan
 	from := pg.Upstream(host.Address, source.Port, "pgctl-copy")
 	from.Passfile, from.Bulk = pg.OriginFile(), true
 	request, err := json.Marshal(forCluster(&c, backup.Request{
-		Action: backup.ActionCopy, Conninfo: config.GoConninfo(from), LibpqConninfo: config.Conninfo(from),
+		Action: backup.ActionCopy, Conninfo: config.GoConninfo(from),
 		Bin: pg.Version.Bin, Incarnation: pg.Incarnation,
 	}))
 	return control.Restore{

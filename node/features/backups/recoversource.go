@@ -192,11 +192,7 @@ func (r *recovery) accessTo(e model.SeriesEntry) backup.Access {
 	}
 	at := e.Repository
 	if at.SameLocation(snapshotRepository.Get(func(key string) string { return r.saved.Settings[key] })) {
-		at.URL, at.Endpoint = r.Access.URL, r.Access.Endpoint
+		at.URL, at.Endpoint, at.CA = r.Access.URL, r.Access.Endpoint, cmp.Or(r.Access.CA, at.CA)
 	}
-	return backup.Access{
-		URL: at.URL, Endpoint: at.Endpoint, Region: at.Region, Identities: value(at.EncryptionSecret, keyIdentity),
-		AccessID: value(at.CredentialsSecret, keyAccessID), AccessKey: value(at.CredentialsSecret, keyAccessKey),
-		AcceptUnencrypted: at.AcceptUnencrypted,
-	}
+	return accessTo(at, value)
 }

@@ -62,7 +62,7 @@ func (r retention) expire(e model.SeriesEntry, now time.Time) (model.SeriesEntry
 	}
 	isOver := !r.until.IsZero() && now.After(r.until)
 	n := 0
-	for n < len(e.Backups) && (isOver || !r.keeps(e, n, now)) {
+	for n < len(e.Backups) && !e.Backups[n].Keep && (isOver || !r.keeps(e, n, now)) {
 		n++
 	}
 	var dumps []string

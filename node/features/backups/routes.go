@@ -18,6 +18,7 @@ func Routes(store server.Store, live func(cluster string) []api.LiveStatus) []se
 	routes := []server.Route{
 		{Method: "POST", Path: "/backups", Role: model.Operator, Handler: h.submit(model.OpBackup), Doc: server.Doc{
 			ID: "createBackup", Summary: "Start a base backup", Response: api.OperationResult{},
+			Params: []string{"mode: full shares no block with earlier backups, and keep never expires"},
 		}},
 		{Method: "POST", Path: "/backups/{id}/verify", Role: model.Operator, Handler: verify, Doc: server.Doc{
 			ID: "verifyBackup", Summary: "Start a restore drill", Response: api.OperationResult{},
@@ -87,9 +88,11 @@ func (h handlers) submit(kind model.OperationKind) server.HandlerFunc {
 		state := h.store.State()
 		c, err := findCluster(state, r.PathValue("name"))
 		op := model.Operation{Cluster: c.Name, Kind: kind, Target: r.PathValue("id")}
-		switch {
+		switch op.Mode = model.OperationMode(r.URL.Query().Get("mode")); {
 		case err != nil:
 			return err
+		case op.Mode != "" && (kind != model.OpBackup || op.Mode != model.ModeFull && op.Mode != model.ModeKeep):
+			return model.Invalid("mode", "must be full or keep, and applies only to a base backup")
 		case !isRunning(&c):
 			return model.Errorf(model.CodeRefused, "cluster %s is stopped", c.Name)
 		case c.Spec.Standby.Enabled():

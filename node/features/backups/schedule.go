@@ -67,7 +67,10 @@ func (s Scheduler) newStep(key service.Key) service.Step {
 		c, _ := state.Cluster(key.Cluster)
 		v := view{
 			cluster: &c, operations: state.Operations(key.Cluster), live: s.LiveStatus(key.Cluster),
-			now: time.Now(), observing: time.Since(started),
+			now: time.Now(), observing: time.Since(started), damaged: map[string]bool{},
+		}
+		for i := range state.Instances(key.Cluster) {
+			v.damaged[i.Name] = i.Damaged()
 		}
 		if logical := c.Spec.LogicalBackup; logical.Enabled {
 			v.dumpSchedule = cmp.Or(logical.Schedule, dumpSchedule.Get(state.SettingValue))
@@ -101,7 +104,8 @@ type view struct {
 	now        time.Time
 	observing  time.Duration // how long this Raft leader has been receiving heartbeats
 
-	dumpSchedule string // empty without logical backups
+	damaged      map[string]bool // by instance name
+	dumpSchedule string          // empty without logical backups
 }
 
 // decide returns an operation to start or update, or the zero value, and when to decide again at the latest. It polls
@@ -199,8 +203,8 @@ func (v view) nextTime(kind model.OperationKind) (due time.Time, scheduled bool)
 	return due, err == nil
 }
 
-// chooseInstance returns a current standby, or else the primary. It returns "" while there is no primary, or an upgrade
-// is stopping it.
+// chooseInstance returns a current, undamaged standby, or else the primary. It returns "" while there is no primary, or
+// an upgrade is stopping it.
 //
 // The first backup comes from the primary, and so does the one after a failure or a gap: a standby's begins at its last
 // restartpoint, which may precede the archived WAL. So does the dump after a failure, which on a standby is usually a
@@ -212,6 +216,7 @@ func (v view) chooseInstance(kind model.OperationKind) string {
 		case !l.Open, v.cluster.Upgrade.Exclusive():
 		case l.Role == api.RolePrimary:
 			primary = l.Instance
+		case v.damaged[l.Instance]:
 		case l.Streaming && l.LagBytes != nil && *l.LagBytes < maxLag && v.cluster.Spec.Tags[l.Instance].Delay == 0:
 			standby = max(standby, l.Instance)
 		}
@@ -220,7 +225,7 @@ func (v view) chooseInstance(kind model.OperationKind) string {
 	needsPrimary := len(state.Backups) == 0 || state.Last[model.OpBackup].Error != "" ||
 		v.cluster.Series("").Broken() != ""
 	dumpFailed := kind == model.OpDump && state.Last[kind].Error != ""
-	if primary == "" || kind == model.OpBackup && needsPrimary || dumpFailed {
+	if primary == "" || (kind == model.OpBackup && needsPrimary || dumpFailed) && !v.damaged[primary] {
 		return primary
 	}
 	return cmp.Or(standby, primary)

@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -319,11 +321,20 @@ func (t *attempt) create(
 ) (result backup.Update, err error) {
 	self := pg.Upstream(t.Address, t.cluster.Port, "pgctl-backup")
 	self.Bulk = true
-	request.Conninfo = config.GoConninfo(self)
+	request.Conninfo, request.DataDir = config.GoConninfo(self), pg.PGData()
+	request.Full = t.op.Mode == model.ModeFull || hasDamagedPacks(t.cluster.BackupState())
+	request.Keep = t.op.Mode == model.ModeKeep
+	request.AcceptDamage = t.instance.Damaged() // the scheduler has found no other
 	if request.Manifest, err = manifest.Encode(&t.cluster); err != nil {
 		return result, err
 	}
-	result, err = t.runChild(ctx, pg, request)
+	if result, err = t.runChild(ctx, pg, request); result.Damage != "" && !request.AcceptDamage {
+		_, recordErr := t.Store.Apply(ctx, raftstore.RecordScrub{
+			Instance: t.instance.Name, Incarnation: t.instance.Incarnation, Damage: fmt.Sprintf("%.300s", result.Damage),
+			NoRoom: !pg.HasRoomFor(result.Size),
+		})
+		return result, cmp.Or(recordErr, fmt.Errorf("%w: %s is damaged", process.ErrInterrupted, t.instance.Name))
+	}
 	if err != nil || checkNoRestore(t.Store.State(), t.cluster.Name) != nil {
 		return result, err
 	}
@@ -345,6 +356,17 @@ func (t *attempt) create(
 		result.Catalog = expiry.Catalog
 	}
 	return result, nil
+}
+
+// hasDamagedPacks reports whether a survey or drill has found damage among the blocks that a new backup would share.
+// They read only some, so none can be trusted.
+func hasDamagedPacks(s model.BackupState) bool {
+	if len(s.Backups) == 0 {
+		return false
+	}
+	newest, drill := s.Backups[len(s.Backups)-1], s.Last[model.OpDrill]
+	return backup.IsPack(newest.BadFile) ||
+		drill.Finished.After(newest.Finished) && strings.Contains(drill.Error, backup.Damaged)
 }
 
 func (t *attempt) runChild(ctx context.Context, pg *control.Instance, request backup.Request) (backup.Update, error) {

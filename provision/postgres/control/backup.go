@@ -53,14 +53,25 @@ type Restore struct {
 }
 
 // Restore is like Init, but fills the data directory from a backup. It calls prepare unless the job is already running,
-// and passes each line of the job's output to onLine.
+// and passes each line of the job's output to onLine. The job finds the files that an earlier one has left.
 func (i *Instance) Restore(ctx context.Context, prepare func() (Restore, error), onLine func([]byte)) error {
+	return i.runProgram(ctx, restoreKey, prepare, onLine)
+}
+
+// Convert is like Restore for the job of a major upgrade, which always begins with an empty directory.
+func (i *Instance) Convert(ctx context.Context, r Restore) error {
+	return i.runProgram(ctx, "convert", func() (Restore, error) { return r, nil }, func([]byte) {})
+}
+
+func (i *Instance) runProgram(
+	ctx context.Context, key string, prepare func() (Restore, error), onLine func([]byte),
+) error {
 	binary, err := os.Executable()
 	if err != nil {
 		return err
 	}
 	var r Restore
-	j := job{key: "restore", dir: i.stagingDir(), tool: "restore", binary: binary}
+	j := job{key: key, dir: i.stagingDir(), tool: "restore", binary: binary}
 	j.groups = func() []uint32 { return r.Groups }
 	j.urgent = func() bool { return r.Urgent }
 	err = i.createDataDir(ctx, j, func() (_ []string, err error) {
@@ -82,7 +93,8 @@ type WorkDir string
 const (
 	ScratchDir WorkDir = "scratch" // of backups
 	DrainDir   WorkDir = "drain"   // of the job that archives an Outbox
-	SurveyDir  WorkDir = "survey"  // of checks of the repository
+	ScrubDir   WorkDir = "scrub"
+	SurveyDir  WorkDir = "survey" // of checks of the repository
 	// A job in RehearsalDir can also write to the directory PreparedDirName, which remains until RemoveUpgradeFiles.
 	RehearsalDir WorkDir = "rehearsal"
 )

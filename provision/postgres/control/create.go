@@ -2,6 +2,7 @@ package control
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -12,9 +13,12 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
+	"github.com/pgctl/pgctl/provision/process"
 )
 
 // initOptions are the options of initdb that a manifest may set.
@@ -92,7 +96,8 @@ func initArguments(dir string, options map[string]string) ([]string, error) {
 // attempt skips verification and copies them as they are.
 var ErrPageChecksum = errors.New("the source has pages with invalid checksums")
 
-// BaseBackup creates a standby's data directory with pg_basebackup. It does nothing if the directory exists.
+// BaseBackup creates a standby's data directory with pg_basebackup, for a source that lacks pgctl's roles. It does
+// nothing if the directory exists.
 // slot, if set, must exist on the source (see EnsureSlots). from.Name is ignored, so that the backup never
 // counts as a synchronous standby. progress, if not nil, receives byte counts.
 //
@@ -122,7 +127,39 @@ func (i *Instance) BaseBackup(
 		}
 		return i.stageTablespaces(ctx, from)
 	}
-	return i.createDataDir(ctx, j, prepare, func() error { return i.finishBaseBackup(ctx, j, progress) })
+	return i.createDataDir(ctx, j, prepare, func() error { return i.finishBaseBackup(ctx, j, progress, nil) })
+}
+
+// Copy is like BaseBackup, but runs this program with args, and resumes an earlier attempt. source identifies the
+// instance that is copied. The job writes lines of JSON, which onLine gets, with its progress in "done" and "total".
+func (i *Instance) Copy(
+	ctx context.Context, source string, args []string, progress func(done, total int64), onLine func([]byte),
+) error {
+	binary, err := os.Executable()
+	if err != nil {
+		return err
+	}
+	j := job{key: copyKeyPrefix + source, dir: i.stagingDir(), tool: "base backup", binary: binary, args: args}
+	prepare := func() ([]string, error) { return nil, i.checkSpace() }
+	return i.createDataDir(ctx, j, prepare, func() error { return i.finishBaseBackup(ctx, j, progress, onLine) })
+}
+
+// HasRoomFor reports whether the disk can take another size bytes, and still has room for WAL and growth.
+func (i *Instance) HasRoomFor(size int64) bool {
+	free, err := freeSpace(i.Dir())
+	return err == nil && free >= uint64(size+size/5+min(size, 1<<30))
+}
+
+// Seed returns the most recent data directory of the instance's other incarnations on this host, or "".
+func (i *Instance) Seed() (pgdata string) {
+	var latest time.Time
+	all, _ := untrusted.Glob(filepath.Join(filepath.Dir(i.Dir()), "*", "pgdata")) // well formed
+	for _, dir := range all {
+		if info, err := os.Lstat(filepath.Join(dir, "global")); err == nil && info.ModTime().After(latest) {
+			pgdata, latest = dir, info.ModTime()
+		}
+	}
+	return pgdata
 }
 
 // checkSpace spares the source a pointless checkpoint if the last base backup did not fit and no space was freed.
@@ -137,22 +174,35 @@ func (i *Instance) checkSpace() error {
 	return nil
 }
 
-// finishBaseBackup waits for pg_basebackup while it watches the free space, and makes the copy a standby.
-func (i *Instance) finishBaseBackup(ctx context.Context, j job, progress func(done, total int64)) error {
+// finishBaseBackup waits for j while it watches the free space, and makes the copy a standby. onLine is nil for
+// pg_basebackup.
+func (i *Instance) finishBaseBackup(
+	ctx context.Context, j job, progress func(done, total int64), onLine func([]byte),
+) error {
 	before := i.freeAtStart.Load()
 	if before == 0 { // started by the previous daemon
 		before, _ = freeSpace(i.Dir()) // watchSpace has a lower bound
 	}
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
-	if err := i.finishJob(ctx, j, i.watchSpace(stop, before, progress)); err != nil {
+	watch := i.watchSpace(stop, before, progress)
+	var output io.Writer = watch
+	if onLine != nil {
+		output = &process.LineWriter{OnLine: func(line []byte) {
+			var report struct{ Done, Total int64 }
+			if onLine(line); json.Unmarshal(line, &report) == nil && report.Total > 0 {
+				watch(report.Done, report.Total)
+			}
+		}}
+	}
+	if err := i.finishJob(ctx, j, output); err != nil {
 		if isDiskFull(err) {
 			i.noSpace.Store(&spaceFailure{free: before})
 		}
 		if failure, ok := errors.AsType[*model.Error](context.Cause(ctx)); ok {
 			return failure
 		}
-		if failed, ok := errors.AsType[*toolError](err); ok && strings.Contains(failed.output, "checksum") {
+		if failed, ok := errors.AsType[*toolError](err); ok && onLine == nil && strings.Contains(failed.output, "checksum") {
 			i.skipChecksums.Store(true)
 			err = fmt.Errorf("%w: %w", ErrPageChecksum, err)
 		}
@@ -205,6 +255,11 @@ func (i *Instance) watchSpace(
 	}
 }
 
+// lacksSpace reports whether a job has failed for lack of disk space, which other instances then need.
+func lacksSpace(err error) bool {
+	return isDiskFull(err) || strings.Contains(err.Error(), "not enough disk space")
+}
+
 func (i *Instance) noSpaceError(free uint64) *model.Error {
 	return model.Errorf(model.CodeUnavailable, "not enough disk space for a base backup: %d MB free", free>>20).
 		WithHint("free up space on the file system of %s; directories ending in .diverged-EPOCH hold data of "+
@@ -239,8 +294,8 @@ func (i *Instance) createDataDir(
 		err = i.placeWAL(ctx, i.stagingDir())
 	}
 	if err != nil {
-		if ctx.Err() == nil {
-			_ = i.AbortJob() // otherwise the next attempt cleans up
+		if ctx.Err() == nil { // otherwise the next attempt cleans up
+			_ = i.endJob(isResumable(j.key) && !lacksSpace(err))
 		}
 		return i.withHint(fmt.Errorf("create data directory of %s: %w", i.Name, err))
 	}
@@ -259,9 +314,9 @@ func (i *Instance) canResumeCreation(s jobStatus) bool {
 	return s.key != rewindKey && (s.running || s.succeeded) && exists(i.stagingDir())
 }
 
-// startCreation discards the remains of an earlier attempt and starts j in an empty staging directory.
+// startCreation starts j in the staging directory, which is empty unless j can resume.
 func (i *Instance) startCreation(ctx context.Context, j job, prepare func() ([]string, error)) error {
-	if err := i.AbortJob(); err != nil {
+	if err := i.endJob(isResumable(j.key)); err != nil {
 		return err
 	}
 	more, err := prepare()
@@ -284,16 +339,22 @@ func (i *Instance) startCreation(ctx context.Context, j job, prepare func() ([]s
 // stagingOwnerFile returns the path of the file that shows that pgctl created the staging directory.
 func (i *Instance) stagingOwnerFile() string { return i.stagingDir() + ".ours" }
 
-// removeStaging deletes the staging directory if pgctl created it.
-func (i *Instance) removeStaging(ctx context.Context) error {
+// removeStaging deletes the staging directory if pgctl created it. With keepData, it deletes only the WAL, and the
+// tablespaces if a recovery may have created some.
+func (i *Instance) removeStaging(ctx context.Context, keepData bool) error {
 	if !exists(i.stagingOwnerFile()) {
 		return nil
 	}
 	if err := i.Processes.KillAll(ctx, i.stagingDir()); err != nil { // pg_basebackup's child may outlive it
 		return err
 	}
-	if err := i.removeRestoredTablespaces(ctx); err != nil {
-		return err
+	if !keepData || exists(filepath.Join(i.stagingDir(), "recovery.signal")) {
+		if err := i.removeRestoredTablespaces(ctx); err != nil {
+			return err
+		}
+	}
+	if keepData {
+		return i.removeStagedWAL()
 	}
 	if err := errors.Join(os.RemoveAll(i.stagingDir()), i.removeStagedWAL()); err != nil {
 		return err

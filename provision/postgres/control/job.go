@@ -24,7 +24,7 @@ import (
 	"github.com/pgctl/pgctl/provision/process"
 )
 
-// A job is a run of initdb, pg_basebackup, pg_rewind or a restore. It has a low priority and outlives the daemon, so
+// A job is a run of initdb, pg_basebackup, pg_rewind or pgctl. It has a low priority and outlives the daemon, so
 // that the next daemon can wait for it and collect its result. An instance has at most one.
 //
 // All its state is in one file, which receives its output:
@@ -59,6 +59,11 @@ const (
 	maxJobPollInterval = 250 * time.Millisecond
 	jobKillTimeout     = 10 * time.Second
 )
+
+// The keys of the jobs that continue with what an earlier one has left in the staging directory.
+const restoreKey, copyKeyPrefix = "restore", "copy "
+
+func isResumable(key string) bool { return key == restoreKey || strings.HasPrefix(key, copyKeyPrefix) }
 
 var exitStatusPattern = regexp.MustCompile(`pgctl: exit status (\d+)\n`)
 
@@ -132,7 +137,7 @@ func (i *Instance) startJob(ctx context.Context, j job, prepare func() error) er
 	if err := prepare(); err != nil {
 		return err
 	}
-	args := append([]string{"-c", jobScript, "pgctl-job", binary}, j.args...)
+	args := append([]string{"-c", jobScript, process.JobName, binary}, j.args...)
 	start := i.Processes.StartJob
 	if j.urgent != nil && j.urgent() {
 		start = i.Processes.StartUrgentJob
@@ -180,7 +185,7 @@ func (i *Instance) awaitJob(ctx context.Context, progress io.Writer) (jobStatus,
 		if err := clock.Sleep(working, delay); ctx.Err() != nil {
 			return s, ctx.Err()
 		} else if err != nil {
-			return s, errors.Join(context.Cause(working), i.AbortJob())
+			return s, errors.Join(context.Cause(working), i.StopJob())
 		}
 		waited += delay
 	}
@@ -203,7 +208,18 @@ func (i *Instance) HasJob() bool {
 
 // AbortJob kills the initdb, base backup or rewind that a canceled call has left running, and removes an incomplete
 // new data directory. It takes no context because it follows a cancellation.
-func (i *Instance) AbortJob() error {
+func (i *Instance) AbortJob() error { return i.endJob(false) }
+
+// StopJob is like AbortJob, but keeps what a restore or copy has transferred for the next attempt.
+func (i *Instance) StopJob() error {
+	s, err := i.jobStatus()
+	if err != nil {
+		return err
+	}
+	return i.endJob(s.key == "" || isResumable(s.key))
+}
+
+func (i *Instance) endJob(keepData bool) error {
 	ctx, cancel := context.WithTimeout(context.Background(), jobKillTimeout)
 	defer cancel()
 	err := i.wait(ctx, func() (bool, error) {
@@ -222,7 +238,7 @@ func (i *Instance) AbortJob() error {
 	if err := errors.Join(remove(i.jobFile()), remove(i.OriginFile())); err != nil {
 		return err
 	}
-	if err := i.removeStaging(ctx); err != nil {
+	if err := i.removeStaging(ctx, keepData); err != nil {
 		return err
 	}
 	return i.removeStagedTablespaces(ctx)

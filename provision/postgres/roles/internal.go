@@ -62,9 +62,10 @@ const repairsSQL = `with own (name, super, attributes) as (values
 		from member, (` + functionsSQL + `) f
 		where current_database() = 'postgres' and not has_function_privilege(member.oid, f.oid, 'execute')`
 
-// functionsSQL lists the functions that pg_rewind and the members' probes call.
+// functionsSQL lists the functions that pg_rewind, copies of the data and the members' probes call.
 const functionsSQL = `select oid, xmin from pg_proc where pronamespace = 'pg_catalog'::regnamespace
-	and proname in ('pg_ls_dir', 'pg_stat_file', 'pg_read_binary_file', 'pg_logical_emit_message')`
+	and proname in ('pg_ls_dir', 'pg_stat_file', 'pg_read_binary_file', 'pg_logical_emit_message',
+		'pg_backup_start', 'pg_backup_stop')`
 
 // CheckInternal returns the repairs that pgctl's own roles and database postgres need, given the password of
 // config.ReplicationRole and any others that it may keep. It changes nothing. A role or database that is missing needs

@@ -1,0 +1,77 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"os"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/pgctl/pgctl/provision/backup"
+)
+
+func s3Flags() []cli.Flag {
+	return []cli.Flag{
+		&cli.StringFlag{Name: "endpoint", Usage: "`URL` of an S3 service other than AWS"},
+		&cli.StringFlag{Name: "region", Usage: "`NAME` of the bucket's region"},
+		&cli.StringFlag{Name: "s3-ca", Usage: "`FILE` with the certificates that verify the S3 service"},
+	}
+}
+
+func applyS3Flags(c *cli.Context, access *backup.Access) error {
+	ca, err := readFileFlag(c, "s3-ca")
+	access.Endpoint = cmp.Or(c.String("endpoint"), access.Endpoint)
+	access.Region, access.CA = cmp.Or(c.String("region"), access.Region), cmp.Or(ca, access.CA)
+	return err
+}
+
+// readFileFlag returns the content of the file that a flag names, or "" if it is not set.
+func readFileFlag(c *cli.Context, flag string) (string, error) {
+	text, err := os.ReadFile(c.String(flag))
+	if err != nil && c.IsSet(flag) {
+		return "", usageError("cannot read the file: %v", err).At(flag)
+	}
+	return string(text), nil
+}
+
+func extractCommand() *cli.Command {
+	return &cli.Command{
+		Name: "extract", ArgsUsage: "REPOSITORY NAME[/UID] DIR", Usage: "turn a backup into a plain data directory",
+		Description: withExamples(
+			"Needs only the repository: no daemon, installation or PostgreSQL. DIR must be empty or new.\n"+
+				"For S3, set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.",
+			"pgctl backup extract /mnt/backups/pgctl shop /restore --key backup.key --all-wal"),
+		Flags: append([]cli.Flag{
+			&cli.StringFlag{Name: "backup", Usage: "`ID` of the backup, instead of the newest"},
+			&cli.BoolFlag{Name: "all-wal", Usage: "add all later WAL, instead of stopping at the end of the backup"},
+			&cli.StringFlag{Name: "key", Usage: "`FILE` with the age key of the backups"},
+			outputFlag(),
+		}, s3Flags()...),
+		Action: offlineAction(extractBackup),
+	}
+}
+
+func extractBackup(ctx context.Context, s *session, args []string) error {
+	key, err := readFileFlag(s.Context, "key")
+	x := backup.Extraction{
+		Path: args[1], Dir: args[2], Backup: s.String("backup"), AllWAL: s.Bool("all-wal"),
+		Access: backup.Access{
+			URL: args[0], Identities: key,
+			AccessID: os.Getenv("AWS_ACCESS_KEY_ID"), AccessKey: os.Getenv("AWS_SECRET_ACCESS_KEY"),
+		},
+	}
+	if err := cmp.Or(err, applyS3Flags(s.Context, &x.Access)); err != nil {
+		return err
+	}
+	out, err := x.Run(ctx, func(u backup.Update) { s.progressf("%s", u.Describe()) })
+	if err != nil {
+		return err
+	}
+	return s.print(out, func(w io.Writer) {
+		fmt.Fprintf(w, "extracted backup %s, with WAL up to %s, to %s\n", out.Backup.ID, out.End, out.Dir)
+		fmt.Fprintf(w, "give it to the user postgres, start PostgreSQL %s on it, and run psql -h %s -U pgctl postgres\n",
+			out.Backup.Version, out.Dir)
+	})
+}

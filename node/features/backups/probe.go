@@ -1,0 +1,83 @@
+package backups
+
+import (
+	"context"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/secrets"
+	"github.com/pgctl/pgctl/provision/backup"
+)
+
+const (
+	probeTimeout = 8 * time.Second
+	// A result is reused for this long, so that many clusters with one repository cost one test.
+	probeReuse = 5 * time.Second
+)
+
+// Prober tests S3 repositories for plans. A directory need not be mounted on the server that makes the plan. The zero
+// value is ready to use, and it is safe for concurrent use.
+type Prober struct {
+	mu   sync.Mutex
+	last probeResult
+}
+
+type probeResult struct {
+	access backup.Access
+	at     time.Duration // since boot
+	weaker bool
+	err    error
+}
+
+// Check tests the repository of wanted if that differs from current's, which is nil for a new cluster. A failure is an
+// error, or only a warning if the request is confirmed. Missing secrets are left to the rest of the plan.
+func (p *Prober) Check(
+	ctx context.Context, read secrets.ReadFunc, current, wanted *model.Cluster, confirmed bool,
+) (warnings []string, err error) {
+	r, complete := wanted.Spec.Backup.Repository, true
+	if !strings.HasPrefix(r.URL, "s3://") || current != nil && current.Spec.Backup.Repository == r {
+		return nil, nil
+	}
+	r.EncryptionSecret = ""
+	access := accessTo(r, func(secret, key string) string {
+		data, _ := read(secrets.Ref{Owner: wanted.Owner(), Name: secret})
+		complete = complete && (secret == "" || len(data[key]) > 0)
+		return strings.TrimSpace(string(data[key]))
+	})
+	if !complete {
+		return nil, nil
+	}
+	switch result := p.probe(ctx, access, wanted.Name); {
+	case result.err != nil && confirmed:
+		return []string{"the repository has failed its test: " + model.Message(result.err)}, nil
+	case result.err != nil:
+		return nil, model.Errorf(model.CodeRefused, "has failed its test: %.600s", model.Message(result.err)).
+			At("spec.pgctl.backup.repository").
+			WithHint("if only the cluster's hosts can reach it, add --confirm %s", wanted.Name)
+	case result.weaker:
+		return []string{"the S3 service ignores conditional writes, so pgctl looks for each name before it writes; " +
+			"two hosts that archive different WAL under one name at the same moment would go unnoticed"}, nil
+	}
+	return nil, nil
+}
+
+func (p *Prober) probe(ctx context.Context, access backup.Access, cluster string) probeResult {
+	p.mu.Lock()
+	result := p.last
+	p.mu.Unlock()
+	if result.access == access && clock.SinceBoot()-result.at < probeReuse {
+		return result
+	}
+	limited, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	result.weaker, result.err = backup.Probe(limited, access, cluster)
+	if result.access, result.at = access, clock.SinceBoot(); ctx.Err() == nil {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.last = result
+	}
+	return result
+}

@@ -1,0 +1,163 @@
+package scrub
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/http"
+	"sync/atomic"
+	"time"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node"
+	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/operations"
+	"github.com/pgctl/pgctl/node/server"
+	"github.com/pgctl/pgctl/node/service"
+	"github.com/pgctl/pgctl/provision/backup"
+	"github.com/pgctl/pgctl/provision/postgres/control"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+// Agent scrubs the local instances.
+type Agent struct {
+	Host   string
+	Store  server.Store
+	Local  func(instance string) (node.LocalInstance, bool)
+	Locate func(model.Instance) (*control.Instance, error)
+}
+
+// Controller returns the host controller. It takes no place in the job queue, which a slow scrub would hold for days,
+// but runs at most two at a time.
+func (a Agent) Controller() service.Controller {
+	return service.Controller{
+		Name: "scrub", Reconcile: a.work, Topics: []raftstore.Topic{raftstore.OperationsTopic}, Workers: 2,
+		Keys: func(state *raftstore.State) service.Keys {
+			keys := service.Keys{}
+			for _, op := range state.ActiveOperations() {
+				if i, _ := state.Instance(op.Target); op.Kind == model.OpScrub && i.Host == a.Host {
+					keys[service.Key{Cluster: op.Cluster, Instance: i.Name, Operation: op.ID}] = 0
+				}
+			}
+			return keys
+		},
+	}
+}
+
+func (a Agent) work(ctx context.Context, key service.Key) (time.Duration, error) {
+	i, _ := a.Store.State().Instance(key.Instance)
+	if _, observed := a.Local(i.Name); !observed { // the daemon has just started
+		return time.Second, nil
+	}
+	pg, err := a.Locate(i)
+	if err != nil {
+		return 0, err
+	}
+	began := a.Store.State().Index()
+	result, failure := a.read(ctx, key.Operation, i, pg)
+	var record []raftstore.Command
+	if result.Damage = fmt.Sprintf("%.300s", result.Damage); failure == nil {
+		record = append(record, raftstore.RecordScrub{
+			Instance: i.Name, Incarnation: i.Incarnation, Damage: result.Damage, Began: began,
+			NoRoom: result.Damage != "" && !pg.HasRoomFor(result.Size),
+		})
+	}
+	for ctx.Err() == nil { // it insists, since the alternative is to read everything again
+		op, _ := a.Store.State().Operation(key.Operation)
+		if operations.Update(ctx, a.Store, outcome(op, result, failure), record...) == nil {
+			break
+		}
+		_ = clock.Sleep(ctx, time.Second) // ctx ends with the operation
+	}
+	return 0, nil
+}
+
+func outcome(op model.Operation, result backup.Update, failure error) model.Operation {
+	switch size := model.FormatBytes(result.Size); {
+	case failure != nil:
+		return op.Fail(failure)
+	case result.Damage != "":
+		return op.Fail(model.Errorf(model.CodeRefused, "%s is damaged: %s", op.Target, result.Damage).
+			WithHint("see pgctl status %s for its repair", op.Cluster))
+	case result.NoChecksums:
+		return op.Succeed("read %s without an error, but the cluster has no page checksums", size)
+	default:
+		return op.Succeed("read %s, and found no damage", size)
+	}
+}
+
+// read runs the job. Its result counts only if one postmaster was running throughout: the files of a rewind or an
+// unfinished recovery may be torn.
+func (a Agent) read(
+	ctx context.Context, id model.OperationID, i model.Instance, pg *control.Instance,
+) (result backup.Update, err error) {
+	postmaster := func() int {
+		if local, _ := a.Local(i.Name); local.Report.State != ha.Running || local.Report.NeedsWAL {
+			return 0
+		}
+		pid, _, _, _ := pg.Processes.Find(pg.PGData())
+		return pid
+	}
+	before := postmaster()
+	if before == 0 {
+		return result, model.Errorf(model.CodeUnavailable, "%s is not running", i.Name)
+	}
+	request := backup.Request{Action: backup.ActionScrub, Bin: pg.Version.Bin, DataDir: pg.PGData()}
+	progressInterval := operations.ProgressInterval
+	if op, _ := a.Store.State().Operation(id); isSlow(op) { // it may run for days, and each report is a commit
+		request.Policy.MaxReadRate, progressInterval = rate.Get(a.Store.State().SettingValue), time.Minute
+	}
+	var latest atomic.Pointer[backup.Update]
+	latest.Store(&backup.Update{})
+	working, stop := context.WithCancel(ctx)
+	service.Each([]func(){
+		func() {
+			result, err = control.RunChild(working, pg, control.ScrubDir, backup.Command(), request,
+				func(u backup.Update) { latest.Store(&u) })
+		},
+		func() {
+			for done := working.Err(); done == nil; done = clock.Sleep(working, progressInterval) {
+				op, _ := a.Store.State().Operation(id)
+				op.Progress = model.Progress{Done: latest.Load().Done, Total: latest.Load().Total}
+				_ = operations.Update(working, a.Store, op.Run("reading %s", i.Name)) // only informs
+			}
+		},
+	}, func(_ int, do func()) {
+		defer stop()
+		do()
+	})
+	if postmaster() != before {
+		err = cmp.Or(err, error(model.Errorf(model.CodeUnavailable, "%s was restarted during the scrub", i.Name)))
+	}
+	return result, err
+}
+
+// Routes returns the route that scrubs a cluster on demand.
+func Routes(store server.Store) []server.Route {
+	return []server.Route{{
+		Method: "POST", Path: "/clusters/{name}/scrubs", Role: model.Operator, Scope: server.ScopeCluster,
+		Doc: server.Doc{ID: "scrubCluster", Summary: "Start a scrub of each instance", Response: api.Operations{}},
+		Handler: func(w http.ResponseWriter, r *http.Request) error {
+			state, name := store.State(), r.PathValue("name")
+			var out api.Operations
+			for i := range state.Instances(name) {
+				if i.Desired != model.DesiredRunning {
+					continue
+				}
+				op, err := start(r.Context(), store, i, "")
+				if err != nil {
+					return err
+				}
+				out.Operations, out.Index = append(out.Operations, op), max(out.Index, op.Revision)
+			}
+			if _, exists := state.Cluster(name); !exists {
+				return model.Errorf(model.CodeNotFound, "cluster %.80s does not exist", name)
+			} else if len(out.Operations) == 0 {
+				return model.Errorf(model.CodeRefused, "cluster %s is stopped", name)
+			}
+			return server.WriteJSON(w, out.Meta, out)
+		},
+	}}
+}

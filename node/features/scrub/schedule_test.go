@@ -1,0 +1,77 @@
+package scrub
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/pgctl/pgctl/model"
+)
+
+// The primary is a. Results are given in the order in which they were recorded: "a!" is damaged, "b" is intact.
+func TestDecide(t *testing.T) {
+	now := time.Date(2026, 12, 1, 0, 0, 0, 0, time.UTC)
+	active := func(kind model.OperationKind, target string, mode model.OperationMode) func(*view) {
+		return func(v *view) {
+			v.operations = append(v.operations, model.Operation{Kind: kind, Target: target, Mode: mode, Phase: model.OpRunning})
+		}
+	}
+	old := func(v *view) { v.cluster.Created = now.Add(-2 * time.Hour) }
+	for name, c := range map[string]struct {
+		results []string
+		edit    func(*view)
+		want    string
+	}{
+		"new cluster":               {},
+		"due":                       {[]string{"a"}, old, "scrub b slow"},
+		"one at a time per host":    {nil, func(v *view) { old(v); v.busyHosts["a"] = true }, "scrub b slow"},
+		"turned off":                {nil, func(v *view) { old(v); v.interval = 0 }, ""},
+		"source is verified":        {[]string{"a", "b!"}, nil, "scrub a "},
+		"and replaces a slow one":   {[]string{"b!"}, active(model.OpScrub, "a", model.ModeSlow), "scrub a "},
+		"but only once":             {[]string{"b!"}, active(model.OpScrub, "a", ""), ""},
+		"standby is repaired":       {[]string{"b!", "a"}, nil, "reinit b "},
+		"one repair at a time":      {[]string{"b!", "a"}, active(model.OpReinit, "c", ""), ""},
+		"not while paused":          {[]string{"b!", "a"}, func(v *view) { v.leadership.Paused = true }, ""},
+		"not without room":          {[]string{"b!", "a"}, func(v *view) { v.instances[1].Scrub.NoRoom = true }, ""},
+		"not beside a lost standby": {[]string{"b!", "a"}, func(v *view) { v.running["c"] = false }, ""},
+		"not for the third time": {[]string{"b!", "a"}, func(v *view) {
+			last := v.instances[1].Scrub
+			first := model.Scrub{Incarnation: "1", Finished: now, Damage: "!"}
+			*last = last.Following(model.Scrub{Incarnation: "2", Finished: now, Damage: "!"}.Following(first))
+		}, ""},
+		"cloneFrom is a source": {[]string{"b!", "a"}, func(v *view) {
+			v.cluster.Spec.Tags = map[string]model.Tags{"c": {CloneFrom: true}}
+		}, "scrub c "},
+		"target is verified":       {[]string{"b", "c", "a!"}, nil, "scrub b "},
+		"primary hands over":       {[]string{"a!", "b!", "c"}, nil, "switchover c "},
+		"nothing is intact":        {[]string{"a!", "b!", "c!"}, nil, ""},
+		"a new copy has no damage": {[]string{"b!"}, func(v *view) { v.instances[1].Incarnation = "new" }, ""},
+		"failed switchover waits": {[]string{"a!", "b!", "c"}, func(v *view) {
+			v.operations = []model.Operation{{Kind: model.OpSwitchover, Target: "c", Finished: now}}
+			v.operations[0] = v.operations[0].Cancel("refused")
+		}, ""},
+	} {
+		v := view{
+			cluster: &model.Cluster{Created: now}, leadership: model.Leadership{Phase: model.Steady, Primary: "a"},
+			running: map[model.Incarnation]bool{}, busyHosts: map[string]bool{}, interval: time.Hour, now: now,
+		}
+		for _, name := range []string{"a", "b", "c"} {
+			i := model.Instance{Name: name, Host: name, Incarnation: model.Incarnation(name), Desired: model.DesiredRunning}
+			v.instances, v.running[i.Incarnation] = append(v.instances, i), true
+		}
+		for n, result := range c.results {
+			i := &v.instances[result[0]-'a']
+			i.Scrub = &model.Scrub{Incarnation: i.Incarnation, Finished: now, Index: uint64(n + 1), Damage: result[1:]}
+		}
+		if c.edit != nil {
+			c.edit(&v)
+		}
+		got := ""
+		if a := v.decide(); a.kind != "" {
+			got = fmt.Sprint(a.kind, " ", a.instance.Name, " ", a.mode)
+		}
+		if got != c.want {
+			t.Errorf("%s: %q, want %q", name, got, c.want)
+		}
+	}
+}

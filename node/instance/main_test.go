@@ -1,0 +1,52 @@
+package instance
+
+import (
+	"context"
+	"log"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"github.com/pgctl/pgctl/provision/backup"
+	"github.com/pgctl/pgctl/provision/process"
+)
+
+// jobBinary is the name of the copy of the test program that PostgreSQL's user can run.
+const jobBinary = "instance-jobs"
+
+// TestMain lets the test program serve the jobs that pgctl would.
+func TestMain(m *testing.M) {
+	switch args := os.Args[1:]; {
+	case len(args) == 3 && slices.Equal(args[:2], backup.Command()):
+		if !process.ServeChild(context.Background(), args[2], os.Stdin, os.Stdout, backup.Run) {
+			os.Exit(1)
+		}
+	case filepath.Base(os.Args[0]) == jobBinary:
+		m.Run()
+	default:
+		os.Exit(runPublicCopy(args))
+	}
+}
+
+func runPublicCopy(args []string) (status int) {
+	dir, err := os.MkdirTemp("", "pgctl-instance-")
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer os.RemoveAll(dir)
+	binary := filepath.Join(dir, jobBinary)
+	if err = os.Chmod(dir, 0o755); err == nil {
+		err = exec.Command("install", os.Args[0], binary).Run()
+	}
+	cmd := exec.Command(binary, args...)
+	if cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr; err == nil {
+		err = cmd.Run()
+	}
+	if err != nil {
+		log.Print(err)
+		return 1
+	}
+	return 0
+}

@@ -1,0 +1,240 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"errors"
+	"io/fs"
+	"iter"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/provision/datacopy"
+)
+
+const (
+	indexStream = "index"
+	// blockEntrySize is that of an entry in indexedExtent.Blocks.
+	blockEntrySize = len(datacopy.Hash{}) + 3*4
+	// maxResumed is the number of unfinished backups whose indexes the next one reads.
+	maxResumed = 16
+)
+
+func indexName(id string, n int) string { return partName(backupPrefix+id+"/"+indexStream, n) }
+
+// indexPart is the content of a file of a backup's index, as JSON. The parts together list all directories and files,
+// sorted by path and offset. Each is written once its packs are stored, so an unfinished backup has some of them.
+type indexPart struct {
+	header
+	Packs   []pack          `json:"packs"`
+	Extents []indexedExtent `json:"extents"`
+}
+
+type indexedExtent struct {
+	datacopy.Extent
+	// Blocks has 28 bytes for each block: its datacopy.Hash, and then, as big-endian numbers of 32 bits, the position of
+	// its pack in indexPart.Packs and the offset and length of its frame there, before encryption.
+	Blocks []byte `json:"blocks,omitempty"`
+}
+
+// block is an entry of indexedExtent.Blocks.
+type block struct {
+	hash                 datacopy.Hash
+	pack, offset, length uint32
+}
+
+func (b block) appendTo(entries []byte) []byte {
+	entries = append(entries, b.hash[:]...)
+	for _, n := range [...]uint32{b.pack, b.offset, b.length} {
+		entries = binary.BigEndian.AppendUint32(entries, n)
+	}
+	return entries
+}
+
+func (e *indexedExtent) blocks() iter.Seq2[int, block] {
+	return func(yield func(int, block) bool) {
+		for i := range len(e.Blocks) / blockEntrySize {
+			entry := e.Blocks[i*blockEntrySize:]
+			number := func(n int) uint32 { return binary.BigEndian.Uint32(entry[len(datacopy.Hash{})+4*n:]) }
+			if !yield(i, block{datacopy.Hash(entry), number(0), number(1), number(2)}) {
+				return
+			}
+		}
+	}
+}
+
+func (p indexPart) valid() bool {
+	for _, e := range p.Extents {
+		entries := (e.Size + datacopy.BlockSize - 1) / datacopy.BlockSize
+		if !filepath.IsLocal(e.Path) || e.Offset < 0 || e.Size < 0 || int64(len(e.Blocks)) != entries*int64(blockEntrySize) {
+			return false
+		}
+		for _, b := range e.blocks() {
+			if int(b.pack) >= len(p.Packs) {
+				return false
+			}
+		}
+	}
+	return !slices.ContainsFunc(p.Packs, func(p pack) bool { return p.Number < 0 || p.Number >= maxPackNumber })
+}
+
+func (r *Repository) indexPart(name string) (indexPart, error) {
+	return readRecord(r, name, indexPart.valid)
+}
+
+// base is what a new backup may reuse: the newest complete backup, and the unfinished ones after it. Their blocks are
+// looked up only in the parts that cover the same files, so memory does not grow with the size of the cluster.
+type base struct {
+	repository *Repository
+	newest     string // the ID of that backup, even if it cannot be used; empty if there is none
+	latest     string // the highest ID of any backup
+	usable     packSet
+	parts      []partRange
+
+	mu   sync.Mutex
+	live map[string][]uint16 // by packID, how many blocks of the newest backup are in the pack
+}
+
+// partRange is the span of a part of an index.
+type partRange struct {
+	name        string
+	first, last datacopy.Extent
+}
+
+// loadBase reads the indexes that a new backup builds on. It ignores whatever is missing or damaged, and what needs
+// another key than the current one: that would be needed forever. If full is set, it ignores the complete backup.
+func (r *Repository) loadBase(ctx context.Context, full bool) (*base, error) {
+	records, err := r.List(catalogDir)
+	dirs, dirsErr := r.List("")
+	if err := errors.Join(err, dirsErr); err != nil {
+		return nil, err
+	}
+	b := &base{repository: r.strict(), newest: newestID(records), usable: packSet{}, live: map[string][]uint16{}}
+	var names []string
+	if b.latest = b.newest; b.newest != "" && !full {
+		newest, err := b.repository.record(b.newest)
+		if err != nil && !isFlaw(err) {
+			return nil, err
+		}
+		present, err := r.listPacks(slices.Collect(maps.Keys(newest.Packs)))
+		if err != nil {
+			return nil, err
+		}
+		for id := range newest.Packs.all() {
+			if present.has(id) {
+				b.usable.add(id)
+			}
+		}
+		for n := range newest.Parts {
+			names = append(names, indexName(b.newest, n))
+		}
+	}
+	resumed, err := b.findUnfinished(dirs)
+	if err != nil {
+		return nil, err
+	}
+	all := append(names, resumed...)
+	b.parts = make([]partRange, len(all))
+	return b, datacopy.Each(ctx, len(all), func(_ context.Context, i int) error {
+		part, err := b.read(all[i])
+		if len(part.Extents) > 0 {
+			b.parts[i] = partRange{all[i], part.Extents[0].Extent, part.Extents[len(part.Extents)-1].Extent}
+		}
+		if i < len(names) {
+			b.countLive(part)
+		}
+		return err
+	})
+}
+
+// findUnfinished makes the packs of the backups after the newest usable, and returns the parts of their indexes.
+func (b *base) findUnfinished(dirs []string) (parts []string, err error) {
+	var ids []string
+	indexes := 0
+	for _, dir := range slices.Backward(dirs) {
+		id, isBackup := strings.CutPrefix(dir, backupPrefix)
+		if !isBackup || id <= b.newest || Began(id).IsZero() {
+			continue
+		}
+		if ids, b.latest = append(ids, id), max(b.latest, id); indexes == maxResumed {
+			continue // later indexes refer to its packs
+		}
+		names, err := b.repository.List(dir)
+		if err != nil {
+			return nil, err
+		}
+		for _, name := range names {
+			if n, err := strconv.Atoi(strings.TrimPrefix(name, indexStream+".")); err == nil {
+				parts = append(parts, indexName(id, n))
+			}
+		}
+		if len(names) > 1 { // beside manifest.yaml
+			indexes++
+		}
+	}
+	present, err := b.repository.listPacks(ids)
+	b.usable.addAll(present)
+	return parts, err
+}
+
+// isFlaw reports whether err is about the file that was read, rather than the repository.
+func isFlaw(err error) bool {
+	return errors.Is(err, fs.ErrNotExist) || model.CodeOf(err) == model.CodeRefused
+}
+
+// read returns a part, which is empty if it has a flaw.
+func (b *base) read(name string) (indexPart, error) {
+	part, err := b.repository.indexPart(name)
+	if err != nil && isFlaw(err) {
+		return indexPart{}, nil
+	} else if err != nil {
+		return indexPart{}, err
+	}
+	return part, nil
+}
+
+func (b *base) countLive(part indexPart) {
+	live := make([]int, len(part.Packs))
+	for _, e := range part.Extents {
+		for _, block := range e.blocks() {
+			live[block.pack]++
+		}
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for i, p := range part.Packs {
+		counts := b.live[p.Backup]
+		counts = append(counts, make([]uint16, max(p.Number+1-len(counts), 0))...)
+		counts[p.Number], b.live[p.Backup] = uint16(min(int(counts[p.Number])+live[i], packBlocks)), counts
+	}
+}
+
+// isWorthKeeping reports whether a new backup may refer to p. Once most blocks of a pack are outdated, the others are
+// stored again, so that it can expire and a restore fetches at most four times what it needs. The limit varies, or a
+// cluster that changes evenly would be stored again all at once.
+func (b *base) isWorthKeeping(p pack) bool {
+	if !b.usable.has(p.packID) || p.Backup > b.newest {
+		return b.usable.has(p.packID)
+	}
+	counts := b.live[p.Backup]
+	return p.Number < len(counts) && 100*int(counts[p.Number]) >= (50-p.Number%26)*p.Blocks
+}
+
+// overlapping returns the names of the parts that may have blocks of a batch.
+func (b *base) overlapping(batch []datacopy.Extent) (names []string) {
+	endsBefore := func(a, b datacopy.Extent) bool {
+		return cmp.Or(strings.Compare(a.Path, b.Path), cmp.Compare(a.End(), b.Offset+1)) < 0
+	}
+	for _, p := range b.parts {
+		if p.name != "" && !endsBefore(p.last, batch[0]) && !endsBefore(batch[len(batch)-1], p.first) {
+			names = append(names, p.name)
+		}
+	}
+	return names
+}

@@ -1,0 +1,67 @@
+package backup
+
+import (
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/pgctl/pgctl/internal/s3test"
+	"github.com/pgctl/pgctl/model"
+)
+
+// testProxies puts what people run in front of an S3 service.
+func testProxies(t *testing.T, access Access) {
+	service := httputil.NewSingleHostReverseProxy(must(url.Parse(access.Endpoint)))
+	behind := func(server *httptest.Server) Access {
+		t.Cleanup(server.Close)
+		proxied := access
+		proxied.Endpoint, proxied.URL = server.URL, access.URL+"/"+server.Listener.Addr().String()[len("127.0.0.1:"):]
+		return proxied
+	}
+
+	var puts atomic.Int32
+	lossy := behind(httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method != http.MethodPut || puts.Add(1)%3 != 0 {
+			service.ServeHTTP(w, r)
+			return
+		}
+		service.ServeHTTP(httptest.NewRecorder(), r)
+		w.WriteHeader(http.StatusBadGateway)
+	})))
+	s := newStore(t, lossy, 9<<20)
+	s.backUp()
+	s.restoreAll()
+
+	private := httptest.NewTLSServer(service)
+	secure := behind(private)
+	if _, err := Probe(t.Context(), secure, "shop"); !strings.Contains(model.Message(err), "certificate") {
+		t.Errorf("a private CA that is not named: %v", err)
+	}
+	secure.CA = string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: private.Certificate().Raw}))
+	must(Probe(t.Context(), secure, "shop"))
+}
+
+// Garage has no conditional writes.
+func TestGarage(t *testing.T) {
+	t.Parallel()
+	access := Access{URL: "s3://" + s3test.Bucket + "/pg"}
+	access.Endpoint, access.AccessID, access.AccessKey = s3test.StartGarage(t)
+	if weaker, err := Probe(t.Context(), access, "shop"); !weaker || err != nil {
+		t.Errorf("Probe = %v, %v", weaker, err)
+	}
+	testIncrements(t, access)
+	r := must(Open(access, "shop/1"))
+	for n, want := range []error{nil, fs.ErrExist} {
+		if err := r.write("00000002/00000002.history", fmt.Append(nil, n)); !errors.Is(err, want) {
+			t.Errorf("write %d: %v", n, err)
+		}
+	}
+}

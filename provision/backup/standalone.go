@@ -1,0 +1,108 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+
+	"github.com/pgctl/pgctl/internal/durable"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/provision/archive"
+	"github.com/pgctl/pgctl/provision/datacopy"
+)
+
+// Extraction asks for a backup as a plain data directory, which needs neither pgctl nor the repository to start.
+type Extraction struct {
+	Access Access
+	Path   string // NAME, or NAME/UID if the repository has several clusters of that name
+	Backup string // an ID; the default is the newest
+	Dir    string // must be empty or not exist
+	// AllWAL adds the WAL up to the end of the archive, instead of only what makes the backup consistent.
+	AllWAL bool
+}
+
+// Extracted is the result of an Extraction.
+type Extracted struct {
+	Backup model.BaseBackup `json:"backup"`
+	Dir    string           `json:"dir"`
+	End    model.LSN        `json:"end"` // recovery reaches at least this
+}
+
+// Run writes the data directory, with the tablespaces inside it. PostgreSQL then recovers it and listens only on a
+// socket in that directory; it runs no background worker. Run fails with model.CodeRefused if Dir is not empty.
+func (x Extraction) Run(ctx context.Context, report func(Update)) (out Extracted, err error) {
+	if out.Dir, err = filepath.Abs(x.Dir); err != nil {
+		return out, err
+	}
+	if entries, err := os.ReadDir(out.Dir); len(entries) > 0 {
+		return out, model.Errorf(model.CodeRefused, "%s is not empty", out.Dir)
+	} else if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return out, err
+	}
+	j := &job{dir: out.Dir, report: report}
+	if j.repository, err = openCluster(x.Access, &x.Path, x.Backup, "give "+x.Path+"/UID, with"); err != nil {
+		return out, err
+	}
+	j.Path, j.Backup, j.Target.Cluster = x.Path, x.Backup, x.Path
+	b, history, err := j.choose(nil)
+	if err != nil {
+		return out, err
+	}
+	r := route{backup: b, wal: archive.WAL{Store: j.repository, History: history, SegmentSize: b.SegmentSize}}
+	if x.AllWAL {
+		if r.stop, err = j.resolve(ctx, r); err != nil {
+			return out, err
+		}
+	}
+	out.Backup, out.End = b.BaseBackup, max(b.End, r.stop.End)
+	if _, err := j.extract(ctx, b, out.Dir, true); err != nil {
+		return out, err
+	}
+	if err := j.addWAL(ctx, r, out.End); err != nil {
+		return out, err
+	}
+	settings, _, err := j.sandboxSettings(out.Dir)
+	if err != nil {
+		return out, err
+	}
+	maps.Copy(settings, map[string]string{
+		"unix_socket_directories": out.Dir, "hot_standby": "off", "restore_command": "false", "fsync": "on",
+		"recovery_target_timeline": fmt.Sprint(r.wal.SegmentTimeline(out.End - 1)),
+		"min_wal_size":             "2GB", "max_wal_size": "2GB",
+	})
+	return out, errors.Join(configureRecovery(out.Dir, settings), checkCreatedTablespaces(out.Dir),
+		os.RemoveAll(filepath.Join(out.Dir, SpoolDir)), os.Chmod(out.Dir, 0o700), durable.SyncDirs(out.Dir))
+}
+
+// addWAL writes the segments from the start of a backup up to end, and the history of their timelines, to pg_wal.
+func (j *job) addWAL(ctx context.Context, r route, end model.LSN) error {
+	dir, size := filepath.Join(j.dir, "pg_wal"), model.LSN(r.wal.SegmentSize)
+	first := r.backup.Start - r.backup.Start%size
+	m := meter{report: j.report, step: "fetching WAL", total: int64(end - first)}
+	err := datacopy.Each(ctx, int((end-first+size-1)/size), func(_ context.Context, n int) error {
+		at := first + model.LSN(n)*size
+		f, err := j.repository.Get(r.wal.Key(at))
+		if err != nil {
+			return err
+		}
+		_, err = durable.WriteFunc(filepath.Join(dir, r.wal.Segment(at)), func(w io.Writer) (int64, error) {
+			return io.Copy(w, f)
+		})
+		m.add(r.wal.SegmentSize)
+		return cmp.Or(err, f.Close())
+	})
+	var text []byte
+	for _, s := range r.wal.History {
+		if len(text) > 0 && err == nil {
+			err = durable.WriteFile(filepath.Join(dir, fmt.Sprintf("%08X.history", uint32(s.Timeline))), text)
+		}
+		text = fmt.Appendf(text, "%d\t%s\textracted by pgctl\n", s.Timeline, s.End)
+	}
+	return err
+}
