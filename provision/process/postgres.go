@@ -1,7 +1,6 @@
 package process
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -121,17 +120,14 @@ func runsInDataDir(pid int, dir string) bool {
 	return err == nil && postgresBinaries[strings.TrimSuffix(filepath.Base(exe), " (deleted)")]
 }
 
-// JobName is $0 of the shell that runs a job.
-const JobName = "pgctl-job"
+// JobMarker is in the environment of a job. It identifies even a process that the job's shell has started just before
+// being killed, which is then no descendant of anything.
+const JobMarker = "PGCTL_JOB=1"
 
-// isJobIn reports whether pid is the shell of a job with working directory dir.
+// isJobIn reports whether pid belongs to a job and has the working directory dir.
 func isJobIn(pid int, dir string) bool {
-	proc := "/proc/" + strconv.Itoa(pid)
-	if cwd, err := os.Readlink(proc + "/cwd"); err != nil || !isDataDir(cwd, dir) {
-		return false
-	}
-	args, _ := readFile(proc + "/cmdline") // it may have exited
-	return bytes.Contains(args, []byte("\x00"+JobName+"\x00"))
+	cwd, err := os.Readlink("/proc/" + strconv.Itoa(pid) + "/cwd")
+	return err == nil && isDataDir(cwd, dir) && slices.Contains(Local{}.Environment(pid), JobMarker)
 }
 
 // isDataDir reports whether cwd, a working directory as /proc shows it, is dir. After a lazy unmount, /proc shows only

@@ -137,12 +137,13 @@ func (i *Instance) startJob(ctx context.Context, j job, prepare func() error) er
 	if err := prepare(); err != nil {
 		return err
 	}
-	args := append([]string{"-c", jobScript, process.JobName, binary}, j.args...)
+	args := append([]string{"-c", jobScript, "pgctl-job", binary}, j.args...)
 	start := i.Processes.StartJob
 	if j.urgent != nil && j.urgent() {
 		start = i.Processes.StartUrgentJob
 	}
-	return start(ctx, "/bin/sh", args, i.environment(), j.dir, f, i.credentialWith(j.groups))
+	return start(ctx, "/bin/sh", args, append(i.environment(), process.JobMarker), j.dir, f,
+		i.credentialWith(j.groups))
 }
 
 // credentialWith returns the credential of child processes with further groups. groups may be nil.
