@@ -30,7 +30,7 @@ func backupCommand() *cli.Command {
 			"backups.",
 		"pgctl backup create shop --wait", "pgctl backup create shop --logical --wait"))
 	create.Flags = append(create.Flags, &cli.BoolFlag{Name: "logical", Usage: "run pg_dumpall instead of a base backup"},
-		&cli.BoolFlag{Name: "full", Usage: "store all blocks anew, instead of sharing those of earlier backups"},
+		&cli.BoolFlag{Name: "full", Usage: "store all blocks again, instead of sharing those of earlier backups"},
 		&cli.BoolFlag{Name: "keep", Usage: "let the backup never expire"})
 	return &cli.Command{
 		Name: "backup", Usage: "create, list, verify or delete backups; recover from a total loss",

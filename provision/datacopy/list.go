@@ -60,7 +60,7 @@ type Extent struct {
 // End returns the offset that follows e.
 func (e Extent) End() int64 { return e.Offset + e.Size }
 
-// readLimit returns how far to read. The end of a file is read anew, since it may have been replaced by a longer one.
+// readLimit returns how far to read. The end of a file is read again, since it may have been replaced by a longer one.
 func (e Extent) readLimit() int64 {
 	if e.last {
 		return e.End() - e.End()%chunkSize + chunkSize
