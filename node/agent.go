@@ -199,9 +199,8 @@ func (a *agent) run(ctx context.Context) {
 	wg.Go(func() { a.runHealthChecks(ctx) })
 	wg.Go(func() { a.runFailsafe(ctx) })
 	for {
-		a.liveness.checkIn(observeLimit)
+		a.liveness.checkIn()
 		delay := a.spreadPoll(a.iterate(ctx))
-		a.liveness.checkIn(idleLimit + max(delay-ha.IdlePollInterval, 0))
 		if delay >= ha.TickInterval {
 			delay = a.node.untilNext(delay)
 		}
@@ -262,6 +261,7 @@ func (a *agent) iterate(ctx context.Context) time.Duration {
 		a.lastError = ""
 		a.recordSuccess(ha.Start)
 	}
+	a.noteFailover(leadership.Phase)
 	steps := act(view, &cluster)
 	queued := a.queueStep(view, observed, steps)
 	a.publish(view, observed, queued)
@@ -283,7 +283,7 @@ func (a *agent) iterate(ctx context.Context) time.Duration {
 	// acknowledge.
 	if len(steps) > 1 && steps[0].Action == ha.ReconcileSlots {
 		task.Step = steps[0]
-		a.liveness.checkIn(0)
+		a.liveness.suspend()
 		if err := a.manager.Do(ctx, task); err != nil {
 			a.handleStepError(task, err)
 		} else {
@@ -396,7 +396,8 @@ func (a *agent) maybeReconcile(task Task) {
 	busy := a.op != nil && (!a.op.task.Preemptible() || now-a.op.startedAt < reconcileInterval)
 	backingOff := a.failedAt != 0 && now-a.failedAt < stepRetryDelay
 	upToDate := key == a.reconciled && now-a.reconciledAt < a.reconcileEvery(&task, now) && len(a.requests) == 0
-	if busy || backingOff || upToDate || task.View.Postgres.State != ha.Running {
+	yielding := now < time.Duration(a.node.massFailoverUntil.Load()) && len(a.requests) == 0
+	if busy || backingOff || upToDate || yielding || task.View.Postgres.State != ha.Running {
 		return
 	}
 	select {

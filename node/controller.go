@@ -67,7 +67,7 @@ func (n *Node) runController(ctx context.Context) {
 	var c *controller
 	interval := time.Duration(ha.TickInterval) // followers tick less often; they only keep report ages current
 	for next := time.Duration(0); sleep(ctx, min(next, n.untilNext(interval)), n.wakeController); {
-		n.controllerLiveness.checkIn(idleLimit)
+		n.controllerLiveness.checkIn()
 		n.Observer.tick(n.Clock())
 		leads := n.Quorum.IsLeader()
 		if interval = ha.HeartbeatInterval; leads {
@@ -81,7 +81,7 @@ func (n *Node) runController(ctx context.Context) {
 			c = newController(n)
 			n.Log.Info("became Raft leader; starting failover controller")
 		case !leads && c != nil:
-			n.controllerLiveness.checkIn(0) // pending proposals may take a while to fail
+			n.controllerLiveness.suspend() // pending proposals may take a while to fail
 			c.background.Wait()
 			n.failRequests()
 			c = nil
@@ -90,9 +90,7 @@ func (n *Node) runController(ctx context.Context) {
 		nextInquiry := n.watchHosts(ctx)
 		if c != nil {
 			c.nextRound = min(nextInquiry, ha.TickInterval)
-			n.controllerLiveness.checkIn(ha.HangTimeout) // a round may cover thousands of clusters
 			c.round(ctx)
-			n.controllerLiveness.checkIn(idleLimit)
 			next = c.nextRound
 		}
 	}

@@ -29,7 +29,7 @@ const heartbeatHistory = 64 // 19 s of regular heartbeats; a lease lasts 5 s
 // runHeartbeats sends a heartbeat to all servers periodically and whenever a report changes.
 func (n *Node) runHeartbeats(ctx context.Context) {
 	for {
-		n.heartbeatLiveness.checkIn(idleLimit)
+		n.heartbeatLiveness.checkIn()
 		// The gap coalesces changes that arrive together. It grows with the cost of a heartbeat.
 		minGap := min(max(5*time.Millisecond, time.Duration(n.sendHeartbeat())*time.Millisecond), ha.TickInterval/2)
 		sent := n.Clock()

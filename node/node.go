@@ -174,29 +174,28 @@ type Config struct {
 	Repository func(model.Incarnation) model.ArchiveStatus
 	// Volumes returns the use of an instance's volumes. It may be nil and must not block.
 	Volumes func(instance string) []model.VolumeUsage
-	// Contention returns the total time that the daemon has waited for a CPU, and whether it is waiting for I/O.
-	Contention func() (cpuWait time.Duration, inIO bool)
-	Log        *slog.Logger
+	Log     *slog.Logger
 }
 
 // Node runs the agents of one host and, on the Raft leader, the failover controller. Create it with New,
 // route heartbeats to HandleHeartbeat and HandleHeartbeatReply, serve Methods, and call Run.
 type Node struct {
 	Config
-	Observer       *Observer
-	sender         HeartbeatSender
-	wakeHeartbeat  chan struct{}  // a report changed
-	wakeController chan struct{}  // the controller may have work
-	wakeKeepalive  chan struct{}  // the last heartbeat reported writes on a local primary
-	stateChanged   atomic.Bool    // the store changed since the controller last listed clusters
-	presence       presence       // owned by runController
-	changingVoters atomic.Bool    // a voter change is in progress
-	background     sync.WaitGroup // of runController: changes of voters, and inquiries
-	newJobsFrom    atomic.Int64   // clock reading; see jobResumeTime
-	hurriedAgents  atomic.Int64   // see spreadPoll
-	roles          roleTable
-	resendReports  atomic.Bool               // a server has asked for the content of all reports
-	decoders       map[string]*reportDecoder // by host; owned by HandleHeartbeat
+	Observer          *Observer
+	sender            HeartbeatSender
+	wakeHeartbeat     chan struct{}  // a report changed
+	wakeController    chan struct{}  // the controller may have work
+	wakeKeepalive     chan struct{}  // the last heartbeat reported writes on a local primary
+	stateChanged      atomic.Bool    // the store changed since the controller last listed clusters
+	presence          presence       // owned by runController
+	changingVoters    atomic.Bool    // a voter change is in progress
+	background        sync.WaitGroup // of runController: changes of voters, and inquiries
+	newJobsFrom       atomic.Int64   // clock reading; see jobResumeTime
+	hurriedAgents     atomic.Int64   // see spreadPoll
+	massFailoverUntil atomic.Int64   // clock reading; see noteFailover
+	roles             roleTable
+	resendReports     atomic.Bool               // a server has asked for the content of all reports
+	decoders          map[string]*reportDecoder // by host; owned by HandleHeartbeat
 
 	heartbeatLiveness, controllerLiveness liveness
 

@@ -44,9 +44,9 @@ func (a *agent) cancelOperation(cause error) {
 		return
 	}
 	a.op.cancel(cause)
-	a.liveness.checkIn(0) // a stalled disk blocks this instance but must not get the daemon restarted
+	a.liveness.suspend() // a stalled disk blocks this instance but must not get the daemon restarted
 	<-a.op.done
-	a.liveness.checkIn(observeLimit)
+	a.liveness.checkIn()
 	a.op = nil
 	a.dequeueStep()
 }

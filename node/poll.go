@@ -65,3 +65,12 @@ func (a *agent) spreadPoll(delay time.Duration) time.Duration {
 	}
 	return max(delay, min(time.Duration(others)*pollSpacing, ha.TickInterval))
 }
+
+// noteFailover postpones the reconciliations of the whole host while this agent takes part in a failover and several
+// are in a hurry, and until their clients have reconnected. An agent counts only for stuckAfter.
+func (a *agent) noteFailover(phase model.Phase) {
+	const several = 3
+	if (phase == model.Recruiting || phase == model.Promoting) && a.counted && a.node.hurriedAgents.Load() >= several {
+		a.node.massFailoverUntil.Store(int64(a.node.Clock() + reconnectTime))
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
 )
 
@@ -33,4 +34,26 @@ func TestAgentsShareTheFastPollingRate(t *testing.T) {
 	expect(&agents[0], slowPoll, slowPoll)
 	expect(&agents[1], slowPoll, slowPoll)
 	expect(&agents[2], fastestPoll, fastestPoll)
+}
+
+func TestOnlyFailoversInAHurryPostponeReconciliation(t *testing.T) {
+	now := time.Hour
+	n, agents := &Node{Config: Config{Clock: func() time.Duration { return now }}}, make([]agent, 3)
+	postponed := func(hurried int, phase model.Phase) bool {
+		for i := range hurried {
+			agents[i].node = n
+			agents[i].spreadPoll(fastPoll)
+			agents[i].noteFailover(phase)
+		}
+		return now < time.Duration(n.massFailoverUntil.Load())
+	}
+	if postponed(2, model.Recruiting) || postponed(3, model.Bootstrapping) {
+		t.Error("postponed without a mass failover")
+	}
+	if !postponed(3, model.Promoting) {
+		t.Error("not postponed during a mass failover")
+	}
+	if now += stuckAfter; postponed(3, model.Recruiting) {
+		t.Error("still postponed by elections that are stuck")
+	}
 }

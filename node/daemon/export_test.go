@@ -12,7 +12,6 @@ import (
 	"github.com/pgctl/pgctl/node/identity"
 	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/provision/config"
-	"github.com/pgctl/pgctl/provision/process"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
@@ -30,8 +29,8 @@ func RunAgents(
 	n := node.New(node.Config{
 		Host: cfg.Name, Store: view, Peers: peers, BootID: clock.BootID(), Log: log, RecordEvent: func(model.Event) {},
 		Clock: func() time.Duration { return clock.SinceBoot() + offset }, WallClock: time.Now,
-		ReportLiveness: func(string) {}, Contention: process.Contention,
-		OpenInstance: func(i model.Instance, _ model.Cluster) (node.InstanceManager, error) { return open(view, i), nil },
+		ReportLiveness: func(string) {},
+		OpenInstance:   func(i model.Instance, _ model.Cluster) (node.InstanceManager, error) { return open(view, i), nil },
 	})
 	own, err := identity.LoadHostKeys(cfg, log)
 	if err != nil {

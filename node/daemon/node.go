@@ -15,7 +15,6 @@ import (
 	"github.com/pgctl/pgctl/node/identity"
 	"github.com/pgctl/pgctl/node/instance"
 	"github.com/pgctl/pgctl/provision/postgres/control"
-	"github.com/pgctl/pgctl/provision/process"
 	"github.com/pgctl/pgctl/provision/systemd"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -41,7 +40,6 @@ func (d *daemon) newNode(deps instance.Deps) *node.Node {
 		Repository:     d.windows.Status,
 		Volumes:        d.volumes.Usage,
 		ReportLiveness: systemdWatchdog(d.log),
-		Contention:     process.Contention,
 		Log:            d.log,
 	}
 	if d.config.Cluster.Server {
