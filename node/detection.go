@@ -5,9 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"net/netip"
 	"slices"
 	"strconv"
+	"sync"
 	"syscall"
 	"time"
 
@@ -77,53 +77,48 @@ func (n *Node) askWitness(
 func (n *Node) serveWitness(_ context.Context, server string, hosts []string) (map[string]ha.Answer, error) {
 	state, began := n.Store.State(), n.Clock()
 	wait := time.Duration(HostTimeout.Get(state.SettingValue)) / 4
-	var started []*peer.Handshake
-	defer func() {
-		for _, h := range started {
-			h.Close()
-		}
-	}()
-	start := func(address string) *peer.Handshake {
-		to, _ := netip.ParseAddrPort(address) // an invalid one makes the attempt fail
-		started = append(started, peer.StartHandshake(to))
-		return started[len(started)-1]
+	found := make([]ha.Answer, len(hosts))
+	var all sync.WaitGroup
+	for k, name := range hosts {
+		h, _ := state.Host(name)
+		all.Go(func() { found[k] = testKernel(h.API, primaryAddress(state, name, n.Host), wait) })
 	}
-	first, second := map[string]*peer.Handshake{}, map[string]*peer.Handshake{}
-	for _, name := range hosts {
-		if h, known := state.Host(name); known && first[name] == nil {
-			first[name] = start(h.API)
-		}
-	}
-	peer.AwaitHandshakes(wait, started...)
-	for name, h := range first {
-		if errors.Is(h.Result(), peer.ErrNoAnswer) {
-			second[name] = start(primaryAddress(state, name, n.Host))
-		}
-	}
-	reliable := true
-	if len(second) > 0 {
-		h, _ := state.Host(server)
-		control := start(h.API)
-		peer.AwaitHandshakes(wait, started...)
-		reliable = control.Result() == nil && n.Clock()-began <= 4*wait
-	}
+	all.Wait()
+	asker, _ := state.Host(server)
+	reliable := !slices.Contains(found, ha.NoAnswer) ||
+		peer.Handshake(asker.API, wait) == nil && n.Clock()-began <= 4*wait
 	answers := map[string]ha.Answer{}
-	for name, h := range first {
-		answer := answerOf(h)
-		if answer == ha.NoAnswer {
-			if answer = answerOf(second[name]); answer == ha.Refused { // this says nothing about the daemon
-				answer = ha.Accepted
-			}
-		}
-		if answer != ha.NoAnswer || reliable {
-			answers[name] = answer
+	for k, name := range hosts {
+		if found[k] != ha.NoAnswer || reliable {
+			answers[name] = found[k]
 		}
 	}
 	return answers, nil
 }
 
-func answerOf(h *peer.Handshake) ha.Answer {
-	switch err := h.Result(); {
+// testKernel connects to the address of a daemon and, if that has not answered after wait, to that of a PostgreSQL.
+func testKernel(daemon, postgres string, wait time.Duration) ha.Answer {
+	first := make(chan ha.Answer, 1)
+	go func() { first <- answerOf(peer.Handshake(daemon, 2*wait)) }()
+	select {
+	case answer := <-first:
+		if answer != ha.NoAnswer {
+			return answer
+		}
+		first <- answer // from a router, or a firewall
+	case <-time.After(wait):
+	}
+	second := answerOf(peer.Handshake(postgres, wait))
+	if answer := <-first; answer != ha.NoAnswer {
+		return answer
+	} else if second == ha.Refused { // this says nothing about the daemon
+		return ha.Accepted
+	}
+	return second
+}
+
+func answerOf(err error) ha.Answer {
+	switch {
 	case err == nil:
 		return ha.Accepted
 	case errors.Is(err, syscall.ECONNREFUSED):
