@@ -44,6 +44,7 @@ func (a *agent) runFailsafe(ctx context.Context) {
 		isPrimary := l.UsesLease() && l.Primary == a.self.Incarnation &&
 			(l.Phase == model.Steady || l.Phase == model.Unknown)
 		if !isPrimary {
+			_ = a.node.Store.Wait(ctx, a.self.Cluster, state.Index()) // an error shortens only the wait
 			continue
 		}
 		extend := a.node.leaseRemaining(a.self.Cluster, l.Epoch) < ha.LeaseDuration-ha.FailsafeAfter

@@ -22,7 +22,7 @@ import (
 const (
 	methodInstanceCertificate = "instance-certificate"
 	instanceCertPause         = 100 * time.Millisecond
-	instanceCertMaxRetry      = 30 * time.Second
+	instanceCertMaxRetry      = 2 * time.Minute // an installation may never get an intermediate CA
 )
 
 type instanceCertificateRequest struct {
