@@ -274,10 +274,11 @@ func syncCandidates(v View, primary *Member) (wanted []model.Incarnation, waitin
 	return withoutPaused(&v, primary, wanted), waiting
 }
 
-// removalCanWait reports whether the unreachable standby m may stay in the sync rule a little longer. A lost host has
-// more standbys than primaries, and the rule changes of their clusters would slow the failovers down.
+// removalCanWait reports whether the silent standby m may stay in the sync rule a little longer. Rule changes would add
+// to the load of a busy host, and after the loss of one they would slow the failovers down.
 func removalCanWait(v *View, primary, m *Member) bool {
-	return v.MassFailover && m.Age > StandbyTimeout && m.Age <= MassStandbyTimeout &&
+	mayBeSlow := m.HostStatus.State == model.HostBusy || m.HostStatus.State == model.HostUnknown
+	return (v.MassFailover || mayBeSlow) && m.Age > StandbyTimeout && m.Age <= HangTimeout &&
 		primary.Report.CommitWait <= TickInterval
 }
 

@@ -38,8 +38,6 @@ const (
 const (
 	// StandbyTimeout is how long an unreachable or stopped standby stays in the sync rule.
 	StandbyTimeout = 2 * time.Second
-	// MassStandbyTimeout replaces StandbyTimeout while View.MassFailover is set and no commit is waiting.
-	MassStandbyTimeout = 5 * time.Second
 	// StallTimeout is how long a standby stays in the sync rule while it is behind and flushes nothing.
 	StallTimeout = 10 * time.Second
 	// WALWaitTimeout is how long a standby that accepts no connections waits for WAL before it is detached.
@@ -100,8 +98,8 @@ const (
 	FailoverStopTimeout = 5 * time.Second
 	// PlannedStopTimeout bounds a requested shutdown.
 	PlannedStopTimeout = 30 * time.Second
-	// DetachTimeout is how long Detach waits for the WAL receiver to exit before it restarts the standby. It must
-	// be long enough for a host on which dozens of standbys detach at once, since restarts would only add to the load.
+	// DetachTimeout is how long Detach waits for the WAL receiver to exit before it restarts the standby, not
+	// counting waits for a CPU.
 	DetachTimeout = 2 * time.Second
 )
 

@@ -87,6 +87,24 @@ func TestStarvedHostsCauseNoElection(t *testing.T) {
 	}
 }
 
+// Dropping a standby that is slow but streams would cost durability, and add the work of two rule changes.
+func TestStarvedStandbysStayInTheSyncRule(t *testing.T) {
+	for seed := range uint64(4) {
+		f := newFleet(t, seed, 6, hostTimeouts[0])
+		versions := func() (sum uint64) {
+			for _, w := range f.worlds {
+				sum += uint64(w.raft.latest().leadership.Rule.Version)
+			}
+			return sum
+		}
+		before := versions()
+		f.machines[0].starve(2100*time.Millisecond, f.now()+30*time.Second)
+		if f.run(t, 40*time.Second); versions() != before {
+			t.Errorf("seed %d: %d changes of a sync rule", seed, versions()-before)
+		}
+	}
+}
+
 // The times in these tests are virtual, and so repeat exactly.
 func TestDetectionTime(t *testing.T) {
 	for _, c := range []struct {

@@ -54,8 +54,8 @@ func TestWalksDuringMassFailover(t *testing.T) {
 		o.OnDecision = func(v ha.View, d ha.Decision) {
 			for _, m := range v.Members {
 				if v.Leadership.EffectiveRule().HasStandby(m.Incarnation) && d.Next.NextRule != nil &&
-					!d.Next.NextRule.HasStandby(m.Incarnation) && m.Age > ha.MassStandbyTimeout &&
-					m.Age <= ha.MassStandbyTimeout+ha.TickInterval {
+					!d.Next.NextRule.HasStandby(m.Incarnation) && m.Age > ha.HangTimeout &&
+					m.Age <= ha.HangTimeout+ha.TickInterval {
 					postponed++
 				}
 			}
