@@ -32,22 +32,11 @@ func (s *standbySteps) detach(ctx context.Context, task node.Task) error {
 	if err != nil {
 		return err
 	}
-	detachCtx, cancel := context.WithTimeout(ctx, ha.DetachTimeout)
-	defer cancel()
-	for loaded, delay := false, pollInterval; ; delay = clock.NextPoll(delay) {
-		if !loaded { // with the old settings, PostgreSQL may start another WAL receiver
-			loaded = s.pg.AwaitConfigLoaded(detachCtx) == nil
+	if s.stopReceiver(ctx) {
+		if err := unblockReplay(ctx, s.env); err != nil {
+			s.log.Info("failed to terminate sessions that may block WAL replay; will retry", "error", err)
 		}
-		gone, err := s.pg.TerminateReceiver(detachCtx)
-		if err == nil && gone && loaded {
-			if err := unblockReplay(ctx, s.env); err != nil {
-				s.log.Info("failed to terminate sessions that may block WAL replay; will retry", "error", err)
-			}
-			return nil
-		}
-		if clock.Sleep(detachCtx, delay) != nil {
-			break
-		}
+		return nil
 	}
 	if err := ctx.Err(); err != nil {
 		return err
@@ -61,6 +50,31 @@ func (s *standbySteps) detach(ctx context.Context, task node.Task) error {
 		s.startup.markDetached()
 	}
 	return err
+}
+
+// stopReceiver reports whether the WAL receiver has exited for good within ha.DetachTimeout. Time in which PostgreSQL
+// is too short of CPU to answer does not count, up to ha.StarvedTimeout: a restart would only add to the load.
+func (s *standbySteps) stopReceiver(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, ha.StarvedTimeout)
+	defer cancel()
+	loaded, processes := false, s.pg.Processes
+	for left, delay := ha.DetachTimeout, pollInterval; left > 0; left, delay = left-delay, clock.NextPoll(delay) {
+		began := clock.SinceBoot()
+		attempt, cancel := context.WithTimeout(ctx, left)
+		loaded = loaded || s.pg.AwaitConfigLoaded(attempt) == nil // or PostgreSQL may start another WAL receiver
+		gone, err := s.pg.TerminateReceiver(attempt)
+		if cancel(); err == nil && gone && loaded {
+			return true
+		}
+		took := clock.SinceBoot() - began
+		if took < ha.TickInterval || processes.Frozen(s.pg.PGData()) || !processes.Runnable(s.pg.PGData()) {
+			left -= took
+		}
+		if clock.Sleep(ctx, delay) != nil {
+			break
+		}
+	}
+	return false
 }
 
 // promise durably records that the instance acknowledges nothing to primaries of earlier epochs. Only a consistent
