@@ -14,7 +14,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/internal/writer"
 	"github.com/pgctl/pgctl/lab/harness"
 	"github.com/pgctl/pgctl/lab/hosts"
@@ -267,13 +266,15 @@ func (o *overload) holdHundred() {
 	o.must(o.lab.StallDisk(host))
 	began = time.Now()
 	o.poll("an election in "+cluster, func(ctx context.Context) error {
-		detail, err := o.api.Cluster(ctx, cluster, client.ReadOptions{})
-		if err == nil && detail.Leadership.Epoch == 1 {
-			err = errors.New("none yet")
+		events, err := o.api.Events(ctx, cluster, 0)
+		for _, e := range events.Events {
+			if e.Kind == "primary.failed" { // the API itself may be slow to answer
+				o.Log("the stalled disk was noticed after", e.At.Sub(began).Round(100*time.Millisecond))
+				return nil
+			}
 		}
-		return err
+		return cmp.Or(err, errors.New("none yet"))
 	})
-	o.Log("the stalled disk was noticed within", time.Since(began).Round(time.Second))
 	o.must(o.lab.ResumeDisk(host))
 	o.verify(cluster, w)
 }
