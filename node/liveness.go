@@ -41,7 +41,7 @@ func (n *Node) stuckLoop() string {
 	switch {
 	case n.heartbeatLiveness.exceeds(ha.HangTimeout): // also on a deadlock on mu, so this function must not block on it
 		return "heartbeats"
-	case n.controllerLiveness.exceeds(ha.HangTimeout):
+	case n.Quorum != nil && n.controllerLiveness.exceeds(ha.HangTimeout): // only servers run that loop
 		return "controllers"
 	case !n.mu.TryLock():
 		return ""

@@ -24,6 +24,9 @@ func TestStuckLoop(t *testing.T) {
 		}
 	}
 	shop.liveness.suspend()
+	expect("", time.Hour, &n.heartbeatLiveness) // an agent has no controller
+	n.Quorum = struct{ Quorum }{}
+	expect("controllers", ha.HangTimeout, &n.heartbeatLiveness)
 	expect("", time.Hour, &n.heartbeatLiveness, &n.controllerLiveness)
 	shop.liveness.checkIn()
 	expect("shop-0", ha.StarvedTimeout, &n.heartbeatLiveness, &n.controllerLiveness)
