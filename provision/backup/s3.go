@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"net/http"
 	"net/url"
 	"path"
 	"slices"
@@ -47,7 +48,7 @@ func openBucket(access Access, dir string) (*bucket, error) {
 	}
 	client, err := minio.New(endpoint.Host, &minio.Options{
 		Creds:  credentials.NewStaticV4(access.AccessID, access.AccessKey, ""),
-		Secure: endpoint.Scheme == "https", Region: access.Region, MaxRetries: 5, Transport: transport,
+		Secure: endpoint.Scheme == "https", Region: access.Region, MaxRetries: 5, Transport: ownBody{transport},
 	})
 	if err != nil {
 		return nil, model.Errorf(model.CodeInvalid, "invalid S3 endpoint: %v", err)
@@ -56,6 +57,20 @@ func openBucket(access Access, dir string) (*bucket, error) {
 	return &bucket{
 		client: minio.Core{Client: client}, name: name, prefix: path.Join(prefix, dir) + "/", ctx: context.Background(),
 	}, nil
+}
+
+// ownBody gives each attempt of a PUT its own reader of the content in the request's context. minio-go 7.0.100 rewinds
+// one reader for a retry while net/http may still be reading it; see findings/minio-go-retry-shares-body.sh.
+type ownBody struct{ http.RoundTripper }
+
+type contentKey struct{}
+
+func (t ownBody) RoundTrip(r *http.Request) (*http.Response, error) {
+	if content, _ := r.Context().Value(contentKey{}).([]byte); len(content) > 0 && r.Method == http.MethodPut {
+		r = r.Clone(r.Context())
+		r.Body = io.NopCloser(bytes.NewReader(content))
+	}
+	return t.RoundTripper.RoundTrip(r)
 }
 
 // Put implements archive.Store. Some services ignore the condition that keeps a file from being replaced, so it looks
@@ -85,7 +100,7 @@ func (b *bucket) Put(name string, content io.Reader) error {
 // putNew sends a single request of known size: minio-go omits the condition from multipart uploads, and would complete
 // one of unknown size after a read error.
 func (b *bucket) putNew(name string, content []byte) error {
-	ctx, cancel := context.WithTimeout(b.ctx, requestTimeout)
+	ctx, cancel := context.WithTimeout(context.WithValue(b.ctx, contentKey{}, content), requestTimeout)
 	defer cancel()
 	options := minio.PutObjectOptions{DisableMultipart: true, SendContentMd5: true, DisableContentSha256: true}
 	options.SetMatchETagExcept("*")

@@ -1,9 +1,11 @@
 package backup
 
 import (
+	"bytes"
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"net/http"
 	"net/http/httptest"
@@ -39,6 +41,20 @@ func testProxies(t *testing.T, access Access) {
 	s := newStore(t, lossy, 9<<20)
 	s.backUp()
 	s.restoreAll()
+
+	// A throttling service answers before it has read the body. The race detector sees if two attempts share a reader.
+	var throttled atomic.Int32
+	hasty := behind(httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method != http.MethodPut || throttled.Add(1) > 3 {
+			service.ServeHTTP(w, r)
+			return
+		}
+		conn, _, _ := http.NewResponseController(w).Hijack() // it cannot fail on HTTP/1
+		defer conn.Close()
+		fmt.Fprint(conn, "HTTP/1.1 503 Slow Down\r\nContent-Length: 0\r\n\r\n")
+		_, _ = io.Copy(io.Discard, conn) // until the client hangs up
+	})))
+	check(t, must(openBucket(hasty, "shop")).Put("large", bytes.NewReader(make([]byte, 16<<20))))
 
 	private := httptest.NewTLSServer(service)
 	secure := behind(private)
