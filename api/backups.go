@@ -17,10 +17,19 @@ type Backups struct {
 	// Version and Repository are those of the current series, and omitted if the cluster is purged or has no repository.
 	Version    int              `json:"version,omitempty"`
 	Repository model.Repository `json:"repository,omitzero"`
+	// SecondRepository is omitted unless the cluster has one.
+	SecondRepository *RepositoryBackups `json:"secondRepository,omitempty"`
 	// Earlier are the other series in the history of the cluster, beginning with the last to end.
 	Earlier []BackupSeries `json:"earlier,omitempty"`
 
 	Operations []model.Operation `json:"operations,omitempty"` // backups, drills, dumps and deletions that have not ended
+}
+
+// RepositoryBackups is the current series of a second repository. The fields are like those of Backups.
+type RepositoryBackups struct {
+	model.BackupState
+	Windows    []model.RecoveryWindow `json:"windows,omitempty"`
+	Repository model.Repository       `json:"repository"`
 }
 
 // describeBackups summarizes the recovery windows and the last restore drill. It returns "" without a repository.
@@ -45,7 +54,9 @@ func describeBackups(c *model.Cluster, windows []model.RecoveryWindow) string {
 // checkBackups reports a backup or restore drill that has failed, until one succeeds.
 func (h *healthChecker) checkBackups() {
 	state, name := h.Cluster.BackupState(), h.Cluster.Name
-	h.checkWindow()
+	if h.checkWindow(); state.Second {
+		name += " --second"
+	}
 	if t := state.Last[model.OpBackup]; t.Error != "" {
 		h.add(Problem{
 			Level: LevelDegraded, Message: "the last backup has failed", Reason: t.Error, Instance: t.Instance,

@@ -45,8 +45,12 @@ func Health(v HealthView) ClusterStatus {
 	if l := v.Leadership; l != nil {
 		status.Epoch, status.Phase = l.Epoch, l.Phase
 		status.Primary, status.Windows = h.name(l.Primary), Windows(v.Cluster, l.Primary, v.Live)
+		status.SecondWindows = Windows(v.Cluster.For(true), l.Primary, v.Live)
 	}
 	status.Backups = describeBackups(v.Cluster, status.Windows)
+	if text := describeBackups(v.Cluster.For(true), status.SecondWindows); text != "" {
+		status.Backups += "; " + inSecond + text
+	}
 	status.Maintenance, status.Operations = h.plannedWork(), v.Operations
 	status.UpgradeCanceled = v.Cluster.Upgrade.In(model.UpgradeCanceled)
 	switch {
@@ -133,7 +137,7 @@ func (h *healthChecker) checkAll() {
 	}
 	h.checkVolumes()
 	h.checkRollback()
-	h.concerning(ConcernOther, h.checkBackups)
+	h.concerning(ConcernOther, func() { h.eachRepository(h.checkBackups) })
 	switch l.Phase {
 	case model.Bootstrapping:
 		h.checkBootstrapping()
@@ -221,7 +225,11 @@ func (h *healthChecker) checkSteady() {
 	}
 	if !h.NoHeartbeats {
 		h.checkPrimary(primary)
-		h.concerning(ConcernOther, func() { h.checkArchive(primary); h.checkRepository(primary); h.checkVacuum(primary) })
+		h.concerning(ConcernOther, func() {
+			h.checkArchive(primary)
+			h.eachRepository(func() { h.checkRepository(primary) })
+			h.checkVacuum(primary)
+		})
 	}
 	h.concerning(ConcernRedundancy, func() { h.checkRedundancy(primary) })
 }

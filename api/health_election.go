@@ -248,7 +248,7 @@ func (h *healthChecker) recoveryHint(refs []InstanceRef) string {
 	if len(hosts) == 0 {
 		text = "the required instances no longer exist"
 	}
-	if len(h.Instances) == 1 && len(h.Cluster.BackupState().Backups) > 0 {
+	if len(h.Instances) == 1 && h.Cluster.HasBackups() {
 		return fmt.Sprintf("%s; if it is permanently lost: pgctl restore %s --to-time TIME --old-primary-is-dead",
 			text, h.Cluster.Name)
 	}

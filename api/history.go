@@ -28,6 +28,8 @@ type BackupSeries struct {
 func (s BackupSeries) Describe() string {
 	text := "before " + s.EndedBy.Describe()
 	switch {
+	case s.EndedBy == "" && s.Second:
+		return "current (second repository)"
 	case s.EndedBy == "":
 		return "current"
 	case s.Expiry != nil && s.Expiry.Error != "":
@@ -40,13 +42,18 @@ func (s BackupSeries) Describe() string {
 	return text
 }
 
-// Series returns the current series, if there is one, and then the earlier ones.
+// Series returns the current series, if there are any, and then the earlier ones.
 func (b Backups) Series() []BackupSeries {
 	if b.Repository.URL == "" {
 		return b.Earlier
 	}
 	current := model.Series{Version: b.Version, Repository: b.Repository, Backups: b.Backups}
-	return append([]BackupSeries{{Series: current, Windows: b.Windows, Dumps: b.Dumps}}, b.Earlier...)
+	all := []BackupSeries{{Series: current, Windows: b.Windows, Dumps: b.Dumps}}
+	if s := b.SecondRepository; s != nil {
+		current.Repository, current.Backups, current.Second = s.Repository, s.Backups, true
+		all = append(all, BackupSeries{Series: current, Windows: s.Windows})
+	}
+	return append(all, b.Earlier...)
 }
 
 // WithEarlierSeries adds a summary of the earlier series to the Backups of each cluster, and appends an entry that has

@@ -8,13 +8,21 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
+// RepositoryOf returns what the instance reports about the repository of c; see model.Cluster.For.
+func (l LiveStatus) RepositoryOf(c *model.Cluster) model.ArchiveStatus {
+	if c.IsSecond() {
+		return l.SecondRepository
+	}
+	return l.Repository
+}
+
 // LatestArchived returns how far the archive of a cluster's current series reaches. The primary's heartbeat usually
 // has a later point than the store.
 func LatestArchived(c *model.Cluster, primary model.Incarnation, live []LiveStatus) model.RecoveryPoint {
 	point := c.BackupState().Archived
 	for _, l := range live {
-		if l.Incarnation == primary && l.Repository.Archived.Time.After(point.Time) {
-			point = l.Repository.Archived
+		if reported := l.RepositoryOf(c).Archived; l.Incarnation == primary && reported.Time.After(point.Time) {
+			point = reported
 		}
 	}
 	return point
@@ -51,6 +59,22 @@ func DescribeWindows(windows []model.RecoveryWindow) string {
 	return "restorable " + strings.Join(parts, " and ")
 }
 
+// inSecond begins a message about the second repository.
+const inSecond = "second repository: "
+
+// eachRepository runs a check for the first repository, and for the second if there is one.
+func (h *healthChecker) eachRepository(check func()) {
+	check()
+	if c, known := h.Cluster, len(h.problems); c.For(true).Spec.Backup.Enabled() {
+		h.Cluster = c.For(true)
+		check()
+		h.Cluster = c
+		for n := known; n < len(h.problems); n++ {
+			h.problems[n].Message = inSecond + h.problems[n].Message
+		}
+	}
+}
+
 // checkWindow reports that new commits cannot be restored, although they may be archived.
 func (h *healthChecker) checkWindow() {
 	if reason := h.Cluster.Series("").Broken(); reason != "" {
@@ -64,6 +88,7 @@ func (h *healthChecker) checkWindow() {
 // checkRepository reports why the end of the recovery window does not advance.
 func (h *healthChecker) checkRepository(primary *model.Instance) {
 	live, spec := h.live[primary.Incarnation], h.Cluster.Spec.Backup
+	live.Repository = live.RepositoryOf(h.Cluster)
 	p := Problem{Level: LevelDegraded, Instance: primary.Name, Host: primary.Host}
 	failure := live.ArchiveError + live.Repository.Error
 	p.Hint = repositoryHint(failure, spec.Repository, h.Cluster.Owner(), "on host "+primary.Host, "the PostgreSQL user")
@@ -86,9 +111,17 @@ func (h *healthChecker) checkRepository(primary *model.Instance) {
 }
 
 // windowNotes names the damage that does not concern new commits.
-func (h *healthChecker) windowNotes() (notes []string) {
-	series := h.Cluster.Series("")
-	if reason := series.Broken(); reason != "" && (h.Cluster.Deleted != nil || h.Cluster.Spec.Instances == 0) {
+func (h *healthChecker) windowNotes() []string {
+	notes := windowNotesOf(h.Cluster)
+	for _, note := range windowNotesOf(h.Cluster.For(true)) {
+		notes = append(notes, inSecond+note)
+	}
+	return notes
+}
+
+func windowNotesOf(c *model.Cluster) (notes []string) {
+	series := c.Series("")
+	if reason := series.Broken(); reason != "" && (c.Deleted != nil || c.Spec.Instances == 0) {
 		return []string{"the newest backup cannot be recovered up to the stop: " + reason}
 	} else if reason != "" { // checkWindow reports it
 		return nil

@@ -50,6 +50,8 @@ type ClusterStatus struct {
 	// Windows are the periods of the current series of backups to which the cluster can be restored, oldest first. The
 	// end of the last one is the latest restorable time.
 	Windows []model.RecoveryWindow `json:"recoveryWindows,omitempty"`
+	// SecondWindows are the same for its second repository.
+	SecondWindows []model.RecoveryWindow `json:"secondRecoveryWindows,omitempty"`
 
 	Maintenance *MaintenanceStatus `json:"maintenance,omitempty"` // nil without a window and without planned work
 	Operations  []model.Operation  `json:"operations,omitempty"`  // that have not ended, oldest first

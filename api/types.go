@@ -316,6 +316,8 @@ type LiveStatus struct {
 	ArchiveError string `json:"archiveError,omitempty"`
 	// Repository is what the primary's host has verified in the backup repository.
 	Repository model.ArchiveStatus `json:"repository,omitzero"`
+	// SecondRepository is the same for the second one.
+	SecondRepository model.ArchiveStatus `json:"secondRepository,omitzero"`
 	// PoolerError is the reason why a pooler on the instance's host does not work, or why the primary cannot serve one.
 	PoolerError string `json:"poolerError,omitempty"`
 	// Volumes has the use of the instance's volumes, in steps of one percent. It is empty until that is measured.

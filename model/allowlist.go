@@ -39,6 +39,10 @@ type Reference struct {
 // References returns all that the spec names outside its cluster.
 func (s *ClusterSpec) References() []Reference {
 	all := slices.Concat(s.Backup.Repository.References(), s.Standby.References())
+	for _, r := range s.Backup.Second.Repository.References() {
+		r.Field = strings.Replace(r.Field, ".backup.", ".backup.second.", 1)
+		all = append(all, r)
+	}
 	if s.Archive.Dir != "" {
 		all = append(all, Reference{DirectoryReference, s.Archive.Dir, "spec.pgctl.archive.directory"})
 	}

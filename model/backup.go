@@ -35,6 +35,8 @@ type Backup struct {
 	// The bytes per second that a base backup may read and store, in the syntax of ParseSize; empty means no limit.
 	MaxReadRate   string `json:"maxReadRate,omitempty"`
 	MaxUploadRate string `json:"maxUploadRate,omitempty"`
+
+	Second SecondBackup `json:"second,omitzero"`
 }
 
 // DataLossLimit returns MaxDataLoss or its default.
@@ -73,6 +75,9 @@ type Origin struct {
 	Repository Repository `json:"repository"`
 	Team       string     `json:"team,omitempty"` // owner of the repository's secrets
 	Live       bool       `json:"live,omitempty"` // the running source is copied instead
+
+	// Fallback is the other repository of the source, which is tried if a restore from Repository fails.
+	Fallback Repository `json:"fallback,omitzero"`
 
 	Passwords string `json:"passwords,omitempty"` // the cluster whose passwords a standby cluster shares
 
@@ -139,6 +144,7 @@ type BackupOutcome struct {
 // BackupState is what the store knows about the backups of a cluster. The repository has the authoritative list.
 type BackupState struct {
 	Revision uint64       `json:"revision"`          // store index of the last change, for compare-and-set
+	Second   bool         `json:"second,omitempty"`  // it concerns the second repository
 	Backups  []BaseBackup `json:"backups,omitempty"` // oldest first
 	Dumps    []Dump       `json:"dumps,omitempty"`   // logical backups, oldest first
 

@@ -46,6 +46,8 @@ type Cluster struct {
 	Cutover *Cutover     `json:"cutover,omitempty"` // non-nil after pgctl cutover
 	Backups *BackupState `json:"backups,omitempty"` // changes without a new Revision
 
+	SecondBackups *BackupState `json:"secondBackups,omitempty" readOnly:"true"` // the same for its second repository
+
 	Created    time.Time `json:"created,omitzero" readOnly:"true"`
 	KeyChanged time.Time `json:"keyChanged,omitzero" readOnly:"true"` // when its backups got another encryptionSecret
 

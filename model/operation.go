@@ -127,6 +127,8 @@ type Operation struct {
 	Target  string        `json:"target,omitempty"` // what it acts on, such as a backup, an instance or a role
 	// Mode is a variant of the kind, or empty.
 	Mode OperationMode `json:"mode,omitempty"`
+	// Second means that a backup, drill or deletion of a backup concerns the cluster's second repository.
+	Second bool `json:"second,omitempty"`
 
 	Phase    OperationPhase `json:"phase"`
 	Instance string         `json:"instance,omitempty"` // whose host does the work, and may report on it

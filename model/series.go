@@ -52,6 +52,7 @@ type Series struct {
 	UID        string     `json:"uid"`     // see Cluster.UID
 	Version    int        `json:"version"` // PostgreSQL major version
 	Repository Repository `json:"repository"`
+	Second     bool       `json:"second,omitempty"` // that is, or was, the cluster's second repository
 
 	Backups  []BaseBackup   `json:"backups,omitempty"` // oldest first
 	Gaps     []ArchiveGap   `json:"gaps,omitempty"`    // oldest first
@@ -63,7 +64,7 @@ type Series struct {
 func (c *Cluster) Series(systemID string) Series {
 	state := c.BackupState()
 	return Series{
-		UID: c.UID(systemID), Version: c.Spec.Version, Repository: c.Spec.Backup.Repository,
+		UID: c.UID(systemID), Version: c.Spec.Version, Repository: c.Spec.Backup.Repository, Second: state.Second,
 		Backups: state.Backups, Gaps: state.Gaps, Unused: state.Unused, Archived: state.Archived,
 	}
 }

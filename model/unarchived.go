@@ -27,13 +27,14 @@ func (w UnarchivedWAL) String() string {
 
 // NeedsWAL reports whether the cluster's WAL is of use in its archive. Without a base backup it is not.
 func (c *Cluster) NeedsWAL() bool {
-	return c.Spec.Archive.Dir != "" || c.Spec.Backup.Enabled() && len(c.BackupState().Backups) > 0
+	return c.Spec.Archive.Dir != "" || c.HasBackups()
 }
 
 // LacksLastWAL reports whether the cluster may have commits that its archive needs and lacks. That holds until the
-// primary has been told to stop, and its host has archived all WAL up to the shutdown.
+// primary has been told to stop, and its host has archived all WAL up to the shutdown, in any repository.
 func (c *Cluster) LacksLastWAL(l *Leadership, primary Instance) bool {
-	archived := primary.Desired == DesiredStopped && c.BackupState().Stopped == primary.Revision
+	stopped := max(c.BackupState().Stopped, c.For(true).BackupState().Stopped)
+	archived := primary.Desired == DesiredStopped && stopped == primary.Revision
 	return c.NeedsWAL() && l.Serving && l.Phase != Following && !archived
 }
 

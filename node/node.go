@@ -171,7 +171,7 @@ type Config struct {
 	// PoolerError returns why this host's poolers of a cluster do not work, or "". It may be nil and must not block.
 	PoolerError func(cluster string) string
 	// Repository returns what is verified in the repository of a primary. It may be nil and must not block.
-	Repository func(model.Incarnation) model.ArchiveStatus
+	Repository func(i model.Incarnation, second bool) model.ArchiveStatus
 	// Volumes returns the use of an instance's volumes. It may be nil and must not block.
 	Volumes func(instance string) []model.VolumeUsage
 	Log     *slog.Logger

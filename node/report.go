@@ -69,7 +69,8 @@ func (a *agent) buildReport(v ha.InstanceView, observed Observation, queued stri
 		report.PoolerError = a.node.PoolerError(v.Self.Cluster)
 	}
 	if a.node.Repository != nil {
-		report.Repository = a.node.Repository(v.Self.Incarnation)
+		report.Repository = a.node.Repository(v.Self.Incarnation, false)
+		report.SecondRepository = a.node.Repository(v.Self.Incarnation, true)
 	}
 	if a.node.Volumes != nil {
 		report.Volumes = a.node.Volumes(v.Self.Name)

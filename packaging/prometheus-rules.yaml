@@ -36,7 +36,7 @@ groups:
     rules:
       - alert: PgctlNoBackups
         expr: >-
-          max by (cluster, team) (pgctl_cluster_backups) == 0
+          max by (cluster, team, repository) (pgctl_cluster_backups) == 0
           unless on (cluster) pgctl_cluster_health{health="stopped"} == 1
         for: 6h
         labels: {severity: warning}
@@ -45,7 +45,7 @@ groups:
           description: "Run: pgctl backup list"
       - alert: PgctlBackupOverdue
         expr: >-
-          time() - max by (cluster, team) (pgctl_cluster_last_backup_timestamp_seconds) > 2 * 86400
+          time() - max by (cluster, team, repository) (pgctl_cluster_last_backup_timestamp_seconds) > 2 * 86400
           unless on (cluster) pgctl_cluster_health{health="stopped"} == 1
         for: 1h
         labels: {severity: warning}
@@ -54,8 +54,8 @@ groups:
           description: "Run: pgctl backup list {{ $labels.cluster }}"
       - alert: PgctlRecoveryWindowBehind
         expr: >-
-          time() - max by (cluster, team) (pgctl_cluster_recovery_window_end_timestamp_seconds)
-          > max by (cluster, team) (pgctl_cluster_max_data_loss_seconds) + 120
+          time() - max by (cluster, team, repository) (pgctl_cluster_recovery_window_end_timestamp_seconds)
+          > max by (cluster, team, repository) (pgctl_cluster_max_data_loss_seconds) + 120
           unless on (cluster) pgctl_cluster_health{health="stopped"} == 1
         for: 5m
         labels: {severity: warning}
@@ -64,8 +64,8 @@ groups:
           description: "Run: pgctl status {{ $labels.cluster }}"
       - alert: PgctlRestoreUnproven
         expr: >-
-          max by (cluster, team) (pgctl_cluster_backups) > 0
-          unless on (cluster) time() - pgctl_cluster_last_drill_timestamp_seconds < 31 * 86400
+          max by (cluster, team, repository) (pgctl_cluster_backups) > 0
+          unless on (cluster, repository) time() - pgctl_cluster_last_drill_timestamp_seconds < 31 * 86400
           unless on (cluster) pgctl_cluster_health{health="stopped"} == 1
         for: 8d
         labels: {severity: info}

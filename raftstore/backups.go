@@ -2,8 +2,8 @@ package raftstore
 
 import "github.com/pgctl/pgctl/model"
 
-// SetBackups replaces Cluster.Backups, provided that State.Revision is current. It keeps the cluster's revision and
-// changes only BackupsTopic, so that it does not wake the failover loop.
+// SetBackups replaces Cluster.Backups or SecondBackups, provided that State.Revision is current. It keeps the cluster's
+// revision and changes only BackupsTopic, so that it does not wake the failover loop.
 type SetBackups struct {
 	Cluster string            `json:"cluster"`
 	State   model.BackupState `json:"state"`
@@ -26,11 +26,13 @@ func (c SetBackups) apply(t *tx) error {
 	if err != nil {
 		return err
 	}
-	if err := expectRevision("the backup state of "+c.Cluster, &c.State.Revision, old.BackupState().Revision); err != nil {
+	current := old.For(c.State.Second).BackupState().Revision
+	if err := expectRevision("the backup state of "+c.Cluster, &c.State.Revision, current); err != nil {
 		return err
 	}
 	next := *old
-	c.State.Revision, next.Backups = t.index, &c.State
+	c.State.Revision = t.index
+	next.SetBackupState(c.State)
 	t.put(clustersTable, &next)
 	t.touch(BackupsTopic)
 	return nil
@@ -39,24 +41,40 @@ func (c SetBackups) apply(t *tx) error {
 // keepBackups carries over the fields about backups that a spec cannot change. Another repository ends the series.
 func keepBackups(t *tx, old, next *model.Cluster) {
 	next.Backups, next.Restore, next.Replaced, next.Cutover = old.Backups, old.Restore, old.Replaced, old.Cutover
+	next.SecondBackups = old.SecondBackups
 	if next.Created, next.KeyChanged = old.Created, old.KeyChanged; old.Revision == 0 {
 		next.Created = t.at
 		return
 	}
 	next.Origin = old.Origin
-	sameSecret := old.Spec.Backup.Repository.EncryptionSecret == next.Spec.Backup.Repository.EncryptionSecret
-	if !sameSecret || old.Team != next.Team {
+	repositories := func(c *model.Cluster) (model.Repository, model.Repository) {
+		return c.Spec.Backup.Repository, c.Spec.Backup.Second.Repository
+	}
+	first, second := repositories(old)
+	nextFirst, nextSecond := repositories(next)
+	if first.EncryptionSecret != nextFirst.EncryptionSecret || old.Team != next.Team ||
+		second.URL != "" && second.EncryptionSecret != nextSecond.EncryptionSecret {
 		next.KeyChanged = t.at
 	}
-	moved := !old.Spec.Backup.Repository.SameLocation(next.Spec.Backup.Repository)
-	if moved {
-		t.endSeries(old, model.EndedByRepository)
+	for _, view := range old.Repositories() {
+		if next.At(view.Spec.Backup.Repository) == nil {
+			t.endSeriesOf(view, model.EndedByRepository)
+		}
 	}
 	if old.Team != next.Team {
 		t.moveHistory(old.Name, old.Team, next.Team)
 	}
-	if moved {
-		next.Backups = t.resumeSeries(next, t.systemID(next.Name), true)
+	for _, isSecond := range []bool{false, true} {
+		view := next.For(isSecond)
+		if r := view.Spec.Backup.Repository; r.SameLocation(old.For(isSecond).Spec.Backup.Repository) {
+			continue
+		} else if swapped := old.At(r); swapped != nil {
+			state := swapped.BackupState()
+			state.Second, state.Revision = isSecond, t.index
+			next.SetBackupState(state)
+		} else {
+			next.SetBackupState(t.resumeSeriesOf(view, t.systemID(next.Name), true))
+		}
 	}
 }
 

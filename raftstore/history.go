@@ -18,15 +18,21 @@ func seriesKey(e *model.SeriesEntry) string {
 
 func historyKey(cluster, team string) string { return cluster + "\x00" + team + "\x00" }
 
-// History returns all series of a cluster name and team: the current one, if such a cluster exists and has one, then
-// the earlier ones, beginning with the last to end. Those of a purged cluster remain until they expire.
+// History returns all series of a cluster name and team: the current ones, if such a cluster exists, then the earlier
+// ones, beginning with the last to end. One of a second repository follows that of the first. Those of a purged cluster
+// remain until they expire.
 func (s *State) History(cluster, team string) []model.SeriesEntry {
 	all := slices.Collect(values(rows[model.SeriesEntry](s.txn, seriesTable, "id_prefix", historyKey(cluster, team))))
-	slices.SortStableFunc(all, func(a, b model.SeriesEntry) int { return b.Ended.Compare(a.Ended) })
+	slices.SortStableFunc(all, func(a, b model.SeriesEntry) int {
+		if a.Mirrors(b) {
+			return map[bool]int{false: -1, true: 1}[a.Second]
+		}
+		return b.Ended.Compare(a.Ended)
+	})
 	c, _ := s.Cluster(cluster)
 	l, _ := s.Leadership(cluster)
-	if current, ok := c.SeriesEntry(l.SystemID); ok && c.Team == team {
-		all = slices.Insert(all, 0, current)
+	if c.Team == team {
+		all = append(c.SeriesEntries(l.SystemID), all...)
 	}
 	return all
 }
@@ -40,9 +46,16 @@ func (t *tx) systemID(cluster string) string {
 	return cmp.Or(find[model.Leadership](t, leadershipsTable, cluster), &model.Leadership{}).SystemID
 }
 
-// endSeries adds the current series of c to its history, unless nothing is known to be in it. It must be called before
-// the cluster's leadership is replaced.
+// endSeries adds the current series of c to its history, unless nothing is known to be in them. It must be called
+// before the cluster's leadership is replaced.
 func (t *tx) endSeries(c *model.Cluster, by model.SeriesEnd) {
+	for _, view := range c.Repositories() {
+		t.endSeriesOf(view, by)
+	}
+}
+
+// endSeriesOf is endSeries for one repository; see model.Cluster.For.
+func (t *tx) endSeriesOf(c *model.Cluster, by model.SeriesEnd) {
 	e, ok := c.SeriesEntry(t.systemID(c.Name))
 	if ok && (len(e.Backups)+len(e.Dumps) > 0 || e.Archived.LSN != 0) {
 		e.Ended, e.EndedBy, e.Complete = t.at, by, t.hasLastWAL(c)
@@ -63,10 +76,17 @@ func (t *tx) putSeries(e model.SeriesEntry) {
 	t.touch(HistoryTopic)
 }
 
-// resumeSeries returns the backup state with which c begins to write to its repository. If it has written to the same
+// resumeSeries sets the backup states of c, which is getting other data.
+func (t *tx) resumeSeries(c *model.Cluster, systemID string) {
+	for _, second := range []bool{false, true} {
+		c.SetBackupState(t.resumeSeriesOf(c.For(second), systemID, false))
+	}
+}
+
+// resumeSeriesOf returns the backup state with which c begins to write to its repository. If it has written to the same
 // directory before, that series becomes the current one again. moved means that c comes from another repository.
-func (t *tx) resumeSeries(c *model.Cluster, systemID string, moved bool) *model.BackupState {
-	state := &model.BackupState{Revision: t.index}
+func (t *tx) resumeSeriesOf(c *model.Cluster, systemID string, moved bool) model.BackupState {
+	state := model.BackupState{Revision: t.index, Second: c.IsSecond()}
 	current, _ := c.SeriesEntry(systemID)
 	e := find[model.SeriesEntry](t, seriesTable, seriesKey(&current))
 	if e == nil {
@@ -128,8 +148,7 @@ func (c AddSeries) check() error {
 func (c AddSeries) apply(t *tx) error {
 	key := seriesKey(&c.Entry)
 	if cluster := find[model.Cluster](t, clustersTable, c.Entry.Cluster); cluster != nil {
-		current, _ := cluster.SeriesEntry(t.systemID(cluster.Name))
-		if current.UID == c.Entry.UID && current.Repository.SameLocation(c.Entry.Repository) {
+		if cluster.UID(t.systemID(cluster.Name)) == c.Entry.UID && cluster.At(c.Entry.Repository) != nil {
 			return nil
 		}
 	}

@@ -80,3 +80,47 @@ func TestAddSeriesRefusesOtherPaths(t *testing.T) {
 		}
 	}
 }
+
+func TestHistoryOfTwoRepositories(t *testing.T) {
+	m := newTestFSM(t)
+	put := func(first, second string) {
+		c := putCluster("shop")
+		c.Cluster.Spec.Backup.Repository.URL, c.Cluster.Spec.Backup.Second.Repository.URL = first, second
+		m.must(c)
+	}
+	backUp := func(second bool, id string) {
+		c, _ := m.state().Cluster("shop")
+		state := c.For(second).BackupState()
+		state.Backups = []model.BaseBackup{{ID: id}}
+		m.must(SetBackups{Cluster: "shop", State: state})
+	}
+	expect := func(want string) {
+		t.Helper()
+		var got []string
+		for _, e := range m.state().History("shop", putCluster("shop").Cluster.Team) {
+			text := e.Repository.URL + map[bool]string{true: "+"}[e.Second]
+			for _, b := range e.Backups {
+				text += " " + b.ID
+			}
+			got = append(got, strings.TrimSpace(text+" "+string(e.EndedBy)))
+		}
+		if text := strings.Join(got, ", "); text != want {
+			t.Fatalf("the history is %q, want %q", text, want)
+		}
+	}
+	put("/z", "/a")
+	initialize(m, "aaaaaaaa", 4)
+	backUp(false, "1")
+	backUp(true, "2")
+	expect("/z 1, /a+ 2")
+	m.must(requestRestore(m, &model.Origin{ID: "new"}))
+	expect("/z 1 restore, /a+ 2 restore")
+	initialize(m, "bbbbbbbb", 5)
+	m.must(requestRestore(m, nil))
+	expect("/z 1, /a+ 2")
+	put("/a", "/z")
+	expect("/a 2, /z+ 1")
+	put("/a", "")
+	backUp(true, "3") // by work that had yet to notice
+	expect("/a 2, /z+ 1 repository")
+}

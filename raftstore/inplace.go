@@ -91,7 +91,7 @@ func (c ReplaceData) apply(t *tx) error {
 	default:
 		t.endSeries(old, model.EndedByRestore)
 	}
-	next.Backups = t.resumeSeries(&next, incoming.Leadership.SystemID, false)
+	t.resumeSeries(&next, incoming.Leadership.SystemID)
 	t.putCluster(&next) // notifies the hosts of the outgoing instances
 	t.swapGeneration(current, incoming)
 	t.touchCluster(c.Cluster)

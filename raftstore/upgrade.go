@@ -161,7 +161,8 @@ func (c SetUpgrade) convert(t *tx, next *model.Cluster, l *model.Leadership) (er
 	switchVersion(next, &current, incoming)
 	next.Replaced = appendGeneration(next.Replaced, current)
 	next.Revision, next.Origin, next.Rollback = t.index, nil, nil
-	next.Backups = &model.BackupState{Revision: t.index}
+	next.SetBackupState(model.BackupState{Revision: t.index})
+	next.SetBackupState(model.BackupState{Revision: t.index, Second: true})
 	primary := c.Incarnations[u.Instance]
 	incoming.Leadership = model.Leadership{
 		Cluster: c.Cluster, Mode: l.Mode, Epoch: next.FirstEpoch(), Phase: model.Bootstrapping,

@@ -47,12 +47,15 @@ func (c *Client) AddSeries(ctx context.Context, e model.SeriesEntry) (api.Change
 }
 
 // StartBackupWork starts a backup, dump, drill or deletion of a backup. It reads the cluster, kind, mode and target
-// of op.
+// of op, and Second.
 func (c *Client) StartBackupWork(ctx context.Context, op model.Operation) (model.Operation, error) {
 	name, id := op.Cluster, op.Target
-	r := request{method: http.MethodPost, path: clusterPath(name, "/backups")}
+	r := request{method: http.MethodPost, path: clusterPath(name, "/backups"), query: url.Values{}}
 	if op.Mode != "" {
-		r.query = url.Values{"mode": {string(op.Mode)}}
+		r.query.Set("mode", string(op.Mode))
+	}
+	if op.Second {
+		r.query.Set("second", "true")
 	}
 	switch op.Kind {
 	case model.OpDump:

@@ -31,7 +31,12 @@ func backupCommand() *cli.Command {
 		"pgctl backup create shop --wait", "pgctl backup create shop --logical --wait"))
 	create.Flags = append(create.Flags, &cli.BoolFlag{Name: "logical", Usage: "run pg_dumpall instead of a base backup"},
 		&cli.BoolFlag{Name: "full", Usage: "store all blocks again, instead of sharing those of earlier backups"},
-		&cli.BoolFlag{Name: "keep", Usage: "let the backup never expire"})
+		&cli.BoolFlag{Name: "keep", Usage: "let the backup never expire"},
+		&cli.BoolFlag{Name: "second", Usage: "store it in the second repository"})
+	verify := task("verify", model.OpDrill, "NAME [ID]", "prove that a backup can be restored", withExamples(
+		"Restores the backup, by default the newest, into a scratch instance, replays all WAL\n"+
+			"and runs pg_amcheck.", "pgctl backup verify shop --wait"))
+	verify.Flags = append(verify.Flags, &cli.BoolFlag{Name: "second", Usage: "take the newest of the second repository"})
 	return &cli.Command{
 		Name: "backup", Usage: "create, list, verify or delete backups; recover from a total loss",
 		Subcommands: []*cli.Command{
@@ -39,9 +44,7 @@ func backupCommand() *cli.Command {
 			clientCommand(&cli.Command{
 				Name: "list", ArgsUsage: "[NAME]", Usage: "list a cluster's backups, or summarize those of all clusters",
 			}, listBackups),
-			task("verify", model.OpDrill, "NAME [ID]", "prove that a backup can be restored", withExamples(
-				"Restores the backup, by default the newest, into a scratch instance, replays all WAL\n"+
-					"and runs pg_amcheck.", "pgctl backup verify shop --wait")),
+			verify,
 			task("delete", model.OpDeleteBackup, "NAME ID", "delete a backup, and the WAL that only it needs", ""),
 			scrubCommand(),
 			extractCommand(),
@@ -102,12 +105,15 @@ func (s *session) startBackupWork(ctx context.Context, kind model.OperationKind,
 		if err != nil {
 			return err
 		}
+		if s.Bool("second") {
+			out.Backups = cmp.Or(out.SecondRepository, &api.RepositoryBackups{}).Backups
+		}
 		if len(out.Backups) == 0 {
-			return model.Errorf(model.CodeNotFound, "cluster %s has no backup yet", name)
+			return model.Errorf(model.CodeNotFound, "cluster %s has no such backup yet", name)
 		}
 		id = out.Backups[len(out.Backups)-1].ID
 	}
-	op := model.Operation{Cluster: name, Kind: kind, Target: id}
+	op := model.Operation{Cluster: name, Kind: kind, Target: id, Second: s.Bool("second")}
 	switch full, keep := s.Bool("full"), s.Bool("keep"); {
 	case full && keep:
 		return usageError("--full cannot be combined with --keep").WithHint("take the full backup first")
@@ -143,6 +149,9 @@ func listBackups(ctx context.Context, s *session, args []string) error {
 		for _, kind := range model.OperationKinds() {
 			if failure := out.Last[kind].Error; failure != "" {
 				s.progressf("the last %s has failed: %s", kind, failure)
+			}
+			if second := out.SecondRepository; second != nil && second.Last[kind].Error != "" {
+				s.progressf("second repository: the last %s has failed: %s", kind, second.Last[kind].Error)
 			}
 		}
 		printPeriods(w, out.Series())

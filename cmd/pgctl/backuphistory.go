@@ -95,6 +95,9 @@ func printBackups(w io.Writer, all []api.BackupSeries) {
 			} else if b.Keep {
 				from += " (kept)"
 			}
+			if e.Second {
+				from += " (second)"
+			}
 			fmt.Fprintf(w, "%s\t%s\t%s\t%d\t%d\t%s\t%s\t%s\n", b.ID, from, b.End,
 				b.Timeline, e.Version, model.FormatBytes(b.Size), model.FormatBytes(b.Stored), b.Instance)
 		}

@@ -58,7 +58,7 @@ func repositoryFlag() cli.Flag {
 // openArchive returns the archive in dir, which is relative to the repository if there is one.
 func openArchive(c *cli.Context, dir string) archive.Store {
 	if file := c.String("repository"); file != "" {
-		return wal.OpenRepository(file, dir)
+		return wal.OpenRepository(file, dir, c.Command.Name == "push" || c.IsSet("permit"))
 	}
 	return archive.Dir(dir)
 }

@@ -20,7 +20,7 @@ import (
 
 // faultyS3 relays requests to an S3 service, except those that its fault matches.
 type faultyS3 struct {
-	t       *testing.T
+	t       testing.TB
 	url     string
 	service http.Handler // without faults
 	fault   atomic.Pointer[s3Fault]
@@ -33,7 +33,7 @@ type s3Fault struct {
 	ended        chan struct{}
 }
 
-func startFaultyS3(t *testing.T) *faultyS3 {
+func startFaultyS3(t testing.TB) *faultyS3 {
 	t.Helper()
 	service, err := url.Parse(s3test.Start(t))
 	if err != nil {

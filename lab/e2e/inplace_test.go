@@ -46,12 +46,12 @@ func cancelActive(t *testing.T, cluster string, kind model.OperationKind) {
 }
 
 // instanceFiles counts the matches of pattern in the directories of a cluster's instances.
-func instanceFiles(t *testing.T, cluster, pattern string) int {
+func instanceFiles(t testing.TB, cluster, pattern string) int {
 	t.Helper()
 	return countFiles(t, testbed.dir+"/*/data/instances/"+cluster+"-?/"+pattern)
 }
 
-func waitRemoved(t *testing.T, cluster string) {
+func waitRemoved(t testing.TB, cluster string) {
 	t.Helper()
 	eventually(t, "the hosts have removed "+cluster, func() (bool, string) {
 		n := instanceFiles(t, cluster, "*")

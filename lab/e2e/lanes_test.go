@@ -51,7 +51,8 @@ var usualSeconds = map[string]int{
 	"TestCertificateRenewal": 45, "TestStandbysRejoin": 45, "TestMaintenanceRequests": 45, "TestStandbyFaults": 45,
 	"TestOperatorManifestsAndUserSQL": 45, "TestSnapshotRestore": 40, "TestLogicalSlotFailover": 40,
 	"TestSoleInitialServerLosesData": 10, "TestForeignDirectory": 10, "TestStatusNamesCauseOfFailedCreation": 10,
-	"TestDamagedPageIsRepaired": 45, "TestCapacity": 10, "TestPausedReplayIsUnhealthy": 10,
+	"TestSecondRepositoryTakesOver": 70,
+	"TestDamagedPageIsRepaired":     45, "TestCapacity": 10, "TestPausedReplayIsUnhealthy": 10,
 	"TestTokenRoles": 10, "TestTeamLimits": 5, "TestSecondDaemon": 5, "TestBadManifests": 5,
 	"TestWrongGossipKey": 5, "TestChangesThroughAgent": 5, "TestExpiredCertificate": 5,
 	"TestUntestedMajorNeedsSetting": 5, "TestGuardMemory": 5, "TestPlanWarnsOfMissingVirtualIPPool": 5,
@@ -78,6 +79,7 @@ var slowTests = []string{
 	"TestSnapshotRestore", "TestStandbyDiverges", "TestStandbyFaults", "TestStandbyLeavesPgctl",
 	"TestStandbyMaintenanceAndAbort", "TestStandbyMaintenanceOfSharedSource", "TestStandbyOfBackupsKeepsPasswords",
 	"TestStandbyOfPatroni", "TestStandbyOfRepository", "TestTotalLossTwice",
+	"TestDamageFoundByQueryIsRepaired", "TestMajorUpgradeOfTablespace", "TestSecondRepositoryLifecycle",
 }
 
 var withRace = os.Getenv(raceEnv) != ""

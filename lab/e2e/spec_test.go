@@ -269,7 +269,7 @@ func containsAll(text string, words []string) bool {
 }
 
 // countFiles returns the number of files that match a glob pattern.
-func countFiles(t *testing.T, pattern string) int {
+func countFiles(t testing.TB, pattern string) int {
 	t.Helper()
 	found, err := filepath.Glob(pattern)
 	if err != nil {

@@ -20,8 +20,10 @@ func (h *handlers) listClusters(w http.ResponseWriter, _ *http.Request, view ser
 			Primary: status.Primary, Health: status.Health, Summary: status.Summary, Deleted: c.Deleted != nil,
 			Hosts: []string{}, Source: c.Source,
 		}
-		if backups := c.BackupState().Backups; len(backups) > 0 {
-			summary.LastBackup = backups[len(backups)-1].Finished
+		for _, b := range slices.Concat(c.BackupState().Backups, c.For(true).BackupState().Backups) {
+			if b.Finished.After(summary.LastBackup) {
+				summary.LastBackup = b.Finished
+			}
 		}
 		for i := range view.State.Instances(c.Name) {
 			summary.Hosts = append(summary.Hosts, i.Host)

@@ -195,6 +195,7 @@ func liveStatus(received node.InstanceReport, primaryLSN model.LSN) api.LiveStat
 		Archived:          r.Archived,
 		ArchiveError:      r.ArchiveError,
 		Repository:        r.Repository,
+		SecondRepository:  r.SecondRepository,
 		PoolerError:       r.PoolerError,
 		Volumes:           r.Volumes,
 		DiskFull:          r.DiskFull,

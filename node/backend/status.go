@@ -67,6 +67,9 @@ func followedBy(state *raftstore.State, c *model.Cluster) *model.Series {
 	if !exists || !started || source.Team != c.Team {
 		return nil
 	}
+	if c.Origin != nil && source.At(c.Origin.Repository) != nil {
+		source = *source.At(c.Origin.Repository)
+	}
 	return new(source.Series(l.SystemID))
 }
 

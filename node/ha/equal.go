@@ -65,6 +65,7 @@ func (r *Report) SameStateAndProgress(o *Report) bool {
 		r.Archived == o.Archived &&
 		r.ArchiveError == o.ArchiveError &&
 		r.Repository == o.Repository &&
+		r.SecondRepository == o.SecondRepository &&
 		slices.EqualFunc(r.Senders, o.Senders, func(a, b WALSender) bool { return a.Flushed == b.Flushed })
 }
 

@@ -238,6 +238,8 @@ type Report struct {
 	ArchiveError string `json:"archiveError,omitempty"`
 	// Repository is what the primary's host has verified in the backup repository. It is for display only.
 	Repository model.ArchiveStatus `json:"repository,omitzero"`
+	// SecondRepository is the same for the second one.
+	SecondRepository model.ArchiveStatus `json:"secondRepository,omitzero"`
 	// PoolerError, if not empty, is why connection pooling on the host does not work. It is for display only.
 	PoolerError string `json:"poolerError,omitempty"`
 	// Volumes is the use of the instance's volumes. It is for display only.

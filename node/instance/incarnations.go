@@ -56,7 +56,7 @@ func retireOtherIncarnations(e env, cluster *model.Cluster, leadership func(stri
 		if _, err := other.Stop(ctx, ha.FailoverStopTimeout); err != nil {
 			return err
 		}
-		if err := errors.Join(other.AbortJob(), other.RemoveRepositoryFile()); err != nil {
+		if err := errors.Join(other.AbortJob(), other.RemoveRepositoryFiles()); err != nil {
 			return err
 		}
 		if _, err := os.Lstat(other.PGData()); os.IsNotExist(err) && known && local.SystemID == "" {

@@ -301,6 +301,7 @@ paths:
       parameters:
         - {name: name, in: path, required: true, schema: {type: string}}
         - {name: mode, in: query, description: 'full shares no block with earlier backups, and keep never expires', schema: {type: string}}
+        - {name: second, in: query, description: true stores it in the second repository, schema: {type: string}}
       responses:
         "200":
           description: OK
@@ -2424,6 +2425,7 @@ components:
         maxDataLoss: {type: integer, description: in nanoseconds; `maxDataLoss` is the time within which a commit must reach the repository; 0 means one minute.}
         maxReadRate: {type: string, description: 'The bytes per second that a base backup may read and store, in the syntax of ParseSize; empty means no limit.'}
         maxUploadRate: {type: string}
+        second: {$ref: '#/components/schemas/SecondBackup'}
     BackupOutcome:
       type: object
       description: BackupOutcome is how a backup, drill, dump or deletion of a backup has ended.
@@ -2443,6 +2445,7 @@ components:
         uid: {type: string, description: see Cluster.UID}
         version: {type: integer, description: PostgreSQL major version}
         repository: {$ref: '#/components/schemas/Repository'}
+        second: {type: boolean, description: 'that is, or was, the cluster''s second repository'}
         backups: {type: array, items: {$ref: '#/components/schemas/BaseBackup'}, description: oldest first}
         gaps: {type: array, items: {$ref: '#/components/schemas/ArchiveGap'}, description: oldest first}
         unused: {type: array, items: {$ref: '#/components/schemas/UnusedPeriod'}, description: oldest first}
@@ -2470,6 +2473,7 @@ components:
       required: [revision]
       properties:
         revision: {type: integer, description: 'store index of the last change, for compare-and-set'}
+        second: {type: boolean, description: it concerns the second repository}
         backups: {type: array, items: {$ref: '#/components/schemas/BaseBackup'}, description: oldest first}
         dumps: {type: array, items: {$ref: '#/components/schemas/Dump'}, description: 'logical backups, oldest first'}
         gaps: {type: array, items: {$ref: '#/components/schemas/ArchiveGap'}, description: oldest first}
@@ -2489,6 +2493,7 @@ components:
         index: {type: integer, description: 'pass as ?index= to wait for a newer state'}
         ageMs: {type: integer, description: time since the state was known to be current; 0 for consistent reads}
         revision: {type: integer, description: 'store index of the last change, for compare-and-set'}
+        second: {type: boolean, description: it concerns the second repository}
         backups: {type: array, items: {$ref: '#/components/schemas/BaseBackup'}, description: oldest first}
         dumps: {type: array, items: {$ref: '#/components/schemas/Dump'}, description: 'logical backups, oldest first'}
         gaps: {type: array, items: {$ref: '#/components/schemas/ArchiveGap'}, description: oldest first}
@@ -2503,6 +2508,7 @@ components:
         windows: {type: array, items: {$ref: '#/components/schemas/RecoveryWindow'}, description: '`windows` are the periods of the current series to which the cluster can be restored, oldest first.'}
         version: {type: integer, description: '`version` and `repository` are those of the current series, and omitted if the cluster is purged or has no repository.'}
         repository: {$ref: '#/components/schemas/Repository'}
+        secondRepository: {$ref: '#/components/schemas/RepositoryBackups', description: '`secondRepository` is omitted unless the cluster has one.'}
         earlier: {type: array, items: {$ref: '#/components/schemas/BackupSeries'}, description: '`earlier` are the other series in the history of the cluster, beginning with the last to end.'}
         operations: {type: array, items: {$ref: '#/components/schemas/Operation'}, description: 'backups, drills, dumps and deletions that have not ended'}
     BaseBackup:
@@ -2648,6 +2654,7 @@ components:
         origin: {$ref: '#/components/schemas/Origin', description: 'present if the data stems from a clone, a restore or a standby'}
         cutover: {$ref: '#/components/schemas/Cutover', description: present after pgctl cutover}
         backups: {$ref: '#/components/schemas/BackupState', description: changes without a new `revision`}
+        secondBackups: {$ref: '#/components/schemas/BackupState', description: the same for its second repository, readOnly: true}
         created: {type: string, format: date-time, readOnly: true}
         keyChanged: {type: string, format: date-time, description: when its backups got another encryptionSecret, readOnly: true}
         unarchived: {type: array, items: {$ref: '#/components/schemas/UnarchivedWAL'}, description: '`unarchived` is the WAL that stopped and former primaries have left. It changes without a new `revision`.', readOnly: true}
@@ -2748,6 +2755,7 @@ components:
         deleted: {type: boolean}
         notes: {type: array, items: {type: string}, description: facts that deserve attention but do not affect `health`}
         recoveryWindows: {type: array, items: {$ref: '#/components/schemas/RecoveryWindow'}, description: '`recoveryWindows` are the periods of the current series of backups to which the cluster can be restored, oldest first. The end of the last one is the latest restorable time.'}
+        secondRecoveryWindows: {type: array, items: {$ref: '#/components/schemas/RecoveryWindow'}, description: '`secondRecoveryWindows` are the same for its second repository.'}
         maintenance: {$ref: '#/components/schemas/MaintenanceStatus', description: absent without a window and without planned work}
         operations: {type: array, items: {$ref: '#/components/schemas/Operation'}, description: 'that have not ended, oldest first'}
         upgradeCanceled: {type: boolean, description: the data keeps a lower version than the manifest declares}
@@ -3434,6 +3442,7 @@ components:
         lastError: {type: string, description: '`lastError` is why the last attempt to create or start PostgreSQL failed.'}
         archiveError: {type: string, description: '`archiveError` is the reason why WAL archiving on the primary fails or lags.'}
         repository: {$ref: '#/components/schemas/ArchiveStatus', description: '`repository` is what the primary''s host has verified in the backup repository.'}
+        secondRepository: {$ref: '#/components/schemas/ArchiveStatus', description: '`secondRepository` is the same for the second one.'}
         poolerError: {type: string, description: '`poolerError` is the reason why a pooler on the instance''s host does not work, or why the primary cannot serve one.'}
         volumes: {type: array, items: {$ref: '#/components/schemas/VolumeUsage'}, description: '`volumes` has the use of the instance''s volumes, in steps of one percent. It is empty until that is measured.'}
         vacuumBlocker: {type: string, description: '`vacuumBlocker` is the replication slot on the primary that keeps VACUUM from removing dead rows.'}
@@ -3582,6 +3591,7 @@ components:
         kind: {type: string, enum: [backup, drill, dump, delete-backup, restore, clone, upgrade, move, cutover, restart, reinit, switchover, rotation, delete, scrub]}
         target: {type: string, description: 'what it acts on, such as a backup, an instance or a role'}
         mode: {type: string, enum: [full, keep, slow], description: '`mode` is a variant of the kind, or empty.'}
+        second: {type: boolean, description: '`second` means that a backup, drill or deletion of a backup concerns the cluster''s second repository.'}
         phase: {type: string, enum: [pending, running, succeeded, failed, canceled]}
         instance: {type: string, description: 'whose host does the work, and may report on it'}
         step: {type: string, description: 'what is being done, such as "copying the data"'}
@@ -3621,6 +3631,7 @@ components:
         repository: {$ref: '#/components/schemas/Repository'}
         team: {type: string, description: owner of the repository's secrets}
         live: {type: boolean, description: the running source is copied instead}
+        fallback: {$ref: '#/components/schemas/Repository', description: '`fallback` is the other repository of the source, which is tried if a restore from `repository` fails.'}
         passwords: {type: string, description: the cluster whose passwords a standby cluster shares}
         archived: {$ref: '#/components/schemas/RecoveryPoint', description: '`archived` is how far the source''s archive was known to reach. A repository that ends earlier fails the restore.'}
         sourceUser: {type: integer, description: These tell whose files the restore may read in a repository that is a directory. that of a source in this installation}
@@ -3926,6 +3937,26 @@ components:
         credentialsSecret: {type: string, description: These name secrets of the cluster's team.}
         encryptionSecret: {type: string}
         acceptUnencrypted: {type: boolean, description: '`acceptUnencrypted` keeps what was written before `encryptionSecret` was set readable. Meanwhile, write access to the repository decides what a restore returns.'}
+    RepositoryBackups:
+      type: object
+      description: RepositoryBackups is the current series of a second repository. The fields are like those of `backups`.
+      required: [revision, repository]
+      properties:
+        revision: {type: integer, description: 'store index of the last change, for compare-and-set'}
+        second: {type: boolean, description: it concerns the second repository}
+        backups: {type: array, items: {$ref: '#/components/schemas/BaseBackup'}, description: oldest first}
+        dumps: {type: array, items: {$ref: '#/components/schemas/Dump'}, description: 'logical backups, oldest first'}
+        gaps: {type: array, items: {$ref: '#/components/schemas/ArchiveGap'}, description: oldest first}
+        unused: {type: array, items: {$ref: '#/components/schemas/UnusedPeriod'}, description: oldest first}
+        archived: {$ref: '#/components/schemas/RecoveryPoint', description: how far the archive is known to reach}
+        last: {type: object, additionalProperties: {$ref: '#/components/schemas/BackupOutcome'}, description: of each kind of operation on backups}
+        verified: {$ref: '#/components/schemas/BackupOutcome', description: the last drill that passed}
+        relisted: {type: integer, description: the canceled one that the lists reflect}
+        flushWanted: {type: integer, description: 'The primary archives its current segment when `flushWanted` exceeds `flushed`. Both are store indexes: all commits that preceded the index `flushed` are in the repository, and `archived` includes them.'}
+        flushed: {type: integer}
+        stopped: {type: integer, description: '`stopped` is the revision of the primary''s instance at the last stop whose WAL is all archived.'}
+        windows: {type: array, items: {$ref: '#/components/schemas/RecoveryWindow'}}
+        repository: {$ref: '#/components/schemas/Repository'}
     Reservation:
       type: object
       description: Reservation holds the ports and virtual IPs of a cluster of a lost installation until a cluster with the same name and team takes them.
@@ -4035,6 +4066,15 @@ components:
         noRoom: {type: boolean, description: '`noRoom` is true if the disk could not hold a second copy, which a repair needs.'}
         repairs: {type: integer, description: '`repairs` counts the instance''s earlier incarnations that were damaged, since `repaired`.'}
         repaired: {type: string, format: date-time}
+    SecondBackup:
+      type: object
+      description: SecondBackup configures a cluster's second repository, which gets all WAL and base backups of its own.
+      required: [repository]
+      properties:
+        repository: {$ref: '#/components/schemas/Repository'}
+        schedule: {type: string, description: 'empty: that of the first'}
+        keep: {type: integer}
+        keepDays: {type: integer}
     Secret:
       type: object
       description: Secret is a named set of keys and values. In JSON the values are base64, as in a Kubernetes Secret.
@@ -4116,6 +4156,7 @@ components:
         uid: {type: string, description: see Cluster.UID}
         version: {type: integer, description: PostgreSQL major version}
         repository: {$ref: '#/components/schemas/Repository'}
+        second: {type: boolean, description: 'that is, or was, the cluster''s second repository'}
         backups: {type: array, items: {$ref: '#/components/schemas/BaseBackup'}, description: oldest first}
         gaps: {type: array, items: {$ref: '#/components/schemas/ArchiveGap'}, description: oldest first}
         unused: {type: array, items: {$ref: '#/components/schemas/UnusedPeriod'}, description: oldest first}
@@ -4273,6 +4314,7 @@ components:
         deleted: {type: boolean}
         notes: {type: array, items: {type: string}, description: facts that deserve attention but do not affect `health`}
         recoveryWindows: {type: array, items: {$ref: '#/components/schemas/RecoveryWindow'}, description: '`recoveryWindows` are the periods of the current series of backups to which the cluster can be restored, oldest first. The end of the last one is the latest restorable time.'}
+        secondRecoveryWindows: {type: array, items: {$ref: '#/components/schemas/RecoveryWindow'}, description: '`secondRecoveryWindows` are the same for its second repository.'}
         maintenance: {$ref: '#/components/schemas/MaintenanceStatus', description: absent without a window and without planned work}
         operations: {type: array, items: {$ref: '#/components/schemas/Operation'}, description: 'that have not ended, oldest first'}
         upgradeCanceled: {type: boolean, description: the data keeps a lower version than the manifest declares}

@@ -36,6 +36,20 @@ const OpenEnded = ^model.LSN(0)
 // Push skips .partial and .backup files. Recovery never requests them, and two .partial files of the same
 // name can differ after a failover with data loss.
 func Push(s Store, path string) error {
+	var err error
+	if pair, ok := s.(*Pair); ok {
+		err = pair.push(path)
+	} else {
+		err = push(s, path)
+	}
+	if errors.Is(err, errDiffers) {
+		return model.Errorf(model.CodeRefused, "%s %v", filepath.Base(path), err).
+			WithHint("archive to another directory or prefix, and take a new base backup")
+	}
+	return err
+}
+
+func push(s Store, path string) error {
 	file, err := parseName(filepath.Base(path))
 	if err != nil || !file.segment && !file.history {
 		return err
@@ -67,8 +81,7 @@ func Push(s Store, path string) error {
 		same, err = sameRecords(s, file, path)
 	}
 	if err == nil && !same {
-		err = model.Errorf(model.CodeRefused, "%s is already archived with different contents", file.name).
-			WithHint("archive to another directory or prefix, and take a new base backup")
+		return errDiffers
 	}
 	return err
 }

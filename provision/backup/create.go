@@ -37,7 +37,7 @@ func (j *job) create(ctx context.Context) (result Update, err error) {
 		return result, err
 	}
 	b := record{BaseBackup: model.BaseBackup{Instance: j.Instance, Keep: j.Keep}}
-	if b.ID, err = j.repository.nextID(ctx, base.latest); err != nil {
+	if b.ID, err = j.repository.nextID(ctx, max(base.latest, j.After)); err != nil {
 		return result, err
 	}
 	if err := j.repository.write(b.dir()+"/manifest.yaml", j.Manifest); err != nil {
@@ -118,6 +118,11 @@ func (j *job) awaitWAL(ctx context.Context, b record) error {
 		if missing != awaited {
 			awaited, since = missing, time.Now()
 		}
+		if time.Since(since) > 2*pairGrace { // archive_command may have passed this repository over
+			if err := j.repository.catchUp(j.other, b.segmentsFrom(missing)); err != nil {
+				return err
+			}
+		}
 		// Segments are archived in parallel, so a gap may close, but not after long.
 		if waited := time.Since(since); waited > archiveTimeout || later && waited > archiveTimeout/20 {
 			return model.Errorf(model.CodeUnavailable, "the backup needs %s, which has not been archived", missing)
@@ -126,6 +131,16 @@ func (j *job) awaitWAL(ctx context.Context, b record) error {
 			return err
 		}
 	}
+}
+
+// segmentsFrom returns the names in the store of a segment of the backup's WAL and the later ones, on its timeline.
+func (r record) segmentsFrom(first string) (names []string) {
+	for at := range r.ownWAL {
+		if name := first[:8] + archive.SegmentName(0, at, r.SegmentSize)[8:]; name >= first {
+			names = append(names, name[:8]+"/"+name)
+		}
+	}
+	return names
 }
 
 // missingWAL is archive.FirstMissing for the WAL of a backup. It fails if a failover has abandoned that WAL.

@@ -18,23 +18,32 @@ type Drain struct {
 	// The first of these that is set is the destination, and otherwise Request.AccessFile.
 	ArchiveDir string          `json:"archiveDir,omitempty"` // a plain WAL archive
 	Access     json.RawMessage `json:"access,omitempty"`
+
+	Second json.RawMessage `json:"second,omitempty"` // like Access, and in addition to it
 }
 
 func (r Request) drain() (err error) {
 	var store archive.Store
-	var access Access
 	switch d := r.Drain; {
 	case d.ArchiveDir != "":
 		store = archive.Dir(filepath.Join(d.ArchiveDir, r.Path))
 	case d.Access == nil:
-		store, err = OpenFile(r.AccessFile, r.Path)
-	case json.Unmarshal(d.Access, &access) != nil: // the error could quote a secret
-		err = model.Errorf(model.CodeInvalid, "the access to the repository is malformed")
+		store, err = OpenArchive(r.AccessFile, r.Path)
 	default:
-		store, err = Open(access, r.Path)
+		first, firstErr := openJSON(d.Access, r.Path)
+		second, _ := openJSON(d.Second, r.Path) // there may be none
+		store, err = pairOf(first, second, firstErr)
 	}
 	if err != nil {
 		return err
 	}
 	return archive.Drain(store, r.Drain.Outbox)
+}
+
+func openJSON(text []byte, path string) (*Repository, error) {
+	var access Access
+	if json.Unmarshal(text, &access) != nil { // the error could quote a secret
+		return nil, model.Errorf(model.CodeInvalid, "the access to the repository is malformed")
+	}
+	return Open(access, path)
 }

@@ -52,7 +52,7 @@ func Inspect(access Access, known model.SeriesEntry) (found model.SeriesEntry, s
 		}
 	}
 	survey := Survey{Series: found.Series, History: wal.History, SegmentSize: wal.SegmentSize, Through: end}
-	checked, err := r.survey(survey)
+	checked, err := r.survey(survey, nil)
 	if err != nil || reachErr != nil && checked.Broken() == "" {
 		return known, false, cmp.Or(err, reachErr)
 	}

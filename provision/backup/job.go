@@ -32,6 +32,9 @@ const (
 	ActionScrub   Action = "scrub"
 )
 
+// jobMemory is the limit for backups and restores, in which each worker has a pack and a part of the index.
+const jobMemory = 192 << 20
+
 // LimitMemory makes the garbage collector keep a process small that does nothing but use a repository.
 func LimitMemory() { debug.SetMemoryLimit(80 << 20) }
 
@@ -50,6 +53,7 @@ type Request struct {
 	DataDir  string `json:"dataDir,omitempty"` // also to scrub, with Bin and Policy.MaxReadRate
 	Full     bool   `json:"full,omitempty"`    // use no block of a complete backup
 	Keep     bool   `json:"keep,omitempty"`
+	After    string `json:"after,omitempty"` // the last ID in the other repository, which the new one must follow
 	// AcceptDamage lists the backup even if it has pages with invalid checksums.
 	AcceptDamage bool `json:"acceptDamage,omitempty"`
 
@@ -125,6 +129,7 @@ func (u Update) Describe() string {
 type job struct {
 	Request
 	repository  *Repository
+	other       *Repository // the cluster's other repository, or nil
 	binary, dir string
 	report      func(Update)
 }
@@ -137,7 +142,7 @@ func Command() []string { return []string{"backup", "job"} }
 func Run(ctx context.Context, request Request, report func(Update)) error {
 	LimitMemory()
 	if request.Action == ActionCreate || request.Action == ActionRestore || request.Action == ActionVerify {
-		debug.SetMemoryLimit(192 << 20) // each worker has a pack and a part of the index
+		debug.SetMemoryLimit(jobMemory)
 	}
 	dir, err := os.Getwd()
 	if err != nil {
@@ -172,14 +177,24 @@ func RunIn(ctx context.Context, dir string, request Request, report func(Update)
 	if j.repository, err = OpenCluster(j.AccessFile, &j.Path); err != nil {
 		return err
 	}
+	if j.other = openOther(j.AccessFile, j.Path); j.other != nil && j.Action != ActionRestore {
+		if err := within(j.repository.checkReachable); err != nil { // work on the other one may be waiting
+			return err
+		}
+	}
+	return j.run(ctx)
+}
+
+// run carries out an action on the repository.
+func (j *job) run(ctx context.Context) (err error) {
 	if j.Action == ActionDump || j.Action == ActionDelete && model.IsDumpID(j.Backup) {
 		return j.runDump(ctx)
 	}
 	var result Update
 	switch j.Action {
 	case ActionSurvey:
-		result.Found, err = j.repository.survey(*j.Survey)
-		report(result)
+		result.Found, err = j.repository.survey(*j.Survey, j.other)
+		j.report(result)
 		return err
 	case ActionCreate:
 		result, err = j.create(ctx)
@@ -189,7 +204,9 @@ func RunIn(ctx context.Context, dir string, request Request, report func(Update)
 		result.Dumps, err = j.repository.dumps()
 	case ActionExpire:
 		err = j.repository.expire(j.Policy, time.Now(), j.Unusable...)
-	case ActionRestore, ActionVerify:
+	case ActionRestore:
+		result, err = j.restoreFromEither(ctx)
+	case ActionVerify:
 		result, err = j.restore(ctx)
 	default:
 		return model.Errorf(model.CodeInvalid, "unknown action %.40q", j.Action)
@@ -200,7 +217,7 @@ func RunIn(ctx context.Context, dir string, request Request, report func(Update)
 			err = listErr
 		}
 	}
-	report(result)
+	j.report(result)
 	return err
 }
 

@@ -77,6 +77,12 @@ func (j *job) resolve(ctx context.Context, r route) (archive.Stop, error) {
 		}
 		m.add(r.wal.SegmentSize)
 		f, err := j.repository.Get(name)
+		if errors.Is(err, fs.ErrNotExist) && j.Action == ActionVerify && j.other != nil {
+			if err := j.repository.catchUp(j.other, []string{name}); err != nil { // the next survey would
+				return nil, err
+			}
+			f, err = j.repository.Get(name)
+		}
 		if errors.Is(err, fs.ErrNotExist) && clock.Sleep(ctx, gapDelay) == nil {
 			return j.repository.Get(name)
 		}

@@ -19,7 +19,7 @@ const sampleBytes = 16 << 20
 
 // Survey asks whether a repository has the backups of a series, and all WAL that the primary no longer means to
 // archive. It lists every file, and reads the records of the backups, the oldest and the newest WAL, whatever was
-// unreadable before, and a sample of the rest. It writes nothing.
+// unreadable before, and a sample of the rest. It writes only WAL that the cluster's other repository has.
 type Survey struct {
 	Series      model.Series          `json:"series"`      // as last known
 	History     model.TimelineHistory `json:"history"`     // the primary's, in the form of archive.LatestHistory
@@ -35,6 +35,7 @@ type Survey struct {
 type surveyor struct {
 	Survey
 	repository *Repository
+	other      *Repository // may be nil
 	wal        archive.WAL
 	listings   map[string][]string
 	packs      packSet // present, of the backups whose packs have been listed
@@ -42,9 +43,9 @@ type surveyor struct {
 }
 
 // survey returns request.Series with the Gaps and the unusable Backups that the repository has now.
-func (r *Repository) survey(request Survey) (*model.Series, error) {
+func (r *Repository) survey(request Survey, other *Repository) (*model.Series, error) {
 	s := &surveyor{
-		Survey: request, repository: r, listings: map[string][]string{}, packs: packSet{},
+		Survey: request, repository: r, other: other, listings: map[string][]string{}, packs: packSet{},
 		wal: archive.WAL{Store: r, History: request.History, SegmentSize: request.SegmentSize},
 	}
 	if err := r.checkReachable(); err != nil {
@@ -258,6 +259,15 @@ func (s *surveyor) findGaps(from model.LSN) []model.ArchiveGap {
 	size := model.LSN(s.SegmentSize)
 	from -= from % size
 	n := int((max(s.Through, from) - from) / size)
+	var missing []string
+	for at := from; at+size <= s.Through && s.other != nil; at += size {
+		if s.look(s.wal.Key(at), nil) != "" {
+			missing = append(missing, s.wal.Key(at))
+		}
+	}
+	if len(missing) > 0 && s.err == nil {
+		s.err, s.listings = s.repository.catchUp(s.other, missing), map[string][]string{}
+	}
 	return s.wal.Gaps(from, s.Through, func(at model.LSN, suspect bool) string {
 		i := int((at - from) / size)
 		known := slices.ContainsFunc(s.Series.Gaps, func(gap model.ArchiveGap) bool { return gap.From == at })

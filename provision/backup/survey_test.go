@@ -22,6 +22,7 @@ type surveyed struct {
 	dir    string
 	series model.Series
 	round  int
+	other  *Repository
 }
 
 const surveyedEnd = 60
@@ -73,7 +74,7 @@ func (s *surveyed) expect(rounds int, want, reason string) {
 		s.round++
 		s.series = *must(s.open().survey(Survey{
 			Series: s.series, History: history, Through: surveyedEnd*segment + 8, Round: s.round,
-		}))
+		}, s.other))
 	}
 	var got, reasons []string
 	for _, b := range s.series.Backups {
@@ -104,7 +105,7 @@ func TestSurveyFindsGaps(t *testing.T) {
 	}
 	for from, want := range map[model.LSN]int{10: 2, 22: 1, surveyedEnd: 0} {
 		request := Survey{History: history, SegmentSize: segment, From: from * segment, Through: surveyedEnd * segment}
-		if got := must(s.open().survey(request)).Gaps; len(got) != want {
+		if got := must(s.open().survey(request, nil)).Gaps; len(got) != want {
 			t.Errorf("gaps from segment %d on: %+v", from, got)
 		}
 	}
@@ -158,7 +159,7 @@ func TestSurveyFindsUnusableBackups(t *testing.T) {
 	s.expect(1, "backup1 backup2 backup3 backup4", "catalog/2.json is missing")
 
 	check(t, os.RemoveAll(s.access.URL))
-	if _, err := s.open().survey(Survey{Series: s.series, History: history, SegmentSize: segment}); err == nil {
+	if _, err := s.open().survey(Survey{Series: s.series, History: history, SegmentSize: segment}, nil); err == nil {
 		t.Error("a repository that is not mounted was taken for an empty one")
 	}
 }
@@ -183,4 +184,15 @@ func TestUnreadableRecord(t *testing.T) {
 	if _, err := r.records(); model.CodeOf(err) != model.CodeRefused {
 		t.Errorf("without any readable record: %v", err)
 	}
+}
+
+func TestSurveyCopiesWALFromTheOtherRepository(t *testing.T) {
+	s, other := newSurveyed(t), newSurveyed(t) // with another key
+	s.other = other.open()
+	s.remove("00000003")
+	s.expect(1, "backup3", "")
+	s.remove(surveyedWAL.Key(50 * segment))
+	s.remove(surveyedWAL.Key(51 * segment))
+	other.remove(surveyedWAL.Key(51 * segment))
+	s.expect(1, "backup3 51-52", "is missing")
 }

@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -15,28 +16,15 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-const backupPath = "spec.pgctl.backup"
+const backupPath, secondPath = "spec.pgctl.backup", "spec.pgctl.backup.second"
 
 // backupSection covers backups and cloning.
 var backupSection = section{
-	fields: []field{
+	fields: slices.Concat([]field{
 		{path: backupPath, treatment: object},
 		bind(backupPath+".repository", func(s *spec) *string { return &s.Backup.Repository.URL },
 			checked(checkRepositoryURL), text("none, s3://BUCKET[/PREFIX], or a directory shared by all hosts")),
-		bind(backupPath+".endpoint", func(s *spec) *string { return &s.Backup.Repository.Endpoint },
-			checked(checkEndpoint), text("URL of the S3 service")).causes(EffectNone, ""),
-		bind(backupPath+".region", func(s *spec) *string { return &s.Backup.Repository.Region },
-			checked(checkPlainName), text("Region of the bucket")).causes(EffectNone, ""),
-		bind(backupPath+".ca", func(s *spec) *string { return &s.Backup.Repository.CA },
-			(*reader).certificates, text("PEM certificates that verify the S3 service")).causes(EffectNone, ""),
-		bind(backupPath+".credentialsSecret", func(s *spec) *string { return &s.Backup.Repository.CredentialsSecret },
-			checked(checkPlainName), text("Secret with the S3 credentials")).causes(EffectNone, ""),
-		bind(backupPath+".encryptionSecret", func(s *spec) *string { return &s.Backup.Repository.EncryptionSecret },
-			checked(checkPlainName), text("Secret with the encryption key")).causes(EffectNone, ""),
-		bind(backupPath+".acceptUnencrypted", func(s *spec) *bool { return &s.Backup.Repository.AcceptUnencrypted },
-			func(r *reader, p *element, into *bool) { *into, _ = r.boolean(p) },
-			boolean("Read files from before the encryption key was set")).
-			causes(EffectNone, "while it is true, the files in the repository are not authenticated"),
+	}, accessFields(backupPath, func(s *spec) *model.Repository { return &s.Backup.Repository }), []field{
 		bind(backupPath+".schedule", func(s *spec) *string { return &s.Backup.Schedule },
 			checked(checkSchedule), text("When to take base backups, in cron syntax")).causes(EffectNone, ""),
 		bind(backupPath+".verifySchedule", func(s *spec) *string { return &s.Backup.VerifySchedule },
@@ -53,6 +41,18 @@ var backupSection = section{
 			(*reader).rate, scalar("Bytes per second that a base backup may read, such as 100Mi")).causes(EffectNone, ""),
 		bind(backupPath+".maxUploadRate", func(s *spec) *string { return &s.Backup.MaxUploadRate },
 			(*reader).rate, scalar("Bytes per second that a base backup may store")).causes(EffectNone, ""),
+		{path: secondPath, treatment: object},
+		bind(secondPath+".repository", func(s *spec) *string { return &s.Backup.Second.Repository.URL },
+			checked(checkRepositoryURL), text("A second repository, which gets all WAL and backups of its own")).
+			causes(EffectNone, "earlier backups stay where they are, and can be restored until they expire"),
+	}, accessFields(secondPath, func(s *spec) *model.Repository { return &s.Backup.Second.Repository }), []field{
+		bind(secondPath+".schedule", func(s *spec) *string { return &s.Backup.Second.Schedule },
+			checked(checkSchedule), text("When to take its backups, if not with the first's")).causes(EffectNone, ""),
+		bind(secondPath+".keep", func(s *spec) *int { return &s.Backup.Second.Keep },
+			between(1, maxKeep), integer("Number of base backups to keep")).causes(EffectNone, "applies after the next backup"),
+		bind(secondPath+".keepDays", func(s *spec) *int { return &s.Backup.Second.KeepDays },
+			between(1, maxKeep), integer("Days for which a restore must remain possible")).
+			causes(EffectNone, "applies after the next backup"),
 		{path: "spec.clone", treatment: object},
 		bind("spec.clone.cluster", func(s *spec) *string { return &s.Clone.Cluster },
 			clusterNames.read, text("Cluster whose data the new cluster starts with")).causes(EffectNone, onlyNewClusters),
@@ -71,9 +71,29 @@ var backupSection = section{
 		{path: "spec.clone.s3_access_key_id", treatment: refused, note: noSpiloArchive},
 		{path: "spec.clone.s3_secret_access_key", treatment: refused, note: noSpiloArchive},
 		{path: "spec.clone.s3_force_path_style", treatment: refused, note: noSpiloArchive},
-	},
+	}),
 	check: (*reader).checkBackup,
 	diff:  diffBackup,
+}
+
+// accessFields returns the fields below path that tell how to open a repository.
+func accessFields(path string, of func(*spec) *model.Repository) []field {
+	return []field{
+		bind(path+".endpoint", func(s *spec) *string { return &of(s).Endpoint },
+			checked(checkEndpoint), text("URL of the S3 service")).causes(EffectNone, ""),
+		bind(path+".region", func(s *spec) *string { return &of(s).Region },
+			checked(checkPlainName), text("Region of the bucket")).causes(EffectNone, ""),
+		bind(path+".ca", func(s *spec) *string { return &of(s).CA },
+			(*reader).certificates, text("PEM certificates that verify the S3 service")).causes(EffectNone, ""),
+		bind(path+".credentialsSecret", func(s *spec) *string { return &of(s).CredentialsSecret },
+			checked(checkPlainName), text("Secret with the S3 credentials")).causes(EffectNone, ""),
+		bind(path+".encryptionSecret", func(s *spec) *string { return &of(s).EncryptionSecret },
+			checked(checkPlainName), text("Secret with the encryption key")).causes(EffectNone, ""),
+		bind(path+".acceptUnencrypted", func(s *spec) *bool { return &of(s).AcceptUnencrypted },
+			func(r *reader, p *element, into *bool) { *into, _ = r.boolean(p) },
+			boolean("Read files from before the encryption key was set")).
+			causes(EffectNone, "while it is true, the files in the repository are not authenticated"),
+	}
 }
 
 const (
@@ -222,6 +242,10 @@ func (r *reader) cloneLSN(p *element, into *model.LSN) {
 
 func (r *reader) checkBackup() {
 	r.applyEnvBackup()
+	second := r.cluster.Spec.Backup.Second
+	if second != (model.SecondBackup{}) && !(model.Backup{Repository: second.Repository}).Enabled() {
+		r.invalid(r.at(secondPath+".repository"), "must be s3://BUCKET[/PREFIX] or a directory")
+	}
 	if c := r.cluster.Spec.Clone; c.Cluster == "" && c != (model.Clone{}) {
 		r.invalid(r.at("spec.clone.cluster"), "is required")
 	}

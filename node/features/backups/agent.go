@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -71,9 +72,9 @@ func (a *Agent) AccessController() service.Controller {
 		Keys: func(state *raftstore.State) service.Keys {
 			keys := service.Keys{}
 			for i := range state.InstancesOf(a.Host) {
-				if c, _ := state.Cluster(i.Cluster); c.Spec.Backup.Enabled() {
-					keys[service.Key{Cluster: i.Cluster, Instance: i.Name}] = service.Version(
-						i.Incarnation, c.Revision, state.Changed(raftstore.SecretsTopic))
+				c, _ := state.Cluster(i.Cluster)
+				for _, view := range c.Repositories() {
+					keys[keyFor(view, i.Name)] = service.Version(i.Incarnation, c.Revision, state.Changed(raftstore.SecretsTopic))
 				}
 			}
 			return keys
@@ -83,22 +84,28 @@ func (a *Agent) AccessController() service.Controller {
 
 func (a *Agent) provideAccess(ctx context.Context, key service.Key) (time.Duration, error) {
 	i, _ := a.Store.State().Instance(key.Instance)
-	if _, err := a.writeAccess(ctx, i); !errors.Is(err, os.ErrNotExist) {
+	if _, err := a.writeAccess(ctx, i, key.Name == secondKey); !errors.Is(err, os.ErrNotExist) {
 		return service.Aligned(time.Minute), err // in case the file is lost
 	}
 	return pollInterval, nil // the instance has no directory yet
 }
 
-func (a *Agent) writeAccess(ctx context.Context, i model.Instance) (*control.Instance, error) {
+// writeAccess writes the file for one repository. It also removes that of a second one which the cluster has given up.
+func (a *Agent) writeAccess(ctx context.Context, i model.Instance, second bool) (*control.Instance, error) {
 	pg, c, err := a.locate(i)
 	if err != nil {
 		return nil, err
 	}
-	access, err := a.access(ctx, c.Spec.Backup.Repository, c.Owner())
+	if !c.For(true).Spec.Backup.Enabled() {
+		if err := pg.WriteRepositoryFile(true, nil); err != nil || second {
+			return pg, err
+		}
+	}
+	access, err := a.access(ctx, c.For(second).Spec.Backup.Repository, c.Owner())
 	if err != nil {
 		return nil, err
 	}
-	return pg, pg.WriteRepositoryFile(access)
+	return pg, pg.WriteRepositoryFile(second, access)
 }
 
 // access returns the JSON of a backup.Access.
@@ -151,10 +158,17 @@ func (a *Agent) Restore(ctx context.Context, c model.Cluster, pg *control.Instan
 	if flushErr != nil && !origin.Clone.HasTarget() { // the job notices by itself if it does not reach a target
 		return control.Restore{}, flushErr
 	}
-	known, _ := knownEnd(sourceOf(a.Store.State(), origin).Series, origin)
+	known, _ := knownEnd(sourcesOf(a.Store.State(), origin), origin)
 	access, err := a.access(ctx, origin.Repository, origin.Owner())
 	if err != nil {
 		return control.Restore{}, err
+	}
+	var other []byte
+	if origin.Fallback.URL != "" {
+		if other, err = a.access(ctx, origin.Fallback, origin.Owner()); err != nil {
+			a.Log.Warn("failed to open the other repository; restoring without it", "cluster", c.Name, "error", err)
+			other = nil
+		}
 	}
 	request, err := json.Marshal(forCluster(&c, backup.Request{
 		Action: backup.ActionRestore, AccessFile: pg.OriginFile(), Target: origin.Clone,
@@ -162,7 +176,8 @@ func (a *Agent) Restore(ctx context.Context, c model.Cluster, pg *control.Instan
 		Standby: c.Spec.Standby.Enabled(), Archived: known, Unflushed: flushErr != nil, Seed: pg.Seed(),
 	}))
 	return control.Restore{
-		Access: access, Args: append(backup.Command(), string(request)), Groups: sourceGroups(origin, pg.OSUser),
+		Access: access, Other: other, Args: append(backup.Command(), string(request)),
+		Groups: sourceGroups(origin, pg.OSUser),
 	}, err
 }
 
@@ -173,11 +188,12 @@ func (a *Agent) awaitFlush(ctx context.Context, clone model.Cluster) error {
 	for began := clock.SinceBoot(); ; {
 		state := a.Store.State()
 		source, _ := state.Cluster(name)
-		series := sourceOf(state, clone.Origin)
-		_, covered := knownEnd(series.Series, clone.Origin)
+		series := sourcesOf(state, clone.Origin)
+		_, covered := knownEnd(series, clone.Origin)
 		last := lastWALOf(state, clone.Origin)
-		flushed := !last.running || source.BackupState().Flushed >= clone.Revision
-		whole := last.running && series.Broken() == "" // a flush includes a survey
+		flushed := !last.running || source.Flushed() >= clone.Revision
+		// A flush includes a survey.
+		whole := last.running && slices.ContainsFunc(series, func(e model.SeriesEntry) bool { return e.Broken() == "" })
 		if covered || flushed && (whole || !last.coming(clock.SinceBoot()-began)) {
 			return checkLastWAL(state, clone.Origin)
 		}

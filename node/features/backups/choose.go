@@ -14,11 +14,12 @@ import (
 type choice struct {
 	model.SeriesEntry
 	backup   model.BaseBackup
-	unproven bool // the archive is not known to reach the target
+	unproven bool             // the archive is not known to reach the target
+	fallback model.Repository // of a mirror that may reach it too
 }
 
 // choose returns the first series of a history, ordered as by raftstore.State.History, that can be restored to target.
-// Without a time or an LSN, only the first counts, because any other would silently lack later commits.
+// Without a time or an LSN, only the first and its mirror count: any other would silently lack later commits.
 func choose(history []model.SeriesEntry, target model.Clone) (choice, error) {
 	history = selectSeries(history, target)
 	if len(history) == 0 && target.Backup != "" {
@@ -26,7 +27,10 @@ func choose(history []model.SeriesEntry, target model.Clone) (choice, error) {
 			WithHint("see pgctl backup list %s", target.Cluster)
 	}
 	var found []choice
-	for _, e := range history {
+	for i, e := range history {
+		if i > 0 && !target.HasTarget() && !e.Mirrors(history[0]) {
+			break
+		}
 		reached, proven := reaches(e, target)
 		if target.Backup != "" && e.Backups[0].Detached {
 			reached, proven = !target.HasTarget() || target.LSN == e.Backups[0].End, true
@@ -35,14 +39,15 @@ func choose(history []model.SeriesEntry, target model.Clone) (choice, error) {
 		if i, err := backup.Choose(usable, nil, target); reached && err == nil {
 			found = append(found, choice{SeriesEntry: e, backup: usable[i], unproven: !proven})
 		}
-		if !target.HasTarget() {
-			break
-		}
 	}
 	if len(found) == 0 {
 		return choice{}, unreachable(history, target)
 	}
-	return found[max(0, slices.IndexFunc(found, func(c choice) bool { return !c.unproven }))], nil
+	chosen := found[max(0, slices.IndexFunc(found, func(c choice) bool { return !c.unproven }))]
+	if at := slices.IndexFunc(found, func(c choice) bool { return c.Mirrors(chosen.SeriesEntry) }); at >= 0 {
+		chosen.fallback = found[at].Repository
+	}
+	return chosen, nil
 }
 
 // selectSeries returns the series that have the UID and the backup that target names, if any, with only that backup.
@@ -161,6 +166,7 @@ func formatTime(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 // use points origin at the choice, and describes the restore.
 func (c choice) use(origin *model.Origin) string {
 	origin.Repository, origin.Team, origin.Clone.UID, origin.Archived = c.Repository, c.Team, c.UID, c.Archived
+	origin.Fallback = c.fallback
 	if i, err := backup.Choose(c.Backups, nil, origin.Clone); err == nil && c.Backups[i].Unusable != "" {
 		origin.Clone.Backup = c.backup.ID // the repository's catalog does not know that the newer one is unusable
 	}
@@ -168,6 +174,8 @@ func (c choice) use(origin *model.Origin) string {
 	if !c.Current() {
 		text += fmt.Sprintf(", PostgreSQL %d in %s, from before %s at %s",
 			c.Version, c.Repository.URL, c.EndedBy.Describe(), formatTime(c.Ended))
+	} else if c.Second {
+		text += ", in " + c.Repository.URL
 	}
 	if c.backup.Detached {
 		return text + ") as of its end at " + formatTime(c.backup.Finished) + ", since the later WAL has expired"
@@ -175,6 +183,9 @@ func (c choice) use(origin *model.Origin) string {
 	text += ")" + describeTarget(origin.Clone)
 	if c.unproven {
 		text += ", which is not known to be complete"
+	}
+	if c.fallback.URL != "" {
+		text += ", or else the same from " + c.fallback.URL
 	}
 	return text
 }

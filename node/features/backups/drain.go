@@ -101,7 +101,7 @@ func lastWALWanted(state *raftstore.State, i model.Instance) uint64 {
 	if l.Phase != model.Steady || l.Primary != i.Incarnation || !l.Serving || !c.NeedsWAL() {
 		return 0
 	}
-	if wanted := flushWanted(state, &c); c.LacksLastWAL(&l, i) || wanted > c.BackupState().Flushed {
+	if wanted := flushWanted(state, &c); c.LacksLastWAL(&l, i) || wanted > c.Flushed() {
 		return max(wanted, i.Revision)
 	}
 	return 0
@@ -158,11 +158,9 @@ func (d *Drainer) reconcile(ctx context.Context, key service.Key) (time.Duration
 	}
 	var commands []raftstore.Command
 	if stop != nil && len(p.left) == 0 {
-		next, err := p.endWindow(ctx, i, &l, *stop)
-		if err != nil {
+		var err error
+		if commands, err = p.endWindows(ctx, i, &l, *stop); err != nil {
 			p.left = append(p.left, p.entry(p.cluster.UID(l.SystemID), err))
-		} else {
-			commands = append(commands, raftstore.SetBackups{Cluster: key.Cluster, State: next})
 		}
 	}
 	if err = errors.Join(err, p.record(ctx, p.left, commands...)); p.unfinished {
@@ -228,10 +226,11 @@ func (p *drainPass) destination(uid string) (l model.Leadership, spec model.Clus
 	if spec = p.cluster.Spec; at < 0 {
 		return l, spec, false
 	}
-	for _, e := range p.state.History(p.cluster.Name, p.cluster.Team) {
-		if e.UID == uid {
-			spec.Backup.Repository, spec.Archive = e.Repository, model.Archive{}
-			break
+	history := p.state.History(p.cluster.Name, p.cluster.Team)
+	if n := slices.IndexFunc(history, func(e model.SeriesEntry) bool { return e.UID == uid }); n >= 0 {
+		spec.Backup, spec.Archive = model.Backup{Repository: history[n].Repository}, model.Archive{}
+		if both := withMirror(history, history[n]); len(both) > 1 {
+			spec.Backup.Second.Repository = both[1].Repository
 		}
 	}
 	return p.cluster.Replaced[at].Leadership, spec, true
@@ -280,25 +279,60 @@ func (p *drainPass) push(
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, limit)
 	defer cancel()
 	request := backup.Request{
-		Action: backup.ActionDrain, Path: p.cluster.Name + "/" + o.UID, AccessFile: o.RepositoryFile(),
+		Action: backup.ActionDrain, Path: p.cluster.Name + "/" + o.UID, AccessFile: o.RepositoryFile(false),
 		Drain: &backup.Drain{Outbox: outbox, ArchiveDir: spec.Archive.Dir},
 	}
 	// A host that may no longer read the cluster's secrets uses those that it has.
 	if access, err := p.access(ctx, spec.Backup.Repository, p.cluster.Owner()); err == nil {
 		request.Drain.Access = access
 	}
+	if second := spec.Backup.Second.Repository; second.URL != "" {
+		if access, err := p.access(ctx, second, p.cluster.Owner()); err == nil {
+			request.Drain.Second = access
+		}
+	}
 	_, err = control.RunChild(ctx, o.Instance, control.DrainDir, backup.Command(), request, func(backup.Update) {})
 	return errors.Is(err, limit), err
 }
 
-// endWindow returns the backup state with which the recovery window reaches the stop, or a gap before it. It fails
+// endWindows returns the commands that store the results of endWindow. One repository that reaches the stop suffices,
+// and the other then gets only a moment more.
+func (p *drainPass) endWindows(
+	ctx context.Context, primary model.Instance, l *model.Leadership, stop model.RecoveryPoint,
+) (commands []raftstore.Command, err error) {
+	views := p.cluster.Repositories()
+	if len(views) == 0 { // a plain archive
+		views = append(views, &p.cluster)
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	states, errs := make([]model.BackupState, len(views)), make([]error, len(views))
+	service.Each(views, func(n int, c *model.Cluster) {
+		states[n], errs[n] = p.endWindow(ctx, c, primary, l, stop)
+		if s := (model.Series{Backups: states[n].Backups, Gaps: states[n].Gaps}); errs[n] == nil && len(s.Backups) > 0 &&
+			s.Broken() == "" {
+			time.AfterFunc(tolerance, cancel)
+		}
+	})
+	for n, state := range states {
+		if errs[n] == nil && (len(state.Backups) > 0 || errors.Join(errs...) == nil) {
+			commands = append(commands, raftstore.SetBackups{Cluster: p.cluster.Name, State: state})
+		}
+	}
+	if len(commands) == 0 {
+		return nil, errors.Join(errs...)
+	}
+	return commands, nil
+}
+
+// endWindow returns the backup state with which the recovery window of c reaches the stop, or a gap before it. It fails
 // while another host holds WAL that may close that gap.
 func (p *drainPass) endWindow(
-	ctx context.Context, primary model.Instance, l *model.Leadership, stop model.RecoveryPoint,
+	ctx context.Context, c *model.Cluster, primary model.Instance, l *model.Leadership, stop model.RecoveryPoint,
 ) (model.BackupState, error) {
-	next := p.cluster.BackupState()
-	if p.cluster.Spec.Backup.Enabled() && next.Stopped != primary.Revision {
-		found, err := p.surveyUpTo(ctx, primary, l, stop)
+	next := c.BackupState()
+	if c.Spec.Backup.Enabled() && next.Stopped != primary.Revision {
+		found, err := p.surveyUpTo(ctx, c, primary, l, stop)
 		if err != nil {
 			return next, fmt.Errorf("failed to check the repository: %w", err)
 		}
@@ -317,10 +351,10 @@ func (p *drainPass) endWindow(
 // surveyUpTo returns the current series with the gaps that it has before stop. Unless there are any, it looks only at
 // the WAL that the store does not know to be archived.
 func (p *drainPass) surveyUpTo(
-	ctx context.Context, primary model.Instance, l *model.Leadership, stop model.RecoveryPoint,
+	ctx context.Context, c *model.Cluster, primary model.Instance, l *model.Leadership, stop model.RecoveryPoint,
 ) (model.Series, error) {
-	series := p.cluster.Series(l.SystemID)
-	pg, err := p.writeAccess(ctx, primary)
+	series := c.Series(l.SystemID)
+	pg, err := p.writeAccess(ctx, primary, series.Second)
 	if err != nil {
 		return series, err
 	}
@@ -335,10 +369,11 @@ func (p *drainPass) surveyUpTo(
 		ctx, cancel := context.WithTimeout(ctx, flushTimeout)
 		defer cancel()
 		request := backup.Request{
-			Action: backup.ActionSurvey, AccessFile: pg.RepositoryFile(), Path: p.cluster.RepositoryPath(l.SystemID),
+			Action: backup.ActionSurvey, AccessFile: pg.RepositoryFile(series.Second), Path: c.RepositoryPath(l.SystemID),
 			Survey: &backup.Survey{Series: series, History: history, SegmentSize: size, From: from, Through: stop.LSN},
 		}
-		result, err := control.RunChild(ctx, pg, control.DrainDir, backup.Command(), request, func(backup.Update) {})
+		dir := control.DrainDir.For(series.Second)
+		result, err := control.RunChild(ctx, pg, dir, backup.Command(), request, func(backup.Update) {})
 		if err != nil || result.Found == nil {
 			return series, cmp.Or(err, errors.New("the survey has reported nothing"))
 		}

@@ -65,8 +65,8 @@ func (a *Agent) expiryController(
 			for e := range state.EarlierSeries() {
 				if c, _ := state.Cluster(e.Cluster); isMine(state, e) {
 					keys[seriesKey(state, e)] = service.Version(e.Revision, c.Revision,
-						c.BackupState().Last[model.OpBackup].Finished.UnixNano(), state.Changed(raftstore.SecretsTopic),
-						state.Changed(raftstore.SettingsTopic))
+						c.For(e.Second).BackupState().Last[model.OpBackup].Finished.UnixNano(),
+						state.Changed(raftstore.SecretsTopic), state.Changed(raftstore.SettingsTopic))
 				}
 			}
 			return keys
@@ -86,7 +86,7 @@ func (a *Agent) expiryController(
 // expireSeries takes one step. Backups leave the list in one and the repository in the next, so that however a deletion
 // ends, no restore is promised them.
 func (a *Agent) expireSeries(ctx context.Context, state *raftstore.State, e model.SeriesEntry) (time.Duration, error) {
-	next, expired := retentionOf(state, e.Cluster, e.Team).expire(e, time.Now())
+	next, expired := retentionOf(state, e).expire(e, time.Now())
 	c, _ := state.Cluster(e.Cluster)
 	stillWritten := slices.ContainsFunc(c.Unarchived, func(w model.UnarchivedWAL) bool {
 		return w.UID == e.UID && w.Error == ""

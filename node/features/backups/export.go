@@ -57,9 +57,13 @@ func versionOf(state *raftstore.State) string {
 		state.SecretKeyID(), len(state.Outdated()) > 0)
 	var archived time.Time
 	for c := range state.Clusters() {
-		isEmpty, archived = false, latest(archived, c.BackupState().Archived.Time)
 		l, _ := state.Leadership(c.Name)
-		fmt.Fprintln(sum, c.Revision, c.UID(l.SystemID), len(c.BackupState().Backups) > 0)
+		fmt.Fprintln(sum, c.Revision, c.UID(l.SystemID))
+		isEmpty = false
+		for _, view := range c.Repositories() {
+			archived = latest(archived, view.BackupState().Archived.Time)
+			fmt.Fprintln(sum, len(view.BackupState().Backups) > 0)
+		}
 		for password := range state.Secrets(c.Name) {
 			fmt.Fprintln(sum, password.Revision)
 		}
@@ -126,7 +130,7 @@ func export(cipher secrets.Cipher, state *raftstore.State) (out installation, er
 func exportSeries(state *raftstore.State) (all []model.SeriesEntry) {
 	for c := range state.Clusters() {
 		l, _ := state.Leadership(c.Name)
-		if e, ok := c.SeriesEntry(l.SystemID); ok {
+		for _, e := range c.SeriesEntries(l.SystemID) {
 			if c.Deleted != nil {
 				e.Ended, e.EndedBy = c.Deleted.At, model.EndedByPurge
 			}

@@ -17,7 +17,7 @@ import (
 func sourceGroups(origin *model.Origin, postgres string) []uint32 {
 	var stat syscall.Stat_t
 	switch dir := filepath.Join(origin.Repository.URL, origin.Clone.Cluster); {
-	case !filepath.IsAbs(origin.Repository.URL):
+	case !filepath.IsAbs(origin.Repository.URL) && !filepath.IsAbs(origin.Fallback.URL):
 	case origin.External && syscall.Lstat(dir, &stat) == nil && stat.Gid != 0:
 		return []uint32{stat.Gid}
 	case origin.SourceUser == nil:

@@ -93,7 +93,7 @@ func describeSeries(state *raftstore.State, earlier []model.SeriesEntry) []api.B
 		all = append(all, api.BackupSeries{
 			Series: e.Series, Cluster: e.Cluster, Team: e.Team, Purged: isPurged(state, e), Windows: e.Windows(),
 			Dumps: e.Dumps, Ended: e.Ended, EndedBy: e.EndedBy, Expiry: e.Expiry,
-			KeptUntil: retentionOf(state, e.Cluster, e.Team).until,
+			KeptUntil: retentionOf(state, e).until,
 		})
 	}
 	return all
@@ -222,8 +222,7 @@ func resolveSource(state *raftstore.State, caller model.Caller, wanted *model.Cl
 	case s.cluster.Spec.Version != version && len(ofVersion(s.history, version)) == 0 && !target.HasTarget():
 		return "", model.Invalid("spec.postgresql.version", "must be %d, like that of %s",
 			s.cluster.Spec.Version, target.Cluster)
-	case s.cluster.Spec.Version == version && !target.HasTarget() && target.Backup == "" &&
-		len(s.cluster.BackupState().Backups) == 0:
+	case s.cluster.Spec.Version == version && !target.HasTarget() && target.Backup == "" && !s.cluster.HasBackups():
 		return planCopy(s.cluster, s.cluster.Generation(l, nil), wanted)
 	case len(s.history) == 0 && !s.cluster.Spec.Backup.Enabled():
 		return "", noRepositoryError(target.Cluster).At("spec.clone.cluster")

@@ -184,9 +184,7 @@ func abridge(items []string, separator string) string {
 func allSeries(state *raftstore.State) (all []model.SeriesEntry) {
 	for c := range state.Clusters() {
 		l, _ := state.Leadership(c.Name)
-		if e, ok := c.SeriesEntry(l.SystemID); ok {
-			all = append(all, e)
-		}
+		all = append(all, c.SeriesEntries(l.SystemID)...)
 	}
 	return slices.AppendSeq(all, state.EarlierSeries())
 }
@@ -233,16 +231,17 @@ func SecretLoss(state *raftstore.State, ref secrets.Ref, old, next secrets.Data)
 	return loss
 }
 
-// clusterLoss is like SecretLoss for a change of a cluster's team or of the secret that its repository names.
+// clusterLoss is like SecretLoss for a change of a cluster's team or of the secret that a repository names. current is
+// the result of For that selects the series, and wanted is the whole cluster.
 func clusterLoss(state *raftstore.State, read secrets.ReadFunc, current, wanted *model.Cluster) string {
 	l, _ := state.Leadership(current.Name)
 	var dropped, needers []string
 	for _, e := range state.History(current.Name, current.Team) {
 		from, to := e.Repository.EncryptionSecret, e.Repository.EncryptionSecret
-		if r := wanted.Spec.Backup.Repository; e.UID == current.UID(l.SystemID) && r.SameLocation(e.Repository) {
-			to = r.EncryptionSecret // it goes on writing to that series, or returns to it
+		if next := wanted.At(e.Repository); e.UID == current.UID(l.SystemID) && next != nil {
+			to = next.Spec.Backup.Repository.EncryptionSecret // it goes on writing to that series, or returns to it
 		}
-		if from == to && current.Team == wanted.Team {
+		if from == to && current.Team == wanted.Team || e.Second != current.IsSecond() {
 			continue
 		}
 		k := keyChange{keysIn(read, current.Owner(), from), keysIn(read, wanted.Owner(), to), keysSince(state, e)}
@@ -258,9 +257,10 @@ func clusterLoss(state *raftstore.State, read secrets.ReadFunc, current, wanted 
 func unencryptedLoss(state *raftstore.State, current, wanted *model.Cluster) string {
 	strict := func(r model.Repository) bool { return r.EncryptionSecret != "" && !r.AcceptUnencrypted }
 	l, _ := state.Leadership(current.Name)
-	next := wanted.Spec.Backup.Repository
 	for _, e := range state.History(current.Name, current.Team) {
-		if e.UID != current.UID(l.SystemID) || !next.SameLocation(e.Repository) || strict(e.Repository) || !strict(next) {
+		next := wanted.At(e.Repository)
+		if e.UID != current.UID(l.SystemID) || e.Second != current.IsSecond() || next == nil || strict(e.Repository) ||
+			!strict(next.Spec.Backup.Repository) {
 			continue
 		}
 		// The absence of a key is like a key that is dropped.
@@ -282,18 +282,23 @@ func CheckKeys(state *raftstore.State, read secrets.ReadFunc, current, wanted *m
 	if current == nil || confirmed {
 		return nil
 	}
+	return cmp.Or(checkKeysFor(state, read, current, wanted), checkKeysFor(state, read, current.For(true), wanted))
+}
+
+func checkKeysFor(state *raftstore.State, read secrets.ReadFunc, current, wanted *model.Cluster) error {
 	if loss := unencryptedLoss(state, current, wanted); loss != "" {
-		return model.Errorf(model.CodeRefused, "cluster %s %s", current.Name, loss).At("spec.pgctl.backup.acceptUnencrypted").
+		return model.Errorf(model.CodeRefused, "cluster %s %s", current.Name, loss).At(fieldOf(current, "acceptUnencrypted")).
 			WithHint("set this to true until they have expired; to accept the loss, use --confirm %s", current.Name)
 	}
-	from, to := current.Spec.Backup.Repository.EncryptionSecret, wanted.Spec.Backup.Repository.EncryptionSecret
+	from := current.Spec.Backup.Repository.EncryptionSecret
+	to := wanted.For(current.IsSecond()).Spec.Backup.Repository.EncryptionSecret
 	if _, exists := state.NamedSecret(wanted.Owner(), to); to != "" && !exists {
 		return nil // the plan reports it as missing
 	}
 	from = cmp.Or(from, current.Name)
 	if loss := clusterLoss(state, read, current, wanted); loss != "" && wanted.Annotations[discardKeys] != from {
 		return model.Errorf(model.CodeRefused, "cluster %s %s", current.Name, loss).
-			At("spec.pgctl.backup.encryptionSecret").
+			At(fieldOf(current, "encryptionSecret")).
 			WithHint("name a secret that has the old keys below the new one; to accept the loss, use --confirm %s, "+
 				"or add the annotation `%s: %s`", current.Name, discardKeys, from)
 	}

@@ -99,7 +99,7 @@ func (k Kits) content(state *raftstore.State) (out kitContent, err error) {
 	}
 	var all []owned
 	for c := range state.Clusters() {
-		if c.Spec.Backup.Enabled() {
+		for _, c := range c.Repositories() {
 			all = append(all, owned{c.Spec.Backup.Repository, c.Owner()})
 		}
 	}

@@ -19,7 +19,8 @@ type lastWAL struct {
 
 func lastWALOf(state *raftstore.State, origin *model.Origin) lastWAL {
 	source, _ := state.Cluster(origin.Clone.Cluster)
-	series := sourceOf(state, origin)
+	sources := sourcesOf(state, origin)
+	series := sources[0]
 	if origin.Live || series.UID == "" {
 		return lastWAL{complete: true}
 	}
@@ -31,12 +32,13 @@ func lastWALOf(state *raftstore.State, origin *model.Origin) lastWAL {
 	switch {
 	case !series.Current():
 		stopped := series.EndedBy == model.EndedByPurge || series.EndedBy == model.EndedByRestore
-		w.complete = series.Complete || len(w.left) == 0 && !stopped
+		w.complete = series.Complete || sources[len(sources)-1].Complete || len(w.left) == 0 && !stopped
 	case isRunning(&source):
 		w.running = true
 	default:
 		w.complete, w.expected = !source.LacksLastWAL(&l, primary), source.ArchivesLastWAL(&l, primary)
-		if w.complete && origin.Clone.Time.After(series.Archived.Time) { // the host confirms that it is still stopped
+		end := latest(series.Archived.Time, sources[len(sources)-1].Archived.Time)
+		if w.complete && origin.Clone.Time.After(end) { // the host confirms that it is still stopped
 			w.expected = lastWALWanted(state, primary) != 0
 		}
 	}

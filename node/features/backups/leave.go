@@ -16,13 +16,16 @@ import (
 // leaveTimeout is how long a change of repository waits for the old one to get the latest WAL.
 const leaveTimeout = 8 * time.Second
 
-// leavesArchive reports whether wanted no longer archives to where current has a recovery window.
+// leavesArchive reports whether wanted no longer archives to any place where current has a recovery window.
 func leavesArchive(current, wanted *model.Cluster) bool {
 	if current == nil || !current.NeedsWAL() {
 		return false
 	}
+	continues := func(view *model.Cluster) bool {
+		return len(view.BackupState().Backups) > 0 && wanted.At(view.Spec.Backup.Repository) != nil
+	}
 	return current.Spec.Archive != wanted.Spec.Archive ||
-		!current.Spec.Backup.Repository.SameLocation(wanted.Spec.Backup.Repository)
+		current.Spec.Backup.Enabled() && !slices.ContainsFunc(current.Repositories(), continues)
 }
 
 // ReviewWAL returns the changes of a plan with their effect on the recovery window, and warnings about WAL that they
@@ -41,7 +44,7 @@ func ReviewWAL(
 	}
 	changes = slices.Clone(changes)
 	for n, c := range changes {
-		isLocation := slices.ContainsFunc([]string{".backup.repository", ".backup.endpoint", ".archive.directory"},
+		isLocation := slices.ContainsFunc([]string{".repository", ".endpoint", ".archive.directory"},
 			func(field string) bool { return strings.HasSuffix(c.Path, field) })
 		if isLocation && c.Effect != manifest.EffectRestart { // which is confirmed anyway
 			changes[n].Effect = manifest.EffectArchive

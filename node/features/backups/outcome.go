@@ -61,6 +61,9 @@ func record(ctx context.Context, store server.Store, host string, op model.Opera
 	default:
 		e.Kind, e.Message = "backup.created", op.Result
 	}
+	if op.Second {
+		e.Message = secondKey + ": " + e.Message
+	}
 	return operations.Update(ctx, store, op, raftstore.RecordEvents{Events: []model.Event{e}},
 		raftstore.SetBackups{Cluster: op.Cluster, State: withOutcome(backups, op, time.Now().UTC())})
 }
@@ -92,7 +95,7 @@ func withOutcome(s model.BackupState, op model.Operation, now time.Time) model.B
 // Cancel is [operations.Kind.Cancel] for backups, drills, dumps and deletions of backups. Their host stops the work
 // once it sees that the operation has ended.
 func Cancel(state *raftstore.State, op model.Operation) ([]raftstore.Command, error) {
-	c, _ := state.Cluster(op.Cluster)
+	c := clusterFor(state, op.Cluster, op.Second)
 	op.Phase = model.OpCanceled
 	next := withOutcome(c.BackupState(), op, time.Now().UTC())
 	return []raftstore.Command{raftstore.SetBackups{Cluster: op.Cluster, State: next}}, nil

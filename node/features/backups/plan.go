@@ -45,6 +45,10 @@ func Settings() []settings.Declaration {
 // and a standby cluster until it is promoted.
 func SecretUses(state *raftstore.State, c *model.Cluster) []secrets.Use {
 	uses := usesOf(c.Spec.Backup.Repository, c.Owner(), "spec.pgctl.backup")
+	uses = append(uses, usesOf(c.Spec.Backup.Second.Repository, c.Owner(), "spec.pgctl.backup.second")...)
+	if isRestoring(state, c) {
+		uses = append(uses, usesOf(c.Origin.Fallback, c.Origin.Owner(), "origin")...)
+	}
 	if isRestoring(state, c) || c.Spec.Standby.Cluster != "" && c.Origin != nil {
 		uses = append(uses, usesOf(c.Origin.Repository, c.Origin.Owner(), "origin")...)
 	}
@@ -80,6 +84,9 @@ func Prepare(state *raftstore.State, caller model.Caller, current, wanted *model
 	spec := &wanted.Spec
 	if spec.Backup.Repository == (model.Repository{}) && spec.Archive.Dir == "" {
 		spec.Backup.Repository = DefaultRepository(state)
+	}
+	if err := checkSecond(spec.Backup); err != nil {
+		return "", err
 	}
 	switch wanted.Origin = nil; {
 	case spec.Backup.Enabled() && spec.Archive.Dir != "":

@@ -32,13 +32,32 @@ type probeResult struct {
 	err    error
 }
 
-// Check tests the repository of wanted if that differs from current's, which is nil for a new cluster. A failure is an
+// Check tests the repositories of wanted that differ from current's, which is nil for a new cluster. A failure is an
 // error, or only a warning if the request is confirmed. Missing secrets are left to the rest of the plan.
 func (p *Prober) Check(
 	ctx context.Context, read secrets.ReadFunc, current, wanted *model.Cluster, confirmed bool,
 ) (warnings []string, err error) {
+	// The copy inherits both repositories, and may be needed because one of them is gone.
+	spare := current == nil && wanted.Spec.Clone.Cluster != "" && len(wanted.Repositories()) > 1
+	for _, view := range wanted.Repositories() {
+		found, err := p.check(ctx, read, current, view)
+		if err != nil && !confirmed && !spare {
+			return nil, err
+		} else if err != nil {
+			found = []string{"the repository " + view.Spec.Backup.Repository.URL + " " + model.AsError(err).Message}
+			spare = false
+		}
+		warnings = append(warnings, found...)
+	}
+	return warnings, nil
+}
+
+func (p *Prober) check(
+	ctx context.Context, read secrets.ReadFunc, current, wanted *model.Cluster,
+) (warnings []string, err error) {
 	r, complete := wanted.Spec.Backup.Repository, true
-	if !strings.HasPrefix(r.URL, "s3://") || current != nil && current.Spec.Backup.Repository == r {
+	if !strings.HasPrefix(r.URL, "s3://") ||
+		current != nil && current.At(r) != nil && current.At(r).Spec.Backup.Repository == r {
 		return nil, nil
 	}
 	r.EncryptionSecret = ""
@@ -51,11 +70,9 @@ func (p *Prober) Check(
 		return nil, nil
 	}
 	switch result := p.probe(ctx, access, wanted.Name); {
-	case result.err != nil && confirmed:
-		return []string{"the repository has failed its test: " + model.Message(result.err)}, nil
 	case result.err != nil:
 		return nil, model.Errorf(model.CodeRefused, "has failed its test: %.600s", model.Message(result.err)).
-			At("spec.pgctl.backup.repository").
+			At(fieldOf(wanted, "repository")).
 			WithHint("if only the cluster's hosts can reach it, add --confirm %s", wanted.Name)
 	case result.weaker:
 		return []string{"the S3 service ignores conditional writes, so pgctl looks for each name before it writes; " +

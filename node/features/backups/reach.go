@@ -11,27 +11,35 @@ import (
 	"github.com/pgctl/pgctl/raftstore"
 )
 
-// sourceOf returns the series from which origin is restored, as it is now, or the zero value if the store lacks it.
-func sourceOf(state *raftstore.State, origin *model.Origin) model.SeriesEntry {
-	for _, e := range state.History(origin.Clone.Cluster, origin.Team) {
+// sourcesOf returns the series from which origin is restored, as it is now, followed by its mirror if it has one. It
+// returns a zero value if the store lacks it.
+func sourcesOf(state *raftstore.State, origin *model.Origin) []model.SeriesEntry {
+	history := state.History(origin.Clone.Cluster, origin.Team)
+	for _, e := range history {
 		if e.UID == origin.Clone.UID && e.Repository.SameLocation(origin.Repository) {
-			return e
+			return withMirror(history, e)
 		}
 	}
-	return model.SeriesEntry{}
+	return []model.SeriesEntry{{}}
 }
 
-// knownEnd returns the point up to which a restore from s must find WAL, unless it meets its target earlier. covered
-// reports whether the target is known to lie before it.
-func knownEnd(s model.Series, origin *model.Origin) (end model.RecoveryPoint, covered bool) {
-	for _, w := range s.Windows() {
-		if origin.Clone.HasTarget() && w.Covers(origin.Clone) {
-			return w.End, true // WAL beyond a gap does not matter
+// knownEnd returns the point up to which a restore from any of sources must find WAL, unless it meets its target
+// earlier. covered reports whether the target is known to lie before it.
+func knownEnd(sources []model.SeriesEntry, origin *model.Origin) (end model.RecoveryPoint, covered bool) {
+	ends := []model.RecoveryPoint{origin.Archived}
+	for _, s := range sources {
+		for _, w := range s.Windows() {
+			if origin.Clone.HasTarget() && w.Covers(origin.Clone) {
+				return w.End, true // WAL beyond a gap does not matter
+			}
 		}
+		ends = append(ends, s.Archived)
 	}
-	return slices.MaxFunc([]model.RecoveryPoint{origin.Archived, s.Archived}, func(a, b model.RecoveryPoint) int {
-		return cmp.Or(cmp.Compare(a.Timeline, b.Timeline), cmp.Compare(a.LSN, b.LSN), a.Time.Compare(b.Time))
-	}), false
+	return slices.MaxFunc(ends, comparePoints), false
+}
+
+func comparePoints(a, b model.RecoveryPoint) int {
+	return cmp.Or(cmp.Compare(a.Timeline, b.Timeline), cmp.Compare(a.LSN, b.LSN), a.Time.Compare(b.Time))
 }
 
 // whyUnreachable returns why s is not known to reach a target, or "". Without one, all its WAL must be reachable.

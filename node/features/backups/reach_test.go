@@ -31,16 +31,46 @@ func TestReachOfSeries(t *testing.T) {
 		{target: model.Clone{Time: point(51).Time}, known: 50, refusal: "beyond"},
 		{target: model.Clone{LSN: 51}, known: 50, refusal: "beyond"},
 	} {
-		known, _ := knownEnd(s, &model.Origin{Clone: c.target, Archived: point(45)})
+		known, _ := knownEnd([]model.SeriesEntry{{Series: s}}, &model.Origin{Clone: c.target, Archived: point(45)})
 		why := whyUnreachable(s, c.target)
 		if known != point(c.known) || !strings.Contains(why, c.refusal) || c.refusal == "" && why != "" {
 			t.Errorf("%+v: known up to %v, %q", c, known, why)
 		}
 	}
-	if known, _ := knownEnd(model.Series{}, &model.Origin{Archived: point(45)}); known != point(45) {
+	if known, _ := knownEnd(nil, &model.Origin{Archived: point(45)}); known != point(45) {
 		t.Errorf("without its series, an origin is known up to %v", known)
 	}
 	if s.Backups = s.Backups[:1]; !strings.Contains(whyUnreachable(s, model.Clone{}), "has a gap") {
 		t.Error("all WAL is reachable across a gap")
+	}
+}
+
+// A restore must not end early because it reads the repository that has missed the latest WAL.
+func TestKnownEndOfTwoRepositories(t *testing.T) {
+	stale, fresh := model.RecoveryPoint{Timeline: 1, LSN: 20}, model.RecoveryPoint{Timeline: 2, LSN: 50}
+	sources := []model.SeriesEntry{{Series: model.Series{Archived: stale}}, {Series: model.Series{Archived: fresh}}}
+	if known, _ := knownEnd(sources, &model.Origin{Archived: stale}); known != fresh {
+		t.Errorf("known up to %v", known)
+	}
+}
+
+func TestRecoveryPrefersTheRepositoryThatReachesFurther(t *testing.T) {
+	series := func(url string, end model.LSN, unread string) lostSeries {
+		s := lostSeries{current: true, unread: unread}
+		s.Repository.URL, s.Archived.LSN, s.Ended = url, end, time.Unix(int64(end), 0)
+		s.Second, s.Backups = url == "second", []model.BaseBackup{{ID: "1", End: 10}}
+		return s
+	}
+	for want, history := range map[string][]lostSeries{
+		"first":   {series("first", 50, ""), series("second", 50, "")},
+		"first?":  {series("first", 50, ""), series("second", 20, "gone")},
+		"second":  {series("first", 20, ""), series("second", 50, "")},
+		"second?": {series("first", 50, "gone"), series("second", 50, "")},
+	} {
+		joinMirrors(history)
+		got := history[0].Repository.URL + map[bool]string{true: "?"}[history[0].mirror != ""]
+		if got != want || !history[0].Mirrors(history[1].SeriesEntry) {
+			t.Errorf("%s comes first, want %s; they end at %s and %s", got, want, history[0].Ended, history[1].Ended)
+		}
 	}
 }

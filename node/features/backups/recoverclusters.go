@@ -30,6 +30,7 @@ func (r *recovery) addClusters(ctx context.Context) {
 		histories[o] = append(histories[o], r.inspect(e))
 	}
 	for _, o := range owners {
+		joinMirrors(histories[o])
 		failures[o] = r.addHistory(ctx, histories[o])
 	}
 	for _, c := range r.saved.Clusters {

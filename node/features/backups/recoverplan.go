@@ -17,6 +17,7 @@ type lostSeries struct {
 	current bool                // the cluster was writing to it
 	unread  string              // why the repository could not be read; the entry is then that of the snapshot
 	short   model.RecoveryPoint // if not zero, the archive once reached this far, but no longer does
+	mirror  string              // what is uncertain because the other repository could not be read
 	later   []string            // UIDs of namesakes with later backups, which the snapshot does not know
 }
 
@@ -32,6 +33,25 @@ func (s lostSeries) incomplete() string {
 		return "gap in the WAL archive: " + gap.Reason
 	}
 	return ""
+}
+
+// joinMirrors gives the series that were current in a cluster's two repositories the same end, and puts the one first
+// that reaches further.
+func joinMirrors(history []lostSeries) {
+	if len(history) < 2 || !history[0].current || !history[1].current {
+		return
+	}
+	a, b := &history[0], &history[1]
+	a.Ended = latest(a.Ended, b.Ended)
+	b.Ended = a.Ended
+	order := cmp.Or(cmp.Compare(a.Archived.Timeline, b.Archived.Timeline), cmp.Compare(a.Archived.LSN, b.Archived.LSN))
+	if len(a.Backups) == 0 || len(b.Backups) > 0 && (order < 0 || order == 0 && a.unread+a.incomplete() != "") {
+		*a, *b = *b, *a
+	}
+	if a.unread == "" && b.unread != "" {
+		a.mirror = b.Repository.URL + " cannot be read from this machine; if it has later commits, they are not restored: " +
+			b.unread
+	}
 }
 
 func exactTime(t time.Time) string { return t.UTC().Format(time.RFC3339Nano) }
@@ -57,8 +77,9 @@ func chooseLatest(history []lostSeries, origin model.Clone) (lostSeries, model.C
 			return history[i], origin, nil
 		}
 	}
-	if i < 0 && history[0].current && len(history) > 1 && history[1].EndedBy == model.EndedByUpgrade {
-		i = first(func(s lostSeries) bool { return s.UID == history[1].UID })
+	previous := slices.IndexFunc(history, func(s lostSeries) bool { return !s.current })
+	if i < 0 && previous > 0 && history[previous].EndedBy == model.EndedByUpgrade {
+		i = first(func(s lostSeries) bool { return s.UID == history[previous].UID })
 	}
 	if i < 0 {
 		return lostSeries{}, model.Clone{}, errNoBackup
@@ -111,6 +132,9 @@ func describeChoice(s lostSeries, target model.Clone, t time.Time) (detail strin
 		detail = "the archive reaches at least " + exactTime(s.Archived.Time)
 		notes = append(notes, "its repository cannot be read from this machine, so backups and WAL after the snapshot "+
 			"are restored but not listed: "+s.unread)
+	}
+	if s.mirror != "" {
+		notes = append(notes, s.mirror)
 	}
 	for _, uid := range s.later {
 		notes = append(notes, "the repository has later backups in "+s.Cluster+"/"+uid+", which the snapshot does not "+

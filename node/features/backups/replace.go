@@ -103,10 +103,10 @@ func mayStop(c *model.Cluster, live []api.LiveStatus, waited time.Duration) (sto
 		return true, ""
 	case at < 0: // a failover may be about to produce one
 		return c.Restore.OldPrimaryIsDead || waited > abandonAfter, ""
-	case c.BackupState().Flushed < c.Revision && waited > flushTimeout:
+	case c.Flushed() < c.Revision && waited > flushTimeout:
 		return false, "the primary has not archived its latest WAL; repair archiving, " +
 			"or set numberOfInstances to 0 first, and restore to a target in the recovery window"
-	case c.BackupState().Flushed < c.Revision:
+	case c.Flushed() < c.Revision:
 		return false, ""
 	}
 	return true, ""
@@ -114,8 +114,11 @@ func mayStop(c *model.Cluster, live []api.LiveStatus, waited time.Duration) (sto
 
 // mayReach is like mayStop for the target of the restore, once no further WAL is expected from a running primary.
 func mayReach(state *raftstore.State, c *model.Cluster, waited time.Duration) (stop bool, refusal string) {
-	source := sourceOf(state, c.Restore.Origin)
-	refusal = whyUnreachable(source.Series, c.Restore.Origin.Clone)
+	sources, target := sourcesOf(state, c.Restore.Origin), c.Restore.Origin.Clone
+	refusal = whyUnreachable(sources[0].Series, target)
+	if c.Restore.Origin.Fallback.URL != "" && whyUnreachable(sources[len(sources)-1].Series, target) == "" {
+		refusal = ""
+	}
 	if err := checkLastWAL(state, c.Restore.Origin); err != nil {
 		refusal = model.Message(err)
 	}

@@ -38,11 +38,13 @@ type retention struct {
 	until   time.Time // when all base backups expire, if no more are being taken
 }
 
-// retentionOf returns the retention of a history that has a series.
-func retentionOf(state *raftstore.State, name, team string) retention {
-	r := retention{history: state.History(name, team)}
-	c, exists := state.Cluster(name)
-	if last := r.history[0]; !exists || c.Team != team || !c.Spec.Backup.Enabled() {
+// retentionOf returns the retention of the history that has e. First and second repositories each have their own.
+func retentionOf(state *raftstore.State, e model.SeriesEntry) retention {
+	r := retention{history: slices.DeleteFunc(state.History(e.Cluster, e.Team), func(other model.SeriesEntry) bool {
+		return other.Second != e.Second
+	})}
+	c := clusterFor(state, e.Cluster, e.Second)
+	if last := r.history[0]; isPurged(state, e) || !c.Spec.Backup.Enabled() {
 		c.Spec = last.Spec
 		if last.EndedBy != model.EndedByLoss { // otherwise this may be the only copy, which nobody has given up
 			r.until = latest(last.Ended, last.Added).

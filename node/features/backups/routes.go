@@ -18,7 +18,10 @@ func Routes(store server.Store, live func(cluster string) []api.LiveStatus) []se
 	routes := []server.Route{
 		{Method: "POST", Path: "/backups", Role: model.Operator, Handler: h.submit(model.OpBackup), Doc: server.Doc{
 			ID: "createBackup", Summary: "Start a base backup", Response: api.OperationResult{},
-			Params: []string{"mode: full shares no block with earlier backups, and keep never expires"},
+			Params: []string{
+				"mode: full shares no block with earlier backups, and keep never expires",
+				"second: true stores it in the second repository",
+			},
 		}},
 		{Method: "POST", Path: "/backups/{id}/verify", Role: model.Operator, Handler: verify, Doc: server.Doc{
 			ID: "verifyBackup", Summary: "Start a restore drill", Response: api.OperationResult{},
@@ -64,6 +67,12 @@ func (h handlers) list(w http.ResponseWriter, r *http.Request, view server.View)
 	if c := s.cluster; c != nil && c.Spec.Backup.Enabled() {
 		out.BackupState, out.Windows = c.BackupState(), h.windows(view.State, c)
 		out.Version, out.Repository = c.Spec.Version, c.Spec.Backup.Repository
+		if second := c.For(true); second.Spec.Backup.Enabled() {
+			out.SecondRepository = &api.RepositoryBackups{
+				BackupState: second.BackupState(), Windows: h.windows(view.State, second),
+				Repository: second.Spec.Backup.Repository,
+			}
+		}
 		out.Operations = ownOperations(view.State.Operations(c.Name))
 	} else if len(out.Earlier) == 0 {
 		return noRepositoryError(r.PathValue("name"))
@@ -88,11 +97,18 @@ func (h handlers) submit(kind model.OperationKind) server.HandlerFunc {
 		state := h.store.State()
 		c, err := findCluster(state, r.PathValue("name"))
 		op := model.Operation{Cluster: c.Name, Kind: kind, Target: r.PathValue("id")}
+		op.Second = r.URL.Query().Get("second") == "true" || concernsSecond(state, &c, op.Target)
+		c = *c.For(op.Second)
 		switch op.Mode = model.OperationMode(r.URL.Query().Get("mode")); {
 		case err != nil:
 			return err
 		case op.Mode != "" && (kind != model.OpBackup || op.Mode != model.ModeFull && op.Mode != model.ModeKeep):
 			return model.Invalid("mode", "must be full or keep, and applies only to a base backup")
+		case op.Second && kind == model.OpDump:
+			return model.Invalid("second", "logical backups go only to the first repository")
+		case !c.Spec.Backup.Enabled():
+			return model.Errorf(model.CodeRefused, "cluster %s has no second repository", c.Name).
+				WithHint("set spec.pgctl.backup.second.repository in its manifest")
 		case !isRunning(&c):
 			return model.Errorf(model.CodeRefused, "cluster %s is stopped", c.Name)
 		case c.Spec.Standby.Enabled():

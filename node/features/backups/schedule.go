@@ -41,7 +41,8 @@ func (s Scheduler) Controller() service.Controller {
 			for c := range state.Clusters() {
 				if c.Spec.Backup.Enabled() {
 					keys[service.Key{Cluster: c.Name}] = max(
-						c.Revision, c.BackupState().Revision, state.Changed(raftstore.SettingsTopic))
+						c.Revision, c.BackupState().Revision, c.For(true).BackupState().Revision,
+						state.Changed(raftstore.SettingsTopic))
 				}
 			}
 			for c := range state.Clusters() {
@@ -79,7 +80,7 @@ func (s Scheduler) newStep(key service.Key) service.Step {
 		if news {
 			return pollInterval, err
 		}
-		op, again := v.decide()
+		op, again := v.decideEither()
 		if len(restoringFrom(state, c.Name)) > 0 { // which may be waiting for such news
 			again = min(again, pollInterval)
 		}
@@ -88,7 +89,7 @@ func (s Scheduler) newStep(key service.Key) service.Step {
 		case op.ID == 0:
 			_, err = operations.Start(ctx, s.Store, op)
 		case stored.Instance != "" && (op.Instance == "" || op.Phase == model.OpFailed):
-			err = record(ctx, s.Store, "", op, c.BackupState())
+			err = record(ctx, s.Store, "", op, c.For(op.Second).BackupState())
 		default:
 			err = operations.Update(ctx, s.Store, op)
 		}
@@ -106,6 +107,21 @@ type view struct {
 
 	damaged      map[string]bool // by instance name
 	dumpSchedule string          // empty without logical backups
+}
+
+// decideEither is decide for the repository that the active operation concerns, or else for the first that has one due.
+func (v view) decideEither() (op model.Operation, again time.Duration) {
+	second := v
+	second.cluster, second.dumpSchedule = v.cluster.For(true), ""
+	own := ownOperations(v.operations)
+	if len(own) > 0 && own[0].Second {
+		return second.decide()
+	}
+	if op, again = v.decide(); len(own) > 0 || op.Kind != "" {
+		return op, again
+	}
+	op, sooner := second.decide()
+	return op, min(again, sooner)
 }
 
 // decide returns an operation to start or update, or the zero value, and when to decide again at the latest. It polls
@@ -154,7 +170,7 @@ func (v view) decideStart() (op model.Operation, again time.Duration) {
 		}
 		mustWait := func(o model.Operation) bool { return o.Active() && kind.During(o.Kind) != model.AdmitAlongside }
 		if on := v.chooseInstance(kind); on != "" && !v.mayNotArchive() && !slices.ContainsFunc(v.operations, mustWait) {
-			op = model.Operation{Cluster: v.cluster.Name, Kind: kind, Instance: on}
+			op = model.Operation{Cluster: v.cluster.Name, Kind: kind, Instance: on, Second: v.cluster.IsSecond()}
 		}
 		return op, pollInterval
 	}

@@ -38,8 +38,8 @@ func planStandby(state *raftstore.State, caller model.Caller, wanted *model.Clus
 // OriginAccess returns the content of the file with which a standby cluster opens the repository of its source.
 func (a *Agent) OriginAccess(ctx context.Context, c *model.Cluster) ([]byte, error) {
 	r := c.Origin.Repository
-	if source, _ := a.Store.State().Cluster(c.Origin.Clone.Cluster); source.Spec.Backup.Repository.SameLocation(r) {
-		r.AcceptUnencrypted = r.AcceptUnencrypted && source.Spec.Backup.Repository.AcceptUnencrypted
+	if source, _ := a.Store.State().Cluster(c.Origin.Clone.Cluster); source.At(r) != nil {
+		r.AcceptUnencrypted = r.AcceptUnencrypted && source.At(r).Spec.Backup.Repository.AcceptUnencrypted
 	}
 	return a.access(ctx, r, c.Origin.Owner())
 }

@@ -57,7 +57,7 @@ func (w *watcher) verify(ctx context.Context, failing bool) error {
 		w.surveyState = surveyState{}
 	}
 	var accessChanged int64
-	if info, err := os.Lstat(w.pg.RepositoryFile()); err == nil {
+	if info, err := os.Lstat(w.pg.RepositoryFile(w.second)); err == nil {
 		accessChanged = info.ModTime().UnixNano()
 	}
 	inputs := service.Version(backupIDs(series.Backups), accessChanged, failing, len(w.cluster.Unarchived))
@@ -144,7 +144,7 @@ func (w *watcher) surveyAll(ctx context.Context, stored model.Series, through mo
 // survey runs a survey as the cluster's user.
 func (w *watcher) survey(ctx context.Context, s backup.Survey) (model.Series, error) {
 	var access backup.Access
-	text, err := untrusted.ReadFile(w.pg.RepositoryFile())
+	text, err := untrusted.ReadFile(w.pg.RepositoryFile(w.second))
 	if wanted := w.cluster.Spec.Backup.Repository; err != nil || json.Unmarshal(text, &access) != nil ||
 		access.URL != wanted.URL || access.Endpoint != wanted.Endpoint {
 		return model.Series{}, model.Errorf(model.CodeUnavailable, "the daemon has not provided access to the repository")
@@ -163,11 +163,11 @@ func (w *watcher) survey(ctx context.Context, s backup.Survey) (model.Series, er
 	s.History, s.SegmentSize = w.history, int64(w.segmentSize)
 	l, _ := w.Store.State().Leadership(w.cluster.Name)
 	request := backup.Request{
-		Action: backup.ActionSurvey, AccessFile: w.pg.RepositoryFile(), Path: w.cluster.RepositoryPath(l.SystemID),
+		Action: backup.ActionSurvey, AccessFile: w.pg.RepositoryFile(w.second), Path: w.cluster.RepositoryPath(l.SystemID),
 		Survey: &s,
 	}
 	result, err := control.RunChild[backup.Request, backup.Update](
-		ctx, w.pg, control.SurveyDir, backup.Command(), request, nil)
+		ctx, w.pg, control.SurveyDir.For(w.second), backup.Command(), request, nil)
 	if err != nil || result.Found == nil {
 		return model.Series{}, cmp.Or[error](err, model.Errorf(model.CodeInternal, "the survey has reported nothing"))
 	}
@@ -177,7 +177,7 @@ func (w *watcher) survey(ctx context.Context, s backup.Survey) (model.Series, er
 // recordDamage stores the result of a full survey, if it is news.
 func (w *watcher) recordDamage(ctx context.Context, found model.Series) error {
 	state := w.Store.State()
-	c, _ := state.Cluster(w.cluster.Name)
+	c := clusterFor(state, w.cluster.Name, w.second)
 	next, known := c.BackupState(), c.Series("")
 	if !slices.Equal(backupIDs(next.Backups), backupIDs(found.Backups)) {
 		return model.Errorf(model.CodeConflict, "the backups of %s have changed during their survey", c.Name)
@@ -200,6 +200,9 @@ func damageEvents(subject model.Event, known, found model.Series, expiring bool)
 	add := func(severity model.Severity, kind, format string, args ...any) {
 		e := subject
 		e.Severity, e.Kind, e.Message = severity, kind, fmt.Sprintf(format, args...)
+		if known.Second {
+			e.Message = secondKey + ": " + e.Message
+		}
 		events = append(events, e)
 	}
 	gaps, backups := newDamage(known, found)

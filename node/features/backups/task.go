@@ -62,7 +62,7 @@ func (a *Agent) work(ctx context.Context, key service.Key) (time.Duration, error
 	state := a.Store.State()
 	i, exists := state.Instance(key.Instance)
 	t := &attempt{Agent: a, op: assignedTo(i.Name, state.Operations(key.Cluster)), instance: i}
-	t.cluster, t.path = locateData(state, key.Cluster)
+	t.cluster, t.path = locateData(state, key.Cluster, t.op.Second)
 	switch {
 	case !exists:
 		return 0, nil
@@ -81,6 +81,7 @@ func (a *Agent) work(ctx context.Context, key service.Key) (time.Duration, error
 	}
 	for _, op := range slices.Backward(state.Operations(key.Cluster)) {
 		if actions[op.Kind] != "" && op.Phase == model.OpCanceled && op.Instance == i.Name && op.Attempts > 0 {
+			t.cluster = *t.cluster.For(op.Second)
 			return 0, t.relist(ctx, op)
 		}
 	}
@@ -116,9 +117,9 @@ func withLists(s model.BackupState, result backup.Update) model.BackupState {
 	return s
 }
 
-// locateData returns a cluster and its directory in the repository.
-func locateData(state *raftstore.State, name string) (c model.Cluster, path string) {
-	c, _ = state.Cluster(name)
+// locateData is like clusterFor, and also returns the cluster's directory in the repository.
+func locateData(state *raftstore.State, name string, second bool) (c model.Cluster, path string) {
+	c = clusterFor(state, name, second)
 	l, _ := state.Leadership(name)
 	return c, c.RepositoryPath(l.SystemID)
 }
@@ -142,7 +143,7 @@ func (t *attempt) current() (op model.Operation, backups model.BackupState, same
 	state := t.Store.State()
 	op, _ = state.Operation(t.op.ID)
 	i, _ := state.Instance(t.instance.Name)
-	c, path := locateData(state, t.op.Cluster)
+	c, path := locateData(state, t.op.Cluster, t.op.Second)
 	now, then := c.Spec.Backup.Repository, t.cluster.Spec.Backup.Repository
 	return op, c.BackupState(), i.Incarnation == t.instance.Incarnation && path == t.path && !c.Upgrade.Exclusive() &&
 		now.URL == then.URL && now.Endpoint == then.Endpoint
@@ -197,7 +198,7 @@ func (t *attempt) begin(ctx context.Context) (begun bool, err error) {
 	if !t.isMine(op) {
 		return false, nil
 	}
-	c, _ := t.Store.State().Cluster(op.Cluster)
+	c := clusterFor(t.Store.State(), op.Cluster, op.Second)
 	if err := checkListed(t.Store.State(), &c, op); err != nil {
 		return false, operations.Update(ctx, t.Store, op.Cancel("%s", model.AsError(err).Message))
 	}
@@ -295,12 +296,13 @@ func succeed(op model.Operation, result backup.Update) model.Operation {
 }
 
 func (t *attempt) execute(ctx context.Context, action backup.Action) (backup.Update, error) {
-	pg, err := t.writeAccess(ctx, t.instance)
+	second := t.cluster.IsSecond()
+	pg, err := t.writeAccess(ctx, t.instance, second)
 	if err != nil {
 		return backup.Update{}, err
 	}
 	request := backup.Request{
-		Action: action, Backup: t.op.Target, AccessFile: pg.RepositoryFile(), Bin: pg.Version.Bin,
+		Action: action, Backup: t.op.Target, AccessFile: pg.RepositoryFile(second), Bin: pg.Version.Bin,
 		Path: t.path, Target: model.Clone{Cluster: t.cluster.Name}, Policy: t.cluster.Spec.Backup, Instance: t.instance.Name,
 	}
 	request.Archived = t.cluster.BackupState().Archived
@@ -325,7 +327,11 @@ func (t *attempt) create(
 	request.Full = t.op.Mode == model.ModeFull || hasDamagedPacks(t.cluster.BackupState())
 	request.Keep = t.op.Mode == model.ModeKeep
 	request.AcceptDamage = t.instance.Damaged() // the scheduler has found no other
-	if request.Manifest, err = manifest.Encode(&t.cluster); err != nil {
+	whole, _ := t.Store.State().Cluster(t.cluster.Name)
+	if others := whole.For(!t.op.Second).BackupState().Backups; len(others) > 0 {
+		request.After = others[len(others)-1].ID
+	}
+	if request.Manifest, err = manifest.Encode(&whole); err != nil {
 		return result, err
 	}
 	if result, err = t.runChild(ctx, pg, request); result.Damage != "" && !request.AcceptDamage {

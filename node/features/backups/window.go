@@ -42,9 +42,14 @@ type WindowKeeper struct {
 	RuntimeDir string // the daemon's
 
 	mu        sync.Mutex
-	reports   map[model.Incarnation]windowReport
+	reports   map[reportKey]windowReport
 	primaries int
 	surveys   chan struct{} // limits those that run at once
+}
+
+type reportKey struct {
+	model.Incarnation
+	second bool
 }
 
 // windowReport is a model.ArchiveStatus whose problems depend on the time, since the watcher may be blocked.
@@ -55,11 +60,11 @@ type windowReport struct {
 	failsAt, overdueAt time.Duration // since boot; 0 for never
 }
 
-// Status returns what an incarnation has verified as a primary. It does not block.
-func (k *WindowKeeper) Status(incarnation model.Incarnation) model.ArchiveStatus {
+// Status returns what an incarnation has verified as a primary, in its first or second repository. It does not block.
+func (k *WindowKeeper) Status(incarnation model.Incarnation, second bool) model.ArchiveStatus {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	r, now := k.reports[incarnation], clock.SinceBoot()
+	r, now := k.reports[reportKey{incarnation, second}], clock.SinceBoot()
 	status := model.ArchiveStatus{Archived: r.archived, Overdue: r.overdueAt != 0 && now > r.overdueAt}
 	if now > r.failsAt {
 		status.Error = r.failure
@@ -68,13 +73,13 @@ func (k *WindowKeeper) Status(incarnation model.Incarnation) model.ArchiveStatus
 }
 
 // seriesVersion changes when an instance gets other data or another directory in a repository.
-func seriesVersion(state *raftstore.State, i model.Instance) uint64 {
-	c, path := locateData(state, i.Cluster)
+func seriesVersion(state *raftstore.State, i model.Instance, second bool) uint64 {
+	c, path := locateData(state, i.Cluster, second)
 	return service.Version(i.Incarnation, path, c.Spec.Version, c.Spec.Backup.Repository.URL,
 		c.Spec.Backup.Repository.Endpoint)
 }
 
-// Controller returns the controller that has a key for each local primary with a repository.
+// Controller returns the controller that has a key for each repository of a local primary.
 func (k *WindowKeeper) Controller() service.Controller {
 	k.surveys = make(chan struct{}, parallelSurveys)
 	return service.Controller{
@@ -88,8 +93,9 @@ func (k *WindowKeeper) Controller() service.Controller {
 				if !exists {
 					return 0, nil
 				}
-				if series := seriesVersion(state, i); series != w.series {
-					w = &watcher{Agent: k.Agent, keeper: k, instance: i, series: series}
+				second := key.Name == secondKey
+				if series := seriesVersion(state, i, second); series != w.series {
+					w = &watcher{Agent: k.Agent, keeper: k, instance: i, series: series, second: second}
 				}
 				defer w.publish()
 				return w.step(ctx, state)
@@ -100,21 +106,20 @@ func (k *WindowKeeper) Controller() service.Controller {
 
 // keys also forgets the reports that no longer concern the series of a local instance.
 func (k *WindowKeeper) keys(state *raftstore.State) service.Keys {
-	keys, series := service.Keys{}, map[model.Incarnation]uint64{}
+	keys, series := service.Keys{}, map[reportKey]uint64{}
 	for i := range state.InstancesOf(k.Agent.Host) {
 		c, _ := state.Cluster(i.Cluster)
-		if !c.Spec.Backup.Enabled() {
-			continue
-		}
-		series[i.Incarnation] = seriesVersion(state, i)
-		if l, _ := state.Leadership(c.Name); l.Primary == i.Incarnation && !c.Spec.Standby.Enabled() {
-			keys[service.Key{Cluster: i.Cluster, Instance: i.Name}] = max(flushWanted(state, &c), c.BackupState().Revision)
+		for _, c := range c.Repositories() {
+			series[reportKey{i.Incarnation, c.IsSecond()}] = seriesVersion(state, i, c.IsSecond())
+			if l, _ := state.Leadership(c.Name); l.Primary == i.Incarnation && !c.Spec.Standby.Enabled() {
+				keys[keyFor(c, i.Name)] = max(flushWanted(state, c), c.BackupState().Revision)
+			}
 		}
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.primaries = len(keys)
-	maps.DeleteFunc(k.reports, func(i model.Incarnation, r windowReport) bool { return r.series != series[i] })
+	maps.DeleteFunc(k.reports, func(i reportKey, r windowReport) bool { return r.series != series[i] })
 	return keys
 }
 
@@ -124,8 +129,9 @@ type watcher struct {
 	keeper   *WindowKeeper
 	instance model.Instance
 	series   uint64
+	second   bool
 	pg       *control.Instance
-	cluster  model.Cluster // as of this step
+	cluster  model.Cluster // as of this step; see clusterFor
 
 	progress
 	period
@@ -150,7 +156,7 @@ type period struct {
 }
 
 func (w *watcher) step(ctx context.Context, state *raftstore.State) (again time.Duration, err error) {
-	w.cluster, _ = state.Cluster(w.instance.Cluster)
+	w.cluster = clusterFor(state, w.instance.Cluster, w.second)
 	w.instance, _ = state.Instance(w.instance.Name)
 	local, ok := w.Node.Local(w.instance.Name)
 	serving := ok && local.ServesWrites()
@@ -307,7 +313,7 @@ func (w *watcher) follow(timeline model.Timeline) error {
 	points := []model.RecoveryPoint{w.archived, w.cluster.BackupState().Archived, w.recall()}
 	for _, l := range w.keeper.LiveStatus(w.cluster.Name) {
 		if l.Incarnation != w.instance.Incarnation && w.cluster.BackupState().Archived.LSN != 0 { // else another series
-			points = append(points, l.Repository.Archived)
+			points = append(points, l.RepositoryOf(&w.cluster).Archived)
 		}
 	}
 	w.archived = model.RecoveryPoint{}
@@ -336,9 +342,9 @@ func (w *watcher) publish() {
 	w.keeper.mu.Lock()
 	defer w.keeper.mu.Unlock()
 	if w.keeper.reports == nil {
-		w.keeper.reports = map[model.Incarnation]windowReport{}
+		w.keeper.reports = map[reportKey]windowReport{}
 	}
-	w.keeper.reports[w.instance.Incarnation] = r
+	w.keeper.reports[reportKey{w.instance.Incarnation, w.second}] = r
 }
 
 // memo is the content of a file that carries the end of the archive over a restart of the daemon.
@@ -351,8 +357,10 @@ type memo struct {
 func (w *watcher) memoFile() (path, series string) {
 	l, _ := w.Store.State().Leadership(w.cluster.Name)
 	r := w.cluster.Spec.Backup.Repository
-	return filepath.Join(w.keeper.RuntimeDir, "archived-"+w.instance.Name+".json"),
-		strings.Join([]string{string(w.instance.Incarnation), r.URL, r.Endpoint, w.cluster.UID(l.SystemID)}, " ")
+	if path = filepath.Join(w.keeper.RuntimeDir, "archived-"+w.instance.Name+".json"); w.second {
+		path += ".second"
+	}
+	return path, strings.Join([]string{string(w.instance.Incarnation), r.URL, r.Endpoint, w.cluster.UID(l.SystemID)}, " ")
 }
 
 // remember ignores errors, like recall: without a memo, the window ends earlier for a moment.
@@ -376,7 +384,7 @@ func (w *watcher) recall() model.RecoveryPoint {
 // store copies the end of the archive to the store if that is worth a write: for a flush, after storeInterval unless
 // the cluster is idle, and once it has stalled.
 func (w *watcher) store(ctx context.Context, stalled bool) error {
-	c, _ := w.Store.State().Cluster(w.cluster.Name)
+	c := clusterFor(w.Store.State(), w.cluster.Name, w.second)
 	next, now := c.BackupState(), clock.SinceBoot()
 	valid := onHistory(next.Archived, w.history)
 	due := stalled || valid.LSN == 0 || w.archived.LSN > valid.LSN && now >= w.storedAt+storeInterval
@@ -397,7 +405,8 @@ func (w *watcher) store(ctx context.Context, stalled bool) error {
 func (w *watcher) commit(ctx context.Context, next model.BackupState, events ...model.Event) error {
 	state := w.Store.State()
 	i, _ := state.Instance(w.instance.Name)
-	if l, _ := state.Leadership(w.cluster.Name); l.Primary != i.Incarnation || seriesVersion(state, i) != w.series {
+	l, _ := state.Leadership(w.cluster.Name)
+	if l.Primary != i.Incarnation || seriesVersion(state, i, w.second) != w.series {
 		return model.Errorf(model.CodeConflict, "%s no longer writes to that repository", w.instance.Name)
 	}
 	commands := []raftstore.Command{raftstore.SetBackups{Cluster: w.cluster.Name, State: next}}
@@ -414,12 +423,14 @@ func storeLastWords(
 	ctx context.Context, store *raftstore.Store, c *model.Cluster, live []api.LiveStatus,
 ) (bool, error) {
 	l, _ := store.State().Leadership(c.Name)
-	next, news := c.BackupState(), false
-	if next.Archived, news = lastWords(c, l.Primary, live); !news || !c.Spec.Backup.Enabled() {
-		return false, nil
+	for _, c := range c.Repositories() {
+		next, news := c.BackupState(), false
+		if next.Archived, news = lastWords(c, l.Primary, live); news {
+			_, err := store.Apply(ctx, raftstore.SetBackups{Cluster: c.Name, State: next})
+			return true, err
+		}
 	}
-	_, err := store.Apply(ctx, raftstore.SetBackups{Cluster: c.Name, State: next})
-	return true, err
+	return false, nil
 }
 
 func lastWords(c *model.Cluster, primary model.Incarnation, live []api.LiveStatus) (model.RecoveryPoint, bool) {
@@ -427,6 +438,6 @@ func lastWords(c *model.Cluster, primary model.Incarnation, live []api.LiveStatu
 	if i < 0 || live[i].Current().State != api.StateUnreachable {
 		return model.RecoveryPoint{}, false
 	}
-	stored, reported := c.BackupState().Archived, live[i].Repository.Archived
+	stored, reported := c.BackupState().Archived, live[i].RepositoryOf(c).Archived
 	return reported, stored.LSN != 0 && isLater(reported, stored)
 }

@@ -5,10 +5,12 @@
 package metrics
 
 import (
+	"cmp"
 	"crypto/x509"
 	"encoding/pem"
 	"net/http"
 	"slices"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
@@ -147,6 +149,10 @@ func (s Sources) addInstallation(b *batch, statuses []api.ClusterStatus) {
 		}
 		addRisks(b, state, &cluster, risks, l)
 		addBackups(b, &cluster, status.Windows, l)
+		if second := cluster.For(true); second.Spec.Backup.Enabled() {
+			addBackups(b, second, status.SecondWindows, l.with("repository", "second"))
+		}
+		addScrubs(b, state, &cluster, l)
 		addOperations(b, state.Operations(status.Name), l)
 		addMaintenance(b, status.Maintenance, l)
 		b.gauge("cluster_volume_errors", "Instances with a volume that cannot be created, mounted or grown.",
@@ -185,6 +191,19 @@ func addRisks(b *batch, state *raftstore.State, c *model.Cluster, all map[string
 	if len(centers) > 1 {
 		b.gauge("cluster_at_risk", help, flag(risks.DataCenter), l.with("loss", "data_center"))
 	}
+}
+
+func addScrubs(b *batch, state *raftstore.State, c *model.Cluster, l labels) {
+	damaged, oldest := 0.0, time.Now()
+	for i := range state.Instances(c.Name) {
+		if last := cmp.Or(i.LastScrub().Finished, c.Created); last.Before(oldest) {
+			oldest = last
+		}
+		damaged += flag(i.Damaged())
+	}
+	b.gauge("cluster_damaged_instances", "Instances with invalid pages or read errors.", damaged, l)
+	b.gauge("cluster_oldest_scrub_timestamp_seconds",
+		"Earliest of the instances' last scrubs; the cluster's creation stands for none.", float64(oldest.Unix()), l)
 }
 
 func addOperations(b *batch, all []model.Operation, l labels) {

@@ -110,7 +110,8 @@ func (v view) repair() action {
 			continue
 		}
 		for _, i := range v.instances {
-			isSource := i.Incarnation == v.leadership.Primary || v.cluster.Spec.Tags[i.Name].CloneFrom && !i.Damaged()
+			tags := v.cluster.Spec.Tags[i.Name]
+			isSource := !i.Damaged() && (tags.Delay == 0 || tags.CloneFrom)
 			if isSource && i.LastScrub().Index < damaged.LastScrub().Index {
 				return v.verify(i)
 			}

@@ -29,19 +29,20 @@ func TestDecide(t *testing.T) {
 		"source is verified":        {[]string{"a", "b!"}, nil, "scrub a "},
 		"and replaces a slow one":   {[]string{"b!"}, active(model.OpScrub, "a", model.ModeSlow), "scrub a "},
 		"but only once":             {[]string{"b!"}, active(model.OpScrub, "a", ""), ""},
-		"standby is repaired":       {[]string{"b!", "a"}, nil, "reinit b "},
-		"one repair at a time":      {[]string{"b!", "a"}, active(model.OpReinit, "c", ""), ""},
-		"not while paused":          {[]string{"b!", "a"}, func(v *view) { v.leadership.Paused = true }, ""},
-		"not without room":          {[]string{"b!", "a"}, func(v *view) { v.instances[1].Scrub.NoRoom = true }, ""},
-		"not beside a lost standby": {[]string{"b!", "a"}, func(v *view) { v.running["c"] = false }, ""},
-		"not for the third time": {[]string{"b!", "a"}, func(v *view) {
+		"standby is repaired":       {[]string{"b!", "a", "c"}, nil, "reinit b "},
+		"one repair at a time":      {[]string{"b!", "a", "c"}, active(model.OpReinit, "c", ""), ""},
+		"not while paused":          {[]string{"b!", "a", "c"}, func(v *view) { v.leadership.Paused = true }, ""},
+		"not without room":          {[]string{"b!", "a", "c"}, func(v *view) { v.instances[1].Scrub.NoRoom = true }, ""},
+		"not beside a lost standby": {[]string{"b!", "a", "c"}, func(v *view) { v.running["c"] = false }, ""},
+		"not for the third time": {[]string{"b!", "a", "c"}, func(v *view) {
 			last := v.instances[1].Scrub
 			first := model.Scrub{Incarnation: "1", Finished: now, Damage: "!"}
 			*last = last.Following(model.Scrub{Incarnation: "2", Finished: now, Damage: "!"}.Following(first))
 		}, ""},
-		"cloneFrom is a source": {[]string{"b!", "a"}, func(v *view) {
-			v.cluster.Spec.Tags = map[string]model.Tags{"c": {CloneFrom: true}}
-		}, "scrub c "},
+		"a standby is a source too": {[]string{"b!", "a"}, nil, "scrub c "},
+		"unless it is delayed": {[]string{"b!", "a"}, func(v *view) {
+			v.cluster.Spec.Tags = map[string]model.Tags{"c": {Delay: time.Hour}}
+		}, "reinit b "},
 		"target is verified":       {[]string{"b", "c", "a!"}, nil, "scrub b "},
 		"primary hands over":       {[]string{"a!", "b!", "c"}, nil, "switchover c "},
 		"nothing is intact":        {[]string{"a!", "b!", "c!"}, nil, ""},

@@ -312,7 +312,7 @@ func (m *move) analyze(v *view) {
 
 func (m *move) finish(v *view) {
 	c := &v.cluster
-	if v.unhealthy != "" || c.Spec.Backup.Enabled() && c.Spec.Instances > 0 && len(c.BackupState().Backups) == 0 {
+	if v.unhealthy != "" || c.Spec.Backup.Enabled() && c.Spec.Instances > 0 && !c.HasBackups() {
 		return
 	}
 	m.enter(model.UpgradeCompleted)

@@ -5,31 +5,63 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/provision/process"
 )
 
-// RepositoryFile returns the path of the file with which the instance's OS user opens its backup repository.
-func (i *Instance) RepositoryFile() string { return filepath.Join(i.Dir(), "repository") }
+// RepositoryFile returns the path of the file with which the instance's OS user opens its first or second backup
+// repository.
+func (i *Instance) RepositoryFile(second bool) string {
+	file := filepath.Join(i.Dir(), "repository")
+	if second {
+		return OtherAccessFile(file)
+	}
+	return file
+}
 
 // OriginFile is like RepositoryFile for the source of a clone. The file exists only during the restore.
 func (i *Instance) OriginFile() string { return filepath.Join(i.Dir(), "origin") }
 
-// WriteRepositoryFile writes RepositoryFile. It fails with os.ErrNotExist if the instance has no directory yet.
-func (i *Instance) WriteRepositoryFile(access []byte) error {
+// OtherAccessFile returns the counterpart of a RepositoryFile or OriginFile for the other repository. It exists only if
+// there is one.
+func OtherAccessFile(file string) string {
+	if first, isSecond := strings.CutSuffix(file, secondSuffix); isSecond {
+		return first
+	}
+	return file + secondSuffix
+}
+
+const secondSuffix = "-second"
+
+// WriteRepositoryFile writes RepositoryFile, or removes it if access is nil. It fails with os.ErrNotExist if the
+// instance has no directory yet.
+func (i *Instance) WriteRepositoryFile(second bool, access []byte) error {
 	if _, err := os.Stat(i.Passfile()); err != nil {
 		return err
 	}
-	_, err := i.write(i.RepositoryFile(), access)
+	return i.writeAccess(i.RepositoryFile(second), access)
+}
+
+func (i *Instance) writeAccess(file string, access []byte) error {
+	if access == nil {
+		return remove(file)
+	}
+	_, err := i.write(file, access)
 	return err
 }
 
-// RemoveRepositoryFile removes RepositoryFile, which only an incarnation in use needs.
-func (i *Instance) RemoveRepositoryFile() error { return remove(i.RepositoryFile()) }
+// RemoveRepositoryFiles removes both RepositoryFile, which only an incarnation in use needs.
+func (i *Instance) RemoveRepositoryFiles() error { return removeAccess(i.RepositoryFile(false)) }
+
+func removeAccess(file string) error { return errors.Join(remove(file), remove(OtherAccessFile(file))) }
+
+// ConvertingFile exists in the directory of a Convert job while its tablespaces lie beside those of the old version.
+const ConvertingFile = "pgctl_converting"
 
 // removeRestoredTablespaces deletes the private directories that an incomplete restore has linked to, and the
-// tablespaces that its recovery has created. Recovery needs an unused location, so they would block a retry.
+// tablespaces that its recovery or pg_upgrade has created. Both need an unused place, so they would block a retry.
 func (i *Instance) removeRestoredTablespaces(ctx context.Context) (err error) {
 	links, _ := untrusted.Glob(filepath.Join(i.stagingDir(), "pg_tblspc", "*"))        // well formed
 	aliases, _ := untrusted.Glob(filepath.Join(i.stagingDir(), "pg_tblspc", "_", "*")) // see archive.AliasDir
@@ -38,7 +70,7 @@ func (i *Instance) removeRestoredTablespaces(ctx context.Context) (err error) {
 			err = errors.Join(err, i.runAsOwner(context.WithoutCancel(ctx), []string{"rm", "-rf", target}))
 		}
 	}
-	if exists(filepath.Join(i.stagingDir(), "recovery.signal")) {
+	if exists(filepath.Join(i.stagingDir(), "recovery.signal")) || exists(filepath.Join(i.stagingDir(), ConvertingFile)) {
 		err = errors.Join(err, i.RemoveTablespaces(context.WithoutCancel(ctx), i.stagingDir()))
 	}
 	return err
@@ -47,6 +79,7 @@ func (i *Instance) removeRestoredTablespaces(ctx context.Context) (err error) {
 // Restore describes the run of pgctl that restores a backup into its working directory.
 type Restore struct {
 	Access []byte // content of OriginFile
+	Other  []byte // content of its OtherAccessFile, or nil
 	Args   []string
 	Groups []uint32 // in which the job must be in order to read the repository
 	Urgent bool     // clients are waiting, so its priority is not lowered
@@ -77,13 +110,14 @@ func (i *Instance) runProgram(
 	err = i.createDataDir(ctx, j, func() (_ []string, err error) {
 		if r, err = prepare(); err == nil {
 			_, err = i.write(i.OriginFile(), r.Access)
+			err = errors.Join(err, i.writeAccess(OtherAccessFile(i.OriginFile()), r.Other))
 		}
 		return r.Args, err
 	}, func() error { return i.finishJob(ctx, j, &process.LineWriter{OnLine: onLine}) })
 	if ctx.Err() != nil { // the job may still be running
 		return err
 	}
-	return errors.Join(err, remove(i.OriginFile()))
+	return errors.Join(err, removeAccess(i.OriginFile()))
 }
 
 // WorkDir names the working directory of a child job, beside the data directory.
@@ -98,6 +132,14 @@ const (
 	// A job in RehearsalDir can also write to the directory PreparedDirName, which remains until RemoveUpgradeFiles.
 	RehearsalDir WorkDir = "rehearsal"
 )
+
+// For returns d, or its counterpart for a job on the second repository.
+func (d WorkDir) For(second bool) WorkDir {
+	if second {
+		return d + secondSuffix
+	}
+	return d
+}
 
 // RunChild is process.RunChild as the instance's OS user. The working directory is empty, and is removed afterwards.
 func RunChild[Request, Update any](

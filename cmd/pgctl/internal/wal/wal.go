@@ -88,15 +88,20 @@ func GetForRestore(ctx context.Context, store archive.Store, timeline model.Time
 	return model.Errorf(model.CodeUnavailable, "recovery needs %s: %v", name, err)
 }
 
-// OpenRepository is like backup.OpenFile, but leaves a failure to the first use of the store. Push can then report it
-// to the daemon, and GetForStandby can ignore it.
-func OpenRepository(file, path string) archive.Store {
+// OpenRepository is like backup.OpenFile or, with both set, backup.OpenArchive. It leaves a failure to the first use of
+// the store. Push can then report it to the daemon, and GetForStandby can ignore it.
+func OpenRepository(file, path string, both bool) (store archive.Store) {
 	backup.LimitMemory()
-	repository, err := backup.OpenFile(file, path)
+	var err error
+	if both {
+		store, err = backup.OpenArchive(file, path)
+	} else {
+		store, err = backup.OpenFile(file, path)
+	}
 	if err != nil {
 		return unavailable{err}
 	}
-	return repository
+	return store
 }
 
 // unavailable is a store whose operations all fail.

@@ -17,9 +17,10 @@ let announcement;
 export const announce = (message) => (announcement = { message });
 
 /**
- * Returns the views {buttons, backupButtons, view}. An action is a function (detail, values, set) that describes its
- * dialog as {title, body, label, danger, confirmName, disabled, run}. values holds the user's choices, and set(name)
- * returns a function that changes one. run(send) resolves to a message, or to nothing if the dialog is to stay open.
+ * Returns the views {buttons, backupButtons, scrubButton, view}.
+ * An action is a function (detail, values, set) that describes its dialog as
+ * {title, body, label, danger, confirmName, disabled, run}. values holds the user's choices, and set(name) returns a
+ * function that changes one. run(send) resolves to a message, or to nothing if the dialog is to stay open.
  */
 export function clusterActions(page, cluster) {
   const base = path`/clusters/${page.params.name}`;
@@ -71,7 +72,8 @@ export function clusterActions(page, cluster) {
     h("button", { onclick: () => open(restore) }, "Restore to a time…"),
     h("button", { onclick: () => open(backUp) }, "Back up now…"),
   ];
-  return { buttons: () => headerButtons(cluster.value, open), backupButtons, view };
+  const scrubButton = () => h("button", { onclick: () => open(scrub) }, "Scrub now…");
+  return { buttons: () => headerButtons(cluster.value, open), backupButtons, scrubButton, view };
 }
 
 const nameInput = (name, onchange) =>
@@ -213,6 +215,12 @@ const backUp = ({ cluster }) => ({
   body: h("p", "A base backup is written to ", h("code", cluster.spec.backup.repository.url),
     ". The cluster stays available. Backups that its retention no longer covers are then removed."),
   run: (send) => send("POST", "/backups").then(() => "the backup has been requested"),
+});
+
+const scrub = ({ cluster }) => ({
+  title: `Scrub ${cluster.name}`, label: "Scrub",
+  body: h("p", "Each instance is read at full speed, and its checksums are verified. A damaged one is then repaired."),
+  run: (send) => send("POST", "/scrubs").then(() => "the scrubs have been requested"),
 });
 
 function restore(detail, values, set) {

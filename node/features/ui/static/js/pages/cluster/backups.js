@@ -7,7 +7,9 @@ import { get, poll } from "../../lib/poll.js";
 import { detail } from "../operations.js";
 import { earlierBackups } from "./history.js";
 
-const KINDS = { backup: "base backup", dump: "logical backup", drill: "restore drill", "delete-backup": "deletion" };
+const KINDS = {
+  backup: "base backup", dump: "logical backup", drill: "restore drill", "delete-backup": "deletion", scrub: "scrub",
+};
 
 const COLUMNS = [
   { label: "ID", cell: (b) => b.id },
@@ -15,6 +17,15 @@ const COLUMNS = [
   { label: "Size", numeric: true, cell: (b) => bytes(b.size) },
   { label: "Stored", numeric: true, cell: (b) => bytes(b.stored) },
   { label: "Instance", class: "fill", cell: (b) => b.instance },
+];
+
+// As model.Instance.LastScrub.
+const lastScrub = (i) => (i.scrub?.incarnation === i.incarnation ? i.scrub : {});
+
+const SCRUB_COLUMNS = [
+  { label: "Instance", cell: (i) => i.name },
+  { label: "Last read", cell: (i) => (lastScrub(i).finished ? dateTime(lastScrub(i).finished) : "Never") },
+  { label: "Result", class: "wrap", cell: (i) => lastScrub(i).damage ?? (lastScrub(i).finished && "No damage found") },
 ];
 
 export const hasBackups = ({ spec }) => ![undefined, "none"].includes(spec.backup?.repository.url);
@@ -25,37 +36,49 @@ export function backupsTab(page, resource, actions) {
     return operations.filter((op) => op.kind in KINDS);
   });
   function view() {
-    const { name, spec, deleted, backups: state = {} } = resource.value.cluster;
+    const { name, spec, deleted, backups: state = {}, secondBackups = {} } = resource.value.cluster;
     if (!hasBackups(resource.value.cluster)) {
       return notice("warn", "This cluster has no backups",
         h("a", { href: path`#/clusters/${name}/edit` }, "Set a repository"));
     }
-    const { backups = [], dumps = [], last = {}, verified } = state;
-    const { recoveryWindows: windows = [] } = resource.value.status;
-    const hasDumps = spec.logicalBackup?.enabled || dumps.length > 0;
+    const { recoveryWindows, secondRecoveryWindows } = resource.value.status;
+    const { dumps = [] } = state;
+    const buttons = may("operator") && !deleted && actions.backupButtons();
+    const second = spec.backup.second?.repository.url;
     return [
       h("div.stack",
         (work.value ?? []).map((op) =>
-          notice("info", `A ${KINDS[op.kind]} is in progress`, op.instance, detail(op))),
-        Object.entries(last).filter(([, outcome]) => outcome.error)
-          .map(([kind, { error }]) => notice("bad", `The last ${KINDS[kind]} has failed`, sentence(error))),
-        backups.filter((b) => b.unusable).slice(-3)
-          .map((b) => notice("bad", `Backup ${b.id} is unusable`, b.unusable)),
-        windows.slice(1).map((next, i) => notice("warn", "The recovery window has a gap",
-          `No time between ${dateTime(windows[i].end.time)} and ${dateTime(windowStart(next))} can be restored`))),
-      h("div.card.figures",
-        figure("Restorable from", dateTime(windows[0] && windowStart(windows[0]))),
-        figure("Restorable until", dateTime(windows.at(-1)?.end.time)),
-        figure("Last backup", dateTime(backups.at(-1)?.finished)),
-        figure("Last proven restore", verified ? dateTime(verified.finished) : "Never",
-          verified ? `took ${duration(verified.seconds * 1000)}` : `run pgctl backup verify ${name}`)),
-      list("Base backups",
-        [muted(spec.backup.repository.url), may("operator") && !deleted && actions.backupButtons()], backups),
-      hasDumps && list("Logical backups", null, dumps),
+          notice("info", `A ${KINDS[op.kind]} is in progress`, op.instance, detail(op)))),
+      ...repository([muted(spec.backup.repository.url), buttons], name, state, recoveryWindows),
+      (spec.logicalBackup?.enabled || dumps.length > 0) && list("Logical backups", null, dumps),
+      ...(second ? [h("h2", "Second repository"),
+        ...repository(muted(second), `${name} --second`, secondBackups, secondRecoveryWindows)] : []),
+      card("Page checks", may("operator") && !deleted && actions.scrubButton(),
+        plainTable(SCRUB_COLUMNS, resource.value.instances)),
     ];
   }
   const earlier = earlierBackups(page);
   return { view: () => [view(), earlier()].flat() };
+}
+
+// The problems, figures and base backups of one repository. target names it in a command.
+function repository(tools, target, { backups = [], last = {}, verified }, windows = []) {
+  return [
+    h("div.stack",
+      Object.entries(last).filter(([, outcome]) => outcome.error)
+        .map(([kind, { error }]) => notice("bad", `The last ${KINDS[kind]} has failed`, sentence(error))),
+      backups.filter((b) => b.unusable).slice(-3)
+        .map((b) => notice("bad", `Backup ${b.id} is unusable`, b.unusable)),
+      windows.slice(1).map((next, i) => notice("warn", "The recovery window has a gap",
+        `No time between ${dateTime(windows[i].end.time)} and ${dateTime(windowStart(next))} can be restored`))),
+    h("div.card.figures",
+      figure("Restorable from", dateTime(windows[0] && windowStart(windows[0]))),
+      figure("Restorable until", dateTime(windows.at(-1)?.end.time)),
+      figure("Last backup", dateTime(backups.at(-1)?.finished)),
+      figure("Last proven restore", verified ? dateTime(verified.finished) : "Never",
+        verified ? `took ${duration(verified.seconds * 1000)}` : `run pgctl backup verify ${target}`)),
+    list("Base backups", tools, backups),
+  ];
 }
 
 // The first whole second of a recovery window, as in api.DescribeWindows.

@@ -1,0 +1,115 @@
+package e2e
+
+import (
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"filippo.io/age"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/internal/s3test"
+	"github.com/pgctl/pgctl/model"
+)
+
+// newPairStory creates a cluster whose first repository is S3 and whose second is a directory, with different keys.
+func newPairStory(t *testing.T, name string) (s *backupStory, s3 *faultyS3, dir string) {
+	s3, dir = startFaultyS3(t), archiveDir(t)
+	for _, secret := range []string{"near", "far"} {
+		key, err := age.GenerateX25519Identity()
+		if err != nil {
+			t.Fatal(err)
+		}
+		mustRun(t, "secret", "set", secret, "--team", "acme", "AGE_SECRET_KEY="+key.String(),
+			"AWS_ACCESS_KEY_ID="+s3test.AccessID, "AWS_SECRET_ACCESS_KEY="+s3test.AccessKey)
+	}
+	s = newBackupStory(t, name, "15", fmt.Sprintf("repository: 's3://%s/pg', endpoint: '%s', region: us-east-1, "+
+		"credentialsSecret: near, encryptionSecret: near, maxDataLoss: 5s, "+
+		"second: {repository: %s, encryptionSecret: far, keep: 1}", s3test.Bucket, s3.url, dir))
+	s.awaitBoth(time.Now())
+	return s, s3, dir
+}
+
+// awaitBoth waits until the cluster is healthy, and each repository has one window that reaches a time.
+func (s *backupStory) awaitBoth(moment time.Time) {
+	s.t.Helper()
+	s.awaitStatus("both repositories reach the commit", func(status api.ClusterStatus) bool {
+		return status.Health == api.LevelHealthy && len(status.Windows) == 1 && latestRestorable(status).After(moment) &&
+			reaches(status.SecondWindows, moment)
+	})
+}
+
+func reaches(windows []model.RecoveryWindow, moment time.Time) bool {
+	return len(windows) == 1 && windows[0].End.Time.After(moment)
+}
+
+// The first repository hangs through a failover. The second goes on, serves a restore, and then fills the first's gap.
+func TestSecondRepositoryTakesOver(t *testing.T) {
+	s, s3, _ := newPairStory(t, "pair")
+	s.awaitBoth(s.commitUpTo(10))
+
+	s3.inject("", "", nil)
+	s.commitUpTo(20)
+	_, host := primaryOf(t, s.name)
+	killHost(t, host)
+	during := s.commitUpTo(30)
+	mustRun(t, "dev", "start", host)
+	status := s.awaitStatus("only the second repository reaches the commit", func(status api.ClusterStatus) bool {
+		return status.Health == api.LevelDegraded && reaches(status.SecondWindows, during)
+	})
+	if !latestRestorable(status).Before(during) || strings.Contains(fmt.Sprint(status.Problems), "not being archived") {
+		t.Errorf("while the first repository hangs: %s", toJSON(status))
+	}
+	s.commitUpTo(40)
+	wantOutput(t, mustRun(t, "restore", s.name, "--as", "copy", "--wait"), "from the other repository")
+	waitForResult(t, dsn(t, "copy"), countNumbers, "40 up to 40")
+	mustRun(t, "delete", "copy", "--confirm", "copy", "--keep", "0")
+
+	s3.heal()
+	s.awaitBoth(s.commitUpTo(50))
+	mustRun(t, "backup", "verify", s.name, s.backups().Backups[0].ID, "--wait") // through the WAL that it had missed
+}
+
+// The second repository has its own retention, fails by itself, follows a restore in place, and can replace the first.
+func TestSecondRepositoryLifecycle(t *testing.T) {
+	s, s3, dir := newPairStory(t, "twin")
+	oldest := s.backups().SecondRepository.Backups[0].ID
+	mustRun(t, "backup", "create", s.name, "--wait")
+	mustRun(t, "backup", "create", s.name, "--second", "--wait")
+	if now := s.waitIdle(s.name, 2).SecondRepository.Backups; len(now) != 1 || now[0].ID == oldest {
+		t.Errorf("the second repository keeps one backup, and has %+v", now)
+	}
+	mustRun(t, "backup", "verify", s.name, "--second", "--wait")
+	wantOutput(t, mustFail(t, strings.Replace(s.manifest(s.name, 2), "encryptionSecret: far", "encryptionSecret: near", 1),
+		"apply", "-f", "-", "--yes"), "second.encryptionSecret")
+
+	setMode(t, dir, 0)
+	missed := s.commitUpTo(10)
+	s.awaitProblem("second repository: ")
+	s.awaitStatus("the first goes on", func(c api.ClusterStatus) bool { return latestRestorable(c).After(missed) })
+	mustRun(t, "backup", "create", s.name, "--wait")
+	setMode(t, dir, 0o777|os.ModeSticky)
+	s.awaitBoth(s.commitUpTo(20))
+
+	s3.inject("", "", func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusForbidden) })
+	s.commitUpTo(30)
+	s.mustRestoreInPlace()
+	waitForResult(t, dsn(t, s.name), countNumbers, "30 up to 30")
+	last := s.commitUpTo(40)
+	s.awaitStatus("the new series has begun", func(c api.ClusterStatus) bool { return reaches(c.SecondWindows, last) })
+	kept := s.backups().SecondRepository.Backups[0].ID
+
+	s.backup = "encryptionSecret: far, repository: " + dir
+	mustApply(t, s.manifest(s.name, 2))
+	s.awaitRestorable(s.commitUpTo(50), 1)
+	if now := s.backups(); now.SecondRepository != nil || now.Backups[0].ID != kept {
+		t.Errorf("after the second repository has become the first: %s", toJSON(now))
+	}
+	if left, _ := filepath.Glob(testbed.dir + "/*/data/instances/twin-*/*/repository-second"); left != nil {
+		t.Errorf("these still open it as the second: %v", left)
+	}
+}

@@ -1,0 +1,153 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"sort"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/provision/archive"
+	"github.com/pgctl/pgctl/provision/datacopy"
+	"github.com/pgctl/pgctl/provision/postgres/control"
+)
+
+// A cluster's two repositories have backups of their own, and the same WAL. Nothing that works on one may wait long for
+// the other.
+const (
+	// pairGrace is archive.Pair.Grace. While a repository hangs, each run of archive_command loses that much.
+	pairGrace = 2 * time.Second
+	// otherTimeout bounds the first request to one of two repositories, and one round of copying WAL between them.
+	otherTimeout = 12 * time.Second
+)
+
+var errTimeout = model.Errorf(model.CodeUnavailable, "the repository does not respond in time")
+
+// within abandons do after otherTimeout. It continues until the process ends.
+func within(do func() error) error {
+	done := make(chan error, 1)
+	go func() { done <- do() }()
+	select {
+	case err := <-done:
+		return err
+	case <-time.After(otherTimeout):
+		return errTimeout
+	}
+}
+
+// openOther opens the other repository of the cluster to which an access file belongs, or returns nil.
+func openOther(file, path string) *Repository {
+	other, _ := OpenFile(control.OtherAccessFile(file), path) // the work on that repository reports an error
+	return other
+}
+
+// OpenArchive is like OpenFile, but returns the WAL archive in both repositories of a cluster that has two.
+func OpenArchive(file, path string) (archive.Store, error) {
+	first, err := OpenFile(file, path)
+	return pairOf(first, openOther(file, path), err)
+}
+
+// pairOf returns the archive in those repositories that are not nil, or else err.
+func pairOf(first, second *Repository, err error) (archive.Store, error) {
+	switch {
+	case first != nil && second != nil:
+		return &archive.Pair{Stores: [2]archive.Store{first, second}, Grace: pairGrace}, nil
+	case first != nil || second != nil:
+		return cmp.Or(first, second), nil
+	}
+	return nil, err
+}
+
+// catchUp copies those of the sorted segments to r that other has, each after the history of its timeline. It fails if
+// r refuses one, or if it runs out of time while it makes progress. Failures of other leave the segments missing.
+func (r *Repository) catchUp(other *Repository, names []string) error {
+	if other == nil || len(names) == 0 {
+		return nil
+	}
+	var copied atomic.Int64
+	transfer := func(name string) error {
+		f, err := other.Get(name)
+		if err != nil {
+			return nil //nolint:nilerr // see above
+		}
+		defer f.Close()
+		if err := r.Put(name, f); !errors.Is(err, fs.ErrExist) {
+			copied.Add(1)
+			return err
+		}
+		return nil
+	}
+	err := within(func() error {
+		for rest := names; len(rest) > 0; {
+			dir := path.Dir(rest[0])
+			n := sort.Search(len(rest), func(i int) bool { return path.Dir(rest[i]) > dir })
+			listed, _ := other.List(dir) // after an error, nothing
+			present := slices.DeleteFunc(slices.Clone(rest[:n]), func(name string) bool {
+				_, found := slices.BinarySearch(listed, path.Base(name))
+				return !found
+			})
+			if rest = rest[n:]; len(present) == 0 {
+				continue
+			}
+			if err := transfer(dir + "/" + dir + ".history"); err != nil {
+				return err
+			}
+			each := func(_ context.Context, i int) error { return transfer(present[i]) }
+			if err := datacopy.Each(context.Background(), len(present), each); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	if errors.Is(err, errTimeout) && copied.Load() > 0 {
+		return model.Errorf(model.CodeUnavailable, "it lacks %d WAL files, which are being copied from the other repository",
+			max(1, int64(len(names))-copied.Load()))
+	} else if errors.Is(err, errTimeout) {
+		return nil
+	}
+	return err
+}
+
+// restoreFromEither restores from the job's repository and, if that fails, from the other one. Both are held to the
+// same Request.Archived, so the result is the same.
+func (j *job) restoreFromEither(ctx context.Context) (result Update, err error) {
+	if j.other == nil {
+		return j.restore(ctx)
+	}
+	attempt := func() (Update, error) {
+		if err := within(j.repository.checkReachable); err != nil {
+			return Update{}, err
+		}
+		return j.restore(ctx)
+	}
+	if result, err = attempt(); err == nil || ctx.Err() != nil {
+		return result, err
+	}
+	j.report(Update{Progress: "turning to the other repository"})
+	j.repository, j.AccessFile = j.other, control.OtherAccessFile(j.AccessFile)
+	j.Target.Backup = "" // it was chosen by the plan; a user's choice has no other repository
+	if err := os.RemoveAll(filepath.Join(j.dir, SpoolDir)); err != nil {
+		return result, err
+	}
+	result, otherErr := attempt()
+	final := func(err error) bool { return strings.Contains(err.Error(), model.RestoreImpossible) }
+	switch {
+	case otherErr == nil:
+		result.Reached += fmt.Sprintf(" (from the other repository, because: %.300s)", model.Message(err))
+		return result, nil
+	case final(otherErr): // a retry can succeed unless both are
+		return result, err
+	case final(err):
+		return result, otherErr
+	}
+	return result, fmt.Errorf("%w; from the other repository: %w", err, otherErr)
+}
