@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
@@ -25,6 +26,9 @@ type bootstrapSteps struct {
 	prepareRestore func(context.Context, model.Cluster, *control.Instance) (control.Restore, error)
 	apply          func(context.Context, raftstore.Command) error
 	versions       func() []model.PostgresVersion
+	liveStatus     func(cluster string) []api.LiveStatus
+
+	standbyFailed bool // as the source of a copy; steps do not overlap
 }
 
 func (s *bootstrapSteps) initialize(ctx context.Context, task node.Task) error {
@@ -67,7 +71,7 @@ func (s *bootstrapSteps) restore(ctx context.Context, cluster model.Cluster) err
 		s.eventf(model.SeverityInfo, "backup.restored", "restored backup %s of %s up to %s",
 			latest.Backup, cluster.Origin.Clone.Cluster, latest.Reached)
 	}
-	s.reportCopy(ctx, latest)
+	s.reportCopy(ctx, latest, false)
 	return s.ensureRegistered(ctx)
 }
 
@@ -77,12 +81,13 @@ func (s *bootstrapSteps) clone(ctx context.Context, task node.Task) error {
 	}
 	source := task.View.Source
 	s.diverged.noteRetired(ctx, source)
-	s.secrets.prepareLogin(ctx, source.StreamAddress(), source.Port)
+	address, isStandby := s.copySource(&task)
+	s.secrets.prepareLogin(ctx, address, source.Port)
 	// The state file lets a purge find what an interrupted copy has left.
 	if err := s.state.updateLocal(func(*ha.Local) {}); err != nil {
 		return err
 	}
-	from := s.pg.Upstream(source.StreamAddress(), source.Port, "pgctl-copy")
+	from := s.pg.Upstream(address, source.Port, "pgctl-copy")
 	from.Bulk = true
 	request := backup.Request{
 		Action: backup.ActionStandby, Conninfo: config.GoConninfo(from), Slot: s.self.Incarnation.Slot(),
@@ -99,17 +104,19 @@ func (s *bootstrapSteps) clone(ctx context.Context, task node.Task) error {
 	err = s.pg.Copy(ctx, fmt.Sprint(from.Host, " ", from.Port), append(backup.Command(), string(argument)),
 		s.dataDir.setCloneProgress, func(line []byte) { _ = json.Unmarshal(line, &result) }) // others are errors
 	if s.dataDir.endClone(); err != nil {
+		s.standbyFailed = s.standbyFailed || isStandby && ctx.Err() == nil
 		return err
 	}
-	s.reportCopy(ctx, result)
+	s.reportCopy(ctx, result, isStandby)
 	return s.register(ctx, source.Timeline, task.Epoch)
 }
 
 // reportCopy records what was notable about a copy or restore.
-func (s *bootstrapSteps) reportCopy(ctx context.Context, result backup.Update) {
+func (s *bootstrapSteps) reportCopy(ctx context.Context, result backup.Update, fromStandby bool) {
 	if result.Fetched < result.Size*9/10 {
-		s.eventf(model.SeverityInfo, "instance.copied", "%s has fetched %s of %s, and had the rest already",
-			s.self.Name, model.FormatBytes(result.Fetched), model.FormatBytes(result.Size))
+		s.eventf(model.SeverityInfo, "instance.copied", "%s has fetched %s of %s%s, and had the rest already",
+			s.self.Name, model.FormatBytes(result.Fetched), model.FormatBytes(result.Size),
+			map[bool]string{true: " from a standby"}[fromStandby])
 	}
 	if result.Damage == "" {
 		return

@@ -121,7 +121,7 @@ func (c *components) connect(deps Deps) {
 	}
 	bootstrap := &bootstrapSteps{
 		env: c.env, state: c.state, secrets: c.secrets, dataDir: c.dataDir, diverged: c.diverged,
-		prepareRestore: deps.PrepareRestore, versions: deps.Versions, apply: deps.Apply,
+		prepareRestore: deps.PrepareRestore, versions: deps.Versions, apply: deps.Apply, liveStatus: deps.LiveStatus,
 	}
 	following := &followingSteps{
 		env: c.env, deps: deps.Source, state: c.state, config: c.config, startup: c.startup, bootstrap: bootstrap,
