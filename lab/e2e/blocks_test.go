@@ -226,3 +226,26 @@ func TestKeptBackupOutlivesItsWindow(t *testing.T) {
 	purgeCluster(t, "old")
 	purgeCluster(t, s.name)
 }
+
+// A query meets a damaged page before any scrub does. The instance is repaired from the other standby, not the primary.
+func TestDamageFoundByQueryIsRepaired(t *testing.T) {
+	s := &backupStory{t: t, name: "worn"}
+	apply(t, manifest(s.name, 3))
+	waitHealthy(t, s.name, 2)
+	s.fillTable(dsn(t, s.name), 10)
+	damaged := standbysOf(t, s.name)[0]
+	standby := instanceDSN(t, s.name, damaged.Host)
+	s.exec(s.superuser(s.name), "checkpoint")
+	s.exec(dsn(t, s.name), "create table if not exists replayed as select 1")
+	waitForResult(t, standby, "select count(*) from replayed", "1")
+	s.damagePage(damaged.Name)
+	mustRun(t, "restart", s.name, damaged.Name, "--wait") // empties its buffers
+	eventually(t, "a query fails", func() (bool, string) {
+		_, err := queryText(t, standby, "select count(*) from bulk")
+		return err != nil && strings.Contains(err.Error(), "invalid page"), fmt.Sprint(err)
+	})
+	waitForEvent(t, s.name, damaged.Name+" is damaged: PostgreSQL has read a page")
+	waitForEvent(t, s.name, damaged.Name+" has fetched", "from a standby")
+	waitForResult(t, standby, "select count(*) from bulk", "10000")
+	waitHealthy(t, s.name, 2)
+}

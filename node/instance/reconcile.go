@@ -49,6 +49,7 @@ func orderedReconcilers(deps Deps, c *components) Reconciler {
 		c.repairs,
 		ReconcilerFunc(c.senders.reportImpostor),
 		ReconcilerFunc(pass.schedule),
+		&checksumMonitor{env: e, apply: deps.Apply},
 		&riskMonitor{env: e, pass: pass, onVolume: deps.Disks.isVolume(e.pg.Data, e.self.Name)},
 		&settingsAuditor{
 			env: e, pass: pass, state: state, trial: c.trial, config: c.config, secrets: secrets,

@@ -9,6 +9,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/provision/postgres/control"
+	"github.com/pgctl/pgctl/raftstore"
 )
 
 // riskMonitor warns of conditions that only an operator can fix: a disk that is filling up, and commits that bypass
@@ -99,6 +100,40 @@ func (f *diskForecast) update(free uint64, now time.Duration) (fullIn time.Durat
 	}
 	f.warned = true
 	return time.Duration(float64(free) / f.rate * float64(time.Second)), true
+}
+
+// checksumMonitor records the instance as damaged when PostgreSQL has met an invalid page, which starts a repair.
+type checksumMonitor struct {
+	env
+	apply func(context.Context, raftstore.Command) error
+
+	due      time.Duration
+	reported time.Time // the last failure that was recorded
+}
+
+// Reconcile looks at the statistics now and then. After a failure it tries again the next time.
+func (m *checksumMonitor) Reconcile(ctx context.Context, task node.Task) error {
+	const interval = 15 * time.Second
+	self := task.View.Self
+	if m.now() < m.due || self.Damaged() {
+		return nil
+	}
+	m.due = m.now() + interval
+	last, err := m.pg.LastChecksumFailure(ctx)
+	if err != nil || last.Unix() == 0 || !last.After(m.reported) || !last.After(self.LastScrub().Finished) {
+		return nil //nolint:nilerr // nothing else depends on it
+	}
+	size, _ := m.pg.DataSize(ctx) // the damage may be in a catalog
+	record := raftstore.RecordScrub{
+		Instance: self.Name, Incarnation: self.Incarnation, NoRoom: !m.pg.HasRoomFor(size),
+		Damage: "PostgreSQL has read a page with an invalid checksum at " + last.UTC().Format(time.RFC3339),
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	if m.apply(ctx, record) == nil {
+		m.reported = last
+	}
+	return nil
 }
 
 // collationMonitor warns when the primary's host has a different collation version than the indexes were built with.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"io"
+	"time"
 
 	"github.com/pgctl/pgctl/internal/untrusted"
 )
@@ -24,6 +25,20 @@ func (i *Instance) UnsafeCommitSettings(ctx context.Context) ([]string, error) {
 		select setting, 'by ALTER SYSTEM' from pg_file_settings
 			where lower(name) = 'synchronous_commit' and sourcefile <> current_setting('config_file')
 		) x where lower(value) not in ('on', 'true', 'yes', '1', 'remote_apply') order by 1`)
+}
+
+// LastChecksumFailure returns when PostgreSQL last read a page with an invalid checksum, or the start of 1970.
+func (i *Instance) LastChecksumFailure(ctx context.Context) (time.Time, error) {
+	var micros int64 // a timestamp would depend on DateStyle
+	err := i.queryValue(ctx, &micros, `select coalesce(extract(epoch from max(pg_stat_get_db_checksum_last_failure(oid)))
+		* 1e6, 0)::bigint from (select oid from pg_database union all select 0) d`)
+	return time.UnixMicro(micros), err
+}
+
+// DataSize returns the bytes in all databases.
+func (i *Instance) DataSize(ctx context.Context) (size int64, err error) {
+	err = i.queryValue(ctx, &size, "select sum(pg_database_size(oid))::bigint from pg_database")
+	return size, err
 }
 
 // CanceledWaitCounter counts commits whose wait for synchronous replication was canceled, and which therefore
