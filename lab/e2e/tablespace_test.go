@@ -3,8 +3,11 @@ package e2e
 import (
 	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/pgctl/pgctl/model"
 )
 
 // The playground's hosts share a file system, so each copy must keep its tablespace apart from the primary's.
@@ -35,4 +38,52 @@ func TestTablespaceIsCopiedAndPurged(t *testing.T) {
 		entries, err := os.ReadDir(location)
 		return err == nil && len(entries) == 0, fmt.Sprint(entries, err)
 	})
+}
+
+// A tablespace goes through an upgrade that fails late, one that succeeds, and its rollback.
+func TestMajorUpgradeOfTablespace(t *testing.T) {
+	b, location, s := installBreakpoints(t), archiveDir(t)+"/space", &backupStory{t: t, name: "lot"}
+	expectCopies := func(old, upgraded int) {
+		t.Helper()
+		eventually(t, fmt.Sprint(old, " old and ", upgraded, " upgraded copies"), func() (bool, string) {
+			count := func(name string) int { return countFiles(t, location+name) + countFiles(t, location+"/*"+name) }
+			found, _ := filepath.Glob(location + "/*/*")
+			return count("/PG_16_*") == old && count("/PG_18_*") == upgraded, fmt.Sprint(found)
+		})
+	}
+	expectBox := func(version string) {
+		t.Helper()
+		waitHealthy(t, s.name, 1)
+		for _, instance := range []string{"lot-0", "lot-1"} {
+			target := instanceDSN(t, s.name, hostOf(t, s.name, instance))
+			waitForResult(t, target, majorVersion, version)
+			waitForResult(t, target, "select sum(n) from box", "55")
+		}
+	}
+	apply(t, atVersion(manifest(s.name, 1), 16))
+	for _, sql := range []string{
+		"copy (select) to program 'mkdir " + location + "'", "create tablespace quick location '" + location + "'",
+		"create table box tablespace quick as select generate_series(1, 10) n; grant select on box to app",
+	} {
+		s.exec(s.superuser(s.name), sql)
+	}
+	text := manifest(s.name, 2)
+	apply(t, atVersion(text, 16))
+	waitHealthy(t, s.name, 1)
+
+	b.set("pg_upgrade.real.after.fail")
+	raiseVersion(t, text, 18)
+	awaitUpgrade(t, s.name, model.UpgradeFailed)
+	b.clear("pg_upgrade.real.after.fail")
+	waitForResult(t, dsn(t, s.name), "select sum(n) from box", "55")
+	expectCopies(2, 0)
+
+	mustRun(t, "major-upgrade", "retry", s.name, "--wait", "--timeout=200s")
+	expectBox("18")
+	expectCopies(1, 2) // the primary's old files were linked
+	mustRun(t, "major-upgrade", "rollback", s.name, "--confirm", s.name, "--wait", "--timeout=100s")
+	apply(t, atVersion(text, 16))
+	expectBox("16")
+	purgeCluster(t, s.name)
+	expectCopies(0, 0)
 }

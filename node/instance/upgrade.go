@@ -35,6 +35,7 @@ func (s *bootstrapSteps) upgrade(ctx context.Context, cluster model.Cluster) err
 		Action: upgrade.Convert, OldBin: old.Bin, NewBin: s.pg.Version.Bin, Superuser: u.Report.Superuser,
 		Parameters: config.ForRelease(s.pg.Version.Version, cluster.Spec.Parameters), Link: u.Link,
 		OldData: filepath.Join(dir, "pgdata"), Prepared: filepath.Join(dir, control.PreparedDirName),
+		Incarnation: s.self.Incarnation,
 	})
 	if err == nil {
 		err = s.state.updateLocal(func(*ha.Local) {}) // lets the janitor find the directory if the upgrade fails

@@ -1,6 +1,7 @@
 package upgrade
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,9 +22,6 @@ const maxFindings = 50
 // obstaclesSQL finds what a rehearsal cannot: a base backup has no slots. pg_upgrade of 17 and later fails on a logical
 // slot with unconsumed changes, which --check misses while the server runs.
 const obstaclesSQL = `
-	select format('tablespace %I: pgctl cannot upgrade a cluster with tablespaces; move its objects and drop it', spcname)
-	from pg_tablespace where oid >= 16384
-	union all
 	select format('role %I lacks LOGIN or SUPERUSER, and pg_upgrade must connect as it; restore both for the upgrade',
 		rolname)
 	from pg_roles where oid = 10 and not (rolcanlogin and rolsuper)
@@ -58,7 +56,8 @@ const lossesSQL = `
 func Inspect(ctx context.Context, connect Connect, plugins []string) (r model.UpgradeReport, err error) {
 	err = withSession(ctx, connect, "postgres", func(conn *pgx.Conn) error {
 		obstacles, err := queryStrings(ctx, conn, obstaclesSQL, plugins)
-		if len(obstacles) > 0 {
+		crowded, sizeErr := crowdedTablespaces(ctx, conn)
+		if obstacles, err = append(obstacles, crowded...), cmp.Or(err, sizeErr); len(obstacles) > 0 {
 			return model.Errorf(model.CodeRefused, "%.1000s", strings.Join(obstacles, "; "))
 		}
 		if err == nil {

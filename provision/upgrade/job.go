@@ -15,6 +15,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/backup"
 	"github.com/pgctl/pgctl/provision/postgres/config"
+	"github.com/pgctl/pgctl/provision/postgres/control"
 )
 
 // Command returns the arguments with which pgctl serves Run.
@@ -45,6 +46,8 @@ type Request struct {
 	OldData  string `json:"oldData,omitempty"`
 	Prepared string `json:"prepared,omitempty"` // a writable directory on the file system of OldData
 	Link     bool   `json:"link,omitempty"`     // OldData cannot be started afterwards
+	// Incarnation is the new one.
+	Incarnation model.Incarnation `json:"incarnation,omitempty"`
 
 	// To rehearse:
 	Source        config.Upstream   `json:"source,omitzero"`
@@ -152,8 +155,18 @@ func (j *job) convert(ctx context.Context) error {
 	} else { // an earlier attempt was interrupted
 		err = j.initdb(ctx, j.dir)
 	}
+	mark := filepath.Join(j.dir, control.ConvertingFile)
+	if err == nil {
+		err = durable.WriteFile(mark, nil)
+	}
 	if err == nil {
 		_, err = j.pgUpgrade(ctx, j.dir)
+	}
+	if err == nil {
+		err = j.separateTablespaces()
+	}
+	if err == nil {
+		err = os.Remove(mark)
 	}
 	if err != nil {
 		return err

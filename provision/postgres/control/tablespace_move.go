@@ -63,11 +63,14 @@ func tablespacesOf(pgdata string) ([]tablespace, error) {
 	for _, entry := range entries {
 		link := filepath.Join(pgdata, "pg_tblspc", entry.Name())
 		if target, err := os.Readlink(link); err == nil && filepath.IsAbs(target) {
-			all = append(all, tablespace{pgdata, link, filepath.Clean(target), "PG_" + strings.TrimSpace(string(major)) + "_"})
+			all = append(all, tablespace{pgdata, link, filepath.Clean(target), filesPrefix(major)})
 		}
 	}
 	return all, nil
 }
+
+// filesPrefix returns tablespace.prefix, given the content of PG_VERSION.
+func filesPrefix(major []byte) string { return "PG_" + strings.TrimSpace(string(major)) + "_" }
 
 // filesIn returns the directory in location that has the name of t's, or "".
 func (t tablespace) filesIn(location string) string {
@@ -87,8 +90,10 @@ func (i *Instance) isShared(t tablespace) bool {
 	stopped, _ := untrusted.Glob(filepath.Join(i.Data, "instances/*/*/pgdata/pg_tblspc/*")) // well formed
 	running, _ := untrusted.Glob("/proc/[0-9]*/cwd/pg_tblspc/*")
 	return slices.ContainsFunc(append(stopped, running...), func(link string) bool {
-		return sameFile(filepath.Join(link, filepath.Base(files)), files) &&
-			!sameFile(filepath.Dir(filepath.Dir(link)), t.pgdata)
+		other := filepath.Dir(filepath.Dir(link))
+		major, err := untrusted.ReadFile(filepath.Join(other, "PG_VERSION"))
+		return (err != nil || filesPrefix(major) == t.prefix) && // pg_upgrade puts two versions into one location
+			sameFile(filepath.Join(link, filepath.Base(files)), files) && !sameFile(other, t.pgdata)
 	})
 }
 
