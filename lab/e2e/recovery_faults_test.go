@@ -44,6 +44,7 @@ var hostFaults = []recoveryFault{
 // backupSite has the repositories of the recovery test.
 type backupSite struct {
 	repository func(n int) string // fields of spec.pgctl.backup; n is less than siteRepositories
+	second     string             // a directory
 	faults     []recoveryFault
 }
 

@@ -166,7 +166,7 @@ func readFacts(ctx context.Context, dsn string) (facts []string, err error) {
 	for _, table := range read("app", "select tablename::text from pg_tables where schemaname = 'public'") {
 		if table == "entry" {
 			facts = append(facts, read("app", "select 'row ' || n from entry")...)
-		} else if table != "filler" {
+		} else if table != "filler" && table != "bulk" {
 			facts = append(facts, read("app", "select fact from "+table)...)
 		}
 	}

@@ -83,6 +83,7 @@ var recoveryOperations = []recoveryOperation{
 		name: "back up for good", weight: 0.5, kind: model.OpBackup, needs: (*rr).start, points: ofWork,
 		run: pgctlStep("backup create NAME --keep --wait"),
 	},
+	{name: "damage a page", weight: 1.5, lure: 2, needs: (*rr).haveStandby, run: (*rr).damage, points: ofCopy},
 	{name: "scrub", weight: 1, kind: model.OpScrub, needs: (*rr).start, run: pgctlStep("backup scrub NAME --wait")},
 	{
 		name: "dump", weight: 0.5, kind: model.OpDump, needs: (*rr).start, points: ofWork,
@@ -152,6 +153,10 @@ func (r *recoveryRound) apply() {
 	backup, instances := r.site.repository(r.repository)+", keep: 99, schedule: "+distantSchedule, r.Instances
 	if r.Encrypted {
 		backup += ", encryptionSecret: " + r.name
+	}
+	if r.Second {
+		backup += ", second: {keep: 99, repository: " + r.site.second +
+			map[bool]string{true: ", encryptionSecret: " + r.name}[r.Encrypted] + "}"
 	}
 	if r.Eager && knowsMaxDataLoss() {
 		backup += ", maxDataLoss: 5s"
@@ -246,7 +251,26 @@ func (r *recoveryRound) reinit() {
 	}
 }
 
-func (r *recoveryRound) mayUpgrade() bool { return !r.hadTablespace && r.version != 18 }
+// damage changes a page on the primary's disk, and waits until no instance has it any more.
+func (r *recoveryRound) damage() {
+	if r.damages++; r.damages > 2 {
+		r.logf("skipped: a third repair is left to an operator")
+		return
+	}
+	s := &backupStory{t: r.t, name: r.name}
+	s.fillTable(r.ledger.target(), 1)
+	primary, _ := primaryOf(r.t, r.name)
+	s.damagePage(primary)
+	eventually(r.t, "the page is repaired", func() (bool, string) {
+		out, err := runCLI("", "backup", "scrub", r.name, "--wait")
+		time.Sleep(2 * time.Second) // each finding makes the repair verify its source again
+		return err == nil, out
+	})
+	r.calm()
+	waitForResult(r.t, r.ledger.target(), "select count(*) from bulk", "1000")
+}
+
+func (r *recoveryRound) mayUpgrade() bool { return r.version != 18 }
 
 func (r *recoveryRound) upgrade() {
 	if !r.mayUpgrade() {
@@ -326,7 +350,7 @@ func (r *recoveryRound) createTablespace() {
 	r.sql(oracle.Change{}, "copy (select limit 0) to program 'mkdir -p %s'", location)
 	r.sql(oracle.Change{Fact: "tablespace " + name}, "create tablespace %s location '%s'", name, location)
 	r.sql(oracle.Change{Fact: "table " + name}, "create table %s tablespace %[1]s as select 'table %[1]s' as fact", name)
-	r.tablespaces, r.hadTablespace = append(r.tablespaces, name), true
+	r.tablespaces = append(r.tablespaces, name)
 }
 
 func (r *recoveryRound) haveTablespace() {

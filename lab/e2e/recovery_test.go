@@ -22,7 +22,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-// roundsEnv overrides the number of rounds that make soak runs on each kind of repository.
+// roundsEnv overrides the number of rounds that make soak runs on each kind of repository, or those of a benchmark.
 const roundsEnv = "ROUNDS"
 
 // patience is how long a fault may hold up an operation. It exceeds what an operation takes that ignores the fault.
@@ -33,13 +33,13 @@ const patience = 12 * time.Second
 func TestRecoveryFixedSeed(t *testing.T) { playRounds(t, newDirectorySite(t), 12787, 1) }
 
 func TestRecoveryOnDirectory(t *testing.T) {
-	playRounds(t, newDirectorySite(t), proptest.Seed(), soakRounds(t))
+	playRounds(t, newDirectorySite(t), proptest.Seed(), roundsOr(t, 10))
 }
 
-func TestRecoveryOnS3(t *testing.T) { playRounds(t, newS3Site(t), proptest.Seed(), soakRounds(t)) }
+func TestRecoveryOnS3(t *testing.T) { playRounds(t, newS3Site(t), proptest.Seed(), roundsOr(t, 10)) }
 
-func soakRounds(t *testing.T) int {
-	n, err := strconv.Atoi(cmp.Or(os.Getenv(roundsEnv), "10"))
+func roundsOr(t testing.TB, usual int) int {
+	n, err := strconv.Atoi(cmp.Or(os.Getenv(roundsEnv), strconv.Itoa(usual)))
 	if err != nil {
 		t.Fatalf("%s: %v", roundsEnv, err)
 	}
@@ -65,6 +65,7 @@ func playRounds(t *testing.T, site *backupSite, seed uint64, rounds int) {
 			t.Errorf("recoveryOperations has no operation of the kind %s", kind)
 		}
 	}
+	site.second = archiveDir(t)
 	for n := 1; n <= rounds && !harness.TimeIsUp(); n++ {
 		t.Run(strconv.Itoa(n), func(t *testing.T) {
 			r := &recoveryRound{t: t, site: site, name: fmt.Sprintf("r%d-db", n), Round: drawRound(seed, n, site.faults)}
@@ -88,7 +89,7 @@ type recoveryRound struct {
 	stopped, deleted    bool
 
 	databases, tablespaces []string  // that the current data has, and that may be dropped
-	hadTablespace          bool      // which rules out an upgrade
+	damages                int       // pages that it has damaged
 	undoable               bool      // the current data comes from a restore in place or its undoing
 	upgraded               time.Time // when; earlier moments cannot be restored in place
 	names                  int       // counts those that were given out
@@ -247,6 +248,9 @@ var openEnded = regexp.MustCompile(`restorable from (\S+) on,`)
 func (r *recoveryRound) windows() (all []oracle.Period, err error) {
 	now := time.Now()
 	list, err := tryJSON[api.Backups]("backup", "list", r.name)
+	if list.SecondRepository != nil {
+		list.Windows = append(list.SecondRepository.Windows, list.Windows...)
+	}
 	for _, series := range list.Earlier {
 		list.Windows = append(slices.Clone(series.Windows), list.Windows...)
 	}

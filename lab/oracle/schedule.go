@@ -28,6 +28,7 @@ type Round struct {
 	Encrypted     bool
 	SmallSegments bool // WAL segments of 1 MB
 	Eager         bool // the lowest maxDataLoss
+	Second        bool // it has a second repository, which no fault strikes
 	Steps         []Step
 }
 
@@ -118,7 +119,7 @@ func Draw(seed uint64, round int, operations, faults []Choice) Round {
 	d := dice(fmt.Sprint(seed)).of(round)
 	r := Round{
 		Instances: 1 + d.below("instances", 3)/2, Busy: d.roll("busy") < 0.4, Encrypted: d.roll("encrypted") < 0.6,
-		SmallSegments: d.roll("segments") < 0.4, Eager: d.roll("eager") < 0.5,
+		SmallSegments: d.roll("segments") < 0.4, Eager: d.roll("eager") < 0.5, Second: d.roll("second") < 0.35,
 	}
 	drawn := make([]Choice, 2+d.below("steps", 3))
 	for i := range drawn {
@@ -177,8 +178,8 @@ func (s Step) String() string {
 
 // String returns a line for the cluster, and one for each step.
 func (r Round) String() string {
-	text := fmt.Sprintf("instances: %d, busy: %t, encrypted: %t, small segments: %t, eager: %t",
-		r.Instances, r.Busy, r.Encrypted, r.SmallSegments, r.Eager)
+	text := fmt.Sprintf("instances: %d, busy: %t, encrypted: %t, small segments: %t, eager: %t, second repository: %t",
+		r.Instances, r.Busy, r.Encrypted, r.SmallSegments, r.Eager, r.Second)
 	for i, s := range r.Steps {
 		text += fmt.Sprintf("\n%d. %s", i+1, s)
 	}
