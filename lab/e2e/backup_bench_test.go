@@ -3,6 +3,7 @@ package e2e
 import (
 	"bytes"
 	"fmt"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -17,11 +18,12 @@ import (
 	"github.com/prometheus/procfs"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/internal/s3test"
 )
 
 const (
 	benchRounds = 3
-	benchRows   = 3_150_000 // per round; all rounds together fill 2 GB
+	benchRows   = 7_200_000 // per round; all rounds together fill 5 GB, which compress 3:1
 	benchBin    = "/usr/lib/postgresql/15/bin/"
 )
 
@@ -29,8 +31,9 @@ const (
 type backupTool struct {
 	name, pgdata, conninfo string
 	backup                 func(full bool)
-	// restore returns the connection string of a promoted copy, and a function that removes it.
-	restore func(lsn string) (conninfo string, remove func())
+	// restore returns the connection string of a promoted copy, and a function that removes it. more has further fields
+	// of spec.clone.
+	restore func(lsn, more string) (conninfo string, remove func())
 }
 
 // BenchmarkBackup compares pgctl with pgBackRest on equal databases, in turns. Each round of the load doubles as a WAL
@@ -38,10 +41,10 @@ type backupTool struct {
 // -benchtime 1x.
 func BenchmarkBackup(b *testing.B) {
 	tools := []backupTool{startPgctlSide(b), startPgBackRestSide(b)}
-	peak := 0.0
-	compare := func(what string, measure func(backupTool) time.Duration) {
+	peak, rounds := 0.0, roundsOr(b, benchRounds)
+	compare := func(what string, rounds int, measure func(backupTool) time.Duration) {
 		var ratios []float64
-		for round := range benchRounds {
+		for round := range rounds {
 			var seconds [2]float64
 			for turn := range tools {
 				n := (round + turn) % 2
@@ -58,19 +61,19 @@ func BenchmarkBackup(b *testing.B) {
 		slices.Sort(ratios)
 		b.ReportMetric(ratios[len(ratios)/2], what+"-ratio")
 	}
-	compare("wal", func(t backupTool) time.Duration { return t.archiveBacklog(b) })
+	compare("wal", benchRounds, func(t backupTool) time.Duration { return t.archiveBacklog(b) })
 	for _, t := range tools {
 		t.sql(b, "vacuum freeze", "checkpoint")
 		t.drainWAL(b)
 		fmt.Printf("%s: %s\n", t.name, t.sql(b, "select pg_size_pretty(pg_database_size('postgres'))"))
 	}
-	compare("backup", func(t backupTool) time.Duration {
+	compare("backup", rounds, func(t backupTool) time.Duration {
 		began := time.Now()
 		t.backup(true)
 		return time.Since(began)
 	})
-	compare("restore", func(t backupTool) time.Duration { return t.timeRestore(b) })
-	compare("increment", func(t backupTool) time.Duration {
+	compare("restore", rounds, func(t backupTool) time.Duration { return t.timeRestore(b, "") })
+	compare("increment", rounds, func(t backupTool) time.Duration {
 		t.changePages(b)
 		began := time.Now()
 		t.backup(false)
@@ -80,6 +83,45 @@ func BenchmarkBackup(b *testing.B) {
 	fmt.Print(mustRun(b, "backup", "list", "bench"))
 	tools[0].measureRestic(b)
 	tools[0].measureReinit(b)
+	if os.Getenv(prebuiltEnv) == "" { // a baseline has no second repository
+		tools[0].measureS3Latency(b)
+	}
+}
+
+// measureS3Latency prints the times of a full backup and its restore with S3, with and without a delay in each request.
+func (t backupTool) measureS3Latency(b *testing.B) {
+	s3 := startFaultyS3(b)
+	mustRun(b, "secret", "set", "s3", "--team", "acme",
+		"AWS_ACCESS_KEY_ID="+s3test.AccessID, "AWS_SECRET_ACCESS_KEY="+s3test.AccessKey)
+	apply(b, strings.NewReplacer("numberOfInstances: 2", "numberOfInstances: 1", "    backup:\n", fmt.Sprintf(
+		"    backup:\n      second: {repository: 's3://%s/pg', endpoint: '%s', region: us-east-1, credentialsSecret: s3}\n",
+		s3test.Bucket, s3.url)).Replace(mustRun(b, "export")))
+	mustRun(b, "backup", "create", "bench", "--second", "--wait") // joins the first one
+	for _, delay := range []time.Duration{0, 30 * time.Millisecond} {
+		s3.inject("", "", func(w http.ResponseWriter, r *http.Request) {
+			time.Sleep(delay)
+			s3.service.ServeHTTP(w, r)
+		})
+		syscall.Sync()
+		began := time.Now()
+		mustRun(b, "backup", "create", "bench", "--second", "--full", "--wait")
+		took, all := time.Since(began), getJSON[api.Backups](b, "backup", "list", "bench").SecondRepository.Backups
+		fmt.Printf("S3 with %s per request: backup %.2f s, restore %.2f s\n", delay, took.Seconds(),
+			t.timeRestore(b, "backup: "+all[len(all)-1].ID).Seconds())
+	}
+}
+
+// BenchmarkManyFiles reports the memory of backups, a drill and a copy of a data directory with 200,000 files.
+func BenchmarkManyFiles(b *testing.B) {
+	t := startPgctlSide(b)
+	benchRun(b, exec.Command("sh", "-c", "cd "+t.pgdata+"/base/5 && seq 200000 | split -l 1 -a 6 -d - file && "+
+		"chown -R --reference=. ."))
+	stop := watchJobMemory()
+	t.backup(true)
+	t.backup(false)
+	mustRun(b, "backup", "verify", "bench", "--wait")
+	apply(b, strings.Replace(mustRun(b, "export"), "numberOfInstances: 1", "numberOfInstances: 2", 1))
+	b.ReportMetric(stop(), "peak-MB")
 }
 
 // changePages updates a row in 1% of the pages, at random.
@@ -128,7 +170,7 @@ func (t backupTool) measureReinit(b *testing.B) {
 		apply(b, strings.Replace(mustRun(b, "export"), "numberOfInstances: 1", "numberOfInstances: 2", 1))
 		waitHealthy(b, "bench", 1)
 	})
-	for range benchRounds {
+	for range roundsOr(b, benchRounds) {
 		pgdata := dataDirOf(b, "bench", "bench-1")
 		standby := backupTool{conninfo: t.conninfo + " host=" + filepath.Join(pgdata, "../../../../../run")}
 		old, _ := filepath.Glob(pgdata + "/../../*.diverged-*")
@@ -190,9 +232,9 @@ func (t backupTool) archiveBacklog(b *testing.B) time.Duration {
 	}
 	resume := func() { _ = syscall.Kill(archiver, syscall.SIGCONT) }
 	defer resume()
-	t.sql(b, "create table if not exists orders (id bigint, customer int, placed timestamptz, token text, note text)",
+	t.sql(b, "create table if not exists orders (id bigint, customer int, placed timestamptz, token bytea, note text)",
 		fmt.Sprintf(`insert into orders select n, hashint4(n) %% 100000, '2026-01-01'::timestamptz + n * interval '1 s',
-			md5(n::text), rpad('order ' || n, 140, ' for standard delivery') from (select generate_series(1, %d) n) s`,
+			sha512(int8send(n)), rpad('order ' || n, 112, ' for standard delivery') from (select generate_series(1, %d) n) s`,
 			benchRows), "select pg_switch_wal()", "checkpoint")
 	syscall.Sync()
 	began := time.Now()
@@ -201,11 +243,11 @@ func (t backupTool) archiveBacklog(b *testing.B) time.Duration {
 	return time.Since(began)
 }
 
-func (t backupTool) timeRestore(b *testing.B) time.Duration {
+func (t backupTool) timeRestore(b *testing.B, more string) time.Duration {
 	lsn := t.sql(b, "select pg_current_wal_insert_lsn() from pg_logical_emit_message(false, 'bench', '')")
 	t.drainWAL(b)
 	began := time.Now()
-	conninfo, remove := t.restore(lsn)
+	conninfo, remove := t.restore(lsn, more)
 	took := time.Since(began)
 	defer remove()
 	rows := backupTool{conninfo: conninfo}.sql(b, "create table written ()", "select count(*) from orders")
@@ -275,10 +317,10 @@ func startPgctlSide(b *testing.B) backupTool {
 		mustRun(b, args...)
 	}
 	t.backup(false) // joins the first one
-	t.restore = func(lsn string) (string, func()) {
+	t.restore = func(lsn, more string) (string, func()) {
 		copies++
 		name := fmt.Sprint("bench-copy", copies)
-		pgdata, conninfo := create(name, "clone: {cluster: bench, lsn: "+lsn+"}")
+		pgdata, conninfo := create(name, "clone: {cluster: bench, lsn: "+lsn+", "+more+"}")
 		return conninfo, func() {
 			purgeCluster(b, name)
 			eventually(b, name+" is stopped", func() (bool, string) {
@@ -319,7 +361,7 @@ func startPgBackRestSide(b *testing.B) backupTool {
 	t.conninfo, t.backup = conninfo, func(full bool) {
 		pgbackrest("backup", "--type="+map[bool]string{true: "full", false: "incr"}[full])
 	}
-	t.restore = func(lsn string) (string, func()) {
+	t.restore = func(lsn, _ string) (string, func()) {
 		pgbackrest("restore", "--pg1-path="+dir+"/copy", "--type=lsn", "--target="+lsn, "--target-action=promote")
 		conninfo, stop := start(dir+"/copy", "5433", "")
 		for exec.Command(benchBin+"pg_isready", "-d", conninfo).Run() != nil {
