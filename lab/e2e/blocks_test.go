@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"net/http"
 	"os"
@@ -12,6 +13,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/internal/s3test"
@@ -248,4 +250,26 @@ func TestDamageFoundByQueryIsRepaired(t *testing.T) {
 	waitForEvent(t, s.name, damaged.Name+" has fetched", "from a standby")
 	waitForResult(t, standby, "select count(*) from bulk", "10000")
 	waitHealthy(t, s.name, 2)
+}
+
+// The samples of a large S3 repository would not find the pack, and the window would keep its promise.
+func TestDamageThatADrillFindsEndsTheWindow(t *testing.T) {
+	s3 := startFaultyS3(t)
+	mustRun(t, "secret", "set", "s3", "--team", "acme",
+		"AWS_ACCESS_KEY_ID="+s3test.AccessID, "AWS_SECRET_ACCESS_KEY="+s3test.AccessKey)
+	s := newBackupStory(t, "drilled", "15", fmt.Sprintf(
+		"repository: 's3://%s/pg', endpoint: '%s', region: us-east-1, credentialsSecret: s3", s3test.Bucket, s3.url))
+	first := s.backups().Backups[0].ID
+	s.awaitRestorable(time.Time{}, 1)
+	s3.inject(http.MethodGet, "packs-"+first+"/000001", func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Last-Modified", "Mon, 01 Jan 2024 00:00:00 GMT")
+		_, _ = io.WriteString(w, "rubbish")
+	})
+	wantOutput(t, mustFail(t, "", "backup", "verify", s.name, "--wait"), "is damaged")
+	eventually(t, "the backup is unusable, and another is taken", func() (bool, string) {
+		list := s.backups()
+		return len(list.Backups) == 2 && list.Backups[0].Unusable != "" && len(list.Windows) == 1 &&
+			list.Windows[0].Start.LSN >= list.Backups[1].End, toJSON(list)
+	})
+	mustRun(t, "backup", "verify", s.name, "--wait")
 }

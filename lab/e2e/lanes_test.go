@@ -79,6 +79,7 @@ var slowTests = []string{
 	"TestSnapshotRestore", "TestStandbyDiverges", "TestStandbyFaults", "TestStandbyLeavesPgctl",
 	"TestStandbyMaintenanceAndAbort", "TestStandbyMaintenanceOfSharedSource", "TestStandbyOfBackupsKeepsPasswords",
 	"TestStandbyOfPatroni", "TestStandbyOfRepository", "TestTotalLossTwice",
+	"TestDamageThatADrillFindsEndsTheWindow",
 	"TestDamageFoundByQueryIsRepaired", "TestMajorUpgradeOfTablespace", "TestSecondRepositoryLifecycle",
 }
 

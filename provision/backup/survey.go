@@ -7,6 +7,7 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"regexp"
 	"slices"
 
 	"github.com/pgctl/pgctl/model"
@@ -30,6 +31,18 @@ type Survey struct {
 	Round   int       `json:"round"`   // consecutive rounds take consecutive samples, until all files have been read
 	// Light skips the sample on S3, where downloads cost money. Files that are missing are found all the same.
 	Light bool `json:"light,omitempty"`
+	// Suspects are files of backups that are read in any case; see DamagedFiles.
+	Suspects []string `json:"suspects,omitempty"`
+}
+
+var damagedFile = regexp.MustCompile(`((?:` + packPrefix + `|` + backupPrefix + `)\w+/[\w.]+)` + Damaged)
+
+// DamagedFiles returns the files of backups that the message of a failed restore or drill calls damaged.
+func DamagedFiles(message string) (names []string) {
+	for _, m := range damagedFile.FindAllStringSubmatch(message, 4) {
+		names = append(names, m[1])
+	}
+	return names
 }
 
 type surveyor struct {
@@ -190,6 +203,9 @@ func (s *surveyor) checkBackups() []model.BaseBackup {
 	}
 	for _, b := range slices.Clone(backups) { // a backup that was running may have used a pack that was found damaged
 		spoil(b.BadFile, b.Unusable)
+	}
+	for _, name := range s.Suspects {
+		spoil(name, s.read(name))
 	}
 	n, total := len(files), len(files)+used.count()
 	for n, name := range files {

@@ -41,6 +41,7 @@ type surveyState struct {
 	fullDue  time.Duration
 	took     time.Duration // by the last full survey
 	round    int
+	named    []string      // see namedAsDamaged
 	sampleAt time.Duration // when the next full survey must read a sample; see backup.Survey.Light
 	troubles int           // full surveys in a row that have failed, or found the newest backup cut off
 
@@ -60,7 +61,8 @@ func (w *watcher) verify(ctx context.Context, failing bool) error {
 	if info, err := os.Lstat(w.pg.RepositoryFile(w.second)); err == nil {
 		accessChanged = info.ModTime().UnixNano()
 	}
-	inputs := service.Version(backupIDs(series.Backups), accessChanged, failing, len(w.cluster.Unarchived))
+	w.named = w.namedAsDamaged()
+	inputs := service.Version(backupIDs(series.Backups), accessChanged, failing, len(w.cluster.Unarchived), w.named)
 	full := len(series.Backups) > 0 && (inputs != w.inputs || clock.SinceBoot() >= w.fullDue)
 	if !full && !w.awaits(w.written) {
 		return nil
@@ -89,6 +91,17 @@ func (w *watcher) verify(ctx context.Context, failing bool) error {
 	return nil
 }
 
+// namedAsDamaged returns the files at which the last drill or a restore has failed. Samples could take years to get there.
+func (w *watcher) namedAsDamaged() []string {
+	state, names := w.Store.State(), backup.DamagedFiles(w.cluster.BackupState().Last[model.OpDrill].Error)
+	for _, op := range state.ActiveOperations() {
+		if c, _ := state.Cluster(op.Cluster); op.Wait != nil && c.Origin != nil && c.Origin.Clone.Cluster == w.cluster.Name {
+			names = append(names, backup.DamagedFiles(op.Wait.Message)...)
+		}
+	}
+	return names
+}
+
 // surveyAll runs a full survey, records what has changed, and schedules the next one.
 func (w *watcher) surveyAll(ctx context.Context, stored model.Series, through model.LSN) error {
 	known, began := stored, clock.SinceBoot()
@@ -101,7 +114,7 @@ func (w *watcher) surveyAll(ctx context.Context, stored model.Series, through mo
 	known.Archived = w.archived
 	// A new primary archives some WAL again, which must not hide a gap before the end of the window.
 	request := backup.Survey{Series: known, Through: max(through, w.archived.LSN), Round: w.round}
-	request.Light = began < w.sampleAt
+	request.Light, request.Suspects = began < w.sampleAt, w.named
 	found, err := w.survey(ctx, request)
 	if err == nil && !request.Light {
 		w.sampleAt = began + maxSurveyInterval

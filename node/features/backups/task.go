@@ -324,8 +324,8 @@ func (t *attempt) create(
 	self := pg.Upstream(t.Address, t.cluster.Port, "pgctl-backup")
 	self.Bulk = true
 	request.Conninfo, request.DataDir = config.GoConninfo(self), pg.PGData()
-	request.Full = t.op.Mode == model.ModeFull || hasDamagedPacks(t.cluster.BackupState())
-	request.Keep = t.op.Mode == model.ModeKeep
+	request.Keep = t.op.Mode == model.ModeKeep // which must not inherit damage that no sample has met yet
+	request.Full = t.op.Mode == model.ModeFull || request.Keep || hasDamagedPacks(t.cluster.BackupState())
 	request.AcceptDamage = t.instance.Damaged() // the scheduler has found no other
 	whole, _ := t.Store.State().Cluster(t.cluster.Name)
 	if others := whole.For(!t.op.Second).BackupState().Backups; len(others) > 0 {
