@@ -15,6 +15,7 @@ const (
 	infoNoop                       = 0x20
 	infoDropTablespace             = 0x10
 	rmgrDatabase, infoDropDatabase = 4, 0x20
+	infoCopyDatabase               = 0x00
 	rmgrHeap, infoInplace          = 10, 0x70
 
 	globalTablespace = 1664 // GLOBALTABLESPACE_OID
@@ -34,6 +35,8 @@ type Edits struct {
 	// Overwritten has the rows of shared catalogs that were changed in place after the end of the backup, as the file
 	// node followed by the ctid, such as "1262(0,5)". That is how DROP DATABASE marks a database as invalid.
 	Overwritten []string
+	// Templates has the OIDs of the databases whose files the WAL copies, as CREATE DATABASE with STRATEGY FILE_COPY does.
+	Templates []uint32
 }
 
 // Patch replaces bytes of a segment.
@@ -56,12 +59,11 @@ type editor struct {
 
 	creations, drops []Record
 	overwritten      map[string]model.LSN // the end of the first record for each row
+	templates        []uint32
 }
 
-func (r Record) xid() uint32 { return binary.NativeEndian.Uint32(r.bytes[4:]) }
-
 // endsMove reports whether r removes the old files of a database after ALTER DATABASE SET TABLESPACE has committed.
-func (r Record) endsMove() bool { return r.is(rmgrDatabase, infoDropDatabase) && r.xid() == 0 }
+func (r Record) endsMove() bool { return r.is(rmgrDatabase, infoDropDatabase) && r.XID() == 0 }
 
 func (r Record) clone() Record {
 	r.bytes, r.pieces = slices.Clone(r.bytes), slices.Clone(r.pieces)
@@ -72,19 +74,22 @@ func (e *editor) note(r Record) {
 	switch {
 	case r.is(rmgrTablespace, infoCreateTblspc):
 		e.creations = append(e.creations, r.clone())
+	case r.is(rmgrDatabase, infoCopyDatabase):
+		if _, data := r.Parse(nil); len(data) >= 16 && !bytes.Equal(data[:oidSize], data[8:8+oidSize]) { // else it moves
+			e.templates = append(e.templates, binary.NativeEndian.Uint32(data[8:]))
+		}
 	case r.Start < e.backupEnd: // the backup may lack the files already
 	case r.endsMove():
 	case r.is(rmgrDatabase, infoDropDatabase), r.is(rmgrTablespace, infoDropTablespace):
 		e.drops = append(e.drops, r.clone())
 	case r.is(rmgrTransaction, infoCommit), r.is(rmgrTransaction, infoAbort):
-		e.drops = slices.DeleteFunc(e.drops, func(drop Record) bool { return drop.xid() == r.xid() })
+		e.drops = slices.DeleteFunc(e.drops, func(drop Record) bool { return drop.XID() == r.XID() })
 	case r.is(rmgrHeap, infoInplace):
-		block, data := r.parse()
-		if len(block) == 0 || len(data) < 2 || binary.NativeEndian.Uint32(block) != globalTablespace {
+		blocks, data := r.Parse(nil)
+		if len(blocks) == 0 || len(data) < 2 || blocks[0].Tablespace != globalTablespace {
 			return
 		}
-		row := fmt.Sprintf("%d(%d,%d)", binary.NativeEndian.Uint32(block[8:]), binary.NativeEndian.Uint32(block[12:]),
-			binary.NativeEndian.Uint16(data))
+		row := fmt.Sprintf("%d(%d,%d)", blocks[0].FileNode, blocks[0].Number, binary.NativeEndian.Uint16(data))
 		if e.overwritten[row] == 0 {
 			e.overwritten[row] = r.End
 		}
@@ -93,9 +98,9 @@ func (e *editor) note(r Record) {
 
 // upTo returns the edits for a recovery that ends at an LSN.
 func (e *editor) upTo(end model.LSN) (edits Edits, err error) {
-	edits.Patches = map[string][]Patch{}
+	edits.Patches, edits.Templates = map[string][]Patch{}, e.templates
 	for _, r := range e.creations {
-		_, data := r.parse() // xl_tblspc_create_rec
+		_, data := r.Parse(nil) // xl_tblspc_create_rec
 		path := data[min(oidSize, len(data)):]
 		if r.End > end || !bytes.HasPrefix(path, []byte("/")) { // or it is inside the data directory
 			continue

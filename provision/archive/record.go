@@ -39,7 +39,7 @@ func (r Record) is(rmgr, info byte) bool { return r.bytes[17] == rmgr && r.bytes
 // whether it is that of a commit. PREPARE TRANSACTION and ROLLBACK PREPARED count as such, since they must last too.
 func (r Record) Stamp() (t time.Time, commit bool) {
 	field := func(offset int) (int64, bool) {
-		if _, data := r.parse(); len(data) >= offset+8 {
+		if _, data := r.Parse(nil); len(data) >= offset+8 {
 			return int64(binary.NativeEndian.Uint64(data[offset:])), true
 		}
 		return 0, false
@@ -64,37 +64,8 @@ func (r Record) Stamp() (t time.Time, commit bool) {
 	return time.UnixMicro(year2000 + microseconds).UTC(), !r.is(rmgrTransaction, infoAbort)
 }
 
-// parse returns the record's first block reference (a RelFileLocator and a BlockNumber) and its main data, as
-// access/xlogrecord.h lays them out. Either may be nil. It supports records with at most one block.
-func (r Record) parse() (block, data []byte) {
-	const hasImage, hasHole, compressed = 0x10, 0x01, 0x1C
-	for rest := r.bytes[recordHeaderSize:]; len(rest) >= 2; {
-		skip, length := 0, -1
-		switch id := rest[0]; {
-		case id == 255: // XLR_BLOCK_ID_DATA_SHORT
-			skip, length = 2, int(rest[1])
-		case id == 254 && len(rest) >= 5: // XLR_BLOCK_ID_DATA_LONG
-			skip, length = 5, int(binary.NativeEndian.Uint32(rest[1:]))
-		case id == 253: // XLR_BLOCK_ID_ORIGIN
-			skip = 3
-		case id == 252: // XLR_BLOCK_ID_TOPLEVEL_XID
-			skip = 5
-		case id == 0 && block == nil && len(rest) >= 20:
-			if skip = 4; rest[1]&hasImage != 0 {
-				if skip += 5; rest[8]&hasHole != 0 && rest[8]&compressed != 0 {
-					skip += 2
-				}
-			}
-			if len(rest) < skip+16 {
-				return nil, nil
-			}
-			block, skip = rest[skip:skip+16], skip+16
-		default:
-			return nil, nil
-		}
-		if rest = rest[min(skip, len(rest)):]; length >= 0 {
-			return block, rest[max(0, len(rest)-length):]
-		}
-	}
-	return nil, nil
-}
+// Kind returns the record's resource manager, and that manager's bits of xl_info.
+func (r Record) Kind() (rmgr, info byte) { return r.bytes[17], r.bytes[16] & 0xF0 }
+
+// XID returns the ID of the transaction or subtransaction that has written the record, or 0.
+func (r Record) XID() uint32 { return binary.NativeEndian.Uint32(r.bytes[4:]) }

@@ -74,3 +74,17 @@ func FuzzRecords(f *testing.F) {
 		}
 	})
 }
+
+func FuzzBlocks(f *testing.F) {
+	for _, compression := range []byte{0, byPGLZ, byLZ4, byZstd} {
+		f.Add(string([]byte{0, hasImage | sameRelation, 0, 0, 4, 0, 0, 0, compression, 0, 0, 0, 0}) + "\x02a\x0f\x01")
+	}
+	f.Fuzz(func(t *testing.T, body string) {
+		blocks, _ := Record{bytes: recordWith(rmgrHeap, 0, body)}.Parse(nil)
+		for _, b := range blocks {
+			if page, err := b.Page(); err == nil && page != nil && len(page) != relationPageSize {
+				t.Errorf("a page has %d bytes", len(page))
+			}
+		}
+	})
+}

@@ -1,0 +1,161 @@
+package archive
+
+import (
+	"encoding/binary"
+	"errors"
+	"slices"
+	"sync"
+
+	"github.com/klauspost/compress/s2"
+	"github.com/klauspost/compress/zstd"
+)
+
+// The flags of XLogRecordBlockHeader and XLogRecordBlockImageHeader, from PostgreSQL's access/xlogrecord.h.
+const (
+	forkMask, hasImage, sameRelation = 0x0F, 0x10, 0x80
+
+	hasHole, byPGLZ, byLZ4, byZstd = 0x01, 0x04, 0x08, 0x10
+	compressed                     = byPGLZ | byLZ4 | byZstd
+
+	maxBlockID       = 32
+	relationPageSize = 8192
+)
+
+// Block is the reference of a Record to a page of a relation. It is valid as long as the record.
+type Block struct {
+	Tablespace, Database, FileNode, Number uint32
+	Fork                                   byte // 0 is the main one
+
+	Data []byte // whose layout depends on the kind of record
+
+	image                  []byte
+	imageFlags             byte
+	holeOffset, holeLength int
+	imageSize, dataSize    int
+}
+
+// Parse appends the block references of the record to blocks, and returns them with its main data. It returns neither
+// for a malformed record.
+func (r Record) Parse(blocks []Block) (_ []Block, data []byte) {
+	rest, first, payload := r.bytes[recordHeaderSize:], len(blocks), 0
+	var previous Block
+	for len(rest) > payload {
+		skip := 5
+		switch id := rest[0]; {
+		case id == 255 && len(rest) >= 2: // XLR_BLOCK_ID_DATA_SHORT
+			skip, payload = 2, payload+int(rest[1])
+		case id == 254 && len(rest) >= 5: // XLR_BLOCK_ID_DATA_LONG
+			payload += int(binary.NativeEndian.Uint32(rest[1:]))
+		case id == 253: // XLR_BLOCK_ID_ORIGIN
+			skip = 3
+		case id == 252: // XLR_BLOCK_ID_TOPLEVEL_XID
+		case id <= maxBlockID:
+			if skip = previous.readHeader(rest); skip == 0 {
+				return blocks[:first], nil
+			}
+			blocks, payload = append(blocks, previous), payload+previous.imageSize+previous.dataSize
+		default:
+			return blocks[:first], nil
+		}
+		rest = rest[min(skip, len(rest)):]
+	}
+	if len(rest) != payload {
+		return blocks[:first], nil
+	}
+	for i := first; i < len(blocks); i++ {
+		b := &blocks[i]
+		b.image, b.Data, rest = rest[:b.imageSize], rest[b.imageSize:][:b.dataSize], rest[b.imageSize+b.dataSize:]
+	}
+	return blocks, rest
+}
+
+// readHeader turns the previous reference into the next one. It returns the size of that header, or 0 if it is cut off.
+func (b *Block) readHeader(text []byte) (size int) {
+	var header [27]byte // the longest
+	copy(header[:], text)
+	short := func(at int) int { return int(binary.NativeEndian.Uint16(header[at:])) }
+	long := func(at int) uint32 { return binary.NativeEndian.Uint32(header[at:]) }
+	b.Fork, b.dataSize, b.imageSize, size = header[1]&forkMask, short(2), 0, 4
+	if header[1]&hasImage != 0 {
+		b.imageSize, b.holeOffset, b.imageFlags, size = short(4), short(6), header[8], 9
+		switch b.holeLength = 0; {
+		case b.imageFlags&compressed == 0:
+			b.holeLength = relationPageSize - b.imageSize
+		case b.imageFlags&hasHole != 0:
+			b.holeLength, size = short(9), 11
+		}
+	}
+	if header[1]&sameRelation == 0 {
+		b.Tablespace, b.Database, b.FileNode, size = long(size), long(size+4), long(size+8), size+12
+	}
+	if b.Number, size = long(size), size+4; size > len(text) {
+		return 0
+	}
+	return size
+}
+
+var errBadImage = errors.New("a page image in the WAL is malformed")
+
+var imageDecoder = sync.OnceValues(func() (*zstd.Decoder, error) {
+	return zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecodeAllCapLimit(true))
+})
+
+// Page returns a copy of the full-page image of b, or nil if it has none. It supports every wal_compression.
+func (b Block) Page() (page []byte, err error) {
+	if len(b.image) == 0 {
+		return nil, nil
+	}
+	switch page = make([]byte, 0, relationPageSize); b.imageFlags & compressed {
+	case byPGLZ:
+		page = expandPGLZ(page, b.image)
+	case byLZ4:
+		page, err = expandLZ4(b.image)
+	case byZstd:
+		var decoder *zstd.Decoder
+		if decoder, err = imageDecoder(); err == nil {
+			page, err = decoder.DecodeAll(b.image, page)
+		}
+	default:
+		page = append(page, b.image...)
+	}
+	if err != nil || b.holeLength < 0 || len(page)+b.holeLength != relationPageSize || b.holeOffset > len(page) {
+		return nil, errors.Join(errBadImage, err)
+	}
+	return slices.Insert(page, b.holeOffset, make([]byte, b.holeLength)...), nil
+}
+
+// expandLZ4 decompresses an LZ4 block. Package s2 does that only by way of its own format.
+func expandLZ4(block []byte) ([]byte, error) {
+	converted, size, err := new(s2.LZ4Converter).ConvertBlock(make([]byte, 0, 4*relationPageSize), block)
+	if err != nil || size > relationPageSize {
+		return nil, err
+	}
+	return s2.Decode(nil, append(binary.AppendUvarint(nil, uint64(size)), converted...))
+}
+
+// expandPGLZ decompresses the format of PostgreSQL's common/pg_lzcompress.c, and returns nil if it is malformed. Each
+// bit of a control byte announces a literal or a match, which has a length of 4 or 12 bits and an offset of 12.
+func expandPGLZ(page, rest []byte) []byte {
+	for control := 1; len(rest) > 0 && len(page) <= relationPageSize; control >>= 1 {
+		switch {
+		case control == 1:
+			control, rest = (0x100|int(rest[0]))<<1, rest[1:]
+		case control&1 == 0:
+			page, rest = append(page, rest[0]), rest[1:]
+		case len(rest) < 2 || rest[0]&0x0F == 0x0F && len(rest) < 3:
+			return nil
+		default:
+			length, offset := int(rest[0]&0x0F)+3, int(rest[0]&0xF0)<<4|int(rest[1])
+			if rest = rest[2:]; length == 18 {
+				length, rest = length+int(rest[0]), rest[1:]
+			}
+			if offset == 0 || offset > len(page) {
+				return nil
+			}
+			for range length {
+				page = append(page, page[len(page)-offset])
+			}
+		}
+	}
+	return page
+}
