@@ -42,3 +42,15 @@ func FormatDuration(d time.Duration) string {
 	}
 	return d.String()
 }
+
+// ParseSince parses the parameter since, which is an RFC 3339 time or a duration before now. Errors have CodeInvalid.
+func ParseSince(text string, now time.Time) (time.Time, error) {
+	if t, err := time.Parse(time.RFC3339, text); err == nil && t.Unix() >= 0 && t.Year() < 9999 {
+		return t.UTC(), nil
+	}
+	if d, err := ParseDuration(text, "since"); err == nil {
+		return now.Add(-d), nil
+	}
+	return time.Time{}, model.Invalid("since", "%.40q is neither a duration nor a time", text).
+		WithHint("such as 10m, 2d or 2026-03-01T14:30:00Z")
+}

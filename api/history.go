@@ -104,10 +104,13 @@ type PruneRequest struct {
 // CloneRequest is the body of POST /v1/clusters/{name}/clone-manifest.
 type CloneRequest struct {
 	Name string `json:"name"` // of the new cluster
-	// The recovery target. If neither is set, all archived WAL is replayed.
-	Time   time.Time `json:"time,omitzero"`
-	LSN    model.LSN `json:"lsn,omitempty"`
-	Backup string    `json:"backup,omitempty"` // ID of the base backup to begin with; by default, pgctl chooses
+	RecoveryTarget
+	// SameSpec gives the copy the instances, virtual IPs, poolers and backups of its source, instead of only one instance.
+	SameSpec bool `json:"sameSpec,omitempty"`
+	// As in spec.clone:
+	Thin    bool   `json:"thin,omitempty"`
+	Expires string `json:"expires,omitempty"`
+	Mask    string `json:"mask,omitempty"`
 }
 
 // CloneManifest is the response to a CloneRequest.

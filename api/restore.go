@@ -8,11 +8,10 @@ import (
 
 // RestoreRequest is the body of POST /v1/clusters/{name}/restore, which replaces the data of an existing cluster.
 type RestoreRequest struct {
-	// The recovery target. If neither is set, all archived WAL is replayed.
-	Time time.Time `json:"time,omitzero"`
-	LSN  model.LSN `json:"lsn,omitempty"`
-	// Backup is the ID of the base backup to begin with. By default, pgctl chooses.
-	Backup string `json:"backup,omitempty"`
+	RecoveryTarget
+	// Database, optionally with Table, restores only that object into the running cluster, and replaces nothing.
+	Database string `json:"database,omitempty"`
+	Table    string `json:"table,omitempty"` // as in SQL; by default in the schema public
 	// Undo cancels a pending restore, or else returns to the data that the last restore or undo has replaced.
 	Undo bool `json:"undo,omitempty"`
 	// OldPrimaryIsDead asserts that no instance on an unreachable host is running.
@@ -66,4 +65,13 @@ func (h *healthChecker) checkPendingRestore() bool {
 	}
 	h.add(p)
 	return pending.Stopping
+}
+
+// RecoveryTarget is where a restore ends. At most one of Time, LSN and Before may be set; without any, all archived WAL
+// is replayed.
+type RecoveryTarget struct {
+	Time   time.Time `json:"time,omitzero"`
+	LSN    model.LSN `json:"lsn,omitempty"`
+	Before string    `json:"before,omitempty"` // the ID of a change, whose transaction is the first to be left out
+	Backup string    `json:"backup,omitempty"` // ID of the base backup to begin with; by default, pgctl chooses
 }

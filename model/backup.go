@@ -54,15 +54,21 @@ func (b Backup) Enabled() bool { return b.Repository.URL != "" && b.Repository.U
 // ArchivesWAL reports whether the primary archives WAL, to a backup repository or to a plain directory.
 func (s ClusterSpec) ArchivesWAL() bool { return s.Backup.Enabled() || s.Archive.Dir != "" }
 
-// Clone asks for a new cluster to be restored from the backups of another. It has no effect on an existing cluster.
+// Clone asks for a new cluster to be restored from the backups of another. Only Expires affects an existing cluster.
 type Clone struct {
 	Cluster string `json:"cluster,omitempty"`
 	UID     string `json:"uid,omitempty"` // selects one of the clusters that have had this name; see RepositoryPath
 	// The recovery target. If neither is set, all archived WAL is replayed.
 	Time time.Time `json:"time,omitzero"`
 	LSN  LSN       `json:"lsn,omitempty"`
+	// Timeline, if set, requires that a commit record begins at LSN on it. Together they are the ID of a change.
+	Timeline Timeline `json:"timeline,omitempty"`
 
 	Backup string `json:"backup,omitempty"` // ID of the base backup to begin with; by default, pgctl chooses
+
+	Thin    bool          `json:"thin,omitempty"`    // share the blocks of a running instance, by reflink
+	Expires time.Duration `json:"expires,omitempty"` // the copy is deleted this long after its creation; 0: never
+	Mask    string        `json:"mask,omitempty"`    // a psql script that runs in the copy before it opens
 }
 
 // HasTarget reports whether recovery ends at a given time or LSN.
@@ -75,6 +81,8 @@ type Origin struct {
 	Repository Repository `json:"repository"`
 	Team       string     `json:"team,omitempty"` // owner of the repository's secrets
 	Live       bool       `json:"live,omitempty"` // the running source is copied instead
+
+	Host string `json:"host,omitempty"` // on which a thin clone is made
 
 	// Fallback is the other repository of the source, which is tried if a restore from Repository fails.
 	Fallback Repository `json:"fallback,omitzero"`

@@ -13,4 +13,5 @@ type PoolSpace struct {
 	// Free is approximate: to spare the store, a host reports it again only once it has changed by a tenth.
 	Free     int64 `json:"free"`
 	Enforced bool  `json:"enforced,omitempty"` // volumes are allocated in full, so the pool cannot be overcommitted
+	Reflink  bool  `json:"reflink,omitempty"`  // its file system can share blocks between files
 }

@@ -105,6 +105,9 @@ type ClusterSpec struct {
 	TLS      TLS      `json:"tls,omitzero"`
 	Rotation Rotation `json:"rotation,omitzero"`
 
+	// DeletionProtection refuses the deletion of the cluster, a restore in place, and the pruning of its backups.
+	DeletionProtection bool `json:"deletionProtection,omitempty"`
+
 	TuningProfile string `json:"tuningProfile,omitempty" enum:"oltp,olap,mixed"` // empty: no parameters are derived
 
 	// ExtensionWorkers begins as stopped in a clone. If a change omits it, the cluster keeps its value.

@@ -30,6 +30,8 @@ const (
 	OpRotation     OperationKind = "rotation" // changes the password of a role
 	OpDelete       OperationKind = "delete"
 	OpScrub        OperationKind = "scrub" // reads all files of an instance, and verifies their pages
+
+	OpRestoreObject OperationKind = "restore-object" // copies a database or table from the backups into the cluster
 )
 
 // OperationMode is a variant of a kind of operation.
@@ -59,21 +61,22 @@ var admissions = []struct {
 	columns string // spaces only group them
 	kind    OperationKind
 }{
-	{"QQQQ QQ... .... X.", OpBackup},
-	{"QQQQ QQ... .... X.", OpDrill},
-	{"QQQQ QQ... .... X.", OpDump},
-	{"QQQQ XX... .... X.", OpDeleteBackup},
-	{"CCCC CCCCX CCC. XC", OpRestore},
-	{".... XXXXX .... X.", OpClone},
-	{".... QQCQQ .Q.. X.", OpUpgrade},
-	{".... XXXXX .... X.", OpMove},
-	{".... X.XXX .... X.", OpCutover},
-	{".... X.... .... X.", OpRestart},
-	{".... ..... .... X.", OpReinit},
-	{".... X.... .... X.", OpSwitchover},
-	{".... ..... .... X.", OpRotation},
-	{"CCCC CCCCC CCCC .C", OpDelete},
-	{".... X.... .... X.", OpScrub},
+	{"QQQQ QQ... .... X..", OpBackup},
+	{"QQQQ QQ... .... X..", OpDrill},
+	{"QQQQ QQ... .... X..", OpDump},
+	{"QQQQ XX... .... X.X", OpDeleteBackup},
+	{"CCCC CCCCX CCC. XCC", OpRestore},
+	{".... XXXXX .... X..", OpClone},
+	{".... QQCQQ .Q.. X.Q", OpUpgrade},
+	{".... XXXXX .... X..", OpMove},
+	{".... X.XXX .... X..", OpCutover},
+	{".... X.... .... X..", OpRestart},
+	{".... ..... .... X..", OpReinit},
+	{".... X.... .... X..", OpSwitchover},
+	{".... ..... .... X..", OpRotation},
+	{"CCCC CCCCC CCCC .CC", OpDelete},
+	{".... X.... .... X..", OpScrub},
+	{"...Q XX..X .... X.Q", OpRestoreObject},
 }
 
 // OperationKinds returns all kinds of operations.
@@ -129,6 +132,8 @@ type Operation struct {
 	Mode OperationMode `json:"mode,omitempty"`
 	// Second means that a backup, drill or deletion of a backup concerns the cluster's second repository.
 	Second bool `json:"second,omitempty"`
+	// Object is what a restore-object brings back.
+	Object *ObjectRestore `json:"object,omitempty"`
 
 	Phase    OperationPhase `json:"phase"`
 	Instance string         `json:"instance,omitempty"` // whose host does the work, and may report on it

@@ -178,7 +178,7 @@ func (c DeleteCluster) apply(t *tx) error {
 	if err != nil {
 		return err
 	}
-	if err := old.CheckSource(c.Source, c.TakeOver); err != nil {
+	if err := cmp.Or(old.CheckSource(c.Source, c.TakeOver), old.CheckUnprotected("delete")); err != nil {
 		return err
 	}
 	if (old.Deleted != nil) != c.Again {
@@ -196,6 +196,33 @@ func (c DeleteCluster) apply(t *tx) error {
 		return nil
 	}
 	return t.startOperation(model.Operation{Cluster: c.Name, Kind: model.OpDelete})
+}
+
+// DiscardThinClone deletes a thin clone with its data, or shortens the retention of a deleted one to nothing. Its host
+// proposes that when the disk is nearly full. It fails with model.CodeRefused for any other cluster.
+type DiscardThinClone struct {
+	Name   string `json:"name"`
+	Reason string `json:"reason"`
+}
+
+func (c DiscardThinClone) check() error { return checkName("name", c.Name, maxClusterName) }
+
+func (c DiscardThinClone) allowedFor(state *State, host string) bool {
+	clone, _ := state.Cluster(c.Name)
+	return clone.Origin != nil && clone.Origin.Host == host
+}
+
+func (c DiscardThinClone) apply(t *tx) error {
+	old, err := findCluster(t, c.Name)
+	if err != nil {
+		return err
+	} else if !old.IsThin(t.instancesOf(c.Name)) {
+		return model.Errorf(model.CodeRefused, "cluster %s is not a thin clone", c.Name)
+	}
+	return cmp.Or(
+		DeleteCluster{Name: c.Name, Source: old.Source, Again: old.Deleted != nil, DiscardWAL: true}.apply(t),
+		Eventf(c.Name, model.SeverityError, "clone.discarded", "the thin clone is deleted to spare its source: %.200s",
+			c.Reason).apply(t))
 }
 
 // AgeCluster adds By to the elapsed retention time of a deleted cluster.
@@ -259,6 +286,13 @@ func (c UndeleteCluster) apply(t *tx) error {
 	}
 	next := *old
 	next.Revision, next.Deleted, next.Source = t.index, nil, c.Source
+	if at := next.ExpiresAt(); !at.IsZero() && !t.at.Before(at) && !c.Briefly {
+		if c.Source != model.Manual { // a declaration in git or Kubernetes would keep it forever
+			return model.Errorf(model.CodeRefused, "the copy %s has expired", c.Name).
+				WithHint("it is created again once it is purged; pgctl delete %s --keep 0 does that now", c.Name)
+		}
+		next.Spec.Clone.Expires = 0
+	}
 	t.changeOperations(c.Name, model.OpDelete, func(op model.Operation) (model.Operation, bool) {
 		return op.Cancel("the cluster was undeleted"), !c.Briefly
 	})

@@ -29,6 +29,11 @@ func (c SetRestore) apply(t *tx) error {
 	if old.Upgrade.Exclusive() {
 		return errUpgrading(old)
 	}
+	// A restore that has begun may still be completed or given up.
+	if err := old.CheckUnprotected("replace the data of"); err != nil && c.Restore != nil && old.Restore == nil &&
+		t.systemID(c.Cluster) != "" {
+		return err
+	}
 	next := *old
 	next.Revision, next.Restore = t.index, c.Restore
 	t.putCluster(&next)

@@ -100,7 +100,7 @@ func (t *tx) startOperation(op model.Operation) error {
 	}
 	for _, other := range active {
 		if other.Queued() && other.Kind == op.Kind && other.Target == op.Target && other.Mode == op.Mode &&
-			other.Second == op.Second && op.Kind.During(other.Kind) == model.AdmitQueued {
+			other.Second == op.Second && op.Object == nil && op.Kind.During(other.Kind) == model.AdmitQueued {
 			return nil
 		}
 	}

@@ -31,12 +31,14 @@ func wantedAdmission(requested, active model.OperationKind) model.Admission {
 	case requested == model.OpDelete:
 		return model.AdmitReplacing
 	case active == model.OpDelete, both("delete-backup clone move", "restore clone"), both("restore", "cutover"),
-		both("clone move cutover", "upgrade move cutover"), both("cutover restart switchover scrub", "restore"):
+		both("clone move cutover", "upgrade move cutover"), both("cutover restart switchover scrub", "restore"),
+		both("restore-object", "restore clone cutover"), both("delete-backup", "restore-object"):
 		return model.AdmitNever
-	case both("restore", repository+" restore clone move restart reinit switchover scrub"),
+	case both("restore", repository+" restore clone move restart reinit switchover scrub restore-object"),
 		both("restore upgrade", "upgrade"):
 		return model.AdmitReplacing
-	case both(repository, repository+" restore clone"), both("upgrade", "restore clone move cutover reinit"):
+	case both(repository, repository+" restore clone"), both("upgrade", "restore clone move cutover reinit"),
+		both("upgrade restore-object", "restore-object"), both("restore-object", "delete-backup"):
 		return model.AdmitQueued
 	}
 	return model.AdmitAlongside

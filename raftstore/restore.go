@@ -230,7 +230,7 @@ func (t *tx) restoreRow(c change, savedIndex uint64) {
 		row.Revision, row.Running, row.Now = t.index, false, false
 	case *model.Operation:
 		row.Revision, row.Index = t.index, min(row.Index, t.index)
-		if row.Active() && (row.Kind == model.OpRestore || row.Kind == model.OpUpgrade) {
+		if row.Active() && (row.Kind == model.OpRestore || row.Kind == model.OpUpgrade || row.Kind == model.OpRestoreObject) {
 			*row = row.Fail(model.Errorf(model.CodeConflict, "the store was restored from a snapshot"))
 			row.Finished, row.Step, row.Progress, row.Wait = t.at, "", model.Progress{}, nil
 		}

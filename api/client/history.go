@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"net/http"
+	"net/url"
 
 	"github.com/pgctl/pgctl/api"
 )
@@ -22,4 +23,17 @@ func (c *Client) CloneManifest(ctx context.Context, source string, in api.CloneR
 func (c *Client) PruneBackups(ctx context.Context, name string, in api.PruneRequest) (api.BackupSeriesList, error) {
 	r := request{method: http.MethodPost, path: clusterPath(name, "/prune-backups"), value: in, idempotent: in.DryRun}
 	return call[api.BackupSeriesList](ctx, c, r)
+}
+
+// Changes returns the destructive commits of a cluster once all its WAL has been read, and meanwhile calls left with
+// the bytes that remain. since and table may be empty.
+func (c *Client) Changes(ctx context.Context, name, since, table string, left func(int64)) (api.DataChanges, error) {
+	for query := (url.Values{"since": {since}, "table": {table}}); ; {
+		out, err := get[api.DataChanges](ctx, c, clusterPath(name, "/changes"), query)
+		if err != nil || out.Unread == 0 {
+			return out, err
+		} else if out.Unread > 1 {
+			left(out.Unread)
+		}
+	}
 }

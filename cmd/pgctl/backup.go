@@ -13,6 +13,7 @@ import (
 	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/backup"
+	"github.com/pgctl/pgctl/provision/changes"
 	"github.com/pgctl/pgctl/provision/process"
 )
 
@@ -52,6 +53,7 @@ func backupCommand() *cli.Command {
 			kitCommand(),
 			recoverBackupsCommand(),
 			childCommand("job", backup.Run),
+			childCommand("changes", changes.Run),
 		},
 	}
 }

@@ -26,7 +26,7 @@ func commands() []*cli.Command {
 			switchoverCommand(), failoverCommand(), restartCommand(), reloadCommand(), reinitCommand(),
 			pauseCommand(), resumeCommand(), rebalanceCommand(), moveCommand(), rolloutCommand(), majorUpgradeCommand()),
 		category("Back up and restore clusters",
-			backupCommand(), restoreCommand()),
+			backupCommand(), changesCommand(), restoreCommand()),
 		category("Bring existing databases in",
 			importCommand(), cutoverCommand()),
 		category("Set up and manage hosts",

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"os"
 	"slices"
 
 	"github.com/urfave/cli/v2"
@@ -16,20 +17,31 @@ import (
 
 func restoreCommand() *cli.Command {
 	return clusterCommand(&cli.Command{
-		Name: "restore", ArgsUsage: "NAME", Usage: "restore a cluster to a point in time, in place or as a new cluster",
+		Name: "restore", ArgsUsage: "NAME", Usage: "restore a table, a database or a cluster to a point in time",
 		Description: withExamples(
-			"With --as, creates a cluster with the spec of NAME and its data as of the target, or of now.\n"+
+			"With --database, copies that database, or a --table of it, from the backups into the running cluster.\n"+
+				"Nothing is overwritten: if the name is taken, the copy gets another.\n"+
+				"With --as, creates a cluster of one instance with the data of NAME as of the target, or of now.\n"+
 				"NAME may have been deleted, and the copy gets the PostgreSQL version that it had at the target.\n"+
-				"Without it, stops NAME and replaces its data, after showing the plan and asking. Its addresses\n"+
+				"With neither, stops NAME and replaces its data, after showing the plan and asking. Its addresses\n"+
 				"and passwords remain, and the old data is kept for --undo. Subscriptions are disabled.",
+			"pgctl restore shop --before 2@0/3A000F8 --database shop --table public.orders --wait",
 			"pgctl restore shop --to-time 2026-12-25T14:30:00+01:00 --as shop-restored --wait",
+			"pgctl restore shop --as shop-test --thin --expires 8h --mask mask.sql --wait",
 			"pgctl restore shop --to-time 2026-12-25T14:30:00+01:00 --wait",
 			"pgctl restore shop --undo --confirm shop --wait"),
 		Flags: slices.Concat([]cli.Flag{
-			&cli.StringFlag{Name: "as", Usage: "create the cluster `NEW` and leave NAME alone"},
+			&cli.StringFlag{Name: "before", Usage: "stop just before the change `ID` that pgctl changes lists"},
 			&cli.StringFlag{Name: "to-time", Usage: "keep the commits up to this `TIME`, with its zone"},
 			&cli.StringFlag{Name: "to-lsn", Usage: "keep the WAL before this `LSN`"},
 			&cli.StringFlag{Name: "backup", Usage: "begin with the base backup `ID` instead of choosing one"},
+			&cli.StringFlag{Name: "database", Usage: "restore only the database `DB`, into the running cluster"},
+			&cli.StringFlag{Name: "table", Usage: "with --database, restore only `SCHEMA.TABLE`"},
+			&cli.StringFlag{Name: "as", Usage: "create the cluster `NEW` and leave NAME alone"},
+			&cli.BoolFlag{Name: "same-spec", Usage: "with --as, keep the instances, virtual IPs, poolers and backups"},
+			&cli.BoolFlag{Name: "thin", Usage: "with --as, share the blocks of a running instance; needs XFS or Btrfs"},
+			&cli.StringFlag{Name: "expires", Usage: "with --as, delete the copy after `DURATION`, such as 8h or 7d"},
+			&cli.PathFlag{Name: "mask", Usage: "with --as, run the psql script `FILE` before any client can connect"},
 			&cli.BoolFlag{Name: "undo", Usage: "cancel a restore in place, or return to the data that it replaced"},
 			&cli.BoolFlag{Name: "old-primary-is-dead", Usage: "assert that no instance runs on an unreachable host"},
 			dryRunFlag(),
@@ -38,20 +50,39 @@ func restoreCommand() *cli.Command {
 }
 
 func restore(ctx context.Context, s *session, args []string) error {
-	target, err := manifests.ParseTarget(s.String("to-time"), s.String("to-lsn"))
+	point, err := manifests.ParseTarget(s.String("to-time"), s.String("to-lsn"))
+	target := api.RecoveryTarget{Time: point.Time, LSN: point.LSN, Before: s.String("before"), Backup: s.String("backup")}
+	anySet := func(flags ...string) bool { return slices.ContainsFunc(flags, s.IsSet) }
+	// An unset variable in a script must not turn the command into another.
+	for _, flag := range []string{"as", "before", "database", "table", "expires", "mask"} {
+		if s.IsSet(flag) && s.String(flag) == "" {
+			return usageError("--%s needs a value", flag)
+		}
+	}
 	switch {
 	case err != nil:
 		return err
+	case !s.IsSet("as") && anySet("same-spec", "thin", "expires", "mask"):
+		return usageError("--same-spec, --thin, --expires and --mask need --as")
 	case !s.IsSet("as"):
 		return s.restoreInPlace(ctx, args[0], api.RestoreRequest{
-			Time: target.Time, LSN: target.LSN, Undo: s.Bool("undo"), OldPrimaryIsDead: s.Bool("old-primary-is-dead"),
-			Backup: s.String("backup"),
+			RecoveryTarget: target, Database: s.String("database"), Table: s.String("table"),
+			Undo: s.Bool("undo"), OldPrimaryIsDead: s.Bool("old-primary-is-dead"),
 		})
-	case s.String("as") == "" || s.Bool("undo") || s.Bool("old-primary-is-dead"):
-		return usageError("--as needs a name, and excludes --undo and --old-primary-is-dead")
+	case anySet("undo", "old-primary-is-dead", "database", "table"):
+		return usageError("--as excludes --database, --table, --undo and --old-primary-is-dead")
+	}
+	var mask []byte
+	if s.IsSet("mask") {
+		if mask, err = os.ReadFile(s.Path("mask")); err != nil {
+			return err
+		} else if len(mask) == 0 {
+			return usageError("%s is empty, so it would mask nothing", s.Path("mask"))
+		}
 	}
 	return s.restoreAs(ctx, args[0], api.CloneRequest{
-		Name: s.String("as"), Time: target.Time, LSN: target.LSN, Backup: s.String("backup"),
+		Name: s.String("as"), RecoveryTarget: target, SameSpec: s.Bool("same-spec"),
+		Thin: s.Bool("thin"), Expires: s.String("expires"), Mask: string(mask),
 	})
 }
 
@@ -64,8 +95,10 @@ func (s *session) restoreInPlace(ctx context.Context, name string, request api.R
 	if err := s.printSteps(plan, name, plan.Summary, plan.Steps); err != nil || s.Bool("dry-run") {
 		return err
 	}
-	if err := s.confirmByName(name, "replace the data of cluster "+name+" (--as NEW would leave it alone)"); err != nil {
-		return err
+	if request.Database == "" {
+		if err := s.confirmByName(name, "replace the data of cluster "+name+" (--as NEW would leave it alone)"); err != nil {
+			return err
+		}
 	}
 	request.DryRun, request.Revision = false, plan.Revision
 	if plan, err = s.api.Restore(ctx, name, request); err != nil {

@@ -165,7 +165,7 @@ func (s *backupStory) checkRestores() {
 	t := s.t
 	// The first point precedes both failovers, so recovery ends on an ancestor of its target timeline.
 	first := s.name + "-first"
-	out := mustRun(t, "restore", s.name, "--to-time", s.points[0], "--as", first,
+	out := mustRun(t, "restore", s.name, "--to-time", s.points[0], "--as", first, "--same-spec",
 		"--wait", "--timeout", waitTimeout.String())
 	if !containsAll(out, []string{"+ data: backup ", "on timeline 1, last commit at "}) {
 		t.Errorf("the output lacks the plan or the point that was reached:\n%s", out)

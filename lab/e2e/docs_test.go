@@ -52,6 +52,7 @@ var skippedCommands = map[string]string{
 	"pgctl import ":                "needs a source; covered by TestImport",
 	"pgctl backup ":                "shop has no repository; covered by TestPointInTimeRestore",
 	"pgctl major-upgrade ":         "shop has the only version that is always installed; covered by TestMajorUpgrade",
+	"pgctl changes ":               "shop has no repository; covered by TestUndoByName",
 	"pgctl restore ":               "shop has no repository; covered by TestPointInTimeRestore",
 	"for part in /mnt/":            "covered by TestTotalLoss",
 	"pg_basebackup ":               "covered by TestArchiveRecoveryAcrossFailover",

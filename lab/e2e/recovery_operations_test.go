@@ -108,6 +108,10 @@ var recoveryOperations = []recoveryOperation{
 	},
 	{name: "undo a restore", weight: 1, lure: 2, kind: model.OpRestore, needs: (*rr).haveRestored, run: (*rr).undoRestore},
 	{
+		name: "drop a table and bring it back", weight: 1.5, lure: 1, kind: model.OpRestoreObject, points: ofWork,
+		needs: func(r *rr) { r.awaitBackups(1) }, run: (*rr).undoDrop,
+	},
+	{
 		name: "promote a standby cluster", weight: 1, kind: model.OpCutover,
 		needs: func(r *rr) { r.awaitBackups(1) }, run: (*rr).promoteCopy,
 	},
@@ -442,6 +446,18 @@ func (r *recoveryRound) haveRestored() {
 }
 
 func (r *recoveryRound) undoRestore() { r.replace((*oracle.History).Undo, "--undo") }
+
+// undoDrop works in a schema of its own, since the ledger does not know when a restore commits.
+func (r *recoveryRound) undoDrop() {
+	table := "aside." + r.newName("t")
+	r.sql(oracle.Change{}, "create schema if not exists aside; create table %s as select generate_series(1, 100) n", table)
+	r.sql(oracle.Change{}, "drop table if exists %s", table)
+	r.do("", "changes", r.name) // ends a fault that prevents it
+	id := findChange(r.t, r.name, api.DropTable, table).ID
+	r.do("", "restore", r.name, "--before", id, "--database", "app", "--table", table, "--wait")
+	r.calm()
+	waitForResult(r.t, r.ledger.target(), "select sum(n) from "+table, "5050")
+}
 
 // clone restores into a new cluster, to a time or without a target, and checks and deletes that.
 func (r *recoveryRound) clone(at time.Time) {

@@ -325,7 +325,7 @@ func (r *recoveryRound) checkTidy() {
 	eventually(r.t, "nothing is stuck or left over", func() (bool, string) {
 		status := getJSON[api.Status](r.t, "status", r.name)
 		left := scratchProcesses()
-		for _, name := range []string{"scratch", "rehearsal", "pgdata.new"} {
+		for _, name := range []string{"scratch", "object", "rehearsal", "pgdata.new"} {
 			left = append(left, r.glob("/????????/"+name)...)
 		}
 		slots, err := queryText(r.t, r.ledger.target(), "select count(*) from pg_replication_slots")

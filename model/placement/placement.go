@@ -189,6 +189,8 @@ func (r Request) obstacles() map[string]string {
 		reasons[h.Name] = rejectionReason(r.Cluster.Spec, h, taken[h.Name], pooled)
 		if !r.Limits.Allows(&h.Host) {
 			reasons[h.Name] = "is not among the hosts of team " + r.Cluster.Team
+		} else if o := r.Cluster.Origin; o != nil && o.Host != "" && o.Host != h.Name && len(r.Instances) == 0 {
+			reasons[h.Name] = "is not the host of the thin clone's source"
 		}
 	}
 	return reasons

@@ -23,6 +23,7 @@ import (
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/backend"
 	"github.com/pgctl/pgctl/node/features/backups"
+	"github.com/pgctl/pgctl/node/features/changes"
 	"github.com/pgctl/pgctl/node/features/gitsync"
 	"github.com/pgctl/pgctl/node/features/logs"
 	"github.com/pgctl/pgctl/node/features/poolers"
@@ -101,6 +102,7 @@ type daemon struct {
 	catchUp    *catchUp
 	events     eventRecorder
 	logs       *logs.Reader
+	changes    *changes.Finder
 
 	controllers *service.Runtime
 

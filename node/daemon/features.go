@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -16,6 +17,7 @@ import (
 	"github.com/pgctl/pgctl/node/discovery/vip"
 	"github.com/pgctl/pgctl/node/features/backups"
 	"github.com/pgctl/pgctl/node/features/capacity"
+	"github.com/pgctl/pgctl/node/features/changes"
 	"github.com/pgctl/pgctl/node/features/imports"
 	"github.com/pgctl/pgctl/node/features/poolers"
 	"github.com/pgctl/pgctl/node/features/scrub"
@@ -27,6 +29,7 @@ import (
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/packaging/pam"
 	"github.com/pgctl/pgctl/pamoauth"
+	"github.com/pgctl/pgctl/provision/datacopy"
 	"github.com/pgctl/pgctl/provision/pooler"
 	"github.com/pgctl/pgctl/provision/postgres/source"
 	"github.com/pgctl/pgctl/provision/systemd"
@@ -97,6 +100,17 @@ func (d *daemon) poolSpace(pool string) (model.PoolSpace, error) {
 		return model.PoolSpace{Total: usable(space.Total), Free: usable(space.Free), Enforced: true}, err
 	default:
 		return capacity.DirectorySpace(config.Path)
+	}
+}
+
+func (d *daemon) canReflink(pool string) bool {
+	return datacopy.CanReflink(cmp.Or(d.config.Pools[pool].Path, d.config.DataDir))
+}
+
+func (d *daemon) newChangeFinder() *changes.Finder {
+	return &changes.Finder{
+		Host: d.config.Name, Store: d.store, Peers: d.peers,
+		Handle: d.backups.Handle, SearchLog: d.logs.Search, SampleAt: d.sampler.At,
 	}
 }
 

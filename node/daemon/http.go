@@ -56,7 +56,7 @@ func (d *daemon) httpServers() []*http.Server {
 	featureDeps := features.Deps{
 		Host: d.config.Name, Store: d.store, Peers: d.peers, Logs: d.logs, Sampler: d.sampler, Metrics: d.metricSources(),
 		Checker: d.tokenChecker, GitSync: d.gitSync, HostStatus: d.live.Hosts, LiveStatus: d.live.Instances,
-		Kits: d.kits(), SecretKeys: d.secretKeys, WhatIf: d.whatIf(),
+		Kits: d.kits(), SecretKeys: d.secretKeys, WhatIf: d.whatIf(), Changes: d.changes,
 		Drop: drop.Deps{Store: d.store, RoleOrigin: d.teamsDeps().Origin, Locate: instances.Locate},
 	}
 	options.People = people.Logins{Store: d.store, Checker: d.tokenChecker}

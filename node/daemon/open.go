@@ -115,7 +115,7 @@ func (d *daemon) open() error {
 	d.volumes = d.newVolumes(deps)
 	d.node = d.newNode(deps)
 	*d.backups = d.newBackupAgent(deps)
-	d.snapshots, d.upgrades = d.newSnapshotter(), d.newUpgradeAgent()
+	d.snapshots, d.upgrades, d.changes = d.newSnapshotter(), d.newUpgradeAgent(), d.newChangeFinder()
 	d.live.Observer = d.node.Observer // set last, because the node's instances in turn use d.live
 	return d.openHeartbeats(keys)
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/pgctl/pgctl/node/features"
 	"github.com/pgctl/pgctl/node/features/backups"
 	"github.com/pgctl/pgctl/node/features/capacity"
+	"github.com/pgctl/pgctl/node/features/copies"
 	"github.com/pgctl/pgctl/node/features/healing"
 	"github.com/pgctl/pgctl/node/features/imports"
 	"github.com/pgctl/pgctl/node/features/logs"
@@ -37,16 +38,12 @@ func (d *daemon) services() []service.Service {
 	exporter := &logs.Exporter{
 		Reader: d.logs, DataDir: d.config.DataDir, ConfigDir: filepath.Dir(d.config.Path), RecordEvent: d.events.record,
 	}
-	replacer := &backups.Replacer{Store: d.store, Peers: d.peers, LiveStatus: d.live.Instances}
-	upgrader := &upgrades.Controller{Store: d.store, Node: d.node, Peers: d.peers, LiveStatus: d.live.Instances}
-	tracker := operations.Tracker{Store: d.store, LiveStatus: d.live.Instances, Kinds: features.Operations()}
-	healer := healing.Healer{Store: d.store, HostStatus: d.live.Hosts, LiveStatus: d.live.Instances}
 	failover := func(ctx context.Context) { d.node.Run(ctx, d.heartbeats) }
 	saveSeeds := func(ctx context.Context) { d.locator.SaveSeeds(ctx, d.store) }
 	recordPeerErrors := func(ctx context.Context) { d.peerErrors.run(ctx, d.store.IsLeader, d.events.record) }
 	recordDeparture := func(context.Context) { d.events.recordDeparture(d.config.Name, d.retiredRaftDir) }
 
-	return []service.Service{
+	return append([]service.Service{
 		// Failover and fencing depend on these.
 		{Name: "failover", Critical: true, Run: service.Loop(failover)},
 		{Name: "connection-gate", Critical: true, Run: service.Loop(d.gate.Run)},
@@ -65,12 +62,14 @@ func (d *daemon) services() []service.Service {
 		d.onHost(d.instanceTLS.CustomController()),
 		d.onHost(exporter.Controller()),
 		d.onHost(d.backups.WorkController()),
+		d.onHost(d.backups.ObjectController()),
 		d.onHost(d.backups.AccessController()),
 		d.onHost(d.backups.ExpiryController()),
 		d.onHost(d.scrubAgent().Controller()),
 		d.onHost(d.drainer.Controller()),
 		d.onHost(d.windows.Controller()),
 		d.onHost(d.upgrades.Controller()),
+		d.onHost(copies.SpaceGuard(d.config.Name, d.store, d.poolSpace)),
 
 		// Host services.
 		{Name: "postgres-versions", Run: service.Loop(d.versions.run)},
@@ -81,8 +80,16 @@ func (d *daemon) services() []service.Service {
 		{Name: "sampler", Run: d.sampler.Run},
 		{Name: "token-logins", Run: d.serveTokenLogins},
 		{Name: "gc-tuning", Run: d.catchUp.then(service.Loop(tuneGC))},
+	}, d.leaderServices()...)
+}
 
-		// Leader controllers.
+// leaderServices lists the controllers that run while this host is the Raft leader.
+func (d *daemon) leaderServices() []service.Service {
+	replacer := &backups.Replacer{Store: d.store, Peers: d.peers, LiveStatus: d.live.Instances}
+	upgrader := &upgrades.Controller{Store: d.store, Node: d.node, Peers: d.peers, LiveStatus: d.live.Instances}
+	tracker := operations.Tracker{Store: d.store, LiveStatus: d.live.Instances, Kinds: features.Operations()}
+	healer := healing.Healer{Store: d.store, HostStatus: d.live.Hosts, LiveStatus: d.live.Instances}
+	return []service.Service{
 		d.onLeader(tracker.Controller()),
 		d.onLeader(backups.Scheduler{Store: d.store, LiveStatus: d.live.Instances}.Controller()),
 		d.onLeader(d.snapshots.Controller()),
@@ -90,6 +97,7 @@ func (d *daemon) services() []service.Service {
 		d.onLeader(d.kits().Controller()),
 		d.onLeader(replacer.Controller()),
 		d.onLeader(upgrader.Controller()),
+		d.onLeader(copies.Expirer(d.store)),
 		d.onLeader(healer.Replacer()),
 		d.onLeader(healer.Retirer()),
 		d.onLeader(d.scrubScheduler().Controller()),
@@ -126,6 +134,7 @@ func (d *daemon) peerMethods(deps backend.Deps) map[string]peer.Method {
 	methods := d.node.Methods()
 	maps.Copy(methods, d.group.Methods())
 	maps.Copy(methods, d.logs.Methods())
+	maps.Copy(methods, d.changes.Methods())
 	maps.Copy(methods, backend.Methods(d.live, deps.Parameters))
 	// These carry out what only servers may decide or authorize.
 	for _, name := range []string{
@@ -160,6 +169,6 @@ func (d *daemon) registrar() *membership.Registrar {
 		Credentials: func(h *model.Host) {
 			h.HeartbeatKey, h.Issuer = d.hostKeys.Own.PublicKey().Bytes(), pki.IssuerID(d.identity.Leaf())
 		},
-		Capacity: (&capacity.Meter{Space: d.poolSpace}).Measure,
+		Capacity: (&capacity.Meter{Space: d.poolSpace, CanReflink: d.canReflink}).Measure,
 	}
 }

@@ -25,6 +25,8 @@ func Operations() operations.Kinds {
 		model.OpMove:         {Track: capacity.TrackMove, Cancel: capacity.CancelMove},
 		model.OpScrub:        {Cancel: operations.Withdraw, Track: scrub.Track},
 		model.OpCutover:      {Track: imports.TrackCutover},
+
+		model.OpRestoreObject: {Track: backups.TrackObject, Cancel: operations.Withdraw},
 	}
 	maps.Copy(kinds, core.Kinds())
 	return kinds

@@ -5,6 +5,7 @@ import (
 
 	"github.com/pgctl/pgctl/node/backend"
 	"github.com/pgctl/pgctl/node/features/backups"
+	"github.com/pgctl/pgctl/node/features/copies"
 	"github.com/pgctl/pgctl/node/features/imports"
 	"github.com/pgctl/pgctl/node/features/upgrades"
 	"github.com/pgctl/pgctl/provision/manifest"
@@ -56,6 +57,9 @@ func prepareBackups(p *backend.Plan) error {
 }
 
 func prepareCopy(p *backend.Plan) error {
+	if err := copies.Prepare(p.State, p.LiveStatus, p.Current, p.Wanted); err != nil {
+		return err
+	}
 	warnings, err := backups.PrepareWorkers(p.State, p.Current, p.Wanted)
 	p.Warnings = slices.Concat(p.Warnings, warnings, backups.PasswordWarnings(p.State, p.Current, p.Wanted))
 	return err

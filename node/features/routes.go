@@ -13,6 +13,7 @@ import (
 	"github.com/pgctl/pgctl/node/discovery/vip"
 	"github.com/pgctl/pgctl/node/features/backups"
 	"github.com/pgctl/pgctl/node/features/capacity"
+	"github.com/pgctl/pgctl/node/features/changes"
 	"github.com/pgctl/pgctl/node/features/configfile"
 	"github.com/pgctl/pgctl/node/features/drop"
 	"github.com/pgctl/pgctl/node/features/gitsync"
@@ -45,6 +46,7 @@ type Deps struct {
 	Peers *peer.Client
 	Logs  *logs.Reader
 
+	Changes    *changes.Finder
 	Sampler    *monitor.Sampler
 	Metrics    metrics.Sources
 	Drop       drop.Deps
@@ -70,6 +72,7 @@ func Routes(deps Deps) []server.Route {
 		backups.Routes(deps.Store, deps.LiveStatus),
 		backups.ReservationRoutes(deps.Store),
 		deps.Kits.Routes(),
+		changes.Routes(deps.Changes),
 		scrub.Routes(deps.Store),
 		capacity.Routes(capacity.Deps{Store: deps.Store, HostStatus: deps.HostStatus, LiveStatus: deps.LiveStatus}),
 		deps.WhatIf.Routes(),

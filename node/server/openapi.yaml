@@ -383,6 +383,28 @@ paths:
         "429": {$ref: '#/components/responses/TooMany'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Error'}
+  /clusters/{name}/changes:
+    get:
+      operationId: listChanges
+      summary: List the destructive commits in the recovery window
+      security: [{certificate: [viewer]}, {token: [viewer]}]
+      parameters:
+        - {name: name, in: path, required: true, schema: {type: string}}
+        - {name: since, in: query, description: 'an RFC 3339 time, or a duration before now; default 24h', schema: {type: string, examples: [1h]}}
+        - {name: table, in: query, description: TABLE or SCHEMA.TABLE, schema: {type: string}}
+      responses:
+        "200":
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/DataChanges'}}
+        "400": {$ref: '#/components/responses/Invalid'}
+        "401": {$ref: '#/components/responses/Unauthorized'}
+        "403": {$ref: '#/components/responses/Forbidden'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "429": {$ref: '#/components/responses/TooMany'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Error'}
   /clusters/{name}/clone-manifest:
     post:
       operationId: getCloneManifest
@@ -2600,15 +2622,29 @@ components:
         ageMs: {type: integer, description: time since the state was known to be current; 0 for consistent reads}
         message: {type: string}
         operation: {type: integer, description: 'that carries out the change, if there is one'}
+    ChangeSession:
+      type: object
+      description: ChangeSession is a statement of the change's kind that named its object, in its database, shortly before the commit.
+      required: [statement, source]
+      properties:
+        user: {type: string}
+        application: {type: string}
+        client: {type: string, description: its address; only pgview has it}
+        statement: {type: string}
+        source: {type: string, enum: [log, pgview]}
     Clone:
       type: object
-      description: Clone asks for a new cluster to be restored from the backups of another. It has no effect on an existing cluster.
+      description: Clone asks for a new cluster to be restored from the backups of another. Only `expires` affects an existing cluster.
       properties:
         cluster: {type: string}
         uid: {type: string, description: selects one of the clusters that have had this name; see RepositoryPath}
         time: {type: string, format: date-time, description: 'The recovery target. If neither is set, all archived WAL is replayed.'}
         lsn: {type: string, examples: [16/B374D848]}
+        timeline: {type: integer, description: '`timeline`, if set, requires that a commit record begins at LSN on it. Together they are the ID of a change.'}
         backup: {type: string, description: 'ID of the base backup to begin with; by default, pgctl chooses'}
+        thin: {type: boolean, description: 'share the blocks of a running instance, by reflink'}
+        expires: {type: integer, description: 'in nanoseconds; the copy is deleted this long after its creation; 0: never'}
+        mask: {type: string, description: a psql script that runs in the copy before it opens}
     CloneManifest:
       type: object
       description: CloneManifest is the response to a CloneRequest.
@@ -2623,9 +2659,14 @@ components:
       required: [name]
       properties:
         name: {type: string, description: of the new cluster}
-        time: {type: string, format: date-time, description: 'The recovery target. If neither is set, all archived WAL is replayed.'}
+        time: {type: string, format: date-time}
         lsn: {type: string, examples: [16/B374D848]}
+        before: {type: string, description: 'the ID of a change, whose transaction is the first to be left out'}
         backup: {type: string, description: 'ID of the base backup to begin with; by default, pgctl chooses'}
+        sameSpec: {type: boolean, description: '`sameSpec` gives the copy the instances, virtual IPs, poolers and backups of its source, instead of only one instance.'}
+        thin: {type: boolean, description: 'As in spec.clone:'}
+        expires: {type: string}
+        mask: {type: string}
     Cluster:
       type: object
       description: Cluster is a user's cluster definition together with the fields that the store assigns.
@@ -2733,6 +2774,7 @@ components:
         maintenanceWindows: {type: array, items: {type: string}, description: 'in UTC, such as Sat:23:00-02:00'}
         tls: {$ref: '#/components/schemas/TLS'}
         rotation: {$ref: '#/components/schemas/Rotation'}
+        deletionProtection: {type: boolean, description: '`deletionProtection` refuses the deletion of the cluster, a restore in place, and the pruning of its backups.'}
         tuningProfile: {type: string, enum: [oltp, olap, mixed], description: 'empty: no parameters are derived'}
         extensionWorkers: {type: string, enum: [running, stopped], description: '`extensionWorkers` begins as stopped in a clone. If a change omits it, the cluster keeps its value.'}
         pooler: {$ref: '#/components/schemas/Pooler'}
@@ -2886,6 +2928,30 @@ components:
         ageMs: {type: integer, description: time since the state was known to be current; 0 for consistent reads}
         status: {type: string, description: '"ok"'}
         host: {type: string}
+    DataChange:
+      type: object
+      description: DataChange is the effect of a destructive commit on one object. Names are those from before the transaction.
+      required: [id, time, kind]
+      properties:
+        id: {type: string, description: 'ID is the timeline and LSN of the commit record, such as 2@0/3A000F8. All changes of a transaction share it.'}
+        time: {type: string, format: date-time, description: of the commit}
+        kind: {type: string, enum: [drop-database, drop-schema, drop-table, truncate, delete, update]}
+        database: {type: string, description: '`database` is omitted if its name could not be established.'}
+        object: {type: string, description: '`object` is SCHEMA.TABLE or a schema, quoted as in SQL. It is omitted for a database, and if the name could not be established.'}
+        unnamed: {type: string, description: '`unnamed` identifies an object whose name or database is unknown, such as "file 16402 in database 16384".'}
+        rows: {type: integer, description: that were deleted or updated; the WAL has no count for the other kinds}
+        session: {$ref: '#/components/schemas/ChangeSession', description: omitted unless the log or pgview has a fitting statement}
+    DataChanges:
+      type: object
+      description: DataChanges is the response of GET /v1/clusters/{name}/changes.
+      required: [index, ageMs, changes]
+      properties:
+        index: {type: integer, description: 'pass as ?index= to wait for a newer state'}
+        ageMs: {type: integer, description: time since the state was known to be current; 0 for consistent reads}
+        changes: {type: array, items: {$ref: '#/components/schemas/DataChange'}, description: newest first}
+        more: {type: boolean, description: 'the list ends at its limit, or omits the smallest of very many'}
+        unread: {type: integer, description: '`unread` is the number of bytes of WAL that have yet to be read, or 1 if that is unknown. Repeat the request until it is omitted.'}
+        problems: {type: array, items: {type: string}, description: why some WAL cannot be read}
     Deletion:
       type: object
       description: Deletion marks a deleted cluster that can still be restored with "pgctl undelete".
@@ -3580,6 +3646,14 @@ components:
         team: {type: string, description: restricts access to this team's clusters; empty means all teams}
         expires: {type: string, format: date-time}
         text: {type: string}
+    ObjectRestore:
+      type: object
+      description: ObjectRestore is the request to bring one database or table back into a running cluster.
+      required: [origin, database]
+      properties:
+        origin: {$ref: '#/components/schemas/Origin'}
+        database: {type: string}
+        table: {type: string, description: as in SQL; empty for the whole database}
     Operation:
       type: object
       description: Operation is the record of one piece of long-running work in a cluster. The feature that does the work keeps it up to date; commands and the console follow it.
@@ -3588,10 +3662,11 @@ components:
         id: {type: integer}
         cluster: {type: string}
         team: {type: string, description: of the cluster}
-        kind: {type: string, enum: [backup, drill, dump, delete-backup, restore, clone, upgrade, move, cutover, restart, reinit, switchover, rotation, delete, scrub]}
+        kind: {type: string, enum: [backup, drill, dump, delete-backup, restore, clone, upgrade, move, cutover, restart, reinit, switchover, rotation, delete, scrub, restore-object]}
         target: {type: string, description: 'what it acts on, such as a backup, an instance or a role'}
         mode: {type: string, enum: [full, keep, slow], description: '`mode` is a variant of the kind, or empty.'}
         second: {type: boolean, description: '`second` means that a backup, drill or deletion of a backup concerns the cluster''s second repository.'}
+        object: {$ref: '#/components/schemas/ObjectRestore', description: '`object` is what a restore-object brings back.'}
         phase: {type: string, enum: [pending, running, succeeded, failed, canceled]}
         instance: {type: string, description: 'whose host does the work, and may report on it'}
         step: {type: string, description: 'what is being done, such as "copying the data"'}
@@ -3631,6 +3706,7 @@ components:
         repository: {$ref: '#/components/schemas/Repository'}
         team: {type: string, description: owner of the repository's secrets}
         live: {type: boolean, description: the running source is copied instead}
+        host: {type: string, description: on which a thin clone is made}
         fallback: {$ref: '#/components/schemas/Repository', description: '`fallback` is the other repository of the source, which is tried if a restore from `repository` fails.'}
         passwords: {type: string, description: the cluster whose passwords a standby cluster shares}
         archived: {$ref: '#/components/schemas/RecoveryPoint', description: '`archived` is how far the source''s archive was known to reach. A repository that ends earlier fails the restore.'}
@@ -3727,6 +3803,7 @@ components:
         total: {type: integer}
         free: {type: integer, description: '`free` is approximate: to spare the store, a host reports it again only once it has changed by a tenth.'}
         enforced: {type: boolean, description: 'volumes are allocated in full, so the pool cannot be overcommitted'}
+        reflink: {type: boolean, description: its file system can share blocks between files}
     Pooler:
       type: object
       description: Pooler configures a cluster's PgBouncer processes. The zero value disables them. Otherwise all fields except `resources` are set.
@@ -3998,9 +4075,12 @@ components:
       type: object
       description: RestoreRequest is the body of POST /v1/clusters/{name}/restore, which replaces the data of an existing cluster.
       properties:
-        time: {type: string, format: date-time, description: 'The recovery target. If neither is set, all archived WAL is replayed.'}
+        time: {type: string, format: date-time}
         lsn: {type: string, examples: [16/B374D848]}
-        backup: {type: string, description: '`backup` is the ID of the base backup to begin with. By default, pgctl chooses.'}
+        before: {type: string, description: 'the ID of a change, whose transaction is the first to be left out'}
+        backup: {type: string, description: 'ID of the base backup to begin with; by default, pgctl chooses'}
+        database: {type: string, description: '`database`, optionally with `table`, restores only that object into the running cluster, and replaces nothing.'}
+        table: {type: string, description: as in SQL; by default in the schema public}
         undo: {type: boolean, description: '`undo` cancels a pending restore, or else returns to the data that the last restore or undo has replaced.'}
         oldPrimaryIsDead: {type: boolean, description: '`oldPrimaryIsDead` asserts that no instance on an unreachable host is running.'}
         dryRun: {type: boolean}

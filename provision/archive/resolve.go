@@ -11,14 +11,15 @@ import (
 
 // Errors of Resolve that no change to the archive, other than more WAL, can fix.
 var (
-	ErrBeyond      = errors.New("the target lies beyond the archived WAL")
-	ErrLaterBackup = errors.New("the backup holds a commit from after the target")
+	ErrBeyond       = errors.New("the target lies beyond the archived WAL")
+	ErrLaterBackup  = errors.New("the backup holds a commit from after the target")
+	ErrNoSuchCommit = errors.New("the WAL has no commit with that ID; a failover may have discarded it")
 )
 
 // Goal is what a recovery is asked for.
 type Goal struct {
 	Backup model.BaseBackup
-	Target model.Clone         // only its Time or LSN; without either, the last commit
+	Target model.Clone         // only its Time, or LSN and Timeline; without either, the last commit
 	Known  model.RecoveryPoint // how far the archive has been seen to reach, if that is known
 	Listed model.LSN           // see WAL.End
 }
@@ -50,7 +51,10 @@ func (w WAL) Resolve(g Goal) (stop Stop, err error) {
 		}
 		t, commit := r.Stamp()
 		later := g.Target.LSN != 0 && r.End > g.Target.LSN || !g.Target.Time.IsZero() && t.After(g.Target.Time)
-		if reached = later && stop.End != 0; reached {
+		if reached = later && stop.End != 0; reached && g.Target.Timeline != 0 &&
+			(!commit || r.Start != g.Target.LSN || w.TimelineAt(r.Start+1) != g.Target.Timeline) {
+			return stop, ErrNoSuchCommit
+		} else if reached {
 			break
 		} else if later && commit {
 			return stop, ErrLaterBackup

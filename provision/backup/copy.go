@@ -3,13 +3,17 @@ package backup
 import (
 	"context"
 	"errors"
+	"os"
+	"path/filepath"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
+	"golang.org/x/sys/unix"
 
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/datacopy"
+	"github.com/pgctl/pgctl/provision/postgres/control"
 )
 
 // admissionTimeout is how long the source of a clone may take to add this host to its pg_hba.conf.
@@ -30,7 +34,7 @@ func (j *job) copyLive(ctx context.Context) (Update, error) {
 // copyFiles makes the working directory a base backup of a running instance.
 func (j *job) copyFiles(ctx context.Context) (result Update, err error) {
 	j.report(Update{Progress: "connecting to the source"})
-	source, err := j.connect(ctx)
+	source, err := j.connect(ctx, j.Conninfo)
 	if err != nil {
 		return result, err
 	}
@@ -40,18 +44,52 @@ func (j *job) copyFiles(ctx context.Context) (result Update, err error) {
 		Target: datacopy.Target{Dir: j.dir, Link: j.link, Seed: j.Seed}, Source: source, Slot: j.Slot,
 		Progress: m.addOf, Durable: j.Action == ActionStandby,
 	}
-	if j.Action == ActionCopy { // a standby is tried even if it may not fit, and the daemon watches the disk
+	switch {
+	case j.Thin != nil:
+		c.Open = func(path string) (*os.File, error) { return control.OpenServed(j.Thin.Files, path) }
+		if err := j.catchUp(ctx, source); err != nil {
+			return result, err
+		}
+	case j.DataDir != "" && sharesBlocks(j.DataDir, j.dir):
+		c.Open = func(path string) (*os.File, error) { return os.Open(filepath.Join(j.DataDir, path)) }
+	case j.Action == ActionCopy: // a standby is tried even if it may not fit, and the daemon watches the disk
 		c.CheckSpace = func(missing int64) error { return checkSpace(j.dir, missing) }
 	}
-	result.Fetched, result.Damage, err = c.Run(ctx)
-	result.Size = m.total
+	if result.Fetched, result.Damage, err = c.Run(ctx); errors.Is(err, datacopy.ErrNoReflink) {
+		err = impossible(err).WithHint("without spec.clone.thin, the clone is a full copy")
+	}
+	if result.Size = m.total; c.Open != nil {
+		result.Size = 0 // none was read
+	}
 	return result, err
 }
 
-func (j *job) connect(ctx context.Context) (*datacopy.Session, error) {
+// sharesBlocks reports whether a copy in dir can have reflinks to all files of a data directory. Tablespaces may be
+// on other file systems.
+func sharesBlocks(pgdata, dir string) bool {
+	var from, to unix.Stat_t
+	tablespaces, err := os.ReadDir(filepath.Join(pgdata, "pg_tblspc"))
+	return errors.Join(err, unix.Stat(pgdata, &from), unix.Stat(dir, &to)) == nil && len(tablespaces) == 0 &&
+		from.Dev == to.Dev && datacopy.CanReflink(dir)
+}
+
+func (j *job) catchUp(ctx context.Context, source *datacopy.Session) error {
+	if j.Thin.Primary == j.Conninfo {
+		return nil
+	}
+	j.report(Update{Progress: "waiting for the standby to replay a checkpoint"})
+	primary, err := j.connect(ctx, j.Thin.Primary)
+	if err != nil {
+		return err
+	}
+	defer primary.Close()
+	return source.CatchUp(ctx, primary)
+}
+
+func (j *job) connect(ctx context.Context, conninfo string) (*datacopy.Session, error) {
 	const rejected = "28000" // invalid_authorization_specification
 	for began := time.Now(); ; {
-		s, err := datacopy.Connect(ctx, j.Conninfo)
+		s, err := datacopy.Connect(ctx, conninfo)
 		if e, ok := errors.AsType[*pgconn.PgError](err); !ok || e.Code != rejected || j.Action != ActionCopy ||
 			time.Since(began) > admissionTimeout || clock.Sleep(ctx, 500*time.Millisecond) != nil {
 			return s, err

@@ -37,13 +37,18 @@ func (j *job) extract(ctx context.Context, b record, pgdata string, durable bool
 	}
 	e := &extractor{
 		repository: j.repository, sizes: map[string]int64{},
-		target: datacopy.Target{Dir: pgdata, Link: j.link, Seed: j.Seed},
+		target: datacopy.Target{Dir: pgdata, Link: j.link, Seed: j.Seed, Scratch: j.Object != nil},
 		meter:  meter{report: j.report, step: "restoring", total: datacopy.TotalSize(files)},
 	}
-	for _, f := range files {
-		e.sizes[f.Path] = f.Size
-	}
 	missing, err := e.target.Prepare(files)
+	for _, f := range files {
+		if j.omits == nil || !j.omits(f.Path) {
+			e.sizes[f.Path] = f.Size
+		} else if name := filepath.Join(pgdata, f.Path); err == nil {
+			err = errors.Join(os.WriteFile(name, nil, 0o600), os.Truncate(name, f.Size))
+			missing, e.meter.total = missing-f.Size, e.meter.total-f.Size
+		}
+	}
 	if err := cmp.Or(err, checkSpace(pgdata, missing)); err != nil {
 		return 0, err
 	}
@@ -111,6 +116,15 @@ func (e *extractor) extractPart(ctx context.Context, name string) (err error) {
 	}
 	w := e.target.NewWriter()
 	defer func() { err = errors.Join(err, w.Close()) }()
+	return e.repository.fetch(ctx, part.Packs, needed, func(p place, data []byte) error {
+		e.fetched.Add(int64(len(data)))
+		e.meter.add(datacopy.BlockSize)
+		return w.WriteAt(p.path, p.offset, data)
+	})
+}
+
+// fetch passes the blocks that are needed of each pack to write.
+func (r *Repository) fetch(ctx context.Context, packs []pack, needed [][]place, write func(place, []byte) error) error {
 	for n, places := range needed {
 		if len(places) == 0 {
 			continue
@@ -120,14 +134,10 @@ func (e *extractor) extractPart(ctx context.Context, name string) (err error) {
 		for i, p := range places {
 			blocks[i] = p.block
 		}
-		err := e.repository.readBlocks(part.Packs[n], blocks, func(i int, data []byte) error {
-			e.fetched.Add(int64(len(data)))
-			return w.WriteAt(places[i].path, places[i].offset, data)
-		})
+		err := r.readBlocks(packs[n], blocks, func(i int, data []byte) error { return write(places[i], data) })
 		if err := cmp.Or(err, ctx.Err()); err != nil {
 			return err
 		}
-		e.meter.add(int64(len(places)) * datacopy.BlockSize)
 	}
 	return nil
 }

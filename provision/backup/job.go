@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/provision/objectcopy"
 )
 
 // Action is the kind of a Request.
@@ -50,7 +51,7 @@ type Request struct {
 	Instance string `json:"instance,omitempty"`
 	Conninfo string `json:"conninfo,omitempty"` // of a role with REPLICATION or, for a dump, of a superuser
 	Manifest []byte `json:"manifest,omitempty"`
-	DataDir  string `json:"dataDir,omitempty"` // also to scrub, with Bin and Policy.MaxReadRate
+	DataDir  string `json:"dataDir,omitempty"` // also to scrub, with Bin and Policy.MaxReadRate, and to reflink
 	Full     bool   `json:"full,omitempty"`    // use no block of a complete backup
 	Keep     bool   `json:"keep,omitempty"`
 	After    string `json:"after,omitempty"` // the last ID in the other repository, which the new one must follow
@@ -62,6 +63,7 @@ type Request struct {
 	WALDir string `json:"walDir,omitempty"` // to which pg_wal links, if any
 	// Seed is older data that spares transfers, also for a restore; see datacopy.Target.
 	Seed string `json:"seed,omitempty"`
+	Thin *Thin  `json:"thin,omitempty"`
 
 	// To expire backups:
 	Policy    model.Backup `json:"policy,omitzero"`
@@ -81,15 +83,29 @@ type Request struct {
 	Incarnation model.Incarnation `json:"incarnation,omitempty"`
 	Standby     bool              `json:"standby,omitempty"` // replay nothing, and leave the data directory of a standby
 
+	// Object makes a restore end with the copy of a database or table, and leave files for the caller to delete.
+	Object *objectcopy.Request `json:"object,omitempty"`
+
 	// Of the cluster that gets the data, also to copy:
 	Parameters   map[string]string `json:"parameters,omitempty"`   // see config.DataParameters
 	Port         int               `json:"port,omitempty"`         // 0 if the data will not run
 	CronDatabase string            `json:"cronDatabase,omitempty"` // cron.database_name
+	MaskFile     string            `json:"maskFile,omitempty"`     // a psql script that runs after recovery
+	MaskDatabase string            `json:"maskDatabase,omitempty"` // in which it begins
 
 	// Archived is how far the repository is known to reach. Unflushed means that the source still has later WAL.
 	Archived  model.RecoveryPoint `json:"archived,omitzero"`
 	Unflushed bool                `json:"unflushed,omitempty"`
 }
+
+// Thin makes a copy share the blocks of its source, which is on the same host.
+type Thin struct {
+	Files   string `json:"files"`   // see control.OpenServed
+	Primary string `json:"primary"` // like Request.Conninfo; the copy gets all that this has committed
+}
+
+// StepCopyObject is the only step of the restore of a database or table that changes the cluster.
+const StepCopyObject = "copying into the cluster"
 
 // The steps of a restore whose progress is in bytes of WAL.
 const (
@@ -107,6 +123,7 @@ type Update struct {
 	// The result:
 	Backup      string             `json:"backup,omitempty"`      // ID of the backup that was created or restored
 	Reached     string             `json:"reached,omitempty"`     // describes the point at which recovery ended
+	Result      string             `json:"result,omitempty"`      // describes the database or table that was restored
 	Size        int64              `json:"size,omitempty"`        // bytes of data that were restored, copied or scrubbed
 	Fetched     int64              `json:"fetched,omitempty"`     // those of them that were not there already
 	Damage      string             `json:"damage,omitempty"`      // describes the damaged pages that were read
@@ -132,6 +149,9 @@ type job struct {
 	other       *Repository // the cluster's other repository, or nil
 	binary, dir string
 	report      func(Update)
+
+	omits     func(path string) bool // if not nil, the files for which extract leaves holes
+	recovered bool                   // what can still fail has nothing to do with the repository
 }
 
 // Command returns the arguments with which pgctl serves Run as a child job.
@@ -205,7 +225,12 @@ func (j *job) run(ctx context.Context) (err error) {
 	case ActionExpire:
 		err = j.repository.expire(j.Policy, time.Now(), j.Unusable...)
 	case ActionRestore:
-		result, err = j.restoreFromEither(ctx)
+		if j.Object != nil {
+			err = j.Object.Check(ctx)
+		}
+		if err == nil {
+			result, err = j.restoreFromEither(ctx)
+		}
 	case ActionVerify:
 		result, err = j.restore(ctx)
 	default:

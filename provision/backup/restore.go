@@ -31,6 +31,8 @@ func (j *job) restore(ctx context.Context) (result Update, err error) {
 	}
 	if err != nil {
 		return result, err
+	} else if j.Object != nil {
+		return j.restoreObject(ctx, r)
 	}
 	pgdata := j.dir
 	if result.Backup = r.backup.ID; j.Action == ActionVerify {
@@ -52,29 +54,37 @@ func (j *job) restore(ctx context.Context) (result Update, err error) {
 	return result, err
 }
 
-// replay recovers the base backup in pgdata along a route, and describes the point that it has reached.
-func (j *job) replay(ctx context.Context, pgdata string, r route) (reached string, err error) {
+// recover starts PostgreSQL on the base backup in pgdata, and waits until it has followed a route and is promoted. The
+// caller must close the server. For the notes, see reviveDatabases.
+func (j *job) recover(ctx context.Context, pgdata string, r route) (s *server, notes []string, err error) {
 	j.report(Update{Progress: StepReplay})
 	if err := j.prepareEdits(pgdata, r.stop.Edits); err != nil {
-		return "", err
+		return nil, nil, err
 	}
-	server, err := j.startRecovery(ctx, pgdata, r)
+	if s, err = j.startRecovery(ctx, pgdata, r); err != nil {
+		return nil, nil, err
+	}
+	if err = s.awaitPromotion(ctx); err == nil {
+		notes, err = s.reviveDatabases(ctx, r.stop.Edits.Overwritten)
+	}
+	if err != nil {
+		s.close()
+	}
+	return s, notes, err
+}
+
+// replay recovers the base backup in pgdata along a route, and describes the point that it has reached.
+func (j *job) replay(ctx context.Context, pgdata string, r route) (reached string, err error) {
+	server, notes, err := j.recover(ctx, pgdata, r)
 	if err != nil {
 		return "", err
 	}
 	defer server.close()
-	if err := server.awaitPromotion(ctx); err != nil {
-		return "", err
-	}
-	notes, err := server.reviveDatabases(ctx, r.stop.Edits.Overwritten)
-	if err != nil {
-		return "", err
-	}
 	if j.Action == ActionVerify {
 		j.report(Update{Progress: "running pg_amcheck"})
 		err = j.runTool(ctx, "pg_amcheck", "--all", "--install-missing", "-h", server.dir, "-U", config.AgentRole)
-	} else {
-		err = server.detach(ctx, j)
+	} else if err = server.detach(ctx, j); err == nil && j.MaskFile != "" {
+		err = j.mask(ctx, server)
 	}
 	if err == nil {
 		err = server.stop(ctx)
@@ -87,6 +97,23 @@ func (j *job) replay(ctx context.Context, pgdata string, r route) (reached strin
 		return "", err
 	}
 	return describeEnd(end, r.stop, server.commit, notes)
+}
+
+// mask runs the user's script while only this job can reach the server. A script that has failed is not tried again.
+func (j *job) mask(ctx context.Context, s *server) error {
+	const scriptFailed = 3 // psql's exit status
+	j.report(Update{Progress: "running the mask"})
+	// Results and the details of errors have rows that are not masked yet. psql would roll back an open transaction, and
+	// report success.
+	err := j.runTool(ctx, "psql", "--no-psqlrc", "--quiet", "--set=ON_ERROR_STOP=1", "--set=VERBOSITY=terse",
+		"--output", os.DevNull, "--file", j.MaskFile, "--command=commit",
+		"--host", s.dir, "--username", config.AgentRole, j.MaskDatabase)
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == scriptFailed {
+		j.recovered = true
+		_, reason, _ := strings.Cut(err.Error(), j.MaskFile+":")
+		return impossible(fmt.Errorf("the mask has failed, so the copy stays closed: line %s", reason))
+	}
+	return err
 }
 
 // describeEnd returns where a recovery has forked, or an error if that is not at its stop, which a copy lacks. logged
@@ -117,10 +144,12 @@ func (j *job) checkVersion(b record) error {
 	return err
 }
 
+// toolOptions override the defaults of a database in the sessions of PostgreSQL's programs.
+const toolOptions = "-c role=none -c default_transaction_read_only=off -c statement_timeout=0"
+
 func (j *job) runTool(ctx context.Context, name string, args ...string) error {
 	cmd := exec.CommandContext(ctx, filepath.Join(j.Bin, name), args...)
-	// A database's defaults would apply to pg_amcheck's sessions.
-	cmd.Env = append(os.Environ(), "PGOPTIONS=-c role=none -c default_transaction_read_only=off -c statement_timeout=0")
+	cmd.Env = append(os.Environ(), "PGOPTIONS="+toolOptions+" -c client_min_messages=error")
 	output, err := cmd.CombinedOutput()
 	if err != nil {
 		return fmt.Errorf("%s: %w: %.500s", name, err, strings.Join(strings.Fields(string(output)), " "))
@@ -134,7 +163,11 @@ func (j *job) recoverySettings(r route) map[string]string {
 		"hot_standby": "off", "lc_messages": "C", "log_timezone": "UTC", "log_checkpoints": "off", "wal_log_hints": "on",
 		"min_wal_size": "2GB", "max_wal_size": "2GB", "wal_recycle": "off", // valid for every segment size
 	}
-	maps.Copy(settings, j.targetSettings(r))
+	if maps.Copy(settings, j.targetSettings(r)); j.Object != nil {
+		settings["fsync"] = "off" // the data is thrown away
+	} else if j.Thin != nil {
+		settings["recovery_init_sync_method"] = "syncfs" // the files have only new metadata
+	}
 	return settings
 }
 

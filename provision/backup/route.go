@@ -43,6 +43,8 @@ func (j *job) plan(ctx context.Context) (r route, err error) {
 		switch r.stop, err = j.resolve(ctx, r); {
 		case errors.Is(err, archive.ErrLaterBackup): // the clock of the host that took it was behind
 			tooLate = append(tooLate, r.backup.ID)
+		case errors.Is(err, archive.ErrNoSuchCommit):
+			return r, impossible(err)
 		case errors.Is(err, archive.ErrBeyond) && !j.Unflushed:
 			return r, impossible(err).WithHint("restore without a target to get everything that was archived")
 		default:

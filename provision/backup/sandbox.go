@@ -86,10 +86,18 @@ func (s *server) redirectCronJobs(ctx context.Context, database string, from, to
 
 // sharedSession is like session, for work on the shared catalogs.
 func (s *server) sharedSession(ctx context.Context) (*pgx.Conn, error) {
-	if conn, err := s.session(ctx, "postgres"); err == nil {
-		return conn, nil
+	if !s.partial {
+		if conn, err := s.session(ctx, "postgres"); err == nil {
+			return conn, nil
+		}
 	}
 	return s.session(ctx, "template1")
+}
+
+// conninfo returns a libpq connection string without a database.
+func (s *server) conninfo() string {
+	return fmt.Sprintf("host=%s port=5432 user=%s options='%s -c session_preload_libraries= -c local_preload_libraries='",
+		s.dir, config.AgentRole, toolOptions)
 }
 
 // session connects as a superuser, without the defaults of the database and without firing triggers.
@@ -102,6 +110,7 @@ func (s *server) session(ctx context.Context, database string) (*pgx.Conn, error
 	maps.Copy(settings.RuntimeParams, map[string]string{
 		"role": "none", "default_transaction_read_only": "off", "search_path": "pg_catalog", "statement_timeout": "0",
 		"session_replication_role": "replica", "session_preload_libraries": "", "local_preload_libraries": "",
+		"client_encoding": "UTF8",
 	})
 	return pgx.ConnectConfig(ctx, settings)
 }

@@ -129,7 +129,7 @@ func (j *job) restoreFromEither(ctx context.Context) (result Update, err error) 
 		}
 		return j.restore(ctx)
 	}
-	if result, err = attempt(); err == nil || ctx.Err() != nil {
+	if result, err = attempt(); err == nil || ctx.Err() != nil || j.recovered {
 		return result, err
 	}
 	j.report(Update{Progress: "turning to the other repository"})

@@ -26,7 +26,8 @@ type server struct {
 	exited   chan struct{}
 	restored func() // is called for each segment that restore_command has fetched
 
-	source map[string]string // the settings in the base backup
+	source  map[string]string // the settings in the base backup
+	partial bool              // most databases are holes
 
 	// From its log; valid once it has exited.
 	err      error
@@ -40,7 +41,7 @@ func (j *job) startRecovery(ctx context.Context, pgdata string, r route) (*serve
 	if err != nil {
 		return nil, err
 	}
-	s := &server{source: source, promoted: make(chan struct{}), exited: make(chan struct{})}
+	s := &server{source: source, partial: j.Object != nil, promoted: make(chan struct{}), exited: make(chan struct{})}
 	m := meter{report: j.report, step: StepReplay, total: int64(r.stop.End - r.backup.Start)}
 	s.restored = func() { m.add(r.wal.SegmentSize) }
 	// The working directory is private and is removed with the job, but its real path may be too long for a socket.

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"os"
 	"path"
 	"path/filepath"
 	"strconv"
@@ -37,6 +38,9 @@ type Copy struct {
 	// Progress gets the bytes that have just been compared and their total, from several goroutines.
 	Progress func(n, total int64)
 	Durable  bool // see [Target.Finish]
+	// Open, if not nil, opens a file of the source, which is on the same host. The copy then shares its blocks by reflink,
+	// and verifies no page. Run fails with ErrNoReflink if that is impossible.
+	Open func(path string) (*os.File, error)
 
 	total int64
 }
@@ -68,7 +72,9 @@ func (c *Copy) Run(ctx context.Context) (fetched int64, damage string, err error
 	var ending Ending
 	err = stream.receiveWhile(ctx, filepath.Join(c.Dir, "pg_wal"), start,
 		func(ctx context.Context) (end model.Position, err error) {
-			if fetched, err = c.fetchAll(ctx, Batches(files)); err == nil {
+			if c.Open != nil {
+				err = c.reflinkAll(ctx, files)
+			} else if fetched, err = c.fetchAll(ctx, Batches(files)); err == nil {
 				damage, err = c.refetchInvalid(ctx)
 			}
 			if err == nil {

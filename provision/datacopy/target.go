@@ -27,6 +27,8 @@ type Target struct {
 	// Seed is another data directory, or "". What Dir lacks is first taken from there, by reflink where the file system
 	// can, so that only the differences need fetching. It is never changed.
 	Seed string
+	// Scratch means that the copy will never be synced, so it had best stay in the page cache.
+	Scratch bool
 
 	files  []Extent
 	have   map[string]int64  // the sizes of the files that Dir had
@@ -146,7 +148,7 @@ func (t *Target) seed(name string, offset, size int64) int64 {
 	if fromErr == nil && toErr == nil {
 		n, _ = io.CopyN(to, from, size) // by copy_file_range(2)
 	}
-	if startWriteback(to, offset, n); to.Close() != nil {
+	if t.startWriteback(to, offset, n); to.Close() != nil {
 		return 0
 	}
 	return n
@@ -157,8 +159,8 @@ func (t *Target) open(name string) (*os.File, error) {
 }
 
 // startWriteback lets the disk work while the copy goes on.
-func startWriteback(f *os.File, offset, size int64) {
-	if size >= chunkSize {
+func (t *Target) startWriteback(f *os.File, offset, size int64) {
+	if size >= chunkSize && !t.Scratch {
 		_ = unix.SyncFileRange(int(f.Fd()), offset, size, unix.SYNC_FILE_RANGE_WRITE) // only a hint
 	}
 }
@@ -245,7 +247,7 @@ func (w *Writer) flush(closeFile bool) error {
 		return nil
 	}
 	_, err := w.file.WriteAt(w.buffer[:w.pending], w.offset)
-	startWriteback(w.file, w.offset, int64(w.pending))
+	w.target.startWriteback(w.file, w.offset, int64(w.pending))
 	if w.pending = 0; closeFile {
 		err, w.file = errors.Join(err, w.file.Close()), nil
 	}

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/robfig/cron/v3"
-	"go.yaml.in/yaml/v3"
 
 	"github.com/pgctl/pgctl/internal/lazyregexp"
 	"github.com/pgctl/pgctl/model"
@@ -18,7 +17,7 @@ import (
 
 const backupPath, secondPath = "spec.pgctl.backup", "spec.pgctl.backup.second"
 
-// backupSection covers backups and cloning.
+// backupSection covers backups.
 var backupSection = section{
 	fields: slices.Concat([]field{
 		{path: backupPath, treatment: object},
@@ -53,24 +52,6 @@ var backupSection = section{
 		bind(secondPath+".keepDays", func(s *spec) *int { return &s.Backup.Second.KeepDays },
 			between(1, maxKeep), integer("Days for which a restore must remain possible")).
 			causes(EffectNone, "applies after the next backup"),
-		{path: "spec.clone", treatment: object},
-		bind("spec.clone.cluster", func(s *spec) *string { return &s.Clone.Cluster },
-			clusterNames.read, text("Cluster whose data the new cluster starts with")).causes(EffectNone, onlyNewClusters),
-		bind("spec.clone.uid", func(s *spec) *string { return &s.Clone.UID },
-			(*reader).cloneUID, scalar("Selects one of several clusters that had that name")).
-			causes(EffectNone, onlyNewClusters),
-		bindAs("spec.clone.timestamp", func(s *spec) *time.Time { return &s.Clone.Time },
-			(*reader).cloneTime, formatTime, scalar("Time up to which to restore, with a zone")).
-			causes(EffectNone, onlyNewClusters),
-		bindAs("spec.clone.lsn", func(s *spec) *model.LSN { return &s.Clone.LSN },
-			(*reader).cloneLSN, formatLSN, scalar("LSN up to which to restore")).causes(EffectNone, onlyNewClusters),
-		bind("spec.clone.backup", func(s *spec) *string { return &s.Clone.Backup },
-			checked(checkBackupID), text("ID of the base backup to begin with")).causes(EffectNone, onlyNewClusters),
-		{path: "spec.clone.s3_wal_path", treatment: refused, note: noSpiloArchive},
-		{path: "spec.clone.s3_endpoint", treatment: refused, note: noSpiloArchive},
-		{path: "spec.clone.s3_access_key_id", treatment: refused, note: noSpiloArchive},
-		{path: "spec.clone.s3_secret_access_key", treatment: refused, note: noSpiloArchive},
-		{path: "spec.clone.s3_force_path_style", treatment: refused, note: noSpiloArchive},
 	}),
 	check: (*reader).checkBackup,
 	diff:  diffBackup,
@@ -96,11 +77,7 @@ func accessFields(path string, of func(*spec) *model.Repository) []field {
 	}
 }
 
-const (
-	maxKeep         = 1000
-	onlyNewClusters = "applies only to a new cluster"
-	noSpiloArchive  = "pgctl cannot read the archives of WAL-G; it clones from its own repositories"
-)
+const maxKeep = 1000
 
 // checked reads a string that passes check.
 func checked(check func(string) error) readFunc[string] {
@@ -214,58 +191,13 @@ func (r *reader) maxDataLoss(p *element, into *time.Duration) {
 
 func formatDuration(d time.Duration) string { return unlessDefault(d.String(), "0s") }
 
-func (r *reader) cloneUID(p *element, into *string) {
-	if s, ok := r.scalar(p); ok && r.matches(p, s, dnsLabels) {
-		*into = s
-	}
-}
-
-func (r *reader) cloneTime(p *element, into *time.Time) {
-	if p.node.Kind == yaml.ScalarNode && p.node.Value == "" {
-		return
-	}
-	if s, ok := r.scalar(p); ok {
-		t, err := time.Parse(time.RFC3339Nano, s)
-		if *into = t.UTC(); err != nil || t.Year() < 2000 || t.Year() > 9000 {
-			r.invalid(p, "%q is not a time with a zone, such as 2026-12-25T14:30:00+01:00", truncate(s))
-		}
-	}
-}
-
-func (r *reader) cloneLSN(p *element, into *model.LSN) {
-	if s, ok := r.scalar(p); ok {
-		if *into, _ = model.ParseLSN(s); *into == 0 {
-			r.invalid(p, "%q is not an LSN, such as 16/B374D848", truncate(s))
-		}
-	}
-}
-
 func (r *reader) checkBackup() {
 	r.applyEnvBackup()
 	second := r.cluster.Spec.Backup.Second
 	if second != (model.SecondBackup{}) && !(model.Backup{Repository: second.Repository}).Enabled() {
 		r.invalid(r.at(secondPath+".repository"), "must be s3://BUCKET[/PREFIX] or a directory")
 	}
-	if c := r.cluster.Spec.Clone; c.Cluster == "" && c != (model.Clone{}) {
-		r.invalid(r.at("spec.clone.cluster"), "is required")
-	}
 }
-
-func checkBackupID(id string) error {
-	if _, err := time.Parse("20060102T150405Z", id); err != nil {
-		return errors.New("must be the ID of a base backup, such as 20261225T010000Z")
-	}
-	return nil
-}
-
-func formatTime(t time.Time) string {
-	if t.IsZero() {
-		return ""
-	}
-	return t.Format(time.RFC3339Nano)
-}
-
-func formatLSN(lsn model.LSN) string { return unlessDefault(lsn.String(), model.LSN(0).String()) }
 
 func diffBackup(d *differ, old, new *model.Cluster) {
 	effect, reason := EffectReload, "earlier backups stay where they are, and can be restored until they expire"

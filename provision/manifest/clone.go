@@ -1,11 +1,167 @@
 package manifest
 
 import (
+	"errors"
+	"fmt"
 	"strings"
 	"time"
+	"unicode"
 
+	"go.yaml.in/yaml/v3"
+
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 )
+
+const (
+	onlyNewClusters = "applies only to a new cluster"
+	noSpiloArchive  = "pgctl cannot read the archives of WAL-G; it clones from its own repositories"
+	maxMask         = 64 << 10
+)
+
+// cloneSection covers copies of clusters, and what keeps a cluster from being treated like one.
+var cloneSection = section{
+	fields: []field{
+		{path: "spec.clone", treatment: object},
+		bind("spec.clone.cluster", func(s *spec) *string { return &s.Clone.Cluster },
+			clusterNames.read, text("Cluster whose data the new cluster starts with")).causes(EffectNone, onlyNewClusters),
+		bind("spec.clone.uid", func(s *spec) *string { return &s.Clone.UID },
+			(*reader).cloneUID, scalar("Selects one of several clusters that had that name")).
+			causes(EffectNone, onlyNewClusters),
+		bindAs("spec.clone.timestamp", func(s *spec) *time.Time { return &s.Clone.Time },
+			(*reader).cloneTime, formatTime, scalar("Time up to which to restore, with a zone")).
+			causes(EffectNone, onlyNewClusters),
+		bindAs("spec.clone.lsn", func(s *spec) *model.Clone { return &s.Clone },
+			(*reader).cloneLSN, formatLSN, scalar("LSN up to which to restore")),
+		bindAs("spec.clone.before", func(s *spec) *model.Clone { return &s.Clone }, (*reader).cloneBefore,
+			model.Clone.ChangeID, text("ID of the change before which to stop")),
+		bind("spec.clone.backup", func(s *spec) *string { return &s.Clone.Backup },
+			checked(checkBackupID), text("ID of the base backup to begin with")).causes(EffectNone, onlyNewClusters),
+		bind("spec.clone.thin", func(s *spec) *bool { return &s.Clone.Thin },
+			func(r *reader, p *element, into *bool) { *into, _ = r.boolean(p) },
+			boolean("Share the blocks of a running instance, on XFS or Btrfs")).causes(EffectNone, onlyNewClusters),
+		bindAs("spec.clone.expires", func(s *spec) *time.Duration { return &s.Clone.Expires }, (*reader).cloneExpires,
+			formatExpires, scalar("Time after its creation at which the copy is deleted, such as 8h or 7d")).
+			causes(EffectNone, ""),
+		bind("spec.clone.mask", func(s *spec) *string { return &s.Clone.Mask },
+			(*reader).cloneMask, text("psql script that runs in the copy before any client can connect")),
+		{path: "spec.clone.s3_wal_path", treatment: refused, note: noSpiloArchive},
+		{path: "spec.clone.s3_endpoint", treatment: refused, note: noSpiloArchive},
+		{path: "spec.clone.s3_access_key_id", treatment: refused, note: noSpiloArchive},
+		{path: "spec.clone.s3_secret_access_key", treatment: refused, note: noSpiloArchive},
+		{path: "spec.clone.s3_force_path_style", treatment: refused, note: noSpiloArchive},
+		bind("spec.pgctl.deletionProtection", func(s *spec) *bool { return &s.DeletionProtection },
+			func(r *reader, p *element, into *bool) { *into, _ = r.boolean(p) },
+			boolean("Refuse deletion, a restore in place, and the pruning of backups")).causes(EffectNone, ""),
+	},
+	check: (*reader).checkClone,
+	diff:  diffClone,
+}
+
+func (r *reader) cloneUID(p *element, into *string) {
+	if s, ok := r.scalar(p); ok && r.matches(p, s, dnsLabels) {
+		*into = s
+	}
+}
+
+func (r *reader) cloneTime(p *element, into *time.Time) {
+	if p.node.Kind == yaml.ScalarNode && p.node.Value == "" {
+		return
+	}
+	if s, ok := r.scalar(p); ok {
+		t, err := time.Parse(time.RFC3339Nano, s)
+		if *into = t.UTC(); err != nil || t.Year() < 2000 || t.Year() > 9000 {
+			r.invalid(p, "%q is not a time with a zone, such as 2026-12-25T14:30:00+01:00", truncate(s))
+		}
+	}
+}
+
+func (r *reader) cloneLSN(p *element, into *model.Clone) {
+	if s, ok := r.scalar(p); ok && into.LSN != 0 {
+		r.invalid(p, "cannot be combined with spec.clone.before")
+	} else if into.LSN, _ = model.ParseLSN(s); ok && into.LSN == 0 {
+		r.invalid(p, "%q is not an LSN, such as 16/B374D848", truncate(s))
+	}
+}
+
+func (r *reader) cloneBefore(p *element, into *model.Clone) {
+	s, ok := r.text(p)
+	switch target, err := model.ParseChangeID(s); {
+	case !ok:
+	case err != nil:
+		r.problem(p, model.AsError(err))
+	case into.LSN != 0:
+		r.invalid(p, "cannot be combined with spec.clone.lsn")
+	default:
+		into.Timeline, into.LSN = target.Timeline, target.LSN
+	}
+}
+
+func (r *reader) cloneExpires(p *element, into *time.Duration) {
+	if s, ok := r.scalar(p); ok {
+		if *into, _ = api.ParseDuration(s, "expires"); *into < time.Second {
+			r.invalid(p, "%q is not a duration, such as 8h or 7d", truncate(s))
+		}
+	}
+}
+
+// cloneMask admits line breaks and tabs, unlike other texts.
+func (r *reader) cloneMask(p *element, into *string) {
+	isOdd := func(c rune) bool { return unicode.IsControl(c) && !strings.ContainsRune("\t\r\n", c) }
+	if !strings.ContainsAny(p.node.Value, "\t\r\n") {
+		*into, _ = r.text(p)
+	} else if *into = p.node.Value; strings.ContainsFunc(*into, isOdd) {
+		r.invalid(p, "must not contain control characters")
+	}
+	if len(*into) > maxMask {
+		r.invalid(p, "must have at most %d kB", maxMask>>10)
+	}
+}
+
+func (r *reader) checkClone() {
+	if c := r.cluster.Spec.Clone; c.Cluster == "" && c != (model.Clone{}) {
+		r.invalid(r.at("spec.clone.cluster"), "is required")
+	}
+}
+
+// diffClone shows no part of the mask, which may hold a key.
+func diffClone(d *differ, old, new *model.Cluster) {
+	path, from, to := "spec.clone.lsn", old.Spec.Clone, new.Spec.Clone
+	if to.Timeline != 0 {
+		path = "spec.clone.before"
+	}
+	d.value(path, from.ChangeID()+formatLSN(from), to.ChangeID()+formatLSN(to), EffectNone, onlyNewClusters)
+	describe := func(mask string) string { return unlessDefault(fmt.Sprint(len(mask), " bytes"), "0 bytes") }
+	d.value("spec.clone.mask", describe(from.Mask), describe(to.Mask), EffectNone, onlyNewClusters)
+}
+
+func checkBackupID(id string) error {
+	if _, err := time.Parse("20060102T150405Z", id); err != nil {
+		return errors.New("must be the ID of a base backup, such as 20261225T010000Z")
+	}
+	return nil
+}
+
+func formatTime(t time.Time) string {
+	if t.IsZero() {
+		return ""
+	}
+	return t.Format(time.RFC3339Nano)
+}
+
+func formatLSN(c model.Clone) string {
+	if c.LSN == 0 || c.Timeline != 0 {
+		return ""
+	}
+	return c.LSN.String()
+}
+
+func formatExpires(d time.Duration) string {
+	if d == 0 {
+		return ""
+	}
+	return api.FormatDuration(d)
+}
 
 // ParseTarget parses a recovery target, of which at most one part may be set. The time is in RFC 3339 format or as
 // PostgreSQL prints a timestamptz.
@@ -31,12 +187,12 @@ func ParseTarget(at, lsn string) (target model.Clone, err error) {
 }
 
 // CloneOf returns a cluster with the spec of source that restores it up to target. It omits what only the source can
-// have: the tags of its instances and its fixed virtual IPs.
+// have: the tags of its instances, its fixed virtual IPs and its deletion protection.
 func CloneOf(source model.Cluster, name string, target model.Clone) *model.Cluster {
 	c := source
 	target.Cluster = source.Name
 	c.Name, c.Spec.Clone, c.Spec.Tags, c.Spec.Instances = name, target, nil, max(c.Spec.Instances, 1)
-	c.Spec.Standby = model.Standby{}
+	c.Spec.Standby, c.Spec.DeletionProtection = model.Standby{}, false
 	if source.UpgradePending() {
 		c.Spec.Version = source.Upgrade.From
 	}
@@ -45,4 +201,13 @@ func CloneOf(source model.Cluster, name string, target model.Clone) *model.Clust
 		c.Spec.VirtualIPs[service] = nil
 	}
 	return &c
+}
+
+// Shrink leaves a result of CloneOf one instance, and no virtual IP, pooler, replication slot, archive or backups.
+func Shrink(c *model.Cluster) *model.Cluster {
+	s := &c.Spec
+	s.Instances, s.Durability = 1, model.Durability{Mode: s.Durability.Mode}
+	s.VirtualIPs, s.Pooler, s.Slots, s.Archive = nil, model.Pooler{}, nil, model.Archive{}
+	s.Backup, s.LogicalBackup = model.Backup{Repository: model.Repository{URL: model.NoRepository}}, model.LogicalBackup{}
+	return c
 }

@@ -14,8 +14,8 @@ var (
 	secretOption = regexp.MustCompile(`(?i)(\w*(?:passw|secret)\w*=)("[^"]*"|\S+)`)
 )
 
-// Redact returns a shallow copy of c with likely secrets in parameters and pg_hba lines replaced by
-// "(hidden)".
+// Redact returns a shallow copy of c with likely secrets in parameters, pg_hba lines and the mask of a clone
+// replaced by "(hidden)".
 func Redact(c *model.Cluster) *model.Cluster {
 	redacted := *c
 	redacted.Spec.Parameters = maps.Clone(c.Spec.Parameters)
@@ -26,13 +26,20 @@ func Redact(c *model.Cluster) *model.Cluster {
 	for i, line := range redacted.Spec.HBA {
 		redacted.Spec.HBA[i] = redactOptions(line)
 	}
+	if c.Spec.Clone.Mask != "" {
+		redacted.Spec.Clone.Mask = redactedValue
+	}
+	if c.Origin != nil && c.Origin.Clone.Mask != "" {
+		redacted.Origin = new(*c.Origin)
+		redacted.Origin.Clone.Mask = redactedValue
+	}
 	return &redacted
 }
 
 // IsRedacted reports whether Redact has hidden anything in c.
 func IsRedacted(c *model.Cluster) bool {
 	hidden := func(s string) bool { return strings.Contains(s, redactedValue) }
-	return slices.ContainsFunc(c.Spec.HBA, hidden) ||
+	return slices.ContainsFunc(c.Spec.HBA, hidden) || c.Spec.Clone.Mask == redactedValue ||
 		slices.ContainsFunc(slices.Collect(maps.Values(c.Spec.Parameters)), hidden)
 }
 

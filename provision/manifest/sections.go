@@ -40,6 +40,7 @@ var sections = []section{
 	volumeExtensionSection,
 	archiveSection,
 	backupSection,
+	cloneSection,
 	standbySection,
 	workersSection,
 	logicalBackupSection,

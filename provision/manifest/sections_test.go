@@ -82,8 +82,9 @@ func fullCluster() *model.Cluster {
 
 		Clone: model.Clone{
 			Cluster: "origin", UID: "7512", Time: time.Date(2026, 12, 25, 14, 30, 0, 0, time.UTC), LSN: 1,
-			Backup: "20261225T010000Z",
+			Backup: "20261225T010000Z", Timeline: 2, Thin: true, Expires: time.Hour, Mask: "select 1;\n",
 		},
+		DeletionProtection: true,
 
 		Standby: model.Standby{Hosts: "a,b", Ports: "5433", Slot: "copy", Cluster: "origin", UID: "7512"},
 	}}

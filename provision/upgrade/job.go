@@ -94,9 +94,10 @@ func Run(ctx context.Context, request Request, report func(Update)) error {
 
 // rehearse always links, so that it needs room for only one copy.
 func (j *job) rehearse(ctx context.Context) error {
+	sourceData := j.OldData
 	j.OldData, j.Link = filepath.Join(j.dir, "pgdata"), true
 	newData, began := j.OldData+".new", clock.SinceBoot()
-	if err := j.copySource(ctx); err != nil {
+	if err := j.copySource(ctx, sourceData); err != nil {
 		return err
 	}
 	result := Update{CopySeconds: (clock.SinceBoot() - began).Seconds()}
@@ -114,11 +115,12 @@ func (j *job) rehearse(ctx context.Context) error {
 	return nil
 }
 
-// copySource makes OldData a promoted and stopped copy of the source, which nothing else can reach.
-func (j *job) copySource(ctx context.Context) error {
+// copySource makes OldData a promoted and stopped copy of the source, which nothing else can reach. It shares the
+// blocks of sourceData, unless that is empty or the file system cannot.
+func (j *job) copySource(ctx context.Context, sourceData string) error {
 	request := backup.Request{
 		Action: backup.ActionCopy, Bin: j.OldBin, Parameters: j.OldParameters,
-		Conninfo: config.GoConninfo(j.Source),
+		Conninfo: config.GoConninfo(j.Source), DataDir: sourceData,
 	}
 	err := os.Mkdir(j.OldData, 0o700)
 	if err == nil {

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"log/slog"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -147,38 +148,57 @@ func flushWanted(state *raftstore.State, c *model.Cluster) uint64 {
 // Restore returns what the first instance of a clone needs to restore its data directory. It first waits until a
 // running source has archived everything that was committed before the clone was requested.
 func (a *Agent) Restore(ctx context.Context, c model.Cluster, pg *control.Instance) (control.Restore, error) {
-	origin := c.Origin
-	if origin.Live {
-		return a.copyJob(ctx, c, pg)
-	}
 	if err := finalFailure(a.Store.State(), c.Name); err != nil {
 		return control.Restore{}, err
+	} else if c.Origin.Live {
+		return a.copyJob(ctx, c, pg)
 	}
+	request, job, err := a.prepareRestore(ctx, c, pg)
+	if err != nil {
+		return job, err
+	}
+	return withRequest(job, &c, pg, request)
+}
+
+// prepareRestore returns the request that restores c.Origin, and a job with the access to that.
+func (a *Agent) prepareRestore(
+	ctx context.Context, c model.Cluster, pg *control.Instance,
+) (request backup.Request, job control.Restore, err error) {
+	origin := c.Origin
 	flushErr := a.awaitFlush(ctx, c)
 	if flushErr != nil && !origin.Clone.HasTarget() { // the job notices by itself if it does not reach a target
-		return control.Restore{}, flushErr
+		return request, job, flushErr
 	}
 	known, _ := knownEnd(sourcesOf(a.Store.State(), origin), origin)
-	access, err := a.access(ctx, origin.Repository, origin.Owner())
-	if err != nil {
-		return control.Restore{}, err
+	if job.Access, err = a.access(ctx, origin.Repository, origin.Owner()); err != nil {
+		return request, job, err
 	}
-	var other []byte
-	if origin.Fallback.URL != "" {
-		if other, err = a.access(ctx, origin.Fallback, origin.Owner()); err != nil {
+	if job.Groups = sourceGroups(origin, pg.OSUser); origin.Fallback.URL != "" {
+		if job.Other, err = a.access(ctx, origin.Fallback, origin.Owner()); err != nil {
 			a.Log.Warn("failed to open the other repository; restoring without it", "cluster", c.Name, "error", err)
-			other = nil
+			job.Other = nil
 		}
 	}
-	request, err := json.Marshal(forCluster(&c, backup.Request{
+	return forCluster(&c, backup.Request{
 		Action: backup.ActionRestore, AccessFile: pg.OriginFile(), Target: origin.Clone,
 		Path: filepath.Join(origin.Clone.Cluster, origin.Clone.UID), Bin: pg.Version.Bin, Incarnation: pg.Incarnation,
 		Standby: c.Spec.Standby.Enabled(), Archived: known, Unflushed: flushErr != nil, Seed: pg.Seed(),
-	}))
-	return control.Restore{
-		Access: access, Other: other, Args: append(backup.Command(), string(request)),
-		Groups: sourceGroups(origin, pg.OSUser),
-	}, err
+	}), job, nil
+}
+
+// withRequest completes the job that gives c its data. The mask goes into a file, and not on the command line.
+func withRequest(
+	job control.Restore, c *model.Cluster, pg *control.Instance, request backup.Request,
+) (control.Restore, error) {
+	if mask := c.Origin.Clone.Mask; mask != "" {
+		job.Mask, request.Target.Mask, request.MaskFile, request.MaskDatabase = []byte(mask), "", pg.MaskFile(), "postgres"
+		if declared := slices.Collect(maps.Keys(c.Spec.AllDatabases())); len(declared) == 1 {
+			request.MaskDatabase = declared[0]
+		}
+	}
+	text, err := json.Marshal(request)
+	job.Args = append(backup.Command(), string(text))
+	return job, err
 }
 
 func (a *Agent) awaitFlush(ctx context.Context, clone model.Cluster) error {

@@ -133,8 +133,18 @@ func (h handlers) cloneManifest(w http.ResponseWriter, r *http.Request) error {
 	if err := server.ReadJSON(r, &request); err != nil {
 		return err
 	}
-	target := model.Clone{Cluster: r.PathValue("name"), Time: request.Time, LSN: request.LSN, Backup: request.Backup}
-	text, err := manifest.Encode(s.cloneAt(request.Name, target))
+	target, err := targetOf(r.PathValue("name"), request.RecoveryTarget)
+	if target.Thin, target.Mask = request.Thin, request.Mask; err == nil && request.Expires != "" {
+		target.Expires, err = api.ParseDuration(request.Expires, "expires")
+	}
+	if err != nil {
+		return err
+	}
+	clone := s.cloneAt(request.Name, target)
+	if !request.SameSpec {
+		manifest.Shrink(clone)
+	}
+	text, err := manifest.Encode(clone)
 	if err != nil {
 		return err
 	}
@@ -175,7 +185,9 @@ func (h handlers) prune(w http.ResponseWriter, r *http.Request) error {
 	if err := server.ReadJSON(r, &request); err != nil {
 		return err
 	}
-	server.SetAuditDetail(r.Context(), request)
+	if server.SetAuditDetail(r.Context(), request); s.cluster != nil && s.cluster.Spec.DeletionProtection {
+		return s.cluster.CheckUnprotected("prune the backups of")
+	}
 	selected := slices.DeleteFunc(s.earlier(), func(e model.SeriesEntry) bool {
 		return !request.Before.IsZero() && e.Ended.After(request.Before)
 	})
@@ -204,14 +216,26 @@ func (h handlers) prune(w http.ResponseWriter, r *http.Request) error {
 // resolveSource completes the origin of a clone, and describes where its data will come from.
 func resolveSource(state *raftstore.State, caller model.Caller, wanted *model.Cluster) (string, error) {
 	origin, version := wanted.Origin, wanted.Spec.Version
+	s, _ := findSource(state, caller, origin.Clone.Cluster, wanted.Team)
+	if s.cluster != nil {
+		if err := checkChange(state, &origin.Clone); err != nil {
+			return "", err
+		}
+	}
 	target := origin.Clone
-	s, _ := findSource(state, caller, target.Cluster, wanted.Team)
 	l, _ := state.Leadership(target.Cluster)
 	namesCurrent := s.cluster != nil && cmp.Or(target.UID, s.cluster.UID(l.SystemID)) == s.cluster.UID(l.SystemID)
 	known := namesCurrent || slices.ContainsFunc(s.history, func(e model.SeriesEntry) bool {
 		return cmp.Or(target.UID, e.UID) == e.UID && len(e.Backups) > 0
 	})
 	switch {
+	case target.Thin && !namesCurrent:
+		return "", model.Errorf(model.CodeNotFound, "cluster %s does not exist", target.Cluster).At("spec.clone.cluster")
+	case target.Thin && s.cluster.Spec.Version != version:
+		return "", model.Invalid("spec.postgresql.version", "must be %d, like that of %s", s.cluster.Spec.Version,
+			target.Cluster)
+	case target.Thin:
+		return planCopy(s.cluster, s.cluster.Generation(l, nil), wanted)
 	case !known && (caller.Team != "" || !wanted.Spec.Backup.Enabled()):
 		return "", model.Errorf(model.CodeNotFound, "cluster %s does not exist", target.Cluster).At("spec.clone.cluster").
 			WithHint("to restore it from a repository, set spec.pgctl.backup and use credentials without a team")

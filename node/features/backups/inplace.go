@@ -1,6 +1,7 @@
 package backups
 
 import (
+	"cmp"
 	"net/http"
 	"slices"
 	"time"
@@ -19,6 +20,8 @@ func (h handlers) restore(w http.ResponseWriter, r *http.Request, request api.Re
 	c, ok := state.Cluster(r.PathValue("name"))
 	if !ok {
 		return model.Errorf(model.CodeNotFound, "cluster %.80s does not exist", r.PathValue("name"))
+	} else if request.Database != "" || request.Table != "" {
+		return h.restoreObject(w, r, state, &c, request)
 	}
 	pending, plan, err := planRestore(state, &c, request)
 	if err != nil {
@@ -49,9 +52,12 @@ func (h handlers) restore(w http.ResponseWriter, r *http.Request, request api.Re
 func planRestore(
 	state *raftstore.State, c *model.Cluster, request api.RestoreRequest,
 ) (pending *model.PendingRestore, plan api.RestorePlan, err error) {
-	target := model.Clone{Cluster: c.Name, Time: request.Time, LSN: request.LSN, Backup: request.Backup}
+	target, err := targetOf(c.Name, request.RecoveryTarget)
 	pending = &model.PendingRestore{OldPrimaryIsDead: request.OldPrimaryIsDead, Stopping: c.Restore.Stops()}
 	switch {
+	case err != nil:
+	case c.Spec.DeletionProtection && c.Restore == nil && !isRestoring(state, c):
+		err = c.CheckUnprotected("replace the data of")
 	case c.Deleted != nil:
 		err = model.Errorf(model.CodeRefused, "cluster %s is deleted", c.Name).WithHint("run pgctl undelete %s", c.Name)
 	case c.Spec.Standby.Enabled():
@@ -76,25 +82,29 @@ func planRestore(
 	return pending, plan, err
 }
 
-func planReplacement(state *raftstore.State, c *model.Cluster, origin *model.Origin) (api.RestorePlan, error) {
-	if err := checkTarget(origin.Clone, "time", "lsn"); err != nil {
-		return api.RestorePlan{}, err
+// chooseOwn completes the origin of a restore into c itself, and describes where the data will come from.
+func chooseOwn(state *raftstore.State, c *model.Cluster, origin *model.Origin) (string, error) {
+	if err := cmp.Or(checkTarget(origin.Clone, "time", "lsn"), checkChange(state, &origin.Clone)); err != nil {
+		return "", err
 	}
-	history := state.History(c.Name, c.Team)
-	chosen, err := chooseFor(history, origin.Clone, c.Spec.Version)
+	chosen, err := chooseFor(state.History(c.Name, c.Team), origin.Clone, c.Spec.Version)
 	switch {
 	case err != nil:
-		return api.RestorePlan{}, err
+		return "", err
 	case chosen.Version != c.Spec.Version:
-		return api.RestorePlan{}, model.Errorf(model.CodeRefused, "at the target, %s had PostgreSQL %d instead of %d",
+		return "", model.Errorf(model.CodeRefused, "at the target, %s had PostgreSQL %d instead of %d",
 			c.Name, chosen.Version, c.Spec.Version).
 			WithHint("add --as NEW to restore it as a new cluster of PostgreSQL %d", chosen.Version)
 	case chosen.OSUser != c.OSUser:
 		origin.SourceUser = &chosen.OSUser
 	}
-	summary := "restore " + chosen.use(origin)
+	return chosen.use(origin), nil
+}
+
+func planReplacement(state *raftstore.State, c *model.Cluster, origin *model.Origin) (api.RestorePlan, error) {
+	source, err := chooseOwn(state, c, origin)
 	return api.RestorePlan{
-		Summary: summary,
+		Summary: "restore " + source,
 		Steps: withWorkerStep(c.Spec, []string{
 			"archive the latest WAL, if there is a primary",
 			"stop all instances; the cluster is down until it has been restored",
@@ -102,7 +112,7 @@ func planReplacement(state *raftstore.State, c *model.Cluster, origin *model.Ori
 			"restore on the same hosts, with the same addresses and passwords; they need room for a second copy",
 			"disable all subscriptions, and start a new series of backups",
 		}),
-	}, nil
+	}, err
 }
 
 func planUndo(state *raftstore.State, c *model.Cluster) (api.RestorePlan, error) {

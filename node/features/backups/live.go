@@ -2,7 +2,6 @@ package backups
 
 import (
 	"context"
-	"encoding/json"
 	"sync"
 
 	"github.com/pgctl/pgctl/model"
@@ -22,10 +21,14 @@ func planCopy(source *model.Cluster, current model.Generation, wanted *model.Clu
 		return "", model.Invalid("spec.tls", "must equal that of %s until it has been copied", source.Name)
 	}
 	wanted.Origin.Live, wanted.Origin.Clone.UID = true, current.UID()
+	if wanted.Spec.Clone.Thin {
+		return "a thin clone of the running cluster " + source.Name, nil
+	}
 	return "a copy of the running cluster " + source.Name, nil
 }
 
-// copyJob returns the job that copies the primary of a live clone's source. A standby might lack the latest commits.
+// copyJob returns the job that copies the primary of a live clone's source. A standby might lack the latest commits,
+// so a thin clone of one waits for them.
 func (a *Agent) copyJob(ctx context.Context, c model.Cluster, pg *control.Instance) (control.Restore, error) {
 	state := a.Store.State()
 	source, ok := state.CopySource(&c)
@@ -42,16 +45,37 @@ func (a *Agent) copyJob(ctx context.Context, c model.Cluster, pg *control.Instan
 	if err != nil {
 		return control.Restore{}, err
 	}
-	from := pg.Upstream(host.Address, source.Port, "pgctl-copy")
-	from.Passfile, from.Bulk = pg.OriginFile(), true
-	request, err := json.Marshal(forCluster(&c, backup.Request{
-		Action: backup.ActionCopy, Conninfo: config.GoConninfo(from),
-		Bin: pg.Version.Bin, Incarnation: pg.Incarnation,
-	}))
-	return control.Restore{
-		Access: []byte(control.PassfileLine("*", passwords[config.ReplicationRole])),
-		Args:   append(backup.Command(), string(request)),
-	}, err
+	conninfo := func(address string) string {
+		from := pg.Upstream(address, source.Port, "pgctl-copy")
+		from.Passfile, from.Bulk = pg.OriginFile(), true
+		return config.GoConninfo(from)
+	}
+	job := control.Restore{Access: []byte(control.PassfileLine("*", passwords[config.ReplicationRole]))}
+	request := forCluster(&c, backup.Request{
+		Action: backup.ActionCopy, Conninfo: conninfo(host.Address), Bin: pg.Version.Bin, Incarnation: pg.Incarnation,
+	})
+	if c.Origin.Clone.Thin {
+		request.Thin, request.Conninfo = &backup.Thin{Primary: request.Conninfo}, conninfo(a.Address)
+		if request.Thin.Files, job.Done, err = a.serveFiles(source.Name, pg); err != nil {
+			return job, err
+		}
+	}
+	return withRequest(job, &c, pg, request)
+}
+
+// serveFiles is control.Instance.ServeFiles for the local instance of a cluster.
+func (a *Agent) serveFiles(cluster string, to *control.Instance) (address string, stop func(), err error) {
+	for i := range a.Store.State().Instances(cluster) {
+		if i.Host == a.Host {
+			pg, _, err := a.locate(i)
+			if err != nil {
+				return "", nil, err
+			}
+			return pg.ServeFiles(to)
+		}
+	}
+	return "", nil, model.Errorf(model.CodeRefused, "%s: %s no longer has an instance on %s", model.RestoreImpossible,
+		cluster, a.Host)
 }
 
 // LiveClones finds the hosts that are copying a cluster. It is safe for concurrent use.

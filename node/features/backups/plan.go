@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/settings"
 	"github.com/pgctl/pgctl/node/secrets"
@@ -130,6 +131,8 @@ func describeTarget(target model.Clone) string {
 	switch {
 	case !target.Time.IsZero():
 		return " and WAL up to " + target.Time.Format(time.RFC3339Nano)
+	case target.Timeline != 0:
+		return " and WAL up to just before change " + target.ChangeID()
 	case target.LSN != 0:
 		return " and WAL up to " + target.LSN.String()
 	}
@@ -137,7 +140,34 @@ func describeTarget(target model.Clone) string {
 }
 
 func sameClone(a, b model.Clone) bool {
-	return a.Cluster == b.Cluster && a.UID == b.UID && a.Time.Equal(b.Time) && a.LSN == b.LSN && a.Backup == b.Backup
+	a.Time, a.Expires, b.Time, b.Expires = a.Time.UTC(), 0, b.Time.UTC(), 0
+	return a == b
+}
+
+// targetOf returns the target of a request about a cluster.
+func targetOf(cluster string, t api.RecoveryTarget) (target model.Clone, err error) {
+	if target = (model.Clone{Time: t.Time, LSN: t.LSN}); t.Before != "" && target.HasTarget() {
+		return target, model.Invalid("before", "cannot be combined with a time or an LSN")
+	} else if t.Before != "" {
+		target, err = model.ParseChangeID(t.Before)
+	}
+	target.Cluster, target.Backup = cluster, t.Backup
+	return target, err
+}
+
+// checkChange makes a target that is the ID of a change refer to the current data of its cluster. It fails if the
+// commit is not in the history of that.
+func checkChange(state *raftstore.State, target *model.Clone) error {
+	c, exists := state.Cluster(target.Cluster)
+	l, _ := state.Leadership(c.Name)
+	if target.Timeline == 0 || target.UID != "" || !exists {
+		return nil // the restore verifies it in any case
+	}
+	if target.UID = c.UID(l.SystemID); l.Descends(model.Position{Timeline: target.Timeline, LSN: target.LSN}) {
+		return nil
+	}
+	return model.Errorf(model.CodeRefused, "change %s is not in the history of %s; a failover or restore may have "+
+		"abandoned its timeline", target.ChangeID(), c.Name).WithHint("see pgctl changes %s", c.Name)
 }
 
 func noRepositoryError(cluster string) *model.Error {
@@ -151,6 +181,11 @@ func restoringFrom(state *raftstore.State, source string) (clones []model.Cluste
 		pending := c.Name == source && c.Restore != nil && c.Restore.Origin != nil
 		if pending || c.Origin != nil && !c.Origin.Live && c.Origin.Clone.Cluster == source && isRestoring(state, &c) {
 			clones = append(clones, c)
+		}
+	}
+	for _, op := range objectOperations(state, source) {
+		if c, _ := state.Cluster(source); op.Active() {
+			clones = append(clones, asClone(c, op))
 		}
 	}
 	return clones

@@ -91,7 +91,7 @@ func (w *watcher) verify(ctx context.Context, failing bool) error {
 	return nil
 }
 
-// namedAsDamaged returns the files at which the last drill or a restore has failed. Samples could take years to get there.
+// namedAsDamaged returns the files at which the last drill or a restore has failed. Samples may never get there.
 func (w *watcher) namedAsDamaged() []string {
 	state, names := w.Store.State(), backup.DamagedFiles(w.cluster.BackupState().Last[model.OpDrill].Error)
 	for _, op := range state.ActiveOperations() {

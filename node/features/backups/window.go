@@ -84,7 +84,9 @@ func (k *WindowKeeper) Controller() service.Controller {
 	k.surveys = make(chan struct{}, parallelSurveys)
 	return service.Controller{
 		Name: "recovery-window", MaxBackoff: maxErrorDelay, Keys: k.keys, Pause: pollInterval / 2, // Keys is not cheap
-		Topics: []raftstore.Topic{raftstore.HostTopic(k.Agent.Host), raftstore.ClustersTopic, raftstore.BackupsTopic},
+		Topics: []raftstore.Topic{
+			raftstore.HostTopic(k.Agent.Host), raftstore.ClustersTopic, raftstore.BackupsTopic, raftstore.OperationsTopic,
+		},
 		New: func(key service.Key) service.Step {
 			w := &watcher{}
 			return func(ctx context.Context) (time.Duration, error) {

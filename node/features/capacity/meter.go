@@ -18,6 +18,8 @@ const measureInterval = 55 * time.Second
 type Meter struct {
 	// Space returns the size of a storage pool, or of the data directory for "".
 	Space func(pool string) (model.PoolSpace, error)
+	// CanReflink reports whether the same can share blocks between files. It may be nil.
+	CanReflink func(pool string) bool
 
 	last       *model.Capacity
 	pools      []string
@@ -41,7 +43,8 @@ func (m *Meter) Measure(stored *model.Capacity, pools []string) *model.Capacity 
 	}
 	for _, pool := range append([]string{""}, pools...) {
 		old, known := stored.Pools[pool]
-		switch space, err := m.Space(pool); {
+		space, err := m.Space(pool)
+		switch space.Reflink = err == nil && !space.Enforced && m.CanReflink != nil && m.CanReflink(pool); {
 		case known && (err != nil || isClose(old, space)):
 			next.Pools[pool] = old
 		case err == nil:
@@ -58,7 +61,8 @@ func isClose(old, space model.PoolSpace) bool {
 		const slack = 64 << 20
 		return old.Enforced == space.Enforced && old.Total == space.Total && distance(old.Free, space.Free) <= slack
 	}
-	return distance(old.Total, space.Total) <= old.Total/100 && distance(old.Free, space.Free) <= old.Free/10
+	return old.Reflink == space.Reflink && distance(old.Total, space.Total) <= old.Total/100 &&
+		distance(old.Free, space.Free) <= old.Free/10
 }
 
 func distance(a, b int64) int64 { return max(a-b, b-a) }

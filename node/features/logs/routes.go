@@ -207,19 +207,18 @@ func parseQuery(values url.Values, now time.Time) (q query, c cursor, err error)
 	}
 	c = cursor{Positions: map[string]position{}, Since: now}
 	if since := values.Get("since"); since != "" {
-		c.Since, err = parseSince(since, now)
+		c.Since, err = api.ParseSince(since, now)
 		q.Since = c.Since
 	}
 	return q, c, err
 }
 
-func parseSince(text string, now time.Time) (time.Time, error) {
-	if t, err := time.Parse(time.RFC3339, text); err == nil && t.Unix() >= 0 && t.Year() < 9999 {
-		return t.UTC(), nil
+// Search returns the entries of a local instance that match a pattern, from a time on. It reads only a few megabytes.
+func (r *Reader) Search(ctx context.Context, instance string, since time.Time, pattern string) ([]api.LogEntry, error) {
+	p, err := r.readLocal(ctx, query{Instance: instance, Since: since, Grep: pattern, Limit: maxLimit})
+	entries := make([]api.LogEntry, len(p.Records))
+	for i, record := range p.Records {
+		entries[i] = record.Entry
 	}
-	if d, err := api.ParseDuration(text, "since"); err == nil {
-		return now.Add(-d), nil
-	}
-	return time.Time{}, model.Invalid("since", "%.40q is neither a duration nor a time", text).
-		WithHint("such as 10m, 2d or 2026-03-01T14:30:00Z")
+	return entries, err
 }

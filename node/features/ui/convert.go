@@ -41,7 +41,7 @@ func convert(w http.ResponseWriter, r *http.Request) error {
 	}
 	cluster := &documents[0].Cluster
 	if name := r.URL.Query().Get("cloneAs"); name != "" {
-		cluster = manifest.CloneOf(*cluster, name, model.Clone{})
+		cluster = manifest.Shrink(manifest.CloneOf(*cluster, name, model.Clone{}))
 	}
 	text, err := manifest.Encode(cluster)
 	if err != nil {

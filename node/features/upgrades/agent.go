@@ -166,9 +166,13 @@ func (a *Agent) rehearse(ctx context.Context, pg *control.Instance, c *model.Clu
 	}
 	source := pg.Upstream(a.Address, c.Port, "pgctl-copy")
 	source.Bulk = true
-	result, err := a.runJob(ctx, pg, c, upgrade.Request{
+	request := upgrade.Request{
 		Action: upgrade.Rehearse, Source: source, OldParameters: config.DataParameters(c.Spec.Parameters),
-	})
+	}
+	if c.Upgrade.Link && !c.Spec.Durability.Strict { // otherwise the time of a real copy predicts the pause
+		request.OldData = pg.PGData()
+	}
+	result, err := a.runJob(ctx, pg, c, request)
 	return model.UpgradeReport{Seconds: result.Seconds, CopySeconds: result.CopySeconds, Notes: result.Notes}, err
 }
 

@@ -1,6 +1,7 @@
 package upgrades
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 	"slices"
@@ -113,7 +114,7 @@ func planRollback(
 		}, nil
 	}
 	last, err := wayBack(state, c)
-	if err != nil {
+	if err := cmp.Or(err, c.CheckUnprotected("replace the data of")); err != nil {
 		return nil, api.UpgradePlan{}, err
 	}
 	pending := &model.PendingRestore{OldPrimaryIsDead: oldPrimaryIsDead, Stopping: c.Restore.Stops()}

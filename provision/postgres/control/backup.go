@@ -57,6 +57,15 @@ func (i *Instance) RemoveRepositoryFiles() error { return removeAccess(i.Reposit
 
 func removeAccess(file string) error { return errors.Join(remove(file), remove(OtherAccessFile(file))) }
 
+// MaskFile is like OriginFile for the script that masks a clone.
+func (i *Instance) MaskFile() string { return filepath.Join(i.Dir(), "mask") }
+
+// WriteOriginFiles writes the files of a restore, and removes those that it does not have.
+func (i *Instance) WriteOriginFiles(r Restore) error {
+	return errors.Join(i.writeAccess(i.OriginFile(), r.Access), i.writeAccess(OtherAccessFile(i.OriginFile()), r.Other),
+		i.writeAccess(i.MaskFile(), r.Mask))
+}
+
 // ConvertingFile exists in the directory of a Convert job while its tablespaces lie beside those of the old version.
 const ConvertingFile = "pgctl_converting"
 
@@ -80,7 +89,9 @@ func (i *Instance) removeRestoredTablespaces(ctx context.Context) (err error) {
 type Restore struct {
 	Access []byte // content of OriginFile
 	Other  []byte // content of its OtherAccessFile, or nil
+	Mask   []byte // content of MaskFile, or nil
 	Args   []string
+	Done   func()   // if not nil, it is called when the daemon no longer waits for the job
 	Groups []uint32 // in which the job must be in order to read the repository
 	Urgent bool     // clients are waiting, so its priority is not lowered
 }
@@ -109,15 +120,17 @@ func (i *Instance) runProgram(
 	j.urgent = func() bool { return r.Urgent }
 	err = i.createDataDir(ctx, j, func() (_ []string, err error) {
 		if r, err = prepare(); err == nil {
-			_, err = i.write(i.OriginFile(), r.Access)
-			err = errors.Join(err, i.writeAccess(OtherAccessFile(i.OriginFile()), r.Other))
+			err = i.WriteOriginFiles(r)
 		}
 		return r.Args, err
 	}, func() error { return i.finishJob(ctx, j, &process.LineWriter{OnLine: onLine}) })
+	if r.Done != nil {
+		r.Done()
+	}
 	if ctx.Err() != nil { // the job may still be running
 		return err
 	}
-	return errors.Join(err, removeAccess(i.OriginFile()))
+	return errors.Join(err, i.WriteOriginFiles(Restore{}))
 }
 
 // WorkDir names the working directory of a child job, beside the data directory.
@@ -131,7 +144,12 @@ const (
 	SurveyDir  WorkDir = "survey" // of checks of the repository
 	// A job in RehearsalDir can also write to the directory PreparedDirName, which remains until RemoveUpgradeFiles.
 	RehearsalDir WorkDir = "rehearsal"
+	ObjectDir    WorkDir = "object"  // of the restore of a database or table
+	ChangesDir   WorkDir = "changes" // a job there can also write to ChangesCache
 )
+
+// ChangesCache returns the directory in which jobs in ChangesDir leave what they have read. It goes with the instance.
+func (i *Instance) ChangesCache() string { return filepath.Join(i.Dir(), "changes-cache") }
 
 // For returns d, or its counterpart for a job on the second repository.
 func (d WorkDir) For(second bool) WorkDir {
@@ -152,6 +170,8 @@ func RunChild[Request, Update any](
 	err = errors.Join(i.RemoveWorkDir(ctx, dir), i.mkdirOwned(child.Dir))
 	if err == nil && dir == RehearsalDir {
 		err = i.mkdirOwned(filepath.Join(i.Dir(), PreparedDirName))
+	} else if err == nil && dir == ChangesDir {
+		err = i.mkdirOwned(i.ChangesCache())
 	}
 	if err == nil {
 		latest, err = process.RunChild(ctx, child, request, onUpdate)

@@ -236,7 +236,7 @@ func (i *Instance) endJob(keepData bool) error {
 	if err != nil {
 		return fmt.Errorf("kill the job of %s: %w", i.Name, err)
 	}
-	if err := errors.Join(remove(i.jobFile()), removeAccess(i.OriginFile())); err != nil {
+	if err := errors.Join(remove(i.jobFile()), i.WriteOriginFiles(Restore{})); err != nil {
 		return err
 	}
 	if err := i.removeStaging(ctx, keepData); err != nil {

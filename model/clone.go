@@ -1,0 +1,86 @@
+package model
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// ThinReserve returns how many bytes the thin clones on a disk of the given size must leave free: 5%, but of a small
+// disk up to a quarter. Creating one takes twice as much.
+func ThinReserve(size int64) int64 { return max(size/20, min(size/4, 2<<30)) }
+
+// ParseChangeID returns the target that precedes a commit, given its ID as in Position.String. Errors have CodeInvalid.
+func ParseChangeID(id string) (Clone, error) {
+	timeline, at, _ := strings.Cut(id, "@")
+	t, err := strconv.ParseUint(timeline, 10, 32)
+	if lsn, _ := ParseLSN(at); err == nil && t != 0 && lsn != 0 {
+		return Clone{Timeline: Timeline(t), LSN: lsn}, nil
+	}
+	return Clone{}, Errorf(CodeInvalid, "%.40q is not the ID of a change", id).
+		WithHint("pgctl changes lists them, such as 2@0/3A000F8")
+}
+
+// ChangeID returns the ID of the commit before which recovery ends, or "" if the target is of another kind.
+func (c Clone) ChangeID() string {
+	if c.Timeline == 0 {
+		return ""
+	}
+	return Position{c.Timeline, c.LSN}.String()
+}
+
+// ExpiresAt returns when a copy is due for deletion, or the zero time.
+func (c *Cluster) ExpiresAt() time.Time {
+	if c.Spec.Clone.Expires == 0 || c.Deleted != nil || c.Created.IsZero() {
+		return time.Time{}
+	}
+	return c.Created.Add(c.Spec.Clone.Expires)
+}
+
+// IsThin reports whether c is a thin clone whose only data may still share blocks with its source. That ends when it is
+// moved, restored in place or given a standby.
+func (c *Cluster) IsThin(instances []Instance) bool {
+	return c.Origin != nil && c.Origin.Clone.Thin && len(c.Replaced) == 0 && len(instances) > 0 &&
+		!slices.ContainsFunc(instances, func(i Instance) bool { return i.Host != c.Origin.Host })
+}
+
+// CheckUnprotected returns a CodeRefused error if c has deletion protection. action completes "cannot".
+func (c *Cluster) CheckUnprotected(action string) error {
+	if !c.Spec.DeletionProtection {
+		return nil
+	}
+	return Errorf(CodeRefused, "cannot %s %s, which has deletion protection", action, c.Name).
+		WithHint("first apply its manifest without spec.pgctl.deletionProtection")
+}
+
+// ObjectRestore is the request to bring one database or table back into a running cluster.
+type ObjectRestore struct {
+	Origin   Origin `json:"origin"`
+	Database string `json:"database"`
+	Table    string `json:"table,omitempty"` // as in SQL; empty for the whole database
+}
+
+// String returns a phrase such as "table public.orders of database shop".
+func (o ObjectRestore) String() string {
+	if o.Table == "" {
+		return "database " + o.Database
+	}
+	return "table " + o.Table + " of database " + o.Database
+}
+
+// Descends reports whether the WAL at p may be part of the current data, according to l.History.
+func (l *Leadership) Descends(p Position) bool {
+	var next TimelineRecord // the child of the timeline that is looked for
+	for _, r := range slices.Backward(l.History) {
+		switch {
+		case next.Timeline == 0 && r.State != TimelineSteady:
+		case next.Timeline != 0 && r.Timeline != next.Parent:
+		case r.Timeline == p.Timeline:
+			return p.LSN >= r.Switch && (next.Timeline == 0 || p.LSN < next.Switch)
+		default:
+			next = r
+		}
+	}
+	return next.Timeline == 0
+}

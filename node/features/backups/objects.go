@@ -1,0 +1,256 @@
+package backups
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+	"unicode"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/operations"
+	"github.com/pgctl/pgctl/node/server"
+	"github.com/pgctl/pgctl/node/service"
+	"github.com/pgctl/pgctl/provision/backup"
+	"github.com/pgctl/pgctl/provision/objectcopy"
+	"github.com/pgctl/pgctl/provision/postgres/control"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+// restoreObject plans the restore of a database or table and, unless it is a dry run, leaves it to the primary's host.
+func (h handlers) restoreObject(
+	w http.ResponseWriter, r *http.Request, state *raftstore.State, c *model.Cluster, request api.RestoreRequest,
+) error {
+	object, plan, err := planObject(state, c, request)
+	if err != nil {
+		return err
+	}
+	if plan.Index, plan.Revision = state.Index(), c.Revision; request.DryRun {
+		return server.WriteJSON(w, plan.Meta, plan)
+	}
+	primary, _ := state.Primary(c.Name)
+	op, err := operations.Start(r.Context(), h.store, model.Operation{
+		Cluster: c.Name, Kind: model.OpRestoreObject, Instance: primary.Name, Object: object,
+		Target: cmp.Or(object.Table, object.Database),
+	})
+	if err != nil {
+		return err
+	}
+	plan.Index, plan.Operation = op.Index, op.ID
+	return server.WriteJSON(w, plan.Meta, plan)
+}
+
+func planObject(
+	state *raftstore.State, c *model.Cluster, request api.RestoreRequest,
+) (*model.ObjectRestore, api.RestorePlan, error) {
+	target, err := targetOf(c.Name, request.RecoveryTarget)
+	switch {
+	case err != nil:
+	case request.Undo || request.OldPrimaryIsDead:
+		err = model.Invalid("database", "cannot be combined with undo or oldPrimaryIsDead")
+	case request.Database == "" || len(request.Database) > 63 || strings.ContainsFunc(request.Database, unicode.IsControl):
+		err = model.Invalid("database", "must be the name of a database, also for a table")
+	case len(request.Table) > 260 || strings.ContainsFunc(request.Table, unicode.IsControl):
+		err = model.Invalid("table", "must be the name of a table, as in SQL")
+	case request.Table == "" && (request.Database == "template0" || request.Database == "template1"):
+		err = model.Invalid("database", "%s is built in", request.Database)
+	case !isRunning(c) || c.Spec.Standby.Enabled() || c.Upgrade.Exclusive() || isRestoring(state, c):
+		err = model.Errorf(model.CodeRefused, "cluster %s does not accept writes", c.Name).
+			WithHint("see pgctl status %s, or restore a copy with --as", c.Name)
+	}
+	if err != nil {
+		return nil, api.RestorePlan{}, err
+	}
+	object := &model.ObjectRestore{Origin: *newOrigin(target), Database: request.Database, Table: request.Table}
+	source, err := chooseOwn(state, c, &object.Origin)
+	steps := []string{
+		"recover only database " + object.Database + " in a scratch instance beside the primary, which needs room for it",
+		"copy it into the cluster, which keeps serving; if its name is taken, it gets the suffix _restored",
+		"leave out its subscriptions",
+	}
+	if object.Table != "" {
+		steps = append(steps[:1], "copy the table with its partitions, indexes, constraints, sequences, triggers, owner "+
+			"and grants into the cluster, which keeps serving; a name that is taken gets the suffix _restored",
+			"leave out the foreign keys of other tables, and the views, statistics and publications that use it; "+
+				"the result names each")
+	}
+	return object, api.RestorePlan{Summary: "restore " + object.String() + " from " + source, Steps: steps}, err
+}
+
+// TrackObject keeps a restore of a database or table with the primary, and fails one that has lost it.
+func TrackObject(v operations.View) model.Operation {
+	op := v.Operation
+	primary, _ := v.Primary()
+	switch running := op.Phase == model.OpRunning; {
+	case !isRunning(&v.Cluster) || v.Cluster.Upgrade.Exclusive():
+		return failObject(op, "the cluster was stopped")
+	case running && op.Instance != primary.Name:
+		return failObject(op, op.Instance+" is no longer the primary")
+	case !running:
+		op.Instance = primary.Name
+	}
+	return op
+}
+
+// failObject ends an operation that was interrupted. Repeating it blindly could restore the object twice.
+func failObject(op model.Operation, reason string) model.Operation {
+	err := model.Errorf(model.CodeUnavailable, "%s", reason).WithHint("the cluster is unchanged; repeat the command")
+	if op.Step == backup.StepCopyObject {
+		err = err.WithHint("the cluster has either all rows of the copy or none; if it has none, repeat the command")
+	}
+	return op.Fail(err)
+}
+
+// ObjectController returns the controller that restores databases and tables into local primaries, and removes what
+// such a restore has left after a failure.
+func (a *Agent) ObjectController() service.Controller {
+	return service.Controller{
+		Name: "restore-object", Reconcile: a.reconcileObjects, Interrupt: true, MaxBackoff: maxErrorDelay,
+		Topics: []raftstore.Topic{raftstore.HostTopic(a.Host), raftstore.OperationsTopic},
+		Keys: func(state *raftstore.State) service.Keys {
+			keys := service.Keys{}
+			for i := range state.InstancesOf(a.Host) {
+				if all := objectOperations(state, i.Cluster); len(all) > 0 {
+					l, _ := state.Leadership(i.Cluster)
+					version := service.Version(all[len(all)-1].ID, all[len(all)-1].Active(), l.Primary == i.Incarnation)
+					if op := objectAssignedTo(i.Name, all); op.ID != 0 {
+						version = uint64(op.ID)
+					}
+					keys[service.Key{Cluster: i.Cluster, Instance: i.Name}] = version
+				}
+			}
+			return keys
+		},
+	}
+}
+
+func objectOperations(state *raftstore.State, cluster string) []model.Operation {
+	return slices.DeleteFunc(state.Operations(cluster), func(op model.Operation) bool { return op.Object == nil })
+}
+
+func objectAssignedTo(instance string, all []model.Operation) model.Operation {
+	for _, op := range all {
+		if op.Instance == instance && op.Active() && !op.Queued() {
+			return op
+		}
+	}
+	return model.Operation{}
+}
+
+func stagingName(op model.Operation) string { return "pgctl_restoring_" + op.Object.Origin.ID }
+
+func (a *Agent) reconcileObjects(ctx context.Context, key service.Key) (time.Duration, error) {
+	state := a.Store.State()
+	i, exists := state.Instance(key.Instance)
+	if !exists {
+		return 0, nil
+	}
+	pg, c, err := a.locate(i)
+	if err != nil {
+		return 0, err
+	}
+	all := objectOperations(state, c.Name)
+	op := objectAssignedTo(i.Name, all)
+	local, _ := a.Node.Local(i.Name)
+	switch l, _ := state.Leadership(c.Name); {
+	case op.Phase == model.OpRunning:
+		return 0, operations.Update(ctx, a.Store, failObject(op, "the daemon on "+a.Host+" was restarted"))
+	case l.Primary == i.Incarnation && !local.ServesWrites() && isRunning(&c):
+		return pollInterval, nil
+	case op.ID != 0:
+		return 0, a.runObject(ctx, pg, c, op)
+	case local.ServesWrites():
+		err = dropStaging(ctx, pg, all)
+	}
+	return 0, errors.Join(err, pg.RemoveWorkDir(ctx, control.ObjectDir))
+}
+
+// dropStaging drops the databases that restores have left incomplete, also on a former primary.
+func dropStaging(ctx context.Context, pg *control.Instance, all []model.Operation) error {
+	for _, op := range all {
+		if op.Error == nil || op.Object.Table != "" {
+			continue
+		}
+		conn, err := pg.Connect(ctx, "postgres")
+		if err != nil {
+			return err
+		}
+		_, err = conn.Exec(ctx, "drop database if exists "+stagingName(op)+" with (force)")
+		if err := errors.Join(err, conn.Close(ctx)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (a *Agent) runObject(ctx context.Context, pg *control.Instance, c model.Cluster, op model.Operation) error {
+	if err := operations.Update(ctx, a.Store, op.Run("waiting for the latest WAL")); err != nil {
+		return err
+	}
+	update := func(change func(model.Operation) model.Operation, commands ...raftstore.Command) error {
+		stored, _ := a.Store.State().Operation(op.ID)
+		if !stored.Active() {
+			return nil
+		}
+		return operations.Update(ctx, a.Store, change(stored), commands...)
+	}
+	result, failure := a.copyObject(ctx, pg, c, op, func(u backup.Update) {
+		_ = update(func(op model.Operation) model.Operation { // only informs
+			op.Progress = model.Progress{Done: u.Done, Total: u.Total}
+			return op.Run("%s", cmp.Or(u.Progress, op.Step))
+		})
+	})
+	if failure != nil {
+		_ = clock.Sleep(ctx, settleTime) // after a failover, TrackObject has the better reason
+	}
+	for err := ctx.Err(); err == nil; err = clock.Sleep(ctx, pollInterval) {
+		if failure != nil {
+			err = update(func(op model.Operation) model.Operation { return op.Fail(failure) })
+		} else {
+			err = update(func(op model.Operation) model.Operation { return op.Succeed("%s", result.Result) },
+				raftstore.RecordEvents{Events: []model.Event{{
+					Severity: model.SeverityInfo, Cluster: c.Name, Instance: op.Instance, Host: a.Host,
+					Kind: "backup.object_restored", Message: result.Result,
+				}}})
+		}
+		if err == nil {
+			break
+		}
+	}
+	return nil
+}
+
+// copyObject runs outside the job queue: an owner is waiting, and a backup ahead of it could take hours.
+func (a *Agent) copyObject(
+	ctx context.Context, pg *control.Instance, c model.Cluster, op model.Operation, onUpdate func(backup.Update),
+) (backup.Update, error) {
+	request, access, err := a.prepareRestore(ctx, asClone(c, op), pg)
+	if err != nil {
+		return backup.Update{}, err
+	}
+	target, stop, err := pg.ServeDumpSessions(ctx)
+	if err != nil {
+		return backup.Update{}, err
+	}
+	defer stop()
+	request.Object = &objectcopy.Request{
+		Database: op.Object.Database, Table: op.Object.Table, Target: target, Staging: stagingName(op),
+	}
+	request.Incarnation, request.Seed, request.Port = "", "", 0 // the data is for no instance
+	if err := pg.WriteOriginFiles(access); err != nil {
+		return backup.Update{}, err
+	}
+	defer func() { _ = pg.WriteOriginFiles(control.Restore{}) }() // the instance has the same secrets in other files
+	return control.RunChild(ctx, pg, control.ObjectDir, backup.Command(), request, onUpdate)
+}
+
+// asClone returns c as if it were the clone that an operation recovers in its scratch instance.
+func asClone(c model.Cluster, op model.Operation) model.Cluster {
+	c.Origin, c.Revision = &op.Object.Origin, op.Index
+	return c
+}

@@ -1,0 +1,227 @@
+// Package changes serves the destructive commits of a cluster. The host of the primary finds them in the WAL, and all
+// hosts of the cluster look for their statements in the log and in pgview.
+package changes
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/singleflight"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/api/pgview"
+	"github.com/pgctl/pgctl/internal/share"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/peer"
+	"github.com/pgctl/pgctl/node/server"
+	"github.com/pgctl/pgctl/node/service"
+	"github.com/pgctl/pgctl/provision/archive"
+	"github.com/pgctl/pgctl/provision/changes"
+	"github.com/pgctl/pgctl/provision/postgres/control"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+const (
+	methodScan, methodSessions = "changes.scan", "changes.sessions"
+
+	// A request waits answerTimeout for a scan, which goes on for up to scanTimeout and leaves its work in the cache.
+	// Reading the index of a backup of terabytes takes minutes.
+	answerTimeout, scanTimeout = 10 * time.Second, 30 * time.Minute
+	// maxScans limits those that run on a host at once. Each cluster has one at a time.
+	maxScans = 2
+)
+
+// Finder finds the changes of clusters on any host.
+type Finder struct {
+	Host  string // name of this host
+	Store server.Store
+	Peers *peer.Client
+
+	// These concern local instances.
+	Handle    func(model.Instance) (*control.Instance, error)
+	SearchLog func(ctx context.Context, instance string, since time.Time, pattern string) ([]api.LogEntry, error)
+	SampleAt  func(instance string, t time.Time) (pgview.Sample, error)
+
+	once    sync.Once
+	slots   *share.Slots
+	running singleflight.Group
+}
+
+// Routes returns the route that lists changes. It does not use f until a request is served. Its role is that for logs.
+func Routes(f *Finder) []server.Route {
+	return []server.Route{{
+		Method: "GET", Path: "/clusters/{name}/changes", Role: model.Viewer, Scope: server.ScopeCluster,
+		Handler: f.serve, Doc: server.Doc{
+			ID: "listChanges", Summary: "List the destructive commits in the recovery window", Response: api.DataChanges{},
+			Params: []string{
+				"since=1h: an RFC 3339 time, or a duration before now; default 24h", "table: TABLE or SCHEMA.TABLE",
+			},
+		},
+	}}
+}
+
+// Methods returns the RPCs that the route calls on other hosts.
+func (f *Finder) Methods() map[string]peer.Method {
+	return map[string]peer.Method{methodScan: peer.Handle(f.scan), methodSessions: peer.Handle(f.findSessions)}
+}
+
+// call runs a method on the host of an instance.
+func call[In, Out any](
+	ctx context.Context, f *Finder, i model.Instance, name string, method func(context.Context, string, In) (Out, error),
+	in In,
+) (out Out, err error) {
+	if i.Host == f.Host {
+		return method(ctx, f.Host, in)
+	}
+	host, _ := f.Store.State().Host(i.Host)
+	return out, f.Peers.Call(ctx, host.API, name, in, &out)
+}
+
+type scanRequest struct {
+	changes.Query
+	Instance string `json:"instance"`
+}
+
+func (f *Finder) serve(w http.ResponseWriter, r *http.Request) error {
+	view, c, err := server.ReadCluster(r)
+	if err != nil {
+		return err
+	}
+	primary, _ := view.State.Primary(c.Name)
+	request := scanRequest{Instance: primary.Name, Query: changes.Query{Table: r.URL.Query().Get("table")}}
+	switch request.Since, err = api.ParseSince(cmp.Or(r.URL.Query().Get("since"), "24h"), time.Now()); {
+	case err != nil:
+		return err
+	case len(request.Table) > 260:
+		return model.Invalid("table", "is too long")
+	case !c.Spec.Backup.Enabled():
+		return model.Errorf(model.CodeRefused, "cluster %s has no backup repository, so its WAL is not kept", c.Name).
+			WithHint("set spec.pgctl.backup.repository in its manifest")
+	case primary.Name == "":
+		return model.Errorf(model.CodeUnavailable, "cluster %s has no primary", c.Name)
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), 2*answerTimeout)
+	defer cancel()
+	out, err := call(ctx, f, primary, methodScan, f.scan, request)
+	if err != nil {
+		return err
+	}
+	if out.Meta = view.Meta; out.Unread == 0 {
+		f.addSessions(ctx, slices.Collect(view.State.Instances(c.Name)), out.Changes)
+	}
+	w.Header().Set("Cache-Control", "no-store")
+	return server.WriteJSON(w, view.Meta, out)
+}
+
+// addSessions asks all hosts, since any may have had the primary. One that does not answer adds nothing.
+func (f *Finder) addSessions(ctx context.Context, instances []model.Instance, all []api.DataChange) {
+	ctx, cancel := context.WithTimeout(ctx, sessionsTimeout+time.Second/2)
+	defer cancel()
+	newest, found := all[:min(len(all), maxAttributed)], make([][]*api.ChangeSession, len(instances))
+	service.Each(instances, func(n int, i model.Instance) {
+		found[n], _ = call(ctx, f, i, methodSessions, f.findSessions, sessionsRequest{i.Name, newest})
+	})
+	for _, sessions := range found {
+		for n, s := range sessions[:min(len(sessions), len(newest))] {
+			newest[n].Session = cmp.Or(newest[n].Session, s)
+		}
+	}
+}
+
+func (f *Finder) localInstance(state *raftstore.State, name string) (model.Instance, error) {
+	i, ok := state.Instance(name)
+	if !ok || i.Host != f.Host {
+		return i, model.Errorf(model.CodeUnavailable, "instance %s is not on host %s", name, f.Host)
+	}
+	return i, nil
+}
+
+// scan runs a job on this host. Requests that arrive meanwhile for the same instance start no other, so that none piles
+// up: they wait for it, and report that there is more to read.
+func (f *Finder) scan(ctx context.Context, _ string, request scanRequest) (api.DataChanges, error) {
+	f.once.Do(func() { f.slots = share.New(maxScans, 1) })
+	var own bool // read only after the result was sent
+	result := f.running.DoChan(request.Instance, func() (any, error) {
+		own = true
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), scanTimeout)
+		defer cancel()
+		return f.runJob(ctx, request)
+	})
+	select {
+	case r := <-result:
+		if out, _ := r.Val.(api.DataChanges); own {
+			return out, r.Err
+		}
+	case <-time.After(answerTimeout):
+	case <-ctx.Done():
+	}
+	return api.DataChanges{Changes: []api.DataChange{}, Unread: 1}, ctx.Err()
+}
+
+func (f *Finder) runJob(ctx context.Context, request scanRequest) (out api.DataChanges, err error) {
+	state := f.Store.State()
+	i, err := f.localInstance(state, request.Instance)
+	if err != nil {
+		return out, err
+	}
+	c, _ := state.Cluster(i.Cluster)
+	release, err := f.slots.Acquire(ctx, c.Name)
+	if err != nil {
+		return out, err
+	}
+	defer release()
+	pg, err := f.Handle(i)
+	if err != nil {
+		return out, err
+	}
+	l, _ := state.Leadership(c.Name)
+	job := changes.Request{Query: request.Query, Path: c.RepositoryPath(l.SystemID), Major: c.Spec.Version}
+	job.Bin, job.CacheDir = pg.Version.Bin, pg.ChangesCache()
+	if c.Spec.Instances > 0 && c.Deleted == nil {
+		if err := readEnd(ctx, pg, &job); err != nil {
+			return out, model.Errorf(model.CodeUnavailable, "failed to ask %s for the end of its WAL: %v", i.Name, err)
+		}
+	}
+	err = model.Errorf(model.CodeRefused, "cluster %s has no usable backup yet", c.Name).
+		WithHint("see pgctl backup list %s", c.Name)
+	for _, view := range c.Repositories() {
+		job.AccessFile = pg.RepositoryFile(view.IsSecond())
+		job.Backups = slices.DeleteFunc(slices.Clone(view.BackupState().Backups), func(b model.BaseBackup) bool {
+			return b.Unusable != "" || b.Detached
+		})
+		if len(job.Backups) == 0 {
+			continue
+		}
+		out, err = control.RunChild(ctx, pg, control.ChangesDir, changes.Command(), job, func(api.DataChanges) {})
+		if err == nil {
+			break
+		}
+		err = model.Errorf(model.CodeUnavailable, "failed to read the WAL of %s: %v", c.Name, err)
+	}
+	return out, err
+}
+
+// readEnd completes a job with the WAL that only the running primary has.
+func readEnd(ctx context.Context, pg *control.Instance, job *changes.Request) error {
+	ctx, cancel := context.WithTimeout(ctx, answerTimeout/2)
+	defer cancel()
+	conn, err := pg.Connect(ctx, "postgres")
+	if err != nil {
+		return err
+	}
+	defer conn.Close(ctx)
+	var flushed, timeline int64
+	if err := conn.QueryRow(ctx, `select (lsn - '0/0')::bigint, ('x' || left(pg_walfile_name(lsn), 8))::bit(32)::bigint
+		from pg_current_wal_flush_lsn() lsn`).Scan(&flushed, &timeline); err != nil {
+		return err
+	}
+	history, err := pg.History(model.Timeline(timeline))
+	job.History = append(history, model.TimelineSwitch{Timeline: model.Timeline(timeline), End: archive.OpenEnded})
+	job.Flushed, job.WALDir = model.LSN(flushed), fmt.Sprint(pg.PGData(), "/pg_wal")
+	return err
+}

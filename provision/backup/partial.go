@@ -1,0 +1,168 @@
+package backup
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"golang.org/x/sys/unix"
+
+	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/provision/datacopy"
+	"github.com/pgctl/pgctl/provision/objectcopy"
+)
+
+// ReadFiles returns the content of those files of a backup for which want returns true, by their paths. want is called
+// from several goroutines. Parts of a file that the backup has missed, because it was truncated meanwhile, are zeros.
+func (r *Repository) ReadFiles(ctx context.Context, id string, want func(string) bool) (map[string][]byte, error) {
+	b, err := r.record(id)
+	if err != nil {
+		return nil, err
+	}
+	var mu sync.Mutex
+	files := map[string][]byte{}
+	write := func(p place, data []byte) error {
+		mu.Lock()
+		defer mu.Unlock()
+		lacking := max(int(p.offset)+len(data)-len(files[p.path]), 0)
+		files[p.path] = append(files[p.path], make([]byte, lacking)...)
+		copy(files[p.path][p.offset:], data)
+		return nil
+	}
+	return files, datacopy.Each(ctx, b.Parts, func(ctx context.Context, n int) error {
+		part, err := r.indexPart(indexName(id, n))
+		needed := make([][]place, len(part.Packs))
+		for _, e := range slices.DeleteFunc(part.Extents, func(e indexedExtent) bool { return !want(e.Path) }) {
+			for i, b := range e.blocks() {
+				needed[b.pack] = append(needed[b.pack], place{b, e.Path, e.Offset + int64(i)*datacopy.BlockSize})
+			}
+		}
+		return cmp.Or(err, r.fetch(ctx, part.Packs, needed, write))
+	})
+}
+
+// databaseFile captures the database of a file whose absence recovery can bear: any fork of a relation but init.
+var databaseFile = regexp.MustCompile(`^(?:base|pg_tblspc/\d+/PG_[^/]+)/(\d+)/\d+(?:_fsm|_vm)?(?:\.\d+)?$`)
+
+// restoreObject recovers one database in a scratch instance, and copies it or one of its tables to j.Object.Target.
+//
+// The files of the other databases are holes, on which the full-page images in the WAL can still be replayed. Only
+// recovery tells which OID has the name at the target, so a database that was renamed since the backup takes two.
+func (j *job) restoreObject(ctx context.Context, r route) (result Update, err error) {
+	ctx, stop := whileSpaceLasts(ctx, j.dir)
+	defer stop()
+	defer func() { err = cmp.Or(context.Cause(ctx), err) }()
+	wanted, err := j.guessDatabases(ctx, r.backup, j.Object.Database, "template1")
+	wanted = append(wanted, r.stop.Edits.Templates...)
+	for pgdata := filepath.Join(j.dir, "pgdata"); err == nil; err = errors.Join(os.RemoveAll(pgdata),
+		j.clearRelocated(r.stop.Edits)) {
+		var omitted []uint32
+		j.omits = func(path string) bool {
+			m := databaseFile.FindStringSubmatch(path)
+			if m == nil {
+				return false
+			}
+			oid, _ := strconv.ParseUint(m[1], 10, 32) // PostgreSQL would ignore any other directory
+			if !slices.Contains(wanted, uint32(oid)) && !slices.Contains(omitted, uint32(oid)) {
+				omitted = append(omitted, uint32(oid))
+			}
+			return slices.Contains(omitted, uint32(oid))
+		}
+		if result.Fetched, err = j.extract(ctx, r.backup, pgdata, false); err != nil {
+			break
+		}
+		var missed uint32
+		if result.Result, missed, err = j.recoverAndCopy(ctx, pgdata, r, omitted); missed == 0 {
+			break
+		}
+		wanted = append(wanted, missed)
+	}
+	result.Backup = r.backup.ID
+	return result, err
+}
+
+// guessDatabases returns the OIDs that precede the names in the backup's pg_database, even in dead rows.
+func (j *job) guessDatabases(ctx context.Context, b record, names ...string) (oids []uint32, err error) {
+	const pgDatabase = "global/1262"
+	files, err := j.repository.ReadFiles(ctx, b.ID, func(path string) bool { return path == pgDatabase })
+	if _, found := files[pgDatabase]; !found && err == nil { // VACUUM FULL has moved it
+		files, err = j.repository.ReadFiles(ctx, b.ID, func(path string) bool { return filepath.Dir(path) == "global" })
+	}
+	for _, content := range files {
+		for _, name := range names {
+			parts := bytes.Split(content, append([]byte(name), make([]byte, max(64-len(name), 1))...))
+			for _, before := range parts[:len(parts)-1] {
+				if len(before) >= 4 {
+					oids = append(oids, binary.NativeEndian.Uint32(before[len(before)-4:]))
+				}
+			}
+		}
+	}
+	return oids, err
+}
+
+// recoverAndCopy describes what it has copied, or returns the OID of the database if that is among the omitted.
+func (j *job) recoverAndCopy(
+	ctx context.Context, pgdata string, r route, omitted []uint32,
+) (result string, missed uint32, err error) {
+	server, _, err := j.recover(ctx, pgdata, r)
+	if err != nil {
+		return "", 0, err
+	}
+	defer server.close()
+	conn, err := server.sharedSession(ctx)
+	if err != nil {
+		return "", 0, err
+	}
+	var oid uint32
+	err = conn.QueryRow(ctx, "select oid from pg_database where datname = $1", j.Object.Database).Scan(&oid)
+	switch err = cmp.Or(err, conn.Close(ctx)); {
+	case errors.Is(err, pgx.ErrNoRows):
+		j.recovered = true
+		return "", 0, fmt.Errorf("database %s did not exist at the target", j.Object.Database)
+	case err != nil:
+		return "", 0, err
+	case slices.Contains(omitted, oid):
+		return "", oid, nil
+	}
+	j.recovered = true
+	j.report(Update{Progress: StepCopyObject})
+	result, err = objectcopy.Copy{
+		Request: *j.Object, Source: server.conninfo(), Connect: server.session, Bin: j.Bin,
+		CheckSpace: func(size int64) error { return checkSpace(j.dir, size) },
+	}.Run(ctx)
+	if last := r.stop.LastCommit; !last.IsZero() {
+		result += "; its last commit is of " + last.Format(time.RFC3339Nano)
+	}
+	return result, 0, err
+}
+
+// whileSpaceLasts returns a context that ends before the disk of dir is full, since the primary is on it too.
+func whileSpaceLasts(ctx context.Context, dir string) (_ context.Context, stop func()) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	go func() {
+		for clock.Sleep(ctx, 100*time.Millisecond) == nil {
+			var disk unix.Statfs_t
+			if unix.Statfs(dir, &disk) != nil {
+				continue // the work itself fails
+			}
+			if free := int64(disk.Bavail) * disk.Bsize; free < min(int64(disk.Blocks)*disk.Bsize/10, 1<<30) {
+				cancel(fmt.Errorf("not enough disk space: only %s were left for the primary; restore a copy with --as instead",
+					model.FormatBytes(free)))
+			}
+		}
+	}()
+	return ctx, func() { cancel(nil) }
+}

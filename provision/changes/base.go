@@ -1,0 +1,113 @@
+package changes
+
+import (
+	"fmt"
+	"maps"
+	"path"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// readFiles returns the content of those files of a base backup for which want returns true, by their paths.
+type readFiles func(want func(path string) bool) (map[string][]byte, error)
+
+// relationPath captures the database, the file node and the segment of a main fork.
+var relationPath = regexp.MustCompile(`^(?:global|base/(\d+)|pg_tblspc/\d+/PG_[^/]+/(\d+))/(\d+)(?:\.(\d+))?$`)
+
+func parsePath(name string) (file fileID, segment uint32, ok bool) {
+	m := relationPath.FindStringSubmatch(name)
+	if m == nil {
+		return file, 0, false
+	}
+	return fileID{number(m[1] + m[2]), number(m[3])}, number(m[4]), true
+}
+
+// number returns 0 for anything but a decimal number of 32 bits.
+func number(text string) uint32 {
+	n, _ := strconv.ParseUint(text, 10, 32)
+	return uint32(n)
+}
+
+// loadBase reads the catalogs from a base backup. Its pages may be torn or ahead of their time, but then the WAL of the
+// backup has an image of them.
+func (s *state) loadBase(read readFiles) error {
+	all := map[string][]byte{}
+	for known := 0; known < s.countFollowed(); { // one round, unless a catalog has been rewritten
+		known = s.countFollowed()
+		files, err := read(func(name string) bool {
+			file, _, isRelation := parsePath(name)
+			_, have := all[name]
+			return !have && (isRelation && s.Names.follows(file.Node) || path.Base(name) == "pg_filenode.map" ||
+				strings.HasPrefix(name, "pg_xact/"))
+		})
+		if err != nil {
+			return err
+		}
+		for name, content := range files {
+			s.Names.loadFile(name, content)
+		}
+		maps.Copy(all, files)
+	}
+	for file, pages := range s.Names.Files {
+		for block, p := range pages {
+			for offset, t := range p {
+				s.settle(all, place{file, block, offset}, t)
+			}
+		}
+	}
+	return nil
+}
+
+func (s *state) countFollowed() (n int) {
+	for node := range s.Names.Catalogs {
+		if s.Names.follows(node) {
+			n++
+		}
+	}
+	return n
+}
+
+func (c *catalogs) loadFile(name string, content []byte) {
+	if path.Base(name) == "pg_filenode.map" && len(content) >= 8 { // RelMapFile, in utils/cache/relmapper.c
+		for n := 0; n < int(u32(content, 4)) && 16+8*n <= len(content); n++ {
+			c.Catalogs[u32(content, 12+8*n)] = u32(content, 8+8*n)
+		}
+	}
+	file, segment, isRelation := parsePath(name)
+	if !isRelation {
+		return
+	}
+	block := segment * segmentPages
+	for image := range slices.Chunk(content[:len(content)-len(content)%pageSize], pageSize) {
+		if c.putPage(file, block, image); c.Catalogs[file.Node] == pgClass {
+			c.noteRewrites(image)
+			for _, t := range c.page(file, block) {
+				if t.Row.oid() == pgNamespace { // the only one of the three that is not in pg_filenode.map
+					c.Catalogs[t.Row.fileNode()] = pgNamespace
+				}
+			}
+		}
+		block++
+	}
+}
+
+// settle looks up the transactions of a tuple in pg_xact. One that has not committed may have begun before the backup,
+// and end in the WAL after it.
+func (s *state) settle(files map[string][]byte, at place, t tuple) {
+	const perFile, committed = 32 * pageSize * 4, 1 // see access/clog.h
+	isOpen := func(xid uint32) bool {
+		log, n := files[fmt.Sprintf("pg_xact/%04X", xid/perFile)], int(xid%perFile)
+		if n/4 < len(log) && log[n/4]>>(n%4*2)&3 == committed {
+			s.Names.Committed[xid] = true
+		}
+		return xid >= firstNormalXID && !s.Names.Committed[xid]
+	}
+	if isOpen(t.Xmin) {
+		s.open(t.Xmin).Added[at] = t.Row
+	}
+	if isOpen(t.Xmax) {
+		s.open(t.Xmax).Removed[at] = t.Row
+	}
+}

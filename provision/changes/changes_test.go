@@ -1,0 +1,255 @@
+package changes
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"io/fs"
+	"math"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/provision/archive"
+)
+
+// server is a PostgreSQL that keeps all its WAL.
+type server struct {
+	*testing.T
+	bin, dir string
+}
+
+func (s server) run(input string, args ...string) string {
+	s.Helper()
+	if args[0] = filepath.Join(s.bin, args[0]); os.Getuid() == 0 {
+		args = append([]string{"runuser", "-u", "postgres", "--"}, args...)
+	}
+	cmd := exec.Command(args[0], args[1:]...)
+	cmd.Dir, cmd.Stdin = s.dir, strings.NewReader(input)
+	cmd.Env = append(os.Environ(), "PGHOST="+s.dir, "PGUSER=postgres", "PGCLIENTENCODING=UTF8")
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		s.Fatalf("%s: %v\n%s", cmd, err, out)
+	}
+	return strings.TrimSpace(string(out))
+}
+
+func (s server) sql(script string) string {
+	s.Helper()
+	return s.run(strings.ReplaceAll(script, "$DIR", s.dir), "psql", "-XAtq", "-v", "ON_ERROR_STOP=1")
+}
+
+func (s server) flushed() model.LSN {
+	lsn, _ := model.ParseLSN(s.sql("select pg_current_wal_flush_lsn()"))
+	return lsn
+}
+
+func startServer(t *testing.T, bin string) server {
+	dir, err := os.MkdirTemp("", "pgctl-changes-")
+	if err := cmp.Or(err, os.Chmod(dir, 0o777)); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = os.RemoveAll(dir) })
+	s := server{t, bin, dir}
+	s.run("", "initdb", "-D", "data", "-U", "postgres", "-E", "UTF8", "--locale=C", "--no-sync", "--wal-segsize=1", "-k")
+	s.run("", "pg_ctl", "-D", "data", "-l", "log", "start", "-o", "-h '' -k "+dir+
+		" -c fsync=off -c wal_keep_size=1GB -c max_prepared_transactions=2 -c allow_in_place_tablespaces=on")
+	t.Cleanup(func() { s.run("", "pg_ctl", "-D", "data", "stop", "-m", "immediate") })
+	return s
+}
+
+// backUp returns a job that reads from a new base backup on.
+func (s server) backUp(name string) *job {
+	s.run("", "pg_basebackup", "-D", name, "-X", "none", "-c", "fast", "--no-sync", "--no-manifest")
+	label, _ := os.ReadFile(filepath.Join(s.dir, name, "backup_label"))
+	b := model.BaseBackup{ID: name, End: s.flushed()}
+	b.Start, _ = model.ParseLSN(strings.Fields(string(label))[3])
+	history := model.TimelineHistory{{Timeline: 1, End: archive.OpenEnded}}
+	j := &job{Request: Request{Backups: []model.BaseBackup{b}, History: history, CacheDir: s.TempDir()}}
+	_, _ = fmt.Sscan(s.sql("select current_setting('server_version_num')::int / 10000"), &j.Major)
+	store := withLocal{archive.Dir(s.TempDir()), s.dir + "/data/pg_wal"}
+	j.dumper = dumper{archive.WAL{Store: store, History: history, SegmentSize: 1 << 20}, s.bin, s.TempDir()}
+	j.readBackup = func(_ context.Context, _ string, want func(string) bool) (map[string][]byte, error) {
+		root, files := os.DirFS(filepath.Join(s.dir, name)), map[string][]byte{}
+		return files, fs.WalkDir(root, ".", func(path string, e fs.DirEntry, err error) error {
+			if err == nil && !e.IsDir() && want(path) {
+				files[path], err = fs.ReadFile(root, path)
+			}
+			return err
+		})
+	}
+	return j
+}
+
+// list returns all changes so far, oldest first.
+func (s server) list(j *job) (lines []string) {
+	s.Helper()
+	j.Flushed, j.deadline = s.flushed(), math.MaxInt64
+	result := j.collect(s.Context())
+	if result.Unread != 0 || result.Problems != nil {
+		s.Fatalf("%+v", result)
+	}
+	for _, c := range slices.Backward(result.Changes) {
+		if time.Since(c.Time).Abs() > time.Hour {
+			s.Errorf("%+v has a wrong time", c)
+		}
+		lines = append(lines, strings.TrimSuffix(fmt.Sprint(c.Kind, " ", c.Database, " ", c.Describe(), " ", c.Rows), " 0"))
+	}
+	return lines
+}
+
+// beforeBackup leaves outdated rows in the catalogs, a moved pg_class, and a transaction that ends later.
+const beforeBackup = `create database shop; \c shop
+	create table old_name as select generate_series(1, 500) n; alter table old_name rename to early;
+	begin; alter table early rename to aborted; rollback;
+	create table pending (); create schema s; create table s.t (n int);
+	\c template1
+	vacuum full pg_class, pg_namespace;
+	\c shop
+	begin; drop table pending; prepare transaction 'p'`
+
+// Each step is a psql script in the database shop, with the changes that it makes.
+var steps = [][]string{
+	{"commit prepared 'p'", "drop-table shop public.pending"},
+	{"delete from early where n <= 200", "delete shop public.early 200"},
+	{"update early set n = -n", "update shop public.early 300"},
+	{"delete from early where n >= -299"},
+	{"begin; delete from early; truncate early; drop table early; drop schema s cascade; rollback"},
+	{"create temp table t as select generate_series(1, 500); delete from t; truncate t; drop table t; discard all"},
+	{`create index i on early (n); cluster early using i; vacuum full early; alter table early alter n type bigint;
+		alter table early set unlogged; alter table early set logged; reindex table early;
+		create tablespace space location ''; alter table early set tablespace space`},
+	{"create materialized view m as table early; refresh materialized view m; drop materialized view m"},
+	{"begin; create table new as select generate_series(1, 500); delete from new; truncate new; drop table new; commit"},
+	{"begin; savepoint a; truncate early; rollback to a; savepoint b; drop table early; rollback to b; commit"},
+	{
+		`do $$ declare i int; begin for i in select n from early limit 150 loop
+			begin delete from early where n = i; exception when others then end; end loop; end $$`,
+		"delete shop public.early 150",
+	},
+	{"begin; truncate early; alter table early alter n type int; commit", "truncate shop public.early"},
+	{
+		`checkpoint; alter table early rename to "Größe 1"; alter schema public rename to "A.b";
+		begin; alter table "A.b"."Größe 1" rename to unseen; drop table "A.b".unseen; commit;
+		alter schema "A.b" rename to public`, `drop-table shop "A.b"."Größe 1"`,
+	},
+	{
+		"create table again (); drop table again; create table again (); truncate again; drop table again",
+		"drop-table shop public.again", "truncate shop public.again", "drop-table shop public.again",
+	},
+	{
+		`create table p (n int) partition by list (n); create table p1 partition of p default; truncate p; drop table p`,
+		"truncate shop public.p1", "drop-table shop public.p1", "drop-table shop public.p",
+	},
+	{
+		"vacuum full; insert into s.t select generate_series(1, 100); alter table s.t rename to u; delete from s.u",
+		"delete shop s.u 100",
+	},
+	{"set wal_compression = pglz; checkpoint; truncate s.u", "truncate shop s.u"},
+	{"set wal_compression = lz4; checkpoint; truncate s.u", "truncate shop s.u"},
+	{"set wal_compression = zstd; checkpoint; truncate s.u", "truncate shop s.u"},
+	{
+		`\c postgres
+		create database logged template shop; create database copied template shop strategy file_copy;
+		create database fresh; alter database copied rename to moved;
+		\c logged
+		drop table s.u;
+		\c moved
+		drop schema s cascade;
+		\c fresh
+		create table f (); drop table f;
+		\c postgres
+		drop database moved`,
+		"drop-table logged s.u", "drop-table moved s.u", "drop-schema moved s", "drop-table fresh public.f",
+		"drop-database moved moved",
+	},
+	{"begin; drop table s.u; prepare transaction 'q'; rollback prepared 'q'"},
+	{"begin; insert into s.u select generate_series(1, 50000); delete from s.u; prepare transaction 'r'"},
+	{"select pg_switch_wal(); commit prepared 'r'", "delete shop s.u 50000"},
+}
+
+func TestChangesAreNamed(t *testing.T) {
+	bins := filepath.SplitList(os.Getenv("PGCTL_TEST_POSTGRES"))
+	if bins == nil {
+		bins, _ = filepath.Glob("/usr/lib/postgresql/*/bin")
+	}
+	if len(bins) == 0 {
+		t.Skip("requires PostgreSQL")
+	}
+	for _, bin := range bins {
+		t.Run(filepath.Base(filepath.Dir(bin)), func(t *testing.T) {
+			t.Parallel()
+			s := startServer(t, bin)
+			s.sql(beforeBackup)
+			j, want := s.backUp("backup"), []string(nil)
+			methods := s.sql("select enumvals from pg_settings where name = 'wal_compression'")
+			for _, step := range steps {
+				if m := regexp.MustCompile(`wal_compression = (\w+)`).FindStringSubmatch(step[0]); m != nil &&
+					!strings.Contains(methods, m[1]) {
+					t.Logf("this PostgreSQL lacks %s", m[1])
+					continue
+				}
+				s.sql("\\c shop\n" + step[0])
+				if got := s.list(j); len(got) < len(want) || !slices.Equal(got[len(want):], step[1:]) {
+					t.Fatalf("%s\ngot %q\nwant %q", step[0], got, append(want, step[1:]...))
+				}
+				want = append(want, step[1:]...)
+			}
+			if err := os.Truncate(filepath.Join(j.CacheDir, "backup"), 100); err != nil {
+				t.Fatal(err)
+			}
+			if got := s.list(j); !slices.Equal(got, want) {
+				t.Errorf("without the cache: got %q\nwant %q", got, want)
+			}
+		})
+	}
+}
+
+func TestTrimmingKeepsDropsAndLargeChanges(t *testing.T) {
+	var p period
+	p.add([]api.DataChange{{Kind: api.DropTable}, {Kind: api.DeleteRows, Rows: 5000}, {ID: "oldest", Rows: 100}})
+	p.add(slices.Repeat([]api.DataChange{{Rows: 100}}, maxCached-2))
+	if !p.Trimmed || len(p.Changes) != maxCached || p.Changes[1].Rows != 5000 || p.Changes[2].ID != "" {
+		t.Errorf("%d changes remain, beginning with %+v", len(p.Changes), p.Changes[:3])
+	}
+}
+
+func TestQuery(t *testing.T) {
+	change := api.DataChange{Kind: api.Truncate, Object: `sales."Orders"`}
+	for table, want := range map[string]bool{
+		"": true, "Orders": true, `"Orders"`: true, "sales.Orders": true, "ders": false, "public.Orders": false,
+	} {
+		if got := (Query{Table: table}).matches(change); got != want {
+			t.Errorf("%q matches: %v", table, got)
+		}
+	}
+}
+
+// A cluster's superusers control its WAL and its pages.
+func FuzzCatalogsAndLines(f *testing.F) {
+	f.Add([]byte("rmgr: Transaction len (rec/tot): 34/34, tx: 0, lsn: 0/1, prev 0/0, desc: COMMIT_PREPARED 7: "+
+		"2026-12-25 14:30:00.123456 UTC; rels: base/5/1259; subxacts: 8"), byte(heapUpdate))
+	f.Add(bytes.Repeat([]byte{40, 0x80, 0x40, 1}, 64), byte(heapInsert))
+	f.Fuzz(func(_ *testing.T, data []byte, info byte) {
+		s := newState(18)
+		s.Names.loadFile("global/pg_filenode.map", data)
+		s.Names.loadFile("base/5/1259", append(bytes.Clone(data), make([]byte, pageSize)...))
+		s.redo(&catalogRecord{xid: 7, rmgr: rmgrHeap, info: info, data: data, blocks: []catalogBlock{
+			{file: fileID{5, pgClass}, data: data},
+		}})
+		if l, ok := parseLine(data); ok {
+			s.open(7).Deleted[l.file()] = api.ManyRows
+			e, _, _ := l.ending()
+			s.end(e)
+		}
+		s.end(ending{committed: true, xids: []uint32{7}})
+	})
+}

@@ -1,0 +1,160 @@
+package changes
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/pgctl/pgctl/api"
+)
+
+// state is what the WAL up to some point has left behind.
+type state struct {
+	Major int
+	Names catalogs
+	Open  map[uint32]*transaction // by transaction ID, including those of subtransactions
+}
+
+func newState(major int) *state {
+	return &state{Major: major, Names: newCatalogs(), Open: map[uint32]*transaction{}}
+}
+
+// transaction is what one has done so far.
+type transaction struct {
+	Deleted, Updated map[fileID]int64 // rows
+	Added, Removed   map[place]row    // of the catalogs; an update does both
+}
+
+func newTransaction() *transaction {
+	return &transaction{map[fileID]int64{}, map[fileID]int64{}, map[place]row{}, map[place]row{}}
+}
+
+func (s *state) open(xid uint32) *transaction {
+	if s.Open[xid] == nil {
+		s.Open[xid] = newTransaction()
+	}
+	return s.Open[xid]
+}
+
+// ending is a commit or abort.
+type ending struct {
+	committed bool
+	xids      []uint32 // of the transaction and its subtransactions
+	unlinked  []fileID
+}
+
+// end returns the destructive changes of a transaction that has ended, without their ID and time.
+func (s *state) end(e ending) (changes []api.DataChange) {
+	whole, touched := newTransaction(), []uint32(nil)
+	for _, xid := range e.xids {
+		t := s.Open[xid]
+		if delete(s.Open, xid); t == nil || !e.committed {
+			continue
+		}
+		for file, n := range t.Deleted {
+			whole.Deleted[file] += n
+		}
+		for file, n := range t.Updated {
+			whole.Updated[file] += n
+		}
+		maps.Copy(whole.Added, t.Added)
+		if maps.Copy(whole.Removed, t.Removed); len(t.Added)+len(t.Removed) > 0 {
+			touched = append(touched, xid)
+		}
+	}
+	changes = slices.Concat(s.judgeCatalogs(whole), s.judgeRows(whole, api.DeleteRows, whole.Deleted),
+		s.judgeRows(whole, api.UpdateRows, whole.Updated))
+	for _, xid := range touched { // only now, so that the names are those from before
+		s.Names.Committed[xid] = true
+	}
+	for _, file := range e.unlinked {
+		delete(s.Names.Files, file)
+	}
+	slices.SortFunc(changes, func(b, a api.DataChange) int { // backwards, since lists begin with the newest
+		return cmp.Or(strings.Compare(a.Object, b.Object), cmp.Compare(a.Kind, b.Kind), strings.Compare(a.Unnamed, b.Unnamed))
+	})
+	return slices.Compact(changes) // a rewrite of a catalog can remove a row from two files
+}
+
+// judgeCatalogs compares the rows that existed before a transaction with those that it has written.
+func (s *state) judgeCatalogs(t *transaction) (changes []api.DataChange) {
+	type object struct{ catalog, database, oid uint32 }
+	objectAt := func(at place, r row) object { return object{s.Names.Catalogs[at.File.Node], at.File.Database, r.oid()} }
+	versions, survives, transient := map[object][]row{}, map[object]bool{}, map[uint32]bool{}
+	for at, r := range t.Added {
+		o := objectAt(at, r)
+		versions[o], survives[o] = append(versions[o], r), survives[o] || t.Removed[at] == nil
+		if o.catalog == pgClass && transientName.MatchString(r.name()) {
+			transient[r.oid()] = true // which is also its first file node
+		}
+	}
+	var gone []uint32
+	for at, old := range t.Removed {
+		switch o := objectAt(at, old); {
+		case t.Added[at] != nil:
+		case o.catalog == pgClass && !old.isTable(s.Major):
+		case o.catalog == pgClass && !survives[o]:
+			changes = append(changes, s.ofTable(api.DropTable, o.database, old))
+		case o.catalog == pgClass && isTruncation(old, versions[o], transient):
+			changes = append(changes, s.ofTable(api.Truncate, o.database, old))
+		case survives[o]:
+		case o.catalog == pgDatabase:
+			changes, gone = append(changes, api.DataChange{Kind: api.DropDatabase, Database: old.name()}), append(gone, o.oid)
+		case !strings.HasPrefix(old.name(), "pg_"): // which only temporary schemas may be called
+			changes = append(changes, s.inDatabase(api.DataChange{Kind: api.DropSchema, Object: quote(old.name())}, o.database))
+		}
+	}
+	for _, database := range gone {
+		maps.DeleteFunc(s.Names.Files, func(file fileID, _ map[uint32]page) bool { return file.Database == database })
+	}
+	return changes
+}
+
+// isTruncation reports whether a table has got a new, empty file. VACUUM FULL, CLUSTER and ALTER TABLE give it that of
+// a transient table instead, and SET TABLESPACE one in another tablespace.
+func isTruncation(old row, versions []row, transient map[uint32]bool) bool {
+	isEmpty := func(r row) bool { return r.fileNode() != old.fileNode() && !transient[r.fileNode()] }
+	hasMoved := func(r row) bool { return r.tablespace() != old.tablespace() }
+	return slices.ContainsFunc(versions, isEmpty) && !slices.ContainsFunc(versions, hasMoved)
+}
+
+func (s *state) judgeRows(t *transaction, kind api.ChangeKind, counts map[fileID]int64) (changes []api.DataChange) {
+	for file, n := range counts {
+		if n < api.ManyRows || file.Node < firstUserOID || s.Names.Catalogs[file.Node] != 0 {
+			continue
+		}
+		isNew := false
+		for at, r := range t.Added {
+			isNew = isNew || s.Names.Catalogs[at.File.Node] == pgClass && r.fileNode() == file.Node
+		}
+		var change api.DataChange
+		switch r := s.Names.table(file); {
+		case r == nil && !isNew:
+			change = s.inDatabase(api.DataChange{Kind: kind, Unnamed: fmt.Sprint("file ", file.Node)}, file.Database)
+		case r != nil && r.isTable(s.Major):
+			change = s.ofTable(kind, file.Database, r)
+		default:
+			continue
+		}
+		change.Rows = n
+		changes = append(changes, change)
+	}
+	return changes
+}
+
+func (s *state) ofTable(kind api.ChangeKind, database uint32, r row) api.DataChange {
+	change := api.DataChange{Kind: kind, Unnamed: fmt.Sprintf("table %s in schema %d", quote(r.name()), r.namespace())}
+	if schema := s.Names.name(pgNamespace, database, r.namespace()); schema != "" {
+		change.Object, change.Unnamed = quote(schema)+"."+quote(r.name()), ""
+	}
+	return s.inDatabase(change, database)
+}
+
+func (s *state) inDatabase(change api.DataChange, oid uint32) api.DataChange {
+	if change.Database = s.Names.name(pgDatabase, 0, oid); change.Database == "" {
+		change.Unnamed = fmt.Sprintf("%s in database %d", cmp.Or(change.Unnamed, change.Object), oid)
+	}
+	return change
+}

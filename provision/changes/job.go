@@ -1,0 +1,259 @@
+// Package changes finds the destructive commits in a cluster's WAL: dropped databases, schemas and tables, truncations,
+// and transactions that delete or update many rows.
+//
+// pg_waldump tells which transactions have committed, and which rows they have changed. It knows no names, and those of
+// dropped objects are in no running instance. So the package reads pg_database, pg_namespace and pg_class from a base
+// backup, and replays the records of these three catalogs on them.
+package changes
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"encoding/gob"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/provision/archive"
+	"github.com/pgctl/pgctl/provision/backup"
+)
+
+const (
+	// MaxListed is the most changes in a result.
+	MaxListed = 500
+	// maxCached is the most changes that are kept for the WAL after one backup.
+	maxCached = 20_000
+	// workTime is when a job returns what it has, so that its caller can show progress or lose interest.
+	workTime = 3 * time.Second
+	// cacheFormat changes with the meaning of anything in the cache.
+	cacheFormat = 1
+)
+
+// Query selects changes.
+type Query struct {
+	Since time.Time `json:"since"`
+	Table string    `json:"table,omitempty"` // TABLE or SCHEMA.TABLE, as in api.DataChange.Object or without its quotes
+}
+
+func (q Query) matches(c api.DataChange) bool {
+	isTable := func(object string) bool { return strings.HasSuffix("."+object, "."+q.Table) }
+	return !c.Time.Before(q.Since) && (q.Table == "" ||
+		c.Kind != api.DropSchema && (isTable(c.Object) || isTable(strings.ReplaceAll(c.Object, `"`, ""))))
+}
+
+// Request is the input of Run.
+type Request struct {
+	Query
+	AccessFile string             `json:"accessFile"` // see backup.OpenFile
+	Path       string             `json:"path"`       // the cluster's directory in the repository
+	Backups    []model.BaseBackup `json:"backups"`    // the usable ones, oldest first
+	Major      int                `json:"major"`
+	Bin        string             `json:"bin"`
+	CacheDir   string             `json:"cacheDir"`
+
+	// A running primary has the WAL that is not archived yet. Without one, these are empty.
+	WALDir  string                `json:"walDir,omitempty"`
+	History model.TimelineHistory `json:"history,omitempty"` // see archive.LatestHistory
+	Flushed model.LSN             `json:"flushed,omitempty"`
+}
+
+// Command returns the arguments with which pgctl serves Run as a child job.
+func Command() []string { return []string{"backup", "changes"} }
+
+type job struct {
+	Request
+	readBackup func(ctx context.Context, id string, want func(string) bool) (map[string][]byte, error)
+	dumper     dumper
+	deadline   time.Duration // since boot
+	hasRead    bool          // at least one batch, however late
+}
+
+// Run reports the changes that match a query, as far as it gets within a few seconds. The next run continues from
+// there. It keeps copies of WAL in the working directory.
+func Run(ctx context.Context, request Request, report func(api.DataChanges)) error {
+	j := &job{Request: request, deadline: clock.SinceBoot() + workTime}
+	if err := j.open(); err != nil {
+		return err
+	}
+	report(j.collect(ctx))
+	return errors.Join(ctx.Err(), j.forgetExpired())
+}
+
+func (j *job) collect(ctx context.Context) api.DataChanges {
+	result, until := api.DataChanges{Changes: []api.DataChange{}}, j.Flushed
+	for _, b := range slices.Backward(j.Backups) {
+		p := period{backup: b, file: filepath.Join(j.CacheDir, b.ID)}
+		if err := j.advance(ctx, &p, until); err != nil {
+			result.Problems = append(result.Problems, fmt.Sprintf("after backup %s: %s", b.ID, model.Message(err)))
+		} else if p.Reached < until && !p.atEnd {
+			result.Unread += int64(until - p.Reached)
+		}
+		for _, c := range slices.Backward(p.Changes) {
+			if id, _ := model.ParseChangeID(c.ID); id.LSN < until && j.matches(c) {
+				result.Changes = append(result.Changes, c)
+			}
+		}
+		result.More = result.More || p.Trimmed || len(result.Changes) > MaxListed
+		if until = b.End; b.Finished.Before(j.Since) || len(result.Changes) > MaxListed {
+			break
+		}
+	}
+	result.Changes = result.Changes[:min(len(result.Changes), MaxListed)]
+	return result
+}
+
+func (j *job) open() error {
+	repository, err := backup.OpenFile(j.AccessFile, j.Path)
+	if err != nil {
+		return err
+	}
+	j.dumper, j.readBackup = dumper{bin: j.Bin, dir: "."}, repository.ReadFiles
+	if j.dumper.wal, err = repository.WAL(); err != nil {
+		return err
+	}
+	if j.History == nil {
+		j.Flushed, err = j.dumper.wal.End()
+		return err
+	}
+	archived, err := backup.OpenArchive(j.AccessFile, j.Path)
+	j.dumper.wal.Store, j.dumper.wal.History = withLocal{archived, j.WALDir}, j.History
+	return err
+}
+
+// withLocal is an archive together with the segments that have yet to reach it.
+type withLocal struct {
+	archive.Store
+	dir string
+}
+
+func (s withLocal) Get(name string) (io.ReadCloser, error) {
+	f, err := s.Store.Get(name)
+	if err != nil {
+		if local, localErr := os.Open(filepath.Join(s.dir, path.Base(name))); localErr == nil {
+			return local, nil
+		}
+	}
+	return f, err
+}
+
+// period is the WAL from one backup to the next. Its file in the cache has its exported fields, and then its state.
+type period struct {
+	Key      string // of the series and the format
+	Reached  model.LSN
+	Timeline model.Timeline   // of Reached
+	Changes  []api.DataChange // oldest first
+	Trimmed  bool
+
+	backup model.BaseBackup
+	file   string
+	atEnd  bool // no whole record is left, although Reached may fall short of the target
+}
+
+// advance loads p from the cache, and reads on up to an LSN until the deadline.
+func (j *job) advance(ctx context.Context, p *period, until model.LSN) error {
+	wal, s := j.dumper.wal, newState(j.Major)
+	cached := p.load(fmt.Sprint(cacheFormat, " ", j.Path), wal, until, s)
+	if p.Reached >= until || j.hasRead && clock.SinceBoot() > j.deadline {
+		return nil
+	}
+	if j.hasRead = true; !cached {
+		s = newState(j.Major)
+		err := s.loadBase(func(want func(string) bool) (map[string][]byte, error) {
+			return j.readBackup(ctx, p.backup.ID, want)
+		})
+		if err != nil {
+			return err
+		}
+	}
+	var readErr error
+	for more := true; more; more = readErr == nil && !p.atEnd && clock.SinceBoot() < j.deadline {
+		var b batch
+		b, readErr = s.readBatch(wal, p.Reached, until)
+		changes, err := s.apply(ctx, j.dumper, b, p.backup.End)
+		if err != nil {
+			return err
+		}
+		// The primary may have flushed only a part of its last record.
+		if j.History != nil && until == j.Flushed && model.CodeOf(readErr) == model.CodeRefused &&
+			until-b.end < model.LSN(wal.SegmentSize) {
+			readErr, p.atEnd = nil, true
+		}
+		p.atEnd = p.atEnd || b.end == until || b.end == p.Reached
+		p.Reached, p.Timeline = b.end, wal.TimelineAt(b.end)
+		p.add(changes)
+	}
+	return errors.Join(readErr, p.save(s))
+}
+
+// load reads p from the cache, and s too unless p is complete. It starts over if a failover has discarded its WAL.
+func (p *period) load(key string, wal archive.WAL, until model.LSN, s *state) (ok bool) {
+	if f, err := os.Open(p.file); err == nil {
+		defer f.Close()
+		decoder := gob.NewDecoder(bufio.NewReader(f))
+		ok = decoder.Decode(p) == nil && p.Key == key && wal.TimelineAt(p.Reached) == p.Timeline &&
+			(p.Reached >= until || decoder.Decode(s) == nil)
+	}
+	if !ok {
+		*p = period{Key: key, Reached: p.backup.Start, backup: p.backup, file: p.file}
+	}
+	return ok
+}
+
+// save syncs nothing: load rejects a file that a power loss has cut short.
+func (p *period) save(s *state) error {
+	f, err := os.OpenFile(p.file+".new", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	if err != nil {
+		return err
+	}
+	encoder := gob.NewEncoder(f)
+	if err := errors.Join(encoder.Encode(p), encoder.Encode(s), f.Close()); err != nil {
+		return errors.Join(err, os.Remove(f.Name()))
+	}
+	return os.Rename(f.Name(), p.file)
+}
+
+// add appends changes. Beyond maxCached, it gives up those with the fewest rows, and then the oldest.
+func (p *period) add(changes []api.DataChange) {
+	p.Changes = append(p.Changes, changes...)
+	excess := len(p.Changes) - maxCached
+	if excess <= 0 {
+		return
+	}
+	size := func(c api.DataChange) int64 { return cmp.Or(c.Rows, 1<<62) }
+	sizes := make([]int64, len(p.Changes))
+	for i, c := range p.Changes {
+		sizes[i] = size(c)
+	}
+	slices.Sort(sizes)
+	limit := sizes[excess-1]
+	ties := excess - slices.Index(sizes, limit)
+	p.Changes, p.Trimmed = slices.DeleteFunc(p.Changes, func(c api.DataChange) bool {
+		if size(c) == limit {
+			ties--
+		}
+		return size(c) < limit || size(c) == limit && ties >= 0
+	}), true
+}
+
+func (j *job) forgetExpired() error {
+	files, err := os.ReadDir(j.CacheDir)
+	for _, f := range files {
+		if !slices.ContainsFunc(j.Backups, func(b model.BaseBackup) bool { return b.ID == f.Name() }) {
+			if failed := os.Remove(filepath.Join(j.CacheDir, f.Name())); !errors.Is(failed, fs.ErrNotExist) {
+				err = errors.Join(err, failed)
+			}
+		}
+	}
+	return err
+}

@@ -1,0 +1,84 @@
+package datacopy
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/pgctl/pgctl/internal/clock"
+)
+
+// ErrNoReflink means that two files cannot share their blocks.
+var ErrNoReflink = errors.New("the files are not on one file system that supports reflinks")
+
+// CanReflink reports whether the file system of a writable directory can share blocks between files.
+func CanReflink(dir string) bool {
+	var files [2]int
+	for i := range files {
+		fd, err := unix.Open(dir, unix.O_TMPFILE|unix.O_RDWR|unix.O_CLOEXEC, 0o600)
+		if err != nil {
+			return false
+		}
+		defer unix.Close(fd) //nolint:errcheck // it is empty
+		files[i] = fd
+	}
+	return unix.IoctlFileClone(files[0], files[1]) == nil
+}
+
+// reflinkAll makes the files share the blocks of those that c.Open returns. It reads none of them.
+func (c *Copy) reflinkAll(ctx context.Context, files []Extent) error {
+	return Each(ctx, len(files), func(_ context.Context, i int) error {
+		e := files[i]
+		if e.Dir {
+			return nil
+		}
+		defer c.Progress(e.Size, c.total)
+		from, err := c.Open(e.Path)
+		if errors.Is(err, fs.ErrNotExist) {
+			c.setEnd(e.Path, -1)
+			return nil
+		} else if err != nil {
+			return err
+		}
+		defer from.Close()
+		to, err := os.OpenFile(filepath.Join(c.Dir, e.Path), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+		if err != nil {
+			return err
+		}
+		defer to.Close()
+		if err := unix.IoctlFileClone(int(to.Fd()), int(from.Fd())); err == unix.EXDEV || err == unix.EOPNOTSUPP {
+			return fmt.Errorf("%s: %w", e.Path, ErrNoReflink)
+		} else if err != nil {
+			return fmt.Errorf("reflink %s: %w", e.Path, err)
+		}
+		info, err := to.Stat()
+		if err == nil {
+			c.setEnd(e.Path, info.Size())
+		}
+		return err
+	})
+}
+
+// CatchUp makes the next backup of s, which may be a standby, begin at a new checkpoint of its primary. It then has all
+// earlier commits, and next to no WAL to replay.
+func (s *Session) CatchUp(ctx context.Context, primary *Session) error {
+	if _, err := primary.StartBackup(ctx, "pgctl checkpoint"); err != nil { // the role may not run CHECKPOINT
+		return err
+	}
+	_, end, err := primary.StopBackup(ctx)
+	for err == nil {
+		var row []string
+		row, err = s.row(ctx, "select not pg_is_in_recovery() or pg_last_wal_replay_lsn() >= "+literal(end.LSN.String()))
+		if err != nil || row[0] == "t" {
+			break
+		}
+		err = clock.Sleep(ctx, 10*time.Millisecond)
+	}
+	return err
+}

@@ -1,0 +1,101 @@
+package control
+
+import (
+	"cmp"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"sync"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// ServeFiles lets the OS user of another instance open the files in this one's data directory for reading, until stop
+// is called. It returns the address for OpenServed. The daemon only passes descriptors: it reads and writes no data.
+func (i *Instance) ServeFiles(to *Instance) (address string, stop func(), err error) {
+	address = "@pgctl-" + rand.Text()
+	listener, err := net.ListenUnix("unixpacket", &net.UnixAddr{Net: "unixpacket", Name: address})
+	if err != nil {
+		return "", nil, err
+	}
+	var serving sync.WaitGroup
+	serving.Go(func() {
+		defer listener.Close() // refuses further clients instead of leaving them waiting
+		for {
+			client, err := listener.AcceptUnix()
+			if err != nil {
+				return
+			}
+			if uid, ok := peerUID(client); ok && uid == to.uid {
+				i.serveFile(client)
+			}
+			_ = client.Close() // nothing is buffered
+		}
+	})
+	return address, func() { _ = listener.Close(); serving.Wait() }, nil
+}
+
+// serveFile answers a path with one byte, which is an errno or comes with a descriptor. The client reports any failure.
+func (i *Instance) serveFile(client *net.UnixConn) {
+	defer time.AfterFunc(10*time.Second, func() { _ = client.Close() }).Stop()
+	path := make([]byte, unix.PathMax)
+	n, err := client.Read(path)
+	if err != nil {
+		return
+	}
+	fd, err := i.openOwn(string(path[:n]))
+	if err != nil {
+		errno, _ := errors.AsType[syscall.Errno](err)
+		_, _ = client.Write([]byte{byte(cmp.Or(errno, unix.EIO))})
+		return
+	}
+	_, _, _ = client.WriteMsgUnix([]byte{0}, unix.UnixRights(fd), nil)
+	_ = unix.Close(fd)
+}
+
+// openOwn opens a regular file of the instance's user. It follows links, as tablespaces need, but looks at what they
+// lead to before it opens that: the user controls them, and opening a device can have effects.
+func (i *Instance) openOwn(path string) (fd int, err error) {
+	if !filepath.IsLocal(path) {
+		return 0, unix.EPERM
+	}
+	handle, err := unix.Open(filepath.Join(i.PGData(), path), unix.O_PATH|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return 0, err
+	}
+	defer func() { _ = unix.Close(handle) }()
+	var stat unix.Stat_t
+	if err := unix.Fstat(handle, &stat); err != nil || stat.Mode&unix.S_IFMT != unix.S_IFREG || int(stat.Uid) != i.uid {
+		return 0, unix.EPERM
+	}
+	return unix.Open(fmt.Sprint("/proc/self/fd/", handle), unix.O_RDONLY|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
+}
+
+// OpenServed opens a path, relative to the data directory, through the address that ServeFiles has returned.
+func OpenServed(address, path string) (*os.File, error) {
+	conn, err := net.DialUnix("unixpacket", nil, &net.UnixAddr{Net: "unixpacket", Name: address})
+	if err != nil {
+		return nil, fmt.Errorf("the daemon no longer serves the files of the source: %v", err) // not %w: they may exist
+	}
+	defer conn.Close()
+	answer, rights := make([]byte, 1), make([]byte, unix.CmsgSpace(4))
+	if _, err = conn.Write([]byte(path)); err == nil {
+		var n int
+		_, n, _, _, err = conn.ReadMsgUnix(answer, rights)
+		rights = rights[:n]
+	}
+	if answer[0] != 0 {
+		err = syscall.Errno(answer[0])
+	}
+	if messages, _ := unix.ParseSocketControlMessage(rights); err == nil && len(messages) == 1 {
+		if fds, _ := unix.ParseUnixRights(&messages[0]); len(fds) == 1 {
+			return os.NewFile(uintptr(fds[0]), path), nil
+		}
+	}
+	return nil, &os.PathError{Op: "open", Path: path, Err: cmp.Or(err, errors.New("the daemon has sent no file"))}
+}

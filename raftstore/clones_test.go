@@ -1,0 +1,55 @@
+package raftstore
+
+import (
+	"testing"
+	"time"
+
+	"github.com/pgctl/pgctl/model"
+)
+
+func TestDeletionProtection(t *testing.T) {
+	m := newTestFSM(t)
+	c := putCluster("shop")
+	c.Cluster.Source, c.Cluster.Spec.DeletionProtection = "git:prod", true
+	m.must(c)
+	restore := SetRestore{Cluster: "shop", Expect: m.index, Restore: &model.PendingRestore{Origin: &model.Origin{}}}
+	initialize(m, "aaaaaaaa", 4)
+	m.fails(model.CodeRefused, "", DeleteCluster{Name: "shop", Source: "git:prod"})
+	m.fails(model.CodeRefused, "", DeleteCluster{Name: "shop", TakeOver: true})
+	m.fails(model.CodeRefused, "", restore)
+	c.Cluster.Spec.DeletionProtection = false
+	m.must(c, DeleteCluster{Name: "shop", Source: "git:prod"})
+}
+
+func TestOnlyAPersonRevivesAnExpiredCopy(t *testing.T) {
+	m := newTestFSM(t)
+	c := putCluster("shop")
+	c.Cluster.Source, c.Cluster.Spec.Clone.Expires = "git:ci", time.Hour
+	deletion, bySource := DeleteCluster{Name: "shop", Source: "git:ci"}, UndeleteCluster{Name: "shop", Source: "git:ci"}
+	m.must(c, deletion, bySource, deletion)
+	m.at = m.at.Add(time.Hour)
+	m.fails(model.CodeRefused, "", bySource)
+	m.must(UndeleteCluster{Name: "shop"})
+	if revived, _ := m.state().Cluster("shop"); !revived.ExpiresAt().IsZero() {
+		t.Error("it would be deleted again")
+	}
+}
+
+func TestHostDiscardsOnlyItsThinClones(t *testing.T) {
+	m := newTestFSM(t)
+	c, discard := putCluster("shop"), DiscardThinClone{Name: "shop"}
+	c.Cluster.Origin = &model.Origin{Host: "h1", Clone: model.Clone{Thin: true}}
+	m.must(c)
+	initialize(m, "aaaaaaaa", 4)
+	if !discard.allowedFor(m.state(), "h1") || discard.allowedFor(m.state(), "h2") {
+		t.Error("the wrong host may discard it")
+	}
+	standby := model.Instance{
+		Name: "shop-1", Cluster: "shop", Ordinal: 1, Host: "h2", Incarnation: "bbbbbbbb", Desired: model.DesiredRunning,
+	}
+	m.fails(model.CodeRefused, "", SetInstances{Cluster: "shop", Put: []model.Instance{standby}}, discard)
+	m.must(DeleteCluster{Name: "shop", Keep: time.Hour}, discard)
+	if deleted, _ := m.state().Cluster("shop"); deleted.Deleted.Keep != 0 {
+		t.Error("a deleted thin clone keeps its blocks")
+	}
+}
