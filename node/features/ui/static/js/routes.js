@@ -3,6 +3,7 @@
 // is aborted when the user leaves. keys optionally maps KeyboardEvent.key to handlers.
 
 import { backupsTab } from "./pages/cluster/backups.js";
+import { changesTab } from "./pages/cluster/changes.js";
 import { clusterPage } from "./pages/cluster/frame.js";
 import { logsTab } from "./pages/cluster/logs.js";
 import { manifestTab } from "./pages/cluster/manifest.js";
@@ -22,6 +23,7 @@ const clusterTabs = [
   { path: "/logs", label: "Logs", tab: logsTab },
   { path: "/manifest", label: "Manifest", tab: manifestTab },
   { path: "/backups", label: "Backups", tab: backupsTab },
+  { path: "/changes", label: "Changes", tab: changesTab },
 ];
 
 // Routes with a label appear in the top bar. The first is the default.

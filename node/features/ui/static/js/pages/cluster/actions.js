@@ -10,6 +10,7 @@ import { LOCAL_TIME, timeZone } from "../editor/form.js";
 import { describeSource } from "../editor/source.js";
 import { isUp } from "../hosts.js";
 import { hasBackups, windowStart } from "./backups.js";
+import { undoChange } from "./changes.js";
 
 let announcement;
 
@@ -17,7 +18,7 @@ let announcement;
 export const announce = (message) => (announcement = { message });
 
 /**
- * Returns the views {buttons, backupButtons, scrubButton, view}.
+ * Returns the views {buttons, backupButtons, scrubButton, undoButton, view}.
  * An action is a function (detail, values, set) that describes its dialog as
  * {title, body, label, danger, confirmName, disabled, run}. values holds the user's choices, and set(name) returns a
  * function that changes one. run(send) resolves to a message, or to nothing if the dialog is to stay open.
@@ -73,7 +74,9 @@ export function clusterActions(page, cluster) {
     h("button", { onclick: () => open(backUp) }, "Back up now…"),
   ];
   const scrubButton = () => h("button", { onclick: () => open(scrub) }, "Scrub now…");
-  return { buttons: () => headerButtons(cluster.value, open), backupButtons, scrubButton, view };
+  const undoButton = (c) => h("button",
+    { "aria-label": `Undo the change of ${c.object ?? c.database}`, onclick: () => open(undoChange(c)) }, "Undo…");
+  return { buttons: () => headerButtons(cluster.value, open), backupButtons, scrubButton, undoButton, view };
 }
 
 const nameInput = (name, onchange) =>
@@ -276,6 +279,9 @@ const RETENTIONS = [["7d", "7 days"], ["1d", "1 day"], ["30d", "30 days"], ["0s"
 
 function remove({ cluster, walAtRisk }, values, set) {
   const [title, keep] = [`Delete ${cluster.name}`, values.keep ?? RETENTIONS[0][0]];
+  if (cluster.spec.deletionProtection) {
+    return { title, body: h("p", "This cluster has deletion protection. First remove that from its manifest.") };
+  }
   if (cluster.source) {
     return { title, body: h("p", `This cluster is managed by ${describeSource(cluster.source)}. Remove it there.`) };
   }

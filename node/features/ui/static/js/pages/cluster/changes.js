@@ -1,0 +1,98 @@
+// The destructive commits of a cluster, on a timeline of its recovery window, each with a button that undoes it.
+
+import { plainTable } from "../../components/table.js";
+import { badge, card, empty, errorNotice, loaded, muted, notice, segments } from "../../components/widgets.js";
+import { may, path, request } from "../../lib/api.js";
+import { h } from "../../lib/dom.js";
+import { bytes, dateTime, sentence } from "../../lib/format.js";
+import { get, poll } from "../../lib/poll.js";
+import { detail } from "../operations.js";
+import { hasBackups } from "./backups.js";
+
+const KINDS = {
+  "drop-database": ["Dropped database", "bad"], "drop-schema": ["Dropped schema", "bad"],
+  "drop-table": ["Dropped table", "bad"], truncate: ["Truncated", "bad"],
+  delete: ["Deleted rows", "warn"], update: ["Updated rows", "warn"],
+};
+const PERIODS = [["1h", "1 hour"], ["24h", "1 day"], ["168h", "7 days"], ["720h", "30 days"]];
+const OUTCOMES = { succeeded: "good", failed: "bad", canceled: "warn" };
+
+// As api.DataChange.Describe.
+const objectOf = (c) => (c.unnamed ? `name unknown (${c.unnamed})` : c.object ?? c.database);
+
+const COLUMNS = [
+  { label: "Committed", cell: (c) => h("span", { title: c.id }, dateTime(c.time)) },
+  { label: "Change", cell: (c) => badge(...KINDS[c.kind]) },
+  { label: "Database", cell: (c) => c.database },
+  { label: "Object", cell: objectOf },
+  { label: "Rows", numeric: true, cell: (c) => c.rows?.toLocaleString("en") },
+  { label: "By", cell: ({ session: s }) => s && [s.user, s.application, s.client].filter(Boolean).join(" · ") },
+  { label: "Statement", class: "fill", cell: (c) => c.session?.statement },
+];
+
+export function changesTab(page, resource, actions) {
+  const { name } = page.params;
+  let since = "24h";
+  // Each request reads WAL on the primary's host.
+  const list = poll(page, () => (list.value?.unread ? 0 : 15_000), () =>
+    hasBackups(resource.value.cluster) ? get(page, path`/clusters/${name}/changes`, { since }, 25_000) : {});
+  const restores = poll(page, 1000, async () => {
+    const { operations } = await get(page, "/operations", { cluster: name });
+    return operations.filter((op) => op.object).slice(-3).toReversed();
+  });
+  function choose(period) {
+    since = period;
+    list.refresh();
+    page.update();
+  }
+  const undo = { label: "", cell: (c) => (c.database ? actions.undoButton(c) : "") };
+  const content = ({ changes, unread, more, problems = [] }) => [
+    problems.map((problem) => notice("warn", "The list is incomplete", sentence(problem))),
+    timeline(resource.value.status.recoveryWindows ?? [], changes, Date.now() - parseInt(since) * 3_600_000),
+    changes.length > 0 && plainTable(may("operator") ? [...COLUMNS, undo] : COLUMNS, changes),
+    unread ? empty(`Reading WAL${unread > 1 ? `: ${bytes(unread)} left` : "…"}`) :
+      changes.length === 0 && empty("Nothing was dropped, truncated or changed in bulk."),
+    more && empty("There are more; choose a shorter period."),
+  ];
+  const view = () => hasBackups(resource.value.cluster) ? [
+    (restores.value ?? []).map((op) =>
+      notice(OUTCOMES[op.phase] ?? "info", `Restore of ${op.target}: ${op.phase}`, detail(op), op.error?.hint)),
+    card("Destructive commits", segments("Period", PERIODS, since, choose), loaded(list, content)),
+  ] : notice("warn", "Nothing can be undone without backups",
+    h("a", { href: path`#/clusters/${name}/edit` }, "Set a repository"));
+  return { view };
+}
+
+// The recovery windows as bars, and the changes as marks, from a time or the oldest window until now.
+function timeline(windows, changes, since) {
+  const [from, to] = [Math.max(since, windows[0] ? Date.parse(windows[0].start.time) : since), Date.now()];
+  const share = (time) => Math.min(Math.max((Date.parse(time) - from) / (to - from), 0), 1) * 100;
+  return h("div.timeline",
+    h("div.track", { role: "img", "aria-label": "The recovery window and the changes in it" },
+      windows.map(({ start, end }) => h("span.window", {
+        title: `Restorable from ${dateTime(start.time)} to ${dateTime(end.time)}`,
+        style: { left: `${share(start.time)}%`, right: `${100 - share(end.time)}%` },
+      })),
+      changes.map((c) => h("span.tick", {
+        class: KINDS[c.kind][1], title: `${dateTime(c.time)}: ${KINDS[c.kind][0]} ${objectOf(c)}`,
+        style: { left: `${share(c.time)}%` },
+      }))),
+    muted(dateTime(from)), muted("now"));
+}
+
+/** The action, as in actions.js, that brings back what a change has destroyed. */
+export const undoChange = (change) => ({ cluster }, values, set) => {
+  const table = change.kind === "drop-schema" ? undefined : change.object;
+  const body = { before: change.id, database: change.database, table };
+  values.loading ??= request("POST", path`/clusters/${cluster.name}/restore`, { body: { ...body, dryRun: true } })
+    .then(set("proposal"), set("error"));
+  const { proposal, error } = values;
+  return {
+    title: `Bring back ${table ?? change.database}`, label: "Restore", disabled: !proposal,
+    body: [
+      errorNotice(error),
+      proposal && [h("p", sentence(proposal.summary)), h("ol", proposal.steps.map((step) => h("li", sentence(step))))],
+    ],
+    run: (send) => send("POST", "/restore", { body }).then(() => "the restore has begun"),
+  };
+};
