@@ -23,7 +23,7 @@ build: ## build bin/pgctl, one static binary
 	CGO_ENABLED=0 $(GO) build -ldflags '-s -w -X main.release=$(VERSION)' -o bin/pgctl ./cmd/pgctl
 
 .PHONY: demo
-demo: ## start three hosts on this machine, kill the primary, verify that no row is lost
+demo: ## start three hosts on this machine, kill the primary, drop a table, and lose no row
 	@scripts/install-postgres
 	@$(MAKE) --no-print-directory build
 	bin/pgctl dev demo

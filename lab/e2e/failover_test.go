@@ -7,13 +7,11 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/pgctl/pgctl/api"
 )
 
-// The demo fails over under write load without losing a row, finishes within a minute and cleans up after
-// itself.
+// The demo fails over under write load without losing a row, gets a dropped table back, and cleans up after itself.
 func TestDemo(t *testing.T) {
 	if !netnsAvailable() {
 		t.Skip("requires a network namespace, because the demo uses the playground's addresses")
@@ -21,11 +19,10 @@ func TestDemo(t *testing.T) {
 	dir := filepath.Join(filepath.Dir(testbed.dir), "demo")
 	demo := netnsCommand(testbed.binary, "dev", "demo", "--dir", dir)
 	demo.Env = testbed.env
-	start := time.Now()
 	out, err := demo.CombinedOutput()
-	want := []string{"rows were acknowledged, none was lost", "back as a standby"}
-	if elapsed := time.Since(start); err != nil || elapsed > time.Minute || !containsAll(string(out), want) {
-		t.Errorf("after %s: %v\n%s", elapsed, err, out)
+	want := []string{"rows were acknowledged, none was lost", "back as a standby", "orders has its 1000 rows again"}
+	if err != nil || !containsAll(string(out), want) {
+		t.Errorf("%v\n%s", err, out)
 	}
 	if _, err := os.Stat(dir); err == nil || countFiles(t, dir+"*") != 0 {
 		t.Errorf("%s is still there", dir)

@@ -2,6 +2,7 @@ package dev
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +10,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/jackc/pgx/v5"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
@@ -19,9 +22,9 @@ import (
 )
 
 const (
-	demoTimeout  = 90 * time.Second // about twice the usual duration
-	demoRows     = 300              // acknowledged before and after the failure
-	demoCluster  = "shop"           // must match examples.Shop
+	demoTimeout  = 2 * time.Minute // several times the usual duration
+	demoRows     = 300             // acknowledged before and after the failure
+	demoCluster  = "shop"          // must match examples.Shop
 	demoUser     = "shop_owner"
 	demoDatabase = "shop"
 )
@@ -34,7 +37,8 @@ type demo struct {
 }
 
 // Demo creates a cluster, kills the primary's host under write load and verifies that no acknowledged row was
-// lost. It replaces any playground in dir, and removes its own even if it fails or is canceled.
+// lost. It then drops a table and gets it back. It replaces any playground in dir, and removes
+// its own even if it fails or is canceled.
 func Demo(ctx context.Context, dir string, progress ProgressFunc) (err error) {
 	command, err := DaemonCommand()
 	if err != nil {
@@ -56,6 +60,9 @@ func Demo(ctx context.Context, dir string, progress ProgressFunc) (err error) {
 		progress("cleaning up")
 		err = errors.Join(err, p.destroy(ctx))
 	}()
+	if err := p.CreateRepository(progress); err != nil {
+		return err
+	}
 	limited, cancel := context.WithTimeout(ctx, demoTimeout)
 	defer cancel()
 	if err := p.Up(limited, command, progress); err != nil {
@@ -128,8 +135,11 @@ func (d *demo) run(ctx context.Context) error {
 	if err := d.restartHost(ctx, host); err != nil {
 		return err
 	}
+	if err := d.undoDrop(ctx, dsn); err != nil {
+		return err
+	}
 	d.progress("\nThe primary's host was killed. Writes paused for %s, %d rows were acknowledged, none was lost;\n"+
-		"the host is back as a standby. Total time: %s.",
+		"the host is back as a standby. A table was dropped, and is back. Total time: %s.",
 		seconds(report.LongestGap), report.Acknowledged, seconds(time.Since(began)))
 	return nil
 }
@@ -277,4 +287,49 @@ func (d *demo) restartHost(ctx context.Context, h Host) error {
 		}
 		return false, "its instance is not streaming yet", err
 	})
+}
+
+// undoDrop drops a table, finds that among the changes, and restores it.
+func (d *demo) undoDrop(ctx context.Context, dsn string) error {
+	if err := d.await(ctx, "there is a backup", func(ctx context.Context) (bool, string, error) {
+		list, err := d.api.Backups(ctx, demoCluster, client.ReadOptions{})
+		return len(list.Windows) > 0, "it is being taken", err
+	}); err != nil {
+		return err
+	}
+	conn, err := pgx.Connect(ctx, dsn)
+	if err != nil {
+		return err
+	}
+	defer conn.Close(ctx)
+	for _, sql := range []string{"create table orders as select generate_series(1, 1000) id", "drop table orders"} {
+		d.progress("==> %s", sql)
+		if _, err := conn.Exec(ctx, sql); err != nil {
+			return err
+		}
+	}
+	found, err := d.api.Changes(ctx, demoCluster, "", "orders", func(int64) {})
+	if err != nil || len(found.Changes) == 0 {
+		return cmp.Or(err, fmt.Errorf("pgctl changes does not list the drop: %q", found.Problems))
+	}
+	c := found.Changes[0]
+	d.progress("==> pgctl changes %s: %s  %s  %s", demoCluster, c.ID, c.Kind, c.Object)
+	d.progress("==> %s", c.UndoCommand(demoCluster))
+	plan, err := d.api.Restore(ctx, demoCluster, api.RestoreRequest{
+		RecoveryTarget: api.RecoveryTarget{Before: c.ID}, Database: c.Database, Table: c.Object,
+	})
+	if err == nil {
+		quiet := wait.Waiter{Client: d.api, Timeout: demoTimeout, Progress: func(string, ...any) {}} // the events tell
+		_, err = quiet.Operation(ctx, plan.Operation)
+	}
+	var rows int
+	if err == nil {
+		err = conn.QueryRow(ctx, "select count(*) from orders").Scan(&rows)
+	}
+	if err == nil && rows != 1000 {
+		err = model.Errorf(model.CodeInternal, "the restored table has %d rows instead of 1000", rows)
+	} else if err == nil {
+		d.progress("==> orders has its %d rows again", rows)
+	}
+	return err
 }
