@@ -279,7 +279,8 @@ func checkBackupsAreShown(t *testing.T) {
 		b.Open(startCLI(t, "ui", "--no-browser")())
 		b.Await(`find("tr", "bare")?.innerText.includes("None") && !find("tr", "loaded").innerText.includes("None")`)
 		b.Eval(`location.hash = "/clusters/loaded/backups"`)
-		b.Await(`find(".figure", "Last proven restore")?.innerText.includes("took") && $$("tbody tr").length == 2`)
+		b.Await(`find(".figure", "Last proven restore")?.innerText.includes("took") &&
+			find(".card", "Base backups").querySelectorAll("tbody tr").length == 2`)
 		b.Eval(`location.hash = "/clusters/ledger/backups"`)
 		b.Await(`find("td", "-logical") && /\d\d:\d\d/.test(find(".figure", "Restorable from").innerText)`)
 		b.Screenshot("backups")
