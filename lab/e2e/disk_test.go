@@ -120,22 +120,26 @@ func TestPrimaryDiskFull(t *testing.T) {
 // returns the directory and its usage in MB.
 func mountTmpfs(t *testing.T, host, name string, freeMB int) (dir string, used int) {
 	t.Helper()
+	if out, err := exec.Command("du", "-sm", filepath.Join(testbed.dir, host, name)).Output(); err == nil {
+		used, _ = strconv.Atoi(strings.Fields(string(out))[0])
+	}
+	return mountOver(t, host, name, "-t", "tmpfs", "-o", fmt.Sprintf("mode=755,size=%dm", used+freeMB), "pgctl-test"), used
+}
+
+// mountOver kills the daemon of a host, and moves one of its directories to what mount(8) mounts with the arguments.
+func mountOver(t testing.TB, host, name string, args ...string) (dir string) {
+	t.Helper()
 	if os.Getuid() != 0 {
-		t.Skip("mounting a tmpfs requires root")
+		t.Skip("mounting requires root")
 	}
 	killDaemon(t, host)
 	dir = filepath.Join(testbed.dir, host, name)
 	aside := dir + ".aside"
-	if out, err := exec.Command("du", "-sm", dir).Output(); err == nil {
-		used, _ = strconv.Atoi(strings.Fields(string(out))[0])
-	}
-	size := fmt.Sprintf("%dm", used+freeMB)
 	if err := errors.Join(os.MkdirAll(dir, 0o755), os.Rename(dir, aside), os.Mkdir(dir, 0o755)); err != nil {
 		t.Fatal(err)
 	}
-	mount := exec.Command("mount", "-t", "tmpfs", "-o", "mode=755,size="+size, "pgctl-test", dir)
-	if out, err := mount.CombinedOutput(); err != nil {
-		t.Skipf("cannot mount a tmpfs: %v %s", err, out)
+	if out, err := exec.Command("mount", append(args, dir)...).CombinedOutput(); err != nil {
+		t.Skipf("cannot mount: %v %s", err, out)
 	}
 	t.Cleanup(func() {
 		mustRun(t, "dev", "kill", host) // nothing could find its instances afterwards
@@ -146,7 +150,7 @@ func mountTmpfs(t *testing.T, host, name string, freeMB int) (dir string, used i
 	if out, err := exec.Command("cp", "-a", aside+"/.", dir).CombinedOutput(); err != nil {
 		t.Fatalf("cp: %v %s", err, out)
 	}
-	return dir, used
+	return dir
 }
 
 // fillDisk writes to path until the file system is full.

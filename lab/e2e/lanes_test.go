@@ -51,8 +51,8 @@ var usualSeconds = map[string]int{
 	"TestCertificateRenewal": 45, "TestStandbysRejoin": 45, "TestMaintenanceRequests": 45, "TestStandbyFaults": 45,
 	"TestOperatorManifestsAndUserSQL": 45, "TestSnapshotRestore": 40, "TestLogicalSlotFailover": 40,
 	"TestSoleInitialServerLosesData": 10, "TestForeignDirectory": 10, "TestStatusNamesCauseOfFailedCreation": 10,
-	"TestSecondRepositoryTakesOver": 70,
-	"TestDamagedPageIsRepaired":     45, "TestCapacity": 10, "TestPausedReplayIsUnhealthy": 10,
+	"TestSecondRepositoryTakesOver": 70, "TestUndoByName": 60, "TestThinCloneIsMaskedAndExpires": 60,
+	"TestDamagedPageIsRepaired": 45, "TestCapacity": 10, "TestPausedReplayIsUnhealthy": 10,
 	"TestTokenRoles": 10, "TestTeamLimits": 5, "TestSecondDaemon": 5, "TestBadManifests": 5,
 	"TestWrongGossipKey": 5, "TestChangesThroughAgent": 5, "TestExpiredCertificate": 5,
 	"TestUntestedMajorNeedsSetting": 5, "TestGuardMemory": 5, "TestPlanWarnsOfMissingVirtualIPPool": 5,
@@ -81,6 +81,7 @@ var slowTests = []string{
 	"TestStandbyOfPatroni", "TestStandbyOfRepository", "TestTotalLossTwice",
 	"TestDamageThatADrillFindsEndsTheWindow",
 	"TestDamageFoundByQueryIsRepaired", "TestMajorUpgradeOfTablespace", "TestSecondRepositoryLifecycle",
+	"TestUndoByNameOnNewestVersion", "TestUndoInConsole", "TestUndoInConsoleOnNewestVersion", "TestUndoUnderFaults",
 }
 
 var withRace = os.Getenv(raceEnv) != ""

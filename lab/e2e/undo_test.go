@@ -1,0 +1,273 @@
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/lab/browser"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/features/capacity"
+)
+
+const shopSchema = `create role reader; create type mood as enum ('ok');
+	create table customers (id int primary key); insert into customers select generate_series(1, 10);
+	create table orders (id serial primary key, customer int references customers, m mood, note text check (note <> ''))
+		partition by range (id);
+	create table orders_1 partition of orders for values from (1) to (500);
+	create table orders_2 partition of orders default;
+	create index by_customer on orders (customer); grant select on orders to reader; alter table orders owner to app;
+	insert into orders (customer, note) select n % 10 + 1, md5(n::text) from generate_series(1, 1000) n;
+	create table lines (o int constraint its_order references orders); create view recent as table orders;
+	create table stock as select generate_series(1, 700) id; create table "Prices" as table stock;
+	alter table "Prices" add primary key (id)`
+
+// undoStory has four accidents under pgbench and then a failover.
+type undoStory struct {
+	*backupStory
+	orders, described string // before its drop
+}
+
+const (
+	digestOrders   = "select md5(string_agg(o::text, '' order by id)) from orders o"
+	describeOrders = `select string_agg(line, '; ' order by line) from (
+		select concat_ws(' ', relname, relowner::regrole, relacl, pg_get_expr(relpartbound, oid)) from pg_class
+			where relname ~ '^orders|^by_customer'
+		union all select pg_get_constraintdef(oid) from pg_constraint where conrelid = 'orders'::regclass) _ (line)`
+)
+
+func newUndoStory(t *testing.T, version string) *undoStory {
+	s := &undoStory{backupStory: &backupStory{t: t, name: "undo", version: version}}
+	s.backup = "repository: " + archiveDir(t)
+	apply(t, withParameters(s.manifest(s.name, 3), "log_statement: ddl"))
+	waitHealthy(t, s.name, 2)
+	admin := s.superuser(s.name)
+	execAt(t, admin, shopSchema, "create database old_name", "create database bystander")
+	s.insertUpTo(admin+" dbname=old_name", 10)
+	pgbench := func(args ...string) *exec.Cmd {
+		return exec.CommandContext(t.Context(), benchBin+"pgbench", append(args, admin+" dbname=bystander")...)
+	}
+	if out, err := pgbench("-iq").CombinedOutput(); err != nil {
+		t.Fatalf("pgbench: %v\n%s", err, out)
+	}
+	mustRun(t, "backup", "create", s.name, "--wait")
+	load := pgbench("-n", "-c2", "-R200", "-T600")
+	if err := load.Start(); err != nil {
+		t.Fatal(err)
+	}
+	waitForResult(t, admin+" dbname=bystander", "select count(*) > 50 from pgbench_history", "true")
+
+	execAt(t, admin, "update orders set note = 'later' where id = 7", "alter database old_name rename to ledger")
+	s.insertUpTo(admin+" dbname=ledger", 20)
+	s.orders, s.described = s.query(admin, digestOrders), s.query(admin, describeOrders)
+	execAt(t, admin, "drop table orders cascade", "truncate stock", "insert into stock values (0)",
+		`delete from "Prices"`, "drop database ledger with (force)")
+	_, host := primaryOf(t, s.name)
+	killHost(t, host)
+	s.insertUpTo(dsn(t, s.name), 5)
+	_ = load.Wait() // it has lost its server
+	mustRun(t, "dev", "start", host)
+	waitHealthy(t, s.name, 2)
+	return s
+}
+
+func findChange(t *testing.T, cluster string, kind api.ChangeKind, object string) api.DataChange {
+	t.Helper()
+	all := getJSON[api.DataChanges](t, "changes", cluster).Changes
+	at := slices.IndexFunc(all, func(c api.DataChange) bool { return c.Kind == kind && c.Describe() == object })
+	if at < 0 {
+		t.Fatalf("no %s of %s is among %s", kind, object, toJSON(all))
+	}
+	return all[at]
+}
+
+// undo runs the command that pgctl suggests for a change.
+func (s *undoStory) undo(kind api.ChangeKind, object string) string {
+	s.t.Helper()
+	command := findChange(s.t, s.name, kind, object).UndoCommand(s.name)
+	return mustRun(s.t, append(strings.Fields(strings.ReplaceAll(command, "'", ""))[1:], "--wait")...)
+}
+
+func (s *undoStory) checkUndone() {
+	t, admin := s.t, s.superuser(s.name)
+	waitForResult(t, admin, digestOrders, s.orders)
+	waitForResult(t, admin, describeOrders, s.described)
+	execAt(t, admin, "insert into orders (note) values ('the sequence goes on')")
+	waitForResult(t, admin, `select format('%s %s %s %s', (select count(*) from stock),
+		(select count(*) from stock_restored), (select count(*) from "Prices"), (select count(*) from "Prices_restored"))`,
+		"1 700 0 700")
+	waitForResult(t, admin+" dbname=ledger", countNumbers, "20 up to 20")
+	waitForResult(t, admin, countNumbers, "5 up to 5")
+}
+
+func (s *undoStory) undoByCommand() {
+	t := s.t
+	wantOutput(t, mustRun(t, "changes", s.name, "--table", "orders"), "drop-table", "drop table orders cascade", "To undo")
+	if c := findChange(t, s.name, api.DeleteRows, `public."Prices"`); c.Rows != 700 || c.Database != "app" {
+		t.Errorf("the deletion is listed as %+v", c)
+	}
+	wantOutput(t, s.undo(api.DropTable, "public.orders"), "with 1000 rows", "constraint its_order", "view public.recent")
+	wantOutput(t, s.undo(api.Truncate, "public.stock"), "as public.stock_restored")
+	wantOutput(t, s.undo(api.DeleteRows, `public."Prices"`), "with 700 rows")
+	wantOutput(t, s.undo(api.DropDatabase, "ledger"), "restored database ledger;")
+	s.checkUndone()
+}
+
+func (s *undoStory) undoInConsole() {
+	c := console{browser.Start(s.t), s.t}
+	c.Open(startCLI(s.t, "ui", s.name, "--no-browser")())
+	c.activate("nav a", "Changes")
+	c.Await(`$(".timeline .tick") && $$(".timeline .tick").length == $$("tbody tr").length && $(".timeline .window")`)
+	c.Screenshot("changes")
+	for _, object := range []string{"public.orders", "public.stock", `public."Prices"`, "ledger"} {
+		c.activate(fmt.Sprintf(`button[aria-label='Undo the change of %s']`, object), "Undo")
+		c.Await(`find("dialog li", "scratch instance")`)
+		c.confirm("Restore", "")
+		c.Await(`find(".notice.good", %q)`, "Restore of "+object+": succeeded")
+	}
+	c.Screenshot("undone")
+	s.checkUndone()
+}
+
+func TestUndoByName(t *testing.T) { newUndoStory(t, "15").undoByCommand() }
+
+func TestUndoInConsoleOnNewestVersion(t *testing.T) {
+	newUndoStory(t, installNewest(t)).undoInConsole()
+}
+
+func TestUndoByNameOnNewestVersion(t *testing.T) { newUndoStory(t, installNewest(t)).undoByCommand() }
+
+func TestUndoInConsole(t *testing.T) { newUndoStory(t, "15").undoInConsole() }
+
+// What cannot be undone says why, and leaves the cluster as it is.
+func TestUndoUnderFaults(t *testing.T) {
+	s := newUndoStory(t, "15")
+	dropped, admin := findChange(t, s.name, api.DropTable, "public.orders"), s.superuser(s.name)
+	target, _ := model.ParseChangeID(dropped.ID)
+	execAt(t, admin, "drop type mood")
+	for text, args := range map[string]string{
+		"is not the ID of a change":    "--before 0/1 --database app",
+		"precedes the recovery window": "--before 1@0/28 --confirm undo",
+		"abandoned its timeline":       "--before 1@FF/0 --confirm undo",
+		"no commit with that ID":       fmt.Sprintf("--before 1@%s --database app", target.LSN-8),
+		"did not exist at the target":  "--before " + dropped.ID + " --database nothing",
+		"had no table public.nothing":  "--before " + dropped.ID + " --database app --table public.nothing",
+		"a table needs its database":   "--before " + dropped.ID + " --database ledger --table numbers",
+		`"public.mood" does not exist`: "--before " + dropped.ID + " --database app --table orders",
+		"also for a table":             "--before " + dropped.ID + " --table orders",
+	} {
+		wantOutput(t, mustFail(t, "", strings.Fields("restore undo --wait "+args)...), text)
+	}
+	waitForResult(t, admin, "select count(*) from pg_class where relname ~ '^orders'", "0")
+
+	// This function makes the copy of a database wait, but only in the cluster.
+	execAt(t, admin+" dbname=bystander", `create function slow() returns bool immutable language sql as
+		'select pg_sleep(case when current_database() = ''bystander'' then 0 else 600 end) is not null';
+		create table waits (n int check (slow())); insert into waits values (1)`)
+	mustRun(t, "restore", s.name, "--database", "bystander")
+	waitForResult(t, admin, "select count(*) from pg_stat_activity where wait_event = 'PgSleep'", "1")
+	_, host := primaryOf(t, s.name)
+	killHost(t, host)
+	waitForOperation(t, s.name, model.OpRestoreObject, model.OpFailed, "is no longer the primary")
+	mustRun(t, "dev", "start", host)
+	waitHealthy(t, s.name, 2)
+	waitForResult(t, s.superuser(s.name), "select count(*) from pg_database where datname ~ 'restor'", "0")
+	eventually(t, "the scratch instance is removed", func() (bool, string) {
+		left, _ := filepath.Glob(testbed.dir + "/*/data/instances/*/*/object")
+		return left == nil, fmt.Sprint(left)
+	})
+
+	wantOutput(t, mustRun(t, "restore", s.name, "--before", dropped.ID, "--database", "app", "--wait"), "as app_restored")
+	waitForResult(t, s.superuser(s.name)+" dbname=app_restored", digestOrders, s.orders)
+	mustRun(t, "restore", s.name, "--before", dropped.ID, "--confirm", s.name, "--wait")
+	waitForResult(t, s.superuser(s.name), digestOrders, s.orders)
+}
+
+// mountXFS is like mountTmpfs for a file system with reflinks, in a sparse file of the given size.
+func mountXFS(t testing.TB, host string, size int64) (dir string) {
+	t.Helper()
+	image := filepath.Join(t.TempDir(), "xfs")
+	if err := os.WriteFile(image, nil, 0o600); err != nil || os.Truncate(image, size) != nil {
+		t.Fatal("cannot create the image: ", err)
+	}
+	if out, err := exec.Command("mkfs.xfs", "-q", image).CombinedOutput(); err != nil {
+		t.Skipf("requires mkfs.xfs: %v %s", err, out)
+	}
+	dir = mountOver(t, host, "data", "-o", "loop", image)
+	mustRun(t, "dev", "start", host)
+	eventually(t, host+" reports reflinks", func() (bool, string) {
+		out := mustRun(t, "hosts", "-o", "json")
+		return strings.Contains(out, `"reflink": true`), out
+	})
+	return dir
+}
+
+func TestThinCloneIsMaskedAndExpires(t *testing.T) {
+	disk := mountXFS(t, "dev-2", 1<<30)
+	s := &backupStory{t: t, name: "source"}
+	protected := manifest(s.name, 2, "pgctl: {deletionProtection: true}")
+	apply(t, protected)
+	waitHealthy(t, s.name, 1)
+	for _, command := range []string{"delete source --confirm source", "restore source --confirm source"} {
+		wantOutput(t, mustFail(t, "", strings.Fields(command)...), "deletion protection")
+	}
+	s.fillTable(dsn(t, s.name), 50)
+	s.commitUpTo(10)
+	mask := filepath.Join(t.TempDir(), "mask.sql")
+	clone := func(name, script string, flags ...string) (string, error) {
+		if err := os.WriteFile(mask, []byte(script), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return s.restoreAs(name, append(flags, "--thin", "--mask", mask)...)
+	}
+	free := func() int64 { space, _ := capacity.DirectorySpace(disk); return space.Free }
+
+	out, err := clone("broken", "select 'secret';\nupdate nothing set n = 0;\n")
+	if wantOutput(t, out, "the mask has failed", "line 2"); err == nil || strings.Contains(out, "secret") {
+		t.Errorf("a mask that fails: %v\n%s", err, out)
+	}
+	wantOutput(t, mustFail(t, "", "status", "broken"), "the restore has failed")
+	purgeCluster(t, "broken")
+	waitRemoved(t, "broken")
+
+	before := free()
+	if out, err := clone("brief", "begin; delete from numbers where n > 7", "--expires", "20s"); err != nil {
+		t.Fatal(err, out)
+	}
+	waitForResult(t, dsn(t, "brief"), countNumbers, "7 up to 7")
+	if used := before - free(); used > 40<<20 || hostOf(t, "brief", "brief-0") != "dev-2" {
+		t.Errorf("the thin clone of 80 MB takes %d MB on %s", used>>20, hostOf(t, "brief", "brief-0"))
+	}
+	wantOutput(t, mustRun(t, "status", "brief"), "will be deleted at", "thin clone")
+
+	s.commitUpTo(20)
+	mustRun(t, "restore", s.name, "--as", "greedy", "--thin", "--wait")
+	waitForResult(t, dsn(t, "greedy"), countNumbers, "20 up to 20")
+	awaitEvent := func(cluster string, texts ...string) {
+		eventually(t, cluster+" is deleted", func() (bool, string) {
+			out, _ := runCLI("", "events", cluster)
+			return containsAll(out, texts), out
+		})
+		waitRemoved(t, cluster)
+	}
+	awaitEvent("brief", "will be deleted at", "has expired")
+	began := time.Now()
+	_, err = queryText(t, dsn(t, "greedy"), "select count(*) from (select lo_from_bytea(0, "+
+		"(select string_agg(sha512(int4send(n)), '') from generate_series(1, 16000) n)) from generate_series(1, 2000)) _")
+	t.Logf("after %s, the clone has stopped growing: %v", time.Since(began), err)
+	awaitEvent("greedy", "to spare its source")
+	s.commitUpTo(30)
+	waitHealthy(t, s.name, 1)
+	if out := mustRun(t, "logs", s.name); strings.Contains(out, "No space") {
+		t.Errorf("the source has run out of space:\n%s", out)
+	}
+
+	apply(t, manifest("plain", 1))
+	wantOutput(t, mustFail(t, "", "restore", "plain", "--as", "x", "--thin"), "without reflinks", "full copy")
+}
