@@ -224,13 +224,17 @@ func (t backupTool) awaitArchived(b *testing.B) {
 	}
 }
 
-// archiveBacklog loads rows while the archiver is suspended, and returns how long it then takes to catch up.
-func (t backupTool) archiveBacklog(b *testing.B) time.Duration {
+func (t backupTool) suspendArchiver(b *testing.B) (resume func()) {
 	archiver, err := strconv.Atoi(t.sql(b, "select pid from pg_stat_activity where backend_type = 'archiver'"))
 	if err != nil || syscall.Kill(archiver, syscall.SIGSTOP) != nil {
 		b.Fatalf("cannot suspend the archiver of %s: %v", t.name, err)
 	}
-	resume := func() { _ = syscall.Kill(archiver, syscall.SIGCONT) }
+	return func() { _ = syscall.Kill(archiver, syscall.SIGCONT) }
+}
+
+// archiveBacklog loads rows while the archiver is suspended, and returns how long it then takes to catch up.
+func (t backupTool) archiveBacklog(b *testing.B) time.Duration {
+	resume := t.suspendArchiver(b)
 	defer resume()
 	t.sql(b, "create table if not exists orders (id bigint, customer int, placed timestamptz, token bytea, note text)",
 		fmt.Sprintf(`insert into orders select n, hashint4(n) %% 100000, '2026-01-01'::timestamptz + n * interval '1 s',

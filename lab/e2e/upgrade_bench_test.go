@@ -83,12 +83,12 @@ func timeBareUpgrade(b *testing.B, cluster string) time.Duration {
 		`{ [ "$(id -u)" != 0 ] || chown -R postgres: .; }`, dir+"/old"))
 	options := "-c listen_addresses= -k " + dir
 	run(from+"/pg_ctl", "start", "-D", "old", "-l", "old.log", "-o", options)
-	run(to+"/initdb", "-D", "new", "-U", "pgctl", "--wal-segsize=4", "--locale=C", "--encoding=UTF8")
+	run(to+"/initdb", "-D", "new", "-U", "postgres", "--wal-segsize=4", "--locale=C", "--encoding=UTF8")
 	run(from+"/psql", "-h", dir, "-U", "pgctl", "app", "-c", "create table written ()", "-c", "checkpoint")
 	syscall.Sync()
 	began := time.Now()
 	run(from+"/pg_ctl", "stop", "-D", "old")
-	run(to+"/pg_upgrade", "--link", "-b", from, "-B", to, "-d", "old", "-D", "new", "-U", "pgctl",
+	run(to+"/pg_upgrade", "--link", "-b", from, "-B", to, "-d", "old", "-D", "new", "-U", "postgres",
 		"--jobs", strconv.Itoa(min(runtime.NumCPU(), 8))) // as many as pgctl uses
 	run(to+"/pg_ctl", "start", "-D", "new", "-l", "new.log", "-o", options)
 	run(to+"/psql", "-h", dir, "-U", "pgctl", "app", "-c", "insert into written default values")
