@@ -16,7 +16,7 @@ func TestSameState(t *testing.T) {
 	ages := []any{&r.HealthCheckAge, &r.StarvedFor, &r.ReplayLag, &r.UnackedFor, &r.Writing, &r.Probe, &r.FailsafeAge}
 	volatile := append([]any{
 		&r.Replayed, &r.PrimaryEnd, &r.Progress, &r.Copied, &r.ToCopy, &r.CommitWait, &r.Archived, &r.ArchiveError,
-		&r.Repository,
+		&r.Repository, &r.SecondRepository,
 	}, ages...)
 	for i := range reflect.TypeFor[ha.Report]().NumField() {
 		name := reflect.TypeFor[ha.Report]().Field(i).Name
