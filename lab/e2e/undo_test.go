@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/lab/browser"
@@ -257,10 +256,10 @@ func TestThinCloneIsMaskedAndExpires(t *testing.T) {
 		waitRemoved(t, cluster)
 	}
 	awaitEvent("brief", "will be deleted at", "has expired")
-	began := time.Now()
-	_, err = queryText(t, dsn(t, "greedy"), "select count(*) from (select lo_from_bytea(0, "+
-		"(select string_agg(sha512(int4send(n)), '') from generate_series(1, 16000) n)) from generate_series(1, 2000)) _")
-	t.Logf("after %s, the clone has stopped growing: %v", time.Since(began), err)
+	for greedy, err := dsn(t, "greedy"), error(nil); err == nil; { // 16 MB at a time, until the clone is stopped
+		_, err = queryText(t, greedy, "select count(*) from (select lo_from_bytea(0, (select "+
+			"string_agg(sha512(int4send(n)), '') from generate_series(1, 16000) n)) from generate_series(1, 16)) _")
+	}
 	awaitEvent("greedy", "to spare its source")
 	s.commitUpTo(30)
 	waitHealthy(t, s.name, 1)
