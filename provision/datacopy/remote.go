@@ -177,15 +177,15 @@ type fetcher struct {
 
 func (f *fetcher) fetch(ctx context.Context, batch []Extent) error {
 	for _, e := range batch {
+		hashes, err := f.copy.Hashes(ctx, e) // all at once, so that the kernel reads ahead
+		if err != nil {
+			return err
+		}
 		for at := e.Offset; !e.Dir && at < e.readLimit(); at += chunkSize {
 			chunk := Extent{Path: e.Path, Offset: at, Size: min(e.End()-at, chunkSize)}
-			hashes, err := f.copy.Hashes(ctx, chunk)
-			if err != nil {
-				return err
-			}
 			fmt.Fprintf(&f.values, `,(%d,%s,%d,'\x`, len(f.chunks), literal(e.Path), at)
-			for _, h := range hashes {
-				fmt.Fprintf(&f.values, "%x", h[:])
+			for n := 0; n < chunkSize/BlockSize && len(hashes) > 0; n, hashes = n+1, hashes[1:] {
+				fmt.Fprintf(&f.values, "%x", hashes[0][:])
 			}
 			f.values.WriteString("'::bytea)")
 			if f.chunks = append(f.chunks, chunk); len(f.chunks) == chunksPerStatement {
