@@ -82,22 +82,33 @@ func BenchmarkBackup(b *testing.B) {
 	b.ReportMetric(peak, "peak-MB")
 	fmt.Print(mustRun(b, "backup", "list", "bench"))
 	tools[0].measureRestic(b)
-	tools[0].measureReinit(b)
-	if os.Getenv(prebuiltEnv) == "" { // a baseline has no second repository
-		tools[0].measureS3Latency(b)
+}
+
+// BenchmarkCopies measures what pgBackRest has no part in, with the data of BenchmarkBackup.
+func BenchmarkCopies(b *testing.B) {
+	t := startPgctlSide(b)
+	for range benchRounds {
+		t.load(b)
 	}
+	t.sql(b, "vacuum freeze", "checkpoint")
+	t.drainWAL(b)
+	if os.Getenv(prebuiltEnv) == "" { // a baseline has no second repository
+		b.Run("s3", t.measureS3Latency)
+	}
+	b.Run("reinit", t.measureReinit)
 }
 
 // measureS3Latency prints the times of a full backup and its restore with S3, with and without a delay in each request.
 func (t backupTool) measureS3Latency(b *testing.B) {
+	defer apply(b, mustRun(b, "export"))
 	s3 := startFaultyS3(b)
 	mustRun(b, "secret", "set", "s3", "--team", "acme",
 		"AWS_ACCESS_KEY_ID="+s3test.AccessID, "AWS_SECRET_ACCESS_KEY="+s3test.AccessKey)
-	apply(b, strings.NewReplacer("numberOfInstances: 2", "numberOfInstances: 1", "    backup:\n", fmt.Sprintf(
+	apply(b, strings.Replace(mustRun(b, "export"), "    backup:\n", fmt.Sprintf(
 		"    backup:\n      second: {repository: 's3://%s/pg', endpoint: '%s', region: us-east-1, credentialsSecret: s3}\n",
-		s3test.Bucket, s3.url)).Replace(mustRun(b, "export")))
+		s3test.Bucket, s3.url), 1))
 	mustRun(b, "backup", "create", "bench", "--second", "--wait") // joins the first one
-	for _, delay := range []time.Duration{0, 30 * time.Millisecond} {
+	for _, delay := range []time.Duration{0, 30 * time.Millisecond, 0} { // the service has no room for more
 		s3.inject("", "", func(w http.ResponseWriter, r *http.Request) {
 			time.Sleep(delay)
 			s3.service.ServeHTTP(w, r)
@@ -120,7 +131,11 @@ func BenchmarkManyFiles(b *testing.B) {
 	t.backup(true)
 	t.backup(false)
 	mustRun(b, "backup", "verify", "bench", "--wait")
-	apply(b, strings.Replace(mustRun(b, "export"), "numberOfInstances: 1", "numberOfInstances: 2", 1))
+	began, two := time.Now(), strings.Replace(mustRun(b, "export"), "numberOfInstances: 1", "numberOfInstances: 2", 1)
+	if out, err := runCLI(two, "apply", "-f", "-", "--wait", "--timeout", "10m"); err != nil {
+		b.Fatal(err, out)
+	}
+	b.ReportMetric(time.Since(began).Seconds(), "standby-s")
 	b.ReportMetric(stop(), "peak-MB")
 }
 
@@ -152,8 +167,8 @@ func (t backupTool) measureRestic(b *testing.B) {
 	benchRun(b, exec.Command("rm", "-r", repository))
 }
 
-// measureReinit prints the time and the network traffic of a new standby, and of reinitializing one that differs in 1%
-// of its pages.
+// measureReinit prints the time and the network traffic of a new standby, and of reinitializing one that differs in
+// 1% of its pages: in turns on the file system of the playground and on XFS, which has reflinks.
 func (t backupTool) measureReinit(b *testing.B) {
 	measure := func(what string, do func()) {
 		sent := func() uint64 {
@@ -166,18 +181,29 @@ func (t backupTool) measureReinit(b *testing.B) {
 		do()
 		fmt.Printf("%s: %.2f s, %d MB sent\n", what, time.Since(began).Seconds(), (sent()-before)>>20)
 	}
-	measure("new standby", func() {
-		apply(b, strings.Replace(mustRun(b, "export"), "numberOfInstances: 1", "numberOfInstances: 2", 1))
-		waitHealthy(b, "bench", 1)
-	})
-	for range roundsOr(b, benchRounds) {
-		pgdata := dataDirOf(b, "bench", "bench-1")
+	_, primary := primaryOf(b, "bench")
+	xfs := map[bool]string{true: "dev-2", false: "dev-3"}[primary == "dev-3"]
+	if os.Getenv(prebuiltEnv) == "" { // a baseline makes no reflinks
+		mountXFS(b, xfs, 30<<30)
+	}
+	for n := 1; n <= 2; n++ {
+		measure("new standby", func() {
+			apply(b, strings.Replace(mustRun(b, "export"), fmt.Sprint("Instances: ", n), fmt.Sprint("Instances: ", n+1), 1))
+			waitHealthy(b, "bench", n)
+		})
+	}
+	for _, name := range slices.Repeat([]string{"bench-1", "bench-2"}, roundsOr(b, benchRounds)) {
+		pgdata := dataDirOf(b, "bench", name)
 		standby := backupTool{conninfo: t.conninfo + " host=" + filepath.Join(pgdata, "../../../../../run")}
 		old, _ := filepath.Glob(pgdata + "/../../*.diverged-*")
 		benchRun(b, exec.Command("rm", append([]string{"-rf"}, old...)...))
 		standby.sql(b, "select pg_wal_replay_pause()")
 		t.changePages(b)
-		measure("reinit", func() { mustRun(b, "reinit", "bench", "bench-1", "--wait") })
+		measure("reinit on "+benchRun(b, exec.Command("stat", "-fc", "%T", pgdata)),
+			func() { mustRun(b, "reinit", "bench", name, "--wait") })
+	}
+	if testing.Verbose() {
+		fmt.Print(mustRun(b, "events", "bench"))
 	}
 }
 
@@ -232,14 +258,18 @@ func (t backupTool) suspendArchiver(b *testing.B) (resume func()) {
 	return func() { _ = syscall.Kill(archiver, syscall.SIGCONT) }
 }
 
-// archiveBacklog loads rows while the archiver is suspended, and returns how long it then takes to catch up.
-func (t backupTool) archiveBacklog(b *testing.B) time.Duration {
-	resume := t.suspendArchiver(b)
-	defer resume()
+func (t backupTool) load(b *testing.B) {
 	t.sql(b, "create table if not exists orders (id bigint, customer int, placed timestamptz, token bytea, note text)",
 		fmt.Sprintf(`insert into orders select n, hashint4(n) %% 100000, '2026-01-01'::timestamptz + n * interval '1 s',
 			sha512(int8send(n)), rpad('order ' || n, 112, ' for standard delivery') from (select generate_series(1, %d) n) s`,
 			benchRows), "select pg_switch_wal()", "checkpoint")
+}
+
+// archiveBacklog loads rows while the archiver is suspended, and returns how long it then takes to catch up.
+func (t backupTool) archiveBacklog(b *testing.B) time.Duration {
+	resume := t.suspendArchiver(b)
+	defer resume()
+	t.load(b)
 	syscall.Sync()
 	began := time.Now()
 	resume()

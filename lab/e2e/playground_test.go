@@ -244,7 +244,7 @@ func primaryOf(t testing.TB, cluster string) (instance, host string) {
 }
 
 // hostOf returns the host of an instance.
-func hostOf(t *testing.T, cluster, instance string) string {
+func hostOf(t testing.TB, cluster, instance string) string {
 	t.Helper()
 	for _, i := range getJSON[api.ClusterDetail](t, "show", cluster).Instances {
 		if i.Name == instance {

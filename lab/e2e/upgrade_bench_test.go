@@ -47,6 +47,9 @@ func BenchmarkMajorUpgrade(b *testing.B) {
 		fmt.Printf("%s: pause %.2f s, bare %.2f s, ratio %.2f; rehearsed %.2f s; redundant after %.1f s; load %s\n",
 			model.FormatBytes(u.Report.Size), pause.Seconds(), bare.Seconds(), pause.Seconds()/bare.Seconds(),
 			u.Report.Seconds, redundant.Seconds(), bytes.Fields(load)[0])
+		if testing.Verbose() {
+			fmt.Print(mustRun(b, "events", name))
+		}
 		ratios, redundancy = append(ratios, pause.Seconds()/bare.Seconds()), append(redundancy, redundant.Seconds())
 		if round < benchRounds-1 {
 			mustRun(b, "major-upgrade", "rollback", name, "--confirm", name, "--wait")
