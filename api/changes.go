@@ -38,6 +38,10 @@ type DataChange struct {
 	// Unnamed identifies an object whose name or database is unknown, such as "file 16402 in database 16384".
 	Unnamed string `json:"unnamed,omitempty"`
 	Rows    int64  `json:"rows,omitempty"` // that were deleted or updated; the WAL has no count for the other kinds
+	// Children are the partitions and inheriting tables whose changes this one includes, and Parents the tables above
+	// Object, the topmost first. Both are named like Object.
+	Children []string `json:"children,omitempty"`
+	Parents  []string `json:"parents,omitempty"`
 
 	Session *ChangeSession `json:"session,omitempty"` // omitted unless the log or pgview has a fitting statement
 }

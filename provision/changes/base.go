@@ -84,8 +84,8 @@ func (c *catalogs) loadFile(name string, content []byte) {
 		if c.putPage(file, block, image); c.Catalogs[file.Node] == pgClass {
 			c.noteRewrites(image)
 			for _, t := range c.page(file, block) {
-				if t.Row.oid() == pgNamespace { // the only one of the three that is not in pg_filenode.map
-					c.Catalogs[t.Row.fileNode()] = pgNamespace
+				if oid := t.Row.oid(); oid == pgNamespace || oid == pgInherits { // not in pg_filenode.map
+					c.Catalogs[t.Row.fileNode()] = oid
 				}
 			}
 		}

@@ -8,10 +8,10 @@ import (
 	"strings"
 )
 
-// The catalogs that hold the names, and the first OID that is not PostgreSQL's own.
+// The catalogs that hold the names and the partitions, and the first OID that is not PostgreSQL's own.
 const (
-	pgClass, pgDatabase, pgNamespace = 1259, 1262, 2615
-	firstUserOID                     = 16384
+	pgClass, pgDatabase, pgNamespace, pgInherits = 1259, 1262, 2615, 2611
+	firstUserOID                                 = 16384
 )
 
 // The layout of pages and tuples, from PostgreSQL's storage/bufpage.h and access/htup_details.h.
@@ -40,7 +40,8 @@ type place struct {
 	Offset int
 }
 
-// row is the content of a tuple of one of the three catalogs, which all begin with an OID and a name.
+// row is the content of a tuple of one of those catalogs. All begin with an OID, which a name follows except in
+// pg_inherits.
 type row []byte
 
 func (r row) oid() uint32 { return u32(r, 0) }
@@ -55,18 +56,32 @@ func (r row) namespace() uint32  { return u32(r, 68) }
 func (r row) fileNode() uint32   { return u32(r, 88) }
 func (r row) tablespace() uint32 { return u32(r, 92) }
 
+// persistenceAndKind returns relpersistence and relkind.
+func (r row) persistenceAndKind(major int) (persistence, kind byte) {
+	if major >= 18 { // it has added relallfrozen
+		return r[118], r[119]
+	}
+	return r[114], r[115]
+}
+
+func (r row) isPartitioned(major int) bool {
+	_, kind := r.persistenceAndKind(major)
+	return kind == 'p'
+}
+
 // isTable reports whether r describes a user's ordinary or partitioned table that is not temporary.
 func (r row) isTable(major int) bool {
-	persistence := 114
-	if major >= 18 { // it has added relallfrozen
-		persistence += 4
-	}
-	return r.oid() >= firstUserOID && r[persistence] != 't' && (r[persistence+1] == 'r' || r[persistence+1] == 'p') &&
+	persistence, kind := r.persistenceAndKind(major)
+	return r.oid() >= firstUserOID && persistence != 't' && (kind == 'r' || kind == 'p') &&
 		!transientName.MatchString(r.name())
 }
 
+// These are for pg_inherits; see catalog/pg_inherits.h.
+func (r row) parent() uint32      { return u32(r, 4) }
+func (r row) isFirstParent() bool { return u32(r, 8) == 1 }
+
 // leastRowSize keeps the methods of row within bounds.
-var leastRowSize = map[uint32]int{pgClass: 120, pgDatabase: 4 + nameSize, pgNamespace: 4 + nameSize}
+var leastRowSize = map[uint32]int{pgClass: 120, pgDatabase: 4 + nameSize, pgNamespace: 4 + nameSize, pgInherits: 12}
 
 // A rewrite fills a transient table, which is named after the OID of the real one and has its own OID as its file node.
 var (
@@ -81,7 +96,7 @@ type tuple struct {
 
 type page map[int]tuple // by offset number
 
-// catalogs is a copy of the three catalogs in all databases, kept up to date from the WAL. Tuples that VACUUM has
+// catalogs is a copy of those catalogs in all databases, kept up to date from the WAL. Tuples that VACUUM has
 // removed stay until their place is reused, since they are invisible anyway.
 type catalogs struct {
 	// Catalogs has the OID of a system catalog for each file node that it is known to have had in any database.
@@ -94,8 +109,10 @@ type catalogs struct {
 
 func newCatalogs() catalogs {
 	return catalogs{
-		Catalogs: map[uint32]uint32{pgClass: pgClass, pgDatabase: pgDatabase, pgNamespace: pgNamespace},
-		Files:    map[fileID]map[uint32]page{}, Committed: map[uint32]bool{},
+		Catalogs: map[uint32]uint32{
+			pgClass: pgClass, pgDatabase: pgDatabase, pgNamespace: pgNamespace, pgInherits: pgInherits,
+		},
+		Files: map[fileID]map[uint32]page{}, Committed: map[uint32]bool{},
 	}
 }
 
@@ -174,18 +191,26 @@ func (c *catalogs) each(catalog, database uint32, yield func(place, tuple)) {
 	}
 }
 
-// name returns that of the row with an OID, or "" unless all visible ones agree.
-func (c *catalogs) name(catalog, database, oid uint32) (name string) {
+// row returns the one with an OID, or nil unless all visible ones agree on the name.
+func (c *catalogs) row(catalog, database, oid uint32) (found row) {
 	ambiguous := false
 	c.each(catalog, database, func(_ place, t tuple) {
 		if t.Row.oid() == oid && c.isVisible(t) {
-			ambiguous, name = ambiguous || name != "" && name != t.Row.name(), t.Row.name()
+			ambiguous, found = ambiguous || found != nil && found.name() != t.Row.name(), t.Row
 		}
 	})
 	if ambiguous {
-		return ""
+		return nil
 	}
-	return name
+	return found
+}
+
+// name returns that of c.row, or "".
+func (c *catalogs) name(catalog, database, oid uint32) string {
+	if r := c.row(catalog, database, oid); r != nil {
+		return r.name()
+	}
+	return ""
 }
 
 // table returns the visible row of pg_class with a file node, or nil.

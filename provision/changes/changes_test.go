@@ -111,6 +111,8 @@ const beforeBackup = `create database shop; \c shop
 	create table old_name as select generate_series(1, 500) n; alter table old_name rename to early;
 	begin; alter table early rename to aborted; rollback;
 	create table pending (); create schema s; create table s.t (n int);
+	create table tree (n int) partition by list (n); create table leaf partition of tree default;
+	vacuum full pg_inherits;
 	\c template1
 	vacuum full pg_class, pg_namespace;
 	\c shop
@@ -146,9 +148,24 @@ var steps = [][]string{
 		"drop-table shop public.again", "truncate shop public.again", "drop-table shop public.again",
 	},
 	{
-		`create table p (n int) partition by list (n); create table p1 partition of p default; truncate p; drop table p`,
-		"truncate shop public.p1", "drop-table shop public.p1", "drop-table shop public.p",
+		`create table p (n int) partition by range (n); create table q partition of p default partition by hash (n);
+		create table p1 partition of p for values from (1) to (61); create index on p (n);
+		create table q0 partition of q for values with (modulus 2, remainder 0);
+		create table q1 partition of q for values with (modulus 2, remainder 1);
+		insert into p select generate_series(1, 180); delete from p`, "delete shop public.p 180",
 	},
+	{"insert into p select generate_series(1, 180); update p set n = n where n > 60", "update shop public.q 120"},
+	{"vacuum full pg_inherits; update p set n = 181 - n", "update shop public.p 180"},
+	{"truncate p", "truncate shop public.p"},
+	{"truncate q", "truncate shop public.q"},
+	{"truncate p1, q0", "truncate shop public.q0", "truncate shop public.p1"},
+	{"drop table q0, q1", "drop-table shop public.q1", "drop-table shop public.q0"},
+	{"alter table p detach partition p1; drop table p", "drop-table shop public.p"},
+	{
+		"create table heir () inherits (p1); truncate only p1; truncate p1; drop table p1 cascade",
+		"truncate shop public.p1", "truncate shop public.p1", "drop-table shop public.p1",
+	},
+	{"truncate tree", "truncate shop public.tree"},
 	{
 		"vacuum full; insert into s.t select generate_series(1, 100); alter table s.t rename to u; delete from s.u",
 		"delete shop s.u 100",
@@ -223,9 +240,11 @@ func TestTrimmingKeepsDropsAndLargeChanges(t *testing.T) {
 }
 
 func TestQuery(t *testing.T) {
-	change := api.DataChange{Kind: api.Truncate, Object: `sales."Orders"`}
+	change := api.DataChange{Kind: api.Truncate, Object: `sales."Orders"`, Parents: []string{"a.up"}}
+	change.Children = []string{"a.down"}
 	for table, want := range map[string]bool{
 		"": true, "Orders": true, `"Orders"`: true, "sales.Orders": true, "ders": false, "public.Orders": false,
+		"up": true, "a.down": true,
 	} {
 		if got := (Query{Table: table}).matches(change); got != want {
 			t.Errorf("%q matches: %v", table, got)
@@ -247,6 +266,7 @@ func FuzzCatalogsAndLines(f *testing.F) {
 		}})
 		if l, ok := parseLine(data); ok {
 			s.open(7).Deleted[l.file()] = api.ManyRows
+			l.movesRow()
 			e, _, _ := l.ending()
 			s.end(e)
 		}

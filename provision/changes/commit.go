@@ -64,22 +64,30 @@ func (s *state) end(e ending) (changes []api.DataChange) {
 			touched = append(touched, xid)
 		}
 	}
-	changes = slices.Concat(s.judgeCatalogs(whole), s.judgeRows(whole, api.DeleteRows, whole.Deleted),
-		s.judgeRows(whole, api.UpdateRows, whole.Updated))
+	found := effects{}
+	changes = slices.Concat(s.judgeCatalogs(whole, found), s.judgeRows(whole, api.DeleteRows, whole.Deleted, found),
+		s.judgeRows(whole, api.UpdateRows, whole.Updated, found))
+	for key, tables := range found {
+		changes = append(changes, s.describe(key, tables)...)
+	}
 	for _, xid := range touched { // only now, so that the names are those from before
 		s.Names.Committed[xid] = true
 	}
 	for _, file := range e.unlinked {
 		delete(s.Names.Files, file)
 	}
-	slices.SortFunc(changes, func(b, a api.DataChange) int { // backwards, since lists begin with the newest
-		return cmp.Or(strings.Compare(a.Object, b.Object), cmp.Compare(a.Kind, b.Kind), strings.Compare(a.Unnamed, b.Unnamed))
-	})
-	return slices.Compact(changes) // a rewrite of a catalog can remove a row from two files
+	order := func(b, a api.DataChange) int { // backwards, since lists begin with the newest
+		return cmp.Or(strings.Compare(a.Object, b.Object), cmp.Compare(a.Kind, b.Kind),
+			strings.Compare(a.Unnamed, b.Unnamed), strings.Compare(a.Database, b.Database))
+	}
+	slices.SortFunc(changes, order)
+	// A rewrite of a catalog can remove a row from two files.
+	return slices.CompactFunc(changes, func(a, b api.DataChange) bool { return order(a, b) == 0 })
 }
 
-// judgeCatalogs compares the rows that existed before a transaction with those that it has written.
-func (s *state) judgeCatalogs(t *transaction) (changes []api.DataChange) {
+// judgeCatalogs compares the rows that existed before a transaction with those that it has written. It adds the effects
+// on tables to found, and returns the other changes.
+func (s *state) judgeCatalogs(t *transaction, found effects) (changes []api.DataChange) {
 	type object struct{ catalog, database, oid uint32 }
 	objectAt := func(at place, r row) object { return object{s.Names.Catalogs[at.File.Node], at.File.Database, r.oid()} }
 	versions, survives, transient := map[object][]row{}, map[object]bool{}, map[uint32]bool{}
@@ -93,12 +101,12 @@ func (s *state) judgeCatalogs(t *transaction) (changes []api.DataChange) {
 	var gone []uint32
 	for at, old := range t.Removed {
 		switch o := objectAt(at, old); {
-		case t.Added[at] != nil:
+		case t.Added[at] != nil, o.catalog == pgInherits:
 		case o.catalog == pgClass && !old.isTable(s.Major):
 		case o.catalog == pgClass && !survives[o]:
-			changes = append(changes, s.ofTable(api.DropTable, o.database, old))
+			found.add(api.DropTable, o.database, old, 0)
 		case o.catalog == pgClass && isTruncation(old, versions[o], transient):
-			changes = append(changes, s.ofTable(api.Truncate, o.database, old))
+			found.add(api.Truncate, o.database, old, 0)
 		case survives[o]:
 		case o.catalog == pgDatabase:
 			changes, gone = append(changes, api.DataChange{Kind: api.DropDatabase, Database: old.name()}), append(gone, o.oid)
@@ -120,36 +128,54 @@ func isTruncation(old row, versions []row, transient map[uint32]bool) bool {
 	return slices.ContainsFunc(versions, isEmpty) && !slices.ContainsFunc(versions, hasMoved)
 }
 
-func (s *state) judgeRows(t *transaction, kind api.ChangeKind, counts map[fileID]int64) (changes []api.DataChange) {
+// judgeRows adds the effects on tables to found, and returns the changes of files that have no known table.
+func (s *state) judgeRows(
+	t *transaction, kind api.ChangeKind, counts map[fileID]int64, found effects,
+) (changes []api.DataChange) {
+	maps.DeleteFunc(counts, func(file fileID, _ int64) bool {
+		return file.Node < firstUserOID || s.Names.Catalogs[file.Node] != 0
+	})
+	var total int64
+	for _, n := range counts {
+		total += n
+	}
+	if total < api.ManyRows {
+		return nil
+	}
+	created := map[uint32]bool{}
+	for at, r := range t.Added {
+		if s.Names.Catalogs[at.File.Node] == pgClass {
+			created[r.fileNode()] = true
+		}
+	}
 	for file, n := range counts {
-		if n < api.ManyRows || file.Node < firstUserOID || s.Names.Catalogs[file.Node] != 0 {
-			continue
-		}
-		isNew := false
-		for at, r := range t.Added {
-			isNew = isNew || s.Names.Catalogs[at.File.Node] == pgClass && r.fileNode() == file.Node
-		}
-		var change api.DataChange
 		switch r := s.Names.table(file); {
-		case r == nil && !isNew:
-			change = s.inDatabase(api.DataChange{Kind: kind, Unnamed: fmt.Sprint("file ", file.Node)}, file.Database)
+		case r == nil && !created[file.Node] && n >= api.ManyRows:
+			unnamed := api.DataChange{Kind: kind, Unnamed: fmt.Sprint("file ", file.Node), Rows: n}
+			changes = append(changes, s.inDatabase(unnamed, file.Database))
 		case r != nil && r.isTable(s.Major):
-			change = s.ofTable(kind, file.Database, r)
-		default:
-			continue
+			found.add(kind, file.Database, r, n)
 		}
-		change.Rows = n
-		changes = append(changes, change)
 	}
 	return changes
 }
 
 func (s *state) ofTable(kind api.ChangeKind, database uint32, r row) api.DataChange {
-	change := api.DataChange{Kind: kind, Unnamed: fmt.Sprintf("table %s in schema %d", quote(r.name()), r.namespace())}
-	if schema := s.Names.name(pgNamespace, database, r.namespace()); schema != "" {
-		change.Object, change.Unnamed = quote(schema)+"."+quote(r.name()), ""
+	change := api.DataChange{Kind: kind, Object: s.qualify(database, r)}
+	if change.Object == "" {
+		change.Unnamed = fmt.Sprintf("table %s in schema %d", quote(r.name()), r.namespace())
 	}
 	return s.inDatabase(change, database)
+}
+
+// qualify returns SCHEMA.TABLE, or "" if r is nil or its schema is unknown.
+func (s *state) qualify(database uint32, r row) string {
+	if r == nil {
+		return ""
+	} else if schema := s.Names.name(pgNamespace, database, r.namespace()); schema != "" {
+		return quote(schema) + "." + quote(r.name())
+	}
+	return ""
 }
 
 func (s *state) inDatabase(change api.DataChange, oid uint32) api.DataChange {

@@ -2,8 +2,8 @@
 // and transactions that delete or update many rows.
 //
 // pg_waldump tells which transactions have committed, and which rows they have changed. It knows no names, and those of
-// dropped objects are in no running instance. So the package reads pg_database, pg_namespace and pg_class from a base
-// backup, and replays the records of these three catalogs on them.
+// dropped objects are in no running instance. So the package reads pg_database, pg_namespace, pg_class and pg_inherits
+// from a base backup, and replays the records of these catalogs on them.
 package changes
 
 import (
@@ -37,7 +37,7 @@ const (
 	// workTime is when a job returns what it has, so that its caller can show progress or lose interest.
 	workTime = 3 * time.Second
 	// cacheFormat changes with the meaning of anything in the cache.
-	cacheFormat = 1
+	cacheFormat = 2
 )
 
 // Query selects changes.
@@ -47,9 +47,12 @@ type Query struct {
 }
 
 func (q Query) matches(c api.DataChange) bool {
-	isTable := func(object string) bool { return strings.HasSuffix("."+object, "."+q.Table) }
-	return !c.Time.Before(q.Since) && (q.Table == "" ||
-		c.Kind != api.DropSchema && (isTable(c.Object) || isTable(strings.ReplaceAll(c.Object, `"`, ""))))
+	isTable := func(object string) bool {
+		return strings.HasSuffix("."+object, "."+q.Table) ||
+			strings.HasSuffix("."+strings.ReplaceAll(object, `"`, ""), "."+q.Table)
+	}
+	return !c.Time.Before(q.Since) && (q.Table == "" || c.Kind != api.DropSchema && isTable(c.Object) ||
+		slices.ContainsFunc(c.Children, isTable) || slices.ContainsFunc(c.Parents, isTable))
 }
 
 // Request is the input of Run.

@@ -141,9 +141,9 @@ func (s *state) apply(ctx context.Context, d dumper, b batch, after model.LSN) (
 			return
 		}
 		switch kind := strings.TrimSuffix(string(l.kind), "+INIT"); {
-		case l.isHeap && kind == "DELETE":
+		case l.isHeap && kind == "DELETE" && !l.movesRow():
 			s.open(l.xid).Deleted[l.file()]++
-		case l.isHeap && (kind == "UPDATE" || kind == "HOT_UPDATE"):
+		case l.isHeap && (kind == "UPDATE" || kind == "HOT_UPDATE" || kind == "DELETE"):
 			s.open(l.xid).Updated[l.file()]++
 		case !l.isHeap:
 			e, at, ends := l.ending()

@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"time"
 
@@ -109,6 +110,14 @@ func (l line) file() fileID {
 	_, locator, _ = bytes.Cut(locator, []byte("/")) // the tablespace
 	database, node, _ := bytes.Cut(locator, []byte("/"))
 	return fileID{number(string(database)), number(string(node))}
+}
+
+// movesRow reports whether a line of Heap DELETE belongs to an UPDATE that moves the row to another partition.
+func (l line) movesRow() bool {
+	const isPartitionMove = 0x10 // see access/heapam_xlog.h
+	_, text, _ := bytes.Cut(l.rest, []byte(" 0x"))
+	flags, _ := strconv.ParseUint(string(text[:min(len(text), 2)]), 16, 8) // 0 if there are none
+	return flags&isPartitionMove != 0
 }
 
 // ending returns what a line of Transaction says, and false unless it is a commit or abort. rest is like
