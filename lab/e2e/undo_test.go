@@ -111,7 +111,8 @@ func (s *undoStory) undoByCommand() {
 	if c := findChange(t, s.name, api.DeleteRows, `public."Prices"`); c.Rows != 700 || c.Database != "app" {
 		t.Errorf("the deletion is listed as %+v", c)
 	}
-	wantOutput(t, s.undo(api.DropTable, "public.orders"), "with 1000 rows", "constraint its_order", "view public.recent")
+	wantOutput(t, s.undo(api.DropTable, "public.orders"), "with 1000 rows, including those of public.orders_1",
+		"constraint its_order", "view public.recent")
 	wantOutput(t, s.undo(api.Truncate, "public.stock"), "as public.stock_restored")
 	wantOutput(t, s.undo(api.DeleteRows, `public."Prices"`), "with 700 rows")
 	wantOutput(t, s.undo(api.DropDatabase, "ledger"), "restored database ledger;")

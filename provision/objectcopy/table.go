@@ -37,7 +37,9 @@ func (c Copy) copyTable(ctx context.Context) (_ string, err error) {
 	result := "restored table " + name()
 	t.leftOut = t.query(ctx, leftOutSQL)
 	t.execute(ctx, t.query(ctx, detachSQL))
-	if old := name(); t.renameTaken(ctx) && name() != old {
+	old := name()
+	isBeside := t.renameTaken(ctx) && name() != old
+	if isBeside {
 		result += " as " + name() + ", because its name is taken,"
 	}
 	rows, _ := t.scratch.Query(ctx, foreignKeysSQL, t.family) // CollectRows returns the error
@@ -59,7 +61,16 @@ func (c Copy) copyTable(ctx context.Context) (_ string, err error) {
 	}
 	t.addForeignKeys(ctx, keys)
 	_, _ = t.live.Exec(ctx, "analyze "+tables[0]) // or autovacuum does later
-	if result += fmt.Sprintf(" with %d rows", count); len(t.leftOut) > 0 {
+	if result += fmt.Sprintf(" with %d rows", count); count == 1 {
+		result = strings.TrimSuffix(result, "s")
+	}
+	if len(tables) > 1 {
+		result += fmt.Sprintf(", including those of %.200s", strings.Join(tables[1:], ", "))
+	}
+	if isBeside && len(keys) > 0 {
+		result += "; its foreign keys act on the tables that they refer to, so drop it when you are done"
+	}
+	if len(t.leftOut) > 0 {
 		result += fmt.Sprintf("; left out: %.700s", strings.Join(t.leftOut, ", "))
 	}
 	return result, nil
