@@ -42,7 +42,7 @@ func pruneBackups(ctx context.Context, s *session, args []string) error {
 	} else if len(plan.Series) == 0 {
 		return s.print(plan, func(w io.Writer) { fmt.Fprintf(w, "cluster %s has no such earlier backups\n", name) })
 	}
-	if err := s.print(plan, func(w io.Writer) { printPeriods(w, plan.Series) }); err != nil || s.Bool("dry-run") {
+	if err := s.print(plan, func(w io.Writer) { printPrunePlan(w, plan.Series) }); err != nil || s.Bool("dry-run") {
 		return err
 	}
 	effect, done := "delete these backups of "+name+" for good", "the backups are being deleted; see pgctl backup list"
@@ -57,6 +57,17 @@ func pruneBackups(ctx context.Context, s *session, args []string) error {
 		s.progressf("%s", done)
 	}
 	return err
+}
+
+func printPrunePlan(w io.Writer, all []api.BackupSeries) {
+	printPeriods(w, all)
+	for _, e := range all {
+		for _, b := range e.Backups {
+			if b.Keep {
+				fmt.Fprintf(w, "warning: this includes backup %s, which was created with --keep\n", b.ID)
+			}
+		}
+	}
 }
 
 // printPeriods prints a table of the periods that the given series can be restored to, newest first.

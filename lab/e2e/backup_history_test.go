@@ -74,8 +74,9 @@ func TestRestoreAcrossRepositoriesAndPurge(t *testing.T) {
 		t.Error("a backup that the policy keeps was deleted")
 	}
 	s.waitIdle(s.name, 1)
+	mustRun(t, "backup", "create", s.name, "--keep", "--wait")
 	s.waitPurged()
-	mustRun(t, "backup", "prune", s.name, "--confirm", s.name)
+	wantOutput(t, mustRun(t, "backup", "prune", s.name, "--confirm", s.name), "created with --keep")
 	gone(second + "/moved")
 }
 
