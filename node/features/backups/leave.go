@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/pgctl/pgctl/internal/clock"
@@ -67,15 +68,27 @@ func ReviewWAL(
 // [ReviewWAL] has announced what a failure means.
 func FlushBeforeLeaving(ctx context.Context, store server.Store, wanted *model.Cluster) {
 	c, exists := store.State().Cluster(wanted.Name)
-	if !exists || !leavesArchive(&c, wanted) || !c.Spec.Backup.Enabled() || !isRunning(&c) {
+	if !exists || !c.NeedsWAL() || !c.Spec.Backup.Enabled() || !isRunning(&c) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, leaveTimeout)
 	defer cancel()
-	for index := store.State().Index() + 1; c.BackupState().Flushed < index; c, _ = store.State().Cluster(c.Name) {
+	var flushes sync.WaitGroup // one repository may be down
+	defer flushes.Wait()
+	for _, view := range c.Repositories() {
+		// Even if the other one continues: the flush also stores where the window of this one ends.
+		if wanted.At(view.Spec.Backup.Repository) == nil && (!view.IsSecond() || len(view.BackupState().Backups) > 0) {
+			flushes.Go(func() { awaitFlush(ctx, store, *view) })
+		}
+	}
+}
+
+func awaitFlush(ctx context.Context, store server.Store, c model.Cluster) {
+	name, second := c.Name, c.IsSecond()
+	for index := store.State().Index() + 1; c.BackupState().Flushed < index; c = clusterFor(store.State(), name, second) {
 		if next := c.BackupState(); next.FlushWanted < index {
 			next.FlushWanted = index
-			_, _ = store.Apply(ctx, raftstore.SetBackups{Cluster: c.Name, State: next}) // repeated until it shows
+			_, _ = store.Apply(ctx, raftstore.SetBackups{Cluster: name, State: next}) // repeated until it shows
 		}
 		if clock.Sleep(ctx, stopPollInterval) != nil {
 			return
