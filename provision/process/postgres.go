@@ -150,6 +150,11 @@ func (l Local) KillAll(ctx context.Context, dir string) error {
 		if len(victims) == 0 {
 			return nil
 		}
+		// A process that notices the postmaster's death stops waiting for standbys, and a subscription's worker would then
+		// confirm its commits; see findings/apply-worker-outlives-postmaster.sh.
+		for _, v := range victims {
+			_ = l.Signal(v.pid, v.started, syscall.SIGSTOP) // the kill reports the same failure
+		}
 		for _, v := range victims {
 			if err := l.Signal(v.pid, v.started, syscall.SIGKILL); err != nil && !errors.Is(err, os.ErrProcessDone) {
 				return fmt.Errorf("kill process %d of %s: %w", v.pid, dir, err)
