@@ -73,7 +73,7 @@ func Health(v HealthView) ClusterStatus {
 	slices.SortStableFunc(h.problems, func(a, b Problem) int {
 		return cmp.Compare(b.Level.severity(), a.Level.severity())
 	})
-	status.Volumes = h.describeVolumes()
+	status.Volumes, status.Slots = h.describeVolumes(), h.describeSlots()
 	status.Problems, status.Notes = append([]Problem{}, h.problems...), h.notes()
 	if len(h.problems) > 0 {
 		status.Health, status.Summary = h.problems[0].Level, h.problems[0].Message
@@ -229,6 +229,7 @@ func (h *healthChecker) checkSteady() {
 			h.checkArchive(primary)
 			h.eachRepository(func() { h.checkRepository(primary) })
 			h.checkVacuum(primary)
+			h.checkSlots()
 		})
 	}
 	h.concerning(ConcernRedundancy, func() { h.checkRedundancy(primary) })

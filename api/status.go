@@ -53,6 +53,8 @@ type ClusterStatus struct {
 	// SecondWindows are the same for its second repository.
 	SecondWindows []model.RecoveryWindow `json:"secondRecoveryWindows,omitempty"`
 
+	Slots []SlotStatus `json:"slots,omitempty"` // the logical ones, by name
+
 	Maintenance *MaintenanceStatus `json:"maintenance,omitempty"` // nil without a window and without planned work
 	Operations  []model.Operation  `json:"operations,omitempty"`  // that have not ended, oldest first
 

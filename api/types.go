@@ -166,6 +166,8 @@ type PromotionRequest struct {
 
 	// OldPrimaryIsDead is the operator's assertion that the old primary is no longer running. Failover only.
 	OldPrimaryIsDead bool `json:"oldPrimaryIsDead,omitempty"`
+	// AllowSlotLoss allows a switchover to a standby that lacks logical slots. A failover never waits for them.
+	AllowSlotLoss bool `json:"allowSlotLoss,omitempty"`
 	// Now allows a switchover outside the maintenance window. A failover never waits for one.
 	Now bool `json:"now,omitempty"`
 }
@@ -324,6 +326,10 @@ type LiveStatus struct {
 	Volumes []model.VolumeUsage `json:"volumes,omitempty"`
 	// VacuumBlocker is the replication slot on the primary that keeps VACUUM from removing dead rows.
 	VacuumBlocker string `json:"vacuumBlocker,omitempty"`
+	// LogicalSlots is the state of the cluster's logical slots on this instance.
+	LogicalSlots model.SlotReports `json:"logicalSlots,omitempty"`
+	// FormerLSN is the last LSN of a primary that has stopped.
+	FormerLSN model.LSN `json:"formerLSN,omitempty"`
 	// DivergedWAL is the latest WAL with commits that the instance gave up and that is still on its host, or nil.
 	DivergedWAL *model.DivergedWAL `json:"divergedWAL,omitempty"`
 	AgeMs       int64              `json:"ageMs"` // age of the heartbeat

@@ -54,6 +54,9 @@ type Cluster struct {
 	// Unarchived is the WAL that stopped and former primaries have left. It changes without a new Revision.
 	Unarchived []UnarchivedWAL `json:"unarchived,omitempty" readOnly:"true"`
 
+	// LogicalSlots is sorted by name, and changes without a new Revision.
+	LogicalSlots []LogicalSlot `json:"logicalSlots,omitempty" readOnly:"true"`
+
 	Restore  *PendingRestore `json:"restore,omitempty"`  // non-nil while a restore in place is being prepared
 	Replaced []Generation    `json:"replaced,omitempty"` // the data that restores in place have set aside, oldest first
 

@@ -311,6 +311,7 @@ func (c *controller) view(
 			ReadFencing:     d.ReadFencing,
 			Instances:       cluster.Spec.Instances,
 			MaximumLag:      d.MaximumLag,
+			LogicalSlots:    len(cluster.LogicalSlots),
 		},
 		Leadership:   l,
 		Request:      c.node.requestOf(cluster.Name),

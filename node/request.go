@@ -24,6 +24,7 @@ type LeaderChange struct {
 	Failover         bool   `json:"failover,omitempty"`         // do not wait for a clean shutdown of the primary
 	AllowDataLoss    bool   `json:"allowDataLoss,omitempty"`    // accept the loss of acknowledged commits
 	OldPrimaryIsDead bool   `json:"oldPrimaryIsDead,omitempty"` // the operator guarantees that the primary is down
+	AllowSlotLoss    bool   `json:"allowSlotLoss,omitempty"`    // accept a target that lacks logical slots
 
 	Reason string `json:"reason,omitempty"` // see ha.Request.Reason
 }
@@ -40,7 +41,7 @@ func (n *Node) RequestLeaderChange(ctx context.Context, change LeaderChange) err
 	r := &pendingRequest{
 		request: ha.Request{
 			Failover: change.Failover, AllowDataLoss: change.AllowDataLoss, OldPrimaryIsDead: change.OldPrimaryIsDead,
-			Reason: change.Reason,
+			Reason: change.Reason, AllowSlotLoss: change.AllowSlotLoss,
 		},
 		result: make(chan error, 1),
 	}

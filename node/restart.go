@@ -20,8 +20,16 @@ func newRestartPlan(cluster *model.Cluster, instances []model.Instance, v ha.Vie
 	l := v.Leadership
 	// If a restart is scheduled for pending settings, they do not trigger one earlier.
 	deferred := l.Scheduled != nil && l.Scheduled.Task == model.TaskRestart && l.Scheduled.Pending
+	var slots model.SlotReports
+	if primary := findMember(v.Members, l.Primary); primary != nil {
+		slots = primary.Report.LogicalSlots
+	}
 	for i, m := range v.Members {
 		r := m.Report
+		// Without a standby that has the logical slots, the primary restarts in place.
+		lacking := r.LogicalSlots.Lacking(slots)
+		examined := !slices.ContainsFunc(lacking, func(s model.SlotReport) bool { return s.State == "" }) &&
+			(len(slots) > 0 || len(cluster.LogicalSlots) == 0 || l.Phase == model.Following)
 		requested := instances[i].PendingRestart != ""
 		parameters := r.PendingRestart
 		if r.Settings.RestartHeld || deferred {
@@ -29,14 +37,14 @@ func newRestartPlan(cluster *model.Cluster, instances []model.Instance, v ha.Vie
 		}
 		// Pending settings are known only once the spec is applied. If PostgreSQL rejected the spec, an operator can
 		// still request a restart.
-		current := r.AppliedRevision == cluster.Revision || r.SpecRejected && requested
+		current := (r.AppliedRevision == cluster.Revision || r.SpecRejected && requested) && examined
 		serving := m.Incarnation == l.Primary && r.AdmitsClients() || r.Upstream == m.Incarnation.MemberName(l.Epoch)
 		following := l.Phase == model.Following // no switchover would spare a writer anything
 		plan.causes.Add(instances[i].PendingRestart, parameters)
 		plan.members = append(plan.members, rollout.Member{
 			Instance:       m.Instance,
 			Primary:        m.Incarnation == l.Primary,
-			Promotable:     !m.Tags.NoFailover && m.Tags.Delay == 0 && !m.Damaged,
+			Promotable:     !m.Tags.NoFailover && m.Tags.Delay == 0 && !m.Damaged && len(lacking) == 0,
 			PendingRestart: len(parameters) > 0 || requested,
 			InPlace:        r.RestartInPlace || instances[i].PendingRestart == model.RestartInPlace || following,
 			Healthy:        m.Age <= ha.ContactTimeout && r.State == ha.Running && current && (serving || following),

@@ -94,6 +94,7 @@ func (c PutCluster) apply(t *tx) error {
 	}
 	keepBackups(t, old, &next)
 	next.VirtualIPs, next.VirtualIPError, next.Unarchived = old.VirtualIPs, old.VirtualIPError, old.Unarchived
+	next.LogicalSlots = old.LogicalSlots
 	t.putCluster(&next)
 	t.useReservation(&next)
 	return cmp.Or(t.recordDeclared(old, &next), PutSecrets{Secrets: c.Secrets}.apply(t))

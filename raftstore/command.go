@@ -66,6 +66,7 @@ var kinds = map[string]Command{
 	"leadership.set":       SetLeadership{},
 	"instances.set":        SetInstances{},
 	"scrub.record":         RecordScrub{},
+	"slot.update":          UpdateSlot{},
 	"retired.age":          AgeRetired{},
 	"secrets.put":          PutSecrets{},
 	"secrets.delete":       DeleteSecrets{},

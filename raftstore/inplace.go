@@ -96,6 +96,10 @@ func (c ReplaceData) apply(t *tx) error {
 	default:
 		t.endSeries(old, model.EndedByRestore)
 	}
+	next.LogicalSlots = slices.Clone(next.LogicalSlots)
+	for i := range next.LogicalSlots {
+		next.LogicalSlots[i].Gap = "the cluster has returned to earlier data"
+	}
 	t.resumeSeries(&next, incoming.Leadership.SystemID)
 	t.putCluster(&next) // notifies the hosts of the outgoing instances
 	t.swapGeneration(current, incoming)

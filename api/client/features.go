@@ -74,6 +74,12 @@ func (c *Client) Scrub(ctx context.Context, name string) (api.Operations, error)
 	return call[api.Operations](ctx, c, request{method: http.MethodPost, path: clusterPath(name, "/scrubs")})
 }
 
+// ForgetSlot accepts that a logical slot is lost, or that its consumer may have missed changes.
+func (c *Client) ForgetSlot(ctx context.Context, name, slot string) (api.ChangeResult, error) {
+	path := clusterPath(name, "/slots/"+url.PathEscape(slot)+"/forget")
+	return call[api.ChangeResult](ctx, c, request{method: http.MethodPost, path: path})
+}
+
 // Restore plans or starts a restore in place. It does not wait for completion.
 func (c *Client) Restore(ctx context.Context, name string, restore api.RestoreRequest) (api.RestorePlan, error) {
 	r := request{method: http.MethodPost, path: clusterPath(name, "/restore"), value: restore, idempotent: restore.DryRun}

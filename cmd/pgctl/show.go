@@ -13,7 +13,6 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/postgres/config"
 )
 
 func listCommand() *cli.Command {
@@ -101,9 +100,6 @@ func printDetail(w io.Writer, d api.ClusterDetail) {
 		rule := l.EffectiveRule()
 		fmt.Fprintf(w, "sync rule\t%d of %d standbys (version %d)\n", rule.Acks, len(rule.Standbys), rule.Version)
 	}
-	if config.LogicalDecodingEnabled(c.Spec.Parameters) {
-		fmt.Fprintf(w, "logical slots\t%s\n", logicalSlotNote(c.Spec.Version))
-	}
 	for _, i := range d.Instances {
 		if i.Live != nil && i.Live.DivergedWAL != nil {
 			fmt.Fprintf(w, "diverged WAL\t%s: %s on %s\n", i.Name, i.Live.DivergedWAL, i.Host)
@@ -137,12 +133,4 @@ func printDetail(w io.Writer, d api.ClusterDetail) {
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n",
 			i.Name, role, state, i.Host, orDash(i.DataCenter), timeline, lsn, lag, lastSeen, note)
 	}
-}
-
-// logicalSlotNote describes what a change of primary does to logical slots in a PostgreSQL major version.
-func logicalSlotNote(major int) string {
-	if major < config.FailoverSlotsMajor {
-		return fmt.Sprintf("do not survive failover: slot synchronization requires PostgreSQL %d", config.FailoverSlotsMajor)
-	}
-	return "survive failover if created with failover = true"
 }

@@ -137,6 +137,9 @@ func printStatus(w io.Writer, list []api.ClusterStatus) {
 		if c.Backups != "" || c.Health != api.LevelStopped {
 			fmt.Fprintf(w, "  backups: %s\n", cmp.Or(c.Backups, noBackups))
 		}
+		for _, slot := range c.Slots {
+			fmt.Fprintf(w, "  slot %s\n", slot.Describe())
+		}
 		if c.Volumes != "" {
 			fmt.Fprintf(w, "  volumes: %s\n", c.Volumes)
 		}

@@ -22,6 +22,7 @@ func switchoverCommand() *cli.Command {
 			"pgctl switchover shop --to shop-2 --at 03:00"),
 		Flags: slices.Concat([]cli.Flag{
 			&cli.StringFlag{Name: "to", Usage: "`INSTANCE` to promote (default: the best standby)"},
+			&cli.BoolFlag{Name: "allow-slot-loss", Usage: "accept a standby that lacks logical replication slots"},
 		}, scheduleFlags(), waitFlags(defaultWaitTimeout)),
 	}, func(ctx context.Context, s *session, args []string) error {
 		if s.Bool("cancel") || s.String("at") != "" {
@@ -32,7 +33,9 @@ func switchoverCommand() *cli.Command {
 			s.slowNotice = startNotice(s.App.ErrWriter, switchoverNotice)
 			defer s.slowNotice.Stop()
 		}
-		out, err := s.api.Switchover(ctx, args[0], api.PromotionRequest{To: s.String("to"), Now: s.Bool("now")})
+		out, err := s.api.Switchover(ctx, args[0], api.PromotionRequest{
+			To: s.String("to"), Now: s.Bool("now"), AllowSlotLoss: s.Bool("allow-slot-loss"),
+		})
 		return s.followChange(ctx, out, err)
 	})
 }

@@ -107,7 +107,7 @@ func (t backupTool) measureS3Latency(b *testing.B) {
 	apply(b, strings.Replace(mustRun(b, "export"), "    backup:\n", fmt.Sprintf(
 		"    backup:\n      second: {repository: 's3://%s/pg', endpoint: '%s', region: us-east-1, credentialsSecret: s3}\n",
 		s3test.Bucket, s3.url), 1))
-	mustRun(b, "backup", "create", "bench", "--second", "--wait") // joins the first one
+	mustRun(b, "backup", "create", "bench", "--second", "--wait")        // joins the first one
 	for _, delay := range []time.Duration{0, 30 * time.Millisecond, 0} { // the service has no room for more
 		s3.inject("", "", func(w http.ResponseWriter, r *http.Request) {
 			time.Sleep(delay)

@@ -53,6 +53,7 @@ var skippedCommands = map[string]string{
 	"pgctl backup ":                "shop has no repository; covered by TestPointInTimeRestore",
 	"pgctl major-upgrade ":         "shop has the only version that is always installed; covered by TestMajorUpgrade",
 	"pgctl changes ":               "shop has no repository; covered by TestUndoByName",
+	"pgctl slots shop --forget ":   "shop has no logical slot; covered by TestSlotStaysLostAfterRestore",
 	"pgctl restore ":               "shop has no repository; covered by TestPointInTimeRestore",
 	"for part in /mnt/":            "covered by TestTotalLoss",
 	"pg_basebackup ":               "covered by TestArchiveRecoveryAcrossFailover",

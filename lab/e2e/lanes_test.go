@@ -52,6 +52,7 @@ var usualSeconds = map[string]int{
 	"TestOperatorManifestsAndUserSQL": 45, "TestSnapshotRestore": 40, "TestLogicalSlotFailover": 40,
 	"TestSoleInitialServerLosesData": 10, "TestForeignDirectory": 10, "TestStatusNamesCauseOfFailedCreation": 10,
 	"TestSecondRepositoryTakesOver": 70, "TestUndoByName": 60, "TestThinCloneIsMaskedAndExpires": 60,
+	"TestSlotsSurvive":          60,
 	"TestDamagedPageIsRepaired": 45, "TestCapacity": 10, "TestPausedReplayIsUnhealthy": 10,
 	"TestTokenRoles": 10, "TestTeamLimits": 5, "TestSecondDaemon": 5, "TestBadManifests": 5,
 	"TestWrongGossipKey": 5, "TestChangesThroughAgent": 5, "TestExpiredCertificate": 5,
@@ -82,6 +83,8 @@ var slowTests = []string{
 	"TestDamageThatADrillFindsEndsTheWindow",
 	"TestDamageFoundByQueryIsRepaired", "TestMajorUpgradeOfTablespace", "TestSecondRepositoryLifecycle",
 	"TestUndoByNameOnNewestVersion", "TestUndoInConsole", "TestUndoInConsoleOnNewestVersion", "TestUndoUnderFaults",
+	"TestSlotsSurviveOn16", "TestSlotsSurviveOn17", "TestSlotsSurviveOn18", "TestSlotOfPausedConsumer",
+	"TestSlotStaysLostAfterRestore", "TestSlotGapIsReported",
 }
 
 var withRace = os.Getenv(raceEnv) != ""

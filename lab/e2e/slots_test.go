@@ -35,12 +35,10 @@ func TestLogicalSlotFailover(t *testing.T) {
 	defer stop()
 
 	waitSlotSynced(t, "feed")
-	first, _ := primaryOf(t, "feed")
 	mustRun(t, "switchover", "feed", "--wait")
 	waitForWrites(t, w)
 	r.waitForRows(t)
-	waitSlotSynced(t, "feed") // includes the former primary, whose own slot must be replaced
-	waitForEvent(t, "feed", "replacing logical slot feed on former primary "+first)
+	waitSlotSynced(t, "feed") // includes the former primary, which keeps its own slot
 
 	second, _ := primaryOf(t, "feed")
 	killPostmaster(t, "feed", second)
@@ -61,7 +59,7 @@ func TestLogicalSlotFailover(t *testing.T) {
 // for up to 30 seconds, so each poll wakes it with a reload.
 func waitSlotSynced(t *testing.T, cluster string) {
 	t.Helper()
-	waitHealthy(t, cluster, 2) // a former primary restarts first
+	defer waitHealthy(t, cluster, 2)
 	primary, _ := primaryOf(t, cluster)
 	for _, i := range getJSON[api.ClusterDetail](t, "show", cluster).Instances {
 		if i.Name == primary {
@@ -78,7 +76,7 @@ func waitSlotSynced(t *testing.T, cluster string) {
 			ready := false
 			if err == nil {
 				err = conn.QueryRow(t.Context(),
-					"select exists (select from pg_replication_slots where synced and not temporary)").Scan(&ready)
+					"select exists (select from pg_replication_slots where failover and not temporary)").Scan(&ready)
 			}
 			return ready, fmt.Sprint(slots, err)
 		})

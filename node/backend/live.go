@@ -200,12 +200,12 @@ func liveStatus(received node.InstanceReport, primaryLSN model.LSN) api.LiveStat
 		Volumes:           r.Volumes,
 		DiskFull:          r.DiskFull,
 		VacuumBlocker:     r.VacuumBlocker,
+		LogicalSlots:      r.LogicalSlots,
+		FormerLSN:         r.FormerEnd,
 		DivergedWAL:       r.DivergedWAL,
 		Assignment:        r.Assignment,
-		AppliedPasswords:  r.Settings.Passwords,
-
-		AppliedReplicationPassword: r.Settings.ReplicationPassword,
 	}
+	live.AppliedPasswords, live.AppliedReplicationPassword = r.Settings.Passwords, r.Settings.ReplicationPassword
 	switch r.State {
 	case ha.Running:
 		live.State, live.Role = api.StateRunning, api.RoleStandby

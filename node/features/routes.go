@@ -24,6 +24,7 @@ import (
 	"github.com/pgctl/pgctl/node/features/people"
 	"github.com/pgctl/pgctl/node/features/pgviews"
 	"github.com/pgctl/pgctl/node/features/scrub"
+	"github.com/pgctl/pgctl/node/features/slots"
 	"github.com/pgctl/pgctl/node/features/teams"
 	"github.com/pgctl/pgctl/node/features/tokens"
 	"github.com/pgctl/pgctl/node/features/ui"
@@ -74,6 +75,7 @@ func Routes(deps Deps) []server.Route {
 		deps.Kits.Routes(),
 		changes.Routes(deps.Changes),
 		scrub.Routes(deps.Store),
+		slots.Routes(deps.Store),
 		capacity.Routes(capacity.Deps{Store: deps.Store, HostStatus: deps.HostStatus, LiveStatus: deps.LiveStatus}),
 		deps.WhatIf.Routes(),
 		imports.Routes(deps.Store, deps.Peers),

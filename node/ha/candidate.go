@@ -117,6 +117,8 @@ func (e *election) compare(a, b *Member) int {
 			b.Incarnation != lastFailedCandidate(&e.leadership)),
 		trueFirst(!a.Leaving, !b.Leaving),
 		trueFirst(a.Incarnation != e.failed, b.Incarnation != e.failed),
+		trueFirst(!a.Damaged, !b.Damaged),
+		cmp.Compare(len(b.Report.LogicalSlots.Usable()), len(a.Report.LogicalSlots.Usable())),
 		trueFirst(a.impairment(e.version) == "", b.impairment(e.version) == ""),
 		cmp.Compare(left(a), left(b)),
 		e.compareBySpec(a, b),
@@ -141,6 +143,7 @@ func switchoverCandidate(v View, primary *Member) (candidate *Member) {
 	e, rule := newElection(v, nil), v.Leadership.Rule
 	better := func(a, b *Member) bool {
 		return cmp.Or(
+			cmp.Compare(len(a.lackingSlots(primary)), len(b.lackingSlots(primary))),
 			trueFirst(rule.HasStandby(a.Incarnation), rule.HasStandby(b.Incarnation)),
 			trueFirst(!a.Report.CollationMismatch, !b.Report.CollationMismatch),
 			e.compareBySpec(a, b),

@@ -1,6 +1,10 @@
 package ha
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/pgctl/pgctl/model"
+)
 
 // SameState reports whether r and o are equal apart from values that change continuously, such as LSNs,
 // progress, ages and probes. It runs for every heartbeat, so it avoids reflection.
@@ -48,6 +52,8 @@ func (r *Report) SameState(o *Report) bool {
 		r.Unguarded == o.Unguarded &&
 		r.FailsafePrimary == o.FailsafePrimary &&
 		r.VacuumBlocker == o.VacuumBlocker &&
+		slices.EqualFunc(r.LogicalSlots, o.LogicalSlots, sameSlot) &&
+		r.FormerEnd == o.FormerEnd &&
 		equalPointees(r.DivergedWAL, o.DivergedWAL) &&
 		r.ReplayPaused == o.ReplayPaused &&
 		r.CollationMismatch == o.CollationMismatch &&
@@ -76,3 +82,5 @@ func equalPointees[T comparable](a, b *T) bool {
 func sameSender(a, b WALSender) bool {
 	return a.Incarnation == b.Incarnation && a.Epoch == b.Epoch && a.Streaming == b.Streaming
 }
+
+func sameSlot(a, b model.SlotReport) bool { return a.Name == b.Name && a.State == b.State }

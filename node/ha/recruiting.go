@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/pgctl/pgctl/model"
 )
@@ -311,7 +312,7 @@ func decideRequest(v View, primary *Member) Decision {
 		return d
 	case r.To == "":
 		if candidate := switchoverCandidate(v, primary); candidate != nil {
-			return startRecruiting(v, newSwitchover(primary, candidate), switchoverReason(r, candidate))
+			return startSwitchover(v, primary, candidate)
 		}
 		return Decision{Rejection: model.Errorf(model.CodeConflict, "no standby can take over now").
 			WithHint("see pgctl status %s", l.Cluster)}
@@ -322,12 +323,32 @@ func decideRequest(v View, primary *Member) Decision {
 			return Decision{Rejection: model.Errorf(model.CodeConflict,
 				"%s cannot take over now: %s", to.Instance, reason)}
 		}
-		return startRecruiting(v, newSwitchover(primary, to), switchoverReason(r, to))
+		return startSwitchover(v, primary, to)
 	}
 }
 
-func switchoverReason(r *Request, to *Member) string {
-	return cmp.Or(r.Reason, "operator requested a switchover") + " to " + to.Instance
+// startSwitchover accepts the request unless it would lose logical slots without the operator's consent.
+func startSwitchover(v View, primary, to *Member) Decision {
+	switch lacking := to.lackingSlots(primary); {
+	case v.Request.AllowSlotLoss:
+	case v.Spec.LogicalSlots > 0 && len(primary.Report.LogicalSlots) == 0:
+		return Decision{Rejection: model.Errorf(model.CodeConflict, "the primary has not reported its logical slots yet").
+			WithHint("try again, or pass --allow-slot-loss")}
+	case len(lacking) > 0:
+		return Decision{Rejection: model.Errorf(model.CodeRefused, "a switchover to %s would lose logical slot %s",
+			to.Instance, strings.Join(lacking, ", ")).
+			WithHint("wait until pgctl slots %s shows a copy, or pass --allow-slot-loss", v.Leadership.Cluster)}
+	}
+	reason := cmp.Or(v.Request.Reason, "operator requested a switchover") + " to " + to.Instance
+	return startRecruiting(v, newSwitchover(primary, to), reason)
+}
+
+// lackingSlots returns the names of the primary's logical slots of which m has no usable copy.
+func (m *Member) lackingSlots(primary *Member) (names []string) {
+	for _, s := range m.Report.LogicalSlots.Lacking(primary.Report.LogicalSlots) {
+		names = append(names, s.Name)
+	}
+	return names
 }
 
 func newSwitchover(from, to *Member) *model.Switchover {

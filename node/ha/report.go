@@ -58,6 +58,8 @@ type Observation struct {
 	Archived          model.LSN
 	ArchiveError      string
 	VacuumBlocker     string
+	LogicalSlots      model.SlotReports
+	FormerEnd         model.LSN
 	DivergedWAL       *model.DivergedWAL
 	ReplayPaused      bool
 	CollationMismatch bool
@@ -181,6 +183,8 @@ func observedReport(obs *Observation) Report {
 		Archived:          obs.Archived,
 		ArchiveError:      obs.ArchiveError,
 		VacuumBlocker:     obs.VacuumBlocker,
+		LogicalSlots:      obs.LogicalSlots,
+		FormerEnd:         obs.FormerEnd,
 		DivergedWAL:       obs.DivergedWAL,
 		Guarded:           obs.Guard != nil && (obs.Guard.Required || obs.Guard.Failure == ""),
 		Armed:             obs.Guard != nil && obs.Guard.Armed && obs.Guard.Failure == "",

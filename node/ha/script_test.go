@@ -279,6 +279,8 @@ func (s *script) request(words []string) {
 		switch w {
 		case "lossy":
 			s.view.Request.AllowDataLoss = true
+		case "slotloss":
+			s.view.Request.AllowSlotLoss = true
 		case "rolling":
 			s.view.Request.Reason = "rolling restart: switching over"
 		case "dead":

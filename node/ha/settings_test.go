@@ -83,19 +83,25 @@ func switchoverSettings(p *model.Switchover) settings {
 func memberSettings(m *ha.Member, primary model.Incarnation, epoch model.Epoch) settings {
 	r := &m.Report
 	known := settings{
-		"age":               func(v string) { m.Age, m.HostStatus = duration(v), lostHost(duration(v)) },
-		"host":              func(v string) { m.HostStatus = ha.HostStatus{State: model.HostState(v), Age: m.Age} },
-		"silence":           wait(&m.HostStatus.Silence),
-		"witnesses":         func(v string) { m.HostStatus.Witnesses = hostNames(v) },
-		"failingover":       boolean(&m.HostStatus.FailingOver),
-		"starved":           wait(&r.StarvedFor),
-		"streaming":         wait(&m.StreamingFor),
-		"stalled":           wait(&m.StalledFor),
-		"idle":              wait(&m.IdleFor),
-		"removals":          count(&m.Removals),
-		"leaving":           boolean(&m.Leaving),
-		"dc":                text(&m.DataCenter),
-		"damaged":           boolean(&m.Damaged),
+		"age":         func(v string) { m.Age, m.HostStatus = duration(v), lostHost(duration(v)) },
+		"host":        func(v string) { m.HostStatus = ha.HostStatus{State: model.HostState(v), Age: m.Age} },
+		"silence":     wait(&m.HostStatus.Silence),
+		"witnesses":   func(v string) { m.HostStatus.Witnesses = hostNames(v) },
+		"failingover": boolean(&m.HostStatus.FailingOver),
+		"starved":     wait(&r.StarvedFor),
+		"streaming":   wait(&m.StreamingFor),
+		"stalled":     wait(&m.StalledFor),
+		"idle":        wait(&m.IdleFor),
+		"removals":    count(&m.Removals),
+		"leaving":     boolean(&m.Leaving),
+		"dc":          text(&m.DataCenter),
+		"damaged":     boolean(&m.Damaged),
+		"slots": func(v string) {
+			r.LogicalSlots = nil
+			for name := range strings.SplitSeq(v, ",") {
+				r.LogicalSlots = append(r.LogicalSlots, model.SlotReport{Name: name, State: model.SlotUsable})
+			}
+		},
 		"misplaced":         boolean(&m.Misplaced),
 		"primaries":         count(&m.Primaries),
 		"highwater":         func(v string) { m.HighWater = position(v) },

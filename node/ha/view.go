@@ -38,6 +38,8 @@ type View struct {
 
 // Spec is the part of the cluster spec that affects failover.
 type Spec struct {
+	// LogicalSlots is the number of slots that the cluster has a record of.
+	LogicalSlots int `json:"logicalSlots,omitempty"`
 	// Acks is the number of standbys that should acknowledge each commit.
 	Acks int `json:"acks"`
 	// Strict forbids lowering that number when standbys fail (synchronous_mode_strict).
@@ -66,6 +68,8 @@ type Request struct {
 	AllowDataLoss bool `json:"allowDataLoss,omitempty"`
 	// OldPrimaryIsDead is the operator's assertion that the old primary is no longer running.
 	OldPrimaryIsDead bool `json:"oldPrimaryIsDead,omitempty"`
+	// AllowSlotLoss admits a switchover to a standby that lacks logical slots.
+	AllowSlotLoss bool `json:"allowSlotLoss,omitempty"`
 	// Pause, if not nil, pauses (true) or resumes (false) automatic failover.
 	Pause *bool `json:"pause,omitempty"`
 	// Reason describes a switchover that pgctl requested itself. The event appends " to INSTANCE".
@@ -247,6 +251,10 @@ type Report struct {
 
 	// VacuumBlocker identifies a replication slot on the primary that keeps VACUUM from removing dead rows.
 	VacuumBlocker string `json:"vacuumBlocker,omitempty"`
+	// LogicalSlots breaks ties in elections, and restricts the targets of switchovers.
+	LogicalSlots model.SlotReports `json:"logicalSlots,omitempty"`
+	// FormerEnd is where a primary's WAL was last seen to end, from when it stops until its position is known again.
+	FormerEnd model.LSN `json:"formerEnd,omitempty"`
 	// DivergedWAL is the latest WAL with commits that the instance gave up and that is still on its host, or nil.
 	DivergedWAL *model.DivergedWAL `json:"divergedWAL,omitempty"`
 

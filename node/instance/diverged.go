@@ -16,7 +16,9 @@ import (
 // rewind or base backup, because the cluster needs its standby back.
 type divergedWAL struct {
 	env
-	latest atomic.Pointer[model.DivergedWAL] // for the instance's report
+	cluster   *clusterCache
+	consumers *consumerGuard
+	latest    atomic.Pointer[model.DivergedWAL] // for the instance's report
 }
 
 func lineageOf(source *ha.Source) control.Lineage {
@@ -45,6 +47,9 @@ func (w *divergedWAL) noteRetired(ctx context.Context, source *ha.Source) {
 
 func (w *divergedWAL) report(ctx context.Context, d *model.DivergedWAL, err error) {
 	const kind = "wal.diverged"
+	if d != nil {
+		w.consumers.afterDivergence(ctx, w.cluster.get().LogicalSlots, d)
+	}
 	switch {
 	case ctx.Err() != nil && err != nil: // the step is repeated
 	case d == nil && err != nil:

@@ -37,6 +37,7 @@ type observer struct {
 	// The remaining fields carry over between observations. Only describe uses them, under stateStore.mu.
 	downSince       time.Duration
 	primaryEnd      model.LSN // the upstream's end of WAL, as last reported to the WAL receiver
+	formerEnd       model.LSN // see ha.Report.FormerEnd
 	atEndCount      int       // consecutive observations with replay at the end of local WAL
 	oldestWAL       model.LSN // start of the WAL that a primary retains
 	oldestWALAt     time.Duration
@@ -85,6 +86,11 @@ func (o *observer) observe(ctx context.Context, mayReuse bool) node.Observation 
 func (o *observer) describe(ctx context.Context, obs *node.Observation, seen control.Observation, st *protocolState) {
 	obs.Local, obs.Version, obs.Slots = st.local, o.pg.Version.Version, seen.Slots
 	obs.PendingRestart, obs.RestartInPlace = st.settings.pendingRestart, st.settings.restartInPlace
+	obs.LogicalSlots = st.settings.slots
+	if slices.ContainsFunc(obs.LogicalSlots, func(s model.SlotReport) bool { return s.State == model.SlotStaged }) &&
+		seen.InRecovery {
+		obs.PendingRestart = append(slices.Clone(obs.PendingRestart), pendingSlots)
+	}
 	obs.AppliedRevision, obs.SpecRejected = st.settings.appliedRevision, st.settings.rejection != ""
 	obs.Settings = st.settings.report()
 	obs.CollationMismatch = len(st.settings.collationMismatches) > 0
@@ -117,10 +123,15 @@ func (o *observer) describe(ctx context.Context, obs *node.Observation, seen con
 	obs.Senders = memberSenders(seen)
 	switch {
 	case obs.State != ha.Running:
+		obs.FormerEnd = o.formerEnd
 		o.describeNotRunning(ctx, obs, st)
 	case seen.InRecovery:
-		o.describeStandby(obs, seen, st)
+		if o.describeStandby(obs, seen, st); obs.Position.Known() {
+			o.formerEnd = 0
+		}
+		obs.FormerEnd = o.formerEnd
 	default:
+		o.formerEnd = seen.End.LSN
 		o.describePrimary(ctx, obs, seen, st)
 	}
 	if up := st.runtime.Upstream; up != nil && up.Outside != nil {

@@ -22,7 +22,7 @@ import (
 const permanentSlotsFile = "permanent-slots"
 
 // permanentSlots maintains spec.patroni.slots. Every instance has a copy of each physical slot. Logical slots are
-// created on the primary, and slotSyncReconciler has PostgreSQL copy them.
+// created on the primary, and logicalSlots copies them.
 type permanentSlots struct {
 	env
 
@@ -84,7 +84,9 @@ func (r *permanentSlots) apply(
 	}
 	names := slices.Sorted(maps.Keys(declared))
 	for _, name := range names {
-		if declared[name].Logical() && !observed.Primary {
+		// An empty slot in place of a lost one would let its consumer go on as if nothing were missing.
+		_, recorded := task.Cluster.LogicalSlot(name)
+		if _, exists := slots.Existing[name]; declared[name].Logical() && (!observed.Primary || recorded && !exists) {
 			kept = append(kept, name)
 			continue
 		}
@@ -97,7 +99,7 @@ func (r *permanentSlots) apply(
 		switch {
 		case cause != nil:
 			failed(name, cause)
-		case created && observed.Primary && wasKnown:
+		case created && observed.Primary && wasKnown && !declared[name].Logical():
 			r.eventf(model.SeverityWarning, "slot.recreated",
 				"slot %s was lost and has been created again on %s; its consumer may miss changes", name, r.self.Name)
 		case created && observed.Primary:

@@ -20,6 +20,7 @@ type primarySteps struct {
 	guard        *leaseGuard
 	archiver     *archiver
 	access       *accessKeeper
+	consumers    *consumerGuard
 	confirmEpoch func(ctx context.Context, cluster string, incarnation model.Incarnation, epoch model.Epoch) error
 }
 
@@ -146,6 +147,7 @@ func (s *primarySteps) promote(ctx context.Context, task node.Task) error {
 			return err
 		}
 	}
+	s.consumers.afterPromotion(ctx, &task)
 	seen, err := s.pg.Observe(ctx)
 	if err == nil && seen.Sessions > 0 {
 		if err := terminateSessions(ctx, s.pg); err != nil {

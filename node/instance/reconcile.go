@@ -30,7 +30,6 @@ func orderedReconcilers(deps Deps, c *components) Reconciler {
 	errs := &errorReporter{env: e}
 	pass := &reconcilePass{state: state, clock: e.now}
 	isStandby := func(t node.Task) bool { return !t.View.Postgres.Primary }
-	hasPrimary := func(t node.Task) bool { return t.View.Leadership.Phase != model.Following }
 	isSteadyPrimary := func(t node.Task) bool {
 		l := &t.View.Leadership
 		return t.View.Postgres.Primary && l.Primary == e.self.Incarnation && l.Phase == model.Steady
@@ -64,7 +63,6 @@ func orderedReconcilers(deps Deps, c *components) Reconciler {
 			&replayReconciler{env: e, state: state}, // skips the rest while replay is blocked
 			ReconcilerFunc(c.slots.releaseUpstreamSlot),
 			ReconcilerFunc(c.slots.advanceOnStandby),
-			when(hasPrimary, &slotSyncReconciler{env: e, state: state, config: c.config}),
 		),
 		when(isSteadyPrimary,
 			ReconcilerFunc(requireOpen), // skips the rest while the primary is closed

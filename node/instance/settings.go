@@ -31,6 +31,7 @@ type settingsStatus struct {
 	collationMismatches []string // databases whose collation version differs from this host's
 	passwords           uint64   // see ha.Settings
 	replicationPassword uint64
+	slots               model.SlotReports
 
 	checkedRevision uint64 // revision of the spec that the following are about
 	rejection       string // why the instance uses an earlier spec

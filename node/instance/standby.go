@@ -99,7 +99,7 @@ func (s *standbySteps) follow(ctx context.Context, task node.Task) error {
 	s.secrets.prepareLogin(ctx, task.View.Source.StreamAddress(), task.View.Source.Port)
 	err := s.config.update(ctx, func(rc *runtimeConfig) {
 		rc.Upstream = upstreamFor(task, s.self.Incarnation)
-		rc.SyncSlots = rc.SyncSlots && !rc.OpenedPrimary // its own slots would conflict; see slotSyncReconciler
+		rc.SyncSlots = rc.SyncSlots && !rc.OpenedPrimary // its own slots would conflict; see standbySlots.plan
 		rc.OpenedPrimary = false
 		if task.Action == ha.Follow {
 			rc.ReplayNow, rc.Promoted, rc.Open, rc.Candidate = false, nil, true, false

@@ -28,6 +28,7 @@ type startSteps struct {
 	startup   *startupTracker
 	bootstrap *bootstrapSteps
 	outbox    *outbox
+	slots     *logicalSlots
 }
 
 // start starts PostgreSQL with a synchronous_standby_names that no standby matches, so that it cannot acknowledge a
@@ -37,6 +38,7 @@ func (s *startSteps) start(ctx context.Context, task node.Task) error {
 		s.createMissingTablespace(ctx)
 	}
 	s.state.locked(func(st *protocolState) { st.settings.invalidate() })
+	s.slots.prepareStart(&task)
 	err := s.configureAndStart(ctx, task)
 	// Fall back within this step. A failed step of a primary causes a failover, to an instance with the same spec.
 	for exitedDuringStartup(err) && (s.undoAlterSystem(err) || s.trial.startFailed(err)) {

@@ -25,6 +25,9 @@ type runtimeConfig struct {
 	SyncSlots      bool          `json:"syncSlots,omitempty"`     // synchronize the primary's failover slots
 	Started        bool          `json:"started,omitempty"`       // and not stopped since, so being down is a crash
 	Promoted       *ha.Promotion `json:"promoted,omitempty"`      // the completed promotion, until it follows again
+	// LogicalSlots has the logical slots that are pgctl's to maintain here, each with the epoch in which the instance has
+	// had it as the primary, or hadCopy or awaitsCopy. It is replaced, never modified.
+	LogicalSlots map[string]model.Epoch `json:"logicalSlots,omitempty"`
 }
 
 // applyDelay returns recovery_min_apply_delay. A delayed standby loses its delay once it is chosen for promotion.
@@ -57,6 +60,7 @@ type protocolState struct {
 	stopped     *ha.Shutdown        // the last clean shutdown for an epoch
 	controlData control.ControlData // pg_control as last read
 	sourceEnd   model.LSN           // the upstream's end of WAL when the instance began to follow it
+	staged      stagedSlots
 }
 
 // stateStore guards the protocolState of an incarnation and persists its durable parts.

@@ -130,6 +130,13 @@ func setEachField(t *testing.T, v reflect.Value, check func()) {
 		for i := range v.NumField() {
 			setEachField(t, v.Field(i), check)
 		}
+	case reflect.Map:
+		element := reflect.New(v.Type().Elem()).Elem()
+		setEachField(t, element, func() {
+			v.Set(reflect.MakeMap(v.Type()))
+			v.SetMapIndex(reflect.ValueOf("key"), element)
+			check()
+		})
 	case reflect.Pointer:
 		v.Set(reflect.New(v.Type().Elem()))
 		setEachField(t, v.Elem(), check)

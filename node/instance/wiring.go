@@ -34,6 +34,7 @@ type components struct {
 	guard    *leaseGuard
 	archiver *archiver
 	slots    *slotManager
+	logical  *logicalSlots
 	senders  *senderMonitor
 	diverged *divergedWAL
 	observer *observer
@@ -113,7 +114,11 @@ func (c *components) connect(deps Deps) {
 	c.archiver = &archiver{env: c.env, liveStatus: deps.LiveStatus}
 	c.slots = &slotManager{env: c.env, liveStatus: deps.LiveStatus, archiver: c.archiver}
 	c.senders = &senderMonitor{env: c.env}
-	c.diverged = &divergedWAL{env: c.env}
+	c.logical = &logicalSlots{
+		env: c.env, state: c.state, config: c.config, apply: deps.Apply, restarts: map[string]slotRestarts{},
+	}
+	consumers := &consumerGuard{env: c.env, apply: deps.Apply, liveStatus: deps.LiveStatus}
+	c.diverged = &divergedWAL{env: c.env, cluster: c.cluster, consumers: consumers}
 	c.observer = &observer{
 		env: c.env, state: c.state, cluster: c.cluster, trial: c.trial, dataDir: c.dataDir, startup: c.startup,
 		guard: c.guard, archiver: c.archiver, senders: c.senders, diverged: c.diverged,
@@ -133,7 +138,7 @@ func (c *components) connect(deps Deps) {
 		pg:        c.pg, startup: c.startup, slots: c.slots, guard: c.guard, bootstrap: bootstrap, access: c.access,
 		starter: &startSteps{
 			env: c.env, state: c.state, config: c.config, trial: c.trial, secrets: c.secrets, dataDir: c.dataDir,
-			startup: c.startup, bootstrap: bootstrap, access: c.access, outbox: outbox,
+			startup: c.startup, bootstrap: bootstrap, access: c.access, outbox: outbox, slots: c.logical,
 		},
 		stopper: &stopSteps{env: c.env, state: c.state, config: c.config, guard: c.guard, gate: c.gate, outbox: outbox},
 		standby: &standbySteps{
@@ -141,7 +146,7 @@ func (c *components) connect(deps Deps) {
 		},
 		primary: &primarySteps{
 			env: c.env, state: c.state, cluster: c.cluster, config: c.config, guard: c.guard, archiver: c.archiver,
-			access: c.access, confirmEpoch: deps.ConfirmEpoch,
+			access: c.access, confirmEpoch: deps.ConfirmEpoch, consumers: consumers,
 		},
 	}
 }

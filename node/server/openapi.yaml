@@ -752,6 +752,28 @@ paths:
         "429": {$ref: '#/components/responses/TooMany'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Error'}
+  /clusters/{name}/slots/{slot}/forget:
+    post:
+      operationId: forgetSlot
+      summary: Accept that a logical slot is lost or has a gap
+      security: [{certificate: [operator]}, {token: [operator]}]
+      parameters:
+        - {name: name, in: path, required: true, schema: {type: string}}
+        - {name: slot, in: path, required: true, schema: {type: string}}
+      responses:
+        "200":
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
+        "401": {$ref: '#/components/responses/Unauthorized'}
+        "403": {$ref: '#/components/responses/Forbidden'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "422": {$ref: '#/components/responses/Refused'}
+        "429": {$ref: '#/components/responses/TooMany'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Error'}
   /clusters/{name}/status:
     get:
       operationId: getClusterStatus
@@ -2699,6 +2721,7 @@ components:
         created: {type: string, format: date-time, readOnly: true}
         keyChanged: {type: string, format: date-time, description: when its backups got another encryptionSecret, readOnly: true}
         unarchived: {type: array, items: {$ref: '#/components/schemas/UnarchivedWAL'}, description: '`unarchived` is the WAL that stopped and former primaries have left. It changes without a new `revision`.', readOnly: true}
+        logicalSlots: {type: array, items: {$ref: '#/components/schemas/LogicalSlot'}, description: '`logicalSlots` is sorted by name, and changes without a new `revision`.', readOnly: true}
         restore: {$ref: '#/components/schemas/PendingRestore', description: present while a restore in place is being prepared}
         replaced: {type: array, items: {$ref: '#/components/schemas/Generation'}, description: 'the data that restores in place have set aside, oldest first'}
         upgrade: {$ref: '#/components/schemas/Upgrade', description: changes without a new `revision` until it replaces the data}
@@ -2798,6 +2821,7 @@ components:
         notes: {type: array, items: {type: string}, description: facts that deserve attention but do not affect `health`}
         recoveryWindows: {type: array, items: {$ref: '#/components/schemas/RecoveryWindow'}, description: '`recoveryWindows` are the periods of the current series of backups to which the cluster can be restored, oldest first. The end of the last one is the latest restorable time.'}
         secondRecoveryWindows: {type: array, items: {$ref: '#/components/schemas/RecoveryWindow'}, description: '`secondRecoveryWindows` are the same for its second repository.'}
+        slots: {type: array, items: {$ref: '#/components/schemas/SlotStatus'}, description: 'the logical ones, by name'}
         maintenance: {$ref: '#/components/schemas/MaintenanceStatus', description: absent without a window and without planned work}
         operations: {type: array, items: {$ref: '#/components/schemas/Operation'}, description: 'that have not ended, oldest first'}
         upgradeCanceled: {type: boolean, description: the data keeps a lower version than the manifest declares}
@@ -2940,6 +2964,8 @@ components:
         object: {type: string, description: '`object` is SCHEMA.TABLE or a schema, quoted as in SQL. It is omitted for a database, and if the name could not be established.'}
         unnamed: {type: string, description: '`unnamed` identifies an object whose name or database is unknown, such as "file 16402 in database 16384".'}
         rows: {type: integer, description: that were deleted or updated; the WAL has no count for the other kinds}
+        children: {type: array, items: {type: string}, description: '`children` are the partitions and inheriting tables whose changes this one includes, and `parents` the tables above `object`, the topmost first. Both are named like `object`.'}
+        parents: {type: array, items: {type: string}}
         session: {$ref: '#/components/schemas/ChangeSession', description: omitted unless the log or pgview has a fitting statement}
     DataChanges:
       type: object
@@ -3512,6 +3538,8 @@ components:
         poolerError: {type: string, description: '`poolerError` is the reason why a pooler on the instance''s host does not work, or why the primary cannot serve one.'}
         volumes: {type: array, items: {$ref: '#/components/schemas/VolumeUsage'}, description: '`volumes` has the use of the instance''s volumes, in steps of one percent. It is empty until that is measured.'}
         vacuumBlocker: {type: string, description: '`vacuumBlocker` is the replication slot on the primary that keeps VACUUM from removing dead rows.'}
+        logicalSlots: {type: array, items: {$ref: '#/components/schemas/SlotReport'}, description: '`logicalSlots` is the state of the cluster''s logical slots on this instance.'}
+        formerLSN: {type: string, examples: [16/B374D848], description: '`formerLSN` is the last LSN of a primary that has stopped.'}
         divergedWAL: {$ref: '#/components/schemas/DivergedWAL', description: '`divergedWAL` is the latest WAL with commits that the instance gave up and that is still on its host, or absent.'}
         ageMs: {type: integer, description: age of the heartbeat}
     LogEntry:
@@ -3541,6 +3569,16 @@ components:
         enabled: {type: boolean}
         schedule: {type: string, description: The defaults of these are installation settings. cron expression}
         retention: {type: string, description: such as "2 weeks"}
+    LogicalSlot:
+      type: object
+      description: LogicalSlot is a logical replication slot that a primary of the cluster has had. The record stays when a failover or restore loses the slot, so that this is reported, and no empty slot takes its place unnoticed.
+      required: [name]
+      properties:
+        name: {type: string}
+        database: {type: string, description: of a logical slot}
+        plugin: {type: string, description: output plugin of a logical slot}
+        resumed: {$ref: '#/components/schemas/Position', description: '`resumed` is where writes resumed after the last failover in which the consumer may have been ahead of the new primary. If it had seen WAL beyond that, it has skipped changes.'}
+        gap: {type: string, description: '`gap`, if not empty, is why the consumer may have missed changes. An operator clears it.'}
     LoginMethods:
       type: object
       description: LoginMethods is the response to GET /v1/login.
@@ -3947,6 +3985,7 @@ components:
         to: {type: string, description: instance name; a switchover defaults to the best standby}
         allowDataLoss: {type: boolean, description: failover only}
         oldPrimaryIsDead: {type: boolean, description: '`oldPrimaryIsDead` is the operator''s assertion that the old primary is no longer running. Failover only.'}
+        allowSlotLoss: {type: boolean, description: '`allowSlotLoss` allows a switchover to a standby that lacks logical slots. A failover never waits for them.'}
         now: {type: boolean, description: '`now` allows a switchover outside the maintenance window. A failover never waits for one.'}
     PruneRequest:
       type: object
@@ -4336,6 +4375,30 @@ components:
       properties:
         database: {type: string, description: of a logical slot}
         plugin: {type: string, description: output plugin of a logical slot}
+    SlotReport:
+      type: object
+      description: SlotReport is the state of a logical slot on one instance.
+      required: [name, state]
+      properties:
+        name: {type: string}
+        state: {type: string, enum: [usable, missing, invalidated, staged, behind, excluded, usable, missing, invalidated, staged, behind, excluded]}
+        lag: {type: integer, description: 'These are set on the primary, in bytes of WAL: what the consumer has yet to confirm, and what the slot retains.'}
+        retained: {type: integer}
+    SlotStatus:
+      type: object
+      description: SlotStatus describes a logical replication slot on all instances of a cluster.
+      required: [name, lagBytes, retainedBytes]
+      properties:
+        name: {type: string}
+        database: {type: string, description: of a logical slot}
+        plugin: {type: string, description: output plugin of a logical slot}
+        resumed: {$ref: '#/components/schemas/Position', description: '`resumed` is where writes resumed after the last failover in which the consumer may have been ahead of the new primary. If it had seen WAL beyond that, it has skipped changes.'}
+        gap: {type: string, description: '`gap`, if not empty, is why the consumer may have missed changes. An operator clears it.'}
+        state: {type: string, enum: [usable, missing, invalidated, staged, behind, excluded], description: '`state` is that on the primary, and is omitted while that is unknown.'}
+        lagBytes: {type: integer, description: WAL that the consumer has yet to confirm}
+        retainedBytes: {type: integer, description: WAL that the slot keeps on the primary}
+        protectedOn: {type: array, items: {type: string}, description: '`protectedOn` names the standbys from which the consumer could continue. `unprotected` tells of each other one why not.'}
+        unprotected: {type: array, items: {type: string}}
     Standby:
       type: object
       description: Standby makes a new cluster follow a source outside its own instances, either by streaming or from the backups of a pgctl cluster. Removing it promotes the cluster.
@@ -4395,6 +4458,7 @@ components:
         notes: {type: array, items: {type: string}, description: facts that deserve attention but do not affect `health`}
         recoveryWindows: {type: array, items: {$ref: '#/components/schemas/RecoveryWindow'}, description: '`recoveryWindows` are the periods of the current series of backups to which the cluster can be restored, oldest first. The end of the last one is the latest restorable time.'}
         secondRecoveryWindows: {type: array, items: {$ref: '#/components/schemas/RecoveryWindow'}, description: '`secondRecoveryWindows` are the same for its second repository.'}
+        slots: {type: array, items: {$ref: '#/components/schemas/SlotStatus'}, description: 'the logical ones, by name'}
         maintenance: {$ref: '#/components/schemas/MaintenanceStatus', description: absent without a window and without planned work}
         operations: {type: array, items: {$ref: '#/components/schemas/Operation'}, description: 'that have not ended, oldest first'}
         upgradeCanceled: {type: boolean, description: the data keeps a lower version than the manifest declares}

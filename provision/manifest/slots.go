@@ -89,10 +89,6 @@ func (r *reader) checkSlots() {
 		case !config.LogicalDecodingEnabled(spec.Parameters):
 			r.problem(at, model.Errorf(model.CodeInvalid, "a logical slot needs logical decoding").
 				WithHint("add wal_level: logical to spec.postgresql.parameters"))
-		case spec.Version < config.FailoverSlotsMajor && spec.Instances > 1:
-			r.problem(at, model.Errorf(model.CodeRefused,
-				"a logical slot survives a failover only with PostgreSQL %d or later", config.FailoverSlotsMajor).
-				WithHint("remove the slot and let its consumer create it"))
 		}
 	}
 }

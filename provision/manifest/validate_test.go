@@ -18,7 +18,6 @@ func TestValidateCombinedCluster(t *testing.T) {
 		change func(*model.ClusterSpec)
 		valid  bool
 	}{
-		"earlier version":    {func(s *model.ClusterSpec) { s.Version = 16 }, true},
 		"earlier parameters": {func(s *model.ClusterSpec) { s.Parameters = nil }, true},
 		"managed parameter":  {func(s *model.ClusterSpec) { s.Parameters = map[string]string{"port": "1"} }, false},
 		"negative count":     {func(s *model.ClusterSpec) { s.Instances = -1 }, false},

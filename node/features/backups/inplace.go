@@ -31,6 +31,9 @@ func (h handlers) restore(w http.ResponseWriter, r *http.Request, request api.Re
 		if warning := LastWALWarning(state, pending.Origin, h.live); warning != "" {
 			plan.Summary += "; " + warning
 		}
+		for _, s := range c.LogicalSlots {
+			plan.Steps = append(plan.Steps, "logical slot "+s.Name+" may be lost; its consumer then fails until it starts over")
+		}
 	}
 	if plan.Index, plan.Revision = state.Index(), c.Revision; request.DryRun {
 		return server.WriteJSON(w, plan.Meta, plan)

@@ -153,6 +153,7 @@ func (s Sources) addInstallation(b *batch, statuses []api.ClusterStatus) {
 			addBackups(b, second, status.SecondWindows, l.with("repository", "second"))
 		}
 		addScrubs(b, state, &cluster, l)
+		addSlots(b, status.Slots, l)
 		addOperations(b, state.Operations(status.Name), l)
 		addMaintenance(b, status.Maintenance, l)
 		b.gauge("cluster_volume_errors", "Instances with a volume that cannot be created, mounted or grown.",
@@ -204,6 +205,19 @@ func addScrubs(b *batch, state *raftstore.State, c *model.Cluster, l labels) {
 	b.gauge("cluster_damaged_instances", "Instances with invalid pages or read errors.", damaged, l)
 	b.gauge("cluster_oldest_scrub_timestamp_seconds",
 		"Earliest of the instances' last scrubs; the cluster's creation stands for none.", float64(oldest.Unix()), l)
+}
+
+func addSlots(b *batch, all []api.SlotStatus, l labels) {
+	for _, s := range all {
+		l := l.with("slot", s.Name)
+		b.gauge("cluster_slot_broken", "Whether a logical slot is lost or invalidated, or its consumer may have a gap.",
+			flag(s.Gap != "" || s.State == model.SlotMissing || s.State == model.SlotInvalidated), l)
+		b.gauge("cluster_slot_copies", "Standbys that protect a logical slot.", float64(len(s.ProtectedOn)), l)
+		if s.State == model.SlotUsable {
+			b.gauge("cluster_slot_lag_bytes", "WAL that the consumer of a logical slot has yet to confirm.", float64(s.Lag), l)
+			b.gauge("cluster_slot_retained_bytes", "WAL that a logical slot keeps on the primary.", float64(s.Retained), l)
+		}
+	}
 }
 
 func addOperations(b *batch, all []model.Operation, l labels) {

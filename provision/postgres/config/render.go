@@ -112,6 +112,9 @@ func (s Settings) parameters() (map[string]string, error) {
 		// Open instances keep less, because pg_rewind copies all WAL of its source.
 		values["wal_keep_size"] = cmp.Or(values["max_wal_size"], "1GB")
 	}
+	if s.SlotCopies {
+		values["hot_standby_feedback"] = "on" // keeps the catalog rows that they need
+	}
 	if s.Major >= FailoverSlotsMajor {
 		maps.Copy(values, s.slotSettings(values["wal_level"]))
 	}

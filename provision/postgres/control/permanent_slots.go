@@ -67,7 +67,7 @@ func (p *PermanentSlots) Drop(ctx context.Context, name string) error {
 	if s, ok := p.Existing[name]; !ok || s.Synced {
 		return nil
 	}
-	_, err := p.conn.Exec(ctx, strings.ReplaceAll(dropSQL, "$slot", "'"+name+"'")) // slot names need no escaping
+	_, err := p.conn.Exec(ctx, dropSlotSQL(name))
 	if err == nil {
 		delete(p.Existing, name)
 	}

@@ -2,13 +2,9 @@ package control
 
 import (
 	"context"
-	"errors"
-	"slices"
 	"strings"
 
-	"github.com/jackc/pgx/v5"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/postgres/config"
 )
 
 // EnsureSlots creates a physical slot for each incarnation, reserving WAL immediately, and recreates slots
@@ -62,8 +58,11 @@ func (i *Instance) AdvanceSlot(ctx context.Context, incarnation model.Incarnatio
 
 // DropSlot drops a member's slot if it exists, terminating any WAL sender that holds it.
 func (i *Instance) DropSlot(ctx context.Context, incarnation model.Incarnation) error {
-	return i.exec(ctx, strings.ReplaceAll(dropSQL, "$slot", "'"+incarnation.Slot()+"'")) // DO takes no parameters
+	return i.exec(ctx, dropSlotSQL(incarnation.Slot()))
 }
+
+// dropSlotSQL fills in dropSQL, since DO takes no parameters. The name of a slot needs no escaping.
+func dropSlotSQL(name string) string { return strings.ReplaceAll(dropSQL, "$slot", "'"+name+"'") }
 
 // dropSQL retries inside PostgreSQL in order to drop the slot before the standby reconnects.
 const dropSQL = `do $$ begin
@@ -79,48 +78,6 @@ const dropSQL = `do $$ begin
 	end loop;
 	raise 'replication slot % is still active', $slot;
 end $$`
-
-// FailoverSlots maps the name of each logical failover slot to true if it was synchronized from a primary, or
-// false if it was created here. It requires PostgreSQL 17 or later.
-func (i *Instance) FailoverSlots(ctx context.Context) (map[string]bool, error) {
-	rows, err := i.queryStrings(ctx, `select slot_name || ' ' || synced from pg_replication_slots where failover`)
-	slots := map[string]bool{}
-	for _, row := range rows {
-		name, synced, _ := strings.Cut(row, " ")
-		slots[name] = synced == "true"
-	}
-	return slots, err
-}
-
-// LogicalDecodingEnabled reports whether the instance is running with wal_level = logical.
-func (i *Instance) LogicalDecodingEnabled(ctx context.Context) (bool, error) {
-	level, err := i.queryStrings(ctx, "select current_setting('wal_level')")
-	return slices.Contains(level, "logical"), err
-}
-
-// UpstreamFailoverSlots returns the names of the persistent failover slots on another instance.
-func (i *Instance) UpstreamFailoverSlots(ctx context.Context, of config.Upstream) (names []string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, 2*queryTimeout)
-	defer cancel()
-	of.Name = "pgctl-slots"
-	conn, err := dialUpstream(ctx, of, "")
-	if err != nil {
-		return nil, err
-	}
-	rows, err := conn.Query(ctx, `select slot_name::text from pg_replication_slots where failover and not temporary`)
-	if err == nil {
-		names, err = pgx.CollectRows(rows, pgx.RowTo[string])
-	}
-	return names, errors.Join(err, closeConn(conn))
-}
-
-// DropStaleFailoverSlot drops a failover slot that this standby created while it was the primary; such a slot
-// blocks all slot synchronization. It returns false if there is no such slot or the slot is active.
-func (i *Instance) DropStaleFailoverSlot(ctx context.Context, name string) (bool, error) {
-	dropped, err := i.queryStrings(ctx, `select pg_drop_replication_slot(slot_name)::text from pg_replication_slots
-		where slot_name = $1 and failover and not synced and active_pid is null and pg_is_in_recovery()`, name)
-	return len(dropped) > 0, err
-}
 
 // SlotBlockingVacuum returns the slot with the oldest xmin or catalog_xmin if its age exceeds the given
 // number of transactions, and "" otherwise.

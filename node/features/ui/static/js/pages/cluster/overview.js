@@ -17,6 +17,7 @@ export function overviewTab(page, cluster) {
     facts(cluster.value),
     upgradeCard(cluster.value.cluster.upgrade),
     topology(cluster.value),
+    slotsCard(cluster.value.status.slots),
     !cluster.value.cluster.deleted && connect(),
     operations(),
     history(cluster.value),
@@ -123,6 +124,25 @@ function instanceCard({ cluster, leadership }, instance) {
     live.volumes?.map(volumeUsage),
     note && h("p.muted", sentence(note)),
     h("footer", h("a", { href: link("pgview") }, "Processes"), h("a", { href: link("logs") }, "Logs")));
+}
+
+function slotsCard(slots) {
+  if (!slots) return null;
+  const state = (s) =>
+    s.gap ? status("May have a gap", "bad") :
+    s.state === "missing" ? status("Lost", "bad") :
+    s.state === "invalidated" ? status("Invalidated", "bad") :
+    !s.state ? status("Unknown", "warn") :
+    s.protectedOn ? status("Protected", "good") : status("Unprotected", "warn");
+  const columns = [
+    { label: "Slot", cell: (s) => s.name },
+    { label: "Database", cell: (s) => s.database },
+    { label: "State", cell: state },
+    { label: "Lag", cell: (s) => bytes(s.lagBytes) },
+    { label: "Retained WAL", cell: (s) => bytes(s.retainedBytes) },
+    { label: "Copies", cell: (s) => [...(s.protectedOn ?? []), ...(s.unprotected ?? [])].join("; ") || MISSING },
+  ];
+  return card("Logical replication slots", muted(count(slots.length, "slot")), plainTable(columns, slots));
 }
 
 function history({ leadership, instances }) {

@@ -1,0 +1,89 @@
+package api
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/pgctl/pgctl/model"
+)
+
+// SlotStatus describes a logical replication slot on all instances of a cluster.
+type SlotStatus struct {
+	model.LogicalSlot
+	// State is that on the primary, and is omitted while that is unknown.
+	State    model.SlotState `json:"state,omitempty"`
+	Lag      int64           `json:"lagBytes"`      // WAL that the consumer has yet to confirm
+	Retained int64           `json:"retainedBytes"` // WAL that the slot keeps on the primary
+	// ProtectedOn names the standbys from which the consumer could continue. Unprotected tells of each other one why not.
+	ProtectedOn []string `json:"protectedOn,omitempty"`
+	Unprotected []string `json:"unprotected,omitempty"`
+}
+
+// Describe returns text such as "feed: 12 MiB behind; protected on shop-1; shop-2 has no copy".
+func (s SlotStatus) Describe() string {
+	parts := []string{model.FormatBytes(s.Lag) + " behind, retains " + model.FormatBytes(s.Retained)}
+	switch s.State {
+	case "":
+		parts[0] = "state unknown"
+	case model.SlotMissing:
+		parts[0] = "lost"
+	case model.SlotInvalidated:
+		parts[0] = "invalidated"
+	default:
+	}
+	if len(s.ProtectedOn) > 0 {
+		parts = append(parts, "protected on "+strings.Join(s.ProtectedOn, ", "))
+	}
+	return s.Name + ": " + strings.Join(append(parts, s.Unprotected...), "; ")
+}
+
+func (h *healthChecker) describeSlots() (all []SlotStatus) {
+	for _, slot := range h.Cluster.LogicalSlots {
+		s := SlotStatus{LogicalSlot: slot}
+		for _, i := range h.Instances {
+			var report model.SlotReport
+			if !h.unreachable(i.Incarnation) {
+				report = h.live[i.Incarnation].LogicalSlots.Find(slot.Name)
+			}
+			switch {
+			case h.Leadership != nil && i.Incarnation == h.Leadership.Primary:
+				s.State, s.Lag, s.Retained = report.State, report.Lag, report.Retained
+			case report.State == model.SlotUsable:
+				s.ProtectedOn = append(s.ProtectedOn, i.Name)
+			case report.State == "":
+				s.Unprotected = append(s.Unprotected, i.Name+" has not reported")
+			default:
+				s.Unprotected = append(s.Unprotected, i.Name+" "+report.State.Describe())
+			}
+		}
+		all = append(all, s)
+	}
+	return all
+}
+
+// checkSlots reports the logical slots whose consumers have missed changes, or would in a failover.
+func (h *healthChecker) checkSlots() {
+	for _, s := range h.describeSlots() {
+		p := Problem{Level: LevelDegraded, Concern: ConcernOther, NeedsOperator: true}
+		forget := fmt.Sprintf("resynchronize the consumer and run pgctl slots %s --forget %s", h.Cluster.Name, s.Name)
+		switch {
+		case s.State == model.SlotMissing:
+			p.Message, p.Reason, p.Hint = "logical slot "+s.Name+" is lost", "the primary does not have it", forget
+			if len(s.ProtectedOn) > 0 && (s.Gap == "" || s.Gap == model.GapLost) {
+				p.Hint = fmt.Sprintf("run pgctl switchover %s --to %s, which still has it; or %s",
+					h.Cluster.Name, s.ProtectedOn[0], forget)
+			}
+		case s.Gap != "":
+			p.Message, p.Reason, p.Hint = "the consumer of logical slot "+s.Name+" may have missed changes", s.Gap, forget
+		case s.State == model.SlotInvalidated:
+			p.Message, p.Reason = "logical slot "+s.Name+" is invalidated", "WAL that its consumer needs has been removed"
+			p.Hint = "drop the slot, and resynchronize the consumer"
+		case s.State == model.SlotUsable && len(s.ProtectedOn) == 0 && len(s.Unprotected) > 0:
+			p.Message, p.Reason = "logical slot "+s.Name+" is unprotected", strings.Join(s.Unprotected, "; ")
+			p.Hint, p.NeedsOperator = "a failover would lose it; see docs/cdc.md", false
+		default:
+			continue
+		}
+		h.add(p)
+	}
+}

@@ -1,0 +1,265 @@
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/model"
+)
+
+// publisher is a cluster whose table numbers has consumers.
+type publisher struct {
+	*backupStory
+	bin, manifest string
+	rows          int
+}
+
+func newPublisher(t *testing.T, major, instances int, extra ...string) *publisher {
+	p := &publisher{backupStory: &backupStory{t: t, name: "feed"}, bin: "/usr/lib/postgresql/15/bin"}
+	if major != 15 {
+		p.bin = binOf(t, major)
+		for _, host := range []string{"dev-1", "dev-2", "dev-3", "dev-4"} {
+			reconfigure(t, host, map[string]string{
+				"postgres_paths = .*": fmt.Sprintf(`postgres_paths = ["/usr/lib/postgresql/15/bin", %q]`, p.bin),
+			})
+		}
+		eventually(t, "all hosts have the version", func() (bool, string) {
+			hosts := toJSON(getJSON[[]api.HostDetail](t, "hosts"))
+			return strings.Count(hosts, strconv.Quote(p.bin)) == len(playgroundHosts), hosts
+		})
+		waitForHosts(t)
+	}
+	p.manifest = strings.NewReplacer("app: []", "app: [replication]", `{version: "15"}`,
+		fmt.Sprintf(`{version: "%d", parameters: {wal_level: logical}}`, major)).
+		Replace(manifest(p.name, instances, extra...))
+	apply(t, p.manifest)
+	waitHealthy(t, p.name, instances-1)
+	p.exec(dsn(t, p.name), "create table numbers (n int primary key); create table junk (x text)")
+	p.exec(p.superuser(p.name), "create publication feed for table numbers, junk")
+	return p
+}
+
+// write commits 100 more rows.
+func (p *publisher) write() {
+	p.rows += 100
+	p.exec(dsn(p.t, p.name),
+		fmt.Sprintf("insert into numbers select generate_series(%d, %d) on conflict do nothing", p.rows-99, p.rows))
+}
+
+// subscribe creates the cluster sink with a subscription, whose slot is sub.
+func (p *publisher) subscribe(instances int, options string, extra ...string) {
+	apply(p.t, manifest("sink", instances, extra...))
+	waitHealthy(p.t, "sink", instances-1)
+	p.exec(dsn(p.t, "sink"), "create table numbers (n int primary key); create table junk (x text)")
+	source := strings.TrimSpace(mustRun(p.t, "dsn", p.name, "--bulk", "--keywords", "--user", "app")) +
+		" password=" + strings.TrimSpace(mustRun(p.t, "password", p.name, "app"))
+	p.exec(p.superuser("sink"), fmt.Sprintf("create subscription sub connection $$%s$$ publication feed with (%s)",
+		source, options))
+	waitForResult(p.t, p.superuser("sink"), "select count(*) from pg_subscription_rel where srsubstate = 'r'", "2")
+}
+
+func (p *publisher) awaitSubscriber() {
+	p.t.Helper()
+	waitForResult(p.t, dsn(p.t, "sink"), countNumbers, fmt.Sprintf("%d up to %[1]d", p.rows))
+}
+
+// receive runs pg_recvlogical on a new slot, and returns a function that waits until it has all rows.
+func (p *publisher) receive(slot string) (await func()) {
+	p.exec(dsn(p.t, p.name), "select pg_create_logical_replication_slot('"+slot+"', 'test_decoding')")
+	file := filepath.Join(p.t.TempDir(), "changes")
+	cmd := exec.CommandContext(p.t.Context(), filepath.Join(p.bin, "pg_recvlogical"), "--dbname", dsn(p.t, p.name),
+		"--slot", slot, "--start", "--fsync-interval=1", "--status-interval=1", "--file", file)
+	if err := cmd.Start(); err != nil {
+		p.t.Fatal(err)
+	}
+	p.t.Cleanup(func() { _ = cmd.Wait() }) // it is killed
+	return func() {
+		p.t.Helper()
+		eventually(p.t, "pg_recvlogical has all rows", func() (bool, string) {
+			text, err := os.ReadFile(file)
+			seen := map[string]bool{}
+			for _, row := range regexp.MustCompile(`numbers: INSERT: .*`).FindAllString(string(text), -1) {
+				seen[row] = true
+			}
+			return len(seen) == p.rows, fmt.Sprint(len(seen), " of ", p.rows, " ", err)
+		})
+	}
+}
+
+// awaitCopies waits until each of a number of slots is protected on all standbys, and the cluster is healthy.
+func (p *publisher) awaitCopies(slots, standbys int) {
+	p.t.Helper()
+	eventually(p.t, "the slots are protected", func() (bool, string) {
+		all := getJSON[[]api.SlotStatus](p.t, "slots", p.name)
+		protected := len(all) == slots
+		for _, s := range all {
+			protected = protected && len(s.ProtectedOn) == standbys
+		}
+		return protected, toJSON(all)
+	})
+	waitHealthy(p.t, p.name, standbys)
+}
+
+func (p *publisher) awaitStatus(texts ...string) {
+	p.t.Helper()
+	eventually(p.t, fmt.Sprint("the status has ", texts), func() (bool, string) {
+		out, _ := runCLI("", "status", p.name)
+		return containsAll(out, texts), out
+	})
+}
+
+// loseAhead kills the primary's host after the subscriber has got WAL that no standby has. If unreported is set,
+// no heartbeat has told of it either.
+func (p *publisher) loseAhead(kB int, unreported bool) (host string) {
+	_, host = primaryOf(p.t, p.name)
+	admin, sink := p.superuser(p.name), dsn(p.t, "sink")
+	senders, err := queryText(p.t, admin, `select string_agg(active_pid::text, ' ') from pg_replication_slots
+		where slot_type = 'physical'`)
+	if err != nil {
+		p.t.Fatal(err)
+	}
+	if unreported {
+		killDaemon(p.t, host)
+	}
+	for sender := range strings.FieldsSeq(senders) {
+		pid, _ := strconv.Atoi(sender)
+		signal(p.t, pid, syscall.SIGSTOP)
+	}
+	p.exec(admin, fmt.Sprintf(`set synchronous_commit = local; insert into junk values ('phantom');
+		create table unseen as select repeat('x', 1000) from generate_series(1, %d)`, kB))
+	waitForResult(p.t, sink, "select count(*) from junk", "1")
+	mustRun(p.t, "dev", "kill", host)
+	return host
+}
+
+const strictlySynchronous = "patroni: {synchronous_mode: true, synchronous_mode_strict: true}"
+
+func TestSlotsSurvive(t *testing.T)     { testSlotsSurvive(t, 15) }
+func TestSlotsSurviveOn16(t *testing.T) { testSlotsSurvive(t, 16) }
+func TestSlotsSurviveOn17(t *testing.T) { testSlotsSurvive(t, 17) }
+func TestSlotsSurviveOn18(t *testing.T) { testSlotsSurvive(t, 18) }
+
+// A subscription and pg_recvlogical miss no change, although they are ahead of the standbys when the primary dies.
+func testSlotsSurvive(t *testing.T, major int) {
+	p := newPublisher(t, major, 3, strictlySynchronous)
+	awaitReceiver := p.receive("recv")
+	p.subscribe(1, "enabled", "pgctl: {placement: {dataCenters: [c]}}")
+	_, sinkHost := primaryOf(t, "sink")
+	step := func(change func()) {
+		t.Helper()
+		p.awaitCopies(2, 2)
+		p.write()
+		change()
+		p.write()
+		p.awaitSubscriber()
+		awaitReceiver()
+	}
+	step(func() {
+		primary, _ := primaryOf(t, p.name)
+		for _, i := range getJSON[api.ClusterDetail](t, "show", p.name).Instances {
+			if i.Name != primary && i.Host != sinkHost {
+				mustRun(t, "switchover", p.name, "--to", i.Name, "--wait")
+				break
+			}
+		}
+	})
+	if out := mustRun(t, "logs", p.name); strings.Contains(out, "skips WAL") {
+		t.Errorf("a switchover has skipped WAL:\n%s", out)
+	}
+	var lost string
+	step(func() { lost = p.loseAhead(1000, false) })
+	mustRun(t, "dev", "start", lost)
+	if major == 15 { // the rest is the same on all versions, and takes too long for make test
+		p.awaitCopies(2, 2)
+		return
+	}
+	step(func() { mustRun(t, "restart", p.name, "--wait") })
+	step(func() {
+		standby := getJSON[[]api.SlotStatus](t, "slots", p.name)[0].ProtectedOn[0]
+		mustRun(t, "reinit", p.name, standby, "--wait")
+		p.awaitCopies(2, 2)
+		mustRun(t, "switchover", p.name, "--to", standby, "--wait")
+	})
+	p.exec(p.superuser("sink"), "drop subscription sub")
+	p.awaitCopies(1, 2)
+	for _, standby := range getJSON[[]api.SlotStatus](t, "slots", p.name)[0].ProtectedOn {
+		sockets, port := socketOf(t, p.name, standby)
+		waitForResult(t, "user=pgctl dbname=app host="+sockets+" port="+port,
+			"select string_agg(slot_name, ' ') from pg_replication_slots where slot_type = 'logical'", "recv")
+	}
+}
+
+const takeInserts = "select count(*) from pg_logical_slot_get_changes('idle', null, null) where data like '%INSERT%'"
+
+// The consumer of a failover slot is paused, so PostgreSQL cannot synchronize the slot to a standby that lacks it.
+func TestSlotOfPausedConsumer(t *testing.T) {
+	p := newPublisher(t, 17, 2, "patroni: {slots: {idle: {type: logical, database: app, plugin: test_decoding}}}")
+	eventually(t, "the slot is protected", func() (bool, string) {
+		primary, _ := primaryOf(t, p.name)
+		logStandbySnapshot(t, p.name, primary)
+		_, err := queryText(t, dsn(t, p.name), takeInserts)
+		out := mustRun(t, "slots", p.name, "-o", "json")
+		return strings.Contains(out, "protectedOn"), fmt.Sprint(err, out)
+	})
+	p.write()
+	for range 2 {
+		mustRun(t, "switchover", p.name, "--wait")
+		p.awaitCopies(1, 1)
+	}
+	waitForResult(t, dsn(t, p.name), strings.Replace(takeInserts, "_get_", "_peek_", 1), "100")
+
+	mustRun(t, "reinit", p.name, "feed-1", "--wait")
+	p.awaitStatus("degraded", "idle is unprotected", "when the consumer has advanced")
+	wantOutput(t, mustFail(t, "", "switchover", p.name), "would lose logical slot idle", "--allow-slot-loss")
+	mustRun(t, "restart", p.name, "--wait") // in place
+	p.awaitStatus("idle is unprotected")
+	mustRun(t, "switchover", p.name, "--allow-slot-loss", "--wait")
+	p.awaitStatus("idle is lost", "switchover feed --to feed-0")
+	mustRun(t, "switchover", p.name, "--to", "feed-0", "--wait")
+	waitForResult(t, dsn(t, p.name), takeInserts, "100")
+	eventually(t, "the slot no longer counts as lost", func() (bool, string) {
+		slot := getJSON[[]api.SlotStatus](t, "slots", p.name)[0]
+		return slot.Gap == "" && slot.State == model.SlotUsable, toJSON(slot)
+	})
+}
+
+// A restore moves the WAL backwards, so a subscriber would skip new rows if its slot were created again.
+func TestSlotStaysLostAfterRestore(t *testing.T) {
+	p := newPublisher(t, 15, 1, "patroni: {slots: {sub: {type: logical, database: app, plugin: pgoutput}}}",
+		"pgctl: {backup: {repository: "+archiveDir(t)+"}}")
+	p.awaitCopies(1, 0)
+	p.subscribe(1, "create_slot = false")
+	mustRun(t, "backup", "create", p.name, "--wait")
+	p.write()
+	lsn, _ := queryText(t, p.superuser(p.name), "select pg_current_wal_lsn()")
+	p.exec(dsn(t, p.name), "insert into junk select repeat('x', 1000) from generate_series(1, 30000)")
+	waitForResult(t, dsn(t, "sink"), "select count(*) from junk", "30000")
+	wantOutput(t, mustRun(t, "restore", p.name, "--to-lsn", lsn, "--dry-run"), "logical slot sub may be lost")
+	mustRun(t, "restore", p.name, "--to-lsn", lsn, "--confirm", p.name, "--wait")
+	p.awaitStatus("degraded", "sub is lost", "--forget sub")
+	eventually(t, "the subscriber gets an error", func() (bool, string) {
+		out := mustRun(t, "logs", "sink")
+		return strings.Contains(out, `replication slot "sub" does not exist`), out
+	})
+	mustRun(t, "slots", p.name, "--forget", "sub") // without resynchronizing the subscriber
+	p.awaitStatus("degraded", "may have missed changes", "it has confirmed")
+}
+
+// The old primary has written more after its last heartbeat than the new one skips.
+func TestSlotGapIsReported(t *testing.T) {
+	p := newPublisher(t, 15, 3, strictlySynchronous)
+	p.subscribe(1, "enabled", "pgctl: {placement: {dataCenters: [c]}}")
+	p.awaitCopies(1, 2)
+	lost := p.loseAhead(30_000, true)
+	p.write()
+	mustRun(t, "dev", "start", lost)
+	p.awaitStatus("degraded", "sub may have missed changes")
+}

@@ -1,0 +1,36 @@
+// Package slots serves the logical replication slots of a cluster. Package instance keeps their copies.
+package slots
+
+import (
+	"net/http"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/server"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+// Routes returns the route that acknowledges the loss of a slot or of its changes. The status lists the slots.
+func Routes(store server.Store) []server.Route {
+	return []server.Route{{
+		Method: "POST", Path: "/clusters/{name}/slots/{slot}/forget", Role: model.Operator, Scope: server.ScopeCluster,
+		Doc: server.Doc{
+			ID: "forgetSlot", Summary: "Accept that a logical slot is lost or has a gap", Response: api.ChangeResult{},
+		},
+		Handler: func(w http.ResponseWriter, r *http.Request) error {
+			c, _ := store.State().Cluster(r.PathValue("name"))
+			slot, known := c.LogicalSlot(r.PathValue("slot"))
+			if !known {
+				return model.Errorf(model.CodeNotFound, "cluster %.80s has no logical slot %.80s",
+					r.PathValue("name"), r.PathValue("slot"))
+			}
+			index, err := server.Commit(r.Context(), store, raftstore.UpdateSlot{Cluster: c.Name, Slot: slot, Forget: true},
+				raftstore.Eventf(c.Name, model.SeverityWarning, "slot.forgotten",
+					"an operator has accepted that the consumer of logical slot %s may miss changes", slot.Name))
+			if err != nil {
+				return err
+			}
+			return server.WriteChanged(w, index, "forgot logical slot "+slot.Name)
+		},
+	}}
+}

@@ -1,0 +1,68 @@
+package raftstore
+
+import (
+	"cmp"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/pgctl/pgctl/model"
+)
+
+// UpdateSlot adds to Cluster.LogicalSlots or removes from it, and keeps the cluster's revision. The empty fields of
+// Slot leave those of an existing record as they are.
+type UpdateSlot struct {
+	Cluster string            `json:"cluster"`
+	Slot    model.LogicalSlot `json:"slot"`
+	Forget  bool              `json:"forget,omitempty"`
+	Found   bool              `json:"found,omitempty"` // clears model.GapLost
+}
+
+var slotName = regexp.MustCompile(`^[a-z0-9_]{1,63}$`)
+
+func (c UpdateSlot) check() error {
+	if !slotName.MatchString(c.Slot.Name) {
+		return model.Invalid("slot", "%.80q is not the name of a replication slot", c.Slot.Name)
+	} else if len(c.Slot.Database)+len(c.Slot.Plugin)+len(c.Slot.Gap) > 1000 {
+		return model.Invalid("slot", "is too long")
+	}
+	return checkName("cluster", c.Cluster, maxClusterName)
+}
+
+func (c UpdateSlot) allowedFor(state *State, host string) bool {
+	return SetBackups{Cluster: c.Cluster}.allowedFor(state, host)
+}
+
+func (c UpdateSlot) apply(t *tx) error {
+	old, err := findCluster(t, c.Cluster)
+	if err != nil {
+		return err
+	}
+	next, slot := *old, c.Slot
+	known, exists := old.LogicalSlot(slot.Name)
+	next.LogicalSlots = slices.DeleteFunc(slices.Clone(old.LogicalSlots), func(s model.LogicalSlot) bool {
+		return s.Name == slot.Name
+	})
+	slot.Slot, slot.Resumed = cmp.Or(slot.Slot, known.Slot), cmp.Or(slot.Resumed, known.Resumed)
+	if known.Gap != model.GapLost {
+		slot.Gap = cmp.Or(known.Gap, slot.Gap)
+	} else if !c.Found {
+		slot.Gap = cmp.Or(slot.Gap, known.Gap)
+	}
+	switch {
+	case !exists && (c.Forget || !slot.Logical()):
+		return nil
+	case len(next.LogicalSlots) >= model.MaxLogicalSlots:
+		return model.Errorf(model.CodeRefused, "pgctl protects at most %d logical slots", model.MaxLogicalSlots)
+	case !c.Forget:
+		next.LogicalSlots = append(next.LogicalSlots, slot)
+		slices.SortFunc(next.LogicalSlots, func(a, b model.LogicalSlot) int { return strings.Compare(a.Name, b.Name) })
+	case len(next.LogicalSlots) == 0:
+		next.LogicalSlots = nil
+	}
+	if t.putCluster(&next); c.Forget || slot.Gap == known.Gap || slot.Gap == "" {
+		return nil
+	}
+	return Eventf(c.Cluster, model.SeverityError, "slot.gap",
+		"the consumer of logical slot %s may miss changes: %s", slot.Name, slot.Gap).apply(t)
+}

@@ -1,0 +1,28 @@
+package raftstore
+
+import (
+	"testing"
+
+	"github.com/pgctl/pgctl/model"
+)
+
+func TestGapOfSlotStaysUntilItIsForgotten(t *testing.T) {
+	m := newTestFSM(t)
+	feed := model.LogicalSlot{Name: "feed", Slot: model.Slot{Database: "shop", Plugin: "pgoutput"}}
+	update := func(s model.LogicalSlot) UpdateSlot { return UpdateSlot{Cluster: "shop", Slot: s} }
+	lost, found := update(model.LogicalSlot{Name: "feed", Gap: model.GapLost}), update(feed)
+	found.Found = true
+	m.must(putCluster("shop"), update(feed), lost, update(model.LogicalSlot{Name: "feed", Gap: "first"}), lost, found,
+		update(model.LogicalSlot{Name: "unknown", Gap: "ignored"}), update(feed), putCluster("shop"))
+	feed.Gap = "first"
+	if c, _ := m.state().Cluster("shop"); len(c.LogicalSlots) != 1 || c.LogicalSlots[0] != feed {
+		t.Errorf("slots: %+v", c.LogicalSlots)
+	}
+	if update(feed).allowedFor(m.state(), "stranger") {
+		t.Error("a host without an instance may record slots")
+	}
+	m.must(UpdateSlot{Cluster: "shop", Slot: feed, Forget: true})
+	if c, _ := m.state().Cluster("shop"); c.LogicalSlots != nil {
+		t.Errorf("after forgetting: %+v", c.LogicalSlots)
+	}
+}
