@@ -6,10 +6,12 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
@@ -251,6 +253,44 @@ func TestSlotStaysLostAfterRestore(t *testing.T) {
 	})
 	mustRun(t, "slots", p.name, "--forget", "sub") // without resynchronizing the subscriber
 	p.awaitStatus("degraded", "may have missed changes", "it has confirmed")
+}
+
+// The worker of a subscription waits for a standby when its primary is closed. The next one must not confirm that row.
+func TestClosedSubscriberConfirmsNothing(t *testing.T) {
+	source, s := startDebianServer(t), &backupStory{t: t, name: "sink"}
+	source.stop("fast")
+	source.options += " -c wal_level=logical"
+	source.start()
+	source.exec("create table numbers (n int primary key)", "create publication feed for table numbers")
+	apply(t, manifest(s.name, 3, "pgctl: {placement: {dataCenters: [a, b, c]}}"))
+	waitHealthy(t, s.name, 2)
+	admin, target := s.superuser(s.name), dsn(t, s.name)
+	s.exec(target, "create table numbers (n int primary key)")
+	admin += " options=-crole=postgres" // the sessions of pgctl's own role are never terminated
+	s.exec(admin, "create subscription feed connection $$"+superuserAt(source.address())+
+		"$$ publication feed with (synchronous_commit = on)")
+	waitForResult(t, admin, "select count(*) from pg_subscription_rel where srsubstate = 'r'", "1")
+	primary, host := primaryOf(t, s.name)
+	log := filepath.Join(dataDirOf(t, s.name, primary), "../log/postgresql.log")
+	earlier, _ := os.ReadFile(log)
+	others := slices.DeleteFunc(slices.Clone(playgroundHosts), func(other string) bool { return other == host })
+	for _, other := range others {
+		mustRun(t, "dev", "kill", other)
+	}
+	for n := range 20 {
+		source.exec(fmt.Sprintf("insert into numbers values (%d)", n+1))
+	}
+	eventually(t, "another worker has started", func() (bool, string) {
+		text, _ := os.ReadFile(log)
+		_, after, _ := strings.Cut(string(text[len(earlier):]), "replication worker due to administrator command")
+		return strings.Contains(after, "has started") || strings.Contains(after, "libpqwalreceiver"), lastLines(after, 10)
+	})
+	time.Sleep(time.Second) // for a confirmation to arrive
+	mustRun(t, "dev", "kill", host)
+	for _, other := range others {
+		mustRun(t, "dev", "start", other)
+	}
+	waitForResult(t, target, countNumbers, "20 up to 20")
 }
 
 // The old primary has written more after its last heartbeat than the new one skips.

@@ -84,7 +84,7 @@ var slowTests = []string{
 	"TestDamageFoundByQueryIsRepaired", "TestMajorUpgradeOfTablespace", "TestSecondRepositoryLifecycle",
 	"TestUndoByNameOnNewestVersion", "TestUndoInConsole", "TestUndoInConsoleOnNewestVersion", "TestUndoUnderFaults",
 	"TestSlotsSurviveOn16", "TestSlotsSurviveOn17", "TestSlotsSurviveOn18", "TestSlotOfPausedConsumer",
-	"TestSlotStaysLostAfterRestore", "TestSlotGapIsReported",
+	"TestSlotStaysLostAfterRestore", "TestClosedSubscriberConfirmsNothing", "TestSlotGapIsReported",
 }
 
 var withRace = os.Getenv(raceEnv) != ""

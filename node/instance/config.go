@@ -211,7 +211,7 @@ func (c *configurator) settings(spec model.ClusterSpec, st *protocolState) (conf
 		SocketDir: c.socketDir, TLS: c.pg.TLS(), Parameters: effectiveParameters(spec),
 		SyncNames: rc.SyncNames, Open: rc.Open, ReplayNow: rc.ReplayNow, FastPromotion: rc.Candidate,
 		ReplayDelay: rc.applyDelay(spec.Tags[c.self.Name]), SyncSlots: rc.SyncSlots,
-		SlotCopies: len(rc.LogicalSlots) > 0,
+		SlotCopies: len(rc.LogicalSlots) > 0, ClosedLibraries: c.pg.ClosedLibraries(),
 		Members: members, HBA: spec.HBA, AllowedSources: spec.AllowedSources, DaemonUser: c.daemonUser,
 	}
 	settings.SlotWALKeep, settings.MaxWAL = c.walSpace.limits(c.cluster)

@@ -53,6 +53,9 @@ type Settings struct {
 	WALSegmentMB  int               // WAL segment size; may be 0 for sizes up to 16 MB
 	PrimaryLimits map[string]int    // the primary's HotStandbyLimits; lower values are raised to match
 
+	// ClosedLibraries is a directory with an empty file libpqwalreceiver.so, or "".
+	ClosedLibraries string
+
 	Standby         bool   // the instance is, or will start as, a standby
 	SyncNames       string // synchronous_standby_names: a result of SyncNames, or BlockCommits
 	PrimaryConninfo string // empty if the instance has no upstream

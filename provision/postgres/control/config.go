@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
@@ -33,6 +34,9 @@ func (i *Instance) WriteFiles(ctx context.Context, f config.Files) (bool, error)
 	if ok, err := i.Exists(""); err != nil || !ok {
 		return false, errors.Join(err, i.errIfAbsent(ok))
 	}
+	if err := i.ensureClosedLibraries(); err != nil {
+		i.Log.Warn("failed to prepare for closing the subscriptions; will retry", "error", err)
+	}
 	stripped, err := i.stripAuto(f.Declared...)
 	if err != nil || i.hasFiles(f) {
 		return stripped, err
@@ -47,6 +51,19 @@ func (i *Instance) WriteFiles(ctx context.Context, f config.Files) (bool, error)
 	}
 	_, err = i.write(i.file(confName), []byte(f.Conf))
 	return true, err
+}
+
+// ClosedLibraries returns the directory for config.Settings.ClosedLibraries.
+func (i *Instance) ClosedLibraries() string { return filepath.Join(i.Dir(), "closed") }
+
+func (i *Instance) ensureClosedLibraries() error {
+	stub := filepath.Join(i.ClosedLibraries(), "libpqwalreceiver.so")
+	if exists(stub) {
+		return nil
+	}
+	const mode = 0o755 // whatever the umask
+	return errors.Join(os.MkdirAll(i.ClosedLibraries(), mode), os.Chmod(i.ClosedLibraries(), mode),
+		durable.Options{Mode: 0o644}.WriteFile(stub, nil))
 }
 
 func (i *Instance) file(name string) string { return filepath.Join(i.PGData(), name) }
@@ -72,7 +89,7 @@ func (i *Instance) hasFiles(f config.Files) bool {
 var generatedSettings = regexp.MustCompile(`(?m)^(synchronous_standby_names|primary_conninfo|primary_slot_name|` +
 	`restore_command|archive_command|sync_replication_slots|synchronized_standby_slots|max_standby_\w+_delay|` +
 	`wal_init_zero|wal_keep_size|wal_retrieve_retry_interval|wal_receiver_(timeout|status_interval)|` +
-	`pgctl\.\w+) .*\n|^hot_standby_feedback = 'on'\n|^wal_recycle = 'off'\n`)
+	`dynamic_library_path|pgctl\.\w+) .*\n|^hot_standby_feedback = 'on'\n|^wal_recycle = 'off'\n`)
 
 func (i *Instance) checkOnce(ctx context.Context, conf string) error {
 	rest := generatedSettings.ReplaceAllString(conf, "")
