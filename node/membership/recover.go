@@ -32,6 +32,7 @@ func (g *Group) Recover(ctx context.Context, lost []string) (uint64, error) {
 		return 0, model.Errorf(model.CodeRefused, "%s is not a member of a Raft group", local.Name)
 	}
 	var others []string
+	var ahead string
 	votes, reachable := 0, []string{local.Name}
 	for _, m := range local.Members {
 		if m.Voter {
@@ -46,8 +47,7 @@ func (g *Group) Recover(ctx context.Context, lost []string) (uint64, error) {
 			continue
 		}
 		if local.Behind(remote) {
-			return 0, model.Errorf(model.CodeRefused, "%s is running and has newer state than %s", m.Name, local.Name).
-				WithHint("recover from that server instead: pgctl raft recover %s", m.Name)
+			ahead = m.Name
 		}
 		if m.Voter {
 			reachable = append(reachable, m.Name)
@@ -57,6 +57,10 @@ func (g *Group) Recover(ctx context.Context, lost []string) (uint64, error) {
 		return 0, model.Errorf(model.CodeRefused, "recovery is not needed: %d of %d servers (%s) form a majority",
 			len(reachable), votes, strings.Join(reachable, ", ")).
 			WithHint("they will elect a leader once they can reach each other; check with pgctl servers")
+	}
+	if ahead != "" { // only now: in a working group, any write between the two statuses makes a server look ahead
+		return 0, model.Errorf(model.CodeRefused, "%s is running and has newer state than %s", ahead, local.Name).
+			WithHint("recover from that server instead: pgctl raft recover %s", ahead)
 	}
 	slices.Sort(others)
 	slices.Sort(lost)
