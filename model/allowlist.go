@@ -43,6 +43,10 @@ func (s *ClusterSpec) References() []Reference {
 		r.Field = strings.Replace(r.Field, ".backup.", ".backup.second.", 1)
 		all = append(all, r)
 	}
+	for _, r := range s.Import.Source().References() {
+		r.Field = ImportField + ".host"
+		all = append(all, r)
+	}
 	if s.Archive.Dir != "" {
 		all = append(all, Reference{DirectoryReference, s.Archive.Dir, "spec.pgctl.archive.directory"})
 	}

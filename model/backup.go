@@ -107,7 +107,9 @@ func (c *Cluster) UID(systemID string) string {
 }
 
 // RepositoryPath returns the cluster's directory in a repository or WAL archive.
-func (c *Cluster) RepositoryPath(systemID string) string { return c.Name + "/" + c.UID(systemID) }
+func (c *Cluster) RepositoryPath(systemID string) string {
+	return BaseName(c.Name) + "/" + c.UID(systemID)
+}
 
 // BaseBackup describes a complete base backup whose WAL has been archived.
 type BaseBackup struct {

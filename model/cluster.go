@@ -61,6 +61,14 @@ type Cluster struct {
 	Replaced []Generation    `json:"replaced,omitempty"` // the data that restores in place have set aside, oldest first
 
 	Upgrade *Upgrade `json:"upgrade,omitempty"` // changes without a new Revision until it replaces the data
+
+	Migration *Migration `json:"migration,omitempty" readOnly:"true"` // changes without a new Revision until a cutover
+	// Demoted is set while the data is a subscriber after it has taken writes. Its time is that of the cutover.
+	Demoted *RecoveryPoint `json:"demoted,omitempty" readOnly:"true"`
+	// FirstOrdinal is the lowest that an instance can have. Each cutover of an online upgrade alternates it: 0 or 50.
+	FirstOrdinal int `json:"firstOrdinal,omitempty" readOnly:"true"`
+	// OtherPort is that of the other side of the last online upgrade, on which an instance runs until it has restarted.
+	OtherPort int `json:"otherPort,omitempty" readOnly:"true"`
 }
 
 // DefaultKeep is how long the data of a deleted cluster is kept by default, and that of a replaced instance always.
@@ -99,6 +107,9 @@ type ClusterSpec struct {
 	LogicalBackup  LogicalBackup       `json:"logicalBackup,omitzero"`
 	Clone          Clone               `json:"clone,omitzero"`
 	Standby        Standby             `json:"standby,omitzero"`
+	Import         Import              `json:"import,omitzero"`
+
+	OnlineUpgrade bool `json:"onlineUpgrade,omitempty"` // major upgrades use logical replication instead of pg_upgrade
 
 	PreparedDatabases map[string]PreparedDatabase `json:"preparedDatabases,omitempty"`
 	Slots             map[string]Slot             `json:"slots,omitempty"` // permanent replication slots

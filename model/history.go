@@ -11,6 +11,7 @@ const (
 	EndedByUndo       SeriesEnd = "undo"       // of a restore in place
 	EndedByUpgrade    SeriesEnd = "upgrade"    // to another major version
 	EndedByRollback   SeriesEnd = "rollback"   // of an upgrade
+	EndedByCutover    SeriesEnd = "cutover"    // of an online upgrade, or of its rollback
 	EndedByRepository SeriesEnd = "repository" // which was changed or removed
 	EndedByPurge      SeriesEnd = "purge"      // of the deleted cluster
 	EndedByLoss       SeriesEnd = "loss"       // of the installation
@@ -22,6 +23,7 @@ func (e SeriesEnd) Describe() string {
 		EndedByRestore: "a restore in place", EndedByUndo: "the undoing of a restore", EndedByUpgrade: "a major upgrade",
 		EndedByRollback: "the rollback of an upgrade", EndedByRepository: "a change of repository",
 		EndedByPurge: "the purge of the cluster", EndedByLoss: "the loss of the installation",
+		EndedByCutover: "a cutover",
 	}[e]
 }
 
@@ -70,7 +72,7 @@ func (r Repository) SameLocation(other Repository) bool {
 // cluster has no repository or no data yet, or is a standby cluster.
 func (c *Cluster) SeriesEntry(systemID string) (SeriesEntry, bool) {
 	return SeriesEntry{
-		Series: c.Series(systemID), Cluster: c.Name, ClusterID: c.ID, Team: c.Team, OSUser: c.OSUser,
+		Series: c.Series(systemID), Cluster: BaseName(c.Name), ClusterID: c.ID, Team: c.Team, OSUser: c.OSUser,
 		Dumps: c.BackupState().Dumps, Spec: c.Spec, Tuned: c.Tuned,
 	}, c.Spec.Backup.Enabled() && systemID != "" && !c.Spec.Standby.Enabled()
 }

@@ -47,3 +47,11 @@ func (h *Host) Installation(major int) (PostgresVersion, bool) {
 	}
 	return PostgresVersion{}, false
 }
+
+// MissingExtensions returns those of the extensions that the host is known to lack for a major version.
+func (h *Host) MissingExtensions(major int, extensions []string) []string {
+	postgres, _ := h.Installation(major)
+	return slices.DeleteFunc(slices.Clone(extensions), func(name string) bool {
+		return postgres.Extensions == nil || slices.Contains(postgres.Extensions, name)
+	})
+}

@@ -135,6 +135,9 @@ type TimelineRecord struct {
 // Instances that may hold later commits keep their data instead of being rewound.
 const ReasonDataLossAccepted = "an operator accepted a loss"
 
+// ReasonCleanShutdown is the suffix of TimelineRecord.Reason if the timeline continues all WAL of its parent.
+const ReasonCleanShutdown = " has replayed all of its WAL"
+
 // FailoverDurations breaks down the duration of a change of primary, as measured by the Raft leader. It is
 // zero while the change is in progress.
 type FailoverDurations struct {

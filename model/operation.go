@@ -23,7 +23,7 @@ const (
 	OpClone        OperationKind = "clone"         // gives a new cluster the data of another
 	OpUpgrade      OperationKind = "upgrade"       // a major version upgrade; its rollback is a restore
 	OpMove         OperationKind = "move"          // moves an instance to another host
-	OpCutover      OperationKind = "cutover"       // promotes a standby cluster
+	OpCutover      OperationKind = "cutover"       // promotes a standby cluster, or the subscriber of a migration
 	OpRestart      OperationKind = "restart"
 	OpReinit       OperationKind = "reinit" // gives a standby a new copy of the data
 	OpSwitchover   OperationKind = "switchover"
@@ -32,6 +32,7 @@ const (
 	OpScrub        OperationKind = "scrub" // reads all files of an instance, and verifies their pages
 
 	OpRestoreObject OperationKind = "restore-object" // copies a database or table from the backups into the cluster
+	OpCopy          OperationKind = "copy"           // makes the subscriber of a migration ready for a cutover
 )
 
 // OperationMode is a variant of a kind of operation.
@@ -42,6 +43,8 @@ const (
 	ModeFull OperationMode = "full" // of a backup: it shares no block with earlier ones
 	ModeKeep OperationMode = "keep" // of a backup: it never expires
 	ModeSlow OperationMode = "slow" // of a scrub: its rate is limited
+
+	ModeLogical OperationMode = "logical" // of a cutover: it belongs to a migration
 )
 
 // Admission is what happens when an operation is requested while another is active in the same cluster.
@@ -61,22 +64,23 @@ var admissions = []struct {
 	columns string // spaces only group them
 	kind    OperationKind
 }{
-	{"QQQQ QQ... .... X..", OpBackup},
-	{"QQQQ QQ... .... X..", OpDrill},
-	{"QQQQ QQ... .... X..", OpDump},
-	{"QQQQ XX... .... X.X", OpDeleteBackup},
-	{"CCCC CCCCX CCC. XCC", OpRestore},
-	{".... XXXXX .... X..", OpClone},
-	{".... QQCQQ .Q.. X.Q", OpUpgrade},
-	{".... XXXXX .... X..", OpMove},
-	{".... X.XXX .... X..", OpCutover},
-	{".... X.... .... X..", OpRestart},
-	{".... ..... .... X..", OpReinit},
-	{".... X.... .... X..", OpSwitchover},
-	{".... ..... .... X..", OpRotation},
-	{"CCCC CCCCC CCCC .CC", OpDelete},
-	{".... X.... .... X..", OpScrub},
-	{"...Q XX..X .... X.Q", OpRestoreObject},
+	{"QQQQ QQ... .... X...", OpBackup},
+	{"QQQQ QQ... .... X...", OpDrill},
+	{"QQQQ QQ... .... X...", OpDump},
+	{"QQQQ XX... .... X.X.", OpDeleteBackup},
+	{"CCCC CCCCX CCC. XCC.", OpRestore},
+	{".... XXXXX .... X...", OpClone},
+	{".... QQCQQ .Q.. X.Q.", OpUpgrade},
+	{".... XXXXX .... X...", OpMove},
+	{".... X.XXX .... X...", OpCutover},
+	{".... X.... .... X...", OpRestart},
+	{".... ..... .... X...", OpReinit},
+	{".... X.... .... X...", OpSwitchover},
+	{".... ..... .... X...", OpRotation},
+	{"CCCC CCCCC CCCC .CCC", OpDelete},
+	{".... X.... .... X...", OpScrub},
+	{"...Q XX..X .... X.Q.", OpRestoreObject},
+	{".... XX... .... X...", OpCopy},
 }
 
 // OperationKinds returns all kinds of operations.

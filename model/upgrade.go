@@ -26,6 +26,8 @@ const (
 	UpgradeRollingBack UpgradePhase = "rolling back" // the old data has been reinstated and is starting
 	UpgradeFailed      UpgradePhase = "failed"       // the cluster has its old version, and nothing is being attempted
 	UpgradeCanceled    UpgradePhase = "canceled"     // it was given up on request, before the cluster was stopped
+
+	UpgradeReplicating UpgradePhase = "replicating" // an online upgrade before its cutover; see Cluster.Migration
 )
 
 // Upgrade is the latest major version upgrade of a cluster. The version and parameters in Cluster.Spec are always those
@@ -74,7 +76,7 @@ func (u *Upgrade) In(phases ...UpgradePhase) bool {
 
 // Active reports whether u, which may be nil, advances without an operator.
 func (u *Upgrade) Active() bool {
-	return u != nil && !u.In(UpgradeHeld, UpgradeCompleted, UpgradeFailed, UpgradeCanceled)
+	return u != nil && !u.In(UpgradeHeld, UpgradeCompleted, UpgradeFailed, UpgradeCanceled, UpgradeReplicating)
 }
 
 // Exclusive reports whether u, which may be nil, has taken the cluster down. Its spec and its data cannot be changed

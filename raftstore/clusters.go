@@ -56,6 +56,20 @@ func (c PutCluster) check() error {
 }
 
 func (c PutCluster) apply(t *tx) error {
+	if err := c.Cluster.CheckNotFollower("change"); err != nil {
+		return err
+	}
+	return c.put(t)
+}
+
+func (c PutCluster) minLevel() int {
+	if s := &c.Cluster.Spec; s.Import.Enabled() || s.OnlineUpgrade {
+		return migrationLevel
+	}
+	return 0
+}
+
+func (c PutCluster) put(t *tx) error {
 	next := c.Cluster
 	old := cmp.Or(find[model.Cluster](t, clustersTable, next.Name), &model.Cluster{Source: next.Source})
 	if err := expectRevision("cluster "+next.Name, c.Expect, old.Revision); err != nil {
@@ -89,6 +103,9 @@ func (c PutCluster) apply(t *tx) error {
 	if err := checkFixedAddresses(t, old, &next); err != nil {
 		return err
 	}
+	if err := keepMigration(t, old, &next); err != nil {
+		return err
+	}
 	if err := keepUpgrade(t, old, &next); err != nil {
 		return err
 	}
@@ -97,6 +114,9 @@ func (c PutCluster) apply(t *tx) error {
 	next.LogicalSlots = old.LogicalSlots
 	t.putCluster(&next)
 	t.useReservation(&next)
+	if err := t.updateFollower(next.Name); err != nil {
+		return err
+	}
 	return cmp.Or(t.recordDeclared(old, &next), PutSecrets{Secrets: c.Secrets}.apply(t))
 }
 
@@ -182,6 +202,13 @@ func (c DeleteCluster) apply(t *tx) error {
 	if err := cmp.Or(old.CheckSource(c.Source, c.TakeOver), old.CheckUnprotected("delete")); err != nil {
 		return err
 	}
+	if err := old.CheckNotFollower("delete"); err != nil && !c.Again {
+		return err
+	}
+	return c.delete(t, old)
+}
+
+func (c DeleteCluster) delete(t *tx, old *model.Cluster) error {
 	if (old.Deleted != nil) != c.Again {
 		return model.Errorf(model.CodeConflict, "cluster %s is already deleted, or was undeleted", c.Name)
 	}
@@ -191,6 +218,11 @@ func (c DeleteCluster) apply(t *tx) error {
 	}
 	next.Revision, next.Deleted, next.Source = t.index, &deleted, c.Source
 	next.Restore = nil
+	if next.Migration.Is(model.MigrationUpgrade) {
+		if err := t.endMigration(&next); err != nil {
+			return err
+		}
+	}
 	t.dropPrefix(rolloutsTable, c.Name+"\x00")
 	t.putCluster(&next)
 	if t.changeOperations(c.Name, model.OpDelete, func(op model.Operation) (model.Operation, bool) { return op, true }) {
@@ -281,6 +313,9 @@ func (c UndeleteCluster) apply(t *tx) error {
 	}
 	if old.Deleted == nil {
 		return model.Errorf(model.CodeConflict, "cluster %s is not deleted", c.Name)
+	}
+	if err := old.CheckNotFollower("undelete"); err != nil && !c.Briefly {
+		return err
 	}
 	if err := old.CheckSource(c.Source, c.TakeOver || c.Source == model.Manual); err != nil {
 		return err

@@ -55,6 +55,8 @@ var kinds = map[string]Command{
 	"cluster.cutover":      CutOver{},
 	"cluster.discard":      DiscardData{},
 	"upgrade.set":          SetUpgrade{},
+	"migration.set":        SetMigration{},
+	"migration.cutover":    CompleteCutover{},
 	"backups.set":          SetBackups{},
 	"series.add":           AddSeries{},
 	"series.update":        UpdateSeries{},

@@ -39,7 +39,9 @@ func (t *tx) recordDeclared(old, next *model.Cluster) error {
 		t.cancelLast(next.Name, kind, "the cluster was stopped; the copy begins again when it is started")
 	case old.Spec.Standby.Enabled() && !next.Spec.Standby.Enabled():
 		return t.startOnce(next.Name, model.OpCutover)
-	case next.Upgrade.In(model.UpgradeChecking):
+	case next.Migration.In(model.MigrationCopying):
+		return t.startOnce(next.Name, model.OpCopy)
+	case next.Upgrade.In(model.UpgradeChecking) && !next.Spec.OnlineUpgrade:
 		return t.startOnce(next.Name, model.OpUpgrade)
 	}
 	return nil
@@ -131,7 +133,7 @@ func (t *tx) discardCanceledCopy(i *model.Instance) {
 	wasPrimary := func(r model.TimelineRecord) bool { return r.Primary == i.Incarnation }
 	if op.Phase == model.OpCanceled && op.Instance == i.Name && op.Revision == i.Revision &&
 		l != nil && !slices.ContainsFunc(l.History, wasPrimary) {
-		t.put(purgedTable, &Purged{Incarnation: i.Incarnation, Cluster: i.Cluster, At: t.at})
+		t.put(purgedTable, &Purged{Incarnation: i.Incarnation, Cluster: model.BaseName(i.Cluster), At: t.at})
 		t.touch(ClustersTopic)
 	}
 }

@@ -23,13 +23,16 @@ func historyKey(cluster, team string) string { return cluster + "\x00" + team + 
 // remain until they expire.
 func (s *State) History(cluster, team string) []model.SeriesEntry {
 	all := slices.Collect(values(rows[model.SeriesEntry](s.txn, seriesTable, "id_prefix", historyKey(cluster, team))))
+	c, _ := s.Cluster(cluster)
+	if c.Team == team {
+		all = append(all, s.FormerSeries(cluster)...)
+	}
 	slices.SortStableFunc(all, func(a, b model.SeriesEntry) int {
 		if a.Mirrors(b) {
 			return map[bool]int{false: -1, true: 1}[a.Second]
 		}
 		return b.Ended.Compare(a.Ended)
 	})
-	c, _ := s.Cluster(cluster)
 	l, _ := s.Leadership(cluster)
 	if c.Team == team {
 		all = append(c.SeriesEntries(l.SystemID), all...)
@@ -59,6 +62,9 @@ func (t *tx) endSeriesOf(c *model.Cluster, by model.SeriesEnd) {
 	e, ok := c.SeriesEntry(t.systemID(c.Name))
 	if ok && (len(e.Backups)+len(e.Dumps) > 0 || e.Archived.LSN != 0) {
 		e.Ended, e.EndedBy, e.Complete = t.at, by, t.hasLastWAL(c)
+		if model.IsFollower(c.Name) {
+			e = c.FormerSeries(e)
+		}
 		t.putSeries(e)
 	}
 }

@@ -29,6 +29,9 @@ func (c SetRestore) apply(t *tx) error {
 	if old.Upgrade.Exclusive() {
 		return errUpgrading(old)
 	}
+	if err := old.CheckNotMigrating("replace the data of"); err != nil {
+		return err
+	}
 	// A restore that has begun may still be completed or given up.
 	if err := old.CheckUnprotected("replace the data of"); err != nil && c.Restore != nil && old.Restore == nil &&
 		t.systemID(c.Cluster) != "" {

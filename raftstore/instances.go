@@ -2,7 +2,6 @@ package raftstore
 
 import (
 	"cmp"
-	"strings"
 
 	"github.com/pgctl/pgctl/model"
 )
@@ -13,9 +12,10 @@ var instancesTable = newTable("instances",
 // instanceKey returns a key that sorts instances by cluster.
 func instanceKey(cluster, name string) string { return cluster + "\x00" + name }
 
-// clusterOf returns the cluster part of an instance name, CLUSTER-N.
-func clusterOf(instance string) string {
-	return instance[:max(strings.LastIndexByte(instance, '-'), 0)]
+// isNamedFor reports whether a cluster can have an instance of that name.
+func isNamedFor(instance, cluster string) bool {
+	base, _ := model.SplitInstanceName(instance)
+	return base == model.BaseName(cluster)
 }
 
 // SetInstances atomically adds, updates and removes instance assignments of a cluster.
@@ -33,7 +33,7 @@ func (c SetInstances) check() error {
 		if err := checkName("name", i.Name, maxHostName); err != nil {
 			return err
 		}
-		if i.Cluster != c.Cluster || clusterOf(i.Name) != c.Cluster {
+		if i.Cluster != c.Cluster || !isNamedFor(i.Name, c.Cluster) {
 			return model.Errorf(model.CodeInvalid, "instance %s of cluster %.80q does not belong to %s",
 				i.Name, i.Cluster, c.Cluster).At("put")
 		}
@@ -65,6 +65,9 @@ func (c SetInstances) apply(t *tx) error {
 		}
 	}
 	for _, next := range c.Put {
+		if clusterOf(t.txn, next.Name) != c.Cluster {
+			return model.Errorf(model.CodeConflict, "a cutover has replaced the instances of %s", c.Cluster)
+		}
 		revision, host := uint64(0), ""
 		if old := find[model.Instance](t, instancesTable, instanceKey(c.Cluster, next.Name)); old != nil {
 			if err := t.recordRequests(*old, next); err != nil {
@@ -107,11 +110,11 @@ func (c RecordScrub) check() error {
 }
 
 func (c RecordScrub) allowedFor(state *State, host string) bool {
-	return state.isAssigned(clusterOf(c.Instance), c.Instance, host)
+	return state.isAssigned(state.ClusterOf(c.Instance), c.Instance, host)
 }
 
 func (c RecordScrub) apply(t *tx) error {
-	old := find[model.Instance](t, instancesTable, instanceKey(clusterOf(c.Instance), c.Instance))
+	old := find[model.Instance](t, instancesTable, instanceKey(clusterOf(t.txn, c.Instance), c.Instance))
 	if old == nil || old.Incarnation != c.Incarnation || c.Damage == "" && c.Began < old.LastScrub().Index {
 		return nil
 	}

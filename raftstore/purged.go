@@ -37,14 +37,14 @@ func (p *Purged) key() string {
 
 func (t *tx) markPurged(c *model.Cluster) {
 	mark := func(p Purged) {
-		if p.Cluster, p.At = c.Name, t.at; c.OSUser != 0 {
+		if p.Cluster, p.At = model.BaseName(c.Name), t.at; c.OSUser != 0 {
 			p.OSUser, p.Team = c.OSUser, c.Team
 		}
 		t.put(purgedTable, &p)
 	}
 	if l := find[model.Leadership](t, leadershipsTable, c.Name); l != nil && l.SystemID != "" {
 		mark(Purged{SystemID: l.SystemID})
-	} else if c.Origin != nil || len(c.Replaced) > 0 {
+	} else if c.Origin != nil || len(c.Replaced) > 0 || model.IsFollower(c.Name) {
 		for _, i := range t.instancesOf(c.Name) {
 			mark(Purged{Incarnation: i.Incarnation})
 		}
@@ -80,7 +80,7 @@ func (t *tx) retire(i *model.Instance) error {
 		return nil
 	}
 	t.put(purgedTable, &Purged{
-		Incarnation: i.Incarnation, Cluster: i.Cluster, At: t.at, Host: i.Host, Keep: model.DefaultKeep,
+		Incarnation: i.Incarnation, Cluster: model.BaseName(i.Cluster), At: t.at, Host: i.Host, Keep: model.DefaultKeep,
 	})
 	return RecordEvents{[]model.Event{{
 		Severity: model.SeverityInfo, Cluster: i.Cluster, Instance: i.Name, Host: i.Host, Kind: "instance.retired",

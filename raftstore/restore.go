@@ -207,6 +207,7 @@ func (t *tx) restoreRow(c change, savedIndex uint64) {
 		}
 		row.Restore = nil // it has since been carried out or canceled
 		row.Upgrade = afterStoreRestore(row, t.index)
+		row.Migration = migrationAfterStoreRestore(row.Migration, t.index)
 		for _, b := range []*model.BackupState{row.Backups, row.SecondBackups} {
 			if b != nil { // the indexes may be those of another Raft group
 				b.Revision, b.Flushed, b.FlushWanted = t.index, 0, min(b.FlushWanted, t.index)

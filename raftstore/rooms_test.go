@@ -27,7 +27,7 @@ func sizedCluster(name string, memoryGiB int64, reserved ...string) PutCluster {
 }
 
 func placeOn(instance, host string) SetInstances {
-	cluster := clusterOf(instance)
+	cluster, _ := model.SplitInstanceName(instance)
 	return SetInstances{Cluster: cluster, Put: []model.Instance{{Name: instance, Cluster: cluster, Host: host}}}
 }
 

@@ -54,6 +54,9 @@ func (c PutSecrets) apply(t *tx) error {
 		if err != nil {
 			return err
 		}
+		if err := cluster.CheckNotFollower("set a password in"); err != nil {
+			return err
+		}
 		old := cmp.Or(find[model.Secret](t, secretsTable, secretKey(s.Cluster, s.User)), &model.Secret{})
 		if c.IfUnchanged {
 			if err := expectRevision("the password of role "+s.User, &s.Revision, old.Revision); err != nil {
@@ -71,6 +74,9 @@ func (c PutSecrets) apply(t *tx) error {
 		s.Revision = t.index
 		t.put(secretsTable, &s)
 		t.touchCluster(s.Cluster)
+		if f := t.followerOf(s.Cluster); f != nil { // it has the same passwords
+			t.touchCluster(f.Name)
+		}
 		t.sharePassword(cluster, *old, s)
 		if old.Ciphertext == nil {
 			grown = s.Cluster

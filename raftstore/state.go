@@ -79,7 +79,7 @@ func (s *State) Leadership(cluster string) (model.Leadership, bool) {
 
 // Instance looks up an instance by name (CLUSTER-N).
 func (s *State) Instance(name string) (model.Instance, bool) {
-	return value[model.Instance](s.txn, instancesTable, instanceKey(clusterOf(name), name))
+	return value[model.Instance](s.txn, instancesTable, instanceKey(s.ClusterOf(name), name))
 }
 
 // Instances returns the instances of a cluster, ordered by name.

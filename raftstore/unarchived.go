@@ -20,7 +20,7 @@ type SetUnarchived struct {
 
 func (c SetUnarchived) check() error {
 	for _, w := range c.WAL {
-		if w.Instance != c.Instance || w.Host != c.Host || clusterOf(w.Instance) != c.Cluster {
+		if w.Instance != c.Instance || w.Host != c.Host || !isNamedFor(w.Instance, c.Cluster) {
 			return model.Invalid("wal", "belongs to another instance or host")
 		}
 		if len(w.Instance)+len(w.UID)+len(w.Dir)+len(w.Error) > 8<<10 {

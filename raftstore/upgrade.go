@@ -22,7 +22,8 @@ func keepUpgrade(t *tx, old, next *model.Cluster) (err error) {
 	case proposed && next.Spec.Version <= old.Spec.Version:
 		return model.Invalid("spec.postgresql.version", "must be above %d for an upgrade", old.Spec.Version)
 	case proposed:
-		if !old.UpgradePending() || u.To != next.Spec.Version || !maps.Equal(u.Parameters, next.Spec.Parameters) {
+		if !u.In(model.UpgradeReplicating) && (!old.UpgradePending() || u.To != next.Spec.Version ||
+			!maps.Equal(u.Parameters, next.Spec.Parameters) || old.Spec.OnlineUpgrade != next.Spec.OnlineUpgrade) {
 			next.Upgrade = &model.Upgrade{
 				From: old.Spec.Version, To: next.Spec.Version, Parameters: next.Spec.Parameters,
 				Phase: model.UpgradeChecking, Revision: t.index, Step: t.index,
@@ -31,10 +32,25 @@ func keepUpgrade(t *tx, old, next *model.Cluster) (err error) {
 			err = endRollout(t, old.Name, u)
 		}
 		declared := *next.Upgrade
-		declared.Tuned, next.Upgrade = next.Tuned, &declared
-		next.Spec.Version, next.Spec.Parameters, next.Tuned = old.Spec.Version, old.Spec.Parameters, old.Tuned
+		declared.Parameters, declared.Tuned, next.Upgrade = next.Spec.Parameters, next.Tuned, &declared
+		next.Spec.Version, next.Spec.Parameters, next.Tuned = old.Spec.Version, parametersUntilUpgrade(old, next), old.Tuned
 	}
 	return err
+}
+
+// parametersUntilUpgrade returns those of old, and for an online upgrade those of next that replication needs.
+func parametersUntilUpgrade(old, next *model.Cluster) map[string]string {
+	if !next.Spec.OnlineUpgrade {
+		return old.Spec.Parameters
+	}
+	parameters := maps.Collect(maps.All(next.Spec.Parameters))
+	maps.DeleteFunc(parameters, func(name, _ string) bool { return !model.IsReplicationParameter(name) })
+	for name, value := range old.Spec.Parameters {
+		if !model.IsReplicationParameter(name) {
+			parameters[name] = value
+		}
+	}
+	return parameters
 }
 
 // endRollout frees the worker of an upgrade that has ended or is held, and withdraws a waiver of its window. u may be
@@ -93,6 +109,9 @@ func (c SetUpgrade) apply(t *tx) error {
 	if !entered && u.Instance == old.Upgrade.Instance && u.Epoch == old.Upgrade.Epoch {
 		t.put(clustersTable, &next) // findings alone wake nothing
 		return nil
+	}
+	if next.Spec.OnlineUpgrade && u.In(model.UpgradeChecking) { // a retry
+		return t.beginOnlineUpgrade(&next)
 	}
 	if err := t.recordUpgrade(&next, old.Upgrade); err != nil {
 		return err

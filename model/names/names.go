@@ -136,6 +136,9 @@ func Service(name string) string { return servicePrefix + name }
 
 // For returns the names of c, regardless of other clusters. A missing team or namespace counts as "default".
 func (s Scheme) For(c *model.Cluster) Names {
+	if model.IsFollower(c.Name) {
+		return Names{}
+	}
 	return Names{
 		Primary:       s.expand(s.PrimaryFormat, c),
 		Replica:       s.expand(s.ReplicaFormat, c),

@@ -40,7 +40,7 @@ type Assignment struct {
 // Instance returns the record of the new instance.
 func (a Assignment) Instance(cluster string, incarnation model.Incarnation) model.Instance {
 	return model.Instance{
-		Name: fmt.Sprintf("%s-%d", cluster, a.Ordinal), Cluster: cluster, Ordinal: a.Ordinal, Host: a.Host,
+		Name: model.InstanceName(cluster, a.Ordinal), Cluster: cluster, Ordinal: a.Ordinal, Host: a.Host,
 		Incarnation: incarnation, Desired: model.DesiredRunning,
 	}
 }
@@ -199,6 +199,7 @@ func (r Request) obstacles() map[string]string {
 // freeOrdinal returns the lowest ordinal for a new instance that is at least from. A replacement must not pick up tags
 // that were written for an earlier instance of the same name.
 func (r Request) freeOrdinal(from int) int {
+	from = max(from, r.Cluster.FirstOrdinal)
 	replaces := len(r.Instances) >= r.Cluster.Spec.Instances
 	for slices.ContainsFunc(r.Instances, func(i model.Instance) bool { return i.Ordinal == from }) ||
 		replaces && hasTags(r.Cluster, from) {
@@ -226,7 +227,7 @@ func spreadPrimary(added []Assignment, hosts []Host) {
 
 // hasTags reports whether the spec has tags for the instance with the given ordinal.
 func hasTags(c model.Cluster, ordinal int) bool {
-	_, found := c.Spec.Tags[fmt.Sprintf("%s-%d", c.Name, ordinal)]
+	_, found := c.Spec.Tags[model.InstanceName(c.Name, ordinal)]
 	return found
 }
 

@@ -28,7 +28,7 @@ func decideSwitchover(v View, from *Member) Decision {
 		p.StoppedAt = from.Report.StoppedAt.At
 		switch {
 		case ready && replayedShutdown(&next, to):
-			return promote(v, to, from.Instance+" shut down and "+to.Instance+" has replayed all of its WAL")
+			return promote(v, to, from.Instance+" shut down and "+to.Instance+model.ReasonCleanShutdown)
 		case ready && v.PhaseAge < p.Timeout && (to.Report.Upstream != "" || to.Report.End.LSN > p.StoppedAt.LSN):
 			return Decision{Waiting: to.Instance + " is replaying the old primary's remaining WAL"}
 		}

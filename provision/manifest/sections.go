@@ -42,6 +42,7 @@ var sections = []section{
 	backupSection,
 	cloneSection,
 	standbySection,
+	migrationSection,
 	workersSection,
 	logicalBackupSection,
 	poolerSection,

@@ -87,6 +87,9 @@ func fullCluster() *model.Cluster {
 		DeletionProtection: true,
 
 		Standby: model.Standby{Hosts: "a,b", Ports: "5433", Slot: "copy", Cluster: "origin", UID: "7512"},
+		Import:  model.Import{Hosts: "a,b", Ports: "5433", Databases: []string{"shop"}, SkipExtensions: []string{"rum"}},
+
+		OnlineUpgrade: true,
 	}}
 }
 

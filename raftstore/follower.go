@@ -1,0 +1,154 @@
+package raftstore
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/hashicorp/go-memdb"
+
+	"github.com/pgctl/pgctl/model"
+)
+
+func (t *tx) followerOf(cluster string) *model.Cluster {
+	return find[model.Cluster](t, clustersTable, model.FollowerOf(cluster))
+}
+
+// ClusterOf returns the name of the cluster that an instance belongs or has belonged to.
+func (s *State) ClusterOf(instance string) string { return clusterOf(s.txn, instance) }
+
+func clusterOf(txn *memdb.Txn, instance string) string {
+	base, ordinal := model.SplitInstanceName(instance)
+	f := get[model.Cluster](txn, clustersTable, model.FollowerOf(base))
+	if f != nil && f.HasOrdinal(ordinal) {
+		return f.Name
+	}
+	return base
+}
+
+// beginOnlineUpgrade gives c a migration and a follower on the same hosts.
+func (t *tx) beginOnlineUpgrade(c *model.Cluster) error {
+	if c.Migration != nil || t.followerOf(c.Name) != nil {
+		return model.Errorf(model.CodeConflict, "an earlier migration of %s has not ended", c.Name).
+			WithHint("see pgctl status %s, and try again", c.Name)
+	}
+	u := *c.Upgrade
+	u.Phase, c.Upgrade = model.UpgradeReplicating, &u
+	c.Migration = &model.Migration{Kind: model.MigrationUpgrade, Phase: model.MigrationCopying, Revision: t.index}
+	put := PutCluster{Cluster: c.NewFollower()}
+	if err := cmp.Or(put.check(), put.put(t)); err != nil {
+		return err
+	}
+	f := *t.followerOf(c.Name)
+	f.OSUser, f.Volumes.Grown, c.OtherPort = c.OSUser, c.Volumes.Grown, f.Port
+	t.putCluster(&f)
+	t.putCluster(c)
+	place := SetInstances{Cluster: f.Name}
+	for _, i := range t.instancesOf(c.Name) {
+		ordinal := f.FirstOrdinal + i.Ordinal%model.OrdinalRange
+		if name := model.InstanceName(f.Name, ordinal); i.Desired != model.DesiredRemoved && i.MoveTo == "" {
+			place.Put = append(place.Put, model.Instance{
+				Name: name, Cluster: f.Name, Ordinal: ordinal, Host: i.Host, Desired: i.Desired,
+				Incarnation: model.Incarnation(t.newClusterID(name)[:8]),
+			})
+		}
+	}
+	return cmp.Or(place.apply(t), t.startOnce(c.Name, model.OpCopy))
+}
+
+// updateFollower begins an online upgrade that a cluster has just been given, or passes its spec on to its follower.
+func (t *tx) updateFollower(cluster string) error {
+	c := new(*find[model.Cluster](t, clustersTable, cluster))
+	if c.Migration.Is(model.MigrationUpgrade) {
+		return PutCluster{Cluster: c.Follow(*t.followerOf(c.Name))}.put(t)
+	} else if c.Spec.OnlineUpgrade && c.Upgrade.In(model.UpgradeChecking) {
+		return t.beginOnlineUpgrade(c)
+	}
+	return nil
+}
+
+func swap[T any](a, b *T) { *a, *b = *b, *a }
+
+// exchange swaps the data of c and its follower f, with all that describes it. The caller must store c. To the failover
+// protocol, each set of instances keeps its Leadership and is asked to restart, which moves it to its new port.
+func (t *tx) exchange(c, f *model.Cluster) {
+	t.demote(c)
+	t.promote(f)
+	u := *c.Upgrade
+	if u.Phase, u.Revision = model.UpgradeCompleted, t.index; !c.Migration.Reversed {
+		u.Phase, u.Parameters, u.Tuned = model.UpgradeReplicating, c.Spec.Parameters, c.Tuned
+	}
+	c.Upgrade, c.Rollback, f.Rollback, f.Revision = &u, nil, nil, t.index
+	swap(&c.Spec.Version, &f.Spec.Version)
+	swap(&c.Spec.Parameters, &f.Spec.Parameters)
+	swap(&c.Spec.Tags, &f.Spec.Tags)
+	swap(&c.Tuned, &f.Tuned)
+	swap(&c.FirstOrdinal, &f.FirstOrdinal)
+	swap(&c.Demoted, &f.Demoted)
+	swap(&c.Origin, &f.Origin)
+	swap(&c.Cutover, &f.Cutover)
+	swap(&c.Backups, &f.Backups)
+	swap(&c.SecondBackups, &f.SecondBackups)
+	swap(&c.Unarchived, &f.Unarchived)
+	swap(&c.Replaced, &f.Replaced)
+	swap(&c.Volumes, &f.Volumes)
+	for _, view := range f.Repositories() { // outdates reports on the other data
+		state := view.BackupState()
+		state.Revision, state.FlushWanted = t.index, t.index
+		f.SetBackupState(state)
+	}
+	// Consumers come to the same address, so their records stay, and keep declared slots from being created empty.
+	consumers, records := c.ConsumerSlots(), c.LogicalSlots
+	c.LogicalSlots, f.LogicalSlots = nil, nil
+	for _, s := range records {
+		if s.Gap = "a cutover has replaced the data"; slices.Contains(consumers, s.Name) {
+			c.LogicalSlots = append(c.LogicalSlots, s)
+		}
+	}
+	outgoing, incoming := t.generationOf(c.Name), t.generationOf(f.Name)
+	t.swapGeneration(outgoing, renamed(incoming, outgoing))
+	t.swapGeneration(incoming, renamed(outgoing, incoming))
+	t.putCluster(f)
+	t.touch(HistoryTopic)
+	for _, op := range slices.Concat(t.activeOperations(c.Name), t.activeOperations(f.Name)) {
+		if op.Kind != model.OpCutover && op.Kind != model.OpRotation {
+			t.putOperation(op, op.Cancel("a cutover has replaced the instances"))
+		}
+	}
+}
+
+func (t *tx) generationOf(cluster string) model.Generation {
+	l := find[model.Leadership](t, leadershipsTable, cluster)
+	return model.Generation{Leadership: *l, Instances: t.instancesOf(cluster)}
+}
+
+// renamed returns g in the place of another generation, with a restart of each instance. The sum of the cluster's
+// restarts grows, by which its poolers know that the disruption has begun.
+func renamed(g, replaced model.Generation) model.Generation {
+	var restart uint64
+	for _, i := range replaced.Instances {
+		restart += i.Restart
+	}
+	restart /= uint64(max(len(g.Instances), 1))
+	l := &g.Leadership
+	l.Cluster, l.Paused, l.Scheduled = replaced.Leadership.Cluster, replaced.Leadership.Paused, nil
+	g.Instances = slices.Clone(g.Instances)
+	for n := range g.Instances {
+		i := &g.Instances[n]
+		i.Cluster, i.Restart, i.PendingRestart = l.Cluster, max(i.Restart, restart)+1, ""
+	}
+	return g
+}
+
+// FormerSeries returns the series of a cluster's follower, if its data has been the cluster's. They are part of its
+// history, but have no rows while the follower writes to them.
+func (s *State) FormerSeries(cluster string) (all []model.SeriesEntry) {
+	f, _ := s.Cluster(model.FollowerOf(cluster))
+	if f.Demoted == nil || f.Name == cluster {
+		return nil
+	}
+	l, _ := s.Leadership(f.Name)
+	for _, e := range f.SeriesEntries(l.SystemID) {
+		all = append(all, f.FormerSeries(e))
+	}
+	return all
+}

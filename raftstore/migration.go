@@ -1,0 +1,206 @@
+package raftstore
+
+import (
+	"cmp"
+	"encoding/json"
+
+	"github.com/pgctl/pgctl/model"
+)
+
+// migrationLevel is the feature level of logical imports and online upgrades.
+const migrationLevel = 2
+
+// maxMigration bounds what a host can add to a cluster's row, in bytes of JSON.
+const maxMigration = 64 << 10
+
+// SetMigration advances the migration of a cluster, provided that Migration.Revision is current, and clears its status.
+// It cannot complete a cutover; see [CompleteCutover]. In MigrationEnding, a follower is deleted with its data.
+type SetMigration struct {
+	Cluster   string          `json:"cluster"`
+	Migration model.Migration `json:"migration"`
+
+	StatusOnly bool `json:"statusOnly,omitempty"` // store only the status, which wakes nothing
+	Remove     bool `json:"remove,omitempty"`     // forget a migration that is ending
+}
+
+func (c SetMigration) check() error {
+	if text, _ := json.Marshal(c.Migration); len(text) > maxMigration {
+		return model.Invalid("migration", "is too long")
+	}
+	return checkName("cluster", c.Cluster, maxClusterName)
+}
+
+// allowedFor admits the cluster's hosts, one of which does the work.
+func (c SetMigration) allowedFor(state *State, host string) bool {
+	return SetBackups{Cluster: c.Cluster}.allowedFor(state, host)
+}
+
+// findMigrating returns a copy of a cluster whose migration has the given revision.
+func findMigrating(t *tx, name string, revision uint64) (*model.Cluster, error) {
+	c, err := findCluster(t, name)
+	if err != nil {
+		return nil, err
+	} else if c.Migration == nil || c.Migration.Revision != revision {
+		return nil, model.Errorf(model.CodeConflict, "the migration of %s was modified concurrently", name)
+	}
+	return new(*c), nil
+}
+
+func (c SetMigration) apply(t *tx) error {
+	next, err := findMigrating(t, c.Cluster, c.Migration.Revision)
+	if err != nil {
+		return err
+	}
+	old, m := *next.Migration, c.Migration
+	switch {
+	case c.StatusOnly:
+		old.Status, next.Migration = m.Status, &old
+		t.put(clustersTable, next)
+		return nil
+	case c.Remove != old.In(model.MigrationEnding) || m.Kind != old.Kind || m.Reversed != old.Reversed:
+		return model.Errorf(model.CodeConflict, "the migration of %s is %s", c.Cluster, old.Phase)
+	case c.Remove:
+		next.Migration = nil
+		t.putCluster(next)
+		return nil
+	case m.In(model.MigrationEnding):
+		err = t.endMigration(next)
+		t.putCluster(next)
+		return err
+	}
+	m.Revision, m.Status, next.Migration = t.index, model.MigrationStatus{}, &m
+	t.putCluster(next)
+	if m.In(model.MigrationCopying) {
+		return t.startOnce(c.Cluster, model.OpCopy)
+	} else if old.In(model.MigrationCopying) && m.In(model.MigrationFollowing) {
+		return t.backUpSubscriber(next)
+	}
+	return nil
+}
+
+// backUpSubscriber spares a restore the replay of the whole copy.
+func (t *tx) backUpSubscriber(c *model.Cluster) (err error) {
+	if c = cmp.Or(t.followerOf(c.Name), c); !c.IsSubscriber() {
+		return nil
+	}
+	for _, view := range c.Repositories() {
+		err = cmp.Or(err, t.startOperation(model.Operation{Cluster: c.Name, Kind: model.OpBackup, Second: view.IsSecond()}))
+	}
+	return err
+}
+
+// endMigration moves the migration of c, which the caller must store, to its last phase.
+func (t *tx) endMigration(c *model.Cluster) error {
+	m := *c.Migration
+	m.Phase, m.Revision, m.Status, c.Migration = model.MigrationEnding, t.index, model.MigrationStatus{}, &m
+	c.Revision = t.index
+	t.cancelLast(c.Name, model.OpCopy, "the "+string(m.Kind)+" was given up")
+	if c.Upgrade.In(model.UpgradeReplicating) {
+		u := *c.Upgrade
+		u.Phase, u.Revision, c.Upgrade = model.UpgradeCanceled, t.index, &u
+	}
+	if f := t.followerOf(c.Name); f != nil && f.Deleted == nil {
+		return DeleteCluster{Name: f.Name, DiscardWAL: f.Demoted == nil}.delete(t, f)
+	}
+	return nil
+}
+
+// keepMigration carries over the migration of a cluster whose spec changes, and begins that of a new import. It must
+// precede keepUpgrade.
+func keepMigration(t *tx, old, next *model.Cluster) error {
+	if old.Revision != 0 || !model.IsFollower(next.Name) {
+		next.FirstOrdinal, next.OtherPort, next.Demoted = old.FirstOrdinal, old.OtherPort, old.Demoted
+	}
+	if next.Migration = old.Migration; old.Revision == 0 && next.Spec.Import.Enabled() {
+		next.Migration = &model.Migration{Kind: model.MigrationImport, Phase: model.MigrationCopying, Revision: t.index}
+	}
+	if err := old.CheckMigration(next); err != nil {
+		return err
+	}
+	if old.Upgrade.In(model.UpgradeReplicating) && next.Upgrade == nil { // the manifest has withdrawn it
+		return t.endMigration(next)
+	}
+	return nil
+}
+
+// CompleteCutover lets the subscriber of a fenced migration take over. The proposer must have proven that it has all
+// changes. It fails with model.CodeConflict unless Migration.Revision is current and both sides are steady in the
+// epochs of that proof.
+type CompleteCutover struct {
+	Cluster       string          `json:"cluster"`
+	Migration     model.Migration `json:"migration"` // with the reverse link, if there is one
+	FollowerEpoch model.Epoch     `json:"followerEpoch,omitempty"`
+}
+
+func (c CompleteCutover) check() error {
+	return SetMigration{Cluster: c.Cluster, Migration: c.Migration}.check()
+}
+
+func (c CompleteCutover) allowedFor(state *State, host string) bool {
+	primary, _ := state.Primary(c.Cluster)
+	return primary.Host == host
+}
+
+func (c CompleteCutover) apply(t *tx) error {
+	next, err := findMigrating(t, c.Cluster, c.Migration.Revision)
+	if err != nil {
+		return err
+	}
+	old, m := next.Migration, c.Migration
+	if !old.In(model.MigrationFenced) || next.Deleted != nil || !t.isSteady(c.Cluster, old.Cutover.Epoch) ||
+		old.Kind == model.MigrationUpgrade && !t.isSteady(model.FollowerOf(c.Cluster), c.FollowerEpoch) {
+		return model.Errorf(model.CodeConflict, "a primary has changed during the cutover of %s", c.Cluster)
+	}
+	m.Kind, m.Phase, m.Reversed, m.Revision = old.Kind, model.MigrationFollowing, !old.Reversed, t.index
+	m.Status, m.Copies, m.Error = model.MigrationStatus{}, 0, ""
+	next.Migration, next.Revision = &m, t.index
+	switch {
+	case m.Kind == model.MigrationUpgrade:
+		t.exchange(next, new(*t.followerOf(c.Cluster)))
+	case !m.Reversed:
+		t.demote(next)
+	case !m.Cutover.Reverse:
+		m.Phase = model.MigrationEnding
+		fallthrough
+	default:
+		t.promote(next)
+	}
+	t.putCluster(next)
+	return nil
+}
+
+func (t *tx) isSteady(cluster string, epoch model.Epoch) bool {
+	l := find[model.Leadership](t, leadershipsTable, cluster)
+	return l != nil && l.Phase == model.Steady && l.Epoch == epoch
+}
+
+// demote records that the data of c stops taking writes.
+func (t *tx) demote(c *model.Cluster) {
+	c.Demoted = new(c.BackupState().Archived)
+	c.Demoted.Time = t.at
+}
+
+// promote records that the data of c begins to take writes.
+func (t *tx) promote(c *model.Cluster) {
+	for _, view := range c.Repositories() {
+		state := view.BackupsAfterCutover(t.at)
+		state.Revision, state.FlushWanted = t.index, t.index
+		c.SetBackupState(state)
+	}
+	c.Demoted = nil
+	t.touch(BackupsTopic)
+}
+
+// migrationAfterStoreRestore returns the migration that a cluster gets when the store is restored. A cutover may have
+// taken place since, so the subscriber must not be copied again unasked.
+func migrationAfterStoreRestore(old *model.Migration, index uint64) *model.Migration {
+	if old == nil {
+		return nil
+	}
+	m := *old
+	if m.Revision, m.Status, m.SourceReadOnly = index, (model.MigrationStatus{}), false; !m.In(model.MigrationEnding) {
+		m.Phase = model.MigrationFailed
+		m.Error = "the store was restored from a snapshot; if there was a cutover since, the subscriber has the latest data"
+	}
+	return &m
+}
