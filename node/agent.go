@@ -136,6 +136,10 @@ func (n *Node) stopUnassignedAgents(wanted map[string]model.Instance, cause erro
 		if i, ok := wanted[name]; !ok || i.Incarnation != a.self.Incarnation {
 			removed = append(removed, a)
 			delete(n.agents, name)
+		} else if i.Cluster != a.self.Cluster { // after a cutover, the lease under that name belongs to other data
+			removed = append(removed, a)
+			delete(n.agents, name)
+			delete(n.leases, a.self.Cluster)
 		}
 	}
 	n.mu.Unlock()
@@ -249,7 +253,7 @@ func (a *agent) iterate(ctx context.Context) time.Duration {
 		return ha.HeartbeatInterval
 	}
 	// The agent is about to be stopped. Until then, it must not follow the primary of the other data, or rewind to it.
-	if cluster.WasReplaced(a.self.Incarnation) {
+	if cluster.WasReplaced(a.self.Incarnation) || !cluster.HasOrdinal(a.self.Ordinal) {
 		return ha.HeartbeatInterval
 	}
 	hadStep := a.op != nil // it may end after the observation

@@ -52,9 +52,11 @@ func (f *fakeManager) Reconcile(context.Context, Task) error {
 	return nil
 }
 
-func (f *fakeManager) ObserveIdle(ctx context.Context) Observation                    { return f.Observe(ctx) }
-func (f *fakeManager) CheckHealth(context.Context, bool) error                        { return nil }
-func (f *fakeManager) ProbePrimary(context.Context, string, int) ha.Probe             { return ha.Probe{} }
+func (f *fakeManager) ObserveIdle(ctx context.Context) Observation        { return f.Observe(ctx) }
+func (f *fakeManager) CheckHealth(context.Context, bool) error            { return nil }
+func (f *fakeManager) ProbePrimary(context.Context, string, int) ha.Probe { return ha.Probe{} }
+func (f *fakeManager) ApplyFence(context.Context) error                   { return nil }
+
 func (f *fakeManager) RecordFailsafePrimary(context.Context, model.Incarnation) error { return nil }
 func (f *fakeManager) AwaitExit(context.Context) bool                                 { return false }
 func (f *fakeManager) Close() error                                                   { return nil }

@@ -115,6 +115,8 @@ type InstanceManager interface {
 	Prober
 	// RecordFailsafePrimary durably records that primary includes this instance in its failsafe checks.
 	RecordFailsafePrimary(ctx context.Context, primary model.Incarnation) error
+	// ApplyFence puts the store's current model.Fence into effect, and ends the sessions that it excludes.
+	ApplyFence(ctx context.Context) error
 	// AwaitExit blocks until the postmaster exits. It returns false if there is none to watch or ctx is done.
 	AwaitExit(ctx context.Context) bool
 	// Close releases the manager's connections. PostgreSQL keeps running.

@@ -86,7 +86,7 @@ func (c *controller) poolersPaused(
 	if !spec.Replica && (replicaOnly || !spec.Primary) {
 		return true
 	}
-	pause, drainTimeout := newPause(cluster, instances, l)
+	pause, drainTimeout := NewPause(cluster, instances, l)
 	pause.ReplicaOnly = replicaOnly
 	if drained, ok := c.drained.Load(cluster.Name); ok && drained == pause {
 		return true
@@ -100,7 +100,8 @@ func (c *controller) poolersPaused(
 	return false
 }
 
-func newPause(
+// NewPause returns the request that pauses a cluster's poolers, and the time that their clients get.
+func NewPause(
 	cluster model.Cluster, instances []model.Instance, l model.Leadership,
 ) (pause PoolerPause, drainTimeout time.Duration) {
 	drainTimeout = transactionDrainTimeout
@@ -120,7 +121,7 @@ func (n *Node) PrepareOutage(
 ) error {
 	err := n.checkpoint(ctx, l, instances)
 	if spec := cluster.Spec.Pooler; err == nil && spec.Enabled() {
-		pause, drainTimeout := newPause(cluster, instances, l)
+		pause, drainTimeout := NewPause(cluster, instances, l)
 		(&controller{node: n}).callPoolers(ctx, pause, spec.Neighbors(instances), drainTimeout)
 	}
 	return err

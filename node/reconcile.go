@@ -39,3 +39,12 @@ func (n *Node) serveReconcile(ctx context.Context, _, instance string) (struct{}
 	}
 	return struct{}{}, err
 }
+
+// ApplyFence calls InstanceManager.ApplyFence for a local instance.
+func (n *Node) ApplyFence(ctx context.Context, instance string) error {
+	a, err := n.agentOf(instance)
+	if err != nil {
+		return err
+	}
+	return a.manager.ApplyFence(ctx)
+}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/pgctl/pgctl/model"
@@ -101,7 +100,11 @@ func (c *controller) dueClusters(state State) map[string]bool {
 	q, due := &c.queue, c.queue.deferred
 	q.deferred = map[string]bool{}
 	for instance := range c.node.Observer.takeChanged() {
-		due[instance[:max(strings.LastIndexByte(instance, '-'), 0)]] = true
+		base, _ := model.SplitInstanceName(instance)
+		due[base] = true
+		if follower := model.FollowerOf(base); q.revisions[follower] != 0 {
+			due[follower] = true
+		}
 	}
 	if now := c.node.Clock(); len(q.backlog) == 0 && now < q.nextPassAt {
 		c.nextRound = min(c.nextRound, q.nextPassAt-now)

@@ -248,6 +248,8 @@ func (*simulated) CheckHealth(context.Context, bool) error    { return nil }
 func (*simulated) ProbePrimary(context.Context, string, int) ha.Probe {
 	return ha.Probe{Answered: true}
 }
+func (*simulated) ApplyFence(context.Context) error { return nil }
+
 func (*simulated) RecordFailsafePrimary(context.Context, model.Incarnation) error { return nil }
 func (*simulated) Close() error                                                   { return nil }
 

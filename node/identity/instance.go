@@ -37,13 +37,14 @@ func clusterNames(state *raftstore.State) map[string]names.Names {
 }
 
 // aliases returns the names and addresses, other than those of its host, by which clients may reach an instance. They
-// do not depend on its role, so a failover needs no new certificate.
-func aliases(state *raftstore.State, n names.Names, i model.Instance) []string {
+// do not depend on its role, so neither a failover nor a cutover needs a new certificate.
+func aliases(state *raftstore.State, assigned map[string]names.Names, i model.Instance) []string {
+	n := assigned[model.BaseName(i.Cluster)]
 	all := n.All()
 	if name := n.Instance(i.Name); name != "" {
 		all = append(all, name)
 	}
-	c, _ := state.Cluster(i.Cluster)
+	c, _ := state.Cluster(model.BaseName(i.Cluster))
 	for _, vip := range c.VirtualIPs {
 		all = append(all, vip.Address)
 	}
@@ -62,7 +63,7 @@ func (i Issuer) serveInstanceCertificate(
 	if err != nil {
 		return nil, err
 	}
-	more := aliases(state, clusterNames(state)[instance.Cluster], instance)
+	more := aliases(state, clusterNames(state), instance)
 	return ca.SignServingCertificate(peer.CallerCertificate(ctx), key, time.Now(), pki.ServingValidity, more...)
 }
 
@@ -107,7 +108,7 @@ func (t *InstanceTLS) Controller() service.Controller {
 		Reconcile: func(ctx context.Context, key service.Key) (time.Duration, error) {
 			state := t.Store.State()
 			if i, exists := state.Instance(key.Instance); exists {
-				return postgresRenewRetry, t.ensure(ctx, i, aliases(state, clusterNames(state)[i.Cluster], i))
+				return postgresRenewRetry, t.ensure(ctx, i, aliases(state, clusterNames(state), i))
 			}
 			return postgresRenewRetry, t.removeUnused()
 		},
@@ -120,7 +121,7 @@ func (t *InstanceTLS) keys(state *raftstore.State) service.Keys {
 	assigned, keys, certificates := clusterNames(state), service.Keys{{}: 0}, state.Changed(raftstore.CertificatesTopic)
 	for i := range state.InstancesOf(t.Host.Config.Name) {
 		key := service.Key{Cluster: i.Cluster, Instance: i.Name}
-		keys[key] = service.Version(i.Incarnation, aliases(state, assigned[i.Cluster], i), certificates)
+		keys[key] = service.Version(i.Incarnation, aliases(state, assigned, i), certificates)
 		keys[service.Key{}] += service.Version(i.Incarnation)
 	}
 	return keys

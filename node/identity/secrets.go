@@ -62,7 +62,7 @@ func (s *Secrets) decryptPasswords(cluster string) (map[string]string, error) {
 	passwords := map[string]string{
 		pgconfig.PasswordsIndex: strconv.FormatUint(state.Changed(raftstore.ClusterTopic(cluster)), 10),
 	}
-	for secret := range state.Secrets(cluster) {
+	for secret := range state.Secrets(model.BaseName(cluster)) {
 		plaintext, err := s.Store.Decrypt(secret.Ciphertext)
 		if err != nil {
 			return nil, err

@@ -25,8 +25,9 @@ type configurator struct {
 
 	listen, socketDir, daemonUser string
 	walSpace                      walSpace
-	tokenRole                     func() string                 // nil if token logins are not possible
-	cloneAddresses                func(cluster string) []string // may be nil
+	tokenRole                     func() string                         // nil if token logins are not possible
+	cloneAddresses                func(cluster string) []string         // may be nil
+	migration                     func(cluster string) config.Migration // may be nil
 
 	// mu is held from reading the runtime configuration until the files reflect it. Otherwise a reconciler could
 	// overwrite the files of a step with older ones.
@@ -223,6 +224,10 @@ func (c *configurator) settings(spec model.ClusterSpec, st *protocolState) (conf
 	}
 	if c.cloneAddresses != nil {
 		settings.CloneHosts = withLoopback(c.cloneAddresses(c.self.Cluster))
+	}
+	if c.migration != nil {
+		settings.Migration = c.migration(c.self.Cluster)
+		settings.Migration.Hosts = withLoopback(settings.Migration.Hosts)
 	}
 	if spec.TLS.SecretName != "" {
 		settings.TLS.ClientCA = c.pg.ClientCA()

@@ -9,6 +9,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/provision/postgres/config"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -56,7 +57,9 @@ type Deps struct {
 	OnUnarchived func()
 	// CloneAddresses returns the addresses of the hosts that are copying a cluster for a live clone. It may be nil.
 	CloneAddresses func(cluster string) []string
-	Source         SourceDeps
+	// Migration returns what a cluster's migration requires of its configuration, as of now. It may be nil.
+	Migration func(cluster string) config.Migration
+	Source    SourceDeps
 	// Background lists the reconcilers that features add to every instance.
 	Background []BackgroundReconciler
 	Log        *slog.Logger
@@ -68,6 +71,7 @@ type manager struct {
 	cluster    *clusterCache
 	state      *stateStore
 	gate       *clientGate
+	config     *configurator
 	observer   *observer
 	prober     *prober
 	executor   *executor
@@ -129,12 +133,20 @@ func (m *manager) RecordFailsafePrimary(_ context.Context, primary model.Incarna
 	return m.state.updateLocal(func(l *ha.Local) { l.FailsafePrimary = primary })
 }
 
+// ApplyFence writes the configuration, and terminates the sessions that the fence of a migration excludes.
+func (m *manager) ApplyFence(ctx context.Context) error {
+	if err := m.config.update(ctx, nil); err != nil {
+		return err
+	}
+	return m.pg.EnforceFence(ctx, m.config.migration(m.config.self.Cluster).Fence)
+}
+
 // AwaitExit waits for the postmaster to exit. It returns false if it cannot wait or ctx is done.
 func (m *manager) AwaitExit(ctx context.Context) bool { return m.pg.AwaitExit(ctx) }
 
 // Close stops background work and closes the agent's connections. PostgreSQL keeps running.
 func (m *manager) Close() error {
-	m.gate.release(m.pg.Port)
+	m.gate.release(m.cluster.get().Port)
 	m.observer.dirSync.stop()
 	m.background.stop()
 	return m.pg.Close()

@@ -17,7 +17,7 @@ func (d Deps) Locate(i model.Instance, cluster model.Cluster) (*control.Instance
 	return control.New(control.Options{
 		Data: root, WALRoot: walRoot, Name: i.Name, Cluster: i.Cluster, Incarnation: i.Incarnation,
 		Version: model.PostgresVersion{Major: cluster.Spec.Version}, SocketDir: d.SocketDir, Port: cluster.Port,
-		OSUser: d.OSUser, User: d.userOf(&cluster), Log: d.Log.With("instance", i.Name),
+		OSUser: d.OSUser, User: d.userOf(&cluster), Log: d.Log.With("instance", i.Name), OtherPort: cluster.OtherPort,
 		Processes: d.processes(i.Name, func() model.Resources { return cluster.Spec.Resources }),
 	})
 }

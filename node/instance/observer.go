@@ -74,7 +74,9 @@ func (o *observer) observe(ctx context.Context, mayReuse bool) node.Observation 
 		obs.Detail, obs.Unresponsive = err.Error(), seen.State == control.Starting
 		obs.LockedOut = control.IsLockedOut(err)
 	}
-	obs.StartedExternally, obs.Unsynced = seen.StartedExternally, !o.dirSync.done.Load()
+	// After a cutover, the requested restart waits for the steady phase, which members on two ports would never reach.
+	obs.StartedExternally = seen.StartedExternally || seen.State == control.Running && o.pg.OnOtherPort()
+	obs.Unsynced = !o.dirSync.done.Load()
 	obs.Idle, obs.Reused = o.activity.idle(), reused
 	o.senders.terminateImpostors(ctx, seen.Senders)
 	obs.Guard = o.guard.observe(seen, reused)

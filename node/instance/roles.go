@@ -56,6 +56,9 @@ func (r *roleReconciler) Reconcile(ctx context.Context, task node.Task) error {
 
 func (r *roleReconciler) reconcile(ctx context.Context, task node.Task, spec roles.Spec) error {
 	prepared := task.Cluster.Spec.PreparedDatabases
+	if task.Cluster.IsSubscriber() { // the copy creates its databases
+		spec.Databases, prepared = nil, nil
+	}
 	desired := fmt.Sprint(spec, prepared, task.View.Leadership.Epoch)
 	if task.Idle && !r.pass.audit && desired == r.applied && r.databasesDue == 0 {
 		return nil

@@ -107,7 +107,7 @@ func (s *stateStore) updateLocal(change func(*ha.Local)) error {
 	previous := s.snapshot().local
 	next := previous
 	next.Format = localFormat
-	next.Cluster, next.Instance, next.Incarnation = s.self.Cluster, s.self.Name, s.self.Incarnation
+	next.Cluster, next.Instance, next.Incarnation = model.BaseName(s.self.Cluster), s.self.Name, s.self.Incarnation
 	change(&next)
 	if reflect.DeepEqual(next, previous) {
 		return nil

@@ -24,7 +24,7 @@ type stopSteps struct {
 // start admits no clients.
 func (s *stopSteps) stop(ctx context.Context, task node.Task) error {
 	observed := &task.View.Postgres
-	if observed.StartedExternally {
+	if observed.StartedExternally && !s.pg.OnOtherPort() {
 		s.eventf(model.SeverityWarning, "instance.stray",
 			"PostgreSQL of %s was started outside pgctl; restarting it under pgctl's control", s.self.Name)
 	}

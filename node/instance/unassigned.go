@@ -71,10 +71,11 @@ func checkUnassigned(state *raftstore.State, host string, local ha.Local) (reaso
 	if i, assigned := state.Instance(local.Instance); assigned && i.Host == host {
 		return "", false // Open retires the other incarnations of an assigned instance
 	}
-	if c, _ := state.Cluster(local.Cluster); c.WasReplaced(local.Incarnation) {
+	cluster := state.ClusterOf(local.Instance)
+	if c, _ := state.Cluster(cluster); c.WasReplaced(local.Incarnation) {
 		return "", true
 	}
-	l, found := state.Leadership(local.Cluster)
+	l, found := state.Leadership(cluster)
 	if !found {
 		return "cluster " + local.Cluster + " is not in the store; restore a newer snapshot or take a dump first, " +
 			"because pgctl apply would create an empty cluster with this name", true

@@ -60,7 +60,7 @@ func openComponents(deps Deps, self model.Instance, cluster model.Cluster) (*com
 	pg, err := control.New(control.Options{
 		Data: root, Name: self.Name, Cluster: self.Cluster, Incarnation: self.Incarnation, Version: versions[version],
 		SocketDir: deps.SocketDir, Port: cluster.Port, OSUser: deps.OSUser, Processes: processes, Log: log,
-		User: deps.userOf(&cluster), DiskProbes: deps.DiskProbes, WALRoot: walRoot,
+		User: deps.userOf(&cluster), DiskProbes: deps.DiskProbes, WALRoot: walRoot, OtherPort: cluster.OtherPort,
 	})
 	if err != nil {
 		return nil, err
@@ -98,7 +98,7 @@ func (c *components) connect(deps Deps) {
 	c.gate = &clientGate{ports: deps.Gate, state: c.state, cluster: c.cluster}
 	c.config = &configurator{
 		env: c.env, state: c.state, cluster: c.cluster, trial: c.trial, gate: c.gate,
-		listen: deps.Address, socketDir: c.pg.Sockets(), daemonUser: deps.DaemonUser,
+		listen: deps.Address, socketDir: c.pg.Sockets(), daemonUser: deps.DaemonUser, migration: deps.Migration,
 		cloneAddresses: deps.CloneAddresses, walSpace: deps.Disks.measureWALSpace(c.self.Name, c.pg.Data, c.pg.WALRoot),
 	}
 	if !c.pg.Version.LacksPAM {
@@ -154,6 +154,7 @@ func (c *components) connect(deps Deps) {
 func newManager(deps Deps, c *components) *manager {
 	return &manager{
 		pg: c.pg, cluster: c.cluster, state: c.state, gate: c.gate, observer: c.observer, executor: c.executor,
+		config:     c.config,
 		prober:     &prober{env: c.env, state: c.state},
 		ordered:    orderedReconcilers(deps, c),
 		background: newBackgroundRunner(c.env, backgroundReconcilers(deps, c)),

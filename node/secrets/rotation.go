@@ -136,7 +136,8 @@ func (r *Rotator) Controller() service.Controller {
 
 // covers reports whether any password of c may need rotation. A stopped or standby cluster could not apply a change.
 func (p policy) covers(c *model.Cluster) bool {
-	return c.Deleted == nil && c.Spec.Instances > 0 && !c.Spec.Standby.Enabled() && (p.all || !c.Spec.Rotation.IsZero())
+	return c.Deleted == nil && c.Spec.Instances > 0 && !c.Spec.Standby.Enabled() && !c.IsSubscriber() &&
+		(p.all || !c.Spec.Rotation.IsZero())
 }
 
 func rotating(state *raftstore.State) service.Keys {

@@ -58,7 +58,11 @@ func (s Settings) hba() (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if s.Open {
+	migration, err := s.migrationLines()
+	if err != nil {
+		return "", err
+	}
+	if lines = append(lines, migration...); s.Open && !s.fenced() {
 		lines = append(lines, user...)
 	}
 	lines = append(lines, "local all,replication all reject", "host all,replication all all reject")

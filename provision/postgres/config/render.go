@@ -120,6 +120,9 @@ func (s Settings) parameters() (map[string]string, error) {
 			values["wal_retrieve_retry_interval"] = "1s" // also that of their attempts, each of which logs an error
 		}
 	}
+	if s.fenced() { // pg_hba.conf does not stop background workers, such as the jobs of pg_cron
+		values[FenceSetting], values["default_transaction_read_only"] = string(s.Migration.Fence), "on"
+	}
 	if s.SlotCopies {
 		values["hot_standby_feedback"] = "on" // keeps the catalog rows that they need
 	}

@@ -82,6 +82,8 @@ type Settings struct {
 	AllowedSources []string // client CIDR blocks, in addition to Members and loopback
 	TokenRole      string   // if set, the default client lines let its members log in with a token
 	DaemonUser     string   // OS user that, like root, may connect as AgentRole
+
+	Migration Migration
 }
 
 // Files holds the contents of the generated configuration files.

@@ -145,6 +145,7 @@ const (
 	// A job in RehearsalDir can also write to the directory PreparedDirName, which remains until RemoveUpgradeFiles.
 	RehearsalDir WorkDir = "rehearsal"
 	ObjectDir    WorkDir = "object"  // of the restore of a database or table
+	CopyDir      WorkDir = "copy"    // of the copy of a migration
 	ChangesDir   WorkDir = "changes" // a job there can also write to ChangesCache
 )
 

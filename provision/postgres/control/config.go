@@ -89,7 +89,8 @@ func (i *Instance) hasFiles(f config.Files) bool {
 var generatedSettings = regexp.MustCompile(`(?m)^(synchronous_standby_names|primary_conninfo|primary_slot_name|` +
 	`restore_command|archive_command|sync_replication_slots|synchronized_standby_slots|max_standby_\w+_delay|` +
 	`wal_init_zero|wal_keep_size|wal_retrieve_retry_interval|wal_receiver_(timeout|status_interval)|` +
-	`dynamic_library_path|pgctl\.\w+) .*\n|^hot_standby_feedback = 'on'\n|^wal_recycle = 'off'\n`)
+	`dynamic_library_path|pgctl\.\w+) .*\n|^hot_standby_feedback = 'on'\n|^wal_recycle = 'off'\n|` +
+	`^default_transaction_read_only = 'on'\n`)
 
 func (i *Instance) checkOnce(ctx context.Context, conf string) error {
 	rest := generatedSettings.ReplaceAllString(conf, "")

@@ -31,6 +31,15 @@ func (i *Instance) WriteSourceFiles(access, ca []byte) error {
 	return errors.Join(accessErr, caErr)
 }
 
+// WriteSourceCA writes SourceCAFile and returns its path, or returns "" if there are no certificates.
+func (i *Instance) WriteSourceCA(ca []byte) (string, error) {
+	if len(ca) == 0 {
+		return "", nil
+	}
+	_, err := i.write(i.SourceCAFile(), ca)
+	return i.SourceCAFile(), err
+}
+
 // RemoveSourceFiles removes what WriteSourceFiles has written, if anything.
 func (i *Instance) RemoveSourceFiles() error {
 	if !exists(i.SourceAccessFile()) {

@@ -167,7 +167,7 @@ func (i *Instance) dial(ctx context.Context, database string, settings map[strin
 		return nil, fmt.Errorf("configure connection to %s: %w", i.Name, err)
 	}
 	cfg = cfg.Copy()
-	cfg.Host, cfg.Port, cfg.Database = i.Sockets(), uint16(i.Port), database
+	cfg.Host, cfg.Port, cfg.Database = i.Sockets(), uint16(i.listenPort()), database
 	if i.User != 0 {
 		cfg.DialFunc = func(ctx context.Context, _, path string) (net.Conn, error) { return process.DialSocket(ctx, path) }
 	}

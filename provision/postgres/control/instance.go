@@ -83,6 +83,7 @@ type Options struct {
 	Version     model.PostgresVersion
 	SocketDir   string // see Instance.Sockets; the socket path is limited to 107 bytes
 	Port        int
+	OtherPort   int          // see model.Cluster.OtherPort
 	OSUser      string       // runs PostgreSQL if the daemon is root; defaults to "postgres"
 	User        model.OSUser // replaces OSUser for a new incarnation; New sets it to that of an existing one
 	CheckOnly   bool         // it has no data, and its tools check a user's input; under systemd they run in units
@@ -108,6 +109,8 @@ type Instance struct {
 	validConf atomic.Pointer[string] // last validated postgresql.conf, without generatedSettings
 
 	loadedConf atomic.Pointer[string] // "PID checksum" last verified by AwaitConfigLoaded; nil if unknown
+
+	onOtherPort atomic.Bool // the postmaster was started before a cutover
 
 	noSpace       atomic.Pointer[spaceFailure] // set after a base backup ran out of space
 	freeAtStart   atomic.Uint64                // free bytes when the last base backup started
@@ -136,6 +139,7 @@ func New(o Options) (*Instance, error) {
 		return nil, model.Errorf(model.CodeInvalid, "socket path %s is too long: %d bytes, maximum %d",
 			path, len(path), maxSocketPath).WithHint("choose a shorter socket directory")
 	}
+	i.onOtherPort.Store(o.OtherPort != 0 && i.lockedPort() == o.OtherPort)
 	return i, nil
 }
 
@@ -212,7 +216,7 @@ func (i *Instance) TLS() config.TLS {
 }
 
 func (i *Instance) socketPath() string {
-	return filepath.Join(i.Sockets(), fmt.Sprintf(".s.PGSQL.%d", i.Port))
+	return filepath.Join(i.Sockets(), fmt.Sprintf(".s.PGSQL.%d", i.listenPort()))
 }
 
 func (i *Instance) stagingDir() string { return i.PGData() + ".new" }

@@ -79,7 +79,8 @@ func (i *Instance) foreignDataError(format string, args ...any) *model.Error {
 
 func (i *Instance) marker(systemID string) marker {
 	return marker{
-		Version: markerVersion, Incarnation: i.Incarnation, Instance: i.Name, Cluster: i.Cluster, SystemID: systemID,
+		Version: markerVersion, Incarnation: i.Incarnation, Instance: i.Name, Cluster: model.BaseName(i.Cluster),
+		SystemID: systemID,
 	}
 }
 

@@ -23,7 +23,7 @@ type PrimaryProbe struct {
 }
 
 const openSQL = "SELECT current_setting('synchronous_standby_names'), " +
-	"coalesce(current_setting('" + config.OpenSetting + "', true), '')"
+	"coalesce(current_setting('" + config.OpenSetting + "', true), ''), " + fenceSQL
 
 // ProbePrimary connects to the primary as the replication role and makes it write and flush one WAL record.
 func (i *Instance) ProbePrimary(ctx context.Context, primary config.Upstream) PrimaryProbe {
@@ -39,8 +39,9 @@ func (i *Instance) ProbePrimary(ctx context.Context, primary config.Upstream) Pr
 	defer func() { _ = conn.Close(ctx) }()
 	found := PrimaryProbe{Answered: true}
 	var open, end string
-	if conn.QueryRow(ctx, openSQL).Scan(&found.SyncNames, &open) == nil {
-		found.Open = found.SyncNames != config.BlockCommits && open != "off"
+	var fence model.Fence
+	if conn.QueryRow(ctx, openSQL).Scan(&found.SyncNames, &open, &fence) == nil {
+		found.Open = found.SyncNames != config.BlockCommits && open != "off" && fence != model.FenceCutover
 		found.Closed = !found.Open
 	}
 	tx, err := conn.Begin(ctx)

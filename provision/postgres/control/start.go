@@ -58,6 +58,7 @@ func (i *Instance) start(ctx context.Context, args ...string) error {
 	if err != nil {
 		return err
 	}
+	i.awaitPort(ctx)
 	if err := i.prepareStart(ctx); err != nil {
 		return i.withHint(err)
 	}

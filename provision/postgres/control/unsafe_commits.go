@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/internal/untrusted"
+	"github.com/pgctl/pgctl/model"
 )
 
 // UnsafeCommitSettings describes each synchronous_commit override under which commits do not wait for a
@@ -21,6 +22,7 @@ func (i *Instance) UnsafeCommitSettings(ctx context.Context) ([]string, error) {
 			unnest(setconfig) s where s ~ '^synchronous_commit='
 		union all
 		select subsynccommit, 'for subscription ' || subname from pg_subscription
+			where not starts_with(subname, '`+model.LinkPrefix+`') -- a migration notices the failover
 		union all
 		select setting, 'by ALTER SYSTEM' from pg_file_settings
 			where lower(name) = 'synchronous_commit' and sourcefile <> current_setting('config_file')
