@@ -22,11 +22,20 @@ const (
 // Connect is like pgx.ConnectConfig for a server that a tenant controls. The connection fails on a message of more than
 // 2 MiB, or a response of more than 16 MiB, and it drops notifications.
 func Connect(ctx context.Context, config *pgx.ConnConfig) (*pgx.Conn, error) {
+	return connect(ctx, config, maxMessage)
+}
+
+// ConnectForCopy is like Connect, but admits any number of rows from COPY, which are not kept, each of maxRow bytes.
+func ConnectForCopy(ctx context.Context, config *pgx.ConnConfig, maxRow int) (*pgx.Conn, error) {
+	return connect(ctx, config, maxRow)
+}
+
+func connect(ctx context.Context, config *pgx.ConnConfig, messageLimit int) (*pgx.Conn, error) {
 	config = config.Copy()
-	config.MaxProtocolMessageBodyLen = maxMessage
+	config.MaxProtocolMessageBodyLen = messageLimit
 	config.OnNotification = func(*pgconn.PgConn, *pgconn.Notification) {}
 	config.BuildFrontend = func(r io.Reader, w io.Writer) *pgproto3.Frontend {
-		m := &meter{r: r, w: w}
+		m := &meter{r: r, w: w, copies: messageLimit != maxMessage}
 		return pgproto3.NewFrontend(m, m)
 	}
 	return pgx.ConnectConfig(ctx, config)
@@ -35,8 +44,9 @@ func Connect(ctx context.Context, config *pgx.ConnConfig) (*pgx.Conn, error) {
 // meter counts what a server sends. A message is a type byte and a length that includes its own four bytes; see
 // "Message Formats" in the PostgreSQL manual.
 type meter struct {
-	r io.Reader
-	w io.Writer
+	r      io.Reader
+	w      io.Writer
+	copies bool // CopyData messages do not count
 
 	response atomic.Int64 // since the last write
 	statuses int
@@ -61,6 +71,8 @@ func (m *meter) Read(p []byte) (int, error) {
 		} else if m.header, rest = append(m.header, rest[0]), rest[1:]; len(m.header) == 5 {
 			if m.body = int(binary.BigEndian.Uint32(m.header[1:])) - 4; m.header[0] == 'S' {
 				m.statuses += entryOverhead + m.body
+			} else if m.copies && m.header[0] == 'd' {
+				m.response.Add(-int64(len(m.header) + m.body))
 			}
 			m.header = m.header[:0]
 		}

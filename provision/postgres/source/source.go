@@ -97,6 +97,13 @@ func (l Login) verify(state tls.ConnectionState, host string) error {
 
 // Connect opens an SQL session that no defaults of the role or database can break.
 func (l Login) Connect(ctx context.Context, a model.Address, database string) (*pgx.Conn, error) {
+	return l.ConnectWith(a, database, func(cfg *pgx.ConnConfig) (*pgx.Conn, error) { return untrusted.Connect(ctx, cfg) })
+}
+
+// ConnectWith is like Connect, but leaves the connection to a function that may change its settings.
+func (l Login) ConnectWith(
+	a model.Address, database string, connect func(*pgx.ConnConfig) (*pgx.Conn, error),
+) (*pgx.Conn, error) {
 	cfg, err := l.config(a, database)
 	if err != nil {
 		return nil, err
@@ -107,7 +114,7 @@ func (l Login) Connect(ctx context.Context, a model.Address, database string) (*
 	} {
 		cfg.RuntimeParams[name] = value
 	}
-	conn, err := untrusted.Connect(ctx, cfg)
+	conn, err := connect(cfg)
 	if err != nil {
 		return nil, &ConnectError{Address: a, cause: err}
 	}

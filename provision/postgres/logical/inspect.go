@@ -1,0 +1,166 @@
+package logical
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/pgctl/pgctl/model"
+)
+
+// Survey describes a server that is about to be copied.
+type Survey struct {
+	Address               model.Address // of its primary
+	Version               int           // server_version_num
+	Bytes                 int64         // of Databases
+	Databases, Extensions []string
+	Settings              map[string]string // those that change the results of queries, or that the copy needs
+
+	Obstacles []string // what rules the copy out, each with its fix
+	Losses    []string // data that will not come along
+	Warnings  []string
+}
+
+// Inspect examines the given databases of a server, or all if there are none. It changes nothing.
+func Inspect(ctx context.Context, server Server, databases []string) (s Survey, err error) {
+	c, err := server.primary(ctx)
+	if err != nil {
+		return s, err
+	}
+	defer c.close()
+	if s.Address, s.Version = c.server.Addresses[0], c.version; c.major() < OldestMajor {
+		s.Obstacles = []string{fmt.Sprintf("it runs PostgreSQL %d, and %d or later is needed", c.major(), OldestMajor)}
+		return s, nil
+	}
+	all := len(databases) == 0
+	if all {
+		if databases, err = column(ctx, c, databasesSQL+" and "+copyableSQL+" order by 1"); err != nil {
+			return s, err
+		}
+		if err := note(ctx, c, &s.Losses, "templates and closed databases are not copied: %s",
+			databasesSQL+" and not "+copyableSQL); err != nil {
+			return s, err
+		}
+	}
+	for _, name := range databases {
+		err := c.in(ctx, name, func(c *session) error { return s.addDatabase(ctx, c, all) })
+		if isDenied(err) {
+			s.Obstacles = append(s.Obstacles, fmt.Sprintf("cannot connect to database %s: %v; see --database", name, err))
+		} else if err != nil {
+			return s, err
+		}
+	}
+	slices.Sort(s.Extensions)
+	s.Extensions = slices.Compact(s.Extensions)
+	return s, s.addServer(ctx, c)
+}
+
+// note adds a message to a list if a query returns any names.
+func note(ctx context.Context, c *session, list *[]string, format, query string, args ...any) error {
+	names, err := column(ctx, c, query, args...)
+	if len(names) > 0 {
+		*list = append(*list, fmt.Sprintf(format, some(names)))
+	}
+	return err
+}
+
+// finding is a query for note.
+type finding struct {
+	list          *[]string
+	format, query string
+}
+
+func (s *Survey) addServer(ctx context.Context, c *session) (err error) {
+	if len(s.Databases)+len(s.Obstacles) == 0 {
+		s.Obstacles = append(s.Obstacles, "it has no database with tables")
+	} else if len(s.Databases) > 0 {
+		if r, err := c.server.dial(ctx, s.Databases[0], connectForReplication); err != nil {
+			s.Obstacles = append(s.Obstacles, fmt.Sprintf("the role cannot replicate; it needs REPLICATION: %v", err))
+		} else {
+			r.close()
+		}
+	}
+	for _, f := range []finding{
+		{&s.Obstacles, "wal_level is %s; set it to logical, and restart", `select setting from pg_settings
+			where name = 'wal_level' and setting <> 'logical'`},
+		{&s.Obstacles, "each database needs a slot and a WAL sender; raise %s", fmt.Sprint(`select name from (values
+			('max_replication_slots', (select count(*) from pg_replication_slots)),
+			('max_wal_senders', (select count(*) from pg_stat_replication))) v (name, used)
+			where current_setting(name)::int - used < `, len(s.Databases))},
+		{&s.Warnings, "without %s, nothing bounds the WAL that the slots retain while the cluster is down",
+			`select name from lower('max_slot_wal_keep_size') name where coalesce(current_setting(name, true), '-1') = '-1'`},
+		{&s.Warnings, "passwords cannot be read; add the roles that must log in to spec.users: %s", `select rolname::text
+			from pg_roles where rolcanlogin and not rolsuper and not has_table_privilege('pg_authid', 'select') order by 1`},
+		{&s.Warnings, "the objects of these tablespaces go to the default one: %s",
+			"select spcname::text from pg_tablespace where oid >= 16384"},
+		{&s.Warnings, "logical replication slots are not copied: %s", `select slot_name::text from pg_replication_slots
+			where slot_type = 'logical' and not starts_with(slot_name, '` + model.LinkPrefix + "')"},
+	} {
+		if err := note(ctx, c, f.list, f.format, f.query); err != nil {
+			return err
+		}
+	}
+	plain, err := c.server.Login.Connect(ctx, s.Address, c.database) // c overrides some
+	if err != nil {
+		return err
+	}
+	defer plain.Close(ctx)
+	return plain.QueryRow(ctx, `select coalesce(json_object_agg(lower(name), setting), '{}') from pg_settings
+		where source <> 'default' and setting <> '' and lower(name) in ('timezone', 'datestyle', 'intervalstyle',
+			'default_text_search_config', 'default_transaction_isolation', 'max_locks_per_transaction',
+			'max_prepared_transactions', 'shared_preload_libraries')`).Scan(&s.Settings)
+}
+
+func (s *Survey) addDatabase(ctx context.Context, c *session, optional bool) error {
+	var owner bool
+	var size int64
+	var extensions []string
+	err := c.QueryRow(ctx, `select pg_has_role(datdba, 'usage') and has_database_privilege(oid, 'create'),
+		pg_database_size(oid), array(select extname::text from pg_extension)
+		from pg_database where datname = current_database()`).Scan(&owner, &size, &extensions)
+	if err != nil {
+		return err
+	}
+	tables, err := c.tables(ctx)
+	if err != nil || optional && !owner && c.database == "postgres" && len(tables) == 0 {
+		return err
+	}
+	s.Databases, s.Bytes, s.Extensions = append(s.Databases, c.database), s.Bytes+size, append(s.Extensions, extensions...)
+	var d Survey
+	if !owner {
+		d.Obstacles = []string{"the role must be a member of its owner"}
+	}
+	add := func(list *[]string, format string, selected func(table) bool) {
+		if names := namesOf(tables, selected); len(names) > 0 {
+			*list = append(*list, fmt.Sprintf(format, some(names)))
+		}
+	}
+	add(&d.Obstacles, "the role must be a member of the owners of these tables, and exempt from their row security: %s",
+		func(t table) bool { return !t.Usable && !t.Extension })
+	add(&d.Losses, "the role cannot read these tables of extensions: %s",
+		func(t table) bool { return !t.Usable && t.Extension })
+	add(&d.Warnings, "these tables are unlogged or have no replica identity, so the cutover compares and copies them: %s",
+		func(t table) bool { return t.Replication != allChanges && !t.Extension })
+	const relations = "select c.oid::regclass::text from pg_class c where "
+	for _, f := range []finding{
+		{&d.Obstacles, "the role cannot read these sequences: %s",
+			relations + sequenceSQL + " and not " + readableSQL + " and not " + inExtensionSQL},
+		{&d.Obstacles, "these triggers would fire again for replicated rows; use plain ENABLE TRIGGER: %s",
+			`select format('%I on %s', tgname, tgrelid::regclass) from pg_trigger
+			where tgenabled in ('A', 'R') and not tgisinternal and tgtype & 33 <> 0`},
+		{&d.Losses, "%s large objects are not copied", "select count(*)::text from pg_largeobject_metadata having count(*) > 0"},
+		{&d.Losses, "subscriptions are not copied: %s", "select subname::text from pg_subscription where " + hereSQL +
+			" and not starts_with(subname, '" + model.LinkPrefix + "')"},
+		{&d.Warnings, "refresh these materialized views after the cutover: %s", relations + "relkind = 'm'"},
+	} {
+		if err := note(ctx, c, f.list, f.format, f.query); err != nil {
+			return err
+		}
+	}
+	for into, texts := range map[*[]string][]string{&s.Obstacles: d.Obstacles, &s.Losses: d.Losses, &s.Warnings: d.Warnings} {
+		for _, text := range texts {
+			*into = append(*into, "database "+c.database+": "+text)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,349 @@
+package logical
+
+import (
+	"cmp"
+	"context"
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/model"
+)
+
+// Link is logical replication from one server to another. Each database has three publications, a slot and a
+// subscription.
+type Link struct {
+	Name     string // begins the names of those objects; it must begin with model.LinkPrefix
+	From, To Server
+
+	Feed             Server // how the subscriptions log in to From
+	FeedCA           string // path of the certificates of Feed.Login on the host of To, if there are any
+	FeedBindsChannel bool   // they require SCRAM with channel binding, from PostgreSQL 13 on
+
+	Databases    []string
+	AllDatabases bool // a further database on From breaks the link
+	// Mirror means that both servers are the same cluster: roles that From lacks are dropped, and postgres is copied too.
+	Mirror bool
+}
+
+// Baseline is the state of both servers when a link began.
+type Baseline struct {
+	Schemas                  map[string]string // a fingerprint of From for each database
+	FromTimeline, ToTimeline model.Timeline
+}
+
+// SameSchemas reports whether From had the same schemas at the beginning of two links.
+func (b Baseline) SameSchemas(other Baseline) bool {
+	return maps.EqualFunc(b.Schemas, other.Schemas, func(a, b string) bool {
+		return strings.Split(a, "/")[0] == strings.Split(b, "/")[0]
+	})
+}
+
+// Status is the state of a link.
+type Status struct {
+	Lag, Retained            int64  // the most bytes of WAL that a slot has yet to confirm, and that it retains
+	Broken                   string // why only a new copy can make To complete
+	Stalled                  string // why changes are not being applied
+	FromTimeline, ToTimeline model.Timeline
+}
+
+// slot returns the name of the slot and the subscription of a database.
+func (l Link) slot(database string) string {
+	return l.Name + "_" + strconv.Itoa(slices.Index(l.Databases, database))
+}
+
+func (l Link) publication(r replication) string { return l.Name + "_" + string(r) }
+
+// pair is a session on each side.
+type pair struct{ from, to *session }
+
+func (p pair) close() {
+	p.from.close()
+	p.to.close()
+}
+
+func (l Link) connect(ctx context.Context) (p pair, err error) {
+	if p.from, err = l.From.primary(ctx); err != nil {
+		return p, err
+	}
+	if p.to, err = l.To.primary(ctx); err != nil {
+		p.from.close()
+	}
+	return p, err
+}
+
+func (p pair) open(ctx context.Context, database string, connect dialer) (next pair, err error) {
+	if next.from, err = p.from.server.dial(ctx, database, connect); err != nil {
+		return next, err
+	}
+	if next.to, err = p.to.open(ctx, database); err != nil {
+		next.from.close()
+	}
+	return next, err
+}
+
+func (p pair) timelines(ctx context.Context) (from, to model.Timeline, err error) {
+	if from, err = p.from.timeline(ctx); err == nil {
+		to, err = p.to.timeline(ctx)
+	}
+	return from, to, err
+}
+
+// publish creates the publications of a database, and returns its tables and fingerprint. The locks that this takes do
+// not conflict with writes.
+func (l Link) publish(ctx context.Context, c *session) (tables []table, fingerprint string, err error) {
+	before, err := c.fingerprint(ctx, "")
+	if err != nil {
+		return nil, "", err
+	}
+	if tables, err = c.tables(ctx); err != nil {
+		return nil, "", err
+	}
+	var statements []string
+	for r, operations := range published {
+		statements = append(statements, "create publication "+l.publication(r)+" with (publish = '"+operations+"')")
+		for batch := range slices.Chunk(namesOf(tables, func(t table) bool { return t.Replication == r }), 200) {
+			statements = append(statements, "set local lock_timeout = '30s'; alter publication "+l.publication(r)+
+				" add table only "+strings.Join(batch, ", only "))
+		}
+	}
+	if role := l.Feed.Login.User; role != l.From.Login.User {
+		statements = append(statements, "grant connect on database "+quote(c.database)+" to "+quote(role))
+	}
+	for _, sql := range statements {
+		if err := c.exec(ctx, sql); err != nil {
+			return nil, "", c.wrap(err)
+		}
+	}
+	if fingerprint, err = c.fingerprint(ctx, l.Name); err != nil {
+		return nil, "", err
+	}
+	return tables, fingerprint, asError(c.verifySchema(ctx, "", before))
+}
+
+func asError(reason string, err error) error {
+	if reason != "" {
+		return errors.New(reason)
+	}
+	return err
+}
+
+// conninfo returns the libpq connection string of a database, without the password.
+func (s Server) conninfo(database, caFile string, more map[string]string) string {
+	var hosts, ports, words []string
+	for _, a := range s.Addresses {
+		hosts, ports = append(hosts, a.Host), append(ports, strconv.Itoa(a.Port))
+	}
+	values := map[string]string{
+		"host": strings.Join(hosts, ","), "port": strings.Join(ports, ","), "dbname": database, "user": s.Login.User,
+		"sslmode": s.Login.SSLMode, "sslrootcert": caFile, "application_name": application, "connect_timeout": "10",
+		"keepalives_idle": "10", "keepalives_interval": "5", "keepalives_count": "4",
+	}
+	maps.Copy(values, more)
+	for _, key := range slices.Sorted(maps.Keys(values)) {
+		if values[key] != "" {
+			words = append(words, key+"='"+strings.NewReplacer(`\`, `\\`, `'`, `\'`).Replace(values[key])+"'")
+		}
+	}
+	return strings.Join(words, " ")
+}
+
+// Subscribe creates and enables the subscriptions, and points them at Feed. It never creates a slot.
+func (l Link) Subscribe(ctx context.Context) error {
+	c, err := l.To.primary(ctx)
+	if err != nil {
+		return err
+	}
+	defer c.close()
+	for _, database := range l.Databases {
+		err = cmp.Or(err, c.in(ctx, database, func(c *session) error { return l.subscribe(ctx, c, true) }))
+	}
+	return err
+}
+
+func (l Link) subscribe(ctx context.Context, c *session, enable bool) error {
+	more := map[string]string{"password": l.Feed.Login.Password}
+	for _, name := range slices.Sorted(maps.Keys(formatSettings)) {
+		more["options"] += " -c " + name + "=" + formatSettings[name]
+	}
+	if l.FeedBindsChannel && c.major() >= 13 {
+		more["channel_binding"] = "require"
+	}
+	if len(l.Feed.Addresses) > 1 {
+		more["target_session_attrs"] = "primary"
+	}
+	name, conninfo := l.slot(c.database), literal(l.Feed.conninfo(c.database, l.FeedCA, more))
+	// Only a superuser can read the connection string back, so the comment has a digest of it.
+	mac := hmac.New(sha256.New, []byte(l.To.Login.Password))
+	mac.Write([]byte(name + conninfo)) // the comment of a dropped subscription remains
+	digest := hex.EncodeToString(mac.Sum(nil)[:8])
+	var exists, current, enabled, restricted bool
+	err := c.QueryRow(ctx, `select count(*) > 0, exists (select from pg_description where description = $2
+			and classoid = 'pg_subscription'::regclass), coalesce(bool_or(subenabled), false),
+		count(*) = 0 and exists (select from pg_class, unnest('{select,insert,update,delete,truncate}'::text[]) privilege
+			where relkind = 'r' and (relforcerowsecurity or not has_table_privilege(relowner, oid, privilege)))
+		from pg_subscription where subname = $1`,
+		name, digest).Scan(&exists, &current, &enabled, &restricted)
+	sql := "alter subscription " + name + " connection " + conninfo
+	if !exists {
+		options := "create_slot = false, copy_data = false, enabled = false, synchronous_commit = off"
+		if c.major() >= 14 { // a cutover relies on transactions being applied in order
+			options += ", streaming = off"
+		}
+		if c.major() >= 16 && restricted { // the owner of such a table cannot apply changes to it
+			options += ", run_as_owner = true"
+		}
+		sql = fmt.Sprintf("create subscription %s connection %s publication %s, %s, %s with (%s)",
+			name, conninfo, l.publication(allChanges), l.publication(onlyInserts), l.publication(onlyTruncates), options)
+	}
+	if err == nil && !exists && !c.superuser { // a lack of rights must not put the password into the log
+		err = c.exec(ctx, "begin; create subscription "+name+" connection 'password=none' publication p "+
+			"with (connect = false); rollback")
+	}
+	if err == nil && (!exists || !current) {
+		err = c.exec(ctx, sql+"; comment on subscription "+name+" is "+literal(digest))
+	}
+	if err == nil && enable && !enabled {
+		err = c.exec(ctx, "alter subscription "+name+" enable")
+	}
+	return c.wrap(err)
+}
+
+// Check returns the state of the link. If To is unreachable, that is stalled, and From is checked nonetheless.
+func (l Link) Check(ctx context.Context, b Baseline) (Status, error) {
+	from, err := l.From.primary(ctx)
+	if err != nil {
+		return Status{}, err
+	}
+	defer from.close()
+	s, err := l.checkPublisher(ctx, from, b)
+	if err != nil {
+		return s, err
+	}
+	if err := l.checkSubscriber(ctx, &s); err != nil {
+		s.Stalled, s.ToTimeline = err.Error(), b.ToTimeline
+	}
+	return s, nil
+}
+
+func (l Link) checkSubscriber(ctx context.Context, s *Status) error {
+	c, err := l.To.primary(ctx)
+	if err != nil {
+		return err
+	}
+	defer c.close()
+	if s.ToTimeline, err = c.timeline(ctx); err != nil {
+		return err
+	}
+	running, err := column(ctx, c, "select subname::text from pg_stat_subscription where received_lsn is not null")
+	for _, database := range slices.Backward(l.Databases) {
+		if !slices.Contains(running, l.slot(database)) {
+			s.Stalled = "subscription " + l.slot(database) + " of database " + database +
+				" is not running; PostgreSQL's log on " + c.server.Addresses[0].String() + " has the conflict or error"
+		}
+	}
+	return err
+}
+
+func (l Link) checkPublisher(ctx context.Context, c *session, b Baseline) (s Status, err error) {
+	if s.FromTimeline, err = c.timeline(ctx); err != nil {
+		return s, err
+	}
+	var usable []string
+	err = c.QueryRow(ctx, `select coalesce(array_agg(slot_name::text), '{}'),
+		greatest(max(pg_current_wal_lsn() - confirmed_flush_lsn), 0)::bigint,
+		greatest(max(pg_current_wal_lsn() - restart_lsn), 0)::bigint
+		from pg_replication_slots s where starts_with(slot_name, $1 || '_') and restart_lsn is not null
+			and not to_jsonb(s) @> '{"wal_status": "lost"}'`, l.Name).Scan(&usable, &s.Lag, &s.Retained)
+	if err != nil {
+		return s, c.wrap(err)
+	}
+	for _, database := range l.Databases {
+		if !slices.Contains(usable, l.slot(database)) {
+			s.Broken = "the replication slot of database " + database + " is gone or invalidated"
+			return s, nil
+		}
+	}
+	if s.Broken, err = l.verifyDatabases(ctx, c); s.Broken == "" && err == nil {
+		s.Broken, err = l.verifySchemas(ctx, c, b.Schemas)
+	}
+	return s, err
+}
+
+func (l Link) verifySchemas(ctx context.Context, c *session, schemas map[string]string) (reason string, err error) {
+	for database, want := range schemas {
+		err = c.in(ctx, database, func(c *session) (err error) {
+			reason, err = c.verifySchema(ctx, l.Name, want)
+			return err
+		})
+		if reason != "" || err != nil {
+			break
+		}
+	}
+	return reason, err
+}
+
+// verifyDatabases returns why the link does not cover the databases of From, or "".
+func (l Link) verifyDatabases(ctx context.Context, c *session) (string, error) {
+	added, err := column(ctx, c, databasesSQL+" and ($2 or "+copyableSQL+") and datname <> all ($1::text[] || '{postgres}')",
+		l.Databases, l.Mirror)
+	if !l.AllDatabases || len(added) == 0 {
+		return "", err
+	}
+	return "database " + some(added) + " has been created", nil
+}
+
+// Release drops the subscriptions, publications and slots of a server whose names begin with prefix, except for those of
+// the named link. It does not contact the other side.
+func Release(ctx context.Context, s Server, prefix, except string) error {
+	c, err := s.primary(ctx)
+	if err != nil {
+		return err
+	}
+	defer c.close()
+	selected := func(name string) string {
+		return fmt.Sprintf("starts_with(%[1]s, %s) and not starts_with(%[1]s, %[3]s)", name, literal(prefix), literal(except+"_"))
+	}
+	databases, err := column(ctx, c, databasesSQL+" and "+copyableSQL)
+	for _, database := range databases {
+		failure := c.in(ctx, database, func(c *session) error {
+			return c.execAll(ctx, `select format(unnest(array['alter subscription %I disable',
+					'alter subscription %I set (slot_name = none)', 'comment on subscription %I is null',
+					'drop subscription %I']), subname)
+				from pg_subscription where `+hereSQL+` and `+selected("subname")+`
+				union all select format('drop publication %I', pubname) from pg_publication where `+selected("pubname"))
+		})
+		if !isDenied(failure) {
+			err = cmp.Or(err, failure)
+		}
+	}
+	for _, a := range s.Addresses { // a former primary keeps its slots
+		if a == c.server.Addresses[0] {
+			err = cmp.Or(err, c.dropSlots(ctx, selected("slot_name")))
+		} else if other, unreachable := s.at(a).dialAny(ctx); unreachable == nil {
+			_ = other.dropSlots(ctx, selected("slot_name")) // a synchronized one goes by itself
+			other.close()
+		}
+	}
+	return err
+}
+
+func (c *session) dropSlots(ctx context.Context, condition string) error {
+	for range 50 {
+		left, err := scalar[int](ctx, c, `select count(case when active then pg_terminate_backend(active_pid)::text
+			else pg_drop_replication_slot(slot_name)::text end) from pg_replication_slots where `+condition)
+		if left == 0 || err != nil {
+			return err
+		}
+		_ = clock.Sleep(ctx, 20*time.Millisecond) // the next query fails
+	}
+	return errors.New("a replication slot is still in use")
+}

@@ -1,0 +1,56 @@
+-- Each table has a column v, which the tests update.
+create schema "Odd ""schema";
+create table "Odd ""schema"."Tä ble" ("Key" serial primary key, gone int, v int, f float8, t timestamptz, i interval, b bytea);
+alter table "Odd ""schema"."Tä ble" drop gone, alter v set (n_distinct = 5);
+insert into "Odd ""schema"."Tä ble" (v, f, t, i, b) values (1, 0.1::float8 + 0.2, '2020-03-04', '-1 day -2 hours', '\x005c');
+
+create type mood as enum ('calm');
+create table keyless (v int, m mood);
+create table unique_only (id int unique, v int);
+create table deferred_key (id int primary key deferrable, v int);
+create table by_index (id int not null unique, v int);
+alter table by_index replica identity using index by_index_id_key;
+create table whole_row (v int, t text);
+create table whole_json (v int, j json default '{}');
+create table whole_generated (v int, g int generated always as (v + 1) stored);
+alter table whole_row replica identity full;
+alter table whole_json replica identity full;
+alter table whole_generated replica identity full;
+create table generated_key (v int, g int generated always as (v + 1) stored primary key);
+create table identity (id int generated always as identity primary key, v int);
+create unlogged table unlogged (id int primary key, v int);
+create table parent (id int primary key, v int);
+create table child () inherits (parent);
+create table split (id int primary key, v int) partition by hash (id);
+create table split0 partition of split for values with (modulus 2, remainder 0);
+create table split1 partition of split for values with (modulus 2, remainder 1);
+create table referring (id int references parent, v int);
+create table large (id int primary key, v int, t text);
+create table no_columns ();
+
+insert into keyless values (1, 'calm'), (1, 'calm');
+insert into unique_only values (1, 1);
+insert into deferred_key values (1, 1);
+insert into by_index values (1, 1);
+insert into whole_row values (1), (1);
+insert into whole_json values (1);
+insert into whole_generated values (1);
+insert into generated_key values (1);
+insert into identity (v) values (1);
+insert into unlogged values (1, 1);
+insert into parent values (1, 1);
+insert into child values (2, 1);
+insert into split select n, 1 from generate_series(1, 9) n;
+insert into referring values (1, 1);
+insert into large select n, 1, repeat('x', 3000000) from generate_series(1, 7) n;
+insert into no_columns default values;
+
+create table audit (id serial primary key, v int);
+create function audit() returns trigger language plpgsql as 'begin insert into public.audit (v) values (1); return new; end';
+create trigger audit after insert or update on keyless for each row execute function audit();
+create materialized view summary as select count(*) from parent;
+create sequence restarted;
+create publication own for table identity;
+create table emptied (id int primary key);
+create table emptied_too (id int unique references emptied);
+revoke delete on parent from current_user;
