@@ -109,7 +109,8 @@ func (h *healthChecker) notes() (notes []string) {
 				"delete that directory when it is no longer needed", i.Name, d, i.Host))
 		}
 	}
-	return slices.Concat(notes, h.volumeNotes(), h.windowNotes(), h.upgradeNotes(), h.workerNotes(), h.copyNotes())
+	return slices.Concat(notes, h.volumeNotes(), h.windowNotes(), h.upgradeNotes(), h.workerNotes(), h.copyNotes(),
+		h.migrationNotes())
 }
 
 // checkAll checks availability first, then redundancy and conformance to the spec.
@@ -137,6 +138,7 @@ func (h *healthChecker) checkAll() {
 	}
 	h.checkVolumes()
 	h.checkRollback()
+	h.checkMigration()
 	h.concerning(ConcernOther, func() { h.eachRepository(h.checkBackups) })
 	switch l.Phase {
 	case model.Bootstrapping:
@@ -362,6 +364,9 @@ func (h *healthChecker) healthySummary() string {
 	}
 	rule := h.Leadership.EffectiveRule()
 	text := h.name(h.Leadership.Primary) + " is primary"
+	if h.Cluster.IsSubscriber() {
+		text += ", but admits no clients until a cutover; standbys serve reads"
+	}
 	switch n := len(rule.Standbys); {
 	case rule.Acks > 0:
 		text += fmt.Sprintf("; commits wait for %d of %d standby%s", rule.Acks, n, plural(n))

@@ -23,10 +23,16 @@ type ImportRequest struct {
 	Instances  int           `json:"instances"`
 	VolumeSize string        `json:"volumeSize,omitempty"` // default: twice the size of the source
 	Standby    model.Standby `json:"standby"`              // hosts and ports
-	// Credentials has the keys of the secret, such as SourcePasswordKey. The role must be a superuser.
+	// Credentials has the keys of the secret, such as SourcePasswordKey.
 	Credentials map[string]string `json:"credentials"`
 	// AllowCollationChange turns a difference between the C libraries of source and hosts into a warning.
 	AllowCollationChange bool `json:"allowCollationChange,omitempty"`
+
+	// Logical selects logical replication, which needs no superuser. The other fields apply only to that.
+	Logical        bool     `json:"logical,omitempty"`
+	Version        int      `json:"version,omitempty"`   // major version of the cluster; default: the newest installed
+	Databases      []string `json:"databases,omitempty"` // default: all
+	SkipExtensions []string `json:"skipExtensions,omitempty"`
 }
 
 // ImportPlan is the response to an ImportRequest. To carry it out, store the credentials as Secret and apply Manifest.

@@ -124,7 +124,7 @@ func (c ClusterStatus) Outstanding(reloadOnly bool) (string, error) {
 	}
 	for _, op := range c.Operations {
 		switch {
-		case op.Kind != model.OpClone && op.Kind != model.OpUpgrade || c.Health == LevelStopped:
+		case op.Kind != model.OpClone && op.Kind != model.OpUpgrade && op.Kind != model.OpCopy || c.Health == LevelStopped:
 		case op.Wait != nil && op.Wait.For == model.WaitOperator:
 			return "", op.Unfinished()
 		default:

@@ -24,20 +24,22 @@ const (
 type UpgradeRequest struct {
 	Action       UpgradeAction `json:"action"`
 	AcceptLosses bool          `json:"acceptLosses,omitempty"` // retry only: agree to model.UpgradeReport.Losses
+	// AllowSlotLoss agrees that the rollback of an online upgrade loses the logical slots of consumers.
+	AllowSlotLoss bool `json:"allowSlotLoss,omitempty"`
 	// OldPrimaryIsDead asserts that no instance on an unreachable host is running. Rollback only.
 	OldPrimaryIsDead bool   `json:"oldPrimaryIsDead,omitempty"`
 	DryRun           bool   `json:"dryRun,omitempty"`
 	Revision         uint64 `json:"revision,omitempty"` // if set, the cluster must still have this one
 }
 
-// UpgradePlan is the response to an UpgradeRequest.
+// UpgradePlan is the response to an UpgradeRequest or a MigrationRequest.
 type UpgradePlan struct {
 	Meta
 	Summary  string   `json:"summary"`
 	Steps    []string `json:"steps,omitempty"`
 	Revision uint64   `json:"revision"` // of the cluster when the plan was made
 
-	Operation model.OperationID `json:"operation,omitempty"` // of a retry or rollback; 0 in a dry run
+	Operation model.OperationID `json:"operation,omitempty"` // that the request has started; 0 in a dry run
 }
 
 // ExpectedDowntime estimates for how long the upgrade of c will refuse writes, or is 0 before the rehearsal.
@@ -61,7 +63,7 @@ func ExpectedDowntime(c *model.Cluster) time.Duration {
 // it, which is then its only problem.
 func (h *healthChecker) checkUpgrade() bool {
 	name, u := h.Cluster.Name, h.Cluster.Upgrade
-	if u == nil || u.In(model.UpgradeWaiting, model.UpgradeCompleted, model.UpgradeCanceled) {
+	if u == nil || u.In(model.UpgradeWaiting, model.UpgradeCompleted, model.UpgradeCanceled, model.UpgradeReplicating) {
 		return false
 	}
 	subject := fmt.Sprintf("the upgrade to PostgreSQL %d ", u.To)

@@ -92,6 +92,12 @@ func (c *Client) ControlUpgrade(ctx context.Context, name string, action api.Upg
 	return call[api.UpgradePlan](ctx, c, r)
 }
 
+// ControlMigration plans or carries out an action on a logical import or an online upgrade.
+func (c *Client) ControlMigration(ctx context.Context, name string, in api.MigrationRequest) (api.UpgradePlan, error) {
+	r := request{method: http.MethodPost, path: clusterPath(name, "/migration"), value: in, idempotent: in.DryRun}
+	return call[api.UpgradePlan](ctx, c, r)
+}
+
 // PlanImport checks a source and returns the manifest that imports it. It changes nothing.
 func (c *Client) PlanImport(ctx context.Context, in api.ImportRequest) (api.ImportPlan, error) {
 	r := request{method: http.MethodPost, path: "/import-plan", value: in, idempotent: true}

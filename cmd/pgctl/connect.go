@@ -61,8 +61,9 @@ func execPsql(ctx context.Context, s *session, args []string) error {
 	if err != nil {
 		return err
 	}
-	if c, err := s.api.Cluster(ctx, args[0], client.ReadOptions{}); err == nil && c.Cluster.Spec.Standby.Enabled() {
-		request.Replica = true // it has no primary
+	if c, err := s.api.Cluster(ctx, args[0], client.ReadOptions{}); err == nil &&
+		(c.Cluster.Spec.Standby.Enabled() || c.Cluster.IsSubscriber()) {
+		request.Replica = true // it has no primary that admits clients
 	}
 	conn, err := s.api.DSN(ctx, args[0], request)
 	if err != nil {

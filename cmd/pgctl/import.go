@@ -16,13 +16,15 @@ import (
 
 func importCommand() *cli.Command {
 	return clientCommand(&cli.Command{
-		Name: "import", ArgsUsage: "NAME", Usage: "copy a running PostgreSQL into a new standby cluster",
+		Name: "import", ArgsUsage: "NAME", Usage: "copy a running PostgreSQL into a new cluster",
 		Description: withExamples(
 			"Checks the source, shows the manifest and what will be created on the source, and asks. The new\n"+
-				"cluster follows the source, which keeps serving, until pgctl cutover. The role must be a superuser.\n"+
-				"Its password comes from PGPASSWORD, ~/.pgpass or a prompt, and is stored as a secret.",
+				"cluster follows the source, which keeps serving, until pgctl cutover. The role's password comes from\n"+
+				"PGPASSWORD, ~/.pgpass or a prompt, and is stored as a secret. Without --logical, the role must be a\n"+
+				"superuser, and the major version and C library must match the hosts'.",
 			"pgctl import shop --from postgres://postgres@old-db --wait",
 			"pgctl import shop --from 'host=pg1,pg2,pg3 user=postgres' --team acme --dry-run",
+			"pgctl import shop --from postgres://admin@managed-db --logical --version 18 --wait",
 			"pgctl import shop --abort"),
 		Flags: slices.Concat([]cli.Flag{
 			&cli.StringFlag{Name: "from", Usage: "connection string or URI (`DSN`) with all hosts of the source"},
@@ -30,14 +32,25 @@ func importCommand() *cli.Command {
 			&cli.IntFlag{Name: "instances", Value: 3, Usage: "`NUMBER` of instances"},
 			&cli.StringFlag{Name: "volume-size", Usage: "`SIZE` of each instance, such as 50Gi (default: twice the source)"},
 			&cli.BoolFlag{Name: "allow-collation-change", Usage: "accept another version of the C library"},
+			&cli.BoolFlag{Name: "logical", Usage: "use logical replication: any PostgreSQL from 12 on, and no superuser"},
+			&cli.IntFlag{Name: "version", Usage: "with --logical: `MAJOR` version", DefaultText: "the newest installed"},
+			&cli.StringSliceFlag{Name: "database", Usage: "with --logical: import only this `DATABASE`"},
+			&cli.StringSliceFlag{Name: "skip-extension", Usage: "with --logical: leave out this `EXTENSION`"},
+			&cli.BoolFlag{Name: "retry", Usage: "copy the data of a logical import again"},
+			&cli.BoolFlag{Name: "finish", Usage: "stop sending changes back to the source after pgctl cutover --reverse"},
 			&cli.BoolFlag{Name: "abort", Usage: "delete the cluster, and remove what it has created on the source"},
 			yesFlag(),
 			dryRunFlag(),
 		}, waitFlags(longWaitTimeout)),
 	}, func(ctx context.Context, s *session, args []string) error {
+		given := slices.DeleteFunc([]string{"from", "retry", "finish", "abort"}, func(f string) bool { return !s.IsSet(f) })
 		switch {
-		case s.Bool("abort") == s.IsSet("from") || s.Bool("abort") && s.Bool("dry-run"):
-			return usageError("give either --from DSN, or --abort without --dry-run")
+		case len(given) != 1 || s.Bool("abort") && s.Bool("dry-run"):
+			return usageError("give one of --from DSN, --retry, --finish, or --abort without --dry-run")
+		case s.Bool("retry"):
+			return s.controlMigration(ctx, args[0], api.MigrationRetry)
+		case s.Bool("finish"):
+			return s.controlMigration(ctx, args[0], api.MigrationEnd)
 		case !s.Bool("abort"):
 			return s.startImport(ctx, args[0])
 		}
@@ -61,6 +74,8 @@ func (s *session) startImport(ctx context.Context, name string) error {
 	plan, err := s.api.PlanImport(ctx, api.ImportRequest{
 		Name: name, Team: s.String("team"), Instances: s.Int("instances"), Standby: source, Credentials: credentials,
 		VolumeSize: s.String("volume-size"), AllowCollationChange: s.Bool("allow-collation-change"),
+		Logical: s.Bool("logical"), Version: s.Int("version"), Databases: s.StringSlice("database"),
+		SkipExtensions: s.StringSlice("skip-extension"),
 	})
 	if err != nil {
 		return err
@@ -85,7 +100,9 @@ func (s *session) startImport(ctx context.Context, name string) error {
 	if err == nil {
 		err = s.followClone(ctx, name, result.Index)
 	}
-	if err == nil {
+	if err == nil && s.Bool("logical") {
+		s.progressf("%s: once pgctl status %[1]s is healthy, stop the source's writers and run pgctl cutover %[1]s", name)
+	} else if err == nil {
 		s.progressf("%s: once pgctl status %[1]s is healthy, continue with pgctl cutover %[1]s --await-shutdown", name)
 	}
 	return err
@@ -106,16 +123,22 @@ func printImportPlan(w io.Writer, plan api.ImportPlan) {
 
 func cutoverCommand() *cli.Command {
 	return clusterCommand(&cli.Command{
-		Name: "cutover", ArgsUsage: "NAME", Usage: "promote a standby cluster whose source has been shut down",
+		Name: "cutover", ArgsUsage: "NAME", Usage: "move the writes to an imported or upgraded copy",
 		Description: withExamples(
-			"Verifies that the last WAL received is the source's shutdown checkpoint and that the source has not\n"+
-				"run since, removes spec.standby, and waits for the new primary. It refuses a source that is running,\n"+
-				"has crashed or is unreachable. Make sure that the source cannot start again.",
+			"A standby cluster is promoted if the last WAL received is its source's shutdown checkpoint, and the\n"+
+				"source has not run since. Make sure that the source cannot start again.\n\n"+
+				"A logical import is opened if writes to its source have stopped and the row counts match. The\n"+
+				"source is left read-only. An online upgrade pauses the poolers and exchanges the two versions.",
 			"pgctl cutover shop --await-shutdown",
-			"pgctl cutover shop --checkpoint 16/B374D848"),
+			"pgctl cutover shop --checkpoint 16/B374D848",
+			"pgctl cutover shop --reverse --checksums"),
 		Flags: []cli.Flag{
 			&cli.BoolFlag{Name: "await-shutdown", Usage: "wait for the source to be shut down instead of refusing"},
 			&cli.StringFlag{Name: "checkpoint", Usage: "the latest checkpoint location (`LSN`) of the stopped source"},
+			&cli.BoolFlag{Name: "reverse", Usage: "let the source of a logical import follow the cluster afterwards"},
+			&cli.BoolFlag{Name: "back", Usage: "move the writes back to the source that follows"},
+			&cli.BoolFlag{Name: "checksums", Usage: "compare all rows of a logical import or online upgrade"},
+			slotLossFlag(),
 			&cli.DurationFlag{Name: "timeout", Value: defaultCutoverTimeout, Usage: "stop waiting after `DURATION`"},
 			dryRunFlag(),
 		},
@@ -125,7 +148,23 @@ func cutoverCommand() *cli.Command {
 const defaultCutoverTimeout = 30 * time.Minute
 
 func cutOver(ctx context.Context, s *session, args []string) error {
-	name, checkpoint := args[0], model.LSN(0)
+	detail, err := s.api.Cluster(ctx, args[0], client.ReadOptions{})
+	isLogical := detail.Cluster.Migration != nil || slices.ContainsFunc([]string{"reverse", "back", "checksums"}, s.IsSet)
+	switch {
+	case err != nil:
+		return err
+	case !isLogical:
+		return s.promoteStandby(ctx, args[0])
+	case s.IsSet("checkpoint") || s.IsSet("await-shutdown"):
+		return usageError("--checkpoint and --await-shutdown apply only to standby clusters")
+	case s.Bool("back"):
+		return s.controlMigration(ctx, args[0], api.MigrationRollback)
+	}
+	return s.controlMigration(ctx, args[0], api.MigrationCutover)
+}
+
+func (s *session) promoteStandby(ctx context.Context, name string) error {
+	var checkpoint model.LSN
 	if s.IsSet("checkpoint") {
 		if err := checkpoint.UnmarshalText([]byte(s.String("checkpoint"))); err != nil {
 			return err

@@ -11,6 +11,7 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/features/migrations"
 	pgupgrade "github.com/pgctl/pgctl/provision/upgrade"
 )
 
@@ -25,24 +26,29 @@ func majorUpgradeCommand() *cli.Command {
 	}
 	return &cli.Command{
 		Name: "major-upgrade", Usage: "follow, retry or roll back an upgrade to another major version",
-		Description: "To begin an upgrade, raise spec.postgresql.version in the cluster's manifest and apply it.",
+		Description: "To begin an upgrade, raise spec.postgresql.version in the cluster's manifest and apply it.\n" +
+			"With spec.pgctl.upgrade.method: logical, it runs online and waits for pgctl cutover.",
 		Subcommands: []*cli.Command{
 			clusterCommand(&cli.Command{
 				Name: "show", ArgsUsage: "NAME", Usage: "show the state of the upgrade and the findings of its rehearsal",
 			}, showUpgrade),
 			control(api.UpgradeRetry, "continue an upgrade that has failed or is held", withExamples(
-				"An upgrade that has failed is rehearsed again.", "pgctl major-upgrade retry shop --accept-losses --wait"),
+				"An upgrade that has failed is rehearsed again. An online upgrade copies the data again.",
+				"pgctl major-upgrade retry shop --accept-losses --wait"),
 				append(waitFlags(longWaitTimeout), nowFlag(),
 					&cli.BoolFlag{Name: "accept-losses", Usage: "agree to lose what pgctl major-upgrade show lists"})...),
-			control(api.UpgradeRollback, "return to the data from before the upgrade", withExamples(
-				"Loses every commit since the upgrade. Shows the plan and asks first.",
+			control(api.UpgradeRollback, "return to the version from before the upgrade", withExamples(
+				"After pg_upgrade, this loses every commit since. After an online upgrade, it keeps them all.\n"+
+					"Shows the plan and asks first.",
 				"pgctl major-upgrade rollback shop --wait"),
 				append(append(waitFlags(longWaitTimeout), confirmFlags()...),
+					slotLossFlag(),
 					&cli.BoolFlag{Name: "old-primary-is-dead", Usage: "assert that no instance runs on an unreachable host"})...),
 			control(api.UpgradeDiscard, "delete the data that was kept for a rollback", withExamples(
 				"Also deletes the newer data that a rollback has set aside.", "pgctl major-upgrade discard shop"),
 				confirmFlags()...),
 			childCommand("job", pgupgrade.Run),
+			childCommand("copy-job", migrations.RunCopy),
 		},
 	}
 }
@@ -71,18 +77,24 @@ func showUpgrade(ctx context.Context, s *session, args []string) error {
 		row("phase", string(u.Phase))
 		row("instance", u.Instance)
 		for _, op := range all.Operations {
-			if op.Kind == model.OpUpgrade && op.Active() {
+			if (op.Kind == model.OpUpgrade || op.Kind == model.OpCopy) && op.Active() {
 				row("progress", op.String()+": "+op.Describe())
 			}
 		}
 		row("error", u.Error)
+		if m := c.Migration; m != nil {
+			row("follower", model.FollowerOf(c.Name)+": "+string(m.Phase))
+			row("error", m.Error, m.Status.Problem)
+			row("last cutover", m.Cutover.Result, m.Cutover.Error)
+			row("note", m.Notes...)
+		}
 		if expected := api.ExpectedDowntime(c); u.Downtime > 0 {
 			fmt.Fprintf(w, "downtime\t%.1f s\n", u.Downtime)
 		} else if expected > 0 {
 			fmt.Fprintf(w, "downtime\tabout %s; pg_upgrade took %.1f s on a copy of %s\n",
 				expected, u.Report.Seconds, model.FormatBytes(u.Report.Size))
 		}
-		if !u.In(model.UpgradeCompleted) {
+		if !u.In(model.UpgradeCompleted) && !c.Spec.OnlineUpgrade {
 			row("durability", c.Spec.UpgradeDurability())
 		}
 		row("loses", u.Report.Losses...)
@@ -93,6 +105,7 @@ func showUpgrade(ctx context.Context, s *session, args []string) error {
 func (s *session) controlUpgrade(ctx context.Context, name string, action api.UpgradeAction) error {
 	request := api.UpgradeRequest{
 		Action: action, AcceptLosses: s.Bool("accept-losses"), OldPrimaryIsDead: s.Bool("old-primary-is-dead"), DryRun: true,
+		AllowSlotLoss: s.Bool("allow-slot-loss"),
 	}
 	plan, err := s.api.ControlUpgrade(ctx, name, request)
 	if err != nil {

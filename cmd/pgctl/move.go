@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strings"
 
 	"github.com/urfave/cli/v2"
 
@@ -34,7 +33,11 @@ func moveCommand() *cli.Command {
 }
 
 func moveInstance(ctx context.Context, s *session, args []string) error {
-	cluster := args[0][:max(strings.LastIndexByte(args[0], '-'), 0)]
+	cluster, ordinal := model.SplitInstanceName(args[0])
+	if d, err := s.api.Cluster(ctx, model.FollowerOf(cluster), client.ReadOptions{}); err == nil &&
+		d.Cluster.HasOrdinal(ordinal) {
+		cluster = d.Cluster.Name
+	}
 	switch {
 	case cluster == "":
 		return usageError("%q is not the name of an instance", args[0]).WithHint("pgctl show NAME lists the instances")

@@ -148,7 +148,7 @@ func (s *session) restoreAs(ctx context.Context, source string, request api.Clon
 func (s *session) followClone(ctx context.Context, name string, index uint64) error {
 	all, err := s.api.Operations(ctx, name, client.ReadOptions{Consistent: true})
 	for _, op := range all.Operations {
-		if op.Kind == model.OpClone && (op.Active() || op.Index == index) {
+		if (op.Kind == model.OpClone || op.Kind == model.OpCopy) && (op.Active() || op.Index == index) {
 			return s.follow(ctx, op.ID)
 		}
 	}

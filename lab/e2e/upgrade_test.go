@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -29,15 +30,22 @@ func binOf(t testing.TB, major int) string {
 // installForUpgrade gives all hosts exactly the system's PostgreSQL, one of version 16, and the one of 18 in newBin.
 func installForUpgrade(t testing.TB, newBin string) {
 	t.Helper()
-	paths := fmt.Sprintf(`postgres_paths = [%q, %q, "/usr/lib/postgresql/15/bin"]`, newBin, binOf(t, 16))
+	installVersions(t, newBin, binOf(t, 16))
+}
+
+// installVersions gives all hosts the versions in bins, and the system's unless one of those replaces it.
+func installVersions(t testing.TB, bins ...string) {
+	t.Helper()
+	paths := `postgres_paths = ["` + strings.Join(bins, `", "`) + `", "/usr/lib/postgresql/15/bin"]`
 	for _, host := range []string{"dev-1", "dev-2", "dev-3", "dev-4"} {
 		reconfigure(t, host, map[string]string{"postgres_paths = .*": paths})
 	}
 	eventually(t, "all hosts have reported the versions", func() (bool, string) {
 		for _, h := range getJSON[[]api.HostDetail](t, "hosts") {
-			_, has16 := h.Installation(16)
-			if v, _ := h.Installation(18); v.Bin != newBin || !has16 {
-				return false, fmt.Sprint(h.Name, " has ", len(h.Postgres), " versions")
+			for _, bin := range bins {
+				if !slices.ContainsFunc(h.Postgres, func(v model.PostgresVersion) bool { return v.Bin == bin }) {
+					return false, h.Name + " lacks " + bin
+				}
 			}
 		}
 		return true, ""

@@ -19,6 +19,7 @@ import (
 	"github.com/pgctl/pgctl/node/features/capacity"
 	"github.com/pgctl/pgctl/node/features/changes"
 	"github.com/pgctl/pgctl/node/features/imports"
+	"github.com/pgctl/pgctl/node/features/migrations"
 	"github.com/pgctl/pgctl/node/features/poolers"
 	"github.com/pgctl/pgctl/node/features/scrub"
 	"github.com/pgctl/pgctl/node/features/teams"
@@ -68,6 +69,13 @@ func (d *daemon) newUpgradeAgent() *upgrades.Agent {
 	return &upgrades.Agent{
 		Host: d.config.Name, Address: d.config.Address, Store: d.store, Jobs: d.node.Jobs, Locate: d.backups.Locate,
 		Versions: d.versions.list, Log: d.log,
+	}
+}
+
+func (d *daemon) migrationWorker() *migrations.Worker {
+	return &migrations.Worker{
+		Host: d.config.Name, Store: d.store, Node: d.node, LiveStatus: d.live.Instances, Locate: d.backups.Locate,
+		Versions: d.versions.list, Passwords: d.secrets.Passwords, SourceLogin: d.sourceDeps().Login, Log: d.log,
 	}
 }
 

@@ -12,8 +12,10 @@ import (
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/features/backups"
 	"github.com/pgctl/pgctl/node/features/logs"
+	"github.com/pgctl/pgctl/node/features/migrations"
 	"github.com/pgctl/pgctl/node/identity"
 	"github.com/pgctl/pgctl/node/instance"
+	"github.com/pgctl/pgctl/provision/postgres/config"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 	"github.com/pgctl/pgctl/provision/systemd"
 	"github.com/pgctl/pgctl/raftstore"
@@ -95,6 +97,7 @@ func (d *daemon) instanceDeps() instance.Deps {
 		Source:         d.sourceDeps(),
 		PrepareRestore: d.backups.Restore,
 		CloneAddresses: clones.Addresses,
+		Migration:      func(name string) config.Migration { return migrations.Requirements(d.store.State(), name) },
 		Background:     append(d.teamsDeps().Reconcilers(), logs.TableReconciler()),
 	}
 }

@@ -69,6 +69,7 @@ func (d *daemon) services() []service.Service {
 		d.onHost(d.drainer.Controller()),
 		d.onHost(d.windows.Controller()),
 		d.onHost(d.upgrades.Controller()),
+		d.onHost(d.migrationWorker().Controller()),
 		d.onHost(copies.SpaceGuard(d.config.Name, d.store, d.poolSpace)),
 
 		// Host services.
@@ -144,7 +145,7 @@ func (d *daemon) peerMethods(deps backend.Deps) map[string]peer.Method {
 		methods[name] = d.servers.ServersOnly(methods[name])
 	}
 	maps.Copy(methods, d.newConfirmer().Methods())
-	methods[node.MethodPausePoolers] = d.servers.ServersOnly(peer.Handle(d.poolers.Pause))
+	methods[node.MethodPausePoolers] = peer.Handle(d.poolers.Pause)
 	methods[backups.MethodStopped] = d.servers.ServersOnly(peer.Handle(d.backups.ServeStopped))
 	methods[backups.MethodDeleted] = d.servers.ServersOnly(peer.Handle(d.backups.ServeDeleted))
 	methods[standby.MethodInspect] = d.servers.ServersOnly(methods[standby.MethodInspect])

@@ -86,7 +86,8 @@ func (s nodeStore) clusterIndex(cluster string) uint64 {
 // inputIndex returns the index of the last change to a cluster, the one that it follows, or installation-wide state.
 func (s nodeStore) inputIndex(cluster string) uint64 {
 	state := s.Store.State()
-	index := state.Changed(raftstore.ClusterTopic(cluster))
+	index := max(state.Changed(raftstore.ClusterTopic(model.BaseName(cluster))),
+		state.Changed(raftstore.ClusterTopic(cluster)))
 	if c, ok := state.Cluster(cluster); ok && c.Spec.Standby.Cluster != "" {
 		index = max(index, state.Changed(raftstore.ClusterTopic(c.Spec.Standby.Cluster)))
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/pgctl/pgctl/node/features/backups"
 	"github.com/pgctl/pgctl/node/features/capacity"
 	"github.com/pgctl/pgctl/node/features/imports"
+	"github.com/pgctl/pgctl/node/features/migrations"
 	"github.com/pgctl/pgctl/node/features/scrub"
 	"github.com/pgctl/pgctl/node/operations"
 	"github.com/pgctl/pgctl/node/operations/core"
@@ -24,7 +25,8 @@ func Operations() operations.Kinds {
 		model.OpUpgrade:      {Cancel: operations.Withdraw},
 		model.OpMove:         {Track: capacity.TrackMove, Cancel: capacity.CancelMove},
 		model.OpScrub:        {Cancel: operations.Withdraw, Track: scrub.Track},
-		model.OpCutover:      {Track: imports.TrackCutover},
+		model.OpCutover:      {Track: imports.TrackCutover, Cancel: migrations.CancelCutover},
+		model.OpCopy:         {Track: migrations.TrackCopy, Cancel: migrations.CancelCopy},
 
 		model.OpRestoreObject: {Track: backups.TrackObject, Cancel: operations.Withdraw},
 	}

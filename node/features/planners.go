@@ -7,6 +7,7 @@ import (
 	"github.com/pgctl/pgctl/node/features/backups"
 	"github.com/pgctl/pgctl/node/features/copies"
 	"github.com/pgctl/pgctl/node/features/imports"
+	"github.com/pgctl/pgctl/node/features/migrations"
 	"github.com/pgctl/pgctl/node/features/upgrades"
 	"github.com/pgctl/pgctl/provision/manifest"
 )
@@ -16,6 +17,7 @@ func Planners() []backend.Planner {
 	return []backend.Planner{
 		{Prepare: checkAllowed},
 		{Prepare: checkStandby},
+		{Prepare: prepareMigration},
 		{Prepare: prepareBackups},
 		{Prepare: prepareCopy},
 		{Prepare: checkBackupKeys},
@@ -44,6 +46,12 @@ func checkAllowed(p *backend.Plan) error {
 
 func checkStandby(p *backend.Plan) error {
 	warnings, err := imports.CheckSpec(p.State, p.Current, p.Wanted)
+	p.Warnings = append(p.Warnings, warnings...)
+	return err
+}
+
+func prepareMigration(p *backend.Plan) error {
+	warnings, err := migrations.Prepare(p.State, p.Current, p.Wanted)
 	p.Warnings = append(p.Warnings, warnings...)
 	return err
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/pgctl/pgctl/node/features/keys"
 	"github.com/pgctl/pgctl/node/features/logs"
 	"github.com/pgctl/pgctl/node/features/metrics"
+	"github.com/pgctl/pgctl/node/features/migrations"
 	"github.com/pgctl/pgctl/node/features/people"
 	"github.com/pgctl/pgctl/node/features/pgviews"
 	"github.com/pgctl/pgctl/node/features/scrub"
@@ -63,6 +64,7 @@ type Deps struct {
 
 // Routes returns the routes of all features.
 func Routes(deps Deps) []server.Route {
+	online := migrations.Handlers{Store: deps.Store, LiveStatus: deps.LiveStatus}
 	return slices.Concat(
 		tokens.Routes(deps.Store),
 		keys.Deps{SecretKeys: deps.SecretKeys, HostStatus: deps.HostStatus}.Routes(),
@@ -79,7 +81,8 @@ func Routes(deps Deps) []server.Route {
 		capacity.Routes(capacity.Deps{Store: deps.Store, HostStatus: deps.HostStatus, LiveStatus: deps.LiveStatus}),
 		deps.WhatIf.Routes(),
 		imports.Routes(deps.Store, deps.Peers),
-		upgrades.Routes(deps.Store),
+		upgrades.Routes(deps.Store, online.Control),
+		online.Routes(),
 		dns.Routes(deps.Store),
 		logs.Routes(deps.Logs),
 		metrics.Routes(deps.Metrics),

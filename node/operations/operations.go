@@ -78,7 +78,8 @@ type View struct {
 	Cluster    model.Cluster
 	Leadership model.Leadership
 	Instances  []model.Instance
-	Live       []api.LiveStatus // from heartbeats, so it may be older than the operation
+	Live       []api.LiveStatus                      // from heartbeats, so it may be older than the operation
+	LiveStatus func(cluster string) []api.LiveStatus // the same for other clusters
 	Now        time.Time
 }
 
@@ -128,7 +129,7 @@ func (t Tracker) Controller() service.Controller {
 
 // track polls, because heartbeats change no topic.
 func (t Tracker) track(ctx context.Context, key service.Key) (time.Duration, error) {
-	v := View{State: t.Store.State(), Live: t.LiveStatus(key.Cluster), Now: time.Now()}
+	v := View{State: t.Store.State(), Live: t.LiveStatus(key.Cluster), LiveStatus: t.LiveStatus, Now: time.Now()}
 	if v.Operation, _ = v.State.Operation(key.Operation); !v.Operation.Active() {
 		return 0, nil
 	}

@@ -580,7 +580,7 @@ paths:
   /clusters/{name}/import:
     delete:
       operationId: abortImport
-      summary: Delete a standby cluster and clean its source
+      summary: Delete an importing cluster and clean its source
       security: [{certificate: [operator]}, {token: [operator]}]
       parameters:
         - {name: name, in: path, required: true, schema: {type: string}}
@@ -642,6 +642,33 @@ paths:
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
+        "400": {$ref: '#/components/responses/Invalid'}
+        "401": {$ref: '#/components/responses/Unauthorized'}
+        "403": {$ref: '#/components/responses/Forbidden'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "422": {$ref: '#/components/responses/Refused'}
+        "429": {$ref: '#/components/responses/TooMany'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Error'}
+  /clusters/{name}/migration:
+    post:
+      operationId: controlMigration
+      summary: Cut over, roll back, retry or end a logical import or an online upgrade
+      security: [{certificate: [operator]}, {token: [operator]}]
+      parameters:
+        - {name: name, in: path, required: true, schema: {type: string}}
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: '#/components/schemas/MigrationRequest'}}
+      responses:
+        "200":
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/UpgradePlan'}}
         "400": {$ref: '#/components/responses/Invalid'}
         "401": {$ref: '#/components/responses/Unauthorized'}
         "403": {$ref: '#/components/responses/Forbidden'}
@@ -2500,7 +2527,7 @@ components:
         windows: {type: array, items: {$ref: '#/components/schemas/RecoveryWindow'}, description: 'the periods that can be restored, oldest first'}
         dumps: {type: array, items: {$ref: '#/components/schemas/Dump'}, description: 'logical backups, oldest first'}
         ended: {type: string, format: date-time}
-        endedBy: {type: string, enum: [restore, undo, upgrade, rollback, repository, purge, loss]}
+        endedBy: {type: string, enum: [restore, undo, upgrade, rollback, cutover, repository, purge, loss]}
         keptUntil: {type: string, format: date-time, description: '`keptUntil` is when the last base backup expires, if the cluster is purged or has no repository.'}
         expiry: {$ref: '#/components/schemas/Expiry', description: present while expired files remain to be deleted}
     BackupSeriesList:
@@ -2725,6 +2752,10 @@ components:
         restore: {$ref: '#/components/schemas/PendingRestore', description: present while a restore in place is being prepared}
         replaced: {type: array, items: {$ref: '#/components/schemas/Generation'}, description: 'the data that restores in place have set aside, oldest first'}
         upgrade: {$ref: '#/components/schemas/Upgrade', description: changes without a new `revision` until it replaces the data}
+        migration: {$ref: '#/components/schemas/Migration', description: changes without a new `revision` until a cutover, readOnly: true}
+        demoted: {$ref: '#/components/schemas/RecoveryPoint', description: '`demoted` is set while the data is a subscriber after it has taken writes. Its time is that of the cutover.', readOnly: true}
+        firstOrdinal: {type: integer, description: '`firstOrdinal` is the lowest that an instance can have. Each cutover of an online upgrade alternates it: 0 or 50.', readOnly: true}
+        otherPort: {type: integer, description: '`otherPort` is that of the other side of the last online upgrade, on which an instance runs until it has restarted.', readOnly: true}
     ClusterDetail:
       type: object
       description: ClusterDetail is the response to GET and PUT /v1/clusters/{name}.
@@ -2792,6 +2823,8 @@ components:
         logicalBackup: {$ref: '#/components/schemas/LogicalBackup'}
         clone: {$ref: '#/components/schemas/Clone'}
         standby: {$ref: '#/components/schemas/Standby'}
+        import: {$ref: '#/components/schemas/Import'}
+        onlineUpgrade: {type: boolean, description: major upgrades use logical replication instead of pg_upgrade}
         preparedDatabases: {type: object, additionalProperties: {$ref: '#/components/schemas/PreparedDatabase'}}
         slots: {type: object, additionalProperties: {$ref: '#/components/schemas/Slot'}, description: permanent replication slots}
         maintenanceWindows: {type: array, items: {type: string}, description: 'in UTC, such as Sat:23:00-02:00'}
@@ -3318,6 +3351,14 @@ components:
         index: {type: integer, description: 'pass as ?index= to wait for a newer state'}
         ageMs: {type: integer, description: time since the state was known to be current; 0 for consistent reads}
         hosts: {type: array, items: {$ref: '#/components/schemas/HostDetail'}, description: sorted by name}
+    Import:
+      type: object
+      description: Import makes a new cluster copy and follow an outside server by logical replication. It has no effect once the cluster's Migration has ended.
+      properties:
+        hosts: {type: string, description: comma-separated; the one that is a primary is followed}
+        ports: {type: string, description: 'one for all hosts or one for each; empty: 5432'}
+        databases: {type: array, items: {type: string}, description: 'empty: all'}
+        skipExtensions: {type: array, items: {type: string}, description: '`skipExtensions` are left out, with their objects.'}
     ImportPlan:
       type: object
       description: ImportPlan is the response to an ImportRequest. To carry it out, store the credentials as `secret` and apply `manifest`.
@@ -3342,8 +3383,12 @@ components:
         instances: {type: integer}
         volumeSize: {type: string, description: 'default: twice the size of the source'}
         standby: {$ref: '#/components/schemas/Standby', description: hosts and ports}
-        credentials: {type: object, additionalProperties: {type: string}, description: '`credentials` has the keys of the secret, such as SourcePasswordKey. The role must be a superuser.'}
+        credentials: {type: object, additionalProperties: {type: string}, description: '`credentials` has the keys of the secret, such as SourcePasswordKey.'}
         allowCollationChange: {type: boolean, description: '`allowCollationChange` turns a difference between the C libraries of source and hosts into a warning.'}
+        logical: {type: boolean, description: '`logical` selects logical replication, which needs no superuser. The other fields apply only to that.'}
+        version: {type: integer, description: 'major version of the cluster; default: the newest installed'}
+        databases: {type: array, items: {type: string}, description: 'default: all'}
+        skipExtensions: {type: array, items: {type: string}}
     InstallationStatus:
       type: object
       description: InstallationStatus tells whether the installation could be recovered after a total loss.
@@ -3647,6 +3692,59 @@ components:
         dirty: {type: integer}
         commitLimit: {type: integer}
         committed: {type: integer}
+    Migration:
+      type: object
+      description: Migration is logical replication between a cluster and another server, of which only the publisher takes writes. A cutover exchanges their parts.
+      required: [kind, phase, revision]
+      properties:
+        kind: {type: string, enum: [import, upgrade]}
+        phase: {type: string, enum: [copying, following, cutting over, fenced, failed, ending]}
+        reversed: {type: boolean, description: 'the original is the subscriber, as after the first cutover'}
+        revision: {type: integer, description: store index of the last change other than to `status`}
+        link: {type: integer, description: '`link` numbers the current set of slots, publications and subscriptions. Each copy and each cutover makes a new one.'}
+        databases: {type: array, items: {type: string}}
+        bytes: {type: integer, description: their size before the copy}
+        schemas: {type: object, additionalProperties: {type: string}, description: These are as of the beginning of the link. `schemas` has a fingerprint for each database of the publisher.}
+        publisherTimeline: {type: integer}
+        subscriberTimeline: {type: integer}
+        copies: {type: integer, description: how many have begun since an operator last asked for one}
+        error: {type: string, description: 'why it has failed, or why the data is being copied again'}
+        notes: {type: array, items: {type: string}, description: 'what the copy leaves out, or what is left to do by hand'}
+        cutover: {$ref: '#/components/schemas/MigrationCutover', description: the current or latest one}
+        sourceReadOnly: {type: boolean, description: '`sourceReadOnly` is true if pgctl may have made the source of an import read-only.'}
+        status: {$ref: '#/components/schemas/MigrationStatus'}
+    MigrationCutover:
+      type: object
+      description: MigrationCutover is a request to let the subscriber of a migration take over, and its outcome.
+      required: [epoch]
+      properties:
+        epoch: {type: integer, description: '`epoch` is the cluster''s at the request. In any other, the cutover fences nothing and cannot be completed.'}
+        reverse: {type: boolean, description: the former publisher follows afterwards}
+        checksums: {type: boolean, description: all rows are compared}
+        result: {type: string, description: 'what was verified, once it has succeeded'}
+        error: {type: string, description: why it was given up}
+    MigrationRequest:
+      type: object
+      description: MigrationRequest is the body of POST /v1/clusters/{name}/migration.
+      required: [action]
+      properties:
+        action: {type: string, enum: [cutover, rollback, retry, end]}
+        reverse: {type: boolean, description: '`reverse` makes the source of an import follow after the cutover. Upgrades and rollbacks always have a way back.'}
+        checksums: {type: boolean, description: compare all rows while writes wait}
+        allowSlotLoss: {type: boolean, description: agree that an upgrade loses the slots of consumers}
+        dryRun: {type: boolean}
+        revision: {type: integer, description: 'if set, the cluster must still have this one'}
+    MigrationStatus:
+      type: object
+      description: MigrationStatus is the latest report on a phase of a migration.
+      properties:
+        step: {type: string, description: of a copy}
+        done: {type: integer, description: bytes that it has copied}
+        total: {type: integer, description: an estimate}
+        streaming: {type: boolean, description: all subscriptions were seen to work}
+        lagBytes: {type: integer, description: WAL that the subscriber has yet to confirm}
+        retainedBytes: {type: integer, description: WAL that the slots keep on the publisher}
+        problem: {type: string, description: why the phase makes no progress}
     MissingSecret:
       type: object
       description: MissingSecret is a secret that a manifest refers to and that does not exist yet.
@@ -3700,9 +3798,9 @@ components:
         id: {type: integer}
         cluster: {type: string}
         team: {type: string, description: of the cluster}
-        kind: {type: string, enum: [backup, drill, dump, delete-backup, restore, clone, upgrade, move, cutover, restart, reinit, switchover, rotation, delete, scrub, restore-object]}
+        kind: {type: string, enum: [backup, drill, dump, delete-backup, restore, clone, upgrade, move, cutover, restart, reinit, switchover, rotation, delete, scrub, restore-object, copy]}
         target: {type: string, description: 'what it acts on, such as a backup, an instance or a role'}
-        mode: {type: string, enum: [full, keep, slow], description: '`mode` is a variant of the kind, or empty.'}
+        mode: {type: string, enum: [full, keep, slow, logical], description: '`mode` is a variant of the kind, or empty.'}
         second: {type: boolean, description: '`second` means that a backup, drill or deletion of a backup concerns the cluster''s second repository.'}
         object: {$ref: '#/components/schemas/ObjectRestore', description: '`object` is what a restore-object brings back.'}
         phase: {type: string, enum: [pending, running, succeeded, failed, canceled]}
@@ -4288,7 +4386,7 @@ components:
         spec: {$ref: '#/components/schemas/ClusterSpec', description: '`spec` and `tuned` are the cluster''s at the end of the series. They define a copy that needs an older version or whose source is purged, and the retention of a purged cluster''s backups.'}
         tuned: {type: object, additionalProperties: {type: string}}
         ended: {type: string, format: date-time, description: The rest is zero for the series that the cluster is writing to.}
-        endedBy: {type: string, enum: [restore, undo, upgrade, rollback, repository, purge, loss]}
+        endedBy: {type: string, enum: [restore, undo, upgrade, rollback, cutover, repository, purge, loss]}
         complete: {type: boolean, description: 'its primary had stopped, and all WAL up to then is archived'}
         added: {type: string, format: date-time, description: when it was recovered from another installation}
         expiry: {$ref: '#/components/schemas/Expiry', description: present while expired files remain to be deleted}
@@ -4600,7 +4698,7 @@ components:
         to: {type: integer}
         parameters: {type: object, additionalProperties: {type: string}, description: for version `to`}
         tuned: {type: object, additionalProperties: {type: string}, description: see Cluster.Tuned}
-        phase: {type: string, enum: [checking, rehearsing, held, waiting, preparing, stopping, converting, analyzing, finishing, completed, rolling back, failed, canceled]}
+        phase: {type: string, enum: [checking, rehearsing, held, waiting, preparing, stopping, converting, analyzing, finishing, completed, rolling back, failed, canceled, replicating]}
         revision: {type: integer, description: 'store index of the last change, for compare-and-set'}
         instance: {type: string, description: '`instance` does the work of the phase, which was assigned to it in `epoch`. `step`, the store index at which one of the three last changed, identifies that work.'}
         epoch: {type: integer}
@@ -4613,7 +4711,7 @@ components:
         downtime: {type: number, description: seconds from then until the new primary was told to open}
     UpgradePlan:
       type: object
-      description: UpgradePlan is the response to an UpgradeRequest.
+      description: UpgradePlan is the response to an UpgradeRequest or a MigrationRequest.
       required: [index, ageMs, summary, revision]
       properties:
         index: {type: integer, description: 'pass as ?index= to wait for a newer state'}
@@ -4621,7 +4719,7 @@ components:
         summary: {type: string}
         steps: {type: array, items: {type: string}}
         revision: {type: integer, description: of the cluster when the plan was made}
-        operation: {type: integer, description: of a retry or rollback; 0 in a dry run}
+        operation: {type: integer, description: that the request has started; 0 in a dry run}
     UpgradeReport:
       type: object
       description: UpgradeReport is what the inspection of the primary and the rehearsal have found.
@@ -4640,6 +4738,7 @@ components:
       properties:
         action: {type: string, enum: [retry, rollback, discard]}
         acceptLosses: {type: boolean, description: 'retry only: agree to UpgradeReport.Losses'}
+        allowSlotLoss: {type: boolean, description: '`allowSlotLoss` agrees that the rollback of an online upgrade loses the logical slots of consumers.'}
         oldPrimaryIsDead: {type: boolean, description: '`oldPrimaryIsDead` asserts that no instance on an unreachable host is running. Rollback only.'}
         dryRun: {type: boolean}
         revision: {type: integer, description: 'if set, the cluster must still have this one'}

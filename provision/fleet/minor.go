@@ -16,7 +16,8 @@ func (f *fleet) restartClusters(ctx context.Context, now bool) error {
 	var names []string
 	for _, t := range f.targets {
 		for _, instance := range t.facts.Outdated {
-			names = append(names, instance[:max(strings.LastIndexByte(instance, '-'), 0)])
+			base, _ := model.SplitInstanceName(instance)
+			names = append(names, base)
 		}
 	}
 	before, err := f.api.Statuses(ctx, client.ReadOptions{})
@@ -24,7 +25,7 @@ func (f *fleet) restartClusters(ctx context.Context, now bool) error {
 		return err
 	}
 	requested := slices.DeleteFunc(before.Clusters, func(c api.ClusterStatus) bool {
-		return c.Health == api.LevelStopped || !slices.Contains(names, c.Name)
+		return c.Health == api.LevelStopped || !slices.Contains(names, model.BaseName(c.Name))
 	})
 	var ids []model.OperationID
 	for _, c := range requested {

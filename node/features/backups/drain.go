@@ -71,7 +71,7 @@ func (d *Drainer) Controller() service.Controller {
 			}
 			keys := service.Keys{}
 			for _, o := range found {
-				keys[service.Key{Cluster: o.Cluster, Instance: o.Name}] = wakes
+				keys[service.Key{Cluster: state.ClusterOf(o.Name), Instance: o.Name}] = wakes
 			}
 			for c := range state.Clusters() {
 				for _, w := range c.Unarchived {
@@ -226,7 +226,7 @@ func (p *drainPass) destination(uid string) (l model.Leadership, spec model.Clus
 	if spec = p.cluster.Spec; at < 0 {
 		return l, spec, false
 	}
-	history := p.state.History(p.cluster.Name, p.cluster.Team)
+	history := p.state.History(model.BaseName(p.cluster.Name), p.cluster.Team)
 	if n := slices.IndexFunc(history, func(e model.SeriesEntry) bool { return e.UID == uid }); n >= 0 {
 		spec.Backup, spec.Archive = model.Backup{Repository: history[n].Repository}, model.Archive{}
 		if both := withMirror(history, history[n]); len(both) > 1 {
@@ -279,8 +279,9 @@ func (p *drainPass) push(
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, limit)
 	defer cancel()
 	request := backup.Request{
-		Action: backup.ActionDrain, Path: p.cluster.Name + "/" + o.UID, AccessFile: o.RepositoryFile(false),
-		Drain: &backup.Drain{Outbox: outbox, ArchiveDir: spec.Archive.Dir},
+		Action: backup.ActionDrain, Path: model.BaseName(p.cluster.Name) + "/" + o.UID,
+		AccessFile: o.RepositoryFile(false),
+		Drain:      &backup.Drain{Outbox: outbox, ArchiveDir: spec.Archive.Dir},
 	}
 	// A host that may no longer read the cluster's secrets uses those that it has.
 	if access, err := p.access(ctx, spec.Backup.Repository, p.cluster.Owner()); err == nil {

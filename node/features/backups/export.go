@@ -104,10 +104,10 @@ func export(cipher secrets.Cipher, state *raftstore.State) (out installation, er
 	}
 	reservations := slices.Collect(state.Reservations())
 	for c := range state.Clusters() {
-		if c.Deleted != nil {
+		if c.Deleted != nil || c.IsSubscriber() { // recovering a subscriber would open an incomplete copy
 			continue
 		}
-		c.Spec.Clone = model.Clone{}
+		c.Spec.Clone, c.Spec.Import = model.Clone{}, model.Import{}
 		text, encodeErr := manifest.Encode(&c)
 		passwords, err := secrets.Passwords(cipher, state, &c)
 		if err := errors.Join(encodeErr, err); err != nil {
@@ -131,7 +131,9 @@ func exportSeries(state *raftstore.State) (all []model.SeriesEntry) {
 	for c := range state.Clusters() {
 		l, _ := state.Leadership(c.Name)
 		for _, e := range c.SeriesEntries(l.SystemID) {
-			if c.Deleted != nil {
+			if c.IsSubscriber() {
+				e = c.FormerSeries(e)
+			} else if c.Deleted != nil {
 				e.Ended, e.EndedBy = c.Deleted.At, model.EndedByPurge
 			}
 			all = append(all, e)

@@ -189,7 +189,7 @@ func (h handlers) prune(w http.ResponseWriter, r *http.Request) error {
 		return s.cluster.CheckUnprotected("prune the backups of")
 	}
 	selected := slices.DeleteFunc(s.earlier(), func(e model.SeriesEntry) bool {
-		return !request.Before.IsZero() && e.Ended.After(request.Before)
+		return !request.Before.IsZero() && e.Ended.After(request.Before) || e.Revision == 0 // a follower writes to it
 	})
 	var commands []raftstore.Command
 	for _, e := range selected {

@@ -63,6 +63,8 @@ func planRestore(
 		err = c.CheckUnprotected("replace the data of")
 	case c.Deleted != nil:
 		err = model.Errorf(model.CodeRefused, "cluster %s is deleted", c.Name).WithHint("run pgctl undelete %s", c.Name)
+	case c.CheckNotMigrating("restore") != nil:
+		err = c.CheckNotMigrating("restore")
 	case c.Spec.Standby.Enabled():
 		err = model.Errorf(model.CodeRefused, "%s is a standby cluster, which has no backups of its own", c.Name)
 	case request.Undo && (target.HasTarget() || target.Backup != ""):

@@ -34,12 +34,13 @@ func (f *findings) err() error {
 
 func (f *findings) checkSource(s *source.Survey) {
 	if major := s.Version / 10000; major < config.OldestMajor {
-		f.refuse("it runs PostgreSQL %d, and pgctl needs %d or later; upgrade it first, or use a dump",
+		f.refuse("it runs PostgreSQL %d, and pgctl needs %d or later; use --logical",
 			major, config.OldestMajor)
 		return
 	}
 	if !s.Superuser {
-		f.refuse("the role is not a superuser, which is needed to read the configuration and to create pgctl's role")
+		f.refuse("the role is not a superuser, which is needed to read the configuration and to create pgctl's role; " +
+			"see --logical")
 		return
 	}
 	if s.HasRole && !s.RoleIsUsable {
@@ -82,10 +83,8 @@ func (f *findings) checkHost(h *model.Host, probe *HostProbe, s *source.Survey, 
 			h.Name, postgres.Version, formatVersion(s.Version))
 	}
 	for _, d := range s.Databases {
-		for _, name := range d.Extensions {
-			if postgres.Extensions != nil && !slices.Contains(postgres.Extensions, name) {
-				f.refuse("extension %s is not installed on %s", name, h.Name)
-			}
+		for _, name := range h.MissingExtensions(postgres.Major, d.Extensions) {
+			f.refuse("extension %s is not installed on %s", name, h.Name)
 		}
 		for _, name := range localesOf(&d) {
 			if h.Locales != nil && !h.HasLocale(name) {

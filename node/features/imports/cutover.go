@@ -10,6 +10,7 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/features/migrations"
 	"github.com/pgctl/pgctl/node/operations"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/node/service"
@@ -71,6 +72,9 @@ func (h handlers) cutOver(w http.ResponseWriter, r *http.Request, request api.Cu
 
 // TrackCutover follows the promotion of a standby cluster, by a cutover or a manifest, until a primary accepts writes.
 func TrackCutover(v operations.View) model.Operation {
+	if v.Operation.Mode == model.ModeLogical {
+		return migrations.TrackCutover(v)
+	}
 	if op, halted := v.Halted(); halted {
 		return op
 	}

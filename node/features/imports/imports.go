@@ -1,5 +1,6 @@
 // Package imports brings existing PostgreSQL servers under pgctl's management. An import is a standby cluster (see
 // package standby) whose manifest is derived from its source, and which is promoted by a cutover.
+// A logical import is planned and aborted here too; package migrations does the rest.
 package imports
 
 import (
@@ -15,6 +16,7 @@ import (
 	"github.com/pgctl/pgctl/internal/share"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/features/backups"
+	"github.com/pgctl/pgctl/node/features/migrations"
 	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/node/server"
@@ -37,7 +39,7 @@ func Routes(store server.Store, peers *peer.Client) []server.Route {
 			},
 		},
 		{Method: "DELETE", Path: abort, Role: model.Operator, Scope: server.ScopeCluster, Handler: h.abort, Doc: server.Doc{
-			ID: "abortImport", Summary: "Delete a standby cluster and clean its source", Response: api.ChangeResult{},
+			ID: "abortImport", Summary: "Delete an importing cluster and clean its source", Response: api.ChangeResult{},
 		}},
 		{
 			Method: "GET", Path: cutover, Role: model.Viewer, Scope: server.ScopeCluster, OnServer: true,
@@ -65,19 +67,22 @@ type handlers struct {
 	surveys *share.Slots // apart from other plans, since they wait for a remote server
 }
 
-// SecretOf returns the secret with the credentials for a cluster's spec.standby.standby_host.
+// SecretOf returns the secret with the credentials for a cluster's spec.standby.standby_host or spec.pgctl.import.
 func SecretOf(state *raftstore.State, c *model.Cluster) secrets.Ref {
 	return secrets.Ref{Owner: c.Owner(), Name: secrets.PasswordName(state.SettingValue, c, model.StandbyRole)}
 }
 
 // SecretUses implements [secrets.Uses].
 func SecretUses(state *raftstore.State, c *model.Cluster) []secrets.Use {
-	if !c.Spec.Standby.Streams() {
+	field := "spec.standby.standby_host"
+	if migrations.NeedsSource(state, c) {
+		field = model.ImportField
+	} else if !c.Spec.Standby.Streams() {
 		return nil
 	}
 	ref := SecretOf(state, c)
 	return []secrets.Use{{
-		Ref: ref, Field: "spec.standby.standby_host", Keys: []string{api.SourceUsernameKey, api.SourcePasswordKey},
+		Ref: ref, Field: field, Keys: []string{api.SourceUsernameKey, api.SourcePasswordKey},
 		Check: func(read secrets.ReadFunc) error {
 			data, err := read(ref)
 			if err == nil {
@@ -180,6 +185,10 @@ const (
 func (h handlers) abort(w http.ResponseWriter, r *http.Request) error {
 	ctx, state := r.Context(), h.store.State()
 	c, err := streamingCluster(state, r)
+	isLogical := c.Migration.Is(model.MigrationImport)
+	if isLogical {
+		err = checkAbortable(&c)
+	}
 	if err != nil {
 		return err
 	}
@@ -195,11 +204,16 @@ func (h handlers) abort(w http.ResponseWriter, r *http.Request) error {
 		}
 	}
 	stopErr := h.awaitLeaderStop(ctx, c.Name)
-	removed, err := clean(ctx, data, c.Spec.Standby, followedSystems(h.store.State()))
+	var removed []string
+	if isLogical {
+		removed, err = cleanLogical(ctx, data, &c)
+	} else {
+		removed, err = clean(ctx, data, c.Spec.Standby, followedSystems(h.store.State()))
+	}
 	if err := errors.Join(err, stopErr); err != nil {
 		return model.Errorf(model.CodeRefused, "cluster %s is deleted, but its source could not be cleaned: %v", c.Name, err).
-			WithHint("repeat the command; or drop the slot and role %s yourself, and run pgctl delete %s --keep 0s",
-				config.AgentRole, c.Name)
+			WithHint("repeat the command; or drop what is named pgctl* there yourself, and run pgctl delete %s --keep 0s",
+				c.Name)
 	}
 	index, err := server.Commit(ctx, h.store, raftstore.DeleteCluster{Name: c.Name, Again: true},
 		raftstore.DeleteNamedSecret{Owner: ref.Owner, Name: ref.Name})

@@ -33,6 +33,13 @@ func (h handlers) plan(w http.ResponseWriter, r *http.Request, request api.Impor
 		return err
 	}
 	defer release()
+	if request.Logical {
+		plan, err := planLogical(ctx, state, &request)
+		if err != nil {
+			return err
+		}
+		return server.WriteJSON(w, plan.Meta, plan)
+	}
 	primary, survey, err := surveySource(ctx, &request)
 	if err != nil {
 		return err
@@ -84,6 +91,9 @@ func checkRequest(caller model.Caller, state *raftstore.State, request *api.Impo
 	if request.Instances < 1 || !request.Standby.Streams() {
 		return model.Errorf(model.CodeInvalid, "an import needs a source and at least one instance")
 	}
+	if !request.Logical && (request.Version != 0 || len(request.Databases)+len(request.SkipExtensions) > 0) {
+		return model.Invalid("logical", "is needed to choose a version, databases or extensions")
+	}
 	return cmp.Or(request.Standby.Check(), state.CheckAllowed(caller, request.Team, request.Standby.References()))
 }
 
@@ -119,7 +129,7 @@ func chooseHosts(state *raftstore.State, c *model.Cluster) (hosts []model.Host, 
 	if err != nil {
 		return nil, model.Errorf(model.CodeRefused, "no place for a copy with PostgreSQL %d and a volume of %s: %s",
 			c.Spec.Version, c.Spec.VolumeSize, model.Message(err)).
-			WithHint("the hosts need the source's major version; see also --instances and --volume-size")
+			WithHint("the hosts need that major version; see also --instances and --volume-size")
 	}
 	for _, a := range plan.Add {
 		h, _ := state.Host(a.Host)

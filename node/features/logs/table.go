@@ -38,7 +38,7 @@ func TableReconciler() instance.BackgroundReconciler {
 			var checked uint64 // revision of the cluster
 			return instance.ReconcilerFunc(func(ctx context.Context, task node.Task) error {
 				l, status := &task.View.Leadership, &task.View.Postgres
-				if checked == task.Cluster.Revision || !status.Primary || !status.Open ||
+				if checked == task.Cluster.Revision || !status.Primary || !status.Open || task.Cluster.IsSubscriber() ||
 					l.Primary != self.Incarnation || l.Phase != model.Steady ||
 					!strings.Contains(strings.ToLower(parameter(task.Cluster, "log_destination")), "csvlog") {
 					return nil

@@ -154,6 +154,7 @@ func (s Sources) addInstallation(b *batch, statuses []api.ClusterStatus) {
 		}
 		addScrubs(b, state, &cluster, l)
 		addSlots(b, status.Slots, l)
+		addMigration(b, cluster.Migration, l)
 		addOperations(b, state.Operations(status.Name), l)
 		addMaintenance(b, status.Maintenance, l)
 		b.gauge("cluster_volume_errors", "Instances with a volume that cannot be created, mounted or grown.",
@@ -217,6 +218,17 @@ func addSlots(b *batch, all []api.SlotStatus, l labels) {
 			b.gauge("cluster_slot_lag_bytes", "WAL that the consumer of a logical slot has yet to confirm.", float64(s.Lag), l)
 			b.gauge("cluster_slot_retained_bytes", "WAL that a logical slot keeps on the primary.", float64(s.Retained), l)
 		}
+	}
+}
+
+func addMigration(b *batch, m *model.Migration, l labels) {
+	if m == nil {
+		return
+	}
+	l = l.with("kind", string(m.Kind))
+	b.gauge("cluster_migration_following", "Whether the subscriber of a migration applies changes.", flag(m.Status.Streaming), l)
+	if m.Status.Streaming {
+		b.gauge("cluster_migration_lag_bytes", "WAL that it has yet to confirm, in whole MiB.", float64(m.Status.Lag), l)
 	}
 }
 

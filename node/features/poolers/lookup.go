@@ -56,6 +56,10 @@ func (l *lookup) Reconcile(ctx context.Context, task node.Task) error {
 	if !spec.Enabled() || !v.Postgres.Primary || !v.Postgres.Open || v.Leadership.Primary != l.self.Incarnation {
 		return nil
 	}
+	if task.Cluster.IsSubscriber() { // the copy may bring the same schema
+		l.recordOutcome(l.self.Incarnation, nil)
+		return nil
+	}
 	if key := fmt.Sprint(task.Cluster.Revision, v.Leadership.Epoch); key != l.applied || now-l.auditedAt > auditInterval {
 		l.applied, l.installed, l.auditedAt, l.index = key, map[uint32]bool{}, now, 0
 	}

@@ -198,8 +198,14 @@ func (m *Manager) reconcile(ctx context.Context, key service.Key) (time.Duration
 	return step(ctx)
 }
 
-// Pause serves node.MethodPausePoolers. It fails with model.CodeUnavailable if the daemon is still starting.
-func (m *Manager) Pause(ctx context.Context, _ string, request node.PoolerPause) (struct{}, error) {
+// Pause serves node.MethodPausePoolers. It fails with model.CodeUnavailable if the daemon is still starting. Only
+// servers may call it, and the host of the primary of an online upgrade.
+func (m *Manager) Pause(ctx context.Context, from string, request node.PoolerPause) (struct{}, error) {
+	c, _ := m.Store.State().Cluster(request.Cluster)
+	primary, _ := m.Store.State().Primary(request.Cluster)
+	if !m.Store.IsServer(from) && (c.Migration == nil || primary.Host != from) {
+		return struct{}{}, model.Errorf(model.CodeUnauthorized, "%s is not a Raft server and may not call this method", from)
+	}
 	var affected []*worker
 	m.mu.Lock()
 	started := m.workers != nil

@@ -52,13 +52,19 @@ func Plan(
 	if to != declared.Spec.Version {
 		version.Effect = manifest.EffectUpgrade
 		changes, warnings = append(changes, version), describe(wanted)
-	} else if !maps.Equal(declared.Spec.Parameters, wanted.Spec.Parameters) { // also after a rollback
+	} else if current.Spec.OnlineUpgrade != wanted.Spec.OnlineUpgrade {
+		warnings = append(describe(wanted), fmt.Sprintf("changing the method starts the upgrade to PostgreSQL %d again", to))
+	} else if !maps.Equal(declared.Spec.Parameters, wanted.Spec.Parameters) && // also after a rollback
+		!current.Upgrade.In(model.UpgradeReplicating) {
 		warnings = append(describe(wanted), fmt.Sprintf("changing parameters starts the upgrade to PostgreSQL %d again; "+
 			"to change them without it, set the version back to %d", to, from))
 	}
 	for _, c := range manifest.Diff(declared, wanted, nil) {
 		if strings.HasPrefix(c.Path, postgresPath) && c.Path != versionPath {
 			c.Effect, c.Reason = manifest.EffectUpgrade, "takes effect with the upgrade"
+			if wanted.Spec.OnlineUpgrade && model.IsReplicationParameter(strings.TrimPrefix(c.Path, postgresPath+"parameters.")) {
+				c.Effect, c.Reason = manifest.EffectRestart, "applies to both versions"
+			}
 			changes = append(changes, c)
 		}
 	}
@@ -97,6 +103,13 @@ func refusal(state *raftstore.State, current, wanted *model.Cluster) string {
 }
 
 func describe(c *model.Cluster) []string {
+	if c.Spec.OnlineUpgrade {
+		return []string{
+			"the new version runs beside the old one as " + model.FollowerOf(c.Name) + ", so the hosts need room for both",
+			"clients stay on the old version until pgctl cutover " + c.Name,
+			"a change of the schema starts the copy again, and after the cutover it ends the way back",
+		}
+	}
 	return []string{
 		"pg_upgrade is first rehearsed on a copy; if that passes, the cluster stops for the real one",
 		c.Spec.UpgradeDurability(),

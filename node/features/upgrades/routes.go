@@ -15,10 +15,11 @@ import (
 )
 
 // Routes returns the route with which an operator retries or rolls back an upgrade, or discards what it has kept.
-func Routes(store server.Store) []server.Route {
+// It passes the requests about an online upgrade on.
+func Routes(store server.Store, online MigrationHandler) []server.Route {
 	return []server.Route{{
 		Method: "POST", Path: "/clusters/{name}/upgrade", Role: model.Operator, Scope: server.ScopeCluster,
-		Handler: server.WithBody(handlers{store}.control),
+		Handler: server.WithBody(handlers{store, online}.control),
 		Doc: server.Doc{
 			ID: "controlUpgrade", Summary: "Retry or roll back a major version upgrade, or discard the data that it has kept",
 			Request: api.UpgradeRequest{}, Response: api.UpgradePlan{},
@@ -26,7 +27,17 @@ func Routes(store server.Store) []server.Route {
 	}}
 }
 
-type handlers struct{ store server.Store }
+// MigrationHandler serves a request about the migration of the cluster in the path.
+type MigrationHandler func(http.ResponseWriter, *http.Request, api.MigrationRequest) error
+
+var migrationActions = map[api.UpgradeAction]api.MigrationAction{
+	api.UpgradeRetry: api.MigrationRetry, api.UpgradeRollback: api.MigrationRollback, api.UpgradeDiscard: api.MigrationEnd,
+}
+
+type handlers struct {
+	store  server.Store
+	online MigrationHandler
+}
 
 func (h handlers) control(w http.ResponseWriter, r *http.Request, request api.UpgradeRequest) error {
 	server.SetAuditDetail(r.Context(), request)
@@ -34,6 +45,11 @@ func (h handlers) control(w http.ResponseWriter, r *http.Request, request api.Up
 	c, ok := state.Cluster(r.PathValue("name"))
 	if !ok {
 		return model.Errorf(model.CodeNotFound, "cluster %.80s does not exist", r.PathValue("name"))
+	}
+	if action := migrationActions[request.Action]; action != "" && c.Migration.Is(model.MigrationUpgrade) {
+		return h.online(w, r, api.MigrationRequest{
+			Action: action, AllowSlotLoss: request.AllowSlotLoss, DryRun: request.DryRun, Revision: request.Revision,
+		})
 	}
 	command, plan, err := planRequest(state, &c, request)
 	if err != nil {
@@ -48,7 +64,8 @@ func (h handlers) control(w http.ResponseWriter, r *http.Request, request api.Up
 		op, err = operations.Start(r.Context(), h.store, op, command, event)
 		plan.Index = op.Index
 	} else if plan.Index, err = server.Commit(r.Context(), h.store, command, event); request.Action == api.UpgradeRetry {
-		op = h.store.State().LastOperation(c.Name, model.OpUpgrade)
+		kind := map[bool]model.OperationKind{false: model.OpUpgrade, true: model.OpCopy}[c.Spec.OnlineUpgrade]
+		op = h.store.State().LastOperation(c.Name, kind)
 	}
 	if err != nil {
 		return err
@@ -98,6 +115,9 @@ func planRetry(c *model.Cluster, acceptLosses bool) (raftstore.Command, api.Upgr
 		plan.Steps = append(plan.Steps, "rehearse it again")
 	}
 	plan.Steps = append(plan.Steps, "stop the cluster and run pg_upgrade; "+c.Spec.UpgradeDurability())
+	if c.Spec.OnlineUpgrade {
+		plan.Steps = describe(c)
+	}
 	return raftstore.SetUpgrade{Cluster: c.Name, Upgrade: u}, plan, nil
 }
 

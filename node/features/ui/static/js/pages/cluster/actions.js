@@ -100,6 +100,7 @@ function headerButtons({ cluster: c, leadership, instances, status }, open) {
       isRunning && item(leadership.paused ? "Resume automatic failover" : "Pause automatic failover", pause),
       status.maintenance?.wait && item("Start pending maintenance", startMaintenance),
       isRunning && item(instances.some((i) => i.moveTo) ? "Cancel the move" : "Move an instance", move),
+      c.migration?.phase === "following" && item(c.migration.reversed ? "Roll the cutover back" : "Cut over", cutOver),
       isRunning && hasBackups(c) && item("Back up now", backUp),
       { label: "Clone…", run: () => (location.hash = path`/clusters/${c.name}/clone`) },
       hasBackups(c) && item("Restore to a time", restore),
@@ -131,6 +132,21 @@ function switchover({ cluster, instances, status }, values, set) {
     ],
     disabled: status.maintenance?.nextWindow && !values.now,
     run: async (send) => (await send("POST", "/switchover", { body })).message,
+  };
+}
+
+function cutOver({ cluster: { name, migration: m } }, { plan, reverse, checksums }, set) {
+  const body = { action: m?.reversed ? "rollback" : "cutover", reverse, checksums, dryRun: !plan, revision: plan?.revision };
+  return {
+    title: `Cut over ${name}`, label: plan ? "Cut over" : "Show the plan",
+    body: plan ? [h("p", sentence(plan.summary) + "."), h("ol", plan.steps.map((step) => h("li", sentence(step))))] : [
+      m?.kind === "import" && !m.reversed && toggle("Let the source follow afterwards", Boolean(reverse), set("reverse")),
+      toggle("Compare all rows while writes wait", Boolean(checksums), set("checksums")),
+    ],
+    async run(send) {
+      const result = await send("POST", "/migration", { body });
+      return plan ? `the cutover has begun as operation ${result.operation}` : void set("plan")(result);
+    },
   };
 }
 

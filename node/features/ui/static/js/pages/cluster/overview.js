@@ -15,7 +15,7 @@ export function overviewTab(page, cluster) {
   const view = () => [
     h("div.stack", cluster.value.status.problems.map(problemNotice), otherNotices(cluster.value)),
     facts(cluster.value),
-    upgradeCard(cluster.value.cluster.upgrade),
+    migrationCard(cluster.value.cluster) ?? upgradeCard(cluster.value.cluster.upgrade),
     topology(cluster.value),
     slotsCard(cluster.value.status.slots),
     !cluster.value.cluster.deleted && connect(),
@@ -58,6 +58,23 @@ function upgradeCard(upgrade) {
       figure("Downtime", seconds(downtime))));
 }
 
+function migrationCard({ name, spec, upgrade, migration: m }) {
+  if (!m) return null;
+  const { step, done, total, streaming, lagBytes, retainedBytes, problem } = m.status ?? {};
+  const sides = m.kind === "import" ? [spec.import.hosts, name] : [upgrade?.from, upgrade?.to].map((v) => `PostgreSQL ${v}`);
+  const tone = m.phase === "failed" ? "bad" : problem ? "warn" : streaming ? "good" : "info";
+  const follower = `${name}.follower`;
+  return m.phase === "ending" ? null : card(`${m.kind === "import" ? "Import" : "Online upgrade"} from ${sides.join(" to ")}`,
+    m.kind === "upgrade" && h("a", { href: path`#/clusters/${follower}` }, follower),
+    h("div.figures",
+      figure("Phase", status(sentence(m.phase), tone), done ? `${bytes(done)} of about ${bytes(total)}` : step),
+      figure("Writes go to", sides[m.reversed ? 1 : 0]),
+      figure("Lag", streaming ? bytes(lagBytes ?? 0) : MISSING, streaming && `retains ${bytes(retainedBytes ?? 0)} of WAL`)));
+}
+
+const isSubscriber = ({ name, migration: m }) =>
+  name.endsWith(".follower") || (m?.kind === "import" && !m.reversed && m.phase !== "ending");
+
 function volumeUsage({ kind, sizeBytes, usedBytes }) {
   const fraction = usedBytes / sizeBytes;
   return h("div.usage", meter(Math.min(fraction, 1), fraction >= 0.9 ? "bad" : "info"),
@@ -89,11 +106,12 @@ function topology(detail) {
 
 const isCurrent = (live) => live?.ageMs < SILENT_MS && live.state !== "unreachable";
 
-function instanceStatus({ live }) {
+function instanceStatus({ live }, cluster) {
   if (!live) return status("No heartbeat", "warn");
   if (!isCurrent(live)) return status(`Silent for ${duration(live.ageMs)}`, "bad");
   if (live.state !== "running") return status(sentence(live.state), live.state === "failed" ? "bad" : "warn");
   if (!live.open) return status("Closed to clients", "warn");
+  if (live.role === "primary" && isSubscriber(cluster)) return status("Closed until a cutover", "info");
   if (live.role === "primary") return status("Accepts clients", "good");
   return live.streaming ? status("Streaming", "good") : status("Not streaming", "warn");
 }
@@ -115,7 +133,7 @@ function instanceCard({ cluster, leadership }, instance) {
       live.role && badge(role, isPrimary || leads ? "info" : "neutral"),
       instance.moveTo && badge(`moves to ${instance.moveTo}`, "warn"),
       h("span.spacer"),
-      instanceStatus(instance)),
+      instanceStatus(instance, cluster)),
     h("div.figures",
       figure("Host", instance.host),
       figure("Lag", bytes(live.lagBytes)),

@@ -1,0 +1,105 @@
+package e2e
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/pgctl/pgctl/model"
+)
+
+// startLogicalSource returns a server whose role admin has only what a managed service grants.
+func startLogicalSource(t testing.TB) *outsideServer {
+	old := startDebianServer(t)
+	old.exec("alter system set wal_level = logical",
+		"create role admin login replication in role app password '"+strings.ReplaceAll(sourcePassword, "'", "''")+"'")
+	old.stop("fast")
+	old.start()
+	return old
+}
+
+func mustImportLogically(t testing.TB, name, from string, flags ...string) string {
+	t.Helper()
+	out, err := runImport(name, from, append(flags, "--logical", "--wait", "--timeout=10m")...)
+	if err != nil {
+		t.Fatalf("import: %v\n%s", err, out)
+	}
+	return out
+}
+
+// A source without a superuser is imported under a writer, and changes its schema meanwhile.
+func TestLogicalImport(t *testing.T) {
+	const name = "managed"
+	old := startLogicalSource(t)
+	app := appAt(old.address())
+	execAt(t, app, "create table keyless as select 1 n", "create unlogged table cache as select 1 n",
+		"create sequence ticket", "select lo_create(0)")
+	w := startWriterAt(t, app)
+	wantOutput(t, mustImportLogically(t, name, "postgres://admin@"+old.address(), "--instances=2", "--database=app"),
+		"keyless", "cache", "large object")
+	closed := "postgres://postgres:" + strings.TrimSpace(mustRun(t, "password", name, "postgres")) + "@" +
+		strings.Join(addressesOf(t, name), ",") + "/app?target_session_attrs=primary"
+	if _, err := queryText(t, closed, "1"); err == nil {
+		t.Error("the cluster admits a writer before its cutover")
+	}
+
+	execAt(t, app, "alter table keyless add m int")
+	waitForEvent(t, name, "will be copied again")
+	awaitReady(t, name)
+	execAt(t, app, "update keyless set m = nextval('ticket')", "update cache set n = 2")
+	wantOutput(t, mustFail(t, "", "cutover", name), "nothing is lost")
+	waitForWrites(t, w)
+	if report := w.Stop(); report.Unknown > 0 {
+		t.Errorf("writes to the source have failed: %v", w.Failure())
+	}
+
+	awaitReady(t, name)
+	mustRun(t, "cutover", name, "--checksums")
+	waitForResult(t, closed, "select m + cache.n + nextval('ticket') from keyless, cache", "5")
+	if _, err := queryText(t, app, "nextval('ticket')"); err == nil {
+		t.Error("the source still takes writes")
+	}
+	awaitMigration(t, name, "the import ends", func(m *model.Migration) bool { return m == nil })
+	waitForResult(t, closed, countLeftovers, "0")
+	waitForResult(t, app, countLeftovers, "0")
+	waitHealthy(t, name, 1)
+}
+
+// The writes go to the cluster and back, although the source has lost a slot, and the cluster a primary.
+func TestLogicalImportAndReturn(t *testing.T) {
+	const name = "visitor"
+	installVersions(t, binOf(t, 18))
+	old := startLogicalSource(t)
+	s, app := &backupStory{t: t, name: name}, appAt(old.address())
+	s.insertUpTo(app, 100)
+	mustImportLogically(t, name, "postgres://postgres@"+old.address())
+	eventually(t, "the slot is dropped", func() (bool, string) {
+		_, err := queryText(t, superuserAt(old.address()), `select count(pg_drop_replication_slot(slot_name)::text)
+			from pg_replication_slots where database = 'app' and coalesce(pg_terminate_backend(active_pid, 1000), true)`)
+		return err == nil, toJSON(err)
+	})
+	s.insertUpTo(app, 110)
+	waitForEvent(t, name, "will be copied again", "slot")
+	awaitReady(t, name)
+	mustRun(t, "cutover", name, "--reverse")
+	wantOutput(t, mustFail(t, "", "import", name, "--abort", "--yes"), "has been cut over")
+
+	cluster := appAt(addressesOf(t, name)...)
+	waitForResult(t, cluster, majorVersion, "18")
+	s.insertUpTo(cluster, 120)
+	waitForResult(t, app, countNumbers, "120 up to 120")
+	waitHealthy(t, name, 2)
+	_, host := primaryOf(t, name)
+	killHost(t, host)
+	s.insertUpTo(cluster, 130)
+	waitForResult(t, app, countNumbers, "130 up to 130")
+
+	awaitReady(t, name, "--back")
+	mustRun(t, "cutover", name, "--back")
+	execAt(t, app, "insert into numbers values (131)")
+	if _, err := queryText(t, cluster, "1"); err == nil {
+		t.Error("the cluster still admits a writer")
+	}
+	waitForResult(t, s.superuser(name), countNumbers, "131 up to 131")
+	mustRun(t, "import", name, "--abort", "--yes")
+	waitForResult(t, app, countLeftovers, "0")
+}

@@ -1,0 +1,163 @@
+package migrations
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"runtime"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/provision/postgres/config"
+	"github.com/pgctl/pgctl/provision/postgres/control"
+	"github.com/pgctl/pgctl/provision/postgres/logical"
+)
+
+const (
+	maxJobs  = 4 // connections that copy at once
+	maxNotes = 30
+)
+
+// copyCommand is the hidden command that serves [RunCopy].
+var copyCommand = []string{"major-upgrade", "copy-job"}
+
+// CopyRequest is the input of [RunCopy].
+type CopyRequest struct {
+	Link    logical.Link
+	Options logical.CopyOptions
+}
+
+// CopyUpdate is the progress of a copy and, at its end, the result.
+type CopyUpdate struct {
+	Progress logical.Progress
+	Baseline logical.Baseline
+	Notes    []string
+	Refused  bool // no retry can succeed
+}
+
+// RunCopy is the child job that copies the publisher, in its working directory.
+func RunCopy(ctx context.Context, r CopyRequest, report func(CopyUpdate)) error {
+	r.Options.Dir = "."
+	baseline, notes, err := r.Link.Copy(ctx, r.Options, func(p logical.Progress) { report(CopyUpdate{Progress: p}) })
+	report(CopyUpdate{Baseline: baseline, Notes: notes, Refused: model.CodeOf(err) == model.CodeRefused})
+	return err
+}
+
+// copy replaces the subscriber's data. An error means that it has not begun.
+func (t *task) copy(ctx context.Context) error {
+	if err := t.tidy(ctx, ""); err != nil {
+		return err
+	}
+	for _, s := range []side{t.publisher, t.subscriber} {
+		if reason := s.unsettled(); reason != "" {
+			return errors.New(reason)
+		}
+	}
+	survey, err := logical.Inspect(ctx, t.link.From, t.selected())
+	if err != nil {
+		return err
+	}
+	if obstacles := t.obstacles(&survey); len(obstacles) > 0 {
+		return t.giveUpLink(ctx, strings.Join(obstacles, "; "), true)
+	}
+	m := t.migration
+	m.Link, m.Databases, m.Bytes, m.Copies = m.Revision, survey.Databases, survey.Bytes, m.Copies+1
+	err = t.commit(ctx, m, t.event(model.SeverityInfo, "migration.copying", "copying %s from %s to %s, with slots and "+
+		"publications named %s_*", model.FormatBytes(m.Bytes), t.publisher.name, t.subscriber.name, t.linkName(m.Link)))
+	if err != nil {
+		return err
+	}
+	t.link.Name, t.link.Databases = t.linkName(m.Link), m.Databases
+	// The original keeps its schema, since that of a newer version may not load. Only an import's can be altered by hand.
+	result, err := t.runCopy(ctx, m.Reversed)
+	if m.Reversed && m.Kind == model.MigrationUpgrade && (err != nil || !result.Baseline.SameSchemas(t.baseline())) {
+		if err = logical.Release(ctx, t.link.From, t.link.Name+"_", ""); err == nil {
+			result, err = t.runCopy(ctx, false)
+		}
+	}
+	if ctx.Err() != nil {
+		return ctx.Err()
+	} else if err != nil {
+		return t.giveUpLink(ctx, "the copy failed: "+model.AsError(err).Message, result.Refused)
+	}
+	m = withBaseline(t.migration, result.Baseline)
+	m.Phase, m.Error, m.Notes = model.MigrationFollowing, "", nil
+	for _, note := range slices.Concat(survey.Losses, result.Notes, survey.Warnings) {
+		if len(m.Notes) < maxNotes {
+			m.Notes = append(m.Notes, clip(note))
+		}
+	}
+	return t.commit(ctx, m)
+}
+
+// unsettled returns why a copy from or to the side would be premature, or "".
+func (s side) unsettled() string {
+	if reason := s.unavailable(); reason != "" || s.cluster == nil {
+		return reason
+	}
+	if slices.ContainsFunc(s.live, func(l api.LiveStatus) bool {
+		return l.Incarnation == s.leadership.Primary && (l.AppliedRevision != s.cluster.Revision && l.SpecError == "" ||
+			slices.ContainsFunc(l.PendingRestart, model.IsReplicationParameter))
+	}) {
+		return "the primary of " + s.name + " has yet to restart or reload with its new parameters"
+	}
+	return ""
+}
+
+// obstacles returns what rules out the copy. The plan of an import has named its losses; an upgrade accepts none.
+func (t *task) obstacles(s *logical.Survey) []string {
+	all, to := s.Obstacles, t.subscriber
+	if t.migration.Kind == model.MigrationUpgrade {
+		for _, loss := range s.Losses {
+			all = append(all, loss+", so use the method pg_upgrade")
+		}
+	}
+	if to.cluster == nil {
+		return all
+	}
+	const setting, byDefault = "max_logical_replication_workers", 4
+	workers, err := strconv.Atoi(config.Value(to.cluster.Spec.Parameters, setting))
+	if n := len(s.Databases); err != nil && n > byDefault || err == nil && n > workers {
+		all = append(all, fmt.Sprintf("each of the %d databases needs a worker and a slot: raise %s, and if necessary "+
+			"max_worker_processes, max_replication_slots and max_wal_senders", n, setting))
+	}
+	for _, i := range to.instances {
+		host, _ := t.Store.State().Host(i.Host)
+		for _, name := range host.MissingExtensions(to.cluster.Spec.Version, s.Extensions) {
+			if !slices.Contains(t.skippedExtensions(), name) {
+				all = append(all, fmt.Sprintf("extension %s is not installed on %s", name, i.Host))
+			}
+		}
+	}
+	return all
+}
+
+func (t *task) skippedExtensions() []string {
+	if t.migration.Kind == model.MigrationUpgrade {
+		return nil
+	}
+	return t.cluster.Spec.Import.SkipExtensions
+}
+
+// runCopy does not wait for the host's job queue, where a copy of days would keep a standby from being rebuilt.
+func (t *task) runCopy(ctx context.Context, dataOnly bool) (CopyUpdate, error) {
+	request := CopyRequest{t.link, logical.CopyOptions{
+		Installed: t.Versions(), Jobs: min(max(runtime.NumCPU(), 2), maxJobs), DataOnly: dataOnly,
+		SkipExtensions: t.skippedExtensions(),
+	}}
+	var step string
+	var reported time.Duration
+	return control.RunChild(ctx, t.pg, control.CopyDir, copyCommand, request, func(u CopyUpdate) {
+		if p, now := u.Progress, clock.SinceBoot(); p.Step != "" && (p.Step != step || now-reported > 2*time.Second) {
+			step, reported = p.Step, now
+			ctx, cancel := context.WithTimeout(ctx, time.Second)
+			defer cancel()
+			_ = t.report(ctx, model.MigrationStatus{Step: clip(p.Step), Done: p.Done, Total: p.Total}) // the next one follows
+		}
+	})
+}

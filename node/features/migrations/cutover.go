@@ -1,0 +1,182 @@
+package migrations
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node"
+	"github.com/pgctl/pgctl/node/server"
+	"github.com/pgctl/pgctl/node/service"
+	"github.com/pgctl/pgctl/provision/postgres/logical"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+// maxFence is how long an online upgrade may keep clients waiting before its cutover is given up.
+const maxFence = 30 * time.Second
+
+// cutOver makes one attempt. Whatever goes wrong, the store decides whether it has succeeded: giving up and completing
+// expect the same revision.
+func (t *task) cutOver(ctx context.Context) error {
+	own, _ := t.own()
+	failure := errors.New("it was interrupted by a change of the primary or a restart of its daemon")
+	if m := t.migration; m.In(model.MigrationCuttingOver) && m.Cutover.Epoch == own.leadership.Epoch {
+		if err := t.attempt(ctx); err == nil {
+			return nil
+		} else if ctx.Err() == nil {
+			failure = err
+		}
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), checkInterval)
+	defer cancel()
+	if err := t.Store.Linearize(ctx); err != nil {
+		return err
+	}
+	c, _ := t.Store.State().Cluster(t.cluster.Name)
+	if c.Migration == nil || c.Migration.Reversed != t.migration.Reversed {
+		return nil
+	}
+	if c.Migration.CutsOver() {
+		if _, err := server.Commit(ctx, t.Store, giveUpCutover(&c, failure.Error())); err != nil {
+			return err
+		}
+	}
+	if err := t.Node.ApplyFence(ctx, t.key.Instance); err != nil {
+		return err
+	}
+	return t.pausePoolers(ctx, 0)
+}
+
+func (t *task) attempt(ctx context.Context) error {
+	reverse := t.migration.Revision
+	cutover, err := t.prepare(ctx, reverse)
+	if err != nil {
+		return err
+	}
+	defer cutover.Close()
+	if reason := t.broken(cutover.Status); reason != "" {
+		return errors.New(reason)
+	}
+	t.checkpoint(ctx)
+	if err := cutover.CatchUp(ctx); err != nil {
+		return err
+	}
+	began := clock.SinceBoot()
+	if err := t.pausePoolers(ctx, time.Minute); err != nil {
+		return err
+	}
+	drained := clock.SinceBoot()
+	result, err := t.finish(ctx, cutover)
+	if err != nil {
+		return err
+	}
+	t.Log.Info("completing a cutover", "cluster", t.cluster.Name, "drain", drained-began, "proof", clock.SinceBoot()-drained)
+	m := withBaseline(t.migration, result.Reverse)
+	m.Link, m.Cutover.Result = reverse, clip(result.Summary)
+	_, err = server.Commit(ctx, t.Store,
+		t.event(model.SeverityInfo, "migration.cutover", "writes move from %s to %s: %s",
+			t.describe(t.publisher), t.describe(t.subscriber), m.Cutover.Result),
+		raftstore.CompleteCutover{Cluster: t.cluster.Name, Migration: m, FollowerEpoch: t.subscriber.leadership.Epoch})
+	return err
+}
+
+// prepare does what it can while clients still write. reverse is the number of the link in the other direction.
+func (t *task) prepare(ctx context.Context, reverse uint64) (*logical.Cutover, error) {
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	if err := cmp.Or(t.Node.ApplyFence(ctx, t.key.Instance), t.connect(ctx)); err != nil {
+		return nil, err
+	}
+	if err := t.subscribe(ctx); err != nil {
+		return nil, err
+	}
+	m := &t.migration
+	options := logical.CutoverOptions{
+		Counts: m.Kind == model.MigrationImport, Checksums: m.Cutover.Checksums, Fenced: t.publisher.cluster != nil,
+		KeepRoles: t.subscriber.cluster == nil,
+	}
+	if m.Cutover.Reverse {
+		link, err := t.newLink(ctx, reverse, t.subscriber, t.publisher)
+		if options.Reverse = &link; err != nil {
+			return nil, err
+		}
+	}
+	return t.link.PrepareCutover(ctx, t.baseline(), options)
+}
+
+// checkpoint shortens the restarts that an upgrade ends with. The second round writes what the first has let accumulate.
+func (t *task) checkpoint(ctx context.Context) {
+	if t.migration.Kind != model.MigrationUpgrade {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	for range 2 {
+		service.Each([]side{t.publisher, t.subscriber}, func(_ int, s side) {
+			all := logical.Server{Login: t.link.From.Login, Addresses: []model.Address{t.address(s, s.primary())}}
+			for _, i := range s.serving() {
+				if i != s.primary() {
+					all.Addresses = append(all.Addresses, t.address(s, i))
+				}
+			}
+			logical.Checkpoint(ctx, all)
+		})
+	}
+}
+
+// finish fences the publisher, and proves that the subscriber has all changes.
+func (t *task) finish(ctx context.Context, cutover *logical.Cutover) (result logical.Result, err error) {
+	m := t.migration
+	if m.Kind == model.MigrationUpgrade {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, maxFence)
+		defer cancel()
+	}
+	m.Phase, m.SourceReadOnly = model.MigrationFenced, m.Kind == model.MigrationImport
+	if err := t.commit(ctx, m); err != nil {
+		return result, err
+	}
+	if err := t.Node.ApplyFence(ctx, t.key.Instance); err != nil {
+		return result, err
+	}
+	if result, err = cutover.Finish(ctx); errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		err = fmt.Errorf("clients would have waited for more than %s: %w", maxFence, cmp.Or(err, ctx.Err()))
+	}
+	return result, err
+}
+
+// pausePoolers drains the poolers of an upgrade for at most limit, or resumes them if that is 0. After a cutover they
+// resume by themselves. It fails rather than interrupt a transaction of a pooler in transaction mode.
+func (t *task) pausePoolers(ctx context.Context, limit time.Duration) error {
+	from, spec := t.publisher, t.cluster.Spec.Pooler
+	if t.migration.Kind != model.MigrationUpgrade || !spec.Enabled() {
+		return nil
+	}
+	pause, drainTimeout := node.NewPause(*t.cluster, from.instances, from.leadership)
+	pause.Timeout = limit
+	ctx, cancel := context.WithTimeout(ctx, drainTimeout)
+	defer cancel()
+	neighbors := slices.DeleteFunc(spec.Neighbors(from.instances), func(i model.Instance) bool {
+		return slices.ContainsFunc(from.live, func(l api.LiveStatus) bool {
+			return l.Instance == i.Name && l.State == api.StateUnreachable
+		})
+	})
+	failures := make([]error, len(neighbors))
+	service.Each(neighbors, func(n int, i model.Instance) {
+		host, _ := t.Store.State().Host(i.Host)
+		switch err := t.Node.Peers.Call(ctx, host.API, node.MethodPausePoolers, pause, nil); {
+		case err == nil:
+		case ctx.Err() == nil:
+			failures[n] = fmt.Errorf("failed to reach the pooler on %s: %w", i.Host, err)
+		case spec.Mode == model.PoolTransaction:
+			failures[n] = fmt.Errorf("the pooler on %s still had open transactions after %s", i.Host, drainTimeout)
+		}
+	})
+	return errors.Join(failures...)
+}

@@ -1,0 +1,34 @@
+package migrations
+
+import (
+	"strings"
+
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+// Prepare checks a manifest against the cluster's migration, and returns warnings. It also lets the tags of a manifest
+// apply to instances that a cutover has renumbered. current is nil for a new cluster.
+func Prepare(state *raftstore.State, current, wanted *model.Cluster) (warnings []string, err error) {
+	if current == nil {
+		current = &model.Cluster{Name: wanted.Name}
+	}
+	wanted.FirstOrdinal, wanted.Spec.Tags = current.FirstOrdinal, current.Renumber(wanted.Spec.Tags)
+	if err := current.CheckMigration(wanted); err != nil {
+		return nil, err
+	}
+	if _, taken := wanted.Spec.Roles()[model.StandbyRole]; taken && NeedsSource(state, wanted) {
+		return nil, model.Invalid("spec.users."+model.StandbyRole, "its secret holds the credentials for %s", model.ImportField)
+	}
+	slots := current.ConsumerSlots()
+	if wanted.Spec.OnlineUpgrade && wanted.Spec.Version > current.Declared().Spec.Version && len(slots) > 0 {
+		warnings = append(warnings, "the cutover will lose logical slot "+strings.Join(slots, ", "))
+	}
+	return warnings, nil
+}
+
+// NeedsSource reports whether c, which need not be stored yet, connects to the server in its spec.pgctl.import.
+func NeedsSource(state *raftstore.State, c *model.Cluster) bool {
+	stored, exists := state.Cluster(c.Name)
+	return c.Spec.Import.Enabled() && (!exists || stored.Migration != nil && stored.Migration.Kind == model.MigrationImport)
+}

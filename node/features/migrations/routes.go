@@ -1,0 +1,167 @@
+package migrations
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/operations"
+	"github.com/pgctl/pgctl/node/server"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+// Handlers serves the requests about migrations.
+type Handlers struct {
+	Store      server.Store
+	LiveStatus LiveStatus
+}
+
+// Routes returns the route that steers a migration.
+func (h Handlers) Routes() []server.Route {
+	return []server.Route{{
+		Method: "POST", Path: "/clusters/{name}/migration", Role: model.Operator, Scope: server.ScopeCluster,
+		Handler: server.WithBody(h.Control),
+		Doc: server.Doc{
+			ID: "controlMigration", Summary: "Cut over, roll back, retry or end a logical import or an online upgrade",
+			Request: api.MigrationRequest{}, Response: api.UpgradePlan{},
+		},
+	}}
+}
+
+// Control plans a request about the cluster in the path, and commits it unless it is a dry run.
+func (h Handlers) Control(w http.ResponseWriter, r *http.Request, request api.MigrationRequest) error {
+	ctx, state, name := r.Context(), h.Store.State(), r.PathValue("name")
+	server.SetAuditDetail(ctx, request)
+	v := newView(state, h.LiveStatus, name)
+	if v == nil || v.cluster.Deleted != nil || v.migration.In(model.MigrationEnding) {
+		return model.Errorf(model.CodeNotFound, "%.80s has no logical import or online upgrade in progress", name)
+	}
+	plan, err := v.plan(request)
+	if err != nil {
+		return err
+	}
+	if plan.Index, plan.Revision = state.Index(), v.cluster.Revision; request.DryRun {
+		return server.WriteJSON(w, plan.Meta, plan)
+	}
+	commands := []raftstore.Command{
+		raftstore.SetMigration{Cluster: name, Migration: v.migration},
+		raftstore.Eventf(name, model.SeverityInfo, "migration.requested", "requested to %s", plan.Summary),
+	}
+	op := model.Operation{Cluster: name, Kind: model.OpCutover, Mode: model.ModeLogical}
+	if v.migration.CutsOver() {
+		op, err = operations.Start(ctx, h.Store, op, commands...)
+		plan.Index = op.Index
+	} else if plan.Index, err = server.Commit(ctx, h.Store, commands...); request.Action == api.MigrationRetry {
+		op = h.Store.State().LastOperation(name, model.OpCopy)
+	}
+	if plan.Operation = op.ID; err != nil {
+		return err
+	}
+	return server.WriteJSON(w, plan.Meta, plan)
+}
+
+// plan changes v.migration as the request asks, and describes that.
+func (v *view) plan(r api.MigrationRequest) (plan api.UpgradePlan, err error) {
+	switch m, name := &v.migration, v.cluster.Name; {
+	case r.Revision != 0 && r.Revision != v.cluster.Revision:
+		err = model.Errorf(model.CodeConflict, "cluster %s has changed since the plan was made", name).
+			WithHint("repeat the command")
+	case m.CutsOver():
+		err = model.Errorf(model.CodeConflict, "cluster %s is being cut over", name).WithHint("see pgctl operations %s", name)
+	case r.Action == api.MigrationCutover, r.Action == api.MigrationRollback:
+		if err = v.checkCutover(r); err == nil {
+			plan = v.planCutover(r)
+		}
+	case r.Action == api.MigrationRetry && m.In(model.MigrationCopying):
+		err = model.Errorf(model.CodeConflict, "the data is being copied already").WithHint("see pgctl operations %s", name)
+	case r.Action == api.MigrationRetry:
+		m.Phase, m.Copies, m.Error = model.MigrationCopying, 0, ""
+		plan.Summary = fmt.Sprintf("replace the data of %s by a new copy of %s", v.subscriber.name, v.publisher.name)
+	case r.Action == api.MigrationEnd:
+		return v.planEnd()
+	default:
+		err = model.Invalid("action", "must be cutover, rollback, retry or end")
+	}
+	return plan, err
+}
+
+func (v *view) checkCutover(r api.MigrationRequest) error {
+	m, c := &v.migration, v.cluster
+	switch slots := c.ConsumerSlots(); {
+	case m.Reversed != (r.Action == api.MigrationRollback):
+		return model.Errorf(model.CodeRefused, "writes go to %s already", v.describe(v.publisher))
+	case m.In(model.MigrationFailed):
+		return model.Errorf(model.CodeRefused, "%s lacks changes: %s", v.subscriber.name, m.Error).
+			WithHint("%s", api.MigrationHint(c))
+	case v.notReady() != "":
+		return model.Errorf(model.CodeRefused, "%s", v.notReady()).WithHint("nothing was changed; see pgctl status %s", c.Name)
+	case len(slots) > 0 && m.Kind == model.MigrationUpgrade && !r.AllowSlotLoss:
+		return model.Errorf(model.CodeRefused, "the cutover would lose logical slot %s", strings.Join(slots, ", ")).
+			WithHint("pass --allow-slot-loss, and resynchronize the consumers afterwards")
+	}
+	return nil
+}
+
+func (v *view) describe(s side) string {
+	if v.migration.Kind == model.MigrationUpgrade {
+		return fmt.Sprint("PostgreSQL ", s.cluster.Spec.Version)
+	}
+	return s.name
+}
+
+func (v *view) planCutover(r api.MigrationRequest) (plan api.UpgradePlan) {
+	m, from, to := &v.migration, v.describe(v.publisher), v.describe(v.subscriber)
+	own, _ := v.own()
+	upgrade := m.Kind == model.MigrationUpgrade
+	m.Phase, m.Cutover = model.MigrationCuttingOver, model.MigrationCutover{
+		Epoch: own.leadership.Epoch, Reverse: r.Reverse || upgrade || m.Reversed, Checksums: r.Checksums,
+	}
+	plan.Summary = fmt.Sprintf("move the writes from %s to %s, keeping every commit", from, to)
+	step := func(applies bool, format string, args ...any) {
+		if applies {
+			plan.Steps = append(plan.Steps, fmt.Sprintf(format, args...))
+		}
+	}
+	step(v.publisher.cluster == nil, "verify that writes to %s have stopped, and make it read-only", from)
+	step(upgrade && v.cluster.Spec.Pooler.Enabled(), "pause the poolers")
+	step(v.publisher.cluster != nil, "close the primary %s, and disconnect its clients", own.primary().Name)
+	step(true, "wait for the last change, and carry over the sequences and the tables that cannot be replicated")
+	step(r.Checksums, "compare the checksums of all tables, while writes wait")
+	step(!r.Checksums && !upgrade, "compare the row counts of all tables")
+	step(upgrade, "restart both versions on each other's ports; %s becomes the primary of %s",
+		v.subscriber.primary().Name, v.cluster.Name)
+	step(!upgrade, "open %s for writes", to)
+	step(m.Cutover.Reverse, "let %s follow, so that there is a way back", from)
+	before, after := hostsOf(v.publisher), hostsOf(v.subscriber)
+	step(upgrade && before != after, "the hosts change from %s to %s, so poolers may move, and lists of hosts in "+
+		"connection strings may be outdated", before, after)
+	return plan
+}
+
+// hostsOf lists the hosts of a side in the order in which they get poolers.
+func hostsOf(s side) string {
+	var hosts []string
+	for _, i := range (model.Pooler{Instances: len(s.instances)}).Neighbors(s.instances) {
+		hosts = append(hosts, i.Host)
+	}
+	return strings.Join(hosts, ", ")
+}
+
+func (v *view) planEnd() (plan api.UpgradePlan, err error) {
+	switch m, name := &v.migration, v.cluster.Name; {
+	case m.Kind == model.MigrationUpgrade:
+		plan.Summary = fmt.Sprintf("delete %s with the data of %s, and stay on %s", v.subscriber.name,
+			v.describe(v.subscriber), v.describe(v.publisher))
+	case m.Reversed:
+		plan.Summary = "stop sending changes to " + v.subscriber.name + ", which rules out a return"
+	case m.In(model.MigrationFailed):
+		plan.Summary = "open " + name + " with the data that it has, which MAY BE INCOMPLETE"
+	default:
+		return plan, model.Errorf(model.CodeRefused, "%s has not been cut over", name).
+			WithHint("run pgctl cutover %s, or pgctl import %[1]s --abort", name)
+	}
+	v.migration.Phase = model.MigrationEnding
+	return plan, nil
+}

@@ -1,0 +1,125 @@
+package migrations
+
+import (
+	"slices"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/operations"
+	"github.com/pgctl/pgctl/provision/postgres/config"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+// LiveStatus returns the heartbeat data of a cluster's instances.
+type LiveStatus = func(cluster string) []api.LiveStatus
+
+// newView returns nil if the cluster has no migration.
+func newView(state *raftstore.State, live LiveStatus, name string) *view {
+	c, _ := state.Cluster(name)
+	if c.Migration == nil {
+		return nil
+	}
+	publisher, subscriber := c.MigrationSides()
+	return &view{&c, *c.Migration, newSide(state, live, publisher), newSide(state, live, subscriber)}
+}
+
+func newSide(state *raftstore.State, live LiveStatus, name string) side {
+	c, exists := state.Cluster(name)
+	if !exists {
+		return side{name: name}
+	}
+	l, _ := state.Leadership(name)
+	return side{name, &c, l, slices.Collect(state.Instances(name)), live(name), state.Operations(name)}
+}
+
+// Requirements returns what the instances of a cluster or follower must configure.
+func Requirements(state *raftstore.State, name string) (r config.Migration) {
+	c, _ := state.Cluster(name)
+	m := c.Migration
+	if m == nil && !model.IsFollower(name) {
+		return r
+	}
+	l, _ := state.Leadership(name)
+	r.Fence = c.Fence(l.Epoch)
+	r.Feed = m.Is(model.MigrationImport) && (m.Reversed || m.CutsOver() && m.Cutover.Reverse)
+	for _, cluster := range []string{model.BaseName(name), model.FollowerOf(name)} {
+		for i := range state.Instances(cluster) {
+			if host, known := state.Host(i.Host); known {
+				r.Hosts = append(r.Hosts, host.Address)
+			}
+		}
+	}
+	return r
+}
+
+// TrackCopy follows the copy of a migration until a cutover would be accepted.
+func TrackCopy(o operations.View) model.Operation {
+	v := newView(o.State, o.LiveStatus, o.Cluster.Name)
+	if op, halted := o.Halted(); halted {
+		return op
+	} else if v == nil {
+		return o.Operation.Cancel("the migration has ended")
+	}
+	switch m, waiting := &v.migration, v.notReady(); {
+	case m.In(model.MigrationFailed):
+		return o.Operation.Fail(model.Errorf(model.CodeRefused, "%s", m.Error).WithHint("%s", api.MigrationHint(v.cluster)))
+	case m.Status.Problem != "":
+		return o.Operation.Await(model.WaitCluster, "waits: %s", m.Status.Problem)
+	case m.Status.Step != "":
+		op := o.Run("%s", m.Status.Step)
+		op.Progress = model.Progress{Done: m.Status.Done, Total: m.Status.Total}
+		return op
+	case waiting != "":
+		return o.Run("%s", waiting)
+	}
+	return o.Operation.Succeed("%s has the data of %s, and follows it", v.subscriber.name, v.publisher.name)
+}
+
+// TrackCutover follows the cutover of a migration until the new publisher accepts writes, and any way back works.
+func TrackCutover(o operations.View) model.Operation {
+	v := newView(o.State, o.LiveStatus, o.Cluster.Name)
+	if op, halted := o.Halted(); halted {
+		return op
+	} else if v == nil {
+		return o.Operation.Cancel("the migration has ended")
+	}
+	switch m := &v.migration; {
+	case m.In(model.MigrationCuttingOver):
+		return o.Run("letting %s catch up", v.subscriber.name)
+	case m.In(model.MigrationFenced):
+		return o.Run("verifying that %s has every change", v.subscriber.name)
+	case m.Cutover.Result == "":
+		return o.Operation.Fail(model.Errorf(model.CodeRefused, "%s", m.Cutover.Error).
+			WithHint("nothing is lost; writes still go to %s", v.publisher.name))
+	case v.publisher.unavailable() != "" || m.SourceReadOnly && !m.Reversed || m.Status == (model.MigrationStatus{}) &&
+		!m.In(model.MigrationFailed):
+		return o.Run("opening %s", v.publisher.name)
+	default:
+		return o.Operation.Succeed("%s accepts writes; %s", v.publisher.name, m.Cutover.Result)
+	}
+}
+
+// CancelCopy stops the copy of a migration and drops its slots.
+func CancelCopy(state *raftstore.State, op model.Operation) ([]raftstore.Command, error) {
+	c, _ := state.Cluster(op.Cluster)
+	if !c.Migration.In(model.MigrationCopying, model.MigrationFollowing) {
+		return nil, nil
+	}
+	m := afterBreak(*c.Migration, "the copy was canceled", true)
+	return []raftstore.Command{raftstore.SetMigration{Cluster: c.Name, Migration: m}}, nil
+}
+
+// CancelCutover gives up the cutover of a migration, unless it is complete.
+func CancelCutover(state *raftstore.State, op model.Operation) ([]raftstore.Command, error) {
+	c, _ := state.Cluster(op.Cluster)
+	if !c.Migration.CutsOver() {
+		return nil, model.Errorf(model.CodeRefused, "the cutover of %s can no longer be canceled", c.Name)
+	}
+	return []raftstore.Command{giveUpCutover(&c, "it was canceled")}, nil
+}
+
+func giveUpCutover(c *model.Cluster, reason string) raftstore.SetMigration {
+	m := *c.Migration
+	m.Phase, m.Cutover.Error = model.MigrationFollowing, clip(reason)
+	return raftstore.SetMigration{Cluster: c.Name, Migration: m}
+}
