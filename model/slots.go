@@ -13,6 +13,8 @@ type LogicalSlot struct {
 	// Resumed is where writes resumed after the last failover in which the consumer may have been ahead of the new
 	// primary. If it had seen WAL beyond that, it has skipped changes.
 	Resumed Position `json:"resumed,omitzero"`
+	// Unchecked is where writes resumed after the first such failover since which the consumer has not been seen.
+	Unchecked LSN `json:"unchecked,omitempty"`
 	// Gap, if not empty, is why the consumer may have missed changes. An operator clears it.
 	Gap string `json:"gap,omitempty"`
 }

@@ -16,6 +16,15 @@ type UpdateSlot struct {
 	Slot    model.LogicalSlot `json:"slot"`
 	Forget  bool              `json:"forget,omitempty"`
 	Found   bool              `json:"found,omitempty"` // clears model.GapLost
+	// Checked clears Unchecked if it equals the record's Resumed, which a later failover would have changed.
+	Checked model.Position `json:"checked,omitzero"`
+}
+
+func (c UpdateSlot) minLevel() int {
+	if c.Slot.Unchecked != 0 || c.Checked.LSN != 0 {
+		return 2
+	}
+	return 0
 }
 
 var slotName = regexp.MustCompile(`^[a-z0-9_]{1,63}$`)
@@ -44,6 +53,9 @@ func (c UpdateSlot) apply(t *tx) error {
 		return s.Name == slot.Name
 	})
 	slot.Slot, slot.Resumed = cmp.Or(slot.Slot, known.Slot), cmp.Or(slot.Resumed, known.Resumed)
+	if slot.Unchecked = cmp.Or(known.Unchecked, slot.Unchecked); c.Checked == slot.Resumed {
+		slot.Unchecked = 0
+	}
 	if known.Gap != model.GapLost {
 		slot.Gap = cmp.Or(known.Gap, slot.Gap)
 	} else if !c.Found {

@@ -26,3 +26,21 @@ func TestGapOfSlotStaysUntilItIsForgotten(t *testing.T) {
 		t.Errorf("after forgetting: %+v", c.LogicalSlots)
 	}
 }
+
+func TestSlotStaysUncheckedSinceTheFirstFailover(t *testing.T) {
+	m := newTestFSM(t)
+	feed := model.LogicalSlot{Name: "feed", Slot: model.Slot{Database: "shop", Plugin: "pgoutput"}}
+	failovers := []model.Position{{Timeline: 2, LSN: 100}, {Timeline: 3, LSN: 200}}
+	m.must(putCluster("shop"))
+	for _, at := range failovers {
+		s := feed
+		s.Resumed, s.Unchecked = at, at.LSN
+		m.must(UpdateSlot{Cluster: "shop", Slot: s})
+	}
+	for i, want := range []model.LSN{100, 0} {
+		m.must(UpdateSlot{Cluster: "shop", Slot: feed, Checked: failovers[i]})
+		if c, _ := m.state().Cluster("shop"); c.LogicalSlots[0].Unchecked != want {
+			t.Errorf("after the check of failover %d: %+v", i+1, c.LogicalSlots)
+		}
+	}
+}

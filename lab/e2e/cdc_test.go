@@ -73,6 +73,14 @@ func (p *publisher) awaitSubscriber() {
 	waitForResult(p.t, dsn(p.t, "sink"), countNumbers, fmt.Sprintf("%d up to %[1]d", p.rows))
 }
 
+func (p *publisher) awaitSubscriberError() {
+	p.t.Helper()
+	eventually(p.t, "the subscriber gets an error", func() (bool, string) {
+		out := mustRun(p.t, "logs", "sink")
+		return strings.Contains(out, `replication slot "sub" does not exist`), out
+	})
+}
+
 // receive runs pg_recvlogical on a new slot, and returns a function that waits until it has all rows.
 func (p *publisher) receive(slot string) (await func()) {
 	p.exec(dsn(p.t, p.name), "select pg_create_logical_replication_slot('"+slot+"', 'test_decoding')")
@@ -118,9 +126,9 @@ func (p *publisher) awaitStatus(texts ...string) {
 	})
 }
 
-// loseAhead kills the primary's host after the subscriber has got WAL that no standby has. If unreported is set,
+// getAhead returns the primary's host once the subscriber has got WAL that no standby has. If unreported is set,
 // no heartbeat has told of it either.
-func (p *publisher) loseAhead(kB int, unreported bool) (host string) {
+func (p *publisher) getAhead(kB int, unreported bool) (host string) {
 	_, host = primaryOf(p.t, p.name)
 	admin, sink := p.superuser(p.name), dsn(p.t, "sink")
 	senders, err := queryText(p.t, admin, `select string_agg(active_pid::text, ' ') from pg_replication_slots
@@ -137,8 +145,7 @@ func (p *publisher) loseAhead(kB int, unreported bool) (host string) {
 	}
 	p.exec(admin, fmt.Sprintf(`set synchronous_commit = local; insert into junk values ('phantom');
 		create table unseen as select repeat('x', 1000) from generate_series(1, %d)`, kB))
-	waitForResult(p.t, sink, "select count(*) from junk", "1")
-	mustRun(p.t, "dev", "kill", host)
+	waitForResult(p.t, sink, "select count(*) - (select count(*) from pg_subscription) from junk", "0")
 	return host
 }
 
@@ -177,7 +184,10 @@ func testSlotsSurvive(t *testing.T, major int) {
 		t.Errorf("a switchover has skipped WAL:\n%s", out)
 	}
 	var lost string
-	step(func() { lost = p.loseAhead(1000, false) })
+	step(func() {
+		lost = p.getAhead(1000, false)
+		mustRun(t, "dev", "kill", lost)
+	})
 	mustRun(t, "dev", "start", lost)
 	if major == 15 { // the rest is the same on all versions, and takes too long for make test
 		p.awaitCopies(2, 2)
@@ -247,12 +257,9 @@ func TestSlotStaysLostAfterRestore(t *testing.T) {
 	wantOutput(t, mustRun(t, "restore", p.name, "--to-lsn", lsn, "--dry-run"), "logical slot sub may be lost")
 	mustRun(t, "restore", p.name, "--to-lsn", lsn, "--confirm", p.name, "--wait")
 	p.awaitStatus("degraded", "sub is lost", "--forget sub")
-	eventually(t, "the subscriber gets an error", func() (bool, string) {
-		out := mustRun(t, "logs", "sink")
-		return strings.Contains(out, `replication slot "sub" does not exist`), out
-	})
+	p.awaitSubscriberError()
 	mustRun(t, "slots", p.name, "--forget", "sub") // without resynchronizing the subscriber
-	p.awaitStatus("degraded", "may have missed changes", "it has confirmed")
+	p.awaitStatus("degraded", "may have missed changes", "while the WAL ended")
 }
 
 // The worker of a subscription waits for a standby when its primary is closed. The next one must not confirm that row.
@@ -293,13 +300,28 @@ func TestClosedSubscriberConfirmsNothing(t *testing.T) {
 	waitForResult(t, target, countNumbers, "20 up to 20")
 }
 
-// The old primary has written more after its last heartbeat than the new one skips.
+// The old primary has written more after its last heartbeat than the new one skips. One consumer returns at once,
+// one when the WAL has passed its position, and one never, so that only the old primary can tell.
 func TestSlotGapIsReported(t *testing.T) {
 	p := newPublisher(t, 15, 3, strictlySynchronous)
 	p.subscribe(1, "enabled", "pgctl: {placement: {dataCenters: [c]}}")
-	p.awaitCopies(1, 2)
-	lost := p.loseAhead(30_000, true)
+	sink := p.superuser("sink")
+	p.exec(p.superuser(p.name), "create publication late for table junk")
+	p.exec(p.superuser(p.name), "select pg_create_logical_replication_slot('absent', 'pgoutput')")
+	p.exec(sink, "create subscription late connection $$"+p.query(sink, "select subconninfo from pg_subscription")+
+		"$$ publication late with (copy_data = false)")
+	p.awaitCopies(3, 2)
+	lost := p.getAhead(30_000, true)
+	p.exec(sink, "alter subscription late disable")
+	mustRun(t, "dev", "kill", lost)
 	p.write()
+	p.awaitStatus("degraded", "sub is lost")
+	p.awaitSubscriberError()
+
+	p.exec(dsn(t, p.name), "create table if not exists more as select repeat('x', 1000) from generate_series(1, 40000)")
+	p.exec(sink, "alter subscription late enable")
+	p.awaitStatus("late may have missed changes", "but writes resumed at")
+
 	mustRun(t, "dev", "start", lost)
-	p.awaitStatus("degraded", "sub may have missed changes")
+	p.awaitStatus("sub is lost", "absent may have missed changes")
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
+	"github.com/pgctl/pgctl/provision/postgres/control"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
@@ -62,7 +63,30 @@ func (g *consumerGuard) afterPromotion(ctx context.Context, task *node.Task) {
 			updates = append(updates, update)
 		}
 	}
+	for _, s := range updates { // separately, since the store refuses this field while a host runs an older pgctl
+		if s.Resumed.LSN != 0 {
+			updates = append(updates, model.LogicalSlot{Name: s.Name, Unchecked: s.Resumed.LSN})
+		}
+	}
 	go g.record(ctx, updates)
+}
+
+// checkConsumer returns why the consumer of a primary's slot may have skipped changes, or "". It is certain if the
+// consumer returns from a failover with a position beyond end, which only the old primary can have sent. An earlier
+// position can also come from a connection to the new primary that was too short to be seen.
+func checkConsumer(known model.LogicalSlot, s control.LogicalSlot, end model.LSN) (gap string, certain bool) {
+	const slack = 1 // some clients add a byte to their position
+	switch {
+	case s.Requested > end+slack:
+		return fmt.Sprintf("it asked for changes from %s on, while the WAL ended at %s", s.Requested, end),
+			known.Unchecked != 0
+	case s.Confirmed > end+slack:
+		return fmt.Sprintf("it has confirmed %s, while the WAL ended at %s", s.Confirmed, end), false
+	case known.Unchecked != 0 && s.Requested > known.Unchecked+slack:
+		return fmt.Sprintf("it asked for changes from %s on, but writes resumed at %s after a failover",
+			s.Requested, known.Unchecked), false
+	}
+	return "", false
 }
 
 // canBeAhead reports whether the consumer of a slot can have seen WAL that the instance in promotion lacks.

@@ -85,7 +85,8 @@ func (r *logicalSlots) unlessStopped(before protocolState, err error) error {
 }
 
 // record brings the store up to date with the primary's slots. A slot that vanishes from a primary that has had it was
-// dropped. One that the primary never had was lost, and keeps its record.
+// dropped. One that the primary never had was lost, and keeps its record. It drops a slot whose consumer is skipping
+// changes, so that the consumer gets an error.
 func (r *logicalSlots) record(
 	ctx context.Context, task *node.Task, local control.LogicalSlots, rc runtimeConfig,
 ) (reports model.SlotReports, err error) {
@@ -96,6 +97,7 @@ func (r *logicalSlots) record(
 		err = errors.Join(err, failure)
 		return failure == nil
 	}
+	var skipping []string
 	for _, name := range slices.Sorted(maps.Keys(local.ByName)) {
 		s := local.ByName[name]
 		known, _ := cluster.LogicalSlot(name)
@@ -103,11 +105,19 @@ func (r *logicalSlots) record(
 		if last, had := rc.LogicalSlots[name]; known.Gap == model.GapLost && (had && last == hadCopy || s.Synced) {
 			u.Found = true
 		}
-		if s.Confirmed > local.End && known.Gap == "" {
-			u.Slot.Gap = fmt.Sprintf("it has confirmed %s, while the WAL ended at %s", s.Confirmed, local.End)
+		gap, certain := checkConsumer(known, s, local.End)
+		if known.Gap == "" || known.Gap == model.GapLost {
+			u.Slot.Gap = gap
 		}
-		if (u.Found || u.Slot.Gap != "" || s.Slot != known.Slot) && !update(u) {
+		if known.Unchecked != 0 && s.Streaming && gap == "" {
+			u.Checked = known.Resumed
+		}
+		if (u.Found || u.Slot.Gap != "" || u.Checked.LSN != 0 || s.Slot != known.Slot) && !update(u) {
 			break
+		}
+		if certain {
+			skipping, reports = append(skipping, name), append(reports, model.SlotReport{Name: name, State: model.SlotMissing})
+			continue
 		}
 		owned[name] = epoch
 		report := model.SlotReport{Name: name, State: model.SlotInvalidated}
@@ -129,10 +139,15 @@ func (r *logicalSlots) record(
 			}
 		}
 	}
-	if err != nil {
-		return reports, err
+	if err == nil {
+		err = r.own(ctx, owned, rc.SyncSlots)
 	}
-	return reports, r.own(ctx, owned, rc.SyncSlots)
+	for _, name := range skipping { // no longer owned, so they keep their records
+		if err == nil {
+			err = r.pg.DropLogicalSlot(ctx, name)
+		}
+	}
+	return reports, err
 }
 
 func (r *logicalSlots) own(ctx context.Context, owned map[string]model.Epoch, sync bool) error {

@@ -3623,6 +3623,7 @@ components:
         database: {type: string, description: of a logical slot}
         plugin: {type: string, description: output plugin of a logical slot}
         resumed: {$ref: '#/components/schemas/Position', description: '`resumed` is where writes resumed after the last failover in which the consumer may have been ahead of the new primary. If it had seen WAL beyond that, it has skipped changes.'}
+        unchecked: {type: string, examples: [16/B374D848], description: '`unchecked` is where writes resumed after the first such failover since which the consumer has not been seen.'}
         gap: {type: string, description: '`gap`, if not empty, is why the consumer may have missed changes. An operator clears it.'}
     LoginMethods:
       type: object
@@ -4491,6 +4492,7 @@ components:
         database: {type: string, description: of a logical slot}
         plugin: {type: string, description: output plugin of a logical slot}
         resumed: {$ref: '#/components/schemas/Position', description: '`resumed` is where writes resumed after the last failover in which the consumer may have been ahead of the new primary. If it had seen WAL beyond that, it has skipped changes.'}
+        unchecked: {type: string, examples: [16/B374D848], description: '`unchecked` is where writes resumed after the first such failover since which the consumer has not been seen.'}
         gap: {type: string, description: '`gap`, if not empty, is why the consumer may have missed changes. An operator clears it.'}
         state: {type: string, enum: [usable, missing, invalidated, staged, behind, excluded], description: '`state` is that on the primary, and is omitted while that is unknown.'}
         lagBytes: {type: integer, description: WAL that the consumer has yet to confirm}

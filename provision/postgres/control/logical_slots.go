@@ -27,6 +27,9 @@ type LogicalSlot struct {
 	Invalidated        bool
 	// Failover and Synced exist from PostgreSQL 17 on. A Synced slot is Temporary until it has caught up.
 	Failover, Synced, Temporary bool
+	// Streaming is set if a consumer is known to run START_REPLICATION, and Requested is the position that it gave.
+	Streaming bool
+	Requested model.LSN
 }
 
 // LogicalSlots describes those of an instance at one time.
@@ -40,11 +43,15 @@ type LogicalSlots struct {
 
 // logicalSlotsSQL leaves out the slots that are being created, that end with their session, or that a subscription uses
 // to copy a table. It reads the end of the WAL last, so that no honest consumer is beyond it.
-const logicalSlotsSQL = `with slots as materialized (select s.*, to_jsonb(s) j from pg_replication_slots s)
+const logicalSlotsSQL = `with slots as materialized (select s.*, to_jsonb(s) j,
+		(select substring(query from '(?i)^\s*START_REPLICATION\s.*?LOGICAL\s+([0-9a-f]{1,8}/[0-9a-f]{1,8})\M')::pg_lsn
+			from pg_stat_get_activity(active_pid) where pid = active_pid and backend_type = 'walsender') requested
+		from pg_replication_slots s)
 	select json_build_object('ByName', json_object_agg(slot_name, json_build_object(
 			'database', database, 'plugin', plugin, 'Restart', restart_lsn, 'Confirmed', confirmed_flush_lsn,
 			'Invalidated', wal_status = 'lost' or j @> '{"conflicting": true}' or j->>'invalidation_reason' is not null,
-			'Failover', j->'failover', 'Synced', j->'synced', 'Temporary', temporary))
+			'Failover', j->'failover', 'Synced', j->'synced', 'Temporary', temporary,
+			'Streaming', requested is not null, 'Requested', requested))
 		filter (where slot_type = 'logical' and confirmed_flush_lsn is not null
 			and (not temporary or j @> '{"synced": true}') and slot_name !~ '^pg_\d+_sync_\d+_'),
 		'Standby', pg_is_in_recovery(), 'Enabled', current_setting('wal_level') = 'logical',
@@ -186,7 +193,7 @@ func (i *Instance) DropSlotCopy(ctx context.Context, name string) error {
 		where slot_name = $1 and slot_type = 'logical' and active_pid is null and pg_is_in_recovery()`, name)
 }
 
-// DropLogicalSlot drops a slot of a closed primary, if it exists.
+// DropLogicalSlot drops a slot of a primary, if it exists, and disconnects its consumer.
 func (i *Instance) DropLogicalSlot(ctx context.Context, name string) error {
 	if !slotNamePattern.MatchString(name) {
 		return fmt.Errorf("%.80q is not the name of a slot", name)
