@@ -111,7 +111,7 @@ func (c PutCluster) put(t *tx) error {
 	}
 	keepBackups(t, old, &next)
 	next.VirtualIPs, next.VirtualIPError, next.Unarchived = old.VirtualIPs, old.VirtualIPError, old.Unarchived
-	next.LogicalSlots = old.LogicalSlots
+	keepSlots(old, &next)
 	t.putCluster(&next)
 	t.useReservation(&next)
 	if err := t.updateFollower(next.Name); err != nil {

@@ -2,6 +2,7 @@ package raftstore
 
 import (
 	"cmp"
+	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -77,4 +78,17 @@ func (c UpdateSlot) apply(t *tx) error {
 	}
 	return Eventf(c.Cluster, model.SeverityError, "slot.gap",
 		"the consumer of logical slot %s may miss changes: %s", slot.Name, slot.Gap).apply(t)
+}
+
+// keepSlots gives next the records of old. A new cluster that is restored under its own name, as after a total loss,
+// has consumers that are ahead of it, so its declared logical slots begin as lost.
+func keepSlots(old, next *model.Cluster) {
+	if next.LogicalSlots = old.LogicalSlots; old.Revision != 0 || next.Spec.Clone.Cluster != next.Name {
+		return
+	}
+	for _, name := range slices.Sorted(maps.Keys(next.Spec.Slots)) {
+		if s := next.Spec.Slots[name]; s.Logical() && len(next.LogicalSlots) < model.MaxLogicalSlots {
+			next.LogicalSlots = append(next.LogicalSlots, model.LogicalSlot{Name: name, Slot: s, Gap: model.GapLost})
+		}
+	}
 }

@@ -325,3 +325,26 @@ func TestSlotGapIsReported(t *testing.T) {
 	mustRun(t, "dev", "start", lost)
 	p.awaitStatus("sub is lost", "absent may have missed changes")
 }
+
+// The recovered cluster has the address and passwords of the lost one, so consumers would find an empty slot.
+func TestSlotStaysLostAfterTotalLoss(t *testing.T) {
+	requireAgeAndZstd(t)
+	if _, err := testbed.remove(); err != nil { // playgrounds have fixed ports
+		t.Fatal(err)
+	}
+	lost := usePlayground(t, "lost")
+	p := newPublisher(t, 15, 1, "patroni: {slots: {idle: {type: logical, database: app, plugin: test_decoding}}}")
+	p.waitIdle(p.name, 1)
+	mustRun(t, "password", p.name, "app", "--rotate")
+	kit := writeKit(t)
+	awaitSnapshot(t, lost.dir+"/backups", lost.dir+"/snapshot.key", mustRun(t, "password", p.name, "app"))
+	loseAllHosts(t)
+
+	usePlayground(t, "new", "--no-backups")
+	wantOutput(t, mustRun(t, append(kit, "--wait")...), "logical slot idle is lost")
+	p.awaitStatus("degraded", "idle is lost")
+	p.waitIdle(p.name, 1)
+	p.expect(p.name, "select count(*) from pg_replication_slots where slot_name = 'idle'", "0")
+	mustRun(t, "slots", p.name, "--forget", "idle")
+	waitForResult(t, dsn(t, p.name), takeInserts, "0")
+}

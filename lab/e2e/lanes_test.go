@@ -83,7 +83,7 @@ var slowTests = []string{
 	"TestStandbyOfPatroni", "TestStandbyOfRepository", "TestTotalLossTwice",
 	"TestOnlineUpgradeFaults", "TestOnlineUpgradeFrom16InLeaseMode", "TestOnlineUpgradeFrom17",
 	"TestOnlineUpgradeFromLatest15", "TestOnlineUpgradeLosesHostInExchange", "TestLogicalImportAndReturn",
-	"TestDamageThatADrillFindsEndsTheWindow",
+	"TestDamageThatADrillFindsEndsTheWindow", "TestSlotStaysLostAfterTotalLoss",
 	"TestDamageFoundByQueryIsRepaired", "TestMajorUpgradeOfTablespace", "TestSecondRepositoryLifecycle",
 	"TestUndoByNameOnNewestVersion", "TestUndoInConsole", "TestUndoInConsoleOnNewestVersion", "TestUndoUnderFaults",
 	"TestSlotsSurviveOn16", "TestSlotsSurviveOn17", "TestSlotsSurviveOn18", "TestSlotOfPausedConsumer",

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -199,6 +200,11 @@ func (r *recovery) differences(c *model.Cluster, series lostSeries) (notes []str
 	}
 	if c.Spec.Instances == 0 {
 		notes = append(notes, "it was stopped, and is restored when it is started")
+	}
+	for _, name := range slices.Sorted(maps.Keys(c.Spec.Slots)) {
+		if c.Spec.Slots[name].Logical() {
+			notes = append(notes, "logical slot "+name+" is lost; see pgctl status "+c.Name)
+		}
 	}
 	spec := c.Spec
 	spec.ExtensionWorkers = model.WorkersStopped // as in any clone; this may be a rehearsal
