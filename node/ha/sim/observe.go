@@ -63,6 +63,9 @@ func (w *World) observe(h int) ha.Observation {
 		o.Slots = append(o.Slots, incarnation.Slot())
 	}
 	slices.Sort(o.Slots)
+	if w.LogicalSlot[h] {
+		o.LogicalSlots = model.SlotReports{{Name: "feed", State: model.SlotUsable}}
+	}
 	o.Timeline = p.timeline()
 	o.History = p.wal.history(p.replayed)
 	o.Parent = o.History.Parent()
