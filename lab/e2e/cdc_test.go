@@ -84,24 +84,43 @@ func (p *publisher) awaitSubscriberError() {
 // receive runs pg_recvlogical on a new slot, and returns a function that waits until it has all rows.
 func (p *publisher) receive(slot string) (await func()) {
 	p.exec(dsn(p.t, p.name), "select pg_create_logical_replication_slot('"+slot+"', 'test_decoding')")
-	file := filepath.Join(p.t.TempDir(), "changes")
-	cmd := exec.CommandContext(p.t.Context(), filepath.Join(p.bin, "pg_recvlogical"), "--dbname", dsn(p.t, p.name),
-		"--slot", slot, "--start", "--fsync-interval=1", "--status-interval=1", "--file", file)
-	if err := cmd.Start(); err != nil {
-		p.t.Fatal(err)
-	}
-	p.t.Cleanup(func() { _ = cmd.Wait() }) // it is killed
+	r := startReceiver(p.t, p.bin, dsn(p.t, p.name), slot)
 	return func() {
 		p.t.Helper()
 		eventually(p.t, "pg_recvlogical has all rows", func() (bool, string) {
-			text, err := os.ReadFile(file)
-			seen := map[string]bool{}
-			for _, row := range regexp.MustCompile(`numbers: INSERT: .*`).FindAllString(string(text), -1) {
-				seen[row] = true
-			}
-			return len(seen) == p.rows, fmt.Sprint(len(seen), " of ", p.rows, " ", err)
+			n := len(r.rows("numbers"))
+			return n == p.rows, fmt.Sprint(n, " of ", p.rows)
 		})
 	}
+}
+
+// receiver is a pg_recvlogical that reads a slot with the plugin test_decoding.
+type receiver struct {
+	file string
+	stop func()
+}
+
+func startReceiver(t testing.TB, bin, dsn, slot string) *receiver {
+	r := &receiver{file: filepath.Join(t.TempDir(), "changes")}
+	cmd := exec.Command(filepath.Join(bin, "pg_recvlogical"), "--dbname", dsn,
+		"--slot", slot, "--start", "--fsync-interval=1", "--status-interval=1", "--file", r.file)
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	r.stop = func() { _, _ = cmd.Process.Kill(), cmd.Wait() } // it may have been stopped before
+	t.Cleanup(r.stop)
+	return r
+}
+
+// rows returns the values of the column n in the inserts into a table that have arrived.
+func (r *receiver) rows(table string) map[int]bool {
+	text, _ := os.ReadFile(r.file) // it does not exist at first
+	seen := map[int]bool{}
+	for _, m := range regexp.MustCompile(table+`: INSERT: n\[integer\]:(\d+)\n`).FindAllSubmatch(text, -1) {
+		n, _ := strconv.Atoi(string(m[1]))
+		seen[n] = true
+	}
+	return seen
 }
 
 // awaitCopies waits until each of a number of slots is protected on all standbys, and the cluster is healthy.

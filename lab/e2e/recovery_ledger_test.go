@@ -23,6 +23,7 @@ type ledger struct {
 	dsn     string // empty while it must not connect
 	conn    *pgx.Conn
 	rows    int
+	acked   []int // the rows that the consumer must get
 }
 
 func (l *ledger) with(f func(*oracle.History)) {
@@ -82,7 +83,7 @@ func (l *ledger) write() error {
 	c := oracle.Change{Fact: fmt.Sprint("row ", l.rows), Begun: time.Now()}
 	err := l.exec(2*time.Second, fmt.Sprintf("insert into entry values (%d)", l.rows))
 	if err == nil {
-		c.Acked = time.Now()
+		c.Acked, l.acked = time.Now(), append(l.acked, l.rows)
 	}
 	l.history.Record(c)
 	return err

@@ -139,10 +139,18 @@ var knowsMaxDataLoss = sync.OnceValue(func() bool {
 })
 
 func (r *recoveryRound) manifest(name string, instances int, extra ...string) string {
+	var patroni []string
 	if r.SmallSegments {
-		extra = append(extra, "patroni: {initdb: {wal-segsize: '1'}}")
+		patroni = append(patroni, "initdb: {wal-segsize: '1'}")
 	}
+	if r.Consumer && name == r.name {
+		patroni = append(patroni, "slots: {feed: {type: logical, database: app, plugin: test_decoding}}")
+	}
+	extra = append(extra, "patroni: {"+strings.Join(patroni, ", ")+"}")
 	text := atVersion(manifest(name, instances, extra...), r.version)
+	if r.Consumer {
+		text = withParameters(text, "wal_level: logical")
+	}
 	return strings.Replace(text, "{app: []}", "{app: [superuser], spare: []}", 1)
 }
 
@@ -180,6 +188,7 @@ func (r *recoveryRound) create() {
 	r.ledger.connectTo(fmt.Sprintf("host=%s port=%d user=app password='%s' dbname=app target_session_attrs=read-write",
 		strings.Join(hosts, ","), getJSON[api.ClusterDetail](r.t, "show", r.name).Cluster.Port,
 		strings.TrimSpace(r.do("", "password", r.name, "app"))), true)
+	r.startFeed()
 }
 
 func (r *recoveryRound) stop() {
@@ -203,6 +212,7 @@ func (r *recoveryRound) haveStandby() {
 	if r.start(); r.Instances == 1 {
 		r.scale(2)
 	}
+	r.awaitProtection()
 }
 
 func (r *recoveryRound) delete() {
@@ -416,7 +426,7 @@ func (r *recoveryRound) replaceWith(fork fork, command ...string) {
 			r.t.Errorf("WRONG DATA in %s: %v", r.name, err)
 		}
 	})
-	r.databases, r.tablespaces, r.undoable = nil, nil, true
+	r.databases, r.tablespaces, r.undoable, r.feed.replaced = nil, nil, true, true
 	r.ledger.connectTo(dsn, true)
 }
 

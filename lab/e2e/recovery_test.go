@@ -55,8 +55,12 @@ func drawRound(seed uint64, n int, faults []recoveryFault) oracle.Round {
 	for _, f := range faults {
 		faultChoices = append(faultChoices, oracle.Choice{Name: f.name, Weight: f.weight})
 	}
-	return oracle.Draw(seed, n, operationChoices, faultChoices)
+	round := oracle.Draw(seed, n, operationChoices, faultChoices)
+	round.Consumer = round.Consumer && !slices.ContainsFunc(round.Steps, isUpgrade) // which its slot would hold
+	return round
 }
+
+func isUpgrade(s oracle.Step) bool { return strings.HasPrefix(s.Operation, upgradeOperation) }
 
 // playRounds runs a subtest for each round, named by its number. Each has a cluster of its own, so it can run alone.
 func playRounds(t *testing.T, site *backupSite, seed uint64, rounds int) {
@@ -82,6 +86,7 @@ type recoveryRound struct {
 	site   *backupSite
 	name   string // of the cluster, and the start of the names of its copies
 	ledger ledger
+	feed   feed
 
 	// These describe the cluster as it has been requested.
 	version, repository int
@@ -112,8 +117,7 @@ func (r *recoveryRound) logf(format string, args ...any) {
 
 func (r *recoveryRound) play() {
 	r.version, r.disarm = 15, func() {}
-	upgrades := func(s oracle.Step) bool { return strings.HasPrefix(s.Operation, upgradeOperation) }
-	if slices.ContainsFunc(r.Steps, upgrades) {
+	if slices.ContainsFunc(r.Steps, isUpgrade) {
 		installForUpgrade(r.t, binOf(r.t, 18))
 	}
 	defer r.purge()
@@ -132,6 +136,7 @@ func (r *recoveryRound) play() {
 	r.logf("checking the cluster itself")
 	r.calm()
 	r.start()
+	r.checkFeed()
 	r.checkTidy()
 	now := oracle.At(time.Now())
 	facts := r.observe(r.name)
@@ -175,6 +180,7 @@ func (r *recoveryRound) step(s oracle.Step) {
 		_, _ = r.windows() // what is promised during a fault counts too
 	} else {
 		r.checkPromises()
+		r.checkFeed()
 	}
 }
 
@@ -328,7 +334,7 @@ func (r *recoveryRound) checkTidy() {
 		for _, name := range []string{"scratch", "object", "rehearsal", "pgdata.new"} {
 			left = append(left, r.glob("/????????/"+name)...)
 		}
-		slots, err := queryText(r.t, r.ledger.target(), "select count(*) from pg_replication_slots")
+		slots, err := queryText(r.t, r.ledger.target(), "select count(*) from pg_replication_slots where slot_name <> 'feed'")
 		return status.Health == api.LevelHealthy && status.Operations == nil && left == nil &&
 			slots == strconv.Itoa(r.Instances-1), fmt.Sprintf("%s; left: %q; slots: %s %v", toJSON(status), left, slots, err)
 	})

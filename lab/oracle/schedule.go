@@ -29,6 +29,7 @@ type Round struct {
 	SmallSegments bool // WAL segments of 1 MB
 	Eager         bool // the lowest maxDataLoss
 	Second        bool // it has a second repository, which no fault strikes
+	Consumer      bool // it has a logical slot, which a client reads
 	Steps         []Step
 }
 
@@ -120,6 +121,7 @@ func Draw(seed uint64, round int, operations, faults []Choice) Round {
 	r := Round{
 		Instances: 1 + d.below("instances", 3)/2, Busy: d.roll("busy") < 0.4, Encrypted: d.roll("encrypted") < 0.6,
 		SmallSegments: d.roll("segments") < 0.4, Eager: d.roll("eager") < 0.5, Second: d.roll("second") < 0.35,
+		Consumer: d.roll("consumer") < 0.5,
 	}
 	drawn := make([]Choice, 2+d.below("steps", 3))
 	for i := range drawn {
@@ -180,6 +182,9 @@ func (s Step) String() string {
 func (r Round) String() string {
 	text := fmt.Sprintf("instances: %d, busy: %t, encrypted: %t, small segments: %t, eager: %t, second repository: %t",
 		r.Instances, r.Busy, r.Encrypted, r.SmallSegments, r.Eager, r.Second)
+	if r.Consumer {
+		text += ", with a consumer"
+	}
 	for i, s := range r.Steps {
 		text += fmt.Sprintf("\n%d. %s", i+1, s)
 	}
