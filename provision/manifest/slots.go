@@ -89,6 +89,9 @@ func (r *reader) checkSlots() {
 		case !config.LogicalDecodingEnabled(spec.Parameters):
 			r.problem(at, model.Errorf(model.CodeInvalid, "a logical slot needs logical decoding").
 				WithHint("add wal_level: logical to spec.postgresql.parameters"))
+		case !slices.Contains(config.PermittedOutputPlugins(spec.Parameters), slot.Plugin):
+			r.warn(at, "current PostgreSQL releases refuse the plugin "+slot.Plugin+" unless the parameter "+
+				config.OutputPlugins+" lists it")
 		}
 	}
 }

@@ -2,9 +2,11 @@ package manifest
 
 import (
 	"cmp"
+	"slices"
 	"strings"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/provision/postgres/config"
 )
 
 // workersSection covers the background workers of preloaded libraries.
@@ -15,7 +17,17 @@ var workersSection = section{
 			text("Whether preloaded libraries such as pg_cron run their background workers; a clone begins with stopped",
 				string(model.WorkersRunning), string(model.WorkersStopped))),
 	},
-	diff: diffWorkers,
+	check: (*reader).checkCron,
+	diff:  diffWorkers,
+}
+
+func (r *reader) checkCron() {
+	const name = "cron.use_background_workers"
+	spec := &r.cluster.Spec
+	if slices.Contains(spec.WorkerLibraries(), "pg_cron") && config.Value(spec.Parameters, name) == "" {
+		r.warn(r.at("spec.postgresql.parameters.shared_preload_libraries"),
+			"the jobs of pg_cron log in without a password, which fails by default; set "+name+" to on")
+	}
 }
 
 func (r *reader) extensionWorkers(p *element, into *model.ExtensionWorkers) {
