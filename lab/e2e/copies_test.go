@@ -161,6 +161,7 @@ func TestMajorUpgradeOfSubscriber(t *testing.T) {
 
 	raiseVersion(t, text, 18)
 	awaitUpgrade(t, s.name, model.UpgradeHeld)
+	wantOutput(t, mustRun(t, "major-upgrade", "show", s.name), "subscription feed", "empty its tables")
 	mustRun(t, "major-upgrade", "retry", s.name, "--accept-losses", "--wait", "--timeout=200s")
 	s.expect(s.name, majorVersion, "18")
 	execAt(t, s.superuser(s.name), "create extension amcheck")

@@ -41,8 +41,8 @@ const lossesSQL = `
 	select format('%s slot %I', slot_type, slot_name) from pg_replication_slots, server
 	where slot_name !~ '^pgctl_' and not temporary and (slot_type = 'physical' or before17)
 	union
-	select format('the position of subscription %I, which will be disabled', subname) from pg_subscription, server
-	where before17
+	select format('the position of subscription %I, which will be disabled (afterwards, empty its tables, drop it '
+		'and create it again)', subname) from pg_subscription, server where before17
 	union
 	select format('replication origin %I', roname) from pg_replication_origin where roname !~ '^pg_'
 	union
