@@ -147,18 +147,19 @@ function instanceCard({ cluster, leadership }, instance) {
 function slotsCard(slots) {
   if (!slots) return null;
   const state = (s) =>
-    s.gap ? status("May have a gap", "bad") :
     s.state === "missing" ? status("Lost", "bad") :
+    s.gap ? status("May have a gap", "bad") :
     s.state === "invalidated" ? status("Invalidated", "bad") :
     !s.state ? status("Unknown", "warn") :
     s.protectedOn ? status("Protected", "good") : status("Unprotected", "warn");
+  const copies = (s) => [...(s.protectedOn ?? []).map((name) => `${name} has a copy`), ...(s.unprotected ?? [])];
   const columns = [
     { label: "Slot", cell: (s) => s.name },
     { label: "Database", cell: (s) => s.database },
     { label: "State", cell: state },
-    { label: "Lag", cell: (s) => bytes(s.lagBytes) },
-    { label: "Retained WAL", cell: (s) => bytes(s.retainedBytes) },
-    { label: "Copies", cell: (s) => [...(s.protectedOn ?? []), ...(s.unprotected ?? [])].join("; ") || MISSING },
+    { label: "Lag", cell: (s) => (s.state === "usable" ? bytes(s.lagBytes) : MISSING) },
+    { label: "Retained WAL", cell: (s) => (s.state === "usable" ? bytes(s.retainedBytes) : MISSING) },
+    { label: "Copies", cell: (s) => copies(s).join("; ") || MISSING },
   ];
   return card("Logical replication slots", muted(count(slots.length, "slot")), plainTable(columns, slots));
 }
