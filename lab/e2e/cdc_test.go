@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/lab/browser"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -43,7 +44,7 @@ func newPublisher(t *testing.T, major, instances int, extra ...string) *publishe
 		fmt.Sprintf(`{version: "%d", parameters: {wal_level: logical}}`, major)).
 		Replace(manifest(p.name, instances, extra...))
 	apply(t, p.manifest)
-	waitHealthy(t, p.name, instances-1)
+	p.awaitHealthy(instances - 1)
 	p.exec(dsn(t, p.name), "create table numbers (n int primary key); create table junk (x text)")
 	p.exec(p.superuser(p.name), "create publication feed for table numbers, junk")
 	return p
@@ -134,6 +135,14 @@ func (p *publisher) awaitCopies(slots, standbys int) {
 		}
 		return protected, toJSON(all)
 	})
+	p.awaitHealthy(standbys)
+}
+
+func (p *publisher) awaitHealthy(standbys int) {
+	p.t.Helper()
+	if strings.Contains(p.manifest, "mode: lease") {
+		standbys = 0 // none is synchronous
+	}
 	waitHealthy(p.t, p.name, standbys)
 }
 
@@ -207,6 +216,8 @@ func testSlotsSurvive(t *testing.T, major int) {
 		lost = p.getAhead(1000, false)
 		mustRun(t, "dev", "kill", lost)
 	})
+	p.expect(p.name, "select count(*) from junk", "0")
+	p.expect("sink", "select count(*) from junk", "1") // it keeps the commit that the failover has discarded
 	mustRun(t, "dev", "start", lost)
 	if major == 15 { // the rest is the same on all versions, and takes too long for make test
 		p.awaitCopies(2, 2)
@@ -226,6 +237,25 @@ func testSlotsSurvive(t *testing.T, major int) {
 		waitForResult(t, "user=pgctl dbname=app host="+sockets+" port="+port,
 			"select string_agg(slot_name, ' ') from pg_replication_slots where slot_type = 'logical'", "recv")
 	}
+}
+
+// In lease mode a failover can discard acknowledged rows, but consumers miss none of those that remain or follow.
+func TestSlotsInLeaseMode(t *testing.T) {
+	p := newPublisher(t, 15, 2, "pgctl: {durability: {mode: lease}, placement: {dataCenters: [a, b]}}")
+	awaitReceiver := p.receive("recv")
+	p.subscribe(1, "enabled", "pgctl: {placement: {dataCenters: [c]}}")
+	p.awaitCopies(2, 1)
+	p.write()
+	mustRun(t, "switchover", p.name, "--wait")
+	p.awaitCopies(2, 1)
+	p.awaitSubscriber()
+	lost := p.getAhead(100, false)
+	mustRun(t, "dev", "kill", lost)
+	p.write()
+	p.awaitSubscriber()
+	awaitReceiver()
+	mustRun(t, "dev", "start", lost)
+	p.awaitCopies(2, 1)
 }
 
 const takeInserts = "select count(*) from pg_logical_slot_get_changes('idle', null, null) where data like '%INSERT%'"
@@ -340,6 +370,15 @@ func TestSlotGapIsReported(t *testing.T) {
 	p.exec(dsn(t, p.name), "create table if not exists more as select repeat('x', 1000) from generate_series(1, 40000)")
 	p.exec(sink, "alter subscription late enable")
 	p.awaitStatus("late may have missed changes", "but writes resumed at")
+	t.Run("console", func(t *testing.T) {
+		b := browser.Start(t)
+		b.Open(startCLI(t, "ui", "--no-browser")())
+		b.Await(`find("tr", "feed")`)
+		b.Eval(`location.hash = "/clusters/feed"`)
+		b.Await(`/absent.*Protected.*late.*May have a gap.*sub.*Lost/s.test(find(".card", "Logical replication")?.innerText)`)
+		b.Eval(`find(".card", "Logical replication").scrollIntoView({block: "center"})`)
+		b.Screenshot("slots")
+	})
 
 	mustRun(t, "dev", "start", lost)
 	p.awaitStatus("sub is lost", "absent may have missed changes")

@@ -5,8 +5,10 @@ import (
 	"net/url"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
@@ -143,6 +145,37 @@ func TestRestoredCopyLeavesSlotOfPglogical(t *testing.T) {
 	execAt(t, provider, "insert into item values (99)")
 	waitForResult(t, subscriber, items, "11")
 	s.expect("trial", items, "0")
+}
+
+// The launcher of pg_cron 1.4.2 would not return if closing a primary ended it.
+func TestJobsRunAfterFailoverAndReopening(t *testing.T) {
+	requireLibrary(t, "pg_cron")
+	s := &backupStory{t: t, name: "scheduled"}
+	apply(t, withParameters(manifest(s.name, 3, "pgctl: {placement: {dataCenters: [a, b, c]}}"),
+		"shared_preload_libraries: pg_cron, cron.database_name: app, cron.use_background_workers: 'on'"))
+	waitHealthy(t, s.name, 2)
+	s.exec(dsn(t, s.name), "create table beat ()")
+	execAt(t, s.superuser(s.name), "create extension pg_cron",
+		"set role postgres; select cron.schedule('* * * * *', 'insert into public.beat default values')")
+	_, lost := primaryOf(t, s.name)
+	mustRun(t, "dev", "kill", lost)
+	target := dsn(t, s.name)
+	s.exec(target, "truncate beat")
+	_, host := primaryOf(t, s.name)
+	others := slices.DeleteFunc(slices.Clone(playgroundHosts), func(h string) bool { return h == host || h == lost })
+	for _, other := range others {
+		mustRun(t, "dev", "kill", other)
+	}
+	eventually(t, "the primary is closed", func() (bool, string) {
+		out, err := queryText(t, target, "select 1")
+		return err != nil, out
+	})
+	for _, other := range others {
+		mustRun(t, "dev", "start", other)
+	}
+	s.exec(target, "truncate beat")
+	time.Sleep(time.Until(time.Now().Truncate(time.Minute).Add(time.Minute))) // when the job is due
+	waitForResult(t, target, "select count(*) > 0 from beat", "true")
 }
 
 // pg_upgrade starts the old server after it has read the next transaction ID, while the publisher has changes to send.
