@@ -403,6 +403,8 @@ func TestSlotStaysLostAfterTotalLoss(t *testing.T) {
 	p.awaitStatus("degraded", "idle is lost")
 	p.waitIdle(p.name, 1)
 	p.expect(p.name, "select count(*) from pg_replication_slots where slot_name = 'idle'", "0")
+	p.exec(dsn(t, p.name), "select pg_create_logical_replication_slot('idle', 'test_decoding')")
+	p.awaitStatus("degraded", "lost and created again")
 	mustRun(t, "slots", p.name, "--forget", "idle")
-	waitForResult(t, dsn(t, p.name), takeInserts, "0")
+	p.awaitCopies(1, 0)
 }

@@ -104,9 +104,11 @@ func (r *logicalSlots) record(
 		u := raftstore.UpdateSlot{Slot: model.LogicalSlot{Name: name, Slot: s.Slot}}
 		if last, had := rc.LogicalSlots[name]; known.Gap == model.GapLost && (had && last == hadCopy || s.Synced) {
 			u.Found = true
+		} else if known.Gap == model.GapLost && !had { // or its copies would pass for the original after a switchover
+			u.Slot.Gap = "the slot was lost and created again"
 		}
 		gap, certain := checkConsumer(known, s, local.End)
-		if known.Gap == "" || known.Gap == model.GapLost {
+		if gap != "" && (known.Gap == "" || known.Gap == model.GapLost) {
 			u.Slot.Gap = gap
 		}
 		if known.Unchecked != 0 && s.Streaming && gap == "" {
