@@ -74,6 +74,7 @@ func Health(v HealthView) ClusterStatus {
 		return cmp.Compare(b.Level.severity(), a.Level.severity())
 	})
 	status.Volumes, status.Slots = h.describeVolumes(), h.describeSlots()
+	status.PubSub = h.describePubSub()
 	status.Problems, status.Notes = append([]Problem{}, h.problems...), h.notes()
 	if len(h.problems) > 0 {
 		status.Health, status.Summary = h.problems[0].Level, h.problems[0].Message
@@ -232,6 +233,7 @@ func (h *healthChecker) checkSteady() {
 			h.eachRepository(func() { h.checkRepository(primary) })
 			h.checkVacuum(primary)
 			h.checkSlots()
+			h.checkPubSub()
 		})
 	}
 	h.concerning(ConcernRedundancy, func() { h.checkRedundancy(primary) })

@@ -55,6 +55,8 @@ type ClusterStatus struct {
 
 	Slots []SlotStatus `json:"slots,omitempty"` // the logical ones, by name
 
+	PubSub []model.PubSubReport `json:"pubSub,omitempty"` // the declared publications and subscriptions
+
 	Maintenance *MaintenanceStatus `json:"maintenance,omitempty"` // nil without a window and without planned work
 	Operations  []model.Operation  `json:"operations,omitempty"`  // that have not ended, oldest first
 

@@ -322,6 +322,8 @@ type LiveStatus struct {
 	SecondRepository model.ArchiveStatus `json:"secondRepository,omitzero"`
 	// PoolerError is the reason why a pooler on the instance's host does not work, or why the primary cannot serve one.
 	PoolerError string `json:"poolerError,omitempty"`
+	// PubSub is the state of the declared publications and subscriptions on a primary.
+	PubSub []model.PubSubReport `json:"pubSub,omitempty"`
 	// Volumes has the use of the instance's volumes, in steps of one percent. It is empty until that is measured.
 	Volumes []model.VolumeUsage `json:"volumes,omitempty"`
 	// VacuumBlocker is the replication slot on the primary that keeps VACUUM from removing dead rows.

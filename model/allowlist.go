@@ -50,6 +50,12 @@ func (s *ClusterSpec) References() []Reference {
 	if s.Archive.Dir != "" {
 		all = append(all, Reference{DirectoryReference, s.Archive.Dir, "spec.pgctl.archive.directory"})
 	}
+	for _, name := range s.SubscriptionNames() {
+		addresses, _ := s.Subscriptions[name].Addresses() // none for a cluster
+		for _, a := range addresses {
+			all = append(all, Reference{ServerReference, a.String(), SubscriptionsField + "." + name + ".host"})
+		}
+	}
 	for _, service := range Services {
 		for _, address := range s.VirtualIPs[service] {
 			all = append(all, Reference{AddressReference, address, "spec.pgctl.virtualIPs." + string(service)})

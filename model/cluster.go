@@ -114,6 +114,9 @@ type ClusterSpec struct {
 	PreparedDatabases map[string]PreparedDatabase `json:"preparedDatabases,omitempty"`
 	Slots             map[string]Slot             `json:"slots,omitempty"` // permanent replication slots
 
+	Publications  map[string]Publication  `json:"publications,omitempty"`
+	Subscriptions map[string]Subscription `json:"subscriptions,omitempty"`
+
 	MaintenanceWindows []string `json:"maintenanceWindows,omitempty"` // in UTC, such as Sat:23:00-02:00
 
 	TLS      TLS      `json:"tls,omitzero"`

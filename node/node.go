@@ -172,6 +172,8 @@ type Config struct {
 	ReportLiveness func(stuck string)
 	// PoolerError returns why this host's poolers of a cluster do not work, or "". It may be nil and must not block.
 	PoolerError func(cluster string) string
+	// PubSub returns the state of a primary's publications and subscriptions. It may be nil and must not block.
+	PubSub func(model.Incarnation) []model.PubSubReport
 	// Repository returns what is verified in the repository of a primary. It may be nil and must not block.
 	Repository func(i model.Incarnation, second bool) model.ArchiveStatus
 	// Volumes returns the use of an instance's volumes. It may be nil and must not block.

@@ -68,6 +68,9 @@ func (a *agent) buildReport(v ha.InstanceView, observed Observation, queued stri
 	if a.node.PoolerError != nil {
 		report.PoolerError = a.node.PoolerError(v.Self.Cluster)
 	}
+	if a.node.PubSub != nil && report.Primary {
+		report.PubSub = a.node.PubSub(v.Self.Incarnation)
+	}
 	if a.node.Repository != nil {
 		report.Repository = a.node.Repository(v.Self.Incarnation, false)
 		report.SecondRepository = a.node.Repository(v.Self.Incarnation, true)

@@ -63,8 +63,8 @@ func (c PutCluster) apply(t *tx) error {
 }
 
 func (c PutCluster) minLevel() int {
-	if s := &c.Cluster.Spec; s.Import.Enabled() || s.OnlineUpgrade {
-		return migrationLevel
+	if s := &c.Cluster.Spec; s.Import.Enabled() || s.OnlineUpgrade || len(s.Publications)+len(s.Subscriptions) > 0 {
+		return 2
 	}
 	return 0
 }

@@ -7,9 +7,6 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-// migrationLevel is the feature level of logical imports and online upgrades.
-const migrationLevel = 2
-
 // maxMigration bounds what a host can add to a cluster's row, in bytes of JSON.
 const maxMigration = 64 << 10
 

@@ -140,6 +140,9 @@ func printStatus(w io.Writer, list []api.ClusterStatus) {
 		for _, slot := range c.Slots {
 			fmt.Fprintf(w, "  slot %s\n", slot.Describe())
 		}
+		for _, r := range c.PubSub {
+			fmt.Fprintf(w, "  %s\n", r.Describe())
+		}
 		if c.Volumes != "" {
 			fmt.Fprintf(w, "  volumes: %s\n", c.Volumes)
 		}

@@ -88,6 +88,9 @@ var slowTests = []string{
 	"TestDamageFoundByQueryIsRepaired", "TestMajorUpgradeOfTablespace", "TestSecondRepositoryLifecycle",
 	"TestUndoByNameOnNewestVersion", "TestUndoInConsole", "TestUndoInConsoleOnNewestVersion", "TestUndoUnderFaults",
 	"TestSlotsSurviveOn16", "TestSlotsSurviveOn17", "TestSlotsSurviveOn18", "TestSlotOfPausedConsumer",
+	"TestSubscriptionSurvivesOn15", "TestSubscriptionSurvivesOn16", "TestSubscriptionSurvivesOn17",
+	"TestSubscriptionSurvivesOn18", "TestSubscriptionFollowsTablesOn15", "TestSubscriptionFollowsTablesOn18",
+	"TestSubscriptionThroughUpgradeFrom15", "TestSubscriptionThroughUpgradeFrom17",
 	"TestSlotStaysLostAfterRestore", "TestClosedSubscriberConfirmsNothing", "TestSlotGapIsReported",
 }
 

@@ -125,6 +125,14 @@ func (h *handlers) deleteCluster(w http.ResponseWriter, r *http.Request) error {
 	if slot := c.Spec.Standby.Slot; slot != "" {
 		message += "; replication slot " + slot + " retains WAL on the source until it is dropped"
 	}
+	for _, name := range c.Spec.SubscriptionNames() {
+		if s := c.Spec.Subscriptions[name]; s.Cluster != "" {
+			message += "; subscription " + name + " loses its slot on " + s.Cluster
+		} else {
+			message += "; replication slot " + c.SubscriptionSlot(name, true) + " retains WAL on " + s.Host +
+				" until it is dropped"
+		}
+	}
 	return writeStarted(w, index, message, h.Store.State().LastOperation(c.Name, model.OpDelete).ID)
 }
 

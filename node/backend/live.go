@@ -197,6 +197,7 @@ func liveStatus(received node.InstanceReport, primaryLSN model.LSN) api.LiveStat
 		Repository:        r.Repository,
 		SecondRepository:  r.SecondRepository,
 		PoolerError:       r.PoolerError,
+		PubSub:            r.PubSub,
 		Volumes:           r.Volumes,
 		DiskFull:          r.DiskFull,
 		VacuumBlocker:     r.VacuumBlocker,

@@ -27,6 +27,7 @@ import (
 	"github.com/pgctl/pgctl/node/features/gitsync"
 	"github.com/pgctl/pgctl/node/features/logs"
 	"github.com/pgctl/pgctl/node/features/poolers"
+	"github.com/pgctl/pgctl/node/features/subscriptions"
 	"github.com/pgctl/pgctl/node/features/upgrades"
 	"github.com/pgctl/pgctl/node/features/volumes"
 	"github.com/pgctl/pgctl/node/gossip"
@@ -126,6 +127,7 @@ type daemon struct {
 	sampler  *monitor.Sampler
 	volumes  *volumes.Manager
 	poolers  *poolers.Manager
+	pubSub   *subscriptions.Agent
 
 	namedSecrets *secrets.Reader
 	tokenChecker *pamoauth.Checker

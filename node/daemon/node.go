@@ -39,6 +39,7 @@ func (d *daemon) newNode(deps instance.Deps) *node.Node {
 		WallClock:      time.Now,
 		RecordEvent:    d.events.record,
 		PoolerError:    d.poolers.Problem,
+		PubSub:         d.pubSub.Reports,
 		Repository:     d.windows.Status,
 		Volumes:        d.volumes.Usage,
 		ReportLiveness: systemdWatchdog(d.log),
@@ -88,17 +89,20 @@ func (d *daemon) instanceDeps() instance.Deps {
 			_, err := d.store.Apply(ctx, c)
 			return err
 		},
-		Changed:       store.clusterIndex,
-		InputsChanged: func(cluster string) uint64 { return max(store.inputIndex(cluster), clones.Changed(cluster)) },
-		Leadership:    store.leadership,
-		RecordEvent:   d.events.record,
-		Log:           d.log,
+		Changed: store.clusterIndex,
+		InputsChanged: func(cluster string) uint64 {
+			return max(store.inputIndex(cluster), clones.Changed(cluster), d.pubSub.Changed(cluster))
+		},
+		Leadership:  store.leadership,
+		RecordEvent: d.events.record,
+		Log:         d.log,
 
 		Source:         d.sourceDeps(),
 		PrepareRestore: d.backups.Restore,
 		CloneAddresses: clones.Addresses,
 		Migration:      func(name string) config.Migration { return migrations.Requirements(d.store.State(), name) },
-		Background:     append(d.teamsDeps().Reconcilers(), logs.TableReconciler()),
+		Subscribers:    d.pubSub.Addresses,
+		Background:     append(d.teamsDeps().Reconcilers(), logs.TableReconciler(), d.pubSub.Reconciler()),
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/pgctl/pgctl/node/features"
 	"github.com/pgctl/pgctl/node/features/backups"
 	"github.com/pgctl/pgctl/node/features/logs"
+	"github.com/pgctl/pgctl/node/features/subscriptions"
 	"github.com/pgctl/pgctl/node/gossip"
 	"github.com/pgctl/pgctl/node/identity"
 	"github.com/pgctl/pgctl/node/instance"
@@ -105,6 +106,9 @@ func (d *daemon) open() error {
 	d.live = &backend.Live{IsServer: cfg.Cluster.Server, Store: d.store, Peers: d.peers}
 	d.backups = &backups.Agent{} // instances refer to it, and it to the node
 	d.windows = &backups.WindowKeeper{Agent: d.backups, LiveStatus: d.live.Instances, RuntimeDir: cfg.RuntimeDir()}
+	d.pubSub = &subscriptions.Agent{
+		Store: d.store, Secrets: d.namedSecrets, Passwords: d.secrets.Passwords, RecordEvent: d.events.record,
+	}
 	deps := d.instanceDeps()
 	d.drainer = backups.NewDrainer(d.backups, deps.Outboxes)
 	deps.OnUnarchived = d.drainer.Wake

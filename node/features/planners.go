@@ -8,6 +8,7 @@ import (
 	"github.com/pgctl/pgctl/node/features/copies"
 	"github.com/pgctl/pgctl/node/features/imports"
 	"github.com/pgctl/pgctl/node/features/migrations"
+	"github.com/pgctl/pgctl/node/features/subscriptions"
 	"github.com/pgctl/pgctl/node/features/upgrades"
 	"github.com/pgctl/pgctl/provision/manifest"
 )
@@ -18,6 +19,7 @@ func Planners() []backend.Planner {
 		{Prepare: checkAllowed},
 		{Prepare: checkStandby},
 		{Prepare: prepareMigration},
+		{Prepare: checkSubscriptions},
 		{Prepare: prepareBackups},
 		{Prepare: prepareCopy},
 		{Prepare: checkBackupKeys},
@@ -52,6 +54,12 @@ func checkStandby(p *backend.Plan) error {
 
 func prepareMigration(p *backend.Plan) error {
 	warnings, err := migrations.Prepare(p.State, p.Current, p.Wanted)
+	p.Warnings = append(p.Warnings, warnings...)
+	return err
+}
+
+func checkSubscriptions(p *backend.Plan) error {
+	warnings, err := subscriptions.CheckSpec(p.State, p.Current, p.Wanted)
 	p.Warnings = append(p.Warnings, warnings...)
 	return err
 }

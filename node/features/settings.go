@@ -16,6 +16,7 @@ import (
 	"github.com/pgctl/pgctl/node/features/logs"
 	"github.com/pgctl/pgctl/node/features/people"
 	"github.com/pgctl/pgctl/node/features/scrub"
+	"github.com/pgctl/pgctl/node/features/subscriptions"
 	"github.com/pgctl/pgctl/node/features/teams"
 	"github.com/pgctl/pgctl/node/features/ui"
 	"github.com/pgctl/pgctl/node/secrets"
@@ -48,6 +49,7 @@ func SecretUses(state *raftstore.State, cluster *model.Cluster) []secrets.Use {
 	for _, uses := range []secrets.Uses{
 		backups.SecretUses,
 		imports.SecretUses,
+		subscriptions.SecretUses,
 		teams.SecretUses,
 		func(state *raftstore.State, _ *model.Cluster) []secrets.Use {
 			return introspectionSecret(state.SettingValue)

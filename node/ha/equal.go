@@ -45,6 +45,7 @@ func (r *Report) SameState(o *Report) bool {
 		r.Settings == o.Settings &&
 		r.LastError == o.LastError &&
 		r.PoolerError == o.PoolerError &&
+		slices.EqualFunc(r.PubSub, o.PubSub, samePubSub) &&
 		slices.Equal(r.Volumes, o.Volumes) &&
 		r.Leased == o.Leased &&
 		r.Guarded == o.Guarded &&
@@ -84,3 +85,8 @@ func sameSender(a, b WALSender) bool {
 }
 
 func sameSlot(a, b model.SlotReport) bool { return a.Name == b.Name && a.State == b.State }
+
+func samePubSub(a, b model.PubSubReport) bool {
+	a.Lag = b.Lag
+	return a == b
+}

@@ -246,6 +246,8 @@ type Report struct {
 	SecondRepository model.ArchiveStatus `json:"secondRepository,omitzero"`
 	// PoolerError, if not empty, is why connection pooling on the host does not work. It is for display only.
 	PoolerError string `json:"poolerError,omitempty"`
+	// PubSub is the state of the declared publications and subscriptions on a primary.
+	PubSub []model.PubSubReport `json:"pubSub,omitempty"`
 	// Volumes is the use of the instance's volumes. It is for display only.
 	Volumes []model.VolumeUsage `json:"volumes,omitempty"`
 

@@ -35,19 +35,28 @@ func (s *Secrets) servePasswords(_ context.Context, from, cluster string) (map[s
 		}
 	}
 	state := s.Store.State()
+	wanted, exists := state.Cluster(cluster)
+	allowed := map[string]bool{}
 	for i := range state.InstancesOf(from) {
-		clone, _ := state.Cluster(i.Cluster)
-		if source, copying := state.CopySource(&clone); copying && source.Name == cluster {
-			all, err := s.decryptPasswords(cluster)
-			return map[string]string{pgconfig.ReplicationRole: all[pgconfig.ReplicationRole]}, err
+		local, _ := state.Cluster(i.Cluster)
+		if source, copying := state.CopySource(&local); copying && source.Name == cluster {
+			allowed[pgconfig.ReplicationRole] = true
+		}
+		if exists && local.SubscribesTo(&wanted) {
+			allowed[pgconfig.SubscriberRole] = true
 		}
 	}
-	return nil, model.Errorf(model.CodeUnauthorized, "host %s has no instance of cluster %s", from, cluster)
+	if len(allowed) == 0 {
+		return nil, model.Errorf(model.CodeUnauthorized, "host %s has no instance of cluster %s", from, cluster)
+	}
+	passwords, err := s.decryptPasswords(cluster)
+	maps.DeleteFunc(passwords, func(role, _ string) bool { return !allowed[role] })
+	return passwords, err
 }
 
 // Passwords returns the passwords of a cluster's managed roles, by role name. On an agent it fails with
 // model.CodeUnauthorized unless an instance of the cluster is assigned to the host. The host of a live clone gets
-// the replication password of its source while it copies that.
+// the replication password of its source while it copies that, and the host of a subscriber that of SubscriberRole.
 func (s *Secrets) Passwords(ctx context.Context, cluster string) (map[string]string, error) {
 	if s.IsServer {
 		return s.decryptPasswords(cluster)
@@ -99,6 +108,9 @@ func (s *Secrets) GenerateMissing(cluster model.Cluster) ([]model.Secret, error)
 	}
 	if cluster.Spec.Pooler.Enabled() {
 		roles = append(roles, cluster.Spec.Pooler.User)
+	}
+	if len(cluster.Spec.Publications) > 0 {
+		roles = append(roles, pgconfig.SubscriberRole)
 	}
 	var secrets []model.Secret
 	for _, shared := range s.Store.State().SharedPasswords(&cluster) {

@@ -43,3 +43,23 @@ func TestHostOfLiveCloneGetsOnlyReplicationPassword(t *testing.T) {
 		t.Errorf("after the copy: %v", err)
 	}
 }
+
+func TestHostOfSubscriberGetsOnlyItsPassword(t *testing.T) {
+	s := &Secrets{IsServer: true, Store: NewStore(t)}
+	shop := model.Cluster{Name: "shop", Team: "acme"}
+	shop.Spec.Publications = map[string]model.Publication{"feed": {}}
+	passwords, err := s.GenerateMissing(shop)
+	check(t, err)
+	for team, want := range map[string]int{"acme": 1, "rival": 0} {
+		sink := model.Cluster{Name: team, Team: team}
+		sink.Spec.Subscriptions = map[string]model.Subscription{"feed": {Cluster: "shop"}}
+		_, err := server.Commit(t.Context(), s.Store,
+			raftstore.PutCluster{Cluster: shop, Secrets: passwords}, raftstore.PutCluster{Cluster: sink},
+			raftstore.SetInstances{Cluster: team, Put: []model.Instance{{Name: team + "-0", Cluster: team, Host: team}}})
+		check(t, err)
+		got, err := s.servePasswords(t.Context(), team, "shop")
+		if len(got) != want || want > 0 && got[pgconfig.SubscriberRole] == "" {
+			t.Errorf("the host of team %s gets %d passwords: %v", team, len(got), err)
+		}
+	}
+}

@@ -29,6 +29,8 @@ type configurator struct {
 	cloneAddresses                func(cluster string) []string         // may be nil
 	migration                     func(cluster string) config.Migration // may be nil
 
+	subscribers func(cluster string) map[string][]string // may be nil
+
 	// mu is held from reading the runtime configuration until the files reflect it. Otherwise a reconciler could
 	// overwrite the files of a step with older ones.
 	mu sync.Mutex
@@ -228,6 +230,12 @@ func (c *configurator) settings(spec model.ClusterSpec, st *protocolState) (conf
 	if c.migration != nil {
 		settings.Migration = c.migration(c.self.Cluster)
 		settings.Migration.Hosts = withLoopback(settings.Migration.Hosts)
+	}
+	if c.subscribers != nil {
+		settings.Subscribers = c.subscribers(c.self.Cluster)
+		for database, addresses := range settings.Subscribers {
+			settings.Subscribers[database] = withLoopback(addresses)
+		}
 	}
 	if spec.TLS.SecretName != "" {
 		settings.TLS.ClientCA = c.pg.ClientCA()

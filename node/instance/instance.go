@@ -59,7 +59,9 @@ type Deps struct {
 	CloneAddresses func(cluster string) []string
 	// Migration returns what a cluster's migration requires of its configuration, as of now. It may be nil.
 	Migration func(cluster string) config.Migration
-	Source    SourceDeps
+	// Subscribers returns the addresses of the hosts of a cluster's subscribers, by database. It may be nil.
+	Subscribers func(cluster string) map[string][]string
+	Source      SourceDeps
 	// Background lists the reconcilers that features add to every instance.
 	Background []BackgroundReconciler
 	Log        *slog.Logger

@@ -124,6 +124,9 @@ func (r *roleReconciler) desired(spec model.ClusterSpec) roles.Spec {
 	if spec.Pooler.Enabled() {
 		users[spec.Pooler.User] = nil
 	}
+	if len(spec.Publications) > 0 { // policies do not filter the changes, so they must not filter the first copy
+		users[config.SubscriberRole] = []string{"REPLICATION", "BYPASSRLS"}
+	}
 	desired.Users, desired.Passwords = users, r.passwords
 	return withLogins(desired)
 }

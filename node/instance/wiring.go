@@ -99,6 +99,7 @@ func (c *components) connect(deps Deps) {
 	c.config = &configurator{
 		env: c.env, state: c.state, cluster: c.cluster, trial: c.trial, gate: c.gate,
 		listen: deps.Address, socketDir: c.pg.Sockets(), daemonUser: deps.DaemonUser, migration: deps.Migration,
+		subscribers:    deps.Subscribers,
 		cloneAddresses: deps.CloneAddresses, walSpace: deps.Disks.measureWALSpace(c.self.Name, c.pg.Data, c.pg.WALRoot),
 	}
 	if !c.pg.Version.LacksPAM {

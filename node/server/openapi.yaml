@@ -2827,6 +2827,8 @@ components:
         onlineUpgrade: {type: boolean, description: major upgrades use logical replication instead of pg_upgrade}
         preparedDatabases: {type: object, additionalProperties: {$ref: '#/components/schemas/PreparedDatabase'}}
         slots: {type: object, additionalProperties: {$ref: '#/components/schemas/Slot'}, description: permanent replication slots}
+        publications: {type: object, additionalProperties: {$ref: '#/components/schemas/Publication'}}
+        subscriptions: {type: object, additionalProperties: {$ref: '#/components/schemas/Subscription'}}
         maintenanceWindows: {type: array, items: {type: string}, description: 'in UTC, such as Sat:23:00-02:00'}
         tls: {$ref: '#/components/schemas/TLS'}
         rotation: {$ref: '#/components/schemas/Rotation'}
@@ -2855,6 +2857,7 @@ components:
         recoveryWindows: {type: array, items: {$ref: '#/components/schemas/RecoveryWindow'}, description: '`recoveryWindows` are the periods of the current series of backups to which the cluster can be restored, oldest first. The end of the last one is the latest restorable time.'}
         secondRecoveryWindows: {type: array, items: {$ref: '#/components/schemas/RecoveryWindow'}, description: '`secondRecoveryWindows` are the same for its second repository.'}
         slots: {type: array, items: {$ref: '#/components/schemas/SlotStatus'}, description: 'the logical ones, by name'}
+        pubSub: {type: array, items: {$ref: '#/components/schemas/PubSubReport'}, description: the declared publications and subscriptions}
         maintenance: {$ref: '#/components/schemas/MaintenanceStatus', description: absent without a window and without planned work}
         operations: {type: array, items: {$ref: '#/components/schemas/Operation'}, description: 'that have not ended, oldest first'}
         upgradeCanceled: {type: boolean, description: the data keeps a lower version than the manifest declares}
@@ -3581,6 +3584,7 @@ components:
         repository: {$ref: '#/components/schemas/ArchiveStatus', description: '`repository` is what the primary''s host has verified in the backup repository.'}
         secondRepository: {$ref: '#/components/schemas/ArchiveStatus', description: '`secondRepository` is the same for the second one.'}
         poolerError: {type: string, description: '`poolerError` is the reason why a pooler on the instance''s host does not work, or why the primary cannot serve one.'}
+        pubSub: {type: array, items: {$ref: '#/components/schemas/PubSubReport'}, description: '`pubSub` is the state of the declared publications and subscriptions on a primary.'}
         volumes: {type: array, items: {$ref: '#/components/schemas/VolumeUsage'}, description: '`volumes` has the use of the instance''s volumes, in steps of one percent. It is empty until that is measured.'}
         vacuumBlocker: {type: string, description: '`vacuumBlocker` is the replication slot on the primary that keeps VACUUM from removing dead rows.'}
         logicalSlots: {type: array, items: {$ref: '#/components/schemas/SlotReport'}, description: '`logicalSlots` is the state of the cluster''s logical slots on this instance.'}
@@ -4093,6 +4097,23 @@ components:
         before: {type: string, format: date-time, description: spare the series that ended after this time}
         forget: {type: boolean, description: 'remove them from the history, and leave their files alone'}
         dryRun: {type: boolean}
+    PubSubReport:
+      type: object
+      description: PubSubReport describes a publication or subscription that is declared, or that has yet to be dropped.
+      required: [kind, name, state]
+      properties:
+        kind: {type: string, enum: [publication, subscription]}
+        name: {type: string}
+        state: {type: string, enum: [active, copying, failing, unknown]}
+        reason: {type: string, description: why it is not active}
+        lagBytes: {type: integer, description: '`lagBytes` is the publisher''s WAL that a subscription has yet to confirm. It is also omitted while it is unknown.'}
+    Publication:
+      type: object
+      description: Publication is a declared publication.
+      required: [database, tables]
+      properties:
+        database: {type: string}
+        tables: {type: array, items: {type: string}, description: 'as SCHEMA.TABLE, sorted'}
     RecoverRequest:
       type: object
       description: RecoverRequest is the body of POST /v1/servers/{name}/recover.
@@ -4559,6 +4580,7 @@ components:
         recoveryWindows: {type: array, items: {$ref: '#/components/schemas/RecoveryWindow'}, description: '`recoveryWindows` are the periods of the current series of backups to which the cluster can be restored, oldest first. The end of the last one is the latest restorable time.'}
         secondRecoveryWindows: {type: array, items: {$ref: '#/components/schemas/RecoveryWindow'}, description: '`secondRecoveryWindows` are the same for its second repository.'}
         slots: {type: array, items: {$ref: '#/components/schemas/SlotStatus'}, description: 'the logical ones, by name'}
+        pubSub: {type: array, items: {$ref: '#/components/schemas/PubSubReport'}, description: the declared publications and subscriptions}
         maintenance: {$ref: '#/components/schemas/MaintenanceStatus', description: absent without a window and without planned work}
         operations: {type: array, items: {$ref: '#/components/schemas/Operation'}, description: 'that have not ended, oldest first'}
         upgradeCanceled: {type: boolean, description: the data keeps a lower version than the manifest declares}
@@ -4571,6 +4593,18 @@ components:
         ageMs: {type: integer, description: time since the state was known to be current; 0 for consistent reads}
         clusters: {type: array, items: {$ref: '#/components/schemas/ClusterStatus'}, description: 'worst first, then by name'}
         installation: {$ref: '#/components/schemas/InstallationStatus', description: absent for a caller that is restricted to a team}
+    Subscription:
+      type: object
+      description: Subscription is a declared subscription. Its publisher is either `cluster`, or the server that the later fields name.
+      required: [database, publication]
+      properties:
+        database: {type: string, description: in the subscriber}
+        publication: {type: string}
+        cluster: {type: string, description: of the same team}
+        host: {type: string, description: 'comma-separated, as in libpq'}
+        port: {type: string, description: 'one for all hosts or one for each; empty: 5432'}
+        sourceDatabase: {type: string}
+        secret: {type: string, description: 'has username and password, and optionally sslmode and ca.crt'}
     Switchover:
       type: object
       description: Switchover is an operator-requested change of primary that is in progress. A new Raft leader restarts its timeout.

@@ -193,6 +193,7 @@ func CloneOf(source model.Cluster, name string, target model.Clone) *model.Clust
 	target.Cluster = source.Name
 	c.Name, c.Spec.Clone, c.Spec.Tags, c.Spec.Instances = name, target, nil, max(c.Spec.Instances, 1)
 	c.Spec.Standby, c.Spec.Import, c.Spec.DeletionProtection = model.Standby{}, model.Import{}, false
+	c.Spec.Subscriptions = nil
 	if source.UpgradePending() {
 		c.Spec.Version = source.Upgrade.From
 	}

@@ -44,6 +44,7 @@ var sections = []section{
 	standbySection,
 	migrationSection,
 	workersSection,
+	pubSubSection,
 	logicalBackupSection,
 	poolerSection,
 	virtualIPsSection,

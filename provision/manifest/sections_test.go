@@ -3,6 +3,7 @@ package manifest
 import (
 	"fmt"
 	"reflect"
+	"strings"
 	"testing"
 	"time"
 
@@ -86,6 +87,12 @@ func fullCluster() *model.Cluster {
 		},
 		DeletionProtection: true,
 
+		Publications: map[string]model.Publication{"orders": {Database: "shop", Tables: []string{"public.orders"}}},
+		Subscriptions: map[string]model.Subscription{
+			"prices": {Database: "shop", Publication: "prices", Host: "a", Port: "5433", SourceDatabase: "erp", Secret: "erp"},
+			"stock":  {Database: "shop", Publication: "stock", Cluster: "depot"},
+		},
+
 		Standby: model.Standby{Hosts: "a,b", Ports: "5433", Slot: "copy", Cluster: "origin", UID: "7512"},
 		Import:  model.Import{Hosts: "a,b", Ports: "5433", Databases: []string{"shop"}, SkipExtensions: []string{"rum"}},
 
@@ -99,6 +106,7 @@ func zeroEachField(t *testing.T, path string, v reflect.Value, flush func(), vis
 	t.Helper()
 	switch kind := v.Kind(); {
 	case path == "Spec.Pooler.Resources.MemoryRequest": // poolers reserve nothing
+	case v.IsZero() && strings.HasPrefix(path, "Spec.Subscriptions["): // cluster and host exclude each other
 	case v.IsZero() || (kind == reflect.Map || kind == reflect.Slice) && v.Len() == 0:
 		t.Errorf("%s is not set; add it to fullCluster and to a section", path)
 	case kind == reflect.Struct && v.Type() != reflect.TypeFor[time.Time]():

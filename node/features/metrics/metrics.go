@@ -155,6 +155,7 @@ func (s Sources) addInstallation(b *batch, statuses []api.ClusterStatus) {
 		addScrubs(b, state, &cluster, l)
 		addSlots(b, status.Slots, l)
 		addMigration(b, cluster.Migration, l)
+		addPubSub(b, status.PubSub, l)
 		addOperations(b, state.Operations(status.Name), l)
 		addMaintenance(b, status.Maintenance, l)
 		b.gauge("cluster_volume_errors", "Instances with a volume that cannot be created, mounted or grown.",
@@ -206,6 +207,20 @@ func addScrubs(b *batch, state *raftstore.State, c *model.Cluster, l labels) {
 	b.gauge("cluster_damaged_instances", "Instances with invalid pages or read errors.", damaged, l)
 	b.gauge("cluster_oldest_scrub_timestamp_seconds",
 		"Earliest of the instances' last scrubs; the cluster's creation stands for none.", float64(oldest.Unix()), l)
+}
+
+func addPubSub(b *batch, all []model.PubSubReport, l labels) {
+	for _, r := range all {
+		active, l := flag(r.State == model.PubSubActive), l.with(string(r.Kind), r.Name)
+		if r.Kind == model.KindPublication {
+			b.gauge("cluster_publication_active", "Whether a declared publication has all its tables.", active, l)
+			continue
+		}
+		b.gauge("cluster_subscription_active", "Whether a declared subscription applies changes to all tables.", active, l)
+		if r.HasLag() {
+			b.gauge("cluster_subscription_lag_bytes", "WAL that a subscription has yet to confirm.", float64(r.Lag), l)
+		}
+	}
 }
 
 func addSlots(b *batch, all []api.SlotStatus, l labels) {

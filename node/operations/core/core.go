@@ -141,6 +141,8 @@ func trackRotation(v operations.View) model.Operation {
 		managed, applied = true, v.Status(primary).AppliedReplicationPassword
 	case config.DefaultSuperuser:
 		managed = true
+	case config.SubscriberRole:
+		managed = len(spec.Publications) > 0
 	case spec.Pooler.User:
 		managed = managed || spec.Pooler.Enabled()
 	}

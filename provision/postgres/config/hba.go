@@ -2,11 +2,18 @@ package config
 
 import (
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"strings"
 
 	"github.com/pgctl/pgctl/model"
+)
+
+// The roles of declared publications and subscriptions.
+const (
+	SubscriberRole = "pgctl_subscriber" // on a publisher: the login of the clusters that subscribe to it
+	ApplyRole      = "pgctl_apply"      // on a subscriber: owns the subscriptions, and has no password
 )
 
 // identMap is the pg_ident map from the daemon's OS users to AgentRole and RescueRole.
@@ -58,15 +65,34 @@ func (s Settings) hba() (string, error) {
 	if err != nil {
 		return "", err
 	}
+	subscribers, err := s.subscriberLines()
+	if err != nil {
+		return "", err
+	}
 	migration, err := s.migrationLines()
 	if err != nil {
 		return "", err
 	}
 	if lines = append(lines, migration...); s.Open && !s.fenced() {
-		lines = append(lines, user...)
+		lines = slices.Concat(lines, subscribers, user)
 	}
 	lines = append(lines, "local all,replication all reject", "host all,replication all all reject")
 	return strings.Join(lines, "\n") + "\n", nil
+}
+
+// subscriberLines admits the subscribers to their databases, and keeps the user's lines from admitting more.
+func (s Settings) subscriberLines() (lines []string, err error) {
+	for _, database := range slices.Sorted(maps.Keys(s.Subscribers)) {
+		hosts, err := networks("subscribers", s.Subscribers[database])
+		if err != nil {
+			return nil, err
+		}
+		for _, host := range hosts {
+			lines = append(lines, "hostssl "+hbaQuote(database)+" "+SubscriberRole+" "+host+" scram-sha-256")
+		}
+	}
+	const both = SubscriberRole + "," + ApplyRole
+	return append(lines, "local all,replication "+both+" reject", "host all,replication "+both+" all reject"), nil
 }
 
 // userLines returns the pg_hba.conf lines that admit clients while the instance is open.

@@ -80,8 +80,11 @@ type Settings struct {
 	FollowerRole   string   // in a standby cluster, the role as which members stream
 	HBA            []string // user pg_hba.conf lines, replacing the default client lines
 	AllowedSources []string // client CIDR blocks, in addition to Members and loopback
-	TokenRole      string   // if set, the default client lines let its members log in with a token
-	DaemonUser     string   // OS user that, like root, may connect as AgentRole
+
+	Subscribers map[string][]string // by database: the addresses from which SubscriberRole may connect
+
+	TokenRole  string // if set, the default client lines let its members log in with a token
+	DaemonUser string // OS user that, like root, may connect as AgentRole
 
 	Migration Migration
 }

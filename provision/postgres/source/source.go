@@ -35,6 +35,8 @@ type Login struct {
 	Password string
 	SSLMode  string
 	CA       []byte // PEM
+
+	ChannelBinding bool // refuse a server that does not prove with SCRAM that it knows the password
 }
 
 // String omits the password.
@@ -75,6 +77,9 @@ func (l Login) config(a model.Address, database string) (*pgx.ConnConfig, error)
 	}
 	cfg.User, cfg.Password, cfg.Database, cfg.ConnectTimeout = l.User, l.Password, database, connectTimeout
 	cfg.RuntimeParams = map[string]string{"application_name": "pgctl-standby"}
+	if l.ChannelBinding {
+		cfg.ChannelBinding, cfg.RequireAuth = "require", "scram-sha-256"
+	}
 	cfg.DefaultQueryExecMode = pgx.QueryExecModeSimpleProtocol
 	if l.verifies() {
 		cfg.TLSConfig.VerifyConnection = func(state tls.ConnectionState) error { return l.verify(state, a.Host) }

@@ -18,6 +18,7 @@ export function overviewTab(page, cluster) {
     migrationCard(cluster.value.cluster) ?? upgradeCard(cluster.value.cluster.upgrade),
     topology(cluster.value),
     slotsCard(cluster.value.status.slots),
+    pubSubCard(cluster.value.status.pubSub),
     !cluster.value.cluster.deleted && connect(),
     operations(),
     history(cluster.value),
@@ -142,6 +143,20 @@ function instanceCard({ cluster, leadership }, instance) {
     live.volumes?.map(volumeUsage),
     note && h("p.muted", sentence(note)),
     h("footer", h("a", { href: link("pgview") }, "Processes"), h("a", { href: link("logs") }, "Logs")));
+}
+
+function pubSubCard(reports) {
+  if (!reports) return null;
+  const states = { active: ["Active", "good"], copying: ["Copying", "warn"], failing: ["Failing", "bad"] };
+  const hasLag = (r) => r.lagBytes || (r.kind === "subscription" && r.state === "active");
+  const columns = [
+    { label: "Name", cell: (r) => r.name },
+    { label: "Kind", cell: (r) => r.kind },
+    { label: "State", cell: (r) => status(...(states[r.state] ?? ["Unknown", "warn"])) },
+    { label: "Lag", cell: (r) => (hasLag(r) ? bytes(r.lagBytes ?? 0) : MISSING) },
+    { label: "Reason", cell: (r) => r.reason ?? MISSING },
+  ];
+  return card("Publications and subscriptions", null, plainTable(columns, reports));
 }
 
 function slotsCard(slots) {

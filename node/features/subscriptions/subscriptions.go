@@ -1,0 +1,146 @@
+// Package subscriptions keeps the declared publications and subscriptions in place, and reports on them. It stores
+// nothing: the catalogs tell what pgctl has created, and the name of a slot tells its subscriber.
+package subscriptions
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/instance"
+	"github.com/pgctl/pgctl/node/secrets"
+	"github.com/pgctl/pgctl/provision/postgres/config"
+	"github.com/pgctl/pgctl/provision/postgres/control"
+	"github.com/pgctl/pgctl/provision/postgres/pubsub"
+	"github.com/pgctl/pgctl/provision/postgres/source"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+// reportLifetime keeps a pass that hangs from leaving an old state in the status.
+const reportLifetime = time.Minute
+
+// Agent serves the instances of a host. It is safe for concurrent use.
+type Agent struct {
+	Store       *raftstore.Store
+	Secrets     *secrets.Reader
+	Passwords   func(ctx context.Context, cluster string) (map[string]string, error)
+	RecordEvent func(model.Event)
+
+	reports sync.Map // model.Incarnation → datedReports
+}
+
+type datedReports struct {
+	all []model.PubSubReport
+	at  time.Duration
+}
+
+// Reports returns the outcome of a primary's last pass. It does not block.
+func (a *Agent) Reports(i model.Incarnation) []model.PubSubReport {
+	stored, _ := a.reports.Load(i)
+	if r, ok := stored.(datedReports); ok && clock.SinceBoot()-r.at < reportLifetime {
+		return r.all
+	}
+	return nil
+}
+
+// Reconciler returns the reconciler of an instance.
+func (a *Agent) Reconciler() instance.BackgroundReconciler {
+	return instance.BackgroundReconciler{
+		Name: "subscriptions", Interval: time.Second, Timeout: 15 * time.Minute,
+		New: func(self model.Instance, pg *control.Instance) instance.Reconciler {
+			return &reconciler{Agent: a, self: self, pg: pg}
+		},
+	}
+}
+
+// subscribersOf returns the clusters that may connect to a publisher, each with a database. One that has removed its
+// subscription is admitted until it has dropped the slot.
+func subscribersOf(state *raftstore.State, name string) (all []struct{ cluster, database string }) {
+	publisher, _ := state.Cluster(name)
+	if len(publisher.Spec.Publications) == 0 {
+		return nil
+	}
+	for c := range state.Clusters() {
+		for name, p := range publisher.Spec.Publications {
+			admitted := slices.ContainsFunc(publisher.LogicalSlots, func(s model.LogicalSlot) bool {
+				id, _ := model.ParseSubscriptionSlot(s.Name)
+				return id == c.ID && s.Database == p.Database
+			})
+			for _, s := range c.Spec.Subscriptions {
+				admitted = admitted || s.Cluster == publisher.Name && s.Publication == name
+			}
+			if admitted && c.MaySubscribeTo(&publisher) {
+				all = append(all, struct{ cluster, database string }{c.Name, p.Database})
+			}
+		}
+	}
+	return all
+}
+
+// Addresses returns those of the hosts of a cluster's subscribers, by the database that they read.
+func (a *Agent) Addresses(publisher string) map[string][]string {
+	state, byDatabase := a.Store.State(), map[string][]string{}
+	for _, s := range subscribersOf(state, publisher) {
+		byDatabase[s.database] = append(byDatabase[s.database], hostsOf(state, s.cluster)...)
+	}
+	return byDatabase
+}
+
+// Changed returns the store index of the last change to a subscriber of a cluster, or 0 if it has none.
+func (a *Agent) Changed(publisher string) (index uint64) {
+	state := a.Store.State()
+	for _, s := range subscribersOf(state, publisher) {
+		index = max(index, state.Changed(raftstore.ClusterTopic(s.cluster)))
+	}
+	return index
+}
+
+// hostsOf returns the addresses of a cluster's hosts. The primary's comes first, because libpq tries no further host
+// after a closed instance has rejected it.
+func hostsOf(state *raftstore.State, cluster string) (addresses []string) {
+	primary, _ := state.Primary(cluster)
+	for _, i := range slices.AppendSeq([]model.Instance{primary}, state.Instances(cluster)) {
+		if host, known := state.Host(i.Host); known && !slices.Contains(addresses, host.Address) {
+			addresses = append(addresses, host.Address)
+		}
+	}
+	return addresses
+}
+
+func slotOf(c *model.Cluster, name string) string {
+	return c.SubscriptionSlot(name, c.Spec.Subscriptions[name].Cluster == "")
+}
+
+// resolve returns the addresses and credentials for a subscription of c.
+func (a *Agent) resolve(
+	ctx context.Context, state *raftstore.State, c *model.Cluster, name string,
+) (pubsub.Publisher, error) {
+	s := c.Spec.Subscriptions[name]
+	p := pubsub.Publisher{Database: cmp.Or(s.SourceDatabase, s.Database), Publication: s.Publication}
+	if p.Slot = slotOf(c, name); s.Cluster == "" {
+		p.Addresses, _ = s.Addresses() // the manifest is valid
+		data, err := a.Secrets.Read(ctx, secrets.Ref{Owner: c.Owner(), Name: s.Secret})
+		if err == nil {
+			p.Login, err = source.ParseLogin(data)
+		}
+		return p, err
+	}
+	publisher, err := publisherOf(state, c, s)
+	if err != nil {
+		return p, err
+	}
+	for _, address := range hostsOf(state, s.Cluster) {
+		p.Addresses = append(p.Addresses, model.Address{Host: address, Port: publisher.Port})
+	}
+	passwords, err := a.Passwords(ctx, s.Cluster)
+	p.Database = publisher.Spec.Publications[s.Publication].Database
+	// Channel binding proves that the server knows the password, whichever CA has signed its certificate.
+	p.Login = source.Login{
+		User: config.SubscriberRole, Password: passwords[config.SubscriberRole], SSLMode: "require", ChannelBinding: true,
+	}
+	return p, err
+}
