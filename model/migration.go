@@ -171,11 +171,15 @@ func (c *Cluster) CheckMigration(next *Cluster) error {
 	const version = "spec.postgresql.version"
 	m, from, to := c.Migration, c.Spec.Import, next.Spec.Import
 	upgrades := next.Spec.Version > c.Spec.Version
+	begins := c.Revision == 0 && to.Enabled() || c.Revision != 0 && upgrades && next.Spec.OnlineUpgrade
 	switch {
 	case c.Revision != 0 && to.Enabled() && !from.Enabled():
 		return Errorf(CodeRefused, "only a new cluster can be an import").At(ImportField)
 	case to.Enabled() && (next.Spec.Standby.Enabled() || next.Spec.Clone.Cluster != ""):
 		return Errorf(CodeRefused, "cannot be combined with spec.standby or spec.clone").At(ImportField)
+	case (begins || m != nil) && len(next.Spec.Publications)+len(next.Spec.Subscriptions) > 0: // both sides would run them
+		return Errorf(CodeRefused, "cannot declare publications or subscriptions during a logical import or online upgrade").
+			At("spec.pgctl")
 	case m == nil:
 	case m.CutsOver():
 		return Errorf(CodeConflict, "cluster %s is being cut over", c.Name).WithHint("try again in a moment")

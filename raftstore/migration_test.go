@@ -136,6 +136,12 @@ func TestFollowerGoesWithItsUpgrade(t *testing.T) {
 	}
 }
 
+func TestFollowerGetsNoDeclaredSubscription(t *testing.T) {
+	put := declareOnline(18, "2MB")
+	put.Cluster.Spec.Subscriptions = map[string]model.Subscription{"feed": {}}
+	newOnlineUpgrade(t).fails(model.CodeRefused, "spec.pgctl", put)
+}
+
 func TestRestoredStoreCopiesNothingAgain(t *testing.T) {
 	if m := migrationAfterStoreRestore(&model.Migration{Phase: model.MigrationCopying}, 1); !m.In(model.MigrationFailed) {
 		t.Error("a copy could overwrite the side that has taken the writes since the snapshot")
