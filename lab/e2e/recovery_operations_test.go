@@ -59,6 +59,10 @@ var recoveryOperations = []recoveryOperation{
 		run: (*rr).upgradeAndRollBack,
 	},
 	{
+		name: upgradeOperation + " online and back", weight: 1, lure: 3, kind: model.OpCopy, needs: (*rr).start,
+		run: (*rr).upgradeOnlineAndBack, points: ofWork,
+	},
+	{
 		name: "switch over", weight: 2, lure: 1, kind: model.OpSwitchover, needs: (*rr).haveStandby, points: ofStop,
 		run: pgctlStep("switchover NAME --wait"),
 	},
@@ -176,7 +180,8 @@ func (r *recoveryRound) apply() {
 	if r.stopped {
 		instances = 0
 	}
-	r.applyManifest(r.manifest(r.name, instances, "pgctl: {backup: {"+backup+"}}"))
+	upgrade := map[bool]string{true: ", upgrade: {method: logical}"}[r.online]
+	r.applyManifest(r.manifest(r.name, instances, "pgctl: {backup: {"+backup+"}"+upgrade+"}"))
 }
 
 func (r *recoveryRound) create() {
@@ -312,6 +317,35 @@ func (r *recoveryRound) upgradeAndRollBack() {
 	}, "major-upgrade", "rollback")
 	r.undoable = false
 	r.apply() // the manifest still has the new version
+}
+
+// upgradeOnlineAndBack writes to the new version. The ledger gets no fork, since the rollback must keep every commit.
+func (r *recoveryRound) upgradeOnlineAndBack() {
+	if !r.mayUpgrade() {
+		r.logf("skipped: the cluster cannot be upgraded")
+		return
+	}
+	r.dropTablespace() // the new version would lack it
+	r.version, r.online = 18, true
+	r.apply()
+	r.calm()
+	r.kind = model.OpCutover
+	for _, flag := range []string{"--checksums", "--back"} {
+		awaitReady(r.t, r.name, flag)
+		r.upgraded = time.Now()
+		r.do("", "cutover", r.name, flag)
+		if err := r.ledger.insist(waitTimeout); err != nil {
+			r.t.Fatal(err)
+		}
+	}
+	r.version, r.undoable = 15, false
+	r.apply()
+	eventually(r.t, "the follower is purged", func() (bool, string) {
+		out, err := runCLI("", "show", model.FollowerOf(r.name))
+		return err != nil && migrationOf(r.t, r.name) == nil, out
+	})
+	r.online = false
+	r.apply()
 }
 
 func (r *recoveryRound) changeKey() {

@@ -92,6 +92,7 @@ type recoveryRound struct {
 	version, repository int
 	keys                []string // newest first
 	stopped, deleted    bool
+	online              bool // the method of upgrades is logical
 
 	databases, tablespaces []string  // that the current data has, and that may be dropped
 	damages                int       // pages that it has damaged
