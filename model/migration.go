@@ -165,8 +165,8 @@ func (c *Cluster) ConsumerSlots() (names []string) {
 	return names
 }
 
-// CheckMigration returns a CodeRefused or CodeConflict error if the migration of c rules out the spec of next, which has
-// the declared version. c is the zero value for a new cluster.
+// CheckMigration returns a CodeRefused or CodeConflict error if the migration of c rules out the spec of next, which
+// has the declared version. c is the zero value for a new cluster.
 func (c *Cluster) CheckMigration(next *Cluster) error {
 	const version = "spec.postgresql.version"
 	m, from, to := c.Migration, c.Spec.Import, next.Spec.Import

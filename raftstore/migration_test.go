@@ -109,7 +109,8 @@ func TestCutoverExchangesTheData(t *testing.T) {
 	}
 	expect("shop", 16, "1MB", "shop-0")
 	expect(follower, 18, "3MB", "shop-50")
-	m.must(UpdateSlot{Cluster: "shop", Slot: model.LogicalSlot{Name: "feed", Slot: model.Slot{Database: "d", Plugin: "p"}}})
+	feed := model.LogicalSlot{Name: "feed", Slot: model.Slot{Database: "d", Plugin: "p"}}
+	m.must(UpdateSlot{Cluster: "shop", Slot: feed})
 
 	m.must(m.migrate(model.MigrationFenced))
 	expect("shop", 18, "3MB", "shop-50")
@@ -128,7 +129,9 @@ func TestCutoverExchangesTheData(t *testing.T) {
 }
 
 func TestFollowerGoesWithItsUpgrade(t *testing.T) {
-	for name, end := range map[string]Command{"withdrawn": declareOnline(16, "1MB"), "deleted": DeleteCluster{Name: "shop"}} {
+	for name, end := range map[string]Command{
+		"withdrawn": declareOnline(16, "1MB"), "deleted": DeleteCluster{Name: "shop"},
+	} {
 		m := newOnlineUpgrade(t)
 		if m.must(end); m.cluster(follower).Deleted == nil || !m.cluster("shop").Migration.In(model.MigrationEnding) {
 			t.Errorf("%s: the follower remains", name)

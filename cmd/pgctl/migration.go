@@ -38,5 +38,5 @@ func (s *session) controlMigration(ctx context.Context, name string, action api.
 }
 
 func slotLossFlag() cli.Flag {
-	return &cli.BoolFlag{Name: "allow-slot-loss", Usage: "agree that an online upgrade loses the logical slots of consumers"}
+	return &cli.BoolFlag{Name: "allow-slot-loss", Usage: "agree that an online upgrade loses the slots of consumers"}
 }

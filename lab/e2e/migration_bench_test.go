@@ -88,7 +88,7 @@ func measureOnlineUpgrade(b *testing.B, tables int) {
 	b.ReportMetric(online.Seconds()/float64(rounds)/inPlace.Seconds(), "pause-ratio")
 }
 
-// BenchmarkLogicalImport compares an import of 1 GB under pgbench with pg_dump -j2 and pg_restore -j2 into a new cluster
+// BenchmarkLogicalImport compares an import of 1 GB under pgbench with pg_dump -j2 and pg_restore -j2 into a cluster
 // of the same kind. Both times include the creation of the cluster. Run it with -benchtime 1x.
 func BenchmarkLogicalImport(b *testing.B) {
 	const instances = 3
@@ -110,7 +110,8 @@ func BenchmarkLogicalImport(b *testing.B) {
 		sockets, port := primarySocket(b, name)
 		dump := timed(func() {
 			benchRun(b, exec.Command(bin+"/pg_dump", "-j2", "-Fd", "-f", dir+"/app", appAt(old.address())))
-			benchRun(b, exec.Command(bin+"/pg_restore", "-j2", "-h", sockets, "-p", port, "-U", "pgctl", "-d", "app", dir+"/app"))
+			benchRun(b, exec.Command(bin+"/pg_restore", "-j2", "-h", sockets, "-p", port, "-U", "pgctl",
+				"-d", "app", dir+"/app"))
 		})
 		_ = os.RemoveAll(dir) // or with the playground
 		purgeCluster(b, name)

@@ -73,7 +73,7 @@ func awaitMigration(t testing.TB, cluster, what string, ok func(*model.Migration
 // awaitReady waits until a cutover with these flags would be accepted.
 func awaitReady(t testing.TB, cluster string, flags ...string) {
 	t.Helper()
-	awaitMigration(t, cluster, "the data is copied", func(m *model.Migration) bool { return !m.In(model.MigrationCopying) })
+	awaitMigration(t, cluster, "the copy ends", func(m *model.Migration) bool { return !m.In(model.MigrationCopying) })
 	eventually(t, "a cutover would be accepted", func() (bool, string) {
 		out, err := runCLI("", append([]string{"cutover", cluster, "--dry-run"}, flags...)...)
 		return err == nil, out
@@ -90,7 +90,8 @@ func (u *onlineUpgrade) cutOver(flags ...string) {
 func (u *onlineUpgrade) rollBack() {
 	u.t.Helper()
 	awaitReady(u.t, u.name, "--back")
-	wantOutput(u.t, mustRun(u.t, "major-upgrade", "rollback", u.name, "--confirm", u.name, "--wait"), "keeping every commit")
+	wantOutput(u.t, mustRun(u.t, "major-upgrade", "rollback", u.name, "--confirm", u.name, "--wait"),
+		"keeping every commit")
 	u.expectVersion(u.from)
 }
 

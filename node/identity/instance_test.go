@@ -34,7 +34,7 @@ func TestInstanceCertificateCoversOnlyItsCluster(t *testing.T) {
 	request := pki.Request{Name: "db1", Role: pki.Agent, Addresses: []string{"10.0.0.1"}, Validity: time.Hour}
 	host, err := ca.Issue(request, now)
 	check(t, err)
-	wanted := aliases(store.State(), clusterNames(store.State())["shop"], instance)
+	wanted := aliases(store.State(), clusterNames(store.State()), instance)
 	chain, err := ca.SignServingCertificate(host.Certificate, host.Certificate.PublicKey, now, time.Hour, wanted...)
 	check(t, err)
 	block, _ := pem.Decode(chain)

@@ -12,7 +12,7 @@ import (
 
 const upgradeMethodPath = "spec.pgctl.upgrade.method"
 
-// migrationSection covers logical imports and online upgrades. model.Cluster.CheckMigration decides when they may change.
+// migrationSection covers logical imports and online upgrades. model.Cluster.CheckMigration restricts their changes.
 var migrationSection = section{
 	fields: []field{
 		{path: model.ImportField, treatment: object},

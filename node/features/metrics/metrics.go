@@ -241,7 +241,8 @@ func addMigration(b *batch, m *model.Migration, l labels) {
 		return
 	}
 	l = l.with("kind", string(m.Kind))
-	b.gauge("cluster_migration_following", "Whether the subscriber of a migration applies changes.", flag(m.Status.Streaming), l)
+	b.gauge("cluster_migration_following", "Whether the subscriber of a migration applies changes.",
+		flag(m.Status.Streaming), l)
 	if m.Status.Streaming {
 		b.gauge("cluster_migration_lag_bytes", "WAL that it has yet to confirm, in whole MiB.", float64(m.Status.Lag), l)
 	}

@@ -76,7 +76,8 @@ func (t *task) attempt(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	t.Log.Info("completing a cutover", "cluster", t.cluster.Name, "drain", drained-began, "proof", clock.SinceBoot()-drained)
+	t.Log.Info("completing a cutover", "cluster", t.cluster.Name,
+		"drain", drained-began, "proof", clock.SinceBoot()-drained)
 	m := withBaseline(t.migration, result.Reverse)
 	m.Link, m.Cutover.Result = reverse, clip(result.Summary)
 	_, err = server.Commit(ctx, t.Store,
@@ -110,7 +111,7 @@ func (t *task) prepare(ctx context.Context, reverse uint64) (*logical.Cutover, e
 	return t.link.PrepareCutover(ctx, t.baseline(), options)
 }
 
-// checkpoint shortens the restarts that an upgrade ends with. The second round writes what the first has let accumulate.
+// checkpoint shortens the restarts that an upgrade ends with. The second round writes what has changed meanwhile.
 func (t *task) checkpoint(ctx context.Context) {
 	if t.migration.Kind != model.MigrationUpgrade {
 		return

@@ -18,7 +18,8 @@ func Prepare(state *raftstore.State, current, wanted *model.Cluster) (warnings [
 		return nil, err
 	}
 	if _, taken := wanted.Spec.Roles()[model.StandbyRole]; taken && NeedsSource(state, wanted) {
-		return nil, model.Invalid("spec.users."+model.StandbyRole, "its secret holds the credentials for %s", model.ImportField)
+		return nil, model.Invalid("spec.users."+model.StandbyRole,
+			"its secret holds the credentials for %s", model.ImportField)
 	}
 	slots := current.ConsumerSlots()
 	if wanted.Spec.OnlineUpgrade && wanted.Spec.Version > current.Declared().Spec.Version && len(slots) > 0 {
@@ -30,5 +31,6 @@ func Prepare(state *raftstore.State, current, wanted *model.Cluster) (warnings [
 // NeedsSource reports whether c, which need not be stored yet, connects to the server in its spec.pgctl.import.
 func NeedsSource(state *raftstore.State, c *model.Cluster) bool {
 	stored, exists := state.Cluster(c.Name)
-	return c.Spec.Import.Enabled() && (!exists || stored.Migration != nil && stored.Migration.Kind == model.MigrationImport)
+	return c.Spec.Import.Enabled() &&
+		(!exists || stored.Migration != nil && stored.Migration.Kind == model.MigrationImport)
 }

@@ -96,7 +96,8 @@ func (v *view) checkCutover(r api.MigrationRequest) error {
 		return model.Errorf(model.CodeRefused, "%s lacks changes: %s", v.subscriber.name, m.Error).
 			WithHint("%s", api.MigrationHint(c))
 	case v.notReady() != "":
-		return model.Errorf(model.CodeRefused, "%s", v.notReady()).WithHint("nothing was changed; see pgctl status %s", c.Name)
+		return model.Errorf(model.CodeRefused, "%s", v.notReady()).
+			WithHint("nothing was changed; see pgctl status %s", c.Name)
 	case len(slots) > 0 && m.Kind == model.MigrationUpgrade && !r.AllowSlotLoss:
 		return model.Errorf(model.CodeRefused, "the cutover would lose logical slot %s", strings.Join(slots, ", ")).
 			WithHint("pass --allow-slot-loss, and resynchronize the consumers afterwards")

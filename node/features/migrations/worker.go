@@ -199,7 +199,8 @@ func withBaseline(m model.Migration, b logical.Baseline) model.Migration {
 
 func (t *task) giveUpLink(ctx context.Context, reason string, final bool) error {
 	m := afterBreak(t.migration, reason, final)
-	event := t.event(model.SeverityWarning, "migration.restarted", "%s will be copied again: %s", t.subscriber.name, m.Error)
+	event := t.event(model.SeverityWarning, "migration.restarted", "%s will be copied again: %s",
+		t.subscriber.name, m.Error)
 	if m.In(model.MigrationFailed) {
 		event = t.event(model.SeverityError, "migration.failed", "%s does not follow: %s", t.subscriber.name, m.Error)
 	}

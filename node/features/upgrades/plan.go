@@ -62,7 +62,8 @@ func Plan(
 	for _, c := range manifest.Diff(declared, wanted, nil) {
 		if strings.HasPrefix(c.Path, postgresPath) && c.Path != versionPath {
 			c.Effect, c.Reason = manifest.EffectUpgrade, "takes effect with the upgrade"
-			if wanted.Spec.OnlineUpgrade && model.IsReplicationParameter(strings.TrimPrefix(c.Path, postgresPath+"parameters.")) {
+			if wanted.Spec.OnlineUpgrade &&
+				model.IsReplicationParameter(strings.TrimPrefix(c.Path, postgresPath+"parameters.")) {
 				c.Effect, c.Reason = manifest.EffectRestart, "applies to both versions"
 			}
 			changes = append(changes, c)

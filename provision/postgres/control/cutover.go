@@ -13,8 +13,8 @@ import (
 
 const fenceSQL = "coalesce(current_setting('" + config.FenceSetting + "', true), '')"
 
-// EnforceFence verifies that PostgreSQL has loaded the configuration with the given fence. Unless that is empty, it then
-// terminates all sessions but pgctl's own, and waits for them to exit.
+// EnforceFence verifies that PostgreSQL has loaded the configuration with the given fence. Unless that is empty, it
+// then terminates all sessions but pgctl's own, and waits for them to exit.
 func (i *Instance) EnforceFence(ctx context.Context, want model.Fence) error {
 	if err := i.AwaitConfigLoaded(ctx); err != nil || want == "" {
 		return err

@@ -111,7 +111,8 @@ var definitions = [][2]string{
 	{"t", "pg_statistic_ext t join r on r.oid = stxrelid"},
 	{"t.oid, tgname, tgenabled, tgfoid, tgtype, tgattr, tgargs, tgqual", "pg_trigger t join r on r.oid = tgrelid"},
 	{"t", "pg_proc t where oid >= 16384 and pronamespace not in (table temporary)"},
-	{"t", "pg_type t where oid >= 16384 and typrelid = 0 and typcategory <> 'A' and typnamespace not in (table temporary)"},
+	{"t", "pg_type t where oid >= 16384 and typrelid = 0 and typcategory <> 'A' " +
+		"and typnamespace not in (table temporary)"},
 	{"t", "pg_namespace t where oid not in (table temporary)"},
 	{"t", "pg_publication t where not starts_with(pubname, '" + model.LinkPrefix + "')"},
 	{

@@ -110,8 +110,8 @@ func (c *copier) copyDatabases(ctx context.Context, tables map[string][]table, b
 	return c.servers.to.exec(ctx, markSQL) // the rest was committed asynchronously
 }
 
-// watch reports the progress, and returns once a schema has changed. A table may have lost its replica identity, and its
-// updates then fail for as long as it is published.
+// watch reports the progress, and returns once a schema has changed. A table may have lost its replica identity, and
+// its updates then fail for as long as it is published.
 func (c *copier) watch(ctx context.Context, b Baseline) error {
 	for elapsed := time.Second; clock.Sleep(ctx, time.Second) == nil; elapsed += time.Second {
 		c.mu.Lock()

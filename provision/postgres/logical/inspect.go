@@ -87,12 +87,16 @@ func (s *Survey) addServer(ctx context.Context, c *session) (err error) {
 			('max_replication_slots', (select count(*) from pg_replication_slots)),
 			('max_wal_senders', (select count(*) from pg_stat_replication))) v (name, used)
 			where current_setting(name)::int - used < `, len(s.Databases))},
-		{&s.Warnings, "without %s, nothing bounds the WAL that the slots retain while the cluster is down",
-			`select name from lower('max_slot_wal_keep_size') name where coalesce(current_setting(name, true), '-1') = '-1'`},
+		{
+			&s.Warnings, "without %s, nothing bounds the WAL that the slots retain while the cluster is down",
+			`select name from lower('max_slot_wal_keep_size') name where coalesce(current_setting(name, true), '-1') = '-1'`,
+		},
 		{&s.Warnings, "passwords cannot be read; add the roles that must log in to spec.users: %s", `select rolname::text
 			from pg_roles where rolcanlogin and not rolsuper and not has_table_privilege('pg_authid', 'select') order by 1`},
-		{&s.Warnings, "the objects of these tablespaces go to the default one: %s",
-			"select spcname::text from pg_tablespace where oid >= 16384"},
+		{
+			&s.Warnings, "the objects of these tablespaces go to the default one: %s",
+			"select spcname::text from pg_tablespace where oid >= 16384",
+		},
 		{&s.Warnings, "logical replication slots are not copied: %s", `select slot_name::text from pg_replication_slots
 			where slot_type = 'logical' and not starts_with(slot_name, '` + model.LinkPrefix + "')"},
 	} {
@@ -143,12 +147,17 @@ func (s *Survey) addDatabase(ctx context.Context, c *session, optional bool) err
 		func(t table) bool { return t.Replication != allChanges && !t.Extension })
 	const relations = "select c.oid::regclass::text from pg_class c where "
 	for _, f := range []finding{
-		{&d.Obstacles, "the role cannot read these sequences: %s",
-			relations + sequenceSQL + " and not " + readableSQL + " and not " + inExtensionSQL},
-		{&d.Obstacles, "these triggers would fire again for replicated rows; use plain ENABLE TRIGGER: %s",
+		{
+			&d.Obstacles, "the role cannot read these sequences: %s",
+			relations + sequenceSQL + " and not " + readableSQL + " and not " + inExtensionSQL,
+		},
+		{
+			&d.Obstacles, "these triggers would fire again for replicated rows; use plain ENABLE TRIGGER: %s",
 			`select format('%I on %s', tgname, tgrelid::regclass) from pg_trigger
-			where tgenabled in ('A', 'R') and not tgisinternal and tgtype & 33 <> 0`},
-		{&d.Losses, "%s large objects are not copied", "select count(*)::text from pg_largeobject_metadata having count(*) > 0"},
+			where tgenabled in ('A', 'R') and not tgisinternal and tgtype & 33 <> 0`,
+		},
+		{&d.Losses, "%s large objects are not copied", "select count(*)::text from pg_largeobject_metadata " +
+			"having count(*) > 0"},
 		{&d.Losses, "subscriptions are not copied: %s", "select subname::text from pg_subscription where " + hereSQL +
 			" and not starts_with(subname, '" + model.LinkPrefix + "')"},
 		{&d.Warnings, "refresh these materialized views after the cutover: %s", relations + "relkind = 'm'"},
@@ -157,7 +166,8 @@ func (s *Survey) addDatabase(ctx context.Context, c *session, optional bool) err
 			return err
 		}
 	}
-	for into, texts := range map[*[]string][]string{&s.Obstacles: d.Obstacles, &s.Losses: d.Losses, &s.Warnings: d.Warnings} {
+	found := map[*[]string][]string{&s.Obstacles: d.Obstacles, &s.Losses: d.Losses, &s.Warnings: d.Warnings}
+	for into, texts := range found {
 		for _, text := range texts {
 			*into = append(*into, "database "+c.database+": "+text)
 		}

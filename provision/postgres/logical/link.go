@@ -293,7 +293,8 @@ func (l Link) verifySchemas(ctx context.Context, c *session, schemas map[string]
 
 // verifyDatabases returns why the link does not cover the databases of From, or "".
 func (l Link) verifyDatabases(ctx context.Context, c *session) (string, error) {
-	added, err := column(ctx, c, databasesSQL+" and ($2 or "+copyableSQL+") and datname <> all ($1::text[] || '{postgres}')",
+	added, err := column(ctx, c,
+		databasesSQL+" and ($2 or "+copyableSQL+") and datname <> all ($1::text[] || '{postgres}')",
 		l.Databases, l.Mirror)
 	if !l.AllDatabases || len(added) == 0 {
 		return "", err
@@ -301,8 +302,8 @@ func (l Link) verifyDatabases(ctx context.Context, c *session) (string, error) {
 	return "database " + some(added) + " has been created", nil
 }
 
-// Release drops the subscriptions, publications and slots of a server whose names begin with prefix, except for those of
-// the named link. It does not contact the other side.
+// Release drops the subscriptions, publications and slots of a server whose names begin with prefix, except for those
+// of the named link. It does not contact the other side.
 func Release(ctx context.Context, s Server, prefix, except string) error {
 	c, err := s.primary(ctx)
 	if err != nil {
@@ -310,7 +311,8 @@ func Release(ctx context.Context, s Server, prefix, except string) error {
 	}
 	defer c.close()
 	selected := func(name string) string {
-		return fmt.Sprintf("starts_with(%[1]s, %s) and not starts_with(%[1]s, %[3]s)", name, literal(prefix), literal(except+"_"))
+		return fmt.Sprintf("starts_with(%[1]s, %s) and not starts_with(%[1]s, %[3]s)",
+			name, literal(prefix), literal(except+"_"))
 	}
 	databases, err := column(ctx, c, databasesSQL+" and "+copyableSQL)
 	for _, database := range databases {

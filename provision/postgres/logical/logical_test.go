@@ -66,7 +66,8 @@ func (s testServer) server(role string) Server {
 }
 
 func (s testServer) start() {
-	s.run("", "pg_ctl", "-D", "data", "-l", "log", "start", "-o", "-h 127.0.0.1 -k "+s.dir+" -c fsync=off -c log_statement=ddl "+
+	s.run("", "pg_ctl", "-D", "data", "-l", "log", "start", "-o", "-h 127.0.0.1 -k "+s.dir+" -c fsync=off "+
+		"-c log_statement=ddl "+
 		"-c wal_level=logical -c max_prepared_transactions=1 -c wal_retrieve_retry_interval=100ms -c shared_buffers=16MB")
 }
 
@@ -192,7 +193,8 @@ func (l *testLink) turn() {
 const (
 	updateAll = `set synchronous_commit = off; select format('update %s set v = v + 1', attrelid::regclass)
 		from pg_attribute join pg_class c on c.oid = attrelid where attname = 'v' and relkind = 'r' \gexec
-		truncate emptied cascade; delete from unique_only; insert into unique_only values (1, 7); insert into keyless values (7);
+		truncate emptied cascade; delete from unique_only; insert into unique_only values (1, 7);
+		insert into keyless values (7);
 		select setval('restarted', (select max(v) from parent), false);`
 	readAll = `set timezone = 'UTC0'; select format(case relkind when 'S' then 'select %L, last_value, is_called from %1$s'
 		else 'select %L, right(t::text, 200) from only %1$s t order by 2' end, oid::regclass)
@@ -215,7 +217,7 @@ func TestThereAndBack(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			at := slices.IndexFunc(candidates, func(bin string) bool { _, err := os.Stat(bin + "/postgres"); return err == nil })
 			if at < 0 {
-				t.Skip("this version is not installed; see scripts/install-test-deps and scripts/soak")
+				t.Skip("this version is not installed; see docs/CONTRIBUTING.md")
 			}
 			l := newLink(t, candidates[at], "app", string(schema)+`alter role app set search_path = public, "a, b";
 				alter database app set work_mem = '5MB'; alter database app set datestyle = 'SQL, DMY';
@@ -241,7 +243,8 @@ func TestThereAndBack(t *testing.T) {
 }
 
 const plainSchema = `create table t (id int primary key, v int); insert into t values (1, 1);
-	create materialized view m as table t; create type e as enum (); create function f() returns int as 'select 1' language sql;`
+	create materialized view m as table t; create type e as enum ();
+		create function f() returns int as 'select 1' language sql;`
 
 func TestFingerprint(t *testing.T) {
 	l := newLink(t, installed()[0], "app", plainSchema)
@@ -265,7 +268,8 @@ func TestFingerprint(t *testing.T) {
 		}
 	}
 	for _, sql := range []string{
-		"create table u (v int)", "alter table u alter v type int using v + 1", "alter table u add w int; alter table u drop w",
+		"create table u (v int)", "alter table u alter v type int using v + 1",
+		"alter table u add w int; alter table u drop w",
 		"alter table t drop constraint t_pkey", "create index on t (v)", "alter type e add value 'a'",
 		"grant select on t to public", "create or replace function f() returns int as 'select 2' language sql",
 		"alter table t alter v set default 1", "create sequence s", "alter sequence s increment 2", "select lo_create(0)",
@@ -326,14 +330,17 @@ func TestCutoverRefusals(t *testing.T) {
 }
 
 func TestMirrorHasTheSameRoles(t *testing.T) {
-	l := newLink(t, installed()[0], "postgres", plainSchema+"alter table t enable row level security, force row level security")
-	if survey, _ := Inspect(t.Context(), l.from.server("app"), nil); !strings.Contains(fmt.Sprint(survey.Obstacles), "public.t") {
+	l := newLink(t, installed()[0], "postgres",
+		plainSchema+"alter table t enable row level security, force row level security")
+	survey, _ := Inspect(t.Context(), l.from.server("app"), nil)
+	if !strings.Contains(fmt.Sprint(survey.Obstacles), "public.t") {
 		t.Errorf("row security would hide rows: %+v", survey)
 	}
 	l.Mirror, l.Databases = true, []string{"app", "postgres"}
 	l.from.as("postgres", "create table kept as select 1; create role leaver login; create role team role app;"+
 		"create function f() returns event_trigger language plpgsql as 'begin end';"+
-		"create event trigger e on sql_drop execute function f(); grant all on kept to team; revoke truncate on kept from team")
+		"create event trigger e on sql_drop execute function f();"+
+		"grant all on kept to team; revoke truncate on kept from team")
 	l.copy(false)
 	l.copy(false)
 	_, err := l.cutOver(CutoverOptions{Fenced: true, Checksums: true}, func() {
@@ -342,7 +349,8 @@ func TestMirrorHasTheSameRoles(t *testing.T) {
 			insert into t values (2)`)
 	})
 	l.must(err)
-	const read = `select rolname, rolpassword, pg_has_role(oid, 'team', 'member'), pg_has_role(oid, 'pg_monitor', 'member'),
+	const read = `select rolname, rolpassword, pg_has_role(oid, 'team', 'member'),
+		pg_has_role(oid, 'pg_monitor', 'member'),
 		has_database_privilege(oid, 'app', 'connect') from pg_authid where rolname !~ '^pg_' order by 1; table kept;
 		select evtname, has_table_privilege('team', 'kept', 'select') from pg_event_trigger`
 	if want, got := l.from.as("postgres", read), l.to.as("postgres", read); got != want {

@@ -49,7 +49,8 @@ func (s schemaCopy) run(ctx context.Context, c *session, tool string, args ...st
 				" -c log_statement=none -c log_min_error_statement=panic -c log_min_duration_statement=-1"
 		}
 		conninfo := c.server.conninfo(c.database, caFile, map[string]string{"options": options})
-		cmd.Args, cmd.Env = append(cmd.Args, "--dbname", conninfo), append(os.Environ(), "PGPASSWORD="+c.server.Login.Password)
+		cmd.Args = append(cmd.Args, "--dbname", conninfo)
+		cmd.Env = append(os.Environ(), "PGPASSWORD="+c.server.Login.Password)
 	}
 	var messages bytes.Buffer
 	cmd.Stderr = &messages
@@ -119,7 +120,8 @@ func (s schemaCopy) beforeData(ctx context.Context, snapshot string) (notes []st
 	}
 	failures, err := s.load(ctx, privileges)
 	for _, text := range slices.Compact(failures) {
-		if text = "database " + s.to.database + ": a privilege was not copied: " + text; !strings.HasSuffix(text, "not exist") {
+		text = "database " + s.to.database + ": a privilege was not copied: " + text
+		if !strings.HasSuffix(text, "not exist") {
 			return nil, errors.New(text)
 		}
 		notes = append(notes, text)
@@ -148,7 +150,8 @@ func (s schemaCopy) restoreArgs(p part, more ...string) []string {
 
 // load restores a part as a script, which it adapts to the version of To. Only privileges continue after an error.
 func (s schemaCopy) load(ctx context.Context, p part, args ...string) (failures []string, err error) {
-	if _, err := s.run(ctx, nil, "pg_restore", s.restoreArgs(p, append(args, "--file", s.path("original"))...)...); err != nil {
+	args = s.restoreArgs(p, append(args, "--file", s.path("original"))...)
+	if _, err := s.run(ctx, nil, "pg_restore", args...); err != nil {
 		return nil, err
 	}
 	err = editLines(s.path("original"), s.path("script"), func(line string) string {
@@ -178,7 +181,8 @@ func portable(line string) string {
 	if m == nil {
 		return line
 	}
-	options := slices.DeleteFunc(strings.Split(m[2], ", "), func(o string) bool { return strings.HasPrefix(o, "pg_attver=") })
+	options := slices.DeleteFunc(strings.Split(m[2], ", "),
+		func(o string) bool { return strings.HasPrefix(o, "pg_attver=") })
 	if len(options) == 0 {
 		return ""
 	}
