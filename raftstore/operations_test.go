@@ -32,7 +32,8 @@ func wantedAdmission(requested, active model.OperationKind) model.Admission {
 		return model.AdmitReplacing
 	case active == model.OpDelete, both("delete-backup clone move", "restore clone"), both("restore", "cutover"),
 		both("clone move cutover", "upgrade move cutover"), both("cutover restart switchover scrub", "restore"),
-		both("restore-object", "restore clone cutover"), both("delete-backup", "restore-object"):
+		both("restore-object", "restore clone cutover"), both("delete-backup", "restore-object"),
+		both("copy", "restore clone"):
 		return model.AdmitNever
 	case both("restore", repository+" restore clone move restart reinit switchover scrub restore-object"),
 		both("restore upgrade", "upgrade"):
