@@ -48,7 +48,7 @@ func cancelActive(t *testing.T, cluster string, kind model.OperationKind) {
 // instanceFiles counts the matches of pattern in the directories of a cluster's instances.
 func instanceFiles(t testing.TB, cluster, pattern string) int {
 	t.Helper()
-	return countFiles(t, testbed.dir+"/*/data/instances/"+cluster+"-?/"+pattern)
+	return countFiles(t, testbed.dir+"/*/data/instances/"+cluster+"-[0-9]*/"+pattern)
 }
 
 func waitRemoved(t testing.TB, cluster string) {

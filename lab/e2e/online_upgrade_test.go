@@ -272,7 +272,7 @@ func TestOnlineUpgradeFaults(t *testing.T) {
 		_, host := primaryOf(t, u.name)
 		blocker, result := u.stickCutover()
 		strike(host)
-		wantOutput(t, <-result, "error: the cutover")
+		wantOutput(t, <-result, "pgctl: the cutover of")
 		_ = blocker.Close(t.Context()) // its host may be gone
 		u.expectVersion(16)
 	}
