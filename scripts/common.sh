@@ -45,6 +45,25 @@ apt_install() {
 		-o Dpkg::Use-Pty=0 "$@" >&2
 }
 
+# unpack_packages NAME PACKAGE... unpacks Debian packages into a directory of the cache, once, and prints its path.
+unpack_packages() (
+	set -e
+	dir=/var/cache/pgctl-test/$1
+	[ "$(id -u)" = 0 ] || dir=${XDG_CACHE_HOME:-$HOME/.cache}/pgctl/$1
+	if [ ! -d "$dir" ]; then
+		say "unpacking ${*:2} to $dir"
+		umask 022
+		rm -rf "$dir.new"
+		mkdir -p "$dir.new"
+		cd "$dir.new"
+		as_root apt-get -q update >&2
+		apt-get -q download "${@:2}" >&2 || exit
+		for package in *.deb; do dpkg -x "$package" . && rm "$package" || exit; done
+		mv "$dir.new" "$dir"
+	fi
+	echo "$dir"
+)
+
 # postgres_bins prints the bin directories of the supported PostgreSQL versions that the distribution installed.
 postgres_bins() {
 	for major in 15 16 17 18; do
