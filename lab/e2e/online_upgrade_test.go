@@ -158,11 +158,7 @@ func TestOnlineUpgradeFrom16InLeaseMode(t *testing.T) {
 }
 
 func TestOnlineUpgradeFrom17(t *testing.T) {
-	u := newOnlineUpgrade(t, 17, 3, ", instances: {live-2: {noFailover: true}}")
-	testOnlineUpgradeToTheEnd(u)
-	if tags := storedCluster(t, u.name).Spec.Tags; !tags["live-52"].NoFailover {
-		t.Errorf("the tags have not passed to the new instances: %v", tags)
-	}
+	testOnlineUpgradeToTheEnd(newOnlineUpgrade(t, 17, 3, ", instances: {live-2: {noFailover: true}}"))
 }
 
 // pg_upgrade cannot take Debian's 15.20 to 18.6.
@@ -178,7 +174,7 @@ func TestOnlineUpgradeFromLatest15(t *testing.T) {
 }
 
 func testOnlineUpgradeToTheEnd(u *onlineUpgrade) {
-	t := u.t
+	t, tagged := u.t, storedCluster(u.t, u.name).Spec.Tags["live-2"]
 	u.begin()
 	awaitReady(t, u.name)
 	link := migrationOf(t, u.name).Link
@@ -197,6 +193,9 @@ func testOnlineUpgradeToTheEnd(u *onlineUpgrade) {
 	u.cutOver()
 	u.discard()
 	apply(t, atVersion(u.text, 18))
+	if tags := storedCluster(t, u.name).Spec.Tags; tags["live-52"].NoFailover != tagged.NoFailover {
+		t.Errorf("the tags have not passed to the new instances: %v", tags)
+	}
 	mustRun(t, "psql", u.name, "-U", "postgres", "--", "-c", "select")
 	mustRun(t, "switchover", u.name, "--wait")
 	waitForWrites(t, u.w)
