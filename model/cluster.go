@@ -56,6 +56,9 @@ type Cluster struct {
 
 	// LogicalSlots is sorted by name, and changes without a new Revision.
 	LogicalSlots []LogicalSlot `json:"logicalSlots,omitempty" readOnly:"true"`
+	// SubscriptionGaps has, for declared subscriptions, why the cluster may lack changes that they have confirmed. It
+	// changes without a new Revision.
+	SubscriptionGaps map[string]string `json:"subscriptionGaps,omitempty" readOnly:"true"`
 
 	Restore  *PendingRestore `json:"restore,omitempty"`  // non-nil while a restore in place is being prepared
 	Replaced []Generation    `json:"replaced,omitempty"` // the data that restores in place have set aside, oldest first

@@ -99,9 +99,13 @@ func (c ReplaceData) apply(t *tx) error {
 	default:
 		t.endSeries(old, model.EndedByRestore)
 	}
+	const gap = "the cluster has returned to earlier data"
 	next.LogicalSlots = slices.Clone(next.LogicalSlots)
 	for i := range next.LogicalSlots {
-		next.LogicalSlots[i].Gap = "the cluster has returned to earlier data"
+		next.LogicalSlots[i].Gap = gap
+	}
+	if !old.Upgrade.In(model.UpgradeRollingBack) { // otherwise the new version has never opened
+		keepSubscriptionGaps(old, &next, gap)
 	}
 	t.resumeSeries(&next, incoming.Leadership.SystemID)
 	t.putCluster(&next) // notifies the hosts of the outgoing instances

@@ -37,7 +37,8 @@ func (c SetLeadership) check() error {
 
 func (c SetLeadership) apply(t *tx) error {
 	name := c.Next.Cluster
-	if _, err := findCluster(t, name); err != nil {
+	cluster, err := findCluster(t, name)
+	if err != nil {
 		return err
 	}
 	have, old := LeadershipExpectation{}, find[model.Leadership](t, leadershipsTable, name)
@@ -64,6 +65,7 @@ func (c SetLeadership) apply(t *tx) error {
 	t.touchCluster(name)
 	if old != nil {
 		t.recordLeadership(old, &next, c.Events)
+		t.recordLossyFailover(cluster, old, &next)
 	}
 	// Compare the sync rule's primary: Leadership.Primary is also cleared by an election that the same instance wins.
 	if old != nil && old.Rule.Primary != next.Rule.Primary {

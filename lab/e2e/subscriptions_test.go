@@ -142,6 +142,10 @@ func testSubscriptionThroughUpgrade(t *testing.T, from, to int) {
 	p.write()
 	p.awaitSubscriber()
 	sink.awaitStatus("subscription sub: active")
+	if from >= 17 { // the publisher will not send again what the new version has confirmed
+		mustRun(t, "major-upgrade", "rollback", sink.name, "--confirm", sink.name, "--wait")
+		sink.awaitStatus("degraded", "may have missed changes")
+	}
 }
 
 func TestSubscriptionToOutsideServer(t *testing.T) {

@@ -2749,6 +2749,7 @@ components:
         keyChanged: {type: string, format: date-time, description: when its backups got another encryptionSecret, readOnly: true}
         unarchived: {type: array, items: {$ref: '#/components/schemas/UnarchivedWAL'}, description: '`unarchived` is the WAL that stopped and former primaries have left. It changes without a new `revision`.', readOnly: true}
         logicalSlots: {type: array, items: {$ref: '#/components/schemas/LogicalSlot'}, description: '`logicalSlots` is sorted by name, and changes without a new `revision`.', readOnly: true}
+        subscriptionGaps: {type: object, additionalProperties: {type: string}, description: '`subscriptionGaps` has, for declared subscriptions, why the cluster may lack changes that they have confirmed. It changes without a new `revision`.', readOnly: true}
         restore: {$ref: '#/components/schemas/PendingRestore', description: present while a restore in place is being prepared}
         replaced: {type: array, items: {$ref: '#/components/schemas/Generation'}, description: 'the data that restores in place have set aside, oldest first'}
         upgrade: {$ref: '#/components/schemas/Upgrade', description: changes without a new `revision` until it replaces the data}

@@ -85,6 +85,10 @@ func CheckSpec(state *raftstore.State, current, wanted *model.Cluster) (warnings
 	if len(wanted.Spec.Subscriptions) > 0 && wanted.Spec.Standby.Enabled() {
 		return nil, model.Invalid(model.SubscriptionsField, "a standby cluster is read-only, so it cannot subscribe")
 	}
+	if len(wanted.Spec.Subscriptions) > 0 && wanted.Spec.Durability.Mode == model.Lease {
+		warnings = append(warnings, model.SubscriptionsField+": in lease mode, a failover can discard changes that were "+
+			"confirmed to the publisher, so the subscriptions must be resynchronized after each")
+	}
 	for _, name := range wanted.Spec.SubscriptionNames() {
 		s, field := wanted.Spec.Subscriptions[name], model.SubscriptionsField+"."+name+".cluster"
 		if s.Cluster == "" {

@@ -214,8 +214,9 @@ func (r *reconciler) subscribe(
 			})
 		}
 		publisher, _ := state.Cluster(declared.Cluster)
-		if slot, _ := publisher.LogicalSlot(from.Slot); err == nil && slot.Gap != "" {
-			err = fmt.Errorf("it may have missed changes: %s; %s", slot.Gap, pubsub.Resynchronize)
+		slot, _ := publisher.LogicalSlot(from.Slot)
+		if gap := cmp.Or(slot.Gap, c.SubscriptionGaps[name]); err == nil && gap != "" {
+			err = fmt.Errorf("it may have missed changes: %s; %s", gap, pubsub.Resynchronize)
 		}
 		if r.progress[name] = earlier[name]; earlier[name] == nil {
 			r.progress[name] = &pubsub.Progress{}
