@@ -133,11 +133,12 @@ const (
 	FenceCutover    Fence = "cutover"
 )
 
-// Fence returns the fence of the cluster's primary in an epoch.
-func (c *Cluster) Fence(epoch Epoch) Fence {
+// FenceOf returns the fence of an instance as the cluster's primary in an epoch. One that a cutover has given to the
+// follower stays fenced, since its agent goes by the cluster's name until it is replaced.
+func (c *Cluster) FenceOf(i Instance, epoch Epoch) Fence {
 	if c.IsSubscriber() {
 		return FenceSubscriber
-	} else if c.Migration.In(MigrationFenced) && c.Migration.Cutover.Epoch == epoch {
+	} else if !c.HasOrdinal(i.Ordinal) || c.Migration.In(MigrationFenced) && c.Migration.Cutover.Epoch == epoch {
 		return FenceCutover
 	}
 	return ""

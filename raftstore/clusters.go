@@ -112,6 +112,7 @@ func (c PutCluster) put(t *tx) error {
 	keepBackups(t, old, &next)
 	next.VirtualIPs, next.VirtualIPError, next.Unarchived = old.VirtualIPs, old.VirtualIPError, old.Unarchived
 	keepSlots(old, &next)
+	keepSubscriptionGaps(old, &next, "")
 	t.putCluster(&next)
 	t.useReservation(&next)
 	if err := t.updateFollower(next.Name); err != nil {
@@ -251,6 +252,14 @@ func (c DiscardThinClone) apply(t *tx) error {
 		return err
 	} else if !old.IsThin(t.instancesOf(c.Name)) {
 		return model.Errorf(model.CodeRefused, "cluster %s is not a thin clone", c.Name)
+	}
+	if model.IsFollower(c.Name) && old.Deleted == nil { // an online upgrade has made a full copy, which stays
+		upgraded := new(*find[model.Cluster](t, clustersTable, model.BaseName(c.Name)))
+		if err := t.endMigration(upgraded); err != nil {
+			return err
+		}
+		t.putCluster(upgraded)
+		old = t.followerOf(c.Name)
 	}
 	return cmp.Or(
 		DeleteCluster{Name: c.Name, Source: old.Source, Again: old.Deleted != nil, DiscardWAL: true}.apply(t),

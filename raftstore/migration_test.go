@@ -40,9 +40,11 @@ func (m *testFSM) migrate(phase model.MigrationPhase) CompleteCutover {
 	return CompleteCutover{Cluster: "shop", Migration: *m.cluster("shop").Migration, FollowerEpoch: m.epoch(follower)}
 }
 
-func newOnlineUpgrade(t *testing.T) *testFSM {
+func newOnlineUpgrade(t *testing.T) *testFSM { return newOnlineUpgradeOf(t, declare(16, "1MB")) }
+
+func newOnlineUpgradeOf(t *testing.T, shop PutCluster) *testFSM {
 	m := newTestFSM(t)
-	m.must(declare(16, "1MB"))
+	m.must(shop)
 	initialize(m, "aaaaaaaa", 4)
 	m.must(declareOnline(18, "2MB"))
 	i, _ := m.state().Instance("shop-50")
@@ -56,7 +58,7 @@ func newOnlineUpgrade(t *testing.T) *testFSM {
 // writers returns the primaries that may admit clients.
 func (m *testFSM) writers() (names []string) {
 	for c := range m.state().Clusters() {
-		if primary, _ := m.state().Primary(c.Name); c.Fence(m.epoch(c.Name)) == "" {
+		if primary, _ := m.state().Primary(c.Name); c.FenceOf(primary, m.epoch(c.Name)) == "" {
 			names = append(names, primary.Name)
 		}
 	}
@@ -89,8 +91,12 @@ func TestCutoverNeedsAnUnbrokenFence(t *testing.T) {
 	expect("shop-0") // a failover does not wait for the cutover to be given up
 	m.fails(model.CodeConflict, "", late)
 
+	demoted, _ := m.state().Primary("shop")
 	m.must(m.migrate(model.MigrationFenced))
 	expect("shop-50")
+	if m.cluster(demoted.Cluster).FenceOf(demoted, m.epoch("shop")) == "" {
+		t.Error("an agent that has not noticed the cutover would open the old primary")
+	}
 	m.must(m.migrate(model.MigrationFenced))
 	expect("shop-0")
 }
@@ -136,6 +142,16 @@ func TestFollowerGoesWithItsUpgrade(t *testing.T) {
 		if m.must(end); m.cluster(follower).Deleted == nil || !m.cluster("shop").Migration.In(model.MigrationEnding) {
 			t.Errorf("%s: the follower remains", name)
 		}
+	}
+}
+
+func TestThinCloneIsDiscardedAfterItsCutover(t *testing.T) {
+	thin := declare(16, "1MB")
+	thin.Cluster.Origin = &model.Origin{Host: "h1", Clone: model.Clone{Thin: true}}
+	m := newOnlineUpgradeOf(t, thin)
+	m.must(m.migrate(model.MigrationFenced))
+	if m.must(DiscardThinClone{Name: follower}); m.cluster(follower).Deleted == nil || m.cluster("shop").Deleted != nil {
+		t.Error("the wrong version is deleted")
 	}
 }
 

@@ -100,7 +100,7 @@ func (d *daemon) instanceDeps() instance.Deps {
 		Source:         d.sourceDeps(),
 		PrepareRestore: d.backups.Restore,
 		CloneAddresses: clones.Addresses,
-		Migration:      func(name string) config.Migration { return migrations.Requirements(d.store.State(), name) },
+		Migration:      func(i model.Instance) config.Migration { return migrations.Requirements(d.store.State(), i) },
 		Subscribers:    d.pubSub.Addresses,
 		Background:     append(d.teamsDeps().Reconcilers(), logs.TableReconciler(), d.pubSub.Reconciler()),
 	}

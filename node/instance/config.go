@@ -27,7 +27,7 @@ type configurator struct {
 	walSpace                      walSpace
 	tokenRole                     func() string                         // nil if token logins are not possible
 	cloneAddresses                func(cluster string) []string         // may be nil
-	migration                     func(cluster string) config.Migration // may be nil
+	migration                     func(model.Instance) config.Migration // may be nil
 
 	subscribers func(cluster string) map[string][]string // may be nil
 
@@ -228,7 +228,7 @@ func (c *configurator) settings(spec model.ClusterSpec, st *protocolState) (conf
 		settings.CloneHosts = withLoopback(c.cloneAddresses(c.self.Cluster))
 	}
 	if c.migration != nil {
-		settings.Migration = c.migration(c.self.Cluster)
+		settings.Migration = c.migration(c.self)
 		settings.Migration.Hosts = withLoopback(settings.Migration.Hosts)
 	}
 	if c.subscribers != nil {

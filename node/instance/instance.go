@@ -57,8 +57,8 @@ type Deps struct {
 	OnUnarchived func()
 	// CloneAddresses returns the addresses of the hosts that are copying a cluster for a live clone. It may be nil.
 	CloneAddresses func(cluster string) []string
-	// Migration returns what a cluster's migration requires of its configuration, as of now. It may be nil.
-	Migration func(cluster string) config.Migration
+	// Migration returns what a migration requires of an instance's configuration, as of now. It may be nil.
+	Migration func(model.Instance) config.Migration
 	// Subscribers returns the addresses of the hosts of a cluster's subscribers, by database. It may be nil.
 	Subscribers func(cluster string) map[string][]string
 	Source      SourceDeps
@@ -140,7 +140,7 @@ func (m *manager) ApplyFence(ctx context.Context) error {
 	if err := m.config.update(ctx, nil); err != nil {
 		return err
 	}
-	return m.pg.EnforceFence(ctx, m.config.migration(m.config.self.Cluster).Fence)
+	return m.pg.EnforceFence(ctx, m.config.migration(m.config.self).Fence)
 }
 
 // AwaitExit waits for the postmaster to exit. It returns false if it cannot wait or ctx is done.

@@ -32,15 +32,16 @@ func newSide(state *raftstore.State, live LiveStatus, name string) side {
 	return side{name, &c, l, slices.Collect(state.Instances(name)), live(name), state.Operations(name)}
 }
 
-// Requirements returns what the instances of a cluster or follower must configure.
-func Requirements(state *raftstore.State, name string) (r config.Migration) {
+// Requirements returns what an instance of a cluster or follower must configure.
+func Requirements(state *raftstore.State, self model.Instance) (r config.Migration) {
+	name := self.Cluster
 	c, _ := state.Cluster(name)
 	m := c.Migration
 	if m == nil && !model.IsFollower(name) {
 		return r
 	}
 	l, _ := state.Leadership(name)
-	r.Fence = c.Fence(l.Epoch)
+	r.Fence = c.FenceOf(self, l.Epoch)
 	r.Feed = m.Is(model.MigrationImport) && (m.Reversed || m.CutsOver() && m.Cutover.Reverse)
 	for _, cluster := range []string{model.BaseName(name), model.FollowerOf(name)} {
 		for i := range state.Instances(cluster) {
