@@ -27,7 +27,8 @@ func (t *tx) recordLossyFailover(c *model.Cluster, old, next *model.Leadership) 
 		return
 	}
 	r := next.History[len(next.History)-1]
-	if _, known := old.Record(r.Timeline); known || r.Parent == 0 || strings.HasSuffix(r.Reason, model.ReasonCleanShutdown) {
+	_, known := old.Record(r.Timeline)
+	if known || r.Parent == 0 || strings.HasSuffix(r.Reason, model.ReasonCleanShutdown) {
 		return
 	}
 	if old.Mode == model.Lease || strings.HasPrefix(r.Reason, model.ReasonDataLossAccepted) {
