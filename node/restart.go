@@ -94,6 +94,9 @@ func (c *controller) advanceRestart(
 	if next.Kind == rollout.Nothing {
 		return false
 	}
+	if base, _ := state.Cluster(model.BaseName(cluster.Name)); base.Migration.CutsOver() {
+		return true // a restart of either side would prolong the cutover, or make it fail
+	}
 	c.recordRestart(ctx, cluster.Name)
 	admitted, retry := c.admitRestart(ctx, state, &cluster, plan.causes)
 	if !admitted {

@@ -33,7 +33,7 @@ func (s *stopSteps) stop(ctx context.Context, task node.Task) error {
 			return err
 		}
 	}
-	if task.Epoch != 0 || task.Action == ha.Restart {
+	if (task.Epoch != 0 || task.Action == ha.Restart) && !s.pg.OnOtherPort() { // after a cutover, clients already wait
 		s.checkpoint(ctx)
 	}
 	err := s.shutDown(ctx, task)

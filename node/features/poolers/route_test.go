@@ -79,3 +79,15 @@ func TestPauseEnds(t *testing.T) {
 		}
 	}
 }
+
+func TestPauseOutlastsRestartOfStandbyInCutover(t *testing.T) {
+	p, v := pause{Before: node.Disruptions{Epoch: 1}, Until: time.Minute}, healthyView()
+	v.cluster.Migration = &model.Migration{Phase: model.MigrationFenced}
+	v.cluster.Migration.Cutover.Epoch = 1
+	if v.instances[1].Restart++; p.over(v, true, 0) {
+		t.Error("clients are sent to the fenced primary")
+	}
+	if v.leadership.Epoch++; !p.over(v, true, 0) {
+		t.Error("the cutover delays a failover")
+	}
+}
