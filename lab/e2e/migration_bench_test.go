@@ -14,11 +14,13 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-// startPgbench runs pgbench's default script at 200 transactions a second. stop returns how many clients have failed.
-func startPgbench(b *testing.B, dsn string) (stop func() int) {
+// startPgbench runs 200 transactions a second: pgbench's own, or an empty query with the flag --file=-. stop returns
+// how many clients have failed.
+func startPgbench(b testing.TB, dsn string, flags ...string) (stop func() int) {
 	var out bytes.Buffer
-	c := exec.Command(binOf(b, 18)+"/pgbench", "--no-vacuum", "--client=4", "--rate=200", "--latency-limit=1000",
-		"--time=3600", dsn)
+	c := exec.Command(binOf(b, 18)+"/pgbench", append(flags, "--no-vacuum", "--client=4", "--rate=200",
+		"--latency-limit=1000", "--time=3600", dsn)...)
+	c.Stdin = strings.NewReader("select")
 	if c.Stdout, c.Stderr = &out, &out; c.Start() != nil {
 		b.Fatal("failed to start pgbench")
 	}

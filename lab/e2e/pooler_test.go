@@ -34,6 +34,7 @@ func TestPooler(t *testing.T) {
 	waitHealthy(t, pooled, 2)
 	checkPoolerLogins(t)
 	t.Run("postgres.js", checkPooledPostgresJS)
+	checkReloadsFailNoClient(t)
 	checkPauseOutlivesDaemon(t)
 	checkPoolersHideRestarts(t)
 	checkFailoverDuringPause(t)
@@ -214,6 +215,17 @@ func checkPauseOutlivesDaemon(t *testing.T) {
 		t.Fatal(err)
 	}
 	waitHealthy(t, pooled, 2)
+}
+
+// Reloads replace the connections to PostgreSQL, which pgbench keeps in demand.
+func checkReloadsFailNoClient(t *testing.T) {
+	stop := startPgbench(t, pooledDSN(t, pooled, "libpq"), "--file=-")
+	for n := range 6 {
+		apply(t, pooledManifest(fmt.Sprint("transaction, maxDBConnections: ", 30+3*n)))
+	}
+	if failed := stop(); failed > 0 {
+		t.Errorf("%d clients have failed", failed)
+	}
 }
 
 // Restarting all instances in place fails no transaction of either pooler.

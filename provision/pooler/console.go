@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgproto3"
 
+	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/provision/process"
 )
 
@@ -22,6 +24,7 @@ const (
 	commandTimeout = 3 * time.Second
 	// pauseReplyTimeout is how long Pause waits for a reply, which comes only once all transactions have ended.
 	pauseReplyTimeout = 20 * time.Millisecond
+	loginTimeout      = time.Second
 	maxRows           = 100_000
 )
 
@@ -114,6 +117,7 @@ func (p Process) Ping(ctx context.Context) error {
 
 // Reload applies the files. Server connections are replaced as they become idle, which also makes PgBouncer forget
 // the in_hot_standby that it reports to clients.
+// Clients may get errors unless it is paused.
 func (p Process) Reload(ctx context.Context) error {
 	if _, err := p.query(ctx, "RELOAD"); err != nil {
 		return err
@@ -126,6 +130,9 @@ func (p Process) Reload(ctx context.Context) error {
 // for those in progress; Servers is empty once they have ended. It is idempotent.
 func (p Process) Pause(ctx context.Context) error {
 	return p.withConsole(ctx, func(c console) error {
+		if err := c.awaitLogins(ctx); err != nil {
+			return err
+		}
 		defer time.AfterFunc(pauseReplyTimeout, func() { _ = c.conn.SetReadDeadline(time.Unix(1, 0)) }).Stop()
 		_, err := c.exchange(&pgproto3.Query{String: "PAUSE"})
 		if errors.Is(err, os.ErrDeadlineExceeded) {
@@ -133,6 +140,22 @@ func (p Process) Pause(ctx context.Context) error {
 		}
 		return ignoreReply(err, "already")
 	})
+}
+
+// awaitLogins waits up to loginTimeout until no connection to PostgreSQL is logging in. PAUSE, RELOAD and RECONNECT
+// close such a connection and count that as a failed login, after which the clients of its pool get errors until the
+// next one succeeds (PgBouncer 1.18; findings/pgbouncer-pause-fails-clients.sh).
+func (c console) awaitLogins(ctx context.Context) error {
+	for deadline := clock.SinceBoot() + loginTimeout; clock.SinceBoot() < deadline; {
+		rows, err := c.exchange(&pgproto3.Query{String: "SHOW SERVERS"})
+		if !slices.ContainsFunc(rows, func(row map[string]string) bool { return row["state"] == "new" }) {
+			return err
+		}
+		if err := clock.Sleep(ctx, 2*time.Millisecond); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // Resume ends a pause, if there is one.

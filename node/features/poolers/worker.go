@@ -167,6 +167,7 @@ func (w *worker) apply(ctx context.Context, v *view, target model.Instance) erro
 			return err
 		}
 	}
+	moved := w.state.Target != target.Name || v.leadership.SteadyEpoch != w.epoch
 	w.state.Name, w.state.Listen, w.state.User, w.state.Target = w.name, c.Listen, w.id.user, target.Name
 	changed, err := w.process.WriteConfig(c)
 	// A promotion can change the role of the same target.
@@ -183,10 +184,7 @@ func (w *worker) apply(ctx context.Context, v *view, target model.Instance) erro
 		return w.process.Start(ctx, w.name, c.Spec.Resources)
 	}
 	if err == nil && w.reload.Swap(false) {
-		if err = w.process.Reload(ctx); err == nil {
-			err = w.abandonFormerTargets(ctx, c)
-		}
-		if err != nil {
+		if err = w.load(ctx, c, moved && w.id.service == model.ServicePooler); err != nil {
 			w.reload.Store(true)
 		}
 	}
@@ -196,6 +194,20 @@ func (w *worker) apply(ctx context.Context, v *view, target model.Instance) erro
 		}
 	}
 	return err
+}
+
+// load makes PgBouncer use its files. It pauses meanwhile to spare clients errors, but not in a failover.
+func (w *worker) load(ctx context.Context, c pooler.Config, moved bool) error {
+	if !moved {
+		w.mayBeHeld = true // reconcile resumes
+		if err := w.process.Pause(ctx); err != nil {
+			return err
+		}
+	}
+	if err := w.process.Reload(ctx); err != nil {
+		return err
+	}
+	return w.abandonFormerTargets(ctx, c)
 }
 
 // abandonFormerTargets disconnects the clients of databases that still use a deposed primary or an unreachable
