@@ -50,7 +50,7 @@ func ServicesOf(
 		p := &PoolerEndpoints{
 			Mode: c.Spec.Pooler.Mode, Endpoints: []Endpoint{}, VirtualIPs: virtualIPs(c, service, primaryHost),
 		}
-		for _, i := range c.Spec.Pooler.Neighbors(instances) {
+		for _, i := range c.PoolerNeighbors(instances) {
 			if h, ok := host(i.Host); ok {
 				p.Endpoints = append(p.Endpoints,
 					Endpoint{Instance: i.Name, Host: h.Name, DataCenter: h.DataCenter, Address: h.Address, Port: port})

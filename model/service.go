@@ -50,12 +50,16 @@ type Pooler struct {
 // Enabled reports whether the cluster has any pooler.
 func (p Pooler) Enabled() bool { return p.Primary || p.Replica }
 
-// Neighbors returns the instances on whose hosts the poolers run: the lowest-numbered ones that should be running.
-// The choice does not depend on roles, so poolers stay where they are when the primary moves.
-func (p Pooler) Neighbors(instances []Instance) []Instance {
-	running := slices.DeleteFunc(slices.Clone(instances), func(i Instance) bool { return i.Desired != DesiredRunning })
+// PoolerNeighbors returns the instances on whose hosts the poolers run: the lowest-numbered ones that should be running.
+// The choice does not depend on roles, so poolers stay where they are when the primary moves. They also stay, and hold
+// their clients, while a major upgrade has stopped instances.
+func (c *Cluster) PoolerNeighbors(instances []Instance) []Instance {
+	upgrading := c.Upgrade.In(UpgradeStopping, UpgradeConverting, UpgradeAnalyzing, UpgradeFinishing, UpgradeRollingBack)
+	running := slices.DeleteFunc(slices.Clone(instances), func(i Instance) bool {
+		return i.Desired != DesiredRunning && (!upgrading || i.Desired != DesiredStopped)
+	})
 	slices.SortFunc(running, func(a, b Instance) int { return cmp.Compare(a.Ordinal, b.Ordinal) })
-	return running[:min(len(running), p.Instances)]
+	return running[:min(len(running), c.Spec.Pooler.Instances)]
 }
 
 // VirtualIP is an address that is allocated to a service of a cluster and moves between the hosts of one subnet.

@@ -93,7 +93,7 @@ func (c *controller) poolersPaused(
 	}
 	if c.isFree(pauseKey(cluster.Name)) {
 		c.runAsync(ctx, pause.Timeout, pauseKey(cluster.Name), func(ctx context.Context) error {
-			c.runPause(ctx, pause, spec.Neighbors(instances), drainTimeout)
+			c.runPause(ctx, pause, cluster.PoolerNeighbors(instances), drainTimeout)
 			return nil
 		})
 	}
@@ -120,9 +120,9 @@ func (n *Node) PrepareOutage(
 	ctx context.Context, cluster model.Cluster, instances []model.Instance, l model.Leadership,
 ) error {
 	err := n.checkpoint(ctx, l, instances)
-	if spec := cluster.Spec.Pooler; err == nil && spec.Enabled() {
+	if err == nil && cluster.Spec.Pooler.Enabled() {
 		pause, drainTimeout := NewPause(cluster, instances, l)
-		(&controller{node: n}).callPoolers(ctx, pause, spec.Neighbors(instances), drainTimeout)
+		(&controller{node: n}).callPoolers(ctx, pause, cluster.PoolerNeighbors(instances), drainTimeout)
 	}
 	return err
 }

@@ -129,6 +129,9 @@ func TestMajorUpgrade(t *testing.T) {
 	}
 	waitHealthy(t, s.name, 1)
 	waitForWrites(t, w)
+	if n := w.Report().Unknown; n > 0 {
+		t.Errorf("%d transactions through the pooler have failed: %v", n, w.Failure())
+	}
 	checkNoDataLoss(t, w)
 	waitForResult(t, direct, majorVersion, "18")
 	waitForResult(t, direct, "select count(*)::text from pg_stats where tablename = 'numbers'", "1")

@@ -239,7 +239,7 @@ func (r *resolver) poolers(cluster string, service model.Service, name string) [
 		return up
 	}
 	reports := r.live(cluster)
-	for _, i := range c.Spec.Pooler.Neighbors(slices.Collect(r.state.Instances(cluster))) {
+	for _, i := range c.PoolerNeighbors(slices.Collect(r.state.Instances(cluster))) {
 		t := target{name: r.zone.clusters[cluster].Instance(i.Name), port: c.PortOf(service)}
 		if slices.ContainsFunc(reports, func(s api.LiveStatus) bool { return isRecent(s, i) }) {
 			up = r.appendHost(up, i.Host, t)

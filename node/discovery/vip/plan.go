@@ -34,7 +34,7 @@ type slot struct {
 // providers returns the instances whose hosts can provide a service.
 func (v *view) providers(service model.Service) []model.Instance {
 	if service.Pooled() {
-		return v.cluster.Spec.Pooler.Neighbors(v.instances)
+		return v.cluster.PoolerNeighbors(v.instances)
 	}
 	return slices.DeleteFunc(slices.Clone(v.instances), func(i model.Instance) bool {
 		return i.Desired != model.DesiredRunning

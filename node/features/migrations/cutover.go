@@ -163,7 +163,7 @@ func (t *task) pausePoolers(ctx context.Context, limit time.Duration) error {
 	pause.Timeout = limit
 	ctx, cancel := context.WithTimeout(ctx, drainTimeout)
 	defer cancel()
-	neighbors := slices.DeleteFunc(spec.Neighbors(from.instances), func(i model.Instance) bool {
+	neighbors := slices.DeleteFunc(t.cluster.PoolerNeighbors(from.instances), func(i model.Instance) bool {
 		return slices.ContainsFunc(from.live, func(l api.LiveStatus) bool {
 			return l.Instance == i.Name && l.State == api.StateUnreachable
 		})

@@ -144,7 +144,9 @@ func (v *view) planCutover(r api.MigrationRequest) (plan api.UpgradePlan) {
 // hostsOf lists the hosts of a side in the order in which they get poolers.
 func hostsOf(s side) string {
 	var hosts []string
-	for _, i := range (model.Pooler{Instances: len(s.instances)}).Neighbors(s.instances) {
+	var all model.Cluster
+	all.Spec.Pooler.Instances = len(s.instances)
+	for _, i := range all.PoolerNeighbors(s.instances) {
 		hosts = append(hosts, i.Host)
 	}
 	return strings.Join(hosts, ", ")

@@ -1,6 +1,6 @@
 // Package poolers runs this host's PgBouncer processes and keeps each pointed at the right PostgreSQL instance.
 //
-// Poolers run beside the first instances of a cluster (model.Pooler.Neighbors). Each follows the Leadership record by
+// Poolers run beside the first instances of a cluster (model.Cluster.PoolerNeighbors). Each follows the Leadership record by
 // itself, so a failover never waits for one. For planned operations the Raft leader pauses them first; see
 // node.PoolerPause. The processes outlive the daemon.
 package poolers
@@ -113,7 +113,7 @@ func (m *Manager) wanted(state *raftstore.State) map[int]identity {
 func beside(state *raftstore.State, i model.Instance) (all []identity) {
 	c, _ := state.Cluster(i.Cluster)
 	if !c.Spec.Pooler.Enabled() ||
-		!slices.Contains(c.Spec.Pooler.Neighbors(slices.Collect(state.Instances(c.Name))), i) {
+		!slices.Contains(c.PoolerNeighbors(slices.Collect(state.Instances(c.Name))), i) {
 		return nil
 	}
 	for _, kind := range []model.Service{model.ServicePooler, model.ServiceReplicaPooler} {

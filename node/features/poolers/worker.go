@@ -152,7 +152,7 @@ func (w *worker) config(v *view, target model.Instance) pooler.Config {
 		ServerHost: v.hosts[target.Host].Address, ServerPort: v.cluster.Port,
 		Sources: slices.Clone(v.cluster.Spec.AllowedSources),
 	}
-	c.Spec.Instances = len(c.Spec.Neighbors(v.instances))
+	c.Spec.Instances = len(v.cluster.PoolerNeighbors(v.instances))
 	for _, h := range v.hosts {
 		c.Sources = append(c.Sources, h.Address)
 	}
