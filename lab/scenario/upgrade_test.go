@@ -14,8 +14,8 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-// TestMajorUpgradeInSandbox upgrades a cluster that has its own OS user under systemd, and rolls it back. It runs with
-// PGCTL_LAB=all or PGCTL_LAB=upgrade.
+// TestMajorUpgradeInSandbox upgrades a cluster that has its own OS user under systemd, and rolls it back: first with
+// pg_upgrade, and then online. It runs with PGCTL_LAB=all or PGCTL_LAB=upgrade.
 func TestMajorUpgradeInSandbox(t *testing.T) {
 	if os.Getenv("PGCTL_LAB") != "upgrade" {
 		requireFullLab(t)
@@ -79,6 +79,14 @@ func TestMajorUpgradeInSandbox(t *testing.T) {
 	l.sql("bank", "update gold set bars = 44")
 	l.pgctl("", "major-upgrade", "rollback", "bank", "--confirm", "bank", "--wait")
 	check("16 43")
+
+	text = strings.NewReplacer(`"16"`, `"18"`, "pgctl: {", "pgctl: {upgrade: {method: logical}, ").Replace(text)
+	l.pgctl(text, "apply", "-f", "-", "--yes", "--wait")
+	l.pgctl("", "cutover", "bank")
+	check("18 43")
+	l.sql("bank", "update gold set bars = 45")
+	l.pgctl("", "major-upgrade", "rollback", "bank", "--confirm", "bank", "--wait")
+	check("16 45")
 }
 
 // prefixOf returns the directory in which PGCTL_TEST_POSTGRES has a self-contained major version, or skips the test.
