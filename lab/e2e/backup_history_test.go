@@ -23,6 +23,7 @@ func (s *backupStory) expectCopy(point string, n int) string {
 	name := fmt.Sprint(s.name, "-", n)
 	out := mustRun(s.t, "restore", s.name, "--to-time", point, "--as", name, "--wait", "--timeout", waitTimeout.String())
 	waitForResult(s.t, dsn(s.t, name), countNumbers, fmt.Sprintf("%d up to %[1]d", n))
+	waitForResult(s.t, dsn(s.t, name), "select count(*) from pg_publication where pubname ~ '^pgctl_link'", "0")
 	purgeCluster(s.t, name)
 	return out
 }

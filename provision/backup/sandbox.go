@@ -13,7 +13,9 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
+	"github.com/pgctl/pgctl/provision/postgres/logical"
 )
 
 // MajorOf returns the PostgreSQL major version of a data directory.
@@ -56,6 +58,9 @@ func (s *server) detach(ctx context.Context, j *job) error {
 		err = conn.QueryRow(ctx, `select exists (select from pg_database
 			where datname = $1 and datallowconn and datconnlimit <> -2)`, database).Scan(&hasCronDatabase) // -2: half dropped
 	}
+	if err == nil && !s.partial {
+		err = s.dropLinks(ctx, conn)
+	}
 	from, _ := strconv.Atoi(s.source["port"]) // 0 if unknown
 	if err := errors.Join(err, conn.Close(ctx)); err != nil || !hasCronDatabase || j.Port == 0 || j.Port == from {
 		return err
@@ -64,6 +69,26 @@ func (s *server) detach(ctx context.Context, j *job) error {
 		return fmt.Errorf("point the jobs of pg_cron at the copy: %w", err)
 	}
 	return nil
+}
+
+// dropLinks drops what a migration had created at the time. Nothing would maintain its publications in the copy, where
+// they can make an UPDATE fail. A database that cannot be opened is no reason to fail the restore.
+func (s *server) dropLinks(ctx context.Context, shared *pgx.Conn) error {
+	column := func(conn *pgx.Conn, query string) ([]string, error) {
+		rows, _ := conn.Query(ctx, query) // CollectRows returns the error
+		return pgx.CollectRows(rows, pgx.RowTo[string])
+	}
+	databases, err := column(shared, "select datname::text from pg_database where datallowconn")
+	for _, database := range databases {
+		if conn, closed := s.session(ctx, database); closed == nil {
+			statements, failure := column(conn, logical.ReleaseSQL(model.LinkPrefix, ""))
+			if len(statements) > 0 {
+				_, failure = conn.Exec(ctx, strings.Join(statements, ";"))
+			}
+			err = errors.Join(err, failure, conn.Close(ctx))
+		}
+	}
+	return err
 }
 
 // redirectCronJobs changes the port of the jobs that ran on their own server. pg_cron connects to the port that it

@@ -310,32 +310,36 @@ func Release(ctx context.Context, s Server, prefix, except string) error {
 		return err
 	}
 	defer c.close()
-	selected := func(name string) string {
-		return fmt.Sprintf("starts_with(%[1]s, %s) and not starts_with(%[1]s, %[3]s)",
-			name, literal(prefix), literal(except+"_"))
-	}
 	databases, err := column(ctx, c, databasesSQL+" and "+copyableSQL)
 	for _, database := range databases {
-		failure := c.in(ctx, database, func(c *session) error {
-			return c.execAll(ctx, `select format(unnest(array['alter subscription %I disable',
-					'alter subscription %I set (slot_name = none)', 'comment on subscription %I is null',
-					'drop subscription %I']), subname)
-				from pg_subscription where `+hereSQL+` and `+selected("subname")+`
-				union all select format('drop publication %I', pubname) from pg_publication where `+selected("pubname"))
-		})
+		failure := c.in(ctx, database, func(c *session) error { return c.execAll(ctx, ReleaseSQL(prefix, except)) })
 		if !isDenied(failure) {
 			err = cmp.Or(err, failure)
 		}
 	}
 	for _, a := range s.Addresses { // a former primary keeps its slots
 		if a == c.server.Addresses[0] {
-			err = cmp.Or(err, c.dropSlots(ctx, selected("slot_name")))
+			err = cmp.Or(err, c.dropSlots(ctx, selected("slot_name", prefix, except)))
 		} else if other, unreachable := s.at(a).dialAny(ctx); unreachable == nil {
-			_ = other.dropSlots(ctx, selected("slot_name")) // a synchronized one goes by itself
+			_ = other.dropSlots(ctx, selected("slot_name", prefix, except)) // a synchronized one goes by itself
 			other.close()
 		}
 	}
 	return err
+}
+
+// ReleaseSQL returns a query whose rows are the statements that do the work of [Release] in the current database.
+func ReleaseSQL(prefix, except string) string {
+	return `select format(unnest(array['alter subscription %I disable', 'alter subscription %I set (slot_name = none)',
+			'comment on subscription %I is null', 'drop subscription %I']), subname)
+		from pg_subscription where ` + hereSQL + ` and ` + selected("subname", prefix, except) + `
+		union all select format('drop publication %I', pubname) from pg_publication
+		where ` + selected("pubname", prefix, except)
+}
+
+func selected(column, prefix, except string) string {
+	return fmt.Sprintf("starts_with(%[1]s, %s) and not starts_with(%[1]s, %[3]s)",
+		column, literal(prefix), literal(except+"_"))
 }
 
 func (c *session) dropSlots(ctx context.Context, condition string) error {
