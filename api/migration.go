@@ -63,7 +63,7 @@ func (h *healthChecker) checkMigration() {
 	case m.Status.Problem != "":
 		p.Message, p.Hint = to+" does not apply the changes of "+from, MigrationHint(c)
 	case !m.Status.Streaming:
-		p.Message = to + " is subscribing to " + from
+		p.Message, p.Hint = to+" has not been seen to apply the changes of "+from+" yet", "wait a few seconds"
 	default:
 		return
 	}

@@ -127,7 +127,7 @@ func (s *session) controlUpgrade(ctx context.Context, name string, action api.Up
 		return err
 	}
 	if err = s.follow(ctx, plan.Operation); err == nil && action == api.UpgradeRollback {
-		s.progressf("%s: set the version back in the manifest", name)
+		s.progressf("%s: to stay on this version, set it in the manifest", name)
 	}
 	return err
 }

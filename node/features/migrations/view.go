@@ -95,6 +95,9 @@ func TrackCutover(o operations.View) model.Operation {
 	case v.publisher.unavailable() != "" || m.SourceReadOnly && !m.Reversed || m.Status == (model.MigrationStatus{}) &&
 		!m.In(model.MigrationFailed):
 		return o.Run("opening %s", v.publisher.name)
+	case m.Cutover.Reverse && v.publisher.cluster != nil && len(v.publisher.instances) > 1:
+		return o.Operation.Succeed("%s accepts writes; %s; a failover ends the way back until pgctl status shows its slots "+
+			"as protected", v.publisher.name, m.Cutover.Result)
 	default:
 		return o.Operation.Succeed("%s accepts writes; %s", v.publisher.name, m.Cutover.Result)
 	}

@@ -209,6 +209,10 @@ func (c *Cutover) complete(ctx context.Context) (notes []string, err error) {
 		if err = asError(c.link.verifyDatabases(ctx, c.servers.from)); err == nil && !c.options.KeepRoles {
 			notes, err = c.link.copyGlobals(ctx, c.servers)
 		}
+		if err == nil && !c.options.KeepRoles && !c.link.Mirror {
+			err = note(ctx, c.servers.to, &notes, "these roles have no password: %s", `select rolname::text from pg_authid
+				where rolcanlogin and rolpassword is null and rolname !~ '^pgctl' order by 1`)
+		}
 		return err
 	})
 	for _, d := range c.databases {

@@ -91,8 +91,12 @@ func (s *Survey) addServer(ctx context.Context, c *session) (err error) {
 			&s.Warnings, "without %s, nothing bounds the WAL that the slots retain while the cluster is down",
 			`select name from lower('max_slot_wal_keep_size') name where coalesce(current_setting(name, true), '-1') = '-1'`,
 		},
-		{&s.Warnings, "passwords cannot be read; add the roles that must log in to spec.users: %s", `select rolname::text
-			from pg_roles where rolcanlogin and not rolsuper and not has_table_privilege('pg_authid', 'select') order by 1`},
+		{&s.Warnings, "passwords cannot be read, so these roles have none unless spec.users lists them: %s", `select
+			rolname::text from pg_roles
+			where rolcanlogin and not rolsuper and not has_table_privilege('pg_authid', 'select') order by 1`},
+		{&s.Warnings, "a cutover with --reverse fails unless the role %s may create subscriptions", `select current_user::text
+			where current_setting('is_superuser') = 'off'
+			and not exists (select from pg_roles where rolname = 'pg_create_subscription' and pg_has_role(oid, 'usage'))`},
 		{
 			&s.Warnings, "the objects of these tablespaces go to the default one: %s",
 			"select spcname::text from pg_tablespace where oid >= 16384",
