@@ -50,9 +50,9 @@ type Pooler struct {
 // Enabled reports whether the cluster has any pooler.
 func (p Pooler) Enabled() bool { return p.Primary || p.Replica }
 
-// PoolerNeighbors returns the instances on whose hosts the poolers run: the lowest-numbered ones that should be running.
-// The choice does not depend on roles, so poolers stay where they are when the primary moves. They also stay, and hold
-// their clients, while a major upgrade has stopped instances.
+// PoolerNeighbors returns the instances on whose hosts the poolers run: the lowest-numbered ones that should be
+// running. The choice does not depend on roles, so poolers stay where they are when the primary moves. They also stay,
+// and hold their clients, while a major upgrade has stopped instances.
 func (c *Cluster) PoolerNeighbors(instances []Instance) []Instance {
 	upgrading := c.Upgrade.In(UpgradeStopping, UpgradeConverting, UpgradeAnalyzing, UpgradeFinishing, UpgradeRollingBack)
 	running := slices.DeleteFunc(slices.Clone(instances), func(i Instance) bool {

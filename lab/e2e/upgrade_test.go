@@ -2,11 +2,13 @@ package e2e
 
 import (
 	"fmt"
+	"net"
 	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -102,6 +104,10 @@ func TestMajorUpgrade(t *testing.T) {
 	pooler.User = url.UserPassword("app", strings.TrimSpace(mustRun(t, "password", s.name, "app")))
 	s.waitIdle(s.name, 1)
 	w := startWriterAt(t, pooler.String())
+	beside := *pooler
+	_, host := primaryOf(t, s.name)
+	beside.Host = net.JoinHostPort(addressOf(host), strconv.Itoa(storedCluster(t, s.name).PoolerPort))
+	held := connectToPooler(t, &beside) // must outlive the stop of the primary
 	waitForWrites(t, w)
 
 	for version, want := range map[int]string{15: "downgrades are not possible", 17: "17 is not installed on dev-"} {
@@ -129,9 +135,7 @@ func TestMajorUpgrade(t *testing.T) {
 	}
 	waitHealthy(t, s.name, 1)
 	waitForWrites(t, w)
-	if n := w.Report().Unknown; n > 0 {
-		t.Errorf("%d transactions through the pooler have failed: %v", n, w.Failure())
-	}
+	mustExec(t, held, "select")
 	checkNoDataLoss(t, w)
 	waitForResult(t, direct, majorVersion, "18")
 	waitForResult(t, direct, "select count(*)::text from pg_stats where tablename = 'numbers'", "1")

@@ -1,7 +1,7 @@
 // Package poolers runs this host's PgBouncer processes and keeps each pointed at the right PostgreSQL instance.
 //
-// Poolers run beside the first instances of a cluster (model.Cluster.PoolerNeighbors). Each follows the Leadership record by
-// itself, so a failover never waits for one. For planned operations the Raft leader pauses them first; see
+// Poolers run beside the first instances of a cluster (model.Cluster.PoolerNeighbors). Each follows the Leadership
+// record by itself, so a failover never waits for one. For planned operations the Raft leader pauses them first; see
 // node.PoolerPause. The processes outlive the daemon.
 package poolers
 
