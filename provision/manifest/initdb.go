@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/provision/postgres/config"
 )
 
 // initdbSection covers the options of initdb.
@@ -23,6 +24,19 @@ var initdbOptions = []string{
 	"lc-numeric", "lc-time", "locale", "locale-provider", "text-search-config", "wal-segsize",
 }
 
+// ignoredInitdbOptions has the options that make no difference to the data, with what applies instead.
+var ignoredInitdbOptions = map[string]string{
+	"auth": generatedHBA, "auth-host": generatedHBA, "auth-local": generatedHBA,
+	"set": "declare the parameter in spec.postgresql.parameters", "lc-messages": "pgctl reads messages in English",
+	"debug": ownInitdb, "no-clean": ownInitdb, "no-instructions": ownInitdb, "no-sync": ownInitdb,
+	"sync-method": ownInitdb, "allow-group-access": "pgctl sets the permissions of the data directory",
+}
+
+const (
+	generatedHBA = "pg_hba.conf is generated; see spec.patroni.pg_hba"
+	ownInitdb    = "pgctl decides how initdb runs"
+)
+
 func (r *reader) initdb(p *element, into *map[string]string) {
 	for _, c := range r.mapping(p) {
 		s, ok := r.scalar(c)
@@ -33,8 +47,9 @@ func (r *reader) initdb(p *element, into *map[string]string) {
 				r.problem(c, model.Errorf(model.CodeRefused, "cannot be disabled").
 					WithHint("pgctl always enables data checksums; remove the option"))
 			}
-		case c.name == "auth" || c.name == "auth-host" || c.name == "auth-local":
-			r.warn(c, "has no effect: pg_hba.conf is generated; see spec.patroni.pg_hba")
+		case ignoredInitdbOptions[c.name] != "":
+			r.warn(c, "has no effect: "+ignoredInitdbOptions[c.name])
+		case c.name == "username" && s == config.DefaultSuperuser:
 		case slices.Contains(initdbOptions, c.name) && s != "":
 			put(into, c.name, s)
 		case s == "":

@@ -2,6 +2,7 @@ package manifest
 
 import (
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/pgctl/pgctl/model"
@@ -78,8 +79,7 @@ func reservedRole(name string) string {
 		return "the prefix pgctl is reserved for pgctl's own roles"
 	case strings.HasPrefix(lower, "pg_"):
 		return "the prefix pg_ is reserved for PostgreSQL's predefined roles"
-	case lower == "public", lower == "none", lower == "all", strings.HasPrefix(lower, "current_"),
-		lower == "session_user", lower == "user":
+	case slices.Contains([]string{"public", "none", "all", "current_user", "current_role", "session_user"}, lower):
 		return "it is a keyword in SQL or pg_hba.conf"
 	}
 	return ""

@@ -9,7 +9,10 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-const poolerPath = "spec.connectionPooler"
+const (
+	poolerPath  = "spec.connectionPooler"
+	noHugePages = "PgBouncer uses no huge pages"
+)
 
 // defaultPooler holds the operator's defaults (connection_pooler_* in its configuration).
 var defaultPooler = model.Pooler{
@@ -56,6 +59,10 @@ var poolerSection = section{
 		use(poolerPath+".resources.limits.cpu", func(r *reader, p *element) {
 			r.cpu(p, &r.cluster.Spec.Pooler.Resources.CPULimit)
 		}, scalar("CPU limit, such as 1")),
+		{path: poolerPath + ".resources.requests.hugepages-2Mi", treatment: ignored, note: noHugePages},
+		{path: poolerPath + ".resources.requests.hugepages-1Gi", treatment: ignored, note: noHugePages},
+		{path: poolerPath + ".resources.limits.hugepages-2Mi", treatment: ignored, note: noHugePages},
+		{path: poolerPath + ".resources.limits.hugepages-1Gi", treatment: ignored, note: noHugePages},
 		use(poolerPath+".resources.limits.memory", (*reader).poolerMemory, scalar("Memory limit, such as 100Mi")),
 	},
 	check:  (*reader).checkPooler,

@@ -67,10 +67,13 @@ func (r *reader) flags(p *element) []string {
 
 func (r *reader) databases(p *element) {
 	for _, c := range r.mapping(p) {
-		if r.matches(c, c.name, databaseNames) {
+		owner, ok := r.text(c)
+		if c.name == "postgres" && owner == config.DefaultSuperuser {
+			r.warn(c, "has no effect: every cluster has this database")
+			continue
+		} else if r.matches(c, c.name, databaseNames) {
 			r.rejectReserved(c, reservedDatabase(c.name))
 		}
-		owner, ok := r.text(c)
 		if ok && owner == "" {
 			r.invalid(c, "needs an owner from spec.users")
 		} else if ok {

@@ -23,7 +23,7 @@ spec:
     ttl: 30
     initdb:
       enconding: UTF8
-      lc-messages: C
+      waldir: C
       pgdata: /tmp
       data-checksums: false
       locale: ""
