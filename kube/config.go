@@ -25,7 +25,7 @@ type Config struct {
 	Name string
 	// Teams maps each namespace that may have clusters to the team that owns them.
 	Teams map[string]string
-	// SourceRanges are the CIDR blocks from which pods connect. They apply to resources without allowedSourceRanges.
+	// SourceRanges are the CIDR blocks from which pods connect. They are added to allowedSourceRanges.
 	SourceRanges []string
 	// Namespace is the adapter's own, which has its Lease.
 	Namespace string

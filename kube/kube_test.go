@@ -71,6 +71,19 @@ func TestDeclare(t *testing.T) {
 	}
 }
 
+func TestPodsAreAdmittedBesideOtherRanges(t *testing.T) {
+	d, err := declareText(resourceText("", "allowedSourceRanges: [192.0.2.0/24]"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := fmt.Sprint(d.cluster.Spec.AllowedSources); got != "[192.0.2.0/24 10.244.0.0/16]" {
+		t.Errorf("allowed sources: %s", got)
+	}
+	if warnings := (Config{}).admitPods(&d.cluster.Spec); len(warnings) != 1 {
+		t.Errorf("without the pods' ranges: %q", warnings)
+	}
+}
+
 func TestLongNamesStayDistinct(t *testing.T) {
 	name := strings.Repeat("a", maxClusterName)
 	a, b := defaultClusterName(key{Namespace: "prod", Name: name}), defaultClusterName(key{Namespace: "test", Name: name})

@@ -74,12 +74,7 @@ func (c Config) declare(resource *object, sibling func(name string) string) (*de
 	if source := cluster.Spec.Clone.Cluster; source != "" {
 		cluster.Spec.Clone.Cluster = sibling(source)
 	}
-	if len(cluster.Spec.AllowedSources) == 0 {
-		cluster.Spec.AllowedSources = c.SourceRanges
-	}
-	if len(cluster.Spec.AllowedSources) == 0 && len(cluster.Spec.HBA) == 0 {
-		d.warnings = append(d.warnings, "pods cannot connect until spec.allowedSourceRanges includes their addresses")
-	}
+	d.warnings = append(d.warnings, c.admitPods(&cluster.Spec)...)
 	for _, name := range []string{controllerAnnotation, clusterAnnotation, takeOverAnnotation, digestAnnotation} {
 		delete(cluster.Annotations, name)
 	}
@@ -190,6 +185,21 @@ func checkMetadata(c *model.Cluster) error {
 		if problems := validation.IsQualifiedName(strings.ToLower(name)); len(problems) > 0 {
 			return model.Invalid("metadata.annotations."+name, "is not valid in Kubernetes: %s", problems[0])
 		}
+	}
+	return nil
+}
+
+// admitPods adds the pods' ranges to those of a resource, which limit only load balancers under the operator. It
+// returns a warning if pods may still be unable to connect.
+func (c Config) admitPods(spec *model.ClusterSpec) []string {
+	for _, block := range c.SourceRanges {
+		if !slices.Contains(spec.AllowedSources, block) {
+			spec.AllowedSources = append(spec.AllowedSources, block)
+		}
+	}
+	if len(c.SourceRanges) == 0 && len(spec.HBA) == 0 {
+		return []string{"pods cannot connect unless spec.allowedSourceRanges includes their addresses, since the adapter " +
+			"has no --source-range"}
 	}
 	return nil
 }

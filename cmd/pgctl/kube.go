@@ -52,7 +52,7 @@ func kubeFlags(more ...cli.Flag) []cli.Flag {
 	return slices.Concat([]cli.Flag{
 		&cli.StringFlag{Name: "name", Usage: "permanent `NAME` of the Kubernetes cluster, recorded in each source"},
 		&cli.StringSliceFlag{Name: "namespace", Usage: "serve a namespace, whose clusters a team owns: `NAMESPACE=TEAM`"},
-		&cli.StringSliceFlag{Name: "source-range", Usage: "`CIDR` block of the pods; the default of allowedSourceRanges"},
+		&cli.StringSliceFlag{Name: "source-range", Usage: "`CIDR` block of the pods; added to allowedSourceRanges"},
 		&cli.StringFlag{Name: "own-namespace", Value: "pgctl", Usage: "`NAMESPACE` of the adapter itself"},
 	}, more, slices.DeleteFunc(clientFlags(), unused))
 }

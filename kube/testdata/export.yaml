@@ -20,7 +20,7 @@ spec:
     plain:
     full: {defaultUsers: true, extensions: {pgcrypto: public}, schemas: {data: {defaultRoles: false}}}
   usersWithSecretRotation: [app]
-  allowedSourceRanges: [10.0.0.0/8]
+  allowedSourceRanges: [10.0.0.0/8, 10.244.0.0/16]
   resources: {requests: {cpu: 1}, limits: {cpu: 1500m, memory: 1Gi}}
   enableReplicaConnectionPooler: true
   connectionPooler: {mode: session, numberOfInstances: 3}
