@@ -3,6 +3,7 @@ package pamoauth
 import (
 	"cmp"
 	"context"
+	"encoding/base64"
 	"net/http"
 	"net/url"
 	"strings"
@@ -63,15 +64,29 @@ func (c *Checker) Grant(ctx context.Context, source string, request login.GrantR
 	}
 	kind, lifetime := "access_token", cmp.Or(reply.seconds("expires_in"), time.Minute)
 	if c.Config().usesIDTokens() { // expires_in is not about those
-		kind, lifetime = "id_token", min(lifetime, 2*time.Minute)
+		kind, lifetime = "id_token", cmp.Or(lifetimeOf(reply.text("id_token")), time.Minute)
 	}
-	if !isBearerToken(reply.text(kind)) {
+	if request.RefreshToken != "" && reply.text(kind) == "" { // OpenID Connect Core 1.0, section 12.2, allows that
+		return login.Grant{}, refused("the login has expired: the identity provider does not renew its %s", kind)
+	} else if !isBearerToken(reply.text(kind)) {
 		return login.Grant{}, unavailable("the identity provider's response has no valid %s", kind)
 	}
 	return login.Grant{
 		Token: reply.text(kind), Expires: now.Add(lifetime).UTC(),
 		RefreshToken: cmp.Or(reply.text("refresh_token"), request.RefreshToken),
 	}, nil
+}
+
+// lifetimeOf returns the time from iat to exp of a JWT, or 0 if that is unknown. It does not verify the token.
+func lifetimeOf(jwt string) time.Duration {
+	_, rest, _ := strings.Cut(jwt, ".")
+	encoded, _, _ := strings.Cut(rest, ".")
+	payload, _ := base64.RawURLEncoding.DecodeString(encoded) // parseClaims rejects what is incomplete
+	c, err := parseClaims(payload)
+	if err != nil || c.seconds("iat") == 0 {
+		return 0
+	}
+	return max(c.seconds("exp")-c.seconds("iat"), 0)
 }
 
 // asClient posts form as the public client, to an endpoint of the discovery document. An OAuth2 error is a reply too.

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgctl/pgctl/api/login"
 	"github.com/pgctl/pgctl/lab/issuer"
 	"github.com/pgctl/pgctl/model"
 )
@@ -66,6 +67,8 @@ func TestRealIssuer(t *testing.T) {
 		expect(t, c, "bob", foreign.ID, deny)
 	})
 
+	t.Run("ID token that is not renewed", func(t *testing.T) { testUnrenewedIDToken(t, address) })
+
 	t.Run("introspection", func(t *testing.T) {
 		secret := map[string]string{ClientIDKey: issuer.IntrospectionID, ClientSecretKey: issuer.IntrospectionSecret}
 		c := checkerOf(Config{Issuer: address, ClientID: issuer.ClientID, IntrospectionSecret: "oidc"})
@@ -91,4 +94,21 @@ func TestRealIssuer(t *testing.T) {
 			expect(t, c, "bob", someToken, fail)
 		}
 	})
+}
+
+func testUnrenewedIDToken(t *testing.T, address string) {
+	c := checkerOf(Config{Issuer: address, ClientID: "minimal", Scopes: []string{"openid", "offline_access"}})
+	device, err := c.StartLogin(t.Context(), "test")
+	if err != nil {
+		t.Fatal(err)
+	}
+	issuer.Approve(t, device.URL, "bob")
+	grant, err := c.Grant(t.Context(), "test", login.GrantRequest{DeviceCode: device.DeviceCode})
+	if left := time.Until(grant.Expires); err != nil || left < 30*time.Minute || left > time.Hour {
+		t.Fatalf("a token for one hour lasts %s: %v", left, err)
+	}
+	_, err = c.Grant(t.Context(), "test", login.GrantRequest{RefreshToken: grant.RefreshToken})
+	if model.CodeOf(err) != model.CodeUnauthorized || !strings.Contains(err.Error(), "does not renew") {
+		t.Errorf("the renewal: %v", err)
+	}
 }

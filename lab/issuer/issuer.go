@@ -22,7 +22,7 @@ import (
 	"github.com/pgctl/pgctl/lab/drivers"
 )
 
-// The provider's clients. The public ones, ClientID and "other", use the device flow.
+// The provider's clients. The public ones, ClientID, "other" and "minimal", use the device flow.
 const (
 	ClientID            = "pgctl"
 	IntrospectionID     = "daemon"

@@ -18,6 +18,7 @@ const provider = new Provider(url, {
   clients: [
     publicClient("pgctl"),
     publicClient("other"),
+    publicClient("minimal"),
     { client_id: "daemon", client_secret: "s3cret +/%", redirect_uris: [], response_types: [], grant_types: [] },
   ],
   features: {
@@ -30,6 +31,11 @@ const provider = new Provider(url, {
       getResourceServerInfo: (_, audience) => ({ audience, scope: "openid", accessTokenFormat: "jwt" }),
     },
   },
+});
+// Like Glewlwyd 2.7.5, it gives this client no new ID token when it renews the access token.
+provider.use(async (context, next) => {
+  await next();
+  if (context.oidc?.client?.clientId === "minimal" && context.oidc.params?.refresh_token) delete context.body.id_token;
 });
 server.on("request", provider.callback());
 console.log("issuer " + url);

@@ -116,11 +116,14 @@ func currentToken(ctx context.Context, anonymous client.Config, path string) (st
 	// Ctrl-C must not lose the new refresh token.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 15*time.Second)
 	defer cancel()
-	if grant, err = daemon.Grant(ctx, login.GrantRequest{RefreshToken: grant.RefreshToken}); err != nil {
-		return "", err
+	renewed, err := daemon.Grant(ctx, login.GrantRequest{RefreshToken: grant.RefreshToken})
+	switch {
+	case err == nil && renewed.Token != "":
+		return renewed.Token, saveGrant(path, renewed)
+	case time.Until(grant.Expires) > 0:
+		return grant.Token, nil
+	case err == nil:
+		err = model.Errorf(model.CodeUnavailable, "the identity provider did not renew the token")
 	}
-	if grant.Token == "" {
-		return "", model.Errorf(model.CodeUnavailable, "the identity provider did not renew the token")
-	}
-	return grant.Token, saveGrant(path, grant)
+	return "", err
 }
