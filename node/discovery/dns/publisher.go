@@ -152,6 +152,7 @@ func (p *publication) changes(state *raftstore.State) []change {
 		same := last != nil && slices.EqualFunc(last.records, current, dns.IsDuplicate)
 		switch l, _ := state.Leadership(e.cluster); {
 		case l.Phase == model.Unknown: // the store was restored, so the server's records may be the newer ones
+		case len(current) == 0: // the last records stay: resolvers keep an empty answer for the zone's negative TTL
 		case !same:
 			due = append(due, change{name: name, cluster: e.cluster, records: current, urgency: l.Revision})
 		case last.audit || last.retryAt != 0 && now >= last.retryAt:

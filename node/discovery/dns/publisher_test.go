@@ -12,6 +12,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -39,7 +40,7 @@ zone "internal" {
 };
 `
 	zoneFile = `$TTL 300
-@ SOA ns hostmaster 1 3600 600 86400 1
+@ SOA ns hostmaster 1 3600 600 86400 3600
 @ NS ns
 ns A 127.0.0.1
 mail.acme.db A 192.0.2.25
@@ -112,7 +113,11 @@ func TestUpdatesWithBIND(t *testing.T) {
 	in.apply(raftstore.PutSetting{Key: names.SettingZone, Value: `""`})
 
 	stop := background(t, in.publisher().Run)
-	check(t, in.enableUpdates(updates))
+	reply := httptest.NewRecorder()
+	check(t, handlers{in.Store}.enableUpdates(reply, httptest.NewRequest(http.MethodPut, "/", nil), updates))
+	if !strings.Contains(reply.Body.String(), "stays hidden for 5m") {
+		t.Errorf("no warning of the negative TTL: %s", reply.Body)
+	}
 	if strings.Contains(in.State().SettingValue(names.SettingUpdates), updates.Secret) ||
 		!names.FromSettings(in.State().SettingValue).Configured {
 		t.Error("the secret is stored in the clear, or the names do not count as configured")
@@ -131,8 +136,14 @@ func TestUpdatesWithBIND(t *testing.T) {
 	await(t, "udp", bind, "gone-3.gone.acme.db.internal", dns.TypeA, "NOERROR 10.0.0.3")
 	await(t, "udp", bind, "left.acme.db.internal", dns.TypeA, "NOERROR 10.0.0.1")
 	await(t, "udp", bind, "kept.acme.db.internal", dns.TypeA, "NOERROR 10.0.0.1")
+	stopped := slices.Collect(in.State().Instances("left")) // as during a restore in place
+	for n := range stopped {
+		stopped[n].Desired = model.DesiredStopped
+	}
+	in.apply(raftstore.SetInstances{Cluster: "left", Put: stopped})
 	in.apply(raftstore.DeleteCluster{Name: "gone"}, raftstore.DeleteCluster{Name: "mail"})
 	await(t, "udp", bind, "gone.acme.db.internal", dns.TypeA, "NXDOMAIN")
+	await(t, "udp", bind, "left.acme.db.internal", dns.TypeA, "NOERROR 10.0.0.1") // removals are sent last
 
 	// The next Raft leader catches up on what happened in between.
 	stop()

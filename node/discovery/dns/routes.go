@@ -5,12 +5,14 @@ import (
 	"crypto/rand"
 	"encoding/base64"
 	"encoding/json"
+	"fmt"
 	"net"
 	"net/http"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/miekg/dns"
 
@@ -82,7 +84,12 @@ func (h handlers) enableUpdates(w http.ResponseWriter, r *http.Request, request 
 		return model.Errorf(model.CodeRefused, "cannot update %s on %s: %v", origin, next.Address, err).
 			WithHint("check the key, the server's update policy and the setting %s", names.SettingZone)
 	}
-	return h.save(w, r, next, "names in "+origin+" are now sent to "+next.Address)
+	message := "names in " + origin + " are now sent to " + next.Address
+	if s.negativeTTL > time.Minute {
+		message += fmt.Sprintf("\nwarning: a name that is looked up before it exists stays hidden for %s; lower the "+
+			"minimum in the SOA record of %s", s.negativeTTL, s.zone)
+	}
+	return h.save(w, r, next, message)
 }
 
 func (h handlers) disableUpdates(w http.ResponseWriter, r *http.Request) error {

@@ -48,6 +48,8 @@ type session struct {
 	zone   string            // the server's zone that contains the installation's; fully qualified
 	conn   net.Conn
 	stop   func() bool
+	// negativeTTL is how long resolvers remember that a name of the zone has no records (RFC 2308, section 5).
+	negativeTTL time.Duration
 }
 
 // openSession connects to server and finds the zone that contains origin. The session ends when ctx is canceled.
@@ -64,8 +66,8 @@ func openSession(ctx context.Context, server updateServer, secret, origin string
 	reply, err := s.exchange(query)
 	if err == nil {
 		for _, r := range slices.Concat(reply.Answer, reply.Ns) {
-			if _, ok := r.(*dns.SOA); ok && reply.Authoritative {
-				s.zone = r.Header().Name
+			if soa, ok := r.(*dns.SOA); ok && reply.Authoritative {
+				s.zone, s.negativeTTL = soa.Hdr.Name, time.Duration(min(soa.Hdr.Ttl, soa.Minttl))*time.Second
 				return s, nil
 			}
 		}
@@ -186,6 +188,9 @@ func (s *session) owned() ([]string, error) {
 				owned = append(owned, strings.ToLower(strings.TrimSuffix(name, ".")))
 			}
 		}
+	}
+	if errors.Is(err, dns.ErrNoSig) { // as from PowerDNS 4.7, which has a separate permission for transfers
+		err = fmt.Errorf("the server has refused the transfer, or has not signed it: %w", err)
 	}
 	return owned, err
 }
