@@ -128,6 +128,13 @@ const countLeftovers = `select count(*) from (select slot_name from pg_replicati
 // 15 goes to 18 and back. No client of the pooler sees an error, and each period stays restorable.
 func TestOnlineUpgrade(t *testing.T) {
 	u := newOnlineUpgrade(t, 15, 2, ", backup: {repository: "+archiveDir(t)+", schedule: "+distantSchedule+"}")
+	checkNoDataLoss(t, u.w)
+	var err error // this writer waits however long a loaded machine pauses
+	if u.w, err = writer.Start(t.Context(), writer.Config{
+		DSN: pooledDSN(t, u.name, "pgx"), Connections: 4, Interval: 10 * time.Millisecond, WriteTimeout: waitTimeout,
+	}); err != nil {
+		t.Fatal(err)
+	}
 	u.begin()
 	awaitReady(t, u.name)
 	wantOutput(t, mustRun(t, "psql", u.follower, "--", "-Atc", countNumbers, "-c", majorVersion), "100 up to 100\n18")
