@@ -112,7 +112,7 @@ func (c *configurator) accept(spec *model.ClusterSpec) error {
 // write installs the files for r and reloads PostgreSQL if they changed. On success, handled is false only if
 // PostgreSQL is running and was not reloaded.
 func (c *configurator) write(ctx context.Context, r rendering) (handled bool, err error) {
-	files, primaryLimits, err := c.render(r.actual)
+	files, settings, err := c.render(r.actual)
 	if err == nil {
 		err = c.writeRestorePermit()
 	}
@@ -120,8 +120,8 @@ func (c *configurator) write(ctx context.Context, r rendering) (handled bool, er
 		return false, err
 	}
 	wanted := effectiveParameters(r.actual)
-	r.limitsRaised = !maps.Equal(config.RaiseLimits(wanted, primaryLimits), wanted)
-	r.actual.Parameters = config.RaiseLimits(r.actual.Parameters, primaryLimits)
+	r.limitsRaised = !maps.Equal(settings.RaiseLimits(wanted), wanted)
+	r.actual.Parameters = settings.RaiseLimits(r.actual.Parameters)
 	changed, err := c.pg.WriteFiles(ctx, files)
 	_, _, _, running := c.pg.Processes.Find(c.pg.PGData())
 	if err == nil {
@@ -186,14 +186,13 @@ func (c *configurator) withFilesLocked(f func(config.Files) error) error {
 	return f(files)
 }
 
-// render returns the files for spec and, on a standby, the primary's limits, to which those in the files are raised.
-func (c *configurator) render(spec model.ClusterSpec) (files config.Files, primaryLimits map[string]int, err error) {
-	var settings config.Settings
+// render returns the files for spec, and the settings from which they were made.
+func (c *configurator) render(spec model.ClusterSpec) (files config.Files, settings config.Settings, err error) {
 	c.state.locked(func(st *protocolState) { settings, err = c.settings(spec, st) })
 	if err == nil {
 		files, err = config.Render(settings)
 	}
-	return files, settings.PrimaryLimits, err
+	return files, settings, err
 }
 
 // effectiveParameters returns the parameters of spec, adjusted for spec.ExtensionWorkers. The result must not be stored
@@ -243,6 +242,9 @@ func (c *configurator) settings(spec model.ClusterSpec, st *protocolState) (conf
 	settings.WALSegmentMB, _ = strconv.Atoi(spec.InitDB["wal-segsize"]) // validated by initdb
 	if settings.Standby = hasStandbySignal(c.pg); settings.Standby {
 		data, err := c.pg.ControlData(context.Background())
+		if err == nil {
+			settings.DefaultLocks, err = c.pg.DefaultLocks(context.Background())
+		}
 		if err != nil {
 			return settings, err
 		}

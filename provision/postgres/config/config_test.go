@@ -292,6 +292,18 @@ func TestRenderPrimaryLimits(t *testing.T) {
 	}
 }
 
+func TestLocksAreRaisedOnlyAboveTheServersDefault(t *testing.T) {
+	for _, c := range []struct {
+		builtin, primary int
+		declared, want   string
+	}{{128, 128, "", ""}, {128, 64, "", ""}, {64, 128, "", "128"}, {128, 128, "64", "128"}, {64, 128, "256", "256"}} {
+		s := Settings{DefaultLocks: c.builtin, PrimaryLimits: map[string]int{LocksLimit: c.primary}}
+		if got := s.RaiseLimits(map[string]string{LocksLimit: c.declared})[LocksLimit]; got != c.want {
+			t.Errorf("%+v: got %q", c, got)
+		}
+	}
+}
+
 // The short replication timeouts apply to members only, never to users' subscriptions or consumers.
 func TestFailoverTimeoutsSpareUsers(t *testing.T) {
 	for _, c := range []struct {

@@ -10,8 +10,11 @@ import (
 // They are raised on the standbys first and lowered on the primary first.
 var HotStandbyLimits = []string{
 	"max_connections", "max_worker_processes", "max_wal_senders",
-	"max_prepared_transactions", "max_locks_per_transaction",
+	"max_prepared_transactions", LocksLimit,
 }
+
+// LocksLimit is the one of the HotStandbyLimits whose default is left to the server, and depends on its version.
+const LocksLimit = "max_locks_per_transaction"
 
 // Guarded maps each parameter that users may not set to the reason. GuardedReason also covers name prefixes.
 var Guarded = map[string]string{

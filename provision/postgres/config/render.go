@@ -96,7 +96,7 @@ func (s Settings) parameters() (map[string]string, error) {
 		values["min_wal_size"] = fmt.Sprintf("%dMB", 5*s.WALSegmentMB)
 		values["max_wal_size"] = fmt.Sprintf("%dMB", 64*s.WALSegmentMB)
 	}
-	for name, value := range RaiseLimits(s.Parameters, s.PrimaryLimits) {
+	for name, value := range s.RaiseLimits(s.Parameters) {
 		name = strings.ToLower(name)
 		if err := CheckValue(name, value); err != nil {
 			return nil, err
@@ -168,9 +168,6 @@ func logSettings(wanted string) map[string]string {
 		"log_rotation_age": "0", "log_rotation_size": "0", "log_truncate_on_rotation": "off",
 	}
 }
-
-// builtinLimits holds PostgreSQL's nonzero defaults for the HotStandbyLimits that are not in defaults.
-var builtinLimits = map[string]int{"max_locks_per_transaction": 64}
 
 // receiverSettings make a standby notice a dead upstream and reconnect quickly. They are not set on an open primary,
 // where they would apply to users' subscriptions. wal_sender_timeout is set per connection; see Conninfo.

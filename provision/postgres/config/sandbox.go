@@ -63,8 +63,9 @@ func (s Sandbox) Settings() map[string]string {
 			least["max_active_replication_origins"] = replayRoom
 		}
 		for name, n := range least {
-			declared, _ := Limit(values, name)
-			values[name] = strconv.Itoa(max(declared, n))
+			if declared, _ := Limit(values, name); max(declared, n) > 0 { // else the server's default applies
+				values[name] = strconv.Itoa(max(declared, n))
+			}
 		}
 	}
 	maps.Copy(values, NoWriters(s.Major))

@@ -25,7 +25,7 @@ func TestSandboxSettings(t *testing.T) {
 			"max_active_replication_origins": "",
 		}},
 		"recovery on 18": {Sandbox{18, nil, map[string]int{}}, values{
-			"max_active_replication_origins": "1000", "max_locks_per_transaction": "64", "event_triggers": "off",
+			"max_active_replication_origins": "1000", "max_locks_per_transaction": "", "event_triggers": "off",
 		}},
 		"pg_upgrade has the cluster's room": {Sandbox{18, declared, nil}, values{
 			"max_replication_slots": "30", "max_active_replication_origins": "30", "max_worker_processes": "0",

@@ -52,6 +52,7 @@ type Settings struct {
 	Parameters    map[string]string // user parameters; guarded names are rejected
 	WALSegmentMB  int               // WAL segment size; may be 0 for sizes up to 16 MB
 	PrimaryLimits map[string]int    // the primary's HotStandbyLimits; lower values are raised to match
+	DefaultLocks  int               // the server's own default of LocksLimit; needed only with PrimaryLimits
 
 	// ClosedLibraries is a directory with an empty file libpqwalreceiver.so, or "".
 	ClosedLibraries string

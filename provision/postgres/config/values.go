@@ -20,23 +20,27 @@ func Value(parameters map[string]string, name string) string {
 	return defaults[name]
 }
 
-// Limit is like Value for a parameter that is a count, and includes PostgreSQL's default. It returns false if the
+// Limit is like Value for a parameter that is a count, and returns 0 if nothing sets it. It returns false if the
 // value is not a plain integer.
 func Limit(parameters map[string]string, name string) (int, bool) {
-	value := cmp.Or(Value(parameters, name), strconv.Itoa(builtinLimits[name]))
+	value := cmp.Or(Value(parameters, name), "0")
 	n, err := strconv.ParseInt(strings.TrimSpace(value), 0, 32)
 	return int(n), err == nil
 }
 
 // RaiseLimits returns the user's parameters with each of the HotStandbyLimits at least as high as on the primary,
 // without which a standby stops replay. It does not modify parameters.
-func RaiseLimits(parameters map[string]string, primary map[string]int) map[string]string {
+func (s Settings) RaiseLimits(parameters map[string]string) map[string]string {
 	for _, name := range HotStandbyLimits {
-		if n, ok := Limit(parameters, name); ok && n < primary[name] { // leave other syntax to PostgreSQL
+		n, ok := Limit(parameters, name)
+		if name == LocksLimit {
+			n = cmp.Or(n, s.DefaultLocks)
+		}
+		if ok && n < s.PrimaryLimits[name] { // leave other syntax to PostgreSQL
 			raised := map[string]string{}
 			maps.Copy(raised, parameters)
 			maps.DeleteFunc(raised, func(key, _ string) bool { return strings.EqualFold(key, name) })
-			raised[name], parameters = strconv.Itoa(primary[name]), raised
+			raised[name], parameters = strconv.Itoa(s.PrimaryLimits[name]), raised
 		}
 	}
 	return parameters

@@ -10,7 +10,9 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -125,6 +127,23 @@ func (i *Instance) tryConf(ctx context.Context, dir, conf string, options ...str
 	}
 	_, err := i.runTool(ctx, dir, nil, "postgres", append([]string{"-C", "port", "-D", dir}, options...)...)
 	return err
+}
+
+// DefaultLocks returns the value that config.LocksLimit has if no file sets it. Only the first successful call runs the
+// postgres binary, whose --describe-config prints 0 for the default of every number.
+func (i *Instance) DefaultLocks(ctx context.Context) (int, error) {
+	if n := i.defaultLocks.Load(); n != 0 {
+		return int(n), nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+	out, err := i.runTool(ctx, "/", nil, "postgres", "-C", config.LocksLimit, "-D", "/", "--config-file="+os.DevNull)
+	if err != nil {
+		return 0, err
+	}
+	n, err := strconv.Atoi(strings.TrimSpace(out))
+	i.defaultLocks.Store(int64(n))
+	return n, err
 }
 
 var messagePattern = regexp.MustCompile(`(?:LOG|ERROR|FATAL|HINT|DETAIL|WARNING): +([^;]*)`)

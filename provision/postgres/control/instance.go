@@ -110,6 +110,8 @@ type Instance struct {
 
 	loadedConf atomic.Pointer[string] // "PID checksum" last verified by AwaitConfigLoaded; nil if unknown
 
+	defaultLocks atomic.Int64 // result of DefaultLocks; 0 until known
+
 	onOtherPort atomic.Bool // the postmaster was started before a cutover
 
 	noSpace       atomic.Pointer[spaceFailure] // set after a base backup ran out of space

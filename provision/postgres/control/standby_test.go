@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/provision/postgres/config"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )
 
@@ -98,6 +99,9 @@ func testPauseOnLowerLimits(t *testing.T, a *node, standbys ...*node) {
 		n.until("pause", func(o control.Observation) bool { return o.Paused })
 		data, err := n.ControlData(n.c.ctx)
 		n.must(err)
+		if locks, err := n.DefaultLocks(n.c.ctx); err != nil || locks != data.PrimaryLimits[config.LocksLimit] {
+			t.Errorf("DefaultLocks = %d, %v; the primary runs with %v", locks, err, data.PrimaryLimits)
+		}
 		n.conf.PrimaryLimits, a.conf.PrimaryLimits = data.PrimaryLimits, data.PrimaryLimits
 		n.apply()
 		n.until("exit", func(o control.Observation) bool {
