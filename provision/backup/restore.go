@@ -92,7 +92,7 @@ func (j *job) replay(ctx context.Context, pgdata string, r route) (reached strin
 	if err != nil {
 		return "", err
 	}
-	end, err := finishRecovery(pgdata)
+	end, err := j.finishRecovery(ctx, pgdata)
 	if err := errors.Join(err, j.finishEdits(pgdata, r.stop.Edits)); err != nil {
 		return "", err
 	}
@@ -187,8 +187,8 @@ func (j *job) targetSettings(r route) map[string]string {
 }
 
 // finishRecovery corrects the history of the timeline that recovery has created, and returns where it forked.
-func finishRecovery(pgdata string) (model.TimelineSwitch, error) {
-	data, err := readControlData(pgdata)
+func (j *job) finishRecovery(ctx context.Context, pgdata string) (model.TimelineSwitch, error) {
+	data, err := control.ReadControlData(ctx, j.Bin, pgdata)
 	if err != nil {
 		return model.TimelineSwitch{}, err
 	}
@@ -215,14 +215,6 @@ func reachedHistory(h model.TimelineHistory) model.TimelineHistory {
 		}
 	}
 	return h
-}
-
-func readControlData(pgdata string) (control.ControlData, error) {
-	data, err := os.ReadFile(filepath.Join(pgdata, "global", "pg_control"))
-	if err != nil {
-		return control.ControlData{}, err
-	}
-	return control.ParseControlData(data)
 }
 
 // CheckTablespaces returns an error if replaying the segment at path in pgdata would create a tablespace in a location

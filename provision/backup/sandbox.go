@@ -15,6 +15,7 @@ import (
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
+	"github.com/pgctl/pgctl/provision/postgres/control"
 	"github.com/pgctl/pgctl/provision/postgres/logical"
 )
 
@@ -29,8 +30,8 @@ func MajorOf(pgdata string) (int, error) {
 
 // sandboxSettings returns the settings that the base backup in pgdata needs, and those of its source. The settings of
 // extensions are the source's: they may be secret, so a Request, which is on a command line, cannot have them.
-func (j *job) sandboxSettings(pgdata string) (settings, source map[string]string, err error) {
-	data, controlErr := readControlData(pgdata)
+func (j *job) sandboxSettings(ctx context.Context, pgdata string) (settings, source map[string]string, err error) {
+	data, controlErr := control.ReadControlData(ctx, j.Bin, pgdata)
 	major, err := MajorOf(pgdata)
 	if err := errors.Join(controlErr, err); err != nil {
 		return nil, nil, err

@@ -37,7 +37,7 @@ type server struct {
 
 // startRecovery starts PostgreSQL on the base backup in pgdata.
 func (j *job) startRecovery(ctx context.Context, pgdata string, r route) (*server, error) {
-	settings, source, err := j.sandboxSettings(pgdata)
+	settings, source, err := j.sandboxSettings(ctx, pgdata)
 	if err != nil {
 		return nil, err
 	}

@@ -67,7 +67,7 @@ func (x Extraction) Run(ctx context.Context, report func(Update)) (out Extracted
 	if err := j.addWAL(ctx, r, out.End); err != nil {
 		return out, err
 	}
-	settings, _, err := j.sandboxSettings(out.Dir)
+	settings, _, err := j.sandboxSettings(ctx, out.Dir)
 	if err != nil {
 		return out, err
 	}

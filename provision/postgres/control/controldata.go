@@ -3,7 +3,11 @@ package control
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
+	"maps"
+	"os/exec"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -11,30 +15,55 @@ import (
 
 	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/postgres/config"
 )
 
 // ControlData reads pg_control. The file lags behind the data while PostgreSQL runs and after a crash.
 func (i *Instance) ControlData(ctx context.Context) (ControlData, error) {
-	data, err := untrusted.ReadFile(i.file("global/pg_control"))
+	return readControlData(ctx, i.PGData(), func(ctx context.Context) (string, error) {
+		return i.runTool(ctx, "/", nil, "pg_controldata", "-D", i.PGData())
+	})
+}
+
+// ReadControlData is like [Instance.ControlData] for a data directory of the calling user that belongs to no instance.
+// bin has the programs of its major version; without it, only known layouts can be read.
+func ReadControlData(ctx context.Context, bin, pgdata string) (ControlData, error) {
+	return readControlData(ctx, pgdata, func(ctx context.Context) (string, error) {
+		if bin == "" { // one in PATH may be of another version, and would print wrong values
+			return "", errors.New("upgrade pgctl")
+		}
+		cmd := exec.CommandContext(ctx, filepath.Join(bin, "pg_controldata"), "-D", pgdata)
+		cmd.Env = []string{"LC_ALL=C"}
+		out, err := cmd.Output()
+		return string(out), err
+	})
+}
+
+// readControlData runs pg_controldata, which is much slower than reading the file, only for a newer layout.
+func readControlData(
+	ctx context.Context, pgdata string, run func(context.Context) (string, error),
+) (ControlData, error) {
+	data, err := untrusted.ReadFile(filepath.Join(pgdata, "global", "pg_control"))
 	if err != nil {
 		return ControlData{}, err
 	}
-	if i.Version.Major > config.NewestMajor { // the layout of the file is unknown
-		return i.runControlData(ctx)
+	c, unknown := ParseControlData(data)
+	if !errors.Is(unknown, errNewerControl) {
+		return c, unknown
 	}
-	return ParseControlData(data)
-}
-
-// runControlData takes the fields from pg_controldata, which is much slower than reading the file. It fails unless all
-// are present.
-func (i *Instance) runControlData(ctx context.Context) (c ControlData, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	out, err := i.runTool(ctx, "/", nil, "pg_controldata", "-D", i.PGData())
-	if err != nil {
-		return c, err
+	out, err := run(ctx)
+	if err == nil {
+		c, err = parseControlText(out)
 	}
+	if err != nil {
+		return ControlData{}, fmt.Errorf("%w: %w", unknown, err)
+	}
+	return c, nil
+}
+
+// parseControlText parses the output of pg_controldata. It fails unless all fields are present.
+func parseControlText(out string) (c ControlData, err error) {
 	fields := map[string]string{}
 	for line := range strings.Lines(out) {
 		name, value, _ := strings.Cut(line, ":")
@@ -75,9 +104,11 @@ func (i *Instance) runControlData(ctx context.Context) (c ControlData, err error
 	return c, err
 }
 
-// controlVersions holds the supported values of PG_CONTROL_VERSION: PostgreSQL 13 to 16, 17 and 18. The
-// fields read here have the same offsets in all of them.
-var controlVersions = map[uint32]bool{1300: true, 1700: true, 1800: true}
+// checkpointSizes holds the size of the struct CheckPoint for the known values of PG_CONTROL_VERSION: PostgreSQL 13 to
+// 16, 17, 18 and 19. Nothing else moves the fields that are read here.
+var checkpointSizes = map[uint32]int{1300: 88, 1700: 88, 1800: 88, 1905: 96}
+
+var errNewerControl = errors.New("pg_control is of a newer version than this pgctl knows")
 
 // controlStates maps DBState values to the names that pg_controldata prints.
 var controlStates = []string{
@@ -88,15 +119,20 @@ var controlStates = []string{
 // ParseControlData parses pg_control as written by a 64-bit build in native byte order. The layout is
 // ControlFileData in PostgreSQL's catalog/pg_control.h. The CRC is not verified.
 func ParseControlData(data []byte) (ControlData, error) {
-	const end = 200
+	const end = 208
 	if len(data) < end {
 		return ControlData{}, fmt.Errorf("pg_control is truncated: %d bytes", len(data))
 	}
 	number := func(at int) uint32 { return binary.NativeEndian.Uint32(data[at:]) }
 	lsn := func(at int) model.LSN { return model.LSN(binary.NativeEndian.Uint64(data[at:])) }
-	if version := number(8); !controlVersions[version] {
+	version := number(8)
+	size, known := checkpointSizes[version]
+	if !known && version > slices.Max(slices.Collect(maps.Keys(checkpointSizes))) {
+		return ControlData{}, fmt.Errorf("%w (%d)", errNewerControl, version)
+	} else if !known {
 		return ControlData{}, fmt.Errorf("unsupported pg_control version %d", version)
 	}
+	rest := 40 + size // what follows checkPointCopy
 	state := number(16)
 	if int(state) >= len(controlStates) {
 		return ControlData{}, fmt.Errorf("unknown state %d in pg_control", state)
@@ -104,13 +140,13 @@ func ParseControlData(data []byte) (ControlData, error) {
 	return ControlData{
 		SystemID: fmt.Sprint(binary.NativeEndian.Uint64(data)), State: controlStates[state],
 		Timeline: model.Timeline(number(48)), Checkpoint: lsn(32), Redo: lsn(40),
-		MinRecovery: model.Position{LSN: lsn(136), Timeline: model.Timeline(number(144))},
+		MinRecovery: model.Position{LSN: lsn(rest + 8), Timeline: model.Timeline(number(rest + 16))},
 		PrimaryLimits: map[string]int{
-			"max_connections":           int(number(180)),
-			"max_worker_processes":      int(number(184)),
-			"max_wal_senders":           int(number(188)),
-			"max_prepared_transactions": int(number(192)),
-			"max_locks_per_transaction": int(number(196)),
+			"max_connections":           int(number(rest + 52)),
+			"max_worker_processes":      int(number(rest + 56)),
+			"max_wal_senders":           int(number(rest + 60)),
+			"max_prepared_transactions": int(number(rest + 64)),
+			"max_locks_per_transaction": int(number(rest + 68)),
 		},
 	}, nil
 }

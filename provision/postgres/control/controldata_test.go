@@ -1,12 +1,13 @@
 package control_test
 
 import (
+	"encoding/binary"
 	"fmt"
+	"os"
+	"path/filepath"
 	"reflect"
 	"testing"
 	"time"
-
-	"github.com/pgctl/pgctl/provision/postgres/config"
 
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )
@@ -41,8 +42,8 @@ func FuzzControlData(f *testing.F) {
 	f.Fuzz(func(_ *testing.T, data []byte) { _, _ = control.ParseControlData(data) })
 }
 
-// For an untested major version, pg_controldata replaces the parser of the file.
-func TestControlDataOfUntestedMajor(t *testing.T) {
+// For a newer layout, pg_controldata replaces the parser of the file.
+func TestControlDataOfNewerVersion(t *testing.T) {
 	for _, v := range versions(t) {
 		t.Run(v.Version, func(t *testing.T) {
 			t.Parallel()
@@ -53,7 +54,14 @@ func TestControlDataOfUntestedMajor(t *testing.T) {
 			a.must(err)
 			want, err := a.ControlData(c.ctx)
 			a.must(err)
-			a.Version.Major = config.NewestMajor + 1
+			path := filepath.Join(a.PGData(), "global", "pg_control")
+			data, err := os.ReadFile(path)
+			a.must(err)
+			binary.NativeEndian.PutUint32(data[8:], 4200) // pg_controldata only warns of this
+			a.must(os.WriteFile(path, data, 0o600))
+			if got, err := control.ReadControlData(c.ctx, v.Bin, a.PGData()); err != nil || !reflect.DeepEqual(got, want) {
+				t.Errorf("without an instance: got %+v, %v; want %+v", got, err, want)
+			}
 			if got, err := a.ControlData(c.ctx); err != nil || !reflect.DeepEqual(got, want) {
 				t.Errorf("got %+v, %v; want %+v", got, err, want)
 			}
