@@ -16,6 +16,10 @@ const (
 	infoAbortPrepared                  = 0x40 // follows COMMIT PREPARED; no later kind ends a transaction
 )
 
+// checkpointTimeOffsets has the offset of CheckPoint.time by the size of the struct: up to PostgreSQL 18, and in 19. A
+// checkpoint of another size counts as having no time, since a wrong one would end a restore before its target.
+var checkpointTimeOffsets = map[int]int{88: 64, 96: 72}
+
 // Record is a WAL record whose checksum is right. It is valid only until the next one is read.
 type Record struct {
 	Start, End model.LSN // End is where recovery forks if it stops after the record
@@ -38,17 +42,12 @@ func (r Record) is(rmgr, info byte) bool { return r.bytes[17] == rmgr && r.bytes
 // Stamp returns a time at or after which the record was written, or the zero time if it has none. commit reports
 // whether it is that of a commit. PREPARE TRANSACTION and ROLLBACK PREPARED count as such, since they must last too.
 func (r Record) Stamp() (t time.Time, commit bool) {
-	field := func(offset int) (int64, bool) {
-		if _, data := r.Parse(nil); len(data) >= offset+8 {
-			return int64(binary.NativeEndian.Uint64(data[offset:])), true
-		}
-		return 0, false
-	}
 	offset := 0 // of xact_time
 	switch {
 	case isRecord(r.bytes, rmgrXLOG, infoShutdownCheckpoint), isRecord(r.bytes, rmgrXLOG, infoOnlineCheckpoint):
-		if seconds, ok := field(64); ok { // CheckPoint.time
-			t = time.Unix(seconds, 0).UTC()
+		_, data := r.Parse(nil)
+		if at, known := checkpointTimeOffsets[len(data)]; known {
+			t = time.Unix(int64(binary.NativeEndian.Uint64(data[at:])), 0).UTC()
 		}
 		return t, false
 	case r.is(rmgrTransaction, infoPrepare):
@@ -56,10 +55,11 @@ func (r Record) Stamp() (t time.Time, commit bool) {
 	case r.bytes[17] != rmgrTransaction || r.bytes[16]&0x70 > infoAbortPrepared:
 		return t, false
 	}
-	microseconds, ok := field(offset)
-	if !ok {
+	_, data := r.Parse(nil)
+	if len(data) < offset+8 {
 		return t, false
 	}
+	microseconds := int64(binary.NativeEndian.Uint64(data[offset:]))
 	const year2000 = 946_684_800_000_000 // PostgreSQL's epoch
 	return time.UnixMicro(year2000 + microseconds).UTC(), !r.is(rmgrTransaction, infoAbort)
 }

@@ -293,3 +293,17 @@ func FuzzResolve(f *testing.F) {
 		_, _ = w.wal().LastCommit(testSegment, end)
 	})
 }
+
+func TestTimeOfCheckpoint(t *testing.T) {
+	for _, c := range []struct {
+		size, offset int
+		want         time.Time
+	}{{88, 64, second(7)}, {96, 72, second(7)}, {104, 80, time.Time{}}} {
+		data := bytes.Repeat([]byte{1}, c.size)
+		binary.NativeEndian.PutUint64(data[c.offset:], uint64(second(7).Unix()))
+		r := Record{bytes: recordWith(rmgrXLOG, infoOnlineCheckpoint, mainData(string(data)))}
+		if got, commit := r.Stamp(); !got.Equal(c.want) || commit {
+			t.Errorf("%d bytes: got %v, %v", c.size, got, commit)
+		}
+	}
+}
