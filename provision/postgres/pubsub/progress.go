@@ -25,8 +25,9 @@ func (s *Sample) read(ctx context.Context, conn *pgx.Conn, name string) error {
 	return conn.QueryRow(ctx, `select
 			exists (select from pg_stat_subscription w where w.subid = s.oid and relid is null and received_lsn is not null),
 			(select count(*) from pg_subscription_rel where srsubid = s.oid and srsubstate not in ('r', 's')),
-			apply_error_count, sync_error_count
-		from pg_subscription s join pg_stat_subscription_stats on subid = s.oid join pg_database d on d.oid = subdbid
+			apply_error_count, coalesce(j->>'sync_table_error_count', j->>'sync_error_count')::bigint -- renamed in 19
+		from pg_subscription s join pg_stat_subscription_stats t on subid = s.oid join pg_database d on d.oid = subdbid,
+			to_jsonb(t) j
 		where s.subname = $1 and datname = current_database()`, name).
 		Scan(&s.Receiving, &s.Copying, &s.ApplyErrors, &s.CopyErrors)
 }
