@@ -21,6 +21,7 @@ type HealthView struct {
 	Instances    []*model.Instance
 	Live         []LiveStatus
 	Drained      []string // names of drained hosts
+	Bugs         []string // the model.BugWarnings for the hosts of Instances
 	Unplaced     string   // why further instances fit on no host, if known
 	NoHeartbeats bool     // the daemon has no heartbeat data; only the replicated state is checked
 
@@ -111,7 +112,7 @@ func (h *healthChecker) notes() (notes []string) {
 		}
 	}
 	return slices.Concat(notes, h.volumeNotes(), h.windowNotes(), h.upgradeNotes(), h.workerNotes(), h.copyNotes(),
-		h.migrationNotes())
+		h.migrationNotes(), h.Bugs)
 }
 
 // checkAll checks availability first, then redundancy and conformance to the spec.

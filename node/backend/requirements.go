@@ -65,6 +65,7 @@ func checkHosts(state *raftstore.State, current, wanted *model.Cluster) (refused
 		refused = append(refused, model.Errorf(model.CodeRefused, "%s", message).At(r.Field).
 			WithHint("%s", remedy(r, hosts, wanted.Spec.Version)))
 	}
+	warnings = append(warnings, model.BugWarnings(hosts, wanted.Spec.Version)...)
 	if problem := checkPgBouncer(hosts, wanted); problem != nil && current != nil && current.Spec.Pooler.Enabled() {
 		warnings = append(warnings, problem.Message)
 	} else if problem != nil {

@@ -28,14 +28,17 @@ func Statuses(view server.View, live Heartbeats) []api.ClusterStatus {
 func clusterStatus(state *raftstore.State, live Heartbeats, c *model.Cluster) api.ClusterStatus {
 	instances := pointers(state.Instances(c.Name))
 	var drained []string
+	var used []*model.Host
 	for _, i := range instances {
-		if host, ok := state.Host(i.Host); ok && host.Drained {
+		host, _ := state.Host(i.Host)
+		if used = append(used, &host); host.Drained {
 			drained = append(drained, host.Name)
 		}
 	}
 	hosts := live.Hosts()
 	return api.Health(api.HealthView{
 		Outlook: healing.View{State: state, Hosts: hosts, Live: live.Instances, Now: time.Now()}.Outlook(c),
+		Bugs:    model.BugWarnings(used, c.Spec.Version),
 		Drained: drained, Followed: followedBy(state, c), Unplaced: unplacedReason(state, c),
 		Cluster: c, Leadership: leadershipOf(state, c.Name), Instances: instances, Live: live.Instances(c.Name),
 		NoHeartbeats: len(hosts) == 0, Maintenance: state.Maintenance(), Now: time.Now(),

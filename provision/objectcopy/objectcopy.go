@@ -17,6 +17,8 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/pgctl/pgctl/model"
 )
 
 // Request says what to copy, and where.
@@ -145,8 +147,11 @@ func (c Copy) copyDatabase(ctx context.Context) (string, error) {
 // publishDatabase analyzes the staging database, and gives it the final name.
 func (c Copy) publishDatabase(ctx context.Context) (name string, err error) {
 	if staged, err := c.connectTarget(ctx, c.Staging); err == nil {
+		err = dropCopiedMaps(ctx, staged)
 		_, _ = staged.Exec(ctx, "analyze") // or autovacuum does later
-		_ = staged.Close(ctx)
+		if _ = staged.Close(ctx); err != nil {
+			return "", err
+		}
 	}
 	live, err := c.connectTarget(ctx, "postgres")
 	if err != nil {
@@ -164,6 +169,20 @@ func (c Copy) publishDatabase(ctx context.Context) (name string, err error) {
 		_, err = live.Exec(ctx, "alter database "+quote(c.Staging)+" rename to "+quote(name))
 	}
 	return name, err
+}
+
+// dropCopiedMaps avoids model.StaleVisibilityMaps, since pg_restore cannot be given a strategy. It rewrites the tables
+// that came from template0, which leaves them without visibility maps on all instances.
+func dropCopiedMaps(ctx context.Context, conn *pgx.Conn) error {
+	if !model.StaleVisibilityMaps.Affects(conn.PgConn().ParameterStatus("server_version")) {
+		return nil
+	}
+	tables, err := column(ctx, conn, `select oid::regclass::text from pg_class
+		where oid < 16384 and relkind = 'r' and not relisshared`) // FirstNormalObjectId
+	if err == nil {
+		_, err = conn.Exec(ctx, "vacuum full "+strings.Join(tables, ", "))
+	}
+	return err
 }
 
 // nameBeside returns NAME_restored, or the first of NAME_restored_2 and so on that is not taken. It shortens NAME to

@@ -60,3 +60,12 @@ func (f Files) settings() map[string]string {
 	}
 	return settings
 }
+
+// DatabaseStrategy returns the clause that CREATE DATABASE needs on a server, with a leading space, or "" if the
+// default strategy is safe there. version is its server_version.
+func DatabaseStrategy(version string) string {
+	if model.StaleVisibilityMaps.Affects(version) {
+		return " strategy file_copy"
+	}
+	return ""
+}

@@ -154,8 +154,9 @@ func (l Link) createDatabases(ctx context.Context, p pair) (notes []string, err 
 		from pg_database d, to_jsonb(d) j,
 			lower(case j->>'datlocprovider' when 'i' then 'icu' when 'b' then 'builtin' else 'libc' end) provider
 		where datname = any ($1::text[]) and datname <> 'postgres'`, l.Databases)
+	strategy := config.DatabaseStrategy(p.to.PgConn().ParameterStatus("server_version"))
 	for _, d := range databases {
-		create := "create database " + quote(d.Name) + " template template0 encoding " + literal(d.Encoding) + " "
+		create := "create database " + quote(d.Name) + strategy + " template template0 encoding " + literal(d.Encoding) + " "
 		err = p.to.exec(ctx, create+d.Locale)
 		if e, ok := errors.AsType[*pgconn.PgError](err); ok && !l.Mirror && slices.Contains(localeErrors, e.Code) {
 			locale := map[bool]string{true: config.InitLocale, false: "C"}[d.Encoding == "UTF8"]

@@ -18,8 +18,10 @@ type Repair struct {
 // WrongPassword is the Problem of the Repair that sets the replication password.
 const WrongPassword = "role " + config.ReplicationRole + " has the wrong password"
 
-// repairsSQL lists the repairs other than the password. $1 and $2 are the agent's roles and $3 is the replication
-// role. CONNECT is granted to the role itself, because hardening scripts often revoke it from PUBLIC. The
+// repairsSQL lists the repairs other than the password. $1 and $2 are the agent's roles, $3 is the replication role,
+// and $4 is a config.DatabaseStrategy.
+//
+// CONNECT is granted to the replication role itself, because hardening scripts often revoke it from PUBLIC. The
 // privilege on pg_global has no use but to make DROP ROLE fail, which the output of pg_dumpall --clean attempts for all
 // roles after it has dropped the databases. Dumps omit that privilege.
 const repairsSQL = `with own (name, super, attributes) as (values
@@ -45,7 +47,7 @@ const repairsSQL = `with own (name, super, attributes) as (values
 		from pg_authid r where rolname = $1::name and not exists (
 			select from pg_tablespace, aclexplode(spcacl) where spcname = 'pg_global' and grantee = r.oid)
 	union all
-	select 'database postgres is missing', 'create database postgres template template0'
+	select 'database postgres is missing', 'create database postgres template template0' || $4
 		where not exists (select from db)
 	union all
 	select 'database postgres disallows connections',
@@ -71,7 +73,7 @@ const functionsSQL = `select oid, xmin from pg_proc where pronamespace = 'pg_cat
 // config.ReplicationRole and any others that it may keep. It changes nothing. A role or database that is missing needs
 // further repairs once it exists, so call it again after executing the result.
 func CheckInternal(ctx context.Context, conn *pgx.Conn, password string, tolerated ...string) ([]Repair, error) {
-	rows, _ := conn.Query(ctx, repairsSQL, config.AgentRole, config.RescueRole, config.ReplicationRole)
+	rows, _ := conn.Query(ctx, repairsSQL, config.AgentRole, config.RescueRole, config.ReplicationRole, strategy(conn))
 	repairs, err := pgx.CollectRows(rows, pgx.RowToStructByPos[Repair])
 	if err != nil {
 		return nil, err

@@ -226,7 +226,7 @@ func (e *editor) applyDatabase(ctx context.Context, name, owner string) {
 		Scan(&current)
 	switch {
 	case errors.Is(err, pgx.ErrNoRows):
-		if e.exec(ctx, subject, "create database "+quote(name)+" owner "+quote(owner)) {
+		if e.exec(ctx, subject, "create database "+quote(name)+" owner "+quote(owner)+strategy(e.conn)) {
 			e.changed("%s created, owner %s", subject, owner)
 		}
 	case err != nil:
@@ -234,6 +234,10 @@ func (e *editor) applyDatabase(ctx context.Context, name, owner string) {
 	case current != owner && e.exec(ctx, subject, "alter database "+quote(name)+" owner to "+quote(owner)):
 		e.changed("%s: owner %s instead of %s", subject, owner, current)
 	}
+}
+
+func strategy(conn *pgx.Conn) string {
+	return config.DatabaseStrategy(conn.PgConn().ParameterStatus("server_version"))
 }
 
 func quote(name string) string { return pgx.Identifier{name}.Sanitize() }
