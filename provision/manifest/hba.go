@@ -16,6 +16,7 @@ var hbaSection = section{
 		use("spec.patroni.pg_hba", (*reader).hba,
 			listOf(text(""), "Lines that replace the default client rules of pg_hba.conf")),
 	},
+	check:  (*reader).checkHBAMethods,
 	encode: func(e *encoder, c *model.Cluster) { e.setOptional("spec.patroni.pg_hba", c.Spec.HBA) },
 	diff:   diffHBA,
 }
@@ -178,6 +179,17 @@ func (r *reader) hba(p *element) {
 			r.warn(c, rule.method+" lets matching clients log in without a password as any role except pgctl's")
 		}
 		r.cluster.Spec.HBA = append(r.cluster.Spec.HBA, line)
+	}
+}
+
+// checkHBAMethods refuses a method that the version lacks. No rehearsal of an upgrade loads the user's lines.
+func (r *reader) checkHBAMethods() {
+	const withoutRadius = 19
+	for _, line := range r.cluster.Spec.HBA {
+		if rule, _ := parseHBA(line); rule.method == "radius" && r.cluster.Spec.Version >= withoutRadius {
+			r.invalid(r.at("spec.patroni.pg_hba"), "uses the method radius, which PostgreSQL %d removed", withoutRadius)
+			return
+		}
 	}
 }
 
