@@ -9,6 +9,7 @@ import (
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/manifest"
+	"github.com/pgctl/pgctl/provision/postgres/config"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
@@ -51,7 +52,7 @@ func Plan(
 	}
 	if to != declared.Spec.Version {
 		version.Effect = manifest.EffectUpgrade
-		changes, warnings = append(changes, version), describe(wanted)
+		changes, warnings = append(changes, version), append(describe(wanted), lockWarnings(from, &wanted.Spec)...)
 	} else if current.Spec.OnlineUpgrade != wanted.Spec.OnlineUpgrade {
 		warnings = append(describe(wanted), fmt.Sprintf("changing the method starts the upgrade to PostgreSQL %d again", to))
 	} else if !maps.Equal(declared.Spec.Parameters, wanted.Spec.Parameters) && // also after a rollback
@@ -101,6 +102,16 @@ func refusal(state *raftstore.State, current, wanted *model.Cluster) string {
 			wanted.Spec.Version, strings.Join(lacking, ", "))
 	}
 	return ""
+}
+
+// lockWarnings warns of a declared size of the lock table, which holds fewer locks from PostgreSQL 19 on.
+func lockWarnings(from int, to *model.ClusterSpec) []string {
+	const smaller = 19
+	if from >= smaller || to.Version < smaller || config.Value(to.Parameters, config.LocksLimit) == "" {
+		return nil
+	}
+	return []string{fmt.Sprintf("%s holds about half as many locks from PostgreSQL %d on; double a value that was "+
+		"chosen for %d", config.LocksLimit, smaller, from)}
 }
 
 func describe(c *model.Cluster) []string {
