@@ -92,6 +92,7 @@ var slowTests = []string{
 	"TestSubscriptionSurvivesOn18", "TestSubscriptionFollowsTablesOn15", "TestSubscriptionFollowsTablesOn18",
 	"TestSubscriptionThroughUpgradeFrom15", "TestSubscriptionThroughUpgradeFrom17",
 	"TestSlotStaysLostAfterRestore", "TestClosedSubscriberConfirmsNothing", "TestSlotGapIsReported",
+	"TestSwitchoverAndRestoreOn19", "TestDeletedRowsOn19", "TestMajorUpgradeTo19", "TestSubscriptionSurvivesOn19",
 }
 
 var withRace = os.Getenv(raceEnv) != ""
