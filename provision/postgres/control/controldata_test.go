@@ -27,11 +27,12 @@ func testControlData(t *testing.T, n *node) {
 	defer conn.Close(n.c.ctx)
 	var want string
 	n.must(conn.QueryRow(n.c.ctx, `select format('%s %s %s %s %s@%s',
-		system_identifier, checkpoint_lsn, redo_lsn, timeline_id,
-		min_recovery_end_timeline, min_recovery_end_lsn)
+		system_identifier, checkpoint_lsn - '0/0', redo_lsn - '0/0', timeline_id,
+		min_recovery_end_timeline, min_recovery_end_lsn - '0/0')
 		from pg_control_system(), pg_control_checkpoint(), pg_control_recovery()`).Scan(&want))
 	c, err = n.ControlData(n.c.ctx)
-	got := fmt.Sprintf("%s %s %s %d %s", c.SystemID, c.Checkpoint, c.Redo, c.Timeline, c.MinRecovery)
+	got := fmt.Sprintf("%s %d %d %d %d@%d", c.SystemID, c.Checkpoint, c.Redo, c.Timeline,
+		c.MinRecovery.Timeline, c.MinRecovery.LSN)
 	if err != nil || got != want || c.State != "in archive recovery" || !c.MinRecovery.Known() {
 		t.Errorf("ControlData = %s (%s), %v; want %s", got, c.State, err, want)
 	}
