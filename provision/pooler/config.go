@@ -87,6 +87,9 @@ func (c Config) ini(dir string, port int) string {
 }
 
 // hba renders auth_hba_file. It skips sources that are not IP addresses or CIDR blocks.
+//
+// The method md5 uses SCRAM for a role whose password is stored that way. Whether the others get in is up to
+// pg_hba.conf.
 func (c Config) hba() string {
 	networks := []string{"127.0.0.0/8", "::1/128"}
 	for _, source := range c.Sources {
@@ -102,7 +105,7 @@ func (c Config) hba() string {
 		text += fmt.Sprintf("host all %s,\"%s\" %s reject\n", adminUser, c.Spec.User, everywhere)
 	}
 	for _, network := range slices.Compact(networks) {
-		text += "hostssl all all " + network + " scram-sha-256\n"
+		text += "hostssl all all " + network + " md5\n"
 	}
 	return text
 }

@@ -12,8 +12,7 @@ import (
 // lookupSQL creates the function that auth_query calls, with the same name and result as the Zalando operator's.
 // Its arguments are the quoted schema and role.
 //
-// The function runs as a superuser, so it must not be in a schema that another role can change. It returns nothing
-// for pgctl's own roles: pg_hba.conf admits the replication role from the pooler's address.
+// The function runs as a superuser, so it must not be in a schema that another role can change.
 const lookupSQL = `
 set local search_path = pg_catalog, pg_temp;
 set local lock_timeout = '5s';
@@ -21,31 +20,37 @@ create schema if not exists %[1]s;
 alter schema %[1]s owner to current_user;
 drop function if exists %[1]s.user_lookup(text);
 create function %[1]s.user_lookup(in i_username text, out uname text, out phash text) returns setof record
-language sql stable security definer set search_path = pg_catalog, pg_temp as $$
-	select rolname::text, rolpassword from pg_authid
-	where rolname = i_username and rolcanlogin and rolname !~ '^pgctl($|[_.-])'
-		and (rolvaliduntil is null or rolvaliduntil > now())
-$$;
+language sql stable security definer set search_path = pg_catalog, pg_temp as $$` + lookupBody + `$$;
 revoke all on function %[1]s.user_lookup(text) from public;
 grant usage on schema %[1]s to %[2]s;
 grant execute on function %[1]s.user_lookup(text) to %[2]s`
 
-// installedSQL reports whether role $2 can call the function in schema $1 and a superuser owns it.
+// lookupBody returns nothing for pgctl's own roles, because pg_hba.conf admits the replication role from the pooler's
+// address, nor for roles that have no password.
+const lookupBody = `
+	select rolname::text, rolpassword from pg_authid
+	where rolname = i_username and rolcanlogin and rolpassword is not null and rolname !~ '^pgctl($|[_.-])'
+		and (rolvaliduntil is null or rolvaliduntil > now())
+`
+
+// installedSQL reports whether role $2 can call the function in schema $1, a superuser owns it, and its body is $3.
 const installedSQL = `
 select exists (
 	select from pg_catalog.pg_proc p
 		join pg_catalog.pg_namespace n on n.oid operator(pg_catalog.=) p.pronamespace
 		join pg_catalog.pg_roles r on r.oid operator(pg_catalog.=) p.proowner
 	where n.nspname operator(pg_catalog.=) $1 and p.proname operator(pg_catalog.=) 'user_lookup'
+		and p.prosrc operator(pg_catalog.=) $3
 		and p.prosecdef and r.rolsuper and pg_catalog.has_schema_privilege($2::pg_catalog.name, n.oid, 'usage')
 		and pg_catalog.has_function_privilege($2::pg_catalog.name, p.oid, 'execute'))`
 
-// InstallLookup creates the function that auth_query calls in the database of conn, unless it exists. PgBouncer runs
-// that query in the database that the client asks for. conn must be a superuser's session on the primary, and the role
-// spec.User must exist.
+// InstallLookup creates the function that auth_query calls in the database of conn, unless it is intact. PgBouncer
+// runs that query in the database that the client asks for. conn must be a superuser's session on the primary, and
+// the role spec.User must exist.
 func InstallLookup(ctx context.Context, conn *pgx.Conn, spec model.Pooler) error {
 	var installed bool
-	if err := conn.QueryRow(ctx, installedSQL, spec.Schema, spec.User).Scan(&installed); err != nil || installed {
+	err := conn.QueryRow(ctx, installedSQL, spec.Schema, spec.User, lookupBody).Scan(&installed)
+	if err != nil || installed {
 		return err
 	}
 	schema, role := pgx.Identifier{spec.Schema}.Sanitize(), pgx.Identifier{spec.User}.Sanitize()
