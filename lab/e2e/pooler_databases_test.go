@@ -17,6 +17,7 @@ func TestPoolerAndUsersDatabases(t *testing.T) {
 	primary, host := primaryOf(t, pooled)
 	superuser, u := connectAsAgent(t, pooled, primary), poolerURL(t, host)
 	checkPooledPasswordKinds(t, superuser, *u)
+	checkLookupIsRepaired(t, superuser, *u)
 }
 
 func checkPooledPasswordKinds(t *testing.T, superuser *pgx.Conn, u url.URL) {
@@ -40,4 +41,51 @@ func checkPooledPasswordKinds(t *testing.T, superuser *pgx.Conn, u url.URL) {
 	if err != nil || found {
 		t.Errorf("lookup of a role without a password: found = %t, error = %v", found, err)
 	}
+}
+
+// execIn runs sql in another database, as the role of conn.
+func execIn(t *testing.T, conn *pgx.Conn, database, sql string) {
+	t.Helper()
+	config := conn.Config()
+	config.Database = database
+	other, err := pgx.ConnectConfig(t.Context(), config)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer other.Close(t.Context())
+	mustExec(t, other, sql)
+}
+
+func checkLookupIsRepaired(t *testing.T, superuser *pgx.Conn, u url.URL) {
+	faults := map[string]string{
+		"no_connect":  "revoke connect on database no_connect from public",
+		"no_schema":   "drop schema pooler cascade",
+		"no_function": "drop function pooler.user_lookup",
+		"no_usage":    "revoke usage on schema pooler from pooler",
+		"no_execute":  "revoke execute on function pooler.user_lookup from pooler",
+		"other_body": `create or replace function pooler.user_lookup(in i_username text, out uname text, out phash text)
+			returns setof record language sql security definer as 'select null, null where false'`,
+		"hasty": `alter database hasty set statement_timeout = 1; alter database hasty set idle_session_timeout = 1;
+			alter database hasty set role = app; alter role app set statement_timeout = 0;
+			alter role app set idle_session_timeout = 0`,
+		"other_role": "grant legacy to pooler; alter role pooler in database other_role set role = legacy",
+	}
+	for database := range faults {
+		mustExec(t, superuser, "create database "+database+" owner app")
+	}
+	// Once the limit is reported, the new databases have had their first check.
+	mustExec(t, superuser, "alter database app connection limit 1")
+	waitForOutput(t, []string{"status", pooled}, "degraded", "database app", "connection limit of 1")
+	for database, sql := range faults {
+		execIn(t, superuser, database, sql)
+	}
+	mustExec(t, superuser, `alter database app connection limit -1;
+		alter role pooler connection limit 0 valid until '2000-01-01'`)
+	for database := range faults {
+		u.Path = "/" + database
+		waitForResult(t, u.String(), "current_database()", database)
+	}
+	waitForEvent(t, pooled, "lacked CONNECT on database no_connect")
+	waitForEvent(t, pooled, "statement_timeout applied to role pooler in database hasty")
+	waitHealthy(t, pooled, 0)
 }

@@ -157,7 +157,7 @@ func (d *daemon) newPoolers(deps instance.Deps) *poolers.Manager {
 		Name: d.config.Name, Address: d.config.Address, Store: d.store, CaughtUp: d.catchUp.done,
 		Processes:  pooler.Host{RunDir: d.config.PoolerDir(), OSUser: d.config.PostgresUser, Units: deps.Units},
 		LiveStatus: d.live.Instances, Passwords: d.secrets.Passwords, Version: d.versions.pgBouncerVersion,
-		TLS: deps.TLS, Clock: clock.SinceBoot, Log: d.log,
+		TLS: deps.TLS, Clock: clock.SinceBoot, Log: d.log, RecordEvent: d.events.record,
 	}
 }
 

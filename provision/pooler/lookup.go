@@ -2,6 +2,7 @@ package pooler
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/jackc/pgx/v5"
@@ -58,4 +59,43 @@ func InstallLookup(ctx context.Context, conn *pgx.Conn, spec model.Pooler) error
 		_, err := tx.Exec(ctx, fmt.Sprintf(lookupSQL, schema, role))
 		return err
 	})
+}
+
+// repairsSQL lists what keeps role $1 from running auth_query, and the statement that corrects it. A setting for a role
+// in a database takes precedence over the database's own, which stays in force for all other roles.
+const repairsSQL = `with pooler as (select * from pg_roles where rolname = $1),
+	needed (name, value) as (values ('statement_timeout', '0'), ('transaction_timeout', '0'), ('lock_timeout', '0'),
+		('idle_session_timeout', '0'), ('idle_in_transaction_session_timeout', '0'), ('role', 'none'),
+		('default_transaction_isolation', 'read committed')),
+	settings as (select setdatabase, setrole, setting from pg_db_role_setting, unnest(setconfig) setting)
+	select format('role %s had a connection limit or an expiry date', rolname),
+		format('alter role %I connection limit -1 valid until ''infinity''', rolname)
+		from pooler where rolconnlimit <> -1 or rolvaliduntil <> 'infinity'
+	union
+	select format('role %s lacked CONNECT on database %s', rolname, datname),
+		format('grant connect on database %I to %I', datname, rolname)
+		from pooler, pg_database d
+		where datallowconn and datconnlimit <> -2 and not has_database_privilege(pooler.oid, d.oid, 'connect')
+	union
+	select format('%s applied to role %s%s', name, rolname, ' in database ' || datname),
+		format('alter role %I %s set %I = %L', rolname, 'in database ' || quote_ident(datname), name, value)
+		from pooler, needed, settings s left join pg_database d on d.oid = setdatabase
+		where setrole in (0, pooler.oid) and starts_with(setting, name || '=') and setting <> name || '=' || value
+			and datconnlimit is distinct from -2
+			and (s.setdatabase, pooler.oid, name || '=' || value) not in (table settings)`
+
+// RepairRole restores what the role spec.User needs in order to run auth_query in every database, apart from the
+// function: CONNECT, no limits of its own, and no timeouts. It returns a description of each fault that it has
+// corrected, also together with an error. conn must come from control.Instance.Connect on the primary.
+func RepairRole(ctx context.Context, conn *pgx.Conn, spec model.Pooler) (repaired []string, err error) {
+	rows, _ := conn.Query(ctx, repairsSQL, spec.User) // CollectRows reports the error
+	repairs, err := pgx.CollectRows(rows, pgx.RowToStructByPos[struct{ Fault, SQL string }])
+	for _, r := range repairs {
+		if _, failure := conn.Exec(ctx, r.SQL); failure != nil {
+			err = errors.Join(err, fmt.Errorf("%s: %w", r.Fault, failure))
+		} else {
+			repaired = append(repaired, r.Fault)
+		}
+	}
+	return repaired, err
 }

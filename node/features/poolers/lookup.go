@@ -1,12 +1,15 @@
 package poolers
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
@@ -17,14 +20,16 @@ import (
 )
 
 const (
-	// databasesInterval is the time between searches for databases that were created with SQL.
+	// databasesInterval is the time between searches for changes that were made with SQL.
 	databasesInterval = 5 * time.Second
-	// auditInterval is the time between checks of the databases that already have the function.
+	// maxRechecks limits how many databases a search connects to only because they were written to.
+	maxRechecks = 10
+	// auditInterval is the time between checks of all databases.
 	auditInterval = 10 * time.Minute
 )
 
-// LookupReconciler returns the reconciler that creates the function for auth_query in each database of the
-// primary. It is not dropped when the poolers are disabled. The poolers' role is created with the other roles.
+// LookupReconciler returns the reconciler that keeps auth_query working in each database of the primary. Nothing is
+// dropped or revoked when the poolers are disabled. The poolers' role is created with the other roles.
 func (m *Manager) LookupReconciler() instance.BackgroundReconciler {
 	return instance.BackgroundReconciler{
 		Name: "pooler-lookup", Interval: 200 * time.Millisecond, Timeout: time.Minute,
@@ -39,12 +44,17 @@ type lookup struct {
 	self model.Instance
 	pg   *control.Instance
 
-	applied    string          // the revision and epoch for which installed holds
-	installed  map[uint32]bool // OIDs of the databases that have the function
-	index      uint64          // of the cluster's last change at the previous run
+	applied    string           // the revision and epoch for which checked holds
+	checked    map[uint32]check // the databases that had the function, by OID
+	index      uint64           // of the cluster's last change at the previous run
 	searchedAt time.Duration
-	settled    bool // the instance has been idle since that search
+	settled    bool // that search left nothing to watch, and the instance has been idle since
 	auditedAt  time.Duration
+}
+
+type check struct {
+	at     time.Duration
+	writes int64 // database.Writes before the check
 }
 
 // Reconcile implements instance.Reconciler.
@@ -61,32 +71,74 @@ func (l *lookup) Reconcile(ctx context.Context, task node.Task) error {
 		return nil
 	}
 	if key := fmt.Sprint(task.Cluster.Revision, v.Leadership.Epoch); key != l.applied || now-l.auditedAt > auditInterval {
-		l.applied, l.installed, l.auditedAt, l.index = key, map[uint32]bool{}, now, 0
+		l.applied, l.checked, l.auditedAt, l.index = key, map[uint32]check{}, now, 0
 	}
 	index := l.Store.State().Changed(raftstore.ClusterTopic(l.self.Cluster))
-	if l.settled = l.settled && task.Idle; index == l.index && (l.settled || now-l.searchedAt < databasesInterval) {
+	l.settled = l.settled && task.Idle
+	if index == l.index && !task.Requested && (l.settled || now-l.searchedAt < databasesInterval) {
 		return nil
 	}
 	var databases []database
-	err := l.withConn(ctx, "postgres", func(conn *pgx.Conn) (err error) {
+	repaired, err := l.pg.Alter(ctx, "postgres", func(conn *pgx.Conn) (_ []string, err error) {
 		rows, _ := conn.Query(ctx, databasesSQL, spec.User) // CollectRows reports the error
-		databases, err = pgx.CollectRows(rows, pgx.RowToStructByPos[database])
-		return err
-	})
-	for _, d := range databases {
-		if l.installed[d.OID] {
-			continue
+		if databases, err = pgx.CollectRows(rows, pgx.RowToStructByPos[database]); err != nil {
+			return nil, err
 		}
-		failure := l.withConn(ctx, d.Name, func(conn *pgx.Conn) error { return pooler.InstallLookup(ctx, conn, spec) })
-		if l.installed[d.OID] = failure == nil; failure != nil {
+		return pooler.RepairRole(ctx, conn, spec)
+	})
+	for _, fault := range repaired {
+		l.RecordEvent(model.Event{
+			Severity: model.SeverityInfo, Cluster: l.self.Cluster, Instance: l.self.Name, Host: l.self.Host,
+			Kind: "spec.restored", Message: "repaired the pooler's password lookup: " + fault,
+		})
+	}
+	complete, installErr := l.install(ctx, spec, databases)
+	if err = errors.Join(err, installErr); err == nil && len(databases) == 0 {
+		return nil
+	}
+	if l.recordOutcome(l.self.Incarnation, errors.Join(err, checkLimits(databases))); err == nil {
+		limited := slices.ContainsFunc(databases, func(d database) bool { return d.Limit > 1 }) // sessions write no WAL
+		l.index, l.searchedAt, l.settled = index, now, task.Idle && complete && !limited
+	}
+	return err
+}
+
+// install checks the function in the databases that are new, and in some of those that were written to since their
+// last check. It reports whether it has left out none.
+func (l *lookup) install(ctx context.Context, spec model.Pooler, databases []database) (complete bool, err error) {
+	slices.SortFunc(databases, func(a, b database) int { return cmp.Compare(l.checked[a.OID].at, l.checked[b.OID].at) })
+	rechecks := 0
+	for _, d := range databases {
+		if last, known := l.checked[d.OID]; known {
+			if last.writes == d.Writes {
+				continue
+			}
+			if rechecks++; rechecks > maxRechecks {
+				return false, err
+			}
+		}
+		_, failure := l.pg.Alter(ctx, d.Name, func(conn *pgx.Conn) ([]string, error) {
+			return nil, pooler.InstallLookup(ctx, conn, spec)
+		})
+		if failure == nil {
+			l.checked[d.OID] = check{l.Clock(), d.Writes}
+		} else if pgErr, ok := errors.AsType[*pgconn.PgError](failure); !ok || pgErr.Code != codeNoDatabase {
 			err = errors.Join(err, fmt.Errorf("database %s: %w", d.Name, failure))
 		}
 	}
-	if err == nil && len(databases) == 0 {
-		return nil
-	}
-	if l.recordOutcome(l.self.Incarnation, err); err == nil {
-		l.index, l.searchedAt, l.settled = index, now, task.Idle
+	return true, err
+}
+
+const codeNoDatabase = "3D000" // it was dropped or renamed meanwhile
+
+// checkLimits names the databases whose connection limit leaves no room for a pooled login, which takes one connection
+// for auth_query and one for the client. A limit is the owner's decision, so it is not changed.
+func checkLimits(databases []database) (err error) {
+	for _, d := range databases {
+		if d.Limit >= 0 && d.Limit <= max(d.Sessions, 1) {
+			err = errors.Join(err, fmt.Errorf("database %s: its connection limit of %d leaves no room for password lookups",
+				d.Name, d.Limit))
+		}
 	}
 	return err
 }
@@ -94,18 +146,16 @@ func (l *lookup) Reconcile(ctx context.Context, task node.Task) error {
 // databasesSQL lists the databases that accept connections, or none until role $1 exists. It includes template1, so
 // that most new databases have the function from the start. A connection limit of -2 marks a database whose removal
 // was interrupted.
-const databasesSQL = `select oid, datname from pg_catalog.pg_database
-where datallowconn and datconnlimit <> -2 and exists (select from pg_catalog.pg_roles where rolname = $1)`
+const databasesSQL = `select oid, datname, case when datistemplate then -1 else datconnlimit end, numbackends,
+	tup_inserted + tup_updated + tup_deleted
+from pg_database join (select datid oid, numbackends, tup_inserted, tup_updated, tup_deleted from pg_stat_database) s
+	using (oid)
+where datallowconn and datconnlimit <> -2 and exists (select from pg_roles where rolname = $1)`
 
 type database struct {
-	OID  uint32
-	Name string
-}
-
-func (l *lookup) withConn(ctx context.Context, database string, use func(*pgx.Conn) error) error {
-	conn, err := l.pg.Connect(ctx, database)
-	if err != nil {
-		return err
-	}
-	return errors.Join(use(conn), conn.Close(ctx))
+	OID      uint32
+	Name     string
+	Limit    int // on Sessions; -1 for none
+	Sessions int
+	Writes   int64 // rows, including those of its catalogs
 }

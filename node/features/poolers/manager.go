@@ -36,12 +36,13 @@ type Manager struct {
 	Store     *raftstore.Store
 	CaughtUp  <-chan struct{} // closed once Store has everything committed before the daemon started
 	// LiveStatus returns the reported status of a cluster's instances, or nil if it is unknown.
-	LiveStatus func(cluster string) []api.LiveStatus
-	Passwords  func(ctx context.Context, cluster string) (map[string]string, error)
-	TLS        func(model.Incarnation) (cert, key, ca []byte, err error)
-	Version    func() string        // of PgBouncer
-	Clock      func() time.Duration // time since boot
-	Log        *slog.Logger
+	LiveStatus  func(cluster string) []api.LiveStatus
+	Passwords   func(ctx context.Context, cluster string) (map[string]string, error)
+	TLS         func(model.Incarnation) (cert, key, ca []byte, err error)
+	Version     func() string        // of PgBouncer
+	Clock       func() time.Duration // time since boot
+	Log         *slog.Logger
+	RecordEvent func(model.Event)
 
 	mu      sync.Mutex
 	workers map[int]*worker // by port, including ports that were used before; nil until the store has caught up
