@@ -1,7 +1,9 @@
 package e2e
 
 import (
+	"fmt"
 	"net/url"
+	"strings"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
@@ -18,6 +20,7 @@ func TestPoolerAndUsersDatabases(t *testing.T) {
 	superuser, u := connectAsAgent(t, pooled, primary), poolerURL(t, host)
 	checkPooledPasswordKinds(t, superuser, *u)
 	checkLookupIsRepaired(t, superuser, *u)
+	checkPoolerLeavesDatabases(t, superuser, *u)
 }
 
 func checkPooledPasswordKinds(t *testing.T, superuser *pgx.Conn, u url.URL) {
@@ -88,4 +91,26 @@ func checkLookupIsRepaired(t *testing.T, superuser *pgx.Conn, u url.URL) {
 	waitForEvent(t, pooled, "lacked CONNECT on database no_connect")
 	waitForEvent(t, pooled, "statement_timeout applied to role pooler in database hasty")
 	waitHealthy(t, pooled, 0)
+}
+
+func checkPoolerLeavesDatabases(t *testing.T, superuser *pgx.Conn, u url.URL) {
+	for _, name := range []string{`odd "name`, strings.Repeat("n", 63)} {
+		mustExec(t, superuser, "create database "+pgx.Identifier{name}.Sanitize()+" owner app")
+		u.Path = "/" + name
+		waitForResult(t, u.String(), "1", "1")
+		mustRun(t, "drop", "database", pooled, name, "--confirm", pooled)
+	}
+
+	t.Log("a client keeps its connection, which only the owner's FORCE ends")
+	mustExec(t, superuser, "create database scratch owner app")
+	u.Path = "/scratch"
+	client := connectToPooler(t, &u)
+	mustExec(t, client, "create temporary table kept ()")
+	wantOutput(t, mustFail(t, "", "drop", "database", pooled, "scratch", "--confirm", pooled), "1 other session")
+	mustExec(t, client, "table kept")
+	owner := connectToPooler(t, parseURL(t, dsn(t, pooled)))
+	eventually(t, "the owner drops the database", func() (bool, string) {
+		_, err := owner.Exec(t.Context(), "drop database scratch with (force)")
+		return err == nil, fmt.Sprint(err)
+	})
 }

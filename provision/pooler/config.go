@@ -89,7 +89,7 @@ func (c Config) ini(dir string, port int) string {
 // hba renders auth_hba_file. It skips sources that are not IP addresses or CIDR blocks.
 //
 // The method md5 uses SCRAM for a role whose password is stored that way. Whether the others get in is up to
-// pg_hba.conf.
+// pg_hba.conf. Whoever can open the Unix socket can also read the password of the pooler's role.
 func (c Config) hba() string {
 	networks := []string{"127.0.0.0/8", "::1/128"}
 	for _, source := range c.Sources {
@@ -100,7 +100,7 @@ func (c Config) hba() string {
 		}
 	}
 	slices.Sort(networks)
-	text := "local pgbouncer " + adminUser + " trust\n"
+	text := "local pgbouncer " + adminUser + " trust\nlocal all " + quote(c.Spec.User) + " trust\n"
 	for _, everywhere := range []string{"0.0.0.0/0", "::/0"} {
 		text += fmt.Sprintf("host all %s,\"%s\" %s reject\n", adminUser, c.Spec.User, everywhere)
 	}

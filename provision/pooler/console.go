@@ -36,15 +36,19 @@ type commandError string
 
 func (e commandError) Error() string { return "PgBouncer: " + string(e) }
 
-// console is a session on the admin console. It does not use pgconn, which sends a cancel request when a deadline
-// passes, and PgBouncer answers that by ending a pause.
+// console is a session with PgBouncer, usually on the admin console. It does not use pgconn, which sends a cancel
+// request when a deadline passes, and PgBouncer answers that by ending a pause.
 type console struct {
 	conn     net.Conn
 	frontend *pgproto3.Frontend
 }
 
-// withConsole calls use with a new session that ends with ctx or after commandTimeout.
 func (p Process) withConsole(ctx context.Context, use func(console) error) error {
+	return p.withSession(ctx, adminUser, "pgbouncer", use)
+}
+
+// withSession calls use with a new session on the Unix socket that ends with ctx or after commandTimeout.
+func (p Process) withSession(ctx context.Context, user, database string, use func(console) error) error {
 	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
 	conn, err := process.DialSocket(ctx, filepath.Join(p.dir(), ".s.PGSQL."+strconv.Itoa(p.Port)))
@@ -59,7 +63,7 @@ func (p Process) withConsole(ctx context.Context, use func(console) error) error
 	c.frontend.SetMaxBodyLen(maxFileSize)
 	_, err = c.exchange(&pgproto3.StartupMessage{
 		ProtocolVersion: pgproto3.ProtocolVersion30,
-		Parameters:      map[string]string{"user": adminUser, "database": "pgbouncer"},
+		Parameters:      map[string]string{"user": user, "database": database},
 	})
 	if err == nil {
 		err = use(c)
@@ -175,8 +179,10 @@ func ignoreReply(err error, text string) error {
 // Server is a connection from PgBouncer to PostgreSQL.
 type Server struct {
 	Database string
+	User     string
 	Host     string // IP address
 	Busy     bool   // serving a client, or still connecting
+	LastUse  string // identifies the connection and the second in which it was last used
 }
 
 // Servers returns the connections to PostgreSQL.
@@ -185,7 +191,10 @@ func (p Process) Servers(ctx context.Context) ([]Server, error) {
 	var servers []Server
 	for _, row := range rows {
 		busy := row["state"] != "idle" && row["state"] != "used"
-		servers = append(servers, Server{Database: row["database"], Host: row["addr"], Busy: busy})
+		servers = append(servers, Server{
+			Database: row["database"], User: row["user"], Host: row["addr"], Busy: busy,
+			LastUse: row["remote_pid"] + " " + row["request_time"],
+		})
 	}
 	return servers, err
 }

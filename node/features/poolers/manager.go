@@ -183,6 +183,7 @@ func (m *Manager) keys(state *raftstore.State) service.Keys {
 			continue
 		}
 		add(w, w.name, state.Changed(raftstore.ClusterTopic(id.cluster))+w.wakes.Load(), w.reconcile)
+		add(w, "unused connections of "+w.name, uint64(id.user), w.closeUnused)
 		add(w, "credentials of "+w.name, uint64(id.user), w.refreshSecrets)
 	}
 	m.workers = workers

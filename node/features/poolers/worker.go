@@ -55,6 +55,8 @@ type worker struct {
 	fetchedIndex uint64
 	fetchedAt    time.Duration
 
+	unused map[string][]pooler.Server // used only by closeUnused: the connections at its last run, by database
+
 	// control serializes commands to PgBouncer and guards the fields below. Successive workers of a port share it, and
 	// check their context after locking it, so that one never acts after its successor.
 	control   *sync.Mutex
