@@ -21,6 +21,15 @@ func TestPoolerAndUsersDatabases(t *testing.T) {
 	checkPooledPasswordKinds(t, superuser, *u)
 	checkLookupIsRepaired(t, superuser, *u)
 	checkPoolerLeavesDatabases(t, superuser, *u)
+
+	t.Log("rules that admit the pooler only to the declared database are enough; rules that do not admit it are not")
+	const onlyApp = `"hostssl app app 127.0.0.0/8 md5"`
+	if out, err := runCLI(pooledWithRules(onlyApp), "apply", "-f", "-", "--yes"); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	waitForOutput(t, []string{"status", pooled}, "degraded", "a login to database", "failed")
+	apply(t, pooledWithRules(onlyApp+`, "hostssl app pooler 127.0.0.0/8 md5"`))
+	waitForResult(t, u.String(), "current_user", "app")
 }
 
 func checkPooledPasswordKinds(t *testing.T, superuser *pgx.Conn, u url.URL) {

@@ -31,6 +31,7 @@ type Config struct {
 	Spec    model.Pooler
 	Version string // of PgBouncer
 	Listen  string // an IP address or "*"; a change requires a restart
+	Address string // IP address of this host, from which CheckLogin connects
 	// ServerHost and ServerPort locate the PostgreSQL instance to which all databases are routed.
 	ServerHost string
 	ServerPort int
@@ -101,6 +102,9 @@ func (c Config) hba() string {
 	}
 	slices.Sort(networks)
 	text := "local pgbouncer " + adminUser + " trust\nlocal all " + quote(c.Spec.User) + " trust\n"
+	if addr, err := netip.ParseAddr(c.Address); err == nil {
+		text += fmt.Sprintf("hostssl all %s %s scram-sha-256\n", quote(c.Spec.User), netip.PrefixFrom(addr, addr.BitLen()))
+	}
 	for _, everywhere := range []string{"0.0.0.0/0", "::/0"} {
 		text += fmt.Sprintf("host all %s,\"%s\" %s reject\n", adminUser, c.Spec.User, everywhere)
 	}

@@ -49,8 +49,8 @@ type Manager struct {
 	steps   map[service.Key]service.Step
 	wakeup  chan struct{} // signals a change of some worker's wakes
 
-	// outcomes holds the result of the last attempt, "" for success, by identity for poolers and by incarnation for the
-	// primary's lookup function.
+	// outcomes holds the result of the last attempt, "" for success, by identity for poolers, by loginOf for their
+	// logins, and by incarnation for the primary's lookup function.
 	outcomes sync.Map
 }
 
@@ -145,7 +145,7 @@ func (m *Manager) Problem(cluster string) string {
 			continue
 		}
 		for _, id := range beside(state, i) {
-			problem = cmp.Or(problem, outcome(id, "PgBouncer is starting"))
+			problem = cmp.Or(problem, outcome(id, "PgBouncer is starting"), outcome(loginOf(id), "a login is being tried"))
 		}
 		if i.Incarnation == l.Primary {
 			problem = cmp.Or(problem, outcome(i.Incarnation, "the function for auth_query is being checked"))
@@ -183,6 +183,7 @@ func (m *Manager) keys(state *raftstore.State) service.Keys {
 			continue
 		}
 		add(w, w.name, state.Changed(raftstore.ClusterTopic(id.cluster))+w.wakes.Load(), w.reconcile)
+		add(w, "login to "+w.name, state.Changed(raftstore.ClusterTopic(id.cluster))+w.wakes.Load(), w.checkLogin)
 		add(w, "unused connections of "+w.name, uint64(id.user), w.closeUnused)
 		add(w, "credentials of "+w.name, uint64(id.user), w.refreshSecrets)
 	}

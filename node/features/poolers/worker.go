@@ -55,6 +55,7 @@ type worker struct {
 	fetchedIndex uint64
 	fetchedAt    time.Duration
 
+	login  loginCheck                 // used only by checkLogin
 	unused map[string][]pooler.Server // used only by closeUnused: the connections at its last run, by database
 
 	// control serializes commands to PgBouncer and guards the fields below. Successive workers of a port share it, and
@@ -76,6 +77,7 @@ func newWorker(m *Manager, id identity, previous *worker) *worker {
 		w.control = previous.control
 	}
 	m.outcomes.Delete(id)
+	m.outcomes.Delete(loginOf(id))
 	if id.service == model.ServiceReplicaPooler {
 		w.name += "-repl"
 	}
@@ -151,7 +153,7 @@ func (w *worker) config(v *view, target model.Instance) pooler.Config {
 	_, hasVirtualIPs := v.cluster.Spec.VirtualIPs[w.id.service]
 	c := pooler.Config{
 		Spec: v.cluster.Spec.Pooler, Version: w.Version(), Listen: model.ListenAddress(w.Address, hasVirtualIPs),
-		ServerHost: v.hosts[target.Host].Address, ServerPort: v.cluster.Port,
+		Address: w.Address, ServerHost: v.hosts[target.Host].Address, ServerPort: v.cluster.Port,
 		Sources: slices.Clone(v.cluster.Spec.AllowedSources),
 	}
 	c.Spec.Instances = len(v.cluster.PoolerNeighbors(v.instances))

@@ -1,0 +1,58 @@
+package pooler
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgproto3"
+
+	"github.com/pgctl/pgctl/internal/untrusted"
+	"github.com/pgctl/pgctl/model"
+)
+
+// CheckLogin logs in to a database as spec.User, through the TCP port and with TLS, and calls the function of
+// auth_query. address is Config.Address. It takes at most three seconds, and leaves no connection to PostgreSQL behind
+// (see CloseLookup). Errors contain no password.
+func (p Process) CheckLogin(ctx context.Context, address string, spec model.Pooler, database string) error {
+	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
+	defer cancel()
+	config, err := pgx.ParseConfig(fmt.Sprintf(
+		"host=%s port=%d sslmode=require sslcert='' sslkey='' sslrootcert='' target_session_attrs=any", address, p.Port))
+	if err != nil {
+		return err
+	}
+	config.User, config.Password, config.Database = spec.User, p.password(spec.User), database
+	config.RuntimeParams = nil
+	config.DialFunc = (&net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(address)}}).DialContext
+	conn, err := untrusted.Connect(ctx, config)
+	if pgErr, ok := errors.AsType[*pgconn.PgError](err); ok {
+		return commandError(pgErr.Message)
+	} else if err != nil {
+		return err
+	}
+	session, err := conn.PgConn().Hijack()
+	if err != nil {
+		_ = conn.Close(ctx) // err says more
+		return err
+	}
+	defer session.Conn.Close()
+	defer context.AfterFunc(ctx, func() { _ = session.Conn.Close() })() // interrupts a read
+	_, err = console{session.Conn, session.Frontend}.exchange(&pgproto3.Query{
+		String: fmt.Sprintf("BEGIN; SELECT FROM %s.user_lookup('')", quote(spec.Schema)),
+	})
+	if err != nil && ctx.Err() != nil {
+		return fmt.Errorf("PgBouncer gets no answer from PostgreSQL: %w", ctx.Err())
+	}
+	return err
+}
+
+// password returns what WriteSecrets has stored for user, or "".
+func (p Process) password(user string) string {
+	_, rest, _ := strings.Cut(string(p.ReadFile(usersFile)), "\n"+quote(user)+` "`)
+	return strings.ReplaceAll(strings.TrimSuffix(rest, "\"\n"), `""`, `"`)
+}
