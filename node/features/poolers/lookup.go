@@ -133,9 +133,10 @@ const codeNoDatabase = "3D000" // it was dropped or renamed meanwhile
 
 // checkLimits names the databases whose connection limit leaves no room for a pooled login, which takes one connection
 // for auth_query and one for the client. A limit is the owner's decision, so it is not changed.
+// A limit of 0 locks everyone out on purpose.
 func checkLimits(databases []database) (err error) {
 	for _, d := range databases {
-		if d.Limit >= 0 && d.Limit <= max(d.Sessions, 1) {
+		if d.Limit > 0 && d.Limit <= max(d.Sessions, 1) {
 			err = errors.Join(err, fmt.Errorf("database %s: its connection limit of %d leaves no room for password lookups",
 				d.Name, d.Limit))
 		}
