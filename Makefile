@@ -44,7 +44,7 @@ soak: ## run what test leaves out, with new seeds (hours): NAME=e2e selects, LIM
 	@scripts/soak $(NAME)
 
 .PHONY: test-fresh
-test-fresh: ## run demo and test on a clone of HEAD in a minimal Debian 12 container
+test-fresh: ## run demo and test on a clone of HEAD in a minimal Debian: SUITE=bookworm or trixie
 	@scripts/test-fresh
 
 .PHONY: facts

@@ -34,16 +34,25 @@ as_postgres() {
 	fi
 }
 
-# apt_install installs Debian packages with progress lines and no questions.
+# apt_install installs Debian packages with progress lines and no questions. APT_SOURCES replaces sources.list.d.
 apt_install() {
+	local apt=(env DEBIAN_FRONTEND=noninteractive apt-get -q ${APT_SOURCES:+-o "Dir::Etc::SourceParts=$APT_SOURCES"})
 	command -v apt-get >/dev/null ||
 		fail "apt-get not found; cannot install: $*" \
 			"Install the equivalent packages with your package manager, then retry."
 	say "installing $* (apt-get, as root)"
-	as_root env DEBIAN_FRONTEND=noninteractive apt-get -q update >&2
-	as_root env DEBIAN_FRONTEND=noninteractive apt-get -q install -y --no-install-recommends \
-		-o Dpkg::Use-Pty=0 "$@" >&2
+	as_root "${apt[@]}" update >&2
+	as_root "${apt[@]}" install -y --no-install-recommends -o Dpkg::Use-Pty=0 "$@" >&2
 }
+
+# without_default_cluster runs a command during which PostgreSQL's packages create no cluster.
+without_default_cluster() (
+	drop_in=/etc/postgresql-common/createcluster.d/pgctl-install.conf
+	as_root mkdir -p "${drop_in%/*}"
+	trap 'as_root rm -f "$drop_in"' EXIT
+	echo "create_main_cluster = false" | as_root tee "$drop_in" >/dev/null
+	"$@"
+)
 
 # unpack_packages NAME PACKAGE... unpacks Debian packages into a directory of the cache, once, and prints its path.
 unpack_packages() (
