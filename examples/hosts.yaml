@@ -13,6 +13,11 @@ ssh:
 #   zone: db.example.org # once set, connection strings use the names
 #   port: 53 # default: 7453
 
+# By default, each host gets the PostgreSQL of its distribution: 15 on Debian 12, 17 on Debian 13.
+# postgresql:
+#   versions: [17, 18]
+#   repository: pgdg # adds apt.postgresql.org, which has all versions
+
 # Packages with PostgreSQL extensions, from the hosts' repositories. A host can list more of its own.
 # extensionPackages: [postgresql-15-cron, postgresql-15-postgis-3]
 

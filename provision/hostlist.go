@@ -15,6 +15,7 @@ import (
 	"github.com/pgctl/pgctl/internal/lazyregexp"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/names"
+	"github.com/pgctl/pgctl/provision/postgres/config"
 	"github.com/pgctl/pgctl/provision/volume"
 )
 
@@ -23,9 +24,36 @@ type HostList struct {
 	Installation string      `json:"installation"` // local name of the installation
 	SSH          Route       `json:"ssh,omitempty"`
 	DNS          DNS         `json:"dns,omitzero"`
+	Postgres     Postgres    `json:"postgresql,omitzero"`
 	Hosts        []HostEntry `json:"hosts"`
 
 	ExtensionPackages []string `json:"extensionPackages,omitempty"` // for all hosts
+}
+
+// Postgres selects the PostgreSQL packages of all hosts. Both fields are optional.
+type Postgres struct {
+	Versions   []int  `json:"versions,omitempty"`   // major versions; by default the distribution's own
+	Repository string `json:"repository,omitempty"` // PGDG, or empty for the repositories that a host has
+}
+
+// PGDG names the package repository of the PostgreSQL project, https://apt.postgresql.org.
+const PGDG = "pgdg"
+
+func (p Postgres) check() error {
+	for n, major := range p.Versions {
+		if major < config.OldestMajor || major > 99 {
+			return model.Invalid(fmt.Sprintf("postgresql.versions[%d]", n), "PostgreSQL %d is not supported", major).
+				WithHint("use a major version from %d on", config.OldestMajor)
+		}
+	}
+	switch {
+	case p.Repository != "" && p.Repository != PGDG:
+		return model.Invalid("postgresql.repository", "unknown repository %.80q", p.Repository).
+			WithHint("use %s, or leave it out for the repositories that the hosts have", PGDG)
+	case p.Repository == PGDG && len(p.Versions) == 0: // its default moves every year, so later hosts would differ
+		return model.Invalid("postgresql.versions", "is required with repository %s", PGDG)
+	}
+	return nil
 }
 
 // DNS configures the DNS server of all daemons. Both fields are optional.
@@ -77,7 +105,7 @@ func ReadHostList(text []byte) (*HostList, error) {
 	if len(list.Hosts) == 0 {
 		return nil, model.Invalid("hosts", "at least one host is required")
 	}
-	if err := cmp.Or(list.DNS.check(), list.checkPackages()); err != nil {
+	if err := cmp.Or(list.DNS.check(), list.Postgres.check(), list.checkPackages()); err != nil {
 		return nil, err
 	}
 	taken, addresses := map[string]bool{}, map[netip.Addr]string{}

@@ -49,6 +49,10 @@ func TestInvalidHostLists(t *testing.T) {
 		"{dns: {port: -1}, hosts: [{}]}":                     "dns.port: invalid port -1",
 		"hosts: [{name: a, address: db.example.org}]":        "hosts[0].address",
 		"{hosts: [{name: a, address: 10.0.0.1}], hosts: []}": `"hosts" already set`,
+
+		"{postgresql: {versions: [17, 14]}, hosts: [{}]}": "postgresql.versions[1]: PostgreSQL 14 is not supported",
+		"{postgresql: {repository: other}, hosts: [{}]}":  `postgresql.repository: unknown repository "other"`,
+		"{postgresql: {repository: pgdg}, hosts: [{}]}":   "postgresql.versions: is required",
 	} {
 		_, err := provision.ReadHostList([]byte(text))
 		if model.CodeOf(err) != model.CodeInvalid || !strings.Contains(err.Error(), want) {

@@ -72,6 +72,7 @@ func (i *installation) desiredState(
 	desired := &host.DesiredState{
 		Ports: i.ports(h), Packages: i.packages, Extensions: slices.Concat(i.extensions, h.ExtensionPackages),
 		DataDir: cmp.Or(h.DataDir, host.DefaultDataDir), Pools: h.Pools,
+		Majors: i.postgres.Versions, PGDG: i.postgres.Repository == provision.PGDG,
 	}
 	put := func(path string, mode fs.FileMode, text []byte, units ...string) {
 		desired.Files = append(desired.Files, host.File{Path: path, Mode: mode, Text: text, RestartUnits: units})

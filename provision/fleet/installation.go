@@ -51,6 +51,7 @@ type installation struct {
 	packages     []host.File // PostgreSQL packages to upload
 	extensions   []string    // packages for all hosts
 	dnsPort      int         // 0 for the default
+	postgres     provision.Postgres
 }
 
 // initialServer is a founding member of the Raft group. Hosts use these as seeds to find each other.

@@ -109,6 +109,7 @@ func (in *installer) open() (isNew bool, err error) {
 		return false, err
 	}
 	in.installation.dnsPort, in.installation.extensions = list.DNS.Port, list.ExtensionPackages
+	in.installation.postgres = list.Postgres
 	if err := in.installation.readPackages(in.opts.PackageDir); err != nil {
 		return false, err
 	}

@@ -30,8 +30,10 @@ func Apply(ctx context.Context, s Step) error {
 		return err
 	}
 	switch s.Kind {
+	case AddPGDG:
+		return addPGDG(ctx)
 	case InstallPostgres:
-		return installPostgres(ctx, s.Packages)
+		return installPostgres(ctx, s.Packages, s.Majors)
 	case InstallLocale:
 		return installLocale(ctx)
 	case InstallPgBouncer:

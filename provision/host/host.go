@@ -51,6 +51,8 @@ type DesiredState struct {
 	Pools    map[string]volume.Pool // by name
 
 	Extensions []string // names of packages to install from the host's repositories
+	Majors     []int    // PostgreSQL versions to install; if empty, any one will do
+	PGDG       bool     // add the PostgreSQL project's repository
 }
 
 // File is a file to install on a host.
@@ -124,7 +126,9 @@ type Facts struct {
 	PortErrors   map[string]string `json:"portErrors"` // listen errors, by Port.String
 	PoolErrors   []*model.Error    `json:"pools"`      // one error per unusable pool
 
-	Arch string `json:"arch,omitempty"` // GOARCH
+	Arch   string `json:"arch,omitempty"`   // GOARCH
+	Majors []int  `json:"majors,omitempty"` // of PostgresDirs
+	PGDG   bool   `json:"pgdg,omitempty"`   // APT has the PostgreSQL project's repository
 
 	LacksLocale    bool `json:"lacksLocale,omitempty"` // model.DefaultLocale is not installed
 	LacksXFS       bool `json:"lacksXFS,omitempty"`
@@ -162,6 +166,7 @@ type Kind string
 
 // Steps that Plan returns, in execution order.
 const (
+	AddPGDG           Kind = "add-pgdg"          // the PostgreSQL project's repository
 	InstallPostgres   Kind = "install-postgres"  // without creating the distribution's default cluster
 	InstallLocale     Kind = "install-locale"    // model.DefaultLocale
 	InstallPgBouncer  Kind = "install-pgbouncer" // optional: only clusters with a pooler need it
@@ -188,13 +193,16 @@ type Step struct {
 	// Packages lists package files on the host that InstallPostgres installs instead of the distribution's, or
 	// the names of the packages for InstallExtensions.
 	Packages []string `json:"packages,omitempty"`
+	Majors   []int    `json:"majors,omitempty"` // for InstallPostgres; if empty, the distribution's default
 }
 
 // String describes the step in one line. It omits file contents, which may be secret.
 func (s Step) String() string {
 	switch s.Kind {
+	case AddPGDG:
+		return "add the repository " + pgdgHost
 	case InstallPostgres:
-		return "install PostgreSQL"
+		return "install " + describeMajors(s.Majors)
 	case InstallLocale:
 		return "install locale " + model.DefaultLocale
 	case InstallPgBouncer:
@@ -223,8 +231,11 @@ func (s Step) String() string {
 // their binary or files change; this does not affect running PostgreSQL instances.
 func (d *DesiredState) Plan(facts *Facts) []Step {
 	var steps []Step
-	if len(facts.PostgresDirs) == 0 {
-		install := Step{Kind: InstallPostgres}
+	if d.PGDG && !facts.PGDG && len(d.Packages) == 0 {
+		steps = append(steps, Step{Kind: AddPGDG})
+	}
+	if lacking := facts.lacks(d.Majors); len(facts.PostgresDirs) == 0 || len(lacking) > 0 {
+		install := Step{Kind: InstallPostgres, Majors: lacking}
 		for _, p := range d.Packages {
 			if facts.Packager.accepts(p.Path) {
 				steps = append(steps, Step{Kind: WriteFile, File: &p})
@@ -289,6 +300,14 @@ func (d *DesiredState) Preflight(facts *Facts, now time.Time, caPEM string) []*m
 	if len(facts.PostgresDirs) == 0 && facts.Packager == "" {
 		refuse("install PostgreSQL 15 or newer without creating a cluster, then retry",
 			"PostgreSQL is not installed, and pgctl cannot install it on %s", facts.OS)
+	}
+	if lacking := facts.lacks(d.Majors); len(lacking) > 0 && facts.Packager != Apt && len(d.Packages) == 0 {
+		refuse("install it manually, or supply the packages with --packages",
+			"pgctl cannot install %s on %s", describeMajors(lacking), facts.OS)
+	}
+	if d.PGDG && facts.Packager != Apt {
+		refuse("add it manually, and remove postgresql.repository from the host list",
+			"pgctl cannot add the PostgreSQL project's repository on %s", facts.OS)
 	}
 	if len(d.Extensions) > 0 && facts.Packager == "" {
 		refuse("install them manually, and remove them from the host list",

@@ -2,6 +2,7 @@ package host
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -247,5 +248,22 @@ func TestPlanInstallsPgBouncerOnline(t *testing.T) {
 	facts := &Facts{Packager: Apt, PostgresDirs: []string{"/bin"}, LacksPgBouncer: true}
 	if steps := new(DesiredState).Plan(facts); len(steps) != 1 || steps[0].Kind != InstallPgBouncer {
 		t.Errorf("steps = %v", steps)
+	}
+}
+
+func TestPlanInstallsListedVersions(t *testing.T) {
+	desired := DesiredState{Majors: []int{18, 15, 17, 18}, PGDG: true}
+	facts := &Facts{Packager: Apt, PostgresDirs: []string{"/bin"}, Majors: []int{15}}
+	const install = "install PostgreSQL 17 and 18"
+	if got := fmt.Sprint(desired.Plan(facts)); got != "[add the repository apt.postgresql.org "+install+"]" {
+		t.Errorf("a host with 15: %s", got)
+	}
+	facts.Packager = Dnf
+	if got := fmt.Sprint(desired.Preflight(facts, facts.Clock, "")); !strings.Contains(got, "cannot "+install) {
+		t.Errorf("a host with dnf: %s", got)
+	}
+	facts.Majors, facts.PGDG = []int{15, 16, 17, 18}, true
+	if steps := desired.Plan(facts); len(steps) > 0 {
+		t.Errorf("a host with all versions: %s", steps)
 	}
 }

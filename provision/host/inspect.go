@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"runtime"
+	"slices"
 	"strings"
 	"time"
 
@@ -37,11 +38,12 @@ func Inspect(ctx context.Context, q *Query, l *Listeners) (*Facts, error) {
 	}
 	f := &Facts{
 		Clock: time.Now(), RunningSum: runningSum, Files: map[string]string{}, Units: map[string]Unit{},
-		PostgresDirs: postgresDirs(ctx), DataDir: data,
+		DataDir: data, PGDG: hasPGDG(ctx),
 		Systemd: exists("/run/systemd/system"), Packaged: exists("/usr/lib/systemd/system/" + DaemonUnit),
 	}
 	f.OS, f.Packager = distribution()
 	f.Arch = runtime.GOARCH
+	f.findPostgres(ctx)
 	f.LacksLocale = !(&model.Host{Locales: control.Locales(ctx)}).HasLocale(model.DefaultLocale)
 	f.LacksPgBouncer = pooler.Binary() == ""
 	f.LacksExtensions = missingPackages(ctx, f.Packager, q.Extensions)
@@ -175,10 +177,15 @@ func parseRelease(text []byte) (name string, packager PackageManager) {
 	return strings.TrimSpace(values["ID"] + " " + values["VERSION_ID"]), packager
 }
 
-// postgresDirs returns a bin directory for each supported major version that is installed.
-func postgresDirs(ctx context.Context) (dirs []string) {
+// findPostgres adds the supported major versions that are installed.
+func (f *Facts) findPostgres(ctx context.Context) {
 	for _, v := range control.Discover(ctx, PostgresPaths) {
-		dirs = append(dirs, v.Bin)
+		f.PostgresDirs, f.Majors = append(f.PostgresDirs, v.Bin), append(f.Majors, v.Major)
 	}
-	return dirs
+}
+
+// lacks returns those of majors that are not installed, sorted.
+func (f *Facts) lacks(majors []int) []int {
+	return slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(majors))),
+		func(major int) bool { return slices.Contains(f.Majors, major) })
 }

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/prometheus/procfs"
@@ -17,22 +18,78 @@ import (
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
 
-// installPostgres installs the given package files, or the distribution's packages if there are none.
-func installPostgres(ctx context.Context, packages []string) error {
-	_, packager := distribution()
-	install := installWithApt
-	if packager == Dnf {
-		install = installWithDnf
+// installPostgres installs the given package files. Without files it installs majors from the host's repositories, or
+// else the distribution's default version.
+func installPostgres(ctx context.Context, files []string, majors []int) (err error) {
+	switch _, packager := distribution(); {
+	case packager == Dnf:
+		err = installWithDnf(ctx, files)
+	case len(files) == 0 && len(majors) > 0:
+		err = installMajors(ctx, majors)
+	default:
+		err = installWithApt(ctx, files)
 	}
-	if err := install(ctx, packages); err != nil {
+	if err != nil {
 		return err
 	}
-	if len(postgresDirs(ctx)) == 0 {
+	var now Facts
+	now.findPostgres(ctx)
+	if lacking := now.lacks(majors); len(lacking) > 0 {
+		return model.Errorf(model.CodeRefused, "the packages do not include %s", describeMajors(lacking))
+	}
+	if len(now.Majors) == 0 {
 		return model.Errorf(model.CodeRefused, "the distribution's PostgreSQL is older than %d", config.OldestMajor).
-			WithHint("add the repository from https://www.postgresql.org/download to the host, " +
-				"or supply newer packages with --packages, then retry")
+			WithHint("%s", otherVersionsHint)
 	}
 	return nil
+}
+
+const otherVersionsHint = "set postgresql: {repository: pgdg, versions: [...]} in the host list, " +
+	"or supply the packages with --packages"
+
+// installMajors installs all of majors or none.
+func installMajors(ctx context.Context, majors []int) error {
+	if err := run(ctx, "apt-get", "update", "-q"); err != nil {
+		return err
+	}
+	args := []string{"--no-remove"}
+	for _, major := range majors {
+		name := fmt.Sprint("postgresql-", major)
+		// Without Pattern-Only, apt-cache would also list the extensions whose names begin alike.
+		out, _ := exec.CommandContext(ctx, "apt-cache", "-o", "APT::Cmd::Pattern-Only=true", "madison", name).Output()
+		if len(out) == 0 {
+			return model.Errorf(model.CodeRefused, "the host's repositories have no package %s", name).
+				WithHint("%s", otherVersionsHint)
+		}
+		args = append(args, name)
+	}
+	return installWithApt(ctx, args)
+}
+
+// describeMajors returns "PostgreSQL 17 and 18", or "PostgreSQL" for no versions.
+func describeMajors(majors []int) string {
+	var names []string
+	for _, major := range majors {
+		names = append(names, strconv.Itoa(major))
+	}
+	return strings.TrimSpace("PostgreSQL " + strings.Join(names, " and "))
+}
+
+const pgdgHost = "apt.postgresql.org"
+
+// hasPGDG reports whether the PostgreSQL project's repository is among APT's sources.
+func hasPGDG(ctx context.Context) bool {
+	out, _ := exec.CommandContext(ctx, "apt-get", "update", "--print-uris").Output() // no APT, no repository
+	return strings.Contains(string(out), "//"+pgdgHost+"/")
+}
+
+// addPGDG runs the script that postgresql-common has for this purpose, so that the signing key comes from the
+// distribution. See https://wiki.postgresql.org/wiki/Apt.
+func addPGDG(ctx context.Context) error {
+	if err := installExtensions(ctx, []string{"postgresql-common", "ca-certificates"}); err != nil {
+		return err
+	}
+	return run(ctx, "/usr/share/postgresql-common/pgdg/apt.postgresql.org.sh", "-y", "-h", pgdgHost)
 }
 
 // installWithApt installs PostgreSQL without creating Debian's default cluster "main". Existing clusters are
