@@ -8,7 +8,6 @@ spec:
   teamId: acme
   numberOfInstances: 2
   postgresql:
-    version: "15"
     parameters:
       max_wal_size: 2GB
   patroni:

@@ -8,7 +8,7 @@ spec:
   teamId: acme
   numberOfInstances: 3 # a primary and two standbys, on separate hosts
   postgresql:
-    version: "15" # the major version; the hosts' packages decide the minor one
+    # version: "17" # the major version; by default the one that the hosts have
     parameters:
       work_mem: 8MB
       log_min_duration_statement: 500ms

@@ -53,7 +53,7 @@ var usualSeconds = map[string]int{
 	"TestSoleInitialServerLosesData": 10, "TestForeignDirectory": 10, "TestStatusNamesCauseOfFailedCreation": 10,
 	"TestOnlineUpgrade": 100, "TestLogicalImport": 45,
 	"TestSecondRepositoryTakesOver": 70, "TestUndoByName": 60, "TestThinCloneIsMaskedAndExpires": 60,
-	"TestSlotsSurvive":          60,
+	"TestSlotsSurvive": 60, "TestVersionFollowsTheHosts": 5,
 	"TestDamagedPageIsRepaired": 45, "TestCapacity": 10, "TestPausedReplayIsUnhealthy": 10,
 	"TestTokenRoles": 10, "TestTeamLimits": 5, "TestSecondDaemon": 5, "TestBadManifests": 5,
 	"TestWrongGossipKey": 5, "TestChangesThroughAgent": 5, "TestExpiredCertificate": 5,

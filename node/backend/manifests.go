@@ -35,7 +35,7 @@ func (h *handlers) readDocuments(r *http.Request) ([]manifest.Document, error) {
 // parseOptions has PostgreSQL check the parameters, for at most parseTimeout in all.
 func (h *handlers) parseOptions(ctx context.Context) manifest.Options {
 	deadline := time.Now().Add(parseTimeout)
-	return manifest.Options{CheckParameters: func(version int, parameters map[string]string) []model.Error {
+	check := func(version int, parameters map[string]string) []model.Error {
 		ctx, cancel := context.WithDeadline(ctx, deadline)
 		defer cancel()
 		problems := h.Parameters.validate(ctx, version, parameters).Problems
@@ -45,7 +45,10 @@ func (h *handlers) parseOptions(ctx context.Context) manifest.Options {
 			}
 		}
 		return problems
-	}}
+	}
+	return manifest.Options{
+		CheckParameters: check, DefaultVersion: func(c *model.Cluster) int { return defaultVersion(h.Store.State(), c) },
+	}
 }
 
 // warningsOf describes the fields of d that pgctl ignores.

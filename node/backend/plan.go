@@ -115,7 +115,7 @@ func (h *handlers) prepare(p *Plan, earlier []model.Cluster) error {
 			At("metadata.name").WithHint("all teams share the names of clusters; choose another")
 	}
 	err := cmp.Or(h.checkLimits(p.State, p.Wanted, earlier), checkDNSNames(p.State, p.Wanted),
-		checkTested(p.State.SettingValue, p.Current, p.Wanted))
+		checkTested(p.State.SettingValue, p.Current, p.Wanted), checkInstalled(p.State, p.Current, p.Wanted))
 	if err != nil {
 		return err
 	}

@@ -48,6 +48,9 @@ type Options struct {
 	// parameter name in Field, for each unknown name, invalid value or setting managed by pgctl. If it is
 	// nil, only the rules that hold for all versions are checked.
 	CheckParameters func(version int, parameters map[string]string) []model.Error
+	// DefaultVersion returns the major version of a cluster whose manifest has none. If it is nil or returns 0, the
+	// version stays 0, and Validate refuses the cluster.
+	DefaultVersion func(*model.Cluster) int
 }
 
 // Document is one parsed cluster and its warnings, in line order.

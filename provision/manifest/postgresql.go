@@ -47,6 +47,12 @@ func (r *reader) version(p *element) {
 	r.problem(p, e)
 }
 
+func (r *reader) defaultVersion() {
+	if _, declared := r.lines["spec.postgresql.version"]; !declared && r.file.options.DefaultVersion != nil {
+		r.cluster.Spec.Version = r.file.options.DefaultVersion(&r.cluster)
+	}
+}
+
 func (r *reader) parameters(p *element) {
 	for _, c := range r.mapping(p) {
 		if isNull(c.node) {
@@ -91,7 +97,9 @@ func (r *reader) checkParameters() {
 }
 
 func encodePostgres(e *encoder, c *model.Cluster) {
-	e.set("spec.postgresql.version", strconv.Itoa(c.Spec.Version))
+	if c.Spec.Version != 0 {
+		e.set("spec.postgresql.version", strconv.Itoa(c.Spec.Version))
+	}
 	e.setOptional("spec.postgresql.parameters", c.ExplicitParameters())
 }
 

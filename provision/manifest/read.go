@@ -61,6 +61,7 @@ func (r *reader) read(top *element) {
 	r.object(top, "")
 	r.readSpecAnnotation()
 	r.checkRequired()
+	r.defaultVersion()
 	for _, s := range sections {
 		if s.check != nil {
 			s.check(r)
@@ -106,13 +107,13 @@ func (r *reader) unknownField(p *element, parent string) {
 	r.problem(p, suggest(e, p.name, siblings))
 }
 
-var requiredPaths = []string{"metadata.name", "spec.numberOfInstances", "spec.postgresql.version"}
+var requiredPaths = []string{"metadata.name", "spec.numberOfInstances"}
 
 func (r *reader) checkRequired() {
 	for _, path := range requiredPaths {
 		if _, ok := r.lines[path]; !ok {
 			r.file.add(r.lineOf(path), path, model.Errorf(model.CodeInvalid, "is missing").
-				WithHint("every cluster needs metadata.name, spec.numberOfInstances and spec.postgresql.version"))
+				WithHint("every cluster needs metadata.name and spec.numberOfInstances"))
 		}
 	}
 }

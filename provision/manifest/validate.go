@@ -31,6 +31,9 @@ type declared struct {
 // For a rollback or a pending upgrade, the store combines the version and parameters of one manifest with the rest of
 // another. It is then enough that each part is valid by itself.
 func Validate(c *model.Cluster) error {
+	if c.Spec.Version == 0 {
+		return model.Invalid("spec.postgresql.version", "is missing")
+	}
 	err := validate(*c)
 	if err == nil || c.Rollback == nil && c.Upgrade == nil {
 		return err

@@ -1,12 +1,10 @@
 package dev
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -152,19 +150,8 @@ func (d *demo) createCluster(ctx context.Context) (uint64, error) {
 	if err != nil {
 		return 0, err
 	}
-	var majors []int
-	for _, h := range hosts.Hosts {
-		for _, v := range h.Postgres {
-			majors = append(majors, v.Major)
-		}
-	}
-	manifest := examples.Shop
-	if len(majors) > 0 && !slices.Contains(majors, 15) { // the example's version is not installed
-		other := fmt.Appendf(nil, `version: "%d"`, slices.Max(majors))
-		manifest = bytes.Replace(manifest, []byte(`version: "15"`), other, 1)
-	}
 	d.progress("\n==> pgctl apply -f examples/shop.yaml")
-	result, err := d.api.Apply(ctx, "shop.yaml", manifest, false)
+	result, err := d.api.Apply(ctx, "shop.yaml", examples.Shop, false)
 	if err != nil {
 		return 0, err
 	}
