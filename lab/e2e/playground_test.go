@@ -52,8 +52,9 @@ func startPlayground() error {
 		return err
 	}
 	up := testbed.command("dev", "up", "--hosts", "4", "--no-backups") // tests that need backups name a repository
-	// These would break the daemons' connections if they were not ignored.
-	up.Env = append(up.Env, "PGPASSWORD=wrong", "PGSERVICE=missing", "PGTARGETSESSIONATTRS=standby")
+	// These would break the daemons if they were not ignored.
+	up.Env = append(up.Env, "PGPASSWORD=wrong", "PGSERVICE=missing", "PGTARGETSESSIONATTRS=standby",
+		"NOTIFY_SOCKET=/missing")
 	if out, err := up.CombinedOutput(); err != nil {
 		return fmt.Errorf("failed to start the playground: %w\n%s", err, out)
 	}

@@ -310,7 +310,7 @@ func (i *Instance) CheckParameters(ctx context.Context, params map[string]string
 		err := i.tryConf(ctx, dir, conf.String())
 		switch failed, rejected := errors.AsType[*toolError](err); {
 		case err == nil:
-		case !rejected || ctx.Err() != nil:
+		case !rejected || failed.output == "" || ctx.Err() != nil: // PostgreSQL always gives a reason
 			errs = append(errs, err)
 		case len(names) == 1:
 			errs = append(errs, model.Errorf(model.CodeInvalid, "%s", failed.message()).At("parameters."+names[0]))

@@ -253,6 +253,8 @@ func (h Host) launch(command []string, pidFile string, env ...string) error {
 	if _, running := runningProcess(pidFile); running {
 		return nil
 	}
+	// A container or a CI runner may pass on systemd's socket, and the daemon would then take itself for a service.
+	env = append(env, "NOTIFY_SOCKET=")
 	local := process.Local{TimerSlack: time.Millisecond}
 	pid, started, err := local.Start(context.Background(),
 		command[0], command[1:], append(os.Environ(), env...), h.Dir, h.logFile(), nil)
