@@ -1,4 +1,4 @@
-// Package s3test runs SeaweedFS or Garage as an S3 service for tests.
+// Package s3test runs SeaweedFS, Garage, MinIO or rclone as an S3 service for tests.
 package s3test
 
 import (
@@ -46,8 +46,14 @@ func Start(t testing.TB) (endpoint string) {
 	for i, part := range []string{"s3", "master", "volume", "filer"} {
 		args = append(args, fmt.Sprintf("-%s.port=%d", part, ports[2*i]), fmt.Sprintf("-%s.port.grpc=%d", part, ports[2*i+1]))
 	}
-	var log bytes.Buffer
 	cmd := exec.Command(findBinary(t, "seaweedfs", "weed"), args...)
+	return serve(t, cmd, dir, fmt.Sprint("127.0.0.1:", ports[0]), minio.MakeBucketOptions{})
+}
+
+// serve runs a service in dir until the test ends, and creates the bucket.
+func serve(t testing.TB, cmd *exec.Cmd, dir, address string, bucket minio.MakeBucketOptions) (endpoint string) {
+	t.Helper()
+	var log bytes.Buffer
 	cmd.Dir, cmd.Stdout, cmd.Stderr = dir, &log, &log
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if err := cmd.Start(); err != nil {
@@ -55,10 +61,9 @@ func Start(t testing.TB) (endpoint string) {
 	}
 	stop := func() { _, _ = cmd.Process.Kill(), cmd.Wait() } // it is expected to fail
 	t.Cleanup(stop)
-	address := fmt.Sprint("127.0.0.1:", ports[0])
-	if err := createBucket(t.Context(), address); err != nil {
+	if err := createBucket(t.Context(), address, bucket); err != nil {
 		stop()
-		t.Fatalf("SeaweedFS did not start: %v\n%s", err, log.String())
+		t.Fatalf("%s did not start: %v\n%s", cmd.Path, err, log.String())
 	}
 	return "http://" + address
 }
@@ -74,7 +79,7 @@ func findBinary(t testing.TB, service, program string) string {
 			return path
 		}
 	}
-	t.Skipf("requires %s; scripts/install-test-deps installs it if micromamba is available", service)
+	t.Skipf("requires %s; make test or make soak installs it if micromamba is available", service)
 	return ""
 }
 
@@ -87,7 +92,7 @@ func freePorts(t testing.TB, n int) (ports []int) {
 }
 
 // createBucket retries until the service has stored two files. The second may take it 20 s.
-func createBucket(ctx context.Context, address string) error {
+func createBucket(ctx context.Context, address string, options minio.MakeBucketOptions) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
 	client, err := minio.New(address, &minio.Options{
@@ -97,7 +102,7 @@ func createBucket(ctx context.Context, address string) error {
 		return err
 	}
 	for stored := 0; ; {
-		_ = client.MakeBucket(ctx, Bucket, minio.MakeBucketOptions{}) // an earlier attempt may have created it
+		_ = client.MakeBucket(ctx, Bucket, options) // an earlier attempt may have created it
 		_, err := client.PutObject(ctx, Bucket, "ready", bytes.NewReader([]byte("x")), 1, minio.PutObjectOptions{})
 		if err == nil {
 			stored++

@@ -81,3 +81,38 @@ func TestGarage(t *testing.T) {
 		}
 	}
 }
+
+// In a versioned bucket, MinIO goes on listing a prefix whose keys are all deleted.
+func TestVersionedBucket(t *testing.T) {
+	t.Parallel()
+	access := Access{
+		URL: "s3://" + s3test.Bucket + "/pg", Endpoint: s3test.StartVersionedMinIO(t),
+		AccessID: s3test.AccessID, AccessKey: s3test.AccessKey,
+	}
+	testRepository(t, access)
+
+	fillSeries(t, access, "twice/1")
+	fillSeries(t, access, "twice/2")
+	all := model.Expiry{Through: idOfDay(3), Dumps: []string{"1-logical"}}
+	must((&Deletion{Access: access, Path: "twice/1", Ended: day(4), Expiry: all}).run())
+	if uids := must(must(Open(access, "twice")).List("")); len(uids) != 2 {
+		t.Fatalf("this MinIO no longer lists a deleted prefix: %v", uids)
+	}
+	path := "twice"
+	if _, err := openCluster(access, &path, "", ""); err != nil || path != "twice/2" {
+		t.Errorf("the cluster beside a deleted one is %s: %v", path, err)
+	}
+}
+
+// rclone writes in place. It also refuses an empty file that minio-go sends with its default options, as radosgw does.
+func TestRcloneIsRefused(t *testing.T) {
+	t.Parallel()
+	access := Access{
+		URL: "s3://" + s3test.Bucket + "/pg", Endpoint: s3test.StartRclone(t),
+		AccessID: s3test.AccessID, AccessKey: s3test.AccessKey,
+	}
+	if _, err := Probe(t.Context(), access, "shop"); !strings.Contains(model.Message(err), "loses a file") {
+		t.Errorf("Probe: %v", err)
+	}
+	check(t, must(openBucket(access, "shop")).Put("empty", bytes.NewReader(nil)))
+}
