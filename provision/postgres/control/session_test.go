@@ -25,7 +25,9 @@ func TestSessionIgnoresUserDefaults(t *testing.T) {
 				"idle_in_transaction_session_timeout = 1", "search_path = public", "client_encoding = 'SJIS'",
 				"standard_conforming_strings = off", "synchronous_commit = off", "quote_all_identifiers = on",
 			} {
-				n.must(n.sql(c.ctx, "alter database postgres set "+setting))
+				if v.Major < 19 || setting != "standard_conforming_strings = off" { // which 19 refuses
+					n.must(n.sql(c.ctx, "alter database postgres set "+setting))
+				}
 			}
 			if p := n.ProbePrimary(c.ctx, n.Upstream("127.0.0.1", n.Port, "pgctl-probe")); p.Written == 0 {
 				t.Errorf("probe: %+v", p)

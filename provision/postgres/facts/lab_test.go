@@ -52,7 +52,7 @@ type lab struct {
 func testFact(t *testing.T, fact string, experiment func(*lab)) {
 	t.Helper()
 	if len(installed()) == 0 {
-		t.Fatal("no PostgreSQL from 15 to 18 is installed")
+		t.Fatal("no PostgreSQL from 15 on is installed")
 	}
 	r := results.rowFor(fact)
 	t.Parallel()

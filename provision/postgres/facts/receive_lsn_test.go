@@ -27,7 +27,7 @@ func TestP6ReceivedPositionAfterRestart(t *testing.T) {
 		const received = "select coalesce(pg_last_wal_receive_lsn()::text, 'NULL')"
 		equal(l, "without an upstream", b.query(received), "NULL")
 		b.set("primary_conninfo", "'host=/nowhere'")
-		b.awaitResult(received, segmentStart(end).String())
+		b.awaitResult("select pg_last_wal_receive_lsn() = '"+segmentStart(end).String()+"'", "t")
 	})
 }
 

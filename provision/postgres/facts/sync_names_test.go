@@ -27,7 +27,9 @@ func TestP4SyncNamesChangeIsNotAtomic(t *testing.T) {
 		// Every process reloads except b's WAL sender.
 		a.freeze(a.sender("b"))
 		a.set("synchronous_standby_names", "'ANY 1 (c)'")
-		w.mustBlock()
+		if l.major < 19 { // from then on, a reload releases commits without waiting for a reply
+			w.mustBlock()
+		}
 		l.eventually("the commit returns", func() bool {
 			c.acknowledge(before)
 			return w.finished()

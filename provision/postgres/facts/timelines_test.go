@@ -42,7 +42,7 @@ func TestP2PromotionsChooseSameTimeline(t *testing.T) {
 		}
 		// d's end of WAL falls in the middle of one of c's records.
 		garbage := regexp.MustCompile(
-			`incorrect prev-link|invalid resource manager ID|invalid record length .* got [1-9]`)
+			`incorrect prev-link|invalid resource manager ID|invalid contrecord length|invalid record length .* got [1-9]`)
 		l.eventually("d finds an invalid record", func() bool { return garbage.MatchString(d.log()) })
 		l.consistently("d is stuck", func() bool { return d.replayed() == oldEnd })
 		equal(l, "d has c's row", d.countRows(4000), "0")
@@ -255,5 +255,26 @@ func TestPlaceholderHidesRealTimeline(t *testing.T) {
 		c.start()
 		c.awaitReplay(end)
 		equal(l, "c's row", c.countRows(2), "1")
+	})
+}
+
+// WAIT FOR LSN knows no timelines, so it is no proof that a commit is there. pgctl does not use it.
+func TestWaitForLSNIgnoresTimelines(t *testing.T) {
+	testFact(t, "WAIT FOR LSN succeeds for a commit that a failover has discarded", func(l *lab) {
+		if l.major < 19 {
+			l.unsupported("no WAIT FOR LSN before 19")
+		}
+		a := l.primary("a")
+		b, c := l.standby("b", a), l.standby("c", a)
+		c.detach()
+		b.awaitReplay(a.insert(1, 1))
+		b.detach()
+		discarded := a.insert(2, 2)
+		a.stop(syscall.SIGQUIT)
+		b.promote()
+		c.follow(b)
+		b.insert(1001, 3000)
+		equal(l, "the wait", c.query("wait for lsn '"+discarded.String()+"'"), "success")
+		equal(l, "c has the row", c.countRows(2), "0")
 	})
 }
