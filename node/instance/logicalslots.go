@@ -54,7 +54,7 @@ func (r *logicalSlots) Reconcile(ctx context.Context, task node.Task) error {
 	l, observed, before := &task.View.Leadership, &task.View.Postgres, r.state.snapshot()
 	isPrimary := l.Primary == r.self.Incarnation
 	concerned := len(task.Cluster.LogicalSlots)+len(before.runtime.LogicalSlots) > 0 || before.runtime.SyncSlots ||
-		before.settings.slots != nil || isPrimary && config.LogicalDecodingEnabled(task.Cluster.Spec.Parameters)
+		before.settings.slots != nil || isPrimary && r.mayHaveSlots(task.Cluster.Spec.Parameters)
 	if !concerned || l.Phase != model.Steady || observed.Primary != isPrimary || isPrimary && !observed.Open {
 		return nil
 	}
@@ -74,6 +74,12 @@ func (r *logicalSlots) Reconcile(ctx context.Context, task node.Task) error {
 		}
 	})
 	return r.unlessStopped(before, err)
+}
+
+// mayHaveSlots spares the many clusters without wal_level logical a connection every second.
+func (r *logicalSlots) mayHaveSlots(parameters map[string]string) bool {
+	return config.LogicalDecodingEnabled(parameters) ||
+		config.PermitsLogicalSlots(r.pg.Version.Major, parameters) && r.pg.HasLogicalSlotFiles()
 }
 
 // unlessStopped drops an error that a stop of PostgreSQL explains.
@@ -97,10 +103,14 @@ func (r *logicalSlots) record(
 		err = errors.Join(err, failure)
 		return failure == nil
 	}
-	var skipping []string
+	var doomed []string
 	for _, name := range slices.Sorted(maps.Keys(local.ByName)) {
 		s := local.ByName[name]
-		known, _ := cluster.LogicalSlot(name)
+		known, isKnown := cluster.LogicalSlot(name)
+		if !isKnown && s.Synced && s.Invalidated { // it was dropped, but as a standby this instance could not follow suit
+			doomed = append(doomed, name)
+			continue
+		}
 		u := raftstore.UpdateSlot{Slot: model.LogicalSlot{Name: name, Slot: s.Slot}}
 		if last, had := rc.LogicalSlots[name]; known.Gap == model.GapLost && (had && last == hadCopy || s.Synced) {
 			u.Found = true
@@ -118,7 +128,7 @@ func (r *logicalSlots) record(
 			break
 		}
 		if certain {
-			skipping, reports = append(skipping, name), append(reports, model.SlotReport{Name: name, State: model.SlotMissing})
+			doomed, reports = append(doomed, name), append(reports, model.SlotReport{Name: name, State: model.SlotMissing})
 			continue
 		}
 		owned[name] = epoch
@@ -144,7 +154,7 @@ func (r *logicalSlots) record(
 	if err == nil {
 		err = r.own(ctx, owned, rc.SyncSlots)
 	}
-	for _, name := range skipping { // no longer owned, so they keep their records
+	for _, name := range doomed { // no longer owned, so they keep their records
 		if err == nil {
 			err = r.pg.DropLogicalSlot(ctx, name)
 		}
@@ -205,7 +215,7 @@ func (r *logicalSlots) compare(
 	if err != nil || primary.Standby && v.eligible { // it is no longer the primary
 		return err
 	}
-	v.primary = primary.ByName
+	v.primary, v.dormant = primary.ByName, primary.Dormant
 	maps.DeleteFunc(r.restarts, func(name string, _ slotRestarts) bool { return !v.isRecorded(name) })
 	plan := v.plan()
 	for _, name := range plan.advance {
@@ -273,7 +283,7 @@ func (r *logicalSlots) prepareStart(task *node.Task) {
 	var err error
 	switch l := &task.View.Leadership; {
 	case !task.Standby || l.Phase != model.Steady || l.Primary == r.self.Incarnation:
-	case !config.LogicalDecodingEnabled(task.Cluster.Spec.Parameters):
+	case !config.PermitsLogicalSlots(r.pg.Version.Major, task.Cluster.Spec.Parameters):
 		for name := range r.state.snapshot().runtime.LogicalSlots {
 			err = errors.Join(err, r.pg.RemoveSlot(name))
 		}

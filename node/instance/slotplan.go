@@ -14,6 +14,7 @@ type standbySlots struct {
 	recorded       []model.LogicalSlot
 	owned          map[string]model.Epoch // see runtimeConfig.LogicalSlots
 	eligible       bool                   // its tags admit copies
+	dormant        bool                   // see control.LogicalSlots.Dormant, of the primary
 }
 
 // slotPlan is what a standby does about them. The lists are sorted.
@@ -50,7 +51,7 @@ func (v standbySlots) plan() (p slotPlan) {
 	for _, s := range v.local { // only the slot sync worker can drop them
 		p.sync = p.sync || s.Synced
 	}
-	p.sync = p.sync && v.eligible
+	p.sync = p.sync && v.eligible && !v.dormant // the worker would not start
 	for _, name := range slices.Sorted(maps.Keys(v.local)) {
 		_, owned := v.owned[name]
 		switch original, exists := v.primary[name]; {

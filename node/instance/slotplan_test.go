@@ -17,6 +17,7 @@ func TestStandbyPlansItsSlots(t *testing.T) {
 	for name, c := range map[string]struct {
 		local, primary                 slots
 		unowned, unrecorded, forbidden bool
+		dormant                        bool
 		want                           string // drop, advance, stage, sync and the state
 	}{
 		"new slot": {primary: slots{"a": newer}, want: "{[] [] [a] false} missing"},
@@ -39,11 +40,14 @@ func TestStandbyPlansItsSlots(t *testing.T) {
 		"former primary and a new failover slot": {
 			local: slots{"a": oldFailover}, primary: slots{"a": failover, "b": failover}, want: "{[a] [] [] true} usable",
 		},
+		"left behind by the last slot": {
+			local: slots{"a": {Synced: true, Invalidated: true}}, dormant: true, want: "{[] [] [] false} invalidated",
+		},
 		"paused consumer": {
 			local: slots{"a": {Synced: true, Temporary: true}}, primary: slots{"a": failover}, want: "{[] [] [] true} behind",
 		},
 	} {
-		v := standbySlots{local: c.local, primary: c.primary, eligible: !c.forbidden}
+		v := standbySlots{local: c.local, primary: c.primary, eligible: !c.forbidden, dormant: c.dormant}
 		if !c.unowned {
 			v.owned = map[string]model.Epoch{"a": 0}
 		}

@@ -113,8 +113,8 @@ func (s *startSteps) configureAndStart(ctx context.Context, task node.Task) erro
 		}
 		rc.SyncNames, rc.SyncUnverified, rc.Upstream = config.BlockCommits, false, nil
 		rc.Open, rc.ReplayNow, rc.Started = task.ReadOnly, task.Standby, true
-		// Slot synchronization must never be enabled with a wal_level below logical.
-		rc.SyncSlots = rc.SyncSlots && config.LogicalDecodingEnabled(task.Cluster.Spec.Parameters)
+		// Slot synchronization must never be enabled with a wal_level that permits no logical slots.
+		rc.SyncSlots = rc.SyncSlots && config.PermitsLogicalSlots(s.pg.Version.Major, task.Cluster.Spec.Parameters)
 		if task.Upstream {
 			rc.Upstream = upstreamFor(task, s.self.Incarnation)
 		}

@@ -101,7 +101,7 @@ func (v View) mayMove(c *model.Cluster) bool {
 	}
 	l, _ := v.State.Leadership(c.Name)
 	recent := func(t time.Time) bool { return v.Now.Sub(t).Abs() < v.settleTime() }
-	return l.Phase == model.Steady && !config.LogicalDecodingEnabled(c.Spec.Parameters) &&
+	return l.Phase == model.Steady && !config.LogicalDecodingEnabled(c.Spec.Parameters) && len(c.LogicalSlots) == 0 &&
 		!slices.ContainsFunc(l.History, func(r model.TimelineRecord) bool { return recent(r.At) }) &&
 		!slices.ContainsFunc(v.State.Operations(c.Name), func(op model.Operation) bool {
 			return op.Active() || op.Kind == model.OpSwitchover && recent(op.Finished)

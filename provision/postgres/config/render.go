@@ -127,7 +127,7 @@ func (s Settings) parameters() (map[string]string, error) {
 		values["hot_standby_feedback"] = "on" // keeps the catalog rows that they need
 	}
 	if s.Major >= FailoverSlotsMajor {
-		maps.Copy(values, s.slotSettings(values["wal_level"]))
+		maps.Copy(values, s.slotSettings(values))
 	}
 	return values, nil
 }
@@ -136,11 +136,11 @@ func (s Settings) parameters() (map[string]string, error) {
 // changes that all members of the sync rule have, so the next primary has them too.
 //
 // The slot sync worker must be off during promotion: before 17.10 and 18.4, promotion waits while the worker
-// waits for the lost primary. It must also be off unless wal_level is logical, or older minor versions shut
+// waits for the lost primary. It must also be off unless logical slots are permitted, or older minor versions shut
 // down.
-func (s Settings) slotSettings(level string) map[string]string {
+func (s Settings) slotSettings(values map[string]string) map[string]string {
 	slots := map[string]string{"sync_replication_slots": "off", "synchronized_standby_slots": memberSlots(s.SyncNames)}
-	if s.SyncSlots && strings.EqualFold(level, "logical") {
+	if s.SyncSlots && PermitsLogicalSlots(s.Major, values) {
 		slots["hot_standby_feedback"] = "on" // keeps the catalog rows that synchronized slots need
 		if s.Open && s.PrimaryConninfo != "" {
 			slots["sync_replication_slots"] = "on"

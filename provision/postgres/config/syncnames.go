@@ -61,6 +61,12 @@ func memberSlots(names string) string {
 	return strings.Join(slots, ", ")
 }
 
+// PermitsLogicalSlots reports whether an instance can have logical slots. From PostgreSQL 19 on, the first one turns on
+// logical decoding whatever wal_level says.
+func PermitsLogicalSlots(major int, parameters map[string]string) bool {
+	return major >= 19 || LogicalDecodingEnabled(parameters)
+}
+
 // LogicalDecodingEnabled reports whether parameters sets wal_level to logical.
 func LogicalDecodingEnabled(parameters map[string]string) bool {
 	return strings.EqualFold(strings.TrimSpace(Value(parameters, "wal_level")), "logical")

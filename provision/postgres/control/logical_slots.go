@@ -12,10 +12,12 @@ import (
 	"path"
 	"path/filepath"
 	"regexp"
+	"slices"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/pgctl/pgctl/internal/durable"
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 )
@@ -36,7 +38,9 @@ type LogicalSlot struct {
 type LogicalSlots struct {
 	ByName  map[string]LogicalSlot
 	Standby bool
-	Enabled bool      // wal_level is logical
+	Enabled bool // see config.PermitsLogicalSlots
+	// Dormant is set while PostgreSQL 19 has turned logical decoding off, for lack of slots.
+	Dormant bool
 	End     model.LSN // of the WAL that is flushed, or on a standby replayed
 	Free    int       // of max_replication_slots
 }
@@ -54,7 +58,9 @@ const logicalSlotsSQL = `with slots as materialized (select s.*, to_jsonb(s) j,
 			'Streaming', requested is not null, 'Requested', requested))
 		filter (where slot_type = 'logical' and confirmed_flush_lsn is not null
 			and (not temporary or j @> '{"synced": true}') and slot_name !~ '^pg_\d+_sync_\d+_'),
-		'Standby', pg_is_in_recovery(), 'Enabled', current_setting('wal_level') = 'logical',
+		'Standby', pg_is_in_recovery(),
+		'Enabled', current_setting('wal_level') = 'logical' or current_setting('effective_wal_level', true) is not null,
+		'Dormant', current_setting('effective_wal_level', true) = 'replica',
 		'End', case when pg_is_in_recovery() then pg_last_wal_replay_lsn() else pg_current_wal_flush_lsn() end,
 		'Free', current_setting('max_replication_slots')::int - count(*)) from slots`
 
@@ -103,7 +109,7 @@ func UpstreamLogicalSlots(
 // it is the only way to give a standby a slot at the position of the primary's. PostgreSQL reads it when it starts.
 type SlotFile []byte
 
-const slotNameOffset, slotPersistencyOffset, slotRestartOffset = 16, 84, 96
+const slotNameOffset, slotDatabaseOffset, slotPersistencyOffset, slotRestartOffset = 16, 80, 84, 96
 
 var slotNamePattern = regexp.MustCompile(`^[a-z0-9_]{1,63}$`)
 
@@ -119,6 +125,16 @@ func (f SlotFile) Name() string {
 		return string(name)
 	}
 	return ""
+}
+
+// HasLogicalSlotFiles reports, without a connection, whether the instance has a persistent logical slot.
+func (i *Instance) HasLogicalSlotFiles() bool {
+	dir := filepath.Join(i.PGData(), "pg_replslot")
+	entries, _ := untrusted.ReadDir(dir) // callers ask again
+	return slices.ContainsFunc(entries, func(e fs.DirEntry) bool {
+		f, _ := untrusted.ReadFilePrefix(filepath.Join(dir, e.Name(), "state"), 4096)
+		return SlotFile(f).Name() != "" && binary.NativeEndian.Uint32(f[slotDatabaseOffset:]) != 0
+	})
 }
 
 // HasWALFor reports whether the instance still has the WAL that a slot needs.
