@@ -29,7 +29,7 @@ func testVersions(tb testing.TB) []model.PostgresVersion {
 	globs := append(filepath.SplitList(os.Getenv("PGCTL_TEST_POSTGRES")), control.BinDirs...)
 	all := control.Discover(tb.Context(), globs)
 	if len(all) == 0 {
-		tb.Fatal("no PostgreSQL from 15 to 18 is installed")
+		tb.Fatal("no PostgreSQL from 15 on is installed")
 	}
 	slices.SortFunc(all, func(a, b model.PostgresVersion) int { return a.Major - b.Major })
 	return slices.Delete(all, 1, max(len(all)-1, 1))

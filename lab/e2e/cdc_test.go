@@ -26,6 +26,10 @@ type publisher struct {
 }
 
 func newPublisher(t *testing.T, major, instances int, extra ...string) *publisher {
+	return newPublisherAtLevel(t, major, "logical", instances, extra...)
+}
+
+func newPublisherAtLevel(t *testing.T, major int, walLevel string, instances int, extra ...string) *publisher {
 	p := &publisher{backupStory: &backupStory{t: t, name: "feed"}, bin: "/usr/lib/postgresql/15/bin"}
 	if major != 15 {
 		p.bin = binOf(t, major)
@@ -41,7 +45,7 @@ func newPublisher(t *testing.T, major, instances int, extra ...string) *publishe
 		waitForHosts(t)
 	}
 	p.manifest = strings.NewReplacer("app: []", "app: [replication]", `{version: "15"}`,
-		fmt.Sprintf(`{version: "%d", parameters: {wal_level: logical}}`, major)).
+		fmt.Sprintf(`{version: "%d", parameters: {wal_level: %s}}`, major, walLevel)).
 		Replace(manifest(p.name, instances, extra...))
 	apply(t, p.manifest)
 	p.awaitHealthy(instances - 1)
@@ -86,13 +90,15 @@ func (p *publisher) awaitSubscriberError() {
 func (p *publisher) receive(slot string) (await func()) {
 	p.exec(dsn(p.t, p.name), "select pg_create_logical_replication_slot('"+slot+"', 'test_decoding')")
 	r := startReceiver(p.t, p.bin, dsn(p.t, p.name), slot)
-	return func() {
-		p.t.Helper()
-		eventually(p.t, "pg_recvlogical has all rows", func() (bool, string) {
-			n := len(r.rows("numbers"))
-			return n == p.rows, fmt.Sprint(n, " of ", p.rows)
-		})
-	}
+	return func() { p.awaitReceiver(r) }
+}
+
+func (p *publisher) awaitReceiver(r *receiver) {
+	p.t.Helper()
+	eventually(p.t, "pg_recvlogical has all rows", func() (bool, string) {
+		n := len(r.rows("numbers"))
+		return n == p.rows, fmt.Sprint(n, " of ", p.rows)
+	})
 }
 
 // receiver is a pg_recvlogical that reads a slot with the plugin test_decoding.

@@ -93,6 +93,8 @@ var slowTests = []string{
 	"TestSubscriptionThroughUpgradeFrom15", "TestSubscriptionThroughUpgradeFrom17",
 	"TestSlotStaysLostAfterRestore", "TestClosedSubscriberConfirmsNothing", "TestSlotGapIsReported",
 	"TestSwitchoverAndRestoreOn19", "TestDeletedRowsOn19", "TestMajorUpgradeTo19", "TestSubscriptionSurvivesOn19",
+	"TestUpgradeOfMuleInternalTo19", "TestOnlineUpgradeTo19", "TestLogicalImportAndReturnOn19", "TestSlotsSurviveOn19",
+	"TestSubscriptionThroughUpgradeTo19", "TestSlotsWithWALLevelReplicaOn19",
 }
 
 var withRace = os.Getenv(raceEnv) != ""

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"strconv"
 	"strings"
 	"testing"
 
@@ -64,10 +65,12 @@ func TestLogicalImport(t *testing.T) {
 	waitHealthy(t, name, 1)
 }
 
+func TestLogicalImportAndReturn(t *testing.T) { testLogicalImportAndReturn(t, 18) }
+
 // The writes go to the cluster and back, although the source has lost a slot, and the cluster a primary.
-func TestLogicalImportAndReturn(t *testing.T) {
+func testLogicalImportAndReturn(t *testing.T, major int) {
 	const name = "visitor"
-	installVersions(t, binOf(t, 18))
+	installVersions(t, binOf(t, major))
 	old := startLogicalSource(t)
 	s, app := &backupStory{t: t, name: name}, appAt(old.address())
 	s.insertUpTo(app, 100)
@@ -84,7 +87,7 @@ func TestLogicalImportAndReturn(t *testing.T) {
 	wantOutput(t, mustFail(t, "", "import", name, "--abort", "--yes"), "has been cut over")
 
 	cluster := appAt(addressesOf(t, name)...)
-	waitForResult(t, cluster, majorVersion, "18")
+	waitForResult(t, cluster, majorVersion, strconv.Itoa(major))
 	s.insertUpTo(cluster, 120)
 	waitForResult(t, app, countNumbers, "120 up to 120")
 	waitHealthy(t, name, 2)

@@ -17,10 +17,10 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-// onlineUpgrade is a cluster that goes to PostgreSQL 18 under a writer.
+// onlineUpgrade is a cluster that goes to PostgreSQL 18, or from there to 19, under a writer.
 type onlineUpgrade struct {
 	*backupStory
-	from             int
+	from, to         int
 	text             string // its manifest
 	follower, direct string
 	w                *writer.Writer
@@ -39,7 +39,8 @@ func pooledDSN(t testing.TB, cluster, driver string) string {
 // newOnlineUpgrade creates the cluster. extension continues the map spec.pgctl.
 func newOnlineUpgrade(t *testing.T, from, instances int, extension string, extra ...string) *onlineUpgrade {
 	u := &onlineUpgrade{backupStory: &backupStory{t: t, name: "live"}, from: from, follower: model.FollowerOf("live")}
-	installVersions(t, binOf(t, 18), binOf(t, from))
+	u.to = max(18, from+1)
+	installVersions(t, binOf(t, u.to), binOf(t, from))
 	const method = "upgrade: {method: logical}"
 	u.text = manifest(u.name, instances,
 		append(extra, "enableConnectionPooler: true", "pgctl: {"+method+extension+"}")...)
@@ -54,7 +55,7 @@ func newOnlineUpgrade(t *testing.T, from, instances int, extension string, extra
 
 func (u *onlineUpgrade) begin() {
 	u.t.Helper()
-	wantOutput(u.t, raiseVersion(u.t, u.text, 18), "runs beside the old one as "+u.follower)
+	wantOutput(u.t, raiseVersion(u.t, u.text, u.to), "runs beside the old one as "+u.follower)
 }
 
 func migrationOf(t testing.TB, cluster string) *model.Migration {
@@ -84,7 +85,7 @@ func (u *onlineUpgrade) cutOver(flags ...string) {
 	u.t.Helper()
 	awaitReady(u.t, u.name)
 	mustRun(u.t, append([]string{"cutover", u.name}, flags...)...)
-	u.expectVersion(18)
+	u.expectVersion(u.to)
 }
 
 func (u *onlineUpgrade) rollBack() {
@@ -199,7 +200,7 @@ func testOnlineUpgradeToTheEnd(u *onlineUpgrade) {
 	u.rollBack()
 	u.cutOver()
 	u.discard()
-	apply(t, atVersion(u.text, 18))
+	apply(t, atVersion(u.text, u.to))
 	if tags := storedCluster(t, u.name).Spec.Tags; tags["live-52"].NoFailover != tagged.NoFailover {
 		t.Errorf("the tags have not passed to the new instances: %v", tags)
 	}

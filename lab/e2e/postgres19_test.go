@@ -1,23 +1,18 @@
 package e2e
 
 import (
+	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 )
 
-// allow19 lets manifests name PostgreSQL 19 and returns its bin directory, or skips the test.
-func allow19(t *testing.T) string {
-	t.Helper()
-	bin := binOf(t, 19)
-	mustRun(t, "settings", "set", "allow_untested_major_versions", "true")
-	return bin
-}
-
 func newStoryOn19(t *testing.T) *backupStory {
 	t.Helper()
-	installVersions(t, allow19(t))
+	installVersions(t, binOf(t, 19))
 	return newBackupStory(t, "new", "19", "repository: "+archiveDir(t))
 }
 
@@ -85,7 +80,7 @@ func TestDeletedRowsOn19(t *testing.T) {
 
 // The plan or the rehearsal finds what 19 no longer has.
 func TestMajorUpgradeTo19(t *testing.T) {
-	installVersions(t, allow19(t), binOf(t, 18))
+	installVersions(t, binOf(t, 19), binOf(t, 18))
 	s := &backupStory{t: t, name: "raised"}
 	text := withParameters(manifest(s.name, 2), "max_locks_per_transaction: 100")
 	apply(t, atVersion(text, 18))
@@ -108,7 +103,79 @@ func TestMajorUpgradeTo19(t *testing.T) {
 	checkNoDataLoss(t, w)
 }
 
-func TestSubscriptionSurvivesOn19(t *testing.T) {
-	allow19(t)
-	testSubscriptionSurvives(t, 19)
+// 19 has dropped MULE_INTERNAL. The upgrade names such a database before it changes anything.
+func TestUpgradeOfMuleInternalTo19(t *testing.T) {
+	installVersions(t, binOf(t, 19), binOf(t, 18))
+	s := &backupStory{t: t, name: "mule"}
+	text := manifest(s.name, 1)
+	apply(t, atVersion(text, 18))
+	s.exec(s.superuser(s.name), "create database emacs template template0 encoding 'MULE_INTERNAL' locale 'C'")
+	out := mustFail(t, atVersion(text, 19), "apply", "-f", "-", "--yes", "--wait", "--timeout=100s")
+	wantOutput(t, out, "MULE_INTERNAL", "database emacs", "the data is unchanged")
+	waitForResult(t, dsn(t, s.name), majorVersion, "18")
+}
+
+func TestOnlineUpgradeTo19(t *testing.T) { testOnlineUpgradeToTheEnd(newOnlineUpgrade(t, 18, 2, "")) }
+
+func TestLogicalImportAndReturnOn19(t *testing.T) { testLogicalImportAndReturn(t, 19) }
+
+func TestSubscriptionSurvivesOn19(t *testing.T) { testSubscriptionSurvives(t, 19) }
+
+func TestSubscriptionThroughUpgradeTo19(t *testing.T) { testSubscriptionThroughUpgrade(t, 18, 19) }
+
+func TestSlotsSurviveOn19(t *testing.T) { testSlotsSurvive(t, 19) }
+
+// 19 turns on logical decoding for as long as it has a logical slot. Slots with and without failover must survive, and
+// stay dropped although a standby was away at the time.
+func TestSlotsWithWALLevelReplicaOn19(t *testing.T) {
+	p := newPublisherAtLevel(t, 19, "replica", 3, strictlySynchronous)
+	const levels = "current_setting('wal_level') || ' ' || current_setting('effective_wal_level')"
+	var receivers []*receiver
+	create := func() {
+		waitForResult(t, dsn(t, p.name), levels, "replica replica")
+		for _, name := range []string{"copied", "synced"} {
+			p.exec(dsn(t, p.name), fmt.Sprintf("select pg_create_logical_replication_slot('%s', 'test_decoding', failover => %t)",
+				name, name == "synced"))
+			receivers = append(receivers, startReceiver(t, p.bin, dsn(t, p.name), name))
+		}
+	}
+	step := func(change func()) {
+		t.Helper()
+		p.write()
+		p.awaitCopies(2, 2)
+		change()
+		p.write()
+		for _, r := range receivers {
+			p.awaitReceiver(r)
+		}
+		waitForResult(t, dsn(t, p.name), levels, "replica logical")
+	}
+
+	create()
+	p.awaitCopies(2, 2)
+	primary, _ := primaryOf(t, p.name)
+	away := slices.DeleteFunc(getJSON[api.ClusterDetail](t, "show", p.name).Instances,
+		func(i api.InstanceDetail) bool { return i.Name == primary })[0]
+	killHost(t, away.Host)
+	for _, r := range receivers {
+		r.stop()
+	}
+	p.exec(p.superuser(p.name), "select pg_drop_replication_slot(slot_name) from pg_replication_slots where database > ''")
+	waitForResult(t, dsn(t, p.name), levels, "replica replica")
+	mustRun(t, "dev", "start", away.Host)
+	sockets, port := socketOf(t, p.name, away.Name)
+	waitForResult(t, "user=pgctl dbname=app host="+sockets+" port="+port, `select current_setting('hot_standby_feedback') ||
+		' ' || string_agg(slot_name, ' ') from pg_replication_slots where database > ''`, "off synced")
+	p.awaitCopies(0, 2)
+	mustRun(t, "switchover", p.name, "--to", away.Name, "--wait")
+	waitForResult(t, dsn(t, p.name), "select count(database) from pg_replication_slots", "0")
+	p.awaitCopies(0, 2)
+
+	receivers = nil
+	create()
+	step(func() { mustRun(t, "switchover", p.name, "--wait") })
+	_, lost := primaryOf(t, p.name)
+	step(func() { killHost(t, lost) })
+	mustRun(t, "dev", "start", lost)
+	step(func() { mustRun(t, "restart", p.name, "--wait") })
 }

@@ -115,7 +115,7 @@ func TestSubscriptionThroughUpgradeFrom17(t *testing.T) { testSubscriptionThroug
 
 // pg_upgrade keeps the position of a subscription only from 17 on.
 func testSubscriptionThroughUpgrade(t *testing.T, from, to int) {
-	paths := fmt.Sprintf(`postgres_paths = ["/usr/lib/postgresql/15/bin", %q, %q]`, binOf(t, 17), binOf(t, 18))
+	paths := fmt.Sprintf(`postgres_paths = ["/usr/lib/postgresql/15/bin", %q, %q]`, binOf(t, from), binOf(t, to))
 	for _, host := range playgroundHosts {
 		reconfigure(t, host, map[string]string{"postgres_paths = .*": paths})
 	}

@@ -25,7 +25,7 @@ func checksum(record []byte) uint32 {
 }
 
 // decoder assembles the records of consecutive segments, and verifies their checksums and their links to each other.
-// The format is the same in PostgreSQL 15 to 18.
+// The format is the same in PostgreSQL 15 to 19.
 type decoder struct {
 	record   Record    // the one that is being assembled, if it has any bytes
 	previous model.LSN // start of the last complete record; 0 before the first

@@ -40,7 +40,7 @@ func clusters() *rapid.Generator[model.Cluster] {
 			Annotations: maybe(rapid.MapOfN(word, rapid.Map(rapid.String(), annotation), 0, 2).Draw(t, "annotations")),
 		}
 		s := &c.Spec
-		s.Version = rapid.IntRange(15, 18).Draw(t, "version")
+		s.Version = rapid.IntRange(15, 19).Draw(t, "version")
 		s.Instances = rapid.IntRange(0, 9).Draw(t, "instances")
 		s.Parameters = maybe(rapid.MapOfN(word, lines, 0, 3).Draw(t, "parameters"))
 		if rapid.Bool().Draw(t, "initdb") {

@@ -22,7 +22,7 @@ var postgresSection = section{
 }
 
 // versions lists the supported PostgreSQL major versions.
-var versions = []string{"15", "16", "17", "18"}
+var versions = []string{"15", "16", "17", "18", "19"}
 
 func (r *reader) version(p *element) {
 	s, ok := r.scalar(p)

@@ -17,7 +17,7 @@ const DefaultMaxSlots = 20
 // The range of tested PostgreSQL major versions. Older ones are refused.
 const (
 	OldestMajor = 15
-	NewestMajor = 18
+	NewestMajor = 19
 )
 
 // FailoverSlotsMajor is the first major version that can synchronize logical slots to standbys.

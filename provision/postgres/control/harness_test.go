@@ -36,7 +36,7 @@ func versions(t *testing.T) []model.PostgresVersion {
 	globs := append(filepath.SplitList(os.Getenv("PGCTL_TEST_POSTGRES")), control.BinDirs...)
 	all := control.Discover(t.Context(), globs)
 	if len(all) == 0 {
-		t.Fatal("no PostgreSQL from 15 to 18 is installed")
+		t.Fatal("no PostgreSQL from 15 on is installed")
 	}
 	return all
 }

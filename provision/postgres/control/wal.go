@@ -58,7 +58,7 @@ func (i *Instance) EndOfWAL(ctx context.Context) (model.Position, error) {
 	return model.Position{Timeline: w.timelineAt(last), LSN: end}, nil
 }
 
-// From PostgreSQL's access/xlog_internal.h and access/xlogrecord.h; identical in versions 15 to 18.
+// From PostgreSQL's access/xlog_internal.h and access/xlogrecord.h; identical in versions 15 to 19.
 const (
 	shortHeaderSize  = 24 // SizeOfXLogShortPHD
 	longHeaderSize   = 40 // SizeOfXLogLongPHD, on the first page of a segment
