@@ -16,7 +16,7 @@ export GOFLAGS := $(GOFLAGS) -buildvcs=false -trimpath
 
 .PHONY: help
 help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 .PHONY: build
 build: ## build bin/pgctl, one static binary
@@ -46,6 +46,10 @@ soak: ## run what test leaves out, with new seeds (hours): NAME=e2e selects, LIM
 .PHONY: test-fresh
 test-fresh: ## run demo and test on a clone of HEAD in a minimal Debian: SUITE=bookworm or trixie
 	@scripts/test-fresh
+
+.PHONY: test-arm64
+test-arm64: ## run the demo, the PAM module and the unit tests for arm64 under qemu-user (root)
+	@scripts/test-arm64
 
 .PHONY: facts
 facts: ## test the PostgreSQL behavior that the protocol relies on; prints a table

@@ -17,7 +17,7 @@ const root = ".."
 
 var (
 	fenced  = regexp.MustCompile("(?ms)^```sh\n(.*?)^```")
-	inline  = regexp.MustCompile("`(pgctl [^`…|]+|make [a-z ]+|scripts/[a-z-]+|examples/[a-z.-]+)`")
+	inline  = regexp.MustCompile("`(pgctl [^`…|]+|make [a-z ]+|scripts/[a-z0-9-]+|examples/[a-z.-]+)`")
 	link    = regexp.MustCompile(`\]\(([^)\s]+)\)`)
 	heading = regexp.MustCompile(`(?m)^#+ (.*)$`)
 	target  = regexp.MustCompile(`(?m)^([a-z-]+):`)

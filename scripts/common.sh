@@ -54,11 +54,40 @@ without_default_cluster() (
 	"$@"
 )
 
+# cache_dir NAME prints the path of a directory in the cache of the tests, which the postgres user can read.
+cache_dir() {
+	if [ "$(id -u)" = 0 ]; then echo "/var/cache/pgctl-test/$1"; else echo "${XDG_CACHE_HOME:-$HOME/.cache}/pgctl/$1"; fi
+}
+
+# unpack_from DIR ARCHITECTURE "SUITE..." PACKAGE... unpacks packages of any Debian release or architecture into an
+# empty DIR, with the libraries that they need. It leaves the state of this machine's apt alone, and needs no root.
+# It uses no solver, because the packages of unstable often cannot be installed together.
+unpack_from() (
+	local dir=$1 apt=$1/.apt wanted=("${@:4}") known=()
+	say "unpacking ${*:4} ($2, $3) to $dir"
+	rm -rf "$dir" && mkdir -p "$apt"/{lists/partial,preferences.d} && cd "$apt" || exit
+	for suite in $3; do echo "deb http://deb.debian.org/debian $suite main"; done >sources.list
+	printf 'Package: src:postgresql-*\nPin: version *\nPin-Priority: 990\n' >preferences # the newest libpq of any suite
+	local options=(-q -o "Dir::Etc=$apt" -o Dir::Etc::TrustedParts=/etc/apt/trusted.gpg.d -o "Dir::State=$apt"
+		-o Dir::State::status=/dev/null -o "Dir::Cache=$apt" -o Dir::Cache::pkgcache=packages.bin
+		-o "APT::Architecture=$2" -o "APT::Architectures=$2" -o APT::Sandbox::User=root)
+	apt-get "${options[@]}" -q update >&2 || exit
+	while [ ${#wanted[@]} != ${#known[@]} ]; do
+		known=("${wanted[@]}")
+		mapfile -t wanted < <({
+			printf '%s\n' "${known[@]}"
+			apt-cache "${options[@]}" depends --important "${known[@]}" | sed -nE 's/^  [A-Za-z]+: (z?lib[^ ]+)$/\1/p'
+		} | sort -u)
+	done
+	apt-get "${options[@]}" -q download "${wanted[@]}" >&2 || exit
+	for package in *.deb; do dpkg -x "$package" "$dir" || exit; done
+	rm -r "$apt"
+)
+
 # unpack_packages NAME PACKAGE... unpacks Debian packages into a directory of the cache, once, and prints its path.
 unpack_packages() (
 	set -e
-	dir=/var/cache/pgctl-test/$1
-	[ "$(id -u)" = 0 ] || dir=${XDG_CACHE_HOME:-$HOME/.cache}/pgctl/$1
+	dir=$(cache_dir "$1")
 	if [ ! -d "$dir" ]; then
 		say "unpacking ${*:2} to $dir"
 		umask 022
@@ -75,7 +104,7 @@ unpack_packages() (
 
 # postgres_bins prints the bin directories of the supported PostgreSQL versions that the distribution installed.
 postgres_bins() {
-	for major in 15 16 17 18; do
+	for major in 15 16 17 18 19; do
 		if [ -x "/usr/lib/postgresql/$major/bin/initdb" ] && [ -x "/usr/lib/postgresql/$major/bin/postgres" ]; then
 			echo "/usr/lib/postgresql/$major/bin"
 		fi
