@@ -39,6 +39,8 @@ type Config struct {
 	// Packages lists additional Debian packages to install.
 	Packages []string
 	Bare     bool // set up SSH access only, without pgctl
+	// Suites gives the Debian release of h1, h2 and so on. The last one also applies to all further hosts.
+	Suites []Suite
 }
 
 // Lab is a set of hosts. All its state is in its directory and in the kernel, so it outlives the process that

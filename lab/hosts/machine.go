@@ -132,7 +132,7 @@ func (l *Lab) halt(ctx context.Context, h Host) error {
 // mountDisk mounts the host's root overlay and data disk.
 func (l *Lab) mountDisk(ctx context.Context, h Host) error {
 	if !mounted(h.Root()) {
-		root, err := os.Readlink(l.file("base"))
+		root, err := os.Readlink(h.file("base"))
 		if err != nil {
 			return err
 		}

@@ -1,6 +1,7 @@
 package hosts
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"fmt"
@@ -13,9 +14,25 @@ import (
 
 const (
 	rootCache   = "/var/cache/pgctl-lab"
-	suite       = "bookworm"
 	rootTimeout = 15 * time.Minute
 )
+
+// Suite is the code name of a Debian release that hosts can run. Empty means Bookworm.
+type Suite string
+
+// The supported suites.
+const (
+	Bookworm Suite = "bookworm" // Debian 12
+	Trixie   Suite = "trixie"   // Debian 13, with Debian 12's package of PostgreSQL 15
+)
+
+// ParseSuites splits a comma-separated list. EnsureRootFS rejects unknown names.
+func ParseSuites(list string) (suites []Suite) {
+	for name := range strings.SplitSeq(list, ",") {
+		suites = append(suites, Suite(name))
+	}
+	return suites
+}
 
 // rootPackages are installed on every host. PostgreSQL's default cluster is not created.
 var rootPackages = []string{
@@ -34,18 +51,31 @@ const (
 	noCluster = `mkdir -p "$1/etc/postgresql-common/createcluster.d" && ` +
 		`echo "create_main_cluster = false" >"$1/etc/postgresql-common/createcluster.d/lab.conf"`
 	maskUnits = `for unit in %s; do ln -sf /dev/null "$1/etc/systemd/system/$unit"; done`
+	// Replication needs one major version on all hosts, and Debian 13 has only 17. APT takes from these sources only
+	// what Debian 13 lacks: PostgreSQL 15 and libraries such as ICU 72. The C library is that of Debian 13.
+	addBookworm = `mkdir -p "$1/etc/apt/sources.list.d" && printf 'deb %s main\n' ` +
+		`'http://deb.debian.org/debian bookworm' 'http://security.debian.org/debian-security bookworm-security' ` +
+		`>"$1/etc/apt/sources.list.d/bookworm.list"`
 )
 
-// EnsureRootFS returns the directory of the root file system that all hosts share, and builds it if it is not
-// cached. Building needs a Debian mirror and takes about a minute. Each list of extraPackages is cached
+// EnsureRootFS returns the directory of the root file system that all hosts of a suite share, and builds it if it
+// is not cached. Building needs a Debian mirror and takes about a minute. Each list of extraPackages is cached
 // separately.
-func EnsureRootFS(ctx context.Context, extraPackages []string, logf func(string, ...any)) (string, error) {
+func EnsureRootFS(ctx context.Context, suite Suite, extraPackages []string, logf func(string, ...any)) (string, error) {
 	packages := slices.Concat(rootPackages, extraPackages)
 	args := []string{
 		"--quiet", "--variant=minbase", "--format=directory", "--include=" + strings.Join(packages, ","),
 		`--aptopt=Acquire::Languages "none"`, "--essential-hook=" + noCluster,
-		"--customize-hook=" + fmt.Sprintf(maskUnits, strings.Join(rootMasked, " ")), suite,
+		"--customize-hook=" + fmt.Sprintf(maskUnits, strings.Join(rootMasked, " ")),
 	}
+	switch suite = cmp.Or(suite, Bookworm); suite {
+	case Bookworm:
+	case Trixie:
+		args = append(args, "--setup-hook="+addBookworm)
+	default:
+		return "", fmt.Errorf("unknown suite %q: use %s or %s", suite, Bookworm, Trixie)
+	}
+	args = append(args, string(suite))
 	// Key the cache by the arguments: the lower layer of an existing host's overlay must never change.
 	sum := sha256.Sum256([]byte(strings.Join(args, "\n")))
 	root := filepath.Join(rootCache, fmt.Sprintf("root-%x", sum[:6]))

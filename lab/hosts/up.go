@@ -36,7 +36,7 @@ func Up(ctx context.Context, config Config, binaries Binaries, logf func(string,
 		if l, err = create(config); err != nil {
 			return nil, err
 		}
-		if err := l.populate(ctx, config.Packages, logf); err != nil {
+		if err := l.populate(ctx, config, logf); err != nil {
 			return nil, errors.Join(err, l.Down(context.WithoutCancel(ctx), true))
 		}
 	case err != nil:
@@ -85,25 +85,26 @@ func (l *Lab) startAll(ctx context.Context, logf func(string, ...any)) error {
 }
 
 // populate creates the keys and host file systems of a new lab.
-func (l *Lab) populate(ctx context.Context, packages []string, logf func(string, ...any)) error {
-	root, err := EnsureRootFS(ctx, packages, logf)
+func (l *Lab) populate(ctx context.Context, config Config, logf func(string, ...any)) error {
+	_, err := run(ctx, "ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-C", l.Name, "-f", l.file("ssh-key"))
 	if err != nil {
 		return err
 	}
-	if err := os.Symlink(root, l.file("base")); err != nil {
-		return err
-	}
-	_, err = run(ctx, "ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-C", l.Name, "-f", l.file("ssh-key"))
-	if err != nil {
-		return err
-	}
-	for _, h := range l.Hosts() {
+	var suite Suite
+	for i, h := range l.Hosts() {
+		if i < len(config.Suites) {
+			suite = config.Suites[i]
+		}
+		root, err := EnsureRootFS(ctx, suite, config.Packages, logf)
+		if err != nil {
+			return err
+		}
 		for _, dir := range []string{"root", "layer", "work", "disk"} {
 			if err := os.MkdirAll(h.file(dir), 0o755); err != nil {
 				return err
 			}
 		}
-		if err := h.makeDisk(ctx); err != nil {
+		if err := errors.Join(os.Symlink(root, h.file("base")), h.makeDisk(ctx)); err != nil {
 			return err
 		}
 		if err := errors.Join(l.mountDisk(ctx, h), l.configureLogin(h)); err != nil {

@@ -29,6 +29,7 @@ import (
 //	PGCTL_LAB_BINARY   pgctl binary to test instead of building one
 //	PGCTL_LAB_RESULTS  file that collects the results of several runs for the table
 //	PGCTL_LAB_NAME     lab name; labs with different names can run concurrently
+//	PGCTL_LAB_SUITES   Debian release of the hosts: bookworm (default), trixie, or a list as in hosts.Config
 func TestScenarios(t *testing.T) {
 	if os.Getenv("PGCTL_LAB") == "" {
 		t.Skip(skipUnlessAll)
@@ -125,6 +126,9 @@ func startLab(t *testing.T, config hosts.Config) (lab *hosts.Lab, pgctl string) 
 	router := build(t, "lab/cmd/lab")
 	if pgctl = os.Getenv("PGCTL_LAB_BINARY"); pgctl == "" {
 		pgctl = build(t, "cmd/pgctl")
+	}
+	if config.Suites == nil {
+		config.Suites = hosts.ParseSuites(os.Getenv("PGCTL_LAB_SUITES"))
 	}
 	ctx := context.WithoutCancel(t.Context())
 	if old, err := hosts.Open(config.Name); err == nil { // left by a killed run

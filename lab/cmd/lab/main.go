@@ -22,7 +22,8 @@ const usage = `Usage: lab [-name NAME] COMMAND
 
   up [-sites 1,1,1] [-pgctl bin/pgctl]   create or start the hosts; -sites gives the hosts per data center
      [-bare]                             do not install pgctl (for testing pgctl up)
-  root                                   build the shared root file system (implied by up)
+     [-suites bookworm,trixie]           Debian release of h1, h2 …; the last also for the rest
+  root [SUITE]                           build the shared root file system (implied by up)
   down [-purge]                          power off all hosts; -purge also deletes their data
   status                                 list the hosts
   ssh HOST [COMMAND]                     log in over the lab network
@@ -78,7 +79,7 @@ func run(ctx context.Context, args []string) error {
 	case "up":
 		return c.up(ctx)
 	case "root":
-		_, err := hosts.EnsureRootFS(ctx, nil, c.logf)
+		_, err := hosts.EnsureRootFS(ctx, hosts.Suite(flags.Arg(1)), nil, c.logf)
 		return err
 	}
 	var err error
@@ -125,10 +126,11 @@ func (c *cli) up(ctx context.Context) error {
 	sites := flags.String("sites", "", "number of hosts per data center (default 1,1,1 for a new lab)")
 	binary := flags.String("pgctl", "bin/pgctl", "path of the static pgctl binary")
 	bare := flags.Bool("bare", false, "do not install pgctl on the hosts")
+	suites := flags.String("suites", "", "Debian release of each host of a new lab (default bookworm)")
 	if err := c.parse(flags, 0, 0); err != nil {
 		return err
 	}
-	config := hosts.Config{Name: c.name, Bare: *bare}
+	config := hosts.Config{Name: c.name, Bare: *bare, Suites: hosts.ParseSuites(*suites)}
 	for count := range strings.FieldsFuncSeq(*sites, func(r rune) bool { return r == ',' }) {
 		n, err := strconv.Atoi(count)
 		if err != nil {
