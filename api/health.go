@@ -75,7 +75,7 @@ func Health(v HealthView) ClusterStatus {
 		return cmp.Compare(b.Level.severity(), a.Level.severity())
 	})
 	status.Volumes, status.Slots = h.describeVolumes(), h.describeSlots()
-	status.PubSub = h.describePubSub()
+	status.PubSub, status.Collations = h.describePubSub(), h.describeCollations()
 	status.Problems, status.Notes = append([]Problem{}, h.problems...), h.notes()
 	if len(h.problems) > 0 {
 		status.Health, status.Summary = h.problems[0].Level, h.problems[0].Message
@@ -112,7 +112,7 @@ func (h *healthChecker) notes() (notes []string) {
 		}
 	}
 	return slices.Concat(notes, h.volumeNotes(), h.windowNotes(), h.upgradeNotes(), h.workerNotes(), h.copyNotes(),
-		h.migrationNotes(), h.Bugs)
+		h.migrationNotes(), h.collationNotes(), h.Bugs)
 }
 
 // checkAll checks availability first, then redundancy and conformance to the spec.
@@ -162,6 +162,7 @@ func (h *healthChecker) checkAll() {
 		}
 		h.checkReplay(i)
 		h.checkDamage(i)
+		h.checkCollations(i)
 	}
 	if running := len(h.desiredRunning()); running < h.Cluster.Spec.Instances {
 		h.add(Problem{

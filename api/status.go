@@ -57,6 +57,8 @@ type ClusterStatus struct {
 
 	PubSub []model.PubSubReport `json:"pubSub,omitempty"` // the declared publications and subscriptions
 
+	Collations []CollationStatus `json:"collations,omitempty"` // the instances with other collation versions
+
 	Maintenance *MaintenanceStatus `json:"maintenance,omitempty"` // nil without a window and without planned work
 	Operations  []model.Operation  `json:"operations,omitempty"`  // that have not ended, oldest first
 

@@ -168,6 +168,9 @@ type PromotionRequest struct {
 	OldPrimaryIsDead bool `json:"oldPrimaryIsDead,omitempty"`
 	// AllowSlotLoss allows a switchover to a standby that lacks logical slots. A failover never waits for them.
 	AllowSlotLoss bool `json:"allowSlotLoss,omitempty"`
+	// AllowCollationChange allows a switchover to a standby with other collation versions whose indexes are unchecked,
+	// or whose unique indexes could admit duplicates until they are rebuilt. A failover never waits for a check.
+	AllowCollationChange bool `json:"allowCollationChange,omitempty"`
 	// Now allows a switchover outside the maintenance window. A failover never waits for one.
 	Now bool `json:"now,omitempty"`
 }
@@ -326,6 +329,8 @@ type LiveStatus struct {
 	PubSub []model.PubSubReport `json:"pubSub,omitempty"`
 	// Volumes has the use of the instance's volumes, in steps of one percent. It is empty until that is measured.
 	Volumes []model.VolumeUsage `json:"volumes,omitempty"`
+	// Collations compares the host's C library and ICU with those that the indexes were built with.
+	Collations model.CollationReport `json:"collations,omitzero"`
 	// VacuumBlocker is the replication slot on the primary that keeps VACUUM from removing dead rows.
 	VacuumBlocker string `json:"vacuumBlocker,omitempty"`
 	// LogicalSlots is the state of the cluster's logical slots on this instance.

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
 )
@@ -26,6 +27,8 @@ type LeaderChange struct {
 	OldPrimaryIsDead bool   `json:"oldPrimaryIsDead,omitempty"` // the operator guarantees that the primary is down
 	AllowSlotLoss    bool   `json:"allowSlotLoss,omitempty"`    // accept a target that lacks logical slots
 
+	AllowCollationChange bool `json:"allowCollationChange,omitempty"` // see ha.Request
+
 	Reason string `json:"reason,omitempty"` // see ha.Request.Reason
 }
 
@@ -41,7 +44,7 @@ func (n *Node) RequestLeaderChange(ctx context.Context, change LeaderChange) err
 	r := &pendingRequest{
 		request: ha.Request{
 			Failover: change.Failover, AllowDataLoss: change.AllowDataLoss, OldPrimaryIsDead: change.OldPrimaryIsDead,
-			Reason: change.Reason, AllowSlotLoss: change.AllowSlotLoss,
+			Reason: change.Reason, AllowSlotLoss: change.AllowSlotLoss, AllowCollationChange: change.AllowCollationChange,
 		},
 		result: make(chan error, 1),
 	}
@@ -58,11 +61,27 @@ func (n *Node) RequestLeaderChange(ctx context.Context, change LeaderChange) err
 		return model.Errorf(model.CodeNotFound, "cluster %s has no instance %q", change.Cluster, change.To).At("to")
 	}
 	if !change.Failover {
+		n.awaitCollations(ctx, state, change.Cluster)
 		if err := n.checkpoint(ctx, l, slices.Collect(state.Instances(change.Cluster))); err != nil {
 			return err
 		}
 	}
 	return n.submit(ctx, change.Cluster, r)
+}
+
+// awaitCollations gives standbys whose daemons have just started a moment to report their collation versions.
+func (n *Node) awaitCollations(ctx context.Context, state State, cluster string) {
+	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
+	defer cancel()
+	for i := range state.Instances(cluster) {
+		for ctx.Err() == nil {
+			heard, _ := n.Observer.Report(i.Host, i.Name)
+			if r := &heard.Report; !r.Collations.Unknown || r.Upstream == "" || heard.Age > ha.ContactTimeout {
+				break
+			}
+			_ = clock.Sleep(ctx, ha.TickInterval)
+		}
+	}
 }
 
 // requireRaftLeader returns an error unless this server is the Raft leader. Call it before reading the state:

@@ -21,8 +21,9 @@ func newRestartPlan(cluster *model.Cluster, instances []model.Instance, v ha.Vie
 	// If a restart is scheduled for pending settings, they do not trigger one earlier.
 	deferred := l.Scheduled != nil && l.Scheduled.Task == model.TaskRestart && l.Scheduled.Pending
 	var slots model.SlotReports
+	var collations model.CollationReport
 	if primary := findMember(v.Members, l.Primary); primary != nil {
-		slots = primary.Report.LogicalSlots
+		slots, collations = primary.Report.LogicalSlots, primary.Report.Collations
 	}
 	for i, m := range v.Members {
 		r := m.Report
@@ -30,6 +31,8 @@ func newRestartPlan(cluster *model.Cluster, instances []model.Instance, v ha.Vie
 		lacking := r.LogicalSlots.Lacking(slots)
 		examined := !slices.ContainsFunc(lacking, func(s model.SlotReport) bool { return s.State == "" }) &&
 			(len(slots) > 0 || len(cluster.LogicalSlots) == 0 || l.Phase == model.Following)
+		// It also does if a switchover would have to wait for a check of the indexes, or for an operator.
+		fit := len(lacking) == 0 && (r.Collations.Unknown || r.Collations.SwitchoverObstacle(&collations) == "")
 		requested := instances[i].PendingRestart != ""
 		parameters := r.PendingRestart
 		if r.Settings.RestartHeld || deferred {
@@ -44,7 +47,7 @@ func newRestartPlan(cluster *model.Cluster, instances []model.Instance, v ha.Vie
 		plan.members = append(plan.members, rollout.Member{
 			Instance:       m.Instance,
 			Primary:        m.Incarnation == l.Primary,
-			Promotable:     !m.Tags.NoFailover && m.Tags.Delay == 0 && !m.Damaged && len(lacking) == 0,
+			Promotable:     !m.Tags.NoFailover && m.Tags.Delay == 0 && !m.Damaged && fit,
 			PendingRestart: len(parameters) > 0 || requested,
 			InPlace:        r.RestartInPlace || instances[i].PendingRestart == model.RestartInPlace || following,
 			Healthy:        m.Age <= ha.ContactTimeout && r.State == ha.Running && current && (serving || following),

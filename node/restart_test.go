@@ -10,19 +10,18 @@ import (
 
 // The primary restarts in place only if no standby can be promoted.
 func TestPrimaryRestartPrefersSwitchover(t *testing.T) {
-	for _, excluded := range []bool{false, true} {
-		i := newFixture(t)
-		i.store.state.cluster.Spec.Tags = map[string]model.Tags{
-			"shop-1": {NoFailover: excluded}, "shop-2": {NoFailover: excluded},
-		}
+	for _, obstacle := range []string{"", "noFailover", "unchecked indexes"} {
+		i, excluded, tags := newFixture(t), obstacle != "", model.Tags{NoFailover: obstacle == "noFailover"}
+		collations := model.CollationReport{Mismatch: obstacle == "unchecked indexes"}
+		i.store.state.cluster.Spec.Tags = map[string]model.Tags{"shop-1": tags, "shop-2": tags}
 		reportAll := func() {
 			senders := []ha.WALSender{
 				{Incarnation: "bbbbbbbb", Epoch: 1, Streaming: true},
 				{Incarnation: "cccccccc", Epoch: 1, Streaming: true},
 			}
 			i.heartbeat(0, ha.Report{Primary: true, Open: true, Senders: senders, PendingRestart: []string{"max_connections"}})
-			i.heartbeat(1, ha.Report{Upstream: model.Incarnation("bbbbbbbb").MemberName(1)})
-			i.heartbeat(2, ha.Report{Upstream: model.Incarnation("cccccccc").MemberName(1)})
+			i.heartbeat(1, ha.Report{Upstream: model.Incarnation("bbbbbbbb").MemberName(1), Collations: collations})
+			i.heartbeat(2, ha.Report{Upstream: model.Incarnation("cccccccc").MemberName(1), Collations: collations})
 		}
 		for range 2 { // the rollout is recorded first
 			reportAll()
@@ -32,7 +31,7 @@ func TestPrimaryRestartPrefersSwitchover(t *testing.T) {
 		l := i.round()
 		restarted := i.store.state.instances[0].Restart > 0
 		if restarted != excluded || (l.Switchover != nil) == excluded {
-			t.Errorf("noFailover: %v; restarted in place: %v; switchover: %+v", excluded, restarted, l.Switchover)
+			t.Errorf("obstacle %q; restarted in place: %v; switchover: %+v", obstacle, restarted, l.Switchover)
 		}
 	}
 }

@@ -120,7 +120,7 @@ func (c *Cluster) targets() (targets []api.InstanceRef) {
 	for _, i := range c.Instances {
 		tags := spec.Tags[i.Name]
 		promotable := !tags.NoFailover && !tags.AsyncOnly() && i.Desired == model.DesiredRunning && !i.Reinit &&
-			!i.Damaged()
+			!i.Damaged() && (i.Live == nil || !i.Live.Collations.Mismatch) // balance is not worth a rebuild of indexes
 		preferred := tags.Priority >= spec.Tags[c.Status.Primary].Priority && spec.Placement.Allows(i.DataCenter)
 		if i.Name != c.Status.Primary && promotable && preferred && (rule.Acks == 0 || rule.HasStandby(i.Incarnation)) {
 			targets = append(targets, api.InstanceRef{Instance: i.Name, Host: i.Host})

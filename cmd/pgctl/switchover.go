@@ -23,6 +23,9 @@ func switchoverCommand() *cli.Command {
 		Flags: slices.Concat([]cli.Flag{
 			&cli.StringFlag{Name: "to", Usage: "`INSTANCE` to promote (default: the best standby)"},
 			&cli.BoolFlag{Name: "allow-slot-loss", Usage: "accept a standby that lacks logical replication slots"},
+			&cli.BoolFlag{
+				Name: "allow-collation-change", Usage: "accept a standby whose unique indexes may be out of order on its host",
+			},
 		}, scheduleFlags(), waitFlags(defaultWaitTimeout)),
 	}, func(ctx context.Context, s *session, args []string) error {
 		if s.Bool("cancel") || s.String("at") != "" {
@@ -35,6 +38,7 @@ func switchoverCommand() *cli.Command {
 		}
 		out, err := s.api.Switchover(ctx, args[0], api.PromotionRequest{
 			To: s.String("to"), Now: s.Bool("now"), AllowSlotLoss: s.Bool("allow-slot-loss"),
+			AllowCollationChange: s.Bool("allow-collation-change"),
 		})
 		return s.followChange(ctx, out, err)
 	})

@@ -201,6 +201,7 @@ func liveStatus(received node.InstanceReport, primaryLSN model.LSN) api.LiveStat
 		Volumes:           r.Volumes,
 		DiskFull:          r.DiskFull,
 		VacuumBlocker:     r.VacuumBlocker,
+		Collations:        r.Collations,
 		LogicalSlots:      r.LogicalSlots,
 		FormerLSN:         r.FormerEnd,
 		DivergedWAL:       r.DivergedWAL,

@@ -84,7 +84,10 @@ func (h *handlers) switchover(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	change := node.LeaderChange{Cluster: c.Name, To: request.To, AllowSlotLoss: request.AllowSlotLoss}
+	change := node.LeaderChange{
+		Cluster: c.Name, To: request.To, AllowSlotLoss: request.AllowSlotLoss,
+		AllowCollationChange: request.AllowCollationChange,
+	}
 	if err := h.Controller.ChangePrimary(r.Context(), change); err != nil {
 		// This fails if the switchover has begun after all. If it fails otherwise, the operation times out.
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), 2*time.Second)

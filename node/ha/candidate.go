@@ -140,12 +140,13 @@ func (e *election) compareBySpec(a, b *Member) int {
 // synchronous standbys. It ignores minor version differences, since rolling upgrades rely on such
 // switchovers.
 func switchoverCandidate(v View, primary *Member) (candidate *Member) {
-	e, rule := newElection(v, nil), v.Leadership.Rule
+	e, rule, collations := newElection(v, nil), v.Leadership.Rule, &primary.Report.Collations
 	better := func(a, b *Member) bool {
 		return cmp.Or(
+			trueFirst(a.collationObstacle(primary) == "", b.collationObstacle(primary) == ""),
 			cmp.Compare(len(a.lackingSlots(primary)), len(b.lackingSlots(primary))),
 			trueFirst(rule.HasStandby(a.Incarnation), rule.HasStandby(b.Incarnation)),
-			trueFirst(!a.Report.CollationMismatch, !b.Report.CollationMismatch),
+			trueFirst(!a.Report.Collations.DiffersFrom(collations), !b.Report.Collations.DiffersFrom(collations)),
 			e.compareBySpec(a, b),
 		) < 0
 	}

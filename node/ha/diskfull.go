@@ -25,7 +25,7 @@ func ruleChangeStuck(l *model.Leadership, primary *Member) bool {
 // diskFullSwitchover replaces a primary with a full disk by a switchover. It is used when only the primary is
 // known to have all commits, because its sync rule is empty or stuck in a change.
 func diskFullSwitchover(v View, primary *Member, reason string) Decision {
-	v.Request = &Request{AllowSlotLoss: true, Reason: reason + "; switching over"}
+	v.Request = &Request{AllowSlotLoss: true, AllowCollationChange: true, Reason: reason + "; switching over"}
 	if d := decideRequest(v, primary); d.Next != nil {
 		d.Accepted = false // there was no operator request
 		return d

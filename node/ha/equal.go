@@ -57,7 +57,7 @@ func (r *Report) SameState(o *Report) bool {
 		r.FormerEnd == o.FormerEnd &&
 		equalPointees(r.DivergedWAL, o.DivergedWAL) &&
 		r.ReplayPaused == o.ReplayPaused &&
-		r.CollationMismatch == o.CollationMismatch &&
+		r.Collations == o.Collations &&
 		(r.NewerRule == nil) == (o.NewerRule == nil)
 }
 

@@ -20,7 +20,7 @@ func (m *Member) impairment(version string) string {
 	switch r := &m.Report; {
 	case m.Damaged:
 		return "its data is damaged"
-	case r.CollationMismatch:
+	case r.Collations.Mismatch:
 		return "collation versions on its host differ from those the indexes were built with"
 	case m.backlog() != "" && m.Tags.Delay == 0:
 		return m.backlog()

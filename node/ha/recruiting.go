@@ -327,8 +327,13 @@ func decideRequest(v View, primary *Member) Decision {
 	}
 }
 
-// startSwitchover accepts the request unless it would lose logical slots without the operator's consent.
+// startSwitchover accepts the request unless it would endanger indexes or lose logical slots without the operator's
+// consent.
 func startSwitchover(v View, primary, to *Member) Decision {
+	if reason := to.collationObstacle(primary); reason != "" && !v.Request.AllowCollationChange {
+		return Decision{Rejection: model.Errorf(model.CodeRefused, "%s cannot take over now: %s", to.Instance, reason).
+			WithHint("see pgctl status %s, or pass --allow-collation-change", v.Leadership.Cluster)}
+	}
 	switch lacking := to.lackingSlots(primary); {
 	case v.Request.AllowSlotLoss:
 	case v.Spec.LogicalSlots > 0 && len(primary.Report.LogicalSlots) == 0:
@@ -341,6 +346,10 @@ func startSwitchover(v View, primary, to *Member) Decision {
 	}
 	reason := cmp.Or(v.Request.Reason, "operator requested a switchover") + " to " + to.Instance
 	return startRecruiting(v, newSwitchover(primary, to), reason)
+}
+
+func (m *Member) collationObstacle(primary *Member) string {
+	return m.Report.Collations.SwitchoverObstacle(&primary.Report.Collations)
 }
 
 // lackingSlots returns the names of the primary's logical slots of which m has no usable copy.

@@ -39,30 +39,30 @@ type Observation struct {
 	OldestWAL          model.LSN
 
 	// These fields are documented in Report.
-	Unresponsive      bool
-	Frozen            bool
-	End               model.Position
-	Parent            model.TimelineSwitch
-	PrimaryEnd        model.LSN
-	Senders           []WALSender
-	Failure           string
-	Detail            string
-	Progress          uint64
-	Copied, ToCopy    int64
-	Version           string
-	PendingRestart    []string
-	RestartInPlace    bool
-	AppliedRevision   uint64
-	SpecRejected      bool
-	Settings          Settings
-	Archived          model.LSN
-	ArchiveError      string
-	VacuumBlocker     string
-	LogicalSlots      model.SlotReports
-	FormerEnd         model.LSN
-	DivergedWAL       *model.DivergedWAL
-	ReplayPaused      bool
-	CollationMismatch bool
+	Unresponsive    bool
+	Frozen          bool
+	End             model.Position
+	Parent          model.TimelineSwitch
+	PrimaryEnd      model.LSN
+	Senders         []WALSender
+	Failure         string
+	Detail          string
+	Progress        uint64
+	Copied, ToCopy  int64
+	Version         string
+	PendingRestart  []string
+	RestartInPlace  bool
+	AppliedRevision uint64
+	SpecRejected    bool
+	Settings        Settings
+	Archived        model.LSN
+	ArchiveError    string
+	VacuumBlocker   string
+	LogicalSlots    model.SlotReports
+	FormerEnd       model.LSN
+	DivergedWAL     *model.DivergedWAL
+	ReplayPaused    bool
+	Collations      model.CollationReport
 }
 
 // Activity is what an agent knows from running steps, as opposed to observing the instance.
@@ -147,48 +147,48 @@ func (r *Report) AdmitsClients() bool { return r.Open && !r.Opening }
 // observedReport returns the part of a report that depends on the observation alone.
 func observedReport(obs *Observation) Report {
 	return Report{
-		SystemID:          obs.Local.SystemID,
-		State:             obs.State,
-		Detail:            obs.Detail,
-		Failure:           obs.Failure,
-		NeedsWAL:          obs.NeedsWAL,
-		DiskFull:          obs.DiskFull,
-		Unresponsive:      obs.Unresponsive,
-		Frozen:            obs.Frozen,
-		Primary:           obs.Primary,
-		Open:              obs.Open,
-		Opening:           obs.Opening,
-		End:               obs.End,
-		Replayed:          obs.Replayed,
-		Parent:            obs.Parent,
-		PrimaryEnd:        obs.PrimaryEnd,
-		Progress:          obs.Progress,
-		Copied:            obs.Copied,
-		ToCopy:            obs.ToCopy,
-		Version:           obs.Version,
-		ReplayPaused:      obs.ReplayPaused,
-		CollationMismatch: obs.CollationMismatch,
-		HighestEpoch:      max(obs.Local.Promise, ruleEpoch(obs.Local)),
-		StoppedAt:         obs.Stopped,
-		Senders:           obs.Senders,
-		Promoted:          obs.Promoted,
-		Confirmed:         obs.Confirmed,
-		CommitWait:        obs.CommitWait,
-		PendingRestart:    obs.PendingRestart,
-		RestartInPlace:    obs.RestartInPlace,
-		Restarted:         obs.Local.Restarted,
-		AppliedRevision:   obs.AppliedRevision,
-		SpecRejected:      obs.SpecRejected,
-		Settings:          obs.Settings,
-		Archived:          obs.Archived,
-		ArchiveError:      obs.ArchiveError,
-		VacuumBlocker:     obs.VacuumBlocker,
-		LogicalSlots:      obs.LogicalSlots,
-		FormerEnd:         obs.FormerEnd,
-		DivergedWAL:       obs.DivergedWAL,
-		Guarded:           obs.Guard != nil && (obs.Guard.Required || obs.Guard.Failure == ""),
-		Armed:             obs.Guard != nil && obs.Guard.Armed && obs.Guard.Failure == "",
-		FailsafePrimary:   obs.Local.FailsafePrimary,
+		SystemID:        obs.Local.SystemID,
+		State:           obs.State,
+		Detail:          obs.Detail,
+		Failure:         obs.Failure,
+		NeedsWAL:        obs.NeedsWAL,
+		DiskFull:        obs.DiskFull,
+		Unresponsive:    obs.Unresponsive,
+		Frozen:          obs.Frozen,
+		Primary:         obs.Primary,
+		Open:            obs.Open,
+		Opening:         obs.Opening,
+		End:             obs.End,
+		Replayed:        obs.Replayed,
+		Parent:          obs.Parent,
+		PrimaryEnd:      obs.PrimaryEnd,
+		Progress:        obs.Progress,
+		Copied:          obs.Copied,
+		ToCopy:          obs.ToCopy,
+		Version:         obs.Version,
+		ReplayPaused:    obs.ReplayPaused,
+		Collations:      obs.Collations,
+		HighestEpoch:    max(obs.Local.Promise, ruleEpoch(obs.Local)),
+		StoppedAt:       obs.Stopped,
+		Senders:         obs.Senders,
+		Promoted:        obs.Promoted,
+		Confirmed:       obs.Confirmed,
+		CommitWait:      obs.CommitWait,
+		PendingRestart:  obs.PendingRestart,
+		RestartInPlace:  obs.RestartInPlace,
+		Restarted:       obs.Local.Restarted,
+		AppliedRevision: obs.AppliedRevision,
+		SpecRejected:    obs.SpecRejected,
+		Settings:        obs.Settings,
+		Archived:        obs.Archived,
+		ArchiveError:    obs.ArchiveError,
+		VacuumBlocker:   obs.VacuumBlocker,
+		LogicalSlots:    obs.LogicalSlots,
+		FormerEnd:       obs.FormerEnd,
+		DivergedWAL:     obs.DivergedWAL,
+		Guarded:         obs.Guard != nil && (obs.Guard.Required || obs.Guard.Failure == ""),
+		Armed:           obs.Guard != nil && obs.Guard.Armed && obs.Guard.Failure == "",
+		FailsafePrimary: obs.Local.FailsafePrimary,
 	}
 }
 

@@ -281,6 +281,8 @@ func (s *script) request(words []string) {
 			s.view.Request.AllowDataLoss = true
 		case "slotloss":
 			s.view.Request.AllowSlotLoss = true
+		case "collationchange":
+			s.view.Request.AllowCollationChange = true
 		case "rolling":
 			s.view.Request.Reason = "rolling restart: switching over"
 		case "dead":

@@ -70,6 +70,8 @@ type Request struct {
 	OldPrimaryIsDead bool `json:"oldPrimaryIsDead,omitempty"`
 	// AllowSlotLoss admits a switchover to a standby that lacks logical slots.
 	AllowSlotLoss bool `json:"allowSlotLoss,omitempty"`
+	// AllowCollationChange admits a switchover despite model.CollationReport.SwitchoverObstacle.
+	AllowCollationChange bool `json:"allowCollationChange,omitempty"`
 	// Pause, if not nil, pauses (true) or resumes (false) automatic failover.
 	Pause *bool `json:"pause,omitempty"`
 	// Reason describes a switchover that pgctl requested itself. The event appends " to INSTANCE".
@@ -195,8 +197,8 @@ type Report struct {
 	// ReplayLag is how long a standby has been behind the WAL that it knows of, or without a WAL receiver. It plays no
 	// part in failover.
 	ReplayLag time.Duration `json:"replayLag,omitempty"`
-	// CollationMismatch is true if the host's collation versions differ from those that built the indexes.
-	CollationMismatch bool `json:"collationMismatch,omitempty"`
+	// Collations breaks ties in elections, and restricts the targets of switchovers.
+	Collations model.CollationReport `json:"collations,omitzero"`
 
 	// HighestEpoch is the highest epoch that the instance has durably promised or served as primary.
 	HighestEpoch model.Epoch `json:"highestEpoch,omitempty"`

@@ -48,6 +48,7 @@ func backgroundReconcilers(deps Deps, c *components) []BackgroundReconciler {
 		builtIn("credentials", 500*time.Millisecond, time.Minute, credentials),
 		builtIn("logical-slots", time.Second, time.Minute, c.logical),
 		builtIn("permanent-slots", time.Second, time.Minute, &permanentSlots{env: c.env}),
+		builtIn("collations", 0, collationTimeout, c.observer.collations),
 	}, deps.Background...)
 }
 

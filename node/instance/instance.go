@@ -107,6 +107,7 @@ func (m *manager) ObserveIdle(ctx context.Context) node.Observation {
 // Do executes one step. Every step is safe to repeat after a crash at any point.
 func (m *manager) Do(ctx context.Context, task node.Task) error {
 	m.cluster.update(task)
+	m.observer.collations.interrupt()
 	return m.executor.execute(ctx, task)
 }
 

@@ -21,18 +21,19 @@ const (
 // observer combines PostgreSQL's status with the protocol state into an observation.
 type observer struct {
 	env
-	state    *stateStore
-	cluster  *clusterCache
-	trial    *specTrial
-	dataDir  *dataDir
-	startup  *startupTracker
-	guard    *leaseGuard
-	archiver *archiver
-	senders  *senderMonitor
-	dirSync  *dirSync
-	diverged *divergedWAL
-	activity *activityTracker
-	source   *sourceWatcher
+	collations *collationKeeper
+	state      *stateStore
+	cluster    *clusterCache
+	trial      *specTrial
+	dataDir    *dataDir
+	startup    *startupTracker
+	guard      *leaseGuard
+	archiver   *archiver
+	senders    *senderMonitor
+	dirSync    *dirSync
+	diverged   *divergedWAL
+	activity   *activityTracker
+	source     *sourceWatcher
 
 	// The remaining fields carry over between observations. Only describe uses them, under stateStore.mu.
 	downSince       time.Duration
@@ -95,7 +96,7 @@ func (o *observer) describe(ctx context.Context, obs *node.Observation, seen con
 	}
 	obs.AppliedRevision, obs.SpecRejected = st.settings.appliedRevision, st.settings.rejection != ""
 	obs.Settings = st.settings.report()
-	obs.CollationMismatch = len(st.settings.collationMismatches) > 0
+	obs.Collations = o.collations.current()
 	obs.Open, obs.Promoted, obs.Stopped = st.runtime.Open, st.runtime.Promoted, st.stopped
 	// The postmaster passes a reload on to the agent's session and reads pg_hba.conf before it accepts the next client.
 	obs.Opening = obs.Open && (st.opening || seen.State == control.Running && !seen.Open)

@@ -67,7 +67,6 @@ func orderedReconcilers(deps Deps, c *components) Reconciler {
 		when(isSteadyPrimary,
 			ReconcilerFunc(requireOpen), // skips the rest while the primary is closed
 			c.archiver,
-			&collationMonitor{env: e, state: state},
 			ReconcilerFunc(c.slots.advanceOnPrimary),
 			&roleReconciler{env: e, pass: pass, state: state, secrets: secrets, errs: errs, changeIndex: deps.Changed},
 			ReconcilerFunc(pass.markApplied),

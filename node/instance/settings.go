@@ -28,7 +28,6 @@ type settingsStatus struct {
 	loginBlocker        string   // setting that makes logins fail
 	invalidDatabases    string   // like loginBlocker, for declared databases
 	vacuumBlocker       string   // replication slot that holds back VACUUM
-	collationMismatches []string // databases whose collation version differs from this host's
 	passwords           uint64   // see ha.Settings
 	replicationPassword uint64
 	slots               model.SlotReports
@@ -40,9 +39,7 @@ type settingsStatus struct {
 
 // invalidate discards the results that do not survive a restart of PostgreSQL.
 func (s *settingsStatus) invalidate() {
-	*s = settingsStatus{
-		generation: s.generation + 1, vacuumBlocker: s.vacuumBlocker, collationMismatches: s.collationMismatches,
-	}
+	*s = settingsStatus{generation: s.generation + 1, vacuumBlocker: s.vacuumBlocker}
 }
 
 // recordWrite records the results of configurator.apply for a revision of the spec.
@@ -196,17 +193,13 @@ func (a *settingsAuditor) checkDatabases(ctx context.Context, spec model.Cluster
 	if err != nil {
 		return err
 	}
-	mismatches, err := a.pg.CollationMismatches(ctx)
-	if err != nil {
-		return err
-	}
 	invalid, err := a.pg.InvalidDatabases(ctx)
 	if err != nil {
 		return err
 	}
 	invalid = slices.DeleteFunc(invalid, func(name string) bool { return spec.AllDatabases()[name] == "" })
 	a.pass.update(func(s *settingsStatus) {
-		if s.vacuumBlocker, s.collationMismatches, s.invalidDatabases = slot, mismatches, ""; len(invalid) > 0 {
+		if s.vacuumBlocker, s.invalidDatabases = slot, ""; len(invalid) > 0 {
 			s.invalidDatabases = shorten(api.InvalidDatabase + strings.Join(invalid, ", "))
 		}
 	})

@@ -135,24 +135,3 @@ func (m *checksumMonitor) Reconcile(ctx context.Context, task node.Task) error {
 	}
 	return nil
 }
-
-// collationMonitor warns when the primary's host has a different collation version than the indexes were built with.
-// Index scans can then miss rows, and unique indexes can admit duplicates.
-type collationMonitor struct {
-	env
-	state         *stateStore
-	reportedEpoch model.Epoch
-}
-
-// Reconcile reports the mismatches of the last audit, once per epoch.
-func (m *collationMonitor) Reconcile(_ context.Context, task node.Task) error {
-	databases, epoch := m.state.snapshot().settings.collationMismatches, task.View.Leadership.Epoch
-	if len(databases) > 0 && m.reportedEpoch != epoch {
-		m.reportedEpoch = epoch
-		m.eventf(model.SeverityError, "data.collation",
-			"collation version mismatch on %s in databases %s: in each, run REINDEX DATABASE and then "+
-				"ALTER DATABASE ... REFRESH COLLATION VERSION, or switch over to a host with the previous library",
-			m.self.Host, strings.Join(databases, ", "))
-	}
-	return nil
-}

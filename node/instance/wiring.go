@@ -124,6 +124,7 @@ func (c *components) connect(deps Deps) {
 		env: c.env, state: c.state, cluster: c.cluster, trial: c.trial, dataDir: c.dataDir, startup: c.startup,
 		guard: c.guard, archiver: c.archiver, senders: c.senders, diverged: c.diverged,
 		activity: &activityTracker{env: c.env}, dirSync: startDirSync(c.log, c.pg.Dir(), c.pg.PGData()),
+		collations: newCollationKeeper(c.env, deps.LiveStatus),
 	}
 	bootstrap := &bootstrapSteps{
 		env: c.env, state: c.state, secrets: c.secrets, dataDir: c.dataDir, diverged: c.diverged,

@@ -2859,6 +2859,7 @@ components:
         secondRecoveryWindows: {type: array, items: {$ref: '#/components/schemas/RecoveryWindow'}, description: '`secondRecoveryWindows` are the same for its second repository.'}
         slots: {type: array, items: {$ref: '#/components/schemas/SlotStatus'}, description: 'the logical ones, by name'}
         pubSub: {type: array, items: {$ref: '#/components/schemas/PubSubReport'}, description: the declared publications and subscriptions}
+        collations: {type: array, items: {$ref: '#/components/schemas/CollationStatus'}, description: the instances with other collation versions}
         maintenance: {$ref: '#/components/schemas/MaintenanceStatus', description: absent without a window and without planned work}
         operations: {type: array, items: {$ref: '#/components/schemas/Operation'}, description: 'that have not ended, oldest first'}
         upgradeCanceled: {type: boolean, description: the data keeps a lower version than the manifest declares}
@@ -2887,6 +2888,32 @@ components:
         index: {type: integer, description: 'pass as ?index= to wait for a newer state'}
         ageMs: {type: integer, description: time since the state was known to be current; 0 for consistent reads}
         clusters: {type: array, items: {$ref: '#/components/schemas/ClusterSummary'}, description: sorted by name}
+    CollationReport:
+      type: object
+      description: CollationReport tells whether an instance's host sorts text like the libraries that the indexes were built with.
+      properties:
+        unknown: {type: boolean, description: '`unknown` is true until the daemon has compared the versions.'}
+        libraries: {type: string, description: '`libraries` has the collation versions of the host''s C library and ICU, such as "libc 2.36, ICU 153.120.42".'}
+        mismatch: {type: boolean, description: '`mismatch` is true if PostgreSQL has recorded other versions. The remaining fields are set only then.'}
+        checked: {type: boolean, description: '`checked` is true if a standby has examined all affected indexes.'}
+        rebuild: {type: integer, description: '`rebuild` is the number of indexes that are known to be out of order here, or that amcheck cannot examine.'}
+        constraints: {type: integer, description: '`constraints` is how many of those enforce a unique or exclusion constraint.'}
+        indexes: {type: string, description: '`indexes` names the first of those as DATABASE.SCHEMA.INDEX, beginning with the constraints.'}
+        error: {type: string, description: '`error` is why the last check or rebuild failed.'}
+    CollationStatus:
+      type: object
+      description: CollationStatus is the report of an instance whose host has other collation versions than the recorded ones.
+      required: [instance]
+      properties:
+        instance: {type: string}
+        unknown: {type: boolean, description: '`unknown` is true until the daemon has compared the versions.'}
+        libraries: {type: string, description: '`libraries` has the collation versions of the host''s C library and ICU, such as "libc 2.36, ICU 153.120.42".'}
+        mismatch: {type: boolean, description: '`mismatch` is true if PostgreSQL has recorded other versions. The remaining fields are set only then.'}
+        checked: {type: boolean, description: '`checked` is true if a standby has examined all affected indexes.'}
+        rebuild: {type: integer, description: '`rebuild` is the number of indexes that are known to be out of order here, or that amcheck cannot examine.'}
+        constraints: {type: integer, description: '`constraints` is how many of those enforce a unique or exclusion constraint.'}
+        indexes: {type: string, description: '`indexes` names the first of those as DATABASE.SCHEMA.INDEX, beginning with the constraints.'}
+        error: {type: string, description: '`error` is why the last check or rebuild failed.'}
     ConnStrings:
       type: object
       description: ConnStrings are multi-host connection strings without a password. The driver selects the instance, so they remain valid after a failover.
@@ -3587,6 +3614,7 @@ components:
         poolerError: {type: string, description: '`poolerError` is the reason why a pooler on the instance''s host does not work, or why the primary cannot serve one.'}
         pubSub: {type: array, items: {$ref: '#/components/schemas/PubSubReport'}, description: '`pubSub` is the state of the declared publications and subscriptions on a primary.'}
         volumes: {type: array, items: {$ref: '#/components/schemas/VolumeUsage'}, description: '`volumes` has the use of the instance''s volumes, in steps of one percent. It is empty until that is measured.'}
+        collations: {$ref: '#/components/schemas/CollationReport', description: '`collations` compares the host''s C library and ICU with those that the indexes were built with.'}
         vacuumBlocker: {type: string, description: '`vacuumBlocker` is the replication slot on the primary that keeps VACUUM from removing dead rows.'}
         logicalSlots: {type: array, items: {$ref: '#/components/schemas/SlotReport'}, description: '`logicalSlots` is the state of the cluster''s logical slots on this instance.'}
         formerLSN: {type: string, examples: [16/B374D848], description: '`formerLSN` is the last LSN of a primary that has stopped.'}
@@ -4090,6 +4118,7 @@ components:
         allowDataLoss: {type: boolean, description: failover only}
         oldPrimaryIsDead: {type: boolean, description: '`oldPrimaryIsDead` is the operator''s assertion that the old primary is no longer running. Failover only.'}
         allowSlotLoss: {type: boolean, description: '`allowSlotLoss` allows a switchover to a standby that lacks logical slots. A failover never waits for them.'}
+        allowCollationChange: {type: boolean, description: '`allowCollationChange` allows a switchover to a standby with other collation versions whose indexes are unchecked, or whose unique indexes could admit duplicates until they are rebuilt. A failover never waits for a check.'}
         now: {type: boolean, description: '`now` allows a switchover outside the maintenance window. A failover never waits for one.'}
     PruneRequest:
       type: object
@@ -4582,6 +4611,7 @@ components:
         secondRecoveryWindows: {type: array, items: {$ref: '#/components/schemas/RecoveryWindow'}, description: '`secondRecoveryWindows` are the same for its second repository.'}
         slots: {type: array, items: {$ref: '#/components/schemas/SlotStatus'}, description: 'the logical ones, by name'}
         pubSub: {type: array, items: {$ref: '#/components/schemas/PubSubReport'}, description: the declared publications and subscriptions}
+        collations: {type: array, items: {$ref: '#/components/schemas/CollationStatus'}, description: the instances with other collation versions}
         maintenance: {$ref: '#/components/schemas/MaintenanceStatus', description: absent without a window and without planned work}
         operations: {type: array, items: {$ref: '#/components/schemas/Operation'}, description: 'that have not ended, oldest first'}
         upgradeCanceled: {type: boolean, description: the data keeps a lower version than the manifest declares}

@@ -154,6 +154,7 @@ func (s Sources) addInstallation(b *batch, statuses []api.ClusterStatus) {
 		}
 		addScrubs(b, state, &cluster, l)
 		addSlots(b, status.Slots, l)
+		addCollations(b, &status, l)
 		addMigration(b, cluster.Migration, l)
 		addPubSub(b, status.PubSub, l)
 		addOperations(b, state.Operations(status.Name), l)
@@ -207,6 +208,19 @@ func addScrubs(b *batch, state *raftstore.State, c *model.Cluster, l labels) {
 	b.gauge("cluster_damaged_instances", "Instances with invalid pages or read errors.", damaged, l)
 	b.gauge("cluster_oldest_scrub_timestamp_seconds",
 		"Earliest of the instances' last scrubs; the cluster's creation stands for none.", float64(oldest.Unix()), l)
+}
+
+func addCollations(b *batch, status *api.ClusterStatus, l labels) {
+	for _, s := range status.Collations {
+		role := api.RoleStandby
+		if s.Instance == status.Primary {
+			role = api.RolePrimary
+		}
+		l := l.with("pg_instance", s.Instance).with("role", string(role))
+		b.gauge("cluster_collation_mismatch", "1 for an instance with other collation versions than the indexes.", 1, l)
+		b.gauge("cluster_collation_indexes_to_rebuild", "Indexes that are known to need a rebuild on such an instance.",
+			float64(s.Rebuild), l)
+	}
 }
 
 func addPubSub(b *batch, all []model.PubSubReport, l labels) {

@@ -46,12 +46,12 @@ func TestSessionIgnoresUserDefaults(t *testing.T) {
 			n.must(errors.Join(err, conn.Close(c.ctx), n.Close()))
 			n.until("respond with database postgres disabled", running)
 
-			if names, err := n.CollationMismatches(c.ctx); err != nil || len(names) > 0 {
-				t.Errorf("CollationMismatches = %v, %v; want none", names, err)
+			if _, mismatch, err := n.CompareCollations(c.ctx); err != nil || mismatch {
+				t.Errorf("CompareCollations = %v, %v; want no mismatch", mismatch, err)
 			}
 			n.must(n.sql(c.ctx, "update pg_database set datcollversion = '1.2' where datname = 'template1'"))
-			if names, err := n.CollationMismatches(c.ctx); err != nil || len(names) != 1 || names[0] != "template1" {
-				t.Errorf("CollationMismatches = %v, %v; want template1", names, err)
+			if _, mismatch, err := n.CompareCollations(c.ctx); err != nil || !mismatch {
+				t.Errorf("CompareCollations = %v, %v; want a mismatch", mismatch, err)
 			}
 		})
 	}

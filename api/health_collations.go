@@ -1,0 +1,72 @@
+package api
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/pgctl/pgctl/model"
+)
+
+// CollationStatus is the report of an instance whose host has other collation versions than the recorded ones.
+type CollationStatus struct {
+	Instance string `json:"instance"`
+	model.CollationReport
+}
+
+func (h *healthChecker) describeCollations() (all []CollationStatus) {
+	for _, i := range h.Instances {
+		if r := h.live[i.Incarnation].Collations; r.Mismatch && i.Desired == model.DesiredRunning {
+			all = append(all, CollationStatus{i.Name, r})
+		}
+	}
+	return all
+}
+
+// checkCollations reports an instance unless its indexes are known to be right for its host's libraries.
+func (h *healthChecker) checkCollations(i *model.Instance) {
+	live, l := h.live[i.Incarnation], h.Leadership
+	r, primary := live.Collations, h.live[l.Primary].Collations
+	if l.Phase != model.Steady || i.Desired != model.DesiredRunning || h.unreachable(i.Incarnation) {
+		return
+	}
+	p := Problem{Level: LevelDegraded, Instance: i.Name, Host: i.Host, Concern: ConcernOther}
+	p.Reason = "its host has other collation versions (" + r.Libraries + ") than the indexes were built with"
+	if r.Rebuild > 0 {
+		p.Reason += "; to rebuild: " + r.Indexes
+	}
+	switch {
+	case i.Incarnation == l.Primary && r.Unknown && live.State == StateRunning:
+		p.Message, p.Reason = "the collation versions of primary "+i.Name+" are not known yet", ""
+	case !r.Mismatch:
+		return
+	case i.Incarnation == l.Primary:
+		p.Message = "queries on primary " + i.Name + " can miss rows until its indexes are checked and rebuilt"
+		p.Hint, p.NeedsOperator = cmp.Or(r.Error, "wait; it does so without blocking writes"), r.Error != ""
+	case primary.Mismatch && !r.DiffersFrom(&primary): // the primary's work repairs it too
+		return
+	case r.Constraints > 0:
+		p.Message = "queries on " + i.Name + " can miss rows, and as primary it could admit duplicates"
+		p.Hint, p.NeedsOperator = fmt.Sprintf("replace its host; or stop the writes to the tables with these constraints, "+
+			"and run pgctl switchover %s --to %s --allow-collation-change", h.Cluster.Name, i.Name), true
+	case !r.Checked:
+		p.Message, p.Hint = i.Name+" is checking its indexes", cmp.Or(r.Error, "wait; a switchover to it needs the result")
+	case r.Rebuild > 0:
+		p.Message = "queries on " + i.Name + " can miss rows"
+		p.Hint = "give all hosts the same operating system; an instance rebuilds these indexes when it becomes primary"
+	default:
+		return
+	}
+	h.add(p)
+}
+
+func (h *healthChecker) collationNotes() (notes []string) {
+	for _, s := range h.describeCollations() {
+		text := s.Instance + " has other collation versions (" + s.Libraries + ") than the indexes were built with; "
+		if h.Leadership != nil && h.Leadership.Phase == model.Following {
+			notes = append(notes, text+"queries can miss rows until the cluster is promoted and has checked them")
+		} else if s.Checked && s.Rebuild == 0 {
+			notes = append(notes, text+"its last check found them in order")
+		}
+	}
+	return notes
+}

@@ -1,0 +1,320 @@
+package instance
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/provision/postgres/collation"
+)
+
+// standbyChecks bounds the indexes that the standbys of this host read at once. Primaries do not queue, because their
+// clients get wrong results meanwhile.
+var standbyChecks = make(chan struct{}, 2)
+
+// indexWork is what the passes of a collationKeeper have found out. After a restart of the daemon they begin again.
+type indexWork struct {
+	indexes   map[indexKey]*trackedIndex
+	listed    map[string]bool // databases that a pass has listed in this role
+	rebuilt   []string
+	announced string // the last event about findings
+	failure   string
+	backoff   time.Duration
+}
+
+type indexKey struct {
+	database string
+	file     uint32
+}
+
+type trackedIndex struct {
+	collation.Index
+	database string
+	fresh    bool          // this primary has built it
+	checked  bool          // wrong is known
+	wrong    bool          // it is out of order, or cannot be examined
+	repeatAt time.Duration // of a standby's check, or of a failed rebuild
+	failure  error         // of the last rebuild
+}
+
+func (i *trackedIndex) String() string   { return i.database + "." + i.Name }
+func (i *trackedIndex) constraint() bool { return i.Unique || i.Exclusion }
+
+// restart prepares for a new role. It keeps only the indexes that are wrong, because another primary may have written
+// to the others since their check.
+func (w *indexWork) restart() {
+	*w = indexWork{indexes: w.indexes}
+	for key, i := range w.indexes {
+		if i.repeatAt, i.failure = 0, nil; !i.wrong {
+			delete(w.indexes, key)
+		}
+	}
+}
+
+// sorted returns the indexes by urgency: constraints, then those that are known to be out of order.
+func (w *indexWork) sorted() (all []*trackedIndex) {
+	rank := func(i *trackedIndex) int {
+		return slices.Index([]bool{i.constraint() && i.wrong, i.constraint(), i.BTree && i.wrong, i.BTree, true}, true)
+	}
+	for _, i := range w.indexes {
+		all = append(all, i)
+	}
+	slices.SortFunc(all, func(a, b *trackedIndex) int {
+		return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a.database, b.database), cmp.Compare(a.OID, b.OID))
+	})
+	return all
+}
+
+// indexPass is one pass of a collationKeeper over all databases. It has one session at a time.
+type indexPass struct {
+	*collationKeeper
+	conn     *pgx.Conn
+	database string
+	lost     bool // a session has ended unexpectedly, so the instance may have another role by now
+}
+
+func (p *indexPass) close() {
+	if p.conn != nil {
+		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+		defer cancel()
+		_ = p.conn.Close(ctx) // the socket is closed in any case
+		p.conn = nil
+	}
+}
+
+// in calls do with a session in a database.
+func (p *indexPass) in(ctx context.Context, database string, do func(context.Context, *pgx.Conn) error) (err error) {
+	if p.conn == nil || p.conn.IsClosed() || p.database != database {
+		p.close()
+		if p.conn, err = p.pg.ConnectForIndexes(ctx, database); err != nil {
+			return err
+		}
+		p.database = database
+	}
+	err = do(ctx, p.conn)
+	p.lost = p.lost || p.conn.IsClosed()
+	return err
+}
+
+// inEachDatabase calls do in all databases, even if it fails in one, and returns the first error.
+func (p *indexPass) inEachDatabase(ctx context.Context, do func(context.Context, *pgx.Conn) error) error {
+	var names []string
+	failure := p.in(ctx, "postgres", func(ctx context.Context, conn *pgx.Conn) (err error) {
+		names, err = collation.Databases(ctx, conn)
+		return err
+	})
+	for _, name := range names {
+		if err := p.in(ctx, name, do); err != nil && failure == nil {
+			failure = fmt.Errorf("database %s: %w", name, err)
+		}
+	}
+	return failure
+}
+
+// list brings the tracked indexes up to date. After an error, those of some databases may be missing.
+func (p *indexPass) list(ctx context.Context) error {
+	w, primary, found := &p.work, p.primaryIn != 0, map[indexKey]*trackedIndex{}
+	listed := map[string]bool{}
+	err := p.inEachDatabase(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+		all, err := collation.Affected(ctx, conn)
+		listed[p.database] = err == nil
+		for _, index := range all {
+			key := indexKey{p.database, index.File}
+			i := w.indexes[key]
+			if i == nil {
+				i = &trackedIndex{database: p.database, fresh: primary && w.listed[p.database]}
+				i.checked, i.wrong = !index.BTree, !index.BTree && !i.fresh
+			}
+			if i.Index = index; !index.Unfinished {
+				found[key] = i
+			} else if primary {
+				err = cmp.Or(err, collation.Drop(ctx, conn, index))
+			}
+		}
+		if err == nil && primary {
+			err = collation.InstallCheck(ctx, conn)
+		}
+		return err
+	})
+	for key, i := range w.indexes {
+		if err != nil && !listed[key.database] {
+			found[key], listed[key.database] = i, false
+		}
+	}
+	w.indexes, w.listed = found, listed
+	p.publish()
+	return err
+}
+
+// publish updates the report from the tracked indexes.
+func (p *indexPass) publish() model.CollationReport {
+	var names []string
+	constraints, checked := 0, true
+	for _, i := range p.work.sorted() {
+		if checked = checked && i.checked; i.wrong {
+			names = append(names, i.String())
+		}
+		if i.wrong && i.constraint() {
+			constraints++
+		}
+	}
+	return p.update(func(r *model.CollationReport) {
+		r.Rebuild, r.Constraints, r.Indexes, r.Checked = len(names), constraints, firstNames(names), r.Checked && checked
+	})
+}
+
+func firstNames(names []string) string {
+	const limit = 5
+	if len(names) > limit {
+		return shorten(fmt.Sprintf("%s and %d more", strings.Join(names[:limit], ", "), len(names)-limit))
+	}
+	return shorten(strings.Join(names, ", "))
+}
+
+func (p *indexPass) check(ctx context.Context, i *trackedIndex) error {
+	err := p.in(ctx, i.database, func(ctx context.Context, conn *pgx.Conn) error {
+		began := p.now()
+		inOrder, err := collation.Check(ctx, conn, i.Index)
+		if err != nil {
+			return err
+		}
+		i.checked, i.wrong = true, !inOrder
+		if p.primaryIn == 0 {
+			i.repeatAt = p.now() + max(collationRecheck, collationRest*(p.now()-began))
+		}
+		return nil
+	})
+	if err != nil {
+		return fmt.Errorf("failed to check index %s: %w", i, err)
+	}
+	if i.wrong {
+		p.publish()
+	}
+	return nil
+}
+
+// examine is the pass of a standby. Only ctx may be interrupted; the session of the failover protocol gets lasting.
+func (p *indexPass) examine(ctx, lasting context.Context) error {
+	failure := p.list(ctx)
+	for _, i := range p.work.sorted() {
+		if !i.BTree || p.now() < i.repeatAt {
+			continue
+		}
+		if r, _ := p.compare(lasting, auditInterval); !r.Mismatch || p.work.indexes == nil {
+			return nil // the primary has recorded this host's versions meanwhile
+		}
+		select {
+		case standbyChecks <- struct{}{}:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+		err := p.check(ctx, i)
+		<-standbyChecks
+		if errors.Is(err, collation.ErrNotInstalled) || ctx.Err() != nil {
+			return err
+		}
+		failure = cmp.Or(failure, err)
+	}
+	if failure != nil {
+		return failure
+	}
+	p.due = p.now() + collationRescan
+	r := p.update(func(r *model.CollationReport) { r.Checked = true })
+	if result := cmp.Or(r.Indexes, "none"); result != p.work.announced {
+		p.work.announced = result
+		p.eventf(model.SeverityInfo, "collation.checked",
+			"%s has other collation versions (%s) and has checked its indexes; to rebuild if it becomes primary: %s",
+			p.self.Name, r.Libraries, result)
+	}
+	return nil
+}
+
+// repair is the pass of a primary. It refreshes the versions only if it had nothing to rebuild, so that a B-tree that
+// was rebuilt is checked too.
+func (p *indexPass) repair(ctx context.Context) error {
+	if err := p.in(ctx, "postgres", collation.MarkMixed); err != nil {
+		return fmt.Errorf("failed to mark the collation versions as mixed: %w", err)
+	}
+	p.installed = true
+	failure, rebuilt := p.list(ctx), len(p.work.rebuilt)
+	if r := p.current(); p.work.announced == "" {
+		p.work.announced = cmp.Or(r.Indexes, "none")
+		p.eventf(model.SeverityError, "data.collation",
+			"primary %s has other collation versions (%s) than its indexes were built with; queries can miss rows "+
+				"until it has checked the affected indexes (%d) and rebuilt the wrong ones; known so far: %s",
+			p.self.Name, r.Libraries, len(p.work.indexes), p.work.announced)
+	}
+	for _, i := range p.work.sorted() {
+		if !i.checked {
+			if err := p.check(ctx, i); err != nil && !i.fresh { // REINDEX by hand is a way out if no check can run
+				failure = cmp.Or(failure, err)
+			}
+		}
+		if i.wrong {
+			failure = cmp.Or(failure, p.rebuild(ctx, i))
+		}
+		if p.lost || ctx.Err() != nil {
+			return cmp.Or(failure, errors.New("the session has ended"))
+		}
+	}
+	if failure != nil {
+		return failure
+	}
+	if len(p.work.rebuilt) > rebuilt {
+		p.due = 0
+		return nil
+	}
+	return p.refresh(ctx)
+}
+
+func (p *indexPass) rebuild(ctx context.Context, i *trackedIndex) error {
+	if p.now() < i.repeatAt {
+		return i.failure
+	}
+	began := p.now()
+	err := p.in(ctx, i.database, func(ctx context.Context, conn *pgx.Conn) error {
+		if i.fresh {
+			return errors.New("it is wrong although this primary has built it")
+		} else if !p.pg.HasRoomFor(i.Size) {
+			return errors.New("the disk has no room for a second copy")
+		}
+		return collation.Rebuild(ctx, conn, i.Index)
+	})
+	if err != nil {
+		i.failure = fmt.Errorf("failed to rebuild index %s: %w", i, err)
+		i.repeatAt = p.now() + collationRest*(p.now()-began)
+		_ = p.list(ctx) // drops the unfinished index; otherwise the next pass does
+		return i.failure
+	}
+	p.work.rebuilt = append(p.work.rebuilt, i.String())
+	delete(p.work.indexes, indexKey{i.database, i.File})
+	p.publish()
+	return nil
+}
+
+func (p *indexPass) refresh(ctx context.Context) error {
+	err := p.inEachDatabase(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+		if p.database == "postgres" {
+			return nil
+		}
+		return collation.RefreshDatabase(ctx, conn)
+	})
+	if err == nil {
+		err = p.in(ctx, "postgres", collation.RefreshCluster)
+	}
+	if err != nil {
+		return fmt.Errorf("failed to refresh the collation versions: %w", err)
+	}
+	p.eventf(model.SeverityInfo, "collation.refreshed",
+		"all indexes are right for the collations of %s (%s), whose versions are now recorded; rebuilt: %s",
+		p.self.Name, p.current().Libraries, cmp.Or(firstNames(p.work.rebuilt), "none"))
+	p.comparedAt = 0
+	return nil
+}
