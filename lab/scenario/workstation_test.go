@@ -131,12 +131,15 @@ func addressOf(host string) string {
 }
 
 // startWriter starts writing to a cluster. The returned function stops the writer and checks for lost rows
-// and split brain.
-func (w *workstation) startWriter(cluster string) (stopWriter func() writer.Report) {
+// and split brain. The writer also tries futureHosts.
+func (w *workstation) startWriter(cluster string, futureHosts ...string) (stopWriter func() writer.Report) {
 	w.Helper()
 	address, err := url.Parse(strings.TrimSpace(w.mustRun("dsn", cluster, "--driver", "pgx", "--user", "app")))
 	if err != nil {
 		w.Fatal(err)
+	}
+	for _, h := range futureHosts {
+		address.Host += "," + addressOf(h) + ":" + address.Port()
 	}
 	address.User = url.UserPassword("app", strings.TrimSpace(w.mustRun("password", cluster, "app")))
 	client, err := writer.Start(w.Context(), writer.Config{
