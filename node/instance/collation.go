@@ -18,7 +18,7 @@ const (
 	collationTimeout = 7 * 24 * time.Hour // of one pass over all indexes; the next one continues it
 	collationRetry   = 5 * time.Second
 	collationRescan  = time.Minute      // a standby looks for new indexes
-	collationRecheck = 10 * time.Minute // at the earliest, a standby checks the same index again
+	collationRecheck = 10 * time.Minute // the shortest pause after a check, and the longest after a failed rebuild
 	// collationRest is how many times longer than a check or a failed rebuild took it is not repeated.
 	collationRest = 10
 )

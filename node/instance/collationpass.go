@@ -289,7 +289,7 @@ func (p *indexPass) rebuild(ctx context.Context, i *trackedIndex) error {
 	})
 	if err != nil {
 		i.failure = fmt.Errorf("failed to rebuild index %s: %w", i, err)
-		i.repeatAt = p.now() + collationRest*(p.now()-began)
+		i.repeatAt = p.now() + min(collationRecheck, collationRest*(p.now()-began))
 		_ = p.list(ctx) // drops the unfinished index; otherwise the next pass does
 		return i.failure
 	}
