@@ -78,8 +78,8 @@ lab-test: ## run all fault scenarios on lab hosts (about an hour); PGCTL_LAB sel
 		PGCTL_TEST_POSTGRES="$$deps" PGCTL_LAB="$${PGCTL_LAB:-all}" $(GO) test ./lab/scenario -count=1 -v -timeout 3h
 
 .PHONY: vagrant-test
-vagrant-test: ## run TestJourney on six virtual machines (lab/Vagrantfile)
-	@cd lab && vagrant validate && vagrant up && PGCTL_LAB=vagrant $(GO) test ./scenario -run TestJourney -count=1 -v -timeout 1h
+vagrant-test: ## run power loss, watchdog, LVM and NFS on three virtual machines (root; see lab/DESIGN.md)
+	@scripts/test-vagrant
 
 .PHONY: bench
 bench: ## run the benchmark NAME, or list the names (docs/benchmarks.md)

@@ -2,7 +2,6 @@ package scenario_test
 
 import (
 	"fmt"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -34,13 +33,12 @@ func hostList() string {
 // hosts, upgrades it, creates three clusters, loses a data center, replaces a host, reboots all hosts and
 // deletes the clusters. Clients write during the disruptive steps.
 func TestJourney(t *testing.T) {
-	if os.Getenv("PGCTL_LAB") != "vagrant" {
-		requireFullLab(t)
-	}
+	requireFullLab(t)
 	t.Parallel() // starts after TestScenarios, which is sensitive to timing
 	older := buildPreviousRelease(t)
-	g, binary := sixHosts(t)
-	w := newWorkstation(t, g, binary)
+	lab, binary := startLab(t, hosts.Config{Name: labName("pgctl-bare"), Sites: []int{2, 2, 2}, Bare: true})
+	createAdmin(t, lab)
+	w := newWorkstation(t, containerTestbed{lab}, binary)
 	w.testUnreachableHosts()
 	list := w.write("hosts.yaml", hostList())
 	w.shellAll("true") // records the host keys
@@ -55,10 +53,7 @@ func TestJourney(t *testing.T) {
 		t.Errorf("second pgctl up made changes:\n%s", out)
 	}
 	t.Logf("pgctl up without changes: %.1f s", time.Since(start).Seconds())
-	mail := manifest("mail")
-	if _, ok := g.(containerTestbed); ok {
-		mail = w.testStoragePool(mail)
-	}
+	mail := w.testStoragePool(manifest("mail"))
 	w.mustRun("apply", "-f", w.write("more.yaml", manifest("bank")+"---\n"+mail), "--wait")
 
 	const keysOf = "find /srv /var/lib/pgctl -name pgdata -prune -o -name server.key -exec sha256sum {} +"
@@ -75,17 +70,15 @@ func TestJourney(t *testing.T) {
 	w.testDataCenterLoss()
 	w.testReplaceHost()
 	w.testRollingReboot()
-	if lab, ok := g.(containerTestbed); ok {
-		w.testPostgresUpgrade(filepath.Join(lab.SharedDir(), "newer"))
-	}
+	w.testPostgresUpgrade(filepath.Join(lab.SharedDir(), "newer"))
 
 	for _, cluster := range []string{"mail", "shop", "bank"} {
 		w.mustRun("delete", cluster, "--confirm", cluster, "--wait", "--keep", "1s")
-		if _, ok := g.(containerTestbed); ok && cluster == "mail" { // mail needs the storage pool on h1
+		if cluster == "mail" { // mail needs the storage pool on h1
 			w.testRemoveServer()
 		}
 	}
-	// grep fails once nothing is left, and the pool directory does not exist on every testbed.
+	// grep fails once nothing is left.
 	const listInstances = "ls /srv/pgctl/instances " + pool + "/instances 2>/dev/null | grep -- - || true"
 	w.poll(time.Minute, "the data of deleted clusters to be removed", func() error {
 		if left := w.shell("h3", listInstances); left != "" {

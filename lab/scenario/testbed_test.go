@@ -48,43 +48,6 @@ func (g containerTestbed) Power(ctx context.Context, on bool, names ...string) e
 	return failed
 }
 
-// vagrantTestbed uses the virtual machines of lab/Vagrantfile.
-type vagrantTestbed struct{ net.Dialer }
-
-const vagrantDir = ".." // contains the Vagrantfile
-
-func (vagrantTestbed) Command(ctx context.Context, args ...string) *exec.Cmd {
-	return exec.CommandContext(ctx, args[0], args[1:]...)
-}
-
-func (vagrantTestbed) Power(ctx context.Context, on bool, names ...string) error {
-	args := []string{"halt", "--force"}
-	if on {
-		args = []string{"up", "--no-provision"}
-	}
-	c := exec.CommandContext(ctx, "vagrant", append(args, names...)...)
-	c.Dir, c.Stdout, c.Stderr = vagrantDir, os.Stderr, os.Stderr
-	return c.Run()
-}
-
-func (g vagrantTestbed) Dial(ctx context.Context, network, address string) (net.Conn, error) {
-	return g.DialContext(ctx, network, address)
-}
-
-func (vagrantTestbed) Key() string { return filepath.Join(vagrantDir, ".vagrant", "ssh-key") }
-
-// sixHosts returns hosts h1 to h6, two per data center: virtual machines with PGCTL_LAB=vagrant, otherwise
-// containers.
-func sixHosts(t *testing.T) (g testbed, binary string) {
-	t.Helper()
-	if os.Getenv("PGCTL_LAB") == "vagrant" {
-		return vagrantTestbed{}, build(t, "cmd/pgctl")
-	}
-	lab, binary := startLab(t, hosts.Config{Name: labName("pgctl-bare"), Sites: []int{2, 2, 2}, Bare: true})
-	createAdmin(t, lab)
-	return containerTestbed{lab}, binary
-}
-
 // createAdmin creates the user admin, with SSH and sudo access, on all hosts.
 func createAdmin(t *testing.T, lab *hosts.Lab) {
 	t.Helper()

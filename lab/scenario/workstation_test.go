@@ -27,10 +27,16 @@ type workstation struct {
 func newWorkstation(t *testing.T, g testbed, binary string) *workstation {
 	t.Helper()
 	w := &workstation{T: t, testbed: g, home: t.TempDir(), binary: binary}
+	w.configure()
+	return w
+}
+
+// configure writes the passphrase and the SSH configuration to the home directory.
+func (w *workstation) configure(sshOptions ...string) {
+	w.Helper()
 	w.write("phrase", "correct horse battery staple\n")
 	w.write("ssh-config", fmt.Sprintf("Host 10.77.*\n  User admin\n  IdentityFile %s\n  UserKnownHostsFile %s\n",
-		g.Key(), filepath.Join(w.home, "known")))
-	return w
+		w.Key(), filepath.Join(w.home, "known"))+strings.Join(sshOptions, "\n"))
 }
 
 // poll fails the test unless check returns nil within timeout.
@@ -104,15 +110,20 @@ func (w *workstation) shell(host, command string) string {
 
 func (w *workstation) shellAt(address, command string) string {
 	w.Helper()
-	c := w.Command(w.Context(), "ssh", "-F", filepath.Join(w.home, "ssh-config"),
-		"-o", "StrictHostKeyChecking=accept-new", "-o", "ConnectTimeout=10",
-		"-o", "LogLevel=ERROR", address, "sudo sh -s")
-	c.Stdin = strings.NewReader(command)
-	out, err := c.CombinedOutput()
+	out, err := w.tryShell(address, command)
 	if err != nil {
 		w.Fatalf("%s: %s: %v\n%s", address, command, err, out)
 	}
-	return string(out)
+	return out
+}
+
+func (w *workstation) tryShell(address, command string) (string, error) {
+	c := w.Command(w.Context(), "ssh", "-F", filepath.Join(w.home, "ssh-config"),
+		"-o", "StrictHostKeyChecking=accept-new", "-o", "ConnectTimeout=30", "-o", "ServerAliveInterval=10",
+		"-o", "LogLevel=ERROR", address, "sudo sh -s")
+	c.Stdin = strings.NewReader(command)
+	out, err := c.CombinedOutput()
+	return string(out), err
 }
 
 // shellAll runs a shell command on all six hosts and returns the output of each.
