@@ -1,6 +1,7 @@
 package systemd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -67,7 +68,7 @@ func run(ctx context.Context, name string, p Command, output io.Writer, more ...
 	closeAll(theirs[:])
 	defer context.AfterFunc(ctx, func() { closeAll(ours[:]) })()
 	if _, err := io.Copy(output, ours[0]); err != nil {
-		return errors.Join(ctx.Err(), err)
+		return cmp.Or(ctx.Err(), err) // the end of ctx closes the pipe
 	}
 	text, err := untrusted.ReadPrefix(ours[1], 1<<10)
 	switch status := strings.TrimSpace(string(text)); {
