@@ -134,8 +134,8 @@ func TestSlotsWithWALLevelReplicaOn19(t *testing.T) {
 	create := func() {
 		waitForResult(t, dsn(t, p.name), levels, "replica replica")
 		for _, name := range []string{"copied", "synced"} {
-			p.exec(dsn(t, p.name), fmt.Sprintf("select pg_create_logical_replication_slot('%s', 'test_decoding', failover => %t)",
-				name, name == "synced"))
+			p.exec(dsn(t, p.name), fmt.Sprintf(
+				"select pg_create_logical_replication_slot('%s', 'test_decoding', failover => %t)", name, name == "synced"))
 			receivers = append(receivers, startReceiver(t, p.bin, dsn(t, p.name), name))
 		}
 	}

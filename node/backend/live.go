@@ -179,8 +179,6 @@ func liveStatus(received node.InstanceReport, primaryLSN model.LSN) api.LiveStat
 		ReplayPaused:      r.ReplayPaused,
 		Problem:           cmp.Or(r.IncarnationLost, r.Failure),
 		PendingRestart:    r.PendingRestart,
-		Copied:            r.Copied,
-		ToCopy:            r.ToCopy,
 		Restarted:         r.Restarted,
 		AppliedRevision:   r.AppliedRevision,
 		RestartHeld:       r.Settings.RestartHeld,
@@ -207,6 +205,7 @@ func liveStatus(received node.InstanceReport, primaryLSN model.LSN) api.LiveStat
 		DivergedWAL:       r.DivergedWAL,
 		Assignment:        r.Assignment,
 	}
+	live.Copied, live.ToCopy = r.Copied, r.ToCopy
 	live.AppliedPasswords, live.AppliedReplicationPassword = r.Settings.Passwords, r.Settings.ReplicationPassword
 	switch r.State {
 	case ha.Running:
