@@ -18,7 +18,7 @@ import (
 // how many clients have failed.
 func startPgbench(b testing.TB, dsn string, flags ...string) (stop func() int) {
 	var out bytes.Buffer
-	c := exec.Command(binOf(b, 18)+"/pgbench", append(flags, "--no-vacuum", "--client=4", "--rate=200",
+	c := exec.Command(debianBin+"pgbench", append(flags, "--no-vacuum", "--client=4", "--rate=200",
 		"--latency-limit=1000", "--time=3600", dsn)...)
 	c.Stdin = strings.NewReader("select")
 	if c.Stdout, c.Stderr = &out, &out; c.Start() != nil {
