@@ -53,19 +53,27 @@ func (t *task) cutOver(ctx context.Context) error {
 	return t.pausePoolers(ctx, 0)
 }
 
+// attempt returns nil if it is interrupted while clients still write, which leaves the cutover to the next run. A run
+// can see the request before its controller does, which then interrupts it for that very request.
 func (t *task) attempt(ctx context.Context) error {
+	unlessInterrupted := func(err error) error {
+		if ctx.Err() != nil {
+			return nil
+		}
+		return err
+	}
 	reverse := t.migration.Revision
 	cutover, err := t.prepare(ctx, reverse)
 	if err != nil {
-		return err
+		return unlessInterrupted(err)
 	}
 	defer cutover.Close()
 	if reason := t.broken(cutover.Status); reason != "" {
 		return errors.New(reason)
 	}
 	t.checkpoint(ctx)
-	if err := cutover.CatchUp(ctx); err != nil {
-		return err
+	if err := cutover.CatchUp(ctx); err != nil || ctx.Err() != nil {
+		return unlessInterrupted(err)
 	}
 	began := clock.SinceBoot()
 	if err := t.pausePoolers(ctx, time.Minute); err != nil {
