@@ -262,6 +262,8 @@ func TestOnlineUpgradeFaults(t *testing.T) {
 	mustFail(t, "", "cutover", u.name)
 	waitForEvent(t, u.name, "will be copied again", "schema")
 	awaitReady(t, u.name)
+	u.separatePrimaries()
+	awaitReady(t, u.name)
 	u.crash(u.follower)
 	waitForEvent(t, u.name, "will be copied again", "has failed over")
 
@@ -306,14 +308,7 @@ func TestOnlineUpgradeLosesHostInExchange(t *testing.T) {
 	u := newOnlineUpgrade(t, 17, 3, "")
 	u.begin()
 	awaitReady(t, u.name)
-	eventually(t, "the primaries are on different hosts", func() (bool, string) {
-		_, old := primaryOf(t, u.name)
-		if _, next := primaryOf(t, u.follower); next != old {
-			return true, ""
-		}
-		out, _ := runCLI("", "switchover", u.follower, "--wait")
-		return false, out
-	})
+	u.separatePrimaries()
 	_, host := primaryOf(t, u.follower)
 	blocker, result := u.stickCutover()
 	killDaemon(t, host) // its instances stay on their old ports
@@ -328,4 +323,17 @@ func TestOnlineUpgradeLosesHostInExchange(t *testing.T) {
 			toJSON(all)
 	})
 	checkNoDataLoss(t, u.w)
+}
+
+// separatePrimaries lets the loss of a host strike only one version.
+func (u *onlineUpgrade) separatePrimaries() {
+	t := u.t
+	eventually(t, "the primaries are on different hosts", func() (bool, string) {
+		_, old := primaryOf(t, u.name)
+		if _, next := primaryOf(t, u.follower); next != old {
+			return true, ""
+		}
+		out, _ := runCLI("", "switchover", u.follower, "--wait")
+		return false, out
+	})
 }
