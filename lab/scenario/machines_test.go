@@ -21,8 +21,8 @@ import (
 // machineNames are the virtual machines of lab/vagrant.
 var machineNames = []string{"h1", "h2", "h3"}
 
-// patience limits every wait. An emulated CPU on a busy workstation needs minutes to boot.
-const patience = 20 * time.Minute
+// machineTimeout limits every wait. An emulated CPU on a busy workstation needs minutes to boot.
+const machineTimeout = 20 * time.Minute
 
 // vagrantTestbed uses the machines of lab/vagrant, from inside the namespaces of scripts/test-vagrant.
 type vagrantTestbed struct{ net.Dialer }
@@ -78,7 +78,7 @@ func (m machines) must(err error) {
 // await is poll with pauses that leave the CPU to the machines.
 func (m machines) await(what string, check func() error) {
 	m.Helper()
-	m.poll(patience, what, func() error {
+	m.poll(machineTimeout, what, func() error {
 		err := check()
 		if err != nil {
 			time.Sleep(8 * time.Second)
@@ -151,7 +151,7 @@ func (m machines) powerOff(names ...string) (powerOn func()) {
 // apply applies a manifest and waits for it to take effect.
 func (m machines) apply(manifest string) {
 	m.Helper()
-	m.mustRun("apply", "-f", m.write("cluster.yaml", manifest), "--yes", "--wait", "--timeout", patience.String())
+	m.mustRun("apply", "-f", m.write("cluster.yaml", manifest), "--yes", "--wait", "--timeout", machineTimeout.String())
 }
 
 func (m machines) detail(cluster string) (detail api.ClusterDetail) {
@@ -208,7 +208,7 @@ type load struct {
 // startLoad returns once the cluster has acknowledged rows.
 func (m machines) startLoad(cluster string) load {
 	m.Helper()
-	ctx, cancel := context.WithTimeout(m.Context(), patience)
+	ctx, cancel := context.WithTimeout(m.Context(), machineTimeout)
 	defer cancel()
 	w, err := writer.Start(ctx, writer.Config{
 		DSN: m.dsn(cluster), Interval: 400 * time.Millisecond,
@@ -223,7 +223,7 @@ func (m machines) startLoad(cluster string) load {
 
 func (l load) awaitWrites() {
 	l.m.Helper()
-	l.m.must(harness.WaitForWrites(l.m.Context(), l.Writer, patience))
+	l.m.must(harness.WaitForWrites(l.m.Context(), l.Writer, machineTimeout))
 }
 
 // awaitFailover waits until a machine other than failed has the primary and acknowledges rows.

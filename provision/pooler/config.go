@@ -90,7 +90,7 @@ func (c Config) ini(dir string, port int) string {
 // hba renders auth_hba_file. It skips sources that are not IP addresses or CIDR blocks.
 //
 // The method md5 uses SCRAM for a role whose password is stored that way. Whether the others get in is up to
-// pg_hba.conf. Whoever can open the Unix socket can also read the password of the pooler's role.
+// pg_hba.conf. The Unix socket is trusted, because only the OS user that can read the password file can open it.
 func (c Config) hba() string {
 	networks := []string{"127.0.0.0/8", "::1/128"}
 	for _, source := range c.Sources {
