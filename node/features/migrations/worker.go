@@ -126,6 +126,8 @@ func (t *task) run(ctx context.Context) (again time.Duration, err error) {
 
 func (t *task) advance(ctx context.Context) (time.Duration, error) {
 	if !t.tidied {
+		ctx, cancel := context.WithTimeout(ctx, settleTime)
+		defer cancel()
 		if err := t.Node.ApplyFence(ctx, t.key.Instance); err != nil {
 			return 0, err
 		}

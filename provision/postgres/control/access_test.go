@@ -1,9 +1,11 @@
 package control_test
 
 import (
+	"context"
 	"errors"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -143,4 +145,26 @@ func TestPromoteWithAgentLockedOut(t *testing.T) {
 			b.checkAccess("promotion")
 		})
 	}
+}
+
+func TestAwaitConfigThatIsReplaced(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, versions(t)[0])
+	n := c.node(1)
+	c.startPrimary(n)
+	n.conf.Parameters = map[string]string{"work_mem": "5MB"}
+	_, err := n.WriteFiles(c.ctx, n.files())
+	n.must(err)
+	ctx, cancel := context.WithTimeout(c.ctx, time.Minute)
+	defer cancel()
+	loaded := make(chan error, 1)
+	go func() { loaded <- n.AwaitConfigLoaded(ctx) }()
+	select {
+	case err := <-loaded:
+		t.Fatalf("the wait ended without a reload: %v", err)
+	case <-time.After(200 * time.Millisecond):
+	}
+	n.conf.Parameters["work_mem"] = "6MB"
+	n.apply()
+	n.must(<-loaded)
 }

@@ -365,24 +365,27 @@ func (i *Instance) ReloadAndWait(ctx context.Context) error {
 // AwaitConfigLoaded waits until a new session shows the checksum of the installed configuration. All later
 // connections are then subject to the installed pg_hba.conf.
 func (i *Instance) AwaitConfigLoaded(ctx context.Context) error {
-	conf, err := untrusted.ReadFile(i.file(confName))
-	if err != nil {
-		return err
-	}
-	wanted := config.Files{Conf: string(conf)}.RecordedChecksum()
-	pid, _, _, _ := i.Processes.Find(i.PGData())
-	seen := fmt.Sprint(pid, " ", wanted)
-	if known := i.loadedConf.Load(); known != nil && *known == seen {
-		return nil // already verified, and not rewritten since
-	}
-	err = i.wait(ctx, func() (bool, error) {
-		shown, err := i.Show(ctx, "pgctl.config")
-		return shown == wanted, err
+	err := i.wait(ctx, func() (bool, error) {
+		// The file is read each time, because one that has been replaced meanwhile may never be loaded.
+		conf, err := untrusted.ReadFile(i.file(confName))
+		if err != nil {
+			return false, err
+		}
+		wanted := config.Files{Conf: string(conf)}.RecordedChecksum()
+		pid, _, _, _ := i.Processes.Find(i.PGData())
+		seen := fmt.Sprint(pid, " ", wanted)
+		if known := i.loadedConf.Load(); known != nil && *known == seen {
+			return true, nil // already verified, and not rewritten since
+		}
+		if shown, err := i.Show(ctx, "pgctl.config"); err != nil || shown != wanted {
+			return false, err
+		}
+		i.loadedConf.Store(&seen)
+		return true, nil
 	})
 	if err != nil {
 		return fmt.Errorf("%s has not loaded its configuration: %w", i.Name, err)
 	}
-	i.loadedConf.Store(&seen)
 	return nil
 }
 
