@@ -51,7 +51,8 @@ func testProxies(t *testing.T, access Access) {
 		}
 		conn, _, _ := http.NewResponseController(w).Hijack() // it cannot fail on HTTP/1
 		defer conn.Close()
-		fmt.Fprint(conn, "HTTP/1.1 503 Slow Down\r\nContent-Length: 0\r\n\r\n")
+		// On a reused connection, the next attempt would be discarded too.
+		fmt.Fprint(conn, "HTTP/1.1 503 Slow Down\r\nConnection: close\r\nContent-Length: 0\r\n\r\n")
 		_, _ = io.Copy(io.Discard, conn) // until the client hangs up
 	})))
 	check(t, must(openBucket(hasty, "shop")).Put("large", bytes.NewReader(make([]byte, 16<<20))))
