@@ -15,6 +15,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/internal/s3test"
 	"github.com/pgctl/pgctl/model"
@@ -272,4 +274,29 @@ func TestDamageThatADrillFindsEndsTheWindow(t *testing.T) {
 			list.Windows[0].Start.LSN >= list.Backups[1].End, toJSON(list)
 	})
 	mustRun(t, "backup", "verify", s.name, "--wait")
+}
+
+// The index is out of order as it would be after a change of the C library, which only the second drill can assume.
+func TestDrillWithOtherCollationVersions(t *testing.T) {
+	s := newBackupStory(t, "collated", "15", "repository: "+archiveDir(t))
+	const define = "create or replace function rank(n int) returns int immutable language plpgsql as "
+	admin := s.superuser(s.name)
+	s.exec(admin, define+`'begin return n; end'; create function compare(a int, b int) returns int immutable
+		language plpgsql as 'begin return btint4cmp(public.rank(a), public.rank(b)); end';
+		create operator class ranked for type int using btree as operator 1 <, operator 2 <=, operator 3 =,
+			operator 4 >=, operator 5 >, function 1 compare(int, int);
+		create table word as select generate_series(1, 100) n; create index on word (n ranked);`+
+		define+"'begin return -n; end'")
+	mustRun(t, "backup", "create", s.name, "--wait")
+	wantOutput(t, mustFail(t, "", "backup", "verify", s.name, "--wait"), "item order invariant violated")
+
+	holder, err := pgx.Connect(t.Context(), strings.Replace(admin, "dbname=app", "dbname=postgres", 1))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer holder.Close(t.Context())
+	mustExec(t, holder, "begin; lock pg_collation in share mode") // keeps the primary from refreshing the versions
+	s.exec(admin, "update pg_database set datcollversion = '1.0' where datname = 'app'")
+	mustRun(t, "backup", "create", s.name, "--wait")
+	wantOutput(t, mustRun(t, "backup", "verify", s.name, "--wait"), "only the tables have passed pg_amcheck")
 }

@@ -84,7 +84,7 @@ var slowTests = []string{
 	"TestOnlineUpgradeFaults", "TestOnlineUpgradeFrom16InLeaseMode", "TestOnlineUpgradeFrom17",
 	"TestOnlineUpgradeFromLatest15", "TestOnlineUpgradeLosesHostInExchange", "TestLogicalImportAndReturn",
 	"TestDamageThatADrillFindsEndsTheWindow", "TestSlotStaysLostAfterTotalLoss", "TestSlotsInLeaseMode",
-	"TestJobsRunAfterFailoverAndReopening", "TestPoolerAndUsersDatabases",
+	"TestJobsRunAfterFailoverAndReopening", "TestPoolerAndUsersDatabases", "TestDrillWithOtherCollationVersions",
 	"TestDamageFoundByQueryIsRepaired", "TestMajorUpgradeOfTablespace", "TestSecondRepositoryLifecycle",
 	"TestUndoByNameOnNewestVersion", "TestUndoInConsole", "TestUndoInConsoleOnNewestVersion", "TestUndoUnderFaults",
 	"TestSlotsSurviveOn16", "TestSlotsSurviveOn17", "TestSlotsSurviveOn18", "TestSlotOfPausedConsumer",

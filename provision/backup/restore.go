@@ -15,6 +15,7 @@ import (
 	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/archive"
+	"github.com/pgctl/pgctl/provision/postgres/collation"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 )
@@ -81,8 +82,7 @@ func (j *job) replay(ctx context.Context, pgdata string, r route) (reached strin
 	}
 	defer server.close()
 	if j.Action == ActionVerify {
-		j.report(Update{Progress: "running pg_amcheck"})
-		err = j.runTool(ctx, "pg_amcheck", "--all", "--install-missing", "-h", server.dir, "-U", config.AgentRole)
+		notes, err = j.amcheck(ctx, server, notes)
 	} else if err = server.detach(ctx, j); err == nil && j.MaskFile != "" {
 		err = j.mask(ctx, server)
 	}
@@ -97,6 +97,28 @@ func (j *job) replay(ctx context.Context, pgdata string, r route) (reached strin
 		return "", err
 	}
 	return describeEnd(end, r.stop, server.commit, notes)
+}
+
+// amcheck checks the restored data, and adds to the notes what it had to leave out. An index that is out of order for
+// this host's collations says nothing about the backup: a restored primary rebuilds it.
+func (j *job) amcheck(ctx context.Context, s *server, notes []string) ([]string, error) {
+	j.report(Update{Progress: "running pg_amcheck"})
+	args := []string{"--all", "--install-missing", "-h", s.dir, "-U", config.AgentRole}
+	failure := j.runTool(ctx, "pg_amcheck", args...)
+	if failure == nil {
+		return notes, nil
+	}
+	conn, err := s.sharedSession(ctx)
+	if err != nil {
+		return nil, errors.Join(failure, err)
+	}
+	libraries, mismatch, err := collation.Compare(ctx, conn)
+	if err = errors.Join(err, conn.Close(ctx)); err != nil || !mismatch {
+		return nil, errors.Join(failure, err)
+	}
+	note := "only the tables have passed pg_amcheck; the indexes were built with other collation versions than this " +
+		"host's " + libraries
+	return append(notes, note), j.runTool(ctx, "pg_amcheck", append(args, "--no-dependent-indexes")...)
 }
 
 // mask runs the user's script while only this job can reach the server. A script that has failed is not tried again.
