@@ -177,7 +177,7 @@ func (h *healthChecker) pendingWork(i *model.Instance) (Problem, bool) {
 	case slices.Contains(h.Drained, i.Host) && !waits:
 		return Problem{
 			Message: i.Name + " will move off " + i.Host + ", which is drained", Concern: ConcernOther,
-			Reason: "its replacement on another host must join first",
+			Reason: "its replacement on another host must join first, and a primary needs a successor",
 			Hint:   "if this persists, no other host is eligible or has room: add one, or run pgctl host undrain " + i.Host,
 		}, true
 	case i.PendingRestart != "" && !h.restartWaits:

@@ -84,7 +84,8 @@ func (t *errorReporter) reportKeyMismatch(text, from string) bool {
 		if strings.Contains(text, part) {
 			t.report("key "+from, model.Errorf(model.CodeUnauthorized,
 				"the gossip key of %s differs from the local key", from).
-				WithHint("all hosts must use the same key; compare their cluster.gossip_key_file"))
+				WithHint("a new or returning host fetches a rotated key by itself; if this recurs, compare "+
+					"cluster.gossip_key_file: all hosts must use the same key"))
 			return true
 		}
 	}
