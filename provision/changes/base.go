@@ -1,6 +1,7 @@
 package changes
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"path"
@@ -49,6 +50,9 @@ func (s *state) loadBase(read readFiles) error {
 			s.Names.loadFile(name, content)
 		}
 		maps.Copy(all, files)
+	}
+	if s.Names.PersistenceAt == 0 {
+		return errors.New("the backup's pg_class has an unknown layout; upgrade pgctl")
 	}
 	for file, pages := range s.Names.Files {
 		for block, p := range pages {

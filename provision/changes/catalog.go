@@ -56,22 +56,31 @@ func (r row) namespace() uint32  { return u32(r, 68) }
 func (r row) fileNode() uint32   { return u32(r, 88) }
 func (r row) tablespace() uint32 { return u32(r, 92) }
 
-// persistenceAndKind returns relpersistence and relkind.
-func (r row) persistenceAndKind(major int) (persistence, kind byte) {
-	if major >= 18 { // it has added relallfrozen
-		return r[118], r[119]
+// notePersistence learns where relpersistence is, which varies with the version, from the row of pg_class about itself.
+// That has an index, is not shared, and is a permanent table.
+func (c *catalogs) notePersistence(r row) {
+	const afterTablespace = 96
+	if at := bytes.Index(r[afterTablespace:], []byte{1, 0, 'p', 'r'}); r.oid() == pgClass && at >= 0 {
+		c.PersistenceAt = afterTablespace + at + 2
 	}
-	return r[114], r[115]
 }
 
-func (r row) isPartitioned(major int) bool {
-	_, kind := r.persistenceAndKind(major)
+// persistenceAndKind returns relpersistence and relkind, or zeros if r lacks them.
+func (c *catalogs) persistenceAndKind(r row) (persistence, kind byte) {
+	if at := c.PersistenceAt; at > 0 && at+1 < len(r) {
+		return r[at], r[at+1]
+	}
+	return 0, 0
+}
+
+func (c *catalogs) isPartitioned(r row) bool {
+	_, kind := c.persistenceAndKind(r)
 	return kind == 'p'
 }
 
 // isTable reports whether r describes a user's ordinary or partitioned table that is not temporary.
-func (r row) isTable(major int) bool {
-	persistence, kind := r.persistenceAndKind(major)
+func (c *catalogs) isTable(r row) bool {
+	persistence, kind := c.persistenceAndKind(r)
 	return r.oid() >= firstUserOID && persistence != 't' && (kind == 'r' || kind == 'p') &&
 		!transientName.MatchString(r.name())
 }
@@ -103,6 +112,8 @@ type catalogs struct {
 	Catalogs  map[uint32]uint32
 	Files     map[fileID]map[uint32]page
 	Committed map[uint32]bool // of the transactions in the tuples
+	// PersistenceAt is the offset of relpersistence in a row of pg_class, or 0 while that is unknown.
+	PersistenceAt int
 
 	found map[fileID]place // where table has last found a relation
 }
@@ -143,8 +154,12 @@ func (c *catalogs) page(file fileID, block uint32) page {
 }
 
 func (c *catalogs) put(at place, t tuple) {
-	if len(t.Row) >= leastRowSize[c.Catalogs[at.File.Node]] {
-		c.page(at.File, at.Block)[at.Offset] = t
+	catalog := c.Catalogs[at.File.Node]
+	if len(t.Row) < leastRowSize[catalog] {
+		return
+	}
+	if c.page(at.File, at.Block)[at.Offset] = t; catalog == pgClass && c.PersistenceAt == 0 {
+		c.notePersistence(t.Row)
 	}
 }
 

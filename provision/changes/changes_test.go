@@ -74,7 +74,6 @@ func (s server) backUp(name string) *job {
 	b.Start, _ = model.ParseLSN(strings.Fields(string(label))[3])
 	history := model.TimelineHistory{{Timeline: 1, End: archive.OpenEnded}}
 	j := &job{Request: Request{Backups: []model.BaseBackup{b}, History: history, CacheDir: s.TempDir()}}
-	_, _ = fmt.Sscan(s.sql("select current_setting('server_version_num')::int / 10000"), &j.Major)
 	store := withLocal{archive.Dir(s.TempDir()), s.dir + "/data/pg_wal"}
 	j.dumper = dumper{archive.WAL{Store: store, History: history, SegmentSize: 1 << 20}, s.bin, s.TempDir()}
 	j.readBackup = func(_ context.Context, _ string, want func(string) bool) (map[string][]byte, error) {
@@ -258,7 +257,8 @@ func FuzzCatalogsAndLines(f *testing.F) {
 		"2026-12-25 14:30:00.123456 UTC; rels: base/5/1259; subxacts: 8"), byte(heapUpdate))
 	f.Add(bytes.Repeat([]byte{40, 0x80, 0x40, 1}, 64), byte(heapInsert))
 	f.Fuzz(func(_ *testing.T, data []byte, info byte) {
-		s := newState(18)
+		s := newState()
+		s.Names.PersistenceAt = 118
 		s.Names.loadFile("global/pg_filenode.map", data)
 		s.Names.loadFile("base/5/1259", append(bytes.Clone(data), make([]byte, pageSize)...))
 		s.redo(&catalogRecord{xid: 7, rmgr: rmgrHeap, info: info, data: data, blocks: []catalogBlock{

@@ -12,13 +12,12 @@ import (
 
 // state is what the WAL up to some point has left behind.
 type state struct {
-	Major int
 	Names catalogs
 	Open  map[uint32]*transaction // by transaction ID, including those of subtransactions
 }
 
-func newState(major int) *state {
-	return &state{Major: major, Names: newCatalogs(), Open: map[uint32]*transaction{}}
+func newState() *state {
+	return &state{Names: newCatalogs(), Open: map[uint32]*transaction{}}
 }
 
 // transaction is what one has done so far.
@@ -102,7 +101,7 @@ func (s *state) judgeCatalogs(t *transaction, found effects) (changes []api.Data
 	for at, old := range t.Removed {
 		switch o := objectAt(at, old); {
 		case t.Added[at] != nil, o.catalog == pgInherits:
-		case o.catalog == pgClass && !old.isTable(s.Major):
+		case o.catalog == pgClass && !s.Names.isTable(old):
 		case o.catalog == pgClass && !survives[o]:
 			found.add(api.DropTable, o.database, old, 0)
 		case o.catalog == pgClass && isTruncation(old, versions[o], transient):
@@ -153,7 +152,7 @@ func (s *state) judgeRows(
 		case r == nil && !created[file.Node] && n >= api.ManyRows:
 			unnamed := api.DataChange{Kind: kind, Unnamed: fmt.Sprint("file ", file.Node), Rows: n}
 			changes = append(changes, s.inDatabase(unnamed, file.Database))
-		case r != nil && r.isTable(s.Major):
+		case r != nil && s.Names.isTable(r):
 			found.add(kind, file.Database, r, n)
 		}
 	}

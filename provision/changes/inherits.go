@@ -103,7 +103,7 @@ func (h hierarchy) standsFor(oid uint32) bool {
 		return itself || len(slices.DeleteFunc(slices.Clone(children), isSpared)) > 1
 	}
 	if !itself { // a partitioned table has no file that a truncation could replace
-		if table := h.table(oid); h.kind != api.Truncate || table == nil || !table.isPartitioned(h.Major) {
+		if table := h.table(oid); h.kind != api.Truncate || table == nil || !h.Names.isPartitioned(table) {
 			return false
 		}
 	}

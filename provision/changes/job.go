@@ -37,7 +37,7 @@ const (
 	// workTime is when a job returns what it has, so that its caller can show progress or lose interest.
 	workTime = 3 * time.Second
 	// cacheFormat changes with the meaning of anything in the cache.
-	cacheFormat = 2
+	cacheFormat = 3
 )
 
 // Query selects changes.
@@ -61,7 +61,6 @@ type Request struct {
 	AccessFile string             `json:"accessFile"` // see backup.OpenFile
 	Path       string             `json:"path"`       // the cluster's directory in the repository
 	Backups    []model.BaseBackup `json:"backups"`    // the usable ones, oldest first
-	Major      int                `json:"major"`
 	Bin        string             `json:"bin"`
 	CacheDir   string             `json:"cacheDir"`
 
@@ -165,13 +164,13 @@ type period struct {
 
 // advance loads p from the cache, and reads on up to an LSN until the deadline.
 func (j *job) advance(ctx context.Context, p *period, until model.LSN) error {
-	wal, s := j.dumper.wal, newState(j.Major)
+	wal, s := j.dumper.wal, newState()
 	cached := p.load(fmt.Sprint(cacheFormat, " ", j.Path), wal, until, s)
 	if p.Reached >= until || j.hasRead && clock.SinceBoot() > j.deadline {
 		return nil
 	}
 	if j.hasRead = true; !cached {
-		s = newState(j.Major)
+		s = newState()
 		err := s.loadBase(func(want func(string) bool) (map[string][]byte, error) {
 			return j.readBackup(ctx, p.backup.ID, want)
 		})

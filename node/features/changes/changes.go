@@ -180,7 +180,7 @@ func (f *Finder) runJob(ctx context.Context, request scanRequest) (out api.DataC
 		return out, err
 	}
 	l, _ := state.Leadership(c.Name)
-	job := changes.Request{Query: request.Query, Path: c.RepositoryPath(l.SystemID), Major: c.Spec.Version}
+	job := changes.Request{Query: request.Query, Path: c.RepositoryPath(l.SystemID)}
 	job.Bin, job.CacheDir = pg.Version.Bin, pg.ChangesCache()
 	if c.Spec.Instances > 0 && c.Deleted == nil {
 		if err := readEnd(ctx, pg, &job); err != nil {
