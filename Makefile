@@ -30,14 +30,14 @@ demo: ## start three hosts on this machine, kill the primary, drop a table, and 
 
 .PHONY: check
 check: ## run the static checks and the tests that need no server
-	@scripts/test lint pure unit
+	@scripts/test lint pure serial unit
 
 .PHONY: test
 test: ## install the test dependencies, then run check and the tests with real servers
 	@[ "$$(id -u)" != 0 ] || scripts/install-lab
 	@scripts/install-drivers
 	@bins=$$(scripts/install-test-deps) && PGCTL_TEST_POSTGRES="$$bins" \
-		scripts/test lint pure mutations unit facts integration e2e hosts
+		scripts/test lint pure mutations serial unit facts integration e2e hosts
 
 .PHONY: soak
 soak: ## run what test leaves out, with new seeds (hours): NAME=e2e selects, LIMIT=30m limits and repeats
