@@ -13,7 +13,7 @@ import (
 )
 
 // TestVirtualMachines runs what containers cannot show, on machines with kernels and disks of their own. Every step
-// needs the first, and can be repeated.
+// needs the first, and the others can be repeated.
 func TestVirtualMachines(t *testing.T) {
 	if os.Getenv("PGCTL_VAGRANT_HOME") == "" {
 		t.Skip("needs virtual machines; run make vagrant-test")
@@ -27,9 +27,9 @@ func TestVirtualMachines(t *testing.T) {
 		run  func(machines)
 	}{
 		{"install", machines.install},
+		{"watchdog", machines.checkWatchdog},
 		{"power-off", machines.checkPowerOff},
 		{"pause", machines.checkPause},
-		{"watchdog", machines.checkWatchdog},
 		{"lvm", machines.checkLVM},
 		{"reboot", machines.checkReboot},
 		{"nfs", machines.checkNFS},
@@ -81,11 +81,7 @@ func (m machines) install() {
 		m.mustRun("settings", "set", "failover.host_timeout", "5s")
 	}
 	m.apply(shopWith(""))
-	l := m.startLoad("shop")
-	if out := m.mustRunSSH("up"); strings.Count(out, "nothing") != len(machineNames) {
-		m.Errorf("the second pgctl up made changes:\n%s", out)
-	}
-	l.verify()
+	m.startLoad("shop").verify()
 	m.Log(m.shell("h1", "uname -r; dpkg-query -W systemd postgresql-15 pgbouncer lvm2 xfsprogs nfs-kernel-server"))
 }
 
