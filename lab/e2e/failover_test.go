@@ -16,7 +16,7 @@ func TestDemo(t *testing.T) {
 	if !netnsAvailable() {
 		t.Skip("requires a network namespace, because the demo uses the playground's addresses")
 	}
-	dir := filepath.Join(filepath.Dir(testbed.dir), "demo")
+	dir := filepath.Join(filepath.Dir(testbed.dir), ".demo") // hidden, like the default under ~/.local
 	demo := netnsCommand(testbed.binary, "dev", "demo", "--dir", dir)
 	demo.Env = testbed.env
 	out, err := demo.CombinedOutput()

@@ -43,7 +43,7 @@ var (
 		"letters, digits and underscores, and dashes between them, not beginning with a digit",
 	}
 	dirNames = nameRule{ // these need no quoting in a shell or in postgresql.conf
-		regexp.MustCompile(`^(/[A-Za-z0-9_][-_.A-Za-z0-9]*)+$`), 512,
+		regexp.MustCompile(`^(/\.?[A-Za-z0-9_][-_.A-Za-z0-9]*)+$`), 512,
 		"an absolute path of letters, digits, underscores, dashes and dots, such as /mnt/archive",
 	}
 	parameterNames = nameRule{
