@@ -110,14 +110,18 @@ func TestUpdatesWithBIND(t *testing.T) {
 	if err := in.enableUpdates(updates); err == nil || !strings.Contains(err.Error(), "update policy") {
 		t.Errorf("outside the key's names: got %v", err)
 	}
+	for zone, ttl := range map[string]string{"acme.db.internal": "5m", "empty.db.internal": "1h"} {
+		in.apply(raftstore.PutSetting{Key: names.SettingZone, Value: `"` + zone + `"`})
+		reply := httptest.NewRecorder()
+		check(t, handlers{in.Store}.enableUpdates(reply, httptest.NewRequest(http.MethodPut, "/", nil), updates))
+		if !strings.Contains(reply.Body.String(), "stays hidden for "+ttl) {
+			t.Errorf("%s: no warning of the negative TTL: %s", zone, reply.Body)
+		}
+	}
 	in.apply(raftstore.PutSetting{Key: names.SettingZone, Value: `""`})
 
 	stop := background(t, in.publisher().Run)
-	reply := httptest.NewRecorder()
-	check(t, handlers{in.Store}.enableUpdates(reply, httptest.NewRequest(http.MethodPut, "/", nil), updates))
-	if !strings.Contains(reply.Body.String(), "stays hidden for 5m") {
-		t.Errorf("no warning of the negative TTL: %s", reply.Body)
-	}
+	check(t, in.enableUpdates(updates))
 	if strings.Contains(in.State().SettingValue(names.SettingUpdates), updates.Secret) ||
 		!names.FromSettings(in.State().SettingValue).Configured {
 		t.Error("the secret is stored in the clear, or the names do not count as configured")

@@ -1,6 +1,7 @@
 package dns
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -67,7 +68,9 @@ func openSession(ctx context.Context, server updateServer, secret, origin string
 	if err == nil {
 		for _, r := range slices.Concat(reply.Answer, reply.Ns) {
 			if soa, ok := r.(*dns.SOA); ok && reply.Authoritative {
-				s.zone, s.negativeTTL = soa.Hdr.Name, time.Duration(min(soa.Hdr.Ttl, soa.Minttl))*time.Second
+				// BIND 9.18 sends a TTL of 0 if the name does not exist yet; see findings/bind-soa-ttl-in-negative-answer.sh.
+				seconds := min(cmp.Or(soa.Hdr.Ttl, soa.Minttl), soa.Minttl)
+				s.zone, s.negativeTTL = soa.Hdr.Name, time.Duration(seconds)*time.Second
 				return s, nil
 			}
 		}
