@@ -30,6 +30,8 @@ type HealthView struct {
 
 	// Followed is the current series of the cluster that spec.standby.cluster names, if that is in the same team.
 	Followed *model.Series
+	// Base is the cluster to whose online upgrade this one belongs, if it is a follower.
+	Base *model.Cluster
 
 	Operations  []model.Operation // that are active
 	Maintenance model.Maintenance

@@ -42,7 +42,11 @@ func MigrationHint(c *model.Cluster) string {
 
 // checkMigration reports a subscriber that is not known to follow.
 func (h *healthChecker) checkMigration() {
-	c, m := h.Cluster, h.Cluster.Migration
+	c := h.Cluster
+	if h.Base != nil && h.Base.Migration.In(model.MigrationFailed) { // its data is outdated
+		c = h.Base
+	}
+	m := c.Migration
 	if m == nil {
 		return
 	}

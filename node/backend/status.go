@@ -35,11 +35,15 @@ func clusterStatus(state *raftstore.State, live Heartbeats, c *model.Cluster) ap
 			drained = append(drained, host.Name)
 		}
 	}
+	var base *model.Cluster
+	if b, exists := state.Cluster(model.BaseName(c.Name)); exists && model.IsFollower(c.Name) {
+		base = &b
+	}
 	hosts := live.Hosts()
 	return api.Health(api.HealthView{
 		Outlook: healing.View{State: state, Hosts: hosts, Live: live.Instances, Now: time.Now()}.Outlook(c),
 		Bugs:    model.BugWarnings(used, c.Spec.Version),
-		Drained: drained, Followed: followedBy(state, c), Unplaced: unplacedReason(state, c),
+		Drained: drained, Followed: followedBy(state, c), Base: base, Unplaced: unplacedReason(state, c),
 		Cluster: c, Leadership: leadershipOf(state, c.Name), Instances: instances, Live: live.Instances(c.Name),
 		NoHeartbeats: len(hosts) == 0, Maintenance: state.Maintenance(), Now: time.Now(),
 		Operations: slices.DeleteFunc(state.Operations(c.Name), func(op model.Operation) bool { return !op.Active() }),

@@ -1,0 +1,25 @@
+package api_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/model"
+)
+
+func TestFollowerWithOutdatedDataIsDegraded(t *testing.T) {
+	v := healthyView(2)
+	v.Base = &model.Cluster{
+		Name: "erp", Migration: &model.Migration{Kind: model.MigrationUpgrade, Phase: model.MigrationFollowing},
+	}
+	if s := api.Health(v); s.Health != api.LevelHealthy {
+		t.Errorf("while it follows: %v", s.Problems)
+	}
+	v.Base.Migration.Phase = model.MigrationFailed
+	s := api.Health(v)
+	if s.Health != api.LevelDegraded || !strings.Contains(fmt.Sprint(s.Problems), "erp.follower does not follow erp") {
+		t.Errorf("after the link has failed: %s: %v", s.Health, s.Problems)
+	}
+}
