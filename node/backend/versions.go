@@ -25,7 +25,7 @@ func installedMajors(state *raftstore.State) map[int]int {
 
 // defaultVersion returns the major version for a manifest that names none. An existing cluster keeps its own, so that
 // installing packages never begins an upgrade, and a clone has that of its source. Otherwise it is the tested version
-// that most hosts have, and the newest of those.
+// that most hosts have; of those one without a known bug, and then the newest.
 func defaultVersion(state *raftstore.State, c *model.Cluster) (major int) {
 	if current, ok := state.Cluster(c.Name); ok {
 		return current.Spec.Version
@@ -35,9 +35,14 @@ func defaultVersion(state *raftstore.State, c *model.Cluster) (major int) {
 	} else if ok {
 		return source.Spec.Version
 	}
+	var all []*model.Host
+	for h := range state.Hosts() {
+		all = append(all, &h)
+	}
 	hosts := installedMajors(state)
+	bugs := func(major int) int { return len(model.BugWarnings(all, major)) }
 	for m, n := range hosts {
-		if m <= pgconfig.NewestMajor && cmp.Or(n-hosts[major], m-major) > 0 {
+		if m <= pgconfig.NewestMajor && cmp.Or(n-hosts[major], bugs(major)-bugs(m), m-major) > 0 {
 			major = m
 		}
 	}
