@@ -81,6 +81,9 @@ func (h *healthChecker) checkSlots() {
 		case s.State == model.SlotUsable && len(s.ProtectedOn) == 0 && len(s.Unprotected) > 0:
 			p.Message, p.Reason = "logical slot "+s.Name+" is unprotected", strings.Join(s.Unprotected, "; ")
 			p.Hint, p.NeedsOperator = "a failover would lose it; see docs/cdc.md", false
+			if strings.HasPrefix(s.Name, model.LinkPrefix) {
+				p.Hint = "a failover would end the copy that it feeds; a new slot is protected within about 30 s"
+			}
 		default:
 			continue
 		}

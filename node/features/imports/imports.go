@@ -164,7 +164,8 @@ func streamingCluster(state *raftstore.State, r *http.Request) (model.Cluster, e
 	case !ok:
 		return c, model.Errorf(model.CodeNotFound, "cluster %.80s does not exist", name)
 	case !c.Spec.Standby.Enabled() || started && l.Phase != model.Following:
-		return c, model.Errorf(model.CodeRefused, "%s is not a standby cluster, or has been promoted", name)
+		return c, model.Errorf(model.CodeRefused, "%s is not a standby cluster, or has been promoted", name).
+			WithHint("this applies to a standby cluster, or during an import or an online upgrade")
 	case !c.Spec.Standby.Streams():
 		return c, model.Errorf(model.CodeRefused, "%s follows a repository, which may lack the latest WAL", name).
 			WithHint("to promote it, remove spec.standby from its manifest")
