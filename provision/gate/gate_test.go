@@ -28,9 +28,11 @@ func TestBlockResetsClientConnections(t *testing.T) {
 			t.Fatalf("%v: %s", err, out)
 		}
 	}
+	remove := func() { run("ip netns del %s; ip netns del %s; true", here, there) }
+	remove() // what an interrupted run has left
+	t.Cleanup(remove)
 	run("ip netns add %s; ip netns add %s; ip link add gate-a netns %[1]s type veth peer name gate-b netns %[2]s",
 		here, there)
-	t.Cleanup(func() { run("ip netns del %s; ip netns del %s", here, there) })
 	run("ip -n %s addr add 10.9.0.1/24 dev gate-a; ip -n %[1]s link set gate-a up; ip -n %[1]s link set lo up", here)
 	run("ip -n %s addr add 10.9.0.2/24 dev gate-b; ip -n %[1]s addr add 10.9.0.3/24 dev gate-b", there)
 	run("ip -n %s link set gate-b up", there)
