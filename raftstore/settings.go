@@ -14,7 +14,7 @@ import (
 
 // Settings that control Raft membership. Their values are JSON.
 const (
-	SettingServersTimeout = "servers.patience" // how long a server may be down before it is replaced, e.g. "5m"
+	SettingServersTimeout = "servers.timeout" // how long a server may be down before it is replaced, e.g. "5m"
 	SettingServersCount   = "servers.count"    // 3, 5 or 7
 )
 

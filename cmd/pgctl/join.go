@@ -28,7 +28,7 @@ func initCommand() *cli.Command {
 			"sudo pgctl init --installation prod --dc fra1"),
 		Flags: append(localHostFlags(),
 			&cli.StringFlag{Name: "installation", Value: "pgctl", Usage: "`NAME` of the new installation"},
-			caFromFlag(), anewFlag(), passphraseFlag()),
+			caFromFlag(), reinitializeFlag(), passphraseFlag()),
 		Action: offlineAction(initInstallation),
 	}
 }

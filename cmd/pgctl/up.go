@@ -28,8 +28,8 @@ func upCommand() *cli.Command {
 				"The installation's keys stay on this machine, in a file encrypted with a passphrase.",
 			"pgctl up -f hosts.yaml --dry-run",
 			"pgctl up -f hosts.yaml",
-			"pgctl up -f new-hosts.yaml --anew"),
-		Flags: append(upFlags(), caFromFlag(), anewFlag()),
+			"pgctl up -f new-hosts.yaml --reinitialize"),
+		Flags: append(upFlags(), caFromFlag(), reinitializeFlag()),
 		Action: offlineAction(func(ctx context.Context, s *session, _ []string) error {
 			inventory, err := s.readInventory()
 			if err != nil {
@@ -110,13 +110,15 @@ func caFromFlag() cli.Flag {
 	return &cli.StringFlag{Name: "ca-from", Usage: "`DIR` with the ca.pem and ca-key.pem for a new installation"}
 }
 
-func anewFlag() cli.Flag {
-	return &cli.BoolFlag{Name: "anew", Usage: "after the loss of all hosts, set the old keys aside and start again"}
+func reinitializeFlag() cli.Flag {
+	return &cli.BoolFlag{
+		Name: "reinitialize", Usage: "after the loss of all hosts, set the old keys aside and start again",
+	}
 }
 
 // up completes opts from the flags, runs fleet.Up and prints the outcome.
 func (s *session) up(ctx context.Context, opts fleet.UpOptions) (fleet.UpResult, error) {
-	opts.CADir, opts.PackageDir, opts.Anew = s.String("ca-from"), s.String("packages"), s.Bool("anew")
+	opts.CADir, opts.PackageDir, opts.Reinitialize = s.String("ca-from"), s.String("packages"), s.Bool("reinitialize")
 	opts.ShowPlan = s.printHostPlans
 	opts.Passphrase = func(isNew bool) (string, error) {
 		return s.readPassphrase(opts.Inventory.List.Installation, isNew)
@@ -124,7 +126,7 @@ func (s *session) up(ctx context.Context, opts fleet.UpOptions) (fleet.UpResult,
 	result, err := fleet.Up(ctx, opts)
 	if err == nil && !opts.DryRun {
 		next := "apply -f shop.yaml --wait"
-		if opts.Anew {
+		if opts.Reinitialize {
 			next = "backup recover --kit FILE --dry-run"
 		}
 		s.progressf("%s is running: %d hosts, %d servers\n\nTry: %s hosts; %[4]s %s",

@@ -55,7 +55,7 @@ func run(ctx context.Context, args []string) error {
 	flags.StringVar(&o.labName, "name", "pgctl-cmp", "lab name; labs with different names can run concurrently")
 	flags.StringVar(&o.record, "record", "", "append results to this file, and include its earlier runs in the table")
 	flags.StringVar(&o.logDir, "evidence", "", "directory for the host logs of failed or slow runs")
-	flags.DurationVar(&o.timeout, "patience", 90*time.Second, "end a fault after this long even if writes fail")
+	flags.DurationVar(&o.timeout, "timeout", 90*time.Second, "end a fault after this long even if writes fail")
 	flags.BoolVar(&onlyTable, "table", false, "print the table for -record without running anything")
 	clients := flags.Bool("clients", false, "measure real drivers during a power loss instead (make bench NAME=clients)")
 	if err := flags.Parse(args); err != nil {

@@ -147,7 +147,7 @@ func TestBackupWindowUnderFaults(t *testing.T) {
 	}
 	emptied := time.Now()
 	waitForEvent(t, s.name, "is unusable")
-	s.awaitStatus("the window begins anew", func(status api.ClusterStatus) bool {
+	s.awaitStatus("the window starts again", func(status api.ClusterStatus) bool {
 		return status.Health == api.LevelHealthy && len(status.Windows) == 1 && status.Windows[0].Start.Time.After(emptied)
 	})
 

@@ -12,7 +12,7 @@ import (
 // The only initial server loses its data directory while the servers that joined later are down. It must wait for
 // them rather than create a second Raft group.
 func TestSoleInitialServerLosesData(t *testing.T) {
-	mustRun(t, "settings", "set", "servers.patience", "6s")
+	mustRun(t, "settings", "set", "servers.timeout", "6s")
 	seeds := filepath.Join(testbed.dir, "dev-1", "servers.json")
 	eventually(t, "dev-1 remembers the other servers", func() (bool, string) {
 		text, _ := os.ReadFile(seeds) // may not exist yet
@@ -33,7 +33,7 @@ func TestSoleInitialServerLosesData(t *testing.T) {
 	mustRun(t, "dev", "start", "dev-2")
 	mustRun(t, "dev", "start", "dev-3")
 	eventually(t, "dev-1 has the state of the existing group", func() (bool, string) {
-		out, err := runCLI("", "settings", "get", "servers.patience", "--address", "127.0.0.1:7432")
+		out, err := runCLI("", "settings", "get", "servers.timeout", "--address", "127.0.0.1:7432")
 		return err == nil && strings.Contains(out, "6s"), out
 	})
 }

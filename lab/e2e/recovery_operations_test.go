@@ -246,7 +246,7 @@ func (r *recoveryRound) crash() {
 	r.disturbed = true
 	restart := r.killHost(r.primaryHost())
 	if r.Instances > 1 {
-		_ = r.ledger.insist(patience) // a fault may prevent the failover
+		_ = r.ledger.insist(faultLimit) // a fault may prevent the failover
 	}
 	restart()
 }

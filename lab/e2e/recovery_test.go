@@ -25,8 +25,8 @@ import (
 // roundsEnv overrides the number of rounds that make soak runs on each kind of repository, or those of a benchmark.
 const roundsEnv = "ROUNDS"
 
-// patience is how long a fault may hold up an operation. It exceeds what an operation takes that ignores the fault.
-const patience = 12 * time.Second
+// faultLimit is how long a fault may hold up an operation. It exceeds what an operation takes that ignores the fault.
+const faultLimit = 12 * time.Second
 
 // The randomized recovery test is described in docs/verification.md. This seed is short, and finds two losses that
 // pgctl once had: from a repository that vanishes during a restore, and from a target just before DROP DATABASE.
@@ -187,7 +187,7 @@ func (r *recoveryRound) step(s oracle.Step) {
 
 // patiently ends the current fault if f takes long. Waiting for its end is a correct response to a fault.
 func (r *recoveryRound) patiently(f func(*recoveryRound)) {
-	defer time.AfterFunc(patience, r.heal).Stop()
+	defer time.AfterFunc(faultLimit, r.heal).Stop()
 	f(r)
 }
 

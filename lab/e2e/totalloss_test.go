@@ -323,7 +323,7 @@ func checkRecovery(t *testing.T, command []string, wrongKey string) {
 	if left := mustRun(t, "list") + mustRun(t, "secret", "list"); strings.Contains(left, "acme") {
 		t.Errorf("a dry run has changed something:\n%s\n%s", plan, left)
 	}
-	newKey := filepath.Join(t.TempDir(), "key") // as pgctl up without --anew makes one
+	newKey := filepath.Join(t.TempDir(), "key") // as pgctl up without --reinitialize makes one
 	writeAgeKey(t, newKey)
 	mustRun(t, "secret", "set", "team-key", "--team", "acme", "--from-file", "AGE_SECRET_KEY="+newKey)
 	out := run("--wait")

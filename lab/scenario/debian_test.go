@@ -81,7 +81,7 @@ func TestReplaceDebian12With13(t *testing.T) {
 
 	_, last := w.primaryOf("bank")
 	listed := append(slices.DeleteFunc([]string{"h1", "h3", "h5"}, func(h string) bool { return h == last }), last)
-	w.mustRun("settings", "set", "servers.patience", "5s") // uptime required of a new voter
+	w.mustRun("settings", "set", "servers.timeout", "5s") // uptime required of a new voter
 	for range 3 {
 		h := listed[0]
 		listed = append(listed, "h"+string(h[1]+1))

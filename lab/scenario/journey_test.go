@@ -286,7 +286,7 @@ func (w *workstation) testRemoveServer() {
 	const left = "systemctl show -p NRestarts -p ActiveState --value pgctl; " +
 		"find /etc/pgctl /srv/pgctl -maxdepth 1 -name secret.key"
 	before := w.shell("h1", left)
-	w.mustRun("settings", "set", "servers.patience", "5s") // uptime required of a new voter
+	w.mustRun("settings", "set", "servers.timeout", "5s") // uptime required of a new voter
 	w.mustRun("host", "drain", "h1", "--wait")
 	w.poll(time.Minute, "h1 to delete the secret key", func() error {
 		if out := w.shell("h1", left); strings.Contains(out, "secret.key") {

@@ -36,11 +36,11 @@ func TestRecoveryOnNewHosts(t *testing.T) {
 	w.insertAndSave(2)
 
 	list := w.listHosts(3, 4)
-	w.expectRefusal("is not lost", "up", "-f", list, "--anew")
+	w.expectRefusal("is not lost", "up", "-f", list, "--reinitialize")
 	w.lose("h1", "h2")
 	w.expectRefusal("no server of prod answers", "up", "-f", list)
 	w.shellAt(lossAddress(3), "test ! -e /etc/pgctl/pgctl.toml")
-	w.mustRunSSH("up", "-f", list, "--anew")
+	w.mustRunSSH("up", "-f", list, "--reinitialize")
 	if kept, _ := filepath.Glob(w.home + "/.config/pgctl/prod-lost-*/keys.age"); len(kept) != 1 {
 		t.Errorf("the old keys are not kept: %v", kept)
 	}
@@ -51,7 +51,7 @@ func TestRecoveryOnNewHosts(t *testing.T) {
 
 	w.lose("h3", "h4")
 	w = newWorkstation(t, containerTestbed{lab}, binary)
-	w.mustRunSSH("up", "-f", w.listHosts(5), "--anew")
+	w.mustRunSSH("up", "-f", w.listHosts(5), "--reinitialize")
 	w.checkRecovery(command, before, "3")
 	w.mustRun("restore", "shop", "--to-time", earlier, "--as", "shop-old", "--wait")
 	if got := w.query("shop-old", "select count(*) from numbers"); got != "1" {

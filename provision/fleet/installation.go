@@ -73,8 +73,8 @@ func installationDir(name string) (string, error) {
 	return filepath.Join(filepath.Dir(path), name), nil
 }
 
-// openInstallation decrypts an installation's key file. If there is none or opts.Anew is set, it generates the keys
-// without saving them, taking the CA from opts.CADir if that is set.
+// openInstallation decrypts an installation's key file. If there is none or opts.Reinitialize is set, it generates
+// the keys without saving them, taking the CA from opts.CADir if that is set.
 func openInstallation(name string, opts UpOptions, now time.Time) (i *installation, isNew bool, err error) {
 	dir, err := installationDir(name)
 	if err != nil {
@@ -85,7 +85,7 @@ func openInstallation(name string, opts UpOptions, now time.Time) (i *installati
 		i.operatorName = me.Username
 	}
 	sealed, err := os.ReadFile(i.keyFile())
-	isNew = opts.Anew || errors.Is(err, fs.ErrNotExist)
+	isNew = opts.Reinitialize || errors.Is(err, fs.ErrNotExist)
 	if err != nil && !isNew {
 		return nil, false, err
 	}
@@ -273,7 +273,7 @@ func (i *installation) validateHosts(hosts []provision.HostEntry) error {
 			return model.Errorf(model.CodeRefused, "initial server %s must keep address %s",
 				h.Name, i.Servers[at].Address).
 				At("address of " + h.Name).
-				WithHint("give the new machine the old address, or use a new host name; if all hosts are lost, use --anew")
+				WithHint("give the new machine the old address or a new host name; if all hosts are lost, use --reinitialize")
 		}
 	}
 	return nil

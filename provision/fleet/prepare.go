@@ -19,7 +19,7 @@ import (
 	"github.com/pgctl/pgctl/model/settings"
 )
 
-// recoveringFile is in the directory of an installation that was founded anew. Until its recovery has ended, Up adds
+// recoveringFile is in the directory of an installation that was reinitialized. Until its recovery has ended, Up adds
 // nothing: pgctl backup recover keeps what exists, so new settings and pools would take the place of the old ones.
 const recoveringFile = "recovering"
 
@@ -43,7 +43,7 @@ func (in *installer) planProduction(ctx context.Context, isNew bool) (int, error
 			known = err == nil
 		}
 	}
-	if in.opts.Anew || in.isRecovering(has) {
+	if in.opts.Reinitialize || in.isRecovering(has) {
 		return 0, nil
 	}
 	if !known { // the repair of an installation must not depend on its repository

@@ -55,7 +55,7 @@ func TestNothingIsAddedBeforeRecovery(t *testing.T) {
 		t.Error("a new installation waits for a recovery")
 	}
 	if err := in.setAside(time.Now()); err != nil || !in.isRecovering(inventoried{}) {
-		t.Errorf("one that was founded anew does not wait for its recovery (%v)", err)
+		t.Errorf("one that was reinitialized does not wait for its recovery (%v)", err)
 	}
 	if in.isRecovering(inventoried{settings: map[string]json.RawMessage{"snapshot_repository": []byte("{}")}}) {
 		t.Error("it still waits after its recovery")

@@ -26,9 +26,9 @@ type UpOptions struct {
 	PackageDir string
 	// Replaced names a host that is now a different machine. Its earlier certificates are revoked.
 	Replaced string
-	// Anew founds the installation again after the loss of all its hosts, with new keys. The old keys and context are
-	// renamed. It fails with CodeRefused while one of the old hosts answers.
-	Anew bool
+	// Reinitialize creates the installation again after the loss of all its hosts, with new keys. The old keys and
+	// context are renamed. It fails with CodeRefused while one of the old hosts answers.
+	Reinitialize bool
 	// Passphrase returns the passphrase of the installation's key file. isNew is true if the file will be created.
 	Passphrase func(isNew bool) (string, error)
 	// ShowPlan is called once, before confirmation.
@@ -104,7 +104,7 @@ func (in *installer) open() (isNew bool, err error) {
 	if in.earlier, err = readEarlier(in.opts.Inventory); err != nil {
 		return false, err
 	}
-	in.opts.Anew = in.opts.Anew && !in.earlier.resumes
+	in.opts.Reinitialize = in.opts.Reinitialize && !in.earlier.resumes
 	in.installation, isNew, err = openInstallation(list.Installation, in.opts, time.Now())
 	if err != nil {
 		return false, err
@@ -123,7 +123,7 @@ func (in *installer) open() (isNew bool, err error) {
 
 // plan inspects all hosts, shows the plan and returns its number of steps.
 func (in *installer) plan(ctx context.Context, isNew bool) (int, error) {
-	if in.opts.Anew { // the inspection would only say that a host belongs to another installation
+	if in.opts.Reinitialize { // the inspection would only say that a host belongs to another installation
 		if alive := in.answering(ctx, slices.Concat(in.earlier.context, in.earlier.hosts)); len(alive) > 0 {
 			return 0, errNotLost(in.installation.Name, alive)
 		}
@@ -135,7 +135,7 @@ func (in *installer) plan(ctx context.Context, isNew bool) (int, error) {
 	if err := in.checkFounding(ctx, isNew); err != nil {
 		return 0, err
 	}
-	if in.opts.Anew && in.earlier.exists {
+	if in.opts.Reinitialize && in.earlier.exists {
 		in.Progress("no host of the earlier %s answers; its keys and context will be set aside", in.installation.Name)
 	}
 	if err := in.forEach(ctx, in.targets, func(t *target) error { return in.checkConnectivity(ctx, t) }); err != nil {
@@ -223,7 +223,7 @@ func (in *installer) showPlan() (steps int, err error) {
 // saveLocalState writes the keys, the inventory and the client context, and reports whether that context is current.
 // It must run before any host is changed, or an interruption could leave hosts whose keys were never saved.
 func (in *installer) saveLocalState(isNew bool) (current bool, err error) {
-	if in.opts.Anew {
+	if in.opts.Reinitialize {
 		if err := in.setAside(time.Now()); err != nil {
 			return false, err
 		}

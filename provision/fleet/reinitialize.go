@@ -22,7 +22,7 @@ import (
 )
 
 const (
-	// unfinishedFile is in an installation's directory until the Up that founds it anew has succeeded.
+	// unfinishedFile is in an installation's directory until the Up that reinitializes it has succeeded.
 	unfinishedFile = "unfinished"
 	answerTimeout  = 5 * time.Second
 )
@@ -33,7 +33,7 @@ type earlier struct {
 	context []string // the addresses of its context, host:port
 	hosts   []string // those of the saved inventory
 	ca      []byte   // PEM; may be empty
-	resumes bool     // an interrupted Up has founded it anew, with the same inventory
+	resumes bool     // an interrupted Up has reinitialized it, with the same inventory
 }
 
 func readEarlier(inventory *Inventory) (e earlier, err error) {
@@ -68,7 +68,7 @@ func readEarlier(inventory *Inventory) (e earlier, err error) {
 func (in *installer) checkFounding(ctx context.Context, isNew bool) error {
 	name := in.installation.Name
 	switch {
-	case in.opts.Anew:
+	case in.opts.Reinitialize:
 		alive := in.answering(ctx, slices.Concat(in.earlier.context, in.earlier.hosts))
 		for _, t := range in.targets {
 			if t.facts.CA != "" { // the preflight check lets it pass if the CA is reused
@@ -80,7 +80,7 @@ func (in *installer) checkFounding(ctx context.Context, isNew bool) error {
 		}
 	case isNew && len(in.earlier.context) > 0:
 		return model.Errorf(model.CodeRefused, "this machine has a context %s, but not the keys of that installation", name).
-			WithHint("put its keys back as %s; or choose another name; or, if all its hosts are lost, use --anew",
+			WithHint("put its keys back as %s; or choose another name; or, if all its hosts are lost, use --reinitialize",
 				in.installation.keyFile())
 	case !isNew && !in.findsServer(ctx):
 		var servers []string
@@ -89,16 +89,16 @@ func (in *installer) checkFounding(ctx context.Context, isNew bool) error {
 		}
 		return model.Errorf(model.CodeRefused, "no server of %s answers, and its initial servers (%s) are not all listed, "+
 			"so the hosts would have nothing to join", name, strings.Join(servers, ", ")).
-			WithHint("nothing was changed. Start or list the servers. If all hosts are lost, repeat this with --anew, " +
-				"which sets the old keys and context aside, and then run pgctl backup recover; see docs/backups.md")
+			WithHint("nothing was changed. Start or list the servers. If all hosts are lost, repeat this with " +
+				"--reinitialize, which sets the old keys and context aside, and then run pgctl backup recover; see docs/backups.md")
 	}
 	return ctx.Err()
 }
 
 func errNotLost(name string, alive []string) error {
 	return model.Errorf(model.CodeRefused, "%s is not lost: it still has hosts at %s", name, strings.Join(alive, ", ")).
-		WithHint("nothing was changed. Omit --anew to add hosts to it. To give it up, stop pgctl and PostgreSQL there; " +
-			"to reuse such a host, also move /etc/pgctl and /var/lib/pgctl aside")
+		WithHint("nothing was changed. Omit --reinitialize to add hosts to it. To give it up, stop pgctl and " +
+			"PostgreSQL there; to reuse such a host, also move /etc/pgctl and /var/lib/pgctl aside")
 }
 
 // findsServer reports whether the hosts of an existing installation may find a server, or can form the Raft group.

@@ -25,12 +25,14 @@ func must[T any](v T, err error) T {
 }
 
 // inspected returns the installer of Up after it has found the named hosts empty. hN has the address 127.77.0.N.
-func inspected(anew bool, names ...string) (in *installer, isNew bool) {
+func inspected(reinitialize bool, names ...string) (in *installer, isNew bool) {
 	list := &provision.HostList{Installation: "prod"}
 	for _, name := range names {
 		list.Hosts = append(list.Hosts, provision.HostEntry{Name: name, Address: "127.77.0." + name[1:]})
 	}
-	opts := UpOptions{Inventory: must(NewInventory(list)), Anew: anew, Passphrase: fixedPassphrase("open")}
+	opts := UpOptions{
+		Inventory: must(NewInventory(list)), Reinitialize: reinitialize, Passphrase: fixedPassphrase("open"),
+	}
 	in = &installer{fleet: &fleet{Options: Options{Progress: func(string, ...any) {}}}, opts: opts}
 	isNew = must(in.open())
 	for _, t := range in.targets {
@@ -67,18 +69,18 @@ func TestUpAfterTotalLoss(t *testing.T) {
 		}
 	}
 	joining, _ := inspected(false, "h1", "h5", "h6")
-	anew, _ := inspected(true, "h5", "h6", "h7")
+	fresh, _ := inspected(true, "h5", "h6", "h7")
 	expect(lost, false, "") // the initial servers form the group again
 	expect(joining, false, "no server of prod answers")
 
 	survivor := serve(lost.installation.ca, "127.77.0.2")
 	expect(joining, false, "")
-	expect(anew, true, "still has hosts at 127.77.0.2:7432")
+	expect(fresh, true, "still has hosts at 127.77.0.2:7432")
 	_ = survivor.Close()
 	defer serve(must(pki.NewCA("another", time.Now())), "127.77.0.2").Close()
-	expect(anew, true, "")
+	expect(fresh, true, "")
 
-	if current := must(anew.saveLocalState(true)); !current {
+	if current := must(fresh.saveLocalState(true)); !current {
 		t.Error("the new context is not the current one")
 	}
 	aside := must(filepath.Glob(lost.installation.dir + "-lost-*"))[0]
@@ -87,9 +89,9 @@ func TestUpAfterTotalLoss(t *testing.T) {
 		old.Addresses[0] != "127.77.0.1:7432" || fresh.Addresses[0] != "127.77.0.5:7432" {
 		t.Errorf("the old keys are not in %s, or the contexts are wrong: %+v, %+v", aside, old, fresh)
 	}
-	if again, isNew := inspected(true, "h5", "h6", "h7"); isNew || again.installation.Key != anew.installation.Key {
+	if again, isNew := inspected(true, "h5", "h6", "h7"); isNew || again.installation.Key != fresh.installation.Key {
 		t.Error("repeating an interrupted run has made other keys")
 	}
-	anew.opts.Anew = false
-	expect(anew, true, "has a context prod")
+	fresh.opts.Reinitialize = false
+	expect(fresh, true, "has a context prod")
 }
