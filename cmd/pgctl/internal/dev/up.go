@@ -87,7 +87,7 @@ func (p *Playground) Up(ctx context.Context, command []string, progress Progress
 	return p.useRepository(ctx, api)
 }
 
-// awaitGroup waits until there is a Raft leader and all hosts have registered.
+// awaitGroup waits until there is a Raft leader and it has heard from all hosts.
 func (p *Playground) awaitGroup(ctx context.Context, api *client.Client, progress ProgressFunc) error {
 	reported := ""
 	for {
@@ -135,8 +135,14 @@ func (p *Playground) groupState(ctx context.Context, api *client.Client) (ready 
 		return false, "waiting for a Raft leader"
 	}
 	hosts, err := api.Hosts(ctx, client.ReadOptions{})
-	if err != nil || len(hosts.Hosts) < p.Count {
-		return false, fmt.Sprintf("%s is Raft leader; %d of %d hosts have joined", leader, len(hosts.Hosts), p.Count)
+	joined := 0
+	for _, h := range hosts.Hosts {
+		if h.HeartbeatAgeMs != nil { // until then, placement takes the host for unreachable
+			joined++
+		}
+	}
+	if err != nil || joined < p.Count {
+		return false, fmt.Sprintf("%s is Raft leader; %d of %d hosts have joined", leader, joined, p.Count)
 	}
 	return true, fmt.Sprintf("%s is Raft leader; all %d hosts have joined", leader, p.Count)
 }
