@@ -5,13 +5,22 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/pgctl/pgctl/api/pgview"
 	"github.com/pgctl/pgctl/lab/browser"
+	"github.com/pgctl/pgctl/model"
 )
+
+// nextMinute waits for the end of the history's current period, and returns it.
+func nextMinute() time.Time {
+	end := time.Now().Truncate(time.Minute).Add(time.Minute)
+	time.Sleep(time.Until(end) + time.Second)
+	return end
+}
 
 // An index is dropped, and the cluster switches over. The comparison of the minutes before and after puts the query
 // that has become slow first, although another takes more time in both.
@@ -37,11 +46,6 @@ func TestLoadHistoryFindsDroppedIndex(t *testing.T) {
 	}
 	startClients := func() { // they end when their primary does
 		startCommand(t, exec.Command("pgbench", "--client=4", "--rate=5", "--time=600", "--no-vacuum", "-f", script, target))
-	}
-	nextMinute := func() time.Time { // the periods of the history are those of the clock
-		end := time.Now().Truncate(time.Minute).Add(time.Minute)
-		time.Sleep(time.Until(end) + time.Second)
-		return end
 	}
 	startClients()
 	nextMinute() // ends with the first reading of pg_stat_statements
@@ -88,4 +92,56 @@ func TestLoadHistoryFindsDroppedIndex(t *testing.T) {
 	if refusal := mustFail(t, "", "top", cluster, "--since", "40d"); !strings.Contains(refusal, "31 days") {
 		t.Error(refusal)
 	}
+}
+
+// A query keeps one history through a major upgrade. While the host that recorded it is down, the range is a gap with
+// a warning, not an idle time.
+func TestLoadHistoryThroughUpgradeAndHostLoss(t *testing.T) {
+	const cluster, query = "aged", "select pg_sleep(?)"
+	installForUpgrade(t, binOf(t, 18))
+	text := manifest(cluster, 3)
+	apply(t, atVersion(text, 16))
+	script := filepath.Join(t.TempDir(), "script")
+	if err := os.WriteFile(script, []byte("select pg_sleep(0.2);\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	read := func(from, to time.Time) (out pgview.Load, row pgview.LoadRow) {
+		out = getJSON[pgview.Load](t, "top", cluster,
+			"--since", from.Format(time.RFC3339), "--until", to.Format(time.RFC3339))
+		if n := slices.IndexFunc(out.Rows, func(r pgview.LoadRow) bool { return r.Name == query }); n >= 0 {
+			row = out.Rows[n]
+		}
+		return out, row
+	}
+	busyMinute := func() (from, to time.Time) {
+		startCommand(t, exec.Command("pgbench", "--time=600", "--no-vacuum", "-f", script, dsn(t, cluster)))
+		from, to = nextMinute(), nextMinute()
+		eventually(t, "the minute is saved with its calls", func() (bool, string) {
+			out, row := read(from, to)
+			return row.Calls > 0, toJSON(out)
+		})
+		return from, to
+	}
+	from, _ := busyMinute()
+	_, recorder := primaryOf(t, cluster)
+	raiseVersion(t, text, 18)
+	awaitUpgrade(t, cluster, model.UpgradeCompleted)
+	waitHealthy(t, cluster, 2)
+	_, to := busyMinute()
+	whole, row := read(from, to)
+	if whole.Seconds <= 60 || whole.Seconds >= int64(to.Sub(from).Seconds()) || row.Calls == 0 {
+		t.Fatalf("the range must have samples of both versions, and a gap for the upgrade: %s", toJSON(whole))
+	}
+
+	killHost(t, recorder)
+	eventually(t, "the lost host's part is a gap", func() (bool, string) {
+		out, _ := read(from, to)
+		return out.Seconds == 0 && len(out.Points) == 0 &&
+			strings.Contains(strings.Join(out.Problems, ""), "host "+recorder), toJSON(out)
+	})
+	mustRun(t, "dev", "start", recorder)
+	eventually(t, "the history is back with the host", func() (bool, string) {
+		out, again := read(from, to)
+		return out.Seconds == whole.Seconds && again.Calls == row.Calls && len(out.Problems) == 0, toJSON(out)
+	})
 }
