@@ -25,7 +25,8 @@ type Survey struct {
 	Series      model.Series          `json:"series"`      // as last known
 	History     model.TimelineHistory `json:"history"`     // the primary's, in the form of archive.LatestHistory
 	SegmentSize int64                 `json:"segmentSize"` // a full survey takes that of the backups
-	// From, if not 0, limits the survey to the WAL from there on. The result then tells only whether there are gaps.
+	// From, if not 0, limits the survey to the WAL from there on, and to the presence of the usable backups' records.
+	// The result then tells only whether there is such damage.
 	From    model.LSN `json:"from,omitempty"`
 	Through model.LSN `json:"through"` // the segments that end by then are expected
 	Round   int       `json:"round"`   // consecutive rounds take consecutive samples, until all files have been read
@@ -66,7 +67,7 @@ func (r *Repository) survey(request Survey, other *Repository) (*model.Series, e
 	}
 	found := request.Series
 	if s.From != 0 {
-		found.Gaps = s.findGaps(s.From)
+		found.Backups, found.Gaps = s.findRecords(), s.findGaps(s.From)
 	} else {
 		found.Backups, found.Gaps = s.checkBackups(), nil
 		if from := neededFrom(found.Backups); from != 0 && s.err == nil {
@@ -170,6 +171,17 @@ func (s *surveyor) sampleSize(fileSize int64) int {
 func (s *surveyor) inSample(i, n int, fileSize int64) bool {
 	size := s.sampleSize(fileSize)
 	return (i+n-s.Round*size%n)%n < size
+}
+
+// findRecords returns the backups of the series, of which those without a record are unusable. It takes one listing.
+func (s *surveyor) findRecords() []model.BaseBackup {
+	backups := slices.Clone(s.Series.Backups)
+	for i, b := range backups {
+		if b.Unusable == "" {
+			backups[i].Unusable = s.look(recordName(b.ID), nil)
+		}
+	}
+	return backups
 }
 
 // checkBackups returns the backups of the series with Unusable and BadFile brought up to date.

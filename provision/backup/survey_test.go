@@ -164,6 +164,22 @@ func TestSurveyFindsUnusableBackups(t *testing.T) {
 	}
 }
 
+func TestShortSurveyFindsEmptiedRepository(t *testing.T) {
+	s := newSurveyed(t)
+	broken := func() string {
+		const end = surveyedEnd * segment // an idle cluster has no new WAL to look for
+		request := Survey{Series: s.series, History: history, SegmentSize: segment, From: end, Through: end}
+		return must(s.open().survey(request, nil)).Backups[3].Unusable
+	}
+	if reason := broken(); reason != "" {
+		t.Fatal(reason)
+	}
+	s.remove("")
+	if reason := broken(); reason != "catalog/4.json is missing" {
+		t.Errorf("the newest backup of an empty repository is unusable because %q", reason)
+	}
+}
+
 // A record that cannot be read neither hides the other backups nor lets an expiry delete what it may need.
 func TestUnreadableRecord(t *testing.T) {
 	s := newSurveyed(t)

@@ -39,6 +39,7 @@ type surveyState struct {
 	verified model.LSN // the last survey has covered the WAL before it
 	inputs   uint64    // a version of what calls for a full survey when it changes
 	fullDue  time.Duration
+	shortDue time.Duration // a slow full survey postpones the next, but an emptied repository must be found as soon
 	took     time.Duration // by the last full survey
 	round    int
 	named    []string      // see namedAsDamaged
@@ -64,7 +65,8 @@ func (w *watcher) verify(ctx context.Context, failing bool) error {
 	w.named = w.namedAsDamaged()
 	inputs := service.Version(backupIDs(series.Backups), accessChanged, failing, len(w.cluster.Unarchived), w.named)
 	full := len(series.Backups) > 0 && (inputs != w.inputs || clock.SinceBoot() >= w.fullDue)
-	if !full && !w.awaits(w.written) {
+	due := len(series.Backups) > 0 && clock.SinceBoot() >= w.shortDue
+	if !full && !due && !w.awaits(w.written) {
 		return nil
 	}
 	through, err := archive.ArchivedThrough(w.pg.PGData(), w.written, int64(w.segmentSize))
@@ -72,9 +74,12 @@ func (w *watcher) verify(ctx context.Context, failing bool) error {
 		return err
 	}
 	usable := slices.ContainsFunc(series.Backups, func(b model.BaseBackup) bool { return b.Unusable == "" })
-	if !full && !w.blocked && usable && through > w.verified && w.awaits(through) {
-		found, err := w.survey(ctx, backup.Survey{From: w.verified, Through: through})
-		full = err != nil || len(found.Gaps) > 0
+	if !full && !w.blocked && usable && (due || through > w.verified && w.awaits(through)) {
+		found, err := w.survey(ctx, backup.Survey{
+			Series: model.Series{Backups: series.Backups}, From: w.verified, Through: through,
+		})
+		_, lost := newDamage(series, found)
+		full, w.shortDue = err != nil || len(found.Gaps)+len(lost) > 0, clock.SinceBoot()+w.surveyInterval()
 	}
 	if full {
 		if inputs != w.inputs {
@@ -102,6 +107,13 @@ func (w *watcher) namedAsDamaged() []string {
 	return names
 }
 
+// surveyInterval returns the longest time between two surveys of any kind.
+func (w *watcher) surveyInterval() time.Duration {
+	w.keeper.mu.Lock()
+	defer w.keeper.mu.Unlock()
+	return max(w.cluster.Spec.Backup.DataLossLimit(), time.Duration(w.keeper.primaries)*surveySpacing)
+}
+
 // surveyAll runs a full survey, records what has changed, and schedules the next one.
 func (w *watcher) surveyAll(ctx context.Context, stored model.Series, through model.LSN) error {
 	known, began := stored, clock.SinceBoot()
@@ -119,11 +131,8 @@ func (w *watcher) surveyAll(ctx context.Context, stored model.Series, through mo
 	if err == nil && !request.Light {
 		w.sampleAt = began + maxSurveyInterval
 	}
-	now := clock.SinceBoot()
-	w.keeper.mu.Lock()
-	interval := max(w.cluster.Spec.Backup.DataLossLimit(), time.Duration(w.keeper.primaries)*surveySpacing)
-	w.keeper.mu.Unlock()
-	w.took = now - began
+	now, interval := clock.SinceBoot(), w.surveyInterval()
+	w.took, w.shortDue = now-began, now+interval
 	w.fullDue = now + min(max(interval, 20*w.took), maxSurveyInterval)
 	if w.troubles++; err != nil || found.Broken() != "" {
 		w.fullDue = now + backoff.Delay(w.troubles, time.Second, min(interval, maxSurveyInterval)/4)
