@@ -20,7 +20,8 @@ func primaryFailed(v *View, primary *Member) (reason string, failed bool) {
 	}
 	silence := fmt.Sprintf("no heartbeat from %s (host %s) for %s",
 		primary.Instance, primary.Host, primary.Age.Round(TickInterval))
-	if primary.HostStatus.Silence > primary.Age {
+	// A new Raft leader may have missed its predecessor for a little longer than that host's heartbeats.
+	if host := primary.HostStatus; !host.Unheard && host.Silence > 2*primary.Age {
 		silence = fmt.Sprintf("%s (host %s) sends heartbeats but receives nothing", primary.Instance, primary.Host)
 	}
 	probes, probed := mergeProbes(v, primary)
