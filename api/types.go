@@ -333,7 +333,7 @@ type LiveStatus struct {
 	PoolerError string `json:"poolerError,omitempty"`
 	// PubSub is the state of the declared publications and subscriptions on a primary.
 	PubSub []model.PubSubReport `json:"pubSub,omitempty"`
-	// Volumes has the use of the instance's volumes, in steps of one percent. It is empty until that is measured.
+	// Volumes has the use of the instance's volumes, to about one percent. It is empty until that is measured.
 	Volumes []model.VolumeUsage `json:"volumes,omitempty"`
 	// Collations compares the host's C library and ICU with those that the indexes were built with.
 	Collations model.CollationReport `json:"collations,omitzero"`

@@ -90,13 +90,16 @@ type VolumeUsage struct {
 	// Pool is set if the volume is Enforced. Otherwise it is a plain directory, and UsedBytes may exceed SizeBytes.
 	Pool      string `json:"pool,omitempty"`
 	Enforced  bool   `json:"enforced,omitempty"`
-	SizeBytes int64  `json:"sizeBytes"`
+	SizeBytes int64  `json:"sizeBytes"` // 0 for a directory without a declared size
 	UsedBytes int64  `json:"usedBytes"` // includes the file system's own structures if Enforced
 }
 
-// Percent returns the share in use, rounded down.
+// Percent returns the share in use, rounded down, or 0 if there is no size.
 func (u VolumeUsage) Percent() int {
-	return int(100 * float64(u.UsedBytes) / float64(max(u.SizeBytes, 1)))
+	if u.SizeBytes == 0 {
+		return 0
+	}
+	return int(100 * float64(u.UsedBytes) / float64(u.SizeBytes))
 }
 
 // NearlyFull reports whether the volume deserves a warning.

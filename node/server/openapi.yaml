@@ -3845,7 +3845,7 @@ components:
         secondRepository: {$ref: '#/components/schemas/ArchiveStatus', description: '`secondRepository` is the same for the second one.'}
         poolerError: {type: string, description: '`poolerError` is the reason why a pooler on the instance''s host does not work, or why the primary cannot serve one.'}
         pubSub: {type: array, items: {$ref: '#/components/schemas/PubSubReport'}, description: '`pubSub` is the state of the declared publications and subscriptions on a primary.'}
-        volumes: {type: array, items: {$ref: '#/components/schemas/VolumeUsage'}, description: '`volumes` has the use of the instance''s volumes, in steps of one percent. It is empty until that is measured.'}
+        volumes: {type: array, items: {$ref: '#/components/schemas/VolumeUsage'}, description: '`volumes` has the use of the instance''s volumes, to about one percent. It is empty until that is measured.'}
         collations: {$ref: '#/components/schemas/CollationReport', description: '`collations` compares the host''s C library and ICU with those that the indexes were built with.'}
         vacuumBlocker: {type: string, description: '`vacuumBlocker` is the replication slot on the primary that keeps VACUUM from removing dead rows.'}
         logicalSlots: {type: array, items: {$ref: '#/components/schemas/SlotReport'}, description: '`logicalSlots` is the state of the cluster''s logical slots on this instance.'}

@@ -24,8 +24,10 @@ func (s Sources) addInstances(b *batch, caller model.Caller) {
 		addResources(b, o, l)
 		for _, u := range s.Volumes(o.Instance) {
 			l := l.with("volume", string(u.Kind)).with("enforced", strconv.FormatBool(u.Enforced))
-			b.gauge("instance_volume_size_bytes", "Size of the data or WAL volume.", float64(u.SizeBytes), l)
-			b.gauge("instance_volume_used_bytes", "Use of that volume, in steps of one percent.", float64(u.UsedBytes), l)
+			if u.SizeBytes > 0 {
+				b.gauge("instance_volume_size_bytes", "Size of the data or WAL volume.", float64(u.SizeBytes), l)
+			}
+			b.gauge("instance_volume_used_bytes", "Use of that volume, to about one percent.", float64(u.UsedBytes), l)
 		}
 		if o.Connections != nil && o.Postgres != nil { // otherwise the values from SQL are outdated
 			addSessions(b, o, l)

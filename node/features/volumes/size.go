@@ -2,6 +2,7 @@ package volumes
 
 import (
 	"cmp"
+	"math/bits"
 
 	"github.com/pgctl/pgctl/model"
 )
@@ -67,8 +68,13 @@ func (s sizing) grown() int64 {
 	return size
 }
 
-// inSteps rounds the use of u down to a whole percent, so that the reports of an idle instance do not change.
+// inSteps rounds the use of u down to a whole percent, so that the reports of an idle instance do not change. A
+// directory has no such scale, and one that is far below its declared size would show as empty: it keeps seven bits.
 func inSteps(u model.VolumeUsage) model.VolumeUsage {
-	u.UsedBytes = int64(u.Percent()) * (u.SizeBytes/100 + 1)
+	if u.Enforced || u.Percent() > 50 {
+		u.UsedBytes = int64(u.Percent()) * (u.SizeBytes/100 + 1)
+	} else if shift := bits.Len64(uint64(u.UsedBytes)) - 7; shift > 0 {
+		u.UsedBytes = u.UsedBytes >> shift << shift
+	}
 	return u
 }

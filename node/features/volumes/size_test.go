@@ -45,3 +45,12 @@ func TestDeclaredSizeComesBeforeAnAutomaticStep(t *testing.T) {
 		t.Errorf("the second target is %d, want a quarter more", s.target())
 	}
 }
+
+func TestUsageOfDirectoriesIsRoundedByItsOwnSize(t *testing.T) {
+	for _, size := range []int64{0, 100 << 30} {
+		u := inSteps(model.VolumeUsage{SizeBytes: size, UsedBytes: 47<<20 + 8192})
+		if u.UsedBytes != 47<<20 || u.NearlyFull() {
+			t.Errorf("47 MiB of %d: %+v", size, u)
+		}
+	}
+}

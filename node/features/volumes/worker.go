@@ -265,8 +265,9 @@ func (w *worker) usageOf(s *volumeState, sizes sizeCache) (u model.VolumeUsage, 
 			Kind: s.kind, Pool: s.volume.PoolName, Enforced: true, SizeBytes: s.volume.Size, UsedBytes: used,
 		}, err == nil
 	}
-	u = model.VolumeUsage{Kind: s.kind, SizeBytes: w.cluster.VolumeBytes(s.kind)}
-	if u.SizeBytes == 0 || w.cluster.Spec.Volume(s.kind).Size == "" {
+	if u.Kind = s.kind; w.cluster.Spec.Volume(s.kind).Size != "" {
+		u.SizeBytes = w.cluster.VolumeBytes(s.kind)
+	} else if s.kind != model.DataVolume {
 		return u, false
 	}
 	measured := sizes(w.name)
