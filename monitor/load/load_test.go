@@ -152,6 +152,8 @@ func TestQueryName(t *testing.T) {
 		`select "a 'b' 1" from $tag$ $$ x $tag$, a$1`:             `select "a 'b' 1" from ?, a$1`,
 		"alter role a password 'cut off":                          "alter role a password ?",
 		"do $$ begin perform 1; end $$":                           "do ?",
+		`select 'a\' secret ', 4111`:                              "select ?",
+		`select a like $1 ESCAPE '\' from t`:                      "select a like ? ESCAPE ? from t",
 		"select $":                                                "select $",
 		"select größe from \xff":                                  "select größe from \uFFFD",
 		"select date'2026-01-01', x'ff' || U&'d\\0061' from note": "select date? || U&? from note",
@@ -172,8 +174,12 @@ func FuzzQueryName(f *testing.F) {
 		if name := QueryName(text, true); len(name) > nameHead+nameTail+20 || !utf8.ValidString(name) {
 			t.Errorf("%q", name)
 		}
-		if name := QueryName("select '"+strings.ReplaceAll(text, "'", "''")+"' as a", false); name != "select ? as a" {
-			t.Errorf("%q", name)
+		// With standard_conforming_strings, and without.
+		for _, quote := range []*strings.Replacer{strings.NewReplacer("'", "''"), strings.NewReplacer("'", `\'`, `\`, `\\`)} {
+			name := QueryName("select '"+quote.Replace(text)+"' as a", false)
+			if name != "select ? as a" && (name != "select ?" || !strings.ContainsAny(text, `\'`)) {
+				t.Errorf("%q", name)
+			}
 		}
 	})
 }

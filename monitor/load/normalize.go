@@ -62,6 +62,10 @@ func normalize(text string) string {
 			out = append(out, text[:n]...)
 		case constantLength(text) > 0:
 			n = constantLength(text)
+			// Without standard_conforming_strings, the string would go on. LIKE ... ESCAPE '\' is common, and certain.
+			if c == '\'' && n != stringLength(text, true) && !endsInEscape(out) {
+				n = len(text)
+			}
 			constant()
 		case c == ')' || c == ',':
 			n, out = 1, append(bytes.TrimRight(out, " "), c)
@@ -73,6 +77,11 @@ func normalize(text string) string {
 		}
 	}
 	return strings.TrimRight(string(out), " ;")
+}
+
+func endsInEscape(text []byte) bool {
+	const keyword = " escape "
+	return bytes.EqualFold(text[max(len(text)-len(keyword), 0):], []byte(keyword))
 }
 
 // constantLength returns the length of the string, number or parameter with which text begins, or 0.
