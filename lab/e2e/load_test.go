@@ -132,6 +132,7 @@ func TestLoadHistoryThroughUpgradeAndHostLoss(t *testing.T) {
 	if whole.Seconds <= 60 || whole.Seconds >= int64(to.Sub(from).Seconds()) || row.Calls == 0 {
 		t.Fatalf("the range must have samples of both versions, and a gap for the upgrade: %s", toJSON(whole))
 	}
+	wantOutput(t, toJSON(whole.Marks), "the upgrade has ended")
 
 	killHost(t, recorder)
 	eventually(t, "the lost host's part is a gap", func() (bool, string) {

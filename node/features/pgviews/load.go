@@ -244,6 +244,9 @@ func (l Loads) gather(ctx context.Context, hosts []string, cluster string, asked
 	}
 }
 
+// replacesPrimary has the operations after which the history of timelines begins again.
+var replacesPrimary = []model.OperationKind{model.OpRestore, model.OpUpgrade, model.OpCutover}
+
 // marks returns the newest changes of the manifest, changes of the primary and backups that the store still knows.
 func marks(state *raftstore.State, c *model.Cluster, from, to time.Time) []pgview.Mark {
 	all := []pgview.Mark{}
@@ -263,8 +266,17 @@ func marks(state *raftstore.State, c *model.Cluster, from, to time.Time) []pgvie
 			add(record.At, "primary", "new primary: "+record.Reason)
 		}
 	}
-	for _, b := range slices.Concat(c.BackupState().Backups, c.For(true).BackupState().Backups) {
-		add(b.Finished, "backup", fmt.Sprintf("backup %s of %s has ended", b.ID, b.Instance))
+	for _, op := range state.Operations(c.Name) {
+		if op.Phase == model.OpSucceeded && slices.Contains(replacesPrimary, op.Kind) {
+			add(op.Finished, "primary", fmt.Sprintf("the %s has ended", op.Kind))
+		}
+	}
+	for _, series := range state.History(c.Name, c.Team) {
+		for _, b := range series.Backups {
+			if series.ClusterID == c.ID {
+				add(b.Finished, "backup", fmt.Sprintf("backup %s of %s has ended", b.ID, b.Instance))
+			}
+		}
 	}
 	slices.SortStableFunc(all, func(a, b pgview.Mark) int { return a.Time.Compare(b.Time) })
 	return all[max(len(all)-maxMarks, 0):]
