@@ -76,7 +76,7 @@ func (w *watcher) verify(ctx context.Context, failing bool) error {
 	usable := slices.ContainsFunc(series.Backups, func(b model.BaseBackup) bool { return b.Unusable == "" })
 	if !full && !w.blocked && usable && (due || through > w.verified && w.awaits(through)) {
 		found, err := w.survey(ctx, backup.Survey{
-			Series: model.Series{Backups: series.Backups}, From: w.verified, Through: through,
+			Series: model.Series{Backups: series.Backups}, From: max(w.verified, 1), Through: through,
 		})
 		_, lost := newDamage(series, found)
 		full, w.shortDue = err != nil || len(found.Gaps)+len(lost) > 0, clock.SinceBoot()+w.surveyInterval()
