@@ -283,6 +283,9 @@ func (h *healthChecker) checkPrimary(primary *model.Instance) {
 		}))
 		p.Message = "the new cluster is waiting for its standbys"
 		p.Reason = fmt.Sprintf("connections are allowed once %s", standbysCaughtUp(h.Cluster.Spec.Acks()))
+		if h.Cluster.Spec.Instances == 1 {
+			p.Message, p.Reason = "the new cluster is about to accept connections", ""
+		}
 		p.WaitingFor = h.refsExcept(primary.Incarnation)
 	case !live.Open:
 		p.Message = "primary " + primary.Name + " is not accepting connections"

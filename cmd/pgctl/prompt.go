@@ -106,7 +106,7 @@ func reminding(printf func(string, ...any)) func(string, ...any) {
 	timer = time.AfterFunc(remindInterval, func() {
 		terminal.Lock()
 		defer terminal.Unlock()
-		printf("still at work, %s after: %s", time.Since(since).Round(time.Second), last)
+		printf("still working; last message %s ago: %s", time.Since(since).Round(time.Second), last)
 		timer.Reset(remindInterval)
 	})
 	return func(format string, args ...any) {

@@ -17,8 +17,9 @@ func TestLongStepIsNotSilent(t *testing.T) {
 		time.Sleep(20 * time.Second)
 		progress("done")
 		want := []string{
-			"still at work, 8s after: connecting", "db1: install PostgreSQL",
-			"still at work, 8s after: db1: install PostgreSQL", "still at work, 16s after: db1: install PostgreSQL", "done",
+			"still working; last message 8s ago: connecting", "db1: install PostgreSQL",
+			"still working; last message 8s ago: db1: install PostgreSQL",
+			"still working; last message 16s ago: db1: install PostgreSQL", "done",
 		}
 		if !slices.Equal(lines, want) {
 			t.Errorf("%q", lines)

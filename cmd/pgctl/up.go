@@ -125,11 +125,11 @@ func (s *session) up(ctx context.Context, opts fleet.UpOptions) (fleet.UpResult,
 	}
 	result, err := fleet.Up(ctx, opts)
 	if err == nil && !opts.DryRun {
-		next := "apply -f shop.yaml --wait"
+		next := "apply -f FILE --wait"
 		if opts.Reinitialize {
 			next = "backup recover --kit FILE --dry-run"
 		}
-		s.progressf("%s is running: %d hosts, %d servers\n\nTry: %s hosts; %[4]s %s",
+		s.progressf("%s is running: %d hosts, %d servers\n\nTry: %s %s; %[4]s doctor",
 			result.Name, result.Hosts, result.Servers, commandPrefix(result.Name, result.CurrentContext), next)
 	}
 	return result, err
