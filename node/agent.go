@@ -409,7 +409,7 @@ func (a *agent) maybeReconcile(task Task) {
 	default:
 		return
 	}
-	awaited := key != a.reconciled // somebody may be waiting for the report that the spec is in effect
+	awaited := key != a.reconciled // a client may be waiting for the report that the spec is in effect
 	a.reconciled, a.reconciledAt = key, now
 	var result chan error
 	select {
