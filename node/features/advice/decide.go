@@ -31,6 +31,7 @@ type cluster struct {
 
 	removed      string // the last instance that has left the cluster, if any
 	sinceRemoval time.Duration
+	logged       time.Duration // how far back the event log would tell of a removal
 }
 
 type member struct {

@@ -17,7 +17,7 @@ var now = time.Date(2026, 3, 14, 0, 0, 0, 0, time.UTC)
 
 // quiet returns a cluster of two instances that deserves no advice, and on which everything can be checked.
 func quiet() cluster {
-	c := cluster{unusedAfter: 14 * day}
+	c := cluster{unusedAfter: 14 * day, logged: 30 * day}
 	for n := range 2 {
 		m := member{name: fmt.Sprint("shop-", n), incarnation: model.Incarnation(fmt.Sprint("aaaaaaa", n)), primary: n == 0}
 		m.instanceFacts = instanceFacts{
@@ -91,6 +91,7 @@ func TestUnusedNeedsEveryInstance(t *testing.T) {
 		{"foreign standby", func(_ *cluster, _, s *member) { s.Standbys = []string{"dr"} }, "unchecked: outside"},
 		{"scaled down", func(c *cluster, _, _ *member) { c.removed, c.sinceRemoval = "shop-2", day }, "unchecked: shop-2"},
 		{"long ago", func(c *cluster, _, _ *member) { c.removed, c.sinceRemoval = "shop-2", 15*day }, "DROP INDEX"},
+		{"short log", func(c *cluster, _, _ *member) { c.logged = 3 * day }, "unchecked: reaches back only 3 days"},
 		{"standby cluster", func(_ *cluster, p, _ *member) { p.InRecovery = true }, "unchecked: it follows"},
 		{"used twin", func(_ *cluster, p, _ *member) { // dropping both would leave queries with none
 			p.Databases[0].Indexes = append(p.Databases[0].Indexes, index{OID: 2, Name: "twin", Valid: true})
@@ -109,14 +110,24 @@ func TestVacuumNeedsCause(t *testing.T) {
 		{"merely due", func(*cluster, *member, *member) {}, ""},
 		{"session", held(holder{Kind: heldBySession, Name: "7", Database: "app", Since: old}), "pid = 7"},
 		{"young session", held(holder{Kind: heldBySession, Database: "app", Age: 1e8, Since: now.Add(-2 * time.Minute)}), ""},
+		{"dump", held(holder{Kind: heldBySession, Name: "7", Age: 1e7, Since: old, Statement: now}), "pid = 7"},
 		{"other database", held(holder{Kind: heldBySession, Database: "other", Since: old}), ""},
 		{"prepared", held(holder{Kind: heldByPrepared, Name: `a'\`, Database: "app", Since: old}), `PREPARED E'a''\\';`},
 		{"slot", held(holder{Kind: heldBySlot, Name: "dr", Age: 1e7}), "pg_drop_replication_slot('dr')"},
+		{"declared slot", func(c *cluster, p, _ *member) {
+			c.spec.Slots, p.Holders = map[string]model.Slot{"dr": {}}, []holder{{Kind: heldBySlot, Name: "dr", Age: 1e7}}
+		}, "remove the slot from spec.patroni.slots"},
 		{"member's slot", held(holder{Kind: heldBySlot, Name: "pgctl_aaaaaaa1", Age: 1e7}), "queries on shop-1"},
 		{"current slot", held(holder{Kind: heldBySlot, Name: "dr", Age: 100}), ""},
 		{"logical slot", held(holder{Kind: heldByCatalog, Name: "cdc", Age: 1e7}), ""},
 		{"by schedule", func(_ *cluster, p, _ *member) { p.Databases[0].Tables[0].Off = true }, ""},
 		{"off", func(_ *cluster, p, _ *member) { p.Databases[0].Tables[0] = table{AllOff: true} }, `autovacuum: "on"`},
+		{"off after a failover", func(_ *cluster, p, _ *member) {
+			p.Databases[0].Tables[0], p.PrimarySince = table{Off: true}, now.Add(-day)
+		}, "unchecked: was promoted"},
+		{"off after a reset", func(_ *cluster, p, _ *member) {
+			p.Databases[0].Tables[0], p.Databases[0].Reset = table{Off: true}, now.Add(-day)
+		}, "unchecked: statistics reset"},
 		{"slow", func(_ *cluster, p, _ *member) { p.Vacuums = []vacuum{{"app", 1, old}} }, "on t for 3 hours"},
 		{"no worker", func(_ *cluster, p, _ *member) { p.Vacuums = []vacuum{{"app", 2, old}} }, `cost_limit: "800"`},
 		{"free worker", func(_ *cluster, p, _ *member) { p.Vacuums, p.Workers = []vacuum{{"app", 2, old}}, 2 }, ""},

@@ -21,11 +21,13 @@ type instanceFacts struct {
 	InRecovery bool      `json:"inRecovery"`
 	// CountingSince is the last start or crash. Statistics may be older, but not without a gap.
 	CountingSince time.Time `json:"countingSince"`
-	Standbys      []string  `json:"standbys"` // application names of those that stream from it
-	Holders       []holder  `json:"holders"`  // the oldest few
-	Workers       int       `json:"workers"`  // autovacuum_max_workers
-	CostLimit     int       `json:"costLimit"`
-	Vacuums       []vacuum  `json:"vacuums"` // by autovacuum
+	// PrimarySince is the last start, crash or promotion. Of earlier vacuums there may be no record.
+	PrimarySince time.Time `json:"primarySince"`
+	Standbys     []string  `json:"standbys"` // application names of those that stream from it
+	Holders      []holder  `json:"holders"`  // the oldest few
+	Workers      int       `json:"workers"`  // autovacuum_max_workers
+	CostLimit    int       `json:"costLimit"`
+	Vacuums      []vacuum  `json:"vacuums"` // by autovacuum
 }
 
 // Kinds of holders.
@@ -45,6 +47,8 @@ type holder struct {
 	Database string    `json:"database"` // empty for all
 	Age      int64     `json:"age"`      // of its oldest transaction ID
 	Since    time.Time `json:"since"`    // zero for slots and standbys
+	// Statement is when a session began its last statement. Its snapshot or transaction ID need not be older.
+	Statement time.Time `json:"statement,omitzero"`
 }
 
 type vacuum struct {

@@ -30,7 +30,7 @@ func (r *report) checkIndexes(db database) {
 			a := api.Advice{
 				Kind: api.AdviceInvalidIndex, Database: db.Name, Summary: "index " + i.Name + " is invalid",
 				Evidence: []string{"no query can use it, and no command is building it on " + i.Table},
-				Action:   "Rebuild it, or drop it if nobody misses it. A unique index first needs unique rows.",
+				Action:   "Rebuild it, or drop it if no query needs it. A unique index first needs unique rows.",
 				SQL:      "REINDEX INDEX CONCURRENTLY " + i.Name + ";",
 			}
 			if at >= 0 {
@@ -87,6 +87,9 @@ func (r *report) checkUnused(db database, i index, drop string) {
 	}
 	if r.removed != "" && r.sinceRemoval < r.unusedAfter {
 		doubt = cmp.Or(doubt, r.removed+" was removed "+span(r.sinceRemoval)+" ago, and its statistics with it")
+	} else if r.logged < r.unusedAfter {
+		doubt = cmp.Or(doubt, "the event log reaches back only "+span(r.logged)+
+			", and an instance that used them may have been removed before")
 	}
 	if doubt != "" {
 		r.skip("unused indexes in database "+db.Name, "%s", doubt)

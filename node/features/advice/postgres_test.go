@@ -2,6 +2,8 @@ package advice
 
 import (
 	"context"
+	"encoding/json"
+	"errors"
 	"fmt"
 	"log/slog"
 	"os"
@@ -18,7 +20,10 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/api/pgview"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/monitor"
+	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 	"github.com/pgctl/pgctl/provision/process"
 )
@@ -26,7 +31,8 @@ import (
 // testServer is a PostgreSQL instance with the database app. It listens only on a Unix socket.
 type testServer struct {
 	*testing.T
-	pg *control.Instance
+	pg         *control.Instance
+	credential *syscall.Credential
 }
 
 func (s testServer) must(err error) {
@@ -47,32 +53,47 @@ func startServer(t *testing.T, version model.PostgresVersion) testServer {
 	})
 	s.must(err)
 	s.must(os.MkdirAll(s.pg.Dir(), 0o755))
-	var credential *syscall.Credential
 	if os.Getuid() == 0 {
 		owner, err := user.Lookup("postgres")
 		s.must(err)
 		uid, _ := strconv.Atoi(owner.Uid)
 		gid, _ := strconv.Atoi(owner.Gid)
-		credential = &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}
+		s.credential = &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}
 		s.must(os.Chown(dir, uid, gid))
 		s.must(os.Chown(s.pg.Dir(), uid, gid))
 	}
-	command := func(program string, args ...string) *exec.Cmd {
-		c := exec.Command(filepath.Join(version.Bin, program), append([]string{"-D", s.pg.PGData()}, args...)...)
-		c.Dir, c.SysProcAttr = "/", &syscall.SysProcAttr{Credential: credential}
-		return c
-	}
-	s.must(command("initdb", "-U", "pgctl", "-A", "trust", "-E", "UTF8", "--no-locale", "--no-sync").Run())
-	postmaster := command("postgres", "-k", dir, "-p", "5432", "--listen_addresses=", "--fsync=off",
-		"--autovacuum_naptime=1d", "--max_prepared_transactions=1")
-	s.must(postmaster.Start())
-	t.Cleanup(func() {
-		s.must(s.pg.Processes.KillAll(context.Background(), s.pg.PGData()))
-		_ = postmaster.Wait() // reports the signal
-	})
+	s.run("initdb", s.pg.PGData(), "-U", "pgctl", "-A", "trust", "-E", "UTF8", "--no-locale", "--no-sync")
+	s.start(s.pg.PGData(), "5432")
 	s.await("PostgreSQL runs", s.runs)
 	s.session("postgres", "create database app")
 	return s
+}
+
+func (s testServer) command(program, data string, args ...string) *exec.Cmd {
+	c := exec.Command(filepath.Join(s.pg.Version.Bin, program), append([]string{"-D", data}, args...)...)
+	c.Dir, c.SysProcAttr = "/", &syscall.SysProcAttr{Credential: s.credential}
+	return c
+}
+
+func (s testServer) run(program, data string, args ...string) {
+	s.Helper()
+	if out, err := s.command(program, data, args...).CombinedOutput(); err != nil {
+		s.Fatalf("%s: %v\n%s", program, err, out)
+	}
+}
+
+// start runs a postmaster whose autovacuum does nothing.
+func (s testServer) start(data, port string) {
+	postmaster := s.command("postgres", data, "-k", s.pg.SocketDir, "-p", port, "--listen_addresses=", "--fsync=off",
+		"--autovacuum_naptime=1d", "--autovacuum_freeze_max_age=2000000000", "--max_prepared_transactions=1",
+		"--wal_level=logical", "--hot_standby_feedback=on", "--wal_receiver_status_interval=1")
+	s.must(postmaster.Start())
+	ended := make(chan error, 1)
+	go func() { ended <- postmaster.Wait() }()
+	s.Cleanup(func() {
+		s.must(s.pg.Processes.KillAll(context.Background(), data))
+		<-ended
+	})
 }
 
 func (s testServer) runs() bool {
@@ -106,10 +127,17 @@ func (s testServer) session(database string, statements ...string) *pgx.Conn {
 // advise returns the advice as it will be after a time in which nothing happens.
 func (s testServer) advise(after time.Duration) api.ClusterAdvice {
 	s.Helper()
+	return s.adviseAt(time.Now().Add(after))
+}
+
+func (s testServer) adviseAt(moment time.Time) api.ClusterAdvice {
+	s.Helper()
 	found, err := surveyPostgres(s.Context(), s.pg)
 	s.must(err)
-	found.Now, found.Volumes = found.Now.Add(after), []volume{grown(100, 0, 0, 0, 0, 0)}
-	return decide(cluster{unusedAfter: 14 * day, members: []member{{name: "shop-0", primary: true, survey: found}}})
+	found.Now, found.Volumes = moment, []volume{grown(100, 0, 0, 0, 0, 0)}
+	return decide(cluster{
+		unusedAfter: 14 * day, logged: 30 * day, members: []member{{name: "shop-0", primary: true, survey: found}},
+	})
 }
 
 // want compares the SQL of the advice, and then follows it.
@@ -146,12 +174,16 @@ func TestPostgres(t *testing.T) {
 			// The owner of a database can shadow the catalog, and make that the default.
 			s.session("app", `create function format(text, name, name) returns text language sql as 'select (1/0)::text';
 				create view pg_index as select 1; alter database app set search_path = public, pg_catalog`)
+			sampler := s.startSampler()
 			s.want(s.advise(0))
 			s.testDuplicates()
+			s.testForgedCatalog()
 			s.testInvalid()
 			s.testSequences()
 			s.testVacuum()
 			s.testUnused()
+			s.testVolume(sampler)
+			s.testSlotsAndWraparound()
 		})
 	}
 }
@@ -178,6 +210,17 @@ func (s testServer) testDuplicates() {
 	}
 	s.want(s.advise(0), want...)
 	s.want(s.advise(0))
+}
+
+func (s testServer) testForgedCatalog() {
+	s.session("app", `create index forged on d (a); create function pg_catalog.format(text, name, name) returns text
+		language sql as 'select repeat($3, 100000)'`)
+	found, err := surveyPostgres(s.Context(), s.pg)
+	if text, _ := json.Marshal(found); err != nil || len(text) > peer.BodyLimit {
+		s.Fatalf("the survey has %d bytes (%v)", len(text), err)
+	}
+	s.wantUnchecked(s.advise(0), "too many findings")
+	s.session("app", "drop index forged; drop function pg_catalog.format(text, name, name)")
 }
 
 func (s testServer) testInvalid() {
@@ -217,13 +260,25 @@ func (s testServer) testSequences() {
 	s.want(s.advise(0))
 }
 
-const flush = "select pg_stat_force_next_flush()"
+const (
+	flush = "select pg_stat_force_next_flush()"
+	churn = "insert into q select generate_series(1, 20000); delete from q"
+)
 
 func (s testServer) testVacuum() {
-	const churn = "insert into q select generate_series(1, 20000); delete from q"
 	s.session("app", "create table q (a int) with (autovacuum_enabled = off)", churn, flush)
-	s.want(s.advise(0), "ALTER TABLE public.q RESET (autovacuum_enabled);")
+	s.wantUnchecked(s.advise(day), "started, was promoted") // a nightly job may have vacuumed it before
+	s.want(s.advise(3*day), "ALTER TABLE public.q RESET (autovacuum_enabled);")
 	s.want(s.advise(2 * time.Hour))
+
+	// An old transaction in READ COMMITTED holds nothing back with a statement that has only just begun.
+	batch := s.session("app", "begin; select 1")
+	locker := s.session("app", "select pg_advisory_lock(1)", "vacuum q", churn, flush)
+	moment, ended := time.Now().Add(longRunning), make(chan error)
+	go func() { _, err := batch.Exec(s.Context(), "select pg_advisory_xact_lock(1); commit"); ended <- err }()
+	s.await("the statement runs", func() bool { return len(s.advise(2*time.Hour).Advice) == 1 })
+	s.want(s.adviseAt(moment))
+	s.must(errors.Join(locker.Close(s.Context()), <-ended))
 
 	s.session("app", "begin; select pg_current_xact_id(); prepare transaction 'it''s'", churn, flush, "vacuum q")
 	s.want(s.advise(0))
@@ -260,12 +315,7 @@ func (s testServer) testUnused() {
 		defer time.Sleep(50 * time.Millisecond) // files are dated by a coarse clock
 		return time.Now().Add(14 * day)
 	}
-	at := func(moment time.Time) api.ClusterAdvice {
-		found, err := surveyPostgres(s.Context(), s.pg)
-		s.must(err)
-		found.Now = moment
-		return decide(cluster{unusedAfter: 14 * day, members: []member{{name: "shop-0", primary: true, survey: found}}})
-	}
+	at := s.adviseAt
 	moment := almost()
 	if out := at(moment); len(out.Advice) != 1 || out.Advice[0].SQL != "DROP INDEX CONCURRENTLY public.idle;" {
 		s.Fatalf("%+v", out)
@@ -286,4 +336,92 @@ func (s testServer) testUnused() {
 		return err == nil && after.CountingSince.After(before.CountingSince)
 	})
 	s.wantUnchecked(at(moment), "crashed")
+	s.session("app", "drop table big cascade")
+}
+
+func (s testServer) startSampler() *monitor.Sampler {
+	sampler := monitor.New(monitor.Options{
+		Targets:    func() []monitor.Target { return []monitor.Target{{Name: "shop-0", Cluster: "shop"}} },
+		Locate:     func(string) (*control.Instance, error) { return s.pg, nil },
+		MemberName: func(_, name string) string { return name },
+		HistoryDir: s.TempDir(), HistoryAge: day, HistorySize: 1 << 30, Log: slog.New(slog.DiscardHandler),
+	})
+	ended := make(chan error)
+	go func() { ended <- sampler.Run(s.Context()) }()
+	s.Cleanup(func() { s.must(<-ended) })
+	return sampler
+}
+
+// testVolume has no day to wait, so it derives a history from one real sample: in ten more days, nothing is free.
+func (s testServer) testVolume(sampler *monitor.Sampler) {
+	var latest pgview.Sample
+	s.await("there is a sample", func() bool {
+		latest, _ = sampler.At("shop-0", time.Now())
+		return len(latest.Partitions) == 2 && latest.Partitions[0].Free != nil && latest.Status == pgview.StatusRunning
+	})
+	advise := func(earlier pgview.Status) api.ClusterAdvice {
+		surveyor := Surveyor{
+			Volumes: func(string) []model.VolumeUsage { return nil },
+			SampleAt: func(_ string, at time.Time) (pgview.Sample, error) {
+				sample, days := latest, float64(latest.Time.Sub(at))/float64(day)
+				sample.Time, sample.Partitions = at, slices.Clone(latest.Partitions)
+				for n, p := range sample.Partitions {
+					sample.Partitions[n].Free = new(int64(float64(*p.Free) * (1 + days/10.5)))
+				}
+				if days > 0 {
+					sample.Status = earlier
+				}
+				return sample, nil
+			},
+		}
+		c := quiet()
+		c.members[0].Volumes = surveyor.volumes("shop-0", latest.Time)
+		return decide(c)
+	}
+	out := advise(pgview.StatusRunning).Advice // data and WAL share a file system
+	if len(out) != 1 || out[0].Summary != "the data volume of shop-0 will be full in about 10 days" {
+		s.Fatalf("%+v", out)
+	}
+	s.wantUnchecked(advise(pgview.StatusStopped), "hours of history") // a clone grows steadily, too
+}
+
+// testSlotsAndWraparound abandons the slots of a standby and of a logical consumer, and skips 1.2 billion transactions.
+func (s testServer) testSlotsAndWraparound() {
+	conn, standby := s.session("app"), filepath.Join(s.pg.SocketDir, "standby")
+	s.run("pg_basebackup", standby, "-h", s.pg.SocketDir, "-p", "5432", "-U", "pgctl", "--checkpoint=fast", "--no-sync",
+		"--no-manifest", "--write-recovery-conf", "--create-slot", "--slot=dr")
+	s.start(standby, "5433")
+	s.await("the standby has sent feedback", func() (has bool) {
+		s.must(conn.QueryRow(s.Context(), "select xmin is not null from pg_replication_slots").Scan(&has))
+		return has
+	})
+	s.must(s.pg.Processes.KillAll(s.Context(), standby))
+	s.session("app", "create table q (a int)", "select pg_create_logical_replication_slot('cdc', 'pgoutput')")
+	s.run("pg_ctl", s.pg.PGData(), "stop")
+	s.run("pg_resetwal", s.pg.PGData(), "-x", strconv.Itoa(1150<<20)) // the first ID of a file in pg_xact
+	s.start(s.pg.PGData(), "5432")
+	s.await("PostgreSQL runs", s.runs)
+	s.session("app", churn, flush, "vacuum q")
+
+	expect := func(want ...string) {
+		s.Helper()
+		var got []string
+		for _, a := range s.advise(0).Advice {
+			if a.Database == "app" {
+				got = append(got, a.Summary+": "+a.SQL)
+			}
+		}
+		if !slices.Equal(got, want) {
+			s.Fatalf("got %q, want %q", got, want)
+		}
+	}
+	const few = "941 million transaction IDs are left until PostgreSQL refuses writes: "
+	const physical, logical = "SELECT pg_drop_replication_slot('dr');", "SELECT pg_drop_replication_slot('cdc');"
+	expect(few+physical+"\nVACUUM;", "vacuum cannot remove dead rows: "+physical)
+	s.session("app", physical, "VACUUM")
+	expect(few + logical + "\nVACUUM;") // it holds back only the catalogs
+	s.session("app", logical)
+	expect(few + "VACUUM;")
+	s.session("app", "VACUUM")
+	expect()
 }

@@ -4,9 +4,11 @@ package advice
 // sequencesSQL locks a user's relation. The columns are named like the JSON keys in facts.go.
 
 // serverSQL: a crash discards all statistics and dates that in pg_stat_archiver, but after the crash of a backend the
-// postmaster's start time stays. Logical replication has a database, and pg_receivewal replays nothing.
+// postmaster's start time stays. Only a primary has a WAL writer. Logical replication has a database, and pg_receivewal
+// replays nothing.
 const serverSQL = `select now(), pg_is_in_recovery() "inRecovery",
 	greatest(pg_postmaster_start_time(), (select stats_reset from pg_stat_archiver)) "countingSince",
+	coalesce((select max(backend_start) from pg_stat_activity where backend_type = 'walwriter'), now()) "primarySince",
 	current_setting('autovacuum_max_workers')::int workers,
 	coalesce(nullif(current_setting('autovacuum_vacuum_cost_limit'), '-1'),
 		current_setting('vacuum_cost_limit'))::int "costLimit",
@@ -17,13 +19,13 @@ const serverSQL = `select now(), pg_is_in_recovery() "inRecovery",
 		where a.backend_type = 'autovacuum worker' and a.xact_start is not null limit 100) vacuums,
 	array(select to_json(h) from (
 		select 'session' kind, pid::text "name", usename::text "user", datname::text "database",
-			greatest(age(backend_xid), age(backend_xmin)) age, xact_start since
+			greatest(age(backend_xid), age(backend_xmin)) age, xact_start since, query_start "statement"
 		from pg_stat_activity where backend_type = 'client backend' and xact_start is not null
 			and pid <> pg_backend_pid() and pid not in (select pid from pg_stat_progress_vacuum)
-		union all select 'prepared', gid, owner, database, age(transaction), prepared from pg_prepared_xacts
-		union all select 'slot', slot_name, '', '', age(xmin), null from pg_replication_slots
-		union all select 'catalog', slot_name, '', '', age(catalog_xmin), null from pg_replication_slots
-		union all select 'standby', application_name, '', '', age(backend_xmin), null from pg_stat_replication
+		union all select 'prepared', gid, owner, database, age(transaction), prepared, null from pg_prepared_xacts
+		union all select 'slot', slot_name, '', '', age(xmin), null, null from pg_replication_slots
+		union all select 'catalog', slot_name, '', '', age(catalog_xmin), null, null from pg_replication_slots
+		union all select 'standby', application_name, '', '', age(backend_xmin), null, null from pg_stat_replication
 	) h where age is not null order by age desc, since limit 50) holders`
 
 // crowdedSQL tells whether this session has one of the connections that are reserved for superusers.

@@ -63,7 +63,7 @@ func gather(ctx context.Context, peers *peer.Client, state *raftstore.State, c *
 		return out
 	}
 	for _, e := range state.Events(raftstore.EventFilter{Cluster: c.Name}) {
-		if e.Kind == model.EventRemoving {
+		if out.logged = max(out.logged, time.Since(e.At)); e.Kind == model.EventRemoving {
 			out.removed, out.sinceRemoval = e.Instance, time.Since(e.At)
 		}
 	}

@@ -2,6 +2,7 @@ package advice
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -30,6 +31,8 @@ const (
 	maxDatabases  = 100
 	maxIndexes    = 500 // that may deserve advice, in all databases
 	maxSequences  = 20  // likewise, in each
+	// maxDetails bounds the JSON of all databases. A superuser can forge the catalog, and so make names of any length.
+	maxDetails = peer.BodyLimit * 3 / 4
 )
 
 // Surveyor examines the instances of this host.
@@ -75,6 +78,8 @@ func (s Surveyor) volumes(instance string, now time.Time) (all []volume) {
 		sample, err := s.SampleAt(instance, now.Add(-time.Duration(n)*step))
 		if err != nil && n == 0 {
 			return nil
+		} else if n > 0 && sample.Status == pgview.StatusStopped { // it may have been cloned or restored
+			continue
 		}
 		for at, p := range sample.Partitions {
 			data, kind := sample.Partitions[0], model.VolumeKind(p.Type)
@@ -114,7 +119,7 @@ func brief(err error) string {
 // surveyPostgres has one session at a time. An error in one database, or in one part of it, does not affect the others.
 func surveyPostgres(ctx context.Context, pg *control.Instance) (survey, error) {
 	out, err := surveyServer(ctx, pg)
-	room := maxIndexes
+	room, bytes := maxIndexes, maxDetails
 	for n := range out.Databases {
 		db := &out.Databases[n]
 		if db.Problems = map[string]string{}; n == maxDatabases {
@@ -122,6 +127,7 @@ func surveyPostgres(ctx context.Context, pg *control.Instance) (survey, error) {
 			db.fail(fmt.Errorf("only %d databases are examined", maxDatabases), partIndexes, partTables, partSequences)
 		} else if db.Examine {
 			db.examine(ctx, pg, out.InRecovery, room)
+			bytes -= db.limitTo(bytes)
 			room -= len(db.Indexes)
 		}
 	}
@@ -155,6 +161,16 @@ func (db *database) fail(err error, parts ...string) {
 			db.Problems[part] = brief(err)
 		}
 	}
+}
+
+// limitTo drops the lists of db if its JSON has more than limit bytes, and otherwise returns that size.
+func (db *database) limitTo(limit int) int {
+	if text, err := json.Marshal(db); err == nil && len(text) <= limit {
+		return len(text)
+	}
+	db.Indexes, db.Tables, db.Sequences = nil, nil, nil
+	db.fail(errors.New("there are too many findings to report"), partIndexes, partTables, partSequences)
+	return 0
 }
 
 func (db *database) examine(ctx context.Context, pg *control.Instance, standby bool, room int) {

@@ -15,6 +15,8 @@ const (
 	longRunning = time.Hour
 	oldHorizon  = 1_000_000 // transaction IDs
 
+	scheduledWithin = 2 * day // a table without autovacuum that was vacuumed since then has a schedule
+
 	idRange = 1<<31 - 1     // the age at which transaction and multixact IDs wrap around
 	fewIDs  = 1_000_000_000 // left; five times the age at which autovacuum freezes by default has then passed
 
@@ -45,11 +47,18 @@ func (r *report) checkWraparound(db database) {
 	r.add(a)
 }
 
-// oldestHolder ignores young transactions: their snapshots are as old as any transaction that was running.
+// isOld reports whether h is known to have held its horizon for long. The snapshot of a young transaction is as old as
+// any transaction that was running, and an old one in READ COMMITTED takes a new snapshot for each statement.
+func (h holder) isOld(now time.Time) bool {
+	if h.Since.IsZero() {
+		return h.Age >= oldHorizon
+	}
+	return now.Sub(h.Since) >= longRunning && (now.Sub(h.Statement) >= longRunning || h.Age >= oldHorizon)
+}
+
 func (r *report) oldestHolder(db database, match func(holder) bool) (holder, bool) {
 	all := slices.DeleteFunc(slices.Clone(r.primary.Holders), func(h holder) bool {
-		return h.Database != "" && h.Database != db.Name || !match(h) ||
-			h.Since.IsZero() && h.Age < oldHorizon || !h.Since.IsZero() && r.primary.Now.Sub(h.Since) < longRunning
+		return h.Database != "" && h.Database != db.Name || !match(h) || !h.isOld(r.primary.Now)
 	})
 	if len(all) == 0 {
 		return holder{}, false
@@ -76,6 +85,10 @@ func (r *report) describe(h holder) (fact, action, sql string) {
 		standby = cmp.Or(standby, h.Name)
 		return "standby " + standby + " " + holds,
 			"End the long queries on " + standby + ", or start or remove it if it is down.", ""
+	}
+	if _, declared := r.spec.Slots[h.Name]; declared { // pgctl would create it again
+		return "replication slot " + h.Name + " " + holds,
+			"Let its consumer catch up. If that is gone for good, remove the slot from spec.patroni.slots.", ""
 	}
 	return "replication slot " + h.Name + " " + holds,
 		"Let its consumer catch up. Drop the slot only if that is gone for good.",
@@ -105,7 +118,10 @@ func (r *report) checkVacuum(db database) {
 		switch {
 		case held && t.Vacuumed.After(h.Since) && p.Now.Sub(t.Vacuumed) < day:
 			blocked = append(blocked, fact+"; it was vacuumed "+span(p.Now.Sub(t.Vacuumed))+" ago")
-		case (t.Off || t.AllOff) && p.Now.Sub(t.Vacuumed) < 2*day: // someone vacuums it on a schedule
+		case (t.Off || t.AllOff) && p.Now.Sub(t.Vacuumed) < scheduledWithin:
+		case (t.Off || t.AllOff) && min(p.Now.Sub(p.PrimarySince), p.Now.Sub(db.Reset)) < scheduledWithin:
+			r.skip("tables without autovacuum in database "+db.Name,
+				"%s started, was promoted or had its statistics reset less than %s ago", p.name, span(scheduledWithin))
 		case t.AllOff:
 			neglected = append(neglected, fact)
 		case t.Off:
