@@ -82,7 +82,7 @@ var slowTests = []string{
 	"TestSnapshotRestore", "TestStandbyDiverges", "TestStandbyFaults", "TestStandbyLeavesPgctl",
 	"TestStandbyMaintenanceAndAbort", "TestStandbyMaintenanceOfSharedSource", "TestStandbyOfBackupsKeepsPasswords",
 	"TestStandbyOfPatroni", "TestStandbyOfRepository", "TestTotalLossTwice", "TestLoadHistoryFindsDroppedIndex",
-	"TestAdvice", "TestWebhooks",
+	"TestAdvice", "TestWebhooks", "TestWebhooksInConsole",
 	"TestOnlineUpgradeFaults", "TestOnlineUpgradeFrom16InLeaseMode", "TestOnlineUpgradeFrom17",
 	"TestOnlineUpgradeFromLatest15", "TestOnlineUpgradeLosesHostInExchange", "TestLogicalImportAndReturn",
 	"TestDamageThatADrillFindsEndsTheWindow", "TestSlotStaysLostAfterTotalLoss", "TestSlotsInLeaseMode",

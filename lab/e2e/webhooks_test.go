@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -13,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/lab/browser"
 	"github.com/pgctl/pgctl/lab/harness"
 	"github.com/pgctl/pgctl/model"
 )
@@ -132,4 +134,56 @@ func TestWebhooks(t *testing.T) {
 		t.Errorf("the metrics of team acme:\n%s", metrics)
 	}
 	wantOutput(t, mustRun(t, "webhook", "delete", "--installation"), "is deleted")
+}
+
+func TestWebhooksInConsole(t *testing.T) {
+	received := make(chan string, 100)
+	receiver := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		received <- r.URL.Path + " " + string(body)
+	}))
+	defer receiver.Close()
+	c := console{browser.Start(t), t}
+	open := func(args ...string) {
+		c.Open(startCLI(t, append([]string{"ui", "--no-browser"}, args...)...)())
+		c.activate("nav a", "Webhooks")
+	}
+	open()
+	c.press("main", "Add a webhook")
+	c.set("url", "ftp://example.com")
+	c.press("dialog", "Add it")
+	c.Await(`find("dialog .notice", "must be an https or http URL")`)
+	c.Screenshot("webhook-form")
+	c.set("url", receiver.URL+"/all")
+	c.confirm("Add it", "")
+	c.Await(`find("pre", "whsec_") && find("tr", "All clusters and hosts").innerText.includes("Nothing sent yet")`)
+
+	open("--token", createToken(t, "olga", "--role", "operator", "--team", "acme"))
+	c.Await(`find(".empty", "No webhook yet")`)
+	c.press("main", "Add a webhook")
+	c.Await(`$("[name=team]").value == "acme"`)
+	c.set("url", receiver.URL+"/t0ken")
+	c.set("events", "error, backup.*")
+	c.choose("[aria-label=Format]", "json")
+	c.confirm("Add it", "")
+	c.press("tbody", "Test")
+	c.Await(`find(".notice.bad", "The test has failed") && find("td", "may not reach that address")`)
+	c.Screenshot("webhooks")
+	mustRun(t, "settings", "set", "webhooks.allow", receiver.Listener.Addr().String())
+	c.press("tbody", "Test")
+	c.Await(`find(".notice.good", "has accepted the test") && find("td", "Working") && find(".badge", "backup.*")`)
+	c.Await(`/\d\d:\d\d/.test($("td.muted").innerText) && !document.body.innerHTML.includes("t0ken")`)
+	for got := ""; !strings.HasPrefix(got, `/t0ken {"events":`) || !strings.Contains(got, "olga is testing"); {
+		select {
+		case got = <-received:
+		default:
+			t.Fatal("the receiver has not got the test")
+		}
+	}
+	c.press("tbody", "Delete")
+	c.confirm("Delete it", "")
+	c.Await(`find(".notice.good", "is deleted") && find(".empty", "No webhook yet")`)
+
+	open("--token", createToken(t, "eve", "--role", "viewer"))
+	c.Await(`find(".caller", "eve") && find("td", "All clusters and hosts") && !$("main button")`)
 }

@@ -17,6 +17,7 @@ import { eventsPage } from "./pages/events.js";
 import { hostsPage } from "./pages/hosts.js";
 import { operationsPage } from "./pages/operations.js";
 import { pgviewTab } from "./pages/pgview/pgview.js";
+import { webhooksPage } from "./pages/webhooks.js";
 
 // A tab is like a page, and also receives the cluster and its actions.
 const clusterTabs = [
@@ -36,6 +37,7 @@ export const routes = [
   { path: "/hosts", label: "Hosts", page: hostsPage },
   { path: "/operations", label: "Operations", page: operationsPage },
   { path: "/events", label: "Events", page: eventsPage },
+  { path: "/webhooks", label: "Webhooks", page: webhooksPage },
   { path: "/create", page: createPage },
   { path: "/clusters/:name/clone", page: clonePage },
   { path: "/clusters/:name/edit", page: editPage },
