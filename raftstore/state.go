@@ -183,6 +183,18 @@ func (s *State) Events(f EventFilter) []model.Event {
 	return events
 }
 
+// EventsOfTeam returns the events after an index whose Owner is team, oldest first. It visits no others.
+func (s *State) EventsOfTeam(team string, afterIndex uint64) (events []model.Event) {
+	found, err := s.txn.LowerBound(eventsTable.name, "owner", team+"\x00"+eventKey(afterIndex+1, 0))
+	if err != nil {
+		return nil
+	}
+	for row := found.Next(); row != nil && row.(*model.Event).Owner == model.Owner(team); row = found.Next() {
+		events = append(events, *row.(*model.Event))
+	}
+	return events
+}
+
 func eventKey(index uint64, seq int) string {
 	key := binary.BigEndian.AppendUint64(make([]byte, 0, 12), index)
 	return string(binary.BigEndian.AppendUint32(key, uint32(seq)))

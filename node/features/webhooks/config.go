@@ -109,9 +109,14 @@ func newKey() string {
 	return keyPrefix + base64.StdEncoding.EncodeToString(key)
 }
 
-// pending returns the chosen events after the index cursor, oldest first.
+// pending returns the chosen events after the index cursor, oldest first. The cursor of a quiet webhook is old, and a
+// new Raft leader calls this for all of them at once, so a team's must not cost as much as the whole log.
 func (c config) pending(state *raftstore.State, owner model.Owner, cursor uint64) []model.Event {
-	return slices.DeleteFunc(state.Events(raftstore.EventFilter{AfterIndex: max(cursor, 1)}), func(e model.Event) bool {
-		return !chosen(e, owner, c.events)
-	})
+	var events []model.Event
+	if owner == model.Installation {
+		events = state.Events(raftstore.EventFilter{AfterIndex: max(cursor, 1)})
+	} else {
+		events = state.EventsOfTeam(string(owner), cursor)
+	}
+	return slices.DeleteFunc(events, func(e model.Event) bool { return !chosen(e, owner, c.events) })
 }

@@ -21,8 +21,10 @@ import (
 const (
 	kindTest = "webhook.test"
 
-	maxBatch = 200  // events in one request
-	maxText  = 3500 // bytes of a chat message; Slack splits one of more than 4000 characters
+	maxBatch = 200 // events in one request
+	// maxMessages bounds their bytes. A receiver that refuses a large request would refuse it for ever.
+	maxMessages = 32 << 10
+	maxText     = 3500 // bytes of a chat message; Slack splits one of more than 4000 characters
 )
 
 // chosen reports whether e goes to the webhook of owner. A team gets nothing about hosts or other teams.
@@ -38,8 +40,9 @@ func chosen(e model.Event, owner model.Owner, choices []string) bool {
 
 // firstBatch returns the events for one request. It keeps those of one index together, since a cursor cannot part them.
 func firstBatch(events []model.Event) []model.Event {
-	for n := maxBatch; n < len(events); n++ {
-		if events[n].Index != events[n-1].Index {
+	size := 0
+	for n, e := range events {
+		if size += len(e.Message); n > 0 && (n >= maxBatch || size > maxMessages) && e.Index != events[n-1].Index {
 			return events[:n]
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -69,5 +70,15 @@ func TestReach(t *testing.T) {
 		if got := [2]bool{r.permits(to), wide.permits(to)}; got != want {
 			t.Errorf("%s: permitted = %v, want %v", address, got, want)
 		}
+	}
+}
+
+func TestBatchOfLongMessages(t *testing.T) {
+	var events []model.Event
+	for n := range maxBatch {
+		events = append(events, model.Event{Index: uint64(n), Message: strings.Repeat("x", 8<<10)})
+	}
+	if body, err := encode(api.WebhookJSON, firstBatch(events)); err != nil || len(body) > 64<<10 || len(body) < 8<<10 {
+		t.Errorf("a request has %d bytes (%v)", len(body), err)
 	}
 }

@@ -17,8 +17,10 @@ const (
 	minInterval    = 10 * time.Second // from the end of one request to a webhook to the next
 	maxBackoff     = 5 * time.Minute
 	requestTimeout = 10 * time.Second
-	failingAfter   = 3 // requests in a row
 )
+
+// FailingAfter is the number of failed requests in a row from which a webhook counts as failing.
+const FailingAfter = 3
 
 // Controller returns the leader controller, which has a key for each webhook.
 func Controller(store server.Store) service.Controller {
@@ -49,8 +51,9 @@ type sender struct {
 	owner             model.Owner
 	interval, timeout time.Duration
 
+	config   config              // kept, because every event of any team causes a step
 	scanned  uint64              // no event between the cursor and this index is chosen
-	revision uint64              // of the secret to which scanned applies
+	revision uint64              // of the secret to which config and scanned apply
 	unsaved  []raftstore.Command // the outcome of a request, which must be stored before the next
 }
 
@@ -71,14 +74,14 @@ func (s *sender) step(ctx context.Context) (time.Duration, error) {
 	if since, pause := time.Since(row.Attempted), max(row.Backoff, s.interval); since > -s.interval && since < pause {
 		return pause - since, nil
 	}
-	c, err := load(s.store, state, s.owner)
-	if err != nil {
-		return 0, err
-	}
 	if s.revision != secret.Revision {
-		s.revision, s.scanned = secret.Revision, 0
+		c, err := load(s.store, state, s.owner)
+		if err != nil {
+			return 0, err
+		}
+		s.config, s.revision, s.scanned = c, secret.Revision, 0
 	}
-	events := c.pending(state, s.owner, max(row.Cursor, s.scanned))
+	events := s.config.pending(state, s.owner, max(row.Cursor, s.scanned))
 	if len(events) == 0 {
 		s.scanned = state.Index()
 		return 0, nil
@@ -91,7 +94,7 @@ func (s *sender) step(ctx context.Context) (time.Duration, error) {
 		return time.Millisecond, nil
 	}
 	events = firstBatch(events)
-	s.unsaved = s.outcome(row, state.Index(), events, s.deliver(ctx, state, c, events))
+	s.unsaved = s.outcome(row, state.Index(), events, s.deliver(ctx, state, s.config, events))
 	return s.interval, s.save(ctx)
 }
 
@@ -131,7 +134,7 @@ func (s *sender) outcome(row raftstore.Webhook, index uint64, events []model.Eve
 		}}}
 	}
 	if err == nil {
-		if update.Cursor = events[len(events)-1].Index; row.Failures >= failingAfter {
+		if update.Cursor = events[len(events)-1].Index; row.Failures >= FailingAfter {
 			return []raftstore.Command{update, event(model.SeverityInfo, "webhook.recovered", "works again")}
 		}
 		return []raftstore.Command{update}
@@ -142,7 +145,7 @@ func (s *sender) outcome(row raftstore.Webhook, index uint64, events []model.Eve
 	if current, _ := state.Webhook(s.owner); current == row && secret.Revision <= index { // neither tested nor changed
 		update.Backoff = backoff.Delay(row.Failures+1, s.interval, maxBackoff)
 	}
-	if row.Failures+1 == failingAfter {
+	if row.Failures+1 == FailingAfter {
 		text := fmt.Sprintf("keeps failing, and will be retried: %v", err)
 		return []raftstore.Command{update, event(model.SeverityWarning, "webhook.failing", text)}
 	}

@@ -5,13 +5,18 @@ import (
 	"context"
 	"crypto/hmac"
 	"crypto/sha256"
+	"crypto/tls"
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
 	"io"
 	"log/slog"
+	"math"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -25,6 +30,7 @@ import (
 	"github.com/pgctl/pgctl/node/features/webhooks"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/node/service"
+	"github.com/pgctl/pgctl/provision/pki"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
@@ -38,12 +44,12 @@ func newFixture(t *testing.T) fixture { return fixture{apitest.New(t), t} }
 
 // lead runs the controller as a new Raft leader would, until stop is called.
 func (f fixture) lead(interval, timeout time.Duration) (stop func()) {
-	runtime := &service.Runtime{
+	controllers := &service.Runtime{
 		Host: "db1", Store: f.Store, Log: slog.New(slog.DiscardHandler), RecordEvent: func(model.Event) {},
 	}
 	ctx, cancel := context.WithCancel(f.t.Context())
 	var wg sync.WaitGroup
-	wg.Go(func() { _ = runtime.Service(webhooks.NewController(f.Store, interval, timeout)).Run(ctx) })
+	wg.Go(func() { _ = controllers.Service(webhooks.NewController(f.Store, interval, timeout)).Run(ctx) })
 	stop = func() { cancel(); wg.Wait() }
 	f.t.Cleanup(stop)
 	return stop
@@ -275,4 +281,97 @@ func TestDeliveryContinuesAfterRestoreInAnotherGroup(t *testing.T) {
 	if cursor := other.row("acme").Cursor; cursor != restored {
 		t.Errorf("cursor = %d, want the index of the restore, %d", cursor, restored)
 	}
+}
+
+func TestQuietWebhooksDoNotReadTheWholeLog(t *testing.T) {
+	f := newFixture(t)
+	const teams, events = 3, 2000
+	for n := range teams {
+		f.do(200, "PUT", fmt.Sprint("/webhooks/team", n), `{"url": "https://example.com"}`)
+	}
+	f.Commit(apitest.Events(slices.Repeat([]model.Event{{Owner: "team1x", Kind: "a.b"}}, events)...))
+	least := uint64(math.MaxUint64)
+	for n := range teams { // the store allocates too, but not all the time
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		if _, err := webhooks.Controller(f.Store).New(service.Key{Name: fmt.Sprint("team", n)})(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		runtime.ReadMemStats(&after)
+		least = min(least, after.TotalAlloc-before.TotalAlloc)
+	}
+	if least > events*200 { // decrypting the secret takes 150 kB
+		t.Errorf("a new Raft leader allocates %d bytes for each webhook", least)
+	}
+}
+
+// Go reads the host's CAs once, so no other test of this package may verify a certificate.
+func TestHTTPS(t *testing.T) {
+	var requests atomic.Int32
+	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if user, password, _ := r.BasicAuth(); user != "me" || password != "t0ken" {
+			w.WriteHeader(http.StatusUnauthorized)
+		}
+		requests.Add(1)
+	})
+	trusted, unknown := httptest.NewTLSServer(handler), httptest.NewUnstartedServer(handler)
+	defer trusted.Close()
+	unknown.TLS = &tls.Config{Certificates: []tls.Certificate{certificateOfOwnCA(t)}}
+	unknown.StartTLS()
+	defer unknown.Close()
+	plain := httptest.NewServer(handler)
+	defer plain.Close()
+	roots := filepath.Join(t.TempDir(), "roots.pem")
+	if err := os.WriteFile(roots, pki.EncodeCertificate(trusted.Certificate().Raw), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("SSL_CERT_FILE", roots)
+
+	f := newFixture(t)
+	f.lead(10*time.Millisecond, time.Minute)
+	at := func(s *httptest.Server) string { return s.Listener.Addr().String() }
+	f.Commit(raftstore.PutSetting{
+		Key: "webhooks.allow", Value: fmt.Sprintf(`"%s,%s,%s"`, at(trusted), at(unknown), at(plain)),
+	})
+	for _, c := range []struct {
+		address string
+		status  int
+		want    string
+	}{
+		{at(unknown), 422, "from a CA that the host does not trust"},
+		{strings.Replace(at(trusted), "127.0.0.1", "localhost", 1), 422, "has another name"},
+		{at(plain), 422, "did not answer in the protocol"},
+		{at(trusted), 200, "has accepted the test"},
+	} {
+		if requests.Load() > 0 {
+			t.Error("a receiver that was not verified has got a request")
+		}
+		f.do(200, "PUT", "/webhooks/acme", `{"url": "https://me:t0ken@`+c.address+`/t0ken"}`)
+		body := f.do(c.status, "POST", "/webhooks/acme/test", "")
+		if !strings.Contains(body, c.want) || strings.Contains(body, "t0ken") {
+			t.Errorf("%s: %s, want %q", c.address, body, c.want)
+		}
+	}
+}
+
+// certificateOfOwnCA returns one that is valid for 127.0.0.1.
+func certificateOfOwnCA(t *testing.T) tls.Certificate {
+	ca, err := pki.NewCA("other", time.Now())
+	if err != nil {
+		t.Fatal(err)
+	}
+	request := pki.Request{Role: pki.Server, Name: "receiver", Addresses: []string{"127.0.0.1"}, Validity: time.Hour}
+	pair, err := ca.Issue(request, time.Now())
+	if err != nil {
+		t.Fatal(err)
+	}
+	text, key, err := pair.PEM()
+	if err != nil {
+		t.Fatal(err)
+	}
+	certificate, err := tls.X509KeyPair(text, key)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return certificate
 }
