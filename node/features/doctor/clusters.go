@@ -1,7 +1,9 @@
 package doctor
 
 import (
+	"net/netip"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/pgctl/pgctl/api"
@@ -16,7 +18,8 @@ const maxDrillAge = 35 * 24 * time.Hour
 
 type cluster struct {
 	*model.Cluster
-	status api.ClusterStatus
+	status    api.ClusterStatus
+	instances []model.Instance
 }
 
 // reviewClusters returns one check for each problem, with all clusters that have it.
@@ -35,7 +38,7 @@ func (v *view) reviewClusters() (checks []api.Check, exempt []string) {
 		name, passed string
 		problem      func(cluster) (message, fix string)
 	}{
-		{"cluster-health", "every cluster is healthy, and has a standby", healthProblem},
+		{"cluster-health", "every cluster is healthy, and has a standby that can take over", healthProblem},
 		{"cluster-access", "every cluster has rules that admit clients", accessProblem},
 		{"cluster-tuning", "every cluster has a tuning profile or its own shared_buffers", tuningProblem},
 		{"cluster-backups", "every writable cluster has a recovery window, and has passed a drill", v.backupProblem},
@@ -63,15 +66,37 @@ func healthProblem(c cluster) (message, fix string) {
 			productionAnnotation + `: "false"`
 	case c.status.Health != api.LevelHealthy || c.status.NoHeartbeats:
 		return "not healthy", "see pgctl status NAME"
+	case !slices.ContainsFunc(c.instances, c.canTakeOver):
+		return "every standby has noFailover or replayDelay", "change spec.pgctl.instances, or add an instance"
 	}
 	return "", ""
 }
 
+func (c cluster) canTakeOver(i model.Instance) bool {
+	tags := c.Spec.Tags[i.Name]
+	return i.Name != c.status.Primary && i.Desired == model.DesiredRunning && !tags.NoFailover && tags.Delay == 0
+}
+
 func accessProblem(c cluster) (message, fix string) {
-	if len(c.Spec.AllowedSources)+len(c.Spec.HBA) == 0 {
+	switch {
+	case len(c.Spec.HBA) == 0 && len(c.Spec.AllowedSources) == 0:
 		return "only the cluster's own hosts may connect", "set spec.allowedSourceRanges"
+	case len(c.Spec.HBA) > 0 && !slices.ContainsFunc(c.Spec.HBA, admitsRemote) &&
+		(!c.Spec.Pooler.Enabled() || len(c.Spec.AllowedSources) == 0):
+		return "no line of pg_hba admits clients from other machines", "add one to spec.patroni.pg_hba"
 	}
 	return "", ""
+}
+
+// admitsRemote reports whether a line of pg_hba.conf can admit a client that is not on loopback. It ignores quoting.
+func admitsRemote(line string) bool {
+	fields := strings.Fields(line)
+	if len(fields) < 5 || !strings.HasPrefix(fields[0], "host") || fields[1] == "replication" {
+		return false
+	}
+	address, _, _ := strings.Cut(fields[3], "/")
+	ip, _ := netip.ParseAddr(address) // it may be a name
+	return !ip.IsLoopback() && address != "localhost" && address != "samehost" && !slices.Contains(fields[4:], "reject")
 }
 
 func tuningProblem(c cluster) (message, fix string) {

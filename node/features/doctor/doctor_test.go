@@ -20,11 +20,12 @@ func ready() *view {
 	}
 	v := &view{
 		now: now, responsive: map[string]bool{}, repository: repository, snapshots: repository, defaults: spec,
-		freeAddresses: map[string]int{"10.0.0.0/24": 1}, kit: model.KitState{Written: now},
+		freeAddresses: map[string]int{"10.0.0.0/24": 1}, kit: model.KitState{Written: now}, hasLeader: true,
 		installation: api.InstallationStatus{LastSnapshot: now},
 		clusters: []cluster{{
 			&model.Cluster{Name: "shop", Spec: spec, Backups: &model.BackupState{Verified: &model.BackupOutcome{Finished: now}}},
-			api.ClusterStatus{Health: api.LevelHealthy, Windows: []model.RecoveryWindow{{}}},
+			api.ClusterStatus{Health: api.LevelHealthy, Primary: "shop-0", Windows: []model.RecoveryWindow{{}}},
+			[]model.Instance{{Name: "shop-0", Desired: model.DesiredRunning}, {Name: "shop-1", Desired: model.DesiredRunning}},
 		}},
 	}
 	for _, name := range []string{"a", "b", "c"} {
@@ -36,6 +37,10 @@ func ready() *view {
 
 func TestReview(t *testing.T) {
 	failed := model.BackupOutcome{Error: "x"}
+	closed := []string{
+		"local all all trust", "host all all 127.0.0.1/32 md5", "hostssl replication standby all md5",
+		"hostnossl all all all reject",
+	}
 	for n, c := range []struct {
 		change func(*view, *cluster)
 		want   string
@@ -44,6 +49,8 @@ func TestReview(t *testing.T) {
 		{func(v *view, _ *cluster) { v.servers = v.servers[:1] }, "servers"},
 		{func(v *view, _ *cluster) { v.servers[0].DataCenter = "b" }, "servers"},
 		{func(v *view, _ *cluster) { v.responsive["c"] = false }, "servers hosts"},
+		{func(v *view, _ *cluster) { v.hasLeader = false }, "servers"},
+		{func(v *view, _ *cluster) { v.failingWebhooks = map[model.Owner]string{"acme": "x"} }, "webhooks"},
 		{func(v *view, _ *cluster) { v.hosts[1].Version = "2" }, "hosts"},
 		{func(v *view, _ *cluster) { v.repository.URL = model.NoRepository }, "default-backups"},
 		{func(v *view, _ *cluster) { v.defaults.Backup.VerifySchedule = "" }, "default-backups"},
@@ -64,6 +71,10 @@ func TestReview(t *testing.T) {
 		{func(_ *view, c *cluster) { c.Spec.Instances = 1 }, "cluster-health"},
 		{func(_ *view, c *cluster) { c.status.Health = api.LevelDegraded }, "cluster-health"},
 		{func(_ *view, c *cluster) { c.Spec.AllowedSources = nil }, "cluster-access"},
+		{func(_ *view, c *cluster) { c.Spec.Tags = map[string]model.Tags{"shop-1": {NoFailover: true}} }, "cluster-health"},
+		{func(_ *view, c *cluster) { c.Spec.Tags = map[string]model.Tags{"shop-1": {Delay: time.Hour}} }, "cluster-health"},
+		{func(_ *view, c *cluster) { c.Spec.HBA = closed }, "cluster-access"},
+		{func(_ *view, c *cluster) { c.Spec.HBA = append(closed, "hostssl all app 10.8.0.0/16 md5") }, ""},
 		{func(_ *view, c *cluster) { c.Spec.TuningProfile = "" }, "cluster-tuning"},
 		{func(_ *view, c *cluster) { c.Spec.Backup = model.Backup{} }, "cluster-backups"},
 		{func(_ *view, c *cluster) { c.status.Windows = nil }, "cluster-backups"},
@@ -91,5 +102,14 @@ func TestReview(t *testing.T) {
 		if strings.Join(got, " ") != c.want || out.Ready != (c.want == "") {
 			t.Errorf("case %d: ready is %t, and the findings are %q; want %q", n, out.Ready, got, c.want)
 		}
+	}
+}
+
+// pgctl up does not change a setting that is false.
+func TestFixForUnusedPool(t *testing.T) {
+	v := ready()
+	v.defaults.VirtualIPs = nil
+	if fix := v.checkAddress().Fix; fix != "run pgctl settings set defaults.virtual_ip true" {
+		t.Errorf("fix = %s", fix)
 	}
 }

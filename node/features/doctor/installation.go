@@ -19,7 +19,10 @@ type view struct {
 	hosts      []model.Host
 	responsive map[string]bool // by host
 	servers    []voters.Host   // that vote
+	hasLeader  bool            // of Raft
 	clusters   []cluster
+	// failingWebhooks has the last error of each webhook that keeps failing, by owner.
+	failingWebhooks map[model.Owner]string
 
 	repository    model.Repository  // the default
 	defaults      model.ClusterSpec // see defaults.Offered
@@ -34,7 +37,7 @@ type view struct {
 var unchecked = []string{
 	"that the repository, and a copy of the recovery kit with its passphrase, would outlast the hosts",
 	"that the clients' networks have a route to the hosts, and that no firewall is in the way",
-	"that somebody is alerted when a cluster is degraded",
+	"that an alert reaches a person when a cluster is degraded",
 }
 
 func (v *view) review() api.Checkup {
@@ -55,6 +58,12 @@ func (v *view) review() api.Checkup {
 		result := c.check()
 		result.Name = c.name
 		out.Checks = append(out.Checks, result)
+	}
+	for _, owner := range slices.Sorted(maps.Keys(v.failingWebhooks)) {
+		out.Checks = append(out.Checks, api.Check{
+			Name: "webhooks", Message: "the webhook of " + owner.Describe() + " keeps failing: " + v.failingWebhooks[owner],
+			Fix: "correct it, and run pgctl webhook test" + owner.Flag(),
+		})
 	}
 	checks, exempt := v.reviewClusters()
 	out.Checks, out.Exempt = append(out.Checks, checks...), exempt
@@ -83,6 +92,9 @@ func (v *view) checkServers() api.Check {
 		if !v.responsive[s.Name] {
 			return fail("Raft server "+s.Name+" does not respond", "start its daemon; see pgctl servers")
 		}
+	}
+	if !v.hasLeader { // heartbeats need neither the Raft port nor a disk
+		return fail("there is no Raft leader", "see pgctl servers, and the daemons' logs")
 	}
 	return pass("%d Raft servers respond", len(v.servers))
 }
@@ -121,7 +133,9 @@ func (v *view) checkAddress() api.Check {
 	const moreAddresses = "add a range in that subnet to virtualIPs in hosts.yaml, and run pgctl up"
 	if len(v.defaults.VirtualIPs) == 0 && v.hasZone {
 		return pass("new clusters get a DNS name")
-	} else if len(v.defaults.VirtualIPs) == 0 || len(v.freeAddresses) == 0 {
+	} else if len(v.defaults.VirtualIPs) == 0 && len(v.freeAddresses) > 0 { // pgctl up would leave the setting as it is
+		return fail("new clusters get no virtual IP", "run pgctl settings set "+settings.DefaultVirtualIP+" true")
+	} else if len(v.freeAddresses) == 0 {
 		return fail("new clusters get no address that follows the primary",
 			viaUp("virtualIPs (or dns.zone, where addresses cannot move)"))
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/pgctl/pgctl/node/backend"
 	"github.com/pgctl/pgctl/node/features/backups"
 	"github.com/pgctl/pgctl/node/features/defaults"
+	"github.com/pgctl/pgctl/node/features/webhooks"
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/raftstore"
@@ -55,19 +56,25 @@ func (d Deps) serve(w http.ResponseWriter, _ *http.Request, from server.View) er
 		repository: backups.DefaultRepository(state), defaults: defaults.Offered(state.SettingValue),
 		freeAddresses: defaults.FreeAddresses(state), hasZone: state.SettingValue(names.SettingZone) != "",
 		installation: backups.InstallationStatus(state, now), snapshots: backups.SnapshotRepository(state),
-		kit: state.Kit(),
+		kit: state.Kit(), failingWebhooks: map[model.Owner]string{},
+	}
+	for w := range state.Webhooks() {
+		if w.Failures >= webhooks.FailingAfter {
+			v.failingWebhooks[w.Owner] = w.Error
+		}
 	}
 	for name, status := range d.HostStatus() {
 		v.responsive[name] = status.Responsive()
 	}
 	for _, m := range members {
+		v.hasLeader = v.hasLeader || m.Leader
 		if host, known := state.Host(m.Name); known && m.Voter {
 			v.servers = append(v.servers, voters.Host{Name: m.Name, DataCenter: host.DataCenter})
 		}
 	}
 	for _, status := range backend.Statuses(from, heartbeats{d}) {
 		c, _ := state.Cluster(status.Name)
-		v.clusters = append(v.clusters, cluster{&c, status})
+		v.clusters = append(v.clusters, cluster{&c, status, slices.Collect(state.Instances(c.Name))})
 	}
 	out := v.review()
 	out.Meta = from.Meta
