@@ -115,6 +115,8 @@ func TestNewClustersGetDefaults(t *testing.T) {
 func TestDefaultsSpareExistingClusters(t *testing.T) {
 	i := withDefaults(t)
 	i.apply(short("new"))
+	clone := short("copy", "clone: {cluster: shop}") // it has the default repository, and no annotation
+	i.apply(clone)
 	for _, settings := range []string{
 		`{"backup_repository": "/other", "defaults.source_ranges": "0.0.0.0/0", "defaults.memory": "2Gi",
 			"defaults.tuning_profile": "olap", "defaults.verify_schedule": "0 6 * * *"}`,
@@ -122,7 +124,7 @@ func TestDefaultsSpareExistingClusters(t *testing.T) {
 			"defaults.tuning_profile": null, "defaults.verify_schedule": null}`,
 	} {
 		i.expect("", "POST", "/settings", settings)
-		for _, text := range []string{apitest.Manifest("shop", 3), i.export("shop"), short("new"), i.export("new")} {
+		for _, text := range []string{apitest.Manifest("shop", 3), i.export("shop"), short("new"), i.export("new"), clone} {
 			if plan := i.apply(text)[0]; plan.Action != api.ActionNone {
 				t.Errorf("%s changes: %+v", plan.Name, plan.Changes)
 			}
@@ -137,7 +139,18 @@ func TestDefaultsSpareExistingClusters(t *testing.T) {
 	i.apply(short("new", "allowedSourceRanges: [10.9.0.0/16]", "enableMasterLoadBalancer: false"))
 	i.apply(strings.Replace(i.export("new"), "verifySchedule:", "schedule:", 1))
 	i.apply(short("new"))
-	i.expectSpec("new", "/backups||10.9.0.0/16|false|256MB|repository, source-ranges, tuning")
+	i.expectSpec("new", "/backups|||false|256MB|repository, tuning")
+}
+
+func TestRevertedSourceRangesReturnToDefault(t *testing.T) {
+	i := withDefaults(t)
+	i.apply(short("new"))
+	for range 2 {
+		i.apply(short("new", "allowedSourceRanges: [0.0.0.0/0]"))
+		i.expectSpec("new", strings.NewReplacer("10.8.0.0/16", "0.0.0.0/0", "source-", "own-source-").Replace(allDefaults))
+	}
+	i.apply(short("new"))
+	i.expectSpec("new", allDefaults)
 }
 
 func TestExistingClusterAsksForDefaultRepository(t *testing.T) {

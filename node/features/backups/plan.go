@@ -96,7 +96,7 @@ func isRestoring(state *raftstore.State, c *model.Cluster) bool {
 func Prepare(state *raftstore.State, caller model.Caller, current, wanted *model.Cluster) (string, error) {
 	spec := &wanted.Spec
 	if spec.Backup.Repository == (model.Repository{}) && spec.Archive.Dir == "" {
-		spec.Backup.Repository = omittedRepository(DefaultRepository(state), current, spec)
+		spec.Backup.Repository = omittedRepository(state, current, spec)
 	}
 	if err := checkSecond(spec.Backup); err != nil {
 		return "", err
@@ -126,11 +126,14 @@ func Prepare(state *raftstore.State, caller model.Caller, current, wanted *model
 }
 
 // omittedRepository returns the repository of a cluster whose manifest names none. Git and Kubernetes apply manifests
-// unattended, so a new default must neither restart an existing cluster nor move its backups.
-func omittedRepository(fallback model.Repository, current *model.Cluster, spec *model.ClusterSpec) model.Repository {
+// unattended, so a new default must neither restart an existing cluster nor move its backups, and resetting the default
+// must not end them.
+func omittedRepository(state *raftstore.State, current *model.Cluster, spec *model.ClusterSpec) model.Repository {
+	_, everSet := state.Setting(defaultRepository.Name)
+	fallback := DefaultRepository(state)
 	asks := spec.Backup != (model.Backup{}) || spec.LogicalBackup.Enabled
 	switch {
-	case current == nil || fallback.URL == "":
+	case current == nil || !everSet:
 		return fallback
 	case current.Spec.Backup.Enabled():
 		return current.Spec.Backup.Repository

@@ -22,6 +22,9 @@ const (
 	// Annotation lists what a cluster has taken from the defaults, separated by commas, or is "none".
 	Annotation = "pgctl/defaults"
 	none       = "none"
+
+	// defaultRanges becomes ownRanges while a manifest has other source ranges than the cluster was given.
+	defaultRanges, ownRanges = "source-ranges", "own-source-ranges"
 )
 
 // An item is a part of a spec that can have a default.
@@ -48,10 +51,15 @@ var items = []item{
 		take:    func(to, from *model.ClusterSpec) { to.Backup.VerifySchedule = from.Backup.VerifySchedule },
 	},
 	{
-		name:    "source-ranges",
+		name:    defaultRanges,
 		has:     func(s *model.ClusterSpec) bool { return len(s.AllowedSources) > 0 },
 		omitted: func(c *model.Cluster) bool { return len(c.Spec.AllowedSources) == 0 && !c.Declined.SourceRanges },
 		take:    func(to, from *model.ClusterSpec) { to.AllowedSources = from.AllowedSources },
+	},
+	{
+		name:    ownRanges,
+		has:     func(s *model.ClusterSpec) bool { return len(s.AllowedSources) > 0 },
+		omitted: func(*model.Cluster) bool { return false }, // see followRanges
 	},
 	{
 		name:    "virtual-ip",
@@ -119,6 +127,7 @@ func Apply(r Request, wanted *model.Cluster) (warnings []string, err error) {
 		}
 		taken, _ = parse(listed) // it was checked when it was stored
 		fill(wanted, &r.Current.Spec, taken)
+		r.followRanges(wanted, taken)
 	case wanted.Spec.Clone.Cluster != "" || wanted.Spec.Standby.Enabled() || wanted.Spec.Import.Enabled():
 		return nil, nil // a copy must not be open to more clients than its source, nor have other limits
 	default:
@@ -133,6 +142,21 @@ func Apply(r Request, wanted *model.Cluster) (warnings []string, err error) {
 	value := cmp.Or(strings.Join(present(&wanted.Spec, taken), ", "), none)
 	wanted.Annotations = with(wanted.Annotations, Annotation, value)
 	return warnings, nil
+}
+
+// followRanges notes in taken that a manifest overrides the default source ranges, and returns to the default when it
+// no longer does. Otherwise, reverting a commit that has admitted more clients would leave them admitted.
+func (r Request) followRanges(wanted *model.Cluster, taken []string) {
+	at := slices.IndexFunc(taken, func(name string) bool { return name == defaultRanges || name == ownRanges })
+	switch ranges := wanted.Spec.AllowedSources; {
+	case at < 0:
+	case len(ranges) > 0 && !slices.Equal(ranges, r.Current.Spec.AllowedSources):
+		taken[at] = ownRanges
+	case taken[at] == ownRanges && len(wanted.Spec.HBA) == 0:
+		if offer := Offered(r.State.SettingValue); len(fill(wanted, &offer, []string{defaultRanges})) > 0 {
+			taken[at] = defaultRanges
+		}
+	}
 }
 
 func names() (all []string) {
