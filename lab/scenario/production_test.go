@@ -3,6 +3,8 @@ package scenario_test
 import (
 	"encoding/json"
 	"fmt"
+	"net/http"
+	"net/http/httputil"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -15,6 +17,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/internal/s3test"
 	"github.com/pgctl/pgctl/lab/hosts"
 )
 
@@ -48,6 +51,7 @@ func TestTwoFilesAndTwoCommands(t *testing.T) {
 	w.awaitFindings("cluster-backups", "cluster-health") // the copy has one instance and no repository
 	w.mustRun("delete", "copy", "--confirm", "copy", "--keep", "0s")
 	w.checkUpOnlyAdds(list, orders)
+	w.checkUnmountedHost(list)
 
 	w = newWorkstation(t, containerTestbed{lab}, binary)
 	w.checkLateDefaults(lab, orders)
@@ -147,6 +151,18 @@ func (w *workstation) checkUpOnlyAdds(list, orders string) {
 		"--kit", kits[0], "--dry-run") // the kit from before the first cluster opens the snapshots
 }
 
+// checkUnmountedHost plans to add a host that has a directory of its own in place of the repository.
+func (w *workstation) checkUnmountedHost(list string) {
+	const dir = hosts.SharedMount + "/backups"
+	w.shellAt(lossAddress(4), "mount -t tmpfs none "+dir)
+	defer w.shellAt(lossAddress(4), "umount "+dir)
+	list += "  - {name: db-4, address: " + lossAddress(4) + "}\n"
+	out := w.mustRunSSH("up", "-f", w.write("four.yaml", list), "--dry-run")
+	if !strings.Contains(out, "is not the same directory on db-1 and db-4") {
+		w.Errorf("the plan does not warn:\n%s", out)
+	}
+}
+
 // checkLateDefaults installs the fourth host by itself, and gives it defaults once it has a cluster.
 func (w *workstation) checkLateDefaults(lab *hosts.Lab, orders string) {
 	list := w.listHosts(4)
@@ -167,4 +183,56 @@ func (w *workstation) checkLateDefaults(lab *hosts.Lab, orders string) {
 		"clientNetworks: [%s]\nvirtualIPs: [10.77.1.192/28]\n", text, hosts.SharedMount, clientNetwork(lab))))
 	w.mustRun("diff", "-f", file) // it fails if there is a difference
 	w.awaitFindings(append(old, "servers")...)
+}
+
+// TestUpWithS3 installs one host with a bucket as its repository. Wrong credentials are refused, and with the stored
+// ones the snapshots and a team's backup can be written and read.
+func TestUpWithS3(t *testing.T) {
+	requireFullLab(t)
+	service, err := url.Parse(s3test.Start(t))
+	if err != nil {
+		t.Fatal(err)
+	}
+	lab, binary := startLab(t, hosts.Config{Name: labName("pgctl-s3"), Sites: []int{1}, Bare: true})
+	listener, err := lab.Listen(lab.Client(), 9000) // the lab has no route to this machine's loopback
+	if err != nil {
+		t.Fatal(err)
+	}
+	proxy := &http.Server{Handler: httputil.NewSingleHostReverseProxy(service)}
+	go func() { _ = proxy.Serve(listener) }()
+	defer proxy.Close()
+	createAdmin(t, lab)
+	w := newWorkstation(t, containerTestbed{lab}, binary)
+	text, err := os.ReadFile(w.listHosts(1))
+	if err != nil {
+		t.Fatal(err)
+	}
+	list := w.write("hosts.yaml", fmt.Sprintf("%sbackups: {repository: 's3://%s/prod', endpoint: 'http://%s:9000', "+
+		"teams: [acme]}\n", text, s3test.Bucket, lab.Client().Address))
+	export := func(id, key, session string) {
+		t.Setenv("AWS_ACCESS_KEY_ID", id)
+		t.Setenv("AWS_SECRET_ACCESS_KEY", key)
+		t.Setenv("AWS_SESSION_TOKEN", session)
+	}
+	export(s3test.AccessID, "wrong", "")
+	w.expectRefusal("has failed its test", "up", "-f", list)
+	export(s3test.AccessID, s3test.AccessKey, "temporary")
+	w.expectRefusal("AWS_SESSION_TOKEN", "up", "-f", list)
+	export(s3test.AccessID, s3test.AccessKey, "")
+	out := w.mustRunSSH("up", "-f", list)
+	if t.Log(out); strings.Contains(out, "warning") || strings.Contains(out, s3test.AccessKey) {
+		t.Error("pgctl up warns, or shows the secret key")
+	}
+
+	export("", "", "")
+	_, orders := documentedFiles(t, lab)
+	w.mustRun("apply", "-f", w.write("orders.yaml", strings.Replace(orders, "Instances: 3", "Instances: 1", 1)),
+		"--yes", "--wait")
+	// The other checks include a snapshot, a current kit, a backup and a drill.
+	w.awaitFindings("cluster-access", "cluster-health", "default-address", "default-networks", "servers")
+	kits, _ := filepath.Glob(w.home + "/.config/pgctl/prod/kit-*.age")
+	if out := w.mustRun("backup", "recover", "--kit", kits[0], "--dry-run"); !strings.Contains(out, "backup-s3") {
+		t.Errorf("the kit alone does not open a snapshot with the team's credentials:\n%s", out)
+	}
+	w.mustRunSSH("up", "-f", list) // it needs no credentials again
 }

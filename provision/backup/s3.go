@@ -208,6 +208,13 @@ func (b *bucket) Delete(names ...string) error {
 	return nil
 }
 
+// IsWrongAccess reports whether an S3 service has answered that the bucket or the key does not exist, or that the
+// secret key is wrong. Unlike a denial by a policy, that does not depend on where the request came from.
+func IsWrongAccess(err error) bool {
+	answer, _ := errors.AsType[minio.ErrorResponse](err)
+	return answer.Code == "NoSuchBucket" || answer.Code == "InvalidAccessKeyId" || answer.Code == "SignatureDoesNotMatch"
+}
+
 // translate maps S3's errors to those of archive.Store. A missing bucket is not a missing file, because recovery would
 // take that for the end of the WAL.
 func (b *bucket) translate(name string, err error) error {

@@ -17,6 +17,8 @@ import (
 	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/settings"
+	"github.com/pgctl/pgctl/provision/backup"
+	"github.com/pgctl/pgctl/provision/host"
 )
 
 // recoveringFile is in the directory of an installation that was founded anew. Until its recovery has ended, Up adds
@@ -50,7 +52,8 @@ func (in *installer) planProduction(ctx context.Context, isNew bool) (int, error
 		in.Progress("installation: add what it lacks of the backups, networks and virtual IPs in the host list")
 		return 1, nil
 	}
-	a := planAdditions(wanted, has)
+	in.checkNewHosts(ctx, has)
+	a := in.planAdditions(has)
 	steps := a.describe()
 	if len(a.keys)+len(a.credentials) > 0 {
 		steps = append(steps, "write a recovery kit")
@@ -61,23 +64,73 @@ func (in *installer) planProduction(ctx context.Context, isNew bool) (int, error
 	return len(steps), in.checkAdditions(ctx, a)
 }
 
+// planAdditions adds nothing while a lost host is replaced. That must not wait for credentials or a repository.
+func (in *installer) planAdditions(has inventoried) additions {
+	if in.opts.Replaced != "" {
+		return additions{}
+	}
+	return planAdditions(in.opts.Inventory.List.Production, has)
+}
+
+// checkNewHosts warns if a host that is about to join does not see the directory of the backups.
+func (in *installer) checkNewHosts(ctx context.Context, has inventoried) {
+	var stored model.Repository
+	_ = json.Unmarshal(has.settings[settings.BackupRepository], &stored) // it stays empty if the setting is unset
+	isNew := func(t *target) bool { return !t.facts.Units[host.DaemonUnit].Active }
+	if b := in.opts.Inventory.List.Backups; b.IsS3() || stored.URL == "" || stored.URL != b.Repository ||
+		!slices.ContainsFunc(in.targets, isNew) {
+		return
+	}
+	if err := in.checkShared(ctx, stored.URL); err != nil {
+		in.Progress("warning: %s", model.Message(err))
+	}
+}
+
 func (in *installer) isRecovering(has inventoried) bool {
 	_, err := os.Lstat(in.installation.file(recoveringFile))
 	return !errors.Is(err, fs.ErrNotExist) && has.settings[settings.SnapshotRepository] == nil // recovered last
 }
 
 func (in *installer) checkAdditions(ctx context.Context, a additions) error {
-	for _, key := range credentialKeys {
-		if len(a.credentials) > 0 && os.Getenv(key) == "" {
-			return model.Invalid("backups.repository", "needs credentials for secret %s, but %s is not set",
-				a.credentials[0].owner.Qualify(a.credentials[0].name), key).
-				WithHint("export %s, and run this again", strings.Join(credentialKeys, " and "))
-		}
+	if len(a.credentials) > 0 && !in.credentialsChecked {
+		return in.checkCredentials(ctx, a.credentials[0])
 	}
 	isRepository := func(s setting) bool { _, ok := s.value.(model.Repository); return ok }
 	if b := in.opts.Inventory.List.Backups; !b.IsS3() && slices.ContainsFunc(a.settings, isRepository) {
 		return in.checkShared(ctx, b.Repository)
 	}
+	return nil
+}
+
+// checkCredentials tests those in the environment, because no later run replaces what is stored. Only the hosts may
+// have access to the bucket, so it refuses only what would fail anywhere.
+func (in *installer) checkCredentials(ctx context.Context, secret secretName) error {
+	refuse := func(format string, args ...any) error {
+		return model.Invalid("backups.repository", format, args...).
+			WithHint("export %s for that bucket, and run this again", strings.Join(credentialKeys, " and "))
+	}
+	for _, key := range credentialKeys {
+		if os.Getenv(key) == "" {
+			return refuse("needs credentials for secret %s, but %s is not set", secret.owner.Qualify(secret.name), key)
+		}
+	}
+	if os.Getenv("AWS_SESSION_TOKEN") != "" {
+		return refuse("needs credentials that do not expire, but AWS_SESSION_TOKEN is set")
+	}
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	b := in.opts.Inventory.List.Backups
+	_, err := backup.Probe(ctx, backup.Access{
+		URL: b.Repository, Endpoint: b.Endpoint, Region: b.Region, CA: b.CA,
+		AccessID: strings.TrimSpace(os.Getenv(credentialKeys[0])), AccessKey: strings.TrimSpace(os.Getenv(credentialKeys[1])),
+	}, "_up") // no cluster has that name
+	if backup.IsWrongAccess(err) {
+		return refuse("has failed its test: %.600s", model.Message(err))
+	} else if err != nil {
+		in.Progress("warning: from this machine, the repository has failed its test: %.600s; "+
+			"if the credentials are wrong, replace them with pgctl secret set", model.Message(err))
+	}
+	in.credentialsChecked = true
 	return nil
 }
 
@@ -154,7 +207,7 @@ func (in *installer) prepareProduction(ctx context.Context) error {
 	} else if err := os.RemoveAll(marker); err != nil {
 		return err
 	}
-	a := planAdditions(wanted, has)
+	a := in.planAdditions(has)
 	for _, note := range a.notes {
 		in.Progress("note: %s", note)
 	}

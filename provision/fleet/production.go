@@ -78,8 +78,15 @@ func planAdditions(wanted provision.Production, has inventoried) (a additions) {
 	return a
 }
 
-// suggest adds a setting for which the list has no value, unless it exists.
-func (a *additions) suggest(has inventoried, name string, value any) (added bool) {
+// suggest adds a setting for which the list has no value, unless it exists or an admin has reset it.
+func (a *additions) suggest(has inventoried, name string, value any) {
+	if has.settings[name] == nil {
+		a.add(has, name, value)
+	}
+}
+
+// add adds a setting unless it has a value.
+func (a *additions) add(has inventoried, name string, value any) (added bool) {
 	if stored := string(has.settings[name]); stored != "" && stored != settings.Unset {
 		return false
 	}
@@ -87,9 +94,9 @@ func (a *additions) suggest(has inventoried, name string, value any) (added bool
 	return true
 }
 
-// want is like suggest for a value from the list. It notes a difference.
+// want is like add for a value from the list. It notes a difference.
 func (a *additions) want(has inventoried, name string, value any) {
-	if a.suggest(has, name, value) {
+	if a.add(has, name, value) {
 		return
 	}
 	stored := reflect.New(reflect.TypeOf(value))
@@ -118,7 +125,7 @@ func (a *additions) addRepository(
 		}
 		r = stored // a new team gets its secrets under the names that an admin has chosen
 	}
-	a.suggest(has, name, r)
+	a.add(has, name, r)
 	for _, owner := range owners {
 		if s := (secretName{owner, r.EncryptionSecret}); s.name != "" && !has.secrets[s] {
 			a.keys = append(a.keys, s)
@@ -147,8 +154,11 @@ func (a *additions) addPool(has inventoried, text string) {
 
 // describe returns one phrase for each addition.
 func (a additions) describe() (steps []string) {
-	for _, s := range slices.Concat(a.keys, a.credentials) {
+	for _, s := range a.keys {
 		steps = append(steps, "create secret "+s.owner.Qualify(s.name))
+	}
+	for _, s := range a.credentials {
+		steps = append(steps, "store the S3 credentials of this shell as secret "+s.owner.Qualify(s.name))
 	}
 	for _, p := range a.pools {
 		steps = append(steps, "add the virtual IPs "+p.First+"-"+p.Last)

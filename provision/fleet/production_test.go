@@ -39,6 +39,8 @@ func TestPlanAdditions(t *testing.T) {
 		}
 	}
 	expect("", 0)
+	has.settings["defaults.verify_schedule"] = json.RawMessage("null") // an admin has turned the drills off
+	expect("", 0)
 	has.settings["defaults.tuning_profile"] = json.RawMessage(`"olap"`)
 	has.settings["backup_repository"] = json.RawMessage(`{"url": "s3://bucket", "encryptionSecret": "backup-key"}`)
 	wanted.Backups.Teams = append(wanted.Backups.Teams, "sales")
@@ -59,5 +61,18 @@ func TestNothingIsAddedBeforeRecovery(t *testing.T) {
 	}
 	if in.isRecovering(inventoried{settings: map[string]json.RawMessage{"snapshot_repository": []byte("{}")}}) {
 		t.Error("it still waits after its recovery")
+	}
+}
+
+func TestReplacingHostNeedsNoCredentials(t *testing.T) {
+	t.Setenv("AWS_ACCESS_KEY_ID", "")
+	list := &provision.HostList{Production: provision.Production{Backups: provision.Backups{Repository: "s3://bucket"}}}
+	in := &installer{opts: UpOptions{Inventory: &Inventory{List: list}}}
+	if err := in.checkAdditions(t.Context(), in.planAdditions(inventoried{})); err == nil {
+		t.Error("a new installation needs no credentials")
+	}
+	in.opts.Replaced = "db-1"
+	if err := in.checkAdditions(t.Context(), in.planAdditions(inventoried{})); err != nil {
+		t.Error(err)
 	}
 }

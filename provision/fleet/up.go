@@ -57,6 +57,8 @@ type installer struct {
 	opts         UpOptions
 	installation *installation
 	earlier      earlier
+
+	credentialsChecked bool // those for S3
 }
 
 // Up creates an installation or reconciles its hosts with the inventory. It installs PostgreSQL, pgctl, certificates,
