@@ -149,8 +149,8 @@ func (r *report) checkSequence(db database, s sequence) {
 	}
 	var statements []string
 	for _, c := range s.Columns {
-		a.Evidence = append(a.Evidence, fmt.Sprintf("it fills column %s of %s, which holds up to %d", c.Name, c.Table, c.Max))
-		a.Action = "Widen it, and columns that refer to its values. That rewrites each table under an exclusive lock."
+		a.Evidence = append(a.Evidence, fmt.Sprintf("its column %s of %s holds up to %d", c.Name, c.Table, c.Max))
+		a.Action = "Widen it, and all columns that store its values. That rewrites each table under an exclusive lock."
 		statements = append(statements, fmt.Sprintf("ALTER TABLE %s ALTER COLUMN %s TYPE bigint;", c.Table, c.Name))
 	}
 	switch {

@@ -118,7 +118,7 @@ type sequence struct {
 	Last      int64    `json:"last"`
 	Increment int64    `json:"increment"`
 	End       int64    `json:"end"`     // MAXVALUE, or MINVALUE if it descends
-	Columns   []column `json:"columns"` // those that it fills and that are narrower than bigint
+	Columns   []column `json:"columns"` // those that store its values and are narrower than bigint
 }
 
 type column struct {

@@ -246,15 +246,17 @@ func (s testServer) testSequences() {
 	s.session("app", `do $$ begin for n in 1..120 loop execute 'create sequence filler' || n; end loop; end $$;
 		create sequence wide; create sequence ring as int cycle; create sequence down as smallint increment -1;
 		create sequence folded; create sequence huge;
-		create table s (a serial, b int generated always as identity, c int default nextval('wide'),
+		create table s (a serial unique, b int generated always as identity, c int default nextval('wide'),
 			d int default nextval('folded') % 100, e bigint default nextval('huge'), half serial);
+		create table item (parent int references s (a));
 		select setval(s, 2000000000) from unnest('{s_a_seq,s_b_seq,wide,ring,folded,huge}'::regclass[]) s;
 		select setval('down', -30000), setval('s_half_seq', 1000000000)`)
 	locker := s.session("app", "begin; alter sequence filler1 restart; lock table s, d")
 	s.wantUnchecked(s.advise(0), "[{sequences in database app canceling statement due to lock timeout}]")
 	s.must(locker.Close(s.Context()))
 	s.want(s.advise(0),
-		"ALTER TABLE public.s ALTER COLUMN a TYPE bigint;", "ALTER SEQUENCE public.s_a_seq AS bigint NO MAXVALUE;",
+		"ALTER TABLE public.s ALTER COLUMN a TYPE bigint;", "ALTER TABLE public.item ALTER COLUMN parent TYPE bigint;",
+		"ALTER SEQUENCE public.s_a_seq AS bigint NO MAXVALUE;",
 		"ALTER TABLE public.s ALTER COLUMN b TYPE bigint;", "ALTER SEQUENCE public.s_b_seq AS bigint NO MAXVALUE;",
 		"ALTER TABLE public.s ALTER COLUMN c TYPE bigint;", "ALTER SEQUENCE public.down AS bigint NO MINVALUE;")
 	s.want(s.advise(0))

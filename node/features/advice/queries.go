@@ -102,20 +102,22 @@ const tablesSQL = `select * from (
 
 // sequencesSQL returns the next few after the OID $1, because it locks each until its end and the lock table is shared
 // with the application. A column counts if it is an identity, or if its default is nextval (function 1574) with at most
-// a cast to integer (480) or smallint (714).
+// a cast to integer (480) or smallint (714), or if it is a foreign key to such a column.
 const sequencesSQL = `select s.seqrelid::bigint oid, s.name, s.seqstart "start", s.seqincrement "increment",
 	coalesce(pg_sequence_last_value(s.seqrelid), s.seqstart) "last",
 	case when s.seqincrement > 0 then s.seqmax else s.seqmin end "end",
 	array(select json_build_object('table', a.attrelid::regclass::text, 'name', quote_ident(a.attname),
 			'max', case a.atttypid when 'int2'::regtype then 32767 else 2147483647 end)
 		from pg_attribute a where a.atttypid in ('int2'::regtype, 'int4'::regtype) and a.attinhcount = 0
-		and (a.attrelid, a.attnum) in (
+		and (a.attrelid, a.attnum) in (with filled (rel, num) as (
 			select refobjid, refobjsubid from pg_depend
 			where classid = 'pg_class'::regclass and objid = s.seqrelid and deptype = 'i'
 			union all select f.adrelid, f.adnum from pg_depend d join pg_attrdef f on f.oid = d.objid
 			where d.classid = 'pg_attrdef'::regclass and d.refclassid = 'pg_class'::regclass and d.refobjid = s.seqrelid
 				and f.adbin::text ~ '^(\{FUNCEXPR :funcid (480|714) [^{]*)?\{FUNCEXPR :funcid 1574 ')
-		order by a.attrelid, a.attnum limit 5) "columns"
+			table filled union all select k.conrelid, k.conkey[array_position(k.confkey, num::int2)]
+			from filled join pg_constraint k on k.confrelid = rel and k.contype = 'f')
+		order by a.attrelid, a.attnum limit 10) "columns"
 	from (select q.*, format('%I.%I', n.nspname, c.relname) "name"
 		from pg_sequence q join pg_class c on c.oid = q.seqrelid join pg_namespace n on n.oid = c.relnamespace
 		where not q.seqcycle and c.relpersistence <> 't' and q.seqrelid > $1::bigint::oid
