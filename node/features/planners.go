@@ -88,6 +88,7 @@ func prepareBackups(p *backend.Plan) error {
 	if restore != "" {
 		p.Changes = append(p.Changes, manifest.Change{Path: "data", New: restore, Effect: manifest.EffectCreate})
 	}
+	p.Warnings = append(p.Warnings, backups.EncryptionWarnings(p.State, p.Current, p.Wanted)...)
 	return err
 }
 

@@ -125,6 +125,18 @@ func Prepare(state *raftstore.State, caller model.Caller, current, wanted *model
 	return resolveSource(state, caller, wanted)
 }
 
+// EncryptionWarnings warns if wanted gets a repository without a key although the default one has a key. A manifest
+// that repeats only the URL of the default does that.
+func EncryptionWarnings(state *raftstore.State, current, wanted *model.Cluster) []string {
+	key, r := DefaultRepository(state).EncryptionSecret, wanted.Spec.Backup.Repository
+	if key == "" || !wanted.Spec.Backup.Enabled() || r.EncryptionSecret != "" ||
+		current != nil && current.Spec.Backup.Repository == r {
+		return nil
+	}
+	return []string{"the backups will not be encrypted; set spec.pgctl.backup.encryptionSecret to " + key +
+		", as the default repository does"}
+}
+
 // omittedRepository returns the repository of a cluster whose manifest names none. Git and Kubernetes apply manifests
 // unattended, so a new default must neither restart an existing cluster nor move its backups, and resetting the default
 // must not end them.

@@ -52,6 +52,11 @@ func (v *view) reviewClusters() (checks []api.Check, exempt []string) {
 				found = append(found, api.Check{Name: k.name, Message: message, Clusters: []string{c.Name}, Fix: fix})
 			}
 		}
+		for n, f := range found {
+			if len(f.Clusters) == 1 {
+				found[n].Fix = strings.ReplaceAll(f.Fix, "NAME", f.Clusters[0])
+			}
+		}
 		if checks = append(checks, found...); len(found) == 0 && len(all) > 0 {
 			checks = append(checks, api.Check{Name: k.name, Passed: true, Message: k.passed})
 		}
@@ -111,10 +116,13 @@ func (v *view) backupProblem(c cluster) (message, fix string) {
 	case c.Spec.Standby.Enabled() || c.IsSubscriber(): // its source has the data
 		return "", ""
 	case !c.Spec.Backup.Enabled() && (model.Backup{Repository: v.repository}).Enabled():
-		return "not backed up", "set spec.pgctl.backup.verifySchedule, which selects the default repository; " +
-			"remove repository: none; this restarts the instances"
+		return "not backed up", `to use the default repository, set spec.pgctl.backup to {verifySchedule: "0 5 * * 0"}; ` +
+			"this restarts the instances"
 	case !c.Spec.Backup.Enabled():
 		return "not backed up", "set spec.pgctl.backup.repository; this restarts the instances"
+	case c.Spec.Backup.Repository.EncryptionSecret == "" && v.repository.EncryptionSecret != "":
+		return "its backups are not encrypted, unlike those in the default repository",
+			"set spec.pgctl.backup.encryptionSecret; see docs/backups.md"
 	case len(c.status.Windows) == 0:
 		return "no backup can be restored yet", "wait for the first one; see pgctl backup list NAME"
 	case c.Spec.Backup.VerifySchedule == "":

@@ -68,6 +68,7 @@ func TestReview(t *testing.T) {
 			v.kit.Lacks, v.kit.Unusable = []string{"x"}, true
 			v.installation.Problems = api.InstallationHealth(api.InstallationView{Kit: v.kit}).Problems
 		}, "recovery-kit"},
+		{func(v *view, _ *cluster) { v.repository.EncryptionSecret = "other" }, "cluster-backups"},
 		{func(_ *view, c *cluster) { c.Spec.Instances = 1 }, "cluster-health"},
 		{func(_ *view, c *cluster) { c.status.Health = api.LevelDegraded }, "cluster-health"},
 		{func(_ *view, c *cluster) { c.Spec.AllowedSources = nil }, "cluster-access"},
