@@ -37,7 +37,7 @@ test: ## install the test dependencies, then run check and the tests with real s
 	@[ "$$(id -u)" != 0 ] || scripts/install-lab
 	@scripts/install-drivers
 	@bins=$$(scripts/install-test-deps) && PGCTL_TEST_POSTGRES="$$bins" \
-		scripts/test lint pure mutations serial unit facts integration e2e hosts
+		scripts/test lint pure mutations serial unit facts heavy integration e2e hosts
 
 .PHONY: soak
 soak: ## run what test leaves out, with new seeds (hours): NAME=e2e selects, LIMIT=30m limits and repeats

@@ -30,6 +30,8 @@ const (
 	raceEnv = "PGCTL_E2E_RACE"
 	// prebuiltEnv is the absolute path of a pgctl to test instead, such as one from before a fix.
 	prebuiltEnv = "PGCTL_E2E_PREBUILT"
+	// slowEnv, if not empty, selects slowTests instead of the others.
+	slowEnv = "PGCTL_E2E_SLOW"
 )
 
 // Environment variables of the process that runs one test.
@@ -44,7 +46,8 @@ const defaultLanes = 3
 // usualSeconds balances the lanes with rough durations in make test, whose summary lists the slowest tests. It needs
 // only those that take much more or less than defaultSeconds.
 var usualSeconds = map[string]int{
-	"TestDocumentedCommands": 105, "TestKubernetes": 65, "TestKeyRotation": 35, "TestConsoleManagesClusters": 90,
+	"TestDocumentedCommands": 125, "TestRecoveryFixedSeed": 45, "TestKubernetes": 65, "TestKeyRotation": 35,
+	"TestConsoleManagesClusters": 90, "TestRecoveryOnDirectory": 400, "TestRecoveryOnS3": 400,
 	"TestServerLossAndRecovery": 75, "TestPointInTimeRestore": 70, "TestMajorUpgradeDurability": 65, "TestConsole": 50,
 	"TestTotalLoss": 65, "TestPooler": 60, "TestMajorUpgrade": 60, "TestSecrets": 60, "TestRestartWaitsForWindow": 55,
 	"TestReplacedDataDirectory": 50, "TestLoginAtIdentityProvider": 50, "TestOnlineSpecChanges": 50,
@@ -60,9 +63,9 @@ var usualSeconds = map[string]int{
 	"TestUntestedMajorNeedsSetting": 5, "TestGuardMemory": 5, "TestPlanWarnsOfMissingVirtualIPPool": 5,
 }
 
-const defaultSeconds = 25
+const defaultSeconds, defaultSlowSeconds = 20, 70
 
-// slowTests run only if -run selects them, as make soak does.
+// slowTests run only if -run or slowEnv selects them, as make soak does.
 var slowTests = []string{
 	"TestAbandonedBackupWork", "TestBackupAndRestoreUnderFaults", "TestBackupKeepsWALInOldRepository",
 	"TestBackupKeepsWALOfDemotedPrimary", "TestBackupKeepsWALOfMovedPrimary", "TestBackupKeepsWALOfStoppedCluster",
@@ -97,12 +100,16 @@ var slowTests = []string{
 	"TestSwitchoverAndRestoreOn19", "TestDeletedRowsOn19", "TestMajorUpgradeTo19", "TestSubscriptionSurvivesOn19",
 	"TestUpgradeOfMuleInternalTo19", "TestOnlineUpgradeTo19", "TestLogicalImportAndReturnOn19", "TestSlotsSurviveOn19",
 	"TestSubscriptionThroughUpgradeTo19", "TestSlotsWithWALLevelReplicaOn19",
+	"TestPointInTimeRestore", "TestOnlineUpgrade", "TestSecondRepositoryTakesOver", "TestThinCloneIsMaskedAndExpires",
+	"TestUndoByName", "TestStandbysRejoin", "TestDamagedPageIsRepaired", "TestOperatorManifestsAndUserSQL", "TestSecrets",
+	"TestLogicalSlotFailover", "TestLogicalImport", "TestRestoreTablespace", "TestTuningAndMove", "TestKubernetes",
+	"TestSubscriptionToOutsideServer", "TestPooler",
 }
 
 var withRace = os.Getenv(raceEnv) != ""
 
 func isLeftOut(name string) bool {
-	return testFlag[string]("run") == "" && slices.Contains(slowTests, name)
+	return testFlag[string]("run") == "" && slices.Contains(slowTests, name) == (os.Getenv(slowEnv) == "")
 }
 
 // netnsCommand returns a command that runs in a new network namespace, where the playground's addresses are
@@ -187,7 +194,12 @@ func runAll() error {
 
 // assignLanes gives each test, longest first and otherwise by name, to the lane that has the least to do.
 func assignLanes(tests []string, n int) [][]string {
-	seconds := func(name string) int { return cmp.Or(usualSeconds[name], defaultSeconds) }
+	seconds := func(name string) int {
+		if slices.Contains(slowTests, name) {
+			return cmp.Or(usualSeconds[name], defaultSlowSeconds)
+		}
+		return cmp.Or(usualSeconds[name], defaultSeconds)
+	}
 	slices.SortFunc(tests, func(a, b string) int { return cmp.Or(seconds(b)-seconds(a), strings.Compare(a, b)) })
 	n = min(n, len(tests))
 	lanes, load := make([][]string, n), make([]int, n)
@@ -249,7 +261,9 @@ func runTest(ctx context.Context, name, binary string, output io.Writer) error {
 		return nil
 	}
 	if isLeftOut(name) {
-		report(output, "SKIP", name, "too slow for make test; run make soak NAME=e2e, or select it with -run")
+		if slices.Contains(slowTests, name) {
+			report(output, "SKIP", name, "too slow for make test; run make soak NAME=slow, or select it with -run")
+		}
 		return nil
 	}
 	selected := testFlag[string]("run")
