@@ -100,7 +100,8 @@ type reconciler struct {
 func (r *reconciler) Reconcile(ctx context.Context, task node.Task) error {
 	l, status, state := &task.View.Leadership, &task.View.Postgres, r.Store.State()
 	cluster, exists := state.Cluster(r.self.Cluster)
-	if !exists || !status.Primary || !status.Open || l.Primary != r.self.Incarnation || l.Phase != model.Steady {
+	if !exists || cluster.Deleted != nil || // a connection would race with the shutdown
+		!status.Primary || !status.Open || l.Primary != r.self.Incarnation || l.Phase != model.Steady {
 		return nil
 	}
 	current := inputs{
