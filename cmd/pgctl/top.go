@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"io"
 	"net/url"
 	"os"
@@ -12,6 +13,7 @@ import (
 	"github.com/urfave/cli/v2"
 	"golang.org/x/term"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/monitor/top"
 )
 
@@ -79,6 +81,9 @@ func showLoad(ctx context.Context, s *session, cluster string) error {
 		"from": {from}, "to": {to}, "by": {cmp.Or(s.String("by"), "query")}, "compare": {s.String("compare")},
 		"role": {s.String("role")},
 	})
+	if e, ok := errors.AsType[*model.Error](err); ok {
+		e.Field = cmp.Or(map[string]string{"from": "--since", "to": "--until"}[e.Field], e.Field)
+	}
 	if err != nil {
 		return err
 	}
