@@ -148,15 +148,19 @@ func mustFail(t *testing.T, input string, args ...string) string {
 
 // runCLI runs pgctl with input on stdin and returns its combined output.
 func runCLI(input string, args ...string) (string, error) {
+	var out bytes.Buffer
+	err := runCLITo(&out, &out, input, args...)
+	return out.String(), err
+}
+
+func runCLITo(stdout, stderr *bytes.Buffer, input string, args ...string) error {
 	// The timeout stops a daemon that should have refused to start.
 	ctx, cancel := context.WithTimeout(context.Background(), 2*waitTimeout)
 	defer cancel()
 	c := exec.CommandContext(ctx, testbed.binary, args...)
 	c.Env = testbed.env
-	var out bytes.Buffer
-	c.Stdin, c.Stdout, c.Stderr = strings.NewReader(input), &out, &out
-	err := c.Run()
-	return out.String(), err
+	c.Stdin, c.Stdout, c.Stderr = strings.NewReader(input), stdout, stderr
+	return c.Run()
 }
 
 // getJSON runs a pgctl command with -o json, retrying until its output decodes.
@@ -164,8 +168,11 @@ func getJSON[T any](t testing.TB, args ...string) (result T) {
 	t.Helper()
 	var out string
 	err := harness.Poll(context.Background(), waitTimeout, "JSON output", func(context.Context) error {
-		out, _ = runCLI("", append(args, "-o", "json")...) // status exits nonzero for an unhealthy cluster
-		return json.Unmarshal([]byte(out), &result)
+		// A slow answer is announced on stderr, and status exits nonzero for an unhealthy cluster.
+		var stdout, stderr bytes.Buffer
+		_ = runCLITo(&stdout, &stderr, "", append(args, "-o", "json")...)
+		out = stderr.String() + stdout.String()
+		return json.Unmarshal(stdout.Bytes(), &result)
 	})
 	if err != nil {
 		t.Fatalf("pgctl %s: %v\n%s", strings.Join(args, " "), err, out)
