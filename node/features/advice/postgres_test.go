@@ -214,7 +214,7 @@ func (s testServer) testDuplicates() {
 
 func (s testServer) testForgedCatalog() {
 	s.session("app", `create index forged on d (a); create function pg_catalog.format(text, name, name) returns text
-		language sql as 'select repeat($3, 100000)'`)
+		language sql as $$select repeat(repeat($3, 1000), case $3 when 'forged' then 300 else 0 end)$$`)
 	found, err := surveyPostgres(s.Context(), s.pg)
 	if text, _ := json.Marshal(found); err != nil || len(text) > peer.BodyLimit {
 		s.Fatalf("the survey has %d bytes (%v)", len(text), err)
