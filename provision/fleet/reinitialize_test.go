@@ -84,10 +84,10 @@ func TestUpAfterTotalLoss(t *testing.T) {
 		t.Error("the new context is not the current one")
 	}
 	aside := must(filepath.Glob(lost.installation.dir + "-lost-*"))[0]
-	old, fresh := must(contexts.Load(path, filepath.Base(aside), true)), must(contexts.Load(path, "", true))
+	old, created := must(contexts.Load(path, filepath.Base(aside), true)), must(contexts.Load(path, "", true))
 	if !slices.Equal(must(os.ReadFile(aside+"/keys.age")), keys) || old.CA != aside+"/ca.pem" ||
-		old.Addresses[0] != "127.77.0.1:7432" || fresh.Addresses[0] != "127.77.0.5:7432" {
-		t.Errorf("the old keys are not in %s, or the contexts are wrong: %+v, %+v", aside, old, fresh)
+		old.Addresses[0] != "127.77.0.1:7432" || created.Addresses[0] != "127.77.0.5:7432" {
+		t.Errorf("the old keys are not in %s, or the contexts are wrong: %+v, %+v", aside, old, created)
 	}
 	if again, isNew := inspected(true, "h5", "h6", "h7"); isNew || again.installation.Key != fresh.installation.Key {
 		t.Error("repeating an interrupted run has made other keys")
