@@ -5196,7 +5196,7 @@ components:
         kind: {type: string, enum: [data, wal]}
         pool: {type: string, description: '`pool` is set if the volume is `enforced`. Otherwise it is a plain directory, and `usedBytes` may exceed `sizeBytes`.'}
         enforced: {type: boolean}
-        sizeBytes: {type: integer}
+        sizeBytes: {type: integer, description: 0 for a directory without a declared size}
         usedBytes: {type: integer, description: includes the file system's own structures if `enforced`}
     Wait:
       type: object
