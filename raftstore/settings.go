@@ -15,7 +15,7 @@ import (
 // Settings that control Raft membership. Their values are JSON.
 const (
 	SettingServersTimeout = "servers.timeout" // how long a server may be down before it is replaced, e.g. "5m"
-	SettingServersCount   = "servers.count"    // 3, 5 or 7
+	SettingServersCount   = "servers.count"   // 3, 5 or 7
 )
 
 const (
