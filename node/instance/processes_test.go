@@ -274,36 +274,77 @@ func TestUnit(t *testing.T) {
 	}
 }
 
-// A start job is queued while pgctl.service is starting or stopping. If the caller gives up, the job must not
-// run later.
+// A start that the caller gives up on must not run later. The next one would wait for its unit, even in an election.
 func TestStartIsCancelled(t *testing.T) {
-	f := newFakePostmaster(t, processManagers("conform-3")["systemd"])
-	const daemon = "/run/systemd/system/pgctl.service"
-	systemctl := func(args ...string) {
-		t.Helper()
-		if out, err := exec.Command("systemctl", args...).CombinedOutput(); err != nil {
-			t.Fatalf("systemctl %s: %v: %s", strings.Join(args, " "), err, out)
+	t.Run("queued while the daemon starts or stops", func(t *testing.T) {
+		f := newFakePostmaster(t, processManagers("conform-3")["systemd"])
+		if exec.Command("systemctl", "cat", "pgctl.service").Run() == nil {
+			t.Skip("needs a machine without pgctl.service")
 		}
+		f.addUnitFile("pgctl.service", "[Service]\nType=oneshot\nExecStart=sleep 1000\n")
+		f.systemctl("start", "--no-block", "pgctl.service")
+		f.giveUpOnStart()
+		f.systemctl("stop", "pgctl.service")
+		f.requireNoStart("conform-3")
+	})
+	t.Run("begun by systemd", func(t *testing.T) {
+		f := newFakePostmaster(t, processManagers("conform-4")["systemd"])
+		// Stands for the time that a busy host takes to set up the sandbox.
+		f.addUnitFile(systemd.UnitName("conform-4")+".d/slow.conf", "[Service]\nExecStartPre=sleep 5\n")
+		f.giveUpOnStart()
+		f.requireNoStart("conform-4")
+	})
+}
+
+// A daemon that is killed cannot cancel its start. The next one must get to look at the instance again.
+func TestStartOfRunningUnit(t *testing.T) {
+	f := newFakePostmaster(t, processManagers("conform-5")["systemd"])
+	pid, started := f.run(staysUp)
+	ctx, cancel := context.WithTimeout(t.Context(), 40*time.Second)
+	defer cancel()
+	_, _, err := f.Start(ctx, f.binary, []string{"-c", staysUp, f.dir}, postmasterEnv, f.dir, f.log, f.as)
+	if model.CodeOf(err) != model.CodeConflict || ctx.Err() != nil || !f.Alive(pid, started) {
+		t.Errorf("Start() = %v with context error %v, want a conflict that spares the process", err, ctx.Err())
 	}
-	if exec.Command("systemctl", "cat", "pgctl.service").Run() == nil {
-		t.Skip("needs a machine without pgctl.service")
+}
+
+func (f fakePostmaster) systemctl(args ...string) {
+	f.Helper()
+	if out, err := exec.Command("systemctl", args...).CombinedOutput(); err != nil {
+		f.Fatalf("systemctl %s: %v: %s", strings.Join(args, " "), err, out)
 	}
-	if err := os.WriteFile(daemon, []byte("[Service]\nType=oneshot\nExecStart=sleep 1000\n"), 0o644); err != nil {
-		t.Fatal(err)
+}
+
+// addUnitFile gives systemd a file until the test ends.
+func (f fakePostmaster) addUnitFile(name, text string) {
+	f.Helper()
+	path := filepath.Join("/run/systemd/system", name)
+	if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, []byte(text), 0o644)); err != nil {
+		f.Fatal(err)
 	}
-	defer systemctl("daemon-reload")
-	defer os.Remove(daemon)
-	systemctl("daemon-reload")
-	systemctl("start", "--no-block", "pgctl.service")
-	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
+	f.Cleanup(func() {
+		_ = os.Remove(path) // a reboot removes it too
+		f.systemctl("daemon-reload")
+	})
+	f.systemctl("daemon-reload")
+}
+
+func (f fakePostmaster) giveUpOnStart() {
+	f.Helper()
+	ctx, cancel := context.WithTimeout(f.Context(), 2*time.Second)
 	defer cancel()
 	_, _, err := f.Start(ctx, f.binary, []string{"-c", staysUp, f.dir}, postmasterEnv, f.dir, f.log, f.as)
 	if !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("Start() = %v, want a timeout", err)
+		f.Errorf("Start() = %v, want a timeout", err)
 	}
-	systemctl("stop", "pgctl.service")
+}
+
+// requireNoStart checks that the instance's unit goes away without having run, and that it can be started again.
+func (f fakePostmaster) requireNoStart(instance string) {
+	f.Helper()
 	f.eventually("unit removal", func() bool {
-		return exec.Command("systemctl", "cat", systemd.UnitName("conform-3")).Run() != nil
+		out, _ := exec.Command("systemctl", "show", "--value", "-p", "LoadState", systemd.UnitName(instance)).Output()
+		return string(out) == "not-found\n"
 	})
 	if _, err := os.Stat(filepath.Join(f.dir, "postmaster.pid")); err == nil {
 		f.Error("cancelled start job ran")

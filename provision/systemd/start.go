@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"syscall"
 	"time"
 
 	"github.com/godbus/dbus/v5"
@@ -15,12 +16,14 @@ import (
 
 const (
 	unitPollInterval = 2 * time.Millisecond // while waiting for the previous unit to be unloaded
+	unloadTimeout    = 5 * time.Second      // a unit that stays for longer is probably running
 	callTimeout      = time.Minute          // generous, because the host may be overloaded
 	cancelTimeout    = time.Second          // for cancelling a job after the context is done
 )
 
 // Start runs p in the instance's transient unit and returns its PID, or 0 if it has already exited. It fails
-// with model.CodeConflict if the previous unit still exists after a minute or when ctx is done.
+// with model.CodeConflict if the previous unit still exists after five seconds. If ctx is done before p has been
+// executed, p is not left to start later.
 func Start(ctx context.Context, instance string, p Command, r model.Resources) (pid int, err error) {
 	return start(ctx, UnitName(instance), p, unitProperties(instance, p, r))
 }
@@ -63,6 +66,8 @@ func start(ctx context.Context, name string, p Command, properties []property) (
 // startUnit creates the unit and returns its start job. It first waits for the previous unit, which systemd
 // unloads shortly after its process exits.
 func (m *manager) startUnit(ctx context.Context, name string, properties []property) (job dbus.ObjectPath, err error) {
+	unloadCtx, cancel := context.WithTimeout(ctx, unloadTimeout)
+	defer cancel()
 	for {
 		err := m.call(ctx, "GetUnit", name).Err
 		if isDBusError(err, "NoSuchUnit") {
@@ -71,7 +76,7 @@ func (m *manager) startUnit(ctx context.Context, name string, properties []prope
 		if err != nil {
 			return "", err
 		}
-		if clock.Sleep(ctx, unitPollInterval) != nil {
+		if clock.Sleep(unloadCtx, unitPollInterval) != nil {
 			return "", model.Errorf(model.CodeConflict, "unit already exists").WithHint("systemctl status %s", name)
 		}
 	}
@@ -84,20 +89,13 @@ func (m *manager) startUnit(ctx context.Context, name string, properties []prope
 	return job, err
 }
 
-// awaitJob waits for a job to finish and cancels it if ctx is done. A job queued behind the daemon's own
-// shutdown would otherwise start PostgreSQL without the next daemon's knowledge.
+// awaitJob waits for a start job to finish, and cancels it if ctx is done.
 func (m *manager) awaitJob(ctx context.Context, name string, job dbus.ObjectPath) error {
 	ran := false
 	for {
 		select {
 		case <-ctx.Done():
-			cancelCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cancelTimeout)
-			defer cancel()
-			err := m.conn.Object(destination, job).CallWithContext(cancelCtx, destination+".Job.Cancel", 0).Err
-			if isDBusError(err, "UnknownObject") { // the job has just finished
-				err = nil
-			}
-			return errors.Join(ctx.Err(), err)
+			return errors.Join(ctx.Err(), m.cancelJob(ctx, name, job))
 		case signal, open := <-m.signals:
 			if !open {
 				return model.Errorf(model.CodeUnavailable, "systemd closed the connection")
@@ -115,6 +113,22 @@ func (m *manager) awaitJob(ctx context.Context, name string, job dbus.ObjectPath
 			return nil
 		}
 	}
+}
+
+// cancelJob undoes a start job, even though ctx is done. A job queued behind the daemon's own shutdown would otherwise
+// start PostgreSQL without the next daemon's knowledge.
+func (m *manager) cancelJob(ctx context.Context, name string, job dbus.ObjectPath) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cancelTimeout)
+	defer cancel()
+	err := m.conn.Object(destination, job).CallWithContext(ctx, destination+".Job.Cancel", 0).Err
+	if err == nil {
+		// Cancelling does not stop a job that has begun, and until its exec, the process is not found by its directory.
+		err = m.call(ctx, "KillUnit", name, "all", int32(syscall.SIGKILL)).Err
+	}
+	if isDBusError(err, "UnknownObject", "NoSuchUnit", "NoSuchProcess") { // the job has just finished, or never began
+		return nil
+	}
+	return err
 }
 
 // exitStatus holds si_code and si_status of a unit's main process; see waitid(2). The code is 0 while it
