@@ -149,6 +149,9 @@ func BenchmarkGitPlan(b *testing.B) {
 	const count = 500
 	name := func(i int) string { return fmt.Sprintf("plan%d", i) }
 	workMem := 1000
+	// By default, one team may not have that many clusters.
+	mustRun(b, "settings", "set", "team_limits", `{"acme": {"clusters": 1000, "ports": 1000}}`)
+	defer mustRun(b, "settings", "set", "team_limits", "null")
 	for _, c := range []struct {
 		name, want string
 		sets       int
