@@ -151,11 +151,17 @@ func (p *playground) openStream(host, address string) net.Conn {
 	conn, err := tls.Dial("tcp", address, cfg)
 	p.must(err)
 	const (
-		handshake = "\x03S\x00\x00\x00\x00\x00\x00\x00\x00\x00" // version, protocol, generation, no incarnation
+		handshake = "\x05S\x00\x00\x00\x00\x00\x00\x00\x00\x00" // version, protocol, generation, no incarnation
 		resume    = "\x00\x00\x00\x02H\x00"                     // from index 0
 	)
 	_, err = io.WriteString(conn, handshake+resume)
 	p.must(err)
+	version := make([]byte, 1)
+	_, err = io.ReadFull(conn, version)
+	p.must(err)
+	if version[0] != handshake[0] {
+		p.Fatalf("the server uses store protocol version %d, this benchmark uses %d", version[0], handshake[0])
+	}
 	return conn
 }
 
