@@ -147,7 +147,9 @@ func clusterName(n int) string { return fmt.Sprintf("cluster-%05d", n) }
 
 // clusterCommands returns the commands that create cluster i with a primary and two standbys.
 func clusterCommands(i, hosts int, paused bool) []raftstore.Command {
-	name := clusterName(i)
+	// Teams stay within the default limit. Each write sums up the clusters of its team, so a single one would make
+	// filling the store, and replaying its log, take minutes.
+	name, team := clusterName(i), fmt.Sprintf("team-%d", i/250)
 	incarnations, instances := []model.Incarnation{}, []model.Instance{}
 	for n := range 3 {
 		incarnations = append(incarnations, model.Incarnation(fmt.Sprintf("%c%07d", 'a'+n, i)))
@@ -158,7 +160,7 @@ func clusterCommands(i, hosts int, paused bool) []raftstore.Command {
 	}
 	return []raftstore.Command{
 		raftstore.PutCluster{Cluster: model.Cluster{
-			Name: name, Namespace: "prod", Team: "team", Labels: map[string]string{"app": name, "tier": "gold"},
+			Name: name, Namespace: "prod", Team: team, Labels: map[string]string{"app": name, "tier": "gold"},
 			Spec: model.ClusterSpec{
 				Version: 15, Instances: 3,
 				Parameters: map[string]string{"max_connections": "200", "shared_buffers": "1GB"},
