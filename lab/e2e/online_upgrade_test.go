@@ -116,6 +116,16 @@ func (u *onlineUpgrade) discard() {
 	mustRun(u.t, "major-upgrade", "discard", u.name, "--confirm", u.name)
 	awaitMigration(u.t, u.name, "the upgrade ends", func(m *model.Migration) bool { return m == nil })
 	waitForResult(u.t, u.superuser(u.name), countLeftovers, "0")
+	// The primary samples its slots once a second. Until then, a switchover is refused for fear of losing them.
+	eventually(u.t, "the primary reports no slots", func() (bool, string) {
+		detail := getJSON[api.ClusterDetail](u.t, "show", u.name)
+		for _, i := range detail.Instances {
+			if i.Name == detail.OpenPrimary() {
+				return len(i.Live.LogicalSlots) == 0, fmt.Sprint(i.Live.LogicalSlots)
+			}
+		}
+		return false, "no primary is open"
+	})
 	eventually(u.t, "the other version is deleted", func() (bool, string) {
 		n := instanceFiles(u.t, u.name, "????????/pgdata")
 		return n == len(addressesOf(u.t, u.name)), fmt.Sprint(n, " data directories")
