@@ -266,8 +266,23 @@ func Finish(out pgview.Load, before *pgview.Load) pgview.Load {
 		for name, u := range earlier {
 			out.Rows = append(out.Rows, pgview.LoadRow{Name: name, Before: &u})
 		}
-		sortRows(out.Rows, func(r pgview.LoadRow) float64 { return math.Abs(r.Load() - r.Before.Load()) })
+		sortRows(out.Rows, func(r pgview.LoadRow) float64 { return change(r, out.Seconds, before.Seconds) })
 	}
 	out.Rows = out.Rows[:min(len(out.Rows), resultRows)]
 	return out
+}
+
+// change returns by how many active sessions the load of r differs from before. The seconds are those with samples.
+//
+// In a short range, the samples of a busy query vary by more than the whole load of a small one. So where
+// pg_stat_statements has timed a query in both ranges, a difference that it does not confirm counts only beyond three
+// standard errors. Counts of samples are taken as Poisson-distributed: a mean m of n samples has the variance m/n.
+func change(r pgview.LoadRow, seconds, secondsBefore int64) float64 {
+	difference := math.Abs(r.Load() - r.Before.Load())
+	if r.Calls == 0 || r.Before.Calls == 0 {
+		return difference
+	}
+	confirmed := min(difference, math.Abs(r.TimeMs-r.Before.TimeMs)/1000)
+	standardError := math.Sqrt(r.Sessions/float64(seconds) + r.Before.Sessions/float64(secondsBefore))
+	return max(confirmed, difference-3*standardError)
 }
