@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"strings"
 	"sync"
 	"time"
@@ -136,7 +137,9 @@ func (r *recoveryRound) observe(cluster string) (facts []string) {
 	dsn := fmt.Sprintf("host=%s port=%d user=pgctl target_session_attrs=read-write dbname=",
 		strings.Join(sockets, ","), getJSON[api.ClusterDetail](r.t, "show", cluster).Cluster.Port)
 	err := harness.Poll(r.t.Context(), waitTimeout/2, "its data", func(ctx context.Context) (err error) {
-		facts, err = readFacts(ctx, dsn)
+		if facts, err = readFacts(ctx, dsn, nil); err != nil && strings.Contains(err.Error(), "invalid database") {
+			facts, err = readFacts(ctx, dsn, r.reportedInvalid())
+		}
 		return err
 	})
 	if err != nil {
@@ -145,7 +148,23 @@ func (r *recoveryRound) observe(cluster string) (facts []string) {
 	return facts
 }
 
-func readFacts(ctx context.Context, dsn string) (facts []string, err error) {
+// reportedInvalid returns the databases that a restore of this round has reported as invalid, because their backup
+// ended during DROP DATABASE.
+func (r *recoveryRound) reportedInvalid() (names []string) {
+	out, _ := runCLI("", "operations")
+	for line := range strings.Lines(out) {
+		for _, m := range regexp.MustCompile(`database (\w+) is invalid`).FindAllStringSubmatch(line, -1) {
+			if strings.Contains(line, " "+r.name) {
+				r.logf("a restore has reported that %s", m[0])
+				names = append(names, m[1])
+			}
+		}
+	}
+	return names
+}
+
+// readFacts counts a database as dropped if it is invalid and among excused.
+func readFacts(ctx context.Context, dsn string, excused []string) (facts []string, err error) {
 	read := func(database, sql string) []string {
 		if err != nil {
 			return nil
@@ -160,7 +179,8 @@ func readFacts(ctx context.Context, dsn string) (facts []string, err error) {
 		values, err = pgx.CollectRows(rows, pgx.RowTo[string])
 		return values
 	}
-	for _, name := range read("app", `select datname::text from pg_database where datname ~ '^d\d'`) {
+	for _, name := range read("app", `select datname::text from pg_database where datname ~ '^d\d'
+		and not (datconnlimit = -2 and datname = any ('{`+strings.Join(excused, ",")+`}'))`) {
 		facts = append(facts, read(name, "select 'database ' || current_database() from pg_class limit 1")...)
 	}
 	facts = append(facts, read("app", `select 'tablespace ' || spcname from pg_tablespace where spcname ~ '^s\d'`)...)
