@@ -105,7 +105,9 @@ func (i *instance) scan(ctx context.Context, now time.Time, interval time.Durati
 		return
 	}
 	for pid, p := range i.processes {
-		if p.stale && request.sql {
+		// Should the CPU clock not show a short run, a session would keep its query or transaction until it runs again.
+		recheck := request.statistics && p.client && p.texts[colState] != "idle"
+		if (p.stale || recheck) && request.sql {
 			request.pids, p.stale = append(request.pids, pid), false
 		}
 		if p.texts[colType] == "" && p.cpuDelta != 0 {

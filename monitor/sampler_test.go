@@ -40,6 +40,7 @@ func TestSampler(t *testing.T) {
 				{"load", testLoad},
 				{"signals", testSignals},
 				{"unreadable proc", testUnreadableProc},
+				{"unnoticed run", testUnnoticedRun},
 				{"hang", testHang},
 				{"crash", testCrash}, // last, because it ends the server
 			} {
@@ -253,6 +254,24 @@ func testHang(t *testing.T, server *testServer, l *testLoop) {
 	l.until("the suspended postmaster", func(s pgview.Sample) bool { return strings.Contains(s.Problem, "suspended") })
 	must(t, server.postmaster.Process.Signal(syscall.SIGCONT))
 	l.until("the recovery", isRunning)
+}
+
+// The end of a transaction shows even if the session's CPU clock has not revealed it.
+func testUnnoticedRun(t *testing.T, server *testServer, l *testLoop) {
+	client := server.connect(t, "").exec("begin")
+	l.untilProcess(client.pid, "the transaction", func(p pgview.Process) bool { return p.State == "idle in transaction" })
+	i := l.instances[testTarget.Name]
+	p := i.processes[client.pid]
+	l.until("the session to rest", func(pgview.Sample) bool { return !i.query.running() && !p.stale && !p.working })
+	client.exec("commit")
+	poll(t, "the commit", func() error {
+		p.cpu, _ = osprocess.CPUTime(p.pid)
+		p.cpuAtRead = p.cpu
+		if state := processOf(l.step(), p.pid).State; state != "idle" {
+			return fmt.Errorf("the session is %s", state)
+		}
+		return nil
+	})
 }
 
 // Every sample of the minute before a crash of PostgreSQL and of the sampler is replayed exactly.
