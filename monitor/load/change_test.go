@@ -23,6 +23,7 @@ func TestComparisonDiscountsSamplingError(t *testing.T) {
 		{"some of its calls hang", 60, timed(1, 1000), timed(4, 1000), "busy"},
 		{"a reset has lost some of its time", 60, timed(1, 1000), timed(1, 400), "slowed"},
 		{"it has only samples", 60, pgview.Usage{Sessions: 1.067}, pgview.Usage{Sessions: 1.339}, "busy"},
+		{"it was not timed before", 60, pgview.Usage{Sessions: 1.067}, timed(1.339, 10), "busy"},
 	} {
 		result := func(busy, slowed pgview.Usage) pgview.Load {
 			return pgview.Load{
