@@ -108,6 +108,9 @@ func TestBackupsMatchTheirSource(t *testing.T) {
 		apply(t, strings.Replace(s.manifest(s.name, 1), `"`+version+`"`, `"`+version+`", parameters: {autovacuum: "off"}`, 1))
 		s.waitIdle(s.name, 1)
 		target := s.superuser(s.name)
+		// pgctl creates this extension in the background. After a backup, that would extend the catalogs on disk.
+		waitForResult(t, target+" dbname=postgres", `select count(*)::text from pg_available_extensions
+			where name = 'pg_stat_statements' and installed_version is null`, "0")
 		for _, step := range []string{
 			"copy (select) to program 'mkdir " + location + "'; create tablespace space location '" + location + "'",
 			"create table points as select point(n, n) p from generate_series(1, 50000) n; vacuum points",
