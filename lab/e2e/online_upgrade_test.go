@@ -263,8 +263,16 @@ func TestOnlineUpgradeFaults(t *testing.T) {
 	u.crash(u.name)
 	awaitReady(t, u.name)
 	retry := func() { // also resets the count of automatic copies
-		awaitMigration(t, u.name, "no copy runs", func(m *model.Migration) bool { return !m.In(model.MigrationCopying) })
-		mustRun(t, "major-upgrade", "retry", u.name, "--wait", "--timeout=100s")
+		var out string
+		var err error
+		// After a fault, an automatic copy can begin at any moment: before the plan, or between it and the request.
+		eventually(t, "no copy runs", func() (bool, string) {
+			out, err = runCLI("", "major-upgrade", "retry", u.name, "--wait", "--timeout=100s")
+			return !strings.Contains(out, "being copied already") && !strings.Contains(out, "has changed since the plan"), out
+		})
+		if err != nil {
+			t.Fatalf("pgctl major-upgrade retry: %v\n%s", err, out)
+		}
 	}
 
 	retry()
