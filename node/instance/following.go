@@ -41,11 +41,16 @@ type outsideUpstream struct {
 	Slot     string `json:"slot,omitempty"`
 	Role     string `json:"role,omitempty"`    // as which the instances log in to the source and to each other
 	Restore  string `json:"restore,omitempty"` // restore_command
+	Draining bool   `json:"draining,omitempty"`
 }
 
 func (o *outsideUpstream) apply(s *config.Settings) {
 	s.PrimaryConninfo, s.PrimarySlot, s.FollowerRole = o.Conninfo, o.Slot, o.Role
-	s.RestoreCommand, s.PollsRepository = o.Restore, o.Restore != ""
+	if s.RestoreCommand = o.Restore; o.Draining {
+		s.PollInterval = time.Hour
+	} else if o.Restore != "" {
+		s.PollInterval = config.RepositoryPollInterval
+	}
 }
 
 // followingSteps are the steps that differ in a standby cluster; see standby.Act.
@@ -233,11 +238,20 @@ func (s *followingSteps) follow(ctx context.Context, task node.Task) error {
 }
 
 // drain waits until an instance that follows a repository has replayed all WAL that is in there by now.
+//
+// The end of WAL shows only while PostgreSQL sleeps for the rest of the poll interval, and a slow repository leaves no
+// rest. So the interval is raised. The reload also makes PostgreSQL ask once more.
 func (s *followingSteps) drain(ctx context.Context) error {
-	if up := s.state.snapshot().runtime.Upstream; up == nil || up.Outside == nil || up.Outside.Restore == "" {
+	current := s.state.snapshot().runtime.Upstream
+	if current == nil || current.Outside == nil || current.Outside.Restore == "" {
 		return nil
 	}
-	// If it waits for WAL after that, it has asked the repository again.
+	up, outside := *current, *current.Outside
+	up.Outside, outside.Draining = &outside, true
+	if err := s.config.update(ctx, func(rc *runtimeConfig) { rc.Upstream = &up }); err != nil {
+		return err
+	}
+	// If it waits for WAL after that, it has handled the reload.
 	for delay := 2 * config.RepositoryPollInterval; clock.Sleep(ctx, delay) == nil; delay = 100 * time.Millisecond {
 		seen, err := s.pg.Observe(ctx)
 		if err != nil || seen.AtEnd || slices.Contains([]control.State{control.Down, control.Starting}, seen.State) {

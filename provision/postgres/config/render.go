@@ -232,8 +232,8 @@ func (s Settings) managedSettings() map[string]string {
 	if s.ReplayDelay > 0 {
 		managed["recovery_min_apply_delay"] = strconv.FormatInt(s.ReplayDelay.Milliseconds(), 10) + "ms"
 	}
-	if s.PollsRepository {
-		managed["wal_retrieve_retry_interval"] = RepositoryPollInterval.String()
+	if s.PollInterval > 0 {
+		managed["wal_retrieve_retry_interval"] = fmt.Sprintf("%.0fs", s.PollInterval.Seconds())
 	}
 	if s.FastPromotion { // promotion waits out this interval after the upstream disconnects
 		managed["wal_retrieve_retry_interval"] = "10ms"
