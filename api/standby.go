@@ -88,7 +88,7 @@ func (h *healthChecker) checkFollowing() {
 		level = LevelDegraded
 	}
 	if g, o := h.Followed, h.Cluster.Origin; g != nil && o != nil && !o.External &&
-		(g.UID != o.Clone.UID || g.Repository.URL != o.Repository.URL) {
+		(g.UID != o.Clone.UID || g.Repository.URL != o.Repository.URL && g.Repository.URL != o.Fallback.URL) {
 		h.add(Problem{
 			Level: level, Message: "the cluster no longer receives the changes of " + source.Cluster,
 			Reason: source.Cluster + " has been upgraded, restored or created again, or has changed its repository",

@@ -12,11 +12,12 @@ func TestStandbyOfAbandonedArchive(t *testing.T) {
 	for _, test := range []struct {
 		systemID, repository string
 		abandoned            bool
-	}{{"7", "/backups", false}, {"8", "/backups", true}, {"7", "/elsewhere", true}} {
+	}{{"7", "/backups", false}, {"8", "/backups", true}, {"7", "/elsewhere", true}, {"7", "/second", false}} {
 		v := healthyView(1)
 		v.Leadership.Phase, v.Live[0].Role = model.Following, api.RoleStandby
 		v.Cluster.Spec.Standby.Cluster = "source"
 		v.Cluster.Origin = &model.Origin{Clone: model.Clone{UID: "7"}, Repository: model.Repository{URL: "/backups"}}
+		v.Cluster.Origin.Fallback.URL = "/second"
 		v.Followed = &model.Series{UID: test.systemID, Repository: model.Repository{URL: test.repository}}
 		status := api.Health(v)
 		if strings.Contains(status.Summary, "no longer receives") != test.abandoned ||

@@ -84,7 +84,7 @@ type Origin struct {
 
 	Host string `json:"host,omitempty"` // on which a thin clone is made
 
-	// Fallback is the other repository of the source, which is tried if a restore from Repository fails.
+	// Fallback is the other repository of the source, which is tried if Repository fails or lacks WAL.
 	Fallback Repository `json:"fallback,omitzero"`
 
 	Passwords string `json:"passwords,omitempty"` // the cluster whose passwords a standby cluster shares

@@ -103,7 +103,7 @@ var slowTests = []string{
 	"TestPointInTimeRestore", "TestOnlineUpgrade", "TestSecondRepositoryTakesOver", "TestThinCloneIsMaskedAndExpires",
 	"TestUndoByName", "TestStandbysRejoin", "TestDamagedPageIsRepaired", "TestOperatorManifestsAndUserSQL", "TestSecrets",
 	"TestLogicalSlotFailover", "TestLogicalImport", "TestRestoreTablespace", "TestTuningAndMove", "TestKubernetes",
-	"TestSubscriptionToOutsideServer", "TestPooler",
+	"TestSubscriptionToOutsideServer", "TestPooler", "TestStandbyClusterReadsBothRepositories",
 }
 
 var withRace = os.Getenv(raceEnv) != ""

@@ -96,12 +96,6 @@ func newS3Site(t *testing.T) *backupSite {
 			return s3.heal
 		}
 	}
-	refuse := func(status int, code string) http.HandlerFunc {
-		return func(w http.ResponseWriter, _ *http.Request) {
-			w.WriteHeader(status)
-			_, _ = io.WriteString(w, "<Error><Code>"+code+"</Code><Message>injected</Message></Error>")
-		}
-	}
 	return &backupSite{
 		repository: func(n int) string {
 			return fmt.Sprintf("repository: 's3://%s/%d', endpoint: '%s', region: us-east-1, credentialsSecret: s3",
@@ -120,6 +114,14 @@ func newS3Site(t *testing.T) *backupSite {
 				panic(http.ErrAbortHandler)
 			})},
 		}, hostFaults...),
+	}
+}
+
+// refuse answers with an error of S3.
+func refuse(status int, code string) http.HandlerFunc {
+	return func(w http.ResponseWriter, _ *http.Request) {
+		w.WriteHeader(status)
+		_, _ = io.WriteString(w, "<Error><Code>"+code+"</Code><Message>injected</Message></Error>")
 	}
 }
 

@@ -74,6 +74,33 @@ func TestSecondRepositoryTakesOver(t *testing.T) {
 	mustRun(t, "backup", "verify", s.name, s.backups().Backups[0].ID, "--wait") // through the WAL that it had missed
 }
 
+// A standby cluster gets the WAL that only the second repository has, across a new timeline and up to its promotion.
+func TestStandbyClusterReadsBothRepositories(t *testing.T) {
+	const name, section = "follower", "standby: {cluster: followed}"
+	s, s3, _ := newPairStory(t, "followed")
+	s.awaitBoth(s.commitUpTo(10))
+	apply(t, manifest(name, 1, section))
+	archive := func(n int) {
+		at := s.commitUpTo(n)
+		s.awaitStatus("the second repository has it", func(c api.ClusterStatus) bool { return reaches(c.SecondWindows, at) })
+	}
+
+	s3.inject("PUT", "", refuse(http.StatusInsufficientStorage, "XMinioStorageFull"))
+	mustRun(t, "switchover", s.name, "--wait")
+	archive(20)
+	waitForResult(t, s.superuser(name), countNumbers, "20 up to 20")
+
+	s3.inject("", "", nil)
+	archive(30)
+	apply(t, manifest(name, 1))
+	waitForResult(t, dsn(t, name), countNumbers, "30 up to 30")
+	eventually(t, "the keys of the source are gone", func() (bool, string) {
+		left, _ := filepath.Glob(testbed.dir + "/*/data/instances/" + name + "-*/*/source*")
+		return left == nil, fmt.Sprint(left)
+	})
+	s3.heal()
+}
+
 // The second repository has its own retention, fails by itself, follows a restore in place, and can replace the first.
 func TestSecondRepositoryLifecycle(t *testing.T) {
 	s, s3, dir := newPairStory(t, "twin")

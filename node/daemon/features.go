@@ -90,7 +90,9 @@ func (d *daemon) sourceDeps() instance.SourceDeps {
 			return source.ParseLogin(data)
 		},
 		Repository: d.backups.OriginAccess,
-		Groups:     func(c *model.Cluster) []uint32 { return backups.OriginGroups(c, d.config.PostgresUser) },
+		Groups: func(c *model.Cluster) []uint32 {
+			return backups.OriginGroups(d.store.State(), c, d.config.PostgresUser)
+		},
 	}
 }
 

@@ -29,9 +29,9 @@ const sourceTimeout = time.Minute
 type SourceDeps struct {
 	// Login returns the credentials for spec.standby.standby_host.
 	Login func(context.Context, *model.Cluster) (source.Login, error)
-	// Repository returns the content of the access file for the repository of spec.standby.cluster.
-	Repository func(context.Context, *model.Cluster) ([]byte, error)
-	// Groups returns the groups that PostgreSQL needs in order to read that repository. It may be nil.
+	// Repository returns the content of the access files for the repositories of spec.standby.cluster. other may be nil.
+	Repository func(context.Context, *model.Cluster) (access, other []byte, err error)
+	// Groups returns the groups that PostgreSQL needs in order to read those repositories. It may be nil.
 	Groups func(*model.Cluster) []uint32
 }
 
@@ -200,7 +200,7 @@ func (s *followingSteps) upstream(ctx context.Context, task *node.Task) (*upstre
 		}
 		return up, nil
 	}
-	access, err := s.deps.Repository(ctx, &task.Cluster)
+	access, other, err := s.deps.Repository(ctx, &task.Cluster)
 	if err != nil {
 		return nil, err
 	}
@@ -209,7 +209,7 @@ func (s *followingSteps) upstream(ctx context.Context, task *node.Task) (*upstre
 	up.Outside = &outsideUpstream{Restore: config.ShellCommand(binary, "wal", "get", "--from",
 		filepath.Join(from.Cluster, from.UID), "--repository", s.pg.SourceAccessFile(),
 		"--follow", restoreErrorFile(s.pg)) + " %f %p"}
-	return up, errors.Join(err, s.pg.WriteSourceFiles(access, nil))
+	return up, errors.Join(err, s.pg.WriteSourceRepositories(access, other))
 }
 
 // restoreErrorFile returns the file in which the restore_command of a standby cluster leaves its last error.

@@ -4154,7 +4154,7 @@ components:
         team: {type: string, description: owner of the repository's secrets}
         live: {type: boolean, description: the running source is copied instead}
         host: {type: string, description: on which a thin clone is made}
-        fallback: {$ref: '#/components/schemas/Repository', description: '`fallback` is the other repository of the source, which is tried if a restore from `repository` fails.'}
+        fallback: {$ref: '#/components/schemas/Repository', description: '`fallback` is the other repository of the source, which is tried if `repository` fails or lacks WAL.'}
         passwords: {type: string, description: the cluster whose passwords a standby cluster shares}
         archived: {$ref: '#/components/schemas/RecoveryPoint', description: '`archived` is how far the source''s archive was known to reach. A repository that ends earlier fails the restore.'}
         sourceUser: {type: integer, description: These tell whose files the restore may read in a repository that is a directory. that of a source in this installation}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"slices"
 	"sync/atomic"
 	"time"
 )
@@ -21,6 +22,8 @@ type Pair struct {
 
 // errDiffers marks the refusal of a name that is archived with other contents.
 var errDiffers = errors.New("is already archived with different contents")
+
+var errSlow = errors.New("it does not respond in time")
 
 func (p *Pair) push(path string) error {
 	for side, s := range p.Stores {
@@ -108,7 +111,7 @@ func either[T any](p *Pair, do func(Store) (T, error)) (T, error) {
 	select {
 	case last = <-results:
 	case <-timeout:
-		last = outcome[T]{side: 1 - first.side, err: errors.New("it does not respond in time")}
+		last = outcome[T]{side: 1 - first.side, err: errSlow}
 	}
 	if last.err != nil {
 		return last.value, bothFailed(first, last)
@@ -124,7 +127,34 @@ func (p *Pair) Get(name string) (io.ReadCloser, error) {
 	return either(p, func(s Store) (io.ReadCloser, error) { return s.Get(name) })
 }
 
-// List implements Store, with the names of one store.
+// List implements Store, with the names of both stores: one that is full still answers, but lacks the latest files. It
+// leaves out one that fails, or that takes p.Grace longer than the other.
 func (p *Pair) List(dir string) ([]string, error) {
-	return either(p, func(s Store) ([]string, error) { return s.List(dir) })
+	results := make(chan outcome[[]string], len(p.Stores))
+	for side, s := range p.Stores {
+		go func() {
+			names, err := s.List(dir)
+			results <- outcome[[]string]{side, names, err}
+		}()
+	}
+	first := <-results
+	var timeout <-chan time.Time
+	if first.err == nil && p.behind[1-first.side].Load() {
+		return first.value, nil
+	} else if first.err == nil || errors.Is(first.err, fs.ErrNotExist) {
+		timeout = time.After(p.Grace)
+	}
+	last := outcome[[]string]{side: 1 - first.side}
+	select {
+	case last = <-results:
+	case <-timeout:
+		last.err = errSlow
+		p.behind[last.side].Store(true)
+	}
+	if first.err != nil && last.err != nil {
+		return nil, bothFailed(first, last)
+	}
+	names := slices.Concat(first.value, last.value)
+	slices.Sort(names)
+	return slices.Compact(names), nil
 }

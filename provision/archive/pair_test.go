@@ -5,6 +5,7 @@ import (
 	"io"
 	"io/fs"
 	"path/filepath"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -26,6 +27,37 @@ func (s hungStore) Put(string, io.Reader) error {
 }
 
 func (s hungStore) Get(string) (io.ReadCloser, error) { return nil, s.Put("", nil) }
+
+func (s hungStore) List(string) ([]string, error) { return nil, s.Put("", nil) }
+
+func TestPairListsBothStores(t *testing.T) {
+	w, other, absent := newFixture(t), newFixture(t).archive, Dir(filepath.Join(t.TempDir(), "a/b/c/d"))
+	for number, stores := range [][]Store{1: {other}, 2: {w.archive, other}, 3: {w.archive}} {
+		for _, s := range stores {
+			w.must(Push(s, w.write(name(1, number), segment(number, 'a'))))
+		}
+	}
+	hung := hungStore{requests: new(atomic.Int32), ended: t.Context().Done()}
+	for _, test := range []struct {
+		beside Store
+		grace  time.Duration
+		want   []string
+	}{
+		{w.archive, time.Hour, []string{name(1, 1), name(1, 2), name(1, 3)}},
+		{absent, time.Hour, []string{name(1, 1), name(1, 2)}},
+		{hung, time.Millisecond, []string{name(1, 1), name(1, 2)}},
+	} {
+		for _, stores := range [][2]Store{{test.beside, other}, {other, test.beside}} {
+			got, err := (&Pair{Stores: stores, Grace: test.grace}).List("00000001")
+			if err != nil || !slices.Equal(got, test.want) {
+				t.Errorf("%v: got %v (%v), want %v", stores, got, err, test.want)
+			}
+		}
+	}
+	if _, err := (&Pair{Stores: [2]Store{absent, hung}}).List(""); err == nil || errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("an archive that only the hung store may have: %v", err)
+	}
+}
 
 func TestPair(t *testing.T) {
 	w, other, absent := newFixture(t), newFixture(t).archive, Dir(filepath.Join(t.TempDir(), "a/b/c/d"))

@@ -56,6 +56,12 @@ func OpenArchive(file, path string) (archive.Store, error) {
 	return pairOf(first, openOther(file, path), err)
 }
 
+// OpenFollowed is like OpenArchive for the source of a standby cluster, whose path may lack the UID; see OpenCluster.
+func OpenFollowed(file, path string) (archive.Store, error) {
+	first, err := OpenCluster(file, &path)
+	return pairOf(first, openOther(file, path), err)
+}
+
 // pairOf returns the archive in those repositories that are not nil, or else err.
 func pairOf(first, second *Repository, err error) (archive.Store, error) {
 	switch {

@@ -59,11 +59,13 @@ func SecretUses(state *raftstore.State, c *model.Cluster) []secrets.Use {
 		}
 	}
 	uses = append(uses, usesOf(c.Spec.Backup.Second.Repository, c.Owner(), "spec.pgctl.backup.second")...)
-	if isRestoring(state, c) {
-		uses = append(uses, usesOf(c.Origin.Fallback, c.Origin.Owner(), "origin")...)
-	}
-	if isRestoring(state, c) || c.Spec.Standby.Cluster != "" && c.Origin != nil {
-		uses = append(uses, usesOf(c.Origin.Repository, c.Origin.Owner(), "origin")...)
+	if follows := c.Spec.Standby.Cluster != "" && c.Origin != nil; follows || isRestoring(state, c) {
+		origin := c.Origin
+		if follows {
+			origin = followedOrigin(state, c)
+		}
+		uses = append(uses, usesOf(origin.Fallback, origin.Owner(), "origin")...)
+		uses = append(uses, usesOf(origin.Repository, origin.Owner(), "origin")...)
 	}
 	for _, e := range state.History(c.Name, c.Team) {
 		if !e.Current() {

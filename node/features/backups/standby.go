@@ -35,20 +35,39 @@ func planStandby(state *raftstore.State, caller model.Caller, wanted *model.Clus
 	return text + ", read-only", err
 }
 
-// OriginAccess returns the content of the file with which a standby cluster opens the repository of its source.
-func (a *Agent) OriginAccess(ctx context.Context, c *model.Cluster) ([]byte, error) {
-	r := c.Origin.Repository
-	if source, _ := a.Store.State().Cluster(c.Origin.Clone.Cluster); source.At(r) != nil {
-		r.AcceptUnencrypted = r.AcceptUnencrypted && source.At(r).Spec.Backup.Repository.AcceptUnencrypted
+// followedOrigin returns the origin of a standby cluster, with the source's present other repository as Fallback.
+// WAL counts as archived once either has it, so the cluster must read both.
+func followedOrigin(state *raftstore.State, c *model.Cluster) *model.Origin {
+	origin := *c.Origin
+	source, _ := state.Cluster(origin.Clone.Cluster)
+	if first := source.At(origin.Repository); first != nil && !origin.External && source.Team == origin.Team {
+		origin.Fallback = source.For(!first.IsSecond()).Spec.Backup.Repository
 	}
-	return a.access(ctx, r, c.Origin.Owner())
+	return &origin
 }
 
-// OriginGroups returns the groups that the instances of a standby cluster need in order to read that repository.
+// OriginAccess returns the content of the files with which a standby cluster opens the repositories of its source.
+// other is nil if there is only one.
+func (a *Agent) OriginAccess(ctx context.Context, c *model.Cluster) (access, other []byte, err error) {
+	state := a.Store.State()
+	origin := followedOrigin(state, c)
+	open := func(r model.Repository) ([]byte, error) {
+		if source, _ := state.Cluster(origin.Clone.Cluster); source.At(r) != nil {
+			r.AcceptUnencrypted = r.AcceptUnencrypted && source.At(r).Spec.Backup.Repository.AcceptUnencrypted
+		}
+		return a.access(ctx, r, origin.Owner())
+	}
+	if access, err = open(origin.Repository); err == nil && origin.Fallback.URL != "" {
+		other, err = open(origin.Fallback)
+	}
+	return access, other, err
+}
+
+// OriginGroups returns the groups that the instances of a standby cluster need in order to read those repositories.
 // postgres is the OS user of the clusters that have none of their own.
-func OriginGroups(c *model.Cluster, postgres string) []uint32 {
+func OriginGroups(state *raftstore.State, c *model.Cluster, postgres string) []uint32 {
 	if c.Spec.Standby.Cluster == "" || c.Origin == nil {
 		return nil
 	}
-	return sourceGroups(c.Origin, postgres)
+	return sourceGroups(followedOrigin(state, c), postgres)
 }

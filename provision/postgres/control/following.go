@@ -31,6 +31,12 @@ func (i *Instance) WriteSourceFiles(access, ca []byte) error {
 	return errors.Join(accessErr, caErr)
 }
 
+// WriteSourceRepositories writes SourceAccessFile and its OtherAccessFile. It removes the latter if other is nil.
+func (i *Instance) WriteSourceRepositories(access, other []byte) error {
+	file := i.SourceAccessFile()
+	return errors.Join(i.writeAccess(file, access), i.writeAccess(OtherAccessFile(file), other))
+}
+
 // WriteSourceCA writes SourceCAFile and returns its path, or returns "" if there are no certificates.
 func (i *Instance) WriteSourceCA(ca []byte) (string, error) {
 	if len(ca) == 0 {
@@ -40,12 +46,12 @@ func (i *Instance) WriteSourceCA(ca []byte) (string, error) {
 	return i.SourceCAFile(), err
 }
 
-// RemoveSourceFiles removes what WriteSourceFiles has written, if anything.
+// RemoveSourceFiles removes what WriteSourceFiles or WriteSourceRepositories has written, if anything.
 func (i *Instance) RemoveSourceFiles() error {
 	if !exists(i.SourceAccessFile()) {
 		return nil
 	}
-	return errors.Join(remove(i.SourceCAFile()), remove(i.SourceAccessFile()))
+	return errors.Join(remove(i.SourceCAFile()), removeAccess(i.SourceAccessFile()))
 }
 
 // ClearAlterSystem empties postgresql.auto.conf. That of a foreign server may hold credentials, or settings with which

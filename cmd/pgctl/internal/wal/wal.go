@@ -143,7 +143,7 @@ func GetForStandby(ctx context.Context, store archive.Store, permit, name, path 
 // The reason is left in errorFile for the daemon to report.
 func GetForStandbyCluster(ctx context.Context, accessFile, dir, name, path, errorFile string) error {
 	err := withTimeout(ctx, func() error {
-		store, err := backup.OpenCluster(accessFile, &dir)
+		store, err := backup.OpenFollowed(accessFile, dir)
 		var history model.TimelineHistory
 		if err == nil {
 			history, err = archive.LatestHistory(store)
