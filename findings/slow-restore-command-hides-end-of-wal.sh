@@ -20,6 +20,7 @@ command 1.2 s, interval 1h: seen waiting'
 
 dir=$(mktemp -d)
 as=
+# After an early failure there is no server to stop, and the directory must go all the same.
 trap '$as "$dir/pg/bin/pg_ctl" -D "$dir/run/data" -m immediate stop >/dev/null 2>&1 || true; rm -rf "$dir"' EXIT
 trap 'exit 1' INT TERM
 cd "$dir"
