@@ -113,7 +113,9 @@ postgres_bins() {
 
 # install_test_deps sets PGCTL_TEST_POSTGRES, unless it is set, after installing what the tests need.
 install_test_deps() {
-	PGCTL_TEST_POSTGRES=${PGCTL_TEST_POSTGRES:-$(scripts/install-test-deps)} && export PGCTL_TEST_POSTGRES
+	# Exporting it again would make bash keep a value that the caller has assigned for one command only.
+	[ -z "${PGCTL_TEST_POSTGRES:-}" ] || return 0
+	PGCTL_TEST_POSTGRES=$(scripts/install-test-deps) && export PGCTL_TEST_POSTGRES
 }
 
 # test_environment prepares the shell for running tests.
