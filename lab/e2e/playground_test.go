@@ -180,7 +180,9 @@ func getJSON[T any](t testing.TB, args ...string) (result T) {
 	return result
 }
 
-const waitTimeout = 60 * time.Second // generous, for busy machines
+// waitTimeout is generous, for busy machines. With the race detector, each archive_command and restore_command sleeps
+// for a second when it exits, because PostgreSQL does not inherit GORACE from the daemon.
+var waitTimeout = map[bool]time.Duration{false: time.Minute, true: 3 * time.Minute}[withRace]
 
 // eventually polls cond until it holds. On timeout it fails the test with the last detail, the status and
 // recent events.

@@ -262,7 +262,7 @@ func (r *recoveryRound) move() {
 
 func (r *recoveryRound) reinit() {
 	command := func() []string { return []string{"reinit", r.name, standbysOf(r.t, r.name)[0].Name, "--wait"} }
-	if _, err := runCLI("", append(command(), "--timeout=100s")...); err != nil && !r.disturbed {
+	if _, err := runCLI("", append(command(), operationTimeout)...); err != nil && !r.disturbed {
 		r.t.Fatal(err)
 	} else if err != nil { // the standby may have been promoted
 		r.calm()

@@ -25,6 +25,9 @@ import (
 // roundsEnv overrides the number of rounds that make soak runs on each kind of repository, or those of a benchmark.
 const roundsEnv = "ROUNDS"
 
+// operationTimeout is the flag that limits the wait for an operation.
+var operationTimeout = "--timeout=" + (waitTimeout * 5 / 3).String()
+
 // faultLimit is how long a fault may hold up an operation. It exceeds what an operation takes that ignores the fault.
 const faultLimit = 12 * time.Second
 
@@ -206,7 +209,7 @@ func (r *recoveryRound) try(input string, args ...string) (string, error) {
 	r.t.Helper()
 	begun := time.Now()
 	if slices.Contains(args, "--wait") {
-		args = append(args, "--timeout=100s")
+		args = append(args, operationTimeout)
 	}
 	out, err := runCLI(input, args...)
 	succeeded := func(op model.Operation) bool {
