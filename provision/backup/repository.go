@@ -37,6 +37,7 @@ import (
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/archive"
+	"github.com/pgctl/pgctl/provision/datacopy"
 )
 
 // Access is the location of a repository together with the secrets that open it.
@@ -259,7 +260,11 @@ func (r *Repository) decode(name string, data []byte) (plain []byte, err error) 
 		err = io.ErrUnexpectedEOF
 	}
 	if err == nil {
-		plain, err = decoder().DecodeAll(data, newBuffer().AvailableBuffer())
+		room := newBuffer()
+		if IsPack(name) { // DecodeAll copies all earlier output for each frame that does not fit (compress 1.20.5)
+			room.Grow(packBlocks * datacopy.BlockSize)
+		}
+		plain, err = decoder().DecodeAll(data, room.AvailableBuffer())
 	}
 	if err != nil {
 		return nil, damaged(name, err)
