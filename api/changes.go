@@ -60,6 +60,8 @@ type DataChanges struct {
 	Meta
 	Changes []DataChange `json:"changes"`        // newest first
 	More    bool         `json:"more,omitempty"` // the list ends at its limit, or omits the smallest of very many
+	// Begins is the end of the oldest backup, if that is later than the requested time. Nothing earlier is listed.
+	Begins time.Time `json:"begins,omitzero"`
 	// Unread is the number of bytes of WAL that have yet to be read, or 1 if that is unknown. Repeat the request until it
 	// is omitted.
 	Unread   int64    `json:"unread,omitempty"`

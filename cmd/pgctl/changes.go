@@ -45,6 +45,9 @@ func listChanges(ctx context.Context, s *session, args []string) error {
 
 func printChanges(w io.Writer, cluster, since string, out api.DataChanges) {
 	if len(out.Changes) == 0 {
+		if !out.Begins.IsZero() {
+			since = out.Begins.UTC().Format(time.RFC3339) + ", when the oldest backup ended"
+		}
 		fmt.Fprintf(w, "no destructive commit was found since %s\n", since)
 		return
 	}

@@ -3265,6 +3265,7 @@ components:
         ageMs: {type: integer, description: time since the state was known to be current; 0 for consistent reads}
         changes: {type: array, items: {$ref: '#/components/schemas/DataChange'}, description: newest first}
         more: {type: boolean, description: 'the list ends at its limit, or omits the smallest of very many'}
+        begins: {type: string, format: date-time, description: '`begins` is the end of the oldest backup, if that is later than the requested time. Nothing earlier is listed.'}
         unread: {type: integer, description: '`unread` is the number of bytes of WAL that have yet to be read, or 1 if that is unknown. Repeat the request until it is omitted.'}
         problems: {type: array, items: {type: string}, description: why some WAL cannot be read}
     Deletion:

@@ -94,6 +94,9 @@ func Run(ctx context.Context, request Request, report func(api.DataChanges)) err
 
 func (j *job) collect(ctx context.Context) api.DataChanges {
 	result, until := api.DataChanges{Changes: []api.DataChange{}}, j.Flushed
+	if len(j.Backups) > 0 && j.Backups[0].Finished.After(j.Since) {
+		result.Begins = j.Backups[0].Finished
+	}
 	for _, b := range slices.Backward(j.Backups) {
 		p := period{backup: b, file: filepath.Join(j.CacheDir, b.ID)}
 		if err := j.advance(ctx, &p, until); err != nil {

@@ -187,7 +187,14 @@ func (f *Finder) runJob(ctx context.Context, request scanRequest) (out api.DataC
 			return out, model.Errorf(model.CodeUnavailable, "failed to ask %s for the end of its WAL: %v", i.Name, err)
 		}
 	}
-	err = model.Errorf(model.CodeRefused, "cluster %s has no usable backup yet", c.Name).
+	return readEither(ctx, pg, &c, job)
+}
+
+// readEither runs a job on the first repository or, if that fails, on the second, which may not reach as far back.
+func readEither(
+	ctx context.Context, pg *control.Instance, c *model.Cluster, job changes.Request,
+) (out api.DataChanges, err error) {
+	var failure error = model.Errorf(model.CodeRefused, "cluster %s has no usable backup yet", c.Name).
 		WithHint("see pgctl backup list %s", c.Name)
 	for _, view := range c.Repositories() {
 		job.AccessFile = pg.RepositoryFile(view.IsSecond())
@@ -198,12 +205,18 @@ func (f *Finder) runJob(ctx context.Context, request scanRequest) (out api.DataC
 			continue
 		}
 		out, err = control.RunChild(ctx, pg, control.ChangesDir, changes.Command(), job, func(api.DataChanges) {})
-		if err == nil {
-			break
+		if err != nil {
+			failure = model.Errorf(model.CodeUnavailable, "failed to read the WAL of %s: %v", c.Name, err)
+			continue
 		}
-		err = model.Errorf(model.CodeUnavailable, "failed to read the WAL of %s: %v", c.Name, err)
+		earlier := func(b model.BaseBackup) bool { return !b.Detached && b.Finished.Before(out.Begins) }
+		if view.IsSecond() && slices.ContainsFunc(c.BackupState().Backups, earlier) {
+			out.Problems = append(out.Problems, fmt.Sprintf("only the first repository reaches back before %s: %s",
+				out.Begins.UTC().Format(time.RFC3339), model.Message(failure)))
+		}
+		return out, nil
 	}
-	return out, err
+	return out, failure
 }
 
 // readEnd completes a job with the WAL that only the running primary has.
