@@ -104,7 +104,7 @@ var slowTests = []string{
 	"TestUndoByName", "TestStandbysRejoin", "TestDamagedPageIsRepaired", "TestOperatorManifestsAndUserSQL", "TestSecrets",
 	"TestLogicalSlotFailover", "TestLogicalImport", "TestRestoreTablespace", "TestTuningAndMove", "TestKubernetes",
 	"TestSubscriptionToOutsideServer", "TestPooler", "TestStandbyClusterReadsBothRepositories",
-	"TestSecondRepositoryExpiresMissedWAL",
+	"TestSecondRepositoryKeepsMissedWAL",
 }
 
 var withRace = os.Getenv(raceEnv) != ""

@@ -95,7 +95,7 @@ var recoveryOperations = []recoveryOperation{
 	},
 	{
 		name: "drill", weight: 1, kind: model.OpDrill, needs: func(r *rr) { r.awaitBackups(1) }, points: ofRestore,
-		run: (*rr).drill,
+		run: pgctlStep("backup verify NAME --wait"),
 	},
 	{
 		name: "delete the oldest backup", weight: 1, kind: model.OpDeleteBackup, shrinks: true, points: ofWork,
@@ -436,24 +436,6 @@ func (r *recoveryRound) haveBackup() {
 func (r *recoveryRound) haveTwoBackups() {
 	r.awaitBackups(1)
 	pgctlStep("backup create NAME --wait")(r)
-}
-
-// drill accepts a gap after a fault if there is a second repository, which may have expired the WAL that the first has
-// missed. pgctl must then record the gap and take a new backup by itself.
-func (r *recoveryRound) drill() {
-	if r.Second && r.disturbed {
-		out, err := r.try("", "backup", "verify", r.name, "--wait")
-		if err == nil {
-			return
-		} else if !strings.Contains(out, "gap in the WAL archive") {
-			r.t.Fatalf("the drill has failed: %v\n%s", err, out)
-		}
-		eventually(r.t, "a backup follows the gap", func() (bool, string) {
-			list := getJSON[api.Backups](r.t, "backup", "list", r.name)
-			return list.Gaps != nil && model.Series{Backups: list.Backups, Gaps: list.Gaps}.Broken() == "", toJSON(list)
-		})
-	}
-	pgctlStep("backup verify NAME --wait")(r)
 }
 
 func formatTarget(t time.Time) string { return t.UTC().Format(time.RFC3339Nano) }

@@ -74,26 +74,28 @@ func TestSecondRepositoryTakesOver(t *testing.T) {
 	mustRun(t, "backup", "verify", s.name, s.backups().Backups[0].ID, "--wait") // through the WAL that it had missed
 }
 
-// The second repository expires WAL that the first has missed. The first then has a gap, and gets a new backup.
-func TestSecondRepositoryExpiresMissedWAL(t *testing.T) {
+// The second repository takes a backup and expires its last while the first is away. It keeps the WAL that the first
+// has missed, and pgctl changes says that it cannot see what came before that backup.
+func TestSecondRepositoryKeepsMissedWAL(t *testing.T) {
 	s, s3, _ := newPairStory(t, "missed")
 	s.awaitBoth(s.commitUpTo(10))
 	before := s.backups().Backups[0].ID
 
 	s3.inject("", "", refuse(http.StatusForbidden, "AccessDenied"))
+	s.exec(s.superuser(s.name), "create table gone ()")
+	s.exec(s.superuser(s.name), "drop table gone")
 	missed := s.commitUpTo(20)
 	s.awaitStatus("the second has it", func(c api.ClusterStatus) bool { return reaches(c.SecondWindows, missed) })
 	s.exec(s.superuser(s.name), "checkpoint") // a backup of the standby starts at the last one
 	s.commitUpTo(25)
 	mustRun(t, "backup", "create", s.name, "--second", "--wait")
+	wantOutput(t, mustFail(t, "", "changes", s.name), "the list is incomplete", "only the first repository")
 	s3.heal()
 
-	status := s.awaitRestorable(s.commitUpTo(30), 2)
-	if !status.Windows[0].End.Time.Before(missed) || !status.Windows[1].Start.Time.After(missed) {
-		t.Errorf("%v is called restorable: %s", missed, toJSON(status))
-	}
-	wantOutput(t, mustFail(t, "", "backup", "verify", s.name, before, "--wait"), "gap in the WAL archive")
-	mustRun(t, "backup", "verify", s.name, "--wait")
+	s.awaitBoth(s.commitUpTo(30))
+	mustRun(t, "backup", "verify", s.name, before, "--wait")
+	findChange(t, s.name, api.DropTable, "public.gone")
+	wantOutput(t, mustRun(t, "changes", s.name, "--table", "other"), "when the oldest backup ended")
 }
 
 // A standby cluster gets the WAL that only the second repository has, across a new timeline and up to its promotion.

@@ -330,7 +330,7 @@ func (r *Repository) collectGarbage(deleted ...string) error {
 	if needed == 0 { // a record is unreadable
 		return nil
 	}
-	segments, err := archive.SegmentsBefore(r, needed, newest.SegmentSize)
+	segments, err := archive.SegmentsBefore(r, min(needed, cmp.Or(r.keepWAL, needed)), newest.SegmentSize)
 	if err != nil {
 		return err
 	}

@@ -69,6 +69,8 @@ type Request struct {
 	Policy    model.Backup `json:"policy,omitzero"`
 	KeepSince time.Time    `json:"keepSince,omitzero"` // logical backups that ended earlier expire
 	Unusable  []string     `json:"unusable,omitempty"` // IDs of backups that do not count
+	// KeepWAL, unless 0, is where the WAL begins that stays although no backup needs it. It applies to a deletion too.
+	KeepWAL model.LSN `json:"keepWAL,omitempty"`
 
 	Drain *Drain `json:"drain,omitempty"`
 
@@ -197,6 +199,7 @@ func RunIn(ctx context.Context, dir string, request Request, report func(Update)
 	if j.repository, err = OpenCluster(j.AccessFile, &j.Path); err != nil {
 		return err
 	}
+	j.repository.keepWAL = j.KeepWAL
 	if j.other = openOther(j.AccessFile, j.Path); j.other != nil && j.Action != ActionRestore {
 		if err := within(j.repository.checkReachable); err != nil { // work on the other one may be waiting
 			return err

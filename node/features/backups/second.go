@@ -1,7 +1,9 @@
 package backups
 
 import (
+	"cmp"
 	"slices"
+	"time"
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/service"
@@ -49,6 +51,26 @@ func withMirror(history []model.SeriesEntry, e model.SeriesEntry) []model.Series
 func concernsSecond(state *raftstore.State, c *model.Cluster, id string) bool {
 	return id != "" && (slices.Contains(backupIDs(c.For(true).BackupState().Backups), id) ||
 		slices.ContainsFunc(state.Operations(c.Name), func(op model.Operation) bool { return op.Second && op.Target == id }))
+}
+
+// catchUpTime is how long a repository keeps WAL only because the other may lack it. Without a limit, one that has
+// failed would fill the other.
+const catchUpTime = 24 * time.Hour
+
+// neededByOther returns the LSN from which the first or second repository of c must keep WAL, so that the other can
+// catch up, or 0. The other may have missed a segment before anything has noticed.
+func neededByOther(c *model.Cluster, second bool, now time.Time) model.LSN {
+	for _, other := range c.Repositories() {
+		state := other.BackupState()
+		if other.IsSecond() == second || len(state.Backups) == 0 {
+			continue
+		}
+		newest := state.Backups[len(state.Backups)-1]
+		if now.Sub(latest(state.Archived.Time, newest.Finished)) < catchUpTime {
+			return cmp.Or(state.Archived.LSN, newest.Start)
+		}
+	}
+	return 0
 }
 
 // checkSecond returns why a cluster cannot have the second repository that its spec names.

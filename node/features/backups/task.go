@@ -305,7 +305,8 @@ func (t *attempt) execute(ctx context.Context, action backup.Action) (backup.Upd
 		Action: action, Backup: t.op.Target, AccessFile: pg.RepositoryFile(second), Bin: pg.Version.Bin,
 		Path: t.path, Target: model.Clone{Cluster: t.cluster.Name}, Policy: t.cluster.Spec.Backup, Instance: t.instance.Name,
 	}
-	request.Archived = t.cluster.BackupState().Archived
+	whole, _ := t.Store.State().Cluster(t.cluster.Name)
+	request.Archived, request.KeepWAL = t.cluster.BackupState().Archived, neededByOther(&whole, second, time.Now())
 	switch t.op.Kind {
 	case model.OpBackup:
 		return t.create(ctx, pg, request)
