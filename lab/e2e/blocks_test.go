@@ -303,3 +303,24 @@ func TestDrillWithOtherCollationVersions(t *testing.T) {
 	mustRun(t, "backup", "create", s.name, "--wait")
 	wantOutput(t, mustRun(t, "backup", "verify", s.name, "--wait"), "only the tables have passed pg_amcheck")
 }
+
+// pg_rewind copies a bad page, as it may copy a torn one. Replay replaces it only in memory, which is no damage.
+func TestScrubAfterRewind(t *testing.T) {
+	s, _ := newWindowStory(t, "rewound", 2)
+	waitHealthy(t, s.name, 1)
+	primary, _ := primaryOf(t, s.name)
+	stray, target := standbysOf(t, s.name)[0], dsn(t, s.name)
+	conn := connectAsAgent(t, s.name, stray.Name)
+	killDaemon(t, stray.Host)
+	if _, err := conn.Exec(t.Context(), "select pg_promote()"); err != nil {
+		t.Fatal(err)
+	}
+	s.fillTable(target, 1)
+	s.damagePage(primary)
+	mustRun(t, "dev", "start", stray.Host)
+	waitHealthy(t, s.name, 1)
+	if out := mustFail(t, "", "backup", "scrub", s.name, "--wait"); strings.Contains(out, stray.Name+" is damaged") {
+		t.Fatal(out)
+	}
+	waitForResult(t, target, "select count(*) from bulk", "1000")
+}

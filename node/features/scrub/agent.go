@@ -21,6 +21,8 @@ import (
 	"github.com/pgctl/pgctl/raftstore"
 )
 
+const restartpointTimeout = 5 * time.Minute
+
 // Agent scrubs the local instances.
 type Agent struct {
 	Host   string
@@ -103,6 +105,12 @@ func (a Agent) read(
 	before := postmaster()
 	if before == 0 {
 		return result, model.Errorf(model.CodeUnavailable, "%s is not running", i.Name)
+	}
+	if local, _ := a.Local(i.Name); !local.Role.Primary {
+		// Replay has replaced the bad pages that a rewind or copy has brought, but only a restartpoint writes them.
+		flushing, cancel := context.WithTimeout(ctx, restartpointTimeout)
+		_ = pg.Checkpoint(flushing) // without it, the scrub may take those for damage
+		cancel()
 	}
 	request := backup.Request{Action: backup.ActionScrub, Bin: pg.Version.Bin, DataDir: pg.PGData()}
 	progressInterval := operations.ProgressInterval
