@@ -195,3 +195,21 @@ func TestBackupRepositoryIsRenamed(t *testing.T) {
 	})
 	s.expectCopy(target.Format(time.RFC3339Nano), 10)
 }
+
+// The window that the status has shown also holds if the repository changes while the primary's daemon is down.
+func TestRepositoryChangesWithoutDaemon(t *testing.T) {
+	s, _ := newWindowStory(t, "unflushed", 1)
+	s.awaitRestorable(s.commitUpTo(10), 1)
+	shown := latestRestorable(s.awaitRestorable(s.commitUpTo(20), 1))
+	_, host := primaryOf(t, s.name)
+	killDaemon(t, host)
+	s.backup += "/other"
+	eventually(t, "the change", func() (bool, string) { // the daemon may have been the Raft leader
+		out, err := runCLI(s.manifest(s.name, 1), "apply", "-f", "-", "--yes", "--confirm", s.name)
+		return err == nil, out
+	})
+	if earlier := s.backups().Earlier; len(earlier) != 1 || !reaches(earlier[0].Windows, shown.Add(-time.Microsecond)) {
+		t.Errorf("%v was restorable, and now: %s", shown, toJSON(earlier))
+	}
+	mustRun(t, "dev", "start", host)
+}

@@ -104,7 +104,7 @@ var slowTests = []string{
 	"TestUndoByName", "TestStandbysRejoin", "TestDamagedPageIsRepaired", "TestOperatorManifestsAndUserSQL", "TestSecrets",
 	"TestLogicalSlotFailover", "TestLogicalImport", "TestRestoreTablespace", "TestTuningAndMove", "TestKubernetes",
 	"TestSubscriptionToOutsideServer", "TestPooler", "TestStandbyClusterReadsBothRepositories",
-	"TestSecondRepositoryKeepsMissedWAL",
+	"TestSecondRepositoryKeepsMissedWAL", "TestScrubAfterRewind", "TestRepositoryChangesWithoutDaemon",
 }
 
 var withRace = os.Getenv(raceEnv) != ""

@@ -81,7 +81,9 @@ func (s Scheduler) newStep(key service.Key) service.Step {
 			return pollInterval, err
 		}
 		op, again := v.decideEither()
-		if len(restoringFrom(state, c.Name)) > 0 { // which may be waiting for such news
+		// A restore or a change of repository may be waiting for such news.
+		flushing := func(c *model.Cluster) bool { return c.BackupState().FlushWanted > c.BackupState().Flushed }
+		if len(restoringFrom(state, c.Name)) > 0 || isRunning(&c) && slices.ContainsFunc(c.Repositories(), flushing) {
 			again = min(again, pollInterval)
 		}
 		switch stored, _ := state.Operation(op.ID); {
