@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"syscall"
 	"testing"
 	"time"
@@ -56,10 +57,22 @@ func serve(t testing.TB, cmd *exec.Cmd, dir, address string, bucket minio.MakeBu
 	var log bytes.Buffer
 	cmd.Dir, cmd.Stdout, cmd.Stderr = dir, &log, &log
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := cmd.Start(); err != nil {
+	started, exited := make(chan error), make(chan struct{})
+	go func() {
+		defer close(exited)
+		// Pdeathsig follows this thread, which the lab would otherwise take for a network namespace and then end.
+		runtime.LockOSThread()
+		defer runtime.UnlockOSThread()
+		started <- cmd.Start()
+		_ = cmd.Wait() // it is expected to fail
+	}()
+	if err := <-started; err != nil {
 		t.Fatal(err)
 	}
-	stop := func() { _, _ = cmd.Process.Kill(), cmd.Wait() } // it is expected to fail
+	stop := func() {
+		_ = cmd.Process.Kill() // it may have exited
+		<-exited
+	}
 	t.Cleanup(stop)
 	if err := createBucket(t.Context(), address, bucket); err != nil {
 		stop()
