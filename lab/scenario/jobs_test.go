@@ -55,6 +55,16 @@ func TestOverloadedQueue(t *testing.T) {
 	if !strings.HasPrefix(got, "5 pgctl-job@c") || !strings.HasSuffix(got, "best-effort: prio 7") {
 		t.Errorf("nice value, unit and I/O priority of a base backup: %s", got)
 	}
+	o.poll("the other standbys, which a new copy would prefer as its source", func(context.Context) error {
+		opened := 0
+		for _, h := range o.lab.Hosts() {
+			opened += o.countLog(h, "step finished.*action=open")
+		}
+		if opened < 4 {
+			return fmt.Errorf("%d clusters are open", opened)
+		}
+		return nil
+	})
 	o.shell(host, "systemctl kill --signal=KILL pgctl")
 	o.poll("the next daemon to resume the copies", func(context.Context) error {
 		if n := o.countLog(host, "step started.*action=clone"); n < 4 {

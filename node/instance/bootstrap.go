@@ -101,7 +101,7 @@ func (s *bootstrapSteps) clone(ctx context.Context, task node.Task) error {
 		return err
 	}
 	var result backup.Update
-	err = s.pg.Copy(ctx, fmt.Sprint(from.Host, " ", from.Port), append(backup.Command(), string(argument)),
+	err = s.pg.Copy(ctx, sourceName(from.Host, from.Port), append(backup.Command(), string(argument)),
 		s.dataDir.setCloneProgress, func(line []byte) { _ = json.Unmarshal(line, &result) }) // others are errors
 	if s.dataDir.endClone(); err != nil {
 		s.standbyFailed = s.standbyFailed || isStandby && ctx.Err() == nil

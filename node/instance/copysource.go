@@ -1,6 +1,8 @@
 package instance
 
 import (
+	"cmp"
+	"fmt"
 	"slices"
 
 	"github.com/pgctl/pgctl/api"
@@ -39,13 +41,33 @@ func standbyToCopy(
 	return address
 }
 
-// copySource returns the address from which to copy. After a failure with a standby, that is the primary's.
+// sourceName identifies the source of a copy; see control.Instance.Copy.
+func sourceName(address string, port int) string { return fmt.Sprint(address, " ", port) }
+
+// sourceInUse returns the address of the source with a name if that is the primary or streams from it, or else "".
+func sourceInUse(v *ha.InstanceView, hosts map[string]model.Host, name string) string {
+	addresses := []string{v.Source.StreamAddress()}
+	for _, m := range v.Members {
+		if slices.Contains(v.Source.Streaming, m.Incarnation) {
+			addresses = append(addresses, hosts[m.Host].Address)
+		}
+	}
+	for _, address := range addresses {
+		if sourceName(address, v.Source.Port) == name {
+			return address
+		}
+	}
+	return ""
+}
+
+// copySource returns the address from which to copy. A copy that the previous daemon has started goes on, even if
+// another source is better by now. After a failure with a standby, the address is the primary's.
 func (s *bootstrapSteps) copySource(task *node.Task) (address string, isStandby bool) {
-	if !s.standbyFailed && s.liveStatus != nil {
+	address = sourceInUse(&task.View, task.Hosts, s.pg.CopySource())
+	if address == "" && !s.standbyFailed && s.liveStatus != nil {
 		address = standbyToCopy(&task.View, task.Cluster.Spec.Tags, task.Hosts, s.liveStatus(s.self.Cluster))
 	}
-	if address == "" {
-		return task.View.Source.StreamAddress(), false
-	}
-	return address, true
+	primary := task.View.Source.StreamAddress()
+	address = cmp.Or(address, primary)
+	return address, address != primary
 }

@@ -52,3 +52,17 @@ func TestStandbyToCopy(t *testing.T) {
 		}
 	}
 }
+
+func TestRunningCopyKeepsItsSource(t *testing.T) {
+	v := ha.InstanceView{Source: &ha.Source{Address: "a", Port: 5432, Streaming: []model.Incarnation{"b"}}}
+	hosts := map[string]model.Host{}
+	for _, id := range []string{"a", "b", "c"} {
+		v.Members = append(v.Members, model.Instance{Host: id, Incarnation: model.Incarnation(id)})
+		hosts[id] = model.Host{Address: id}
+	}
+	for name, want := range map[string]string{"a 5432": "a", "b 5432": "b", "c 5432": "", "a 5433": "", "": ""} {
+		if got := sourceInUse(&v, hosts, name); got != want {
+			t.Errorf("a copy from %q goes on from %q, want %q", name, got, want)
+		}
+	}
+}

@@ -144,6 +144,16 @@ func (i *Instance) Copy(
 	return i.createDataDir(ctx, j, prepare, func() error { return i.finishBaseBackup(ctx, j, progress, onLine) })
 }
 
+// CopySource returns the source of a Copy that is running or has a result to collect, or "". A call with another source
+// would end it.
+func (i *Instance) CopySource() string {
+	s, _ := i.jobStatus() // Copy reports the error
+	if source, isCopy := strings.CutPrefix(s.key, copyKeyPrefix); isCopy && i.canResumeCreation(s) {
+		return source
+	}
+	return ""
+}
+
 // HasRoomFor reports whether the disk can take another size bytes, and still has room for WAL and growth.
 func (i *Instance) HasRoomFor(size int64) bool {
 	free, err := freeSpace(i.Dir())
