@@ -105,6 +105,7 @@ var slowTests = []string{
 	"TestLogicalSlotFailover", "TestLogicalImport", "TestRestoreTablespace", "TestTuningAndMove", "TestKubernetes",
 	"TestSubscriptionToOutsideServer", "TestPooler", "TestStandbyClusterReadsBothRepositories",
 	"TestSecondRepositoryKeepsMissedWAL", "TestScrubAfterRewind", "TestRepositoryChangesWithoutDaemon",
+	"TestChangesReachIntoSecondRepository",
 }
 
 var withRace = os.Getenv(raceEnv) != ""

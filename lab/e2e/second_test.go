@@ -98,6 +98,43 @@ func TestSecondRepositoryKeepsMissedWAL(t *testing.T) {
 	wantOutput(t, mustRun(t, "changes", s.name, "--table", "other"), "when the oldest backup ended")
 }
 
+// The first repository expires a drop that the second can still undo, on an earlier timeline.
+func TestChangesReachIntoSecondRepository(t *testing.T) {
+	s3 := startFaultyS3(t)
+	mustRun(t, "secret", "set", "far", "--team", "acme",
+		"AWS_ACCESS_KEY_ID="+s3test.AccessID, "AWS_SECRET_ACCESS_KEY="+s3test.AccessKey)
+	s := newBackupStory(t, "longer", "15", fmt.Sprintf("repository: %s, maxDataLoss: 5s, second: {repository: "+
+		"'s3://%s/pg', endpoint: '%s', region: us-east-1, credentialsSecret: far}", archiveDir(t), s3test.Bucket, s3.url))
+	drop := func(table string) {
+		s.exec(s.superuser(s.name), "create table "+table+" ()")
+		s.exec(s.superuser(s.name), "drop table "+table)
+	}
+	s.awaitBoth(s.commitUpTo(10))
+	drop("older")
+	mustRun(t, "switchover", s.name, "--wait")
+	s.exec(s.superuser(s.name), "checkpoint") // a backup of the standby starts at the last one
+	expired := s.commitUpTo(20)
+	s.awaitBoth(expired)
+	for range 2 { // as many as it keeps
+		mustRun(t, "backup", "create", s.name, "--wait")
+	}
+	s.awaitStatus("the first repository has expired the drop", func(c api.ClusterStatus) bool {
+		return len(c.Windows) == 1 && c.Windows[0].Start.Time.After(expired)
+	})
+	drop("newer")
+
+	var objects []string
+	for _, c := range getJSON[api.DataChanges](t, "changes", s.name).Changes {
+		objects = append(objects, c.Object)
+	}
+	if got := strings.Join(objects, " "); got != "public.newer public.older" {
+		t.Errorf("pgctl changes lists %q", got)
+	}
+	s3.inject("", "", refuse(http.StatusForbidden, "AccessDenied"))
+	wantOutput(t, mustFail(t, "", "changes", s.name), "public.newer", "is incomplete", "only the second repository")
+	s3.heal()
+}
+
 // A standby cluster gets the WAL that only the second repository has, across a new timeline and up to its promotion.
 func TestStandbyClusterReadsBothRepositories(t *testing.T) {
 	const name, section = "follower", "standby: {cluster: followed}"

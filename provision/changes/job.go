@@ -64,6 +64,10 @@ type Request struct {
 	Bin        string             `json:"bin"`
 	CacheDir   string             `json:"cacheDir"`
 
+	// A cluster with two repositories takes a job for each.
+	Until    model.LSN `json:"until,omitempty"`    // later changes are listed by the other job
+	Retained []string  `json:"retained,omitempty"` // IDs of backups whose cache stays, besides that of Backups
+
 	// A running primary has the WAL that is not archived yet. Without one, these are empty.
 	WALDir  string                `json:"walDir,omitempty"`
 	History model.TimelineHistory `json:"history,omitempty"` // see archive.LatestHistory
@@ -93,7 +97,7 @@ func Run(ctx context.Context, request Request, report func(api.DataChanges)) err
 }
 
 func (j *job) collect(ctx context.Context) api.DataChanges {
-	result, until := api.DataChanges{Changes: []api.DataChange{}}, j.Flushed
+	result, until := api.DataChanges{Changes: []api.DataChange{}}, cmp.Or(j.Until, j.Flushed)
 	if len(j.Backups) > 0 && j.Backups[0].Finished.After(j.Since) {
 		result.Begins = j.Backups[0].Finished
 	}
@@ -254,7 +258,8 @@ func (p *period) add(changes []api.DataChange) {
 func (j *job) forgetExpired() error {
 	files, err := os.ReadDir(j.CacheDir)
 	for _, f := range files {
-		if !slices.ContainsFunc(j.Backups, func(b model.BaseBackup) bool { return b.ID == f.Name() }) {
+		isOwn := slices.ContainsFunc(j.Backups, func(b model.BaseBackup) bool { return b.ID == f.Name() })
+		if !isOwn && !slices.Contains(j.Retained, f.Name()) {
 			if failed := os.Remove(filepath.Join(j.CacheDir, f.Name())); !errors.Is(failed, fs.ErrNotExist) {
 				err = errors.Join(err, failed)
 			}

@@ -187,36 +187,67 @@ func (f *Finder) runJob(ctx context.Context, request scanRequest) (out api.DataC
 			return out, model.Errorf(model.CodeUnavailable, "failed to ask %s for the end of its WAL: %v", i.Name, err)
 		}
 	}
-	return readEither(ctx, pg, &c, job)
+	return readBoth(ctx, pg, &c, job)
 }
 
-// readEither runs a job on the first repository or, if that fails, on the second, which may not reach as far back.
-func readEither(
+// readBoth runs a job on the first repository, and then on the second for the time that the first did not cover.
+func readBoth(
 	ctx context.Context, pg *control.Instance, c *model.Cluster, job changes.Request,
 ) (out api.DataChanges, err error) {
-	var failure error = model.Errorf(model.CodeRefused, "cluster %s has no usable backup yet", c.Name).
-		WithHint("see pgctl backup list %s", c.Name)
+	for _, view := range c.Repositories() {
+		for _, b := range view.BackupState().Backups {
+			job.Retained = append(job.Retained, b.ID)
+		}
+	}
+	var failure error // of the last job that failed
+	var unread *model.Cluster
+	var hasRead bool
+	out.Changes = []api.DataChange{}
 	for _, view := range c.Repositories() {
 		job.AccessFile = pg.RepositoryFile(view.IsSecond())
 		job.Backups = slices.DeleteFunc(slices.Clone(view.BackupState().Backups), func(b model.BaseBackup) bool {
-			return b.Unusable != "" || b.Detached
+			return b.Unusable != "" || b.Detached || hasRead && b.End >= job.Until
 		})
 		if len(job.Backups) == 0 {
+			unread = view
 			continue
 		}
-		out, err = control.RunChild(ctx, pg, control.ChangesDir, changes.Command(), job, func(api.DataChanges) {})
+		part, err := control.RunChild(ctx, pg, control.ChangesDir, changes.Command(), job, func(api.DataChanges) {})
 		if err != nil {
-			failure = model.Errorf(model.CodeUnavailable, "failed to read the WAL of %s: %v", c.Name, err)
+			unread, failure = view, model.Errorf(model.CodeUnavailable, "failed to read the WAL of %s: %v", c.Name, err)
 			continue
 		}
-		earlier := func(b model.BaseBackup) bool { return !b.Detached && b.Finished.Before(out.Begins) }
-		if view.IsSecond() && slices.ContainsFunc(c.BackupState().Backups, earlier) {
-			out.Problems = append(out.Problems, fmt.Sprintf("only the first repository reaches back before %s: %s",
-				out.Begins.UTC().Format(time.RFC3339), model.Message(failure)))
+		hasRead, job.Until, out = true, job.Backups[0].End, joinOlder(out, part)
+		if out.Begins.IsZero() || out.Unread > 0 || out.More && len(out.Changes) == changes.MaxListed {
+			return out, nil
 		}
-		return out, nil
 	}
-	return out, failure
+	if !hasRead {
+		return out, cmp.Or[error](failure, model.Errorf(model.CodeRefused, "cluster %s has no usable backup yet", c.Name).
+			WithHint("see pgctl backup list %s", c.Name))
+	}
+	earlier := func(b model.BaseBackup) bool { return !b.Detached && b.End < job.Until }
+	if unread != nil && slices.ContainsFunc(unread.BackupState().Backups, earlier) {
+		which, reason := "first", "its backups of that time are unusable"
+		if unread.IsSecond() {
+			which = "second"
+		}
+		if failure != nil {
+			reason = model.Message(failure)
+		}
+		out.Problems = append(out.Problems, fmt.Sprintf("only the %s repository reaches back before %s: %s",
+			which, out.Begins.UTC().Format(time.RFC3339), reason))
+	}
+	return out, nil
+}
+
+// joinOlder continues a list with the one of the time before it.
+func joinOlder(newer, older api.DataChanges) api.DataChanges {
+	all := append(newer.Changes, older.Changes...)
+	return api.DataChanges{
+		Changes: all[:min(len(all), changes.MaxListed)], More: newer.More || older.More || len(all) > changes.MaxListed,
+		Begins: older.Begins, Unread: older.Unread, Problems: append(newer.Problems, older.Problems...),
+	}
 }
 
 // readEnd completes a job with the WAL that only the running primary has.

@@ -46,13 +46,14 @@ export function changesTab(page, resource, actions) {
     page.update();
   }
   const undo = { label: "", cell: (c) => (c.database ? actions.undoButton(c) : "") };
-  const content = ({ changes, unread, more, problems = [] }) => [
+  const content = ({ changes, unread, more, begins, problems = [] }) => [
     problems.map((problem) => notice("warn", "The list is incomplete", sentence(problem))),
     timeline(resource.value.status.recoveryWindows ?? [], changes, Date.now() - parseInt(since) * 3_600_000),
     changes.length > 0 && plainTable(may("operator") ? [...COLUMNS, undo] : COLUMNS, changes),
     unread ? empty(`Reading WAL${unread > 1 ? `: ${bytes(unread)} left` : "…"}`) :
       changes.length === 0 && empty("Nothing was dropped, truncated or changed in bulk."),
     more && empty("There are more; choose a shorter period."),
+    begins && !unread && !more && empty(`The list begins at ${dateTime(begins)}, when the oldest backup ended.`),
   ];
   const view = () => hasBackups(resource.value.cluster) ? [
     (restores.value ?? []).map((op) =>
