@@ -14,6 +14,8 @@ type Backups struct {
 	model.BackupState
 	// Windows are the periods of the current series to which the cluster can be restored, oldest first.
 	Windows []model.RecoveryWindow `json:"windows,omitempty"`
+	// Unverified is why the repository cannot be checked at present. Windows are then those of the last check.
+	Unverified string `json:"unverified,omitempty"`
 	// Version and Repository are those of the current series, and omitted if the cluster is purged or has no repository.
 	Version    int              `json:"version,omitempty"`
 	Repository model.Repository `json:"repository,omitzero"`
@@ -29,11 +31,12 @@ type Backups struct {
 type RepositoryBackups struct {
 	model.BackupState
 	Windows    []model.RecoveryWindow `json:"windows,omitempty"`
+	Unverified string                 `json:"unverified,omitempty"`
 	Repository model.Repository       `json:"repository"`
 }
 
 // describeBackups summarizes the recovery windows and the last restore drill. It returns "" without a repository.
-func describeBackups(c *model.Cluster, windows []model.RecoveryWindow) string {
+func describeBackups(c *model.Cluster, windows []model.RecoveryWindow, unverified string) string {
 	state := c.BackupState()
 	switch {
 	case !c.Spec.Backup.Enabled():
@@ -41,7 +44,11 @@ func describeBackups(c *model.Cluster, windows []model.RecoveryWindow) string {
 	case len(state.Backups) == 0:
 		return "none yet"
 	}
-	text := DescribeWindows(windows) + ", last backup " + state.Backups[len(state.Backups)-1].ID + ", "
+	text := DescribeWindows(windows)
+	if unverified != "" {
+		text += " (" + unverifiedMark + ")"
+	}
+	text += ", last backup " + state.Backups[len(state.Backups)-1].ID + ", "
 	if n := len(state.Dumps); n > 0 {
 		text += "last logical backup " + state.Dumps[n-1].ID + ", "
 	}

@@ -45,13 +45,16 @@ func Health(v HealthView) ClusterStatus {
 		h.live[l.Incarnation] = l
 	}
 	status := ClusterStatus{Name: v.Cluster.Name, NoHeartbeats: v.NoHeartbeats}
+	var primary model.Incarnation
 	if l := v.Leadership; l != nil {
+		primary = l.Primary
 		status.Epoch, status.Phase = l.Epoch, l.Phase
 		status.Primary, status.Windows = h.name(l.Primary), Windows(v.Cluster, l.Primary, v.Live)
 		status.SecondWindows = Windows(v.Cluster.For(true), l.Primary, v.Live)
 	}
-	status.Backups = describeBackups(v.Cluster, status.Windows)
-	if text := describeBackups(v.Cluster.For(true), status.SecondWindows); text != "" {
+	status.Backups = describeBackups(v.Cluster, status.Windows, Unverified(v.Cluster, primary, v.Live))
+	second := v.Cluster.For(true)
+	if text := describeBackups(second, status.SecondWindows, Unverified(second, primary, v.Live)); text != "" {
 		status.Backups += "; " + inSecond + text
 	}
 	status.Maintenance, status.Operations = h.plannedWork(), v.Operations

@@ -19,6 +19,8 @@ type BackupSeries struct {
 	Dumps   []model.Dump           `json:"dumps,omitempty"`   // logical backups, oldest first
 	Ended   time.Time              `json:"ended"`
 	EndedBy model.SeriesEnd        `json:"endedBy"`
+	// Unverified is like that of Backups, and set only by Backups.Series.
+	Unverified string `json:"-"`
 	// KeptUntil is when the last base backup expires, if the cluster is purged or has no repository.
 	KeptUntil time.Time     `json:"keptUntil,omitzero"`
 	Expiry    *model.Expiry `json:"expiry,omitempty"` // non-nil while expired files remain to be deleted
@@ -27,11 +29,14 @@ type BackupSeries struct {
 // Describe says what has ended the series, and what will become of it.
 func (s BackupSeries) Describe() string {
 	text := "before " + s.EndedBy.Describe()
+	if s.EndedBy == "" {
+		if text = "current"; s.Second {
+			text += " (second repository)"
+		}
+	}
 	switch {
-	case s.EndedBy == "" && s.Second:
-		return "current (second repository)"
-	case s.EndedBy == "":
-		return "current"
+	case s.Unverified != "":
+		return text + "; " + unverifiedMark + ": " + s.Unverified
 	case s.Expiry != nil && s.Expiry.Error != "":
 		return text + "; deleting expired files has failed: " + s.Expiry.Error
 	case s.Expiry != nil:
@@ -48,10 +53,10 @@ func (b Backups) Series() []BackupSeries {
 		return b.Earlier
 	}
 	current := model.Series{Version: b.Version, Repository: b.Repository, Backups: b.Backups}
-	all := []BackupSeries{{Series: current, Windows: b.Windows, Dumps: b.Dumps}}
+	all := []BackupSeries{{Series: current, Windows: b.Windows, Dumps: b.Dumps, Unverified: b.Unverified}}
 	if s := b.SecondRepository; s != nil {
 		current.Repository, current.Backups, current.Second = s.Repository, s.Backups, true
-		all = append(all, BackupSeries{Series: current, Windows: s.Windows})
+		all = append(all, BackupSeries{Series: current, Windows: s.Windows, Unverified: s.Unverified})
 	}
 	return append(all, b.Earlier...)
 }

@@ -28,6 +28,20 @@ func LatestArchived(c *model.Cluster, primary model.Incarnation, live []LiveStat
 	return point
 }
 
+// Unverified returns why the primary cannot check the repository of c at present, or "". Its windows are then those of
+// the last check.
+func Unverified(c *model.Cluster, primary model.Incarnation, live []LiveStatus) string {
+	for _, l := range live {
+		if l.Incarnation == primary {
+			return l.RepositoryOf(c).Error
+		}
+	}
+	return ""
+}
+
+// unverifiedMark follows windows for which Unverified gives a reason.
+const unverifiedMark = "cannot be verified now"
+
 // Windows returns the recovery windows of a cluster's current series, up to LatestArchived.
 func Windows(c *model.Cluster, primary model.Incarnation, live []LiveStatus) []model.RecoveryWindow {
 	if !c.Spec.Backup.Enabled() {

@@ -132,6 +132,11 @@ func TestChangesReachIntoSecondRepository(t *testing.T) {
 	}
 	s3.inject("", "", refuse(http.StatusForbidden, "AccessDenied"))
 	wantOutput(t, mustFail(t, "", "changes", s.name), "public.newer", "is incomplete", "only the second repository")
+	eventually(t, "the list of backups marks the second repository", func() (bool, string) {
+		out := mustRun(t, "backup", "list", s.name)
+		return strings.Contains(out, "(second repository); cannot be verified now: "), out
+	})
+	wantOutput(t, mustRun(t, "backup", "list"), "(cannot be verified now)")
 	s3.heal()
 }
 

@@ -2761,6 +2761,7 @@ components:
         flushed: {type: integer}
         stopped: {type: integer, description: '`stopped` is the revision of the primary''s instance at the last stop whose WAL is all archived.'}
         windows: {type: array, items: {$ref: '#/components/schemas/RecoveryWindow'}, description: '`windows` are the periods of the current series to which the cluster can be restored, oldest first.'}
+        unverified: {type: string, description: '`unverified` is why the repository cannot be checked at present. `windows` are then those of the last check.'}
         version: {type: integer, description: '`version` and `repository` are those of the current series, and omitted if the cluster is purged or has no repository.'}
         repository: {$ref: '#/components/schemas/Repository'}
         secondRepository: {$ref: '#/components/schemas/RepositoryBackups', description: '`secondRepository` is omitted unless the cluster has one.'}
@@ -4509,6 +4510,7 @@ components:
         flushed: {type: integer}
         stopped: {type: integer, description: '`stopped` is the revision of the primary''s instance at the last stop whose WAL is all archived.'}
         windows: {type: array, items: {$ref: '#/components/schemas/RecoveryWindow'}}
+        unverified: {type: string}
         repository: {$ref: '#/components/schemas/Repository'}
     Reservation:
       type: object

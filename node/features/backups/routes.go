@@ -49,13 +49,13 @@ type handlers struct {
 }
 
 // windows returns the recovery windows of a cluster's current series, as its status shows them.
-func (h handlers) windows(state *raftstore.State, c *model.Cluster) []model.RecoveryWindow {
+func (h handlers) windows(state *raftstore.State, c *model.Cluster) (_ []model.RecoveryWindow, unverified string) {
 	var live []api.LiveStatus
 	if h.live != nil {
 		live = h.live(c.Name)
 	}
 	l, _ := state.Leadership(c.Name)
-	return api.Windows(c, l.Primary, live)
+	return api.Windows(c, l.Primary, live), api.Unverified(c, l.Primary, live)
 }
 
 func (h handlers) list(w http.ResponseWriter, r *http.Request, view server.View) error {
@@ -65,13 +65,13 @@ func (h handlers) list(w http.ResponseWriter, r *http.Request, view server.View)
 	}
 	out := api.Backups{Meta: view.Meta, Earlier: describeSeries(view.State, s.earlier())}
 	if c := s.cluster; c != nil && c.Spec.Backup.Enabled() {
-		out.BackupState, out.Windows = c.BackupState(), h.windows(view.State, c)
+		out.BackupState = c.BackupState()
+		out.Windows, out.Unverified = h.windows(view.State, c)
 		out.Version, out.Repository = c.Spec.Version, c.Spec.Backup.Repository
 		if second := c.For(true); second.Spec.Backup.Enabled() {
-			out.SecondRepository = &api.RepositoryBackups{
-				BackupState: second.BackupState(), Windows: h.windows(view.State, second),
-				Repository: second.Spec.Backup.Repository,
-			}
+			s := &api.RepositoryBackups{BackupState: second.BackupState(), Repository: second.Spec.Backup.Repository}
+			s.Windows, s.Unverified = h.windows(view.State, second)
+			out.SecondRepository = s
 		}
 		out.Operations = ownOperations(view.State.Operations(c.Name))
 	} else if len(out.Earlier) == 0 {
