@@ -324,3 +324,29 @@ func TestScrubAfterRewind(t *testing.T) {
 	}
 	waitForResult(t, target, "select count(*) from bulk", "1000")
 }
+
+// An instance restarts while a slow scrub reads it. The same operation reads it again.
+func TestScrubOutlastsRestart(t *testing.T) {
+	const name = "restarted"
+	apply(t, manifest(name, 1))
+	waitHealthy(t, name, 0)
+	mustRun(t, "settings", "set", "scrub.rate", "1M") // about 25 seconds
+	defer mustRun(t, "settings", "set", "scrub.rate", "20Mi")
+	mustRun(t, "settings", "set", "scrub.interval", "2s")
+	defer mustRun(t, "settings", "set", "scrub.interval", "off")
+	var id string
+	eventually(t, "a scrub is reading", func() (bool, string) {
+		all := getJSON[[]model.Operation](t, "operations")
+		for _, op := range all {
+			if op.Cluster == name && op.Kind == model.OpScrub && op.Phase == model.OpRunning {
+				id = fmt.Sprint(op.ID)
+			}
+		}
+		return id != "", toJSON(all)
+	})
+	mustRun(t, "settings", "set", "scrub.interval", "off")
+	mustRun(t, "settings", "set", "scrub.rate", "20Mi") // for the second reading
+	mustRun(t, "restart", name, "--wait")
+	wantOutput(t, mustRun(t, "operations", "wait", id, operationTimeout), "found no damage")
+	purgeCluster(t, name)
+}

@@ -105,7 +105,7 @@ var slowTests = []string{
 	"TestLogicalSlotFailover", "TestLogicalImport", "TestRestoreTablespace", "TestTuningAndMove", "TestKubernetes",
 	"TestSubscriptionToOutsideServer", "TestPooler", "TestStandbyClusterReadsBothRepositories",
 	"TestSecondRepositoryKeepsMissedWAL", "TestScrubAfterRewind", "TestRepositoryChangesWithoutDaemon",
-	"TestChangesReachIntoSecondRepository",
+	"TestChangesReachIntoSecondRepository", "TestScrubOutlastsRestart",
 }
 
 var withRace = os.Getenv(raceEnv) != ""

@@ -1,7 +1,6 @@
 package scrub
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -21,7 +20,11 @@ import (
 	"github.com/pgctl/pgctl/raftstore"
 )
 
-const restartpointTimeout = 5 * time.Minute
+const (
+	restartpointTimeout = 5 * time.Minute
+	// A scrub waits startTimeout for its instance to run, and reads it maxReads times if it keeps being restarted.
+	startTimeout, maxReads = time.Minute, 3
+)
 
 // Agent scrubs the local instances.
 type Agent struct {
@@ -58,7 +61,7 @@ func (a Agent) work(ctx context.Context, key service.Key) (time.Duration, error)
 		return 0, err
 	}
 	began := a.Store.State().Index()
-	result, failure := a.read(ctx, key.Operation, i, pg)
+	result, failure := a.scrub(ctx, key.Operation, i, pg)
 	var record []raftstore.Command
 	if result.Damage = fmt.Sprintf("%.300s", result.Damage); failure == nil {
 		record = append(record, raftstore.RecordScrub{
@@ -90,22 +93,53 @@ func outcome(op model.Operation, result backup.Update, failure error) model.Oper
 	}
 }
 
-// read runs the job. Its result counts only if one postmaster was running throughout: the files of a rewind or an
-// unfinished recovery may be torn.
+// scrub reads the instance until one postmaster was running throughout: the files of a rewind or an unfinished recovery
+// may be torn. pgctl itself restarts instances, such as a new standby whose parameters have changed.
+func (a Agent) scrub(
+	ctx context.Context, id model.OperationID, i model.Instance, pg *control.Instance,
+) (backup.Update, error) {
+	for range maxReads {
+		before := a.awaitPostmaster(ctx, i, pg)
+		if before == 0 {
+			return backup.Update{}, model.Errorf(model.CodeUnavailable, "%s is not running", i.Name)
+		}
+		if result, err := a.read(ctx, id, i, pg); a.postmaster(i, pg) == before {
+			return result, err
+		}
+	}
+	return backup.Update{}, model.Errorf(model.CodeUnavailable,
+		"%s was restarted during each of %d attempts to scrub it", i.Name, maxReads)
+}
+
+// postmaster returns the process ID of a running instance whose files are consistent, or 0.
+func (a Agent) postmaster(i model.Instance, pg *control.Instance) int {
+	if local, _ := a.Local(i.Name); local.Report.State != ha.Running || local.Report.NeedsWAL {
+		return 0
+	}
+	pid, _, _, _ := pg.Processes.Find(pg.PGData())
+	return pid
+}
+
+// awaitPostmaster is postmaster, but waits for an instance that is to run again with the same data directory.
+func (a Agent) awaitPostmaster(ctx context.Context, i model.Instance, pg *control.Instance) int {
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
+	defer cancel()
+	for done := ctx.Err(); done == nil; done = clock.Sleep(ctx, time.Second) {
+		now, _ := a.Store.State().Instance(i.Name)
+		if now.Incarnation != i.Incarnation || now.Desired != model.DesiredRunning || now.Reinit {
+			break
+		}
+		if pid := a.postmaster(i, pg); pid != 0 {
+			return pid
+		}
+	}
+	return 0
+}
+
+// read runs the job once.
 func (a Agent) read(
 	ctx context.Context, id model.OperationID, i model.Instance, pg *control.Instance,
 ) (result backup.Update, err error) {
-	postmaster := func() int {
-		if local, _ := a.Local(i.Name); local.Report.State != ha.Running || local.Report.NeedsWAL {
-			return 0
-		}
-		pid, _, _, _ := pg.Processes.Find(pg.PGData())
-		return pid
-	}
-	before := postmaster()
-	if before == 0 {
-		return result, model.Errorf(model.CodeUnavailable, "%s is not running", i.Name)
-	}
 	if local, _ := a.Local(i.Name); !local.Role.Primary {
 		// Replay has replaced the bad pages that a rewind or copy has brought, but only a restartpoint writes them.
 		flushing, cancel := context.WithTimeout(ctx, restartpointTimeout)
@@ -136,9 +170,6 @@ func (a Agent) read(
 		defer stop()
 		do()
 	})
-	if postmaster() != before {
-		err = cmp.Or(err, error(model.Errorf(model.CodeUnavailable, "%s was restarted during the scrub", i.Name)))
-	}
 	return result, err
 }
 
