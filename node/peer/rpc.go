@@ -171,6 +171,9 @@ func (c *Client) Call(ctx context.Context, address, method string, in, out any) 
 		return c.transportError(address, method, err)
 	case len(answer) > BodyLimit:
 		return model.Errorf(model.CodeInternal, "RPC %s to %s: response exceeds %d bytes", method, address, BodyLimit)
+	case response.StatusCode != http.StatusOK && ctx.Err() != nil:
+		// Giving up cancels the method, whose error can still arrive. It says nothing about the peer.
+		return c.transportError(address, method, ctx.Err())
 	case response.StatusCode != http.StatusOK:
 		var e model.Error
 		if json.Unmarshal(answer, &e) != nil || e.Code == "" {
