@@ -105,10 +105,19 @@ func LatestHistory(s Store) (model.TimelineHistory, error) {
 		return nil, err
 	}
 	dirs = slices.DeleteFunc(dirs, func(name string) bool { return !timelineDirPattern.MatchString(name) })
-	if len(dirs) == 0 {
-		return nil, model.Errorf(model.CodeNotFound, "the archive contains no WAL")
+	for _, dir := range slices.Backward(dirs) {
+		timeline := model.Timeline(parseHex(dir))
+		if h, err := HistoryOf(s, timeline); !errors.Is(err, fs.ErrNotExist) {
+			return h, err
+		}
+		// A Put that has failed or is still running leaves an empty directory, which is no timeline yet.
+		if names, err := s.List(dir); err != nil {
+			return nil, err
+		} else if len(names) > 0 {
+			return HistoryOf(s, timeline) // it may have arrived meanwhile
+		}
 	}
-	return HistoryOf(s, model.Timeline(parseHex(dirs[len(dirs)-1])))
+	return nil, model.Errorf(model.CodeNotFound, "the archive contains no WAL")
 }
 
 // HistoryOf is like LatestHistory for a given timeline.

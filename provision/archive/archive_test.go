@@ -10,7 +10,9 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
+	"testing/iotest"
 
 	"github.com/pgctl/pgctl/model"
 )
@@ -170,6 +172,25 @@ func TestGetFollowsTimelineHistory(t *testing.T) {
 	}
 	if h, err := LatestHistory(Dir(t.TempDir())); err == nil {
 		t.Errorf("LatestHistory succeeded on an empty archive: %v", h)
+	}
+}
+
+// A repository that is full when a new timeline begins keeps its earlier timelines. A lost history is an error.
+func TestFailedPutAddsNoTimeline(t *testing.T) {
+	w := newFixture(t)
+	if w.archive.Put("00000002/00000002.history", iotest.ErrReader(syscall.ENOSPC)) == nil {
+		t.Fatal("Put succeeded")
+	}
+	if _, err := LatestHistory(w.archive); model.CodeOf(err) != model.CodeNotFound {
+		t.Errorf("without WAL: %v", err)
+	}
+	w.must(w.push(name(1, 1), segment(1, 'a')))
+	if h, err := LatestHistory(w.archive); err != nil || h.Parent().Timeline != 1 {
+		t.Errorf("with timeline 1: %v, %v", h, err)
+	}
+	w.must(w.push(name(2, 2), segment(2, 'b')))
+	if h, err := LatestHistory(w.archive); !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("with WAL of timeline 2 but no history: %v, %v", h, err)
 	}
 }
 
