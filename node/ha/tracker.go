@@ -13,7 +13,8 @@ type ClusterTracker struct {
 	epoch            model.Epoch
 	phase            model.Phase
 	prepared         bool          // Switchover.Prepared
-	since            time.Duration // when one of the fields above last changed
+	stopped          bool          // Spec.Instances is 0
+	since            time.Duration // when one of the fields above last changed, or stopped was last true
 	now              time.Duration // time of the last Observe
 	members          map[model.Incarnation]*memberTracker
 	catchUp          model.CatchUp // as of the last Observe
@@ -51,8 +52,9 @@ func (t *ClusterTracker) Observe(v *View, now time.Duration) {
 	elapsed := now - t.now
 	t.now = now
 	prepared := l.Switchover != nil && l.Switchover.Prepared
-	if t.epoch != l.Epoch || t.phase != l.Phase || t.prepared != prepared {
-		t.epoch, t.phase, t.prepared, t.since = l.Epoch, l.Phase, prepared, now
+	stopped := t.stopped || v.Spec.Instances == 0 // the time until the start counts toward no timeout
+	if stopped || t.epoch != l.Epoch || t.phase != l.Phase || t.prepared != prepared {
+		t.epoch, t.phase, t.prepared, t.stopped, t.since = l.Epoch, l.Phase, prepared, v.Spec.Instances == 0, now
 		t.unblockedAt = now
 	}
 	v.PhaseAge = now - t.since
@@ -80,6 +82,8 @@ func (t *ClusterTracker) Observe(v *View, now time.Duration) {
 		if p == nil {
 			p = &memberTracker{flushedAt: now, progressAt: now}
 			t.members[member.Incarnation] = p
+		} else if stopped {
+			p.flushedAt, p.progressAt, p.exits = now, now, 0
 		}
 		if primary != nil && !primary.inContact() { // only the primary's reports show a standby's flushes
 			p.flushedAt = min(p.flushedAt+elapsed, now)

@@ -22,6 +22,7 @@ type trackerFixture struct {
 
 func newTrackerFixture() *trackerFixture {
 	r := &trackerFixture{tracker: ha.NewClusterTracker(startTime), now: startTime}
+	r.view.Spec.Instances = 2
 	r.view.Leadership = model.Leadership{Epoch: 1, Phase: model.Steady, Primary: "aaaaaaaa"}
 	r.view.Leadership.Rule = model.SyncRule{Primary: "aaaaaaaa", Standbys: []model.Incarnation{"bbbbbbbb"}, Acks: 1}
 	for _, l := range []model.Incarnation{"aaaaaaaa", "bbbbbbbb"} {

@@ -82,6 +82,9 @@ func (w *World) view(s int) ha.View {
 		Leadership:   now.leadership, Request: c.request, LeaseAge: x.heartbeats.Now() - max(c.granted, c.started),
 		Members: slices.Grow(w.memberBuf[:0], len(now.instances))[:len(now.instances)],
 	}
+	if now.instances[0].Desired == model.DesiredStopped {
+		v.Spec.Instances = 0
+	}
 	w.memberBuf = v.Members
 	for i, instance := range now.instances {
 		report, age := x.heartbeats.Report(instance.Host, instance.Name, c.started)
