@@ -24,7 +24,7 @@ func TestUnits(t *testing.T) {
 		t.Fatalf("%v: %s", err, out)
 	}
 	out, err := lab.Exec(t.Context(), host, "env", "TMPDIR=/tmp", "/root/pgctl.test",
-		"-test.run=^(TestProcesses|TestUnit|TestStartIsCancelled|TestStartOfRunningUnit)$", "-test.v")
+		"-test.run=^(TestProcesses|TestUnit.*|TestStartIsCancelled|TestStartOfRunningUnit)$", "-test.v")
 	if err != nil || strings.Contains(out, "SKIP") || !strings.Contains(out, "PASS: TestUnit ") {
 		t.Errorf("%v\n%s", err, out)
 	}

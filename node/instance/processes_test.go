@@ -13,6 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/postgres/control"
 	"github.com/pgctl/pgctl/provision/process"
@@ -305,6 +307,21 @@ func TestStartOfRunningUnit(t *testing.T) {
 	_, _, err := f.Start(ctx, f.binary, []string{"-c", staysUp, f.dir}, postmasterEnv, f.dir, f.log, f.as)
 	if model.CodeOf(err) != model.CodeConflict || ctx.Err() != nil || !f.Alive(pid, started) {
 		t.Errorf("Start() = %v with context error %v, want a conflict that spares the process", err, ctx.Err())
+	}
+}
+
+// Each of the first processes of a cluster on a host finds the account missing, and creates it.
+func TestUnitsOfNewUserStartTogether(t *testing.T) {
+	newFakePostmaster(t, processManagers("conform-6")["systemd"])
+	for u := model.FirstOSUser; u < model.FirstOSUser+10; u++ {
+		p := systemd.Command{Path: "/bin/true", Dir: "/", Credential: &syscall.Credential{Uid: uint32(u), Gid: uint32(u)}}
+		var starts errgroup.Group
+		for n := range 4 {
+			starts.Go(func() error { return systemd.StartJob(t.Context(), fmt.Sprintf("conform-%d-%d", u, n), p) })
+		}
+		if err := starts.Wait(); err != nil {
+			t.Error(err)
+		}
 	}
 }
 

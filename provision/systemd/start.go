@@ -68,25 +68,25 @@ func start(ctx context.Context, name string, p Command, properties []property) (
 func (m *manager) startUnit(ctx context.Context, name string, properties []property) (job dbus.ObjectPath, err error) {
 	unloadCtx, cancel := context.WithTimeout(ctx, unloadTimeout)
 	defer cancel()
+	var auxiliary []struct { // the aux argument of StartTransientUnit, unused
+		Name       string
+		Properties []property
+	}
 	for {
 		err := m.call(ctx, "GetUnit", name).Err
 		if isDBusError(err, "NoSuchUnit") {
-			break
-		}
-		if err != nil {
+			// Not cancellable: the caller must learn whether a job was queued.
+			err = m.call(context.WithoutCancel(ctx), "StartTransientUnit", name, "fail", properties, auxiliary).Store(&job)
+			if !isDBusError(err, "UnitExists") { // otherwise another caller was faster
+				return job, err
+			}
+		} else if err != nil {
 			return "", err
 		}
 		if clock.Sleep(unloadCtx, unitPollInterval) != nil {
 			return "", model.Errorf(model.CodeConflict, "unit already exists").WithHint("systemctl status %s", name)
 		}
 	}
-	var auxiliary []struct { // the aux argument of StartTransientUnit, unused
-		Name       string
-		Properties []property
-	}
-	// Not cancellable: the caller must learn whether a job was queued.
-	err = m.call(context.WithoutCancel(ctx), "StartTransientUnit", name, "fail", properties, auxiliary).Store(&job)
-	return job, err
 }
 
 // awaitJob waits for a start job to finish, and cancels it if ctx is done.
