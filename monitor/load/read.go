@@ -274,15 +274,21 @@ func Finish(out pgview.Load, before *pgview.Load) pgview.Load {
 
 // change returns by how many active sessions the load of r differs from before. The seconds are those with samples.
 //
-// In a short range, the samples of a busy query vary by more than the whole load of a small one. So where
-// pg_stat_statements has timed a query in both ranges, a difference that it does not confirm counts only beyond three
-// standard errors. Counts of samples are taken as Poisson-distributed: a mean m of n samples has the variance m/n.
+// In a short range, the samples and the calls of a busy query vary by more than the whole load of a small one. So where
+// pg_stat_statements has timed a query in both ranges, only a change of the time per call counts in full. Differences
+// in calls and in samples count beyond three standard errors. Both counts are taken as Poisson-distributed: a mean m
+// over n seconds has the variance m/n.
 func change(r pgview.LoadRow, seconds, secondsBefore int64) float64 {
 	difference := math.Abs(r.Load() - r.Before.Load())
 	if r.Calls == 0 || r.Before.Calls == 0 {
 		return difference
 	}
-	confirmed := min(difference, math.Abs(r.TimeMs-r.Before.TimeMs)/1000)
-	standardError := math.Sqrt(r.Sessions/float64(seconds) + r.Before.Sessions/float64(secondsBefore))
-	return max(confirmed, difference-3*standardError)
+	noise := func(now, before float64) float64 {
+		return 3 * math.Sqrt(now/float64(seconds)+before/float64(secondsBefore))
+	}
+	limit := noise(r.Calls, r.Before.Calls)
+	callsByChance := min(max(r.Calls-r.Before.Calls, -limit), limit)
+	expectedMs := r.Before.TimeMs * (1 + callsByChance/r.Before.Calls)
+	confirmed := min(difference, math.Abs(r.TimeMs-expectedMs)/1000)
+	return max(confirmed, difference-noise(r.Sessions, r.Before.Sessions))
 }
