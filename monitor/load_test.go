@@ -57,7 +57,9 @@ func testLoad(t *testing.T, server *testServer, l *testLoop) {
 	wantCalls("after a reset", 7)
 
 	sleeper := server.connect(t, "application_name=billing").start("select pg_sleep(600), 'hunter2' as secret")
-	l.untilProcess(sleeper.pid, "the query", waitsFor("PgSleep"))
+	if p := l.untilProcess(sleeper.pid, "the query", waitsFor("PgSleep")); p.Application != "billing" {
+		t.Errorf("the application is %q", p.Application)
+	}
 	l.nextMinute(pgview.ByQuery)
 	for n, name := range []string{"Timeout:PgSleep", sleep, "app", "billing", "postgres"} {
 		if rows := l.nextMinute(pgview.Dimensions[n]); rows[name].Sessions != 1 {

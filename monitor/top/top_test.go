@@ -2,6 +2,7 @@ package top
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -39,6 +40,15 @@ func TestEntries(t *testing.T) {
 		}
 		if strings.Join(got, " ") != want {
 			t.Errorf("%+v: got %v, want %s", view, got, want)
+		}
+	}
+}
+
+func TestTableShowsApplicationAndClient(t *testing.T) {
+	cells := entry{Process: pgview.Process{Application: "billing", Client: "10.0.0.7"}}.cells()
+	for column, want := range map[string]string{"APPLICATION": "billing", "CLIENT": "10.0.0.7"} {
+		if n := slices.Index(processColumns, column); n < 0 || cells[n] != want {
+			t.Errorf("column %s of %q is not %q", column, cells, want)
 		}
 	}
 }

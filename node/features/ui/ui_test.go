@@ -103,6 +103,28 @@ func addClusters(t *testing.T, backend *apitest.Backend) {
 	}
 }
 
+func TestClusterListSortsBySizeAndLag(t *testing.T) {
+	backend := apitest.New(t)
+	for _, name := range []string{"average", "large", "late"} {
+		backend.Commit(apitest.Cluster(t, name)...)
+	}
+	backend.EditHeartbeats(func(live *api.LiveStatus) {
+		live.Volumes = []model.VolumeUsage{{Kind: model.DataVolume, SizeBytes: 10 << 30, UsedBytes: 900 << 20}}
+		switch {
+		case strings.HasPrefix(live.Instance, "large") && live.Role == api.RolePrimary:
+			live.Volumes[0].UsedBytes = 2 << 30
+		case live.Instance == "late-3":
+			live.LagBytes = new(int64(8192))
+		}
+	})
+	b := browser.Start(t)
+	b.Open(serve(t, backend).LaunchURL())
+	for _, c := range []struct{ column, first, value string }{{"Size", "large", "2 GB"}, {"Lag", "late", "8 kB"}} {
+		b.Click(`find("th button", %q)`, c.column)
+		b.Await(`find("tbody tr:first-child", %q)?.innerText.includes(%q)`, c.first, c.value)
+	}
+}
+
 // TestPages covers what needs no PostgreSQL. TestConsole in lab/e2e covers the rest.
 func TestPages(t *testing.T) {
 	const markup = `<img src=x onerror="document.title='injected'">`
