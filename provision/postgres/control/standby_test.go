@@ -28,10 +28,15 @@ func testBaseBackupDiskFull(t *testing.T, a *node) {
 	_, err := n.WriteSecrets(a.c.secrets)
 	a.must(err)
 	from := n.Upstream("127.0.0.1", a.Port, "")
-	for _, want := range []string{"No space left on device", "not enough disk space"} {
-		if err := n.BaseBackup(a.c.ctx, from, "", nil); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("BaseBackup to a full disk = %v", err)
-		}
+	const foreseen = "not enough disk space"
+	// pg_basebackup reports its progress once a second. If it does before the disk is full, pgctl ends it.
+	first := fmt.Sprint(n.BaseBackup(a.c.ctx, from, "", nil))
+	if !strings.Contains(first, "No space left on device") && !strings.Contains(first, foreseen) {
+		t.Errorf("BaseBackup to a full disk = %s", first)
+	}
+	err = n.BaseBackup(a.c.ctx, from, "", func(int64, int64) { t.Error("the second attempt has started a backup") })
+	if err == nil || !strings.Contains(err.Error(), foreseen) {
+		t.Errorf("second BaseBackup to a full disk = %v", err)
 	}
 }
 
