@@ -120,6 +120,7 @@ func TestRowsSurviveAKill(t *testing.T) {
 	s.start()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
+	began := time.Now()
 	w, err := writer.Start(ctx, writer.Config{DSN: s.dsn(), Connections: 2, Interval: time.Millisecond})
 	if err != nil {
 		t.Fatal(err)
@@ -131,14 +132,13 @@ func TestRowsSurviveAKill(t *testing.T) {
 	}
 	more(20)
 	s.kill()
-	down := time.Now()
-	wait(t, "no failure noticed", func() bool { return w.Failure() != nil })
+	const outage = 200 * time.Millisecond
+	wait(t, "no failure noticed", func() bool { return w.Failure() != nil && w.Report().SinceLast >= outage })
 	s.start()
 	more(20)
-	back := time.Since(down)
 	report := w.Stop()
-	if report.LongestGap <= 0 || report.LongestGap > back+time.Second {
-		t.Errorf("gap %v of %v", report.LongestGap, back)
+	if all := time.Since(began); report.LongestGap < outage || report.LongestGap > all {
+		t.Errorf("the longest gap is %v, want %v to %v", report.LongestGap, outage, all)
 	}
 	if missing, err := w.Missing(ctx); err != nil || len(missing) > 0 {
 		t.Errorf("missing %v, %v", missing, err)
