@@ -100,14 +100,20 @@ func TestInvalidMembershipChanges(t *testing.T) {
 	g := newGroup(t, 3, shortJoinTimeout)
 	old := g.leader()
 	leader := g.stores[old]
-	ctx, cancel := context.WithTimeout(context.Background(), 300*time.Millisecond)
+	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	absent := ServerInfo{Name: "absent", Incarnation: "x", Address: "127.0.0.1:1"}
+	silent, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
+	must(t, err)
+	defer silent.Close()
+	must(t, silent.SetDeadline(time.Now().Add(time.Minute)))
+	absent := ServerInfo{Name: "absent", Incarnation: "x", Address: silent.Addr().String()}
 	done := make(chan error, 1)
 	go func() { done <- leader.AddServer(ctx, absent) }()
-	eventually(t, "a refusal of a second change", func() bool {
-		return model.CodeOf(leader.RemoveServer(absent)) == model.CodeConflict
-	})
+	conn, err := silent.Accept() // the first change has begun
+	must(t, err)
+	defer conn.Close()
+	wantError(t, leader.RemoveServer(absent), model.CodeConflict, "")
+	cancel()
 	wantError(t, <-done, model.CodeUnavailable, "")
 	if all, _ := leader.Servers(); len(all) != 3 {
 		t.Fatal("an unreachable server was added")
