@@ -135,6 +135,7 @@ type Work[Request, Update any] func(ctx context.Context, request Request, report
 func ServeChild[Request, Update any](
 	ctx context.Context, argument string, input io.Reader, output io.Writer, work Work[Request, Update],
 ) bool {
+	keepTimerPending()
 	var err error
 	if strings.HasPrefix(argument, "/") {
 		input, err = os.Open(argument) // until the process exits
@@ -158,6 +159,10 @@ func ServeChild[Request, Update any](
 	}
 	return err == nil
 }
+
+// keepTimerPending limits a rare stall of the Go runtime (seen with 1.26.8) to a second. The stall halts all goroutines
+// until the next timer expires, or for a minute if there is none. The daemon always has timers; a child job may not.
+func keepTimerPending() { time.AfterFunc(time.Second, keepTimerPending) }
 
 var lineBreak = regexp.MustCompile(`\s*\n\s*`)
 
