@@ -17,7 +17,7 @@ import (
 	"github.com/creack/pty"
 
 	"github.com/pgctl/pgctl/provision/postgres/control"
-	osprocess "github.com/pgctl/pgctl/provision/process"
+	osprocess "github.com/pgctl/pgctl/system/process"
 )
 
 // These benchmarks take one measurement of a fixed length each; run them with -benchtime 1x.

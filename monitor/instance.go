@@ -10,7 +10,7 @@ import (
 
 	"github.com/pgctl/pgctl/api/pgview"
 	"github.com/pgctl/pgctl/internal/backoff"
-	osprocess "github.com/pgctl/pgctl/provision/process"
+	osprocess "github.com/pgctl/pgctl/system/process"
 )
 
 const (

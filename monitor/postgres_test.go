@@ -19,7 +19,7 @@ import (
 	"github.com/pgctl/pgctl/api/pgview"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/postgres/control"
-	osprocess "github.com/pgctl/pgctl/provision/process"
+	osprocess "github.com/pgctl/pgctl/system/process"
 )
 
 var testTarget = Target{Name: "shop-1", Cluster: "shop", Team: "acme", Incarnation: "aaaaaaaa"}

@@ -8,7 +8,7 @@ import (
 
 	"github.com/pgctl/pgctl/api/pgview"
 	"github.com/pgctl/pgctl/internal/untrusted"
-	osprocess "github.com/pgctl/pgctl/provision/process"
+	osprocess "github.com/pgctl/pgctl/system/process"
 )
 
 // The processes of an idle instance wake up for timers and for pgctl's health checks. They count as working only if

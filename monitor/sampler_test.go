@@ -14,7 +14,7 @@ import (
 
 	"github.com/pgctl/pgctl/api/pgview"
 	"github.com/pgctl/pgctl/model"
-	osprocess "github.com/pgctl/pgctl/provision/process"
+	osprocess "github.com/pgctl/pgctl/system/process"
 )
 
 func toJSON(v any) string {

@@ -7,7 +7,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/pgctl/pgctl/model"
-	osprocess "github.com/pgctl/pgctl/provision/process"
+	osprocess "github.com/pgctl/pgctl/system/process"
 )
 
 // signalSQL checks and signals process $1 in one statement, to keep the time between the two short. $2 selects

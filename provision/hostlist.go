@@ -16,7 +16,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/names"
 	"github.com/pgctl/pgctl/provision/postgres/config"
-	"github.com/pgctl/pgctl/provision/volume"
+	"github.com/pgctl/pgctl/system/volume"
 )
 
 // HostList is the inventory that `pgctl up` reads; see examples/hosts.yaml.

@@ -14,7 +14,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/backup"
 	"github.com/pgctl/pgctl/provision/changes"
-	"github.com/pgctl/pgctl/provision/process"
+	"github.com/pgctl/pgctl/system/process"
 )
 
 func backupCommand() *cli.Command {

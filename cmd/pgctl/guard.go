@@ -7,7 +7,7 @@ import (
 
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/provision/config"
-	"github.com/pgctl/pgctl/provision/guard"
+	"github.com/pgctl/pgctl/system/guard"
 )
 
 // guardCommand is run by systemd and by pgctl dev.

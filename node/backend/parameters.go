@@ -14,8 +14,8 @@ import (
 	"github.com/pgctl/pgctl/provision/config"
 	pgconfig "github.com/pgctl/pgctl/provision/postgres/config"
 	"github.com/pgctl/pgctl/provision/postgres/control"
-	"github.com/pgctl/pgctl/provision/process"
 	"github.com/pgctl/pgctl/raftstore"
+	"github.com/pgctl/pgctl/system/process"
 )
 
 // ParameterValidator validates PostgreSQL configuration parameters with the postgres binary of the requested major

@@ -39,9 +39,9 @@ import (
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/pamoauth"
 	"github.com/pgctl/pgctl/provision/config"
-	"github.com/pgctl/pgctl/provision/gate"
 	"github.com/pgctl/pgctl/provision/pki"
 	"github.com/pgctl/pgctl/raftstore"
+	"github.com/pgctl/pgctl/system/gate"
 )
 
 // errRestart ends a run of the daemon that is to be followed by another: the host is becoming a server, is recovering

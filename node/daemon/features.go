@@ -34,8 +34,8 @@ import (
 	"github.com/pgctl/pgctl/provision/datacopy"
 	"github.com/pgctl/pgctl/provision/pooler"
 	"github.com/pgctl/pgctl/provision/postgres/source"
-	"github.com/pgctl/pgctl/provision/systemd"
-	"github.com/pgctl/pgctl/provision/volume"
+	"github.com/pgctl/pgctl/system/systemd"
+	"github.com/pgctl/pgctl/system/volume"
 )
 
 func (d *daemon) newBackupAgent(deps instance.Deps) backups.Agent {

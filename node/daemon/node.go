@@ -17,8 +17,8 @@ import (
 	"github.com/pgctl/pgctl/node/instance"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 	"github.com/pgctl/pgctl/provision/postgres/control"
-	"github.com/pgctl/pgctl/provision/systemd"
 	"github.com/pgctl/pgctl/raftstore"
+	"github.com/pgctl/pgctl/system/systemd"
 )
 
 // newNode creates the agent loop and, on a server, the failover controller.

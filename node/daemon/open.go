@@ -24,11 +24,11 @@ import (
 	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/provision/config"
-	"github.com/pgctl/pgctl/provision/gate"
 	"github.com/pgctl/pgctl/provision/manifest"
 	"github.com/pgctl/pgctl/provision/pki"
-	"github.com/pgctl/pgctl/provision/systemd"
 	"github.com/pgctl/pgctl/raftstore"
+	"github.com/pgctl/pgctl/system/gate"
+	"github.com/pgctl/pgctl/system/systemd"
 )
 
 // prepareHost sets up the directories and local resources that the other components rely on.

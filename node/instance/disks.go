@@ -22,7 +22,7 @@ import (
 	"github.com/pgctl/pgctl/provision/config"
 	"github.com/pgctl/pgctl/provision/host"
 	"github.com/pgctl/pgctl/provision/postgres/control"
-	"github.com/pgctl/pgctl/provision/volume"
+	"github.com/pgctl/pgctl/system/volume"
 )
 
 // Disks locates instances in a host's storage roots: data_dir and the pools. An incarnation lives in

@@ -13,7 +13,7 @@ import (
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/config"
-	"github.com/pgctl/pgctl/provision/volume"
+	"github.com/pgctl/pgctl/system/volume"
 )
 
 // A new instance is placed in its cluster's pool and stays there when the spec or the pools change. It is not

@@ -9,8 +9,8 @@ import (
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/provision/config"
-	"github.com/pgctl/pgctl/provision/guard"
 	"github.com/pgctl/pgctl/provision/postgres/control"
+	"github.com/pgctl/pgctl/system/guard"
 )
 
 // Guard is the daemon's handle on the host's guard, the process that kills a primary when its lease expires. All

@@ -12,7 +12,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/provision/config"
-	"github.com/pgctl/pgctl/provision/guard"
+	"github.com/pgctl/pgctl/system/guard"
 )
 
 // newGuardedFixture returns a fixture with a deadline file but no running guard.

@@ -14,8 +14,8 @@ import (
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/provision/postgres/control"
-	"github.com/pgctl/pgctl/provision/process"
-	"github.com/pgctl/pgctl/provision/systemd"
+	"github.com/pgctl/pgctl/system/process"
+	"github.com/pgctl/pgctl/system/systemd"
 )
 
 // hookedJobs calls functions around the start of each job.

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/pgctl/pgctl/provision/backup"
-	"github.com/pgctl/pgctl/provision/process"
+	"github.com/pgctl/pgctl/system/process"
 )
 
 // jobBinary is the name of the copy of the test program that PostgreSQL's user can run.

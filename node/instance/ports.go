@@ -9,8 +9,8 @@ import (
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/service"
-	"github.com/pgctl/pgctl/provision/gate"
 	"github.com/pgctl/pgctl/raftstore"
+	"github.com/pgctl/pgctl/system/gate"
 )
 
 // reservationCheckInterval bounds how long the ports stay unreserved after the host's rules have been flushed.

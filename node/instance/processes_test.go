@@ -17,8 +17,8 @@ import (
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/postgres/control"
-	"github.com/pgctl/pgctl/provision/process"
-	"github.com/pgctl/pgctl/provision/systemd"
+	"github.com/pgctl/pgctl/system/process"
+	"github.com/pgctl/pgctl/system/systemd"
 )
 
 // processManagers returns the implementations that the conformance tests cover. The systemd cases are skipped

@@ -16,8 +16,8 @@ import (
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/provision/postgres/control"
-	"github.com/pgctl/pgctl/provision/process"
 	"github.com/pgctl/pgctl/raftstore"
+	"github.com/pgctl/pgctl/system/process"
 )
 
 // Janitor cleans up after instances that no longer have an agent on this host.

@@ -9,8 +9,8 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/provision/postgres/control"
-	"github.com/pgctl/pgctl/provision/process"
-	"github.com/pgctl/pgctl/provision/systemd"
+	"github.com/pgctl/pgctl/system/process"
+	"github.com/pgctl/pgctl/system/systemd"
 )
 
 // DaemonUser returns the name of the user that runs this process, or "root" if it cannot be determined.

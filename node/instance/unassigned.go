@@ -10,8 +10,8 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/provision/postgres/control"
-	"github.com/pgctl/pgctl/provision/process"
 	"github.com/pgctl/pgctl/raftstore"
+	"github.com/pgctl/pgctl/system/process"
 )
 
 // StopUnassigned stops instances that were moved or removed while this host was unreachable, and that

@@ -13,9 +13,9 @@ import (
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/provision/postgres/config"
 	"github.com/pgctl/pgctl/provision/postgres/control"
-	"github.com/pgctl/pgctl/provision/process"
 	"github.com/pgctl/pgctl/provision/upgrade"
 	"github.com/pgctl/pgctl/raftstore"
+	"github.com/pgctl/pgctl/system/process"
 )
 
 // upgrade creates the data directory of a major upgrade's primary from that of the instance's previous incarnation.

@@ -22,7 +22,7 @@ import (
 	"github.com/pgctl/pgctl/internal/lazyregexp"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/voters"
-	"github.com/pgctl/pgctl/provision/volume"
+	"github.com/pgctl/pgctl/system/volume"
 )
 
 // DefaultPath is the location of the configuration file in a packaged installation.

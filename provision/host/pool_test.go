@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pgctl/pgctl/provision/volume"
+	"github.com/pgctl/pgctl/system/volume"
 )
 
 func TestPoolsAreCheckedAndGetXFS(t *testing.T) {

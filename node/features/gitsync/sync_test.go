@@ -26,8 +26,8 @@ import (
 	"github.com/pgctl/pgctl/node/features/gitsync/fetch"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/node/service"
-	"github.com/pgctl/pgctl/provision/process"
 	"github.com/pgctl/pgctl/raftstore"
+	"github.com/pgctl/pgctl/system/process"
 )
 
 func TestMain(m *testing.M) {

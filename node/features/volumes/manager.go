@@ -18,8 +18,8 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/instance"
 	"github.com/pgctl/pgctl/node/service"
-	"github.com/pgctl/pgctl/provision/volume"
 	"github.com/pgctl/pgctl/raftstore"
+	"github.com/pgctl/pgctl/system/volume"
 )
 
 // Intervals between two checks of an instance. A change in the store causes a check at once.

@@ -19,9 +19,9 @@ import (
 	"github.com/pgctl/pgctl/node/instance"
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/provision/config"
-	"github.com/pgctl/pgctl/provision/volume"
-	"github.com/pgctl/pgctl/provision/volume/volumetest"
 	"github.com/pgctl/pgctl/raftstore"
+	"github.com/pgctl/pgctl/system/volume"
+	"github.com/pgctl/pgctl/system/volume/volumetest"
 )
 
 func TestMain(m *testing.M) { os.Exit(volumetest.Main(m)) }

@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/pgctl/pgctl/provision/process"
+	"github.com/pgctl/pgctl/system/process"
 )
 
 // ActivityMark changes when an instance writes or receives WAL, and whenever its postmaster runs: when a process

@@ -9,7 +9,7 @@ import (
 	"sync"
 
 	"github.com/pgctl/pgctl/internal/untrusted"
-	"github.com/pgctl/pgctl/provision/process"
+	"github.com/pgctl/pgctl/system/process"
 )
 
 // RepositoryFile returns the path of the file with which the instance's OS user opens its first or second backup

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl/provision/process"
+	"github.com/pgctl/pgctl/system/process"
 )
 
 // TestChildHelper is the child job of the next test. It takes its time to end.

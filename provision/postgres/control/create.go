@@ -18,7 +18,7 @@ import (
 	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/postgres/config"
-	"github.com/pgctl/pgctl/provision/process"
+	"github.com/pgctl/pgctl/system/process"
 )
 
 // initOptions are the options of initdb that a manifest may set.

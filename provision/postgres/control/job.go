@@ -21,7 +21,7 @@ import (
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/internal/untrusted"
-	"github.com/pgctl/pgctl/provision/process"
+	"github.com/pgctl/pgctl/system/process"
 )
 
 // A job is a run of initdb, pg_basebackup, pg_rewind or pgctl. It has a low priority and outlives the daemon, so

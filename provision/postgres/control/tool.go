@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/internal/untrusted"
-	"github.com/pgctl/pgctl/provision/systemd"
+	"github.com/pgctl/pgctl/system/systemd"
 )
 
 // environment returns the environment for PostgreSQL binaries. It inherits nothing from the daemon and

@@ -19,7 +19,7 @@ import (
 	"github.com/pgctl/pgctl/provision/config"
 	"github.com/pgctl/pgctl/provision/contexts"
 	"github.com/pgctl/pgctl/provision/pki"
-	"github.com/pgctl/pgctl/provision/process"
+	"github.com/pgctl/pgctl/system/process"
 )
 
 func quiet(string, ...any) {}

@@ -29,7 +29,7 @@ import (
 	"golang.org/x/crypto/ssh/knownhosts"
 
 	"github.com/pgctl/pgctl/internal/gittest"
-	"github.com/pgctl/pgctl/provision/process"
+	"github.com/pgctl/pgctl/system/process"
 )
 
 // allocateEnv makes the child process allocate more memory than it may.

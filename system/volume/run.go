@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/systemd"
+	"github.com/pgctl/pgctl/system/systemd"
 )
 
 // Runner runs a program with the privileges to mount file systems, and returns its stdout and stderr. label names the

@@ -16,8 +16,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/volume"
-	"github.com/pgctl/pgctl/provision/volume/volumetest"
+	"github.com/pgctl/pgctl/system/volume"
+	"github.com/pgctl/pgctl/system/volume/volumetest"
 )
 
 const gib = 1 << 30

@@ -21,7 +21,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/systemd"
+	"github.com/pgctl/pgctl/system/systemd"
 
 	"github.com/pgctl/pgctl/internal/clock"
 )

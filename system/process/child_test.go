@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl/provision/systemd"
+	"github.com/pgctl/pgctl/system/systemd"
 )
 
 type testUpdate struct {

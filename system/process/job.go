@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"syscall"
 
-	"github.com/pgctl/pgctl/provision/systemd"
+	"github.com/pgctl/pgctl/system/systemd"
 )
 
 // StartJob starts a process with low CPU and I/O priority and sends its output to the file. The process outlives the
