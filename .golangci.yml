@@ -21,9 +21,9 @@ linters:
       - path: ^(lab|node/ha/sim)/ # test tools
         linters: [gosec]
       # forbidigo applies to the code that runs in the daemon and can meet a tenant's input.
-      - path-except: ^(node|monitor|pamoauth|provision/(postgres|pooler|process|systemd)|provision/archive/(backlog|gaps|outbox))
+      - path-except: ^(node|monitor|pamoauth|provision/(postgres|pooler|process|systemd)|postgres/archive/(backlog|gaps|outbox))
         linters: [forbidigo]
-      - path: _test\.go$|^node/ha/sim/|^provision/postgres/facts/
+      - path: _test\.go$|^node/ha/sim/|^postgres/facts/
         linters: [forbidigo]
       - path: ^(node/(identity|membership|backend)/|node/lease\.go|monitor/history/) # their files are root's
         text: os\.Read|filepath\.Glob

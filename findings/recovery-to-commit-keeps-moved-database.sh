@@ -3,7 +3,7 @@
 #
 # Behavior: ALTER DATABASE SET TABLESPACE logs the removal of the old files after its commit. A recovery that stops at
 # that commit, as with recovery_target_xid, keeps them for good, and the database can no longer be moved back. pgctl
-# replays that record too; see Record.endsMove in provision/archive.
+# replays that record too; see Record.endsMove in postgres/archive.
 #
 # Output seen:
 #   source: old directory exists: f

@@ -18,7 +18,7 @@ import (
 
 	"github.com/pgctl/pgctl/api/pgview"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/postgres/control"
+	"github.com/pgctl/pgctl/postgres/control"
 	osprocess "github.com/pgctl/pgctl/system/process"
 )
 

@@ -7,7 +7,7 @@ import (
 
 	"github.com/pgctl/pgctl/api/pgview"
 	"github.com/pgctl/pgctl/internal/redact"
-	"github.com/pgctl/pgctl/provision/postgres/config"
+	"github.com/pgctl/pgctl/postgres/config"
 )
 
 // missing is the value of a number that could not be measured. All measurements are non-negative.

@@ -21,7 +21,7 @@ import (
 
 	"github.com/pgctl/pgctl/api/pgview"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/postgres/control"
+	"github.com/pgctl/pgctl/postgres/control"
 )
 
 // Interval is the time between two samples.

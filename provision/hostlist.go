@@ -15,7 +15,7 @@ import (
 	"github.com/pgctl/pgctl/internal/lazyregexp"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/names"
-	"github.com/pgctl/pgctl/provision/postgres/config"
+	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/system/volume"
 )
 

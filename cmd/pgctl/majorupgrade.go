@@ -12,7 +12,7 @@ import (
 	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/features/migrations"
-	pgupgrade "github.com/pgctl/pgctl/provision/upgrade"
+	pgupgrade "github.com/pgctl/pgctl/postgres/upgrade"
 )
 
 func majorUpgradeCommand() *cli.Command {

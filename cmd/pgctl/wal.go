@@ -7,7 +7,7 @@ import (
 
 	"github.com/pgctl/pgctl/cmd/pgctl/internal/wal"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/archive"
+	"github.com/pgctl/pgctl/postgres/archive"
 )
 
 // exitAbort makes PostgreSQL abort recovery; see restoreExitStatus.

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/pgctl/pgctl/api"
-	"github.com/pgctl/pgctl/provision/postgres/config"
+	"github.com/pgctl/pgctl/postgres/config"
 )
 
 func TestUntestedMajorNeedsSetting(t *testing.T) {

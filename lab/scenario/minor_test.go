@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/lab/hosts"
-	"github.com/pgctl/pgctl/provision/postgres/config"
+	"github.com/pgctl/pgctl/postgres/config"
 )
 
 // TestMinorUpgrade upgrades to a release that restricts output plugins. One cluster has a slot with a plugin of its

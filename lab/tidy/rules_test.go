@@ -15,7 +15,7 @@ var rules = []rule{
 		paths: []string{
 			"model/*.go", "node/ha/*.go", "model/placement/*.go", "node/rollout/*.go", "model/voters/*.go",
 			"api/rebalance/*.go", "node/discovery/vip/plan.go", "node/features/poolers/route.go",
-			"provision/postgres/tuning/*.go", "node/standby/*.go",
+			"postgres/tuning/*.go", "node/standby/*.go",
 			// The Raft state machine must give the same result on every server.
 			"raftstore/audit.go", "raftstore/certificates.go", "raftstore/clusters.go", "raftstore/command.go",
 			"raftstore/events.go", "raftstore/fsm.go", "raftstore/hosts.go", "raftstore/instances.go",

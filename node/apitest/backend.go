@@ -24,9 +24,9 @@ import (
 	"github.com/pgctl/pgctl/node/membership"
 	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/server"
+	pgconfig "github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/provision/config"
 	"github.com/pgctl/pgctl/provision/manifest"
-	pgconfig "github.com/pgctl/pgctl/provision/postgres/config"
 	"github.com/pgctl/pgctl/raftstore"
 )
 

@@ -7,9 +7,9 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/names"
 	"github.com/pgctl/pgctl/model/settings"
+	pgconfig "github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/postgres/tuning"
 	"github.com/pgctl/pgctl/provision/manifest"
-	pgconfig "github.com/pgctl/pgctl/provision/postgres/config"
-	"github.com/pgctl/pgctl/provision/postgres/tuning"
 	"github.com/pgctl/pgctl/raftstore"
 )
 

@@ -13,8 +13,8 @@ import (
 	"github.com/pgctl/pgctl/model/names"
 	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/node/server"
+	"github.com/pgctl/pgctl/postgres/tuning"
 	"github.com/pgctl/pgctl/provision/manifest"
-	"github.com/pgctl/pgctl/provision/postgres/tuning"
 	"github.com/pgctl/pgctl/raftstore"
 )
 

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/pgctl/pgctl/model"
-	pgconfig "github.com/pgctl/pgctl/provision/postgres/config"
+	pgconfig "github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/raftstore"
 )
 

@@ -31,9 +31,9 @@ import (
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/packaging/pam"
 	"github.com/pgctl/pgctl/pamoauth"
+	"github.com/pgctl/pgctl/postgres/pooler"
+	"github.com/pgctl/pgctl/postgres/source"
 	"github.com/pgctl/pgctl/provision/datacopy"
-	"github.com/pgctl/pgctl/provision/pooler"
-	"github.com/pgctl/pgctl/provision/postgres/source"
 	"github.com/pgctl/pgctl/system/systemd"
 	"github.com/pgctl/pgctl/system/volume"
 )

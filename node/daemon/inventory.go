@@ -11,8 +11,8 @@ import (
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/discovery/vip"
-	"github.com/pgctl/pgctl/provision/pooler"
-	"github.com/pgctl/pgctl/provision/postgres/control"
+	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/postgres/pooler"
 )
 
 // inventory tracks the PostgreSQL versions, libraries, extensions, locales and PgBouncer installed on the host, and

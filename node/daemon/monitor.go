@@ -12,7 +12,7 @@ import (
 	"github.com/pgctl/pgctl/node/features/whatif"
 	"github.com/pgctl/pgctl/node/instance"
 	"github.com/pgctl/pgctl/node/server"
-	"github.com/pgctl/pgctl/provision/postgres/control"
+	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/raftstore"
 )
 

@@ -15,8 +15,8 @@ import (
 	"github.com/pgctl/pgctl/node/features/migrations"
 	"github.com/pgctl/pgctl/node/identity"
 	"github.com/pgctl/pgctl/node/instance"
-	"github.com/pgctl/pgctl/provision/postgres/config"
-	"github.com/pgctl/pgctl/provision/postgres/control"
+	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/raftstore"
 	"github.com/pgctl/pgctl/system/systemd"
 )

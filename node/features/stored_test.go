@@ -10,9 +10,9 @@ import (
 	"github.com/pgctl/pgctl/model/placement"
 	"github.com/pgctl/pgctl/node/apitest"
 	"github.com/pgctl/pgctl/node/server"
+	pgconfig "github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/postgres/roles"
 	"github.com/pgctl/pgctl/provision/manifest"
-	pgconfig "github.com/pgctl/pgctl/provision/postgres/config"
-	"github.com/pgctl/pgctl/provision/postgres/roles"
 	"github.com/pgctl/pgctl/raftstore"
 )
 

@@ -28,5 +28,5 @@
 // replication is asynchronous, and an election waits for the old primary's lease to expire instead.
 //
 // See docs/protocol.md for the full protocol. Labels such as P12 refer to PostgreSQL behaviour that is tested in
-// provision/postgres/facts.
+// postgres/facts.
 package ha

@@ -10,7 +10,7 @@ import (
 	"github.com/pgctl/pgctl/node/membership"
 	"github.com/pgctl/pgctl/node/peer"
 	named "github.com/pgctl/pgctl/node/secrets"
-	pgconfig "github.com/pgctl/pgctl/provision/postgres/config"
+	pgconfig "github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/raftstore"
 )
 

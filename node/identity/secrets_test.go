@@ -5,7 +5,7 @@ import (
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/server"
-	pgconfig "github.com/pgctl/pgctl/provision/postgres/config"
+	pgconfig "github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/raftstore"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
-	"github.com/pgctl/pgctl/provision/postgres/roles"
+	"github.com/pgctl/pgctl/postgres/roles"
 )
 
 // accessRepairTimeout bounds a repair that a change of primary waits for.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/provision/postgres/control"
+	"github.com/pgctl/pgctl/postgres/control"
 )
 
 const (

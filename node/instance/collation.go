@@ -11,7 +11,7 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
-	"github.com/pgctl/pgctl/provision/postgres/collation"
+	"github.com/pgctl/pgctl/postgres/collation"
 )
 
 const (

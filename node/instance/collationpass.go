@@ -12,7 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/postgres/collation"
+	"github.com/pgctl/pgctl/postgres/collation"
 )
 
 // standbyChecks bounds the indexes that the standbys of this host read at once. Primaries do not queue, because their

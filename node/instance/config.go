@@ -11,8 +11,8 @@ import (
 	"sync"
 
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/postgres/config"
-	"github.com/pgctl/pgctl/provision/postgres/control"
+	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/postgres/control"
 )
 
 // configurator renders PostgreSQL's configuration files from the spec and the runtime configuration.

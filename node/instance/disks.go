@@ -19,9 +19,9 @@ import (
 	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
+	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/provision/config"
 	"github.com/pgctl/pgctl/provision/host"
-	"github.com/pgctl/pgctl/provision/postgres/control"
 	"github.com/pgctl/pgctl/system/volume"
 )
 

@@ -9,7 +9,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/provision/postgres/control"
+	"github.com/pgctl/pgctl/postgres/control"
 )
 
 // divergedWAL keeps and reports the WAL that an instance gives up to follow the primary. A failure never holds up the

@@ -7,7 +7,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/provision/postgres/control"
+	"github.com/pgctl/pgctl/postgres/control"
 )
 
 // executor dispatches the steps that ha.Act returns. The simulator (node/ha/sim) models the same steps, so a change

@@ -4,7 +4,7 @@ import (
 	"syscall"
 
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/postgres/control"
+	"github.com/pgctl/pgctl/postgres/control"
 )
 
 // Locate returns a handle with which a feature can find the files of a local instance and connect to it. It changes

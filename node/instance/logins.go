@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/postgres/roles"
+	"github.com/pgctl/pgctl/postgres/roles"
 )
 
 // withLogins adds the roles that password rotation has created for the roles in spec; see [model.Login]. They have no

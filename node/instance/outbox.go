@@ -9,7 +9,7 @@ import (
 
 	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/postgres/control"
+	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/system/process"
 )
 

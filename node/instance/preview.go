@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/postgres/control"
+	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/system/process"
 )
 

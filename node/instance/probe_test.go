@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/pgctl/pgctl/node"
-	"github.com/pgctl/pgctl/provision/postgres/control"
+	"github.com/pgctl/pgctl/postgres/control"
 )
 
 func TestStarvationExcusesLoginsButNotTheDisk(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/provision/postgres/config"
+	"github.com/pgctl/pgctl/postgres/config"
 )
 
 // These tests check on a real PostgreSQL what the simulator assumes about steps. `make mutations` breaks each

@@ -7,7 +7,7 @@ import (
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
-	"github.com/pgctl/pgctl/provision/postgres/control"
+	"github.com/pgctl/pgctl/postgres/control"
 )
 
 // A Reconciler keeps one aspect of a running instance in line with its spec. It is called repeatedly, so it must be

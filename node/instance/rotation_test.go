@@ -11,7 +11,7 @@ import (
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/provision/postgres/config"
+	"github.com/pgctl/pgctl/postgres/config"
 )
 
 // A member's first attempt to log in succeeds at every stage of a rotation, without help from the credentialKeeper. The

@@ -6,7 +6,7 @@ import (
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
-	"github.com/pgctl/pgctl/provision/postgres/control"
+	"github.com/pgctl/pgctl/postgres/control"
 )
 
 // evictClients waits until PostgreSQL has loaded the closed pg_hba.conf and then terminates all client sessions.

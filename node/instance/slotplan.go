@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/postgres/control"
+	"github.com/pgctl/pgctl/postgres/control"
 )
 
 // standbySlots is what a standby knows of the logical slots.

@@ -13,8 +13,8 @@ import (
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/standby"
-	"github.com/pgctl/pgctl/provision/postgres/control"
-	"github.com/pgctl/pgctl/provision/postgres/source"
+	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/postgres/source"
 )
 
 // sourceWatcher looks after the upstream of an instance in a standby cluster: it applies changes of the spec and the

@@ -7,8 +7,8 @@ import (
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/provision/postgres/config"
-	"github.com/pgctl/pgctl/provision/postgres/control"
+	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/postgres/control"
 )
 
 // runtimeConfig is the part of the configuration that the failover protocol controls, as opposed to the spec. It is

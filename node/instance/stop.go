@@ -7,7 +7,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/provision/postgres/config"
+	"github.com/pgctl/pgctl/postgres/config"
 )
 
 // stopSteps takes an instance out of service, by closing it to clients or by shutting it down.

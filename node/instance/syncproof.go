@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/provision/postgres/control"
+	"github.com/pgctl/pgctl/postgres/control"
 )
 
 // syncProof tracks the evidence that commits on a primary wait for the standbys of its sync rule. The evidence is

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/postgres/control"
+	"github.com/pgctl/pgctl/postgres/control"
 )
 
 // env identifies the instance that a component works on. It is immutable.

@@ -12,7 +12,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/settings"
 	"github.com/pgctl/pgctl/node/service"
-	"github.com/pgctl/pgctl/provision/postgres/config"
+	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/raftstore"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"filippo.io/age"
 
-	"github.com/pgctl/pgctl/provision/archive"
+	"github.com/pgctl/pgctl/postgres/archive"
 )
 
 // Write access to the repository and the public key are not enough to forge a file.

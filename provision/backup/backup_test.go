@@ -18,7 +18,7 @@ import (
 
 	"github.com/pgctl/pgctl/internal/s3test"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/archive"
+	"github.com/pgctl/pgctl/postgres/archive"
 )
 
 func must[T any](value T, err error) T {

@@ -13,7 +13,7 @@ import (
 
 	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/archive"
+	"github.com/pgctl/pgctl/postgres/archive"
 	"github.com/pgctl/pgctl/provision/datacopy"
 )
 

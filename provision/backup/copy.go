@@ -12,8 +12,8 @@ import (
 
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/provision/datacopy"
-	"github.com/pgctl/pgctl/provision/postgres/control"
 )
 
 // admissionTimeout is how long the source of a clone may take to add this host to its pg_hba.conf.

@@ -14,7 +14,7 @@ import (
 
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/archive"
+	"github.com/pgctl/pgctl/postgres/archive"
 	"github.com/pgctl/pgctl/provision/datacopy"
 )
 

@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/archive"
+	"github.com/pgctl/pgctl/postgres/archive"
 )
 
 // ActionDrain archives the WAL that a stopped or former primary has left.

@@ -15,7 +15,7 @@ import (
 
 	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/archive"
+	"github.com/pgctl/pgctl/postgres/archive"
 )
 
 // ActionExpireEarlier carries out Request.Deletion, and reports the backups and dumps that remain.

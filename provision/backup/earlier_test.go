@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/archive"
+	"github.com/pgctl/pgctl/postgres/archive"
 )
 
 func idOfDay(n int) string { return day(n).Format(idLayout) }

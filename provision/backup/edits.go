@@ -11,7 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/pgctl/pgctl/internal/durable"
-	"github.com/pgctl/pgctl/provision/archive"
+	"github.com/pgctl/pgctl/postgres/archive"
 )
 
 // patchFile holds archive.Edits.Patches as JSON, for restore_command. It is relative to the data directory.

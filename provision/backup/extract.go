@@ -14,8 +14,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/provision/datacopy"
-	"github.com/pgctl/pgctl/provision/postgres/control"
 )
 
 // extractor writes the files of a backup. It is safe for concurrent use.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/pgctl/pgctl/internal/formattest"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/archive"
+	"github.com/pgctl/pgctl/postgres/archive"
 )
 
 var sampleSegment = archive.WAL{History: history, SegmentSize: segment}.Key(segment)

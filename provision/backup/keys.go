@@ -7,7 +7,7 @@ import (
 	"filippo.io/age"
 
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/archive"
+	"github.com/pgctl/pgctl/postgres/archive"
 )
 
 const (

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/archive"
+	"github.com/pgctl/pgctl/postgres/archive"
 )
 
 // WAL returns the WAL along the latest history in the repository. It fails if there is no backup.

@@ -36,7 +36,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/archive"
+	"github.com/pgctl/pgctl/postgres/archive"
 	"github.com/pgctl/pgctl/provision/datacopy"
 )
 

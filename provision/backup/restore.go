@@ -14,10 +14,10 @@ import (
 
 	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/archive"
-	"github.com/pgctl/pgctl/provision/postgres/collation"
-	"github.com/pgctl/pgctl/provision/postgres/config"
-	"github.com/pgctl/pgctl/provision/postgres/control"
+	"github.com/pgctl/pgctl/postgres/archive"
+	"github.com/pgctl/pgctl/postgres/collation"
+	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/postgres/control"
 )
 
 // SpoolDir is the directory inside the data directory in which restore_command keeps prefetched WAL.

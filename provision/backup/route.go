@@ -13,7 +13,7 @@ import (
 
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/archive"
+	"github.com/pgctl/pgctl/postgres/archive"
 )
 
 // gapDelay is how long a missing segment gets to appear. It may still be being archived, in parallel with later ones.

@@ -14,9 +14,9 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/postgres/config"
-	"github.com/pgctl/pgctl/provision/postgres/control"
-	"github.com/pgctl/pgctl/provision/postgres/logical"
+	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/postgres/logical"
 )
 
 // MajorOf returns the PostgreSQL major version of a data directory.

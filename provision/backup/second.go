@@ -16,9 +16,9 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/archive"
+	"github.com/pgctl/pgctl/postgres/archive"
+	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/provision/datacopy"
-	"github.com/pgctl/pgctl/provision/postgres/control"
 )
 
 // A cluster's two repositories have backups of their own, and the same WAL. Nothing that works on one may wait long for

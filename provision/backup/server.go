@@ -15,7 +15,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/pgctl/pgctl/provision/postgres/config"
+	"github.com/pgctl/pgctl/postgres/config"
 )
 
 // server is the temporary PostgreSQL that recovers a backup.

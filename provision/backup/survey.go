@@ -11,7 +11,7 @@ import (
 	"slices"
 
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/archive"
+	"github.com/pgctl/pgctl/postgres/archive"
 )
 
 // sampleBytes is how much a survey reads of each of the newest WAL, older WAL and backups in a directory. From S3, it

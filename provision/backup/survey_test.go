@@ -11,7 +11,7 @@ import (
 	"filippo.io/age"
 
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/archive"
+	"github.com/pgctl/pgctl/postgres/archive"
 )
 
 // surveyed is a repository with segments 1 to surveyedEnd-1 of history, and all of catalog. Only the headers of the

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/archive"
+	"github.com/pgctl/pgctl/postgres/archive"
 )
 
 // Kinds of records and their flags, from PostgreSQL's access/rmgrlist.h, access/heapam_xlog.h and

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/archive"
+	"github.com/pgctl/pgctl/postgres/archive"
 )
 
 // span is the WAL from the start of one record to the end of another.

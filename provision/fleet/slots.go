@@ -12,7 +12,7 @@ import (
 	"github.com/pgctl/pgctl/api/pgview"
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/postgres/config"
+	"github.com/pgctl/pgctl/postgres/config"
 )
 
 // sampleTimeout is how long an instance may take to provide a current list of its replication slots.

@@ -5,7 +5,7 @@ import (
 
 	"github.com/pgctl/pgctl/api/pgview"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/postgres/config"
+	"github.com/pgctl/pgctl/postgres/config"
 )
 
 func TestSlotProblem(t *testing.T) {

@@ -17,8 +17,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/pooler"
-	"github.com/pgctl/pgctl/provision/postgres/control"
+	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/postgres/pooler"
 	"github.com/pgctl/pgctl/system/volume"
 )
 

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/postgres/config"
+	"github.com/pgctl/pgctl/postgres/config"
 )
 
 // WithDefaults extends the changes that create c with the defaults that a user of the Postgres Operator would not

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/postgres/config"
+	"github.com/pgctl/pgctl/postgres/config"
 )
 
 // postgresSection covers the PostgreSQL version and parameters.

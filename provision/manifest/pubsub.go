@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/postgres/config"
+	"github.com/pgctl/pgctl/postgres/config"
 )
 
 // maxPubSub limits the publications of a cluster, and its subscriptions. Their reports travel in heartbeats.

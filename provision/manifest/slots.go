@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/postgres/config"
+	"github.com/pgctl/pgctl/postgres/config"
 )
 
 const slotsPath = "spec.patroni.slots"

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/postgres/config"
+	"github.com/pgctl/pgctl/postgres/config"
 )
 
 // personNames also allows the e-mail addresses by which identity providers name people.

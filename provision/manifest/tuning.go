@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/postgres/tuning"
+	"github.com/pgctl/pgctl/postgres/tuning"
 )
 
 // tuningSection covers the profile from which parameters are derived. The plan derives them; see tuning.Apply.

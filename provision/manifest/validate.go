@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/postgres/config"
+	"github.com/pgctl/pgctl/postgres/config"
 )
 
 // maxStored limits the declared part of a cluster, in bytes of JSON. Every daemon holds all clusters in memory.

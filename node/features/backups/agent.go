@@ -18,8 +18,8 @@ import (
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/node/service"
+	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/provision/backup"
-	"github.com/pgctl/pgctl/provision/postgres/control"
 	"github.com/pgctl/pgctl/raftstore"
 )
 

@@ -15,9 +15,9 @@ import (
 	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/service"
-	"github.com/pgctl/pgctl/provision/archive"
+	"github.com/pgctl/pgctl/postgres/archive"
+	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/provision/backup"
-	"github.com/pgctl/pgctl/provision/postgres/control"
 )
 
 const (

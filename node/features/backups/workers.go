@@ -6,8 +6,8 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/provision/backup"
-	"github.com/pgctl/pgctl/provision/postgres/config"
 	"github.com/pgctl/pgctl/raftstore"
 )
 

@@ -20,9 +20,9 @@ import (
 	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/node/service"
-	"github.com/pgctl/pgctl/provision/archive"
+	"github.com/pgctl/pgctl/postgres/archive"
+	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/provision/changes"
-	"github.com/pgctl/pgctl/provision/postgres/control"
 	"github.com/pgctl/pgctl/raftstore"
 )
 

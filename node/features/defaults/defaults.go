@@ -14,7 +14,7 @@ import (
 	"strings"
 
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/postgres/tuning"
+	"github.com/pgctl/pgctl/postgres/tuning"
 	"github.com/pgctl/pgctl/raftstore"
 )
 

@@ -9,8 +9,8 @@ import (
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/features/gitsync/fetch"
+	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/provision/manifest"
-	"github.com/pgctl/pgctl/provision/postgres/config"
 )
 
 // maxObjects limits the clusters and teams of one source, whose names are stored in its status.

@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/postgres/config"
-	"github.com/pgctl/pgctl/provision/postgres/source"
+	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/postgres/source"
 )
 
 // findings collects the results of the checks, without duplicates.

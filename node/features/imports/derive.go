@@ -11,9 +11,9 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/postgres/source"
 	"github.com/pgctl/pgctl/provision/manifest"
-	"github.com/pgctl/pgctl/provision/postgres/config"
-	"github.com/pgctl/pgctl/provision/postgres/source"
 )
 
 // deriveCluster returns a standby cluster that is configured like the source. It declares no roles or databases, so

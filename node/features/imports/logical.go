@@ -11,10 +11,10 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/secrets"
+	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/postgres/logical"
+	"github.com/pgctl/pgctl/postgres/source"
 	"github.com/pgctl/pgctl/provision/manifest"
-	"github.com/pgctl/pgctl/provision/postgres/config"
-	"github.com/pgctl/pgctl/provision/postgres/logical"
-	"github.com/pgctl/pgctl/provision/postgres/source"
 	"github.com/pgctl/pgctl/raftstore"
 )
 

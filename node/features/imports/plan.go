@@ -13,8 +13,8 @@ import (
 	"github.com/pgctl/pgctl/node/features/capacity"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/node/service"
+	"github.com/pgctl/pgctl/postgres/source"
 	"github.com/pgctl/pgctl/provision/manifest"
-	"github.com/pgctl/pgctl/provision/postgres/source"
 	"github.com/pgctl/pgctl/raftstore"
 )
 

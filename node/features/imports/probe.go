@@ -8,7 +8,7 @@ import (
 	"syscall"
 
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/postgres/source"
+	"github.com/pgctl/pgctl/postgres/source"
 )
 
 // MethodProbe is the peer RPC that Prober.Probe serves.

@@ -9,7 +9,7 @@ import (
 	"os"
 
 	"github.com/pgctl/pgctl/internal/untrusted"
-	"github.com/pgctl/pgctl/provision/postgres/control"
+	"github.com/pgctl/pgctl/postgres/control"
 )
 
 const headSize = 1024

@@ -9,7 +9,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/instance"
-	"github.com/pgctl/pgctl/provision/postgres/control"
+	"github.com/pgctl/pgctl/postgres/control"
 )
 
 // createTable has the columns of "Using CSV-Format Log Output" in PostgreSQL's manual.

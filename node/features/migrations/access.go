@@ -11,10 +11,10 @@ import (
 
 	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/postgres/config"
-	"github.com/pgctl/pgctl/provision/postgres/logical"
-	"github.com/pgctl/pgctl/provision/postgres/roles"
-	"github.com/pgctl/pgctl/provision/postgres/source"
+	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/postgres/logical"
+	"github.com/pgctl/pgctl/postgres/roles"
+	"github.com/pgctl/pgctl/postgres/source"
 )
 
 // ensureRoles creates the roles of a migration on the local primary, and returns their passwords. Those derive from the

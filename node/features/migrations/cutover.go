@@ -14,7 +14,7 @@ import (
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/node/service"
-	"github.com/pgctl/pgctl/provision/postgres/logical"
+	"github.com/pgctl/pgctl/postgres/logical"
 	"github.com/pgctl/pgctl/raftstore"
 )
 

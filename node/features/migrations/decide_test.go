@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/postgres/logical"
+	"github.com/pgctl/pgctl/postgres/logical"
 )
 
 // promoted returns a side that has gone from timeline 1 to 2.

@@ -14,8 +14,8 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/instance"
-	"github.com/pgctl/pgctl/provision/pooler"
-	"github.com/pgctl/pgctl/provision/postgres/control"
+	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/postgres/pooler"
 	"github.com/pgctl/pgctl/raftstore"
 )
 

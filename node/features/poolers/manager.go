@@ -21,7 +21,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/service"
-	"github.com/pgctl/pgctl/provision/pooler"
+	"github.com/pgctl/pgctl/postgres/pooler"
 	"github.com/pgctl/pgctl/raftstore"
 )
 

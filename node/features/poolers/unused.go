@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgctl/pgctl/provision/pooler"
+	"github.com/pgctl/pgctl/postgres/pooler"
 )
 
 // closeUnused closes the connections to PostgreSQL that would not exist without a pooler, once they have been unused

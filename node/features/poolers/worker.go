@@ -15,7 +15,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/peer"
-	"github.com/pgctl/pgctl/provision/pooler"
+	"github.com/pgctl/pgctl/postgres/pooler"
 	"github.com/pgctl/pgctl/raftstore"
 )
 

@@ -15,8 +15,8 @@ import (
 	"github.com/pgctl/pgctl/node/operations"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/node/service"
+	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/provision/backup"
-	"github.com/pgctl/pgctl/provision/postgres/control"
 	"github.com/pgctl/pgctl/raftstore"
 )
 

@@ -8,8 +8,8 @@ import (
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/settings"
-	"github.com/pgctl/pgctl/provision/postgres/config"
-	"github.com/pgctl/pgctl/provision/postgres/roles"
+	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/postgres/roles"
 	"github.com/pgctl/pgctl/raftstore"
 )
 

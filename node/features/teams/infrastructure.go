@@ -15,8 +15,8 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/settings"
 	"github.com/pgctl/pgctl/node/secrets"
+	"github.com/pgctl/pgctl/postgres/roles"
 	"github.com/pgctl/pgctl/provision/manifest"
-	"github.com/pgctl/pgctl/provision/postgres/roles"
 	"github.com/pgctl/pgctl/raftstore"
 )
 

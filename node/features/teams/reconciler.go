@@ -12,8 +12,8 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/instance"
-	"github.com/pgctl/pgctl/provision/postgres/control"
-	"github.com/pgctl/pgctl/provision/postgres/roles"
+	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/postgres/roles"
 	"github.com/pgctl/pgctl/raftstore"
 )
 

@@ -14,7 +14,7 @@ import (
 const staleSenderTimeout = time.Second
 
 // confirm performs steps 2 to 4 of a sync rule change. It mirrors primarySteps.confirm in node/instance and
-// package provision/postgres/sync.
+// package postgres/sync.
 func (w *World) confirm(h int, o *operation) stageResult {
 	x := &w.hosts[h]
 	p := &x.pg

@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/pooler"
 	"github.com/pgctl/pgctl/provision/config"
-	"github.com/pgctl/pgctl/provision/pooler"
 	"github.com/pgctl/pgctl/system/process"
 )
 

@@ -1,4 +1,4 @@
-// Package wal implements the archive_command and restore_command of pgctl wal on top of provision/archive. It is
+// Package wal implements the archive_command and restore_command of pgctl wal on top of postgres/archive. It is
 // meant for a short-lived process: an operation that times out is abandoned, not stopped.
 package wal
 
@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/archive"
+	"github.com/pgctl/pgctl/postgres/archive"
 	"github.com/pgctl/pgctl/provision/backup"
 )
 

@@ -35,10 +35,10 @@ var productionTests = map[mutation.ID]test{
 	mutation.NoCheckpointerWait:     {"node/instance", "TestInterruptedSyncVerificationIsRepeated"},
 	mutation.PromiseBeforeStop:      {"node/instance", "TestPromiseRequiresCleanShutdown"},
 	mutation.ProbeWritesNoWAL:       {"node/instance", "TestProbeWritesWALOnIdlePrimary"},
-	mutation.WrittenAsFlushed:       {"provision/postgres/sync", "TestCheckSenders"},
-	mutation.ConfirmWithoutProbe:    {"provision/postgres/sync", "TestConfirmRequiresProbeAndSenders"},
-	mutation.ConfirmIgnoresSenders:  {"provision/postgres/sync", "TestConfirmRequiresProbeAndSenders"},
-	mutation.SyncNamesNotDurable:    {"provision/postgres/control", "TestWriteDurableSurvivesPowerLoss"},
+	mutation.WrittenAsFlushed:       {"postgres/sync", "TestCheckSenders"},
+	mutation.ConfirmWithoutProbe:    {"postgres/sync", "TestConfirmRequiresProbeAndSenders"},
+	mutation.ConfirmIgnoresSenders:  {"postgres/sync", "TestConfirmRequiresProbeAndSenders"},
+	mutation.SyncNamesNotDurable:    {"postgres/control", "TestWriteDurableSurvivesPowerLoss"},
 }
 
 // unitTests is a detector that looks for a test in unitTestDirs that catches bug.

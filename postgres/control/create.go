@@ -1,0 +1,390 @@
+package control
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/pgctl/pgctl/internal/untrusted"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/system/process"
+)
+
+// initOptions are the options of initdb that a manifest may set.
+var initOptions = []string{
+	"encoding", "locale", "lc-collate", "lc-ctype", "lc-monetary", "lc-numeric", "lc-time",
+	"locale-provider", "icu-locale", "icu-rules", "builtin-locale", "text-search-config", "wal-segsize",
+}
+
+// Init creates the data directory with initdb, with data checksums, config.DefaultSuperuser as the bootstrap superuser
+// and config.AgentRole beside it. It does nothing if the directory exists, and discards the remains of an interrupted
+// attempt. options holds initdb's long options without the leading dashes. If ctx is done, initdb keeps running; see
+// HasJob and AbortJob.
+func (i *Instance) Init(ctx context.Context, options map[string]string) error {
+	args, err := initArguments(i.stagingDir(), options)
+	if err != nil {
+		return err
+	}
+	j := job{key: "initdb", dir: i.stagingDir(), tool: "initdb", args: args}
+	prepare := func() ([]string, error) { return nil, nil }
+	return i.createDataDir(ctx, j, prepare, func() error {
+		if err := i.finishJob(ctx, j, io.Discard); err != nil {
+			return err
+		}
+		return i.ensureAgentRole(ctx, j.dir) // before the directory is renamed into place, so a crash cannot skip it
+	})
+}
+
+// CheckInitOptions returns why initdb refuses options on this host, or "" if it accepts them. It creates nothing.
+func (i *Instance) CheckInitOptions(ctx context.Context, options map[string]string) (problem string, err error) {
+	const impossible = "/dev/null/pgctl" // initdb checks its options before it looks at the directory
+	args, err := initArguments(impossible, options)
+	if err != nil {
+		return err.Error(), nil
+	}
+	_, err = i.runTool(ctx, "/", nil, "initdb", args...)
+	failed, ok := errors.AsType[*toolError](err)
+	switch {
+	case !ok || ctx.Err() != nil:
+		return "", err
+	case strings.Contains(failed.output, impossible):
+		return "", nil
+	case strings.Contains(failed.output, "--help"): // the line that names the option has no severity
+		return fmt.Sprintf("PostgreSQL %d does not support one of the options %s",
+			i.Version.Major, strings.Join(slices.Sorted(maps.Keys(options)), ", ")), nil
+	}
+	return failed.output, nil
+}
+
+func initArguments(dir string, options map[string]string) ([]string, error) {
+	args := []string{
+		"-D", dir, "-U", config.DefaultSuperuser, "--data-checksums",
+		"--auth-local=peer", "--auth-host=scram-sha-256", "--no-instructions",
+	}
+	for _, name := range slices.Sorted(maps.Keys(options)) {
+		if !slices.Contains(initOptions, name) {
+			return nil, model.Errorf(model.CodeInvalid, "unsupported initdb option %s", name).At("initdb."+name).
+				WithHint("supported options: %v", initOptions)
+		}
+		args = append(args, "--"+name+"="+options[name])
+	}
+	if options["encoding"] == "" {
+		args = append(args, "--encoding=UTF8")
+	}
+	if options["locale"] == "" {
+		args = append(args, "--locale="+config.InitLocale)
+	}
+	// Promotion copies and syncs a whole segment while writes are unavailable, so default to less than 16 MB.
+	if options["wal-segsize"] == "" {
+		args = append(args, "--wal-segsize=4")
+	}
+	return args, nil
+}
+
+// ErrPageChecksum is wrapped by BaseBackup when pages of the source fail checksum verification. The next
+// attempt skips verification and copies them as they are.
+var ErrPageChecksum = errors.New("the source has pages with invalid checksums")
+
+// BaseBackup creates a standby's data directory with pg_basebackup, for a source that lacks pgctl's roles. It does
+// nothing if the directory exists.
+// slot, if set, must exist on the source (see EnsureSlots). from.Name is ignored, so that the backup never
+// counts as a synchronous standby. progress, if not nil, receives byte counts.
+//
+// A backup that will not fit is aborted with model.CodeUnavailable before it fills a disk that other
+// instances share. If ctx is done, the backup keeps running; see HasJob and AbortJob.
+func (i *Instance) BaseBackup(
+	ctx context.Context, from config.Upstream, slot string, progress func(done, total int64),
+) error {
+	from.Name, from.Bulk = "pgctl-copy", true
+	args := []string{
+		"-D", i.stagingDir(), "-d", config.Conninfo(from), "--wal-method=stream", "--checkpoint=fast",
+		"--no-password", "--progress",
+	}
+	if slot != "" {
+		args = append(args, "--slot="+slot)
+	}
+	if i.skipChecksums.Load() { // a standby with corrupt pages is better than none
+		args = append(args, "--no-verify-checksums")
+	}
+	j := job{
+		key: fmt.Sprint("pg_basebackup ", from.Host, " ", from.Port),
+		dir: i.stagingDir(), tool: "pg_basebackup", args: args,
+	}
+	prepare := func() ([]string, error) {
+		if err := i.checkSpace(); err != nil {
+			return nil, err
+		}
+		return i.stageTablespaces(ctx, from)
+	}
+	return i.createDataDir(ctx, j, prepare, func() error { return i.finishBaseBackup(ctx, j, progress, nil) })
+}
+
+// Copy is like BaseBackup, but runs this program with args, and resumes an earlier attempt. source identifies the
+// instance that is copied. The job writes lines of JSON, which onLine gets, with its progress in "done" and "total".
+func (i *Instance) Copy(
+	ctx context.Context, source string, args []string, progress func(done, total int64), onLine func([]byte),
+) error {
+	binary, err := os.Executable()
+	if err != nil {
+		return err
+	}
+	j := job{key: copyKeyPrefix + source, dir: i.stagingDir(), tool: "base backup", binary: binary, args: args}
+	prepare := func() ([]string, error) { return nil, i.checkSpace() }
+	return i.createDataDir(ctx, j, prepare, func() error { return i.finishBaseBackup(ctx, j, progress, onLine) })
+}
+
+// CopySource returns the source of a Copy that is running or has a result to collect, or "". A call with another source
+// would end it.
+func (i *Instance) CopySource() string {
+	s, _ := i.jobStatus() // Copy reports the error
+	if source, isCopy := strings.CutPrefix(s.key, copyKeyPrefix); isCopy && i.canResumeCreation(s) {
+		return source
+	}
+	return ""
+}
+
+// HasRoomFor reports whether the disk can take another size bytes, and still has room for WAL and growth.
+func (i *Instance) HasRoomFor(size int64) bool {
+	free, err := freeSpace(i.Dir())
+	return err == nil && free >= uint64(size+size/5+min(size, 1<<30))
+}
+
+// Seed returns the most recent data directory of the instance's other incarnations on this host, or "".
+func (i *Instance) Seed() (pgdata string) {
+	var latest time.Time
+	all, _ := untrusted.Glob(filepath.Join(filepath.Dir(i.Dir()), "*", "pgdata")) // well formed
+	for _, dir := range all {
+		if info, err := os.Lstat(filepath.Join(dir, "global")); err == nil && info.ModTime().After(latest) {
+			pgdata, latest = dir, info.ModTime()
+		}
+	}
+	return pgdata
+}
+
+// checkSpace spares the source a pointless checkpoint if the last base backup did not fit and no space was freed.
+func (i *Instance) checkSpace() error {
+	free, err := freeSpace(i.Dir())
+	failure := i.noSpace.Load()
+	if failure != nil && err == nil && free <= failure.free+failure.free/10 && failure.skipped < maxSkippedBackups {
+		i.noSpace.Store(&spaceFailure{failure.free, failure.skipped + 1})
+		return i.noSpaceError(free)
+	}
+	i.freeAtStart.Store(free)
+	return nil
+}
+
+// finishBaseBackup waits for j while it watches the free space, and makes the copy a standby. onLine is nil for
+// pg_basebackup.
+func (i *Instance) finishBaseBackup(
+	ctx context.Context, j job, progress func(done, total int64), onLine func([]byte),
+) error {
+	before := i.freeAtStart.Load()
+	if before == 0 { // started by the previous daemon
+		before, _ = freeSpace(i.Dir()) // watchSpace has a lower bound
+	}
+	ctx, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	watch := i.watchSpace(stop, before, progress)
+	var output io.Writer = watch
+	if onLine != nil {
+		output = &process.LineWriter{OnLine: func(line []byte) {
+			var report struct{ Done, Total int64 }
+			if onLine(line); json.Unmarshal(line, &report) == nil && report.Total > 0 {
+				watch(report.Done, report.Total)
+			}
+		}}
+	}
+	if err := i.finishJob(ctx, j, output); err != nil {
+		if isDiskFull(err) {
+			i.noSpace.Store(&spaceFailure{free: before})
+		}
+		if failure, ok := errors.AsType[*model.Error](context.Cause(ctx)); ok {
+			return failure
+		}
+		if failed, ok := errors.AsType[*toolError](err); ok && onLine == nil && strings.Contains(failed.output, "checksum") {
+			i.skipChecksums.Store(true)
+			err = fmt.Errorf("%w: %w", ErrPageChecksum, err)
+		}
+		return err
+	}
+	i.noSpace.Store(nil)
+	_, err := i.write(filepath.Join(i.stagingDir(), standbySignal), nil)
+	return err
+}
+
+// finishJob waits for j and returns its failure, if any.
+func (i *Instance) finishJob(ctx context.Context, j job, progress io.Writer) error {
+	s, err := i.awaitJob(ctx, progress)
+	if err != nil {
+		return err
+	}
+	return s.failure(j.tool)
+}
+
+// spaceFailure records a base backup that did not fit: the free bytes at its start, and the number of
+// attempts skipped since.
+type spaceFailure struct {
+	free    uint64
+	skipped int
+}
+
+// maxSkippedBackups is the number of attempts, at most 30 s apart, after which a base backup is tried even
+// without more free space. The shortage may have been temporary.
+const maxSkippedBackups = 10
+
+// watchSpace returns a progress handler that aborts a base backup once the disk is nearly full and cannot
+// hold the rest; other instances need space for their WAL. It does not abort earlier, because the size
+// estimate ignores file system compression and tablespaces on other disks. before is the free space at the
+// start.
+func (i *Instance) watchSpace(
+	stop context.CancelCauseFunc, before uint64, progress func(done, total int64),
+) progressWriter {
+	last := int64(0)
+	return func(done, total int64) {
+		next := 3 * uint64(max(done-last, 0)) // margin for the second until the next report
+		last = done
+		free, err := freeSpace(i.Dir())
+		if err == nil && free < max(before/20, 1<<30, next) && free < uint64(max(total-done, 0)) {
+			i.noSpace.Store(&spaceFailure{free: before})
+			stop(i.noSpaceError(before))
+		}
+		if progress != nil {
+			progress(done, total)
+		}
+	}
+}
+
+// lacksSpace reports whether a job has failed for lack of disk space, which other instances then need.
+func lacksSpace(err error) bool {
+	return isDiskFull(err) || strings.Contains(err.Error(), "not enough disk space")
+}
+
+func (i *Instance) noSpaceError(free uint64) *model.Error {
+	return model.Errorf(model.CodeUnavailable, "not enough disk space for a base backup: %d MB free", free>>20).
+		WithHint("free up space on the file system of %s; directories ending in .diverged-EPOCH hold data of "+
+			"former incarnations and must be removed manually", i.Data)
+}
+
+// createDataDir has j populate a staging directory, writes the marker, and renames the directory into place. It calls
+// prepare for more arguments before it starts j, which it skips if j is already running, and finish to wait for j.
+func (i *Instance) createDataDir(
+	ctx context.Context, j job, prepare func() ([]string, error), finish func() error,
+) error {
+	if done, err := i.Exists(""); done || err != nil {
+		return err
+	}
+	if err := i.ensureDirs(); err != nil {
+		return i.withHint(fmt.Errorf("create directories of %s: %w", i.Name, err))
+	}
+	if exists(i.stagingDir()) && !exists(i.stagingOwnerFile()) {
+		return model.Errorf(model.CodeRefused, "%s was not created by pgctl", i.stagingDir()).WithHint("move it away")
+	}
+	s, err := i.jobStatus()
+	if err != nil {
+		return err
+	}
+	if s.key != j.key || !i.canResumeCreation(s) {
+		err = i.startCreation(ctx, j, prepare)
+	}
+	if err == nil {
+		err = finish()
+	}
+	if err == nil {
+		err = i.placeWAL(ctx, i.stagingDir())
+	}
+	if err != nil {
+		if ctx.Err() == nil { // otherwise the next attempt cleans up
+			_ = i.endJob(isResumable(j.key) && !lacksSpace(err))
+		}
+		return i.withHint(fmt.Errorf("create data directory of %s: %w", i.Name, err))
+	}
+	if err := i.writeMarker(i.stagingDir()); err != nil {
+		return err
+	}
+	if err := os.Rename(i.stagingDir(), i.PGData()); err != nil {
+		return err
+	}
+	// These also sync the rename.
+	return errors.Join(remove(i.stagedTablespacesFile()), remove(i.stagingOwnerFile()), remove(i.jobFile()))
+}
+
+// canResumeCreation reports whether the job is filling the staging directory or has completed it.
+func (i *Instance) canResumeCreation(s jobStatus) bool {
+	return s.key != rewindKey && (s.running || s.succeeded) && exists(i.stagingDir())
+}
+
+// startCreation starts j in the staging directory, which is empty unless j can resume.
+func (i *Instance) startCreation(ctx context.Context, j job, prepare func() ([]string, error)) error {
+	if err := i.endJob(isResumable(j.key)); err != nil {
+		return err
+	}
+	more, err := prepare()
+	if err != nil {
+		return err
+	}
+	wal, err := i.prepareWALDir(j)
+	if err != nil {
+		return err
+	}
+	j.args = slices.Concat(j.args, more, wal)
+	return i.startJob(ctx, j, func() error {
+		if _, err := i.write(i.stagingOwnerFile(), []byte(i.Incarnation)); err != nil {
+			return err
+		}
+		return i.mkdirOwned(i.stagingDir())
+	})
+}
+
+// stagingOwnerFile returns the path of the file that shows that pgctl created the staging directory.
+func (i *Instance) stagingOwnerFile() string { return i.stagingDir() + ".ours" }
+
+// removeStaging deletes the staging directory if pgctl created it. With keepData, it deletes only the WAL, and the
+// tablespaces if a recovery may have created some.
+func (i *Instance) removeStaging(ctx context.Context, keepData bool) error {
+	if !exists(i.stagingOwnerFile()) {
+		return nil
+	}
+	if err := i.Processes.KillAll(ctx, i.stagingDir()); err != nil { // pg_basebackup's child may outlive it
+		return err
+	}
+	if !keepData || exists(filepath.Join(i.stagingDir(), "recovery.signal")) {
+		if err := i.removeRestoredTablespaces(ctx); err != nil {
+			return err
+		}
+	}
+	if keepData {
+		return i.removeStagedWAL()
+	}
+	if err := errors.Join(os.RemoveAll(i.stagingDir()), i.removeStagedWAL()); err != nil {
+		return err
+	}
+	return remove(i.stagingOwnerFile())
+}
+
+var progressPattern = regexp.MustCompile(`([0-9]+)/([0-9]+) kB`)
+
+// progressWriter parses the output of pg_basebackup --progress into byte counts. Of several reports in one write it
+// passes on only the last.
+type progressWriter func(done, total int64)
+
+func (p progressWriter) Write(text []byte) (int, error) {
+	if all := progressPattern.FindAllSubmatch(text, -1); len(all) > 0 {
+		done, err1 := strconv.ParseInt(string(all[len(all)-1][1]), 10, 53)
+		total, err2 := strconv.ParseInt(string(all[len(all)-1][2]), 10, 53)
+		if err1 == nil && err2 == nil {
+			p(done<<10, total<<10)
+		}
+	}
+	return len(text), nil
+}

@@ -1,0 +1,83 @@
+package control
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"strings"
+
+	"github.com/pgctl/pgctl/internal/untrusted"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/config"
+)
+
+const codeWrongPassword = "28P01" // invalid_password
+
+// Passwords are those of the replication role.
+type Passwords struct {
+	Current  string
+	Previous string   // before the last rotation
+	Behind   []string // hosts that still expect Previous
+}
+
+// WritePassfile writes the password file. libpq reads it for every connection, so it needs no Reload.
+func (i *Instance) WritePassfile(p Passwords) error {
+	if strings.ContainsAny(p.Current+p.Previous, "\n\r\x00") {
+		return model.Errorf(model.CodeInvalid, "the replication password contains a line break")
+	}
+	text := ""
+	for _, host := range p.Behind {
+		text += PassfileLine(host, p.Previous)
+	}
+	text += PassfileLine("*", p.Current)
+	if _, err := i.write(i.Passfile(), []byte(text)); err != nil {
+		return i.withHint(fmt.Errorf("write credentials of %s: %w", i.Name, err))
+	}
+	return nil
+}
+
+// PassfileLine returns the line of a libpq password file that gives config.ReplicationRole a password on host.
+func PassfileLine(host, password string) string {
+	escape := strings.NewReplacer(`\`, `\\`, `:`, `\:`).Replace
+	return escape(host) + ":*:*:" + config.ReplicationRole + ":" + escape(password) + "\n"
+}
+
+// ClientCA returns the path of the file that WriteCertificates writes Secrets.ClientCA to.
+func (i *Instance) ClientCA() string { return filepath.Join(i.Dir(), "tls", "client-ca.crt") }
+
+// WriteCertificates writes the TLS files of s. It reports whether any changed, in which case a running instance needs
+// a Reload.
+func (i *Instance) WriteCertificates(s Secrets) (changed bool, err error) {
+	if s.ClientCA == nil {
+		s.ClientCA = s.CA
+	}
+	tls := i.TLS()
+	for path, data := range map[string][]byte{tls.Cert: s.Cert, tls.Key: s.Key, tls.CA: s.CA, i.ClientCA(): s.ClientCA} {
+		wrote, err := i.write(path, data)
+		if err != nil {
+			return changed, i.withHint(fmt.Errorf("write credentials of %s: %w", i.Name, err))
+		}
+		changed = changed || wrote
+	}
+	return changed, nil
+}
+
+// AcceptsPassword reports whether another member lets the replication role log in with password. An error means that
+// the answer is unknown.
+func (i *Instance) AcceptsPassword(ctx context.Context, member config.Upstream, password string) (bool, error) {
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	defer cancel()
+	cfg, err := upstreamConfig(member, "")
+	if err != nil {
+		return false, err
+	}
+	cfg.Password = password
+	conn, err := untrusted.Connect(ctx, cfg)
+	if pgErr, ok := asPgError(err); ok && pgErr.Code == codeWrongPassword {
+		return false, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	return true, closeConn(conn)
+}

@@ -1,0 +1,87 @@
+package control
+
+import (
+	"context"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/pgctl/pgctl/internal/untrusted"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/config"
+)
+
+const fenceSQL = "coalesce(current_setting('" + config.FenceSetting + "', true), '')"
+
+// EnforceFence verifies that PostgreSQL has loaded the configuration with the given fence. Unless that is empty, it
+// then terminates all sessions but pgctl's own, and waits for them to exit.
+func (i *Instance) EnforceFence(ctx context.Context, want model.Fence) error {
+	if err := i.AwaitConfigLoaded(ctx); err != nil || want == "" {
+		return err
+	}
+	var loaded model.Fence
+	if err := i.queryValue(ctx, &loaded, "select "+fenceSQL); err != nil {
+		return err
+	} else if loaded != want {
+		return model.Errorf(model.CodeUnavailable, "%s has not closed to clients", i.Name)
+	}
+	arriving := i.Processes.TerminateConnecting(i.PGData())
+	for {
+		left, err := i.terminateAll(ctx, func() int { return i.countAlive(arriving) },
+			`select count(pg_terminate_backend(pid)) from `+activitySQL+` where `+clientFilterSQL+`
+			and coalesce(pg_get_userbyid(usesysid), '') not in ($1, $2)`, config.MigrationRole, config.FeedRole)
+		if err != nil || left == 0 {
+			return err
+		}
+	}
+}
+
+// OnOtherPort reports whether the last postmaster was started with Options.OtherPort.
+func (i *Instance) OnOtherPort() bool { return i.onOtherPort.Load() }
+
+func (i *Instance) listenPort() int {
+	if i.OnOtherPort() && i.lockedPort() != i.Port { // another handle may have restarted it
+		return i.OtherPort
+	}
+	return i.Port
+}
+
+func (i *Instance) lockedPort() int { return readLockFile(i.file("postmaster.pid")).port }
+
+// lockFile is the beginning of postmaster.pid, or of the lock file of a socket. See PostgreSQL's utils/pidfile.h.
+type lockFile struct {
+	pid, port int
+	dataDir   string
+}
+
+// readLockFile returns the zero value if the file is missing or incomplete.
+func readLockFile(path string) (f lockFile) {
+	text, _ := untrusted.ReadFile(path)
+	if lines := strings.Split(string(text), "\n"); len(lines) > 3 {
+		f.pid, _ = strconv.Atoi(lines[0])
+		f.port, _ = strconv.Atoi(lines[3])
+		f.dataDir = lines[1]
+	}
+	return f
+}
+
+// portTimeout bounds the wait for the other side of a cutover to shut down.
+const portTimeout = time.Minute
+
+// awaitPort waits until the instance that had the port before a cutover has released it.
+func (i *Instance) awaitPort(ctx context.Context) {
+	if i.onOtherPort.Store(false); i.OtherPort == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, portTimeout)
+	defer cancel()
+	_ = i.wait(ctx, func() (bool, error) { // otherwise the start fails with PostgreSQL's message
+		holder := readLockFile(i.socketPath() + ".lock")
+		return holder.pid == 0 || !i.isPostmaster(holder), nil
+	})
+}
+
+func (i *Instance) isPostmaster(f lockFile) bool {
+	pid, _, _, running := i.Processes.Find(f.dataDir)
+	return running && pid == f.pid
+}

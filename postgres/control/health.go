@@ -1,0 +1,259 @@
+package control
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"net"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/pgctl/pgctl/internal/untrusted"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/system/process"
+)
+
+// Checkpoint runs CHECKPOINT with no timeout other than ctx.
+func (i *Instance) Checkpoint(ctx context.Context) error {
+	return i.newSession(ctx, map[string]string{"statement_timeout": "0"}, func(ctx context.Context, c *pgx.Conn) error {
+		_, err := c.Exec(ctx, "checkpoint")
+		return err
+	})
+}
+
+// walSwitchThreshold is the number of bytes in the current segment above which PrepareStop switches to a new
+// one. A switch has a cost: the padding is sent to every standby, and commits queue behind it.
+const walSwitchThreshold = 512 << 10
+
+// PrepareStop shortens an upcoming switchover. It switches to a new WAL segment, because standbys stream the
+// current segment again after a promotion, and runs a checkpoint. It then waits up to 500 ms for the
+// streaming standbys to flush the old segment.
+func (i *Instance) PrepareStop(ctx context.Context) error {
+	var text string
+	err := i.exec(ctx, writeSQL) // pg_switch_wal does nothing without new WAL
+	if err == nil {
+		err = i.session(ctx, func(ctx context.Context, c *pgx.Conn) error {
+			const sql = `select pg_switch_wal() from pg_walfile_name_offset(pg_current_wal_flush_lsn())
+				where file_offset > $1`
+			if _, err := c.Exec(ctx, sql, walSwitchThreshold); err != nil {
+				return err
+			}
+			return c.QueryRow(ctx, "select pg_current_wal_flush_lsn()::text").Scan(&text)
+		})
+	}
+	if err == nil {
+		err = i.Checkpoint(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	end, err := model.ParseLSN(text)
+	if err != nil {
+		return err
+	}
+	bounded, cancel := context.WithTimeout(ctx, queryTimeout/2)
+	defer cancel()
+	err = i.wait(bounded, func() (bool, error) {
+		seen, err := i.Observe(bounded)
+		for _, s := range seen.Senders {
+			if s.State == "streaming" && s.Flush < end {
+				return false, err
+			}
+		}
+		return true, err
+	})
+	if bounded.Err() != nil {
+		return ctx.Err()
+	}
+	return err
+}
+
+// HealthProbe logs in and makes a synced write next to the data directory, and waits up to one second for both. What
+// has not ended by then continues, and the next call waits for it again.
+func (i *Instance) HealthProbe(parent context.Context) Health {
+	ctx, cancel := context.WithTimeout(parent, queryTimeout)
+	defer cancel()
+	i.loginProbe.start(i.probeLogin)
+	h := i.checkDisk(ctx, nil) // another instance's write says nothing about this directory
+	if err := i.loginProbe.await(ctx); err != nil {
+		h.Errors = append(h.Errors, "login: "+err.Error())
+		h.Frozen = i.Processes.Frozen(i.PGData())
+		h.Starved = !responded(err) && !h.Frozen && i.Processes.Runnable(i.PGData())
+		h.Unanswered = !responded(err) && (h.Frozen || !i.catalogLocked(parent))
+	}
+	return h
+}
+
+// probeLogin opens a new session and, if that fails or is slow, a replication connection. It returns the first response
+// from PostgreSQL, which may be an error.
+func (i *Instance) probeLogin(ctx context.Context) error {
+	var all sync.WaitGroup
+	defer all.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	results, pending := make(chan error, 2), 1
+	all.Go(func() {
+		results <- i.newSession(ctx, nil, func(ctx context.Context, c *pgx.Conn) error {
+			_, err := c.Exec(ctx, "select 1")
+			return err
+		})
+	})
+	var err error
+	select {
+	case err = <-results:
+		if pending--; responded(err) {
+			return err
+		}
+	case <-time.After(queryTimeout / 2):
+	}
+	all.Go(func() { results <- i.probeReplication(ctx) })
+	for range pending + 1 {
+		if err = <-results; responded(err) {
+			break
+		}
+	}
+	return err
+}
+
+// DiskHealth is a check that costs PostgreSQL nothing. It sets the fields of Health that concern the disk as
+// HealthProbe does, except that a recent write of another instance on that disk counts.
+func (i *Instance) DiskHealth(ctx context.Context) Health {
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	defer cancel()
+	return i.checkDisk(ctx, i.DiskProbes)
+}
+
+// catalogLocked reports whether any process waits for a lock on a system catalog, as every new session does
+// while pg_authid is locked. It uses the agent's established session, which is not blocked.
+func (i *Instance) catalogLocked(ctx context.Context) (locked bool) {
+	const firstNormalOID = 16384 // FirstNormalObjectId; system catalogs have lower OIDs
+	const sql = "select exists (select from pg_locks where not granted and relation < $1)"
+	err := i.queryValue(ctx, &locked, sql, firstNormalOID)
+	return err == nil && locked
+}
+
+// responded reports whether err is nil or came from PostgreSQL itself.
+func responded(err error) bool {
+	_, isPgErr := asPgError(err)
+	return err == nil || isPgErr
+}
+
+// probeReplication runs IDENTIFY_SYSTEM on a new replication connection, which needs no database.
+func (i *Instance) probeReplication(ctx context.Context) error {
+	conn, err := i.dial(ctx, "", map[string]string{"replication": "true", "application_name": "pgctl-probe"})
+	if err != nil {
+		return err
+	}
+	_, _, _, err = identify(ctx, conn)
+	return errors.Join(err, closeConn(conn))
+}
+
+// localConfig is parsed once, because pgx searches the user's files on every parse.
+var localConfig = sync.OnceValues(func() (*pgx.ConnConfig, error) {
+	return pgx.ParseConfig("sslmode=disable passfile=/dev/null")
+})
+
+// dial connects to the local socket as the agent. If SQL has locked config.AgentRole out, it uses config.RescueRole:
+// the change reaches every standby, and none could be promoted without a session.
+func (i *Instance) dial(ctx context.Context, database string, settings map[string]string) (*pgx.Conn, error) {
+	cfg, err := localConfig()
+	if err != nil {
+		return nil, fmt.Errorf("configure connection to %s: %w", i.Name, err)
+	}
+	cfg = cfg.Copy()
+	cfg.Host, cfg.Port, cfg.Database = i.Sockets(), uint16(i.listenPort()), database
+	if i.User != 0 {
+		cfg.DialFunc = func(ctx context.Context, _, path string) (net.Conn, error) { return process.DialSocket(ctx, path) }
+	}
+	cfg.User, cfg.Password, cfg.Fallbacks = config.AgentRole, "", nil
+	cfg.RuntimeParams = settings
+	cfg.DefaultQueryExecMode = pgx.QueryExecModeSimpleProtocol // WAL senders support only this protocol
+	conn, err := untrusted.Connect(ctx, cfg)
+	if !needsRescue(err) {
+		return conn, err
+	}
+	cfg.User = config.RescueRole
+	if conn, rescueErr := untrusted.Connect(ctx, cfg); !needsRescue(rescueErr) {
+		return conn, rescueErr
+	}
+	return nil, err
+}
+
+// dialUpstream connects to database postgres on another instance as the replication role. If replication is
+// "database", the session is served by a WAL sender.
+func dialUpstream(ctx context.Context, u config.Upstream, replication string) (*pgx.Conn, error) {
+	cfg, err := upstreamConfig(u, replication)
+	if err != nil {
+		return nil, err
+	}
+	return untrusted.Connect(ctx, cfg)
+}
+
+func upstreamConfig(u config.Upstream, replication string) (*pgx.ConnConfig, error) {
+	cfg, err := pgx.ParseConfig(config.Conninfo(u) + " sslcert='' sslkey=''") // not those in ~/.postgresql
+	if err != nil {
+		return nil, fmt.Errorf("configure connection to %s: %w", u.Host, err)
+	}
+	maps.DeleteFunc(cfg.RuntimeParams, func(name, _ string) bool { // drop libpq options unknown to pgx
+		return name != "application_name" && name != "options"
+	})
+	maps.Copy(cfg.RuntimeParams, userSettings)
+	if replication != "" {
+		cfg.RuntimeParams["replication"], cfg.DefaultQueryExecMode = replication, pgx.QueryExecModeSimpleProtocol
+	}
+	return cfg, nil
+}
+
+// checkDisk writes and syncs a small file and checks free space. shared may be nil.
+func (i *Instance) checkDisk(ctx context.Context, shared *DiskProbes) Health {
+	i.diskProbe.start(func(context.Context) error {
+		wasFull := i.diskFull.Load()
+		err := errors.Join(shared.write(i.Dir()), checkFreeSpace(i.Dir(), wasFull), i.probeWALDisk(shared, wasFull))
+		i.diskFull.Store(errors.Is(err, syscall.ENOSPC))
+		return err
+	})
+	if err := i.diskProbe.await(ctx); err != nil {
+		return Health{DiskFull: isDiskFull(err), Errors: []string{fmt.Sprintf("write and fsync in %s: %v", i.Dir(), err)}}
+	}
+	return Health{Disk: true}
+}
+
+// PostgreSQL panics if it cannot create a WAL segment, so a disk counts as full below lowSpace bytes. To
+// avoid flapping, it stays full until recoveredSpace bytes are free.
+const (
+	lowSpace       = 16 << 20
+	recoveredSpace = 4 * lowSpace
+)
+
+// checkFreeSpace returns syscall.ENOSPC if the file system of dir counts as full. A test write is not enough:
+// the daemon may run as root and use reserved blocks that PostgreSQL cannot.
+func checkFreeSpace(dir string, wasFull bool) error {
+	minimum := uint64(lowSpace)
+	if wasFull {
+		minimum = recoveredSpace
+	}
+	free, err := freeSpace(dir)
+	if err == nil && free < minimum {
+		err = fmt.Errorf("only %d MB free: %w", free>>20, syscall.ENOSPC)
+	}
+	return err
+}
+
+// FreeSpace returns the bytes available to PostgreSQL on its disk, or math.MaxUint64 if unknown.
+func (i *Instance) FreeSpace() (uint64, error) { return freeSpace(i.Dir()) }
+
+// freeSpace returns the bytes available to unprivileged users on the file system of dir, or math.MaxUint64 if
+// it reports no size, as some network file systems do.
+func freeSpace(dir string) (uint64, error) {
+	var disk syscall.Statfs_t
+	if err := syscall.Statfs(dir, &disk); err != nil || disk.Blocks == 0 {
+		return math.MaxUint64, err
+	}
+	return disk.Bavail * uint64(disk.Bsize), nil
+}

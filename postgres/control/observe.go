@@ -1,0 +1,220 @@
+package control
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/config"
+)
+
+// Member returns the incarnation and epoch in the sender's application_name, and reports whether the name,
+// role and slot all belong to a cluster member.
+func (s Sender) Member() (model.Incarnation, model.Epoch, bool) {
+	incarnation, epoch, ok := model.ParseMemberName(s.Name)
+	return incarnation, epoch, ok && s.Role == config.ReplicationRole && s.Slot == incarnation.Slot()
+}
+
+// Impostor reports whether a non-member is streaming under a member's name or config.PlaceholderStandby.
+// PostgreSQL could count its acknowledgements (facts P5 and P11).
+func (s Sender) Impostor() bool {
+	name := strings.ToLower(s.Name) // standby names are case-insensitive, even if quoted
+	_, _, named := model.ParseMemberName(name)
+	_, _, member := s.Member()
+	return (named || name == config.PlaceholderStandby) && !member && s.State == "streaming"
+}
+
+// observeResult is the JSON result of observeSQL.
+type observeResult struct {
+	Recovery bool          `json:"recovery"`
+	Timeline string        `json:"timeline"` // of a primary, hexadecimal
+	Flushed  model.LSN     `json:"flushed"`  // by a primary
+	Receive  model.LSN     `json:"receive"`
+	Replay   model.LSN     `json:"replay"`
+	AtEnd    bool          `json:"at_end"`
+	Paused   bool          `json:"paused"`
+	Detached bool          `json:"detached"`
+	Segment  uint64        `json:"segment"`
+	Receiver *Receiver     `json:"receiver"`
+	Upstream string        `json:"upstream"`
+	Slots    []string      `json:"slots"`
+	Senders  []Sender      `json:"senders"`
+	Waiting  []string      `json:"waiting"`
+	Oldest   time.Duration `json:"oldest"`
+	Sessions int           `json:"sessions"`
+	Names    string        `json:"names"`
+	Open     bool          `json:"open"`
+	Config   string        `json:"config"`
+	Loaded   string        `json:"loaded"`
+}
+
+// The observation queries use functions instead of views or catalogs. Their plans take no locks, so a session
+// that locks pg_authid or pg_class cannot make the instance appear dead.
+const activitySQL = `pg_stat_get_activity(null)`
+
+// Lists of role names for the IN operator.
+const (
+	agentRolesSQL = `('` + config.AgentRole + `', '` + config.RescueRole + `')`
+	ownRolesSQL   = `('` + config.AgentRole + `', '` + config.RescueRole + `', '` + config.ReplicationRole + `')`
+)
+
+const sendersSQL = `select a.pid, extract(epoch from a.backend_start)::text started,
+	pg_get_userbyid(a.usesysid) "role", a.application_name "name", coalesce(host(a.client_addr), '') addr,
+	w.state, w.sync_priority priority, w.write_lsn "write", w.flush_lsn "flush",
+	coalesce((select s.slot_name from pg_get_replication_slots() s where s.active_pid = a.pid), '') slot,
+	coalesce((extract(epoch from w.reply_time) * 1e6)::bigint, 0) replied
+	from pg_stat_get_wal_senders() w join ` + activitySQL + ` a on a.pid = w.pid
+	where pg_get_userbyid(a.usesysid) not in ` + agentRolesSQL
+
+// clientFilterSQL selects the sessions, database workers and WAL senders that belong to neither pgctl nor a
+// member. It spares the workers that only start an extension's other workers, because some, such as the launcher of
+// pg_cron, would not be started again. Like a job of postgres, they run as OID 10, so only their names tell them apart.
+const clientFilterSQL = `pid <> pg_backend_pid()
+	and coalesce(pg_get_userbyid(usesysid), '') not in ` + ownRolesSQL + `
+	and backend_type <> 'autovacuum worker'
+	and (usesysid is distinct from 10 or backend_type !~* 'launcher|scheduler|supervisor|manager|master')
+	and (datid is not null or backend_type = 'walsender')`
+
+// observeSQL reads the WAL receiver first: if there is none, the positions read afterwards are final. It is
+// prepared once per session, which makes it about ten times cheaper.
+const observeSQL = `with a as materialized (select * from ` + activitySQL + `),
+	s as materialized (select * from pg_get_replication_slots())
+	select json_build_object(
+	'receiver', (select row_to_json(x) from (select pid, status, sender_host host, sender_port port,
+		coalesce(substring(conninfo from 'application_name=''?([^ '']+)'), '') "name",
+		received_tli timeline, latest_end_lsn latest_end from pg_stat_get_wal_receiver() where pid is not null) x),
+	'recovery', pg_is_in_recovery(),
+	'timeline', case when not pg_is_in_recovery()
+		then left(pg_walfile_name(pg_current_wal_flush_lsn()), 8) else '' end,
+	'flushed', case when not pg_is_in_recovery() then pg_current_wal_flush_lsn() end,
+	'receive', case when pg_is_in_recovery() then pg_last_wal_receive_lsn() end,
+	'replay', case when pg_is_in_recovery() then pg_last_wal_replay_lsn() end,
+	'at_end', exists (select from a where backend_type = 'startup'
+		and wait_event in ('RecoveryWalStream', 'RecoveryRetrieveRetryInterval')),
+	'paused', case when pg_is_in_recovery() then pg_is_wal_replay_paused() else false end,
+	'detached', pg_is_in_recovery() and coalesce(current_setting('` + detachedSetting + `', true), '') = 'on',
+	'segment', pg_size_bytes(current_setting('wal_segment_size')),
+	'upstream', coalesce(substring(current_setting('primary_conninfo') from 'application_name=''?([^ '']+)'), ''),
+	'slots', (select coalesce(json_agg(slot_name order by slot_name), '[]') from s
+		where slot_type = 'physical' and slot_name ~ '^pgctl_[a-z0-9]{8}$' and wal_status is distinct from 'lost'),
+	'senders', (select coalesce(json_agg(x), '[]') from (` + sendersSQL + `) x),
+	'waiting', (select coalesce(json_agg(pid || ' ' || coalesce(backend_xid::text, '')), '[]')
+		from a where wait_event = 'SyncRep'),
+	'oldest', (select coalesce(extract(epoch from max(clock_timestamp() - query_start)) * 1e9, 0)::bigint
+		from a where wait_event = 'SyncRep'),
+	'sessions', (select count(*) from a where ` + clientFilterSQL + `),
+	'names', current_setting('synchronous_standby_names'),
+	'open', coalesce(current_setting('` + config.OpenSetting + `', true), '') <> 'off',
+	'loaded', pg_conf_load_time(),
+	'config', coalesce(current_setting('pgctl.config', true), ''))::text`
+
+// Observe returns the current state of the instance within one second. An error means that the query failed,
+// not that the instance is down; the process fields of the result are valid even then.
+func (i *Instance) Observe(ctx context.Context) (Observation, error) {
+	o := Observation{State: Absent}
+	if !exists(i.PGData()) {
+		return o, nil
+	}
+	pid, started, status, running := i.Processes.Find(i.PGData())
+	if !running {
+		o.State = Down
+		return o, nil
+	}
+	o.PID, o.Started, o.State, o.StartedExternally = pid, started, Starting, i.startedExternally(pid)
+	switch status {
+	case "stopping":
+		o.State, o.Reason = Stopping, "PostgreSQL is shutting down"
+		return o, nil
+	case "starting", "": // a connection attempt would only add an error to the log
+		o.Reason = "PostgreSQL is starting up or recovering"
+		return o, nil
+	}
+	var tli model.Timeline
+	var lsn model.LSN
+	var s observeResult
+	var systemID string
+	err := i.patientSession(ctx, func(ctx context.Context, c *pgx.Conn) (err error) {
+		if i.prepared != c {
+			if i.systemID, _, _, err = identify(ctx, c); err != nil {
+				return err
+			}
+			if _, err = c.Exec(ctx, "prepare pgctl_observe as "+observeSQL); err != nil {
+				return err
+			}
+			i.prepared = c
+		}
+		var text string
+		if err = c.QueryRow(ctx, "execute pgctl_observe").Scan(&text); err != nil {
+			return err
+		}
+		s = observeResult{}
+		if err = json.Unmarshal([]byte(text), &s); err != nil {
+			return err
+		}
+		if systemID = i.systemID; s.Recovery { // no SQL function returns a standby's replay timeline
+			_, tli, lsn, err = identify(ctx, c)
+			return err
+		}
+		number, err := strconv.ParseUint(s.Timeline, 16, 32)
+		tli, lsn = model.Timeline(number), s.Flushed
+		return err
+	})
+	if err != nil {
+		if pgErr, ok := asPgError(err); ok && pgErr.Code == "57P03" { // starting up, or shutting down
+			o.Reason = pgErr.Message
+			return o, nil
+		}
+		o.Reason = err.Error()
+		return o, fmt.Errorf("observe %s: %w", i.Name, err)
+	}
+	o.SystemID = systemID
+	return o, i.fill(&o, s, tli, lsn)
+}
+
+// fill completes o from the query results. On a standby, tli and lsn cover only the timeline being replayed;
+// WAL received on a later timeline takes precedence.
+func (i *Instance) fill(o *Observation, s observeResult, tli model.Timeline, lsn model.LSN) error {
+	o.State, o.InRecovery, o.Timeline = Running, s.Recovery, tli
+	o.End = model.Position{Timeline: tli, LSN: lsn}
+	if s.Recovery && s.Receive > lsn {
+		received, err := i.receivedTimeline(s.Receive, s.Segment)
+		if err != nil {
+			return fmt.Errorf("observe %s: %w", i.Name, err)
+		}
+		if received > tli {
+			o.End = model.Position{Timeline: received, LSN: s.Receive}
+		}
+	}
+	o.Replay, o.Receive, o.Streamed = s.Replay, s.Receive, s.Receive != 0
+	o.AtEnd, o.Paused, o.Detached, o.Receiver = s.AtEnd, s.Paused, s.Detached, s.Receiver
+	o.Upstream, o.Slots = s.Upstream, s.Slots
+	o.Senders, o.WaitingCommits, o.OldestWait = s.Senders, s.Waiting, s.Oldest
+	o.Sessions, o.SyncNames, o.ConfigChecksum = s.Sessions, s.Names, s.Config
+	o.Open, o.ConfigLoadTime, o.segmentSize = s.Open, s.Loaded, s.Segment
+	return nil
+}
+
+// identify runs IDENTIFY_SYSTEM and returns the system identifier, timeline and end of WAL: flushed on a
+// primary, received or replayed on a standby.
+func identify(ctx context.Context, c *pgx.Conn) (string, model.Timeline, model.LSN, error) {
+	results, err := c.PgConn().Exec(ctx, "IDENTIFY_SYSTEM").ReadAll()
+	if err != nil {
+		return "", 0, 0, err
+	}
+	if len(results) != 1 || len(results[0].Rows) != 1 || len(results[0].Rows[0]) < 3 {
+		return "", 0, 0, fmt.Errorf("IDENTIFY_SYSTEM: unexpected result")
+	}
+	row := results[0].Rows[0]
+	tli, err := strconv.ParseUint(string(row[1]), 10, 32)
+	if err != nil {
+		return "", 0, 0, fmt.Errorf("IDENTIFY_SYSTEM: %w", err)
+	}
+	lsn, err := model.ParseLSN(string(row[2]))
+	return string(row[0]), model.Timeline(tli), lsn, err
+}

@@ -1,0 +1,76 @@
+package control
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/pgctl/pgctl/internal/durable"
+	"github.com/pgctl/pgctl/internal/untrusted"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/archive"
+)
+
+// OutboxPrefix and the UID of a cluster name the outbox in an incarnation's directory; see archive.Outbox. With a
+// WALRoot, that is a link to a directory on its file system, and remains when the directory is removed.
+const OutboxPrefix = "unarchived-"
+
+// Outbox is the WAL that an incarnation has left for the archive.
+type Outbox struct {
+	*Instance
+	UID  string // see model.Cluster.UID
+	Path string // of the directory with the files
+}
+
+// OutboxPath returns the directory that holds the WAL which the instance has left for a UID, or "" if there is none.
+func (i *Instance) OutboxPath(uid string) string {
+	path, _ := filepath.EvalSymlinks(filepath.Join(i.Dir(), OutboxPrefix+uid))
+	return path
+}
+
+// SetWALAside puts the WAL that a stopped primary has not archived into its outbox, and reports whether there was any.
+// It copies nothing, so it is quick and needs next to no space. Timelines after newest are left out.
+//
+// PostgreSQL must not recycle segments while the outbox exists; see config.Settings.KeepsWAL.
+func (i *Instance) SetWALAside(uid string, newest model.Timeline) (bool, error) {
+	if exists(i.file("standby.signal")) {
+		return false, nil
+	}
+	names, err := archive.Waiting(i.file("pg_wal"), newest)
+	if len(names) == 0 {
+		return false, err
+	}
+	link := filepath.Join(i.Dir(), OutboxPrefix+uid)
+	dir := link
+	if i.WALRoot != "" {
+		dir = i.WALDir() + "." + OutboxPrefix + uid
+		if err := os.Symlink(dir, link); err != nil && !errors.Is(err, fs.ErrExist) {
+			return false, err
+		}
+	}
+	for _, name := range names {
+		from, to := filepath.Join(i.file("pg_wal"), name), filepath.Join(dir, name)
+		failed := os.Link(from, to)
+		if errors.Is(failed, fs.ErrNotExist) { // an empty outbox may be removed at any time
+			failed = errors.Join(i.mkdirOwned(dir), os.Link(from, to))
+		}
+		if !errors.Is(failed, fs.ErrExist) && exists(from) && err == nil {
+			err = failed
+		}
+	}
+	return true, errors.Join(err, durable.SyncDirs(dir, filepath.Dir(dir), i.Dir()))
+}
+
+// SegmentSize returns the size in bytes of the WAL segments in dir, such as pg_wal or an outbox, or 0 if it has none.
+func SegmentSize(dir string) int64 {
+	entries, _ := untrusted.ReadDir(dir) // then it has none
+	for _, e := range entries {
+		if m := segmentPattern.FindStringSubmatch(e.Name()); m != nil && m[4] == "" {
+			if info, err := e.Info(); err == nil {
+				return info.Size()
+			}
+		}
+	}
+	return 0
+}

@@ -1,0 +1,78 @@
+package control
+
+import (
+	"context"
+	"errors"
+	"syscall"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/config"
+)
+
+// PrimaryProbe is the result of a member's connection attempt to the primary. Open and Closed are both false
+// if the state is unknown.
+type PrimaryProbe struct {
+	Answered  bool      // PostgreSQL responded, possibly with an error
+	Refused   bool      // the host refused or reset the connection
+	Open      bool      // the primary admits clients
+	Closed    bool      // the primary reported that it does not admit clients
+	Written   model.LSN // flush position after the probe's write; 0 if the write failed
+	SyncNames string    // synchronous_standby_names as seen by a new session
+}
+
+const openSQL = "SELECT current_setting('synchronous_standby_names'), " +
+	"coalesce(current_setting('" + config.OpenSetting + "', true), ''), " + fenceSQL
+
+// ProbePrimary connects to the primary as the replication role and makes it write and flush one WAL record.
+func (i *Instance) ProbePrimary(ctx context.Context, primary config.Upstream) PrimaryProbe {
+	conn, err := dialUpstream(ctx, primary, "")
+	if pgErr, ok := asPgError(err); ok && pgErr.Code == codeTooManyConnections { // WAL senders have their own limit
+		conn, err = dialUpstream(ctx, primary, "database")
+	}
+	if err != nil {
+		_, answered := errors.AsType[*pgconn.PgError](err)
+		refused := errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.ECONNRESET)
+		return PrimaryProbe{Answered: answered, Refused: refused}
+	}
+	defer func() { _ = conn.Close(ctx) }()
+	found := PrimaryProbe{Answered: true}
+	var open, end string
+	var fence model.Fence
+	if conn.QueryRow(ctx, openSQL).Scan(&found.SyncNames, &open, &fence) == nil {
+		found.Open = found.SyncNames != config.BlockCommits && open != "off" && fence != model.FenceCutover
+		found.Closed = !found.Open
+	}
+	tx, err := conn.Begin(ctx)
+	if err != nil {
+		return found
+	}
+	if _, err = tx.Exec(ctx, "SET LOCAL synchronous_commit = local"); err == nil {
+		_, err = tx.Exec(ctx, writeSQL)
+	}
+	if err == nil {
+		err = tx.Commit(ctx)
+	}
+	if err == nil && conn.QueryRow(ctx, "SELECT pg_current_wal_flush_lsn()::text").Scan(&end) == nil {
+		found.Written, _ = model.ParseLSN(end) // 0 means unknown
+	}
+	return found
+}
+
+// FreeSlot terminates the upstream's WAL sender that holds this standby's slot, if it is more than a second
+// old, and reports whether there was one. Call it when the standby has no WAL receiver: an upstream that
+// missed the disconnect would reject new receivers until wal_sender_timeout.
+func (i *Instance) FreeSlot(ctx context.Context, upstream config.Upstream) (freed bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	defer cancel()
+	conn, err := dialUpstream(ctx, upstream, "")
+	if err != nil {
+		return false, err
+	}
+	err = conn.QueryRow(ctx, `select count(pg_terminate_backend(a.pid)) > 0
+		from pg_replication_slots s join pg_stat_activity a on a.pid = s.active_pid
+		where s.slot_name = $1 and a.backend_start < current_timestamp - interval '1 s'`,
+		i.Incarnation.Slot()).Scan(&freed)
+	return freed, errors.Join(err, closeConn(conn))
+}

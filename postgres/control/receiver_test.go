@@ -1,0 +1,58 @@
+package control_test
+
+import (
+	"testing"
+
+	"github.com/pgctl/pgctl/postgres/control"
+)
+
+// TerminateReceiver works while the startup process ignores reloads, here because replay is paused.
+func TestTerminateReceiverOfBusyStandby(t *testing.T) {
+	for _, v := range versions(t) {
+		t.Run(v.Version, func(t *testing.T) {
+			t.Parallel()
+			c := newCluster(t, v)
+			a := c.node(1)
+			c.startPrimary(a)
+			b := c.standby(2, a, 1)
+			b.must(b.sql(c.ctx, "select pg_wal_replay_pause()"))
+			b.until("have paused", func(o control.Observation) bool { return o.Paused })
+			b.conf.PrimaryConninfo = ""
+			b.apply()
+			gone := false
+			b.until("have no receiver", func(o control.Observation) bool {
+				var err error
+				gone, err = b.TerminateReceiver(c.ctx)
+				b.must(err)
+				return gone && o.Receiver == nil
+			})
+		})
+	}
+}
+
+// FreeSlot needs only the replication role's privileges and leaves other slots alone.
+func TestFreeSlot(t *testing.T) {
+	for _, v := range versions(t) {
+		t.Run(v.Version, func(t *testing.T) {
+			t.Parallel()
+			c := newCluster(t, v)
+			a := c.node(1)
+			c.startPrimary(a)
+			b, other := c.standby(2, a, 1), c.node(3)
+			holder := "select coalesce(active_pid, 0) from pg_replication_slots"
+			oldPID := a.queryInt(holder)
+			frees := func(n *node) bool {
+				freed, err := n.FreeSlot(c.ctx, b.Upstream("127.0.0.1", a.Port, "pgctl-probe"))
+				return freed && err == nil
+			}
+			b.must(a.sql(c.ctx, "select pg_sleep(1)"))
+			if frees(other) {
+				t.Fatal("FreeSlot terminated the sender of another slot")
+			}
+			b.until("free its slot", func(control.Observation) bool { return frees(b) })
+			a.until("have a new sender", func(o control.Observation) bool {
+				return len(o.Senders) == 1 && o.Senders[0].PID != oldPID
+			})
+		})
+	}
+}

@@ -1,0 +1,310 @@
+package control
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"time"
+
+	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/internal/durable"
+	"github.com/pgctl/pgctl/internal/untrusted"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/config"
+)
+
+// ErrReinitRequired is wrapped by Rewind when the instance can rejoin only with a new base backup.
+var ErrReinitRequired = errors.New("a new base backup is required")
+
+// ErrNotRewound is wrapped by Rewind when pg_rewind was due to start but has not modified any data.
+var ErrNotRewound = errors.New("the data directory is unchanged")
+
+const (
+	rewindKey = "pg_rewind" // key of the job
+	// rewindPlanned is printed by pg_rewind --progress before it modifies anything.
+	rewindPlanned = "need to copy"
+)
+
+// rewindingFile returns the path of the file that marks an incomplete rewind.
+func (i *Instance) rewindingFile() string { return filepath.Join(i.Dir(), "rewinding") }
+
+// rewoundFile returns the path of the file that marks a completed rewind. The caller may crash before it
+// records the result, and a second pg_rewind would fail: the instance is not cleanly shut down and cannot
+// recover without its source.
+func (i *Instance) rewoundFile() string { return filepath.Join(i.Dir(), "rewound") }
+
+// ClearRewound removes the mark of a completed rewind. Until then, Rewind does nothing.
+func (i *Instance) ClearRewound() error { return remove(i.rewoundFile()) }
+
+// Rewind runs pg_rewind on the stopped instance and prepares it to start as a standby of source with the
+// configuration f. After an unclean shutdown it runs crash recovery first. onStart is called just before
+// pg_rewind modifies data; its error aborts the rewind. Once successful, Rewind does nothing until
+// ClearRewound is called.
+//
+// model.CodeUnavailable means that the source is unreachable or has no checkpoint on its timeline yet, and
+// the caller should retry. ErrReinitRequired is permanent. If ctx is done, pg_rewind keeps running; see HasJob
+// and AbortJob.
+func (i *Instance) Rewind(ctx context.Context, source config.Upstream, f config.Files, onStart func() error) error {
+	if _, _, _, running := i.Processes.Find(i.PGData()); running {
+		return model.Errorf(model.CodeConflict, "%s is running", i.Name).WithHint("stop it first")
+	}
+	if exists(i.rewindingFile()) {
+		s, err := i.jobStatus()
+		if err != nil {
+			return err
+		}
+		if !i.canResumeRewind(s) {
+			return fmt.Errorf("%w: an earlier rewind of %s was interrupted", ErrReinitRequired, i.Name)
+		}
+		return i.awaitRewind(ctx, f)
+	}
+	if ok, err := i.Exists(""); err != nil || !ok {
+		return errors.Join(err, i.errIfAbsent(ok))
+	}
+	if exists(i.rewoundFile()) {
+		return nil
+	}
+	source.Name, source.Bulk = "pgctl-rewind", true
+	if err := i.checkRewindSource(ctx, source); err != nil {
+		return err
+	}
+	if err := i.runCrashRecovery(ctx); err != nil {
+		return err
+	}
+	if err := i.ensureTimelineCheckpoint(ctx); err != nil {
+		return err
+	}
+	args := []string{
+		"-D", i.PGData(), "--source-server=" + config.Conninfo(source), "--no-ensure-shutdown", "--progress",
+	}
+	if err := i.dryRunRewind(ctx, args); err != nil {
+		if sourceErr := i.checkRewindSource(ctx, source); sourceErr != nil { // the source failed; nothing was modified
+			return sourceErr
+		}
+		return i.rewindError(err)
+	}
+	if err := onStart(); err != nil {
+		return err
+	}
+	err := i.startJob(ctx, job{key: rewindKey, dir: i.PGData(), tool: "pg_rewind", args: args}, func() error {
+		_, err := i.write(i.rewindingFile(), []byte(source.Host))
+		return err
+	})
+	if err != nil {
+		return err // the next call finds out whether pg_rewind has started
+	}
+	return i.awaitRewind(ctx, f)
+}
+
+// canResumeRewind reports whether the job is an unfinished rewind whose outcome can still be determined.
+func (i *Instance) canResumeRewind(s jobStatus) bool {
+	return s.key == rewindKey && (s.thisBoot || s.succeeded) && exists(i.rewindingFile())
+}
+
+// awaitRewind waits for pg_rewind, which this or an earlier daemon has started, and acts on its outcome.
+func (i *Instance) awaitRewind(ctx context.Context, f config.Files) error {
+	plan := &matchWriter{text: []byte(rewindPlanned), onMatch: func() {}}
+	s, err := i.awaitJob(ctx, plan)
+	if err != nil {
+		return err
+	}
+	failure := s.failure("pg_rewind")
+	// A missing line alone proves nothing, since a write may have failed.
+	if failure != nil && (!s.hasOutput || !plan.matched && connectionErrorPattern.MatchString(s.tail)) {
+		if err := remove(i.rewindingFile()); err != nil {
+			return err
+		}
+		return fmt.Errorf("%w; %w",
+			model.Errorf(model.CodeUnavailable, "rewind of %s did not begin: %v", i.Name, failure), ErrNotRewound)
+	}
+	if missing := i.missingSegment(); failure == nil && missing != "" {
+		failure = fmt.Errorf("%s needs WAL segment %s, which its source has removed", i.Name, missing)
+	}
+	if failure != nil {
+		return errors.Join(fmt.Errorf("%w: %w", ErrReinitRequired, failure), remove(i.jobFile()))
+	}
+	return i.finishRewind(ctx, f)
+}
+
+// missingSegment returns the first segment that a rewound instance needs but lacks, or "". pg_rewind deletes
+// the segments that the source no longer has, while recovery starts at the redo point of the last common
+// checkpoint, which may be far before the checkpoint record.
+func (i *Instance) missingSegment() string {
+	label, err := untrusted.ReadFile(i.file("backup_label"))
+	if err != nil {
+		return ""
+	}
+	var begin, checkpoint model.LSN
+	for line := range strings.Lines(string(label)) {
+		if text, found := strings.CutPrefix(line, "START WAL LOCATION: "); found {
+			text, _, _ = strings.Cut(text, " ")
+			begin, _ = model.ParseLSN(text)
+		}
+		if text, found := strings.CutPrefix(line, "CHECKPOINT LOCATION: "); found {
+			checkpoint, _ = model.ParseLSN(strings.TrimSpace(text))
+		}
+	}
+	w := &walReader{dir: filepath.Join(i.PGData(), "pg_wal")}
+	if begin == 0 || w.detectSegmentSize() != nil {
+		return ""
+	}
+	for at := begin - begin%w.size; at <= checkpoint; at += w.size {
+		name := w.segmentName(at)
+		if found, err := untrusted.Glob(filepath.Join(w.dir, "????????"+name)); err == nil && len(found) == 0 {
+			return name
+		}
+	}
+	return ""
+}
+
+// dryRunRewind checks that a rewind is possible. It kills pg_rewind once that has planned the copy, because
+// even a dry run would go on to fetch everything, including all WAL of the source.
+func (i *Instance) dryRunRewind(ctx context.Context, args []string) error {
+	runCtx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	plan := &matchWriter{text: []byte(rewindPlanned), onMatch: cancel}
+	_, err := i.runTool(runCtx, i.PGData(), plan, "pg_rewind", append(args, "--dry-run")...)
+	if plan.matched {
+		return ctx.Err()
+	}
+	if err == nil { // pg_rewind considers only replayed WAL; the divergent WAL was only received
+		err = fmt.Errorf("%w: pg_rewind found nothing to rewind although the timelines have diverged",
+			ErrReinitRequired)
+	}
+	return err
+}
+
+// matchWriter is an io.Writer that calls onMatch when text first appears in its input.
+type matchWriter struct {
+	text    []byte
+	onMatch func()
+	tail    []byte // end of the previous input, for matches that span writes
+	matched bool
+}
+
+func (a *matchWriter) Write(p []byte) (int, error) {
+	a.tail = append(a.tail, p...)
+	if !a.matched && bytes.Contains(a.tail, a.text) {
+		a.matched = true
+		a.onMatch()
+	}
+	a.tail = append(a.tail[:0], a.tail[max(0, len(a.tail)-len(a.text)):]...)
+	return len(p), nil
+}
+
+// checkRewindSource verifies that source is a primary with a checkpoint on its current timeline. pg_rewind
+// takes the timeline from the last checkpoint.
+func (i *Instance) checkRewindSource(ctx context.Context, source config.Upstream) error {
+	ctx, cancel := context.WithTimeout(ctx, 5*queryTimeout)
+	defer cancel()
+	conn, err := dialUpstream(ctx, source, "")
+	if err != nil {
+		return model.Errorf(model.CodeUnavailable, "%s cannot connect to its rewind source: %v", i.Name, err)
+	}
+	var ready bool
+	err = conn.QueryRow(ctx, `select case when pg_is_in_recovery() then false else
+		lpad(upper(to_hex(timeline_id)), 8, '0') = substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8) end
+		from pg_control_checkpoint()`).Scan(&ready)
+	if err := errors.Join(err, closeConn(conn)); err != nil {
+		return model.Errorf(model.CodeUnavailable, "%s cannot query its rewind source: %v", i.Name, err)
+	}
+	if !ready {
+		return model.Errorf(model.CodeUnavailable, "rewind source of %s has no checkpoint on its timeline yet", i.Name)
+	}
+	return nil
+}
+
+// runCrashRecovery starts an instance that was not shut down cleanly without an upstream, lets it replay its
+// WAL, and stops it.
+func (i *Instance) runCrashRecovery(ctx context.Context) error {
+	control, err := i.ControlData(ctx)
+	if err != nil || control.Clean() {
+		return err
+	}
+	if err := i.StartDetached(ctx); err != nil {
+		return err
+	}
+	var startup StartupMonitor
+	err = i.wait(ctx, func() (bool, error) {
+		o, err := i.Observe(ctx)
+		if o.State == Starting && startup.StalledFor(i, clock.SinceBoot()) > 0 {
+			return true, nil
+		}
+		if o.State == Down {
+			return false, model.Errorf(model.CodeInternal, "%s exited during recovery: %s", i.Name, i.lastMessages())
+		}
+		return err == nil && o.AtEnd, ctx.Err() // retry failed observations
+	})
+	if err != nil {
+		return fmt.Errorf("recover %s before rewind: %w", i.Name, err)
+	}
+	clean, err := i.Stop(ctx, time.Minute)
+	if err == nil && !clean {
+		err = model.Errorf(model.CodeUnavailable, "%s did not shut down cleanly before rewind", i.Name)
+	}
+	return err
+}
+
+// ensureTimelineCheckpoint checkpoints an instance that stopped between its promotion and its first
+// checkpoint. Before PostgreSQL 16, pg_rewind would see the old timeline and do nothing. Single-user mode
+// keeps clients out.
+func (i *Instance) ensureTimelineCheckpoint(ctx context.Context) error {
+	data, err := i.ControlData(ctx)
+	if err != nil || data.MinRecovery.Timeline <= data.Timeline {
+		return err
+	}
+	if err := remove(i.file(standbySignal)); err != nil {
+		return err
+	}
+	return i.runSingleUser(ctx, i.PGData(), "")
+}
+
+// connectionErrorPattern matches pg_rewind failures caused by the connection rather than the data.
+var connectionErrorPattern = regexp.MustCompile(
+	`connection to server|could not connect|server closed the connection|terminating connection|` +
+		`could not (send|receive) data|SSL SYSCALL error|SSL connection has been closed`)
+
+func (i *Instance) rewindError(err error) error {
+	var failed *toolError
+	if !errors.As(err, &failed) || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
+		return err
+	}
+	if connectionErrorPattern.MatchString(failed.output) {
+		return model.Errorf(model.CodeUnavailable, "%s cannot connect to its rewind source: %s", i.Name, failed.output)
+	}
+	if exit, ok := errors.AsType[*exec.ExitError](err); !ok || !exit.Exited() { // killed or not started
+		return err
+	}
+	return fmt.Errorf("%w: %w", ErrReinitRequired, err)
+}
+
+// finishRewind restores the files that pg_rewind replaced or deleted (fact P7) and marks the rewind complete.
+func (i *Instance) finishRewind(ctx context.Context, f config.Files) error {
+	if err := i.writeMarker(i.PGData()); err != nil {
+		return err
+	}
+	if _, err := i.write(i.file(standbySignal), nil); err != nil {
+		return err
+	}
+	if _, err := i.stripAuto(); err != nil {
+		return err
+	}
+	for name, text := range map[string]string{confName: f.Conf, hbaName: f.HBA, identName: f.Ident} {
+		if _, err := i.write(i.file(name), []byte(text)); err != nil {
+			return err
+		}
+	}
+	if err := os.Rename(i.rewindingFile(), i.rewoundFile()); err != nil {
+		return err
+	}
+	if err := durable.SyncDirs(i.Dir()); err != nil {
+		return err
+	}
+	return errors.Join(remove(i.jobFile()), ctx.Err())
+}

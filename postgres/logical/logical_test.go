@@ -1,0 +1,362 @@
+package logical
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pgctl/pgctl/internal/testport"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/source"
+)
+
+const password = "a secret's \\ word"
+
+// testServer is a PostgreSQL with the superuser postgres.
+type testServer struct {
+	*testing.T
+	bin, dir string
+	port     int
+}
+
+func installed() []string {
+	return filepath.SplitList(cmp.Or(os.Getenv("PGCTL_TEST_POSTGRES"), "/usr/lib/postgresql/15/bin"))
+}
+
+func newest() string { return installed()[len(installed())-1] }
+
+func (s testServer) try(input string, args ...string) (string, error) {
+	if args[0] = filepath.Join(s.bin, args[0]); os.Getuid() == 0 {
+		args = append([]string{"runuser", "-u", "postgres", "--"}, args...)
+	}
+	cmd := exec.Command(args[0], args[1:]...)
+	cmd.Dir, cmd.Stdin = s.dir, strings.NewReader(input)
+	cmd.Env = append(os.Environ(), "PGHOST="+s.dir, "PGPORT="+strconv.Itoa(s.port), "PGCLIENTENCODING=UTF8")
+	out, err := cmd.CombinedOutput()
+	return strings.TrimSpace(string(out)), err
+}
+
+func (s testServer) run(input string, args ...string) string {
+	s.Helper()
+	out, err := s.try(input, args...)
+	if err != nil {
+		s.Fatalf("%v: %v\n%s", args, err, out)
+	}
+	return out
+}
+
+// as runs a script as a role, in the database of the same name.
+func (s testServer) as(role, script string) string {
+	s.Helper()
+	return s.run(script, "psql", "-XAtq", "-v", "ON_ERROR_STOP=1", "-U", role)
+}
+
+func (s testServer) server(role string) Server {
+	return Server{
+		[]model.Address{{Host: "127.0.0.1", Port: s.port}}, source.Login{User: role, Password: password, SSLMode: "disable"},
+	}
+}
+
+func (s testServer) start() {
+	s.run("", "pg_ctl", "-D", "data", "-l", "log", "start", "-o", "-h 127.0.0.1 -k "+s.dir+" -c fsync=off "+
+		"-c log_statement=ddl "+
+		"-c wal_level=logical -c max_prepared_transactions=1 -c wal_retrieve_retry_interval=100ms -c shared_buffers=16MB")
+}
+
+func startServer(t *testing.T, bin string) testServer {
+	dir, err := os.MkdirTemp("", "pgctl-logical-")
+	if err := cmp.Or(err, os.Chmod(dir, 0o777)); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = os.RemoveAll(dir) })
+	s := testServer{t, bin, dir, testport.Reserve(t)}
+	s.run("", "initdb", "-D", "data", "-U", "postgres", "-E", "UTF8", "--locale=C", "--no-sync", "--auth-host=md5")
+	s.start()
+	t.Cleanup(func() {
+		s.run("", "pg_ctl", "-D", "data", "stop", "-m", "immediate")
+		if log, _ := os.ReadFile(dir + "/log"); strings.Contains(string(log), "a secret") {
+			t.Error("the log has a password")
+		} else if t.Failed() {
+			t.Logf("%s", log[max(0, len(log)-600):])
+		}
+	})
+	s.as("postgres", "set log_statement = none; alter role postgres password "+literal(password))
+	return s
+}
+
+// testLink has the database app, whose owner app can replicate and is no superuser.
+type testLink struct {
+	Link
+	t        *testing.T
+	from, to testServer
+	baseline Baseline
+}
+
+func newLink(t *testing.T, bin, role, schema string) *testLink {
+	t.Parallel()
+	l := &testLink{t: t, from: startServer(t, bin), to: startServer(t, newest())}
+	l.from.as("postgres", "set log_statement = none; create role app login replication password "+literal(password)+
+		"; create database app owner app;")
+	l.from.as("app", schema)
+	l.Link = Link{
+		Name: model.LinkPrefix + "1", From: l.from.server(role), Feed: l.from.server(role), To: l.to.server("postgres"),
+		Databases: []string{"app"}, AllDatabases: true,
+	}
+	return l
+}
+
+func (l *testLink) must(err error) {
+	l.t.Helper()
+	if err != nil {
+		l.t.Fatal(err)
+	}
+}
+
+func (l *testLink) tryCopy(dataOnly bool, report func(Progress)) (notes []string, err error) {
+	for _, s := range []Server{l.To, l.From} {
+		l.must(Release(l.t.Context(), s, model.LinkPrefix, ""))
+	}
+	options := CopyOptions{Jobs: 2, Dir: l.t.TempDir(), DataOnly: dataOnly}
+	for _, s := range []testServer{l.from, l.to} {
+		major, _ := strconv.Atoi(s.as("postgres", "select current_setting('server_version_num')::int / 10000"))
+		options.Installed = append(options.Installed, model.PostgresVersion{Major: major, Bin: s.bin})
+	}
+	l.baseline, notes, err = l.Copy(l.t.Context(), options, report)
+	return notes, err
+}
+
+func (l *testLink) copy(dataOnly bool) []string {
+	l.t.Helper()
+	notes, err := l.tryCopy(dataOnly, func(Progress) {})
+	l.must(err)
+	l.follow()
+	return notes
+}
+
+func (l *testLink) follow() {
+	l.t.Helper()
+	l.must(l.Subscribe(l.t.Context()))
+	l.await(func(s Status) bool { return s.Stalled+s.Broken == "" })
+}
+
+func (l *testLink) await(ok func(Status) bool) {
+	l.t.Helper()
+	for deadline := time.Now().Add(time.Minute); ; time.Sleep(50 * time.Millisecond) {
+		s, err := l.Check(l.t.Context(), l.baseline)
+		if l.must(err); ok(s) {
+			return
+		} else if time.Now().After(deadline) {
+			l.t.Fatalf("%+v", s)
+		}
+	}
+}
+
+// cutOver calls late between the preparation and the end.
+func (l *testLink) cutOver(o CutoverOptions, late func()) (Result, error) {
+	ctx, cancel := context.WithTimeout(l.t.Context(), time.Minute)
+	defer cancel()
+	c, err := l.PrepareCutover(ctx, l.baseline, o)
+	if err != nil {
+		return Result{}, err
+	}
+	defer c.Close()
+	late()
+	return c.Finish(ctx)
+}
+
+// turn cuts over after a last write, and makes l the reverse link.
+func (l *testLink) turn() {
+	l.t.Helper()
+	reverse := l.Link
+	reverse.Name, reverse.From, reverse.Feed, reverse.To = l.Name+"1", l.To, l.To, l.from.server("postgres")
+	result, err := l.cutOver(CutoverOptions{Reverse: &reverse, Fenced: true, Checksums: true, KeepRoles: true},
+		func() { l.from.as("app", updateAll) })
+	l.must(err)
+	if want, got := l.from.as("app", readAll), l.to.as("app", readAll); got != want {
+		l.t.Fatalf("the copy has\n%s\ninstead of\n%s", got, want)
+	}
+	for _, s := range []Server{l.To, l.From} {
+		l.must(Release(l.t.Context(), s, model.LinkPrefix, reverse.Name))
+	}
+	l.Link, l.from, l.to, l.baseline = reverse, l.to, l.from, result.Reverse
+	l.follow()
+}
+
+const (
+	updateAll = `set synchronous_commit = off; select format('update %s set v = v + 1', attrelid::regclass)
+		from pg_attribute join pg_class c on c.oid = attrelid where attname = 'v' and relkind = 'r' \gexec
+		truncate emptied cascade; delete from unique_only; insert into unique_only values (1, 7);
+		insert into keyless values (7);
+		select setval('restarted', (select max(v) from parent), false);`
+	readAll = `set timezone = 'UTC0'; select format(case relkind when 'S' then 'select %L, last_value, is_called from %1$s'
+		else 'select %L, right(t::text, 200) from only %1$s t order by 2' end, oid::regclass)
+		from pg_class where oid >= 16384 and relkind in ('r', 'm', 'S') order by relname \gexec
+		select pubname from pg_publication where pubname !~ '^pgctl'; show search_path; show work_mem;`
+)
+
+// An awkward schema goes to the newest version and back, with only the rights of a managed service on the way there.
+func TestThereAndBack(t *testing.T) {
+	schema, err := os.ReadFile("testdata/awkward.sql")
+	if err != nil {
+		t.Fatal(err)
+	}
+	cache, _ := os.UserCacheDir()
+	for name, candidates := range map[string][]string{
+		"12":        {"/var/cache/pgctl-test-oldest/bin", cache + "/pgctl/postgres-oldest/bin"},
+		"oldest":    installed()[:1],
+		"latest 15": {os.Getenv("PGCTL_TEST_LATEST_15")},
+	} {
+		t.Run(name, func(t *testing.T) {
+			at := slices.IndexFunc(candidates, func(bin string) bool { _, err := os.Stat(bin + "/postgres"); return err == nil })
+			if at < 0 {
+				t.Skip("this version is not installed; see docs/CONTRIBUTING.md")
+			}
+			l := newLink(t, candidates[at], "app", string(schema)+`alter role app set search_path = public, "a, b";
+				alter database app set work_mem = '5MB'; alter database app set datestyle = 'SQL, DMY';
+				alter database app set intervalstyle = sql_standard; alter database app set extra_float_digits = 0;`)
+			l.from.as("postgres", `\c app
+				create extension pg_stat_statements; grant all on all functions in schema public to app`) // their arguments change
+			survey, err := Inspect(t.Context(), l.From, nil)
+			if l.must(err); len(survey.Obstacles) > 0 || !slices.Equal(survey.Databases, l.Databases) {
+				t.Fatalf("%+v", survey)
+			}
+			l.copy(false)
+			l.from.as("app", updateAll)
+			l.From = l.from.server("postgres") // to subscribe
+			l.turn()
+			before := l.baseline
+			if l.copy(true); !before.SameSchemas(l.baseline) {
+				t.Error("another link counts as another schema")
+			}
+			l.turn()
+			l.turn()
+		})
+	}
+}
+
+const plainSchema = `create table t (id int primary key, v int); insert into t values (1, 1);
+	create materialized view m as table t; create type e as enum ();
+		create function f() returns int as 'select 1' language sql;`
+
+func TestFingerprint(t *testing.T) {
+	l := newLink(t, installed()[0], "app", plainSchema)
+	c, err := l.From.dial(t.Context(), "app", connectForRows(1<<20))
+	l.must(err)
+	defer c.close()
+	changes := func(sql string) bool {
+		before, err := c.fingerprint(t.Context(), "")
+		l.must(cmp.Or(err, c.exec(t.Context(), "set search_path = public"), c.exec(t.Context(), sql)))
+		reason, err := c.verifySchema(t.Context(), "", before)
+		l.must(err)
+		return reason != ""
+	}
+	for _, sql := range []string{
+		"truncate t", "vacuum (full, freeze, analyze)", "reindex table concurrently t", "refresh materialized view m",
+		"create temp table scratch (id serial primary key check (id > 0))",
+		"create or replace function f() returns int as 'select 1' language sql",
+	} {
+		if changes(sql) {
+			t.Errorf("%s counts as a change of the schema", sql)
+		}
+	}
+	for _, sql := range []string{
+		"create table u (v int)", "alter table u alter v type int using v + 1",
+		"alter table u add w int; alter table u drop w",
+		"alter table t drop constraint t_pkey", "create index on t (v)", "alter type e add value 'a'",
+		"grant select on t to public", "create or replace function f() returns int as 'select 2' language sql",
+		"alter table t alter v set default 1", "create sequence s", "alter sequence s increment 2", "select lo_create(0)",
+		"alter table u rename to x; alter table x rename to u",
+	} {
+		if !changes(sql) {
+			t.Errorf("%s goes unnoticed", sql)
+		}
+	}
+}
+
+func TestCutoverRefusals(t *testing.T) {
+	l := newLink(t, installed()[0], "app", plainSchema)
+	l.copy(false)
+	refuses := func(o CutoverOptions, side testServer, sql, want string) {
+		t.Helper()
+		if _, err := l.cutOver(o, func() { side.as("app", sql) }); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("after %s: %v", sql, err)
+		}
+	}
+	fenced := CutoverOptions{Fenced: true}
+	refuses(fenced, l.from, "begin; insert into t values (2); prepare transaction 'open'", "prepared transactions")
+	l.from.as("app", "rollback prepared 'open'")
+	refuses(CutoverOptions{Fenced: true, Checksums: true}, l.to, "update t set v = 2", "with checksum")
+	refuses(CutoverOptions{Fenced: true, Counts: true}, l.to, "insert into t values (3)", "its copy has 2 rows")
+
+	writer, err := l.From.Login.Connect(t.Context(), l.From.Addresses[0], "app")
+	l.must(err)
+	_, err = writer.Exec(t.Context(), "begin; insert into public.t values (3)")
+	l.must(err)
+	refuses(CutoverOptions{}, l.from, "", "have not stopped")
+	_, err = writer.Exec(t.Context(), "commit") // a conflict
+	l.must(err)
+	l.await(func(s Status) bool { return s.Stalled != "" })
+
+	l.copy(false)
+	refuses(fenced, l.from, fmt.Sprintf("alter publication %s drop table t; insert into t values (4); "+
+		"alter publication %[1]s add table t", l.publication(allChanges)), "schema of database app")
+	l.copy(false)
+	refuses(fenced, l.from, "create table late as select 1", "schema of database app")
+	_, err = l.tryCopy(false, func(p Progress) {
+		if strings.Contains(p.Step, "to create the slot") {
+			l.from.as("app", "alter table t add if not exists w int")
+		}
+	})
+	if !strings.Contains(fmt.Sprint(err), "schema of database app") {
+		t.Errorf("a change during the copy: %v", err)
+	}
+
+	l.copy(false)
+	l.from.run("", "pg_ctl", "-D", "data", "stop")
+	l.must(os.WriteFile(l.from.dir+"/data/standby.signal", nil, 0o644))
+	l.from.start()
+	l.from.run("", "pg_ctl", "-D", "data", "promote")
+	l.await(func(s Status) bool { return s.FromTimeline != l.baseline.FromTimeline })
+	l.from.as("postgres", "create database added")
+	l.await(func(s Status) bool { return strings.Contains(s.Broken, "added") })
+}
+
+func TestMirrorHasTheSameRoles(t *testing.T) {
+	l := newLink(t, installed()[0], "postgres",
+		plainSchema+"alter table t enable row level security, force row level security")
+	survey, _ := Inspect(t.Context(), l.from.server("app"), nil)
+	if !strings.Contains(fmt.Sprint(survey.Obstacles), "public.t") {
+		t.Errorf("row security would hide rows: %+v", survey)
+	}
+	l.Mirror, l.Databases = true, []string{"app", "postgres"}
+	l.from.as("postgres", "create table kept as select 1; create role leaver login; create role team role app;"+
+		"create function f() returns event_trigger language plpgsql as 'begin end';"+
+		"create event trigger e on sql_drop execute function f();"+
+		"grant all on kept to team; revoke truncate on kept from team")
+	l.copy(false)
+	l.copy(false)
+	_, err := l.cutOver(CutoverOptions{Fenced: true, Checksums: true}, func() {
+		l.from.as("postgres", `drop role leaver; revoke team from app; create role joiner password 'new' in role pg_monitor;
+			revoke connect on database app from public; \c app
+			insert into t values (2)`)
+	})
+	l.must(err)
+	const read = `select rolname, rolpassword, pg_has_role(oid, 'team', 'member'),
+		pg_has_role(oid, 'pg_monitor', 'member'),
+		has_database_privilege(oid, 'app', 'connect') from pg_authid where rolname !~ '^pg_' order by 1; table kept;
+		select evtname, has_table_privilege('team', 'kept', 'select') from pg_event_trigger`
+	if want, got := l.from.as("postgres", read), l.to.as("postgres", read); got != want {
+		t.Errorf("the copy has\n%s\ninstead of\n%s", got, want)
+	}
+	l.From, l.Feed, l.To, l.from, l.to = l.To, l.To, l.From, l.to, l.from // a newer schema loads into an older version
+	l.from.as("postgres", "grant all on kept to joiner; revoke truncate on kept from joiner")
+	l.copy(false)
+}

@@ -1,0 +1,160 @@
+// Package pubsub maintains declared publications and subscriptions with SQL. It changes only what it has created:
+// publications that have its comment, and subscriptions that config.ApplyRole owns. Local sessions must come from
+// control.Instance.Connect. They never read a user's table, since planning that can run the functions of its owner.
+package pubsub
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/config"
+)
+
+const (
+	marker          = "'Managed by pgctl: " + model.PublicationsField + "'"
+	ownPublications = "select oid, pubname from pg_publication where obj_description(oid, 'pg_publication') = " + marker
+	reader          = config.SubscriberRole
+	// withPartitions lists the relation c and its partitions.
+	withPartitions = "(select c.oid union select relid from pg_partition_tree(c.oid))"
+)
+
+// table is one that a publication has or should have.
+type table struct {
+	Schema, Name string
+	Published    bool
+	Identified   bool // UPDATE and DELETE work while it is published
+	Readable     bool // by config.SubscriberRole
+}
+
+// From 18 on, UPDATE also fails if the replica identity has a generated column that is not published.
+const tablesSQL = `
+	with published as (select prrelid from pg_publication_rel join pg_publication p on p.oid = prpubid where pubname = $1)
+	select nspname, relname, c.oid in (table published), not exists (
+			select from pg_class t left join pg_index i on indrelid = t.oid and indisvalid and indimmediate
+				and (t.relreplident = 'd' and indisprimary or t.relreplident = 'i' and indisreplident)
+			where t.oid in ` + withPartitions + ` and (t.relreplident <> 'f' and indrelid is null
+				or current_setting('server_version_num')::int >= 180000 and exists (select from pg_attribute
+					where attrelid = t.oid and attgenerated <> '' and (t.relreplident = 'f' or attnum = any (indkey))))),
+		has_table_privilege('` + reader + `', c.oid, 'select') and has_schema_privilege('` + reader + `', n.oid, 'usage')
+			and has_database_privilege('` + reader + `', current_database(), 'connect')
+	from pg_class c join pg_namespace n on n.oid = relnamespace
+	where relkind in ('r', 'p') and relpersistence = 'p' and c.oid >= 16384
+		and (nspname || '.' || relname = any ($2::text[]) or c.oid in (table published)) order by 1, 2`
+
+// planPublication returns the statements that give a publication its tables, and what stands in the way of the rest.
+func planPublication(name string, p model.Publication, tables []table) (statements []string, problems error) {
+	for _, wanted := range p.Tables {
+		if !slices.ContainsFunc(tables, func(t table) bool { return t.Schema+"."+t.Name == wanted }) {
+			problems = errors.Join(problems, fmt.Errorf("table %s does not exist, or is unlogged", wanted))
+		}
+	}
+	complete, alter := problems == nil, "alter publication "+quote(name)
+	for _, t := range tables {
+		plain, quoted := t.Schema+"."+t.Name, quote(t.Schema, t.Name)
+		switch {
+		case !slices.Contains(p.Tables, plain):
+			if complete { // otherwise it may be a missing table, renamed for a moment
+				statements = append(statements, alter+" drop table only "+quoted)
+			}
+			continue
+		case !t.Identified && !t.Published:
+			problems = errors.Join(problems,
+				fmt.Errorf("table %s is left out: it has no usable replica identity, so UPDATE would fail", plain))
+			continue
+		case !t.Identified: // to leave it out now would lose its inserts
+			problems = errors.Join(fmt.Errorf("UPDATE fails on table %s: it has lost its replica identity", plain), problems)
+		case !t.Published:
+			statements = append(statements, alter+" add table only "+quoted)
+		}
+		if !t.Readable {
+			statements = append(statements, "grant connect on database "+quote(p.Database)+" to "+reader,
+				"grant usage on schema "+quote(t.Schema)+" to "+reader, "grant select on "+quoted+" to "+reader)
+		}
+	}
+	return statements, problems
+}
+
+// Publish creates or corrects a publication, and returns the statements that it has run. If a table cannot be
+// published, it returns an error and publishes the others.
+func Publish(ctx context.Context, conn *pgx.Conn, name string, p model.Publication) ([]string, error) {
+	own, err := column[bool](ctx, conn,
+		"select (oid, pubname) in ("+ownPublications+") from pg_publication where pubname = $1", name)
+	if err != nil {
+		return nil, err
+	} else if slices.Contains(own, false) {
+		return nil, errTaken
+	}
+	tables, err := records[table](ctx, conn, tablesSQL, name, p.Tables)
+	if err != nil {
+		return nil, err
+	}
+	statements, problems := planPublication(name, p, tables)
+	if len(own) == 0 { // the grant fails until the role exists, by which PublishingDatabases goes
+		statements = slices.Insert(statements, 0, "grant connect on database "+quote(p.Database)+" to "+reader,
+			"create publication "+quote(name)+" with (publish_via_partition_root = true)",
+			"comment on publication "+quote(name)+" is "+marker)
+	}
+	done, err := run(ctx, conn, statements...)
+	return done, errors.Join(err, problems)
+}
+
+var errTaken = errors.New("one of this name exists that pgctl has not created; drop it, or declare another name")
+
+// PublishingDatabases returns the databases that can have declared publications.
+func PublishingDatabases(ctx context.Context, conn *pgx.Conn) ([]string, error) {
+	return column[string](ctx, conn, `select datname from pg_database
+		where datallowconn and not datistemplate and datconnlimit <> -2 and to_regrole($1) is not null`, reader)
+}
+
+// Unpublish drops the publications of a database other than keep, and revokes the right to read unpublished tables.
+func Unpublish(ctx context.Context, conn *pgx.Conn, keep []string) ([]string, error) {
+	statements, err := column[string](ctx, conn, `with own as (`+ownPublications+`)
+		select format('drop publication %I', pubname) from own where pubname <> all ($1::text[])
+		union all
+		select format('revoke select on %s from `+reader+`', c.oid::regclass) from pg_class c, aclexplode(relacl) a
+		where grantee = to_regrole('`+reader+`') and grantor = relowner and privilege_type = 'SELECT' and c.oid not in (
+			select prrelid from pg_publication_rel join own on own.oid = prpubid where pubname = any ($1::text[]))`,
+		append([]string{}, keep...))
+	if err != nil {
+		return nil, err
+	}
+	return run(ctx, conn, statements...)
+}
+
+// DropSlot disconnects the consumer of a slot and drops it, if it exists.
+func DropSlot(ctx context.Context, conn *pgx.Conn, slot string) error {
+	from := " from pg_replication_slots where slot_name = " + literal(slot)
+	_, err := run(ctx, conn, "select pg_terminate_backend(active_pid, 2000)"+from,
+		"select pg_drop_replication_slot(slot_name)"+from)
+	return err
+}
+
+// run executes statements in one transaction, and returns them if it has succeeded.
+func run(ctx context.Context, conn *pgx.Conn, statements ...string) ([]string, error) {
+	if len(statements) > 0 {
+		if _, err := conn.Exec(ctx, strings.Join(statements, "; ")); err != nil {
+			return nil, err
+		}
+	}
+	return statements, nil
+}
+
+func column[T any](ctx context.Context, conn *pgx.Conn, sql string, args ...any) ([]T, error) {
+	rows, _ := conn.Query(ctx, sql, args...) // rows has the error
+	return pgx.CollectRows(rows, pgx.RowTo[T])
+}
+
+func records[T any](ctx context.Context, conn *pgx.Conn, sql string, args ...any) ([]T, error) {
+	rows, _ := conn.Query(ctx, sql, args...) // rows has the error
+	return pgx.CollectRows(rows, pgx.RowToStructByPos[T])
+}
+
+func quote(parts ...string) string { return pgx.Identifier(parts).Sanitize() }
+
+func literal(text string) string { return "'" + strings.ReplaceAll(text, "'", "''") + "'" }

@@ -1,0 +1,236 @@
+package pubsub
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/postgres/roles"
+)
+
+// Resynchronize is the remedy for a subscription that cannot continue.
+const Resynchronize = "remove it from the manifest, truncate its tables and declare it again"
+
+// switchesUserMajor is the first version that applies changes as the owner of each table.
+const switchesUserMajor = 16
+
+// Existing is a subscription that pgctl has created, in this cluster or in one that it is a copy of.
+type Existing struct {
+	Name, Database        string
+	Publication, Conninfo string
+	Slot                  string // the one that it was created with
+	Attached              bool   // it still has that slot; a restore takes it away
+	Enabled, Synchronous  bool
+}
+
+// List returns those of all databases.
+func List(ctx context.Context, conn *pgx.Conn) ([]Existing, error) {
+	return records[Existing](ctx, conn, `select subname, datname, array_to_string(subpublications, ','), subconninfo, slot,
+			subslotname::text is not distinct from slot, subenabled, subsynccommit = 'on'
+		from pg_subscription join pg_database d on d.oid = subdbid,
+			coalesce(substring(subconninfo from '^application_name=(pgctl\w+)'), subslotname::text, '') slot
+		where subowner = to_regrole($1) and subname !~ '^pgctl_' order by 1, 2`, config.ApplyRole)
+}
+
+// Drop drops the subscription, and with withSlot its slots on the publisher. If that fails, it stays disabled.
+func (e Existing) Drop(ctx context.Context, conn *pgx.Conn, withSlot bool) ([]string, error) {
+	alter, drop := "alter subscription "+quote(e.Name), "drop subscription "+quote(e.Name)
+	if !withSlot {
+		// With a table that is being copied, PostgreSQL would connect even for a subscription without a slot.
+		if _, err := run(ctx, conn, alter+" disable", alter+" set (slot_name = none)",
+			alter+" connection 'host=/nonexistent password=none'", drop); err != nil {
+			return nil, err
+		}
+		return []string{drop}, nil
+	}
+	if e.Enabled || !e.Attached {
+		if _, err := run(ctx, conn, alter+" disable", alter+" set (slot_name = "+literal(e.Slot)+")"); err != nil {
+			return nil, err
+		}
+	}
+	done, err := run(ctx, conn, drop)
+	if err != nil && strings.Contains(err.Error(), `replication slot "`+e.Slot+`" does not exist`) {
+		return e.Drop(ctx, conn, false)
+	}
+	return done, err
+}
+
+// Subscription is a declared one.
+type Subscription struct {
+	Name     string
+	Major    int // of the subscriber
+	From     Publisher
+	Existing *Existing // nil if it has yet to be created
+}
+
+// target is a local table that is published or subscribed to.
+type target struct {
+	Name, Owner       string
+	Subscribed, Empty bool
+	Granted           bool // config.ApplyRole has the rights of Owner
+}
+
+const targetsSQL = `
+	with subscribed as (select srrelid from pg_subscription_rel join pg_subscription s on s.oid = srsubid
+		where subname = $1)
+	select nspname || '.' || relname, pg_get_userbyid(relowner), c.oid in (table subscribed),
+		case when c.oid in (table subscribed) then false
+			else not exists (select from ` + withPartitions + ` t where pg_relation_size(t.oid) > 0) end,
+		coalesce(pg_has_role(to_regrole($3), relowner, 'usage'), false)
+	from pg_class c join pg_namespace n on n.oid = relnamespace where relkind in ('r', 'p') and c.oid >= 16384
+		and (nspname || '.' || relname = any ($2::text[]) or c.oid in (table subscribed))`
+
+// decide reports whether the subscription has to be created or refreshed, or why it cannot go on. Rows are only ever
+// copied into empty tables, so that no repetition can double them or hide a gap.
+func (s Subscription) decide(up upstream, targets []target, copied map[string]int64) (change bool, err error) {
+	switch e := s.Existing; {
+	case e != nil && !e.Attached:
+		return false, errors.New("it is detached from its slot, as after a restore; " + Resynchronize)
+	case e != nil && !up.HasSlot:
+		return false, errors.New("its slot on the publisher is lost; " + Resynchronize)
+	case e != nil && up.Confirmed > up.End:
+		return false, errors.New("it is ahead of the publisher's WAL, and skips changes; " + Resynchronize)
+	case e != nil && !e.Enabled:
+		return false, errors.New("it is disabled; enable it with SQL, or after a major upgrade " + Resynchronize)
+	case !up.Published:
+		return false, fmt.Errorf("the publisher has no publication %s", s.From.Publication)
+	case len(up.Tables) == 0:
+		return false, fmt.Errorf("publication %s has no tables", s.From.Publication)
+	}
+	byName := map[string]target{}
+	for _, t := range targets {
+		byName[t.Name] = t
+	}
+	for _, name := range slices.Sorted(maps.Keys(up.Tables)) {
+		switch t, exists := byName[name]; {
+		case !exists:
+			return false, fmt.Errorf("table %s does not exist in the subscriber; create it", name)
+		case !t.Subscribed && !t.Empty:
+			return false, fmt.Errorf("table %s must be empty before it is copied; truncate it", name)
+		case !t.Subscribed:
+			change = true
+		case copied[name] != 0 && copied[name] != up.Tables[name]:
+			return false, fmt.Errorf("the publisher has replaced table %s, so the subscription lacks rows; %s",
+				name, Resynchronize)
+		}
+	}
+	return change || len(targets) > len(up.Tables), nil
+}
+
+// Apply creates or corrects the subscription, and describes the changes. The sample may be partial after an error.
+func (s Subscription) Apply(ctx context.Context, conn *pgx.Conn) (sample Sample, changes []string, err error) {
+	if err := s.configure(ctx, conn); err != nil {
+		return sample, nil, err
+	}
+	remote, up, err := s.From.open(ctx)
+	if err != nil {
+		return sample, nil, err
+	}
+	defer func() { _ = remote.Close(ctx) }() // nothing is pending
+	if up.HasSlot && up.Confirmed > 0 {
+		sample.Confirmed, sample.Lag = up.Confirmed, max(up.End-up.Confirmed, 0)
+	}
+	targets, err := records[target](ctx, conn, targetsSQL, s.Name, slices.Collect(maps.Keys(up.Tables)), config.ApplyRole)
+	if err != nil {
+		return sample, nil, err
+	}
+	copied, err := s.copiedTables(ctx, conn)
+	if err != nil {
+		return sample, nil, err
+	}
+	change, err := s.decide(up, targets, copied)
+	if err == nil && (change || slices.ContainsFunc(targets, func(t target) bool { return !t.Granted })) {
+		_, err = roles.Apply(ctx, conn, s.owner(targets))
+	}
+	switch {
+	case err != nil:
+	case s.Existing == nil:
+		changes, err = s.create(ctx, conn, remote, up.Major)
+	case change:
+		changes, err = run(ctx, conn, "alter subscription "+quote(s.Name)+" refresh publication")
+	}
+	if err == nil && !maps.Equal(copied, up.Tables) {
+		text, _ := json.Marshal(up.Tables) // strings and integers
+		_, err = run(ctx, conn, "comment on subscription "+quote(s.Name)+" is "+literal(string(text)))
+	}
+	if err == nil {
+		err = sample.read(ctx, conn, s.Name)
+	}
+	return sample, changes, err
+}
+
+// copiedTables returns upstream.Tables as of the last refresh, which the subscription has as its comment.
+func (s Subscription) copiedTables(ctx context.Context, conn *pgx.Conn) (tables map[string]int64, err error) {
+	comments, err := column[string](ctx, conn, `select description from pg_subscription s
+		join pg_description on objoid = s.oid and classoid = s.tableoid where subname = $1`, s.Name)
+	for _, text := range comments {
+		_ = json.Unmarshal([]byte(text), &tables) // any other comment is replaced
+	}
+	return tables, err
+}
+
+// configure corrects the connection of an existing subscription, or checks that the name of a new one is free.
+func (s Subscription) configure(ctx context.Context, conn *pgx.Conn) (err error) {
+	switch e, alter := s.Existing, "alter subscription "+quote(s.Name); {
+	case e == nil:
+		var taken []bool
+		if taken, err = column[bool](ctx, conn, `select true from pg_subscription join pg_database d on d.oid = subdbid
+			where subname = $1 and datname = current_database()`, s.Name); len(taken) > 0 {
+			return errTaken
+		}
+	case e.Conninfo != s.From.conninfo() || !e.Synchronous:
+		if _, err = roles.Apply(ctx, conn, s.owner(nil)); err == nil {
+			_, err = run(ctx, conn, alter+" connection "+literal(s.From.conninfo()), alter+" set (synchronous_commit = on)")
+		}
+	}
+	return err
+}
+
+// owner describes config.ApplyRole. Where the triggers of tables run as it, it has only the rights of their owners.
+func (s Subscription) owner(targets []target) roles.Spec {
+	if s.Major >= switchesUserMajor {
+		return roles.Spec{Users: map[string][]string{config.ApplyRole: {"SUPERUSER"}}}
+	}
+	spec := roles.Spec{Users: map[string][]string{config.ApplyRole: nil}, MemberOf: map[string][]string{}}
+	for _, t := range targets {
+		spec.MemberOf[config.ApplyRole] = append(spec.MemberOf[config.ApplyRole], t.Owner)
+	}
+	return spec
+}
+
+// create makes the slot separately, because only then can the subscription get its owner in the same transaction.
+func (s Subscription) create(ctx context.Context, conn, remote *pgx.Conn, publisherMajor int) ([]string, error) {
+	slot, create := literal(s.From.Slot), "create subscription "+quote(s.Name)
+	options, arguments := "create_slot = false, synchronous_commit = on, slot_name = "+slot, slot+", 'pgoutput'"
+	if publisherMajor >= config.FailoverSlotsMajor {
+		if arguments += ", failover => true"; s.Major >= config.FailoverSlotsMajor {
+			options += ", failover = true"
+		}
+	}
+	sql := fmt.Sprintf("%s connection %s publication %s with (%s); alter subscription %s owner to %s",
+		create, literal(s.From.conninfo()), quote(s.From.Publication), options, quote(s.Name), config.ApplyRole)
+	if s.Major < switchesUserMajor { // only a superuser can become the owner
+		sql = fmt.Sprintf("alter role %s superuser; %s; alter role %[1]s nosuperuser", config.ApplyRole, sql)
+	}
+	_, err := run(ctx, conn, "begin", sql, "rollback") // what is bound to fail must leave no slot behind
+	if err == nil {
+		err = DropSlot(ctx, remote, s.From.Slot) // of an interrupted attempt
+	}
+	if err == nil {
+		_, err = run(ctx, remote, "select pg_create_logical_replication_slot("+arguments+")")
+	}
+	if err == nil {
+		_, err = run(ctx, conn, sql)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return []string{create}, nil
+}

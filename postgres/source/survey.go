@@ -1,0 +1,142 @@
+package source
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/config"
+)
+
+// Survey describes a server that is about to be imported. Only Version and Superuser are set unless the role is a
+// superuser and the major version is supported.
+type Survey struct {
+	Version   int // server_version_num
+	Superuser bool
+
+	InRecovery   bool
+	Bytes        int64
+	SegmentBytes int64 // wal_segment_size
+	FreeSlots    int
+	FreeSenders  int
+	HasRole      bool // config.AgentRole exists
+	RoleIsUsable bool // and is a superuser that can log in
+
+	Settings     map[string]string // from configuration files and the command line, by lower-case name
+	Rules        []Rule
+	Databases    []Database
+	Tablespaces  []string // locations
+	LogicalSlots []string
+	Standbys     []string // application names of those that stream from the server, except pgctl's standby leaders
+}
+
+// Rule is a row of pg_hba_file_rules.
+type Rule struct {
+	Line             int
+	Type             string
+	Databases, Users []string
+	Address, Netmask string
+	Method           string
+	HasOptions       bool // they may include a password
+}
+
+// Database describes one database. The fields after Error are empty if that is set.
+type Database struct {
+	Name, Encoding string
+	Collate, CType string
+	Error          string // why it could not be examined
+
+	Extensions []string
+	Collations []Collation // the default one and those that objects depend on, if they have a version
+	Unlogged   int         // tables
+}
+
+// Collation is a collation with the version that the server's libraries give it.
+type Collation struct {
+	Provider string // as in pg_collation.collprovider: c for the C library, i for ICU
+	Locale   string // for the C library
+	Version  string
+}
+
+// Survey examines the server at a. It changes nothing.
+func (l Login) Survey(ctx context.Context, a model.Address) (s Survey, err error) {
+	conn, err := l.Connect(ctx, a, "postgres")
+	if err != nil {
+		return s, err
+	}
+	defer func() { err = errors.Join(err, conn.Close(ctx)) }()
+	err = conn.QueryRow(ctx, `select current_setting('server_version_num')::int, current_setting('is_superuser')::bool`).
+		Scan(&s.Version, &s.Superuser)
+	if err != nil || !s.Superuser || s.Version/10000 < config.OldestMajor {
+		return s, err
+	}
+	if err := s.readServer(ctx, conn); err != nil {
+		return s, fmt.Errorf("examine %s: %w", a, err)
+	}
+	for i := range s.Databases {
+		d := &s.Databases[i]
+		if err := l.examine(ctx, a, d); err != nil {
+			d.Error = err.Error()
+		}
+	}
+	return s, ctx.Err()
+}
+
+func (s *Survey) readServer(ctx context.Context, conn *pgx.Conn) error {
+	err := conn.QueryRow(ctx, `select pg_is_in_recovery(), (select sum(pg_database_size(oid))::bigint from pg_database),
+		pg_size_bytes(current_setting('wal_segment_size')),
+		current_setting('max_replication_slots')::int - (select count(*) from pg_replication_slots),
+		current_setting('max_wal_senders')::int - (select count(*) from pg_stat_replication),
+		exists (select from pg_roles where rolname = $1),
+		exists (select from pg_roles where rolname = $1 and rolsuper and rolcanlogin),
+		array(select l from pg_tablespace, pg_tablespace_location(oid) l where l like '/%' order by 1),
+		array(select slot_name::text from pg_replication_slots where slot_type = 'logical' order by 1),
+		array(select r.application_name from pg_stat_replication r join pg_stat_activity a using (pid)
+			where a.datid is null and r.replay_lsn is not null and r.application_name !~ '^pgctl-' order by 1),
+		(select coalesce(json_object_agg(lower(name), setting order by priority), '{}') from (
+			select name, setting, seqno priority from pg_file_settings where applied
+			union all select name, current_setting(name), 1000000 from pg_settings where source = 'command line') x)`,
+		config.AgentRole).Scan(&s.InRecovery, &s.Bytes, &s.SegmentBytes, &s.FreeSlots, &s.FreeSenders,
+		&s.HasRole, &s.RoleIsUsable, &s.Tablespaces, &s.LogicalSlots, &s.Standbys, &s.Settings)
+	if err != nil {
+		return err
+	}
+	rows, _ := conn.Query(ctx, `select line_number, type, database, user_name, coalesce(address, ''),
+		coalesce(netmask, ''), auth_method, options is not null from pg_hba_file_rules where error is null`)
+	if s.Rules, err = pgx.CollectRows(rows, pgx.RowToStructByPos[Rule]); err != nil {
+		return err
+	}
+	rows, _ = conn.Query(ctx, `select datname::text, pg_encoding_to_char(encoding)::text, datcollate, datctype
+		from pg_database where datallowconn order by datname`)
+	s.Databases, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (d Database, err error) {
+		err = row.Scan(&d.Name, &d.Encoding, &d.Collate, &d.CType)
+		return d, err
+	})
+	return err
+}
+
+func (l Login) examine(ctx context.Context, a model.Address, d *Database) (err error) {
+	conn, err := l.Connect(ctx, a, d.Name)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, conn.Close(ctx)) }()
+	err = conn.QueryRow(ctx, `select array(select extname::text from pg_extension order by 1),
+		(select count(*) from pg_class where relpersistence = 'u' and relkind = 'r')`).Scan(&d.Extensions, &d.Unlogged)
+	if err != nil {
+		return err
+	}
+	rows, _ := conn.Query(ctx, `select datlocprovider::text, datcollate,
+			coalesce(pg_database_collation_actual_version(oid), '') from pg_database where datname = current_database()
+		union select collprovider::text, coalesce(collcollate, ''), coalesce(pg_collation_actual_version(c.oid), '')
+			from pg_collation c where collprovider in ('c', 'i')
+			and exists (select from pg_depend where refclassid = 'pg_collation'::regclass and refobjid = c.oid)
+		order by 1, 2, 3`)
+	d.Collations, err = pgx.CollectRows(rows, pgx.RowToStructByPos[Collation])
+	d.Collations = slices.DeleteFunc(d.Collations, func(c Collation) bool { return c.Version == "" })
+	return err
+}

@@ -1,0 +1,186 @@
+// Package upgrade runs pg_upgrade, on a copy of an instance or on the instance itself, and finds what it would lose.
+//
+// [Run] is the work of a child job, as the instance's OS user. [Inspect] and [Analyze] run in the daemon.
+package upgrade
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/internal/durable"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/provision/backup"
+)
+
+// Command returns the arguments with which pgctl serves Run.
+func Command() []string { return []string{"major-upgrade", "job"} }
+
+// Action is the kind of a Request.
+type Action string
+
+// Actions.
+const (
+	// Rehearse copies a running instance into the working directory, and upgrades the copy.
+	Rehearse Action = "rehearse"
+	// Prepare runs initdb in Request.Prepared, so that Convert need not while the cluster is down.
+	Prepare Action = "prepare"
+	// Convert makes the empty working directory the upgraded data directory of the stopped Request.OldData.
+	Convert Action = "convert"
+)
+
+// Request is the input of Run.
+type Request struct {
+	Action     Action            `json:"action"`
+	OldBin     string            `json:"oldBin"` // directories of PostgreSQL's programs
+	NewBin     string            `json:"newBin"`
+	Superuser  string            `json:"superuser"`
+	Parameters map[string]string `json:"parameters,omitempty"` // of the new version
+
+	// To prepare and convert:
+	OldData  string `json:"oldData,omitempty"`
+	Prepared string `json:"prepared,omitempty"` // a writable directory on the file system of OldData
+	Link     bool   `json:"link,omitempty"`     // OldData cannot be started afterwards
+	// Incarnation is the new one.
+	Incarnation model.Incarnation `json:"incarnation,omitempty"`
+
+	// To rehearse:
+	Source        config.Upstream   `json:"source,omitzero"`
+	OldParameters map[string]string `json:"oldParameters,omitempty"` // config.DataParameters of the source
+}
+
+// Update is a report of a running job. Fields that have not changed are empty.
+type Update struct {
+	Progress string `json:"progress,omitempty"`
+	Done     int64  `json:"done"` // bytes of the copy; 0 in other steps
+	Total    int64  `json:"total"`
+
+	// The result of a rehearsal; see model.UpgradeReport.
+	Seconds     float64  `json:"seconds,omitempty"`
+	CopySeconds float64  `json:"copySeconds,omitempty"`
+	Notes       []string `json:"notes,omitempty"`
+	// Refused is set if the job is about to fail because pg_upgrade has, so that repeating it is pointless.
+	Refused bool `json:"refused,omitempty"`
+}
+
+type job struct {
+	Request
+	dir    string // working directory
+	report func(Update)
+}
+
+// Run carries out a request in the working directory.
+func Run(ctx context.Context, request Request, report func(Update)) error {
+	dir, err := os.Getwd()
+	if err != nil {
+		return err
+	}
+	j := &job{Request: request, dir: dir, report: report}
+	switch j.Action {
+	case Rehearse:
+		return j.rehearse(ctx)
+	case Prepare:
+		return j.prepare(ctx)
+	case Convert:
+		return j.convert(ctx)
+	}
+	return model.Errorf(model.CodeInvalid, "unknown action %.40q", j.Action)
+}
+
+// rehearse always links, so that it needs room for only one copy.
+func (j *job) rehearse(ctx context.Context) error {
+	sourceData := j.OldData
+	j.OldData, j.Link = filepath.Join(j.dir, "pgdata"), true
+	newData, began := j.OldData+".new", clock.SinceBoot()
+	if err := j.copySource(ctx, sourceData); err != nil {
+		return err
+	}
+	result := Update{CopySeconds: (clock.SinceBoot() - began).Seconds()}
+	j.report(Update{Progress: "running pg_upgrade on the copy"})
+	err := j.initdb(ctx, newData)
+	if began = clock.SinceBoot(); err == nil {
+		result.Notes, err = j.pgUpgrade(ctx, newData)
+	}
+	if err != nil {
+		j.report(Update{Refused: true})
+		return err
+	}
+	result.Seconds = (clock.SinceBoot() - began).Seconds()
+	j.report(result)
+	return nil
+}
+
+// copySource makes OldData a promoted and stopped copy of the source, which nothing else can reach. It shares the
+// blocks of sourceData, unless that is empty or the file system cannot.
+func (j *job) copySource(ctx context.Context, sourceData string) error {
+	request := backup.Request{
+		Action: backup.ActionCopy, Bin: j.OldBin, Parameters: j.OldParameters,
+		Conninfo: config.GoConninfo(j.Source), DataDir: sourceData,
+	}
+	err := os.Mkdir(j.OldData, 0o700)
+	if err == nil {
+		err = backup.RunIn(ctx, j.OldData, request, func(u backup.Update) {
+			j.report(Update{Progress: u.Progress, Done: u.Done, Total: u.Total})
+		})
+	}
+	if err != nil {
+		return fmt.Errorf("copy the instance: %s", model.Message(err))
+	}
+	return nil
+}
+
+// readyDir is the subdirectory of Request.Prepared that holds a complete, unused result of initdb.
+const readyDir = "ready"
+
+func (j *job) prepare(ctx context.Context) error {
+	partial, ready := filepath.Join(j.Prepared, "partial"), filepath.Join(j.Prepared, readyDir)
+	if err := errors.Join(os.RemoveAll(ready), os.RemoveAll(partial)); err != nil {
+		return err
+	}
+	if err := j.initdb(ctx, partial); err != nil {
+		return err
+	}
+	return os.Rename(partial, ready)
+}
+
+func (j *job) convert(ctx context.Context) error {
+	j.report(Update{Progress: "running pg_upgrade"})
+	taken := filepath.Join(j.Prepared, "taken")
+	var err error
+	if os.Rename(filepath.Join(j.Prepared, readyDir), taken) == nil {
+		err = moveEntries(taken, j.dir)
+	} else { // an earlier attempt was interrupted
+		err = j.initdb(ctx, j.dir)
+	}
+	mark := filepath.Join(j.dir, control.ConvertingFile)
+	if err == nil {
+		err = durable.WriteFile(mark, nil)
+	}
+	if err == nil {
+		_, err = j.pgUpgrade(ctx, j.dir)
+	}
+	if err == nil {
+		err = j.separateTablespaces()
+	}
+	if err == nil {
+		err = os.Remove(mark)
+	}
+	if err != nil {
+		return err
+	}
+	// Before it links, pg_upgrade renames pg_control so that the old instance cannot be started. It does not sync that.
+	return durable.SyncDirs(filepath.Join(j.OldData, "global"))
+}
+
+func moveEntries(from, to string) error {
+	entries, err := os.ReadDir(from)
+	for _, e := range entries {
+		err = errors.Join(err, os.Rename(filepath.Join(from, e.Name()), filepath.Join(to, e.Name())))
+	}
+	return err
+}

@@ -1,0 +1,75 @@
+package upgrade
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"syscall"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/pgctl/pgctl/internal/durable"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/provision/backup"
+)
+
+// separateTablespaces moves the upgraded tablespaces into the private directories of the new incarnation. pg_upgrade
+// leaves them beside the old ones, which belong to the old incarnation and move or vanish with it.
+func (j *job) separateTablespaces() error {
+	major, err := backup.MajorOf(j.dir)
+	links, _ := filepath.Glob(filepath.Join(j.dir, "pg_tblspc", "*")) // at worst, the pattern matches nothing
+	for _, link := range links {
+		err = errors.Join(err, j.separate(link, major))
+	}
+	return err
+}
+
+func (j *job) separate(link string, major int) error {
+	shared, err := os.Readlink(link)
+	if err != nil {
+		return err
+	}
+	names, _ := fs.Glob(os.DirFS(shared), fmt.Sprintf("PG_%d_*", major)) // well formed
+	if len(names) != 1 {
+		return fmt.Errorf("%s has %d directories for PostgreSQL %d instead of one", shared, len(names), major)
+	}
+	private := control.PrivateDir(control.DeclaredLocation(shared), j.Incarnation)
+	for _, step := range []func() error{
+		func() error { return os.RemoveAll(private) }, // of an interrupted attempt
+		func() error { return os.Mkdir(private, 0o700) },
+		func() error { return os.Rename(filepath.Join(shared, names[0]), filepath.Join(private, names[0])) },
+		func() error { return errors.Join(os.Remove(link), os.Symlink(private, link)) },
+	} {
+		if err := step(); err != nil {
+			return err
+		}
+	}
+	return durable.SyncDirs(shared, private, filepath.Dir(private), filepath.Dir(link))
+}
+
+// crowdedTablespaces describes those whose file system on this host has no room for a second copy. An upgrade keeps the
+// old files of the standbys, and of a primary without one.
+func crowdedTablespaces(ctx context.Context, conn *pgx.Conn) (obstacles []string, err error) {
+	var name, location string
+	var size int64
+	needed := map[syscall.Fsid]int64{}
+	rows, _ := conn.Query(ctx, `select spcname::text, pg_tablespace_location(oid), pg_tablespace_size(oid)
+		from pg_tablespace where oid >= 16384`)
+	_, err = pgx.ForEachRow(rows, []any{&name, &location, &size}, func() error {
+		var disk syscall.Statfs_t
+		if syscall.Statfs(location, &disk) != nil || disk.Blocks == 0 {
+			return nil //nolint:nilerr // the daemon may lack access, and some network file systems report no size
+		}
+		needed[disk.Fsid] += size + size/10
+		if free := int64(disk.Bavail) * disk.Bsize; free < needed[disk.Fsid] {
+			obstacles = append(obstacles, fmt.Sprintf("the disk of tablespace %q has %s free, and a second copy needs %s",
+				name, model.FormatBytes(free), model.FormatBytes(needed[disk.Fsid])))
+		}
+		return nil
+	})
+	return obstacles, err
+}
