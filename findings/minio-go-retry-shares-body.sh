@@ -4,7 +4,7 @@
 # Behavior: PutObject gives the same reader to every attempt, and rewinds it for a retry without waiting for net/http to
 # finish with it. If a service answers "503 Slow Down" before it has read the body, the first attempt's writer can
 # therefore still be inside Read when Seek is called. The race detector reports that even for a bytes.Reader that the
-# caller never touches. provision/backup gives each attempt its own reader.
+# caller never touches. backup gives each attempt its own reader.
 #
 # Output seen:
 #   rewound while an attempt was reading: true

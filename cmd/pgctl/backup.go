@@ -10,10 +10,10 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
+	"github.com/pgctl/pgctl/backup"
+	"github.com/pgctl/pgctl/backup/changes"
 	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/backup"
-	"github.com/pgctl/pgctl/provision/changes"
 	"github.com/pgctl/pgctl/system/process"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/pgctl/pgctl/provision/backup"
+	"github.com/pgctl/pgctl/backup"
 )
 
 func s3Flags() []cli.Flag {

@@ -10,8 +10,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/pgctl/pgctl/backup"
 	"github.com/pgctl/pgctl/node/features/backups"
-	"github.com/pgctl/pgctl/provision/backup"
 	manifests "github.com/pgctl/pgctl/provision/manifest"
 )
 

@@ -11,8 +11,8 @@ import (
 	"filippo.io/age"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/backup"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/backup"
 )
 
 func awaitInstallation(t *testing.T, health api.Level, want string) {

@@ -42,7 +42,7 @@ var rules = []rule{
 		paths: instanceControl,
 		// Host setup compares clocks and issues certificates. Backups are dated, to be compared with commit times.
 		// A client checks the expiry of its token.
-		except:   []string{"provision/host/", "provision/fleet/", "provision/backup/", "provision/contexts/"},
+		except:   []string{"provision/host/", "provision/fleet/", "backup/", "provision/contexts/"},
 		violates: func(n ast.Node) bool { return selectsTime(n, "Now", "Since", "Until") },
 		advice:   "use the injected clock, which cannot be set and includes suspended time",
 		good:     []string{"var _ = time.NewTimer(d)"},

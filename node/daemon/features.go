@@ -10,6 +10,7 @@ import (
 	"os"
 	"time"
 
+	"github.com/pgctl/pgctl/backup/datacopy"
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/discovery/dns"
@@ -33,7 +34,6 @@ import (
 	"github.com/pgctl/pgctl/pamoauth"
 	"github.com/pgctl/pgctl/postgres/pooler"
 	"github.com/pgctl/pgctl/postgres/source"
-	"github.com/pgctl/pgctl/provision/datacopy"
 	"github.com/pgctl/pgctl/system/systemd"
 	"github.com/pgctl/pgctl/system/volume"
 )

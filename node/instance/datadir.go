@@ -13,10 +13,10 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/pgctl/pgctl/backup"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
-	"github.com/pgctl/pgctl/provision/backup"
 )
 
 // dataDir tracks whether the incarnation has a usable data directory, and the base backup that creates it.

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/pgctl/pgctl/provision/backup"
+	"github.com/pgctl/pgctl/backup"
 	"github.com/pgctl/pgctl/system/process"
 )
 

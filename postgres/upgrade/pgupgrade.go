@@ -14,8 +14,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/pgctl/pgctl/backup"
 	"github.com/pgctl/pgctl/postgres/config"
-	"github.com/pgctl/pgctl/provision/backup"
 )
 
 var (

@@ -12,8 +12,8 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
+	"github.com/pgctl/pgctl/backup"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/backup"
 )
 
 // WriteKit writes a server's answer to path, with the files that Up has saved next to the CA certificate at caPath, and

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pgctl/pgctl/backup"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/backup"
 )
 
 // choice is the series and the backup from which a target is restored.

@@ -5,9 +5,9 @@ import (
 	"context"
 	"time"
 
+	"github.com/pgctl/pgctl/backup"
 	"github.com/pgctl/pgctl/model/settings"
 	"github.com/pgctl/pgctl/postgres/control"
-	"github.com/pgctl/pgctl/provision/backup"
 	"github.com/pgctl/pgctl/provision/manifest"
 )
 

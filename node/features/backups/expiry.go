@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pgctl/pgctl/backup"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/service"
-	"github.com/pgctl/pgctl/provision/backup"
 	"github.com/pgctl/pgctl/raftstore"
 	"github.com/pgctl/pgctl/system/process"
 )

@@ -9,10 +9,10 @@ import (
 	"unicode"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/backup"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/settings"
 	"github.com/pgctl/pgctl/node/secrets"
-	"github.com/pgctl/pgctl/provision/backup"
 	"github.com/pgctl/pgctl/raftstore"
 )
 

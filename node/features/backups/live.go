@@ -4,10 +4,10 @@ import (
 	"context"
 	"sync"
 
+	"github.com/pgctl/pgctl/backup"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/control"
-	"github.com/pgctl/pgctl/provision/backup"
 	"github.com/pgctl/pgctl/raftstore"
 )
 

@@ -11,14 +11,14 @@ import (
 	"unicode"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/backup"
+	"github.com/pgctl/pgctl/backup/objectcopy"
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/operations"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/postgres/control"
-	"github.com/pgctl/pgctl/provision/backup"
-	"github.com/pgctl/pgctl/provision/objectcopy"
 	"github.com/pgctl/pgctl/raftstore"
 )
 

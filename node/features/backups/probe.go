@@ -6,10 +6,10 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pgctl/pgctl/backup"
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/secrets"
-	"github.com/pgctl/pgctl/provision/backup"
 )
 
 const (

@@ -14,10 +14,10 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
+	"github.com/pgctl/pgctl/backup"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/names"
 	"github.com/pgctl/pgctl/node/secrets"
-	"github.com/pgctl/pgctl/provision/backup"
 )
 
 // Outcome is what Recover did about one item of a snapshot.

@@ -8,9 +8,9 @@ import (
 	"strings"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/backup"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/settings"
-	"github.com/pgctl/pgctl/provision/backup"
 )
 
 // recoveredFrom is the snapshot that was the newest of a lost installation when this one was recovered from it.

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pgctl/pgctl/backup"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/settings"
-	"github.com/pgctl/pgctl/provision/backup"
 	"github.com/pgctl/pgctl/provision/manifest"
 	"github.com/pgctl/pgctl/raftstore"
 )

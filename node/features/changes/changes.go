@@ -15,6 +15,7 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/pgview"
+	"github.com/pgctl/pgctl/backup/changes"
 	"github.com/pgctl/pgctl/internal/share"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/peer"
@@ -22,7 +23,6 @@ import (
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/postgres/archive"
 	"github.com/pgctl/pgctl/postgres/control"
-	"github.com/pgctl/pgctl/provision/changes"
 	"github.com/pgctl/pgctl/raftstore"
 )
 

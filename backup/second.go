@@ -15,10 +15,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pgctl/pgctl/backup/datacopy"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/archive"
 	"github.com/pgctl/pgctl/postgres/control"
-	"github.com/pgctl/pgctl/provision/datacopy"
 )
 
 // A cluster's two repositories have backups of their own, and the same WAL. Nothing that works on one may wait long for

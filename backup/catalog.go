@@ -11,10 +11,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pgctl/pgctl/backup/datacopy"
 	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/archive"
-	"github.com/pgctl/pgctl/provision/datacopy"
 )
 
 const (

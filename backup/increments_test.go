@@ -20,8 +20,8 @@ import (
 
 	"filippo.io/age"
 
+	"github.com/pgctl/pgctl/backup/datacopy"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/datacopy"
 )
 
 // store backs up a directory of random files, without PostgreSQL.

@@ -35,9 +35,9 @@ import (
 	"filippo.io/age"
 	"github.com/klauspost/compress/zstd"
 
+	"github.com/pgctl/pgctl/backup/datacopy"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/archive"
-	"github.com/pgctl/pgctl/provision/datacopy"
 )
 
 // Access is the location of a repository together with the secrets that open it.

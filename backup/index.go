@@ -14,8 +14,8 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/pgctl/pgctl/backup/datacopy"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/datacopy"
 )
 
 const (

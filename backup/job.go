@@ -11,8 +11,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pgctl/pgctl/backup/objectcopy"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/objectcopy"
 )
 
 // Action is the kind of a Request.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
-	"github.com/pgctl/pgctl/provision/datacopy"
+	"github.com/pgctl/pgctl/backup/datacopy"
 )
 
 // storer stores the batches of one backup. It is safe for concurrent use.

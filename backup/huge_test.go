@@ -12,8 +12,8 @@ import (
 
 	"github.com/prometheus/procfs"
 
+	"github.com/pgctl/pgctl/backup/datacopy"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/datacopy"
 )
 
 // BenchmarkHugeCatalog reports the memory of what a backup of 5 TB does with the one before: it loads the index, stores

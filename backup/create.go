@@ -12,10 +12,10 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/pgctl/pgctl/backup/datacopy"
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/archive"
-	"github.com/pgctl/pgctl/provision/datacopy"
 )
 
 // archiveTimeout is how long a finished backup waits for the next of its segments to be archived.

@@ -11,10 +11,10 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/pgctl/pgctl/backup/datacopy"
 	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/archive"
-	"github.com/pgctl/pgctl/provision/datacopy"
 )
 
 // Extraction asks for a backup as a plain data directory, which needs neither pgctl nor the repository to start.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
-	"github.com/pgctl/pgctl/provision/datacopy"
+	"github.com/pgctl/pgctl/backup/datacopy"
 )
 
 // A survey reads whole packs, and the longer it takes, the later the next one finds a missing file.

@@ -17,7 +17,7 @@ import (
 	"filippo.io/age"
 	"github.com/klauspost/compress/zstd"
 
-	"github.com/pgctl/pgctl/provision/datacopy"
+	"github.com/pgctl/pgctl/backup/datacopy"
 )
 
 const (

@@ -18,10 +18,10 @@ import (
 	"github.com/jackc/pgx/v5"
 	"golang.org/x/sys/unix"
 
+	"github.com/pgctl/pgctl/backup/datacopy"
+	"github.com/pgctl/pgctl/backup/objectcopy"
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/datacopy"
-	"github.com/pgctl/pgctl/provision/objectcopy"
 )
 
 // ReadFiles returns the content of those files of a backup for which want returns true, by their paths. want is called
