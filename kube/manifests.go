@@ -9,7 +9,7 @@ import (
 
 	"sigs.k8s.io/yaml"
 
-	"github.com/pgctl/pgctl/provision/manifest"
+	"github.com/pgctl/pgctl/manifest"
 )
 
 //go:embed manifests.yaml.tmpl

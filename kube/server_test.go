@@ -17,8 +17,8 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/internal/kubetest"
 	"github.com/pgctl/pgctl/lab/harness"
+	"github.com/pgctl/pgctl/manifest"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/manifest"
 )
 
 // TestAPIServer shares one API server among its parts, which run under the printed RBAC rules. TestKubernetes in

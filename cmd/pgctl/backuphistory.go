@@ -10,8 +10,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/pgctl/pgctl/api"
+	manifests "github.com/pgctl/pgctl/manifest"
 	"github.com/pgctl/pgctl/model"
-	manifests "github.com/pgctl/pgctl/provision/manifest"
 )
 
 func pruneBackupsCommand() *cli.Command {

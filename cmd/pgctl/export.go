@@ -15,9 +15,9 @@ import (
 
 	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/kube"
+	manifests "github.com/pgctl/pgctl/manifest"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/names"
-	manifests "github.com/pgctl/pgctl/provision/manifest"
 )
 
 func exportCommand() *cli.Command {

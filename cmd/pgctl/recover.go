@@ -11,8 +11,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/pgctl/pgctl/backup"
+	manifests "github.com/pgctl/pgctl/manifest"
 	"github.com/pgctl/pgctl/node/features/backups"
-	manifests "github.com/pgctl/pgctl/provision/manifest"
 )
 
 func recoverBackupsCommand() *cli.Command {

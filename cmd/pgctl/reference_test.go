@@ -14,8 +14,8 @@ import (
 	"github.com/urfave/cli/v2"
 	"sigs.k8s.io/yaml"
 
+	manifests "github.com/pgctl/pgctl/manifest"
 	"github.com/pgctl/pgctl/node/features"
-	manifests "github.com/pgctl/pgctl/provision/manifest"
 )
 
 // TestReference checks that docs/reference is what the code declares, or writes it with -update. The generator is a

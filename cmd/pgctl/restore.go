@@ -11,8 +11,8 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
+	manifests "github.com/pgctl/pgctl/manifest"
 	"github.com/pgctl/pgctl/model"
-	manifests "github.com/pgctl/pgctl/provision/manifest"
 )
 
 func restoreCommand() *cli.Command {

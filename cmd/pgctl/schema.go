@@ -5,7 +5,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	manifests "github.com/pgctl/pgctl/provision/manifest"
+	manifests "github.com/pgctl/pgctl/manifest"
 )
 
 func schemaCommand() *cli.Command {

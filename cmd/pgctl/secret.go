@@ -11,8 +11,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/pgctl/pgctl/api"
+	manifests "github.com/pgctl/pgctl/manifest"
 	"github.com/pgctl/pgctl/model"
-	manifests "github.com/pgctl/pgctl/provision/manifest"
 )
 
 func secretCommand() *cli.Command {

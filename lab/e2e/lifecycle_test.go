@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/pgctl/pgctl/api"
-	manifests "github.com/pgctl/pgctl/provision/manifest"
+	manifests "github.com/pgctl/pgctl/manifest"
 )
 
 // Data survives stop and start, and delete and undelete. A purge removes it from every host, including one

@@ -8,9 +8,9 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/pgctl/pgctl/manifest"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/server"
-	"github.com/pgctl/pgctl/provision/manifest"
 )
 
 // parseTimeout limits the parameter validation for one manifest file.

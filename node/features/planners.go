@@ -3,6 +3,7 @@ package features
 import (
 	"slices"
 
+	"github.com/pgctl/pgctl/manifest"
 	"github.com/pgctl/pgctl/node/backend"
 	"github.com/pgctl/pgctl/node/features/backups"
 	"github.com/pgctl/pgctl/node/features/copies"
@@ -11,7 +12,6 @@ import (
 	"github.com/pgctl/pgctl/node/features/migrations"
 	"github.com/pgctl/pgctl/node/features/subscriptions"
 	"github.com/pgctl/pgctl/node/features/upgrades"
-	"github.com/pgctl/pgctl/provision/manifest"
 )
 
 // Planners returns the checks that features add to the plan of a cluster, in the order in which they run.

@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/backup"
+	"github.com/pgctl/pgctl/manifest"
 	"github.com/pgctl/pgctl/model/settings"
 	"github.com/pgctl/pgctl/postgres/control"
-	"github.com/pgctl/pgctl/provision/manifest"
 )
 
 // The defaults for manifests with spec.enableLogicalBackup, under the operator's names.

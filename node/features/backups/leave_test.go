@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgctl/pgctl/manifest"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/manifest"
 )
 
 func TestReviewWAL(t *testing.T) {

@@ -8,10 +8,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pgctl/pgctl/manifest"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/settings"
 	"github.com/pgctl/pgctl/postgres/tuning"
-	"github.com/pgctl/pgctl/provision/manifest"
 )
 
 var (

@@ -7,10 +7,10 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/pgctl/pgctl/manifest"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/features/gitsync/fetch"
 	"github.com/pgctl/pgctl/postgres/config"
-	"github.com/pgctl/pgctl/provision/manifest"
 )
 
 // maxObjects limits the clusters and teams of one source, whose names are stored in its status.

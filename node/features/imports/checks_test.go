@@ -7,9 +7,9 @@ import (
 	"testing"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/manifest"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/source"
-	"github.com/pgctl/pgctl/provision/manifest"
 )
 
 func goodSurvey() source.Survey {

@@ -10,10 +10,10 @@ import (
 	"strings"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/manifest"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/source"
-	"github.com/pgctl/pgctl/provision/manifest"
 )
 
 // deriveCluster returns a standby cluster that is configured like the source. It declares no roles or databases, so

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/internal/untrusted"
-	"github.com/pgctl/pgctl/provision/manifest"
+	"github.com/pgctl/pgctl/manifest"
 	"github.com/pgctl/pgctl/raftstore"
 )
 

@@ -9,16 +9,16 @@ import (
 	"testing"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/manifest"
 	"github.com/pgctl/pgctl/model/settings"
 	"github.com/pgctl/pgctl/node/apitest"
 	"github.com/pgctl/pgctl/node/features/ui"
 	"github.com/pgctl/pgctl/node/server"
-	"github.com/pgctl/pgctl/provision/manifest"
 )
 
 // exampleManifests returns the normalized clusters of the manifest parser's valid examples, as YAML by name.
 func exampleManifests(t *testing.T) map[string]string {
-	files, err := filepath.Glob("../../../provision/manifest/testdata/good/*.yaml")
+	files, err := filepath.Glob("../../../manifest/testdata/good/*.yaml")
 	must(t, err)
 	all := map[string]string{}
 	for _, file := range files {

@@ -6,9 +6,9 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/manifest"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/server"
-	"github.com/pgctl/pgctl/provision/manifest"
 )
 
 // Routes returns the route that converts manifests to JSON, which spares the console a YAML parser.

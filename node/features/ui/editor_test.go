@@ -7,8 +7,8 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/pgctl/pgctl/lab/browser"
+	"github.com/pgctl/pgctl/manifest"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/manifest"
 )
 
 // checkYAMLWriter checks that the YAML which the editor writes means the same as the manifest that it has loaded.

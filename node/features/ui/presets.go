@@ -4,8 +4,8 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/pgctl/pgctl/manifest"
 	"github.com/pgctl/pgctl/model/settings"
-	"github.com/pgctl/pgctl/provision/manifest"
 )
 
 // A sizePreset is a choice of resources per instance in the console's form. The quantities are those of a manifest.

@@ -13,8 +13,8 @@ import (
 
 	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/internal/durable"
+	"github.com/pgctl/pgctl/manifest"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/provision/manifest"
 )
 
 const progressInterval = 2 * time.Second

@@ -14,7 +14,7 @@ import (
 	"github.com/go-git/go-git/v5/plumbing/object"
 
 	"github.com/pgctl/pgctl/internal/untrusted"
-	"github.com/pgctl/pgctl/provision/manifest"
+	"github.com/pgctl/pgctl/manifest"
 )
 
 // Limits on the directory that holds the manifests.

@@ -104,7 +104,7 @@ func TestBad(t *testing.T) {
 }
 
 func TestExamples(t *testing.T) {
-	for _, path := range inputs(t, "../../examples/*.yaml") {
+	for _, path := range inputs(t, "../examples/*.yaml") {
 		if filepath.Base(path) == "hosts.yaml" {
 			continue // a host list, not a manifest
 		}
@@ -122,7 +122,7 @@ func TestExamples(t *testing.T) {
 
 // The generated reference has the fields, but not these values.
 func TestDocumented(t *testing.T) {
-	text := string(read(t, "../../docs/manifest.md"))
+	text := string(read(t, "../docs/manifest.md"))
 	known := append(append(append([]string{}, userFlags...), initdbOptions...), versions...)
 	for _, name := range known {
 		if !strings.Contains(text, "`"+name+"`") {
@@ -244,7 +244,7 @@ func TestHostile(t *testing.T) {
 }
 
 func FuzzParse(f *testing.F) {
-	for _, pattern := range []string{"testdata/good/*", "testdata/bad/*", "../../examples/*.yaml"} {
+	for _, pattern := range []string{"testdata/good/*", "testdata/bad/*", "../examples/*.yaml"} {
 		paths, _ := filepath.Glob(pattern)
 		for _, path := range paths {
 			data, err := os.ReadFile(path)
