@@ -61,7 +61,8 @@ func describeBackups(c *model.Cluster, windows []model.RecoveryWindow, unverifie
 // checkBackups reports a backup or restore drill that has failed, until one succeeds.
 func (h *healthChecker) checkBackups() {
 	defer h.refer(runbookBackup, len(h.problems))
-	state, name := h.Cluster.BackupState(), h.Cluster.Name
+	state := h.Cluster.BackupState()
+	name := h.Cluster.Name
 	if h.checkWindow(); state.Second {
 		name += " --second"
 	}

@@ -89,7 +89,8 @@ func ParseDSNRequest(query url.Values) (r DSNRequest, err error) {
 		if !query.Has(key) {
 			continue
 		}
-		if *value, err = strconv.ParseBool(query.Get(key)); err != nil {
+		*value, err = strconv.ParseBool(query.Get(key))
+		if err != nil {
 			return r, model.Errorf(model.CodeInvalid, "must be true or false").At(key)
 		}
 	}

@@ -21,7 +21,8 @@ func ParseDuration(text, field string) (time.Duration, error) {
 		if m[2] == "w" {
 			unit *= 7
 		}
-		days, rest = days+time.Duration(n)*unit, m[3]
+		days = days + time.Duration(n)*unit
+		rest = m[3]
 	}
 	if rest == "" && text != "" {
 		return days, nil

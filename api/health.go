@@ -48,7 +48,8 @@ func Health(v HealthView) ClusterStatus {
 	var primary model.Incarnation
 	if l := v.Leadership; l != nil {
 		primary = l.Primary
-		status.Epoch, status.Phase = l.Epoch, l.Phase
+		status.Epoch = l.Epoch
+		status.Phase = l.Phase
 		status.Primary, status.Windows = h.name(l.Primary), Windows(v.Cluster, l.Primary, v.Live)
 		status.SecondWindows = Windows(v.Cluster.For(true), l.Primary, v.Live)
 	}
@@ -57,34 +58,42 @@ func Health(v HealthView) ClusterStatus {
 	if text := describeBackups(second, status.SecondWindows, Unverified(second, primary, v.Live)); text != "" {
 		status.Backups += "; " + inSecond + text
 	}
-	status.Maintenance, status.Operations = h.plannedWork(), v.Operations
+	status.Maintenance = h.plannedWork()
+	status.Operations = v.Operations
 	status.UpgradeCanceled = v.Cluster.Upgrade.In(model.UpgradeCanceled)
 	switch {
 	case v.Cluster.Deleted != nil:
 		left := FormatDuration(v.Cluster.Deleted.Keep - v.Cluster.Deleted.Kept.Truncate(time.Hour))
-		status.Health, status.Deleted = LevelStopped, true
+		status.Health = LevelStopped
+		status.Deleted = true
 		status.Summary = "deleted; the data is kept for " + left + " more; pgctl undelete " + v.Cluster.Name +
 			" restores it"
 		h.checkStopped()
 		h.checkLastWAL()
 	case v.Cluster.Spec.Instances == 0:
-		status.Health, status.Summary = LevelStopped, "stopped: numberOfInstances is 0; the data is kept"
+		status.Health = LevelStopped
+		status.Summary = "stopped: numberOfInstances is 0; the data is kept"
 		h.checkStopped()
 		h.checkLastWAL()
 	default:
 		h.checkAll()
-		status.Health, status.Summary = LevelHealthy, h.healthySummary()
+		status.Health = LevelHealthy
+		status.Summary = h.healthySummary()
 	}
 	h.checkUnarchived()
 	h.refer(runbookGeneral, 0)
 	slices.SortStableFunc(h.problems, func(a, b Problem) int {
 		return cmp.Compare(b.Level.severity(), a.Level.severity())
 	})
-	status.Volumes, status.Slots = h.describeVolumes(), h.describeSlots()
-	status.PubSub, status.Collations = h.describePubSub(), h.describeCollations()
-	status.Problems, status.Notes = append([]Problem{}, h.problems...), h.notes()
+	status.Volumes = h.describeVolumes()
+	status.Slots = h.describeSlots()
+	status.PubSub = h.describePubSub()
+	status.Collations = h.describeCollations()
+	status.Problems = append([]Problem{}, h.problems...)
+	status.Notes = h.notes()
 	if len(h.problems) > 0 {
-		status.Health, status.Summary = h.problems[0].Level, h.problems[0].Message
+		status.Health = h.problems[0].Level
+		status.Summary = h.problems[0].Message
 	}
 	return status
 }
@@ -210,15 +219,19 @@ func (h *healthChecker) checkBootstrapping() {
 		p.Message = "the cluster is being restored"
 	}
 	if i, ok := h.instance(h.Leadership.Primary); ok {
-		p.Instance, p.Host, p.Reason = i.Name, i.Host, "the first instance is not ready"
+		p.Instance = i.Name
+		p.Host = i.Host
+		p.Reason = "the first instance is not ready"
 		if live := h.live[i.Incarnation]; live.Activity != "" {
 			p.Reason = live.Activity
 		}
 		if text, failed := h.failure(i); failed {
-			p.Reason, p.Hint = text, "check host "+i.Host+"; another host is chosen if it stays down"
+			p.Reason = text
+			p.Hint = "check host " + i.Host + "; another host is chosen if it stays down"
 		}
 		if live := h.live[i.Incarnation]; live.LastError != "" && !h.unreachable(i.Incarnation) {
-			p.Reason, p.Hint = live.LastError, "correct the manifest, or fix the cause on host "+i.Host
+			p.Reason = live.LastError
+			p.Hint = "correct the manifest, or fix the cause on host " + i.Host
 		}
 	}
 	p.Level = h.notWritable(p.Hint != "")
@@ -270,14 +283,19 @@ func (h *healthChecker) checkPrimary(primary *model.Instance) {
 	switch {
 	case failed && h.unreachable(primary.Incarnation) && len(streaming) > 0 && len(streaming) >= rule.Acks:
 		// Standbys are still streaming, so only the daemon is down.
-		p.Level, p.Message = LevelDegraded, "the primary's daemon is unreachable, but PostgreSQL is still running"
-		p.Reason, p.Hint, p.Runbook = text, "start pgctl on host "+primary.Host, runbookHost
+		p.Level = LevelDegraded
+		p.Message = "the primary's daemon is unreachable, but PostgreSQL is still running"
+		p.Reason = text
+		p.Hint = "start pgctl on host " + primary.Host
+		p.Runbook = runbookHost
 	case live.DiskFull && !h.unreachable(primary.Incarnation):
-		p.Message, p.Runbook = "the disk of primary "+primary.Name+" is full", runbookDisk
+		p.Message = "the disk of primary " + primary.Name + " is full"
+		p.Runbook = runbookDisk
 		p.Reason = "writes that need disk space fail until another instance can take over"
 		p.Hint = "free disk space on host " + primary.Host + "; writes then resume automatically"
 	case failed:
-		p.Message, p.Reason = "primary "+primary.Name+" is unavailable", text
+		p.Message = "primary " + primary.Name + " is unavailable"
+		p.Reason = text
 		p.WaitingFor, p.Hint = h.failoverAdvice(primary)
 	case !live.Open && !h.Leadership.Serving:
 		p.Level = h.notWritable(h.Unplaced != "" || slices.ContainsFunc(h.Instances, func(i *model.Instance) bool {
@@ -287,7 +305,8 @@ func (h *healthChecker) checkPrimary(primary *model.Instance) {
 		p.Message = "the new cluster is waiting for its standbys"
 		p.Reason = fmt.Sprintf("connections are allowed once %s", standbysCaughtUp(h.Cluster.Spec.Acks()))
 		if h.Cluster.Spec.Instances == 1 {
-			p.Message, p.Reason = "the new cluster is about to accept connections", ""
+			p.Message = "the new cluster is about to accept connections"
+			p.Reason = ""
 		}
 		p.WaitingFor = h.refsExcept(primary.Incarnation)
 	case !live.Open:
@@ -297,9 +316,12 @@ func (h *healthChecker) checkPrimary(primary *model.Instance) {
 	case live.State != StateRunning && primary.Restart != live.Restarted:
 		p.Message = "primary " + primary.Name + " is restarting"
 	case live.State != StateRunning:
-		p.Level, p.Message, p.Reason = LevelDegraded, "primary "+primary.Name+" is not responding", live.Activity
+		p.Level = LevelDegraded
+		p.Message = "primary " + primary.Name + " is not responding"
+		p.Reason = live.Activity
 	case rule.Acks > len(streaming):
-		p.Message, p.Runbook = "commits are blocked", runbookStandby
+		p.Message = "commits are blocked"
+		p.Runbook = runbookStandby
 		p.Reason = fmt.Sprintf("%s must acknowledge, and %d of %s are streaming",
 			countStandbys(rule.Acks), len(streaming), h.names(rule.Standbys))
 		p.WaitingFor = h.refs(without(rule.Standbys, streaming)...)
@@ -310,9 +332,12 @@ func (h *healthChecker) checkPrimary(primary *model.Instance) {
 			p.Hint = "check host " + primary.Host + " and its network; a failed primary is replaced within seconds"
 		}
 	case live.GuardError != "":
-		p.Level, p.Message = LevelDegraded, "no guard is watching primary "+primary.Name
+		p.Level = LevelDegraded
+		p.Message = "no guard is watching primary " + primary.Name
 		p.Reason = live.GuardError + "; if the daemon hangs, PostgreSQL is not stopped when its lease expires"
-		p.Hint, p.Concern, p.Runbook = "start pgctl-guard on host "+primary.Host, ConcernOther, runbookGuard
+		p.Hint = "start pgctl-guard on host " + primary.Host
+		p.Concern = ConcernOther
+		p.Runbook = runbookGuard
 	default:
 		return
 	}
@@ -365,7 +390,8 @@ func (h *healthChecker) checkVacuum(primary *model.Instance) {
 // checkRedundancy compares the number of synchronous standbys with the spec.
 func (h *healthChecker) checkRedundancy(primary *model.Instance) {
 	defer h.refer(runbookStandby, len(h.problems))
-	l, desired := h.Leadership, h.Cluster.Spec.Acks()
+	l := h.Leadership
+	desired := h.Cluster.Spec.Acks()
 	if h.Cluster.Spec.Durability.AcrossDataCenters {
 		desired = max(l.Rule.Acks, min(desired, 1)) // the exact number depends on the primary's data center
 	}

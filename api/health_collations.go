@@ -25,8 +25,10 @@ func (h *healthChecker) describeCollations() (all []CollationStatus) {
 // checkCollations reports an instance unless its indexes are known to be right for its host's libraries.
 func (h *healthChecker) checkCollations(i *model.Instance) {
 	defer h.refer(runbookCollations, len(h.problems))
-	live, l := h.live[i.Incarnation], h.Leadership
-	r, primary := live.Collations, h.live[l.Primary].Collations
+	live := h.live[i.Incarnation]
+	l := h.Leadership
+	r := live.Collations
+	primary := h.live[l.Primary].Collations
 	if l.Phase != model.Steady || i.Desired != model.DesiredRunning || h.unreachable(i.Incarnation) {
 		return
 	}
@@ -37,20 +39,24 @@ func (h *healthChecker) checkCollations(i *model.Instance) {
 	}
 	switch {
 	case i.Incarnation == l.Primary && r.Unknown && live.State == StateRunning:
-		p.Message, p.Reason = "the collation versions of primary "+i.Name+" are not known yet", ""
+		p.Message = "the collation versions of primary " + i.Name + " are not known yet"
+		p.Reason = ""
 	case !r.Mismatch:
 		return
 	case i.Incarnation == l.Primary:
 		p.Message = "queries on primary " + i.Name + " can miss rows until its indexes are checked and rebuilt"
-		p.Hint, p.NeedsOperator = cmp.Or(r.Error, "wait; it does so without blocking writes"), r.Error != ""
+		p.Hint = cmp.Or(r.Error, "wait; it does so without blocking writes")
+		p.NeedsOperator = r.Error != ""
 	case primary.Mismatch && !r.DiffersFrom(&primary): // the primary's work repairs it too
 		return
 	case r.Constraints > 0:
 		p.Message = "queries on " + i.Name + " can miss rows, and as primary it could admit duplicates"
-		p.Hint, p.NeedsOperator = fmt.Sprintf("replace its host; or stop the writes to the tables with these constraints, "+
-			"and run pgctl switchover %s --to %s --allow-collation-change", h.Cluster.Name, i.Name), true
+		p.Hint = fmt.Sprintf("replace its host; or stop the writes to the tables with these constraints, "+
+			"and run pgctl switchover %s --to %s --allow-collation-change", h.Cluster.Name, i.Name)
+		p.NeedsOperator = true
 	case !r.Checked:
-		p.Message, p.Hint = i.Name+" is checking its indexes", cmp.Or(r.Error, "wait; a switchover to it needs the result")
+		p.Message = i.Name + " is checking its indexes"
+		p.Hint = cmp.Or(r.Error, "wait; a switchover to it needs the result")
 	case r.Rebuild > 0:
 		p.Message = "queries on " + i.Name + " can miss rows"
 		p.Hint = "give all hosts the same operating system; an instance rebuilds these indexes when it becomes primary"

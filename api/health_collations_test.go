@@ -11,11 +11,13 @@ import (
 
 func TestHealthOfCollations(t *testing.T) {
 	type report = model.CollationReport
-	old, unchecked := report{Libraries: "libc 2.36"}, report{Libraries: "libc 2.41", Mismatch: true}
+	old := report{Libraries: "libc 2.36"}
+	unchecked := report{Libraries: "libc 2.41", Mismatch: true}
 	clean := unchecked
 	clean.Checked = true
 	wrong := clean
-	wrong.Rebuild, wrong.Indexes = 1, "app.public.by_name"
+	wrong.Rebuild = 1
+	wrong.Indexes = "app.public.by_name"
 	unique := wrong
 	unique.Constraints = 1
 	for name, c := range map[string]struct {

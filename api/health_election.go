@@ -16,7 +16,8 @@ func (h *healthChecker) checkRecruiting() {
 	l := h.Leadership
 	p := Problem{Level: LevelDown, Message: "the cluster has no primary", Reason: "an election is in progress"}
 	if l.Switchover != nil && !h.unreachable(l.Switchover.To) {
-		p.Message, p.WaitingFor = "a switchover to "+h.name(l.Switchover.To)+" is in progress", h.refs(l.Switchover.To)
+		p.Message = "a switchover to " + h.name(l.Switchover.To) + " is in progress"
+		p.WaitingFor = h.refs(l.Switchover.To)
 	}
 	if c := l.CatchUp; c != nil && !c.Abandoned {
 		p.Reason = h.name(c.Incarnation) + " is fetching WAL from " + h.name(c.From) + " before promotion"
@@ -27,7 +28,9 @@ func (h *healthChecker) checkRecruiting() {
 		return
 	}
 	if reason, waitingFor := h.electionBlocker(h.available("")); reason != "" {
-		p.Message, p.Reason, p.WaitingFor = "the cluster has no primary and cannot elect one", reason, waitingFor
+		p.Message = "the cluster has no primary and cannot elect one"
+		p.Reason = reason
+		p.WaitingFor = waitingFor
 		p.Hint = h.recoveryHint(waitingFor)
 	}
 	h.add(p)
@@ -52,7 +55,8 @@ func (h *healthChecker) checkPromoting() {
 		p.Reason = live.Activity
 	}
 	if text, failed := h.failure(i); failed {
-		p.Reason, p.Hint = text, "another instance is elected within seconds if enough are reachable"
+		p.Reason = text
+		p.Hint = "another instance is elected within seconds if enough are reachable"
 	}
 	history := h.Leadership.History
 	if n := len(history); n > 1 && history[n-2].State == model.TimelineFailed && history[n-2].Primary == i.Incarnation {
@@ -73,7 +77,9 @@ func (h *healthChecker) checkUnknown() {
 	}
 	for _, incarnation := range h.available("") {
 		if live := h.live[incarnation]; live.Role == RolePrimary && live.Open {
-			p.Level, p.Instance, p.Host = LevelDegraded, h.name(incarnation), live.Host
+			p.Level = LevelDegraded
+			p.Instance = h.name(incarnation)
+			p.Host = live.Host
 			p.Message = p.Instance + " is running as primary, but its leadership is not confirmed"
 			p.Hint = fmt.Sprintf("it is confirmed automatically once its standbys respond, "+
 				"unless it has seen changes that the restored state lacks; "+
@@ -100,23 +106,29 @@ func (h *healthChecker) checkStandby(i *model.Instance) {
 	text, failed := h.failure(i)
 	switch {
 	case failed:
-		p.Message, p.Reason = i.Name+" is unavailable", text
+		p.Message = i.Name + " is unavailable"
+		p.Reason = text
 		p.Hint = "see pgctl events " + h.Cluster.Name
 		if h.unreachable(i.Incarnation) {
-			p.Hint, p.SilentHost, p.Runbook = "start host "+i.Host+" or its pgctl daemon", reported, runbookHost
+			p.Hint = "start host " + i.Host + " or its pgctl daemon"
+			p.SilentHost = reported
+			p.Runbook = runbookHost
 			p.Reason = strings.TrimSuffix(p.Reason+"; "+h.Outlook[i.Name], "; ")
 		}
 	case live.DiskFull:
-		p.Message, p.Runbook = "the disk of "+i.Name+" is full", runbookDisk
+		p.Message = "the disk of " + i.Name + " is full"
+		p.Runbook = runbookDisk
 		p.Reason = "it cannot be a synchronous standby or be promoted"
 		p.Hint = "free disk space on host " + i.Host
 	case live.State == StateCreating || live.State == StateStarting:
-		p.Message, p.Reason = i.Name+" is not ready yet", live.Activity
+		p.Message = i.Name + " is not ready yet"
+		p.Reason = live.Activity
 		if live.LastError != "" {
 			p.Reason = strings.TrimPrefix(p.Reason+"; the last attempt failed: "+live.LastError, "; ")
 		}
 	case h.Leadership.Phase == model.Steady && !live.Streaming && !h.unreachable(h.Leadership.Primary):
-		p.Message, p.Reason = i.Name+" is not streaming from the primary", live.Activity
+		p.Message = i.Name + " is not streaming from the primary"
+		p.Reason = live.Activity
 	default:
 		return
 	}
@@ -136,8 +148,10 @@ func (h *healthChecker) checkReplay(i *model.Instance) {
 		Hint: "look for a long query on it that conflicts with recovery, or for a slow disk on host " + i.Host,
 	}
 	if live.ReplayPaused {
-		p.Message, p.Reason = "WAL replay is paused on "+i.Name, "it is not among the replica endpoints"
-		p.Hint, p.NeedsOperator = "run SELECT pg_wal_replay_resume() on "+i.Name, true
+		p.Message = "WAL replay is paused on " + i.Name
+		p.Reason = "it is not among the replica endpoints"
+		p.Hint = "run SELECT pg_wal_replay_resume() on " + i.Name
+		p.NeedsOperator = true
 	}
 	if live.LagBytes != nil && *live.LagBytes > 0 {
 		p.Reason += "; " + model.FormatBytes(*live.LagBytes) + " are not replayed"
@@ -264,11 +278,13 @@ func (h *healthChecker) recoveryHint(refs []InstanceRef) string {
 // mostAdvanced returns the name of the available instance with the highest WAL position, or the placeholder
 // "INSTANCE".
 func (h *healthChecker) mostAdvanced() string {
-	name, best := "INSTANCE", model.Position{}
+	name := "INSTANCE"
+	best := model.Position{}
 	for _, incarnation := range h.available("") {
 		live := h.live[incarnation]
 		if at := (model.Position{Timeline: live.Timeline, LSN: live.LSN}); at.Compare(best) > 0 {
-			name, best = live.Instance, at
+			name = live.Instance
+			best = at
 		}
 	}
 	return name

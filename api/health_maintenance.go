@@ -11,14 +11,16 @@ import (
 
 // plannedWork returns the cluster's windows and planned work, or nil if it has neither.
 func (h *healthChecker) plannedWork() *MaintenanceStatus {
-	c, m := h.Cluster, h.Maintenance
+	c := h.Cluster
+	m := h.Maintenance
 	if c.Deleted != nil || c.Spec.Instances == 0 {
 		return nil
 	}
 	s := &MaintenanceStatus{Windows: m.Windows(c), Open: true}
 	s.Default = len(s.Windows) > 0 && len(c.Spec.MaintenanceWindows) == 0
 	if w := m.WindowWait(c, h.Now); w != nil {
-		s.Open, s.NextWindow = false, w.Until
+		s.Open = false
+		s.NextWindow = w.Until
 	}
 	var causes model.RestartCauses
 	for _, i := range h.Instances {
@@ -29,14 +31,16 @@ func (h *healthChecker) plannedWork() *MaintenanceStatus {
 		}
 	}
 	s.ForSpec = len(causes.Parameters) > 0
-	if s.Pending = causes.Describe(); len(s.Pending) > 0 {
+	s.Pending = causes.Describe()
+	if len(s.Pending) > 0 {
 		s.Wait = m.RestartWait(c, causes, h.Now)
 		h.restartWaits = s.Wait != nil
 	}
 	if primary, ok := h.leavingPrimary(); ok {
 		s.Pending = append(s.Pending, "switchover, because "+primary.Name+" leaves host "+primary.Host)
 		if w := m.SwitchoverWait(c, h.Now); w != nil {
-			s.Wait, h.switchoverWaits = w, true
+			s.Wait = w
+			h.switchoverWaits = true
 		}
 	}
 	if c.UpgradePending() && c.Upgrade.Active() {
@@ -46,10 +50,12 @@ func (h *healthChecker) plannedWork() *MaintenanceStatus {
 	}
 	for _, r := range m.Rollouts {
 		if r.Cluster == c.Name {
-			s.Running, s.Failure = s.Running || r.Running, cmp.Or(s.Failure, r.Failure)
+			s.Running = s.Running || r.Running
+			s.Failure = cmp.Or(s.Failure, r.Failure)
 		}
 	}
-	if s.Summary = s.summary(); s.Summary == "" {
+	s.Summary = s.summary()
+	if s.Summary == "" {
 		return nil
 	}
 	return s

@@ -31,7 +31,10 @@ func (h *healthChecker) checkSpec() {
 		work, hasWork := h.pendingWork(i)
 		change, hasChange := h.pendingChange(i)
 		add := func(p Problem) {
-			p.Level, p.Instance, p.Host, p.WaitingFor = LevelDegraded, i.Name, i.Host, h.refs(i.Incarnation)
+			p.Level = LevelDegraded
+			p.Instance = i.Name
+			p.Host = i.Host
+			p.WaitingFor = h.refs(i.Incarnation)
 			h.add(p)
 		}
 		if hasChange && (!hasWork || change.Concern == ConcernSpec) {
@@ -109,11 +112,14 @@ func (h *healthChecker) checkDamage(i *model.Instance) {
 	}
 	switch {
 	case !slices.ContainsFunc(h.Instances, func(other *model.Instance) bool { return !other.Damaged() }):
-		p.Hint, p.NeedsOperator = "no instance is intact; restore a backup, or drop the relation and scrub again", true
+		p.Hint = "no instance is intact; restore a backup, or drop the relation and scrub again"
+		p.NeedsOperator = true
 	case i.LastScrub().RepairObstacle() != "":
-		p.Hint, p.NeedsOperator = "it is not repaired: "+i.LastScrub().RepairObstacle(), true
+		p.Hint = "it is not repaired: " + i.LastScrub().RepairObstacle()
+		p.NeedsOperator = true
 	case h.Leadership.Paused || h.Leadership.Phase == model.Following:
-		p.Hint, p.NeedsOperator = "a paused or standby cluster is not repaired by itself; see pgctl reinit", true
+		p.Hint = "a paused or standby cluster is not repaired by itself; see pgctl reinit"
+		p.NeedsOperator = true
 	}
 	h.add(p)
 }
@@ -207,7 +213,8 @@ func (h *healthChecker) pendingChange(i *model.Instance) (Problem, bool) {
 			Message: i.Name + " has a pending restart", Drift: true,
 			Reason: "changed parameters: " + strings.Join(live.PendingRestart, ", "),
 		}
-		if p.Hint = "instances restart when the cluster is otherwise healthy, standbys first"; l.Paused {
+		p.Hint = "instances restart when the cluster is otherwise healthy, standbys first"
+		if l.Paused {
 			p.Hint = "the instance restarts when automatic failover is resumed"
 			p.NeedsOperator = live.AppliedRevision >= h.Cluster.Revision
 		}

@@ -20,7 +20,9 @@ func TestHealthPendingChanges(t *testing.T) {
 		}, "shop-3 is not a synchronous standby yet; reason: it has not been streaming long enough; " +
 			"waiting for: shop-3 on host db3"},
 		"the same, no heartbeats": {func(v *api.HealthView) {
-			v.Leadership.Rule.Standbys, v.NoHeartbeats, v.Live = v.Leadership.Rule.Standbys[:1], true, nil
+			v.Leadership.Rule.Standbys = v.Leadership.Rule.Standbys[:1]
+			v.NoHeartbeats = true
+			v.Live = nil
 		}, "shop-3 is not a synchronous standby yet"},
 		"more acknowledgements than wanted": {func(v *api.HealthView) {
 			v.Leadership.Rule.Acks = 2
@@ -48,7 +50,8 @@ func TestHealthPendingChanges(t *testing.T) {
 			v.Live[1].PendingRestart = []string{"max_connections", "shared_buffers"}
 		}, "shop-2 has a pending restart; reason: changed parameters: max_connections, shared_buffers"},
 		"the primary, paused": {func(v *api.HealthView) {
-			v.Live[0].PendingRestart, v.Leadership.Paused = []string{"shared_buffers"}, true
+			v.Live[0].PendingRestart = []string{"shared_buffers"}
+			v.Leadership.Paused = true
 		}, "the instance restarts when automatic failover is resumed"},
 		"reinit requested": {
 			func(v *api.HealthView) { v.Instances[1].Reinit = true },
@@ -91,7 +94,8 @@ func TestHealthPendingChanges(t *testing.T) {
 // A primary counts as open until its shutdown has ended.
 func TestRestartingPrimaryIsDown(t *testing.T) {
 	v := healthyView(3)
-	v.Instances[0].Restart, v.Live[0].State = 1, api.StateStarting
+	v.Instances[0].Restart = 1
+	v.Live[0].State = api.StateStarting
 	if got := api.Health(v); got.Health != api.LevelDown {
 		t.Errorf("%s: %s", got.Health, describe(got.Problems))
 	}

@@ -64,7 +64,9 @@ func stop(v *api.HealthView) {
 
 // recruit starts an election.
 func recruit(v *api.HealthView) {
-	v.Leadership.Phase, v.Leadership.Primary, v.Leadership.Epoch = model.Recruiting, "", 5
+	v.Leadership.Phase = model.Recruiting
+	v.Leadership.Primary = ""
+	v.Leadership.Epoch = 5
 	for i := range v.Live {
 		v.Live[i].Streaming = false
 	}
@@ -73,7 +75,8 @@ func recruit(v *api.HealthView) {
 // useLeaseMode switches to asynchronous replication.
 func useLeaseMode(v *api.HealthView) {
 	v.Leadership.Mode, v.Cluster.Spec.Durability.Mode = model.Lease, model.Lease
-	v.Leadership.Rule.Acks, v.Leadership.Rule.Standbys = 0, nil
+	v.Leadership.Rule.Acks = 0
+	v.Leadership.Rule.Standbys = nil
 	v.Live[1].FailsafePrimary = incarnation(1)
 }
 
@@ -115,7 +118,8 @@ func TestHealth(t *testing.T) {
 			"cannot elect one", "shop-1 may still accept writes", "start db1",
 		}, "shop-1 on host db1"},
 		{"not archived", 3, func(v *api.HealthView) {
-			v.Cluster.Spec.Archive.Dir, v.Live[0].ArchiveError = "/mnt/archive", "nothing was archived for 2m0s"
+			v.Cluster.Spec.Archive.Dir = "/mnt/archive"
+			v.Live[0].ArchiveError = "nothing was archived for 2m0s"
 		}, api.LevelDegraded, []string{
 			"WAL of shop is not being archived", "for 2m0s", "/mnt/archive exists on host db1",
 		}, ""},
@@ -138,7 +142,10 @@ func TestHealth(t *testing.T) {
 			"",
 		},
 		{
-			"nothing placed", 3, func(v *api.HealthView) { v.Leadership, v.Instances = nil, nil }, api.LevelCreating,
+			"nothing placed", 3, func(v *api.HealthView) {
+				v.Leadership = nil
+				v.Instances = nil
+			}, api.LevelCreating,
 			[]string{"no instance has been placed on a host yet", "pgctl events shop"},
 			"",
 		},
@@ -161,7 +168,10 @@ func TestHealth(t *testing.T) {
 			stopHeartbeats(v, 1)
 		}, api.LevelDown, []string{"host db1 sent its last heartbeat 9s ago"}, "shop-1 on host db1"},
 		{
-			"gathers members", 3, func(v *api.HealthView) { v.Leadership.Serving, v.Live[0].Open = false, false },
+			"gathers members", 3, func(v *api.HealthView) {
+				v.Leadership.Serving = false
+				v.Live[0].Open = false
+			},
 			api.LevelCreating,
 			[]string{"waiting for its standbys", "once 1 standby has caught up"},
 			"shop-2 on host db2; shop-3 on host db3",
@@ -197,7 +207,8 @@ func TestHealth(t *testing.T) {
 		},
 		{
 			"primary failed, paused", 3, func(v *api.HealthView) {
-				v.Live[0].State, v.Leadership.Paused = api.StateFailed, true
+				v.Live[0].State = api.StateFailed
+				v.Leadership.Paused = true
 			}, api.LevelDown,
 			[]string{"PostgreSQL state: failed", "pgctl failover shop --to shop-2", "automatic failover is paused"},
 			"shop-1 on host db1",
@@ -246,14 +257,16 @@ func TestHealth(t *testing.T) {
 			"shop-3 on host db3",
 		},
 		{"alone", 2, func(v *api.HealthView) {
-			v.Leadership.Rule.Acks, v.Leadership.Rule.Standbys = 0, nil
+			v.Leadership.Rule.Acks = 0
+			v.Leadership.Rule.Standbys = nil
 			stopHeartbeats(v, 2)
 		}, api.LevelDegraded, []string{
 			"there is no synchronous standby", "only shop-1 is sure to have all commits",
 		}, "shop-2 on host db2"},
 		{
 			"fewer than wanted", 5, func(v *api.HealthView) {
-				v.Leadership.Rule.Acks, v.Leadership.Rule.Standbys = 1, []model.Incarnation{incarnation(2)}
+				v.Leadership.Rule.Acks = 1
+				v.Leadership.Rule.Standbys = []model.Incarnation{incarnation(2)}
 			}, api.LevelDegraded,
 			[]string{"commits wait for 1 standby instead of 2"},
 			"shop-3 on host db3; shop-4 on host db4; shop-5 on host db5",
@@ -288,7 +301,8 @@ func TestHealth(t *testing.T) {
 		},
 		{
 			"primary without sync standby died", 2, func(v *api.HealthView) {
-				v.Leadership.Rule.Acks, v.Leadership.Rule.Standbys = 0, nil
+				v.Leadership.Rule.Acks = 0
+				v.Leadership.Rule.Standbys = nil
 				recruit(v)
 				stopHeartbeats(v, 1)
 			}, api.LevelDown,
@@ -324,7 +338,8 @@ func TestHealth(t *testing.T) {
 		{
 			"promoting", 3, func(v *api.HealthView) {
 				recruit(v)
-				v.Leadership.Phase, v.Leadership.Primary = model.Promoting, incarnation(2)
+				v.Leadership.Phase = model.Promoting
+				v.Leadership.Primary = incarnation(2)
 			}, api.LevelDown,
 			[]string{"shop-2 is being promoted", "1 standby has caught up with it"},
 			"shop-2 on host db2; shop-1 on host db1; shop-3 on host db3",
@@ -332,7 +347,8 @@ func TestHealth(t *testing.T) {
 		{
 			"promoting, and it dies", 3, func(v *api.HealthView) {
 				recruit(v)
-				v.Leadership.Phase, v.Leadership.Primary = model.Promoting, incarnation(2)
+				v.Leadership.Phase = model.Promoting
+				v.Leadership.Primary = incarnation(2)
 				stopHeartbeats(v, 2)
 			}, api.LevelDown,
 			[]string{"another instance is elected within seconds"},
@@ -341,7 +357,8 @@ func TestHealth(t *testing.T) {
 		{
 			"promoting, for the second time", 3, func(v *api.HealthView) {
 				recruit(v)
-				v.Leadership.Phase, v.Leadership.Primary = model.Promoting, incarnation(2)
+				v.Leadership.Phase = model.Promoting
+				v.Leadership.Primary = incarnation(2)
 				v.Leadership.History = []model.TimelineRecord{
 					{Timeline: 3, Primary: incarnation(2), State: model.TimelineFailed},
 					{Timeline: 4, Primary: incarnation(2), State: model.TimelineAllocated},
@@ -374,12 +391,19 @@ func TestHealth(t *testing.T) {
 			"",
 		},
 		{
-			"no heartbeats", 3, func(v *api.HealthView) { v.NoHeartbeats, v.Live = true, nil }, api.LevelHealthy,
+			"no heartbeats", 3, func(v *api.HealthView) {
+				v.NoHeartbeats = true
+				v.Live = nil
+			}, api.LevelHealthy,
 			[]string{"no heartbeat data"},
 			"",
 		},
 		{
-			"no heartbeats, recruiting", 3, func(v *api.HealthView) { recruit(v); v.NoHeartbeats, v.Live = true, nil },
+			"no heartbeats, recruiting", 3, func(v *api.HealthView) {
+				recruit(v)
+				v.NoHeartbeats = true
+				v.Live = nil
+			},
 			api.LevelDown,
 			[]string{"the cluster has no primary"},
 			"",
@@ -441,7 +465,8 @@ func TestHealthInvariants(t *testing.T) {
 			v.Live[i].Streaming, v.Live[i].Open = rapid.Bool().Draw(t, "streams"), rapid.Bool().Draw(t, "open")
 		}
 		v.Live = v.Live[:rapid.IntRange(0, n).Draw(t, "heard")]
-		got, again := api.Health(v), api.Health(v)
+		got := api.Health(v)
+		again := api.Health(v)
 		if describe(got.Problems) != describe(again.Problems) {
 			t.Fatalf("Health is not deterministic")
 		}

@@ -13,11 +13,13 @@ func (h *healthChecker) checkVolumes() {
 	for _, i := range h.Instances {
 		p := Problem{Level: LevelDegraded, Instance: i.Name, Host: i.Host}
 		live, reported := h.live[i.Incarnation]
-		if p.Reason = h.Cluster.Volumes.Errors[i.Name]; p.Reason != "" {
+		p.Reason = h.Cluster.Volumes.Errors[i.Name]
+		if p.Reason != "" {
 			if !reported && !h.NoHeartbeats && i.Incarnation == h.Leadership.Primary {
 				p.Level = LevelDown
 			}
-			p.Message, p.NeedsOperator = "a volume of "+i.Name+" on "+i.Host+" is not as declared", true
+			p.Message = "a volume of " + i.Name + " on " + i.Host + " is not as declared"
+			p.NeedsOperator = true
 			p.Hint = "remove the cause; the host keeps trying"
 			h.add(p)
 			continue
@@ -56,7 +58,8 @@ func VolumeWarning(instance string, u model.VolumeUsage) string {
 func (h *healthChecker) describeVolumes() string {
 	var parts []string
 	for _, kind := range model.VolumeKinds {
-		text, highest := "", -1
+		text := ""
+		highest := -1
 		for _, i := range h.Instances {
 			for _, u := range h.live[i.Incarnation].Volumes {
 				if u.Kind == kind && u.Enforced && u.Percent() > highest {

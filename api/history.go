@@ -30,7 +30,8 @@ type BackupSeries struct {
 func (s BackupSeries) Describe() string {
 	text := "before " + s.EndedBy.Describe()
 	if s.EndedBy == "" {
-		if text = "current"; s.Second {
+		text = "current"
+		if s.Second {
 			text += " (second repository)"
 		}
 	}
@@ -55,7 +56,9 @@ func (b Backups) Series() []BackupSeries {
 	current := model.Series{Version: b.Version, Repository: b.Repository, Backups: b.Backups}
 	all := []BackupSeries{{Series: current, Windows: b.Windows, Dumps: b.Dumps, Unverified: b.Unverified}}
 	if s := b.SecondRepository; s != nil {
-		current.Repository, current.Backups, current.Second = s.Repository, s.Backups, true
+		current.Repository = s.Repository
+		current.Backups = s.Backups
+		current.Second = true
 		all = append(all, BackupSeries{Series: current, Windows: s.Windows, Unverified: s.Unverified})
 	}
 	return append(all, b.Earlier...)
@@ -66,7 +69,9 @@ func (b Backups) Series() []BackupSeries {
 func WithEarlierSeries(clusters []ClusterStatus, all []BackupSeries) []ClusterStatus {
 	clusters = slices.Clone(clusters)
 	for len(all) > 0 {
-		first, from, note := all[0], time.Time{}, ""
+		first := all[0]
+		from := time.Time{}
+		note := ""
 		for ; len(all) > 0 && all[0].Cluster == first.Cluster && all[0].Team == first.Team; all = all[1:] {
 			if w := all[0].Windows; len(w) > 0 && (from.IsZero() || w[0].Start.Time.Before(from)) {
 				from = w[0].Start.Time

@@ -31,9 +31,11 @@ type MigrationRequest struct {
 
 // MigrationHint names the commands that repair or give up the migration of c.
 func MigrationHint(c *model.Cluster) string {
-	retry, end := "pgctl import "+c.Name+" --retry", "pgctl import "+c.Name+" --abort"
+	retry := "pgctl import " + c.Name + " --retry"
+	end := "pgctl import " + c.Name + " --abort"
 	if c.Migration.Kind == model.MigrationUpgrade {
-		retry, end = "pgctl major-upgrade retry "+c.Name, "pgctl major-upgrade discard "+c.Name
+		retry = "pgctl major-upgrade retry " + c.Name
+		end = "pgctl major-upgrade discard " + c.Name
 	} else if c.Migration.Reversed {
 		end = "pgctl import " + c.Name + " --finish"
 	}
@@ -55,20 +57,27 @@ func (h *healthChecker) checkMigration() {
 	p := Problem{Level: LevelDegraded, Reason: m.Status.Problem, Concern: ConcernOther}
 	switch {
 	case m.In(model.MigrationCopying):
-		p.Message, p.Reason = "the data of "+from+" is being copied to "+to, cmp.Or(m.Status.Problem, m.Error, m.Status.Step)
+		p.Message = "the data of " + from + " is being copied to " + to
+		p.Reason = cmp.Or(m.Status.Problem, m.Error, m.Status.Step)
 	case m.In(model.MigrationFailed):
-		p.Message, p.Reason, p.Hint, p.NeedsOperator = to+" does not follow "+from, m.Error, MigrationHint(c), true
+		p.Message = to + " does not follow " + from
+		p.Reason = m.Error
+		p.Hint = MigrationHint(c)
+		p.NeedsOperator = true
 		if !m.Reversed {
 			p.Concern = ConcernSpec
 		}
 	case m.CutsOver():
-		p.Message, p.Hint = "a cutover to "+to+" is in progress", "see pgctl operations "+c.Name
+		p.Message = "a cutover to " + to + " is in progress"
+		p.Hint = "see pgctl operations " + c.Name
 	case m.In(model.MigrationEnding):
 		p.Message = "the slots and roles of the " + string(m.Kind) + " are being dropped"
 	case m.Status.Problem != "":
-		p.Message, p.Hint = to+" does not apply the changes of "+from, MigrationHint(c)
+		p.Message = to + " does not apply the changes of " + from
+		p.Hint = MigrationHint(c)
 	case !m.Status.Streaming:
-		p.Message, p.Hint = to+" has not been seen to apply the changes of "+from+" yet", "wait a few seconds"
+		p.Message = to + " has not been seen to apply the changes of " + from + " yet"
+		p.Hint = "wait a few seconds"
 	default:
 		return
 	}
@@ -76,7 +85,8 @@ func (h *healthChecker) checkMigration() {
 }
 
 func (h *healthChecker) migrationNotes() []string {
-	c, m := h.Cluster, h.Cluster.Migration
+	c := h.Cluster
+	m := h.Cluster.Migration
 	if model.IsFollower(c.Name) {
 		return []string{"this is the other version in the online upgrade of " + model.BaseName(c.Name)}
 	} else if !m.In(model.MigrationFollowing) || !m.Status.Streaming {

@@ -64,9 +64,11 @@ func DescribeWindows(windows []model.RecoveryWindow) string {
 		parts = append(parts, fmt.Sprintf("in %d earlier windows", omitted))
 	}
 	for _, w := range windows[omitted:] {
-		from, to := w.Start.Time.Truncate(time.Second).Add(time.Second), w.End.Time.Truncate(time.Second)
+		from := w.Start.Time.Truncate(time.Second).Add(time.Second)
+		to := w.End.Time.Truncate(time.Second)
 		if to.Before(from) {
-			from, to = w.Start.Time, w.End.Time
+			from = w.Start.Time
+			to = w.End.Time
 		}
 		parts = append(parts, "from "+from.UTC().Format(time.RFC3339Nano)+" to "+to.UTC().Format(time.RFC3339Nano))
 	}
@@ -103,13 +105,15 @@ func (h *healthChecker) checkWindow() {
 // checkRepository reports why the end of the recovery window does not advance.
 func (h *healthChecker) checkRepository(primary *model.Instance) {
 	defer h.refer(runbookArchive, len(h.problems))
-	live, spec := h.live[primary.Incarnation], h.Cluster.Spec.Backup
+	live := h.live[primary.Incarnation]
+	spec := h.Cluster.Spec.Backup
 	live.Repository = live.RepositoryOf(h.Cluster)
 	p := Problem{Level: LevelDegraded, Instance: primary.Name, Host: primary.Host}
 	failure := live.ArchiveError + live.Repository.Error
 	p.Hint = repositoryHint(failure, spec.Repository, h.Cluster.Owner(), "on host "+primary.Host, "the PostgreSQL user")
 	if live.Repository.Error != "" && live.ArchiveError == "" {
-		p.Message, p.Reason = "the recovery window cannot be verified", live.Repository.Error
+		p.Message = "the recovery window cannot be verified"
+		p.Reason = live.Repository.Error
 		h.add(p)
 	}
 	if live.Repository.Overdue {

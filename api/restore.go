@@ -51,7 +51,8 @@ func (h *healthChecker) checkPendingRestore() bool {
 		Hint: "pgctl restore " + h.Cluster.Name + " --undo cancels it",
 	}
 	if !pending.Stopping {
-		p.Level, p.Message = LevelDegraded, "a restore is waiting for the latest WAL to be archived"
+		p.Level = LevelDegraded
+		p.Message = "a restore is waiting for the latest WAL to be archived"
 		if pending.Origin == nil {
 			p.Message = "a restore is about to be undone"
 		}
@@ -59,7 +60,8 @@ func (h *healthChecker) checkPendingRestore() bool {
 	for _, i := range h.Instances {
 		if pending.Stopping && h.Leadership != nil && h.unreachable(i.Incarnation) &&
 			pending.WaitsFor(h.Leadership, i.Incarnation) {
-			p.Instance, p.Host = i.Name, i.Host
+			p.Instance = i.Name
+			p.Host = i.Host
 			p.Message = "a restore is waiting for " + i.Name + " to stop, but host " + i.Host + " is unreachable"
 			p.Hint = "if you are certain that it is powered off, repeat the command with --old-primary-is-dead"
 		}

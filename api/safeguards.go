@@ -53,7 +53,8 @@ func InstallationHealth(v InstallationView) InstallationStatus {
 			Runbook: runbookSnapshots,
 		})
 	}
-	url, state := v.Repository.URL, v.Snapshots
+	url := v.Repository.URL
+	state := v.Snapshots
 	if url == "" || !state.Repository.SameLocation(v.Repository) {
 		state = model.SnapshotState{}
 	}

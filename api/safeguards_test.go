@@ -11,7 +11,8 @@ import (
 )
 
 func TestInstallationHealth(t *testing.T) {
-	now, s3 := time.Now(), model.Repository{URL: "s3://b", CredentialsSecret: "s3", EncryptionSecret: "key"}
+	now := time.Now()
+	s3 := model.Repository{URL: "s3://b", CredentialsSecret: "s3", EncryptionSecret: "key"}
 	type view = api.InstallationView
 	for _, c := range []struct {
 		change   func(*view)
@@ -19,16 +20,28 @@ func TestInstallationHealth(t *testing.T) {
 		want     string
 	}{
 		{func(*view) {}, false, "the newest in s3://b was saved 1m0s ago"},
-		{func(v *view) { v.Repository, v.Snapshots.Error = model.Repository{}, "x" }, false, "is not set"},
-		{func(v *view) { v.Repository.URL, v.Snapshots.Error = "/other", "x" }, false, "none yet in /other"},
+		{func(v *view) {
+			v.Repository = model.Repository{}
+			v.Snapshots.Error = "x"
+		}, false, "is not set"},
+		{func(v *view) {
+			v.Repository.URL = "/other"
+			v.Snapshots.Error = "x"
+		}, false, "none yet in /other"},
 		{func(v *view) { v.Snapshots.Error = "connection refused" }, true, "can be reached on all servers"},
 		{func(v *view) { v.Snapshots.Error = "Access Denied." }, true, "write to s3://b with pgctl secret set s3"},
 		{func(v *view) { v.Snapshots.Error = "the key is not an age identity" }, true, "pgctl secret set key --installation"},
 		{func(v *view) { v.Now = now.Add(27 * time.Hour) }, true, "overdue"},
-		{func(v *view) { v.Now, v.HasClusters = now.Add(27*time.Hour), false }, false, "27h1m0s ago"},
+		{func(v *view) {
+			v.Now = now.Add(27 * time.Hour)
+			v.HasClusters = false
+		}, false, "27h1m0s ago"},
 		{func(v *view) { v.Kit = model.KitState{} }, false, "no recovery kit"},
 		{func(v *view) { v.Kit.Lacks = []string{"host a"} }, false, "out of date: it lacks host a"},
-		{func(v *view) { v.Kit.Lacks, v.Kit.Unusable = []string{"the key"}, true }, true, "it lacks the key"},
+		{func(v *view) {
+			v.Kit.Lacks = []string{"the key"}
+			v.Kit.Unusable = true
+		}, true, "it lacks the key"},
 	} {
 		v := view{
 			Repository: s3, Snapshots: model.SnapshotState{Repository: s3, Saved: now.Add(-time.Minute)},

@@ -47,7 +47,9 @@ func (h *healthChecker) describeSlots() (all []SlotStatus) {
 			}
 			switch {
 			case h.Leadership != nil && i.Incarnation == h.Leadership.Primary:
-				s.State, s.Lag, s.Retained = report.State, report.Lag, report.Retained
+				s.State = report.State
+				s.Lag = report.Lag
+				s.Retained = report.Retained
 			case report.State == model.SlotUsable:
 				s.ProtectedOn = append(s.ProtectedOn, i.Name)
 			case report.State == "":
@@ -69,19 +71,26 @@ func (h *healthChecker) checkSlots() {
 		forget := fmt.Sprintf("resynchronize the consumer and run pgctl slots %s --forget %s", h.Cluster.Name, s.Name)
 		switch {
 		case s.State == model.SlotMissing:
-			p.Message, p.Reason, p.Hint = "logical slot "+s.Name+" is lost", "the primary does not have it", forget
+			p.Message = "logical slot " + s.Name + " is lost"
+			p.Reason = "the primary does not have it"
+			p.Hint = forget
 			if len(s.ProtectedOn) > 0 && (s.Gap == "" || s.Gap == model.GapLost) {
 				p.Hint = fmt.Sprintf("run pgctl switchover %s --to %s, which still has it; or %s",
 					h.Cluster.Name, s.ProtectedOn[0], forget)
 			}
 		case s.Gap != "":
-			p.Message, p.Reason, p.Hint = "the consumer of logical slot "+s.Name+" may have missed changes", s.Gap, forget
+			p.Message = "the consumer of logical slot " + s.Name + " may have missed changes"
+			p.Reason = s.Gap
+			p.Hint = forget
 		case s.State == model.SlotInvalidated:
-			p.Message, p.Reason = "logical slot "+s.Name+" is invalidated", "WAL that its consumer needs has been removed"
+			p.Message = "logical slot " + s.Name + " is invalidated"
+			p.Reason = "WAL that its consumer needs has been removed"
 			p.Hint = "drop the slot, and resynchronize the consumer"
 		case s.State == model.SlotUsable && len(s.ProtectedOn) == 0 && len(s.Unprotected) > 0:
-			p.Message, p.Reason = "logical slot "+s.Name+" is unprotected", strings.Join(s.Unprotected, "; ")
-			p.Hint, p.NeedsOperator = "a failover would lose it; see docs/cdc.md", false
+			p.Message = "logical slot " + s.Name + " is unprotected"
+			p.Reason = strings.Join(s.Unprotected, "; ")
+			p.Hint = "a failover would lose it; see docs/cdc.md"
+			p.NeedsOperator = false
 			if strings.HasPrefix(s.Name, model.LinkPrefix) {
 				p.Hint = "a failover would end the copy that it feeds; a new slot is protected within about 30 s"
 			}

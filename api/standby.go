@@ -101,7 +101,10 @@ func (h *healthChecker) checkFollowing() {
 				continue
 			}
 			if p := h.followingProblem(i, isLeader); p.Message != "" {
-				p.Level, p.Instance, p.Host, p.WaitingFor = level, i.Name, i.Host, h.refs(i.Incarnation)
+				p.Level = level
+				p.Instance = i.Name
+				p.Host = i.Host
+				p.WaitingFor = h.refs(i.Incarnation)
 				h.add(p)
 			}
 		}
@@ -110,8 +113,10 @@ func (h *healthChecker) checkFollowing() {
 
 // followingProblem returns the problem of one instance of a standby cluster, or the zero value.
 func (h *healthChecker) followingProblem(i *model.Instance, isLeader bool) Problem {
-	live, source := h.live[i.Incarnation], h.Cluster.Spec.Standby
-	upstream, hint := source.String(), "see pgctl logs "+h.Cluster.Name
+	live := h.live[i.Incarnation]
+	source := h.Cluster.Spec.Standby
+	upstream := source.String()
+	hint := "see pgctl logs " + h.Cluster.Name
 	if !isLeader && source.Streams() {
 		upstream = "the standby leader"
 	}

@@ -14,7 +14,8 @@ func TestStandbyOfAbandonedArchive(t *testing.T) {
 		abandoned            bool
 	}{{"7", "/backups", false}, {"8", "/backups", true}, {"7", "/elsewhere", true}, {"7", "/second", false}} {
 		v := healthyView(1)
-		v.Leadership.Phase, v.Live[0].Role = model.Following, api.RoleStandby
+		v.Leadership.Phase = model.Following
+		v.Live[0].Role = api.RoleStandby
 		v.Cluster.Spec.Standby.Cluster = "source"
 		v.Cluster.Origin = &model.Origin{Clone: model.Clone{UID: "7"}, Repository: model.Repository{URL: "/backups"}}
 		v.Cluster.Origin.Fallback.URL = "/second"

@@ -355,7 +355,11 @@ func (l LiveStatus) Current() LiveStatus {
 		return l
 	}
 	l.Activity = "last reported as " + cmp.Or(string(l.Role), string(l.State))
-	l.Role, l.State, l.Open, l.Streaming, l.LagBytes = RoleUnknown, StateUnreachable, false, false, nil
+	l.Role = RoleUnknown
+	l.State = StateUnreachable
+	l.Open = false
+	l.Streaming = false
+	l.LagBytes = nil
 	return l
 }
 

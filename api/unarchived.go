@@ -19,7 +19,8 @@ func WALAtRisk(c *model.Cluster, l *model.Leadership, instances []model.Instance
 			all = append(all, fmt.Sprintf("%s (%s)", w, cmp.Or(w.Error, "its host has yet to archive that")))
 		}
 	}
-	primary, status := l.PrimaryAmong(instances), LiveStatus{State: StateUnreachable}
+	primary := l.PrimaryAmong(instances)
+	status := LiveStatus{State: StateUnreachable}
 	if at := slices.IndexFunc(live, func(s LiveStatus) bool { return s.Incarnation == l.Primary }); at >= 0 {
 		status = live[at].Current()
 	}
@@ -69,7 +70,8 @@ func (h *healthChecker) holdingPurge(p Problem) Problem {
 // checkLastWAL reports a stopped cluster whose last WAL is not known to be archived, unless checkUnarchived does.
 func (h *healthChecker) checkLastWAL() {
 	defer h.refer(runbookArchive, len(h.problems))
-	l, primary := h.Leadership, model.Instance{}
+	l := h.Leadership
+	primary := model.Instance{}
 	if l == nil {
 		return
 	}
@@ -84,13 +86,17 @@ func (h *healthChecker) checkLastWAL() {
 	case !h.Cluster.LacksLastWAL(l, primary):
 		return
 	case l.Phase != model.Steady:
-		p.Reason, p.Hint = "the cluster was stopped while it had no primary", "start the cluster, and stop it again"
+		p.Reason = "the cluster was stopped while it had no primary"
+		p.Hint = "start the cluster, and stop it again"
 	case !h.Cluster.ArchivesLastWAL(l, primary):
 		return
 	case h.NoHeartbeats || h.unreachable(primary.Incarnation):
-		p.Reason, p.Hint = "no heartbeat from host "+primary.Host, "start pgctl on that host"
+		p.Reason = "no heartbeat from host " + primary.Host
+		p.Hint = "start pgctl on that host"
 	default:
-		p.Level, p.Concern, p.Message = LevelDegraded, ConcernSpec, "the last WAL of "+primary.Name+" is being archived"
+		p.Level = LevelDegraded
+		p.Concern = ConcernSpec
+		p.Message = "the last WAL of " + primary.Name + " is being archived"
 	}
 	h.add(h.holdingPurge(p))
 }

@@ -44,7 +44,8 @@ func TestUnarchivedWAL(t *testing.T) {
 		for _, edit := range test.edits {
 			edit(&v)
 		}
-		status, atRisk := api.Health(v), api.WALAtRisk(v.Cluster, v.Leadership, []model.Instance{*v.Instances[0]}, v.Live)
+		status := api.Health(v)
+		atRisk := api.WALAtRisk(v.Cluster, v.Leadership, []model.Instance{*v.Instances[0]}, v.Live)
 		outstanding, err := status.Outstanding(false)
 		if !strings.Contains(status.Summary, test.summary) || (outstanding != "") != test.waits || err != nil {
 			t.Errorf("%s: summary %q, outstanding %q, %v", name, status.Summary, outstanding, err)

@@ -63,7 +63,8 @@ func ExpectedDowntime(c *model.Cluster) time.Duration {
 // it, which is then its only problem.
 func (h *healthChecker) checkUpgrade() bool {
 	defer h.refer(runbookMigration, len(h.problems))
-	name, u := h.Cluster.Name, h.Cluster.Upgrade
+	name := h.Cluster.Name
+	u := h.Cluster.Upgrade
 	if u == nil || u.In(model.UpgradeWaiting, model.UpgradeCompleted, model.UpgradeCanceled, model.UpgradeReplicating) {
 		return false
 	}
@@ -72,23 +73,31 @@ func (h *healthChecker) checkUpgrade() bool {
 	withdraw := fmt.Sprintf("; or set the version back to %d", u.From)
 	switch u.Phase {
 	case model.UpgradeStopping:
-		p.Level, p.Message = LevelDown, subject+"is stopping "+u.Instance
+		p.Level = LevelDown
+		p.Message = subject + "is stopping " + u.Instance
 	case model.UpgradeConverting:
-		p.Level, p.Message = LevelDown, subject+"is converting the data of "+u.Instance
+		p.Level = LevelDown
+		p.Message = subject + "is converting the data of " + u.Instance
 		if h.Leadership != nil && h.Leadership.Phase != model.Bootstrapping {
-			p.Message, p.Reason = subject+"is opening the new primary", h.Cluster.Spec.UpgradeDurability()
+			p.Message = subject + "is opening the new primary"
+			p.Reason = h.Cluster.Spec.UpgradeDurability()
 		}
 		p.Hint = "pgctl major-upgrade rollback " + name + " gives it up"
 	case model.UpgradeAnalyzing, model.UpgradeFinishing:
-		p.Reason, p.Hint = "it ends when ANALYZE has run, the cluster is healthy, and any first backup is made", ""
+		p.Reason = "it ends when ANALYZE has run, the cluster is healthy, and any first backup is made"
+		p.Hint = ""
 	case model.UpgradeRollingBack:
 		p.Reason = u.Error
 	case model.UpgradeHeld:
-		p.Message, p.Reason = subject+"would lose something", strings.Join(u.Report.Losses, "; ")
-		p.Hint, p.NeedsOperator = "run pgctl major-upgrade retry "+name+" --accept-losses"+withdraw, true
+		p.Message = subject + "would lose something"
+		p.Reason = strings.Join(u.Report.Losses, "; ")
+		p.Hint = "run pgctl major-upgrade retry " + name + " --accept-losses" + withdraw
+		p.NeedsOperator = true
 	case model.UpgradeFailed:
-		p.Message, p.Reason = fmt.Sprintf("%swas given up; the cluster has version %d", subject, u.From), u.Error
-		p.Hint, p.NeedsOperator = "remove the cause and run pgctl major-upgrade retry "+name+withdraw, true
+		p.Message = fmt.Sprintf("%swas given up; the cluster has version %d", subject, u.From)
+		p.Reason = u.Error
+		p.Hint = "remove the cause and run pgctl major-upgrade retry " + name + withdraw
+		p.NeedsOperator = true
 	default:
 	}
 	h.add(p)

@@ -14,13 +14,15 @@ import (
 
 // Write access to the repository and the public key are not enough to forge a file.
 func TestFilesAreAuthenticated(t *testing.T) {
-	key, dir := must(age.GenerateX25519Identity()), t.TempDir()
+	key := must(age.GenerateX25519Identity())
+	dir := t.TempDir()
 	access := Access{URL: dir, Identities: key.String()}
 	stored := func(access Access, cluster, name string) []byte {
 		check(t, must(Open(access, cluster)).write(name, []byte("content")))
 		return must(os.ReadFile(filepath.Join(dir, cluster, name)))
 	}
-	own, plain := stored(access, "shop/1", "own"), stored(Access{URL: dir}, "shop/1", "plain")
+	own := stored(access, "shop/1", "own")
+	plain := stored(Access{URL: dir}, "shop/1", "plain")
 	var forged bytes.Buffer
 	w := must(age.Encrypt(&forged, key.Recipient()))
 	must(w.Write(plain))
@@ -54,7 +56,8 @@ func TestFilesAreAuthenticated(t *testing.T) {
 
 // Archiving goes on after a cluster that has had a failover gets a key.
 func TestHistoryIsEncryptedLater(t *testing.T) {
-	access, history := Access{URL: t.TempDir()}, filepath.Join(t.TempDir(), "00000002.history")
+	access := Access{URL: t.TempDir()}
+	history := filepath.Join(t.TempDir(), "00000002.history")
 	push := func(content string) error {
 		check(t, os.WriteFile(history, []byte(content), 0o600))
 		return archive.Push(must(Open(access, "shop/1")), history)

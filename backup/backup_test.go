@@ -59,8 +59,10 @@ func TestS3Repository(t *testing.T) {
 	}
 	testRepository(t, access)
 	testProxies(t, access)
-	wrongKey, wrongBucket := access, access
-	wrongKey.AccessKey, wrongBucket.URL = "wrong", "s3://missing"
+	wrongKey := access
+	wrongBucket := access
+	wrongKey.AccessKey = "wrong"
+	wrongBucket.URL = "s3://missing"
 	for _, a := range []Access{wrongKey, wrongBucket} { // recovery would take a missing file for the end of WAL
 		if _, err := read(must(Open(a, "shop/1")), "a/b"); err == nil || errors.Is(err, fs.ErrNotExist) {
 			t.Errorf("reading from %s with key %s: %v", a.URL, a.AccessKey, err)
@@ -72,7 +74,8 @@ func testRepository(t *testing.T, access Access) {
 	testSnapshots(t, access)
 	testDeletion(t, access)
 	testIncrements(t, access)
-	key, other := must(age.GenerateX25519Identity()).String(), must(age.GenerateX25519Identity()).String()
+	key := must(age.GenerateX25519Identity()).String()
+	other := must(age.GenerateX25519Identity()).String()
 	open := func(identities string) *Repository {
 		access.Identities = identities
 		return must(Open(access, "shop/1"))

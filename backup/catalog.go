@@ -183,7 +183,8 @@ func Choose(backups []model.BaseBackup, h model.TimelineHistory, target model.Cl
 			continue
 		}
 		if (target.Time.IsZero() || !b.Finished.After(target.Time)) && (target.LSN == 0 || b.End <= target.LSN) {
-			if damaged = max(damaged, i); b.Damage == "" {
+			damaged = max(damaged, i)
+			if b.Damage == "" {
 				return i, nil
 			}
 		}
@@ -218,7 +219,8 @@ func firstKept(backups []model.BaseBackup, h model.TimelineHistory, policy model
 		if b.Unusable != "" || b.Damage != "" || b.Detached || !inHistory(b, h) {
 			continue
 		}
-		if keep--; keep <= 0 && (policy.KeepDays == 0 || b.Finished.Before(now.AddDate(0, 0, -policy.KeepDays))) {
+		keep--
+		if keep <= 0 && (policy.KeepDays == 0 || b.Finished.Before(now.AddDate(0, 0, -policy.KeepDays))) {
 			return i
 		}
 	}
@@ -301,7 +303,8 @@ func (r *Repository) collectGarbage(deleted ...string) error {
 	if err != nil {
 		return err
 	}
-	newest, used := all[len(all)-1], packSet{}
+	newest := all[len(all)-1]
+	used := packSet{}
 	needed, spared := newest.Start, map[string]bool{} // the names of segments, without the timeline
 	for _, b := range all {
 		if used.addAll(b.Packs); !b.Detached {

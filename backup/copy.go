@@ -55,10 +55,12 @@ func (j *job) copyFiles(ctx context.Context) (result Update, err error) {
 	case j.Action == ActionCopy: // a standby is tried even if it may not fit, and the daemon watches the disk
 		c.CheckSpace = func(missing int64) error { return checkSpace(j.dir, missing) }
 	}
-	if result.Fetched, result.Damage, err = c.Run(ctx); errors.Is(err, datacopy.ErrNoReflink) {
+	result.Fetched, result.Damage, err = c.Run(ctx)
+	if errors.Is(err, datacopy.ErrNoReflink) {
 		err = impossible(err).WithHint("without spec.clone.thin, the clone is a full copy")
 	}
-	if result.Size = m.total; c.Open != nil {
+	result.Size = m.total
+	if c.Open != nil {
 		result.Size = 0 // none was read
 	}
 	return result, err

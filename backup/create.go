@@ -37,7 +37,8 @@ func (j *job) create(ctx context.Context) (result Update, err error) {
 		return result, err
 	}
 	b := record{BaseBackup: model.BaseBackup{Instance: j.Instance, Keep: j.Keep}}
-	if b.ID, err = j.repository.nextID(ctx, max(base.latest, j.After)); err != nil {
+	b.ID, err = j.repository.nextID(ctx, max(base.latest, j.After))
+	if err != nil {
 		return result, err
 	}
 	if err := j.repository.write(b.dir()+"/manifest.yaml", j.Manifest); err != nil {
@@ -46,15 +47,19 @@ func (j *job) create(ctx context.Context) (result Update, err error) {
 	if err := j.readInstance(ctx, &b, base); err != nil {
 		return result, fmt.Errorf("base backup of %s: %w", j.Instance, err)
 	}
-	if result.Size, result.Damage = b.Size, b.Damage; b.Damage != "" && !j.AcceptDamage {
+	result.Size = b.Size
+	result.Damage = b.Damage
+	if b.Damage != "" && !j.AcceptDamage {
 		return result, model.Errorf(model.CodeRefused, "%s has an %s", j.Instance, b.Damage)
 	}
-	b.Finished, b.Stored = time.Now().UTC(), j.repository.written.Load()
+	b.Finished = time.Now().UTC()
+	b.Stored = j.repository.written.Load()
 	j.report(Update{Progress: "waiting for WAL to be archived", NeedsWAL: true})
 	if err := cmp.Or(j.awaitWAL(ctx, b), ctx.Err()); err != nil {
 		return result, err
 	}
-	b.Key, result.Backup = j.repository.soleKey(b), b.ID
+	b.Key = j.repository.soleKey(b)
+	result.Backup = b.ID
 	return result, j.repository.commit(b, base.newest)
 }
 
@@ -72,7 +77,8 @@ func (j *job) readInstance(ctx context.Context, b *record, base *base) error {
 	}
 	defer session.Close()
 	j.report(Update{Progress: "waiting for a checkpoint"})
-	if b.Start, err = session.StartBackup(ctx, "pgctl "+b.ID); err != nil {
+	b.Start, err = session.StartBackup(ctx, "pgctl "+b.ID)
+	if err != nil {
 		return err
 	}
 	err = session.While(ctx, func(ctx context.Context) error { return j.storeFiles(ctx, b, base, session.Verifier) })
@@ -80,8 +86,11 @@ func (j *job) readInstance(ctx context.Context, b *record, base *base) error {
 		return err
 	}
 	ending, end, err := session.StopBackup(ctx)
-	b.Ending, b.Timeline, b.End = ending, end.Timeline, end.LSN
-	b.Version, b.SegmentSize = session.Version, session.SegmentSize
+	b.Ending = ending
+	b.Timeline = end.Timeline
+	b.End = end.LSN
+	b.Version = session.Version
+	b.SegmentSize = session.SegmentSize
 	return err
 }
 
@@ -100,7 +109,10 @@ func (j *job) storeFiles(ctx context.Context, b *record, base *base, verifier *d
 	}
 	batches := datacopy.Batches(files)
 	err = datacopy.Each(ctx, len(batches), func(ctx context.Context, n int) error { return s.store(ctx, n, batches[n]) })
-	if b.Parts, b.Packs, b.Size = len(batches), s.used, s.meter.done; err == nil {
+	b.Parts = len(batches)
+	b.Packs = s.used
+	b.Size = s.meter.done
+	if err == nil {
 		b.Damage, err = s.reader.Damage(ctx)
 	}
 	return err
@@ -116,7 +128,8 @@ func (j *job) awaitWAL(ctx context.Context, b record) error {
 			return err
 		}
 		if missing != awaited {
-			awaited, since = missing, time.Now()
+			awaited = missing
+			since = time.Now()
 		}
 		if time.Since(since) > 2*pairGrace { // archive_command may have passed this repository over
 			if err := j.repository.catchUp(j.other, b.segmentsFrom(missing)); err != nil {
@@ -177,8 +190,11 @@ func (r *Repository) commit(b record, newest string) error {
 		return model.Errorf(model.CodeConflict, "%s was deleted during backup %s", missing.name(), b.ID)
 	}
 	files := 1 + b.Parts // with manifest.yaml
-	if b.header = r.header(recordName(b.ID)); b.Keep {
-		if files, err = files+1, r.write(b.dir()+"/"+keepMark, nil); err != nil {
+	b.header = r.header(recordName(b.ID))
+	if b.Keep {
+		files = files + 1
+		err = r.write(b.dir()+"/"+keepMark, nil)
+		if err != nil {
 			return err
 		}
 	}

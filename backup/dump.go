@@ -34,14 +34,16 @@ func dumpRecordName(id string) string { return dumpCatalogDir + "/" + id + ".jso
 func (j *job) runDump(ctx context.Context) (err error) {
 	var result Update
 	if j.Action == ActionDump {
-		if result.Backup, err = j.dump(ctx); err == nil {
+		result.Backup, err = j.dump(ctx)
+		if err == nil {
 			err = j.repository.expireDumps(result.Backup, j.KeepSince)
 		}
 	} else {
 		err = j.repository.removeDump(j.Backup)
 	}
 	all, listErr := j.repository.dumps()
-	if result.Dumps = all; err == nil {
+	result.Dumps = all
+	if err == nil {
 		err = listErr
 	}
 	j.report(result)
@@ -54,7 +56,8 @@ func (j *job) dump(ctx context.Context) (id string, err error) {
 		return "", err
 	}
 	record := dumpRecord{Dump: model.Dump{Instance: j.Instance}}
-	if record.ID, err = j.repository.unusedID(ctx, dumpPrefix, model.DumpSuffix); err != nil {
+	record.ID, err = j.repository.unusedID(ctx, dumpPrefix, model.DumpSuffix)
+	if err != nil {
 		return "", err
 	}
 	dir := dumpPrefix + record.ID
@@ -63,7 +66,10 @@ func (j *job) dump(ctx context.Context) (id string, err error) {
 	cmd := exec.CommandContext(ctx, filepath.Join(j.Bin, "pg_dumpall"), "--no-password", "--lock-wait-timeout=10min",
 		"--dbname", j.Conninfo)
 	var messages bytes.Buffer
-	cmd.Dir, cmd.Stdout, cmd.Stderr, cmd.WaitDelay = os.TempDir(), out, &messages, time.Minute
+	cmd.Dir = os.TempDir()
+	cmd.Stdout = out
+	cmd.Stderr = &messages
+	cmd.WaitDelay = time.Minute
 	runErr := cmd.Run()
 	if err = out.Close(); err == nil && runErr != nil { // a failure to store also breaks pg_dumpall's pipe
 		err = fmt.Errorf("pg_dumpall: %w: %.500s", runErr, strings.Join(strings.Fields(messages.String()), " "))
@@ -72,8 +78,10 @@ func (j *job) dump(ctx context.Context) (id string, err error) {
 		_ = j.repository.removeDir(dir) // or the next logical backup does
 		return "", err
 	}
-	record.Finished, record.Parts = time.Now().UTC(), out.parts
-	record.Size, record.Stored = out.size, j.repository.written.Load()
+	record.Finished = time.Now().UTC()
+	record.Parts = out.parts
+	record.Size = out.size
+	record.Stored = j.repository.written.Load()
 	return record.ID, j.repository.commitDump(record)
 }
 
@@ -99,7 +107,8 @@ type dumpWriter struct {
 }
 
 func (w *dumpWriter) Write(p []byte) (int, error) {
-	if w.size += int64(len(p)); time.Since(w.reportedAt) > time.Second {
+	w.size += int64(len(p))
+	if time.Since(w.reportedAt) > time.Second {
 		w.reportedAt = time.Now()
 		w.report(Update{Progress: "dumping", Done: w.size})
 	}

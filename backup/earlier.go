@@ -74,10 +74,12 @@ func (d *Deletion) run() (left Update, err error) {
 	if err != nil {
 		return left, err
 	}
-	if left.Dumps, err = r.dumps(); err != nil {
+	left.Dumps, err = r.dumps()
+	if err != nil {
 		return left, err
 	}
-	if left.Catalog = summaries(all); len(all) > 0 {
+	left.Catalog = summaries(all)
+	if len(all) > 0 {
 		return left, r.collectGarbage()
 	}
 	return left, r.removeSeries(left.Dumps)

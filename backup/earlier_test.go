@@ -56,7 +56,8 @@ func testDeletion(t *testing.T, access Access) {
 		t.Errorf("after the expiry of all base backups, the series has %v", dirs)
 	}
 	check(t, r.Delete("notes/readme"))
-	if left = must(run(4, model.Expiry{Dumps: []string{"1-logical"}})); len(left.Dumps) != 0 {
+	left = must(run(4, model.Expiry{Dumps: []string{"1-logical"}}))
+	if len(left.Dumps) != 0 {
 		t.Errorf("after the expiry of the dump: %+v", left)
 	}
 }

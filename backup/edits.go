@@ -78,7 +78,8 @@ func (j *job) finishEdits(pgdata string, edits archive.Edits) error {
 	if len(edits.Tablespaces) == 0 {
 		return nil
 	}
-	links, used := filepath.Join(pgdata, "pg_tblspc"), map[string]bool{}
+	links := filepath.Join(pgdata, "pg_tblspc")
+	used := map[string]bool{}
 	for _, t := range edits.Tablespaces {
 		link := filepath.Join(links, fmt.Sprint(t.OID))
 		if target, _ := os.Readlink(link); target != t.Alias { // it has been dropped

@@ -46,7 +46,8 @@ func (j *job) extract(ctx context.Context, b record, pgdata string, durable bool
 			e.sizes[f.Path] = f.Size
 		} else if name := filepath.Join(pgdata, f.Path); err == nil {
 			err = errors.Join(os.WriteFile(name, nil, 0o600), os.Truncate(name, f.Size))
-			missing, e.meter.total = missing-f.Size, e.meter.total-f.Size
+			missing = missing - f.Size
+			e.meter.total = e.meter.total - f.Size
 		}
 	}
 	if err := cmp.Or(err, checkSpace(pgdata, missing)); err != nil {

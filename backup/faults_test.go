@@ -45,7 +45,8 @@ type dying struct {
 
 func (d *dying) Delete(names ...string) error {
 	for _, name := range names {
-		if d.left--; d.left < 0 {
+		d.left--
+		if d.left < 0 {
 			return errors.New("killed")
 		}
 		if err := d.objects.Delete(name); err != nil {
@@ -87,7 +88,8 @@ func TestRemove(t *testing.T) {
 
 func TestTwoInstallationsOnOnePrefix(t *testing.T) {
 	access := Access{URL: t.TempDir()}
-	ours, theirs := must(Open(access, "shop/1")), must(Open(access, "shop/2"))
+	ours := must(Open(access, "shop/1"))
+	theirs := must(Open(access, "shop/2"))
 	fill(t, ours)
 	fill(t, theirs)
 	check(t, ours.expire(model.Backup{Keep: 1}, day(5)))

@@ -37,7 +37,8 @@ func TestStableFormat(t *testing.T) {
 			writeSampleRepository(f.T, access)
 			check(f.T, WriteKit(f.Dir+"/kit.age", exampleKit(), must(age.ParseX25519Identity(key)).Recipient()))
 		}
-		r, kit := must(Open(access, "shop/blocks")), must(ReadKit(f.Dir+"/kit.age", key, nil))
+		r := must(Open(access, "shop/blocks"))
+		kit := must(ReadKit(f.Dir+"/kit.age", key, nil))
 		facts := slices.Concat(f.Values("kit", kit), f.Values("kit files", kit.Files), f.Values("dumps", must(r.dumps())))
 		for _, b := range must(r.records()) {
 			dir := f.TempDir()

@@ -21,14 +21,16 @@ import (
 // the index for those batches list all their blocks. Run it with -benchtime 1x.
 func BenchmarkHugeCatalog(b *testing.B) {
 	const files, fileSize, packsPerFile, stored = 5 << 10, 1 << 30, 86, 12
-	dir, r := b.TempDir(), must(Open(Access{URL: b.TempDir()}, "shop/huge"))
+	dir := b.TempDir()
+	r := must(Open(Access{URL: b.TempDir()}, "shop/huge"))
 	check := func(err error) {
 		if err != nil {
 			b.Fatal(err)
 		}
 	}
 	old := record{BaseBackup: model.BaseBackup{ID: idOfDay(1), Timeline: 1, Start: 1}, SegmentSize: segment}
-	old.Parts, old.Packs = files, packSet{}
+	old.Parts = files
+	old.Packs = packSet{}
 	check(r.write(packID{old.ID, 0}.name(), nil))
 	var extents []datacopy.Extent
 	for n := range files {
@@ -42,7 +44,8 @@ func BenchmarkHugeCatalog(b *testing.B) {
 			old.Packs.add(id)
 			part.Packs = append(part.Packs, pack{packID: id, Blocks: fileSize / datacopy.BlockSize / packsPerFile})
 		}
-		if extents = append(extents, extent); n >= stored {
+		extents = append(extents, extent)
+		if n >= stored {
 			part.Extents[0].Size = datacopy.BlockSize
 		}
 		for k := range int(part.Extents[0].Size / datacopy.BlockSize) {

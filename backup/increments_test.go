@@ -84,7 +84,8 @@ func (s *store) begin(full bool) (b record, commit func() error, err error) {
 	check(s.T, j.repository.write(b.dir()+"/manifest.yaml", nil))
 	base := must(j.repository.loadBase(s.Context(), full))
 	err = j.storeFiles(s.Context(), &b, base, nil)
-	b.Stored, s.states[b.ID] = j.repository.written.Load(), stateOf(s.dir)
+	b.Stored = j.repository.written.Load()
+	s.states[b.ID] = stateOf(s.dir)
 	return b, func() error { return j.repository.commit(b, base.newest) }, err
 }
 

@@ -117,7 +117,8 @@ func (r *Repository) loadBase(ctx context.Context, full bool) (*base, error) {
 	}
 	b := &base{repository: r.strict(), newest: newestID(records), usable: packSet{}, live: map[string][]uint16{}}
 	var names []string
-	if b.latest = b.newest; b.newest != "" && !full {
+	b.latest = b.newest
+	if b.newest != "" && !full {
 		newest, err := b.repository.record(b.newest)
 		if err != nil && !isFlaw(err) {
 			return nil, err
@@ -162,7 +163,9 @@ func (b *base) findUnfinished(dirs []string) (parts []string, err error) {
 		if !isBackup || id <= b.newest || Began(id).IsZero() {
 			continue
 		}
-		if ids, b.latest = append(ids, id), max(b.latest, id); indexes == maxResumed {
+		ids = append(ids, id)
+		b.latest = max(b.latest, id)
+		if indexes == maxResumed {
 			continue // later indexes refer to its packs
 		}
 		names, err := b.repository.List(dir)

@@ -26,7 +26,8 @@ func Inspect(access Access, known model.SeriesEntry) (found model.SeriesEntry, s
 	case len(all) == 0:
 		return known, false, nil
 	}
-	if found.Dumps, err = r.dumps(); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	found.Dumps, err = r.dumps()
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return known, false, err
 	}
 	wal, err := r.WAL()
@@ -38,7 +39,8 @@ func Inspect(access Access, known model.SeriesEntry) (found model.SeriesEntry, s
 		return known, false, err
 	}
 	reach, reachErr := r.Reach()
-	found.Backups, found.Archived = summaries(all), reach
+	found.Backups = summaries(all)
+	found.Archived = reach
 	newest := all[len(all)-1]
 	backedUp := model.RecoveryPoint{Time: newest.Finished, Timeline: newest.Timeline, LSN: newest.End}
 	for _, p := range []model.RecoveryPoint{backedUp, known.Archived} { // no commit follows in an idle cluster

@@ -196,11 +196,13 @@ func RunIn(ctx context.Context, dir string, request Request, report func(Update)
 		report(result)
 		return err
 	}
-	if j.repository, err = OpenCluster(j.AccessFile, &j.Path); err != nil {
+	j.repository, err = OpenCluster(j.AccessFile, &j.Path)
+	if err != nil {
 		return err
 	}
 	j.repository.keepWAL = j.KeepWAL
-	if j.other = openOther(j.AccessFile, j.Path); j.other != nil && j.Action != ActionRestore {
+	j.other = openOther(j.AccessFile, j.Path)
+	if j.other != nil && j.Action != ActionRestore {
 		if err := within(j.repository.checkReachable); err != nil { // work on the other one may be waiting
 			return err
 		}
@@ -241,7 +243,8 @@ func (j *job) run(ctx context.Context) (err error) {
 	}
 	if j.Action != ActionRestore { // even a failed action may have changed the catalog
 		all, listErr := j.repository.catalog()
-		if result.Catalog = summaries(all); err == nil {
+		result.Catalog = summaries(all)
+		if err == nil {
 			err = listErr
 		}
 	}

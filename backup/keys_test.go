@@ -11,7 +11,8 @@ import (
 )
 
 func TestSoleKey(t *testing.T) {
-	old, next := must(age.GenerateX25519Identity()), must(age.GenerateX25519Identity())
+	old := must(age.GenerateX25519Identity())
+	next := must(age.GenerateX25519Identity())
 	dir := t.TempDir()
 	before := must(Open(Access{URL: dir, Identities: old.String()}, "shop/1"))
 	after := must(Open(Access{URL: dir, Identities: next.String() + "\n" + old.String()}, "shop/1"))
@@ -46,7 +47,8 @@ func TestCatalogWithLostKey(t *testing.T) {
 		b := model.BaseBackup{ID: id, Timeline: 1, Start: n * segment, End: n*segment + 1}
 		check(t, commitNext(r, record{BaseBackup: b, SegmentSize: segment}))
 	}
-	lost, r := open(), open()
+	lost := open()
+	r := open()
 	add(lost, "1", 1)
 	if _, err := r.records(); !lacksKey(err) {
 		t.Errorf("with the wrong key: %v", err)

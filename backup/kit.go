@@ -47,7 +47,8 @@ type Kit struct {
 
 // Describe lists what k holds, and what a kit usually holds but k does not. It names no secret value.
 func (k Kit) Describe() (holds, lacks []string) {
-	holds, lacks = []string{}, []string{}
+	holds = []string{}
+	lacks = []string{}
 	if k.Snapshots.URL != "" {
 		holds = append(holds, "the access to the snapshots in "+k.Snapshots.URL)
 	} else {
@@ -91,7 +92,8 @@ func WriteKit(path string, k Kit, to ...age.Recipient) error {
 func (k Kit) pack(w io.Writer) (err error) {
 	files := map[string][]byte{}
 	maps.Copy(files, k.Files)
-	if files[kitIndex], err = json.MarshalIndent(k, "", "  "); err != nil {
+	files[kitIndex], err = json.MarshalIndent(k, "", "  ")
+	if err != nil {
 		return err
 	}
 	for name, key := range map[string]string{kitSnapshotKey: k.Snapshots.Identities, kitSecretKey: k.SecretKey} {
@@ -166,7 +168,8 @@ func unpackKit(r io.Reader) (k Kit, err error) {
 		if !filepath.IsLocal(header.Name) || strings.Contains(header.Name, "/") || header.Size > maxKitSize {
 			return k, fs.ErrInvalid
 		}
-		if files[header.Name], err = io.ReadAll(in); err != nil {
+		files[header.Name], err = io.ReadAll(in)
+		if err != nil {
 			return k, err
 		}
 	}

@@ -27,7 +27,8 @@ func TestKitFile(t *testing.T) {
 	phrase, _ := age.NewScryptRecipient("correct horse")
 	phrase.SetWorkFactor(2)
 	answer := func(text string) func() (string, error) { return func() (string, error) { return text, nil } }
-	byKey, byPhrase := filepath.Join(t.TempDir(), "kit"), filepath.Join(t.TempDir(), "kit")
+	byKey := filepath.Join(t.TempDir(), "kit")
+	byPhrase := filepath.Join(t.TempDir(), "kit")
 	for path, to := range map[string]age.Recipient{byKey: key.Recipient(), byPhrase: phrase} {
 		if err := WriteKit(path, exampleKit(), to); err != nil {
 			t.Fatal(err)

@@ -123,7 +123,8 @@ func (r *Repository) listPacks(backups []string) (packSet, error) {
 
 // putPack stores frames as p, and completes that.
 func (r *Repository) putPack(p *pack, frames []byte) error {
-	if p.Encrypted = len(r.identities) > 0; p.Encrypted {
+	p.Encrypted = len(r.identities) > 0
+	if p.Encrypted {
 		stored := newBuffer()
 		defer buffers.Put(stored)
 		out, err := r.seal(p.name(), stored)
@@ -171,7 +172,8 @@ func (r *Repository) readBlocks(p pack, blocks []block, use func(i int, data []b
 	if p.Encrypted {
 		frames, _, err = age.DecryptReaderAt(frames, p.Size, r.keysFor(p.name())...)
 	}
-	frame, data := make([]byte, maxFrame), make([]byte, 0, datacopy.BlockSize)
+	frame := make([]byte, maxFrame)
+	data := make([]byte, 0, datacopy.BlockSize)
 	for i := 0; i < len(blocks) && err == nil; i++ {
 		b := blocks[i]
 		if n, readErr := frames.ReadAt(frame[:min(b.length, maxFrame)], int64(b.offset)); n == 0 || n != int(b.length) {

@@ -13,7 +13,8 @@ import (
 // A survey reads whole packs, and the longer it takes, the later the next one finds a missing file.
 func TestReadingAPackAllocatesItOnce(t *testing.T) {
 	const size = packBlocks * datacopy.BlockSize
-	r, p := must(Open(Access{URL: t.TempDir()}, "shop/1")), pack{packID: packID{Backup: idOfDay(1)}}
+	r := must(Open(Access{URL: t.TempDir()}, "shop/1"))
+	p := pack{packID: packID{Backup: idOfDay(1)}}
 	encoder := must(zstd.NewWriter(nil))
 	var frames []byte
 	for range packBlocks {

@@ -80,11 +80,13 @@ func (j *job) restoreObject(ctx context.Context, r route) (result Update, err er
 			}
 			return slices.Contains(omitted, uint32(oid))
 		}
-		if result.Fetched, err = j.extract(ctx, r.backup, pgdata, false); err != nil {
+		result.Fetched, err = j.extract(ctx, r.backup, pgdata, false)
+		if err != nil {
 			break
 		}
 		var missed uint32
-		if result.Result, missed, err = j.recoverAndCopy(ctx, pgdata, r, omitted); missed == 0 {
+		result.Result, missed, err = j.recoverAndCopy(ctx, pgdata, r, omitted)
+		if missed == 0 {
 			break
 		}
 		wanted = append(wanted, missed)

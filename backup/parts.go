@@ -34,7 +34,8 @@ func (w *partWriter) Write(p []byte) (int, error) {
 	for rest := p; len(rest) > 0; {
 		n := min(len(rest), partSize-w.pending.Len())
 		w.pending.Write(rest[:n])
-		if rest = rest[n:]; w.pending.Len() == partSize {
+		rest = rest[n:]
+		if w.pending.Len() == partSize {
 			w.flush()
 		}
 	}
@@ -44,9 +45,11 @@ func (w *partWriter) Write(p []byte) (int, error) {
 }
 
 func (w *partWriter) flush() {
-	part, name := w.pending, partName(w.name, w.parts)
+	part := w.pending
+	name := partName(w.name, w.parts)
 	w.slots <- struct{}{}
-	w.pending, w.parts = newBuffer(), w.parts+1
+	w.pending = newBuffer()
+	w.parts = w.parts + 1
 	w.wg.Go(func() {
 		err := w.repository.write(name, part.Bytes())
 		buffers.Put(part)

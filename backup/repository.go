@@ -94,7 +94,8 @@ func readAccess(file string) (access Access, err error) {
 func Open(access Access, path string) (r *Repository, err error) {
 	r = &Repository{objects: archive.Dir(filepath.Join(access.URL, path)), path: path, lenient: access.AcceptUnencrypted}
 	if strings.HasPrefix(access.URL, "s3://") {
-		if r.objects, err = openBucket(access, path); err != nil {
+		r.objects, err = openBucket(access, path)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -315,7 +316,8 @@ func (r *Repository) probe() (weaker bool, err error) {
 	}
 	defer func() { _ = r.Delete(name) }() // a locked bucket may refuse, and so may its credentials
 	if b, ok := r.objects.(*bucket); ok {
-		if weaker, err = b.checkOverwrite(name); err != nil {
+		weaker, err = b.checkOverwrite(name)
+		if err != nil {
 			return false, err
 		}
 	}

@@ -36,7 +36,8 @@ func (j *job) restore(ctx context.Context) (result Update, err error) {
 		return j.restoreObject(ctx, r)
 	}
 	pgdata := j.dir
-	if result.Backup = r.backup.ID; j.Action == ActionVerify {
+	result.Backup = r.backup.ID
+	if j.Action == ActionVerify {
 		pgdata = filepath.Join(j.dir, "pgdata")
 		manifest, err := j.repository.Get(r.backup.dir() + "/manifest.yaml") // which a recovery by hand applies
 		if err != nil {
@@ -44,8 +45,10 @@ func (j *job) restore(ctx context.Context) (result Update, err error) {
 		}
 		_ = manifest.Close() // Get has verified it
 	}
-	result.Size, result.Damage = r.backup.Size, r.backup.Damage
-	if result.Fetched, err = j.extract(ctx, r.backup, pgdata, j.Standby); err != nil {
+	result.Size = r.backup.Size
+	result.Damage = r.backup.Damage
+	result.Fetched, err = j.extract(ctx, r.backup, pgdata, j.Standby)
+	if err != nil {
 		return result, err
 	}
 	if j.Standby {
@@ -62,7 +65,8 @@ func (j *job) recover(ctx context.Context, pgdata string, r route) (s *server, n
 	if err := j.prepareEdits(pgdata, r.stop.Edits); err != nil {
 		return nil, nil, err
 	}
-	if s, err = j.startRecovery(ctx, pgdata, r); err != nil {
+	s, err = j.startRecovery(ctx, pgdata, r)
+	if err != nil {
 		return nil, nil, err
 	}
 	if err = s.awaitPromotion(ctx); err == nil {
@@ -220,7 +224,8 @@ func (j *job) finishRecovery(ctx context.Context, pgdata string) (model.Timeline
 	if err := errors.Join(err, parseErr, os.RemoveAll(filepath.Join(pgdata, SpoolDir))); err != nil {
 		return model.TimelineSwitch{}, err
 	}
-	h, text = reachedHistory(h), nil
+	h = reachedHistory(h)
+	text = nil
 	for _, s := range h {
 		text = fmt.Appendf(text, "%d\t%s\trestored by pgctl\n", s.Timeline, s.End)
 	}

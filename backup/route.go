@@ -36,7 +36,8 @@ func (j *job) plan(ctx context.Context) (r route, err error) {
 	var tooLate []string
 	for {
 		var history model.TimelineHistory
-		if r.backup, history, err = j.choose(tooLate); err != nil || j.Standby {
+		r.backup, history, err = j.choose(tooLate)
+		if err != nil || j.Standby {
 			return r, err
 		}
 		r.wal = archive.WAL{Store: j.repository, History: history, SegmentSize: r.backup.SegmentSize}
@@ -121,7 +122,8 @@ func (m *meter) addOf(bytes, total int64) {
 func (m *meter) add(bytes int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.done += bytes; time.Since(m.reportedAt) > time.Second {
+	m.done += bytes
+	if time.Since(m.reportedAt) > time.Second {
 		m.reportedAt = time.Now()
 		m.report(Update{Progress: m.step, Done: min(m.done, m.total), Total: m.total})
 	}

@@ -25,7 +25,8 @@ func testProxies(t *testing.T, access Access) {
 	behind := func(server *httptest.Server) Access {
 		t.Cleanup(server.Close)
 		proxied := access
-		proxied.Endpoint, proxied.URL = server.URL, access.URL+"/"+server.Listener.Addr().String()[len("127.0.0.1:"):]
+		proxied.Endpoint = server.URL
+		proxied.URL = access.URL + "/" + server.Listener.Addr().String()[len("127.0.0.1:"):]
 		return proxied
 	}
 

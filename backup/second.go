@@ -101,7 +101,8 @@ func (r *Repository) catchUp(other *Repository, names []string) error {
 				_, found := slices.BinarySearch(listed, path.Base(name))
 				return !found
 			})
-			if rest = rest[n:]; len(present) == 0 {
+			rest = rest[n:]
+			if len(present) == 0 {
 				continue
 			}
 			if err := transfer(dir + "/" + dir + ".history"); err != nil {
@@ -135,11 +136,13 @@ func (j *job) restoreFromEither(ctx context.Context) (result Update, err error) 
 		}
 		return j.restore(ctx)
 	}
-	if result, err = attempt(); err == nil || ctx.Err() != nil || j.recovered {
+	result, err = attempt()
+	if err == nil || ctx.Err() != nil || j.recovered {
 		return result, err
 	}
 	j.report(Update{Progress: "turning to the other repository"})
-	j.repository, j.AccessFile = j.other, control.OtherAccessFile(j.AccessFile)
+	j.repository = j.other
+	j.AccessFile = control.OtherAccessFile(j.AccessFile)
 	j.Target.Backup = "" // it was chosen by the plan; a user's choice has no other repository
 	if err := os.RemoveAll(filepath.Join(j.dir, SpoolDir)); err != nil {
 		return result, err

@@ -47,7 +47,8 @@ func (j *job) startRecovery(ctx context.Context, pgdata string, r route) (*serve
 	// The working directory is private and is removed with the job, but its real path may be too long for a socket.
 	s.dir = fmt.Sprintf("/proc/%d/cwd", os.Getpid())
 	maps.Copy(settings, j.recoverySettings(r))
-	settings["unix_socket_directories"], settings["unix_socket_permissions"] = s.dir, "0700"
+	settings["unix_socket_directories"] = s.dir
+	settings["unix_socket_permissions"] = "0700"
 	if err := configureRecovery(pgdata, settings); err != nil {
 		return nil, err
 	}

@@ -14,7 +14,8 @@ import (
 
 // testSnapshots runs on an empty repository of each kind.
 func testSnapshots(t *testing.T, access Access) {
-	plain, wrong := access, access
+	plain := access
+	wrong := access
 	access.Identities = must(age.GenerateX25519Identity()).String()
 	wrong.Identities = must(age.GenerateX25519Identity()).String()
 	expect := func(a Access, name SnapshotName, want string) {
@@ -56,7 +57,8 @@ func testSnapshots(t *testing.T, access Access) {
 }
 
 func TestSnapshotDirectoryMustNotBeALink(t *testing.T) {
-	access, victim := Access{URL: t.TempDir(), Identities: must(age.GenerateX25519Identity()).String()}, t.TempDir()
+	access := Access{URL: t.TempDir(), Identities: must(age.GenerateX25519Identity()).String()}
+	victim := t.TempDir()
 	check(t, os.Symlink(victim, access.URL+"/"+snapshotDir))
 	err := (&Snapshot{Access: access, Installation: "a"}).save(day(1))
 	if err == nil || len(must(os.ReadDir(victim))) > 0 {

@@ -37,7 +37,8 @@ type Extracted struct {
 // Run writes the data directory, with the tablespaces inside it. PostgreSQL then recovers it and listens only on a
 // socket in that directory; it runs no background worker. Run fails with model.CodeRefused if Dir is not empty.
 func (x Extraction) Run(ctx context.Context, report func(Update)) (out Extracted, err error) {
-	if out.Dir, err = filepath.Abs(x.Dir); err != nil {
+	out.Dir, err = filepath.Abs(x.Dir)
+	if err != nil {
 		return out, err
 	}
 	if entries, err := os.ReadDir(out.Dir); len(entries) > 0 {
@@ -46,7 +47,8 @@ func (x Extraction) Run(ctx context.Context, report func(Update)) (out Extracted
 		return out, err
 	}
 	j := &job{dir: out.Dir, report: report}
-	if j.repository, err = openCluster(x.Access, &x.Path, x.Backup, "give "+x.Path+"/UID, with"); err != nil {
+	j.repository, err = openCluster(x.Access, &x.Path, x.Backup, "give "+x.Path+"/UID, with")
+	if err != nil {
 		return out, err
 	}
 	j.Path, j.Backup, j.Target.Cluster = x.Path, x.Backup, x.Path
@@ -56,11 +58,13 @@ func (x Extraction) Run(ctx context.Context, report func(Update)) (out Extracted
 	}
 	r := route{backup: b, wal: archive.WAL{Store: j.repository, History: history, SegmentSize: b.SegmentSize}}
 	if x.AllWAL {
-		if r.stop, err = j.resolve(ctx, r); err != nil {
+		r.stop, err = j.resolve(ctx, r)
+		if err != nil {
 			return out, err
 		}
 	}
-	out.Backup, out.End = b.BaseBackup, max(b.End, r.stop.End)
+	out.Backup = b.BaseBackup
+	out.End = max(b.End, r.stop.End)
 	if _, err := j.extract(ctx, b, out.Dir, true); err != nil {
 		return out, err
 	}
@@ -82,7 +86,8 @@ func (x Extraction) Run(ctx context.Context, report func(Update)) (out Extracted
 
 // addWAL writes the segments from the start of a backup up to end, and the history of their timelines, to pg_wal.
 func (j *job) addWAL(ctx context.Context, r route, end model.LSN) error {
-	dir, size := filepath.Join(j.dir, "pg_wal"), model.LSN(r.wal.SegmentSize)
+	dir := filepath.Join(j.dir, "pg_wal")
+	size := model.LSN(r.wal.SegmentSize)
 	first := r.backup.Start - r.backup.Start%size
 	m := meter{report: j.report, step: "fetching WAL", total: int64(end - first)}
 	err := datacopy.Each(ctx, int((end-first+size-1)/size), func(_ context.Context, n int) error {

@@ -84,7 +84,8 @@ func (s *storer) store(ctx context.Context, n int, batch []datacopy.Extent) erro
 
 // loadKnown looks up the blocks that earlier backups have had in the files of a batch.
 func (w *batchWriter) loadKnown(batch []datacopy.Extent) error {
-	wanted, candidates := map[string]datacopy.Extent{}, map[packID]uint32{}
+	wanted := map[string]datacopy.Extent{}
+	candidates := map[packID]uint32{}
 	for _, e := range batch {
 		wanted[e.Path] = e
 	}
@@ -96,7 +97,8 @@ func (w *batchWriter) loadKnown(batch []datacopy.Extent) error {
 		positions := make([]int, len(part.Packs)) // in candidates, or -1
 		for i, p := range part.Packs {
 			if _, listed := candidates[p.packID]; !listed && w.base.isWorthKeeping(p) {
-				candidates[p.packID], w.candidates = uint32(len(w.candidates)), append(w.candidates, p)
+				candidates[p.packID] = uint32(len(w.candidates))
+				w.candidates = append(w.candidates, p)
 			}
 			if at, listed := candidates[p.packID]; listed {
 				positions[i] = int(at)
@@ -126,11 +128,13 @@ func (w *batchWriter) add(ctx context.Context, entries, data []byte) ([]byte, er
 			if len(w.frames) == 0 {
 				w.candidates = append(w.candidates, pack{packID: packID{w.id, int(w.packs.Add(1) - 1)}})
 			}
-			last, offset := len(w.candidates)-1, len(w.frames)
+			last := len(w.candidates) - 1
+			offset := len(w.frames)
 			w.frames = w.encoder.EncodeAll(content, w.frames)
 			b = block{hash, uint32(last), uint32(offset), uint32(len(w.frames) - offset)}
 			w.known[hash] = b
-			if w.candidates[last].Blocks++; w.candidates[last].Blocks == packBlocks || len(w.frames) >= packSize {
+			w.candidates[last].Blocks++
+			if w.candidates[last].Blocks == packBlocks || len(w.frames) >= packSize {
 				if err := w.flush(ctx); err != nil {
 					return nil, err
 				}
@@ -149,7 +153,8 @@ func (w *batchWriter) add(ctx context.Context, entries, data []byte) ([]byte, er
 
 func (w *batchWriter) flush(ctx context.Context) error {
 	frames := w.frames
-	if w.frames = w.frames[:0]; len(frames) == 0 {
+	w.frames = w.frames[:0]
+	if len(frames) == 0 {
 		return nil
 	}
 	if err := w.uploads.Wait(ctx, len(frames)); err != nil {

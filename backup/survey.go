@@ -67,9 +67,11 @@ func (r *Repository) survey(request Survey, other *Repository) (*model.Series, e
 	}
 	found := request.Series
 	if s.From != 0 {
-		found.Backups, found.Gaps = s.findRecords(), s.findGaps(s.From)
+		found.Backups = s.findRecords()
+		found.Gaps = s.findGaps(s.From)
 	} else {
-		found.Backups, found.Gaps = s.checkBackups(), nil
+		found.Backups = s.checkBackups()
+		found.Gaps = nil
 		if from := neededFrom(found.Backups); from != 0 && s.err == nil {
 			found.Gaps = s.findGaps(from)
 			s.dateGaps(from, found.Gaps)
@@ -134,10 +136,12 @@ func (s *surveyor) look(name string, read func() error) string {
 		return ""
 	} else if !listed && read == nil {
 		var err error
-		if names, err = s.repository.List(dir); err != nil {
+		names, err = s.repository.List(dir)
+		if err != nil {
 			return s.flaw(name, err)
 		}
-		s.listings[dir], listed = names, true
+		s.listings[dir] = names
+		listed = true
 	}
 	if _, found := slices.BinarySearch(names, path.Base(name)); listed && !found {
 		return s.flaw(name, fs.ErrNotExist)
@@ -195,11 +199,13 @@ func (s *surveyor) checkBackups() []model.BaseBackup {
 	} else if model.CodeOf(err) != model.CodeNotFound { // without any WAL, that is the better reason
 		noHistory = s.flaw("the history of the latest timeline", err)
 	}
-	records, used := make([]record, len(backups)), packSet{}
+	records := make([]record, len(backups))
+	used := packSet{}
 	var files []string // that may be sampled
 	for i := range backups {
 		records[i] = s.checkBackup(&backups[i])
-		if backups[i].Unusable = cmp.Or(backups[i].Unusable, noHistory); backups[i].Unusable == "" {
+		backups[i].Unusable = cmp.Or(backups[i].Unusable, noHistory)
+		if backups[i].Unusable == "" {
 			used.addAll(records[i].Packs)
 			for n := range records[i].Parts {
 				files = append(files, indexName(backups[i].ID, n))
@@ -209,7 +215,8 @@ func (s *surveyor) checkBackups() []model.BaseBackup {
 	spoil := func(name, reason string) {
 		for i := range backups {
 			if b := &backups[i]; reason != "" && b.Unusable == "" && records[i].needs(name) {
-				b.Unusable, b.BadFile = reason, name
+				b.Unusable = reason
+				b.BadFile = name
 			}
 		}
 	}
@@ -219,7 +226,8 @@ func (s *surveyor) checkBackups() []model.BaseBackup {
 	for _, name := range s.Suspects {
 		spoil(name, s.read(name))
 	}
-	n, total := len(files), len(files)+used.count()
+	n := len(files)
+	total := len(files) + used.count()
 	for n, name := range files {
 		if s.inSample(n, total, partSize) {
 			spoil(name, s.read(name))
@@ -237,7 +245,9 @@ func (s *surveyor) checkBackups() []model.BaseBackup {
 // checkBackup updates b, and returns its record if that is readable.
 func (s *surveyor) checkBackup(b *model.BaseBackup) (stored record) {
 	known := b.BadFile
-	if b.Unusable, b.BadFile = "", ""; !inHistory(*b, s.History) {
+	b.Unusable = ""
+	b.BadFile = ""
+	if !inHistory(*b, s.History) {
 		b.Unusable = "a failover has discarded its WAL"
 		return stored
 	}
@@ -251,7 +261,8 @@ func (s *surveyor) checkBackup(b *model.BaseBackup) (stored record) {
 	for n := 0; n < stored.Parts && b.Unusable == ""; n++ {
 		b.Unusable = s.look(indexName(b.ID, n), nil)
 	}
-	if b.Unusable = cmp.Or(b.Unusable, s.missingPack(stored.Packs)); stored.Detached {
+	b.Unusable = cmp.Or(b.Unusable, s.missingPack(stored.Packs))
+	if stored.Detached {
 		for at := range stored.ownWAL {
 			b.Unusable = cmp.Or(b.Unusable, s.look(s.wal.Key(at), nil))
 		}
@@ -259,7 +270,8 @@ func (s *surveyor) checkBackup(b *model.BaseBackup) (stored record) {
 	b.Detached = b.Detached || stored.Detached
 	if known != "" {
 		if reason := s.read(known); reason != "" {
-			b.Unusable, b.BadFile = cmp.Or(b.Unusable, reason), known
+			b.Unusable = cmp.Or(b.Unusable, reason)
+			b.BadFile = known
 		}
 	}
 	return stored
@@ -294,7 +306,8 @@ func (s *surveyor) findGaps(from model.LSN) []model.ArchiveGap {
 		}
 	}
 	if len(missing) > 0 && s.err == nil {
-		s.err, s.listings = s.repository.catchUp(s.other, missing), map[string][]string{}
+		s.err = s.repository.catchUp(s.other, missing)
+		s.listings = map[string][]string{}
 	}
 	return s.wal.Gaps(from, s.Through, func(at model.LSN, suspect bool) string {
 		i := int((at - from) / size)

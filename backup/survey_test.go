@@ -31,7 +31,8 @@ var surveyedWAL = archive.WAL{History: history, SegmentSize: segment}
 
 func newSurveyed(t *testing.T) *surveyed {
 	s := &surveyed{T: t, access: Access{URL: t.TempDir(), Identities: must(age.GenerateX25519Identity()).String()}}
-	s.dir, s.series.Backups = filepath.Join(s.access.URL, "shop/1"), catalog
+	s.dir = filepath.Join(s.access.URL, "shop/1")
+	s.series.Backups = catalog
 	r := s.open()
 	check(t, r.write("00000003/00000003.history", []byte("1\t0/500064\tfailover\n")))
 	for n := range model.LSN(surveyedEnd - 1) {
@@ -79,7 +80,8 @@ func (s *surveyed) expect(rounds int, want, reason string) {
 	var got, reasons []string
 	for _, b := range s.series.Backups {
 		if b.Unusable != "" {
-			got, reasons = append(got, "backup"+b.ID), append(reasons, b.Unusable)
+			got = append(got, "backup"+b.ID)
+			reasons = append(reasons, b.Unusable)
 		}
 	}
 	for _, gap := range s.series.Gaps {

@@ -30,7 +30,8 @@ func commands(text string) []string {
 	for _, block := range fenced.FindAllStringSubmatch(text, -1) {
 		for line := range strings.Lines(strings.ReplaceAll(block[1], "\\\n", " ")) {
 			line, _, _ = strings.Cut(line, "# ")
-			if line = strings.TrimSpace(line); line != "" {
+			line = strings.TrimSpace(line)
+			if line != "" {
 				found = append(found, line)
 			}
 		}
@@ -94,8 +95,10 @@ func checkPgctl(line string, getHelp helpFunc) string {
 			}
 			break
 		}
-		path, words = append(path, words[0]), words[1:]
-		if text, err = getHelp(path); err != nil {
+		path = append(path, words[0])
+		words = words[1:]
+		text, err = getHelp(path)
+		if err != nil {
 			return err.Error()
 		}
 	}
@@ -169,7 +172,8 @@ func pages(t *testing.T) map[string]string {
 func TestCommandsExist(t *testing.T) {
 	binary := filepath.Join(t.TempDir(), "pgctl")
 	build := exec.Command("go", "build", "-buildvcs=false", "-o", binary, "./cmd/pgctl")
-	build.Dir, build.Env = root, append(os.Environ(), "CGO_ENABLED=0")
+	build.Dir = root
+	build.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if output, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, output)
 	}

@@ -170,7 +170,8 @@ func (a *adapter) poll(ctx context.Context, team string) {
 func (a *adapter) observe(k key, h api.ClusterStatus) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.observed[k] = healthOf(h.Health, h.Summary); h.Health == "" {
+	a.observed[k] = healthOf(h.Health, h.Summary)
+	if h.Health == "" {
 		delete(a.observed, k)
 	}
 }
@@ -257,7 +258,8 @@ func (a *adapter) setRouter(k key, next *router) {
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.routers[k] = next; next == nil {
+	a.routers[k] = next
+	if next == nil {
 		delete(a.routers, k)
 	}
 }

@@ -86,7 +86,8 @@ func TestPodsAreAdmittedBesideOtherRanges(t *testing.T) {
 
 func TestLongNamesStayDistinct(t *testing.T) {
 	name := strings.Repeat("a", maxClusterName)
-	a, b := defaultClusterName(key{Namespace: "prod", Name: name}), defaultClusterName(key{Namespace: "test", Name: name})
+	a := defaultClusterName(key{Namespace: "prod", Name: name})
+	b := defaultClusterName(key{Namespace: "test", Name: name})
 	if a == b || len(a) != maxClusterName {
 		t.Errorf("got %s and %s", a, b)
 	}
@@ -134,7 +135,8 @@ func TestTargets(t *testing.T) {
 	check(model.ServicePrimary, "[10.0.0.1:1] true")
 	instances = instances[:2]
 
-	e.Primary, e.PrimaryVIPs = nil, e.PrimaryVIPs[1:]
+	e.Primary = nil
+	e.PrimaryVIPs = e.PrimaryVIPs[1:]
 	check(model.ServicePrimary, "[] true")
 }
 

@@ -41,7 +41,8 @@ func (l *lease) run(ctx context.Context, lead func(context.Context)) {
 		}
 		switch {
 		case held:
-			if renewed = began; stop == nil {
+			renewed = began
+			if stop == nil {
 				l.log.Info("acquired the lease")
 				stop = start(ctx, lead)
 			}
@@ -84,7 +85,8 @@ func (l *lease) acquire(ctx context.Context, timeout time.Duration) (held bool, 
 
 func (l *lease) available(o *object) bool {
 	if o.GetResourceVersion() != l.seenVersion {
-		l.seenVersion, l.seenAt = o.GetResourceVersion(), time.Now()
+		l.seenVersion = o.GetResourceVersion()
+		l.seenAt = time.Now()
 	}
 	holder := text(o, "spec", "holderIdentity")
 	seconds, _, _ := unstructured.NestedInt64(o.Object, "spec", "leaseDurationSeconds")

@@ -61,7 +61,8 @@ func (d Deployment) WriteManifests(w io.Writer) error {
 // crd returns a CustomResourceDefinition with the operator's names and pgctl's fields.
 func crd() map[string]any {
 	type m = map[string]any
-	r, str := postgresqls.resource, m{"type": "string"}
+	r := postgresqls.resource
+	str := m{"type": "string"}
 	column := func(name, columnType, path string) m { return m{"name": name, "type": columnType, "jsonPath": path} }
 	return m{
 		"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",

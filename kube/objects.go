@@ -174,7 +174,8 @@ func (n *namespace) maintain(
 		err = n.write(ctx, k, name, resource, current, edit)
 	}
 	if current == nil || apierrors.IsConflict(err) || apierrors.IsNotFound(err) { // the cache may lag
-		if current, err = n.fetch(ctx, k, name); err == nil {
+		current, err = n.fetch(ctx, k, name)
+		if err == nil {
 			err = n.write(ctx, k, name, resource, current, edit)
 		}
 	}

@@ -65,7 +65,8 @@ func (a *adapter) reconcile(term context.Context, k key) error {
 	case p.api == nil:
 		o.invalid = fmt.Errorf("namespace %s is not mapped to a team; see the adapter's option --namespace", k.Namespace)
 	case leaving:
-		if o.failed = p.finalize(ctx); o.failed == nil {
+		o.failed = p.finalize(ctx)
+		if o.failed == nil {
 			return nil
 		}
 	default:
@@ -104,20 +105,25 @@ func (p *pass) converge(ctx context.Context) (o outcome) {
 			"must be %s; a cluster cannot be renamed", current.Cluster.Name)
 	default:
 		var changed bool
-		if changed, o.refused = p.apply(ctx, current, d); changed {
-			if current, o.failed = p.findCluster(ctx); o.failed != nil {
+		changed, o.refused = p.apply(ctx, current, d)
+		if changed {
+			current, o.failed = p.findCluster(ctx)
+			if o.failed != nil {
 				return o
 			}
-			o.exists, routeErr = p.owns(current), p.route(ctx, current)
+			o.exists = p.owns(current)
+			routeErr = p.route(ctx, current)
 		}
 	}
-	if o.failed = routeErr; !o.exists {
+	o.failed = routeErr
+	if !o.exists {
 		return o
 	}
 	published, routeErr := p.routerOf(keyOf(p.resource)).result()
 	health, err := p.api.Status(ctx, current.Cluster.Name, consistent)
 	o.failed = errors.Join(err, routeErr, p.deliverPasswords(ctx, &current.Cluster))
-	o.health, o.pending = health.ClusterStatus, !published
+	o.health = health.ClusterStatus
+	o.pending = !published
 	if !settled(o.health) {
 		p.queue.AddAfter(keyOf(p.resource), unhealthyInterval)
 	}
@@ -201,7 +207,8 @@ func (p *pass) apply(ctx context.Context, current *api.ClusterDetail, d *declara
 	case len(plan.MissingSecrets) > 0:
 		return changed, model.Invalid(plan.MissingSecrets[0].Field, "%s", plan.MissingSecrets[0].Message)
 	case plan.Action == api.ActionNone:
-		p.memory.digest, p.memory.revision = d.digest, plan.Revision
+		p.memory.digest = d.digest
+		p.memory.revision = plan.Revision
 		return changed, nil
 	}
 	if err := p.commit(ctx, d, claim); err != nil {
@@ -251,12 +258,14 @@ func (p *pass) commit(ctx context.Context, d *declaration, claim api.Claim) erro
 		return err
 	}
 	plan := result.Clusters[0]
-	p.memory.digest, p.memory.revision = d.digest, plan.Revision
+	p.memory.digest = d.digest
+	p.memory.revision = plan.Revision
 	message := "created cluster " + plan.Name
 	if plan.Action == api.ActionCreate {
 		p.memory.progress = phaseCreating
 	} else {
-		if message = "changed cluster " + plan.Name + describe(plan.Changes); p.memory.progress == "" {
+		message = "changed cluster " + plan.Name + describe(plan.Changes)
+		if p.memory.progress == "" {
 			p.memory.progress = phaseUpdating
 		}
 	}
@@ -306,7 +315,8 @@ func (p *pass) setFinalizer(ctx context.Context, present bool) error {
 	if slices.Contains(finalizers, finalizer) == present {
 		return nil
 	}
-	if finalizers = slices.DeleteFunc(finalizers, func(f string) bool { return f == finalizer }); present {
+	finalizers = slices.DeleteFunc(finalizers, func(f string) bool { return f == finalizer })
+	if present {
 		finalizers = append(finalizers, finalizer)
 	}
 	patched, err := p.patch(ctx, map[string]any{
@@ -364,7 +374,8 @@ func (p *pass) release(ctx context.Context) error {
 // route starts, updates or stops the router. A cluster that another source has taken over keeps it, because
 // applications still use the Services.
 func (p *pass) route(ctx context.Context, c *api.ClusterDetail) error {
-	k, r := keyOf(p.resource), p.routerOf(keyOf(p.resource))
+	k := keyOf(p.resource)
+	r := p.routerOf(keyOf(p.resource))
 	routable := p.owns(c)
 	if !routable {
 		service, err := p.namespace.fetch(ctx, services, k.Name)

@@ -53,7 +53,8 @@ type router struct {
 }
 
 func newRouter(p *pass, c *api.ClusterDetail) *router {
-	resource, name := p.resource, c.Cluster.Name
+	resource := p.resource
+	name := c.Cluster.Name
 	return &router{
 		namespace: p.namespace, resource: resource, cluster: name, instances: c.Instances,
 		wakeups: make(chan struct{}, 1),
@@ -108,13 +109,15 @@ func (r *router) run(ctx context.Context) {
 		case <-retry:
 		}
 		r.mu.Lock()
-		e, instances := r.endpoints, r.instances
+		e := r.endpoints
+		instances := r.instances
 		r.mu.Unlock()
 		if e == nil {
 			continue
 		}
 		err := r.publish(ctx, e, instances)
-		if retry = nil; err != nil {
+		retry = nil
+		if err != nil {
 			failures++
 			retry = time.After(backoff.Delay(failures, minRetry, maxPublishRetry))
 		} else {
@@ -137,7 +140,8 @@ func (r *router) setResult(err error) {
 	if !r.published || (err == nil) != (r.err == nil) {
 		r.changed()
 	}
-	r.published, r.err = true, err
+	r.published = true
+	r.err = err
 }
 
 // publish updates all services, the primary's first. One that fails does not hold up the others.
@@ -222,12 +226,14 @@ func candidates(
 			return nil, nil, false
 		}
 		reachable := func(l *api.LiveStatus) bool { return l.State != api.StateUnreachable }
-		if endpoints = working(pooler.Endpoints, reachable); len(endpoints) == 0 {
+		endpoints = working(pooler.Endpoints, reachable)
+		if len(endpoints) == 0 {
 			endpoints = pooler.Endpoints // the daemon may have no heartbeats yet
 		}
 		return pooler.VirtualIPs, endpoints, true
 	}
-	if vips = e.PrimaryVIPs; service == model.ServiceReplica {
+	vips = e.PrimaryVIPs
+	if service == model.ServiceReplica {
 		vips = e.ReplicaVIPs
 		endpoints = working(e.Standbys, func(l *api.LiveStatus) bool { return l.Role == api.RoleStandby && l.Open })
 	}

@@ -58,7 +58,8 @@ func Run(ctx context.Context, o Options) error {
 		if teams[team] != nil {
 			continue
 		}
-		if teams[team], err = teamClient(o.API, filepath.Join(o.TokenDir, team)); err != nil {
+		teams[team], err = teamClient(o.API, filepath.Join(o.TokenDir, team))
+		if err != nil {
 			return err
 		}
 		defer teams[team].Close()
@@ -83,7 +84,8 @@ func connect(kubeconfig, userAgent string) (dynamic.Interface, error) {
 	}
 	// The loss of a host moves many primaries at once, and the default of 5 requests per second would delay their
 	// EndpointSlices. All retries back off, and the API server has its own flow control.
-	config.QPS, config.UserAgent = -1, userAgent
+	config.QPS = -1
+	config.UserAgent = userAgent
 	return dynamic.NewForConfig(config)
 }
 
@@ -104,7 +106,9 @@ var daemonDialer = net.Dialer{
 
 // teamClient returns a client that reads tokenFile for each request, because the kubelet updates mounted Secrets.
 func teamClient(config client.Config, tokenFile string) (*client.Client, error) {
-	config.Cert, config.Key, config.Token = "", "", ""
+	config.Cert = ""
+	config.Key = ""
+	config.Token = ""
 	config.Dial = daemonDialer.DialContext
 	config.TokenSource = func(context.Context) (string, error) {
 		text, err := os.ReadFile(tokenFile)

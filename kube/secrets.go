@@ -39,7 +39,8 @@ func (p *pass) credentials(ctx context.Context, c *model.Cluster) ([]credential,
 	if err != nil {
 		return nil, err
 	}
-	values, revisions := map[string]string{}, map[string]uint64{}
+	values := map[string]string{}
+	revisions := map[string]uint64{}
 	for _, s := range stored.Settings {
 		values[s.Key] = string(s.Value)
 	}
@@ -55,7 +56,8 @@ func (p *pass) credentials(ctx context.Context, c *model.Cluster) ([]credential,
 	resource := &model.Cluster{Name: p.resource.GetName(), Namespace: p.resource.GetNamespace()}
 	var all []credential
 	for _, role := range roles {
-		name, inPgctl := strings.ToLower(model.SecretName(template, resource, role)), model.SecretName(template, c, role)
+		name := strings.ToLower(model.SecretName(template, resource, role))
+		inPgctl := model.SecretName(template, c, role)
 		if !slices.ContainsFunc(all, func(c credential) bool { return c.name == name }) {
 			all = append(all, credential{role: role, name: name, inPgctl: inPgctl, revision: revisions[inPgctl]})
 		}

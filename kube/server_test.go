@@ -104,7 +104,9 @@ func testExport(t *testing.T, s *kubetest.Server) {
 		stored := s.Must(string(exported), dryRun...)
 		d, err := declareText(stored)
 		must(t, err)
-		want.Source, want.Spec.Clone, want.Spec.VolumeSize = model.Manual, model.Clone{}, "1Gi"
+		want.Source = model.Manual
+		want.Spec.Clone = model.Clone{}
+		want.Spec.VolumeSize = "1Gi"
 		delete(d.cluster.Annotations, digestAnnotation)
 		if !reflect.DeepEqual(d.cluster, want) || !strings.Contains(stored, `"name": "`+name+`"`) {
 			t.Errorf("got  %+v\nwant %+v\n%s", d.cluster, want, stored)
@@ -160,7 +162,8 @@ func testLease(t *testing.T, kubernetes dynamic.Interface) {
 			log: slog.New(slog.DiscardHandler),
 		}
 	}
-	a, b := replica("a"), replica("b")
+	a := replica("a")
+	b := replica("b")
 	check := func(l *lease, want bool) {
 		t.Helper()
 		if held, err := l.acquire(t.Context(), time.Minute); held != want || err != nil {

@@ -125,12 +125,15 @@ func (p *pass) report(ctx context.Context, o outcome) error {
 		m.status = next
 	}
 	inProgress := next.Phase == phaseCreating || next.Phase == phaseUpdating
-	eventType, topic := eventNormal, next.Phase
+	eventType := eventNormal
+	topic := next.Phase
 	if next.Message != "" && !inProgress {
-		eventType, topic = eventWarning, fmt.Sprint(next.Phase, o.health.Health, o.err())
+		eventType = eventWarning
+		topic = fmt.Sprint(next.Phase, o.health.Health, o.err())
 	}
 	if changed && topic != m.topic || eventType == eventWarning && time.Since(m.eventAt) > reminderInterval {
-		m.topic, m.eventAt = topic, time.Now()
+		m.topic = topic
+		m.eventAt = time.Now()
 		p.record(ctx, p.resource, eventType, next.Phase, cmp.Or(next.Message, o.health.Summary))
 	}
 	return nil

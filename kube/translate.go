@@ -62,8 +62,10 @@ func (c Config) declare(resource *object, sibling func(name string) string) (*de
 	if err != nil {
 		return nil, err
 	}
-	cluster, team := &d.cluster, c.Teams[resource.GetNamespace()]
-	if cluster.Team = cmp.Or(cluster.Team, team); cluster.Team != team {
+	cluster := &d.cluster
+	team := c.Teams[resource.GetNamespace()]
+	cluster.Team = cmp.Or(cluster.Team, team)
+	if cluster.Team != team {
 		return nil, model.Invalid("spec.teamId", "must be %s in namespace %s", team, cluster.Namespace)
 	}
 	rename(cluster, clusterNameOf(resource))
@@ -78,7 +80,8 @@ func (c Config) declare(resource *object, sibling func(name string) string) (*de
 	for _, name := range []string{controllerAnnotation, clusterAnnotation, takeOverAnnotation, digestAnnotation} {
 		delete(cluster.Annotations, name)
 	}
-	if d.manifest, err = manifest.Encode(cluster); err != nil {
+	d.manifest, err = manifest.Encode(cluster)
+	if err != nil {
 		return nil, err
 	}
 	d.digest = digest(d.manifest, 16)
@@ -138,7 +141,8 @@ func rename(c *model.Cluster, name string) {
 		t.From = instance(t.From)
 		tags[instance(old)] = t
 	}
-	c.Name, c.Spec.Tags = name, tags
+	c.Name = name
+	c.Spec.Tags = tags
 }
 
 // Export returns, as YAML, the resource with which the adapter would manage an existing cluster. It fits the operator's
@@ -154,7 +158,8 @@ func Export(c model.Cluster) ([]byte, error) {
 	if _, name, ok := c.Source.Kubernetes(); ok {
 		rename(&c, name)
 	}
-	c.Spec.Clone, c.Spec.VolumeSize = model.Clone{}, cmp.Or(c.Spec.VolumeSize, "1Gi")
+	c.Spec.Clone = model.Clone{}
+	c.Spec.VolumeSize = cmp.Or(c.Spec.VolumeSize, "1Gi")
 	encoded, err := manifest.Encode(&c)
 	if err != nil {
 		return nil, err
@@ -169,7 +174,8 @@ func Export(c model.Cluster) ([]byte, error) {
 		return nil, err
 	}
 	delete(spec, "pgctl")
-	spec["teamId"], annotations[manifest.SpecAnnotation] = c.Team, string(section)
+	spec["teamId"] = c.Team
+	annotations[manifest.SpecAnnotation] = string(section)
 	resource.SetAnnotations(annotations)
 	return kubeyaml.Marshal(resource.Object)
 }

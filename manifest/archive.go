@@ -15,10 +15,13 @@ var archiveSection = section{
 }
 
 func diffArchive(d *differ, old, new *model.Cluster) {
-	from, to := old.Spec.Archive.Dir, new.Spec.Archive.Dir
-	effect, reason := EffectRestart, "changing archive_mode requires a restart"
+	from := old.Spec.Archive.Dir
+	to := new.Spec.Archive.Dir
+	effect := EffectRestart
+	reason := "changing archive_mode requires a restart"
 	if old.Spec.ArchivesWAL() && new.Spec.ArchivesWAL() {
-		effect, reason = EffectReload, "WAL archiving continues in the new directory; take a new base backup"
+		effect = EffectReload
+		reason = "WAL archiving continues in the new directory; take a new base backup"
 	}
 	d.value("spec.pgctl.archive.directory", from, to, effect, reason)
 }

@@ -207,9 +207,11 @@ func (r *reader) checkBackup() {
 }
 
 func diffBackup(d *differ, old, new *model.Cluster) {
-	effect, reason := EffectReload, "earlier backups stay where they are, and can be restored until they expire"
+	effect := EffectReload
+	reason := "earlier backups stay where they are, and can be restored until they expire"
 	if old.Spec.ArchivesWAL() != new.Spec.ArchivesWAL() {
-		effect, reason = EffectRestart, "changing archive_mode requires a restart"
+		effect = EffectRestart
+		reason = "changing archive_mode requires a restart"
 	}
 	d.value(backupPath+".repository", old.Spec.Backup.Repository.URL, new.Spec.Backup.Repository.URL, effect, reason)
 }

@@ -70,7 +70,8 @@ func (r *reader) cloneTime(p *element, into *time.Time) {
 	}
 	if s, ok := r.scalar(p); ok {
 		t, err := time.Parse(time.RFC3339Nano, s)
-		if *into = t.UTC(); err != nil || t.Year() < 2000 || t.Year() > 9000 {
+		*into = t.UTC()
+		if err != nil || t.Year() < 2000 || t.Year() > 9000 {
 			r.invalid(p, "%q is not a time with a zone, such as 2026-12-25T14:30:00+01:00", truncate(s))
 		}
 	}
@@ -93,13 +94,15 @@ func (r *reader) cloneBefore(p *element, into *model.Clone) {
 	case into.LSN != 0:
 		r.invalid(p, "cannot be combined with spec.clone.lsn")
 	default:
-		into.Timeline, into.LSN = target.Timeline, target.LSN
+		into.Timeline = target.Timeline
+		into.LSN = target.LSN
 	}
 }
 
 func (r *reader) cloneExpires(p *element, into *time.Duration) {
 	if s, ok := r.scalar(p); ok {
-		if *into, _ = api.ParseDuration(s, "expires"); *into < time.Second {
+		*into, _ = api.ParseDuration(s, "expires")
+		if *into < time.Second {
 			r.invalid(p, "%q is not a duration, such as 8h or 7d", truncate(s))
 		}
 	}
@@ -126,7 +129,9 @@ func (r *reader) checkClone() {
 
 // diffClone shows no part of the mask, which may hold a key.
 func diffClone(d *differ, old, new *model.Cluster) {
-	path, from, to := "spec.clone.lsn", old.Spec.Clone, new.Spec.Clone
+	path := "spec.clone.lsn"
+	from := old.Spec.Clone
+	to := new.Spec.Clone
 	if to.Timeline != 0 {
 		path = "spec.clone.before"
 	}
@@ -170,7 +175,8 @@ func ParseTarget(at, lsn string) (target model.Clone, err error) {
 	case at != "" && lsn != "":
 		return target, model.Errorf(model.CodeInvalid, "give either a time or an LSN")
 	case lsn != "":
-		if target.LSN, err = model.ParseLSN(lsn); err == nil && target.LSN == 0 {
+		target.LSN, err = model.ParseLSN(lsn)
+		if err == nil && target.LSN == 0 {
 			err = model.Errorf(model.CodeInvalid, "0/0 is not a valid LSN")
 		}
 		return target, err
@@ -191,8 +197,13 @@ func ParseTarget(at, lsn string) (target model.Clone, err error) {
 func CloneOf(source model.Cluster, name string, target model.Clone) *model.Cluster {
 	c := source
 	target.Cluster = source.Name
-	c.Name, c.Spec.Clone, c.Spec.Tags, c.Spec.Instances = name, target, nil, max(c.Spec.Instances, 1)
-	c.Spec.Standby, c.Spec.Import, c.Spec.DeletionProtection = model.Standby{}, model.Import{}, false
+	c.Name = name
+	c.Spec.Clone = target
+	c.Spec.Tags = nil
+	c.Spec.Instances = max(c.Spec.Instances, 1)
+	c.Spec.Standby = model.Standby{}
+	c.Spec.Import = model.Import{}
+	c.Spec.DeletionProtection = false
 	c.Spec.Subscriptions = nil
 	if source.UpgradePending() {
 		c.Spec.Version = source.Upgrade.From
@@ -207,8 +218,13 @@ func CloneOf(source model.Cluster, name string, target model.Clone) *model.Clust
 // Shrink leaves a result of CloneOf one instance, and no virtual IP, pooler, replication slot, archive or backups.
 func Shrink(c *model.Cluster) *model.Cluster {
 	s := &c.Spec
-	s.Instances, s.Durability = 1, model.Durability{Mode: s.Durability.Mode}
-	s.VirtualIPs, s.Pooler, s.Slots, s.Archive = nil, model.Pooler{}, nil, model.Archive{}
-	s.Backup, s.LogicalBackup = model.Backup{Repository: model.Repository{URL: model.NoRepository}}, model.LogicalBackup{}
+	s.Instances = 1
+	s.Durability = model.Durability{Mode: s.Durability.Mode}
+	s.VirtualIPs = nil
+	s.Pooler = model.Pooler{}
+	s.Slots = nil
+	s.Archive = model.Archive{}
+	s.Backup = model.Backup{Repository: model.Repository{URL: model.NoRepository}}
+	s.LogicalBackup = model.LogicalBackup{}
 	return c
 }

@@ -102,7 +102,8 @@ func (d *differ) entries(path string, old, new map[string]string, effect effectF
 		if o == n && inOld == inNew {
 			continue
 		}
-		o, n = displayValue(o, inOld), displayValue(n, inNew)
+		o = displayValue(o, inOld)
+		n = displayValue(n, inNew)
 		e, reason := effect(key, o, n)
 		at := path + "." + key
 		d.changes = append(d.changes, Change{at, redactValue(at, o), redactValue(at, n), e, reason})

@@ -102,13 +102,15 @@ func TestRoundTrip(t *testing.T) {
 // A block scalar that starts with a tab cannot be parsed, so Encode must quote it.
 func TestRoundTripWithLeadingTab(t *testing.T) {
 	c := model.Cluster{Name: "shop", Annotations: map[string]string{"note": "\tone\ntwo"}}
-	c.Spec.Version, c.Spec.Durability.Mode = 15, model.Quorum
+	c.Spec.Version = 15
+	c.Spec.Durability.Mode = model.Quorum
 	checkRoundTrip(t, &c)
 }
 
 func TestDiffSeesEveryDifference(t *testing.T) {
 	proptest.Check(t, func(t *rapid.T) {
-		a, b := clusters().Draw(t, "a"), clusters().Draw(t, "b")
+		a := clusters().Draw(t, "a")
+		b := clusters().Draw(t, "b")
 		textA, _ := Encode(&a)
 		textB, _ := Encode(&b)
 		changes := Diff(&a, &b, nil)

@@ -165,7 +165,8 @@ func encodeDurability(e *encoder, c *model.Cluster) {
 }
 
 func diffDurability(d *differ, old, new *model.Cluster) {
-	from, to := old.Spec.Durability, new.Spec.Durability
+	from := old.Spec.Durability
+	to := new.Spec.Durability
 	const path = "spec.pgctl.durability."
 	reason := "replication becomes asynchronous once the primary holds a lease; a failover may lose recent commits"
 	if to.Mode == model.Quorum {

@@ -31,7 +31,8 @@ func (p *element) path() string {
 	if p.parent == nil {
 		return ""
 	}
-	parent, name := p.parent.path(), truncate(p.name)
+	parent := p.parent.path()
+	name := truncate(p.name)
 	if parent == "" || strings.HasPrefix(name, "[") {
 		return parent + name
 	}
@@ -173,7 +174,8 @@ func (r *reader) children(p *element, kind yaml.Kind) ([]*element, bool) {
 			r.lines[child.path()] = child.line
 		}
 		list = append(list, child)
-		if r.file.expanded += 16 + len(child.node.Value); r.file.expanded > maxExpanded {
+		r.file.expanded += 16 + len(child.node.Value)
+		if r.file.expanded > maxExpanded {
 			r.invalid(p, "makes the file larger than %d KiB after alias expansion", maxExpanded>>10)
 			return nil, false
 		}

@@ -51,7 +51,8 @@ func (r *reader) member(p *element, keys ...string) *element {
 	if len(keys) == 0 {
 		return p
 	}
-	key, rest := keys[0], keys[1:]
+	key := keys[0]
+	rest := keys[1:]
 	if p.node.Kind == yaml.MappingNode {
 		for _, child := range r.mapping(p) {
 			if child.name == key {
@@ -70,7 +71,8 @@ func (r *reader) backupVariable(name string, entry *element) (translated bool, e
 		}
 		return ""
 	}
-	b, value := &r.envBackup, text("value")
+	b := &r.envBackup
+	value := text("value")
 	switch name {
 	case "WAL_S3_BUCKET":
 		b.Repository.URL = "s3://" + value + "/pgctl" // Spilo uses the prefix spilo
@@ -82,7 +84,8 @@ func (r *reader) backupVariable(name string, entry *element) (translated bool, e
 		b.Repository.Region = value
 		return true, checkPlainName(value)
 	case "AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY":
-		secret, earlier := text("valueFrom", "secretKeyRef", "name"), b.Repository.CredentialsSecret
+		secret := text("valueFrom", "secretKeyRef", "name")
+		earlier := b.Repository.CredentialsSecret
 		if text("valueFrom", "secretKeyRef", "key") != name || earlier != "" && earlier != secret {
 			return true, errors.New("must come from the key of that name in one secret (valueFrom.secretKeyRef)")
 		}
@@ -92,7 +95,8 @@ func (r *reader) backupVariable(name string, entry *element) (translated bool, e
 		b.Schedule = value
 		return true, checkSchedule(value)
 	case "BACKUP_NUM_TO_RETAIN":
-		if b.Keep, err = strconv.Atoi(value); err != nil || b.Keep < 1 || b.Keep > maxKeep {
+		b.Keep, err = strconv.Atoi(value)
+		if err != nil || b.Keep < 1 || b.Keep > maxKeep {
 			return true, errors.New("must be a number from 1 to " + strconv.Itoa(maxKeep))
 		}
 		return true, nil

@@ -53,7 +53,8 @@ func bindAs[T, V any](path string, member func(*spec) *T, read readFunc[T], form
 
 // causes sets the effect that any change of a bound field has.
 func (f field) causes(effect Effect, reason string) field {
-	f.effect, f.reason = effect, reason
+	f.effect = effect
+	f.reason = reason
 	return f
 }
 

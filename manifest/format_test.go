@@ -14,7 +14,8 @@ func TestStableFormat(t *testing.T) {
 		if s == nil || s.Refused {
 			return
 		}
-		if facts = append(facts, path); len(s.Type) > 0 {
+		facts = append(facts, path)
+		if len(s.Type) > 0 {
 			facts = append(facts, path+" "+s.Type[0])
 		}
 		for _, value := range s.Enum {

@@ -32,7 +32,10 @@ type token struct {
 func hbaFields(line string) ([][]token, *model.Error) {
 	var fields [][]token
 	var word strings.Builder
-	inWord, quoted, inQuotes, afterComma := false, false, false, false
+	inWord := false
+	quoted := false
+	inQuotes := false
+	afterComma := false
 	end := func() {
 		if !inWord {
 			return
@@ -44,13 +47,17 @@ func hbaFields(line string) ([][]token, *model.Error) {
 			fields = append(fields, []token{t})
 		}
 		word.Reset()
-		inWord, quoted, afterComma = false, false, false
+		inWord = false
+		quoted = false
+		afterComma = false
 	}
 scan:
 	for _, c := range line {
 		switch {
 		case c == '"':
-			inQuotes, inWord, quoted = !inQuotes, true, true
+			inQuotes = !inQuotes
+			inWord = true
+			quoted = true
 		case inQuotes:
 			word.WriteRune(c)
 		case c == '#':
@@ -196,16 +203,19 @@ func (r *reader) checkHBAMethods() {
 // diffHBA records the removed and added lines. If only the order changed it records all lines, because the first
 // match wins.
 func diffHBA(d *differ, old, new *model.Cluster) {
-	from, to := old.Spec.HBA, new.Spec.HBA
+	from := old.Spec.HBA
+	to := new.Spec.HBA
 	if slices.Equal(from, to) {
 		return
 	}
 	without := func(lines, others []string) []string {
 		return slices.DeleteFunc(slices.Clone(lines), func(l string) bool { return slices.Contains(others, l) })
 	}
-	removed, added := without(from, to), without(to, from)
+	removed := without(from, to)
+	added := without(to, from)
 	if len(removed)+len(added) == 0 {
-		removed, added = from, to
+		removed = from
+		added = to
 	}
 	d.changes = append(d.changes, Change{
 		Path: "spec.patroni.pg_hba", Effect: EffectReload,

@@ -58,7 +58,8 @@ func (r *reader) kind(p *element) {
 // foreignKind returns the kind of n, and whether n is clearly not meant to be a cluster. A cluster with a mistake in
 // its kind or its apiVersion must be reported instead of skipped.
 func foreignKind(n *yaml.Node) (kind string, foreign bool) {
-	kind, version := valueOf(n, "kind").Value, valueOf(n, "apiVersion").Value
+	kind = valueOf(n, "kind").Value
+	version := valueOf(n, "apiVersion").Value
 	switch {
 	case kind == "PostgresTeam" || kind == "OperatorConfiguration": // the operator's other kinds
 		return kind, true

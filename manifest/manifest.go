@@ -162,7 +162,8 @@ var syntaxPattern = regexp.MustCompile(`(?s)^yaml: (?:line ([0-9]+): )?(.*)$`)
 
 // syntaxError records a YAML parser error, extracting the line number from its text.
 func (f *file) syntaxError(err error) {
-	line, text := 0, err.Error()
+	line := 0
+	text := err.Error()
 	if m := syntaxPattern.FindStringSubmatch(text); m != nil {
 		line, _ = strconv.Atoi(m[1])
 		text = m[2]

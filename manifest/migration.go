@@ -45,7 +45,8 @@ func (r *reader) texts(p *element, into *[]string) {
 
 func (r *reader) upgradeMethod(p *element, online *bool) {
 	s, ok := r.text(p)
-	if *online = s == "logical"; ok && !*online && s != "pg_upgrade" {
+	*online = s == "logical"
+	if ok && !*online && s != "pg_upgrade" {
 		r.invalid(p, "must be pg_upgrade or logical")
 	}
 }

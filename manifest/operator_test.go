@@ -55,7 +55,8 @@ func TestOperatorFieldsAreKnown(t *testing.T) {
 	count := 0
 	var walk func(s crdSchema, path []string)
 	walk = func(s crdSchema, path []string) {
-		if count++; strings.Contains(problemAt(path, "x"), unknown) {
+		count++
+		if strings.Contains(problemAt(path, "x"), unknown) {
 			t.Errorf("%s is unknown", strings.Join(path, "."))
 		}
 		for name, child := range s.Properties {

@@ -117,7 +117,8 @@ func (r *reader) checkPooler() {
 		p.Primary = true
 	}
 	if !p.Enabled() {
-		if *p = (model.Pooler{}); hasSection {
+		*p = (model.Pooler{})
+		if hasSection {
 			r.warn(r.at(poolerPath), "has no effect: spec.enableConnectionPooler is false")
 		}
 		return
@@ -125,8 +126,10 @@ func (r *reader) checkPooler() {
 	if p.Instances > spec.Instances && spec.Instances > 0 {
 		r.warn(r.at(poolerPath+".numberOfInstances"), "exceeds spec.numberOfInstances; one pooler runs per instance")
 	}
-	p.Instances, p.Mode = cmp.Or(p.Instances, defaultPooler.Instances), cmp.Or(p.Mode, defaultPooler.Mode)
-	p.User, p.Schema = cmp.Or(p.User, defaultPooler.User), cmp.Or(p.Schema, defaultPooler.Schema)
+	p.Instances = cmp.Or(p.Instances, defaultPooler.Instances)
+	p.Mode = cmp.Or(p.Mode, defaultPooler.Mode)
+	p.User = cmp.Or(p.User, defaultPooler.User)
+	p.Schema = cmp.Or(p.Schema, defaultPooler.Schema)
 	p.MaxDBConnections = cmp.Or(p.MaxDBConnections, defaultPooler.MaxDBConnections)
 	if _, taken := spec.Roles()[p.User]; taken {
 		r.problem(r.at(poolerPath+".user"), model.Errorf(model.CodeInvalid, "role %s is also in spec.users", p.User).
@@ -164,11 +167,14 @@ func encodePooler(e *encoder, c *model.Cluster) {
 }
 
 func diffPooler(d *differ, old, new *model.Cluster) {
-	from, to := old.Spec.Pooler, new.Spec.Pooler
+	from := old.Spec.Pooler
+	to := new.Spec.Pooler
 	toggle := func(path string, from, to bool) {
-		effect, reason := EffectEndpoints, "starts PgBouncer on a port of its own"
+		effect := EffectEndpoints
+		reason := "starts PgBouncer on a port of its own"
 		if !to {
-			effect, reason = EffectDisconnect, "stops PgBouncer"
+			effect = EffectDisconnect
+			reason = "stops PgBouncer"
 		}
 		d.value(path, trueOrEmpty(from), trueOrEmpty(to), effect, reason)
 	}

@@ -104,10 +104,13 @@ func encodePostgres(e *encoder, c *model.Cluster) {
 }
 
 func diffPostgres(d *differ, old, new *model.Cluster) {
-	from, to := old.Spec.Version, new.Spec.Version
-	change, reason := EffectUpgrade, ""
+	from := old.Spec.Version
+	to := new.Spec.Version
+	change := EffectUpgrade
+	reason := ""
 	if to < from {
-		change, reason = EffectRefused, "major version downgrades are not possible; create a new cluster and migrate the data"
+		change = EffectRefused
+		reason = "major version downgrades are not possible; create a new cluster and migrate the data"
 	}
 	d.value("spec.postgresql.version", strconv.Itoa(from), strconv.Itoa(to), change, reason)
 

@@ -68,7 +68,8 @@ func (r *reader) publications(p *element) {
 			}
 		}
 		slices.Sort(pub.Tables)
-		if pub.Tables = slices.Compact(pub.Tables); pub.Database == "" || len(pub.Tables) == 0 {
+		pub.Tables = slices.Compact(pub.Tables)
+		if pub.Database == "" || len(pub.Tables) == 0 {
 			r.invalid(c, "needs database and tables")
 			continue
 		}
@@ -139,7 +140,8 @@ func subscriptionFields(s model.Subscription) map[string]string {
 }
 
 func encodePubSub(e *encoder, c *model.Cluster) {
-	publications, subscriptions := map[string]map[string]any{}, map[string]map[string]string{}
+	publications := map[string]map[string]any{}
+	subscriptions := map[string]map[string]string{}
 	for name, p := range c.Spec.Publications {
 		publications[name] = map[string]any{"database": p.Database, "tables": p.Tables}
 	}
@@ -174,7 +176,8 @@ func diffPubSub(d *differ, old, new *model.Cluster) {
 		return EffectSQL, "a table is published once it exists and has a replica identity"
 	})
 	d.entries(model.SubscriptionsField, oldSubscriptions, subscriptions, func(name, from, to string) (Effect, string) {
-		a, b := old.Spec.Subscriptions[name], new.Spec.Subscriptions[name]
+		a := old.Spec.Subscriptions[name]
+		b := new.Spec.Subscriptions[name]
 		switch a.Host, a.Port, a.Secret = b.Host, b.Port, b.Secret; {
 		case from == "":
 			return EffectSQL, "starts once its tables exist and are empty"

@@ -112,10 +112,13 @@ func formatMemory(n int64) string {
 const immediately = "applies immediately, without a restart"
 
 func diffResources(d *differ, old, new *model.Cluster) {
-	from, to := old.Spec.Resources, new.Spec.Resources
-	reason, effect := immediately, EffectReload
+	from := old.Spec.Resources
+	to := new.Spec.Resources
+	reason := immediately
+	effect := EffectReload
 	if to.MemoryLimit > 0 && (from.MemoryLimit == 0 || to.MemoryLimit < from.MemoryLimit) {
-		reason, effect = "applies immediately; an instance that exceeds the limit is killed", EffectLimit
+		reason = "applies immediately; an instance that exceeds the limit is killed"
+		effect = EffectLimit
 		if old.Spec.Parameters["shared_buffers"] != new.Spec.Parameters["shared_buffers"] {
 			reason = "applies with the restart that changes shared_buffers; an instance that exceeds the limit is killed"
 		}

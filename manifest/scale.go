@@ -18,7 +18,8 @@ var scaleSection = section{
 }
 
 func diffScale(d *differ, old, new *model.Cluster) {
-	from, to := old.Spec.Instances, new.Spec.Instances
+	from := old.Spec.Instances
+	to := new.Spec.Instances
 	effect := EffectAddInstance
 	switch {
 	case to == 0:

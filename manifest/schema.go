@@ -43,7 +43,8 @@ func Schema() *JSONSchema {
 			parent, name := splitPath(path)
 			required := append(byPath[parent].Required, name)
 			slices.Sort(required)
-			byPath[parent].Required, path = slices.Compact(required), parent
+			byPath[parent].Required = slices.Compact(required)
+			path = parent
 		}
 	}
 	return root
@@ -68,7 +69,8 @@ func (s *JSONSchema) keywords(optional bool) map[string]any {
 		enum = append(enum, value)
 	}
 	if optional {
-		types, enum = append(slices.Clone(types), "null"), append(enum, nil)
+		types = append(slices.Clone(types), "null")
+		enum = append(enum, nil)
 	}
 	if len(s.Type) > 0 {
 		out["type"] = types
@@ -84,7 +86,8 @@ func (s *JSONSchema) keywords(optional bool) map[string]any {
 		for name, p := range s.Properties {
 			properties[name] = p.keywords(!slices.Contains(s.Required, name))
 		}
-		out["properties"], out["additionalProperties"] = properties, false
+		out["properties"] = properties
+		out["additionalProperties"] = false
 	}
 	if len(s.Required) > 0 {
 		out["required"] = s.Required

@@ -107,7 +107,8 @@ func compareWithParser(t *testing.T, validate func(any) error, s *JSONSchema, pa
 	name := strings.Join(path, ".")
 	if len(s.Required) == 0 {
 		for _, value := range []any{"x", 1, 1.5, true, []any{}, map[string]any{}} {
-			problem, err := problemAt(path, value), validate(documentWith(path, value))
+			problem := problemAt(path, value)
+			err := validate(documentWith(path, value))
 			rejected := wrongTypePattern.MatchString(problem) || (s.Refused || s.Enum != nil) && problem != ""
 			if rejected != (err != nil) {
 				t.Errorf("%s: %#v: the parser says %q, the schema %v", name, value, problem, err)

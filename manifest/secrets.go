@@ -67,7 +67,8 @@ func (r *reader) checkSecrets() {
 	case t.CASecretName != "" && t.CAFile == "":
 		r.invalid(r.at("spec.tls.caFile"), "is missing; it names the key in caSecretName")
 	}
-	listed, users := map[string]string{}, spec.Roles()
+	listed := map[string]string{}
+	users := spec.Roles()
 	paths := []string{newLoginPath, inPlacePath, neverPath}
 	for i, roles := range [][]string{spec.Rotation.NewLogin, spec.Rotation.InPlace, spec.Rotation.Never} {
 		for _, role := range roles {

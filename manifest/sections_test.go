@@ -135,7 +135,8 @@ func zeroEachField(t *testing.T, path string, v reflect.Value, flush func(), vis
 
 // A new field of ClusterSpec fails this test until a section reads, encodes and compares it.
 func TestSectionsCoverEverySpecField(t *testing.T) {
-	full, modified := fullCluster(), fullCluster()
+	full := fullCluster()
+	modified := fullCluster()
 	checkRoundTrip(t, full)
 	zeroEachField(t, "Spec", reflect.ValueOf(&modified.Spec).Elem(), func() {}, func(path string) {
 		if changes := Diff(modified, full, nil); len(changes) != 1 {

@@ -81,7 +81,8 @@ func (r *reader) checkSlots() {
 	}
 	databases := spec.AllDatabases()
 	for _, name := range slices.Sorted(maps.Keys(spec.Slots)) {
-		slot, at := spec.Slots[name], r.at(slotsPath+"."+name)
+		slot := spec.Slots[name]
+		at := r.at(slotsPath + "." + name)
 		switch {
 		case !slot.Logical():
 		case databases[slot.Database] == "" && slot.Database != "postgres":

@@ -38,9 +38,11 @@ func SplitSecrets(name string, data []byte) (Split, error) {
 	}
 	var out Split
 	f := &file{name: name}
-	lines, others := bytes.SplitAfter(data, []byte("\n")), false
+	lines := bytes.SplitAfter(data, []byte("\n"))
+	others := false
 	for _, root := range roots {
-		before, items := len(out.Secrets), objects(root)
+		before := len(out.Secrets)
+		items := objects(root)
 		for _, item := range items {
 			f.splitObject(item, &out)
 		}
@@ -65,7 +67,8 @@ func (f *file) splitObject(n *yaml.Node, out *Split) {
 	case !foreign:
 		out.Teams = append(out.Teams, lookup(n, "spec", "teamId"))
 	case kind == "Secret":
-		r, top := &reader{file: f, lines: map[string]int{}}, newElement(nil, "", n)
+		r := &reader{file: f, lines: map[string]int{}}
+		top := newElement(nil, "", n)
 		f.checkStructure(top, 0)
 		out.Secrets = append(out.Secrets, r.secret(top))
 	}
@@ -77,7 +80,8 @@ func lookup(n *yaml.Node, path ...string) string {
 	if len(path) == 0 {
 		return n.Value
 	}
-	key, rest := path[0], path[1:]
+	key := path[0]
+	rest := path[1:]
 	for i := 0; n.Kind == yaml.MappingNode && i+1 < len(n.Content); i += 2 {
 		if n.Content[i].Value == key {
 			return lookup(n.Content[i+1], rest...)
@@ -110,7 +114,8 @@ func (r *reader) secret(top *element) Secret {
 			continue
 		}
 		for _, c := range r.mapping(section) {
-			value, err := []byte(c.node.Value), error(nil)
+			value := []byte(c.node.Value)
+			err := error(nil)
 			if section.name == "data" {
 				value, err = base64.StdEncoding.DecodeString(c.node.Value)
 			}

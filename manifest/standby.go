@@ -51,7 +51,8 @@ func (r *reader) checkStandby() {
 }
 
 func diffStandby(d *differ, old, new *model.Cluster) {
-	from, to := old.Spec.Standby, new.Spec.Standby
+	from := old.Spec.Standby
+	to := new.Spec.Standby
 	if from.Enabled() && !to.Enabled() {
 		reason := "the cluster stops following for good and accepts writes, whether or not the source does"
 		if from.Streams() {
@@ -60,12 +61,15 @@ func diffStandby(d *differ, old, new *model.Cluster) {
 		d.value(standbyPath, from.String(), "", EffectPromote, reason)
 		return
 	}
-	effect, reason := EffectReload, ""
+	effect := EffectReload
+	reason := ""
 	switch {
 	case !from.Enabled():
-		effect, reason = EffectRefused, "only a new cluster can be a standby; after a cutover, remove spec.standby"
+		effect = EffectRefused
+		reason = "only a new cluster can be a standby; after a cutover, remove spec.standby"
 	case from.Cluster != to.Cluster || from.UID != to.UID:
-		effect, reason = EffectRefused, "the repository that a standby cluster follows is fixed; create a new cluster"
+		effect = EffectRefused
+		reason = "the repository that a standby cluster follows is fixed; create a new cluster"
 	}
 	for _, f := range standbyFields {
 		d.field(f, old, new, effect, reason)

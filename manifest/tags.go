@@ -82,7 +82,8 @@ func (r *reader) checkTags() {
 	c := r.cluster
 	promotable := c.Spec.Instances
 	for _, name := range slices.Sorted(maps.Keys(c.Spec.Tags)) {
-		t, at := c.Spec.Tags[name], path+"."+name
+		t := c.Spec.Tags[name]
+		at := path + "." + name
 		ordinal, hasPrefix := strings.CutPrefix(name, c.Name+"-")
 		if n, err := strconv.Atoi(ordinal); !hasPrefix || err != nil || n < 0 || n > 99 || strconv.Itoa(n) != ordinal {
 			r.file.add(r.lineOf(at), at, model.Errorf(model.CodeInvalid, "is not an instance of %s", c.Name).
@@ -143,7 +144,8 @@ func encodeTags(e *encoder, c *model.Cluster) {
 }
 
 func diffTags(d *differ, old, new *model.Cluster) {
-	from, to := old.Spec.Tags, new.Spec.Tags
+	from := old.Spec.Tags
+	to := new.Spec.Tags
 	split := func(all map[string]model.Tags) map[string]string {
 		out := map[string]string{}
 		for name, t := range all {

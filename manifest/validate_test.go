@@ -26,7 +26,8 @@ func TestValidateCombinedCluster(t *testing.T) {
 		if c.change(&cluster.Spec); Validate(&cluster) == nil {
 			t.Errorf("%s: valid without a rollback", name)
 		}
-		if cluster.Rollback = (&model.Rollback{}); (Validate(&cluster) == nil) != c.valid {
+		cluster.Rollback = (&model.Rollback{})
+		if (Validate(&cluster) == nil) != c.valid {
 			t.Errorf("%s: %v", name, Validate(&cluster))
 		}
 	}

@@ -78,7 +78,8 @@ func (r *reader) fixedAddresses(p *element, service model.Service) {
 func (r *reader) checkVirtualIPs() {
 	spec := &r.cluster.Spec
 	for _, s := range model.Services {
-		fixed, enabled := spec.VirtualIPs[s], slices.Contains(r.loadBalancers, s)
+		fixed := spec.VirtualIPs[s]
+		enabled := slices.Contains(r.loadBalancers, s)
 		noPooler := s == model.ServicePooler && !spec.Pooler.Primary ||
 			s == model.ServiceReplicaPooler && !spec.Pooler.Replica
 		switch {
@@ -110,17 +111,22 @@ func diffVirtualIPs(d *differ, old, new *model.Cluster) {
 	for _, s := range model.Services {
 		from, was := old.Spec.VirtualIPs[s]
 		to, is := new.Spec.VirtualIPs[s]
-		effect, reason := EffectEndpoints, ""
+		effect := EffectEndpoints
+		reason := ""
 		switch {
 		case !s.Pooled() && old.Spec.ListensOnVirtualIPs() != new.Spec.ListensOnVirtualIPs():
-			effect, reason = EffectRestart, "changing listen_addresses requires a restart"
+			effect = EffectRestart
+			reason = "changing listen_addresses requires a restart"
 		case s.Pooled():
-			effect, reason = EffectDisconnect, "restarts PgBouncer"
+			effect = EffectDisconnect
+			reason = "restarts PgBouncer"
 		case !is:
-			effect, reason = EffectDisconnect, "releases the addresses"
+			effect = EffectDisconnect
+			reason = "releases the addresses"
 		}
 		d.value(loadBalancerPaths[s], trueOrEmpty(was), trueOrEmpty(is), effect, reason)
-		if effect = EffectEndpoints; was && is {
+		effect = EffectEndpoints
+		if was && is {
 			effect = EffectDisconnect // an address may be replaced
 		}
 		d.value(fixedPath(s), strings.Join(from, ", "), strings.Join(to, ", "), effect, "")

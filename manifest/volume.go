@@ -109,7 +109,8 @@ var volumesWithoutData = map[string]bool{
 
 // additionalVolumes warns of volumes that hold no data, and refuses all others.
 func (r *reader) additionalVolumes(p *element) {
-	volumes, harmless := r.list(p), 0
+	volumes := r.list(p)
+	harmless := 0
 	for _, volume := range volumes {
 		for _, f := range r.mapping(volume) {
 			if source := f.node.Content; f.name == "volumeSource" && len(source) == 2 && volumesWithoutData[source[0].Value] {
@@ -127,13 +128,16 @@ func (r *reader) additionalVolumes(p *element) {
 }
 
 func (d *differ) volumeSize(kind model.VolumeKind, old, new *model.Cluster) {
-	from, to := old.Spec.Volume(kind), new.Spec.Volume(kind)
-	effect, reason := EffectNone, "volumes grow online; a plain directory is only watched"
+	from := old.Spec.Volume(kind)
+	to := new.Spec.Volume(kind)
+	effect := EffectNone
+	reason := "volumes grow online; a plain directory is only watched"
 	switch size, grown := model.SizeBytes(to.Size), old.Volumes.Grown[kind]; {
 	case to.Size == "":
 		reason = "existing volumes keep their size"
 	case size < model.SizeBytes(from.Size):
-		effect, reason = EffectRefused, "a volume can only grow"
+		effect = EffectRefused
+		reason = "a volume can only grow"
 	case size <= grown:
 		reason = "the volumes have already grown to " + model.FormatBytes(grown)
 	}

@@ -32,15 +32,18 @@ func (r *reader) checkCron() {
 
 func (r *reader) extensionWorkers(p *element, into *model.ExtensionWorkers) {
 	s, ok := r.text(p)
-	if *into = model.ExtensionWorkers(s); ok && *into != model.WorkersRunning && *into != model.WorkersStopped {
+	*into = model.ExtensionWorkers(s)
+	if ok && *into != model.WorkersRunning && *into != model.WorkersStopped {
 		r.invalid(p, "must be running or stopped")
 	}
 }
 
 func diffWorkers(d *differ, old, new *model.Cluster) {
-	effect, reason := EffectNone, "no preloaded library has background workers"
+	effect := EffectNone
+	reason := "no preloaded library has background workers"
 	if libraries := new.Spec.WorkerLibraries(); len(libraries) > 0 {
-		effect, reason = EffectRestart, "concerns "+strings.Join(libraries, ", ")
+		effect = EffectRestart
+		reason = "concerns " + strings.Join(libraries, ", ")
 	}
 	describe := func(c *model.Cluster) string { return string(cmp.Or(c.Spec.ExtensionWorkers, model.WorkersRunning)) }
 	d.value(model.ExtensionWorkersField, describe(old), describe(new), effect, reason)

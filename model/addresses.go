@@ -8,11 +8,13 @@ import (
 // ParseAddressRange parses FIRST-LAST, a CIDR block or one address. ok is false unless they are unicast addresses.
 func ParseAddressRange(text string) (first, last netip.Addr, ok bool) {
 	if block, err := netip.ParsePrefix(text); err == nil && block == block.Masked() {
-		first, last = block.Addr(), LastAddress(block)
+		first = block.Addr()
+		last = LastAddress(block)
 	} else {
 		from, to, isRange := strings.Cut(text, "-")
 		first, _ = netip.ParseAddr(from) // a malformed address is not unicast
-		if last = first; isRange {
+		last = first
+		if isRange {
 			last, _ = netip.ParseAddr(to)
 		}
 	}

@@ -32,7 +32,8 @@ func SecretName(template string, c *Cluster, role string) string {
 // CheckCredentials validates the data of the named secret as credentials of a role. Their username, if any, must be the
 // role or a login of it; the result is its key in the store. Errors have CodeInvalid.
 func CheckCredentials(secret, role string, data map[string][]byte) (user string, err error) {
-	username, password := string(data[UsernameKey]), string(data[PasswordKey])
+	username := string(data[UsernameKey])
+	password := string(data[PasswordKey])
 	date, isLogin := strings.CutPrefix(username, role)
 	login, ok := ParseLogin(role + "/" + date)
 	switch {

@@ -17,7 +17,8 @@ type DivergedWAL struct {
 
 // String returns text such as "0/3000060 to 0/3004A18 of timeline 1 (12 commits), kept in /var/lib/pgctl/…".
 func (d DivergedWAL) String() string {
-	commits, kept := "commits", "kept in "+d.Dir
+	commits := "commits"
+	kept := "kept in " + d.Dir
 	if d.Commits == 1 {
 		commits = "commit"
 	}

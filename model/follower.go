@@ -81,14 +81,28 @@ func IsReplicationParameter(name string) bool {
 // Follow returns the follower f with what it takes over from c: all of the spec, except for the version, the parameters
 // and what serves clients.
 func (c *Cluster) Follow(f Cluster) Cluster {
-	own, s := f.Spec, &f.Spec
-	f.Namespace, f.Team, f.Labels, f.Spec = c.Namespace, c.Team, c.Labels, c.Spec
-	if s.Version, s.Parameters = own.Version, own.Parameters; c.UpgradePending() {
-		s.Version, s.Parameters, f.Tuned = c.Upgrade.To, c.Upgrade.Parameters, c.Upgrade.Tuned
+	own := f.Spec
+	s := &f.Spec
+	f.Namespace = c.Namespace
+	f.Team = c.Team
+	f.Labels = c.Labels
+	f.Spec = c.Spec
+	s.Version = own.Version
+	s.Parameters = own.Parameters
+	if c.UpgradePending() {
+		s.Version = c.Upgrade.To
+		s.Parameters = c.Upgrade.Parameters
+		f.Tuned = c.Upgrade.Tuned
 	}
-	s.Tags, s.DeletionProtection = f.Renumber(c.Spec.Tags), false
-	s.Pooler, s.VirtualIPs, s.Slots, s.MaintenanceWindows = Pooler{}, nil, nil, nil
-	s.Clone, s.Import, s.LogicalBackup = Clone{}, Import{}, LogicalBackup{}
+	s.Tags = f.Renumber(c.Spec.Tags)
+	s.DeletionProtection = false
+	s.Pooler = Pooler{}
+	s.VirtualIPs = nil
+	s.Slots = nil
+	s.MaintenanceWindows = nil
+	s.Clone = Clone{}
+	s.Import = Import{}
+	s.LogicalBackup = LogicalBackup{}
 	return f
 }
 
@@ -121,10 +135,14 @@ func (c *Cluster) BackupsAfterCutover(at time.Time) BackupState {
 // demoted the data. If that has never served, the series has expired.
 func (c *Cluster) FormerSeries(e SeriesEntry) SeriesEntry {
 	until := c.servedUntil()
-	if e.Ended, e.EndedBy = until.Time, EndedByCutover; c.Demoted == nil {
-		e.Ended, e.Expiry = c.Created, &Expiry{}
+	e.Ended = until.Time
+	e.EndedBy = EndedByCutover
+	if c.Demoted == nil {
+		e.Ended = c.Created
+		e.Expiry = &Expiry{}
 		if n := len(e.Backups); n > 0 {
-			e.Expiry.Through, e.Backups = e.Backups[n-1].ID, nil
+			e.Expiry.Through = e.Backups[n-1].ID
+			e.Backups = nil
 		}
 	}
 	e.Unused = append(slices.Clone(e.Unused), UnusedPeriod{After: until, Until: e.Ended.AddDate(100, 0, 0)})

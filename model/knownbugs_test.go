@@ -8,7 +8,8 @@ import (
 )
 
 func TestKnownBugAffects(t *testing.T) {
-	open, fixed := model.KnownBug{Major: 19}, model.KnownBug{Major: 19, First: 1, Fixed: 10}
+	open := model.KnownBug{Major: 19}
+	fixed := model.KnownBug{Major: 19, First: 1, Fixed: 10}
 	for version, want := range map[string][2]bool{
 		"": {}, "18.6": {}, "20.0": {}, "19rc1": {true}, "19.0": {true}, "19.10": {true},
 		"19.1": {true, true}, "19.9 (Debian 19.9-1)": {true, true},

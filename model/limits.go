@@ -26,7 +26,8 @@ const DefaultSecrets = 2000
 // WithDefaults returns l with the counts that a team has unless an admin says otherwise, given how many ports and
 // addresses in pools the installation has. It leaves half of each to the other teams.
 func (l TeamLimits) WithDefaults(ports, addresses int) TeamLimits {
-	l.Clusters, l.Ports = cmp.Or(l.Clusters, new(300)), cmp.Or(l.Ports, new(max(ports/2, 3)))
+	l.Clusters = cmp.Or(l.Clusters, new(300))
+	l.Ports = cmp.Or(l.Ports, new(max(ports/2, 3)))
 	if addresses > 0 {
 		l.VirtualIPs = cmp.Or(l.VirtualIPs, new(max(addresses/2, len(Services))))
 	}
@@ -69,7 +70,8 @@ type Usage struct {
 
 // Add counts c with n instances. A volume that grows automatically counts with its maximum.
 func (u *Usage) Add(n int, c *Cluster, pools []VirtualIPPool) {
-	u.Clusters, u.Ports = u.Clusters+1, u.Ports+1
+	u.Clusters = u.Clusters + 1
+	u.Ports = u.Ports + 1
 	for _, enabled := range []bool{c.Spec.Pooler.Primary, c.Spec.Pooler.Replica} {
 		if enabled {
 			u.Ports++
@@ -90,7 +92,8 @@ func (u *Usage) Add(n int, c *Cluster, pools []VirtualIPPool) {
 	for _, kind := range VolumeKinds {
 		size += float64(max(c.VolumeBytes(kind), SizeBytes(c.Spec.Volume(kind).AutoGrow.Maximum)))
 	}
-	u.Instances, u.Storage = u.Instances+n, int64(min(float64(u.Storage)+float64(n)*size, limit))
+	u.Instances = u.Instances + n
+	u.Storage = int64(min(float64(u.Storage)+float64(n)*size, limit))
 }
 
 // Check returns a CodeRefused error if changing c takes its team's usage from before to after, and that is an increase

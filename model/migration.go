@@ -170,7 +170,9 @@ func (c *Cluster) ConsumerSlots() (names []string) {
 // has the declared version. c is the zero value for a new cluster.
 func (c *Cluster) CheckMigration(next *Cluster) error {
 	const version = "spec.postgresql.version"
-	m, from, to := c.Migration, c.Spec.Import, next.Spec.Import
+	m := c.Migration
+	from := c.Spec.Import
+	to := next.Spec.Import
 	upgrades := next.Spec.Version > c.Spec.Version
 	begins := c.Revision == 0 && to.Enabled() || c.Revision != 0 && upgrades && next.Spec.OnlineUpgrade
 	switch {

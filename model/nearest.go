@@ -5,13 +5,15 @@ import "strings"
 // Nearest returns the candidate most similar to name, for "did you mean" hints. It ignores case. It returns
 // "" if name is longer than 64 bytes or every candidate differs in more than a third of its characters.
 func Nearest(name string, candidates []string) string {
-	best, distance := "", max(1, len(name)/3)+1
+	best := ""
+	distance := max(1, len(name)/3) + 1
 	if len(name) > 64 {
 		return ""
 	}
 	for _, candidate := range candidates {
 		if d := editDistance(strings.ToLower(name), strings.ToLower(candidate)); d < distance {
-			best, distance = candidate, d
+			best = candidate
+			distance = d
 		}
 	}
 	return best

@@ -94,7 +94,8 @@ func OperationKinds() (kinds []OperationKind) {
 // During returns how an operation of kind k is admitted while one of another kind is active. Unknown kinds exclude all.
 func (k OperationKind) During(active OperationKind) Admission {
 	kinds := OperationKinds()
-	row, column := slices.Index(kinds, k), slices.Index(kinds, active)
+	row := slices.Index(kinds, k)
+	column := slices.Index(kinds, active)
 	if row < 0 || column < 0 {
 		return AdmitNever
 	}
@@ -166,31 +167,37 @@ func (op Operation) Scheduled() bool { return op.Wait != nil && op.Wait.For == W
 
 // Run returns op as running the step that the arguments describe.
 func (op Operation) Run(format string, args ...any) Operation {
-	op.Phase, op.Wait, op.Step = OpRunning, nil, fmt.Sprintf(format, args...)
+	op.Phase = OpRunning
+	op.Wait = nil
+	op.Step = fmt.Sprintf(format, args...)
 	return op
 }
 
 // Await returns op as waiting. The arguments complete a sentence whose subject is the operation.
 func (op Operation) Await(cause WaitCause, format string, args ...any) Operation {
-	op.Wait, op.Progress = &Wait{For: cause, Message: fmt.Sprintf("%.1200s", fmt.Sprintf(format, args...))}, Progress{}
+	op.Wait = &Wait{For: cause, Message: fmt.Sprintf("%.1200s", fmt.Sprintf(format, args...))}
+	op.Progress = Progress{}
 	return op
 }
 
 // Succeed returns op as succeeded, with the result that the arguments describe.
 func (op Operation) Succeed(format string, args ...any) Operation {
-	op.Phase, op.Result = OpSucceeded, fmt.Sprintf(format, args...)
+	op.Phase = OpSucceeded
+	op.Result = fmt.Sprintf(format, args...)
 	return op
 }
 
 // Fail returns op as failed. The code of err determines the exit status of a command that waits for op.
 func (op Operation) Fail(err error) Operation {
-	op.Phase, op.Error = OpFailed, AsError(err)
+	op.Phase = OpFailed
+	op.Error = AsError(err)
 	return op
 }
 
 // Cancel returns op as canceled, for the reason that the arguments describe.
 func (op Operation) Cancel(format string, args ...any) Operation {
-	op.Phase, op.Error = OpCanceled, Errorf(CodeConflict, format, args...)
+	op.Phase = OpCanceled
+	op.Error = Errorf(CodeConflict, format, args...)
 	return op
 }
 

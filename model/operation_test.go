@@ -18,7 +18,8 @@ func TestProgress(t *testing.T) {
 		{14, 20, "20 MiB of 1000 MiB"},                       // the work began again
 		{24, 1020, "1020 MiB, 100 MiB/s"},                    // the total was an estimate
 	} {
-		if p = p.Next(step.mebibytes<<20, 1000<<20, time.Unix(step.second, 0)); p.String() != step.want {
+		p = p.Next(step.mebibytes<<20, 1000<<20, time.Unix(step.second, 0))
+		if p.String() != step.want {
 			t.Errorf("%+v: got %q", step, p)
 		}
 	}

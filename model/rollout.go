@@ -39,7 +39,9 @@ type Rollout struct {
 
 // Start returns r as running since now.
 func (r Rollout) Start(now time.Time) Rollout {
-	r.Running, r.Started, r.Dismissed = true, now.UTC(), false
+	r.Running = true
+	r.Started = now.UTC()
+	r.Dismissed = false
 	return r
 }
 

@@ -24,10 +24,12 @@ const maxRepairs, repairPeriod = 2, 30 * 24 * time.Hour
 // Following returns s with the count of repairs, given the instance's previous result.
 func (s Scrub) Following(previous Scrub) Scrub {
 	if s.Finished.Sub(previous.Repaired) < repairPeriod {
-		s.Repairs, s.Repaired = previous.Repairs, previous.Repaired
+		s.Repairs = previous.Repairs
+		s.Repaired = previous.Repaired
 	}
 	if previous.Damage != "" && previous.Incarnation != s.Incarnation {
-		if s.Repairs++; s.Repairs == 1 {
+		s.Repairs++
+		if s.Repairs == 1 {
 			s.Repaired = s.Finished
 		}
 	}

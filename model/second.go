@@ -20,11 +20,16 @@ func (c *Cluster) For(second bool) *Cluster {
 	if !second || c.IsSecond() {
 		return c
 	}
-	view, own := *c, c.Spec.Backup.Second
+	view := *c
+	own := c.Spec.Backup.Second
 	b := &view.Spec.Backup
-	b.Repository, b.Schedule, b.Keep, b.KeepDays = own.Repository, cmp.Or(own.Schedule, b.Schedule), own.Keep, own.KeepDays
+	b.Repository = own.Repository
+	b.Schedule = cmp.Or(own.Schedule, b.Schedule)
+	b.Keep = own.Keep
+	b.KeepDays = own.KeepDays
 	view.Backups = cmp.Or(c.SecondBackups, &BackupState{Second: true})
-	b.Second, view.SecondBackups = SecondBackup{}, nil
+	b.Second = SecondBackup{}
+	view.SecondBackups = nil
 	return &view
 }
 

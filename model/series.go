@@ -92,7 +92,8 @@ func (s Series) Windows() (windows []RecoveryWindow) {
 		default:
 			w.End = w.Start // a backup is listed only once its own WAL is archived, which Archived may not show yet
 		}
-		seen[gap], windows = true, append(windows, w.without(s.Unused)...)
+		seen[gap] = true
+		windows = append(windows, w.without(s.Unused)...)
 	}
 	return windows
 }
@@ -107,7 +108,8 @@ func (w RecoveryWindow) without(periods []UnusedPeriod) (parts []RecoveryWindow)
 			parts = append(parts, RecoveryWindow{Start: w.Start, End: p.After})
 			w.Start = p.After
 		}
-		if w.Start.Time = p.Until; w.End.Time.Before(p.Until) {
+		w.Start.Time = p.Until
+		if w.End.Time.Before(p.Until) {
 			return parts
 		}
 	}

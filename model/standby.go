@@ -73,7 +73,8 @@ var (
 
 // Addresses pairs Hosts with Ports. Errors have CodeInvalid and name the manifest field.
 func (s Standby) Addresses() ([]Address, error) {
-	hosts, ports := strings.Split(s.Hosts, ","), strings.Split(cmp.Or(s.Ports, "5432"), ",")
+	hosts := strings.Split(s.Hosts, ",")
+	ports := strings.Split(cmp.Or(s.Ports, "5432"), ",")
 	if len(hosts) > maxStandbyHosts {
 		return nil, Invalid("spec.standby.standby_host", "must not list more than %d hosts", maxStandbyHosts)
 	}

@@ -92,7 +92,8 @@ func (c *Cluster) UpgradePending() bool {
 func (c *Cluster) Declared() *Cluster {
 	declared := *c
 	if c.UpgradePending() {
-		declared.Spec.Version, declared.Spec.Parameters = c.Upgrade.To, c.Upgrade.Parameters
+		declared.Spec.Version = c.Upgrade.To
+		declared.Spec.Parameters = c.Upgrade.Parameters
 		declared.Tuned = c.Upgrade.Tuned
 	}
 	return &declared
@@ -160,7 +161,10 @@ func (l *Leadership) AfterCleanStop(complete []Incarnation) Leadership {
 			version = max(version, r.Version)
 		}
 	}
-	next.Mode, next.NextMode, next.NextRule, next.Joint = Quorum, "", nil, nil
+	next.Mode = Quorum
+	next.NextMode = ""
+	next.NextRule = nil
+	next.Joint = nil
 	next.Rule = SyncRule{
 		Primary: l.Primary, Standbys: slices.Sorted(slices.Values(complete)), Acks: len(complete), Version: version + 1,
 	}

@@ -86,7 +86,8 @@ func FuzzWindow(f *testing.F) {
 
 func TestMaintenanceWait(t *testing.T) {
 	now := inMarch(2, 12, 0)
-	closed, open := []string{"01:00-05:00"}, []string{"11:00-13:00"}
+	closed := []string{"01:00-05:00"}
+	open := []string{"11:00-13:00"}
 	running := []Rollout{{Cluster: "other", Work: WorkUpgrade, Running: true}}
 	failed := func(team, change string, ago time.Duration) Maintenance {
 		return Maintenance{Rollouts: []Rollout{
@@ -115,7 +116,8 @@ func TestMaintenanceWait(t *testing.T) {
 		{name: "another team failed", m: failed("zeta", "b", time.Minute), want: WaitFailure},
 		{name: "another team failed long ago", m: failed("zeta", "b", time.Hour)},
 	} {
-		c.r.Cluster, c.r.Changes = "shop", []string{"a", "b"}
+		c.r.Cluster = "shop"
+		c.r.Changes = []string{"a", "b"}
 		var got Wait
 		cluster := &Cluster{Name: "shop", Team: "acme", Spec: ClusterSpec{MaintenanceWindows: c.windows}}
 		if w := c.m.Wait(cluster, c.r, now); w != nil {

@@ -179,7 +179,8 @@ func BenchmarkIdle(b *testing.B) {
 			pids = append(pids, backendsOf(b, servers[target.Name].connect(b, ""), "pgctl")...)
 		}
 		time.Sleep(activePeriod + 2*Interval)
-		cpu, written = totalCPU(b, pids), historySize(b, options.HistoryDir)
+		cpu = totalCPU(b, pids)
+		written = historySize(b, options.HistoryDir)
 		time.Sleep(period)
 		return totalCPU(b, pids) - cpu, historySize(b, options.HistoryDir) - written
 	}
@@ -228,7 +229,8 @@ func benchmarkHistory(b *testing.B, workload string) {
 
 	options := server.options(b.TempDir())
 	r := &recorder{dir: options.HistoryDir, age: day, size: options.HistorySize}
-	start, end := moments[0].time, moments[0].time+day.Milliseconds()
+	start := moments[0].time
+	end := moments[0].time + day.Milliseconds()
 	sampler = New(options)
 	for lap := range int64(day / (segment * Interval)) {
 		shifted := map[*row]*row{}
@@ -275,6 +277,7 @@ func shiftMoment(m *moment, ms int64, shifted map[*row]*row, significant uint64)
 		}
 		next.rows = append(next.rows, shifted[r])
 	}
-	i.snapshot, i.significant = next, significant
+	i.snapshot = next
+	i.significant = significant
 	return &moment{time: m.time + ms, host: m.host, instances: map[string]instanceMoment{testTarget.Name: i}}
 }

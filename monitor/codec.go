@@ -77,14 +77,17 @@ func (e *snapshotEncoder) encode(s *snapshot, at int64) []byte {
 func diffRows(before, after []*row) (removed, old, changed []*row) {
 	for _, r := range after {
 		for len(before) > 0 && before[0].pid < r.pid {
-			removed, before = append(removed, before[0]), before[1:]
+			removed = append(removed, before[0])
+			before = before[1:]
 		}
 		if len(before) == 0 || before[0].pid > r.pid {
-			old, changed = append(old, new(newRow(r.pid))), append(changed, r)
+			old = append(old, new(newRow(r.pid)))
+			changed = append(changed, r)
 			continue
 		}
 		if before[0] != r {
-			old, changed = append(old, before[0]), append(changed, r)
+			old = append(old, before[0])
+			changed = append(changed, r)
 		}
 		before = before[1:]
 	}
@@ -109,7 +112,8 @@ func appendPIDs(b []byte, rows []*row) []byte {
 	b = binary.AppendVarint(b, int64(len(rows)))
 	previous := 0
 	for _, r := range rows {
-		b, previous = binary.AppendVarint(b, int64(r.pid-previous)), r.pid
+		b = binary.AppendVarint(b, int64(r.pid-previous))
+		previous = r.pid
 	}
 	return b
 }
@@ -164,12 +168,14 @@ func (s *snapshotDecoder) apply(d *history.Decoder, at int64) {
 		delete(s.rows, pid)
 	}
 	pids := readPIDs(d)
-	changed, masks := make([]*row, len(pids)), make([]int64, len(pids))
+	changed := make([]*row, len(pids))
+	masks := make([]int64, len(pids))
 	for i, pid := range pids {
 		if s.rows[pid] == nil {
 			s.rows[pid] = new(newRow(pid))
 		}
-		changed[i], masks[i] = s.rows[pid], d.Int()
+		changed[i] = s.rows[pid]
+		masks[i] = d.Int()
 	}
 	for column := range numberColumns {
 		for i, r := range changed {
@@ -188,7 +194,8 @@ func (s *snapshotDecoder) apply(d *history.Decoder, at int64) {
 }
 
 func readPIDs(d *history.Decoder) []int {
-	pids, pid := make([]int, d.Count()), 0
+	pids := make([]int, d.Count())
+	pid := 0
 	for i := range pids {
 		pid += int(d.Int())
 		pids[i] = pid

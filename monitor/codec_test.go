@@ -18,7 +18,8 @@ import (
 
 func TestSnapshotsRoundTrip(t *testing.T) {
 	proptest.Check(t, func(t *rapid.T) {
-		encoder, rows := newSnapshotEncoder(), map[int]*row{}
+		encoder := newSnapshotEncoder()
+		rows := map[int]*row{}
 		var records []history.Record
 		for at := range int64(8) {
 			for _, pid := range rapid.SliceOfN(rapid.IntRange(1, 6), 0, 6).Draw(t, "pids") {
@@ -45,7 +46,8 @@ func TestSnapshotsRoundTrip(t *testing.T) {
 
 func FuzzDecodeSnapshot(f *testing.F) {
 	r := newRow(7)
-	r.numbers[colMemory], r.texts[colQuery] = 100, "select 1"
+	r.numbers[colMemory] = 100
+	r.texts[colQuery] = "select 1"
 	f.Add(newSnapshotEncoder().encode(&snapshot{header{Status: pgview.StatusRunning}, []*row{&r}}, 1))
 	f.Fuzz(func(_ *testing.T, data []byte) {
 		if s, err := decodeSnapshot([]history.Record{{Detail: data}, {Detail: data}}); err == nil {
@@ -61,7 +63,9 @@ func TestSummarize(t *testing.T) {
 	}
 	instance := func(second, status, cpu, blocked int64) history.Record {
 		summary := slices.Repeat([]int64{missing}, instanceSummarySize)
-		summary[sumStatus], summary[sumCPU], summary[sumBlocked] = status, cpu, blocked
+		summary[sumStatus] = status
+		summary[sumCPU] = cpu
+		summary[sumBlocked] = blocked
 		return history.Record{Time: second * 1000, Summary: summary}
 	}
 	// The instance is unknown at second 9, and its last record has expired at second 2000.
@@ -80,7 +84,8 @@ func TestSummarize(t *testing.T) {
 
 // The parsers agree with package procfs on this process.
 func TestProcFiles(t *testing.T) {
-	pid, reader := os.Getpid(), newProcReader(procfs.DefaultMountPoint)
+	pid := os.Getpid()
+	reader := newProcReader(procfs.DefaultMountPoint)
 	budget := reader.budget
 	fs, err := procfs.NewDefaultFS()
 	must(t, err)

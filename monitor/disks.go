@@ -66,7 +66,8 @@ func directorySize(ctx context.Context, dir string) (size int64) {
 		if info, err := entry.Info(); err == nil {
 			size += info.Sys().(*syscall.Stat_t).Blocks * sectorSize
 		}
-		if files++; files%filesPerPause == 0 {
+		files++
+		if files%filesPerPause == 0 {
 			return clock.Sleep(ctx, pause)
 		}
 		return nil
@@ -107,10 +108,13 @@ func (f *fileSystem) addSpace(out *pgview.FileSystem, total, free int64, now tim
 	if !f.measuredAt.IsZero() {
 		seconds := now.Sub(f.measuredAt).Seconds()
 		decay := math.Exp(-seconds / fillTimeConstant.Seconds())
-		f.filled, f.elapsed = f.filled*decay+float64(f.free-free), f.elapsed*decay+seconds
+		f.filled = f.filled*decay + float64(f.free-free)
+		f.elapsed = f.elapsed*decay + seconds
 	}
-	f.free, f.measuredAt = free, now
-	out.Total, out.Free = &total, &free
+	f.free = free
+	f.measuredAt = now
+	out.Total = &total
+	out.Free = &free
 	if f.filled > 0 && f.elapsed >= minFillHistory.Seconds() {
 		if seconds := float64(free) * f.elapsed / f.filled; seconds < maxUntilFull.Seconds() {
 			out.UntilFullMs = new(int64(seconds) * 1000)
@@ -120,8 +124,10 @@ func (f *fileSystem) addSpace(out *pgview.FileSystem, total, free int64, now tim
 
 // addIO fills in the device's activity since the previous call. await is computed as by iostat.
 func (f *fileSystem) addIO(out *pgview.FileSystem, disk blockdevice.Diskstats, interval time.Duration) {
-	a, b := f.io, &disk.IOStats
-	f.io, out.Device = b, disk.DeviceName
+	a := f.io
+	b := &disk.IOStats
+	f.io = b
+	out.Device = disk.DeviceName
 	if a == nil || b.ReadSectors < a.ReadSectors || b.WriteSectors < a.WriteSectors {
 		return
 	}

@@ -31,7 +31,9 @@ func (h *hostSampler) sample() pgview.HostUsage {
 	previous := h.previous
 	h.previous = nil
 	if stat, err := h.fs.Stat(); err == nil {
-		usage.Cores, usage.BootTime, h.previous = len(stat.CPU), int64(stat.BootTime), &stat.CPUTotal
+		usage.Cores = len(stat.CPU)
+		usage.BootTime = int64(stat.BootTime)
+		h.previous = &stat.CPUTotal
 		if previous != nil {
 			usage.CPU = cpuShares(*previous, stat.CPUTotal)
 		}

@@ -108,7 +108,8 @@ func (i *instance) scan(ctx context.Context, now time.Time, interval time.Durati
 		// Should the CPU clock not show a short run, a session would keep its query or transaction until it runs again.
 		recheck := request.statistics && p.client && p.texts[colState] != "idle"
 		if (p.stale || recheck) && request.sql {
-			request.pids, p.stale = append(request.pids, pid), false
+			request.pids = append(request.pids, pid)
+			p.stale = false
 		}
 		if p.texts[colType] == "" && p.cpuDelta != 0 {
 			request.untyped = append(request.untyped, pid)
@@ -128,11 +129,13 @@ func (i *instance) checkClocks(now time.Time) {
 			i.forget(p, now)
 			continue
 		}
-		if working = working || p.working; p.working && p.client {
+		working = working || p.working
+		if p.working && p.client {
 			i.activeAt = now
 		}
 	}
-	if i.workStreak++; !working {
+	i.workStreak++
+	if !working {
 		i.workStreak = 0
 	} else if i.workStreak >= sustainedWork {
 		i.activeAt = now
@@ -145,7 +148,8 @@ func (i *instance) checkClocks(now time.Time) {
 			continue
 		}
 		if p := newProcess(pid); p.checkClock() {
-			i.processes[pid], i.changed = p, true
+			i.processes[pid] = p
+			i.changed = true
 			if i.postmaster.cpuAtRead != 0 { // not the first listing, so the process began in the last interval
 				clear(p.counters[:])
 			}
@@ -159,7 +163,9 @@ func (i *instance) forget(p *process, now time.Time) {
 	i.proc.release(&p.files)
 	i.changed = true
 	if p == i.postmaster {
-		i.postmaster, i.header.Statistics, i.queryError = nil, nil, nil
+		i.postmaster = nil
+		i.header.Statistics = nil
+		i.queryError = nil
 		i.forgetAll()
 	}
 	if p.client {
@@ -178,40 +184,55 @@ func (i *instance) forgetAll() {
 func (i *instance) merge(r queryResult, now time.Time) {
 	for n, d := range r.directories {
 		if old := &i.header.Directories[n]; d.Path != "" && (d.Path != old.Path || d.Device != old.Device) {
-			*old, i.sizedAt = d, time.Time{}
+			*old = d
+			i.sizedAt = time.Time{}
 		}
 	}
 	if r.postmaster != 0 {
 		i.postmaster = newProcess(r.postmaster)
-		i.postmaster.texts[colType], i.postmaster.queried = pgview.TypePostmaster, true
-		i.processes, i.changed = map[int]*process{r.postmaster: i.postmaster}, true
-		i.activeAt, i.statisticsAt, i.retryAt, i.failures = now, time.Time{}, time.Time{}, 0
+		i.postmaster.texts[colType] = pgview.TypePostmaster
+		i.postmaster.queried = true
+		i.processes = map[int]*process{r.postmaster: i.postmaster}
+		i.changed = true
+		i.activeAt = now
+		i.statisticsAt = time.Time{}
+		i.retryAt = time.Time{}
+		i.failures = 0
 	}
 	if i.postmaster == nil || r.find {
 		return
 	}
-	if i.ownPID = r.ownPID; i.processes[r.ownPID] != nil {
+	i.ownPID = r.ownPID
+	if i.processes[r.ownPID] != nil {
 		i.forget(i.processes[r.ownPID], now)
 	}
 	for pid, name := range r.types {
 		if p := i.processes[pid]; p != nil && name != "" {
-			p.texts[colType], p.queried, p.dirty = name, true, true
+			p.texts[colType] = name
+			p.queried = true
+			p.dirty = true
 		}
 	}
 	if r.statistics != nil {
-		i.header.Statistics, i.header.MaxConnections = &r.statistics.Statistics, r.statistics.MaxConnections
-		i.totals.Commits, i.totals.Rollbacks = &r.statistics.TotalCommits, &r.statistics.TotalRollbacks
-		i.totals.WAL, i.statisticsAt = r.statistics.Position, now
+		i.header.Statistics = &r.statistics.Statistics
+		i.header.MaxConnections = r.statistics.MaxConnections
+		i.totals.Commits = &r.statistics.TotalCommits
+		i.totals.Rollbacks = &r.statistics.TotalRollbacks
+		i.totals.WAL = r.statistics.Position
+		i.statisticsAt = now
 		if r.statistics.growth != nil {
-			i.growth, i.statementsAt = r.statistics.growth, r.statistics.at
+			i.growth = r.statistics.growth
+			i.statementsAt = r.statistics.at
 		}
 	}
 	if !r.sql {
 		return
 	}
-	if i.queryError = r.err; r.err != nil {
+	i.queryError = r.err
+	if r.err != nil {
 		i.failures++
-		i.retryAt, i.statisticsAt = now.Add(backoff.Delay(i.failures, Interval/2, maxBackoff)), time.Time{}
+		i.retryAt = now.Add(backoff.Delay(i.failures, Interval/2, maxBackoff))
+		i.statisticsAt = time.Time{}
 		for _, p := range i.processes {
 			p.stale = p != i.postmaster
 		}
@@ -242,7 +263,8 @@ func (p *process) setActivity(r row) {
 		p.numbers[column] = r.numbers[column]
 	}
 	p.client = p.texts[colDatabase] != "" && p.texts[colUser] != "" && !isInternal(p.texts[colUser])
-	p.queried, p.dirty = true, true
+	p.queried = true
+	p.dirty = true
 }
 
 // status returns the Status and Problem of the instance.
@@ -267,7 +289,8 @@ func (i *instance) publish(now time.Time) {
 		i.latest.Problem != i.header.Problem
 	for _, p := range i.processes {
 		if p.published == nil || p.dirty && *p.published != p.row {
-			p.published, i.changed = new(p.row), true
+			p.published = new(p.row)
+			i.changed = true
 			significant = significant || p.working || p.settling
 		}
 		p.dirty = false
@@ -280,7 +303,9 @@ func (i *instance) publish(now time.Time) {
 		next.rows = append(next.rows, p.published)
 	}
 	slices.SortFunc(next.rows, func(a, b *row) int { return cmp.Compare(a.pid, b.pid) })
-	if i.latest, i.changed = next, false; significant {
+	i.latest = next
+	i.changed = false
+	if significant {
 		i.significant++
 	}
 }

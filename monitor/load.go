@@ -61,9 +61,13 @@ func (r *row) isActive() bool {
 func (c *loadCounter) count(i *instance, now time.Time, cores int) (complete *minute) {
 	s := i.latest
 	known := s.Status == pgview.StatusRunning && s.Statistics != nil
-	start, primary := now.UnixMilli()/load.Minute*load.Minute, known && s.Statistics.Role == "primary"
+	start := now.UnixMilli() / load.Minute * load.Minute
+	primary := known && s.Statistics.Role == "primary"
 	if m := c.current; m != nil && (m.start != start || known && m.primary != primary) {
-		complete, c.ended, c.endedAt, c.current = c.ended, m, now, nil
+		complete = c.ended
+		c.ended = m
+		c.endedAt = now
+		c.current = nil
 	}
 	if known && c.current == nil {
 		c.current = &minute{
@@ -75,9 +79,11 @@ func (c *loadCounter) count(i *instance, now time.Time, cores int) (complete *mi
 		m.statements = append(m.statements, i.growth...)
 	}
 	if complete == nil && c.ended != nil && (i.growth != nil || now.Sub(c.endedAt) >= statementsWait) {
-		complete, c.ended = c.ended, nil
+		complete = c.ended
+		c.ended = nil
 	}
-	if i.growth = nil; !known {
+	i.growth = nil
+	if !known {
 		return complete
 	}
 	active := 0.0
@@ -102,7 +108,8 @@ func (m *minute) add(r *row) {
 	if len(m.activities) >= maxActivities && m.activities[a] == 0 {
 		a = activity{a.waitType, a.wait, pgview.Other, pgview.Other, pgview.Other, 0, pgview.Other}
 	}
-	if m.activities[a]++; a.queryID != 0 && m.texts[a.queryID] == "" {
+	m.activities[a]++
+	if a.queryID != 0 && m.texts[a.queryID] == "" {
 		m.texts[a.queryID] = t[colQuery]
 	}
 }
@@ -110,7 +117,8 @@ func (m *minute) add(r *row) {
 // period names the activities and sums them by dimension.
 func (m *minute) period() *load.Period {
 	p := load.NewPeriod(m.start, m.primary)
-	p.Seconds, p.Cores = m.seconds, m.cores
+	p.Seconds = m.seconds
+	p.Cores = m.cores
 	names := map[int64]string{}
 	for _, g := range m.statements {
 		p.Table(pgview.ByQuery).Add(g.name, g.Usage)
@@ -122,7 +130,8 @@ func (m *minute) period() *load.Period {
 		}
 	}
 	for a, samples := range m.activities {
-		wait, query := "CPU", names[a.queryID]
+		wait := "CPU"
+		query := names[a.queryID]
 		if a.wait != "" {
 			wait = a.waitType + ":" + a.wait
 		}
@@ -148,7 +157,8 @@ func (r *loadRecorder) save(minutes []*minute, now time.Time) (err error) {
 		return err
 	}
 	if now.Sub(r.sweptAt) >= 24*time.Hour {
-		r.writers, r.sweptAt = map[string]*load.Writer{}, now
+		r.writers = map[string]*load.Writer{}
+		r.sweptAt = now
 		err = r.sweep(now)
 	}
 	for _, m := range minutes {
@@ -189,7 +199,8 @@ func (l *loop) recordLoad(now time.Time) {
 		l.loadFailed = err != nil
 	}
 	minutes := l.minutes[max(len(l.minutes)-maxUnsavedMinutes, 0):]
-	if l.minutes = nil; l.options.HistoryAge == 0 || l.options.LoadDir == "" {
+	l.minutes = nil
+	if l.options.HistoryAge == 0 || l.options.LoadDir == "" {
 		return
 	}
 	if l.loadSaving.running() {

@@ -117,9 +117,11 @@ func BenchmarkLoadCPU(b *testing.B) {
 	sample(60)
 	total += totalCPU(b, pids)
 
-	i, recorder := l.instances[testTarget.Name], &loadRecorder{dir: b.TempDir()}
+	i := l.instances[testTarget.Name]
+	recorder := &loadRecorder{dir: b.TempDir()}
 	i.query.finish(nil)
-	added, now := -totalCPU(b, pids), time.Now().Add(time.Hour)
+	added := -totalCPU(b, pids)
+	now := time.Now().Add(time.Hour)
 	for range repeats {
 		i.growth = i.session.statements.sample(b.Context(), i.session.conn, now)
 		for _, i.latest = range snapshots[10:] {

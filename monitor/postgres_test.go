@@ -90,7 +90,8 @@ func startServer(tb testing.TB, version model.PostgresVersion, settings ...strin
 
 func (s *testServer) command(program string, args ...string) *exec.Cmd {
 	c := exec.Command(filepath.Join(s.pg.Version.Bin, program), args...)
-	c.Dir, c.SysProcAttr = "/", &syscall.SysProcAttr{Credential: s.credential}
+	c.Dir = "/"
+	c.SysProcAttr = &syscall.SysProcAttr{Credential: s.credential}
 	c.Env = append(os.Environ(), "PGHOST="+s.pg.SocketDir, "PGPORT=5432", "PGUSER=app", "PGDATABASE=postgres")
 	return c
 }
@@ -206,7 +207,8 @@ func (l *testLoop) step() pgview.Sample {
 func (l *testLoop) until(what string, holds func(pgview.Sample) bool) (sample pgview.Sample) {
 	l.tb.Helper()
 	poll(l.tb, what, func() error {
-		if sample = l.step(); !holds(sample) {
+		sample = l.step()
+		if !holds(sample) {
 			return fmt.Errorf("last sample: %s", toJSON(sample))
 		}
 		return nil

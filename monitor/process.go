@@ -74,7 +74,8 @@ func (p *process) sample(proc *procReader, interval time.Duration, thorough bool
 	}
 	for column, counter := range p.counters {
 		if counter != missing && p.numbers[column] != 0 {
-			p.numbers[column], p.dirty = 0, true
+			p.numbers[column] = 0
+			p.dirty = true
 		}
 	}
 	return true
@@ -87,19 +88,24 @@ func (p *process) isWaitingForWork() bool {
 }
 
 func (p *process) read(proc *procReader, interval time.Duration) bool {
-	counters, keep := [...]int64{missing, missing, missing, missing}, p.client
-	p.texts[colOSState], p.dirty = "", true
+	counters := [...]int64{missing, missing, missing, missing}
+	keep := p.client
+	p.texts[colOSState] = ""
+	p.dirty = true
 	if stat, ok := parseStat(proc.read(p.pid, &p.files, statFile, keep)); ok {
 		if started := p.numbers[colStarted]; stat.state == "Z" || started != missing && started != stat.started {
 			return false // it has exited, and the PID may have been reused
 		}
-		p.numbers[colStarted], p.texts[colOSState] = stat.started, stat.state
-		counters[colUserCPU], counters[colSystemCPU] = stat.user*100/ticksPerSecond, stat.system*100/ticksPerSecond
+		p.numbers[colStarted] = stat.started
+		p.texts[colOSState] = stat.state
+		counters[colUserCPU] = stat.user * 100 / ticksPerSecond
+		counters[colSystemCPU] = stat.system * 100 / ticksPerSecond
 	} else if _, exists := osprocess.CPUTime(p.pid); !exists {
 		return false
 	}
 	io := proc.read(p.pid, &p.files, ioFile, keep)
-	counters[colRead], counters[colWrite] = parseIO(io, "\nread_bytes: "), parseIO(io, "\nwrite_bytes: ")
+	counters[colRead] = parseIO(io, "\nread_bytes: ")
+	counters[colWrite] = parseIO(io, "\nwrite_bytes: ")
 	p.numbers[colMemory] = parseStatm(proc.read(p.pid, &p.files, statmFile, keep))
 	// If earlier samples skipped the process, the last interval gets the share that corresponds to its CPU time.
 	share := 1.0
@@ -112,7 +118,8 @@ func (p *process) read(proc *procReader, interval time.Duration) bool {
 			p.numbers[column] = int64(math.Round(float64(counter-previous) * share / interval.Seconds()))
 		}
 	}
-	p.counters, p.cpuAtRead = counters, p.cpu
+	p.counters = counters
+	p.cpuAtRead = p.cpu
 	return true
 }
 

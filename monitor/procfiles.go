@@ -47,7 +47,8 @@ func (r *procReader) read(pid int, files *procFiles, file int, keep bool) []byte
 			return nil
 		}
 		if keep && r.budget > 0 {
-			files[file], r.budget = fd+1, r.budget-1
+			files[file] = fd + 1
+			r.budget = r.budget - 1
 		} else {
 			defer unix.Close(fd)
 		}
@@ -64,7 +65,8 @@ func (r *procReader) release(files *procFiles) {
 	for file, fd := range files {
 		if fd > 0 {
 			_ = unix.Close(fd - 1)
-			files[file], r.budget = 0, r.budget+1
+			files[file] = 0
+			r.budget = r.budget + 1
 		}
 	}
 }
@@ -77,7 +79,8 @@ func numberAt(text []byte, index int) int64 {
 		if c != ' ' && c != '\n' {
 			continue
 		}
-		if index--; index >= 0 {
+		index--
+		if index >= 0 {
 			start = i + 1
 			continue
 		}
@@ -114,7 +117,8 @@ func parseIO(text []byte, label string) int64 {
 
 // parseStatm returns the resident memory that is not shared, in KiB; see proc_pid_statm(5).
 func parseStatm(text []byte) int64 {
-	resident, shared := numberAt(text, 1), numberAt(text, 2)
+	resident := numberAt(text, 1)
+	shared := numberAt(text, 2)
 	if resident <= 0 || shared == missing { // an exiting process has no memory
 		return missing
 	}

@@ -50,7 +50,8 @@ type recordedStream struct {
 
 func (r *recorder) save(m *moment) (err error) {
 	if r.writer == nil {
-		if r.writer, err = history.NewWriter(r.dir); err != nil {
+		r.writer, err = history.NewWriter(r.dir)
+		if err != nil {
 			return err
 		}
 		r.streams = map[string]*recordedStream{}
@@ -97,7 +98,8 @@ func (r *recorder) appendInstance(i instanceMoment, at int64) error {
 	if s.target == i.Target && s.significant == i.significant && s.at < at && at-s.at < idleRecordInterval.Milliseconds() {
 		return nil
 	}
-	s.target, s.at = i.Target, 0
+	s.target = i.Target
+	s.at = 0
 	err := r.writer.Append(i.stream, at, i.summary(), func(first bool) []byte {
 		if first {
 			s.encoder = newSnapshotEncoder()
@@ -105,7 +107,8 @@ func (r *recorder) appendInstance(i instanceMoment, at int64) error {
 		return s.encoder.encode(i.snapshot, at)
 	})
 	if err == nil {
-		s.at, s.significant = at, i.significant
+		s.at = at
+		s.significant = i.significant
 	}
 	return err
 }

@@ -75,7 +75,8 @@ func (r *row) process(at int64) pgview.Process {
 		}
 		return new(max(at-r.numbers[column]*startUnit, 0))
 	}
-	n, t := &r.numbers, &r.texts
+	n := &r.numbers
+	t := &r.texts
 	p := pgview.Process{
 		PID: r.pid, Started: max(n[colStarted], 0), Type: t[colType], Leader: int(max(n[colLeader], 0)),
 		OSState: t[colOSState], UserCPU: scaled(n[colUserCPU], 1), SystemCPU: scaled(n[colSystemCPU], 1),

@@ -201,7 +201,8 @@ func (l *loop) sample(ctx context.Context, now time.Time) {
 func (l *loop) updateTargets() {
 	if targets := l.options.Targets(); !slices.Equal(targets, l.targets) {
 		old := l.instances
-		l.targets, l.instances = targets, make(map[string]*instance, len(targets))
+		l.targets = targets
+		l.instances = make(map[string]*instance, len(targets))
 		for _, target := range targets {
 			if i := old[target.Name]; i != nil && i.Target == target {
 				l.instances[target.Name] = i
@@ -282,7 +283,8 @@ func (l *loop) record(m *moment, now time.Time) {
 		if err != nil && l.historyProblem == "" {
 			l.options.Log.Warn("failed to save the pgview history; will retry", "error", err)
 		}
-		if l.historyProblem = ""; err != nil {
+		l.historyProblem = ""
+		if err != nil {
 			l.historyProblem = "samples are not being saved: " + err.Error()
 		}
 	}

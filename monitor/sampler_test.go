@@ -301,7 +301,8 @@ func testCrash(t *testing.T, server *testServer, l *testLoop) {
 	}
 	series, err := restarted.Series(testTarget.Name, samples[0].Time, restarted.now, 3600)
 	must(t, err)
-	first, last := series.Points[0], series.Points[len(series.Points)-1]
+	first := series.Points[0]
+	last := series.Points[len(series.Points)-1]
 	if len(series.Points) < 61 || *first.Active != 1 || last.Status != pgview.StatusStopped || last.Connections != nil {
 		t.Errorf("series: %s", toJSON(series))
 	}
@@ -352,10 +353,13 @@ func TestTaskPanicReachesTheLoop(t *testing.T) {
 func TestTimeUntilFull(t *testing.T) {
 	var f fileSystem
 	var out pgview.FileSystem
-	now, free := time.Now(), int64(1000<<20)
+	now := time.Now()
+	free := int64(1000 << 20)
 	advance := func(seconds int, bytesPerSecond int64) {
 		for range seconds {
-			now, free, out = now.Add(time.Second), free-bytesPerSecond, pgview.FileSystem{}
+			now = now.Add(time.Second)
+			free = free - bytesPerSecond
+			out = pgview.FileSystem{}
 			f.addSpace(&out, 2000<<20, free, now)
 		}
 	}

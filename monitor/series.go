@@ -41,8 +41,10 @@ func fixed(v, scale float64) int64 { return int64(math.Round(v * scale)) }
 func hostSummary(u pgview.HostUsage) []int64 {
 	s := slices.Repeat([]int64{missing}, hostSummarySize)
 	if c := u.CPU; c != nil {
-		s[sumCPUUser], s[sumCPUSystem] = fixed(c.User+c.Nice, 10), fixed(c.System, 10)
-		s[sumCPUIOWait], s[sumCPUSteal] = fixed(c.IOWait, 10), fixed(c.Steal, 10)
+		s[sumCPUUser] = fixed(c.User+c.Nice, 10)
+		s[sumCPUSystem] = fixed(c.System, 10)
+		s[sumCPUIOWait] = fixed(c.IOWait, 10)
+		s[sumCPUSteal] = fixed(c.Steal, 10)
 	}
 	if len(u.Load) > 0 {
 		s[sumLoad] = fixed(u.Load[0], 100)
@@ -64,7 +66,9 @@ func (s *snapshot) summary() []int64 {
 		}
 	}
 	if c := s.connections(); c != nil {
-		sum[sumConnections], sum[sumActive], sum[sumBlocked] = int64(c.Total), int64(c.Active), int64(c.Blocked)
+		sum[sumConnections] = int64(c.Total)
+		sum[sumActive] = int64(c.Active)
+		sum[sumBlocked] = int64(c.Blocked)
 		if st := s.Statistics; st.Commits != nil && st.Rollbacks != nil {
 			sum[sumTransactions] = fixed(*st.Commits+*st.Rollbacks, 10)
 		}
@@ -82,7 +86,9 @@ func (s *Sampler) Series(name string, from, to time.Time, steps int) (pgview.Ser
 	if err != nil {
 		return pgview.Series{}, err
 	}
-	start, end, interval := from.UnixMilli(), to.UnixMilli(), Interval.Milliseconds()
+	start := from.UnixMilli()
+	end := to.UnixMilli()
+	interval := Interval.Milliseconds()
 	step := max((end-start+int64(steps)*interval-1)/(int64(steps)*interval), 1) * interval
 	hosts, err := s.reader(hostStream).Summaries(start, end)
 	if err != nil {
@@ -115,7 +121,8 @@ func summarize(hosts, instances []history.Record, step int64) []pgview.Point {
 			continue
 		}
 		if b.time != 0 && host.Time/step != b.time/step {
-			points, b = append(points, b.point()), bucket{}
+			points = append(points, b.point())
+			b = bucket{}
 		}
 		if b.time == 0 {
 			b.time = host.Time
@@ -141,7 +148,9 @@ type accumulator struct{ count, sum, max int64 }
 func accumulate(accumulators []accumulator, values []int64) {
 	for i, v := range values[:min(len(values), len(accumulators))] {
 		if a := &accumulators[i]; v != missing {
-			a.count, a.sum, a.max = a.count+1, a.sum+v, max(a.max, v)
+			a.count = a.count + 1
+			a.sum = a.sum + v
+			a.max = max(a.max, v)
 		}
 	}
 }
@@ -161,7 +170,8 @@ func (a accumulator) maximum() *float64 {
 }
 
 func (b *bucket) point() pgview.Point {
-	h, i := &b.host, &b.instance
+	h := &b.host
+	i := &b.instance
 	return pgview.Point{
 		Time: time.UnixMilli(b.time).UTC(), Status: statuses[min(int(i[sumStatus].max), len(statuses)-1)],
 		CPUUser: h[sumCPUUser].mean(0.1), CPUSystem: h[sumCPUSystem].mean(0.1),

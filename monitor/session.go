@@ -61,7 +61,8 @@ func (s *session) run(ctx context.Context, request queryRequest) queryResult {
 		}
 		return result
 	}
-	if result.sql = request.sql && (request.statistics || len(request.pids) > 0); result.sql {
+	result.sql = request.sql && (request.statistics || len(request.pids) > 0)
+	if result.sql {
 		ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 		defer cancel()
 		reused := s.conn != nil
@@ -93,7 +94,8 @@ func (s *session) directories() [2]directory {
 
 func (s *session) query(ctx context.Context, request queryRequest, result *queryResult) (err error) {
 	if s.conn == nil {
-		if s.conn, err = s.pg.ConnectMonitor(ctx); err != nil {
+		s.conn, err = s.pg.ConnectMonitor(ctx)
+		if err != nil {
 			return err
 		}
 	}
@@ -104,7 +106,8 @@ func (s *session) query(ctx context.Context, request queryRequest, result *query
 		}
 	}()
 	if len(request.pids) > 0 {
-		if result.activity, err = queryActivity(ctx, s.conn, request.pids); err != nil {
+		result.activity, err = queryActivity(ctx, s.conn, request.pids)
+		if err != nil {
 			return err
 		}
 	}
@@ -120,7 +123,9 @@ func (s *session) close() {
 		defer cancel()
 		_ = s.conn.Close(ctx) // may already be broken
 	}
-	s.conn, s.previous, s.statements = nil, nil, statementSampler{}
+	s.conn = nil
+	s.previous = nil
+	s.statements = statementSampler{}
 }
 
 // briefError reduces an error of the driver to what an operator needs.
@@ -168,7 +173,8 @@ func queryActivity(ctx context.Context, conn *pgx.Conn, pids []int) ([]row, erro
 	}
 	columns = append(columns, &transactionStart, &queryStart, &r.numbers[colLeader], &r.queryID)
 	_, err := pgx.ForEachRow(rows, columns, func() error {
-		r.numbers[colTransactionStart], r.numbers[colQueryStart] = startTime(transactionStart), startTime(queryStart)
+		r.numbers[colTransactionStart] = startTime(transactionStart)
+		r.numbers[colQueryStart] = startTime(queryStart)
 		r.texts[colQuery] = cleanQuery(r.texts[colQuery], maxQuerySize)
 		if isInternal(r.texts[colUser]) { // these queries may contain password hashes
 			r.texts[colQuery] = ""

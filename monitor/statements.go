@@ -55,8 +55,12 @@ func (s *statementSampler) sample(ctx context.Context, conn *pgx.Conn, now time.
 	if sameMinute(now, s.at) && (s.top != nil || s.totals == nil) {
 		return nil
 	}
-	previous, elapsed, growth := s.totals, now.Sub(s.at), []statementGrowth{}
-	s.at, s.totals, s.top = now, nil, nil
+	previous := s.totals
+	elapsed := now.Sub(s.at)
+	growth := []statementGrowth{}
+	s.at = now
+	s.totals = nil
+	s.top = nil
 	var schema string
 	err := conn.QueryRow(ctx, `select extnamespace::regnamespace::text from pg_extension
 		where extname = 'pg_stat_statements'`, prepared).Scan(&schema)
@@ -64,7 +68,8 @@ func (s *statementSampler) sample(ctx context.Context, conn *pgx.Conn, now time.
 		return growth
 	}
 	function := schema + ".pg_stat_statements" // regnamespace quotes the name
-	if s.totals = queryStatementTotals(ctx, conn, function, len(previous)); s.totals == nil || previous == nil {
+	s.totals = queryStatementTotals(ctx, conn, function, len(previous))
+	if s.totals == nil || previous == nil {
 		return growth
 	}
 	grown := growthOf(previous, s.totals)
@@ -80,7 +85,8 @@ func (s *statementSampler) sample(ctx context.Context, conn *pgx.Conn, now time.
 		}
 		growth = append(growth, statementGrowth{g.Usage, g.query, text.name})
 		if calls := rate(g.Calls, elapsed); calls != nil && len(s.top) < maxStatements {
-			text.Calls, text.TimeMs = *calls, round(float64(g.Micros)/1000/elapsed.Seconds())
+			text.Calls = *calls
+			text.TimeMs = round(float64(g.Micros) / 1000 / elapsed.Seconds())
 			s.top = append(s.top, text.Statement)
 		}
 	}
@@ -91,7 +97,10 @@ func (s *statementSampler) sample(ctx context.Context, conn *pgx.Conn, now time.
 }
 
 // skip notes that no statement has run until now. The totals remain the base of the next reading.
-func (s *statementSampler) skip(now time.Time) { s.at, s.top = now, nil }
+func (s *statementSampler) skip(now time.Time) {
+	s.at = now
+	s.top = nil
+}
 
 func sameMinute(a, b time.Time) bool { return a.UnixMilli()/load.Minute == b.UnixMilli()/load.Minute }
 
@@ -142,7 +151,9 @@ func (s *statementSampler) queryTexts(ctx context.Context, conn *pgx.Conn, funct
 	var ids []int64
 	for _, g := range wanted {
 		if _, known := s.texts[g.statementKey]; !known {
-			users, databases, ids = append(users, g.user), append(databases, g.database), append(ids, g.query)
+			users = append(users, g.user)
+			databases = append(databases, g.database)
+			ids = append(ids, g.query)
 		}
 	}
 	if len(ids) == 0 {

@@ -60,7 +60,8 @@ func (s *session) queryStatistics(ctx context.Context, request queryRequest) (*s
 	if err := json.Unmarshal(text, current); err != nil {
 		return nil, err
 	}
-	current.Time, current.StartTime = current.at.UTC().Truncate(time.Millisecond), current.StartTime.UTC()
+	current.Time = current.at.UTC().Truncate(time.Millisecond)
+	current.StartTime = current.StartTime.UTC()
 	for i, standby := range current.Replication {
 		current.Replication[i].Name = s.memberName(standby.Name)
 	}

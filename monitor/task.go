@@ -18,7 +18,8 @@ func (t *task[T]) running() bool { return t.done != nil }
 // start calls f in a new goroutine. The task must not be running.
 func (t *task[T]) start(now time.Time, f func() T) {
 	done := make(chan func() T, 1)
-	t.done, t.started = done, now
+	t.done = done
+	t.started = now
 	go func() {
 		defer func() {
 			if p := recover(); p != nil {

@@ -11,25 +11,31 @@ func requiredAcks(state State, cluster model.Cluster, instances []model.Instance
 	if cluster.OpensWithoutStandbys() && !l.Serving {
 		return 0
 	}
-	d, wanted := cluster.Spec.Durability, cluster.Spec.Instances
+	d := cluster.Spec.Durability
+	wanted := cluster.Spec.Instances
 	staying := 0
 	for _, i := range instances {
 		if i.Desired != model.DesiredRemoved {
 			staying++
 		}
 	}
-	primary, center := l.Primary, ""
+	primary := l.Primary
+	center := ""
 	if primary == "" {
 		primary = l.Rule.Primary
 	}
-	eligible, moving, remote, centers := 0, 0, 0, map[string]int{}
+	eligible := 0
+	moving := 0
+	remote := 0
+	centers := map[string]int{}
 	for _, i := range instances {
 		if i.Incarnation != primary && (i.Desired == model.DesiredRemoved || cluster.Spec.Tags[i.Name].AsyncOnly()) {
 			continue
 		}
 		eligible++
 		if staying > wanted && isMoving(state, i) {
-			if moving++; i.Incarnation != primary {
+			moving++
+			if i.Incarnation != primary {
 				continue // its replacement is counted instead
 			}
 		}

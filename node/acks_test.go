@@ -19,7 +19,8 @@ func TestRequiredAcks(t *testing.T) {
 			c.Spec.Tags = map[string]model.Tags{"shop-2": {NoSync: true}}
 		}, 1},
 		{"noSync standby is being removed", func(c *model.Cluster, i []model.Instance, _ *fakeState) {
-			c.Spec.Instances, i[2].Desired = 2, model.DesiredRemoved
+			c.Spec.Instances = 2
+			i[2].Desired = model.DesiredRemoved
 			c.Spec.Tags = map[string]model.Tags{"shop-2": {NoSync: true}}
 		}, 1},
 		{"noSync standby is surplus", func(c *model.Cluster, _ []model.Instance, _ *fakeState) {
@@ -28,7 +29,9 @@ func TestRequiredAcks(t *testing.T) {
 		}, 1},
 		{"scaled down to one", func(c *model.Cluster, _ []model.Instance, _ *fakeState) { c.Spec.Instances = 1 }, 0},
 		{"strict, one of four moving, one delayed", func(c *model.Cluster, _ []model.Instance, p *fakeState) {
-			c.Spec.Instances, c.Spec.Durability.Strict, p.hosts[1].Drained = 4, true, true
+			c.Spec.Instances = 4
+			c.Spec.Durability.Strict = true
+			p.hosts[1].Drained = true
 			c.Spec.Tags = map[string]model.Tags{"shop-3": {Delay: time.Hour}}
 			for at, name := range []string{"shop-3", "shop-4"} {
 				p.instances = append(p.instances, model.Instance{
@@ -38,7 +41,8 @@ func TestRequiredAcks(t *testing.T) {
 			}
 		}, 1},
 		{"across data centers, one moves", func(c *model.Cluster, _ []model.Instance, p *fakeState) {
-			c.Spec.Durability.AcrossDataCenters, p.hosts[2].Drained = true, true
+			c.Spec.Durability.AcrossDataCenters = true
+			p.hosts[2].Drained = true
 			p.hosts = append(p.hosts, model.Host{Name: "four", DataCenter: "c"})
 			p.instances = append(p.instances, model.Instance{
 				Name: "shop-3", Cluster: "shop", Ordinal: 3, Host: "four", Incarnation: "dddddddd",

@@ -327,7 +327,8 @@ func (a *agent) observe(ctx context.Context, l model.Leadership) Observation {
 	a.resting = false
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	observed.DiskFull, observed.Frozen = a.diskFull, a.frozen
+	observed.DiskFull = a.diskFull
+	observed.Frozen = a.frozen
 	return observed
 }
 
@@ -377,7 +378,8 @@ func reconcileKeyOf(task Task) reconcileKey {
 // reconcileEvery returns the time between two reconciliations.
 func (a *agent) reconcileEvery(task *Task, now time.Duration) time.Duration {
 	if index := a.node.Store.State().Index(); index != a.storeIndex {
-		a.storeIndex, a.storeChangedAt = index, now
+		a.storeIndex = index
+		a.storeChangedAt = now
 	}
 	if task.Idle && task.View.Leadership.Phase == model.Steady && now-a.storeChangedAt > idleReconcileInterval {
 		return idleReconcileInterval
@@ -389,13 +391,16 @@ func (a *agent) reconcileEvery(task *Task, now time.Duration) time.Duration {
 // running. It does not wait for a slow sync rule confirmation: the standbys needed for it may have to be
 // rewound, which requires the checkpoint that Reconcile performs on the primary.
 func (a *agent) maybeReconcile(task Task) {
-	now, key := a.node.Clock(), reconcileKeyOf(task)
+	now := a.node.Clock()
+	key := reconcileKeyOf(task)
 	if task.View.Leadership.Phase != model.Steady && key != a.reconciled {
 		// Wait one interval. An election needs the CPU and usually finishes sooner.
-		a.reconciled, a.reconciledAt = key, now
+		a.reconciled = key
+		a.reconciledAt = now
 	}
 	if key.open && key != a.reconciled && task.View.Postgres.Promoted != nil && key.revision == a.reconciled.revision {
-		a.reconciled, a.reconciledAt = key, now-reconcileInterval+reconcileDelayAfterOpen
+		a.reconciled = key
+		a.reconciledAt = now - reconcileInterval + reconcileDelayAfterOpen
 	}
 	busy := a.op != nil && (!a.op.task.Preemptible() || now-a.op.startedAt < reconcileInterval)
 	backingOff := a.failedAt != 0 && now-a.failedAt < stepRetryDelay
@@ -410,11 +415,13 @@ func (a *agent) maybeReconcile(task Task) {
 		return
 	}
 	awaited := key != a.reconciled // a client may be waiting for the report that the spec is in effect
-	a.reconciled, a.reconciledAt = key, now
+	a.reconciled = key
+	a.reconciledAt = now
 	var result chan error
 	select {
 	case result = <-a.requests:
-		task.Requested, task.Idle = true, false
+		task.Requested = true
+		task.Idle = false
 	default:
 	}
 	a.background.Go(func() {

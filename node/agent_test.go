@@ -138,7 +138,8 @@ func TestAgentLeavesReplacedDataAlone(t *testing.T) {
 		manager := &fakeManager{observation: Observation{PostgresStatus: ha.PostgresStatus{
 			Directory: ha.ReadyDirectory, State: ha.Down,
 		}}, failure: context.DeadlineExceeded} // a start that succeeds in vain would be repeated without a pause
-		n, old := in.node, in.store.state.instances[1]
+		n := in.node
+		old := in.store.state.instances[1]
 		old.Incarnation = "dddddddd"
 		in.store.state.cluster.Replaced = []model.Generation{{Instances: []model.Instance{old}}}
 		n.OpenInstance = func(model.Instance, model.Cluster) (InstanceManager, error) { return manager, nil }
@@ -157,7 +158,8 @@ func TestAgentLeavesReplacedDataAlone(t *testing.T) {
 func TestOpeningInstanceDoesNotBlockHeartbeats(t *testing.T) {
 	in := newFixture(t)
 	n := in.node
-	opening, opened := make(chan struct{}), make(chan struct{})
+	opening := make(chan struct{})
+	opened := make(chan struct{})
 	n.OpenInstance = func(model.Instance, model.Cluster) (InstanceManager, error) {
 		close(opening)
 		<-opened
@@ -177,7 +179,8 @@ func TestOpeningInstanceDoesNotBlockHeartbeats(t *testing.T) {
 // A restarted daemon numbers its heartbeats from one again, so a repeated grant could match the wrong
 // heartbeat.
 func TestGrantIsSentOnce(t *testing.T) {
-	o, p := startedObserver(), leaseState()
+	o := startedObserver()
+	p := leaseState()
 	o.record("one", 7, []ha.Report{primaryReport()})
 	o.recordGrants(o.renewals(p), p)
 	if a := o.takeReply("one"); a.Granted != 7 {
@@ -252,7 +255,8 @@ func (*reusingManager) ObserveIdle(context.Context) Observation { return Observa
 func TestOnlyPrimariesAreQueriedWhileTheStoreIsSilent(t *testing.T) {
 	for _, primary := range []bool{true, false} {
 		in := newFixture(t)
-		in.node.Store, in.node.awakeSince = silentStore{in.store}, boot-time.Minute
+		in.node.Store = silentStore{in.store}
+		in.node.awakeSince = boot - time.Minute
 		a := &agent{node: in.node, manager: &reusingManager{}, progressAt: boot - time.Minute}
 		a.observed.Primary = primary
 		v := ha.InstanceView{Leadership: in.store.state.leadership, StoreAge: time.Minute}
@@ -260,7 +264,8 @@ func TestOnlyPrimariesAreQueriedWhileTheStoreIsSilent(t *testing.T) {
 		if a.atRest(v) == primary {
 			t.Errorf("primary = %t: at rest = %[1]t", primary)
 		}
-		if a.resting = true; a.observe(t.Context(), v.Leadership).Reused == primary {
+		a.resting = true
+		if a.observe(t.Context(), v.Leadership).Reused == primary {
 			t.Errorf("primary = %t: reused = %[1]t", primary)
 		}
 	}

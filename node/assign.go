@@ -137,7 +137,8 @@ const retentionCommitInterval = time.Hour
 // expire purges a deleted cluster once its retention period has elapsed. The period is accumulated from the
 // monotonic clock, because a wrong wall clock would purge all deleted clusters at once.
 func (c *controller) expire(cluster model.Cluster, awaitsWAL bool) proposal {
-	timer, now := c.retention[cluster.Name], c.node.Clock()
+	timer := c.retention[cluster.Name]
+	now := c.node.Clock()
 	if timer.revision != cluster.Revision {
 		timer = retentionTimer{revision: cluster.Revision, start: now}
 		c.retention[cluster.Name] = timer
@@ -210,7 +211,8 @@ func replacementsReady(
 			center = dataCenterOf(state, i.Host)
 		}
 		if isMoving(state, i) {
-			allLost, targets[i.MoveTo] = allLost && i.Lost, true
+			allLost = allLost && i.Lost
+			targets[i.MoveTo] = true
 		}
 	}
 	for _, i := range instances {
@@ -295,7 +297,9 @@ func (c *controller) targetsSilentHost(plan placement.Plan) bool {
 
 // candidates returns all hosts with their liveness, load and room.
 func (c *controller) candidates(state State, cluster string) []placement.Host {
-	status, loads, rooms := c.node.Observer.Hosts(), c.hostLoads(state), c.hostRooms(state)
+	status := c.node.Observer.Hosts()
+	loads := c.hostLoads(state)
+	rooms := c.hostRooms(state)
 	var hosts []placement.Host
 	for h := range state.Hosts() {
 		hosts = append(hosts, placement.Host{

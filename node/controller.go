@@ -70,7 +70,8 @@ func (n *Node) runController(ctx context.Context) {
 		n.controllerLiveness.checkIn()
 		n.Observer.tick(n.Clock())
 		leads := n.Quorum.IsLeader()
-		if interval = ha.HeartbeatInterval; leads {
+		interval = ha.HeartbeatInterval
+		if leads {
 			interval = ha.TickInterval
 		}
 		next = interval
@@ -277,7 +278,8 @@ func (c *controller) replaceIncarnations(ctx context.Context, cluster string, in
 	for i := range c.node.Store.State().Instances(cluster) {
 		if slices.Contains(incarnations, i.Incarnation) {
 			old := i.Incarnation
-			i.Incarnation, i.Reinit = c.node.NewIncarnation(), false
+			i.Incarnation = c.node.NewIncarnation()
+			i.Reinit = false
 			i.PendingRestart, i.Restart = "", 0 // a new clone starts with the current settings
 			put = append(put, i)
 			events = append(events, model.Event{

@@ -89,7 +89,8 @@ func (s *fakeStore) RecordRetention(_ context.Context, _ string, revision uint64
 	if revision == s.state.cluster.Revision {
 		deleted := *s.state.cluster.Deleted
 		deleted.Kept += by
-		s.state.cluster.Deleted, s.state.cluster.Revision = &deleted, revision+1
+		s.state.cluster.Deleted = &deleted
+		s.state.cluster.Revision = revision + 1
 	}
 	return nil
 }
@@ -106,7 +107,8 @@ func (s *fakeStore) SetRollout(_ context.Context, r model.Rollout, _ int, _ []mo
 	m.Rollouts = slices.DeleteFunc(slices.Clone(m.Rollouts), func(old model.Rollout) bool {
 		return old.Cluster == r.Cluster && old.Work == r.Work
 	})
-	if r.Revision++; r.Running || r.Now || r.Failure != "" {
+	r.Revision++
+	if r.Running || r.Now || r.Failure != "" {
 		m.Rollouts = append(m.Rollouts, r)
 	}
 	return nil
@@ -162,7 +164,9 @@ func newFixture(t *testing.T) *fixture {
 func (i *fixture) heartbeat(at int, r ha.Report) heartbeatReply {
 	i.sequence++
 	incarnation := i.store.state.instances[at].Incarnation
-	r.Instance, r.Incarnation, r.Epoch = i.store.state.instances[at].Name, incarnation, i.store.state.leadership.Epoch
+	r.Instance = i.store.state.instances[at].Name
+	r.Incarnation = incarnation
+	r.Epoch = i.store.state.leadership.Epoch
 	if r.State == "" {
 		r.State = ha.Running
 	}
@@ -225,11 +229,13 @@ func TestFailoverFromSilentPrimary(t *testing.T) {
 	}
 	promise := &ha.Promise{Epoch: 2, Position: model.Position{Timeline: 1, LSN: 0x500}}
 	i.heartbeat(1, ha.Report{Promise: promise})
-	if l = i.round(); l.Phase != model.Recruiting {
+	l = i.round()
+	if l.Phase != model.Recruiting {
 		t.Fatalf("recruiting ended after one of two promises: %+v", l)
 	}
 	i.heartbeat(2, ha.Report{Promise: promise})
-	if l = i.round(); l.Phase != model.Promoting || l.Primary != "bbbbbbbb" {
+	l = i.round()
+	if l.Phase != model.Promoting || l.Primary != "bbbbbbbb" {
 		t.Fatalf("no promotion after both promises: %+v", l)
 	}
 }
@@ -238,7 +244,8 @@ func TestFailoverFromSilentPrimary(t *testing.T) {
 func TestNewClusterAbandonsLostHost(t *testing.T) {
 	i := newFixture(t)
 	i.reportAllHealthy()
-	i.store.state.leadership, i.store.state.cluster.Spec.Instances = model.Leadership{}, 1
+	i.store.state.leadership = model.Leadership{}
+	i.store.state.cluster.Spec.Instances = 1
 	i.store.state.instances = i.store.state.instances[:1]
 	for range int(ha.HangTimeout/ha.TickInterval) + 2 {
 		i.node.Observer.tick(i.node.Observer.tracker.LastTick() + ha.TickInterval)
@@ -292,7 +299,9 @@ func TestPlacementWaitsForPausedHost(t *testing.T) {
 	i.reportAllHealthy()
 	i.node.startedAt -= settleTime
 	all := i.store.state.instances
-	i.store.state.cluster.Spec.Version, i.store.state.leadership, i.store.state.instances = 15, model.Leadership{}, nil
+	i.store.state.cluster.Spec.Version = 15
+	i.store.state.leadership = model.Leadership{}
+	i.store.state.instances = nil
 	for tick := range int(ha.HangTimeout/ha.TickInterval) + 2 {
 		i.sequence++
 		i.node.HandleHeartbeat("one", i.sequence, nil)
@@ -428,7 +437,8 @@ func TestRequestCompletesAfterCommit(t *testing.T) {
 // A shortage of hosts is reported once per revision, and a slow event log does not hold up the cluster.
 func TestReportUnplaced(t *testing.T) {
 	i := newFixture(t)
-	events, release := make(chan model.Event, 10), make(chan struct{})
+	events := make(chan model.Event, 10)
+	release := make(chan struct{})
 	i.node.RecordEvent = func(e model.Event) {
 		events <- e
 		<-release

@@ -76,7 +76,8 @@ func (n *Node) askWitness(
 // Silence proves nothing if this host was paused meanwhile, or cannot reach the server that asks either. That server is
 // tried last, so that its answer cannot predate a failure of the network.
 func (n *Node) serveWitness(_ context.Context, server string, hosts []string) (map[string]ha.Answer, error) {
-	state, began := n.Store.State(), n.Clock()
+	state := n.Store.State()
+	began := n.Clock()
 	wait := time.Duration(HostTimeout.Get(state.SettingValue)) / 4
 	found := make([]ha.Answer, len(hosts))
 	var all sync.WaitGroup

@@ -43,7 +43,8 @@ func silent(t *testing.T) string {
 
 func TestWitness(t *testing.T) {
 	f := newFixture(t)
-	state, busy := &f.store.state, listening(t, 100)
+	state := &f.store.state
+	busy := listening(t, 100)
 	_, port, _ := net.SplitHostPort(busy)
 	state.cluster.Port, _ = strconv.Atoi(port)
 	state.hosts = []model.Host{

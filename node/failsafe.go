@@ -60,7 +60,8 @@ func (a *agent) failsafeRound(ctx context.Context, state State, l model.Leadersh
 	var members []model.Instance
 	for i := range state.Instances(a.self.Cluster) {
 		if i.Incarnation != a.self.Incarnation {
-			members, req.Members = append(members, i), append(req.Members, i.Incarnation)
+			members = append(members, i)
+			req.Members = append(req.Members, i.Incarnation)
 		}
 	}
 	timeoutCtx, cancel := context.WithTimeout(ctx, ha.FailsafeTimeout)
@@ -102,7 +103,8 @@ func (a *agent) callFailsafe(ctx context.Context, address string, m model.Instan
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.failsafe.registeredEpoch != req.Epoch || a.failsafe.registeredAt == nil {
-		a.failsafe.registeredAt, a.failsafe.registeredEpoch = map[model.Incarnation]time.Duration{}, req.Epoch
+		a.failsafe.registeredAt = map[model.Incarnation]time.Duration{}
+		a.failsafe.registeredEpoch = req.Epoch
 	}
 	a.failsafe.registeredAt[m.Incarnation] = a.node.Clock()
 	return nil
@@ -122,7 +124,8 @@ func (a *agent) handleFailsafe(ctx context.Context, req ha.FailsafeRequest) (ha.
 		return ha.FailsafeResponse{}, err
 	}
 	a.mu.Lock()
-	listed, noData := a.observed.Local.FailsafePrimary, a.observed.Directory == ha.NoDirectory
+	listed := a.observed.Local.FailsafePrimary
+	noData := a.observed.Directory == ha.NoDirectory
 	a.mu.Unlock()
 	if listed != req.Primary && !noData {
 		if err := a.manager.RecordFailsafePrimary(ctx, req.Primary); err != nil {

@@ -91,7 +91,8 @@ func newLeaseCluster(t *testing.T, hosts ...string) *leaseCluster {
 		}
 		a.report.Incarnation = i.Incarnation // as after the first observation
 		n.agents[i.Name] = a
-		c.agents[i.Host], c.managers[i.Host] = a, manager
+		c.agents[i.Host] = a
+		c.managers[i.Host] = manager
 	}
 	return c
 }
@@ -149,7 +150,9 @@ func TestFailsafeRequiresAllMembers(t *testing.T) {
 		"new incarnation":     func(c *leaseCluster) { c.agents["three"].self.Incarnation = "dddddddd" },
 		"election in progress": func(c *leaseCluster) {
 			later := c.store.state
-			later.leadership.Epoch, later.leadership.Phase, later.leadership.Primary = 4, model.Recruiting, ""
+			later.leadership.Epoch = 4
+			later.leadership.Phase = model.Recruiting
+			later.leadership.Primary = ""
 			c.agents["three"].node.Store = &fakeStore{state: later}
 		},
 		"different primary": func(c *leaseCluster) {

@@ -34,7 +34,8 @@ func (s *failingManager) Do(ctx context.Context, task Task) error {
 	case s.startError != "":
 		return fmt.Errorf("process %d ended: %s", s.tries, s.startError)
 	}
-	s.observation.State, s.observation.Primary = ha.Running, true
+	s.observation.State = ha.Running
+	s.observation.Primary = true
 	return nil
 }
 
@@ -47,7 +48,8 @@ func (s *failingManager) failWith(startError string) {
 // Repeated start failures produce one event per reason and one on recovery. A brief failure produces none.
 func TestStartFailureEvents(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		in, begun := newFixture(t), time.Now()
+		in := newFixture(t)
+		begun := time.Now()
 		manager := &failingManager{fakeManager: fakeManager{observation: Observation{PostgresStatus: ha.PostgresStatus{
 			Directory: ha.ReadyDirectory, State: ha.Down, Slots: []string{"pgctl_bbbbbbbb", "pgctl_cccccccc"},
 		}}}, startError: "port in use"}

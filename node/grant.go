@@ -56,7 +56,8 @@ func (o *Observer) leaseClusters(state State) []string {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if index := state.Index(); o.leasedIndex == 0 || o.leasedIndex != index {
-		o.leasedIndex, o.leased = index, nil
+		o.leasedIndex = index
+		o.leased = nil
 		for cluster := range state.Clusters() {
 			if l, hasLeadership := state.Leadership(cluster.Name); hasLeadership && l.UsesLease() {
 				o.leased = append(o.leased, cluster.Name)

@@ -32,7 +32,8 @@ func (a *agent) runHealthChecks(ctx context.Context) {
 		a.mu.Lock()
 		delay := ha.CheckDelay(a.checkedAt, a.node.Clock())
 		last := cmp.Or(a.checkedAt, a.node.Clock()) + delay
-		a.starvedFor, a.checkedAt = a.starvedFor+delay, 0
+		a.starvedFor = a.starvedFor + delay
+		a.checkedAt = 0
 		thorough := needsThoroughCheck(a.self.Incarnation, &a.observed, &l, a.node.Clock() >= due)
 		required := a.observed.State == ha.Running || a.observed.Unresponsive
 		diskOnly := a.observed.State == ha.Down && a.observed.Crashed || a.diskFull
@@ -63,12 +64,16 @@ func needsThoroughCheck(self model.Incarnation, o *Observation, l *model.Leaders
 // recordHealth stores the result of a health check. It advances healthyAt only if a check was required. The result
 // covers the time from since.
 func (a *agent) recordHealth(err error, required bool, since time.Duration) {
-	full, frozen := errors.Is(err, ErrDiskFull), errors.Is(err, ErrFrozen)
+	full := errors.Is(err, ErrDiskFull)
+	frozen := errors.Is(err, ErrFrozen)
 	a.mu.Lock()
 	changed := full != a.diskFull || frozen != a.frozen
-	a.diskFull, a.frozen, a.checkedAt = full, frozen, a.node.Clock()
+	a.diskFull = full
+	a.frozen = frozen
+	a.checkedAt = a.node.Clock()
 	if required && (err == nil || full) { // PostgreSQL is still alive when its disk is full
-		a.healthyAt, a.starvedFor = a.node.Clock(), 0
+		a.healthyAt = a.node.Clock()
+		a.starvedFor = 0
 	} else if errors.Is(err, ErrStarved) {
 		a.starvedFor += a.node.Clock() - since
 	}
@@ -91,9 +96,11 @@ func (a *agent) probePrimary(ctx context.Context) {
 		timeoutCtx, cancel := context.WithTimeout(ctx, ha.CheckInterval)
 		p := a.manager.ProbePrimary(timeoutCtx, host.Address, cluster.Port)
 		cancel()
-		p.Primary, p.Epoch = l.Primary, l.Epoch
+		p.Primary = l.Primary
+		p.Epoch = l.Epoch
 		a.mu.Lock()
-		a.probe, a.probedAt = &p, a.node.Clock()
+		a.probe = &p
+		a.probedAt = a.node.Clock()
 		a.mu.Unlock()
 		a.log.Info("probed the primary", "address", net.JoinHostPort(host.Address, strconv.Itoa(cluster.Port)),
 			"progress", p.Progress, "answered", p.Answered, "refused", p.Refused)

@@ -63,7 +63,10 @@ func TestIdlePrimaryIsProbedOnSuspicion(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				in, m, age, start := newFixture(t), &costManager{}, &atomic.Int64{}, time.Now()
+				in := newFixture(t)
+				m := &costManager{}
+				age := &atomic.Int64{}
+				start := time.Now()
 				m.observation.PostgresStatus = ha.PostgresStatus{
 					Directory: ha.ReadyDirectory, State: ha.Running, Primary: true, Open: true,
 					Slots: []string{"pgctl_bbbbbbbb", "pgctl_cccccccc"}, Confirmed: &ha.Confirmation{Epoch: 1, Version: 1},
@@ -94,12 +97,14 @@ func TestIdlePrimaryIsProbedOnSuspicion(t *testing.T) {
 
 // A standby is not replaced for failing checks, so connecting to one that does not respond would only add load.
 func TestUnresponsiveStandbyIsNotProbed(t *testing.T) {
-	o, l := Observation{}, model.Leadership{Phase: model.Steady, Primary: "aaaaaaaa"}
+	o := Observation{}
+	l := model.Leadership{Phase: model.Steady, Primary: "aaaaaaaa"}
 	o.Unresponsive = true
 	if needsThoroughCheck("bbbbbbbb", &o, &l, true) {
 		t.Error("a standby is probed")
 	}
-	if l = (model.Leadership{Phase: model.Recruiting}); !needsThoroughCheck("bbbbbbbb", &o, &l, false) {
+	l = (model.Leadership{Phase: model.Recruiting})
+	if !needsThoroughCheck("bbbbbbbb", &o, &l, false) {
 		t.Error("an instance that may be the old primary is not probed in an election")
 	}
 }
@@ -120,7 +125,9 @@ func (m *diskManager) CheckHealth(context.Context, bool) error {
 // If the agent forgot it, it would restart an instance that has just started for reads only.
 func TestFullDiskIsRememberedDuringStartup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m, n, start := &diskManager{}, newFixture(t).node, time.Now()
+		m := &diskManager{}
+		n := newFixture(t).node
+		start := time.Now()
 		n.Clock = func() time.Duration { return boot + time.Since(start) }
 		a := &agent{node: n, manager: m, diskFull: true}
 		a.observed.State = ha.Starting

@@ -64,7 +64,8 @@ func (n *Node) runKeepalives(ctx context.Context) {
 func (n *Node) sendHeartbeat() int {
 	// A host that hears nothing from the servers would not receive their requests either.
 	complete := n.resendReports.Swap(false) || n.Store.Age() > ha.MaxStoreAge
-	storeAge, now := n.storeAge(), n.Clock()
+	storeAge := n.storeAge()
+	now := n.Clock()
 	n.mu.Lock()
 	payloads := make([][]byte, 0, len(n.agents)+1)
 	for _, a := range n.agents {
@@ -145,7 +146,8 @@ func (n *Node) HandleHeartbeat(host string, number uint64, payloads [][]byte) []
 	resend := false
 	for _, p := range payloads {
 		r, missing := n.decoders[host].decode(p)
-		if resend = resend || missing; r.Instance != "" {
+		resend = resend || missing
+		if r.Instance != "" {
 			reports = append(reports, r)
 		}
 	}
@@ -154,7 +156,8 @@ func (n *Node) HandleHeartbeat(host string, number uint64, payloads [][]byte) []
 		notify(n.wakeController)
 	}
 	reply := n.Observer.takeReply(host)
-	if reply.Resend = resend; reply.Granted == 0 && !resend {
+	reply.Resend = resend
+	if reply.Granted == 0 && !resend {
 		return nil
 	}
 	data, err := json.Marshal(reply)

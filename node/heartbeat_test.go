@@ -43,7 +43,9 @@ func TestBusyPrimarySendsKeepalives(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				in := newFixture(t)
-				n, began, beats := in.node, time.Now(), &countingSender{}
+				n := in.node
+				began := time.Now()
+				beats := &countingSender{}
 				manager := &busyManager{fakeManager{observation: Observation{PostgresStatus: ha.PostgresStatus{
 					Directory: ha.ReadyDirectory, State: ha.Running, Primary: busy, Open: true,
 				}}}}

@@ -38,7 +38,8 @@ func (a *agent) queueStep(v ha.InstanceView, observed Observation, steps []ha.St
 	if len(steps) == 0 || steps[0].Action.JobName() == "" {
 		return ""
 	}
-	action, priority := steps[0].Action, jobPriority(v)
+	action := steps[0].Action
+	priority := jobPriority(v)
 	cluster, _ := a.node.Store.State().Cluster(a.self.Cluster)
 	name := action.JobName()
 	if action == ha.Initialize && cluster.Origin != nil {
@@ -58,7 +59,8 @@ func (a *agent) queueStep(v ha.InstanceView, observed Observation, steps []ha.St
 		a.queued = queuedStep{action, a.node.Jobs.Add(job)}
 	}
 	a.queued.ticket.SetPriority(priority)
-	if waiting = a.queued.ticket.Waiting(); waiting == "" {
+	waiting = a.queued.ticket.Waiting()
+	if waiting == "" {
 		a.queued.ticket.SetPriority(jobPriority(v)) // a resumed copy must not occupy the slots of urgent jobs
 		return ""
 	}
@@ -91,7 +93,8 @@ func jobPriority(v ha.InstanceView) jobqueue.Priority {
 		return jobqueue.Create
 	}
 	// The source may have been fetched long ago, and a strict rule keeps failed standbys. Trust the lower count.
-	rule, standbys := l.EffectiveRule(), 0
+	rule := l.EffectiveRule()
+	standbys := 0
 	for _, incarnation := range v.Source.Streaming {
 		if incarnation != v.Self.Incarnation && (rule.Acks == 0 || slices.Contains(rule.Standbys, incarnation)) {
 			standbys++

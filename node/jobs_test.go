@@ -37,17 +37,22 @@ func TestQueuedRewindDoesNotDelayElection(t *testing.T) {
 		steady.History = append(steady.History,
 			model.TimelineRecord{Timeline: 2, Parent: 1, Switch: 100, Epoch: 2, State: model.TimelineSteady})
 		electing := steady
-		electing.Epoch, electing.Phase, electing.Primary = 3, model.Recruiting, ""
+		electing.Epoch = 3
+		electing.Phase = model.Recruiting
+		electing.Primary = ""
 		enter := func(l model.Leadership) {
 			in.store.mu.Lock()
 			in.store.state.leadership = l
 			in.store.mu.Unlock()
 			time.Sleep(time.Second)
 		}
-		n, start := in.node, time.Now()
+		n := in.node
+		start := time.Now()
 		n.OpenInstance = func(model.Instance, model.Cluster) (InstanceManager, error) { return manager, nil }
 		n.Clock = func() time.Duration { return boot + time.Since(start) }
-		n.Store, n.Peers, n.Jobs = hostStore{in.store}, sourcePeers{}, jobqueue.New(1)
+		n.Store = hostStore{in.store}
+		n.Peers = sourcePeers{}
+		n.Jobs = jobqueue.New(1)
 		other := n.Jobs.Add(jobqueue.Job{Priority: jobqueue.Repair, OnAdmit: func() {}})
 		defer n.stopAgents()
 		enter(steady)

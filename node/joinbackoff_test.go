@@ -26,14 +26,17 @@ func (g *lostServerGroup) Servers() (voters.View, error) {
 }
 
 func (g *lostServerGroup) Change(_ context.Context, c voters.Change) error {
-	if g.tried = append(g.tried, c.Host); c.Host != "z1" {
+	g.tried = append(g.tried, c.Host)
+	if c.Host != "z1" {
 		return errors.New("unreachable")
 	}
 	return nil
 }
 
 func TestUnreachableCandidateDoesNotBlockOthers(t *testing.T) {
-	group, now, events := &lostServerGroup{}, boot, 0
+	group := &lostServerGroup{}
+	now := boot
+	events := 0
 	n := New(Config{
 		Membership: group, Store: &fakeStore{}, Log: slog.New(slog.DiscardHandler),
 		Clock: func() time.Duration { return now }, RecordEvent: func(model.Event) { events++ },

@@ -111,7 +111,8 @@ func TestOnlySteadyPrimaryRenewsLease(t *testing.T) {
 			o.record("one", 8, []ha.Report{runningReport("till-0")})
 		},
 	} {
-		o, p := startedObserver(), leaseState()
+		o := startedObserver()
+		p := leaseState()
 		o.record("one", 7, []ha.Report{primaryReport()})
 		mutate(o, &p)
 		if got := o.renewals(p); len(got) != 0 {
@@ -126,7 +127,8 @@ func TestOnlySteadyPrimaryRenewsLease(t *testing.T) {
 }
 
 func TestGrantCoversHeartbeatBeforeQuorumCheck(t *testing.T) {
-	o, p := startedObserver(), leaseState()
+	o := startedObserver()
+	p := leaseState()
 	o.record("one", 7, []ha.Report{primaryReport()})
 	renewals := o.renewals(p)
 	o.record("one", 8, []ha.Report{primaryReport()}) // arrives during the quorum check
@@ -149,10 +151,12 @@ func TestGrantCoversHeartbeatBeforeQuorumCheck(t *testing.T) {
 }
 
 func TestNoGrantWhileRecruiting(t *testing.T) {
-	o, p := startedObserver(), leaseState()
+	o := startedObserver()
+	p := leaseState()
 	o.record("one", 7, []ha.Report{primaryReport()})
 	renewals := o.renewals(p)
-	p.leadership.Phase, p.leadership.Epoch = model.Recruiting, 4
+	p.leadership.Phase = model.Recruiting
+	p.leadership.Epoch = 4
 	o.recordGrants(renewals, p)
 	if a := o.takeReply("one"); len(a.Leases) > 0 {
 		t.Errorf("granted %+v", a)

@@ -8,11 +8,13 @@ import (
 )
 
 func TestStuckLoop(t *testing.T) {
-	n, shop := New(Config{Clock: func() time.Duration { return 0 }}), &agent{}
+	n := New(Config{Clock: func() time.Duration { return 0 }})
+	shop := &agent{}
 	n.agents["shop-0"] = shop
 	expect := func(want string, limit time.Duration, running ...*liveness) {
 		t.Helper()
-		got, after := "", time.Duration(0)
+		got := ""
+		after := time.Duration(0)
 		for ; got == "" && after < time.Hour; after += ha.HeartbeatInterval {
 			for _, l := range running {
 				l.checkIn()

@@ -11,9 +11,12 @@ import (
 func TestStandbyDataIsKeptWhilePrimaryIsDown(t *testing.T) {
 	i := newFixture(t)
 	l := &i.store.state.leadership
-	l.Mode, l.NextMode, l.Paused = model.Lease, model.Lease, true
+	l.Mode = model.Lease
+	l.NextMode = model.Lease
+	l.Paused = true
 	l.Rule = model.SyncRule{Primary: "aaaaaaaa", Version: 1}
-	i.store.state.cluster.Spec.Durability.Mode, i.store.state.cluster.Spec.Instances = model.Lease, 2
+	i.store.state.cluster.Spec.Durability.Mode = model.Lease
+	i.store.state.cluster.Spec.Instances = 2
 	i.store.state.instances[1].Reinit = true
 	discarded := func() bool {
 		return i.store.state.instances[1].Incarnation != "bbbbbbbb" ||

@@ -113,7 +113,8 @@ func (o *Observer) inquiries(self string, state State) ([]ha.Inquiry, time.Durat
 		o.tracker.SetHosts(names)
 		o.hostNames = names
 		o.tracker.HostTimeout = time.Duration(HostTimeout.Get(state.SettingValue))
-		o.hostsIndex, o.standbyHosts = state.Index(), map[string][]string{}
+		o.hostsIndex = state.Index()
+		o.standbyHosts = map[string][]string{}
 	}
 	return o.tracker.Inquiries(self, func(host string) []string {
 		if _, known := o.standbyHosts[host]; !known {

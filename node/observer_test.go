@@ -75,7 +75,10 @@ func TestRecordDetectsStateChanges(t *testing.T) {
 		t.Error("the first heartbeat did not count as a change")
 	}
 	same := runningReport("shop-0")
-	same.End.LSN, same.Replayed, same.Progress, same.HealthCheckAge = 500, 500, 7, time.Second
+	same.End.LSN = 500
+	same.Replayed = 500
+	same.Progress = 7
+	same.HealthCheckAge = time.Second
 	if o.record("one", 2, []ha.Report{same}) {
 		t.Error("WAL progress counted as a change")
 	}
@@ -98,13 +101,15 @@ func TestRecordDetectsStateChanges(t *testing.T) {
 
 // The outage keeps growing while the ages that drive decisions stand still.
 func TestOutageSurvivesPausesAndLeaderChanges(t *testing.T) {
-	o, instances := startedObserver(), []model.Instance{{Name: "shop-0"}, {Name: "shop-1"}}
+	o := startedObserver()
+	instances := []model.Instance{{Name: "shop-0"}, {Name: "shop-1"}}
 	o.record("two", 1, []ha.Report{runningReport("shop-1")})
 	if got := o.outage(instances); got != 0 {
 		t.Fatalf("outage = %s before any primary was seen", got)
 	}
 	primary := runningReport("shop-0")
-	primary.Primary, primary.Open = true, true
+	primary.Primary = true
+	primary.Open = true
 	o.record("one", 1, []ha.Report{primary})
 	advance(o, ha.HeartbeatInterval)
 	o.record("one", 2, nil) // a keepalive

@@ -92,7 +92,8 @@ func (a *agent) collectOperation(v *ha.InstanceView) {
 }
 
 func (a *agent) handleStepError(task Task, err error) {
-	a.failedAt, a.lastError = a.node.Clock(), err.Error()
+	a.failedAt = a.node.Clock()
+	a.lastError = err.Error()
 	if _, ok := errors.AsType[ReinitRequiredError](err); ok {
 		a.reinitCause = err
 	}

@@ -31,7 +31,8 @@ func (p busyPoolers) Call(ctx context.Context, _, method string, in, _ any) erro
 // newPauseFixture returns a healthy cluster with one pooler and a pending switchover request, and a function that
 // runs a round without waiting for the pause.
 func newPauseFixture(t *testing.T) (i *fixture, poolers busyPoolers, round func() model.Leadership) {
-	i, poolers = newFixture(t), busyPoolers{make(chan struct{}), make(chan PoolerPause, 100)}
+	i = newFixture(t)
+	poolers = busyPoolers{make(chan struct{}), make(chan PoolerPause, 100)}
 	i.node.Peers = poolers
 	i.store.state.cluster.Spec.Pooler = model.Pooler{Primary: true, Instances: 1, Mode: model.PoolTransaction}
 	i.reportStreaming()

@@ -37,7 +37,8 @@ type rolloutPosition struct {
 func (c *controller) admitRestart(
 	ctx context.Context, state State, cluster *model.Cluster, causes model.RestartCauses,
 ) (admitted, retry bool) {
-	m, now := state.Maintenance(), c.node.WallClock()
+	m := state.Maintenance()
+	now := c.node.WallClock()
 	r := m.Rollout(cluster.Name, model.WorkRestart)
 	switch {
 	case m.RestartWait(cluster, causes, now) != nil:
@@ -75,7 +76,8 @@ func (c *controller) reviewRollout(
 		delete(c.stepTimers, cluster.Name)
 		return false
 	}
-	l, now := v.Leadership, c.node.Clock()
+	l := v.Leadership
+	now := c.node.Clock()
 	position := rolloutPosition{r.Started.UnixNano(), CountDisruptions(l, instances).Restarts, l.Rule.Primary}
 	if c.stepTimers[cluster.Name].position != position {
 		c.stepTimers[cluster.Name] = stepTimer{position, now}
@@ -104,7 +106,8 @@ func (c *controller) reviewRollout(
 func (c *controller) abandonRollout(ctx context.Context, state State, cluster string) {
 	if r, _ := state.Rollout(cluster, model.WorkRestart); r.Running {
 		next := r
-		next.Running, next.Now = false, false
+		next.Running = false
+		next.Now = false
 		c.setRollout(ctx, r, next, 0)
 	}
 }
@@ -181,7 +184,8 @@ func (n *Node) dismissFailures(ctx context.Context, name string) error {
 		if r.Cluster != name || r.Failure == "" {
 			continue
 		}
-		r.Failure, r.Dismissed = "", true
+		r.Failure = ""
+		r.Dismissed = true
 		err = n.Proposer.SetRollout(ctx, r, 0, []model.Event{{
 			Severity: model.SeverityInfo, Cluster: name, Kind: "rollout.continued",
 			Message: "an operator dismissed the failed " + string(r.Work) + "; other clusters continue",

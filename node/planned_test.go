@@ -39,7 +39,8 @@ func (f *windowFixture) run(rounds int) {
 				}}
 			}
 			if !f.stuck && i.Restart > 0 {
-				r.Restarted, f.pending[at] = i.Restart, false
+				r.Restarted = i.Restart
+				f.pending[at] = false
 			}
 			if f.pending[at] {
 				r.PendingRestart = []string{"shared_buffers"}
@@ -64,10 +65,13 @@ func TestRestartOutlastsWindowAndRaftLeader(t *testing.T) {
 	f := newWindowFixture(t)
 	f.run(5)
 	f.want("before the window", 0, false)
-	f.wall, f.stuck = f.wall.Add(time.Minute), true
+	f.wall = f.wall.Add(time.Minute)
+	f.stuck = true
 	f.run(5)
 	f.want("in the window", 1, true)
-	f.wall, f.stuck, f.c = f.wall.Add(2*time.Hour), false, newController(f.node)
+	f.wall = f.wall.Add(2 * time.Hour)
+	f.stuck = false
+	f.c = newController(f.node)
 	f.run(10)
 	if r := f.want("after the window", 3, false); r.Revision != 0 {
 		t.Errorf("the rollout remains: %+v", r)
@@ -76,9 +80,11 @@ func TestRestartOutlastsWindowAndRaftLeader(t *testing.T) {
 
 func TestStalledRestartFreesWorkerAndWaitsForNextWindow(t *testing.T) {
 	f := newWindowFixture(t)
-	f.wall, f.stuck = f.wall.Add(time.Hour), true
+	f.wall = f.wall.Add(time.Hour)
+	f.stuck = true
 	f.run(5)
-	f.wall, f.elapsed = f.wall.Add(16*time.Minute), 16*time.Minute
+	f.wall = f.wall.Add(16 * time.Minute)
+	f.elapsed = 16 * time.Minute
 	f.run(2)
 	if r := f.want("stalled", 1, false); r.Failure != "no progress for 15 minutes: shop-1 is not ready" {
 		t.Errorf("failure: %q", r.Failure)
@@ -121,7 +127,8 @@ func TestWaiverEndsWithTheRestart(t *testing.T) {
 func TestDrainSwitchesOverInWindow(t *testing.T) {
 	f := newWindowFixture(t)
 	f.pending = [3]bool{}
-	f.store.state.cluster.Spec.Instances, f.store.state.hosts[0].Drained = 2, true
+	f.store.state.cluster.Spec.Instances = 2
+	f.store.state.hosts[0].Drained = true
 	f.elapsed = time.Minute
 	begun := func() bool { return f.store.state.leadership.Switchover != nil }
 	if f.run(5); begun() {
@@ -150,7 +157,8 @@ func TestWaiverForSwitchoverDoesNotStartUpgrade(t *testing.T) {
 
 func TestRestoreFreesWorker(t *testing.T) {
 	f := newWindowFixture(t)
-	f.wall, f.stuck = f.wall.Add(time.Minute), true
+	f.wall = f.wall.Add(time.Minute)
+	f.stuck = true
 	f.run(5)
 	f.want("in the window", 1, true)
 	f.store.state.cluster.Restore = &model.PendingRestore{Stopping: true}

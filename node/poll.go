@@ -16,7 +16,9 @@ const (
 // pollInterval returns the delay until the next observation. Only instances on the critical path poll
 // quickly, so that an election leaves the CPU to PostgreSQL.
 func (a *agent) pollInterval(v ha.InstanceView) time.Duration {
-	l, s, busy := v.Leadership, v.Postgres, a.op != nil
+	l := v.Leadership
+	s := v.Postgres
+	busy := a.op != nil
 	switch {
 	case s.Directory == ha.NoDirectory && (l.Phase == model.Bootstrapping || a.queued.ticket != nil):
 		return ha.IdlePollInterval // the queue, the step or the store wakes the loop
@@ -60,7 +62,8 @@ func (a *agent) spreadPoll(delay time.Duration) time.Duration {
 		a.node.hurriedAgents.Add(-1)
 	}
 	others := a.node.hurriedAgents.Load()
-	if a.counted = a.hurriedAt != 0 && now-a.hurriedAt < stuckAfter; a.counted {
+	a.counted = a.hurriedAt != 0 && now-a.hurriedAt < stuckAfter
+	if a.counted {
 		a.node.hurriedAgents.Add(1)
 	}
 	return max(delay, min(time.Duration(others)*pollSpacing, ha.TickInterval))

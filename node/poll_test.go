@@ -10,7 +10,8 @@ import (
 
 func TestAgentsShareTheFastPollingRate(t *testing.T) {
 	now := time.Hour
-	n, agents := &Node{Config: Config{Clock: func() time.Duration { return now }}}, make([]agent, 30)
+	n := &Node{Config: Config{Clock: func() time.Duration { return now }}}
+	agents := make([]agent, 30)
 	for i := range agents {
 		agents[i].node = n
 	}
@@ -38,7 +39,8 @@ func TestAgentsShareTheFastPollingRate(t *testing.T) {
 
 func TestOnlyFailoversInAHurryPostponeReconciliation(t *testing.T) {
 	now := time.Hour
-	n, agents := &Node{Config: Config{Clock: func() time.Duration { return now }}}, make([]agent, 3)
+	n := &Node{Config: Config{Clock: func() time.Duration { return now }}}
+	agents := make([]agent, 3)
 	postponed := func(hurried int, phase model.Phase) bool {
 		for i := range hurried {
 			agents[i].node = n
@@ -53,7 +55,8 @@ func TestOnlyFailoversInAHurryPostponeReconciliation(t *testing.T) {
 	if !postponed(3, model.Promoting) {
 		t.Error("not postponed during a mass failover")
 	}
-	if now += stuckAfter; postponed(3, model.Recruiting) {
+	now += stuckAfter
+	if postponed(3, model.Recruiting) {
 		t.Error("still postponed by elections that are stuck")
 	}
 }

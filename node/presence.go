@@ -50,7 +50,8 @@ func (p *presence) update(now time.Duration, state State, members []voters.Membe
 		}
 		hosts[name] = next
 	}
-	p.updatedAt, p.hosts = now, hosts
+	p.updatedAt = now
+	p.hosts = hosts
 }
 
 // addHosts returns v with Hosts filled in. A member without a host record is either new or was removed; it is
@@ -72,7 +73,8 @@ func (p *presence) addHosts(v voters.View, state State) voters.View {
 		}
 	}
 	for h := range state.Hosts() {
-		now, policy := p.hosts[h.Name], voters.Policy(h.MayServe)
+		now := p.hosts[h.Name]
+		policy := voters.Policy(h.MayServe)
 		if !h.Server && h.Level < level {
 			policy = voters.Never // its binary is too old to store the whole state
 		}

@@ -13,7 +13,8 @@ import (
 func TestPresence(t *testing.T) {
 	state := fakeState{hosts: []model.Host{{Name: "one"}, {Name: "two"}}}
 	members := []voters.Member{{Name: "one", Voter: true}, {Name: "removed", Voter: true}}
-	p, now := presence{}, boot
+	p := presence{}
+	now := boot
 	step := func(after time.Duration, one uint64) {
 		now += after
 		p.update(now, state, members, map[string]uint64{"one": one, "two": 7})
@@ -23,7 +24,8 @@ func TestPresence(t *testing.T) {
 	}
 	step(presenceInterval, 2)
 	step(presenceInterval, 3)
-	one, two := p.hosts["one"], p.hosts["two"]
+	one := p.hosts["one"]
+	two := p.hosts["two"]
 	if one.alive != 2*presenceInterval || one.silent != 0 || two.alive != 0 || two.silent < 2*presenceInterval {
 		t.Errorf("want host one alive and host two silent: %+v", p.hosts)
 	}

@@ -38,7 +38,9 @@ func (a *agent) publish(v ha.InstanceView, observed Observation, queued string) 
 	if changed {
 		a.announcedAt = now
 	}
-	a.report, a.observed, a.ackedAt = report, observed, now-a.replyAge
+	a.report = report
+	a.observed = observed
+	a.ackedAt = now - a.replyAge
 	a.mu.Unlock()
 	if changed {
 		notify(a.node.wakeHeartbeat)
@@ -55,13 +57,15 @@ func (a *agent) buildReport(v ha.InstanceView, observed Observation, queued stri
 		activity.IncarnationLost = a.reinitCause.Error()
 	}
 	if v.Leadership.Phase == model.Following { // as before the first commit, missing data can simply be created again
-		activity.IncarnationLost, v.Leadership.Phase = standby.Lost(&v), model.Bootstrapping
+		activity.IncarnationLost = standby.Lost(&v)
+		v.Leadership.Phase = model.Bootstrapping
 	}
 	report := ha.NewReport(v, observed, activity)
 	if op := a.op; op != nil && op.task.Action == ha.Initialize && op.task.Cluster.Origin != nil && observed.Detail == "" {
 		report.Detail = "the restore is running"
 	}
-	if report.Assignment = v.Self.Revision; a.op != nil {
+	report.Assignment = v.Self.Revision
+	if a.op != nil {
 		report.Assignment = a.op.task.View.Self.Revision // the step may yet start PostgreSQL
 	}
 	report.ReplayLag = a.lag.Update(&observed, a.node.Clock())
@@ -93,10 +97,13 @@ func (a *agent) currentReport(now, storeAge time.Duration) ha.Report {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	r := a.report
-	r.HealthCheckAge, r.FailsafeAge = now-a.healthyAt, now-a.failsafe.approvedAt
-	r.StarvedFor, r.StoreAge = a.starvedFor+ha.CheckDelay(a.checkedAt, now), storeAge
+	r.HealthCheckAge = now - a.healthyAt
+	r.FailsafeAge = now - a.failsafe.approvedAt
+	r.StarvedFor = a.starvedFor + ha.CheckDelay(a.checkedAt, now)
+	r.StoreAge = storeAge
 	if r.Primary {
-		r.UnackedFor, r.Writing = now-a.ackedAt, r.Open && now-a.progressAt <= ha.ContactTimeout
+		r.UnackedFor = now - a.ackedAt
+		r.Writing = r.Open && now-a.progressAt <= ha.ContactTimeout
 	}
 	if a.probe != nil && now-a.probedAt < ha.ConfirmedHangTimeout {
 		p := *a.probe

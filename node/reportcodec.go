@@ -42,17 +42,21 @@ type reportEncoder struct {
 func (e *reportEncoder) encode(r ha.Report, complete bool) ([]byte, error) {
 	var ages []byte
 	for _, age := range agesOf(&r) {
-		ages, *age = binary.AppendVarint(ages, int64(*age)), 0
+		ages = binary.AppendVarint(ages, int64(*age))
+		*age = 0
 	}
 	content, err := json.Marshal(&r)
 	if err != nil {
 		return nil, err
 	}
 	if !bytes.Equal(content, e.content) {
-		e.content, e.version, e.sent = content, rand.Uint64(), 0
+		e.content = content
+		e.version = rand.Uint64()
+		e.sent = 0
 	}
 	payload := append(binary.BigEndian.AppendUint64([]byte{compactReport}, e.version), ages...)
-	if e.sent++; complete || e.sent <= contentRepeats {
+	e.sent++
+	if complete || e.sent <= contentRepeats {
 		payload = append(payload, content...)
 	}
 	return payload, nil
@@ -75,11 +79,13 @@ func (d *reportDecoder) decode(payload []byte) (r ha.Report, missing bool) {
 	if len(payload) < headerSize || payload[0] != compactReport {
 		return r, false
 	}
-	version, rest := binary.BigEndian.Uint64(payload[1:]), payload[headerSize:]
+	version := binary.BigEndian.Uint64(payload[1:])
+	rest := payload[headerSize:]
 	var ages [ageCount]int64
 	for i := range ages {
 		var size int
-		if ages[i], size = binary.Varint(rest); size <= 0 {
+		ages[i], size = binary.Varint(rest)
+		if size <= 0 {
 			return ha.Report{}, false
 		}
 		rest = rest[size:]
@@ -90,7 +96,8 @@ func (d *reportDecoder) decode(payload []byte) (r ha.Report, missing bool) {
 			return ha.Report{}, len(rest) == 0
 		}
 		delete(d.reports, d.versions[r.Instance])
-		d.reports[version], d.versions[r.Instance] = r, version
+		d.reports[version] = r
+		d.versions[r.Instance] = version
 	}
 	for i, age := range agesOf(&r) {
 		*age = time.Duration(ages[i])

@@ -14,8 +14,10 @@ func TestUnchangedReportsShrink(t *testing.T) {
 	d := newReportDecoder()
 	r := ha.Report{Instance: "shop-0", State: ha.Running, Primary: true, Detail: "anything"}
 	for n := range 4 * contentRepeats {
-		r.HealthCheckAge, r.FailsafeAge = time.Duration(n), time.Duration(n)*time.Hour
-		r.UnackedFor, r.StoreAge = time.Duration(-n), time.Duration(n)*time.Millisecond
+		r.HealthCheckAge = time.Duration(n)
+		r.FailsafeAge = time.Duration(n) * time.Hour
+		r.UnackedFor = time.Duration(-n)
+		r.StoreAge = time.Duration(n) * time.Millisecond
 		r.Progress = uint64(n / (2 * contentRepeats))
 		payload, err := e.encode(r, false)
 		if err != nil {
@@ -43,9 +45,12 @@ func (l *lastPayloads) Send(payloads [][]byte, _ []netip.AddrPort) (uint64, erro
 
 // A server that has missed a change must not take the earlier report for current.
 func TestServerAsksForMissedReport(t *testing.T) {
-	host, server, sent := newFixture(t), newFixture(t).node, &lastPayloads{}
+	host := newFixture(t)
+	server := newFixture(t).node
+	sent := &lastPayloads{}
 	a := &agent{node: host.node, report: ha.Report{Instance: "shop-0", State: ha.Running}}
-	host.node.sender, host.node.agents["shop-0"] = sent, a
+	host.node.sender = sent
+	host.node.agents["shop-0"] = a
 	now := boot
 	server.Clock = func() time.Duration { return now }
 	deliver := func() (InstanceReport, []byte) {
@@ -65,7 +70,8 @@ func TestServerAsksForMissedReport(t *testing.T) {
 		t.Fatalf("after a lost change: report is %s old, reply is %q", report.Age, reply)
 	}
 	host.node.HandleHeartbeatReply(reply)
-	if report, reply = deliver(); report.Age != 0 || report.Report.State != ha.Down || reply != nil {
+	report, reply = deliver()
+	if report.Age != 0 || report.Report.State != ha.Down || reply != nil {
 		t.Errorf("after the request: %+v, reply %q", report, reply)
 	}
 }

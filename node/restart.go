@@ -23,7 +23,8 @@ func newRestartPlan(cluster *model.Cluster, instances []model.Instance, v ha.Vie
 	var slots model.SlotReports
 	var collations model.CollationReport
 	if primary := findMember(v.Members, l.Primary); primary != nil {
-		slots, collations = primary.Report.LogicalSlots, primary.Report.Collations
+		slots = primary.Report.LogicalSlots
+		collations = primary.Report.Collations
 	}
 	for i, m := range v.Members {
 		r := m.Report
@@ -86,7 +87,8 @@ func (p restartPlan) obstacle(v ha.View) string {
 func (c *controller) advanceRestart(
 	ctx context.Context, state State, cluster model.Cluster, instances []model.Instance, v ha.View,
 ) (retry bool) {
-	l, plan := v.Leadership, newRestartPlan(&cluster, instances, v)
+	l := v.Leadership
+	plan := newRestartPlan(&cluster, instances, v)
 	if c.reviewRollout(ctx, state, &cluster, instances, v, plan) {
 		return true
 	}
@@ -205,7 +207,8 @@ func (c *controller) restart(ctx context.Context, instances []model.Instance, na
 		} else if i.PendingRestart != "" {
 			reason = "requested by an operator"
 		}
-		i.Restart, i.PendingRestart = i.Restart+1, ""
+		i.Restart = i.Restart + 1
+		i.PendingRestart = ""
 		return c.node.Proposer.SetInstances(ctx, i.Cluster, []model.Instance{i}, nil, []model.Event{{
 			Severity: model.SeverityInfo, Cluster: i.Cluster, Instance: i.Name, Host: i.Host, Kind: "instance.restart",
 			Message: i.Name + " is restarting: " + reason,

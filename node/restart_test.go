@@ -11,7 +11,9 @@ import (
 // The primary restarts in place only if no standby can be promoted.
 func TestPrimaryRestartPrefersSwitchover(t *testing.T) {
 	for _, obstacle := range []string{"", "noFailover", "unchecked indexes"} {
-		i, excluded, tags := newFixture(t), obstacle != "", model.Tags{NoFailover: obstacle == "noFailover"}
+		i := newFixture(t)
+		excluded := obstacle != ""
+		tags := model.Tags{NoFailover: obstacle == "noFailover"}
 		collations := model.CollationReport{Mismatch: obstacle == "unchecked indexes"}
 		i.store.state.cluster.Spec.Tags = map[string]model.Tags{"shop-1": tags, "shop-2": tags}
 		reportAll := func() {
@@ -132,11 +134,14 @@ func TestPendingSettingsWaitForScheduledRestart(t *testing.T) {
 // Replacements take turns, so the first must not wait for a second standby that is lost too.
 func TestReplacementIgnoresAnotherLostStandby(t *testing.T) {
 	s := newFixture(t).store.state
-	l, first := s.leadership, &s.instances[1]
+	l := s.leadership
+	first := &s.instances[1]
 	added := model.Instance{Name: "shop-4", Host: "new", Incarnation: "dddddddd", Desired: model.DesiredRunning}
 	first.MoveTo = added.Host
 	for _, c := range []struct{ lost, inRule bool }{{true, true}, {true, false}, {false, true}} {
-		if first.Lost, l.Rule.Standbys = c.lost, nil; c.inRule {
+		first.Lost = c.lost
+		l.Rule.Standbys = nil
+		if c.inRule {
 			l.Rule.Standbys = []model.Incarnation{added.Incarnation}
 		}
 		if got := replacementsReady(s, s.cluster, append(s.instances, added), l, nil); got != (c.lost && c.inRule) {

@@ -29,7 +29,8 @@ type Role struct {
 }
 
 func roleOf(v *ha.InstanceView) Role {
-	l, s := &v.Leadership, &v.Postgres
+	l := &v.Leadership
+	s := &v.Postgres
 	handsOver := l.Phase == model.Recruiting && l.Switchover != nil && !l.Switchover.Released &&
 		l.Switchover.From == v.Self.Incarnation
 	primary := s.Primary && (l.Primary == v.Self.Incarnation || handsOver)

@@ -63,7 +63,8 @@ func (a *agent) useEarlySource(next *ha.Source, v *ha.InstanceView, hosts map[st
 	cluster, _ := a.node.Store.State().Cluster(a.self.Cluster)
 	for _, m := range v.Members {
 		if host, known := hosts[m.Host]; known && m.Incarnation == next.Incarnation {
-			next.Address, next.Port = host.Address, cluster.Port
+			next.Address = host.Address
+			next.Port = cluster.Port
 			v.Source = next
 		}
 	}

@@ -40,8 +40,10 @@ func (s fleetState) InstancesOf(host string) iter.Seq[model.Instance] {
 
 // newFleet returns twelve clusters of three instances, none of them placed, and six live hosts.
 func newFleet(t *testing.T) (*fixture, fleetState) {
-	in, state := newFixture(t), fleetState{leaderships: map[string]model.Leadership{}}
-	in.store.state.instances, in.node.startedAt = nil, 0
+	in := newFixture(t)
+	state := fleetState{leaderships: map[string]model.Leadership{}}
+	in.store.state.instances = nil
+	in.node.startedAt = 0
 	for n := range 6 {
 		host := model.Host{Name: fmt.Sprint("h", n), Postgres: []model.PostgresVersion{{Major: 15}}}
 		state.hosts = append(state.hosts, host)
@@ -65,9 +67,11 @@ func (i *fixture) evaluateAll(state fleetState) {
 func TestClustersCreatedTogetherAreSpread(t *testing.T) {
 	in, state := newFleet(t)
 	in.evaluateAll(state)
-	instances, first := map[string]int{}, map[string]int{}
+	instances := map[string]int{}
+	first := map[string]int{}
 	for _, i := range in.store.state.instances {
-		if instances[i.Host]++; i.Ordinal == 0 {
+		instances[i.Host]++
+		if i.Ordinal == 0 {
 			first[i.Host]++
 		}
 	}
@@ -95,8 +99,11 @@ func TestPrimariesOfFailedHostAreSpread(t *testing.T) {
 	in, state := newFleet(t)
 	recorder := electionRecorder{in.store, map[model.Incarnation]int{}}
 	in.node.Proposer = recorder
-	l, reports := in.store.state.leadership, map[string][]ha.Report{}
-	l.Epoch, l.Phase, l.Primary = 2, model.Recruiting, ""
+	l := in.store.state.leadership
+	reports := map[string][]ha.Report{}
+	l.Epoch = 2
+	l.Phase = model.Recruiting
+	l.Primary = ""
 	end := model.Position{Timeline: 1, LSN: 500}
 	for _, c := range state.clusters {
 		l.Cluster = c.Name

@@ -14,7 +14,8 @@ func (a *agent) applyTags(
 	v *ha.InstanceView, tags map[string]model.Tags, hosts map[string]model.Host, now time.Duration,
 ) {
 	own := tags[a.self.Name]
-	v.Postgres.Delayed, a.cascadeBypassed = own.Delay > 0, false
+	v.Postgres.Delayed = own.Delay > 0
+	a.cascadeBypassed = false
 	if v.Source == nil || v.Source.Incarnation != v.Leadership.Primary {
 		return
 	}

@@ -97,7 +97,8 @@ func (c *controller) round(ctx context.Context) {
 
 // dueClusters returns the clusters to evaluate in this round and advances the queue.
 func (c *controller) dueClusters(state State) map[string]bool {
-	q, due := &c.queue, c.queue.deferred
+	q := &c.queue
+	due := c.queue.deferred
 	q.deferred = map[string]bool{}
 	for instance := range c.node.Observer.takeChanged() {
 		base, _ := model.SplitInstanceName(instance)
@@ -148,11 +149,13 @@ func (c *controller) refreshClusters(state State) {
 	if now := c.node.Clock(); !c.node.stateChanged.Swap(false) && q.names != nil && now-q.listedAt < sweepInterval {
 		return
 	}
-	q.listedAt, q.names = c.node.Clock(), q.names[:0]
+	q.listedAt = c.node.Clock()
+	q.names = q.names[:0]
 	for cluster := range state.Clusters() {
 		q.names = append(q.names, cluster.Name)
 		if q.revisions[cluster.Name] != cluster.Revision {
-			q.revisions[cluster.Name], q.active[cluster.Name] = cluster.Revision, true
+			q.revisions[cluster.Name] = cluster.Revision
+			q.active[cluster.Name] = true
 		}
 	}
 	if len(q.names) == len(q.revisions) {

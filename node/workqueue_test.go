@@ -122,7 +122,8 @@ func TestWorkQueueRotatesBacklog(t *testing.T) {
 	for range 3 {
 		c.dueClusters(&largeState{})
 	}
-	c.queue.active["a"], c.queue.active["b"] = true, true
+	c.queue.active["a"] = true
+	c.queue.active["b"] = true
 	for range 2 {
 		if due := c.dueClusters(&largeState{}); len(due) != 2 {
 			t.Errorf("%d clusters are due, want 2", len(due))
@@ -134,7 +135,8 @@ func TestReportDuringProposalIsNotLeftToThePass(t *testing.T) {
 	in := newFixture(t)
 	in.reportAllHealthy()
 	in.round()
-	in.c.queue.nextPassAt, in.c.busy["shop"] = boot+time.Hour, true
+	in.c.queue.nextPassAt = boot + time.Hour
+	in.c.busy["shop"] = true
 	in.heartbeat(0, ha.Report{State: ha.Down, Primary: true, Failure: "PostgreSQL exited"})
 	in.round()
 	clear(in.c.busy)
@@ -145,7 +147,8 @@ func TestReportDuringProposalIsNotLeftToThePass(t *testing.T) {
 }
 
 func TestStuckElectionsAreNoMassFailover(t *testing.T) {
-	q, now := newWorkQueue(), time.Hour
+	q := newWorkQueue()
+	now := time.Hour
 	massFailover := func(clusters ...string) bool {
 		for _, name := range clusters {
 			q.notePhase(name, model.Recruiting, now)

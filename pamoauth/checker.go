@@ -56,7 +56,8 @@ func (c *Checker) Identify(ctx context.Context, source, token string) (Identity,
 	if err != nil {
 		return Identity{}, err
 	}
-	now, key := time.Now(), sha256.Sum256([]byte(token))
+	now := time.Now()
+	key := sha256.Sum256([]byte(token))
 	if c.now != nil {
 		now = c.now()
 	}
@@ -85,7 +86,8 @@ func (c *Checker) configured(ctx context.Context) (p *provider, err error) {
 	if p.Issuer == "" || p.IntrospectionSecret == "" {
 		return p, nil
 	}
-	if p.clientID, err = c.Secret(ctx, p.IntrospectionSecret, ClientIDKey); err == nil {
+	p.clientID, err = c.Secret(ctx, p.IntrospectionSecret, ClientIDKey)
+	if err == nil {
 		p.clientSecret, err = c.Secret(ctx, p.IntrospectionSecret, ClientSecretKey)
 	}
 	if err != nil {
@@ -120,7 +122,8 @@ func (c *Checker) useLocked(wanted *provider) {
 	if p := c.provider; p == nil || !reflect.DeepEqual(p.Config, wanted.Config) ||
 		p.clientID != wanted.clientID || p.clientSecret != wanted.clientSecret {
 		wanted.http = newHTTPClient(wanted.CA)
-		c.provider, c.checks = wanted, map[[sha256.Size]byte]*check{}
+		c.provider = wanted
+		c.checks = map[[sha256.Size]byte]*check{}
 	}
 }
 
@@ -146,7 +149,8 @@ func (c *Checker) finish(ch *check, key [sha256.Size]byte, identity Identity, er
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.requests--
-	ch.identity, ch.err = identity, err
+	ch.identity = identity
+	ch.err = err
 	if err == nil {
 		ch.validUntil = started.Add(min(cacheTTL, identity.Expires.Sub(started)))
 	} else if c.checks[key] == ch {

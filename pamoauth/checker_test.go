@@ -193,7 +193,8 @@ func TestHangsAreBounded(t *testing.T) {
 func TestTLS(t *testing.T) {
 	start := func(config *tls.Config) (url, ca string) {
 		s := httptest.NewUnstartedServer(answer(200, validInfo))
-		s.TLS, s.Config.ErrorLog = config, log.New(io.Discard, "", 0)
+		s.TLS = config
+		s.Config.ErrorLog = log.New(io.Discard, "", 0)
 		s.StartTLS()
 		t.Cleanup(s.Close)
 		return s.URL, string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: s.Certificate().Raw}))

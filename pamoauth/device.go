@@ -62,9 +62,11 @@ func (c *Checker) Grant(ctx context.Context, source string, request login.GrantR
 	case problem != "":
 		return login.Grant{}, refused("the login has expired or was denied: the identity provider reports %.60q", problem)
 	}
-	kind, lifetime := "access_token", cmp.Or(reply.seconds("expires_in"), time.Minute)
+	kind := "access_token"
+	lifetime := cmp.Or(reply.seconds("expires_in"), time.Minute)
 	if c.Config().usesIDTokens() { // expires_in is not about those
-		kind, lifetime = "id_token", cmp.Or(lifetimeOf(reply.text("id_token")), time.Minute)
+		kind = "id_token"
+		lifetime = cmp.Or(lifetimeOf(reply.text("id_token")), time.Minute)
 	}
 	if request.RefreshToken != "" && reply.text(kind) == "" { // OpenID Connect Core 1.0, section 12.2, allows that
 		return login.Grant{}, refused("the login has expired: the identity provider does not renew its %s", kind)

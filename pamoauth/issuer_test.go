@@ -45,7 +45,8 @@ func TestRealIssuer(t *testing.T) {
 		expect(t, checkerOf(config), "bob", opaque.Access, deny)
 		expect(t, after(checkerOf(config), 24*time.Hour), "bob", jwt.Access, deny)
 
-		parts, encode := strings.Split(jwt.Access, "."), base64.RawURLEncoding.EncodeToString
+		parts := strings.Split(jwt.Access, ".")
+		encode := base64.RawURLEncoding.EncodeToString
 		payload, _ := base64.RawURLEncoding.DecodeString(parts[1])
 		altered := encode([]byte(strings.Replace(string(payload), `"bob"`, `"eve"`, 1)))
 		expect(t, checkerOf(config), "eve", parts[0]+"."+altered+"."+parts[2], deny)

@@ -79,7 +79,8 @@ func startPostgres(t testing.TB) *postgres {
 	dir, err := os.MkdirTemp("", "pgctl-pam")
 	must(t, err)
 	t.Cleanup(func() { os.RemoveAll(dir) })
-	p, data := &postgres{dir: dir, bin: bins[0]}, dir+"/run/data"
+	p := &postgres{dir: dir, bin: bins[0]}
+	data := dir + "/run/data"
 	must(t, os.Chmod(dir, 0o755), os.Mkdir(dir+"/pam.d", 0o755), os.Mkdir(dir+"/run", 0o755), os.Chmod(dir+"/run", 0o777),
 		os.WriteFile(dir+"/pam.so", pam.Library(runtime.GOARCH), 0o644))
 	run(t, asPostgres(p.bin+"/initdb", "--no-sync", "--no-locale", "-U", "postgres", "-D", data)...)
@@ -287,7 +288,8 @@ func (p *postgres) checkOtherOSUsers(t *testing.T) {
 // checkHungDaemon has a daemon that accepts a login 30 seconds late: before the module's timeout, but only if nothing
 // has ended the wait.
 func (p *postgres) checkHungDaemon(t *testing.T) {
-	waiting, abandoned := make(chan bool, 1), make(chan bool, 1)
+	waiting := make(chan bool, 1)
+	abandoned := make(chan bool, 1)
 	p.impersonate(t, func(conn net.Conn) {
 		waiting <- true
 		_ = conn.SetReadDeadline(time.Now().Add(30 * time.Second))

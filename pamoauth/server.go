@@ -67,7 +67,8 @@ func (s *Server) Run(ctx context.Context) error {
 	defer wg.Wait()
 	defer listener.Close()
 	defer context.AfterFunc(ctx, func() { _ = listener.Close() })()
-	limits, logLimit := &connlimit.Limits{Total: maxConnections, PerGroup: maxConnections / 2}, rate.NewLimiter(5, 100)
+	limits := &connlimit.Limits{Total: maxConnections, PerGroup: maxConnections / 2}
+	logLimit := rate.NewLimiter(5, 100)
 	for {
 		conn, err := listener.AcceptUnix()
 		if ctx.Err() != nil {
@@ -127,7 +128,8 @@ func (s *Server) postgresUser(conn *net.UnixConn) (uid string, ok bool) {
 	if peer == nil {
 		return "", false
 	}
-	if uid = strconv.Itoa(int(peer.Uid)); int(peer.Uid) == os.Getuid() || model.OSUser(peer.Uid).Valid() {
+	uid = strconv.Itoa(int(peer.Uid))
+	if int(peer.Uid) == os.Getuid() || model.OSUser(peer.Uid).Valid() {
 		return uid, true
 	}
 	postgres, err := user.Lookup(s.OSUser)

@@ -117,12 +117,14 @@ func (d *Dialer) resolveJumps(jumps string, target hop) ([]hop, error) {
 	for jump := range strings.SplitSeq(jumps, ",") {
 		var r Route
 		if at := strings.LastIndex(jump, "@"); at >= 0 {
-			r.User, jump = jump[:at], jump[at+1:]
+			r.User = jump[:at]
+			jump = jump[at+1:]
 		}
 		r.Address = jump
 		if host, port, err := net.SplitHostPort(jump); err == nil {
 			r.Address = host
-			if r.Port, err = strconv.Atoi(port); err != nil {
+			r.Port, err = strconv.Atoi(port)
+			if err != nil {
 				return nil, model.Errorf(model.CodeInvalid, "%q is not a port", port).At("jump")
 			}
 		}
@@ -156,7 +158,8 @@ func (d *Dialer) authMethods(h hop) []ssh.AuthMethod {
 				answers := make([]string, len(questions))
 				for i := range questions {
 					var err error
-					if answers[i], err = ask(); err != nil {
+					answers[i], err = ask()
+					if err != nil {
 						return nil, err
 					}
 				}

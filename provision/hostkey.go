@@ -19,7 +19,8 @@ import (
 func (h hop) checkKnownHosts(remote net.Addr, key ssh.PublicKey) error {
 	var files []string
 	for _, f := range append([]string{"/etc/ssh/ssh_known_hosts"}, h.knownHosts...) {
-		if f = expandHome(f); exists(f) {
+		f = expandHome(f)
+		if exists(f) {
 			files = append(files, f)
 		}
 	}

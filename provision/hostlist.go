@@ -110,9 +110,11 @@ func ReadHostList(text []byte) (*HostList, error) {
 	if err := cmp.Or(list.DNS.check(), list.Postgres.check(), list.checkPackages(), list.check(list.Hosts)); err != nil {
 		return nil, err
 	}
-	taken, addresses := map[string]bool{}, map[netip.Addr]string{}
+	taken := map[string]bool{}
+	addresses := map[netip.Addr]string{}
 	for i := range list.Hosts {
-		h, at := &list.Hosts[i], fmt.Sprintf("hosts[%d].", i)
+		h := &list.Hosts[i]
+		at := fmt.Sprintf("hosts[%d].", i)
 		if !namePattern.MatchString(h.Name) {
 			return nil, model.Invalid(at+"name", "invalid host name %q: use 1 to 63 of a-z, 0-9 and -", h.Name)
 		}
@@ -127,7 +129,8 @@ func ReadHostList(text []byte) (*HostList, error) {
 		if other := addresses[address]; other != "" {
 			return nil, model.Invalid(at+"address", "%s has the same address as %s", h.Name, other)
 		}
-		taken[h.Name], addresses[address] = true, h.Name
+		taken[h.Name] = true
+		addresses[address] = h.Name
 		if h.DataDir != "" && !isDirPath(h.DataDir) {
 			return nil, model.Invalid(at+"dataDir", "%q is not an absolute directory path", h.DataDir)
 		}

@@ -73,7 +73,8 @@ func (d *Dialer) Dial(ctx context.Context, r Route) (*Remote, error) {
 		if remote.client != nil {
 			remote.hops = append(remote.hops, remote.client)
 		}
-		remote.client, remote.User = client, h.user
+		remote.client = client
+		remote.User = h.user
 	}
 	return remote, nil
 }
@@ -133,7 +134,9 @@ func (r *Remote) Run(ctx context.Context, command string, stdin io.Reader) (stri
 	stop := context.AfterFunc(ctx, func() { _ = session.Close() })
 	defer stop()
 	var out, stderr bytes.Buffer
-	session.Stdin, session.Stdout, session.Stderr = stdin, &out, &stderr
+	session.Stdin = stdin
+	session.Stdout = &out
+	session.Stderr = &stderr
 	if err := session.Run(command); err != nil {
 		return out.String(), errors.Join(ctx.Err(), fmt.Errorf("%w: %s", err, stderrTail(stderr.String())))
 	}

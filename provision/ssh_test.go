@@ -52,7 +52,8 @@ func echo(t *testing.T, d *provision.Dialer, r provision.Route) error {
 
 func TestHostKeys(t *testing.T) {
 	dir, key := newSSHDir(t, "")
-	s, other := startSSHD(t, dir, key), startSSHD(t, dir, key)
+	s := startSSHD(t, dir, key)
+	other := startSSHD(t, dir, key)
 	unattended := &provision.Dialer{ConfigFile: filepath.Join(dir, "config"), Prompter: &fakePrompter{}}
 	if err := echo(t, unattended, s.route); model.CodeOf(err) != model.CodeRefused ||
 		!strings.Contains(err.Error(), ssh.FingerprintSHA256(s.key.PublicKey())) {
@@ -135,7 +136,8 @@ func TestPassphrase(t *testing.T) {
 
 func TestJump(t *testing.T) {
 	dir, key := newSSHDir(t, "")
-	bastion, s := startSSHD(t, dir, key), startSSHD(t, dir, key)
+	bastion := startSSHD(t, dir, key)
+	s := startSSHD(t, dir, key)
 	prompter := &fakePrompter{yes: true}
 	s.route.Jump = fmt.Sprintf("root@127.0.0.1:%d", bastion.route.Port)
 	if err := echo(t, &provision.Dialer{

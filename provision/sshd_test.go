@@ -166,7 +166,9 @@ func (s *sshd) session(c ssh.NewChannel) {
 		}
 		_ = r.Reply(true, nil)
 		command := exec.Command("sh", "-c", line.Command)
-		command.Dir, command.Stdout, command.Stderr = s.home, channel, channel.Stderr()
+		command.Dir = s.home
+		command.Stdout = channel
+		command.Stderr = channel.Stderr()
 		in, err := command.StdinPipe()
 		if err == nil {
 			err = command.Start()

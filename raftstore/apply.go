@@ -96,7 +96,8 @@ func (s *Store) withLeader(ctx context.Context, try func(leader string) error) e
 			if !moved && !errors.Is(err, errNotLeader) {
 				return err
 			}
-			if hint = ""; moved {
+			hint = ""
+			if moved {
 				hint = redirect.leader
 			}
 			if hint != "" && hint != leader {
@@ -167,7 +168,8 @@ func (s *Store) collectBatch(first *pendingUnit) (batch []*pendingUnit, next *pe
 	for len(batch) < maxBatch {
 		select {
 		case p := <-s.waiting:
-			if size += len(p.unit); size > maxEntry {
+			size += len(p.unit)
+			if size > maxEntry {
 				return batch, p
 			}
 			batch = append(batch, p)

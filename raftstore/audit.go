@@ -59,7 +59,9 @@ func (c RecordAuditEntry) check() error {
 func (c RecordAuditEntry) apply(t *tx) error {
 	next := c.AuditEntry
 	t.seq++
-	next.Index, next.Seq, next.At = t.index, t.seq, t.at
+	next.Index = t.index
+	next.Seq = t.seq
+	next.At = t.at
 	cluster := find[model.Cluster](t, clustersTable, next.Cluster)
 	if !next.Failed() && next.ClusterID != "" && cluster != nil && cluster.ID != next.ClusterID {
 		return model.Errorf(model.CodeConflict, "cluster %s was purged during the request", next.Cluster)
@@ -72,7 +74,8 @@ func (c RecordAuditEntry) apply(t *tx) error {
 		}
 		t.drop(auditEntriesTable, e)
 	}
-	group, share := auditGroup(&next), auditShare
+	group := auditGroup(&next)
+	share := auditShare
 	if next.Failed() {
 		share = failuresShare
 	} else if next.Caller.IsAdmin() {

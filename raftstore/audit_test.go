@@ -33,7 +33,8 @@ func TestAuditEntryIsCommittedWithItsChange(t *testing.T) {
 	// A change that was authorized for one cluster must not reach the next one of that name.
 	m.must(putCluster("shop"))
 	old, _ := m.state().Cluster("shop")
-	entry.AuditEntry.Cluster, entry.AuditEntry.ClusterID = old.Name, old.ID
+	entry.AuditEntry.Cluster = old.Name
+	entry.AuditEntry.ClusterID = old.ID
 	m.must(entry, DeleteCluster{Name: "shop"}, PurgeCluster{Name: "shop"})
 	m.must(putCluster("shop"))
 	m.fails(model.CodeConflict, "", DeleteCluster{Name: "shop"}, entry)

@@ -99,7 +99,8 @@ func (a *peerAuthority) proof(conn any, side string) ([]byte, error) {
 	if a == nil || len(a.secretKeys()) == 0 || !ok {
 		return nil, errors.New("this daemon has no secret key")
 	}
-	state, keys := secure.ConnectionState(), a.secretKeys()
+	state := secure.ConnectionState()
+	keys := a.secretKeys()
 	material, err := state.ExportKeyingMaterial("EXPORTER-pgctl-server", []byte(side), sha256.Size)
 	proof := []byte{byte(min(len(keys), math.MaxUint8))}
 	for _, key := range keys[:proof[0]] {

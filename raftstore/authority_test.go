@@ -53,8 +53,8 @@ func (g *group) rogue(generation uint64) *dialer {
 	must(g.t, err)
 	s.UseSecretKeys(SecretKeys{guessed})
 	s.dialer.group.authority = s.newPeerAuthority(&Config{})
-	s.dialer.group.authority.hostOf, s.dialer.group.authority.isMember = g.stores[0].dialer.group.authority.hostOf,
-		func(string) bool { return true }
+	s.dialer.group.authority.hostOf = g.stores[0].dialer.group.authority.hostOf
+	s.dialer.group.authority.isMember = func(string) bool { return true }
 	return &s.dialer
 }
 

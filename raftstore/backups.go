@@ -40,9 +40,14 @@ func (c SetBackups) apply(t *tx) error {
 
 // keepBackups carries over the fields about backups that a spec cannot change. Another repository ends the series.
 func keepBackups(t *tx, old, next *model.Cluster) {
-	next.Backups, next.Restore, next.Replaced, next.Cutover = old.Backups, old.Restore, old.Replaced, old.Cutover
+	next.Backups = old.Backups
+	next.Restore = old.Restore
+	next.Replaced = old.Replaced
+	next.Cutover = old.Cutover
 	next.SecondBackups = old.SecondBackups
-	if next.Created, next.KeyChanged = old.Created, old.KeyChanged; old.Revision == 0 {
+	next.Created = old.Created
+	next.KeyChanged = old.KeyChanged
+	if old.Revision == 0 {
 		next.Created = t.at
 		return
 	}
@@ -70,7 +75,8 @@ func keepBackups(t *tx, old, next *model.Cluster) {
 			continue
 		} else if swapped := old.At(r); swapped != nil {
 			state := swapped.BackupState()
-			state.Second, state.Revision = isSecond, t.index
+			state.Second = isSecond
+			state.Revision = t.index
 			next.SetBackupState(state)
 		} else {
 			next.SetBackupState(t.resumeSeriesOf(view, t.systemID(next.Name), true))

@@ -127,7 +127,8 @@ func TestRevocationsSurviveRestore(t *testing.T) {
 	restore := func(m *testFSM, data []byte) {
 		m.must(restoreBegin{"a"}, restoreChunk{chunk{0, data, "a"}}, restoreCommit{"a", 1})
 	}
-	m, fresh := newTestFSM(t), newTestFSM(t)
+	m := newTestFSM(t)
+	fresh := newTestFSM(t)
 	m.must(PutHost{Host: model.Host{Name: "db-1"}}, RecordCertificate{Host: "db-1", Fingerprint: fingerprintOf("a")},
 		RevokeCertificate{Fingerprint: fingerprintOf("b")})
 	var saved bytes.Buffer

@@ -10,7 +10,8 @@ import (
 func TestDeletionProtection(t *testing.T) {
 	m := newTestFSM(t)
 	c := putCluster("shop")
-	c.Cluster.Source, c.Cluster.Spec.DeletionProtection = "git:prod", true
+	c.Cluster.Source = "git:prod"
+	c.Cluster.Spec.DeletionProtection = true
 	m.must(c)
 	restore := SetRestore{Cluster: "shop", Expect: m.index, Restore: &model.PendingRestore{Origin: &model.Origin{}}}
 	initialize(m, "aaaaaaaa", 4)
@@ -24,8 +25,10 @@ func TestDeletionProtection(t *testing.T) {
 func TestOnlyAPersonRevivesAnExpiredCopy(t *testing.T) {
 	m := newTestFSM(t)
 	c := putCluster("shop")
-	c.Cluster.Source, c.Cluster.Spec.Clone.Expires = "git:ci", time.Hour
-	deletion, bySource := DeleteCluster{Name: "shop", Source: "git:ci"}, UndeleteCluster{Name: "shop", Source: "git:ci"}
+	c.Cluster.Source = "git:ci"
+	c.Cluster.Spec.Clone.Expires = time.Hour
+	deletion := DeleteCluster{Name: "shop", Source: "git:ci"}
+	bySource := UndeleteCluster{Name: "shop", Source: "git:ci"}
 	m.must(c, deletion, bySource, deletion)
 	m.at = m.at.Add(time.Hour)
 	m.fails(model.CodeRefused, "", bySource)
@@ -37,7 +40,8 @@ func TestOnlyAPersonRevivesAnExpiredCopy(t *testing.T) {
 
 func TestHostDiscardsOnlyItsThinClones(t *testing.T) {
 	m := newTestFSM(t)
-	c, discard := putCluster("shop"), DiscardThinClone{Name: "shop"}
+	c := putCluster("shop")
+	discard := DiscardThinClone{Name: "shop"}
 	c.Cluster.Origin = &model.Origin{Host: "h1", Clone: model.Clone{Thin: true}}
 	m.must(c)
 	initialize(m, "aaaaaaaa", 4)

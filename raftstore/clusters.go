@@ -75,8 +75,11 @@ func (c PutCluster) put(t *tx) error {
 	if err := expectRevision("cluster "+next.Name, c.Expect, old.Revision); err != nil {
 		return err
 	}
-	next.Revision, next.Deleted, next.Rollback = t.index, nil, nil
-	if next.ID = old.ID; old.Revision == 0 {
+	next.Revision = t.index
+	next.Deleted = nil
+	next.Rollback = nil
+	next.ID = old.ID
+	if old.Revision == 0 {
 		next.ID = t.newClusterID(next.Name)
 		t.forgetOperations(next.Name)
 	}
@@ -110,7 +113,9 @@ func (c PutCluster) put(t *tx) error {
 		return err
 	}
 	keepBackups(t, old, &next)
-	next.VirtualIPs, next.VirtualIPError, next.Unarchived = old.VirtualIPs, old.VirtualIPError, old.Unarchived
+	next.VirtualIPs = old.VirtualIPs
+	next.VirtualIPError = old.VirtualIPError
+	next.Unarchived = old.Unarchived
 	keepSlots(old, &next)
 	keepSubscriptionGaps(old, &next, "")
 	t.putCluster(&next)
@@ -131,7 +136,8 @@ func (t *tx) newClusterID(name string) model.ClusterID {
 // the lowest that is neither used nor reserved.
 func assignPorts(t *tx, old, next *model.Cluster) error {
 	first, last := portRange(t.txn)
-	from, exhausted := first, false
+	from := first
+	exhausted := false
 	own, others := t.reservedPorts(next)
 	assign := func(needed bool, port, reserved int) int {
 		if !needed {
@@ -142,7 +148,9 @@ func assignPorts(t *tx, old, next *model.Cluster) error {
 		}
 		for port == 0 && !exhausted {
 			free := t.derived.freePort(from, last)
-			if from, exhausted = free+1, free == 0; !others[free] && !slices.Contains(own.Ports(), free) {
+			from = free + 1
+			exhausted = free == 0
+			if !others[free] && !slices.Contains(own.Ports(), free) {
 				port = free
 			}
 		}
@@ -213,11 +221,15 @@ func (c DeleteCluster) delete(t *tx, old *model.Cluster) error {
 	if (old.Deleted != nil) != c.Again {
 		return model.Errorf(model.CodeConflict, "cluster %s is already deleted, or was undeleted", c.Name)
 	}
-	next, deleted := *old, model.Deletion{At: t.at, Keep: c.Keep, DiscardWAL: c.DiscardWAL}
+	next := *old
+	deleted := model.Deletion{At: t.at, Keep: c.Keep, DiscardWAL: c.DiscardWAL}
 	if c.Again {
-		deleted.At, deleted.Kept = old.Deleted.At, old.Deleted.Kept
+		deleted.At = old.Deleted.At
+		deleted.Kept = old.Deleted.Kept
 	}
-	next.Revision, next.Deleted, next.Source = t.index, &deleted, c.Source
+	next.Revision = t.index
+	next.Deleted = &deleted
+	next.Source = c.Source
 	next.Restore = nil
 	if next.Migration.Is(model.MigrationUpgrade) {
 		if err := t.endMigration(&next); err != nil {
@@ -289,9 +301,11 @@ func (c AgeCluster) apply(t *tx) error {
 	if err != nil {
 		return err
 	}
-	next, deleted := *old, *old.Deleted
+	next := *old
+	deleted := *old.Deleted
 	deleted.Kept += c.By
-	next.Revision, next.Deleted = t.index, &deleted
+	next.Revision = t.index
+	next.Deleted = &deleted
 	t.putCluster(&next)
 	return nil
 }
@@ -330,7 +344,9 @@ func (c UndeleteCluster) apply(t *tx) error {
 		return err
 	}
 	next := *old
-	next.Revision, next.Deleted, next.Source = t.index, nil, c.Source
+	next.Revision = t.index
+	next.Deleted = nil
+	next.Source = c.Source
 	if at := next.ExpiresAt(); !at.IsZero() && !t.at.Before(at) && !c.Briefly {
 		if c.Source != model.Manual { // a declaration in git or Kubernetes would keep it forever
 			return model.Errorf(model.CodeRefused, "the copy %s has expired", c.Name).

@@ -189,7 +189,9 @@ func decodeUnit(unit []byte) (time.Time, []Command, error) {
 	}
 	cmds := make([]Command, 0, min(n, maxCommands))
 	for range n {
-		kind, version, body := r.bytes(), r.byte(), r.bytes()
+		kind := r.bytes()
+		version := r.byte()
+		body := r.bytes()
 		if r.err != nil {
 			break
 		}
@@ -218,7 +220,9 @@ func checkSupported(unit []byte) error {
 	}
 	_ = r.varint()
 	for n := r.uvarint(); n > 0 && r.err == nil; n-- {
-		kind, encoding, body := string(r.bytes()), r.byte(), r.bytes()
+		kind := string(r.bytes())
+		encoding := r.byte()
+		body := r.bytes()
 		if r.err == nil && (kinds[kind] == nil || encoding > bodyPacked) {
 			return newerVersionError("version %d of command %.40q", encoding, kind)
 		}
@@ -273,7 +277,8 @@ func encodeEntry(batch []*pendingUnit) []byte {
 // decodeEntry splits an untrusted Raft entry into units, which alias entry.
 func decodeEntry(entry []byte) ([][]byte, error) {
 	r := wireReader{data: entry}
-	v, n := r.byte(), r.uvarint()
+	v := r.byte()
+	n := r.uvarint()
 	if v != wireVersion || n > uint64(len(entry)) {
 		return nil, fmt.Errorf("invalid entry header: version %d, %d units", v, n)
 	}
@@ -299,7 +304,8 @@ type wireReader struct {
 }
 
 func (r *wireReader) fail() {
-	r.data, r.err = nil, fmt.Errorf("malformed data")
+	r.data = nil
+	r.err = fmt.Errorf("malformed data")
 }
 
 // end returns the first error. Unread data counts as an error.

@@ -30,11 +30,13 @@ func initDir(dir string, generation uint64) (lock *os.File, self identity, err e
 	if err != nil {
 		return nil, self, err
 	}
-	if lock, err = LockDir(dir); err != nil {
+	lock, err = LockDir(dir)
+	if err != nil {
 		return nil, self, err
 	}
 	// The identity is written first, so that a crash cannot leave an initialized directory without one.
-	if self, err = loadIdentity(dir, generation); err != nil {
+	self, err = loadIdentity(dir, generation)
+	if err != nil {
 		return nil, self, errors.Join(err, lock.Close())
 	}
 	if !initialized {

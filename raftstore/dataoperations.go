@@ -28,7 +28,8 @@ func (t *tx) cancelLast(cluster string, kind model.OperationKind, reason string)
 // recordDeclared starts the operation that a change of the spec from old to the stored next sets in motion. A copy of
 // data is given up when the cluster is stopped, and begins again when it is started.
 func (t *tx) recordDeclared(old, next *model.Cluster) error {
-	l, kind := find[model.Leadership](t, leadershipsTable, next.Name), model.OpClone
+	l := find[model.Leadership](t, leadershipsTable, next.Name)
+	kind := model.OpClone
 	if len(next.Replaced) > 0 {
 		kind = model.OpRestore
 	}
@@ -104,7 +105,9 @@ func (t *tx) withdraw(op model.Operation) error {
 			WithHint("see pgctl major-upgrade rollback --help")
 	default:
 		u := *c.Upgrade
-		u.Phase, u.Instance, u.Epoch = model.UpgradeCanceled, "", 0
+		u.Phase = model.UpgradeCanceled
+		u.Instance = ""
+		u.Epoch = 0
 		return SetUpgrade{Cluster: c.Name, Upgrade: u}.apply(t)
 	}
 	return nil
@@ -115,7 +118,9 @@ func (t *tx) withdrawMove(op model.Operation) error {
 	row := func(name string) *model.Instance {
 		return find[model.Instance](t, instancesTable, instanceKey(op.Cluster, name))
 	}
-	old, added, l := row(op.Target), row(op.Instance), find[model.Leadership](t, leadershipsTable, op.Cluster)
+	old := row(op.Target)
+	added := row(op.Instance)
+	l := find[model.Leadership](t, leadershipsTable, op.Cluster)
 	if old == nil || added == nil || old.Desired == model.DesiredRemoved || l != nil && l.Primary == added.Incarnation {
 		return model.Errorf(model.CodeRefused, "the move of %s is too far along to be canceled", op.Target).
 			WithHint("let it finish, then move the new instance back")

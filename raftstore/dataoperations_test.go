@@ -25,7 +25,8 @@ func wantOperations(t *testing.T, m *testFSM, want string) {
 }
 
 func TestCloneFollowsItsManifest(t *testing.T) {
-	m, put := newTestFSM(t), putCluster("shop")
+	m := newTestFSM(t)
+	put := putCluster("shop")
 	put.Cluster.Origin = &model.Origin{ID: "one"}
 	for _, step := range []struct {
 		instances int
@@ -78,13 +79,15 @@ func TestRestoreWithdrawsMove(t *testing.T) {
 	m.must(startOperation("shop", model.OpRestore))
 	wantOperations(t, m, "move:canceled restore:pending")
 	old, _ = m.state().Instance(old.Name)
-	if added, _ = m.state().Instance(added.Name); old.MoveTo != "" || added.Desired != model.DesiredRemoved {
+	added, _ = m.state().Instance(added.Name)
+	if old.MoveTo != "" || added.Desired != model.DesiredRemoved {
 		t.Errorf("the move continues: %+v, %+v", old, added)
 	}
 }
 
 func TestStoreRestoreLeavesNothingWaiting(t *testing.T) {
-	saved, m := newTestFSM(t), newTestFSM(t)
+	saved := newTestFSM(t)
+	m := newTestFSM(t)
 	saved.index += 1000 // another Raft group, which was further along
 	saved.must(putCluster("shop"), startOperation("shop", model.OpRestore), startOperation("shop", model.OpBackup),
 		SetBackups{Cluster: "shop", State: model.BackupState{Flushed: 900, FlushWanted: 901}})

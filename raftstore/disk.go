@@ -69,7 +69,8 @@ func openDisk(dir string, fail func(error), generation uint64) (*disk, identity,
 }
 
 func (d *disk) openDatabase(path string) (err error) {
-	if d.file, err = os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600); err != nil {
+	d.file, err = os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
+	if err != nil {
 		return err
 	}
 	// A daemon killed between write and sync leaves its last transaction in the page cache only. Make it durable

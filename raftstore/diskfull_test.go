@@ -29,7 +29,8 @@ func TestVoteOnFullDisk(t *testing.T) {
 		must(t, err)
 		return d
 	}
-	d, term := open(), uint64(1)
+	d := open()
+	term := uint64(1)
 	vote := func() {
 		term++
 		must(t, d.SetUint64([]byte("CurrentTerm"), term))

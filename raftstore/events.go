@@ -87,12 +87,14 @@ func (c RecordEvents) allowedFor(state *State, host string) bool {
 func (c RecordEvents) apply(t *tx) error {
 	for _, e := range c.Events {
 		t.seq++
-		e.Index, e.Seq = t.index, t.seq
+		e.Index = t.index
+		e.Seq = t.seq
 		if e.At.IsZero() {
 			e.At = t.at
 		}
 		if c := find[model.Cluster](t, clustersTable, e.Cluster); c != nil {
-			e.ClusterID, e.Owner = c.ID, c.Owner()
+			e.ClusterID = c.ID
+			e.Owner = c.Owner()
 		}
 		t.put(eventsTable, &e)
 		t.touch(EventsTopic)

@@ -49,7 +49,9 @@ func Follow(c FollowConfig) (*Store, error) {
 		return nil, err
 	}
 	s := newStore(c.Name, c.TLS, c.Log, generations)
-	s.addresses, s.dialer.verify, s.dialer.limiter.explain = c.Addresses, c.VerifyPeer, c.ExplainError
+	s.addresses = c.Addresses
+	s.dialer.verify = c.VerifyPeer
+	s.dialer.limiter.explain = c.ExplainError
 	s.start(s.followServers)
 	return s, nil
 }

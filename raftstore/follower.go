@@ -39,7 +39,9 @@ func (t *tx) beginOnlineUpgrade(c *model.Cluster) error {
 		return err
 	}
 	f := *t.followerOf(c.Name)
-	f.OSUser, f.Volumes.Grown, c.OtherPort = c.OSUser, c.Volumes.Grown, f.Port
+	f.OSUser = c.OSUser
+	f.Volumes.Grown = c.Volumes.Grown
+	c.OtherPort = f.Port
 	t.putCluster(&f)
 	t.putCluster(c)
 	place := SetInstances{Cluster: f.Name}
@@ -74,8 +76,12 @@ func (t *tx) exchange(c, f *model.Cluster) {
 	t.demote(c)
 	t.promote(f)
 	u := *c.Upgrade
-	if u.Phase, u.Revision = model.UpgradeCompleted, t.index; !c.Migration.Reversed {
-		u.Phase, u.Parameters, u.Tuned = model.UpgradeReplicating, c.Spec.Parameters, c.Tuned
+	u.Phase = model.UpgradeCompleted
+	u.Revision = t.index
+	if !c.Migration.Reversed {
+		u.Phase = model.UpgradeReplicating
+		u.Parameters = c.Spec.Parameters
+		u.Tuned = c.Tuned
 	}
 	c.Upgrade, c.Rollback, f.Rollback, f.Revision = &u, nil, nil, t.index
 	swap(&c.Spec.Version, &f.Spec.Version)
@@ -93,18 +99,22 @@ func (t *tx) exchange(c, f *model.Cluster) {
 	swap(&c.Volumes, &f.Volumes)
 	for _, view := range f.Repositories() { // outdates reports on the other data
 		state := view.BackupState()
-		state.Revision, state.FlushWanted = t.index, t.index
+		state.Revision = t.index
+		state.FlushWanted = t.index
 		f.SetBackupState(state)
 	}
 	// Consumers come to the same address, so their records stay, and keep declared slots from being created empty.
-	consumers, records := c.ConsumerSlots(), c.LogicalSlots
+	consumers := c.ConsumerSlots()
+	records := c.LogicalSlots
 	c.LogicalSlots, f.LogicalSlots = nil, nil
 	for _, s := range records {
-		if s.Gap = "a cutover has replaced the data"; slices.Contains(consumers, s.Name) {
+		s.Gap = "a cutover has replaced the data"
+		if slices.Contains(consumers, s.Name) {
 			c.LogicalSlots = append(c.LogicalSlots, s)
 		}
 	}
-	outgoing, incoming := t.generationOf(c.Name), t.generationOf(f.Name)
+	outgoing := t.generationOf(c.Name)
+	incoming := t.generationOf(f.Name)
 	t.swapGeneration(outgoing, renamed(incoming, outgoing))
 	t.swapGeneration(incoming, renamed(outgoing, incoming))
 	t.putCluster(f)
@@ -130,11 +140,15 @@ func renamed(g, replaced model.Generation) model.Generation {
 	}
 	restart /= uint64(max(len(g.Instances), 1))
 	l := &g.Leadership
-	l.Cluster, l.Paused, l.Scheduled = replaced.Leadership.Cluster, replaced.Leadership.Paused, nil
+	l.Cluster = replaced.Leadership.Cluster
+	l.Paused = replaced.Leadership.Paused
+	l.Scheduled = nil
 	g.Instances = slices.Clone(g.Instances)
 	for n := range g.Instances {
 		i := &g.Instances[n]
-		i.Cluster, i.Restart, i.PendingRestart = l.Cluster, max(i.Restart, restart)+1, ""
+		i.Cluster = l.Cluster
+		i.Restart = max(i.Restart, restart) + 1
+		i.PendingRestart = ""
 	}
 	return g
 }

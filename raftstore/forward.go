@@ -86,7 +86,8 @@ func (f *framer) run(done <-chan struct{}) {
 			_ = f.conn.Close()
 			return
 		}
-		if spare = out; cap(spare) > 1<<20 {
+		spare = out
+		if cap(spare) > 1<<20 {
 			spare = nil
 		}
 	}
@@ -247,7 +248,8 @@ func (c *client) take(id uint64) responseFunc {
 
 // read dispatches responses until the connection fails. It calls onSuccess for the first successful one.
 func (c *client) read(onSuccess func()) error {
-	r, first := bufio.NewReaderSize(c.framer.conn, 64<<10), true
+	r := bufio.NewReaderSize(c.framer.conn, 64<<10)
+	first := true
 	for {
 		id, op, payload, err := readFrame(r)
 		if err != nil {

@@ -45,7 +45,9 @@ func newDerived() *derived { return &derived{events: map[string]int{}, byHost: h
 // replace swaps in a new database and wakes all watchers.
 func (f *fsm) replace(db *memdb.MemDB, d *derived, index uint64) {
 	old := f.replaced
-	f.db, f.derived, f.replaced = db, d, make(chan struct{})
+	f.db = db
+	f.derived = d
+	f.replaced = make(chan struct{})
 	f.recent.clear(index)
 	f.publish(index)
 	if old != nil {
@@ -54,7 +56,8 @@ func (f *fsm) replace(db *memdb.MemDB, d *derived, index uint64) {
 }
 
 func (f *fsm) publish(index uint64) {
-	before, next := f.current.Load(), make(chan struct{})
+	before := f.current.Load()
+	next := make(chan struct{})
 	f.derived.shared = true
 	state := &State{
 		txn: f.db.Txn(false), byHost: f.derived.byHost, index: index,
@@ -180,7 +183,8 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 
 // loadSnapshot reads a snapshot into a new database.
 func loadSnapshot(r io.Reader, unmarshal unmarshalFunc) (*memdb.MemDB, *derived, uint64, error) {
-	db, d := newDB(), newDerived()
+	db := newDB()
+	d := newDerived()
 	txn := db.Txn(true)
 	index, err := readSnapshot(r, unmarshal, func(tb *table, row any) error {
 		d.update(change{tb, nil, row})
@@ -237,7 +241,9 @@ type delta struct {
 func (r *changeBuffer) clear(since uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.entries, r.changes, r.since = nil, 0, since
+	r.entries = nil
+	r.changes = 0
+	r.since = since
 }
 
 func (r *changeBuffer) add(index uint64, changes []change) {

@@ -176,7 +176,8 @@ func randomCommand(r *rand.Rand) Command {
 func TestFSMIsDeterministic(t *testing.T) {
 	for seed := range uint64(4) {
 		entries := randomEntries(t, rand.New(rand.NewPCG(seed, proptest.Seed())), 120)
-		a, b := newTestFSM(t), newTestFSM(t)
+		a := newTestFSM(t)
+		b := newTestFSM(t)
 		for i, e := range entries {
 			a.Apply(&raft.Log{Index: uint64(i + 1), Data: e})
 			b.Apply(&raft.Log{Index: uint64(i + 1), Data: e})
@@ -189,7 +190,8 @@ func TestFSMIsDeterministic(t *testing.T) {
 		}
 		_, d, _, err := loadSnapshot(bytes.NewReader(snapshotBytes(t, a.state())), unmarshalStrict)
 		must(t, err)
-		if d.shared = a.derived.shared; !reflect.DeepEqual(d, a.derived) {
+		d.shared = a.derived.shared
+		if !reflect.DeepEqual(d, a.derived) {
 			t.Fatalf("seed %d: derived data differs", seed)
 		}
 	}
@@ -201,7 +203,8 @@ func (nopCloser) Close() error { return nil }
 
 func TestAgentsFollowEveryChange(t *testing.T) {
 	for seed := range uint64(4) {
-		server, agent := newTestFSM(t), newFSM(slog.New(slog.DiscardHandler))
+		server := newTestFSM(t)
+		agent := newFSM(slog.New(slog.DiscardHandler))
 		for i, e := range randomEntries(t, rand.New(rand.NewPCG(seed, proptest.Seed()+1)), 120) {
 			server.Apply(&raft.Log{Index: uint64(i + 1), Data: e})
 		}
@@ -326,8 +329,10 @@ func TestHostTopic(t *testing.T) {
 
 // A Leadership saved during an election must still be valid after a restore.
 func TestRestoreDuringElection(t *testing.T) {
-	m, saving := newTestFSM(t), steady()
-	saving.Phase, saving.Primary = model.Recruiting, ""
+	m := newTestFSM(t)
+	saving := steady()
+	saving.Phase = model.Recruiting
+	saving.Primary = ""
 	saving.CatchUp = &model.CatchUp{Incarnation: "bbbbbbbb", From: "cccccccc"}
 	m.must(putCluster(saving.Cluster), SetLeadership{Next: saving})
 	var file bytes.Buffer

@@ -36,10 +36,12 @@ func (c PutGitSync) apply(t *tx) error {
 	if old := find[model.GitSync](t, gitSyncsTable, c.Config.Name); old != nil {
 		next = *old
 	}
-	all, own := 0, 0
+	all := 0
+	own := 0
 	for other := range rows[model.GitSync](t.txn, gitSyncsTable, "id_prefix", "") {
 		if other.Config.Name != c.Config.Name {
-			if all++; other.Config.Team == c.Config.Team && c.Config.Team != "" {
+			all++
+			if other.Config.Team == c.Config.Team && c.Config.Team != "" {
 				own++
 			}
 		}
@@ -51,7 +53,9 @@ func (c PutGitSync) apply(t *tx) error {
 	if err := expectRevision("git source "+c.Config.Name, &c.Expect, next.Revision); err != nil {
 		return err
 	}
-	next.Config, next.Run, next.Revision = c.Config, &c.Run, t.index
+	next.Config = c.Config
+	next.Run = &c.Run
+	next.Revision = t.index
 	t.put(gitSyncsTable, &next)
 	t.touch(GitTopic)
 	return nil

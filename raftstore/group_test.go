@@ -22,7 +22,8 @@ import (
 
 func TestGroup(t *testing.T) {
 	g := newGroup(t, 3, nil)
-	leader, follower := g.stores[g.leader()], g.stores[g.follower()]
+	leader := g.stores[g.leader()]
+	follower := g.stores[g.follower()]
 	agent := g.follow()
 	ctx := context.Background()
 
@@ -126,7 +127,10 @@ func TestConcurrentWriters(t *testing.T) {
 }
 
 func TestFollowerAndAgentCatchUpBySnapshot(t *testing.T) {
-	g := newGroup(t, 3, func(c *Config) { c.TrailingLogs, c.SnapshotThreshold = 4, 1<<30 })
+	g := newGroup(t, 3, func(c *Config) {
+		c.TrailingLogs = 4
+		c.SnapshotThreshold = 1 << 30
+	})
 	agent := g.follow()
 	away := g.follower()
 	apply(t, g.stores[away], putCluster("shop"))
@@ -184,7 +188,8 @@ func TestRestartAllServers(t *testing.T) {
 
 func TestRestoreReachesAllDaemons(t *testing.T) {
 	g := newGroup(t, 3, nil)
-	agent, s := g.follow(), g.stores[g.follower()]
+	agent := g.follow()
+	s := g.stores[g.follower()]
 	apply(t, s, largeCluster(1)...)
 	must(t, s.Linearize(context.Background()))
 	var file bytes.Buffer
@@ -281,8 +286,10 @@ func TestReplicationDoesNotBackOff(t *testing.T) {
 		logs[c.Name] = &logBuffer{}
 		c.Log = slog.New(slog.NewTextHandler(logs[c.Name], &slog.HandlerOptions{Level: slog.LevelDebug}))
 	})
-	leader, stopped := g.stores[g.leader()], g.follower()
-	log, term := logs[g.configs[g.leader()].Name], leader.raft.CurrentTerm()
+	leader := g.stores[g.leader()]
+	stopped := g.follower()
+	log := logs[g.configs[g.leader()].Name]
+	term := leader.raft.CurrentTerm()
 	g.stop(stopped)
 	index := apply(t, leader, PutSetting{Key: "missed", Value: `"write"`})
 	eventually(t, "heartbeats to back off", func() bool { return log.has(`"backoff time"=160ms`) })

@@ -121,7 +121,8 @@ func (id *groupIdentity) serverHandshake(conn io.ReadWriter) (h handshake, err e
 		return h, err
 	}
 	h = handshake{protocol: hello[1], generation: binary.BigEndian.Uint64(hello[2:]), to: string(to)}
-	status, raft := byte(statusAccepted), h.protocol == raftProtocol
+	status := byte(statusAccepted)
+	raft := h.protocol == raftProtocol
 	_, outside := id.authority.outsider(conn)
 	var observeErr error
 	if outside && h.generation > id.self.Generation {
@@ -132,7 +133,8 @@ func (id *groupIdentity) serverHandshake(conn io.ReadWriter) (h handshake, err e
 	}
 	switch {
 	case raft && h.to != id.self.Incarnation:
-		status, err = statusWrongIncarnation, errWrongIncarnation
+		status = statusWrongIncarnation
+		err = errWrongIncarnation
 	case raft && h.generation != id.self.Generation:
 		status = statusWrongGeneration
 		err = fmt.Errorf("peer belongs to Raft group generation %d, this server to %d",

@@ -118,7 +118,8 @@ func (g *group) start(i int) {
 	g.t.Helper()
 	s, err := Open(g.configs[i])
 	must(g.t, err)
-	g.stores[i], g.configs[i].Listener = s, nil
+	g.stores[i] = s
+	g.configs[i].Listener = nil
 }
 
 func (g *group) stop(i int) {

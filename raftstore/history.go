@@ -61,7 +61,9 @@ func (t *tx) endSeries(c *model.Cluster, by model.SeriesEnd) {
 func (t *tx) endSeriesOf(c *model.Cluster, by model.SeriesEnd) {
 	e, ok := c.SeriesEntry(t.systemID(c.Name))
 	if ok && (len(e.Backups)+len(e.Dumps) > 0 || e.Archived.LSN != 0) {
-		e.Ended, e.EndedBy, e.Complete = t.at, by, t.hasLastWAL(c)
+		e.Ended = t.at
+		e.EndedBy = by
+		e.Complete = t.hasLastWAL(c)
 		if model.IsFollower(c.Name) {
 			e = c.FormerSeries(e)
 		}
@@ -100,7 +102,10 @@ func (t *tx) resumeSeriesOf(c *model.Cluster, systemID string, moved bool) model
 	}
 	t.drop(seriesTable, e)
 	t.touch(HistoryTopic)
-	state.Backups, state.Dumps, state.Gaps, state.Archived = e.Backups, e.Dumps, e.Gaps, e.Archived
+	state.Backups = e.Backups
+	state.Dumps = e.Dumps
+	state.Gaps = e.Gaps
+	state.Archived = e.Archived
 	if windows := e.Windows(); len(windows) > 0 {
 		last := windows[len(windows)-1].End
 		state.Unused = slices.DeleteFunc(slices.Clone(e.Unused), func(p model.UnusedPeriod) bool {
@@ -192,7 +197,11 @@ func (c UpdateSeries) apply(t *tx) error {
 		return nil
 	}
 	next := *old
-	next.Backups, next.Dumps, next.Gaps, next.Archived, next.Expiry = e.Backups, e.Dumps, e.Gaps, e.Archived, e.Expiry
+	next.Backups = e.Backups
+	next.Dumps = e.Dumps
+	next.Gaps = e.Gaps
+	next.Archived = e.Archived
+	next.Expiry = e.Expiry
 	t.putSeries(next)
 	return nil
 }

@@ -14,14 +14,16 @@ func TestHistoryOfSeries(t *testing.T) {
 	put := func(team, repository string) {
 		t.Helper()
 		c := putCluster("shop")
-		c.Cluster.Team, c.Cluster.Spec.Backup.Repository.URL = team, repository
+		c.Cluster.Team = team
+		c.Cluster.Spec.Backup.Repository.URL = repository
 		m.must(c)
 	}
 	backUp := func(id string) {
 		t.Helper()
 		c, _ := m.state().Cluster("shop")
 		state := c.BackupState()
-		state.Backups, state.Archived.LSN = []model.BaseBackup{{ID: id, Start: 5, End: 10}}, 20
+		state.Backups = []model.BaseBackup{{ID: id, Start: 5, End: 10}}
+		state.Archived.LSN = 20
 		m.must(SetBackups{Cluster: "shop", State: state})
 	}
 	expect := func(team string, want ...string) {
@@ -74,7 +76,8 @@ func TestHistoryOfSeries(t *testing.T) {
 func TestAddSeriesRefusesOtherPaths(t *testing.T) {
 	for uid, valid := range map[string]bool{"7": true, "7-ab3": true, "": false, "..": false, "7/../../x": false} {
 		e := model.SeriesEntry{Cluster: "shop", Ended: time.Unix(1, 0), EndedBy: model.EndedByLoss}
-		e.UID, e.Repository.URL = uid, "/backups"
+		e.UID = uid
+		e.Repository.URL = "/backups"
 		if err := (AddSeries{Entry: e}).check(); (err == nil) != valid {
 			t.Errorf("UID %q: %v", uid, err)
 		}

@@ -20,9 +20,12 @@ func (c PutHost) allowedFor(_ *State, host string) bool { return c.Host.Name == 
 
 func (c PutHost) apply(t *tx) error {
 	next := c.Host
-	next.Revision, next.Drained, next.Rebooting = t.index, false, false
+	next.Revision = t.index
+	next.Drained = false
+	next.Rebooting = false
 	if old := find[model.Host](t, hostsTable, next.Name); old != nil {
-		next.Drained, next.Rebooting = old.Drained, old.Rebooting && old.Boot == next.Boot
+		next.Drained = old.Drained
+		next.Rebooting = old.Rebooting && old.Boot == next.Boot
 	}
 	t.put(hostsTable, &next)
 	t.touch(HostsTopic)
@@ -44,7 +47,8 @@ func (c PlanReboot) apply(t *tx) error {
 		return model.Errorf(model.CodeNotFound, "host %s does not exist", c.Name)
 	}
 	next := *old
-	next.Rebooting, next.Revision = c.Planned, t.index
+	next.Rebooting = c.Planned
+	next.Revision = t.index
 	t.put(hostsTable, &next)
 	t.touch(HostsTopic)
 	t.touch(HostTopic(next.Name))
@@ -68,7 +72,8 @@ func (c DrainHost) apply(t *tx) error {
 		return nil
 	}
 	next := *old
-	next.Drained, next.Revision = c.Drained, t.index
+	next.Drained = c.Drained
+	next.Revision = t.index
 	t.put(hostsTable, &next)
 	t.touch(HostsTopic)
 	t.touch(HostTopic(next.Name))
@@ -77,7 +82,8 @@ func (c DrainHost) apply(t *tx) error {
 		Message: c.Name + " is being drained: its instances will move to other hosts",
 	}
 	if !c.Drained {
-		e.Kind, e.Message = "host.undrained", c.Name+" accepts instances again"
+		e.Kind = "host.undrained"
+		e.Message = c.Name + " accepts instances again"
 	}
 	return RecordEvents{[]model.Event{e}}.apply(t)
 }

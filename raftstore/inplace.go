@@ -38,13 +38,15 @@ func (c SetRestore) apply(t *tx) error {
 		return err
 	}
 	next := *old
-	next.Revision, next.Restore = t.index, c.Restore
+	next.Revision = t.index
+	next.Restore = c.Restore
 	t.putCluster(&next)
 	if !c.Restore.Stops() {
 		return nil
 	}
 	for _, i := range t.instancesOf(c.Cluster) { // also those that are being removed, which may still be needed
-		i.Desired, i.Revision = model.DesiredStopped, t.index
+		i.Desired = model.DesiredStopped
+		i.Revision = t.index
 		t.put(instancesTable, &i)
 	}
 	return nil
@@ -80,7 +82,8 @@ func (c ReplaceData) apply(t *tx) error {
 	}
 	current := old.Generation(leadership, t.instancesOf(c.Cluster))
 	current.Until = t.at
-	next, incoming := *old, model.Generation{Origin: old.Restore.Origin}
+	next := *old
+	incoming := model.Generation{Origin: old.Restore.Origin}
 	if last := len(old.Replaced) - 1; incoming.Origin == nil {
 		next.Replaced, incoming = old.Replaced[:last], old.Replaced[last]
 	} else if incoming.Instances, err = c.renew(current.Instances); err != nil {
@@ -90,7 +93,9 @@ func (c ReplaceData) apply(t *tx) error {
 	if leadership.SystemID != "" || rolledBack { // otherwise a restore has failed, and there is nothing to keep
 		next.Replaced = appendGeneration(next.Replaced, current)
 	}
-	next.Revision, next.Restore, next.Origin = t.index, nil, incoming.Origin
+	next.Revision = t.index
+	next.Restore = nil
+	next.Origin = incoming.Origin
 	switch {
 	case rolledBack:
 		t.endSeries(old, model.EndedByRollback)

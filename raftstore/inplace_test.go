@@ -9,7 +9,11 @@ import (
 // initialize gives the cluster shop one instance, which is its steady primary.
 func initialize(m *testFSM, incarnation model.Incarnation, epoch model.Epoch) {
 	i, _ := m.state().Instance("shop-0")
-	i.Name, i.Cluster, i.Host, i.Incarnation, i.Desired = "shop-0", "shop", "h1", incarnation, model.DesiredRunning
+	i.Name = "shop-0"
+	i.Cluster = "shop"
+	i.Host = "h1"
+	i.Incarnation = incarnation
+	i.Desired = model.DesiredRunning
 	m.must(SetInstances{Cluster: "shop", Put: []model.Instance{i}}, SetLeadership{Next: model.Leadership{
 		Cluster: "shop", Mode: model.Quorum, Phase: model.Steady, Epoch: epoch, Primary: incarnation, SystemID: "7",
 	}})

@@ -68,12 +68,14 @@ func (c SetInstances) apply(t *tx) error {
 		if clusterOf(t.txn, next.Name) != c.Cluster {
 			return model.Errorf(model.CodeConflict, "a cutover has replaced the instances of %s", c.Cluster)
 		}
-		revision, host := uint64(0), ""
+		revision := uint64(0)
+		host := ""
 		if old := find[model.Instance](t, instancesTable, instanceKey(c.Cluster, next.Name)); old != nil {
 			if err := t.recordRequests(*old, next); err != nil {
 				return err
 			}
-			revision, host = old.Revision, old.Host
+			revision = old.Revision
+			host = old.Host
 			t.touch(HostTopic(old.Host))
 		}
 		if err := expectRevision("instance "+next.Name, &next.Revision, revision); err != nil {
@@ -124,7 +126,8 @@ func (c RecordScrub) apply(t *tx) error {
 		result.Index = t.index
 	}
 	result = result.Following(*cmp.Or(old.Scrub, &model.Scrub{}))
-	next.Scrub, next.Revision = &result, t.index
+	next.Scrub = &result
+	next.Revision = t.index
 	t.put(instancesTable, &next)
 	t.touchCluster(next.Cluster)
 	t.touch(OperationsTopic) // a repair may be due

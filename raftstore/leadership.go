@@ -41,7 +41,8 @@ func (c SetLeadership) apply(t *tx) error {
 	if err != nil {
 		return err
 	}
-	have, old := LeadershipExpectation{}, find[model.Leadership](t, leadershipsTable, name)
+	have := LeadershipExpectation{}
+	old := find[model.Leadership](t, leadershipsTable, name)
 	if old != nil {
 		have = ExpectLeadership(*old)
 	}
@@ -55,7 +56,8 @@ func (c SetLeadership) apply(t *tx) error {
 		}
 	}
 	next := c.Next
-	next.Revision, next.History = t.index, slices.Clone(next.History)
+	next.Revision = t.index
+	next.History = slices.Clone(next.History)
 	for i := range next.History {
 		if r := &next.History[i]; r.At.IsZero() {
 			r.At = t.at
@@ -80,7 +82,8 @@ func clearPendingRestart(t *tx, cluster string, primary model.Incarnation) {
 	for i := range rows[model.Instance](t.txn, instancesTable, "id_prefix", cluster+"\x00") {
 		if i.Incarnation == primary && i.PendingRestart != "" {
 			next := *i
-			next.PendingRestart, next.Revision = "", t.index
+			next.PendingRestart = ""
+			next.Revision = t.index
 			t.put(instancesTable, &next)
 			return
 		}

@@ -60,22 +60,30 @@ func TestDemotionClearsPendingRestart(t *testing.T) {
 		deposed bool
 	}{
 		{"an election begins", func(l *model.Leadership) {
-			l.Epoch, l.Phase, l.Primary = 3, model.Recruiting, ""
+			l.Epoch = 3
+			l.Phase = model.Recruiting
+			l.Primary = ""
 		}, false},
 		{"the primary is re-elected", func(l *model.Leadership) {
-			l.Phase, l.Primary, l.SteadyEpoch = model.Steady, "aaaaaaaa", 3
+			l.Phase = model.Steady
+			l.Primary = "aaaaaaaa"
+			l.SteadyEpoch = 3
 		}, false},
 		{"another election", func(l *model.Leadership) {
-			l.Epoch, l.Phase, l.Primary = 4, model.Recruiting, ""
+			l.Epoch = 4
+			l.Phase = model.Recruiting
+			l.Primary = ""
 		}, false},
 		{"a standby is chosen", func(l *model.Leadership) {
-			l.Phase, l.Primary = model.Promoting, "bbbbbbbb"
+			l.Phase = model.Promoting
+			l.Primary = "bbbbbbbb"
 			l.History = append(slices.Clone(l.History), model.TimelineRecord{
 				Timeline: 3, Epoch: 4, Primary: "bbbbbbbb",
 			})
 		}, false},
 		{"the standby is promoted", func(l *model.Leadership) {
-			l.Phase, l.SteadyEpoch = model.Steady, 4
+			l.Phase = model.Steady
+			l.SteadyEpoch = 4
 			l.Rule = model.SyncRule{Primary: "bbbbbbbb", Standbys: []model.Incarnation{"cccccccc"}, Acks: 1, Version: 6}
 		}, true},
 	} {
@@ -95,7 +103,10 @@ func TestSetLeadershipEnforcesInvariants(t *testing.T) {
 		field  string
 		change func(*model.Leadership)
 	}{
-		"epoch decreases":     {"epoch", func(l *model.Leadership) { l.Epoch, l.SteadyEpoch = 1, 1 }},
+		"epoch decreases": {"epoch", func(l *model.Leadership) {
+			l.Epoch = 1
+			l.SteadyEpoch = 1
+		}},
 		"epoch jumps":         {"epoch", func(l *model.Leadership) { l.Epoch = 4 }},
 		"no epoch":            {"epoch", func(l *model.Leadership) { l.Epoch = 0 }},
 		"steady epoch beyond": {"steadyEpoch", func(l *model.Leadership) { l.SteadyEpoch = 3 }},
@@ -118,7 +129,8 @@ func TestSetLeadershipEnforcesInvariants(t *testing.T) {
 			l.NextRule = &model.SyncRule{Primary: "aaaaaaaa", Acks: 1, Version: 6}
 		}},
 		"next names a lost": {"rule", func(l *model.Leadership) {
-			l.Rule.Standbys, l.Rule.Lost = []model.Incarnation{"bbbbbbbb"}, []model.Incarnation{"cccccccc"}
+			l.Rule.Standbys = []model.Incarnation{"bbbbbbbb"}
+			l.Rule.Lost = []model.Incarnation{"cccccccc"}
 			l.NextRule = &model.SyncRule{
 				Primary: "aaaaaaaa", Standbys: []model.Incarnation{"cccccccc"}, Acks: 1, Version: 6,
 			}
@@ -147,7 +159,8 @@ func TestSetLeadershipAllowsTheProtocol(t *testing.T) {
 	m.must(putCluster("shop"), SetLeadership{Next: steady()})
 	for _, change := range []func(*model.Leadership){
 		func(l *model.Leadership) { // c is lost
-			l.Rule.Standbys, l.Rule.Lost = []model.Incarnation{"bbbbbbbb"}, []model.Incarnation{"cccccccc"}
+			l.Rule.Standbys = []model.Incarnation{"bbbbbbbb"}
+			l.Rule.Lost = []model.Incarnation{"cccccccc"}
 			l.Rule.Version = 6
 		},
 		func(l *model.Leadership) { // d joins
@@ -159,18 +172,32 @@ func TestSetLeadershipAllowsTheProtocol(t *testing.T) {
 				Lost: []model.Incarnation{"cccccccc"},
 			}
 		},
-		func(l *model.Leadership) { l.Rule, l.NextRule, l.Joint = *l.NextRule, nil, nil },
-		func(l *model.Leadership) { l.Epoch, l.Phase, l.Primary = 3, model.Recruiting, "" },
 		func(l *model.Leadership) {
-			l.Phase, l.Primary = model.Promoting, "bbbbbbbb"
+			l.Rule = *l.NextRule
+			l.NextRule = nil
+			l.Joint = nil
+		},
+		func(l *model.Leadership) {
+			l.Epoch = 3
+			l.Phase = model.Recruiting
+			l.Primary = ""
+		},
+		func(l *model.Leadership) {
+			l.Phase = model.Promoting
+			l.Primary = "bbbbbbbb"
 			l.History = append(l.History[:2:2], model.TimelineRecord{Timeline: 3, Epoch: 3, Primary: "bbbbbbbb"})
 		},
 		func(l *model.Leadership) {
-			l.Phase, l.SteadyEpoch = model.Steady, 3
+			l.Phase = model.Steady
+			l.SteadyEpoch = 3
 			l.Rule = model.SyncRule{Primary: "bbbbbbbb", Version: 8}
 		},
 		func(l *model.Leadership) { l.Phase = model.Unknown },
-		func(l *model.Leadership) { l.Phase, l.Epoch, l.Rule.Version = model.Steady, 12, 40 },
+		func(l *model.Leadership) {
+			l.Phase = model.Steady
+			l.Epoch = 12
+			l.Rule.Version = 40
+		},
 	} {
 		now, _ := m.state().Leadership("shop")
 		expect := ExpectLeadership(now)

@@ -91,7 +91,8 @@ func TestNewerSnapshotStopsServer(t *testing.T) {
 	m.must(putCluster("shop"))
 	var stopped error
 	m.stop = func(err error) { stopped = err }
-	kinds["cluster.strange"], kindNames[reflect.TypeFor[unsupportedCommand]()] = unsupportedCommand{}, "cluster.strange"
+	kinds["cluster.strange"] = unsupportedCommand{}
+	kindNames[reflect.TypeFor[unsupportedCommand]()] = "cluster.strange"
 	defer delete(kinds, "cluster.strange")
 	unit, err := encodeUnit(testTime, []Command{putCluster("bank"), unsupportedCommand{}})
 	must(t, err)

@@ -54,7 +54,8 @@ func (s *State) CheckAllowed(
 			known = append(known, c.Spec.References()...)
 		}
 	}
-	list, pools := s.TeamLimits(team).AllowList, slices.Collect(s.VirtualIPPools())
+	list := s.TeamLimits(team).AllowList
+	pools := slices.Collect(s.VirtualIPPools())
 	for _, r := range references {
 		same := func(other model.Reference) bool { return other.Kind == r.Kind && other.Value == r.Value }
 		pooled := r.Kind == model.AddressReference && model.InPool(pools, r.Value)
@@ -71,7 +72,8 @@ func checkLimits(txn *memdb.Txn, next *model.Cluster, earlier ...model.Cluster) 
 	if next.Owner() == model.NoTeam {
 		return nil
 	}
-	pools, addresses := slices.Collect((&State{txn: txn}).VirtualIPPools()), 0
+	pools := slices.Collect((&State{txn: txn}).VirtualIPPools())
+	addresses := 0
 	for _, p := range pools {
 		addresses += p.Size()
 	}

@@ -20,7 +20,8 @@ func TestTeamLimits(t *testing.T) {
 	limit(`{"acme": {"instances": 5, "storage": "40Gi", "hosts": ["db1"]}, "*": {"instances": 1}}`)
 
 	// Each of two concurrent plans fits, but not both.
-	shop, blog := cluster("shop", "acme", 3, "10Gi"), cluster("blog", "acme", 3, "1Gi")
+	shop := cluster("shop", "acme", 3, "10Gi")
+	blog := cluster("blog", "acme", 3, "1Gi")
 	for _, put := range []PutCluster{shop, blog} {
 		if err := m.state().CheckLimits(&put.Cluster); err != nil {
 			t.Fatal(err)

@@ -41,7 +41,9 @@ type registerState struct {
 var registers = porcupine.Model{
 	Init: func() any { return registerState{} },
 	Step: func(state, input, output any) (bool, any) {
-		s, in, out := state.(registerState), input.(registerInput), output.(registerOutput)
+		s := state.(registerState)
+		in := input.(registerInput)
+		out := output.(registerOutput)
 		if !in.write {
 			return s.reads(out)
 		}
@@ -131,7 +133,8 @@ func TestRegisterModel(t *testing.T) {
 			write("a", nil, 5), lost("b", ptr(uint64(4))), read("b", 6),
 		}, false},
 	} {
-		state, right := registers.Init(), true
+		state := registers.Init()
+		right := true
 		for _, op := range c.history {
 			if right {
 				right, state = registers.Step(state, op.Input, op.Output)
@@ -200,7 +203,8 @@ func (g *group) failLeader(mu *sync.RWMutex, wires *network, fault int) {
 	g.t.Helper()
 	leader := g.leader()
 	time.Sleep(300 * time.Millisecond)
-	victim, address := g.stores[leader], g.configs[leader].Listen
+	victim := g.stores[leader]
+	address := g.configs[leader].Listen
 	switch leaderFaults[fault] {
 	case "cut off":
 		wires.set(address, true)
@@ -227,10 +231,12 @@ func (g *group) failLeader(mu *sync.RWMutex, wires *network, fault int) {
 
 func checkHistories(t *testing.T, histories [][]porcupine.Operation, kills int) {
 	t.Helper()
-	unknown, all := 0, 0
+	unknown := 0
+	all := 0
 	for key, h := range histories {
 		for _, op := range h {
-			if all++; op.Output.(registerOutput).unknown {
+			all++
+			if op.Output.(registerOutput).unknown {
 				unknown++
 			}
 		}
@@ -251,7 +257,8 @@ func registerOp(s *Store, r *rand.Rand, key, value string, start time.Time) (por
 	ctx, cancel := context.WithTimeout(context.Background(), 4*time.Second)
 	defer cancel()
 	op := porcupine.Operation{Call: int64(time.Since(start))}
-	in, out := registerInput{write: r.IntN(2) == 0, value: value}, registerOutput{}
+	in := registerInput{write: r.IntN(2) == 0, value: value}
+	out := registerOutput{}
 	var err error
 	if in.write {
 		if r.IntN(2) == 0 {
@@ -266,9 +273,11 @@ func registerOp(s *Store, r *rand.Rand, key, value string, start time.Time) (por
 			(model.CodeOf(err) == model.CodeConflict || model.CodeOf(err) == model.CodeNotFound)
 	} else if err = s.Linearize(ctx); err == nil {
 		have, _ := s.State().Setting(key)
-		out.revision, out.value = have.Revision, have.Value
+		out.revision = have.Revision
+		out.value = have.Value
 	}
 	op.Return = int64(time.Since(start))
-	op.Input, op.Output = in, out
+	op.Input = in
+	op.Output = out
 	return op, err == nil || out.unknown || out.conflict
 }

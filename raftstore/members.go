@@ -184,7 +184,8 @@ func (s *Store) watchMembership(c *Config) {
 			continue
 		}
 		certain, reporter := s.findExclusion(c)
-		if excludedFor += interval; reporter == "" {
+		excludedFor += interval
+		if reporter == "" {
 			excludedFor = 0
 		}
 		if reporter != "" && (certain || excludedFor >= c.JoinTimeout) {
@@ -236,7 +237,8 @@ func (s *Store) AddServer(ctx context.Context, m ServerInfo) error {
 		return errChangeInProgress
 	}
 	defer s.membershipMu.Unlock()
-	member, needed := m.raftServer(), s.raft.CommitIndex()
+	member := m.raftServer()
+	needed := s.raft.CommitIndex()
 	configIndex, existing, err := s.findMember(member.ID)
 	if err != nil || existing != nil && existing.Suffrage == raft.Voter {
 		return err
@@ -254,7 +256,8 @@ func (s *Store) AddServer(ctx context.Context, m ServerInfo) error {
 	if err := s.awaitServer(ctx, m, needed); err != nil {
 		return err
 	}
-	if configIndex, existing, err = s.findMember(member.ID); err != nil || existing == nil {
+	configIndex, existing, err = s.findMember(member.ID)
+	if err != nil || existing == nil {
 		return errors.Join(err, model.Errorf(model.CodeConflict, "%s was removed while it was joining", m.Name))
 	}
 	return s.awaitChange(s.raft.AddVoter(member.ID, member.Address, configIndex, changeTimeout))

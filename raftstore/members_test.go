@@ -22,11 +22,18 @@ func (g *group) join(name string) (number int, m ServerInfo) {
 	l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.%d:0", number+1))
 	must(g.t, err)
 	c := g.configs[0]
-	c.Dir, c.Name, c.Listen, c.Listener, c.Servers = g.t.TempDir()+"/raft", name, l.Addr().String(), l, nil
-	c.TLS, c.Log, c.JoinTimeout = g.ca.config(g.t, name, time.Now().Add(time.Hour)), testLog(name), time.Minute
+	c.Dir = g.t.TempDir() + "/raft"
+	c.Name = name
+	c.Listen = l.Addr().String()
+	c.Listener = l
+	c.Servers = nil
+	c.TLS = g.ca.config(g.t, name, time.Now().Add(time.Hour))
+	c.Log = testLog(name)
+	c.JoinTimeout = time.Minute
 	incarnation, err := PrepareJoin(c.Dir, c.GenerationFile)
 	must(g.t, err)
-	g.configs, g.stores = append(g.configs, c), append(g.stores, nil)
+	g.configs = append(g.configs, c)
+	g.stores = append(g.stores, nil)
 	g.start(number)
 	return number, ServerInfo{Name: name, Incarnation: incarnation, Address: c.Listen}
 }

@@ -48,7 +48,8 @@ func (c SetMigration) apply(t *tx) error {
 	if err != nil {
 		return err
 	}
-	old, m := *next.Migration, c.Migration
+	old := *next.Migration
+	m := c.Migration
 	switch {
 	case c.StatusOnly:
 		old.Status, next.Migration = m.Status, &old
@@ -77,7 +78,8 @@ func (c SetMigration) apply(t *tx) error {
 
 // backUpSubscriber spares a restore the replay of the whole copy.
 func (t *tx) backUpSubscriber(c *model.Cluster) (err error) {
-	if c = cmp.Or(t.followerOf(c.Name), c); !c.IsSubscriber() {
+	c = cmp.Or(t.followerOf(c.Name), c)
+	if !c.IsSubscriber() {
 		return nil
 	}
 	for _, view := range c.Repositories() {
@@ -106,9 +108,12 @@ func (t *tx) endMigration(c *model.Cluster) error {
 // precede keepUpgrade.
 func keepMigration(t *tx, old, next *model.Cluster) error {
 	if old.Revision != 0 || !model.IsFollower(next.Name) {
-		next.FirstOrdinal, next.OtherPort, next.Demoted = old.FirstOrdinal, old.OtherPort, old.Demoted
+		next.FirstOrdinal = old.FirstOrdinal
+		next.OtherPort = old.OtherPort
+		next.Demoted = old.Demoted
 	}
-	if next.Migration = old.Migration; old.Revision == 0 && next.Spec.Import.Enabled() {
+	next.Migration = old.Migration
+	if old.Revision == 0 && next.Spec.Import.Enabled() {
 		next.Migration = &model.Migration{Kind: model.MigrationImport, Phase: model.MigrationCopying, Revision: t.index}
 	}
 	if err := old.CheckMigration(next); err != nil {
@@ -143,14 +148,21 @@ func (c CompleteCutover) apply(t *tx) error {
 	if err != nil {
 		return err
 	}
-	old, m := next.Migration, c.Migration
+	old := next.Migration
+	m := c.Migration
 	if !old.In(model.MigrationFenced) || next.Deleted != nil || !t.isSteady(c.Cluster, old.Cutover.Epoch) ||
 		old.Kind == model.MigrationUpgrade && !t.isSteady(model.FollowerOf(c.Cluster), c.FollowerEpoch) {
 		return model.Errorf(model.CodeConflict, "a primary has changed during the cutover of %s", c.Cluster)
 	}
-	m.Kind, m.Phase, m.Reversed, m.Revision = old.Kind, model.MigrationFollowing, !old.Reversed, t.index
-	m.Status, m.Copies, m.Error = model.MigrationStatus{}, 0, ""
-	next.Migration, next.Revision = &m, t.index
+	m.Kind = old.Kind
+	m.Phase = model.MigrationFollowing
+	m.Reversed = !old.Reversed
+	m.Revision = t.index
+	m.Status = model.MigrationStatus{}
+	m.Copies = 0
+	m.Error = ""
+	next.Migration = &m
+	next.Revision = t.index
 	switch {
 	case m.Kind == model.MigrationUpgrade:
 		t.exchange(next, new(*t.followerOf(c.Cluster)))
@@ -181,7 +193,8 @@ func (t *tx) demote(c *model.Cluster) {
 func (t *tx) promote(c *model.Cluster) {
 	for _, view := range c.Repositories() {
 		state := view.BackupsAfterCutover(t.at)
-		state.Revision, state.FlushWanted = t.index, t.index
+		state.Revision = t.index
+		state.FlushWanted = t.index
 		c.SetBackupState(state)
 	}
 	c.Demoted = nil
@@ -195,7 +208,10 @@ func migrationAfterStoreRestore(old *model.Migration, index uint64) *model.Migra
 		return nil
 	}
 	m := *old
-	if m.Revision, m.Status, m.SourceReadOnly = index, (model.MigrationStatus{}), false; !m.In(model.MigrationEnding) {
+	m.Revision = index
+	m.Status = (model.MigrationStatus{})
+	m.SourceReadOnly = false
+	if !m.In(model.MigrationEnding) {
 		m.Phase = model.MigrationFailed
 		m.Error = "the store was restored from a snapshot; if there was a cutover since, the subscriber has the latest data"
 	}

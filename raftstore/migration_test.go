@@ -11,7 +11,8 @@ const follower = "shop.follower"
 
 func declareOnline(version int, workMem string) PutCluster {
 	put := declare(version, workMem)
-	put.Cluster.Spec.OnlineUpgrade, put.Cluster.Spec.Parameters["wal_level"] = true, "logical"
+	put.Cluster.Spec.OnlineUpgrade = true
+	put.Cluster.Spec.Parameters["wal_level"] = "logical"
 	return put
 }
 
@@ -35,7 +36,8 @@ func (m *testFSM) raiseEpoch(name string) {
 // migrate moves the migration of shop to a phase, and returns the command that would complete a cutover there.
 func (m *testFSM) migrate(phase model.MigrationPhase) CompleteCutover {
 	next := *m.cluster("shop").Migration
-	next.Phase, next.Cutover.Epoch = phase, m.epoch("shop")
+	next.Phase = phase
+	next.Cutover.Epoch = m.epoch("shop")
 	m.must(SetMigration{Cluster: "shop", Migration: next})
 	return CompleteCutover{Cluster: "shop", Migration: *m.cluster("shop").Migration, FollowerEpoch: m.epoch(follower)}
 }

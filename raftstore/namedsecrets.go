@@ -70,7 +70,8 @@ func (c PutNamedSecret) apply(t *tx) error {
 	if err := checkSecretLimits(t, &next, revision == 0); err != nil {
 		return err
 	}
-	next.Updated, next.Revision = t.at, t.index
+	next.Updated = t.at
+	next.Revision = t.index
 	t.put(namedSecretsTable, &next)
 	t.touch(SecretsTopic)
 	return nil
@@ -81,10 +82,12 @@ func checkSecretLimits(t *tx, next *NamedSecret, isNew bool) error {
 	if next.Owner == model.Installation {
 		limit = model.DefaultSecrets
 	}
-	n, size := 0, len(next.Ciphertext)
+	n := 0
+	size := len(next.Ciphertext)
 	for s := range rows[NamedSecret](t.txn, namedSecretsTable, "id_prefix", string(next.Owner)+"\x00") {
 		if s.Name != next.Name {
-			n, size = n+1, size+len(s.Ciphertext)
+			n = n + 1
+			size = size + len(s.Ciphertext)
 		}
 	}
 	const hint = "delete unused secrets, or have an admin raise secrets in the setting " + SettingTeamLimits

@@ -116,7 +116,10 @@ func (t *tx) startOperation(op model.Operation) error {
 		return model.Errorf(model.CodeConflict, "cluster %s has %d operations in progress", op.Cluster, len(active)).
 			WithHint("see pgctl operations %s", op.Cluster)
 	}
-	op.Team, op.Phase, op.Created, op.Index = cluster.Team, model.OpPending, t.at, t.index
+	op.Team = cluster.Team
+	op.Phase = model.OpPending
+	op.Created = t.at
+	op.Index = t.index
 	t.putOperation(model.Operation{}, op)
 	t.queueOperations(op.Cluster)
 	return nil
@@ -162,8 +165,13 @@ func (c UpdateOperation) apply(t *tx) error {
 		return err
 	}
 	next := *old
-	next.Phase, next.Target, next.Instance, next.Step = in.Phase, in.Target, in.Instance, in.Step
-	next.Result, next.Error, next.Progress = in.Result, in.Error, model.Progress{}
+	next.Phase = in.Phase
+	next.Target = in.Target
+	next.Instance = in.Instance
+	next.Step = in.Step
+	next.Result = in.Result
+	next.Error = in.Error
+	next.Progress = model.Progress{}
 	if !old.Queued() {
 		next.Wait = in.Wait
 	}
@@ -240,7 +248,10 @@ func (t *tx) putOperation(old, next model.Operation) {
 		next.Attempts++
 	}
 	if !next.Active() {
-		next.Finished, next.Step, next.Progress, next.Wait = t.at, "", model.Progress{}, nil
+		next.Finished = t.at
+		next.Step = ""
+		next.Progress = model.Progress{}
+		next.Wait = nil
 		ended := slices.DeleteFunc(operationsOf(t.txn, next.Cluster), func(op model.Operation) bool {
 			return op.Active() || op.Kind != next.Kind
 		})

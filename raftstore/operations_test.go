@@ -111,7 +111,8 @@ func TestProgressReportIsSmall(t *testing.T) {
 	name := strings.Repeat("c", maxClusterName)
 	m.must(putCluster(name), startOperation(name, model.OpBackup))
 	op := m.operation(1).Run("copying the data directory")
-	op.Instance, op.Target = name+"-10", "20261225T010000Z"
+	op.Instance = name + "-10"
+	op.Target = "20261225T010000Z"
 	op.Progress = model.Progress{Done: 1 << 42, Total: 1 << 43, Rate: 1 << 30, SecondsLeft: 4096, At: testTime}
 	unit, err := encodeUnit(testTime, []Command{UpdateOperation{op}})
 	if err != nil || len(unit) >= 1000 {

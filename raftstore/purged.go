@@ -37,8 +37,11 @@ func (p *Purged) key() string {
 
 func (t *tx) markPurged(c *model.Cluster) {
 	mark := func(p Purged) {
-		if p.Cluster, p.At = model.BaseName(c.Name), t.at; c.OSUser != 0 {
-			p.OSUser, p.Team = c.OSUser, c.Team
+		p.Cluster = model.BaseName(c.Name)
+		p.At = t.at
+		if c.OSUser != 0 {
+			p.OSUser = c.OSUser
+			p.Team = c.Team
 		}
 		t.put(purgedTable, &p)
 	}

@@ -91,9 +91,12 @@ func (c *Config) raftConfig(self identity, log *slog.Logger) *raft.Config {
 	rc := raft.DefaultConfig()
 	rc.LocalID = raft.ServerID(self.qualify(c.Name))
 	rc.ShutdownOnRemove = false // watchMembership triggers an orderly shutdown
-	rc.HeartbeatTimeout, rc.ElectionTimeout, rc.LeaderLeaseTimeout = c.Heartbeat, c.Election, c.Lease
+	rc.HeartbeatTimeout = c.Heartbeat
+	rc.ElectionTimeout = c.Election
+	rc.LeaderLeaseTimeout = c.Lease
 	rc.CommitTimeout = time.Second // followers learn of commits sooner; see announceCommits
-	rc.SnapshotThreshold, rc.TrailingLogs = c.SnapshotThreshold, c.TrailingLogs
+	rc.SnapshotThreshold = c.SnapshotThreshold
+	rc.TrailingLogs = c.TrailingLogs
 	rc.SnapshotInterval = 15 * time.Second
 	rc.MaxAppendEntries = 8 // entries can be large, and a batch must be stored within the 2 s transport timeout
 	rc.Logger = raftLogger(log)
@@ -112,8 +115,11 @@ func Open(c Config) (*Store, error) {
 		return nil, err
 	}
 	s := newStore(c.Name, c.TLS, c.Log, generations)
-	s.dialer.open, s.dialer.verify, s.dialer.limiter.explain = c.Dial, c.VerifyPeer, c.ExplainError
-	s.dialer.group.authority, s.checkCluster = s.newPeerAuthority(&c), c.CheckCluster
+	s.dialer.open = c.Dial
+	s.dialer.verify = c.VerifyPeer
+	s.dialer.limiter.explain = c.ExplainError
+	s.dialer.group.authority = s.newPeerAuthority(&c)
+	s.checkCluster = c.CheckCluster
 	keys, err := ParseSecretKeys(c.SecretKey)
 	if err != nil {
 		return nil, err
@@ -135,7 +141,8 @@ func (s *Store) openServer(c *Config) error {
 	if err != nil {
 		return err
 	}
-	s.disk, s.dialer.group.self = disk, &self
+	s.disk = disk
+	s.dialer.group.self = &self
 	if self.Generation < s.dialer.group.latest.get() && !self.Recover {
 		return ErrExcluded
 	}
@@ -144,7 +151,8 @@ func (s *Store) openServer(c *Config) error {
 	}
 	listener := c.Listener
 	if listener == nil {
-		if listener, err = net.Listen("tcp", c.Listen); err != nil {
+		listener, err = net.Listen("tcp", c.Listen)
+		if err != nil {
 			return model.Errorf(model.CodeUnavailable, "the Raft transport cannot listen on %s: %v", c.Listen, err).
 				WithHint("check for another daemon on this host, or change listen.raft")
 		}

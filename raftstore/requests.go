@@ -33,7 +33,8 @@ func (t *tx) recordRequests(old, next model.Instance) error {
 		return t.startOperation(model.Operation{Cluster: next.Cluster, Kind: model.OpReinit, Target: next.Name})
 	}
 	wasPending := old.PendingRestart != ""
-	if old.PendingRestart = next.PendingRestart; !reflect.DeepEqual(old, next) {
+	old.PendingRestart = next.PendingRestart
+	if !reflect.DeepEqual(old, next) {
 		return nil // the change is not about the request
 	}
 	if next.PendingRestart != "" {
@@ -50,7 +51,8 @@ func (t *tx) requestRestart(i model.Instance) error {
 	l := cmp.Or(find[model.Leadership](t, leadershipsTable, i.Cluster), &model.Leadership{})
 	joined := t.changeOperations(i.Cluster, model.OpRestart, func(op model.Operation) (model.Operation, bool) {
 		later := op.Scheduled() && l.Scheduled != nil
-		if op.Wait = nil; op.Target != i.Name {
+		op.Wait = nil
+		if op.Target != i.Name {
 			op.Target = ""
 		}
 		return op, !later
@@ -80,7 +82,8 @@ func (t *tx) recordLeadership(old, next *model.Leadership, events []model.Event)
 		}
 		if !t.changeOperations(next.Cluster, planned.Kind, func(op model.Operation) (model.Operation, bool) {
 			moved := op.Scheduled()
-			op.Target, op.Wait = planned.Target, planned.Wait
+			op.Target = planned.Target
+			op.Wait = planned.Wait
 			return op, moved
 		}) {
 			_ = t.startOperation(planned) // if another operation excludes it now, that may be over by then

@@ -49,7 +49,9 @@ func (t *tx) reservedPorts(c *model.Cluster) (own model.Reservation, others map[
 		if r.IsFor(c) {
 			own = *r
 		} else if t.at.Before(r.Until) {
-			others[r.Port], others[r.PoolerPort], others[r.ReplicaPoolerPort] = true, true, true
+			others[r.Port] = true
+			others[r.PoolerPort] = true
+			others[r.ReplicaPoolerPort] = true
 		}
 	}
 	return own, others

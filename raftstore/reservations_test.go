@@ -20,7 +20,8 @@ func TestReservedPortsGoToTheirClusters(t *testing.T) {
 		m.must(ReserveAddresses{r})
 	}
 	shop := putCluster("shop")
-	shop.Cluster.Team, shop.Cluster.Spec.Pooler = "", model.Pooler{Primary: true, Replica: true}
+	shop.Cluster.Team = ""
+	shop.Cluster.Spec.Pooler = model.Pooler{Primary: true, Replica: true}
 	m.must(putCluster("stranger"))
 	m.must(putCluster("taken"))
 	m.must(shop)

@@ -81,7 +81,8 @@ func (s *Store) RestoreSnapshot(ctx context.Context, r io.Reader) error {
 	if err := cmp.Or(err, invalid); err != nil {
 		return err
 	}
-	id, seq := rand.Text(), 0
+	id := rand.Text()
+	seq := 0
 	if _, err := s.Apply(ctx, restoreBegin{id}); err != nil {
 		return err
 	}
@@ -197,29 +198,36 @@ func (t *tx) restoreRow(c change, savedIndex uint64) {
 	case *Certificate:
 		known := find[Certificate](t, certificatesTable, row.Fingerprint)
 		if known != nil {
-			row.Since, row.Revoked, row.Issued = known.Since, row.Revoked || known.Revoked, row.Issued || known.Issued
+			row.Since = known.Since
+			row.Revoked = row.Revoked || known.Revoked
+			row.Issued = row.Issued || known.Issued
 		}
 		row.Since = min(row.Since, t.index) // the index may be that of another Raft group
 		t.touch(CertificatesTopic)
 	case *model.Cluster:
 		row.Revision = t.index
 		if row.Deleted != nil { // restart retention: the cluster may have been undeleted since the snapshot
-			row.Deleted.At, row.Deleted.Kept = t.at, 0
+			row.Deleted.At = t.at
+			row.Deleted.Kept = 0
 		}
 		row.Restore = nil // it has since been carried out or canceled
 		row.Upgrade = afterStoreRestore(row, t.index)
 		row.Migration = migrationAfterStoreRestore(row.Migration, t.index)
 		for _, b := range []*model.BackupState{row.Backups, row.SecondBackups} {
 			if b != nil { // the indexes may be those of another Raft group
-				b.Revision, b.Flushed, b.FlushWanted = t.index, 0, min(b.FlushWanted, t.index)
+				b.Revision = t.index
+				b.Flushed = 0
+				b.FlushWanted = min(b.FlushWanted, t.index)
 			}
 		}
 		for i := range row.Replaced {
 			l := &row.Replaced[i].Leadership
-			l.Phase, l.CatchUp = model.Unknown, nil
+			l.Phase = model.Unknown
+			l.CatchUp = nil
 		}
 	case *model.Leadership:
-		row.Revision, row.CatchUp = t.index, nil
+		row.Revision = t.index
+		row.CatchUp = nil
 		if row.Phase != model.Following { // there is no primary to confirm; a later promotion shows in the reports
 			row.Phase = model.Unknown
 		}
@@ -229,12 +237,18 @@ func (t *tx) restoreRow(c change, savedIndex uint64) {
 		if row.Failure == "" {
 			return
 		}
-		row.Revision, row.Running, row.Now = t.index, false, false
+		row.Revision = t.index
+		row.Running = false
+		row.Now = false
 	case *model.Operation:
-		row.Revision, row.Index = t.index, min(row.Index, t.index)
+		row.Revision = t.index
+		row.Index = min(row.Index, t.index)
 		if row.Active() && (row.Kind == model.OpRestore || row.Kind == model.OpUpgrade || row.Kind == model.OpRestoreObject) {
 			*row = row.Fail(model.Errorf(model.CodeConflict, "the store was restored from a snapshot"))
-			row.Finished, row.Step, row.Progress, row.Wait = t.at, "", model.Progress{}, nil
+			row.Finished = t.at
+			row.Step = ""
+			row.Progress = model.Progress{}
+			row.Wait = nil
 		}
 	case *model.SeriesEntry:
 		row.Revision = t.index
@@ -248,12 +262,14 @@ func (t *tx) restoreRow(c change, savedIndex uint64) {
 		row.Revision = t.index
 	case *Webhook:
 		if savedIndex >= t.index { // the saved events get this index, and are not sent again
-			row.Cursor, row.Tried = t.index, t.index
+			row.Cursor = t.index
+			row.Tried = t.index
 		}
 	case *model.Event:
 		if savedIndex >= t.index { // saved by another Raft group, whose indexes do not apply
 			t.seq++
-			row.Index, row.Seq = t.index, t.seq
+			row.Index = t.index
+			row.Seq = t.seq
 		}
 	}
 	t.put(c.table, c.after)

@@ -21,7 +21,8 @@ func (c RollBackParameters) allowedFor(state *State, host string) bool {
 
 func (c RollBackParameters) cluster(state *State) model.Cluster {
 	next, _ := state.Cluster(c.Cluster)
-	next.Spec.Parameters, next.Rollback = c.Parameters, &model.Rollback{}
+	next.Spec.Parameters = c.Parameters
+	next.Rollback = &model.Rollback{}
 	return next
 }
 
@@ -35,7 +36,8 @@ func (c RollBackParameters) apply(t *tx) error {
 		return nil
 	}
 	next := *old
-	next.Revision, next.Spec.Parameters = t.index, c.Parameters
+	next.Revision = t.index
+	next.Spec.Parameters = c.Parameters
 	next.Rollback = &model.Rollback{Parameters: changed, Instance: c.Instance, Reason: c.Reason}
 	t.putCluster(&next)
 	return RecordEvents{[]model.Event{{

@@ -22,7 +22,8 @@ func rolloutKey(cluster string, work model.Work) string { return cluster + "\x00
 
 // Maintenance returns the settings for planned work, and all rollouts.
 func (s *State) Maintenance() model.Maintenance {
-	m, enabled := model.Maintenance{Workers: DefaultWorkers}, true
+	m := model.Maintenance{Workers: DefaultWorkers}
+	enabled := true
 	read := func(key string, into any) {
 		if value := s.SettingValue(key); value != "" {
 			_ = json.Unmarshal([]byte(value), into) // validated by the API; null keeps the default
@@ -113,7 +114,9 @@ func (c EndRollout) apply(t *tx) error {
 		return nil
 	}
 	next := *old
-	next.Running, next.Now, next.Failure = false, false, c.Failure
+	next.Running = false
+	next.Now = false
+	next.Failure = c.Failure
 	t.putRollout(*old, next)
 	return nil
 }

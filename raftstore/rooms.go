@@ -26,7 +26,8 @@ var reservingIndex = index[model.Cluster]{"reserving", func(c *model.Cluster) st
 
 // Rooms returns the room of each host, by name, as it will be once the pending clusters have been stored.
 func (s *State) Rooms(pending ...model.Cluster) map[string]placement.Room {
-	l, rooms := newLedger(s.txn, s.byHost, pending), map[string]placement.Room{}
+	l := newLedger(s.txn, s.byHost, pending)
+	rooms := map[string]placement.Room{}
 	for h := range rows[model.Host](s.txn, hostsTable, "id_prefix", "") {
 		rooms[h.Name] = l.room(h)
 	}
@@ -112,7 +113,8 @@ func reportingHost(txn *memdb.Txn, name string) *model.Host {
 // checkGrowth refuses next if it reserves more than the stored cluster does, and more than a host has left. A cluster
 // on an overcommitted host can therefore still make other changes.
 func (l ledger) checkGrowth(next *model.Cluster) error {
-	old, short := get[model.Cluster](l.txn, clustersTable, next.Name), placement.Shortages{}
+	old := get[model.Cluster](l.txn, clustersTable, next.Name)
+	short := placement.Shortages{}
 	for _, host := range next.Reserved {
 		h := reportingHost(l.txn, host)
 		if h == nil {
@@ -138,7 +140,8 @@ func (l ledger) checkGrowth(next *model.Cluster) error {
 
 // withPool returns i with the pool that it has under c.
 func withPool(i *model.Instance, c *model.Cluster) *model.Instance {
-	pinned, pool := *i, c.Spec.Pool
+	pinned := *i
+	pool := c.Spec.Pool
 	if pinned.Pool == nil {
 		pinned.Pool = &pool
 	}
@@ -167,7 +170,8 @@ func stillReserved(t *tx, c *model.Cluster) []string {
 	if len(c.Reserved) == 0 {
 		return nil
 	}
-	hosts, missing := slices.Clone(c.Reserved), c.Spec.Instances
+	hosts := slices.Clone(c.Reserved)
+	missing := c.Spec.Instances
 	for i := range rows[model.Instance](t.txn, instancesTable, "id_prefix", c.Name+"\x00") {
 		hosts = slices.DeleteFunc(hosts, func(host string) bool { return host == i.Host })
 		if i.Desired != model.DesiredRemoved {

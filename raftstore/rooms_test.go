@@ -12,7 +12,8 @@ const gib = 1 << 30
 
 // newSizedFSM returns a state with the hosts db1 and db2. Each has 8 GiB of memory and two pools of 100 GiB.
 func newSizedFSM(t *testing.T) *testFSM {
-	m, space := newTestFSM(t), model.PoolSpace{Total: 100 * gib, Free: 100 * gib}
+	m := newTestFSM(t)
+	space := model.PoolSpace{Total: 100 * gib, Free: 100 * gib}
 	for _, name := range []string{"db1", "db2"} {
 		m.must(PutHost{Host: model.Host{Name: name, Level: Level, Pools: []string{"big"}, Capacity: &model.Capacity{
 			CPU: 4000, Memory: 8 * gib, Pools: map[string]model.PoolSpace{"": space, "big": space},
@@ -34,7 +35,8 @@ func placeOn(instance, host string) SetInstances {
 func TestRoomIsTakenOnce(t *testing.T) {
 	const memory = "spec.resources.requests.memory"
 	m := newSizedFSM(t)
-	shop, blog := sizedCluster("shop", 5, "db1"), sizedCluster("blog", 5, "db1")
+	shop := sizedCluster("shop", 5, "db1")
+	blog := sizedCluster("blog", 5, "db1")
 	if err := m.state().CheckRoom(&blog.Cluster); err != nil {
 		t.Fatal(err)
 	}

@@ -190,10 +190,12 @@ func (s *State) Outdated() (all [][]byte) {
 	if s.SecretKeyID() == "" {
 		return nil
 	}
-	mark, seen := []byte("\n-> "+keyStanza+" "+s.SecretKeyID()+"\n"), map[string]bool{}
+	mark := []byte("\n-> " + keyStanza + " " + s.SecretKeyID() + "\n")
+	seen := map[string]bool{}
 	s.mapCiphertexts(func(cipher []byte) []byte {
 		if !bytes.Contains(cipher, mark) && !seen[string(cipher)] {
-			all, seen[string(cipher)] = append(all, cipher), true
+			all = append(all, cipher)
+			seen[string(cipher)] = true
 		}
 		return cipher
 	}, nil)

@@ -17,7 +17,10 @@ func TestReencrypt(t *testing.T) {
 		must(t, err)
 		return SecretKeys{key}
 	}
-	m, s, old, next := newTestFSM(t), &Store{}, newKey(), newKey()
+	m := newTestFSM(t)
+	s := &Store{}
+	old := newKey()
+	next := newKey()
 	seal := func(plain string) []byte {
 		cipher, err := s.Encrypt([]byte(plain))
 		must(t, err)

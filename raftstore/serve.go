@@ -17,7 +17,8 @@ import (
 
 // serveForward handles a connection of the forward protocol.
 func (s *Store) serveForward(conn net.Conn) {
-	f, done := newFramer(conn), make(chan struct{})
+	f := newFramer(conn)
+	done := make(chan struct{})
 	var wg sync.WaitGroup
 	wg.Go(func() { f.run(done) })
 	defer wg.Wait()
@@ -247,7 +248,8 @@ func (s *Store) Linearize(ctx context.Context) error {
 	defer cancel()
 	var index uint64
 	err := s.withLeader(ctx, func(leader string) (err error) {
-		if index, err = s.callLeader(ctx, leader, opRead, nil); errors.Is(err, ErrOutcomeUnknown) {
+		index, err = s.callLeader(ctx, leader, opRead, nil)
+		if errors.Is(err, ErrOutcomeUnknown) {
 			return errNotLeader // reads are safe to retry
 		}
 		return err

@@ -48,7 +48,8 @@ func (c PutSetting) pack(to []byte) []byte {
 }
 
 func (c *PutSetting) unpack(r *wireReader) {
-	c.Key, c.Value = string(r.bytes()), string(r.bytes())
+	c.Key = string(r.bytes())
+	c.Value = string(r.bytes())
 	if len(r.data) > 0 {
 		expect := r.uvarint()
 		c.Expect = &expect

@@ -15,9 +15,11 @@ func TestStandbyClustersSharePasswords(t *testing.T) {
 	standbys := map[string]model.Cluster{}
 	for name, team := range map[string]string{"follows": "", "own": "", "promoted": "", "foreign": "others"} {
 		put := putCluster(name)
-		put.Cluster.Team, put.Cluster.Spec.Standby.Cluster = team, "main"
+		put.Cluster.Team = team
+		put.Cluster.Spec.Standby.Cluster = "main"
 		put.Cluster.Origin = &model.Origin{Passwords: "main"}
-		if put.Secrets = m.state().SharedPasswords(&put.Cluster); (len(put.Secrets) == 1) != (team == "") {
+		put.Secrets = m.state().SharedPasswords(&put.Cluster)
+		if (len(put.Secrets) == 1) != (team == "") {
 			t.Errorf("%s starts with %v", name, put.Secrets)
 		}
 		m.must(put)
@@ -34,7 +36,9 @@ func TestStandbyClustersSharePasswords(t *testing.T) {
 				name, got.Ciphertext, want, leaked, same)
 		}
 	}
-	follows, before, after := standbys["follows"], model.Leadership{SystemID: "1"}, model.Leadership{SystemID: "2"}
+	follows := standbys["follows"]
+	before := model.Leadership{SystemID: "1"}
+	after := model.Leadership{SystemID: "2"}
 	if source := (&model.Cluster{Name: "main"}); sharesPasswords(&follows, source, &before, &after) ||
 		sharesPasswords(&follows, source, &before, nil) || !sharesPasswords(&follows, source, &before, &before) {
 		t.Error("only a source with the same system identifier may pass its passwords on")

@@ -48,13 +48,16 @@ func (c UpdateSlot) apply(t *tx) error {
 	if err != nil {
 		return err
 	}
-	next, slot := *old, c.Slot
+	next := *old
+	slot := c.Slot
 	known, exists := old.LogicalSlot(slot.Name)
 	next.LogicalSlots = slices.DeleteFunc(slices.Clone(old.LogicalSlots), func(s model.LogicalSlot) bool {
 		return s.Name == slot.Name
 	})
-	slot.Slot, slot.Resumed = cmp.Or(slot.Slot, known.Slot), cmp.Or(slot.Resumed, known.Resumed)
-	if slot.Unchecked = cmp.Or(known.Unchecked, slot.Unchecked); c.Checked == slot.Resumed {
+	slot.Slot = cmp.Or(slot.Slot, known.Slot)
+	slot.Resumed = cmp.Or(slot.Resumed, known.Resumed)
+	slot.Unchecked = cmp.Or(known.Unchecked, slot.Unchecked)
+	if c.Checked == slot.Resumed {
 		slot.Unchecked = 0
 	}
 	if known.Gap != model.GapLost {
@@ -83,7 +86,8 @@ func (c UpdateSlot) apply(t *tx) error {
 // keepSlots gives next the records of old. A new cluster that is restored under its own name, as after a total loss,
 // has consumers that are ahead of it, so its declared logical slots begin as lost.
 func keepSlots(old, next *model.Cluster) {
-	if next.LogicalSlots = old.LogicalSlots; old.Revision != 0 || next.Spec.Clone.Cluster != next.Name {
+	next.LogicalSlots = old.LogicalSlots
+	if old.Revision != 0 || next.Spec.Clone.Cluster != next.Name {
 		return
 	}
 	for _, name := range slices.Sorted(maps.Keys(next.Spec.Slots)) {

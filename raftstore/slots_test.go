@@ -10,7 +10,8 @@ func TestGapOfSlotStaysUntilItIsForgotten(t *testing.T) {
 	m := newTestFSM(t)
 	feed := model.LogicalSlot{Name: "feed", Slot: model.Slot{Database: "shop", Plugin: "pgoutput"}}
 	update := func(s model.LogicalSlot) UpdateSlot { return UpdateSlot{Cluster: "shop", Slot: s} }
-	lost, found := update(model.LogicalSlot{Name: "feed", Gap: model.GapLost}), update(feed)
+	lost := update(model.LogicalSlot{Name: "feed", Gap: model.GapLost})
+	found := update(feed)
 	found.Found = true
 	m.must(putCluster("shop"), update(feed), lost, update(model.LogicalSlot{Name: "feed", Gap: "first"}), lost, found,
 		update(model.LogicalSlot{Name: "unknown", Gap: "ignored"}), update(feed), putCluster("shop"))
@@ -34,7 +35,8 @@ func TestSlotStaysUncheckedSinceTheFirstFailover(t *testing.T) {
 	m.must(putCluster("shop"))
 	for _, at := range failovers {
 		s := feed
-		s.Resumed, s.Unchecked = at, at.LSN
+		s.Resumed = at
+		s.Unchecked = at.LSN
 		m.must(UpdateSlot{Cluster: "shop", Slot: s})
 	}
 	for i, want := range []model.LSN{100, 0} {

@@ -50,7 +50,8 @@ func writeSnapshot(w io.Writer, s *State, include []*table) error {
 		return err
 	}
 	fmt.Fprintf(out, "%s%s\n", snapshotFormat, header) // a bufio.Writer keeps its first error
-	count, head := uint64(0), []byte(nil)
+	count := uint64(0)
+	head := []byte(nil)
 	for _, tb := range include {
 		found, err := s.txn.Get(tb.name, "id_prefix", "")
 		if err != nil {
@@ -171,7 +172,8 @@ func readRows(r *crcReader, unmarshal unmarshalFunc, each func(*table, any) erro
 	for more := true; more; {
 		batch := &rowBatch{done: make(chan struct{})}
 		for more && len(batch.tables) < rowBatchSize {
-			if more, err = batch.read(r); err != nil {
+			more, err = batch.read(r)
+			if err != nil {
 				return 0, err
 			}
 		}
@@ -198,7 +200,8 @@ func (batch *rowBatch) read(r *crcReader) (bool, error) {
 		return false, err
 	}
 	raw, err := readRow(r, tb)
-	batch.tables, batch.raw = append(batch.tables, tb), append(batch.raw, raw)
+	batch.tables = append(batch.tables, tb)
+	batch.raw = append(batch.raw, raw)
 	return true, err
 }
 
@@ -244,7 +247,8 @@ func readTrailer(r *crcReader, count uint64) error {
 	if err != nil {
 		return corruptSnapshotError(err)
 	}
-	have, want := r.sum, make([]byte, 4)
+	have := r.sum
+	want := make([]byte, 4)
 	if _, err := io.ReadFull(r, want); err != nil {
 		return corruptSnapshotError(err)
 	}

@@ -8,7 +8,8 @@ import (
 
 func TestSourceOfCluster(t *testing.T) {
 	m := newTestFSM(t)
-	git, kube := model.GitSource("infra"), model.KubernetesSource("prod", "default", "shop")
+	git := model.GitSource("infra")
+	kube := model.KubernetesSource("prod", "default", "shop")
 	put := func(source model.Source, takeOver bool) PutCluster {
 		return PutCluster{Cluster: model.Cluster{Name: "shop", Source: source}, TakeOver: takeOver}
 	}

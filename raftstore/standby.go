@@ -23,7 +23,9 @@ func (c CutOver) apply(t *tx) error {
 		return err
 	}
 	next := *old
-	next.Revision, next.Spec.Standby, next.Cutover = t.index, model.Standby{}, &c.Cutover
+	next.Revision = t.index
+	next.Spec.Standby = model.Standby{}
+	next.Cutover = &c.Cutover
 	t.putCluster(&next)
 	return t.recordDeclared(old, &next)
 }

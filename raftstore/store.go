@@ -218,7 +218,8 @@ func (s *Store) trackLeadership() {
 			if !isLeader {
 				continue
 			}
-			term, barrier := s.raft.CurrentTerm(), s.raft.Barrier(0)
+			term := s.raft.CurrentTerm()
+			barrier := s.raft.Barrier(0)
 			if s.awaitBarrier(barrier) != nil {
 				continue
 			}
@@ -234,8 +235,10 @@ func (s *Store) trackLeadership() {
 // into the followers' timeout and the leader lease. The lease does not grow with latency, so a leader with
 // distant followers uses the configured value instead.
 func (s *Store) adjustTimeouts(isLeader bool) {
-	config, follower := s.raft.ReloadableConfig(), s.followerTimeouts()
-	config.HeartbeatTimeout, config.ElectionTimeout = follower.heartbeat, follower.election
+	config := s.raft.ReloadableConfig()
+	follower := s.followerTimeouts()
+	config.HeartbeatTimeout = follower.heartbeat
+	config.ElectionTimeout = follower.election
 	if isLeader {
 		config.HeartbeatTimeout = 2 * s.timeouts.heartbeat
 		if follower.heartbeat > s.timeouts.heartbeat {

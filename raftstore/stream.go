@@ -80,15 +80,18 @@ func (s *Store) serveStream(conn net.Conn) {
 	})
 	w := &streamWriter{conn, bufio.NewWriterSize(conn, 64<<10)}
 	if have > s.State().index {
-		if have, err = s.resumeIndex(have); err != nil {
+		have, err = s.resumeIndex(have)
+		if err != nil {
 			return // the agent will try another server
 		}
 	}
 	ticker := time.NewTicker(ageInterval)
 	defer ticker.Stop()
 	for sendAge := true; ; {
-		state, age := s.State(), s.Age()
-		if have, err = s.sendSince(w, state, have); err != nil {
+		state := s.State()
+		age := s.Age()
+		have, err = s.sendSince(w, state, have)
+		if err != nil {
 			return
 		}
 		if sendAge && have <= state.index {
@@ -156,9 +159,11 @@ func (d *delta) encoded() []byte {
 	d.encode.Do(func() {
 		d.bytes = binary.AppendUvarint(nil, d.index)
 		for _, c := range d.changes {
-			row, isPut := c.after, byte(1)
+			row := c.after
+			isPut := byte(1)
 			if row == nil {
-				row, isPut = c.before, 0
+				row = c.before
+				isPut = 0
 			}
 			if slices.Contains(serverOnlyTables, c.table) {
 				continue
@@ -176,7 +181,9 @@ func (f *fsm) applyDelta(payload []byte) error {
 	index := r.uvarint()
 	var changes []change
 	for r.err == nil && len(r.data) > 0 {
-		tag, isPut, data := r.byte(), r.byte(), r.bytes()
+		tag := r.byte()
+		isPut := r.byte()
+		data := r.bytes()
 		tb, err := tableOf(tag)
 		if err != nil || r.err != nil {
 			return errors.Join(err, r.err)

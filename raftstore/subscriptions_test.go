@@ -17,12 +17,14 @@ func TestLossyFailoverLeavesGapInSubscriptions(t *testing.T) {
 		{model.Lease, "b has the most WAL", true},
 		{model.Lease, "b" + model.ReasonCleanShutdown, false},
 	} {
-		m, put := newTestFSM(t), declare(16, "1MB")
+		m := newTestFSM(t)
+		put := declare(16, "1MB")
 		put.Cluster.Spec.Subscriptions = map[string]model.Subscription{"feed": {}}
 		m.must(put, SetLeadership{Next: model.Leadership{Cluster: "shop", Mode: c.mode, Epoch: 1, Phase: model.Recruiting}})
 		l, _ := m.state().Leadership("shop")
 		next := l
-		next.Phase, next.Primary = model.Promoting, "bbbbbbbb"
+		next.Phase = model.Promoting
+		next.Primary = "bbbbbbbb"
 		next.History = []model.TimelineRecord{
 			{Timeline: 2, Parent: 1, Epoch: 1, Primary: next.Primary, State: model.TimelineAllocated, Reason: c.reason},
 		}

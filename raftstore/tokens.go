@@ -80,7 +80,8 @@ func (c RevokeToken) apply(t *tx) error {
 	t.drop(tokensTable, old)
 	kept := 0
 	for revoked := range rows[model.Token](t.txn, revokedTokensTable, "id_prefix", "") {
-		if kept++; kept >= maxTokens || revoked.Expires.Before(t.at) {
+		kept++
+		if kept >= maxTokens || revoked.Expires.Before(t.at) {
 			t.drop(revokedTokensTable, revoked)
 		}
 	}

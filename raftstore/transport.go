@@ -145,7 +145,8 @@ func newTransport(l net.Listener, advertise string, d *dialer, handlers map[byte
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	if d.tls != nil {
 		t.tls = d.tls.Clone()
-		t.tls.MinVersion, t.tls.ClientAuth = tls.VersionTLS13, tls.RequireAndVerifyClientCert
+		t.tls.MinVersion = tls.VersionTLS13
+		t.tls.ClientAuth = tls.RequireAndVerifyClientCert
 		if d.verify != nil {
 			t.tls.ClientAuth = tls.RequireAnyClientCert
 			t.tls.VerifyConnection = func(state tls.ConnectionState) error { return d.verify("", state) }

@@ -143,7 +143,8 @@ func (t *tx) trim(tb *table, n int, index, key string) {
 	}
 	for row := range scan[any](t.txn, tb, index, key) {
 		t.drop(tb, row)
-		if n--; n == 0 {
+		n--
+		if n == 0 {
 			return
 		}
 	}
@@ -282,7 +283,8 @@ func (d *derived) indexInstance(row any, present bool) {
 		return
 	}
 	if d.shared {
-		d.byHost, d.shared = maps.Clone(d.byHost), false
+		d.byHost = maps.Clone(d.byHost)
+		d.shared = false
 	}
 	all := d.byHost[i.Host]
 	at, found := slices.BinarySearchFunc(all, i, func(a, b *model.Instance) int {
@@ -295,7 +297,8 @@ func (d *derived) indexInstance(row any, present bool) {
 	if found {
 		at++
 	}
-	if next = append(next, all[at:]...); len(next) == 0 {
+	next = append(next, all[at:]...)
+	if len(next) == 0 {
 		delete(d.byHost, i.Host)
 	} else {
 		d.byHost[i.Host] = next
@@ -324,7 +327,8 @@ func tally[K comparable](counts *map[K]int, key K, n int) {
 	if *counts == nil {
 		*counts = map[K]int{}
 	}
-	if (*counts)[key] += n; (*counts)[key] == 0 {
+	(*counts)[key] += n
+	if (*counts)[key] == 0 {
 		delete(*counts, key)
 	}
 }

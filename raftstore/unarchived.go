@@ -41,7 +41,8 @@ func (c SetUnarchived) apply(t *tx) error {
 	if err != nil {
 		return err
 	}
-	next, added := *old, c.WAL
+	next := *old
+	added := c.WAL
 	next.Unarchived = slices.DeleteFunc(slices.Clone(old.Unarchived), func(w model.UnarchivedWAL) bool {
 		return w.Host == c.Host && w.Instance == c.Instance
 	})
@@ -51,7 +52,8 @@ func (c SetUnarchived) apply(t *tx) error {
 			room--
 		}
 	}
-	if next.Unarchived = append(next.Unarchived, added[:min(len(added), room)]...); len(next.Unarchived) == 0 {
+	next.Unarchived = append(next.Unarchived, added[:min(len(added), room)]...)
+	if len(next.Unarchived) == 0 {
 		next.Unarchived = nil
 	}
 	t.put(clustersTable, &next)
@@ -72,7 +74,8 @@ func (t *tx) forgetUnarchived(host string, discard bool) error {
 				WithHint("run the daemon on %s until pgctl status %s no longer shows it, or use --discard-wal", host, c.Name)
 		}
 		next := *c
-		if next.Unarchived = slices.DeleteFunc(slices.Clone(c.Unarchived), onHost); len(next.Unarchived) == 0 {
+		next.Unarchived = slices.DeleteFunc(slices.Clone(c.Unarchived), onHost)
+		if len(next.Unarchived) == 0 {
 			next.Unarchived = nil
 		}
 		t.put(clustersTable, &next)

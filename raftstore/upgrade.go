@@ -11,7 +11,8 @@ import (
 // keepUpgrade carries over the upgrade of a cluster whose spec changes. If next proposes one, its version and
 // parameters move there, and the spec keeps those of the data. If it does not, a pending upgrade is withdrawn.
 func keepUpgrade(t *tx, old, next *model.Cluster) (err error) {
-	proposed, u := next.Upgrade != nil && old.Revision != 0, old.Upgrade
+	proposed := next.Upgrade != nil && old.Revision != 0
+	u := old.Upgrade
 	switch next.Upgrade = u; {
 	case u.Exclusive(), proposed && u.In(model.UpgradeAnalyzing, model.UpgradeFinishing):
 		return errUpgrading(old)
@@ -59,7 +60,8 @@ func endRollout(t *tx, cluster string, u *model.Upgrade) error {
 	end := EndRollout{Cluster: cluster, Work: model.WorkUpgrade}
 	if r := find[model.Rollout](t, rolloutsTable, rolloutKey(cluster, end.Work)); r != nil && u != nil &&
 		!u.In(model.UpgradeCompleted) {
-		if end.Failure = r.Failure; r.Running {
+		end.Failure = r.Failure
+		if r.Running {
 			end.Failure = u.Error
 		}
 	}
@@ -97,14 +99,16 @@ func (c SetUpgrade) apply(t *tx) error {
 	if err != nil {
 		return err
 	}
-	l, u := find[model.Leadership](t, leadershipsTable, c.Cluster), c.Upgrade
+	l := find[model.Leadership](t, leadershipsTable, c.Cluster)
+	u := c.Upgrade
 	if l == nil {
 		l = &model.Leadership{}
 	}
 	if old.Upgrade == nil || old.Upgrade.Revision != u.Revision || !c.follows(old, l) {
 		return model.Errorf(model.CodeConflict, "the upgrade of %s was modified concurrently", c.Cluster)
 	}
-	next, entered := *old, u.Phase != old.Upgrade.Phase
+	next := *old
+	entered := u.Phase != old.Upgrade.Phase
 	next.Upgrade, u.Revision, u.Step = &u, t.index, old.Upgrade.Step
 	if !entered && u.Instance == old.Upgrade.Instance && u.Epoch == old.Upgrade.Epoch {
 		t.put(clustersTable, &next) // findings alone wake nothing
@@ -125,7 +129,8 @@ func (c SetUpgrade) apply(t *tx) error {
 		u.Stopped = t.at
 		for _, i := range t.instancesOf(c.Cluster) {
 			if i.Name == u.Instance {
-				i.Desired, i.Revision = model.DesiredStopped, t.index
+				i.Desired = model.DesiredStopped
+				i.Revision = t.index
 				t.put(instancesTable, &i)
 			}
 		}
@@ -170,7 +175,8 @@ func (c SetUpgrade) convert(t *tx, next *model.Cluster, l *model.Leadership) (er
 	current := next.Generation(l.AfterCleanStop(c.Complete), t.instancesOf(c.Cluster))
 	current.Until = t.at
 	incoming := model.Generation{Version: u.To, Parameters: u.Parameters, Tuned: u.Tuned}
-	if incoming.Instances, err = (ReplaceData{Incarnations: c.Incarnations}).renew(current.Instances); err != nil {
+	incoming.Instances, err = (ReplaceData{Incarnations: c.Incarnations}).renew(current.Instances)
+	if err != nil {
 		return err
 	}
 	if u.Link && len(c.Complete) == 0 {
@@ -179,7 +185,9 @@ func (c SetUpgrade) convert(t *tx, next *model.Cluster, l *model.Leadership) (er
 	t.endSeries(next, model.EndedByUpgrade)
 	switchVersion(next, &current, incoming)
 	next.Replaced = appendGeneration(next.Replaced, current)
-	next.Revision, next.Origin, next.Rollback = t.index, nil, nil
+	next.Revision = t.index
+	next.Origin = nil
+	next.Rollback = nil
 	next.SetBackupState(model.BackupState{Revision: t.index})
 	next.SetBackupState(model.BackupState{Revision: t.index, Second: true})
 	primary := c.Incarnations[u.Instance]
@@ -199,12 +207,16 @@ func (c SetUpgrade) convert(t *tx, next *model.Cluster, l *model.Leadership) (er
 // switchVersion gives c the version and parameters of the incoming data. The outgoing data, and all that was replaced
 // earlier, then record theirs.
 func switchVersion(c *model.Cluster, outgoing *model.Generation, incoming model.Generation) {
-	outgoing.Version, outgoing.Parameters, outgoing.Tuned = c.Spec.Version, c.Spec.Parameters, c.Tuned
+	outgoing.Version = c.Spec.Version
+	outgoing.Parameters = c.Spec.Parameters
+	outgoing.Tuned = c.Tuned
 	c.Replaced = slices.Clone(c.Replaced)
 	for n, g := range c.Replaced {
 		c.Replaced[n].Version = c.VersionOf(g)
 	}
-	c.Spec.Version, c.Spec.Parameters, c.Tuned = incoming.Version, incoming.Parameters, incoming.Tuned
+	c.Spec.Version = incoming.Version
+	c.Spec.Parameters = incoming.Parameters
+	c.Tuned = incoming.Tuned
 }
 
 // rollBackUpgrade is the part of an undo that returns to data of another version, and reports whether incoming is such.
@@ -219,9 +231,11 @@ func rollBackUpgrade(t *tx, c *model.Cluster, outgoing *model.Generation, incomi
 		Phase: model.UpgradeRollingBack, Revision: t.index, Step: t.index, Error: "an operator rolled it back",
 	}
 	if !outgoing.Leadership.Serving && c.Upgrade != nil {
-		u.Error, u.Report = cmp.Or(c.Upgrade.Error, u.Error), c.Upgrade.Report
+		u.Error = cmp.Or(c.Upgrade.Error, u.Error)
+		u.Report = c.Upgrade.Report
 	}
-	c.Upgrade, c.Rollback = &u, nil
+	c.Upgrade = &u
+	c.Rollback = nil
 	switchVersion(c, outgoing, incoming)
 	return true
 }
@@ -233,11 +247,14 @@ func afterStoreRestore(c *model.Cluster, index uint64) *model.Upgrade {
 		return nil
 	}
 	u := *c.Upgrade
-	u.Revision, u.Step, u.Instance = index, index, ""
+	u.Revision = index
+	u.Step = index
+	u.Instance = ""
 	switch {
 	case !u.Active():
 	case c.UpgradePending():
-		u.Phase, u.Error = model.UpgradeFailed, "the store was restored from a snapshot"
+		u.Phase = model.UpgradeFailed
+		u.Error = "the store was restored from a snapshot"
 	default:
 		u.Phase = model.UpgradeFinishing
 	}
@@ -261,7 +278,8 @@ func (c DiscardData) apply(t *tx) error {
 		return model.Errorf(model.CodeConflict, "the data of %s is being replaced", c.Cluster)
 	}
 	next := *old
-	next.Revision, next.Replaced = t.index, slices.Clone(old.Replaced)
+	next.Revision = t.index
+	next.Replaced = slices.Clone(old.Replaced)
 	for n := range next.Replaced {
 		g := &next.Replaced[n]
 		for _, i := range g.Instances {

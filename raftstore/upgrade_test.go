@@ -9,7 +9,8 @@ import (
 // declare returns the command that applies a manifest of shop, whose data has version 16.
 func declare(version int, workMem string) PutCluster {
 	put := putCluster("shop")
-	put.Cluster.Spec.Version, put.Cluster.Spec.Parameters = version, map[string]string{"work_mem": workMem}
+	put.Cluster.Spec.Version = version
+	put.Cluster.Spec.Parameters = map[string]string{"work_mem": workMem}
 	if version > 16 {
 		put.Cluster.Upgrade = &model.Upgrade{}
 	}
@@ -20,7 +21,8 @@ func advance(m *testFSM, phase model.UpgradePhase) SetUpgrade {
 	c, _ := m.state().Cluster("shop")
 	l, _ := m.state().Leadership("shop")
 	u := *c.Upgrade
-	u.Phase, u.Instance = phase, "shop-0"
+	u.Phase = phase
+	u.Instance = "shop-0"
 	return SetUpgrade{
 		Cluster: "shop", Upgrade: u, Expect: c.Revision, Leadership: ExpectLeadership(l),
 		Incarnations: map[string]model.Incarnation{"shop-0": "bbbbbbbb"},
@@ -67,7 +69,9 @@ func TestUpgrade(t *testing.T) {
 	late := advance(m, model.UpgradeRollingBack)
 	l, _ := m.state().Leadership("shop")
 	next := l
-	next.Phase, next.Serving, next.SystemID = model.Steady, true, "8"
+	next.Phase = model.Steady
+	next.Serving = true
+	next.SystemID = "8"
 	m.must(SetLeadership{Expect: ExpectLeadership(l), Next: next})
 	m.fails(model.CodeConflict, "", late)
 	planned, _ := m.state().Cluster("shop")

@@ -115,7 +115,8 @@ func (c SetVirtualIPs) apply(t *tx) error {
 		}
 	}
 	next := *old
-	next.VirtualIPs, next.VirtualIPError = c.Set, c.Error
+	next.VirtualIPs = c.Set
+	next.VirtualIPError = c.Error
 	t.putCluster(&next)
 	t.useReservation(&next)
 	t.touch(VirtualIPsTopic)

@@ -37,7 +37,8 @@ func (c ReportVolumes) apply(t *tx) error {
 	if err != nil {
 		return err
 	}
-	grown, problems := map[model.VolumeKind]int64{}, map[string]string{}
+	grown := map[model.VolumeKind]int64{}
+	problems := map[string]string{}
 	maps.Copy(grown, old.Volumes.Grown)
 	for _, kind := range model.VolumeKinds {
 		maximum := model.SizeBytes(old.Spec.Volume(kind).AutoGrow.Maximum)

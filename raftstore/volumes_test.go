@@ -40,7 +40,8 @@ func TestReportVolumes(t *testing.T) {
 	m.must(PutSetting{Key: SettingTeamLimits, Value: `{"acme": {"storage": "5Gi"}}`})
 	put.Cluster.Spec.AutoGrow.Maximum = "6Gi"
 	m.fails(model.CodeRefused, "spec.volume.size", put)
-	put.Cluster.Spec.AutoGrow, put.Cluster.Spec.WALVolume = model.AutoGrow{}, model.Volume{Size: "3Gi", Pool: "log"}
+	put.Cluster.Spec.AutoGrow = model.AutoGrow{}
+	put.Cluster.Spec.WALVolume = model.Volume{Size: "3Gi", Pool: "log"}
 	m.fails(model.CodeRefused, "spec.volume.size", put) // the grown size still counts
 }
 

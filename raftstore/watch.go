@@ -89,7 +89,8 @@ func (s *State) watch(topic Topic, set memdb.WatchSet) {
 // it returns the latest state and the context's error.
 func (s *Store) Wait(ctx context.Context, index uint64, topics ...Topic) (*State, error) {
 	for {
-		state, set := s.State(), memdb.NewWatchSet()
+		state := s.State()
+		set := memdb.NewWatchSet()
 		for _, t := range topics {
 			if state.Changed(t) > index {
 				return state, nil

@@ -65,13 +65,19 @@ func (c UpdateWebhook) apply(t *tx) error {
 		return model.Errorf(model.CodeNotFound, "%s has no webhook", c.Owner.Describe())
 	}
 	next := *cmp.Or(find[Webhook](t, webhooksTable, string(c.Owner)), &Webhook{Owner: c.Owner})
-	next.Cursor, next.Backoff = max(next.Cursor, c.Cursor), c.Backoff
+	next.Cursor = max(next.Cursor, c.Cursor)
+	next.Backoff = c.Backoff
 	if c.Tried != 0 {
-		next.Attempted, next.Tried, next.Error = t.at, c.Tried, c.Error
-		if next.Requests++; c.Error == "" {
-			next.Delivered, next.Failures = t.at, 0
+		next.Attempted = t.at
+		next.Tried = c.Tried
+		next.Error = c.Error
+		next.Requests++
+		if c.Error == "" {
+			next.Delivered = t.at
+			next.Failures = 0
 		} else {
-			next.Errors, next.Failures = next.Errors+1, next.Failures+1
+			next.Errors = next.Errors + 1
+			next.Failures = next.Failures + 1
 		}
 	}
 	t.put(webhooksTable, &next)

@@ -92,7 +92,8 @@ func New(config Config) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	if c.token, err = config.readToken(); err != nil {
+	c.token, err = config.readToken()
+	if err != nil {
 		return nil, err
 	}
 	dial := config.Dial
@@ -207,7 +208,8 @@ func (c *Client) change(ctx context.Context, r request) (api.ChangeResult, error
 // call sends r and decodes the JSON response.
 func call[T any](ctx context.Context, c *Client, r request) (out T, err error) {
 	if r.value != nil {
-		if r.body, err = json.Marshal(r.value); err != nil {
+		r.body, err = json.Marshal(r.value)
+		if err != nil {
 			return out, err
 		}
 	}
@@ -229,9 +231,11 @@ func call[T any](ctx context.Context, c *Client, r request) (out T, err error) {
 // do tries each address, starting with the one that responded last. A request that is not idempotent is
 // retried only if it cannot have reached a daemon.
 func (c *Client) do(ctx context.Context, r request) (*http.Response, error) {
-	if r.token = c.token; c.source != nil {
+	r.token = c.token
+	if c.source != nil {
 		var err error
-		if r.token, err = c.source(ctx); err != nil {
+		r.token, err = c.source(ctx)
+		if err != nil {
 			return nil, err
 		}
 	}

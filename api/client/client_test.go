@@ -178,7 +178,8 @@ func TestNonIdempotentRequestIsNotRetried(t *testing.T) {
 func TestWatch(t *testing.T) {
 	w := apitest.New(t)
 	c := dial(t, apitest.Start(t, w.Options()))
-	answer, before := make(chan uint64), w.Store.State().Index()
+	answer := make(chan uint64)
+	before := w.Store.State().Index()
 	go func() {
 		out, _ := c.Cluster(t.Context(), "shop", client.ReadOptions{Index: before, Wait: 30 * time.Second})
 		answer <- out.Index
@@ -277,12 +278,14 @@ func TestBadConfig(t *testing.T) {
 		t.Errorf("wrong CA: %v", err)
 	}
 	bad = good
-	bad.Cert, bad.Key = "", ""
+	bad.Cert = ""
+	bad.Key = ""
 	if _, err := dial(t, bad).Clusters(t.Context(), client.ReadOptions{}); model.CodeOf(err) != model.CodeUnauthorized {
 		t.Errorf("no certificate: %v", err)
 	}
 	other := apitest.Start(t, options)
-	bad.Cert, bad.Key = other.Cert, other.Key
+	bad.Cert = other.Cert
+	bad.Key = other.Key
 	if _, err := dial(t, bad).Clusters(t.Context(), client.ReadOptions{}); model.CodeOf(err) != model.CodeUnauthorized {
 		t.Errorf("client certificate from another CA: %v", err)
 	}

@@ -49,7 +49,8 @@ func (c *Client) AddSeries(ctx context.Context, e model.SeriesEntry) (api.Change
 // StartBackupWork starts a backup, dump, drill or deletion of a backup. It reads the cluster, kind, mode and target
 // of op, and Second.
 func (c *Client) StartBackupWork(ctx context.Context, op model.Operation) (model.Operation, error) {
-	name, id := op.Cluster, op.Target
+	name := op.Cluster
+	id := op.Target
 	r := request{method: http.MethodPost, path: clusterPath(name, "/backups"), query: url.Values{}}
 	if op.Mode != "" {
 		r.query.Set("mode", string(op.Mode))
@@ -63,7 +64,8 @@ func (c *Client) StartBackupWork(ctx context.Context, op model.Operation) (model
 	case model.OpDrill:
 		r.path += "/" + url.PathEscape(id) + "/verify"
 	case model.OpDeleteBackup:
-		r.method, r.path = http.MethodDelete, r.path+"/"+url.PathEscape(id)
+		r.method = http.MethodDelete
+		r.path = r.path + "/" + url.PathEscape(id)
 	}
 	out, err := call[api.OperationResult](ctx, c, r)
 	return out.Operation, err

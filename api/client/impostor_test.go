@@ -18,7 +18,8 @@ import (
 
 // PostgreSQL's certificate is valid for the daemon's address, and a database superuser can read its key.
 func TestRejectsPostgresCertificate(t *testing.T) {
-	now, dir := time.Now(), t.TempDir()
+	now := time.Now()
+	dir := t.TempDir()
 	ca, err := pki.NewCA("test", now)
 	if err != nil {
 		t.Fatal(err)

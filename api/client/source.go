@@ -37,7 +37,8 @@ func ParseSource(dsn string) (source model.Standby, credentials map[string]strin
 		if strings.HasPrefix(a.Host, "/") {
 			return source, nil, invalid("must name a host that pgctl's hosts can reach")
 		}
-		hosts, ports = append(hosts, a.Host), append(ports, strconv.Itoa(a.Port))
+		hosts = append(hosts, a.Host)
+		ports = append(ports, strconv.Itoa(a.Port))
 	}
 	if len(slices.Compact(slices.Clone(ports))) == 1 {
 		ports = ports[:1]
@@ -49,7 +50,8 @@ func ParseSource(dsn string) (source model.Standby, credentials map[string]strin
 		if err != nil {
 			return source, nil, invalid("sslrootcert must name a file: " + err.Error())
 		}
-		if credentials[api.SourceCAKey] = string(ca); mode == "require" { // as in libpq
+		credentials[api.SourceCAKey] = string(ca)
+		if mode == "require" { // as in libpq
 			mode = "verify-ca"
 		}
 	}

@@ -33,7 +33,8 @@ type Addresses struct {
 // Build returns the connection string for a request. The error is a *model.Error: CodeInvalid for a bad request,
 // CodeRefused if the cluster lacks the requested kind of address, and CodeUnavailable if it has no address yet.
 func Build(addresses Addresses, request api.DSNRequest) (api.DSN, error) {
-	request.Driver, request.Database = cmp.Or(request.Driver, api.DriverLibpq), cmp.Or(request.Database, "postgres")
+	request.Driver = cmp.Or(request.Driver, api.DriverLibpq)
+	request.Database = cmp.Or(request.Database, "postgres")
 	if err := validate(request); err != nil {
 		return api.DSN{}, err
 	}
@@ -89,7 +90,8 @@ func WithDefaults(target api.Target, spec model.ClusterSpec) api.Target {
 		}
 	}
 	// The owner of a prepared database is a group, which may have a login role.
-	owner, logins := spec.AllDatabases()[target.Database], spec.RolesWithPasswords()
+	owner := spec.AllDatabases()[target.Database]
+	logins := spec.RolesWithPasswords()
 	if slices.Contains(logins, owner+model.UserSuffix) && !slices.Contains(logins, owner) {
 		owner += model.UserSuffix
 	} else if _, declared := spec.Roles()[owner]; declared && !slices.Contains(logins, owner) {
@@ -176,7 +178,8 @@ func (c connection) uri() string {
 	for i, host := range c.hosts {
 		addresses[i] = net.JoinHostPort(host, c.port)
 	}
-	prefix, parameters := "postgresql://", c.parameters()
+	prefix := "postgresql://"
+	parameters := c.parameters()
 	switch {
 	case c.Driver == api.DriverJDBC:
 		prefix = "jdbc:postgresql://"

@@ -15,7 +15,8 @@ import (
 var hosts = []string{"10.0.0.1", "fd00::2"}
 
 func TestChoiceOfAddress(t *testing.T) {
-	one, two := []string{"10.0.0.200"}, []string{"10.0.0.200", "10.0.1.200"}
+	one := []string{"10.0.0.200"}
+	two := []string{"10.0.0.200", "10.0.1.200"}
 	for _, test := range []struct {
 		vips []string
 		name string

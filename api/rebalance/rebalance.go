@@ -79,7 +79,8 @@ func New(clusters []Cluster) Plan {
 			plan.Skipped = append(plan.Skipped, SkippedCluster{Cluster: r.cluster, Reason: reason})
 			continue
 		}
-		r.at, r.options = r.origin, append(c.targets(), r.origin)
+		r.at = r.origin
+		r.options = append(c.targets(), r.origin)
 		roles = append(roles, r)
 	}
 	before := maps.Clone(load)
@@ -116,7 +117,8 @@ func (c *Cluster) obstacle() string {
 
 // targets returns the standbys that may take over. The hosts of a healthy cluster are not drained.
 func (c *Cluster) targets() (targets []api.InstanceRef) {
-	spec, rule := &c.Cluster.Spec, c.Leadership.Rule
+	spec := &c.Cluster.Spec
+	rule := c.Leadership.Rule
 	for _, i := range c.Instances {
 		tags := spec.Tags[i.Name]
 		promotable := !tags.NoFailover && !tags.AsyncOnly() && i.Desired == model.DesiredRunning && !i.Reinit &&
@@ -154,7 +156,8 @@ func shift(roles []*role, load map[string]int) bool {
 		load[target]++
 		for host := target; host != source; {
 			last := reached[host]
-			host, last.role.at = last.role.at.Host, last.to
+			host = last.role.at.Host
+			last.role.at = last.to
 		}
 		return true
 	}
@@ -170,7 +173,8 @@ type chain struct {
 
 // reachable returns a shortest chain from source to each host that has one, and those hosts in the order found.
 func reachable(source string, byHost map[string][]*role) (map[string]chain, []string) {
-	reached, order := map[string]chain{source: {}}, []string{source}
+	reached := map[string]chain{source: {}}
+	order := []string{source}
 	for next := 0; next < len(order); next++ {
 		for _, r := range byHost[order[next]] {
 			for _, to := range r.options {

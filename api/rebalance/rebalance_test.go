@@ -96,20 +96,23 @@ func lowestCost(layouts []string, load map[rune]int) (cost int) {
 func TestPlanIsAsEvenAsPossible(t *testing.T) {
 	r := rand.New(rand.NewPCG(proptest.Seed(), 2))
 	for range 300 {
-		layouts, load := make([]string, 7), map[string]int{}
+		layouts := make([]string, 7)
+		load := map[string]int{}
 		for n := range layouts {
 			for _, host := range r.Perm(5)[:1+r.IntN(3)] {
 				layouts[n] += "abcde"[host : host+1]
 			}
 			load[layouts[n][:1]]++
 		}
-		plan, cost := rebalance.New(clusters(layouts...)), 0
+		plan := rebalance.New(clusters(layouts...))
+		cost := 0
 		for _, m := range plan.Moves {
 			load[m.From.Host]--
 			load[m.To.Host]++
 		}
 		for _, h := range plan.Hosts {
-			if cost += h.After * h.After; load[h.Name] != h.After {
+			cost += h.After * h.After
+			if load[h.Name] != h.After {
 				t.Fatalf("%v: the moves leave %v, the plan says %v", layouts, load, plan.Hosts)
 			}
 		}

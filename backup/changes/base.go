@@ -102,7 +102,8 @@ func (c *catalogs) loadFile(name string, content []byte) {
 func (s *state) settle(files map[string][]byte, at place, t tuple) {
 	const perFile, committed = 32 * pageSize * 4, 1 // see access/clog.h
 	isOpen := func(xid uint32) bool {
-		log, n := files[fmt.Sprintf("pg_xact/%04X", xid/perFile)], int(xid%perFile)
+		log := files[fmt.Sprintf("pg_xact/%04X", xid/perFile)]
+		n := int(xid % perFile)
 		if n/4 < len(log) && log[n/4]>>(n%4*2)&3 == committed {
 			s.Names.Committed[xid] = true
 		}

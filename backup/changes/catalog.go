@@ -158,7 +158,8 @@ func (c *catalogs) put(at place, t tuple) {
 	if len(t.Row) < leastRowSize[catalog] {
 		return
 	}
-	if c.page(at.File, at.Block)[at.Offset] = t; catalog == pgClass && c.PersistenceAt == 0 {
+	c.page(at.File, at.Block)[at.Offset] = t
+	if catalog == pgClass && c.PersistenceAt == 0 {
 		c.notePersistence(t.Row)
 	}
 }
@@ -169,12 +170,14 @@ func (c *catalogs) putPage(file fileID, block uint32, image []byte) {
 	clear(c.page(file, block))
 	for at := pageHeaderSize; at+4 <= min(u16(image, 12), len(image)); at += 4 {
 		pointer := u32(image, at)
-		start, size := int(pointer&0x7FFF), int(pointer>>17)
+		start := int(pointer & 0x7FFF)
+		size := int(pointer >> 17)
 		if pointer>>15&3 != normal || size < tupleHeaderSize || start+size > len(image) {
 			continue
 		}
 		raw := image[start : start+size]
-		t, mask := tuple{u32(raw, 0), u32(raw, 4), bytes.Clone(raw[min(int(raw[22]), size):])}, u16(raw, 20)
+		t := tuple{u32(raw, 0), u32(raw, 4), bytes.Clone(raw[min(int(raw[22]), size):])}
+		mask := u16(raw, 20)
 		if mask&(xmaxInvalid|xmaxLockOnly) != 0 {
 			t.Xmax = 0
 		}
@@ -211,7 +214,8 @@ func (c *catalogs) row(catalog, database, oid uint32) (found row) {
 	ambiguous := false
 	c.each(catalog, database, func(_ place, t tuple) {
 		if t.Row.oid() == oid && c.isVisible(t) {
-			ambiguous, found = ambiguous || found != nil && found.name() != t.Row.name(), t.Row
+			ambiguous = ambiguous || found != nil && found.name() != t.Row.name()
+			found = t.Row
 		}
 	})
 	if ambiguous {
@@ -240,7 +244,8 @@ func (c *catalogs) table(file fileID) row {
 	var found row
 	c.each(pgClass, file.Database, func(at place, t tuple) {
 		if fits(t) {
-			c.found[file], found = at, t.Row
+			c.found[file] = at
+			found = t.Row
 		}
 	})
 	return found

@@ -29,11 +29,13 @@ type server struct {
 
 func (s server) run(input string, args ...string) string {
 	s.Helper()
-	if args[0] = filepath.Join(s.bin, args[0]); os.Getuid() == 0 {
+	args[0] = filepath.Join(s.bin, args[0])
+	if os.Getuid() == 0 {
 		args = append([]string{"runuser", "-u", "postgres", "--"}, args...)
 	}
 	cmd := exec.Command(args[0], args[1:]...)
-	cmd.Dir, cmd.Stdin = s.dir, strings.NewReader(input)
+	cmd.Dir = s.dir
+	cmd.Stdin = strings.NewReader(input)
 	cmd.Env = append(os.Environ(), "PGHOST="+s.dir, "PGUSER=postgres", "PGCLIENTENCODING=UTF8")
 	out, err := cmd.CombinedOutput()
 	if err != nil {
@@ -77,7 +79,8 @@ func (s server) backUp(name string) *job {
 	store := withLocal{archive.Dir(s.TempDir()), s.dir + "/data/pg_wal"}
 	j.dumper = dumper{archive.WAL{Store: store, History: history, SegmentSize: 1 << 20}, s.bin, s.TempDir()}
 	j.readBackup = func(_ context.Context, _ string, want func(string) bool) (map[string][]byte, error) {
-		root, files := os.DirFS(filepath.Join(s.dir, name)), map[string][]byte{}
+		root := os.DirFS(filepath.Join(s.dir, name))
+		files := map[string][]byte{}
 		return files, fs.WalkDir(root, ".", func(path string, e fs.DirEntry, err error) error {
 			if err == nil && !e.IsDir() && want(path) {
 				files[path], err = fs.ReadFile(root, path)
@@ -91,7 +94,8 @@ func (s server) backUp(name string) *job {
 // list returns all changes so far, oldest first.
 func (s server) list(j *job) (lines []string) {
 	s.Helper()
-	j.Flushed, j.deadline = s.flushed(), math.MaxInt64
+	j.Flushed = s.flushed()
+	j.deadline = math.MaxInt64
 	result := j.collect(s.Context())
 	if result.Unread != 0 || result.Problems != nil {
 		s.Fatalf("%+v", result)
@@ -205,7 +209,8 @@ func TestChangesAreNamed(t *testing.T) {
 			t.Parallel()
 			s := startServer(t, bin)
 			s.sql(beforeBackup)
-			j, want := s.backUp("backup"), []string(nil)
+			j := s.backUp("backup")
+			want := []string(nil)
 			methods := s.sql("select enumvals from pg_settings where name = 'wal_compression'")
 			for _, step := range steps {
 				if m := regexp.MustCompile(`wal_compression = (\w+)`).FindStringSubmatch(step[0]); m != nil &&

@@ -46,7 +46,8 @@ type ending struct {
 
 // end returns the destructive changes of a transaction that has ended, without their ID and time.
 func (s *state) end(e ending) (changes []api.DataChange) {
-	whole, touched := newTransaction(), []uint32(nil)
+	whole := newTransaction()
+	touched := []uint32(nil)
 	for _, xid := range e.xids {
 		t := s.Open[xid]
 		if delete(s.Open, xid); t == nil || !e.committed {
@@ -89,10 +90,13 @@ func (s *state) end(e ending) (changes []api.DataChange) {
 func (s *state) judgeCatalogs(t *transaction, found effects) (changes []api.DataChange) {
 	type object struct{ catalog, database, oid uint32 }
 	objectAt := func(at place, r row) object { return object{s.Names.Catalogs[at.File.Node], at.File.Database, r.oid()} }
-	versions, survives, transient := map[object][]row{}, map[object]bool{}, map[uint32]bool{}
+	versions := map[object][]row{}
+	survives := map[object]bool{}
+	transient := map[uint32]bool{}
 	for at, r := range t.Added {
 		o := objectAt(at, r)
-		versions[o], survives[o] = append(versions[o], r), survives[o] || t.Removed[at] == nil
+		versions[o] = append(versions[o], r)
+		survives[o] = survives[o] || t.Removed[at] == nil
 		if o.catalog == pgClass && transientName.MatchString(r.name()) {
 			transient[r.oid()] = true // which is also its first file node
 		}
@@ -108,7 +112,8 @@ func (s *state) judgeCatalogs(t *transaction, found effects) (changes []api.Data
 			found.add(api.Truncate, o.database, old, 0)
 		case survives[o]:
 		case o.catalog == pgDatabase:
-			changes, gone = append(changes, api.DataChange{Kind: api.DropDatabase, Database: old.name()}), append(gone, o.oid)
+			changes = append(changes, api.DataChange{Kind: api.DropDatabase, Database: old.name()})
+			gone = append(gone, o.oid)
 		case !strings.HasPrefix(old.name(), "pg_"): // which only temporary schemas may be called
 			changes = append(changes, s.inDatabase(api.DataChange{Kind: api.DropSchema, Object: quote(old.name())}, o.database))
 		}
@@ -178,7 +183,8 @@ func (s *state) qualify(database uint32, r row) string {
 }
 
 func (s *state) inDatabase(change api.DataChange, oid uint32) api.DataChange {
-	if change.Database = s.Names.name(pgDatabase, 0, oid); change.Database == "" {
+	change.Database = s.Names.name(pgDatabase, 0, oid)
+	if change.Database == "" {
 		change.Unnamed = fmt.Sprintf("%s in database %d", cmp.Or(change.Unnamed, change.Object), oid)
 	}
 	return change

@@ -39,7 +39,8 @@ type hierarchy struct {
 // describe returns a change for each table, except that one statement on a parent is one change of that parent.
 func (s *state) describe(key effectKey, effects map[uint32]effect) (changes []api.DataChange) {
 	h := hierarchy{s, key, effects, map[uint32][]uint32{}}
-	parents, roots := map[uint32]uint32{}, map[uint32]bool{}
+	parents := map[uint32]uint32{}
+	roots := map[uint32]bool{}
 	s.Names.each(pgInherits, key.database, func(_ place, t tuple) {
 		if t.Row.isFirstParent() && s.Names.isVisible(t) {
 			parents[t.Row.oid()] = t.Row.parent()

@@ -97,7 +97,8 @@ func Run(ctx context.Context, request Request, report func(api.DataChanges)) err
 }
 
 func (j *job) collect(ctx context.Context) api.DataChanges {
-	result, until := api.DataChanges{Changes: []api.DataChange{}}, cmp.Or(j.Until, j.Flushed)
+	result := api.DataChanges{Changes: []api.DataChange{}}
+	until := cmp.Or(j.Until, j.Flushed)
 	if len(j.Backups) > 0 && j.Backups[0].Finished.After(j.Since) {
 		result.Begins = j.Backups[0].Finished
 	}
@@ -114,7 +115,8 @@ func (j *job) collect(ctx context.Context) api.DataChanges {
 			}
 		}
 		result.More = result.More || p.Trimmed || len(result.Changes) > MaxListed
-		if until = b.End; b.Finished.Before(j.Since) || len(result.Changes) > MaxListed {
+		until = b.End
+		if b.Finished.Before(j.Since) || len(result.Changes) > MaxListed {
 			break
 		}
 	}
@@ -127,8 +129,10 @@ func (j *job) open() error {
 	if err != nil {
 		return err
 	}
-	j.dumper, j.readBackup = dumper{bin: j.Bin, dir: "."}, repository.ReadFiles
-	if j.dumper.wal, err = repository.WAL(); err != nil {
+	j.dumper = dumper{bin: j.Bin, dir: "."}
+	j.readBackup = repository.ReadFiles
+	j.dumper.wal, err = repository.WAL()
+	if err != nil {
 		return err
 	}
 	if j.History == nil {
@@ -136,7 +140,8 @@ func (j *job) open() error {
 		return err
 	}
 	archived, err := backup.OpenArchive(j.AccessFile, j.Path)
-	j.dumper.wal.Store, j.dumper.wal.History = withLocal{archived, j.WALDir}, j.History
+	j.dumper.wal.Store = withLocal{archived, j.WALDir}
+	j.dumper.wal.History = j.History
 	return err
 }
 
@@ -171,12 +176,14 @@ type period struct {
 
 // advance loads p from the cache, and reads on up to an LSN until the deadline.
 func (j *job) advance(ctx context.Context, p *period, until model.LSN) error {
-	wal, s := j.dumper.wal, newState()
+	wal := j.dumper.wal
+	s := newState()
 	cached := p.load(fmt.Sprint(cacheFormat, " ", j.Path), wal, until, s)
 	if p.Reached >= until || j.hasRead && clock.SinceBoot() > j.deadline {
 		return nil
 	}
-	if j.hasRead = true; !cached {
+	j.hasRead = true
+	if !cached {
 		s = newState()
 		err := s.loadBase(func(want func(string) bool) (map[string][]byte, error) {
 			return j.readBackup(ctx, p.backup.ID, want)
@@ -196,10 +203,12 @@ func (j *job) advance(ctx context.Context, p *period, until model.LSN) error {
 		// The primary may have flushed only a part of its last record.
 		if j.History != nil && until == j.Flushed && model.CodeOf(readErr) == model.CodeRefused &&
 			until-b.end < model.LSN(wal.SegmentSize) {
-			readErr, p.atEnd = nil, true
+			readErr = nil
+			p.atEnd = true
 		}
 		p.atEnd = p.atEnd || b.end == until || b.end == p.Reached
-		p.Reached, p.Timeline = b.end, wal.TimelineAt(b.end)
+		p.Reached = b.end
+		p.Timeline = wal.TimelineAt(b.end)
 		p.add(changes)
 	}
 	return errors.Join(readErr, p.save(s))
@@ -247,12 +256,13 @@ func (p *period) add(changes []api.DataChange) {
 	slices.Sort(sizes)
 	limit := sizes[excess-1]
 	ties := excess - slices.Index(sizes, limit)
-	p.Changes, p.Trimmed = slices.DeleteFunc(p.Changes, func(c api.DataChange) bool {
+	p.Changes = slices.DeleteFunc(p.Changes, func(c api.DataChange) bool {
 		if size(c) == limit {
 			ties--
 		}
 		return size(c) < limit || size(c) == limit && ties >= 0
-	}), true
+	})
+	p.Trimmed = true
 }
 
 func (j *job) forgetExpired() error {

@@ -115,7 +115,8 @@ func newRow(data []byte, flags byte, old row) row {
 	var shared [2]int
 	for i, flag := range []byte{prefixFromOld, suffixFromOld} {
 		if flags&flag != 0 && len(data) >= 2 {
-			shared[i], data = u16(data, 0), data[2:]
+			shared[i] = u16(data, 0)
+			data = data[2:]
 		}
 	}
 	if len(data) < headerSize || shared[0] > len(old) || shared[1] > len(old) {

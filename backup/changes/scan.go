@@ -49,12 +49,14 @@ func (s *state) readBatch(wal archive.WAL, from, to model.LSN) (b batch, err err
 		var found *catalogRecord
 		if rmgr, _ := r.Kind(); rmgr <= rmgrHeap { // the others concern indexes
 			blocks, data = r.Parse(blocks[:0])
-			if found, err = s.Names.extract(r, blocks, data); err != nil {
+			found, err = s.Names.extract(r, blocks, data)
+			if err != nil {
 				return b, err
 			}
 			b.note(r, data, found, s.Open)
 		}
-		if b.end = r.End; b.end == to || b.end-from >= batchBytes || len(b.records) >= batchRecords {
+		b.end = r.End
+		if b.end == to || b.end-from >= batchBytes || len(b.records) >= batchRecords {
 			break
 		}
 	}
@@ -63,7 +65,9 @@ func (s *state) readBatch(wal archive.WAL, from, to model.LSN) (b batch, err err
 
 // readAhead returns a WAL for one call of Records, which fetches a segment while the one before it is decoded.
 func readAhead(wal archive.WAL, from, to model.LSN) (_ archive.WAL, stop func()) {
-	queue, done, ahead := make(chan fetched), make(chan struct{}), wal
+	queue := make(chan fetched)
+	done := make(chan struct{})
+	ahead := wal
 	go func() {
 		defer close(queue)
 		for size := model.LSN(wal.SegmentSize); from-from%size < to; from += size {
@@ -98,9 +102,12 @@ func (b *batch) note(r archive.Record, data []byte, found *catalogRecord, open m
 	// From access/xact.h. A commit or abort has a time and, with the flag, a word that tells what else follows.
 	const commit, abort, abortPrepared, hasInfo, subxactsOrFilesOrPrepared = 0x00, 0x20, 0x40, 0x80, 2 | 4 | 16
 	rmgr, info := r.Kind()
-	kind, xid, weight := info&kindMask, r.XID(), 1
+	kind := info & kindMask
+	xid := r.XID()
+	weight := 1
 	if found != nil {
-		b.records, weight = append(b.records, found), api.ManyRows
+		b.records = append(b.records, found)
+		weight = api.ManyRows
 	}
 	switch {
 	case rmgr == rmgrHeap && (found != nil || kind == heapDelete || kind == heapUpdate || kind == heapHOT):
@@ -153,7 +160,8 @@ func (s *state) apply(ctx context.Context, d dumper, b batch, after model.LSN) (
 			}
 			redoUpTo(lsn)
 			for _, change := range s.end(e) {
-				change.ID, change.Time = model.Position{Timeline: d.wal.TimelineAt(lsn + 1), LSN: lsn}.String(), at
+				change.ID = model.Position{Timeline: d.wal.TimelineAt(lsn + 1), LSN: lsn}.String()
+				change.Time = at
 				if lsn >= after {
 					changes = append(changes, change)
 				}

@@ -44,7 +44,8 @@ func (d dumper) dump(ctx context.Context, s span, onLine func(line)) (err error)
 	cmd := exec.CommandContext(ctx, filepath.Join(d.bin, "pg_waldump"), "--path", d.dir, "--timeline=1",
 		"--start", s.from.String(), "--end", s.to.String(), "--rmgr=Heap", "--rmgr=Transaction")
 	var messages bytes.Buffer
-	cmd.Env, cmd.Stderr = append(os.Environ(), "TZ=UTC", "LC_ALL=C"), &messages
+	cmd.Env = append(os.Environ(), "TZ=UTC", "LC_ALL=C")
+	cmd.Stderr = &messages
 	output, err := cmd.StdoutPipe()
 	if err == nil {
 		err = cmd.Start()
@@ -134,7 +135,8 @@ func (l line) ending() (e ending, at time.Time, ok bool) {
 	parts := strings.Split(string(l.rest), "; ")
 	if prepared {
 		xid, stamp, _ := strings.Cut(parts[0], ": ")
-		e.xids[0], parts[0] = number(xid), stamp
+		e.xids[0] = number(xid)
+		parts[0] = stamp
 	}
 	for _, part := range parts[1:] {
 		label, list, _ := strings.Cut(part, ":")

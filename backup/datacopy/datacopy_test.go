@@ -21,7 +21,8 @@ func writeFiles(t *testing.T, dir string, files map[string]string) {
 }
 
 func TestList(t *testing.T) {
-	dir, location := t.TempDir(), t.TempDir()
+	dir := t.TempDir()
+	location := t.TempDir()
 	files := map[string]string{"PG_VERSION": "16\n"}
 	for name := range strings.FieldsSeq(`base/1/10 base/1/10.1 base/1/11 base/1/11_vm base/1/11_init base/1/t3_12
 		base/1/pg_internal.init.77 base/pgsql_tmp/x global/pg_control postmaster.pid pg_wal/0001 pg_replslot/a/state
@@ -88,7 +89,8 @@ func TestFilesThatChangeWhileTheyAreRead(t *testing.T) {
 
 // A page that is rewritten before the end was torn. One that stays as it was is damaged.
 func TestVerifierTellsTornFromDamaged(t *testing.T) {
-	bad, v := bytes.Repeat([]byte{1}, pageSize), &Verifier{}
+	bad := bytes.Repeat([]byte{1}, pageSize)
+	v := &Verifier{}
 	v.Check("base/1/10.2", pageSize, append(make([]byte, pageSize), bad...))
 	v.Check("base/1/9", 0, bad)
 	for _, ignored := range []string{"base/1/10_fsm", "global/pg_filenode.map"} {

@@ -114,7 +114,8 @@ func list(major string, readDir func(dir string) ([]Extent, error)) ([]Extent, e
 			if isOmitted(e.Path, major, unlogged) {
 				continue
 			}
-			if all = append(all, e); e.Dir && !slices.Contains(emptyDirs, e.Path) && strings.Count(e.Path, "/") < maxDepth {
+			all = append(all, e)
+			if e.Dir && !slices.Contains(emptyDirs, e.Path) && strings.Count(e.Path, "/") < maxDepth {
 				dirs = append(dirs, e.Path)
 			}
 		}
@@ -152,7 +153,8 @@ func List(pgdata string) ([]Extent, error) {
 			switch {
 			case err != nil, info.IsDir(), slices.Contains(emptyDirs, e.Path):
 			case info.Mode().IsRegular():
-				e.Dir, e.Size = false, info.Size()
+				e.Dir = false
+				e.Size = info.Size()
 			case isTablespace(e.Path) && info.Mode().Type() == fs.ModeSymlink:
 				e.Location, err = os.Readlink(filepath.Join(pgdata, e.Path))
 			default:
@@ -181,9 +183,11 @@ func Batches(files []Extent) (batches [][]Extent) {
 			e.Size = min(f.Size-e.Offset, limit)
 			e.last = e.End() == f.Size
 			if n := len(batches); n == 0 || size+e.Size > limit || len(batches[n-1]) == maxBatchExtents {
-				batches, size = append(batches, nil), 0
+				batches = append(batches, nil)
+				size = 0
 			}
-			batches[len(batches)-1], size = append(batches[len(batches)-1], e), size+e.Size
+			batches[len(batches)-1] = append(batches[len(batches)-1], e)
+			size = size + e.Size
 		}
 	}
 	return batches

@@ -51,7 +51,8 @@ func (v *Verifier) Check(path string, offset int64, data []byte) {
 	for ; len(data) >= pageSize; data, offset = data[pageSize:], offset+pageSize {
 		if page := (*[pageSize]byte)(data); !isValid(page, uint32(segment*segmentPages+offset/pageSize)) {
 			v.mu.Lock()
-			if v.lastAt = clock.SinceBoot(); len(v.suspects) < maxSuspects {
+			v.lastAt = clock.SinceBoot()
+			if len(v.suspects) < maxSuspects {
 				v.suspects = append(v.suspects, suspect{path, offset, Sum(page[:])})
 			}
 			v.mu.Unlock()
@@ -114,7 +115,10 @@ var laneSeeds = [32]uint32{
 func checksum(page *[pageSize]byte) (sum uint32) {
 	mix := func(sum, word uint32) uint32 { return (sum^word)*16777619 ^ (sum^word)>>17 }
 	for lane := 0; lane < len(laneSeeds); lane += 4 {
-		a, b, c, d := laneSeeds[lane], laneSeeds[lane+1], laneSeeds[lane+2], laneSeeds[lane+3]
+		a := laneSeeds[lane]
+		b := laneSeeds[lane+1]
+		c := laneSeeds[lane+2]
+		d := laneSeeds[lane+3]
 		for at := 4 * lane; at+16 <= pageSize; at += 4 * len(laneSeeds) {
 			words := (*[16]byte)(page[at:])
 			a, b = mix(a, binary.NativeEndian.Uint32(words[0:])), mix(b, binary.NativeEndian.Uint32(words[4:]))

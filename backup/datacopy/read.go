@@ -65,7 +65,8 @@ func (r *Reader) Read(ctx context.Context, e Extent, use func(data []byte) error
 	for e.Size = 0; e.End() < limit; {
 		n, err := readAt(f, buffer[:], e.End())
 		r.Verifier.Check(e.Path, e.End(), buffer[:n])
-		if e.Size += int64(n); err == nil {
+		e.Size += int64(n)
+		if err == nil {
 			err = errors.Join(r.Limiter.Wait(ctx, n), use(buffer[:n]))
 		}
 		if err != nil || n < chunkSize {

@@ -141,8 +141,11 @@ func (c *Copy) fetchAll(ctx context.Context, batches [][]Extent) (fetched int64,
 	for i := range fetchers {
 		group.Go(func() (err error) {
 			f := &fetchers[i]
-			if f.copy, f.conn = c, c.Source.conn; i > 0 {
-				if f.conn, _ = connect(ctx, c.Source.conninfo, "database"); f.conn == nil { // the others do its work
+			f.copy = c
+			f.conn = c.Source.conn
+			if i > 0 {
+				f.conn, _ = connect(ctx, c.Source.conninfo, "database")
+				if f.conn == nil { // the others do its work
 					return nil
 				}
 				defer closeConn(f.conn)
@@ -188,7 +191,8 @@ func (f *fetcher) fetch(ctx context.Context, batch []Extent) error {
 				fmt.Fprintf(&f.values, "%x", hashes[0][:])
 			}
 			f.values.WriteString("'::bytea)")
-			if f.chunks = append(f.chunks, chunk); len(f.chunks) == chunksPerStatement {
+			f.chunks = append(f.chunks, chunk)
+			if len(f.chunks) == chunksPerStatement {
 				if err := f.flush(ctx); err != nil {
 					return err
 				}
@@ -231,7 +235,8 @@ func (f *fetcher) Write(message []byte) (int, error) {
 	if len(fields) != 4 || len(fields[0]) != 4 || len(fields[1]) != 4 || len(fields[3]) > BlockSize {
 		return 0, errMalformedRow
 	}
-	n, length := binary.BigEndian.Uint32(fields[0]), int64(int32(binary.BigEndian.Uint32(fields[1])))
+	n := binary.BigEndian.Uint32(fields[0])
+	length := int64(int32(binary.BigEndian.Uint32(fields[1])))
 	if int(n) >= len(f.chunks) {
 		return 0, errMalformedRow
 	}
@@ -263,12 +268,14 @@ func splitRow(row []byte) (fields [][]byte, err error) {
 	}
 	for row = row[2:]; len(row) >= 4; { // the number of fields follows from the length
 		size := binary.BigEndian.Uint32(row)
-		if row = row[4:]; size == null {
+		row = row[4:]
+		if size == null {
 			size = 0
 		} else if int64(size) > int64(len(row)) {
 			return nil, errMalformedRow
 		}
-		fields, row = append(fields, row[:size]), row[size:]
+		fields = append(fields, row[:size])
+		row = row[size:]
 	}
 	return fields, nil
 }

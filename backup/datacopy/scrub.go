@@ -27,14 +27,16 @@ func Scrub(
 		return "", false, fmt.Errorf("pg_controldata: %w", err)
 	}
 	r := &Reader{Dir: pgdata, Limiter: limiter, Uncached: true}
-	if verified = verifiablePattern.Match(control); verified {
+	verified = verifiablePattern.Match(control)
+	if verified {
 		r.Verifier = &Verifier{}
 	}
 	files, err := List(pgdata)
 	if err != nil {
 		return "", verified, err
 	}
-	batches, total := Batches(files), TotalSize(files)
+	batches := Batches(files)
+	total := TotalSize(files)
 	err = Each(ctx, len(batches), func(ctx context.Context, i int) error {
 		for _, e := range batches[i] {
 			_, _, err := r.Read(ctx, e, func(data []byte) error {

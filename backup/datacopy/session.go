@@ -163,7 +163,8 @@ var labelTimelinePattern = regexp.MustCompile(`(?m)^START TIMELINE: (\d+)$`)
 // StopBackup ends a backup whose files have all been read, without waiting for the archive. It returns the position up
 // to which the copy needs WAL. It fails if a standby has been promoted meanwhile.
 func (s *Session) StopBackup(ctx context.Context) (e Ending, end model.Position, err error) {
-	if e.Control, err = s.readControl(ctx); err != nil {
+	e.Control, err = s.readControl(ctx)
+	if err != nil {
 		return e, end, err
 	}
 	row, err := s.row(ctx, "select lsn, labelfile from pg_backup_stop(false)")
@@ -174,7 +175,9 @@ func (s *Session) StopBackup(ctx context.Context) (e Ending, end model.Position,
 	if m == nil {
 		return e, end, errors.New("the backup label names no timeline")
 	}
-	if e.Label, row[1] = row[1], m[1]; strings.Contains(e.Label, "\nBACKUP FROM: standby\n") {
+	e.Label = row[1]
+	row[1] = m[1]
+	if strings.Contains(e.Label, "\nBACKUP FROM: standby\n") {
 		// It may have followed another timeline since the start, which pg_backup_stop does not tell.
 		row, err = s.row(ctx, `select min_recovery_end_lsn, min_recovery_end_timeline from pg_control_recovery()
 			where min_recovery_end_timeline > 0`)

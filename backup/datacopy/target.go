@@ -41,7 +41,10 @@ type Target struct {
 // Prepare creates the directories among files, which are sorted by path, and removes all that is not among them. It
 // returns the number of bytes that have yet to be written to Dir itself, outside links.
 func (t *Target) Prepare(files []Extent) (missing int64, err error) {
-	t.files, t.have, t.seeded, t.ends = files, map[string]int64{}, map[string]string{}, map[string]int64{}
+	t.files = files
+	t.have = map[string]int64{}
+	t.seeded = map[string]string{}
+	t.ends = map[string]int64{}
 	if err := t.prepareDir(Extent{Path: "."}); err != nil {
 		return 0, err
 	}
@@ -186,7 +189,8 @@ func (t *Target) Finish(ctx context.Context, ending Ending, durable bool) error 
 	all := append(t.files, Extent{Path: "backup_label", Size: int64(len(ending.Label))},
 		Extent{Path: ControlFile, Size: int64(len(ending.Control))}, Extent{Path: ".", Dir: true})
 	return Each(ctx, len(all), func(_ context.Context, i int) error {
-		e, name := all[i], filepath.Join(t.Dir, all[i].Path)
+		e := all[i]
+		name := filepath.Join(t.Dir, all[i].Path)
 		if end, known := t.ends[e.Path]; end < 0 {
 			return os.RemoveAll(name)
 		} else if known {
@@ -230,7 +234,8 @@ func (t *Target) NewWriter() *Writer {
 // WriteAt writes at most one block to a file.
 func (w *Writer) WriteAt(path string, offset int64, block []byte) (err error) {
 	if path != w.path || offset != w.offset+int64(w.pending) || w.pending+len(block) > chunkSize {
-		err, w.offset = w.flush(path != w.path), offset
+		err = w.flush(path != w.path)
+		w.offset = offset
 	}
 	if err == nil && w.file == nil {
 		w.path = path
@@ -248,8 +253,10 @@ func (w *Writer) flush(closeFile bool) error {
 	}
 	_, err := w.file.WriteAt(w.buffer[:w.pending], w.offset)
 	w.target.startWriteback(w.file, w.offset, int64(w.pending))
-	if w.pending = 0; closeFile {
-		err, w.file = errors.Join(err, w.file.Close()), nil
+	w.pending = 0
+	if closeFile {
+		err = errors.Join(err, w.file.Close())
+		w.file = nil
 	}
 	return err
 }

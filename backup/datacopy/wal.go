@@ -60,10 +60,12 @@ func (s *walStream) identify(ctx context.Context) error {
 		return err
 	}
 	timeline, err := strconv.ParseUint(rows[0][1], 10, 32)
-	if s.timeline = model.Timeline(timeline); timeline <= 1 {
+	s.timeline = model.Timeline(timeline)
+	if timeline <= 1 {
 		return err
 	}
-	if rows, err = query(ctx, s.conn, fmt.Sprint("TIMELINE_HISTORY ", timeline)); err == nil {
+	rows, err = query(ctx, s.conn, fmt.Sprint("TIMELINE_HISTORY ", timeline))
+	if err == nil {
 		s.history = []byte(rows[0][1])
 	}
 	return err
@@ -76,7 +78,8 @@ var errTimelineChanged = errors.New("the source has changed its timeline during 
 func (s *walStream) receiveWhile(
 	ctx context.Context, dir string, start model.LSN, work func(context.Context) (model.Position, error),
 ) error {
-	if s.dir = dir; s.history != nil {
+	s.dir = dir
+	if s.history != nil {
 		name := fmt.Sprintf("%08X.history", uint32(s.timeline))
 		if err := errors.Join(durable.WriteFile(filepath.Join(dir, name), s.history), s.markDone(name)); err != nil {
 			return err
@@ -155,9 +158,11 @@ func (s *walStream) write(at uint64, data []byte) (err error) {
 		return fmt.Errorf("the source has sent %s instead of %s", model.LSN(at), model.LSN(s.received.Load()))
 	}
 	for len(data) > 0 {
-		name, offset := archive.SegmentName(s.timeline, model.LSN(at), s.segmentSize), int64(at)%s.segmentSize
+		name := archive.SegmentName(s.timeline, model.LSN(at), s.segmentSize)
+		offset := int64(at) % s.segmentSize
 		if s.segment == nil {
-			if s.segment, err = os.OpenFile(filepath.Join(s.dir, name), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600); err != nil {
+			s.segment, err = os.OpenFile(filepath.Join(s.dir, name), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+			if err != nil {
 				return err
 			} else if err := s.segment.Truncate(s.segmentSize); err != nil {
 				return err
@@ -166,12 +171,14 @@ func (s *walStream) write(at uint64, data []byte) (err error) {
 		n, err := s.segment.Write(data[:min(int64(len(data)), s.segmentSize-offset)])
 		complete := offset+int64(n) == s.segmentSize
 		if complete {
-			err, s.segment = errors.Join(s.segment.Sync(), s.segment.Close(), s.markDone(name)), nil
+			err = errors.Join(s.segment.Sync(), s.segment.Close(), s.markDone(name))
+			s.segment = nil
 		}
 		if err != nil {
 			return err
 		}
-		at, data = at+uint64(n), data[n:]
+		at = at + uint64(n)
+		data = data[n:]
 		if s.received.Store(at); complete {
 			if err := s.reply(); err != nil {
 				return err

@@ -76,14 +76,16 @@ func (r Request) connectTarget(ctx context.Context, database string) (*pgx.Conn,
 	config.DialFunc = func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "unix", fmt.Sprintf("%s/.s.PGSQL.%d", config.Host, config.Port))
 	}
-	config.RuntimeParams["client_encoding"], config.RuntimeParams["standard_conforming_strings"] = "UTF8", "on"
+	config.RuntimeParams["client_encoding"] = "UTF8"
+	config.RuntimeParams["standard_conforming_strings"] = "on"
 	return pgx.ConnectConfig(ctx, config)
 }
 
 // transfer pipes pg_dump into pg_restore, which fails on an archive that is cut short.
 func (c Copy) transfer(ctx context.Context, from, to string, dumpArgs, restoreArgs []string) error {
 	command := func(tool string, args ...string) (*exec.Cmd, *bytes.Buffer) {
-		cmd, messages := exec.CommandContext(ctx, filepath.Join(c.Bin, tool), args...), &bytes.Buffer{}
+		cmd := exec.CommandContext(ctx, filepath.Join(c.Bin, tool), args...)
+		messages := &bytes.Buffer{}
 		cmd.Stderr = messages
 		return cmd, messages
 	}
@@ -95,11 +97,13 @@ func (c Copy) transfer(ctx context.Context, from, to string, dumpArgs, restoreAr
 	if err != nil {
 		return err
 	}
-	dump.Stdout, restore.Stdin = writer, reader
+	dump.Stdout = writer
+	restore.Stdin = reader
 	if err := errors.Join(dump.Start(), restore.Start(), reader.Close(), writer.Close()); err != nil {
 		return err
 	}
-	restoreErr, dumpErr := restore.Wait(), dump.Wait()
+	restoreErr := restore.Wait()
+	dumpErr := dump.Wait()
 	if restoreErr == nil {
 		return nil
 	}
@@ -162,7 +166,8 @@ func (c Copy) publishDatabase(ctx context.Context) (name string, err error) {
 	if err == nil {
 		_, err = live.Exec(ctx, "select pg_terminate_backend(pid) from pg_stat_activity where datname = $1", c.Staging)
 	}
-	if name = c.Database; slices.Contains(taken, name) {
+	name = c.Database
+	if slices.Contains(taken, name) {
 		name = nameBeside(name, taken)
 	}
 	if err == nil {

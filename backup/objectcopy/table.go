@@ -22,11 +22,13 @@ type tableCopy struct {
 
 func (c Copy) copyTable(ctx context.Context) (_ string, err error) {
 	t := &tableCopy{Copy: c}
-	if t.scratch, err = c.Connect(ctx, c.Database); err != nil {
+	t.scratch, err = c.Connect(ctx, c.Database)
+	if err != nil {
 		return "", err
 	}
 	defer t.scratch.Close(ctx)
-	if t.live, err = c.connectTarget(ctx, c.Database); err != nil {
+	t.live, err = c.connectTarget(ctx, c.Database)
+	if err != nil {
 		return "", err
 	}
 	defer t.live.Close(ctx)
@@ -61,7 +63,8 @@ func (c Copy) copyTable(ctx context.Context) (_ string, err error) {
 	}
 	t.addForeignKeys(ctx, keys)
 	_, _ = t.live.Exec(ctx, "analyze "+tables[0]) // or autovacuum does later
-	if result += fmt.Sprintf(" with %d rows", count); count == 1 {
+	result += fmt.Sprintf(" with %d rows", count)
+	if count == 1 {
 		result = strings.TrimSuffix(result, "s")
 	}
 	if len(tables) > 1 {
@@ -135,12 +138,15 @@ func (t *tableCopy) renameTaken(ctx context.Context) bool {
 			and refclassid = 'pg_class'::regclass and refobjid = any ($1) and deptype in ('a', 'i'))
 		order by c.oid`, t.family) // CollectRows returns the error
 	relations, err := pgx.CollectRows(rows, pgx.RowToStructByPos[struct{ Schema, Name string }])
-	inCluster, inEither := map[string][]string{}, map[string][]string{}
+	inCluster := map[string][]string{}
+	inEither := map[string][]string{}
 	for _, r := range relations {
 		if inEither[r.Schema] == nil {
 			live, liveErr := column(ctx, t.live, namesSQL, quote(r.Schema))
 			own, ownErr := column(ctx, t.scratch, namesSQL, quote(r.Schema))
-			inCluster[r.Schema], inEither[r.Schema], err = live, slices.Concat(live, own), errors.Join(err, liveErr, ownErr)
+			inCluster[r.Schema] = live
+			inEither[r.Schema] = slices.Concat(live, own)
+			err = errors.Join(err, liveErr, ownErr)
 		}
 		if slices.Contains(inCluster[r.Schema], r.Name) {
 			next := nameBeside(r.Name, inEither[r.Schema])
@@ -163,13 +169,15 @@ func (t *tableCopy) load(ctx context.Context) (err error) {
 		return err
 	}
 	for _, table := range tables {
-		if args = append(args, "--table", quote(table.Schema, table.Name)); slices.Contains(schemas, table.Schema) {
+		args = append(args, "--table", quote(table.Schema, table.Name))
+		if slices.Contains(schemas, table.Schema) {
 			continue
 		}
 		if _, err := t.live.Exec(ctx, "create schema "+quote(table.Schema)+" authorization "+quote(table.Owner)); err != nil {
 			return err
 		}
-		schemas, t.leftOut = append(schemas, table.Schema), append(t.leftOut, "the grants on schema "+table.Schema)
+		schemas = append(schemas, table.Schema)
+		t.leftOut = append(t.leftOut, "the grants on schema "+table.Schema)
 		defer func() {
 			if err != nil { // fails unless it is empty
 				_, _ = t.live.Exec(ctx, "drop schema "+quote(table.Schema))
@@ -200,7 +208,8 @@ func (k foreignKey) alter(verb string) string {
 // It also keeps rows that have lost their counterparts from failing the restore.
 func (t *tableCopy) addForeignKeys(ctx context.Context, keys []foreignKey) {
 	for _, k := range keys {
-		what, add := "foreign key "+k.Name, "set local lock_timeout = '2s'; "+k.alter("add")+" "+k.Definition
+		what := "foreign key " + k.Name
+		add := "set local lock_timeout = '2s'; " + k.alter("add") + " " + k.Definition
 		if k.Validate {
 			add += " not valid"
 		}

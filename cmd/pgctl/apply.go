@@ -178,7 +178,8 @@ func withFileName(name string, err error) error {
 		return err
 	}
 	if e.Field != "" {
-		e.Message, e.Field = e.Field+": "+e.Message, ""
+		e.Message = e.Field + ": " + e.Message
+		e.Field = ""
 	}
 	e.Message = name + ": " + strings.ReplaceAll(e.Message, "\n", "\n"+name+": ")
 	return err
@@ -210,11 +211,13 @@ func apply(ctx context.Context, s *session, _ []string) error {
 	}
 	var stored api.SecretsResult
 	if secrets.hasChanges() {
-		if stored, err = s.api.PutSecrets(ctx, secrets.secrets, false); err != nil {
+		stored, err = s.api.PutSecrets(ctx, secrets.secrets, false)
+		if err != nil {
 			return err
 		}
 	}
-	done, index := []api.ClusterPlan{}, uint64(0)
+	done := []api.ClusterPlan{}
+	index := uint64(0)
 	for _, m := range manifests {
 		if m.skipped {
 			continue
@@ -223,7 +226,8 @@ func apply(ctx context.Context, s *session, _ []string) error {
 		if err != nil {
 			return withFileName(m.name, err)
 		}
-		done, index = append(done, result.Clusters...), result.Index
+		done = append(done, result.Clusters...)
+		index = result.Index
 	}
 	if err := s.followUp(ctx, done, index); err != nil || !s.Bool("wait") {
 		return err
@@ -244,7 +248,8 @@ func (s *session) followUp(ctx context.Context, done []api.ClusterPlan, index ui
 			if err != nil {
 				return err
 			}
-			change, done[n].Wait = wait.Change{Index: out.Index}, nil
+			change = wait.Change{Index: out.Index}
+			done[n].Wait = nil
 		}
 		changes[p.Name] = change
 		if p.Action != api.ActionNone && !s.Bool("wait") {

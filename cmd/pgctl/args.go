@@ -116,7 +116,9 @@ func (a *argParser) argument(word string) error {
 		if c.HasName(word) {
 			a.path = append(a.path, word)
 			a.name += " " + word
-			a.commands, a.flags, a.optional = c.Subcommands, c.Flags, c.ArgsUsage != ""
+			a.commands = c.Subcommands
+			a.flags = c.Flags
+			a.optional = c.ArgsUsage != ""
 			return nil
 		}
 		names = append(names, c.Name)
@@ -140,7 +142,8 @@ func (a *argParser) argument(word string) error {
 // checkArguments validates the arguments against the command's ArgsUsage, such as "NAME [INSTANCE]". Names in brackets
 // are optional, "..." and "[--" allow any number of arguments, and an option ends the list.
 func checkArguments(c *cli.Context) error {
-	args, names := c.Args().Slice(), strings.Fields(c.Command.ArgsUsage)
+	args := c.Args().Slice()
+	names := strings.Fields(c.Command.ArgsUsage)
 	unlimited := strings.Contains(c.Command.ArgsUsage, "...") || slices.Contains(names, "[--")
 	if end := slices.IndexFunc(names, func(name string) bool { return name[0] == '-' || name == "[--" }); end >= 0 {
 		names = names[:end]

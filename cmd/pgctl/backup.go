@@ -70,7 +70,8 @@ func scrubCommand() *cli.Command {
 		out, err := s.api.Scrub(ctx, args[0])
 		for i := 0; i < len(out.Operations) && s.Bool("wait") && ctx.Err() == nil; i++ {
 			op, waitErr := s.waiter().Operation(ctx, out.Operations[i].ID)
-			if failed = cmp.Or(failed, waitErr); op.ID != 0 {
+			failed = cmp.Or(failed, waitErr)
+			if op.ID != 0 {
 				out.Operations[i] = op
 			}
 		}

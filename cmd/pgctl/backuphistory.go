@@ -45,9 +45,11 @@ func pruneBackups(ctx context.Context, s *session, args []string) error {
 	if err := s.print(plan, func(w io.Writer) { printPrunePlan(w, plan.Series) }); err != nil || s.Bool("dry-run") {
 		return err
 	}
-	effect, done := "delete these backups of "+name+" for good", "the backups are being deleted; see pgctl backup list"
+	effect := "delete these backups of " + name + " for good"
+	done := "the backups are being deleted; see pgctl backup list"
 	if request.Forget {
-		effect, done = "forget these backups of "+name, "the backups are no longer listed; their files remain"
+		effect = "forget these backups of " + name
+		done = "the backups are no longer listed; their files remain"
 	}
 	if err := s.confirmByName(name, effect); err != nil {
 		return err
@@ -81,7 +83,8 @@ func printPeriods(w io.Writer, all []api.BackupSeries) {
 			row("-", "-")
 		}
 		for _, window := range slices.Backward(e.Windows) {
-			from, until := window.Start.Time.Truncate(time.Second).Add(time.Second), window.End.Time
+			from := window.Start.Time.Truncate(time.Second).Add(time.Second)
+			until := window.End.Time
 			if layout := time.RFC3339; until.Before(from) { // it contains no whole second
 				row(window.Start.Time.Local().Format(time.RFC3339Nano), until.Local().Format(time.RFC3339Nano))
 			} else {

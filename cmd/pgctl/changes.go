@@ -53,12 +53,15 @@ func printChanges(w io.Writer, cluster, since string, out api.DataChanges) {
 	}
 	fmt.Fprintln(w, "ID\tCOMMITTED\tCHANGE\tDATABASE\tOBJECT\tROWS\tBY\tSTATEMENT")
 	for _, c := range out.Changes {
-		rows, by, statement := "-", "-", "-"
+		rows := "-"
+		by := "-"
+		statement := "-"
 		if c.Rows > 0 {
 			rows = fmt.Sprint(c.Rows)
 		}
 		if s := c.Session; s != nil {
-			by, statement = s.User+" "+s.Application+" "+s.Client, s.Statement
+			by = s.User + " " + s.Application + " " + s.Client
+			statement = s.Statement
 		}
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%.60s\n", c.ID, c.Time.Format(time.RFC3339), c.Kind,
 			untrusted.Line(c.Database), untrusted.Line(c.Describe()), rows, untrusted.Line(by), untrusted.Line(statement))

@@ -93,7 +93,11 @@ func changeWorld(t *testing.T, ts *testscript.TestScript, w *apitest.Backend, ar
 			}
 		})
 	case "recruiting":
-		w.SetLeadership("shop", func(l *model.Leadership) { l.Phase, l.Primary, l.Epoch = model.Recruiting, "", l.Epoch+1 })
+		w.SetLeadership("shop", func(l *model.Leadership) {
+			l.Phase = model.Recruiting
+			l.Primary = ""
+			l.Epoch = l.Epoch + 1
+		})
 	case "event": // CLUSTER KIND
 		w.Commit(apitest.Events(model.Event{Cluster: args[1], Kind: args[2], Message: args[2]}))
 	case "short": // CLUSTER: a new revision asks for more instances than there are hosts

@@ -74,7 +74,8 @@ func execPsql(ctx context.Context, s *session, args []string) error {
 		if err != nil {
 			return err
 		}
-		if password = stored.Password; stored.Warning != "" && os.Getenv("PGPASSWORD") != "" {
+		password = stored.Password
+		if stored.Warning != "" && os.Getenv("PGPASSWORD") != "" {
 			password = os.Getenv("PGPASSWORD")
 		} else if stored.Warning != "" {
 			fmt.Fprintf(s.App.ErrWriter, "warning: %s; to use another, set PGPASSWORD\n", stored.Warning)
@@ -106,7 +107,8 @@ func (s *session) connectAsPerson(ctx context.Context, request *api.DSNRequest) 
 	if err != nil || request.User != "" && request.User != name {
 		return "", err
 	}
-	request.User, request.RootCert = name, cmp.Or(os.Getenv("PGSSLROOTCERT"), cfg.CA, "system")
+	request.User = name
+	request.RootCert = cmp.Or(os.Getenv("PGSSLROOTCERT"), cfg.CA, "system")
 	return cfg.TokenSource(ctx)
 }
 
@@ -153,7 +155,8 @@ func dsnCommand() *cli.Command {
 
 func printDSN(ctx context.Context, s *session, args []string) error {
 	request := s.dsnRequest()
-	request.Driver, request.Pooler = api.Driver(s.String("driver")), s.Bool("pooler")
+	request.Driver = api.Driver(s.String("driver"))
+	request.Pooler = s.Bool("pooler")
 	if s.Bool("jdbc") {
 		request.Driver = api.DriverJDBC
 	}
@@ -163,7 +166,8 @@ func printDSN(ctx context.Context, s *session, args []string) error {
 	}
 	text := out.DSN
 	if s.Bool("keywords") {
-		if text = out.Keywords; text == "" {
+		text = out.Keywords
+		if text == "" {
 			return usageError("%s has no keyword/value format", out.Driver)
 		}
 	}

@@ -63,7 +63,8 @@ func deleteCluster(ctx context.Context, s *session, args []string) error {
 	remove := s.api.Delete
 	if detail.WALAtRisk != "" {
 		s.progressf("warning: the archive lacks %s", detail.WALAtRisk)
-		effect, remove = effect+", including WAL that is not archived by then", s.api.DeleteDiscardingWAL
+		effect = effect + ", including WAL that is not archived by then"
+		remove = s.api.DeleteDiscardingWAL
 	}
 	if err := s.confirmByName(name, effect); err != nil {
 		return err

@@ -81,7 +81,8 @@ func exportClusters(ctx context.Context, s *session) (files []manifest, err erro
 		}
 		text := []byte(detail.Manifest)
 		if s.Bool("kubernetes") {
-			if text, err = kube.Export(detail.Cluster); err != nil {
+			text, err = kube.Export(detail.Cluster)
+			if err != nil {
 				return nil, err
 			}
 		}

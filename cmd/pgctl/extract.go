@@ -23,7 +23,8 @@ func s3Flags() []cli.Flag {
 func applyS3Flags(c *cli.Context, access *backup.Access) error {
 	ca, err := readFileFlag(c, "s3-ca")
 	access.Endpoint = cmp.Or(c.String("endpoint"), access.Endpoint)
-	access.Region, access.CA = cmp.Or(c.String("region"), access.Region), cmp.Or(ca, access.CA)
+	access.Region = cmp.Or(c.String("region"), access.Region)
+	access.CA = cmp.Or(ca, access.CA)
 	return err
 }
 

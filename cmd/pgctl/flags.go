@@ -80,7 +80,8 @@ func clientConfig(c *cli.Context) (client.Config, error) {
 		return client.Config{}, err
 	}
 	if c.String("token") != "" { // the certificate may have more rights than the user means to use
-		chosen.Cert, chosen.Key = "", ""
+		chosen.Cert = ""
+		chosen.Key = ""
 	}
 	out := client.Config{
 		Addresses: chosen.Addresses, CA: cmp.Or(c.String("ca"), chosen.CA), UserAgent: userAgent(),

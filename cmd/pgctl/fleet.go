@@ -54,7 +54,8 @@ func (s *session) readInventory() (*fleet.Inventory, error) {
 	path := s.String("file")
 	if path == "" {
 		var err error
-		if path, err = fleet.SavedInventoryPath(s.String("context")); err != nil {
+		path, err = fleet.SavedInventoryPath(s.String("context"))
+		if err != nil {
 			return nil, err
 		}
 	}

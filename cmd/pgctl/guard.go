@@ -28,7 +28,8 @@ func runGuard(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	name, end := []byte("guard: "), []byte{'\n'}
+	name := []byte("guard: ")
+	end := []byte{'\n'}
 	log := func(line []byte) {
 		_, _ = os.Stderr.Write(name) // there is nowhere to report a failure
 		_, _ = os.Stderr.Write(line)

@@ -44,7 +44,8 @@ func printHistory(w io.Writer, d api.ClusterDetail, events []model.Event) {
 	fmt.Fprintln(w,
 		"TIMELINE\tTIME\tEPOCH\tPRIMARY\tSTATE\tSWITCHPOINT\tDURATION\tDETECTION\tELECTION\tPROMOTION\tOPENING\tREASON")
 	for _, r := range d.Leadership.History {
-		primary, at := names[r.Primary], "-"
+		primary := names[r.Primary]
+		at := "-"
 		if primary == "" {
 			primary = cmp.Or(electedIn(r.Epoch, events), string(r.Primary)) + " (removed)"
 		}

@@ -140,7 +140,8 @@ func showHost(ctx context.Context, s *session, args []string) error {
 	}
 	var names []string
 	for _, h := range hosts {
-		if names = append(names, h.Name); h.Name != args[0] {
+		names = append(names, h.Name)
+		if h.Name != args[0] {
 			continue
 		}
 		return s.print(h, func(w io.Writer) {

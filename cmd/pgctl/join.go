@@ -95,8 +95,10 @@ func localInventory(c *cli.Context, installation string) (*fleet.Inventory, erro
 		}
 		entry.Name, _, _ = strings.Cut(strings.ToLower(name), ".")
 	}
-	if entry.Address = c.String("address"); entry.Address == "" {
-		if entry.Address, err = fleet.LocalAddress(); err != nil {
+	entry.Address = c.String("address")
+	if entry.Address == "" {
+		entry.Address, err = fleet.LocalAddress()
+		if err != nil {
 			return nil, err
 		}
 	}

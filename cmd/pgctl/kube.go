@@ -61,7 +61,8 @@ func kubeConfig(s *session) (config kube.Config, api client.Config, err error) {
 	config = kube.Config{
 		Name: s.String("name"), SourceRanges: s.StringSlice("source-range"), Namespace: s.String("own-namespace"),
 	}
-	if config.Teams, err = kube.ParseTeams(s.StringSlice("namespace")); err != nil {
+	config.Teams, err = kube.ParseTeams(s.StringSlice("namespace"))
+	if err != nil {
 		return config, api, err
 	}
 	api, err = clientConfig(s.Context)

@@ -69,7 +69,8 @@ func printClusters(w io.Writer, list []listedCluster) {
 	}
 	fmt.Fprintln(w, "NAME\tHEALTH\tVERSION\tINSTANCES\tPORT\tPRIMARY\tSIZE\tLOAD\tLAG\tRESTORABLE\tSUMMARY")
 	for _, c := range list {
-		load, restorable := "-", "-"
+		load := "-"
+		restorable := "-"
 		if c.Load.Cores > 0 {
 			load = fmt.Sprintf("%.1f/%d", c.Load.Sessions, c.Load.Cores)
 		}

@@ -58,7 +58,8 @@ func showUpgrade(ctx context.Context, s *session, args []string) error {
 	if err != nil {
 		return err
 	}
-	c, u := &detail.Cluster, detail.Cluster.Upgrade
+	c := &detail.Cluster
+	u := detail.Cluster.Upgrade
 	if u == nil {
 		return model.Errorf(model.CodeNotFound, "cluster %s has no upgrade", c.Name).
 			WithHint("raise spec.postgresql.version in its manifest to begin one")
@@ -119,8 +120,10 @@ func (s *session) controlUpgrade(ctx context.Context, name string, action api.Up
 			return err
 		}
 	}
-	request.DryRun, request.Revision = false, plan.Revision
-	if plan, err = s.api.ControlUpgrade(ctx, name, request); err == nil && s.Bool("now") {
+	request.DryRun = false
+	request.Revision = plan.Revision
+	plan, err = s.api.ControlUpgrade(ctx, name, request)
+	if err == nil && s.Bool("now") {
 		_, err = s.startNow(ctx, name, "")
 	}
 	if err != nil || plan.Operation == 0 {

@@ -27,7 +27,8 @@ func (s *session) controlMigration(ctx context.Context, name string, action api.
 			return err
 		}
 	}
-	request.DryRun, request.Revision = false, plan.Revision
+	request.DryRun = false
+	request.Revision = plan.Revision
 	switch plan, err = s.api.ControlMigration(ctx, name, request); {
 	case err != nil || plan.Operation == 0:
 		return err

@@ -65,7 +65,8 @@ func moveInstance(ctx context.Context, s *session, args []string) error {
 		}
 	}
 	request.DryRun = false
-	if move, err = s.api.Move(ctx, cluster, request); err != nil {
+	move, err = s.api.Move(ctx, cluster, request)
+	if err != nil {
 		return err
 	}
 	if s.Bool("now") && move.Primary {

@@ -99,7 +99,8 @@ const remindInterval = 8 * time.Second
 // reminding returns a function like printf that repeats its last line whenever nothing has followed for
 // remindInterval. Installing packages and rebooting can take minutes.
 func reminding(printf func(string, ...any)) func(string, ...any) {
-	last, since := "connecting", time.Now()
+	last := "connecting"
+	since := time.Now()
 	terminal.Lock()
 	defer terminal.Unlock()
 	var timer *time.Timer
@@ -112,7 +113,8 @@ func reminding(printf func(string, ...any)) func(string, ...any) {
 	return func(format string, args ...any) {
 		terminal.Lock()
 		defer terminal.Unlock()
-		last, since = fmt.Sprintf(format, args...), time.Now()
+		last = fmt.Sprintf(format, args...)
+		since = time.Now()
 		printf("%s", last)
 		timer.Reset(remindInterval)
 	}

@@ -47,7 +47,8 @@ func recoverBackups(ctx context.Context, s *session, _ []string) error {
 	opts := backups.RecoverOptions{
 		Snapshot: s.String("snapshot"), Time: target.Time, DryRun: s.Bool("dry-run"), Progress: s.progressf,
 	}
-	if opts.Installation, opts.Access, err = s.lostInstallation(); err != nil {
+	opts.Installation, opts.Access, err = s.lostInstallation()
+	if err != nil {
 		return err
 	}
 	items, err := backups.Recover(ctx, s.api, opts)
@@ -77,24 +78,28 @@ func recoverBackups(ctx context.Context, s *session, _ []string) error {
 func (s *session) lostInstallation() (installation string, access backup.Access, err error) {
 	keys := map[string]string{}
 	for _, flag := range []string{"identity", "snapshot-key"} {
-		if keys[flag], err = readFileFlag(s.Context, flag); err != nil {
+		keys[flag], err = readFileFlag(s.Context, flag)
+		if err != nil {
 			return "", access, err
 		}
 	}
 	var kit backup.Kit
 	if path := s.String("kit"); path != "" {
 		passphrase := func() (string, error) { return s.readPassphrase("the recovery kit", false) }
-		if kit, err = backup.ReadKit(path, keys["identity"], passphrase); err != nil {
+		kit, err = backup.ReadKit(path, keys["identity"], passphrase)
+		if err != nil {
 			return "", access, err
 		}
 	}
 	access = kit.Snapshots
-	access.URL, access.Identities = cmp.Or(s.Args().First(), access.URL), cmp.Or(keys["snapshot-key"], access.Identities)
+	access.URL = cmp.Or(s.Args().First(), access.URL)
+	access.Identities = cmp.Or(keys["snapshot-key"], access.Identities)
 	if err := applyS3Flags(s.Context, &access); err != nil {
 		return "", access, err
 	}
 	if access.AccessID == "" || s.Args().Present() && os.Getenv("AWS_ACCESS_KEY_ID") != "" {
-		access.AccessID, access.AccessKey = os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY")
+		access.AccessID = os.Getenv("AWS_ACCESS_KEY_ID")
+		access.AccessKey = os.Getenv("AWS_SECRET_ACCESS_KEY")
 	}
 	if access.URL == "" || access.Identities == "" {
 		return "", access, usageError("the repository of the snapshots and their key are required").

@@ -74,7 +74,8 @@ func restore(ctx context.Context, s *session, args []string) error {
 	}
 	var mask []byte
 	if s.IsSet("mask") {
-		if mask, err = os.ReadFile(s.Path("mask")); err != nil {
+		mask, err = os.ReadFile(s.Path("mask"))
+		if err != nil {
 			return err
 		} else if len(mask) == 0 {
 			return usageError("%s is empty, so it would mask nothing", s.Path("mask"))
@@ -100,8 +101,10 @@ func (s *session) restoreInPlace(ctx context.Context, name string, request api.R
 			return err
 		}
 	}
-	request.DryRun, request.Revision = false, plan.Revision
-	if plan, err = s.api.Restore(ctx, name, request); err != nil {
+	request.DryRun = false
+	request.Revision = plan.Revision
+	plan, err = s.api.Restore(ctx, name, request)
+	if err != nil {
 		return err
 	}
 	return s.follow(ctx, plan.Operation)

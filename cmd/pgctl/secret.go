@@ -73,8 +73,10 @@ func setSecret(ctx context.Context, s *session, args []string) (err error) {
 		if _, duplicate := secret.Data[key]; !ok || duplicate { // not quoted: it may be a value
 			return usageError("give each key once, as KEY=VALUE or --from-file KEY=PATH")
 		}
-		if secret.Data[key] = []byte(value); i >= len(literals) {
-			if secret.Data[key], err = readManifest(value, s.App.Reader); err != nil {
+		secret.Data[key] = []byte(value)
+		if i >= len(literals) {
+			secret.Data[key], err = readManifest(value, s.App.Reader)
+			if err != nil {
 				return err
 			}
 		}

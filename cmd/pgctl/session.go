@@ -52,7 +52,8 @@ type action func(ctx context.Context, s *session, args []string) error
 
 // clientCommand completes a command that calls the REST API with clientFlags and its action.
 func clientCommand(c *cli.Command, do action) *cli.Command {
-	c.Flags, c.Action = slices.Concat(c.Flags, clientFlags()), clientAction(do)
+	c.Flags = slices.Concat(c.Flags, clientFlags())
+	c.Action = clientAction(do)
 	return c
 }
 
@@ -83,7 +84,8 @@ func clientAction(do action) cli.ActionFunc {
 		if err != nil {
 			return err
 		}
-		if s.api, err = client.New(cfg); err != nil {
+		s.api, err = client.New(cfg)
+		if err != nil {
 			return err
 		}
 		defer s.api.Close()
@@ -127,7 +129,8 @@ func offlineSession(c *cli.Context) (*session, error) {
 	if escaped, ok := s.raw.(untrusted.Terminal); ok { // by an earlier session
 		s.raw = escaped.Raw
 	}
-	c.App.Writer, c.App.ErrWriter = untrusted.Terminal{Raw: s.raw}, untrusted.Terminal{Raw: c.App.ErrWriter}
+	c.App.Writer = untrusted.Terminal{Raw: s.raw}
+	c.App.ErrWriter = untrusted.Terminal{Raw: c.App.ErrWriter}
 	return s, nil
 }
 

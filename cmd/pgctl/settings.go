@@ -57,7 +57,8 @@ func settingsCommand() *cli.Command {
 
 // applySettings runs settings apply and settings diff.
 func applySettings(ctx context.Context, s *session, _ []string) error {
-	path, isDiff := s.String("file"), s.Command.Name == "diff"
+	path := s.String("file")
+	isDiff := s.Command.Name == "diff"
 	if path == "" {
 		return usageError("no file specified").WithHint("use -f FILE, or -f - for standard input")
 	}

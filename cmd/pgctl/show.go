@@ -92,9 +92,16 @@ func printDetail(w io.Writer, d api.ClusterDetail) {
 	}
 	fmt.Fprintln(w, "\nINSTANCE\tROLE\tSTATE\tHOST\tDATA CENTER\tTIMELINE\tLSN\tLAG\tLAST SEEN\tNOTE")
 	for _, i := range d.Instances {
-		role, state, timeline, lsn, lag, lastSeen, note := "-", "-", "-", "-", "-", "never", ""
+		role := "-"
+		state := "-"
+		timeline := "-"
+		lsn := "-"
+		lag := "-"
+		lastSeen := "never"
+		note := ""
 		if l := i.Live; l != nil {
-			role, state = orDash(string(l.Role)), string(l.State)
+			role = orDash(string(l.Role))
+			state = string(l.State)
 			if l.Role == api.RolePrimary && !l.Open {
 				state = "closed"
 			}
@@ -103,7 +110,8 @@ func printDetail(w io.Writer, d api.ClusterDetail) {
 				role = "former primary"
 			}
 			if l.Timeline > 0 {
-				timeline, lsn = fmt.Sprint(l.Timeline), l.LSN.String()
+				timeline = fmt.Sprint(l.Timeline)
+				lsn = l.LSN.String()
 			}
 			if l.LagBytes != nil {
 				lag = model.FormatBytes(*l.LagBytes)

@@ -41,13 +41,16 @@ func showStatus(ctx context.Context, s *session, args []string) error {
 		if err != nil {
 			return err
 		}
-		list, value = []api.ClusterStatus{out.ClusterStatus}, out
+		list = []api.ClusterStatus{out.ClusterStatus}
+		value = out
 	} else {
 		out, err := s.api.Statuses(ctx, client.ReadOptions{})
 		if err != nil {
 			return err
 		}
-		list, value, installation = out.Clusters, out, out.Installation
+		list = out.Clusters
+		value = out
+		installation = out.Installation
 	}
 	err := s.print(value, func(w io.Writer) {
 		printStatus(w, list)
@@ -86,7 +89,8 @@ func (s *session) checkQuorum(ctx context.Context) (reason string) {
 		if err != nil && model.CodeOf(err) != model.CodeUnavailable {
 			return "" // the caller may lack permission to list servers
 		}
-		if reason = quorumProblem(out); err != nil {
+		reason = quorumProblem(out)
+		if err != nil {
 			reason = "no server responds; failover is impossible without a quorum: " + model.Message(err)
 		}
 		if reason == "" || clock.Sleep(ctx, time.Second) != nil {
@@ -99,7 +103,9 @@ func (s *session) checkQuorum(ctx context.Context) (reason string) {
 // quorumProblem returns a message if no majority of the voters is reachable. It returns "" otherwise, and if
 // there is no heartbeat data.
 func quorumProblem(all api.Servers) string {
-	voters, reachable, known := 0, 0, false
+	voters := 0
+	reachable := 0
+	known := false
 	for _, v := range all.Servers {
 		if v.Role == "joining" {
 			continue
@@ -192,7 +198,8 @@ func printDiagnosis(w io.Writer, p api.Problem) {
 }
 
 func printTotals(w io.Writer, list []api.ClusterStatus) {
-	clusters, silent := map[api.Level]int{}, map[string][]api.Problem{}
+	clusters := map[api.Level]int{}
+	silent := map[string][]api.Problem{}
 	for _, c := range list {
 		clusters[c.Health]++
 		for _, p := range c.Problems {

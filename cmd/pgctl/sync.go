@@ -83,7 +83,8 @@ func syncAddCommand() *cli.Command {
 			Secret: s.String("secret"), Interval: s.String("interval"), Role: model.Role(s.String("role")),
 			Team: s.String("team"), Prune: s.Bool("prune"), CorrectDrift: s.Bool("correct-drift"),
 		}}
-		request.TakeOver, request.DryRun = s.Bool("take-over"), s.Bool("dry-run")
+		request.TakeOver = s.Bool("take-over")
+		request.DryRun = s.Bool("dry-run")
 		out, err := s.api.AddGitSource(ctx, request)
 		if err != nil {
 			return err
@@ -120,7 +121,8 @@ func (s *session) awaitGitSource(ctx context.Context, source api.GitSource) (err
 	case s.Bool("no-wait"):
 		return s.print(source, func(w io.Writer) { fmt.Fprintf(w, "requested; see pgctl sync status %s\n", name) })
 	default:
-		if source, err = s.waiter().GitSource(ctx, name, source.Revision); err != nil {
+		source, err = s.waiter().GitSource(ctx, name, source.Revision)
+		if err != nil {
 			return err
 		}
 	}
@@ -165,7 +167,8 @@ func (s *session) printGitSource(source api.GitSource) error {
 }
 
 func printGitStatus(w io.Writer, c model.GitConfig, status model.GitStatus) {
-	changed, options := "", fmt.Sprintf("--role %s --interval %s", c.Role, c.Interval)
+	changed := ""
+	options := fmt.Sprintf("--role %s --interval %s", c.Role, c.Interval)
 	if c.Secret != "" {
 		options += " --secret " + c.Secret
 	}

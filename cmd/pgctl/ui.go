@@ -57,7 +57,8 @@ func serveConsole(ctx context.Context, s *session, args []string) error {
 func openBrowser(url string) {
 	opener := "open"
 	if runtime.GOOS != "darwin" {
-		if opener = "xdg-open"; os.Getenv("DISPLAY") == "" && os.Getenv("WAYLAND_DISPLAY") == "" {
+		opener = "xdg-open"
+		if os.Getenv("DISPLAY") == "" && os.Getenv("WAYLAND_DISPLAY") == "" {
 			return
 		}
 	}

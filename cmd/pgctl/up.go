@@ -118,7 +118,9 @@ func reinitializeFlag() cli.Flag {
 
 // up completes opts from the flags, runs fleet.Up and prints the outcome.
 func (s *session) up(ctx context.Context, opts fleet.UpOptions) (fleet.UpResult, error) {
-	opts.CADir, opts.PackageDir, opts.Reinitialize = s.String("ca-from"), s.String("packages"), s.Bool("reinitialize")
+	opts.CADir = s.String("ca-from")
+	opts.PackageDir = s.String("packages")
+	opts.Reinitialize = s.Bool("reinitialize")
 	opts.ShowPlan = s.printHostPlans
 	opts.Passphrase = func(isNew bool) (string, error) {
 		return s.readPassphrase(opts.Inventory.List.Installation, isNew)

@@ -75,7 +75,9 @@ func getWAL(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	name, path, store := c.Args().Get(0), c.Args().Get(1), openArchive(c, c.String("from"))
+	name := c.Args().Get(0)
+	path := c.Args().Get(1)
+	store := openArchive(c, c.String("from"))
 	if permit := c.String("permit"); permit != "" {
 		err = wal.GetForStandby(c.Context, store, permit, name, path)
 	} else if errorFile := c.String("follow"); errorFile != "" {

@@ -71,7 +71,8 @@ func setWebhook(ctx context.Context, s *session, owner model.Owner) error {
 		if err != nil {
 			return err
 		}
-		if request.URL = strings.TrimSpace(string(text)); request.URL == "" {
+		request.URL = strings.TrimSpace(string(text))
+		if request.URL == "" {
 			return usageError("the input has no URL").At("url-file")
 		}
 	}

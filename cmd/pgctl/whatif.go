@@ -25,7 +25,8 @@ func whatifCommand() *cli.Command {
 			&cli.StringSliceFlag{Name: "dc", Usage: "show the loss of data center `NAME` cluster by cluster"},
 		},
 	}, func(ctx context.Context, s *session, _ []string) error {
-		host, dc := s.StringSlice("host"), s.StringSlice("dc")
+		host := s.StringSlice("host")
+		dc := s.StringSlice("dc")
 		if len(host)+len(dc) > 1 {
 			return usageError("give only one --host or --dc")
 		}
@@ -75,7 +76,8 @@ func printLoss(w io.Writer, l api.Loss) {
 	}
 	fmt.Fprintln(w, "CLUSTER\tCOMMITS\tROOM ON\tOUTCOME")
 	for _, c := range l.Clusters {
-		commits, outcome := "safe", string(c.Outcome)
+		commits := "safe"
+		outcome := string(c.Outcome)
 		if c.MayLoseCommits {
 			commits = "MAY BE LOST"
 		}

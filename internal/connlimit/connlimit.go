@@ -105,7 +105,8 @@ func (l *Limits) move(c *conn, group string) {
 
 func (l *Limits) remove(c *conn) {
 	if at := slices.Index(l.groups[c.group], c); at >= 0 {
-		l.groups[c.group], l.count = slices.Delete(l.groups[c.group], at, at+1), l.count-1
+		l.groups[c.group] = slices.Delete(l.groups[c.group], at, at+1)
+		l.count = l.count - 1
 	}
 	if len(l.groups[c.group]) == 0 {
 		delete(l.groups, c.group)

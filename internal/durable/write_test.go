@@ -39,7 +39,8 @@ func TestFailedWriteKeepsOldFile(t *testing.T) {
 
 func TestWriteReplacesSymlinks(t *testing.T) {
 	dir := t.TempDir()
-	path, other := filepath.Join(dir, "state"), filepath.Join(dir, "other")
+	path := filepath.Join(dir, "state")
+	other := filepath.Join(dir, "other")
 	err := errors.Join(
 		durable.WriteFile(other, []byte("other")), os.Symlink(other, path), os.Symlink(other, path+".tmp"),
 		durable.Options{TempSuffix: ".tmp", Mode: 0o666}.WriteFile(path, []byte("new")),

@@ -29,7 +29,8 @@ func New(tb testing.TB) *Repository {
 func (r *Repository) Git(args ...string) string {
 	r.tb.Helper()
 	cmd := exec.Command("git", append([]string{"-c", "user.name=Test", "-c", "user.email=test@example.org"}, args...)...)
-	cmd.Dir, cmd.Env = r.Work, []string{"PATH=" + os.Getenv("PATH"), "GIT_CONFIG_NOSYSTEM=1"}
+	cmd.Dir = r.Work
+	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "GIT_CONFIG_NOSYSTEM=1"}
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		r.tb.Fatalf("git %s: %v\n%s", strings.Join(args, " "), err, out)

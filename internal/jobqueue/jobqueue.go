@@ -121,7 +121,8 @@ func (q *Queue) admit() {
 			return
 		}
 		t := q.waiting[next]
-		q.waiting, q.running = slices.Delete(q.waiting, next, next+1), append(q.running, t)
+		q.waiting = slices.Delete(q.waiting, next, next+1)
+		q.running = append(q.running, t)
 		t.job.OnAdmit()
 	}
 }
@@ -130,7 +131,8 @@ func (q *Queue) admit() {
 func (p Priority) class() int { return int(p / Repair) }
 
 func (q *Queue) canStart(t *Ticket) bool {
-	competing, owners := 0, map[string]bool{}
+	competing := 0
+	owners := map[string]bool{}
 	for _, other := range q.running {
 		if other.job.Priority.class() <= t.job.Priority.class() {
 			competing++
@@ -161,11 +163,13 @@ func (t *Ticket) Waiting() string {
 
 // Done removes the job from the queue and frees its slot, if it has one. Further calls do nothing.
 func (t *Ticket) Done() {
-	q, same := t.queue, func(other *Ticket) bool { return other == t }
+	q := t.queue
+	same := func(other *Ticket) bool { return other == t }
 	q.update(func() {
 		if t.backoff != nil {
 			t.backoff.Stop()
 		}
-		q.running, q.waiting = slices.DeleteFunc(q.running, same), slices.DeleteFunc(q.waiting, same)
+		q.running = slices.DeleteFunc(q.running, same)
+		q.waiting = slices.DeleteFunc(q.waiting, same)
 	})
 }

@@ -67,7 +67,9 @@ func Start(t testing.TB) *Server {
 	t.Helper()
 	s := &Server{t: t, prefix: Prefix(t), dir: t.TempDir(), token: rand.Text()}
 	local := func(port int) string { return fmt.Sprint("http://127.0.0.1:", port) }
-	port, etcd, peer := testport.Reserve(t), local(testport.Reserve(t)), local(testport.Reserve(t))
+	port := testport.Reserve(t)
+	etcd := local(testport.Reserve(t))
+	peer := local(testport.Reserve(t))
 	s.url = fmt.Sprint("https://127.0.0.1:", port)
 	s.writeKeys()
 	s.write("tokens.csv", s.token+",admin,1,system:masters\n")
@@ -163,7 +165,9 @@ func (s *Server) run(program string, args ...string) (stop func()) {
 	s.check(err)
 	defer log.Close()
 	cmd := exec.Command(filepath.Join(s.prefix, "bin", program), args...)
-	cmd.Dir, cmd.Stdout, cmd.Stderr = s.dir, log, log
+	cmd.Dir = s.dir
+	cmd.Stdout = log
+	cmd.Stderr = log
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	s.check(cmd.Start())
 	return func() { _, _ = cmd.Process.Kill(), cmd.Wait() } // it is expected to fail
@@ -176,7 +180,8 @@ func (s *Server) Kubectl(input string, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, filepath.Join(s.prefix, "bin/kubectl"), args...)
 	cmd.Env = []string{"HOME=" + s.dir, "KUBECONFIG=" + s.kubeconfig}
 	var stderr bytes.Buffer
-	cmd.Stdin, cmd.Stderr = strings.NewReader(input), &stderr
+	cmd.Stdin = strings.NewReader(input)
+	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	if err != nil {
 		err = fmt.Errorf("kubectl %s: %w: %s", strings.Join(args, " "), err, stderr.String())

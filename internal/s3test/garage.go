@@ -17,8 +17,11 @@ import (
 // StartGarage is like Start for Garage, which has its own form of credentials.
 func StartGarage(t testing.TB) (endpoint, accessID, accessKey string) {
 	t.Helper()
-	binary, dir, ports := findBinary(t, "garage", "garage"), t.TempDir(), freePorts(t, 2)
-	accessID, accessKey = "GK"+strings.Repeat("1", 24), strings.Repeat("2", 64)
+	binary := findBinary(t, "garage", "garage")
+	dir := t.TempDir()
+	ports := freePorts(t, 2)
+	accessID = "GK" + strings.Repeat("1", 24)
+	accessKey = strings.Repeat("2", 64)
 	config := fmt.Sprintf(`metadata_dir = "meta"
 		data_dir = "data"
 		replication_factor = 1
@@ -31,7 +34,8 @@ func StartGarage(t testing.TB) (endpoint, accessID, accessKey string) {
 	}
 	garage := func(args string) *exec.Cmd {
 		cmd := exec.Command(binary, strings.Fields("-c garage.toml "+args)...)
-		cmd.Dir, cmd.SysProcAttr = dir, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+		cmd.Dir = dir
+		cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 		return cmd
 	}
 	server := garage("server")

@@ -55,9 +55,12 @@ func Start(t testing.TB) (endpoint string) {
 func serve(t testing.TB, cmd *exec.Cmd, dir, address string, bucket minio.MakeBucketOptions) (endpoint string) {
 	t.Helper()
 	var log bytes.Buffer
-	cmd.Dir, cmd.Stdout, cmd.Stderr = dir, &log, &log
+	cmd.Dir = dir
+	cmd.Stdout = &log
+	cmd.Stderr = &log
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	started, exited := make(chan error), make(chan struct{})
+	started := make(chan error)
+	exited := make(chan struct{})
 	go func() {
 		defer close(exited)
 		// Pdeathsig follows this thread, which the lab would otherwise take for a network namespace and then end.

@@ -55,7 +55,8 @@ func (s *Slots) count(owner string, n int) *ownerSlots {
 		own = &ownerSlots{Weighted: semaphore.NewWeighted(s.perOwner)}
 		s.owners[owner] = own
 	}
-	if own.users += n; own.users == 0 {
+	own.users += n
+	if own.users == 0 {
 		delete(s.owners, owner)
 	}
 	return own

@@ -8,7 +8,8 @@ import (
 
 func TestOwnerCannotHoldOrQueueForAll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, admitted := New(3, 2), make(chan func(), 20)
+		s := New(3, 2)
+		admitted := make(chan func(), 20)
 		ctx, cancel := context.WithCancel(t.Context())
 		ask := func(owner string, n, want int) {
 			t.Helper()

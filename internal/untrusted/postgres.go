@@ -67,9 +67,11 @@ func (m *meter) Read(p []byte) (int, error) {
 	m.response.Add(int64(n))
 	for rest := p[:n]; len(rest) > 0; {
 		if skip := min(m.body, len(rest)); skip > 0 {
-			m.body, rest = m.body-skip, rest[skip:]
+			m.body = m.body - skip
+			rest = rest[skip:]
 		} else if m.header, rest = append(m.header, rest[0]), rest[1:]; len(m.header) == 5 {
-			if m.body = int(binary.BigEndian.Uint32(m.header[1:])) - 4; m.header[0] == 'S' {
+			m.body = int(binary.BigEndian.Uint32(m.header[1:])) - 4
+			if m.header[0] == 'S' {
 				m.statuses += entryOverhead + m.body
 			} else if m.copies && m.header[0] == 'd' {
 				m.response.Add(-int64(len(m.header) + m.body))

@@ -57,7 +57,8 @@ func Open(path string) (*os.File, error) {
 }
 
 func open(path string) (file *os.File, size int64, err error) {
-	if file, err = os.OpenFile(path, os.O_RDONLY|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0); err != nil {
+	file, err = os.OpenFile(path, os.O_RDONLY|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0)
+	if err != nil {
 		return nil, 0, err
 	}
 	info, err := file.Stat()
@@ -101,7 +102,8 @@ func ReadDir(path string) (entries []fs.DirEntry, err error) {
 		var batch []fs.DirEntry
 		batch, err = dir.ReadDir(1024)
 		size += listingSize(batch)
-		if entries = append(entries, batch...); size > maxListing {
+		entries = append(entries, batch...)
+		if size > maxListing {
 			return nil, fmt.Errorf("directory %s is %w: it has more than %d entries", path, ErrTooLarge, len(entries)-1)
 		}
 	}
@@ -177,7 +179,8 @@ func (*globFS) Stat(path string) (fs.FileInfo, error) { return os.Lstat(path) }
 func (g *globFS) ReadDir(path string) ([]fs.DirEntry, error) {
 	entries, err := ReadDir(path)
 	if size := listingSize(entries); g.size+size > maxListing {
-		entries, err = nil, fmt.Errorf("the directories up to %s are %w", path, ErrTooLarge)
+		entries = nil
+		err = fmt.Errorf("the directories up to %s are %w", path, ErrTooLarge)
 	} else {
 		g.size += size
 	}
@@ -192,7 +195,8 @@ type Tail struct{ data []byte }
 
 // Write implements io.Writer.
 func (t *Tail) Write(p []byte) (int, error) {
-	if t.data = append(t.data, p[max(0, len(p)-maxOutput):]...); len(t.data) > 2*maxOutput {
+	t.data = append(t.data, p[max(0, len(p)-maxOutput):]...)
+	if len(t.data) > 2*maxOutput {
 		t.data = slices.Delete(t.data, 0, len(t.data)-maxOutput)
 	}
 	return len(p), nil
@@ -204,7 +208,8 @@ func (t *Tail) String() string { return string(t.data) }
 // CombinedOutput is like that of exec.Cmd, but returns only the Tail of the output.
 func CombinedOutput(cmd *exec.Cmd) ([]byte, error) {
 	var output Tail
-	cmd.Stdout, cmd.Stderr = &output, &output
+	cmd.Stdout = &output
+	cmd.Stderr = &output
 	err := cmd.Run()
 	return output.data, err
 }

@@ -81,7 +81,8 @@ func TestWalk(t *testing.T) {
 	for n := range 300 {
 		err = errors.Join(err, root.WriteFile(fmt.Sprint("many/", n), nil, 0o600))
 	}
-	seen, failures := map[string]int{}, 0
+	seen := map[string]int{}
+	failures := 0
 	err = errors.Join(err, Walk(root, ".", func(name string, _ fs.DirEntry, err error) error {
 		top, _, _ := strings.Cut(name, "/")
 		if err != nil {

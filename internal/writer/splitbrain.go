@@ -46,7 +46,8 @@ func (w *Writer) recordAck(a ack) {
 	}
 	t.firstReceived = min(t.firstReceived, a.received)
 	if a.sent > t.lastSent {
-		t.lastSent, t.lastID = a.sent, a.id
+		t.lastSent = a.sent
+		t.lastID = a.id
 	}
 	if w.config.Journal != nil && w.journalErr == nil {
 		_, w.journalErr = fmt.Fprintf(w.config.Journal, "%d %d %d %s %s\n",

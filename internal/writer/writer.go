@@ -231,7 +231,8 @@ func (w *Writer) recordOutcome(a ack, acknowledged bool) {
 	}
 	now := time.Now()
 	if !w.last.IsZero() && now.Sub(w.last) > w.longest {
-		w.longest, w.gapBegan = now.Sub(w.last), w.last
+		w.longest = now.Sub(w.last)
+		w.gapBegan = w.last
 	}
 	w.last = now
 	w.acknowledged = append(w.acknowledged, a.id)
@@ -257,7 +258,8 @@ func (w *Writer) Report() Report {
 	if !w.last.IsZero() {
 		r.SinceLast = time.Since(w.last)
 		if r.SinceLast > r.LongestGap {
-			r.LongestGap, r.GapBegan = r.SinceLast, w.last
+			r.LongestGap = r.SinceLast
+			r.GapBegan = w.last
 		}
 	}
 	r.SplitBrain = w.overlaps()
@@ -278,7 +280,8 @@ func (w *Writer) Stop() Report {
 	r := w.Report()
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	r.LongestGap, r.GapBegan = w.longest, w.gapBegan
+	r.LongestGap = w.longest
+	r.GapBegan = w.gapBegan
 	return r
 }
 

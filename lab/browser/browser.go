@@ -58,7 +58,9 @@ func Start(t testing.TB) *Browser {
 	replies, results, err := os.Pipe()
 	b.check(err)
 	cmd.ExtraFiles = []*os.File{input, results}
-	b.commands, b.replies, b.reader = commands, replies, bufio.NewReader(replies)
+	b.commands = commands
+	b.replies = replies
+	b.reader = bufio.NewReader(replies)
 	b.check(errors.Join(cmd.Start(), input.Close(), results.Close()))
 	t.Cleanup(func() {
 		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // fails only if it has exited

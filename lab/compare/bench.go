@@ -92,7 +92,8 @@ func (b *bench) measure(ctx context.Context, f fault, r *result) error {
 	}
 	config := writerConfig
 	config.Dial = b.lab.Dial
-	if config.DSN, err = b.system.dsn(ctx); err != nil {
+	config.DSN, err = b.system.dsn(ctx)
+	if err != nil {
 		return err
 	}
 	starting, cancel := context.WithTimeout(ctx, b.timeout)
@@ -107,7 +108,10 @@ func (b *bench) measure(ctx context.Context, f fault, r *result) error {
 	}
 	report := client.Stop()
 	missing, err := client.Missing(ctx)
-	r.Gap, r.Rows, r.Lost, r.SplitBrain = report.LongestGap, report.Acknowledged, len(missing), report.SplitBrain
+	r.Gap = report.LongestGap
+	r.Rows = report.Acknowledged
+	r.Lost = len(missing)
+	r.SplitBrain = report.SplitBrain
 	r.GapBegan = report.GapBegan
 	if err := errors.Join(failure, err); err != nil {
 		return err
@@ -139,7 +143,8 @@ func (b *bench) saveLogs(ctx context.Context, r result) error {
 }
 
 func (b *bench) topology(ctx context.Context) (s topology, err error) {
-	if s.primary, s.data, err = b.system.primary(ctx); err != nil {
+	s.primary, s.data, err = b.system.primary(ctx)
+	if err != nil {
 		return s, err
 	}
 	for _, h := range b.lab.Hosts() {
@@ -223,7 +228,8 @@ func (b *bench) down() error {
 	if b.system != nil {
 		b.system.close()
 	}
-	b.lab, b.system = nil, nil
+	b.lab = nil
+	b.system = nil
 	return b.remove()
 }
 

@@ -43,7 +43,8 @@ func compareClients(ctx context.Context, o options) error {
 	}
 	defer os.RemoveAll(dir)
 	c := &clientBench{dir: dir, gaps: map[api.Via]map[api.Driver][]time.Duration{}}
-	if c.programs, err = drivers.Build(ctx, dir); err != nil {
+	c.programs, err = drivers.Build(ctx, dir)
+	if err != nil {
 		return err
 	}
 	defer func() { fmt.Print(c.table()) }()
@@ -171,7 +172,8 @@ func (c *clientBench) table() string {
 	for _, driver := range api.Drivers {
 		fmt.Fprintf(&b, "| %s |", driver)
 		for _, via := range clientVias {
-			gaps, patroni := c.gaps[via][driver], c.gaps[viaHAProxy][driver]
+			gaps := c.gaps[via][driver]
+			patroni := c.gaps[viaHAProxy][driver]
 			switch {
 			case len(gaps) == 0:
 				b.WriteString(" – |")

@@ -46,7 +46,8 @@ func run(ctx context.Context, args []string) error {
 		}
 		return hosts.RunRouter(ctx, lab)
 	}
-	o, onlyTable := options{}, false
+	o := options{}
+	onlyTable := false
 	flags := flag.NewFlagSet("compare", flag.ExitOnError)
 	systems := flags.String("systems", strings.Join(systemNames(), ","), "comma-separated systems to compare")
 	wanted := flags.String("faults", strings.Join(faultNames(), ","), "comma-separated faults to inject")
@@ -64,7 +65,8 @@ func run(ctx context.Context, args []string) error {
 	if *clients {
 		return compareClients(ctx, o)
 	}
-	o.systems, o.faults = strings.Split(*systems, ","), strings.Split(*wanted, ",")
+	o.systems = strings.Split(*systems, ",")
+	o.faults = strings.Split(*wanted, ",")
 	if err := o.check(); err != nil {
 		return err
 	}

@@ -79,7 +79,9 @@ func runsOf(results []result, system string, f fault) []result {
 func cells(all []result) []string {
 	measured := slices.DeleteFunc(slices.Clone(all), func(r result) bool { return r.Failure != "" })
 	var remarks []string
-	lost, ended, splitBrains := 0, 0, 0
+	lost := 0
+	ended := 0
+	splitBrains := 0
 	for _, r := range all {
 		lost += r.Lost
 		if len(r.SplitBrain) > 0 {

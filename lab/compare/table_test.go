@@ -70,7 +70,8 @@ func TestVerdicts(t *testing.T) {
 	for _, bad := range []result{
 		{Gap: 501 * ms}, {Lost: 1}, {SplitBrain: []string{"both"}}, {Moved: true}, {Failure: "unhealthy"},
 	} {
-		bad.System, bad.Fault = good.System, good.Fault
+		bad.System = good.System
+		bad.Fault = good.Fault
 		if text := verdicts([]result{good, bad, good}); !strings.Contains(text, "missed") {
 			t.Errorf("with %#v:\n%s", bad, text)
 		}

@@ -29,7 +29,9 @@ func verdicts(results []result) string {
 			continue
 		}
 		gaps := sorted(runs, func(r result) time.Duration { return r.Gap })
-		medianGap, worst, verdict := median(gaps), slices.Max(gaps), "met"
+		medianGap := median(gaps)
+		worst := slices.Max(gaps)
+		verdict := "met"
 		if medianGap > f.target.median || worst > f.target.worst || slices.ContainsFunc(runs, f.target.violatedBy) {
 			verdict = "**missed**"
 		}

@@ -67,7 +67,8 @@ func Build(ctx context.Context, dir string) (Programs, error) {
 
 // command returns the command line of a driver's client, and a file that exists only if the driver is installed.
 func (p Programs) command(driver api.Driver) (args []string, proof string) {
-	dir, cache := string(p)+"/", CacheDir()+"/"
+	dir := string(p) + "/"
+	cache := CacheDir() + "/"
 	switch driver {
 	case api.DriverLibpq:
 		return []string{"/usr/bin/python3", dir + "libpq.py"}, "/usr/lib/python3/dist-packages/psycopg2"
@@ -170,7 +171,8 @@ func (c *Client) recordRow(id string) {
 	if len(c.ids) > 0 {
 		c.gap = max(c.gap, now.Sub(c.lastRow)-c.Duration)
 	}
-	c.ids, c.lastRow = append(c.ids, id), now
+	c.ids = append(c.ids, id)
+	c.lastRow = now
 }
 
 // Stop kills the client and waits for it.
@@ -214,7 +216,8 @@ func Progress(clients []*Client) func(context.Context) error {
 // Verify returns an error if a row that was acknowledged to one of the clients is missing in conn's database.
 func Verify(ctx context.Context, conn *pgx.Conn, clients []*Client) error {
 	for _, c := range clients {
-		ids, found := c.Report().IDs, 0
+		ids := c.Report().IDs
+		found := 0
 		if err := conn.QueryRow(ctx, "SELECT count(*) FROM driver_rows WHERE id = ANY($1)", ids).Scan(&found); err != nil {
 			return err
 		}

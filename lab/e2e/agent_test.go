@@ -21,7 +21,8 @@ func TestChangesThroughAgent(t *testing.T) {
 		hosts := slices.DeleteFunc(getJSON[[]api.HostDetail](t, "hosts"), func(h api.HostDetail) bool {
 			return h.HeartbeatAgeMs == nil || *h.HeartbeatAgeMs > 2000
 		})
-		agent, server = api.HostDetail{}, api.HostDetail{}
+		agent = api.HostDetail{}
+		server = api.HostDetail{}
 		for _, h := range hosts {
 			if h.Server {
 				server = h

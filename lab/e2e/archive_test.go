@@ -22,7 +22,8 @@ func TestArchiveRecoveryAcrossFailover(t *testing.T) {
 	primary, host := primaryOf(t, "shelf")
 	standby := map[string]string{"shelf-0": "shelf-1", "shelf-1": "shelf-0"}[primary]
 	dir := archiveDir(t)
-	backup, restored := filepath.Join(dir, "backup"), filepath.Join(dir, "restored")
+	backup := filepath.Join(dir, "backup")
+	restored := filepath.Join(dir, "restored")
 	sockets, port := socketOf(t, "shelf", standby)
 	runDocumented(t, "backups.md", "pg_basebackup ", "/run/pgctl", sockets, "5432", port, "/backup/shop", backup)
 	if err := os.Rename(archive, archive+".away"); err != nil {
@@ -119,7 +120,8 @@ func runDocumented(t *testing.T, page, command string, values ...string) {
 		}
 		script := strings.NewReplacer(values...).Replace(block[1])
 		c := exec.Command("sh", "-ec", script)
-		c.Dir, c.Env = "/", append(testbed.env, "PATH=/usr/lib/postgresql/15/bin:"+os.Getenv("PATH"))
+		c.Dir = "/"
+		c.Env = append(testbed.env, "PATH=/usr/lib/postgresql/15/bin:"+os.Getenv("PATH"))
 		if out, err := c.CombinedOutput(); err != nil {
 			t.Fatalf("%s%v\n%s", script, err, out)
 		}

@@ -41,7 +41,8 @@ type backupTool struct {
 // -benchtime 1x.
 func BenchmarkBackup(b *testing.B) {
 	tools := []backupTool{startPgctlSide(b), startPgBackRestSide(b)}
-	peak, rounds := 0.0, roundsOr(b, benchRounds)
+	peak := 0.0
+	rounds := roundsOr(b, benchRounds)
 	compare := func(what string, rounds int, measure func(backupTool) time.Duration) {
 		var ratios []float64
 		for round := range rounds {
@@ -116,7 +117,8 @@ func (t backupTool) measureS3Latency(b *testing.B) {
 		syscall.Sync()
 		began := time.Now()
 		mustRun(b, "backup", "create", "bench", "--second", "--full", "--wait")
-		took, all := time.Since(began), getJSON[api.Backups](b, "backup", "list", "bench").SecondRepository.Backups
+		took := time.Since(began)
+		all := getJSON[api.Backups](b, "backup", "list", "bench").SecondRepository.Backups
 		fmt.Printf("S3 with %s per request: backup %.2f s, restore %.2f s\n", delay, took.Seconds(),
 			t.timeRestore(b, "backup: "+all[len(all)-1].ID).Seconds())
 	}
@@ -131,7 +133,8 @@ func BenchmarkManyFiles(b *testing.B) {
 	t.backup(true)
 	t.backup(false)
 	mustRun(b, "backup", "verify", "bench", "--wait")
-	began, two := time.Now(), strings.Replace(mustRun(b, "export"), "numberOfInstances: 1", "numberOfInstances: 2", 1)
+	began := time.Now()
+	two := strings.Replace(mustRun(b, "export"), "numberOfInstances: 1", "numberOfInstances: 2", 1)
 	if out, err := runCLI(two, "apply", "-f", "-", "--wait", "--timeout", "10m"); err != nil {
 		b.Fatal(err, out)
 	}
@@ -177,7 +180,8 @@ func (t backupTool) measureReinit(b *testing.B) {
 			return devices["lo"].TxBytes
 		}
 		syscall.Sync()
-		began, before := time.Now(), sent()
+		began := time.Now()
+		before := sent()
 		do()
 		fmt.Printf("%s: %.2f s, %d MB sent\n", what, time.Since(began).Seconds(), (sent()-before)>>20)
 	}
@@ -294,7 +298,8 @@ func (t backupTool) timeRestore(b *testing.B, more string) time.Duration {
 // watchJobMemory watches the processes of pgctl that back up, restore or archive. stop returns the largest resident
 // size of any of them, in MB.
 func watchJobMemory() (stop func() float64) {
-	done, result := make(chan struct{}), make(chan uint64)
+	done := make(chan struct{})
+	result := make(chan uint64)
 	go func() {
 		var peak uint64
 		for {
@@ -339,7 +344,8 @@ func startPgctlSide(b *testing.B) backupTool {
 		return filepath.Join(testbed.dir, i.Host, "data/instances", i.Name, string(i.Incarnation), "pgdata"),
 			fmt.Sprintf("host=%s/%s/run port=%d user=pgctl dbname=postgres", testbed.dir, i.Host, detail.Cluster.Port)
 	}
-	t, copies := backupTool{name: "pgctl"}, 0
+	t := backupTool{name: "pgctl"}
+	copies := 0
 	t.pgdata, t.conninfo = create("bench", "patroni: {initdb: {wal-segsize: '16', data-checksums: 'true'}}",
 		"pgctl: {backup: {repository: "+benchDir(b, "repository")+"}}")
 	knowsFull := strings.Contains(mustRun(b, "backup", "create", "--help"), "--full") // a baseline may not

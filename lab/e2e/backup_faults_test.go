@@ -133,7 +133,8 @@ func restartDaemonOf(t *testing.T, host string) {
 }
 
 func (s *backupStory) checkInterruptedBackups(s3 *faultyS3) {
-	t, before := s.t, s.backups()
+	t := s.t
+	before := s.backups()
 	host := s.backUpUntil(s3, "PUT", "/index.")
 	restartDaemonOf(t, host)
 	if n := len(s.backups().Backups); n != 1 {
@@ -199,7 +200,8 @@ func raftLeader(t *testing.T) (name string) {
 }
 
 func (s *backupStory) checkInterruptedRestore(s3 *faultyS3) {
-	t, target := s.t, dsn(s.t, s.name)
+	t := s.t
+	target := dsn(s.t, s.name)
 	// No commit follows the target, although PostgreSQL needs one to stop at.
 	point := s.query(target, "clock_timestamp()")
 	await := s3.inject("PUT", "/0000", nil)

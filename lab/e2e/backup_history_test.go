@@ -39,7 +39,8 @@ func (s *backupStory) waitPurged() {
 
 // Moments from before a change of repository and before a purge are restored by name and time, until they expire.
 func TestRestoreAcrossRepositoriesAndPurge(t *testing.T) {
-	first, second := archiveDir(t), archiveDir(t)
+	first := archiveDir(t)
+	second := archiveDir(t)
 	s := &backupStory{t: t, name: "moved", version: "15", backup: "repository: " + first}
 	apply(t, s.manifest(s.name, 1))
 	s.waitIdle(s.name, 1)

@@ -61,7 +61,8 @@ func scratchProcesses() (all []string) {
 func (s *backupStory) awaitTidy(repository string) {
 	s.t.Helper()
 	eventually(s.t, "nothing is left behind", func() (bool, string) {
-		list, dir := s.backups(), filepath.Join(repository, s.name, "*")
+		list := s.backups()
+		dir := filepath.Join(repository, s.name, "*")
 		unlisted := countFiles(s.t, dir+"/backup-*") + countFiles(s.t, dir+"/dump-*") - len(list.Backups) - len(list.Dumps)
 		files := unlisted + countFiles(s.t, dir+"/partial/[bd]*") + instanceFiles(s.t, s.name, "*/scratch")
 		return files == 0 && scratchProcesses() == nil, fmt.Sprint(files, " files; ", scratchProcesses())
@@ -102,7 +103,8 @@ func (s *backupStory) checkAbandonedBackups(repository string) {
 
 // checkListAfterCancel expires a backup as a job may just before it is canceled. The list must not promise it.
 func (s *backupStory) checkListAfterCancel(repository string) {
-	before, id := s.backups().Backups, s.startEndlessBackup()
+	before := s.backups().Backups
+	id := s.startEndlessBackup()
 	records, _ := filepath.Glob(filepath.Join(repository, s.name, "*", "catalog", before[0].ID+"*"))
 	if len(records) != 1 || os.Remove(records[0]) != nil {
 		s.t.Fatalf("cannot remove %q", records)
@@ -115,7 +117,8 @@ func (s *backupStory) checkListAfterCancel(repository string) {
 }
 
 func (s *backupStory) checkAbandonedDumps(repository string) {
-	t, target := s.t, dsn(s.t, s.name)
+	t := s.t
+	target := dsn(s.t, s.name)
 	// pg_dumpall reaches the database postgres after app.
 	s.exec(s.superuser(s.name)+" dbname=postgres", "create table if not exists slow ()")
 	holder := connectAsAgent(t, s.name, s.name+"-0")
@@ -137,7 +140,8 @@ func (s *backupStory) checkAbandonedDumps(repository string) {
 	if _, err := holder.Exec(t.Context(), "commit"); err != nil || first == second {
 		t.Fatalf("the dumps are operations %s and %s: %v", first, second, err)
 	}
-	out, dumps := mustRun(t, "operations", "wait", second), s.backups().Dumps
+	out := mustRun(t, "operations", "wait", second)
+	dumps := s.backups().Dumps
 	if len(dumps) != 2 || !strings.Contains(out, "created backup "+dumps[1].ID) || dumps[1].Size <= dumps[0].Size {
 		t.Errorf("the second request has not got a dump with the new table: %+v\n%s", dumps, out)
 	}
@@ -150,14 +154,16 @@ func block(t *testing.T, pattern string) {
 	if len(found) != 1 {
 		t.Fatalf("%s matches %v", pattern, found)
 	}
-	file, away := found[0], filepath.Join(archiveDir(t), "away")
+	file := found[0]
+	away := filepath.Join(archiveDir(t), "away")
 	if err := errors.Join(os.Rename(file, away), syscall.Mkfifo(file, 0o644), os.Chmod(file, 0o644)); err != nil {
 		t.Fatal(err)
 	}
 }
 
 func (s *backupStory) checkAbandonedDrills(repository string) {
-	t, host := s.t, hostOf(s.t, s.name, s.name+"-0")
+	t := s.t
+	host := hostOf(s.t, s.name, s.name+"-0")
 	archive := func(sql ...string) {
 		execAt(t, s.superuser(s.name), sql...)
 		segment := switchSegment(t, s.name, s.name+"-0")

@@ -120,7 +120,8 @@ func (s *backupStory) superuser(cluster string) string {
 }
 
 func (s *backupStory) writeThroughFailovers() {
-	t, target := s.t, dsn(s.t, s.name)
+	t := s.t
+	target := dsn(s.t, s.name)
 	insert := func(upTo int) {
 		s.exec(target, fmt.Sprintf("insert into numbers select generate_series(1, %d) on conflict do nothing", upTo))
 	}
@@ -338,7 +339,8 @@ func requireAgeAndZstd(t *testing.T) {
 // The documented recipe must restore an encrypted repository across a timeline switch with tar, zstd and age alone.
 func TestRestoreWithoutPgctl(t *testing.T) {
 	requireAgeAndZstd(t)
-	dir, repository := archiveDir(t), archiveDir(t)
+	dir := archiveDir(t)
+	repository := archiveDir(t)
 	if out, err := exec.Command("age-keygen", "-o", dir+"/key").CombinedOutput(); err != nil {
 		t.Fatalf("age-keygen: %v %s", err, out)
 	}

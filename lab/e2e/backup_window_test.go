@@ -129,7 +129,8 @@ func TestBackupWindowUnderFaults(t *testing.T) {
 	}
 
 	files, _ := filepath.Glob(segments)
-	file, away := files[len(files)-2], filepath.Join(repository, "away")
+	file := files[len(files)-2]
+	away := filepath.Join(repository, "away")
 	if err := os.Rename(file, away); err != nil {
 		t.Fatal(err)
 	}
@@ -156,7 +157,8 @@ func TestBackupWindowUnderFaults(t *testing.T) {
 	s.awaitStatus("the window reaches the stop", func(status api.ClusterStatus) bool {
 		return status.Health == api.LevelStopped && s.backups().Stopped != 0 && latestRestorable(status).After(last)
 	})
-	if files, _ = filepath.Glob(segments); os.Remove(files[len(files)-1]) != nil {
+	files, _ = filepath.Glob(segments)
+	if os.Remove(files[len(files)-1]) != nil {
 		t.Fatalf("cannot remove the last of %q", files)
 	}
 	s.awaitStatus("the stopped cluster has a gap", func(status api.ClusterStatus) bool {

@@ -63,7 +63,8 @@ func TestDamagedPageIsRepaired(t *testing.T) {
 	target := dsn(t, s.name)
 	s.fillTable(target, 10)
 	const digest = "select md5(string_agg(string_agg, '' order by n)) from bulk"
-	want, w := s.query(target, digest), startWriter(t, s.name)
+	want := s.query(target, digest)
+	w := startWriter(t, s.name)
 	wantOutput(t, mustRun(t, "backup", "scrub", s.name, "--wait"), "found no damage")
 	damaged, _ := primaryOf(t, s.name)
 	s.damagePage(damaged)
@@ -103,7 +104,8 @@ func TestDamagedPageIsRepaired(t *testing.T) {
 // These operations change pages without giving them a new LSN. After each, a backup must have the source's files.
 func TestBackupsMatchTheirSource(t *testing.T) {
 	for _, version := range []string{"15", installNewest(t)} {
-		repository, location := archiveDir(t), archiveDir(t)+"/space"
+		repository := archiveDir(t)
+		location := archiveDir(t) + "/space"
 		s := &backupStory{t: t, name: "exact" + version, version: version, backup: "repository: " + repository}
 		apply(t, strings.Replace(s.manifest(s.name, 1), `"`+version+`"`, `"`+version+`", parameters: {autovacuum: "off"}`, 1))
 		s.waitIdle(s.name, 1)
@@ -309,7 +311,8 @@ func TestScrubAfterRewind(t *testing.T) {
 	s, _ := newWindowStory(t, "rewound", 2)
 	waitHealthy(t, s.name, 1)
 	primary, _ := primaryOf(t, s.name)
-	stray, target := standbysOf(t, s.name)[0], dsn(t, s.name)
+	stray := standbysOf(t, s.name)[0]
+	target := dsn(t, s.name)
 	conn := connectAsAgent(t, s.name, stray.Name)
 	killDaemon(t, stray.Host)
 	if _, err := conn.Exec(t.Context(), "select pg_promote()"); err != nil {

@@ -43,7 +43,8 @@ func TestCapacity(t *testing.T) {
 		t.Errorf("three in one manifest:\n%s", out)
 	}
 	var wg sync.WaitGroup
-	outputs, errs := make([]string, 5), make([]error, 5)
+	outputs := make([]string, 5)
+	errs := make([]error, 5)
 	for n := range outputs {
 		wg.Go(func() { outputs[n], errs[n] = runCLI(large(fmt.Sprint("large", n), need), "apply", "-f", "-") })
 	}

@@ -164,7 +164,8 @@ func (p *publisher) awaitStatus(texts ...string) {
 // no heartbeat has told of it either.
 func (p *publisher) getAhead(kB int, unreported bool) (host string) {
 	_, host = primaryOf(p.t, p.name)
-	admin, sink := p.superuser(p.name), dsn(p.t, "sink")
+	admin := p.superuser(p.name)
+	sink := dsn(p.t, "sink")
 	senders, err := queryText(p.t, admin, `select string_agg(active_pid::text, ' ') from pg_replication_slots
 		where slot_type = 'physical'`)
 	if err != nil {
@@ -319,14 +320,16 @@ func TestSlotStaysLostAfterRestore(t *testing.T) {
 
 // The worker of a subscription waits for a standby when its primary is closed. The next one must not confirm that row.
 func TestClosedSubscriberConfirmsNothing(t *testing.T) {
-	source, s := startDebianServer(t), &backupStory{t: t, name: "sink"}
+	source := startDebianServer(t)
+	s := &backupStory{t: t, name: "sink"}
 	source.stop("fast")
 	source.options += " -c wal_level=logical"
 	source.start()
 	source.exec("create table numbers (n int primary key)", "create publication feed for table numbers")
 	apply(t, manifest(s.name, 3, "pgctl: {placement: {dataCenters: [a, b, c]}}"))
 	waitHealthy(t, s.name, 2)
-	admin, target := s.superuser(s.name), dsn(t, s.name)
+	admin := s.superuser(s.name)
+	target := dsn(t, s.name)
 	s.exec(target, "create table numbers (n int primary key)")
 	admin += " options=-crole=postgres" // the sessions of pgctl's own role are never terminated
 	s.exec(admin, "create subscription feed connection $$"+superuserAt(source.address())+

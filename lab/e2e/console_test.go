@@ -171,7 +171,8 @@ func checkPgviewPage(t *testing.T, b *browser.Browser, cluster, primary string) 
 	b.Screenshot("pgview")
 
 	// The kernel counts no writes to a file system in memory.
-	column, fs := "Write", unix.Statfs_t{}
+	column := "Write"
+	fs := unix.Statfs_t{}
 	if err := unix.Statfs(testbed.dir, &fs); err != nil || fs.Type == unix.TMPFS_MAGIC {
 		column = "utime"
 	}

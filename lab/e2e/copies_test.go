@@ -129,7 +129,8 @@ func TestRestoredCopyLeavesSlotOfPglogical(t *testing.T) {
 		execAt(t, s.superuser(name), "create extension pglogical", "create table item (n int primary key)",
 			fmt.Sprintf("select pglogical.create_node('%s', $$%s$$)", name, keywordsOf(t, name)))
 	}
-	provider, subscriber := s.superuser("provider"), s.superuser(s.name)
+	provider := s.superuser("provider")
+	subscriber := s.superuser(s.name)
 	execAt(t, provider, "select pglogical.replication_set_add_table('default', 'item')")
 	execAt(t, subscriber,
 		"select pglogical.create_subscription('feed', $$"+keywordsOf(t, "provider")+"$$, synchronize_data => false)")
@@ -181,7 +182,8 @@ func TestJobsRunAfterFailoverAndReopening(t *testing.T) {
 // pg_upgrade starts the old server after it has read the next transaction ID, while the publisher has changes to send.
 func TestMajorUpgradeOfSubscriber(t *testing.T) {
 	installForUpgrade(t, binOf(t, 18))
-	s, text := &backupStory{t: t, name: "aged"}, manifest("aged", 1)
+	s := &backupStory{t: t, name: "aged"}
+	text := manifest("aged", 1)
 	apply(t, withParameters(manifest("publisher", 1), "wal_level: logical"))
 	apply(t, atVersion(text, 16))
 	publisher := s.superuser("publisher")

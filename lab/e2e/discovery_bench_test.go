@@ -155,7 +155,8 @@ func (s *sightings) measure(b *testing.B, fault string) map[string]time.Duration
 	eventually(b, "all daemons show one new primary", func() (bool, string) {
 		var err error
 		for _, host := range running {
-			if last, err = s.last(addressOf(host), running); err == nil && host != oldHost {
+			last, err = s.last(addressOf(host), running)
+			if err == nil && host != oldHost {
 				return true, ""
 			}
 		}
@@ -165,7 +166,8 @@ func (s *sightings) measure(b *testing.B, fault string) map[string]time.Duration
 	if instance == old {
 		b.Fatalf("%s is still the primary", old)
 	}
-	delays, opened := map[string]time.Duration{}, openedAt(b, host, instance)
+	delays := map[string]time.Duration{}
+	opened := openedAt(b, host, instance)
 	for method, at := range last {
 		delays[method] = at.Sub(opened).Round(time.Millisecond)
 	}

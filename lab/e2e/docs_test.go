@@ -148,7 +148,8 @@ func (r *docRunner) runPage(page string) {
 		}
 		for line := range strings.Lines(strings.ReplaceAll(block[1], "\\\n", " ")) {
 			line, _, _ = strings.Cut(strings.TrimSpace(line), " #")
-			if line = strings.TrimSpace(line); line != "" {
+			line = strings.TrimSpace(line)
+			if line != "" {
 				r.run(filepath.Base(page), line)
 			}
 		}
@@ -193,7 +194,11 @@ func (r *docRunner) run(page, command string) {
 	c.Cancel = func() error { return c.Process.Signal(syscall.SIGTERM) }
 	var out bytes.Buffer
 	stdin := strings.NewReader(lookupByPrefix(promptInput, command))
-	c.Dir, c.Stdin, c.Stdout, c.Stderr, c.WaitDelay = r.dir, stdin, &out, &out, time.Second
+	c.Dir = r.dir
+	c.Stdin = stdin
+	c.Stdout = &out
+	c.Stderr = &out
+	c.WaitDelay = time.Second
 	c.Env = append(testbed.env, "PAGER=cat", "PATH="+filepath.Dir(testbed.binary)+":"+os.Getenv("PATH"))
 	err := c.Run()
 	r.checkResult(ctx, page, command, out.String(), err)
@@ -209,7 +214,8 @@ func (r *docRunner) checkResult(ctx context.Context, page, command, out string, 
 	if failed, ok := errors.AsType[*exec.ExitError](err); ok {
 		status = failed.ExitCode()
 	}
-	want, fails := lookupByPrefix(expectedErrors, command), false
+	want := lookupByPrefix(expectedErrors, command)
+	fails := false
 	switch {
 	case want != "":
 		fails = status == 0 || !strings.Contains(out, want)
@@ -232,7 +238,8 @@ func lookupByPrefix(entries map[string]string, command string) (found string) {
 	longest := ""
 	for prefix, text := range entries {
 		if strings.HasPrefix(command, prefix) && len(prefix) > len(longest) {
-			longest, found = prefix, text
+			longest = prefix
+			found = text
 		}
 	}
 	return found

@@ -46,7 +46,8 @@ func TestDrivers(t *testing.T) {
 				sub.Fatal(err)
 			}
 			t.Cleanup(c.Stop)
-			if all = append(all, c); driver != api.DriverNodePostgres { // takes only one host
+			all = append(all, c)
+			if driver != api.DriverNodePostgres { // takes only one host
 				following = append(following, c)
 			}
 		})

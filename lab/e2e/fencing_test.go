@@ -30,8 +30,10 @@ func TestReadFencing(t *testing.T) {
 		return next != "", "no new primary"
 	})
 	w.mu.Lock()
-	read, written := w.spans[reads], w.spans[next]
-	last, first := read[len(read)-1].lastAck, written[0].firstAck
+	read := w.spans[reads]
+	written := w.spans[next]
+	last := read[len(read)-1].lastAck
+	first := written[0].firstAck
 	w.mu.Unlock()
 	if !last.Before(first) {
 		t.Errorf("%s served reads for %s after %s accepted a write", old, last.Sub(first), next)

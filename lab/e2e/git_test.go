@@ -179,7 +179,8 @@ func BenchmarkGitPlan(b *testing.B) {
 				for _, total := range []*time.Duration{&first, &again} {
 					start := time.Now()
 					out := mustRun(b, "sync", "add", "plan", repository.Bare, "--dry-run", "--take-over")
-					if *total += time.Since(start); !strings.Contains(out, c.want) || strings.Count(out, " pending") <= count {
+					*total += time.Since(start)
+					if !strings.Contains(out, c.want) || strings.Count(out, " pending") <= count {
 						b.Fatal(lastLines(out, 5))
 					}
 				}

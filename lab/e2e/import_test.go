@@ -180,7 +180,8 @@ func startCutover(t testing.TB, cluster string) (wait func() string) {
 	t.Helper()
 	c := testbed.command("cutover", cluster, "--await-shutdown", "--timeout", waitTimeout.String())
 	var out bytes.Buffer
-	c.Stdout, c.Stderr = &out, &out
+	c.Stdout = &out
+	c.Stderr = &out
 	if err := c.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -278,7 +279,8 @@ func waitFollowing(t testing.TB, cluster string) (instance, host string) {
 // BenchmarkCutover measures the time from the exit of a source of 1 GB to the first commit on the imported cluster.
 func BenchmarkCutover(b *testing.B) {
 	for n := range 3 {
-		name, old := fmt.Sprint("cutover-", n), startDebianServer(b)
+		name := fmt.Sprint("cutover-", n)
+		old := startDebianServer(b)
 		old.run(debianBin+"pgbench", "-i", "-I", "dtG", "-s", "80", "-h", old.dir, "-p", strconv.Itoa(old.port), "app")
 		old.exec("checkpoint")
 		b.Log(strings.SplitN(mustImport(b, name, 3, old.address()), "\n", 2)[0])

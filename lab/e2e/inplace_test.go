@@ -73,7 +73,8 @@ func TestRestoreInPlace(t *testing.T) {
 	if !containsAll(out, []string{"restore backup ", ".replaced on dev-", "use --confirm"}) {
 		t.Errorf("a restore without confirmation:\n%s", out)
 	}
-	if out = s.mustRestoreInPlace("--to-time", point); !strings.Contains(out, "on timeline 1, last commit at ") {
+	out = s.mustRestoreInPlace("--to-time", point)
+	if !strings.Contains(out, "on timeline 1, last commit at ") {
 		t.Errorf("the output lacks the point that was reached:\n%s", out)
 	}
 	waitForResult(t, target, countNumbers, "100 up to 100")
@@ -186,7 +187,8 @@ func TestRestoreTablespaceInPlace(t *testing.T) {
 	s := &backupStory{t: t, name: "turns", version: installNewest(t), backup: "repository: " + archiveDir(t)}
 	apply(t, s.manifest(s.name, 1))
 	s.waitIdle(s.name, 1)
-	target, location := dsn(t, s.name), archiveDir(t)+"/space"
+	target := dsn(t, s.name)
+	location := archiveDir(t) + "/space"
 	s.exec(s.superuser(s.name), "copy (select limit 0) to program 'mkdir -p "+location+"'")
 	s.exec(s.superuser(s.name), "create tablespace space owner app location '"+location+"'")
 	s.exec(target, "create table numbers (n int primary key) tablespace space")

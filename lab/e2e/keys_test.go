@@ -35,7 +35,8 @@ func startProber(t *testing.T, dsn string) (p *prober, stop func()) {
 	query.Set("sslmode", "verify-full")
 	query.Set("sslrootcert", filepath.Join(testbed.dir, "ca.pem"))
 	query.Set("connect_timeout", "60")
-	u.RawQuery, p = query.Encode(), &prober{}
+	u.RawQuery = query.Encode()
+	p = &prober{}
 	ctx, cancel := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
 	wg.Go(func() {
@@ -45,7 +46,8 @@ func startProber(t *testing.T, dsn string) (p *prober, stop func()) {
 				err = conn.Ping(t.Context())
 			}
 			p.mu.Lock()
-			if p.attempts++; err != nil {
+			p.attempts++
+			if err != nil {
 				p.failures = append(p.failures, err)
 			} else {
 				p.served = conn.PgConn().Conn().(*tls.Conn).ConnectionState().PeerCertificates[0]
@@ -75,7 +77,8 @@ func TestKeyRotation(t *testing.T) {
 	apply(t, manifest(name, 3, "enableConnectionPooler: true", "connectionPooler: {numberOfInstances: 3}"))
 	waitHealthy(t, name, 2)
 	mustRun(t, "secret", "set", "kept", "--team", "acme", "key=value")
-	direct, w := dsn(t, name), startWriter(t, name)
+	direct := dsn(t, name)
+	w := startWriter(t, name)
 	_, primaryHost := primaryOf(t, name)
 	password := strings.TrimSpace(mustRun(t, "password", name, "app"))
 	viaPooler := fmt.Sprintf("postgresql://app:%s@%s:%d/app", url.QueryEscape(password), addressOf(primaryHost),

@@ -51,7 +51,8 @@ func onRoutableNetwork(t testing.TB, args ...string) bool {
 	script := "ip route add local " + routableNetwork + `.0/24 dev lo && exec "$0" "$@"`
 	child := netnsCommand("sh", append([]string{"-c", script, os.Args[0], "-test.timeout=15m"}, args...)...)
 	var out strings.Builder
-	child.Env, child.Stdout = []string{networkEnv + "=" + routableNetwork}, &out
+	child.Env = []string{networkEnv + "=" + routableNetwork}
+	child.Stdout = &out
 	if err := runAlone(child, testbed.binary, t.Name()); err != nil {
 		t.Errorf("%v:\n%s", err, &out)
 	} else if _, ok := t.(*testing.B); ok {
@@ -73,7 +74,8 @@ type kubernetes struct {
 
 func startKubernetes(t testing.TB) *kubernetes {
 	t.Helper()
-	k, dir := &kubernetes{Server: kubetest.Start(t), t: t}, t.TempDir()
+	k := &kubernetes{Server: kubetest.Start(t), t: t}
+	dir := t.TempDir()
 	for _, team := range []string{"acme", "other"} {
 		token := getJSON[api.NewToken](t, "token", "create", "kube-"+team, "--role", "admin", "--team", team)
 		if err := os.WriteFile(filepath.Join(dir, team), []byte(token.Text), 0o644); err != nil {
@@ -85,7 +87,8 @@ func startKubernetes(t testing.TB) *kubernetes {
 		"--namespace", "prod=acme", "--namespace", "staging=acme", "--namespace", "guests=other",
 	}
 	objects := k.OperatorCRD()
-	if k.operatorCRD = objects != ""; !k.operatorCRD {
+	k.operatorCRD = objects != ""
+	if !k.operatorCRD {
 		args = append(args, "--crd")
 	}
 	for _, name := range []string{"prod", "staging", "guests"} {
@@ -122,7 +125,9 @@ func startKubernetes(t testing.TB) *kubernetes {
 // startAdapter starts a replica with the Deployment's arguments and service account, and no other credentials.
 func (k *kubernetes) startAdapter(options ...string) (stop func(syscall.Signal)) {
 	cmd := exec.Command(testbed.binary, slices.Concat(k.args, options)...)
-	cmd.Env, cmd.Stdout, cmd.Stderr = []string{"HOME=/nonexistent"}, k.log, k.log
+	cmd.Env = []string{"HOME=/nonexistent"}
+	cmd.Stdout = k.log
+	cmd.Stderr = k.log
 	if err := cmd.Start(); err != nil {
 		k.t.Fatal(err)
 	}

@@ -337,7 +337,8 @@ func measureSlice(b *testing.B, s *sightings, fault string) time.Duration {
 	eventually(b, "the new primary is open", func() (bool, string) {
 		for _, i := range getJSON[api.ClusterDetail](b, "show", cluster).Instances {
 			if i.Name != old && i.Live != nil && i.Live.Role == api.RolePrimary && i.Live.Open {
-				instance, host = i.Name, i.Host
+				instance = i.Name
+				host = i.Host
 			}
 		}
 		return instance != "" && latest().address != "", instance

@@ -204,10 +204,12 @@ func assignLanes(tests []string, n int) [][]string {
 	}
 	slices.SortFunc(tests, func(a, b string) int { return cmp.Or(seconds(b)-seconds(a), strings.Compare(a, b)) })
 	n = min(n, len(tests))
-	lanes, load := make([][]string, n), make([]int, n)
+	lanes := make([][]string, n)
+	load := make([]int, n)
 	for _, name := range tests {
 		next := slices.Index(load, slices.Min(load))
-		if lanes[next] = append(lanes[next], name); !isLeftOut(name) {
+		lanes[next] = append(lanes[next], name)
+		if !isLeftOut(name) {
 			load[next] += seconds(name)
 		}
 	}

@@ -122,7 +122,8 @@ func (w *watcher) record(name string, sent, got time.Time) {
 		all = append(all, span{firstAck: got})
 	}
 	last := &all[len(all)-1]
-	last.lastSent, last.lastAck = sent, got
+	last.lastSent = sent
+	last.lastAck = got
 	w.spans[name] = all
 }
 
@@ -193,7 +194,8 @@ func TestGuardFencesWhenDaemonHangs(t *testing.T) {
 		}
 		return false, "no new primary"
 	})
-	last, gap := w.lastAck(old).Sub(start), time.Since(start)
+	last := w.lastAck(old).Sub(start)
+	gap := time.Since(start)
 	if last > lease+time.Second {
 		t.Errorf("%s acknowledged for %s after its daemon hung; its lease is %s", old, last, lease)
 	}
@@ -301,7 +303,8 @@ func TestGuardMemory(t *testing.T) {
 			}
 			return sum
 		}
-		resident, covered := kilobytes("status", "VmRSS"), kilobytes("status", "VmLck")
+		resident := kilobytes("status", "VmRSS")
+		covered := kilobytes("status", "VmLck")
 		own, locked := kilobytes("smaps", "Pss"), kilobytes("smaps", "Locked") // shared pages count proportionally
 		t.Logf("%s: RSS %d kB, PSS %d kB, Locked %d kB, VmLck %d kB", host, resident, own, locked, covered)
 		if resident > 16<<10 { // usually 11 MB; the shared pages of the binary have been seen to add 2 MB at once

@@ -115,7 +115,8 @@ func TestLoadHistoryThroughUpgradeAndHostLoss(t *testing.T) {
 	}
 	busyMinute := func() (from, to time.Time) {
 		startCommand(t, exec.Command("pgbench", "--time=600", "--no-vacuum", "-f", script, dsn(t, cluster)))
-		from, to = nextMinute(), nextMinute()
+		from = nextMinute()
+		to = nextMinute()
 		eventually(t, "the minute is saved with its calls", func() (bool, string) {
 			out, row := read(from, to)
 			return row.Calls > 0, toJSON(out)

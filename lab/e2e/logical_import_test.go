@@ -72,7 +72,8 @@ func testLogicalImportAndReturn(t *testing.T, major int) {
 	const name = "visitor"
 	installVersions(t, binOf(t, major))
 	old := startLogicalSource(t)
-	s, app := &backupStory{t: t, name: name}, appAt(old.address())
+	s := &backupStory{t: t, name: name}
+	app := appAt(old.address())
 	s.insertUpTo(app, 100)
 	mustImportLogically(t, name, "postgres://postgres@"+old.address())
 	eventually(t, "the slot is dropped", func() (bool, string) {

@@ -41,7 +41,8 @@ func rerunWithPAM(t *testing.T) {
 	c := netnsCommand("unshare", "--mount", "sh", "-c", `mount --bind "$0" /etc/pam.d && exec "$@"`, dir,
 		os.Args[0], "-test.v", "-test.run", "^"+t.Name()+"$")
 	var out strings.Builder
-	c.Env, c.Stdout = []string{pamEnv + "=1"}, &out
+	c.Env = []string{pamEnv + "=1"}
+	c.Stdout = &out
 	if err := runAlone(c, testbed.binary, t.Name()); err != nil {
 		t.Fatalf("%v\n%s", err, &out)
 	} else if strings.Contains(out.String(), "--- SKIP") {
@@ -83,7 +84,8 @@ func (p person) grant(t *testing.T) (grant login.Grant) {
 }
 
 func logIn(t *testing.T, name string) person {
-	p, ca := person{name, filepath.Join(t.TempDir(), "config.toml")}, filepath.Join(t.TempDir(), "ca.pem")
+	p := person{name, filepath.Join(t.TempDir(), "config.toml")}
+	ca := filepath.Join(t.TempDir(), "ca.pem")
 	if err := os.WriteFile(ca, []byte(mustRun(t, "ca")), 0o600); err != nil {
 		t.Fatal(err)
 	}

@@ -21,7 +21,9 @@ func startPgbench(b testing.TB, dsn string, flags ...string) (stop func() int) {
 	c := exec.Command(debianBin+"pgbench", append(flags, "--no-vacuum", "--client=4", "--rate=200",
 		"--latency-limit=1000", "--time=3600", dsn)...)
 	c.Stdin = strings.NewReader("select")
-	if c.Stdout, c.Stderr = &out, &out; c.Start() != nil {
+	c.Stdout = &out
+	c.Stderr = &out
+	if c.Start() != nil {
 		b.Fatal("failed to start pgbench")
 	}
 	b.Cleanup(func() { _ = c.Process.Kill() }) // it has usually exited
@@ -60,11 +62,13 @@ func measureOnlineUpgrade(b *testing.B, tables int) {
 	startWriterAt(b, dsn(b, name)).Stop() // creates its table
 	measure := func(what string, do func()) time.Duration {
 		syscall.Sync()
-		stop, w := startPgbench(b, pooledDSN(b, name, "libpq")), startWriterAt(b, pooledDSN(b, name, "pgx"))
+		stop := startPgbench(b, pooledDSN(b, name, "libpq"))
+		w := startWriterAt(b, pooledDSN(b, name, "pgx"))
 		time.Sleep(5 * time.Second)
 		do()
 		waitForWrites(b, w)
-		report, aborted := w.Report(), stop()
+		report := w.Report()
+		aborted := stop()
 		checkNoDataLoss(b, w)
 		fmt.Printf("%s: pause %.2f s, %d failed transactions\n", what, report.LongestGap.Seconds(), report.Unknown+aborted)
 		return report.LongestGap
@@ -107,7 +111,8 @@ func BenchmarkLogicalImport(b *testing.B) {
 	}
 	var imported, restored float64
 	for round := range roundsOr(b, benchRounds) {
-		name, dir := fmt.Sprint("dumped", round), benchDir(b, "dump")
+		name := fmt.Sprint("dumped", round)
+		dir := benchDir(b, "dump")
 		creation := timed(func() { apply(b, atVersion(manifest(name, instances), 18)) })
 		sockets, port := primarySocket(b, name)
 		dump := timed(func() {
@@ -126,7 +131,8 @@ func BenchmarkLogicalImport(b *testing.B) {
 		mustRun(b, "import", name, "--abort", "--yes")
 		waitRemoved(b, name)
 		fmt.Printf("import %.1f s; creation %.1f s, dump and restore %.1f s\n", logical, creation, dump)
-		imported, restored = imported+logical, restored+creation+dump
+		imported = imported + logical
+		restored = restored + creation + dump
 	}
 	b.ReportMetric(imported/restored, "ratio")
 }

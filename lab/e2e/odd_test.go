@@ -32,7 +32,8 @@ func TestOddClustersStopNoController(t *testing.T) {
 	}
 	defer c.Close()
 	original := getJSON[api.ClusterDetail](t, "show", "odd").Cluster
-	mutations, accepted := apitest.Mutations([]byte(toJSON(original.Spec))), 0
+	mutations := apitest.Mutations([]byte(toJSON(original.Spec)))
+	accepted := 0
 	for _, name := range slices.Sorted(maps.Keys(mutations)) {
 		current, err := c.Cluster(t.Context(), "odd", client.ReadOptions{Consistent: true})
 		if err != nil {

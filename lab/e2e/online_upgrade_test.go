@@ -104,7 +104,8 @@ func (u *onlineUpgrade) expectVersion(major int) {
 	waitForWrites(u.t, u.w)
 	for _, address := range addressesOf(u.t, u.follower) {
 		other := parseURL(u.t, u.direct)
-		other.Host, other.RawQuery = address, "connect_timeout=2"
+		other.Host = address
+		other.RawQuery = "connect_timeout=2"
 		if standby, _ := queryText(u.t, other.String(), "pg_is_in_recovery()"); standby == "false" {
 			u.t.Fatalf("the primary of %s admits clients", u.follower)
 		}
@@ -141,9 +142,10 @@ func TestOnlineUpgrade(t *testing.T) {
 	u := newOnlineUpgrade(t, 15, 2, ", backup: {repository: "+archiveDir(t)+", schedule: "+distantSchedule+"}")
 	checkNoDataLoss(t, u.w)
 	var err error // this writer waits however long a loaded machine pauses
-	if u.w, err = writer.Start(t.Context(), writer.Config{
+	u.w, err = writer.Start(t.Context(), writer.Config{
 		DSN: pooledDSN(t, u.name, "pgx"), Connections: 4, Interval: 10 * time.Millisecond, WriteTimeout: waitTimeout,
-	}); err != nil {
+	})
+	if err != nil {
 		t.Fatal(err)
 	}
 	u.begin()
@@ -152,7 +154,8 @@ func TestOnlineUpgrade(t *testing.T) {
 	wantOutput(t, mustFail(t, "", "delete", u.follower, "--confirm", u.follower), "belongs to the upgrade")
 	wantOutput(t, mustFail(t, "", "restore", u.name, "--confirm", u.name), "during its online upgrade")
 	u.exec(u.direct, "update keyless set n = nextval('ticket') + 1")
-	before, failed := formatTarget(u.commitUpTo(110)), u.w.Report().Unknown
+	before := formatTarget(u.commitUpTo(110))
+	failed := u.w.Report().Unknown
 
 	u.cutOver("--checksums")
 	u.exec(u.direct, "update keyless set n = n + nextval('ticket')")
@@ -192,7 +195,8 @@ func TestOnlineUpgradeFromLatest15(t *testing.T) {
 }
 
 func testOnlineUpgradeToTheEnd(u *onlineUpgrade) {
-	t, tagged := u.t, storedCluster(u.t, u.name).Spec.Tags["live-2"]
+	t := u.t
+	tagged := storedCluster(u.t, u.name).Spec.Tags["live-2"]
 	u.begin()
 	awaitReady(t, u.name)
 	link := migrationOf(t, u.name).Link

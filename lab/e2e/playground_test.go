@@ -159,7 +159,9 @@ func runCLITo(stdout, stderr *bytes.Buffer, input string, args ...string) error 
 	defer cancel()
 	c := exec.CommandContext(ctx, testbed.binary, args...)
 	c.Env = testbed.env
-	c.Stdin, c.Stdout, c.Stderr = strings.NewReader(input), stdout, stderr
+	c.Stdin = strings.NewReader(input)
+	c.Stdout = stdout
+	c.Stderr = stderr
 	return c.Run()
 }
 

@@ -17,7 +17,8 @@ func pooledWithRules(rules string) string {
 func TestPoolerAndUsersDatabases(t *testing.T) {
 	apply(t, pooledWithRules(`"hostssl all all 127.0.0.0/8 md5"`))
 	primary, host := primaryOf(t, pooled)
-	superuser, u := connectAsAgent(t, pooled, primary), poolerURL(t, host)
+	superuser := connectAsAgent(t, pooled, primary)
+	u := poolerURL(t, host)
 	checkPooledPasswordKinds(t, superuser, *u)
 	checkLookupIsRepaired(t, superuser, *u)
 	checkPoolerLeavesDatabases(t, superuser, *u)

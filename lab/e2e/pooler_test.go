@@ -102,7 +102,8 @@ func checkPoolerLogins(t *testing.T) {
 	mustExec(t, superuser, `create role expired login password 'secret' valid until '2000-01-01';
 		create role pgctl_like login password 'secret'; create role plain login password 'secret'`)
 	later := *u
-	later.Path, later.User = "/later", url.UserPassword("plain", "secret")
+	later.Path = "/later"
+	later.User = url.UserPassword("plain", "secret")
 	waitForResult(t, later.String(), "current_user", "plain")
 	for _, login := range []*url.Userinfo{
 		url.UserPassword("plain", "wrong"), url.UserPassword("expired", "secret"), url.UserPassword("pgctl_like", "secret"),
@@ -184,8 +185,10 @@ func checkPauseOutlivesDaemon(t *testing.T) {
 	if standbys[0].Host == raftLeader {
 		slices.Reverse(standbys)
 	}
-	bystander, target := standbys[0], standbys[1]
-	busy, held := connectToPooler(t, poolerURL(t, primaryHost)), connectToPooler(t, poolerURL(t, bystander.Host))
+	bystander := standbys[0]
+	target := standbys[1]
+	busy := connectToPooler(t, poolerURL(t, primaryHost))
+	held := connectToPooler(t, poolerURL(t, bystander.Host))
 	mustExec(t, busy, "begin; insert into t values (1)")
 
 	// The request must not pass through the daemon that is killed.
@@ -231,7 +234,8 @@ func checkReloadsFailNoClient(t *testing.T) {
 // Restarting all instances in place fails no transaction of either pooler.
 func checkPoolersHideRestarts(t *testing.T) {
 	_, host := primaryOf(t, pooled)
-	stop, failures := make(chan struct{}), make(chan error, 2)
+	stop := make(chan struct{})
+	failures := make(chan error, 2)
 	for sql, flags := range map[string][]string{
 		"insert into t select 3 from pg_sleep(0.05)": nil, "select pg_sleep(0.05)": {"--replica"},
 	} {

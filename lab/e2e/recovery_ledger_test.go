@@ -42,7 +42,8 @@ func (l *ledger) target() (dsn string) {
 func (l *ledger) connectTo(dsn string, hangUp bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.dsn = dsn; hangUp {
+	l.dsn = dsn
+	if hangUp {
 		l.hangUp()
 	}
 }
@@ -62,7 +63,8 @@ func (l *ledger) exec(timeout time.Duration, sql string) (err error) {
 		return errors.New("the data is being replaced")
 	}
 	if l.conn == nil {
-		if l.conn, err = pgx.Connect(ctx, l.dsn); err != nil {
+		l.conn, err = pgx.Connect(ctx, l.dsn)
+		if err != nil {
 			return err
 		}
 		_, err = l.conn.Exec(ctx, "create table if not exists entry (n int primary key)")
@@ -84,7 +86,8 @@ func (l *ledger) write() error {
 	c := oracle.Change{Fact: fmt.Sprint("row ", l.rows), Begun: time.Now()}
 	err := l.exec(2*time.Second, fmt.Sprintf("insert into entry values (%d)", l.rows))
 	if err == nil {
-		c.Acked, l.acked = time.Now(), append(l.acked, l.rows)
+		c.Acked = time.Now()
+		l.acked = append(l.acked, l.rows)
 	}
 	l.history.Record(c)
 	return err
@@ -112,14 +115,17 @@ func (l *ledger) keepWriting() (stop func()) {
 // sql repeats a statement until it has taken effect, and records what it does to a fact, if it names one.
 func (r *recoveryRound) sql(c oracle.Change, format string, args ...any) {
 	r.t.Helper()
-	sql, l := fmt.Sprintf(format, args...), &r.ledger
+	sql := fmt.Sprintf(format, args...)
+	l := &r.ledger
 	c.Begun = time.Now()
 	eventually(r.t, sql, func() (done bool, detail string) {
 		l.with(func(h *oracle.History) {
 			err := l.exec(waitTimeout, sql)
 			var refusal *pgconn.PgError
 			done = err == nil || errors.As(err, &refusal) && strings.HasSuffix(refusal.Message, "already exists")
-			if c.Acked, detail = time.Now(), fmt.Sprint(err); done && c.Fact != "" {
+			c.Acked = time.Now()
+			detail = fmt.Sprint(err)
+			if done && c.Fact != "" {
 				h.Record(c)
 			}
 		})
@@ -137,7 +143,8 @@ func (r *recoveryRound) observe(cluster string) (facts []string) {
 	dsn := fmt.Sprintf("host=%s port=%d user=pgctl target_session_attrs=read-write dbname=",
 		strings.Join(sockets, ","), getJSON[api.ClusterDetail](r.t, "show", cluster).Cluster.Port)
 	err := harness.Poll(r.t.Context(), waitTimeout/2, "its data", func(ctx context.Context) (err error) {
-		if facts, err = readFacts(ctx, dsn, nil); err != nil && strings.Contains(err.Error(), "invalid database") {
+		facts, err = readFacts(ctx, dsn, nil)
+		if err != nil && strings.Contains(err.Error(), "invalid database") {
 			facts, err = readFacts(ctx, dsn, r.reportedInvalid())
 		}
 		return err
@@ -170,7 +177,8 @@ func readFacts(ctx context.Context, dsn string, excused []string) (facts []strin
 			return nil
 		}
 		var conn *pgx.Conn
-		if conn, err = pgx.Connect(ctx, dsn+database); err != nil {
+		conn, err = pgx.Connect(ctx, dsn+database)
+		if err != nil {
 			return nil
 		}
 		defer conn.Close(ctx)

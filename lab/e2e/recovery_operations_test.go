@@ -166,7 +166,8 @@ func (r *recoveryRound) applyManifest(text string) {
 // apply makes the cluster what r describes.
 func (r *recoveryRound) apply() {
 	r.t.Helper()
-	backup, instances := r.site.repository(r.repository)+", keep: 99, schedule: "+distantSchedule, r.Instances
+	backup := r.site.repository(r.repository) + ", keep: 99, schedule: " + distantSchedule
+	instances := r.Instances
 	if r.Encrypted {
 		backup += ", encryptionSecret: " + r.name
 	}
@@ -238,7 +239,9 @@ func (r *recoveryRound) recreate() {
 	r.ledger.connectTo("", false)
 	pgctlStep("delete NAME --confirm NAME --keep 0 --wait")(r)
 	r.ledger.with(func(h *oracle.History) { h.Fork(oracle.Period{From: begun, To: time.Now()}, nil) })
-	r.databases, r.tablespaces, r.undoable = nil, nil, false
+	r.databases = nil
+	r.tablespaces = nil
+	r.undoable = false
 	r.create()
 }
 
@@ -272,7 +275,8 @@ func (r *recoveryRound) reinit() {
 
 // damage changes a page on the primary's disk, and waits until no instance has it any more.
 func (r *recoveryRound) damage() {
-	if r.damages++; r.damages > 2 {
+	r.damages++
+	if r.damages > 2 {
 		r.logf("skipped: a third repair is left to an operator")
 		return
 	}
@@ -296,13 +300,16 @@ func (r *recoveryRound) upgrade() {
 		r.logf("skipped: the cluster cannot be upgraded")
 		return
 	}
-	r.version, r.upgraded, r.undoable = 18, time.Now(), false
+	r.version = 18
+	r.upgraded = time.Now()
+	r.undoable = false
 	r.apply()
 }
 
 // upgradeAndRollBack writes to the new version, whose time must stay restorable although the rollback discards it.
 func (r *recoveryRound) upgradeAndRollBack() {
-	upgrades, begun := r.mayUpgrade(), time.Now()
+	upgrades := r.mayUpgrade()
+	begun := time.Now()
 	if r.upgrade(); !upgrades {
 		return
 	}
@@ -310,7 +317,9 @@ func (r *recoveryRound) upgradeAndRollBack() {
 	if err := r.ledger.insist(waitTimeout); err != nil {
 		r.t.Fatal(err)
 	}
-	r.version, r.upgraded, r.kind = 15, time.Now(), model.OpRestore
+	r.version = 15
+	r.upgraded = time.Now()
+	r.kind = model.OpRestore
 	r.replaceWith(func(h *oracle.History, took oracle.Period, facts []string) error {
 		defer h.Fork(took, facts)
 		return h.Check(upgrade, facts)
@@ -326,7 +335,8 @@ func (r *recoveryRound) upgradeOnlineAndBack() {
 		return
 	}
 	r.dropTablespace() // the new version would lack it
-	r.version, r.online = 18, true
+	r.version = 18
+	r.online = true
 	r.apply()
 	r.calm()
 	r.kind = model.OpCutover
@@ -338,7 +348,8 @@ func (r *recoveryRound) upgradeOnlineAndBack() {
 			r.t.Fatal(err)
 		}
 	}
-	r.version, r.undoable = 15, false
+	r.version = 15
+	r.undoable = false
 	r.apply()
 	eventually(r.t, "the follower is purged", func() (bool, string) {
 		out, err := runCLI("", "show", model.FollowerOf(r.name))
@@ -450,7 +461,8 @@ func (r *recoveryRound) replace(f fork, args ...string) {
 // replaceWith runs a command that replaces the data, and starts the cluster. The client keeps writing until its
 // connection breaks.
 func (r *recoveryRound) replaceWith(fork fork, command ...string) {
-	begun, dsn := time.Now(), r.ledger.target()
+	begun := time.Now()
+	dsn := r.ledger.target()
 	r.ledger.connectTo("", false)
 	r.do("", append(command, r.name, "--confirm", r.name, "--wait")...)
 	r.start()
@@ -460,7 +472,10 @@ func (r *recoveryRound) replaceWith(fork fork, command ...string) {
 			r.t.Errorf("WRONG DATA in %s: %v", r.name, err)
 		}
 	})
-	r.databases, r.tablespaces, r.undoable, r.feed.replaced = nil, nil, true, true
+	r.databases = nil
+	r.tablespaces = nil
+	r.undoable = true
+	r.feed.replaced = true
 	r.ledger.connectTo(dsn, true)
 }
 
@@ -505,15 +520,20 @@ func (r *recoveryRound) undoDrop() {
 
 // clone restores into a new cluster, to a time or without a target, and checks and deletes that.
 func (r *recoveryRound) clone(at time.Time) {
-	name, want := r.newName(r.name+"-c"), oracle.At(at)
-	args, input, target := []string{"restore", r.name, "--as", name, "--wait"}, "", ""
+	name := r.newName(r.name + "-c")
+	want := oracle.At(at)
+	args := []string{"restore", r.name, "--as", name, "--wait"}
+	input := ""
+	target := ""
 	if at.IsZero() {
 		want.From = time.Now()
 	} else {
-		args, target = append(args, "--to-time", formatTarget(at)), ", timestamp: '"+formatTarget(at)+"'"
+		args = append(args, "--to-time", formatTarget(at))
+		target = ", timestamp: '" + formatTarget(at) + "'"
 	}
 	if r.Instances > 1 && r.upgraded.IsZero() { // a manifest can save the standby
-		args, input = []string{"apply", "-f", "-", "--wait"}, r.manifest(name, 1, "clone: {cluster: "+r.name+target+"}")
+		args = []string{"apply", "-f", "-", "--wait"}
+		input = r.manifest(name, 1, "clone: {cluster: "+r.name+target+"}")
 	}
 	if out, err := r.try(input, args...); err != nil {
 		r.t.Errorf("NOT RESTORABLE: %v\n%s", err, out)

@@ -120,7 +120,8 @@ func (r *recoveryRound) logf(format string, args ...any) {
 }
 
 func (r *recoveryRound) play() {
-	r.version, r.disarm = 15, func() {}
+	r.version = 15
+	r.disarm = func() {}
 	if slices.ContainsFunc(r.Steps, isUpgrade) {
 		installForUpgrade(r.t, binOf(r.t, 18))
 	}
@@ -155,7 +156,8 @@ func (r *recoveryRound) step(s oracle.Step) {
 	if !lasting {
 		r.heal()
 	}
-	r.kind, r.target = "", s.Target
+	r.kind = ""
+	r.target = s.Target
 	if op.needs != nil {
 		r.patiently(op.needs)
 	}
@@ -172,7 +174,8 @@ func (r *recoveryRound) step(s oracle.Step) {
 	} else if s.Fault != "" {
 		r.arm(s.Fault, s.Point)
 	}
-	r.kind, r.disturbed = op.kind, r.disturbed || s.Fault != ""
+	r.kind = op.kind
+	r.disturbed = r.disturbed || s.Fault != ""
 	begun := time.Now()
 	r.patiently(op.run)
 	r.steps = append(r.steps, oracle.Period{From: begun, To: time.Now()})

@@ -67,7 +67,8 @@ func TestStandbysRejoin(t *testing.T) {
 
 	// A switchover while a standby's daemon is down: PostgreSQL follows the old primary onto the new timeline.
 	standbys := standbysOf(t, cluster)
-	absent, target := standbys[0], standbys[1]
+	absent := standbys[0]
+	target := standbys[1]
 	killDaemon(t, absent.Host)
 	eventually(t, "the switchover", func() (bool, string) { // the daemon may have been the Raft leader
 		out, err := runCLI("", "switchover", cluster, "--to", target.Name)

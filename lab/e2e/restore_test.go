@@ -19,7 +19,8 @@ func TestSnapshotRestore(t *testing.T) {
 	apply(t, manifest("lone", 1))
 	waitHealthy(t, "kept", 1)
 	waitHealthy(t, "lone", 0)
-	w, loneWriter := startWriter(t, "kept"), startWriter(t, "lone")
+	w := startWriter(t, "kept")
+	loneWriter := startWriter(t, "lone")
 	file := filepath.Join(t.TempDir(), "state")
 	mustRun(t, "snapshot", "save", file)
 

@@ -73,7 +73,8 @@ func checkReplicationTimeouts(t *testing.T) {
 	const sql = "SELECT current_setting('wal_sender_timeout') || ' ' || current_setting('wal_receiver_timeout')"
 	_, primaryHost := primaryOf(t, "quay")
 	for _, instance := range []string{"quay-0", "quay-1", "quay-2"} {
-		host, want := hostOf(t, "quay", instance), "1min 5s"
+		host := hostOf(t, "quay", instance)
+		want := "1min 5s"
 		if host == primaryHost {
 			want = "1min 1min"
 		}

@@ -32,7 +32,9 @@ func awaitInstallation(t *testing.T, health api.Level, want string) {
 // Failing snapshots and a kit that is out of date show in the status, whichever server is the Raft leader.
 func TestBackupKitAndSnapshotStatus(t *testing.T) {
 	dir := t.TempDir()
-	repository, key, kit := filepath.Join(dir, "repository"), filepath.Join(dir, "key"), filepath.Join(dir, "kit")
+	repository := filepath.Join(dir, "repository")
+	key := filepath.Join(dir, "key")
+	kit := filepath.Join(dir, "kit")
 	writeAgeKey(t, key)
 	setting := toJSON(model.Repository{URL: repository, EncryptionSecret: "state-key"})
 	wantOutput(t, mustFail(t, "", "settings", "set", "snapshot_repository", setting), "installation does not exist")

@@ -18,7 +18,8 @@ import (
 
 // newPairStory creates a cluster whose first repository is S3 and whose second is a directory, with different keys.
 func newPairStory(t *testing.T, name string) (s *backupStory, s3 *faultyS3, dir string) {
-	s3, dir = startFaultyS3(t), archiveDir(t)
+	s3 = startFaultyS3(t)
+	dir = archiveDir(t)
 	for _, secret := range []string{"near", "far"} {
 		key, err := age.GenerateX25519Identity()
 		if err != nil {

@@ -30,7 +30,8 @@ func tlsSecret(t *testing.T) (document, rootCert string) {
 		t.Fatal(err)
 	}
 	keyDER, _ := x509.MarshalECPrivateKey(key)
-	cert, rootCert := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), filepath.Join(t.TempDir(), "ca")
+	cert := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
+	rootCert = filepath.Join(t.TempDir(), "ca")
 	if err := os.WriteFile(rootCert, cert, 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -107,7 +108,9 @@ func checkReplicationPasswordRotation(t *testing.T) {
 	}
 	const state = "SELECT string_agg(pid::text, ' ' ORDER BY pid) FROM pg_stat_replication"
 	const verifier = "SELECT md5(rolpassword) FROM pg_authid WHERE rolname = 'pgctl_replication'"
-	senders, before, epoch := sql("--", "-Atc", state), sql("--", "-Atc", verifier), epochOf(t, "vault")
+	senders := sql("--", "-Atc", state)
+	before := sql("--", "-Atc", verifier)
+	epoch := epochOf(t, "vault")
 	primary, primaryHost := primaryOf(t, "vault")
 	behind := hostOf(t, "vault", map[bool]string{true: "vault-1", false: "vault-0"}[primary == "vault-0"])
 	superuser := "user=postgres password=" + strings.TrimSpace(mustRun(t, "password", "vault", "postgres"))

@@ -92,7 +92,8 @@ func checkExtensionParameters(t *testing.T) {
 }
 
 func checkUnannouncedRestartWaits(t *testing.T) {
-	before, epoch := restartsOf(t, "tuned"), epochOf(t, "tuned")
+	before := restartsOf(t, "tuned")
+	epoch := epochOf(t, "tuned")
 	execOnPrimary(t, "tuned", "ALTER SYSTEM SET work_mem = '1MB'", "ALTER SYSTEM SET max_files_per_process = 900",
 		"SELECT pg_reload_conf()")
 	text := tunedManifest(t, tunedParameters+", work_mem: 48MB")
@@ -119,7 +120,8 @@ func checkRollback(t *testing.T) {
 	execOnPrimary(t, "tuned", "ROLLBACK PREPARED 'forgotten'")
 
 	// The transaction is prepared between the plan and the restart.
-	before, epoch := restartsOf(t, "tuned"), epochOf(t, "tuned")
+	before := restartsOf(t, "tuned")
+	epoch := epochOf(t, "tuned")
 	mustRun(t, "pause", "tuned")
 	if out, err := runCLI(tunedManifest(t, lowered), "apply", "-f", "-", "--yes"); err != nil {
 		t.Fatalf("apply: %v\n%s", err, out)

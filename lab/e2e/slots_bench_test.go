@@ -19,7 +19,8 @@ func BenchmarkSlotFailover(b *testing.B) {
 	var medians []float64
 	for _, name := range []string{"plain", "slotted"} {
 		apply(b, withParameters(strings.Replace(manifest(name, 3), "app: []", "app: [replication]", 1), "wal_level: logical"))
-		target, stop := dsn(b, name), func() {}
+		target := dsn(b, name)
+		stop := func() {}
 		benchRun(b, exec.Command(benchBin+"pgbench", "-iqs5", target))
 		if name == "slotted" {
 			benchRun(b, exec.Command(benchBin+"pg_recvlogical", "--dbname", target, "--slot=feed", "--create-slot"))

@@ -174,11 +174,13 @@ postgresql:
 // startPatroni starts etcd and three members, and waits until commits are synchronous.
 func startPatroni(t *testing.T) (members []*patroniMember, addresses []string) {
 	t.Helper()
-	bin, etcd := os.Getenv(patroniEnv), testport.Reserve(t)
+	bin := os.Getenv(patroniEnv)
+	etcd := testport.Reserve(t)
 	if bin == "" {
 		t.Skip("requires Patroni in " + patroniEnv + "; make soak NAME=import installs it")
 	}
-	clients, peers := fmt.Sprint("http://127.0.0.1:", etcd), fmt.Sprint("http://127.0.0.1:", testport.Reserve(t))
+	clients := fmt.Sprint("http://127.0.0.1:", etcd)
+	peers := fmt.Sprint("http://127.0.0.1:", testport.Reserve(t))
 	startCommand(t, exec.Command(filepath.Join(bin, "etcd"), "--data-dir", t.TempDir(),
 		"--listen-client-urls", clients, "--advertise-client-urls", clients, "--listen-peer-urls", peers))
 	for range 3 {
@@ -191,7 +193,8 @@ func startPatroni(t *testing.T) (members []*patroniMember, addresses []string) {
 			filepath.Join(bin, "patroni"))
 		startCommand(t, m.patroni)
 		t.Cleanup(func() { m.signal(syscall.SIGKILL) })
-		members, addresses = append(members, m), append(addresses, m.address())
+		members = append(members, m)
+		addresses = append(addresses, m.address())
 	}
 	waitForResult(t, superuserAt(addresses...)+"?target_session_attrs=primary",
 		"select count(*) = 2 and bool_or(sync_state = 'sync') from pg_stat_replication where application_name ~ '^member'",
@@ -217,7 +220,8 @@ func (m *patroniMember) shutDown(s syscall.Signal) {
 func splitByRole(t *testing.T, members []*patroniMember) (primary *patroniMember, standbys []*patroniMember) {
 	t.Helper()
 	eventually(t, "Patroni has a primary", func() (bool, string) {
-		primary, standbys = nil, nil
+		primary = nil
+		standbys = nil
 		for _, m := range members {
 			if got, _ := queryText(t, superuserAt(m.address()), "select pg_is_in_recovery()"); got == "false" {
 				primary = m
@@ -271,7 +275,8 @@ func TestStandbyOfPatroni(t *testing.T) {
 // The source fails over to a standby that lacks WAL which the standby cluster has replayed.
 func TestStandbyDiverges(t *testing.T) {
 	const name = "diverged"
-	old, next := startDebianServer(t), newOutsideServer(t)
+	old := startDebianServer(t)
+	next := newOutsideServer(t)
 	mustImport(t, name, 2, old.address(), next.address())
 	next.run("env", "PGPASSWORD="+sourcePassword, debianBin+"pg_basebackup", "-D", next.data, "-c", "fast", "--no-sync",
 		"-d", "postgres://postgres@"+old.address())
@@ -354,7 +359,8 @@ func TestStandbyLeavesPgctl(t *testing.T) {
 	}
 	apply(t, withRules(2, "all"))
 	waitHealthy(t, name, 1)
-	plain, app := newOutsideServer(t), parseURL(t, dsn(t, name))
+	plain := newOutsideServer(t)
+	app := parseURL(t, dsn(t, name))
 	admin := *app
 	password := strings.TrimSpace(mustRun(t, "password", name, "postgres"))
 	admin.User = parseURL(t, "postgres://postgres:"+password+"@x").User

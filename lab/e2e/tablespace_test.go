@@ -42,7 +42,9 @@ func TestTablespaceIsCopiedAndPurged(t *testing.T) {
 
 // A tablespace goes through an upgrade that fails late, one that succeeds, and its rollback.
 func TestMajorUpgradeOfTablespace(t *testing.T) {
-	b, location, s := installBreakpoints(t), archiveDir(t)+"/space", &backupStory{t: t, name: "lot"}
+	b := installBreakpoints(t)
+	location := archiveDir(t) + "/space"
+	s := &backupStory{t: t, name: "lot"}
 	expectCopies := func(old, upgraded int) {
 		t.Helper()
 		eventually(t, fmt.Sprint(old, " old and ", upgraded, " upgraded copies"), func() (bool, string) {

@@ -86,7 +86,8 @@ func TestCatchUpFromNoFailoverStandby(t *testing.T) {
 			others = append(others, i)
 		}
 	}
-	furthest, behind := others[0], others[1]
+	furthest := others[0]
+	behind := others[1]
 	apply(t, manifest("tail", 3, "pgctl: {instances: {"+furthest.Name+": {noFailover: true}}}"))
 	w := startWriter(t, "tail")
 	waitForWrites(t, w)

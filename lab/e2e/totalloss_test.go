@@ -26,7 +26,8 @@ func TestTotalLoss(t *testing.T) {
 		t.Fatal(err)
 	}
 	lost := usePlayground(t, "lost")
-	repository, teamKey := lost.dir+"/backups", filepath.Join(t.TempDir(), "team.key")
+	repository := lost.dir + "/backups"
+	teamKey := filepath.Join(t.TempDir(), "team.key")
 	createLostClusters(t, repository, teamKey)
 	checkLogicalBackups(t, repository, teamKey)
 	checkBackupsAreShown(t)
@@ -35,7 +36,8 @@ func TestTotalLoss(t *testing.T) {
 	earlier := s.query(dsn(t, "ledger"), exactNow)
 	s.exec(dsn(t, "ledger"), "insert into numbers select generate_series(101, 200) on conflict do nothing")
 	mustRun(t, "password", "ledger", "app", "--rotate") // the last change, so a snapshot that has it has all others
-	password, ports := mustRun(t, "password", "ledger", "app"), portsOf(t, "ledger", "loaded")
+	password := mustRun(t, "password", "ledger", "app")
+	ports := portsOf(t, "ledger", "loaded")
 	kit := writeKit(t)
 	awaitSnapshot(t, repository, lost.dir+"/snapshot.key", password)
 	mustRun(t, "backup", "create", "ledger", "--wait") // causes no snapshot, and has the rows archived
@@ -66,7 +68,8 @@ func TestTotalLossTwice(t *testing.T) {
 		t.Fatal(err)
 	}
 	first := usePlayground(t, "first")
-	repository, key := first.dir+"/backups", first.dir+"/snapshot.key"
+	repository := first.dir + "/backups"
+	key := first.dir + "/snapshot.key"
 	s := &backupStory{t: t}
 	insert := func(cluster string, from, to int) {
 		s.exec(dsn(t, cluster), fmt.Sprintf("create table if not exists numbers (n int primary key); "+
@@ -169,7 +172,8 @@ func portsOf(t *testing.T, clusters ...string) (ports []int) {
 func TestRestoreReadsSnapshotFromS3(t *testing.T) {
 	key := filepath.Join(t.TempDir(), "key")
 	writeAgeKey(t, key)
-	url, endpoint := "s3://"+s3test.Bucket+"/state", s3test.Start(t)
+	url := "s3://" + s3test.Bucket + "/state"
+	endpoint := s3test.Start(t)
 	credentials := []string{"AWS_ACCESS_KEY_ID=" + s3test.AccessID, "AWS_SECRET_ACCESS_KEY=" + s3test.AccessKey}
 	mustRun(t, append([]string{"secret", "set", "state-s3", "--installation", "--from-file", "AGE_SECRET_KEY=" + key},
 		credentials...)...)

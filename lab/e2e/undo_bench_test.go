@@ -46,7 +46,8 @@ func BenchmarkUndo(b *testing.B) {
 	}
 	fmt.Println(t.sql(b, "select pg_size_pretty(sum(pg_database_size(oid))) from pg_database"))
 	t.backup(false)
-	thin, full := clone("thin clone", "thin", write, "--thin"), clone("full clone", "full", write)
+	thin := clone("thin clone", "thin", write, "--thin")
+	full := clone("full clone", "full", write)
 	b.ReportMetric(thin/full, "thin/full")
 	b.ReportMetric(thin/small, "thin/thin-100MB")
 

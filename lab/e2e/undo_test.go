@@ -94,7 +94,8 @@ func (s *undoStory) undo(kind api.ChangeKind, object string) string {
 }
 
 func (s *undoStory) checkUndone() {
-	t, admin := s.t, s.superuser(s.name)
+	t := s.t
+	admin := s.superuser(s.name)
 	waitForResult(t, admin, digestOrders, s.orders)
 	waitForResult(t, admin, describeOrders, s.described)
 	execAt(t, admin, "insert into orders (note) values ('the sequence goes on')")
@@ -148,7 +149,8 @@ func TestUndoInConsole(t *testing.T) { newUndoStory(t, "15").undoInConsole() }
 // What cannot be undone says why, and leaves the cluster as it is.
 func TestUndoUnderFaults(t *testing.T) {
 	s := newUndoStory(t, "15")
-	dropped, admin := findChange(t, s.name, api.DropTable, "public.orders"), s.superuser(s.name)
+	dropped := findChange(t, s.name, api.DropTable, "public.orders")
+	admin := s.superuser(s.name)
 	target, _ := model.ParseChangeID(dropped.ID)
 	execAt(t, admin, "drop type mood")
 	for text, args := range map[string]string{

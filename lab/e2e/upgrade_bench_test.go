@@ -40,7 +40,8 @@ func BenchmarkMajorUpgrade(b *testing.B) {
 			l := getJSON[api.ClusterDetail](b, "show", name).Leadership
 			return len(l.Rule.Standbys) == 2, fmt.Sprint(l.Rule)
 		})
-		redundant, pause := time.Since(u.Stopped), w.Report().LongestGap
+		redundant := time.Since(u.Stopped)
+		pause := w.Report().LongestGap
 		checkNoDataLoss(b, w)
 		awaitUpgrade(b, name, model.UpgradeCompleted)
 		load, _ := os.ReadFile("/proc/loadavg")
@@ -50,7 +51,8 @@ func BenchmarkMajorUpgrade(b *testing.B) {
 		if testing.Verbose() {
 			fmt.Print(mustRun(b, "events", name))
 		}
-		ratios, redundancy = append(ratios, pause.Seconds()/bare.Seconds()), append(redundancy, redundant.Seconds())
+		ratios = append(ratios, pause.Seconds()/bare.Seconds())
+		redundancy = append(redundancy, redundant.Seconds())
 		if round < benchRounds-1 {
 			mustRun(b, "major-upgrade", "rollback", name, "--confirm", name, "--wait")
 			mustRun(b, "major-upgrade", "discard", name, "--confirm", name)
@@ -70,7 +72,9 @@ func primarySocket(b *testing.B, cluster string) (dir, port string) {
 // timeBareUpgrade copies the primary of a cluster and starts the copy. It returns how long an administrator's upgrade
 // keeps that from writing, with initdb and a checkpoint done in advance.
 func timeBareUpgrade(b *testing.B, cluster string) time.Duration {
-	from, to, dir := binOf(b, 16), binOf(b, 18), benchDir(b, "bare")
+	from := binOf(b, 16)
+	to := binOf(b, 18)
+	dir := benchDir(b, "bare")
 	defer os.RemoveAll(dir)
 	run := func(args ...string) {
 		cmd := asPostgres(args...)

@@ -36,7 +36,8 @@ at before; %[1]s "$@" || exit; at after
 
 func installBreakpoints(t *testing.T) breakpoints {
 	t.Helper()
-	b, real := breakpoints{t, archiveDir(t)}, binOf(t, 18)
+	b := breakpoints{t, archiveDir(t)}
+	real := binOf(t, 18)
 	bin := filepath.Join(b.dir, "bin")
 	programs, _ := filepath.Glob(real + "/*") // well formed
 	b.check(os.Mkdir(bin, 0o755))
@@ -80,7 +81,8 @@ func (b breakpoints) await(point string) {
 func TestMajorUpgradeFaults(t *testing.T) {
 	const name, rehearsal, prepare, linked = "shaken", "pg_upgrade.rehearsal.before", "initdb.real.before",
 		"pg_upgrade.real.after"
-	b, text := installBreakpoints(t), manifest(name, 3)
+	b := installBreakpoints(t)
+	text := manifest(name, 3)
 	apply(t, atVersion(text, 16))
 	waitHealthy(t, name, 2)
 	target := dsn(t, name)
@@ -161,7 +163,8 @@ func TestMajorUpgradeFaults(t *testing.T) {
 	checkNoDataLoss(t, w)
 	waitForResult(t, target, majorVersion, "18")
 	eventually(t, "of the failed attempts, no data is left", func() (bool, string) {
-		linked, kept := instanceFiles(t, name, "*/pgdata/global/pg_control.old"), instanceFiles(t, name, "*.replaced/pgdata")
+		linked := instanceFiles(t, name, "*/pgdata/global/pg_control.old")
+		kept := instanceFiles(t, name, "*.replaced/pgdata")
 		return linked == 0 && kept == 2, fmt.Sprint(linked, " linked and ", kept, " kept directories")
 	})
 	purgeCluster(t, name)

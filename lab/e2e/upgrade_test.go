@@ -91,7 +91,8 @@ const majorVersion = "select (current_setting('server_version_num')::int / 10000
 // A cluster is upgraded under a writer that uses its pooler, and rolled back.
 func TestMajorUpgrade(t *testing.T) {
 	installForUpgrade(t, binOf(t, 18))
-	s, repository := &backupStory{t: t, name: "raised"}, archiveDir(t)
+	s := &backupStory{t: t, name: "raised"}
+	repository := archiveDir(t)
 	text := manifest(s.name, 2, "enableConnectionPooler: true",
 		"pgctl: {backup: {repository: "+repository+", schedule: "+distantSchedule+"}}")
 	apply(t, atVersion(text, 16))

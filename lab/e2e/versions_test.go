@@ -21,7 +21,8 @@ func installNewest(t *testing.T) (major string) {
 	for _, bin := range filepath.SplitList(os.Getenv("PGCTL_TEST_POSTGRES")) {
 		output, _ := exec.Command(filepath.Join(bin, "postgres"), "--version").Output() // skipped if it fails
 		if m := regexp.MustCompile(`\) (1[789])\.`).FindSubmatch(output); m != nil && string(m[1]) > major {
-			major, from = string(m[1]), bin
+			major = string(m[1])
+			from = bin
 		}
 	}
 	if from == "" {

@@ -42,7 +42,8 @@ func applyOutsideWindow(t *testing.T, text string) string {
 
 // A restart waits for its window, while failovers and repairs do not.
 func TestRestartWaitsForWindow(t *testing.T) {
-	closed, open := windowIn(6*time.Hour), windowIn(-2*time.Hour)
+	closed := windowIn(6 * time.Hour)
+	open := windowIn(-2 * time.Hour)
 	apply(t, windowManifest(t, closed, "shared_buffers: 16MB"))
 	waitHealthy(t, "dusk", 1)
 	w := startWriter(t, "dusk")
@@ -158,7 +159,8 @@ func TestRolloutStopsAtFirstFailure(t *testing.T) {
 				switch m := c.Maintenance; {
 				case !slices.Contains(names, c.Name):
 				case m.Failure != "" && !m.Running:
-					failures, failed = append(failures, c.Name), c.Name
+					failures = append(failures, c.Name)
+					failed = c.Name
 				case m.WaitsFor(model.WaitFailure) && restartsOf(t, c.Name) == 0:
 					waiting = append(waiting, c.Name)
 				}
@@ -214,7 +216,8 @@ func TestArchivingChangesOutsideWindow(t *testing.T) {
 	}
 	mustRun(t, "rollout", "start", name)
 	eventually(t, "the first backup follows the restart", func() (bool, string) {
-		state, m := getJSON[api.Backups](t, "backup", "list", name), getJSON[api.Status](t, "status", name).Maintenance
+		state := getJSON[api.Backups](t, "backup", "list", name)
+		m := getJSON[api.Status](t, "status", name).Maintenance
 		return len(state.Backups) > 0 && state.Operations == nil && !m.Running, fmt.Sprintf("%+v; %s", state, m.Summary)
 	})
 

@@ -81,13 +81,17 @@ func (r *router) apply(req request) error {
 		r.change(func(l *linkFaults) { l.loss = req.Percent })
 		return nil
 	case "delay":
-		change = func(l *linkFaults) { l.delay, l.jitter = req.Delay, req.Jitter }
+		change = func(l *linkFaults) {
+			l.delay = req.Delay
+			l.jitter = req.Jitter
+		}
 	case "cut":
 		change = func(l *linkFaults) { l.cut = true }
 	default:
 		return fmt.Errorf("unknown router action %q", req.Action)
 	}
-	from, to := slices.Index(r.sites, req.From), slices.Index(r.sites, req.To)
+	from := slices.Index(r.sites, req.From)
+	to := slices.Index(r.sites, req.To)
 	if from < 0 || to < 0 || from == to {
 		return fmt.Errorf("no link from %q to %q; the data centers are %v", req.From, req.To, r.sites)
 	}

@@ -108,7 +108,9 @@ func create(config Config) (*Lab, error) {
 		return nil, fmt.Errorf("invalid sites %v: need 1 to %d data centers with 1 to %d hosts each",
 			config.Sites, maxSites, maxHosts)
 	}
-	l.Layout, l.Sites, l.Bare = layoutVersion, config.Sites, config.Bare
+	l.Layout = layoutVersion
+	l.Sites = config.Sites
+	l.Bare = config.Bare
 	if entries, err := os.ReadDir(l.Dir); err == nil && len(entries) > 0 {
 		return nil, fmt.Errorf("%s is not empty and does not contain a lab", l.Dir)
 	}
@@ -221,7 +223,9 @@ func run(ctx context.Context, binary string, args ...string) (string, error) {
 func runWithInput(ctx context.Context, input, binary string, args ...string) (string, error) {
 	c := exec.CommandContext(ctx, binary, args...)
 	var out bytes.Buffer
-	c.Stdin, c.Stdout, c.Stderr = strings.NewReader(input), &out, &out
+	c.Stdin = strings.NewReader(input)
+	c.Stdout = &out
+	c.Stderr = &out
 	if err := c.Run(); err != nil {
 		return out.String(), fmt.Errorf("%s %s: %w: %s",
 			binary, strings.Join(args, " "), err, strings.TrimSpace(out.String()))

@@ -90,7 +90,8 @@ func (l *Lab) spawn(h Host) error {
 	// systemd-nspawn exits with status 133 when the container reboots.
 	c := exec.Command("sh", "-c", enter+`while "$@"; [ $? = 133 ]; do :; done`, "sh")
 	c.Args = append(c.Args, command...)
-	c.Stdout, c.Stderr = console, console
+	c.Stdout = console
+	c.Stderr = console
 	c.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	if err := c.Start(); err != nil {
 		return err

@@ -100,7 +100,8 @@ func (w *testNetwork) passes(from, to Host, port int, timeout time.Duration) (bo
 	w.t.Helper()
 	w.number++
 	token := fmt.Sprint("datagram ", w.number)
-	in, out := w.sockets[fmt.Sprint(to.Name, port)], w.sockets[fmt.Sprint(from.Name, port)]
+	in := w.sockets[fmt.Sprint(to.Name, port)]
+	out := w.sockets[fmt.Sprint(from.Name, port)]
 	sent := time.Now()
 	if _, err := out.WriteTo([]byte(token), &net.UDPAddr{IP: to.Address.AsSlice(), Port: port}); err != nil {
 		w.t.Fatal(err)
@@ -130,7 +131,8 @@ func (w *testNetwork) expect(label string, port int, pairs map[string]bool) {
 			ends[i] = w.client()
 			if name != clientName {
 				var err error
-				if ends[i], err = w.Host(name); err != nil {
+				ends[i], err = w.Host(name)
+				if err != nil {
 					w.t.Fatal(err)
 				}
 			}

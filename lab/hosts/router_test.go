@@ -33,7 +33,8 @@ func TestRouteFrame(t *testing.T) {
 	if site := routeFrame(frame, len(l.sites())); site != 1 {
 		t.Fatal(site)
 	}
-	to, from := net.HardwareAddr(frame[:6]), net.HardwareAddr(frame[6:12])
+	to := net.HardwareAddr(frame[:6])
+	from := net.HardwareAddr(frame[6:12])
 	if to.String() != macAddress(h.Address).String() ||
 		from.String() != macAddress(gateway(1)).String() {
 		t.Error(to, from)
@@ -70,7 +71,10 @@ func TestDelayPreservesOrder(t *testing.T) {
 	t.Parallel()
 	l, arrived := testLine(t)
 	l.send([]byte{0}) // without delay
-	l.change(func(k *linkFaults) { k.delay, k.jitter = time.Hour, time.Hour })
+	l.change(func(k *linkFaults) {
+		k.delay = time.Hour
+		k.jitter = time.Hour
+	})
 	for n := range byte(100) {
 		l.send([]byte{n + 1})
 	}
@@ -112,8 +116,11 @@ func TestPacketLoss(t *testing.T) {
 func TestHoldQueue(t *testing.T) {
 	t.Parallel()
 	l, arrived := testLine(t)
-	all, held := testLab(1, 1).Hosts(), holdQueue{}
-	first, second, other := frameTo(all[0], 1), frameTo(all[0], 2), frameTo(all[1], 3)
+	all := testLab(1, 1).Hosts()
+	held := holdQueue{}
+	first := frameTo(all[0], 1)
+	second := frameTo(all[0], 2)
+	other := frameTo(all[1], 3)
 	held.hold(all[0].Address)
 	held.pass(l, first)
 	held.pass(l, other)

@@ -33,7 +33,8 @@ func Up(ctx context.Context, config Config, binaries Binaries, logf func(string,
 	l, err := Open(config.Name)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		if l, err = create(config); err != nil {
+		l, err = create(config)
+		if err != nil {
 			return nil, err
 		}
 		if err := l.populate(ctx, config, logf); err != nil {
@@ -75,7 +76,8 @@ func (l *Lab) startAll(ctx context.Context, logf func(string, ...any)) error {
 	var starts sync.WaitGroup
 	for i, h := range all {
 		starts.Go(func() {
-			if failures[i] = l.Start(ctx, h); failures[i] == nil {
+			failures[i] = l.Start(ctx, h)
+			if failures[i] == nil {
 				logf("%s: %s, data center %s", h.Name, h.Address, h.DataCenter)
 			}
 		})
@@ -124,7 +126,8 @@ func (l *Lab) startRouter(ctx context.Context, command []string) error {
 	}
 	defer log.Close()
 	c := exec.Command(command[0], command[1:]...)
-	c.Stdout, c.Stderr = log, log
+	c.Stdout = log
+	c.Stderr = log
 	c.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	if err := c.Start(); err != nil {
 		return err

@@ -21,7 +21,8 @@ func (l *Lab) CPUTime(h Host, pattern string) (total time.Duration, err error) {
 	files, err := filepath.Glob(filepath.Join(groups[0], "payload/system.slice", pattern+".service/cpu.stat"))
 	for _, file := range files {
 		microseconds, readErr := readCounter(file, 1) // usage_usec
-		total, err = total+time.Duration(microseconds)*time.Microsecond, errors.Join(err, readErr)
+		total = total + time.Duration(microseconds)*time.Microsecond
+		err = errors.Join(err, readErr)
 	}
 	return total, err
 }
@@ -37,7 +38,8 @@ func (l *Lab) BytesSent(h Host) (total int64, err error) {
 		const sentField = 8 // see proc_net(5)
 		if name, counters, ok := strings.Cut(line, ":"); ok && strings.TrimSpace(name) != "lo" {
 			sent, parseErr := strconv.ParseInt(strings.Fields(counters)[sentField], 10, 64)
-			total, err = total+sent, errors.Join(err, parseErr)
+			total = total + sent
+			err = errors.Join(err, parseErr)
 		}
 	}
 	return total, err

@@ -57,7 +57,8 @@ func generate(root string, routes []server.Route) ([]byte, error) {
 	s.ofValue(model.Error{}) // frame refers to it
 
 	var problems []error
-	paths, ids := map[string]*yaml.Node{}, map[string]bool{}
+	paths := map[string]*yaml.Node{}
+	ids := map[string]bool{}
 	for _, r := range routes {
 		switch d := r.Doc; {
 		case d.ID == "" || d.Summary == "" || d.Response == nil:
@@ -65,7 +66,8 @@ func generate(root string, routes []server.Route) ([]byte, error) {
 		case ids[d.ID]:
 			problems = append(problems, fmt.Errorf("route %s %s repeats the ID %s", r.Method, r.Path, d.ID))
 		default:
-			if ids[d.ID] = true; paths[r.Path] == nil {
+			ids[d.ID] = true
+			if paths[r.Path] == nil {
 				paths[r.Path] = block()
 			}
 			add(paths[r.Path], strings.ToLower(r.Method), operation(s, r))

@@ -110,12 +110,14 @@ func schemaLike(example string) *yaml.Node {
 
 // responses describes success and the errors that follow from the kind of route. The default covers the others.
 func responses(s *schemas, r server.Route) *yaml.Node {
-	d, ok := r.Doc, block("description", "OK")
+	d := r.Doc
+	ok := block("description", "OK")
 	if r.Path != "/metrics" { // Prometheus's library writes this response
 		add(ok, "headers", line("Pgctl-Index", ref("headers/Pgctl-Index"), "Pgctl-Age-Ms", ref("headers/Pgctl-Age-Ms")))
 	}
 	all := block("200", add(ok, "content", content(s, d.Response)))
-	authenticated, changes := r.Role != server.Anonymous, r.Method != "GET" && !r.ReadOnly
+	authenticated := r.Role != server.Anonymous
+	changes := r.Method != "GET" && !r.ReadOnly
 	for _, e := range []struct {
 		status, name string
 		possible     bool

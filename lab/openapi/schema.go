@@ -92,7 +92,8 @@ func (s *schemas) reference(t reflect.Type) *yaml.Node {
 		return s.object(t, line())
 	}
 	if s.names[t] == "" {
-		name, pkg := t.Name(), path.Base(t.PkgPath())
+		name := t.Name()
+		pkg := path.Base(t.PkgPath())
 		if s.named[name] != nil {
 			name = strings.ToUpper(pkg[:1]) + pkg[1:] + name
 		}
@@ -105,7 +106,8 @@ func (s *schemas) reference(t reflect.Type) *yaml.Node {
 // object adds the keywords of a struct to schema.
 func (s *schemas) object(t reflect.Type, schema *yaml.Node) *yaml.Node {
 	var required []string
-	fields, properties := fieldsOf(t), block()
+	fields := fieldsOf(t)
+	properties := block()
 	for _, f := range fields {
 		description := inJSONTerms(s.source.comments[f.owner.String()+"."+f.Name], fields, "")
 		property := s.of(f.Type, description)

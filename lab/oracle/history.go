@@ -38,7 +38,8 @@ func (h *History) Record(c Change) { h.current.changes = append(h.current.change
 // Fork records that the data was replaced by facts at some time in p: by a restore in place, or by a new cluster of the
 // same name.
 func (h *History) Fork(p Period, facts []string) {
-	h.past, h.current = append(h.past, h.current), era{takeover: p, base: facts}
+	h.past = append(h.past, h.current)
+	h.current = era{takeover: p, base: facts}
 }
 
 // Undo is like Fork for the undoing of the last Fork or Undo. It returns an error unless facts can be the end of the
@@ -68,18 +69,22 @@ func (h *History) Check(p Period, facts []string) error {
 }
 
 func (e era) check(p Period, facts []string) error {
-	required, allowed := map[string]bool{}, map[string]bool{}
+	required := map[string]bool{}
+	allowed := map[string]bool{}
 	for _, fact := range e.base {
-		required[fact], allowed[fact] = true, true
+		required[fact] = true
+		allowed[fact] = true
 	}
 	for _, c := range e.changes {
 		certain := !c.Acked.IsZero() && !c.Acked.After(p.From)
 		switch {
 		case c.Begun.After(p.To):
 		case c.Removes:
-			required[c.Fact], allowed[c.Fact] = false, allowed[c.Fact] && !certain
+			required[c.Fact] = false
+			allowed[c.Fact] = allowed[c.Fact] && !certain
 		default:
-			required[c.Fact], allowed[c.Fact] = certain, true
+			required[c.Fact] = certain
+			allowed[c.Fact] = true
 		}
 	}
 	var surplus []string

@@ -67,7 +67,8 @@ func TestUncovered(t *testing.T) {
 }
 
 func TestMoment(t *testing.T) {
-	windows, steps := []Period{between(10, 20), between(30, 40)}, []Period{between(12, 22), between(28, 50)}
+	windows := []Period{between(10, 20), between(30, 40)}
+	steps := []Period{between(12, 22), between(28, 50)}
 	for m, want := range map[Moment]int{
 		{windowStart, 0, 0.6}: 30, {windowEnd, 0, 0.4}: 20, {anywhere, 0, 0.75}: 35,
 		{beforeStep, 0, 0.9}: 12, {afterStep, 0, 0.9}: 20, {beforeStep, 1, 0}: 30, {afterStep, 1, 0}: 40,
@@ -98,7 +99,8 @@ func TestDraw(t *testing.T) {
 			if (s.Operation == "last") != (i == len(r.Steps)-1) || i > 0 && s.Target.Step >= i {
 				t.Errorf("step %d of\n%s", i+1, r)
 			}
-			if counts[s.Operation+s.Point]++; s.Fault != "" && s.Point == "" {
+			counts[s.Operation+s.Point]++
+			if s.Fault != "" && s.Point == "" {
 				lasting++
 			}
 		}

@@ -35,10 +35,12 @@ func (p Period) nearest(t time.Time) time.Time {
 func Uncovered(promised, windows []Period) (lost []Period) {
 	windows = slices.SortedFunc(slices.Values(windows), func(a, b Period) int { return a.From.Compare(b.From) })
 	for _, p := range promised {
-		next, covered := p.From, false
+		next := p.From
+		covered := false
 		for _, w := range windows {
 			if w.nearest(next).Equal(next) {
-				next, covered = w.To, covered || !w.To.Before(p.To)
+				next = w.To
+				covered = covered || !w.To.Before(p.To)
 			}
 		}
 		if !covered {

@@ -143,14 +143,17 @@ func Draw(seed uint64, round int, operations, faults []Choice) Round {
 		s := Step{Operation: op.Name, Backlog: at.roll("backlog") < 0.25}
 		s.Target = Moment{Anchor: anywhere, Fraction: at.roll("fraction")}
 		if i > 0 {
-			s.Target.Anchor, s.Target.Step = anchors[at.of("anchor").pick(anchors)].Name, at.of("lure").pick(lures)
+			s.Target.Anchor = anchors[at.of("anchor").pick(anchors)].Name
+			s.Target.Step = at.of("lure").pick(lures)
 		}
 		if lastsFrom <= i && i < lastsTo {
 			s.Fault = faults[d.of("fault").pick(faults)].Name
 		} else if len(op.Points) > 0 && at.roll("inside") < 0.45 {
-			s.Fault, s.Point = faults[at.of("fault").pick(faults)].Name, op.Points[at.below("point", len(op.Points))]
+			s.Fault = faults[at.of("fault").pick(faults)].Name
+			s.Point = op.Points[at.below("point", len(op.Points))]
 		}
-		r.Steps, lures = append(r.Steps, s), append(lures, Choice{Name: fmt.Sprint(i), Weight: 1 + op.Lure})
+		r.Steps = append(r.Steps, s)
+		lures = append(lures, Choice{Name: fmt.Sprint(i), Weight: 1 + op.Lure})
 	}
 	return r
 }

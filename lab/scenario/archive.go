@@ -31,7 +31,9 @@ runuser -u $1 -- ` + pgBinDir + `pg_ctl -D $PWD -l log start`
 // archiveOutage makes the WAL archive unavailable for two minutes and then powers off the primary. Once the
 // archive is back, a base backup taken before the outage must recover every acknowledged row.
 func archiveOutage(ctx context.Context, r *run) error {
-	shared, host, port := r.Lab.SharedDir(), r.before.standbys()[0].host, fmt.Sprint(r.before.detail.Cluster.Port)
+	shared := r.Lab.SharedDir()
+	host := r.before.standbys()[0].host
+	port := fmt.Sprint(r.before.detail.Cluster.Port)
 	if err := os.RemoveAll(filepath.Join(shared, "restored")); err != nil { // left by an earlier run
 		return err
 	}

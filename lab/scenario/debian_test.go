@@ -77,7 +77,8 @@ func TestReplaceDebian12With13(t *testing.T) {
 		create unique index in_order on plain (w); create index by_lower on plain (lower(w))`)
 	const file = "select pg_relation_filenode('in_order')"
 	before := w.mustSQL("shop", file)
-	stopShop, stopBank := w.startWriter("shop", "h2", "h4", "h6"), w.startWriter("bank", "h2", "h4", "h6")
+	stopShop := w.startWriter("shop", "h2", "h4", "h6")
+	stopBank := w.startWriter("bank", "h2", "h4", "h6")
 
 	_, last := w.primaryOf("bank")
 	listed := append(slices.DeleteFunc([]string{"h1", "h3", "h5"}, func(h string) bool { return h == last }), last)
@@ -108,7 +109,8 @@ func TestReplaceDebian12With13(t *testing.T) {
 			return s.Health == api.LevelHealthy && len(s.Collations) == 0
 		})
 		events := w.output("events", cluster, "-o", "json")
-		checked, primary := strings.Index(events, "collation.checked"), strings.Index(events, "data.collation")
+		checked := strings.Index(events, "collation.checked")
+		primary := strings.Index(events, "data.collation")
 		if checked < 0 || primary < checked || !strings.Contains(events, "recorded; rebuilt: "+rebuilt+`"`) {
 			t.Errorf("want a check of a standby, and then the rebuild of %s:\n%s", rebuilt, events)
 		}
@@ -265,7 +267,8 @@ func (w *workstation) awaitStatus(cluster, what string, ok func(api.Status) bool
 	w.Helper()
 	w.poll(slowly, cluster+" "+what, func() error {
 		out, _ := w.command("status", cluster, "-o", "json").Output() // it fails unless the cluster is healthy
-		if s = (api.Status{}); json.Unmarshal(out, &s) != nil || !ok(s) {
+		s = (api.Status{})
+		if json.Unmarshal(out, &s) != nil || !ok(s) {
 			_ = harness.Sleep(w.Context(), time.Second)
 			return fmt.Errorf("%s", out)
 		}
@@ -326,7 +329,8 @@ func (w *workstation) wantMetric(prefix string, hosts ...string) {
 			request, _ := http.NewRequestWithContext(w.Context(), "GET", "https://"+addressOf(h)+":7432/metrics", nil)
 			request.Header.Set("Authorization", "Bearer "+token.Text)
 			var response *http.Response
-			if response, err = client.Do(request); err == nil {
+			response, err = client.Do(request)
+			if err == nil {
 				text, _ := io.ReadAll(response.Body)
 				_ = response.Body.Close()
 				if err = errors.New(response.Status); strings.Contains(string(text), prefix) {

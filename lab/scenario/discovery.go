@@ -42,7 +42,8 @@ func (r *run) startTool(ctx context.Context, name, config string, flags ...strin
 	defer log.Close()
 	running, cancel := context.WithCancel(ctx)
 	c := r.Lab.ClientCommand(running, slices.Concat([]string{path}, flags, []string{file})...)
-	c.Stdout, c.Stderr = log, log
+	c.Stdout = log
+	c.Stderr = log
 	if err := c.Start(); err != nil {
 		cancel()
 		return nil, err
@@ -87,7 +88,8 @@ func viaDNS(ctx context.Context, r *run) (dsn string, end func(), err error) {
 	if err != nil {
 		return "", nil, err
 	}
-	if dsn, err = r.dsnFor(ctx, net.JoinHostPort(names.Primary, strconv.Itoa(names.Port))); err != nil {
+	dsn, err = r.dsnFor(ctx, net.JoinHostPort(names.Primary, strconv.Itoa(names.Port)))
+	if err != nil {
 		return "", nil, err
 	}
 	resolver := net.Resolver{PreferGo: true, Dial: func(ctx context.Context, network, _ string) (net.Conn, error) {
@@ -104,7 +106,8 @@ func viaHAProxy(ctx context.Context, r *run) (dsn string, end func(), err error)
 	if err != nil {
 		return "", nil, err
 	}
-	if dsn, err = r.dsnFor(ctx, haproxyAddress); err != nil {
+	dsn, err = r.dsnFor(ctx, haproxyAddress)
+	if err != nil {
 		return "", nil, err
 	}
 	var addresses []string

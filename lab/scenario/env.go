@@ -175,7 +175,8 @@ func (env *Env) createCluster(ctx context.Context, s clusterSpec) error {
 		}
 	}
 	env.created++
-	env.cluster, env.clusterSpec = fmt.Sprintf("lab%d-%d", time.Now().Unix()%100000, env.created), s
+	env.cluster = fmt.Sprintf("lab%d-%d", time.Now().Unix()%100000, env.created)
+	env.clusterSpec = s
 	err := env.poll(ctx, "the manifest to be applied", func(ctx context.Context) error {
 		_, err := env.api.Apply(ctx, "lab", []byte(env.manifest()), false)
 		return err

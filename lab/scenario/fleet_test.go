@@ -107,7 +107,8 @@ func (o *overload) plainClusters() func(names []string) {
 	created := 0
 	return func(names []string) {
 		for _, name := range names {
-			all, prefix := o.lab.Hosts(), fmt.Sprintf(script, 5432+created, name)
+			all := o.lab.Hosts()
+			prefix := fmt.Sprintf(script, 5432+created, name)
 			o.shell(all[created%3], prefix+primary)
 			for _, standby := range []hosts.Host{all[(created+1)%3], all[(created+2)%3]} {
 				o.shell(standby, prefix+fmt.Sprintf("as pg_basebackup -R -c fast -D $PGDATA -h %s; start", all[created%3].Address))
@@ -173,7 +174,8 @@ func (o *overload) measureHostLoss(title string, runs int, config writer.Config,
 		involved = nil
 		var writers []*writer.Writer
 		for _, c := range o.primariesOn(host) {
-			involved, writers = append(involved, c.Name), append(writers, o.startWriter(c.Name, config))
+			involved = append(involved, c.Name)
+			writers = append(writers, o.startWriter(c.Name, config))
 		}
 		var stuttering sync.WaitGroup
 		if stutter {

@@ -23,7 +23,8 @@ func TestSelfHealing(t *testing.T) {
 	o := newOverloadOn(t, hosts.Config{Name: labName("pgctl-heal"), Sites: []int{2, 1, 1}})
 	_, err := o.api.PutSetting(o.Context(), "replace_instances_after", []byte(`"10s"`), nil)
 	o.must(err)
-	names, writers := clusterNames(4), map[string]*writer.Writer{}
+	names := clusterNames(4)
+	writers := map[string]*writer.Writer{}
 	o.apply(names)
 	for _, name := range names {
 		writers[name] = o.startWriter(name, writer.Config{Interval: 100 * time.Millisecond})

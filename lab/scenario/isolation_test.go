@@ -105,9 +105,11 @@ func (l tenants) checkBackupPriority(name string) {
 	archiver := l.sql(name, "select pid from pg_stat_activity where backend_type = 'archiver'")
 	l.shell(l.host, "kill -STOP "+archiver)
 	l.pgctl("", "backup", "create", name)
-	unit, job := "pgctl-task@"+name+"-0.scratch", ""
+	unit := "pgctl-task@" + name + "-0.scratch"
+	job := ""
 	l.poll("the backup of "+name, func(context.Context) error {
-		if job = l.shell(l.host, "cat /proc/"+l.mainPID(unit)+"/task/*/children 2>/dev/null || true"); job == "" {
+		job = l.shell(l.host, "cat /proc/"+l.mainPID(unit)+"/task/*/children 2>/dev/null || true")
+		if job == "" {
 			return fmt.Errorf("%s has no process", unit)
 		}
 		return nil
@@ -141,7 +143,8 @@ func (l tenants) checkSupervision() {
 	l.create("guarded", "")
 	l.shell(l.host, "systemctl stop pgctl")
 	l.poll("the guard to kill the primary", func(context.Context) error {
-		pid, log := l.mainPID("pgctl-postgres@guarded-0"), l.shell(l.host, "journalctl -b -u pgctl-guard -o cat")
+		pid := l.mainPID("pgctl-postgres@guarded-0")
+		log := l.shell(l.host, "journalctl -b -u pgctl-guard -o cat")
 		if pid != "0" || !strings.Contains(log, "killed guarded-0") {
 			return fmt.Errorf("main process %s; log: %s", pid, log)
 		}
@@ -256,8 +259,10 @@ func (l tenants) checkUsers() {
 }
 
 func (l tenants) checkAttacks() {
-	bank, data := l.cluster("bank"), l.sql("bank", "show data_directory")
-	sockets, pid := l.sql("bank", "show unix_socket_directories"), l.mainPID("pgctl-postgres@bank-0")
+	bank := l.cluster("bank")
+	data := l.sql("bank", "show data_directory")
+	sockets := l.sql("bank", "show unix_socket_directories")
+	pid := l.mainPID("pgctl-postgres@bank-0")
 	// Each of these works for the cluster's own superuser, so it is isolation that stops the other.
 	const denied = "Permission denied"
 	squat := fmt.Sprintf(`perl -MIO::Socket::INET -e '$a = "127.0.0.1:%d";`+

@@ -86,14 +86,19 @@ func Table(all []Record) string {
 	}
 	var text, failures strings.Builder
 	text.WriteString("| | idle | with pgbench | without writes | primary |\n|---|---|---|---|---|\n")
-	lost, splitBrain := 0, 0
+	lost := 0
+	splitBrain := 0
 	for _, fault := range faults {
-		gaps, runs, moved := map[Load][]string{}, 0, 0
+		gaps := map[Load][]string{}
+		runs := 0
+		moved := 0
 		for _, r := range all {
 			if r.Fault != fault {
 				continue
 			}
-			runs, lost, splitBrain = runs+1, lost+r.Lost, splitBrain+r.SplitBrain
+			runs = runs + 1
+			lost = lost + r.Lost
+			splitBrain = splitBrain + r.SplitBrain
 			if r.Moved {
 				moved++
 			}

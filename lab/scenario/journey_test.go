@@ -57,7 +57,8 @@ func TestJourney(t *testing.T) {
 	w.mustRun("apply", "-f", w.write("more.yaml", manifest("bank")+"---\n"+mail), "--wait")
 
 	const keysOf = "find /srv /var/lib/pgctl -name pgdata -prune -o -name server.key -exec sha256sum {} +"
-	servers, machines := w.shellAll(keysOf), w.shellAll("sha256sum </etc/pgctl/tls/host-key.pem | cut -d' ' -f1")
+	servers := w.shellAll(keysOf)
+	machines := w.shellAll("sha256sum </etc/pgctl/tls/host-key.pem | cut -d' ' -f1")
 	for i, own := range machines {
 		if strings.Contains(servers[i], strings.TrimSpace(own)) {
 			t.Errorf("PostgreSQL on h%d uses the host's private key", i+1)
@@ -139,7 +140,8 @@ func (w *workstation) testUnreachableHosts() {
 
 func (w *workstation) testDataCenterLoss() {
 	w.Helper()
-	shop, bank := w.startWriter("shop"), w.startWriter("bank")
+	shop := w.startWriter("shop")
+	bank := w.startWriter("bank")
 	if err := w.Power(w.Context(), false, "h1", "h2"); err != nil {
 		w.Fatal(err)
 	}
@@ -196,7 +198,9 @@ func (w *workstation) testReplaceHost() {
 func (w *workstation) testUpgrade() {
 	w.Helper()
 	const binary, servers = "sha256sum </usr/bin/pgctl", "pgrep -x postgres -P 1 | sort"
-	before, running, stopWriter := w.shellAll(binary), w.shellAll(servers), w.startWriter("shop")
+	before := w.shellAll(binary)
+	running := w.shellAll(servers)
+	stopWriter := w.startWriter("shop")
 	w.mustRunSSH("upgrade")
 	next := w.shellAll(binary)
 	for i, now := range next {
@@ -226,7 +230,8 @@ func (w *workstation) testUpgrade() {
 func (w *workstation) testRollingReboot() {
 	w.Helper()
 	const boot = "cat /proc/sys/kernel/random/boot_id"
-	before, stopWriter := w.shellAll(boot), w.startWriter("shop")
+	before := w.shellAll(boot)
+	stopWriter := w.startWriter("shop")
 	out := w.mustRunSSH("host", "reboot", "h1", "h2", "h3", "h4", "h5", "h6")
 	if strings.Contains(out, "chosen to initialize") {
 		w.Errorf("the progress has events from before the reboot:\n%s", out)

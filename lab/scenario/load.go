@@ -32,7 +32,8 @@ func (r *run) startWorkload(ctx context.Context, s Scenario) (dsn string, end fu
 	}
 	stopLoad, err := r.startPgbench(ctx, dsn)
 	if err == nil && s.route != (api.DSNRequest{}) {
-		if dsn, err = r.routedDSN(ctx, s.route, api.DriverPgx); err != nil {
+		dsn, err = r.routedDSN(ctx, s.route, api.DriverPgx)
+		if err != nil {
 			stopLoad()
 		}
 	}

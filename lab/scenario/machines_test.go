@@ -171,7 +171,8 @@ func (m machines) detail(cluster string) (detail api.ClusterDetail) {
 func (m machines) primary(cluster string) (host string) {
 	m.Helper()
 	m.await("a primary of "+cluster, func() error {
-		if _, host = harness.Primary(m.detail(cluster)); host == "" {
+		_, host = harness.Primary(m.detail(cluster))
+		if host == "" {
 			return fmt.Errorf("%s has none", cluster)
 		}
 		return nil

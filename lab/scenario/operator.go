@@ -37,7 +37,8 @@ func createTablespace(ctx context.Context, r *run) error {
 // reinitWithTablespace reinitializes a standby that has a table in a tablespace. The copy must take the tablespace's
 // location, and the old files must be kept.
 func reinitWithTablespace(ctx context.Context, r *run) error {
-	dir, m := fmt.Sprintf("/mnt/quick-%d", r.before.detail.Index), r.before.standbys()[0]
+	dir := fmt.Sprintf("/mnt/quick-%d", r.before.detail.Index)
+	m := r.before.standbys()[0]
 	for _, h := range append(r.standbyHosts(), r.primaryHost()) {
 		if err := r.exec(ctx, h, "install", "-d", "-o", r.osUser(), dir); err != nil {
 			return err

@@ -189,7 +189,8 @@ func (o *overload) await(what string, ok func(api.ClusterStatus) bool) map[strin
 	o.poll(what, func(ctx context.Context) error {
 		all, err := o.api.Statuses(ctx, client.ReadOptions{Consistent: true})
 		for _, c := range all.Clusters {
-			if found[c.Name] = c; c.NoHeartbeats || !ok(c) {
+			found[c.Name] = c
+			if c.NoHeartbeats || !ok(c) {
 				return fmt.Errorf("%s: %s: %+v", c.Name, c.Summary, c.Problems)
 			}
 		}
@@ -206,7 +207,8 @@ func (o *overload) awaitHealthy() map[string]api.ClusterStatus {
 // stage runs act while the named clusters take writes. Afterwards all clusters must become healthy without lost rows,
 // a killed daemon or a new copy. Those that act returns must have had an election, and the others none.
 func (o *overload) stage(name string, written []string, act func() (involved []string)) {
-	before, writers := o.awaitHealthy(), map[string]*writer.Writer{}
+	before := o.awaitHealthy()
+	writers := map[string]*writer.Writer{}
 	for _, cluster := range written {
 		writers[cluster] = o.startWriter(cluster, writer.Config{Interval: 500 * time.Millisecond})
 		defer writers[cluster].Stop()
@@ -223,7 +225,8 @@ func (o *overload) stage(name string, written []string, act func() (involved []s
 	// A gap includes the writer's timeouts, which are 5 s for a row and 2 s for connecting to a dead host.
 	gaps := map[bool]time.Duration{}
 	for cluster, w := range writers {
-		report, isInvolved := o.verify(cluster, w), slices.Contains(involved, cluster)
+		report := o.verify(cluster, w)
+		isInvolved := slices.Contains(involved, cluster)
 		gaps[isInvolved] = max(gaps[isInvolved], report.LongestGap, report.SinceLast).Round(100 * time.Millisecond)
 	}
 	o.expectNoWaste(len(after))
@@ -264,7 +267,8 @@ func (o *overload) dsn(cluster string) (dsn string) {
 }
 
 func (o *overload) startWriter(cluster string, config writer.Config) (w *writer.Writer) {
-	config.DSN, config.Dial = o.dsn(cluster), o.dial
+	config.DSN = o.dsn(cluster)
+	config.Dial = o.dial
 	o.poll("a writer for "+cluster, func(context.Context) (err error) {
 		w, err = writer.Start(o.Context(), config)
 		return err
@@ -275,7 +279,8 @@ func (o *overload) startWriter(cluster string, config writer.Config) (w *writer.
 // powerCycle switches the first host off, waits for the failovers, and switches it on again. Its primaries write WAL
 // after they are cut off, so that they need a rewind. It returns their clusters.
 func (o *overload) powerCycle() (involved []string) {
-	host, script := o.lab.Hosts()[0], ""
+	host := o.lab.Hosts()[0]
+	script := ""
 	for _, c := range o.primariesOn(host) {
 		involved = append(involved, c.Name)
 		script += fmt.Sprintf("psql -X -h /run/pgctl -p %d -U pgctl postgres -c checkpoint &\n", c.Port)

@@ -15,7 +15,9 @@ import (
 
 // Summary formats r as one line.
 func Summary(r Result) string {
-	moved, splitBrain, verdict := "stayed", "never", "ok"
+	moved := "stayed"
+	splitBrain := "never"
+	verdict := "ok"
 	if r.Moved {
 		moved = "moved"
 	}

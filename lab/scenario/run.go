@@ -90,7 +90,8 @@ func (env *Env) Run(ctx context.Context, s Scenario, dir string) Result {
 	start := time.Now()
 	result := Result{Scenario: s}
 	r := &run{Env: env, dir: dir, route: s.route}
-	if result.Failure = r.execute(ctx, s, &result); result.Failure != nil {
+	result.Failure = r.execute(ctx, s, &result)
+	if result.Failure != nil {
 		// The failure may be that ctx expired.
 		timeoutCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), waitTimeout)
 		defer cancel()
@@ -130,12 +131,16 @@ func (r *run) execute(ctx context.Context, s Scenario, result *Result) error {
 	if failure != nil { // collect while the fault is still in effect
 		failure = errors.Join(failure, r.collectDiagnostics(ctx, filepath.Join(r.dir, "fault")))
 	}
-	if failure = errors.Join(failure, r.endFault(ctx)); failure == nil {
+	failure = errors.Join(failure, r.endFault(ctx))
+	if failure == nil {
 		result.Moved, failure = r.moved(ctx) // healing can also trigger a failover
 	}
 	report := r.client.Stop()
-	result.Acknowledged, result.Unknown = report.Acknowledged, report.Unknown
-	result.Gap, result.GapBegan, result.SplitBrain = report.LongestGap, report.GapBegan, report.SplitBrain
+	result.Acknowledged = report.Acknowledged
+	result.Unknown = report.Unknown
+	result.Gap = report.LongestGap
+	result.GapBegan = report.GapBegan
+	result.SplitBrain = report.SplitBrain
 	missing, err := r.client.Missing(ctx)
 	result.Lost = len(missing)
 	result.Promotions = r.promotions(ctx)

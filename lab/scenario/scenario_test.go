@@ -89,7 +89,8 @@ func runScenario(t *testing.T, env *scenario.Env, s scenario.Scenario, limit tim
 // With PGCTL_LAB=short, it reports the other scenarios as skipped.
 func selectScenarios(t *testing.T) (list []scenario.Scenario, load scenario.Load, limit time.Duration) {
 	t.Helper()
-	load, limit = scenario.Load(cmp.Or(os.Getenv("PGCTL_LAB_LOAD"), string(scenario.Idle))), 10*time.Minute
+	load = scenario.Load(cmp.Or(os.Getenv("PGCTL_LAB_LOAD"), string(scenario.Idle)))
+	limit = 10 * time.Minute
 	if !slices.Contains([]scenario.Load{scenario.Idle, scenario.Pgbench, scenario.NoWrites}, load) {
 		t.Fatalf("PGCTL_LAB_LOAD: unknown load %q", load)
 	}
@@ -124,7 +125,8 @@ func selectScenarios(t *testing.T) (list []scenario.Scenario, load scenario.Load
 func startLab(t *testing.T, config hosts.Config) (lab *hosts.Lab, pgctl string) {
 	t.Helper()
 	router := build(t, "lab/cmd/lab")
-	if pgctl = os.Getenv("PGCTL_LAB_BINARY"); pgctl == "" {
+	pgctl = os.Getenv("PGCTL_LAB_BINARY")
+	if pgctl == "" {
 		pgctl = build(t, "cmd/pgctl")
 	}
 	if config.Suites == nil {

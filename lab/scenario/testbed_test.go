@@ -76,15 +76,18 @@ func buildPreviousRelease(t *testing.T) string {
 	run := func(dir string, args ...string) {
 		t.Helper()
 		c := exec.CommandContext(t.Context(), args[0], args[1:]...)
-		c.Dir, c.Env = dir, append(os.Environ(), "CGO_ENABLED=0")
+		c.Dir = dir
+		c.Env = append(os.Environ(), "CGO_ENABLED=0")
 		if out, err := c.CombinedOutput(); err != nil {
 			t.Fatalf("%s: %v: %s", c, err, out)
 		}
 	}
-	source, version := root, "0.0.0+previous"
+	source := root
+	version := "0.0.0+previous"
 	describe := exec.CommandContext(t.Context(), "git", "describe", "--tags", "--abbrev=0", "HEAD^")
 	if tag, err := describe.Output(); err == nil {
-		source, version = t.TempDir(), strings.TrimSpace(string(tag))
+		source = t.TempDir()
+		version = strings.TrimSpace(string(tag))
 		run(root, "sh", "-c", `git archive "$1" | tar -x -C "$2"`, "sh", version, source)
 	}
 	binary := filepath.Join(t.TempDir(), "pgctl.previous")

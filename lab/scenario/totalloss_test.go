@@ -25,7 +25,8 @@ func TestRecoveryOnNewHosts(t *testing.T) {
 	lab, binary := startLab(t, hosts.Config{Name: labName("pgctl-loss"), Sites: []int{5}, Bare: true})
 	createAdmin(t, lab)
 	w := newWorkstation(t, containerTestbed{lab}, binary)
-	repository, kit := filepath.Join(lab.SharedDir(), "backups"), filepath.Join(w.home, "prod-kit.age")
+	repository := filepath.Join(lab.SharedDir(), "backups")
+	kit := filepath.Join(w.home, "prod-kit.age")
 	if err := os.Mkdir(repository, 0o755); err != nil || os.Chmod(repository, 0o777|os.ModeSticky) != nil {
 		t.Fatalf("cannot create %s: %v", repository, err)
 	}

@@ -86,7 +86,8 @@ func (m machines) install() {
 }
 
 func (m machines) checkPowerOff() {
-	l, host := m.startLoad("shop"), m.primary("shop")
+	l := m.startLoad("shop")
+	host := m.primary("shop")
 	powerOn := m.powerOff(host)
 	l.awaitFailover(host)
 	powerOn()
@@ -96,7 +97,8 @@ func (m machines) checkPowerOff() {
 // checkPause stops the primary's machine together with its clocks, so that it wakes up as a primary that has missed
 // nothing.
 func (m machines) checkPause() {
-	l, host := m.startLoad("shop"), m.primary("shop")
+	l := m.startLoad("shop")
+	host := m.primary("shop")
 	m.whilePaused(host, func() { l.awaitFailover(host) })
 	l.verify()
 }
@@ -114,7 +116,8 @@ func (m machines) checkWatchdog() {
 		m.shell(name, `echo 'watchdog = "required"' >/etc/pgctl/local.toml && systemctl restart pgctl-guard pgctl`)
 	}
 	m.awaitHealthy()
-	before, l := m.bootIDs(machineNames...), m.startLoad("shop")
+	before := m.bootIDs(machineNames...)
+	l := m.startLoad("shop")
 	m.apply(shopWith("durability: {readFencing: true}"))
 	for _, host := range []string{"h1", "h2"} {
 		m.movePrimary("shop", host)
@@ -172,7 +175,8 @@ func (m machines) checkLVM() {
 	m.must(err)
 	size++
 	const postmaster = "head -1 /var/lib/pgctl/volumes/vault-?/pgctl/instances/vault-?/*/pgdata/postmaster.pid"
-	l, running := m.startLoad("vault"), map[string]string{}
+	l := m.startLoad("vault")
+	running := map[string]string{}
 	for _, name := range machineNames {
 		running[name] = m.shell(name, postmaster)
 	}
@@ -194,7 +198,8 @@ func (m machines) checkLVM() {
 // that was only in memory.
 func (m machines) checkReboot() {
 	m.vault()
-	shop, vault := m.startLoad("shop"), m.startLoad("vault")
+	shop := m.startLoad("shop")
+	vault := m.startLoad("vault")
 	before := m.bootIDs(machineNames...)
 	var all sync.WaitGroup
 	for _, name := range machineNames {
@@ -205,7 +210,8 @@ func (m machines) checkReboot() {
 	shop.verify()
 	vault.verify()
 
-	shop, vault = m.startLoad("shop"), m.startLoad("vault")
+	shop = m.startLoad("shop")
+	vault = m.startLoad("vault")
 	m.powerOff(machineNames...)()
 	shop.verify()
 	vault.verify()

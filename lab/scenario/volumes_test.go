@@ -207,7 +207,8 @@ func insertSQL(n int) string {
 func (l pooledLab) checkGrowth() {
 	shop := pooledCluster{name: "shop", size: "1Gi", dataCenters: "a, b", volume: "autoGrow: {maximum: 3Gi}"}
 	l.put(shop)
-	primary, before := l.on("shop"), l.detail("shop")
+	primary := l.on("shop")
+	before := l.detail("shop")
 	primary.sql("shop", "create table ballast (line text)")
 	w := l.startWriter("shop", writer.Config{Interval: 10 * time.Millisecond, WriteTimeout: time.Minute})
 	began := time.Now()
@@ -221,7 +222,8 @@ func (l pooledLab) checkGrowth() {
 		l.Error("after automatic growth, the cluster differed from its manifest")
 	}
 
-	shop.size, shop.volume = "4Gi", ""
+	shop.size = "4Gi"
+	shop.volume = ""
 	l.put(shop)
 	l.must(checkSize(l.detail("shop"), 4<<30)) // --wait has waited for it
 	report := l.verify("shop", w)

@@ -152,7 +152,8 @@ func (s Scheme) expand(format string, c *model.Cluster) string {
 	name := strings.ReplaceAll(format, "{cluster}", c.Name)
 	name = strings.ReplaceAll(name, "{team}", label(c.Team))
 	name = strings.ReplaceAll(name, "{namespace}", label(c.Namespace))
-	if name = strings.ReplaceAll(name, "{hostedzone}", s.Zone); !valid(name) {
+	name = strings.ReplaceAll(name, "{hostedzone}", s.Zone)
+	if !valid(name) {
 		return ""
 	}
 	return name
@@ -167,7 +168,8 @@ type Conflict struct{ Name, Cluster, Owner string }
 func (s Scheme) Assign(clusters []model.Cluster) (map[string]Names, []Conflict) {
 	clusters = slices.Clone(clusters)
 	slices.SortFunc(clusters, func(a, b model.Cluster) int { return cmp.Compare(a.Port, b.Port) })
-	assigned, owners := make(map[string]Names, len(clusters)), map[string]string{}
+	assigned := make(map[string]Names, len(clusters))
+	owners := map[string]string{}
 	var conflicts []Conflict
 	for i := range clusters {
 		c := &clusters[i]

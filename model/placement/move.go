@@ -18,7 +18,8 @@ func Move(r Request, old model.Instance, to string) (Assignment, error) {
 		}
 		return Assignment{}, e.Suggest(to, names)
 	}
-	host, reason := r.Hosts[at], r.obstacles()[to]
+	host := r.Hosts[at]
+	reason := r.obstacles()[to]
 	if reason == "" && r.Cluster.Spec.Pooler.Enabled() && host.PgBouncer == "" {
 		reason = "has no PgBouncer"
 	}

@@ -141,11 +141,13 @@ func additions(r Request, current []model.Instance, missing int, overcommit bool
 	}
 	var plan Plan
 	var rejections []string
-	obstacles, shortages := r.obstacles(), map[string]int{}
+	obstacles := r.obstacles()
+	shortages := map[string]int{}
 	candidates := slices.DeleteFunc(slices.Clone(hosts), func(h Host) bool {
 		reason := obstacles[h.Name]
 		for _, short := range r.lacks(h) {
-			if shortages[h.Name]++; reason == "" && (!overcommit || short.Enforced) {
+			shortages[h.Name]++
+			if reason == "" && (!overcommit || short.Enforced) {
 				reason = "has no room: " + short.Resource.String() // no amounts, or each change would be reported again
 			}
 		}

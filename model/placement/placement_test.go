@@ -19,7 +19,8 @@ import (
 func host(text string) Host {
 	words := strings.Fields(text)
 	h := Host{Alive: true}
-	h.Name, h.DataCenter = words[0], words[1]
+	h.Name = words[0]
+	h.DataCenter = words[1]
 	major := 16
 	for _, word := range words[2:] {
 		key, value, _ := strings.Cut(word, "=")
@@ -71,7 +72,8 @@ func instancesOn(texts ...string) []model.Instance {
 		i := model.Instance{Cluster: "shop", Desired: model.DesiredRunning}
 		ordinal, where, _ := strings.Cut(text, "@")
 		_, _ = fmt.Sscan(ordinal, &i.Ordinal)
-		i.Host, i.Name = strings.TrimSuffix(where, "!"), "shop-"+ordinal
+		i.Host = strings.TrimSuffix(where, "!")
+		i.Name = "shop-" + ordinal
 		if strings.HasSuffix(where, "!") {
 			i.Desired = model.DesiredRemoved
 		}
@@ -286,15 +288,18 @@ func TestSpreadIsOptimal(t *testing.T) {
 		if want := min(missing, len(free)); len(plan.Add) != want || (err == nil) != (want == missing) {
 			t.Fatalf("%d of %d placed on %d free hosts: %v", len(plan.Add), missing, len(free), err)
 		}
-		names, ordinals := map[string]bool{}, map[int]bool{}
+		names := map[string]bool{}
+		ordinals := map[int]bool{}
 		for _, i := range r.Instances {
-			names[i.Host], ordinals[i.Ordinal] = true, true
+			names[i.Host] = true
+			ordinals[i.Ordinal] = true
 		}
 		for _, a := range plan.Add {
 			if names[a.Host] || ordinals[a.Ordinal] {
 				t.Fatalf("%+v: host or ordinal is already in use", a)
 			}
-			names[a.Host], ordinals[a.Ordinal] = true, true
+			names[a.Host] = true
+			ordinals[a.Ordinal] = true
 		}
 		got := unevenness(r, func(h Host) bool { return names[h.Name] })
 		for set := range 1 << len(free) {

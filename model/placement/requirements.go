@@ -41,7 +41,8 @@ func Requirements(spec model.ClusterSpec) []Requirement {
 		return strings.EqualFold(name, "dynamic_library_path") && spec.Parameters[name] != "$libdir"
 	})
 	for _, name := range names {
-		value, field := spec.Parameters[name], "spec.postgresql.parameters."+name
+		value := spec.Parameters[name]
+		field := "spec.postgresql.parameters." + name
 		switch strings.ToLower(name) {
 		case "lc_monetary", "lc_numeric", "lc_time":
 			if value != "" {

@@ -156,7 +156,8 @@ func (r Room) Total(of Resource) int64 {
 // Left returns how much of a resource can still be reserved, which is negative on an overcommitted host. limited is
 // false if any amount can.
 func (r Room) Left(of Resource) (left int64, limited bool) {
-	total, factor := r.Total(of), r.Overcommit[of.Kind]
+	total := r.Total(of)
+	factor := r.Overcommit[of.Kind]
 	if r.enforced(of) {
 		return min(total-r.Reserved[of], r.Capacity.Pools[of.Pool].Free), true
 	}
@@ -176,7 +177,8 @@ type Shortage struct {
 
 // String returns a predicate for the host, such as "has 1024 MiB of memory left, but needs 4096 MiB".
 func (s Shortage) String() string {
-	r, of := s.Resource, " of "
+	r := s.Resource
+	of := " of "
 	if r == CPU {
 		of = " "
 	}
@@ -207,7 +209,8 @@ func (s Shortages) Err(spec *model.ClusterSpec, subject string) error {
 	var first Shortage
 	for _, host := range slices.Sorted(maps.Keys(s)) {
 		for _, short := range s[host] {
-			if list = append(list, host+" "+short.String()); len(list) == 1 {
+			list = append(list, host+" "+short.String())
+			if len(list) == 1 {
 				first = short
 			}
 		}
@@ -247,10 +250,12 @@ func Reserve(r Request) (hosts []string, err error) {
 		hosts = append(hosts, a.Host)
 	}
 	slices.Sort(hosts)
-	if missing -= len(hosts); missing == 0 {
+	missing -= len(hosts)
+	if missing == 0 {
 		return hosts, nil
 	}
-	short, obstacles := Shortages{}, r.obstacles()
+	short := Shortages{}
+	obstacles := r.obstacles()
 	for _, h := range r.Hosts {
 		if obstacles[h.Name] == "" {
 			short[h.Name] = r.lacks(h)

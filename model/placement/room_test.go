@@ -30,13 +30,15 @@ func enforcing(h Host) Host {
 
 func demanding(instances int) model.Cluster {
 	c := cluster(instances)
-	c.Spec.VolumeSize, c.Spec.Resources = "10Gi", model.Resources{CPURequest: 1500, CPULimit: 4000, MemoryLimit: 4 * gib}
+	c.Spec.VolumeSize = "10Gi"
+	c.Spec.Resources = model.Resources{CPURequest: 1500, CPULimit: 4000, MemoryLimit: 4 * gib}
 	return c
 }
 
 func TestDemandOfVolumes(t *testing.T) {
 	c := cluster(1)
-	c.Spec.VolumeSize, c.Spec.WALVolume = "10Gi", model.Volume{Size: "1Mi", Pool: "log"}
+	c.Spec.VolumeSize = "10Gi"
+	c.Spec.WALVolume = model.Volume{Size: "1Mi", Pool: "log"}
 	c.Volumes.Grown = map[model.VolumeKind]int64{model.DataVolume: 12 * gib}
 	h := &model.Host{Pools: []string{"default", "log"}, EnforcingPools: []string{"default", "log"}}
 	want := Amounts{Storage("default"): 12 * gib, Storage("log"): gib}
@@ -46,7 +48,8 @@ func TestDemandOfVolumes(t *testing.T) {
 }
 
 func TestDemand(t *testing.T) {
-	c, h := withPool(demanding(1), "fast"), host("a a pool=fast")
+	c := withPool(demanding(1), "fast")
+	h := host("a a pool=fast")
 	check := func(what string, got, want Amounts) {
 		t.Helper()
 		if !reflect.DeepEqual(got, want) {
@@ -57,7 +60,9 @@ func TestDemand(t *testing.T) {
 	c.Deleted = &model.Deletion{}
 	check("deleted", Demand(&c, &h.Host), Amounts{Storage("fast"): 10 * gib})
 	check("in an earlier pool", Held(&c, &model.Instance{Pool: new("")}, &h.Host), Amounts{Storage(""): 10 * gib})
-	c.Deleted, c.Spec.Instances, c.Spec.VolumeSize = nil, 0, "999999999999999Ei"
+	c.Deleted = nil
+	c.Spec.Instances = 0
+	c.Spec.VolumeSize = "999999999999999Ei"
 	check("stopped, without the pool", Demand(&c, &model.Host{}), Amounts{Storage(""): maxAmount})
 }
 

@@ -55,11 +55,13 @@ func (d Duration) MarshalText() ([]byte, error) {
 
 // UnmarshalText implements encoding.TextUnmarshaler.
 func (d *Duration) UnmarshalText(text []byte) error {
-	if *d = 0; string(text) == "off" {
+	*d = 0
+	if string(text) == "off" {
 		return nil
 	}
 	parsed, err := time.ParseDuration(string(text))
-	if *d = Duration(parsed); parsed < 0 {
+	*d = Duration(parsed)
+	if parsed < 0 {
 		return errors.New("must not be negative")
 	}
 	return err

@@ -116,7 +116,8 @@ func (v View) isVoter(name string) bool {
 // desiredVoters returns the hosts that should be servers. A current voter is displaced only by a better host.
 func (v View) desiredVoters() []string {
 	var eligible, fallback []Host // fallback: voters that stay only for lack of a replacement
-	incumbents, minUptime := 0, v.Timeout
+	incumbents := 0
+	minUptime := v.Timeout
 	if voting, _ := v.countVoters(); voting < 3 {
 		minUptime /= 10 // one more failure could be fatal, so add servers sooner
 	}
@@ -163,7 +164,8 @@ func pick(eligible, fallback []Host, size int) (chosen []Host) {
 	}
 	for len(chosen) < size && len(from)+len(fallback) > 0 {
 		if len(from) == 0 {
-			from, fallback = fallback[:1:1], fallback[1:]
+			from = fallback[:1:1]
+			fallback = fallback[1:]
 		}
 		i := leastRepresented(from, chosen)
 		chosen = append(chosen, from[i])

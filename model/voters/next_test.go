@@ -31,7 +31,8 @@ func parseView(text string) voters.View {
 			Drained: has("="),
 		}
 		if has("~") {
-			h.Alive, h.Silent = 0, time.Minute
+			h.Alive = 0
+			h.Silent = time.Minute
 		}
 		if has("~~") {
 			h.Silent = time.Hour
@@ -104,7 +105,8 @@ type simulation struct {
 
 // margin returns how many more voters can fail without losing the quorum.
 func (w *simulation) margin() int {
-	all, reachable := 0, 0
+	all := 0
+	reachable := 0
 	for _, m := range w.Members {
 		if !m.Voter {
 			continue
@@ -121,7 +123,9 @@ func (w *simulation) margin() int {
 
 // step applies the next change and checks the invariants. It returns false if there is no change.
 func (w *simulation) step() bool {
-	next, before, count := voters.Next(w.View), w.margin(), len(w.Members)
+	next := voters.Next(w.View)
+	before := w.margin()
+	count := len(w.Members)
 	at := slices.IndexFunc(w.Members, func(m voters.Member) bool {
 		return m.Name == next.Host && m.Incarnation == next.Incarnation
 	})
@@ -170,14 +174,18 @@ func (w *simulation) reachable(name string) bool {
 // randomEvent changes one host, unless that would lose the quorum.
 func (w *simulation) randomEvent() {
 	i := rapid.IntRange(0, len(w.Hosts)-1).Draw(w.T, "host")
-	old, members := w.Hosts[i], slices.Clone(w.Members)
+	old := w.Hosts[i]
+	members := slices.Clone(w.Members)
 	switch h := &w.Hosts[i]; rapid.IntRange(0, 5).Draw(w.T, "what") {
 	case 0:
-		h.Alive, h.Silent = 0, time.Hour
+		h.Alive = 0
+		h.Silent = time.Hour
 	case 1:
-		h.Alive, h.Silent = 0, time.Minute
+		h.Alive = 0
+		h.Silent = time.Minute
 	case 2:
-		h.Alive, h.Silent = time.Hour, 0
+		h.Alive = time.Hour
+		h.Silent = 0
 	case 3:
 		h.Drained = !h.Drained
 	case 4:
@@ -188,7 +196,8 @@ func (w *simulation) randomEvent() {
 		}
 	}
 	if w.margin() < 0 {
-		w.Hosts[i], w.Members = old, members
+		w.Hosts[i] = old
+		w.Members = members
 	}
 	w.electLeader("")
 }
@@ -230,7 +239,9 @@ func TestNextPreservesQuorum(t *testing.T) {
 }
 
 func (w *simulation) checkConverged() {
-	eligible, places, in := 0, map[string]bool{}, map[string]int{}
+	eligible := 0
+	places := map[string]bool{}
+	in := map[string]int{}
 	for _, h := range w.Hosts {
 		member := slices.ContainsFunc(w.Members, func(m voters.Member) bool { return m.Name == h.Name })
 		if h.Silent < timeout && !h.Drained && h.Policy != voters.Never && (h.Silent == 0 || member) {

@@ -84,10 +84,12 @@ func namesOf(hosts []Host) []string {
 
 // leastRepresented returns the index of the first host in from whose data center has the fewest chosen hosts.
 func leastRepresented(from, chosen []Host) int {
-	best, fewest := 0, len(chosen)+1
+	best := 0
+	fewest := len(chosen) + 1
 	for i, h := range from {
 		if n := countIn(chosen, h.DataCenter); n < fewest {
-			best, fewest = i, n
+			best = i
+			fewest = n
 		}
 	}
 	return best

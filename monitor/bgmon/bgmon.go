@@ -17,7 +17,8 @@ type Object map[string]any
 
 // Convert returns s as a bg_mon document.
 func Convert(s pgview.Sample) Object {
-	postgres, disks := Object{}, Object{}
+	postgres := Object{}
+	disks := Object{}
 	for _, p := range s.Partitions {
 		disks[p.Type] = disk(p)
 		if p.Type == "data" {
@@ -30,10 +31,13 @@ func Convert(s pgview.Sample) Object {
 		}
 	}
 	if st := s.Postgres; st != nil {
-		postgres["version"], postgres["start_time"] = st.Version, st.StartTime.Unix()
-		postgres["role"], postgres["wal"] = "master", present(Object{"written": kib(st.WAL)})
+		postgres["version"] = st.Version
+		postgres["start_time"] = st.StartTime.Unix()
+		postgres["role"] = "master"
+		postgres["wal"] = present(Object{"written": kib(st.WAL)})
 		if st.Role == "standby" {
-			postgres["role"], postgres["wal"] = "replica", present(Object{"replay": kib(st.WAL)})
+			postgres["role"] = "replica"
+			postgres["wal"] = present(Object{"replay": kib(st.WAL)})
 		}
 	}
 	return present(Object{

@@ -68,7 +68,10 @@ func (d *Decoder) Bytes(n int) []byte {
 }
 
 // Fail marks the data as malformed.
-func (d *Decoder) Fail() { d.Data, d.Err = nil, errMalformed }
+func (d *Decoder) Fail() {
+	d.Data = nil
+	d.Err = errMalformed
+}
 
 func appendHead(b []byte, r, previous Record) []byte {
 	b = binary.AppendVarint(b, r.Time-previous.Time)
@@ -110,7 +113,9 @@ func decodeOpen(data []byte, start int64) (records []Record) {
 		if !ok {
 			break
 		}
-		records, data, gap.Time = append(records, r), rest, r.Time+1
+		records = append(records, r)
+		data = rest
+		gap.Time = r.Time + 1
 	}
 	for offset := range data {
 		if _, _, ok := readOpen(data[offset:], start); ok {
@@ -141,7 +146,9 @@ func encodeSealed(records []Record) []byte {
 	var heads, details []byte
 	var previous Record
 	for _, r := range records {
-		heads, details, previous = appendHead(heads, r, previous), append(details, r.Detail...), r
+		heads = appendHead(heads, r, previous)
+		details = append(details, r.Detail...)
+		previous = r
 	}
 	// The encoder takes megabytes and is rarely needed, so it is not kept. Only invalid options make it fail.
 	encoder, _ := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(1<<20),
@@ -180,7 +187,9 @@ func decodeSealed(file io.Reader, withDetails bool) (records []Record, err error
 		if withDetails {
 			r.Detail = details.Bytes(size)
 		}
-		records, previous, err = append(records, r), r, errors.Join(heads.Err, details.Err)
+		records = append(records, r)
+		previous = r
+		err = errors.Join(heads.Err, details.Err)
 	}
 	if err == nil && len(records) == 0 {
 		err = errMalformed

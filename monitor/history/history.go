@@ -109,7 +109,8 @@ func NewWriter(dir string) (*Writer, error) {
 			continue
 		}
 		s := &stream{dir: filepath.Join(dir, entry.Name())}
-		if s.segments, err = listSegments(s.dir); err != nil {
+		s.segments, err = listSegments(s.dir)
+		if err != nil {
 			return nil, err
 		}
 		for i := range s.segments {
@@ -130,7 +131,8 @@ func (w *Writer) Append(name string, at int64, summary []int64, detail func(firs
 		s = &stream{dir: filepath.Join(w.dir, name)}
 		w.streams[name] = s
 	}
-	first, flags := !s.hasRoom(at), os.O_WRONLY|os.O_APPEND
+	first := !s.hasRoom(at)
+	flags := os.O_WRONLY | os.O_APPEND
 	s.appending = false
 	if first {
 		if err := errors.Join(s.sealAll(), os.MkdirAll(s.dir, 0o700)); err != nil {
@@ -189,7 +191,8 @@ func (s *stream) sealAll() error {
 			}
 			continue
 		}
-		sealed, data := segment{start: open.start, end: records[len(records)-1].Time}, encodeSealed(records)
+		sealed := segment{start: open.start, end: records[len(records)-1].Time}
+		data := encodeSealed(records)
 		options := durable.Options{TempSuffix: ".tmp"} // the attempt after a crash reuses the name
 		if err := options.WriteFile(filepath.Join(s.dir, sealed.name()), data); err != nil {
 			return err
@@ -225,7 +228,8 @@ func (w *Writer) Trim(before, size int64) error {
 				return err
 			}
 		}
-		if total += s.size; len(s.segments) == 0 {
+		total += s.size
+		if len(s.segments) == 0 {
 			_ = os.Remove(s.dir) // fails if it holds foreign files, which must stay
 			delete(w.streams, name)
 		}

@@ -78,7 +78,8 @@ func TestTornRecordLosesOnlyItself(t *testing.T) {
 func TestDamageInOpenSegmentLeavesGap(t *testing.T) {
 	dir := t.TempDir()
 	fill(t, dir, 1000, 1010)
-	path, r := filepath.Join(dir, "a", "1000.open"), Reader(filepath.Join(dir, "a"))
+	path := filepath.Join(dir, "a", "1000.open")
+	r := Reader(filepath.Join(dir, "a"))
 	data, err := os.ReadFile(path)
 	must(t, err)
 	clear(data[bytes.Index(data, []byte("1005 false")):][:30])
@@ -99,7 +100,8 @@ func TestDamageInOpenSegmentLeavesGap(t *testing.T) {
 func TestDamagedSegmentLosesOnlyItself(t *testing.T) {
 	dir := t.TempDir()
 	fill(t, dir, 1000, 1700)
-	path, r := filepath.Join(dir, "a", "1300-1599.sealed"), Reader(filepath.Join(dir, "a"))
+	path := filepath.Join(dir, "a", "1300-1599.sealed")
+	r := Reader(filepath.Join(dir, "a"))
 	data, err := os.ReadFile(path)
 	must(t, err)
 	flipped := slices.Clone(data)
@@ -168,7 +170,8 @@ func TestTrim(t *testing.T) {
 		t.Errorf("the quiet stream begins at %d, want 1300", oldest)
 	}
 	must(t, w.Trim(9000, limit))
-	if paths, _ = filepath.Glob(filepath.Join(dir, "*", "*")); !slices.Equal(paths, []string{foreign}) {
+	paths, _ = filepath.Glob(filepath.Join(dir, "*", "*"))
+	if !slices.Equal(paths, []string{foreign}) {
 		t.Errorf("after all has expired: %v", paths)
 	}
 }

@@ -32,7 +32,8 @@ func record(tb testing.TB, dir string, from, to int64, primary bool, sessions ma
 	must(tb, err)
 	for n := from; n < to; n++ {
 		p := NewPeriod(epoch+n*Minute, primary)
-		p.Seconds, p.Cores = 60, 4
+		p.Seconds = 60
+		p.Cores = 4
 		for name, active := range sessions {
 			p.Table(pgview.ByQuery).Add(name, Usage{Samples: 60 * active, Calls: 600, Micros: 60e6 * active})
 		}
@@ -52,7 +53,8 @@ func read(from, to int64, primary, hourly bool, dirs ...string) pgview.Load {
 func describe(l pgview.Load) string {
 	text := fmt.Sprintf("%d s in %d points:", l.Seconds, len(l.Points))
 	for _, r := range l.Rows {
-		if text += fmt.Sprintf(" %s=%g", r.Name, r.Sessions); r.Before != nil {
+		text += fmt.Sprintf(" %s=%g", r.Name, r.Sessions)
+		if r.Before != nil {
 			text += fmt.Sprintf("(%g)", r.Before.Sessions)
 		}
 	}
@@ -61,12 +63,15 @@ func describe(l pgview.Load) string {
 
 // The first primary is lost after 90 minutes, and its standby takes over 10 minutes later.
 func TestFailoverAndGap(t *testing.T) {
-	a, b, c := t.TempDir(), t.TempDir(), t.TempDir()
+	a := t.TempDir()
+	b := t.TempDir()
+	c := t.TempDir()
 	record(t, a, 0, 90, true, map[string]int64{"write": 2, "gone": 1})
 	record(t, b, 0, 100, false, map[string]int64{"read": 1})
 	record(t, b, 100, 190, true, map[string]int64{"write": 2, "slow": 6}) // as after a restart of the daemon
 	record(t, c, 0, 100, false, map[string]int64{"read": 2})
-	before, after := read(0, 90, true, false, a, b, c), read(100, 190, true, false, a, b, c)
+	before := read(0, 90, true, false, a, b, c)
+	after := read(100, 190, true, false, a, b, c)
 	for want, got := range map[string]pgview.Load{
 		"10800 s in 180 points: slow=3 write=2 gone=0.5":      read(0, 200, true, false, a, b, c),
 		"10800 s in 4 points: slow=3 write=2 gone=0.5":        read(0, 200, true, true, a, b, c),
@@ -108,7 +113,8 @@ func TestManyQueriesKeepTheTotal(t *testing.T) {
 		record(t, dir, 59+n, 60+n, true, sessions)
 	}
 	for _, hourly := range []bool{false, true} {
-		l, total := read(0, 120, true, hourly, dir), 0.0
+		l := read(0, 120, true, hourly, dir)
+		total := 0.0
 		for _, sessions := range l.Points[0].Sessions {
 			total += sessions
 		}
@@ -196,8 +202,10 @@ func FuzzDecodeTable(f *testing.F) {
 // 600 bytes are drawn from 2000 by Zipf's law, and all other tables are full. Run it with -benchtime 1x.
 func BenchmarkMonth(b *testing.B) {
 	const end = 30 * 24 * 60
-	dir, random := b.TempDir(), rand.New(rand.NewPCG(1, 1))
-	queries, zipf := make([]string, 2000), rand.NewZipf(random, 1.1, 1, 1999)
+	dir := b.TempDir()
+	random := rand.New(rand.NewPCG(1, 1))
+	queries := make([]string, 2000)
+	zipf := rand.NewZipf(random, 1.1, 1, 1999)
 	for n := range queries {
 		for length := 300 + random.IntN(290); len(queries[n]) < length; {
 			queries[n] += fmt.Sprintf("table%d.column%d, ", n%40, random.IntN(200))
@@ -207,7 +215,8 @@ func BenchmarkMonth(b *testing.B) {
 	must(b, err)
 	for n := range int64(end) {
 		p := NewPeriod(epoch+n*Minute, true)
-		p.Seconds, p.Cores = 60, 16
+		p.Seconds = 60
+		p.Cores = 16
 		for range 100 {
 			p.Table(pgview.ByQuery).Add(queries[zipf.Uint64()],
 				Usage{random.Int64N(20), random.Int64N(1e4), random.Int64N(1e5), random.Int64N(20e6)})

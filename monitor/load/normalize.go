@@ -68,9 +68,11 @@ func normalize(text string) string {
 			}
 			constant()
 		case c == ')' || c == ',':
-			n, out = 1, append(bytes.TrimRight(out, " "), c)
+			n = 1
+			out = append(bytes.TrimRight(out, " "), c)
 		default:
-			if n = 1; isLetter(c) {
+			n = 1
+			if isLetter(c) {
 				n = lengthWhile(text, func(c byte) bool { return isLetter(c) || isDigit(c) || c == '$' })
 			}
 			out = append(out, text[:n]...)
@@ -86,7 +88,8 @@ func endsInEscape(text []byte) bool {
 
 // constantLength returns the length of the string, number or parameter with which text begins, or 0.
 func constantLength(text string) int {
-	c, next := text[0], byte(0)
+	c := text[0]
+	next := byte(0)
 	if len(text) > 1 {
 		next = text[1]
 	}
@@ -120,9 +123,12 @@ func stringLength(text string, backslashes bool) int {
 func commentLength(text string) int {
 	for n, depth := 0, 0; n < len(text); n++ {
 		if strings.HasPrefix(text[n:], "/*") {
-			n, depth = n+1, depth+1
+			n = n + 1
+			depth = depth + 1
 		} else if strings.HasPrefix(text[n:], "*/") {
-			if n, depth = n+1, depth-1; depth == 0 {
+			n = n + 1
+			depth = depth - 1
+			if depth == 0 {
 				return n + 1
 			}
 		}

@@ -38,7 +38,8 @@ func (q Query) Widen(hourly bool) Query {
 	if hourly || q.To-q.From > maxFineRange {
 		unit = Hour
 	}
-	q.From, q.To = q.From/unit*unit, (q.To+unit-1)/unit*unit
+	q.From = q.From / unit * unit
+	q.To = (q.To + unit - 1) / unit * unit
 	q.Step = max((q.To-q.From+MaxPoints*unit-1)/(MaxPoints*unit), 1) * unit
 	return q
 }
@@ -94,7 +95,8 @@ func Read(dir string, q Query) Part {
 	for name, n := range r.names {
 		all[name] = n.Usage
 	}
-	part.Rows, part.Series = all.top(partRows), all.largest(partSeries, samplesOf)
+	part.Rows = all.top(partRows)
+	part.Series = all.largest(partSeries, samplesOf)
 	for column, name := range part.Series {
 		r.names[name].column = column
 	}
@@ -102,7 +104,8 @@ func Read(dir string, q Query) Part {
 		s := r.steps[at]
 		s.Samples = make([]int64, len(part.Series))
 		for _, c := range s.counts {
-			if s.Total += c.samples; c.column >= 0 {
+			s.Total += c.samples
+			if c.column >= 0 {
 				s.Samples[c.column] += c.samples
 			}
 		}
@@ -148,14 +151,16 @@ func (r *reading) read(from history.Reader, start, end int64) {
 			s = &step{Point: Point{Time: at}}
 			r.steps[at] = s
 		}
-		s.Seconds, s.Cores = s.Seconds+p.Seconds, p.Cores
+		s.Seconds = s.Seconds + p.Seconds
+		s.Cores = p.Cores
 		decodeTable(record.Detail, section, func(name []byte, u Usage) {
 			n := r.names[string(name)]
 			if n == nil {
 				n = &named{column: -1}
 				r.names[string(name)] = n
 			}
-			if n.Usage = n.plus(u); u.Samples > 0 {
+			n.Usage = n.plus(u)
+			if u.Samples > 0 {
 				s.counts = append(s.counts, count{n, u.Samples})
 			}
 		})
@@ -182,10 +187,12 @@ func Merge(q Query, parts []Part) pgview.Load {
 	for _, p := range mergePoints(q, parts, series) {
 		point := pgview.LoadPoint{Time: time.UnixMilli(p.Time).UTC(), Cores: p.Cores}
 		for _, samples := range p.Samples {
-			point.Sessions, p.Total = append(point.Sessions, mean(samples, p.Seconds)), p.Total-samples
+			point.Sessions = append(point.Sessions, mean(samples, p.Seconds))
+			p.Total = p.Total - samples
 		}
 		point.Sessions = append(point.Sessions, mean(p.Total, p.Seconds))
-		out.Points, out.Seconds = append(out.Points, point), out.Seconds+p.Seconds
+		out.Points = append(out.Points, point)
+		out.Seconds = out.Seconds + p.Seconds
 	}
 	if out.Seconds == 0 {
 		return out
@@ -209,11 +216,14 @@ func mergePoints(q Query, parts []Part, series []string) []*Point {
 				continue
 			}
 			sum := cmp.Or(points[p.Time], &Point{Time: p.Time, Samples: make([]int64, len(series))})
-			points[p.Time], sum.Total = sum, sum.Total+p.Total
+			points[p.Time] = sum
+			sum.Total = sum.Total + p.Total
 			if q.Primary {
-				sum.Seconds, sum.Cores = sum.Seconds+p.Seconds, max(sum.Cores, p.Cores)
+				sum.Seconds = sum.Seconds + p.Seconds
+				sum.Cores = max(sum.Cores, p.Cores)
 			} else {
-				sum.Seconds, sum.Cores = max(sum.Seconds, p.Seconds), sum.Cores+p.Cores
+				sum.Seconds = max(sum.Seconds, p.Seconds)
+				sum.Cores = sum.Cores + p.Cores
 			}
 			for n, name := range series {
 				if column := slices.Index(part.Series, name); column >= 0 {

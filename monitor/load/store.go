@@ -49,9 +49,11 @@ func (w *Writer) Add(p *Period) error {
 	var err error
 	if hour := p.Start / Hour * Hour; hour > w.summed {
 		// If that fails for an hour, only a short range shows it: a second attempt could count a part twice.
-		err, w.summed = w.sumHours(w.summed, hour), hour
+		err = w.sumHours(w.summed, hour)
+		w.summed = hour
 	}
-	if w.last++; w.last/Minute*Minute != p.Start { // the times of records must differ
+	w.last++
+	if w.last/Minute*Minute != p.Start { // the times of records must differ
 		w.last = p.Start
 	}
 	return errors.Join(err, w.append(minutes, w.last, p, queriesPerMinute), w.Trim(p.Start))
@@ -92,7 +94,8 @@ func (w *Writer) sumHours(from, to int64) (err error) {
 			sums[role] = NewPeriod(hour, p.Primary)
 		}
 		sum := sums[role]
-		sum.Seconds, sum.Cores = sum.Seconds+p.Seconds, p.Cores
+		sum.Seconds = sum.Seconds + p.Seconds
+		sum.Cores = p.Cores
 		for n, table := range sum.Tables {
 			decodeTable(r.Detail, n, func(name []byte, u Usage) { table.Add(string(name), u) })
 		}

@@ -38,7 +38,8 @@ func decimal(v float64) string { return strconv.FormatFloat(v, 'f', 1, 64) }
 
 // size formats bytes in at most five characters, with binary prefixes.
 func size(bytes int64) string {
-	v, unit := float64(bytes), 0
+	v := float64(bytes)
+	unit := 0
 	for ; v >= 1000; unit++ {
 		v /= 1024
 	}

@@ -44,7 +44,8 @@ func sparkline(l pgview.Load) string {
 	step := time.Duration(l.StepMs) * time.Millisecond
 	step *= (l.To.Sub(l.From) + 72*step - 1) / (72 * step)
 	columns := (l.To.Sub(l.From) + step - 1) / step
-	sums, counts := make([]float64, columns), make([]float64, columns)
+	sums := make([]float64, columns)
+	counts := make([]float64, columns)
 	for _, p := range l.Points {
 		n := min(max(p.Time.Sub(l.From)/step, 0), columns-1)
 		for _, sessions := range p.Sessions {
@@ -57,7 +58,8 @@ func sparkline(l pgview.Load) string {
 		sums[n] /= max(counts[n], 1)
 		peak = max(peak, sums[n])
 	}
-	bars, line := []rune("▁▂▃▄▅▆▇█"), []rune(strings.Repeat(" ", len(sums)))
+	bars := []rune("▁▂▃▄▅▆▇█")
+	line := []rune(strings.Repeat(" ", len(sums)))
 	for n, sessions := range sums {
 		if counts[n] > 0 {
 			line[n] = bars[int(sessions/max(peak, 0.01)*float64(len(bars)-1)+0.5)]

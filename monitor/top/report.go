@@ -54,7 +54,10 @@ func problems(s pgview.Sample) (text string) {
 
 // summary returns the lines about the host, the sessions and the partitions.
 func summary(s pgview.Sample) string {
-	cpu, load, memory, sessions := absent, absent, absent, absent
+	cpu := absent
+	load := absent
+	memory := absent
+	sessions := absent
 	if c := s.Host.CPU; c != nil {
 		cpu = fmt.Sprintf("%.1f%% user, %.1f%% system, %.1f%% iowait, %.1f%% steal, %.1f%% idle of %d cores",
 			c.User+c.Nice, c.System, c.IOWait, c.Steal, c.Idle, s.Host.Cores)

@@ -91,7 +91,8 @@ type initialized struct{ tcell.Screen }
 func (initialized) Init() error { return nil }
 
 func (s *screen) build() {
-	tview.Styles.PrimitiveBackgroundColor, tview.Styles.PrimaryTextColor = tcell.ColorDefault, tcell.ColorDefault
+	tview.Styles.PrimitiveBackgroundColor = tcell.ColorDefault
+	tview.Styles.PrimaryTextColor = tcell.ColorDefault
 	s.header = tview.NewTextView().SetDynamicColors(true).SetWrap(false)
 	s.footer = tview.NewTextView().SetWordWrap(true)
 	s.table = tview.NewTable().SetSelectable(true, false).SetFixed(1, 1).
@@ -142,7 +143,8 @@ func (s *screen) load() {
 			if ctx.Err() != context.Canceled {
 				s.abortLoad()
 				if moved {
-					s.target, s.notice = target, printable(target.Instance)+" is the primary now"
+					s.target = target
+					s.notice = printable(target.Instance) + " is the primary now"
 				}
 				s.show(sample, err)
 			}
@@ -163,7 +165,8 @@ func (s *screen) abortLoad() {
 
 // show displays the result of a request. After a failure the last sample stays, with the error above it.
 func (s *screen) show(sample pgview.Sample, err error) {
-	if s.failure = ""; err != nil {
+	s.failure = ""
+	if err != nil {
 		s.failure = "! " + printable(err.Error()) + "\n"
 	} else {
 		s.sample = sample
@@ -181,7 +184,8 @@ func (s *screen) render() {
 	} else if s.failure != "" {
 		mode = "last known"
 	}
-	if mode += ", by " + s.view.Sort; s.view.Search != "" {
+	mode += ", by " + s.view.Sort
+	if s.view.Search != "" {
 		mode += ", matching " + printable(s.view.Search)
 	}
 	text := fmt.Sprintf("[::b]%s[::-] (%s)\n[red]%s[-]%s", tview.Escape(title(s.sample)), tview.Escape(mode),
@@ -245,7 +249,8 @@ func (s *screen) handleKey(event *tcell.EventKey) *tcell.EventKey {
 			s.load()
 		}
 	case "Tab":
-		s.target.Instance, s.target.PrimaryOf = next(s.target.Instances, s.target.Instance), ""
+		s.target.Instance = next(s.target.Instances, s.target.Instance)
+		s.target.PrimaryOf = ""
 		s.load()
 	case "s":
 		s.view.Sort = next(Orders(), s.view.Sort)

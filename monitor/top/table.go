@@ -61,7 +61,8 @@ func (v View) entries(processes []pgview.Process) []entry {
 	sorted := slices.Clone(processes)
 	key := sortKeys[v.Sort]
 	slices.SortStableFunc(sorted, func(a, b pgview.Process) int { return cmp.Compare(key(b), key(a)) })
-	byPID, waiters := map[int]pgview.Process{}, map[int][]pgview.Process{}
+	byPID := map[int]pgview.Process{}
+	waiters := map[int][]pgview.Process{}
 	for _, p := range sorted {
 		byPID[p.PID] = p
 		for _, blocker := range p.BlockedBy {
@@ -121,7 +122,8 @@ func (e entry) cells() []string {
 	if len(blockers) > maxBlockers {
 		blockers = append(blockers[:maxBlockers], "…")
 	}
-	wait, query := e.WaitEventType, e.Query
+	wait := e.WaitEventType
+	query := e.Query
 	if e.WaitEvent != "" {
 		wait += ":" + e.WaitEvent
 	}

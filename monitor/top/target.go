@@ -30,7 +30,9 @@ func Resolve(ctx context.Context, c *client.Client, name, at string) (Target, er
 	cluster, err := c.Cluster(ctx, name, client.ReadOptions{})
 	if dash := strings.LastIndexByte(name, '-'); model.CodeOf(err) == model.CodeNotFound && dash > 0 {
 		if parent, parentErr := c.Cluster(ctx, name[:dash], client.ReadOptions{}); parentErr == nil {
-			cluster, target.Instance, err = parent, name, nil
+			cluster = parent
+			target.Instance = name
+			err = nil
 		}
 	}
 	if err != nil {

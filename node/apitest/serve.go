@@ -75,7 +75,8 @@ func (a *CA) Issue(tb testing.TB, name string) *tls.Config {
 	request := pki.Request{Name: name, Role: pki.Server, Addresses: []string{"127.0.0.1"}, Validity: time.Hour}
 	issued, err := a.root.Issue(request, time.Now())
 	check(tb, err)
-	certificate, key := filepath.Join(a.dir, name+".pem"), filepath.Join(a.dir, name+"-key.pem")
+	certificate := filepath.Join(a.dir, name+".pem")
+	key := filepath.Join(a.dir, name+"-key.pem")
 	check(tb, issued.Save(certificate, key))
 	pair, err := tls.LoadX509KeyPair(certificate, key)
 	check(tb, err)

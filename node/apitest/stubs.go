@@ -49,7 +49,9 @@ func (h heartbeats) Instances(cluster string) (all []api.LiveStatus) {
 			AppliedRevision: c.Revision, AppliedPasswords: state.Index(), AgeMs: 100,
 		}
 		if i.Incarnation == l.Rule.Primary {
-			live.Role, live.Streaming, live.LagBytes = api.RolePrimary, false, nil
+			live.Role = api.RolePrimary
+			live.Streaming = false
+			live.LagBytes = nil
 		}
 		if c.Deleted != nil {
 			live.State = api.StateStopped
@@ -74,7 +76,8 @@ func (h heartbeats) Hosts() map[string]ha.HostStatus {
 
 // view returns the input of ha.Decide for what Instances reports.
 func (h heartbeats) view(cluster string) (v ha.View, exists bool) {
-	state, hosts := h.Store.State(), h.Hosts()
+	state := h.Store.State()
+	hosts := h.Hosts()
 	c, _ := state.Cluster(cluster)
 	v.Leadership, exists = state.Leadership(cluster)
 	v.Spec = ha.Spec{Instances: c.Spec.Instances, Acks: c.Spec.Acks(), Strict: c.Spec.Durability.Strict}

@@ -77,7 +77,8 @@ func (h *handlers) apply(w http.ResponseWriter, r *http.Request) error {
 		if err != nil {
 			return err // earlier clusters stay applied; a retry is safe
 		}
-		out.Clusters[i].Revision, out.Meta = index, api.Meta{Index: index}
+		out.Clusters[i].Revision = index
+		out.Meta = api.Meta{Index: index}
 	}
 	server.SetAudited(r.Context(), changes) // a no-op is not audited
 	if !dryRun {
@@ -172,7 +173,8 @@ func (h *handlers) putCluster(w http.ResponseWriter, r *http.Request, desired mo
 	if _, err := h.storeCluster(r.Context(), desired, plan, claim.TakeOver); err != nil {
 		return err
 	}
-	if view, err = server.CurrentView(r.Context(), true); err != nil {
+	view, err = server.CurrentView(r.Context(), true)
+	if err != nil {
 		return err
 	}
 	c, ok := view.Cluster(desired.Name)

@@ -25,7 +25,8 @@ func (h *handlers) getCA(w http.ResponseWriter, _ *http.Request) error {
 // setCA stores an intermediate CA, provided that it chains to the root that the hosts trust. It revokes the previous
 // one, which makes all hosts renew what that has signed.
 func (h *handlers) setCA(w http.ResponseWriter, r *http.Request, next api.CAKey) error {
-	certificate, key := []byte(next.Certificate), []byte(next.Key)
+	certificate := []byte(next.Certificate)
+	key := []byte(next.Key)
 	if err := h.Identity.VerifyPEM(certificate); err != nil {
 		return err
 	}

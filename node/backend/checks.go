@@ -56,13 +56,15 @@ func checkVolumes(hosts []*model.Host, current, wanted *model.Cluster) (refused 
 	}
 	for _, kind := range model.VolumeKinds {
 		v := wanted.Spec.Volume(kind)
-		exists, enforced := false, false
+		exists := false
+		enforced := false
 		for _, h := range hosts {
 			pool := v.Pool
 			if kind == model.DataVolume {
 				pool = h.PoolFor(pool)
 			}
-			exists, enforced = exists || slices.Contains(h.Pools, pool), enforced || slices.Contains(h.EnforcingPools, pool)
+			exists = exists || slices.Contains(h.Pools, pool)
+			enforced = enforced || slices.Contains(h.EnforcingPools, pool)
 		}
 		changed := current == nil || current.Spec.Volume(kind) != v
 		switch {

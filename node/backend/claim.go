@@ -26,10 +26,12 @@ func readClaim(r *http.Request) (claim api.Claim, err error) {
 	if _, isGit := claim.Source.Git(); isGit && !server.IsInternal(r.Context()) {
 		return claim, model.Invalid("source", "only pgctl sync may act as a git source")
 	}
-	if claim.TakeOver, err = server.ParseBool(query.Get("takeOver"), "takeOver"); err != nil {
+	claim.TakeOver, err = server.ParseBool(query.Get("takeOver"), "takeOver")
+	if err != nil {
 		return claim, err
 	}
-	if claim.KeepSource, err = server.ParseBool(query.Get("keepSource"), "keepSource"); err != nil {
+	claim.KeepSource, err = server.ParseBool(query.Get("keepSource"), "keepSource")
+	if err != nil {
 		return claim, err
 	}
 	if claim.TakeOver && claim.KeepSource {
@@ -74,7 +76,8 @@ const previousNamespace = "pgctl/previous-namespace"
 // such as staging and production, whereas names are unique in an installation.
 func checkNamespace(current, desired *model.Cluster) error {
 	const implied = "default" // as in Kubernetes
-	from, to := cmp.Or(current.Namespace, implied), cmp.Or(desired.Namespace, implied)
+	from := cmp.Or(current.Namespace, implied)
+	to := cmp.Or(desired.Namespace, implied)
 	if from == to || desired.Annotations[previousNamespace] == from {
 		return nil
 	}

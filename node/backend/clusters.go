@@ -117,7 +117,8 @@ func (h *handlers) deleteCluster(w http.ResponseWriter, r *http.Request) error {
 	keep := model.DefaultKeep
 	if text := r.URL.Query().Get("keep"); text != "" {
 		var err error
-		if keep, err = api.ParseDuration(text, "keep"); err != nil {
+		keep, err = api.ParseDuration(text, "keep")
+		if err != nil {
 			return err
 		}
 	}

@@ -112,7 +112,8 @@ func (h *handlers) findEndpoints(state *raftstore.State, c *model.Cluster, targe
 	if !ok || c.Deleted != nil {
 		return out
 	}
-	out.Epoch, out.Phase = leadership.Epoch, leadership.Phase
+	out.Epoch = leadership.Epoch
+	out.Phase = leadership.Phase
 	out.Services = api.ServicesOf(c, slices.Collect(state.Instances(c.Name)), leadership.Primary, state.Host)
 	setDNSNames(&out, state, c)
 	live := map[model.Incarnation]api.LiveStatus{}
@@ -158,7 +159,8 @@ func setDNSNames(out *api.Endpoints, state *raftstore.State, c *model.Cluster) {
 		return
 	}
 	n := scheme.For(c)
-	out.PrimaryDNSName, out.ReplicaDNSName = n.Primary, n.Replica
+	out.PrimaryDNSName = n.Primary
+	out.ReplicaDNSName = n.Replica
 	if out.Pooler != nil {
 		out.Pooler.DNSName = n.Pooler
 	}

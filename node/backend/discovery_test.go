@@ -66,11 +66,21 @@ func TestDiscoveryCacheIsInvalidated(t *testing.T) {
 		change  func(*model.Leadership)
 		primary bool
 	}{
-		{"recruiting", func(l *model.Leadership) { l.Phase, l.Primary, l.Epoch = model.Recruiting, "", 2 }, false},
-		{"promoting", func(l *model.Leadership) { l.Phase, l.Primary = model.Promoting, "shopaaa2" }, false},
+		{"recruiting", func(l *model.Leadership) {
+			l.Phase = model.Recruiting
+			l.Primary = ""
+			l.Epoch = 2
+		}, false},
+		{"promoting", func(l *model.Leadership) {
+			l.Phase = model.Promoting
+			l.Primary = "shopaaa2"
+		}, false},
 		{"steady", func(l *model.Leadership) { l.Phase = model.Steady }, true},
 		{"unknown", func(l *model.Leadership) { l.Phase = model.Unknown }, false},
-		{"new cluster", func(l *model.Leadership) { l.Phase, l.Serving = model.Steady, false }, false},
+		{"new cluster", func(l *model.Leadership) {
+			l.Phase = model.Steady
+			l.Serving = false
+		}, false},
 	} {
 		index := w.SetLeadership("shop", c.change)
 		out := discover(t, h, "")

@@ -42,19 +42,27 @@ func (h *handlers) serviceAddresses(
 ) (dsn.Addresses, error) {
 	e := h.findEndpoints(state, c, request.Target)
 	out := instanceAddresses(state, c, request.Replica, h.Live.Instances(c.Name))
-	name, vips, pooler, field := e.PrimaryDNSName, e.PrimaryVIPs, e.Pooler, "enableConnectionPooler"
+	name := e.PrimaryDNSName
+	vips := e.PrimaryVIPs
+	pooler := e.Pooler
+	field := "enableConnectionPooler"
 	if request.Replica {
-		name, vips, pooler, field = e.ReplicaDNSName, e.ReplicaVIPs, e.ReplicaPooler, "enableReplicaConnectionPooler"
+		name = e.ReplicaDNSName
+		vips = e.ReplicaVIPs
+		pooler = e.ReplicaPooler
+		field = "enableReplicaConnectionPooler"
 	}
 	if request.Pooler {
 		if pooler == nil {
 			return out, model.Errorf(model.CodeRefused, "cluster %s has no such pooler", c.Name).At("pooler").
 				WithHint("set spec.%s to true", field)
 		}
-		name, vips = pooler.DNSName, pooler.VirtualIPs
+		name = pooler.DNSName
+		vips = pooler.VirtualIPs
 		out = dsn.Addresses{TransactionPooling: pooler.Mode == model.PoolTransaction}
 		for _, p := range pooler.Endpoints {
-			out.Hosts, out.Port = append(out.Hosts, p.Address), p.Port
+			out.Hosts = append(out.Hosts, p.Address)
+			out.Port = p.Port
 		}
 	}
 	if !request.Pooler && request.Via != api.ViaVIP &&

@@ -27,7 +27,8 @@ func (h *handlers) listEvents(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	if last := r.Header.Get("Last-Event-ID"); last != "" {
-		if after, err = server.ParseUint(last, "Last-Event-ID"); err != nil {
+		after, err = server.ParseUint(last, "Last-Event-ID")
+		if err != nil {
 			return err
 		}
 	}
@@ -60,7 +61,9 @@ func (h *handlers) listEvents(w http.ResponseWriter, r *http.Request) error {
 // streamEvents sends list and all later events, as JSON lines or server-sent events, until the client
 // disconnects or the daemon stops. Errors only end the stream, because the status has already been sent.
 func streamEvents(w http.ResponseWriter, r *http.Request, view server.View, list []model.Event, after uint64) {
-	sse, cluster, contentType := server.WantsEventStream(r), r.URL.Query().Get("cluster"), "application/x-ndjson"
+	sse := server.WantsEventStream(r)
+	cluster := r.URL.Query().Get("cluster")
+	contentType := "application/x-ndjson"
 	if sse {
 		contentType = server.EventStream
 	}
@@ -76,7 +79,8 @@ func streamEvents(w http.ResponseWriter, r *http.Request, view server.View, list
 		} else if after = max(after, 1); !pause(r, cluster, view.Meta.Index, server.KeepAlive) {
 			return
 		}
-		if view, err = server.CurrentView(r.Context(), false); err != nil {
+		view, err = server.CurrentView(r.Context(), false)
+		if err != nil {
 			return
 		}
 		list = view.Events(after, cluster, maxEvents)
@@ -118,7 +122,8 @@ func (h *handlers) listAuditEntries(w http.ResponseWriter, r *http.Request) erro
 	if err != nil {
 		return err
 	}
-	cluster, caller := r.URL.Query().Get("cluster"), r.URL.Query().Get("caller")
+	cluster := r.URL.Query().Get("cluster")
+	caller := r.URL.Query().Get("caller")
 	var entries []model.AuditEntry
 	for e := range view.State.AuditEntriesAfter(0) {
 		if (cluster == "" || e.Cluster == cluster) && (caller == "" || e.Caller.Name == caller) {

@@ -32,7 +32,8 @@ func (h *handlers) listHosts(w http.ResponseWriter, _ *http.Request, view server
 		detail := api.HostDetail{Host: host, Instances: instancesByHost[host.Name]}
 		slices.Sort(detail.Instances)
 		if status := hosts[host.Name]; status.Heard() {
-			detail.State, detail.HeartbeatAgeMs = status.State, new(status.Age.Milliseconds())
+			detail.State = status.State
+			detail.HeartbeatAgeMs = new(status.Age.Milliseconds())
 		}
 		out.Hosts = append(out.Hosts, detail)
 	}
@@ -168,7 +169,8 @@ func (h *handlers) admit(ctx context.Context, request api.JoinRequest) (response
 	if err != nil {
 		return response, err
 	}
-	response.Certificate, response.CA = string(certificate), string(ca)
+	response.Certificate = string(certificate)
+	response.CA = string(ca)
 	response.GossipKey = strings.TrimSpace(string(gossipKey))
 	for host := range state.Hosts() {
 		if host.Server {

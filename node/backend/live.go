@@ -91,7 +91,8 @@ func (l *Live) cached(cluster string) liveResponse {
 	// The opening of a primary is recorded in the store, and must show at once.
 	changed := l.Store.State().Changed(raftstore.ClusterTopic(cluster))
 	if entry.fetched == 0 || entry.changed != changed || clock.SinceBoot()-entry.fetched > liveCacheTTL {
-		entry.response, entry.changed = l.queryServers(cluster), changed
+		entry.response = l.queryServers(cluster)
+		entry.changed = changed
 		entry.fetched = clock.SinceBoot()
 	}
 	return entry.response
@@ -138,7 +139,8 @@ func (l *Live) observed(cluster string) []api.LiveStatus {
 		if r, ok := l.Observer.Report(i.Host, i.Name); ok && r.Report.Incarnation == i.Incarnation {
 			reports = append(reports, r)
 			if i.Incarnation == leadership.Primary && r.Report.Primary {
-				if primaryLSN = r.Report.End.LSN; r.Age <= ha.StandbyTimeout {
+				primaryLSN = r.Report.End.LSN
+				if r.Age <= ha.StandbyTimeout {
 					workingLSN = primaryLSN
 				}
 			} else if i.Incarnation == leadership.Primary && following && r.Report.Upstream != "" {
@@ -205,20 +207,26 @@ func liveStatus(received node.InstanceReport, primaryLSN model.LSN) api.LiveStat
 		DivergedWAL:       r.DivergedWAL,
 		Assignment:        r.Assignment,
 	}
-	live.Copied, live.ToCopy = r.Copied, r.ToCopy
-	live.AppliedPasswords, live.AppliedReplicationPassword = r.Settings.Passwords, r.Settings.ReplicationPassword
+	live.Copied = r.Copied
+	live.ToCopy = r.ToCopy
+	live.AppliedPasswords = r.Settings.Passwords
+	live.AppliedReplicationPassword = r.Settings.ReplicationPassword
 	switch r.State {
 	case ha.Running:
-		live.State, live.Role = api.StateRunning, api.RoleStandby
+		live.State = api.StateRunning
+		live.Role = api.RoleStandby
 		if r.Primary {
 			live.Role = api.RolePrimary
 		}
 	case ha.Starting:
-		live.State, live.Activity = api.StateStarting, r.Detail
+		live.State = api.StateStarting
+		live.Activity = r.Detail
 	case ha.Initializing:
-		live.State, live.Activity = api.StateCreating, r.Detail
+		live.State = api.StateCreating
+		live.Activity = r.Detail
 	case ha.Absent:
-		live.State, live.Activity = api.StateStopped, "has no data yet"
+		live.State = api.StateStopped
+		live.Activity = "has no data yet"
 	default:
 		live.State = api.StateStopped
 	}

@@ -98,7 +98,8 @@ func plannedWait(
 
 // validateMaintenance rejects unknown actions, and options that do not apply to the action.
 func validateMaintenance(req api.MaintenanceRequest) error {
-	restart, switchover := req.Action == api.MaintenanceRestart, req.Action == api.MaintenanceSwitchover
+	restart := req.Action == api.MaintenanceRestart
+	switchover := req.Action == api.MaintenanceSwitchover
 	switch {
 	case maintenanceMessages[req.Action] == "":
 		return model.Errorf(model.CodeInvalid, "unknown action %q", req.Action).At("action")

@@ -57,7 +57,10 @@ func (h *handlers) plan(
 ) (api.ClusterPlan, error) {
 	out := api.ClusterPlan{Name: desired.Name, Action: api.ActionCreate}
 	current, exists := view.Cluster(desired.Name)
-	desired.Port, desired.Revision, desired.Rollback, desired.Source = 0, 0, nil, claim.Source
+	desired.Port = 0
+	desired.Revision = 0
+	desired.Rollback = nil
+	desired.Source = claim.Source
 	if exists {
 		desired.Source = claimOn(current, claim).Source
 		if err := checkNamespace(current, desired); err != nil {
@@ -70,12 +73,17 @@ func (h *handlers) plan(
 		if err := current.CheckSource(desired.Source, claim.TakeOver); err != nil {
 			return out, err
 		}
-		out.Action, out.Revision = api.ActionChange, current.Revision
-		desired.Port, desired.Revision = current.Port, current.Revision
+		out.Action = api.ActionChange
+		out.Revision = current.Revision
+		desired.Port = current.Port
+		desired.Revision = current.Revision
 	}
 	p := &Plan{State: view.State, Caller: server.CallerFrom(ctx), Current: current, Wanted: desired, Baseline: current}
-	p.Secrets, p.Confirmed = secrets.ReadFrom(h.Store, view.State), server.Confirmed(ctx, desired.Name)
-	p.Context, p.LiveStatus, p.Earlier = ctx, h.Live.Instances, earlier
+	p.Secrets = secrets.ReadFrom(h.Store, view.State)
+	p.Confirmed = server.Confirmed(ctx, desired.Name)
+	p.Context = ctx
+	p.LiveStatus = h.Live.Instances
+	p.Earlier = earlier
 	if l, ok := view.State.Leadership(desired.Name); ok && exists {
 		instances := slices.Collect(view.State.Instances(desired.Name))
 		p.WALAtRisk = api.WALAtRisk(current, &l, instances, h.Live.Instances(desired.Name))
@@ -102,7 +110,8 @@ func (h *handlers) plan(
 	}
 	if exists {
 		status := clusterStatus(view.State, h.Live, current)
-		out.Drift, out.Wait = drift(status), plannedWait(view.State, desired, status, out.Changes)
+		out.Drift = drift(status)
+		out.Wait = plannedWait(view.State, desired, status, out.Changes)
 	}
 	return out, nil
 }
@@ -144,7 +153,9 @@ func (h *handlers) prepare(p *Plan) error {
 // compare adds the changes and warnings to out. It validates the wanted cluster against the available hosts,
 // PostgreSQL versions and parameters.
 func (h *handlers) compare(ctx context.Context, p *Plan, out *api.ClusterPlan) error {
-	state, current, wanted := p.State, p.Current, p.Wanted
+	state := p.State
+	current := p.Current
+	wanted := p.Wanted
 	preview := h.Parameters.preview(ctx, state, current, wanted)
 	changes := manifest.Diff(current, wanted, h.needsRestart(ctx, current, wanted, preview.Reloadable))
 	explainTuning(changes, current, wanted)
@@ -160,7 +171,8 @@ func (h *handlers) compare(ctx context.Context, p *Plan, out *api.ClusterPlan) e
 	var refused []*model.Error
 	for _, c := range p.Changes {
 		if current != nil && c.Effect == manifest.EffectRefused && mutableBeforeInitdb(state, current.Name, c.Path) {
-			c.Effect, c.Reason = manifest.EffectCreate, ""
+			c.Effect = manifest.EffectCreate
+			c.Reason = ""
 		}
 		if c.Effect == manifest.EffectRefused {
 			refused = append(refused, model.Errorf(model.CodeRefused,
@@ -206,7 +218,9 @@ func (h *handlers) compare(ctx context.Context, p *Plan, out *api.ClusterPlan) e
 
 // planSecrets checks the secrets that a manifest refers to, and those that hold the passwords of its new roles.
 func (h *handlers) planSecrets(p *Plan, plan *api.ClusterPlan) error {
-	state, current, wanted := p.State, p.Current, p.Wanted
+	state := p.State
+	current := p.Current
+	wanted := p.Wanted
 	generated, err := h.Secrets.GenerateMissing(*wanted)
 	if err != nil {
 		return err
@@ -268,7 +282,8 @@ func joinRefusals(refused []*model.Error) error {
 	var errs []error
 	var details []model.Error
 	for _, e := range refused {
-		errs, details = append(errs, e), append(details, *e)
+		errs = append(errs, e)
+		details = append(details, *e)
 	}
 	return &model.Error{Code: model.CodeRefused, Message: errors.Join(errs...).Error(), Details: details}
 }

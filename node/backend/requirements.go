@@ -32,10 +32,14 @@ func checkHosts(state *raftstore.State, current, wanted *model.Cluster) (refused
 				At("spec.numberOfInstances").WithHint("an admin can change the setting team_limits")}, nil
 		}
 		undemanding := *wanted
-		undemanding.Spec.InitDB, undemanding.Spec.Parameters, undemanding.Spec.HBA = nil, nil, nil
-		undemanding.Spec.PreparedDatabases, undemanding.Spec.Slots = nil, nil
+		undemanding.Spec.InitDB = nil
+		undemanding.Spec.Parameters = nil
+		undemanding.Spec.HBA = nil
+		undemanding.Spec.PreparedDatabases = nil
+		undemanding.Spec.Slots = nil
 		if possible, _ := place(state, limits, &undemanding); len(possible.Add) > len(plan.Add) {
-			plan, unchanged = possible, nil
+			plan = possible
+			unchanged = nil
 		} else if err != nil { // only a warning: hosts may be added later
 			warnings = append(warnings, err.Error())
 		}

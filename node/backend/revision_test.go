@@ -23,7 +23,8 @@ func TestApplyWithRevision(t *testing.T) {
 		}
 		return result.Index
 	}
-	one, two := apitest.Manifest("new", 1), apitest.Manifest("new", 2)
+	one := apitest.Manifest("new", 1)
+	two := apitest.Manifest("new", 2)
 	apply(7, one, 404, "no cluster")
 	apply(0, one+"\n---\n"+apitest.Manifest("other", 1), 400, "exactly one")
 	created := apply(0, one, 200, `"create"`)

@@ -15,7 +15,8 @@ import (
 // stored. It returns an error if the hosts lack the room for what wanted adds.
 func reserve(state *raftstore.State, live Heartbeats, wanted *model.Cluster, earlier []model.Cluster) error {
 	old, exists := state.Cluster(wanted.Name)
-	wanted.Reserved, wanted.Volumes = nil, old.Volumes
+	wanted.Reserved = nil
+	wanted.Volumes = old.Volumes
 	if err := state.CheckRoom(wanted, earlier...); err != nil {
 		return err
 	}
@@ -65,7 +66,8 @@ func (h *handlers) commitWithRoom(
 		if model.CodeOf(err) != model.CodeRefused || h.Store.Linearize(ctx) != nil {
 			return index, err
 		}
-		tried, refusal = cluster.Reserved, err
+		tried = cluster.Reserved
+		refusal = err
 	}
 }
 

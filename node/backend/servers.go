@@ -22,7 +22,8 @@ func (h *handlers) listServers(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	hosts, indexes := h.Live.Hosts(), h.appliedIndexes(ctx, members)
+	hosts := h.Live.Hosts()
+	indexes := h.appliedIndexes(ctx, members)
 	list := api.Servers{Servers: []api.Server{}, DetectionTimeoutMs: h.Store.HeartbeatTimeout().Milliseconds()}
 	var voting []voters.Host
 	leaderAPI := ""
@@ -34,7 +35,8 @@ func (h *handlers) listServers(w http.ResponseWriter, r *http.Request) error {
 		}
 		switch {
 		case m.Leader:
-			entry.Role, leaderAPI = "leader", host.API
+			entry.Role = "leader"
+			leaderAPI = host.API
 		case !m.Voter:
 			entry.Role = "joining"
 		}

@@ -31,7 +31,8 @@ func clusterStatus(state *raftstore.State, live Heartbeats, c *model.Cluster) ap
 	var used []*model.Host
 	for _, i := range instances {
 		host, _ := state.Host(i.Host)
-		if used = append(used, &host); host.Drained {
+		used = append(used, &host)
+		if host.Drained {
 			drained = append(drained, host.Name)
 		}
 	}

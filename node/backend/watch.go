@@ -15,7 +15,8 @@ const staleAfter = 2 * time.Second
 
 // routingKey returns a value that changes when clients should connect elsewhere. It ignores the replication lag.
 func routingKey(e api.Endpoints) (string, error) {
-	e.Meta, e.Standbys = api.Meta{}, append([]api.Endpoint(nil), e.Standbys...)
+	e.Meta = api.Meta{}
+	e.Standbys = append([]api.Endpoint(nil), e.Standbys...)
 	for i := range e.Standbys {
 		e.Standbys[i].LagBytes = nil
 	}
@@ -50,8 +51,10 @@ func (h *handlers) watchEndpoints(w http.ResponseWriter, r *http.Request) error 
 		}
 		var message string
 		if d.key != key || stale != (age > staleAfter) {
-			key, stale = d.key, age > staleAfter
-			if d, age, err = h.currentEndpoints(r); err != nil {
+			key = d.key
+			stale = age > staleAfter
+			d, age, err = h.currentEndpoints(r)
+			if err != nil {
 				return nil
 			}
 			message = fmt.Sprintf("id: %s\nevent: endpoints\ndata: %s%d}\n\n", d.header[0], d.body, age.Milliseconds())

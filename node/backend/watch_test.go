@@ -52,7 +52,10 @@ func TestWatchEndpoints(t *testing.T) {
 	}
 	backend.EditHeartbeats(func(live *api.LiveStatus) { live.LagBytes = new(int64(5)) })
 	backend.SetLeadership("shop", func(*model.Leadership) {})
-	backend.SetLeadership("shop", func(l *model.Leadership) { l.Primary, l.Epoch = "shopaaa2", 2 })
+	backend.SetLeadership("shop", func(l *model.Leadership) {
+		l.Primary = "shopaaa2"
+		l.Epoch = 2
+	})
 	if out := next(); out.Epoch != 2 || out.Primary.Instance != "shop-2" {
 		t.Errorf("want no event for the lag, and then the new primary; got %+v", out)
 	}

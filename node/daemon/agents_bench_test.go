@@ -42,7 +42,8 @@ func BenchmarkLeaderWith100Agents(b *testing.B) {
 	defer debug.SetGCPercent(debug.SetGCPercent(1000)) // of the agents only; each cycle scans 15,000 stacks
 	store := p.follow("dev-1")
 	for n := range agents {
-		cfg, stream := p.agentConfig(n), p.openStream("dev-1", raftAddresses[n%len(raftAddresses)])
+		cfg := p.agentConfig(n)
+		stream := p.openStream("dev-1", raftAddresses[n%len(raftAddresses)])
 		context.AfterFunc(ctx, func() { _ = stream.Close() })
 		running.Go(func() {
 			if _, err := io.Copy(io.Discard, stream); ctx.Err() == nil {
@@ -90,7 +91,8 @@ func BenchmarkLeaderWith100Agents(b *testing.B) {
 func (p *playground) agentConfig(n int) config.Daemon {
 	cfg, err := config.Load(p.file("dev-1/pgctl.toml"))
 	p.must(err)
-	cfg.Name, cfg.Address = hostName(n), fmt.Sprintf("127.0.1.%d", n+1)
+	cfg.Name = hostName(n)
+	cfg.Address = fmt.Sprintf("127.0.1.%d", n+1)
 	cfg.Listen.Heartbeat = cfg.Address + ":7435"
 	return cfg
 }
@@ -127,7 +129,8 @@ func (p *playground) awaitHeartbeats(c *client.Client) {
 func (p *playground) createClusters(c *client.Client, store *raftstore.Store, hosts, clusters int) {
 	var batch []raftstore.Command
 	for n := range clusters {
-		if batch = append(batch, clusterCommands(n, hosts, true)...); n%20 == 19 {
+		batch = append(batch, clusterCommands(n, hosts, true)...)
+		if n%20 == 19 {
 			_, err := store.Apply(p.Context(), batch...)
 			p.must(err)
 			batch = nil
@@ -234,12 +237,16 @@ func (s *simulated) Observe(context.Context) node.Observation {
 				})
 		} else if host, _ := state.Host(member.Host); member.Incarnation == l.Primary {
 			name := s.self.Incarnation.MemberName(l.Epoch)
-			o.Receiver, o.Upstream, o.UpstreamAddress, o.PrimaryEnd = name, name, host.Address, end.LSN
+			o.Receiver = name
+			o.Upstream = name
+			o.UpstreamAddress = host.Address
+			o.PrimaryEnd = end.LSN
 			o.Detail = "streaming from " + host.Address
 		}
 	}
 	if rule := l.EffectiveRule(); o.Primary {
-		o.SyncStandbys, o.Confirmed = rule, &ha.Confirmation{Epoch: l.Epoch, Version: rule.Version}
+		o.SyncStandbys = rule
+		o.Confirmed = &ha.Confirmation{Epoch: l.Epoch, Version: rule.Version}
 	}
 	return o
 }

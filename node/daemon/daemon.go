@@ -69,7 +69,8 @@ func Run(ctx context.Context, cfg config.Daemon, version string) error {
 		d.config.Cluster.Server = membership.IsServer(cfg)
 		switch err := d.run(ctx); {
 		case errors.Is(err, raftstore.ErrExcluded):
-			if retiredRaftDir, err = raftstore.Leave(cfg.RaftDir()); err != nil {
+			retiredRaftDir, err = raftstore.Leave(cfg.RaftDir())
+			if err != nil {
 				return model.Errorf(model.CodeUnavailable, "cannot move the obsolete Raft directory aside: %v", err)
 			}
 		case errors.Is(err, errRestart):
@@ -145,7 +146,8 @@ func (d *daemon) run(ctx context.Context) (err error) {
 			err = errors.Join(err, closer())
 		}
 	}()
-	if d.identity, err = identity.Load(d.config); err != nil {
+	d.identity, err = identity.Load(d.config)
+	if err != nil {
 		return err
 	}
 	if err := d.prepareHost(ctx); err != nil {

@@ -24,7 +24,8 @@ func RunAgents(
 	if err != nil {
 		return err
 	}
-	view, log := nodeStore{store, cfg.Name}, slog.New(slog.DiscardHandler)
+	view := nodeStore{store, cfg.Name}
+	log := slog.New(slog.DiscardHandler)
 	offset := rand.N(time.Minute) // real hosts do not tick in step
 	n := node.New(node.Config{
 		Host: cfg.Name, Store: view, Peers: peers, BootID: clock.BootID(), Log: log, RecordEvent: func(model.Event) {},

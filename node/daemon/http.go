@@ -104,7 +104,8 @@ func markVerified(next http.Handler, hostOf func(*x509.Certificate) string) http
 		if r.TLS != nil && len(r.TLS.PeerCertificates) > 0 {
 			state := *r.TLS
 			state.VerifiedChains = [][]*x509.Certificate{state.PeerCertificates}
-			if r.TLS = &state; hostOf(state.PeerCertificates[0]) != "" {
+			r.TLS = &state
+			if hostOf(state.PeerCertificates[0]) != "" {
 				server.ExemptConnection(r)
 			}
 		}

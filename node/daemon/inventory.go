@@ -34,12 +34,16 @@ type inventory struct {
 func (p *inventory) run(ctx context.Context) {
 	const interval = 3 * time.Second
 	paths := p.watchedPaths()
-	scanned, age := modificationTimes(paths), time.Duration(0)
+	scanned := modificationTimes(paths)
+	age := time.Duration(0)
 	for clock.Sleep(ctx, interval) == nil {
 		current := modificationTimes(paths)
-		if age += interval; age >= time.Minute || !slices.Equal(current, scanned) {
+		age += interval
+		if age >= time.Minute || !slices.Equal(current, scanned) {
 			p.scan(ctx)
-			paths, scanned, age = p.watchedPaths(), current, 0
+			paths = p.watchedPaths()
+			scanned = current
+			age = 0
 		}
 	}
 }
@@ -83,7 +87,8 @@ func (p *inventory) scan(ctx context.Context) {
 	if p.network && subnetsErr == nil {
 		p.subnets = subnets
 	}
-	if p.versions = found; locales != nil {
+	p.versions = found
+	if locales != nil {
 		p.locales = locales
 	}
 	p.notify()
@@ -115,5 +120,8 @@ func (p *inventory) pgBouncerVersion() string {
 func (p *inventory) describe(host *model.Host) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	host.Postgres, host.Locales, host.PgBouncer, host.Subnets = p.versions, p.locales, p.pgBouncer, p.subnets
+	host.Postgres = p.versions
+	host.Locales = p.locales
+	host.PgBouncer = p.pgBouncer
+	host.Subnets = p.subnets
 }

@@ -27,7 +27,8 @@ func (d *daemon) newSampler(deps instance.Deps) *monitor.Sampler {
 		Targets: func() []monitor.Target {
 			state := d.store.State()
 			if changed := state.Changed(raftstore.HostTopic(cfg.Name)); changed != listed {
-				targets, listed = sampledInstances(state, cfg.Name), changed
+				targets = sampledInstances(state, cfg.Name)
+				listed = changed
 			}
 			return targets
 		},

@@ -46,7 +46,8 @@ func (d *daemon) newNode(deps instance.Deps) *node.Node {
 		Log:            d.log,
 	}
 	if d.config.Cluster.Server {
-		cfg.Quorum, cfg.Membership = store, d.group
+		cfg.Quorum = store
+		cfg.Membership = d.group
 	}
 	if d.guard != nil {
 		cfg.ExtendGuardDeadline = func(incarnation model.Incarnation, epoch model.Epoch, until model.Instant) {

@@ -68,7 +68,8 @@ func (d *daemon) open() error {
 	if err != nil {
 		return err
 	}
-	if d.hostKeys, err = identity.LoadHostKeys(cfg, d.log); err != nil {
+	d.hostKeys, err = identity.LoadHostKeys(cfg, d.log)
+	if err != nil {
 		return err
 	}
 	d.verifier = identity.NewVerifier(d.identity, cfg.Cluster.Server, d.log)
@@ -77,13 +78,15 @@ func (d *daemon) open() error {
 	d.onClose(func() error { d.peers.Close(); return nil })
 
 	seeds := membership.LoadSeeds(cfg, d.log)
-	if d.gossip, err = d.openGossip(keys, seeds); err != nil {
+	d.gossip, err = d.openGossip(keys, seeds)
+	if err != nil {
 		return err
 	}
 	d.onClose(d.gossip.Close)
 	d.locator = &membership.Locator{Config: cfg, Gossip: d.gossip, Seeds: seeds, Log: d.log}
 
-	if d.store, err = d.openStore(); err != nil {
+	d.store, err = d.openStore()
+	if err != nil {
 		return err
 	}
 	d.onClose(d.store.Close)
@@ -101,7 +104,8 @@ func (d *daemon) open() error {
 	}
 	d.tokenChecker = d.newTokenChecker()
 
-	if d.guard = instance.NewGuard(cfg); d.guard != nil {
+	d.guard = instance.NewGuard(cfg)
+	if d.guard != nil {
 		d.onClose(d.guard.Close)
 	}
 	d.live = &backend.Live{IsServer: cfg.Cluster.Server, Store: d.store, Peers: d.peers}

@@ -149,8 +149,10 @@ func clusterName(n int) string { return fmt.Sprintf("cluster-%05d", n) }
 func clusterCommands(i, hosts int, paused bool) []raftstore.Command {
 	// Teams stay within the default limit. Each write sums up the clusters of its team, so a single one would make
 	// filling the store, and replaying its log, take minutes.
-	name, team := clusterName(i), fmt.Sprintf("team-%d", i/250)
-	incarnations, instances := []model.Incarnation{}, []model.Instance{}
+	name := clusterName(i)
+	team := fmt.Sprintf("team-%d", i/250)
+	incarnations := []model.Incarnation{}
+	instances := []model.Instance{}
 	for n := range 3 {
 		incarnations = append(incarnations, model.Incarnation(fmt.Sprintf("%c%07d", 'a'+n, i)))
 		instances = append(instances, model.Instance{

@@ -173,7 +173,8 @@ func (d *daemon) registrar() *membership.Registrar {
 		Inventory: d.versions.describe, InventoryChanged: d.versions.changed,
 		ReadyPools: d.volumes.ReadyPools, SyncKeys: d.keyring.Sync,
 		Credentials: func(h *model.Host) {
-			h.HeartbeatKey, h.Issuer = d.hostKeys.Own.PublicKey().Bytes(), pki.IssuerID(d.identity.Leaf())
+			h.HeartbeatKey = d.hostKeys.Own.PublicKey().Bytes()
+			h.Issuer = pki.IssuerID(d.identity.Leaf())
 		},
 		Capacity: (&capacity.Meter{Space: d.poolSpace, CanReflink: d.canReflink}).Measure,
 	}

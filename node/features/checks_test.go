@@ -77,7 +77,9 @@ func (i installation) setBackup(b model.BaseBackup) {
 }
 
 func TestBackupKeysAreKept(t *testing.T) {
-	i, old, next := newInstallation(t), newKey(), newKey()
+	i := newInstallation(t)
+	old := newKey()
+	next := newKey()
 	const lost = "backup 20260101T000000Z with WAL of cluster shop"
 	i.expect("", "POST", "/secrets", secret("acme", "junk", "AGE_SECRET_KEY", "hunter2"))
 	i.expect("not an age identity", "POST", "/apply", shop("repository: /backups, encryptionSecret: junk"))
@@ -123,7 +125,9 @@ func TestBackupKeysAreKept(t *testing.T) {
 }
 
 func TestSnapshotSettingIsChecked(t *testing.T) {
-	i, key, other := newInstallation(t), newKey(), newKey()
+	i := newInstallation(t)
+	key := newKey()
+	other := newKey()
 	const setting = "/settings/snapshot_repository"
 	value := func(name string) string { return `{"url": "/backups", "encryptionSecret": "` + name + `"}` }
 	i.expect("key of the installation does not exist", "PUT", setting, value("key"))

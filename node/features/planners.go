@@ -110,7 +110,8 @@ func reviewWAL(p *backend.Plan) {
 	if warning := backups.LastWALWarning(p.State, p.Wanted.Origin, p.LiveStatus); warning != "" && p.Current == nil {
 		warnings = append(warnings, warning)
 	}
-	p.Changes, p.Warnings = changes, append(p.Warnings, warnings...)
+	p.Changes = changes
+	p.Warnings = append(p.Warnings, warnings...)
 }
 
 func prepareUpgrade(p *backend.Plan) error {
@@ -120,5 +121,6 @@ func prepareUpgrade(p *backend.Plan) error {
 
 func reviewUpgrade(p *backend.Plan) {
 	changes, warnings := upgrades.Plan(p.State, p.Current, p.Wanted, p.Changes)
-	p.Changes, p.Warnings = changes, append(p.Warnings, warnings...)
+	p.Changes = changes
+	p.Warnings = append(p.Warnings, warnings...)
 }

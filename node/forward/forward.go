@@ -73,7 +73,8 @@ func (f Forwarder) Routes(routes []Route) []server.Route {
 
 // visibleInstance looks up the instance that r names. One of another team is not found.
 func (f Forwarder) visibleInstance(r *http.Request) (model.Instance, error) {
-	name, caller := r.PathValue("name"), server.CallerFrom(r.Context())
+	name := r.PathValue("name")
+	caller := server.CallerFrom(r.Context())
 	find := func() (model.Instance, bool) {
 		state := f.Store.State()
 		instance, ok := state.Instance(name)

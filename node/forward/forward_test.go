@@ -47,7 +47,8 @@ func routesOf(host string) []forward.Route {
 // newAPI returns the API of db1. Instance shop-N of team acme is on dbN, and db3 is down. The tokens "acme" and "ecom"
 // belong to operators of those teams.
 func newAPI(t *testing.T) http.Handler {
-	store, dir := apitest.NewStore(t), t.TempDir()
+	store := apitest.NewStore(t)
+	dir := t.TempDir()
 	ca := apitest.NewCA(t, dir)
 	hostOf := func(c *x509.Certificate) string { return c.Subject.CommonName }
 	remote := ca.Serve(t, forward.Forwarder{Host: "db2", Store: store}.Handler(routesOf("db2"), hostOf))
@@ -148,7 +149,8 @@ func TestAgentRelaysOnlyReads(t *testing.T) {
 	hostOf := func(*x509.Certificate) string { return "agent" }
 	h := forward.Forwarder{Host: "db1", Store: store}.Handler(routesOf("db1"), hostOf)
 	for method, want := range map[string]int{"GET": http.StatusOK, "POST": http.StatusForbidden} {
-		r, w := httptest.NewRequest(method, forward.Path+"shop-1/echo", nil), httptest.NewRecorder()
+		r := httptest.NewRequest(method, forward.Path+"shop-1/echo", nil)
+		w := httptest.NewRecorder()
 		r.TLS = &tls.ConnectionState{VerifiedChains: [][]*x509.Certificate{{{}}}}
 		if h.ServeHTTP(w, r); w.Code != want {
 			t.Errorf("%s: status %d, want %d", method, w.Code, want)

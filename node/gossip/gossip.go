@@ -94,10 +94,13 @@ func Open(config Config) (*Gossip, error) {
 			len(g.tags), memberlist.MetaMaxSize).WithHint("shorten the name of the data center")
 	}
 	events := &delegate{g}
-	settings.Delegate, settings.Events, settings.Conflict = events, events, events
+	settings.Delegate = events
+	settings.Events = events
+	settings.Conflict = events
 	settings.Logger = log.New(&logWriter{log: config.Log, errors: g.errors}, "", 0)
 	g.keys = settings.Keyring
-	if settings.Transport, err = listen(settings); err == nil {
+	settings.Transport, err = listen(settings)
+	if err == nil {
 		g.list, err = memberlist.Create(settings)
 	}
 	if err != nil {
@@ -126,8 +129,10 @@ func memberlistConfig(config Config) (*memberlist.Config, error) {
 	}
 	settings := memberlist.DefaultLANConfig()
 	settings.Name = config.Name
-	settings.BindAddr, settings.BindPort = bind.Addr().String(), int(bind.Port())
-	settings.AdvertiseAddr, settings.AdvertisePort = public.Addr().String(), int(public.Port())
+	settings.BindAddr = bind.Addr().String()
+	settings.BindPort = int(bind.Port())
+	settings.AdvertiseAddr = public.Addr().String()
+	settings.AdvertisePort = int(public.Port())
 	keyring, err := memberlist.NewKeyring(config.Keys, config.Keys[0])
 	if err != nil {
 		return nil, err

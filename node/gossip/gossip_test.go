@@ -99,7 +99,9 @@ func find(g *gossip.Gossip, name string) gossip.Member {
 
 func TestJoinAndExchangeTags(t *testing.T) {
 	t.Parallel()
-	first, second, third := freeAddress(t, "127.0.0.1"), freeAddress(t, "127.0.0.2"), freeAddress(t, "127.0.0.3")
+	first := freeAddress(t, "127.0.0.1")
+	second := freeAddress(t, "127.0.0.2")
+	third := freeAddress(t, "127.0.0.3")
 	joinFirst := func(c *gossip.Config) { c.Join = []string{first} }
 	// Start b and c before their seed, so that they have to retry.
 	b, _ := open(t, "b", second, joinFirst)
@@ -123,7 +125,8 @@ func TestKeyMismatchIsReported(t *testing.T) {
 	first := freeAddress(t, "127.0.0.1")
 	a, reported := open(t, "a", first, nil)
 	b, theirs := open(t, "b", freeAddress(t, "127.0.0.2"), func(c *gossip.Config) {
-		c.Join, c.Keys = []string{first}, [][]byte{bytes.Repeat([]byte{8}, gossip.KeySize)}
+		c.Join = []string{first}
+		c.Keys = [][]byte{bytes.Repeat([]byte{8}, gossip.KeySize)}
 	})
 	eventually(t, "both hosts report the key mismatch", func() bool {
 		return reported.has("the gossip key of 127.0.0.") &&
@@ -174,7 +177,9 @@ func TestOpenErrors(t *testing.T) {
 func TestKeyRotation(t *testing.T) {
 	t.Parallel()
 	fresh := bytes.Repeat([]byte{9}, gossip.KeySize)
-	first, second, third := freeAddress(t, "127.0.0.1"), freeAddress(t, "127.0.0.2"), freeAddress(t, "127.0.0.3")
+	first := freeAddress(t, "127.0.0.1")
+	second := freeAddress(t, "127.0.0.2")
+	third := freeAddress(t, "127.0.0.3")
 	joinFirst := func(c *gossip.Config) { c.Join = []string{first} }
 	a, reported := open(t, "a", first, nil)
 	b, _ := open(t, "b", second, joinFirst)
@@ -187,7 +192,8 @@ func TestKeyRotation(t *testing.T) {
 		}
 	}
 	open(t, "d", freeAddress(t, "127.0.0.4"), func(c *gossip.Config) {
-		c.Join, c.Keys = []string{second}, [][]byte{fresh}
+		c.Join = []string{second}
+		c.Keys = [][]byte{fresh}
 	})
 	eventually(t, "a learns of d through b", func() bool { return find(a, "d").Alive })
 	_, _ = open(t, "c", third, joinFirst)

@@ -34,7 +34,8 @@ func listen(settings *memberlist.Config) (memberlist.Transport, error) {
 		return nil, err
 	}
 	if settings.BindPort == 0 {
-		settings.BindPort, settings.AdvertisePort = inner.GetAutoBindPort(), inner.GetAutoBindPort()
+		settings.BindPort = inner.GetAutoBindPort()
+		settings.AdvertisePort = inner.GetAutoBindPort()
 	}
 	t := &transport{NetTransport: inner, streams: make(chan net.Conn), stopped: make(chan struct{})}
 	t.stop = sync.OnceFunc(func() { close(t.stopped) })

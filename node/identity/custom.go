@@ -48,7 +48,8 @@ func (s customState) next(want secrets.Certificate, waited bool) customState {
 	case want.Root == nil, bytes.Equal(s.AlsoTrusted, want.Root) && waited:
 		return customState{want, s.Root}
 	}
-	s.AlsoTrusted, s.ClientCA = want.Root, want.ClientCA
+	s.AlsoTrusted = want.Root
+	s.ClientCA = want.ClientCA
 	return s
 }
 
@@ -72,7 +73,8 @@ func (t *InstanceTLS) Credentials(i model.Incarnation) (cert, key, ca []byte, er
 		return cert, key, ca, err
 	}
 	if time.Until(custom.NotAfter) > customCertMargin {
-		cert, key = custom.Chain, custom.Key
+		cert = custom.Chain
+		key = custom.Key
 	}
 	return cert, key, bytes.Join([][]byte{ca, custom.Root, custom.AlsoTrusted}, []byte("\n")), nil
 }
@@ -128,7 +130,8 @@ func (t *customCert) reconcile(ctx context.Context) (again time.Duration, err er
 	if c, _ := state.Cluster(i.Cluster); c.Spec.TLS.SecretName == "" {
 		err = t.advance(i.Incarnation, secrets.Certificate{}, false)
 	} else {
-		again, err = customCertRecheck, t.update(ctx, i, &c, isNew(state, i))
+		again = customCertRecheck
+		err = t.update(ctx, i, &c, isNew(state, i))
 	}
 	if t.stepAt != 0 {
 		again = time.Second

@@ -11,7 +11,8 @@ import (
 func TestMembersAcceptEachOtherDuringChangeOfCA(t *testing.T) {
 	certificate := func(root string) (c secrets.Certificate) {
 		if root != "" {
-			c.Root, c.Chain = []byte(root), []byte("issued by "+root)
+			c.Root = []byte(root)
+			c.Chain = []byte("issued by " + root)
 		}
 		return c
 	}
@@ -20,7 +21,8 @@ func TestMembersAcceptEachOtherDuringChangeOfCA(t *testing.T) {
 		return root == "" || root == string(a.Root) || root == string(a.AlsoTrusted)
 	}
 	for _, roots := range [][2]string{{"", "new"}, {"old", "new"}, {"old", ""}, {"same", "same"}} {
-		behind, want := customState{Certificate: certificate(roots[0])}, certificate(roots[1])
+		behind := customState{Certificate: certificate(roots[0])}
+		want := certificate(roots[1])
 		for step := range 3 {
 			ahead := behind.next(want, step > 0)
 			if !accepts(ahead, behind) || !accepts(behind, ahead) {

@@ -40,12 +40,14 @@ func LoadHostKeys(cfg config.Daemon, log *slog.Logger) (_ *HostKeys, err error) 
 	var file hostKeysFile
 	k.saved, _ = os.ReadFile(k.path)
 	if json.Unmarshal(k.saved, &file) == nil {
-		if k.Own, err = ecdh.X25519().NewPrivateKey(file.Own); err == nil {
+		k.Own, err = ecdh.X25519().NewPrivateKey(file.Own)
+		if err == nil {
 			k.Hosts = file.Hosts
 			return k, nil
 		}
 	}
-	if k.Own, err = ecdh.X25519().GenerateKey(rand.Reader); err != nil {
+	k.Own, err = ecdh.X25519().GenerateKey(rand.Reader)
+	if err != nil {
 		return nil, err
 	}
 	if err := k.save(nil); err != nil { // the instances need the daemon even if its disk is full

@@ -88,7 +88,8 @@ func (t *InstanceTLS) path(i model.Incarnation) string {
 
 // issued returns the certificate chain from pgctl's CA, its key and the root.
 func (t *InstanceTLS) issued(i model.Incarnation) (cert, key, ca []byte, err error) {
-	if cert, key = readBundle(t.path(i)); t.Host.validLeaf(cert) == nil {
+	cert, key = readBundle(t.path(i))
+	if t.Host.validLeaf(cert) == nil {
 		return t.Host.Credentials()
 	}
 	ca, err = os.ReadFile(t.Host.Config.TLS.CA)
@@ -118,7 +119,9 @@ func (t *InstanceTLS) Controller() service.Controller {
 // keys uses no store index as a version. The host's topic changes with every step of a failover, which must not have to
 // share the CPU with the verification of all certificates.
 func (t *InstanceTLS) keys(state *raftstore.State) service.Keys {
-	assigned, keys, certificates := clusterNames(state), service.Keys{{}: 0}, state.Changed(raftstore.CertificatesTopic)
+	assigned := clusterNames(state)
+	keys := service.Keys{{}: 0}
+	certificates := state.Changed(raftstore.CertificatesTopic)
 	for i := range state.InstancesOf(t.Host.Config.Name) {
 		key := service.Key{Cluster: i.Cluster, Instance: i.Name}
 		keys[key] = service.Version(i.Incarnation, aliases(state, assigned, i), certificates)
@@ -132,7 +135,8 @@ func (t *InstanceTLS) removeUnused() error {
 	custom, err := filepath.Glob(t.customPath("*"))
 	used := map[string]bool{} // read after the listing, so that it includes the instance of every new file
 	for i := range t.Store.State().InstancesOf(t.Host.Config.Name) {
-		used[t.path(i.Incarnation)], used[t.customPath(i.Incarnation)] = true, true
+		used[t.path(i.Incarnation)] = true
+		used[t.customPath(i.Incarnation)] = true
 	}
 	for _, path := range slices.Concat(issued, custom) {
 		if !used[path] {

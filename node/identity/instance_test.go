@@ -12,7 +12,8 @@ import (
 )
 
 func TestInstanceCertificateCoversOnlyItsCluster(t *testing.T) {
-	store, now := NewStore(t), time.Now()
+	store := NewStore(t)
+	now := time.Now()
 	instance := model.Instance{Name: "shop-0", Cluster: "shop", Host: "db1", Incarnation: "shopaaa0"}
 	for _, command := range []raftstore.Command{
 		raftstore.PutHost{Host: model.Host{Name: "db1", Level: raftstore.Level}},

@@ -112,7 +112,8 @@ func (k *Keyring) Sync(ctx context.Context) (uint64, error) {
 func (k *Keyring) install(set KeySet) (err error) {
 	for i, key := range set.Keys {
 		if len(key) == 0 {
-			if set.Keys[i], err = readInitialKey(k.Config.Cluster.GossipKeyFile); err != nil {
+			set.Keys[i], err = readInitialKey(k.Config.Cluster.GossipKeyFile)
+			if err != nil {
 				return err
 			}
 		}
@@ -142,7 +143,8 @@ func (k *Keyring) fetch(ctx context.Context) (set KeySet, err error) {
 	for _, number := range ring.Accept {
 		var key []byte
 		if sealed, ok := state.SealedKey(number); ok {
-			if key, err = k.Store.Decrypt(sealed.Sealed); err != nil {
+			key, err = k.Store.Decrypt(sealed.Sealed)
+			if err != nil {
 				return set, err
 			}
 		}

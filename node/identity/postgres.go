@@ -47,10 +47,12 @@ type PostgresTLS struct {
 func (p *PostgresTLS) Credentials() (cert, key, ca []byte, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if ca, err = os.ReadFile(p.Config.TLS.CA); err != nil {
+	ca, err = os.ReadFile(p.Config.TLS.CA)
+	if err != nil {
 		return nil, nil, nil, err
 	}
-	path, retry := filepath.Join(p.Config.DataDir, "postgres.pem"), postgresCertRetry
+	path := filepath.Join(p.Config.DataDir, "postgres.pem")
+	retry := postgresCertRetry
 	cert, key = readBundle(path)
 	current := p.validLeaf(cert)
 	if current != nil && !p.isRetired(current) {
@@ -59,7 +61,8 @@ func (p *PostgresTLS) Credentials() (cert, key, ca []byte, err error) {
 	due := current == nil || p.isDue(current)
 	if now := clock.SinceBoot(); due && (p.lastAttempt == 0 || now-p.lastAttempt > retry) {
 		p.lastAttempt = now
-		if p.lastError = p.request(path, current); p.lastError != nil {
+		p.lastError = p.request(path, current)
+		if p.lastError != nil {
 			p.Log.Debug("failed to obtain a certificate for PostgreSQL", "error", p.lastError)
 		}
 		cert, key = readBundle(path)

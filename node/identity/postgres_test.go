@@ -25,7 +25,9 @@ func check(t *testing.T, errs ...error) {
 
 // No server signs a certificate here, because the store lists no hosts.
 func TestPostgresNeverGetsHostKey(t *testing.T) {
-	now, dir, log := time.Now(), t.TempDir(), slog.New(slog.DiscardHandler)
+	now := time.Now()
+	dir := t.TempDir()
+	log := slog.New(slog.DiscardHandler)
 	cfg := config.Daemon{Name: "db1", Address: "127.0.0.1", DataDir: t.TempDir(), TLS: config.TLS{
 		CA: filepath.Join(dir, "ca.pem"), Cert: filepath.Join(dir, "host.pem"), Key: filepath.Join(dir, "host-key.pem"),
 	}}

@@ -46,7 +46,8 @@ func (r *Renewer) Controller() service.Controller {
 
 // check reports a failure itself, and only near the expiry, since there are months in which to retry.
 func (r *Renewer) check(ctx context.Context, _ service.Key) (time.Duration, error) {
-	leaf, now := r.Identity.Leaf(), time.Now()
+	leaf := r.Identity.Leaf()
+	now := time.Now()
 	delay := pki.RenewAt(leaf).Sub(now)
 	if r.Store.State().IsRevoked(pki.IssuerID(leaf)) {
 		return time.Second, r.renew(ctx)
@@ -95,9 +96,11 @@ func (r *Renewer) renew(ctx context.Context) error {
 }
 
 func (r *Renewer) warnExpiry(leaf *x509.Certificate, remaining time.Duration, cause error) {
-	severity, verb := model.SeverityWarning, "expires"
+	severity := model.SeverityWarning
+	verb := "expires"
 	if remaining <= 0 {
-		severity, verb = model.SeverityError, "expired"
+		severity = model.SeverityError
+		verb = "expired"
 	}
 	message := fmt.Sprintf("the certificate of %s %s on %s UTC and could not be renewed: %v; "+
 		"run pgctl up, or install new ones as %s and postgres.pem beside it and restart the daemon; "+

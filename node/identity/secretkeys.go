@@ -84,7 +84,8 @@ func (k *SecretKeys) exchange(ctx context.Context, keys raftstore.SecretKeys) (s
 		}
 		host, _ := k.Store.State().Host(m.Name)
 		var theirs string
-		if errs[i] = k.Peers.Call(ctx, host.API, MethodSecretKeys, keys.Text(), &theirs); errs[i] == nil {
+		errs[i] = k.Peers.Call(ctx, host.API, MethodSecretKeys, keys.Text(), &theirs)
+		if errs[i] == nil {
 			_, errs[i] = k.Exchange(ctx, m.Name, theirs)
 		}
 	})
@@ -164,7 +165,9 @@ func (k *SecretKeys) reencrypt(ctx context.Context, outdated [][]byte) (err erro
 			err = failure
 			continue
 		}
-		batch.Old, batch.New, size = append(batch.Old, old), append(batch.New, next), size+len(old)
+		batch.Old = append(batch.Old, old)
+		batch.New = append(batch.New, next)
+		size = size + len(old)
 	}
 	if size > 0 {
 		_, err = k.Store.Apply(ctx, batch)

@@ -115,7 +115,8 @@ func (s *Secrets) GenerateMissing(cluster model.Cluster) ([]model.Secret, error)
 	var secrets []model.Secret
 	for _, shared := range s.Store.State().SharedPasswords(&cluster) {
 		if !exists[shared.User] {
-			secrets, exists[shared.User] = append(secrets, shared), true
+			secrets = append(secrets, shared)
+			exists[shared.User] = true
 		}
 	}
 	for _, role := range roles {

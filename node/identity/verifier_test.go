@@ -35,7 +35,8 @@ func TestCallerRoles(t *testing.T) {
 }
 
 func TestStoreAcceptsOnlyHosts(t *testing.T) {
-	now, dir := time.Now(), t.TempDir()
+	now := time.Now()
+	dir := t.TempDir()
 	ca, err := pki.NewCA("test", now)
 	if err != nil {
 		t.Fatal(err)
@@ -51,11 +52,13 @@ func TestStoreAcceptsOnlyHosts(t *testing.T) {
 			t.Fatal(err)
 		}
 		if v.id == nil {
-			cert, key := filepath.Join(dir, "host.pem"), filepath.Join(dir, "host-key.pem")
+			cert := filepath.Join(dir, "host.pem")
+			key := filepath.Join(dir, "host-key.pem")
 			if err := pair.Save(cert, key); err != nil {
 				t.Fatal(err)
 			}
-			if v.id, err = pki.Load(filepath.Join(dir, "ca.pem"), cert, key, now); err != nil {
+			v.id, err = pki.Load(filepath.Join(dir, "ca.pem"), cert, key, now)
+			if err != nil {
 				t.Fatal(err)
 			}
 		}

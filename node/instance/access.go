@@ -88,10 +88,13 @@ func (k *accessKeeper) Reconcile(ctx context.Context, task node.Task) error {
 	if err == nil && (version != k.checked || outdated) {
 		changed, err = k.ensure(ctx, task, rotate)
 	}
-	if k.checked = (roles.Version{}); err != nil {
+	k.checked = (roles.Version{})
+	if err != nil {
 		k.log.Warn("failed to check pgctl's own roles; will retry", "error", err)
 	} else if !changed {
-		k.checked, k.password, k.rotated = version, password, rotate
+		k.checked = version
+		k.password = password
+		k.rotated = rotate
 	}
 	return nil
 }

@@ -49,7 +49,9 @@ func (t *activityTracker) status(ctx context.Context, mayReuse bool) (_ control.
 		seen.End != last.End || seen.InRecovery && seen.Replay < seen.End.LSN || seen.ConfigLoadTime != last.ConfigLoadTime {
 		t.changedAt = now
 	}
-	if t.last, t.queriedAt = seen, now; err != nil {
+	t.last = seen
+	t.queriedAt = now
+	if err != nil {
 		t.last = control.Observation{}
 	}
 	return seen, false, err
@@ -61,7 +63,8 @@ func (t *activityTracker) updateMark(mark control.ActivityMark, ok bool, now tim
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if !ok || mark != t.mark {
-		t.mark, t.markedAt = mark, now
+		t.mark = mark
+		t.markedAt = now
 	}
 	return t.queriedAt-t.markedAt >= settleTime && now-t.queriedAt < ha.HangTimeout
 }

@@ -85,9 +85,11 @@ func (a *archiver) setPrimaryArchived(lsn model.LSN) {
 func (a *archiver) trackReplay(replayed model.LSN, streaming bool) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	s, now := &a.state, a.now()
+	s := &a.state
+	now := a.now()
 	if streaming || replayed != s.replayed || s.replayedAt == 0 {
-		s.replayed, s.replayedAt = replayed, now
+		s.replayed = replayed
+		s.replayedAt = now
 	}
 	return now-s.replayedAt < restoreStallTimeout
 }
@@ -125,7 +127,8 @@ func (a *archiver) prepareForPromotion(task node.Task) {
 func (a *archiver) Reconcile(_ context.Context, task node.Task) error {
 	a.mu.Lock()
 	s := a.state
-	a.state.gap, a.state.previousPrimary = "", ""
+	a.state.gap = ""
+	a.state.previousPrimary = ""
 	a.mu.Unlock()
 	if s.previousPrimary != "" {
 		for _, live := range a.liveStatus(a.self.Cluster) {
@@ -152,7 +155,8 @@ func (a *archiver) Reconcile(_ context.Context, task node.Task) error {
 	if severity == a.reported || severity != "" && a.reported == model.SeverityError {
 		return nil
 	}
-	if a.reported = severity; severity == "" {
+	a.reported = severity
+	if severity == "" {
 		a.eventf(model.SeverityInfo, "archive.recovered", "WAL archiving on %s has recovered", a.self.Name)
 	} else {
 		a.eventf(severity, "archive.failing", "WAL archiving on %s is failing: %s", a.self.Name, s.health.failure)
@@ -178,16 +182,20 @@ func (h *archiveHealth) retryDue(now, last time.Duration) bool {
 // update adds a sample. lastError is the error of the last archive_command, if it failed.
 func (h *archiveHealth) update(now time.Duration, b archive.Backlog, lastError string) {
 	if b.Files == 0 || h.emptyAt == 0 {
-		h.emptyAt, h.progressAt = now, now
+		h.emptyAt = now
+		h.progressAt = now
 	}
 	if b.Files < h.backlog.Files || b.From > h.backlog.From {
 		h.progressAt = now
 	}
-	stalled, fullIn := now-h.progressAt, diskFullHorizon
+	stalled := now - h.progressAt
+	fullIn := diskFullHorizon
 	if growing := now - h.emptyAt; growing > archiveStallTimeout { // a shorter period gives no reliable rate
 		fullIn = time.Duration(min(float64(diskFullHorizon), float64(growing)*float64(b.Free)/float64(max(b.Bytes, 1))))
 	}
-	h.backlog, h.failure, h.critical = b, "", fullIn < diskFullCritical
+	h.backlog = b
+	h.failure = ""
+	h.critical = fullIn < diskFullCritical
 	switch {
 	case stalled >= archiveStallTimeout || stalled >= archiveErrorTimeout && lastError != "":
 		h.failure = "no WAL archived for " + stalled.Truncate(time.Second).String()
@@ -215,7 +223,8 @@ type restoreReconciler struct {
 
 // Reconcile grants the permission when the standby has fallen behind and revokes it once it streams again.
 func (r *restoreReconciler) Reconcile(ctx context.Context, task node.Task) error {
-	observed, source := task.View.Postgres, task.View.Source
+	observed := task.View.Postgres
+	source := task.View.Source
 	up := r.state.snapshot().runtime.Upstream
 	if !task.Cluster.Spec.ArchivesWAL() || up == nil || up.Name != observed.Upstream {
 		return nil

@@ -62,10 +62,12 @@ func TestArchiveGapIsReported(t *testing.T) {
 	b.task.Cluster.Spec.Archive.Dir = "/mnt/archive"
 	s := b.start(true)
 	oldest, _ := s.pg.WALRange()
-	b.task.View.Postgres.Timeline, b.task.View.Postgres.Replayed = 1, oldest+1
+	b.task.View.Postgres.Timeline = 1
+	b.task.View.Postgres.Replayed = oldest + 1
 	b.task.View.Leadership.Rule.Primary = former.Incarnation
 	for until, gaps := range map[model.LSN]int{0: 0, oldest: 0, oldest - 1: 1} {
-		former.Archived, reported = until, 0
+		former.Archived = until
+		reported = 0
 		s.archiver.prepareForPromotion(b.task)
 		for range 2 {
 			b.must(s.archiver.Reconcile(b.ctx, b.task))

@@ -150,7 +150,8 @@ func (j *backgroundJob) recordResult(ctx context.Context, err error) {
 	j.mu.Lock()
 	wasFailing := j.failures > 0
 	delay := j.spec.Interval
-	if j.failures++; err == nil {
+	j.failures++
+	if err == nil {
 		j.failures = 0
 	} else {
 		delay = max(delay, backoff.Delay(j.failures, max(delay, minBackoff), maxBackoff))

@@ -46,7 +46,8 @@ func TestBackgroundBackoff(t *testing.T) {
 		start := time.Now()
 		var runs []float64
 		runBackground(205*time.Second, backgroundFunc(func(context.Context, node.Task) error {
-			if runs = append(runs, time.Since(start).Seconds()); len(runs) <= 6 {
+			runs = append(runs, time.Since(start).Seconds())
+			if len(runs) <= 6 {
 				return errors.New("broken")
 			}
 			return nil
@@ -68,7 +69,8 @@ func TestBackgroundFailureAndRecoveryAreReportedOnce(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			runs := 0
 			events := runBackground(time.Minute, backgroundFunc(func(ctx context.Context, _ node.Task) error {
-				if runs++; runs <= 2 {
+				runs++
+				if runs <= 2 {
 					return fail(ctx)
 				}
 				return nil

@@ -139,7 +139,9 @@ func (s *bootstrapSteps) register(ctx context.Context, timeline model.Timeline, 
 		return err
 	}
 	return s.state.updateLocal(func(l *ha.Local) {
-		l.SystemID, l.MaxTimeline, l.Promise = data.SystemID, max(l.MaxTimeline, timeline), max(l.Promise, epoch)
+		l.SystemID = data.SystemID
+		l.MaxTimeline = max(l.MaxTimeline, timeline)
+		l.Promise = max(l.Promise, epoch)
 	})
 }
 

@@ -70,15 +70,21 @@ func (k *collationKeeper) interrupt() {
 // Reconcile compares the versions, and runs a pass if one is due. The failures of a pass go into the report and have
 // their own backoff, which must not carry over to a new role.
 func (k *collationKeeper) Reconcile(ctx context.Context, task node.Task) error {
-	l, status := &task.View.Leadership, &task.View.Postgres
+	l := &task.View.Leadership
+	status := &task.View.Postgres
 	var primaryIn model.Epoch
 	if status.Primary {
 		primaryIn = l.Epoch
 	}
 	if primaryIn != k.primaryIn {
-		k.primaryIn, k.comparedAt, k.due = primaryIn, 0, 0
+		k.primaryIn = primaryIn
+		k.comparedAt = 0
+		k.due = 0
 		k.work.restart()
-		k.update(func(r *model.CollationReport) { r.Checked, r.Error = false, "" })
+		k.update(func(r *model.CollationReport) {
+			r.Checked = false
+			r.Error = ""
+		})
 	}
 	interval := auditInterval
 	if task.Idle && !k.current().Mismatch {
@@ -120,7 +126,8 @@ func (k *collationKeeper) compare(ctx context.Context, interval time.Duration) (
 	}
 	k.comparedAt = k.now()
 	if old := k.current(); old.Libraries != libraries || old.Mismatch != mismatch {
-		k.work, k.due = indexWork{}, 0
+		k.work = indexWork{}
+		k.due = 0
 		k.update(func(r *model.CollationReport) { *r = model.CollationReport{Libraries: libraries, Mismatch: mismatch} })
 	}
 	return k.update(func(r *model.CollationReport) { r.Unknown = false }), true
@@ -158,7 +165,8 @@ func (k *collationKeeper) recordFailure(err error) {
 			k.eventf(model.SeverityWarning, "collation.failed", "%s will try again: %s", k.self.Name, text)
 		}
 	}
-	if k.work.failure = text; err == nil {
+	k.work.failure = text
+	if err == nil {
 		k.work.backoff = 0
 	}
 	k.update(func(r *model.CollationReport) {

@@ -52,7 +52,9 @@ func (i *trackedIndex) constraint() bool { return i.Unique || i.Exclusion }
 func (w *indexWork) restart() {
 	*w = indexWork{indexes: w.indexes}
 	for key, i := range w.indexes {
-		if i.repeatAt, i.failure = 0, nil; !i.wrong {
+		i.repeatAt = 0
+		i.failure = nil
+		if !i.wrong {
 			delete(w.indexes, key)
 		}
 	}
@@ -93,7 +95,8 @@ func (p *indexPass) close() {
 func (p *indexPass) in(ctx context.Context, database string, do func(context.Context, *pgx.Conn) error) (err error) {
 	if p.conn == nil || p.conn.IsClosed() || p.database != database {
 		p.close()
-		if p.conn, err = p.pg.ConnectForIndexes(ctx, database); err != nil {
+		p.conn, err = p.pg.ConnectForIndexes(ctx, database)
+		if err != nil {
 			return err
 		}
 		p.database = database
@@ -120,7 +123,9 @@ func (p *indexPass) inEachDatabase(ctx context.Context, do func(context.Context,
 
 // list brings the tracked indexes up to date. After an error, those of some databases may be missing.
 func (p *indexPass) list(ctx context.Context) error {
-	w, primary, found := &p.work, p.primaryIn != 0, map[indexKey]*trackedIndex{}
+	w := &p.work
+	primary := p.primaryIn != 0
+	found := map[indexKey]*trackedIndex{}
 	listed := map[string]bool{}
 	err := p.inEachDatabase(ctx, func(ctx context.Context, conn *pgx.Conn) error {
 		all, err := collation.Affected(ctx, conn)
@@ -130,9 +135,11 @@ func (p *indexPass) list(ctx context.Context) error {
 			i := w.indexes[key]
 			if i == nil {
 				i = &trackedIndex{database: p.database, fresh: primary && w.listed[p.database]}
-				i.checked, i.wrong = !index.BTree, !index.BTree && !i.fresh
+				i.checked = !index.BTree
+				i.wrong = !index.BTree && !i.fresh
 			}
-			if i.Index = index; !index.Unfinished {
+			i.Index = index
+			if !index.Unfinished {
 				found[key] = i
 			} else if primary {
 				err = cmp.Or(err, collation.Drop(ctx, conn, index))
@@ -145,10 +152,12 @@ func (p *indexPass) list(ctx context.Context) error {
 	})
 	for key, i := range w.indexes {
 		if err != nil && !listed[key.database] {
-			found[key], listed[key.database] = i, false
+			found[key] = i
+			listed[key.database] = false
 		}
 	}
-	w.indexes, w.listed = found, listed
+	w.indexes = found
+	w.listed = listed
 	p.publish()
 	return err
 }
@@ -156,9 +165,11 @@ func (p *indexPass) list(ctx context.Context) error {
 // publish updates the report from the tracked indexes.
 func (p *indexPass) publish() model.CollationReport {
 	var names []string
-	constraints, checked := 0, true
+	constraints := 0
+	checked := true
 	for _, i := range p.work.sorted() {
-		if checked = checked && i.checked; i.wrong {
+		checked = checked && i.checked
+		if i.wrong {
 			names = append(names, i.String())
 		}
 		if i.wrong && i.constraint() {
@@ -166,7 +177,10 @@ func (p *indexPass) publish() model.CollationReport {
 		}
 	}
 	return p.update(func(r *model.CollationReport) {
-		r.Rebuild, r.Constraints, r.Indexes, r.Checked = len(names), constraints, firstNames(names), r.Checked && checked
+		r.Rebuild = len(names)
+		r.Constraints = constraints
+		r.Indexes = firstNames(names)
+		r.Checked = r.Checked && checked
 	})
 }
 
@@ -185,7 +199,8 @@ func (p *indexPass) check(ctx context.Context, i *trackedIndex) error {
 		if err != nil {
 			return err
 		}
-		i.checked, i.wrong = true, !inOrder
+		i.checked = true
+		i.wrong = !inOrder
 		if p.primaryIn == 0 {
 			i.repeatAt = p.now() + max(collationRecheck, collationRest*(p.now()-began))
 		}
@@ -243,7 +258,8 @@ func (p *indexPass) repair(ctx context.Context) error {
 		return fmt.Errorf("failed to mark the collation versions as mixed: %w", err)
 	}
 	p.installed = true
-	failure, rebuilt := p.list(ctx), len(p.work.rebuilt)
+	failure := p.list(ctx)
+	rebuilt := len(p.work.rebuilt)
 	if r := p.current(); p.work.announced == "" {
 		p.work.announced = cmp.Or(r.Indexes, "none")
 		p.eventf(model.SeverityError, "data.collation",

@@ -84,7 +84,8 @@ func (c *configurator) applyLocked(ctx context.Context) (handled bool, rejected,
 	spec := c.cluster.spec()
 	c.trial.forgetUnless(&spec)
 	chosen, rejected := c.trial.choose(spec)
-	if handled, err = c.write(ctx, chosen); err == nil {
+	handled, err = c.write(ctx, chosen)
+	if err == nil {
 		err = c.accept(&chosen.actual)
 	}
 	if model.CodeOf(err) != model.CodeInvalid {
@@ -127,7 +128,8 @@ func (c *configurator) write(ctx context.Context, r rendering) (handled bool, er
 	if err == nil {
 		c.state.locked(func(st *protocolState) {
 			c.trial.markWritten(&r, running)
-			st.proof.fileChecksum, st.proof.fileNames = files.RecordedChecksum(), st.runtime.SyncNames
+			st.proof.fileChecksum = files.RecordedChecksum()
+			st.proof.fileNames = st.runtime.SyncNames
 		})
 	}
 	switch {
@@ -241,7 +243,8 @@ func (c *configurator) settings(spec model.ClusterSpec, st *protocolState) (conf
 		settings.TLS.ClientCA = c.pg.ClientCA()
 	}
 	settings.WALSegmentMB, _ = strconv.Atoi(spec.InitDB["wal-segsize"]) // validated by initdb
-	if settings.Standby = hasStandbySignal(c.pg); settings.Standby {
+	settings.Standby = hasStandbySignal(c.pg)
+	if settings.Standby {
 		data, err := c.pg.ControlData(context.Background())
 		if err == nil {
 			settings.DefaultLocks, err = c.pg.DefaultLocks(context.Background())

@@ -55,7 +55,8 @@ func (g *consumerGuard) afterPromotion(ctx context.Context, task *node.Task) {
 			update.Gap = model.GapLost
 		}
 		if slices.Contains(exposed, s) {
-			if update.Resumed = resumed; err != nil {
+			update.Resumed = resumed
+			if err != nil {
 				update.Gap = fmt.Sprintf("it may be ahead of the new primary %s: %.300s", g.self.Name, err)
 			}
 		}
@@ -91,7 +92,9 @@ func checkConsumer(known model.LogicalSlot, s control.LogicalSlot, end model.LSN
 
 // canBeAhead reports whether the consumer of a slot can have seen WAL that the instance in promotion lacks.
 func canBeAhead(task *node.Task, failoverSlot bool) bool {
-	l, p, observed := &task.View.Leadership, task.View.Leadership.Switchover, &task.View.Postgres
+	l := &task.View.Leadership
+	p := task.View.Leadership.Switchover
+	observed := &task.View.Postgres
 	own := max(observed.Position.LSN, observed.Replayed)
 	if p != nil && (!p.Released || p.StoppedAt.Known() && own > p.StoppedAt.LSN) {
 		return false // it has replayed the old primary's shutdown

@@ -34,12 +34,14 @@ func TestStandbyToCopy(t *testing.T) {
 		"not streaming":       {"xxxx", "", func(w *world) { w.Source.Streaming = nil }},
 		"a tag has chosen":    {"xxxx", "", func(w *world) { w.Source.Via = "c" }},
 	} {
-		w, hosts := world{tags: map[string]model.Tags{}}, map[string]model.Host{}
+		w := world{tags: map[string]model.Tags{}}
+		hosts := map[string]model.Host{}
 		w.Leadership = model.Leadership{Phase: model.Steady, Primary: "a"}
 		w.Source = &ha.Source{Incarnation: "a", Timeline: 2, Streaming: []model.Incarnation{"b", "c"}}
 		for n, id := range []string{"a", "b", "c", "d"} {
 			w.Self = model.Instance{Name: id, Host: id, Incarnation: model.Incarnation(id)}
-			w.Members, hosts[id] = append(w.Members, w.Self), model.Host{Address: id, DataCenter: c.centers[n : n+1]}
+			w.Members = append(w.Members, w.Self)
+			hosts[id] = model.Host{Address: id, DataCenter: c.centers[n : n+1]}
 			w.live = append(w.live, api.LiveStatus{
 				Incarnation: w.Self.Incarnation, Open: true, Timeline: 2, LagBytes: new(int64),
 			})

@@ -33,11 +33,17 @@ type dataDir struct {
 // check reports whether the data directory is usable and describes it in obs, whose Local must be set.
 func (d *dataDir) check(obs *node.Observation) bool {
 	d.mu.Lock()
-	verified, clone := d.verified, d.clone
-	obs.Detail, obs.Copied, obs.ToCopy = cmp.Or(d.restore.Progress, obs.Detail), d.restore.Done, d.restore.Total
+	verified := d.verified
+	clone := d.clone
+	obs.Detail = cmp.Or(d.restore.Progress, obs.Detail)
+	obs.Copied = d.restore.Done
+	obs.ToCopy = d.restore.Total
 	d.mu.Unlock()
-	if obs.Progress = clone.done; clone.total > 0 {
-		obs.Detail, obs.Copied, obs.ToCopy = clone.describe(d.now()), int64(clone.done), int64(clone.total)
+	obs.Progress = clone.done
+	if clone.total > 0 {
+		obs.Detail = clone.describe(d.now())
+		obs.Copied = int64(clone.done)
+		obs.ToCopy = int64(clone.total)
 	}
 	rewinding := unfinishedRewind(obs.Local) != 0
 	obs.HasJob = (rewinding || !verified) && d.pg.HasJob()
@@ -62,13 +68,16 @@ func (d *dataDir) check(obs *node.Observation) bool {
 	}
 	switch {
 	case err != nil && model.CodeOf(err) != model.CodeRefused: // possibly transient, such as EMFILE
-		obs.Directory, obs.State, obs.Detail = ha.ReadyDirectory, ha.Starting, err.Error()
+		obs.Directory = ha.ReadyDirectory
+		obs.State = ha.Starting
+		obs.Detail = err.Error()
 		if errors.Is(err, syscall.EIO) || errors.Is(err, fs.ErrNotExist) {
 			// No data is known to be lost, but the instance cannot be the primary.
 			obs.Failure = "the data disk is unavailable: " + err.Error()
 		}
 	case err != nil:
-		obs.DirectoryError, obs.Directory = err.Error(), ha.ReadyDirectory
+		obs.DirectoryError = err.Error()
+		obs.Directory = ha.ReadyDirectory
 	case exists:
 		obs.Directory = ha.ReadyDirectory
 	}
@@ -99,9 +108,11 @@ func (d *dataDir) setCloneProgress(done, total int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.clone.total == 0 { // exclude the wait for the initial checkpoint from the rate
-		d.clone.startedAt, d.clone.doneAtStart = d.now(), uint64(done)
+		d.clone.startedAt = d.now()
+		d.clone.doneAtStart = uint64(done)
 	}
-	d.clone.done, d.clone.total = uint64(done), uint64(total)
+	d.clone.done = uint64(done)
+	d.clone.total = uint64(total)
 }
 
 func (d *dataDir) setRestoreProgress(text string, done, total int64) {

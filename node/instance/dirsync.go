@@ -37,7 +37,8 @@ func startDirSync(log *slog.Logger, dirs ...string) *dirSync {
 				log.Error("instance is excluded from elections until its directory can be fsynced; check the disk",
 					"error", err)
 			}
-			if first = false; clock.Sleep(ctx, time.Second) != nil {
+			first = false
+			if clock.Sleep(ctx, time.Second) != nil {
 				return
 			}
 		}

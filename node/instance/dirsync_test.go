@@ -11,12 +11,14 @@ import (
 
 func TestDirSyncRetries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		dir, log := t.TempDir(), slog.New(slog.DiscardHandler)
+		dir := t.TempDir()
+		log := slog.New(slog.DiscardHandler)
 		broken := filepath.Join(dir, "not a directory")
 		if err := os.WriteFile(broken, nil, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		retrying, ended := startDirSync(log, dir, broken), startDirSync(log, broken)
+		retrying := startDirSync(log, dir, broken)
+		ended := startDirSync(log, broken)
 		defer retrying.stop()
 		time.Sleep(time.Minute)
 		if ended.stop(); retrying.done.Load() || ended.done.Load() {

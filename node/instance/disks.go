@@ -71,7 +71,8 @@ func (d Disks) OpenPool(name string) error {
 // rootsOf returns the storage roots of an instance's data and WAL. The latter is empty if the WAL is with the data. It
 // fails if one of them is not available.
 func (d Disks) rootsOf(instance string) (data, wal string, err error) {
-	if data, err = d.linkedRoot(instance, model.DataVolume); err == nil {
+	data, err = d.linkedRoot(instance, model.DataVolume)
+	if err == nil {
 		wal, err = d.linkedRoot(instance, model.WALVolume)
 	}
 	return cmp.Or(data, d.defaultRoot), wal, err
@@ -128,7 +129,8 @@ func (d Disks) find(pattern string) (paths []string, err error) {
 	slices.Sort(roots)
 	for _, dir := range slices.Compact(roots) {
 		found, globErr := untrusted.Glob(filepath.Join(dir, "instances", pattern))
-		paths, err = append(paths, found...), errors.Join(err, globErr)
+		paths = append(paths, found...)
+		err = errors.Join(err, globErr)
 	}
 	return paths, err
 }

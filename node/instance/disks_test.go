@@ -20,7 +20,9 @@ import (
 // recreated elsewhere while its disk is missing.
 func TestDisks(t *testing.T) {
 	dir := t.TempDir()
-	usual, nvme, big := filepath.Join(dir, "usual"), filepath.Join(dir, "nvme"), filepath.Join(dir, "big")
+	usual := filepath.Join(dir, "usual")
+	nvme := filepath.Join(dir, "nvme")
+	big := filepath.Join(dir, "big")
 	d := Disks{usual, map[string]volume.Pool{"nvme": {Path: nvme}, "big": {Path: big}}}
 	mkdir := func(path ...string) {
 		t.Helper()

@@ -60,7 +60,8 @@ func (r *repairReporter) Reconcile(context.Context, node.Task) error {
 	r.mu.Unlock()
 	for _, repair := range queue {
 		if now := r.now(); repair != r.last || now-r.lastAt > repairReportInterval {
-			r.last, r.lastAt = repair, now
+			r.last = repair
+			r.lastAt = now
 			r.eventf(model.SeverityWarning, "settings.guarded", "%s", repair)
 		}
 	}

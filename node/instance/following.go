@@ -45,8 +45,11 @@ type outsideUpstream struct {
 }
 
 func (o *outsideUpstream) apply(s *config.Settings) {
-	s.PrimaryConninfo, s.PrimarySlot, s.FollowerRole = o.Conninfo, o.Slot, o.Role
-	if s.RestoreCommand = o.Restore; o.Draining {
+	s.PrimaryConninfo = o.Conninfo
+	s.PrimarySlot = o.Slot
+	s.FollowerRole = o.Role
+	s.RestoreCommand = o.Restore
+	if o.Draining {
 		s.PollInterval = time.Hour
 	} else if o.Restore != "" {
 		s.PollInterval = config.RepositoryPollInterval
@@ -108,7 +111,8 @@ func (s *followingSteps) route(ctx context.Context, task *node.Task) (route, err
 func (s *followingSteps) conninfo(r route, addresses []model.Address, name string) config.Upstream {
 	var hosts, ports []string
 	for _, a := range addresses {
-		hosts, ports = append(hosts, a.Host), append(ports, strconv.Itoa(a.Port))
+		hosts = append(hosts, a.Host)
+		ports = append(ports, strconv.Itoa(a.Port))
 	}
 	return config.Upstream{
 		Host: strings.Join(hosts, ","), Port: addresses[0].Port, Name: name, Passfile: s.pg.SourceAccessFile(),
@@ -122,7 +126,8 @@ func (s *followingSteps) open(ctx context.Context, r route, task *node.Task) (*s
 	if err != nil {
 		return nil, err
 	}
-	created, id := false, task.View.Leadership.SystemID
+	created := false
+	id := task.View.Leadership.SystemID
 	switch version := task.Cluster.Spec.Version; {
 	case link.Major != version:
 		err = fmt.Errorf("%s runs PostgreSQL %d, but spec.postgresql.version is %d", link.Address, link.Major, version)
@@ -234,7 +239,11 @@ func (s *followingSteps) follow(ctx context.Context, task node.Task) error {
 		return err
 	}
 	s.startup.markAttached()
-	return s.config.update(ctx, func(rc *runtimeConfig) { rc.Upstream, rc.Open, rc.ReplayNow = up, true, false })
+	return s.config.update(ctx, func(rc *runtimeConfig) {
+		rc.Upstream = up
+		rc.Open = true
+		rc.ReplayNow = false
+	})
 }
 
 // drain waits until an instance that follows a repository has replayed all WAL that is in there by now.
@@ -246,8 +255,10 @@ func (s *followingSteps) drain(ctx context.Context) error {
 	if current == nil || current.Outside == nil || current.Outside.Restore == "" {
 		return nil
 	}
-	up, outside := *current, *current.Outside
-	up.Outside, outside.Draining = &outside, true
+	up := *current
+	outside := *current.Outside
+	up.Outside = &outside
+	outside.Draining = true
 	if err := s.config.update(ctx, func(rc *runtimeConfig) { rc.Upstream = &up }); err != nil {
 		return err
 	}

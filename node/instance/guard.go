@@ -84,7 +84,8 @@ func (g *leaseGuard) observe(seen control.Observation, idle bool) *ha.GuardState
 	state := &ha.GuardState{Required: g.host.required(), Armed: g.slot.Armed}
 	state.Stale = state.Armed && seen.PID != 0 && (g.slot.Postmaster != seen.PID || g.slot.Started != seen.Started)
 	now := g.now()
-	if state.Failure = g.host.failure(state.Armed); state.Failure == "" || g.healthyAt == 0 {
+	state.Failure = g.host.failure(state.Armed)
+	if state.Failure == "" || g.healthyAt == 0 {
 		g.healthyAt = now
 	}
 	state.FailingFor = now - g.healthyAt

@@ -48,7 +48,8 @@ func retireOtherIncarnations(e env, cluster *model.Cluster, leadership func(stri
 		}
 		local, known := readLocal(other.Dir())
 		l, _ := leadership(e.self.Cluster) // a new cluster has none; the zero value matches no system identifier
-		reason, replaced := reasonToKeep(local, l), cluster.WasReplaced(incarnation)
+		reason := reasonToKeep(local, l)
+		replaced := cluster.WasReplaced(incarnation)
 		if known && !replaced && reason != "" && (local.SystemID == l.SystemID || isRunning(other.Dir())) {
 			return model.Errorf(model.CodeRefused, "cannot replace incarnation %s of %s with incarnation %s: %s",
 				incarnation, e.self.Name, e.self.Incarnation, reason)

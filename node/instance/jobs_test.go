@@ -46,7 +46,9 @@ func newJobFixture(t *testing.T) *jobFixture {
 	b := &jobFixture{fixture: *first}
 	b.source, _, _, _ = primary.pg.Processes.Find(primary.pg.PGData())
 	t.Cleanup(func() { _ = syscall.Kill(b.source, syscall.SIGCONT) })
-	b.self.Name, b.self.Incarnation, b.task.Cluster.Port = "shop-1", "bbbbbbbb", testport.Reserve(t)
+	b.self.Name = "shop-1"
+	b.self.Incarnation = "bbbbbbbb"
+	b.task.Cluster.Port = testport.Reserve(t)
 	b.task.View.Source = &ha.Source{Epoch: 1, Timeline: 1, Address: "127.0.0.1", Port: first.task.Cluster.Port}
 	return b
 }
@@ -56,7 +58,8 @@ func (b *jobFixture) interrupt(step ha.Step, cause error) {
 	b.t.Helper()
 	ctx, cancel := context.WithCancelCause(b.ctx)
 	defer cancel(nil)
-	s, task := b.open(), b.task
+	s := b.open()
+	task := b.task
 	s.pg.Processes = hookedJobs{
 		before: func() { b.must(syscall.Kill(b.source, syscall.SIGSTOP)) }, after: func() { cancel(cause) },
 	}
@@ -96,7 +99,8 @@ func niceOf(tool, dir string) (nice int, found bool) {
 // A base backup and a rewind continue while no daemon runs, and a rewind that cannot connect costs no data directory.
 func TestJobsOutliveTheDaemon(t *testing.T) {
 	b := newJobFixture(t)
-	clone, staging := ha.Step{Action: ha.Clone, Epoch: 1}, b.open().pg.PGData()+".new"
+	clone := ha.Step{Action: ha.Clone, Epoch: 1}
+	staging := b.open().pg.PGData() + ".new"
 	b.interrupt(clone, node.ErrSuperseded)
 	if _, err := os.Stat(staging); err != nil {
 		t.Errorf("the next attempt cannot resume: %v", err)
@@ -123,7 +127,8 @@ func TestJobsOutliveTheDaemon(t *testing.T) {
 	_, err = conn.Exec(b.ctx, "select pg_promote()")
 	b.must(errors.Join(err, s.pg.Checkpoint(b.ctx), conn.Close(b.ctx)))
 
-	rewind, ca := ha.Step{Action: ha.Rewind, Epoch: 1, Timeline: 1}, s.pg.TLS().CA
+	rewind := ha.Step{Action: ha.Rewind, Epoch: 1, Timeline: 1}
+	ca := s.pg.TLS().CA
 	s.pg.Processes = hookedJobs{before: func() { b.must(os.Rename(ca, ca+".hidden")) }, after: func() {}}
 	task := b.task
 	task.Step = rewind

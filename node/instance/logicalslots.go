@@ -51,7 +51,9 @@ type slotRestarts struct {
 
 // Reconcile runs no SQL unless the cluster can have logical slots.
 func (r *logicalSlots) Reconcile(ctx context.Context, task node.Task) error {
-	l, observed, before := &task.View.Leadership, &task.View.Postgres, r.state.snapshot()
+	l := &task.View.Leadership
+	observed := &task.View.Postgres
+	before := r.state.snapshot()
 	isPrimary := l.Primary == r.self.Incarnation
 	concerned := len(task.Cluster.LogicalSlots)+len(before.runtime.LogicalSlots) > 0 || before.runtime.SyncSlots ||
 		before.settings.slots != nil || isPrimary && r.mayHaveSlots(task.Cluster.Spec.Parameters)
@@ -96,7 +98,9 @@ func (r *logicalSlots) unlessStopped(before protocolState, err error) error {
 func (r *logicalSlots) record(
 	ctx context.Context, task *node.Task, local control.LogicalSlots, rc runtimeConfig,
 ) (reports model.SlotReports, err error) {
-	cluster, epoch, owned := &task.Cluster, task.View.Leadership.Epoch, map[string]model.Epoch{}
+	cluster := &task.Cluster
+	epoch := task.View.Leadership.Epoch
+	owned := map[string]model.Epoch{}
 	update := func(u raftstore.UpdateSlot) bool {
 		u.Cluster = cluster.Name
 		failure := r.apply(ctx, u)
@@ -128,13 +132,15 @@ func (r *logicalSlots) record(
 			break
 		}
 		if certain {
-			doomed, reports = append(doomed, name), append(reports, model.SlotReport{Name: name, State: model.SlotMissing})
+			doomed = append(doomed, name)
+			reports = append(reports, model.SlotReport{Name: name, State: model.SlotMissing})
 			continue
 		}
 		owned[name] = epoch
 		report := model.SlotReport{Name: name, State: model.SlotInvalidated}
 		if !s.Invalidated {
-			report.State, report.Lag = model.SlotUsable, max(int64(local.End-s.Confirmed), 0)
+			report.State = model.SlotUsable
+			report.Lag = max(int64(local.End-s.Confirmed), 0)
 			report.Retained = max(int64(local.End-s.Restart), 0)
 		}
 		reports = append(reports, report)
@@ -146,7 +152,8 @@ func (r *logicalSlots) record(
 	}
 	for _, s := range cluster.LogicalSlots {
 		if _, exists := local.ByName[s.Name]; !exists && rc.LogicalSlots[s.Name] != epoch {
-			if reports = append(reports, model.SlotReport{Name: s.Name, State: model.SlotMissing}); s.Gap == "" {
+			reports = append(reports, model.SlotReport{Name: s.Name, State: model.SlotMissing})
+			if s.Gap == "" {
 				update(raftstore.UpdateSlot{Slot: model.LogicalSlot{Name: s.Name, Gap: model.GapLost}})
 			}
 		}
@@ -166,14 +173,19 @@ func (r *logicalSlots) own(ctx context.Context, owned map[string]model.Epoch, sy
 	if rc := r.state.snapshot().runtime; maps.Equal(owned, rc.LogicalSlots) && sync == rc.SyncSlots {
 		return nil
 	}
-	return r.config.update(ctx, func(rc *runtimeConfig) { rc.LogicalSlots, rc.SyncSlots = owned, sync })
+	return r.config.update(ctx, func(rc *runtimeConfig) {
+		rc.LogicalSlots = owned
+		rc.SyncSlots = sync
+	})
 }
 
 // follow compares a standby's slots with the primary's when either has changed, and every slotInterval.
 func (r *logicalSlots) follow(
 	ctx context.Context, task *node.Task, local control.LogicalSlots, before protocolState,
 ) (reports model.SlotReports, err error) {
-	epoch, tags, up := task.View.Leadership.Epoch, task.Cluster.Spec.Tags[r.self.Name], before.runtime.Upstream
+	epoch := task.View.Leadership.Epoch
+	tags := task.Cluster.Spec.Tags[r.self.Name]
+	up := before.runtime.Upstream
 	v := standbySlots{
 		local: local.ByName, recorded: task.Cluster.LogicalSlots, owned: before.runtime.LogicalSlots,
 		eligible: !tags.NoFailover && tags.Delay == 0 && tags.From == "",
@@ -215,7 +227,8 @@ func (r *logicalSlots) compare(
 	if err != nil || primary.Standby && v.eligible { // it is no longer the primary
 		return err
 	}
-	v.primary, v.dormant = primary.ByName, primary.Dormant
+	v.primary = primary.ByName
+	v.dormant = primary.Dormant
 	maps.DeleteFunc(r.restarts, func(name string, _ slotRestarts) bool { return !v.isRecorded(name) })
 	plan := v.plan()
 	for _, name := range plan.advance {
@@ -279,7 +292,10 @@ func (r *logicalSlots) stage(
 // logical slots, it removes the copies instead. A failure only leaves a slot unprotected.
 func (r *logicalSlots) prepareStart(task *node.Task) {
 	var staged stagedSlots
-	r.state.locked(func(st *protocolState) { staged, st.staged = st.staged, stagedSlots{} })
+	r.state.locked(func(st *protocolState) {
+		staged = st.staged
+		st.staged = stagedSlots{}
+	})
 	var err error
 	switch l := &task.View.Leadership; {
 	case !task.Standby || l.Phase != model.Steady || l.Primary == r.self.Incarnation:

@@ -33,7 +33,9 @@ func withLogins(spec roles.Spec) roles.Spec {
 		if spec.Settings == nil {
 			spec.Settings = map[string]map[string]string{}
 		}
-		spec.Users[name], spec.Passwords[name], spec.MemberOf[name] = nil, password, []string{login.Role}
+		spec.Users[name] = nil
+		spec.Passwords[name] = password
+		spec.MemberOf[name] = []string{login.Role}
 		// The settings of the original role apply only to sessions that log in as it.
 		spec.Settings[name] = map[string]string{"role": login.Role}
 		maps.Copy(spec.Settings[name], spec.Settings[login.Role])

@@ -41,7 +41,9 @@ func runPublicCopy(args []string) (status int) {
 		err = exec.Command("install", os.Args[0], binary).Run()
 	}
 	cmd := exec.Command(binary, args...)
-	if cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr; err == nil {
+	cmd.Stdout = os.Stdout
+	cmd.Stderr = os.Stderr
+	if err == nil {
 		err = cmd.Run()
 	}
 	if err != nil {

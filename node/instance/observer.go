@@ -58,7 +58,8 @@ type walIdentity struct {
 
 func (o *observer) describeOrigins(obs *node.Observation, of walIdentity) {
 	if o.originsOf != of {
-		o.origins, o.originsOf = o.pg.Origins(of.timeline, obs.History), of
+		o.origins = o.pg.Origins(of.timeline, obs.History)
+		o.originsOf = of
 	}
 	obs.Origins = o.origins
 }
@@ -72,13 +73,15 @@ func (o *observer) observe(ctx context.Context, mayReuse bool) node.Observation 
 	}
 	seen, reused, err := o.activity.status(ctx, mayReuse)
 	if err != nil { // together with Starting: postmaster.pid says ready, but the query failed
-		obs.Detail, obs.Unresponsive = err.Error(), seen.State == control.Starting
+		obs.Detail = err.Error()
+		obs.Unresponsive = seen.State == control.Starting
 		obs.LockedOut = control.IsLockedOut(err)
 	}
 	// After a cutover, the requested restart waits for the steady phase, which members on two ports would never reach.
 	obs.StartedExternally = seen.StartedExternally || seen.State == control.Running && o.pg.OnOtherPort()
 	obs.Unsynced = !o.dirSync.done.Load()
-	obs.Idle, obs.Reused = o.activity.idle(), reused
+	obs.Idle = o.activity.idle()
+	obs.Reused = reused
 	o.senders.terminateImpostors(ctx, seen.Senders)
 	obs.Guard = o.guard.observe(seen, reused)
 	o.state.locked(func(st *protocolState) { o.describe(ctx, &obs, seen, st) })
@@ -87,29 +90,37 @@ func (o *observer) observe(ctx context.Context, mayReuse bool) node.Observation 
 
 // describe completes obs while no step can change the protocol state.
 func (o *observer) describe(ctx context.Context, obs *node.Observation, seen control.Observation, st *protocolState) {
-	obs.Local, obs.Version, obs.Slots = st.local, o.pg.Version.Version, seen.Slots
-	obs.PendingRestart, obs.RestartInPlace = st.settings.pendingRestart, st.settings.restartInPlace
+	obs.Local = st.local
+	obs.Version = o.pg.Version.Version
+	obs.Slots = seen.Slots
+	obs.PendingRestart = st.settings.pendingRestart
+	obs.RestartInPlace = st.settings.restartInPlace
 	obs.LogicalSlots = st.settings.slots
 	if slices.ContainsFunc(obs.LogicalSlots, func(s model.SlotReport) bool { return s.State == model.SlotStaged }) &&
 		seen.InRecovery {
 		obs.PendingRestart = append(slices.Clone(obs.PendingRestart), pendingSlots)
 	}
-	obs.AppliedRevision, obs.SpecRejected = st.settings.appliedRevision, st.settings.rejection != ""
+	obs.AppliedRevision = st.settings.appliedRevision
+	obs.SpecRejected = st.settings.rejection != ""
 	obs.Settings = st.settings.report()
 	obs.Collations = o.collations.current()
-	obs.Open, obs.Promoted, obs.Stopped = st.runtime.Open, st.runtime.Promoted, st.stopped
+	obs.Open = st.runtime.Open
+	obs.Promoted = st.runtime.Promoted
+	obs.Stopped = st.stopped
 	// The postmaster passes a reload on to the agent's session and reads pg_hba.conf before it accepts the next client.
 	obs.Opening = obs.Open && (st.opening || seen.State == control.Running && !seen.Open)
 	if st.stopped != nil {
 		obs.SwitchoverEpoch = st.stopped.Epoch
 	}
 	if up := st.runtime.Upstream; up != nil {
-		obs.Upstream, obs.UpstreamAddress = up.Name, up.Host
+		obs.Upstream = up.Name
+		obs.UpstreamAddress = up.Host
 	}
 	obs.StandbySignal = hasStandbySignal(o.pg)
 	o.senders.count.Store(int64(len(seen.Senders)))
 	obs.SyncOverriddenFor = st.proof.checkOverride(seen, o.now())
-	obs.State, obs.Detail = haState(seen.State), cmp.Or(obs.Detail, seen.Reason)
+	obs.State = haState(seen.State)
+	obs.Detail = cmp.Or(obs.Detail, seen.Reason)
 	o.trackDowntime(obs, st)
 	if obs.State == ha.Starting {
 		o.startup.observe(obs, &seen) // may change the state to Running
@@ -152,7 +163,8 @@ func (o *observer) trackDowntime(obs *node.Observation, st *protocolState) {
 	if o.downSince == 0 {
 		o.downSince = now
 	}
-	obs.Crashed, obs.DownFor = st.runtime.Started, now-o.downSince
+	obs.Crashed = st.runtime.Started
+	obs.DownFor = now - o.downSince
 }
 
 func (o *observer) describeNotRunning(ctx context.Context, obs *node.Observation, st *protocolState) {
@@ -161,7 +173,8 @@ func (o *observer) describeNotRunning(ctx context.Context, obs *node.Observation
 	obs.Timeline = st.controlData.Timeline
 	working := obs.State != ha.Down || obs.HasJob // otherwise a scan of all processes would find nothing
 	if now := o.now(); working && (o.recoveryBytesAt == 0 || now-o.recoveryBytesAt >= progressInterval) {
-		o.recoveryBytes, o.recoveryBytesAt = o.pg.Processes.Progress(o.pg.PGData()), now
+		o.recoveryBytes = o.pg.Processes.Progress(o.pg.PGData())
+		o.recoveryBytesAt = now
 	}
 	obs.Progress = o.dataDir.clonedBytes() + o.recoveryBytes
 	obs.Open = obs.Open && obs.State != ha.Down
@@ -172,7 +185,10 @@ func (o *observer) describeNotRunning(ctx context.Context, obs *node.Observation
 
 func (o *observer) describeStandby(obs *node.Observation, seen control.Observation, st *protocolState) {
 	spec := o.cluster.spec()
-	obs.Timeline, obs.Replayed, obs.End, obs.ReplayPaused = seen.Timeline, seen.Replay, seen.End, seen.Paused
+	obs.Timeline = seen.Timeline
+	obs.Replayed = seen.Replay
+	obs.End = seen.End
+	obs.ReplayPaused = seen.Paused
 	obs.History, _ = o.pg.History(seen.Timeline) // timeline 1 has no history file
 	obs.Parent = obs.History.Parent()
 	if seen.Receiver != nil { // an upstream that has had no WAL to send has not reported its end
@@ -185,7 +201,8 @@ func (o *observer) describeStandby(obs *node.Observation, seen control.Observati
 		obs.Upstream = "none before a restart"
 	}
 	advancing := o.archiver.trackReplay(seen.Replay, seen.Receiver != nil)
-	obs.PrimaryEnd, obs.CanRestore = o.primaryEnd, advancing && spec.ArchivesWAL()
+	obs.PrimaryEnd = o.primaryEnd
+	obs.CanRestore = advancing && spec.ArchivesWAL()
 	// The position of a delayed standby that has streamed is known without waiting for replay.
 	delayed := spec.Tags[o.self.Name].Delay > 0 && seen.Streamed
 	if (seen.AtEnd || delayed) && seen.Receiver == nil {
@@ -193,7 +210,8 @@ func (o *observer) describeStandby(obs *node.Observation, seen control.Observati
 	} else {
 		o.atEndCount = 0
 	}
-	if obs.ReplayDone = o.atEndCount > 1; obs.ReplayDone {
+	obs.ReplayDone = o.atEndCount > 1
+	if obs.ReplayDone {
 		o.describeOrigins(obs, walIdentity{seen.PID, seen.Timeline, seen.Replay})
 	}
 	switch {
@@ -217,7 +235,8 @@ func (o *observer) describePrimary(
 	ctx context.Context, obs *node.Observation, seen control.Observation, st *protocolState,
 ) {
 	obs.Primary, obs.Timeline, obs.End, obs.Replayed = true, seen.Timeline, seen.End, seen.End.LSN
-	obs.Position, obs.CommitWait = seen.End, o.commitWaits.longest(seen.WaitingCommits, seen.OldestWait, o.now())
+	obs.Position = seen.End
+	obs.CommitWait = o.commitWaits.longest(seen.WaitingCommits, seen.OldestWait, o.now())
 	obs.History, _ = o.pg.History(seen.Timeline) // timeline 1 has no history file
 	obs.Parent = obs.History.Parent()
 	o.describeOrigins(obs, walIdentity{postmaster: seen.PID, timeline: seen.Timeline})
@@ -231,7 +250,8 @@ func (o *observer) describePrimary(
 		o.oldestWALAt = now
 		o.archiver.scanBacklog(o.cluster.spec().ArchivesWAL(), now)
 	}
-	obs.OldestWAL, obs.VacuumBlocker = o.oldestWAL, st.settings.vacuumBlocker
+	obs.OldestWAL = o.oldestWAL
+	obs.VacuumBlocker = st.settings.vacuumBlocker
 	obs.Archived, obs.ArchiveError = o.archiver.status()
 	if st.proof.confirmed != nil && st.proof.confirmedPID == seen.PID {
 		obs.Confirmed = st.proof.confirmed

@@ -23,14 +23,16 @@ type outbox struct {
 
 // fill must be called while PostgreSQL is stopped. A failure holds nothing up, because the cluster needs its standby.
 func (o *outbox) fill() {
-	local, c := o.state.snapshot().local, o.cluster.get()
+	local := o.state.snapshot().local
+	c := o.cluster.get()
 	if !c.Spec.ArchivesWAL() || local.SystemID == "" || local.RewindEpoch != 0 { // pg_rewind copies its source's backlog
 		return
 	}
 	if _, _, _, running := o.pg.Processes.Find(o.pg.PGData()); running {
 		return
 	}
-	uid, newest := c.UID(local.SystemID), max(local.MaxTimeline, 1)
+	uid := c.UID(local.SystemID)
+	newest := max(local.MaxTimeline, 1)
 	filled, err := o.pg.SetWALAside(uid, newest)
 	if errors.Is(err, syscall.ENOSPC) && o.pg.ReleaseSpace() == nil { // a failing archive fills the disk
 		filled, err = o.pg.SetWALAside(uid, newest)

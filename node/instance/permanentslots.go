@@ -33,7 +33,9 @@ type permanentSlots struct {
 
 // Reconcile checks the slots after a change of the spec, in each new epoch and every slotInterval.
 func (r *permanentSlots) Reconcile(ctx context.Context, task node.Task) error {
-	l, observed, declared := &task.View.Leadership, &task.View.Postgres, task.Cluster.Spec.Slots
+	l := &task.View.Leadership
+	observed := &task.View.Postgres
+	declared := task.Cluster.Spec.Slots
 	settled := l.Phase == model.Steady && observed.Primary == (l.Primary == r.self.Incarnation)
 	unchanged := r.revision == task.Cluster.Revision && r.epoch == l.Epoch
 	if !settled || observed.Primary && !observed.Open ||
@@ -67,7 +69,8 @@ func (r *permanentSlots) Reconcile(ctx context.Context, task node.Task) error {
 func (r *permanentSlots) apply(
 	ctx context.Context, slots *control.PermanentSlots, task node.Task, known []string,
 ) (kept []string, err error) {
-	observed, declared := &task.View.Postgres, task.Cluster.Spec.Slots
+	observed := &task.View.Postgres
+	declared := task.Cluster.Spec.Slots
 	failed := func(name string, cause error) {
 		err = errors.Join(err, fmt.Errorf("spec.patroni.slots.%s: %w", name, cause))
 	}

@@ -40,7 +40,8 @@ func (p PortReservations) Controller() service.Controller {
 		},
 		Reconcile: func(context.Context, service.Key) (again time.Duration, err error) {
 			state := p.Store.State()
-			owners, reserved := p.owners(state), p.reserved(state)
+			owners := p.owners(state)
+			reserved := p.reserved(state)
 			// Without instances the state may not have been loaded yet, and the last rule is better than none.
 			if next := fmt.Sprint(owners, reserved); next != denied && len(owners) > 0 {
 				if err := gate.DenyBind(reserved, owners); err != nil {

@@ -32,7 +32,8 @@ func (r *positionRecorder) Reconcile(ctx context.Context, task node.Task) error 
 	next, flushed := observed.Replayed, observed.Replayed // a standby replays only flushed WAL
 	if observed.Primary {
 		var err error
-		if next, flushed, err = r.pg.WALPositions(ctx); err != nil {
+		next, flushed, err = r.pg.WALPositions(ctx)
+		if err != nil {
 			return err
 		}
 	}

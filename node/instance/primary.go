@@ -29,7 +29,8 @@ type primarySteps struct {
 func (s *primarySteps) confirm(ctx context.Context, task node.Task) error {
 	version := ha.RuleVersion{Epoch: task.Epoch, Version: task.Rule.Version}
 	before := s.state.snapshot()
-	written, current := before.local.Rule, before.runtime.SyncNames
+	written := before.local.Rule
+	current := before.runtime.SyncNames
 	unverified := before.runtime.SyncUnverified || before.proof.inDoubt()
 	if written != nil && version.Older(*written) {
 		return model.Errorf(model.CodeConflict,
@@ -94,14 +95,21 @@ func (s *primarySteps) open(ctx context.Context, task node.Task) error {
 		}
 	}
 	if task.Rule == nil {
-		return s.config.update(ctx, func(rc *runtimeConfig) { rc.Open, rc.OpenedPrimary = true, true })
+		return s.config.update(ctx, func(rc *runtimeConfig) {
+			rc.Open = true
+			rc.OpenedPrimary = true
+		})
 	}
 	version := ha.RuleVersion{Epoch: task.Epoch, Version: task.Rule.Version}
 	if err := s.state.updateLocal(func(l *ha.Local) { l.Rule = &version }); err != nil {
 		return err
 	}
 	_, names := syncStandbyNames(task.Step)
-	err := s.config.update(ctx, func(rc *runtimeConfig) { rc.SyncNames, rc.Open, rc.OpenedPrimary = names, true, true })
+	err := s.config.update(ctx, func(rc *runtimeConfig) {
+		rc.SyncNames = names
+		rc.Open = true
+		rc.OpenedPrimary = true
+	})
 	if err != nil {
 		return err
 	}
@@ -133,7 +141,8 @@ func (s *primarySteps) promote(ctx context.Context, task node.Task) error {
 		}
 	}
 	err := s.state.updateLocal(func(l *ha.Local) {
-		l.MaxTimeline, l.Promise = max(l.MaxTimeline, task.Timeline), max(l.Promise, task.Epoch)
+		l.MaxTimeline = max(l.MaxTimeline, task.Timeline)
+		l.Promise = max(l.Promise, task.Epoch)
 	})
 	if err != nil {
 		return err
@@ -159,13 +168,19 @@ func (s *primarySteps) promote(ctx context.Context, task node.Task) error {
 			WithHint("pgctl retries automatically")
 	}
 	promotion := &ha.Promotion{Epoch: task.Epoch, Timeline: seen.Timeline, Record: seen.End.LSN}
-	s.state.locked(func(st *protocolState) { st.proof.promotedPID, st.runtime.Promoted = seen.PID, promotion })
+	s.state.locked(func(st *protocolState) {
+		st.proof.promotedPID = seen.PID
+		st.runtime.Promoted = promotion
+	})
 	// Reporting before persisting is safe: after a crash, the repeated step finds the promotion done and records it.
 	if task.Notify != nil {
 		task.Notify()
 	}
 	s.access.tryEnsure(ctx, task) // the primary cannot open until standbys have logged in
-	return s.config.persist(func(rc *runtimeConfig) { rc.Promoted, rc.Upstream = promotion, nil })
+	return s.config.persist(func(rc *runtimeConfig) {
+		rc.Promoted = promotion
+		rc.Upstream = nil
+	})
 }
 
 // closeForPromotion closes the instance, blocks commits and removes any apply delay. The target of a switchover is
@@ -181,6 +196,10 @@ func (s *primarySteps) closeForPromotion(ctx context.Context) error {
 		return s.config.update(ctx, nil)
 	}
 	return s.config.update(ctx, func(rc *runtimeConfig) {
-		rc.SyncNames, rc.Upstream, rc.Open, rc.Promoted, rc.Candidate = config.BlockCommits, nil, false, nil, true
+		rc.SyncNames = config.BlockCommits
+		rc.Upstream = nil
+		rc.Open = false
+		rc.Promoted = nil
+		rc.Candidate = true
 	})
 }

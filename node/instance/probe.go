@@ -35,7 +35,8 @@ func (p *prober) checkLiveness(ctx context.Context, thorough bool) error {
 	if err != nil && !p.failing {
 		p.log.Warn("failed to verify that PostgreSQL is alive", "error", err)
 	}
-	p.failing, p.unanswered = err != nil, h.Unanswered
+	p.failing = err != nil
+	p.unanswered = h.Unanswered
 	return err
 }
 
@@ -69,7 +70,8 @@ func (p *prober) probePrimary(ctx context.Context, host string, port int) ha.Pro
 		Synchronous: up != nil && strings.Contains(primary.SyncNames, `"`+up.Name+`"`),
 	}
 	if !primary.Answered && !primary.Refused && before.Receiver != nil {
-		primary.Open, primary.Written = true, before.Receive+1
+		primary.Open = true
+		primary.Written = before.Receive + 1
 	}
 	ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), ha.HeartbeatInterval)
 	defer cancel()

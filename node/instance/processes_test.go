@@ -46,7 +46,8 @@ func newFakePostmaster(t *testing.T, p control.Processes) fakePostmaster {
 			t.Skip("needs root and systemd")
 		}
 	}
-	bin, dir := t.TempDir(), t.TempDir()
+	bin := t.TempDir()
+	dir := t.TempDir()
 	f := fakePostmaster{
 		T: t, Processes: p, binary: filepath.Join(bin, "postgres"), dir: dir, log: filepath.Join(bin, "log"),
 	}

@@ -37,7 +37,8 @@ func TestPromiseSurvivesRestarts(t *testing.T) {
 		t.Fatal(err)
 	}
 	next := b.open()
-	promise, conninfo := next.Observe(b.ctx).Local.Promise, b.show(next, "primary_conninfo")
+	promise := next.Observe(b.ctx).Local.Promise
+	conninfo := b.show(next, "primary_conninfo")
 	if promise != 4 || conninfo != "" {
 		t.Errorf("promise = %d, primary_conninfo = %q", promise, conninfo)
 	}
@@ -81,7 +82,8 @@ func TestCrashedPrimaryRestartsClosedAndKeepsRule(t *testing.T) {
 	}
 	s = b.open()
 	b.do(s, ha.Step{Action: ha.Start})
-	open, names := s.Observe(b.ctx).Open, b.show(s, "synchronous_standby_names")
+	open := s.Observe(b.ctx).Open
+	names := b.show(s, "synchronous_standby_names")
 	if open || names != config.BlockCommits {
 		t.Errorf("open: %t; commits wait for %q", open, names)
 	}

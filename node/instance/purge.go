@@ -95,7 +95,8 @@ func purgeable(state *raftstore.State, dir string) (local ha.Local, ok bool) {
 // removeDir kills an incarnation's processes and deletes its tablespaces, WAL and directory. It renames pgdata first
 // and deletes the state file last, so that an interrupted removal is resumed.
 func (j *Janitor) removeDir(ctx context.Context, dir string, local ha.Local) error {
-	data, trash := filepath.Join(dir, "pgdata"), filepath.Join(dir, "purged")
+	data := filepath.Join(dir, "pgdata")
+	trash := filepath.Join(dir, "purged")
 	if err := (process.Local{}).KillAll(ctx, data); err != nil {
 		return err
 	}

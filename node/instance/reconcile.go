@@ -26,7 +26,9 @@ func (f ReconcilerFunc) Reconcile(ctx context.Context, task node.Task) error { r
 // orderedReconcilers returns the reconcilers that replication and failover depend on. They run one after another,
 // and the first error ends the pass. Anything else belongs in a BackgroundReconciler.
 func orderedReconcilers(deps Deps, c *components) Reconciler {
-	e, state, secrets := c.env, c.state, c.secrets
+	e := c.env
+	state := c.state
+	secrets := c.secrets
 	errs := &errorReporter{env: e}
 	pass := &reconcilePass{state: state, clock: e.now}
 	isStandby := func(t node.Task) bool { return !t.View.Postgres.Primary }
@@ -123,7 +125,8 @@ const (
 // canSkip reports whether a pass would most likely find nothing to do.
 func (r *specReconciler) canSkip(task *node.Task, now time.Duration) bool {
 	if index := r.inputIndex(task.Cluster.Name); index != r.storeIndex {
-		r.storeIndex, r.indexSeenAt = index, now
+		r.storeIndex = index
+		r.indexSeenAt = now
 	}
 	return task.Idle && !r.pass.outdated && now-r.indexSeenAt > storeSettleTime &&
 		r.succeededAt != 0 && now-r.succeededAt < idlePassInterval
@@ -177,7 +180,8 @@ type reconcilePass struct {
 
 // schedule makes this pass an audit if the spec is not fully in effect or the next one is due.
 func (p *reconcilePass) schedule(_ context.Context, task node.Task) error {
-	now, settings := p.clock(), p.state.snapshot().settings
+	now := p.clock()
+	settings := p.state.snapshot().settings
 	// A restart can be pending for days, until the maintenance window opens.
 	p.outdated = settings.appliedRevision != task.Cluster.Revision || settings.limitsRaised ||
 		len(settings.pendingRestart) > 0 && !settings.restartHeld && !task.Idle
@@ -185,7 +189,8 @@ func (p *reconcilePass) schedule(_ context.Context, task node.Task) error {
 	if task.Idle {
 		interval = idleAuditInterval
 	}
-	if p.audit = p.outdated || now-p.auditedAt >= interval; p.audit {
+	p.audit = p.outdated || now-p.auditedAt >= interval
+	if p.audit {
 		p.auditedAt = now
 	}
 	return nil

@@ -34,19 +34,25 @@ func TestReconcileEarlyReturns(t *testing.T) {
 			t.Fatalf("%s: role exists = %v, applied revision = %d", stage, role, revision)
 		}
 	}
-	b.task.Cluster.Revision, b.task.Cluster.Spec.Users = 1, map[string][]string{"app": {"NOLOGIN"}}
+	b.task.Cluster.Revision = 1
+	b.task.Cluster.Spec.Users = map[string][]string{"app": {"NOLOGIN"}}
 	b.must(b.reconcileAsPrimary(s))
 	check("closed", false, 0)
 
-	b.must(s.config.update(b.ctx, func(rc *runtimeConfig) { rc.SyncNames, rc.Open = "", true }))
-	b.task.Cluster.Revision, b.task.Cluster.Spec.HBA = 2, []string{"hostssl all all 0.0.0.0/0 peer"}
+	b.must(s.config.update(b.ctx, func(rc *runtimeConfig) {
+		rc.SyncNames = ""
+		rc.Open = true
+	}))
+	b.task.Cluster.Revision = 2
+	b.task.Cluster.Spec.HBA = []string{"hostssl all all 0.0.0.0/0 peer"}
 	if err := b.reconcileAsPrimary(s); model.CodeOf(err) != model.CodeInvalid {
 		t.Fatalf("Reconcile() = %v, want a rejection", err)
 	}
 	check("rejected spec", true, 0)
 
 	b.must(s.pg.AwaitConfigLoaded(b.ctx))
-	b.task.Cluster.Revision, b.task.Cluster.Spec.HBA = 3, nil
+	b.task.Cluster.Revision = 3
+	b.task.Cluster.Spec.HBA = nil
 	b.must(b.reconcileAsPrimary(s))
 	check("accepted spec", true, 3)
 }

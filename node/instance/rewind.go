@@ -42,7 +42,8 @@ func (s *standbySteps) stopForRewind(ctx context.Context, task node.Task) error 
 // runRewind records the rewind immediately before the data changes. Any later, and an interrupted rewind would leave
 // a corrupt directory unmarked; any earlier, and an unreachable source would cost an intact one.
 func (s *standbySteps) runRewind(ctx context.Context, task node.Task, files config.Files) error {
-	source, before := task.View.Source, s.state.snapshot().local
+	source := task.View.Source
+	before := s.state.snapshot().local
 	err := s.pg.Rewind(ctx, s.pg.Upstream(source.Address, source.Port, "pgctl-rewind"), files, func() error {
 		if s.diverged.keep(ctx, source); ctx.Err() != nil {
 			return ctx.Err()
@@ -51,12 +52,15 @@ func (s *standbySteps) runRewind(ctx context.Context, task node.Task, files conf
 			return err
 		}
 		return s.state.updateLocal(func(l *ha.Local) {
-			l.RewindEpoch, l.Rewound, l.Promise = task.Epoch, false, max(l.Promise, task.Epoch)
+			l.RewindEpoch = task.Epoch
+			l.Rewound = false
+			l.Promise = max(l.Promise, task.Epoch)
 		})
 	})
 	if errors.Is(err, control.ErrNotRewound) { // the instance stays usable even if the primary changes
 		return errors.Join(err, s.state.updateLocal(func(l *ha.Local) {
-			l.RewindEpoch, l.Rewound = before.RewindEpoch, before.Rewound
+			l.RewindEpoch = before.RewindEpoch
+			l.Rewound = before.Rewound
 		}))
 	}
 	if errors.Is(err, control.ErrReinitRequired) {
@@ -65,7 +69,10 @@ func (s *standbySteps) runRewind(ctx context.Context, task node.Task, files conf
 	if err != nil {
 		return err
 	}
-	err = s.state.updateLocal(func(l *ha.Local) { l.Rewound, l.MaxTimeline = true, max(l.MaxTimeline, source.Timeline) })
+	err = s.state.updateLocal(func(l *ha.Local) {
+		l.Rewound = true
+		l.MaxTimeline = max(l.MaxTimeline, source.Timeline)
+	})
 	if err != nil {
 		return err
 	}

@@ -57,7 +57,8 @@ func (r *roleReconciler) Reconcile(ctx context.Context, task node.Task) error {
 func (r *roleReconciler) reconcile(ctx context.Context, task node.Task, spec roles.Spec) error {
 	prepared := task.Cluster.Spec.PreparedDatabases
 	if task.Cluster.IsSubscriber() { // the copy creates its databases
-		spec.Databases, prepared = nil, nil
+		spec.Databases = nil
+		prepared = nil
 	}
 	desired := fmt.Sprint(spec, prepared, task.View.Leadership.Epoch)
 	if task.Idle && !r.pass.audit && desired == r.applied && r.databasesDue == 0 {
@@ -76,7 +77,8 @@ func (r *roleReconciler) reconcile(ctx context.Context, task node.Task, spec rol
 		if version.Roles == r.compared.Roles {
 			return nil
 		}
-		spec.Databases, prepared = nil, nil
+		spec.Databases = nil
+		prepared = nil
 	}
 	changed, err := r.apply(ctx, spec, prepared, desired == r.applied)
 	if changed { // undoing the change could bring the same version back
@@ -87,9 +89,11 @@ func (r *roleReconciler) reconcile(ctx context.Context, task node.Task, spec rol
 		r.state.locked(func(st *protocolState) { st.settings.appliedRevision = 0 })
 		return err
 	}
-	r.applied, r.compared.Roles = desired, version.Roles
+	r.applied = desired
+	r.compared.Roles = version.Roles
 	if withDatabases {
-		r.compared.Databases, r.databasesDue = version.Databases, 0
+		r.compared.Databases = version.Databases
+		r.databasesDue = 0
 	}
 	return nil
 }
@@ -104,7 +108,8 @@ func (r *roleReconciler) fetchPasswords(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	r.passwords, r.fetchedIndex = passwords, cmp.Or(indexOf(passwords), index)
+	r.passwords = passwords
+	r.fetchedIndex = cmp.Or(indexOf(passwords), index)
 	delete(passwords, config.ReplicationRole)
 	delete(passwords, config.PasswordsIndex)
 	return nil
@@ -127,7 +132,8 @@ func (r *roleReconciler) desired(spec model.ClusterSpec) roles.Spec {
 	if len(spec.Publications) > 0 { // policies do not filter the changes, so they must not filter the first copy
 		users[config.SubscriberRole] = []string{"REPLICATION", "BYPASSRLS"}
 	}
-	desired.Users, desired.Passwords = users, r.passwords
+	desired.Users = users
+	desired.Passwords = r.passwords
 	return withLogins(desired)
 }
 

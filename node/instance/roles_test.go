@@ -63,9 +63,13 @@ func TestChangesMadeWithSQLAreReverted(t *testing.T) {
 		return map[string]string{config.ReplicationRole: "secret", "postgres": "super", "clerk": "pencil"}, nil
 	}
 	spec := &b.task.Cluster.Spec
-	spec.Users, spec.Databases = map[string][]string{"clerk": nil}, map[string]string{"books": "clerk"}
+	spec.Users = map[string][]string{"clerk": nil}
+	spec.Databases = map[string]string{"books": "clerk"}
 	s := b.start(false)
-	b.must(s.config.update(b.ctx, func(rc *runtimeConfig) { rc.SyncNames, rc.Open = "", true }))
+	b.must(s.config.update(b.ctx, func(rc *runtimeConfig) {
+		rc.SyncNames = ""
+		rc.Open = true
+	}))
 	b.must(s.pg.AwaitConfigLoaded(b.ctx))
 	b.must(b.reconcileAsPrimary(s))
 

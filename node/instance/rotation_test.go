@@ -36,7 +36,9 @@ func TestRotationRejectsNoLogin(t *testing.T) {
 	reconcile := func(phase model.Phase) {
 		t.Helper()
 		task := b.task
-		task.View.Leadership.Phase, task.View.Postgres.Primary, task.View.Postgres.Open = phase, true, true
+		task.View.Leadership.Phase = phase
+		task.View.Postgres.Primary = true
+		task.View.Postgres.Open = true
 		b.must(s.access.Reconcile(b.ctx, task))
 	}
 	s.secrets.passwords = func(context.Context, string) (map[string]string, error) {

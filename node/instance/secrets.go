@@ -86,7 +86,9 @@ func (w *secretWriter) reloadCertificate(ctx context.Context) error {
 	}
 	wanted := string(slices.Concat(files.Cert, files.CA, files.ClientCA))
 	w.mu.Lock()
-	first, loaded, changed := w.loaded == "", w.loaded == wanted, false
+	first := w.loaded == ""
+	loaded := w.loaded == wanted
+	changed := false
 	if !loaded {
 		changed, err = w.pg.WriteCertificates(files)
 	}
@@ -227,7 +229,8 @@ type credentialKeeper struct {
 // Reconcile implements Reconciler.
 func (k *credentialKeeper) Reconcile(ctx context.Context, task node.Task) error {
 	// Members must trust a new CA soon after the first of them serves it, which is too long to wait for an audit pass.
-	if k.ownTLS = k.ownTLS || task.Cluster.Spec.TLS.SecretName != ""; k.ownTLS {
+	k.ownTLS = k.ownTLS || task.Cluster.Spec.TLS.SecretName != ""
+	if k.ownTLS {
 		if err := k.secrets.reloadCertificate(ctx); err != nil {
 			return err
 		}
@@ -266,7 +269,8 @@ func (k *credentialKeeper) followRotation(ctx context.Context, task node.Task) (
 		}
 		before = maps.Clone(accepts)
 	})
-	k.password, k.epoch = current, epoch
+	k.password = current
+	k.epoch = epoch
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for _, h := range task.Hosts {

@@ -45,12 +45,14 @@ func (s *settingsStatus) invalidate() {
 // recordWrite records the results of configurator.apply for a revision of the spec.
 func (s *settingsStatus) recordWrite(revision uint64, rejected, err error) {
 	if revision != s.checkedRevision {
-		s.checkedRevision, s.ignored = revision, ""
+		s.checkedRevision = revision
+		s.ignored = ""
 	}
 	if model.CodeOf(err) == model.CodeInvalid { // there is no earlier spec
 		rejected = err
 	}
-	if s.rejection = ""; rejected != nil {
+	s.rejection = ""
+	if rejected != nil {
 		s.rejection = shorten(rejected.Error())
 	}
 }
@@ -58,7 +60,8 @@ func (s *settingsStatus) recordWrite(revision uint64, rejected, err error) {
 func (s *settingsStatus) report() ha.Settings {
 	r := ha.Settings{RestartHeld: s.restartHeld, LimitsRaised: s.limitsRaised, Error: cmp.Or(s.rejection, s.ignored)}
 	r.LoginError = cmp.Or(s.loginBlocker, s.invalidDatabases)
-	r.Passwords, r.ReplicationPassword = s.passwords, s.replicationPassword
+	r.Passwords = s.passwords
+	r.ReplicationPassword = s.replicationPassword
 	if r.Error != "" {
 		r.Revision = s.checkedRevision
 	}
@@ -113,7 +116,8 @@ func (a *settingsAuditor) Reconcile(ctx context.Context, task node.Task) error {
 // checkSettings runs the checks that read pg_settings. They are the most expensive ones, and their results rarely
 // change without a reload.
 func (a *settingsAuditor) checkSettings(ctx context.Context, written *rendering, loaded bool) error {
-	load, now := a.activity.configLoadTime(), a.now()
+	load := a.activity.configLoadTime()
+	now := a.now()
 	if loaded && !a.pass.outdated && load == a.checkedLoad && now-a.checkedAt < idleAuditInterval {
 		return nil
 	}
@@ -125,7 +129,8 @@ func (a *settingsAuditor) checkSettings(ctx context.Context, written *rendering,
 	if err := a.reportDeviations(ctx); err != nil || !loaded {
 		return err
 	}
-	a.checkedLoad, a.checkedAt = load, now
+	a.checkedLoad = load
+	a.checkedAt = now
 	return nil
 }
 
@@ -147,7 +152,8 @@ func (a *settingsAuditor) checkParameters(ctx context.Context, written *renderin
 	var lowered bool
 	var unannounced []string
 	if len(pending) > 0 {
-		if lowered, err = a.pg.PendingLimitDecrease(ctx); err != nil {
+		lowered, err = a.pg.PendingLimitDecrease(ctx)
+		if err != nil {
 			return err
 		}
 		changed, err := a.config.changedSinceStart()
@@ -155,7 +161,8 @@ func (a *settingsAuditor) checkParameters(ctx context.Context, written *renderin
 			return err
 		}
 		for _, name := range pending {
-			if name = strings.ToLower(name); !slices.Contains(changed, name) {
+			name = strings.ToLower(name)
+			if !slices.Contains(changed, name) {
 				unannounced = append(unannounced, name)
 			}
 		}
@@ -163,8 +170,11 @@ func (a *settingsAuditor) checkParameters(ctx context.Context, written *renderin
 	a.trial.swapUntried(unannounced)
 	announced := len(pending) > len(unannounced)
 	a.pass.update(func(s *settingsStatus) {
-		s.pendingRestart, s.restartInPlace, s.restartHeld = pending, lowered, len(pending) > 0 && !announced
-		s.limitsRaised, s.ignored = written.limitsRaised, shorten(strings.Join(ignored, "; "))
+		s.pendingRestart = pending
+		s.restartInPlace = lowered
+		s.restartHeld = len(pending) > 0 && !announced
+		s.limitsRaised = written.limitsRaised
+		s.ignored = shorten(strings.Join(ignored, "; "))
 		s.loginBlocker = shorten(blocker)
 	})
 	if announced || !a.pass.specLoaded {
@@ -199,7 +209,9 @@ func (a *settingsAuditor) checkDatabases(ctx context.Context, spec model.Cluster
 	}
 	invalid = slices.DeleteFunc(invalid, func(name string) bool { return spec.AllDatabases()[name] == "" })
 	a.pass.update(func(s *settingsStatus) {
-		if s.vacuumBlocker, s.invalidDatabases = slot, ""; len(invalid) > 0 {
+		s.vacuumBlocker = slot
+		s.invalidDatabases = ""
+		if len(invalid) > 0 {
 			s.invalidDatabases = shorten(api.InvalidDatabase + strings.Join(invalid, ", "))
 		}
 	})

@@ -21,7 +21,10 @@ func (b *fixture) startOpen(p parameters) *testInstance {
 	b.t.Helper()
 	b.task.Cluster.Spec.Parameters = p
 	s := b.start(false)
-	b.must(s.config.update(b.ctx, func(rc *runtimeConfig) { rc.SyncNames, rc.Open = "", true }))
+	b.must(s.config.update(b.ctx, func(rc *runtimeConfig) {
+		rc.SyncNames = ""
+		rc.Open = true
+	}))
 	b.declare(s, p)
 	return s
 }
@@ -47,7 +50,10 @@ func (b *fixture) restart(s *testInstance) {
 	b.do(s, ha.Step{Action: ha.Restart, Timeout: ha.PlannedStopTimeout})
 	b.do(s, ha.Step{Action: ha.Start})
 	s.Observe(b.ctx)
-	b.must(s.config.update(b.ctx, func(rc *runtimeConfig) { rc.SyncNames, rc.Open = "", true }))
+	b.must(s.config.update(b.ctx, func(rc *runtimeConfig) {
+		rc.SyncNames = ""
+		rc.Open = true
+	}))
 }
 
 func (b *fixture) sql(s *testInstance, sql string) {
@@ -163,13 +169,15 @@ func TestParametersThatAreNotInEffect(t *testing.T) {
 	if !slices.Equal(o.PendingRestart, []string{"shared_buffers"}) || !o.Settings.RestartHeld {
 		t.Errorf("after ALTER SYSTEM: pending %v, %+v", o.PendingRestart, o.Settings)
 	}
-	if o = b.declare(s, with(parameters{"pg_stat_statements.max": "8000"})); o.Settings != (ha.Settings{}) {
+	o = b.declare(s, with(parameters{"pg_stat_statements.max": "8000"}))
+	if o.Settings != (ha.Settings{}) {
 		t.Errorf("a declared change: pending %v, %+v", o.PendingRestart, o.Settings)
 	}
 
 	// PostgreSQL keeps pending_restart set for a parameter that was added and removed again.
 	b.alterSystem(s, "")
-	if o = b.declare(s, with(parameters{"work_mem": "5MB"})); len(o.PendingRestart) > 0 {
+	o = b.declare(s, with(parameters{"work_mem": "5MB"}))
+	if len(o.PendingRestart) > 0 {
 		t.Errorf("after undoing both changes: pending %v", o.PendingRestart)
 	}
 }
@@ -199,7 +207,8 @@ func TestPreview(t *testing.T) {
 		wanted[test.name] = test.value
 		got, err := b.deps.Preview(b.ctx, b.self, b.task.Cluster, wanted)
 		b.must(err)
-		problems, warnings := "", strings.Join(got.Warnings, "")
+		problems := ""
+		warnings := strings.Join(got.Warnings, "")
 		for _, p := range got.Problems {
 			problems += p.Error()
 		}

@@ -37,7 +37,8 @@ func (v standbySlots) isRecorded(name string) bool {
 
 // isGoodCopy reports whether a local slot is a copy that can stand for the primary's.
 func (v standbySlots) isGoodCopy(name string) bool {
-	s, original := v.local[name], v.primary[name]
+	s := v.local[name]
+	original := v.primary[name]
 	return v.isCopy(name) && v.eligible && !s.Invalidated && s.Slot == original.Slot && s.Failover == original.Failover
 }
 

@@ -10,7 +10,8 @@ import (
 
 func TestStandbyPlansItsSlots(t *testing.T) {
 	type slots = map[string]control.LogicalSlot
-	old, newer := control.LogicalSlot{Confirmed: 1}, control.LogicalSlot{Confirmed: 2}
+	old := control.LogicalSlot{Confirmed: 1}
+	newer := control.LogicalSlot{Confirmed: 2}
 	oldFailover := control.LogicalSlot{Confirmed: 1, Failover: true}
 	failover := control.LogicalSlot{Confirmed: 2, Failover: true}
 	otherPlugin := control.LogicalSlot{Slot: model.Slot{Plugin: "other"}}

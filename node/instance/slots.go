@@ -52,7 +52,8 @@ func (m *slotManager) ensure(ctx context.Context, task node.Task) error {
 // releaseUpstreamSlot handles a standby that has been unable to stream for two passes. The WAL sender of a half-open
 // connection may still hold its slot on the upstream.
 func (m *slotManager) releaseUpstreamSlot(ctx context.Context, task node.Task) error {
-	observed, wasDisconnected := &task.View.Postgres, m.disconnected
+	observed := &task.View.Postgres
+	wasDisconnected := m.disconnected
 	m.disconnected = task.View.Leadership.Phase == model.Steady && observed.UpstreamAddress != "" &&
 		observed.Receiver == ""
 	if !wasDisconnected || !m.disconnected {

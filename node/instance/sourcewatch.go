@@ -65,7 +65,8 @@ func (w *sourceWatcher) noteStreaming(seen *control.Observation) bool {
 	r, stalled := seen.Receiver, seen.Replay == w.replayed // otherwise replay may overtake r during the query
 	w.replayed = seen.Replay
 	forked := r != nil && r.LatestEnd != 0 && r.LatestEnd < seen.Replay && stalled
-	if w.streams = r != nil && r.Status == "streaming" && !forked; w.streams {
+	w.streams = r != nil && r.Status == "streaming" && !forked
+	if w.streams {
 		w.witness.Streaming(seen.PID, seen.End, w.now())
 		w.problem = ""
 	}
@@ -82,7 +83,8 @@ func (w *sourceWatcher) Reconcile(ctx context.Context, task node.Task) error {
 		w.cleaned = err == nil
 		return err
 	}
-	spec, current := task.Cluster.Spec.Standby, w.state.snapshot().runtime.Upstream
+	spec := task.Cluster.Spec.Standby
+	current := w.state.snapshot().runtime.Upstream
 	if !spec.Enabled() || task.View.Self.Desired != model.DesiredRunning ||
 		current == nil || current.Name != standby.UpstreamName(&task.View, spec) {
 		return nil // a step comes first
@@ -155,7 +157,8 @@ func (w *sourceWatcher) watchRepository(ctx context.Context) error {
 	at, err := w.pg.LastReplayedCommit(ctx)
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.problem, w.detail = fmt.Sprintf("%.300s", untrusted.Line(string(failure))), "no commit replayed since the start"
+	w.problem = fmt.Sprintf("%.300s", untrusted.Line(string(failure)))
+	w.detail = "no commit replayed since the start"
 	if !at.IsZero() {
 		w.detail = "has the commits up to " + at.Format(time.RFC3339)
 	}
@@ -177,7 +180,8 @@ func (w *sourceWatcher) watchServer(ctx context.Context, task *node.Task) error 
 	lost, err := w.diagnose(ctx, r, task, own)
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.problem = ""; err != nil && !w.streams {
+	w.problem = ""
+	if err != nil && !w.streams {
 		w.problem = model.Message(err)
 	}
 	if lost != "" {
@@ -249,7 +253,9 @@ func (w *sourceWatcher) inspect(
 	if err != nil || seen.State != control.Running || !seen.InRecovery {
 		return e, model.Errorf(model.CodeUnavailable, "%s is not running as a standby", w.self.Name)
 	}
-	e.Streaming, e.End, e.Replayed = seen.Receiver != nil || e.Hosts == nil, seen.End, seen.Replay
+	e.Streaming = seen.Receiver != nil || e.Hosts == nil
+	e.End = seen.End
+	e.Replayed = seen.Replay
 	w.mu.Lock()
 	if !w.noteStreaming(&seen) && e.Hosts != nil {
 		w.witness.Probed(seen.PID, e.Hosts, w.now())

@@ -73,9 +73,11 @@ func (t *specTrial) choose(spec model.ClusterSpec) (rendering, error) {
 	var cause *rejection
 	switch {
 	case t.suspect.concerns(&spec):
-		cause, r.actual.Parameters = t.suspect, t.fallback
+		cause = t.suspect
+		r.actual.Parameters = t.fallback
 	case t.rejected.concerns(&spec) && t.started != nil:
-		cause, r.actual.Parameters = t.rejected, t.started.Parameters
+		cause = t.rejected
+		r.actual.Parameters = t.started.Parameters
 	default:
 		return r, nil
 	}
@@ -90,7 +92,8 @@ func (t *specTrial) forgetUnless(current *model.ClusterSpec) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.rejected != nil && !t.rejected.concerns(current) {
-		t.rejected, t.unsaved = nil, true
+		t.rejected = nil
+		t.unsaved = true
 	}
 }
 
@@ -115,7 +118,8 @@ func (t *specTrial) current() (loaded, started *model.ClusterSpec, written *rend
 func (t *specTrial) markWritten(r *rendering, running bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.written = r; !running {
+	t.written = r
+	if !running {
 		t.atStart = r
 	}
 }
@@ -150,7 +154,8 @@ func (t *specTrial) replace(field **model.ClusterSpec, file string, spec *model.
 func (t *specTrial) swapUntried(names []string) (previous []string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	previous, t.untried = t.untried, names
+	previous = t.untried
+	t.untried = names
 	return previous
 }
 
@@ -158,8 +163,10 @@ func (t *specTrial) swapUntried(names []string) (previous []string) {
 func (t *specTrial) startFailed(err error) (retry bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	failed, suspect := cmp.Or(t.atStart, t.written), t.suspect
-	t.atStart, t.suspect = nil, nil
+	failed := cmp.Or(t.atStart, t.written)
+	suspect := t.suspect
+	t.atStart = nil
+	t.suspect = nil
 	if failed == nil || t.started == nil || maps.Equal(failed.actual.Parameters, t.started.Parameters) {
 		return false // the parameters are not the cause
 	}
@@ -182,7 +189,8 @@ func (t *specTrial) startFailed(err error) (retry bool) {
 
 // revertNamed returns a copy of parameters in which those that message mentions are as in earlier.
 func revertNamed(parameters, earlier map[string]string, message string) map[string]string {
-	reverted, message := map[string]string{}, strings.ToLower(message)
+	reverted := map[string]string{}
+	message = strings.ToLower(message)
 	for name, value := range parameters {
 		if !strings.Contains(message, strings.ToLower(name)) {
 			reverted[name] = value
@@ -206,16 +214,23 @@ func (t *specTrial) markRunning(pid int) {
 		return
 	}
 	if r.isFallback && t.suspect != nil {
-		t.rejected, t.unsaved = t.suspect, true
+		t.rejected = t.suspect
+		t.unsaved = true
 	}
 	t.unsaved = t.unsaved || !sameSpec(t.started, &r.actual)
-	t.pid, t.started, t.atStart, t.suspect, t.untried = pid, &r.actual, nil, nil, nil
+	t.pid = pid
+	t.started = &r.actual
+	t.atStart = nil
+	t.suspect = nil
+	t.untried = nil
 }
 
 // save writes started and rejected if they have changed. Calls must not overlap.
 func (t *specTrial) save() error {
 	t.mu.Lock()
-	started, rejected, unsaved := t.started, t.rejected, t.unsaved
+	started := t.started
+	rejected := t.rejected
+	unsaved := t.unsaved
 	t.unsaved = false
 	t.mu.Unlock()
 	if !unsaved || started == nil {

@@ -40,7 +40,10 @@ func TestWALSendersAreReservedForMembers(t *testing.T) {
 	b := newFixture(t)
 	b.task.Cluster.Spec.Parameters = map[string]string{"max_wal_senders": "10"}
 	s := b.start(false)
-	if err := s.config.update(b.ctx, func(rc *runtimeConfig) { rc.SyncNames, rc.Open = "", true }); err != nil {
+	if err := s.config.update(b.ctx, func(rc *runtimeConfig) {
+		rc.SyncNames = ""
+		rc.Open = true
+	}); err != nil {
 		t.Fatal(err)
 	}
 	conn, err := s.pg.Connect(b.ctx, "postgres")

@@ -26,7 +26,8 @@ func (s *standbySteps) detach(ctx context.Context, task node.Task) error {
 	switchover := task.View.Leadership.Switchover
 	err := s.config.update(ctx, func(rc *runtimeConfig) {
 		rc.Upstream = nil
-		rc.ReplayNow, rc.SyncNames = true, config.BlockCommits
+		rc.ReplayNow = true
+		rc.SyncNames = config.BlockCommits
 		rc.Open = rc.Open && (switchover == nil || switchover.To != s.self.Incarnation)
 	})
 	if err != nil {
@@ -57,7 +58,8 @@ func (s *standbySteps) detach(ctx context.Context, task node.Task) error {
 func (s *standbySteps) stopReceiver(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, ha.StarvedTimeout)
 	defer cancel()
-	loaded, processes := false, s.pg.Processes
+	loaded := false
+	processes := s.pg.Processes
 	for left, delay := ha.DetachTimeout, pollInterval; left > 0; left, delay = left-delay, clock.NextPoll(delay) {
 		began := clock.SinceBoot()
 		attempt, cancel := context.WithTimeout(ctx, left)
@@ -81,9 +83,12 @@ func (s *standbySteps) stopReceiver(ctx context.Context) bool {
 // instance gets this step, so any earlier rewind is complete.
 func (s *standbySteps) promise(task node.Task) error {
 	return s.state.updateLocal(func(l *ha.Local) {
-		l.Promise, l.RewindEpoch, l.Rewound = max(l.Promise, task.Epoch), 0, false
+		l.Promise = max(l.Promise, task.Epoch)
+		l.RewindEpoch = 0
+		l.Rewound = false
 		if corrected := task.View.CorrectedLocal(); corrected != task.View.Local {
-			l.MaxTimeline, l.PendingEpoch = corrected.MaxTimeline, corrected.PendingEpoch
+			l.MaxTimeline = corrected.MaxTimeline
+			l.PendingEpoch = corrected.PendingEpoch
 		}
 	})
 }
@@ -102,7 +107,10 @@ func (s *standbySteps) follow(ctx context.Context, task node.Task) error {
 		rc.SyncSlots = rc.SyncSlots && !rc.OpenedPrimary // its own slots would conflict; see standbySlots.plan
 		rc.OpenedPrimary = false
 		if task.Action == ha.Follow {
-			rc.ReplayNow, rc.Promoted, rc.Open, rc.Candidate = false, nil, true, false
+			rc.ReplayNow = false
+			rc.Promoted = nil
+			rc.Open = true
+			rc.Candidate = false
 		}
 	})
 	if err != nil {

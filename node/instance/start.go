@@ -111,8 +111,12 @@ func (s *startSteps) configureAndStart(ctx context.Context, task node.Task) erro
 			rc.Started = true
 			return
 		}
-		rc.SyncNames, rc.SyncUnverified, rc.Upstream = config.BlockCommits, false, nil
-		rc.Open, rc.ReplayNow, rc.Started = task.ReadOnly, task.Standby, true
+		rc.SyncNames = config.BlockCommits
+		rc.SyncUnverified = false
+		rc.Upstream = nil
+		rc.Open = task.ReadOnly
+		rc.ReplayNow = task.Standby
+		rc.Started = true
 		// Slot synchronization must never be enabled with a wal_level that permits no logical slots.
 		rc.SyncSlots = rc.SyncSlots && config.PermitsLogicalSlots(s.pg.Version.Major, task.Cluster.Spec.Parameters)
 		if task.Upstream {

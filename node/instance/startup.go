@@ -58,7 +58,8 @@ func (t *startupTracker) readWALEnd(ctx context.Context) error {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.walEnd, t.walEndPID = end, pid
+	t.walEnd = end
+	t.walEndPID = pid
 	return nil
 }
 
@@ -80,8 +81,13 @@ func (t *startupTracker) observe(obs *node.Observation, seen *control.Observatio
 	case t.detachedPID != seen.PID:
 		obs.Upstream = ha.UnknownUpstream
 	case t.walEndPID == seen.PID:
-		obs.State, obs.WALWait, obs.NeedsWAL = ha.Running, 0, true
-		seen.InRecovery, seen.AtEnd = true, true
-		seen.Timeline, seen.End, seen.Replay = t.walEnd.Timeline, t.walEnd, t.walEnd.LSN
+		obs.State = ha.Running
+		obs.WALWait = 0
+		obs.NeedsWAL = true
+		seen.InRecovery = true
+		seen.AtEnd = true
+		seen.Timeline = t.walEnd.Timeline
+		seen.End = t.walEnd
+		seen.Replay = t.walEnd.LSN
 	}
 }

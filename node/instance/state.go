@@ -107,7 +107,9 @@ func (s *stateStore) updateLocal(change func(*ha.Local)) error {
 	previous := s.snapshot().local
 	next := previous
 	next.Format = localFormat
-	next.Cluster, next.Instance, next.Incarnation = model.BaseName(s.self.Cluster), s.self.Name, s.self.Incarnation
+	next.Cluster = model.BaseName(s.self.Cluster)
+	next.Instance = s.self.Name
+	next.Incarnation = s.self.Incarnation
 	change(&next)
 	if reflect.DeepEqual(next, previous) {
 		return nil
@@ -137,7 +139,8 @@ func (s *stateStore) beginStop() (persist func() error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	st := &s.current
-	st.runtime.Started, st.proof.confirmed = false, nil
+	st.runtime.Started = false
+	st.proof.confirmed = nil
 	st.settings.invalidate()
 	runtime := st.runtime
 	return func() error { return s.dir.save(runtimeFile, runtime) }
@@ -148,8 +151,13 @@ func (s *stateStore) resetForRewind() error {
 	var runtime runtimeConfig
 	s.locked(func(st *protocolState) {
 		rc := &st.runtime
-		rc.SyncNames, rc.Upstream, rc.Open, rc.Promoted, rc.Started = config.BlockCommits, nil, false, nil, false
-		st.stopped, st.proof.confirmed = nil, nil
+		rc.SyncNames = config.BlockCommits
+		rc.Upstream = nil
+		rc.Open = false
+		rc.Promoted = nil
+		rc.Started = false
+		st.stopped = nil
+		st.proof.confirmed = nil
 		runtime = *rc
 	})
 	return s.dir.save(runtimeFile, runtime)

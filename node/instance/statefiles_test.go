@@ -115,7 +115,8 @@ func TestMissingStateFilesBlockCommits(t *testing.T) {
 // Every field of ha.Local and runtimeConfig must survive a restart.
 func TestStateFilesKeepEveryField(t *testing.T) {
 	files := goldenStateFiles()
-	files.local, files.runtime = ha.Local{}, runtimeConfig{}
+	files.local = ha.Local{}
+	files.runtime = runtimeConfig{}
 	roundTrip := func() { files.checkLoadedFrom(t, files.save(t)) }
 	setEachField(t, reflect.ValueOf(&files.local).Elem(), roundTrip)
 	setEachField(t, reflect.ValueOf(&files.runtime).Elem(), roundTrip)

@@ -53,7 +53,9 @@ func (s *stopSteps) stop(ctx context.Context, task node.Task) error {
 		s.log.Warn("failed to disarm the guard; will retry", "error", err)
 	}
 	return s.config.update(ctx, func(rc *runtimeConfig) {
-		rc.SyncNames, rc.Upstream, rc.Open = config.BlockCommits, nil, false
+		rc.SyncNames = config.BlockCommits
+		rc.Upstream = nil
+		rc.Open = false
 	})
 }
 

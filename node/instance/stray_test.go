@@ -32,7 +32,8 @@ func TestExternalStartIsDetected(t *testing.T) {
 		start = append([]string{"runuser", "-u", "postgres", "--"}, start...)
 	}
 	foreign := exec.CommandContext(b.ctx, start[0], start[1:]...)
-	foreign.Dir, foreign.Env = "/", []string{"HOME=/var/lib/postgresql", "PATH=/usr/sbin:/usr/bin:/sbin:/bin"}
+	foreign.Dir = "/"
+	foreign.Env = []string{"HOME=/var/lib/postgresql", "PATH=/usr/sbin:/usr/bin:/sbin:/bin"}
 	if out, err := foreign.CombinedOutput(); err != nil {
 		t.Fatalf("%v %s", err, out)
 	}
@@ -41,7 +42,8 @@ func TestExternalStartIsDetected(t *testing.T) {
 		t.Fatalf("external start was not detected: %+v", o.PostgresStatus)
 	}
 	task := b.task
-	task.View.Postgres, task.Step = o.PostgresStatus, ha.Step{Action: ha.Stop, Timeout: ha.FailoverStopTimeout}
+	task.View.Postgres = o.PostgresStatus
+	task.Step = ha.Step{Action: ha.Stop, Timeout: ha.FailoverStopTimeout}
 	if err := s.Do(b.ctx, task); err != nil {
 		t.Fatal(err)
 	}
@@ -75,12 +77,14 @@ func TestRunningPrimaryIsNotRetired(t *testing.T) {
 // A restored store assigns an earlier incarnation, while this one made a promise in an election that the
 // store has lost.
 func TestStandbyIsRetiredOncePrimaryIsKnown(t *testing.T) {
-	standby, primary := ha.Local{Promise: 5}, ha.Local{Promise: 5, Rule: &ha.RuleVersion{Epoch: 5}}
+	standby := ha.Local{Promise: 5}
+	primary := ha.Local{Promise: 5, Rule: &ha.RuleVersion{Epoch: 5}}
 	l := model.Leadership{Epoch: 4, Phase: model.Unknown}
 	if reasonToKeep(standby, l) == "" {
 		t.Error("incarnation would be retired while the primary is unknown")
 	}
-	if l.Phase = model.Steady; reasonToKeep(standby, l) != "" || reasonToKeep(primary, l) == "" {
+	l.Phase = model.Steady
+	if reasonToKeep(standby, l) != "" || reasonToKeep(primary, l) == "" {
 		t.Errorf("reason to keep a standby = %q, a primary = %q", reasonToKeep(standby, l), reasonToKeep(primary, l))
 	}
 }

@@ -37,7 +37,8 @@ func (p *syncProof) checkOverride(seen control.Observation, now time.Duration) t
 	case seen.SyncNames == p.fileNames:
 		p.overriddenSince = 0
 	default:
-		p.confirmed, p.overrides = nil, p.overrides+1
+		p.confirmed = nil
+		p.overrides = p.overrides + 1
 		p.overriddenSince = cmp.Or(p.overriddenSince, now)
 		return now - p.overriddenSince
 	}
@@ -48,6 +49,8 @@ func (p *syncProof) checkOverride(seen control.Observation, now time.Duration) t
 // commits may have been acknowledged without standbys after the probe, so nothing is recorded and the step repeats.
 func (p *syncProof) confirm(c *ha.Confirmation, pid, overridesAtStart int) {
 	if p.overrides == overridesAtStart {
-		p.confirmed, p.confirmedPID, p.overridesCleared = c, pid, overridesAtStart
+		p.confirmed = c
+		p.confirmedPID = pid
+		p.overridesCleared = overridesAtStart
 	}
 }

@@ -18,7 +18,8 @@ func TestRunningIncarnationSurvivesStoreRestore(t *testing.T) {
 	b.self.Incarnation = "bbbbbbbb"
 	steady := model.Leadership{Cluster: "shop", SystemID: l.SystemID, Epoch: 4, Phase: model.Steady}
 	for _, older := range []model.Leadership{l, steady} {
-		if l = older; l.Phase == model.Steady { // once a primary is established, only a former primary is kept
+		l = older
+		if l.Phase == model.Steady { // once a primary is established, only a former primary is kept
 			if err := s.state.updateLocal(func(own *ha.Local) { own.Rule = &ha.RuleVersion{Epoch: 5} }); err != nil {
 				t.Fatal(err)
 			}

@@ -20,7 +20,8 @@ import (
 
 // upgrade creates the data directory of a major upgrade's primary from that of the instance's previous incarnation.
 func (s *bootstrapSteps) upgrade(ctx context.Context, cluster model.Cluster) error {
-	u, previous := cluster.Upgrade, cluster.Replaced[len(cluster.Replaced)-1].Instances
+	u := cluster.Upgrade
+	previous := cluster.Replaced[len(cluster.Replaced)-1].Instances
 	at := slices.IndexFunc(previous, func(i model.Instance) bool { return i.Name == s.self.Name })
 	if !u.In(model.UpgradeConverting) || u.Instance != s.self.Name || at < 0 {
 		return model.Errorf(model.CodeRefused, "%s does not have the data that is to be upgraded", s.self.Name)

@@ -100,7 +100,8 @@ func (d Disks) HasData(i model.Instance) bool {
 // reports whether it did. Apart from the leftovers of incarnations that never had data, it uses only rmdir, which
 // fails if anything is created meanwhile.
 func (d Disks) Vacate(instance string, kind model.VolumeKind) (bool, error) {
-	name, parent := VolumeName(instance, kind), d.volumeDir(instance, kind)
+	name := VolumeName(instance, kind)
+	parent := d.volumeDir(instance, kind)
 	root := volume.Root(d.defaultRoot, name)
 	if entries, err := untrusted.ReadDir(filepath.Dir(root)); err != nil || len(entries) > 1 {
 		return false, err
@@ -197,9 +198,11 @@ type walSpace struct {
 }
 
 func (d Disks) measureWALSpace(instance, data, wal string) (s walSpace) {
-	root, kind := data, model.DataVolume
+	root := data
+	kind := model.DataVolume
 	if wal != "" {
-		root, kind = wal, model.WALVolume
+		root = wal
+		kind = model.WALVolume
 	}
 	var disk syscall.Statfs_t
 	if syscall.Statfs(root, &disk) == nil {

@@ -57,7 +57,8 @@ func TestWALPool(t *testing.T) {
 	if _, err := Open(b.deps, b.self, b.task.Cluster); model.CodeOf(err) != model.CodeUnavailable {
 		t.Errorf("opening without the WAL disk: %v", err)
 	}
-	janitor, local := &Janitor{Deps: b.deps}, s.state.snapshot().local
+	janitor := &Janitor{Deps: b.deps}
+	local := s.state.snapshot().local
 	if err := janitor.removeDir(b.ctx, s.pg.Dir(), local); err == nil {
 		t.Error("a purge gave up on the WAL")
 	}

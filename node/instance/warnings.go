@@ -59,14 +59,16 @@ func (m *riskMonitor) check(ctx context.Context, synchronous bool, now time.Dura
 		m.eventf(model.SeverityWarning, "commits.cancelled",
 			"commits cancelled while waiting for synchronous standbys: %d; "+
 				"they succeeded with a warning, and a failover at that time may have lost them", m.unreportedCancels)
-		m.unreportedCancels, m.nextCancelReport = 0, now+time.Minute
+		m.unreportedCancels = 0
+		m.nextCancelReport = now + time.Minute
 	}
 	if !synchronous {
 		return
 	}
 	settings, err := m.pg.UnsafeCommitSettings(ctx)
 	if text := strings.Join(settings, "; "); err == nil && text != m.reportedUnprotected {
-		if m.reportedUnprotected = text; text != "" {
+		m.reportedUnprotected = text
+		if text != "" {
 			m.eventf(model.SeverityWarning, "commits.unprotected",
 				"a failover can lose commits made with %.1000s; set synchronous_commit=on unless intended", text)
 		}
@@ -92,7 +94,8 @@ func (f *diskForecast) update(free uint64, now time.Duration) (fullIn time.Durat
 		weight := 1 - math.Exp(-elapsed/forecastTimeConstant.Seconds())
 		f.rate += weight * ((float64(f.free)-float64(free))/elapsed - f.rate)
 	}
-	f.sampledAt, f.free = now, free
+	f.sampledAt = now
+	f.free = free
 	fullWithin := func(d time.Duration) bool { return f.rate*d.Seconds() > float64(free) }
 	if f.warned || !fullWithin(forecastWarningTime) {
 		f.warned = f.warned && fullWithin(3*forecastWarningTime) // hysteresis

@@ -24,10 +24,12 @@ func TestDiskForecast(t *testing.T) {
 			return 20*gigabyte - min(1, uint64(at/time.Hour))*2*gigabyte
 		}, 0},
 	} {
-		f, reported := diskForecast{}, 0
+		f := diskForecast{}
+		reported := 0
 		for at := auditInterval; at < 4*time.Hour; at += auditInterval {
 			if left, warn := f.update(c.free(at), at); warn {
-				if reported++; left.Round(time.Minute) != time.Hour || at.Round(time.Minute) != 3*time.Hour {
+				reported++
+				if left.Round(time.Minute) != time.Hour || at.Round(time.Minute) != 3*time.Hour {
 					t.Errorf("%s: after %s, forecast = %s", name, at, left)
 				}
 			}

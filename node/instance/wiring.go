@@ -77,11 +77,13 @@ func openComponents(deps Deps, self model.Instance, cluster model.Cluster) (*com
 	if err := pg.ProtectState(); err != nil {
 		log.Warn("failed to take the state files away from PostgreSQL's OS user", "error", err)
 	}
-	if c.state, err = loadStateStore(stateDir(pg.Dir()), self); err != nil {
+	c.state, err = loadStateStore(stateDir(pg.Dir()), self)
+	if err != nil {
 		return nil, err
 	}
 	pid, _, _, _ := processes.Find(pg.PGData())
-	if c.trial, err = loadSpecTrial(stateDir(pg.Dir()), pid); err != nil {
+	c.trial, err = loadSpecTrial(stateDir(pg.Dir()), pid)
+	if err != nil {
 		return nil, err
 	}
 	if owner := c.state.snapshot().local.Incarnation; owner != "" && owner != self.Incarnation {

@@ -50,7 +50,8 @@ func (c *Client) CallAny(ctx context.Context, method string, in, out any) error 
 func (c *Client) CallLeader(ctx context.Context, method string, in, out any) error {
 	var err error = model.Errorf(model.CodeUnavailable, "the Raft group has no leader").
 		WithHint("run pgctl servers to see which servers are unreachable")
-	called, deadline := "", time.Now().Add(electionTimeout)
+	called := ""
+	deadline := time.Now().Add(electionTimeout)
 	for {
 		servers, listErr := c.Store.Servers()
 		if listErr != nil {

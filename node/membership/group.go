@@ -125,7 +125,9 @@ func (g *Group) remove(ctx context.Context, c voters.Change) error {
 		return err
 	}
 	if host, known := g.Store.State().Host(c.Host); known && host.Server && host.Incarnation == c.Incarnation {
-		host.Server, host.Raft, host.Incarnation = false, "", ""
+		host.Server = false
+		host.Raft = ""
+		host.Incarnation = ""
 		if _, err := g.Store.Apply(ctx, raftstore.PutHost{Host: host}); err != nil {
 			return err
 		}

@@ -30,7 +30,8 @@ func LoadSeeds(cfg config.Daemon, log *slog.Logger) (all config.Seeds) {
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			log.Warn("failed to read saved server addresses", "file", path, "error", err)
 		}
-		all.Raft, all.Gossip = append(all.Raft, seeds.Raft...), append(all.Gossip, seeds.Gossip...)
+		all.Raft = append(all.Raft, seeds.Raft...)
+		all.Gossip = append(all.Gossip, seeds.Gossip...)
 	}
 	return all
 }

@@ -33,7 +33,8 @@ func (g *Group) Recover(ctx context.Context, lost []string) (uint64, error) {
 	}
 	var others []string
 	var ahead string
-	votes, reachable := 0, []string{local.Name}
+	votes := 0
+	reachable := []string{local.Name}
 	for _, m := range local.Members {
 		if m.Voter {
 			votes++
@@ -104,7 +105,8 @@ func latestContact(
 			mu.Lock()
 			defer mu.Unlock()
 			if best.Name == "" || age < ago {
-				best, ago = host, age
+				best = host
+				ago = age
 			}
 			if age <= recentContact {
 				cancel()

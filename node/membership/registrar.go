@@ -71,7 +71,8 @@ func (r *Registrar) register(ctx context.Context, _ service.Key) (time.Duration,
 	if awaitingRestore {
 		stored = r.submitted
 	}
-	host.Keyring, host.Pools = step, r.pools(ctx)
+	host.Keyring = step
+	host.Pools = r.pools(ctx)
 	host.EnforcingPools = slices.DeleteFunc(slices.Clone(host.Pools), func(name string) bool {
 		return !r.Config.Pools[name].Enforces()
 	})
@@ -79,7 +80,8 @@ func (r *Registrar) register(ctx context.Context, _ service.Key) (time.Duration,
 	r.Credentials(&host)
 	host.Capacity = r.Capacity(stored.Capacity, host.Pools)
 	// These fields are maintained by the store and by operators.
-	host.Revision, host.Drained = stored.Revision, stored.Drained
+	host.Revision = stored.Revision
+	host.Drained = stored.Drained
 	host.Rebooting = stored.Rebooting
 	if equalJSON(stored, host) {
 		r.writes = 0

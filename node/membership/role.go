@@ -83,7 +83,8 @@ func (g *Group) serveInvitation(_ context.Context, from string, request invitati
 	if err := durable.WriteFile(g.Config.SecretKeyFiles()[0], []byte(request.SecretKey+"\n")); err != nil {
 		return info, err
 	}
-	if info.Incarnation, err = raftstore.PrepareJoin(g.Config.RaftDir(), g.Config.GenerationFile()); err != nil {
+	info.Incarnation, err = raftstore.PrepareJoin(g.Config.RaftDir(), g.Config.GenerationFile())
+	if err != nil {
 		return info, err
 	}
 	g.Log.Info("restarting as a Raft server", "inviter", from)

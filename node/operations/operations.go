@@ -130,13 +130,15 @@ func (t Tracker) Controller() service.Controller {
 // track polls, because heartbeats change no topic.
 func (t Tracker) track(ctx context.Context, key service.Key) (time.Duration, error) {
 	v := View{State: t.Store.State(), Live: t.LiveStatus(key.Cluster), LiveStatus: t.LiveStatus, Now: time.Now()}
-	if v.Operation, _ = v.State.Operation(key.Operation); !v.Operation.Active() {
+	v.Operation, _ = v.State.Operation(key.Operation)
+	if !v.Operation.Active() {
 		return 0, nil
 	}
 	v.Cluster, _ = v.State.Cluster(key.Cluster)
 	v.Leadership, _ = v.State.Leadership(key.Cluster)
 	v.Instances = slices.Collect(v.State.Instances(key.Cluster))
-	next, again := t.Kinds[v.Operation.Kind].Track(v), 100*time.Millisecond
+	next := t.Kinds[v.Operation.Kind].Track(v)
+	again := 100 * time.Millisecond
 	if next.Wait != nil || v.Now.Sub(next.Created) > time.Minute {
 		again = time.Second
 	}

@@ -46,7 +46,8 @@ func isVisible(r *http.Request, state *raftstore.State, op model.Operation) bool
 }
 
 func (h handlers) list(w http.ResponseWriter, r *http.Request, view server.View) error {
-	name, onlyActive := r.URL.Query().Get("cluster"), r.URL.Query().Get("active") == "true"
+	name := r.URL.Query().Get("cluster")
+	onlyActive := r.URL.Query().Get("active") == "true"
 	all := slices.DeleteFunc(view.State.Operations(name), func(op model.Operation) bool {
 		return !isVisible(r, view.State, op) || onlyActive && !op.Active()
 	})

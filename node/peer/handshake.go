@@ -22,10 +22,13 @@ func Handshake(address string, timeout time.Duration) error {
 	if err != nil {
 		return err
 	}
-	ip, port := target.Addr().Unmap(), int(target.Port())
-	family, to := unix.AF_INET6, unix.Sockaddr(&unix.SockaddrInet6{Port: port, Addr: ip.As16()})
+	ip := target.Addr().Unmap()
+	port := int(target.Port())
+	family := unix.AF_INET6
+	to := unix.Sockaddr(&unix.SockaddrInet6{Port: port, Addr: ip.As16()})
 	if ip.Is4() {
-		family, to = unix.AF_INET, &unix.SockaddrInet4{Port: port, Addr: ip.As4()}
+		family = unix.AF_INET
+		to = &unix.SockaddrInet4{Port: port, Addr: ip.As4()}
 	}
 	fd, err := unix.Socket(family, unix.SOCK_STREAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
 	if err != nil {

@@ -167,7 +167,8 @@ func (h *Heartbeats) SetKeys(shared [][]byte) error {
 		if err != nil {
 			return err
 		}
-		h.session, h.aead = session, aead
+		h.session = session
+		h.aead = aead
 	}
 	h.keys = next
 	return nil
@@ -253,7 +254,8 @@ func (h *Heartbeats) sendTo(l *lane) error {
 }
 
 func (h *Heartbeats) write(host string, to netip.AddrPort, f *frame) error {
-	f.host, f.boot = []byte(h.config.Host), []byte(h.config.Boot)
+	f.host = []byte(h.config.Host)
+	f.boot = []byte(h.config.Boot)
 	h.sequence++
 	h.scratch = seal(h.scratch, h.aead, h.session, h.sequence, f)
 	datagram, err := h.appendMAC(h.scratch, h.scratch, host)
@@ -290,7 +292,8 @@ func (h *Heartbeats) handleChallenge(f *frame) {
 	if f.heartbeat > h.heartbeat || f.heartbeat < l.challenged || challenge == l.challenge {
 		return // stale or duplicate: every datagram of a heartbeat is challenged
 	}
-	l.challenge, l.challenged = challenge, f.heartbeat
+	l.challenge = challenge
+	l.challenged = f.heartbeat
 	if err := h.sendTo(l); err != nil {
 		h.config.Log.Debug("failed to retransmit heartbeat after a challenge", "to", l.target, "error", err)
 	}

@@ -242,7 +242,8 @@ func TestLossAndDuplication(t *testing.T) {
 	}
 	seen := map[string]int{}
 	for _, l := range heartbeats.all() {
-		if seen[l]++; seen[l] > 1 && l != "db-1 b last" {
+		seen[l]++
+		if seen[l] > 1 && l != "db-1 b last" {
 			t.Errorf("%s counted %d times", l, seen[l])
 		}
 	}
@@ -286,7 +287,8 @@ func TestHostCannotSpeakForAnother(t *testing.T) {
 	unknown, _ := socket(t, Config{Host: "removed", Boot: "forged"}, nil)
 	thief, _ := socket(t, Config{Host: "x", Boot: "forged"}, nil)
 	thief.mu.Lock()
-	thief.session, thief.aead = h.session, h.aead
+	thief.session = h.session
+	thief.aead = h.aead
 	thief.mu.Unlock()
 	for _, other := range []*Heartbeats{forger, unknown, thief} {
 		send(t, other, to, "lie")
@@ -349,7 +351,8 @@ func TestListenErrors(t *testing.T) {
 		"in use by another": {Host: "a", Keys: [][]byte{shared}, Listen: h.Addr().String()},
 		"a key of 16 bytes": {Host: "a", Listen: "127.0.0.1:0"},
 	} {
-		config.Log, config.HostKey = slog.New(slog.DiscardHandler), keyOf("a")
+		config.Log = slog.New(slog.DiscardHandler)
+		config.HostKey = keyOf("a")
 		if _, err := Listen(config); err == nil || !strings.Contains(err.Error(), what) {
 			t.Errorf("%s: %v", what, err)
 		}

@@ -39,7 +39,8 @@ type pair struct {
 func (h *Heartbeats) SetHosts(keys []HostKey) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	pairs, servers := map[string]*pair{}, map[netip.AddrPort]string{}
+	pairs := map[string]*pair{}
+	servers := map[netip.AddrPort]string{}
 	for _, key := range keys {
 		pairs[key.Host] = &pair{HostKey: key}
 		if old := h.pairs[key.Host]; old != nil && slices.Equal(old.Public, key.Public) {
@@ -49,7 +50,8 @@ func (h *Heartbeats) SetHosts(keys []HostKey) {
 			servers[key.Address] = key.Host
 		}
 	}
-	h.pairs, h.servers = pairs, servers
+	h.pairs = pairs
+	h.servers = servers
 }
 
 // appendMAC appends the MAC of a datagram to or from host. The caller must hold h.mu.

@@ -82,7 +82,8 @@ func (h *Heartbeats) handle(datagram []byte, from netip.AddrPort) error {
 	}
 	r := &h.receiver
 	accepted, own := h.keysAndSession()
-	s, f := r.bySession[id], &r.frame
+	s := r.bySession[id]
+	f := &r.frame
 	if s != nil && !slices.ContainsFunc(accepted, func(k sharedKey) bool { return bytes.Equal(k.root, s.root) }) {
 		return errUnknownKey // the session's key has been retired
 	}
@@ -144,7 +145,8 @@ func (h *Heartbeats) handleHeartbeat(s *session, f *frame, sequence uint64, from
 		// One candidate per host suffices: two processes with the same name are a misconfiguration.
 		h.receiver.forget(p.candidate)
 		_, _ = rand.Read(s.challenge[:])
-		s.boot, s.sequence = string(f.boot), 0
+		s.boot = string(f.boot)
+		s.sequence = 0
 		p.candidate = s
 		h.receiver.bySession[s.id] = s
 		fallthrough
@@ -157,7 +159,8 @@ func (h *Heartbeats) handleHeartbeat(s *session, f *frame, sequence uint64, from
 		return
 	case s == p.candidate:
 		h.receiver.forget(p.active)
-		p.active, p.candidate = s, nil
+		p.active = s
+		p.candidate = nil
 	}
 	s.sequence = sequence
 	answer := h.config.OnHeartbeat(Heartbeat{

@@ -41,7 +41,8 @@ func (c *Client) Relay(r *http.Request, host model.Host, target string) (*http.R
 	if err != nil {
 		return nil, model.Errorf(model.CodeInvalid, "%v", err)
 	}
-	if request.ContentLength = r.ContentLength; r.ContentLength == 0 {
+	request.ContentLength = r.ContentLength
+	if r.ContentLength == 0 {
 		request.Body = nil // lets the transport retry on a stale connection
 	}
 	request.Header["Accept"] = r.Header["Accept"]

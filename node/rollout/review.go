@@ -30,7 +30,8 @@ type Progress struct {
 func Begin(r model.Rollout, c *model.Cluster, changes []string, now time.Time) model.Rollout {
 	failedBefore := func(change string) bool { return slices.Contains(r.Changes, change) }
 	if r.Failure == "" || c.Rollback == nil && len(changes) > 0 && !slices.ContainsFunc(changes, failedBefore) {
-		r.Changes, r.Failure = changes, ""
+		r.Changes = changes
+		r.Failure = ""
 	}
 	return r.Start(now)
 }
@@ -43,18 +44,22 @@ func Review(r model.Rollout, p Progress) (next model.Rollout, changed bool) {
 	c := p.Cluster
 	switch {
 	case c.Spec.Instances == 0: // the next start applies everything
-		next.Running, next.Now, next.Failure = false, false, ""
+		next.Running = false
+		next.Now = false
+		next.Failure = ""
 	case r.Running && c.Rollback != nil && c.Revision > r.Revision:
 		next.Failure = c.Rollback.Summary() + ": " + c.Rollback.Reason
 		return next, true
 	case p.Obstacle == "":
-		next.Running, next.Now = false, r.Now && p.Leaving
+		next.Running = false
+		next.Now = r.Now && p.Leaving
 		if c.Rollback == nil {
 			next.Failure = ""
 		}
 	case !r.Running:
 	case p.Idle >= stepTimeout:
-		next.Running, next.Now = false, false
+		next.Running = false
+		next.Now = false
 		if r.Failure == "" {
 			next.Failure = fmt.Sprintf("no progress for %.0f minutes: %s", stepTimeout.Minutes(), p.Obstacle)
 		}

@@ -38,7 +38,8 @@ type Step struct {
 // cluster may depend on the remaining ones. An indispensable standby waits for a joining one to relieve it.
 func Decide(members []Member) Step {
 	var standby, primary *Member
-	promotable, held := 0, false
+	promotable := 0
+	held := false
 	joining := slices.ContainsFunc(members, func(m Member) bool { return m.Joining })
 	for i := range members {
 		m := &members[i]

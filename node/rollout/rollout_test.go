@@ -8,8 +8,10 @@ func TestDecide(t *testing.T) {
 	}
 	lowered := healthy("a", true, true)
 	lowered.InPlace = true
-	unhealthy, busy := healthy("c", false, true), healthy("c", false, true)
-	unhealthy.Healthy, busy.Restarting = false, true
+	unhealthy := healthy("c", false, true)
+	busy := healthy("c", false, true)
+	unhealthy.Healthy = false
+	busy.Restarting = true
 	noFailover := healthy("b", false, false)
 	noFailover.Promotable = false
 	for _, c := range []struct {

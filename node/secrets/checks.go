@@ -35,7 +35,8 @@ func (c Checks) all(state *raftstore.State) []Use {
 	all := c.Installation(state, state.SettingValue)
 	for cluster := range state.Clusters() {
 		for _, u := range c.Clusters(state, &cluster) {
-			u.User, u.dormant = "cluster "+cluster.Name, cluster.Deleted != nil
+			u.User = "cluster " + cluster.Name
+			u.dormant = cluster.Deleted != nil
 			all = append(all, u)
 		}
 	}
@@ -138,7 +139,8 @@ func (c Checks) CheckSettings(
 	ctx context.Context, cipher Cipher, state *raftstore.State, changed map[string]string,
 ) error {
 	next := func(name string) string { return cmp.Or(changed[name], state.SettingValue(name)) }
-	read, before := ReadFrom(cipher, state), c.Installation(state, state.SettingValue)
+	read := ReadFrom(cipher, state)
+	before := c.Installation(state, state.SettingValue)
 	for _, u := range c.Installation(state, next) {
 		same := func(old Use) bool { return old.Ref == u.Ref && old.Field == u.Field && old.Optional == u.Optional }
 		if next(u.Field) == state.SettingValue(u.Field) && slices.ContainsFunc(before, same) {

@@ -145,7 +145,8 @@ func Passwords(cipher Cipher, state *raftstore.State, c *model.Cluster) (all []a
 func Adopt(
 	cipher Cipher, state *raftstore.State, c *model.Cluster, generated []model.Secret,
 ) (rows []model.Secret, deletions []raftstore.Command, err error) {
-	template, adopted := nameTemplate.Get(state.SettingValue), map[Ref]bool{}
+	template := nameTemplate.Get(state.SettingValue)
+	adopted := map[Ref]bool{}
 	for _, own := range generated {
 		a := account{ref: Ref{c.Owner(), model.SecretName(template, c, own.User)}, own: own}
 		if _, ok := state.NamedSecret(a.ref.Owner, a.ref.Name); !ok || own.User == config.ReplicationRole || adopted[a.ref] {
@@ -160,7 +161,8 @@ func Adopt(
 		if err != nil {
 			return nil, nil, err
 		}
-		if rows = append(rows, row); row.User != own.User {
+		rows = append(rows, row)
+		if row.User != own.User {
 			rows = append(rows, own)
 		}
 		adopted[a.ref] = true

@@ -97,7 +97,8 @@ func (r *Reader) serve(ctx context.Context, from string, request readRequest) (D
 	state := r.Store.State()
 	if state.Index() < request.Index {
 		var err error
-		if state, err = r.Store.Wait(ctx, request.Index-1, raftstore.Everything); err != nil {
+		state, err = r.Store.Wait(ctx, request.Index-1, raftstore.Everything)
+		if err != nil {
 			return nil, err
 		}
 	}

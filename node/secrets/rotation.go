@@ -95,7 +95,8 @@ type step struct {
 
 // steps returns what is due for an account. The first interval begins when a password is first found to need rotation.
 func (p policy) steps(a account, m mode, now time.Time) (due []step) {
-	current, role := a.current(), a.own.User
+	current := a.current()
+	role := a.own.User
 	since := current.Since
 	if login, ok := model.ParseLogin(current.User); ok && m == newLogin {
 		since = login.Created
@@ -151,7 +152,8 @@ func (p policy) covers(c *model.Cluster) bool {
 }
 
 func rotating(state *raftstore.State) service.Keys {
-	keys, p := service.Keys{}, policyOf(state.SettingValue)
+	keys := service.Keys{}
+	p := policyOf(state.SettingValue)
 	for c := range state.Clusters() {
 		if p.covers(&c) {
 			keys[service.Key{Cluster: c.Name}] = service.Version(p, state.Changed(raftstore.ClusterTopic(c.Name)))
@@ -168,7 +170,8 @@ func (r *Rotator) RotateDue(ctx context.Context, cluster string, now time.Time) 
 	if !p.covers(&c) {
 		return nil
 	}
-	roles, owners := c.Spec.Roles(), slices.Collect(maps.Values(c.Spec.AllDatabases()))
+	roles := c.Spec.Roles()
+	owners := slices.Collect(maps.Values(c.Spec.AllDatabases()))
 	for _, a := range accountsOf(state, &c) {
 		for _, s := range p.steps(a, p.modeOf(&c.Spec, roles, owners, a.own.User), now.UTC()) {
 			if err := r.commit(ctx, s, now.UTC()); err != nil && failed == nil {
@@ -180,8 +183,10 @@ func (r *Rotator) RotateDue(ctx context.Context, cluster string, now time.Time) 
 }
 
 func (r *Rotator) commit(ctx context.Context, s step, now time.Time) (err error) {
-	if s.row.Since = now; s.password != nil {
-		if s.row.Ciphertext, err = r.Store.Encrypt([]byte(s.password())); err != nil {
+	s.row.Since = now
+	if s.password != nil {
+		s.row.Ciphertext, err = r.Store.Encrypt([]byte(s.password()))
+		if err != nil {
 			return err
 		}
 	}

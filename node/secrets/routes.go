@@ -83,7 +83,8 @@ func (h handlers) list(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	out, users := api.Secrets{Meta: view.Meta, Secrets: []api.SecretEntry{}}, h.checks.users(view.State, false)
+	out := api.Secrets{Meta: view.Meta, Secrets: []api.SecretEntry{}}
+	users := h.checks.users(view.State, false)
 	for _, names := range users {
 		for i := range names {
 			names[i] = strings.TrimPrefix(names[i], "cluster ")
@@ -211,7 +212,8 @@ type batch struct {
 
 func (b *batch) add(r *http.Request, s api.Secret) (err error) {
 	ref := Ref{Name: s.Name}
-	if ref.Owner, err = ownerOf(r, s.Owner); err != nil {
+	ref.Owner, err = ownerOf(r, s.Owner)
+	if err != nil {
 		return err
 	}
 	if err := raftstore.CheckSecretName(ref.Owner, ref.Name); err != nil {
@@ -260,7 +262,8 @@ func (b *batch) setNamed(r *http.Request, ref Ref, data Data, plan *api.SecretPl
 		}
 	}
 	if len(plan.Keys) > 0 {
-		b.commands, b.changed[ref] = append(b.commands, put), data
+		b.commands = append(b.commands, put)
+		b.changed[ref] = data
 	}
 	return nil
 }

@@ -247,7 +247,8 @@ func TestRotation(t *testing.T) {
 		Users:    map[string][]string{"app_user": nil, "job": nil, "owner": nil, "fixed": nil, "plain": nil},
 		Rotation: model.Rotation{NewLogin: []string{"app_user"}, InPlace: []string{"job"}, Never: []string{"fixed"}},
 	})
-	rotator, start := secrets.Rotator{Store: f.store}, time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC)
+	rotator := secrets.Rotator{Store: f.store}
+	start := time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC)
 	passwords := func() map[string]string {
 		all := map[string]string{}
 		for row := range f.store.State().Secrets("shop") {

@@ -58,7 +58,8 @@ func LoadCertificate(read ReadFunc, c *model.Cluster, now time.Time) (out Certif
 	if err != nil {
 		return out, err
 	}
-	certFile, keyFile := cmp.Or(spec.CertificateFile, keyCertificate), cmp.Or(spec.PrivateKeyFile, keyPrivateKey)
+	certFile := cmp.Or(spec.CertificateFile, keyCertificate)
+	keyFile := cmp.Or(spec.PrivateKeyFile, keyPrivateKey)
 	for _, key := range []string{certFile, keyFile} {
 		if len(data[key]) == 0 {
 			return out, fmt.Errorf("key %s is missing", key)
@@ -78,7 +79,8 @@ func LoadCertificate(read ReadFunc, c *model.Cluster, now time.Time) (out Certif
 		if err != nil {
 			return out, err
 		}
-		if clientCAs = parseCertificates(caData[spec.CAFile]); len(clientCAs) == 0 {
+		clientCAs = parseCertificates(caData[spec.CAFile])
+		if len(clientCAs) == 0 {
 			return out, fmt.Errorf("key %s is missing or holds no certificate", spec.CAFile)
 		}
 	}

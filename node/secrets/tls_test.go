@@ -51,11 +51,13 @@ func issue(t *testing.T, name string, parent *issued, key crypto.Signer, validit
 func TestLoadCertificate(t *testing.T) {
 	root := issue(t, "root", nil, nil, 9*time.Hour)
 	middle := issue(t, "middle", root, nil, time.Hour)
-	leaf, self := issue(t, "leaf", middle, nil, 5*time.Hour), issue(t, "leaf", nil, nil, time.Hour)
+	leaf := issue(t, "leaf", middle, nil, 5*time.Hour)
+	self := issue(t, "leaf", nil, nil, time.Hour)
 	expired := issue(t, "leaf", root, nil, -time.Minute)
 	weakKey, _ := rsa.GenerateKey(rand.Reader, 1024) //nolint:gosec // it must be refused
 	_, edKey, _ := ed25519.GenerateKey(nil)
-	weak, ed := issue(t, "leaf", root, weakKey, time.Hour), issue(t, "leaf", root, edKey, time.Hour)
+	weak := issue(t, "leaf", root, weakKey, time.Hour)
+	ed := issue(t, "leaf", root, edKey, time.Hour)
 	chain := slices.Concat(leaf.cert, middle.cert)
 	load := func(cert, key, ca []byte, caFile string) (secrets.Certificate, error) {
 		read := func(secrets.Ref) (secrets.Data, error) {
@@ -69,7 +71,8 @@ func TestLoadCertificate(t *testing.T) {
 		got.ClientCA != nil || !got.NotAfter.Equal(middle.parsed.NotAfter) {
 		t.Errorf("got %+v, %v", got, err)
 	}
-	if got, err = load(self.cert, self.key, nil, ""); err != nil || string(got.Root) != string(self.cert) {
+	got, err = load(self.cert, self.key, nil, "")
+	if err != nil || string(got.Root) != string(self.cert) {
 		t.Errorf("self-signed: %v", err)
 	}
 	for _, c := range []struct {

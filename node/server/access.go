@@ -64,7 +64,8 @@ func (s *server) authenticateToken(r *http.Request, route Route, scheme, text st
 			WithHint("get a new token from an admin and run pgctl login")
 	}
 	if confirm {
-		if view, err = s.view(r.Context(), true); err != nil {
+		view, err = s.view(r.Context(), true)
+		if err != nil {
 			return model.Caller{}, err
 		}
 		if _, ok := view.State.TokenOf(hash[:]); !ok {
@@ -80,7 +81,8 @@ const recheckInterval = time.Second
 // whileAllowed serves a read, and ends it when the caller loses access: by revocation or expiry, by a change of its
 // teams, or because the cluster is no longer its team's.
 func (s *server) whileAllowed(w http.ResponseWriter, r *http.Request, route Route) error {
-	info, probe := requestInfoFrom(r.Context()), r.Clone(context.WithoutCancel(r.Context()))
+	info := requestInfoFrom(r.Context())
+	probe := r.Clone(context.WithoutCancel(r.Context()))
 	info.recheck = func() error {
 		caller, err := s.authenticate(probe, Route{Role: model.Viewer})
 		if model.CodeOf(err) == model.CodeUnauthorized {

@@ -372,7 +372,8 @@ func TestSecretIsSentOnlyAfterItsAuditEntry(t *testing.T) {
 	addToken(t, b.Store, model.Admin, "team", "acme", time.Hour)
 	var journal strings.Builder
 	options := b.Options()
-	options.Store, options.Log = readOnlyLog{b.Store}, slog.New(slog.NewTextHandler(&journal, nil))
+	options.Store = readOnlyLog{b.Store}
+	options.Log = slog.New(slog.NewTextHandler(&journal, nil))
 	const path = "/v1/clusters/shop/users/app/password"
 	w := apitest.DoWithAuth(server.New(options), "Bearer team", "GET", path, "")
 	if w.Code != 503 || strings.Contains(w.Body.String(), "s3cret") {

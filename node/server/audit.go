@@ -140,7 +140,8 @@ func (w *auditedWriter) Write(p []byte) (int, error) {
 func (w *auditedWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
 func (s *server) newRequestInfo(r *http.Request, caller model.Caller, route Route) *requestInfo {
-	query, request := r.URL.Query(), r.Method+" "+strings.TrimPrefix(r.URL.EscapedPath(), api.Prefix)
+	query := r.URL.Query()
+	request := r.Method + " " + strings.TrimPrefix(r.URL.EscapedPath(), api.Prefix)
 	options := url.Values{} // only those that the route knows, so that no other can push them out
 	for _, param := range route.Doc.Params {
 		if name := param[:strings.IndexAny(param+":", "=:")]; query.Get(name) != "" {
@@ -166,7 +167,8 @@ func (s *server) newRequestInfo(r *http.Request, caller model.Caller, route Rout
 
 func (info *requestInfo) setCluster(name string) {
 	c, _ := info.server.Store.State().Cluster(name)
-	info.entry.Cluster, info.entry.ClusterID = name, c.ID
+	info.entry.Cluster = name
+	info.entry.ClusterID = c.ID
 	info.subject.Store(&name)
 }
 
@@ -233,8 +235,10 @@ func (s *server) finishAudit(w http.ResponseWriter, info *requestInfo, err error
 	// Do not make the client wait for the audit log, which blocks while Raft has no quorum.
 	_ = http.NewResponseController(w).Flush()
 	entry := info.entry
-	if entry.Outcome = model.AuditDone; err != nil {
-		entry.Outcome, entry.Changes = string(model.CodeOf(err)), nil
+	entry.Outcome = model.AuditDone
+	if err != nil {
+		entry.Outcome = string(model.CodeOf(err))
+		entry.Changes = nil
 	}
 	switch {
 	case err != nil && !s.failures.admit(entry, func(e model.AuditEntry) { _ = s.storeEntry(e) }):

@@ -46,13 +46,15 @@ func (s *server) writeError(w http.ResponseWriter, r *http.Request, err error) {
 	}
 	e, ok := errors.AsType[*model.Error](err)
 	if tooLarge, is := errors.AsType[*http.MaxBytesError](err); is {
-		e, ok = model.Errorf(model.CodeInvalid, "request body is larger than %d KiB", tooLarge.Limit>>10).
-			WithHint("apply a large manifest in several parts"), true
+		e = model.Errorf(model.CodeInvalid, "request body is larger than %d KiB", tooLarge.Limit>>10).
+			WithHint("apply a large manifest in several parts")
+		ok = true
 		status = http.StatusRequestEntityTooLarge
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
-		e, ok = model.Errorf(model.CodeUnavailable, "request timed out").
-			WithHint("try again; pgctl servers shows whether there is a Raft leader"), true
+		e = model.Errorf(model.CodeUnavailable, "request timed out").
+			WithHint("try again; pgctl servers shows whether there is a Raft leader")
+		ok = true
 	}
 	if !ok {
 		s.Log.Error("request failed", "method", r.Method, "path", r.URL.Path, "error", err)

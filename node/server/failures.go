@@ -32,7 +32,8 @@ func (c *failureCounter) admit(e model.AuditEntry, record func(model.AuditEntry)
 	key := e.Caller.Key()
 	f := c.byCaller[key]
 	if f == nil {
-		if f = new(failures); c.byCaller == nil {
+		f = new(failures)
+		if c.byCaller == nil {
 			c.byCaller = map[string]*failures{}
 		}
 		c.byCaller[key] = f
@@ -40,11 +41,13 @@ func (c *failureCounter) admit(e model.AuditEntry, record func(model.AuditEntry)
 			c.mu.Lock()
 			delete(c.byCaller, key)
 			c.mu.Unlock()
-			if f.last.Skipped = f.n - failureBurst - 1; f.last.Skipped >= 0 {
+			f.last.Skipped = f.n - failureBurst - 1
+			if f.last.Skipped >= 0 {
 				record(f.last)
 			}
 		})
 	}
-	f.n, f.last = f.n+1, e
+	f.n = f.n + 1
+	f.last = e
 	return f.n <= failureBurst
 }

@@ -50,7 +50,8 @@ func (s *server) forward(w http.ResponseWriter, r *http.Request) error {
 	proxy := httputil.ReverseProxy{
 		Transport: s.Forwarder.Transport,
 		Rewrite: func(p *httputil.ProxyRequest) {
-			p.Out.URL.Scheme, p.Out.URL.Host = "https", address
+			p.Out.URL.Scheme = "https"
+			p.Out.URL.Host = address
 			p.Out.Header.Set(clientHeader, clientAddress(r))
 		},
 		ModifyResponse: func(response *http.Response) error {

@@ -25,7 +25,8 @@ func TestResponses(t *testing.T) {
 	shop, _ := b.Store.State().Cluster("shop")
 	shop.Spec.Instances = 5
 	body, _ := json.Marshal(shop)
-	put, same := string(body), apitest.Manifest("shop", 3)
+	put := string(body)
+	same := apitest.Manifest("shop", 3)
 	change := strings.Replace(same, "8MB", "9MB", 1)
 	snapshot := apitest.Do(server.New(b.Options()), "GET", "/v1/snapshot", "").Body.String()
 	const fresh = `{"name":"new","spec":{"version":15,"instances":1,"durability":{"mode":"quorum"}}}`

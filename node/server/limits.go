@@ -46,7 +46,8 @@ func (c *counter) add(key string, limit, total int) (done func(), ok bool) {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		c.total--
-		if c.byKey[key]--; c.byKey[key] == 0 {
+		c.byKey[key]--
+		if c.byKey[key] == 0 {
 			delete(c.byKey, key)
 		}
 	}, true
@@ -118,7 +119,8 @@ func AdmitWatcher(r *http.Request) (done func(), err error) {
 // serveAnonymous limits the requests without credentials that wait, or that involve the Raft leader.
 func (s *server) serveAnonymous(w http.ResponseWriter, r *http.Request, route Route) error {
 	if r.URL.RawQuery != "" {
-		query, address := r.URL.Query(), connlimit.AddressGroup(r.RemoteAddr)
+		query := r.URL.Query()
+		address := connlimit.AddressGroup(r.RemoteAddr)
 		if query.Has("consistent") && !s.consistentReads.limiter(address).Allow() {
 			return tooManyRequests(w, "too many consistent reads from %s", address)
 		}

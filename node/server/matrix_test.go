@@ -96,7 +96,8 @@ func TestEveryRouteAsEveryRole(t *testing.T) {
 		var answers []answer
 		for _, c := range callers {
 			a := f.call(c, route, bodies[name])
-			if answers = append(answers, a); a.changed {
+			answers = append(answers, a)
+			if a.changed {
 				f = newAccessFixture(t, callers)
 			}
 		}

@@ -103,7 +103,8 @@ func (s *server) wrap(route Route) http.HandlerFunc {
 		case err != nil:
 			info.audited = caller.Name != "" && model.CodeOf(err) == model.CodeUnauthorized // such as a revoked token
 		case s.Forwarder != nil && needsServer(r, route):
-			info.audited, err = false, s.forward(w, r)
+			info.audited = false
+			err = s.forward(w, r)
 		default:
 			err = s.serve(w, r, route, info)
 		}

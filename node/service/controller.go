@@ -158,7 +158,8 @@ func (l *loop) watch(ctx context.Context) error {
 		if l.Wake != nil {
 			wake = l.Wake()
 		}
-		state, keys := l.Store.State(), Keys{{}: round}
+		state := l.Store.State()
+		keys := Keys{{}: round}
 		if l.Keys != nil {
 			keys = l.Keys(state)
 		}
@@ -223,7 +224,9 @@ func (l *loop) dispatch(ctx context.Context, wg *sync.WaitGroup) {
 			e := l.reconcile(ctx, key)
 			l.queue.Done(key) // first, because recording blocks while there is no Raft leader
 			if <-slots; e.Kind != "" {
-				e.Cluster, e.Instance, e.Host = key.Cluster, key.Instance, l.Host
+				e.Cluster = key.Cluster
+				e.Instance = key.Instance
+				e.Host = l.Host
 				l.RecordEvent(e)
 			}
 		})
@@ -264,7 +267,8 @@ func (l *loop) reconcile(ctx context.Context, key Key) (e model.Event) {
 			l.count(l.Name, 0, 0, -1)
 			e = model.Event{Severity: model.SeverityInfo, Kind: "controller.recovered", Message: subject + " works again"}
 		}
-		s.failures, s.failing = 0, false
+		s.failures = 0
+		s.failing = false
 	default:
 		l.count(l.Name, 1, 1, 0)
 		s.failures++

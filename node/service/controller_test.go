@@ -42,7 +42,8 @@ func startBench(t *testing.T, c Controller) *bench {
 		defer b.mu.Unlock()
 		b.events = append(b.events, e.Cluster+" "+e.Kind)
 	}}
-	began, reconcile := time.Now(), c.Reconcile
+	began := time.Now()
+	reconcile := c.Reconcile
 	c.Keys = func(*raftstore.State) Keys {
 		b.mu.Lock()
 		defer b.mu.Unlock()

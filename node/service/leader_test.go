@@ -28,7 +28,8 @@ func (f *fakeWatcher) set(isLeader bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	close(f.changed)
-	f.isLeader, f.changed = isLeader, make(chan struct{})
+	f.isLeader = isLeader
+	f.changed = make(chan struct{})
 }
 
 // start runs s until the end of the test.

@@ -56,7 +56,8 @@ func Run(ctx context.Context, log *slog.Logger, services ...Service) error {
 	var wg sync.WaitGroup
 	for i, s := range services {
 		wg.Go(func() {
-			if errs[i] = s.supervise(ctx, log); errs[i] != nil {
+			errs[i] = s.supervise(ctx, log)
+			if errs[i] != nil {
 				cancel()
 			}
 		})

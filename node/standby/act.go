@@ -29,7 +29,8 @@ func FollowsSource(v *ha.InstanceView, source model.Standby) bool {
 // Act is like [ha.Act] for a cluster in the phase model.Following. The steps Clone and Follow then refer to the source
 // or the standby leader, and Start with Upstream keeps what Follow has configured.
 func Act(v ha.InstanceView, source model.Standby) []ha.Step {
-	l, s := v.Leadership, v.Postgres
+	l := v.Leadership
+	s := v.Postgres
 	if steps := ha.Act(v); steps != nil { // those that apply in every phase
 		return steps
 	}
@@ -44,7 +45,8 @@ func Act(v ha.InstanceView, source model.Standby) []ha.Step {
 	case s.DirectoryError != "" || Lost(&v) != "":
 		return nil
 	case !source.Enabled() && isLeader: // detach and report the end of WAL, as in an election
-		v.Leadership.Phase, v.Leadership.Primary = model.Recruiting, ""
+		v.Leadership.Phase = model.Recruiting
+		v.Leadership.Primary = ""
 		return ha.Act(v)
 	case !source.Enabled():
 		return nil
@@ -53,7 +55,8 @@ func Act(v ha.InstanceView, source model.Standby) []ha.Step {
 }
 
 func follow(v *ha.InstanceView, source model.Standby) []ha.Step {
-	l, s := &v.Leadership, &v.Postgres
+	l := &v.Leadership
+	s := &v.Postgres
 	hasLeader := slices.ContainsFunc(v.Members, func(m model.Instance) bool { return m.Incarnation == l.Primary })
 	hasUpstream := l.Primary == v.Self.Incarnation || hasLeader && l.Serving
 	switch {

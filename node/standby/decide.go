@@ -50,7 +50,8 @@ func Decide(v View) ha.Decision {
 		return ha.Decision{}
 	case !v.Leadership.Serving:
 		next := v.Leadership
-		next.Serving, next.SystemID = true, leader.Report.SystemID
+		next.Serving = true
+		next.SystemID = leader.Report.SystemID
 		return v.commit(next, model.SeverityInfo, "standby.serving", leader,
 			"%s has copied %s and serves reads", leader.Instance, v.Source)
 	case v.Source.Streams() && leader.Report.Upstream != leaderName(leader.Instance):
@@ -87,7 +88,8 @@ func (v *View) unfit(leader *ha.Member) string {
 	if leader == nil {
 		return "the cluster has no standby leader"
 	}
-	r, name := &leader.Report, leader.Instance
+	r := &leader.Report
+	name := leader.Instance
 	// If only its daemon is down, it still follows the source and holds the slot there.
 	relays := v.Source.Enabled() && slices.ContainsFunc(v.Members, func(m ha.Member) bool {
 		return inContact(&m) && m.Report.Upstream == followerName(leader.Incarnation)
@@ -151,7 +153,8 @@ func (v *View) replaceLeader(leader *ha.Member, reason string) ha.Decision {
 	if v.Leadership.Paused && leader != nil {
 		return ha.Decision{Waiting: reason + "; automatic failover is paused (pgctl resume)"}
 	}
-	best, empty := v.successor(leader), v.empty(leader)
+	best := v.successor(leader)
+	empty := v.empty(leader)
 	copying := leader == nil && !v.Leadership.Serving // see copyAgain
 	switch gone := leader == nil || !inContact(leader); {
 	case v.Source.Enabled() && empty != nil && gone && (best == nil || copying):
@@ -178,7 +181,8 @@ func (v *View) copyAgain(leader *ha.Member, reason string) ha.Decision {
 
 func (v *View) lead(m *ha.Member, severity model.Severity, reason string) ha.Decision {
 	next := v.Leadership
-	next.Epoch, next.Primary = next.Epoch+1, m.Incarnation
+	next.Epoch = next.Epoch + 1
+	next.Primary = m.Incarnation
 	next.Rule = model.SyncRule{Primary: m.Incarnation, Version: next.Rule.Version + 1}
 	return v.commit(next, severity, "standby.leader", m, "%s; %s is the standby leader now", reason, m.Instance)
 }
@@ -208,13 +212,16 @@ func (v *View) decideRequest(leader *ha.Member) ha.Decision {
 // the leader had been the primary and had been shut down, with the instances that have all its WAL as synchronous
 // standbys. So the election loses none of that WAL, and opens only one primary, whichever host fails meanwhile.
 func (v *View) promote(leader *ha.Member) ha.Decision {
-	l, p := v.Leadership, leader.Report.Promise
+	l := v.Leadership
+	p := leader.Report.Promise
 	if !inContact(leader) || p == nil || p.Epoch != l.Epoch || !p.Position.Known() {
 		return ha.Decision{Waiting: "waiting for " + leader.Instance + " to stop following the source"}
 	}
 	next := l
 	next.Epoch, next.Phase, next.Primary, next.SteadyEpoch = l.Epoch+1, model.Recruiting, "", l.Epoch
-	next.Mode, next.Serving, next.SystemID = cmp.Or(v.Spec.Mode, l.Mode), true, leader.Report.SystemID
+	next.Mode = cmp.Or(v.Spec.Mode, l.Mode)
+	next.Serving = true
+	next.SystemID = leader.Report.SystemID
 	next.Rule = model.SyncRule{Primary: leader.Incarnation, Version: l.Rule.Version + 1}
 	for i := range v.Members {
 		m := &v.Members[i]

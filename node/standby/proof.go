@@ -101,11 +101,13 @@ const (
 // Streaming records that the given postmaster streams from the source, and has its WAL up to end.
 func (w *Witness) Streaming(postmaster int, end model.Position, now time.Duration) {
 	if end != w.end {
-		w.end, w.endSince = end, now
+		w.end = end
+		w.endSince = now
 	} else if now-w.endSince > lingerTime { // a restarted source need not have written anything yet
 		w.outlived = end
 	}
-	w.postmaster, w.watchedAt = postmaster, now
+	w.postmaster = postmaster
+	w.watchedAt = now
 }
 
 // Probed records the state of the source's hosts while the standby does not stream.
@@ -114,7 +116,8 @@ func (w *Witness) Probed(postmaster int, hosts []SourceHost, now time.Duration) 
 	for _, h := range hosts {
 		unbroken = unbroken && (h.State == HostStopped || h.State == HostStopping || h.State == HostStandby)
 	}
-	if w.watchedAt = 0; unbroken {
+	w.watchedAt = 0
+	if unbroken {
 		w.watchedAt = now
 	}
 }

@@ -19,7 +19,9 @@ func healthy() View {
 	v := View{Source: model.Standby{Hosts: "old"}}
 	v.Spec = ha.Spec{Acks: 1, Instances: 3, Mode: model.Quorum}
 	v.Leadership = ha.NewLeadership("shop", model.Quorum, a)
-	v.Leadership.Phase, v.Leadership.Serving, v.Leadership.SystemID = model.Following, true, "1"
+	v.Leadership.Phase = model.Following
+	v.Leadership.Serving = true
+	v.Leadership.SystemID = "1"
 	for i, incarnation := range []model.Incarnation{a, b, c} {
 		name := string(incarnation[:1])
 		v.Members = append(v.Members, ha.Member{Instance: name, Incarnation: incarnation, Report: ha.Report{
@@ -36,7 +38,8 @@ func loseLeaderHost(v *View) {
 }
 
 func promise(m *ha.Member, epoch model.Epoch) {
-	m.Report.Upstream, m.Report.Promise = "", &ha.Promise{Epoch: epoch, Position: m.Report.End}
+	m.Report.Upstream = ""
+	m.Report.Promise = &ha.Promise{Epoch: epoch, Position: m.Report.End}
 }
 
 func TestDecide(t *testing.T) {
@@ -55,7 +58,8 @@ func TestDecide(t *testing.T) {
 		}, leader: c},
 		"no successor has the final WAL": {change: func(v *View) {
 			loseLeaderHost(v)
-			v.Source, v.Cutover = model.Standby{}, &model.Cutover{End: at(901)}
+			v.Source = model.Standby{}
+			v.Cutover = &model.Cutover{End: at(901)}
 		}},
 		"follower lost": {change: func(v *View) {
 			v.Members[2].Report.IncarnationLost = "x"
@@ -69,7 +73,8 @@ func TestDecide(t *testing.T) {
 			}
 		}, replace: []model.Incarnation{a}},
 		"the new incarnation copies the source": {change: func(v *View) {
-			v.Members[0].Incarnation, v.Leadership.Serving = "dddddddd", false
+			v.Members[0].Incarnation = "dddddddd"
+			v.Leadership.Serving = false
 		}, leader: "dddddddd"},
 	} {
 		v := healthy()
@@ -91,7 +96,8 @@ func TestPromotionLosesNothing(t *testing.T) {
 	for _, mode := range []model.Mode{model.Quorum, model.Lease} {
 		for present := range 8 {
 			v := healthy()
-			v.Source, v.Spec.Mode = model.Standby{}, mode
+			v.Source = model.Standby{}
+			v.Spec.Mode = mode
 			if d := Decide(v); d.Next != nil {
 				t.Fatalf("promoted before the leader has detached: %+v", d.Next)
 			}
@@ -100,7 +106,9 @@ func TestPromotionLosesNothing(t *testing.T) {
 			if err := next.Check(); err != nil || v.Leadership.CheckSuccessor(next) != nil || next.InheritedTimeline() != 4 {
 				t.Fatalf("%+v: %v", next, err)
 			}
-			v.Leadership, v.PhaseAge, v.LeaseAge = *next, time.Hour, time.Hour
+			v.Leadership = *next
+			v.PhaseAge = time.Hour
+			v.LeaseAge = time.Hour
 			for i := range v.Members {
 				if m := &v.Members[i]; present>>i&1 == 0 {
 					m.Age = time.Hour
@@ -155,10 +163,16 @@ func TestProve(t *testing.T) {
 		{func(e *Evidence) { e.Hosts[1].State = HostStandby }, 780, "running as a standby"},
 		{func(e *Evidence) { e.Hosts[1].State = HostRejecting }, 780, "rejects"},
 		{func(e *Evidence) { e.Hosts[1].State = HostUnreachable }, 0, "does not prove"},
-		{func(e *Evidence) { e.Hosts[1].State, e.Witnessed = HostUnreachable, false }, 780, ""},
+		{func(e *Evidence) {
+			e.Hosts[1].State = HostUnreachable
+			e.Witnessed = false
+		}, 780, ""},
 		{func(e *Evidence) { e.Checkpoint = 0 }, 780, "without a shutdown checkpoint"},
 		{func(e *Evidence) { e.End.LSN++ }, 0, "without a shutdown checkpoint"},
-		{func(e *Evidence) { e.Checkpoint, e.Replayed = 0, 700 }, 0, "replayed only"},
+		{func(e *Evidence) {
+			e.Checkpoint = 0
+			e.Replayed = 700
+		}, 0, "replayed only"},
 		{func(e *Evidence) { e.Witnessed = false }, 0, "could not watch"},
 		{func(*Evidence) {}, 1780, "not at"},
 	} {

@@ -167,7 +167,8 @@ func Get(s Store, h model.TimelineHistory, name string, to io.Writer) error {
 // missingSegmentError returns model.CodeNotFound if the absent segment is a gap in h, and fs.ErrNotExist
 // otherwise.
 func missingSegmentError(s Store, h model.TimelineHistory, wanted walFile) error {
-	size, later := int64(0), wanted.timeline != h.Parent().Timeline
+	size := int64(0)
+	later := wanted.timeline != h.Parent().Timeline
 	for _, t := range h {
 		names, err := s.List(fmt.Sprintf("%08X", uint32(t.Timeline)))
 		if err != nil {
@@ -179,7 +180,8 @@ func missingSegmentError(s Store, h model.TimelineHistory, wanted walFile) error
 				continue
 			}
 			if size == 0 {
-				if size, err = segmentSize(s, f); err != nil {
+				size, err = segmentSize(s, f)
+				if err != nil {
 					return err
 				}
 			}
@@ -212,7 +214,8 @@ func (a checkAtEOF) Read([]byte) (int, error) {
 }
 
 func sameContent(a, b io.Reader) (bool, error) {
-	left, right := make([]byte, 1<<16), make([]byte, 1<<16)
+	left := make([]byte, 1<<16)
+	right := make([]byte, 1<<16)
 	for {
 		n, err := io.ReadFull(a, left)
 		m, errB := io.ReadFull(b, right)

@@ -37,23 +37,28 @@ type Block struct {
 // Parse appends the block references of the record to blocks, and returns them with its main data. It returns neither
 // for a malformed record.
 func (r Record) Parse(blocks []Block) (_ []Block, data []byte) {
-	rest, first, payload := r.bytes[recordHeaderSize:], len(blocks), 0
+	rest := r.bytes[recordHeaderSize:]
+	first := len(blocks)
+	payload := 0
 	var previous Block
 	for len(rest) > payload {
 		skip := 5
 		switch id := rest[0]; {
 		case id == 255 && len(rest) >= 2: // XLR_BLOCK_ID_DATA_SHORT
-			skip, payload = 2, payload+int(rest[1])
+			skip = 2
+			payload = payload + int(rest[1])
 		case id == 254 && len(rest) >= 5: // XLR_BLOCK_ID_DATA_LONG
 			payload += int(binary.NativeEndian.Uint32(rest[1:]))
 		case id == 253: // XLR_BLOCK_ID_ORIGIN
 			skip = 3
 		case id == 252: // XLR_BLOCK_ID_TOPLEVEL_XID
 		case id <= maxBlockID:
-			if skip = previous.readHeader(rest); skip == 0 {
+			skip = previous.readHeader(rest)
+			if skip == 0 {
 				return blocks[:first], nil
 			}
-			blocks, payload = append(blocks, previous), payload+previous.imageSize+previous.dataSize
+			blocks = append(blocks, previous)
+			payload = payload + previous.imageSize + previous.dataSize
 		default:
 			return blocks[:first], nil
 		}
@@ -64,7 +69,9 @@ func (r Record) Parse(blocks []Block) (_ []Block, data []byte) {
 	}
 	for i := first; i < len(blocks); i++ {
 		b := &blocks[i]
-		b.image, b.Data, rest = rest[:b.imageSize], rest[b.imageSize:][:b.dataSize], rest[b.imageSize+b.dataSize:]
+		b.image = rest[:b.imageSize]
+		b.Data = rest[b.imageSize:][:b.dataSize]
+		rest = rest[b.imageSize+b.dataSize:]
 	}
 	return blocks, rest
 }
@@ -82,13 +89,16 @@ func (b *Block) readHeader(text []byte) (size int) {
 		case b.imageFlags&compressed == 0:
 			b.holeLength = relationPageSize - b.imageSize
 		case b.imageFlags&hasHole != 0:
-			b.holeLength, size = short(9), 11
+			b.holeLength = short(9)
+			size = 11
 		}
 	}
 	if header[1]&sameRelation == 0 {
 		b.Tablespace, b.Database, b.FileNode, size = long(size), long(size+4), long(size+8), size+12
 	}
-	if b.Number, size = long(size), size+4; size > len(text) {
+	b.Number = long(size)
+	size = size + 4
+	if size > len(text) {
 		return 0
 	}
 	return size
@@ -112,7 +122,8 @@ func (b Block) Page() (page []byte, err error) {
 		page, err = expandLZ4(b.image)
 	case byZstd:
 		var decoder *zstd.Decoder
-		if decoder, err = imageDecoder(); err == nil {
+		decoder, err = imageDecoder()
+		if err == nil {
 			page, err = decoder.DecodeAll(b.image, page)
 		}
 	default:
@@ -139,15 +150,20 @@ func expandPGLZ(page, rest []byte) []byte {
 	for control := 1; len(rest) > 0 && len(page) <= relationPageSize; control >>= 1 {
 		switch {
 		case control == 1:
-			control, rest = (0x100|int(rest[0]))<<1, rest[1:]
+			control = (0x100 | int(rest[0])) << 1
+			rest = rest[1:]
 		case control&1 == 0:
-			page, rest = append(page, rest[0]), rest[1:]
+			page = append(page, rest[0])
+			rest = rest[1:]
 		case len(rest) < 2 || rest[0]&0x0F == 0x0F && len(rest) < 3:
 			return nil
 		default:
-			length, offset := int(rest[0]&0x0F)+3, int(rest[0]&0xF0)<<4|int(rest[1])
-			if rest = rest[2:]; length == 18 {
-				length, rest = length+int(rest[0]), rest[1:]
+			length := int(rest[0]&0x0F) + 3
+			offset := int(rest[0]&0xF0)<<4 | int(rest[1])
+			rest = rest[2:]
+			if length == 18 {
+				length = length + int(rest[0])
+				rest = rest[1:]
 			}
 			if offset == 0 || offset > len(page) {
 				return nil

@@ -54,11 +54,14 @@ func (d *decoder) decode(segment io.Reader, address, size model.LSN, yield func(
 		}
 		for err == nil && offset < len(d.page) {
 			var complete bool
-			if offset, complete, err = d.take(at, offset); !complete {
+			offset, complete, err = d.take(at, offset)
+			if !complete {
 				continue
 			}
 			r := d.record
-			d.previous, d.record.bytes, d.record.pieces = r.Start, r.bytes[:0], r.pieces[:0]
+			d.previous = r.Start
+			d.record.bytes = r.bytes[:0]
+			d.record.pieces = r.pieces[:0]
 			if isRecord(r.bytes, rmgrXLOG, infoSwitch) { // the rest of the segment is padding
 				r.End = address + size
 				return yield(r), nil
@@ -76,9 +79,11 @@ func (d *decoder) decode(segment io.Reader, address, size model.LSN, yield func(
 
 // beginPage checks the header, of the given size, of the page at address. It returns where there is something to take.
 func (d *decoder) beginPage(address model.LSN, header int) (offset int, err error) {
-	flags, rest := binary.NativeEndian.Uint16(d.page[2:]), int(binary.NativeEndian.Uint32(d.page[16:]))
+	flags := binary.NativeEndian.Uint16(d.page[2:])
+	rest := int(binary.NativeEndian.Uint32(d.page[16:]))
 	if flags&pageOverwrites != 0 {
-		d.record.bytes, d.record.pieces = d.record.bytes[:0], d.record.pieces[:0]
+		d.record.bytes = d.record.bytes[:0]
+		d.record.pieces = d.record.pieces[:0]
 	}
 	switch continues, begun := flags&pageContinues != 0, len(d.record.bytes) > 0; {
 	case model.LSN(binary.NativeEndian.Uint64(d.page[8:])) != address:
@@ -98,7 +103,8 @@ func (d *decoder) endsSwitch(offset int) bool {
 
 // take adds the bytes at offset, in the page at address, to the current record. It returns the offset after them.
 func (d *decoder) take(address model.LSN, offset int) (next int, complete bool, err error) {
-	r, data := &d.record, d.page[offset:]
+	r := &d.record
+	data := d.page[offset:]
 	var want int
 	if len(r.bytes) > 0 {
 		want = r.missing()
@@ -106,7 +112,8 @@ func (d *decoder) take(address model.LSN, offset int) (next int, complete bool, 
 		return 0, false, fmt.Errorf("there is no record at %s", r.Start)
 	}
 	n := min(want, len(data))
-	r.bytes, r.pieces = append(r.bytes, data[:n]...), append(r.pieces, piece{address + model.LSN(offset), n})
+	r.bytes = append(r.bytes, data[:n]...)
+	r.pieces = append(r.pieces, piece{address + model.LSN(offset), n})
 	next = align(offset + n)
 	switch r.End = address + model.LSN(next); {
 	case n < want:

@@ -77,7 +77,8 @@ func (d Dir) Put(name string, content io.Reader) error {
 // archive.
 func (d Dir) checkOwner() error {
 	var stat syscall.Stat_t
-	parent, self := filepath.Dir(string(d)), model.OSUser(os.Geteuid())
+	parent := filepath.Dir(string(d))
+	self := model.OSUser(os.Geteuid())
 	if !self.Valid() || syscall.Lstat(parent, &stat) != nil {
 		return nil // writing the file reports the error
 	}

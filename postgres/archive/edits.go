@@ -66,7 +66,8 @@ type editor struct {
 func (r Record) endsMove() bool { return r.is(rmgrDatabase, infoDropDatabase) && r.XID() == 0 }
 
 func (r Record) clone() Record {
-	r.bytes, r.pieces = slices.Clone(r.bytes), slices.Clone(r.pieces)
+	r.bytes = slices.Clone(r.bytes)
+	r.pieces = slices.Clone(r.pieces)
 	return r
 }
 
@@ -98,7 +99,8 @@ func (e *editor) note(r Record) {
 
 // upTo returns the edits for a recovery that ends at an LSN.
 func (e *editor) upTo(end model.LSN) (edits Edits, err error) {
-	edits.Patches, edits.Templates = map[string][]Patch{}, e.templates
+	edits.Patches = map[string][]Patch{}
+	edits.Templates = e.templates
 	for _, r := range e.creations {
 		_, data := r.Parse(nil) // xl_tblspc_create_rec
 		path := data[min(oidSize, len(data)):]
@@ -119,7 +121,8 @@ func (e *editor) upTo(end model.LSN) (edits Edits, err error) {
 	}
 	for _, r := range e.drops {
 		if r.End <= end {
-			r.bytes[16], r.bytes[17] = infoNoop, rmgrXLOG
+			r.bytes[16] = infoNoop
+			r.bytes[17] = rmgrXLOG
 			e.patch(r, edits.Patches)
 		}
 	}

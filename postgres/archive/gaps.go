@@ -31,7 +31,9 @@ func (w WAL) Gaps(from, to model.LSN, flaw func(at model.LSN, suspect bool) stri
 		for gap.Until+size <= to && flaw(gap.Until, true) != "" {
 			gap.Until += size
 		}
-		gaps, at, clean = append(gaps, gap), gap.Until, gap.Until+size
+		gaps = append(gaps, gap)
+		at = gap.Until
+		clean = gap.Until + size
 	}
 	return gaps
 }

@@ -51,14 +51,16 @@ func TestDrainOfPrimarySuppliesItsHistory(t *testing.T) {
 	w := newFixture(t)
 	w.write("00000002.history", []byte("1\t0/300100\tpromoted\n"))
 	o := w.outboxWith(2, 3, 4)
-	o.Timeline, o.Primary = 2, true
+	o.Timeline = 2
+	o.Primary = true
 	w.wantDrained(o, "00000002", "00000002.history", name(2, 3), name(2, 4))
 }
 
 func TestDrainKeepsWhatItCannotArchive(t *testing.T) {
 	w := newFixture(t)
 	o := w.outboxWith(1, 1, 2)
-	o.Timeline, o.Primary = 1, true
+	o.Timeline = 1
+	o.Primary = true
 	if err := Drain(Dir(filepath.Join(t.TempDir(), "unmounted", "shop", "7512")), o); err == nil {
 		t.Error("archived to a missing directory")
 	}

@@ -68,7 +68,8 @@ type outcome[T any] struct {
 
 func bothFailed[T any](a, b outcome[T]) error {
 	var errs [2]error
-	errs[a.side], errs[b.side] = a.err, b.err
+	errs[a.side] = a.err
+	errs[b.side] = b.err
 	if errors.Is(a.err, fs.ErrNotExist) && errors.Is(b.err, fs.ErrNotExist) {
 		return errs[0]
 	}

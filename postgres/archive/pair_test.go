@@ -31,7 +31,9 @@ func (s hungStore) Get(string) (io.ReadCloser, error) { return nil, s.Put("", ni
 func (s hungStore) List(string) ([]string, error) { return nil, s.Put("", nil) }
 
 func TestPairListsBothStores(t *testing.T) {
-	w, other, absent := newFixture(t), newFixture(t).archive, Dir(filepath.Join(t.TempDir(), "a/b/c/d"))
+	w := newFixture(t)
+	other := newFixture(t).archive
+	absent := Dir(filepath.Join(t.TempDir(), "a/b/c/d"))
 	for number, stores := range [][]Store{1: {other}, 2: {w.archive, other}, 3: {w.archive}} {
 		for _, s := range stores {
 			w.must(Push(s, w.write(name(1, number), segment(number, 'a'))))
@@ -60,7 +62,9 @@ func TestPairListsBothStores(t *testing.T) {
 }
 
 func TestPair(t *testing.T) {
-	w, other, absent := newFixture(t), newFixture(t).archive, Dir(filepath.Join(t.TempDir(), "a/b/c/d"))
+	w := newFixture(t)
+	other := newFixture(t).archive
+	absent := Dir(filepath.Join(t.TempDir(), "a/b/c/d"))
 	pushTo := func(p *Pair, number int, fill byte) error {
 		return Push(p, w.write(name(1, number), segment(number, fill)))
 	}

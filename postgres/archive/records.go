@@ -96,7 +96,8 @@ func CreatedTablespaces(path, spool string) ([]string, error) {
 func createdTablespaces(head, segment []byte) (locations []string, next []byte) {
 	stream, from := withoutPageHeaders(segment)
 	if len(head) > 0 && from > 0 { // otherwise a crash has aborted the record
-		stream, from = append(head[:len(head):len(head)], stream...), 0
+		stream = append(head[:len(head):len(head)], stream...)
+		from = 0
 	}
 	for at, record := range records(stream, from) {
 		from = at + len(record)

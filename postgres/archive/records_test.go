@@ -28,7 +28,8 @@ func segmentWith(address int, stream []byte, continued int) []byte {
 func recordWith(rmgr, info byte, body string) []byte {
 	record := append(make([]byte, recordHeaderSize), body...)
 	binary.NativeEndian.PutUint32(record, uint32(len(record)))
-	record[16], record[17] = info, rmgr
+	record[16] = info
+	record[17] = rmgr
 	return record
 }
 
@@ -37,7 +38,8 @@ func TestCreatedTablespacesAcrossSegments(t *testing.T) {
 	create := recordWith(rmgrTablespace, infoCreateTblspc, "\xff\x15oid./srv/tablespace1\x00")
 	for before := 0; before < len(create)+16; before += 8 { // bytes left for it in the first segment
 		stream := append(recordWith(10, 0, strings.Repeat("x", capacity-before-recordHeaderSize)), create...)
-		rest, continued := stream[min(capacity, len(stream)):], 0
+		rest := stream[min(capacity, len(stream)):]
+		continued := 0
 		if before > 0 {
 			continued = len(rest)
 		}

@@ -43,15 +43,19 @@ func (w WAL) Resolve(g Goal) (stop Stop, err error) {
 		return stop, err
 	}
 	var read model.LSN
-	edits, reached := editor{wal: w, backupEnd: g.Backup.End, overwritten: map[string]model.LSN{}}, false
+	edits := editor{wal: w, backupEnd: g.Backup.End, overwritten: map[string]model.LSN{}}
+	reached := false
 	end := max(g.Listed, known.LSN, g.Backup.End)
 	for r, readErr := range w.Records(g.Backup.Start, end) {
-		if read, err = max(read, r.End), readErr; err != nil {
+		read = max(read, r.End)
+		err = readErr
+		if err != nil {
 			break
 		}
 		t, commit := r.Stamp()
 		later := g.Target.LSN != 0 && r.End > g.Target.LSN || !g.Target.Time.IsZero() && t.After(g.Target.Time)
-		if reached = later && stop.End != 0; reached && g.Target.Timeline != 0 &&
+		reached = later && stop.End != 0
+		if reached && g.Target.Timeline != 0 &&
 			(!commit || r.Start != g.Target.LSN || w.TimelineAt(r.Start+1) != g.Target.Timeline) {
 			return stop, ErrNoSuchCommit
 		} else if reached {

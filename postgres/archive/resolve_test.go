@@ -48,7 +48,9 @@ func (w *testWAL) add(rmgr, info byte, xid uint32, body string) model.LSN {
 	binary.NativeEndian.PutUint32(record[crcOffset:], checksum(record))
 	for w.previous = w.end(); len(record) > 0; {
 		n := min(len(record), testPage-len(w.data)%testPage)
-		if w.data, record = append(w.data, record[:n]...), record[n:]; len(record) > 0 {
+		w.data = append(w.data, record[:n]...)
+		record = record[n:]
+		if len(record) > 0 {
 			w.pageHeader(pageContinues, len(record))
 		}
 	}
@@ -143,7 +145,9 @@ func TestResolve(t *testing.T) {
 		"known before hole": {goal: Goal{Target: at(37), Known: known(third, 38)}, missing: "3", want: drop},
 		"lost timeline":     {goal: Goal{Known: model.RecoveryPoint{Timeline: 2, LSN: end}}, err: "timeline 2 is missing"},
 	} {
-		if c.goal.Backup, w.missing = backup, c.missing; c.goal.Listed == 0 {
+		c.goal.Backup = backup
+		w.missing = c.missing
+		if c.goal.Listed == 0 {
 			c.goal.Listed = end
 		}
 		stop, err := w.wal().Resolve(c.goal)
@@ -261,7 +265,8 @@ func TestDamagedWAL(t *testing.T) {
 		"does not continue": func(w *testWAL) { w.data[testPage+2] = 0 },
 		"no record":         func(w *testWAL) { w.data = append(w.data, make([]byte, 8)...) },
 		"<nil>": func(w *testWAL) { // a crash has cut off the long record
-			w.data, w.previous = w.data[:testPage], testSegment+headerSize
+			w.data = w.data[:testPage]
+			w.previous = testSegment + headerSize
 			w.pageHeader(pageOverwrites, 0)
 		},
 	} {

@@ -61,7 +61,8 @@ func (w WAL) Records(from, to model.LSN) iter.Seq2[Record, error] {
 		var d decoder
 		for at, more := w.floor(from), true; more && at < to; at += model.LSN(w.SegmentSize) {
 			var err error
-			if more, err = w.read(&d, at, func(r Record) bool { return yield(r, nil) }); err != nil {
+			more, err = w.read(&d, at, func(r Record) bool { return yield(r, nil) })
+			if err != nil {
 				yield(Record{Start: at, End: at}, err)
 			}
 		}
@@ -77,7 +78,8 @@ func (w WAL) read(d *decoder, address model.LSN, yield func(Record) bool) (more 
 		return false, err
 	}
 	defer func() { _ = f.Close() }() // read-only
-	if more, err = d.decode(f, address, model.LSN(w.SegmentSize), yield); err != nil {
+	more, err = d.decode(f, address, model.LSN(w.SegmentSize), yield)
+	if err != nil {
 		return false, model.Errorf(model.CodeRefused, "%s is damaged: %v", name, err)
 	}
 	return more, nil

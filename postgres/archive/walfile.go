@@ -35,7 +35,8 @@ func parseName(name string) (walFile, error) {
 		name: name, timeline: model.Timeline(parseHex(m[1])),
 		history: m[2] == "", segment: m[2] != "" && m[4] == "",
 	}
-	f.high, f.low = parseHex(m[2]), parseHex(m[3])
+	f.high = parseHex(m[2])
+	f.low = parseHex(m[3])
 	return f, nil
 }
 

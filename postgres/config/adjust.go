@@ -67,7 +67,8 @@ type Adjustment struct {
 // Adjust makes a user parameter acceptable where that does no harm: it drops parameters that pgctl's own settings can
 // stand in for, and raises limits that leave pgctl no room. Anything else is returned unchanged, to be validated.
 func Adjust(name, value string) Adjustment {
-	name, plain := strings.ToLower(name), strings.ToLower(strings.TrimSpace(value))
+	name = strings.ToLower(name)
+	plain := strings.ToLower(strings.TrimSpace(value))
 	n, err := strconv.ParseInt(plain, 0, 64)
 	minimum, limited := minimums[name]
 	switch {

@@ -66,7 +66,8 @@ func (c Catalog) SplitNumbers(params map[string]string) (rest map[string]string,
 		summed := slices.Contains(HotStandbyLimits, name) || strings.HasPrefix(name, "autovacuum_") &&
 			strings.Contains(name, "worker") // the total of all processes is limited
 		if kind := c[name].Type; (kind == "INTEGER" || kind == "REAL") && !summed {
-			rest[key], numbers = "", append(numbers, name+"="+value)
+			rest[key] = ""
+			numbers = append(numbers, name+"="+value)
 		}
 	}
 	return rest, numbers

@@ -50,7 +50,9 @@ func TestRender(t *testing.T) {
 	}
 	golden(t, "closed", closed)
 	s := settings()
-	s.Major, s.Open, s.AllowedSources = 18, true, []string{"192.168.0.9/16", "10.1.0.7/32"}
+	s.Major = 18
+	s.Open = true
+	s.AllowedSources = []string{"192.168.0.9/16", "10.1.0.7/32"}
 	s.SyncNames = SyncNames(1, []string{
 		model.Incarnation("abcdefgh").MemberName(3), model.Incarnation("ijklmnop").MemberName(3),
 	})
@@ -59,8 +61,12 @@ func TestRender(t *testing.T) {
 		t.Fatal(err)
 	}
 	golden(t, "open", open)
-	s.Archive, s.ArchiveCommand, s.RestoreCommand = true, "push '%p'", "get %f"
-	s.HBA, s.ReplayNow, s.SlotWALKeep = []string{"host all app 10.0.0.0 255.0.0.0 md5"}, true, "9GB"
+	s.Archive = true
+	s.ArchiveCommand = "push '%p'"
+	s.RestoreCommand = "get %f"
+	s.HBA = []string{"host all app 10.0.0.0 255.0.0.0 md5"}
+	s.ReplayNow = true
+	s.SlotWALKeep = "9GB"
 	s.FastPromotion = true
 	s.PrimaryConninfo = Conninfo(Upstream{
 		Host: "10.1.0.8", Port: 5433, Name: "pgctl.abcdefgh@3", Passfile: `/it's`, CA: "/ca",
@@ -97,7 +103,10 @@ func TestRenderSlotSync(t *testing.T) {
 		"too old":     {func(s *Settings) { s.Major = 16 }, false, false},
 	} {
 		s := settings()
-		s.Major, s.Open, s.SyncSlots, s.PrimaryConninfo = 17, true, true, "host=x"
+		s.Major = 17
+		s.Open = true
+		s.SyncSlots = true
+		s.PrimaryConninfo = "host=x"
 		s.Parameters["wal_level"] = "logical"
 		c.change(&s)
 		f, err := Render(s)
@@ -172,7 +181,9 @@ func TestSyncNames(t *testing.T) {
 			t.Errorf("got %s, want %s", got, want)
 		}
 	}
-	none, one, two := RequiredAcks(""), RequiredAcks(BlockCommits), RequiredAcks(SyncNames(2, []string{"a", "b"}))
+	none := RequiredAcks("")
+	one := RequiredAcks(BlockCommits)
+	two := RequiredAcks(SyncNames(2, []string{"a", "b"}))
 	if none != 0 || one != 1 || two != 2 {
 		t.Errorf("required acks = %d, %d, %d, want 0, 1, 2", none, one, two)
 	}
@@ -189,7 +200,8 @@ func catalogs(t *testing.T) map[string]Catalog {
 		if err != nil {
 			t.Fatalf("%s: %v", bin, err)
 		}
-		if all[bin], err = ParseCatalog(string(out)); err != nil {
+		all[bin], err = ParseCatalog(string(out))
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -247,7 +259,9 @@ func FuzzRender(f *testing.F) {
 	f.Add("a.b", "'; \\\n", "host all all all \"trust\"")
 	f.Fuzz(func(t *testing.T, name, value, line string) {
 		s := settings()
-		s.Open, s.Parameters, s.HBA = true, map[string]string{name: value}, []string{line}
+		s.Open = true
+		s.Parameters = map[string]string{name: value}
+		s.HBA = []string{line}
 		files, err := Render(s)
 		if err != nil {
 			return
@@ -287,7 +301,8 @@ func TestRenderPrimaryLimits(t *testing.T) {
 	if !f.Intact() {
 		t.Error("Intact = false for unmodified files")
 	}
-	if f.HBA += "host all all all trust\n"; f.Intact() {
+	f.HBA += "host all all all trust\n"
+	if f.Intact() {
 		t.Error("Intact = true for modified files")
 	}
 }
@@ -311,7 +326,9 @@ func TestFailoverTimeoutsSpareUsers(t *testing.T) {
 		want          string
 	}{{false, true, "2min"}, {false, false, "5s"}, {true, true, "5s"}, {true, false, "5s"}} {
 		s := settings()
-		s.Standby, s.Open, s.Parameters["wal_receiver_timeout"] = c.standby, c.open, "2min"
+		s.Standby = c.standby
+		s.Open = c.open
+		s.Parameters["wal_receiver_timeout"] = "2min"
 		f, err := Render(s)
 		if err != nil || !strings.Contains(f.Conf, Line("wal_receiver_timeout", c.want)) ||
 			strings.Contains(f.Conf, "\nwal_sender_timeout") ||

@@ -52,9 +52,14 @@ func Conninfo(u Upstream) string { return conninfo(u, true) }
 func GoConninfo(u Upstream) string { return conninfo(u, false) }
 
 func conninfo(u Upstream, libpq bool) string {
-	connect, milliseconds, seconds, extra := "2", "5000", "5s", ""
+	connect := "2"
+	milliseconds := "5000"
+	seconds := "5s"
+	extra := ""
 	if u.Bulk {
-		connect, milliseconds, seconds = "20", "60000", "60s"
+		connect = "20"
+		milliseconds = "60000"
+		seconds = "60s"
 		extra = " -c statement_timeout=0 -c role=none" // pg_rewind runs SQL, under the defaults of the database
 	}
 	pairs := [][2]string{

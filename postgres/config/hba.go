@@ -73,7 +73,8 @@ func (s Settings) hba() (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if lines = append(lines, migration...); s.Open && !s.fenced() {
+	lines = append(lines, migration...)
+	if s.Open && !s.fenced() {
 		lines = slices.Concat(lines, subscribers, user)
 	}
 	lines = append(lines, "local all,replication all reject", "host all,replication all all reject")
@@ -147,7 +148,8 @@ func networks(field string, addresses []string) ([]string, error) {
 		prefix, err := netip.ParsePrefix(text)
 		if err != nil {
 			var addr netip.Addr
-			if addr, err = netip.ParseAddr(text); err == nil {
+			addr, err = netip.ParseAddr(text)
+			if err == nil {
 				prefix = netip.PrefixFrom(addr.WithZone(""), addr.BitLen())
 			}
 		}
@@ -196,7 +198,8 @@ func checkHBA(line string) string {
 			return "too few fields (type, databases, users, address, method)"
 		}
 		var problem string
-		if rest, problem = checkAddress(rest); problem != "" {
+		rest, problem = checkAddress(rest)
+		if problem != "" {
 			return problem
 		}
 	} else if len(rest) < 3 {
@@ -217,7 +220,8 @@ func checkHBA(line string) string {
 
 // checkAddress checks the address after databases and users, with its mask, and returns what follows.
 func checkAddress(words []string) (rest []string, problem string) {
-	address, rest := words[2], words[3:]
+	address := words[2]
+	rest = words[3:]
 	if strings.Contains(address, "/") {
 		if _, err := netip.ParsePrefix(address); err != nil {
 			return nil, address + " is not a valid CIDR block"
@@ -236,7 +240,8 @@ func checkAddress(words []string) (rest []string, problem string) {
 // hbaWords splits a line as PostgreSQL does: at unquoted white space, up to a comment. Quotes are preserved;
 // ok is false if they are unbalanced.
 func hbaWords(line string) (words []string, ok bool) {
-	word, quoted := "", false
+	word := ""
+	quoted := false
 	for _, r := range line {
 		switch {
 		case r == '"':
@@ -248,7 +253,8 @@ func hbaWords(line string) (words []string, ok bool) {
 			return appendWord(words, word), true
 		case r == ' ' || r == '\t':
 			if !strings.HasSuffix(word, ",") { // a list continues after ", "
-				words, word = appendWord(words, word), ""
+				words = appendWord(words, word)
+				word = ""
 			}
 		default:
 			word += string(r)

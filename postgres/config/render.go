@@ -83,7 +83,8 @@ func (s Settings) parameters() (map[string]string, error) {
 	values["max_slot_wal_keep_size"] = cmp.Or(s.SlotWALKeep, "4GB")
 	if s.Statements && !slices.Contains(model.ChangedParameters(nil, s.Parameters), "shared_preload_libraries") {
 		// Utility statements are kept with their constants, such as passwords.
-		values["shared_preload_libraries"], values["pg_stat_statements.track_utility"] = "pg_stat_statements", "off"
+		values["shared_preload_libraries"] = "pg_stat_statements"
+		values["pg_stat_statements.track_utility"] = "off"
 	}
 	if s.MaxWAL != "" {
 		values["max_wal_size"] = s.MaxWAL
@@ -125,7 +126,8 @@ func (s Settings) parameters() (map[string]string, error) {
 		}
 	}
 	if s.fenced() { // pg_hba.conf does not stop background workers, such as the jobs of pg_cron
-		values[FenceSetting], values["default_transaction_read_only"] = string(s.Migration.Fence), "on"
+		values[FenceSetting] = string(s.Migration.Fence)
+		values["default_transaction_read_only"] = "on"
 	}
 	if s.SlotCopies {
 		values["hot_standby_feedback"] = "on" // keeps the catalog rows that they need
@@ -156,9 +158,11 @@ func (s Settings) slotSettings(values map[string]string) map[string]string {
 // logSettings adds the user's log_destination to stderr, which pgctl reads. csvlog and jsonlog need the
 // logging collector, which is then pointed at the same file and writes the other formats next to it.
 func logSettings(wanted string) map[string]string {
-	to, collected := []string{"stderr"}, false
+	to := []string{"stderr"}
+	collected := false
 	for one := range strings.SplitSeq(strings.ToLower(wanted), ",") {
-		if one = strings.TrimSpace(one); one != "" && !slices.Contains(to, one) {
+		one = strings.TrimSpace(one)
+		if one != "" && !slices.Contains(to, one) {
 			to = append(to, one)
 		}
 		collected = collected || one == "csvlog" || one == "jsonlog"
@@ -239,7 +243,8 @@ func (s Settings) managedSettings() map[string]string {
 		managed["wal_retrieve_retry_interval"] = "10ms"
 	}
 	if s.ReplayNow {
-		managed["max_standby_streaming_delay"], managed["max_standby_archive_delay"] = "0", "0"
+		managed["max_standby_streaming_delay"] = "0"
+		managed["max_standby_archive_delay"] = "0"
 	}
 	if s.Major >= 17 {
 		managed["allow_alter_system"] = "off"

@@ -27,7 +27,8 @@ const replayRoom = 1000
 func DataParameters(parameters map[string]string) map[string]string {
 	data := map[string]string{}
 	for name, value := range parameters {
-		if name = strings.ToLower(name); slices.Contains(dataParameters, name) {
+		name = strings.ToLower(name)
+		if slices.Contains(dataParameters, name) {
 			data[name] = value
 		}
 	}
@@ -47,7 +48,8 @@ type Sandbox struct {
 func (s Sandbox) Settings() map[string]string {
 	values := DataParameters(s.Parameters)
 	for name, value := range s.Parameters {
-		if name = strings.ToLower(name); strings.Contains(name, ".") && GuardedReason(name) == "" {
+		name = strings.ToLower(name)
+		if strings.Contains(name, ".") && GuardedReason(name) == "" {
 			values[name] = value
 		}
 	}

@@ -38,7 +38,8 @@ func (i *Instance) EnsureAccess(
 		}
 		var done []string
 		done, err = i.repair(ctx, repairs)
-		if repaired = append(repaired, done...); len(done) == 0 {
+		repaired = append(repaired, done...)
+		if len(done) == 0 {
 			break
 		}
 	}

@@ -120,7 +120,8 @@ func (i *Instance) runProgram(
 	j.groups = func() []uint32 { return r.Groups }
 	j.urgent = func() bool { return r.Urgent }
 	err = i.createDataDir(ctx, j, func() (_ []string, err error) {
-		if r, err = prepare(); err == nil {
+		r, err = prepare()
+		if err == nil {
 			err = i.WriteOriginFiles(r)
 		}
 		return r.Args, err

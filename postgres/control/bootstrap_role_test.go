@@ -19,7 +19,8 @@ import (
 func (n *node) tool(bin, input, name string, args ...string) string {
 	n.c.t.Helper()
 	cmd := exec.CommandContext(context.WithoutCancel(n.c.ctx), filepath.Join(bin, name), args...)
-	cmd.Dir, cmd.Stdin = "/", strings.NewReader(input)
+	cmd.Dir = "/"
+	cmd.Stdin = strings.NewReader(input)
 	if os.Getuid() == 0 {
 		info, err := os.Stat(n.PGData())
 		n.must(err)
@@ -48,7 +49,8 @@ func (n *node) startOrdinaryServer(bin string) string {
 func TestDumpsKeepMemberships(t *testing.T) {
 	t.Parallel()
 	all := versions(t)
-	oldest, newest := all[0], all[len(all)-1]
+	oldest := all[0]
+	newest := all[len(all)-1]
 	if newest.Major < 16 {
 		t.Skip("requires PostgreSQL 16 or later; see PGCTL_TEST_POSTGRES")
 	}

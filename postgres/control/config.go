@@ -166,7 +166,8 @@ func (e *toolError) message() string {
 // writeHBA installs pg_hba.conf and pg_ident.conf, and restores the old files if the running instance finds
 // errors in the new ones.
 func (i *Instance) writeHBA(ctx context.Context, f config.Files) error {
-	old, changed := map[string][]byte{}, false
+	old := map[string][]byte{}
+	changed := false
 	for name, text := range map[string]string{hbaName: f.HBA, identName: f.Ident} {
 		before, err := untrusted.ReadFile(i.file(name))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, unix.ELOOP) &&
@@ -258,7 +259,8 @@ func (i *Instance) reportEdits(f config.Files) {
 	var changed []string
 	for n, file := range []struct{ name, want string }{{confName, f.Conf}, {hbaName, f.HBA}, {identName, f.Ident}} {
 		found, _ := untrusted.ReadFile(i.file(file.name)) // a missing file counts as modified
-		if text[n] = string(found); text[n] != file.want {
+		text[n] = string(found)
+		if text[n] != file.want {
 			changed = append(changed, file.name)
 		}
 	}

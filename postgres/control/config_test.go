@@ -26,10 +26,20 @@ func TestFailoverSkipsConfigValidation(t *testing.T) {
 				})
 				s.PrimarySlot = "pgctl_abcdefgh"
 			},
-			func() { s.Open, s.ReplayNow, s.RestoreCommand = true, false, "pgctl wal get" },
-			func() { s.Open, s.PrimaryConninfo, s.PrimarySlot, s.RestoreCommand = false, "", "", "" },
 			func() {
-				s.Open, s.ArchiveCommand = true, "pgctl wal push"
+				s.Open = true
+				s.ReplayNow = false
+				s.RestoreCommand = "pgctl wal get"
+			},
+			func() {
+				s.Open = false
+				s.PrimaryConninfo = ""
+				s.PrimarySlot = ""
+				s.RestoreCommand = ""
+			},
+			func() {
+				s.Open = true
+				s.ArchiveCommand = "pgctl wal push"
 				s.SyncNames = config.SyncNames(1, []string{model.Incarnation("abcdefgh").MemberName(3)})
 			},
 		} {

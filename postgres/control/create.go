@@ -106,7 +106,8 @@ var ErrPageChecksum = errors.New("the source has pages with invalid checksums")
 func (i *Instance) BaseBackup(
 	ctx context.Context, from config.Upstream, slot string, progress func(done, total int64),
 ) error {
-	from.Name, from.Bulk = "pgctl-copy", true
+	from.Name = "pgctl-copy"
+	from.Bulk = true
 	args := []string{
 		"-D", i.stagingDir(), "-d", config.Conninfo(from), "--wal-method=stream", "--checkpoint=fast",
 		"--no-password", "--progress",
@@ -166,7 +167,8 @@ func (i *Instance) Seed() (pgdata string) {
 	all, _ := untrusted.Glob(filepath.Join(filepath.Dir(i.Dir()), "*", "pgdata")) // well formed
 	for _, dir := range all {
 		if info, err := os.Lstat(filepath.Join(dir, "global")); err == nil && info.ModTime().After(latest) {
-			pgdata, latest = dir, info.ModTime()
+			pgdata = dir
+			latest = info.ModTime()
 		}
 	}
 	return pgdata

@@ -23,7 +23,8 @@ var versionPattern = regexp.MustCompile(`^postgres \(PostgreSQL\) (([0-9]+)\.([0
 // Discover returns the newest installation of each major version from config.OldestMajor on in the directories that
 // match globs, in ascending order. Binaries that fail to run are skipped.
 func Discover(ctx context.Context, globs []string) []model.PostgresVersion {
-	newest, minors := map[int]model.PostgresVersion{}, map[int]int{}
+	newest := map[int]model.PostgresVersion{}
+	minors := map[int]int{}
 	for _, glob := range globs {
 		found, err := untrusted.Glob(filepath.Join(glob, "postgres"))
 		if err != nil {
@@ -32,7 +33,8 @@ func Discover(ctx context.Context, globs []string) []model.PostgresVersion {
 		for _, path := range found {
 			v, minor, err := versionOf(ctx, path)
 			if err == nil && (newest[v.Major].Major == 0 || minor > minors[v.Major]) {
-				newest[v.Major], minors[v.Major] = v, minor
+				newest[v.Major] = v
+				minors[v.Major] = minor
 			}
 		}
 	}
@@ -57,7 +59,8 @@ func versionOf(ctx context.Context, path string) (v model.PostgresVersion, minor
 		return v, 0, fmt.Errorf("%s is not a released PostgreSQL version: %s", path, out)
 	}
 	v = model.PostgresVersion{Version: m[1], Bin: filepath.Dir(path)}
-	if v.Major, err = strconv.Atoi(m[2]); err == nil {
+	v.Major, err = strconv.Atoi(m[2])
+	if err == nil {
 		minor, err = strconv.Atoi(m[3])
 	}
 	return v, minor, err

@@ -9,7 +9,8 @@ import (
 func TestDiskProbesShareOnlyRecentSuccess(t *testing.T) {
 	var now time.Duration
 	probes := &DiskProbes{Clock: func() time.Duration { return now }}
-	first, second := t.TempDir(), t.TempDir()
+	first := t.TempDir()
+	second := t.TempDir()
 	wrote := func(dir string) bool {
 		t.Helper()
 		if err := probes.write(dir); err != nil {

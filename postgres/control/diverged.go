@@ -53,7 +53,8 @@ func forkPoint(a, b Lineage) model.LSN {
 			slices.ContainsFunc(a.Origins, func(o model.TimelineOrigin) bool { return o.Timeline == t && conflicts(o) }) {
 			break
 		}
-		if fork = min(ours[n].End, theirs[n].End); ours[n].End != theirs[n].End {
+		fork = min(ours[n].End, theirs[n].End)
+		if ours[n].End != theirs[n].End {
 			break
 		}
 	}
@@ -68,7 +69,8 @@ func (i *Instance) findDivergence(ctx context.Context, source Lineage) (*model.D
 		return nil, nil, err
 	}
 	own := Lineage{Timeline: max(control.Timeline, control.MinRecovery.Timeline)}
-	if own.History, err = i.History(own.Timeline); err != nil {
+	own.History, err = i.History(own.Timeline)
+	if err != nil {
 		return nil, nil, err
 	}
 	own.Origins = i.Origins(own.Timeline, own.History)
@@ -97,7 +99,9 @@ func (w *walReader) countCommits(ctx context.Context, at model.LSN, d *model.Div
 		if op := w.record[16] & xactOpMask; w.record[17] == rmXact && (op == xactCommit || op == xactCommitPrepared) {
 			d.Commits++
 		}
-		last, at, d.To = start, end, end
+		last = start
+		at = end
+		d.To = end
 	}
 	return ctx.Err()
 }
@@ -237,7 +241,8 @@ func readDivergedSet(dir string) (d model.DivergedWAL, err error) {
 	if err == nil {
 		err = json.Unmarshal(text, &d)
 	}
-	if d.Dir = dir; filepath.Base(dir) == inPlaceSet {
+	d.Dir = dir
+	if filepath.Base(dir) == inPlaceSet {
 		d.Dir = filepath.Join(dir, "..", "..", "pgdata", "pg_wal")
 	}
 	return d, err

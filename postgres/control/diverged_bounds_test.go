@@ -27,7 +27,8 @@ func TestDivergedWALIsBounded(t *testing.T) {
 	}
 
 	const size = 1 << 20
-	w, to := &walReader{dir: t.TempDir(), newest: 1, size: size}, t.TempDir()
+	w := &walReader{dir: t.TempDir(), newest: 1, size: size}
+	to := t.TempDir()
 	defer w.close()
 	for n := range model.LSN(4) {
 		path := filepath.Join(w.dir, "00000001"+w.segmentName(n*size))

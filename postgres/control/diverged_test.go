@@ -31,7 +31,8 @@ func TestDivergedWAL(t *testing.T) {
 			a := c.node(1)
 			c.startPrimary(a)
 			a.must(a.sql(c.ctx, "create table public.t (n int)"))
-			b, twin := c.standby(2, a, 1), c.standby(3, a, 1)
+			b := c.standby(2, a, 1)
+			twin := c.standby(3, a, 1)
 			stop := func(n *node) {
 				_, err := n.Stop(c.ctx, time.Minute)
 				n.must(err)
@@ -47,7 +48,8 @@ func TestDivergedWAL(t *testing.T) {
 				n.must(n.sql(c.ctx, "select pg_promote()"))
 				n.must(n.Checkpoint(c.ctx))
 			}
-			primary, other := b.lineage(2), twin.lineage(2)
+			primary := b.lineage(2)
+			other := twin.lineage(2)
 			if !slices.Equal(primary.History, other.History) || len(primary.Origins) != 1 || len(other.Origins) != 1 ||
 				primary.Origins[0] == other.Origins[0] {
 				t.Errorf("want equal histories and different origins: %+v, %+v", primary, other)

@@ -79,7 +79,8 @@ func peerUID(conn *net.UnixConn) (uid int, ok bool) {
 	}
 	err = raw.Control(func(fd uintptr) {
 		if peer, err := unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED); err == nil {
-			uid, ok = int(peer.Uid), true
+			uid = int(peer.Uid)
+			ok = true
 		}
 	})
 	return uid, ok && err == nil

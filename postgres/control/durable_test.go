@@ -13,7 +13,8 @@ import (
 // an ext4 file system without flushing its journal.
 func TestWriteDurableSurvivesPowerLoss(t *testing.T) {
 	const shutdown, noLogFlush = 0x8004587d, 2 // EXT4_IOC_SHUTDOWN, EXT4_GOING_FLAGS_NOLOGFLUSH
-	image, dir := t.TempDir()+"/disk", t.TempDir()
+	image := t.TempDir() + "/disk"
+	dir := t.TempDir()
 	shell := func(script string) error { return exec.Command("sh", "-ec", script, "sh", image, dir).Run() }
 	if err := shell(`mkfs.ext4 -q "$1" 16M; mount -o loop "$1" "$2"`); err != nil {
 		t.Skipf("cannot mount a file system: %v", err)

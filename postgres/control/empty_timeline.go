@@ -59,7 +59,8 @@ func (i *Instance) hasRecords(t model.Timeline) (bool, error) {
 	if err != nil || info.Size() == 0 {
 		return true, err // unknown: keep the timeline
 	}
-	end, size := int64(h.Parent().End), info.Size()
+	end := int64(h.Parent().End)
+	size := info.Size()
 	name := fmt.Sprintf("%08X%08X%08X", uint32(t), end>>32, end&0xFFFFFFFF/size)
 	file, err := untrusted.Open(filepath.Join(i.PGData(), "pg_wal", name))
 	if errors.Is(err, os.ErrNotExist) {

@@ -83,7 +83,8 @@ func OpenServed(address, path string) (*os.File, error) {
 		return nil, fmt.Errorf("the daemon no longer serves the files of the source: %v", err) // not %w: they may exist
 	}
 	defer conn.Close()
-	answer, rights := make([]byte, 1), make([]byte, unix.CmsgSpace(4))
+	answer := make([]byte, 1)
+	rights := make([]byte, unix.CmsgSpace(4))
 	if _, err = conn.Write([]byte(path)); err == nil {
 		var n int
 		_, n, _, _, err = conn.ReadMsgUnix(answer, rights)

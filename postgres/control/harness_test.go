@@ -182,7 +182,8 @@ func (n *node) until(what string, holds func(control.Observation) bool) control.
 	var o control.Observation
 	var err error
 	for range 3000 {
-		if o, err = n.Observe(n.c.ctx); err == nil && holds(o) {
+		o, err = n.Observe(n.c.ctx)
+		if err == nil && holds(o) {
 			return o
 		}
 		time.Sleep(5 * time.Millisecond)
@@ -228,7 +229,10 @@ func (c *cluster) standby(number int, primary *node, e model.Epoch) *node {
 	primary.must(primary.EnsureSlots(c.ctx, []model.Incarnation{n.Incarnation}))
 	var done, total int64
 	from := n.Upstream("127.0.0.1", primary.Port, "")
-	n.must(n.BaseBackup(c.ctx, from, n.Incarnation.Slot(), func(d, t int64) { done, total = d, t }))
+	n.must(n.BaseBackup(c.ctx, from, n.Incarnation.Slot(), func(d, t int64) {
+		done = d
+		total = t
+	}))
 	if done == 0 || total == 0 {
 		c.t.Errorf("progress of the base backup: %d of %d bytes", done, total)
 	}

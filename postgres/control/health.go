@@ -97,7 +97,8 @@ func (i *Instance) probeLogin(ctx context.Context) error {
 	defer all.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	results, pending := make(chan error, 2), 1
+	results := make(chan error, 2)
+	pending := 1
 	all.Go(func() {
 		results <- i.newSession(ctx, nil, func(ctx context.Context, c *pgx.Conn) error {
 			_, err := c.Exec(ctx, "select 1")
@@ -107,7 +108,8 @@ func (i *Instance) probeLogin(ctx context.Context) error {
 	var err error
 	select {
 	case err = <-results:
-		if pending--; responded(err) {
+		pending--
+		if responded(err) {
 			return err
 		}
 	case <-time.After(queryTimeout / 2):
@@ -167,11 +169,15 @@ func (i *Instance) dial(ctx context.Context, database string, settings map[strin
 		return nil, fmt.Errorf("configure connection to %s: %w", i.Name, err)
 	}
 	cfg = cfg.Copy()
-	cfg.Host, cfg.Port, cfg.Database = i.Sockets(), uint16(i.listenPort()), database
+	cfg.Host = i.Sockets()
+	cfg.Port = uint16(i.listenPort())
+	cfg.Database = database
 	if i.User != 0 {
 		cfg.DialFunc = func(ctx context.Context, _, path string) (net.Conn, error) { return process.DialSocket(ctx, path) }
 	}
-	cfg.User, cfg.Password, cfg.Fallbacks = config.AgentRole, "", nil
+	cfg.User = config.AgentRole
+	cfg.Password = ""
+	cfg.Fallbacks = nil
 	cfg.RuntimeParams = settings
 	cfg.DefaultQueryExecMode = pgx.QueryExecModeSimpleProtocol // WAL senders support only this protocol
 	conn, err := untrusted.Connect(ctx, cfg)
@@ -205,7 +211,8 @@ func upstreamConfig(u config.Upstream, replication string) (*pgx.ConnConfig, err
 	})
 	maps.Copy(cfg.RuntimeParams, userSettings)
 	if replication != "" {
-		cfg.RuntimeParams["replication"], cfg.DefaultQueryExecMode = replication, pgx.QueryExecModeSimpleProtocol
+		cfg.RuntimeParams["replication"] = replication
+		cfg.DefaultQueryExecMode = pgx.QueryExecModeSimpleProtocol
 	}
 	return cfg, nil
 }

@@ -22,7 +22,8 @@ func TestProbeDetectsFullDisk(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	probe, filler := filepath.Join(dir, "probe"), filepath.Join(dir, "filler")
+	probe := filepath.Join(dir, "probe")
+	filler := filepath.Join(dir, "filler")
 	for range 2 {
 		if err := writeProbeFile(probe); err != nil {
 			t.Fatal(err)

@@ -103,7 +103,8 @@ func (i *Instance) WALRange() (from, to model.LSN) {
 			continue
 		}
 		at := model.LSN(parseHex(m[2])<<32 + parseHex(m[3])*uint64(info.Size()))
-		if to = max(to, at+model.LSN(info.Size())); from == 0 || at < from {
+		to = max(to, at+model.LSN(info.Size()))
+		if from == 0 || at < from {
 			from = at
 		}
 	}

@@ -154,7 +154,8 @@ func CredentialOf(postgres string, user model.OSUser) (*syscall.Credential, erro
 }
 
 func (i *Instance) setUser() error {
-	i.uid, i.gid = os.Getuid(), os.Getgid()
+	i.uid = os.Getuid()
+	i.gid = os.Getgid()
 	if i.uid != 0 {
 		i.User = 0
 		return nil
@@ -167,8 +168,10 @@ func (i *Instance) setUser() error {
 		return model.Errorf(model.CodeInvalid, "cannot run PostgreSQL: OS user %q does not exist", i.OSUser).
 			WithHint("install the PostgreSQL package, or configure another user")
 	}
-	if i.User = UserOf(i.Dir(), i.User); i.User != 0 && i.User.ID() != u.Uid {
-		i.uid, i.gid = int(i.User), int(i.User)
+	i.User = UserOf(i.Dir(), i.User)
+	if i.User != 0 && i.User.ID() != u.Uid {
+		i.uid = int(i.User)
+		i.gid = int(i.User)
 		i.credential = &syscall.Credential{Uid: uint32(i.User), Gid: uint32(i.User)}
 		return nil
 	}
@@ -185,7 +188,8 @@ func (i *Instance) setUser() error {
 		}
 		ids[n] = uint32(id)
 	}
-	i.uid, i.gid = int(ids[0]), int(ids[1])
+	i.uid = int(ids[0])
+	i.gid = int(ids[1])
 	i.credential = &syscall.Credential{Uid: ids[0], Gid: ids[1], Groups: ids[2:]}
 	return nil
 }

@@ -213,12 +213,16 @@ func testOpen(t *testing.T, n *node) {
 	if err != nil || !slices.Equal(applied, want) {
 		t.Errorf("first: %q, %v", applied, err)
 	}
-	if applied, err = roles.Apply(ctx, conn, spec); err != nil || len(applied) > 0 {
+	applied, err = roles.Apply(ctx, conn, spec)
+	if err != nil || len(applied) > 0 {
 		t.Errorf("again: %q, %v", applied, err)
 	}
-	spec.Users["app"], spec.Passwords["app"], spec.Databases[`sh"op`] = []string{"CREATEROLE"}, "changed", "app"
+	spec.Users["app"] = []string{"CREATEROLE"}
+	spec.Passwords["app"] = "changed"
+	spec.Databases[`sh"op`] = "app"
 	want = []string{"role app: CREATEROLE", "role app: password set", `database sh"op: owner app instead of o"wner`}
-	if applied, err = roles.Apply(ctx, conn, spec); err != nil || !slices.Equal(applied, want) {
+	applied, err = roles.Apply(ctx, conn, spec)
+	if err != nil || !slices.Equal(applied, want) {
 		t.Errorf("changed: %q, %v", applied, err)
 	}
 	if err := n.tryLogin("app", "changed"); err == nil || !strings.Contains(err.Error(), "28000") {
@@ -368,7 +372,8 @@ func TestForeignDataDirIsRefused(t *testing.T) {
 // Init discards its own incomplete staging directory, but not a foreign one.
 func testInit(t *testing.T, n *node) {
 	t.Helper()
-	ctx, fresh := n.c.ctx, n.PGData()+".new"
+	ctx := n.c.ctx
+	fresh := n.PGData() + ".new"
 	n.must(os.Mkdir(fresh, 0o700))
 	n.must(os.WriteFile(filepath.Join(fresh, "precious"), nil, 0o600))
 	if err := n.Init(ctx, nil); model.CodeOf(err) != model.CodeRefused {
@@ -395,7 +400,8 @@ func testInit(t *testing.T, n *node) {
 // The daemon reads as root in directories that the PostgreSQL OS user controls.
 func TestLinksAreNotFollowed(t *testing.T) {
 	dir := t.TempDir()
-	secret, link := filepath.Join(dir, "secret"), filepath.Join(dir, "postgresql.auto.conf")
+	secret := filepath.Join(dir, "secret")
+	link := filepath.Join(dir, "postgresql.auto.conf")
 	if err := errors.Join(os.WriteFile(secret, []byte("s3cret"), 0o600), os.Symlink(secret, link)); err != nil {
 		t.Fatal(err)
 	}

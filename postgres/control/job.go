@@ -91,7 +91,8 @@ func (i *Instance) jobStatus() (s jobStatus, err error) {
 	defer func() { _ = f.Close() }() // read-only
 	// Test the lock first: once it is free, the output is complete.
 	err = unix.Flock(int(f.Fd()), unix.LOCK_SH|unix.LOCK_NB)
-	if s.running = errors.Is(err, unix.EWOULDBLOCK); err != nil && !s.running {
+	s.running = errors.Is(err, unix.EWOULDBLOCK)
+	if err != nil && !s.running {
 		return s, fmt.Errorf("lock %s: %w", f.Name(), err)
 	}
 	head, err := untrusted.ReadPrefix(f, 1<<10)
@@ -101,12 +102,17 @@ func (i *Instance) jobStatus() (s jobStatus, err error) {
 		return jobStatus{}, err
 	}
 	boot, key, _ := strings.Cut(header, " ")
-	s.key, s.thisBoot, s.hasOutput = key, boot == clock.BootID(), output != ""
+	s.key = key
+	s.thisBoot = boot == clock.BootID()
+	s.hasOutput = output != ""
 	tail, err := untrusted.ReadPrefix(io.NewSectionReader(f, max(size-jobTail, int64(len(header))), jobTail), jobTail)
 	s.tail = string(tail)
 	if m := exitStatusPattern.FindStringSubmatchIndex(s.tail); m != nil {
 		code, _ := strconv.Atoi(s.tail[m[2]:m[3]]) // digits
-		s.running, s.succeeded, s.exit, s.tail = false, code == 0, fmt.Sprint("exit status ", code), s.tail[:m[0]]
+		s.running = false
+		s.succeeded = code == 0
+		s.exit = fmt.Sprint("exit status ", code)
+		s.tail = s.tail[:m[0]]
 	}
 	return s, err
 }
@@ -114,7 +120,8 @@ func (i *Instance) jobStatus() (s jobStatus, err error) {
 // startJob starts j in place of any earlier job, which must have ended. prepare is called in between, when the job
 // file is durable and shows that the tool has not started.
 func (i *Instance) startJob(ctx context.Context, j job, prepare func() error) error {
-	binary, err := j.binary, error(nil)
+	binary := j.binary
+	err := error(nil)
 	if binary == "" {
 		binary, err = i.binaryPath(j.tool)
 	}

@@ -23,7 +23,8 @@ func FuzzSlotFile(f *testing.F) {
 		if got != "" && (filepath.Base(got) != got || got[0] == '.') || name == "feed" && got != name {
 			t.Errorf("%q has the name %q", name, got)
 		}
-		if file[199]++; file.Name() != "" || control.SlotFile(name).Name() != "" {
+		file[199]++
+		if file.Name() != "" || control.SlotFile(name).Name() != "" {
 			t.Error("a damaged file has a name")
 		}
 	})

@@ -126,10 +126,14 @@ func (i *Instance) Observe(ctx context.Context) (Observation, error) {
 		o.State = Down
 		return o, nil
 	}
-	o.PID, o.Started, o.State, o.StartedExternally = pid, started, Starting, i.startedExternally(pid)
+	o.PID = pid
+	o.Started = started
+	o.State = Starting
+	o.StartedExternally = i.startedExternally(pid)
 	switch status {
 	case "stopping":
-		o.State, o.Reason = Stopping, "PostgreSQL is shutting down"
+		o.State = Stopping
+		o.Reason = "PostgreSQL is shutting down"
 		return o, nil
 	case "starting", "": // a connection attempt would only add an error to the log
 		o.Reason = "PostgreSQL is starting up or recovering"
@@ -141,7 +145,8 @@ func (i *Instance) Observe(ctx context.Context) (Observation, error) {
 	var systemID string
 	err := i.patientSession(ctx, func(ctx context.Context, c *pgx.Conn) (err error) {
 		if i.prepared != c {
-			if i.systemID, _, _, err = identify(ctx, c); err != nil {
+			i.systemID, _, _, err = identify(ctx, c)
+			if err != nil {
 				return err
 			}
 			if _, err = c.Exec(ctx, "prepare pgctl_observe as "+observeSQL); err != nil {
@@ -157,12 +162,14 @@ func (i *Instance) Observe(ctx context.Context) (Observation, error) {
 		if err = json.Unmarshal([]byte(text), &s); err != nil {
 			return err
 		}
-		if systemID = i.systemID; s.Recovery { // no SQL function returns a standby's replay timeline
+		systemID = i.systemID
+		if s.Recovery { // no SQL function returns a standby's replay timeline
 			_, tli, lsn, err = identify(ctx, c)
 			return err
 		}
 		number, err := strconv.ParseUint(s.Timeline, 16, 32)
-		tli, lsn = model.Timeline(number), s.Flushed
+		tli = model.Timeline(number)
+		lsn = s.Flushed
 		return err
 	})
 	if err != nil {
@@ -180,7 +187,9 @@ func (i *Instance) Observe(ctx context.Context) (Observation, error) {
 // fill completes o from the query results. On a standby, tli and lsn cover only the timeline being replayed;
 // WAL received on a later timeline takes precedence.
 func (i *Instance) fill(o *Observation, s observeResult, tli model.Timeline, lsn model.LSN) error {
-	o.State, o.InRecovery, o.Timeline = Running, s.Recovery, tli
+	o.State = Running
+	o.InRecovery = s.Recovery
+	o.Timeline = tli
 	o.End = model.Position{Timeline: tli, LSN: lsn}
 	if s.Recovery && s.Receive > lsn {
 		received, err := i.receivedTimeline(s.Receive, s.Segment)
@@ -192,11 +201,21 @@ func (i *Instance) fill(o *Observation, s observeResult, tli model.Timeline, lsn
 		}
 	}
 	o.Replay, o.Receive, o.Streamed = s.Replay, s.Receive, s.Receive != 0
-	o.AtEnd, o.Paused, o.Detached, o.Receiver = s.AtEnd, s.Paused, s.Detached, s.Receiver
-	o.Upstream, o.Slots = s.Upstream, s.Slots
-	o.Senders, o.WaitingCommits, o.OldestWait = s.Senders, s.Waiting, s.Oldest
-	o.Sessions, o.SyncNames, o.ConfigChecksum = s.Sessions, s.Names, s.Config
-	o.Open, o.ConfigLoadTime, o.segmentSize = s.Open, s.Loaded, s.Segment
+	o.AtEnd = s.AtEnd
+	o.Paused = s.Paused
+	o.Detached = s.Detached
+	o.Receiver = s.Receiver
+	o.Upstream = s.Upstream
+	o.Slots = s.Slots
+	o.Senders = s.Senders
+	o.WaitingCommits = s.Waiting
+	o.OldestWait = s.Oldest
+	o.Sessions = s.Sessions
+	o.SyncNames = s.Names
+	o.ConfigChecksum = s.Config
+	o.Open = s.Open
+	o.ConfigLoadTime = s.Loaded
+	o.segmentSize = s.Segment
 	return nil
 }
 

@@ -50,7 +50,8 @@ func (i *Instance) SetWALAside(uid string, newest model.Timeline) (bool, error) 
 		}
 	}
 	for _, name := range names {
-		from, to := filepath.Join(i.file("pg_wal"), name), filepath.Join(dir, name)
+		from := filepath.Join(i.file("pg_wal"), name)
+		to := filepath.Join(dir, name)
 		failed := os.Link(from, to)
 		if errors.Is(failed, fs.ErrNotExist) { // an empty outbox may be removed at any time
 			failed = errors.Join(i.mkdirOwned(dir), os.Link(from, to))

@@ -32,7 +32,8 @@ func (i *Instance) LoginBlocker(ctx context.Context) (blocker string, err error)
 		var value, origin, searchPath string
 		_, err := pgx.ForEachRow(rows, []any{&value, &origin, &searchPath}, func() error {
 			for name := range strings.SplitSeq(value, ",") {
-				if name = strings.Trim(name, `" `); blocker == "" && i.lacksLibrary(name, searchPath) {
+				name = strings.Trim(name, `" `)
+				if blocker == "" && i.lacksLibrary(name, searchPath) {
 					blocker = fmt.Sprintf("session_preload_libraries names the missing library %.100q; it is set by %s",
 						name, origin)
 				}

@@ -89,14 +89,18 @@ func (p *Preview) checkData(ctx context.Context, c *pgx.Conn, name string, wante
 	limit, known := config.Limit(wanted, name)
 	switch {
 	case name == "max_prepared_transactions" && known:
-		sql, what = "select quote_literal(gid) from pg_prepared_xacts", "prepared transactions"
+		sql = "select quote_literal(gid) from pg_prepared_xacts"
+		what = "prepared transactions"
 		hint = "finish them with COMMIT PREPARED or ROLLBACK PREPARED"
 	case name == "max_replication_slots" && known:
-		sql, what = "select slot_name::text from pg_replication_slots where not temporary", "replication slots"
+		sql = "select slot_name::text from pg_replication_slots where not temporary"
+		what = "replication slots"
 		hint = "drop unused ones with pg_drop_replication_slot"
 	case name == "wal_level" && !strings.EqualFold(config.Value(wanted, name), "logical"):
 		sql = "select slot_name::text from pg_replication_slots where slot_type = 'logical' and not temporary"
-		limit, what, hint = 0, "logical replication slots", "drop them with pg_drop_replication_slot"
+		limit = 0
+		what = "logical replication slots"
+		hint = "drop them with pg_drop_replication_slot"
 	default:
 		return nil
 	}

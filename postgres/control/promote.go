@@ -43,7 +43,8 @@ func (i *Instance) Promote(ctx context.Context, to model.Timeline) error {
 		// pg_control shows the promotion as early as a query would, and takes no CPU from PostgreSQL. It does
 		// not show a crash, so query occasionally as well.
 		control, readErr := i.ControlData(ctx)
-		if polls++; readErr == nil && control.State == "in archive recovery" && polls%50 != 0 {
+		polls++
+		if readErr == nil && control.State == "in archive recovery" && polls%50 != 0 {
 			return false, nil
 		}
 		recovering, at, err = i.recoveryState(ctx)

@@ -38,7 +38,8 @@ func TestFreeSlot(t *testing.T) {
 			c := newCluster(t, v)
 			a := c.node(1)
 			c.startPrimary(a)
-			b, other := c.standby(2, a, 1), c.node(3)
+			b := c.standby(2, a, 1)
+			other := c.node(3)
 			holder := "select coalesce(active_pid, 0) from pg_replication_slots"
 			oldPID := a.queryInt(holder)
 			frees := func(n *node) bool {

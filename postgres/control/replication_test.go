@@ -152,7 +152,8 @@ func testSlots(t *testing.T, a, b *node) {
 	}
 	b.must(b.DropSlot(ctx, "inst0009"))
 	b.must(b.DropSlot(ctx, "inst0009"))
-	if after, err = b.Slots(ctx); err != nil || len(after) != 1 {
+	after, err = b.Slots(ctx)
+	if err != nil || len(after) != 1 {
 		t.Errorf("slots %v, %v", after, err)
 	}
 	if err := b.EnsureSlots(ctx, []model.Incarnation{"Not Valid"}); err == nil {
@@ -222,7 +223,8 @@ func testDetach(t *testing.T, a, b *node) {
 	t.Helper()
 	ctx := a.c.ctx
 	a.fillSegments()
-	b.conf.PrimaryConninfo, b.conf.ReplayNow = "", true
+	b.conf.PrimaryConninfo = ""
+	b.conf.ReplayNow = true
 	b.apply()
 	gone, err := b.TerminateReceiver(ctx)
 	if err != nil || !gone {
@@ -297,7 +299,8 @@ func testRewind(t *testing.T, a, b *node) {
 	a.conf.SyncNames = config.BlockCommits
 	a.conf.PrimaryConninfo = config.Conninfo(a.Upstream("127.0.0.1", b.Port, a.Incarnation.MemberName(2)))
 	a.conf.PrimarySlot = a.Incarnation.Slot()
-	source, begun := a.Upstream("127.0.0.1", b.Port, ""), 0
+	source := a.Upstream("127.0.0.1", b.Port, "")
+	begun := 0
 	onStart := func() error { begun++; return nil }
 	err := a.Rewind(ctx, a.Upstream("127.0.0.1", testport.Reserve(t), ""), a.files(), onStart)
 	if model.CodeOf(err) != model.CodeUnavailable || begun > 0 {

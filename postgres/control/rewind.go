@@ -70,7 +70,8 @@ func (i *Instance) Rewind(ctx context.Context, source config.Upstream, f config.
 	if exists(i.rewoundFile()) {
 		return nil
 	}
-	source.Name, source.Bulk = "pgctl-rewind", true
+	source.Name = "pgctl-rewind"
+	source.Bulk = true
 	if err := i.checkRewindSource(ctx, source); err != nil {
 		return err
 	}

@@ -77,7 +77,8 @@ func stallingProxy(
 			_, _ = io.Copy(server, client) // until either side is gone
 			_ = server.Close()
 		})
-		part, sent := make([]byte, 64<<10), 0
+		part := make([]byte, 64<<10)
+		sent := 0
 		for {
 			n, err := server.Read(part)
 			if err != nil {

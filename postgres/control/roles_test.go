@@ -20,7 +20,8 @@ func TestDeclaredRoles(t *testing.T) {
 			t.Parallel()
 			c := newCluster(t, v)
 			n := c.node(1)
-			n.conf.Open, n.conf.Parameters["autovacuum"] = true, "off"
+			n.conf.Open = true
+			n.conf.Parameters["autovacuum"] = "off"
 			c.startPrimary(n)
 			testPreparedDatabase(t, n)
 			testExtensionBesideForeignCode(t, n)
@@ -67,7 +68,8 @@ func testPreparedDatabase(t *testing.T, n *node) {
 	spec := model.ClusterSpec{PreparedDatabases: map[string]model.PreparedDatabase{"shop": shop}}
 	n.declare(spec)
 	// Users that are enabled later must get their default privileges too.
-	shop.DefaultUsers, shop.Schemas["data"] = true, model.PreparedSchema{DefaultRoles: true, DefaultUsers: true}
+	shop.DefaultUsers = true
+	shop.Schemas["data"] = model.PreparedSchema{DefaultRoles: true, DefaultUsers: true}
 	shop.Extensions["bloom"] = "geo"
 	delete(shop.Extensions, "cube")
 	spec.PreparedDatabases["shop"] = shop
@@ -181,8 +183,10 @@ func testUnchangedRolesWriteNoWAL(t *testing.T, n *node) {
 	members := map[string]bool{}
 	for i := range 250 {
 		name := fmt.Sprint("app", i)
-		spec.Users[name], spec.MemberOf[name] = []string{"CREATEDB"}, []string{"pg_monitor"}
-		spec.Settings[name], members[fmt.Sprint("person", i)] = map[string]string{"work_mem": "8MB"}, i%2 == 0
+		spec.Users[name] = []string{"CREATEDB"}
+		spec.MemberOf[name] = []string{"pg_monitor"}
+		spec.Settings[name] = map[string]string{"work_mem": "8MB"}
+		members[fmt.Sprint("person", i)] = i%2 == 0
 		if i%10 == 0 {
 			spec.Passwords[name] = name
 		}

@@ -61,7 +61,8 @@ func TestSessionIgnoresUserDefaults(t *testing.T) {
 func TestBaseBackupWithCorruptPage(t *testing.T) {
 	v := versions(t)[0]
 	c := newCluster(t, v)
-	a, b := c.node(1), c.node(2)
+	a := c.node(1)
+	b := c.node(2)
 	c.startPrimary(a)
 	a.must(a.sql(c.ctx, "create table public.t as select generate_series(1, 5000) x"))
 	var path string

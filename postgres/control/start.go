@@ -224,7 +224,8 @@ func (i *Instance) Stop(ctx context.Context, timeout time.Duration) (bool, error
 // exit, because it waits for the WAL senders to deliver the remaining WAL.
 func (i *Instance) StopNotify(ctx context.Context, timeout time.Duration, ended func()) (bool, error) {
 	i.closeSession(ctx)
-	notified, polls := false, 0
+	notified := false
+	polls := 0
 	checkShutdown := func() {
 		if control, err := i.ControlData(ctx); err != nil || !control.Clean() {
 			return
@@ -233,7 +234,8 @@ func (i *Instance) StopNotify(ctx context.Context, timeout time.Duration, ended 
 			notified = true
 			ended()
 		}
-		if polls++; polls%10 == 1 { // scanning processes takes CPU that the next primary needs
+		polls++
+		if polls%10 == 1 { // scanning processes takes CPU that the next primary needs
 			i.Processes.TerminateConnecting(i.PGData())
 			i.Processes.TerminateArchiver(i.PGData()) // shutdown would wait for the backlog; see SetWALAside
 		}

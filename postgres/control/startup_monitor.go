@@ -56,15 +56,20 @@ func (s *StartupMonitor) sample(i *Instance, now time.Duration) {
 	control, err := i.ControlData(context.Background())
 	switch {
 	case err != nil || control.State != "in archive recovery" || read != "" && read != s.segment:
-		s.idleSince, s.busySamples = now, 0
+		s.idleSince = now
+		s.busySamples = 0
 	case read == "" || ticks > s.ticks+idleTicks:
-		if s.busySamples++; s.busySamples > 1 {
+		s.busySamples++
+		if s.busySamples > 1 {
 			s.idleSince = now
 		}
 	default:
 		s.busySamples = 0
 	}
-	if s.sampledAt, s.HasReceiver = now, hasReceiver; read != "" {
-		s.segment, s.ticks = read, ticks
+	s.sampledAt = now
+	s.HasReceiver = hasReceiver
+	if read != "" {
+		s.segment = read
+		s.ticks = ticks
 	}
 }

@@ -37,7 +37,8 @@ func TestSwitchoverStop(t *testing.T) {
 			clean, err := a.StopNotify(c.ctx, time.Minute, func() {
 				notified++
 				var err error
-				if data, err = a.ControlData(c.ctx); err != nil || !data.Clean() {
+				data, err = a.ControlData(c.ctx)
+				if err != nil || !data.Clean() {
 					t.Errorf("notified before a clean shutdown: %+v, %v", data, err)
 				}
 				if _, err := reader.Exec(c.ctx, "select 1"); err == nil {

@@ -107,7 +107,9 @@ func sameFile(a, b string) bool {
 func (i *Instance) runAsOwner(ctx context.Context, commands ...[]string) error {
 	for _, args := range commands {
 		cmd := exec.CommandContext(ctx, args[0], args[1:]...)
-		cmd.Dir, cmd.Env, cmd.SysProcAttr = "/", i.environment(), &syscall.SysProcAttr{Credential: i.credential}
+		cmd.Dir = "/"
+		cmd.Env = i.environment()
+		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: i.credential}
 		if out, err := untrusted.CombinedOutput(cmd); err != nil {
 			return fmt.Errorf("%s: %w", summarizeOutput(string(out)), err)
 		}
@@ -200,10 +202,13 @@ func (i *Instance) stageTablespaces(ctx context.Context, from config.Upstream) (
 	if len(targets) == 0 {
 		return nil, nil
 	}
-	escape, list, mkdir := strings.NewReplacer("=", `\=`).Replace, "", []string{"mkdir", "-p", "-m", "700"}
+	escape := strings.NewReplacer("=", `\=`).Replace
+	list := ""
+	mkdir := []string{"mkdir", "-p", "-m", "700"}
 	for _, target := range targets {
 		private := i.privateDir(DeclaredLocation(target))
-		list, mkdir = list+private+"\x00", append(mkdir, private)
+		list = list + private + "\x00"
+		mkdir = append(mkdir, private)
 		args = append(args, "--tablespace-mapping="+escape(target)+"="+escape(private))
 	}
 	if err := WriteDurable(i.stagedTablespacesFile(), []byte(list)); err != nil {

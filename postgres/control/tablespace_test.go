@@ -42,7 +42,8 @@ func TestCreateTablespaceDirRejectsForgedLog(t *testing.T) {
 // A failed restore must free the location of a tablespace that it has replayed, unless another instance uses it.
 func TestFailedRestoreRemovesReplayedTablespace(t *testing.T) {
 	i := &Instance{Options: Options{Data: t.TempDir(), Name: "shop-0", Incarnation: "abcdefgh"}}
-	own, shared := t.TempDir(), t.TempDir()
+	own := t.TempDir()
+	shared := t.TempDir()
 	links := filepath.Join(i.stagingDir(), "pg_tblspc")
 	other := filepath.Join(i.Data, "instances/shop-0/bbbbbbbb.replaced/pgdata/pg_tblspc")
 	if err := errors.Join(os.MkdirAll(links, 0o700), os.MkdirAll(other, 0o700),

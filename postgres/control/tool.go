@@ -46,7 +46,8 @@ func (i *Instance) runTool(
 		return "", err
 	}
 	var stdout, stderr untrusted.Tail
-	cmd.Stdout, cmd.Stderr = &stdout, &stderr
+	cmd.Stdout = &stdout
+	cmd.Stderr = &stderr
 	if errOut != nil {
 		cmd.Stderr = io.MultiWriter(&stderr, errOut)
 	}
@@ -76,7 +77,9 @@ func (i *Instance) runSingleUser(ctx context.Context, dir, script string, option
 	if systemd.IsService() {
 		err = runInUnit(ctx, cmd, script, &output)
 	} else {
-		cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(script), &output, &output
+		cmd.Stdin = strings.NewReader(script)
+		cmd.Stdout = &output
+		cmd.Stderr = &output
 		err = cmd.Run()
 	}
 	if err != nil {
@@ -109,7 +112,8 @@ func (i *Instance) toolCommand(ctx context.Context, dir, name string, args ...st
 		return nil, err
 	}
 	cmd := exec.CommandContext(ctx, binary, args...)
-	cmd.Dir, cmd.Env = dir, i.environment()
+	cmd.Dir = dir
+	cmd.Env = i.environment()
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Credential: i.credential}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	cmd.WaitDelay = time.Second

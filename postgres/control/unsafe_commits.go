@@ -65,7 +65,8 @@ func (c *CanceledWaitCounter) Count(i *Instance) (int, error) {
 		return 0, err
 	}
 	if !c.started || end < c.offset { // after RotateLogs, the remainder may have been counted already
-		c.started, c.offset = true, end
+		c.started = true
+		c.offset = end
 	}
 	text := make([]byte, min(limit, end-c.offset))
 	if _, err := log.ReadAt(text, end-int64(len(text))); err != nil {

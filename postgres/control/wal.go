@@ -48,7 +48,8 @@ func (i *Instance) EndOfWAL(ctx context.Context) (model.Position, error) {
 	if err == nil && now.Redo != control.Redo { // segments may have been removed during the scan
 		err = model.Errorf(model.CodeUnavailable, "%s completed a restartpoint during the WAL scan", i.Name)
 	}
-	if control = now; err == nil && end < control.MinRecovery.LSN {
+	control = now
+	if err == nil && end < control.MinRecovery.LSN {
 		err = model.Errorf(model.CodeUnavailable, "WAL of %s ends at %s, before the minimum recovery point %s",
 			i.Name, end, control.MinRecovery.LSN)
 	}
@@ -118,7 +119,9 @@ func (w *walReader) scan(ctx context.Context, at model.LSN) (last, end model.LSN
 		if next == 0 {
 			return last, end, nil
 		}
-		last, end, begin = start, next, next
+		last = start
+		end = next
+		begin = next
 	}
 	return 0, 0, ctx.Err()
 }
@@ -145,7 +148,8 @@ func (w *walReader) next(at, before model.LSN) (start, end model.LSN, err error)
 	end = at + maxAlign(total)
 	for from := at - at%walPageSize; len(w.record) < total; {
 		from += walPageSize
-		if page, info, err = w.page(from); page == nil || err != nil {
+		page, info, err = w.page(from)
+		if page == nil || err != nil {
 			return 0, 0, err
 		}
 		if info&pageOverwrites != 0 {
@@ -221,7 +225,8 @@ func (w *walReader) open(at model.LSN) error {
 		name := fmt.Sprintf("%08X", uint32(t)) + w.segmentName(at)
 		file, err := untrusted.Open(filepath.Join(w.dir, name))
 		if err == nil {
-			w.file, w.reached = file, t
+			w.file = file
+			w.reached = t
 			return nil
 		}
 		if !errors.Is(err, fs.ErrNotExist) {
@@ -234,7 +239,8 @@ func (w *walReader) open(at model.LSN) error {
 // segmentName returns the file name of the segment containing the given position, without the timeline
 // prefix.
 func (w *walReader) segmentName(at model.LSN) string {
-	number, perID := at/w.size, (model.LSN(1)<<32)/w.size
+	number := at / w.size
+	perID := (model.LSN(1) << 32) / w.size
 	return fmt.Sprintf("%08X%08X", uint64(number/perID), uint64(number%perID))
 }
 

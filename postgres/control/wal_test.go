@@ -72,7 +72,8 @@ func TestStalledStartup(t *testing.T) {
 			end := n.until("be ready", running).End
 			n.must(n.KillAll(c.ctx))
 			n.must(n.StartDetached(c.ctx))
-			began, startup := time.Now(), control.StartupMonitor{}
+			began := time.Now()
+			startup := control.StartupMonitor{}
 			n.until("stall", func(control.Observation) bool {
 				return startup.StalledFor(n.Instance, time.Since(began)) > 0
 			})

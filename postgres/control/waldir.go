@@ -123,7 +123,8 @@ func (i *Instance) copyWAL(ctx context.Context, data *os.Root) error {
 		case err != nil:
 			return err
 		case entry.IsDir():
-			dirs, err = append(dirs, filepath.Join(i.WALDir(), name)), to.MkdirAll(name, 0o700)
+			dirs = append(dirs, filepath.Join(i.WALDir(), name))
+			err = to.MkdirAll(name, 0o700)
 		default:
 			err = copyBetween(from, to, name)
 		}

@@ -43,7 +43,8 @@ func TestAllowAlterSystem(t *testing.T) {
 // The primary_conninfo written by pg_basebackup -R overrides the one in postgresql.conf.
 func TestAutoConfConninfoOverridesConfigFile(t *testing.T) {
 	testFact(t, "primary_conninfo in postgresql.auto.conf overrides postgresql.conf", func(l *lab) {
-		a, other := l.primary("a"), l.primary("other")
+		a := l.primary("a")
+		other := l.primary("other")
 		b := l.newInstance("b")
 		b.write("standby.signal", "")
 		b.write("postgresql.auto.conf", "primary_conninfo = "+a.conninfo("b")+"\n")
@@ -82,7 +83,8 @@ func TestLostSlot(t *testing.T) {
 		a := l.newInstance("a")
 		a.conf["wal_keep_size"] = "0"
 		a.conf["max_slot_wal_keep_size"] = "'1MB'"
-		a.conf["min_wal_size"], a.conf["max_wal_size"] = "'2MB'", "'2MB'"
+		a.conf["min_wal_size"] = "'2MB'"
+		a.conf["max_wal_size"] = "'2MB'"
 		a.start()
 		a.query("select pg_create_physical_replication_slot('b', true)")
 		b := l.newInstance("b")
@@ -172,7 +174,9 @@ func TestP7RewindReplacesConfigFiles(t *testing.T) {
 // PostgreSQL's tools cope with skipped timelines (see P3), but only some copy the placeholders.
 func TestToolsAcrossTimelineGap(t *testing.T) {
 	testFact(t, "pg_rewind, pg_basebackup and pg_receivewal work across a gap of timelines", func(l *lab) {
-		rewind, backup, receive := l.tool("pg_rewind"), l.tool("pg_basebackup"), l.tool("pg_receivewal")
+		rewind := l.tool("pg_rewind")
+		backup := l.tool("pg_basebackup")
+		receive := l.tool("pg_receivewal")
 		b := primaryWithGap(l)
 		b.query("checkpoint")
 		source := "host=" + b.socket() + " user=postgres"

@@ -10,7 +10,8 @@ import (
 // standby. With nextSegment, c's WAL extends into a later segment than the switch point.
 func divergedStandby(l *lab, nextSegment bool) (b, c *instance) {
 	a := l.primary("a")
-	b, c = l.standby("b", a), l.standby("c", a)
+	b = l.standby("b", a)
+	c = l.standby("c", a)
 	b.awaitReplay(a.insert(1, 1))
 	b.detach()
 	if nextSegment {
@@ -35,7 +36,8 @@ func TestP1DivergedStandbyAcknowledges(t *testing.T) {
 		equal(l, "rows at c", c.countRows(100), "0")
 		equal(l, "timeline of c", fmt.Sprint(c.control().Timeline), "1")
 		c.stop(syscall.SIGINT)
-		client, x := b.connect(""), 101
+		client := b.connect("")
+		x := 101
 		for ; b.flushLSN() < old-1000; x++ { // margin for one insert and its commit
 			client.execAsync(fmt.Sprintf("insert into t values (%d)", x)).mustSucceed()
 		}

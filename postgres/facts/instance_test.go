@@ -92,7 +92,8 @@ func template(bin string) (string, error) {
 	}
 	single := exec.Command(filepath.Join(bin, "postgres"), append(args, "postgres")...)
 	single.SysProcAttr = &syscall.SysProcAttr{Credential: c}
-	single.Dir, single.Stdin = "/", strings.NewReader(`
+	single.Dir = "/"
+	single.Stdin = strings.NewReader(`
 create table t (x int)
 update pg_database set datistemplate = false
 drop database template0
@@ -201,12 +202,15 @@ func (s *instance) launch() {
 	s.must(err)
 	defer out.Close()
 	cmd := exec.Command(filepath.Join(s.bin, "postgres"), "-D", s.data)
-	cmd.Dir, cmd.Stdout, cmd.Stderr = "/", out, out
+	cmd.Dir = "/"
+	cmd.Stdout = out
+	cmd.Stderr = out
 	// Shut PostgreSQL down if the test binary dies.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: c, Setpgid: true, Pdeathsig: syscall.SIGQUIT}
 	s.must(cmd.Start())
 	exited := make(chan struct{})
-	s.exited, s.pid = exited, cmd.Process.Pid
+	s.exited = exited
+	s.pid = cmd.Process.Pid
 	go func() {
 		_ = cmd.Wait() // the log has the exit reason
 		close(exited)

@@ -11,7 +11,8 @@ import (
 func TestShutdownDeliversItsCheckpoint(t *testing.T) {
 	testFact(t, "a fast shutdown delivers its checkpoint to standbys", func(l *lab) {
 		a := l.primary("a")
-		b, c := l.standby("b", a), l.standby("c", a)
+		b := l.standby("b", a)
+		c := l.standby("c", a)
 		a.insert(1, 10000)
 		begin := time.Now()
 		a.stop(syscall.SIGINT)

@@ -15,7 +15,9 @@ import (
 func TestP2PromotionsChooseSameTimeline(t *testing.T) {
 	testFact(t, "P2 two promotions choose the same timeline; a standby of one acknowledges the other", func(l *lab) {
 		a := l.primary("a").freezeBgwriter()
-		b, c, d := l.standby("b", a), l.standby("c", a), l.standby("d", a)
+		b := l.standby("b", a)
+		c := l.standby("c", a)
+		d := l.standby("d", a)
 		end := a.insert(1, 1)
 		for _, s := range []*instance{b, c, d} {
 			s.awaitReplay(end)
@@ -54,7 +56,9 @@ func TestP2PromotionsChooseSameTimeline(t *testing.T) {
 func TestP2DuplicateTimelinesMix(t *testing.T) {
 	testFact(t, "P2 … and silently mixes both histories if record boundaries coincide", func(l *lab) {
 		a := l.primary("a").freezeBgwriter()
-		b, c, d := l.standby("b", a), l.standby("c", a), l.standby("d", a)
+		b := l.standby("b", a)
+		c := l.standby("c", a)
+		d := l.standby("d", a)
 		end := a.insert(1, 1)
 		for _, s := range []*instance{b, c, d} {
 			s.awaitReplay(end)
@@ -182,7 +186,9 @@ func TestMissingHistoryStopsReceivers(t *testing.T) {
 			s.awaitLog(`could not open file "pg_wal/00000003.history"`)
 			standbys = append(standbys, s)
 		}
-		c, d, e := standbys[0], standbys[1], standbys[2]
+		c := standbys[0]
+		d := standbys[1]
+		e := standbys[2]
 		l.consistently("no standby streams", func() bool {
 			return b.query("select count(*) from pg_stat_replication where state = 'streaming'") == "0"
 		})
@@ -239,7 +245,8 @@ func TestHistoryAboveHangsRestartedStandby(t *testing.T) {
 func TestPlaceholderHidesRealTimeline(t *testing.T) {
 	testFact(t, "a placeholder for a real timeline keeps a standby from following it", func(l *lab) {
 		a := l.primary("a").freezeBgwriter()
-		b, c := l.standby("b", a), l.standby("c", a)
+		b := l.standby("b", a)
+		c := l.standby("c", a)
 		end := a.insert(1, 1)
 		b.awaitReplay(end)
 		c.awaitReplay(end)
@@ -265,7 +272,8 @@ func TestWaitForLSNIgnoresTimelines(t *testing.T) {
 			l.unsupported("no WAIT FOR LSN before 19")
 		}
 		a := l.primary("a")
-		b, c := l.standby("b", a), l.standby("c", a)
+		b := l.standby("b", a)
+		c := l.standby("c", a)
 		c.detach()
 		b.awaitReplay(a.insert(1, 1))
 		b.detach()

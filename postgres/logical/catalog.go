@@ -179,12 +179,14 @@ func (c *session) sequences(ctx context.Context) (sequences, error) {
 	states := sequences{}
 	var unused []string // or restarted; only the relation has their next value
 	for _, s := range all {
-		if states[s.Name] = s.State; s.State == "" {
+		states[s.Name] = s.State
+		if s.State == "" {
 			unused = append(unused, "select "+literal(s.Name)+", last_value || ', ' || is_called from "+s.Name)
 		}
 	}
 	for batch := range slices.Chunk(unused, 50) {
-		if all, err = structs[sequence](ctx, c, strings.Join(batch, " union all ")); err != nil {
+		all, err = structs[sequence](ctx, c, strings.Join(batch, " union all "))
+		if err != nil {
 			return nil, err
 		}
 		for _, s := range all {

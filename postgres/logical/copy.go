@@ -55,20 +55,24 @@ type copier struct {
 // at the beginning of the slots. It returns what differs. It holds whole rows in memory, so it belongs in a child job.
 func (l Link) Copy(ctx context.Context, o CopyOptions, report func(Progress)) (b Baseline, notes []string, err error) {
 	c := &copier{Link: l, CopyOptions: o, report: report}
-	if c.servers, err = l.connect(ctx); err != nil {
+	c.servers, err = l.connect(ctx)
+	if err != nil {
 		return b, nil, err
 	}
 	defer c.servers.close()
-	if b.FromTimeline, b.ToTimeline, err = c.servers.timelines(ctx); err != nil {
+	b.FromTimeline, b.ToTimeline, err = c.servers.timelines(ctx)
+	if err != nil {
 		return b, nil, err
 	}
 	if !o.DataOnly {
 		c.step("copying the roles", 0)
-		if notes, err = l.createDatabases(ctx, c.servers); err != nil {
+		notes, err = l.createDatabases(ctx, c.servers)
+		if err != nil {
 			return b, nil, err
 		}
 		rejected, err := l.copyGlobals(ctx, c.servers)
-		if notes = append(notes, rejected...); err != nil {
+		notes = append(notes, rejected...)
+		if err != nil {
 			return b, nil, err
 		}
 	}
@@ -161,7 +165,8 @@ func (c *copier) copyDatabase(ctx context.Context, database string, tables []tab
 	if !c.DataOnly {
 		c.step("copying the schema of database "+database, 0)
 		notes, err := schema.beforeData(ctx, snapshot)
-		if c.notes = append(c.notes, notes...); err != nil {
+		c.notes = append(c.notes, notes...)
+		if err != nil {
 			return err
 		}
 	}
@@ -228,9 +233,12 @@ func (p pair) copyTable(ctx context.Context, t table, done *atomic.Int64) error 
 	if p.from.PgConn().ParameterStatus("server_encoding") == p.to.PgConn().ParameterStatus("server_encoding") {
 		options = "encoding 'SQL_ASCII'" // no conversion
 	}
-	clear, freeze, columns := "truncate only "+t.Name, ", freeze", ""
+	clear := "truncate only " + t.Name
+	freeze := ", freeze"
+	columns := ""
 	if referenced || t.Extension {
-		clear, freeze = "delete"+t.rows(), ""
+		clear = "delete" + t.rows()
+		freeze = ""
 	}
 	if triggers {
 		clear = "set local session_replication_role = replica; " + clear

@@ -102,11 +102,13 @@ func (c *Cutover) Close() {
 
 func (c *Cutover) prepare(ctx context.Context, database, schema string) (err error) {
 	d := &databaseCutover{schema: schema}
-	if d.pair, err = c.servers.open(ctx, database, untrusted.Connect); err != nil {
+	d.pair, err = c.servers.open(ctx, database, untrusted.Connect)
+	if err != nil {
 		return err
 	}
 	c.databases = append(c.databases, d)
-	if d.tables, err = d.from.tables(ctx); err != nil {
+	d.tables, err = d.from.tables(ctx)
+	if err != nil {
 		return err
 	}
 	others, err := d.to.tables(ctx)
@@ -118,7 +120,8 @@ func (c *Cutover) prepare(ctx context.Context, database, schema string) (err err
 		return t.Extension && (!t.Usable || !slices.Contains(usable, t.Name))
 	})
 	if reverse := c.options.Reverse; reverse != nil {
-		if _, d.reverseSchema, err = reverse.publish(ctx, d.to); err == nil {
+		_, d.reverseSchema, err = reverse.publish(ctx, d.to)
+		if err == nil {
 			err = reverse.subscribe(ctx, d.from, false)
 		}
 		if err != nil {
@@ -175,7 +178,8 @@ func (c *Cutover) awaitApplied(ctx context.Context) error {
 func (c *Cutover) Finish(ctx context.Context) (r Result, err error) {
 	var before string
 	if !c.options.Fenced {
-		if before, err = c.stopWrites(ctx); err != nil {
+		before, err = c.stopWrites(ctx)
+		if err != nil {
 			return r, err
 		}
 	}
@@ -272,7 +276,8 @@ func (c *Cutover) createReverseSlots(ctx context.Context) (Baseline, error) {
 	var group errgroup.Group
 	for _, d := range c.databases {
 		sql := "select pg_create_logical_replication_slot($1, 'pgoutput')"
-		if b.Schemas[d.to.database] = d.reverseSchema; d.to.major() >= config.FailoverSlotsMajor {
+		b.Schemas[d.to.database] = d.reverseSchema
+		if d.to.major() >= config.FailoverSlotsMajor {
 			sql = "select pg_create_logical_replication_slot($1, 'pgoutput', failover => true)"
 		}
 		group.Go(func() error { return d.to.wrap(d.to.exec(ctx, sql, c.options.Reverse.slot(d.to.database))) })
@@ -284,7 +289,9 @@ func (c *Cutover) summary(notes []string) string {
 	var compared, carried int
 	var copied []string
 	for _, d := range c.databases {
-		compared, carried, copied = compared+d.compared, carried+len(d.sequences), append(copied, d.copied...)
+		compared = compared + d.compared
+		carried = carried + len(d.sequences)
+		copied = append(copied, d.copied...)
 	}
 	parts := []string{fmt.Sprintf("every commit was applied; tables compared: %d; sequences set: %d", compared, carried)}
 	if len(copied) > 0 {
@@ -295,7 +302,8 @@ func (c *Cutover) summary(notes []string) string {
 
 // stopWrites makes From read-only unless it is being written to, and returns its state.
 func (c *Cutover) stopWrites(ctx context.Context) (state string, err error) {
-	if state, err = c.state(ctx, false); err != nil {
+	state, err = c.state(ctx, false)
+	if err != nil {
 		return "", err
 	}
 	if err := cmp.Or(clock.Sleep(ctx, quietTime), c.verifyUnchanged(ctx, state, false)); err != nil {
@@ -376,10 +384,14 @@ func (c *session) setReadOnly(ctx context.Context, databases []string, on bool) 
 	// The spelling tells this setting from one that the database has had before, which is left alone.
 	const hasSetting = `exists (select from pg_db_role_setting, unnest(setconfig) s
 		where setdatabase = d.oid and setrole = 0 and s ~ ('^default_transaction_read_only=' || $2))`
-	action, condition, value := " reset default_transaction_read_only", hasSetting, "Yes"
+	action := " reset default_transaction_read_only"
+	condition := hasSetting
+	value := "Yes"
 	var others []string
 	if on {
-		action, condition, value = " set default_transaction_read_only = 'Yes'", "not "+hasSetting, "(on|true)"
+		action = " set default_transaction_read_only = 'Yes'"
+		condition = "not " + hasSetting
+		value = "(on|true)"
 		others, err = column(ctx, c, "select "+describeClientSQL+clientsSQL+" and not rolsuper and not "+mayEnd, databases)
 	}
 	if len(others) > 0 {

@@ -71,7 +71,9 @@ func (l Link) globals(ctx context.Context, p pair, c *session) ([]global, error)
 	if !l.Mirror {
 		own = append(own, config.DefaultSuperuser)
 	}
-	sql, roles, options := globalsSQL, "pg_roles", "case when bool_or(admin_option) then 'with admin option' end"
+	sql := globalsSQL
+	roles := "pg_roles"
+	options := "case when bool_or(admin_option) then 'with admin option' end"
 	if p.from.superuser {
 		roles = "pg_authid"
 	}
@@ -110,12 +112,16 @@ func (l Link) copyGlobals(ctx context.Context, p pair) (notes []string, err erro
 
 // differences returns what to do about each global that differs. Unless the link is a mirror, To may have more roles.
 func (l Link) differences(wanted, present []global) (changes []global) {
-	subjects, roles, done := map[string]bool{}, map[string]bool{"": true}, map[string]bool{}
+	subjects := map[string]bool{}
+	roles := map[string]bool{"": true}
+	done := map[string]bool{}
 	for _, g := range present {
 		done[g.Do] = true
 	}
 	for _, g := range wanted {
-		if subjects[g.Subject], roles[g.Role] = true, true; !done[g.Do] {
+		subjects[g.Subject] = true
+		roles[g.Role] = true
+		if !done[g.Do] {
 			changes = append(changes, g)
 		}
 	}

@@ -28,13 +28,16 @@ func Inspect(ctx context.Context, server Server, databases []string) (s Survey, 
 		return s, err
 	}
 	defer c.close()
-	if s.Address, s.Version = c.server.Addresses[0], c.version; c.major() < OldestMajor {
+	s.Address = c.server.Addresses[0]
+	s.Version = c.version
+	if c.major() < OldestMajor {
 		s.Obstacles = []string{fmt.Sprintf("it runs PostgreSQL %d, and %d or later is needed", c.major(), OldestMajor)}
 		return s, nil
 	}
 	all := len(databases) == 0
 	if all {
-		if databases, err = column(ctx, c, databasesSQL+" and "+copyableSQL+" order by 1"); err != nil {
+		databases, err = column(ctx, c, databasesSQL+" and "+copyableSQL+" order by 1")
+		if err != nil {
 			return s, err
 		}
 		if err := note(ctx, c, &s.Losses, "templates and closed databases are not copied: %s",
@@ -133,7 +136,9 @@ func (s *Survey) addDatabase(ctx context.Context, c *session, optional bool) err
 	if err != nil || optional && !owner && c.database == "postgres" && len(tables) == 0 {
 		return err
 	}
-	s.Databases, s.Bytes, s.Extensions = append(s.Databases, c.database), s.Bytes+size, append(s.Extensions, extensions...)
+	s.Databases = append(s.Databases, c.database)
+	s.Bytes = s.Bytes + size
+	s.Extensions = append(s.Extensions, extensions...)
 	var d Survey
 	if !owner {
 		d.Obstacles = []string{"the role must be a member of its owner"}

@@ -71,27 +71,32 @@ func (p pair) close() {
 }
 
 func (l Link) connect(ctx context.Context) (p pair, err error) {
-	if p.from, err = l.From.primary(ctx); err != nil {
+	p.from, err = l.From.primary(ctx)
+	if err != nil {
 		return p, err
 	}
-	if p.to, err = l.To.primary(ctx); err != nil {
+	p.to, err = l.To.primary(ctx)
+	if err != nil {
 		p.from.close()
 	}
 	return p, err
 }
 
 func (p pair) open(ctx context.Context, database string, connect dialer) (next pair, err error) {
-	if next.from, err = p.from.server.dial(ctx, database, connect); err != nil {
+	next.from, err = p.from.server.dial(ctx, database, connect)
+	if err != nil {
 		return next, err
 	}
-	if next.to, err = p.to.open(ctx, database); err != nil {
+	next.to, err = p.to.open(ctx, database)
+	if err != nil {
 		next.from.close()
 	}
 	return next, err
 }
 
 func (p pair) timelines(ctx context.Context) (from, to model.Timeline, err error) {
-	if from, err = p.from.timeline(ctx); err == nil {
+	from, err = p.from.timeline(ctx)
+	if err == nil {
 		to, err = p.to.timeline(ctx)
 	}
 	return from, to, err
@@ -104,7 +109,8 @@ func (l Link) publish(ctx context.Context, c *session) (tables []table, fingerpr
 	if err != nil {
 		return nil, "", err
 	}
-	if tables, err = c.tables(ctx); err != nil {
+	tables, err = c.tables(ctx)
+	if err != nil {
 		return nil, "", err
 	}
 	var statements []string
@@ -123,7 +129,8 @@ func (l Link) publish(ctx context.Context, c *session) (tables []table, fingerpr
 			return nil, "", c.wrap(err)
 		}
 	}
-	if fingerprint, err = c.fingerprint(ctx, l.Name); err != nil {
+	fingerprint, err = c.fingerprint(ctx, l.Name)
+	if err != nil {
 		return nil, "", err
 	}
 	return tables, fingerprint, asError(c.verifySchema(ctx, "", before))
@@ -140,7 +147,8 @@ func asError(reason string, err error) error {
 func (s Server) conninfo(database, caFile string, more map[string]string) string {
 	var hosts, ports, words []string
 	for _, a := range s.Addresses {
-		hosts, ports = append(hosts, a.Host), append(ports, strconv.Itoa(a.Port))
+		hosts = append(hosts, a.Host)
+		ports = append(ports, strconv.Itoa(a.Port))
 	}
 	values := map[string]string{
 		"host": strings.Join(hosts, ","), "port": strings.Join(ports, ","), "dbname": database, "user": s.Login.User,
@@ -180,7 +188,8 @@ func (l Link) subscribe(ctx context.Context, c *session, enable bool) error {
 	if len(l.Feed.Addresses) > 1 {
 		more["target_session_attrs"] = "primary"
 	}
-	name, conninfo := l.slot(c.database), literal(l.Feed.conninfo(c.database, l.FeedCA, more))
+	name := l.slot(c.database)
+	conninfo := literal(l.Feed.conninfo(c.database, l.FeedCA, more))
 	// Only a superuser can read the connection string back, so the comment has a digest of it.
 	mac := hmac.New(sha256.New, []byte(l.To.Login.Password))
 	mac.Write([]byte(name + conninfo)) // the comment of a dropped subscription remains
@@ -229,7 +238,8 @@ func (l Link) Check(ctx context.Context, b Baseline) (Status, error) {
 		return s, err
 	}
 	if err := l.checkSubscriber(ctx, &s); err != nil {
-		s.Stalled, s.ToTimeline = err.Error(), b.ToTimeline
+		s.Stalled = err.Error()
+		s.ToTimeline = b.ToTimeline
 	}
 	return s, nil
 }
@@ -240,7 +250,8 @@ func (l Link) checkSubscriber(ctx context.Context, s *Status) error {
 		return err
 	}
 	defer c.close()
-	if s.ToTimeline, err = c.timeline(ctx); err != nil {
+	s.ToTimeline, err = c.timeline(ctx)
+	if err != nil {
 		return err
 	}
 	running, err := column(ctx, c, "select subname::text from pg_stat_subscription where received_lsn is not null")
@@ -254,7 +265,8 @@ func (l Link) checkSubscriber(ctx context.Context, s *Status) error {
 }
 
 func (l Link) checkPublisher(ctx context.Context, c *session, b Baseline) (s Status, err error) {
-	if s.FromTimeline, err = c.timeline(ctx); err != nil {
+	s.FromTimeline, err = c.timeline(ctx)
+	if err != nil {
 		return s, err
 	}
 	var usable []string
@@ -272,7 +284,8 @@ func (l Link) checkPublisher(ctx context.Context, c *session, b Baseline) (s Sta
 			return s, nil
 		}
 	}
-	if s.Broken, err = l.verifyDatabases(ctx, c); s.Broken == "" && err == nil {
+	s.Broken, err = l.verifyDatabases(ctx, c)
+	if s.Broken == "" && err == nil {
 		s.Broken, err = l.verifySchemas(ctx, c, b.Schemas)
 	}
 	return s, err

@@ -34,11 +34,13 @@ func installed() []string {
 func newest() string { return installed()[len(installed())-1] }
 
 func (s testServer) try(input string, args ...string) (string, error) {
-	if args[0] = filepath.Join(s.bin, args[0]); os.Getuid() == 0 {
+	args[0] = filepath.Join(s.bin, args[0])
+	if os.Getuid() == 0 {
 		args = append([]string{"runuser", "-u", "postgres", "--"}, args...)
 	}
 	cmd := exec.Command(args[0], args[1:]...)
-	cmd.Dir, cmd.Stdin = s.dir, strings.NewReader(input)
+	cmd.Dir = s.dir
+	cmd.Stdin = strings.NewReader(input)
 	cmd.Env = append(os.Environ(), "PGHOST="+s.dir, "PGPORT="+strconv.Itoa(s.port), "PGCLIENTENCODING=UTF8")
 	out, err := cmd.CombinedOutput()
 	return strings.TrimSpace(string(out)), err
@@ -176,7 +178,10 @@ func (l *testLink) cutOver(o CutoverOptions, late func()) (Result, error) {
 func (l *testLink) turn() {
 	l.t.Helper()
 	reverse := l.Link
-	reverse.Name, reverse.From, reverse.Feed, reverse.To = l.Name+"1", l.To, l.To, l.from.server("postgres")
+	reverse.Name = l.Name + "1"
+	reverse.From = l.To
+	reverse.Feed = l.To
+	reverse.To = l.from.server("postgres")
 	result, err := l.cutOver(CutoverOptions{Reverse: &reverse, Fenced: true, Checksums: true, KeepRoles: true},
 		func() { l.from.as("app", updateAll) })
 	l.must(err)
@@ -336,7 +341,8 @@ func TestMirrorHasTheSameRoles(t *testing.T) {
 	if !strings.Contains(fmt.Sprint(survey.Obstacles), "public.t") {
 		t.Errorf("row security would hide rows: %+v", survey)
 	}
-	l.Mirror, l.Databases = true, []string{"app", "postgres"}
+	l.Mirror = true
+	l.Databases = []string{"app", "postgres"}
 	l.from.as("postgres", "create table kept as select 1; create role leaver login; create role team role app;"+
 		"create function f() returns event_trigger language plpgsql as 'begin end';"+
 		"create event trigger e on sql_drop execute function f();"+

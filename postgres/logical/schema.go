@@ -200,7 +200,8 @@ func editLines(from, to string, edit func(string) string) error {
 	if err != nil {
 		return err
 	}
-	r, w := bufio.NewReader(in), bufio.NewWriter(out)
+	r := bufio.NewReader(in)
+	w := bufio.NewWriter(out)
 	for err == nil {
 		var line string
 		line, err = r.ReadString('\n')

@@ -54,7 +54,8 @@ func InstallLookup(ctx context.Context, conn *pgx.Conn, spec model.Pooler) error
 	if err != nil || installed {
 		return err
 	}
-	schema, role := pgx.Identifier{spec.Schema}.Sanitize(), pgx.Identifier{spec.User}.Sanitize()
+	schema := pgx.Identifier{spec.Schema}.Sanitize()
+	role := pgx.Identifier{spec.User}.Sanitize()
 	return pgx.BeginTxFunc(ctx, conn, pgx.TxOptions{AccessMode: pgx.ReadWrite}, func(tx pgx.Tx) error {
 		_, err := tx.Exec(ctx, fmt.Sprintf(lookupSQL, schema, role))
 		return err

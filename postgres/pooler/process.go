@@ -203,7 +203,8 @@ func (p Process) Start(ctx context.Context, name string, resources model.Resourc
 	if err != nil {
 		return err
 	}
-	args, logs := []string{filepath.Join(p.dir(), iniFile)}, filepath.Join(p.dir(), logFile)
+	args := []string{filepath.Join(p.dir(), iniFile)}
+	logs := filepath.Join(p.dir(), logFile)
 	var pid int
 	if p.Units {
 		logs = "journalctl -u " + systemd.PoolerUnitName(name)

@@ -21,7 +21,8 @@ func (p Process) CloseIfDeserted(ctx context.Context, database string) (closed b
 	}
 	err = p.withConsole(ctx, func(c console) error {
 		pools, err := c.exchange(&pgproto3.Query{String: "SHOW POOLS"})
-		if closed = err == nil && !slices.ContainsFunc(pools, inUse); closed {
+		closed = err == nil && !slices.ContainsFunc(pools, inUse)
+		if closed {
 			_, err = c.exchange(&pgproto3.Query{String: "RECONNECT " + argument})
 		}
 		return err

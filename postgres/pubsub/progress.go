@@ -42,7 +42,8 @@ type Progress struct {
 // Update adds a sample, and returns the state with its reason.
 func (p *Progress) Update(s Sample, now time.Duration) (model.PubSubState, string) {
 	if p.advanced == nil || s.Lag == 0 || s.Confirmed != p.advanced.Confirmed {
-		p.advanced, p.advancedAt = &s, now
+		p.advanced = &s
+		p.advancedAt = now
 	}
 	if p.copied == nil || s.Copying != p.copied.Copying {
 		p.copied = &s

@@ -54,9 +54,11 @@ func planPublication(name string, p model.Publication, tables []table) (statemen
 			problems = errors.Join(problems, fmt.Errorf("table %s does not exist, or is unlogged", wanted))
 		}
 	}
-	complete, alter := problems == nil, "alter publication "+quote(name)
+	complete := problems == nil
+	alter := "alter publication " + quote(name)
 	for _, t := range tables {
-		plain, quoted := t.Schema+"."+t.Name, quote(t.Schema, t.Name)
+		plain := t.Schema + "." + t.Name
+		quoted := quote(t.Schema, t.Name)
 		switch {
 		case !slices.Contains(p.Tables, plain):
 			if complete { // otherwise it may be a missing table, renamed for a moment

@@ -25,7 +25,8 @@ type Publisher struct {
 func (p Publisher) conninfo() string {
 	var hosts, ports []string
 	for _, a := range p.Addresses {
-		hosts, ports = append(hosts, a.Host), append(ports, strconv.Itoa(a.Port))
+		hosts = append(hosts, a.Host)
+		ports = append(ports, strconv.Itoa(a.Port))
 	}
 	passfile, ca := control.SubscriptionFiles(p.Slot)
 	// With row_security=off, a policy makes the copy of a table fail instead of leaving out rows.
@@ -69,7 +70,8 @@ func (p Publisher) open(ctx context.Context) (*pgx.Conn, upstream, error) {
 		conn, err := p.Login.Connect(ctx, a, p.Database)
 		if err == nil {
 			var found []upstream
-			if found, err = records[upstream](ctx, conn, upstreamSQL, p.Publication, p.Slot); len(found) == 1 {
+			found, err = records[upstream](ctx, conn, upstreamSQL, p.Publication, p.Slot)
+			if len(found) == 1 {
 				return conn, found[0], nil
 			}
 			err = errors.Join(err, conn.Close(ctx))

@@ -41,7 +41,8 @@ func List(ctx context.Context, conn *pgx.Conn) ([]Existing, error) {
 
 // Drop drops the subscription, and with withSlot its slots on the publisher. If that fails, it stays disabled.
 func (e Existing) Drop(ctx context.Context, conn *pgx.Conn, withSlot bool) ([]string, error) {
-	alter, drop := "alter subscription "+quote(e.Name), "drop subscription "+quote(e.Name)
+	alter := "alter subscription " + quote(e.Name)
+	drop := "drop subscription " + quote(e.Name)
 	if !withSlot {
 		// With a table that is being copied, PostgreSQL would connect even for a subscription without a slot.
 		if _, err := run(ctx, conn, alter+" disable", alter+" set (slot_name = none)",
@@ -181,8 +182,9 @@ func (s Subscription) configure(ctx context.Context, conn *pgx.Conn) (err error)
 	switch e, alter := s.Existing, "alter subscription "+quote(s.Name); {
 	case e == nil:
 		var taken []bool
-		if taken, err = column[bool](ctx, conn, `select true from pg_subscription join pg_database d on d.oid = subdbid
-			where subname = $1 and datname = current_database()`, s.Name); len(taken) > 0 {
+		taken, err = column[bool](ctx, conn, `select true from pg_subscription join pg_database d on d.oid = subdbid
+			where subname = $1 and datname = current_database()`, s.Name)
+		if len(taken) > 0 {
 			return errTaken
 		}
 	case e.Conninfo != s.From.conninfo() || !e.Synchronous:
@@ -207,10 +209,13 @@ func (s Subscription) owner(targets []target) roles.Spec {
 
 // create makes the slot separately, because only then can the subscription get its owner in the same transaction.
 func (s Subscription) create(ctx context.Context, conn, remote *pgx.Conn, publisherMajor int) ([]string, error) {
-	slot, create := literal(s.From.Slot), "create subscription "+quote(s.Name)
-	options, arguments := "create_slot = false, synchronous_commit = on, slot_name = "+slot, slot+", 'pgoutput'"
+	slot := literal(s.From.Slot)
+	create := "create subscription " + quote(s.Name)
+	options := "create_slot = false, synchronous_commit = on, slot_name = " + slot
+	arguments := slot + ", 'pgoutput'"
 	if publisherMajor >= config.FailoverSlotsMajor {
-		if arguments += ", failover => true"; s.Major >= config.FailoverSlotsMajor {
+		arguments += ", failover => true"
+		if s.Major >= config.FailoverSlotsMajor {
 			options += ", failover = true"
 		}
 	}

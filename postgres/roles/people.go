@@ -46,7 +46,8 @@ func ApplyPeople(ctx context.Context, conn *pgx.Conn, p People) (applied []strin
 
 // claim reports whether name is a person's role, creating or marking it if necessary.
 func (e *editor) claim(ctx context.Context, name string, p People) bool {
-	r, subject := e.roles[name], "member "+name
+	r := e.roles[name]
+	subject := "member " + name
 	mark := "comment on role " + quote(name) + " is " + literal(personComment)
 	inLoginGroup := func(m membership) bool { return m.Group == p.LoginGroup }
 	switch {

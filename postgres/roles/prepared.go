@@ -74,7 +74,8 @@ const privilegesSQL = `select pg_get_userbyid(defaclrole)::text, coalesce(nspnam
 // defaultPrivileges returns what the reader and writer of grantees get on the objects that the owners of creators
 // make in schema.
 func defaultPrivileges(creators model.RoleSet, schema string, grantees model.RoleSet) (all []privilege) {
-	reader, writer := grantees.Reader(), grantees.Writer()
+	reader := grantees.Reader()
+	writer := grantees.Writer()
 	for _, creator := range creators.WithUser(creators.Owner()) {
 		add := func(grantee, kind string, types ...string) {
 			for _, t := range types {
@@ -119,7 +120,9 @@ func wantedPrivileges(name string, database model.PreparedDatabase) []privilege 
 // Prepare creates the schemas, privileges and extensions of a prepared database, and revokes and drops nothing. conn
 // must be connected to that database, after Apply has created its roles. The results are as for Apply.
 func Prepare(ctx context.Context, conn *pgx.Conn, name string, database model.PreparedDatabase) ([]string, error) {
-	e, subject, sets := &editor{conn: conn}, "database "+name, database.RoleSets(name)
+	e := &editor{conn: conn}
+	subject := "database " + name
+	sets := database.RoleSets(name)
 	schemas, err := queryMap(ctx, conn, "select nspname, pg_get_userbyid(nspowner) from pg_namespace")
 	if err != nil {
 		return nil, err
@@ -137,9 +140,11 @@ func Prepare(ctx context.Context, conn *pgx.Conn, name string, database model.Pr
 		owners[set.Schema] = set.Owner()
 	}
 	for _, schema := range sortedKeys(owners) {
-		sql, change := "alter schema %s owner to %s", "%s: schema %s given to %s"
+		sql := "alter schema %s owner to %s"
+		change := "%s: schema %s given to %s"
 		if schemas[schema] == "" {
-			sql, change = "create schema %s authorization %s", "%s: schema %s created, owner %s"
+			sql = "create schema %s authorization %s"
+			change = "%s: schema %s created, owner %s"
 		}
 		owner := owners[schema]
 		if schemas[schema] != owner && e.exec(ctx, subject, fmt.Sprintf(sql, quote(schema), quote(owner))) {
@@ -183,12 +188,15 @@ func (e *editor) applyExtensions(ctx context.Context, subject string, wanted map
 		e.fail(subject, err)
 		return
 	}
-	pending, earlierErrors := maps.Clone(wanted), len(e.errs)
+	pending := maps.Clone(wanted)
+	earlierErrors := len(e.errs)
 	maps.DeleteFunc(pending, func(name, schema string) bool { return current[name] == schema })
 	for before := 0; len(pending) != before && !e.stopped; {
-		before, e.errs = len(pending), e.errs[:earlierErrors]
+		before = len(pending)
+		e.errs = e.errs[:earlierErrors]
 		for _, name := range sortedKeys(pending) {
-			about, schema := subject+": extension "+name, pending[name]
+			about := subject + ": extension " + name
+			schema := pending[name]
 			if current[name] == "" && e.createExtension(ctx, about, name, schema) ||
 				current[name] != "" && e.exec(ctx, about, "alter extension "+quote(name)+" set schema "+quote(schema)) {
 				e.changed("%s: extension %s is in schema %s", subject, name, pending[name])

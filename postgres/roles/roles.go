@@ -113,7 +113,8 @@ func (e *editor) setAttributes(ctx context.Context, name string, words []string,
 	current, found := e.roles[name]
 	verb := "alter"
 	if !found {
-		verb, current = "create", &role{created: true}
+		verb = "create"
+		current = &role{created: true}
 	}
 	var options, changes []string
 	for _, flag := range sortedKeys(wanted) {
@@ -130,7 +131,8 @@ func (e *editor) setAttributes(ctx context.Context, name string, words []string,
 			e.fail("role "+name, err)
 			return
 		}
-		options, changes = append(options, "PASSWORD "+literal(v)), append(changes, "password set")
+		options = append(options, "PASSWORD "+literal(v))
+		changes = append(changes, "password set")
 	}
 	if len(options) == 0 || !e.exec(ctx, "role "+name, verb+" role "+quote(name)+" "+strings.Join(options, " ")) {
 		return

@@ -55,7 +55,8 @@ func (l *Link) identify(ctx context.Context) error {
 	timeline, timelineErr := strconv.ParseUint(row[1], 10, 32)
 	lsn, lsnErr := model.ParseLSN(row[2])
 	_, versionErr := fmt.Sscanf(l.conn.ParameterStatus("server_version"), "%d", &l.Major)
-	l.SystemID, l.End = row[0], model.Position{Timeline: model.Timeline(timeline), LSN: lsn}
+	l.SystemID = row[0]
+	l.End = model.Position{Timeline: model.Timeline(timeline), LSN: lsn}
 	l.Primary = l.conn.ParameterStatus("in_hot_standby") != "on"
 	return errors.Join(timelineErr, lsnErr, versionErr)
 }

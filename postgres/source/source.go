@@ -75,10 +75,14 @@ func (l Login) config(a model.Address, database string) (*pgx.ConnConfig, error)
 	if err != nil {
 		return nil, err
 	}
-	cfg.User, cfg.Password, cfg.Database, cfg.ConnectTimeout = l.User, l.Password, database, connectTimeout
+	cfg.User = l.User
+	cfg.Password = l.Password
+	cfg.Database = database
+	cfg.ConnectTimeout = connectTimeout
 	cfg.RuntimeParams = map[string]string{"application_name": "pgctl-standby"}
 	if l.ChannelBinding {
-		cfg.ChannelBinding, cfg.RequireAuth = "require", "scram-sha-256"
+		cfg.ChannelBinding = "require"
+		cfg.RequireAuth = "scram-sha-256"
 	}
 	cfg.DefaultQueryExecMode = pgx.QueryExecModeSimpleProtocol
 	if l.verifies() {

@@ -107,7 +107,8 @@ func (s *Survey) readServer(ctx context.Context, conn *pgx.Conn) error {
 	}
 	rows, _ := conn.Query(ctx, `select line_number, type, database, user_name, coalesce(address, ''),
 		coalesce(netmask, ''), auth_method, options is not null from pg_hba_file_rules where error is null`)
-	if s.Rules, err = pgx.CollectRows(rows, pgx.RowToStructByPos[Rule]); err != nil {
+	s.Rules, err = pgx.CollectRows(rows, pgx.RowToStructByPos[Rule])
+	if err != nil {
 		return err
 	}
 	rows, _ = conn.Query(ctx, `select datname::text, pg_encoding_to_char(encoding)::text, datcollate, datctype

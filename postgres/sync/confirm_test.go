@@ -33,13 +33,25 @@ func TestCheckSenders(t *testing.T) {
 		modify            func(*sender)
 		blockers, missing int
 	}{
-		"flushed":                {b, nil, 0, 0},
-		"written, not flushed":   {b, func(s *sender) { s.Flush-- }, 0, 1},
-		"no reply":               {b, func(s *sender) { s.Write--; s.Flush-- }, 1, 1},
-		"old priority":           {b, func(s *sender) { s.Priority = 0 }, 1, 0},
-		"new process, no reply":  {b, func(s *sender) { s.PID++; s.Write, s.Flush = 0, 0 }, 0, 1},
-		"same pid, new process":  {b, func(s *sender) { s.Started = "2"; s.Write, s.Flush = 0, 0 }, 0, 1},
-		"catchup":                {b, func(s *sender) { s.State = "catchup"; s.Write, s.Flush = 1, 1 }, 0, 1},
+		"flushed":              {b, nil, 0, 0},
+		"written, not flushed": {b, func(s *sender) { s.Flush-- }, 0, 1},
+		"no reply":             {b, func(s *sender) { s.Write--; s.Flush-- }, 1, 1},
+		"old priority":         {b, func(s *sender) { s.Priority = 0 }, 1, 0},
+		"new process, no reply": {b, func(s *sender) {
+			s.PID++
+			s.Write = 0
+			s.Flush = 0
+		}, 0, 1},
+		"same pid, new process": {b, func(s *sender) {
+			s.Started = "2"
+			s.Write = 0
+			s.Flush = 0
+		}, 0, 1},
+		"catchup": {b, func(s *sender) {
+			s.State = "catchup"
+			s.Write = 1
+			s.Flush = 1
+		}, 0, 1},
 		"wrong role":             {b, func(s *sender) { s.Role = "app" }, 1, 1},
 		"wrong slot":             {b, func(s *sender) { s.Slot = "x" }, 1, 1},
 		"removed, still counted": {d, nil, 1, 1},

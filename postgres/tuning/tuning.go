@@ -95,8 +95,10 @@ func Apply(current, wanted *model.Cluster) error {
 	if err := Check(&wanted.Spec); err != nil {
 		return err
 	}
-	explicit, after := wanted.ExplicitParameters(), Derive(wanted)
-	wanted.Spec.Parameters, wanted.Tuned = explicit, nil
+	explicit := wanted.ExplicitParameters()
+	after := Derive(wanted)
+	wanted.Spec.Parameters = explicit
+	wanted.Tuned = nil
 	if wanted.Spec.TuningProfile == "" {
 		return nil
 	}
@@ -116,7 +118,8 @@ func Apply(current, wanted *model.Cluster) error {
 		_, set := overridden[name]
 		return set || value == ""
 	})
-	wanted.Spec.Parameters, wanted.Tuned = maps.Clone(tuned), tuned
+	wanted.Spec.Parameters = maps.Clone(tuned)
+	wanted.Tuned = tuned
 	maps.Copy(wanted.Spec.Parameters, explicit)
 	return nil
 }
@@ -177,19 +180,23 @@ func (d deriver) wal() {
 	if _, set := d.explicit["max_wal_size"]; set {
 		return // a derived min_wal_size might exceed it
 	}
-	limit, reason := d.maxWAL, "fewer checkpoints under "+d.spec.TuningProfile+" load"
+	limit := d.maxWAL
+	reason := "fewer checkpoints under " + d.spec.TuningProfile + " load"
 	// The limit is soft, and replication slots and rewinds keep further WAL.
 	if volume, ok := model.ParseSize(d.spec.WALVolume.Size); ok {
 		if volume/4 < float64(limit) {
-			limit, reason = int64(volume/4), "1/4 of the WAL volume of "+d.spec.WALVolume.Size
+			limit = int64(volume / 4)
+			reason = "1/4 of the WAL volume of " + d.spec.WALVolume.Size
 		}
 	} else if volume, ok := model.ParseSize(d.spec.VolumeSize); ok && volume/8 < float64(limit) {
-		limit, reason = int64(volume/8), "1/8 of the volume of "+d.spec.VolumeSize
+		limit = int64(volume / 8)
+		reason = "1/8 of the volume of " + d.spec.VolumeSize
 	}
 	// PostgreSQL does not start unless min_wal_size has room for two segments. A clone may have the operator's 16 MB.
 	segment, _ := strconv.ParseInt(d.spec.InitDB["wal-segsize"], 10, 16)
 	if least := 8 * max(segment, 16) * mb; limit < least {
-		limit, reason = least, "the minimum for the WAL segment size"
+		limit = least
+		reason = "the minimum for the WAL segment size"
 	}
 	d.set("max_wal_size", size(limit), "%s", reason)
 	d.set("min_wal_size", size(limit/4), "1/4 of max_wal_size") // PGTune

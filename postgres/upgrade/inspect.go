@@ -57,7 +57,9 @@ func Inspect(ctx context.Context, connect Connect, plugins []string) (r model.Up
 	err = withSession(ctx, connect, "postgres", func(conn *pgx.Conn) error {
 		obstacles, err := queryStrings(ctx, conn, obstaclesSQL, plugins)
 		crowded, sizeErr := crowdedTablespaces(ctx, conn)
-		if obstacles, err = append(obstacles, crowded...), cmp.Or(err, sizeErr); len(obstacles) > 0 {
+		obstacles = append(obstacles, crowded...)
+		err = cmp.Or(err, sizeErr)
+		if len(obstacles) > 0 {
 			return model.Errorf(model.CodeRefused, "%.1000s", strings.Join(obstacles, "; "))
 		}
 		if err == nil {

@@ -95,15 +95,18 @@ func Run(ctx context.Context, request Request, report func(Update)) error {
 // rehearse always links, so that it needs room for only one copy.
 func (j *job) rehearse(ctx context.Context) error {
 	sourceData := j.OldData
-	j.OldData, j.Link = filepath.Join(j.dir, "pgdata"), true
-	newData, began := j.OldData+".new", clock.SinceBoot()
+	j.OldData = filepath.Join(j.dir, "pgdata")
+	j.Link = true
+	newData := j.OldData + ".new"
+	began := clock.SinceBoot()
 	if err := j.copySource(ctx, sourceData); err != nil {
 		return err
 	}
 	result := Update{CopySeconds: (clock.SinceBoot() - began).Seconds()}
 	j.report(Update{Progress: "running pg_upgrade on the copy"})
 	err := j.initdb(ctx, newData)
-	if began = clock.SinceBoot(); err == nil {
+	began = clock.SinceBoot()
+	if err == nil {
 		result.Notes, err = j.pgUpgrade(ctx, newData)
 	}
 	if err != nil {
@@ -138,7 +141,8 @@ func (j *job) copySource(ctx context.Context, sourceData string) error {
 const readyDir = "ready"
 
 func (j *job) prepare(ctx context.Context) error {
-	partial, ready := filepath.Join(j.Prepared, "partial"), filepath.Join(j.Prepared, readyDir)
+	partial := filepath.Join(j.Prepared, "partial")
+	ready := filepath.Join(j.Prepared, readyDir)
 	if err := errors.Join(os.RemoveAll(ready), os.RemoveAll(partial)); err != nil {
 		return err
 	}

@@ -27,7 +27,8 @@ var (
 // new version. pg_upgrade carries over the locales and encodings.
 func (j *job) initdb(ctx context.Context, dir string) error {
 	control, err := j.run(ctx, j.OldBin, "pg_controldata", "-D", j.OldData)
-	checksums, segment := checksumPattern.FindStringSubmatch(control), segmentPattern.FindStringSubmatch(control)
+	checksums := checksumPattern.FindStringSubmatch(control)
+	segment := segmentPattern.FindStringSubmatch(control)
 	if err != nil || checksums == nil || segment == nil {
 		return errors.Join(fmt.Errorf("read the control file of %s: %.300s", j.OldData, control), err)
 	}

@@ -150,14 +150,16 @@ func Load(path string) (Daemon, error) {
 		return Daemon{}, err
 	}
 	local := filepath.Join(filepath.Dir(path), localFile)
-	if text, err = os.ReadFile(local); err == nil {
+	text, err = os.ReadFile(local)
+	if err == nil {
 		err = DecodeTOML(local, text, &cfg)
 	}
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return Daemon{}, err
 	}
 	if cfg.Name == "" {
-		if cfg.Name, err = os.Hostname(); err != nil {
+		cfg.Name, err = os.Hostname()
+		if err != nil {
 			return Daemon{}, model.Errorf(model.CodeInvalid, "cannot determine the host name: %v", err).At("name")
 		}
 		cfg.Name, _, _ = strings.Cut(cfg.Name, ".")
@@ -214,9 +216,11 @@ func tomlKeys(t reflect.Type, prefix string, unknown toml.Key) []string {
 		if !field.IsExported() || field.Tag.Get("toml") == "-" {
 			continue
 		}
-		key, fieldType := prefix+field.Tag.Get("toml"), field.Type
+		key := prefix + field.Tag.Get("toml")
+		fieldType := field.Type
 		if fieldType.Kind() == reflect.Map && fieldType.Elem().Kind() == reflect.Struct && len(unknown) > 1 {
-			key, fieldType = key+"."+unknown[1], fieldType.Elem()
+			key = key + "." + unknown[1]
+			fieldType = fieldType.Elem()
 		}
 		keys = append(keys, key)
 		if fieldType.Kind() == reflect.Struct {

@@ -149,7 +149,8 @@ func Rename(path, from, to string) error {
 	inside := false
 	for line := range strings.Lines(string(text)) {
 		if strings.HasPrefix(strings.TrimSpace(line), "[") {
-			inside, line = header.MatchString(line), header.ReplaceAllLiteralString(line, fmt.Sprintf("[contexts.%q]", to))
+			inside = header.MatchString(line)
+			line = header.ReplaceAllLiteralString(line, fmt.Sprintf("[contexts.%q]", to))
 		} else if inside {
 			line = files.Replace(line)
 		}

@@ -95,7 +95,8 @@ func (o LoginOptions) saveCredentials(ctx context.Context) (Context, []api.HostD
 	if err := os.MkdirAll(o.dir(), 0o700); err != nil {
 		return Context{}, nil, model.Errorf(model.CodeInvalid, "cannot write the configuration: %v", err)
 	}
-	newCA, newToken := o.file("new-ca.pem"), o.file("new-token")
+	newCA := o.file("new-ca.pem")
+	newToken := o.file("new-token")
 	defer os.Remove(newToken)
 	defer os.Remove(newCA)
 	err := durable.WriteFile(newCA, pki.EncodeCertificate(o.CA.Raw))
@@ -106,16 +107,19 @@ func (o LoginOptions) saveCredentials(ctx context.Context) (Context, []api.HostD
 	trial := client.Config{Addresses: []string{o.Address}, CA: newCA, UserAgent: o.UserAgent}
 	var grant login.Grant
 	if o.ShowDevice != nil {
-		if grant, err = deviceLogin(ctx, trial, o.ShowDevice); err != nil {
+		grant, err = deviceLogin(ctx, trial, o.ShowDevice)
+		if err != nil {
 			return Context{}, nil, err
 		}
 		o.Token = func() (string, error) { return grant.Token, nil }
 	}
 	if o.Cert != "" || o.Key != "" {
-		if added.Cert, err = filepath.Abs(o.Cert); err == nil {
+		added.Cert, err = filepath.Abs(o.Cert)
+		if err == nil {
 			added.Key, err = filepath.Abs(o.Key)
 		}
-		trial.Cert, trial.Key = added.Cert, added.Key
+		trial.Cert = added.Cert
+		trial.Key = added.Key
 	} else {
 		added.Token, trial.Token = o.Name+"/token", newToken
 		err = WriteToken(newToken, o.Token)

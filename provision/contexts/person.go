@@ -50,7 +50,8 @@ func deviceLogin(ctx context.Context, cfg client.Config, show func(login.DeviceL
 			interval += time.Second // RFC 8628, section 3.5, asks for slower polls after a timeout
 			continue
 		}
-		if failures = 0; err != nil || grant.Token != "" {
+		failures = 0
+		if err != nil || grant.Token != "" {
 			return grant, err
 		}
 		if grant.SlowDown {

@@ -139,7 +139,8 @@ func (i *installation) desiredState(
 func pamFiles(facts *host.Facts) []host.File {
 	var library []byte // before the inspection, only the paths matter
 	if facts != nil {
-		if library = pam.Library(facts.Arch); library == nil || facts.Packaged {
+		library = pam.Library(facts.Arch)
+		if library == nil || facts.Packaged {
 			return nil
 		}
 	}
@@ -172,7 +173,8 @@ func (i *installation) daemonConfig(h provision.HostEntry) ([]byte, error) {
 		Cluster: clusterConfig{Server: i.isServer(h.Name), MayServe: h.Server, Join: i.serverAddresses(gossipPort)},
 	}
 	for name, pool := range h.Pools {
-		if c.Pools[name] = pool.Path; pool.Enforces() {
+		c.Pools[name] = pool.Path
+		if pool.Enforces() {
 			c.Pools[name] = pool
 		}
 	}

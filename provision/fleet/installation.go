@@ -89,7 +89,8 @@ func openInstallation(name string, opts UpOptions, now time.Time) (i *installati
 	if err != nil && !isNew {
 		return nil, false, err
 	}
-	if i.passphrase, err = opts.Passphrase(isNew); err != nil {
+	i.passphrase, err = opts.Passphrase(isNew)
+	if err != nil {
 		return nil, false, err
 	}
 	if isNew {
@@ -171,8 +172,10 @@ func (i *installation) generateKeys(caDir string, now time.Time) error {
 	if err != nil {
 		return err
 	}
-	i.Certificate, i.Key = string(certificate), string(key)
-	i.GossipKey, i.SecretKey = base64.StdEncoding.EncodeToString(gossip), secret.String()
+	i.Certificate = string(certificate)
+	i.Key = string(key)
+	i.GossipKey = base64.StdEncoding.EncodeToString(gossip)
+	i.SecretKey = secret.String()
 	return nil
 }
 

@@ -54,7 +54,8 @@ func SavedInventoryPath(name string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if name, err = contexts.ResolveName(configPath, name); err != nil {
+	name, err = contexts.ResolveName(configPath, name)
+	if err != nil {
 		return "", err
 	}
 	path := filepath.Join(filepath.Dir(configPath), name, inventoryFile)
@@ -108,12 +109,15 @@ func (inv *Inventory) discover(ctx context.Context, ssh *provision.Dialer, h *pr
 	h.SSH = provision.Route{}
 	user, address, found := strings.Cut(dest, "@")
 	if !found {
-		user, address = "", dest
+		user = ""
+		address = dest
 	}
-	h.SSH.User, h.SSH.Address = user, address
+	h.SSH.User = user
+	h.SSH.Address = address
 	if name, port, err := net.SplitHostPort(address); err == nil {
 		h.SSH.Address = name
-		if h.SSH.Port, err = strconv.Atoi(port); err != nil {
+		h.SSH.Port, err = strconv.Atoi(port)
+		if err != nil {
 			return model.Invalid("ADDRESS", "invalid port %q", port)
 		}
 	}

@@ -83,8 +83,11 @@ func Join(ctx context.Context, opts JoinOptions) error {
 func (in *installer) resumeJoin(ctx context.Context, t *target) error {
 	// Pretend that the binary and PostgreSQL are up to date, so that nothing is installed.
 	facts := *t.facts
-	facts.RunningSum, facts.PostgresDirs, facts.LacksLocale = facts.InstalledSum, []string{"installed"}, false
-	facts.LacksPgBouncer, facts.LacksExtensions = false, nil
+	facts.RunningSum = facts.InstalledSum
+	facts.PostgresDirs = []string{"installed"}
+	facts.LacksLocale = false
+	facts.LacksPgBouncer = false
+	facts.LacksExtensions = nil
 	desired := host.DesiredState{Units: []string{host.DaemonUnit, host.GuardUnit}}
 	t.steps = desired.Plan(&facts)
 	if !in.DryRun {
@@ -103,7 +106,8 @@ func (in *installer) adminClient(opts JoinOptions) (server *client.Client, done 
 		return nil, nil, err
 	}
 	cleanup := func() { _ = os.RemoveAll(dir) } // a leftover is readable only by root
-	ca, token := filepath.Join(dir, "ca.pem"), filepath.Join(dir, "token")
+	ca := filepath.Join(dir, "ca.pem")
+	token := filepath.Join(dir, "token")
 	if err = durable.WriteFile(ca, []byte(in.installation.Certificate)); err == nil {
 		err = contexts.WriteToken(token, opts.Token)
 	}
@@ -144,7 +148,8 @@ func (in *installer) requestAdmission(ctx context.Context, server *client.Client
 		in.installation.Servers = append(in.installation.Servers, initialServer(s))
 		for _, port := range []int{APIPort, raftPort, gossipPort} {
 			p := host.Port{Network: "tcp", Address: net.JoinHostPort(s.Address, strconv.Itoa(port))}
-			ports, owner[p.String()] = append(ports, p), s.Name
+			ports = append(ports, p)
+			owner[p.String()] = s.Name
 		}
 	}
 	if err := t.probePorts(ctx, ports, owner); err != nil {

@@ -24,7 +24,8 @@ func WriteKit(
 	if json.Unmarshal(answer.Content, &kit) != nil { // the error could quote a secret
 		return kit, model.Errorf(model.CodeInternal, "the server has sent a malformed kit")
 	}
-	if kit.Files, err = kitFiles(caPath); err != nil {
+	kit.Files, err = kitFiles(caPath)
+	if err != nil {
 		return kit, err
 	}
 	if err := backup.WriteKit(path, kit, to...); err != nil {
@@ -39,7 +40,8 @@ func WriteKit(
 // kitFiles returns, by name, the files that Up has saved next to the CA certificate at caPath: the installation's keys,
 // still encrypted with their passphrase, and its inventory. It omits those that this machine does not have.
 func kitFiles(caPath string) (map[string][]byte, error) {
-	files, i := map[string][]byte{}, installation{dir: filepath.Dir(caPath)}
+	files := map[string][]byte{}
+	i := installation{dir: filepath.Dir(caPath)}
 	if caPath == "" {
 		return files, nil
 	}

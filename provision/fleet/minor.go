@@ -38,7 +38,8 @@ func (f *fleet) restartClusters(ctx context.Context, now bool) error {
 		ids = append(ids, out.Operation)
 	}
 	for len(ids) > 0 { // the timeout starts again whenever a cluster is done
-		if ids, err = f.awaitRestart(ctx, ids); err != nil {
+		ids, err = f.awaitRestart(ctx, ids)
+		if err != nil {
 			return err
 		}
 	}
@@ -63,7 +64,8 @@ func (f *fleet) awaitRestart(ctx context.Context, ids []model.OperationID) (left
 			case !op.Active() || op.Wait != nil && op.Wait.For == model.WaitWindow:
 				f.Progress("%s: %s", op.Cluster, op.Describe())
 			default:
-				left, clusters = append(left, op.ID), append(clusters, op.Cluster)
+				left = append(left, op.ID)
+				clusters = append(clusters, op.Cluster)
 			}
 		}
 		return err == nil && len(left) < len(ids), "restarting " + strings.Join(clusters, ", "), err

@@ -113,7 +113,8 @@ func (a *additions) addRepository(
 	has inventoried, b provision.Backups, name, key, credentials string, owners ...model.Owner,
 ) {
 	r := b.Location()
-	if r.EncryptionSecret = key; b.IsS3() {
+	r.EncryptionSecret = key
+	if b.IsS3() {
 		r.CredentialsSecret = credentials
 	}
 	var stored model.Repository

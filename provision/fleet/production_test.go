@@ -45,7 +45,9 @@ func TestPlanAdditions(t *testing.T) {
 	has.settings["backup_repository"] = json.RawMessage(`{"url": "s3://bucket", "encryptionSecret": "backup-key"}`)
 	wanted.Backups.Teams = append(wanted.Backups.Teams, "sales")
 	expect("create secret backup-key of team sales", 0)
-	wanted.Backups.Repository, wanted.ClientNetworks, wanted.VirtualIPs = "/b", []string{"::/0"}, []string{"10.0.0.0/24"}
+	wanted.Backups.Repository = "/b"
+	wanted.ClientNetworks = []string{"::/0"}
+	wanted.VirtualIPs = []string{"10.0.0.0/24"}
 	expect("", 4)
 }
 

@@ -213,7 +213,8 @@ func (f *fleet) restartHost(ctx context.Context, t *target) error {
 
 // reconnect replaces the connection to a host. It fails while the host is unreachable or still has the given boot ID.
 func (f *fleet) reconnect(ctx context.Context, t *target, bootID string) error {
-	old, oldExecutor := t.remote.Load(), t.executor
+	old := t.remote.Load()
+	oldExecutor := t.executor
 	if err := f.connectHost(ctx, t); err != nil {
 		return err
 	}

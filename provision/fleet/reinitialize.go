@@ -44,7 +44,8 @@ func readEarlier(inventory *Inventory) (e earlier, err error) {
 	name := inventory.List.Installation
 	dir := filepath.Join(filepath.Dir(path), name)
 	current, err := contexts.Load(path, name, false)
-	e.context, e.exists = current.Addresses, err == nil
+	e.context = current.Addresses
+	e.exists = err == nil
 	if _, err := os.Lstat(dir); err == nil {
 		e.exists = true
 	}
@@ -103,7 +104,9 @@ func errNotLost(name string, alive []string) error {
 
 // findsServer reports whether the hosts of an existing installation may find a server, or can form the Raft group.
 func (in *installer) findsServer(ctx context.Context) bool {
-	known, listed, members := slices.Concat(in.installation.serverAddresses(APIPort), in.earlier.context), 0, false
+	known := slices.Concat(in.installation.serverAddresses(APIPort), in.earlier.context)
+	listed := 0
+	members := false
 	for _, t := range in.targets {
 		if in.installation.isServer(t.entry.Name) {
 			listed++
@@ -159,7 +162,8 @@ type dialFunc func(ctx context.Context, network, address string) (net.Conn, erro
 func answers(ctx context.Context, dial dialFunc, address string, ca []byte) bool {
 	name, _, err := net.SplitHostPort(address)
 	if err != nil {
-		name, address = address, net.JoinHostPort(address, strconv.Itoa(APIPort))
+		name = address
+		address = net.JoinHostPort(address, strconv.Itoa(APIPort))
 	}
 	conn, err := dial(ctx, "tcp", address)
 	if err != nil {

@@ -60,7 +60,8 @@ func TestUpAfterTotalLoss(t *testing.T) {
 	t.Setenv("XDG_CONFIG_HOME", t.TempDir())
 	lost, isNew := inspected(false, "h1", "h2", "h3", "h4")
 	must(lost.saveLocalState(isNew))
-	keys, path := must(os.ReadFile(lost.installation.keyFile())), must(contexts.DefaultPath())
+	keys := must(os.ReadFile(lost.installation.keyFile()))
+	path := must(contexts.DefaultPath())
 	expect := func(in *installer, isNew bool, want string) {
 		t.Helper()
 		err := in.checkFounding(t.Context(), isNew)
@@ -84,7 +85,8 @@ func TestUpAfterTotalLoss(t *testing.T) {
 		t.Error("the new context is not the current one")
 	}
 	aside := must(filepath.Glob(lost.installation.dir + "-lost-*"))[0]
-	old, created := must(contexts.Load(path, filepath.Base(aside), true)), must(contexts.Load(path, "", true))
+	old := must(contexts.Load(path, filepath.Base(aside), true))
+	created := must(contexts.Load(path, "", true))
 	if !slices.Equal(must(os.ReadFile(aside+"/keys.age")), keys) || old.CA != aside+"/ca.pem" ||
 		old.Addresses[0] != "127.77.0.1:7432" || created.Addresses[0] != "127.77.0.5:7432" {
 		t.Errorf("the old keys are not in %s, or the contexts are wrong: %+v, %+v", aside, old, created)

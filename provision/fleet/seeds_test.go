@@ -24,7 +24,8 @@ func TestNewHostLearnsCurrentServers(t *testing.T) {
 		t.Fatalf("steps of the new host: %v; of the running one: %v", added.steps, running.steps)
 	}
 	var seeds config.Seeds
-	file, daemon := added.steps[0].File, config.Daemon{TLS: config.TLS{Cert: host.CertificatePath}}
+	file := added.steps[0].File
+	daemon := config.Daemon{TLS: config.TLS{Cert: host.CertificatePath}}
 	if err := json.Unmarshal(file.Text, &seeds); err != nil || !slices.Contains(daemon.SeedFiles(), file.Path) ||
 		!slices.Contains(seeds.Raft, "10.0.0.8:7433") || !slices.Contains(seeds.Gossip, "10.0.0.8:7434") {
 		t.Errorf("%s: %s, %v", file.Path, file.Text, err)

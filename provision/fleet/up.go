@@ -103,7 +103,8 @@ func (in *installer) open() (isNew bool, err error) {
 		return false, err
 	}
 	list := in.opts.Inventory.List
-	if in.earlier, err = readEarlier(in.opts.Inventory); err != nil {
+	in.earlier, err = readEarlier(in.opts.Inventory)
+	if err != nil {
 		return false, err
 	}
 	in.opts.Reinitialize = in.opts.Reinitialize && !in.earlier.resumes
@@ -111,7 +112,8 @@ func (in *installer) open() (isNew bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	in.installation.dnsPort, in.installation.extensions = list.DNS.Port, list.ExtensionPackages
+	in.installation.dnsPort = list.DNS.Port
+	in.installation.extensions = list.ExtensionPackages
 	in.installation.postgres = list.Postgres
 	if err := in.installation.readPackages(in.opts.PackageDir); err != nil {
 		return false, err
@@ -171,7 +173,8 @@ func (in *installer) inspect(ctx context.Context, t *target) error {
 		}
 		return problems[0]
 	}
-	if desired, err = in.installation.desiredState(t.entry, t.facts, time.Now()); err != nil {
+	desired, err = in.installation.desiredState(t.entry, t.facts, time.Now())
+	if err != nil {
 		return err
 	}
 	t.steps = desired.Plan(t.facts)
@@ -191,7 +194,8 @@ func (in *installer) checkConnectivity(ctx context.Context, t *target) error {
 			if p.Network == "udp" && other.facts.Units[host.DaemonUnit].Active {
 				continue
 			}
-			ports, owner[p.String()] = append(ports, p), other.entry.Name
+			ports = append(ports, p)
+			owner[p.String()] = other.entry.Name
 		}
 	}
 	return t.probePorts(ctx, ports, owner)

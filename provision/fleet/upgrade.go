@@ -142,7 +142,8 @@ func upgradePlan(targets []*target, servers []api.Server, postgres, rollback boo
 		c := HostUpgrade{target: t, Host: t.entry.Name}
 		switch f := t.facts; {
 		case postgres && len(f.Updates) > 0:
-			c.Steps, c.Reason = []host.Step{{Kind: host.UpgradePostgres}}, strings.Join(f.Updates, ", ")
+			c.Steps = []host.Step{{Kind: host.UpgradePostgres}}
+			c.Reason = strings.Join(f.Updates, ", ")
 		case postgres && len(f.Outdated) > 0:
 			c.Reason = "still running the previous version: " + strings.Join(f.Outdated, ", ")
 		case postgres:
@@ -152,7 +153,8 @@ func upgradePlan(targets []*target, servers []api.Server, postgres, rollback boo
 		case !rollback && f.InstalledSum != f.RunningSum:
 			c.Steps = append([]host.Step{{Kind: host.InstallBinary}}, restart...)
 		case f.Units[host.GuardUnit].Stale || f.Units[host.DaemonUnit].Stale:
-			c.Steps, c.Reason = restart, "resuming an interrupted upgrade"
+			c.Steps = restart
+			c.Reason = "resuming an interrupted upgrade"
 		default:
 			continue
 		}

@@ -30,8 +30,14 @@ func TestUpgradePlan(t *testing.T) {
 		}
 		return all
 	}
-	upgraded := func(f *host.Facts) { f.InstalledSum, f.PreviousSum = "new", "old" }
-	interrupted := func(f *host.Facts) { f.InstalledSum, f.Units[host.DaemonUnit] = "new", host.Unit{Stale: true} }
+	upgraded := func(f *host.Facts) {
+		f.InstalledSum = "new"
+		f.PreviousSum = "old"
+	}
+	interrupted := func(f *host.Facts) {
+		f.InstalledSum = "new"
+		f.Units[host.DaemonUnit] = host.Unit{Stale: true}
+	}
 	outdated := func(f *host.Facts) { f.Outdated = []string{"shop-0"} }
 	newer := func(f *host.Facts) { f.Updates = []string{"postgresql-15 15.17 -> 15.18"} }
 	down := slices.Clone(servers)

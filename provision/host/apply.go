@@ -65,7 +65,8 @@ func run(ctx context.Context, binary string, args ...string) error {
 	command := exec.CommandContext(ctx, binary, args...)
 	command.Env = append(os.Environ(), "DEBIAN_FRONTEND=noninteractive", "LC_ALL=C.UTF-8")
 	var output bytes.Buffer
-	command.Stdout, command.Stderr = &output, &output
+	command.Stdout = &output
+	command.Stderr = &output
 	err := command.Run()
 	if err == nil {
 		return nil

@@ -50,13 +50,19 @@ func TestPlan(t *testing.T) {
 				"start systemd-sysctl.service, start pgctl.service, start guard",
 		},
 		"no network": {
-			func(f *Facts) { f.PostgresDirs, f.Packager = nil, Dnf },
+			func(f *Facts) {
+				f.PostgresDirs = nil
+				f.Packager = Dnf
+			},
 			"write /packages/postgresql.rpm, install PostgreSQL",
 		},
-		"no PgBouncer, offline":   {func(f *Facts) { f.LacksPgBouncer = true }, ""},
-		"locale missing":          {func(f *Facts) { f.LacksLocale = true }, "install locale en_US.UTF-8"},
-		"locale missing, offline": {func(f *Facts) { f.LacksLocale, f.Packager = true, Dnf }, ""},
-		"extensions missing":      {func(f *Facts) { f.LacksExtensions = []string{"a1", "b2"} }, "install a1, b2"},
+		"no PgBouncer, offline": {func(f *Facts) { f.LacksPgBouncer = true }, ""},
+		"locale missing":        {func(f *Facts) { f.LacksLocale = true }, "install locale en_US.UTF-8"},
+		"locale missing, offline": {func(f *Facts) {
+			f.LacksLocale = true
+			f.Packager = Dnf
+		}, ""},
+		"extensions missing": {func(f *Facts) { f.LacksExtensions = []string{"a1", "b2"} }, "install a1, b2"},
 		"sysctl missing": {
 			func(f *Facts) { delete(f.Files, "/etc/sysctl.d/60.conf") },
 			"write /etc/sysctl.d/60.conf, start systemd-sysctl.service",
@@ -91,9 +97,12 @@ func TestPlan(t *testing.T) {
 func TestPreflight(t *testing.T) {
 	now := time.Now()
 	for want, change := range map[string]func(*Facts){
-		"":                                  func(*Facts) {},
-		"not running systemd":               func(f *Facts) { f.Systemd = false },
-		"PostgreSQL is not installed":       func(f *Facts) { f.PostgresDirs, f.Packager = nil, "" },
+		"":                    func(*Facts) {},
+		"not running systemd": func(f *Facts) { f.Systemd = false },
+		"PostgreSQL is not installed": func(f *Facts) {
+			f.PostgresDirs = nil
+			f.Packager = ""
+		},
 		"data directory is /old, not /data": func(f *Facts) { f.DataDir = "/old" },
 		"belongs to another installation":   func(f *Facts) { f.CA = "theirs" },
 		"clock differs by -10m0s":           func(f *Facts) { f.Clock = now.Add(-10 * time.Minute) },
@@ -104,7 +113,8 @@ func TestPreflight(t *testing.T) {
 		},
 	} {
 		found := provisionedFacts()
-		found.Clock, found.CA = now, "ours"
+		found.Clock = now
+		found.CA = "ours"
 		change(found)
 		problems := desiredState().Preflight(found, now, "ours")
 		if want == "" && len(problems) == 0 {
@@ -262,7 +272,8 @@ func TestPlanInstallsListedVersions(t *testing.T) {
 	if got := fmt.Sprint(desired.Preflight(facts, facts.Clock, "")); !strings.Contains(got, "cannot "+install) {
 		t.Errorf("a host with dnf: %s", got)
 	}
-	facts.Majors, facts.PGDG = []int{15, 16, 17, 18}, true
+	facts.Majors = []int{15, 16, 17, 18}
+	facts.PGDG = true
 	if steps := desired.Plan(facts); len(steps) > 0 {
 		t.Errorf("a host with all versions: %s", steps)
 	}

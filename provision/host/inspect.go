@@ -47,7 +47,8 @@ func Inspect(ctx context.Context, q *Query, l *Listeners) (*Facts, error) {
 	f.LacksLocale = !(&model.Host{Locales: control.Locales(ctx)}).HasLocale(model.DefaultLocale)
 	f.LacksPgBouncer = pooler.Binary() == ""
 	f.LacksExtensions = missingPackages(ctx, f.Packager, q.Extensions)
-	if f.FreeBytes, err = freeBytes(q.DataDir); err != nil {
+	f.FreeBytes, err = freeBytes(q.DataDir)
+	if err != nil {
 		return nil, err
 	}
 	for _, path := range append([]string{BinaryPath}, q.Files...) {
@@ -60,7 +61,8 @@ func Inspect(ctx context.Context, q *Query, l *Listeners) (*Facts, error) {
 		}
 	}
 	f.InstalledSum = f.Files[BinaryPath]
-	if f.PreviousSum, err = fileSum(PreviousBinaryPath); err != nil {
+	f.PreviousSum, err = fileSum(PreviousBinaryPath)
+	if err != nil {
 		f.PreviousSum = ""
 	}
 	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
@@ -69,7 +71,8 @@ func Inspect(ctx context.Context, q *Query, l *Listeners) (*Facts, error) {
 	}
 	f.BootID = strings.TrimSpace(string(boot))
 	if q.Updates {
-		if f.Updates, err = availableUpdates(ctx); err != nil {
+		f.Updates, err = availableUpdates(ctx)
+		if err != nil {
 			return nil, err
 		}
 		f.Outdated = outdatedInstances("/proc")
@@ -90,7 +93,8 @@ func Inspect(ctx context.Context, q *Query, l *Listeners) (*Facts, error) {
 		f.Units = parseUnits(out)
 	}
 	f.PortErrors = l.open(ctx, q.Ports)
-	f.PoolErrors, f.LacksXFS = checkPools(ctx, q), !volume.HasXFS()
+	f.PoolErrors = checkPools(ctx, q)
+	f.LacksXFS = !volume.HasXFS()
 	return f, nil
 }
 
@@ -180,7 +184,8 @@ func parseRelease(text []byte) (name string, packager PackageManager) {
 // findPostgres adds the supported major versions that are installed.
 func (f *Facts) findPostgres(ctx context.Context) {
 	for _, v := range control.Discover(ctx, PostgresPaths) {
-		f.PostgresDirs, f.Majors = append(f.PostgresDirs, v.Bin), append(f.Majors, v.Major)
+		f.PostgresDirs = append(f.PostgresDirs, v.Bin)
+		f.Majors = append(f.Majors, v.Major)
 	}
 }
 

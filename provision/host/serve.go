@@ -48,7 +48,8 @@ func (e *Executor) Execute(ctx context.Context, r Request) (response Response, e
 func Serve(ctx context.Context, in io.Reader, out io.Writer) error {
 	var executor Executor
 	defer executor.Close()
-	requests, responses := json.NewDecoder(in), json.NewEncoder(out)
+	requests := json.NewDecoder(in)
+	responses := json.NewEncoder(out)
 	for {
 		var r Request
 		if err := requests.Decode(&r); errors.Is(err, io.EOF) {

@@ -65,7 +65,8 @@ func (a *CA) SignServingCertificate(
 	}
 	addAddresses(next, aliases)
 	next.Subject.Organization = []string{scheme} // with no URI, this tells API clients that it is not a daemon
-	next.URIs, next.ExtKeyUsage = nil, []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}
+	next.URIs = nil
+	next.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}
 	// Standbys do check the validity period. It begins with the CA's, so that a clock that is behind breaks nothing.
 	if end := next.NotBefore.Add(clockSkew + validity); end.Before(a.Certificate.NotAfter) {
 		next.NotAfter = end

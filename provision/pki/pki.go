@@ -153,7 +153,8 @@ func (a *CA) HasIssued(certificate []byte, r Request, at time.Time) bool {
 			return false
 		}
 	}
-	roots, intermediates := x509.NewCertPool(), x509.NewCertPool()
+	roots := x509.NewCertPool()
+	intermediates := x509.NewCertPool()
 	roots.AddCert(a.Certificate)
 	for _, c := range found[1:] {
 		intermediates.AddCert(c) // renewed certificates are signed by the intermediate CA
@@ -170,9 +171,11 @@ func sign(template *x509.Certificate, issuer *CA) (*KeyPair, error) {
 	if err != nil {
 		return nil, err
 	}
-	parent, signer := template, crypto.Signer(key)
+	parent := template
+	signer := crypto.Signer(key)
 	if issuer != nil {
-		parent, signer = issuer.Certificate, issuer.key
+		parent = issuer.Certificate
+		signer = issuer.key
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, parent, key.Public(), signer)
 	if err != nil {
@@ -204,14 +207,16 @@ func Subject(c *x509.Certificate) (role Role, name string) {
 		if role != "" || len(uri.Path) < 2 || !Role(uri.Host).valid() {
 			return "", ""
 		}
-		role, name = Role(uri.Host), uri.Path[1:]
+		role = Role(uri.Host)
+		name = uri.Path[1:]
 	}
 	return role, name
 }
 
 // NewKeyForSigning generates a private key and returns it with the PKIX DER public key to send to the signer.
 func NewKeyForSigning() (key *Key, public []byte, err error) {
-	if key, err = NewKey(); err == nil {
+	key, err = NewKey()
+	if err == nil {
 		public, err = x509.MarshalPKIXPublicKey(key.Public())
 	}
 	return key, public, err

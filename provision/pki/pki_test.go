@@ -68,7 +68,8 @@ func newFixture(t *testing.T) fixture {
 
 func TestLoadErrors(t *testing.T) {
 	f := newFixture(t)
-	ours, theirs := f.ca("ours"), f.ca("theirs")
+	ours := f.ca("ours")
+	theirs := f.ca("theirs")
 	f.issue(ours, "db-1", pki.Server, 30*day)
 	f.issue(theirs, "foreign", pki.Server, 30*day)
 	f.issue(ours, "alice", pki.Operator, 30*day)
@@ -165,12 +166,15 @@ func handshake(t *testing.T, server, client *tls.Config) (state tls.ConnectionSt
 
 func TestHandshakes(t *testing.T) {
 	f := newFixture(t)
-	ours, theirs := f.ca("ours"), f.ca("theirs")
+	ours := f.ca("ours")
+	theirs := f.ca("theirs")
 	f.issue(ours, "db-1", pki.Server, day)
 	f.issue(ours, "db-2", pki.Agent, day)
 	f.issue(ours, "app", pki.Client, day)
 	f.issue(theirs, "foreign", pki.Server, day)
-	server, agent, app := f.mustLoad("ours", "db-1"), f.mustLoad("ours", "db-2"), f.mustLoad("ours", "app")
+	server := f.mustLoad("ours", "db-1")
+	agent := f.mustLoad("ours", "db-2")
+	app := f.mustLoad("ours", "app")
 	foreign := f.mustLoad("theirs", "foreign")
 
 	state, err1, err2 := handshake(t, server.ServerConfig(), agent.ClientConfig("127.0.0.1"))
@@ -187,7 +191,8 @@ func TestHandshakes(t *testing.T) {
 
 	anonymous := agent.ClientConfig("127.0.0.1")
 	anonymous.GetClientCertificate = nil
-	if _, err1, err2 = handshake(t, server.APIConfig(), anonymous); err1 != nil || err2 != nil {
+	_, err1, err2 = handshake(t, server.APIConfig(), anonymous)
+	if err1 != nil || err2 != nil {
 		t.Error(err1, err2)
 	}
 	refused := func(what string, server, client *tls.Config, want string) {

@@ -125,7 +125,8 @@ func TestHostCertificatesIgnoreClock(t *testing.T) {
 	names := []string{"past", "now", "soon", "2040", "late"}
 	for _, from := range names {
 		for _, to := range names {
-			server, client := f.mustLoad("ours", to).ServerConfig(), f.mustLoad("ours", from).ClientConfig("127.0.0.1")
+			server := f.mustLoad("ours", to).ServerConfig()
+			client := f.mustLoad("ours", from).ClientConfig("127.0.0.1")
 			if _, err1, err2 := handshake(t, server, client); err1 != nil || err2 != nil {
 				t.Errorf("%s to %s: %v, %v", from, to, err1, err2)
 			}
@@ -147,7 +148,8 @@ func TestRevokedCertificateIsRejected(t *testing.T) {
 	ca := f.ca("ours")
 	f.issue(ca, "db-1", pki.Server, 30*day)
 	f.issue(ca, "gone", pki.Agent, 30*day)
-	host, gone := f.mustLoad("ours", "db-1"), f.mustLoad("ours", "gone")
+	host := f.mustLoad("ours", "db-1")
+	gone := f.mustLoad("ours", "gone")
 	host.Revoked = func(c *x509.Certificate) bool { return c.Equal(gone.Leaf()) }
 	_, err, _ := handshake(t, host.ServerConfig(), gone.ClientConfig("127.0.0.1"))
 	if err == nil || !strings.Contains(err.Error(), "revoked") {

@@ -63,7 +63,8 @@ func Load(caFile, certificateFile, keyFile string, now time.Time) (*Identity, er
 		presented.Certificate = append(presented.Certificate, c.Raw)
 	}
 	id.current.Store(presented)
-	if id.Role, id.Name = Subject(leaf); id.Role == "" {
+	id.Role, id.Name = Subject(leaf)
+	if id.Role == "" {
 		return nil, model.Errorf(model.CodeInvalid, "%s was not issued by pgctl: it has no role", certificateFile)
 	}
 	if err := checkIdentity(id, chain, caFile, certificateFile, now); err != nil {
@@ -186,7 +187,8 @@ func (id *Identity) verifyPeer(chain []*x509.Certificate, options x509.VerifyOpt
 // valid at any point in time, because a wrong clock on one or all hosts must not partition them. Only
 // revocation invalidates a host certificate.
 func (id *Identity) verifyChain(chain []*x509.Certificate, options x509.VerifyOptions) error {
-	options.Roots, options.Intermediates = id.roots, x509.NewCertPool()
+	options.Roots = id.roots
+	options.Intermediates = x509.NewCertPool()
 	for _, c := range chain[1:] {
 		options.Intermediates.AddCert(c)
 	}

@@ -63,7 +63,8 @@ func bindProgram(reserved []PortRange, owners map[int]model.OSUser) []instructio
 	skipIf := func(register, comparison uint8, value int, instructions int16) instruction {
 		return instruction{unix.BPF_JMP | unix.BPF_K | comparison, register, instructions, int32(value)}
 	}
-	allow, refuse := instruction{code: move, value: 1}, instruction{code: move}
+	allow := instruction{code: move, value: 1}
+	refuse := instruction{code: move}
 	exit := instruction{code: unix.BPF_JMP | unix.BPF_EXIT}
 	program := []instruction{
 		{code: move | unix.BPF_X, registers: 1<<4 | 6},

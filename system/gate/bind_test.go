@@ -66,7 +66,8 @@ func TestDenyBind(t *testing.T) {
 			address = fmt.Sprintf("pack_sockaddr_in6(%d, Socket::IN6ADDR_ANY)", c.port)
 		}
 		cmd := exec.Command("perl", "-MSocket", "-e", "socket(S, "+c.socket+", 0) and bind(S, "+address+") or print $!")
-		cmd.Dir, cmd.Env = "/", []string{}
+		cmd.Dir = "/"
+		cmd.Env = []string{}
 		cmd.SysProcAttr = &syscall.SysProcAttr{
 			Credential: &syscall.Credential{Uid: c.user}, Cloneflags: syscall.CLONE_NEWNET,
 			UseCgroupFD: true, CgroupFD: int(dir.Fd()),

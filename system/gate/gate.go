@@ -122,7 +122,8 @@ func (g *Gate) refresh() {
 	if err != nil && !g.stale {
 		g.log.Warn("failed to update blocked ports in nftables; will retry", "error", err)
 	}
-	if g.stale = err != nil; g.stale {
+	g.stale = err != nil
+	if g.stale {
 		g.disconnect()
 	}
 }

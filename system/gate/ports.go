@@ -27,13 +27,15 @@ func ReservePorts(owners map[int]model.OSUser, daemon []int) error {
 	var ports, users, pairs []nftables.SetElement
 	seen := map[model.OSUser]bool{}
 	for number, owner := range owners {
-		port, user := binary.BigEndian.AppendUint16(nil, uint16(number)), binary.NativeEndian.AppendUint32(nil, uint32(owner))
+		port := binary.BigEndian.AppendUint16(nil, uint16(number))
+		user := binary.NativeEndian.AppendUint32(nil, uint32(owner))
 		ports = append(ports, nftables.SetElement{Key: port})
 		if owner != 0 {
 			pairs = append(pairs, nftables.SetElement{Key: slices.Concat(user, port, []byte{0, 0})}) // padded to a register
 		}
 		if owner != 0 && !seen[owner] {
-			seen[owner], users = true, append(users, nftables.SetElement{Key: user})
+			seen[owner] = true
+			users = append(users, nftables.SetElement{Key: user})
 		}
 	}
 	c := &nftables.Conn{}

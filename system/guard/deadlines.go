@@ -81,7 +81,8 @@ func (d *Deadlines) Arm(i Instance, epoch model.Epoch, until model.Instant) erro
 	if err := unix.Stat(i.Directory, &stat); err != nil {
 		return fmt.Errorf("stat %s: %w", i.Directory, err)
 	}
-	r.Device, r.Inode = stat.Dev, stat.Ino
+	r.Device = stat.Dev
+	r.Inode = stat.Ino
 	name := copy(r.Instance[:], i.Name)
 	if name < len(i.Name) || !i.Incarnation.Valid() {
 		return model.Errorf(model.CodeInvalid,
@@ -104,7 +105,8 @@ func (d *Deadlines) put(incarnation model.Incarnation, r record) error {
 	copy(r.Boot[:], d.boot)
 	slot, _, found := d.find(incarnation)
 	if !found {
-		if slot = d.freeSlot(); slot < 0 {
+		slot = d.freeSlot()
+		if slot < 0 {
 			return model.Errorf(model.CodeUnavailable, "the guard supports at most %d instances", slotCount)
 		}
 	}
@@ -141,7 +143,8 @@ func (d *Deadlines) find(incarnation model.Incarnation) (slot int, r *record, fo
 // freeSlot returns an unused slot, else the disarmed slot with the lowest sequence number, else a corrupt
 // one. It returns -1 if all slots are armed.
 func (d *Deadlines) freeSlot() int {
-	best, oldest := -1, ^uint64(0)
+	best := -1
+	oldest := ^uint64(0)
 	for slot := range slotCount {
 		switch r, state := d.file.newest(slot, &d.scratch); {
 		case state == slotEmpty:
@@ -149,7 +152,8 @@ func (d *Deadlines) freeSlot() int {
 		case state == slotTorn && best < 0:
 			best = slot
 		case state == slotValid && r.State == stateDisarmed && r.Sequence < oldest:
-			best, oldest = slot, r.Sequence
+			best = slot
+			oldest = r.Sequence
 		}
 	}
 	return best
@@ -171,7 +175,8 @@ func (d *Deadlines) Extend(incarnation model.Incarnation, epoch model.Epoch, unt
 		return nil
 	}
 	next := *r
-	next.Deadline, next.Epoch = until.Up, uint64(epoch)
+	next.Deadline = until.Up
+	next.Epoch = uint64(epoch)
 	d.write(slot, next)
 	return nil
 }

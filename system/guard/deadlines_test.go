@@ -95,11 +95,13 @@ func TestSlotExhaustion(t *testing.T) {
 	}
 	i := instance(t, "")
 	for n := range slotCount {
-		if i.Incarnation = incarnation(n); d.Arm(i, 3, in(time.Hour)) != nil {
+		i.Incarnation = incarnation(n)
+		if d.Arm(i, 3, in(time.Hour)) != nil {
 			t.Fatal("cannot arm slot", n)
 		}
 	}
-	if i.Incarnation = incarnation(slotCount); model.CodeOf(d.Arm(i, 3, in(time.Hour))) != model.CodeUnavailable {
+	i.Incarnation = incarnation(slotCount)
+	if model.CodeOf(d.Arm(i, 3, in(time.Hour))) != model.CodeUnavailable {
 		t.Error("armed more instances than there are slots")
 	}
 	if err := d.Disarm(incarnation(7)); err != nil {

@@ -112,7 +112,8 @@ func (f *file) checkOwner(path string) error {
 	if err := unix.Fstat(f.fd, &f.stat); err != nil {
 		return fmt.Errorf("stat %s: %w", path, err)
 	}
-	f.device, f.ino = f.stat.Dev, f.stat.Ino
+	f.device = f.stat.Dev
+	f.ino = f.stat.Ino
 	if f.stat.Mode&unix.S_IFMT != unix.S_IFREG || int(f.stat.Uid) != os.Geteuid() || f.stat.Mode&0o077 != 0 {
 		return model.Errorf(model.CodeRefused,
 			"%s must be a regular file accessible only to UID %d", path, os.Geteuid()).
@@ -205,13 +206,15 @@ func (f *file) newest(slot int, scratch *[2]record) (*record, slotState) {
 	blank := 0
 	for which := range scratch {
 		place := f.record(slot, which)
-		if scratch[which].valid = false; isUnwritten(place) {
+		scratch[which].valid = false
+		if isUnwritten(place) {
 			blank++
 			continue
 		}
 		scratch[which].decode(place, &f.buffer)
 	}
-	a, b := &scratch[0], &scratch[1]
+	a := &scratch[0]
+	b := &scratch[1]
 	switch {
 	case !a.valid && !b.valid && blank == len(scratch):
 		return nil, slotEmpty

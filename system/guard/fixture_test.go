@@ -78,7 +78,8 @@ type fakePostmaster struct {
 
 func startPostmaster(t *testing.T, name string, incarnation model.Incarnation) *fakePostmaster {
 	t.Helper()
-	bin, dir := t.TempDir(), t.TempDir()
+	bin := t.TempDir()
+	dir := t.TempDir()
 	shell, err := filepath.EvalSymlinks("/bin/sh")
 	if err != nil {
 		t.Fatal(err)
@@ -92,7 +93,8 @@ func startPostmaster(t *testing.T, name string, incarnation model.Incarnation) *
 		"echo $! >>" + bin + "/pids;" +
 		binary + " -c 'sleep 1001 & echo $! >>" + bin + "/pids' ; wait"
 	s := &fakePostmaster{command: exec.Command(binary, "-c", script)}
-	s.command.Dir, s.command.SysProcAttr = dir, &unix.SysProcAttr{Setsid: true}
+	s.command.Dir = dir
+	s.command.SysProcAttr = &unix.SysProcAttr{Setsid: true}
 	if err := s.command.Start(); err != nil {
 		t.Fatal(err)
 	}

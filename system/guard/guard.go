@@ -140,7 +140,8 @@ func (g *Guard) open() error {
 	g.reopenAt = g.now() + time.Second
 	f, err := openFile(g.options.Path, g.options.Boot, guardLock)
 	if err == nil {
-		g.file, g.lastError = f, ""
+		g.file = f
+		g.lastError = ""
 		g.log("watching lease deadlines", nil, 0)
 		return nil
 	}
@@ -200,7 +201,8 @@ func (g *Guard) readSlot(i int) {
 	r, state := g.file.newest(i, &g.scratch)
 	switch {
 	case state == slotTorn:
-		if w.tornReads++; w.tornReads == 20 { // two seconds, too long for a write in progress
+		w.tornReads++
+		if w.tornReads == 20 { // two seconds, too long for a write in progress
 			g.log("corrupt slot in the deadline file; keeping its last valid deadline:", &w.record, 0)
 		}
 	case state == slotEmpty:
@@ -210,7 +212,8 @@ func (g *Guard) readSlot(i int) {
 		if !unchanged {
 			*w = slotWatch{}
 		}
-		w.record, w.known = *r, true
+		w.record = *r
+		w.known = true
 		g.removeOrphan(r)
 	default:
 		w.tornReads = 0
@@ -234,7 +237,8 @@ func (g *Guard) enforce(w *slotWatch, slot int, now time.Duration) {
 		return
 	}
 	killed, found := g.killer.killInstance(&w.record)
-	w.nextScan, w.done = now+rescanInterval, found == 0
+	w.nextScan = now + rescanInterval
+	w.done = found == 0
 	if w.killed == 0 && killed > 0 {
 		w.firstKillAt = now
 		g.log("lease expired; killed", &w.record, killed)

@@ -15,7 +15,8 @@ import (
 // All processes of an instance are killed at its deadline and not before. Other instances are unaffected.
 func TestKillsAtTheDeadline(t *testing.T) {
 	w := newFixture(t)
-	late, healthy := startPostmaster(t, "late-0", "aaaaaaaa"), startPostmaster(t, "well-0", "bbbbbbbb")
+	late := startPostmaster(t, "late-0", "aaaaaaaa")
+	healthy := startPostmaster(t, "well-0", "bbbbbbbb")
 	quorum := startPostmaster(t, "quorum-0", "cccccccc")
 	w.arm(t, late, time.Hour)
 	w.arm(t, healthy, time.Hour)
@@ -193,7 +194,8 @@ func TestDeadlinesSurviveFileLoss(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newFixture(t)
-			late, healthy := startPostmaster(t, "late-0", "aaaaaaaa"), startPostmaster(t, "well-0", "bbbbbbbb")
+			late := startPostmaster(t, "late-0", "aaaaaaaa")
+			healthy := startPostmaster(t, "well-0", "bbbbbbbb")
 			w.arm(t, late, 300*time.Millisecond)
 			w.arm(t, healthy, 300*time.Millisecond)
 			w.poll(t)
@@ -245,7 +247,9 @@ func TestNoAllocation(t *testing.T) {
 	w.guard.options.Log = func([]byte) {}
 	s := startPostmaster(t, "shop-0", "aaaaaaaa")
 	gone := s.Instance
-	gone.Incarnation, gone.Directory, gone.Postmaster = "bbbbbbbb", t.TempDir(), 0
+	gone.Incarnation = "bbbbbbbb"
+	gone.Directory = t.TempDir()
+	gone.Postmaster = 0
 	w.arm(t, s, time.Hour)
 	if err := w.daemon.Arm(gone, 3, in(-time.Second)); err != nil {
 		t.Fatal(err)
@@ -262,7 +266,9 @@ func TestNoAllocation(t *testing.T) {
 	w.guard.killer.signal = 0 // keep the processes alive for repeated runs
 	state := &slotWatch{record: w.guard.slots[0].record, known: true}
 	if n := testing.AllocsPerRun(20, func() {
-		state.Deadline, state.done, state.killed = 0, false, 0
+		state.Deadline = 0
+		state.done = false
+		state.killed = 0
 		w.guard.enforce(state, 0, uptime())
 	}); n != 0 || state.killed != 4 {
 		t.Errorf("%v allocations while it kills %d processes", n, state.killed)
@@ -284,7 +290,8 @@ func TestRunStopsOnCancel(t *testing.T) {
 }
 
 func TestArmingWakesAnIdleGuard(t *testing.T) {
-	w, postmaster := newFixture(t), startPostmaster(t, "shop-0", "aaaaaaaa")
+	w := newFixture(t)
+	postmaster := startPostmaster(t, "shop-0", "aaaaaaaa")
 	if w.poll(t); !w.guard.idle() {
 		t.Fatal("the guard is not idle without deadlines")
 	}

@@ -101,10 +101,14 @@ func (r *record) decode(from []byte, b *[recordSize]byte) {
 	if !r.valid {
 		return
 	}
-	r.Sequence, r.State = le.Uint64(b[8:]), le.Uint32(b[16:])
-	r.Deadline, r.Epoch = time.Duration(le.Uint64(b[24:])), le.Uint64(b[32:])
-	r.PID, r.Started = int32(le.Uint32(b[40:])), le.Uint64(b[48:])
-	r.Device, r.Inode = le.Uint64(b[56:]), le.Uint64(b[64:])
+	r.Sequence = le.Uint64(b[8:])
+	r.State = le.Uint32(b[16:])
+	r.Deadline = time.Duration(le.Uint64(b[24:]))
+	r.Epoch = le.Uint64(b[32:])
+	r.PID = int32(le.Uint32(b[40:]))
+	r.Started = le.Uint64(b[48:])
+	r.Device = le.Uint64(b[56:])
+	r.Inode = le.Uint64(b[64:])
 	copy(r.Incarnation[:], b[72:])
 	copy(r.Boot[:], b[80:])
 	copy(r.Instance[:], b[120:])

@@ -71,7 +71,8 @@ func (w *Watchdog) arm() bool {
 	if errno != 0 {
 		return false
 	}
-	w.fd, w.argument = fd, int32(WatchdogTimeout/time.Second)
+	w.fd = fd
+	w.argument = int32(WatchdogTimeout / time.Second)
 	err := w.ioctl(w.fd, unix.WDIOC_SETTIMEOUT, &w.argument)
 	// The driver writes back the timeout that it actually uses.
 	if actual := time.Duration(w.argument) * time.Second; err != nil || actual > WatchdogTimeout {
@@ -88,7 +89,8 @@ func (w *Watchdog) release() {
 	}
 	_, _ = unix.Write(w.fd, magicClose) // a driver with nowayout cannot be stopped
 	_ = unix.Close(w.fd)
-	w.fd, w.failed = 0, false
+	w.fd = 0
+	w.failed = false
 }
 
 var magicClose = []byte("V")

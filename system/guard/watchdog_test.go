@@ -75,7 +75,8 @@ func TestUnusableWatchdog(t *testing.T) {
 	if w.state() != WatchdogMissing || d.wrote(t) != "V" {
 		t.Errorf("state %d, written %q", w.state(), d.wrote(t))
 	}
-	d.shortest, d.refuses = 0, true
+	d.shortest = 0
+	d.refuses = true
 	w.feed(time.Minute, true)
 	if w.state() != WatchdogMissing {
 		t.Errorf("device that rejects the timeout: state %d", w.state())

@@ -116,8 +116,13 @@ func (c Child) run(ctx context.Context, input []byte, output io.Writer) error {
 		return systemd.Run(overdue, c.Name, p, stdin, output)
 	}
 	cmd := exec.CommandContext(overdue, binary, c.Args...)
-	cmd.Dir, cmd.Env, cmd.Stdin, cmd.Stdout, cmd.Stderr = c.Dir, append([]string{}, c.Env...), stdin, output, output
-	cmd.SysProcAttr, cmd.WaitDelay = &syscall.SysProcAttr{Setpgid: true, Credential: c.Credential}, time.Second
+	cmd.Dir = c.Dir
+	cmd.Env = append([]string{}, c.Env...)
+	cmd.Stdin = stdin
+	cmd.Stdout = output
+	cmd.Stderr = output
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Credential: c.Credential}
+	cmd.WaitDelay = time.Second
 	if err := cmd.Start(); err != nil {
 		return err
 	}

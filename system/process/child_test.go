@@ -93,7 +93,8 @@ func TestChildLeavesNoProcess(t *testing.T) {
 	}
 	t.Run("the daemon is killed", func(t *testing.T) {
 		t.Parallel()
-		daemon, pids := exec.Command(os.Args[0], slices.Concat(testChild.Args, []string{"daemon"})...), make(chan int, 9)
+		daemon := exec.Command(os.Args[0], slices.Concat(testChild.Args, []string{"daemon"})...)
+		pids := make(chan int, 9)
 		daemon.Stdout = &LineWriter{OnLine: func(line []byte) {
 			pid, _ := strconv.Atoi(string(line))
 			pids <- pid

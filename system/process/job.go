@@ -30,7 +30,10 @@ func (l Local) StartUrgentJob(
 	_ context.Context, path string, args, env []string, dir string, output *os.File, credential *syscall.Credential,
 ) error {
 	cmd := exec.Command(path, args...)
-	cmd.Env, cmd.Dir, cmd.Stdout, cmd.Stderr = env, dir, output, output
+	cmd.Env = env
+	cmd.Dir = dir
+	cmd.Stdout = output
+	cmd.Stderr = output
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Credential: credential}
 	if err := l.withSlack(cmd.Start); err != nil {
 		return fmt.Errorf("start %s: %w", path, err)

@@ -13,7 +13,8 @@ import (
 // A process of a job is found without its shell, and an administrator's process in the same directory is spared.
 func TestKillAllFindsOrphanOfJob(t *testing.T) {
 	dir := t.TempDir()
-	orphan, other := exec.Command("sleep", "60"), exec.Command("sleep", "60")
+	orphan := exec.Command("sleep", "60")
+	other := exec.Command("sleep", "60")
 	orphan.Dir, other.Dir, orphan.Env = dir, dir, []string{JobMarker}
 	if err := errors.Join(orphan.Start(), other.Start()); err != nil {
 		t.Fatal(err)

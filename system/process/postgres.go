@@ -186,7 +186,8 @@ func processTree(dir string, sessions map[int]bool) ([]stat, error) {
 		grown = false
 		for _, s := range all {
 			if !in[s.pid] && (in[s.parent] || sessions[s.session]) {
-				in[s.pid], grown = true, true
+				in[s.pid] = true
+				grown = true
 			}
 		}
 	}
@@ -278,7 +279,8 @@ func (l Local) RecoveryActivity(dir string) (segment string, cpuTicks uint64, ha
 		}
 		for _, prefix := range []string{"startup recovering ", "startup waiting for "} {
 			if name, found := strings.CutPrefix(text, prefix); found && s.state != 'D' {
-				segment, cpuTicks = name, s.cpuTicks
+				segment = name
+				cpuTicks = s.cpuTicks
 			}
 		}
 	}
@@ -320,7 +322,8 @@ func (l Local) signalChildren(
 	if !running {
 		return nil
 	}
-	signalled, parentTitle := map[int]uint64{}, title(parent)
+	signalled := map[int]uint64{}
+	parentTitle := title(parent)
 	for _, s := range children(parent) {
 		if match(s.pid, parentTitle) && l.Signal(s.pid, s.started, sig) == nil {
 			signalled[s.pid] = s.started

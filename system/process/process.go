@@ -38,7 +38,10 @@ func (l Local) Start(
 	}
 	defer func() { _ = out.Close() }() // only the child writes to it
 	cmd := exec.Command(path, args...)
-	cmd.Env, cmd.Dir, cmd.Stdout, cmd.Stderr = env, dir, out, out
+	cmd.Env = env
+	cmd.Dir = dir
+	cmd.Stdout = out
+	cmd.Stderr = out
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Credential: credential}
 	if err := l.withSlack(cmd.Start); err != nil {
 		return 0, 0, fmt.Errorf("start %s: %w", path, err)
@@ -140,7 +143,8 @@ func readStat(pid int) (stat, error) {
 
 // parseStat parses /proc/PID/stat; see proc(5). The command name in parentheses may contain any character.
 func parseStat(line string) (stat, error) {
-	open, end := strings.IndexByte(line, '('), strings.LastIndexByte(line, ')')
+	open := strings.IndexByte(line, '(')
+	end := strings.LastIndexByte(line, ')')
 	if open < 0 || end < open {
 		return stat{}, fmt.Errorf("process state %q has no name", line)
 	}

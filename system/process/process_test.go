@@ -82,7 +82,8 @@ func TestStartFails(t *testing.T) {
 
 // A shell named postgres is found through postmaster.pid and killed together with its descendants.
 func TestFindAndKillAll(t *testing.T) {
-	bin, dir := t.TempDir(), t.TempDir()
+	bin := t.TempDir()
+	dir := t.TempDir()
 	shell, err := filepath.EvalSymlinks("/bin/sh")
 	if err != nil {
 		t.Fatal(err)
@@ -131,7 +132,8 @@ func TestFindAndKillAll(t *testing.T) {
 // A child that keeps the postmaster's title is a backend with a silent client and is terminated. An auxiliary
 // process has that title only briefly and must survive.
 func TestTerminateConnecting(t *testing.T) {
-	bin, dir := t.TempDir(), t.TempDir()
+	bin := t.TempDir()
+	dir := t.TempDir()
 	fake := filepath.Join(bin, "postgres")
 	if out, err := exec.Command("cp", "-L", "/bin/sh", fake).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)

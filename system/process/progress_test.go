@@ -19,7 +19,8 @@ func TestProgress(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := exec.Command(filepath.Join(dir, "postgres"), "if=/dev/zero", "of=/dev/null", "bs=4k")
-	c.Args[0], c.Dir = "postgres: shop-0: startup recovering", dir
+	c.Args[0] = "postgres: shop-0: startup recovering"
+	c.Dir = dir
 	if err := c.Start(); err != nil {
 		t.Fatal(err)
 	}

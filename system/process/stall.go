@@ -33,8 +33,10 @@ func UntilStalled(ctx context.Context, dir string, timeout time.Duration) (_ con
 			for pid, ticks := range now {
 				used += ticks - min(last[pid], ticks)
 			}
-			if last = now; used >= enough {
-				used, quiet = 0, 0
+			last = now
+			if used >= enough {
+				used = 0
+				quiet = 0
 			} else if quiet == checks {
 				cancel(fmt.Errorf("%w for %s", ErrStalled, timeout))
 			}

@@ -10,7 +10,8 @@ import (
 
 // A job that sleeps is ended, and the CPU time of its neighbor is not taken for its own.
 func TestUntilStalled(t *testing.T) {
-	idle, busy := t.TempDir(), t.TempDir()
+	idle := t.TempDir()
+	busy := t.TempDir()
 	for dir, script := range map[string]string{idle: "exec sleep 600", busy: "while :; do :; done"} {
 		cmd := exec.CommandContext(t.Context(), "sh", "-c", script)
 		cmd.Dir = dir

@@ -66,7 +66,8 @@ func ensureAccount(ctx context.Context, u model.OSUser) error {
 	account, err := user.LookupId(u.ID())
 	if _, missing := errors.AsType[user.UnknownUserIdError](err); missing {
 		p := Command{Dir: "/", Args: []string{"--inline", fmt.Sprintf(`u %s %d "pgctl cluster"`, u.Name(), u)}}
-		if p.Path, err = exec.LookPath("systemd-sysusers"); err == nil {
+		p.Path, err = exec.LookPath("systemd-sysusers")
+		if err == nil {
 			_, err = start(ctx, unit, p, append(commandProperties(p), set("Type", "oneshot")))
 		}
 		if err == nil {

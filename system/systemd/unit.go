@@ -151,7 +151,9 @@ func formatID(id uint32) string { return strconv.FormatUint(uint64(id), 10) }
 // limits returns all resource properties, because an omitted one would keep its old value. MemoryHigh is not
 // used: a throttled PostgreSQL keeps holding its locks and appears to hang.
 func limits(r model.Resources) []property {
-	quota, memory, weight := unlimited, unlimited, unlimited
+	quota := unlimited
+	memory := unlimited
+	weight := unlimited
 	if r.CPULimit > 0 {
 		quota = uint64(r.CPULimit) * 1000 // millicores to microseconds per second
 	}

@@ -48,7 +48,8 @@ func (l loopFile) allocate(_ context.Context, size int64, create bool) (_ int64,
 	if err := errors.Join(err, unix.Fstat(int(f.Fd()), &stat)); err != nil {
 		return 0, err
 	}
-	size, free = max(size, stat.Size), max(free-LoopReserve, 0)
+	size = max(size, stat.Size)
+	free = max(free-LoopReserve, 0)
 	if needed := size - stat.Blocks*512; needed > free {
 		return 0, shortage{needed, free}
 	}

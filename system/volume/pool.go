@@ -55,7 +55,8 @@ func (p *Pool) UnmarshalTOML(value any) error {
 		if fields[key] == nil {
 			return fmt.Errorf("unknown key %s; a pool has type, path and volume_group", key)
 		}
-		if *fields[key], ok = value.(string); !ok {
+		*fields[key], ok = value.(string)
+		if !ok {
 			return fmt.Errorf("the %s of a pool must be a string", key)
 		}
 	}

@@ -31,7 +31,8 @@ func RunDirectly(ctx context.Context, _, program string, args ...string) (string
 	cmd := exec.CommandContext(ctx, path, args...)
 	cmd.Env = append(os.Environ(), environment...)
 	// LVM defers SIGTERM while a device is suspended. SIGKILL would leave it so, with all I/O blocked.
-	cmd.Cancel, cmd.WaitDelay = func() error { return cmd.Process.Signal(syscall.SIGTERM) }, time.Minute
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
+	cmd.WaitDelay = time.Minute
 	output, err := cmd.CombinedOutput()
 	return result(program, output, err)
 }

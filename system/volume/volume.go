@@ -144,7 +144,8 @@ func (s *Store) Create(ctx context.Context, name, poolName string, pool Pool, si
 	if err := errors.Join(os.MkdirAll(dir, 0o755), durable.SyncDirs(s.DataDir), s.save(v)); err != nil {
 		return nil, err
 	}
-	if v.Size, err = s.allocate(ctx, v, size, true); err == nil {
+	v.Size, err = s.allocate(ctx, v, size, true)
+	if err == nil {
 		// Without -K, mkfs discards all blocks. Sectors of 4096 bytes work on every disk.
 		_, err = s.Run(ctx, name, "mkfs.xfs", "-q", "-f", "-K", "-s", "size=4096", d.path())
 	}
@@ -187,7 +188,8 @@ func mounted(dir string) (number uint64, ok bool, err error) {
 // Mount mounts a Formatted volume unless it is mounted, and makes sure that its Root exists. For a mounted volume it
 // runs no program.
 func (s *Store) Mount(ctx context.Context, v *Volume) error {
-	dir, d := mountPoint(s.DataDir, v.Name), s.device(v)
+	dir := mountPoint(s.DataDir, v.Name)
+	d := s.device(v)
 	number, ok, err := mounted(dir)
 	if err == nil && !ok {
 		if err = os.MkdirAll(dir, 0o755); err == nil {
@@ -214,7 +216,8 @@ func (s *Store) Mount(ctx context.Context, v *Volume) error {
 // follows a device that was extended by hand. It fails with model.CodeUnavailable, changing nothing, if the pool is
 // exhausted. If there is nothing to do, it runs no program.
 func (s *Store) Grow(ctx context.Context, v *Volume, size int64) error {
-	dir, d := mountPoint(s.DataDir, v.Name), s.device(v)
+	dir := mountPoint(s.DataDir, v.Name)
+	d := s.device(v)
 	number, _, err := mounted(dir)
 	if err != nil {
 		return err
@@ -224,7 +227,8 @@ func (s *Store) Grow(ctx context.Context, v *Volume, size int64) error {
 		return err
 	}
 	grown := *v
-	if grown.Size, err = s.allocate(ctx, v, max(size, allocated), false); err != nil {
+	grown.Size, err = s.allocate(ctx, v, max(size, allocated), false)
+	if err != nil {
 		return err
 	}
 	if err := d.refresh(ctx, number); err != nil {
@@ -249,7 +253,8 @@ func (s *Store) Used(v *Volume) (int64, error) {
 // Remove unmounts and deletes a volume. A Formatted one must be mounted and have no files, not even its Root;
 // otherwise Remove fails with model.CodeRefused.
 func (s *Store) Remove(ctx context.Context, v *Volume) error {
-	dir, d := mountPoint(s.DataDir, v.Name), s.device(v)
+	dir := mountPoint(s.DataDir, v.Name)
+	d := s.device(v)
 	number, isMounted, err := mounted(dir)
 	if err == nil && isMounted {
 		_, err = d.inspect(number)

@@ -136,7 +136,8 @@ func (f *fixture) expectRoom(v *volume.Volume, size int64, want bool) {
 
 func TestLifecycle(t *testing.T) {
 	forEachType(t, func(f *fixture) {
-		ctx, v := f.Context(), f.create("shop-0")
+		ctx := f.Context()
+		v := f.create("shop-0")
 		f.write(v, "one")
 		f.expectRoom(v, gib, false)
 		for piece := int64(gib); piece >= 4096; piece /= 2 { // even a completely full volume can grow

@@ -23,11 +23,13 @@ type Change struct {
 // Applied waits until the changes, by cluster, are in effect in PostgreSQL. A cluster in which that cannot happen does
 // not end the wait for the others; the first such error is returned, and the others are reported.
 func (w Waiter) Applied(ctx context.Context, changes map[string]Change) error {
-	names, shown := slices.Sorted(maps.Keys(changes)), map[string]string{}
+	names := slices.Sorted(maps.Keys(changes))
+	shown := map[string]string{}
 	if len(names) == 0 {
 		return nil
 	}
-	only, after := names[0], changes[names[0]].Index
+	only := names[0]
+	after := changes[names[0]].Index
 	w.interval = 100 * time.Millisecond
 	for _, name := range names[1:] {
 		only, after, w.interval = "", min(after, changes[name].Index), time.Second // each response is large
@@ -46,7 +48,8 @@ func (w Waiter) Applied(ctx context.Context, changes map[string]Change) error {
 			text, failure := all.Of(name).Outstanding(changes[name].ReloadOnly)
 			switch {
 			case failure != nil:
-				if failures = append(failures, failure); len(failures) > 1 {
+				failures = append(failures, failure)
+				if len(failures) > 1 {
 					w.Progress("%s", model.AsError(failure).Message)
 				}
 			case text == "":
@@ -98,7 +101,8 @@ func (w Waiter) Failover(ctx context.Context, before api.Status, to string) erro
 // ForElection gives a cluster up to ten seconds to finish an ongoing or imminent election. It reports no error: if
 // the cluster still has no open primary, the caller's next request fails with the reason.
 func (w Waiter) ForElection(ctx context.Context, name string) {
-	w.Timeout, w.interval = 10*time.Second, 100*time.Millisecond
+	w.Timeout = 10 * time.Second
+	w.interval = 100 * time.Millisecond
 	_ = w.Until(ctx, name, 0, func(ctx context.Context) (bool, string, error) {
 		detail, err := w.Client.Cluster(ctx, name, client.ReadOptions{})
 		return err != nil || detail.Leadership == nil || detail.OpenPrimary() != "", "waiting for a primary", nil
@@ -129,7 +133,8 @@ func (w Waiter) Drained(ctx context.Context, host string, index uint64) error {
 func (w Waiter) GitSource(ctx context.Context, name string, revision uint64) (out api.GitSource, err error) {
 	w.interval = 100 * time.Millisecond
 	err = w.Until(ctx, "", noEvents, func(ctx context.Context) (_ bool, _ string, err error) {
-		if out, err = w.Client.GitSource(ctx, name, client.ReadOptions{Consistent: true}); out.Status.Revision < revision {
+		out, err = w.Client.GitSource(ctx, name, client.ReadOptions{Consistent: true})
+		if out.Status.Revision < revision {
 			return false, "waiting for the Raft leader to fetch git source " + name, err
 		}
 		return out.Status.State != model.GitPending, fmt.Sprintf("applying commit %.12s", out.Status.Commit), err

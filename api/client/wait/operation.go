@@ -28,7 +28,8 @@ func (w Waiter) Operation(ctx context.Context, id model.OperationID) (op model.O
 		err := read(ctx, client.ReadOptions{Consistent: true}) // another daemon may have just changed it
 		return err == nil, "", err
 	})
-	if w.interval = 100 * time.Millisecond; err == nil && op.Active() {
+	w.interval = 100 * time.Millisecond
+	if err == nil && op.Active() {
 		err = w.Until(ctx, op.Cluster, op.Index-1, func(ctx context.Context) (bool, string, error) {
 			err := read(ctx, client.ReadOptions{})
 			if model.CodeOf(err) == model.CodeNotFound {

@@ -89,7 +89,8 @@ func (w Waiter) reportStates(name string, states <-chan string) {
 func (w Waiter) reportEvents(ctx context.Context, name string, after uint64) {
 	if after == 0 {
 		now, err := w.Client.Hosts(ctx, client.ReadOptions{Consistent: true})
-		if after = now.Index; err != nil {
+		after = now.Index
+		if err != nil {
 			return
 		}
 	}

@@ -35,7 +35,8 @@ func main() {
 }
 
 func run(ctx context.Context, args []string) error {
-	o, wanted := options{}, ""
+	o := options{}
+	wanted := ""
 	flags := flag.NewFlagSet("gaps", flag.ExitOnError)
 	names := strings.Join(slices.Sorted(maps.Keys(faults)), ", ")
 	flags.StringVar(&wanted, "fault", "switchover", "comma-separated faults to inject: "+names)

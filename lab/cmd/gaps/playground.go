@@ -85,7 +85,8 @@ func (p *playground) stop(ctx context.Context, keep bool) error {
 // pgctl runs pgctl with input on stdin and returns its combined output.
 func (p *playground) pgctl(ctx context.Context, input string, args ...string) (string, error) {
 	c := exec.CommandContext(ctx, p.binary, args...)
-	c.Env, c.Stdin = p.env, strings.NewReader(input)
+	c.Env = p.env
+	c.Stdin = strings.NewReader(input)
 	out, err := c.CombinedOutput()
 	if err != nil {
 		err = fmt.Errorf("pgctl %s: %w: %s", strings.Join(args, " "), err, out)
@@ -162,7 +163,8 @@ spec:
 // createCluster creates a cluster under a new name.
 func (p *playground) createCluster(ctx context.Context) error {
 	p.created++
-	p.cluster, p.crashed = fmt.Sprintf("gaps%d", p.created), false
+	p.cluster = fmt.Sprintf("gaps%d", p.created)
+	p.crashed = false
 	manifest := fmt.Sprintf(manifestTemplate, p.cluster, user)
 	return harness.Poll(ctx, waitTimeout, "apply", func(context.Context) error {
 		_, err := p.pgctl(ctx, manifest, "apply", "-f", "-", "--yes", "--wait", "--timeout", waitTimeout.String())

@@ -34,7 +34,8 @@ func (p *playground) runFault(ctx context.Context, f fault) (r result, err error
 	if f.longWriteTimeout {
 		config.WriteTimeout = waitTimeout
 	}
-	if config.DSN, err = p.dsn(ctx); err != nil {
+	config.DSN, err = p.dsn(ctx)
+	if err != nil {
 		return r, err
 	}
 	before, err := p.observe(ctx)

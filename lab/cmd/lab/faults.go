@@ -97,7 +97,8 @@ func (c *cli) delay(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	a, b := c.args[0], c.args[1]
+	a := c.args[0]
+	b := c.args[1]
 	return errors.Join(c.lab.Delay(ctx, a, b, wait, jitter), c.lab.Delay(ctx, b, a, wait, jitter))
 }
 

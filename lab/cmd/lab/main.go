@@ -83,7 +83,8 @@ func run(ctx context.Context, args []string) error {
 		return err
 	}
 	var err error
-	if c.lab, err = hosts.Open(c.name); err != nil {
+	c.lab, err = hosts.Open(c.name)
+	if err != nil {
 		return err
 	}
 	do, known := map[string]func(context.Context) error{
@@ -109,11 +110,14 @@ func (c *cli) parse(flags *flag.FlagSet, minArgs, maxArgs int) error {
 		if err := flags.Parse(left); err != nil {
 			return err
 		}
-		if left = flags.Args(); len(left) > 0 {
-			rest, left = append(rest, left[0]), left[1:]
+		left = flags.Args()
+		if len(left) > 0 {
+			rest = append(rest, left[0])
+			left = left[1:]
 		}
 	}
-	if c.args = rest; len(rest) < minArgs || len(rest) > maxArgs {
+	c.args = rest
+	if len(rest) < minArgs || len(rest) > maxArgs {
 		return fmt.Errorf("wrong number of arguments (%d); see lab -h", len(rest))
 	}
 	return nil
@@ -168,7 +172,8 @@ func (c *cli) down(ctx context.Context) error {
 
 func (c *cli) status(context.Context) error {
 	for _, h := range c.lab.Hosts() {
-		power, server := "off", ""
+		power := "off"
+		server := ""
 		if c.lab.Running(h) {
 			power = "on"
 		}
@@ -207,7 +212,9 @@ func (c *cli) onHost(do func(context.Context, hosts.Host) error) func(context.Co
 }
 
 func runAttached(c *exec.Cmd) error {
-	c.Stdin, c.Stdout, c.Stderr = os.Stdin, os.Stdout, os.Stderr
+	c.Stdin = os.Stdin
+	c.Stdout = os.Stdout
+	c.Stderr = os.Stderr
 	return c.Run()
 }
 

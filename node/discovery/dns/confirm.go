@@ -72,7 +72,8 @@ func (c *Confirmer) Confirm(ctx context.Context, primary model.Instance) bool {
 	if start := clock.SinceBoot(); start >= v.expires {
 		v.confirmed = c.check(ctx, primary)
 		now := clock.SinceBoot()
-		if v.expires = now + maxVerdictTTL; !v.confirmed {
+		v.expires = now + maxVerdictTTL
+		if !v.confirmed {
 			v.expires = now + min(max(now-start, minVerdictTTL), maxVerdictTTL)
 		}
 	}

@@ -99,7 +99,9 @@ func (in installation) lead(cluster string, change func(*model.Leadership)) {
 	in.t.Helper()
 	old, _ := in.State().Leadership(cluster)
 	next := old
-	next.Cluster, next.Mode, next.Epoch = cluster, model.Quorum, old.Epoch+1
+	next.Cluster = cluster
+	next.Mode = model.Quorum
+	next.Epoch = old.Epoch + 1
 	change(&next)
 	in.apply(raftstore.SetLeadership{Expect: raftstore.ExpectLeadership(old), Next: next})
 }
@@ -146,7 +148,8 @@ func startTool(t *testing.T, dir, name, config string, flags ...string) {
 	check(t, os.WriteFile(file, []byte(config), 0o600))
 	c := exec.CommandContext(t.Context(), path, append(flags, "-c", file)...)
 	var output bytes.Buffer
-	c.Stdout, c.Stderr = &output, &output
+	c.Stdout = &output
+	c.Stderr = &output
 	check(t, c.Start())
 	t.Cleanup(func() {
 		if _ = c.Wait(); t.Failed() {

@@ -105,7 +105,8 @@ func (p *publication) restart(setting string) error {
 
 // step pauses after a failed pass, because each change in the store cuts the controller's backoff short.
 func (p *publication) step(ctx context.Context) (again time.Duration, err error) {
-	if again, err = p.pass(ctx); err != nil {
+	again, err = p.pass(ctx)
+	if err != nil {
 		_ = clock.Sleep(ctx, pollInterval/4) // the controller checks ctx
 	}
 	return again, err
@@ -143,12 +144,14 @@ func (p *publication) pass(ctx context.Context) (again time.Duration, err error)
 
 // changes returns the updates that are due, the most urgent first.
 func (p *publication) changes(state *raftstore.State) []change {
-	r, now := resolver{zone: p.zone, state: state, live: p.Live}, clock.SinceBoot()
+	r := resolver{zone: p.zone, state: state, live: p.Live}
+	now := clock.SinceBoot()
 	var due []change
 	wanted := map[string]bool{}
 	consider := func(name string, e entry) {
 		wanted[name] = true
-		last, current := p.sent[name], records(name, e, r.targets(e))
+		last := p.sent[name]
+		current := records(name, e, r.targets(e))
 		same := last != nil && slices.EqualFunc(last.records, current, dns.IsDuplicate)
 		switch l, _ := state.Leadership(e.cluster); {
 		case l.Phase == model.Unknown: // the store was restored, so the server's records may be the newer ones

@@ -49,7 +49,8 @@ mail.acme.db A 192.0.2.25
 
 // startBIND starts named and returns its address and key.
 func startBIND(t *testing.T) api.DNSUpdates {
-	dir, address := t.TempDir(), freeAddress()
+	dir := t.TempDir()
+	address := freeAddress()
 	_, port, _ := net.SplitHostPort(address)
 	key := fmt.Sprintf("key \"pgctl\" {\n\talgorithm hmac-sha256;\n\tsecret %q;\n};\n",
 		base64.StdEncoding.EncodeToString([]byte(rand.Text())))
@@ -91,7 +92,8 @@ func (in installation) awaitEvent(t *testing.T, cluster, text string) {
 
 func TestUpdatesWithBIND(t *testing.T) {
 	t.Parallel()
-	in, updates := newInstallation(t), startBIND(t)
+	in := newInstallation(t)
+	updates := startBIND(t)
 	bind := updates.Server
 	for want, change := range map[string]func(*api.DNSUpdates){
 		"BADSIG":             func(u *api.DNSUpdates) { u.Secret = "d3Jvbmc=" },

@@ -46,7 +46,8 @@ func Routes(store server.Store) []server.Route {
 type handlers struct{ store server.Store }
 
 func (h handlers) list(w http.ResponseWriter, r *http.Request, view server.View) error {
-	scheme, clusters := names.FromSettings(view.State.SettingValue), slices.Collect(view.State.Clusters())
+	scheme := names.FromSettings(view.State.SettingValue)
+	clusters := slices.Collect(view.State.Clusters())
 	updates, _ := parseUpdateServer(view.State.SettingValue(names.SettingUpdates))
 	out := api.DNS{Meta: view.Meta, Zone: scheme.Zone, UpdateServer: updates.Address, Clusters: []api.DNSNames{}}
 	assigned, _ := scheme.Assign(clusters)
@@ -68,10 +69,12 @@ func (h handlers) enableUpdates(w http.ResponseWriter, r *http.Request, request 
 		return err
 	}
 	state := h.store.State()
-	if next.Owner = cmp.Or(request.Owner, owner(state)); next.Owner == "" {
+	next.Owner = cmp.Or(request.Owner, owner(state))
+	if next.Owner == "" {
 		next.Owner = strings.ToLower(rand.Text())
 	}
-	if next.Secret, err = h.store.Encrypt([]byte(request.Secret)); err != nil {
+	next.Secret, err = h.store.Encrypt([]byte(request.Secret))
+	if err != nil {
 		return err
 	}
 	origin := names.FromSettings(state.SettingValue).Zone
@@ -120,7 +123,8 @@ func newUpdateServer(request api.DNSUpdates) (updateServer, error) {
 	}
 	host, port, err := net.SplitHostPort(s.Address)
 	if err != nil {
-		host, port = s.Address, "53"
+		host = s.Address
+		port = "53"
 	}
 	s.Address = net.JoinHostPort(host, port)
 	secret, secretErr := base64.StdEncoding.DecodeString(request.Secret)

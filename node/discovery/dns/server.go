@@ -98,7 +98,8 @@ func (s *Server) handler(ctx context.Context) dns.HandlerFunc {
 				s.Log.Error("DNS handler panicked", "panic", p)
 			}
 		}()
-		reply, size := s.reply(ctx, query), dns.MinMsgSize
+		reply := s.reply(ctx, query)
+		size := dns.MinMsgSize
 		if edns := query.IsEdns0(); edns != nil {
 			reply.SetEdns0(maxUDPSize, false)
 			size = min(int(edns.UDPSize()), maxUDPSize)
@@ -227,7 +228,8 @@ func isDomainName(name string) bool {
 
 // soa returns the zone's SOA record. The zone has no secondaries, so only the negative TTL (RFC 2308) matters.
 func (s *Server) soa(r *resolver) dns.RR {
-	origin, server := dns.Fqdn(r.zone.origin), dns.Fqdn(r.zone.nameServer(s.Host))
+	origin := dns.Fqdn(r.zone.origin)
+	server := dns.Fqdn(r.zone.nameServer(s.Host))
 	if !isDomainName(server) {
 		server = origin
 	}

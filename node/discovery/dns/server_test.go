@@ -85,7 +85,10 @@ func TestAnswers(t *testing.T) {
 func TestNameKeepsAnAddressBetweenPrimaries(t *testing.T) {
 	in := newInstallation(t)
 	s := newServer(in)
-	in.lead("shop", func(l *model.Leadership) { l.Phase, l.Primary = model.Recruiting, "" })
+	in.lead("shop", func(l *model.Leadership) {
+		l.Phase = model.Recruiting
+		l.Primary = ""
+	})
 	expect(t, s, primaryName, dns.TypeA, "NOERROR 10.0.0.1")
 	in.lead("shop", func(l *model.Leadership) { l.Switchover = &model.Switchover{To: incarnation("shop", 3)} })
 	expect(t, s, primaryName, dns.TypeA, "NOERROR 10.0.0.1") // the old primary still serves
@@ -93,7 +96,10 @@ func TestNameKeepsAnAddressBetweenPrimaries(t *testing.T) {
 		l.Switchover = &model.Switchover{To: incarnation("shop", 3), Prepared: true}
 	})
 	expect(t, s, primaryName, dns.TypeA, "NOERROR 10.0.0.3")
-	in.lead("shop", func(l *model.Leadership) { l.Phase, l.Primary = model.Promoting, incarnation("shop", 2) })
+	in.lead("shop", func(l *model.Leadership) {
+		l.Phase = model.Promoting
+		l.Primary = incarnation("shop", 2)
+	})
 	expect(t, s, primaryName, dns.TypeA, "NOERROR 10.0.0.2")
 }
 
@@ -132,8 +138,11 @@ func TestStaleServerNamesOnlyAConfirmedPrimary(t *testing.T) {
 func TestFailoverThroughUnbound(t *testing.T) {
 	t.Parallel()
 	in := newInstallation(t)
-	current, cutOff, old := newServer(in), newServer(in), in.State()
-	cutOff.State, cutOff.Age = func() *raftstore.State { return old }, func() time.Duration { return time.Minute }
+	current := newServer(in)
+	cutOff := newServer(in)
+	old := in.State()
+	cutOff.State = func() *raftstore.State { return old }
+	cutOff.Age = func() time.Duration { return time.Minute }
 	background(t, current.Run)
 	background(t, cutOff.Run)
 	await(t, "udp", cutOff.Address, primaryName, dns.TypeA, "SERVFAIL")

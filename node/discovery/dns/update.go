@@ -70,7 +70,8 @@ func openSession(ctx context.Context, server updateServer, secret, origin string
 			if soa, ok := r.(*dns.SOA); ok && reply.Authoritative {
 				// BIND 9.18 sends a TTL of 0 if the name does not exist yet; see findings/bind-soa-ttl-in-negative-answer.sh.
 				seconds := min(cmp.Or(soa.Hdr.Ttl, soa.Minttl), soa.Minttl)
-				s.zone, s.negativeTTL = soa.Hdr.Name, time.Duration(seconds)*time.Second
+				s.zone = soa.Hdr.Name
+				s.negativeTTL = time.Duration(seconds) * time.Second
 				return s, nil
 			}
 		}

@@ -92,7 +92,8 @@ func (z *zone) add(name string, e entry) {
 		return
 	}
 	z.entries[name] = e
-	e.service, name = true, names.Service(name)
+	e.service = true
+	name = names.Service(name)
 	z.entries[name] = e
 	for name != z.origin {
 		_, name, _ = strings.Cut(name, ".")
@@ -169,7 +170,8 @@ func (r *resolver) appendHost(to []target, host string, t target) []target {
 	if err != nil {
 		return to
 	}
-	t.address, t.remote = address.Unmap(), r.isRemote(host)
+	t.address = address.Unmap()
+	t.remote = r.isRemote(host)
 	return append(to, t)
 }
 

@@ -81,7 +81,8 @@ func (m *member) describe(state *raftstore.State) object {
 	case r.State == "", r.State == ha.Absent:
 		o["role"] = "uninitialized"
 	case m.Role.Primary:
-		o["role"], o["xlog"] = "primary", object{"location": uint64(r.End.LSN)}
+		o["role"] = "primary"
+		o["xlog"] = object{"location": uint64(r.End.LSN)}
 		o["replication"] = m.describeSenders(state)
 	case r.Primary:
 		o["role"] = "demoted"
@@ -147,7 +148,8 @@ func describeCluster(state *raftstore.State, c *model.Cluster, l *model.Leadersh
 		}
 		host, _ := state.Host(i.Host)
 		o := describeMember(&live[at], l, primaryEnd(l, live))
-		o["host"], o["port"] = host.Address, c.Port
+		o["host"] = host.Address
+		o["port"] = c.Port
 		o["api_url"] = "http://" + net.JoinHostPort(host.Address, strconv.Itoa(Port(state, c))) + "/patroni"
 		if tags := describeTags(c.Spec.Tags[i.Name]); len(tags) > 0 {
 			o["tags"] = tags
@@ -181,7 +183,10 @@ func describeMember(s *api.LiveStatus, l *model.Leadership, end model.LSN) objec
 	if s.LSN > 0 && end > 0 {
 		lag = max(int64(end)-int64(s.LSN), 0)
 	}
-	o["lsn"], o["lag"], o["receive_lsn"], o["receive_lag"] = lsn, lag, lsn, lag
+	o["lsn"] = lsn
+	o["lag"] = lag
+	o["receive_lsn"] = lsn
+	o["receive_lag"] = lag
 	return o
 }
 

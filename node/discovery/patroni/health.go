@@ -38,14 +38,16 @@ func (s *Service) serve(w http.ResponseWriter, r *http.Request, key service.Key)
 		http.Error(w, "this API is read-only; use pgctl or its REST API", http.StatusMethodNotAllowed)
 		return
 	}
-	state, m := s.Store.State(), member{name: key.Instance}
+	state := s.Store.State()
+	m := member{name: key.Instance}
 	m.live = sync.OnceValue(func() []api.LiveStatus { return s.Live(key.Cluster) })
 	m.LocalInstance, _ = s.Local(key.Instance)
 	m.cluster, _ = state.Cluster(key.Cluster)
 	m.leadership, _ = state.Leadership(key.Cluster)
 	m.lagLimit = node.LagLimit(state.SettingValue, m.cluster.Spec.Tags[m.name])
 
-	status, body := http.StatusOK, any(nil)
+	status := http.StatusOK
+	body := any(nil)
 	switch path := strings.Trim(r.URL.Path, "/"); path {
 	case "cluster":
 		body = describeCluster(state, &m.cluster, &m.leadership, m.live())
@@ -74,7 +76,8 @@ func (m *member) passes(path string, query url.Values) bool {
 	case "readiness":
 		return m.ServesWrites() || m.isReady(query)
 	}
-	replica, role := m.isReplica(query), syncRole(&m.leadership, m.Report.Incarnation)
+	replica := m.isReplica(query)
+	role := syncRole(&m.leadership, m.Report.Incarnation)
 	var ok bool
 	switch path {
 	case "health":

@@ -40,7 +40,10 @@ func TestHealthPaths(t *testing.T) {
 	}{
 		"quorum standby": {func(*member) {}, "replica read-only quorum read-only-quorum health liveness"},
 		"sync standby": {
-			func(m *member) { m.leadership.Rule.Acks, m.Report.Replayed = 2, 3<<20 },
+			func(m *member) {
+				m.leadership.Rule.Acks = 2
+				m.Report.Replayed = 3 << 20
+			},
 			"replica read-only sync quorum read-only-sync read-only-quorum health readiness liveness",
 		},
 		"async standby": {
@@ -56,8 +59,11 @@ func TestHealthPaths(t *testing.T) {
 			func(m *member) { m.Role.Primary = true },
 			"primary leader read-only read-only-sync read-only-quorum health readiness liveness",
 		},
-		"primary that is cut off": {func(m *member) { m.Role.Primary, m.Role.CutOff = true, true }, "health liveness"},
-		"not observed yet":        {func(m *member) { m.LocalInstance = node.LocalInstance{} }, "liveness"},
+		"primary that is cut off": {func(m *member) {
+			m.Role.Primary = true
+			m.Role.CutOff = true
+		}, "health liveness"},
+		"not observed yet": {func(m *member) { m.LocalInstance = node.LocalInstance{} }, "liveness"},
 	} {
 		m := standby()
 		c.change(m)

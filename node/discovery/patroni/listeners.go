@@ -75,7 +75,9 @@ func (s *Service) Controller() service.Controller {
 func (s *Service) bindings(state *raftstore.State) service.Keys {
 	reserved := map[int]bool{0: true}
 	for c := range state.Clusters() {
-		reserved[c.Port], reserved[c.PoolerPort], reserved[c.ReplicaPoolerPort] = true, true, true
+		reserved[c.Port] = true
+		reserved[c.PoolerPort] = true
+		reserved[c.ReplicaPoolerPort] = true
 	}
 	wanted := service.Keys{}
 	for i := range state.InstancesOf(s.Host) {

@@ -58,7 +58,8 @@ func (a *Allocator) Allocation() service.Controller {
 		Name: "virtual-ip-allocation", Topics: []raftstore.Topic{raftstore.ClustersTopic, raftstore.VirtualIPsTopic},
 		Reconcile: a.allocate, Workers: 1, MaxBackoff: allocateInterval,
 		Keys: func(state *raftstore.State) service.Keys {
-			keys, pools := service.Keys{}, service.Version(slices.Collect(state.VirtualIPPools()))
+			keys := service.Keys{}
+			pools := service.Version(slices.Collect(state.VirtualIPPools()))
 			for c := range state.Clusters() {
 				if len(c.Spec.VirtualIPs) > 0 || len(c.VirtualIPs) > 0 || c.VirtualIPError != "" {
 					keys[service.Key{Cluster: c.Name}] = c.Revision + pools
@@ -88,7 +89,8 @@ func (a *Allocator) Assignment() service.Controller {
 }
 
 func (a *Allocator) view(cluster string) *view {
-	state, shared := a.Store.State(), a.latest.Load()
+	state := a.Store.State()
+	shared := a.latest.Load()
 	if shared == nil || shared.index != state.Index() || time.Since(shared.at) > assignInterval/4 {
 		pools := slices.Collect(state.VirtualIPPools())
 		shared = &installation{state.Index(), time.Now(), map[string]model.Host{}, pools, a.HostStatus()}
@@ -160,7 +162,8 @@ func (a *Allocator) commit(
 
 // allocate releases the cluster's surplus addresses and allocates the missing ones.
 func (a *Allocator) allocate(ctx context.Context, key service.Key) (time.Duration, error) {
-	v, again := a.view(key.Cluster), service.Aligned(allocateInterval)
+	v := a.view(key.Cluster)
+	again := service.Aligned(allocateInterval)
 	var next []model.VirtualIP
 	var events []model.Event
 	for _, ip := range v.cluster.VirtualIPs {
@@ -182,7 +185,8 @@ func (a *Allocator) allocate(ctx context.Context, key service.Key) (time.Duratio
 		}
 		address, err := a.findAddress(ctx, v, s, next)
 		if err != nil {
-			again, problems = retryInterval, append(problems, fmt.Sprintf("no address for the %s: %v", s.service, err))
+			again = retryInterval
+			problems = append(problems, fmt.Sprintf("no address for the %s: %v", s.service, err))
 			continue
 		}
 		next = append(next, model.VirtualIP{Service: s.service, Address: address, Subnet: s.subnet})

@@ -95,8 +95,10 @@ func (h *Holder) claims(state *raftstore.State) (all []claim) {
 // Controller returns the host controller that keeps the addresses in line with the store, which must have caught up.
 // Their defense is slow, so it has a key of its own.
 func (h *Holder) Controller() service.Controller {
-	h.unrepeated, h.reported = map[netip.Addr]int{}, map[string]time.Duration{}
-	defense, topic := service.Key{Name: "defense"}, raftstore.HostTopic(h.Host)
+	h.unrepeated = map[netip.Addr]int{}
+	h.reported = map[string]time.Duration{}
+	defense := service.Key{Name: "defense"}
+	topic := raftstore.HostTopic(h.Host)
 	return service.Controller{
 		Name: "virtual-ips", Topics: []raftstore.Topic{topic}, MaxBackoff: checkInterval,
 		Keys: func(state *raftstore.State) service.Keys { return service.Keys{{}: state.Changed(topic), defense: 0} },
@@ -136,7 +138,8 @@ func (h *Holder) apply(claims []claim) error {
 			failure = addAddress(link.Index, c.addr)
 		}
 		if failure != nil {
-			failures[c.addr], err = failure, errors.Join(err, fmt.Errorf("add %s: %w", c.addr, failure))
+			failures[c.addr] = failure
+			err = errors.Join(err, fmt.Errorf("add %s: %w", c.addr, failure))
 			continue
 		}
 		h.Log.Info("added virtual IP", "cluster", c.cluster, "service", c.Service, "address", c.addr)
@@ -246,7 +249,8 @@ func (h *Holder) reannounce(claims []claim) (rivals map[netip.Addr]net.HardwareA
 		if _, contested := rivals[c.addr]; contested || h.unrepeated[c.addr] > 0 {
 			due = append(due, c)
 		}
-		if h.unrepeated[c.addr]--; h.unrepeated[c.addr] <= 0 {
+		h.unrepeated[c.addr]--
+		if h.unrepeated[c.addr] <= 0 {
 			delete(h.unrepeated, c.addr)
 		}
 	}

@@ -51,7 +51,8 @@ func listAddresses() ([]address, error) {
 		if err != nil {
 			return nil, fmt.Errorf("list IP addresses: %w", err)
 		}
-		a, addr := address{link: int(binary.NativeEndian.Uint32(m.Data[4:]))}, netip.Addr{}
+		a := address{link: int(binary.NativeEndian.Uint32(m.Data[4:]))}
+		addr := netip.Addr{}
 		for attributes.Next() {
 			switch kind := attributes.Type(); {
 			case kind == unix.IFA_LOCAL, kind == unix.IFA_ADDRESS && !addr.IsValid(): // the latter may be a peer's
@@ -60,7 +61,8 @@ func listAddresses() ([]address, error) {
 				a.ours = attributes.Uint32() == marker
 			}
 		}
-		if a.prefix = netip.PrefixFrom(addr, int(m.Data[1])); addr.IsGlobalUnicast() {
+		a.prefix = netip.PrefixFrom(addr, int(m.Data[1]))
+		if addr.IsGlobalUnicast() {
 			a.ours = a.ours && a.prefix.IsSingleIP()
 			all = append(all, a)
 		}
@@ -158,7 +160,8 @@ const (
 // a kernel with CONFIG_INET_DIAG_DESTROY.
 func resetConnections(addr netip.Addr) error {
 	request := make([]byte, requestIDStart+socketIDSize)
-	request[0], request[1] = familyOf(addr), unix.IPPROTO_TCP
+	request[0] = familyOf(addr)
+	request[1] = unix.IPPROTO_TCP
 	binary.NativeEndian.PutUint32(request[4:], connectedStates)
 	sockets, err := execute(unix.NETLINK_SOCK_DIAG, unix.SOCK_DIAG_BY_FAMILY, netlink.Dump, request)
 	if err != nil {

@@ -222,7 +222,9 @@ func (n *network) checkAllocation() {
 
 	thief := model.Cluster{Name: "thief"}
 	thief.Spec.VirtualIPs = map[model.Service][]string{model.ServiceReplica: {n.address(11)}}
-	pool.Name, pool.First, pool.Last = "q", n.address(11), n.address(20)
+	pool.Name = "q"
+	pool.First = n.address(11)
+	pool.Last = n.address(20)
 	for want, command := range map[string]raftstore.Command{
 		"is a virtual IP of cluster shop": raftstore.PutCluster{Cluster: thief},
 		"overlaps pool p":                 raftstore.AddVirtualIPPool{Pool: pool},

@@ -205,7 +205,8 @@ func (v *view) choices(s slot, taken map[string]bool, reservations []model.Reser
 	own := v.reserved(s, reservations)
 	if addr, err := netip.ParseAddr(own); err == nil && !taken[own] &&
 		slices.ContainsFunc(v.pools, func(p model.VirtualIPPool) bool { return p.Contains(own) }) {
-		first, taken[own] = append(first, addr), true
+		first = append(first, addr)
+		taken[own] = true
 	}
 	for _, r := range reservations {
 		for _, ip := range r.VirtualIPs {

@@ -179,7 +179,8 @@ func TestReservedAddressesGoToTheirServices(t *testing.T) {
 		{"analytics", "", model.ServicePrimary, "", 2 * time.Hour, "[10.0.1.102 10.0.1.100 10.0.1.101]"},
 	} {
 		v := healthyView()
-		v.cluster.Name, v.cluster.Team = test.cluster, test.team
+		v.cluster.Name = test.cluster
+		v.cluster.Team = test.team
 		got := v.choices(slot{test.service, near, ""}, map[string]bool{test.taken: true}, all, now.Add(test.later))
 		if fmt.Sprint(got) != test.want {
 			t.Errorf("%+v: %v", test, got)

@@ -65,7 +65,8 @@ func decide(c cluster) api.ClusterAdvice {
 	out := api.ClusterAdvice{Advice: []api.Advice{}}
 	for _, kind := range kinds {
 		all := slices.DeleteFunc(slices.Clone(r.advice), func(a api.Advice) bool { return a.Kind != kind })
-		if out.Advice = append(out.Advice, all[:min(len(all), maxOfKind)]...); len(all) > maxOfKind {
+		out.Advice = append(out.Advice, all[:min(len(all), maxOfKind)]...)
+		if len(all) > maxOfKind {
 			r.skip(fmt.Sprintf("%d more of the kind %s", len(all)-maxOfKind, kind), "only %d are shown", maxOfKind)
 		}
 	}
@@ -177,7 +178,8 @@ func (v volume) growth() (float64, bool) {
 		rates = append(rates, float64((b.Total-b.Free)-(a.Total-a.Free))*float64(day)/float64(max(b.At.Sub(a.At), 1)))
 	}
 	slices.Sort(rates)
-	first, last := v.Space[0], v.Space[len(v.Space)-1]
+	first := v.Space[0]
+	last := v.Space[len(v.Space)-1]
 	// What grows all day and is deleted at night has a positive median.
 	net := float64((last.Total-last.Free)-(first.Total-first.Free)) * float64(day) / float64(last.At.Sub(first.At))
 	return min(rates[(len(rates)-1)/2], net), true
@@ -193,7 +195,8 @@ func (r *report) checkVolumes() {
 		known := len(m.Volumes) > 0
 		for _, v := range m.Volumes {
 			perDay, ok := v.growth()
-			if known = known && ok; ok && perDay > 0 {
+			known = known && ok
+			if ok && perDay > 0 {
 				r.checkVolume(m.name, v, perDay)
 			}
 		}
@@ -207,7 +210,8 @@ func (r *report) checkVolumes() {
 }
 
 func (r *report) checkVolume(instance string, v volume, perDay float64) {
-	now, field := v.Space[len(v.Space)-1], v.Kind.Field()+".size"
+	now := v.Space[len(v.Space)-1]
+	field := v.Kind.Field() + ".size"
 	room := now.Free
 	evidence := []string{
 		fmt.Sprintf("%s of %s are free", model.FormatBytes(now.Free), model.FormatBytes(now.Total)),
@@ -215,7 +219,8 @@ func (r *report) checkVolume(instance string, v volume, perDay float64) {
 			model.FormatBytes(int64(perDay))),
 	}
 	if maximum := r.spec.Volume(v.Kind).AutoGrow.Maximum; v.Enforced && model.SizeBytes(maximum) > 0 {
-		room, field = room+max(model.SizeBytes(maximum)-now.Total, 0), v.Kind.Field()+".autoGrow.maximum"
+		room = room + max(model.SizeBytes(maximum)-now.Total, 0)
+		field = v.Kind.Field() + ".autoGrow.maximum"
 		evidence = append(evidence, "it can grow to "+maximum+", which is counted as free")
 	}
 	days := float64(room) / perDay

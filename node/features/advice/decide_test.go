@@ -89,8 +89,14 @@ func TestUnusedNeedsEveryInstance(t *testing.T) {
 		{"no age", func(_ *cluster, _, s *member) { s.Databases[0].Indexes[0].Created = time.Time{} }, "unchecked: tell"},
 		{"no counts", func(_ *cluster, _, s *member) { s.Databases[0].Counting = false }, "unchecked: track_counts"},
 		{"foreign standby", func(_ *cluster, _, s *member) { s.Standbys = []string{"dr"} }, "unchecked: outside"},
-		{"scaled down", func(c *cluster, _, _ *member) { c.removed, c.sinceRemoval = "shop-2", day }, "unchecked: shop-2"},
-		{"long ago", func(c *cluster, _, _ *member) { c.removed, c.sinceRemoval = "shop-2", 15*day }, "DROP INDEX"},
+		{"scaled down", func(c *cluster, _, _ *member) {
+			c.removed = "shop-2"
+			c.sinceRemoval = day
+		}, "unchecked: shop-2"},
+		{"long ago", func(c *cluster, _, _ *member) {
+			c.removed = "shop-2"
+			c.sinceRemoval = 15 * day
+		}, "DROP INDEX"},
 		{"short log", func(c *cluster, _, _ *member) { c.logged = 3 * day }, "unchecked: reaches back only 3 days"},
 		{"standby cluster", func(_ *cluster, p, _ *member) { p.InRecovery = true }, "unchecked: it follows"},
 		{"used twin", func(_ *cluster, p, _ *member) { // dropping both would leave queries with none
@@ -115,7 +121,8 @@ func TestVacuumNeedsCause(t *testing.T) {
 		{"prepared", held(holder{Kind: heldByPrepared, Name: `a'\`, Database: "app", Since: old}), `PREPARED E'a''\\';`},
 		{"slot", held(holder{Kind: heldBySlot, Name: "dr", Age: 1e7}), "pg_drop_replication_slot('dr')"},
 		{"declared slot", func(c *cluster, p, _ *member) {
-			c.spec.Slots, p.Holders = map[string]model.Slot{"dr": {}}, []holder{{Kind: heldBySlot, Name: "dr", Age: 1e7}}
+			c.spec.Slots = map[string]model.Slot{"dr": {}}
+			p.Holders = []holder{{Kind: heldBySlot, Name: "dr", Age: 1e7}}
 		}, "remove the slot from spec.patroni.slots"},
 		{"member's slot", held(holder{Kind: heldBySlot, Name: "pgctl_aaaaaaa1", Age: 1e7}), "queries on shop-1"},
 		{"current slot", held(holder{Kind: heldBySlot, Name: "dr", Age: 100}), ""},
@@ -123,14 +130,18 @@ func TestVacuumNeedsCause(t *testing.T) {
 		{"by schedule", func(_ *cluster, p, _ *member) { p.Databases[0].Tables[0].Off = true }, ""},
 		{"off", func(_ *cluster, p, _ *member) { p.Databases[0].Tables[0] = table{AllOff: true} }, `autovacuum: "on"`},
 		{"off after a failover", func(_ *cluster, p, _ *member) {
-			p.Databases[0].Tables[0], p.PrimarySince = table{Off: true}, now.Add(-day)
+			p.Databases[0].Tables[0] = table{Off: true}
+			p.PrimarySince = now.Add(-day)
 		}, "unchecked: was promoted"},
 		{"off after a reset", func(_ *cluster, p, _ *member) {
 			p.Databases[0].Tables[0], p.Databases[0].Reset = table{Off: true}, now.Add(-day)
 		}, "unchecked: statistics reset"},
 		{"slow", func(_ *cluster, p, _ *member) { p.Vacuums = []vacuum{{"app", 1, old}} }, "on t for 3 hours"},
 		{"no worker", func(_ *cluster, p, _ *member) { p.Vacuums = []vacuum{{"app", 2, old}} }, `cost_limit: "800"`},
-		{"free worker", func(_ *cluster, p, _ *member) { p.Vacuums, p.Workers = []vacuum{{"app", 2, old}}, 2 }, ""},
+		{"free worker", func(_ *cluster, p, _ *member) {
+			p.Vacuums = []vacuum{{"app", 2, old}}
+			p.Workers = 2
+		}, ""},
 	})
 }
 
@@ -145,7 +156,8 @@ func TestEnds(t *testing.T) {
 		{"old IDs", func(_ *cluster, p, _ *member) { p.Databases[0].XIDAge = 9e8 }, ""},
 		{"multixacts", func(_ *cluster, p, _ *member) { p.Databases[0].MultiXactAge = 2e9 }, "147 million multixact IDs"},
 		{"held IDs", func(_ *cluster, p, _ *member) {
-			p.Databases[0].XIDAge, p.Holders = 2e9, []holder{{Kind: heldByCatalog, Name: "cdc", Age: 2e9}}
+			p.Databases[0].XIDAge = 2e9
+			p.Holders = []holder{{Kind: heldByCatalog, Name: "cdc", Age: 2e9}}
 		}, "('cdc');\nVACUUM;"},
 
 		{"high start", counter(sequence{Start: 2e9, Last: 2e9, Increment: 1, End: math.MaxInt32}), ""},
@@ -160,7 +172,8 @@ func TestEnds(t *testing.T) {
 		{"deleted at night", disk(grown(40, 5, 5, 5, -25, 5, 5)), ""},
 		{"short history", disk(grown(10, 3, 3)), "unchecked: less than 12 hours"},
 		{"grows by itself", func(c *cluster, _, s *member) {
-			c.spec.AutoGrow.Maximum, s.Volumes = "1Ti", []volume{grown(66, 1, 1, 1, 1, 1, 1)}
+			c.spec.AutoGrow.Maximum = "1Ti"
+			s.Volumes = []volume{grown(66, 1, 1, 1, 1, 1, 1)}
 		}, ""},
 	})
 }

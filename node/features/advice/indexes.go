@@ -35,7 +35,8 @@ func (r *report) checkIndexes(db database) {
 			}
 			if at >= 0 {
 				a.Evidence = append(a.Evidence, twins[at].Name+" is valid and does the same")
-				a.Action, a.SQL = "Drop it.", drop
+				a.Action = "Drop it."
+				a.SQL = drop
 			}
 			r.add(a)
 		case at >= 0:
@@ -83,7 +84,8 @@ func (r *report) checkUnused(db database, i index, drop string) {
 		if idle == 0 && why == "" {
 			return
 		}
-		doubt, evidence = cmp.Or(doubt, why), append(evidence, m.name+" has counted no scan in "+span(idle))
+		doubt = cmp.Or(doubt, why)
+		evidence = append(evidence, m.name+" has counted no scan in "+span(idle))
 	}
 	if r.removed != "" && r.sinceRemoval < r.unusedAfter {
 		doubt = cmp.Or(doubt, r.removed+" was removed "+span(r.sinceRemoval)+" ago, and its statistics with it")
@@ -123,16 +125,20 @@ func (r *report) idleFor(m member, name string, oid int64) (idle time.Duration, 
 	case db.Indexes[at].Created.IsZero():
 		return 0, "the file system of " + m.name + " does not tell when an index was created"
 	}
-	since, cause := m.CountingSince, m.name+" started, crashed or had its statistics reset"
+	since := m.CountingSince
+	cause := m.name + " started, crashed or had its statistics reset"
 	if db.Reset.After(since) {
-		since, cause = db.Reset, "statistics on "+m.name+" were reset"
+		since = db.Reset
+		cause = "statistics on " + m.name + " were reset"
 	}
 	if created := db.Indexes[at].Created; created.After(since) && m.Now.Sub(since) >= r.unusedAfter {
-		since, cause = created, "some were created or rebuilt"
+		since = created
+		cause = "some were created or rebuilt"
 	} else if created.After(since) {
 		since = created
 	}
-	if idle = m.Now.Sub(since); idle < r.unusedAfter {
+	idle = m.Now.Sub(since)
+	if idle < r.unusedAfter {
 		return 0, cause + " less than " + span(r.unusedAfter) + " ago"
 	}
 	return idle, ""

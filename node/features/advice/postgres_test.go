@@ -71,7 +71,8 @@ func startServer(t *testing.T, version model.PostgresVersion) testServer {
 
 func (s testServer) command(program, data string, args ...string) *exec.Cmd {
 	c := exec.Command(filepath.Join(s.pg.Version.Bin, program), append([]string{"-D", data}, args...)...)
-	c.Dir, c.SysProcAttr = "/", &syscall.SysProcAttr{Credential: s.credential}
+	c.Dir = "/"
+	c.SysProcAttr = &syscall.SysProcAttr{Credential: s.credential}
 	return c
 }
 
@@ -134,7 +135,8 @@ func (s testServer) adviseAt(moment time.Time) api.ClusterAdvice {
 	s.Helper()
 	found, err := surveyPostgres(s.Context(), s.pg)
 	s.must(err)
-	found.Now, found.Volumes = moment, []volume{grown(100, 0, 0, 0, 0, 0)}
+	found.Now = moment
+	found.Volumes = []volume{grown(100, 0, 0, 0, 0, 0)}
 	return decide(cluster{
 		unusedAfter: 14 * day, logged: 30 * day, members: []member{{name: "shop-0", primary: true, survey: found}},
 	})
@@ -229,7 +231,8 @@ func (s testServer) testInvalid() {
 		{"create index concurrently v1 on v (a)", "REINDEX INDEX CONCURRENTLY public.v1;"},
 		{"reindex index concurrently v1", "DROP INDEX CONCURRENTLY public.v1_ccnew;"},
 	} {
-		writer, builder := s.session("app", "begin; insert into v values (1)"), s.session("app")
+		writer := s.session("app", "begin; insert into v values (1)")
+		builder := s.session("app")
 		ended := make(chan error)
 		go func() { _, err := builder.Exec(s.Context(), c.command); ended <- err }()
 		s.await("the build waits", func() bool { return len(s.advise(0).Unchecked) > 0 })
@@ -276,7 +279,8 @@ func (s testServer) testVacuum() {
 	// An old transaction in READ COMMITTED holds nothing back with a statement that has only just begun.
 	batch := s.session("app", "begin; select 1")
 	locker := s.session("app", "select pg_advisory_lock(1)", "vacuum q", churn, flush)
-	moment, ended := time.Now().Add(longRunning), make(chan error)
+	moment := time.Now().Add(longRunning)
+	ended := make(chan error)
 	go func() { _, err := batch.Exec(s.Context(), "select pg_advisory_xact_lock(1); commit"); ended <- err }()
 	s.await("the statement runs", func() bool { return len(s.advise(2*time.Hour).Advice) == 1 })
 	s.want(s.adviseAt(moment))
@@ -365,8 +369,10 @@ func (s testServer) testVolume(sampler *monitor.Sampler) {
 		surveyor := Surveyor{
 			Volumes: func(string) []model.VolumeUsage { return nil },
 			SampleAt: func(_ string, at time.Time) (pgview.Sample, error) {
-				sample, days := latest, float64(latest.Time.Sub(at))/float64(day)
-				sample.Time, sample.Partitions = at, slices.Clone(latest.Partitions)
+				sample := latest
+				days := float64(latest.Time.Sub(at)) / float64(day)
+				sample.Time = at
+				sample.Partitions = slices.Clone(latest.Partitions)
 				for n, p := range sample.Partitions {
 					sample.Partitions[n].Free = new(int64(float64(*p.Free) * (1 + days/10.5)))
 				}
@@ -389,7 +395,8 @@ func (s testServer) testVolume(sampler *monitor.Sampler) {
 
 // testSlotsAndWraparound abandons the slots of a standby and of a logical consumer, and skips 1.2 billion transactions.
 func (s testServer) testSlotsAndWraparound() {
-	conn, standby := s.session("app"), filepath.Join(s.pg.SocketDir, "standby")
+	conn := s.session("app")
+	standby := filepath.Join(s.pg.SocketDir, "standby")
 	s.run("pg_basebackup", standby, "-h", s.pg.SocketDir, "-p", "5432", "-U", "pgctl", "--checkpoint=fast", "--no-sync",
 		"--no-manifest", "--write-recovery-conf", "--create-slot", "--slot=dr")
 	s.start(standby, "5433")

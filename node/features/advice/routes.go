@@ -42,7 +42,8 @@ func Routes(peers *peer.Client) []server.Route {
 				return err
 			}
 			out := decide(gather(r.Context(), peers, view.State, c))
-			out.Meta, out.Cluster = view.Meta, c.Name
+			out.Meta = view.Meta
+			out.Cluster = c.Name
 			w.Header().Set("Cache-Control", "no-store")
 			return server.WriteJSON(w, view.Meta, out)
 		},
@@ -63,8 +64,10 @@ func gather(ctx context.Context, peers *peer.Client, state *raftstore.State, c *
 		return out
 	}
 	for _, e := range state.Events(raftstore.EventFilter{Cluster: c.Name}) {
-		if out.logged = max(out.logged, time.Since(e.At)); e.Kind == model.EventRemoving {
-			out.removed, out.sinceRemoval = e.Instance, time.Since(e.At)
+		out.logged = max(out.logged, time.Since(e.At))
+		if e.Kind == model.EventRemoving {
+			out.removed = e.Instance
+			out.sinceRemoval = time.Since(e.At)
 		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, surveyTimeout+5*time.Second)

@@ -82,7 +82,8 @@ func (s Surveyor) volumes(instance string, now time.Time) (all []volume) {
 			continue
 		}
 		for at, p := range sample.Partitions {
-			data, kind := sample.Partitions[0], model.VolumeKind(p.Type)
+			data := sample.Partitions[0]
+			kind := model.VolumeKind(p.Type)
 			if p.Total == nil || p.Free == nil {
 				continue
 			}
@@ -119,11 +120,15 @@ func brief(err error) string {
 // surveyPostgres has one session at a time. An error in one database, or in one part of it, does not affect the others.
 func surveyPostgres(ctx context.Context, pg *control.Instance) (survey, error) {
 	out, err := surveyServer(ctx, pg)
-	room, bytes := maxIndexes, maxDetails
+	room := maxIndexes
+	bytes := maxDetails
 	for n := range out.Databases {
 		db := &out.Databases[n]
-		if db.Problems = map[string]string{}; n == maxDatabases {
-			db.Name, db.XIDAge, db.MultiXactAge = db.Name+" and others", 0, 0
+		db.Problems = map[string]string{}
+		if n == maxDatabases {
+			db.Name = db.Name + " and others"
+			db.XIDAge = 0
+			db.MultiXactAge = 0
 			db.fail(fmt.Errorf("only %d databases are examined", maxDatabases), partIndexes, partTables, partSequences)
 		} else if db.Examine {
 			db.examine(ctx, pg, out.InRecovery, room)
@@ -168,7 +173,9 @@ func (db *database) limitTo(limit int) int {
 	if text, err := json.Marshal(db); err == nil && len(text) <= limit {
 		return len(text)
 	}
-	db.Indexes, db.Tables, db.Sequences = nil, nil, nil
+	db.Indexes = nil
+	db.Tables = nil
+	db.Sequences = nil
 	db.fail(errors.New("there are too many findings to report"), partIndexes, partTables, partSequences)
 	return 0
 }
@@ -199,10 +206,12 @@ func (db *database) readIndexes(ctx context.Context, conn *pgx.Conn, dataDir str
 	type row struct{ OID int64 }
 	var busy, invalid []row
 	if slices.ContainsFunc(all, func(i index) bool { return !i.Valid }) {
-		if busy, err = query[row](ctx, conn, busySQL); err != nil {
+		busy, err = query[row](ctx, conn, busySQL)
+		if err != nil {
 			return err
 		}
-		if invalid, err = query[row](ctx, conn, invalidSQL); err != nil {
+		invalid, err = query[row](ctx, conn, invalidSQL)
+		if err != nil {
 			return err
 		}
 	}

@@ -24,9 +24,11 @@ const (
 )
 
 func (r *report) checkWraparound(db database) {
-	age, what := db.XIDAge, "transaction"
+	age := db.XIDAge
+	what := "transaction"
 	if db.MultiXactAge > age {
-		age, what = db.MultiXactAge, "multixact"
+		age = db.MultiXactAge
+		what = "multixact"
 	}
 	if idRange-age >= fewIDs {
 		return
@@ -41,7 +43,8 @@ func (r *report) checkWraparound(db database) {
 	}
 	if h, ok := r.oldestHolder(db, func(h holder) bool { return h.Age > db.XIDAge/2 }); ok && age == db.XIDAge {
 		fact, action, sql := r.describe(h)
-		a.Evidence, a.Action = append(a.Evidence, fact), action+" Then vacuum the database as a superuser."
+		a.Evidence = append(a.Evidence, fact)
+		a.Action = action + " Then vacuum the database as a superuser."
 		a.SQL = strings.TrimSpace(sql + "\n" + a.SQL)
 	}
 	r.add(a)
@@ -125,7 +128,8 @@ func (r *report) checkVacuum(db database) {
 		case t.AllOff:
 			neglected = append(neglected, fact)
 		case t.Off:
-			a.Summary, a.Action = "autovacuum is turned off for "+t.Name, "Turn it on."
+			a.Summary = "autovacuum is turned off for " + t.Name
+			a.Action = "Turn it on."
 			a.SQL = "ALTER TABLE " + t.Name + " RESET (autovacuum_enabled);"
 			r.add(a)
 		case running >= 0:
@@ -138,7 +142,10 @@ func (r *report) checkVacuum(db database) {
 		}
 	}
 	group := func(tables []string, a api.Advice) {
-		if a.Kind, a.Database, a.Evidence = api.AdviceVacuum, db.Name, append(tables, a.Evidence...); len(tables) > 0 {
+		a.Kind = api.AdviceVacuum
+		a.Database = db.Name
+		a.Evidence = append(tables, a.Evidence...)
+		if len(tables) > 0 {
 			r.add(a)
 		}
 	}

@@ -117,7 +117,8 @@ func (a *Agent) access(ctx context.Context, r model.Repository, owner model.Owne
 			return ""
 		}
 		text, err := a.Secrets.Value(ctx, secrets.Ref{Owner: owner, Name: secret}, key)
-		if text = strings.TrimSpace(text); err == nil && text == "" { // would silently turn encryption off
+		text = strings.TrimSpace(text)
+		if err == nil && text == "" { // would silently turn encryption off
 			err = model.Errorf(model.CodeInvalid, "%s in secret %s is empty", key, secret)
 		}
 		errs = errors.Join(errs, err)
@@ -170,11 +171,14 @@ func (a *Agent) prepareRestore(
 		return request, job, flushErr
 	}
 	known, _ := knownEnd(sourcesOf(a.Store.State(), origin), origin)
-	if job.Access, err = a.access(ctx, origin.Repository, origin.Owner()); err != nil {
+	job.Access, err = a.access(ctx, origin.Repository, origin.Owner())
+	if err != nil {
 		return request, job, err
 	}
-	if job.Groups = sourceGroups(origin, pg.OSUser); origin.Fallback.URL != "" {
-		if job.Other, err = a.access(ctx, origin.Fallback, origin.Owner()); err != nil {
+	job.Groups = sourceGroups(origin, pg.OSUser)
+	if origin.Fallback.URL != "" {
+		job.Other, err = a.access(ctx, origin.Fallback, origin.Owner())
+		if err != nil {
 			a.Log.Warn("failed to open the other repository; restoring without it", "cluster", c.Name, "error", err)
 			job.Other = nil
 		}

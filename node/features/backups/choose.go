@@ -33,7 +33,8 @@ func choose(history []model.SeriesEntry, target model.Clone) (choice, error) {
 		}
 		reached, proven := reaches(e, target)
 		if target.Backup != "" && e.Backups[0].Detached {
-			reached, proven = !target.HasTarget() || target.LSN == e.Backups[0].End, true
+			reached = !target.HasTarget() || target.LSN == e.Backups[0].End
+			proven = true
 		}
 		usable := slices.DeleteFunc(slices.Clone(e.Backups), func(b model.BaseBackup) bool { return b.Unusable != "" })
 		if i, err := backup.Choose(usable, nil, target); reached && err == nil {
@@ -78,7 +79,8 @@ func reaches(e model.SeriesEntry, target model.Clone) (reached, proven bool) {
 	if len(windows) == 0 {
 		return false, false
 	}
-	named, last := target.UID != "" || target.Backup != "", windows[len(windows)-1]
+	named := target.UID != "" || target.Backup != ""
+	last := windows[len(windows)-1]
 	_, broken := gapAfter(e, last)
 	switch {
 	case !target.HasTarget():
@@ -122,7 +124,8 @@ func unreachable(history []model.SeriesEntry, target model.Clone) error {
 					after = &w
 				}
 			} else if before == nil || w.End.Time.After(before.End.Time) {
-				before, reason = &w, e.EndedBy.Describe()
+				before = &w
+				reason = e.EndedBy.Describe()
 				if gap, broken := gapAfter(e, w); broken {
 					reason = "a gap in the WAL archive: " + gap.Reason
 				}
@@ -165,7 +168,10 @@ func formatTime(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 
 // use points origin at the choice, and describes the restore.
 func (c choice) use(origin *model.Origin) string {
-	origin.Repository, origin.Team, origin.Clone.UID, origin.Archived = c.Repository, c.Team, c.UID, c.Archived
+	origin.Repository = c.Repository
+	origin.Team = c.Team
+	origin.Clone.UID = c.UID
+	origin.Archived = c.Archived
 	origin.Fallback = c.fallback
 	if i, err := backup.Choose(c.Backups, nil, origin.Clone); err == nil && c.Backups[i].Unusable != "" {
 		origin.Clone.Backup = c.backup.ID // the repository's catalog does not know that the newer one is unusable

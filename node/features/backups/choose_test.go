@@ -81,7 +81,8 @@ func TestChooseAmongAllSeries(t *testing.T) {
 	} {
 		c.target.Cluster = "shop"
 		chosen, err := choose(c.history, c.target)
-		got, origin := fmt.Sprint(err), &model.Origin{Clone: c.target}
+		got := fmt.Sprint(err)
+		origin := &model.Origin{Clone: c.target}
 		if err == nil {
 			got = chosen.use(origin)
 		}
@@ -96,9 +97,12 @@ func TestChooseAmongAllSeries(t *testing.T) {
 
 func TestRetentionOfEarlierSeries(t *testing.T) {
 	type history = []model.SeriesEntry
-	now, old := seriesOfDays("b", "", 29, 20, 25), seriesOfDays("a", model.EndedByUpgrade, 18, 2, 8, 14)
-	lost, damaged := seriesOfDays("a", model.EndedByLoss, 23, 2), seriesOfDays("b", "", 29, 20, 25)
-	damaged.Backups[1].Unusable, lost.Added = "a part is missing", onDay(24)
+	now := seriesOfDays("b", "", 29, 20, 25)
+	old := seriesOfDays("a", model.EndedByUpgrade, 18, 2, 8, 14)
+	lost := seriesOfDays("a", model.EndedByLoss, 23, 2)
+	damaged := seriesOfDays("b", "", 29, 20, 25)
+	damaged.Backups[1].Unusable = "a part is missing"
+	lost.Added = onDay(24)
 	for name, c := range map[string]struct {
 		retention
 		want string // the backups of the last series that remain
@@ -154,7 +158,8 @@ func TestRetentionOfEarlierDumps(t *testing.T) {
 			t.Errorf("%q until %v: %v expire, want %v", c.dumps, c.until, next.Expiry.Dumps, c.want)
 		}
 	}
-	old.Backups, old.Archived = nil, model.RecoveryPoint{}
+	old.Backups = nil
+	old.Archived = model.RecoveryPoint{}
 	if _, expired := (retention{history: []model.SeriesEntry{old}}).expire(old, onDay(30)); expired {
 		t.Error("a series with only dumps that are kept expires over and over")
 	}

@@ -66,7 +66,8 @@ func (d *Drainer) Controller() service.Controller {
 		Wake:   func() <-chan struct{} { return d.wake }, Pause: stopPollInterval,
 		Keys: func(state *raftstore.State) service.Keys {
 			if now, n := clock.SinceBoot(), d.wakes.Load(); n != wakes || now >= nextScan {
-				wakes, nextScan = n, now+outboxScanEvery
+				wakes = n
+				nextScan = now + outboxScanEvery
 				found, _ = d.outboxes("*") // a missing disk has its own event
 			}
 			keys := service.Keys{}
@@ -119,7 +120,8 @@ type drainPass struct {
 }
 
 func (d *Drainer) reconcile(ctx context.Context, key service.Key) (time.Duration, error) {
-	a, now := d.agent, time.Now().UTC()
+	a := d.agent
+	now := time.Now().UTC()
 	if i, _ := a.Store.State().Instance(key.Instance); i.Host == a.Host && i.Desired == model.DesiredStopped {
 		if stopped, err := a.ServeStopped(ctx, "", i); err != nil || !stopped {
 			return stopPollInterval, err
@@ -131,7 +133,8 @@ func (d *Drainer) reconcile(ctx context.Context, key service.Key) (time.Duration
 	}
 	p := &drainPass{Agent: a, state: a.Store.State(), name: key.Instance}
 	l, _ := p.state.Leadership(key.Cluster)
-	if p.cluster, _ = p.state.Cluster(key.Cluster); p.cluster.Name == "" {
+	p.cluster, _ = p.state.Cluster(key.Cluster)
+	if p.cluster.Name == "" {
 		return 0, nil // the purge removes the outbox
 	} else if l.Phase == model.Recruiting || l.Phase == model.Promoting || l.Phase == model.Unknown {
 		if !isRunning(&p.cluster) { // no election takes place
@@ -143,7 +146,8 @@ func (d *Drainer) reconcile(ctx context.Context, key service.Key) (time.Duration
 	i, _ := p.state.Instance(key.Instance)
 	if i.Host == a.Host && lastWALWanted(p.state, i) != 0 {
 		var err error
-		if stop, err = p.setLastWALAside(ctx, i, &l, now); errors.Is(err, errStillRunning) {
+		stop, err = p.setLastWALAside(ctx, i, &l, now)
+		if errors.Is(err, errStillRunning) {
 			return stopPollInterval, nil
 		} else if err != nil {
 			p.left = append(p.left, p.entry(p.cluster.UID(l.SystemID), err))
@@ -159,7 +163,8 @@ func (d *Drainer) reconcile(ctx context.Context, key service.Key) (time.Duration
 	var commands []raftstore.Command
 	if stop != nil && len(p.left) == 0 {
 		var err error
-		if commands, err = p.endWindows(ctx, i, &l, *stop); err != nil {
+		commands, err = p.endWindows(ctx, i, &l, *stop)
+		if err != nil {
 			p.left = append(p.left, p.entry(p.cluster.UID(l.SystemID), err))
 		}
 	}
@@ -219,16 +224,19 @@ func (p *drainPass) entry(uid string, err error) model.UnarchivedWAL {
 // destination returns the leadership of the data with a UID, and the spec that says where its WAL goes. It returns
 // false if the cluster has no such data.
 func (p *drainPass) destination(uid string) (l model.Leadership, spec model.ClusterSpec, known bool) {
-	if l, _ = p.state.Leadership(p.cluster.Name); p.cluster.UID(l.SystemID) == uid {
+	l, _ = p.state.Leadership(p.cluster.Name)
+	if p.cluster.UID(l.SystemID) == uid {
 		return l, p.cluster.Spec, true
 	}
 	at := slices.IndexFunc(p.cluster.Replaced, func(g model.Generation) bool { return g.UID() == uid })
-	if spec = p.cluster.Spec; at < 0 {
+	spec = p.cluster.Spec
+	if at < 0 {
 		return l, spec, false
 	}
 	history := p.state.History(model.BaseName(p.cluster.Name), p.cluster.Team)
 	if n := slices.IndexFunc(history, func(e model.SeriesEntry) bool { return e.UID == uid }); n >= 0 {
-		spec.Backup, spec.Archive = model.Backup{Repository: history[n].Repository}, model.Archive{}
+		spec.Backup = model.Backup{Repository: history[n].Repository}
+		spec.Archive = model.Archive{}
 		if both := withMirror(history, history[n]); len(both) > 1 {
 			spec.Backup.Second.Repository = both[1].Repository
 		}
@@ -251,7 +259,9 @@ func (p *drainPass) drain(ctx context.Context, o control.Outbox) error {
 	needed := p.cluster.NeedsWAL() || p.cluster.WasReplaced(l.Primary)
 	before, _ := outbox.Segments() // the job reports an error
 	w := p.entry(o.UID, nil)
-	if w.Files, w.Dir = len(before), o.Path; needed && w.Files > 0 && len(p.stored()) == 0 {
+	w.Files = len(before)
+	w.Dir = o.Path
+	if needed && w.Files > 0 && len(p.stored()) == 0 {
 		_ = p.record(ctx, []model.UnarchivedWAL{w}) // so that nothing removes it meanwhile; archiving matters more
 	}
 	timedOut, err := p.push(ctx, o, spec, outbox)
@@ -263,8 +273,10 @@ func (p *drainPass) drain(ctx context.Context, o control.Outbox) error {
 		_ = os.Remove(o.Path) // fails if the instance is filling it again
 		return err
 	}
-	if w = p.entry(o.UID, errors.Join(err, listErr)); needed {
-		w.Files, w.Dir = len(after), o.Path
+	w = p.entry(o.UID, errors.Join(err, listErr))
+	if needed {
+		w.Files = len(after)
+		w.Dir = o.Path
 		p.left = append(p.left, w)
 	}
 	p.unfinished = true
@@ -307,7 +319,8 @@ func (p *drainPass) endWindows(
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	states, errs := make([]model.BackupState, len(views)), make([]error, len(views))
+	states := make([]model.BackupState, len(views))
+	errs := make([]error, len(views))
 	service.Each(views, func(n int, c *model.Cluster) {
 		states[n], errs[n] = p.endWindow(ctx, c, primary, l, stop)
 		if s := (model.Series{Backups: states[n].Backups, Gaps: states[n].Gaps}); errs[n] == nil && len(s.Backups) > 0 &&
@@ -343,9 +356,12 @@ func (p *drainPass) endWindow(
 		if at >= 0 && found.Broken() != "" {
 			return next, fmt.Errorf("%s; waiting for %s", found.Broken(), p.cluster.Unarchived[at])
 		}
-		next.Backups, next.Gaps = found.Backups, found.Gaps
+		next.Backups = found.Backups
+		next.Gaps = found.Gaps
 	}
-	next.Stopped, next.Flushed, next.Archived = primary.Revision, max(next.Flushed, p.state.Index()), stop
+	next.Stopped = primary.Revision
+	next.Flushed = max(next.Flushed, p.state.Index())
+	next.Archived = stop
 	return next, nil
 }
 

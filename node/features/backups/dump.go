@@ -38,6 +38,7 @@ func (t *attempt) dump(ctx context.Context, pg *control.Instance, request backup
 	}
 	defer stop()
 	retention := cmp.Or(t.cluster.Spec.LogicalBackup.Retention, dumpRetention.Get(t.Store.State().SettingValue))
-	request.Conninfo, request.KeepSince = conninfo, manifest.RetentionStart(retention, time.Now())
+	request.Conninfo = conninfo
+	request.KeepSince = manifest.RetentionStart(retention, time.Now())
 	return t.runChild(ctx, pg, request)
 }

@@ -125,9 +125,11 @@ func (a *Agent) expireSeries(ctx context.Context, state *raftstore.State, e mode
 	// The repository may have backups that the list lacked. They get a decision of their own.
 	hadBackups := e.Expiry.Through != "" || len(e.Expiry.Dumps) > 0
 	e.Backups = keepDamage(left.Catalog[max(0, len(left.Catalog)-maxListed):], e.Backups)
-	e.Expiry, e.Dumps = nil, left.Dumps
+	e.Expiry = nil
+	e.Dumps = left.Dumps
 	if len(e.Backups) == 0 {
-		e.Gaps, e.Archived = nil, model.RecoveryPoint{}
+		e.Gaps = nil
+		e.Archived = model.RecoveryPoint{}
 	}
 	update := raftstore.UpdateSeries{Entry: e, Forget: len(e.Backups)+len(e.Dumps) == 0}
 	if _, err = a.Store.Apply(ctx, update); err == nil && update.Forget && hadBackups {
@@ -165,7 +167,8 @@ func (a *Agent) deleteExpired(
 	request := backup.Request{Action: backup.ActionExpireEarlier, Deletion: &deletion}
 	var failures error
 	for _, user := range users {
-		if child.Credential, err = a.Credential(user); err == nil {
+		child.Credential, err = a.Credential(user)
+		if err == nil {
 			left, err = process.RunChild[backup.Request, backup.Update](ctx, child, request, nil)
 		}
 		if err == nil {

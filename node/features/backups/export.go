@@ -50,7 +50,8 @@ type savedCluster struct {
 // better: the backups of current series, and their ends within an hour. It is empty without clusters, so that an
 // installation that is about to be recovered adds nothing to the repository.
 func versionOf(state *raftstore.State) string {
-	sum, isEmpty := sha256.New(), true
+	sum := sha256.New()
+	isEmpty := true
 	fmt.Fprintln(sum, state.Changed(raftstore.ClustersTopic), state.Changed(raftstore.SettingsTopic),
 		state.Changed(raftstore.SecretsTopic), state.Changed(raftstore.TeamsTopic), state.Changed(raftstore.HistoryTopic),
 		slices.Collect(state.VirtualIPPools()), gitSources(state), state.Changed(raftstore.CertificatesTopic),
@@ -92,7 +93,8 @@ func export(cipher secrets.Cipher, state *raftstore.State) (out installation, er
 			out.Settings[s.Key] = s.Value
 		}
 	}
-	if out.DNSUpdates, err = dns.ExportUpdates(state, cipher.Decrypt); err != nil {
+	out.DNSUpdates, err = dns.ExportUpdates(state, cipher.Decrypt)
+	if err != nil {
 		return out, err
 	}
 	for s := range state.NamedSecrets() {
@@ -107,7 +109,8 @@ func export(cipher secrets.Cipher, state *raftstore.State) (out installation, er
 		if c.Deleted != nil || c.IsSubscriber() { // recovering a subscriber would open an incomplete copy
 			continue
 		}
-		c.Spec.Clone, c.Spec.Import = model.Clone{}, model.Import{}
+		c.Spec.Clone = model.Clone{}
+		c.Spec.Import = model.Import{}
 		text, encodeErr := manifest.Encode(&c)
 		passwords, err := secrets.Passwords(cipher, state, &c)
 		if err := errors.Join(encodeErr, err); err != nil {
@@ -134,7 +137,8 @@ func exportSeries(state *raftstore.State) (all []model.SeriesEntry) {
 			if c.IsSubscriber() {
 				e = c.FormerSeries(e)
 			} else if c.Deleted != nil {
-				e.Ended, e.EndedBy = c.Deleted.At, model.EndedByPurge
+				e.Ended = c.Deleted.At
+				e.EndedBy = model.EndedByPurge
 			}
 			all = append(all, e)
 		}

@@ -134,7 +134,9 @@ func (h handlers) cloneManifest(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	target, err := targetOf(r.PathValue("name"), request.RecoveryTarget)
-	if target.Thin, target.Mask = request.Thin, request.Mask; err == nil && request.Expires != "" {
+	target.Thin = request.Thin
+	target.Mask = request.Mask
+	if err == nil && request.Expires != "" {
 		target.Expires, err = api.ParseDuration(request.Expires, "expires")
 	}
 	if err != nil {
@@ -165,7 +167,9 @@ func (s source) cloneAt(name string, target model.Clone) *model.Cluster {
 	clone := manifest.CloneOf(*s.cluster, name, target)
 	clone.Upgrade = nil
 	if err == nil && chosen.Version != clone.Spec.Version && (target.HasTarget() || target.Backup != "") {
-		clone.Spec.Version, clone.Spec.Parameters, clone.Tuned = chosen.Version, chosen.Spec.Parameters, chosen.Tuned
+		clone.Spec.Version = chosen.Version
+		clone.Spec.Parameters = chosen.Spec.Parameters
+		clone.Tuned = chosen.Tuned
 	}
 	return clone
 }
@@ -201,12 +205,14 @@ func (h handlers) prune(w http.ResponseWriter, r *http.Request) error {
 			dumps = append(dumps, d.ID)
 		}
 		e = withExpiry(e, len(e.Backups), dumps)
-		e.Expiry.Through, e.Expiry.Error = max(e.Expiry.Through, backup.LastID(e.Ended)), ""
+		e.Expiry.Through = max(e.Expiry.Through, backup.LastID(e.Ended))
+		e.Expiry.Error = ""
 		commands = append(commands, raftstore.UpdateSeries{Entry: e, Forget: request.Forget})
 	}
 	out := api.BackupSeriesList{Meta: view.Meta, Series: describeSeries(view.State, selected)}
 	if !request.DryRun && len(commands) > 0 {
-		if out.Index, err = server.Commit(r.Context(), h.store, commands...); err != nil {
+		out.Index, err = server.Commit(r.Context(), h.store, commands...)
+		if err != nil {
 			return err
 		}
 	}
@@ -215,7 +221,8 @@ func (h handlers) prune(w http.ResponseWriter, r *http.Request) error {
 
 // resolveSource completes the origin of a clone, and describes where its data will come from.
 func resolveSource(state *raftstore.State, caller model.Caller, wanted *model.Cluster) (string, error) {
-	origin, version := wanted.Origin, wanted.Spec.Version
+	origin := wanted.Origin
+	version := wanted.Spec.Version
 	s, _ := findSource(state, caller, origin.Clone.Cluster, wanted.Team)
 	if s.cluster != nil {
 		if err := checkChange(state, &origin.Clone); err != nil {
@@ -240,7 +247,9 @@ func resolveSource(state *raftstore.State, caller model.Caller, wanted *model.Cl
 		return "", model.Errorf(model.CodeNotFound, "cluster %s does not exist", target.Cluster).At("spec.clone.cluster").
 			WithHint("to restore it from a repository, set spec.pgctl.backup and use credentials without a team")
 	case !known:
-		origin.Repository, origin.Team, origin.External = wanted.Spec.Backup.Repository, wanted.Team, true
+		origin.Repository = wanted.Spec.Backup.Repository
+		origin.Team = wanted.Team
+		origin.External = true
 		return fmt.Sprintf("a backup of %s from %s%s", target.Cluster, origin.Repository.URL, describeTarget(target)), nil
 	case !namesCurrent:
 	case s.cluster.Spec.Version != version && len(ofVersion(s.history, version)) == 0 && !target.HasTarget():

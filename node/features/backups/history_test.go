@@ -34,10 +34,12 @@ func newHistory(t *testing.T) *raftstore.Store {
 	shop := model.Cluster{Name: "shop", Team: "a", Spec: model.ClusterSpec{Version: 17, Instances: 1}}
 	shop.Spec.Backup.Repository.URL = "/new"
 	old := shop
-	old.Spec.Version, old.Spec.Parameters = 16, map[string]string{"old_snapshot_threshold": "1"}
+	old.Spec.Version = 16
+	old.Spec.Parameters = map[string]string{"old_snapshot_threshold": "1"}
 	old.Spec.Backup.Repository, old.Backups = model.Repository{URL: "/old", EncryptionSecret: "old-key"}, new(state(1))
 	e, _ := old.SeriesEntry("6")
-	e.Ended, e.EndedBy = e.Archived.Time, model.EndedByUpgrade
+	e.Ended = e.Archived.Time
+	e.EndedBy = model.EndedByUpgrade
 	commit(t, store, raftstore.PutCluster{Cluster: shop}, initialized("shop"),
 		raftstore.SetBackups{Cluster: "shop", State: state(10)}, raftstore.AddSeries{Entry: e})
 	for _, team := range []string{"a", "b"} {
@@ -63,7 +65,8 @@ func askAs(t *testing.T, store *raftstore.Store, team, method, path, body string
 // planOldClone plans a clone of shop at oldTarget, for a caller in the clone's team.
 func planOldClone(store *raftstore.Store, team string, version int) (*model.Cluster, string) {
 	wanted := cloneOf(model.Clone{Cluster: "shop", Time: time.Date(2025, 12, 2, 0, 0, 0, 0, time.UTC)})
-	wanted.Team, wanted.Spec.Version = team, version
+	wanted.Team = team
+	wanted.Spec.Version = version
 	text, err := backups.Prepare(store.State(), model.Caller{Team: team}, nil, wanted)
 	return wanted, fmt.Sprint(text, err)
 }
@@ -110,7 +113,8 @@ func TestHistoryOfPurgedClusterStaysInItsTeam(t *testing.T) {
 		t.Errorf("a clone of the purged cluster: %s", text)
 	}
 	wanted := cloneOf(model.Clone{Cluster: "shop"})
-	wanted.Team, wanted.Spec.Version = "a", 17
+	wanted.Team = "a"
+	wanted.Spec.Version = 17
 	if _, err := backups.Prepare(store.State(), model.Caller{}, nil, wanted); err != nil || wanted.Origin.Team != "a" {
 		t.Errorf("a clone in team a by a caller without a team: %+v, %v", wanted.Origin, err)
 	}

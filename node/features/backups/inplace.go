@@ -35,7 +35,9 @@ func (h handlers) restore(w http.ResponseWriter, r *http.Request, request api.Re
 			plan.Steps = append(plan.Steps, "logical slot "+s.Name+" may be lost; its consumer then fails until it starts over")
 		}
 	}
-	if plan.Index, plan.Revision = state.Index(), c.Revision; request.DryRun {
+	plan.Index = state.Index()
+	plan.Revision = c.Revision
+	if request.DryRun {
 		return server.WriteJSON(w, plan.Meta, plan)
 	}
 	set := raftstore.SetRestore{Cluster: c.Name, Expect: c.Revision, Restore: pending}

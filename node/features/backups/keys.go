@@ -237,7 +237,8 @@ func clusterLoss(state *raftstore.State, read secrets.ReadFunc, current, wanted 
 	l, _ := state.Leadership(current.Name)
 	var dropped, needers []string
 	for _, e := range state.History(current.Name, current.Team) {
-		from, to := e.Repository.EncryptionSecret, e.Repository.EncryptionSecret
+		from := e.Repository.EncryptionSecret
+		to := e.Repository.EncryptionSecret
 		if next := wanted.At(e.Repository); e.UID == current.UID(l.SystemID) && next != nil {
 			to = next.Spec.Backup.Repository.EncryptionSecret // it goes on writing to that series, or returns to it
 		}
@@ -246,7 +247,8 @@ func clusterLoss(state *raftstore.State, read secrets.ReadFunc, current, wanted 
 		}
 		k := keyChange{keysIn(read, current.Owner(), from), keysIn(read, wanted.Owner(), to), keysSince(state, e)}
 		if text := k.inSeries(e); text != "" {
-			dropped, needers = append(dropped, k.dropped()...), append(needers, text)
+			dropped = append(dropped, k.dropped()...)
+			needers = append(needers, text)
 		}
 	}
 	slices.Sort(dropped)
@@ -307,7 +309,8 @@ func checkKeysFor(state *raftstore.State, read secrets.ReadFunc, current, wanted
 
 // SettingLoss implements [secrets.Checks.SettingLoss].
 func SettingLoss(state *raftstore.State, read secrets.ReadFunc, setting string, next settings.Lookup) string {
-	from, to := snapshotRepository.Get(state.SettingValue), snapshotRepository.Get(next)
+	from := snapshotRepository.Get(state.SettingValue)
+	to := snapshotRepository.Get(next)
 	if setting != snapshotRepository.Name || !from.SameLocation(to) {
 		return ""
 	}

@@ -39,12 +39,15 @@ func TestKeysThatASeriesNeeds(t *testing.T) {
 }
 
 func TestKeysThatSnapshotsNeed(t *testing.T) {
-	start, drop := time.Now(), keyChange{old: []string{"b", "a"}, next: []string{"b"}}
+	start := time.Now()
+	drop := keyChange{old: []string{"b", "a"}, next: []string{"b"}}
 	state := afterSnapshot(model.SnapshotState{}, []string{"a"}, start)
-	if state = afterSnapshot(state, drop.old, start.Add(30*24*time.Hour)); drop.inSnapshots(state) == "" {
+	state = afterSnapshot(state, drop.old, start.Add(30*24*time.Hour))
+	if drop.inSnapshots(state) == "" {
 		t.Error("the old key is not needed after 30 days")
 	}
-	if state = afterSnapshot(state, drop.old, start.Add(32*24*time.Hour)); drop.inSnapshots(state) != "" {
+	state = afterSnapshot(state, drop.old, start.Add(32*24*time.Hour))
+	if drop.inSnapshots(state) != "" {
 		t.Error("the old key is still needed after 32 days")
 	}
 }

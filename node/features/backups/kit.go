@@ -86,10 +86,12 @@ func (k Kits) content(state *raftstore.State) (out kitContent, err error) {
 		return out, model.Errorf(model.CodeUnavailable, "this server has not received the secret key yet")
 	}
 	read := secrets.ReadFrom(k.Store, state)
-	out.Installation, out.SecretKey = k.Installation, strings.TrimSpace(keys.Text())
+	out.Installation = k.Installation
+	out.SecretKey = strings.TrimSpace(keys.Text())
 	out.add("the secret key of the servers", false, keys.IDs()[0])
 	if r := snapshotRepository.Get(state.SettingValue); r.URL != "" {
-		if out.Snapshots, err = out.addRepository(read, r, model.Installation, "the snapshots", true); err != nil {
+		out.Snapshots, err = out.addRepository(read, r, model.Installation, "the snapshots", true)
+		if err != nil {
 			return out, err
 		}
 	}
@@ -134,7 +136,8 @@ func (k Kits) content(state *raftstore.State) (out kitContent, err error) {
 
 // reviewKit returns the state of a kit in the light of the items that one written now would have.
 func reviewKit(kit model.KitState, items []kitItem) model.KitState {
-	kit.Lacks, kit.Unusable = nil, false
+	kit.Lacks = nil
+	kit.Unusable = false
 	for _, item := range items {
 		if slices.ContainsFunc(item.digests, func(digest string) bool { return slices.Contains(kit.Digests, digest) }) {
 			continue
@@ -209,7 +212,8 @@ func (k Kits) get(w http.ResponseWriter, r *http.Request) error {
 		out.Digests = append(out.Digests, item.digests[0])
 	}
 	content.Created = time.Now().UTC().Truncate(time.Second)
-	if out.Content, err = json.Marshal(content.Kit); err != nil { //nolint:gosec // the kit exists to carry the secrets
+	out.Content, err = json.Marshal(content.Kit)
+	if err != nil { //nolint:gosec // the kit exists to carry the secrets
 		return err
 	}
 	if err := server.AuditRequest(r.Context(), k.Store); err != nil { // no key leaves without a record

@@ -36,7 +36,8 @@ func lastWALOf(state *raftstore.State, origin *model.Origin) lastWAL {
 	case isRunning(&source):
 		w.running = true
 	default:
-		w.complete, w.expected = !source.LacksLastWAL(&l, primary), source.ArchivesLastWAL(&l, primary)
+		w.complete = !source.LacksLastWAL(&l, primary)
+		w.expected = source.ArchivesLastWAL(&l, primary)
 		end := latest(series.Archived.Time, sources[len(sources)-1].Archived.Time)
 		if w.complete && origin.Clone.Time.After(end) { // the host confirms that it is still stopped
 			w.expected = lastWALWanted(state, primary) != 0

@@ -84,7 +84,8 @@ func FlushBeforeLeaving(ctx context.Context, store server.Store, wanted *model.C
 }
 
 func awaitFlush(ctx context.Context, store server.Store, c model.Cluster) {
-	name, second := c.Name, c.IsSecond()
+	name := c.Name
+	second := c.IsSecond()
 	for index := store.State().Index() + 1; c.BackupState().Flushed < index; c = clusterFor(store.State(), name, second) {
 		if next := c.BackupState(); next.FlushWanted < index {
 			next.FlushWanted = index

@@ -32,7 +32,8 @@ func TestReviewWAL(t *testing.T) {
 		},
 	} {
 		current := model.Cluster{Name: "shop", Backups: &model.BackupState{Backups: make([]model.BaseBackup, test.backups)}}
-		current.Spec.Instances, current.Spec.Backup.Repository.URL = 1, "/old"
+		current.Spec.Instances = 1
+		current.Spec.Backup.Repository.URL = "/old"
 		wanted := current
 		test.change(&wanted.Spec)
 		changes, warnings := ReviewWAL(&current, &wanted, test.atRisk, manifest.Diff(&current, &wanted, nil))
@@ -59,7 +60,8 @@ func TestLastWAL(t *testing.T) {
 		"former primary": {w: lastWAL{running: true, left: left(5, "denied")}, soon: true},
 	} {
 		what, held := test.w.lacks()
-		soon, later := test.w.coming(time.Second), test.w.coming(time.Minute)
+		soon := test.w.coming(time.Second)
+		later := test.w.coming(time.Minute)
 		if soon != test.soon || later != test.later || (what != "") != test.lacks || held != test.held {
 			t.Errorf("%s: coming %v and %v, lacks %q, held %v", name, soon, later, what, held)
 		}

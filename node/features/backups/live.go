@@ -20,7 +20,8 @@ func planCopy(source *model.Cluster, current model.Generation, wanted *model.Clu
 	case source.Spec.TLS != wanted.Spec.TLS: // the clone verifies the source's certificate with its own CAs
 		return "", model.Invalid("spec.tls", "must equal that of %s until it has been copied", source.Name)
 	}
-	wanted.Origin.Live, wanted.Origin.Clone.UID = true, current.UID()
+	wanted.Origin.Live = true
+	wanted.Origin.Clone.UID = current.UID()
 	if wanted.Spec.Clone.Thin {
 		return "a thin clone of the running cluster " + source.Name, nil
 	}
@@ -47,7 +48,8 @@ func (a *Agent) copyJob(ctx context.Context, c model.Cluster, pg *control.Instan
 	}
 	conninfo := func(address string) string {
 		from := pg.Upstream(address, source.Port, "pgctl-copy")
-		from.Passfile, from.Bulk = pg.OriginFile(), true
+		from.Passfile = pg.OriginFile()
+		from.Bulk = true
 		return config.GoConninfo(from)
 	}
 	job := control.Restore{Access: []byte(control.PassfileLine("*", passwords[config.ReplicationRole]))}
@@ -56,7 +58,8 @@ func (a *Agent) copyJob(ctx context.Context, c model.Cluster, pg *control.Instan
 	})
 	if c.Origin.Clone.Thin {
 		request.Thin, request.Conninfo = &backup.Thin{Primary: request.Conninfo}, conninfo(a.Address)
-		if request.Thin.Files, job.Done, err = a.serveFiles(source.Name, pg); err != nil {
+		request.Thin.Files, job.Done, err = a.serveFiles(source.Name, pg)
+		if err != nil {
 			return job, err
 		}
 	}
@@ -116,7 +119,8 @@ func (l *LiveClones) clonesOf(state *raftstore.State, source string) []model.Clu
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if changed := state.Changed(raftstore.ClustersTopic); changed > l.changed {
-		l.changed, l.bySource = changed, map[string][]model.Cluster{}
+		l.changed = changed
+		l.bySource = map[string][]model.Cluster{}
 		for c := range state.Clusters() {
 			if c.Origin != nil && c.Origin.Live {
 				l.bySource[c.Origin.Clone.Cluster] = append(l.bySource[c.Origin.Clone.Cluster], c)

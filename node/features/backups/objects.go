@@ -30,7 +30,9 @@ func (h handlers) restoreObject(
 	if err != nil {
 		return err
 	}
-	if plan.Index, plan.Revision = state.Index(), c.Revision; request.DryRun {
+	plan.Index = state.Index()
+	plan.Revision = c.Revision
+	if request.DryRun {
 		return server.WriteJSON(w, plan.Meta, plan)
 	}
 	primary, _ := state.Primary(c.Name)
@@ -41,7 +43,8 @@ func (h handlers) restoreObject(
 	if err != nil {
 		return err
 	}
-	plan.Index, plan.Operation = op.Index, op.ID
+	plan.Index = op.Index
+	plan.Operation = op.ID
 	return server.WriteJSON(w, plan.Meta, plan)
 }
 
@@ -251,6 +254,7 @@ func (a *Agent) copyObject(
 
 // asClone returns c as if it were the clone that an operation recovers in its scratch instance.
 func asClone(c model.Cluster, op model.Operation) model.Cluster {
-	c.Origin, c.Revision = &op.Object.Origin, op.Index
+	c.Origin = &op.Object.Origin
+	c.Revision = op.Index
 	return c
 }

@@ -39,7 +39,10 @@ func interrupt(op model.Operation, reason string) model.Operation {
 	if op.Attempts >= maxAttempts {
 		return op.Fail(model.Errorf(model.CodeUnavailable, "it was interrupted %d times: %s", op.Attempts, reason))
 	}
-	op.Phase, op.Instance, op.Progress, op.Wait = model.OpPending, "", model.Progress{}, nil
+	op.Phase = model.OpPending
+	op.Instance = ""
+	op.Progress = model.Progress{}
+	op.Wait = nil
 	op.Step = "was interrupted and will be repeated: " + reason
 	return op
 }
@@ -50,16 +53,21 @@ func record(ctx context.Context, store server.Store, host string, op model.Opera
 	e := model.Event{Severity: model.SeverityInfo, Cluster: op.Cluster, Instance: op.Instance, Host: host}
 	switch {
 	case op.Active():
-		e.Kind, e.Message = "backup.interrupted", fmt.Sprintf("%s %.1000s", op, op.Step)
+		e.Kind = "backup.interrupted"
+		e.Message = fmt.Sprintf("%s %.1000s", op, op.Step)
 	case op.Error != nil:
-		e.Severity, e.Kind = model.SeverityError, "backup.failed"
+		e.Severity = model.SeverityError
+		e.Kind = "backup.failed"
 		e.Message = fmt.Sprintf("%s has failed: %.1000s", op, op.Error.Message)
 	case op.Kind == model.OpDrill:
-		e.Kind, e.Message = "backup.verified", op.Result
+		e.Kind = "backup.verified"
+		e.Message = op.Result
 	case op.Kind == model.OpDeleteBackup:
-		e.Kind, e.Message = "backup.deleted", op.Result
+		e.Kind = "backup.deleted"
+		e.Message = op.Result
 	default:
-		e.Kind, e.Message = "backup.created", op.Result
+		e.Kind = "backup.created"
+		e.Message = op.Result
 	}
 	if op.Second {
 		e.Message = secondKey + ": " + e.Message
@@ -74,16 +82,19 @@ func withOutcome(s model.BackupState, op model.Operation, now time.Time) model.B
 	next := model.BackupOutcome{Instance: op.Instance, Finished: now}
 	switch op.Phase {
 	case model.OpSucceeded:
-		if next.Seconds = now.Sub(op.Started).Abs().Seconds(); op.Kind == model.OpDrill {
+		next.Seconds = now.Sub(op.Started).Abs().Seconds()
+		if op.Kind == model.OpDrill {
 			s.Verified = &next
 		}
 	case model.OpFailed:
-		next.Error, next.Failures = fmt.Sprintf("%.1000s", model.Message(op.Error)), last.Failures+1
+		next.Error = fmt.Sprintf("%.1000s", model.Message(op.Error))
+		next.Failures = last.Failures + 1
 		next.Retry = now.Add(backoff.Delay(next.Failures, firstRetry, lastRetry))
 	case model.OpCanceled: // it says nothing about the backups, but the schedule must not start it again at once
 		next = last
 		broken := op.Kind == model.OpBackup && model.Series{Backups: s.Backups, Gaps: s.Gaps}.Broken() != ""
-		if next.Finished = now; last.Finished.IsZero() || !last.Retry.IsZero() || broken {
+		next.Finished = now
+		if last.Finished.IsZero() || !last.Retry.IsZero() || broken {
 			next.Retry = now.Add(lastRetry)
 		}
 	default:

@@ -130,7 +130,8 @@ func Prepare(state *raftstore.State, caller model.Caller, current, wanted *model
 // EncryptionWarnings warns if wanted gets a repository without a key although the default one has a key. A manifest
 // that repeats only the URL of the default does that.
 func EncryptionWarnings(state *raftstore.State, current, wanted *model.Cluster) []string {
-	key, r := DefaultRepository(state).EncryptionSecret, wanted.Spec.Backup.Repository
+	key := DefaultRepository(state).EncryptionSecret
+	r := wanted.Spec.Backup.Repository
 	if key == "" || !wanted.Spec.Backup.Enabled() || r.EncryptionSecret != "" ||
 		current != nil && current.Spec.Backup.Repository == r {
 		return nil
@@ -190,12 +191,14 @@ func sameClone(a, b model.Clone) bool {
 
 // targetOf returns the target of a request about a cluster.
 func targetOf(cluster string, t api.RecoveryTarget) (target model.Clone, err error) {
-	if target = (model.Clone{Time: t.Time, LSN: t.LSN}); t.Before != "" && target.HasTarget() {
+	target = (model.Clone{Time: t.Time, LSN: t.LSN})
+	if t.Before != "" && target.HasTarget() {
 		return target, model.Invalid("before", "cannot be combined with a time or an LSN")
 	} else if t.Before != "" {
 		target, err = model.ParseChangeID(t.Before)
 	}
-	target.Cluster, target.Backup = cluster, t.Backup
+	target.Cluster = cluster
+	target.Backup = t.Backup
 	return target, err
 }
 
@@ -207,7 +210,8 @@ func checkChange(state *raftstore.State, target *model.Clone) error {
 	if target.Timeline == 0 || target.UID != "" || !exists {
 		return nil // the restore verifies it in any case
 	}
-	if target.UID = c.UID(l.SystemID); l.Descends(model.Position{Timeline: target.Timeline, LSN: target.LSN}) {
+	target.UID = c.UID(l.SystemID)
+	if l.Descends(model.Position{Timeline: target.Timeline, LSN: target.LSN}) {
 		return nil
 	}
 	return model.Errorf(model.CodeRefused, "change %s is not in the history of %s; a failover or restore may have "+

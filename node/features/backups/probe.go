@@ -55,7 +55,8 @@ func (p *Prober) Check(
 func (p *Prober) check(
 	ctx context.Context, read secrets.ReadFunc, current, wanted *model.Cluster,
 ) (warnings []string, err error) {
-	r, complete := wanted.Spec.Backup.Repository, true
+	r := wanted.Spec.Backup.Repository
+	complete := true
 	if !strings.HasPrefix(r.URL, "s3://") ||
 		current != nil && current.At(r) != nil && current.At(r).Spec.Backup.Repository == r {
 		return nil, nil
@@ -91,7 +92,9 @@ func (p *Prober) probe(ctx context.Context, access backup.Access, cluster string
 	limited, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	result.weaker, result.err = backup.Probe(limited, access, cluster)
-	if result.access, result.at = access, clock.SinceBoot(); ctx.Err() == nil {
+	result.access = access
+	result.at = clock.SinceBoot()
+	if ctx.Err() == nil {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		p.last = result

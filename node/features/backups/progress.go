@@ -30,7 +30,8 @@ type progress struct {
 // add takes a sample. If no transaction has ended since the last one, that one's LSN holds for the new time too, but
 // the time stands still while archiving is failing.
 func (p *progress) add(s sample, segmentSize model.LSN, failing bool) {
-	n, idle := len(p.pending), s.snapshot == p.snapshot && s.flush == 0
+	n := len(p.pending)
+	idle := s.snapshot == p.snapshot && s.flush == 0
 	switch p.snapshot = s.snapshot; {
 	case idle && failing:
 	case idle && n == 0:
@@ -38,7 +39,8 @@ func (p *progress) add(s sample, segmentSize model.LSN, failing bool) {
 	case idle:
 		p.pending[n-1].Time = s.Time
 	case n >= maxPending || n > 0 && (p.pending[n-1].LSN-1)/segmentSize == (s.LSN-1)/segmentSize:
-		s.taken, s.flush = p.pending[n-1].taken, max(s.flush, p.pending[n-1].flush)
+		s.taken = p.pending[n-1].taken
+		s.flush = max(s.flush, p.pending[n-1].flush)
 		p.pending[n-1] = s
 	default:
 		p.pending = append(p.pending, s)
@@ -51,7 +53,8 @@ func (p *progress) awaits(lsn model.LSN) bool { return len(p.pending) > 0 && p.p
 // advance takes the news that all WAL before lsn is in the repository.
 func (p *progress) advance(lsn model.LSN) {
 	for ; p.awaits(lsn); p.pending = p.pending[1:] {
-		p.archived, p.flushed = p.pending[0].RecoveryPoint, max(p.flushed, p.pending[0].flush)
+		p.archived = p.pending[0].RecoveryPoint
+		p.flushed = max(p.flushed, p.pending[0].flush)
 	}
 }
 

@@ -40,14 +40,16 @@ func TestReachOfSeries(t *testing.T) {
 	if known, _ := knownEnd(nil, &model.Origin{Archived: point(45)}); known != point(45) {
 		t.Errorf("without its series, an origin is known up to %v", known)
 	}
-	if s.Backups = s.Backups[:1]; !strings.Contains(whyUnreachable(s, model.Clone{}), "has a gap") {
+	s.Backups = s.Backups[:1]
+	if !strings.Contains(whyUnreachable(s, model.Clone{}), "has a gap") {
 		t.Error("all WAL is reachable across a gap")
 	}
 }
 
 // A restore must not end early because it reads the repository that has missed the latest WAL.
 func TestKnownEndOfTwoRepositories(t *testing.T) {
-	stale, fresh := model.RecoveryPoint{Timeline: 1, LSN: 20}, model.RecoveryPoint{Timeline: 2, LSN: 50}
+	stale := model.RecoveryPoint{Timeline: 1, LSN: 20}
+	fresh := model.RecoveryPoint{Timeline: 2, LSN: 50}
 	sources := []model.SeriesEntry{{Series: model.Series{Archived: stale}}, {Series: model.Series{Archived: fresh}}}
 	if known, _ := knownEnd(sources, &model.Origin{Archived: stale}); known != fresh {
 		t.Errorf("known up to %v", known)
@@ -57,8 +59,11 @@ func TestKnownEndOfTwoRepositories(t *testing.T) {
 func TestRecoveryPrefersTheRepositoryThatReachesFurther(t *testing.T) {
 	series := func(url string, end model.LSN, unread string) lostSeries {
 		s := lostSeries{current: true, unread: unread}
-		s.Repository.URL, s.Archived.LSN, s.Ended = url, end, time.Unix(int64(end), 0)
-		s.Second, s.Backups = url == "second", []model.BaseBackup{{ID: "1", End: 10}}
+		s.Repository.URL = url
+		s.Archived.LSN = end
+		s.Ended = time.Unix(int64(end), 0)
+		s.Second = url == "second"
+		s.Backups = []model.BaseBackup{{ID: "1", End: 10}}
 		return s
 	}
 	for want, history := range map[string][]lostSeries{

@@ -212,14 +212,16 @@ func (r *recovery) listExisting(ctx context.Context) error {
 		return err
 	}
 	for _, s := range settings.Settings {
-		r.exists[[2]string{"setting", s.Key}], r.settings[s.Key] = true, compactJSON(s.Value)
+		r.exists[[2]string{"setting", s.Key}] = true
+		r.settings[s.Key] = compactJSON(s.Value)
 	}
 	pools, err := r.api.VirtualIPPools(ctx)
 	if err != nil {
 		return err
 	}
 	for _, p := range pools.Pools {
-		r.exists[[2]string{"VIP pool", p.Name}], r.network.pools = true, append(r.network.pools, p.VirtualIPPool)
+		r.exists[[2]string{"VIP pool", p.Name}] = true
+		r.network.pools = append(r.network.pools, p.VirtualIPPool)
 	}
 	sources, err := r.api.GitSources(ctx)
 	if err != nil {
@@ -241,7 +243,8 @@ func (r *recovery) add(kind, name string, create func() error) *Recovered {
 	if r.exists[[2]string{kind, name}] {
 		item.Outcome = Exists
 	} else if err := create(); err != nil {
-		item.Outcome, item.Detail = Failed, oneLine(err)
+		item.Outcome = Failed
+		item.Detail = oneLine(err)
 	}
 	r.items = append(r.items, item)
 	return &r.items[len(r.items)-1]
@@ -274,10 +277,12 @@ func (r *recovery) addSecret(ctx context.Context, s api.Secret) {
 		s.Data = map[string][]byte{}
 		maps.Copy(s.Data, stored.Data)
 		s.Data[keyIdentity] = []byte(strings.TrimLeft(own+"\n", "\n") + strings.Join(missing, "\n") + "\n")
-		item.Detail, err = "the encryption keys of the snapshot are added to it", r.putSecret(ctx, s)
+		item.Detail = "the encryption keys of the snapshot are added to it"
+		err = r.putSecret(ctx, s)
 	}
 	if err != nil {
-		item.Outcome, item.Detail = Failed, oneLine(err)
+		item.Outcome = Failed
+		item.Detail = oneLine(err)
 	}
 }
 

@@ -10,7 +10,10 @@ import (
 )
 
 func TestChooseInstallation(t *testing.T) {
-	a, b, c, other := head{"a/1", ""}, head{"b/2", "a/1"}, head{"c/3", "b/2"}, head{"x/9", ""}
+	a := head{"a/1", ""}
+	b := head{"b/2", "a/1"}
+	c := head{"c/3", "b/2"}
+	other := head{"x/9", ""}
 	for _, test := range []struct {
 		what           string
 		heads          []head
@@ -39,18 +42,28 @@ func atMinute(n int) time.Time { return time.Date(2026, 12, 1, 0, n, 0, 0, time.
 // lostBetween returns a series that can be restored between two minutes. It has no backup if from is 0.
 func lostBetween(uid string, by model.SeriesEnd, from, to int) lostSeries {
 	s := lostSeries{current: by == model.EndedByLoss}
-	s.Cluster, s.UID, s.EndedBy, s.Ended = "shop", uid, by, atMinute(to)
-	if s.Archived = (model.RecoveryPoint{Time: atMinute(to), Timeline: 1, LSN: model.LSN(to)}); from > 0 {
+	s.Cluster = "shop"
+	s.UID = uid
+	s.EndedBy = by
+	s.Ended = atMinute(to)
+	s.Archived = (model.RecoveryPoint{Time: atMinute(to), Timeline: 1, LSN: model.LSN(to)})
+	if from > 0 {
 		s.Backups = []model.BaseBackup{{Finished: atMinute(from), Timeline: 1, Start: model.LSN(from), End: model.LSN(from)}}
 	}
 	return s
 }
 
 func TestChooseLostSeries(t *testing.T) {
-	now, empty := lostBetween("now", model.EndedByLoss, 30, 40), lostBetween("now", model.EndedByLoss, 0, 40)
+	now := lostBetween("now", model.EndedByLoss, 30, 40)
+	empty := lostBetween("now", model.EndedByLoss, 0, 40)
 	old := func(by model.SeriesEnd) lostSeries { return lostBetween("old", by, 10, 20) }
-	short, broken, unread, moved := now, now, now, old(model.EndedByRepository)
-	short.short, unread.unread, moved.UID = model.RecoveryPoint{Time: atMinute(45), LSN: 45}, "not mounted", "now"
+	short := now
+	broken := now
+	unread := now
+	moved := old(model.EndedByRepository)
+	short.short = model.RecoveryPoint{Time: atMinute(45), LSN: 45}
+	unread.unread = "not mounted"
+	moved.UID = "now"
 	broken.Gaps = []model.ArchiveGap{{After: model.RecoveryPoint{Time: atMinute(35), LSN: 35}, Until: 38}}
 	restored := model.Clone{Cluster: "shop", UID: "old", Time: atMinute(15)}
 	for _, test := range []struct {

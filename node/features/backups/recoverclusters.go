@@ -22,7 +22,8 @@ import (
 func (r *recovery) addClusters(ctx context.Context) {
 	type owner struct{ cluster, team string }
 	var owners []owner
-	histories, failures := map[owner][]lostSeries{}, map[owner]error{}
+	histories := map[owner][]lostSeries{}
+	failures := map[owner]error{}
 	for _, e := range r.saved.Series {
 		o := owner{e.Cluster, e.Team}
 		if histories[o] == nil {
@@ -56,7 +57,8 @@ func (r *recovery) inspect(e model.SeriesEntry) lostSeries {
 	s.later = slices.DeleteFunc(backup.LaterSeries(r.accessTo(e), s.SeriesEntry), func(uid string) bool {
 		return slices.ContainsFunc(r.saved.Series, func(known model.SeriesEntry) bool { return known.UID == uid })
 	})
-	s.Ended, s.EndedBy = s.Archived.Time, model.EndedByLoss
+	s.Ended = s.Archived.Time
+	s.EndedBy = model.EndedByLoss
 	for _, b := range s.Backups {
 		s.Ended = latest(s.Ended, b.Finished)
 	}
@@ -86,7 +88,8 @@ func (r *recovery) addHistory(ctx context.Context, history []lostSeries) (err er
 	var windows []model.RecoveryWindow
 	item := Recovered{Kind: "backups", Name: history[0].Cluster, Outcome: Exists}
 	for _, s := range history {
-		if windows = slices.Concat(s.Windows(), windows); len(s.Backups)+len(s.Dumps) == 0 && s.Archived.LSN == 0 {
+		windows = slices.Concat(s.Windows(), windows)
+		if len(s.Backups)+len(s.Dumps) == 0 && s.Archived.LSN == 0 {
 			continue
 		}
 		if err == nil && !r.DryRun {
@@ -95,8 +98,10 @@ func (r *recovery) addHistory(ctx context.Context, history []lostSeries) (err er
 		}
 		item.Outcome = Listed
 	}
-	if item.Detail = api.DescribeWindows(windows); err != nil {
-		item.Outcome, item.Detail = Failed, oneLine(err)
+	item.Detail = api.DescribeWindows(windows)
+	if err != nil {
+		item.Outcome = Failed
+		item.Detail = oneLine(err)
 	}
 	if item.Outcome != Exists {
 		r.items = append(r.items, item)
@@ -109,7 +114,9 @@ func (r *recovery) addCluster(ctx context.Context, saved savedCluster, history [
 	existing := slices.IndexFunc(r.network.clusters, func(c model.Cluster) bool { return c.Name == saved.Name })
 	if existing >= 0 {
 		c := &r.network.clusters[existing]
-		item.Outcome, item.Notes, item.virtualIPs = Exists, changedPorts(saved.Addresses, c), saved.Addresses.VirtualIPs
+		item.Outcome = Exists
+		item.Notes = changedPorts(saved.Addresses, c)
+		item.virtualIPs = saved.Addresses.VirtualIPs
 		if c.Origin == nil && len(history) > 0 {
 			item.Detail = "it was not restored from the backups; see pgctl backup list " + c.Name
 		}
@@ -124,13 +131,17 @@ func (r *recovery) addCluster(ctx context.Context, saved savedCluster, history [
 	case err != nil && saved.deleted:
 		return
 	case model.CodeOf(err) == model.CodeNotFound && (saved.later || errors.Is(err, errNoBackup)):
-		item.Outcome, item.Detail, err = Skipped, oneLine(err), nil
+		item.Outcome = Skipped
+		item.Detail = oneLine(err)
+		err = nil
 	case err == nil:
 		item.Detail, item.Notes = describeChoice(series, target, r.Time)
 		err = r.createCluster(ctx, &item, saved, series, target)
 	}
 	if err != nil {
-		item.Outcome, item.Detail, item.Notes = Failed, oneLine(err), nil
+		item.Outcome = Failed
+		item.Detail = oneLine(err)
+		item.Notes = nil
 	}
 	r.items = append(r.items, item)
 }
@@ -145,8 +156,11 @@ func definition(saved savedCluster, series lostSeries, target model.Clone) (*mod
 		return nil, model.Errorf(model.CodeInvalid, "the snapshot has no manifest of %s", saved.Name)
 	}
 	c := &documents[0].Cluster
-	if c.Spec.Clone = target; c.Spec.Version != series.Version {
-		c.Spec.Version, c.Spec.Parameters, c.Tuned = series.Version, series.Spec.Parameters, series.Tuned
+	c.Spec.Clone = target
+	if c.Spec.Version != series.Version {
+		c.Spec.Version = series.Version
+		c.Spec.Parameters = series.Spec.Parameters
+		c.Tuned = series.Tuned
 	}
 	return c, nil
 }
@@ -175,7 +189,8 @@ func (r *recovery) createCluster(
 		return err
 	}
 	kept, changes := r.network.predict(saved.Addresses, c.Spec)
-	item.virtualIPs, item.Notes = kept, slices.Concat(item.Notes, changes, r.differences(c, series))
+	item.virtualIPs = kept
+	item.Notes = slices.Concat(item.Notes, changes, r.differences(c, series))
 	if !r.DryRun {
 		created, err := r.api.Cluster(ctx, c.Name, client.ReadOptions{Consistent: true})
 		item.Notes = append(item.Notes, changedPorts(saved.Addresses, &created.Cluster)...)
@@ -228,7 +243,8 @@ func AwaitRecovery(ctx context.Context, w wait.Waiter, items []Recovered) error 
 		if err := awaitRestore(ctx, w, item); ctx.Err() != nil {
 			return ctx.Err()
 		} else if err != nil {
-			item.Outcome, item.Result = Failed, oneLine(err)
+			item.Outcome = Failed
+			item.Result = oneLine(err)
 		}
 	}
 	return nil
@@ -245,11 +261,14 @@ func awaitRestore(ctx context.Context, w wait.Waiter, item *Recovered) error {
 	if err != nil || last.ID == 0 {
 		return err
 	}
-	if last, err = w.Operation(ctx, last.ID); err != nil {
+	last, err = w.Operation(ctx, last.ID)
+	if err != nil {
 		return err
 	}
 	var changes []string
-	item.Result, w.Timeout, w.Progress = last.Result, allocationTimeout, func(string, ...any) {}
+	item.Result = last.Result
+	w.Timeout = allocationTimeout
+	w.Progress = func(string, ...any) {}
 	err = w.Until(ctx, item.Name, 0, func(ctx context.Context) (bool, string, error) {
 		detail, err := w.Client.Cluster(ctx, item.Name, client.ReadOptions{})
 		if err != nil {
@@ -259,7 +278,8 @@ func awaitRestore(ctx context.Context, w wait.Waiter, item *Recovered) error {
 		changes, pending = changedVirtualIPs(item.virtualIPs, &detail.Cluster)
 		return !pending, "", nil
 	})
-	if item.Notes = append(item.Notes, changes...); len(changes) > 0 {
+	item.Notes = append(item.Notes, changes...)
+	if len(changes) > 0 {
 		return nil
 	}
 	return err

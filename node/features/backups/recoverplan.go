@@ -41,7 +41,8 @@ func joinMirrors(history []lostSeries) {
 	if len(history) < 2 || !history[0].current || !history[1].current {
 		return
 	}
-	a, b := &history[0], &history[1]
+	a := &history[0]
+	b := &history[1]
 	a.Ended = latest(a.Ended, b.Ended)
 	b.Ended = a.Ended
 	order := cmp.Or(cmp.Compare(a.Archived.Timeline, b.Archived.Timeline), cmp.Compare(a.Archived.LSN, b.Archived.LSN))
@@ -101,7 +102,8 @@ func chooseLatest(history []lostSeries, origin model.Clone) (lostSeries, model.C
 func chooseAt(history []lostSeries, t time.Time) (lostSeries, model.Clone, error) {
 	var all []model.RecoveryWindow
 	for _, s := range history {
-		target, windows := model.Clone{Cluster: s.Cluster, UID: s.UID, Time: t}, s.Windows()
+		target := model.Clone{Cluster: s.Cluster, UID: s.UID, Time: t}
+		windows := s.Windows()
 		all = slices.Concat(windows, all)
 		switch n := len(windows); {
 		case n == 0 || !s.current && t.After(s.Ended):

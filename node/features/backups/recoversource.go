@@ -45,7 +45,8 @@ func chooseInstallation(heads []head, start, resumed string) (head, error) {
 			break
 		}
 		h := candidates[0]
-		if candidates = successors(h); len(candidates) == 0 || h.name.Installation() == resumed {
+		candidates = successors(h)
+		if len(candidates) == 0 || h.name.Installation() == resumed {
 			return h, nil
 		}
 	}
@@ -195,7 +196,9 @@ func (r *recovery) accessTo(e model.SeriesEntry) backup.Access {
 	}
 	at := e.Repository
 	if at.SameLocation(snapshotRepository.Get(func(key string) string { return r.saved.Settings[key] })) {
-		at.URL, at.Endpoint, at.CA = r.Access.URL, r.Access.Endpoint, cmp.Or(r.Access.CA, at.CA)
+		at.URL = r.Access.URL
+		at.Endpoint = r.Access.Endpoint
+		at.CA = cmp.Or(r.Access.CA, at.CA)
 	}
 	return accessTo(at, value)
 }

@@ -61,25 +61,29 @@ func (r *Replacer) Controller() service.Controller {
 func (r *Replacer) advance(ctx context.Context, key service.Key, waited time.Duration) error {
 	state := r.Store.State()
 	cluster, _ := state.Cluster(key.Cluster)
-	c, op := &cluster, state.LastOperation(key.Cluster, model.OpRestore)
+	c := &cluster
+	op := state.LastOperation(key.Cluster, model.OpRestore)
 	if c.Restore == nil || op.ID != key.Operation {
 		return nil
 	} else if c.Restore.Stopping {
 		return r.replace(ctx, state, c)
 	}
 	set := raftstore.SetRestore{Cluster: c.Name, Expect: c.Revision}
-	stop, refusal := true, ""
+	stop := true
+	refusal := ""
 	if news, err := storeLastWords(ctx, r.Store, c, r.LiveStatus(c.Name)); news {
 		return err
 	} else if c.Restore.Origin != nil {
-		if stop, refusal = mayStop(c, r.LiveStatus(c.Name), waited); stop {
+		stop, refusal = mayStop(c, r.LiveStatus(c.Name), waited)
+		if stop {
 			stop, refusal = mayReach(state, c, waited)
 		}
 	} else if last := c.Replaced[len(c.Replaced)-1]; c.VersionOf(last) != c.Spec.Version {
 		isDeleted := func(i model.Instance) (bool, error) { return r.ask(ctx, state, MethodDeleted, i) }
 		stop, refusal = mayRollBack(last, isDeleted, waited)
 	} else if r.isDeleted(ctx, state, last) {
-		stop, refusal = false, "the directories with the previous data have been deleted"
+		stop = false
+		refusal = "the directories with the previous data have been deleted"
 	}
 	var err error
 	if stop {
@@ -114,7 +118,8 @@ func mayStop(c *model.Cluster, live []api.LiveStatus, waited time.Duration) (sto
 
 // mayReach is like mayStop for the target of the restore, once no further WAL is expected from a running primary.
 func mayReach(state *raftstore.State, c *model.Cluster, waited time.Duration) (stop bool, refusal string) {
-	sources, target := sourcesOf(state, c.Restore.Origin), c.Restore.Origin.Clone
+	sources := sourcesOf(state, c.Restore.Origin)
+	target := c.Restore.Origin.Clone
 	refusal = whyUnreachable(sources[0].Series, target)
 	if c.Restore.Origin.Fallback.URL != "" && whyUnreachable(sources[len(sources)-1].Series, target) == "" {
 		refusal = ""

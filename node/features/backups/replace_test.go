@@ -11,7 +11,8 @@ import (
 func TestMayRollBack(t *testing.T) {
 	// shop-0 was the primary. Of the standbys, only shop-1 had all its WAL.
 	g := model.Generation{Version: 16}
-	g.Leadership.Primary, g.Leadership.Rule.Standbys = "0", []model.Incarnation{"1"}
+	g.Leadership.Primary = "0"
+	g.Leadership.Rule.Standbys = []model.Incarnation{"1"}
 	for _, n := range []string{"0", "1", "2"} {
 		i := model.Instance{Name: "shop-" + n, Host: "h" + n, Incarnation: model.Incarnation(n)}
 		g.Instances = append(g.Instances, i)

@@ -13,7 +13,8 @@ import (
 // TrackRestore follows a restore in place, its undoing or the rollback of an upgrade until the primary accepts writes.
 // The [Replacer] ends the operation if it gives up before the cluster is stopped.
 func TrackRestore(v operations.View) model.Operation {
-	c, op := &v.Cluster, v.Operation
+	c := &v.Cluster
+	op := v.Operation
 	switch {
 	case c.Deleted != nil:
 	case c.Restore.Stops():
@@ -43,7 +44,9 @@ func TrackClone(v operations.View) model.Operation {
 	if op, halted := v.Halted(); halted {
 		return op
 	}
-	c, l, op := &v.Cluster, &v.Leadership, v.Operation
+	c := &v.Cluster
+	l := &v.Leadership
+	op := v.Operation
 	first, open := v.Primary()
 	switch live := v.Status(first); {
 	case open && live.AppliedPasswords == 0 && lastEvent(v.State, op, "spec.failed") == "":

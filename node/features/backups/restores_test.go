@@ -13,7 +13,8 @@ import (
 func TestTrackRestore(t *testing.T) {
 	bootstrapping := func(v *operations.View, live api.LiveStatus) {
 		live.Incarnation = "a"
-		v.Leadership.Phase, v.Live[0] = model.Bootstrapping, live
+		v.Leadership.Phase = model.Bootstrapping
+		v.Live[0] = live
 	}
 	for want, change := range map[string]func(*operations.View){
 		"succeeded: shop-0 is primary": func(*operations.View) {},
@@ -21,7 +22,8 @@ func TestTrackRestore(t *testing.T) {
 			v.Cluster.Restore = &model.PendingRestore{Origin: &model.Origin{}}
 		},
 		"running: waits for host h1": func(v *operations.View) {
-			v.Cluster.Restore, v.Live[0].AgeMs = &model.PendingRestore{Stopping: true}, 9000
+			v.Cluster.Restore = &model.PendingRestore{Stopping: true}
+			v.Live[0].AgeMs = 9000
 		},
 		"running: setting the passwords": func(v *operations.View) { v.Live[0].AppliedPasswords = 0 },
 		"running: starting shop-0":       func(v *operations.View) { v.Live[0].Incarnation = "replaced" },

@@ -52,7 +52,8 @@ func retentionOf(state *raftstore.State, e model.SeriesEntry) retention {
 				AddDate(0, 0, max(last.Spec.Backup.KeepDays, purgedBackupDays.Get(state.SettingValue)))
 		}
 	}
-	r.policy, r.dumps = c.Spec.Backup, cmp.Or(c.Spec.LogicalBackup.Retention, dumpRetention.Get(state.SettingValue))
+	r.policy = c.Spec.Backup
+	r.dumps = cmp.Or(c.Spec.LogicalBackup.Retention, dumpRetention.Get(state.SettingValue))
 	return r
 }
 
@@ -116,7 +117,8 @@ func withExpiry(e model.SeriesEntry, n int, dumps []string) model.SeriesEntry {
 		expiry.Through = e.Backups[n-1].ID
 	}
 	expiry.Dumps = slices.Concat(expiry.Dumps, dumps)
-	e.Expiry, e.Backups = &expiry, e.Backups[n:]
+	e.Expiry = &expiry
+	e.Backups = e.Backups[n:]
 	e.Dumps = slices.DeleteFunc(slices.Clone(e.Dumps), func(d model.Dump) bool { return slices.Contains(dumps, d.ID) })
 	return e
 }
@@ -132,7 +134,8 @@ func laterBackups(history []model.SeriesEntry, e model.SeriesEntry) (ids []strin
 		later := slices.DeleteFunc(slices.Clone(other.Backups), func(b model.BaseBackup) bool {
 			return !b.Finished.After(e.Ended)
 		})
-		ids, settled = append(ids, backupIDs(later)...), settled && (len(later) > 0 || !other.Current())
+		ids = append(ids, backupIDs(later)...)
+		settled = settled && (len(later) > 0 || !other.Current())
 	}
 	return ids, settled
 }

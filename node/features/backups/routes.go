@@ -14,7 +14,8 @@ import (
 // Routes returns the routes that list backups, start operations on them and restore in place. live may be nil.
 func Routes(store server.Store, live func(cluster string) []api.LiveStatus) []server.Route {
 	h := handlers{store: store, live: live}
-	verify, remove := h.submit(model.OpDrill), h.submit(model.OpDeleteBackup)
+	verify := h.submit(model.OpDrill)
+	remove := h.submit(model.OpDeleteBackup)
 	routes := []server.Route{
 		{Method: "POST", Path: "/backups", Role: model.Operator, Handler: h.submit(model.OpBackup), Doc: server.Doc{
 			ID: "createBackup", Summary: "Start a base backup", Response: api.OperationResult{},
@@ -67,7 +68,8 @@ func (h handlers) list(w http.ResponseWriter, r *http.Request, view server.View)
 	if c := s.cluster; c != nil && c.Spec.Backup.Enabled() {
 		out.BackupState = c.BackupState()
 		out.Windows, out.Unverified = h.windows(view.State, c)
-		out.Version, out.Repository = c.Spec.Version, c.Spec.Backup.Repository
+		out.Version = c.Spec.Version
+		out.Repository = c.Spec.Backup.Repository
 		if second := c.For(true); second.Spec.Backup.Enabled() {
 			s := &api.RepositoryBackups{BackupState: second.BackupState(), Repository: second.Spec.Backup.Repository}
 			s.Windows, s.Unverified = h.windows(view.State, second)
@@ -117,7 +119,8 @@ func (h handlers) submit(kind model.OperationKind) server.HandlerFunc {
 		if err := checkListed(state, &c, op); err != nil {
 			return err
 		}
-		if op, err = operations.Start(r.Context(), h.store, op); err != nil {
+		op, err = operations.Start(r.Context(), h.store, op)
+		if err != nil {
 			return err
 		}
 		meta := api.Meta{Index: op.Revision}

@@ -69,7 +69,8 @@ func TestSourceAdmitsLiveCloneOnlyWhileItIsCopied(t *testing.T) {
 		cloneOf(model.Clone{Cluster: "shop", LSN: 200})); !strings.Contains(fmt.Sprint(err), "no backup repository") {
 		t.Errorf("a target without a repository: %v", err)
 	}
-	clone, clones := cloneOf(model.Clone{Cluster: "shop"}), &backups.LiveClones{Store: store}
+	clone := cloneOf(model.Clone{Cluster: "shop"})
+	clones := &backups.LiveClones{Store: store}
 	_, err := backups.Prepare(store.State(), model.Caller{}, nil, clone)
 	if err != nil || clones.Addresses("shop") != nil {
 		t.Fatal(err, clones.Addresses("shop"))

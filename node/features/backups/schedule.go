@@ -114,12 +114,14 @@ type view struct {
 // decideEither is decide for the repository that the active operation concerns, or else for the first that has one due.
 func (v view) decideEither() (op model.Operation, again time.Duration) {
 	second := v
-	second.cluster, second.dumpSchedule = v.cluster.For(true), ""
+	second.cluster = v.cluster.For(true)
+	second.dumpSchedule = ""
 	own := ownOperations(v.operations)
 	if len(own) > 0 && own[0].Second {
 		return second.decide()
 	}
-	if op, again = v.decide(); len(own) > 0 || op.Kind != "" {
+	op, again = v.decide()
+	if len(own) > 0 || op.Kind != "" {
 		return op, again
 	}
 	op, sooner := second.decide()
@@ -146,7 +148,8 @@ func (v view) decide() (op model.Operation, again time.Duration) {
 	case !isRunning(v.cluster):
 		return op.Cancel("the cluster was stopped"), pollInterval
 	case op.Instance == "":
-		if op.Instance = v.chooseInstance(op.Kind); op.Instance == "" {
+		op.Instance = v.chooseInstance(op.Kind)
+		if op.Instance == "" {
 			op.Step = cmp.Or(op.Step, "waiting for a primary")
 		}
 		return op, pollInterval
@@ -197,17 +200,21 @@ func isRunning(c *model.Cluster) bool {
 
 // nextTime returns when a kind of operation is due, or false if it has no schedule. Missed times count as one.
 func (v view) nextTime(kind model.OperationKind) (due time.Time, scheduled bool) {
-	state, spec := v.cluster.BackupState(), v.cluster.Spec.Backup
-	last, schedule := state.Last[kind], cmp.Or(spec.Schedule, defaultSchedule)
+	state := v.cluster.BackupState()
+	spec := v.cluster.Spec.Backup
+	last := state.Last[kind]
+	schedule := cmp.Or(spec.Schedule, defaultSchedule)
 	switch {
 	case kind == model.OpDump:
 		schedule = v.dumpSchedule
 	case kind == model.OpDrill && len(state.Backups) == 0:
 		return due, false
 	case kind == model.OpDrill && len(state.Backups) == 1: // the first backup is proven at once
-		schedule, last = spec.VerifySchedule, model.BackupOutcome{Finished: last.Finished}
+		schedule = spec.VerifySchedule
+		last = model.BackupOutcome{Finished: last.Finished}
 	case kind == model.OpDrill: // repeating one that has failed would tell nothing new
-		schedule, last = spec.VerifySchedule, model.BackupOutcome{Finished: cmp.Or(last.Finished, state.Backups[0].Finished)}
+		schedule = spec.VerifySchedule
+		last = model.BackupOutcome{Finished: cmp.Or(last.Finished, state.Backups[0].Finished)}
 	}
 	if schedule == "" || last.Finished.IsZero() {
 		return v.now, schedule != ""

@@ -25,7 +25,11 @@ func TestDecide(t *testing.T) {
 	running := func(v *view) {
 		v.operations = []model.Operation{{ID: 1, Kind: model.OpBackup, Phase: model.OpRunning, Instance: "shop-1"}}
 	}
-	lost := func(v *view, attempts int) { running(v); v.live, v.operations[0].Attempts = v.live[:1], attempts }
+	lost := func(v *view, attempts int) {
+		running(v)
+		v.live = v.live[:1]
+		v.operations[0].Attempts = attempts
+	}
 	requested := func(v *view) { v.operations = []model.Operation{{ID: 1, Kind: model.OpDrill, Phase: model.OpPending}} }
 	restoring := func(v *view) {
 		v.operations = []model.Operation{{ID: 1, Kind: model.OpRestore, Phase: model.OpRunning}}
@@ -33,7 +37,9 @@ func TestDecide(t *testing.T) {
 	gap := func(v *view) { v.cluster.Backups.Gaps = []model.ArchiveGap{{Until: 1, Reason: "x is missing"}} }
 	tomorrow := func(v *view) { v.now = backedUp.Add(24 * time.Hour) }
 	enabled := func(v *view, applied uint64) {
-		v.cluster.Backups, v.cluster.Revision, v.live[0].AppliedRevision = nil, 2, applied
+		v.cluster.Backups = nil
+		v.cluster.Revision = 2
+		v.live[0].AppliedRevision = applied
 	}
 	weekly := func(v *view) { v.cluster.Spec.Backup.VerifySchedule = "0 5 * * 0" }
 	drilled := func(v *view, schedule string) {
@@ -83,7 +89,11 @@ func TestDecide(t *testing.T) {
 		"an hour later":          {func(v *view) { cancelFirst(v); v.now = v.now.Add(time.Hour) }, "backup on shop-0"},
 		"canceled retry":         {func(v *view) { fail(v, 1); cancel(v) }, ""},
 		"canceled daily backup":  {func(v *view) { cancel(v); v.now = v.now.Add(2 * time.Hour) }, ""},
-		"new Raft leader":        {func(v *view) { running(v); v.live, v.observing = nil, 0 }, ""},
+		"new Raft leader": {func(v *view) {
+			running(v)
+			v.live = nil
+			v.observing = 0
+		}, ""},
 		"stopped during a task":  {func(v *view) { running(v); v.cluster.Spec.Instances = 0 }, "the cluster was stopped"},
 		"stopped without a task": {func(v *view) { tomorrow(v); v.cluster.Spec.Instances = 0 }, ""},
 	} {

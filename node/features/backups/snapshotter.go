@@ -60,7 +60,8 @@ func InstallationStatus(state *raftstore.State, now time.Time) api.InstallationS
 
 // currentSnapshots returns what is known about the repository that the setting names.
 func currentSnapshots(state *raftstore.State) model.SnapshotState {
-	known, repository := state.Snapshots(), snapshotRepository.Get(state.SettingValue)
+	known := state.Snapshots()
+	repository := snapshotRepository.Get(state.SettingValue)
 	if !known.Repository.SameLocation(repository) {
 		known = model.SnapshotState{}
 	}
@@ -114,8 +115,10 @@ func (l *snapshotLoop) step(ctx context.Context) (time.Duration, error) {
 	if err := clock.Sleep(ctx, time.Until(l.ended.Truncate(time.Second).Add(time.Second))); err != nil {
 		return 0, err // snapshots are named after their second
 	}
-	state, began := l.Store.State(), time.Now()
-	version, known := versionOf(state), currentSnapshots(state)
+	state := l.Store.State()
+	began := time.Now()
+	version := versionOf(state)
+	known := currentSnapshots(state)
 	switch {
 	case version == "" && known.Error != "":
 		l.failures.Store(0)
@@ -140,16 +143,21 @@ func (l *snapshotLoop) step(ctx context.Context) (time.Duration, error) {
 		l.record(model.SeverityInfo, "snapshot.saved", "saving snapshots of the installation to "+known.Repository.URL)
 	}
 	pause := min(max(snapshotInterval, 10*l.took), maxSnapshotDelay) // bounds the load
-	l.version, l.access, l.savedAt, l.notBefore = version, accessVersion(state), began, time.Now().Add(pause)
+	l.version = version
+	l.access = accessVersion(state)
+	l.savedAt = began
+	l.notBefore = time.Now().Add(pause)
 	return pause, nil
 }
 
 func (l *snapshotLoop) attempt(ctx context.Context, state *raftstore.State) error {
-	began, timeout := time.Now(), min(max(minSnapshotTimeout, 4*l.took), snapshotTimeout)
+	began := time.Now()
+	timeout := min(max(minSnapshotTimeout, 4*l.took), snapshotTimeout)
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	err := l.save(ctx, state, snapshotRepository.Get(state.SettingValue))
-	l.ended, l.took = time.Now(), time.Since(began)
+	l.ended = time.Now()
+	l.took = time.Since(began)
 	if err != nil && ctx.Err() != nil {
 		return model.Errorf(model.CodeUnavailable, "the repository has not responded within %s", timeout.Round(time.Second))
 	}

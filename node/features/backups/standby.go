@@ -57,7 +57,8 @@ func (a *Agent) OriginAccess(ctx context.Context, c *model.Cluster) (access, oth
 		}
 		return a.access(ctx, r, origin.Owner())
 	}
-	if access, err = open(origin.Repository); err == nil && origin.Fallback.URL != "" {
+	access, err = open(origin.Repository)
+	if err == nil && origin.Fallback.URL != "" {
 		other, err = open(origin.Fallback)
 	}
 	return access, other, err

@@ -79,11 +79,13 @@ func (w *watcher) verify(ctx context.Context, failing bool) error {
 			Series: model.Series{Backups: series.Backups}, From: max(w.verified, 1), Through: through,
 		})
 		_, lost := newDamage(series, found)
-		full, w.shortDue = err != nil || len(found.Gaps)+len(lost) > 0, clock.SinceBoot()+w.surveyInterval()
+		full = err != nil || len(found.Gaps)+len(lost) > 0
+		w.shortDue = clock.SinceBoot() + w.surveyInterval()
 	}
 	if full {
 		if inputs != w.inputs {
-			w.inputs, w.sampleAt = inputs, 0
+			w.inputs = inputs
+			w.sampleAt = 0
 		}
 		if err := w.surveyAll(ctx, series, through); err != nil {
 			return err
@@ -98,7 +100,8 @@ func (w *watcher) verify(ctx context.Context, failing bool) error {
 
 // namedAsDamaged returns the files at which the last drill or a restore has failed. Samples may never get there.
 func (w *watcher) namedAsDamaged() []string {
-	state, names := w.Store.State(), backup.DamagedFiles(w.cluster.BackupState().Last[model.OpDrill].Error)
+	state := w.Store.State()
+	names := backup.DamagedFiles(w.cluster.BackupState().Last[model.OpDrill].Error)
 	for _, op := range state.ActiveOperations() {
 		if c, _ := state.Cluster(op.Cluster); op.Wait != nil && c.Origin != nil && c.Origin.Clone.Cluster == w.cluster.Name {
 			names = append(names, backup.DamagedFiles(op.Wait.Message)...)
@@ -116,30 +119,39 @@ func (w *watcher) surveyInterval() time.Duration {
 
 // surveyAll runs a full survey, records what has changed, and schedules the next one.
 func (w *watcher) surveyAll(ctx context.Context, stored model.Series, through model.LSN) error {
-	known, began := stored, clock.SinceBoot()
+	known := stored
+	began := clock.SinceBoot()
 	if w.suspect != nil {
-		known.Backups, known.Gaps = keepDamage(known.Backups, w.suspect.Backups), w.suspect.Gaps
+		known.Backups = keepDamage(known.Backups, w.suspect.Backups)
+		known.Gaps = w.suspect.Gaps
 	}
-	if w.round++; w.round == 1 {
+	w.round++
+	if w.round == 1 {
 		w.round += rand.IntN(1 << 20) //nolint:gosec // only keeps restarts from reading the same files
 	}
 	known.Archived = w.archived
 	// A new primary archives some WAL again, which must not hide a gap before the end of the window.
 	request := backup.Survey{Series: known, Through: max(through, w.archived.LSN), Round: w.round}
-	request.Light, request.Suspects = began < w.sampleAt, w.named
+	request.Light = began < w.sampleAt
+	request.Suspects = w.named
 	found, err := w.survey(ctx, request)
 	if err == nil && !request.Light {
 		w.sampleAt = began + maxSurveyInterval
 	}
-	now, interval := clock.SinceBoot(), w.surveyInterval()
-	w.took, w.shortDue = now-began, now+interval
+	now := clock.SinceBoot()
+	interval := w.surveyInterval()
+	w.took = now - began
+	w.shortDue = now + interval
 	w.fullDue = now + min(max(interval, 20*w.took), maxSurveyInterval)
-	if w.troubles++; err != nil || found.Broken() != "" {
+	w.troubles++
+	if err != nil || found.Broken() != "" {
 		w.fullDue = now + backoff.Delay(w.troubles, time.Second, min(interval, maxSurveyInterval)/4)
 	} else {
 		w.troubles = 0
 	}
-	if w.surveyErr, w.blocked = err, true; err != nil {
+	w.surveyErr = err
+	w.blocked = true
+	if err != nil {
 		return ctx.Err()
 	}
 	if gaps, backups := newDamage(stored, found); len(gaps)+len(backups) > 0 {
@@ -150,7 +162,8 @@ func (w *watcher) surveyAll(ctx context.Context, stored model.Series, through mo
 		if len(w.cluster.Unarchived) > 0 {
 			delay = confirmAfterHandover
 		}
-		if w.suspect = &found; now < w.suspected+delay {
+		w.suspect = &found
+		if now < w.suspected+delay {
 			w.fullDue = now + confirmAfter
 			return nil
 		}
@@ -159,7 +172,8 @@ func (w *watcher) surveyAll(ctx context.Context, stored model.Series, through mo
 		w.fullDue = now
 		return err
 	}
-	w.suspect, w.blocked = nil, false
+	w.suspect = nil
+	w.blocked = false
 	return nil
 }
 
@@ -182,7 +196,8 @@ func (w *watcher) survey(ctx context.Context, s backup.Survey) (model.Series, er
 	ctx, cancel := context.WithTimeoutCause(ctx, min(max(minSurveyTimeout, 4*w.took), maxSurveyTimeout),
 		model.Errorf(model.CodeUnavailable, "the repository does not respond in time"))
 	defer cancel()
-	s.History, s.SegmentSize = w.history, int64(w.segmentSize)
+	s.History = w.history
+	s.SegmentSize = int64(w.segmentSize)
 	l, _ := w.Store.State().Leadership(w.cluster.Name)
 	request := backup.Request{
 		Action: backup.ActionSurvey, AccessFile: w.pg.RepositoryFile(w.second), Path: w.cluster.RepositoryPath(l.SystemID),
@@ -200,7 +215,8 @@ func (w *watcher) survey(ctx context.Context, s backup.Survey) (model.Series, er
 func (w *watcher) recordDamage(ctx context.Context, found model.Series) error {
 	state := w.Store.State()
 	c := clusterFor(state, w.cluster.Name, w.second)
-	next, known := c.BackupState(), c.Series("")
+	next := c.BackupState()
+	known := c.Series("")
 	if !slices.Equal(backupIDs(next.Backups), backupIDs(found.Backups)) {
 		return model.Errorf(model.CodeConflict, "the backups of %s have changed during their survey", c.Name)
 	}
@@ -211,7 +227,8 @@ func (w *watcher) recordDamage(ctx context.Context, found model.Series) error {
 	if slices.EqualFunc(next.Backups, found.Backups, sameFlaw) && slices.EqualFunc(next.Gaps, found.Gaps, sameGap) {
 		return nil
 	}
-	next.Backups, next.Gaps = found.Backups, found.Gaps
+	next.Backups = found.Backups
+	next.Gaps = found.Gaps
 	expiring := len(ownOperations(state.Operations(c.Name))) > 0
 	subject := model.Event{Cluster: c.Name, Instance: w.instance.Name, Host: w.Host}
 	return w.commit(ctx, next, damageEvents(subject, known, found, expiring)...)
@@ -221,7 +238,9 @@ func (w *watcher) recordDamage(ctx context.Context, found model.Series) error {
 func damageEvents(subject model.Event, known, found model.Series, expiring bool) (events []model.Event) {
 	add := func(severity model.Severity, kind, format string, args ...any) {
 		e := subject
-		e.Severity, e.Kind, e.Message = severity, kind, fmt.Sprintf(format, args...)
+		e.Severity = severity
+		e.Kind = kind
+		e.Message = fmt.Sprintf(format, args...)
 		if known.Second {
 			e.Message = secondKey + ": " + e.Message
 		}

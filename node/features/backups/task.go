@@ -38,7 +38,8 @@ func (a *Agent) WorkController() service.Controller {
 		Name: "backups", Reconcile: a.work, Interrupt: true, MaxBackoff: maxErrorDelay,
 		Topics: []raftstore.Topic{raftstore.HostTopic(a.Host), raftstore.OperationsTopic},
 		Keys: func(state *raftstore.State) service.Keys {
-			keys, active := service.Keys{}, state.ActiveOperations()
+			keys := service.Keys{}
+			active := state.ActiveOperations()
 			for i := range state.InstancesOf(a.Host) {
 				keys[service.Key{Cluster: i.Cluster, Instance: i.Name}] = uint64(assignedTo(i.Name, active).ID)
 			}
@@ -99,7 +100,9 @@ func (t *attempt) relist(ctx context.Context, canceled model.Operation) error {
 	if err != nil {
 		return err
 	}
-	if backups.Dumps, backups.Relisted = nil, canceled.ID; result.Catalog == nil {
+	backups.Dumps = nil
+	backups.Relisted = canceled.ID
+	if result.Catalog == nil {
 		backups.Backups = nil
 	}
 	_, err = t.Store.Apply(ctx, raftstore.SetBackups{Cluster: t.cluster.Name, State: withLists(backups, result)})
@@ -144,7 +147,8 @@ func (t *attempt) current() (op model.Operation, backups model.BackupState, same
 	op, _ = state.Operation(t.op.ID)
 	i, _ := state.Instance(t.instance.Name)
 	c, path := locateData(state, t.op.Cluster, t.op.Second)
-	now, then := c.Spec.Backup.Repository, t.cluster.Spec.Backup.Repository
+	now := c.Spec.Backup.Repository
+	then := t.cluster.Spec.Backup.Repository
 	return op, c.BackupState(), i.Incarnation == t.instance.Incarnation && path == t.path && !c.Upgrade.Exclusive() &&
 		now.URL == then.URL && now.Endpoint == then.Endpoint
 }
@@ -306,7 +310,8 @@ func (t *attempt) execute(ctx context.Context, action backup.Action) (backup.Upd
 		Path: t.path, Target: model.Clone{Cluster: t.cluster.Name}, Policy: t.cluster.Spec.Backup, Instance: t.instance.Name,
 	}
 	whole, _ := t.Store.State().Cluster(t.cluster.Name)
-	request.Archived, request.KeepWAL = t.cluster.BackupState().Archived, neededByOther(&whole, second, time.Now())
+	request.Archived = t.cluster.BackupState().Archived
+	request.KeepWAL = neededByOther(&whole, second, time.Now())
 	switch t.op.Kind {
 	case model.OpBackup:
 		return t.create(ctx, pg, request)
@@ -324,7 +329,8 @@ func (t *attempt) create(
 ) (result backup.Update, err error) {
 	self := pg.Upstream(t.Address, t.cluster.Port, "pgctl-backup")
 	self.Bulk = true
-	request.Conninfo, request.DataDir = config.GoConninfo(self), pg.PGData()
+	request.Conninfo = config.GoConninfo(self)
+	request.DataDir = pg.PGData()
 	request.Keep = t.op.Mode == model.ModeKeep // which must not inherit damage that no sample has met yet
 	request.Full = t.op.Mode == model.ModeFull || request.Keep || hasDamagedPacks(t.cluster.BackupState())
 	request.AcceptDamage = t.instance.Damaged() // the scheduler has found no other
@@ -332,10 +338,12 @@ func (t *attempt) create(
 	if others := whole.For(!t.op.Second).BackupState().Backups; len(others) > 0 {
 		request.After = others[len(others)-1].ID
 	}
-	if request.Manifest, err = manifest.Encode(&whole); err != nil {
+	request.Manifest, err = manifest.Encode(&whole)
+	if err != nil {
 		return result, err
 	}
-	if result, err = t.runChild(ctx, pg, request); result.Damage != "" && !request.AcceptDamage {
+	result, err = t.runChild(ctx, pg, request)
+	if result.Damage != "" && !request.AcceptDamage {
 		_, recordErr := t.Store.Apply(ctx, raftstore.RecordScrub{
 			Instance: t.instance.Name, Incarnation: t.instance.Incarnation, Damage: fmt.Sprintf("%.300s", result.Damage),
 			NoRoom: !pg.HasRoomFor(result.Size),
@@ -371,7 +379,8 @@ func hasDamagedPacks(s model.BackupState) bool {
 	if len(s.Backups) == 0 {
 		return false
 	}
-	newest, drill := s.Backups[len(s.Backups)-1], s.Last[model.OpDrill]
+	newest := s.Backups[len(s.Backups)-1]
+	drill := s.Last[model.OpDrill]
 	return backup.IsPack(newest.BadFile) ||
 		drill.Finished.After(newest.Finished) && strings.Contains(drill.Error, backup.Damaged)
 }

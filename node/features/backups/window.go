@@ -64,7 +64,8 @@ type windowReport struct {
 func (k *WindowKeeper) Status(incarnation model.Incarnation, second bool) model.ArchiveStatus {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	r, now := k.reports[reportKey{incarnation, second}], clock.SinceBoot()
+	r := k.reports[reportKey{incarnation, second}]
+	now := clock.SinceBoot()
 	status := model.ArchiveStatus{Archived: r.archived, Overdue: r.overdueAt != 0 && now > r.overdueAt}
 	if now > r.failsAt {
 		status.Error = r.failure
@@ -108,7 +109,8 @@ func (k *WindowKeeper) Controller() service.Controller {
 
 // keys also forgets the reports that no longer concern the series of a local instance.
 func (k *WindowKeeper) keys(state *raftstore.State) service.Keys {
-	keys, series := service.Keys{}, map[reportKey]uint64{}
+	keys := service.Keys{}
+	series := map[reportKey]uint64{}
 	for i := range state.InstancesOf(k.Agent.Host) {
 		c, _ := state.Cluster(i.Cluster)
 		for _, c := range c.Repositories() {
@@ -168,13 +170,15 @@ func (w *watcher) step(ctx context.Context, state *raftstore.State) (again time.
 		if w.history != nil && !w.stopped {
 			_ = w.store(ctx, true) // without it, the window merely ends earlier
 		}
-		w.progress, w.period = progress{archived: w.archived, flushed: w.flushed}, period{stopped: stopped}
+		w.progress = progress{archived: w.archived, flushed: w.flushed}
+		w.period = period{stopped: stopped}
 	}
 	if !serving && !stopped {
 		return service.Aligned(pollInterval), nil
 	}
 	if w.pg == nil {
-		if w.pg, _, err = w.locate(w.instance); err != nil {
+		w.pg, _, err = w.locate(w.instance)
+		if err != nil {
 			return 0, err
 		}
 	}
@@ -205,11 +209,13 @@ func (w *watcher) watchRunning(
 	ctx context.Context, state *raftstore.State, failing bool,
 ) (again time.Duration, err error) {
 	if w.wanted.asOf != state.Index() {
-		w.wanted.flush, w.wanted.asOf = flushWanted(state, &w.cluster), state.Index()
+		w.wanted.flush = flushWanted(state, &w.cluster)
+		w.wanted.asOf = state.Index()
 	}
 	var flush uint64
 	if w.wanted.flush > max(w.cluster.BackupState().Flushed, w.flushing()) {
-		if flush = state.Index(); w.history != nil && w.sampleErr == nil {
+		flush = state.Index()
+		if w.history != nil && w.sampleErr == nil {
 			_ = w.store(ctx, true) // the series may be about to end, even if the flush fails
 		}
 	}
@@ -247,9 +253,12 @@ const sampleSQL = `select (extract(epoch from statement_timestamp()) * 1000000):
 // It then switches to a new segment for a flush, or if archive_timeout has not done so in time. That happens if the
 // parameter is overridden, and if the sample was taken after the segment with the last commit had ended.
 func (w *watcher) sample(ctx context.Context, flush uint64, failing bool) error {
-	now, policy := clock.SinceBoot(), w.cluster.Spec.Backup
-	if w.sampleDue = now + min(policy.DataLossLimit()/6, maxSampleInterval); w.opened == 0 {
-		w.opened, w.sampleDue = now, min(w.sampleDue, now+warmUp)
+	now := clock.SinceBoot()
+	policy := w.cluster.Spec.Backup
+	w.sampleDue = now + min(policy.DataLossLimit()/6, maxSampleInterval)
+	if w.opened == 0 {
+		w.opened = now
+		w.sampleDue = min(w.sampleDue, now+warmUp)
 	}
 	ctx, cancel := context.WithTimeout(ctx, sampleTimeout)
 	defer cancel()
@@ -275,7 +284,9 @@ func (w *watcher) sample(ctx context.Context, flush uint64, failing bool) error 
 			return err
 		}
 	}
-	w.segmentSize, s.Time, s.Timeline = model.LSN(size), time.UnixMicro(micros).UTC(), model.Timeline(timeline)
+	w.segmentSize = model.LSN(size)
+	s.Time = time.UnixMicro(micros).UTC()
+	s.Timeline = model.Timeline(timeline)
 	s.LSN = recordEnd(model.LSN(insert), w.segmentSize, model.LSN(page))
 	if err := w.follow(s.Timeline); err != nil {
 		return err
@@ -291,7 +302,8 @@ func (w *watcher) sample(ctx context.Context, flush uint64, failing bool) error 
 		if err != nil {
 			return err
 		}
-		w.written, w.switchedAt = w.floor(model.LSN(flushed)), now
+		w.written = w.floor(model.LSN(flushed))
+		w.switchedAt = now
 	}
 	w.add(s, w.segmentSize, failing || w.blocked)
 	return nil
@@ -338,7 +350,8 @@ func (w *watcher) publish() {
 		if w.failingFrom == 0 {
 			w.failingFrom = clock.SinceBoot()
 		}
-		r.failure, r.failsAt = shorten(model.Message(err)), w.failingFrom+tolerance
+		r.failure = shorten(model.Message(err))
+		r.failsAt = w.failingFrom + tolerance
 	}
 	w.remember()
 	w.keeper.mu.Lock()
@@ -359,7 +372,8 @@ type memo struct {
 func (w *watcher) memoFile() (path, series string) {
 	l, _ := w.Store.State().Leadership(w.cluster.Name)
 	r := w.cluster.Spec.Backup.Repository
-	if path = filepath.Join(w.keeper.RuntimeDir, "archived-"+w.instance.Name+".json"); w.second {
+	path = filepath.Join(w.keeper.RuntimeDir, "archived-"+w.instance.Name+".json")
+	if w.second {
 		path += ".second"
 	}
 	return path, strings.Join([]string{string(w.instance.Incarnation), r.URL, r.Endpoint, w.cluster.UID(l.SystemID)}, " ")
@@ -370,7 +384,8 @@ func (w *watcher) remember() {
 	if w.archived != w.remembered {
 		path, series := w.memoFile()
 		text, _ := json.Marshal(memo{series, w.archived})
-		_, w.remembered = os.WriteFile(path, text, 0o600), w.archived
+		_ = os.WriteFile(path, text, 0o600)
+		w.remembered = w.archived
 	}
 }
 
@@ -387,13 +402,16 @@ func (w *watcher) recall() model.RecoveryPoint {
 // the cluster is idle, and once it has stalled.
 func (w *watcher) store(ctx context.Context, stalled bool) error {
 	c := clusterFor(w.Store.State(), w.cluster.Name, w.second)
-	next, now := c.BackupState(), clock.SinceBoot()
+	next := c.BackupState()
+	now := clock.SinceBoot()
 	valid := onHistory(next.Archived, w.history)
 	due := stalled || valid.LSN == 0 || w.archived.LSN > valid.LSN && now >= w.storedAt+storeInterval
 	if w.flushed <= next.Flushed && valid == next.Archived && (!due || !isLater(w.archived, valid)) {
 		return nil
 	}
-	if next.Archived, next.Flushed = valid, max(next.Flushed, w.flushed); isLater(w.archived, valid) {
+	next.Archived = valid
+	next.Flushed = max(next.Flushed, w.flushed)
+	if isLater(w.archived, valid) {
 		next.Archived = w.archived
 	}
 	err := w.commit(ctx, next)
@@ -426,8 +444,10 @@ func storeLastWords(
 ) (bool, error) {
 	l, _ := store.State().Leadership(c.Name)
 	for _, c := range c.Repositories() {
-		next, news := c.BackupState(), false
-		if next.Archived, news = lastWords(c, l.Primary, live); news {
+		next := c.BackupState()
+		news := false
+		next.Archived, news = lastWords(c, l.Primary, live)
+		if news {
 			_, err := store.Apply(ctx, raftstore.SetBackups{Cluster: c.Name, State: next})
 			return true, err
 		}
@@ -440,6 +460,7 @@ func lastWords(c *model.Cluster, primary model.Incarnation, live []api.LiveStatu
 	if i < 0 || live[i].Current().State != api.StateUnreachable {
 		return model.RecoveryPoint{}, false
 	}
-	stored, reported := c.BackupState().Archived, live[i].RepositoryOf(c).Archived
+	stored := c.BackupState().Archived
+	reported := live[i].RepositoryOf(c).Archived
 	return reported, stored.LSN != 0 && isLater(reported, stored)
 }

@@ -86,7 +86,8 @@ func withWorkerStep(spec model.ClusterSpec, steps []string) []string {
 
 // forCluster completes a request that replays WAL with the settings of the cluster that gets the data.
 func forCluster(c *model.Cluster, request backup.Request) backup.Request {
-	request.Parameters, request.Port = config.DataParameters(c.Spec.Parameters), c.Port
+	request.Parameters = config.DataParameters(c.Spec.Parameters)
+	request.Port = c.Port
 	request.CronDatabase = config.Value(c.Spec.Parameters, "cron.database_name")
 	return request
 }

@@ -16,7 +16,8 @@ func TestDecideWorkers(t *testing.T) {
 	}
 	stored := func(s *model.ClusterSpec) *model.Cluster { return &model.Cluster{Spec: *s} }
 	standby := func(s *model.ClusterSpec) *model.ClusterSpec { s.Standby.Cluster = "main"; return s }
-	cron, stamped := spec("pg_cron", ""), spec("", "")
+	cron := spec("pg_cron", "")
+	stamped := spec("", "")
 	stamped.Parameters["track_commit_timestamp"] = "on"
 	for name, c := range map[string]struct {
 		source  *model.ClusterSpec

@@ -74,7 +74,8 @@ func (d Deps) listRooms(w http.ResponseWriter, _ *http.Request, view server.View
 
 // Rooms returns the room of the hosts that report their capacity, sorted by name.
 func Rooms(state *raftstore.State) []api.HostRoom {
-	all, rooms := []api.HostRoom{}, state.Rooms()
+	all := []api.HostRoom{}
+	rooms := state.Rooms()
 	for _, name := range slices.Sorted(maps.Keys(rooms)) {
 		room := rooms[name]
 		if room.Capacity == nil {
@@ -111,7 +112,8 @@ func Request(
 	request := placement.Request{
 		Cluster: *c, Instances: slices.Collect(state.Instances(c.Name)), Limits: state.TeamLimits(c.Team),
 	}
-	rooms, pending := state.Rooms(append(slices.Clip(earlier), *c)...), map[string]int{}
+	rooms := state.Rooms(append(slices.Clip(earlier), *c)...)
+	pending := map[string]int{}
 	for i := range earlier {
 		for _, host := range earlier[i].Reserved {
 			pending[host]++

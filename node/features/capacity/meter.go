@@ -51,7 +51,9 @@ func (m *Meter) Measure(stored *model.Capacity, pools []string) *model.Capacity 
 			next.Pools[pool] = space
 		}
 	}
-	m.last, m.pools, m.measuredAt = next, pools, clock.SinceBoot()
+	m.last = next
+	m.pools = pools
+	m.measuredAt = clock.SinceBoot()
 	return next
 }
 

@@ -21,7 +21,8 @@ func TestMeterReportsOnlyLargeChanges(t *testing.T) {
 		{err: os.ErrNotExist},
 	} {
 		m := Meter{Space: func(string) (model.PoolSpace, error) { return test.now, test.err }}
-		got, want := m.Measure(stored, nil), stored.Pools[""]
+		got := m.Measure(stored, nil)
+		want := stored.Pools[""]
 		if test.reported {
 			want = test.now
 		}

@@ -22,7 +22,10 @@ import (
 func StartMove(
 	ctx context.Context, store server.Store, old, added model.Instance, e model.Event,
 ) (model.Operation, error) {
-	old.MoveTo, e.Cluster, e.Instance, e.Host = added.Host, old.Cluster, old.Name, old.Host
+	old.MoveTo = added.Host
+	e.Cluster = old.Cluster
+	e.Instance = old.Name
+	e.Host = old.Host
 	return operations.Start(ctx, store,
 		model.Operation{Cluster: old.Cluster, Kind: model.OpMove, Target: old.Name, Instance: added.Name},
 		raftstore.SetInstances{Cluster: old.Cluster, Put: []model.Instance{old, added}},
@@ -76,7 +79,8 @@ func (d Deps) startMove(w http.ResponseWriter, r *http.Request, request api.Move
 		if err != nil {
 			return err
 		}
-		out.Index, out.Operation = op.Index, op.ID
+		out.Index = op.Index
+		out.Operation = op.ID
 	} else if joins {
 		out.Operation = op.ID
 	}
@@ -122,9 +126,11 @@ func CancelMove(state *raftstore.State, op model.Operation) ([]raftstore.Command
 
 // checkMovable returns an error unless c is running and its instances are not changing.
 func checkMovable(state *raftstore.State, c *model.Cluster) error {
-	count, leaving := 0, false
+	count := 0
+	leaving := false
 	for i := range state.Instances(c.Name) {
-		count, leaving = count+1, leaving || i.Desired == model.DesiredRemoved || i.MoveTo != ""
+		count = count + 1
+		leaving = leaving || i.Desired == model.DesiredRemoved || i.MoveTo != ""
 	}
 	reason := ""
 	switch l, _ := state.Leadership(c.Name); {

@@ -111,7 +111,8 @@ func (f *Finder) serve(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	if out.Meta = view.Meta; out.Unread == 0 {
+	out.Meta = view.Meta
+	if out.Unread == 0 {
 		f.addSessions(ctx, slices.Collect(view.State.Instances(c.Name)), out.Changes)
 	}
 	w.Header().Set("Cache-Control", "no-store")
@@ -122,7 +123,8 @@ func (f *Finder) serve(w http.ResponseWriter, r *http.Request) error {
 func (f *Finder) addSessions(ctx context.Context, instances []model.Instance, all []api.DataChange) {
 	ctx, cancel := context.WithTimeout(ctx, sessionsTimeout+time.Second/2)
 	defer cancel()
-	newest, found := all[:min(len(all), maxAttributed)], make([][]*api.ChangeSession, len(instances))
+	newest := all[:min(len(all), maxAttributed)]
+	found := make([][]*api.ChangeSession, len(instances))
 	service.Each(instances, func(n int, i model.Instance) {
 		found[n], _ = call(ctx, f, i, methodSessions, f.findSessions, sessionsRequest{i.Name, newest})
 	})
@@ -181,7 +183,8 @@ func (f *Finder) runJob(ctx context.Context, request scanRequest) (out api.DataC
 	}
 	l, _ := state.Leadership(c.Name)
 	job := changes.Request{Query: request.Query, Path: c.RepositoryPath(l.SystemID)}
-	job.Bin, job.CacheDir = pg.Version.Bin, pg.ChangesCache()
+	job.Bin = pg.Version.Bin
+	job.CacheDir = pg.ChangesCache()
 	if c.Spec.Instances > 0 && c.Deleted == nil {
 		if err := readEnd(ctx, pg, &job); err != nil {
 			return out, model.Errorf(model.CodeUnavailable, "failed to ask %s for the end of its WAL: %v", i.Name, err)
@@ -214,10 +217,13 @@ func readBoth(
 		}
 		part, err := control.RunChild(ctx, pg, control.ChangesDir, changes.Command(), job, func(api.DataChanges) {})
 		if err != nil {
-			unread, failure = view, model.Errorf(model.CodeUnavailable, "failed to read the WAL of %s: %v", c.Name, err)
+			unread = view
+			failure = model.Errorf(model.CodeUnavailable, "failed to read the WAL of %s: %v", c.Name, err)
 			continue
 		}
-		hasRead, job.Until, out = true, job.Backups[0].End, joinOlder(out, part)
+		hasRead = true
+		job.Until = job.Backups[0].End
+		out = joinOlder(out, part)
 		if out.Begins.IsZero() || out.Unread > 0 || out.More && len(out.Changes) == changes.MaxListed {
 			return out, nil
 		}
@@ -228,7 +234,8 @@ func readBoth(
 	}
 	earlier := func(b model.BaseBackup) bool { return !b.Detached && b.End < job.Until }
 	if unread != nil && slices.ContainsFunc(unread.BackupState().Backups, earlier) {
-		which, reason := "first", "its backups of that time are unusable"
+		which := "first"
+		reason := "its backups of that time are unusable"
 		if unread.IsSecond() {
 			which = "second"
 		}
@@ -266,6 +273,7 @@ func readEnd(ctx context.Context, pg *control.Instance, job *changes.Request) er
 	}
 	history, err := pg.History(model.Timeline(timeline))
 	job.History = append(history, model.TimelineSwitch{Timeline: model.Timeline(timeline), End: archive.OpenEnded})
-	job.Flushed, job.WALDir = model.LSN(flushed), fmt.Sprint(pg.PGData(), "/pg_wal")
+	job.Flushed = model.LSN(flushed)
+	job.WALDir = fmt.Sprint(pg.PGData(), "/pg_wal")
 	return err
 }

@@ -97,7 +97,8 @@ func fromLog(c api.DataChange, pattern *regexp.Regexp, entries []api.LogEntry) (
 	for _, e := range entries {
 		login, application, _ := strings.Cut(e.Session, " ")
 		application = strings.TrimSuffix(application, "[unknown]")
-		at, m := strings.LastIndex(login, "@"), loggedStatement.FindStringSubmatch(e.Message)
+		at := strings.LastIndex(login, "@")
+		m := loggedStatement.FindStringSubmatch(e.Message)
 		late := e.Time.After(c.Time.Add(logDelay)) || e.Time.After(c.Time) && !strings.HasPrefix(e.Message, "duration")
 		if m != nil && at >= 0 && !late && isInDatabase(c, login[at+1:]) && pattern.MatchString(m[1]) {
 			found = &api.ChangeSession{User: login[:at], Application: application, Statement: shorten(m[1]), Source: "log"}

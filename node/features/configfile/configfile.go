@@ -66,8 +66,10 @@ func Routes(store server.Store, declared settings.Registry, checks secrets.Check
 		if err := checks.CheckSettings(r.Context(), store, view.State, changed); err != nil {
 			return err
 		}
-		if out.Meta = view.Meta; !dryRun && len(commands) > 0 {
-			if out.Index, err = server.Commit(r.Context(), store, commands...); err != nil {
+		out.Meta = view.Meta
+		if !dryRun && len(commands) > 0 {
+			out.Index, err = server.Commit(r.Context(), store, commands...)
+			if err != nil {
 				return err
 			}
 		}
@@ -96,7 +98,8 @@ func plan(
 		return out, err
 	}
 	var problems []string
-	next, ignored := map[string]string{}, map[string][]string{}
+	next := map[string]string{}
+	ignored := map[string][]string{}
 	for _, key := range slices.Sorted(maps.Keys(values)) {
 		var value []byte
 		if g, ok := groupOf(key); ok && declared[key] == nil {

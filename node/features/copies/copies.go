@@ -136,7 +136,8 @@ func Expirer(store server.Store) service.Controller {
 			var warned time.Time // the expiry of which this Raft leader has warned
 			return func(ctx context.Context) (again time.Duration, err error) {
 				c, _ := store.State().Cluster(key.Cluster)
-				at, notice := c.ExpiresAt(), min(time.Hour, c.Spec.Clone.Expires/4)
+				at := c.ExpiresAt()
+				notice := min(time.Hour, c.Spec.Clone.Expires/4)
 				switch left := time.Until(at); {
 				case at.IsZero():
 					return 0, nil

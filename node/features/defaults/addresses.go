@@ -17,7 +17,8 @@ func (r Request) whyNoVirtualIP(c *model.Cluster) string {
 	}
 	// The other services of the manifest come first.
 	free := FreeAddresses(r.State, append(slices.Clone(r.Earlier), *c)...)
-	team, own := r.State.TeamLimits(c.Team), model.TeamLimits{HostLabels: c.Spec.Placement.HostLabels}
+	team := r.State.TeamLimits(c.Team)
+	own := model.TeamLimits{HostLabels: c.Spec.Placement.HostLabels}
 	for h := range r.State.Hosts() {
 		if h.Drained || !c.Spec.Placement.Allows(h.DataCenter) || !team.Allows(&h) || !own.Allows(&h) {
 			continue
@@ -25,7 +26,8 @@ func (r Request) whyNoVirtualIP(c *model.Cluster) string {
 		covered := false
 		for _, subnet := range h.Subnets {
 			n, hasPool := free[subnet]
-			if covered = covered || hasPool; hasPool && n <= 0 {
+			covered = covered || hasPool
+			if hasPool && n <= 0 {
 				return "the pools in " + subnet + " are exhausted"
 			}
 		}
@@ -39,7 +41,8 @@ func (r Request) whyNoVirtualIP(c *model.Cluster) string {
 // FreeAddresses returns how many addresses are left in each subnet that has a pool, once pending has been stored. A
 // service that has no address yet counts in every subnet, so the result can be too low, and negative.
 func FreeAddresses(state *raftstore.State, pending ...model.Cluster) map[string]int {
-	free, pools := map[string]int{}, slices.Collect(state.VirtualIPPools())
+	free := map[string]int{}
+	pools := slices.Collect(state.VirtualIPPools())
 	for _, p := range pools {
 		free[p.Subnet] += p.Size()
 	}

@@ -90,7 +90,8 @@ func memoryOf(s *model.ClusterSpec) int64 {
 
 // takeTuning adds a request and no limit, which could get an instance killed.
 func takeTuning(to, from *model.ClusterSpec) {
-	if to.TuningProfile = from.TuningProfile; memoryOf(to) == 0 {
+	to.TuningProfile = from.TuningProfile
+	if memoryOf(to) == 0 {
 		to.Resources.MemoryRequest = memoryOf(from)
 	}
 }
@@ -118,11 +119,13 @@ func Apply(r Request, wanted *model.Cluster) (warnings []string, err error) {
 	listed, isComplete := wanted.Annotations[Annotation]
 	switch {
 	case isComplete:
-		if taken, err = parse(listed); err != nil {
+		taken, err = parse(listed)
+		if err != nil {
 			return nil, err
 		}
 	case r.Current != nil:
-		if listed, isComplete = r.Current.Annotations[Annotation]; !isComplete {
+		listed, isComplete = r.Current.Annotations[Annotation]
+		if !isComplete {
 			return nil, nil
 		}
 		taken, _ = parse(listed) // it was checked when it was stored
@@ -132,10 +135,12 @@ func Apply(r Request, wanted *model.Cluster) (warnings []string, err error) {
 		return nil, nil // a copy must not be open to more clients than its source, nor have other limits
 	default:
 		var offer model.ClusterSpec
-		if offer, warnings = r.offer(wanted); len(present(&offer, names()[1:])) == 0 {
+		offer, warnings = r.offer(wanted)
+		if len(present(&offer, names()[1:])) == 0 {
 			return warnings, nil // the repository alone is left to package backups
 		}
-		if taken = fill(wanted, &offer, names()); len(taken) == 0 {
+		taken = fill(wanted, &offer, names())
+		if len(taken) == 0 {
 			return warnings, nil
 		}
 	}

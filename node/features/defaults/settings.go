@@ -54,7 +54,8 @@ func Settings() []settings.Declaration {
 // Offered returns a spec that has only the defaults of the installation, except for the backup repository.
 func Offered(get settings.Lookup) model.ClusterSpec {
 	spec := model.ClusterSpec{AllowedSources: sourceRanges.Get(get), TuningProfile: profile.Get(get)}
-	spec.Backup.VerifySchedule, spec.Resources.MemoryRequest = verifySchedule.Get(get), model.SizeBytes(memory.Get(get))
+	spec.Backup.VerifySchedule = verifySchedule.Get(get)
+	spec.Resources.MemoryRequest = model.SizeBytes(memory.Get(get))
 	if virtualIP.Get(get) {
 		spec.VirtualIPs = map[model.Service][]string{model.ServicePrimary: nil}
 	}

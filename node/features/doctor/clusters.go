@@ -57,7 +57,8 @@ func (v *view) reviewClusters() (checks []api.Check, exempt []string) {
 				found[n].Fix = strings.ReplaceAll(f.Fix, "NAME", f.Clusters[0])
 			}
 		}
-		if checks = append(checks, found...); len(found) == 0 && len(all) > 0 {
+		checks = append(checks, found...)
+		if len(found) == 0 && len(all) > 0 {
 			checks = append(checks, api.Check{Name: k.name, Passed: true, Message: k.passed})
 		}
 	}

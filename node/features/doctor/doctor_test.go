@@ -12,7 +12,8 @@ import (
 
 // ready returns an installation that lacks nothing.
 func ready() *view {
-	now, repository := time.Now(), model.Repository{URL: "/backups"}
+	now := time.Now()
+	repository := model.Repository{URL: "/backups"}
 	spec := model.ClusterSpec{
 		Instances: 3, AllowedSources: []string{"10.8.0.0/16"}, TuningProfile: "mixed",
 		Backup:     model.Backup{Repository: repository, VerifySchedule: "0 5 * * 0"},
@@ -30,7 +31,8 @@ func ready() *view {
 	}
 	for _, name := range []string{"a", "b", "c"} {
 		v.hosts = append(v.hosts, model.Host{Name: name, Subnets: []string{"10.0.0.0/24"}})
-		v.servers, v.responsive[name] = append(v.servers, voters.Host{Name: name, DataCenter: name}), true
+		v.servers = append(v.servers, voters.Host{Name: name, DataCenter: name})
+		v.responsive[name] = true
 	}
 	return v
 }
@@ -56,7 +58,10 @@ func TestReview(t *testing.T) {
 		{func(v *view, _ *cluster) { v.defaults.Backup.VerifySchedule = "" }, "default-backups"},
 		{func(v *view, _ *cluster) { v.defaults.AllowedSources = nil }, "default-networks"},
 		{func(v *view, _ *cluster) { v.defaults.VirtualIPs = nil }, "default-address"},
-		{func(v *view, _ *cluster) { v.defaults.VirtualIPs, v.hasZone = nil, true }, ""},
+		{func(v *view, _ *cluster) {
+			v.defaults.VirtualIPs = nil
+			v.hasZone = true
+		}, ""},
 		{func(v *view, _ *cluster) { v.freeAddresses["10.0.0.0/24"] = 0 }, "default-address"},
 		{func(v *view, _ *cluster) { v.hosts[2].Subnets = nil }, "default-address"},
 		{func(v *view, _ *cluster) { v.defaults.TuningProfile = "" }, "default-tuning"},
@@ -65,7 +70,8 @@ func TestReview(t *testing.T) {
 		{func(v *view, _ *cluster) { v.installation.Problems = []api.Problem{{Hint: "x"}} }, "snapshots"},
 		{func(v *view, _ *cluster) { v.kit = model.KitState{} }, "recovery-kit"},
 		{func(v *view, _ *cluster) {
-			v.kit.Lacks, v.kit.Unusable = []string{"x"}, true
+			v.kit.Lacks = []string{"x"}
+			v.kit.Unusable = true
 			v.installation.Problems = api.InstallationHealth(api.InstallationView{Kit: v.kit}).Problems
 		}, "recovery-kit"},
 		{func(v *view, _ *cluster) { v.repository.EncryptionSecret = "other" }, "cluster-backups"},
@@ -83,9 +89,13 @@ func TestReview(t *testing.T) {
 		{func(_ *view, c *cluster) { c.Backups = nil }, "cluster-backups"},
 		{func(_ *view, c *cluster) { *c.Backups = c.Backups.WithLast(model.OpDrill, failed) }, "cluster-backups"},
 		{func(v *view, _ *cluster) { v.now = v.now.Add(maxDrillAge + time.Hour) }, "cluster-backups"},
-		{func(_ *view, c *cluster) { c.Backups, c.Deleted = nil, &model.Deletion{} }, ""},
 		{func(_ *view, c *cluster) {
-			c.Backups, c.Annotations = nil, map[string]string{"pgctl/production": "false"}
+			c.Backups = nil
+			c.Deleted = &model.Deletion{}
+		}, ""},
+		{func(_ *view, c *cluster) {
+			c.Backups = nil
+			c.Annotations = map[string]string{"pgctl/production": "false"}
 		}, ""},
 	} {
 		v := ready()

@@ -66,7 +66,8 @@ func (v *view) review() api.Checkup {
 		})
 	}
 	checks, exempt := v.reviewClusters()
-	out.Checks, out.Exempt = append(out.Checks, checks...), exempt
+	out.Checks = append(out.Checks, checks...)
+	out.Exempt = exempt
 	out.Ready = !slices.ContainsFunc(out.Checks, func(c api.Check) bool { return !c.Passed })
 	return out
 }

@@ -50,7 +50,8 @@ func (d Deps) serve(w http.ResponseWriter, _ *http.Request, from server.View) er
 	if err != nil {
 		return err
 	}
-	state, now := from.State, time.Now()
+	state := from.State
+	now := time.Now()
 	v := view{
 		now: now, hosts: slices.Collect(state.Hosts()), responsive: map[string]bool{},
 		repository: backups.DefaultRepository(state), defaults: defaults.Offered(state.SettingValue),

@@ -45,13 +45,15 @@ func (d *Declaration) IsEmpty() bool {
 // many objects.
 func Inspect(files []fetch.File) ([]Declaration, error) {
 	all := make([]Declaration, len(files))
-	first, count := map[string]*Declaration{}, 0
+	first := map[string]*Declaration{}
+	count := 0
 	for i, file := range files {
 		d := &all[i]
 		d.File = file
 		d.Err = d.parse()
 		objects := d.objects()
-		if count += len(objects); count > maxObjects {
+		count += len(objects)
+		if count > maxObjects {
 			return nil, fmt.Errorf("the files declare more than %d objects", maxObjects)
 		}
 		for _, object := range objects {
@@ -90,7 +92,8 @@ func (d *Declaration) parse() error {
 		return model.Errorf(model.CodeInvalid, "%s: %s", d.Path, d.Problem)
 	}
 	kinds := manifest.Kinds(d.Data)
-	d.Settings, d.Secrets = slices.Contains(kinds, kindSettings), slices.Contains(kinds, "Secret")
+	d.Settings = slices.Contains(kinds, kindSettings)
+	d.Secrets = slices.Contains(kinds, "Secret")
 	if slices.Contains(kinds, kindTeam) {
 		teams, err := manifest.ParseTeams(d.Path, d.Data)
 		if err != nil {

@@ -115,7 +115,8 @@ func (p *pass) prune(ctx context.Context, orphans []model.GitOrphan, status *mod
 			if err == nil {
 				continue
 			}
-			o.State, o.Message = model.GitFailed, err.Error()
+			o.State = model.GitFailed
+			o.Message = err.Error()
 		}
 		status.Orphans = append(status.Orphans, o)
 	}
@@ -124,7 +125,10 @@ func (p *pass) prune(ctx context.Context, orphans []model.GitOrphan, status *mod
 // syncFile applies a file as far as that is allowed, and updates its result.
 func (p *pass) syncFile(ctx context.Context, d *Declaration, f *model.GitFile) {
 	if d.IsEmpty() {
-		f.State, f.Message, f.Clusters, f.Teams = model.GitSkipped, "", nil, nil
+		f.State = model.GitSkipped
+		f.Message = ""
+		f.Clusters = nil
+		f.Teams = nil
 		return
 	}
 	steps, err := p.plan(ctx, d)
@@ -141,18 +145,23 @@ func (p *pass) syncFile(ctx context.Context, d *Declaration, f *model.GitFile) {
 		}
 	}
 	if err != nil {
-		f.State, f.Message = model.GitFailed, err.Error()
+		f.State = model.GitFailed
+		f.Message = err.Error()
 		return
 	}
-	f.Clusters, f.Teams = d.Clusters, d.Teams
+	f.Clusters = d.Clusters
+	f.Teams = d.Teams
 	switch {
 	case len(planned) > 0:
-		f.State, f.Message = model.GitPending, strings.Join(planned, "\n")
+		f.State = model.GitPending
+		f.Message = strings.Join(planned, "\n")
 		return
 	case len(left) > 0:
-		f.State, f.Message = model.GitDrifted, strings.Join(left, "\n")
+		f.State = model.GitDrifted
+		f.Message = strings.Join(left, "\n")
 	default:
-		f.State, f.Message = model.GitSynced, strings.Join(d.Warnings, "\n")
+		f.State = model.GitSynced
+		f.Message = strings.Join(d.Warnings, "\n")
 	}
 	f.Applied = true
 }
@@ -183,7 +192,8 @@ func (p *pass) plan(ctx context.Context, d *Declaration) (steps []step, err erro
 	case d.Settings:
 		return p.planSettings(ctx, d)
 	case len(d.Teams) > 0:
-		if steps, err = p.planTeams(ctx, d); err != nil {
+		steps, err = p.planTeams(ctx, d)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -226,7 +236,8 @@ func (p *pass) planClusters(ctx context.Context, d *Declaration) (steps []step, 
 		path, text := d.Path, d.Data // unlike an encoded cluster, it has the line numbers that errors should name
 		if len(documents) > 1 {
 			path = "normalized manifest of " + document.Cluster.Name
-			if text, err = manifest.Encode(&document.Cluster); err != nil {
+			text, err = manifest.Encode(&document.Cluster)
+			if err != nil {
 				return nil, err
 			}
 		}
@@ -273,7 +284,8 @@ func (p *pass) planCluster(ctx context.Context, name, path string, text []byte) 
 	default:
 		s.description += " differs in " + paths(plan.Changes)
 		s.takeOver = current.Source != p.claim().Source
-		if s.rolledBack = current.Rollback != nil; s.rolledBack {
+		s.rolledBack = current.Rollback != nil
+		if s.rolledBack {
 			s.description += "; " + current.Rollback.Summary()
 		}
 	}

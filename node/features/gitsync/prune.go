@@ -34,7 +34,8 @@ func findOrphans(v pruneView) []model.GitOrphan {
 				continue
 			}
 			orphan := v.judge(kind, name)
-			if orphans = append(orphans, orphan); orphan.State == model.GitPending {
+			orphans = append(orphans, orphan)
+			if orphan.State == model.GitPending {
 				deletions++
 			}
 		}
@@ -52,7 +53,8 @@ func findOrphans(v pruneView) []model.GitOrphan {
 	}
 	for i := range orphans {
 		if o := &orphans[i]; o.State == model.GitPending {
-			o.State, o.Message = model.GitFailed, fmt.Sprintf(
+			o.State = model.GitFailed
+			o.Message = fmt.Sprintf(
 				"refusing to delete %d of %d clusters; to confirm, run pgctl sync run %s --confirm-prune %d",
 				n, len(v.clusters), v.sync.Config.Name, n)
 		}
@@ -72,7 +74,8 @@ func (v pruneView) judge(kind, name string) model.GitOrphan {
 	case !v.sync.Config.Prune:
 		orphan.Message = "is no longer in the repository; it is kept, because the source does not prune"
 	default:
-		orphan.State, orphan.Message = model.GitPending, "will be deleted"
+		orphan.State = model.GitPending
+		orphan.Message = "will be deleted"
 	}
 	return orphan
 }

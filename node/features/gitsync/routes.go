@@ -144,7 +144,8 @@ func (h handlers) run(w http.ResponseWriter, r *http.Request, request api.GitRun
 // start stores source with a requested run, or plans that run.
 func (h handlers) start(w http.ResponseWriter, r *http.Request, source api.GitSource, request api.GitRunRequest) error {
 	var err error
-	if source.Run = &request.GitRun; request.DryRun {
+	source.Run = &request.GitRun
+	if request.DryRun {
 		select {
 		case h.planning <- struct{}{}:
 			defer func() { <-h.planning }()
@@ -192,8 +193,10 @@ func normalize(c *model.GitConfig, caller model.Caller) (keys []string, err erro
 	if !strings.Contains(caller.Team, ",") {
 		c.Team = cmp.Or(c.Team, caller.Team)
 	}
-	c.Role, c.Interval = cmp.Or(c.Role, model.Operator), cmp.Or(c.Interval, defaultInterval)
-	if c.Path = path.Clean(strings.TrimPrefix(c.Path, "/")); c.Path == "." {
+	c.Role = cmp.Or(c.Role, model.Operator)
+	c.Interval = cmp.Or(c.Interval, defaultInterval)
+	c.Path = path.Clean(strings.TrimPrefix(c.Path, "/"))
+	if c.Path == "." {
 		c.Path = ""
 	}
 	interval, err := api.ParseDuration(c.Interval, "interval")

@@ -24,7 +24,8 @@ func initialResults(declared []Declaration, previous []model.GitFile) (files []m
 	}
 	for _, d := range declared {
 		sum := sha256.Sum256(d.Data)
-		path, hash := printable(strings.ReplaceAll(d.Path, "\n", "?")), hex.EncodeToString(sum[:12])
+		path := printable(strings.ReplaceAll(d.Path, "\n", "?"))
+		hash := hex.EncodeToString(sum[:12])
 		f := byPath[path]
 		if f.Hash != hash {
 			f = model.GitFile{Path: path, Hash: hash, State: model.GitPending, Clusters: f.Clusters, Teams: f.Teams}
@@ -36,10 +37,12 @@ func initialResults(declared []Declaration, previous []model.GitFile) (files []m
 
 // summarize sets the state of s from those of its parts, and shortens their messages.
 func summarize(s *model.GitStatus) {
-	seen, budget := map[model.GitState]bool{}, maxMessages
+	seen := map[model.GitState]bool{}
+	budget := maxMessages
 	note := func(state model.GitState, message *string) {
 		seen[state] = true
-		if *message = printable(*message); len(*message) > budget {
+		*message = printable(*message)
+		if len(*message) > budget {
 			*message = ""
 		}
 		if state == model.GitSynced && budget < maxMessages/2 { // leave room for errors

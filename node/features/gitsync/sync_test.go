@@ -118,7 +118,8 @@ const team = "{apiVersion: acid.zalan.do/v1, kind: PostgresTeam, metadata: {name
 	" spec: {additionalMembers: {acme: [alice]}}}"
 
 func TestSettingsAndDrift(t *testing.T) {
-	f, repository := newFixture(t), gittest.New(t)
+	f := newFixture(t)
+	repository := gittest.New(t)
 	commit := repository.Push(map[string]string{"settings.yaml": settings(1), "x.yaml": "{apiVersion: v1, kind: Pod}"})
 	f.add(repository.Bare, "")
 	f.sync("failed: failed skipped")
@@ -160,7 +161,8 @@ func TestSettingsAndDrift(t *testing.T) {
 }
 
 func TestTeamsAndBadRepositories(t *testing.T) {
-	f, repository := newFixture(t), gittest.New(t)
+	f := newFixture(t)
+	repository := gittest.New(t)
 	wantTeams := func(n int) {
 		t.Helper()
 		if got := slices.Collect(f.Store.State().PostgresTeams()); len(got) != n {
@@ -255,7 +257,8 @@ func TestRights(t *testing.T) {
 
 // A server that never responds holds up only the sources of its own team.
 func TestSilentServer(t *testing.T) {
-	f, repository := newFixture(t), gittest.New(t)
+	f := newFixture(t)
+	repository := gittest.New(t)
 	repository.Push(map[string]string{"settings.yaml": settings(1)})
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -285,7 +288,8 @@ func TestSilentServer(t *testing.T) {
 	defer conn.Close()
 	f.add(repository.Bare, `,"role":"admin"`)
 	for state := f.Store.State(); state.SettingValue("custom.n") != "1"; {
-		if state, err = f.Store.Wait(ctx, state.Index(), raftstore.SettingsTopic); err != nil {
+		state, err = f.Store.Wait(ctx, state.Index(), raftstore.SettingsTopic)
+		if err != nil {
 			t.Fatal(err)
 		}
 	}

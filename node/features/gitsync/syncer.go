@@ -58,7 +58,8 @@ type progress struct {
 // Controller returns the leader controller that synchronizes the sources. A team checks one source at a time, so that
 // its unresponsive repositories cannot take all slots.
 func (s *Syncer) Controller() service.Controller {
-	writes, slots := rate.NewLimiter(writeRate, writeBurst), share.New(maxParallel, 1)
+	writes := rate.NewLimiter(writeRate, writeBurst)
+	slots := share.New(maxParallel, 1)
 	return service.Controller{
 		Name: "git-sync", Keys: sources, Topics: []raftstore.Topic{raftstore.GitTopic},
 		New: func(key service.Key) service.Step {
@@ -109,19 +110,22 @@ func (s *Syncer) check(ctx context.Context, name string, p *progress, writes *ra
 	} else if sync.Revision != p.revision {
 		*p = progress{revision: sync.Revision}
 	}
-	known, settled := p.snapshot.Commit, p.settled != "" && !changedSince(state, p.index)
+	known := p.snapshot.Commit
+	settled := p.settled != "" && !changedSince(state, p.index)
 	if settled {
 		known = p.settled
 	}
 	snapshot, err := s.fetch(ctx, state, sync.Config, known)
 	if err == nil && snapshot.Commit == known {
-		if p.failures = 0; settled {
+		p.failures = 0
+		if settled {
 			return nil
 		}
 		snapshot = p.snapshot
 	}
 	var declared []Declaration
-	if p.settled = ""; err == nil {
+	p.settled = ""
+	if err == nil {
 		p.snapshot = snapshot
 		declared, err = Inspect(snapshot.Files)
 	}
@@ -132,7 +136,8 @@ func (s *Syncer) check(ctx context.Context, name string, p *progress, writes *ra
 	p.failures = 0
 	status, err := s.apply(ctx, s.newPass(state, sync, snapshot.Commit, writes), declared)
 	if err == nil && status.State != model.GitFailed {
-		p.settled, p.index = snapshot.Commit, state.Index()
+		p.settled = snapshot.Commit
+		p.index = state.Index()
 	}
 	return err
 }
@@ -212,7 +217,9 @@ func (s *Syncer) saveFailure(ctx context.Context, sync model.GitSync, cause erro
 		return nil
 	}
 	status := current.Status
-	status.Revision, status.State, status.Error = sync.Revision, model.GitFailed, printable(cause.Error())
+	status.Revision = sync.Revision
+	status.State = model.GitFailed
+	status.Error = printable(cause.Error())
 	return s.save(ctx, sync, status)
 }
 
@@ -237,7 +244,8 @@ func (s *Syncer) save(ctx context.Context, sync model.GitSync, status model.GitS
 			Message: "git source " + name + " has recovered",
 		}
 		if failed {
-			e.Severity, e.Kind = model.SeverityWarning, "sync.failed"
+			e.Severity = model.SeverityWarning
+			e.Kind = "sync.failed"
 			e.Message = fmt.Sprintf("git source %s has errors; see pgctl sync status %[1]s", name)
 		}
 		commands = append(commands, raftstore.RecordEvents{Events: []model.Event{e}})

@@ -96,7 +96,8 @@ func (v View) nextMove(all func(*raftstore.State) []rebalance.Cluster) (rebalanc
 
 // mayMove reports whether c may be switched over now without a request. A switchover can cost logical slots.
 func (v View) mayMove(c *model.Cluster) bool {
-	when, m := rebalanceWhen.Get(v.State.SettingValue), v.State.Maintenance()
+	when := rebalanceWhen.Get(v.State.SettingValue)
+	m := v.State.Maintenance()
 	if when == "off" || when == "window" && len(m.Windows(c)) == 0 || m.WindowWait(c, v.Now) != nil {
 		return false
 	}

@@ -33,7 +33,8 @@ func newFleet(t *testing.T) *fleet {
 		f.revive(name)
 	}
 	f.EditHeartbeats(func(l *api.LiveStatus) {
-		if l.AgeMs = f.hosts[l.Host].Age.Milliseconds(); f.copying && l.Host >= "db4" {
+		l.AgeMs = f.hosts[l.Host].Age.Milliseconds()
+		if f.copying && l.Host >= "db4" {
 			l.State = api.StateCreating
 		}
 	})
@@ -149,7 +150,8 @@ func TestPlannedRebootEndsWithTheNextBoot(t *testing.T) {
 		h, _ := f.Store.State().Host("db3")
 		h.Boot = boot
 		f.Commit(raftstore.PutHost{Host: h})
-		if h, _ = f.Store.State().Host("db3"); h.Rebooting != (boot == "") {
+		h, _ = f.Store.State().Host("db3")
+		if h.Rebooting != (boot == "") {
 			t.Errorf("in boot %q, Rebooting is %v", boot, h.Rebooting)
 		}
 	}
@@ -228,11 +230,13 @@ func TestCanceledReplacementIsNotRepeatedAtOnce(t *testing.T) {
 	f.revive("db4")
 	v := f.view()
 	c, _ := v.State.Cluster("shop")
-	moves, outlook := f.heal(), v.Outlook(&c)["shop-3"]
+	moves := f.heal()
+	outlook := v.Outlook(&c)["shop-3"]
 	if moves != "" || !strings.Contains(outlook, "db4 was lost too") {
 		t.Errorf("moves: %q; outlook: %s", moves, outlook)
 	}
-	if v.Now = v.Now.Add(11 * time.Minute); !strings.Contains(v.Outlook(&c)["shop-3"], "about to be rebuilt") {
+	v.Now = v.Now.Add(11 * time.Minute)
+	if !strings.Contains(v.Outlook(&c)["shop-3"], "about to be rebuilt") {
 		t.Errorf("later: %v", v.Outlook(&c))
 	}
 }
@@ -249,14 +253,17 @@ func TestReplacedDataIsKeptWhileItMayBeNeeded(t *testing.T) {
 		}
 		return f.Store.State().IsPurged("shop", "", old.Incarnation)
 	}
-	if f.copying = false; purgedAfter(model.DefaultKeep) {
+	f.copying = false
+	if purgedAfter(model.DefaultKeep) {
 		t.Error("the retention has elapsed while the host was away")
 	}
 	f.revive("db3")
-	if f.copying = true; purgedAfter(model.DefaultKeep) {
+	f.copying = true
+	if purgedAfter(model.DefaultKeep) {
 		t.Error("the retention has elapsed while the cluster lacked an instance")
 	}
-	if f.copying = false; purgedAfter(model.DefaultKeep-time.Hour) || !purgedAfter(time.Hour) {
+	f.copying = false
+	if purgedAfter(model.DefaultKeep-time.Hour) || !purgedAfter(time.Hour) {
 		t.Error("the data is not kept for exactly the retention")
 	}
 }

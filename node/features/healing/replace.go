@@ -80,7 +80,8 @@ func (v View) isLost(i model.Instance) bool {
 
 // replacement returns where the lost instance old is to be rebuilt now, or else why not.
 func (v View) replacement(c *model.Cluster, old model.Instance) (a placement.Assignment, wait string) {
-	if wait = cmp.Or(v.policyObstacle(c, old), v.clusterObstacle(c, old)); wait != "" {
+	wait = cmp.Or(v.policyObstacle(c, old), v.clusterObstacle(c, old))
+	if wait != "" {
 		return a, wait
 	}
 	a, err := placement.Replace(capacity.Request(v.State, v.Hosts, c), old)
@@ -101,7 +102,8 @@ func (v View) after() time.Duration { return time.Duration(replaceAfter.Get(v.St
 // copiesTo returns the number of moves to host whose data has yet to arrive.
 func (v View) copiesTo(host string) (n int) {
 	for i := range v.State.InstancesOf(host) {
-		op, live := v.State.LastOperation(i.Cluster, model.OpMove), operations.View{Live: v.Live(i.Cluster)}
+		op := v.State.LastOperation(i.Cluster, model.OpMove)
+		live := operations.View{Live: v.Live(i.Cluster)}
 		if op.Active() && op.Instance == i.Name && live.Status(i).State != api.StateRunning {
 			n++
 		}
@@ -138,14 +140,18 @@ func (v View) policyObstacle(c *model.Cluster, old model.Instance) string {
 
 // partitionLikely reports whether several hosts are missing that are all of a data center, or a third of all hosts.
 func (v View) partitionLikely(center string) bool {
-	all, missing, local, localMissing := 0, 0, 0, 0
+	all := 0
+	missing := 0
+	local := 0
+	localMissing := 0
 	for h := range v.State.Hosts() {
 		if h.Drained {
 			continue
 		}
 		lost := v.Hosts[h.Name].Lost()
 		if h.DataCenter == center {
-			if local++; lost {
+			local++
+			if lost {
 				localMissing++
 			}
 		}
@@ -154,7 +160,8 @@ func (v View) partitionLikely(center string) bool {
 			continue
 		}
 		for range v.State.InstancesOf(h.Name) { // one that has been emptied no longer matters
-			all, missing = all+1, missing+1
+			all = all + 1
+			missing = missing + 1
 			break
 		}
 	}
@@ -166,7 +173,8 @@ func (v View) partitionLikely(center string) bool {
 func (v View) isReturning(center string) (returning bool) {
 	for h := range v.State.Hosts() {
 		if status := v.Hosts[h.Name]; h.DataCenter == center && status.Alive() {
-			if returning = status.UpFor < v.after(); !returning {
+			returning = status.UpFor < v.after()
+			if !returning {
 				break
 			}
 		}
@@ -178,8 +186,10 @@ func (v View) isReturning(center string) (returning bool) {
 func (v View) clusterObstacle(c *model.Cluster, old model.Instance) string {
 	const will = "it will be rebuilt elsewhere "
 	l, _ := v.State.Leadership(c.Name)
-	instances, last := slices.Collect(v.State.Instances(c.Name)), v.State.LastOperation(c.Name, model.OpMove)
-	busy, after := model.OpMove.Admit(v.State.Operations(c.Name)), v.after()
+	instances := slices.Collect(v.State.Instances(c.Name))
+	last := v.State.LastOperation(c.Name, model.OpMove)
+	busy := model.OpMove.Admit(v.State.Operations(c.Name))
+	after := v.after()
 	isSource := func(s api.LiveStatus) bool { return s.Incarnation == l.Primary && s.Current().Open && !s.DiskFull }
 	changes := func(i model.Instance) bool { return i.Desired != model.DesiredRunning || i.MoveTo != "" }
 	switch {
@@ -216,7 +226,8 @@ func (v View) lostInstances() (lost []model.Instance) {
 		}
 		for i := range v.State.InstancesOf(name) {
 			if v.isLost(i) {
-				lost, working[i.Cluster] = append(lost, i), v.working(i.Cluster)
+				lost = append(lost, i)
+				working[i.Cluster] = v.working(i.Cluster)
 			}
 		}
 	}

@@ -40,7 +40,8 @@ func TestChecks(t *testing.T) {
 	} {
 		host := model.Host{Name: "db1", Address: "10.0.0.1", Locales: []string{"en_US.utf8"}}
 		host.Postgres = []model.PostgresVersion{{Major: 16, Version: "16.4", Extensions: []string{"plpgsql"}}}
-		s, probe := goodSurvey(), HostProbe{CLibrary: "2.36", FreeBytes: 1 << 40}
+		s := goodSurvey()
+		probe := HostProbe{CLibrary: "2.36", FreeBytes: 1 << 40}
 		change(&s, &probe)
 		var f findings
 		f.checkSource(&s)

@@ -44,7 +44,9 @@ func (h handlers) cutoverStatus(w http.ResponseWriter, r *http.Request) error {
 	p, obstacle := h.prove(r.Context(), state, &c, stated)
 	out := api.CutoverStatus{Meta: api.Meta{Index: state.Index()}, Ready: obstacle == nil, Message: p.message}
 	if obstacle != nil {
-		out.Message, out.Hint, out.Pending = obstacle.Message, obstacle.Hint, obstacle.Code == model.CodeConflict
+		out.Message = obstacle.Message
+		out.Hint = obstacle.Hint
+		out.Pending = obstacle.Code == model.CodeConflict
 	}
 	return server.WriteJSON(w, out.Meta, out)
 }

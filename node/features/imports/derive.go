@@ -36,7 +36,8 @@ func initDBOptions(s *source.Survey) map[string]string {
 	options := map[string]string{"wal-segsize": strconv.FormatInt(s.SegmentBytes>>20, 10)}
 	for _, d := range s.Databases {
 		if d.Collate != "C" && d.Collate != "POSIX" && options["locale"] == "" {
-			options["locale"], options["encoding"] = d.Collate, d.Encoding
+			options["locale"] = d.Collate
+			options["encoding"] = d.Encoding
 		}
 	}
 	return options
@@ -48,7 +49,8 @@ var localParameters = regexp.MustCompile(
 
 // parameters returns the settings that the cluster takes over.
 func (f *findings) parameters(settings map[string]string) map[string]string {
-	kept, omitted := map[string]string{}, []string(nil)
+	kept := map[string]string{}
+	omitted := []string(nil)
 	redacted := manifest.Redact(&model.Cluster{Spec: model.ClusterSpec{Parameters: settings}}).Spec.Parameters
 	for _, name := range slices.Sorted(maps.Keys(settings)) {
 		value := settings[name]

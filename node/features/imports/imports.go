@@ -184,7 +184,8 @@ const (
 
 // abort stops a standby cluster, removes what it has created on the source, and then purges it with its credentials.
 func (h handlers) abort(w http.ResponseWriter, r *http.Request) error {
-	ctx, state := r.Context(), h.store.State()
+	ctx := r.Context()
+	state := h.store.State()
 	c, err := streamingCluster(state, r)
 	isLogical := c.Migration.Is(model.MigrationImport)
 	if isLogical {
@@ -270,7 +271,8 @@ func clean(ctx context.Context, data secrets.Data, s model.Standby, followed []s
 	}
 	for _, a := range addresses {
 		more, cleanErr := login.Clean(ctx, a, s.Slot, followed)
-		removed, err = append(removed, more...), errors.Join(err, cleanErr)
+		removed = append(removed, more...)
+		err = errors.Join(err, cleanErr)
 	}
 	return removed, err
 }

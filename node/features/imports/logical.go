@@ -120,7 +120,8 @@ func checkAbortable(c *model.Cluster) error {
 func cleanLogical(ctx context.Context, data secrets.Data, c *model.Cluster) (removed []string, err error) {
 	var s logical.Server
 	s.Addresses, _ = c.Spec.Import.Source().Addresses() // the manifest was valid
-	if s.Login, err = source.ParseLogin(data); err == nil && c.Migration.MustOpenSource() {
+	s.Login, err = source.ParseLogin(data)
+	if err == nil && c.Migration.MustOpenSource() {
 		err = logical.SetReadOnly(ctx, s, c.Migration.Databases, false)
 	}
 	if err == nil {

@@ -20,7 +20,8 @@ import (
 
 // plan checks a source against the hosts that would get the cluster. It returns all obstacles at once.
 func (h handlers) plan(w http.ResponseWriter, r *http.Request, request api.ImportRequest) error {
-	ctx, state := r.Context(), h.store.State()
+	ctx := r.Context()
+	state := h.store.State()
 	server.SetAuditDetail(ctx, struct {
 		Name  string `json:"name"`
 		Hosts string `json:"hosts"`
@@ -124,7 +125,8 @@ func surveySource(ctx context.Context, request *api.ImportRequest) (model.Addres
 // name it.
 func chooseHosts(state *raftstore.State, c *model.Cluster) (hosts []model.Host, err error) {
 	request := capacity.Request(state, nil, c)
-	request.Cluster.Spec.InitDB, request.Cluster.Spec.Parameters = nil, nil
+	request.Cluster.Spec.InitDB = nil
+	request.Cluster.Spec.Parameters = nil
 	plan, err := placement.Place(request)
 	if err != nil {
 		return nil, model.Errorf(model.CodeRefused, "no place for a copy with PostgreSQL %d and a volume of %s: %s",

@@ -38,7 +38,8 @@ func (d Deps) Routes() []server.Route {
 
 func (d Deps) rotate(w http.ResponseWriter, r *http.Request) (err error) {
 	var command raftstore.Command
-	name, store := api.KeyName(r.PathValue("name")), d.SecretKeys.Store
+	name := api.KeyName(r.PathValue("name"))
+	store := d.SecretKeys.Store
 	switch name {
 	case api.KeySecret:
 		command, err = d.SecretKeys.Prepare(r.Context())
@@ -56,7 +57,9 @@ func (d Deps) rotate(w http.ResponseWriter, r *http.Request) (err error) {
 }
 
 func (d Deps) list(w http.ResponseWriter, _ *http.Request, view server.View) error {
-	state, ring, hosts := view.State, view.State.Keyring(), d.HostStatus()
+	state := view.State
+	ring := view.State.Keyring()
+	hosts := d.HostStatus()
 	secret := api.Key{Name: api.KeySecret, ID: state.SecretKeyID()}
 	if own := d.SecretKeys.Store.SecretKeys().IDs(); len(own) > 0 {
 		secret.ID = cmp.Or(secret.ID, own[0])

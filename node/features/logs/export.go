@@ -143,7 +143,8 @@ func (e *export) round(ctx context.Context) (more bool, err error) {
 	next[auditLog], more, sendErr = e.sendAudit(ctx, state, to)
 	for i := range state.InstancesOf(e.Reader.Host) {
 		after := e.positions[i.Incarnation]
-		if next[i.Incarnation] = after; sendErr != nil {
+		next[i.Incarnation] = after
+		if sendErr != nil {
 			continue
 		}
 		p, err := e.Reader.readLocal(ctx, query{Instance: i.Name, After: &after, Limit: batchSize, exporting: true})
@@ -155,7 +156,9 @@ func (e *export) round(ctx context.Context) (more bool, err error) {
 		if sendErr = e.send(ctx, to, cluster, p.Records); sendErr != nil {
 			continue
 		}
-		if next[i.Incarnation], more = p.Next, more || p.More; p.Gap {
+		next[i.Incarnation] = p.Next
+		more = more || p.More
+		if p.Gap {
 			e.warnf("logs.export.skipped", "a log was rotated twice during the export; entries are missing")
 		}
 	}
@@ -184,10 +187,12 @@ func (e *export) sendAudit(
 		p.Offset = 0
 	}
 	for entry := range state.AuditEntriesAfter(uint64(p.Offset)) {
-		if more = len(entries) >= batchSize && int64(entry.Index) != p.Offset; more {
+		more = len(entries) >= batchSize && int64(entry.Index) != p.Offset
+		if more {
 			break
 		}
-		if p.Offset = int64(entry.Index); entry.Host == e.Reader.Host {
+		p.Offset = int64(entry.Index)
+		if entry.Host == e.Reader.Host {
 			entries = append(entries, exportAudit(entry))
 		}
 	}

@@ -38,7 +38,8 @@ func openSegment(path string) (segment, error) {
 	}
 	s := segment{file: file}
 	// The head is read first, so that a rotation before the size is read also counts as a change.
-	if s.head, err = s.readHead(); err == nil {
+	s.head, err = s.readHead()
+	if err == nil {
 		s.size, err = file.Seek(0, io.SeekEnd)
 	}
 	if err == nil && len(s.head) < headSize {
@@ -102,7 +103,8 @@ func (f *logFile) wasRotated() bool {
 
 func (f *logFile) ReadAt(p []byte, offset int64) (n int, err error) {
 	if rest := f.rotated.size - offset; rest > 0 {
-		if n, err = f.rotated.file.ReadAt(p[:min(rest, int64(len(p)))], offset); err != nil || n == len(p) {
+		n, err = f.rotated.file.ReadAt(p[:min(rest, int64(len(p)))], offset)
+		if err != nil || n == len(p) {
 			return n, err
 		}
 	}

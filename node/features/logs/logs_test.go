@@ -29,7 +29,8 @@ import (
 
 // newReader returns the reader of host db1, which runs shop-1.
 func newReader(t *testing.T) (reader *logs.Reader, store *raftstore.Store, log string) {
-	store, log = apitest.NewStore(t), filepath.Join(t.TempDir(), "postgresql.log")
+	store = apitest.NewStore(t)
+	log = filepath.Join(t.TempDir(), "postgresql.log")
 	_, err := store.Apply(t.Context(),
 		raftstore.PutHost{Host: model.Host{Name: "db1"}},
 		raftstore.PutCluster{Cluster: model.Cluster{Name: "shop", Team: "acme"}},
@@ -70,7 +71,8 @@ func TestExportResumes(t *testing.T) {
 	defer endpoint.Close()
 	_, err := store.Apply(t.Context(), raftstore.PutSetting{Key: logs.SettingHTTP, Value: strconv.Quote(endpoint.URL)})
 	logs.Must(t, err)
-	dir, events := t.TempDir(), make(chan model.Event, 10)
+	dir := t.TempDir()
+	events := make(chan model.Event, 10)
 	logs.Must(t, os.WriteFile(filepath.Join(dir, "log-export.auth"), []byte("Bearer s3cret\n"), 0o600))
 	start := func() (stop func()) {
 		ctx, cancel := context.WithCancel(t.Context())

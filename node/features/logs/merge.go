@@ -46,7 +46,8 @@ func mergeForward(names []string, pages []page, limit int, c cursor) (entries []
 	for {
 		for i, p := range pages {
 			if len(p.Records) == 0 {
-				c.Positions[names[i]], more = p.Next, more || p.More
+				c.Positions[names[i]] = p.Next
+				more = more || p.More
 			}
 		}
 		i := earliest(pages)
@@ -54,7 +55,9 @@ func mergeForward(names []string, pages []page, limit int, c cursor) (entries []
 			return entries, more || i >= 0
 		}
 		first := pages[i].Records[0]
-		entries, c.Positions[names[i]], pages[i].Records = append(entries, first.Entry), first.End, pages[i].Records[1:]
+		entries = append(entries, first.Entry)
+		c.Positions[names[i]] = first.End
+		pages[i].Records = pages[i].Records[1:]
 	}
 }
 
@@ -66,9 +69,11 @@ func mergeTails(names []string, pages []page, limit int, c cursor) (entries []ap
 	}
 	for i := earliest(pages); i >= 0; i = earliest(pages) {
 		if pages[i].More {
-			entries, pages[i].More = nil, false
+			entries = nil
+			pages[i].More = false
 		}
-		entries, pages[i].Records = append(entries, pages[i].Records[0].Entry), pages[i].Records[1:]
+		entries = append(entries, pages[i].Records[0].Entry)
+		pages[i].Records = pages[i].Records[1:]
 	}
 	return entries[max(0, len(entries)-limit):], false
 }

@@ -76,7 +76,8 @@ func (s *scanner) peek() *line {
 		return s.next
 	}
 	chunk, err := s.reader.ReadSlice('\n')
-	text, size := string(chunk), len(chunk)
+	text := string(chunk)
+	size := len(chunk)
 	for errors.Is(err, bufio.ErrBufferFull) {
 		chunk, err = s.reader.ReadSlice('\n')
 		size += len(chunk)
@@ -88,12 +89,16 @@ func (s *scanner) peek() *line {
 		return nil
 	}
 	l := splitLine(strings.TrimSuffix(text, "\n"))
-	l.truncated, l.end = size > len(text), s.offset+int64(size)
+	l.truncated = size > len(text)
+	l.end = s.offset + int64(size)
 	s.next = &l
 	return s.next
 }
 
-func (s *scanner) consume() { s.offset, s.next = s.next.end, nil }
+func (s *scanner) consume() {
+	s.offset = s.next.end
+	s.next = nil
+}
 
 // align skips the line in which the scanner started, and further lines up to the next message or the offset limit. It
 // reports whether it found a message.
@@ -118,7 +123,8 @@ func (s *scanner) scan() (api.LogEntry, bool) {
 	if e.Time.IsZero() {
 		e.Time = s.lastTime
 	}
-	s.lastTime, e.Truncated = e.Time, first.truncated
+	s.lastTime = e.Time
+	e.Truncated = first.truncated
 
 	var message, details strings.Builder
 	part := &message
@@ -135,7 +141,8 @@ func (s *scanner) scan() (api.LogEntry, bool) {
 	write(first.text)
 	for l := s.peek(); l != nil && (l.isContinuation() || slices.Contains(detailLabels, l.label)); l = s.peek() {
 		s.consume()
-		if e.Truncated = e.Truncated || l.truncated; l.isContinuation() {
+		e.Truncated = e.Truncated || l.truncated
+		if l.isContinuation() {
 			write("\n" + l.text[1:])
 		} else {
 			part = &details

@@ -137,23 +137,29 @@ func (r reading) forward(ctx context.Context) (p page, err error) {
 			break
 		}
 		if match != nil {
-			p.Records, size = append(p.Records, *match), size+match.encodedSize()
+			p.Records = append(p.Records, *match)
+			size = size + match.encodedSize()
 		}
 	}
-	p.Next, p.More = r.file.positionAt(s.offset), s.peek() != nil
+	p.Next = r.file.positionAt(s.offset)
+	p.More = s.peek() != nil
 	return p, s.err
 }
 
 // search returns the offset of an entry shortly before Since, by bisection.
 func (r reading) search() int64 {
-	low, high := int64(0), r.file.size()
+	low := int64(0)
+	high := r.file.size()
 	for high-low > windowSize {
 		middle := (low + high) / 2
-		s, limit := r.scanner(middle, r.file.size()), high
-		if high = middle; s.align(limit) {
+		s := r.scanner(middle, r.file.size())
+		limit := high
+		high = middle
+		if s.align(limit) {
 			start := s.offset
 			if e, _ := s.scan(); !e.Time.IsZero() && e.Time.Before(r.Since) {
-				low, high = start, limit
+				low = start
+				high = limit
 			}
 		}
 	}
@@ -162,7 +168,8 @@ func (r reading) search() int64 {
 
 // tail reads windows of the log from the end until it has enough entries.
 func (r reading) tail(ctx context.Context) (p page, err error) {
-	size, end := 0, r.file.size()
+	size := 0
+	end := r.file.size()
 	for start := end; start > 0 && !p.More; {
 		if ctx.Err() != nil {
 			return page{}, ctx.Err()
@@ -188,7 +195,8 @@ func (r reading) tail(ctx context.Context) (p page, err error) {
 			p.Next = r.file.positionAt(s.offset)
 		}
 		for i := len(window) - 1; i >= 0 && !p.More; i-- {
-			p.Records, size = append(p.Records, window[i]), size+window[i].encodedSize()
+			p.Records = append(p.Records, window[i])
+			size = size + window[i].encodedSize()
 			p.More = len(p.Records) >= r.Limit || size >= maxPageSize
 		}
 	}

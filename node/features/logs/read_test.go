@@ -25,7 +25,8 @@ var epoch = time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
 func numbered(from, to int) string {
 	var b strings.Builder
 	for n := from; n < to; n++ {
-		prefix, severity := epoch.Add(time.Duration(n)*time.Second).Format("2006-01-02 15:04:05.000 MST [7] "), "LOG"
+		prefix := epoch.Add(time.Duration(n) * time.Second).Format("2006-01-02 15:04:05.000 MST [7] ")
+		severity := "LOG"
 		if n%1000 == 0 {
 			severity = "ERROR"
 		}
@@ -158,7 +159,8 @@ func TestPositionSurvivesRotation(t *testing.T) {
 
 	var got []string
 	for p := (page{Next: start, More: true}); p.More; got = append(got, messages(p)...) {
-		if p = read(t, path, query{Limit: 9, Grep: "^entry", After: &p.Next}); p.Gap {
+		p = read(t, path, query{Limit: 9, Grep: "^entry", After: &p.Next})
+		if p.Gap {
 			t.Error("one rotation made a gap")
 		}
 	}

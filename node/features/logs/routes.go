@@ -140,13 +140,16 @@ func (r *Reader) serve(w http.ResponseWriter, request *http.Request, view server
 func (r *Reader) readAll(
 	ctx context.Context, state *raftstore.State, instances []model.Instance, q query, c cursor,
 ) (out api.Logs) {
-	timeout, merge := forwardTimeout, mergeForward
+	timeout := forwardTimeout
+	merge := mergeForward
 	if q.isTail() {
-		timeout, merge = tailTimeout, mergeTails
+		timeout = tailTimeout
+		merge = mergeTails
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	pages, errs := make([]page, len(instances)), make([]error, len(instances))
+	pages := make([]page, len(instances))
+	errs := make([]error, len(instances))
 	service.Each(instances, func(n int, i model.Instance) {
 		one := q
 		one.Instance = i.Name
@@ -168,10 +171,13 @@ func (r *Reader) readAll(
 			const message = "the log was rotated twice or replaced since the last read; entries may be missing"
 			out.Problems = append(out.Problems, api.LogProblem{Instance: i.Name, Message: message})
 		}
-		names, answers = append(names, i.Name), append(answers, pages[n])
+		names = append(names, i.Name)
+		answers = append(answers, pages[n])
 	}
 	entries, more := merge(names, answers, q.Limit, c)
-	out.Entries, out.More, out.Cursor = append([]api.LogEntry{}, entries...), more, c.String()
+	out.Entries = append([]api.LogEntry{}, entries...)
+	out.More = more
+	out.Cursor = c.String()
 	return out
 }
 

@@ -89,7 +89,9 @@ var syslogLevels = map[string]int{
 
 // formatSyslog returns e in the format of RFC 5424, with the instance as the MSGID.
 func formatSyslog(e exportedEntry) string {
-	stamp, pid, text := "-", "-", e.Message
+	stamp := "-"
+	pid := "-"
+	text := e.Message
 	if !e.Time.IsZero() {
 		stamp = e.Time.Format(syslogTime)
 	}
@@ -122,9 +124,13 @@ func formatAudit(e model.AuditEntry) (messages []string) {
 // sendSyslog sends entries as datagrams or, over TCP and TLS, with the octet counting of RFC 6587. Syslog has no
 // acknowledgements, so each batch uses a new connection: a write to an old one succeeds even if the server is gone.
 func sendSyslog(ctx context.Context, to *url.URL, entries []exportedEntry) (err error) {
-	network, port, dial := to.Scheme, "514", new(net.Dialer).DialContext
+	network := to.Scheme
+	port := "514"
+	dial := new(net.Dialer).DialContext
 	if to.Scheme == "tls" {
-		network, port, dial = "tcp", "6514", new(tls.Dialer).DialContext
+		network = "tcp"
+		port = "6514"
+		dial = new(tls.Dialer).DialContext
 	}
 	conn, err := dial(ctx, network, net.JoinHostPort(to.Hostname(), cmp.Or(to.Port(), port)))
 	if err != nil {

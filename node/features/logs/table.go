@@ -37,7 +37,8 @@ func TableReconciler() instance.BackgroundReconciler {
 		New: func(self model.Instance, pg *control.Instance) instance.Reconciler {
 			var checked uint64 // revision of the cluster
 			return instance.ReconcilerFunc(func(ctx context.Context, task node.Task) error {
-				l, status := &task.View.Leadership, &task.View.Postgres
+				l := &task.View.Leadership
+				status := &task.View.Postgres
 				if checked == task.Cluster.Revision || !status.Primary || !status.Open || task.Cluster.IsSubscriber() ||
 					l.Primary != self.Incarnation || l.Phase != model.Steady ||
 					!strings.Contains(strings.ToLower(parameter(task.Cluster, "log_destination")), "csvlog") {

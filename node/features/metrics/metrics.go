@@ -167,7 +167,8 @@ func (s Sources) addInstallation(b *batch, statuses []api.ClusterStatus) {
 		promotions := 0
 		for _, record := range leadership.History {
 			if record.Parent != 0 && record.State == model.TimelineSteady {
-				last, promotions = record, promotions+1
+				last = record
+				promotions = promotions + 1
 			}
 		}
 		b.counter("cluster_promotions_total", "Completed failovers and switchovers.", float64(promotions), l)
@@ -199,7 +200,8 @@ func addRisks(b *batch, state *raftstore.State, c *model.Cluster, all map[string
 }
 
 func addScrubs(b *batch, state *raftstore.State, c *model.Cluster, l labels) {
-	damaged, oldest := 0.0, time.Now()
+	damaged := 0.0
+	oldest := time.Now()
 	for i := range state.Instances(c.Name) {
 		if last := cmp.Or(i.LastScrub().Finished, c.Created); last.Before(oldest) {
 			oldest = last
@@ -226,7 +228,8 @@ func addCollations(b *batch, status *api.ClusterStatus, l labels) {
 
 func addPubSub(b *batch, all []model.PubSubReport, l labels) {
 	for _, r := range all {
-		active, l := flag(r.State == model.PubSubActive), l.with(string(r.Kind), r.Name)
+		active := flag(r.State == model.PubSubActive)
+		l := l.with(string(r.Kind), r.Name)
 		if r.Kind == model.KindPublication {
 			b.gauge("cluster_publication_active", "Whether a declared publication has all its tables.", active, l)
 			continue

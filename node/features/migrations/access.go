@@ -79,10 +79,12 @@ func (t *task) newLink(ctx context.Context, number uint64, from, to side) (logic
 	if err != nil {
 		return link, err
 	}
-	if link.From, err = t.server(ctx, from, passwords); err != nil {
+	link.From, err = t.server(ctx, from, passwords)
+	if err != nil {
 		return link, err
 	}
-	if link.To, err = t.server(ctx, to, passwords); err != nil {
+	link.To, err = t.server(ctx, to, passwords)
+	if err != nil {
 		return link, err
 	}
 	role := config.MigrationRole

@@ -66,13 +66,17 @@ func (t *task) copy(ctx context.Context) error {
 		return t.giveUpLink(ctx, strings.Join(obstacles, "; "), true)
 	}
 	m := t.migration
-	m.Link, m.Databases, m.Bytes, m.Copies = m.Revision, survey.Databases, survey.Bytes, m.Copies+1
+	m.Link = m.Revision
+	m.Databases = survey.Databases
+	m.Bytes = survey.Bytes
+	m.Copies = m.Copies + 1
 	err = t.commit(ctx, m, t.event(model.SeverityInfo, "migration.copying", "copying %s from %s to %s, with slots and "+
 		"publications named %s_*", model.FormatBytes(m.Bytes), t.publisher.name, t.subscriber.name, t.linkName(m.Link)))
 	if err != nil {
 		return err
 	}
-	t.link.Name, t.link.Databases = t.linkName(m.Link), m.Databases
+	t.link.Name = t.linkName(m.Link)
+	t.link.Databases = m.Databases
 	// The original keeps its schema, since that of a newer version may not load. Only an import's can be altered by hand.
 	result, err := t.runCopy(ctx, m.Reversed)
 	if m.Reversed && m.Kind == model.MigrationUpgrade && (err != nil || !result.Baseline.SameSchemas(t.baseline())) {
@@ -86,7 +90,9 @@ func (t *task) copy(ctx context.Context) error {
 		return t.giveUpLink(ctx, "the copy failed: "+model.AsError(err).Message, result.Refused)
 	}
 	m = withBaseline(t.migration, result.Baseline)
-	m.Phase, m.Error, m.Notes = model.MigrationFollowing, "", nil
+	m.Phase = model.MigrationFollowing
+	m.Error = ""
+	m.Notes = nil
 	for _, note := range slices.Concat(survey.Losses, result.Notes, survey.Warnings) {
 		if len(m.Notes) < maxNotes {
 			m.Notes = append(m.Notes, clip(note))
@@ -111,7 +117,8 @@ func (s side) unsettled() string {
 
 // obstacles returns what rules out the copy. The plan of an import has named its losses; an upgrade accepts none.
 func (t *task) obstacles(s *logical.Survey) []string {
-	all, to := s.Obstacles, t.subscriber
+	all := s.Obstacles
+	to := t.subscriber
 	if t.migration.Kind == model.MigrationUpgrade {
 		for _, loss := range s.Losses {
 			all = append(all, loss+", so use the method pg_upgrade")
@@ -154,7 +161,8 @@ func (t *task) runCopy(ctx context.Context, dataOnly bool) (CopyUpdate, error) {
 	var reported time.Duration
 	return control.RunChild(ctx, t.pg, control.CopyDir, copyCommand, request, func(u CopyUpdate) {
 		if p, now := u.Progress, clock.SinceBoot(); p.Step != "" && (p.Step != step || now-reported > 2*time.Second) {
-			step, reported = p.Step, now
+			step = p.Step
+			reported = now
 			ctx, cancel := context.WithTimeout(ctx, time.Second)
 			defer cancel()
 			_ = t.report(ctx, model.MigrationStatus{Step: clip(p.Step), Done: p.Done, Total: p.Total}) // the next one follows

@@ -87,7 +87,8 @@ func (t *task) attempt(ctx context.Context) error {
 	t.Log.Info("completing a cutover", "cluster", t.cluster.Name,
 		"drain", drained-began, "proof", clock.SinceBoot()-drained)
 	m := withBaseline(t.migration, result.Reverse)
-	m.Link, m.Cutover.Result = reverse, clip(result.Summary)
+	m.Link = reverse
+	m.Cutover.Result = clip(result.Summary)
 	_, err = server.Commit(ctx, t.Store,
 		t.event(model.SeverityInfo, "migration.cutover", "writes move from %s to %s: %s",
 			t.describe(t.publisher), t.describe(t.subscriber), m.Cutover.Result),
@@ -112,7 +113,8 @@ func (t *task) prepare(ctx context.Context, reverse uint64) (*logical.Cutover, e
 	}
 	if m.Cutover.Reverse {
 		link, err := t.newLink(ctx, reverse, t.subscriber, t.publisher)
-		if options.Reverse = &link; err != nil {
+		options.Reverse = &link
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -147,14 +149,16 @@ func (t *task) finish(ctx context.Context, cutover *logical.Cutover) (result log
 		ctx, cancel = context.WithTimeout(ctx, maxFence)
 		defer cancel()
 	}
-	m.Phase, m.SourceReadOnly = model.MigrationFenced, m.Kind == model.MigrationImport
+	m.Phase = model.MigrationFenced
+	m.SourceReadOnly = m.Kind == model.MigrationImport
 	if err := t.commit(ctx, m); err != nil {
 		return result, err
 	}
 	if err := t.Node.ApplyFence(ctx, t.key.Instance); err != nil {
 		return result, err
 	}
-	if result, err = cutover.Finish(ctx); errors.Is(ctx.Err(), context.DeadlineExceeded) {
+	result, err = cutover.Finish(ctx)
+	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		err = fmt.Errorf("clients would have waited for more than %s: %w", maxFence, cmp.Or(err, ctx.Err()))
 	}
 	return result, err
@@ -163,7 +167,8 @@ func (t *task) finish(ctx context.Context, cutover *logical.Cutover) (result log
 // pausePoolers drains the poolers of an upgrade for at most limit, or resumes them if that is 0. After a cutover they
 // resume by themselves. It fails rather than interrupt a transaction of a pooler in transaction mode.
 func (t *task) pausePoolers(ctx context.Context, limit time.Duration) error {
-	from, spec := t.publisher, t.cluster.Spec.Pooler
+	from := t.publisher
+	spec := t.cluster.Spec.Pooler
 	if t.migration.Kind != model.MigrationUpgrade || !spec.Enabled() {
 		return nil
 	}

@@ -94,7 +94,8 @@ func (s side) failedOver(since, now model.Timeline, keepsSent bool) bool {
 // Subscriptions commit asynchronously, since one worker could not keep up with many clients otherwise. So a failover of
 // the subscriber can lose changes that it has confirmed.
 func (v *view) broken(status logical.Status) string {
-	m, from := &v.migration, v.publisher
+	m := &v.migration
+	from := v.publisher
 	keepsSent := from.cluster != nil && from.cluster.Spec.Version >= config.FailoverSlotsMajor &&
 		from.leadership.Mode == model.Quorum
 	switch limit := max(minRetained, m.Bytes); {
@@ -113,7 +114,9 @@ func (v *view) broken(status logical.Status) string {
 
 // afterBreak returns the migration after its link or its copy has failed. The original is never overwritten unasked.
 func afterBreak(m model.Migration, reason string, final bool) model.Migration {
-	if m.Phase, m.Error = model.MigrationCopying, clip(reason); final || m.Reversed || m.Copies >= maxCopies {
+	m.Phase = model.MigrationCopying
+	m.Error = clip(reason)
+	if final || m.Reversed || m.Copies >= maxCopies {
 		m.Phase = model.MigrationFailed
 	}
 	return m
@@ -121,7 +124,9 @@ func afterBreak(m model.Migration, reason string, final bool) model.Migration {
 
 // notReady returns what a cutover has to wait for, or "".
 func (v *view) notReady() string {
-	m, from, to := &v.migration, v.publisher, v.subscriber
+	m := &v.migration
+	from := v.publisher
+	to := v.subscriber
 	switch {
 	case m.In(model.MigrationCopying):
 		return "the data is being copied to " + to.name

@@ -13,7 +13,8 @@ func Prepare(state *raftstore.State, current, wanted *model.Cluster) (warnings [
 	if current == nil {
 		current = &model.Cluster{Name: wanted.Name}
 	}
-	wanted.FirstOrdinal, wanted.Spec.Tags = current.FirstOrdinal, current.Renumber(wanted.Spec.Tags)
+	wanted.FirstOrdinal = current.FirstOrdinal
+	wanted.Spec.Tags = current.Renumber(wanted.Spec.Tags)
 	if err := current.CheckMigration(wanted); err != nil {
 		return nil, err
 	}

@@ -32,7 +32,9 @@ func (h Handlers) Routes() []server.Route {
 
 // Control plans a request about the cluster in the path, and commits it unless it is a dry run.
 func (h Handlers) Control(w http.ResponseWriter, r *http.Request, request api.MigrationRequest) error {
-	ctx, state, name := r.Context(), h.Store.State(), r.PathValue("name")
+	ctx := r.Context()
+	state := h.Store.State()
+	name := r.PathValue("name")
 	server.SetAuditDetail(ctx, request)
 	v := newView(state, h.LiveStatus, name)
 	if v == nil || v.cluster.Deleted != nil || v.migration.In(model.MigrationEnding) {
@@ -42,7 +44,9 @@ func (h Handlers) Control(w http.ResponseWriter, r *http.Request, request api.Mi
 	if err != nil {
 		return err
 	}
-	if plan.Index, plan.Revision = state.Index(), v.cluster.Revision; request.DryRun {
+	plan.Index = state.Index()
+	plan.Revision = v.cluster.Revision
+	if request.DryRun {
 		return server.WriteJSON(w, plan.Meta, plan)
 	}
 	commands := []raftstore.Command{
@@ -56,7 +60,8 @@ func (h Handlers) Control(w http.ResponseWriter, r *http.Request, request api.Mi
 	} else if plan.Index, err = server.Commit(ctx, h.Store, commands...); request.Action == api.MigrationRetry {
 		op = h.Store.State().LastOperation(name, model.OpCopy)
 	}
-	if plan.Operation = op.ID; err != nil {
+	plan.Operation = op.ID
+	if err != nil {
 		return err
 	}
 	return server.WriteJSON(w, plan.Meta, plan)
@@ -77,7 +82,9 @@ func (v *view) plan(r api.MigrationRequest) (plan api.UpgradePlan, err error) {
 	case r.Action == api.MigrationRetry && m.In(model.MigrationCopying):
 		err = model.Errorf(model.CodeConflict, "the data is being copied already").WithHint("see pgctl operations %s", name)
 	case r.Action == api.MigrationRetry:
-		m.Phase, m.Copies, m.Error = model.MigrationCopying, 0, ""
+		m.Phase = model.MigrationCopying
+		m.Copies = 0
+		m.Error = ""
 		plan.Summary = fmt.Sprintf("replace the data of %s by a new copy of %s", v.subscriber.name, v.publisher.name)
 	case r.Action == api.MigrationEnd:
 		return v.planEnd()
@@ -88,7 +95,8 @@ func (v *view) plan(r api.MigrationRequest) (plan api.UpgradePlan, err error) {
 }
 
 func (v *view) checkCutover(r api.MigrationRequest) error {
-	m, c := &v.migration, v.cluster
+	m := &v.migration
+	c := v.cluster
 	switch slots := c.ConsumerSlots(); {
 	case m.Reversed != (r.Action == api.MigrationRollback):
 		return model.Errorf(model.CodeRefused, "writes go to %s already", v.describe(v.publisher))
@@ -113,10 +121,13 @@ func (v *view) describe(s side) string {
 }
 
 func (v *view) planCutover(r api.MigrationRequest) (plan api.UpgradePlan) {
-	m, from, to := &v.migration, v.describe(v.publisher), v.describe(v.subscriber)
+	m := &v.migration
+	from := v.describe(v.publisher)
+	to := v.describe(v.subscriber)
 	own, _ := v.own()
 	upgrade := m.Kind == model.MigrationUpgrade
-	m.Phase, m.Cutover = model.MigrationCuttingOver, model.MigrationCutover{
+	m.Phase = model.MigrationCuttingOver
+	m.Cutover = model.MigrationCutover{
 		Epoch: own.leadership.Epoch, Reverse: r.Reverse || upgrade || m.Reversed, Checksums: r.Checksums,
 	}
 	plan.Summary = fmt.Sprintf("move the writes from %s to %s, keeping every commit", from, to)
@@ -135,7 +146,8 @@ func (v *view) planCutover(r api.MigrationRequest) (plan api.UpgradePlan) {
 		v.subscriber.primary().Name, v.cluster.Name)
 	step(!upgrade, "open %s for writes", to)
 	step(m.Cutover.Reverse, "let %s follow, so that there is a way back", from)
-	before, after := hostsOf(v.publisher), hostsOf(v.subscriber)
+	before := hostsOf(v.publisher)
+	after := hostsOf(v.subscriber)
 	step(upgrade && before != after, "the hosts change from %s to %s, so poolers may move, and lists of hosts in "+
 		"connection strings may be outdated", before, after)
 	return plan

@@ -124,6 +124,7 @@ func CancelCutover(state *raftstore.State, op model.Operation) ([]raftstore.Comm
 
 func giveUpCutover(c *model.Cluster, reason string) raftstore.SetMigration {
 	m := *c.Migration
-	m.Phase, m.Cutover.Error = model.MigrationFollowing, clip(reason)
+	m.Phase = model.MigrationFollowing
+	m.Cutover.Error = clip(reason)
 	return raftstore.SetMigration{Cluster: c.Name, Migration: m}
 }

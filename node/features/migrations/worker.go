@@ -96,23 +96,28 @@ func (t *task) run(ctx context.Context) (again time.Duration, err error) {
 	if primary.Name != t.key.Instance {
 		return 0, nil
 	}
-	if t.pg, err = t.Locate(primary, c); err != nil || t.pg.OnOtherPort() {
+	t.pg, err = t.Locate(primary, c)
+	if err != nil || t.pg.OnOtherPort() {
 		return waitInterval, err
 	}
 	if model.IsFollower(c.Name) {
 		_, err := t.ensureRoles(ctx)
 		return checkInterval, err
 	}
-	if t.view = newView(state, t.LiveStatus, c.Name); t.view == nil {
+	t.view = newView(state, t.LiveStatus, c.Name)
+	if t.view == nil {
 		return 0, nil
 	}
 	if t.revision != t.migration.Revision {
-		t.revision, t.since, t.tidied = t.migration.Revision, clock.SinceBoot(), false
+		t.revision = t.migration.Revision
+		t.since = clock.SinceBoot()
+		t.tidied = false
 	}
 	if t.migration.CutsOver() {
 		return 0, t.cutOver(ctx)
 	}
-	if again, err = t.advance(ctx); err == nil || ctx.Err() != nil {
+	again, err = t.advance(ctx)
+	if err == nil || ctx.Err() != nil {
 		return again, nil
 	}
 	// The status has the error, so it need not be an event too.
@@ -168,13 +173,15 @@ func (t *task) follow(ctx context.Context) error {
 		return t.giveUpLink(ctx, reason, false)
 	}
 	const unit = 1 << 20 // an idle link causes no writes to the store
-	t.migration.Status.Lag, t.migration.Status.Retained = status.Lag/unit*unit, status.Retained/unit*unit
+	t.migration.Status.Lag = status.Lag / unit * unit
+	t.migration.Status.Retained = status.Retained / unit * unit
 	if subscribeErr != nil {
 		return subscribeErr
 	} else if status.Stalled != "" {
 		return errors.New(status.Stalled)
 	}
-	t.migration.Status.Streaming, t.migration.Status.Problem = true, ""
+	t.migration.Status.Streaming = true
+	t.migration.Status.Problem = ""
 	return t.report(ctx, t.migration.Status)
 }
 
@@ -195,7 +202,9 @@ func (t *task) baseline() logical.Baseline {
 }
 
 func withBaseline(m model.Migration, b logical.Baseline) model.Migration {
-	m.Schemas, m.PublisherTimeline, m.SubscriberTimeline = b.Schemas, b.FromTimeline, b.ToTimeline
+	m.Schemas = b.Schemas
+	m.PublisherTimeline = b.FromTimeline
+	m.SubscriberTimeline = b.ToTimeline
 	return m
 }
 
@@ -215,9 +224,11 @@ func (t *task) tidy(ctx context.Context, keep string) (err error) {
 		return nil
 	}
 	// The side that may still subscribe is first. If it is not, its worker can make the drop of a slot fail once.
-	sides, servers := []side{t.subscriber, t.publisher}, []logical.Server{t.link.To, t.link.From}
+	sides := []side{t.subscriber, t.publisher}
+	servers := []logical.Server{t.link.To, t.link.From}
 	if keep != "" {
-		sides, servers = []side{t.publisher, t.subscriber}, []logical.Server{t.link.From, t.link.To}
+		sides = []side{t.publisher, t.subscriber}
+		servers = []logical.Server{t.link.From, t.link.To}
 	}
 	for n, s := range sides {
 		err = errors.Join(err, t.release(ctx, s, servers[n], keep))
@@ -247,7 +258,10 @@ func (t *task) release(ctx context.Context, s side, at logical.Server, keep stri
 
 // end removes what the migration has created, and then its record.
 func (t *task) end(ctx context.Context) error {
-	own, other, here, there := t.publisher, t.subscriber, t.link.From, t.link.To
+	own := t.publisher
+	other := t.subscriber
+	here := t.link.From
+	there := t.link.To
 	if own.cluster == nil {
 		own, other, here, there = other, own, there, here
 	}
@@ -283,7 +297,8 @@ func (t *task) event(severity model.Severity, kind, format string, args ...any) 
 // commit stores m, and makes it the task's.
 func (t *task) commit(ctx context.Context, m model.Migration, more ...raftstore.Command) (err error) {
 	set := raftstore.SetMigration{Cluster: t.cluster.Name, Migration: m}
-	if m.Revision, err = server.Commit(ctx, t.Store, append(more, set)...); err == nil {
+	m.Revision, err = server.Commit(ctx, t.Store, append(more, set)...)
+	if err == nil {
 		m.Status = model.MigrationStatus{}
 		t.migration = m
 	}

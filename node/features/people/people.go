@@ -65,7 +65,8 @@ func (l Logins) Identify(ctx context.Context, source, token string) (model.Calle
 		caller.Role = model.Role(superuserRole.Get(state.SettingValue))
 		return caller, nil
 	}
-	if caller.Team = strings.Join(teams.Of(state, person.Name), ","); caller.Team != "" {
+	caller.Team = strings.Join(teams.Of(state, person.Name), ",")
+	if caller.Team != "" {
 		caller.Role = model.Role(memberRole.Get(state.SettingValue))
 	}
 	return caller, nil

@@ -39,7 +39,8 @@ func TestLoginRoutes(t *testing.T) {
 	options.Routes = slices.DeleteFunc(options.Routes, func(r server.Route) bool {
 		return strings.HasPrefix(r.Path, "/login")
 	})
-	options.People, options.Routes = logins, append(options.Routes, logins.Routes()...)
+	options.People = logins
+	options.Routes = append(options.Routes, logins.Routes()...)
 	h := server.New(options)
 	expect := func(token, request, body string, status int, want string) []byte {
 		t.Helper()

@@ -97,7 +97,8 @@ func askHosts[In, Out any](
 	ctx context.Context, l Loads, hosts []string, name string, method func(context.Context, string, In) (Out, error),
 	in In,
 ) ([]Out, []error) {
-	answers, errs := make([]Out, len(hosts)), make([]error, len(hosts))
+	answers := make([]Out, len(hosts))
+	errs := make([]error, len(hosts))
 	service.Each(hosts, func(n int, host string) {
 		if h, _ := l.Store.State().Host(host); host == l.Host {
 			answers[n], errs[n] = method(ctx, l.Host, in)
@@ -116,7 +117,8 @@ func (l Loads) getFleetLoad(w http.ResponseWriter, r *http.Request) error {
 	clusters, hosts := map[string]string{}, map[string]bool{} // by primary
 	for c := range view.Clusters() {
 		if primary, ok := view.State.Primary(c.Name); ok && !l.isSilent(c.Name, primary.Host) {
-			clusters[primary.Name], hosts[primary.Host] = c.Name, true
+			clusters[primary.Name] = c.Name
+			hosts[primary.Host] = true
 		}
 	}
 	out := pgview.FleetLoad{Clusters: map[string]pgview.CurrentLoad{}}
@@ -151,7 +153,8 @@ func parseLoadQuery(values url.Values, c *model.Cluster, now time.Time) (q load.
 	}
 	var earlier time.Duration
 	if text := values.Get("compare"); text != "" && err == nil {
-		if earlier, err = api.ParseDuration(text, "compare"); err == nil && (earlier == 0 || earlier%time.Minute != 0) {
+		earlier, err = api.ParseDuration(text, "compare")
+		if err == nil && (earlier == 0 || earlier%time.Minute != 0) {
 			err = model.Invalid("compare", "must be a whole number of minutes").WithHint("such as 1d or 1w")
 		}
 	}
@@ -179,10 +182,13 @@ func (l Loads) getLoad(w http.ResponseWriter, r *http.Request) error {
 	queries := []load.Query{q}
 	if shift != 0 {
 		start := q.Widen(false).From
-		if q.From, q.To = q.From-shift, q.To-shift; shift >= q.To-q.From && q.From < start {
+		q.From = q.From - shift
+		q.To = q.To - shift
+		if shift >= q.To-q.From && q.From < start {
 			q.To = min(q.To, start) // widening would make the two share a period
 		}
-		if queries = append(queries, q); q.From < 0 {
+		queries = append(queries, q)
+		if q.From < 0 {
 			return model.Invalid("compare", "reaches back before 1970")
 		}
 	}
@@ -191,10 +197,12 @@ func (l Loads) getLoad(w http.ResponseWriter, r *http.Request) error {
 	service.Each(queries, func(n int, q load.Query) { results[n] = l.gather(r.Context(), hosts, c.Name, q) })
 	var before *pgview.Load
 	if len(results) > 1 {
-		before, problems = &results[1], append(problems, results[1].Problems...)
+		before = &results[1]
+		problems = append(problems, results[1].Problems...)
 	}
 	out := load.Finish(results[0], before)
-	out.Cluster, out.Marks = c.Name, marks(view.State, c, out.From, out.To)
+	out.Cluster = c.Name
+	out.Marks = marks(view.State, c, out.From, out.To)
 	out.Problems = slices.Compact(slices.Sorted(slices.Values(append(problems, out.Problems...))))
 	w.Header().Set("Cache-Control", "no-store")
 	return server.WriteJSON(w, view.Meta, out)

@@ -88,14 +88,17 @@ func (s handlers) getSample(w http.ResponseWriter, r *http.Request, instance mod
 }
 
 func (s handlers) getSeries(w http.ResponseWriter, r *http.Request, instance model.Instance) error {
-	query, now := r.URL.Query(), time.Now()
+	query := r.URL.Query()
+	now := time.Now()
 	to, err := parseTime(query.Get("to"), "to", now)
 	if err != nil {
 		return err
 	}
-	from, points := to.Add(-defaultPeriod), defaultPoints
+	from := to.Add(-defaultPeriod)
+	points := defaultPoints
 	if text := query.Get("from"); text != "" {
-		if from, err = parseTime(text, "from", now); err != nil {
+		from, err = parseTime(text, "from", now)
+		if err != nil {
 			return err
 		}
 	}
@@ -103,7 +106,8 @@ func (s handlers) getSeries(w http.ResponseWriter, r *http.Request, instance mod
 		return model.Invalid("from", "must be before the end of the period")
 	}
 	if text := query.Get("points"); text != "" {
-		if points, err = strconv.Atoi(text); err != nil || points < 1 || points > maxPoints {
+		points, err = strconv.Atoi(text)
+		if err != nil || points < 1 || points > maxPoints {
 			return model.Invalid("points", "%q is not a number from 1 to %d", text, maxPoints)
 		}
 	}

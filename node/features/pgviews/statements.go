@@ -21,13 +21,17 @@ func StatementsReconciler() instance.BackgroundReconciler {
 			var exists bool
 			var skip int
 			return instance.ReconcilerFunc(func(ctx context.Context, task node.Task) (err error) {
-				l, status, c := &task.View.Leadership, &task.View.Postgres, task.Cluster
+				l := &task.View.Leadership
+				status := &task.View.Postgres
+				c := task.Cluster
 				if exists || !status.Primary || !status.Open || c.IsSubscriber() || c.Migration != nil ||
 					l.Primary != self.Incarnation || l.Phase != model.Steady {
 					return nil
 				}
-				if skip--; skip < 0 {
-					if exists, err = ensureExtension(ctx, pg); err == nil {
+				skip--
+				if skip < 0 {
+					exists, err = ensureExtension(ctx, pg)
+					if err == nil {
 						skip = passesPerCheck
 					}
 				}

@@ -67,7 +67,8 @@ func (w *worker) checkLogin(ctx context.Context) (again time.Duration, _ error) 
 		w.recordOutcome(loginOf(w.id), nil)
 		return loginInterval, nil
 	}
-	if w.login.failures++; w.login.failures < loginAttempts {
+	w.login.failures++
+	if w.login.failures < loginAttempts {
 		return time.Duration(w.login.failures) * loginWaitInterval, nil
 	}
 	w.recordOutcome(loginOf(w.id), err)

@@ -59,7 +59,9 @@ type check struct {
 
 // Reconcile implements instance.Reconciler.
 func (l *lookup) Reconcile(ctx context.Context, task node.Task) error {
-	spec, v, now := task.Cluster.Spec.Pooler, &task.View, l.Clock()
+	spec := task.Cluster.Spec.Pooler
+	v := &task.View
+	now := l.Clock()
 	if !spec.Enabled() {
 		l.outcomes.Delete(l.self.Incarnation)
 	}
@@ -71,7 +73,10 @@ func (l *lookup) Reconcile(ctx context.Context, task node.Task) error {
 		return nil
 	}
 	if key := fmt.Sprint(task.Cluster.Revision, v.Leadership.Epoch); key != l.applied || now-l.auditedAt > auditInterval {
-		l.applied, l.checked, l.auditedAt, l.index = key, map[uint32]check{}, now, 0
+		l.applied = key
+		l.checked = map[uint32]check{}
+		l.auditedAt = now
+		l.index = 0
 	}
 	index := l.Store.State().Changed(raftstore.ClusterTopic(l.self.Cluster))
 	l.settled = l.settled && task.Idle
@@ -81,7 +86,8 @@ func (l *lookup) Reconcile(ctx context.Context, task node.Task) error {
 	var databases []database
 	repaired, err := l.pg.Alter(ctx, "postgres", func(conn *pgx.Conn) (_ []string, err error) {
 		rows, _ := conn.Query(ctx, databasesSQL, spec.User) // CollectRows reports the error
-		if databases, err = pgx.CollectRows(rows, pgx.RowToStructByPos[database]); err != nil {
+		databases, err = pgx.CollectRows(rows, pgx.RowToStructByPos[database])
+		if err != nil {
 			return nil, err
 		}
 		return pooler.RepairRole(ctx, conn, spec)
@@ -98,7 +104,9 @@ func (l *lookup) Reconcile(ctx context.Context, task node.Task) error {
 	}
 	if l.recordOutcome(l.self.Incarnation, errors.Join(err, checkLimits(databases))); err == nil {
 		limited := slices.ContainsFunc(databases, func(d database) bool { return d.Limit > 1 }) // sessions write no WAL
-		l.index, l.searchedAt, l.settled = index, now, task.Idle && complete && !limited
+		l.index = index
+		l.searchedAt = now
+		l.settled = task.Idle && complete && !limited
 	}
 	return err
 }
@@ -113,7 +121,8 @@ func (l *lookup) install(ctx context.Context, spec model.Pooler, databases []dat
 			if last.writes == d.Writes {
 				continue
 			}
-			if rechecks++; rechecks > maxRechecks {
+			rechecks++
+			if rechecks > maxRechecks {
 				return false, err
 			}
 		}

@@ -167,18 +167,21 @@ func (m *Manager) recordOutcome(key any, err error) {
 func (m *Manager) keys(state *raftstore.State) service.Keys {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	keys, workers := service.Keys{}, map[int]*worker{}
+	keys := service.Keys{}
+	workers := map[int]*worker{}
 	m.steps = map[service.Key]service.Step{}
 	add := func(w *worker, name string, version uint64, step service.Step) {
 		key := service.Key{Cluster: w.id.cluster, Name: fmt.Sprintf("%s, port %d", name, w.id.port)}
-		keys[key], m.steps[key] = version, step
+		keys[key] = version
+		m.steps[key] = step
 	}
 	for port, id := range m.wanted(state) {
 		w := m.workers[port]
 		if w == nil || w.id != id {
 			w = newWorker(m, id, w)
 		}
-		if workers[port] = w; id.cluster == "" {
+		workers[port] = w
+		if id.cluster == "" {
 			add(w, "removal", 0, w.remove)
 			continue
 		}

@@ -38,7 +38,10 @@ func TestRoute(t *testing.T) {
 		ready   bool
 	}{
 		{"healthy", primary, func(*view) {}, "a", true},
-		{"promoting", primary, func(v *view) { v.leadership.Phase, v.leadership.Primary = model.Promoting, "b" }, "a", false},
+		{"promoting", primary, func(v *view) {
+			v.leadership.Phase = model.Promoting
+			v.leadership.Primary = "b"
+		}, "a", false},
 		{"not open yet", primary, func(v *view) { v.leadership.Primary = "b" }, "b", false},
 		{"restart not yet reported", primary, func(v *view) { v.instances[0].Restart++ }, "a", false},
 		{"same data center", replica, func(*view) {}, "c", true},
@@ -81,13 +84,16 @@ func TestPauseEnds(t *testing.T) {
 }
 
 func TestPauseOutlastsRestartOfStandbyInCutover(t *testing.T) {
-	p, v := pause{Before: node.Disruptions{Epoch: 1}, Until: time.Minute}, healthyView()
+	p := pause{Before: node.Disruptions{Epoch: 1}, Until: time.Minute}
+	v := healthyView()
 	v.cluster.Migration = &model.Migration{Phase: model.MigrationFenced}
 	v.cluster.Migration.Cutover.Epoch = 1
-	if v.instances[1].Restart++; p.over(v, true, 0) {
+	v.instances[1].Restart++
+	if p.over(v, true, 0) {
 		t.Error("clients are sent to the fenced primary")
 	}
-	if v.leadership.Epoch++; !p.over(v, true, 0) {
+	v.leadership.Epoch++
+	if !p.over(v, true, 0) {
 		t.Error("the cutover delays a failover")
 	}
 }

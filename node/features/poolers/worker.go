@@ -141,7 +141,8 @@ func (w *worker) reconcile(ctx context.Context) (again time.Duration, err error)
 	}
 	if w.state.Pause == nil && w.mayBeHeld {
 		resumeErr := ignoreStopped(errors.Join(w.process.Resume(ctx), w.process.ResumeDatabases(ctx)))
-		w.mayBeHeld, err = resumeErr != nil, errors.Join(err, resumeErr)
+		w.mayBeHeld = resumeErr != nil
+		err = errors.Join(err, resumeErr)
 	}
 	if w.state.Pause != nil {
 		return pausedPollInterval, err
@@ -183,7 +184,8 @@ func (w *worker) apply(ctx context.Context, v *view, target model.Instance) erro
 		return err
 	}
 	if err = w.process.Ping(ctx); errors.Is(err, pooler.ErrNotRunning) {
-		w.resources, w.mayBeHeld = &c.Spec.Resources, false
+		w.resources = &c.Spec.Resources
+		w.mayBeHeld = false
 		w.reload.Store(false)
 		return w.process.Start(ctx, w.name, c.Spec.Resources)
 	}
@@ -218,7 +220,8 @@ func (w *worker) load(ctx context.Context, c pooler.Config, moved bool) error {
 // standby. They would otherwise wait for minutes, and keep the pool's connections from other clients.
 func (w *worker) abandonFormerTargets(ctx context.Context, c pooler.Config) error {
 	servers, err := w.process.Servers(ctx)
-	usable, done := map[string]bool{c.ServerHost: true}, map[string]bool{}
+	usable := map[string]bool{c.ServerHost: true}
+	done := map[string]bool{}
 	for _, s := range servers {
 		if !s.Busy || done[s.Database] {
 			continue
@@ -228,7 +231,8 @@ func (w *worker) abandonFormerTargets(ctx context.Context, c pooler.Config) erro
 				w.id.service == model.ServiceReplicaPooler && peer.Reachable(ctx, s.Host, c.ServerPort, dialTimeout)
 		}
 		if !usable[s.Host] {
-			done[s.Database], w.mayBeHeld = true, true
+			done[s.Database] = true
+			w.mayBeHeld = true
 			err = errors.Join(err, w.process.Disconnect(ctx, s.Database))
 		}
 	}
@@ -319,7 +323,8 @@ func (w *worker) writeSecrets(ctx context.Context, s *raftstore.State) (err erro
 			neighbor = i.Incarnation
 		}
 	}
-	if secrets.Cert, secrets.Key, secrets.CA, err = w.TLS(neighbor); err != nil {
+	secrets.Cert, secrets.Key, secrets.CA, err = w.TLS(neighbor)
+	if err != nil {
 		return err
 	}
 	w.control.Lock() // a reload must not see a key without its certificate

@@ -63,7 +63,8 @@ func (a Agent) work(ctx context.Context, key service.Key) (time.Duration, error)
 	began := a.Store.State().Index()
 	result, failure := a.scrub(ctx, key.Operation, i, pg)
 	var record []raftstore.Command
-	if result.Damage = fmt.Sprintf("%.300s", result.Damage); failure == nil {
+	result.Damage = fmt.Sprintf("%.300s", result.Damage)
+	if failure == nil {
 		record = append(record, raftstore.RecordScrub{
 			Instance: i.Name, Incarnation: i.Incarnation, Damage: result.Damage, Began: began,
 			NoRoom: result.Damage != "" && !pg.HasRoomFor(result.Size),
@@ -149,7 +150,8 @@ func (a Agent) read(
 	request := backup.Request{Action: backup.ActionScrub, Bin: pg.Version.Bin, DataDir: pg.PGData()}
 	progressInterval := operations.ProgressInterval
 	if op, _ := a.Store.State().Operation(id); isSlow(op) { // it may run for days, and each report is a commit
-		request.Policy.MaxReadRate, progressInterval = rate.Get(a.Store.State().SettingValue), time.Minute
+		request.Policy.MaxReadRate = rate.Get(a.Store.State().SettingValue)
+		progressInterval = time.Minute
 	}
 	var latest atomic.Pointer[backup.Update]
 	latest.Store(&backup.Update{})
@@ -179,7 +181,8 @@ func Routes(store server.Store) []server.Route {
 		Method: "POST", Path: "/clusters/{name}/scrubs", Role: model.Operator, Scope: server.ScopeCluster,
 		Doc: server.Doc{ID: "scrubCluster", Summary: "Start a scrub of each instance", Response: api.Operations{}},
 		Handler: func(w http.ResponseWriter, r *http.Request) error {
-			state, name := store.State(), r.PathValue("name")
+			state := store.State()
+			name := r.PathValue("name")
 			var out api.Operations
 			for i := range state.Instances(name) {
 				if i.Desired != model.DesiredRunning {
@@ -189,7 +192,8 @@ func Routes(store server.Store) []server.Route {
 				if err != nil {
 					return err
 				}
-				out.Operations, out.Index = append(out.Operations, op), max(out.Index, op.Revision)
+				out.Operations = append(out.Operations, op)
+				out.Index = max(out.Index, op.Revision)
 			}
 			if _, exists := state.Cluster(name); !exists {
 				return model.Errorf(model.CodeNotFound, "cluster %.80s does not exist", name)

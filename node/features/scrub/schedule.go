@@ -106,7 +106,8 @@ func (v view) mayRepair(kind model.OperationKind, i model.Instance) bool {
 		if op.Kind != kind || op.Target != i.Name || op.Error == nil || v.now.Sub(op.Finished).Abs() > 2*repairRetry {
 			continue
 		}
-		if failures++; failures > 1 || op.Phase == model.OpCanceled {
+		failures++
+		if failures > 1 || op.Phase == model.OpCanceled {
 			return v.mayStart(kind, i, repairRetry)
 		}
 	}
@@ -189,7 +190,8 @@ func (s Scheduler) Controller() service.Controller {
 func (s Scheduler) reconcile(ctx context.Context, _ service.Key) (again time.Duration, failed error) {
 	state := s.Store.State()
 	v := view{interval: time.Duration(interval.Get(state.SettingValue)), busyHosts: map[string]bool{}, now: time.Now()}
-	if again = time.Minute; v.interval > 0 {
+	again = time.Minute
+	if v.interval > 0 {
 		again = min(again, max(v.interval/4, repairPollInterval))
 	}
 	for _, op := range state.ActiveOperations() {
@@ -198,11 +200,14 @@ func (s Scheduler) reconcile(ctx context.Context, _ service.Key) (again time.Dur
 		}
 	}
 	for c := range state.Clusters() {
-		v.cluster, v.instances, v.operations = &c, slices.Collect(state.Instances(c.Name)), state.Operations(c.Name)
+		v.cluster = &c
+		v.instances = slices.Collect(state.Instances(c.Name))
+		v.operations = state.Operations(c.Name)
 		v.leadership, _ = state.Leadership(c.Name)
 		v.running = map[model.Incarnation]bool{}
 		for _, i := range v.instances {
-			if v.running[i.Incarnation] = true; i.Damaged() {
+			v.running[i.Incarnation] = true
+			if i.Damaged() {
 				again = repairPollInterval
 			}
 		}
@@ -214,7 +219,8 @@ func (s Scheduler) reconcile(ctx context.Context, _ service.Key) (again time.Dur
 			v.running[l.Incarnation] = l.Current().State == api.StateRunning
 		}
 		if a := v.decide(); a.kind != "" {
-			v.busyHosts[a.instance.Host], failed = true, errors.Join(failed, s.start(ctx, a))
+			v.busyHosts[a.instance.Host] = true
+			failed = errors.Join(failed, s.start(ctx, a))
 		}
 	}
 	return again, failed

@@ -66,7 +66,8 @@ func TestDecide(t *testing.T) {
 		}
 		for _, name := range []string{"a", "b", "c"} {
 			i := model.Instance{Name: name, Host: name, Incarnation: model.Incarnation(name), Desired: model.DesiredRunning}
-			v.instances, v.running[i.Incarnation] = append(v.instances, i), true
+			v.instances = append(v.instances, i)
+			v.running[i.Incarnation] = true
 		}
 		for n, result := range c.results {
 			i := &v.instances[result[0]-'a']

@@ -90,7 +90,8 @@ func CheckSpec(state *raftstore.State, current, wanted *model.Cluster) (warnings
 			"confirmed to the publisher, so the subscriptions must be resynchronized after each")
 	}
 	for _, name := range wanted.Spec.SubscriptionNames() {
-		s, field := wanted.Spec.Subscriptions[name], model.SubscriptionsField+"."+name+".cluster"
+		s := wanted.Spec.Subscriptions[name]
+		field := model.SubscriptionsField + "." + name + ".cluster"
 		if s.Cluster == "" {
 			continue
 		}

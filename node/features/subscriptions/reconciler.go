@@ -50,19 +50,24 @@ type reconciler struct {
 // Reconcile puts the trouble of a declared object into its report, so that it slows down no other. A standby only keeps
 // the credentials ready. If nothing is declared, it runs SQL once for each version.
 func (r *reconciler) Reconcile(ctx context.Context, task node.Task) error {
-	l, observed, state := &task.View.Leadership, &task.View.Postgres, r.Store.State()
+	l := &task.View.Leadership
+	observed := &task.View.Postgres
+	state := r.Store.State()
 	c, exists := state.Cluster(r.self.Cluster)
-	primary, current := l.Primary == r.self.Incarnation, version{c.Revision, l.Epoch}
+	primary := l.Primary == r.self.Incarnation
+	current := version{c.Revision, l.Epoch}
 	if !exists || c.Deleted != nil || l.Phase != model.Steady || observed.Primary != primary || !observed.Open {
 		r.reports.Delete(r.self.Incarnation)
-		r.due, r.progress = 0, nil
+		r.due = 0
+		r.progress = nil
 		return nil
 	}
 	if r.cleaned == current && clock.SinceBoot() < r.due {
 		return nil
 	}
 	var err error
-	if r.due = clock.SinceBoot() + checkInterval; primary {
+	r.due = clock.SinceBoot() + checkInterval
+	if primary {
 		err = r.dropOrphans(ctx, state, &c)
 	}
 	if r.cleaned == current && len(c.Spec.Publications)+len(c.Spec.Subscriptions) == 0 {
@@ -71,7 +76,8 @@ func (r *reconciler) Reconcile(ctx context.Context, task node.Task) error {
 	var existing []pubsub.Existing
 	var databases []string
 	if r.alter(ctx, "postgres", func(ctx context.Context, conn *pgx.Conn) (_ []string, err error) {
-		if existing, err = pubsub.List(ctx, conn); err == nil && primary && r.cleaned != current {
+		existing, err = pubsub.List(ctx, conn)
+		if err == nil && primary && r.cleaned != current {
 			databases, err = pubsub.PublishingDatabases(ctx, conn)
 		}
 		return nil, err
@@ -200,7 +206,8 @@ func (r *reconciler) subscribe(
 		from, err := r.prepare(ctx, state, c, name)
 		s := pubsub.Subscription{Name: name, Major: r.pg.Version.Major, From: from}
 		if at := slices.IndexFunc(existing, func(e pubsub.Existing) bool { return e.Name == name }); at >= 0 {
-			if s.Existing = &existing[at]; !isDeclared(c, existing[at]) {
+			s.Existing = &existing[at]
+			if !isDeclared(c, existing[at]) {
 				continue // unsubscribe comes first
 			} else if s.Existing.Database != declared.Database || s.Existing.Publication != declared.Publication {
 				err = errors.New("it exists with another database or publication; " + pubsub.Resynchronize)
@@ -218,11 +225,13 @@ func (r *reconciler) subscribe(
 		if gap := cmp.Or(slot.Gap, c.SubscriptionGaps[name]); err == nil && gap != "" {
 			err = fmt.Errorf("it may have missed changes: %s; %s", gap, pubsub.Resynchronize)
 		}
-		if r.progress[name] = earlier[name]; earlier[name] == nil {
+		r.progress[name] = earlier[name]
+		if earlier[name] == nil {
 			r.progress[name] = &pubsub.Progress{}
 		}
 		result := report(model.KindSubscription, name, err)
-		if result.Lag = sample.Lag; err == nil {
+		result.Lag = sample.Lag
+		if err == nil {
 			result.State, result.Reason = r.progress[name].Update(sample, clock.SinceBoot())
 		}
 		reports = append(reports, result)
@@ -239,7 +248,8 @@ func (r *reconciler) unsubscribe(
 		if isDeclared(c, e) {
 			continue
 		}
-		inside, outside := e.Slot == c.SubscriptionSlot(e.Name, false), e.Slot == c.SubscriptionSlot(e.Name, true)
+		inside := e.Slot == c.SubscriptionSlot(e.Name, false)
+		outside := e.Slot == c.SubscriptionSlot(e.Name, true)
 		err := r.alter(ctx, e.Database, func(ctx context.Context, conn *pgx.Conn) ([]string, error) {
 			changes, err := e.Drop(ctx, conn, inside || outside)
 			if err != nil && inside { // see dropOrphans
@@ -258,7 +268,8 @@ func (r *reconciler) unsubscribe(
 // dropOrphans drops the slots whose subscriptions or subscribers are gone. It goes by the records of slots: a state
 // that has one is recent enough to have the subscription too.
 func (r *reconciler) dropOrphans(ctx context.Context, state *raftstore.State, c *model.Cluster) (err error) {
-	earlier, now := r.orphans, clock.SinceBoot()
+	earlier := r.orphans
+	now := clock.SinceBoot()
 	r.orphans = map[string]time.Duration{}
 	for _, slot := range c.LogicalSlots {
 		id, name := model.ParseSubscriptionSlot(slot.Name)
@@ -268,7 +279,8 @@ func (r *reconciler) dropOrphans(ctx context.Context, state *raftstore.State, c 
 		var admitted, wanted bool
 		for other := range state.Clusters() {
 			if other.ID == id && other.MaySubscribeTo(c) {
-				admitted, wanted = true, other.Spec.Subscriptions[name].Cluster == c.Name
+				admitted = true
+				wanted = other.Spec.Subscriptions[name].Cluster == c.Name
 			}
 		}
 		if slot.Gap != "" {

@@ -83,7 +83,8 @@ func subscribersOf(state *raftstore.State, name string) (all []struct{ cluster, 
 
 // Addresses returns those of the hosts of a cluster's subscribers, by the database that they read.
 func (a *Agent) Addresses(publisher string) map[string][]string {
-	state, byDatabase := a.Store.State(), map[string][]string{}
+	state := a.Store.State()
+	byDatabase := map[string][]string{}
 	for _, s := range subscribersOf(state, publisher) {
 		byDatabase[s.database] = append(byDatabase[s.database], hostsOf(state, s.cluster)...)
 	}
@@ -121,7 +122,8 @@ func (a *Agent) resolve(
 ) (pubsub.Publisher, error) {
 	s := c.Spec.Subscriptions[name]
 	p := pubsub.Publisher{Database: cmp.Or(s.SourceDatabase, s.Database), Publication: s.Publication}
-	if p.Slot = slotOf(c, name); s.Cluster == "" {
+	p.Slot = slotOf(c, name)
+	if s.Cluster == "" {
 		p.Addresses, _ = s.Addresses() // the manifest is valid
 		data, err := a.Secrets.Read(ctx, secrets.Ref{Owner: c.Owner(), Name: s.Secret})
 		if err == nil {

@@ -35,7 +35,8 @@ func checkAvailable(get settings.Lookup, declared map[string][]string, name stri
 
 // desiredPeople returns the people of a cluster, and an error for those that it leaves out.
 func desiredPeople(state *raftstore.State, cluster *model.Cluster) (roles.People, error) {
-	get, declared := state.SettingValue, declaredRoles(&cluster.Spec)
+	get := state.SettingValue
+	declared := declaredRoles(&cluster.Spec)
 	p := roles.People{
 		Members: Members(state, cluster.Team), LoginGroup: PAMRole.Get(get), AdminGroup: adminRole.Get(get),
 		Settings: memberSettings.Get(get),
@@ -57,14 +58,16 @@ func desiredPeople(state *raftstore.State, cluster *model.Cluster) (roles.People
 
 // desiredGrants returns the memberships that the settings add to a cluster's declared roles.
 func desiredGrants(state *raftstore.State, cluster *model.Cluster) roles.Spec {
-	get, spec := state.SettingValue, &cluster.Spec
+	get := state.SettingValue
+	spec := &cluster.Spec
 	s := roles.Spec{MemberOf: map[string][]string{}}
 	if groups := ownerRoles.Get(get); len(groups) > 0 {
 		for _, owner := range spec.AllDatabases() {
 			s.MemberOf[owner] = groups
 		}
 	}
-	admin, declared := adminRole.Get(get), spec.Roles()
+	admin := adminRole.Get(get)
+	declared := spec.Roles()
 	if _, taken := declared[admin]; taken || admin == "" || len(Members(state, cluster.Team)) == 0 {
 		return s
 	}
@@ -81,7 +84,8 @@ func desiredGrants(state *raftstore.State, cluster *model.Cluster) roles.Spec {
 			revoked = append(revoked, name)
 		}
 	}
-	s.AdminOf, s.NotMemberOf = map[string][]string{admin: granted}, map[string][]string{admin: revoked}
+	s.AdminOf = map[string][]string{admin: granted}
+	s.NotMemberOf = map[string][]string{admin: revoked}
 	return s
 }
 
@@ -101,8 +105,10 @@ func (d Deps) desiredInfrastructure(
 			continue
 		}
 		role := all[name]
-		s.Users[name], s.Passwords[name] = role.Flags, role.password
-		s.MemberOf[name], s.Settings[name] = role.InRole, role.Parameters
+		s.Users[name] = role.Flags
+		s.Passwords[name] = role.password
+		s.MemberOf[name] = role.InRole
+		s.Settings[name] = role.Parameters
 	}
 	return s, err
 }

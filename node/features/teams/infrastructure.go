@@ -59,8 +59,10 @@ func parseRoleSecret(text string) ([]roleSecret, error) {
 	fields := map[string]any{}
 	for item := range strings.SplitSeq(text, ",") {
 		name, value, _ := strings.Cut(item, ":")
-		name, value = strings.TrimSpace(name), strings.TrimSpace(value)
-		if fields[name] = value; name == "template" {
+		name = strings.TrimSpace(name)
+		value = strings.TrimSpace(value)
+		fields[name] = value
+		if name == "template" {
 			fields[name] = value == "true"
 		}
 	}
@@ -164,13 +166,15 @@ type infrastructureRole struct {
 // infrastructureRoles returns the roles that can be read, and an error for the others. The error names keys but no
 // values, any of which could be a password in the wrong place.
 func (d Deps) infrastructureRoles(ctx context.Context, get settings.Lookup) (map[string]infrastructureRole, error) {
-	all, described := map[string]infrastructureRole{}, roleDetails.Get(get)
+	all := map[string]infrastructureRole{}
+	described := roleDetails.Get(get)
 	add := func(name, password string, groups ...string) {
 		role, seen := all[name]
 		if !seen {
 			role.details = described[name]
 		}
-		role.password, role.InRole = password, slices.Concat(role.InRole, groups)
+		role.password = password
+		role.InRole = slices.Concat(role.InRole, groups)
 		all[name] = role
 	}
 	var errs []error

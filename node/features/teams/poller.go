@@ -49,7 +49,8 @@ func polled(state *raftstore.State) []string {
 
 // pollKeys returns the polled teams, and the stored ones that are to be forgotten.
 func pollKeys(state *raftstore.State) service.Keys {
-	keys, get := service.Keys{}, state.SettingValue
+	keys := service.Keys{}
+	get := state.SettingValue
 	for team := range state.Teams() {
 		keys[service.Key{Name: team.ID}] = 0
 	}
@@ -63,7 +64,8 @@ func pollKeys(state *raftstore.State) service.Keys {
 
 // poll returns the errors of the store. Those of the API become the team's problem.
 func (d Deps) poll(ctx context.Context, key service.Key) (time.Duration, error) {
-	state, team := d.Store.State(), model.Team{ID: key.Name}
+	state := d.Store.State()
+	team := model.Team{ID: key.Name}
 	if !slices.Contains(polled(state), team.ID) {
 		_, err := server.Commit(ctx, d.Store, raftstore.DeleteTeam{ID: team.ID})
 		return 0, err
@@ -109,7 +111,8 @@ func (d Deps) record(ctx context.Context, team model.Team, failure error) error 
 	if team.Problem == "" {
 		event = model.Event{Severity: model.SeverityInfo, Kind: "team.recovered", Message: "the members are up to date"}
 	}
-	if event.Message = "team " + team.ID + ": " + event.Message; team.Problem != old.Problem {
+	event.Message = "team " + team.ID + ": " + event.Message
+	if team.Problem != old.Problem {
 		d.RecordEvent(event)
 	}
 	return nil

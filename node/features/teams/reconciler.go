@@ -98,7 +98,9 @@ type reconciler struct {
 // Reconcile reports problems as events and returns nil. An error would slow it down, and one member with an unusable
 // name must not delay the removal of another.
 func (r *reconciler) Reconcile(ctx context.Context, task node.Task) error {
-	l, status, state := &task.View.Leadership, &task.View.Postgres, r.Store.State()
+	l := &task.View.Leadership
+	status := &task.View.Postgres
+	state := r.Store.State()
 	cluster, exists := state.Cluster(r.self.Cluster)
 	if !exists || cluster.Deleted != nil || // a connection would race with the shutdown
 		!status.Primary || !status.Open || l.Primary != r.self.Incarnation || l.Phase != model.Steady {
@@ -108,7 +110,8 @@ func (r *reconciler) Reconcile(ctx context.Context, task node.Task) error {
 		state.Changed(raftstore.TeamsTopic), state.Changed(raftstore.SettingsTopic),
 		state.Changed(raftstore.SecretsTopic), cluster.Revision, l.Epoch,
 	}
-	if r.settled = r.settled && task.Idle; current != r.inputs {
+	r.settled = r.settled && task.Idle
+	if current != r.inputs {
 		r.matched = roles.Version{}
 	} else if time.Now().Before(r.due) || r.settled {
 		return nil
@@ -120,13 +123,15 @@ func (r *reconciler) Reconcile(ctx context.Context, task node.Task) error {
 			return nil, err
 		}
 		changes, err := p.apply(ctx, conn)
-		if r.matched = (roles.Version{}); err == nil && p.skipped == nil && len(changes) == 0 {
+		r.matched = (roles.Version{})
+		if err == nil && p.skipped == nil && len(changes) == 0 {
 			r.matched = version
 		}
 		return changes, err
 	})
 	err = errors.Join(p.skipped, err)
-	r.inputs, r.due = current, time.Now().Add(checkInterval)
+	r.inputs = current
+	r.due = time.Now().Add(checkInterval)
 	r.settled = task.Idle && err == nil && r.matched != roles.Version{}
 	if p.empty && err == nil {
 		r.due = time.Now().Add(idleInterval)

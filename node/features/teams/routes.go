@@ -40,14 +40,16 @@ type handlers struct {
 }
 
 func (h handlers) list(w http.ResponseWriter, r *http.Request, view server.View) error {
-	d, caller := newDirectory(view.State), server.CallerFrom(r.Context())
+	d := newDirectory(view.State)
+	caller := server.CallerFrom(r.Context())
 	out := api.Teams{Meta: view.Meta, Teams: []api.TeamAccess{}}
 	for _, id := range d.known() {
 		if !server.MayAccess(caller, id) {
 			continue
 		}
 		reported, _ := view.State.Team(id)
-		access, people := api.TeamAccess{ID: id, Problem: reported.Problem}, d.people(id)
+		access := api.TeamAccess{ID: id, Problem: reported.Problem}
+		people := d.people(id)
 		for _, name := range sortedKeys(people) {
 			if people[name] {
 				access.Superusers = append(access.Superusers, name)
@@ -74,7 +76,8 @@ func (h handlers) apply(w http.ResponseWriter, r *http.Request, request api.Post
 	out.Index = state.Index()
 	server.SetAuditDetail(r.Context(), map[string]any{"dryRun": request.DryRun, "changes": out.Changes})
 	if !request.DryRun && len(commands) > 0 {
-		if out.Index, err = server.Commit(r.Context(), h.store, commands...); err != nil {
+		out.Index, err = server.Commit(r.Context(), h.store, commands...)
+		if err != nil {
 			return err
 		}
 	}
@@ -95,8 +98,10 @@ func planTeams(state *raftstore.State, wanted []model.PostgresTeam) (api.Postgre
 		if !exists {
 			changes = slices.Insert(changes, 0, t.Name+": created")
 		}
-		if all[t.Name] = t; len(changes) > 0 {
-			out.Changes, commands = append(out.Changes, changes...), append(commands, raftstore.PutPostgresTeam{Team: t})
+		all[t.Name] = t
+		if len(changes) > 0 {
+			out.Changes = append(out.Changes, changes...)
+			commands = append(commands, raftstore.PutPostgresTeam{Team: t})
 		}
 	}
 	for _, field := range []string{"additionalSuperuserTeams", "additionalTeams"} {
@@ -126,7 +131,8 @@ func fieldsOf(t model.PostgresTeam) map[string]map[string][]string {
 }
 
 func diffTeams(old, new model.PostgresTeam) (changes []string) {
-	before, after := fieldsOf(old), fieldsOf(new)
+	before := fieldsOf(old)
+	after := fieldsOf(new)
 	show := func(names []string) string { return cmp.Or(strings.Join(names, ", "), "none") }
 	for _, field := range sortedKeys(after) {
 		both := map[string][]string{}

@@ -31,7 +31,8 @@ func (g graph) reachable(from string) map[string]bool {
 	found := map[string]bool{}
 	for pending := slices.Clone(g[from]); len(pending) > 0; pending = pending[1:] {
 		if id := pending[0]; !found[id] {
-			found[id], pending = true, append(pending, g[id]...)
+			found[id] = true
+			pending = append(pending, g[id]...)
 		}
 	}
 	return found
@@ -123,7 +124,8 @@ func Members(state *raftstore.State, team string) map[string]bool {
 // cluster, a PostgresTeam or a setting names.
 func Of(state *raftstore.State, person string) []string {
 	d := newDirectory(state)
-	known, own := d.known(), map[string]bool{}
+	known := d.known()
+	own := map[string]bool{}
 	for _, id := range known {
 		own[id] = slices.Contains(d.direct(id), person)
 	}

@@ -95,7 +95,8 @@ func TestMembership(t *testing.T) {
 		"acme, dba spec.additionalTeams: the teams on a cycle have access to each other's clusters: acme, ecom, virtual]")
 	f.commit(commands...)
 	state := f.Store.State()
-	if plan, commands = planTeams(state, parsed); len(plan.Changes)+len(commands) > 0 {
+	plan, commands = planTeams(state, parsed)
+	if len(plan.Changes)+len(commands) > 0 {
 		t.Errorf("second plan: %v", plan.Changes)
 	}
 	equal(t, Members(state, "acme"), "map[ann:false dan:true eve:false ron:true vic@example.com:false]")
@@ -126,7 +127,8 @@ func TestMembersNamedLikeOtherRoles(t *testing.T) {
 		"[map[admin:[shop_owner app]] map[admin:[boss]] map[shop_owner:[pg_monitor]]]")
 
 	cluster.Spec.Users["admin"] = []string{"SUPERUSER"}
-	if people, _ = desiredPeople(f.Store.State(), cluster); people.AdminGroup != "" {
+	people, _ = desiredPeople(f.Store.State(), cluster)
+	if people.AdminGroup != "" {
 		t.Error("members are granted a role of the manifest")
 	}
 }
@@ -210,7 +212,8 @@ func TestPoll(t *testing.T) {
 				return
 			}
 			var err error
-			if state, err = f.Store.Wait(ctx, state.Index(), raftstore.TeamsTopic); err != nil {
+			state, err = f.Store.Wait(ctx, state.Index(), raftstore.TeamsTopic)
+			if err != nil {
 				t.Fatalf("got %+v, want %s and %s", team, members, problem)
 			}
 		}

@@ -91,7 +91,8 @@ func madeBy(state *raftstore.State, name string) (made []string) {
 	for makers := []string{name}; len(makers) > 0; makers = makers[1:] {
 		for t := range state.Tokens() {
 			if t.Creator == makers[0] && !slices.Contains(made, "token "+t.Name) {
-				made, makers = append(made, "token "+t.Name), append(makers, t.Name)
+				made = append(made, "token "+t.Name)
+				makers = append(makers, t.Name)
 			}
 		}
 		for _, host := range state.HostsAdmittedBy(makers[0]) {

@@ -52,7 +52,8 @@ func TestCreate(t *testing.T) {
 		{valid, http.StatusConflict},
 	} {
 		w := apitest.Do(h, "POST", "/v1/tokens", c.body)
-		if created += w.Header().Get(api.HeaderIndex); w.Code != c.status {
+		created += w.Header().Get(api.HeaderIndex)
+		if w.Code != c.status {
 			t.Errorf("%s: got %d %s, want %d", c.body, w.Code, w.Body, c.status)
 		}
 	}

@@ -48,7 +48,8 @@ func convert(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	var out api.Converted
-	if out.Document, err = yaml.YAMLToJSON(text); err != nil {
+	out.Document, err = yaml.YAMLToJSON(text)
+	if err != nil {
 		return err
 	}
 	for _, warning := range documents[0].Warnings {

@@ -23,7 +23,9 @@ func checkYAMLWriter(t *testing.T, b *browser.Browser) {
 	} {
 		awkward.Labels["key"+string(rune('a'+i))] = text
 	}
-	awkward.Labels["true"], awkward.Labels["a: b"], awkward.Labels["__proto__"] = "a", "b", "c"
+	awkward.Labels["true"] = "a"
+	awkward.Labels["a: b"] = "b"
+	awkward.Labels["__proto__"] = "c"
 	text, err := manifest.Encode(awkward)
 	must(t, err)
 	manifests["awkward"] = string(text)

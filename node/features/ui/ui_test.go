@@ -49,7 +49,8 @@ func TestLocalListenerRefusesOthers(t *testing.T) {
 	link, err := url.Parse(local.URL())
 	must(t, err)
 	_, key, _ := strings.Cut(link.Fragment, "key=")
-	base, auth := "http://"+link.Host, "Authorization: Bearer "+key
+	base := "http://" + link.Host
+	auth := "Authorization: Bearer " + key
 	for _, c := range []struct {
 		name, method, url string
 		headers           []string
@@ -132,7 +133,8 @@ func TestPages(t *testing.T) {
 	addClusters(t, backend)
 	backend.EditHeartbeats(func(live *api.LiveStatus) {
 		if live.Instance == "app777x-3" {
-			live.Streaming, live.LagBytes = false, nil
+			live.Streaming = false
+			live.LagBytes = nil
 			live.Volumes = []model.VolumeUsage{{Kind: model.DataVolume, SizeBytes: 10 << 30, UsedBytes: 9 << 30}}
 		}
 	})

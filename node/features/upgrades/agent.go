@@ -104,7 +104,8 @@ func (a *Agent) run(ctx context.Context, key service.Key) (again time.Duration, 
 		return 0, nil
 	}
 	r.attempts++
-	if r.Done = err == nil || model.CodeOf(err) == model.CodeRefused || r.attempts >= attempts; !r.Done {
+	r.Done = err == nil || model.CodeOf(err) == model.CodeRefused || r.attempts >= attempts
+	if !r.Done {
 		a.Log.Info("failed to do the work of an upgrade; will retry", "instance", i.Name, "error", err)
 		again = retryDelay
 	} else if err != nil {
@@ -121,7 +122,8 @@ func (a *Agent) report(ctx context.Context, c *model.Cluster, u upgrade.Update) 
 	if now, _ := state.Cluster(c.Name); !now.Upgrade.In(model.UpgradeRehearsing) || now.Upgrade.Step != c.Upgrade.Step {
 		return
 	}
-	if op.Progress = (model.Progress{Done: u.Done, Total: u.Total}); u.Done > 0 {
+	op.Progress = (model.Progress{Done: u.Done, Total: u.Total})
+	if u.Done > 0 {
 		u.Progress = "copying the data"
 	}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
@@ -203,15 +205,18 @@ func (a *Agent) permittedPlugins(u *model.Upgrade) []string {
 func (a *Agent) runJob(
 	ctx context.Context, pg *control.Instance, c *model.Cluster, request upgrade.Request,
 ) (latest upgrade.Update, err error) {
-	u, host := c.Upgrade, model.Host{Postgres: a.Versions()}
+	u := c.Upgrade
+	host := model.Host{Postgres: a.Versions()}
 	from, hasOld := host.Installation(u.From)
 	to, hasNew := host.Installation(u.To)
 	if !hasOld || !hasNew {
 		return latest, model.Errorf(model.CodeRefused, "%s needs both PostgreSQL %d and %d", a.Host, u.From, u.To)
 	}
 	pg.Version = from
-	request.OldBin, request.NewBin = from.Bin, to.Bin
-	request.Superuser, request.Parameters = u.Report.Superuser, config.ForRelease(to.Version, u.Parameters)
+	request.OldBin = from.Bin
+	request.NewBin = to.Bin
+	request.Superuser = u.Report.Superuser
+	request.Parameters = config.ForRelease(to.Version, u.Parameters)
 	latest, err = control.RunChild(ctx, pg, control.RehearsalDir, upgrade.Command(), request, func(u upgrade.Update) {
 		a.report(ctx, c, u)
 	})
@@ -239,7 +244,8 @@ func (a *Agent) ServeProbe(ctx context.Context, _ string, r ProbeRequest) (p Pro
 	if !c.Upgrade.Exclusive() {
 		p = a.result(i.Name, r.Step).Probe
 	}
-	if p.Free, err = pg.FreeSpace(); err != nil {
+	p.Free, err = pg.FreeSpace()
+	if err != nil {
 		return p, err
 	}
 	_, _, _, running := pg.Processes.Find(pg.PGData())

@@ -54,7 +54,8 @@ func mayAdvance(state *raftstore.State, c *model.Cluster) bool {
 }
 
 func (c *Controller) newStep(key service.Key) service.Step {
-	step, since := uint64(0), time.Duration(0)
+	step := uint64(0)
+	since := time.Duration(0)
 	return func(ctx context.Context) (time.Duration, error) {
 		state := c.Store.State()
 		cluster, _ := state.Cluster(key.Cluster)
@@ -62,7 +63,8 @@ func (c *Controller) newStep(key service.Key) service.Step {
 			return pollInterval, nil
 		}
 		if cluster.Upgrade.Step != step {
-			step, since = cluster.Upgrade.Step, clock.SinceBoot()
+			step = cluster.Upgrade.Step
+			since = clock.SinceBoot()
 		}
 		v := c.view(state, cluster, clock.SinceBoot()-since)
 		return c.advance(ctx, v, state.LastOperation(cluster.Name, model.OpUpgrade))
@@ -77,7 +79,8 @@ func (c *Controller) advance(ctx context.Context, v *view, op model.Operation) (
 		err = c.commit(ctx, v, m)
 	} else if op.Active() {
 		// The store records the changes of phase, and hosts report the progress of their work.
-		if op.Wait = m.wait; v.cluster.Spec.Instances == 0 {
+		op.Wait = m.wait
+		if v.cluster.Spec.Instances == 0 {
 			op, _ = operations.View{Operation: op, Cluster: v.cluster}.Halted()
 		}
 		err = operations.Update(ctx, c.Store, op)
@@ -98,11 +101,14 @@ func (c *Controller) advance(ctx context.Context, v *view, op model.Operation) (
 func (c *Controller) view(state *raftstore.State, cluster model.Cluster, stepAge time.Duration) *view {
 	v := &view{cluster: cluster, stepAge: stepAge}
 	v.leadership, _ = state.Leadership(cluster.Name)
-	maintenance, now := state.Maintenance(), time.Now()
+	maintenance := state.Maintenance()
+	now := time.Now()
 	rollout := maintenance.UpgradeRollout(cluster.Name)
-	v.wait, v.hasWorker = maintenance.Wait(&cluster, rollout, now), rollout.Running
+	v.wait = maintenance.Wait(&cluster, rollout, now)
+	v.hasWorker = rollout.Running
 	v.admission = raftstore.PutRollout{Rollout: rollout.Start(now), Workers: maintenance.Workers}
-	hosts, live := c.Node.Observer.Hosts(), c.LiveStatus(cluster.Name)
+	hosts := c.Node.Observer.Hosts()
+	live := c.LiveStatus(cluster.Name)
 	plain := cluster
 	plain.Upgrade = nil
 	health := api.HealthView{Cluster: &plain, Leadership: &v.leadership, Live: live, Maintenance: maintenance, Now: now}
@@ -115,7 +121,8 @@ func (c *Controller) view(state *raftstore.State, cluster model.Cluster, stepAge
 		if n := slices.IndexFunc(live, func(l api.LiveStatus) bool { return l.Incarnation == i.Incarnation }); n >= 0 {
 			m.live = live[n].Current()
 		}
-		v.members, health.Instances = append(v.members, m), append(health.Instances, &i)
+		v.members = append(v.members, m)
+		health.Instances = append(health.Instances, &i)
 	}
 	if status := api.Health(health); status.Health != api.LevelHealthy && status.Health != api.LevelStopped {
 		v.unhealthy = status.Summary
@@ -174,7 +181,8 @@ func commands(v *view, m move, newIncarnation func() model.Incarnation) []raftst
 		Cluster: name, Upgrade: m.next, Expect: v.cluster.Revision, Leadership: raftstore.ExpectLeadership(v.leadership),
 	}
 	if m.next.In(model.UpgradeConverting) && v.cluster.Upgrade.In(model.UpgradeStopping) {
-		set.Complete, set.Incarnations = m.complete, map[string]model.Incarnation{}
+		set.Complete = m.complete
+		set.Incarnations = map[string]model.Incarnation{}
 		for _, i := range v.members {
 			set.Incarnations[i.Name] = newIncarnation()
 		}
@@ -186,7 +194,8 @@ func commands(v *view, m move, newIncarnation func() model.Incarnation) []raftst
 	if len(m.discard) > 0 {
 		all = append(all, raftstore.DiscardData{Cluster: name, Incarnations: m.discard})
 	}
-	if m.event.Cluster = name; m.event.Kind != "" {
+	m.event.Cluster = name
+	if m.event.Kind != "" {
 		all = append(all, raftstore.RecordEvents{Events: []model.Event{m.event}})
 	}
 	return all

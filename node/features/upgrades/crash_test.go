@@ -61,7 +61,8 @@ func TestRandomCrashes(t *testing.T) {
 		w := &world{T: t, Rand: random, store: store, name: fmt.Sprint("seed", seed)}
 		w.create(1 + seed%3)
 		for n := 0; n < 400 || w.cluster().Upgrade.Active() || !w.commit(); n++ {
-			if w.faults = n < 400; n > 5000 {
+			w.faults = n < 400
+			if n > 5000 {
 				l, _ := store.State().Leadership(w.name)
 				t.Fatalf("%s is stuck: %+v\n%+v", w.name, w.cluster().Upgrade, l)
 			}
@@ -128,22 +129,27 @@ func (w *world) create(n int) {
 	c := model.Cluster{Name: w.name, Spec: model.ClusterSpec{Version: 16, Instances: n}}
 	c.Spec.Durability.Mode = model.Quorum
 	l := model.Leadership{Cluster: w.name, Mode: model.Quorum, Epoch: 1, Phase: model.Steady, Serving: true, SystemID: "1"}
-	w.hosts, w.data = map[string]*host{}, map[model.Incarnation]*data{}
+	w.hosts = map[string]*host{}
+	w.data = map[model.Incarnation]*data{}
 	set := raftstore.SetInstances{Cluster: w.name}
 	for k := range n {
 		i := model.Instance{
 			Name: fmt.Sprint(w.name, "-", k), Cluster: w.name, Host: fmt.Sprint("h", k), Incarnation: w.newIncarnation(),
 			Desired: model.DesiredRunning,
 		}
-		set.Put, w.hosts[i.Host], w.data[i.Incarnation] = append(set.Put, i), &host{}, &data{wal: 1, running: true}
+		set.Put = append(set.Put, i)
+		w.hosts[i.Host] = &host{}
+		w.data[i.Incarnation] = &data{wal: 1, running: true}
 		if k == 0 {
 			l.Primary, l.Rule.Primary = i.Incarnation, i.Incarnation
 		} else {
-			l.Rule.Standbys, l.Rule.Acks = append(l.Rule.Standbys, i.Incarnation), 1
+			l.Rule.Standbys = append(l.Rule.Standbys, i.Incarnation)
+			l.Rule.Acks = 1
 		}
 	}
 	w.apply(raftstore.PutCluster{Cluster: c}, set, raftstore.SetLeadership{Next: l})
-	c.Spec.Version, c.Upgrade = 18, &model.Upgrade{}
+	c.Spec.Version = 18
+	c.Upgrade = &model.Upgrade{}
 	w.apply(raftstore.PutCluster{Cluster: c})
 	for _, h := range w.hosts {
 		h.state = w.store.State()
@@ -180,9 +186,11 @@ func (w *world) step() {
 		}
 	default:
 		wasDown := h.down
-		h.down, h.cut = w.chance(10) || h.down && w.chance(70), w.chance(10) || h.cut && w.chance(70)
+		h.down = w.chance(10) || h.down && w.chance(70)
+		h.cut = w.chance(10) || h.cut && w.chance(70)
 		if _, d := w.local(name); h.down && d != nil && d.running {
-			d.running, d.clean = false, false
+			d.running = false
+			d.clean = false
 		}
 		if wasDown && !h.down { // a daemon does not act before it has caught up
 			h.state = w.store.State()
@@ -215,7 +223,8 @@ func (w *world) write(primary model.Instance, rule model.SyncRule) (acks int) {
 	standbys := w.standbys(primary)
 	for _, incarnation := range slices.Sorted(maps.Keys(standbys)) {
 		if !w.chance(20) {
-			if standbys[incarnation].wal = w.data[primary.Incarnation].wal; rule.HasStandby(incarnation) {
+			standbys[incarnation].wal = w.data[primary.Incarnation].wal
+			if rule.HasStandby(incarnation) {
 				acks++
 			}
 		}
@@ -236,7 +245,8 @@ func (w *world) commit() (acknowledged bool) {
 			if had < w.acked || acknowledged {
 				w.Fatalf("%s: %s commits after WAL %d, but %d was acknowledged: %+v", w.name, i.Name, had, w.acked, l)
 			}
-			w.acked, acknowledged = d.wal, true
+			w.acked = d.wal
+			acknowledged = true
 		}
 	}
 	return acknowledged
@@ -251,12 +261,14 @@ func (w *world) act(name string) {
 	case i.Desired == model.DesiredStopped:
 		if d != nil && d.running {
 			w.write(i, l.Rule) // the shutdown checkpoint
-			d.running, d.clean = false, true
+			d.running = false
+			d.clean = true
 		}
 	case d == nil && l.Phase == model.Bootstrapping && l.Primary == i.Incarnation:
 		old := w.data[c.Replaced[len(c.Replaced)-1].Leadership.Primary]
 		d = &data{wal: old.wal}
-		if w.data[i.Incarnation] = d; !old.clean || old.running || w.chance(15) {
+		w.data[i.Incarnation] = d
+		if !old.clean || old.running || w.chance(15) {
 			d.failure = "pg_upgrade failed"
 		} else if old.linked = c.Upgrade.Link; w.chance(15) {
 			d.failure = "pg_upgrade failed after linking"
@@ -264,18 +276,21 @@ func (w *world) act(name string) {
 	case (d == nil || d.linked) && l.Phase == model.Steady && l.Primary != i.Incarnation && primary.running:
 		w.data[i.Incarnation] = &data{wal: primary.wal}
 	case d != nil && !d.linked && d.failure == "":
-		d.running, d.clean = true, false
+		d.running = true
+		d.clean = false
 	}
 }
 
 // failover is the failover controller.
 func (w *world) failover() {
-	state, c := w.store.State(), w.cluster()
+	state := w.store.State()
+	c := w.cluster()
 	if c.Upgrade.In(model.UpgradeStopping) {
 		return
 	}
 	l, _ := state.Leadership(w.name)
-	next, recruits := l, ha.IncarnationSet{}
+	next := l
+	recruits := ha.IncarnationSet{}
 	var best model.Incarnation
 	for i := range state.Instances(w.name) {
 		if i.Desired != model.DesiredRunning {
@@ -284,18 +299,21 @@ func (w *world) failover() {
 			return
 		}
 		if d, h := w.data[i.Incarnation], w.hosts[i.Host]; d != nil && d.running && !h.cut {
-			if recruits[i.Incarnation] = true; best == "" || d.wal > w.data[best].wal {
+			recruits[i.Incarnation] = true
+			if best == "" || d.wal > w.data[best].wal {
 				best = i.Incarnation
 			}
 		}
 	}
 	switch {
 	case l.Phase == model.Bootstrapping && recruits[l.Primary]:
-		next.Phase, next.SystemID = model.Steady, "2"
+		next.Phase = model.Steady
+		next.SystemID = "2"
 	case !l.Serving && recruits[l.Primary]:
 		next.Serving = true
 	case l.Serving && !recruits[l.Primary] && ha.HasQuorum(l.Rule, recruits):
-		next.Epoch, next.Primary = l.Epoch+1, best
+		next.Epoch = l.Epoch + 1
+		next.Primary = best
 		next.Rule = model.SyncRule{Primary: best, Acks: 1, Version: l.Rule.Version + 1}
 		for i := range state.Instances(w.name) {
 			if i.Incarnation != best {
@@ -308,7 +326,8 @@ func (w *world) failover() {
 	w.apply(raftstore.SetLeadership{Expect: raftstore.ExpectLeadership(l), Next: next})
 	for i := range state.Instances(w.name) {
 		if next.Epoch > l.Epoch && recruits[i.Incarnation] { // their promises, and the flush of the promotion record
-			w.hosts[i.Host].state, w.data[i.Incarnation].wal = w.store.State(), w.data[best].wal
+			w.hosts[i.Host].state = w.store.State()
+			w.data[i.Incarnation].wal = w.data[best].wal
 		} else if d := w.data[i.Incarnation]; next.Epoch > l.Epoch && d != nil {
 			d.wal = min(d.wal, w.data[best].wal) // it will be rewound
 		}
@@ -322,7 +341,8 @@ func (w *world) view() *view {
 	v.leadership, _ = state.Leadership(w.name)
 	v.admission.Rollout = state.Maintenance().UpgradeRollout(w.name).Start(time.Time{})
 	for i := range state.Instances(w.name) {
-		m, h := member{Instance: i, status: ha.HostStatus{State: model.HostUp}}, w.hosts[i.Host]
+		m := member{Instance: i, status: ha.HostStatus{State: model.HostUp}}
+		h := w.hosts[i.Host]
 		m.host.Postgres = []model.PostgresVersion{{Major: 18}}
 		known, d := w.local(i.Host)
 		if h.down || h.cut {
@@ -330,7 +350,8 @@ func (w *world) view() *view {
 		} else if c, _ := h.state.Cluster(w.name); d != nil && known.Incarnation == i.Incarnation {
 			m.live = api.LiveStatus{Open: d.running && v.leadership.Serving, Role: api.RolePrimary, LastError: d.failure}
 			p := Probe{Free: 1 << 30, Done: true, Stopped: known.Desired == model.DesiredStopped && !d.running}
-			if p.End = (model.Position{Timeline: 1, LSN: 2*d.wal + 1}); p.Stopped {
+			p.End = (model.Position{Timeline: 1, LSN: 2*d.wal + 1})
+			if p.Stopped {
 				p.End.LSN-- // the start of its last record
 			}
 			if !d.running && !d.clean {

@@ -90,7 +90,8 @@ type move struct {
 // decide returns the next state of the cluster's upgrade, which equals the current one if there is nothing to do.
 func decide(v *view) move {
 	m := move{next: *v.cluster.Upgrade}
-	if m.release = v.hasWorker && !m.next.Exclusive() && v.stepAge > workerTimeout; m.release {
+	m.release = v.hasWorker && !m.next.Exclusive() && v.stepAge > workerTimeout
+	if m.release {
 		return m
 	}
 	if v.cluster.Deleted != nil || v.cluster.Restore != nil || v.leadership.Phase == model.Unknown && !m.next.Exclusive() {
@@ -102,7 +103,8 @@ func decide(v *view) move {
 	case model.UpgradeRehearsing:
 		m.rehearse(v)
 	case model.UpgradeWaiting:
-		if m.wait = v.wait; v.wait == nil {
+		m.wait = v.wait
+		if v.wait == nil {
 			m.enter(model.UpgradePreparing)
 		}
 	case model.UpgradeStopping:
@@ -121,7 +123,9 @@ func decide(v *view) move {
 }
 
 func (m *move) enter(phase model.UpgradePhase) {
-	m.next.Phase, m.next.Instance, m.next.Epoch = phase, "", 0
+	m.next.Phase = phase
+	m.next.Instance = ""
+	m.next.Epoch = 0
 }
 
 func (m *move) await(what string) {
@@ -143,13 +147,16 @@ func (m *move) fail(reason string) {
 // work assigns the work of the phase and returns its result, or nil if there is none yet. It starts over on the
 // preferred member after a change of primary or the loss of a host. While preferred is nil, the work is withdrawn.
 func (m *move) work(v *view, preferred *member, otherwise string) *Probe {
-	u, worker := &m.next, v.member(m.next.Instance)
+	u := &m.next
+	worker := v.member(m.next.Instance)
 	switch {
 	case preferred == nil:
-		u.Instance, u.Epoch = "", 0
+		u.Instance = ""
+		u.Epoch = 0
 		m.await(otherwise)
 	case worker == nil || worker.status.Age > lostAfter || u.Epoch != v.leadership.Epoch:
-		u.Instance, u.Epoch = preferred.Name, v.leadership.Epoch
+		u.Instance = preferred.Name
+		u.Epoch = v.leadership.Epoch
 	case worker.probe != nil && worker.probe.Done:
 		return worker.probe
 	}
@@ -158,7 +165,9 @@ func (m *move) work(v *view, preferred *member, otherwise string) *Probe {
 
 // inspect has the primary inspected, and goes on to the rehearsal or, the second time, stops the primary.
 func (m *move) inspect(v *view) {
-	u, primary, waiting := &m.next, v.primary(), "for a primary"
+	u := &m.next
+	primary := v.primary()
+	waiting := "for a primary"
 	preparing := u.In(model.UpgradePreparing)
 	if preparing && v.wait != nil {
 		m.enter(model.UpgradeWaiting)
@@ -166,15 +175,19 @@ func (m *move) inspect(v *view) {
 		return
 	}
 	if preparing && v.unhealthy != "" {
-		primary, waiting = nil, "until the cluster is healthy: "+v.unhealthy
+		primary = nil
+		waiting = "until the cluster is healthy: " + v.unhealthy
 	}
 	result := m.work(v, primary, waiting)
 	if result == nil {
 		return
 	}
 	found := result.Report
-	found.Seconds, found.CopySeconds, found.Notes = u.Report.Seconds, u.Report.CopySeconds, u.Report.Notes
-	u.Report, u.Link = found, slices.ContainsFunc(v.members, v.canTakeOver)
+	found.Seconds = u.Report.Seconds
+	found.CopySeconds = u.Report.CopySeconds
+	found.Notes = u.Report.Notes
+	u.Report = found
+	u.Link = slices.ContainsFunc(v.members, v.canTakeOver)
 	switch problem := cmp.Or(result.Error, v.lacks(u)); {
 	case problem != "":
 		m.fail(problem)
@@ -204,7 +217,8 @@ func (m *move) hold() bool {
 
 // rehearse prefers a standby, so that the copy takes nothing from the primary.
 func (m *move) rehearse(v *view) {
-	u, preferred := &m.next, v.primary()
+	u := &m.next
+	preferred := v.primary()
 	for n, i := range v.members {
 		if preferred != nil && i.live.Streaming && i.live.Open && v.cluster.Spec.Tags[i.Name].Delay == 0 {
 			preferred = &v.members[n]
@@ -216,7 +230,9 @@ func (m *move) rehearse(v *view) {
 		m.fail("the rehearsal on " + u.Instance + " failed: " + result.Error)
 	default:
 		r := result.Report
-		u.Report.Seconds, u.Report.CopySeconds, u.Report.Notes = r.Seconds, r.CopySeconds, r.Notes
+		u.Report.Seconds = r.Seconds
+		u.Report.CopySeconds = r.CopySeconds
+		u.Report.Notes = r.Notes
 		if m.hold() {
 			return
 		}
@@ -230,7 +246,9 @@ func (m *move) rehearse(v *view) {
 
 // stop waits for the primary's shutdown. Failover is paused in this phase, so any doubt about the primary ends it.
 func (m *move) stop(v *view) {
-	u, l, primary := &m.next, &v.leadership, v.member(m.next.Instance)
+	u := &m.next
+	l := &v.leadership
+	primary := v.member(m.next.Instance)
 	switch {
 	case primary == nil || l.Phase != model.Steady || l.Epoch != u.Epoch || l.Primary != primary.Incarnation:
 		m.fail("the primary changed while it was being stopped")
@@ -266,7 +284,9 @@ func (m *move) stop(v *view) {
 
 // convert waits until the failover controller opens the new primary, and rolls back if that fails.
 func (m *move) convert(v *view) {
-	u, l, source := &m.next, &v.leadership, v.member(m.next.Instance)
+	u := &m.next
+	l := &v.leadership
+	source := v.member(m.next.Instance)
 	previous := v.cluster.Replaced[len(v.cluster.Replaced)-1].Leadership
 	reason := ""
 	switch {
@@ -294,7 +314,8 @@ func (m *move) convert(v *view) {
 		}
 	}
 	if reason != "" {
-		u.Phase, u.Error = model.UpgradeRollingBack, fmt.Sprintf("%.1200s", reason)
+		u.Phase = model.UpgradeRollingBack
+		u.Error = fmt.Sprintf("%.1200s", reason)
 		m.announce(model.SeverityError, "rolling_back", "returning to PostgreSQL %d, which has every commit: %s",
 			u.From, u.Error)
 	}

@@ -56,18 +56,23 @@ func TestChecksBeforeStopping(t *testing.T) {
 		},
 		"space for links": {func(v *view) { v.members[0].probe.Free = 1 << 30 }, model.UpgradeStopping, ""},
 		"space for a copy": {
-			func(v *view) { v.members[0].probe.Free, v.cluster.Spec.Tags = 1<<30, noFailover }, model.UpgradeFailed,
+			func(v *view) {
+				v.members[0].probe.Free = 1 << 30
+				v.cluster.Spec.Tags = noFailover
+			}, model.UpgradeFailed,
 			"shop-0 on h0 has 1",
 		},
 		"new loss": {
 			func(v *view) {
-				v.cluster.Upgrade.Accepted, v.members[0].probe.Report.Losses = []string{"a"}, []string{"a", "b"}
+				v.cluster.Upgrade.Accepted = []string{"a"}
+				v.members[0].probe.Report.Losses = []string{"a", "b"}
 			},
 			model.UpgradeHeld, "",
 		},
 		"accepted loss": {
 			func(v *view) {
-				v.cluster.Upgrade.Accepted, v.members[0].probe.Report.Losses = []string{"a"}, []string{"a"}
+				v.cluster.Upgrade.Accepted = []string{"a"}
+				v.members[0].probe.Report.Losses = []string{"a"}
 			},
 			model.UpgradeStopping, "",
 		},
@@ -88,7 +93,8 @@ func TestStopNeedsCompleteStandby(t *testing.T) {
 		{Timeline: 1, LSN: 101}: model.UpgradeFailed,
 	} {
 		v := prepared()
-		v.cluster.Upgrade.Phase, v.cluster.Upgrade.Link = model.UpgradeStopping, true
+		v.cluster.Upgrade.Phase = model.UpgradeStopping
+		v.cluster.Upgrade.Link = true
 		v.members[0].probe = &Probe{Stopped: true, End: model.Position{Timeline: 2, LSN: 100}}
 		v.members[1].probe.End = end
 		if m := decide(v); m.next.Phase != want || (len(m.complete) == 1) != (want == model.UpgradeConverting) {
@@ -99,7 +105,9 @@ func TestStopNeedsCompleteStandby(t *testing.T) {
 
 func TestStalledUpgradeFreesWorker(t *testing.T) {
 	v := prepared()
-	v.cluster.Upgrade.Phase, v.unhealthy, v.hasWorker = model.UpgradeFinishing, "shop-1 is unreachable", true
+	v.cluster.Upgrade.Phase = model.UpgradeFinishing
+	v.unhealthy = "shop-1 is unreachable"
+	v.hasWorker = true
 	ends := func() bool {
 		_, ok := commands(v, decide(v), nil)[0].(raftstore.EndRollout)
 		return ok
@@ -107,10 +115,12 @@ func TestStalledUpgradeFreesWorker(t *testing.T) {
 	if ends() {
 		t.Error("the worker was given up at once")
 	}
-	if v.stepAge = 2 * workerTimeout; !ends() {
+	v.stepAge = 2 * workerTimeout
+	if !ends() {
 		t.Error("the worker is kept while a standby is missing")
 	}
-	v.hasWorker, v.unhealthy = false, ""
+	v.hasWorker = false
+	v.unhealthy = ""
 	if m := decide(v); !m.next.In(model.UpgradeCompleted) {
 		t.Errorf("without its worker, the upgrade does not complete: %+v", m)
 	}

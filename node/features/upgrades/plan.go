@@ -36,23 +36,29 @@ func Plan(
 	if current == nil {
 		return changes, nil
 	}
-	from, to, declared := current.Spec.Version, wanted.Spec.Version, current.Declared()
+	from := current.Spec.Version
+	to := wanted.Spec.Version
+	declared := current.Declared()
 	version := manifest.Change{Path: versionPath, Old: strconv.Itoa(declared.Spec.Version), New: strconv.Itoa(to)}
 	if to <= from {
 		if to == from && current.UpgradePending() {
-			version.Effect, version.Reason = manifest.EffectNone, "withdraws the upgrade; the data still has this version"
+			version.Effect = manifest.EffectNone
+			version.Reason = "withdraws the upgrade; the data still has this version"
 			changes = append(changes, version)
 		}
 		return changes, nil
 	}
 	changes = slices.DeleteFunc(changes, func(c manifest.Change) bool { return strings.HasPrefix(c.Path, postgresPath) })
-	if version.Reason = refusal(state, current, wanted); version.Reason != "" {
-		version.Old, version.Effect = strconv.Itoa(from), manifest.EffectRefused
+	version.Reason = refusal(state, current, wanted)
+	if version.Reason != "" {
+		version.Old = strconv.Itoa(from)
+		version.Effect = manifest.EffectRefused
 		return append(changes, version), nil
 	}
 	if to != declared.Spec.Version {
 		version.Effect = manifest.EffectUpgrade
-		changes, warnings = append(changes, version), append(describe(wanted), lockWarnings(from, &wanted.Spec)...)
+		changes = append(changes, version)
+		warnings = append(describe(wanted), lockWarnings(from, &wanted.Spec)...)
 	} else if current.Spec.OnlineUpgrade != wanted.Spec.OnlineUpgrade {
 		warnings = append(describe(wanted), fmt.Sprintf("changing the method starts the upgrade to PostgreSQL %d again", to))
 	} else if !maps.Equal(declared.Spec.Parameters, wanted.Spec.Parameters) && // also after a rollback
@@ -62,10 +68,12 @@ func Plan(
 	}
 	for _, c := range manifest.Diff(declared, wanted, nil) {
 		if strings.HasPrefix(c.Path, postgresPath) && c.Path != versionPath {
-			c.Effect, c.Reason = manifest.EffectUpgrade, "takes effect with the upgrade"
+			c.Effect = manifest.EffectUpgrade
+			c.Reason = "takes effect with the upgrade"
 			if wanted.Spec.OnlineUpgrade &&
 				model.IsReplicationParameter(strings.TrimPrefix(c.Path, postgresPath+"parameters.")) {
-				c.Effect, c.Reason = manifest.EffectRestart, "applies to both versions"
+				c.Effect = manifest.EffectRestart
+				c.Reason = "applies to both versions"
 			}
 			changes = append(changes, c)
 		}

@@ -55,7 +55,9 @@ func (h handlers) control(w http.ResponseWriter, r *http.Request, request api.Up
 	if err != nil {
 		return err
 	}
-	if plan.Index, plan.Revision = state.Index(), c.Revision; request.DryRun {
+	plan.Index = state.Index()
+	plan.Revision = c.Revision
+	if request.DryRun {
 		return server.WriteJSON(w, plan.Meta, plan)
 	}
 	event := raftstore.Eventf(c.Name, model.SeverityWarning, "upgrade.requested", "requested to %s", plan.Summary)
@@ -108,10 +110,13 @@ func planRetry(c *model.Cluster, acceptLosses bool) (raftstore.Command, api.Upgr
 			plan.Steps = append(plan.Steps, "accept the loss of "+loss)
 		}
 	}
-	if u.Error = ""; u.In(model.UpgradeHeld) {
+	u.Error = ""
+	if u.In(model.UpgradeHeld) {
 		u.Phase = model.UpgradePreparing
 	} else {
-		u.Phase, u.Report, u.Downtime = model.UpgradeChecking, model.UpgradeReport{}, 0
+		u.Phase = model.UpgradeChecking
+		u.Report = model.UpgradeReport{}
+		u.Downtime = 0
 		plan.Steps = append(plan.Steps, "rehearse it again")
 	}
 	plan.Steps = append(plan.Steps, "stop the cluster and run pg_upgrade; "+c.Spec.UpgradeDurability())
@@ -126,8 +131,11 @@ func planRollback(
 ) (raftstore.Command, api.UpgradePlan, error) {
 	if l, _ := state.Leadership(c.Name); c.Upgrade.Exclusive() && !l.Serving || c.Upgrade.In(model.UpgradeStopping) {
 		u := *c.Upgrade
-		if u.Phase, u.Error = model.UpgradeRollingBack, "an operator rolled it back"; c.UpgradePending() {
-			u.Phase, u.Instance = model.UpgradeFailed, ""
+		u.Phase = model.UpgradeRollingBack
+		u.Error = "an operator rolled it back"
+		if c.UpgradePending() {
+			u.Phase = model.UpgradeFailed
+			u.Instance = ""
 		}
 		return raftstore.SetUpgrade{Cluster: c.Name, Upgrade: u}, api.UpgradePlan{
 			Summary: fmt.Sprintf("give up the upgrade and start PostgreSQL %d again, which loses nothing", u.From),
@@ -181,7 +189,8 @@ func kept(c *model.Cluster, g model.Generation) []model.Instance {
 }
 
 func planDiscard(c *model.Cluster) (raftstore.Command, api.UpgradePlan, error) {
-	instances, command := c.KeptByUpgrades(), raftstore.DiscardData{Cluster: c.Name}
+	instances := c.KeptByUpgrades()
+	command := raftstore.DiscardData{Cluster: c.Name}
 	switch {
 	case len(instances) == 0:
 		return nil, api.UpgradePlan{}, model.Errorf(model.CodeRefused, "%s keeps no data of another version", c.Name)

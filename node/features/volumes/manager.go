@@ -86,7 +86,8 @@ func (m *Manager) Controller() service.Controller {
 // keys returns the instances that are assigned to this host or have a volume on it, and forgets the usage of those that
 // have left. A key has no cluster, because it must stay the same when the instance is unassigned.
 func (m *Manager) keys(state *raftstore.State) service.Keys {
-	keys, assigned := service.Keys{}, map[string]bool{}
+	keys := service.Keys{}
+	assigned := map[string]bool{}
 	names, err := m.Volumes.Names()
 	if err != nil {
 		m.Log.Warn("failed to list the volumes of this host; will retry", "error", err)
@@ -96,7 +97,9 @@ func (m *Manager) keys(state *raftstore.State) service.Keys {
 	}
 	for i := range state.InstancesOf(m.Host) {
 		key := service.Key{Name: i.Name}
-		if keys[key], assigned[i.Name] = 0, true; len(names) > 0 || m.enforcesSizes() { // it may need a volume
+		keys[key] = 0
+		assigned[i.Name] = true
+		if len(names) > 0 || m.enforcesSizes() { // it may need a volume
 			keys[key] = state.Changed(raftstore.ClusterTopic(i.Cluster))
 		}
 	}
@@ -133,7 +136,8 @@ func newSizeCache(measure func() map[string]map[model.VolumeKind]int64) sizeCach
 		mu.Lock()
 		defer mu.Unlock()
 		if now := clock.SinceBoot(); now >= validUntil {
-			sizes, validUntil = measure(), now+service.Aligned(watchInterval)
+			sizes = measure()
+			validUntil = now + service.Aligned(watchInterval)
 		}
 		return sizes[instance]
 	}
@@ -158,7 +162,8 @@ func (m *Manager) GroupSpace(ctx context.Context, pool string) (total, free int6
 		ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 		defer cancel()
 		s.total, s.free, s.err = volume.GroupSpace(ctx, m.Volumes.Run, "pool_"+pool, m.Pools[pool].VolumeGroup)
-		if s.validUntil = now + 5*time.Minute; s.err != nil {
+		s.validUntil = now + 5*time.Minute
+		if s.err != nil {
 			s.validUntil = now + watchInterval
 		}
 		m.mu.Lock()
@@ -183,7 +188,8 @@ func (m *Manager) ReadyPools(ctx context.Context) (ready []string, err error) {
 	for _, name := range names {
 		var problem error
 		if pool := m.Pools[name]; pool.Enforces() {
-			if problem = volume.Supported(pool.Type); problem == nil && pool.Type == volume.LVM {
+			problem = volume.Supported(pool.Type)
+			if problem == nil && pool.Type == volume.LVM {
 				_, _, problem = m.GroupSpace(ctx, name)
 			}
 		}

@@ -89,7 +89,10 @@ func (f *fixture) put(name string, spec model.ClusterSpec) {
 func (f *fixture) assign(cluster string, incarnation model.Incarnation) {
 	f.Helper()
 	i, _ := f.Store.State().Instance(cluster + "-0")
-	i.Name, i.Cluster, i.Host, i.Incarnation = cluster+"-0", cluster, "db1", incarnation
+	i.Name = cluster + "-0"
+	i.Cluster = cluster
+	i.Host = "db1"
+	i.Incarnation = incarnation
 	f.apply(raftstore.SetInstances{Cluster: cluster, Put: []model.Instance{i}})
 }
 
@@ -159,7 +162,8 @@ func TestGrowth(t *testing.T) {
 	f.eventually("room for a second copy", func() bool { return f.Usage("shop-0")[0].SizeBytes > 3*gib })
 	f.assign("shop", "aaaaaaaa")
 
-	spec.AutoGrow, spec.VolumeSize = model.AutoGrow{}, "4Gi"
+	spec.AutoGrow = model.AutoGrow{}
+	spec.VolumeSize = "4Gi"
 	f.put("shop", spec)
 	f.awaitSize("shop-0", 4*gib)
 
@@ -185,7 +189,8 @@ func TestVolumeOutlivesItsMountAndItsInstance(t *testing.T) {
 	pgdata := f.occupy("shop-0")
 	stop()
 
-	record, pool := f.Volumes.Record("shop-0"), f.Pools["default"].Path
+	record := f.Volumes.Record("shop-0")
+	pool := f.Pools["default"].Path
 	f.must(errors.Join(unix.Unmount(strings.TrimSuffix(record, ".json"), unix.MNT_DETACH), os.Rename(pool, pool+".away")))
 	var w *worker
 	check := func() { // one check, as by a new daemon

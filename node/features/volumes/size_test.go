@@ -29,7 +29,10 @@ func TestSizing(t *testing.T) {
 		"that room stays local": {sizing{declared: 8, current: 14, setAside: 4, autoGrow: upTo("20Gi")}, result{8, 14, 0}},
 	} {
 		s := c.sizing
-		s.declared, s.current, s.used, s.setAside = s.declared*gib, s.current*gib, s.used*gib, s.setAside*gib
+		s.declared = s.declared * gib
+		s.current = s.current * gib
+		s.used = s.used * gib
+		s.setAside = s.setAside * gib
 		if got := (result{s.required() / gib, s.automatic() / gib, s.grown() / gib}); got != c.want {
 			t.Errorf("%s: got %+v, want %+v", name, got, c.want)
 		}
@@ -41,7 +44,8 @@ func TestDeclaredSizeComesBeforeAnAutomaticStep(t *testing.T) {
 	if got := s.target(); got != s.declared {
 		t.Errorf("the first target is %d, want the declared size", got)
 	}
-	if s.current = s.declared; s.target() != s.current+s.current/4 {
+	s.current = s.declared
+	if s.target() != s.current+s.current/4 {
 		t.Errorf("the second target is %d, want a quarter more", s.target())
 	}
 }

@@ -73,10 +73,14 @@ func (w *worker) check(ctx context.Context, sizes sizeCache) {
 	caughtUp := w.CaughtUp() // before the store is read
 	self, cluster, assigned := w.assignment(w.name)
 	if !assigned {
-		self, cluster = model.Instance{}, model.Cluster{}
+		self = model.Instance{}
+		cluster = model.Cluster{}
 	}
 	specChanged := cluster.Revision != w.cluster.Revision
-	if w.self, w.cluster, w.interval = self, cluster, watchInterval; specChanged {
+	w.self = self
+	w.cluster = cluster
+	w.interval = watchInterval
+	if specChanged {
 		w.refreshErrorAt = 0
 	}
 	if !caughtUp {
@@ -106,10 +110,13 @@ func (w *worker) attempt(ctx context.Context, s *volumeState, caughtUp bool) {
 	defer cancel()
 	err := w.reconcile(limited, s, caughtUp)
 	if err == nil {
-		s.err, s.failures, s.retryAt = nil, 0, 0
+		s.err = nil
+		s.failures = 0
+		s.retryAt = 0
 		return
 	}
-	s.err, s.failures = fmt.Errorf("%s volume: %w", s.kind, err), s.failures+1
+	s.err = fmt.Errorf("%s volume: %w", s.kind, err)
+	s.failures = s.failures + 1
 	s.retryAt = clock.SinceBoot() + backoff.Delay(s.failures, time.Second, maxRetryDelay)
 	if s.failures == 1 && ctx.Err() == nil {
 		w.eventf(model.SeverityError, "volume.failed", "%s: %v; will retry", w.name, s.err)
@@ -119,7 +126,8 @@ func (w *worker) attempt(ctx context.Context, s *volumeState, caughtUp bool) {
 // reconcile does what one volume needs. It creates and removes nothing on the basis of a stale store.
 func (w *worker) reconcile(ctx context.Context, s *volumeState, caughtUp bool) (err error) {
 	name := instance.VolumeName(w.name, s.kind)
-	if s.volume, err = w.Volumes.Load(name); err != nil {
+	s.volume, err = w.Volumes.Load(name)
+	if err != nil {
 		return err
 	}
 	if s.volume != nil && !s.volume.Formatted { // an interrupted creation or removal
@@ -175,7 +183,8 @@ func (w *worker) create(ctx context.Context, s *volumeState, name, pool string) 
 	if err := errors.Join(volume.Supported(w.Pools[pool].Type), w.Disks.OpenPool(pool)); err != nil {
 		return err
 	}
-	if s.volume, err = w.Volumes.Create(ctx, name, pool, w.Pools[pool], size); err != nil {
+	s.volume, err = w.Volumes.Create(ctx, name, pool, w.Pools[pool], size)
+	if err != nil {
 		s.volume = nil
 		return err
 	}
@@ -209,17 +218,21 @@ func (w *worker) grow(ctx context.Context, s *volumeState, caughtUp bool) error 
 		return err
 	}
 	if dirs := w.Disks.SetAside(w.self, s.kind); caughtUp && !slices.Equal(dirs, s.setAside) {
-		s.setAside, s.setAsideBytes = dirs, fileBytes(ctx, dirs)
+		s.setAside = dirs
+		s.setAsideBytes = fileBytes(ctx, dirs)
 	}
 	filling := used > s.used
 	s.used = used
-	sizing, before := w.sizing(s), s.volume.Size
+	sizing := w.sizing(s)
+	before := s.volume.Size
 	if maximum := model.SizeBytes(sizing.autoGrow.Maximum); maximum > 0 && maximum+sizing.allowance() > before {
-		if w.interval = min(w.interval, growableInterval); filling {
+		w.interval = min(w.interval, growableInterval)
+		if filling {
 			w.interval = fillingInterval
 		}
 	}
-	target, reason := sizing.target(), ""
+	target := sizing.target()
+	reason := ""
 	switch {
 	case target > max(sizing.required(), before):
 		reason = fmt.Sprintf(", because %d%% of it was in use", used/(before/100))
@@ -265,13 +278,15 @@ func (w *worker) usageOf(s *volumeState, sizes sizeCache) (u model.VolumeUsage, 
 			Kind: s.kind, Pool: s.volume.PoolName, Enforced: true, SizeBytes: s.volume.Size, UsedBytes: used,
 		}, err == nil
 	}
-	if u.Kind = s.kind; w.cluster.Spec.Volume(s.kind).Size != "" {
+	u.Kind = s.kind
+	if w.cluster.Spec.Volume(s.kind).Size != "" {
 		u.SizeBytes = w.cluster.VolumeBytes(s.kind)
 	} else if s.kind != model.DataVolume {
 		return u, false
 	}
 	measured := sizes(w.name)
-	if u.UsedBytes = measured[s.kind]; w.cluster.Spec.WALVolume.Pool == "" {
+	u.UsedBytes = measured[s.kind]
+	if w.cluster.Spec.WALVolume.Pool == "" {
 		u.UsedBytes += measured[model.WALVolume]
 	}
 	return u, u.UsedBytes > 0
@@ -310,7 +325,8 @@ func (w *worker) report(ctx context.Context, caughtUp bool) {
 		}
 	}
 	report.Error = strings.Join(problems, "; ")
-	stored, now := w.cluster.Volumes.Errors[w.name], clock.SinceBoot()
+	stored := w.cluster.Volumes.Errors[w.name]
+	now := clock.SinceBoot()
 	newError := report.Error != stored && (report.Error == "" || stored == "" || now >= w.refreshErrorAt)
 	if !caughtUp || !newError && len(report.Grown) == 0 {
 		return

@@ -42,7 +42,8 @@ func chosen(e model.Event, owner model.Owner, choices []string) bool {
 func firstBatch(events []model.Event) []model.Event {
 	size := 0
 	for n, e := range events {
-		if size += len(e.Message); n > 0 && (n >= maxBatch || size > maxMessages) && e.Index != events[n-1].Index {
+		size += len(e.Message)
+		if n > 0 && (n >= maxBatch || size > maxMessages) && e.Index != events[n-1].Index {
 			return events[:n]
 		}
 	}
@@ -70,7 +71,9 @@ var severities = []model.Severity{model.SeverityError, model.SeverityWarning, mo
 
 // chatText returns a line for each event, in order. If they do not fit, it has the most severe and counts the others.
 func chatText(events []model.Event) string {
-	lines, size, omitted := make([]string, len(events)), 0, len(events)
+	lines := make([]string, len(events))
+	size := 0
+	omitted := len(events)
 	for _, severity := range severities {
 		for n, e := range events {
 			if cmp.Or(e.Severity, model.SeverityInfo) != severity {
@@ -80,7 +83,9 @@ func chatText(events []model.Event) string {
 				e.At.UTC().Format("2006-01-02 15:04:05 UTC"), strings.ToUpper(string(severity)),
 				cmp.Or(e.Instance, e.Cluster, e.Host, "pgctl"), e.Kind, e.Message))) + "\n"
 			if size+len(line) <= maxText {
-				lines[n], size, omitted = line, size+len(line), omitted-1
+				lines[n] = line
+				size = size + len(line)
+				omitted = omitted - 1
 			}
 		}
 	}

@@ -50,7 +50,8 @@ type handlers struct{ store server.Store }
 
 // requested returns the owner in the request's path, if the caller may change its webhook, and the current state.
 func requested(r *http.Request) (model.Owner, *raftstore.State, error) {
-	owner, caller := model.Owner(r.PathValue("team")), server.CallerFrom(r.Context())
+	owner := model.Owner(r.PathValue("team"))
+	caller := server.CallerFrom(r.Context())
 	if owner == model.Installation && !caller.IsAdmin() {
 		return "", nil, server.Forbidden("permission denied: the webhook of the installation requires an admin of it")
 	} else if !server.MayAccess(caller, string(owner)) {
@@ -78,7 +79,9 @@ func (h handlers) describe(state *raftstore.State, owner model.Owner) api.Webhoo
 		out.Error = "its secret is unusable: " + err.Error()
 		return out
 	}
-	if out.Format, out.Events = c.format, c.events; started {
+	out.Format = c.format
+	out.Events = c.events
+	if started {
 		out.Pending = len(c.pending(state, owner, row.Cursor))
 	}
 	return out
@@ -127,7 +130,8 @@ func (h handlers) put(w http.ResponseWriter, r *http.Request, request api.Webhoo
 
 // with returns c with the changes of a request, and defaults for what neither has.
 func (c config) with(request api.WebhookRequest) config {
-	c.url, c.format = cmp.Or(request.URL, c.url), cmp.Or(request.Format, c.format, api.WebhookSlack)
+	c.url = cmp.Or(request.URL, c.url)
+	c.format = cmp.Or(request.Format, c.format, api.WebhookSlack)
 	if len(request.Events) > 0 {
 		c.events = nil
 		for _, choice := range request.Events {

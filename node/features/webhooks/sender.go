@@ -79,7 +79,9 @@ func (s *sender) step(ctx context.Context) (time.Duration, error) {
 		if err != nil {
 			return 0, err
 		}
-		s.config, s.revision, s.scanned = c, secret.Revision, 0
+		s.config = c
+		s.revision = secret.Revision
+		s.scanned = 0
 	}
 	events := s.config.pending(state, s.owner, max(row.Cursor, s.scanned))
 	if len(events) == 0 {
@@ -134,7 +136,8 @@ func (s *sender) outcome(row raftstore.Webhook, index uint64, events []model.Eve
 		}}}
 	}
 	if err == nil {
-		if update.Cursor = events[len(events)-1].Index; row.Failures >= FailingAfter {
+		update.Cursor = events[len(events)-1].Index
+		if row.Failures >= FailingAfter {
 			return []raftstore.Command{update, event(model.SeverityInfo, "webhook.recovered", "works again")}
 		}
 		return []raftstore.Command{update}

@@ -107,7 +107,8 @@ func (f fixture) receive(owner model.Owner, status int32) *receiver {
 			f.t.Error("the signature is wrong")
 		}
 		var batch api.Events
-		if r.requests++; status == http.StatusOK && json.Unmarshal(body, &batch) == nil {
+		r.requests++
+		if status == http.StatusOK && json.Unmarshal(body, &batch) == nil {
 			for _, e := range batch.Events {
 				r.messages = append(r.messages, e.Message)
 			}
@@ -153,7 +154,8 @@ func TestEachWebhookGetsItsEventsWhileAnotherHangs(t *testing.T) {
 	stuck := f.receive("other", 0)
 	f.warn("other", "before")
 	f.await("a request hangs", func() bool { _, n := stuck.got(); return n == 1 })
-	team, all := f.receive("acme", 200), f.receive(model.Installation, 200)
+	team := f.receive("acme", 200)
+	all := f.receive(model.Installation, 200)
 
 	f.warn("other", "other's")
 	f.warn("", "a host's")
@@ -217,7 +219,8 @@ func TestBacklogSurvivesFailuresAndLeaders(t *testing.T) {
 func TestFailuresRevealNoURL(t *testing.T) {
 	f := newFixture(t)
 	f.lead(10*time.Millisecond, 500*time.Millisecond)
-	hangs, unlisted := f.receive("acme", 0), httptest.NewTLSServer(nil)
+	hangs := f.receive("acme", 0)
+	unlisted := httptest.NewTLSServer(nil)
 	defer unlisted.Close()
 	shown := ""
 	for _, c := range []struct{ owner, url, want string }{
@@ -229,7 +232,8 @@ func TestFailuresRevealNoURL(t *testing.T) {
 	} {
 		shown += f.do(200, "PUT", "/webhooks/"+c.owner, `{"url": "`+c.url+`/t0ken"}`)
 		body := f.do(422, "POST", "/webhooks/"+c.owner+"/test", "")
-		if shown += body; !strings.Contains(body, c.want) {
+		shown += body
+		if !strings.Contains(body, c.want) {
 			t.Errorf("%s: %s, want %q", c.url, body, c.want)
 		}
 	}
@@ -239,7 +243,8 @@ func TestFailuresRevealNoURL(t *testing.T) {
 		`{"url": "https://a/t0ken", "events": ["errors"]}`: "events",
 	} {
 		got := f.do(http.StatusBadRequest, "PUT", "/webhooks/new", body)
-		if shown += got; !strings.Contains(got, `"field":"`+field+`"`) {
+		shown += got
+		if !strings.Contains(got, `"field":"`+field+`"`) {
 			t.Errorf("%s: %s, want an error in %s", body, got, field)
 		}
 	}
@@ -265,7 +270,8 @@ func TestNewWebhookSendsNothingOld(t *testing.T) {
 
 // The cursor of another Raft group would lie in the future.
 func TestDeliveryContinuesAfterRestoreInAnotherGroup(t *testing.T) {
-	f, other := newFixture(t), newFixture(t)
+	f := newFixture(t)
+	other := newFixture(t)
 	for range 20 {
 		f.warn("acme", "old")
 	}
@@ -314,7 +320,8 @@ func TestHTTPS(t *testing.T) {
 		}
 		requests.Add(1)
 	})
-	trusted, unknown := httptest.NewTLSServer(handler), httptest.NewUnstartedServer(handler)
+	trusted := httptest.NewTLSServer(handler)
+	unknown := httptest.NewUnstartedServer(handler)
 	defer trusted.Close()
 	unknown.TLS = &tls.Config{Certificates: []tls.Certificate{certificateOfOwnCA(t)}}
 	unknown.StartTLS()

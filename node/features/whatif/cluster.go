@@ -32,16 +32,24 @@ type replay struct {
 // newReplay returns a copy of v in which the lost hosts, and those that are down already, have long been unreachable.
 func newReplay(v ha.View, lost func(host string) bool) *replay {
 	r := &replay{View: v}
-	r.Members, r.Request, r.PhaseAge, r.LeaseAge = slices.Clone(v.Members), nil, longAgo, longAgo
+	r.Members = slices.Clone(v.Members)
+	r.Request = nil
+	r.PhaseAge = longAgo
+	r.LeaseAge = longAgo
 	primary := r.member(v.Leadership.Primary)
 	for n := range r.Members {
 		m := &r.Members[n]
 		if lost(m.Host) || !m.HostStatus.Responsive() {
-			m.Age, m.HostStatus = longAgo, ha.HostStatus{State: model.HostUnreachable, Age: longAgo, Silence: longAgo}
+			m.Age = longAgo
+			m.HostStatus = ha.HostStatus{State: model.HostUnreachable, Age: longAgo, Silence: longAgo}
 			continue
 		}
-		m.Age, m.HostStatus, m.StreamingFor = 0, ha.HostStatus{State: model.HostUp}, longAgo
-		if m.Report.Probe, m.Report.FailsafeAge = nil, longAgo; m.Report.State != ha.Running {
+		m.Age = 0
+		m.HostStatus = ha.HostStatus{State: model.HostUp}
+		m.StreamingFor = longAgo
+		m.Report.Probe = nil
+		m.Report.FailsafeAge = longAgo
+		if m.Report.State != ha.Running {
 			m.IdleFor = longAgo
 		}
 		if primary != nil && r.isCurrent(primary, m) {
@@ -89,7 +97,8 @@ func (r *replay) run(source model.Standby) {
 		for _, incarnation := range d.Resume {
 			r.member(incarnation).Report.ReplayPaused = false
 		}
-		if r.waiting = d.Waiting; d.Next != nil {
+		r.waiting = d.Waiting
+		if d.Next != nil {
 			r.Leadership = *d.Next
 		} else if len(d.Resume) == 0 {
 			return
@@ -105,10 +114,15 @@ func (r *replay) act() {
 	l := &r.Leadership
 	primary := r.member(l.Primary)
 	if l.Phase == model.Promoting && works(primary) && !primary.Report.Primary {
-		p, timeline := &primary.Report, l.History[len(l.History)-1].Timeline
-		p.Primary, p.Open, p.Promise, p.Senders = true, true, nil, nil
+		p := &primary.Report
+		timeline := l.History[len(l.History)-1].Timeline
+		p.Primary = true
+		p.Open = true
+		p.Promise = nil
+		p.Senders = nil
 		p.Parent = model.TimelineSwitch{Timeline: p.End.Timeline, End: p.End.LSN}
-		p.End.Timeline, p.Promoted = timeline, &ha.Promotion{Epoch: l.Epoch, Timeline: timeline, Record: p.End.LSN}
+		p.End.Timeline = timeline
+		p.Promoted = &ha.Promotion{Epoch: l.Epoch, Timeline: timeline, Record: p.End.LSN}
 	}
 	for n := range r.Members {
 		m := &r.Members[n]
@@ -124,7 +138,8 @@ func (r *replay) act() {
 		case m == primary && l.NextRule != nil:
 			m.Report.Confirmed = &ha.Confirmation{Epoch: l.Epoch, Version: l.NextRule.Version}
 		case l.Phase == model.Promoting && m != primary && m.Report.Promise != nil && !m.Report.ReplayPaused:
-			m.Report.Promise, m.Report.End = nil, primary.Report.End
+			m.Report.Promise = nil
+			m.Report.End = primary.Report.End
 			primary.Report.Senders = append(primary.Report.Senders, ha.WALSender{
 				Incarnation: m.Incarnation, Epoch: l.Epoch, Streaming: true, Flushed: primary.Report.End.LSN,
 			})
@@ -134,7 +149,8 @@ func (r *replay) act() {
 
 // blocker returns why the cluster would accept no writes now, or "".
 func (r *replay) blocker(raftQuorum bool) string {
-	l, primary := &r.Leadership, r.member(r.Leadership.Primary)
+	l := &r.Leadership
+	primary := r.member(r.Leadership.Primary)
 	switch {
 	case !works(primary) && !raftQuorum:
 		return "no failover is possible without a Raft quorum"
@@ -145,7 +161,8 @@ func (r *replay) blocker(raftQuorum bool) string {
 	case !raftQuorum && l.UsesLease() && slices.ContainsFunc(r.Members, func(m ha.Member) bool { return m.Age > 0 }):
 		return "without a Raft quorum, its primary keeps its lease only while all instances are reachable"
 	}
-	rule, streaming := l.EffectiveRule(), 0
+	rule := l.EffectiveRule()
+	streaming := 0
 	for _, s := range primary.Report.Senders {
 		if s.Streaming && rule.HasStandby(s.Incarnation) {
 			streaming++
@@ -171,8 +188,10 @@ func (r *replay) explain() string {
 
 // predict returns the effect of a loss on the cluster of v, apart from room.
 func predict(v ha.View, source model.Standby, lost func(host string) bool, raftQuorum bool) api.ClusterLoss {
-	out, r := api.ClusterLoss{Name: v.Leadership.Cluster, Outcome: api.LossContinues}, newReplay(v, lost)
-	old, survivors := r.member(cmp.Or(v.Leadership.Primary, v.Leadership.Rule.Primary)), ha.IncarnationSet{}
+	out := api.ClusterLoss{Name: v.Leadership.Cluster, Outcome: api.LossContinues}
+	r := newReplay(v, lost)
+	old := r.member(cmp.Or(v.Leadership.Primary, v.Leadership.Rule.Primary))
+	survivors := ha.IncarnationSet{}
 	for n := range r.Members {
 		if m := &r.Members[n]; m.Age == 0 && m.Report.IncarnationLost == "" {
 			survivors[m.Incarnation] = true
@@ -184,7 +203,8 @@ func predict(v ha.View, source model.Standby, lost func(host string) bool, raftQ
 	if raftQuorum {
 		r.run(source)
 	}
-	if out.Reason = r.blocker(raftQuorum); out.Reason != "" {
+	out.Reason = r.blocker(raftQuorum)
+	if out.Reason != "" {
 		out.Outcome = api.LossStops
 		return out
 	}
@@ -195,7 +215,8 @@ func predict(v ha.View, source model.Standby, lost func(host string) bool, raftQ
 		}
 		ref := api.InstanceRef{Instance: winner.Instance, Host: winner.Host}
 		if out.NewPrimary == nil {
-			out.Outcome, out.NewPrimary = api.LossFailsOver, &ref
+			out.Outcome = api.LossFailsOver
+			out.NewPrimary = &ref
 		} else if ref != *out.NewPrimary && !slices.Contains(out.Alternatives, ref) {
 			out.Alternatives = append(out.Alternatives, ref)
 		} else {

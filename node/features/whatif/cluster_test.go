@@ -12,7 +12,8 @@ import (
 // healthyView returns a cluster with an instance on each of the hosts, whose names are letters. The first is primary.
 func healthyView(hosts string) ha.View {
 	v := ha.View{Spec: ha.Spec{Instances: len(hosts), Acks: len(hosts) / 2}}
-	end, primary := model.Position{Timeline: 1, LSN: 1 << 30}, model.Incarnation("aaaaaaaa")
+	end := model.Position{Timeline: 1, LSN: 1 << 30}
+	primary := model.Incarnation("aaaaaaaa")
 	v.Leadership = model.Leadership{
 		Cluster: "shop", Mode: model.Quorum, Epoch: 1, SteadyEpoch: 1, Phase: model.Steady, Primary: primary,
 		Serving: true, Rule: model.SyncRule{Primary: primary, Acks: v.Spec.Acks, Version: 2},

@@ -86,7 +86,8 @@ func (d Deps) Risks(state *raftstore.State) map[string]Risks {
 func selectLosses(state *raftstore.State, host, center string) ([]api.Loss, error) {
 	var hosts, centers []string
 	for h := range state.Hosts() {
-		if hosts = append(hosts, h.Name); h.DataCenter != "" && !slices.Contains(centers, h.DataCenter) {
+		hosts = append(hosts, h.Name)
+		if h.DataCenter != "" && !slices.Contains(centers, h.DataCenter) {
 			centers = append(centers, h.DataCenter)
 		}
 	}
@@ -132,7 +133,8 @@ func (d Deps) capture(state *raftstore.State) (*fleet, error) {
 		centers: map[string]string{}, views: map[string]ha.View{}, primaries: map[string]int{},
 	}
 	for h := range state.Hosts() {
-		if f.centers[h.Name] = h.DataCenter; !f.status[h.Name].Heard() && !f.status[h.Name].Lost() {
+		f.centers[h.Name] = h.DataCenter
+		if !f.status[h.Name].Heard() && !f.status[h.Name].Lost() {
 			return nil, model.Errorf(model.CodeUnavailable, "no heartbeat has arrived from host %s yet", h.Name).
 				WithHint("try again in a few seconds")
 		}
@@ -163,13 +165,16 @@ func (f *fleet) lostIn(loss *api.Loss) func(host string) bool {
 
 // predict fills in loss, except for room.
 func (f *fleet) predict(loss *api.Loss) {
-	lost, affected := f.lostIn(loss), map[string]bool{}
+	lost := f.lostIn(loss)
+	affected := map[string]bool{}
 	for _, name := range f.voters {
-		if loss.Voters++; !lost(name) && f.status[name].Responsive() {
+		loss.Voters++
+		if !lost(name) && f.status[name].Responsive() {
 			loss.VotersLeft++
 		}
 	}
-	loss.RaftQuorum, loss.Clusters = loss.VotersLeft > loss.Voters/2, []api.ClusterLoss{}
+	loss.RaftQuorum = loss.VotersLeft > loss.Voters/2
+	loss.Clusters = []api.ClusterLoss{}
 	for host := range f.centers {
 		if lost(host) || !loss.RaftQuorum && !f.status[host].Responsive() { // the failsafe check needs every instance
 			for i := range f.state.InstancesOf(host) {
@@ -189,7 +194,8 @@ func (f *fleet) predict(loss *api.Loss) {
 		}
 		c, _ := f.state.Cluster(name)
 		effect := predict(v, c.Spec.Standby, lost, loss.RaftQuorum)
-		if loss.Clusters = append(loss.Clusters, effect); effect.NewPrimary != nil {
+		loss.Clusters = append(loss.Clusters, effect)
+		if effect.NewPrimary != nil {
 			gained[effect.NewPrimary.Host]++
 		}
 	}
@@ -200,7 +206,8 @@ func (f *fleet) findRoom(loss *api.Loss) {
 	if f.hosts == nil {
 		f.hosts = capacity.Request(f.state, f.status, &model.Cluster{}).Hosts
 	}
-	lost, hosts := f.lostIn(loss), slices.Clone(f.hosts)
+	lost := f.lostIn(loss)
+	hosts := slices.Clone(f.hosts)
 	for n := range hosts {
 		hosts[n].Alive = hosts[n].Alive && !lost(hosts[n].Name)
 	}
@@ -218,9 +225,11 @@ func (f *fleet) findRoom(loss *api.Loss) {
 				effect.NoRoom = model.Message(err)
 				break
 			}
-			effect.RoomOn, r.Instances = append(effect.RoomOn, a.Host), append(r.Instances, a.Instance(c.Name, ""))
+			effect.RoomOn = append(effect.RoomOn, a.Host)
+			r.Instances = append(r.Instances, a.Instance(c.Name, ""))
 			h := &hosts[slices.IndexFunc(hosts, func(h placement.Host) bool { return h.Name == a.Host })]
-			if h.Instances++; h.Room.Capacity != nil {
+			h.Instances++
+			if h.Room.Capacity != nil {
 				h.Room = h.Room.With(placement.Demand(&c, &h.Host))
 			}
 		}

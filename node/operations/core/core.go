@@ -131,14 +131,16 @@ func trackReinit(v operations.View) model.Operation {
 
 // trackRotation waits for the primary. Poolers look up a role's password there at each login.
 func trackRotation(v operations.View) model.Operation {
-	op, spec := v.Operation, &v.Cluster.Spec
+	op := v.Operation
+	spec := &v.Cluster.Spec
 	role, _, _ := strings.Cut(op.Target, "/") // see model.Login.Key
 	primary, open := v.Primary()
 	applied := v.Status(primary).AppliedPasswords
 	_, managed := spec.Roles()[role]
 	switch role {
 	case config.ReplicationRole:
-		managed, applied = true, v.Status(primary).AppliedReplicationPassword
+		managed = true
+		applied = v.Status(primary).AppliedReplicationPassword
 	case config.DefaultSuperuser:
 		managed = true
 	case config.SubscriberRole:

@@ -57,7 +57,10 @@ func TestRestartIgnoresStaleHeartbeatsAndOtherInstances(t *testing.T) {
 	w.change("shop-2", func(i *model.Instance) { i.PendingRestart = "" })
 	w.want(model.OpRestart, 0, model.OpCanceled, "withdrawn")
 	w.change("shop-2", request)
-	w.change("shop-2", func(i *model.Instance) { i.PendingRestart, i.Restart = "", 1 })
+	w.change("shop-2", func(i *model.Instance) {
+		i.PendingRestart = ""
+		i.Restart = 1
+	})
 	w.want(model.OpRestart, 0, model.OpPending, "until shop-2 is ready")
 	w.live[1].Restarted, w.live[2].AgeMs = 1, 9000
 	w.want(model.OpRestart, 0, model.OpSucceeded, "shop-2")
@@ -87,7 +90,9 @@ func TestSwitchoverEndsOnEveryPath(t *testing.T) {
 		w.SetLeadership("shop", func(l *model.Leadership) {
 			to := w.live[n].Incarnation
 			l.Switchover = &model.Switchover{From: l.Primary, To: to, Timeout: time.Minute}
-			l.Epoch, l.Primary, l.Rule = l.Epoch+1, to, model.SyncRule{Primary: to, Version: l.Rule.Version}
+			l.Epoch = l.Epoch + 1
+			l.Primary = to
+			l.Rule = model.SyncRule{Primary: to, Version: l.Rule.Version}
 		})
 	}
 	promote(1)
@@ -123,7 +128,8 @@ func TestDeletionNeedsEveryAgent(t *testing.T) {
 	var revisions []uint64
 	for n, live := range w.live {
 		i := w.change(live.Instance, func(i *model.Instance) { i.Desired = model.DesiredStopped })
-		w.live[n].State, revisions = api.StateStopped, append(revisions, i.Revision)
+		w.live[n].State = api.StateStopped
+		revisions = append(revisions, i.Revision)
 	}
 	w.want(model.OpDelete, time.Hour, model.OpRunning, "stopping shop-1") // it may be about to start
 	w.live[0].Assignment, w.live[1].Assignment, w.live[2].AgeMs = revisions[0], revisions[1], 9000

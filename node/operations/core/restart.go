@@ -48,11 +48,17 @@ func restartStateOf(v operations.View) (s restartState) {
 
 // trackRestart follows a rolling restart. The controller takes its steps once a model.Rollout admits them.
 func trackRestart(v operations.View) model.Operation {
-	op, c, s, m := v.Operation, &v.Cluster, restartStateOf(v), v.State.Maintenance()
-	rollout, done := m.Rollout(c.Name, model.WorkRestart), s.pending == "" && s.unready == ""
+	op := v.Operation
+	c := &v.Cluster
+	s := restartStateOf(v)
+	m := v.State.Maintenance()
+	rollout := m.Rollout(c.Name, model.WorkRestart)
+	done := s.pending == "" && s.unready == ""
 	_, exists := v.State.Instance(op.Target)
 	wait := func(w *model.Wait) model.Operation {
-		op.Phase, op.Wait, op.Step = model.OpPending, w, ""
+		op.Phase = model.OpPending
+		op.Wait = w
+		op.Step = ""
 		return op
 	}
 	switch admission := m.RestartWait(c, s.causes, v.Now); {

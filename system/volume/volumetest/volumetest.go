@@ -24,7 +24,9 @@ func Main(m *testing.M) int {
 		return m.Run()
 	}
 	cmd := exec.Command("/proc/self/exe", os.Args[1:]...) //nolint:gosec // the test binary, with its own arguments
-	cmd.Env, cmd.Stdout, cmd.Stderr = append(os.Environ(), privateMounts+"=1"), os.Stdout, os.Stderr
+	cmd.Env = append(os.Environ(), privateMounts+"=1")
+	cmd.Stdout = os.Stdout
+	cmd.Stderr = os.Stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS}
 	if cmd.Start() != nil {
 		return m.Run()

@@ -43,7 +43,8 @@ func Save(ctx context.Context, daemon *client.Client, path string, progress Prog
 	for _, c := range clusters.Clusters {
 		parts["clusters/"+c.Name+".json"] = func() (any, error) {
 			detail, err := daemon.Cluster(ctx, c.Name, client.ReadOptions{})
-			detail.Cluster, detail.Manifest = *manifest.Redact(&detail.Cluster), ""
+			detail.Cluster = *manifest.Redact(&detail.Cluster)
+			detail.Manifest = ""
 			return detail, err
 		}
 		parts["views/"+c.Name+".json"] = func() (any, error) { return daemon.View(ctx, c.Name) }
@@ -57,7 +58,9 @@ func Save(ctx context.Context, daemon *client.Client, path string, progress Prog
 // writeArchive fetches and writes the parts in name order and returns their total size.
 func writeArchive(ctx context.Context, w io.Writer, parts partSet, progress ProgressFunc) (int64, error) {
 	zip := gzip.NewWriter(w)
-	archive, total, reportedAt := tar.NewWriter(zip), int64(0), time.Now()
+	archive := tar.NewWriter(zip)
+	total := int64(0)
+	reportedAt := time.Now()
 	names := slices.Sorted(maps.Keys(parts))
 	for i, name := range names {
 		if time.Since(reportedAt) > progressInterval {

@@ -206,7 +206,8 @@ func (d *demo) dsn(ctx context.Context) (string, error) {
 	var password api.Password
 	err := d.await(ctx, "the endpoints are ready", func(ctx context.Context) (ready bool, now string, err error) {
 		target := api.Target{User: demoUser, Database: demoDatabase}
-		if endpoints, err = d.api.Endpoints(ctx, demoCluster, target, client.ReadOptions{}); err != nil {
+		endpoints, err = d.api.Endpoints(ctx, demoCluster, target, client.ReadOptions{})
+		if err != nil {
 			return false, "", err
 		}
 		password, err = d.api.Password(ctx, demoCluster, demoUser)

@@ -231,7 +231,8 @@ func startFakePostmaster(t *testing.T, dir string) Process {
 func TestKillAndStopTerminateInstances(t *testing.T) {
 	t.Parallel()
 	p := testPlayground(t, 3)
-	one, two := p.Hosts()[0], p.Hosts()[1]
+	one := p.Hosts()[0]
+	two := p.Hosts()[1]
 	a := startFakePostmaster(t, filepath.Join(one.dataDir(), "instances/shop-1/data"))
 	b := startFakePostmaster(t, filepath.Join(two.dataDir(), "instances/shop-2/data"))
 	if found, err := one.Postmasters(); err != nil || !slices.Equal(found, []Process{a}) {

@@ -122,15 +122,20 @@ func (p *Playground) writeKeys() error {
 
 func (p *Playground) writeConfig(h Host) error {
 	c := config.Default()
-	c.Name, c.DataCenter, c.Address = h.Name, h.DataCenter, h.Address
-	c.DataDir, c.SocketDir = h.dataDir(), h.socketDir()
+	c.Name = h.Name
+	c.DataCenter = h.DataCenter
+	c.Address = h.Address
+	c.DataDir = h.dataDir()
+	c.SocketDir = h.socketDir()
 	c.Listen = config.Listen{
 		API: h.listen(apiPort), Raft: h.listen(raftPort), Gossip: h.listen(gossipPort),
 		Heartbeat: h.listen(heartbeatPort), Discovery: h.listen(discoveryPort), DNS: h.listen(dnsPort),
 	}
 	c.TLS = config.TLS{CA: p.file("ca.pem"), Cert: h.Dir + "/host.pem", Key: h.Dir + "/host-key.pem"}
-	c.Cluster.GossipKeyFile, c.Cluster.SecretKeyFile = p.file("gossip.key"), ""
-	if c.Cluster.Server = h.Server; h.Server {
+	c.Cluster.GossipKeyFile = p.file("gossip.key")
+	c.Cluster.SecretKeyFile = ""
+	c.Cluster.Server = h.Server
+	if h.Server {
 		c.Cluster.SecretKeyFile = h.secretKeyFile()
 	}
 	for _, other := range p.Hosts() {

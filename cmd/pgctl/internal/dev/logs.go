@@ -85,7 +85,8 @@ func (p *Playground) saveLogs(progress ProgressFunc) {
 		if err == nil {
 			var text []byte
 			name := strings.ReplaceAll(strings.TrimPrefix(path, p.Dir+"/"), "/", "_")
-			if text, err = os.ReadFile(path); err == nil {
+			text, err = os.ReadFile(path)
+			if err == nil {
 				err = os.WriteFile(filepath.Join(dir, name), text, 0o600)
 			}
 		}

@@ -29,7 +29,8 @@ func Prepare(dir string, hosts int, now time.Time, progress ProgressFunc) (*Play
 	p, err := Open(dir)
 	switch {
 	case model.CodeOf(err) == model.CodeNotFound:
-		if p, err = create(dir, hosts); err != nil {
+		p, err = create(dir, hosts)
+		if err != nil {
 			return nil, err
 		}
 	case err != nil:

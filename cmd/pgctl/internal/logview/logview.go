@@ -71,7 +71,8 @@ func (v Viewer) Run(ctx context.Context, name string, q client.LogQuery) error {
 // warn reports the problems of instances that are not in warned, and returns the instances of all problems.
 func (v Viewer) warn(problems []api.LogProblem, warned []string) (instances []string) {
 	for _, p := range problems {
-		if instances = append(instances, p.Instance); !slices.Contains(warned, p.Instance) {
+		instances = append(instances, p.Instance)
+		if !slices.Contains(warned, p.Instance) {
 			v.Warn("warning: %s", untrusted.Escape(strings.TrimPrefix(p.Instance+": "+p.Message, ": ")))
 		}
 	}

@@ -123,6 +123,7 @@ func sshAuth(endpoint *transport.Endpoint, credentials map[string][]byte) (trans
 	}
 	// Without the algorithms, the server might present a key of another type than the known one.
 	address := net.JoinHostPort(strings.Trim(endpoint.Host, "[]"), strconv.Itoa(cmp.Or(endpoint.Port, ssh.DefaultPort)))
-	auth.HostKeyCallback, auth.HostKeyAlgorithms = known.HostKeyCallback(), known.HostKeyAlgorithms(address)
+	auth.HostKeyCallback = known.HostKeyCallback()
+	auth.HostKeyAlgorithms = known.HostKeyAlgorithms(address)
 	return auth, nil
 }

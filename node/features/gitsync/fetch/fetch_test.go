@@ -167,7 +167,8 @@ func TestHTTPS(t *testing.T) {
 	server.Config.ErrorLog = log.New(io.Discard, "", 0)
 	server.StartTLS()
 	defer server.Close()
-	url, password := server.URL+"/origin.git", []byte("s3cret\n")
+	url := server.URL + "/origin.git"
+	password := []byte("s3cret\n")
 	ca := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})
 	request := Request{URL: url, Credentials: map[string][]byte{KeyCA: ca, KeyPassword: password}}
 
@@ -185,7 +186,8 @@ func TestSSH(t *testing.T) {
 	t.Parallel()
 	newKey := func() ed25519.PrivateKey { _, key, _ := ed25519.GenerateKey(rand.Reader); return key }
 	signer := func(key any) ssh.Signer { return must(ssh.NewSignerFromKey(key)) }
-	user, host := newKey(), signer(newKey())
+	user := newKey()
+	host := signer(newKey())
 	config := &ssh.ServerConfig{PublicKeyCallback: func(_ ssh.ConnMetadata, key ssh.PublicKey) (*ssh.Permissions, error) {
 		if !slices.Equal(key.Marshal(), signer(user).PublicKey().Marshal()) {
 			return nil, errors.New("unauthorized key")

@@ -70,14 +70,17 @@ func (c *collector) add(name string, regular bool, open func() (io.ReadCloser, e
 			return err
 		}
 		defer content.Close()
-		if file.Data, err = untrusted.ReadPrefix(content, manifest.MaxSize+1); err != nil {
+		file.Data, err = untrusted.ReadPrefix(content, manifest.MaxSize+1)
+		if err != nil {
 			return err
 		}
 		if len(file.Data) > manifest.MaxSize {
-			file.Data, file.Problem = nil, fmt.Sprintf("is larger than %d KiB", manifest.MaxSize>>10)
+			file.Data = nil
+			file.Problem = fmt.Sprintf("is larger than %d KiB", manifest.MaxSize>>10)
 		}
 	}
-	c.files, c.size = append(c.files, file), c.size+len(file.Data)
+	c.files = append(c.files, file)
+	c.size = c.size + len(file.Data)
 	if len(c.files) > maxFiles || c.size > maxTotalSize {
 		return fmt.Errorf("the directory has more than %d files or %d MiB of YAML and JSON; select a smaller one",
 			maxFiles, maxTotalSize>>20)
@@ -99,7 +102,8 @@ func (c *collector) addTree(repository objectReader, dir string, tree *object.Tr
 		case err != nil || isHidden(entry.Name):
 		case entry.Mode == filemode.Dir:
 			var child *object.Tree
-			if child, err = object.GetTree(repository, entry.Hash); err == nil {
+			child, err = object.GetTree(repository, entry.Hash)
+			if err == nil {
 				err = c.addTree(repository, name, child)
 			}
 		default:

@@ -74,7 +74,8 @@ func openRemote(ctx context.Context, request Request) (objectReader, plumbing.Ha
 		return nil, plumbing.ZeroHash, err
 	}
 	dropPrivileges()
-	storage, ca := &limitedStorage{Storage: memory.NewStorage()}, request.Credentials[KeyCA]
+	storage := &limitedStorage{Storage: memory.NewStorage()}
+	ca := request.Credentials[KeyCA]
 	https := &http.Client{Transport: http.DefaultTransport, CheckRedirect: stayOnServer}
 	client.InstallProtocol("https", githttp.NewClient(https))
 	remote := git.NewRemote(storage, &config.RemoteConfig{Name: git.DefaultRemoteName, URLs: []string{request.URL}})
@@ -148,7 +149,8 @@ type limitedStorage struct {
 }
 
 func (s *limitedStorage) SetEncodedObject(o plumbing.EncodedObject) (plumbing.Hash, error) {
-	if s.size += o.Size(); s.size > maxCommitSize {
+	s.size += o.Size()
+	if s.size > maxCommitSize {
 		return plumbing.ZeroHash, fmt.Errorf("the commit has more than %d MiB of files", maxCommitSize>>20)
 	}
 	return s.Storage.SetEncodedObject(o)
