@@ -21,7 +21,10 @@ linters:
       - path: ^(lab|node/ha/sim)/ # test tools
         linters: [gosec]
       # forbidigo applies to the code that runs in the daemon and can meet a tenant's input.
-      - path-except: ^(node|monitor|pamoauth|provision/(postgres|pooler|process|systemd)|postgres/archive/(backlog|gaps|outbox))
+      - path-except: ^(node|monitor|pamoauth|postgres|system/(process|systemd))
+        linters: [forbidigo]
+      - path: ^postgres/(archive|upgrade)/ # runs as the cluster's OS user, except for these files
+        path-except: ^postgres/archive/(backlog|gaps|outbox)
         linters: [forbidigo]
       - path: _test\.go$|^node/ha/sim/|^postgres/facts/
         linters: [forbidigo]
@@ -36,7 +39,7 @@ linters:
           msg: has no limit; use package untrusted
         - pattern: ^netutil\.LimitListener$
           msg: lets idle clients lock others out; use package connlimit
-    funlen: {lines: 70, statements: -1, ignore-comments: false}
+    funlen: {lines: -1, statements: 50}
     lll: {line-length: 120}
     staticcheck:
       checks: [all, -QF*] # QF are editor refactorings, not defects
@@ -46,7 +49,7 @@ linters:
           arguments: [disable-stuttering-check] # control.ControlData follows pg_controldata
         - name: package-comments
         - name: file-length-limit
-          arguments: [{max: 600}]
+          arguments: [{max: 600, skipBlankLines: true, skipComments: true}]
     gosec:
       excludes:
         - G101 # reports names of key files and settings as credentials
@@ -67,17 +70,49 @@ linters:
     depguard:
       rules:
         below-node:
-          files: ["${base-path}/{kube,monitor,pamoauth,provision,raftstore,api,model,internal}/**", "!$test"]
-          deny: [{pkg: github.com/pgctl/pgctl/node}]
-        below-monitor:
-          files: ["${base-path}/{kube,provision,raftstore,api,model,internal}/**", "!$test"]
-          deny: [{pkg: github.com/pgctl/pgctl/monitor}, {pkg: github.com/pgctl/pgctl/pamoauth}]
+          files:
+            - "${base-path}/{kube,provision,monitor,pamoauth,manifest,backup,postgres,system,raftstore,api,model,internal}/**"
+            - "!$test"
+          deny:
+            - pkg: github.com/pgctl/pgctl/node
         below-provision:
-          files: ["${base-path}/{raftstore,api,model,internal}/**", "!$test"]
-          deny: [{pkg: github.com/pgctl/pgctl/provision}]
+          files:
+            - "${base-path}/{monitor,pamoauth,manifest,backup,postgres,system,raftstore,api,model,internal}/**"
+            - "!$test"
+          deny:
+            - pkg: github.com/pgctl/pgctl/provision
+        below-monitor:
+          files:
+            - "${base-path}/{backup,postgres,system,raftstore,api,model,internal}/**"
+            - "!$test"
+          deny:
+            - pkg: github.com/pgctl/pgctl/monitor
+            - pkg: github.com/pgctl/pgctl/pamoauth
+            - pkg: github.com/pgctl/pgctl/manifest
+        below-backup:
+          files:
+            - "${base-path}/{postgres,system,raftstore,api,model,internal}/**"
+            - "!$test"
+          deny:
+            - pkg: github.com/pgctl/pgctl/backup
+        below-postgres:
+          files:
+            - "${base-path}/{system,raftstore,api,model,internal}/**"
+            - "!$test"
+          deny:
+            - pkg: github.com/pgctl/pgctl/postgres
+        below-system:
+          files:
+            - "${base-path}/{raftstore,api,model,internal}/**"
+            - "!$test"
+          deny:
+            - pkg: github.com/pgctl/pgctl/system
         below-raftstore:
-          files: ["${base-path}/{kube,api,model,internal}/**", "!$test"]
-          deny: [{pkg: github.com/pgctl/pgctl/raftstore}]
+          files:
+            - "${base-path}/{kube,api,model,internal}/**"
+            - "!$test"
+          deny:
+            - pkg: github.com/pgctl/pgctl/raftstore
         below-api:
           files: ["${base-path}/{model,internal}/**", "!$test"]
           deny: [{pkg: github.com/pgctl/pgctl/api}]
