@@ -2,12 +2,14 @@ package tidy
 
 import (
 	"go/ast"
+	"go/token"
+	"go/types"
 	"regexp"
 	"slices"
 )
 
 // instanceControl is the code that decides about instances or acts on them.
-var instanceControl = []string{"node/*.go", "node/instance/", "provision/"}
+var instanceControl = []string{"node/*.go", "node/instance/", "postgres/", "system/"}
 
 var rules = []rule{
 	{
@@ -38,11 +40,8 @@ var rules = []rule{
 		},
 	},
 	{
-		name:  "system clock",
-		paths: instanceControl,
-		// Host setup compares clocks and issues certificates. Backups are dated, to be compared with commit times.
-		// A client checks the expiry of its token.
-		except:   []string{"provision/host/", "provision/fleet/", "backup/", "provision/contexts/"},
+		name:     "system clock",
+		paths:    instanceControl,
 		violates: func(n ast.Node) bool { return selectsTime(n, "Now", "Since", "Until") },
 		advice:   "use the injected clock, which cannot be set and includes suspended time",
 		good:     []string{"var _ = time.NewTimer(d)"},
@@ -62,6 +61,33 @@ var rules = []rule{
 		advice: "decisions about instances must not depend on the wall clock",
 		good:   []string{"var _ = n.Clock()"},
 		bad:    []string{"var _ = n.WallClock()"},
+	},
+	{
+		name:     "packed assignments",
+		except:   []string{"node/ha/"}, // its mutations match its text
+		tests:    true,
+		violates: packsAssignments,
+		advice:   "give each assignment its own line",
+		good:     []string{"func f() { a, b = b, a }", "func f() { a, b, c := g() }"},
+		bad:      []string{"func f() { a, b, c = 1, 2, 3 }", "func f() { a, b, c := 1, 2, 3 }", "var a, b, c = 1, 2, 3"},
+	},
+	{
+		name:     "hidden assignment",
+		except:   []string{"node/ha/"},
+		tests:    true,
+		violates: hidesAssignment,
+		advice:   "move the assignment out of the if or switch statement",
+		good: []string{
+			"func f() { if a := g(); a {} }",
+			"func f() { if _, err = g(); err != nil {} }",
+			"func f() { if _, ok = m[k]; ok {} }",
+		},
+		bad: []string{
+			"func f() { if a = g(); a {} }",
+			"func f() { if a.b, err = g(); err != nil {} }",
+			"func f() { if a {} else if n++; n > 1 {} }",
+			"func f() { switch a = g(); a {} }",
+		},
 	},
 }
 
@@ -86,4 +112,38 @@ func selectsTime(n ast.Node, names ...string) bool {
 	}
 	pkg, ok := selector.X.(*ast.Ident)
 	return ok && pkg.Name == "time" && slices.Contains(names, selector.Sel.Name)
+}
+
+func packsAssignments(n ast.Node) bool {
+	switch n := n.(type) {
+	case *ast.AssignStmt:
+		return len(n.Rhs) > 2
+	case *ast.ValueSpec:
+		return len(n.Values) > 2
+	}
+	return false
+}
+
+func hidesAssignment(n ast.Node) bool {
+	switch n := n.(type) {
+	case *ast.IfStmt:
+		return changesVariable(n.Init)
+	case *ast.SwitchStmt:
+		return changesVariable(n.Init)
+	}
+	return false
+}
+
+var outcomeVariable = regexp.MustCompile(`^(_|ok|err|.*Err|.*\.err)$`)
+
+// changesVariable reports whether a statement assigns to an existing variable other than an error or ok.
+func changesVariable(statement ast.Stmt) bool {
+	switch s := statement.(type) {
+	case *ast.IncDecStmt:
+		return true
+	case *ast.AssignStmt:
+		isValue := func(target ast.Expr) bool { return !outcomeVariable.MatchString(types.ExprString(target)) }
+		return s.Tok != token.DEFINE && slices.ContainsFunc(s.Lhs, isValue)
+	}
+	return false
 }

@@ -15,10 +15,11 @@ import (
 )
 
 // A rule inspects the syntax of the Go files that match paths and not except. A pattern has the syntax of path.Match,
-// or is a directory with a trailing slash, which matches everything below it.
+// or is a directory with a trailing slash, which matches everything below it. A rule without paths is for all files.
 type rule struct {
 	name          string
 	paths, except []string
+	tests         bool // whether test files are inspected too
 	violates      func(ast.Node) bool
 	advice        string
 	good, bad     []string // declarations that the rule must accept and reject
@@ -39,6 +40,14 @@ func (r rule) check(t *testing.T, name, source string) (violations []string) {
 	return violations
 }
 
+func (r rule) covers(name string) bool {
+	if strings.HasSuffix(name, "_test.go") && !r.tests {
+		return false
+	}
+	selected := len(r.paths) == 0 || matches(name, r.paths...)
+	return selected && !matches(name, r.except...)
+}
+
 func matches(name string, patterns ...string) bool {
 	return slices.ContainsFunc(patterns, func(pattern string) bool {
 		ok, _ := path.Match(pattern, name) // a malformed pattern matches nothing, which TestRules reports
@@ -50,7 +59,7 @@ func TestRules(t *testing.T) {
 	root := os.DirFS("../..")
 	var files []string
 	err := fs.WalkDir(root, ".", func(name string, _ fs.DirEntry, err error) error {
-		if strings.HasSuffix(name, ".go") && !strings.HasSuffix(name, "_test.go") {
+		if strings.HasSuffix(name, ".go") {
 			files = append(files, name)
 		}
 		return err
@@ -67,7 +76,7 @@ func TestRules(t *testing.T) {
 				}
 			}
 			for _, name := range files {
-				if !matches(name, r.paths...) || matches(name, r.except...) {
+				if !r.covers(name) {
 					continue
 				}
 				source, err := fs.ReadFile(root, name)
