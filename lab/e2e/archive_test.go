@@ -14,6 +14,8 @@ import (
 // The primary's host fails during an archive outage. The archive must have no gap afterwards: recovery from a
 // standby's base backup crosses the timeline switch and finds every acknowledged row.
 func TestArchiveRecoveryAcrossFailover(t *testing.T) {
+	mainPath(t, "backup", 20)
+
 	archive := archiveDir(t)
 	apply(t, manifest("shelf", 2, "pgctl: {archive: {directory: "+archive+"}}"))
 	waitHealthy(t, "shelf", 1)

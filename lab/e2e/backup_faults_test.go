@@ -89,6 +89,8 @@ func (s *faultyS3) heal() {
 
 // Daemons die, primaries fail and the repository misbehaves while backups, expiries and restores are under way.
 func TestBackupAndRestoreUnderFaults(t *testing.T) {
+	rareCase(t, "backup", 60)
+
 	s3 := startFaultyS3(t)
 	mustRun(t, "secret", "set", "faulty", "--team", "acme",
 		"AWS_ACCESS_KEY_ID="+s3test.AccessID, "AWS_SECRET_ACCESS_KEY="+s3test.AccessKey)
@@ -258,6 +260,8 @@ func (s *backupStory) checkDamagedBackup(s3 *faultyS3) {
 
 // A primary that has lost its daemon still commits. It must not be replaced until it has stopped or is declared dead.
 func TestRestoreWaitsForUnreachablePrimary(t *testing.T) {
+	rareCase(t, "backup", 60)
+
 	repository := archiveDir(t)
 	s := &backupStory{t: t, name: "stranded", version: "15", backup: "repository: " + repository}
 	apply(t, s.manifest(s.name, 1))

@@ -39,6 +39,8 @@ func (s *backupStory) waitPurged() {
 
 // Moments from before a change of repository and before a purge are restored by name and time, until they expire.
 func TestRestoreAcrossRepositoriesAndPurge(t *testing.T) {
+	rareCase(t, "backup", 60)
+
 	first := archiveDir(t)
 	second := archiveDir(t)
 	s := &backupStory{t: t, name: "moved", version: "15", backup: "repository: " + first}
@@ -84,6 +86,8 @@ func TestRestoreAcrossRepositoriesAndPurge(t *testing.T) {
 
 // A moment from before an upgrade is restored as a cluster of the old version.
 func TestRestoreBeforeMajorUpgrade(t *testing.T) {
+	rareCase(t, "backup", 60)
+
 	newest := installNewest(t)
 	s := &backupStory{t: t, name: "upgraded", version: "15", backup: "repository: " + archiveDir(t)}
 	apply(t, s.manifest(s.name, 1))

@@ -19,6 +19,8 @@ import (
 // Numbered rows are written through two failovers, and the table is dropped. Restores to three points in time must
 // find exactly the rows of those times.
 func TestPointInTimeRestore(t *testing.T) {
+	mainPath(t, "backup", 70)
+
 	repository := archiveDir(t)
 	s := newBackupStory(t, "pitr", "15", "repository: "+repository)
 	s.writeThroughFailovers()
@@ -30,6 +32,8 @@ func TestPointInTimeRestore(t *testing.T) {
 
 // TestPointInTimeRestoreMatrix repeats the story with the other repositories and versions, and adds a total loss.
 func TestPointInTimeRestoreMatrix(t *testing.T) {
+	rareCase(t, "backup", 60)
+
 	newest := installNewest(t)
 	key, err := age.GenerateX25519Identity()
 	if err != nil {
@@ -272,6 +276,8 @@ func (s *backupStory) checkTotalLoss() {
 
 // A restore must bring a tablespace back without touching the source's files, which are on the same machine.
 func TestRestoreTablespace(t *testing.T) {
+	rareCase(t, "backup", 60)
+
 	s := &backupStory{t: t, name: "spaced", version: "15", backup: "repository: " + archiveDir(t)}
 	apply(t, s.manifest(s.name, 1))
 	s.waitIdle(s.name, 1)
@@ -338,6 +344,8 @@ func requireAgeAndZstd(t *testing.T) {
 
 // The documented recipe must restore an encrypted repository across a timeline switch with tar, zstd and age alone.
 func TestRestoreWithoutPgctl(t *testing.T) {
+	mainPath(t, "backup", 20)
+
 	requireAgeAndZstd(t)
 	dir := archiveDir(t)
 	repository := archiveDir(t)

@@ -69,6 +69,8 @@ func setMode(t *testing.T, dir string, mode os.FileMode) {
 
 // WAL that waits for the archive is lost, as it is with a primary's host. Nobody may call that period restorable.
 func TestBackupFollowsGap(t *testing.T) {
+	mainPath(t, "backup", 20)
+
 	s, repository := newWindowStory(t, "ledger", 1)
 	before := s.commitUpTo(10)
 	s.awaitRestorable(before, 1) // nobody has asked for a segment
@@ -100,6 +102,8 @@ func TestBackupFollowsGap(t *testing.T) {
 // The window follows an idle cluster, a failover, a repository that fails, a file that is deleted and put back, a
 // repository that is emptied, and a stop.
 func TestBackupWindowUnderFaults(t *testing.T) {
+	rareCase(t, "backup", 60)
+
 	s, repository := newWindowStory(t, "pane", 2)
 	waitHealthy(t, s.name, 1)
 	s.awaitRestorable(s.commitUpTo(10), 1)
@@ -168,6 +172,8 @@ func TestBackupWindowUnderFaults(t *testing.T) {
 
 // The window that the status shows holds after the only instance is lost, although the store learns of it late.
 func TestRestoreAfterLossOfOnlyInstance(t *testing.T) {
+	rareCase(t, "backup", 60)
+
 	s, _ := newWindowStory(t, "single", 1)
 	target := s.commitUpTo(10)
 	s.awaitRestorable(target, 1)
@@ -183,6 +189,8 @@ func TestRestoreAfterLossOfOnlyInstance(t *testing.T) {
 
 // The repository gets a second address. Deleting what was under the first must not touch the series that goes on.
 func TestBackupRepositoryIsRenamed(t *testing.T) {
+	rareCase(t, "backup", 60)
+
 	s, repository := newWindowStory(t, "renamed", 1)
 	target := s.commitUpTo(10)
 	if err := os.Symlink(repository, repository+"-link"); err != nil {
@@ -200,6 +208,8 @@ func TestBackupRepositoryIsRenamed(t *testing.T) {
 
 // The window that the status has shown also holds if the repository changes while the primary's daemon is down.
 func TestRepositoryChangesWithoutDaemon(t *testing.T) {
+	rareCase(t, "backup", 60)
+
 	s, _ := newWindowStory(t, "unflushed", 1)
 	s.awaitRestorable(s.commitUpTo(10), 1)
 	shown := latestRestorable(s.awaitRestorable(s.commitUpTo(20), 1))

@@ -59,6 +59,8 @@ func (s *backupStory) damagePage(instance string) {
 // A page is damaged on the primary's disk while clients write. With no command, the cluster switches over and repairs
 // the instance, fetching little. A backup then finds damage in a standby.
 func TestDamagedPageIsRepaired(t *testing.T) {
+	mainPath(t, "backup", 45)
+
 	s := newBackupStory(t, "rot", "15", "repository: "+archiveDir(t))
 	target := dsn(t, s.name)
 	s.fillTable(target, 10)
@@ -103,6 +105,8 @@ func TestDamagedPageIsRepaired(t *testing.T) {
 
 // These operations change pages without giving them a new LSN. After each, a backup must have the source's files.
 func TestBackupsMatchTheirSource(t *testing.T) {
+	rareCase(t, "backup", 60)
+
 	for _, version := range []string{"15", installNewest(t)} {
 		repository := archiveDir(t)
 		location := archiveDir(t) + "/space"
@@ -161,6 +165,8 @@ func compareRelations(a, b string) (err error) {
 // A daemon is killed when its backup has stored 90%. A restore in place, and the copy of its standby, then find
 // most of their blocks in the old data.
 func TestCopiesKeepWhatTheyHave(t *testing.T) {
+	rareCase(t, "backup", 60)
+
 	const megabytes = 300
 	s3 := startFaultyS3(t)
 	mustRun(t, "secret", "set", "s3", "--team", "acme",
@@ -208,6 +214,8 @@ func TestCopiesKeepWhatTheyHave(t *testing.T) {
 }
 
 func TestKeptBackupOutlivesItsWindow(t *testing.T) {
+	rareCase(t, "backup", 60)
+
 	repository := archiveDir(t)
 	s := newBackupStory(t, "kept", "15", "repository: "+repository)
 	target := dsn(t, s.name)
@@ -238,6 +246,8 @@ func TestKeptBackupOutlivesItsWindow(t *testing.T) {
 
 // A query meets a damaged page before any scrub does. The instance is repaired from the other standby, not the primary.
 func TestDamageFoundByQueryIsRepaired(t *testing.T) {
+	rareCase(t, "backup", 60)
+
 	s := &backupStory{t: t, name: "worn"}
 	apply(t, manifest(s.name, 3))
 	waitHealthy(t, s.name, 2)
@@ -261,6 +271,8 @@ func TestDamageFoundByQueryIsRepaired(t *testing.T) {
 
 // The samples of a large S3 repository would not find the pack, and the window would keep its promise.
 func TestDamageThatADrillFindsEndsTheWindow(t *testing.T) {
+	rareCase(t, "backup", 60)
+
 	s3 := startFaultyS3(t)
 	mustRun(t, "secret", "set", "s3", "--team", "acme",
 		"AWS_ACCESS_KEY_ID="+s3test.AccessID, "AWS_SECRET_ACCESS_KEY="+s3test.AccessKey)
@@ -283,6 +295,8 @@ func TestDamageThatADrillFindsEndsTheWindow(t *testing.T) {
 
 // The index is out of order as it would be after a change of the C library, which only the second drill can assume.
 func TestDrillWithOtherCollationVersions(t *testing.T) {
+	rareCase(t, "backup", 60)
+
 	s := newBackupStory(t, "collated", "15", "repository: "+archiveDir(t))
 	const define = "create or replace function rank(n int) returns int immutable language plpgsql as "
 	admin := s.superuser(s.name)
@@ -308,6 +322,8 @@ func TestDrillWithOtherCollationVersions(t *testing.T) {
 
 // pg_rewind copies a bad page, as it may copy a torn one. Replay replaces it only in memory, which is no damage.
 func TestScrubAfterRewind(t *testing.T) {
+	rareCase(t, "backup", 60)
+
 	s, _ := newWindowStory(t, "rewound", 2)
 	waitHealthy(t, s.name, 1)
 	primary, _ := primaryOf(t, s.name)
@@ -330,6 +346,8 @@ func TestScrubAfterRewind(t *testing.T) {
 
 // An instance restarts while a slow scrub reads it. The same operation reads it again.
 func TestScrubOutlastsRestart(t *testing.T) {
+	rareCase(t, "backup", 60)
+
 	const name = "restarted"
 	apply(t, manifest(name, 1))
 	waitHealthy(t, name, 0)

@@ -31,6 +31,8 @@ func memoryLeft(t *testing.T) map[string]int64 {
 
 // Five clusters that each need most of a host are applied at once to the two hosts of data center a.
 func TestCapacity(t *testing.T) {
+	mainPath(t, "hosts", 10)
+
 	before := memoryLeft(t)
 	need := min(before["dev-1"], before["dev-4"]) / 4 * 3
 	large := func(name string, memory int64) string {
@@ -83,6 +85,8 @@ func TestCapacity(t *testing.T) {
 }
 
 func TestTuningAndMove(t *testing.T) {
+	rareCase(t, "hosts", 60)
+
 	const name = "sized"
 	closed := windowIn(6 * time.Hour)
 	sized := func(memory string) string {

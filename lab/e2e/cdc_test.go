@@ -186,10 +186,29 @@ func (p *publisher) getAhead(kB int, unreported bool) (host string) {
 
 const strictlySynchronous = "patroni: {synchronous_mode: true, synchronous_mode_strict: true}"
 
-func TestSlotsSurvive(t *testing.T)     { testSlotsSurvive(t, 15) }
-func TestSlotsSurviveOn16(t *testing.T) { testSlotsSurvive(t, 16) }
-func TestSlotsSurviveOn17(t *testing.T) { testSlotsSurvive(t, 17) }
-func TestSlotsSurviveOn18(t *testing.T) { testSlotsSurvive(t, 18) }
+func TestSlotsSurvive(t *testing.T) {
+	mainPath(t, "logical", 60)
+
+	testSlotsSurvive(t, 15)
+}
+
+func TestSlotsSurviveOn16(t *testing.T) {
+	rareCase(t, "logical", 60)
+
+	testSlotsSurvive(t, 16)
+}
+
+func TestSlotsSurviveOn17(t *testing.T) {
+	rareCase(t, "logical", 60)
+
+	testSlotsSurvive(t, 17)
+}
+
+func TestSlotsSurviveOn18(t *testing.T) {
+	rareCase(t, "logical", 60)
+
+	testSlotsSurvive(t, 18)
+}
 
 // A subscription and pg_recvlogical miss no change, although they are ahead of the standbys when the primary dies.
 func testSlotsSurvive(t *testing.T, major int) {
@@ -248,6 +267,8 @@ func testSlotsSurvive(t *testing.T, major int) {
 
 // In lease mode a failover can discard acknowledged rows, but consumers miss none of those that remain or follow.
 func TestSlotsInLeaseMode(t *testing.T) {
+	rareCase(t, "logical", 60)
+
 	p := newPublisher(t, 15, 2, "pgctl: {durability: {mode: lease}, placement: {dataCenters: [a, b]}}")
 	awaitReceiver := p.receive("recv")
 	p.subscribe(1, "enabled", "pgctl: {placement: {dataCenters: [c]}}")
@@ -269,6 +290,8 @@ const takeInserts = "select count(*) from pg_logical_slot_get_changes('idle', nu
 
 // The consumer of a failover slot is paused, so PostgreSQL cannot synchronize the slot to a standby that lacks it.
 func TestSlotOfPausedConsumer(t *testing.T) {
+	rareCase(t, "logical", 60)
+
 	p := newPublisher(t, 17, 2, "patroni: {slots: {idle: {type: logical, database: app, plugin: test_decoding}}}")
 	eventually(t, "the slot is protected", func() (bool, string) {
 		primary, _ := primaryOf(t, p.name)
@@ -301,6 +324,8 @@ func TestSlotOfPausedConsumer(t *testing.T) {
 
 // A restore moves the WAL backwards, so a subscriber would skip new rows if its slot were created again.
 func TestSlotStaysLostAfterRestore(t *testing.T) {
+	rareCase(t, "logical", 60)
+
 	p := newPublisher(t, 15, 1, "patroni: {slots: {sub: {type: logical, database: app, plugin: pgoutput}}}",
 		"pgctl: {backup: {repository: "+archiveDir(t)+"}}")
 	p.awaitCopies(1, 0)
@@ -320,6 +345,8 @@ func TestSlotStaysLostAfterRestore(t *testing.T) {
 
 // The worker of a subscription waits for a standby when its primary is closed. The next one must not confirm that row.
 func TestClosedSubscriberConfirmsNothing(t *testing.T) {
+	rareCase(t, "logical", 60)
+
 	source := startDebianServer(t)
 	s := &backupStory{t: t, name: "sink"}
 	source.stop("fast")
@@ -361,6 +388,8 @@ func TestClosedSubscriberConfirmsNothing(t *testing.T) {
 // The old primary has written more after its last heartbeat than the new one skips. One consumer returns at once,
 // one when the WAL has passed its position, and one never, so that only the old primary can tell.
 func TestSlotGapIsReported(t *testing.T) {
+	rareCase(t, "logical", 60)
+
 	p := newPublisher(t, 15, 3, strictlySynchronous)
 	p.subscribe(1, "enabled", "pgctl: {placement: {dataCenters: [c]}}")
 	sink := p.superuser("sink")
@@ -395,10 +424,9 @@ func TestSlotGapIsReported(t *testing.T) {
 
 // The recovered cluster has the address and passwords of the lost one, so consumers would find an empty slot.
 func TestSlotStaysLostAfterTotalLoss(t *testing.T) {
+	rareCase(t, "logical", 60, ownPlayground)
+
 	requireAgeAndZstd(t)
-	if _, err := testbed.remove(); err != nil { // playgrounds have fixed ports
-		t.Fatal(err)
-	}
 	lost := usePlayground(t, "lost")
 	p := newPublisher(t, 15, 1, "patroni: {slots: {idle: {type: logical, database: app, plugin: test_decoding}}}")
 	p.waitIdle(p.name, 1)

@@ -50,6 +50,8 @@ func servedCertificate(host string) (*x509.Certificate, error) {
 
 // Daemons renew short-lived certificates repeatedly without restarting or interrupting writes.
 func TestCertificateRenewal(t *testing.T) {
+	rareCase(t, "access", 45)
+
 	hosts := []string{"dev-1", "dev-2", "dev-3", "dev-4"}
 	apply(t, manifest("renewed", 3))
 	waitHealthy(t, "renewed", 2)
@@ -103,6 +105,8 @@ func TestCertificateRenewal(t *testing.T) {
 // A clock jump can expire all certificates at once. The daemons must still reconnect and renew them, even if
 // they all restart together.
 func TestAllCertificatesExpired(t *testing.T) {
+	mainPath(t, "access", 20)
+
 	hosts := []string{"dev-1", "dev-2", "dev-3", "dev-4"}
 	apply(t, manifest("expired", 3))
 	waitHealthy(t, "expired", 2)
@@ -130,6 +134,8 @@ func TestAllCertificatesExpired(t *testing.T) {
 // Removing a host revokes its certificate and rotates the gossip and heartbeat keys. The rotation must not
 // interrupt a lease-mode cluster, which depends on heartbeats. The host can rejoin with a new certificate.
 func TestRemovedHostIsRejected(t *testing.T) {
+	mainPath(t, "access", 20)
+
 	apply(t, manifest("leased", 3, "pgctl: {durability: {mode: lease}}"))
 	mustRun(t, "host", "drain", "dev-4", "--wait")
 	waitHealthy(t, "leased", 0)

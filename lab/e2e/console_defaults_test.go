@@ -12,6 +12,8 @@ import (
 
 // The playground has no subnet, so the virtual IP is left to TestTwoFilesAndTwoCommands.
 func TestUntouchedFormGetsDefaults(t *testing.T) {
+	rareCase(t, "console", 60)
+
 	for key, value := range map[string]string{
 		"backup_repository": archiveDir(t), "defaults.verify_schedule": "0 5 * * 0", "defaults.virtual_ip": "true",
 		"defaults.source_ranges": "10.8.0.0/16", "defaults.tuning_profile": "mixed", "defaults.memory": "256Mi",

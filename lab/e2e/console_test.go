@@ -17,6 +17,8 @@ import (
 
 // TestConsole checks the web console in Chromium, and the logs, on one cluster.
 func TestConsole(t *testing.T) {
+	mainPath(t, "console", 50)
+
 	b := browser.Start(t)
 	const cluster = "watched"
 	apply(t, watchedManifest(cluster, 3, "15"))
@@ -41,6 +43,8 @@ func TestConsole(t *testing.T) {
 
 // TestConsoleOnNewestVersion repeats the checks that depend on the version of PostgreSQL.
 func TestConsoleOnNewestVersion(t *testing.T) {
+	rareCase(t, "console", 60)
+
 	const cluster = "watchednew"
 	version := installNewest(t)
 	b := browser.Start(t)

@@ -59,6 +59,8 @@ func (s *backupStory) checkDemandingData(cluster string) {
 
 // A restored copy has all of its source's data, and runs none of its jobs until its manifest says so.
 func TestRestoredCopyRunsNoJobs(t *testing.T) {
+	rareCase(t, "backup", 60)
+
 	requireLibrary(t, "pg_cron")
 	const (
 		name       = "copy"
@@ -107,6 +109,8 @@ func TestRestoredCopyRunsNoJobs(t *testing.T) {
 
 // PostgreSQL 18 has a limit of its own for replication origins.
 func TestRestoreOfManySubscriptionsOnNewestVersion(t *testing.T) {
+	rareCase(t, "backup", 60)
+
 	s := &backupStory{t: t, name: "mart", version: installNewest(t), backup: "repository: " + archiveDir(t)}
 	apply(t, withParameters(s.manifest(s.name, 1), "track_commit_timestamp: 'on'"))
 	s.waitIdle(s.name, 1)
@@ -119,6 +123,8 @@ func TestRestoreOfManySubscriptionsOnNewestVersion(t *testing.T) {
 
 // pgctl does not know how pglogical keeps its subscriptions, yet a copy of a subscriber leaves their slots alone.
 func TestRestoredCopyLeavesSlotOfPglogical(t *testing.T) {
+	rareCase(t, "backup", 60)
+
 	requireLibrary(t, "pglogical")
 	const parameters = "wal_level: logical, shared_preload_libraries: pglogical, " +
 		"output_plugin_libraries: 'pgoutput, pglogical_output'"
@@ -150,6 +156,8 @@ func TestRestoredCopyLeavesSlotOfPglogical(t *testing.T) {
 
 // The launcher of pg_cron 1.4.2 would not return if closing a primary ended it.
 func TestJobsRunAfterFailoverAndReopening(t *testing.T) {
+	rareCase(t, "backup", 60)
+
 	requireLibrary(t, "pg_cron")
 	s := &backupStory{t: t, name: "scheduled"}
 	apply(t, withParameters(manifest(s.name, 3, "pgctl: {placement: {dataCenters: [a, b, c]}}"),
@@ -181,6 +189,8 @@ func TestJobsRunAfterFailoverAndReopening(t *testing.T) {
 
 // pg_upgrade starts the old server after it has read the next transaction ID, while the publisher has changes to send.
 func TestMajorUpgradeOfSubscriber(t *testing.T) {
+	rareCase(t, "upgrade", 60)
+
 	installForUpgrade(t, binOf(t, 18))
 	s := &backupStory{t: t, name: "aged"}
 	text := manifest("aged", 1)
@@ -205,6 +215,8 @@ func TestMajorUpgradeOfSubscriber(t *testing.T) {
 
 // The same password works on a standby cluster and after its promotion, even if the source has changed it meanwhile.
 func TestStandbyOfBackupsKeepsPasswords(t *testing.T) {
+	rareCase(t, "backup", 60)
+
 	const name, section = "second", "standby: {cluster: first}"
 	s := &backupStory{t: t, name: "first", version: "15", backup: "repository: " + archiveDir(t)}
 	apply(t, s.manifest(s.name, 1))

@@ -16,6 +16,8 @@ import (
 // A standby whose required WAL has been removed is reinitialized automatically. Its old data is kept, and an
 // event gives the reason.
 func TestStaleStandbyIsReinitialized(t *testing.T) {
+	mainPath(t, "ha", 20)
+
 	w, offline := createStaleStandby(t, "belated")
 	waitForEvent(t, "belated", offline.Name,
 		"cannot use the data directory of incarnation "+string(offline.Incarnation), "required WAL has been removed")
@@ -36,6 +38,8 @@ func TestStaleStandbyIsReinitialized(t *testing.T) {
 
 // With an archive, a stale standby restores the missing WAL and keeps its data directory.
 func TestStandbyCatchesUpFromArchive(t *testing.T) {
+	mainPath(t, "ha", 20)
+
 	w, offline := createStaleStandby(t, "archived", "pgctl: {archive: {directory: "+archiveDir(t)+"}}")
 	waitHealthy(t, "archived", 1)
 	for _, i := range getJSON[api.ClusterDetail](t, "show", "archived").Instances {
@@ -106,6 +110,8 @@ func removeRequiredWAL(t *testing.T, cluster, primary string, offline api.Instan
 // with another cluster's data. Each time it is set aside, an event gives the reason, and the standby is
 // reinitialized.
 func TestReplacedDataDirectory(t *testing.T) {
+	rareCase(t, "ha", 50)
+
 	apply(t, manifest("swapped", 2))
 	waitHealthy(t, "swapped", 1)
 	w := startWriter(t, "swapped")

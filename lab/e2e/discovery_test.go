@@ -133,6 +133,8 @@ func (c findable) awaitPrimary(proxyPort int) {
 // Clients find the primary by DNS and through HAProxy, and can verify its certificate, before and after a switchover.
 // DNS also works without a Raft quorum.
 func TestDiscovery(t *testing.T) {
+	mainPath(t, "clients", 20)
+
 	apply(t, manifest("find", 3))
 	waitHealthy(t, "find", 2)
 	detail := getJSON[api.ClusterDetail](t, "show", "find")

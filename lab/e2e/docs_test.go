@@ -83,6 +83,8 @@ var endlessCommands = []string{"pgctl events shop --follow", "while ", "pgctl lo
 // TestDocumentedCommands runs the documentation's shell blocks against the playground. The quick start runs
 // first because the other pages build on it.
 func TestDocumentedCommands(t *testing.T) {
+	mainPath(t, "clusters", 125)
+
 	root, err := filepath.Abs("../..")
 	if err != nil {
 		t.Fatal(err)

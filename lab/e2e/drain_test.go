@@ -11,6 +11,8 @@ import (
 // Draining the primary's host under write load adds a standby elsewhere and then switches over, so the number
 // of synchronous standbys is preserved.
 func TestDrainHost(t *testing.T) {
+	mainPath(t, "hosts", 20)
+
 	apply(t, manifest("move", 3))
 	apply(t, manifest("left", 4)) // on every host
 	waitHealthy(t, "move", 2)

@@ -37,6 +37,8 @@ func (s *backupStory) restoreAs(name string, args ...string) (string, error) {
 
 // No commit follows either target: one precedes DROP DATABASE, and the other the stop of the cluster.
 func TestRestoreToQuietTime(t *testing.T) {
+	mainPath(t, "backup", 20)
+
 	s := newQuietStory(t, "quiet", "15", archiveDir(t))
 	s.addDatabase("books")
 	beforeDrop := s.query(s.superuser(s.name), "clock_timestamp()")
@@ -66,6 +68,8 @@ func TestRestoreToQuietTime(t *testing.T) {
 
 // The repository goes away while a restore without a target replays more WAL than it has fetched ahead.
 func TestRestoreLosesItsRepository(t *testing.T) {
+	rareCase(t, "backup", 60)
+
 	repository := archiveDir(t)
 	s := newQuietStory(t, "ledger", "15", repository)
 	target := s.superuser(s.name)
@@ -94,6 +98,8 @@ func TestRestoreLosesItsRepository(t *testing.T) {
 
 // A commit at the target lies within DROP DATABASE, and another database was invalid before the backup.
 func TestRestoreDuringDropDatabase(t *testing.T) {
+	rareCase(t, "backup", 60)
+
 	s := newQuietStory(t, "dropping", installNewest(t), archiveDir(t))
 	target := s.superuser(s.name)
 	const invalidate = "update pg_database set datconnlimit = -2 where datname = "

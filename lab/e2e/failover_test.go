@@ -13,6 +13,8 @@ import (
 
 // The demo fails over under write load without losing a row, gets a dropped table back, and cleans up after itself.
 func TestDemo(t *testing.T) {
+	mainPath(t, "ha", 20, ownPlayground)
+
 	if !netnsAvailable() {
 		t.Skip("requires a network namespace, because the demo uses the playground's addresses")
 	}
@@ -31,6 +33,8 @@ func TestDemo(t *testing.T) {
 
 // A postmaster crash causes a failover. A second crash within ten minutes causes a restart in place.
 func TestPostmasterCrash(t *testing.T) {
+	mainPath(t, "ha", 20)
+
 	apply(t, manifest("crash", 3))
 	waitHealthy(t, "crash", 2)
 	w := startWriter(t, "crash")
@@ -53,6 +57,8 @@ func TestPostmasterCrash(t *testing.T) {
 }
 
 func TestSwitchover(t *testing.T) {
+	mainPath(t, "ha", 20)
+
 	apply(t, manifest("planned", 3))
 	waitHealthy(t, "planned", 2)
 	w := startWriter(t, "planned")
@@ -82,6 +88,8 @@ func TestSwitchover(t *testing.T) {
 // The only standby fails, and commits resume once it has left the sync rule. Then the primary fails. The
 // returning standby lacks acknowledged commits and must not be promoted.
 func TestStaleStandbyIsNotPromoted(t *testing.T) {
+	mainPath(t, "ha", 20)
+
 	apply(t, manifest("pair", 2))
 	waitHealthy(t, "pair", 1)
 	w := startWriter(t, "pair")
@@ -121,6 +129,8 @@ func TestStaleStandbyIsNotPromoted(t *testing.T) {
 
 // An asynchronous cluster fails over after the primary's lease expires.
 func TestLeaseModeFailover(t *testing.T) {
+	mainPath(t, "ha", 20)
+
 	apply(t, manifest("async", 2, "pgctl: {durability: {mode: lease}}"))
 	waitHealthy(t, "async", 0)
 	old, host := primaryOf(t, "async")

@@ -37,6 +37,8 @@ func wantOutput(t *testing.T, out string, parts ...string) {
 
 // Pushes create, change and prune clusters, and nothing else deletes one.
 func TestGitSync(t *testing.T) {
+	mainPath(t, "clusters", 20)
+
 	repository := gittest.New(t)
 	withWorkMem := func(value string) string {
 		return strings.Replace(manifest("git-app", 1), `"15"}`, `"15", parameters: {work_mem: `+value+`}}`, 1)

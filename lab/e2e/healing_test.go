@@ -9,6 +9,8 @@ import (
 
 // A standby whose replay is paused gets no readers, and status names the cause.
 func TestPausedReplayIsUnhealthy(t *testing.T) {
+	mainPath(t, "ha", 10)
+
 	const name = "ramp"
 	apply(t, manifest(name, 2))
 	waitHealthy(t, name, 1)
@@ -28,6 +30,8 @@ func TestPausedReplayIsUnhealthy(t *testing.T) {
 
 // The instance of a lost host is rebuilt under writes, and the host keeps the old data when it returns.
 func TestLostInstanceIsReplaced(t *testing.T) {
+	mainPath(t, "ha", 60)
+
 	const name = "healed"
 	mustRun(t, "settings", "set", "replace_instances_after", "10s")
 	apply(t, manifest(name, 3))

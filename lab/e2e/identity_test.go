@@ -30,6 +30,8 @@ func createToken(t *testing.T, name string, options ...string) string {
 
 // A token grants the access of its role and team. Once revoked, it is rejected by every host.
 func TestTokenRoles(t *testing.T) {
+	mainPath(t, "access", 10)
+
 	apply(t, manifest("roles", 1))
 	viewer := createToken(t, "eve", "--role", "viewer")
 	theirs := createToken(t, "tom", "--role", "operator", "--team", "ecom")

@@ -198,6 +198,8 @@ func startCutover(t testing.TB, cluster string) (wait func() string) {
 
 // A stock Debian cluster is imported under a writer, which finds the new primary by itself.
 func TestImport(t *testing.T) {
+	mainPath(t, "import", 20)
+
 	const name = "imported"
 	old := startDebianServer(t)
 	checkImportRefusals(t, name, old)

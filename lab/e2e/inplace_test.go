@@ -61,6 +61,8 @@ func waitRemoved(t testing.TB, cluster string) {
 
 // An application keeps its connection string through a restore in place and its undoing.
 func TestRestoreInPlace(t *testing.T) {
+	mainPath(t, "backup", 20)
+
 	repository := archiveDir(t)
 	s := newBackupStory(t, "rewound", "15", "repository: "+repository)
 	target := dsn(t, s.name)
@@ -102,6 +104,8 @@ func TestRestoreInPlace(t *testing.T) {
 
 // A cluster without a repository is cloned from its primary, on a host that it does not otherwise admit.
 func TestRestoreFromLiveCluster(t *testing.T) {
+	mainPath(t, "backup", 20)
+
 	s := &backupStory{t: t, name: "living"}
 	const in = "pgctl: {placement: {dataCenters: [%s]}, backup: {repository: %s}}"
 	apply(t, manifest(s.name, 1, fmt.Sprintf(in, "b", "none")))
@@ -132,6 +136,8 @@ func TestRestoreFromLiveCluster(t *testing.T) {
 
 // The right target is found at the third attempt, on the newest PostgreSQL, in lease mode and behind a pooler.
 func TestRestoreInPlaceRepeatedly(t *testing.T) {
+	rareCase(t, "backup", 60)
+
 	s := &backupStory{t: t, name: "again", version: installNewest(t)}
 	repository := archiveDir(t)
 	scale := func(instances int) {
@@ -184,6 +190,8 @@ func TestRestoreInPlaceRepeatedly(t *testing.T) {
 
 // The replaced and the restored data take turns in the location of a tablespace.
 func TestRestoreTablespaceInPlace(t *testing.T) {
+	rareCase(t, "backup", 60)
+
 	s := &backupStory{t: t, name: "turns", version: installNewest(t), backup: "repository: " + archiveDir(t)}
 	apply(t, s.manifest(s.name, 1))
 	s.waitIdle(s.name, 1)

@@ -23,9 +23,12 @@ const credentialsSuffix = ".credentials.postgresql.acid.zalan.do"
 // TestKubernetes runs the adapter against a real API server, under the RBAC rules that it prints and with the
 // operator's CRD if PGCTL_TEST_OPERATOR_CRD names it. Its steps build on each other.
 func TestKubernetes(t *testing.T) {
+	mainPath(t, "kubernetes", 65, ownPlayground)
+
 	if !onRoutableNetwork(t, "-test.run=^TestKubernetes$", "-test.v") {
 		return
 	}
+	mustStartPlayground(t)
 	k := startKubernetes(t)
 	stop := k.startAdapter("--lease-duration=5s")
 

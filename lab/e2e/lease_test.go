@@ -177,6 +177,8 @@ func waitGuardArmed(t *testing.T, cluster string) {
 // When the primary's daemon hangs in lease mode, the guard kills the primary at lease expiry, before its
 // successor accepts writes. The old primary rejoins as a standby once the daemon resumes.
 func TestGuardFencesWhenDaemonHangs(t *testing.T) {
+	mainPath(t, "ha", 20)
+
 	apply(t, leaseManifest("hung", 3))
 	waitHealthy(t, "hung", 0)
 	waitGuardArmed(t, "hung")
@@ -213,6 +215,8 @@ func TestGuardFencesWhenDaemonHangs(t *testing.T) {
 
 // Restarting the guard does not affect the primary. Status reports the missing guard in the meantime.
 func TestGuardRestart(t *testing.T) {
+	mainPath(t, "ha", 20)
+
 	apply(t, leaseManifest("calm", 2))
 	waitHealthy(t, "calm", 0)
 	waitGuardArmed(t, "calm")
@@ -238,6 +242,8 @@ func TestGuardRestart(t *testing.T) {
 // Without a Raft quorum, a lease-mode primary keeps running while all members pass the failsafe check. It
 // stops within its lease once a member is unreachable.
 func TestFailsafe(t *testing.T) {
+	mainPath(t, "ha", 20)
+
 	apply(t, leaseManifest("safe", 2, "placement: {dataCenters: [a]}")) // server dev-1 and agent dev-4
 	waitHealthy(t, "safe", 0)
 	waitGuardArmed(t, "safe")
@@ -282,6 +288,8 @@ func TestFailsafe(t *testing.T) {
 
 // The guard's resident memory is small and locked.
 func TestGuardMemory(t *testing.T) {
+	mainPath(t, "ha", 5)
+
 	if withRace {
 		t.Skip("the race detector multiplies the memory")
 	}

@@ -29,6 +29,8 @@ func mustImportLogically(t testing.TB, name, from string, flags ...string) strin
 
 // A source without a superuser is imported under a writer, and changes its schema meanwhile.
 func TestLogicalImport(t *testing.T) {
+	mainPath(t, "import", 45)
+
 	const name = "managed"
 	old := startLogicalSource(t)
 	app := appAt(old.address())
@@ -65,7 +67,11 @@ func TestLogicalImport(t *testing.T) {
 	waitHealthy(t, name, 1)
 }
 
-func TestLogicalImportAndReturn(t *testing.T) { testLogicalImportAndReturn(t, 18) }
+func TestLogicalImportAndReturn(t *testing.T) {
+	rareCase(t, "import", 60)
+
+	testLogicalImportAndReturn(t, 18)
+}
 
 // The writes go to the cluster and back, although the source has lost a slot, and the cluster a primary.
 func testLogicalImportAndReturn(t *testing.T, major int) {

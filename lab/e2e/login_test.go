@@ -106,10 +106,13 @@ func logIn(t *testing.T, name string) person {
 
 // A team member logs in once, and uses the API and psql before and after a failover, until leaving the team.
 func TestLoginAtIdentityProvider(t *testing.T) {
+	mainPath(t, "access", 50, ownPlayground)
+
 	if os.Getenv(pamEnv) == "" {
 		rerunWithPAM(t)
 		return
 	}
+	mustStartPlayground(t)
 	var members atomic.Value
 	members.Store(`{"member": ["ann", "bob"]}`)
 	teamsAPI := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {

@@ -11,6 +11,8 @@ import (
 
 // Maintenance requests under write load lose no acknowledged rows.
 func TestMaintenanceRequests(t *testing.T) {
+	rareCase(t, "clusters", 45)
+
 	apply(t, manifest("ops", 3))
 	waitHealthy(t, "ops", 2)
 	w := startWriter(t, "ops")
@@ -167,6 +169,8 @@ func checkHistory(t *testing.T) {
 
 // A running cluster switches to lease mode and back without losing rows.
 func TestModeChanges(t *testing.T) {
+	mainPath(t, "clusters", 20)
+
 	apply(t, manifest("modal", 2))
 	waitHealthy(t, "modal", 1)
 	w := startWriter(t, "modal")

@@ -139,6 +139,8 @@ const countLeftovers = `select count(*) from (select slot_name from pg_replicati
 
 // 15 goes to 18 and back. No client of the pooler sees an error, and each period stays restorable.
 func TestOnlineUpgrade(t *testing.T) {
+	mainPath(t, "upgrade", 100)
+
 	u := newOnlineUpgrade(t, 15, 2, ", backup: {repository: "+archiveDir(t)+", schedule: "+distantSchedule+"}")
 	checkNoDataLoss(t, u.w)
 	var err error // this writer waits however long a loaded machine pauses
@@ -175,15 +177,21 @@ func TestOnlineUpgrade(t *testing.T) {
 
 // The same on the other versions and in lease mode, with switchovers on both sides, and ending on the new version.
 func TestOnlineUpgradeFrom16InLeaseMode(t *testing.T) {
+	rareCase(t, "upgrade", 60)
+
 	testOnlineUpgradeToTheEnd(newOnlineUpgrade(t, 16, 2, ", durability: {mode: lease}"))
 }
 
 func TestOnlineUpgradeFrom17(t *testing.T) {
+	rareCase(t, "upgrade", 60)
+
 	testOnlineUpgradeToTheEnd(newOnlineUpgrade(t, 17, 3, ", instances: {live-2: {noFailover: true}}"))
 }
 
 // pg_upgrade cannot take Debian's 15.20 to 18.6.
 func TestOnlineUpgradeFromLatest15(t *testing.T) {
+	rareCase(t, "upgrade", 60)
+
 	bin := os.Getenv("PGCTL_TEST_LATEST_15")
 	if bin == "" {
 		t.Skip("requires the bin directory of PostgreSQL 15.20 or later in PGCTL_TEST_LATEST_15")
@@ -260,6 +268,8 @@ func (u *onlineUpgrade) stickCutover() (blocker *pgx.Conn, result <-chan string)
 
 // A host is lost in each phase, the schema changes, and the way back meets a conflict.
 func TestOnlineUpgradeFaults(t *testing.T) {
+	rareCase(t, "upgrade", 60)
+
 	u := newOnlineUpgrade(t, 16, 3, "")
 	u.fillTable(u.direct, 50)
 	u.begin()
@@ -327,6 +337,8 @@ func TestOnlineUpgradeFaults(t *testing.T) {
 
 // The host of the new primary is lost just after the store has exchanged the versions.
 func TestOnlineUpgradeLosesHostInExchange(t *testing.T) {
+	rareCase(t, "upgrade", 60)
+
 	u := newOnlineUpgrade(t, 17, 3, "")
 	u.begin()
 	awaitReady(t, u.name)

@@ -25,6 +25,8 @@ import (
 // Under pgbench, the JSON and the terminal show a lock chain and a heavy writer as pg_locks and ps do. After the host
 // is killed, its last seconds can be replayed. Prometheus watches all of it.
 func TestPgview(t *testing.T) {
+	mainPath(t, "monitoring", 20)
+
 	const cluster = "sampled"
 	load := startIncident(t, cluster, 3, "15")
 	prometheus := startPrometheus(t)
@@ -72,6 +74,8 @@ func TestPgview(t *testing.T) {
 }
 
 func TestPgviewOnNewestVersion(t *testing.T) {
+	rareCase(t, "monitoring", 60)
+
 	load := startIncident(t, "samplednew", 1, installNewest(t))
 	load.checkJSON()
 	load.checkReport()

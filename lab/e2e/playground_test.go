@@ -2,7 +2,7 @@
 // client that records every acknowledged row.
 //
 // Every test has a new playground of four hosts, testbed. It may stop hosts and change settings, and need not undo
-// anything.
+// anything. Its first line declares its area and duration: see mainPath.
 package e2e
 
 import (
@@ -47,7 +47,6 @@ func newPlayground(binary, dir string) *playground {
 
 // startPlayground starts testbed, and waits until placement can choose from all of its hosts.
 func startPlayground() error {
-	testbed = newPlayground(os.Getenv(binaryEnv), filepath.Join(os.Getenv(dirEnv), "playground"))
 	if err := testbed.setNetwork(os.Getenv(networkEnv)); err != nil {
 		return err
 	}

@@ -19,6 +19,8 @@ func newStoryOn19(t *testing.T) *backupStory {
 // The cluster is healthy after a switchover, with no restart. Its backups pass a drill, and can be restored to a time
 // that follows a checkpoint.
 func TestSwitchoverAndRestoreOn19(t *testing.T) {
+	rareCase(t, "backup", 60)
+
 	s := newStoryOn19(t)
 	w := startWriter(t, s.name)
 	for range 2 {
@@ -43,6 +45,8 @@ func TestSwitchoverAndRestoreOn19(t *testing.T) {
 // A former primary returns deleted rows in a database that was created with the default strategy, but not in one that
 // pgctl has created or restored.
 func TestDeletedRowsOn19(t *testing.T) {
+	rareCase(t, "undo", 60)
+
 	s := newStoryOn19(t)
 	former := s.superuser(s.name) + " dbname="
 	execAt(t, former+"template1", "create extension pg_visibility",
@@ -80,6 +84,8 @@ func TestDeletedRowsOn19(t *testing.T) {
 
 // The plan or the rehearsal finds what 19 no longer has.
 func TestMajorUpgradeTo19(t *testing.T) {
+	rareCase(t, "upgrade", 60)
+
 	installVersions(t, binOf(t, 19), binOf(t, 18))
 	s := &backupStory{t: t, name: "raised"}
 	text := withParameters(manifest(s.name, 2), "max_locks_per_transaction: 100")
@@ -105,6 +111,8 @@ func TestMajorUpgradeTo19(t *testing.T) {
 
 // 19 has dropped MULE_INTERNAL. The upgrade names such a database before it changes anything.
 func TestUpgradeOfMuleInternalTo19(t *testing.T) {
+	rareCase(t, "upgrade", 60)
+
 	installVersions(t, binOf(t, 19), binOf(t, 18))
 	s := &backupStory{t: t, name: "mule"}
 	text := manifest(s.name, 1)
@@ -115,19 +123,41 @@ func TestUpgradeOfMuleInternalTo19(t *testing.T) {
 	waitForResult(t, dsn(t, s.name), majorVersion, "18")
 }
 
-func TestOnlineUpgradeTo19(t *testing.T) { testOnlineUpgradeToTheEnd(newOnlineUpgrade(t, 18, 2, "")) }
+func TestOnlineUpgradeTo19(t *testing.T) {
+	rareCase(t, "upgrade", 60)
 
-func TestLogicalImportAndReturnOn19(t *testing.T) { testLogicalImportAndReturn(t, 19) }
+	testOnlineUpgradeToTheEnd(newOnlineUpgrade(t, 18, 2, ""))
+}
 
-func TestSubscriptionSurvivesOn19(t *testing.T) { testSubscriptionSurvives(t, 19) }
+func TestLogicalImportAndReturnOn19(t *testing.T) {
+	rareCase(t, "import", 60)
 
-func TestSubscriptionThroughUpgradeTo19(t *testing.T) { testSubscriptionThroughUpgrade(t, 18, 19) }
+	testLogicalImportAndReturn(t, 19)
+}
 
-func TestSlotsSurviveOn19(t *testing.T) { testSlotsSurvive(t, 19) }
+func TestSubscriptionSurvivesOn19(t *testing.T) {
+	rareCase(t, "logical", 60)
+
+	testSubscriptionSurvives(t, 19)
+}
+
+func TestSubscriptionThroughUpgradeTo19(t *testing.T) {
+	rareCase(t, "logical", 60)
+
+	testSubscriptionThroughUpgrade(t, 18, 19)
+}
+
+func TestSlotsSurviveOn19(t *testing.T) {
+	rareCase(t, "logical", 60)
+
+	testSlotsSurvive(t, 19)
+}
 
 // 19 turns on logical decoding for as long as it has a logical slot. Slots with and without failover must survive, and
 // stay dropped although a standby was away at the time.
 func TestSlotsWithWALLevelReplicaOn19(t *testing.T) {
+	rareCase(t, "logical", 60)
+
 	p := newPublisherAtLevel(t, 19, "replica", 3, strictlySynchronous)
 	const levels = "current_setting('wal_level') || ' ' || current_setting('effective_wal_level')"
 	var receivers []*receiver

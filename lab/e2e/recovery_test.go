@@ -33,13 +33,23 @@ const faultLimit = 12 * time.Second
 
 // The randomized recovery test is described in docs/verification.md. This seed is short, and finds two losses that
 // pgctl once had: from a repository that vanishes during a restore, and from a target just before DROP DATABASE.
-func TestRecoveryFixedSeed(t *testing.T) { playRounds(t, newDirectorySite(t), 12787, 1) }
+func TestRecoveryFixedSeed(t *testing.T) {
+	mainPath(t, "backup", 45)
+
+	playRounds(t, newDirectorySite(t), 12787, 1)
+}
 
 func TestRecoveryOnDirectory(t *testing.T) {
+	soakOnly(t, "backup", 400)
+
 	playRounds(t, newDirectorySite(t), proptest.Seed(), roundsOr(t, 10))
 }
 
-func TestRecoveryOnS3(t *testing.T) { playRounds(t, newS3Site(t), proptest.Seed(), roundsOr(t, 10)) }
+func TestRecoveryOnS3(t *testing.T) {
+	soakOnly(t, "backup", 400)
+
+	playRounds(t, newS3Site(t), proptest.Seed(), roundsOr(t, 10))
+}
 
 func roundsOr(t testing.TB, usual int) int {
 	n, err := strconv.Atoi(cmp.Or(os.Getenv(roundsEnv), strconv.Itoa(usual)))

@@ -10,6 +10,8 @@ import (
 
 // Two clusters from manifests written for the Postgres Operator go through what their users would do to them.
 func TestOperatorManifestsAndUserSQL(t *testing.T) {
+	rareCase(t, "access", 45)
+
 	const sink = "apiVersion: acid.zalan.do/v1\nkind: postgresql\nmetadata: {name: buoy, namespace: live}\n" +
 		"spec:\n  teamId: acme\n  numberOfInstances: 1\n" +
 		"  postgresql: {version: \"15\", parameters: {password_encryption: scram-sha-256, max_connections: 12}}\n"

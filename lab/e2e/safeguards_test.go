@@ -31,6 +31,8 @@ func awaitInstallation(t *testing.T, health api.Level, want string) {
 
 // Failing snapshots and a kit that is out of date show in the status, whichever server is the Raft leader.
 func TestBackupKitAndSnapshotStatus(t *testing.T) {
+	mainPath(t, "backup", 20)
+
 	dir := t.TempDir()
 	repository := filepath.Join(dir, "repository")
 	key := filepath.Join(dir, "key")
@@ -83,6 +85,8 @@ func TestBackupKitAndSnapshotStatus(t *testing.T) {
 
 // A key is rotated and then removed without a question. Another is given up, and backups go on.
 func TestBackupKeyChanges(t *testing.T) {
+	rareCase(t, "backup", 60)
+
 	old, _ := age.GenerateX25519Identity()
 	next, _ := age.GenerateX25519Identity()
 	set := func(keys string, flags ...string) (string, error) {

@@ -50,6 +50,8 @@ func reaches(windows []model.RecoveryWindow, moment time.Time) bool {
 
 // The first repository hangs through a failover. The second goes on, serves a restore, and then fills the first's gap.
 func TestSecondRepositoryTakesOver(t *testing.T) {
+	mainPath(t, "backup", 70)
+
 	s, s3, _ := newPairStory(t, "pair")
 	s.awaitBoth(s.commitUpTo(10))
 
@@ -78,6 +80,8 @@ func TestSecondRepositoryTakesOver(t *testing.T) {
 // The second repository takes a backup and expires its last while the first is away. It keeps the WAL that the first
 // has missed, and pgctl changes says that it cannot see what came before that backup.
 func TestSecondRepositoryKeepsMissedWAL(t *testing.T) {
+	rareCase(t, "backup", 60)
+
 	s, s3, _ := newPairStory(t, "missed")
 	s.awaitBoth(s.commitUpTo(10))
 	before := s.backups().Backups[0].ID
@@ -101,6 +105,8 @@ func TestSecondRepositoryKeepsMissedWAL(t *testing.T) {
 
 // The first repository expires a drop that the second can still undo, on an earlier timeline.
 func TestChangesReachIntoSecondRepository(t *testing.T) {
+	rareCase(t, "backup", 60)
+
 	s3 := startFaultyS3(t)
 	mustRun(t, "secret", "set", "far", "--team", "acme",
 		"AWS_ACCESS_KEY_ID="+s3test.AccessID, "AWS_SECRET_ACCESS_KEY="+s3test.AccessKey)
@@ -143,6 +149,8 @@ func TestChangesReachIntoSecondRepository(t *testing.T) {
 
 // A standby cluster gets the WAL that only the second repository has, across a new timeline and up to its promotion.
 func TestStandbyClusterReadsBothRepositories(t *testing.T) {
+	rareCase(t, "backup", 60)
+
 	const name, section = "follower", "standby: {cluster: followed}"
 	s, s3, _ := newPairStory(t, "followed")
 	s.awaitBoth(s.commitUpTo(10))
@@ -170,6 +178,8 @@ func TestStandbyClusterReadsBothRepositories(t *testing.T) {
 
 // The second repository has its own retention, fails by itself, follows a restore in place, and can replace the first.
 func TestSecondRepositoryLifecycle(t *testing.T) {
+	rareCase(t, "backup", 60)
+
 	s, s3, dir := newPairStory(t, "twin")
 	oldest := s.backups().SecondRepository.Backups[0].ID
 	mustRun(t, "backup", "create", s.name, "--wait")

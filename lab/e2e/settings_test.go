@@ -14,6 +14,8 @@ import (
 
 // The plan, --wait and status say what happens to the instances when parameters change.
 func TestParameterChanges(t *testing.T) {
+	mainPath(t, "clusters", 20)
+
 	apply(t, tunedManifest(t, "max_prepared_transactions: 4, max_connections: 60"))
 	checkWaitCoversAllInstances(t)
 	checkExtensionParameters(t)
@@ -154,6 +156,8 @@ func checkRollback(t *testing.T) {
 
 // The plan cannot foresee every failure of a first start. The status must then always give the cause.
 func TestStatusNamesCauseOfFailedCreation(t *testing.T) {
+	mainPath(t, "clusters", 10)
+
 	text := withPostgres(t, manifest("silo", 1), "parameters: {shared_preload_libraries: /opt/grain_meter}")
 	if out, err := runCLI(text, "apply", "-f", "-"); err != nil {
 		t.Fatalf("apply: %v\n%s", err, out)

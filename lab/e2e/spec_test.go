@@ -19,6 +19,8 @@ import (
 
 // Spec changes under write load lose no data and cause no unnecessary restarts.
 func TestOnlineSpecChanges(t *testing.T) {
+	rareCase(t, "clusters", 50)
+
 	apply(t, manifest("grow", 1))
 	waitHealthy(t, "grow", 0)
 	first := startWriter(t, "grow") // its DSN lists only the first instance

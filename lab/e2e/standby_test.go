@@ -21,6 +21,8 @@ const patroniEnv = "PGCTL_TEST_PATRONI"
 // A standby cluster replaces a lost leader, refuses a cutover without proof, and is promoted without loss although the
 // host of its leader fails at that moment.
 func TestStandbyFaults(t *testing.T) {
+	rareCase(t, "import", 45)
+
 	const name = "follower"
 	old := startDebianServer(t)
 	mustImport(t, name, 3, old.address())
@@ -80,6 +82,8 @@ func waitForRefusal(t *testing.T, cluster, reason string) {
 
 // An import is restarted, moved and copied again on request, and leaves no trace on the source when it is aborted.
 func TestStandbyMaintenanceAndAbort(t *testing.T) {
+	rareCase(t, "import", 60)
+
 	const name = "aborted"
 	old := startDebianServer(t)
 	mustImport(t, name, 2, old.address())
@@ -110,6 +114,8 @@ func TestStandbyMaintenanceAndAbort(t *testing.T) {
 
 // An abort ends only once the standby leader is known to be stopped, and keeps pgctl's role for those who need it.
 func TestStandbyMaintenanceOfSharedSource(t *testing.T) {
+	rareCase(t, "import", 60)
+
 	old := startDebianServer(t)
 	const roles = "select count(*) from pg_roles where rolname = 'pgctl'"
 	mustImport(t, "slotless", 1, old.address())
@@ -236,6 +242,8 @@ func splitByRole(t *testing.T, members []*patroniMember) (primary *patroniMember
 
 // The primary of a Patroni cluster crashes during the import. Its roles have MD5 passwords.
 func TestStandbyOfPatroni(t *testing.T) {
+	rareCase(t, "import", 60)
+
 	const name = "from-patroni"
 	members, addresses := startPatroni(t)
 	first, others := splitByRole(t, members)
@@ -274,6 +282,8 @@ func TestStandbyOfPatroni(t *testing.T) {
 
 // The source fails over to a standby that lacks WAL which the standby cluster has replayed.
 func TestStandbyDiverges(t *testing.T) {
+	rareCase(t, "import", 60)
+
 	const name = "diverged"
 	old := startDebianServer(t)
 	next := newOutsideServer(t)
@@ -311,6 +321,8 @@ func (s *outsideServer) configure(hba string) {
 
 // A standby cluster follows the backup repository of another cluster through a switchover, and is promoted.
 func TestStandbyOfRepository(t *testing.T) {
+	rareCase(t, "import", 60)
+
 	const name = "mirror"
 	s := newBackupStory(t, "mirrored", "15", "repository: "+archiveDir(t))
 	login := parseURL(t, dsn(t, s.name)).User.String()
@@ -351,6 +363,8 @@ func TestStandbyOfRepository(t *testing.T) {
 
 // The way out, as in docs/migrating.md: a plain PostgreSQL follows a pgctl cluster under a writer, and is promoted.
 func TestStandbyLeavesPgctl(t *testing.T) {
+	rareCase(t, "import", 60)
+
 	const name = "leaving"
 	withRules := func(instances int, clients string) string {
 		rules := "patroni: {pg_hba: ['hostssl replication postgres all scram-sha-256', " +

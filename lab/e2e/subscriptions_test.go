@@ -35,10 +35,29 @@ func newSink(t *testing.T, major, instances int) *publisher {
 	return s
 }
 
-func TestSubscriptionSurvivesOn15(t *testing.T) { testSubscriptionSurvives(t, 15) }
-func TestSubscriptionSurvivesOn16(t *testing.T) { testSubscriptionSurvives(t, 16) }
-func TestSubscriptionSurvivesOn17(t *testing.T) { testSubscriptionSurvives(t, 17) }
-func TestSubscriptionSurvivesOn18(t *testing.T) { testSubscriptionSurvives(t, 18) }
+func TestSubscriptionSurvivesOn15(t *testing.T) {
+	rareCase(t, "logical", 60)
+
+	testSubscriptionSurvives(t, 15)
+}
+
+func TestSubscriptionSurvivesOn16(t *testing.T) {
+	rareCase(t, "logical", 60)
+
+	testSubscriptionSurvives(t, 16)
+}
+
+func TestSubscriptionSurvivesOn17(t *testing.T) {
+	rareCase(t, "logical", 60)
+
+	testSubscriptionSurvives(t, 17)
+}
+
+func TestSubscriptionSurvivesOn18(t *testing.T) {
+	rareCase(t, "logical", 60)
+
+	testSubscriptionSurvives(t, 18)
+}
 
 // No row is missing after a new password, and after a switchover and a killed primary on each side.
 func testSubscriptionSurvives(t *testing.T, major int) {
@@ -69,8 +88,17 @@ func testSubscriptionSurvives(t *testing.T, major int) {
 	waitForResult(t, dsn(t, p.name), countLogicalSlots, "0")
 }
 
-func TestSubscriptionFollowsTablesOn15(t *testing.T) { testSubscriptionFollowsTables(t, 15) }
-func TestSubscriptionFollowsTablesOn18(t *testing.T) { testSubscriptionFollowsTables(t, 18) }
+func TestSubscriptionFollowsTablesOn15(t *testing.T) {
+	rareCase(t, "logical", 60)
+
+	testSubscriptionFollowsTables(t, 15)
+}
+
+func TestSubscriptionFollowsTablesOn18(t *testing.T) {
+	rareCase(t, "logical", 60)
+
+	testSubscriptionFollowsTables(t, 18)
+}
 
 func testSubscriptionFollowsTables(t *testing.T, major int) {
 	p := newPublisher(t, major, 1)
@@ -110,9 +138,17 @@ func testSubscriptionFollowsTables(t *testing.T, major int) {
 	waitForResult(t, from, "select string_agg(pubname, ' ') from pg_publication", "feed")
 }
 
-func TestSubscriptionThroughUpgradeFrom15(t *testing.T) { testSubscriptionThroughUpgrade(t, 15, 17) }
+func TestSubscriptionThroughUpgradeFrom15(t *testing.T) {
+	rareCase(t, "logical", 60)
 
-func TestSubscriptionThroughUpgradeFrom17(t *testing.T) { testSubscriptionThroughUpgrade(t, 17, 18) }
+	testSubscriptionThroughUpgrade(t, 15, 17)
+}
+
+func TestSubscriptionThroughUpgradeFrom17(t *testing.T) {
+	rareCase(t, "logical", 60)
+
+	testSubscriptionThroughUpgrade(t, 17, 18)
+}
 
 // pg_upgrade keeps the position of a subscription only from 17 on.
 func testSubscriptionThroughUpgrade(t *testing.T, from, to int) {
@@ -150,6 +186,8 @@ func testSubscriptionThroughUpgrade(t *testing.T, from, to int) {
 }
 
 func TestSubscriptionToOutsideServer(t *testing.T) {
+	mainPath(t, "logical", 60)
+
 	const password = `tr:i\c'ky-canary`
 	source := startDebianServer(t)
 	source.stop("fast")

@@ -12,6 +12,8 @@ import (
 
 // The playground's hosts share a file system, so each copy must keep its tablespace apart from the primary's.
 func TestTablespaceIsCopiedAndPurged(t *testing.T) {
+	mainPath(t, "clusters", 20)
+
 	location := testbed.dir + "/quick"
 	if err := os.Mkdir(location, 0o777); err != nil {
 		t.Fatal(err)
@@ -42,6 +44,8 @@ func TestTablespaceIsCopiedAndPurged(t *testing.T) {
 
 // A tablespace goes through an upgrade that fails late, one that succeeds, and its rollback.
 func TestMajorUpgradeOfTablespace(t *testing.T) {
+	rareCase(t, "upgrade", 60)
+
 	b := installBreakpoints(t)
 	location := archiveDir(t) + "/space"
 	s := &backupStory{t: t, name: "lot"}

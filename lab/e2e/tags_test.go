@@ -16,6 +16,8 @@ import (
 // A cascading standby and a delayed standby are never synchronous and never promoted. Both keep streaming
 // after a failover.
 func TestTags(t *testing.T) {
+	mainPath(t, "ha", 20)
+
 	const tags = "pgctl: {instances: {tags-2: {replicateFrom: tags-1, noFailover: true}, " +
 		"tags-3: {replayDelay: 3s, noLoadBalance: true}}}"
 	apply(t, manifest("tags", 4, tags))
@@ -77,6 +79,8 @@ func waitStreamingFrom(t *testing.T, instance, address string) {
 // The primary fails while only a noFailover standby has the latest commits. The other standby catches up from
 // it and is promoted.
 func TestCatchUpFromNoFailoverStandby(t *testing.T) {
+	mainPath(t, "ha", 20)
+
 	apply(t, manifest("tail", 3))
 	waitHealthy(t, "tail", 2)
 	primary, host := primaryOf(t, "tail")

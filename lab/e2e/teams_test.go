@@ -12,6 +12,8 @@ import (
 
 // One cluster gets a prepared database, a permanent slot and team members, and keeps them through a switchover.
 func TestTeamsAndPreparedDatabases(t *testing.T) {
+	mainPath(t, "access", 20)
+
 	var response atomic.Value
 	response.Store(`{"member": ["ann", "bob", "app"]}`)
 	teamsAPI := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -130,6 +132,8 @@ func checkDrop(t *testing.T) {
 }
 
 func TestTeamLimits(t *testing.T) {
+	mainPath(t, "access", 5)
+
 	mustRun(t, "settings", "set", "team_limits", `{"frugal": {"hosts": ["dev-3"], "instances": 2, "storage": "2Gi"}}`)
 	defer mustRun(t, "settings", "set", "team_limits", "null")
 	cluster := func(name string, instances int, size string) string {

@@ -21,10 +21,9 @@ import (
 // passwords, ports, earlier backups, secrets and settings back from the repository and the kit. On the way, a logical
 // backup is loaded.
 func TestTotalLoss(t *testing.T) {
+	mainPath(t, "backup", 65, ownPlayground)
+
 	requireAgeAndZstd(t)
-	if _, err := testbed.remove(); err != nil { // playgrounds have fixed ports
-		t.Fatal(err)
-	}
 	lost := usePlayground(t, "lost")
 	repository := lost.dir + "/backups"
 	teamKey := filepath.Join(t.TempDir(), "team.key")
@@ -63,10 +62,9 @@ func TestTotalLoss(t *testing.T) {
 // A recovery to a time brings back a cluster that was purged later, and can be continued after a failure. When that
 // installation is lost in turn, the first kit leads to its data, and the moments before both losses remain.
 func TestTotalLossTwice(t *testing.T) {
+	rareCase(t, "backup", 60, ownPlayground)
+
 	requireAgeAndZstd(t)
-	if _, err := testbed.remove(); err != nil { // playgrounds have fixed ports
-		t.Fatal(err)
-	}
 	first := usePlayground(t, "first")
 	repository := first.dir + "/backups"
 	key := first.dir + "/snapshot.key"
@@ -170,6 +168,8 @@ func portsOf(t *testing.T, clusters ...string) (ports []int) {
 
 // The servers save snapshots to S3, and the CLI reads them from there. TestTotalLoss covers the rest.
 func TestRestoreReadsSnapshotFromS3(t *testing.T) {
+	rareCase(t, "backup", 60)
+
 	key := filepath.Join(t.TempDir(), "key")
 	writeAgeKey(t, key)
 	url := "s3://" + s3test.Bucket + "/state"

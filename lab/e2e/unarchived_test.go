@@ -74,6 +74,8 @@ func (s walStory) waitDrained() {
 
 // The shutdown ends the archiver in the middle of a backlog.
 func TestStopArchivesLastWAL(t *testing.T) {
+	mainPath(t, "backup", 20)
+
 	s := newWALStory(t, "halted", 1)
 	s.insert(1)
 	s.run("create table filler (n int)",
@@ -92,6 +94,8 @@ func TestStopArchivesLastWAL(t *testing.T) {
 
 // The primary moves while archiving fails. Its replacement never had the WAL.
 func TestBackupKeepsWALOfMovedPrimary(t *testing.T) {
+	rareCase(t, "backup", 60)
+
 	s := newWALStory(t, "ledger", 1)
 	repair := s.breakRepository(1, 2, 3, 4, 5)
 	waitForOutput(t, []string{"status", s.name}, "is not being archived")
@@ -109,6 +113,8 @@ func TestBackupKeepsWALOfMovedPrimary(t *testing.T) {
 
 // A former primary that stays as a standby removes its backlog from pg_wal. Its successor was copied too late for it.
 func TestBackupKeepsWALOfDemotedPrimary(t *testing.T) {
+	rareCase(t, "backup", 60)
+
 	s := newWALStory(t, "demoted", 1)
 	old, _ := primaryOf(t, s.name)
 	repair := s.breakRepository(1, 2, 3)
@@ -142,6 +148,8 @@ func TestBackupKeepsWALOfDemotedPrimary(t *testing.T) {
 
 // While archiving fails, neither a restore nor a purge takes the archive of a stopped cluster for complete.
 func TestBackupKeepsWALOfStoppedCluster(t *testing.T) {
+	rareCase(t, "backup", 60)
+
 	s := newWALStory(t, "stuck", 1)
 	repair := s.breakRepository(1, 2)
 	wantOutput(t, mustRun(t, "delete", s.name, "--confirm", s.name, "--keep", "1h", "--wait"), "the archive still lacks")
@@ -160,6 +168,8 @@ func TestBackupKeepsWALOfStoppedCluster(t *testing.T) {
 
 // A change of repository asks, and the old one gets the latest commits.
 func TestBackupKeepsWALInOldRepository(t *testing.T) {
+	rareCase(t, "backup", 60)
+
 	s := newWALStory(t, "mover", 1)
 	s.insert(1)
 	before := time.Now()
@@ -173,6 +183,8 @@ func TestBackupKeepsWALInOldRepository(t *testing.T) {
 
 // The old version's series reaches up to the stop of the upgrade.
 func TestMajorUpgradeArchivesLastWAL(t *testing.T) {
+	rareCase(t, "upgrade", 60)
+
 	newest := installNewest(t)
 	s := newWALStory(t, "aged", 1)
 	s.insert(1)

@@ -136,18 +136,34 @@ func (s *undoStory) undoInConsole() {
 	s.checkUndone()
 }
 
-func TestUndoByName(t *testing.T) { newUndoStory(t, "15").undoByCommand() }
+func TestUndoByName(t *testing.T) {
+	mainPath(t, "undo", 60)
+
+	newUndoStory(t, "15").undoByCommand()
+}
 
 func TestUndoInConsoleOnNewestVersion(t *testing.T) {
+	rareCase(t, "undo", 60)
+
 	newUndoStory(t, installNewest(t)).undoInConsole()
 }
 
-func TestUndoByNameOnNewestVersion(t *testing.T) { newUndoStory(t, installNewest(t)).undoByCommand() }
+func TestUndoByNameOnNewestVersion(t *testing.T) {
+	rareCase(t, "undo", 60)
 
-func TestUndoInConsole(t *testing.T) { newUndoStory(t, "15").undoInConsole() }
+	newUndoStory(t, installNewest(t)).undoByCommand()
+}
+
+func TestUndoInConsole(t *testing.T) {
+	rareCase(t, "undo", 60)
+
+	newUndoStory(t, "15").undoInConsole()
+}
 
 // What cannot be undone says why, and leaves the cluster as it is.
 func TestUndoUnderFaults(t *testing.T) {
+	rareCase(t, "undo", 60)
+
 	s := newUndoStory(t, "15")
 	dropped := findChange(t, s.name, api.DropTable, "public.orders")
 	admin := s.superuser(s.name)
@@ -211,6 +227,8 @@ func mountXFS(t testing.TB, host string, size int64) (dir string) {
 }
 
 func TestThinCloneIsMaskedAndExpires(t *testing.T) {
+	mainPath(t, "undo", 60)
+
 	disk := mountXFS(t, "dev-2", 1<<30)
 	s := &backupStory{t: t, name: "source"}
 	protected := manifest(s.name, 2, "pgctl: {deletionProtection: true}")

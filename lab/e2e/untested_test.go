@@ -11,6 +11,8 @@ import (
 )
 
 func TestUntestedMajorNeedsSetting(t *testing.T) {
+	mainPath(t, "clusters", 5)
+
 	text := strings.Replace(manifest("future", 0), `version: "15"`, `version: "42"`, 1)
 	if out := mustFail(t, text, "apply", "-f", "-", "--dry-run"); !strings.Contains(out, "allow_untested_major_versions") {
 		t.Errorf("the refusal does not name the setting: %s", out)
@@ -24,6 +26,8 @@ func TestUntestedMajorNeedsSetting(t *testing.T) {
 }
 
 func TestVersionFollowsTheHosts(t *testing.T) {
+	mainPath(t, "clusters", 5)
+
 	var installed []int
 	for _, v := range getJSON[[]api.HostDetail](t, "hosts")[0].Postgres {
 		installed = append(installed, v.Major)

@@ -79,6 +79,8 @@ func (b breakpoints) await(point string) {
 
 // One upgrade is interrupted in each phase, under one writer, until it succeeds.
 func TestMajorUpgradeFaults(t *testing.T) {
+	rareCase(t, "upgrade", 60)
+
 	const name, rehearsal, prepare, linked = "shaken", "pg_upgrade.rehearsal.before", "initdb.real.before",
 		"pg_upgrade.real.after"
 	b := installBreakpoints(t)
@@ -174,6 +176,8 @@ func TestMajorUpgradeFaults(t *testing.T) {
 // The rehearsal finds a role's setting that the new version lacks, which pg_upgrade --check does not. The cluster has
 // one instance, whose files are therefore copied.
 func TestMajorUpgradeRehearsal(t *testing.T) {
+	rareCase(t, "upgrade", 60)
+
 	installForUpgrade(t, binOf(t, 18))
 	s := &backupStory{t: t, name: "rehearsed"}
 	text := manifest(s.name, 1)
@@ -212,6 +216,8 @@ func TestMajorUpgradeRehearsal(t *testing.T) {
 // In lease mode a rollback loses no commit either. In strict mode the new primary opens only with its standby, here
 // after a wait for the maintenance window.
 func TestMajorUpgradeDurability(t *testing.T) {
+	rareCase(t, "upgrade", 65)
+
 	const name, failure = "durable", "pg_upgrade.real.after.fail"
 	b := installBreakpoints(t)
 	lease := manifest(name, 2, "pgctl: {durability: {mode: lease}}")

@@ -90,6 +90,8 @@ const majorVersion = "select (current_setting('server_version_num')::int / 10000
 
 // A cluster is upgraded under a writer that uses its pooler, and rolled back.
 func TestMajorUpgrade(t *testing.T) {
+	mainPath(t, "upgrade", 60)
+
 	installForUpgrade(t, binOf(t, 18))
 	s := &backupStory{t: t, name: "raised"}
 	repository := archiveDir(t)

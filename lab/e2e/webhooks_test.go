@@ -61,6 +61,8 @@ func activeAlerts() (map[string]activeAlert, error) {
 // A team's events reach a real Alertmanager, although it is down during a failover, the installation's webhook hangs,
 // and the Raft leader is lost with the events pending.
 func TestWebhooks(t *testing.T) {
+	mainPath(t, "monitoring", 60)
+
 	program, err := harness.Alertmanager()
 	if err != nil || !netnsAvailable() {
 		t.Skip("requires namespaces and Alertmanager; run scripts/install-prometheus")
@@ -137,6 +139,8 @@ func TestWebhooks(t *testing.T) {
 }
 
 func TestWebhooksInConsole(t *testing.T) {
+	rareCase(t, "monitoring", 60)
+
 	received := make(chan string, 100)
 	receiver := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)

@@ -42,6 +42,8 @@ func applyOutsideWindow(t *testing.T, text string) string {
 
 // A restart waits for its window, while failovers and repairs do not.
 func TestRestartWaitsForWindow(t *testing.T) {
+	rareCase(t, "clusters", 55)
+
 	closed := windowIn(6 * time.Hour)
 	open := windowIn(-2 * time.Hour)
 	apply(t, windowManifest(t, closed, "shared_buffers: 16MB"))
@@ -133,6 +135,8 @@ func countEvents(t *testing.T, cluster, kind string) int {
 
 // A change of several clusters runs in one at a time, and stops at the first failure until an operator continues.
 func TestRolloutStopsAtFirstFailure(t *testing.T) {
+	mainPath(t, "clusters", 20)
+
 	names := []string{"wave-a", "wave-b", "wave-c"}
 	all := func(parameters string) string {
 		var documents []string
@@ -198,6 +202,8 @@ func TestRolloutStopsAtFirstFailure(t *testing.T) {
 
 // Turning backups on or off needs a restart. While that waits, no backup is attempted and no WAL piles up.
 func TestArchivingChangesOutsideWindow(t *testing.T) {
+	mainPath(t, "clusters", 20)
+
 	const name = "twilight"
 	window := "maintenanceWindows: ['" + windowIn(6*time.Hour) + "']"
 	backup := "pgctl: {backup: {repository: " + archiveDir(t) + ", schedule: " + distantSchedule + "}}"
