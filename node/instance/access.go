@@ -41,6 +41,7 @@ func (k *accessKeeper) ensure(ctx context.Context, task node.Task, rotate bool) 
 	if err != nil {
 		return false, err
 	}
+
 	var tolerated []string
 	_, previous := k.secrets.known()
 	if previous != "" && !rotate {
@@ -48,10 +49,12 @@ func (k *accessKeeper) ensure(ctx context.Context, task node.Task, rotate bool) 
 	}
 	repaired, err := k.pg.EnsureAccess(ctx, password, tolerated...)
 	changed = len(repaired) > 0
+
 	if previous != "" && slices.Contains(repaired, roles.WrongPassword) {
 		repaired = slices.DeleteFunc(repaired, func(problem string) bool { return problem == roles.WrongPassword })
 		k.eventf(model.SeverityInfo, "password.applied", "%s has set the current replication password", k.self.Name)
 	}
+
 	l := &task.View.Leadership // the first primary of a cluster is expected to create the roles
 	first := l.Phase == model.Bootstrapping ||
 		l.InheritedTimeline() != 0 && l.Phase == model.Promoting && len(l.History) == 2
@@ -77,18 +80,21 @@ func (k *accessKeeper) Reconcile(ctx context.Context, task node.Task) error {
 		k.checked = roles.Version{}
 		return nil
 	}
+
 	password, _ := k.secrets.known()
 	rotate := k.mayRotate(task)
 	outdated := password != k.password || rotate && !k.rotated
 	if task.Idle && k.checked != (roles.Version{}) && !outdated {
 		return nil
 	}
+
 	version, err := k.pg.RolesVersion(ctx)
 	changed := false
 	if err == nil && (version != k.checked || outdated) {
 		changed, err = k.ensure(ctx, task, rotate)
 	}
-	k.checked = (roles.Version{})
+
+	k.checked = roles.Version{}
 	if err != nil {
 		k.log.Warn("failed to check pgctl's own roles; will retry", "error", err)
 	} else if !changed {

@@ -37,18 +37,24 @@ func (t *activityTracker) status(ctx context.Context, mayReuse bool) (_ control.
 	t.mu.Lock()
 	last := t.last
 	t.mu.Unlock()
+
 	now := t.now()
 	mark, ok := t.pg.ActivityMark(&last) // before the query, so that the next mark shows what the query missed
 	if t.updateMark(mark, ok, now) && mayReuse && last.Settled() {
 		return last, true, nil
 	}
+
 	seen, err := t.pg.Observe(ctx)
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if seen.State != control.Running || seen.Paused || len(seen.WaitingCommits) > 0 || seen.PID != last.PID ||
-		seen.End != last.End || seen.InRecovery && seen.Replay < seen.End.LSN || seen.ConfigLoadTime != last.ConfigLoadTime {
+	unfinished := seen.State != control.Running || seen.Paused || len(seen.WaitingCommits) > 0 ||
+		seen.InRecovery && seen.Replay < seen.End.LSN
+	changed := seen.PID != last.PID || seen.End != last.End || seen.ConfigLoadTime != last.ConfigLoadTime
+	if unfinished || changed {
 		t.changedAt = now
 	}
+
 	t.last = seen
 	t.queriedAt = now
 	if err != nil {

@@ -100,6 +100,7 @@ func (a *archiver) prepareForPromotion(task node.Task) {
 	if !task.Cluster.Spec.ArchivesWAL() {
 		return
 	}
+
 	end := task.View.Postgres.Position
 	if !end.Known() {
 		end = model.Position{Timeline: task.View.Postgres.Timeline, LSN: task.View.Postgres.Replayed}
@@ -107,6 +108,7 @@ func (a *archiver) prepareForPromotion(task node.Task) {
 	a.mu.Lock()
 	archived := a.state.primaryArchived
 	a.mu.Unlock()
+
 	next := archiveState{previousPrimary: task.View.Leadership.Rule.Primary}
 	next.oldestWAL, _ = a.pg.WALRange()
 	history, err := a.pg.History(end.Timeline)
@@ -117,6 +119,7 @@ func (a *archiver) prepareForPromotion(task node.Task) {
 	if err != nil {
 		next.gap = fmt.Sprintf("WAL starting at %s: %v", archived, err)
 	}
+
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.state = next
@@ -130,6 +133,7 @@ func (a *archiver) Reconcile(_ context.Context, task node.Task) error {
 	a.state.gap = ""
 	a.state.previousPrimary = ""
 	a.mu.Unlock()
+
 	if s.previousPrimary != "" {
 		for _, live := range a.liveStatus(a.self.Cluster) {
 			if live.Incarnation == s.previousPrimary && live.Archived > 0 && live.Archived < s.oldestWAL {
@@ -141,10 +145,12 @@ func (a *archiver) Reconcile(_ context.Context, task node.Task) error {
 	if s.gap != "" && !task.Cluster.Spec.Backup.Enabled() { // a repository is surveyed, which needs no guess
 		a.eventf(model.SeverityError, "archive.gap", "the archive may be missing %s; take a new base backup", s.gap)
 	}
+
 	if now := a.now(); s.health.retryDue(now, a.wokenAt) {
 		a.wokenAt = now
 		a.pg.Processes.WakeArchiver(a.pg.PGData())
 	}
+
 	var severity model.Severity
 	switch {
 	case s.health.critical:
@@ -155,6 +161,7 @@ func (a *archiver) Reconcile(_ context.Context, task node.Task) error {
 	if severity == a.reported || severity != "" && a.reported == model.SeverityError {
 		return nil
 	}
+
 	a.reported = severity
 	if severity == "" {
 		a.eventf(model.SeverityInfo, "archive.recovered", "WAL archiving on %s has recovered", a.self.Name)
@@ -188,11 +195,13 @@ func (h *archiveHealth) update(now time.Duration, b archive.Backlog, lastError s
 	if b.Files < h.backlog.Files || b.From > h.backlog.From {
 		h.progressAt = now
 	}
+
 	stalled := now - h.progressAt
 	fullIn := diskFullHorizon
 	if growing := now - h.emptyAt; growing > archiveStallTimeout { // a shorter period gives no reliable rate
 		fullIn = time.Duration(min(float64(diskFullHorizon), float64(growing)*float64(b.Free)/float64(max(b.Bytes, 1))))
 	}
+
 	h.backlog = b
 	h.failure = ""
 	h.critical = fullIn < diskFullCritical
@@ -204,6 +213,7 @@ func (h *archiveHealth) update(now time.Duration, b archive.Backlog, lastError s
 	default:
 		return
 	}
+
 	h.failure += fmt.Sprintf("; %d files (%s) pending; %.300s",
 		b.Files, model.FormatBytes(b.Bytes), cmp.Or(lastError, "see the PostgreSQL log"))
 	if fullIn < diskFullHorizon {
@@ -229,6 +239,7 @@ func (r *restoreReconciler) Reconcile(ctx context.Context, task node.Task) error
 	if !task.Cluster.Spec.ArchivesWAL() || up == nil || up.Name != observed.Upstream {
 		return nil
 	}
+
 	next := *up
 	switch {
 	case observed.Receiver != "":
@@ -240,6 +251,7 @@ func (r *restoreReconciler) Reconcile(ctx context.Context, task node.Task) error
 	if (next.Restore == nil) == (up.Restore == nil) {
 		return nil
 	}
+
 	return r.config.update(ctx, func(rc *runtimeConfig) {
 		if rc.Upstream == up { // unless a step has replaced it in the meantime
 			rc.Upstream = &next

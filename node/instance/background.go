@@ -124,11 +124,13 @@ func (j *backgroundJob) run(ctx context.Context, task node.Task) {
 	defer j.release()
 	callCtx, cancel := context.WithTimeout(ctx, j.spec.Timeout)
 	defer cancel()
+
 	result := make(chan error, 1)
 	go func() {
 		defer cancel()
 		result <- service.Recovering(j.log, j.spec.Name, func() error { return j.reconciler.Reconcile(callCtx, task) })
 	}()
+
 	<-callCtx.Done()
 	select {
 	case err := <-result:
@@ -147,6 +149,7 @@ func (j *backgroundJob) recordResult(ctx context.Context, err error) {
 	if ctx.Err() != nil {
 		return
 	}
+
 	j.mu.Lock()
 	wasFailing := j.failures > 0
 	delay := j.spec.Interval

@@ -35,12 +35,14 @@ func (s *bootstrapSteps) initialize(ctx context.Context, task node.Task) error {
 	if err := s.secrets.write(ctx); err != nil {
 		return err
 	}
+
 	if task.Cluster.Origin != nil {
 		return s.restore(ctx, task.Cluster)
 	}
 	if len(task.Cluster.Replaced) > 0 { // the cluster has had data, so initdb would be wrong in any case
 		return s.upgrade(ctx, task.Cluster)
 	}
+
 	if err := s.pg.Init(ctx, task.Cluster.Spec.InitDB); err != nil {
 		return err
 	}
@@ -53,6 +55,7 @@ func (s *bootstrapSteps) restore(ctx context.Context, cluster model.Cluster) err
 	if err := s.state.updateLocal(func(*ha.Local) {}); err != nil {
 		return err
 	}
+
 	var latest backup.Update
 	defer s.dataDir.setRestoreProgress("", 0, 0)
 	s.dataDir.setRestoreProgress("waiting for the latest WAL of "+cluster.Origin.Clone.Cluster, 0, 0)
@@ -65,6 +68,7 @@ func (s *bootstrapSteps) restore(ctx context.Context, cluster model.Cluster) err
 	if err != nil {
 		return err
 	}
+
 	if latest.Reached != "" && cluster.Origin.Live {
 		s.eventf(model.SeverityInfo, "backup.restored", "copied %s up to %s", cluster.Origin.Clone.Cluster, latest.Reached)
 	} else if latest.Reached != "" {
@@ -79,19 +83,25 @@ func (s *bootstrapSteps) clone(ctx context.Context, task node.Task) error {
 	if err := s.secrets.write(ctx); err != nil {
 		return err
 	}
+
 	source := task.View.Source
 	s.diverged.noteRetired(ctx, source)
 	address, isStandby := s.copySource(&task)
 	s.secrets.prepareLogin(ctx, address, source.Port)
+
 	// The state file lets a purge find what an interrupted copy has left.
 	if err := s.state.updateLocal(func(*ha.Local) {}); err != nil {
 		return err
 	}
+
 	from := s.pg.Upstream(address, source.Port, "pgctl-copy")
 	from.Bulk = true
 	request := backup.Request{
-		Action: backup.ActionStandby, Conninfo: config.GoConninfo(from), Slot: s.self.Incarnation.Slot(),
-		Incarnation: s.self.Incarnation, Seed: s.pg.Seed(),
+		Action:      backup.ActionStandby,
+		Conninfo:    config.GoConninfo(from),
+		Slot:        s.self.Incarnation.Slot(),
+		Incarnation: s.self.Incarnation,
+		Seed:        s.pg.Seed(),
 	}
 	if s.pg.WALRoot != "" {
 		request.WALDir = s.pg.WALDir()
@@ -100,13 +110,16 @@ func (s *bootstrapSteps) clone(ctx context.Context, task node.Task) error {
 	if err != nil {
 		return err
 	}
+
 	var result backup.Update
 	err = s.pg.Copy(ctx, sourceName(from.Host, from.Port), append(backup.Command(), string(argument)),
 		s.dataDir.setCloneProgress, func(line []byte) { _ = json.Unmarshal(line, &result) }) // others are errors
-	if s.dataDir.endClone(); err != nil {
+	s.dataDir.endClone()
+	if err != nil {
 		s.standbyFailed = s.standbyFailed || isStandby && ctx.Err() == nil
 		return err
 	}
+
 	s.reportCopy(ctx, result, isStandby)
 	return s.register(ctx, source.Timeline, task.Epoch)
 }
@@ -114,13 +127,18 @@ func (s *bootstrapSteps) clone(ctx context.Context, task node.Task) error {
 // reportCopy records what was notable about a copy or restore.
 func (s *bootstrapSteps) reportCopy(ctx context.Context, result backup.Update, fromStandby bool) {
 	if result.Fetched < result.Size*9/10 {
+		source := ""
+		if fromStandby {
+			source = " from a standby"
+		}
 		s.eventf(model.SeverityInfo, "instance.copied", "%s has fetched %s of %s%s, and had the rest already",
-			s.self.Name, model.FormatBytes(result.Fetched), model.FormatBytes(result.Size),
-			map[bool]string{true: " from a standby"}[fromStandby])
+			s.self.Name, model.FormatBytes(result.Fetched), model.FormatBytes(result.Size), source)
 	}
+
 	if result.Damage == "" {
 		return
 	}
+
 	// A standby with damaged pages is better than none. The scrub of its source follows from the record.
 	damage := fmt.Sprintf("%.300s, as copied from its source", result.Damage)
 	ctx, cancel := context.WithTimeout(ctx, ha.HangTimeout)

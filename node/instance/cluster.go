@@ -23,6 +23,7 @@ func (c *clusterCache) update(task node.Task) {
 	if task.Cluster.Name != "" {
 		c.cluster = task.Cluster
 	}
+
 	if len(task.Hosts) == 0 {
 		return
 	}

@@ -45,7 +45,10 @@ type collationKeeper struct {
 
 func newCollationKeeper(e env, liveStatus func(string) []api.LiveStatus) *collationKeeper {
 	return &collationKeeper{
-		env: e, liveStatus: liveStatus, report: model.CollationReport{Unknown: true}, stopChecking: func() {},
+		env:          e,
+		liveStatus:   liveStatus,
+		report:       model.CollationReport{Unknown: true},
+		stopChecking: func() {},
 	}
 }
 
@@ -86,15 +89,17 @@ func (k *collationKeeper) Reconcile(ctx context.Context, task node.Task) error {
 			r.Error = ""
 		})
 	}
+
 	interval := auditInterval
 	if task.Idle && !k.current().Mismatch {
 		interval = idleAuditInterval
 	}
 	report, ok := k.compare(ctx, interval)
-	if !ok || l.Phase != model.Steady || k.now() < k.due || status.Primary != (l.Primary == k.self.Incarnation) ||
-		status.Primary && !status.Open {
+	inRole := status.Primary == (l.Primary == k.self.Incarnation) && (!status.Primary || status.Open)
+	if !ok || l.Phase != model.Steady || k.now() < k.due || !inRole {
 		return nil
 	}
+
 	pass := &indexPass{collationKeeper: k}
 	defer pass.close()
 	k.due = k.now() + collationRetry
@@ -119,11 +124,13 @@ func (k *collationKeeper) compare(ctx context.Context, interval time.Duration) (
 	if k.comparedAt != 0 && k.now()-k.comparedAt < interval {
 		return k.current(), true
 	}
+
 	libraries, mismatch, err := k.pg.CompareCollations(ctx)
 	if err != nil { // as at every shutdown
 		k.log.Debug("failed to compare collation versions; will retry", "error", err)
 		return k.current(), false
 	}
+
 	k.comparedAt = k.now()
 	if old := k.current(); old.Libraries != libraries || old.Mismatch != mismatch {
 		k.work = indexWork{}
@@ -135,12 +142,14 @@ func (k *collationKeeper) compare(ctx context.Context, interval time.Duration) (
 
 // serveStandbys installs amcheck's function while a standby waits for it, and removes it once none can need it.
 func (k *collationKeeper) serveStandbys(ctx context.Context, pass *indexPass) error {
-	all := k.liveStatus(k.self.Cluster)
-	switch {
-	case slices.ContainsFunc(all, func(s api.LiveStatus) bool {
+	waitsForCheck := func(s api.LiveStatus) bool {
 		return s.Collations.Error == collation.ErrNotInstalled.Error() && s.Streaming &&
 			s.AgeMs < collationRetry.Milliseconds()
-	}):
+	}
+
+	all := k.liveStatus(k.self.Cluster)
+	switch {
+	case slices.ContainsFunc(all, waitsForCheck):
 		k.installed = true
 		return pass.inEachDatabase(ctx, collation.InstallCheck)
 	case slices.ContainsFunc(all, func(s api.LiveStatus) bool { return s.Collations.Mismatch }):
@@ -165,6 +174,7 @@ func (k *collationKeeper) recordFailure(err error) {
 			k.eventf(model.SeverityWarning, "collation.failed", "%s will try again: %s", k.self.Name, text)
 		}
 	}
+
 	k.work.failure = text
 	if err == nil {
 		k.work.backoff = 0

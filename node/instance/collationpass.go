@@ -63,8 +63,19 @@ func (w *indexWork) restart() {
 // sorted returns the indexes by urgency: constraints, then those that are known to be out of order.
 func (w *indexWork) sorted() (all []*trackedIndex) {
 	rank := func(i *trackedIndex) int {
-		return slices.Index([]bool{i.constraint() && i.wrong, i.constraint(), i.BTree && i.wrong, i.BTree, true}, true)
+		switch {
+		case i.constraint() && i.wrong:
+			return 0
+		case i.constraint():
+			return 1
+		case i.BTree && i.wrong:
+			return 2
+		case i.BTree:
+			return 3
+		}
+		return 4
 	}
+
 	for _, i := range w.indexes {
 		all = append(all, i)
 	}
@@ -101,6 +112,7 @@ func (p *indexPass) in(ctx context.Context, database string, do func(context.Con
 		}
 		p.database = database
 	}
+
 	err = do(ctx, p.conn)
 	p.lost = p.lost || p.conn.IsClosed()
 	return err
@@ -113,6 +125,7 @@ func (p *indexPass) inEachDatabase(ctx context.Context, do func(context.Context,
 		names, err = collation.Databases(ctx, conn)
 		return err
 	})
+
 	for _, name := range names {
 		if err := p.in(ctx, name, do); err != nil && failure == nil {
 			failure = fmt.Errorf("database %s: %w", name, err)
@@ -138,18 +151,22 @@ func (p *indexPass) list(ctx context.Context) error {
 				i.checked = !index.BTree
 				i.wrong = !index.BTree && !i.fresh
 			}
+
 			i.Index = index
 			if !index.Unfinished {
 				found[key] = i
 			} else if primary {
-				err = cmp.Or(err, collation.Drop(ctx, conn, index))
+				dropErr := collation.Drop(ctx, conn, index)
+				err = cmp.Or(err, dropErr)
 			}
 		}
+
 		if err == nil && primary {
 			err = collation.InstallCheck(ctx, conn)
 		}
 		return err
 	})
+
 	for key, i := range w.indexes {
 		if err != nil && !listed[key.database] {
 			found[key] = i
@@ -176,6 +193,7 @@ func (p *indexPass) publish() model.CollationReport {
 			constraints++
 		}
 	}
+
 	return p.update(func(r *model.CollationReport) {
 		r.Rebuild = len(names)
 		r.Constraints = constraints
@@ -199,6 +217,7 @@ func (p *indexPass) check(ctx context.Context, i *trackedIndex) error {
 		if err != nil {
 			return err
 		}
+
 		i.checked = true
 		i.wrong = !inOrder
 		if p.primaryIn == 0 {
@@ -209,6 +228,7 @@ func (p *indexPass) check(ctx context.Context, i *trackedIndex) error {
 	if err != nil {
 		return fmt.Errorf("failed to check index %s: %w", i, err)
 	}
+
 	if i.wrong {
 		p.publish()
 	}
@@ -225,6 +245,7 @@ func (p *indexPass) examine(ctx, lasting context.Context) error {
 		if r, _ := p.compare(lasting, auditInterval); !r.Mismatch || p.work.indexes == nil {
 			return nil // the primary has recorded this host's versions meanwhile
 		}
+
 		select {
 		case standbyChecks <- struct{}{}:
 		case <-ctx.Done():
@@ -240,6 +261,7 @@ func (p *indexPass) examine(ctx, lasting context.Context) error {
 	if failure != nil {
 		return failure
 	}
+
 	p.due = p.now() + collationRescan
 	r := p.update(func(r *model.CollationReport) { r.Checked = true })
 	if result := cmp.Or(r.Indexes, "none"); result != p.work.announced {
@@ -257,6 +279,7 @@ func (p *indexPass) repair(ctx context.Context) error {
 	if err := p.in(ctx, "postgres", collation.MarkMixed); err != nil {
 		return fmt.Errorf("failed to mark the collation versions as mixed: %w", err)
 	}
+
 	p.installed = true
 	failure := p.list(ctx)
 	rebuilt := len(p.work.rebuilt)
@@ -267,6 +290,7 @@ func (p *indexPass) repair(ctx context.Context) error {
 				"until it has checked the affected indexes (%d) and rebuilt the wrong ones; known so far: %s",
 			p.self.Name, r.Libraries, len(p.work.indexes), p.work.announced)
 	}
+
 	for _, i := range p.work.sorted() {
 		if !i.checked {
 			if err := p.check(ctx, i); err != nil && !i.fresh { // REINDEX by hand is a way out if no check can run
@@ -274,7 +298,8 @@ func (p *indexPass) repair(ctx context.Context) error {
 			}
 		}
 		if i.wrong {
-			failure = cmp.Or(failure, p.rebuild(ctx, i))
+			err := p.rebuild(ctx, i)
+			failure = cmp.Or(failure, err)
 		}
 		if p.lost || ctx.Err() != nil {
 			return cmp.Or(failure, errors.New("the session has ended"))
@@ -283,6 +308,7 @@ func (p *indexPass) repair(ctx context.Context) error {
 	if failure != nil {
 		return failure
 	}
+
 	if len(p.work.rebuilt) > rebuilt {
 		p.due = 0
 		return nil
@@ -294,11 +320,13 @@ func (p *indexPass) rebuild(ctx context.Context, i *trackedIndex) error {
 	if p.now() < i.repeatAt {
 		return i.failure
 	}
+
 	began := p.now()
 	err := p.in(ctx, i.database, func(ctx context.Context, conn *pgx.Conn) error {
 		if i.fresh {
 			return errors.New("it is wrong although this primary has built it")
-		} else if !p.pg.HasRoomFor(i.Size) {
+		}
+		if !p.pg.HasRoomFor(i.Size) {
 			return errors.New("the disk has no room for a second copy")
 		}
 		return collation.Rebuild(ctx, conn, i.Index)
@@ -309,6 +337,7 @@ func (p *indexPass) rebuild(ctx context.Context, i *trackedIndex) error {
 		_ = p.list(ctx) // drops the unfinished index; otherwise the next pass does
 		return i.failure
 	}
+
 	p.work.rebuilt = append(p.work.rebuilt, i.String())
 	delete(p.work.indexes, indexKey{i.database, i.File})
 	p.publish()
@@ -328,6 +357,7 @@ func (p *indexPass) refresh(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("failed to refresh the collation versions: %w", err)
 	}
+
 	p.eventf(model.SeverityInfo, "collation.refreshed",
 		"all indexes are right for the collations of %s (%s), whose versions are now recorded; rebuilt: %s",
 		p.self.Name, p.current().Libraries, cmp.Or(firstNames(p.work.rebuilt), "none"))

@@ -22,6 +22,7 @@ func (w *commitWaits) longest(waiting []string, statementAge, now time.Duration)
 		since[commit] = start
 		age = max(age, now-start)
 	}
+
 	w.since = since
 	w.observedAt = now
 	return min(age, statementAge)

@@ -43,11 +43,13 @@ func (c *configurator) update(ctx context.Context, change func(*runtimeConfig)) 
 	defer c.mu.Unlock()
 	c.state.locked(func(st *protocolState) { st.opening = !st.runtime.Open })
 	defer c.state.locked(func(st *protocolState) { st.opening = false })
+
 	if change != nil {
 		if err := c.state.updateRuntime(change); err != nil {
 			return err
 		}
 	}
+
 	defer c.gate.refresh()
 	handled, rejected, err := c.applyLocked(ctx)
 	if rejected != nil {
@@ -56,6 +58,7 @@ func (c *configurator) update(ctx context.Context, change func(*runtimeConfig)) 
 	if err != nil || handled {
 		return err
 	}
+
 	if loaded, err := c.pg.ConfigLoaded(ctx); err != nil || loaded {
 		return nil // an unreachable PostgreSQL is observed again before anything relies on its settings
 	}
@@ -91,6 +94,7 @@ func (c *configurator) applyLocked(ctx context.Context) (handled bool, rejected,
 	if model.CodeOf(err) != model.CodeInvalid {
 		return handled, rejected, err
 	}
+
 	rejected = err
 	loaded, _, _ := c.trial.current()
 	if loaded == nil {
@@ -114,15 +118,17 @@ func (c *configurator) accept(spec *model.ClusterSpec) error {
 // PostgreSQL is running and was not reloaded.
 func (c *configurator) write(ctx context.Context, r rendering) (handled bool, err error) {
 	files, settings, err := c.render(r.actual)
-	if err == nil {
-		err = c.writeRestorePermit()
-	}
 	if err != nil {
 		return false, err
 	}
+	if err := c.writeRestorePermit(); err != nil {
+		return false, err
+	}
+
 	wanted := effectiveParameters(r.actual)
 	r.limitsRaised = !maps.Equal(settings.RaiseLimits(wanted), wanted)
 	r.actual.Parameters = settings.RaiseLimits(r.actual.Parameters)
+
 	changed, err := c.pg.WriteFiles(ctx, files)
 	_, _, _, running := c.pg.Processes.Find(c.pg.PGData())
 	if err == nil {
@@ -132,6 +138,7 @@ func (c *configurator) write(ctx context.Context, r rendering) (handled bool, er
 			st.proof.fileNames = st.runtime.SyncNames
 		})
 	}
+
 	switch {
 	case running && changed && model.CodeOf(err) == model.CodeInvalid:
 		// pgctl's files are unchanged, but settings made by ALTER SYSTEM were removed.
@@ -152,6 +159,7 @@ func (c *configurator) changedSinceStart() ([]string, error) {
 	if started == nil || written == nil {
 		return config.HotStandbyLimits, nil
 	}
+
 	before, _, beforeErr := c.render(*started)
 	after, _, afterErr := c.render(written.actual)
 	declared := model.ChangedParameters(started.Parameters, written.actual.Parameters)
@@ -173,6 +181,7 @@ func (c *configurator) writeRestorePermit() error {
 func (c *configurator) withFilesLocked(f func(config.Files) error) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	spec := c.cluster.spec()
 	loaded, started, _ := c.trial.current()
 	if loaded != nil {
@@ -181,6 +190,7 @@ func (c *configurator) withFilesLocked(f func(config.Files) error) error {
 	if started != nil {
 		spec.Parameters = started.Parameters
 	}
+
 	files, _, err := c.render(spec)
 	if err != nil {
 		return err
@@ -191,9 +201,10 @@ func (c *configurator) withFilesLocked(f func(config.Files) error) error {
 // render returns the files for spec, and the settings from which they were made.
 func (c *configurator) render(spec model.ClusterSpec) (files config.Files, settings config.Settings, err error) {
 	c.state.locked(func(st *protocolState) { settings, err = c.settings(spec, st) })
-	if err == nil {
-		files, err = config.Render(settings)
+	if err != nil {
+		return files, settings, err
 	}
+	files, err = config.Render(settings)
 	return files, settings, err
 }
 
@@ -210,19 +221,32 @@ func (c *configurator) settings(spec model.ClusterSpec, st *protocolState) (conf
 	rc := st.runtime
 	port, members := c.cluster.endpoints()
 	settings := config.Settings{
-		Major: spec.Version, Instance: c.self.Name, Port: port,
-		Listen:    model.ListenAddress(c.listen, spec.ListensOnVirtualIPs()),
-		SocketDir: c.socketDir, TLS: c.pg.TLS(), Parameters: effectiveParameters(spec),
-		SyncNames: rc.SyncNames, Open: rc.Open, ReplayNow: rc.ReplayNow, FastPromotion: rc.Candidate,
-		ReplayDelay: rc.applyDelay(spec.Tags[c.self.Name]), SyncSlots: rc.SyncSlots,
-		SlotCopies: len(rc.LogicalSlots) > 0, ClosedLibraries: c.pg.ClosedLibraries(),
-		Members: members, HBA: spec.HBA, AllowedSources: spec.AllowedSources, DaemonUser: c.daemonUser,
+		Major:           spec.Version,
+		Instance:        c.self.Name,
+		Port:            port,
+		Listen:          model.ListenAddress(c.listen, spec.ListensOnVirtualIPs()),
+		SocketDir:       c.socketDir,
+		TLS:             c.pg.TLS(),
+		Parameters:      effectiveParameters(spec),
+		SyncNames:       rc.SyncNames,
+		Open:            rc.Open,
+		ReplayNow:       rc.ReplayNow,
+		FastPromotion:   rc.Candidate,
+		ReplayDelay:     rc.applyDelay(spec.Tags[c.self.Name]),
+		SyncSlots:       rc.SyncSlots,
+		SlotCopies:      len(rc.LogicalSlots) > 0,
+		ClosedLibraries: c.pg.ClosedLibraries(),
+		Members:         members,
+		HBA:             spec.HBA,
+		AllowedSources:  spec.AllowedSources,
+		DaemonUser:      c.daemonUser,
 	}
 	settings.Statements = c.pg.MayLoadStatements()
 	settings.SlotWALKeep, settings.MaxWAL = c.walSpace.limits(c.cluster)
 	if rest, declared := config.WithoutOutputPlugins(settings.Parameters); declared && !c.pg.AcceptsOutputPlugins() {
 		settings.Parameters = rest
 	}
+
 	if c.tokenRole != nil {
 		settings.TokenRole = c.tokenRole()
 	}
@@ -239,21 +263,25 @@ func (c *configurator) settings(spec model.ClusterSpec, st *protocolState) (conf
 			settings.Subscribers[database] = withLoopback(addresses)
 		}
 	}
+
 	if spec.TLS.SecretName != "" {
 		settings.TLS.ClientCA = c.pg.ClientCA()
 	}
 	settings.WALSegmentMB, _ = strconv.Atoi(spec.InitDB["wal-segsize"]) // validated by initdb
+
 	settings.Standby = hasStandbySignal(c.pg)
 	if settings.Standby {
 		data, err := c.pg.ControlData(context.Background())
-		if err == nil {
-			settings.DefaultLocks, err = c.pg.DefaultLocks(context.Background())
+		if err != nil {
+			return settings, err
 		}
+		settings.DefaultLocks, err = c.pg.DefaultLocks(context.Background())
 		if err != nil {
 			return settings, err
 		}
 		settings.PrimaryLimits = data.PrimaryLimits // replay stops if max_connections and the like are below the primary's
 	}
+
 	if spec.ArchivesWAL() && st.local.SystemID != "" {
 		dir := c.cluster.get().RepositoryPath(st.local.SystemID)
 		settings.KeepsWAL = c.pg.OutboxPath(filepath.Base(dir)) != ""
@@ -269,6 +297,7 @@ func (c *configurator) settings(spec model.ClusterSpec, st *protocolState) (conf
 		// archive_mode stays on until the next restart, which may be days away. Without a command, WAL would pile up.
 		settings.ArchiveCommand = "true"
 	}
+
 	if up := rc.Upstream; up != nil && up.Outside != nil {
 		up.Outside.apply(&settings)
 	} else if up != nil {
@@ -284,6 +313,7 @@ func (c *configurator) setArchiveCommands(settings *config.Settings, rc runtimeC
 	if err != nil {
 		return err
 	}
+
 	settings.Archive = true
 	if rc.Open && rc.OpenedPrimary {
 		push := slices.Concat([]string{binary, "wal", "push", "--to"}, location)

@@ -21,7 +21,8 @@ const (
 	// unreportedWAL is how much WAL the old primary may have sent after its last heartbeat.
 	unreportedWAL = 8 << 20
 	// These bound the delay of a failover.
-	maxSkippedWAL, skipTimeout = 64 << 20, time.Second
+	maxSkippedWAL = 64 << 20
+	skipTimeout   = time.Second
 )
 
 // consumerGuard keeps a change of primary from making consumers skip changes unnoticed.
@@ -38,6 +39,7 @@ func (g *consumerGuard) afterPromotion(ctx context.Context, task *node.Task) {
 	if len(records) == 0 {
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, skipTimeout)
 	defer cancel()
 	slots, err := g.pg.LogicalSlotsNow(ctx)
@@ -48,6 +50,7 @@ func (g *consumerGuard) afterPromotion(ctx context.Context, task *node.Task) {
 	if err == nil && len(exposed) > 0 { // even for a slot that is missing here, since a switchover can bring it back
 		resumed, err = g.skipWAL(ctx, task, slots.End, exposed)
 	}
+
 	var updates []model.LogicalSlot
 	for _, s := range records {
 		update := model.LogicalSlot{Name: s.Name}
@@ -64,6 +67,7 @@ func (g *consumerGuard) afterPromotion(ctx context.Context, task *node.Task) {
 			updates = append(updates, update)
 		}
 	}
+
 	for _, s := range updates { // separately, since the store refuses this field while a host runs an older pgctl
 		if s.Resumed.LSN != 0 {
 			updates = append(updates, model.LogicalSlot{Name: s.Name, Unchecked: s.Resumed.LSN})
@@ -114,11 +118,13 @@ func (g *consumerGuard) skipWAL(
 			sent = max(sent, live.LSN, live.FormerLSN)
 		}
 	}
+
 	if sent < end+maxSkippedWAL {
 		resumed.Timeline = task.Timeline
 		resumed.LSN, err = g.pg.SkipWAL(ctx, sent+unreportedWAL)
 		return resumed, err
 	}
+
 	err = fmt.Errorf("that lacks %s of WAL", model.FormatBytes(int64(sent-end)))
 	for _, s := range exposed {
 		err = errors.Join(err, g.pg.DropLogicalSlot(ctx, s.Name))

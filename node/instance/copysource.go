@@ -22,6 +22,7 @@ func standbyToCopy(
 	if v.Leadership.Phase != model.Steady || v.Source.Incarnation != v.Leadership.Primary || v.Source.Via != "" {
 		return ""
 	}
+
 	isNear := func(host string) bool { return hosts[host].DataCenter == hosts[v.Self.Host].DataCenter }
 	primaryIsNear := isNear(v.Leadership.PrimaryAmong(v.Members).Host)
 	for _, m := range v.Members {
@@ -52,6 +53,7 @@ func sourceInUse(v *ha.InstanceView, hosts map[string]model.Host, name string) s
 			addresses = append(addresses, hosts[m.Host].Address)
 		}
 	}
+
 	for _, address := range addresses {
 		if sourceName(address, v.Source.Port) == name {
 			return address

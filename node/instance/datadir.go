@@ -39,12 +39,14 @@ func (d *dataDir) check(obs *node.Observation) bool {
 	obs.Copied = d.restore.Done
 	obs.ToCopy = d.restore.Total
 	d.mu.Unlock()
+
 	obs.Progress = clone.done
 	if clone.total > 0 {
 		obs.Detail = clone.describe(d.now())
 		obs.Copied = int64(clone.done)
 		obs.ToCopy = int64(clone.total)
 	}
+
 	rewinding := unfinishedRewind(obs.Local) != 0
 	obs.HasJob = (rewinding || !verified) && d.pg.HasJob()
 	walErr := d.pg.CheckWALRoot()
@@ -52,6 +54,7 @@ func (d *dataDir) check(obs *node.Observation) bool {
 		obs.Directory = ha.ReadyDirectory // a directory cannot be verified while pg_rewind replaces its marker
 		return true
 	}
+
 	exists, err := d.pg.Exists(obs.Local.SystemID)
 	if !exists && err == nil && obs.Local.Incarnation != "" {
 		// The directory existed before. If its parent is gone too, the disk is missing and the data may be intact.
@@ -59,13 +62,15 @@ func (d *dataDir) check(obs *node.Observation) bool {
 		if parent == d.defaultRoot { // unlike a pool, it may be a mount point, which exists without the disk
 			parent = filepath.Join(parent, "instances")
 		}
-		if _, err = os.Stat(parent); verified && parent == d.pg.Data && errors.Is(err, fs.ErrNotExist) {
+		_, err = os.Stat(parent)
+		if verified && parent == d.pg.Data && errors.Is(err, fs.ErrNotExist) {
 			d.killDetached()
 		}
 	}
 	if walErr != nil { // without its WAL, the data directory would look rolled back
 		err = walErr
 	}
+
 	switch {
 	case err != nil && model.CodeOf(err) != model.CodeRefused: // possibly transient, such as EMFILE
 		obs.Directory = ha.ReadyDirectory
@@ -81,6 +86,7 @@ func (d *dataDir) check(obs *node.Observation) bool {
 	case exists:
 		obs.Directory = ha.ReadyDirectory
 	}
+
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.verified = exists && err == nil

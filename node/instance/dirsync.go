@@ -33,6 +33,7 @@ func startDirSync(log *slog.Logger, dirs ...string) *dirSync {
 				dirs = dirs[1:]
 				continue
 			}
+
 			if first {
 				log.Error("instance is excluded from elections until its directory can be fsynced; check the disk",
 					"error", err)

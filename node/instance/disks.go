@@ -53,7 +53,8 @@ func (d Disks) Ready() (names []string, err error) {
 	return names, err
 }
 
-// OpenPool creates a pool's directory, if it has one, provided that its disk is mounted.
+// OpenPool creates a pool's directory, if it has one, provided that its disk is mounted. It returns the problem that
+// host.CheckPool finds, or model.CodeRefused if the directory cannot be created. Either names the field pools.NAME.
 func (d Disks) OpenPool(name string) error {
 	dir := d.pools[name].Path
 	if dir == "" {
@@ -84,9 +85,11 @@ func (d Disks) linkedRoot(instance string, kind model.VolumeKind) (string, error
 	root, err := os.Readlink(d.Link(name))
 	if errors.Is(err, fs.ErrNotExist) {
 		return "", nil
-	} else if err != nil {
+	}
+	if err != nil {
 		return "", err
 	}
+
 	switch _, err := os.Stat(root); {
 	case err == nil:
 		return root, nil
@@ -104,7 +107,8 @@ func (d Disks) ServerLog(i model.Instance) string {
 	if err != nil {
 		root = d.defaultRoot
 	}
-	return (&control.Instance{Options: control.Options{Data: root, Name: i.Name, Incarnation: i.Incarnation}}).ServerLog()
+	pg := &control.Instance{Options: control.Options{Data: root, Name: i.Name, Incarnation: i.Incarnation}}
+	return pg.ServerLog()
 }
 
 // findStateFiles returns the localFile of every incarnation whose directory name matches the glob pattern.
@@ -126,6 +130,7 @@ func (d Disks) find(pattern string) (paths []string, err error) {
 			roots = append(roots, dir)
 		}
 	}
+
 	slices.Sort(roots)
 	for _, dir := range slices.Compact(roots) {
 		found, globErr := untrusted.Glob(filepath.Join(dir, "instances", pattern))
@@ -140,6 +145,7 @@ func (d Disks) removeIfEmpty(dir string) {
 	if os.Remove(dir) != nil {
 		return
 	}
+
 	instance := filepath.Base(dir)
 	if root, _ := d.linkedRoot(instance, model.WALVolume); root != "" {
 		files, _ := untrusted.Glob(filepath.Join(root, "wal", instance, "*"))
@@ -150,6 +156,7 @@ func (d Disks) removeIfEmpty(dir string) {
 		}
 		_ = os.Remove(filepath.Join(root, "wal", instance))
 	}
+
 	for _, kind := range model.VolumeKinds {
 		_ = os.Remove(d.Link(VolumeName(instance, kind))) // exists only for an instance in a pool
 	}
@@ -167,6 +174,7 @@ func AwaitDisk(ctx context.Context, c config.Daemon, log *slog.Logger) error {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
+
 	dir, disk, _ := strings.Cut(strings.TrimSpace(string(text)), "\n")
 	for start := clock.SinceBoot(); dir == c.DataDir && disk != "/" && !host.IsMountPoint(disk); {
 		if clock.SinceBoot()-start > mountTimeout {
@@ -177,6 +185,7 @@ func AwaitDisk(ctx context.Context, c config.Daemon, log *slog.Logger) error {
 			return err
 		}
 	}
+
 	current := host.MountPoint(c.DataDir)
 	if dir == c.DataDir && disk == current || len(text) == 0 && current == "/" {
 		return nil

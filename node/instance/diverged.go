@@ -23,7 +23,10 @@ type divergedWAL struct {
 
 func lineageOf(source *ha.Source) control.Lineage {
 	return control.Lineage{
-		SystemID: source.SystemID, Timeline: source.Timeline, History: source.History, Origins: source.Origins,
+		SystemID: source.SystemID,
+		Timeline: source.Timeline,
+		History:  source.History,
+		Origins:  source.Origins,
 	}
 }
 
@@ -50,6 +53,7 @@ func (w *divergedWAL) report(ctx context.Context, d *model.DivergedWAL, err erro
 	if d != nil {
 		w.consumers.afterDivergence(ctx, w.cluster.get().LogicalSlots, d)
 	}
+
 	switch {
 	case ctx.Err() != nil && err != nil: // the step is repeated
 	case d == nil && err != nil:

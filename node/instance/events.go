@@ -13,8 +13,12 @@ import (
 // eventf records an event about the instance.
 func (e env) eventf(severity model.Severity, kind, format string, args ...any) {
 	e.recordEvent(model.Event{
-		Severity: severity, Cluster: e.self.Cluster, Instance: e.self.Name, Host: e.self.Host, Kind: kind,
-		Message: fmt.Sprintf(format, args...),
+		Severity: severity,
+		Cluster:  e.self.Cluster,
+		Instance: e.self.Name,
+		Host:     e.self.Host,
+		Kind:     kind,
+		Message:  fmt.Sprintf(format, args...),
 	})
 }
 
@@ -58,6 +62,7 @@ func (r *repairReporter) Reconcile(context.Context, node.Task) error {
 	queue := r.queue
 	r.queue = nil
 	r.mu.Unlock()
+
 	for _, repair := range queue {
 		if now := r.now(); repair != r.last || now-r.lastAt > repairReportInterval {
 			r.last = repair

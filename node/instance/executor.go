@@ -32,6 +32,7 @@ func (e *executor) execute(ctx context.Context, task node.Task) error {
 			return e.endJob(ctx, err)
 		}
 	}
+
 	switch task.Action {
 	case ha.Initialize:
 		return e.endJob(ctx, e.bootstrap.initialize(ctx, task))

@@ -79,12 +79,13 @@ type route struct {
 func (s *followingSteps) route(ctx context.Context, task *node.Task) (route, error) {
 	spec := task.Cluster.Spec.Standby
 	login, err := s.deps.Login(ctx, &task.Cluster)
-	if err == nil {
-		err = s.pg.WriteSourceFiles(control.SourcePassfile(login.User, login.Password), login.CA)
-	}
 	if err != nil {
 		return route{}, err
 	}
+	if err := s.pg.WriteSourceFiles(control.SourcePassfile(login.User, login.Password), login.CA); err != nil {
+		return route{}, err
+	}
+
 	if standby.FollowsSource(&task.View, spec) {
 		r := route{login: login, slot: spec.Slot, isSource: true}
 		if len(login.CA) > 0 {
@@ -93,6 +94,7 @@ func (s *followingSteps) route(ctx context.Context, task *node.Task) (route, err
 		r.addresses, err = spec.Addresses()
 		return r, err
 	}
+
 	// The leader is a copy of the source, so it knows the same role.
 	r := route{login: login, slot: s.self.Incarnation.Slot(), caFile: s.pg.TLS().CA}
 	for _, m := range task.View.Members {
@@ -103,6 +105,7 @@ func (s *followingSteps) route(ctx context.Context, task *node.Task) (route, err
 	if r.addresses == nil {
 		return r, model.Errorf(model.CodeUnavailable, "the cluster has no standby leader")
 	}
+
 	r.login.SSLMode = "verify-ca"
 	r.login.CA, err = untrusted.ReadFile(r.caFile)
 	return r, err
@@ -114,9 +117,14 @@ func (s *followingSteps) conninfo(r route, addresses []model.Address, name strin
 		hosts = append(hosts, a.Host)
 		ports = append(ports, strconv.Itoa(a.Port))
 	}
+
 	return config.Upstream{
-		Host: strings.Join(hosts, ","), Port: addresses[0].Port, Name: name, Passfile: s.pg.SourceAccessFile(),
-		CA: r.caFile, Outside: &config.Outside{User: r.login.User, SSLMode: r.login.SSLMode, Ports: ports},
+		Host:     strings.Join(hosts, ","),
+		Port:     addresses[0].Port,
+		Name:     name,
+		Passfile: s.pg.SourceAccessFile(),
+		CA:       r.caFile,
+		Outside:  &config.Outside{User: r.login.User, SSLMode: r.login.SSLMode, Ports: ports},
 	}
 }
 
@@ -126,6 +134,7 @@ func (s *followingSteps) open(ctx context.Context, r route, task *node.Task) (*s
 	if err != nil {
 		return nil, err
 	}
+
 	created := false
 	id := task.View.Leadership.SystemID
 	switch version := task.Cluster.Spec.Version; {
@@ -141,6 +150,7 @@ func (s *followingSteps) open(ctx context.Context, r route, task *node.Task) (*s
 		link.Close()
 		return nil, err
 	}
+
 	if created && r.isSource {
 		s.eventf(model.SeverityInfo, "source.changed", "created replication slot %s on %s", r.slot, link.Address)
 	}
@@ -155,10 +165,12 @@ func (s *followingSteps) copy(ctx context.Context, task node.Task) error {
 	if !task.Cluster.Spec.Standby.Streams() {
 		return s.bootstrap.restore(ctx, task.Cluster)
 	}
+
 	// The state file lets a purge find the directory, with its credentials, even if the copy never succeeds.
 	if err := s.state.updateLocal(func(*ha.Local) {}); err != nil {
 		return err
 	}
+
 	r, err := s.route(ctx, &task)
 	if err != nil {
 		return err
@@ -167,6 +179,7 @@ func (s *followingSteps) copy(ctx context.Context, task node.Task) error {
 	if err != nil {
 		return err
 	}
+
 	defer s.bootstrap.dataDir.endClone()
 	return s.pg.BaseBackup(ctx, s.conninfo(r, []model.Address{address}, ""), r.slot, s.bootstrap.dataDir.setCloneProgress)
 }
@@ -183,6 +196,7 @@ func (s *followingSteps) prepare(ctx context.Context, r route, task *node.Task) 
 	if !r.isSource {
 		return link.Address, nil
 	}
+
 	// The credentials may allow nothing but replication. If the role is missing then, the status says so.
 	if created, err := r.login.EnsureRole(ctx, link.Address); err != nil {
 		s.log.Info("failed to check pgctl's role on the source", "error", err)
@@ -201,14 +215,18 @@ func (s *followingSteps) upstream(ctx context.Context, task *node.Task) (*upstre
 			return nil, err
 		}
 		up.Outside = &outsideUpstream{
-			Conninfo: config.Conninfo(s.conninfo(r, r.addresses, up.Name)), Slot: r.slot, Role: r.login.User,
+			Conninfo: config.Conninfo(s.conninfo(r, r.addresses, up.Name)),
+			Slot:     r.slot,
+			Role:     r.login.User,
 		}
 		return up, nil
 	}
+
 	access, other, err := s.deps.Repository(ctx, &task.Cluster)
 	if err != nil {
 		return nil, err
 	}
+
 	binary, err := os.Executable()
 	from := task.Cluster.Origin.Clone
 	up.Outside = &outsideUpstream{Restore: config.ShellCommand(binary, "wal", "get", "--from",
@@ -234,10 +252,12 @@ func (s *followingSteps) follow(ctx context.Context, task node.Task) error {
 			return err
 		}
 	}
+
 	up, err := s.upstream(ctx, &task)
 	if err != nil {
 		return err
 	}
+
 	s.startup.markAttached()
 	return s.config.update(ctx, func(rc *runtimeConfig) {
 		rc.Upstream = up
@@ -255,6 +275,7 @@ func (s *followingSteps) drain(ctx context.Context) error {
 	if current == nil || current.Outside == nil || current.Outside.Restore == "" {
 		return nil
 	}
+
 	up := *current
 	outside := *current.Outside
 	up.Outside = &outside
@@ -262,6 +283,7 @@ func (s *followingSteps) drain(ctx context.Context) error {
 	if err := s.config.update(ctx, func(rc *runtimeConfig) { rc.Upstream = &up }); err != nil {
 		return err
 	}
+
 	// If it waits for WAL after that, it has handled the reload.
 	for delay := 2 * config.RepositoryPollInterval; clock.Sleep(ctx, delay) == nil; delay = 100 * time.Millisecond {
 		seen, err := s.pg.Observe(ctx)

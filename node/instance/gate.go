@@ -48,6 +48,7 @@ func (g *clientGate) setLocked(open bool) {
 	if len(members) == 0 || desired == g.applied {
 		return
 	}
+
 	g.applied = desired
 	if open {
 		g.ports.Unblock(port)

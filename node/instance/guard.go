@@ -30,12 +30,13 @@ func NewGuard(cfg config.Daemon) *Guard {
 	return &Guard{deadlines: deadlines, mode: cfg.Guard, watchdogMode: cfg.Watchdog}
 }
 
-// Extend moves the deadline of an armed incarnation after a lease renewal.
+// Extend moves the deadline of an armed incarnation after a lease renewal. It fails, leaving the deadline as it was,
+// if the deadline file cannot be opened: with model.CodeConflict if another daemon has locked it.
 func (g *Guard) Extend(incarnation model.Incarnation, epoch model.Epoch, until model.Instant) error {
 	return g.deadlines.Extend(incarnation, epoch, until)
 }
 
-// Close releases the deadline file. Armed deadlines stay in effect.
+// Close releases the deadline file. Armed deadlines stay in effect. It never fails.
 func (g *Guard) Close() error { return g.deadlines.Close() }
 
 // required reports whether a primary in lease mode may be open only while the guard works.
@@ -48,6 +49,7 @@ func (g *Guard) failure(armed bool) string {
 	if err := g.deadlines.CheckAlive(); err != nil {
 		return model.Message(err)
 	}
+
 	if g.watchdogMode != config.GuardRequired {
 		return ""
 	}
@@ -76,6 +78,7 @@ func (g *leaseGuard) observe(seen control.Observation, idle bool) *ha.GuardState
 	if g.host == nil {
 		return nil
 	}
+
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if !idle || g.slot.Armed {
@@ -83,6 +86,7 @@ func (g *leaseGuard) observe(seen control.Observation, idle bool) *ha.GuardState
 	}
 	state := &ha.GuardState{Required: g.host.required(), Armed: g.slot.Armed}
 	state.Stale = state.Armed && seen.PID != 0 && (g.slot.Postmaster != seen.PID || g.slot.Started != seen.Started)
+
 	now := g.now()
 	state.Failure = g.host.failure(state.Armed)
 	if state.Failure == "" || g.healthyAt == 0 {
@@ -108,9 +112,14 @@ func (g *leaseGuard) arm(task node.Task) error {
 	if !running {
 		return model.Errorf(model.CodeUnavailable, "cannot arm the guard: %s is not running", g.self.Name)
 	}
+
 	return g.host.deadlines.Arm(guard.Instance{
-		Name: g.self.Name, Cluster: g.self.Cluster, Incarnation: g.self.Incarnation,
-		Directory: g.pg.PGData(), Postmaster: pid, Started: started,
+		Name:        g.self.Name,
+		Cluster:     g.self.Cluster,
+		Incarnation: g.self.Incarnation,
+		Directory:   g.pg.PGData(),
+		Postmaster:  pid,
+		Started:     started,
 	}, task.Epoch, task.LeaseExpiry)
 }
 
@@ -119,6 +128,7 @@ func (g *leaseGuard) disarm() error {
 	if g.host == nil {
 		return nil
 	}
+
 	slot := g.host.deadlines.Lookup(g.self.Incarnation)
 	if err := g.host.deadlines.Disarm(g.self.Incarnation); err != nil {
 		return err

@@ -28,6 +28,7 @@ func retireOtherIncarnations(e env, cluster *model.Cluster, leadership func(stri
 	if err != nil {
 		return err
 	}
+
 	ctx, cancel := context.WithTimeout(context.Background(), ha.PlannedStopTimeout)
 	defer cancel()
 	for _, entry := range entries {
@@ -35,6 +36,7 @@ func retireOtherIncarnations(e env, cluster *model.Cluster, leadership func(stri
 		if incarnation == e.self.Incarnation || !incarnation.Valid() {
 			continue
 		}
+
 		options := e.pg.Options
 		options.Incarnation = incarnation
 		other, err := control.New(options)
@@ -46,6 +48,7 @@ func retireOtherIncarnations(e env, cluster *model.Cluster, leadership func(stri
 				"%s is in the directory of instance %s but was not created by pgctl", other.Dir(), e.self.Name).
 				WithHint("pgctl has not modified it; move it elsewhere")
 		}
+
 		local, known := readLocal(other.Dir())
 		l, _ := leadership(e.self.Cluster) // a new cluster has none; the zero value matches no system identifier
 		reason := reasonToKeep(local, l)
@@ -54,6 +57,7 @@ func retireOtherIncarnations(e env, cluster *model.Cluster, leadership func(stri
 			return model.Errorf(model.CodeRefused, "cannot replace incarnation %s of %s with incarnation %s: %s",
 				incarnation, e.self.Name, e.self.Incarnation, reason)
 		}
+
 		if _, err := other.Stop(ctx, ha.FailoverStopTimeout); err != nil {
 			return err
 		}
@@ -66,6 +70,7 @@ func retireOtherIncarnations(e env, cluster *model.Cluster, leadership func(stri
 			}
 			continue
 		}
+
 		tablespaces, err := other.SetTablespacesAside(ctx)
 		if err != nil { // the new incarnation then keeps its own beside them
 			e.log.Warn("failed to set tablespaces aside", "error", err)
@@ -77,6 +82,7 @@ func retireOtherIncarnations(e env, cluster *model.Cluster, leadership func(stri
 		if err := os.Rename(filepath.Join(parent, entry.Name()), retired); err != nil {
 			return err
 		}
+
 		kept := retired
 		if len(tablespaces) > 0 {
 			retired += ", with its tablespaces in " + strings.Join(tablespaces, ", ")
@@ -98,6 +104,7 @@ func reinstate(pg *control.Instance) error {
 	if err := os.Rename(pg.Dir()+model.ReplacedSuffix, pg.Dir()); err != nil {
 		return err
 	}
+
 	// A pg_upgrade that is still running can no longer find the directory, but may have started a postmaster in it.
 	ctx, cancel := context.WithTimeout(context.Background(), ha.FailoverStopTimeout)
 	defer cancel()

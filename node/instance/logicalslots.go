@@ -19,7 +19,10 @@ import (
 const pendingSlots = "copies of logical slots"
 
 // These stand for the epoch in runtimeConfig.LogicalSlots on a standby.
-const hadCopy, awaitsCopy = model.Epoch(0), ^model.Epoch(0)
+const (
+	hadCopy    = model.Epoch(0)
+	awaitsCopy = ^model.Epoch(0)
+)
 
 // stagedSlots are the files of the slots that a standby gets at its next start.
 type stagedSlots struct {
@@ -60,16 +63,19 @@ func (r *logicalSlots) Reconcile(ctx context.Context, task node.Task) error {
 	if !concerned || l.Phase != model.Steady || observed.Primary != isPrimary || isPrimary && !observed.Open {
 		return nil
 	}
+
 	local, err := r.pg.LogicalSlots(ctx)
 	if err != nil || local.Standby == isPrimary {
 		return r.unlessStopped(before, err)
 	}
+
 	var reports model.SlotReports
 	if isPrimary {
 		reports, err = r.record(ctx, &task, local, before.runtime)
 	} else {
 		reports, err = r.follow(ctx, &task, local, before)
 	}
+
 	r.state.locked(func(st *protocolState) {
 		if st.settings.generation == before.settings.generation && st.runtime.Started {
 			st.settings.slots = reports
@@ -107,6 +113,7 @@ func (r *logicalSlots) record(
 		err = errors.Join(err, failure)
 		return failure == nil
 	}
+
 	var doomed []string
 	for _, name := range slices.Sorted(maps.Keys(local.ByName)) {
 		s := local.ByName[name]
@@ -115,20 +122,10 @@ func (r *logicalSlots) record(
 			doomed = append(doomed, name)
 			continue
 		}
-		u := raftstore.UpdateSlot{Slot: model.LogicalSlot{Name: name, Slot: s.Slot}}
-		if last, had := rc.LogicalSlots[name]; known.Gap == model.GapLost && (had && last == hadCopy || s.Synced) {
-			u.Found = true
-		} else if known.Gap == model.GapLost && !had { // or its copies would pass for the original after a switchover
-			u.Slot.Gap = "the slot was lost and created again"
-		}
-		gap, certain := checkConsumer(known, s, local.End)
-		if gap != "" && (known.Gap == "" || known.Gap == model.GapLost) {
-			u.Slot.Gap = gap
-		}
-		if known.Unchecked != 0 && s.Streaming && gap == "" {
-			u.Checked = known.Resumed
-		}
-		if (u.Found || u.Slot.Gap != "" || u.Checked.LSN != 0 || s.Slot != known.Slot) && !update(u) {
+
+		u, certain := slotUpdate(name, known, &local, rc.LogicalSlots)
+		changed := u.Found || u.Slot.Gap != "" || u.Checked.LSN != 0 || s.Slot != known.Slot
+		if changed && !update(u) {
 			break
 		}
 		if certain {
@@ -136,6 +133,7 @@ func (r *logicalSlots) record(
 			reports = append(reports, model.SlotReport{Name: name, State: model.SlotMissing})
 			continue
 		}
+
 		owned[name] = epoch
 		report := model.SlotReport{Name: name, State: model.SlotInvalidated}
 		if !s.Invalidated {
@@ -145,6 +143,7 @@ func (r *logicalSlots) record(
 		}
 		reports = append(reports, report)
 	}
+
 	for name, last := range rc.LogicalSlots {
 		if _, exists := local.ByName[name]; !exists && last == epoch {
 			update(raftstore.UpdateSlot{Slot: model.LogicalSlot{Name: name}, Forget: true})
@@ -158,15 +157,43 @@ func (r *logicalSlots) record(
 			}
 		}
 	}
-	if err == nil {
-		err = r.own(ctx, owned, rc.SyncSlots)
+
+	if err != nil {
+		return reports, err
+	}
+
+	if err := r.own(ctx, owned, rc.SyncSlots); err != nil {
+		return reports, err
 	}
 	for _, name := range doomed { // no longer owned, so they keep their records
-		if err == nil {
-			err = r.pg.DropLogicalSlot(ctx, name)
+		if err := r.pg.DropLogicalSlot(ctx, name); err != nil {
+			return reports, err
 		}
 	}
-	return reports, err
+	return reports, nil
+}
+
+// slotUpdate returns the update that brings the record known in line with the primary's slot of that name, and whether
+// it is certain that the consumer is skipping changes. owned is runtimeConfig.LogicalSlots.
+func slotUpdate(
+	name string, known model.LogicalSlot, local *control.LogicalSlots, owned map[string]model.Epoch,
+) (u raftstore.UpdateSlot, certain bool) {
+	s := local.ByName[name]
+	u.Slot = model.LogicalSlot{Name: name, Slot: s.Slot}
+	if last, had := owned[name]; known.Gap == model.GapLost && (had && last == hadCopy || s.Synced) {
+		u.Found = true
+	} else if known.Gap == model.GapLost && !had { // or its copies would pass for the original after a switchover
+		u.Slot.Gap = "the slot was lost and created again"
+	}
+
+	gap, certain := checkConsumer(known, s, local.End)
+	if gap != "" && (known.Gap == "" || known.Gap == model.GapLost) {
+		u.Slot.Gap = gap
+	}
+	if known.Unchecked != 0 && s.Streaming && gap == "" {
+		u.Checked = known.Resumed
+	}
+	return u, certain
 }
 
 func (r *logicalSlots) own(ctx context.Context, owned map[string]model.Epoch, sync bool) error {
@@ -187,15 +214,20 @@ func (r *logicalSlots) follow(
 	tags := task.Cluster.Spec.Tags[r.self.Name]
 	up := before.runtime.Upstream
 	v := standbySlots{
-		local: local.ByName, recorded: task.Cluster.LogicalSlots, owned: before.runtime.LogicalSlots,
+		local:    local.ByName,
+		recorded: task.Cluster.LogicalSlots,
+		owned:    before.runtime.LogicalSlots,
 		eligible: !tags.NoFailover && tags.Delay == 0 && tags.From == "",
 	}
+
 	key := fmt.Sprint(epoch, before.settings.generation, v.recorded, v.eligible, slices.Sorted(maps.Keys(v.local)))
 	if up != nil && task.View.Postgres.Receiver == r.self.Incarnation.MemberName(epoch) && local.Enabled &&
 		(key != r.compared || r.now()-r.comparedAt >= slotInterval) {
-		r.compared, r.comparedAt = key, r.now()
+		r.compared = key
+		r.comparedAt = r.now()
 		err = r.compare(ctx, &v, r.pg.Upstream(up.Host, up.Port, "pgctl-slots"), epoch, local.Free)
 	}
+
 	staged := r.state.snapshot().staged
 	for _, s := range v.recorded {
 		report := model.SlotReport{Name: s.Name, State: v.state(s)}
@@ -227,25 +259,30 @@ func (r *logicalSlots) compare(
 	if err != nil || primary.Standby && v.eligible { // it is no longer the primary
 		return err
 	}
+
 	v.primary = primary.ByName
 	v.dormant = primary.Dormant
 	maps.DeleteFunc(r.restarts, func(name string, _ slotRestarts) bool { return !v.isRecorded(name) })
+
 	plan := v.plan()
 	for _, name := range plan.advance {
 		broken, failure := r.pg.AdvanceSlotCopy(ctx, name, v.local[name].Database, v.primary[name].Confirmed)
-		if err = errors.Join(err, failure); broken {
+		err = errors.Join(err, failure)
+		if broken {
 			plan.drop = append(plan.drop, name)
 		}
 	}
 	for _, name := range plan.drop {
 		err = errors.Join(err, r.pg.DropSlotCopy(ctx, name))
 	}
+
 	staged := r.stage(plan.stage, files, epoch, free)
 	for name, s := range v.primary {
 		if s.Failover && plan.sync { // PostgreSQL shows its copy only once that is consistent
 			r.behind = append(r.behind, name)
 		}
 	}
+
 	owned := map[string]model.Epoch{}
 	for name := range v.local {
 		if _, had := v.owned[name]; had || v.local[name].Synced && v.isRecorded(name) {
@@ -258,6 +295,7 @@ func (r *logicalSlots) compare(
 	for _, name := range plan.drop {
 		delete(v.local, name)
 	}
+
 	if failure := r.own(ctx, owned, plan.sync); failure != nil {
 		return errors.Join(err, failure)
 	}
@@ -269,10 +307,15 @@ func (r *logicalSlots) compare(
 func (r *logicalSlots) stage(
 	wanted []string, files map[string]control.SlotFile, epoch model.Epoch, free int,
 ) map[string]control.SlotFile {
-	const reserved, maxRestarts = 2, 3 // slots for a base backup and a new member
-	staged, earlier := map[string]control.SlotFile{}, r.state.snapshot().staged
+	const (
+		reserved    = 2 // slots for a base backup and a new member
+		maxRestarts = 3
+	)
+	staged := map[string]control.SlotFile{}
+	earlier := r.state.snapshot().staged
 	maps.DeleteFunc(r.restarts, func(_ string, s slotRestarts) bool { return s.epoch != epoch })
 	r.behind = nil
+
 	for _, name := range wanted {
 		switch past := r.restarts[name]; {
 		case files[name] == nil || len(staged) >= free-reserved:
@@ -296,6 +339,7 @@ func (r *logicalSlots) prepareStart(task *node.Task) {
 		staged = st.staged
 		st.staged = stagedSlots{}
 	})
+
 	var err error
 	switch l := &task.View.Leadership; {
 	case !task.Standby || l.Phase != model.Steady || l.Primary == r.self.Incarnation:

@@ -23,16 +23,19 @@ func withLogins(spec roles.Spec) roles.Spec {
 		if _, taken := spec.Users[name]; taken || !declared {
 			continue
 		}
+
 		if password == "" || slices.Contains(flags, "NOLOGIN") {
 			spec.Users[name] = []string{"NOLOGIN"}
 			continue
 		}
+
 		if spec.MemberOf == nil {
 			spec.MemberOf = map[string][]string{}
 		}
 		if spec.Settings == nil {
 			spec.Settings = map[string]map[string]string{}
 		}
+
 		spec.Users[name] = nil
 		spec.Passwords[name] = password
 		spec.MemberOf[name] = []string{login.Role}

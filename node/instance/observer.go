@@ -71,17 +71,20 @@ func (o *observer) observe(ctx context.Context, mayReuse bool) node.Observation 
 	if !o.dataDir.check(&obs) {
 		return obs
 	}
+
 	seen, reused, err := o.activity.status(ctx, mayReuse)
 	if err != nil { // together with Starting: postmaster.pid says ready, but the query failed
 		obs.Detail = err.Error()
 		obs.Unresponsive = seen.State == control.Starting
 		obs.LockedOut = control.IsLockedOut(err)
 	}
+
 	// After a cutover, the requested restart waits for the steady phase, which members on two ports would never reach.
 	obs.StartedExternally = seen.StartedExternally || seen.State == control.Running && o.pg.OnOtherPort()
 	obs.Unsynced = !o.dirSync.done.Load()
 	obs.Idle = o.activity.idle()
 	obs.Reused = reused
+
 	o.senders.terminateImpostors(ctx, seen.Senders)
 	obs.Guard = o.guard.observe(seen, reused)
 	o.state.locked(func(st *protocolState) { o.describe(ctx, &obs, seen, st) })
@@ -93,17 +96,9 @@ func (o *observer) describe(ctx context.Context, obs *node.Observation, seen con
 	obs.Local = st.local
 	obs.Version = o.pg.Version.Version
 	obs.Slots = seen.Slots
-	obs.PendingRestart = st.settings.pendingRestart
-	obs.RestartInPlace = st.settings.restartInPlace
-	obs.LogicalSlots = st.settings.slots
-	if slices.ContainsFunc(obs.LogicalSlots, func(s model.SlotReport) bool { return s.State == model.SlotStaged }) &&
-		seen.InRecovery {
-		obs.PendingRestart = append(slices.Clone(obs.PendingRestart), pendingSlots)
-	}
-	obs.AppliedRevision = st.settings.appliedRevision
-	obs.SpecRejected = st.settings.rejection != ""
-	obs.Settings = st.settings.report()
+	describeSettings(obs, &st.settings, seen.InRecovery)
 	obs.Collations = o.collations.current()
+
 	obs.Open = st.runtime.Open
 	obs.Promoted = st.runtime.Promoted
 	obs.Stopped = st.stopped
@@ -117,8 +112,10 @@ func (o *observer) describe(ctx context.Context, obs *node.Observation, seen con
 		obs.UpstreamAddress = up.Host
 	}
 	obs.StandbySignal = hasStandbySignal(o.pg)
+
 	o.senders.count.Store(int64(len(seen.Senders)))
 	obs.SyncOverriddenFor = st.proof.checkOverride(seen, o.now())
+
 	obs.State = haState(seen.State)
 	obs.Detail = cmp.Or(obs.Detail, seen.Reason)
 	o.trackDowntime(obs, st)
@@ -134,13 +131,15 @@ func (o *observer) describe(ctx context.Context, obs *node.Observation, seen con
 		o.startup.starting.Store(false)
 		o.trial.markRunning(seen.PID)
 	}
+
 	obs.Senders = memberSenders(seen)
 	switch {
 	case obs.State != ha.Running:
 		obs.FormerEnd = o.formerEnd
 		o.describeNotRunning(ctx, obs, st)
 	case seen.InRecovery:
-		if o.describeStandby(obs, seen, st); obs.Position.Known() {
+		o.describeStandby(obs, seen, st)
+		if obs.Position.Known() {
 			o.formerEnd = 0
 		}
 		obs.FormerEnd = o.formerEnd
@@ -151,6 +150,21 @@ func (o *observer) describe(ctx context.Context, obs *node.Observation, seen con
 	if up := st.runtime.Upstream; up != nil && up.Outside != nil {
 		o.source.observe(obs, &seen)
 	}
+}
+
+// describeSettings copies the results of reconciliation to obs.
+func describeSettings(obs *node.Observation, settings *settingsStatus, inRecovery bool) {
+	obs.PendingRestart = settings.pendingRestart
+	obs.RestartInPlace = settings.restartInPlace
+	obs.LogicalSlots = settings.slots
+	isStaged := func(s model.SlotReport) bool { return s.State == model.SlotStaged }
+	if inRecovery && slices.ContainsFunc(obs.LogicalSlots, isStaged) {
+		obs.PendingRestart = append(slices.Clone(obs.PendingRestart), pendingSlots)
+	}
+
+	obs.AppliedRevision = settings.appliedRevision
+	obs.SpecRejected = settings.rejection != ""
+	obs.Settings = settings.report()
 }
 
 // trackDowntime sets how long PostgreSQL has been down, and whether it crashed or was stopped.
@@ -171,12 +185,14 @@ func (o *observer) describeNotRunning(ctx context.Context, obs *node.Observation
 	o.atEndCount = 0
 	o.refreshControlData(ctx, obs, st)
 	obs.Timeline = st.controlData.Timeline
+
 	working := obs.State != ha.Down || obs.HasJob // otherwise a scan of all processes would find nothing
 	if now := o.now(); working && (o.recoveryBytesAt == 0 || now-o.recoveryBytesAt >= progressInterval) {
 		o.recoveryBytes = o.pg.Processes.Progress(o.pg.PGData())
 		o.recoveryBytesAt = now
 	}
 	obs.Progress = o.dataDir.clonedBytes() + o.recoveryBytes
+
 	obs.Open = obs.Open && obs.State != ha.Down
 	if obs.State == ha.Starting && st.local.Rewound {
 		_, obs.RewoundEnd = o.pg.WALRange()
@@ -191,8 +207,10 @@ func (o *observer) describeStandby(obs *node.Observation, seen control.Observati
 	obs.ReplayPaused = seen.Paused
 	obs.History, _ = o.pg.History(seen.Timeline) // timeline 1 has no history file
 	obs.Parent = obs.History.Parent()
+
 	if seen.Receiver != nil { // an upstream that has had no WAL to send has not reported its end
-		obs.Receiver, o.primaryEnd = seen.Receiver.Name, cmp.Or(seen.Receiver.LatestEnd, st.sourceEnd)
+		obs.Receiver = seen.Receiver.Name
+		o.primaryEnd = cmp.Or(seen.Receiver.LatestEnd, st.sourceEnd)
 	}
 	switch {
 	case st.runtime.Upstream == nil:
@@ -200,9 +218,11 @@ func (o *observer) describeStandby(obs *node.Observation, seen control.Observati
 	case seen.Detached:
 		obs.Upstream = "none before a restart"
 	}
+
 	advancing := o.archiver.trackReplay(seen.Replay, seen.Receiver != nil)
 	obs.PrimaryEnd = o.primaryEnd
 	obs.CanRestore = advancing && spec.ArchivesWAL()
+
 	// The position of a delayed standby that has streamed is known without waiting for replay.
 	delayed := spec.Tags[o.self.Name].Delay > 0 && seen.Streamed
 	if (seen.AtEnd || delayed) && seen.Receiver == nil {
@@ -214,6 +234,7 @@ func (o *observer) describeStandby(obs *node.Observation, seen control.Observati
 	if obs.ReplayDone {
 		o.describeOrigins(obs, walIdentity{seen.PID, seen.Timeline, seen.Replay})
 	}
+
 	switch {
 	case seen.Streamed:
 		obs.Position = seen.End
@@ -221,6 +242,7 @@ func (o *observer) describeStandby(obs *node.Observation, seen control.Observati
 		obs.Position = model.Position{Timeline: seen.Timeline, LSN: seen.Replay}
 	}
 	obs.Progress = uint64(seen.Replay) + uint64(seen.Receive)
+
 	switch {
 	case obs.ReplayPaused:
 		obs.Detail = cmp.Or(obs.Detail, "WAL replay is paused")
@@ -234,17 +256,22 @@ func (o *observer) describeStandby(obs *node.Observation, seen control.Observati
 func (o *observer) describePrimary(
 	ctx context.Context, obs *node.Observation, seen control.Observation, st *protocolState,
 ) {
-	obs.Primary, obs.Timeline, obs.End, obs.Replayed = true, seen.Timeline, seen.End, seen.End.LSN
+	obs.Primary = true
+	obs.Timeline = seen.Timeline
+	obs.End = seen.End
+	obs.Replayed = seen.End.LSN
 	obs.Position = seen.End
 	obs.CommitWait = o.commitWaits.longest(seen.WaitingCommits, seen.OldestWait, o.now())
 	obs.History, _ = o.pg.History(seen.Timeline) // timeline 1 has no history file
 	obs.Parent = obs.History.Parent()
 	o.describeOrigins(obs, walIdentity{postmaster: seen.PID, timeline: seen.Timeline})
 	obs.Progress = uint64(seen.End.LSN)
+
 	if st.controlData.Timeline != seen.Timeline { // until the first checkpoint after a promotion
 		o.refreshControlData(ctx, obs, st)
 	}
 	obs.CheckpointTimeline = st.controlData.Timeline
+
 	if now := o.now(); o.oldestWAL == 0 || now-o.oldestWALAt > walScanInterval {
 		o.oldestWAL, _ = o.pg.WALRange()
 		o.oldestWALAt = now
@@ -253,6 +280,7 @@ func (o *observer) describePrimary(
 	obs.OldestWAL = o.oldestWAL
 	obs.VacuumBlocker = st.settings.vacuumBlocker
 	obs.Archived, obs.ArchiveError = o.archiver.status()
+
 	if st.proof.confirmed != nil && st.proof.confirmedPID == seen.PID {
 		obs.Confirmed = st.proof.confirmed
 	}
@@ -288,8 +316,11 @@ func memberSenders(seen control.Observation) (senders []ha.WALSender) {
 	for _, sender := range seen.Senders {
 		if incarnation, epoch, ok := sender.Member(); ok {
 			senders = append(senders, ha.WALSender{
-				Incarnation: incarnation, Epoch: epoch, Streaming: sender.State == "streaming",
-				Flushed: sender.Flush, ReplyTime: sender.ReplyTime,
+				Incarnation: incarnation,
+				Epoch:       epoch,
+				Streaming:   sender.State == "streaming",
+				Flushed:     sender.Flush,
+				ReplyTime:   sender.ReplyTime,
 			})
 		}
 	}

@@ -31,12 +31,14 @@ func (o *outbox) fill() {
 	if _, _, _, running := o.pg.Processes.Find(o.pg.PGData()); running {
 		return
 	}
+
 	uid := c.UID(local.SystemID)
 	newest := max(local.MaxTimeline, 1)
 	filled, err := o.pg.SetWALAside(uid, newest)
 	if errors.Is(err, syscall.ENOSPC) && o.pg.ReleaseSpace() == nil { // a failing archive fills the disk
 		filled, err = o.pg.SetWALAside(uid, newest)
 	}
+
 	if filled && o.filled != nil {
 		o.filled()
 	}
@@ -47,21 +49,29 @@ func (o *outbox) fill() {
 }
 
 // Outboxes returns the WAL that instances have left on this host, including removed instances and retired
-// incarnations. The name of the instance is a glob pattern.
+// incarnations. The name of the instance is a glob pattern. The error joins those of the disks and state files that
+// cannot be read; found still has the outboxes of all others.
 func (d Deps) Outboxes(instance string) (found []control.Outbox, err error) {
 	paths, err := d.Disks.find(filepath.Join(instance, "*", control.OutboxPrefix+"*"))
 	for _, path := range paths {
 		dir := filepath.Dir(path)
 		local, loadErr := stateDir(dir).loadLocal()
 		pg, newErr := control.New(control.Options{
-			Data: filepath.Join(dir, "../../.."), Name: local.Instance, Cluster: local.Cluster,
-			Incarnation: local.Incarnation, SocketDir: d.SocketDir, OSUser: d.OSUser, Processes: process.Local{},
-			Log: d.Log, User: control.UserOf(dir, 0),
+			Data:        filepath.Join(dir, "../../.."),
+			Name:        local.Instance,
+			Cluster:     local.Cluster,
+			Incarnation: local.Incarnation,
+			SocketDir:   d.SocketDir,
+			OSUser:      d.OSUser,
+			Processes:   process.Local{},
+			Log:         d.Log,
+			User:        control.UserOf(dir, 0),
 		})
 		if loadErr != nil || newErr != nil {
 			err = errors.Join(err, loadErr, newErr)
 			continue
 		}
+
 		pg.Incarnation = model.Incarnation(filepath.Base(dir)) // it may have been renamed
 		uid := strings.TrimPrefix(filepath.Base(path), control.OutboxPrefix)
 		if path := pg.OutboxPath(uid); path != "" {

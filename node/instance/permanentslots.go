@@ -42,12 +42,14 @@ func (r *permanentSlots) Reconcile(ctx context.Context, task node.Task) error {
 		unchanged && (len(declared) == 0 || r.now()-r.checkedAt < slotInterval) {
 		return nil
 	}
+
 	path := filepath.Join(r.pg.Dir(), permanentSlotsFile)
 	text, err := untrusted.ReadFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	known := strings.Fields(string(text))
+
 	if len(known)+len(declared) > 0 {
 		slots, err := r.pg.OpenPermanentSlots(ctx)
 		if err != nil {
@@ -61,7 +63,10 @@ func (r *permanentSlots) Reconcile(ctx context.Context, task node.Task) error {
 			return err
 		}
 	}
-	r.revision, r.epoch, r.checkedAt = task.Cluster.Revision, l.Epoch, r.now()
+
+	r.revision = task.Cluster.Revision
+	r.epoch = l.Epoch
+	r.checkedAt = r.now()
 	return nil
 }
 
@@ -74,6 +79,7 @@ func (r *permanentSlots) apply(
 	failed := func(name string, cause error) {
 		err = errors.Join(err, fmt.Errorf("spec.patroni.slots.%s: %w", name, cause))
 	}
+
 	for _, name := range known {
 		if _, ok := declared[name]; ok {
 			continue
@@ -85,6 +91,7 @@ func (r *permanentSlots) apply(
 			r.eventf(model.SeverityInfo, "spec.applied", "slot %s dropped", name)
 		}
 	}
+
 	names := slices.Sorted(maps.Keys(declared))
 	for _, name := range names {
 		// An empty slot in place of a lost one would let its consumer go on as if nothing were missing.
@@ -93,12 +100,14 @@ func (r *permanentSlots) apply(
 			kept = append(kept, name)
 			continue
 		}
+
 		created, cause := slots.Ensure(ctx, name, declared[name])
 		existing, exists := slots.Existing[name]
 		wasKnown := slices.Contains(known, name)
 		if created || wasKnown || exists && existing.Slot == declared[name] {
 			kept = append(kept, name)
 		}
+
 		switch {
 		case cause != nil:
 			failed(name, cause)
@@ -109,6 +118,7 @@ func (r *permanentSlots) apply(
 			r.eventf(model.SeverityInfo, "spec.applied", "slot %s created", name)
 		}
 	}
+
 	if !observed.Primary && observed.Receiver != "" && len(names) > 0 {
 		upstream := r.pg.Upstream(observed.UpstreamAddress, task.Cluster.Port, "pgctl-slots")
 		err = errors.Join(err, slots.Follow(ctx, upstream, names))

@@ -34,7 +34,8 @@ func (p PortReservations) Controller() service.Controller {
 	var filtered map[int]model.OSUser
 	var denied string
 	return service.Controller{
-		Name: "port-reservations", Topics: []raftstore.Topic{raftstore.HostTopic(p.Host), raftstore.SettingsTopic},
+		Name:   "port-reservations",
+		Topics: []raftstore.Topic{raftstore.HostTopic(p.Host), raftstore.SettingsTopic},
 		Keys: func(state *raftstore.State) service.Keys {
 			return service.Keys{{}: service.Version(p.owners(state), p.reserved(state))}
 		},
@@ -42,6 +43,7 @@ func (p PortReservations) Controller() service.Controller {
 			state := p.Store.State()
 			owners := p.owners(state)
 			reserved := p.reserved(state)
+
 			// Without instances the state may not have been loaded yet, and the last rule is better than none.
 			if next := fmt.Sprint(owners, reserved); next != denied && len(owners) > 0 {
 				if err := gate.DenyBind(reserved, owners); err != nil {
@@ -50,6 +52,7 @@ func (p PortReservations) Controller() service.Controller {
 				}
 				denied = next
 			}
+
 			if p.HasNFTables && (filtered == nil || !maps.Equal(owners, filtered) || !gate.HasReservations()) {
 				if err = gate.ReservePorts(owners, p.Daemon); err == nil {
 					filtered = owners

@@ -28,8 +28,10 @@ func (r *positionRecorder) Reconcile(ctx context.Context, task node.Task) error 
 		return nil
 	}
 	r.sampledAt = now
+
 	observed := task.View.Postgres
-	next, flushed := observed.Replayed, observed.Replayed // a standby replays only flushed WAL
+	next := observed.Replayed
+	flushed := observed.Replayed // a standby replays only flushed WAL
 	if observed.Primary {
 		var err error
 		next, flushed, err = r.pg.WALPositions(ctx)
@@ -37,11 +39,13 @@ func (r *positionRecorder) Reconcile(ctx context.Context, task node.Task) error 
 			return err
 		}
 	}
+
 	previous := r.sample
 	r.sample = model.Position{Timeline: observed.Timeline, LSN: next}
 	if previous.Timeline != observed.Timeline || previous.LSN > flushed || previous == r.recorded {
 		return nil
 	}
+
 	if err := r.pg.RecordPosition(previous); err != nil {
 		return err
 	}

@@ -9,7 +9,9 @@ import (
 )
 
 // Preview asks the running instance self what changing the cluster's parameters to wanted would do. It uses a
-// connection of its own and changes nothing.
+// connection of its own and changes nothing. It fails with model.CodeNotFound if self is on another host or its
+// PostgreSQL version is not installed here, like Locate if a disk is missing, and otherwise like
+// control.Instance.PreviewParameters.
 func (d Deps) Preview(
 	ctx context.Context, self model.Instance, cluster model.Cluster, wanted map[string]string,
 ) (control.Preview, error) {
@@ -17,13 +19,22 @@ func (d Deps) Preview(
 	if !ok || self.Host != d.Host {
 		return control.Preview{}, model.Errorf(model.CodeNotFound, "instance %s does not run on this host", self.Name)
 	}
+
 	root, _, err := d.Disks.rootsOf(self.Name)
 	if err != nil {
 		return control.Preview{}, err
 	}
 	pg, err := control.New(control.Options{
-		Data: root, Name: self.Name, Cluster: self.Cluster, Incarnation: self.Incarnation, Version: version,
-		SocketDir: d.SocketDir, Port: cluster.Port, OSUser: d.OSUser, Processes: process.Local{}, Log: d.Log,
+		Data:        root,
+		Name:        self.Name,
+		Cluster:     self.Cluster,
+		Incarnation: self.Incarnation,
+		Version:     version,
+		SocketDir:   d.SocketDir,
+		Port:        cluster.Port,
+		OSUser:      d.OSUser,
+		Processes:   process.Local{},
+		Log:         d.Log,
 	})
 	if err != nil {
 		return control.Preview{}, err

@@ -36,14 +36,19 @@ func (s *primarySteps) confirm(ctx context.Context, task node.Task) error {
 		return model.Errorf(model.CodeConflict,
 			"sync rule %d of epoch %d is older than the last one written", version.Version, version.Epoch)
 	}
+
 	members, desired := syncStandbyNames(task.Step)
 	seen, err := s.pg.Observe(ctx)
 	if err != nil {
 		return err
 	}
 	_, err = sync.Confirm(ctx, s.pg, sync.Change{
-		Names: desired, Acks: task.Rule.Acks, Members: members, Joint: task.Joint.Standbys,
-		FromAsync: (current == "" || unverified) && desired != "", ToAsync: current != "" && desired == "",
+		Names:     desired,
+		Acks:      task.Rule.Acks,
+		Members:   members,
+		Joint:     task.Joint.Standbys,
+		FromAsync: (current == "" || unverified) && desired != "",
+		ToAsync:   current != "" && desired == "",
 		Set: func(ctx context.Context, names string) error {
 			if err := s.state.updateLocal(func(l *ha.Local) { l.Rule = &version }); err != nil {
 				return err
@@ -54,12 +59,16 @@ func (s *primarySteps) confirm(ctx context.Context, task node.Task) error {
 			})
 		},
 	})
-	if err == nil && desired != "" { // if there was doubt, a commit has now been seen to wait
-		err = s.config.update(ctx, func(rc *runtimeConfig) { rc.SyncUnverified = false })
-	}
 	if err != nil {
 		return err
 	}
+
+	if desired != "" { // if there was doubt, a commit has now been seen to wait
+		if err := s.config.update(ctx, func(rc *runtimeConfig) { rc.SyncUnverified = false }); err != nil {
+			return err
+		}
+	}
+
 	confirmation := &ha.Confirmation{Epoch: task.Epoch, Version: task.Rule.Version}
 	s.state.locked(func(st *protocolState) { st.proof.confirm(confirmation, seen.PID, before.proof.overrides) })
 	return nil
@@ -87,19 +96,23 @@ func (s *primarySteps) open(ctx context.Context, task node.Task) error {
 	if until := task.LeaseExpiry; until != (model.Instant{}) && until.Up <= s.now() { // slow store or suspended host
 		return model.Errorf(model.CodeUnavailable, "cannot open %s to clients: its lease has expired", s.self.Name)
 	}
+
 	if task.View.Leadership.Mode == model.Lease {
-		if err := s.guard.arm(task); err != nil && s.guard.host.required() {
-			return err
-		} else if err != nil {
+		if err := s.guard.arm(task); err != nil {
+			if s.guard.host.required() {
+				return err
+			}
 			s.log.Warn("failed to arm the guard; will retry", "error", err)
 		}
 	}
+
 	if task.Rule == nil {
 		return s.config.update(ctx, func(rc *runtimeConfig) {
 			rc.Open = true
 			rc.OpenedPrimary = true
 		})
 	}
+
 	version := ha.RuleVersion{Epoch: task.Epoch, Version: task.Rule.Version}
 	if err := s.state.updateLocal(func(l *ha.Local) { l.Rule = &version }); err != nil {
 		return err
@@ -113,6 +126,7 @@ func (s *primarySteps) open(ctx context.Context, task node.Task) error {
 	if err != nil {
 		return err
 	}
+
 	s.state.locked(func(st *protocolState) {
 		st.proof.confirmed = &ha.Confirmation{Epoch: task.Epoch, Version: task.Rule.Version}
 		st.proof.confirmedPID = st.proof.promotedPID
@@ -126,6 +140,7 @@ func (s *primarySteps) promote(ctx context.Context, task node.Task) error {
 	if err := s.closeForPromotion(ctx); err != nil {
 		return err
 	}
+
 	// A standby that is still starting has never had sessions and accepts connections only once promoted.
 	starting := task.View.Postgres.NeedsWAL
 	if starting {
@@ -140,6 +155,7 @@ func (s *primarySteps) promote(ctx context.Context, task node.Task) error {
 			return err
 		}
 	}
+
 	err := s.state.updateLocal(func(l *ha.Local) {
 		l.MaxTimeline = max(l.MaxTimeline, task.Timeline)
 		l.Promise = max(l.Promise, task.Epoch)
@@ -147,6 +163,7 @@ func (s *primarySteps) promote(ctx context.Context, task node.Task) error {
 	if err != nil {
 		return err
 	}
+
 	s.archiver.prepareForPromotion(task)
 	if err := s.pg.Promote(ctx, task.Timeline); err != nil {
 		return err
@@ -157,6 +174,7 @@ func (s *primarySteps) promote(ctx context.Context, task node.Task) error {
 		}
 	}
 	s.consumers.afterPromotion(ctx, &task)
+
 	seen, err := s.pg.Observe(ctx)
 	if err == nil && seen.Sessions > 0 {
 		if err := terminateSessions(ctx, s.pg); err != nil {
@@ -167,6 +185,7 @@ func (s *primarySteps) promote(ctx context.Context, task node.Task) error {
 		return model.Errorf(model.CodeUnavailable, "cannot read the WAL position after promotion").
 			WithHint("pgctl retries automatically")
 	}
+
 	promotion := &ha.Promotion{Epoch: task.Epoch, Timeline: seen.Timeline, Record: seen.End.LSN}
 	s.state.locked(func(st *protocolState) {
 		st.proof.promotedPID = seen.PID
@@ -176,6 +195,7 @@ func (s *primarySteps) promote(ctx context.Context, task node.Task) error {
 	if task.Notify != nil {
 		task.Notify()
 	}
+
 	s.access.tryEnsure(ctx, task) // the primary cannot open until standbys have logged in
 	return s.config.persist(func(rc *runtimeConfig) {
 		rc.Promoted = promotion
@@ -192,6 +212,7 @@ func (s *primarySteps) closeForPromotion(ctx context.Context) error {
 		delayed := rc.applyDelay(s.cluster.spec().Tags[s.self.Name]) > 0
 		ready = !rc.Open && rc.SyncNames == config.BlockCommits && rc.Promoted == nil && !delayed
 	})
+
 	if ready {
 		return s.config.update(ctx, nil)
 	}

@@ -30,6 +30,7 @@ func (p *prober) checkLiveness(ctx context.Context, thorough bool) error {
 	if thorough || p.unanswered || p.pg.Processes.Frozen(p.pg.PGData()) {
 		check = p.pg.HealthProbe
 	}
+
 	h := check(ctx)
 	err := evaluate(h)
 	if err != nil && !p.failing {
@@ -61,10 +62,13 @@ func (p *prober) probePrimary(ctx context.Context, host string, port int) ha.Pro
 	brief, cancel := context.WithTimeout(ctx, ha.TickInterval)
 	before, _ := p.pg.Observe(brief) // on an error, it shows no WAL receiver
 	cancel()
+
 	primary := p.pg.ProbePrimary(ctx, p.pg.Upstream(host, port, "pgctl-probe"))
 	up := p.state.snapshot().runtime.Upstream
 	result := ha.Probe{
-		Answered: primary.Answered, Refused: primary.Refused, Closed: primary.Closed,
+		Answered:     primary.Answered,
+		Refused:      primary.Refused,
+		Closed:       primary.Closed,
 		RequiredAcks: config.RequiredAcks(primary.SyncNames),
 		// Match the epoch too: the primary's daemon may have died before it learned that it resumes in a new one.
 		Synchronous: up != nil && strings.Contains(primary.SyncNames, `"`+up.Name+`"`),
@@ -73,6 +77,7 @@ func (p *prober) probePrimary(ctx context.Context, host string, port int) ha.Pro
 		primary.Open = true
 		primary.Written = before.Receive + 1
 	}
+
 	ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), ha.HeartbeatInterval)
 	defer cancel()
 	for primary.Written > 0 && primary.Open && ctx.Err() == nil && !result.Progress {

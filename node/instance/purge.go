@@ -33,7 +33,9 @@ type Janitor struct {
 // the store does not know. The store must have caught up: stale state could show a restored cluster as purged.
 func (j *Janitor) PurgeController() service.Controller {
 	return service.Controller{
-		Name: "remove-purged", Topics: []raftstore.Topic{raftstore.ClustersTopic}, Reconcile: j.removePurged,
+		Name:      "remove-purged",
+		Topics:    []raftstore.Topic{raftstore.ClustersTopic},
+		Reconcile: j.removePurged,
 	}
 }
 
@@ -42,6 +44,7 @@ func (j *Janitor) removePurged(ctx context.Context, _ service.Key) (time.Duratio
 	if err != nil { // a missing pool has its own event
 		j.Deps.Log.Warn("failed to scan for data of purged clusters", "error", err)
 	}
+
 	var failed error
 	for _, path := range paths {
 		dir := filepath.Dir(path)
@@ -49,6 +52,7 @@ func (j *Janitor) removePurged(ctx context.Context, _ service.Key) (time.Duratio
 		if !ok || ctx.Err() != nil {
 			continue
 		}
+
 		what := "the data of purged cluster "
 		if _, exists := j.Store.State().Cluster(local.Cluster); exists {
 			what = "discarded data of "
@@ -70,10 +74,16 @@ func purgeable(state *raftstore.State, dir string) (local ha.Local, ok bool) {
 		return local, false
 	}
 	local, err = stateDir(dir).loadLocal()
-	if err != nil || local.Format != localFormat || !state.IsPurged(local.Cluster, local.SystemID, local.Incarnation) &&
-		(!isDiscarded(state, dir, local) || hasOutbox(dir)) {
+	if err != nil || local.Format != localFormat {
 		return local, false
 	}
+
+	unwanted := state.IsPurged(local.Cluster, local.SystemID, local.Incarnation) ||
+		isDiscarded(state, dir, local) && !hasOutbox(dir)
+	if !unwanted {
+		return local, false
+	}
+
 	// A clone inherits its system identifier, so it matches the tombstone of an earlier clone of the same name.
 	if i, assigned := state.Instance(local.Instance); assigned && i.Incarnation == local.Incarnation {
 		return local, false
@@ -82,6 +92,7 @@ func purgeable(state *raftstore.State, dir string) (local ha.Local, ok bool) {
 		!strings.HasPrefix(filepath.Base(dir), string(local.Incarnation)) {
 		return local, false
 	}
+
 	marker, err := untrusted.ReadFile(filepath.Join(dir, "pgdata", "pgctl.incarnation"))
 	if errors.Is(err, os.ErrNotExist) {
 		_, err = os.Lstat(filepath.Join(dir, "pgdata"))
@@ -100,18 +111,25 @@ func (j *Janitor) removeDir(ctx context.Context, dir string, local ha.Local) err
 	if err := (process.Local{}).KillAll(ctx, data); err != nil {
 		return err
 	}
+
 	walRoot, err := j.Deps.Disks.linkedRoot(local.Instance, model.WALVolume)
 	if err != nil {
 		return err
 	}
 	pg, err := control.New(control.Options{
-		Data: filepath.Join(dir, "../../.."), WALRoot: walRoot, Name: local.Instance, Incarnation: local.Incarnation,
-		OSUser: j.Deps.OSUser, Processes: process.Local{}, Log: j.Deps.Log,
-		User: control.UserOf(dir, 0), // dir may have been renamed
+		Data:        filepath.Join(dir, "../../.."),
+		WALRoot:     walRoot,
+		Name:        local.Instance,
+		Incarnation: local.Incarnation,
+		OSUser:      j.Deps.OSUser,
+		Processes:   process.Local{},
+		Log:         j.Deps.Log,
+		User:        control.UserOf(dir, 0), // dir may have been renamed
 	})
 	if err != nil {
 		return err
 	}
+
 	if err := errors.Join(pg.AbortJob(), pg.RemoveTablespaces(ctx, data)); err != nil {
 		return err
 	}
@@ -121,6 +139,7 @@ func (j *Janitor) removeDir(ctx context.Context, dir string, local ha.Local) err
 	if err := pg.RemoveWAL(); err != nil {
 		return err
 	}
+
 	entries, err := untrusted.ReadDir(dir)
 	if err != nil {
 		return err
@@ -147,6 +166,7 @@ func removeAll(ctx context.Context, path string) error {
 		return err
 	}
 	defer root.Close()
+
 	err = untrusted.Walk(root, filepath.Base(path), func(name string, e fs.DirEntry, err error) error {
 		if err = errors.Join(err, ctx.Err()); err != nil || e.IsDir() {
 			return err

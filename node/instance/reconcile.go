@@ -20,7 +20,7 @@ type Reconciler interface {
 // ReconcilerFunc adapts a function to the Reconciler interface.
 type ReconcilerFunc func(ctx context.Context, task node.Task) error
 
-// Reconcile calls f.
+// Reconcile calls f and returns its error.
 func (f ReconcilerFunc) Reconcile(ctx context.Context, task node.Task) error { return f(ctx, task) }
 
 // orderedReconcilers returns the reconcilers that replication and failover depend on. They run one after another,
@@ -31,11 +31,13 @@ func orderedReconcilers(deps Deps, c *components) Reconciler {
 	secrets := c.secrets
 	errs := &errorReporter{env: e}
 	pass := &reconcilePass{state: state, clock: e.now}
+
 	isStandby := func(t node.Task) bool { return !t.View.Postgres.Primary }
 	isSteadyPrimary := func(t node.Task) bool {
 		l := &t.View.Leadership
 		return t.View.Postgres.Primary && l.Primary == e.self.Incarnation && l.Phase == model.Steady
 	}
+
 	return &specReconciler{config: c.config, errs: errs, pass: pass, inputIndex: deps.InputsChanged, next: sequence{
 		&resourceReconciler{instance: e.self.Name, enabled: deps.Units, cluster: c.cluster, trial: c.trial, errs: errs},
 		c.gate,
@@ -53,7 +55,12 @@ func orderedReconcilers(deps Deps, c *components) Reconciler {
 		&checksumMonitor{env: e, apply: deps.Apply},
 		&riskMonitor{env: e, pass: pass, onVolume: deps.Disks.isVolume(e.pg.Data, e.self.Name)},
 		&settingsAuditor{
-			env: e, pass: pass, state: state, trial: c.trial, config: c.config, secrets: secrets,
+			env:      e,
+			pass:     pass,
+			state:    state,
+			trial:    c.trial,
+			config:   c.config,
+			secrets:  secrets,
 			activity: c.observer.activity,
 		},
 		&positionRecorder{env: e},
@@ -139,6 +146,7 @@ func (r *specReconciler) Reconcile(ctx context.Context, task node.Task) error {
 	if r.canSkip(&task, now) {
 		return nil
 	}
+
 	r.succeededAt = 0
 	r.pass.generation = r.pass.state.snapshot().settings.generation
 	rejected, err := r.config.apply(ctx)
@@ -147,6 +155,7 @@ func (r *specReconciler) Reconcile(ctx context.Context, task node.Task) error {
 		r.errs.report("instance.configuration", err)
 		return err
 	}
+
 	r.pass.specLoaded = rejected == nil
 	if err := r.next.Reconcile(ctx, task); err != nil && !errors.Is(err, errSkipRemaining) {
 		return err
@@ -155,6 +164,7 @@ func (r *specReconciler) Reconcile(ctx context.Context, task node.Task) error {
 		r.errs.report("instance.configuration", rejected)
 		return rejected
 	}
+
 	r.succeededAt = now
 	return nil
 }
@@ -185,6 +195,7 @@ func (p *reconcilePass) schedule(_ context.Context, task node.Task) error {
 	// A restart can be pending for days, until the maintenance window opens.
 	p.outdated = settings.appliedRevision != task.Cluster.Revision || settings.limitsRaised ||
 		len(settings.pendingRestart) > 0 && !settings.restartHeld && !task.Idle
+
 	interval := auditInterval
 	if task.Idle {
 		interval = idleAuditInterval

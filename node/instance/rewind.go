@@ -23,6 +23,7 @@ func (s *standbySteps) rewind(ctx context.Context, task node.Task) error {
 			return err
 		}
 	}
+
 	// A reconciler that is still running must not write into the directory during the rewind.
 	return s.config.withFilesLocked(func(files config.Files) error { return s.runRewind(ctx, task, files) })
 }
@@ -45,7 +46,8 @@ func (s *standbySteps) runRewind(ctx context.Context, task node.Task, files conf
 	source := task.View.Source
 	before := s.state.snapshot().local
 	err := s.pg.Rewind(ctx, s.pg.Upstream(source.Address, source.Port, "pgctl-rewind"), files, func() error {
-		if s.diverged.keep(ctx, source); ctx.Err() != nil {
+		s.diverged.keep(ctx, source)
+		if ctx.Err() != nil {
 			return ctx.Err()
 		}
 		if err := s.pg.ClearPosition(); err != nil { // the position is about to move back on purpose
@@ -69,6 +71,7 @@ func (s *standbySteps) runRewind(ctx context.Context, task node.Task, files conf
 	if err != nil {
 		return err
 	}
+
 	err = s.state.updateLocal(func(l *ha.Local) {
 		l.Rewound = true
 		l.MaxTimeline = max(l.MaxTimeline, source.Timeline)

@@ -41,8 +41,10 @@ func (r *roleReconciler) Reconcile(ctx context.Context, task node.Task) error {
 	if err := r.fetchPasswords(ctx); err != nil {
 		return err
 	}
+
 	spec := r.desired(task.Cluster.Spec)
 	err := r.reconcile(ctx, task, spec)
+
 	hasPasswords := err == nil
 	if !hasPasswords && r.state.snapshot().settings.passwords != r.fetchedIndex { // the failure may concern the rest
 		_, failed := r.apply(ctx, roles.Spec{Users: spec.Users, Passwords: spec.Passwords}, nil, false)
@@ -64,10 +66,12 @@ func (r *roleReconciler) reconcile(ctx context.Context, task node.Task, spec rol
 	if task.Idle && !r.pass.audit && desired == r.applied && r.databasesDue == 0 {
 		return nil
 	}
+
 	version, err := r.pg.RolesVersion(ctx) // before comparing, so that a concurrent change is seen by the next pass
 	if err != nil {
 		return err
 	}
+
 	if version.Databases != r.compared.Databases && r.databasesDue == 0 {
 		r.databasesDue = r.now() + databaseGracePeriod
 	}
@@ -80,6 +84,7 @@ func (r *roleReconciler) reconcile(ctx context.Context, task node.Task, spec rol
 		spec.Databases = nil
 		prepared = nil
 	}
+
 	changed, err := r.apply(ctx, spec, prepared, desired == r.applied)
 	if changed { // undoing the change could bring the same version back
 		version = roles.Version{}
@@ -89,6 +94,7 @@ func (r *roleReconciler) reconcile(ctx context.Context, task node.Task, spec rol
 		r.state.locked(func(st *protocolState) { st.settings.appliedRevision = 0 })
 		return err
 	}
+
 	r.applied = desired
 	r.compared.Roles = version.Roles
 	if withDatabases {
@@ -104,6 +110,7 @@ func (r *roleReconciler) fetchPasswords(ctx context.Context) error {
 	if r.passwords != nil && !r.pass.audit && index <= r.fetchedIndex {
 		return nil
 	}
+
 	passwords, err := r.secrets.passwords(ctx, r.self.Cluster)
 	if err != nil {
 		return err
@@ -124,6 +131,7 @@ func (r *roleReconciler) desired(spec model.ClusterSpec) roles.Spec {
 			"SUPERUSER", "CREATEDB", "CREATEROLE", "REPLICATION", "BYPASSRLS", // as initdb creates it
 		}
 	}
+
 	desired := roles.Declared(spec)
 	maps.Copy(users, desired.Users)
 	if spec.Pooler.Enabled() {
@@ -132,6 +140,7 @@ func (r *roleReconciler) desired(spec model.ClusterSpec) roles.Spec {
 	if len(spec.Publications) > 0 { // policies do not filter the changes, so they must not filter the first copy
 		users[config.SubscriberRole] = []string{"REPLICATION", "BYPASSRLS"}
 	}
+
 	desired.Users = users
 	desired.Passwords = r.passwords
 	return withLogins(desired)
@@ -154,6 +163,7 @@ func (r *roleReconciler) apply(
 		})
 		changes = append(changes, more...)
 	}
+
 	for _, change := range changes {
 		if reverting {
 			r.eventf(model.SeverityWarning, "spec.restored", "reverted a change made with SQL: %s", change)

@@ -17,9 +17,13 @@ func rollbackReconciler(deps Deps, c *components) ReconcilerFunc {
 		if reason == "" {
 			return nil
 		}
+
 		err := deps.Apply(ctx, raftstore.RollBackParameters{
-			Cluster: c.self.Cluster, Expect: task.Cluster.Revision, Parameters: working,
-			Instance: c.self.Name, Reason: shorten(reason),
+			Cluster:    c.self.Cluster,
+			Expect:     task.Cluster.Revision,
+			Parameters: working,
+			Instance:   c.self.Name,
+			Reason:     shorten(reason),
 		})
 		if model.CodeOf(err) == model.CodeConflict { // the next task has the newer spec
 			return nil

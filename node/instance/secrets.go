@@ -56,6 +56,7 @@ func (w *secretWriter) write(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	files.Passwords = w.passfile()
@@ -84,6 +85,7 @@ func (w *secretWriter) reloadCertificate(ctx context.Context) error {
 	if err != nil {
 		return nil //nolint:nilerr // without a certificate from the host, PostgreSQL keeps the one that it has
 	}
+
 	wanted := string(slices.Concat(files.Cert, files.CA, files.ClientCA))
 	w.mu.Lock()
 	first := w.loaded == ""
@@ -96,15 +98,17 @@ func (w *secretWriter) reloadCertificate(ctx context.Context) error {
 	if loaded || err != nil {
 		return err
 	}
+
 	if changed || !first { // write may have replaced the files in the meantime
-		err = w.pg.Reload(ctx)
+		if err := w.pg.Reload(ctx); err != nil {
+			return err
+		}
 	}
-	if err == nil {
-		w.mu.Lock()
-		w.loaded = wanted
-		w.mu.Unlock()
-	}
-	return err
+
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.loaded = wanted
+	return nil
 }
 
 // known returns the replication password as last fetched, and the one before it.
@@ -130,13 +134,16 @@ func (w *secretWriter) fetch(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	// Servers lag and fetches overlap, so an answer can be older than the last one. If it persists, the store has been
 	// restored from a snapshot.
 	next := passwords[config.ReplicationRole]
 	if stale := next == w.previous && w.now() < w.changedAt+refetchInterval; !stale && next != w.current {
-		w.current, w.previous, w.changedAt = next, passwords[config.PreviousPassword], w.now()
+		w.current = next
+		w.previous = passwords[config.PreviousPassword]
+		w.changedAt = w.now()
 		clear(w.accepts)
 	}
 	if next == w.current {
@@ -201,6 +208,7 @@ func (w *secretWriter) prepareLogin(ctx context.Context, address string, port in
 	if !uncertain {
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, loginProbeTimeout)
 	defer cancel()
 	if err := w.probe(ctx, address, port); err != nil {
@@ -235,15 +243,18 @@ func (k *credentialKeeper) Reconcile(ctx context.Context, task node.Task) error 
 			return err
 		}
 	}
+
 	index := k.changeIndex(k.self.Cluster)
 	if index != k.fetchedIndex || k.now()-k.fetchedAt >= refetchInterval {
 		fetchCtx, cancel := context.WithTimeout(ctx, fetchTimeout)
 		defer cancel()
 		if k.secrets.fetch(fetchCtx) == nil { // a lost quorum is reported elsewhere
 			current, _ := k.secrets.known() // if the server was behind, the next run asks again
-			k.fetchedIndex, k.fetchedAt = min(index, cmp.Or(k.secrets.currentAt(current), index)), k.now()
+			k.fetchedIndex = min(index, cmp.Or(k.secrets.currentAt(current), index))
+			k.fetchedAt = k.now()
 		}
 	}
+
 	return k.followRotation(ctx, task)
 }
 
@@ -252,11 +263,13 @@ func (k *credentialKeeper) followRotation(ctx context.Context, task node.Task) (
 	if current == k.password && previous == "" {
 		return nil
 	}
+
 	epoch := task.View.Leadership.Epoch
 	retry := current != k.password || epoch != k.epoch || k.now() >= k.retryAt
 	if retry {
 		k.retryAt = k.now() + auditInterval
 	}
+
 	var before map[string]bool
 	failed = k.secrets.updateAccepts(func(accepts map[string]bool) {
 		if epoch != k.epoch {
@@ -271,6 +284,7 @@ func (k *credentialKeeper) followRotation(ctx context.Context, task node.Task) (
 	})
 	k.password = current
 	k.epoch = epoch
+
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for _, h := range task.Hosts {

@@ -29,6 +29,7 @@ func (m *senderMonitor) terminateImpostors(ctx context.Context, senders []contro
 	if len(suspects) == 0 {
 		return
 	}
+
 	// Check twice, because a member that is disconnecting releases its slot first. On error the next call retries.
 	seen, _ := m.pg.Observe(ctx)
 	for _, sender := range seen.Senders {

@@ -55,6 +55,7 @@ func (r *replayReconciler) Reconcile(ctx context.Context, task node.Task) error 
 	if err := r.pg.StopIfPausedByLimits(ctx); err != nil {
 		return err
 	}
+
 	if !task.View.Postgres.ShouldUnblockReplay(r.state.snapshot().runtime.ReplayNow) {
 		return nil
 	}

@@ -48,6 +48,7 @@ func (s *settingsStatus) recordWrite(revision uint64, rejected, err error) {
 		s.checkedRevision = revision
 		s.ignored = ""
 	}
+
 	if model.CodeOf(err) == model.CodeInvalid { // there is no earlier spec
 		rejected = err
 	}
@@ -89,6 +90,7 @@ func (a *settingsAuditor) Reconcile(ctx context.Context, task node.Task) error {
 	if err := a.trial.save(); err != nil { // a full disk must not end the pass
 		a.log.Warn("failed to record the spec that PostgreSQL started with; will retry", "error", err)
 	}
+
 	if now := a.now(); a.pass.audit || now-a.certificateAt >= auditInterval {
 		a.certificateAt = now
 		if err := a.secrets.reloadCertificate(ctx); err != nil {
@@ -98,6 +100,7 @@ func (a *settingsAuditor) Reconcile(ctx context.Context, task node.Task) error {
 	if !a.pass.audit {
 		return nil
 	}
+
 	_, _, written := a.trial.current()
 	loaded, err := a.pg.ConfigLoaded(ctx)
 	if err == nil {
@@ -121,6 +124,7 @@ func (a *settingsAuditor) checkSettings(ctx context.Context, written *rendering,
 	if loaded && !a.pass.outdated && load == a.checkedLoad && now-a.checkedAt < idleAuditInterval {
 		return nil
 	}
+
 	if loaded {
 		if err := a.checkParameters(ctx, written); err != nil {
 			return err
@@ -129,6 +133,7 @@ func (a *settingsAuditor) checkSettings(ctx context.Context, written *rendering,
 	if err := a.reportDeviations(ctx); err != nil || !loaded {
 		return err
 	}
+
 	a.checkedLoad = load
 	a.checkedAt = now
 	return nil
@@ -149,6 +154,7 @@ func (a *settingsAuditor) checkParameters(ctx context.Context, written *renderin
 	if err != nil {
 		return err
 	}
+
 	var lowered bool
 	var unannounced []string
 	if len(pending) > 0 {
@@ -167,6 +173,7 @@ func (a *settingsAuditor) checkParameters(ctx context.Context, written *renderin
 			}
 		}
 	}
+
 	a.trial.swapUntried(unannounced)
 	announced := len(pending) > len(unannounced)
 	a.pass.update(func(s *settingsStatus) {
@@ -177,6 +184,7 @@ func (a *settingsAuditor) checkParameters(ctx context.Context, written *renderin
 		s.ignored = shorten(strings.Join(ignored, "; "))
 		s.loginBlocker = shorten(blocker)
 	})
+
 	if announced || !a.pass.specLoaded {
 		return nil
 	}
@@ -208,6 +216,7 @@ func (a *settingsAuditor) checkDatabases(ctx context.Context, spec model.Cluster
 		return err
 	}
 	invalid = slices.DeleteFunc(invalid, func(name string) bool { return spec.AllDatabases()[name] == "" })
+
 	a.pass.update(func(s *settingsStatus) {
 		s.vacuumBlocker = slot
 		s.invalidDatabases = ""

@@ -53,6 +53,7 @@ func (v standbySlots) plan() (p slotPlan) {
 		p.sync = p.sync || s.Synced
 	}
 	p.sync = p.sync && v.eligible && !v.dormant // the worker would not start
+
 	for _, name := range slices.Sorted(maps.Keys(v.local)) {
 		_, owned := v.owned[name]
 		switch original, exists := v.primary[name]; {
@@ -66,6 +67,7 @@ func (v standbySlots) plan() (p slotPlan) {
 			p.advance = append(p.advance, name)
 		}
 	}
+
 	for _, s := range v.recorded {
 		_, present := v.local[s.Name]
 		if original, exists := v.primary[s.Name]; exists && !present && v.eligible && !original.Failover &&

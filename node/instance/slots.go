@@ -35,6 +35,7 @@ func (m *slotManager) ensure(ctx context.Context, task node.Task) error {
 			desired = append(desired, member.Incarnation)
 		}
 	}
+
 	existing, err := m.pg.Slots(ctx)
 	if err != nil {
 		return err
@@ -59,6 +60,7 @@ func (m *slotManager) releaseUpstreamSlot(ctx context.Context, task node.Task) e
 	if !wasDisconnected || !m.disconnected {
 		return nil
 	}
+
 	// An error is expected here: usually the upstream is simply down.
 	if freed, _ := m.pg.FreeSlot(ctx, m.pg.Upstream(observed.UpstreamAddress, task.Cluster.Port, "pgctl-probe")); freed {
 		m.log.Info("terminated a stale WAL sender that held this standby's slot", "upstream", observed.UpstreamAddress)
@@ -81,6 +83,7 @@ func (m *slotManager) advanceOnPrimary(ctx context.Context, task node.Task) erro
 	if !m.beginRound() {
 		return nil
 	}
+
 	var unused []model.Incarnation
 	for _, live := range m.liveStatus(m.self.Cluster) {
 		from := task.Cluster.Spec.Tags[live.Instance].From
@@ -125,6 +128,7 @@ func (m *slotManager) advanceToMembers(ctx context.Context, task node.Task) erro
 	if err != nil {
 		return err
 	}
+
 	for _, live := range m.liveStatus(m.self.Cluster) {
 		target := min(live.LSN, task.View.Postgres.Replayed)
 		l := &task.View.Leadership
@@ -132,6 +136,7 @@ func (m *slotManager) advanceToMembers(ctx context.Context, task node.Task) erro
 			target = min(target, live.Archived)
 			m.archiver.setPrimaryArchived(live.Archived)
 		}
+
 		restartLSN, ok := slots[live.Incarnation]
 		if ok && target > restartLSN && task.View.Postgres.Directory == ha.ReadyDirectory {
 			if err := m.pg.AdvanceSlot(ctx, live.Incarnation, target); err != nil {

@@ -62,7 +62,8 @@ func (w *sourceWatcher) observe(obs *node.Observation, seen *control.Observation
 // A WAL receiver alone does not show that. If the upstream has forked before the replay position, the receiver stays
 // connected and fetches the end of the old timeline over and over; see findings/diverged-standby-keeps-receiver.sh.
 func (w *sourceWatcher) noteStreaming(seen *control.Observation) bool {
-	r, stalled := seen.Receiver, seen.Replay == w.replayed // otherwise replay may overtake r during the query
+	r := seen.Receiver
+	stalled := seen.Replay == w.replayed // otherwise replay may overtake r during the query
 	w.replayed = seen.Replay
 	forked := r != nil && r.LatestEnd != 0 && r.LatestEnd < seen.Replay && stalled
 	w.streams = r != nil && r.Status == "streaming" && !forked
@@ -83,12 +84,14 @@ func (w *sourceWatcher) Reconcile(ctx context.Context, task node.Task) error {
 		w.cleaned = err == nil
 		return err
 	}
+
 	spec := task.Cluster.Spec.Standby
 	current := w.state.snapshot().runtime.Upstream
 	if !spec.Enabled() || task.View.Self.Desired != model.DesiredRunning ||
 		current == nil || current.Name != standby.UpstreamName(&task.View, spec) {
 		return nil // a step comes first
 	}
+
 	wanted, err := w.upstream(ctx, &task)
 	if err == nil && *wanted.Outside != *current.Outside {
 		err = w.config.update(ctx, func(rc *runtimeConfig) {
@@ -97,6 +100,7 @@ func (w *sourceWatcher) Reconcile(ctx context.Context, task node.Task) error {
 			}
 		})
 	}
+
 	switch {
 	case err != nil:
 		return err
@@ -118,10 +122,12 @@ func (w *sourceWatcher) sweepSlots(ctx context.Context, task *node.Task) error {
 		!standby.FollowsSource(&task.View, spec) || w.now() < w.nextSweep {
 		return err
 	}
+
 	login, err := w.deps.Login(ctx, &task.Cluster)
 	if err != nil {
 		return err
 	}
+
 	if w.swept == nil {
 		w.swept = map[model.Address]bool{}
 	}
@@ -145,6 +151,7 @@ func (w *sourceWatcher) sweepSlot(ctx context.Context, login source.Login, a mod
 	if link.Primary {
 		return nil
 	}
+
 	dropped, err := link.DropSlot(ctx, slot)
 	if dropped {
 		w.eventf(model.SeverityInfo, "source.changed", "dropped replication slot %s on %s, which is a standby now", slot, a)
@@ -155,6 +162,7 @@ func (w *sourceWatcher) sweepSlot(ctx context.Context, login source.Login, a mod
 func (w *sourceWatcher) watchRepository(ctx context.Context) error {
 	failure, _ := untrusted.ReadFilePrefix(restoreErrorFile(w.pg), maxErrorText) // exists only after a failure
 	at, err := w.pg.LastReplayedCommit(ctx)
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.problem = fmt.Sprintf("%.300s", untrusted.Line(string(failure)))
@@ -171,13 +179,16 @@ func (w *sourceWatcher) watchServer(ctx context.Context, task *node.Task) error 
 	if err != nil {
 		return err
 	}
+
 	if r.isSource {
 		if _, err := w.inspect(ctx, r.login, r.addresses); err != nil {
 			return err
 		}
 	}
+
 	own := model.Position{Timeline: task.View.Postgres.Timeline, LSN: task.View.Postgres.Replayed}
 	lost, err := w.diagnose(ctx, r, task, own)
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.problem = ""
@@ -200,6 +211,7 @@ func (w *sourceWatcher) diagnose(
 		return "", err
 	}
 	defer link.Close()
+
 	history, err := link.History(ctx)
 	switch {
 	case err != nil:
@@ -211,6 +223,7 @@ func (w *sourceWatcher) diagnose(
 	case own == link.End || !task.View.Postgres.ReplayDone:
 		return "", nil
 	}
+
 	if removed, err := link.HasRemoved(ctx, own); err != nil || !removed {
 		return "", err
 	}
@@ -227,6 +240,7 @@ func (m *manager) InspectSource(ctx context.Context, c model.Cluster, isLeader b
 	if !isLeader {
 		return w.inspect(ctx, source.Login{}, nil)
 	}
+
 	addresses, err := c.Spec.Standby.Addresses()
 	if err != nil {
 		return standby.Evidence{}, err
@@ -253,15 +267,18 @@ func (w *sourceWatcher) inspect(
 	if err != nil || seen.State != control.Running || !seen.InRecovery {
 		return e, model.Errorf(model.CodeUnavailable, "%s is not running as a standby", w.self.Name)
 	}
+
 	e.Streaming = seen.Receiver != nil || e.Hosts == nil
 	e.End = seen.End
 	e.Replayed = seen.Replay
+
 	w.mu.Lock()
 	if !w.noteStreaming(&seen) && e.Hosts != nil {
 		w.witness.Probed(seen.PID, e.Hosts, w.now())
 	}
 	e.Witnessed = w.witness.Witnessed(seen.End)
 	w.mu.Unlock()
+
 	if !e.Streaming {
 		e.Checkpoint, err = w.pg.ShutdownCheckpoint(model.Position{Timeline: seen.Timeline, LSN: seen.Replay})
 	}
@@ -290,6 +307,7 @@ func probeHost(ctx context.Context, login source.Login, a model.Address) standby
 			}
 			return standby.HostStandby
 		}
+
 		switch failure, ok := errors.AsType[*source.ConnectError](err); {
 		case !ok:
 		case failure.Refused:

@@ -61,8 +61,19 @@ func sameSpec(a, b *model.ClusterSpec) bool { return a != nil && b != nil && ref
 // loadSpecTrial reads the state files. pid is the running postmaster, or 0.
 func loadSpecTrial(dir stateDir, pid int) (*specTrial, error) {
 	t := &specTrial{dir: dir, pid: pid}
-	return t, cmp.Or(dir.load(loadedSpecFile, &t.loaded), dir.load(effectiveSpecFile, &t.effective),
-		dir.load(startedSpecFile, &t.started), dir.load(rejectedSpecFile, &t.rejected))
+	if err := dir.load(loadedSpecFile, &t.loaded); err != nil {
+		return nil, err
+	}
+	if err := dir.load(effectiveSpecFile, &t.effective); err != nil {
+		return nil, err
+	}
+	if err := dir.load(startedSpecFile, &t.started); err != nil {
+		return nil, err
+	}
+	if err := dir.load(rejectedSpecFile, &t.rejected); err != nil {
+		return nil, err
+	}
+	return t, nil
 }
 
 // choose returns what to render for spec. The error is the reason if that has other parameters.
@@ -81,6 +92,7 @@ func (t *specTrial) choose(spec model.ClusterSpec) (rendering, error) {
 	default:
 		return r, nil
 	}
+
 	r.isFallback = true
 	return r, model.Errorf(model.CodeInvalid,
 		"PostgreSQL fails to start with the declared parameters and keeps using earlier ones: %s", cause.Reason)
@@ -141,9 +153,11 @@ func (t *specTrial) replace(field **model.ClusterSpec, file string, spec *model.
 	if same {
 		return nil
 	}
+
 	if err := t.dir.save(file, spec); err != nil {
 		return err
 	}
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	*field = spec
@@ -170,6 +184,7 @@ func (t *specTrial) startFailed(err error) (retry bool) {
 	if failed == nil || t.started == nil || maps.Equal(failed.actual.Parameters, t.started.Parameters) {
 		return false // the parameters are not the cause
 	}
+
 	if !failed.isFallback && t.effective != nil && !maps.Equal(failed.actual.Parameters, t.effective.Parameters) {
 		t.fallback = t.effective.Parameters // undo the change that is being rolled out
 	} else {
@@ -180,6 +195,7 @@ func (t *specTrial) startFailed(err error) (retry bool) {
 	if maps.Equal(t.fallback, failed.actual.Parameters) {
 		return false
 	}
+
 	if !suspect.concerns(&failed.declared) {
 		suspect = &rejection{Spec: failed.declared, Reason: err.Error()}
 	}
@@ -213,11 +229,13 @@ func (t *specTrial) markRunning(pid int) {
 	if pid == t.pid || r == nil {
 		return
 	}
+
 	if r.isFallback && t.suspect != nil {
 		t.rejected = t.suspect
 		t.unsaved = true
 	}
 	t.unsaved = t.unsaved || !sameSpec(t.started, &r.actual)
+
 	t.pid = pid
 	t.started = &r.actual
 	t.atStart = nil
@@ -236,6 +254,7 @@ func (t *specTrial) save() error {
 	if !unsaved || started == nil {
 		return nil
 	}
+
 	err := errors.Join(t.dir.save(startedSpecFile, started), t.dir.saveRejection(rejected))
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -33,6 +33,7 @@ func (s *standbySteps) detach(ctx context.Context, task node.Task) error {
 	if err != nil {
 		return err
 	}
+
 	if s.stopReceiver(ctx) {
 		if err := unblockReplay(ctx, s.env); err != nil {
 			s.log.Info("failed to terminate sessions that may block WAL replay; will retry", "error", err)
@@ -42,15 +43,16 @@ func (s *standbySteps) detach(ctx context.Context, task node.Task) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
+
 	s.log.Warn("WAL receiver did not exit; restarting PostgreSQL without an upstream")
 	if _, err := s.pg.Stop(ctx, ha.FailoverStopTimeout); err != nil {
 		return err
 	}
-	err = s.pg.StartDetached(ctx)
-	if err == nil {
-		s.startup.markDetached()
+	if err := s.pg.StartDetached(ctx); err != nil {
+		return err
 	}
-	return err
+	s.startup.markDetached()
+	return nil
 }
 
 // stopReceiver reports whether the WAL receiver has exited for good within ha.DetachTimeout. Time in which PostgreSQL
@@ -58,16 +60,20 @@ func (s *standbySteps) detach(ctx context.Context, task node.Task) error {
 func (s *standbySteps) stopReceiver(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, ha.StarvedTimeout)
 	defer cancel()
+
 	loaded := false
 	processes := s.pg.Processes
-	for left, delay := ha.DetachTimeout, pollInterval; left > 0; left, delay = left-delay, clock.NextPoll(delay) {
+	left := ha.DetachTimeout
+	for delay := pollInterval; left > 0; delay = clock.NextPoll(delay) {
 		began := clock.SinceBoot()
 		attempt, cancel := context.WithTimeout(ctx, left)
 		loaded = loaded || s.pg.AwaitConfigLoaded(attempt) == nil // or PostgreSQL may start another WAL receiver
 		gone, err := s.pg.TerminateReceiver(attempt)
-		if cancel(); err == nil && gone && loaded {
+		cancel()
+		if err == nil && gone && loaded {
 			return true
 		}
+
 		took := clock.SinceBoot() - began
 		if took < ha.TickInterval || processes.Frozen(s.pg.PGData()) || !processes.Runnable(s.pg.PGData()) {
 			left -= took
@@ -75,6 +81,7 @@ func (s *standbySteps) stopReceiver(ctx context.Context) bool {
 		if clock.Sleep(ctx, delay) != nil {
 			break
 		}
+		left -= delay
 	}
 	return false
 }
@@ -99,6 +106,7 @@ func (s *standbySteps) follow(ctx context.Context, task node.Task) error {
 	if err := s.state.updateLocal(func(l *ha.Local) { l.RecordFollow(task.Step) }); err != nil {
 		return err
 	}
+
 	s.startup.markAttached()
 	s.state.locked(func(st *protocolState) { st.sourceEnd = task.View.Source.End })
 	s.secrets.prepareLogin(ctx, task.View.Source.StreamAddress(), task.View.Source.Port)
@@ -116,6 +124,7 @@ func (s *standbySteps) follow(ctx context.Context, task node.Task) error {
 	if err != nil {
 		return err
 	}
+
 	if seen, err := s.pg.Observe(ctx); err == nil && (seen.Detached || task.View.Postgres.NeedsWAL) {
 		if _, err := s.pg.Stop(ctx, ha.FailoverStopTimeout); err != nil {
 			return err

@@ -39,6 +39,7 @@ func (s *startSteps) start(ctx context.Context, task node.Task) error {
 	}
 	s.state.locked(func(st *protocolState) { st.settings.invalidate() })
 	s.slots.prepareStart(&task)
+
 	err := s.configureAndStart(ctx, task)
 	// Fall back within this step. A failed step of a primary causes a failover, to an instance with the same spec.
 	for exitedDuringStartup(err) && (s.undoAlterSystem(err) || s.trial.startFailed(err)) {
@@ -93,6 +94,7 @@ func (s *startSteps) configureAndStart(ctx context.Context, task node.Task) erro
 	if err := s.bootstrap.ensureRegistered(ctx); err != nil {
 		return err
 	}
+
 	adjustReserve := s.pg.ReserveSpace
 	if task.ReadOnly {
 		adjustReserve = s.pg.ReleaseSpace
@@ -100,6 +102,7 @@ func (s *startSteps) configureAndStart(ctx context.Context, task node.Task) erro
 	if err := adjustReserve(); err != nil {
 		s.log.Warn("failed to allocate or release the reserved disk space", "error", err)
 	}
+
 	if task.Standby { // it may have been the primary, and have crashed
 		s.outbox.fill()
 	}
@@ -111,6 +114,7 @@ func (s *startSteps) configureAndStart(ctx context.Context, task node.Task) erro
 			rc.Started = true
 			return
 		}
+
 		rc.SyncNames = config.BlockCommits
 		rc.SyncUnverified = false
 		rc.Upstream = nil
@@ -126,19 +130,27 @@ func (s *startSteps) configureAndStart(ctx context.Context, task node.Task) erro
 	if err != nil {
 		return err
 	}
-	if err := s.pg.Start(ctx); err != nil || task.Standby {
-		s.startup.starting.Store(err == nil)
-		if err == nil && !task.Upstream {
-			s.startup.markDetached()
-		}
+
+	if err := s.pg.Start(ctx); err != nil {
+		s.startup.starting.Store(false)
 		return err
 	}
-	if err = awaitRunning(ctx, s.pg); control.IsLockedOut(err) {
+	if task.Standby {
+		s.startup.starting.Store(true)
+		if !task.Upstream {
+			s.startup.markDetached()
+		}
+		return nil
+	}
+
+	err = awaitRunning(ctx, s.pg)
+	if control.IsLockedOut(err) {
 		err = s.unlockAgent(ctx)
 	}
-	if err == nil {
-		_, err = s.access.ensure(ctx, task, false)
+	if err != nil {
+		return err
 	}
+	_, err = s.access.ensure(ctx, task, false)
 	return err
 }
 
@@ -152,6 +164,7 @@ func (s *startSteps) unlockAgent(ctx context.Context) error {
 		return err
 	}
 	s.access.repairs.add("restored role " + config.AgentRole + " in single-user mode, because it was locked out")
+
 	if err := s.pg.Start(ctx); err != nil {
 		return err
 	}

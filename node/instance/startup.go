@@ -56,6 +56,7 @@ func (t *startupTracker) readWALEnd(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.walEnd = end
@@ -72,6 +73,7 @@ func (t *startupTracker) observe(obs *node.Observation, seen *control.Observatio
 	if obs.WALWait == 0 {
 		return
 	}
+
 	if t.recovery.HasReceiver {
 		obs.Receiver = "connects"
 	}

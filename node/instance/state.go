@@ -104,6 +104,7 @@ func (s *stateStore) locked(f func(*protocolState)) {
 func (s *stateStore) updateLocal(change func(*ha.Local)) error {
 	s.localMu.Lock()
 	defer s.localMu.Unlock()
+
 	previous := s.snapshot().local
 	next := previous
 	next.Format = localFormat
@@ -114,6 +115,7 @@ func (s *stateStore) updateLocal(change func(*ha.Local)) error {
 	if reflect.DeepEqual(next, previous) {
 		return nil
 	}
+
 	if err := s.dir.save(localFile, next); err != nil {
 		return err
 	}

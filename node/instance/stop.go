@@ -33,6 +33,7 @@ func (s *stopSteps) stop(ctx context.Context, task node.Task) error {
 			return err
 		}
 	}
+
 	if (task.Epoch != 0 || task.Action == ha.Restart) && !s.pg.OnOtherPort() { // after a cutover, clients already wait
 		s.checkpoint(ctx)
 	}
@@ -43,12 +44,14 @@ func (s *stopSteps) stop(ctx context.Context, task node.Task) error {
 	if err != nil {
 		return err
 	}
+
 	record, _ := task.View.Leadership.Record(observed.Timeline)
 	if observed.Primary && observed.Timeline > 1 && record.Primary != s.self.Incarnation {
 		defer s.eventf(model.SeverityWarning, "timeline.foreign",
 			"stopped %s: it was a primary on timeline %d, which pgctl did not allocate to it (promoted manually?)",
 			s.self.Name, observed.Timeline)
 	}
+
 	if err := s.guard.disarm(); err != nil {
 		s.log.Warn("failed to disarm the guard; will retry", "error", err)
 	}
@@ -77,11 +80,13 @@ func (s *stopSteps) shutDown(ctx context.Context, task node.Task) error {
 	case <-persisted:
 	case <-time.After(persistTimeout):
 	}
+
 	s.disarmBeforeLongStop(ctx, task)
 	s.gate.block() // the postmaster would fork a backend per connection only to reject it
 	if remaining, err := s.pg.TerminateClientSenders(ctx); err != nil || remaining > 0 {
 		s.log.Info("WAL senders of non-members may delay the shutdown", "senders", remaining, "error", err)
 	}
+
 	clean, err := s.pg.StopNotify(ctx, task.Timeout, func() {
 		// The next primary is waiting only for this report. A failure here is retried below.
 		if task.Epoch != 0 && task.Notify != nil && s.recordCleanShutdown(ctx, task.Epoch) == nil {
@@ -104,6 +109,7 @@ func (s *stopSteps) recordCleanShutdown(ctx context.Context, epoch model.Epoch) 
 	if err := s.state.updateLocal(func(l *ha.Local) { l.Promise = max(l.Promise, epoch) }); err != nil {
 		return err
 	}
+
 	s.state.locked(func(st *protocolState) {
 		st.controlData = data
 		st.stopped = &ha.Shutdown{Epoch: epoch, At: model.Position{Timeline: data.Timeline, LSN: data.Checkpoint}}
@@ -117,6 +123,7 @@ func (s *stopSteps) disarmBeforeLongStop(ctx context.Context, task node.Task) {
 	if task.Timeout <= ha.LeaseDuration || !s.guard.armed() {
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, ha.LeaseDuration/2)
 	defer cancel()
 	err := s.closeToClients(ctx)
@@ -151,7 +158,8 @@ func (s *stopSteps) restart(ctx context.Context, task node.Task) error {
 func (s *stopSteps) closeToClients(ctx context.Context) error {
 	s.state.locked(func(st *protocolState) { st.proof.confirmed = nil }) // reopening needs a new confirmation
 	err := s.config.update(ctx, func(rc *runtimeConfig) {
-		rc.Open, rc.Candidate = false, rc.Upstream != nil // a standby is closed only to be promoted
+		rc.Open = false
+		rc.Candidate = rc.Upstream != nil // a standby is closed only to be promoted
 	})
 	if err != nil {
 		return err

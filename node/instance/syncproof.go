@@ -38,7 +38,7 @@ func (p *syncProof) checkOverride(seen control.Observation, now time.Duration) t
 		p.overriddenSince = 0
 	default:
 		p.confirmed = nil
-		p.overrides = p.overrides + 1
+		p.overrides++
 		p.overriddenSince = cmp.Or(p.overriddenSince, now)
 		return now - p.overriddenSince
 	}

@@ -53,6 +53,7 @@ func (u unitProcesses) Start(
 		return 0, 0, err
 	}
 	defer func() { _ = out.Close() }() // only the child writes to it
+
 	command := systemd.Command{Path: path, Args: args, Env: env, Dir: dir, Output: out, Credential: credential}
 	pid, err = systemd.Start(ctx, u.instance, command, u.resources())
 	return pid, process.StartTime(pid), err
@@ -94,6 +95,7 @@ func (r *resourceReconciler) Reconcile(ctx context.Context, _ node.Task) error {
 	if !r.enabled || r.applied != nil && *r.applied == desired {
 		return nil
 	}
+
 	if err := systemd.SetLimits(ctx, r.instance, desired); err != nil && model.CodeOf(err) != model.CodeNotFound {
 		r.errs.report("instance.resources", err)
 		return nil

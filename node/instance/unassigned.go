@@ -23,8 +23,10 @@ func (j *Janitor) StopUnassigned(ctx context.Context) {
 			_ = clock.Sleep(ctx, 200*time.Millisecond) // the loop ends with ctx
 			continue
 		}
+
 		index := j.Store.State().Index()
 		j.stopUnassignedOnce(ctx, reported)
+
 		// Failovers change the store many times a second, and need the CPU.
 		_ = clock.Sleep(ctx, time.Second)
 		waitCtx, cancel := context.WithTimeout(ctx, 10*time.Second) // also retries failed stops
@@ -38,16 +40,19 @@ func (j *Janitor) stopUnassignedOnce(ctx context.Context, reported map[string]st
 	if err != nil {
 		j.Deps.Log.Warn("failed to scan for unassigned instances", "error", err)
 	}
+
 	assigned := map[string]bool{} // spares the usual case the process check
 	for i := range j.Store.State().InstancesOf(j.Deps.Host) {
 		assigned[i.Name] = true
 	}
+
 	for _, path := range paths {
 		dir := filepath.Dir(path)
 		local, ok := readLocal(dir)
 		if !ok || ctx.Err() != nil || assigned[local.Instance] || !isRunning(dir) {
 			continue
 		}
+
 		// Read the store again after the process check: an agent starts only what is already assigned.
 		state := j.Store.State()
 		reason, unassigned := checkUnassigned(state, j.Deps.Host, local)
@@ -85,9 +90,14 @@ func checkUnassigned(state *raftstore.State, host string, local ha.Local) (reaso
 
 func (j *Janitor) stopIncarnation(ctx context.Context, dir string, local ha.Local) {
 	pg, err := control.New(control.Options{
-		Data: filepath.Join(dir, "../../.."), Name: local.Instance, Cluster: local.Cluster,
-		Incarnation: local.Incarnation, SocketDir: j.Deps.SocketDir, OSUser: j.Deps.OSUser,
-		Processes: process.Local{}, Log: j.Deps.Log,
+		Data:        filepath.Join(dir, "../../.."),
+		Name:        local.Instance,
+		Cluster:     local.Cluster,
+		Incarnation: local.Incarnation,
+		SocketDir:   j.Deps.SocketDir,
+		OSUser:      j.Deps.OSUser,
+		Processes:   process.Local{},
+		Log:         j.Deps.Log,
 	})
 	if err == nil {
 		_, err = pg.Stop(ctx, ha.PlannedStopTimeout)
@@ -97,6 +107,7 @@ func (j *Janitor) stopIncarnation(ctx context.Context, dir string, local ha.Loca
 			"instance", local.Instance, "incarnation", local.Incarnation, "error", err)
 		return
 	}
+
 	j.eventf(model.SeverityWarning, "instance.stopped", local,
 		"stopped %s (incarnation %s), which is no longer assigned to this host; its data is kept in %s",
 		local.Instance, local.Incarnation, dir)
@@ -104,7 +115,11 @@ func (j *Janitor) stopIncarnation(ctx context.Context, dir string, local ha.Loca
 
 func (j *Janitor) eventf(severity model.Severity, kind string, local ha.Local, format string, args ...any) {
 	j.Deps.RecordEvent(model.Event{
-		Severity: severity, Cluster: local.Cluster, Instance: local.Instance, Host: j.Deps.Host, Kind: kind,
-		Message: fmt.Sprintf(format, args...),
+		Severity: severity,
+		Cluster:  local.Cluster,
+		Instance: local.Instance,
+		Host:     j.Deps.Host,
+		Kind:     kind,
+		Message:  fmt.Sprintf(format, args...),
 	})
 }

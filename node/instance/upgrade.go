@@ -31,19 +31,28 @@ func (s *bootstrapSteps) upgrade(ctx context.Context, cluster model.Cluster) err
 	if !ok {
 		return model.Errorf(model.CodeUnavailable, "PostgreSQL %d is no longer installed on %s", u.From, s.self.Host)
 	}
+
 	dir := filepath.Join(filepath.Dir(s.pg.Dir()), string(previous[at].Incarnation)+model.ReplacedSuffix)
 	request, err := json.Marshal(upgrade.Request{
-		Action: upgrade.Convert, OldBin: old.Bin, NewBin: s.pg.Version.Bin, Superuser: u.Report.Superuser,
-		Parameters: config.ForRelease(s.pg.Version.Version, cluster.Spec.Parameters), Link: u.Link,
-		OldData: filepath.Join(dir, "pgdata"), Prepared: filepath.Join(dir, control.PreparedDirName),
+		Action:      upgrade.Convert,
+		OldBin:      old.Bin,
+		NewBin:      s.pg.Version.Bin,
+		Superuser:   u.Report.Superuser,
+		Parameters:  config.ForRelease(s.pg.Version.Version, cluster.Spec.Parameters),
+		Link:        u.Link,
+		OldData:     filepath.Join(dir, "pgdata"),
+		Prepared:    filepath.Join(dir, control.PreparedDirName),
 		Incarnation: s.self.Incarnation,
 	})
-	if err == nil {
-		err = s.state.updateLocal(func(*ha.Local) {}) // lets the janitor find the directory if the upgrade fails
-	}
 	if err != nil {
 		return err
 	}
+
+	// The state file lets the janitor find the directory if the upgrade fails.
+	if err := s.state.updateLocal(func(*ha.Local) {}); err != nil {
+		return err
+	}
+
 	defer s.dataDir.setRestoreProgress("", 0, 0)
 	s.dataDir.setRestoreProgress("running pg_upgrade", 0, 0)
 	job := control.Restore{Access: request, Urgent: true, Args: append(upgrade.Command(), s.pg.OriginFile())}
@@ -64,6 +73,7 @@ func isDiscarded(state *raftstore.State, dir string, local ha.Local) bool {
 	if !strings.Contains(filepath.Base(dir), retiredInfix) {
 		return strings.HasSuffix(dir, model.ReplacedSuffix) && c.WasDiscarded(local.Incarnation)
 	}
+
 	_, missing := os.Lstat(filepath.Join(dir, "pgdata/global/pg_control"))
 	_, err := os.Lstat(filepath.Join(dir, "pgdata/global/pg_control.old"))
 	return err == nil && os.IsNotExist(missing) && len(c.Replaced) > 0 && l.Phase == model.Steady

@@ -44,7 +44,8 @@ func (d Disks) PoolFor(spec *model.ClusterSpec, kind model.VolumeKind) string {
 	return ""
 }
 
-// IsNew reports whether Open has yet to choose the storage root of an instance.
+// IsNew reports whether Open has yet to choose the storage root of an instance. It returns false with the error of
+// lstat if it cannot tell whether the instance has a link or a directory.
 func (d Disks) IsNew(instance string) (bool, error) {
 	for _, path := range []string{d.Link(instance), filepath.Join(d.defaultRoot, "instances", instance)} {
 		if _, err := os.Lstat(path); !errors.Is(err, fs.ErrNotExist) {
@@ -54,7 +55,8 @@ func (d Disks) IsNew(instance string) (bool, error) {
 	return true, nil
 }
 
-// UsesVolume reports whether Open has placed an instance on its volume of the given kind.
+// UsesVolume reports whether Open has placed an instance on its volume of the given kind. A missing link means that it
+// has not; any other error of readlink is returned.
 func (d Disks) UsesVolume(instance string, kind model.VolumeKind) (bool, error) {
 	name := VolumeName(instance, kind)
 	root, err := os.Readlink(d.Link(name))
@@ -106,6 +108,7 @@ func (d Disks) Vacate(instance string, kind model.VolumeKind) (bool, error) {
 	if entries, err := untrusted.ReadDir(filepath.Dir(root)); err != nil || len(entries) > 1 {
 		return false, err
 	}
+
 	entries, _ := untrusted.ReadDir(parent) // on an error, rmdir decides
 	for _, e := range entries {
 		if path := filepath.Join(parent, e.Name()); isLeftover(path, kind) {
@@ -114,13 +117,17 @@ func (d Disks) Vacate(instance string, kind model.VolumeKind) (bool, error) {
 			}
 		}
 	}
+
 	for _, dir := range []string{parent, filepath.Dir(parent), root} {
-		if err := syscall.Rmdir(dir); errors.Is(err, syscall.ENOTEMPTY) {
+		err := syscall.Rmdir(dir)
+		if errors.Is(err, syscall.ENOTEMPTY) {
 			return false, nil
-		} else if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		}
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return false, &fs.PathError{Op: "rmdir", Path: dir, Err: err}
 		}
 	}
+
 	if linked, err := d.UsesVolume(instance, kind); !linked {
 		return err == nil, err
 	}
@@ -153,6 +160,7 @@ func (d Disks) place(instance string, spec *model.ClusterSpec) (data, wal string
 	if err != nil {
 		return "", "", err
 	}
+
 	// The link to the data comes last, because the instance is no longer new then.
 	for _, kind := range []model.VolumeKind{model.WALVolume, model.DataVolume} {
 		if pool := d.PoolFor(spec, kind); isNew && pool != "" {
@@ -169,6 +177,7 @@ func (d Disks) linkToPool(name, poolName string) error {
 	if _, err := os.Lstat(d.Link(name)); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
+
 	pool, has := d.pools[poolName]
 	root := pool.Path
 	switch {
@@ -184,6 +193,7 @@ func (d Disks) linkToPool(name, poolName string) error {
 			return err
 		}
 	}
+
 	dir := filepath.Dir(d.Link(name))
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
@@ -204,6 +214,7 @@ func (d Disks) measureWALSpace(instance, data, wal string) (s walSpace) {
 		root = wal
 		kind = model.WALVolume
 	}
+
 	var disk syscall.Statfs_t
 	if syscall.Statfs(root, &disk) == nil {
 		s.total = int64(disk.Blocks) * disk.Frsize
@@ -226,6 +237,7 @@ func (s walSpace) limits(cluster *clusterCache) (slots, betweenCheckpoints strin
 	if total == 0 {
 		return "", ""
 	}
+
 	if s.kind != "" && total < 4<<30 {
 		betweenCheckpoints = fmt.Sprintf("%dMB", total/4>>20)
 	}

@@ -52,6 +52,7 @@ func (m *riskMonitor) check(ctx context.Context, synchronous bool, now time.Dura
 				m.self.Name, model.FormatBytes(int64(free)), fullIn.Round(time.Minute), remedy)
 		}
 	}
+
 	if n, err := m.cancellations.Count(m.pg); err == nil {
 		m.unreportedCancels += n
 	}
@@ -62,6 +63,7 @@ func (m *riskMonitor) check(ctx context.Context, synchronous bool, now time.Dura
 		m.unreportedCancels = 0
 		m.nextCancelReport = now + time.Minute
 	}
+
 	if !synchronous {
 		return
 	}
@@ -96,6 +98,7 @@ func (f *diskForecast) update(free uint64, now time.Duration) (fullIn time.Durat
 	}
 	f.sampledAt = now
 	f.free = free
+
 	fullWithin := func(d time.Duration) bool { return f.rate*d.Seconds() > float64(free) }
 	if f.warned || !fullWithin(forecastWarningTime) {
 		f.warned = f.warned && fullWithin(3*forecastWarningTime) // hysteresis
@@ -121,15 +124,19 @@ func (m *checksumMonitor) Reconcile(ctx context.Context, task node.Task) error {
 	if m.now() < m.due || self.Damaged() {
 		return nil
 	}
+
 	m.due = m.now() + interval
 	last, err := m.pg.LastChecksumFailure(ctx)
 	if err != nil || last.Unix() == 0 || !last.After(m.reported) || !last.After(self.LastScrub().Finished) {
 		return nil //nolint:nilerr // nothing else depends on it
 	}
+
 	size, _ := m.pg.DataSize(ctx) // the damage may be in a catalog
 	record := raftstore.RecordScrub{
-		Instance: self.Name, Incarnation: self.Incarnation, NoRoom: !m.pg.HasRoomFor(size),
-		Damage: "PostgreSQL has read a page with an invalid checksum at " + last.UTC().Format(time.RFC3339),
+		Instance:    self.Name,
+		Incarnation: self.Incarnation,
+		NoRoom:      !m.pg.HasRoomFor(size),
+		Damage:      "PostgreSQL has read a page with an invalid checksum at " + last.UTC().Format(time.RFC3339),
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()

@@ -54,13 +54,25 @@ func openComponents(deps Deps, self model.Instance, cluster model.Cluster) (*com
 	if err != nil {
 		return nil, err
 	}
+
 	log := deps.Log.With("instance", self.Name, "incarnation", self.Incarnation)
 	c := &components{cluster: &clusterCache{cluster: cluster}}
 	processes := deps.processes(self.Name, c.cluster.resources)
 	pg, err := control.New(control.Options{
-		Data: root, Name: self.Name, Cluster: self.Cluster, Incarnation: self.Incarnation, Version: versions[version],
-		SocketDir: deps.SocketDir, Port: cluster.Port, OSUser: deps.OSUser, Processes: processes, Log: log,
-		User: deps.userOf(&cluster), DiskProbes: deps.DiskProbes, WALRoot: walRoot, OtherPort: cluster.OtherPort,
+		Data:        root,
+		Name:        self.Name,
+		Cluster:     self.Cluster,
+		Incarnation: self.Incarnation,
+		Version:     versions[version],
+		SocketDir:   deps.SocketDir,
+		Port:        cluster.Port,
+		OSUser:      deps.OSUser,
+		Processes:   processes,
+		Log:         log,
+		User:        deps.userOf(&cluster),
+		DiskProbes:  deps.DiskProbes,
+		WALRoot:     walRoot,
+		OtherPort:   cluster.OtherPort,
 	})
 	if err != nil {
 		return nil, err
@@ -71,9 +83,11 @@ func openComponents(deps Deps, self model.Instance, cluster model.Cluster) (*com
 	if err := reinstate(pg); err != nil {
 		return nil, err
 	}
+
 	c.env = env{self: self, pg: pg, log: log, now: deps.Clock, recordEvent: deps.RecordEvent}
 	c.repairs = &repairReporter{env: c.env}
 	pg.OnRepair = c.repairs.add
+
 	if err := pg.ProtectState(); err != nil {
 		log.Warn("failed to take the state files away from PostgreSQL's OS user", "error", err)
 	}
@@ -89,6 +103,7 @@ func openComponents(deps Deps, self model.Instance, cluster model.Cluster) (*com
 	if owner := c.state.snapshot().local.Incarnation; owner != "" && owner != self.Incarnation {
 		return nil, model.Errorf(model.CodeRefused, "%s belongs to incarnation %s", pg.Dir(), owner)
 	}
+
 	if err := retireOtherIncarnations(c.env, &cluster, deps.Leadership); err != nil {
 		return nil, err
 	}
@@ -99,18 +114,32 @@ func openComponents(deps Deps, self model.Instance, cluster model.Cluster) (*com
 func (c *components) connect(deps Deps) {
 	c.gate = &clientGate{ports: deps.Gate, state: c.state, cluster: c.cluster}
 	c.config = &configurator{
-		env: c.env, state: c.state, cluster: c.cluster, trial: c.trial, gate: c.gate,
-		listen: deps.Address, socketDir: c.pg.Sockets(), daemonUser: deps.DaemonUser, migration: deps.Migration,
+		env:            c.env,
+		state:          c.state,
+		cluster:        c.cluster,
+		trial:          c.trial,
+		gate:           c.gate,
+		listen:         deps.Address,
+		socketDir:      c.pg.Sockets(),
+		daemonUser:     deps.DaemonUser,
+		migration:      deps.Migration,
 		subscribers:    deps.Subscribers,
-		cloneAddresses: deps.CloneAddresses, walSpace: deps.Disks.measureWALSpace(c.self.Name, c.pg.Data, c.pg.WALRoot),
+		cloneAddresses: deps.CloneAddresses,
+		walSpace:       deps.Disks.measureWALSpace(c.self.Name, c.pg.Data, c.pg.WALRoot),
 	}
 	if !c.pg.Version.LacksPAM {
 		c.config.tokenRole = deps.TokenRole
 	}
+
 	c.secrets = &secretWriter{
-		env: c.env, passwords: deps.Passwords, tls: deps.TLS, clientCA: deps.ClientCA, accepts: map[string]bool{},
+		env:       c.env,
+		passwords: deps.Passwords,
+		tls:       deps.TLS,
+		clientCA:  deps.ClientCA,
+		accepts:   map[string]bool{},
 	}
 	c.access = &accessKeeper{env: c.env, secrets: c.secrets, repairs: c.repairs}
+
 	c.dataDir = &dataDir{env: c.env, defaultRoot: deps.Disks.defaultRoot}
 	c.startup = &startupTracker{env: c.env}
 	c.guard = &leaseGuard{env: c.env, host: deps.Guard}
@@ -118,46 +147,105 @@ func (c *components) connect(deps Deps) {
 	c.slots = &slotManager{env: c.env, liveStatus: deps.LiveStatus, archiver: c.archiver}
 	c.senders = &senderMonitor{env: c.env}
 	c.logical = &logicalSlots{
-		env: c.env, state: c.state, config: c.config, apply: deps.Apply, restarts: map[string]slotRestarts{},
+		env:      c.env,
+		state:    c.state,
+		config:   c.config,
+		apply:    deps.Apply,
+		restarts: map[string]slotRestarts{},
 	}
 	consumers := &consumerGuard{env: c.env, apply: deps.Apply, liveStatus: deps.LiveStatus}
 	c.diverged = &divergedWAL{env: c.env, cluster: c.cluster, consumers: consumers}
+
 	c.observer = &observer{
-		env: c.env, state: c.state, cluster: c.cluster, trial: c.trial, dataDir: c.dataDir, startup: c.startup,
-		guard: c.guard, archiver: c.archiver, senders: c.senders, diverged: c.diverged,
-		activity: &activityTracker{env: c.env}, dirSync: startDirSync(c.log, c.pg.Dir(), c.pg.PGData()),
+		env:        c.env,
+		state:      c.state,
+		cluster:    c.cluster,
+		trial:      c.trial,
+		dataDir:    c.dataDir,
+		startup:    c.startup,
+		guard:      c.guard,
+		archiver:   c.archiver,
+		senders:    c.senders,
+		diverged:   c.diverged,
+		activity:   &activityTracker{env: c.env},
+		dirSync:    startDirSync(c.log, c.pg.Dir(), c.pg.PGData()),
 		collations: newCollationKeeper(c.env, deps.LiveStatus),
 	}
+
 	bootstrap := &bootstrapSteps{
-		env: c.env, state: c.state, secrets: c.secrets, dataDir: c.dataDir, diverged: c.diverged,
-		prepareRestore: deps.PrepareRestore, versions: deps.Versions, apply: deps.Apply, liveStatus: deps.LiveStatus,
+		env:            c.env,
+		state:          c.state,
+		secrets:        c.secrets,
+		dataDir:        c.dataDir,
+		diverged:       c.diverged,
+		prepareRestore: deps.PrepareRestore,
+		versions:       deps.Versions,
+		apply:          deps.Apply,
+		liveStatus:     deps.LiveStatus,
 	}
 	following := &followingSteps{
-		env: c.env, deps: deps.Source, state: c.state, config: c.config, startup: c.startup, bootstrap: bootstrap,
+		env:       c.env,
+		deps:      deps.Source,
+		state:     c.state,
+		config:    c.config,
+		startup:   c.startup,
+		bootstrap: bootstrap,
 	}
 	c.observer.source = &sourceWatcher{followingSteps: following}
+
 	outbox := &outbox{env: c.env, state: c.state, cluster: c.cluster, filled: deps.OnUnarchived}
 	c.executor = &executor{
 		following: following,
-		pg:        c.pg, startup: c.startup, slots: c.slots, guard: c.guard, bootstrap: bootstrap, access: c.access,
+		pg:        c.pg,
+		startup:   c.startup,
+		slots:     c.slots,
+		guard:     c.guard,
+		bootstrap: bootstrap,
+		access:    c.access,
 		starter: &startSteps{
-			env: c.env, state: c.state, config: c.config, trial: c.trial, secrets: c.secrets, dataDir: c.dataDir,
-			startup: c.startup, bootstrap: bootstrap, access: c.access, outbox: outbox, slots: c.logical,
+			env:       c.env,
+			state:     c.state,
+			config:    c.config,
+			trial:     c.trial,
+			secrets:   c.secrets,
+			dataDir:   c.dataDir,
+			startup:   c.startup,
+			bootstrap: bootstrap,
+			access:    c.access,
+			outbox:    outbox,
+			slots:     c.logical,
 		},
 		stopper: &stopSteps{env: c.env, state: c.state, config: c.config, guard: c.guard, gate: c.gate, outbox: outbox},
 		standby: &standbySteps{
-			env: c.env, state: c.state, config: c.config, startup: c.startup, diverged: c.diverged, secrets: c.secrets,
+			env:      c.env,
+			state:    c.state,
+			config:   c.config,
+			startup:  c.startup,
+			diverged: c.diverged,
+			secrets:  c.secrets,
 		},
 		primary: &primarySteps{
-			env: c.env, state: c.state, cluster: c.cluster, config: c.config, guard: c.guard, archiver: c.archiver,
-			access: c.access, confirmEpoch: deps.ConfirmEpoch, consumers: consumers,
+			env:          c.env,
+			state:        c.state,
+			cluster:      c.cluster,
+			config:       c.config,
+			guard:        c.guard,
+			archiver:     c.archiver,
+			access:       c.access,
+			confirmEpoch: deps.ConfirmEpoch,
+			consumers:    consumers,
 		},
 	}
 }
 
 func newManager(deps Deps, c *components) *manager {
 	return &manager{
-		pg: c.pg, cluster: c.cluster, state: c.state, gate: c.gate, observer: c.observer, executor: c.executor,
+		pg:         c.pg,
+		cluster:    c.cluster,
+		state:      c.state,
+		gate:       c.gate,
+		observer:   c.observer,
+		executor:   c.executor,
 		config:     c.config,
 		prober:     &prober{env: c.env, state: c.state},
 		ordered:    orderedReconcilers(deps, c),
