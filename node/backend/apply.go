@@ -23,7 +23,8 @@ func (h *handlers) apply(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	if server.SetAudited(r.Context(), !dryRun); !dryRun {
+	server.SetAudited(r.Context(), !dryRun)
+	if !dryRun {
 		if err := server.RequireRole(r.Context(), model.Operator); err != nil {
 			return err
 		}
@@ -32,11 +33,13 @@ func (h *handlers) apply(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+
 	release, err := server.AdmitPlan(r)
 	if err != nil {
 		return err
 	}
 	defer release()
+
 	documents, err := h.readDocuments(r)
 	if err != nil {
 		return err
@@ -48,23 +51,14 @@ func (h *handlers) apply(w http.ResponseWriter, r *http.Request) error {
 	if err := checkRevision(r, view, documents); err != nil {
 		return err
 	}
-	out := api.ApplyResult{Meta: view.Meta, DryRun: dryRun, Clusters: []api.ClusterPlan{}}
-	desired := make([]model.Cluster, len(documents))
-	seen := map[string]bool{}
-	for i, d := range documents {
-		if seen[d.Cluster.Name] {
-			return model.Errorf(model.CodeInvalid, "cluster %s is defined twice", d.Cluster.Name).At("metadata.name")
-		}
-		seen[d.Cluster.Name] = true
-		plan, err := h.plan(r.Context(), view, &d.Cluster, desired[:i], claim, dryRun)
-		if err != nil {
-			return err
-		}
-		plan.Warnings = append(warningsOf(d), plan.Warnings...)
-		desired[i] = d.Cluster
-		out.Clusters = append(out.Clusters, plan)
+
+	desired, plans, err := h.planDocuments(r.Context(), view, documents, claim, dryRun)
+	if err != nil {
+		return err
 	}
 	release()
+
+	out := api.ApplyResult{Meta: view.Meta, DryRun: dryRun, Clusters: plans}
 	changes := false
 	for i := range out.Clusters {
 		if dryRun || out.Clusters[i].Action == api.ActionNone {
@@ -81,10 +75,35 @@ func (h *handlers) apply(w http.ResponseWriter, r *http.Request) error {
 		out.Meta = api.Meta{Index: index}
 	}
 	server.SetAudited(r.Context(), changes) // a no-op is not audited
+
 	if !dryRun {
 		h.reconcileUnchanged(r.Context(), out.Clusters)
 	}
 	return server.WriteJSON(w, out.Meta, out)
+}
+
+// planDocuments returns the cluster to store and the plan for each document. Each plan counts the clusters before it.
+func (h *handlers) planDocuments(
+	ctx context.Context, view server.View, documents []manifest.Document, claim api.Claim, dryRun bool,
+) ([]model.Cluster, []api.ClusterPlan, error) {
+	desired := make([]model.Cluster, len(documents))
+	plans := make([]api.ClusterPlan, len(documents))
+	seen := map[string]bool{}
+	for i, d := range documents {
+		if seen[d.Cluster.Name] {
+			return nil, nil, model.Errorf(model.CodeInvalid, "cluster %s is defined twice", d.Cluster.Name).At("metadata.name")
+		}
+		seen[d.Cluster.Name] = true
+
+		plan, err := h.plan(ctx, view, &d.Cluster, desired[:i], claim, dryRun)
+		if err != nil {
+			return nil, nil, err
+		}
+		plan.Warnings = append(warningsOf(d), plan.Warnings...)
+		desired[i] = d.Cluster
+		plans[i] = plan
+	}
+	return desired, plans, nil
 }
 
 // checkRevision enforces ?revision=, if it is given. The store then enforces the revision that view has.
@@ -99,6 +118,7 @@ func checkRevision(r *http.Request, view server.View, documents []manifest.Docum
 	if len(documents) != 1 {
 		return model.Invalid("revision", "requires a manifest with exactly one cluster")
 	}
+
 	name := documents[0].Cluster.Name
 	switch c, exists := view.Cluster(name); {
 	case !exists && expected != 0:
@@ -145,11 +165,13 @@ func (h *handlers) putCluster(w http.ResponseWriter, r *http.Request, desired mo
 	if err != nil {
 		return err
 	}
+
 	release, err := server.AdmitPlan(r)
 	if err != nil {
 		return err
 	}
 	defer release()
+
 	document, err := manifest.Normalize(&desired, h.parseOptions(r.Context()))
 	if err != nil {
 		return err
@@ -158,6 +180,7 @@ func (h *handlers) putCluster(w http.ResponseWriter, r *http.Request, desired mo
 	if err != nil {
 		return err
 	}
+
 	expected := desired.Revision
 	desired = document.Cluster
 	plan, err := h.plan(r.Context(), view, &desired, nil, claim, false)
@@ -165,6 +188,7 @@ func (h *handlers) putCluster(w http.ResponseWriter, r *http.Request, desired mo
 		return err
 	}
 	release()
+
 	server.SetAuditChanges(r.Context(), plan.Changes)
 	if expected != desired.Revision {
 		return model.Errorf(model.CodeConflict, "the cluster is at revision %d, not %d", desired.Revision, expected).
@@ -173,6 +197,7 @@ func (h *handlers) putCluster(w http.ResponseWriter, r *http.Request, desired mo
 	if _, err := h.storeCluster(r.Context(), desired, plan, claim.TakeOver); err != nil {
 		return err
 	}
+
 	view, err = server.CurrentView(r.Context(), true)
 	if err != nil {
 		return err
@@ -197,11 +222,13 @@ func (h *handlers) storeCluster(
 	if err := checkDNSNames(h.Store.State(), &cluster); err != nil {
 		return 0, err
 	}
+
 	for _, planner := range h.Planners {
 		if planner.Before != nil {
 			planner.Before(ctx, h.Store, &cluster)
 		}
 	}
+
 	generated, err := h.Secrets.GenerateMissing(cluster)
 	if err != nil {
 		return 0, err
@@ -210,6 +237,7 @@ func (h *handlers) storeCluster(
 	if err != nil {
 		return 0, err
 	}
+
 	cluster.OSUser = h.proposeOSUser(cluster.Name)
 	return h.commitWithRoom(ctx, cluster, func(cluster model.Cluster) (uint64, error) {
 		put := raftstore.PutCluster{Cluster: cluster, Expect: &cluster.Revision, Secrets: passwords, TakeOver: takeOver}
@@ -226,6 +254,7 @@ func changeEvent(plan api.ClusterPlan) []raftstore.Command {
 			paths = append(paths, c.Path)
 		}
 	}
+
 	if plan.Action != api.ActionChange || len(paths) == 0 {
 		return nil
 	}

@@ -51,6 +51,7 @@ func Options(d Deps) server.Options {
 	if !d.Config.Cluster.Server {
 		forwarder = &server.Forwarder{Server: d.Servers.Reachable, Transport: d.Peers.Transport()}
 	}
+
 	return server.Options{
 		Host:                d.Config.Name,
 		Log:                 d.Log,

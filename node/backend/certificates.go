@@ -33,6 +33,7 @@ func (h *handlers) setCA(w http.ResponseWriter, r *http.Request, next api.CAKey)
 	if _, err := pki.ParseCA("the certificate", certificate, "the key", key); err != nil {
 		return err
 	}
+
 	sealed, err := h.Store.Encrypt(key)
 	if err != nil {
 		return err
@@ -41,6 +42,7 @@ func (h *handlers) setCA(w http.ResponseWriter, r *http.Request, next api.CAKey)
 	if err != nil {
 		return err
 	}
+
 	commands := []raftstore.Command{raftstore.SetCA{CA: raftstore.CA{Certificate: certificate, Key: sealed}}}
 	old, replaces := view.State.CA()
 	replaces = replaces && pki.FingerprintPEM(old.Certificate) != pki.FingerprintPEM(certificate)
@@ -49,6 +51,7 @@ func (h *handlers) setCA(w http.ResponseWriter, r *http.Request, next api.CAKey)
 		replaces && pki.ID(old.Certificate) == pki.ID(certificate) {
 		return model.Invalid("certificate", "must have another subject than the root and all earlier intermediate CAs")
 	}
+
 	if replaces {
 		commands = append(commands, raftstore.RevokeCertificate{Fingerprint: pki.ID(old.Certificate)},
 			raftstore.Eventf("", model.SeverityInfo, "key.rotated", "the intermediate CA is being replaced"))

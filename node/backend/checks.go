@@ -27,12 +27,13 @@ func checkNameSetting(state *raftstore.State, key, value string) error {
 	if !names.IsSetting(key) {
 		return nil
 	}
-	return names.FromSettings(func(k string) string {
+	changed := func(k string) string {
 		if k == key {
 			return value
 		}
 		return state.SettingValue(k)
-	}).Check(slices.Collect(state.Clusters()))
+	}
+	return names.FromSettings(changed).Check(slices.Collect(state.Clusters()))
 }
 
 // checkTested refuses to give a cluster a major version that is newer than the tested ones, unless the installation
@@ -54,6 +55,7 @@ func checkVolumes(hosts []*model.Host, current, wanted *model.Cluster) (refused 
 	if wanted.Spec.Pool != "" && !slices.ContainsFunc(hosts, func(h *model.Host) bool { return len(h.Pools) > 0 }) {
 		warnings = append(warnings, "spec.volume.storageClass has no effect: no host has storage pools")
 	}
+
 	for _, kind := range model.VolumeKinds {
 		v := wanted.Spec.Volume(kind)
 		exists := false
@@ -66,6 +68,7 @@ func checkVolumes(hosts []*model.Host, current, wanted *model.Cluster) (refused 
 			exists = exists || slices.Contains(h.Pools, pool)
 			enforced = enforced || slices.Contains(h.EnforcingPools, pool)
 		}
+
 		changed := current == nil || current.Spec.Volume(kind) != v
 		switch {
 		case changed && kind == model.WALVolume && v.Pool != "" && !exists:

@@ -26,6 +26,7 @@ func readClaim(r *http.Request) (claim api.Claim, err error) {
 	if _, isGit := claim.Source.Git(); isGit && !server.IsInternal(r.Context()) {
 		return claim, model.Invalid("source", "only pgctl sync may act as a git source")
 	}
+
 	claim.TakeOver, err = server.ParseBool(query.Get("takeOver"), "takeOver")
 	if err != nil {
 		return claim, err
@@ -37,6 +38,7 @@ func readClaim(r *http.Request) (claim api.Claim, err error) {
 	if claim.TakeOver && claim.KeepSource {
 		return claim, model.Invalid("keepSource", "a request cannot both take a cluster over and keep its source")
 	}
+
 	if claim != (api.Claim{}) {
 		server.SetAuditDetail(r.Context(), struct {
 			Source     model.Source `json:"source,omitempty"`

@@ -16,10 +16,19 @@ func (h *handlers) listClusters(w http.ResponseWriter, _ *http.Request, view ser
 	for c := range view.Clusters() {
 		status := clusterStatus(view.State, h.Live, c)
 		summary := api.ClusterSummary{
-			Name: c.Name, Team: c.Team, Version: c.Spec.Version, Instances: c.Spec.Instances, Port: c.Port,
-			Primary: status.Primary, Health: status.Health, Summary: status.Summary, Deleted: c.Deleted != nil,
-			Hosts: []string{}, Source: c.Source,
+			Name:      c.Name,
+			Team:      c.Team,
+			Version:   c.Spec.Version,
+			Instances: c.Spec.Instances,
+			Port:      c.Port,
+			Primary:   status.Primary,
+			Health:    status.Health,
+			Summary:   status.Summary,
+			Deleted:   c.Deleted != nil,
+			Hosts:     []string{},
+			Source:    c.Source,
 		}
+
 		for _, b := range slices.Concat(c.BackupState().Backups, c.For(true).BackupState().Backups) {
 			if b.Finished.After(summary.LastBackup) {
 				summary.LastBackup = b.Finished
@@ -30,6 +39,7 @@ func (h *handlers) listClusters(w http.ResponseWriter, _ *http.Request, view ser
 				summary.RestorableUntil = window.End.Time
 			}
 		}
+
 		summary.SizeBytes, summary.LagBytes = sizeAndLag(status.Primary, h.Live.Instances(c.Name))
 		for i := range view.State.Instances(c.Name) {
 			summary.Hosts = append(summary.Hosts, i.Host)
@@ -57,6 +67,7 @@ func sizeAndLag(primary string, all []api.LiveStatus) (size, lag *int64) {
 			lag = own
 		}
 	}
+
 	if unknown {
 		return size, nil
 	}
@@ -71,6 +82,7 @@ func (h *handlers) getCluster(w http.ResponseWriter, r *http.Request) error {
 	if !server.CallerFrom(r.Context()).Role.Includes(model.Operator) {
 		c = manifest.Redact(c)
 	}
+
 	out, err := h.clusterDetail(view, c)
 	if err != nil {
 		return err
@@ -85,8 +97,11 @@ func (h *handlers) clusterDetail(view server.View, c *model.Cluster) (api.Cluste
 	if err != nil {
 		return api.ClusterDetail{}, err
 	}
+
 	out := api.ClusterDetail{
-		Meta: view.Meta, Cluster: *c, Manifest: string(text),
+		Meta:     view.Meta,
+		Cluster:  *c,
+		Manifest: string(text),
 	}
 	out.Leadership = leadershipOf(view.State, c.Name)
 	live := h.Live.Instances(c.Name)
@@ -126,6 +141,7 @@ func (h *handlers) deleteCluster(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+
 	c, claim, err := claimedCluster(r)
 	if err != nil {
 		return err
@@ -137,19 +153,28 @@ func (h *handlers) deleteCluster(w http.ResponseWriter, r *http.Request) error {
 	if err := c.CheckSource(claim.Source, claim.TakeOver); err != nil {
 		return err
 	}
+
 	var commands []raftstore.Command
 	if c.Deleted != nil { // restart the retention period
 		commands = append(commands, raftstore.UndeleteCluster{
-			Name: c.Name, Source: claim.Source, TakeOver: claim.TakeOver, Briefly: true,
+			Name:     c.Name,
+			Source:   claim.Source,
+			TakeOver: claim.TakeOver,
+			Briefly:  true,
 		})
 	}
 	deletion := raftstore.DeleteCluster{
-		Name: c.Name, Keep: keep, Source: claim.Source, TakeOver: claim.TakeOver, DiscardWAL: discard,
+		Name:       c.Name,
+		Keep:       keep,
+		Source:     claim.Source,
+		TakeOver:   claim.TakeOver,
+		DiscardWAL: discard,
 	}
 	index, err := server.Commit(r.Context(), h.Store, append(commands, deletion)...)
 	if err != nil {
 		return err
 	}
+
 	message := "cluster " + c.Name + " is deleted; its data is kept for " + api.FormatDuration(keep)
 	if slot := c.Spec.Standby.Slot; slot != "" {
 		message += "; replication slot " + slot + " retains WAL on the source until it is dropped"
@@ -173,6 +198,7 @@ func (h *handlers) undelete(w http.ResponseWriter, r *http.Request) error {
 	if c.Deleted == nil {
 		return model.Errorf(model.CodeConflict, "cluster %s is not deleted", c.Name)
 	}
+
 	message := "cluster " + c.Name + " is restored"
 	if c.Source != claim.Source {
 		message += "; its source is now " + claim.Source.Label() + " instead of " + c.Source.Label()

@@ -47,7 +47,9 @@ func (h *handlers) endpoints(w http.ResponseWriter, r *http.Request) error {
 // cluster or a host changes or endpointsTTL expires.
 func (h *handlers) currentEndpoints(r *http.Request) (*cachedEndpoints, time.Duration, error) {
 	name := r.PathValue("name")
-	age, before := h.Store.Age(), h.Store.State() // read first: the snapshot may be newer than this, never older
+	// Read these first: the snapshot may be newer than them, never older.
+	age := h.Store.Age()
+	before := h.Store.State()
 	changed := max(before.Changed(raftstore.ClusterTopic(name)), before.Changed(raftstore.HostsTopic))
 	if r.URL.RawQuery == "" {
 		if cached, ok := h.endpointCache.Load(name); ok {
@@ -57,17 +59,20 @@ func (h *handlers) currentEndpoints(r *http.Request) (*cachedEndpoints, time.Dur
 			}
 		}
 	}
+
 	view, c, err := server.ReadCluster(r)
 	if err != nil {
 		h.endpointCache.Delete(name)
 		return nil, 0, err
 	}
+
 	query := r.URL.Query()
 	target := api.Target{User: query.Get("user"), Database: query.Get("database")}
 	d, err := h.encodeEndpoints(view, c, target)
 	if err != nil {
 		return nil, 0, err
 	}
+
 	if target == (api.Target{}) {
 		d.changed = changed
 		h.endpointCache.Store(name, d)
@@ -82,8 +87,11 @@ func (d *cachedEndpoints) write(w http.ResponseWriter, age time.Duration) error 
 	h["Content-Type"] = contentJSON
 	h[api.HeaderIndex] = d.header
 	h[api.HeaderAge] = []string{ms}
+
 	body := make([]byte, 0, len(d.body)+len(ms)+2)
-	body = append(append(append(body, d.body...), ms...), "}\n"...)
+	body = append(body, d.body...)
+	body = append(body, ms...)
+	body = append(body, "}\n"...)
 	_, _ = w.Write(body) //nolint:gosec // JSON, not HTML; the write fails only if the client has disconnected
 	return nil
 }
@@ -97,10 +105,13 @@ func (h *handlers) encodeEndpoints(view server.View, c *model.Cluster, target ap
 	if err != nil {
 		return nil, err
 	}
+
 	key, err := routingKey(out)
 	return &cachedEndpoints{
-		key: key, created: time.Now(), header: []string{strconv.FormatUint(index, 10)},
-		body: body[:len(body)-len("0}")],
+		key:     key,
+		created: time.Now(),
+		header:  []string{strconv.FormatUint(index, 10)},
+		body:    body[:len(body)-len("0}")],
 	}, err
 }
 
@@ -112,21 +123,25 @@ func (h *handlers) findEndpoints(state *raftstore.State, c *model.Cluster, targe
 	if !ok || c.Deleted != nil {
 		return out
 	}
+
 	out.Epoch = leadership.Epoch
 	out.Phase = leadership.Phase
 	out.Services = api.ServicesOf(c, slices.Collect(state.Instances(c.Name)), leadership.Primary, state.Host)
 	setDNSNames(&out, state, c)
+
 	live := map[model.Incarnation]api.LiveStatus{}
 	reports := h.Live.Instances(c.Name)
 	for _, l := range reports {
 		live[l.Incarnation] = l
 	}
+
 	fallback := []api.Endpoint{} // a standby leader stands in for the primary, however far it is behind
 	for i := range state.Instances(c.Name) {
 		host, ok := state.Host(i.Host)
 		if !ok || i.Desired != model.DesiredRunning {
 			continue
 		}
+
 		e := api.Endpoint{Instance: i.Name, Host: i.Host, DataCenter: host.DataCenter, Address: host.Address, Port: c.Port}
 		status, reported := live[i.Incarnation]
 		if i.Incarnation != leadership.Primary || leadership.Phase == model.Following {
@@ -138,6 +153,7 @@ func (h *handlers) findEndpoints(state *raftstore.State, c *model.Cluster, targe
 			}
 			continue
 		}
+
 		readOnly := status.DiskFull && status.Role == api.RoleStandby
 		if leadership.Phase == model.Steady && leadership.Serving && (!reported || status.Open && !readOnly) {
 			out.Primary = &e
@@ -146,6 +162,7 @@ func (h *handlers) findEndpoints(state *raftstore.State, c *model.Cluster, targe
 	if len(out.Standbys) == 0 {
 		out.Standbys = fallback
 	}
+
 	out.ReadWrite = dsn.HostLists(instanceAddresses(state, c, false, reports), target)
 	target.Replica = true
 	out.ReadOnly = dsn.HostLists(instanceAddresses(state, c, true, reports), target)
@@ -158,6 +175,7 @@ func setDNSNames(out *api.Endpoints, state *raftstore.State, c *model.Cluster) {
 	if !scheme.Configured {
 		return
 	}
+
 	n := scheme.For(c)
 	out.PrimaryDNSName = n.Primary
 	out.ReplicaDNSName = n.Replica

@@ -23,6 +23,7 @@ func (h *handlers) getDSN(w http.ResponseWriter, r *http.Request) error {
 	if c.Deleted != nil {
 		return model.Errorf(model.CodeRefused, "cluster %s is deleted", c.Name).WithHint("see pgctl undelete")
 	}
+
 	request.Target = dsn.WithDefaults(request.Target, c.Spec)
 	addresses, err := h.serviceAddresses(view.State, c, request)
 	if err != nil {
@@ -42,6 +43,7 @@ func (h *handlers) serviceAddresses(
 ) (dsn.Addresses, error) {
 	e := h.findEndpoints(state, c, request.Target)
 	out := instanceAddresses(state, c, request.Replica, h.Live.Instances(c.Name))
+
 	name := e.PrimaryDNSName
 	vips := e.PrimaryVIPs
 	pooler := e.Pooler
@@ -52,6 +54,7 @@ func (h *handlers) serviceAddresses(
 		pooler = e.ReplicaPooler
 		field = "enableReplicaConnectionPooler"
 	}
+
 	if request.Pooler {
 		if pooler == nil {
 			return out, model.Errorf(model.CodeRefused, "cluster %s has no such pooler", c.Name).At("pooler").
@@ -65,6 +68,7 @@ func (h *handlers) serviceAddresses(
 			out.Port = p.Port
 		}
 	}
+
 	if !request.Pooler && request.Via != api.ViaVIP &&
 		slices.ContainsFunc(h.Live.Instances(c.Name), api.LiveStatus.AwaitsVirtualIPs) {
 		vips = nil
@@ -91,6 +95,7 @@ func instanceAddresses(state *raftstore.State, c *model.Cluster, replica bool, l
 			standbys = append(standbys, host.Address)
 		}
 	}
+
 	if replica {
 		return dsn.Addresses{Hosts: slices.Concat(standbys, primary), Port: c.Port}
 	}

@@ -40,6 +40,7 @@ func (h *handlers) listEvents(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+
 	cluster := query.Get("cluster")
 	view, err := server.ReadView(r, cluster)
 	if err != nil {
@@ -50,6 +51,7 @@ func (h *handlers) listEvents(w http.ResponseWriter, r *http.Request) error {
 	if _, ok := view.Cluster(cluster); cluster != "" && !ok && len(view.Events(0, cluster, 1)) == 0 {
 		return view.NotFound(cluster)
 	}
+
 	if follow {
 		streamEvents(w, r, view, list, after)
 		return nil
@@ -69,16 +71,22 @@ func streamEvents(w http.ResponseWriter, r *http.Request, view server.View, list
 	}
 	server.SetHeaders(w, view.Meta, contentType)
 	w.Header().Set("Cache-Control", "no-store")
+
 	for {
 		text, err := encodeEvents(list, sse)
 		if err != nil || !server.Send(w, text) {
 			return
 		}
+
 		if len(list) > 0 {
 			after = list[len(list)-1].Index
-		} else if after = max(after, 1); !pause(r, cluster, view.Meta.Index, server.KeepAlive) {
-			return
+		} else {
+			after = max(after, 1)
+			if !pause(r, cluster, view.Meta.Index, server.KeepAlive) {
+				return
+			}
 		}
+
 		view, err = server.CurrentView(r.Context(), false)
 		if err != nil {
 			return
@@ -122,6 +130,7 @@ func (h *handlers) listAuditEntries(w http.ResponseWriter, r *http.Request) erro
 	if err != nil {
 		return err
 	}
+
 	cluster := r.URL.Query().Get("cluster")
 	caller := r.URL.Query().Get("caller")
 	var entries []model.AuditEntry
@@ -130,6 +139,8 @@ func (h *handlers) listAuditEntries(w http.ResponseWriter, r *http.Request) erro
 			entries = append(entries, e)
 		}
 	}
-	entries = entries[max(0, len(entries)-int(min(cmp.Or(limit, defaultAuditEntries), maxAuditEntries))):]
+
+	count := int(min(cmp.Or(limit, defaultAuditEntries), maxAuditEntries))
+	entries = entries[max(0, len(entries)-count):]
 	return server.WriteJSON(w, view.Meta, api.AuditLog{Meta: view.Meta, Entries: append([]model.AuditEntry{}, entries...)})
 }

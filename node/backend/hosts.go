@@ -26,6 +26,7 @@ func (h *handlers) listHosts(w http.ResponseWriter, _ *http.Request, view server
 			instancesByHost[i.Host] = append(instancesByHost[i.Host], i.Name)
 		}
 	}
+
 	hosts := h.Live.Hosts()
 	out := api.Hosts{Meta: view.Meta, Hosts: []api.HostDetail{}}
 	for host := range view.State.Hosts() {
@@ -50,6 +51,7 @@ func requestedHost(r *http.Request) (*model.Host, error) {
 	if host, ok := view.State.Host(name); ok {
 		return &host, nil
 	}
+
 	var names []string
 	for host := range view.State.Hosts() {
 		names = append(names, host.Name)
@@ -63,6 +65,7 @@ func (h *handlers) setDrained(drained bool) server.HandlerFunc {
 		if err != nil {
 			return err
 		}
+
 		message := host.Name + " accepts instances again"
 		if drained && host.Server {
 			message = "the instances of " + host.Name + ", and its Raft membership, will move to other hosts"
@@ -79,6 +82,7 @@ func (h *handlers) planReboot(planned bool) server.HandlerFunc {
 		if err != nil {
 			return err
 		}
+
 		message := "no reboot of " + host.Name + " is planned"
 		if planned {
 			message = "the instances of " + host.Name + " are not replaced until it has booted again"
@@ -94,6 +98,7 @@ func (h *handlers) removeHost(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+
 	hosts := h.Live.Hosts()
 	if len(hosts) == 0 {
 		return model.Errorf(model.CodeUnavailable,
@@ -105,6 +110,7 @@ func (h *handlers) removeHost(w http.ResponseWriter, r *http.Request) error {
 			host.Name).
 			WithHint("run `systemctl disable --now pgctl pgctl-guard` on the host first")
 	}
+
 	discard, err := server.ParseBool(r.URL.Query().Get("discardWAL"), "discardWAL")
 	if err != nil {
 		return err
@@ -156,11 +162,13 @@ func (h *handlers) admit(ctx context.Context, request api.JoinRequest) (response
 	if err != nil {
 		return response, err
 	}
+
 	creator := server.CallerFrom(ctx).Name
 	certificate, err := identity.Issuer{Store: h.Store}.SignNewHost(ctx, request.Name, request.Address, creator, key)
 	if err != nil {
 		return response, err
 	}
+
 	ca, err := os.ReadFile(h.Config.TLS.CA)
 	if err != nil {
 		return response, err
@@ -169,6 +177,7 @@ func (h *handlers) admit(ctx context.Context, request api.JoinRequest) (response
 	if err != nil {
 		return response, err
 	}
+
 	response.Certificate = string(certificate)
 	response.CA = string(ca)
 	response.GossipKey = strings.TrimSpace(string(gossipKey))
@@ -189,6 +198,7 @@ func parseJoinRequest(r api.JoinRequest) (crypto.PublicKey, error) {
 	if ip := net.ParseIP(r.Address); ip == nil || ip.IsUnspecified() {
 		return nil, model.Invalid("address", "%q is not a valid IP address for a host", r.Address)
 	}
+
 	block, _ := pem.Decode([]byte(r.Key))
 	if block == nil {
 		return nil, model.Invalid("key", "the public key is not PEM-encoded")

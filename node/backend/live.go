@@ -104,6 +104,7 @@ func (l *Live) queryServers(cluster string) liveResponse {
 	defer wg.Wait()
 	ctx, cancel := context.WithTimeout(context.Background(), liveTimeout)
 	defer cancel()
+
 	responses := make(chan liveResponse)
 	for host := range l.Store.State().Hosts() {
 		if !host.Server {
@@ -120,6 +121,7 @@ func (l *Live) queryServers(cluster string) liveResponse {
 			}
 		})
 	}
+
 	select {
 	case response := <-responses:
 		return response
@@ -148,6 +150,7 @@ func (l *Live) observed(cluster string) []api.LiveStatus {
 			}
 		}
 	}
+
 	var all []api.LiveStatus
 	c, _ := state.Cluster(cluster)
 	for _, r := range reports {
@@ -206,11 +209,13 @@ func liveStatus(received node.InstanceReport, primaryLSN model.LSN) api.LiveStat
 		FormerLSN:         r.FormerEnd,
 		DivergedWAL:       r.DivergedWAL,
 		Assignment:        r.Assignment,
+		Copied:            r.Copied,
+		ToCopy:            r.ToCopy,
+
+		AppliedPasswords:           r.Settings.Passwords,
+		AppliedReplicationPassword: r.Settings.ReplicationPassword,
 	}
-	live.Copied = r.Copied
-	live.ToCopy = r.ToCopy
-	live.AppliedPasswords = r.Settings.Passwords
-	live.AppliedReplicationPassword = r.Settings.ReplicationPassword
+
 	switch r.State {
 	case ha.Running:
 		live.State = api.StateRunning
@@ -230,6 +235,7 @@ func liveStatus(received node.InstanceReport, primaryLSN model.LSN) api.LiveStat
 	default:
 		live.State = api.StateStopped
 	}
+
 	if r.Queued {
 		live.Activity = r.Detail
 		if r.State == ha.Absent {
@@ -239,6 +245,7 @@ func liveStatus(received node.InstanceReport, primaryLSN model.LSN) api.LiveStat
 	if live.Problem != "" && live.State == api.StateStopped {
 		live.State = api.StateFailed
 	}
+
 	if !r.Primary && primaryLSN > 0 && r.End.LSN > 0 {
 		lag := max(int64(primaryLSN)-int64(cmp.Or(r.Replayed, r.End.LSN)), 0)
 		live.LagBytes = &lag

@@ -39,22 +39,32 @@ func (h *handlers) requestMaintenance(w http.ResponseWriter, r *http.Request, re
 	if err := cmp.Or(validateMaintenance(req), checkInstance(view.State, c.Name, req.Instance, "instance")); err != nil {
 		return err
 	}
+
 	request := node.MaintenanceRequest{
-		Cluster: c.Name, Action: string(req.Action), Instance: req.Instance, Rolling: req.Rolling,
-		Pending: req.Pending, Now: req.Now, Upgrade: req.Upgrade, Work: req.Work,
+		Cluster:  c.Name,
+		Action:   string(req.Action),
+		Instance: req.Instance,
+		Rolling:  req.Rolling,
+		Pending:  req.Pending,
+		Now:      req.Now,
+		Upgrade:  req.Upgrade,
+		Work:     req.Work,
 	}
 	if req.At != nil {
 		request.At = *req.At
 	}
+
 	if err := server.AuditRequest(r.Context(), h.Store); err != nil {
 		return err
 	}
 	if err := h.Controller.RequestMaintenance(r.Context(), request); err != nil {
 		return err
 	}
+
 	// Catch up, so that a client waiting for completion does not mistake the earlier state for the result. The request
 	// stands even if this fails.
 	_ = h.Store.Linearize(r.Context())
+
 	text := fmt.Sprintf(maintenanceMessages[req.Action], c.Name)
 	if req.Action == api.MaintenanceRestart && req.At != nil {
 		text = "a restart of " + c.Name + " is scheduled"
@@ -73,6 +83,7 @@ func operationFor(state *raftstore.State, cluster string, req api.MaintenanceReq
 	if req.Action == api.MaintenanceStart {
 		kind = model.OpRestart
 	}
+
 	for _, op := range slices.Backward(state.Operations(cluster)) {
 		if op.Kind == kind && op.Revision > after && op.Scheduled() == (req.At != nil) &&
 			(kind != model.OpReinit || op.Target == req.Instance) {

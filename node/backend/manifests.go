@@ -22,6 +22,7 @@ func (h *handlers) readDocuments(r *http.Request) ([]manifest.Document, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	documents, err := manifest.Parse(fileName(r.URL.Query().Get("file")), body, h.parseOptions(r.Context()))
 	if err != nil {
 		return nil, asModelError(model.CodeInvalid, err)
@@ -46,8 +47,10 @@ func (h *handlers) parseOptions(ctx context.Context) manifest.Options {
 		}
 		return problems
 	}
+
 	return manifest.Options{
-		CheckParameters: check, DefaultVersion: func(c *model.Cluster) int { return defaultVersion(h.Store.State(), c) },
+		CheckParameters: check,
+		DefaultVersion:  func(c *model.Cluster) int { return defaultVersion(h.Store.State(), c) },
 	}
 }
 

@@ -75,17 +75,24 @@ func (h *handlers) switchover(w http.ResponseWriter, r *http.Request) error {
 	if wait := state.Maintenance().WindowWait(c, time.Now()); wait != nil && !request.Now {
 		return wait.Err(c.Name).WithHint("use --now, or schedule it with --at %s", wait.Until.Format(time.RFC3339))
 	}
+
 	if err := server.AuditRequest(r.Context(), h.Store); err != nil { // the controller may still refuse it
 		return err
 	}
 	op, err := operations.Start(r.Context(), h.Store, model.Operation{
-		Cluster: c.Name, Kind: model.OpSwitchover, Target: request.To, Step: "preparing the primary",
+		Cluster: c.Name,
+		Kind:    model.OpSwitchover,
+		Target:  request.To,
+		Step:    "preparing the primary",
 	})
 	if err != nil {
 		return err
 	}
+
 	change := node.LeaderChange{
-		Cluster: c.Name, To: request.To, AllowSlotLoss: request.AllowSlotLoss,
+		Cluster:              c.Name,
+		To:                   request.To,
+		AllowSlotLoss:        request.AllowSlotLoss,
 		AllowCollationChange: request.AllowCollationChange,
 	}
 	if err := h.Controller.ChangePrimary(r.Context(), change); err != nil {
@@ -112,14 +119,19 @@ func (h *handlers) failover(w http.ResponseWriter, r *http.Request) error {
 	if request.To == "" {
 		return model.Errorf(model.CodeInvalid, "a failover requires the instance to promote").At("to")
 	}
+
 	if err := server.AuditRequest(r.Context(), h.Store); err != nil {
 		return err
 	}
 	index := h.Store.State().Index() // from before the change
-	if err := h.Controller.ChangePrimary(r.Context(), node.LeaderChange{
-		Cluster: c.Name, To: request.To, Failover: true,
-		AllowDataLoss: request.AllowDataLoss, OldPrimaryIsDead: request.OldPrimaryIsDead,
-	}); err != nil {
+	change := node.LeaderChange{
+		Cluster:          c.Name,
+		To:               request.To,
+		Failover:         true,
+		AllowDataLoss:    request.AllowDataLoss,
+		OldPrimaryIsDead: request.OldPrimaryIsDead,
+	}
+	if err := h.Controller.ChangePrimary(r.Context(), change); err != nil {
 		return err
 	}
 	return server.WriteChanged(w, index, "failover of "+c.Name+" to "+request.To+" requested")
@@ -132,6 +144,7 @@ func readPromotion(r *http.Request) (_ *raftstore.State, _ *model.Cluster, reque
 		return nil, nil, request, err
 	}
 	server.SetAuditDetail(r.Context(), request)
+
 	view, c, err := server.ReadCluster(r)
 	if err != nil {
 		return nil, nil, request, err
@@ -166,12 +179,14 @@ func (h *handlers) view(w http.ResponseWriter, r *http.Request) error {
 }
 
 // Replay runs the failover decision and its safety check on the output of "pgctl debug view", and returns both
-// results as JSON. It needs no daemon.
+// results as JSON. It needs no daemon. It fails with model.CodeInvalid if view cannot be decoded; a failed safety check
+// is part of the result.
 func Replay(view []byte) ([]byte, error) {
 	var record node.DecisionRecord
 	if err := json.Unmarshal(view, &record); err != nil {
 		return nil, model.Errorf(model.CodeInvalid, "input is not the output of pgctl debug view: %v", err)
 	}
+
 	result := struct {
 		Decision ha.Decision `json:"decision"`
 		Check    string      `json:"check"`

@@ -58,6 +58,7 @@ func (v *ParameterValidator) validate(ctx context.Context, major int, parameters
 	if result, err := v.serve(ctx, v.Config.Name, request); err == nil {
 		return result
 	}
+
 	for host := range v.Store.State().Hosts() {
 		if _, ok := findVersion(host.Postgres, major); !ok || host.Name == v.Config.Name {
 			continue
@@ -76,10 +77,12 @@ func (v *ParameterValidator) serve(ctx context.Context, _ string, r validationRe
 	if !ok {
 		return validationResult{}, model.Errorf(model.CodeNotFound, "PostgreSQL %d is not available on this host", r.Version)
 	}
+
 	result := validationResult{NeedsRestart: map[string]bool{}}
 	for name := range r.Parameters {
 		result.NeedsRestart[name] = catalog.NeedsRestart(name)
 	}
+
 	problems := catalog.Validate(r.Parameters)
 	if _, known := catalog[pgconfig.OutputPlugins]; !known {
 		r.Parameters, _ = pgconfig.WithoutOutputPlugins(r.Parameters)
@@ -100,6 +103,7 @@ func (v *ParameterValidator) catalog(ctx context.Context, major int) (pgconfig.C
 	if catalog, ok := v.catalogs[major]; ok {
 		return catalog, true
 	}
+
 	version, ok := findVersion(v.Versions(), major)
 	if !ok {
 		return nil, false
@@ -109,6 +113,7 @@ func (v *ParameterValidator) catalog(ctx context.Context, major int) (pgconfig.C
 		v.Log.Warn("failed to list PostgreSQL parameters", "directory", version.Bin, "error", err)
 		return nil, false
 	}
+
 	if v.catalogs == nil {
 		v.catalogs = map[int]pgconfig.Catalog{}
 	}
@@ -124,12 +129,14 @@ func (v *ParameterValidator) checkWithBinary(
 	if err != nil {
 		return []error{err}
 	}
+
 	rest, numbers := catalog.SplitNumbers(r.Parameters)
 	text, _ := json.Marshal(rest) // cannot fail
 	parts := append(numbers, string(text))
 	if len(v.unseen(r.Version, parts)) == 0 {
 		return nil
 	}
+
 	problems := postgres.CheckParameters(ctx, r.Parameters)
 	if len(problems) == 0 {
 		v.accept(r.Version, parts)
@@ -145,6 +152,7 @@ func (v *ParameterValidator) Prepare(ctx context.Context, major int, sets []map[
 	if !ok || err != nil {
 		return
 	}
+
 	var all []string
 	for _, parameters := range sets {
 		if len(catalog.Validate(parameters)) == 0 {
@@ -152,6 +160,7 @@ func (v *ParameterValidator) Prepare(ctx context.Context, major int, sets []map[
 			all = append(all, numbers...)
 		}
 	}
+
 	slices.Sort(all)
 	for batch := range slices.Chunk(v.unseen(major, slices.Compact(all)), numbersPerProcess) {
 		if postgres.CheckNumbers(ctx, batch) == nil {
@@ -189,9 +198,16 @@ func (v *ParameterValidator) binaries(major int) (*control.Instance, error) {
 		return nil, model.Errorf(model.CodeNotFound, "PostgreSQL %d is not available on this host", major)
 	}
 	return control.New(control.Options{
-		Name: "check", Cluster: "check", Incarnation: "checking", Version: version,
-		Data: v.Config.DataDir, SocketDir: v.Config.SocketDir, OSUser: v.Config.PostgresUser,
-		CheckOnly: true, Processes: process.Local{}, Log: v.Log,
+		Name:        "check",
+		Cluster:     "check",
+		Incarnation: "checking",
+		Version:     version,
+		Data:        v.Config.DataDir,
+		SocketDir:   v.Config.SocketDir,
+		OSUser:      v.Config.PostgresUser,
+		CheckOnly:   true,
+		Processes:   process.Local{},
+		Log:         v.Log,
 	})
 }
 

@@ -24,6 +24,7 @@ func (h *handlers) password(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+
 	w.Header().Set("Cache-Control", "no-store")
 	m := view.Meta
 	out := api.Password{Meta: m, Cluster: c.Name, User: user, Password: text}
@@ -44,10 +45,15 @@ func (h *handlers) rotatePassword(w http.ResponseWriter, r *http.Request) error 
 	if err != nil {
 		return err
 	}
+
 	w.Header().Set("Cache-Control", "no-store")
 	m := api.Meta{Index: index}
 	return server.WriteJSON(w, m, api.Password{
-		Meta: m, Cluster: c.Name, User: user, Password: text, Operation: h.Store.State().RotationOf(c.Name, user, index),
+		Meta:      m,
+		Cluster:   c.Name,
+		User:      user,
+		Password:  text,
+		Operation: h.Store.State().RotationOf(c.Name, user, index),
 	})
 }
 
@@ -56,7 +62,8 @@ func (h *handlers) passwordOf(ctx context.Context, cluster, user string) (string
 	if err != nil {
 		return "", err
 	}
-	if delete(byRole, pgconfig.PasswordsIndex); byRole[user] == "" {
+	delete(byRole, pgconfig.PasswordsIndex)
+	if byRole[user] == "" {
 		return "", model.Errorf(model.CodeNotFound, "cluster %s has no role %q with a managed password", cluster, user).
 			WithHint("add `%s: []` to spec.users, or `%[1]s: [superuser]` for a superuser, and apply the manifest", user).
 			Suggest(user, slices.Sorted(maps.Keys(byRole)))
@@ -75,6 +82,7 @@ func (h *handlers) rotate(ctx context.Context, cluster, user string) (string, ui
 	if _, err := h.passwordOf(ctx, cluster, user); err != nil {
 		return "", 0, err
 	}
+
 	password, secret, err := h.Secrets.NewPassword(cluster, user)
 	if err != nil {
 		return "", 0, err
@@ -94,9 +102,13 @@ func (h *handlers) rotateReplication(ctx context.Context, cluster string) (strin
 	if err != nil {
 		return "", 0, err
 	}
+
 	older, _ := state.Secret(cluster, pgconfig.PreviousPassword)
 	previous := model.Secret{
-		Cluster: cluster, User: pgconfig.PreviousPassword, Ciphertext: current.Ciphertext, Revision: older.Revision,
+		Cluster:    cluster,
+		User:       pgconfig.PreviousPassword,
+		Ciphertext: current.Ciphertext,
+		Revision:   older.Revision,
 	}
 	next.Revision = current.Revision
 	put := raftstore.PutSecrets{Secrets: []model.Secret{next, previous}, IfUnchanged: true}

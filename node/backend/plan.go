@@ -61,6 +61,7 @@ func (h *handlers) plan(
 	desired.Revision = 0
 	desired.Rollback = nil
 	desired.Source = claim.Source
+
 	if exists {
 		desired.Source = claimOn(current, claim).Source
 		if err := checkNamespace(current, desired); err != nil {
@@ -73,21 +74,30 @@ func (h *handlers) plan(
 		if err := current.CheckSource(desired.Source, claim.TakeOver); err != nil {
 			return out, err
 		}
+
 		out.Action = api.ActionChange
 		out.Revision = current.Revision
 		desired.Port = current.Port
 		desired.Revision = current.Revision
 	}
-	p := &Plan{State: view.State, Caller: server.CallerFrom(ctx), Current: current, Wanted: desired, Baseline: current}
-	p.Secrets = secrets.ReadFrom(h.Store, view.State)
-	p.Confirmed = server.Confirmed(ctx, desired.Name)
-	p.Context = ctx
-	p.LiveStatus = h.Live.Instances
-	p.Earlier = earlier
+
+	p := &Plan{
+		State:      view.State,
+		Caller:     server.CallerFrom(ctx),
+		Current:    current,
+		Wanted:     desired,
+		Baseline:   current,
+		Earlier:    earlier,
+		Context:    ctx,
+		Secrets:    secrets.ReadFrom(h.Store, view.State),
+		Confirmed:  server.Confirmed(ctx, desired.Name),
+		LiveStatus: h.Live.Instances,
+	}
 	if l, ok := view.State.Leadership(desired.Name); ok && exists {
 		instances := slices.Collect(view.State.Instances(desired.Name))
 		p.WALAtRisk = api.WALAtRisk(current, &l, instances, h.Live.Instances(desired.Name))
 	}
+
 	if err := h.prepare(p); err != nil {
 		return out, err
 	}
@@ -100,9 +110,13 @@ func (h *handlers) plan(
 	if missing := out.MissingSecrets; len(missing) > 0 && !dryRun {
 		return out, model.Invalid(missing[0].Field, "%s", missing[0].Message)
 	}
+
 	if exists && current.Source != desired.Source {
 		out.Changes = append(out.Changes, api.Change{
-			Path: "source", From: current.Source.Label(), To: desired.Source.Label(), Effect: api.EffectNone,
+			Path:   "source",
+			From:   current.Source.Label(),
+			To:     desired.Source.Label(),
+			Effect: api.EffectNone,
 		})
 	}
 	if exists && len(out.Changes) == 0 {
@@ -126,6 +140,7 @@ func (h *handlers) prepare(p *Plan) error {
 		return model.Errorf(model.CodeConflict, "the name %s is taken by a cluster outside your team", c.Name).
 			At("metadata.name").WithHint("all teams share the names of clusters; choose another")
 	}
+
 	for _, planner := range h.Planners {
 		if planner.Complete == nil {
 			continue
@@ -134,11 +149,19 @@ func (h *handlers) prepare(p *Plan) error {
 			return err
 		}
 	}
-	err := cmp.Or(h.checkLimits(p.State, p.Wanted, p.Earlier), checkDNSNames(p.State, p.Wanted),
-		checkTested(p.State.SettingValue, p.Current, p.Wanted), checkInstalled(p.State, p.Current, p.Wanted))
+
+	if err := h.checkLimits(p.State, p.Wanted, p.Earlier); err != nil {
+		return err
+	}
+	err := cmp.Or(
+		checkDNSNames(p.State, p.Wanted),
+		checkTested(p.State.SettingValue, p.Current, p.Wanted),
+		checkInstalled(p.State, p.Current, p.Wanted),
+	)
 	if err != nil {
 		return err
 	}
+
 	for _, planner := range h.Planners {
 		if planner.Prepare == nil {
 			continue
@@ -156,6 +179,7 @@ func (h *handlers) compare(ctx context.Context, p *Plan, out *api.ClusterPlan) e
 	state := p.State
 	current := p.Current
 	wanted := p.Wanted
+
 	preview := h.Parameters.preview(ctx, state, current, wanted)
 	changes := manifest.Diff(current, wanted, h.needsRestart(ctx, current, wanted, preview.Reloadable))
 	explainTuning(changes, current, wanted)
@@ -168,6 +192,7 @@ func (h *handlers) compare(ctx context.Context, p *Plan, out *api.ClusterPlan) e
 			planner.Review(p)
 		}
 	}
+
 	var refused []*model.Error
 	for _, c := range p.Changes {
 		if current != nil && c.Effect == manifest.EffectRefused && mutableBeforeInitdb(state, current.Name, c.Path) {
@@ -180,18 +205,24 @@ func (h *handlers) compare(ctx context.Context, p *Plan, out *api.ClusterPlan) e
 			continue
 		}
 		out.Changes = append(out.Changes, api.Change{
-			Path: c.Path, From: c.Old, To: c.New, Effect: api.Effect(c.Effect), Reason: c.Reason,
+			Path:   c.Path,
+			From:   c.Old,
+			To:     c.New,
+			Effect: api.Effect(c.Effect),
+			Reason: c.Reason,
 		})
 	}
 	for _, problem := range preview.Problems {
 		refused = append(refused, problem.At("spec.postgresql.parameters."+problem.Field))
 	}
+
 	lacking, warnings := checkHosts(state, current, wanted)
 	refused = append(refused, lacking...)
 	out.Warnings = slices.Concat(warnings, preview.Warnings, tuning.Warnings(wanted))
 	lacking, warnings = checkVolumes(pointers(state.Hosts()), current, wanted)
 	refused = append(refused, lacking...)
 	out.Warnings = slices.Concat(out.Warnings, warnings, p.Warnings)
+
 	newInitDB := len(wanted.Spec.InitDB) > 0 && (current == nil || !maps.Equal(current.Spec.InitDB, wanted.Spec.InitDB))
 	if len(refused) == 0 && newInitDB {
 		if problem := h.Parameters.checkInitDB(ctx, state, wanted.Spec); problem != nil {
@@ -201,6 +232,7 @@ func (h *handlers) compare(ctx context.Context, p *Plan, out *api.ClusterPlan) e
 	if len(refused) > 0 {
 		return joinRefusals(refused)
 	}
+
 	if current != nil && current.Rollback != nil {
 		noteRollback(out, current.Rollback)
 	}
@@ -228,6 +260,7 @@ func (h *handlers) planSecrets(p *Plan, plan *api.ClusterPlan) error {
 	if _, _, err := secrets.Adopt(h.Store, state, wanted, generated); err != nil {
 		return err
 	}
+
 	plan.Warnings = append(plan.Warnings, secrets.Misplaced(state, wanted, generated)...)
 	plan.MissingSecrets, err = h.SecretUses.Clusters.CheckCluster(h.Store, state, current, wanted)
 	return err
@@ -251,6 +284,7 @@ func (h *handlers) needsRestart(
 	if current == nil {
 		return nil
 	}
+
 	parameters := map[string]string{}
 	maps.Copy(parameters, current.Spec.Parameters) // removing one may also require a restart
 	maps.Copy(parameters, wanted.Spec.Parameters)
@@ -269,7 +303,9 @@ func noteRollback(plan *api.ClusterPlan, r *model.Rollback) {
 	plan.Warnings = append(plan.Warnings, r.Summary()+": "+r.Reason)
 	if len(plan.Changes) == 0 {
 		plan.Changes = []api.Change{{
-			Path: "rollback", From: strings.Join(r.Parameters, ", "), Effect: api.EffectNone,
+			Path:   "rollback",
+			From:   strings.Join(r.Parameters, ", "),
+			Effect: api.EffectNone,
 			Reason: "the manifest agrees with the rollback",
 		}}
 	}
@@ -279,6 +315,7 @@ func joinRefusals(refused []*model.Error) error {
 	if len(refused) == 1 {
 		return refused[0]
 	}
+
 	var errs []error
 	var details []model.Error
 	for _, e := range refused {

@@ -32,6 +32,7 @@ func (v *ParameterValidator) preview(
 	if !ok {
 		return result
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, previewTimeout)
 	defer cancel()
 	request := previewRequest{Cluster: current.Name, Parameters: wanted.Spec.Parameters}
@@ -49,6 +50,7 @@ func (v *ParameterValidator) servePreview(ctx context.Context, _ string, r previ
 	if !exists || !ok {
 		return control.Preview{}, model.Errorf(model.CodeNotFound, "cluster %s has no primary", r.Cluster)
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, previewTimeout)
 	defer cancel()
 	return v.Preview(ctx, primary, cluster, r.Parameters)

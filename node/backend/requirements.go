@@ -25,12 +25,14 @@ func checkHosts(state *raftstore.State, current, wanted *model.Cluster) (refused
 	if current != nil {
 		unchanged = placement.Requirements(current.Spec)
 	}
+
 	if current == nil || wanted.Spec.Instances > current.Spec.Instances {
 		plan, err := place(state, limits, wanted)
 		if unlimited, _ := place(state, model.TeamLimits{}, wanted); len(unlimited.Add) > len(plan.Add) {
 			return []*model.Error{model.Errorf(model.CodeRefused, "%s", asModelError(model.CodeRefused, err).Message).
 				At("spec.numberOfInstances").WithHint("an admin can change the setting team_limits")}, nil
 		}
+
 		undemanding := *wanted
 		undemanding.Spec.InitDB = nil
 		undemanding.Spec.Parameters = nil
@@ -43,6 +45,7 @@ func checkHosts(state *raftstore.State, current, wanted *model.Cluster) (refused
 		} else if err != nil { // only a warning: hosts may be added later
 			warnings = append(warnings, err.Error())
 		}
+
 		for _, a := range plan.Add {
 			if h, ok := state.Host(a.Host); ok {
 				hosts = append(hosts, &h)
@@ -50,6 +53,7 @@ func checkHosts(state *raftstore.State, current, wanted *model.Cluster) (refused
 		}
 		warnings = append(warnings, missingExtensions(hosts, wanted.Spec.Version)...)
 	}
+
 	for _, r := range placement.Requirements(wanted.Spec) {
 		var lacking []string
 		for _, h := range hosts {
@@ -60,6 +64,7 @@ func checkHosts(state *raftstore.State, current, wanted *model.Cluster) (refused
 		if len(lacking) == 0 {
 			continue
 		}
+
 		slices.Sort(lacking)
 		message := fmt.Sprintf("%s %s is not installed on %s", r.Kind, r.Name, strings.Join(lacking, ", "))
 		if slices.Contains(unchanged, r) {
@@ -69,6 +74,7 @@ func checkHosts(state *raftstore.State, current, wanted *model.Cluster) (refused
 		refused = append(refused, model.Errorf(model.CodeRefused, "%s", message).At(r.Field).
 			WithHint("%s", remedy(r, hosts, wanted.Spec.Version)))
 	}
+
 	warnings = append(warnings, model.BugWarnings(hosts, wanted.Spec.Version)...)
 	if problem := checkPgBouncer(hosts, wanted); problem != nil && current != nil && current.Spec.Pooler.Enabled() {
 		warnings = append(warnings, problem.Message)
@@ -90,6 +96,7 @@ func checkPgBouncer(hosts []*model.Host, c *model.Cluster) *model.Error {
 	if len(lacking) == 0 {
 		return nil
 	}
+
 	slices.Sort(lacking)
 	return model.Errorf(model.CodeRefused, "PgBouncer is not installed on %s", strings.Join(lacking, ", ")).
 		At("spec.enableConnectionPooler").WithHint("run pgctl up, or install the package pgbouncer")
@@ -123,6 +130,7 @@ func missingExtensions(hosts []*model.Host, major int) (warnings []string) {
 			all[name] = true
 		}
 	}
+
 	for _, h := range hosts {
 		postgres, _ := h.Installation(major)
 		missing := slices.DeleteFunc(slices.Sorted(maps.Keys(all)), func(name string) bool {

@@ -20,12 +20,14 @@ func reserve(state *raftstore.State, live Heartbeats, wanted *model.Cluster, ear
 	if err := state.CheckRoom(wanted, earlier...); err != nil {
 		return err
 	}
+
 	placed := slices.DeleteFunc(slices.Collect(state.Instances(wanted.Name)), func(i model.Instance) bool {
 		return i.Desired == model.DesiredRemoved
 	})
 	if len(placed) >= wanted.Spec.Instances {
 		return nil
 	}
+
 	hosts, err := placement.Reserve(capacity.Request(state, live.Hosts(), wanted, earlier...))
 	wanted.Reserved = hosts
 	if exists && wanted.Spec.Instances <= old.Spec.Instances && wanted.Spec.Resources == old.Spec.Resources &&
@@ -62,6 +64,7 @@ func (h *handlers) commitWithRoom(
 		if refusal != nil && slices.Equal(tried, cluster.Reserved) { // so room was not the reason
 			return 0, refusal
 		}
+
 		index, err := commit(cluster)
 		if model.CodeOf(err) != model.CodeRefused || h.Store.Linearize(ctx) != nil {
 			return index, err

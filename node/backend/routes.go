@@ -86,8 +86,10 @@ func (h *handlers) clusterRoutes() []server.Route {
 			Blocking: true, Response: map[string]any{},
 		}},
 	}
+
 	for i := range routes {
-		routes[i].Path, routes[i].Scope = "/clusters/{name}"+routes[i].Path, server.ScopeCluster
+		routes[i].Path = "/clusters/{name}" + routes[i].Path
+		routes[i].Scope = server.ScopeCluster
 	}
 	return routes
 }

@@ -24,14 +24,19 @@ func (h *handlers) listServers(w http.ResponseWriter, r *http.Request) error {
 	}
 	hosts := h.Live.Hosts()
 	indexes := h.appliedIndexes(ctx, members)
+
 	list := api.Servers{Servers: []api.Server{}, DetectionTimeoutMs: h.Store.HeartbeatTimeout().Milliseconds()}
 	var voting []voters.Host
 	leaderAPI := ""
 	for n, m := range members {
 		host, known := h.Store.State().Host(m.Name)
 		entry := api.Server{
-			Name: m.Name, Address: m.Address, DataCenter: host.DataCenter, Role: "follower",
-			Index: indexes[n], RoundTripUs: h.Store.RoundTrip(m.Address).Microseconds(),
+			Name:        m.Name,
+			Address:     m.Address,
+			DataCenter:  host.DataCenter,
+			Role:        "follower",
+			Index:       indexes[n],
+			RoundTripUs: h.Store.RoundTrip(m.Address).Microseconds(),
 		}
 		switch {
 		case m.Leader:
@@ -48,6 +53,7 @@ func (h *handlers) listServers(w http.ResponseWriter, r *http.Request) error {
 		}
 		list.Servers = append(list.Servers, entry)
 	}
+
 	if len(voting) > 0 {
 		list.Advice = voters.Advice(voting)
 	}
@@ -80,6 +86,7 @@ func (h *handlers) pendingChange(ctx context.Context, leaderAPI string) string {
 	if leaderAPI == "" || h.Peers.Call(ctx, leaderAPI, "voter-change", nil, &c) != nil {
 		return ""
 	}
+
 	switch c.Action {
 	case voters.Add:
 		return "adding " + c.Host + ": " + c.Reason
@@ -101,6 +108,7 @@ func (h *handlers) recoverGroup(w http.ResponseWriter, r *http.Request) error {
 	if err := server.ReadJSON(r, &body); err != nil {
 		return err
 	}
+
 	index, err := h.Group.Recover(r.Context(), body.Lost)
 	if err != nil {
 		return err

@@ -38,6 +38,7 @@ func (h *handlers) putSetting(w http.ResponseWriter, r *http.Request) error {
 	if !json.Valid(body) {
 		return model.Errorf(model.CodeInvalid, "the body is not JSON").WithHint(`strings must be quoted: "value"`)
 	}
+
 	var revision *uint64
 	if text := r.URL.Query().Get("revision"); text != "" {
 		n, err := server.ParseUint(text, "revision")
@@ -46,6 +47,7 @@ func (h *handlers) putSetting(w http.ResponseWriter, r *http.Request) error {
 		}
 		revision = &n
 	}
+
 	key := r.PathValue("key")
 	value, err := h.Settings.Normalize(key, body)
 	if err != nil {
@@ -54,6 +56,7 @@ func (h *handlers) putSetting(w http.ResponseWriter, r *http.Request) error {
 	if err := checkNameSetting(h.Store.State(), key, string(value)); err != nil {
 		return err
 	}
+
 	view, err := server.CurrentView(r.Context(), true) // another server may just have stored a secret
 	if err != nil {
 		return err
@@ -62,6 +65,7 @@ func (h *handlers) putSetting(w http.ResponseWriter, r *http.Request) error {
 	if err := h.SecretUses.CheckSettings(r.Context(), h.Store, view.State, changed); err != nil {
 		return err
 	}
+
 	server.SetAuditChanges(r.Context(), []api.Change{{Path: key, From: view.State.SettingValue(key), To: string(value)}})
 	put := raftstore.PutSetting{Key: key, Value: string(value), Expect: revision}
 	index, err := server.Commit(r.Context(), h.Store, put)

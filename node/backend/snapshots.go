@@ -40,12 +40,14 @@ func (h *handlers) restoreSnapshot(w http.ResponseWriter, r *http.Request) error
 	if err != nil && !errors.Is(err, http.ErrNotSupported) {
 		return err
 	}
+
 	if err := server.AuditRequest(r.Context(), h.Store); err != nil {
 		return err
 	}
 	if err := h.Store.RestoreSnapshot(r.Context(), r.Body); err != nil {
 		return err
 	}
+
 	message := "state restored; the leadership of every cluster is unknown until its primary confirms it or an " +
 		"operator runs pgctl failover"
 	if n := h.Store.Undecryptable(); n > 0 {

@@ -36,18 +36,28 @@ func clusterStatus(state *raftstore.State, live Heartbeats, c *model.Cluster) ap
 			drained = append(drained, host.Name)
 		}
 	}
+
 	var base *model.Cluster
 	if b, exists := state.Cluster(model.BaseName(c.Name)); exists && model.IsFollower(c.Name) {
 		base = &b
 	}
+
 	hosts := live.Hosts()
 	return api.Health(api.HealthView{
-		Outlook: healing.View{State: state, Hosts: hosts, Live: live.Instances, Now: time.Now()}.Outlook(c),
-		Bugs:    model.BugWarnings(used, c.Spec.Version),
-		Drained: drained, Followed: followedBy(state, c), Base: base, Unplaced: unplacedReason(state, c),
-		Cluster: c, Leadership: leadershipOf(state, c.Name), Instances: instances, Live: live.Instances(c.Name),
-		NoHeartbeats: len(hosts) == 0, Maintenance: state.Maintenance(), Now: time.Now(),
-		Operations: slices.DeleteFunc(state.Operations(c.Name), func(op model.Operation) bool { return !op.Active() }),
+		Outlook:      healing.View{State: state, Hosts: hosts, Live: live.Instances, Now: time.Now()}.Outlook(c),
+		Bugs:         model.BugWarnings(used, c.Spec.Version),
+		Drained:      drained,
+		Followed:     followedBy(state, c),
+		Base:         base,
+		Unplaced:     unplacedReason(state, c),
+		Cluster:      c,
+		Leadership:   leadershipOf(state, c.Name),
+		Instances:    instances,
+		Live:         live.Instances(c.Name),
+		NoHeartbeats: len(hosts) == 0,
+		Maintenance:  state.Maintenance(),
+		Now:          time.Now(),
+		Operations:   slices.DeleteFunc(state.Operations(c.Name), func(op model.Operation) bool { return !op.Active() }),
 	})
 }
 
@@ -75,6 +85,7 @@ func followedBy(state *raftstore.State, c *model.Cluster) *model.Series {
 	if !exists || !started || source.Team != c.Team {
 		return nil
 	}
+
 	if c.Origin != nil && source.At(c.Origin.Repository) != nil {
 		source = *source.At(c.Origin.Repository)
 	}
@@ -96,6 +107,7 @@ func (h *handlers) listStatuses(w http.ResponseWriter, r *http.Request, view ser
 	if server.CallerFrom(r.Context()).Team == "" {
 		out.Installation = new(backups.InstallationStatus(view.State, time.Now()))
 	}
+
 	slices.SortStableFunc(out.Clusters, func(a, b api.ClusterStatus) int {
 		switch {
 		case a.Health.Worse(b.Health):
@@ -118,6 +130,7 @@ func (h *handlers) planRebalance(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+
 	var clusters []rebalance.Cluster
 	for c := range view.Clusters() {
 		clusters = append(clusters, rebalanceInput(view.State, h.Live, c, now))

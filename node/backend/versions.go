@@ -30,11 +30,13 @@ func defaultVersion(state *raftstore.State, c *model.Cluster) (major int) {
 	if current, ok := state.Cluster(c.Name); ok {
 		return current.Spec.Version
 	}
-	if source, ok := state.Cluster(c.Spec.Clone.Cluster); ok && source.UpgradePending() {
-		return source.Upgrade.From
-	} else if ok {
+	if source, ok := state.Cluster(c.Spec.Clone.Cluster); ok {
+		if source.UpgradePending() {
+			return source.Upgrade.From
+		}
 		return source.Spec.Version
 	}
+
 	var all []*model.Host
 	for h := range state.Hosts() {
 		all = append(all, &h)
@@ -51,7 +53,10 @@ func defaultVersion(state *raftstore.State, c *model.Cluster) (major int) {
 
 // checkInstalled refuses a new cluster of a major version that no host has. An upgrade has its own checks.
 func checkInstalled(state *raftstore.State, current, wanted *model.Cluster) error {
-	const field, remedy = "spec.postgresql.version", "add it to postgresql.versions in the host list and run pgctl up"
+	const (
+		field  = "spec.postgresql.version"
+		remedy = "add it to postgresql.versions in the host list and run pgctl up"
+	)
 	hosts := installedMajors(state)
 	if wanted.Spec.Version == 0 {
 		return model.Invalid(field, "is missing, and no host has a tested version of PostgreSQL").
@@ -60,6 +65,7 @@ func checkInstalled(state *raftstore.State, current, wanted *model.Cluster) erro
 	if current != nil || wanted.Spec.Instances == 0 || len(hosts) == 0 || hosts[wanted.Spec.Version] > 0 {
 		return nil
 	}
+
 	var installed []string
 	for _, major := range slices.Sorted(maps.Keys(hosts)) {
 		installed = append(installed, strconv.Itoa(major))

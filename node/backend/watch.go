@@ -33,6 +33,7 @@ func (h *handlers) watchEndpoints(w http.ResponseWriter, r *http.Request) error 
 		return err
 	}
 	defer done()
+
 	plain := r.Clone(r.Context()) // all watchers of a cluster detect changes in one cached response
 	plain.URL.RawQuery = ""
 	if _, _, err := h.currentEndpoints(r); err != nil {
@@ -40,6 +41,7 @@ func (h *handlers) watchEndpoints(w http.ResponseWriter, r *http.Request) error 
 	}
 	w.Header().Set("Content-Type", server.EventStream)
 	w.Header().Set("Cache-Control", "no-store")
+
 	var key string
 	var stale bool
 	var sentAt time.Time
@@ -49,6 +51,7 @@ func (h *handlers) watchEndpoints(w http.ResponseWriter, r *http.Request) error 
 		if err != nil {
 			return nil
 		}
+
 		var message string
 		if d.key != key || stale != (age > staleAfter) {
 			key = d.key
@@ -67,6 +70,7 @@ func (h *handlers) watchEndpoints(w http.ResponseWriter, r *http.Request) error 
 				return nil
 			}
 		}
+
 		// A primary that closes or opens in place shows only in heartbeats, so the store does not announce everything.
 		if !pause(r, r.PathValue("name"), index, endpointsTTL) {
 			return nil

@@ -53,18 +53,26 @@ func Run(ctx context.Context, cfg config.Daemon, version string) error {
 	if err := clearPostgresEnvironment(); err != nil {
 		return err
 	}
+
 	log := newLogger(cfg.Log)
 	retiredRaftDir := ""
 	for ctx.Err() == nil {
 		// The role is recorded in the data directory, so its file system must be mounted first.
-		if err := instance.AwaitDisk(ctx, cfg, log); ctx.Err() != nil {
+		err := instance.AwaitDisk(ctx, cfg, log)
+		if ctx.Err() != nil {
 			return nil
-		} else if err != nil {
+		}
+		if err != nil {
 			return err
 		}
+
 		d := &daemon{
-			config: cfg, version: version, log: log.With("host", cfg.Name), started: time.Now(),
-			retiredRaftDir: retiredRaftDir, restart: make(chan struct{}, 1),
+			config:         cfg,
+			version:        version,
+			log:            log.With("host", cfg.Name),
+			started:        time.Now(),
+			retiredRaftDir: retiredRaftDir,
+			restart:        make(chan struct{}, 1),
 		}
 		d.config.Cluster.Server = membership.IsServer(cfg)
 		switch err := d.run(ctx); {
@@ -146,6 +154,7 @@ func (d *daemon) run(ctx context.Context) (err error) {
 			err = errors.Join(err, closer())
 		}
 	}()
+
 	d.identity, err = identity.Load(d.config)
 	if err != nil {
 		return err
@@ -174,11 +183,13 @@ func (d *daemon) serve(ctx context.Context) error {
 	defer wg.Wait()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+
 	for _, s := range d.httpServers() {
 		if err := startHTTP(ctx, &wg, s, cancel); err != nil {
 			return err
 		}
 	}
+
 	services := slices.Concat(d.services(), d.networkServices(), d.discoveryServices())
 	wg.Go(func() { cancel(service.Run(ctx, d.log, services...)) })
 	d.log.Info("ready", "version", d.version, "api", d.config.Listen.API, "server", d.config.Cluster.Server)

@@ -62,8 +62,10 @@ func (r eventRecorder) recordDeparture(host, retiredRaftDir string) {
 		return
 	}
 	r.record(model.Event{
-		Severity: model.SeverityInfo, Host: host, Kind: "server.left",
-		Message: host + " left the Raft group and is now an agent; its former Raft data is kept in " + retiredRaftDir,
+		Severity: model.SeverityInfo,
+		Host:     host,
+		Kind:     "server.left",
+		Message:  host + " left the Raft group and is now an agent; its former Raft data is kept in " + retiredRaftDir,
 	})
 }
 

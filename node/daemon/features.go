@@ -40,9 +40,17 @@ import (
 
 func (d *daemon) newBackupAgent(deps instance.Deps) backups.Agent {
 	return backups.Agent{
-		Host: d.config.Name, Address: d.config.Address, Store: d.store, Node: d.node, Secrets: d.namedSecrets,
-		Versions: d.versions.list, RecordEvent: d.events.record, Log: d.log, Passwords: d.secrets.Passwords,
-		Locate: deps.Locate, Credential: deps.Credential,
+		Host:        d.config.Name,
+		Address:     d.config.Address,
+		Store:       d.store,
+		Node:        d.node,
+		Secrets:     d.namedSecrets,
+		Versions:    d.versions.list,
+		RecordEvent: d.events.record,
+		Log:         d.log,
+		Passwords:   d.secrets.Passwords,
+		Locate:      deps.Locate,
+		Credential:  deps.Credential,
 	}
 }
 
@@ -50,7 +58,9 @@ func (d *daemon) newBackupAgent(deps instance.Deps) backups.Agent {
 func (d *daemon) newSnapshotter() *backups.Snapshotter {
 	fingerprint := sha256.Sum256(d.identity.CACertificates()[0].Raw)
 	return &backups.Snapshotter{
-		Store: d.store, Installation: hex.EncodeToString(fingerprint[:6]), RecordEvent: d.events.record,
+		Store:        d.store,
+		Installation: hex.EncodeToString(fingerprint[:6]),
+		RecordEvent:  d.events.record,
 	}
 }
 
@@ -68,15 +78,27 @@ func (d *daemon) kits() backups.Kits {
 
 func (d *daemon) newUpgradeAgent() *upgrades.Agent {
 	return &upgrades.Agent{
-		Host: d.config.Name, Address: d.config.Address, Store: d.store, Jobs: d.node.Jobs, Locate: d.backups.Locate,
-		Versions: d.versions.list, Log: d.log,
+		Host:     d.config.Name,
+		Address:  d.config.Address,
+		Store:    d.store,
+		Jobs:     d.node.Jobs,
+		Locate:   d.backups.Locate,
+		Versions: d.versions.list,
+		Log:      d.log,
 	}
 }
 
 func (d *daemon) migrationWorker() *migrations.Worker {
 	return &migrations.Worker{
-		Host: d.config.Name, Store: d.store, Node: d.node, LiveStatus: d.live.Instances, Locate: d.backups.Locate,
-		Versions: d.versions.list, Passwords: d.secrets.Passwords, SourceLogin: d.sourceDeps().Login, Log: d.log,
+		Host:        d.config.Name,
+		Store:       d.store,
+		Node:        d.node,
+		LiveStatus:  d.live.Instances,
+		Locate:      d.backups.Locate,
+		Versions:    d.versions.list,
+		Passwords:   d.secrets.Passwords,
+		SourceLogin: d.sourceDeps().Login,
+		Log:         d.log,
 	}
 }
 
@@ -101,6 +123,7 @@ func (d *daemon) poolSpace(pool string) (model.PoolSpace, error) {
 	if pool == "" {
 		return capacity.DirectorySpace(d.config.DataDir)
 	}
+
 	switch config := d.config.Pools[pool]; config.Type {
 	case volume.LVM:
 		total, free, err := d.volumes.GroupSpace(context.Background(), pool) // it has a timeout
@@ -120,14 +143,22 @@ func (d *daemon) canReflink(pool string) bool {
 
 func (d *daemon) newChangeFinder() *changes.Finder {
 	return &changes.Finder{
-		Host: d.config.Name, Store: d.store, Peers: d.peers,
-		Handle: d.backups.Handle, SearchLog: d.logs.Search, SampleAt: d.sampler.At,
+		Host:      d.config.Name,
+		Store:     d.store,
+		Peers:     d.peers,
+		Handle:    d.backups.Handle,
+		SearchLog: d.logs.Search,
+		SampleAt:  d.sampler.At,
 	}
 }
 
 func (d *daemon) surveyor() advice.Surveyor {
 	return advice.Surveyor{
-		Host: d.config.Name, Store: d.store, Handle: d.backups.Handle, SampleAt: d.sampler.At, Volumes: d.volumes.Usage,
+		Host:     d.config.Name,
+		Store:    d.store,
+		Handle:   d.backups.Handle,
+		SampleAt: d.sampler.At,
+		Volumes:  d.volumes.Usage,
 	}
 }
 
@@ -136,9 +167,17 @@ func (d *daemon) newVolumes(deps instance.Deps) *volumes.Manager {
 	if deps.Units {
 		store.Run = volume.RunInUnit
 	}
+
 	return &volumes.Manager{
-		Host: d.config.Name, Pools: d.config.Pools, Disks: deps.Disks, Volumes: store, Store: d.store,
-		CaughtUp: d.catchUp.isDone, DirectorySizes: d.directorySizes, RecordEvent: d.events.record, Log: d.log,
+		Host:           d.config.Name,
+		Pools:          d.config.Pools,
+		Disks:          deps.Disks,
+		Volumes:        store,
+		Store:          d.store,
+		CaughtUp:       d.catchUp.isDone,
+		DirectorySizes: d.directorySizes,
+		RecordEvent:    d.events.record,
+		Log:            d.log,
 	}
 }
 
@@ -163,10 +202,18 @@ func (d *daemon) teamsDeps() teams.Deps {
 // newPoolers returns the manager of this host's poolers. They use the same credentials as its instances.
 func (d *daemon) newPoolers(deps instance.Deps) *poolers.Manager {
 	return &poolers.Manager{
-		Name: d.config.Name, Address: d.config.Address, Store: d.store, CaughtUp: d.catchUp.done,
-		Processes:  pooler.Host{RunDir: d.config.PoolerDir(), OSUser: d.config.PostgresUser, Units: deps.Units},
-		LiveStatus: d.live.Instances, Passwords: d.secrets.Passwords, Version: d.versions.pgBouncerVersion,
-		TLS: deps.TLS, Clock: clock.SinceBoot, Log: d.log, RecordEvent: d.events.record,
+		Name:        d.config.Name,
+		Address:     d.config.Address,
+		Store:       d.store,
+		CaughtUp:    d.catchUp.done,
+		Processes:   pooler.Host{RunDir: d.config.PoolerDir(), OSUser: d.config.PostgresUser, Units: deps.Units},
+		LiveStatus:  d.live.Instances,
+		Passwords:   d.secrets.Passwords,
+		Version:     d.versions.pgBouncerVersion,
+		TLS:         deps.TLS,
+		Clock:       clock.SinceBoot,
+		Log:         d.log,
+		RecordEvent: d.events.record,
 	}
 }
 
@@ -185,10 +232,15 @@ func (d *daemon) networkServices() []service.Service {
 		holder := &vip.Holder{Host: d.config.Name, Store: d.store, RecordEvent: d.events.record, Log: d.log}
 		services = append(services, d.onHost(holder.Controller()))
 	}
+
 	if systemd.IsService() {
 		ports := instance.PortReservations{
-			Store: d.store, Host: d.config.Name, Daemon: d.config.Listen.Ports(), DaemonPortOf: patroni.Port,
-			HasNFTables: d.gate != nil, Log: d.log,
+			Store:        d.store,
+			Host:         d.config.Name,
+			Daemon:       d.config.Listen.Ports(),
+			DaemonPortOf: patroni.Port,
+			HasNFTables:  d.gate != nil,
+			Log:          d.log,
 		}
 		services = append(services, d.onHost(ports.Controller()))
 	}
@@ -220,7 +272,10 @@ func (d *daemon) tokenRole() string {
 // serveTokenLogins answers the PAM module of the local instances.
 func (d *daemon) serveTokenLogins(ctx context.Context) error {
 	s := &pamoauth.Server{
-		Checker: d.tokenChecker, SocketDir: d.config.SocketDir, OSUser: d.config.PostgresUser, Log: d.log,
+		Checker:   d.tokenChecker,
+		SocketDir: d.config.SocketDir,
+		OSUser:    d.config.PostgresUser,
+		Log:       d.log,
 	}
 	return s.Run(ctx)
 }
@@ -232,14 +287,19 @@ func (d *daemon) newConfirmer() *dns.Confirmer {
 // discoveryServices lists the services by which DNS clients and load balancers find a cluster.
 func (d *daemon) discoveryServices() []service.Service {
 	patroniAPI := &patroni.Service{
-		Host: d.config.Name, Address: d.config.Address, Store: d.store, Local: d.node.Local, Live: d.live.Instances,
-		Log: d.log,
+		Host:    d.config.Name,
+		Address: d.config.Address,
+		Store:   d.store,
+		Local:   d.node.Local,
+		Live:    d.live.Instances,
+		Log:     d.log,
 	}
 	publisher := &dns.Publisher{Store: d.store, Live: d.live.Instances, RecordEvent: d.events.record, Log: d.log}
 	services := []service.Service{d.controllers.Service(patroniAPI.Controller()), d.onLeader(publisher.Controller())}
 	if d.config.Listen.DNS == "" {
 		return services
 	}
+
 	age := func() time.Duration {
 		if !d.catchUp.isDone() { // in contact, perhaps, but still replaying the log
 			return math.MaxInt64
@@ -247,8 +307,14 @@ func (d *daemon) discoveryServices() []service.Service {
 		return d.store.Age()
 	}
 	server := &dns.Server{
-		Address: d.config.Listen.DNS, Host: d.config.Name, DataCenter: d.config.DataCenter,
-		State: d.store.State, Age: age, Live: d.live.Instances, Confirm: d.newConfirmer().Confirm, Log: d.log,
+		Address:    d.config.Listen.DNS,
+		Host:       d.config.Name,
+		DataCenter: d.config.DataCenter,
+		State:      d.store.State,
+		Age:        age,
+		Live:       d.live.Instances,
+		Confirm:    d.newConfirmer().Confirm,
+		Log:        d.log,
 	}
 	return append(services, service.Service{Name: "dns", Run: server.Run})
 }

@@ -24,6 +24,7 @@ func tuneGC(ctx context.Context) {
 	if os.Getenv("GOGC") != "" {
 		return
 	}
+
 	liveHeap := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
 	for percent := 0; ; {
 		metrics.Read(liveHeap)

@@ -39,28 +39,56 @@ const (
 func (d *daemon) httpServers() []*http.Server {
 	instances := d.instanceDeps()
 	deps := backend.Deps{
-		Config: d.config, Version: d.version, Log: d.log, Units: instances.Units,
-		Store: d.store, Started: d.started, CaughtUp: d.catchUp.isDone,
+		Config:     d.config,
+		Version:    d.version,
+		Log:        d.log,
+		Units:      instances.Units,
+		Store:      d.store,
+		Started:    d.started,
+		CaughtUp:   d.catchUp.isDone,
 		Controller: backend.LeaderController{Store: d.store, Node: d.node, Servers: d.servers},
-		Peers:      d.peers, Servers: d.servers, Group: d.group, Live: d.live,
-		Identity: d.identity, Verifier: d.verifier, Secrets: d.secrets,
-		Settings: features.Settings(), SecretUses: features.SecretChecks(),
-		Planners: append(features.Planners(), features.RepositoryCheck()),
+		Peers:      d.peers,
+		Servers:    d.servers,
+		Group:      d.group,
+		Live:       d.live,
+		Identity:   d.identity,
+		Verifier:   d.verifier,
+		Secrets:    d.secrets,
+		Settings:   features.Settings(),
+		SecretUses: features.SecretChecks(),
+		Planners:   append(features.Planners(), features.RepositoryCheck()),
 		Parameters: &backend.ParameterValidator{
-			Config: d.config, Store: d.store, Peers: d.peers, Versions: d.versions.list, Log: d.log,
-			Preview: instances.Preview,
+			Config:   d.config,
+			Store:    d.store,
+			Peers:    d.peers,
+			Versions: d.versions.list,
+			Log:      d.log,
+			Preview:  instances.Preview,
 		},
 	}
 	options := backend.Options(deps)
+
 	d.gitSync = &gitsync.Syncer{Store: d.store, Prepare: deps.Parameters.Prepare}
 	featureDeps := features.Deps{
-		Host: d.config.Name, Store: d.store, Peers: d.peers, Logs: d.logs, Sampler: d.sampler, Metrics: d.metricSources(),
-		Checker: d.tokenChecker, GitSync: d.gitSync, HostStatus: d.live.Hosts, LiveStatus: d.live.Instances,
-		Kits: d.kits(), SecretKeys: d.secretKeys, WhatIf: d.whatIf(), Changes: d.changes,
-		Drop: drop.Deps{Store: d.store, RoleOrigin: d.teamsDeps().Origin, Locate: instances.Locate},
+		Host:       d.config.Name,
+		Store:      d.store,
+		Peers:      d.peers,
+		Logs:       d.logs,
+		Sampler:    d.sampler,
+		Metrics:    d.metricSources(),
+		Checker:    d.tokenChecker,
+		GitSync:    d.gitSync,
+		HostStatus: d.live.Hosts,
+		LiveStatus: d.live.Instances,
+		Kits:       d.kits(),
+		SecretKeys: d.secretKeys,
+		WhatIf:     d.whatIf(),
+		Changes:    d.changes,
+		Drop:       drop.Deps{Store: d.store, RoleOrigin: d.teamsDeps().Origin, Locate: instances.Locate},
 	}
 	options.People = people.Logins{Store: d.store, Checker: d.tokenChecker}
 	options.Routes = append(options.Routes, features.Routes(featureDeps)...)
+
 	mux := http.NewServeMux()
 	mux.Handle(peer.Path, peer.Handler(d.peerMethods(deps), d.verifier.HostOf))
 	mux.Handle(forward.Path, features.RelayHandler(featureDeps, d.verifier.HostOf))
@@ -121,12 +149,14 @@ func startHTTP(ctx context.Context, wg *sync.WaitGroup, s *http.Server, fail fun
 		return model.Errorf(model.CodeUnavailable, "cannot listen on %s: %v", s.Addr, err).
 			WithHint("check that the address belongs to this host and is not in use by another daemon")
 	}
+
 	limits := &connlimit.Limits{Total: maxConnections, PerGroup: maxOfClient}
 	if s.TLSConfig == nil {
 		limits.PerGroup = maxOfPlainClient
 	}
 	listener = limits.Listener(listener)
 	s.BaseContext = func(net.Listener) context.Context { return ctx }
+
 	wg.Go(func() {
 		var err error
 		if s.TLSConfig != nil {
@@ -138,6 +168,7 @@ func startHTTP(ctx context.Context, wg *sync.WaitGroup, s *http.Server, fail fun
 			fail(fmt.Errorf("serve %s: %w", s.Addr, err))
 		}
 	})
+
 	wg.Go(func() {
 		<-ctx.Done()
 		shutdownCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownTimeout)

@@ -36,6 +36,7 @@ func (p *inventory) run(ctx context.Context) {
 	paths := p.watchedPaths()
 	scanned := modificationTimes(paths)
 	age := time.Duration(0)
+
 	for clock.Sleep(ctx, interval) == nil {
 		current := modificationTimes(paths)
 		age += interval
@@ -76,9 +77,11 @@ func (p *inventory) scan(ctx context.Context) {
 		}
 	}
 	slices.SortFunc(found, func(a, b model.PostgresVersion) int { return a.Major - b.Major })
+
 	locales := control.Locales(ctx)
 	pgBouncer := pooler.Version(ctx)
 	subnets, subnetsErr := vip.Subnets()
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if pgBouncer != "" || pooler.Binary() == "" {

@@ -21,9 +21,14 @@ func (d *daemon) newSampler(deps instance.Deps) *monitor.Sampler {
 	cfg := d.config
 	var targets []monitor.Target
 	var listed uint64
+
 	return monitor.New(monitor.Options{
-		Host: cfg.Name, Log: d.log, HistoryDir: cfg.HistoryDir(), LoadDir: cfg.LoadDir(),
-		HistoryAge: time.Duration(cfg.Monitor.HistoryHours) * time.Hour, HistorySize: int64(cfg.Monitor.HistorySizeMB) << 20,
+		Host:        cfg.Name,
+		Log:         d.log,
+		HistoryDir:  cfg.HistoryDir(),
+		LoadDir:     cfg.LoadDir(),
+		HistoryAge:  time.Duration(cfg.Monitor.HistoryHours) * time.Hour,
+		HistorySize: int64(cfg.Monitor.HistorySizeMB) << 20,
 		Targets: func() []monitor.Target {
 			state := d.store.State()
 			if changed := state.Changed(raftstore.HostTopic(cfg.Name)); changed != listed {
@@ -55,7 +60,11 @@ func (d *daemon) newSampler(deps instance.Deps) *monitor.Sampler {
 
 func (d *daemon) loads() pgviews.Loads {
 	return pgviews.Loads{
-		Host: d.config.Name, Store: d.store, Peers: d.peers, Sampler: d.sampler, LiveStatus: d.live.Instances,
+		Host:       d.config.Name,
+		Store:      d.store,
+		Peers:      d.peers,
+		Sampler:    d.sampler,
+		LiveStatus: d.live.Instances,
 	}
 }
 
@@ -65,10 +74,19 @@ func (d *daemon) whatIf() whatif.Deps {
 
 func (d *daemon) metricSources() metrics.Sources {
 	return metrics.Sources{
-		Host: d.config.Name, Version: d.version, IsServer: d.config.Cluster.Server, Store: d.store, Sampler: d.sampler,
-		Identity: d.identity, Jobs: d.node.Jobs, HostStatus: d.node.Observer.Hosts, Risks: d.whatIf().Risks,
-		SnapshotFailures: d.snapshots.Failures, Volumes: d.volumes.Usage, Controllers: d.controllers.Stats,
-		Statuses: func(view server.View) []api.ClusterStatus { return backend.Statuses(view, d.live) },
+		Host:             d.config.Name,
+		Version:          d.version,
+		IsServer:         d.config.Cluster.Server,
+		Store:            d.store,
+		Sampler:          d.sampler,
+		Identity:         d.identity,
+		Jobs:             d.node.Jobs,
+		HostStatus:       d.node.Observer.Hosts,
+		Risks:            d.whatIf().Risks,
+		SnapshotFailures: d.snapshots.Failures,
+		Volumes:          d.volumes.Usage,
+		Controllers:      d.controllers.Stats,
+		Statuses:         func(view server.View) []api.ClusterStatus { return backend.Statuses(view, d.live) },
 	}
 }
 
@@ -76,7 +94,11 @@ func sampledInstances(state *raftstore.State, host string) (targets []monitor.Ta
 	for i := range state.InstancesOf(host) {
 		cluster, _ := state.Cluster(i.Cluster)
 		targets = append(targets, monitor.Target{
-			Name: i.Name, Cluster: i.Cluster, ClusterID: cluster.ID, Team: cluster.Team, Incarnation: i.Incarnation,
+			Name:        i.Name,
+			Cluster:     i.Cluster,
+			ClusterID:   cluster.ID,
+			Team:        cluster.Team,
+			Incarnation: i.Incarnation,
 		})
 	}
 	return targets

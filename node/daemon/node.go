@@ -45,6 +45,7 @@ func (d *daemon) newNode(deps instance.Deps) *node.Node {
 		ReportLiveness: systemdWatchdog(d.log),
 		Log:            d.log,
 	}
+
 	if d.config.Cluster.Server {
 		cfg.Quorum = store
 		cfg.Membership = d.group
@@ -64,9 +65,13 @@ func (d *daemon) instanceDeps() instance.Deps {
 	store := nodeStore{d.store, d.config.Name}
 	postgresTLS := &identity.PostgresTLS{Config: d.config, Identity: d.identity, Servers: d.servers, Log: d.log}
 	d.instanceTLS = &identity.InstanceTLS{
-		Host: postgresTLS, Store: d.store, Secrets: d.namedSecrets, RecordEvent: d.events.record,
+		Host:        postgresTLS,
+		Store:       d.store,
+		Secrets:     d.namedSecrets,
+		RecordEvent: d.events.record,
 	}
 	clones := &backups.LiveClones{Store: d.store}
+
 	return instance.Deps{
 		Host:         d.config.Name,
 		Address:      d.config.Address,
@@ -119,8 +124,12 @@ func (o *instanceOpener) open(i model.Instance, cluster model.Cluster) (node.Ins
 	if err != nil && !errors.Is(err, node.ErrVolumePending) && o.lastError[i.Name] != err.Error() {
 		o.lastError[i.Name] = err.Error()
 		o.deps.RecordEvent(model.Event{
-			Severity: model.SeverityError, Cluster: i.Cluster, Instance: i.Name, Host: i.Host,
-			Kind: "instance.refused", Message: err.Error(),
+			Severity: model.SeverityError,
+			Cluster:  i.Cluster,
+			Instance: i.Name,
+			Host:     i.Host,
+			Kind:     "instance.refused",
+			Message:  err.Error(),
 		})
 	}
 	return manager, err

@@ -40,18 +40,21 @@ func (d *daemon) prepareHost(ctx context.Context) error {
 				WithHint("choose a directory that the daemon can create and write to")
 		}
 	}
+
 	lock, err := raftstore.LockDir(cfg.DataDir) // a second daemon must fail before other hosts can notice it
 	if err != nil {
 		return err
 	}
 	d.onClose(lock.Close)
 	membership.RemoveStaleSecretKey(cfg, d.log)
+
 	if err := chownSocketDir(cfg.SocketDir, cfg.PostgresUser); err != nil {
 		return err
 	}
 	if err := makePrivateDir(cfg.RuntimeDir()); err != nil {
 		return err
 	}
+
 	d.versions = &inventory{network: ownsNetwork(cfg.Address), globs: cfg.PostgresPaths, changed: make(chan struct{}, 1)}
 	d.versions.scan(ctx)
 	if systemd.IsService() { // otherwise other daemons may share the network namespace
@@ -72,10 +75,14 @@ func (d *daemon) open() error {
 	if err != nil {
 		return err
 	}
+
 	d.verifier = identity.NewVerifier(d.identity, cfg.Cluster.Server, d.log)
 	d.peerErrors = newPeerErrors(cfg.Name)
 	d.peers = peer.NewClient(d.identity.ClientConfig, pki.Explain)
-	d.onClose(func() error { d.peers.Close(); return nil })
+	d.onClose(func() error {
+		d.peers.Close()
+		return nil
+	})
 
 	seeds := membership.LoadSeeds(cfg, d.log)
 	d.gossip, err = d.openGossip(keys, seeds)
@@ -91,6 +98,7 @@ func (d *daemon) open() error {
 	}
 	d.onClose(d.store.Close)
 	d.verifier.SetStore(d.store)
+
 	d.catchUp = newCatchUp(d.store)
 	d.events = eventRecorder{host: cfg.Name, store: d.store, log: d.log}
 	d.controllers = &service.Runtime{Host: cfg.Name, Store: d.store, RecordEvent: d.events.record, Log: d.log}
@@ -100,10 +108,20 @@ func (d *daemon) open() error {
 	d.secrets = &identity.Secrets{IsServer: cfg.Cluster.Server, Store: d.store, Servers: d.servers}
 	d.secretKeys = &identity.SecretKeys{Config: cfg, Store: d.store, Peers: d.peers}
 	d.namedSecrets = &secrets.Reader{
-		IsServer: cfg.Cluster.Server, Store: d.store, Uses: features.SecretUses, CallServer: d.servers.CallAny,
+		IsServer:   cfg.Cluster.Server,
+		Store:      d.store,
+		Uses:       features.SecretUses,
+		CallServer: d.servers.CallAny,
 	}
 	d.tokenChecker = d.newTokenChecker()
 
+	d.openNode()
+	return d.openHeartbeats(keys)
+}
+
+// openNode creates the node and the components that work on this host's instances. The store must be open.
+func (d *daemon) openNode() {
+	cfg := d.config
 	d.guard = instance.NewGuard(cfg)
 	if d.guard != nil {
 		d.onClose(d.guard.Close)
@@ -112,8 +130,12 @@ func (d *daemon) open() error {
 	d.backups = &backups.Agent{} // instances refer to it, and it to the node
 	d.windows = &backups.WindowKeeper{Agent: d.backups, LiveStatus: d.live.Instances, RuntimeDir: cfg.RuntimeDir()}
 	d.pubSub = &subscriptions.Agent{
-		Store: d.store, Secrets: d.namedSecrets, Passwords: d.secrets.Passwords, RecordEvent: d.events.record,
+		Store:       d.store,
+		Secrets:     d.namedSecrets,
+		Passwords:   d.secrets.Passwords,
+		RecordEvent: d.events.record,
 	}
+
 	deps := d.instanceDeps()
 	d.drainer = backups.NewDrainer(d.backups, deps.Outboxes)
 	deps.OnUnarchived = d.drainer.Wake
@@ -122,18 +144,25 @@ func (d *daemon) open() error {
 	d.janitor = &instance.Janitor{Deps: deps, Store: d.store, CaughtUp: d.catchUp.isDone}
 	d.sampler = d.newSampler(deps)
 	d.volumes = d.newVolumes(deps)
+
 	d.node = d.newNode(deps)
 	*d.backups = d.newBackupAgent(deps)
-	d.snapshots, d.upgrades, d.changes = d.newSnapshotter(), d.newUpgradeAgent(), d.newChangeFinder()
+	d.snapshots = d.newSnapshotter()
+	d.upgrades = d.newUpgradeAgent()
+	d.changes = d.newChangeFinder()
 	d.live.Observer = d.node.Observer // set last, because the node's instances in turn use d.live
-	return d.openHeartbeats(keys)
 }
 
 func (d *daemon) openHeartbeats(keys identity.KeySet) (err error) {
 	cfg := d.config
 	d.heartbeats, err = peer.Listen(peer.Config{
-		Host: cfg.Name, Boot: clock.BootID(), Listen: cfg.Listen.Heartbeat, Keys: keys.Keys, Log: d.log,
-		HostKey: d.hostKeys.Own, Hosts: d.hostKeys.Hosts,
+		Host:        cfg.Name,
+		Boot:        clock.BootID(),
+		Listen:      cfg.Listen.Heartbeat,
+		Keys:        keys.Keys,
+		Log:         d.log,
+		HostKey:     d.hostKeys.Own,
+		Hosts:       d.hostKeys.Hosts,
 		OnHeartbeat: func(h peer.Heartbeat) []byte { return d.node.HandleHeartbeat(h.Host, h.Number, h.Payloads) },
 		OnAnswer:    func(a peer.Answer) { d.node.HandleHeartbeatReply(a.Payload) },
 	})
@@ -141,9 +170,16 @@ func (d *daemon) openHeartbeats(keys identity.KeySet) (err error) {
 		return err
 	}
 	d.onClose(d.heartbeats.Close)
+
 	d.keyring = &identity.Keyring{
-		Config: cfg, Store: d.store, Servers: d.servers, Gossip: d.gossip, Heartbeats: d.heartbeats,
-		CaughtUp: d.catchUp.isDone, Log: d.log, Step: keys.Step,
+		Config:     cfg,
+		Store:      d.store,
+		Servers:    d.servers,
+		Gossip:     d.gossip,
+		Heartbeats: d.heartbeats,
+		CaughtUp:   d.catchUp.isDone,
+		Log:        d.log,
+		Step:       keys.Step,
 	}
 	return nil
 }
@@ -158,8 +194,12 @@ func (d *daemon) openGossip(keys identity.KeySet, seeds config.Seeds) (*gossip.G
 		Log:     d.log,
 		OnError: d.peerErrors.gossipFailed,
 		Tags: gossip.Tags{
-			DataCenter: cfg.DataCenter, Version: d.version, Server: cfg.Cluster.Server,
-			API: cfg.Listen.API, Heartbeat: cfg.Listen.Heartbeat, Raft: cfg.Listen.Raft,
+			DataCenter: cfg.DataCenter,
+			Version:    d.version,
+			Server:     cfg.Cluster.Server,
+			API:        cfg.Listen.API,
+			Heartbeat:  cfg.Listen.Heartbeat,
+			Raft:       cfg.Listen.Raft,
 		},
 	})
 }
@@ -178,6 +218,7 @@ func (d *daemon) openStore() (*raftstore.Store, error) {
 			Log:            d.log,
 		})
 	}
+
 	voters, err := cfg.Voters()
 	if err != nil {
 		return nil, err
@@ -190,6 +231,7 @@ func (d *daemon) openStore() (*raftstore.Store, error) {
 	for _, v := range voters {
 		initial = append(initial, raftstore.Peer(v))
 	}
+
 	return raftstore.Open(raftstore.Config{
 		Name:            cfg.Name,
 		Dir:             cfg.RaftDir(),
@@ -223,6 +265,7 @@ func chownSocketDir(dir, username string) error {
 	if _, err := fmt.Sscan(owner.Uid+" "+owner.Gid, &uid, &gid); err != nil {
 		return err
 	}
+
 	if info, err := os.Stat(dir); err != nil || info.Mode()&0o002 != 0 {
 		return err
 	}
@@ -238,6 +281,7 @@ func makePrivateDir(dir string) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return model.Invalid("socket_dir", "cannot create %s next to it: %v", dir, err)
 	}
+
 	var stat syscall.Stat_t
 	if err := syscall.Lstat(dir, &stat); err != nil {
 		return err

@@ -34,11 +34,19 @@ import (
 // services lists the daemon's background tasks. They start concurrently, after all components are open.
 func (d *daemon) services() []service.Service {
 	renewer := &identity.Renewer{
-		Identity: d.identity, Files: d.config.TLS, Servers: d.servers,
-		RecordEvent: d.events.record, Log: d.log, Store: d.store, OnRenewed: d.versions.notify,
+		Identity:    d.identity,
+		Files:       d.config.TLS,
+		Servers:     d.servers,
+		RecordEvent: d.events.record,
+		Log:         d.log,
+		Store:       d.store,
+		OnRenewed:   d.versions.notify,
 	}
 	exporter := &logs.Exporter{
-		Reader: d.logs, DataDir: d.config.DataDir, ConfigDir: filepath.Dir(d.config.Path), RecordEvent: d.events.record,
+		Reader:      d.logs,
+		DataDir:     d.config.DataDir,
+		ConfigDir:   filepath.Dir(d.config.Path),
+		RecordEvent: d.events.record,
 	}
 	failover := func(ctx context.Context) { d.node.Run(ctx, d.heartbeats) }
 	saveSeeds := func(ctx context.Context) { d.locator.SaveSeeds(ctx, d.store) }
@@ -92,6 +100,7 @@ func (d *daemon) leaderServices() []service.Service {
 	upgrader := &upgrades.Controller{Store: d.store, Node: d.node, Peers: d.peers, LiveStatus: d.live.Instances}
 	tracker := operations.Tracker{Store: d.store, LiveStatus: d.live.Instances, Kinds: features.Operations()}
 	healer := healing.Healer{Store: d.store, HostStatus: d.live.Hosts, LiveStatus: d.live.Instances}
+
 	return []service.Service{
 		d.onLeader(tracker.Controller()),
 		d.onLeader(backups.Scheduler{Store: d.store, LiveStatus: d.live.Instances}.Controller()),
@@ -116,8 +125,9 @@ func (d *daemon) leaderServices() []service.Service {
 
 func (d *daemon) balancer(healer healing.Healer) healing.Balancer {
 	return healing.Balancer{
-		Healer: healer, ChangePrimary: d.node.RequestLeaderChange,
-		Clusters: func(state *raftstore.State) []rebalance.Cluster { return backend.RebalanceInput(state, d.live) },
+		Healer:        healer,
+		ChangePrimary: d.node.RequestLeaderChange,
+		Clusters:      func(state *raftstore.State) []rebalance.Cluster { return backend.RebalanceInput(state, d.live) },
 	}
 }
 
@@ -141,6 +151,7 @@ func (d *daemon) peerMethods(deps backend.Deps) map[string]peer.Method {
 	maps.Copy(methods, d.changes.Methods())
 	maps.Copy(methods, d.loads().Methods())
 	maps.Copy(methods, backend.Methods(d.live, deps.Parameters))
+
 	// These carry out what only servers may decide or authorize.
 	for _, name := range []string{
 		"request", "maintenance", "checkpoint", "reload", "reconcile", "resume-replay", "witness",
@@ -148,6 +159,7 @@ func (d *daemon) peerMethods(deps backend.Deps) map[string]peer.Method {
 	} {
 		methods[name] = d.servers.ServersOnly(methods[name])
 	}
+
 	maps.Copy(methods, d.newConfirmer().Methods())
 	methods[node.MethodPausePoolers] = peer.Handle(d.poolers.Pause)
 	methods[backups.MethodStopped] = d.servers.ServersOnly(peer.Handle(d.backups.ServeStopped))
@@ -157,6 +169,7 @@ func (d *daemon) peerMethods(deps backend.Deps) map[string]peer.Method {
 	methods[upgrades.MethodProbe] = d.servers.ServersOnly(peer.Handle(d.upgrades.ServeProbe))
 	methods[advice.MethodSurvey] = d.servers.ServersOnly(d.surveyor().Method())
 	methods[vip.MethodProbe] = d.servers.ServersOnly(peer.Handle(vip.Probe))
+
 	if d.config.Cluster.Server { // these need the secret key
 		maps.Copy(methods, d.secrets.Methods())
 		maps.Copy(methods, d.namedSecrets.Methods())
@@ -169,9 +182,15 @@ func (d *daemon) peerMethods(deps backend.Deps) map[string]peer.Method {
 
 func (d *daemon) registrar() *membership.Registrar {
 	return &membership.Registrar{
-		Config: d.config, Version: d.version, Store: d.store, Log: d.log, RecordEvent: d.events.record,
-		Inventory: d.versions.describe, InventoryChanged: d.versions.changed,
-		ReadyPools: d.volumes.ReadyPools, SyncKeys: d.keyring.Sync,
+		Config:           d.config,
+		Version:          d.version,
+		Store:            d.store,
+		Log:              d.log,
+		RecordEvent:      d.events.record,
+		Inventory:        d.versions.describe,
+		InventoryChanged: d.versions.changed,
+		ReadyPools:       d.volumes.ReadyPools,
+		SyncKeys:         d.keyring.Sync,
 		Credentials: func(h *model.Host) {
 			h.HeartbeatKey = d.hostKeys.Own.PublicKey().Bytes()
 			h.Issuer = pki.IssuerID(d.identity.Leaf())

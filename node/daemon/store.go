@@ -91,6 +91,7 @@ func (s nodeStore) inputIndex(cluster string) uint64 {
 	if c, ok := state.Cluster(cluster); ok && c.Spec.Standby.Cluster != "" {
 		index = max(index, state.Changed(raftstore.ClusterTopic(c.Spec.Standby.Cluster)))
 	}
+
 	for _, topic := range []raftstore.Topic{
 		raftstore.ClustersTopic, raftstore.HostsTopic, raftstore.SettingsTopic, raftstore.SecretsTopic,
 		raftstore.TeamsTopic, raftstore.CertificatesTopic, raftstore.VirtualIPsTopic,

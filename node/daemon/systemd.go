@@ -44,6 +44,7 @@ func prioritizeSession(ctx context.Context, log *slog.Logger) {
 	if err != nil {
 		return
 	}
+
 	for range 10 { // the kernel accepts one change per 100 ms from all processes together
 		err = os.WriteFile("/proc/self/autogroup", []byte(strconv.Itoa(20-priority)), 0o600)
 		if !errors.Is(err, syscall.EAGAIN) || clock.Sleep(ctx, 110*time.Millisecond) != nil {
